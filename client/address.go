@@ -20,25 +20,25 @@ import (
 // maxLearned is how many addresses the client takes from one WELCOME or GOAWAY.
 const maxLearned = 64
 
-// book decides where to connect. Each round has the addresses given to Dial, and then one that the server named. Behind a proxy only the
-// given ones work, and each attempt at another one costs seconds. Only the client's run goroutine uses the book.
-type book struct {
-	given   []string
+// addressBook decides where to connect. Each pass has the seeds (the addresses given to Dial), and then one that the server named. Behind a
+// proxy only the seeds work, and each attempt at another one costs seconds. Only the client's run goroutine uses the book.
+type addressBook struct {
+	seeds   []string
 	learned []string
 	tried   []string // learned addresses that have had their turn
 	last    string   // the address of the last connection; "" before the first one
 }
 
-// learn stores the addresses that the node at from has named. The player's owner comes first: a call through it saves two hops.
-func (b *book) learn(addrs []string, owner, from string) {
-	named := usable(addrs[:min(len(addrs), maxLearned)], from)
+// learnAddrs stores the addresses that the node at sourceAddr has named. The player's owner comes first: a call through it saves two hops.
+func (b *addressBook) learnAddrs(addrs []string, ownerAddr, sourceAddr string) {
+	named := usableAddrs(addrs[:min(len(addrs), maxLearned)], sourceAddr)
 	if half := (len(named) + 1) / 2; half > 0 { // when all nodes are restarted one after the other, the first half was restarted already
-		b.learned = slices.Concat(usable(strings.Fields(owner), from), shuffled(named[:half]), shuffled(named[half:]))
+		b.learned = slices.Concat(usableAddrs(strings.Fields(ownerAddr), sourceAddr), shuffled(named[:half]), shuffled(named[half:]))
 	}
 }
 
-// usable returns the addresses for a client that came by from. One that came by TLS wants TLS there, too.
-func usable(addrs []string, from string) (named []string) {
+// usableAddrs returns the addresses for a client that came by from. One that came by TLS wants TLS there, too.
+func usableAddrs(addrs []string, from string) (named []string) {
 	for _, addr := range addrs {
 		if strings.HasPrefix(from, "tls://") && !strings.Contains(addr, "://") {
 			addr = "tls://" + addr
@@ -50,41 +50,42 @@ func usable(addrs []string, from string) (named []string) {
 	return named
 }
 
-func (b *book) connected(addr string) {
+func (b *addressBook) recordConnected(addr string) {
 	b.last = addr
 	b.tried = []string{addr}
 }
 
-// givenRound returns the given addresses in the order in which to try them. After a connection it is random, so that the players of a node
+// seedsInDialOrder returns the seeds in the order in which to try them. After a connection it is random, so that the players of a node
 // that died spread over all others. That node comes last. With skipLast it is left out: a silent node would only cost another timeout.
-func (b *book) givenRound(skipLast bool) []string {
+func (b *addressBook) seedsInDialOrder(skipLast bool) []string {
 	if b.last == "" {
-		return slices.Clone(b.given)
+		return slices.Clone(b.seeds)
 	}
 
-	var round []string
-	for _, addr := range slices.Concat(b.learned, shuffled(b.given)) {
-		if addr != b.last && slices.Contains(b.given, addr) && !slices.Contains(round, addr) {
-			round = append(round, addr)
+	var ordered []string
+	for _, addr := range slices.Concat(b.learned, shuffled(b.seeds)) {
+		if addr != b.last && slices.Contains(b.seeds, addr) && !slices.Contains(ordered, addr) {
+			ordered = append(ordered, addr)
 		}
 	}
 
-	if !skipLast && slices.Contains(b.given, b.last) {
-		round = append(round, b.last)
+	if !skipLast && slices.Contains(b.seeds, b.last) {
+		ordered = append(ordered, b.last)
 	}
-	return round
+	return ordered
 }
 
-// round yields the addresses of one round. The learned one is chosen at the end, because a node that refuses the login may name others.
-func (b *book) round(skipLast bool) func(yield func(string) bool) {
+// dialCandidates yields the addresses of one pass. The learned one is chosen at the end, because a node that refuses the login may name
+// others.
+func (b *addressBook) dialCandidates(skipLast bool) func(yield func(addr string) bool) {
 	return func(yield func(string) bool) {
-		for _, addr := range b.givenRound(skipLast) {
+		for _, addr := range b.seedsInDialOrder(skipLast) {
 			if !yield(addr) {
 				return
 			}
 		}
 
-		candidates := slices.DeleteFunc(slices.Clone(b.learned), func(addr string) bool { return slices.Contains(b.given, addr) })
+		candidates := slices.DeleteFunc(slices.Clone(b.learned), func(addr string) bool { return slices.Contains(b.seeds, addr) })
 		if len(candidates) == 0 {
 			return
 		}
@@ -121,8 +122,8 @@ func (c *Client) parseAddress(addr string) (*url.URL, error) {
 	return &url.URL{Scheme: "tcp", Host: addr}, nil
 }
 
-// openStream connects to the host of u, with TLS if its scheme says so.
-func (c *Client) openStream(ctx context.Context, u *url.URL) (net.Conn, error) {
+// dialTCPOrTLS connects to the host of u, with TLS if its scheme says so.
+func (c *Client) dialTCPOrTLS(ctx context.Context, u *url.URL) (net.Conn, error) {
 	host := u.Host
 	if port := map[string]string{"ws": "80", "wss": "443"}[u.Scheme]; port != "" {
 		host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
@@ -143,8 +144,8 @@ func (c *Client) openStream(ctx context.Context, u *url.URL) (net.Conn, error) {
 	return secure, nil
 }
 
-// open returns a connection that carries binary frames with their lengths.
-func (c *Client) open(addr string) (net.Conn, error) {
+// dialTransport returns a connection that carries binary frames with their lengths.
+func (c *Client) dialTransport(addr string) (net.Conn, error) {
 	u, err := c.parseAddress(addr)
 	if err != nil {
 		return nil, err
@@ -153,27 +154,27 @@ func (c *Client) open(addr string) (net.Conn, error) {
 	ctx, stop := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
 	defer stop()
 
-	conn, err := c.openStream(ctx, u)
+	conn, err := c.dialTCPOrTLS(ctx, u)
 	if err != nil || u.Scheme != "ws" && u.Scheme != "wss" {
 		return conn, err
 	}
 	return wsclient.Upgrade(ctx, conn, u)
 }
 
-// fetchGuest asks the node at addr for the token of a new guest.
-func (c *Client) fetchGuest(ctx context.Context, addr string) (string, error) {
+// fetchGuestToken asks the node at addr for the token of a new guest.
+func (c *Client) fetchGuestToken(ctx context.Context, addr string) (string, error) {
 	u, err := c.parseAddress(addr)
 	if err != nil {
 		return "", err
 	}
 
-	target := url.URL{Scheme: "http", Host: u.Host, Path: strings.TrimSuffix(u.Path, "/") + "/guest"} // openStream adds TLS
+	target := url.URL{Scheme: "http", Host: u.Host, Path: strings.TrimSuffix(u.Path, "/") + "/guest"} // dialTCPOrTLS adds TLS
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), nil)
 	if err != nil {
 		return "", err
 	}
 
-	dial := func(context.Context, string, string) (net.Conn, error) { return c.openStream(ctx, u) }
+	dial := func(context.Context, string, string) (net.Conn, error) { return c.dialTCPOrTLS(ctx, u) }
 	answer, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
 		return "", err

@@ -17,7 +17,7 @@ func awaitOpen(t *testing.T, c *Client, n int) {
 	t.Fatalf("never %d calls open", n)
 }
 
-// queued returns how many calls have a place in the client's queue.
+// queued returns how many calls are in the client's queue.
 func queued(c *Client) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

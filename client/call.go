@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	maxOpenBytes = 192 << 10 // of all open calls; the server refuses calls beyond 256 KiB
-	maxWaiting   = 1024      // with so many calls in the queue, casts fail with ErrOverflow
+	maxOpenBytes   = 192 << 10 // of all open calls; the server refuses calls beyond 256 KiB
+	maxQueuedCalls = 1024      // with so many calls in the queue, casts fail with ErrOverflow
 )
 
-// origin says who made a call.
-type origin uint8
+// callOrigin says who made a call.
+type callOrigin uint8
 
 const (
-	byApp    origin = iota
-	byCast          // it has no ref and gets no answer
-	byRejoin        // the client joins a topic again by itself
+	byApp    callOrigin = iota
+	byCast              // it has no ref and gets no answer
+	byRejoin            // the client joins a topic again by itself
 )
 
 // Pending is a call that has been started. See [Client.Start].
@@ -34,18 +34,18 @@ type Pending struct {
 	err    error
 
 	// The client's mutex guards the fields below.
-	topic, event string
-	payload      []byte
-	origin       origin
-	room         *room  // of a join or leave
-	ref          uint64 // 0: never sent
-	before       uint64 // the topic's last seen offset when the call was sent
-	isSent       bool   // the present connection has carried it, and no answer has come
-	isOver       bool   // the caller has a result. If the call is still in the queue, the server has it open
-	refusal      *Error // the last answer that may be retried
-	retryAt      time.Time
-	deadline     time.Time
-	release      func() // frees the timer of the deadline
+	topic, event      string
+	payload           []byte
+	origin            callOrigin
+	room              *room  // of a join or leave
+	ref               uint64 // 0: never sent
+	offsetAtSend      uint64 // the topic's last seen offset when the call was sent
+	isSent            bool   // the present connection has carried it, and no answer has come
+	isDone            bool   // the caller has a result. If the call is still in the queue, the server has it open
+	refusal           *Error // the last answer that may be retried
+	retryAt           time.Time
+	deadline          time.Time
+	stopDeadlineTimer func() // frees the timer of the deadline
 }
 
 // Wait waits for the end of the call and returns what [Client.Call] would return.
@@ -68,28 +68,28 @@ func (c *Client) Call(ctx context.Context, topic, event string, payload any) (ga
 
 // Start begins a call and returns at once. Use it for many calls that must keep their order: goroutines that use Call have none.
 func (c *Client) Start(ctx context.Context, topic, event string, payload any) *Pending {
-	k := &Pending{topic: topic, event: event, done: make(chan struct{})}
-	k.payload, k.err = encode(topic, event, payload)
+	call := &Pending{topic: topic, event: event, done: make(chan struct{})}
+	call.payload, call.err = encodePayload(topic, event, payload)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	switch {
-	case k.err != nil:
+	case call.err != nil:
 	case c.err != nil:
-		k.err = c.closedError()
-	case c.closing:
-		k.err = ErrClosed
+		call.err = c.errorAfterClose()
+	case c.isClosing:
+		call.err = ErrClosed
 	case ctx.Err() != nil:
-		k.err = fmt.Errorf("%w (never sent)", ctx.Err())
+		call.err = fmt.Errorf("%w (never sent)", ctx.Err())
 	default:
-		c.noteWish(k, payload != nil)
-		c.begin(ctx, k, len(c.calls))
-		c.flush()
-		return k
+		c.recordJoinOrLeaveIntent(call, payload != nil)
+		c.enqueueCall(ctx, call, len(c.calls))
+		c.sendQueuedCalls()
+		return call
 	}
 
-	close(k.done)
-	return k
+	close(call.done)
+	return call
 }
 
 // Join calls the event join. From the answer's offset on, the client gets the topic's pushes. To join with a payload, use Call with that
@@ -114,267 +114,274 @@ func (c *Client) Branch(ctx context.Context, topic string) (string, error) {
 	return fields.Text("topic"), cmp.Or(err, fields.Err())
 }
 
-// Cast sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks. The server executes
+// Cast sends an event that gets no answer. It keeps its position among the calls, and is lost if the connection breaks. The server executes
 // it at most once.
 func (c *Client) Cast(topic, event string, payload any) error {
-	body, err := encode(topic, event, payload)
+	body, err := encodePayload(topic, event, payload)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	switch {
 	case err != nil:
 	case c.err != nil:
-		err = c.closedError()
-	case c.link == nil || c.closing:
+		err = c.errorAfterClose()
+	case c.link == nil || c.isClosing:
 		err = ErrNotConnected
-	case len(c.link.out) > maxOut || len(c.calls) >= maxWaiting:
+	case len(c.link.out) > maxUnwrittenBytes || len(c.calls) >= maxQueuedCalls:
 		err = ErrOverflow
 	default:
-		c.calls = append(c.calls, &Pending{topic: topic, event: event, payload: body, origin: byCast, isOver: true})
-		c.flush()
+		c.calls = append(c.calls, &Pending{topic: topic, event: event, payload: body, origin: byCast, isDone: true})
+		c.sendQueuedCalls()
 		return nil
 	}
 	return fmt.Errorf("cast %s %s: %w", topic, event, err)
 }
 
-// begin puts a call at a place in the queue and starts its deadline. The caller holds the mutex.
-func (c *Client) begin(ctx context.Context, k *Pending, place int) {
+// enqueueCall inserts a call into the queue and starts its deadline. The caller holds the mutex.
+func (c *Client) enqueueCall(ctx context.Context, call *Pending, index int) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.CallTimeout)
-	stop := context.AfterFunc(ctx, func() { c.giveUp(k, ctx.Err()) })
-	k.deadline, _ = ctx.Deadline()
-	k.release = func() {
+	stop := context.AfterFunc(ctx, func() { c.abandonCall(call, ctx.Err()) })
+	call.deadline, _ = ctx.Deadline()
+	call.stopDeadlineTimer = func() {
 		stop()
 		cancel()
 	}
-	c.calls = slices.Insert(c.calls, place, k)
-	c.notes.open(1)
+	c.calls = slices.Insert(c.calls, index, call)
+	c.callbacks.adjustOpenCalls(1)
 }
 
-// giveUp ends the caller's wait. A call that the server has open keeps its place until the late answer comes, because it still counts
-// towards the server's limit.
-func (c *Client) giveUp(k *Pending, cause error) {
+// abandonCall ends the caller's wait. A call that the server has open stays in the queue until the late answer comes, because it still
+// counts towards the server's limit.
+func (c *Client) abandonCall(call *Pending, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	switch {
-	case k.isOver:
+	case call.isDone:
 		return
-	case k.refusal != nil:
-		cause = fmt.Errorf("%w (last answer: %w)", cause, k.refusal)
-	case k.ref == 0:
+	case call.refusal != nil:
+		cause = fmt.Errorf("%w (last answer: %w)", cause, call.refusal)
+	case call.ref == 0:
 		cause = fmt.Errorf("%w (never sent)", cause)
 	default:
 		cause = fmt.Errorf("%w (sent, outcome unknown)", cause)
 	}
 
-	if c.failure != nil {
-		cause = fmt.Errorf("%w; the last connection failed: %s", cause, c.failure.Error())
+	if c.lastConnError != nil {
+		cause = fmt.Errorf("%w; the last connection failed: %s", cause, c.lastConnError.Error())
 	}
-	if k.isSent {
-		c.finish(k, nil, cause)
+	if call.isSent {
+		c.completeCall(call, nil, cause)
 		return
 	}
 
-	c.settle(k, nil, cause)
-	c.flush()
+	c.dequeueAndCompleteCall(call, nil, cause)
+	c.sendQueuedCalls()
 }
 
-// flush sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call until that is
-// answered. The caller holds the mutex.
-func (c *Client) flush() {
+// sendQueuedCalls sends what waits, in the app's order and as fast as the server's limits allow. Nothing passes a refused call until that
+// is answered. The caller holds the mutex.
+func (c *Client) sendQueuedCalls() {
 	l := c.link
-	if l == nil || c.closing {
+	if l == nil || c.isClosing {
 		return
 	}
 
 	now := time.Now()
 	var heldTopics []string
 	for i := 0; i < len(c.calls); i++ {
-		k := c.calls[i]
+		call := c.calls[i]
 		switch {
-		case k.isSent || slices.Contains(heldTopics, k.topic):
-		case k.retryAt.After(now):
-			c.flushAt(k.retryAt)
-		case c.pace.freeAt().After(now):
-			c.flushAt(c.pace.freeAt())
+		case call.isSent || slices.Contains(heldTopics, call.topic):
+		case call.retryAt.After(now):
+			c.scheduleSendAt(call.retryAt)
+		case c.limiter.nextSendTime().After(now):
+			c.scheduleSendAt(c.limiter.nextSendTime())
 			return
-		case k.origin == byCast:
+		case call.origin == byCast:
 			c.calls = slices.Delete(c.calls, i, i+1)
 			i--
-			c.transmit(k, now)
-		case l.open >= l.outstanding || l.openBytes+len(k.payload) > maxOpenBytes:
+			c.sendCall(call, now)
+		case l.openCalls >= l.maxOpenCalls || l.openBytes+len(call.payload) > maxOpenBytes:
 			return
 		default:
-			c.transmit(k, now)
+			c.sendCall(call, now)
 		}
 
-		if k.refusal != nil && holdsAll(k.refusal.Code) {
+		if call.refusal != nil && blocksAllCalls(call.refusal.Code) {
 			return
 		}
-		if k.refusal != nil {
-			heldTopics = append(heldTopics, k.topic)
+		if call.refusal != nil {
+			heldTopics = append(heldTopics, call.topic)
 		}
 	}
 }
 
-// holdsAll reports whether all later calls wait after this refusal. Any other one holds back only the calls of its topic: the bank may be
-// down while the chat goes on.
-func holdsAll(code protocol.Code) bool {
+// blocksAllCalls reports whether all later calls wait after this refusal. Any other one holds back only the calls of its topic: the bank
+// may be down while the chat goes on.
+func blocksAllCalls(code protocol.Code) bool {
 	return code == protocol.CodeRateLimited || code == protocol.CodeBusy || code == protocol.CodeMoved
 }
 
-// flushAt makes flush run at a time, unless it will run earlier. The caller holds the mutex.
-func (c *Client) flushAt(at time.Time) {
-	if c.wakeAt.IsZero() || at.Before(c.wakeAt) {
-		c.wakeAt = at
-		c.wake.Reset(time.Until(at))
+// scheduleSendAt makes sendQueuedCalls run at a time, unless it will run earlier. The caller holds the mutex.
+func (c *Client) scheduleSendAt(at time.Time) {
+	if c.sendTimerAt.IsZero() || at.Before(c.sendTimerAt) {
+		c.sendTimerAt = at
+		c.sendTimer.Reset(time.Until(at))
 	}
 }
 
-func (c *Client) woken() {
+func (c *Client) onSendTimer() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.wakeAt = time.Time{}
-	c.flush()
+	c.sendTimerAt = time.Time{}
+	c.sendQueuedCalls()
 }
 
-// transmit writes a call or cast to the connection. The caller holds the mutex.
-func (c *Client) transmit(k *Pending, now time.Time) {
+// sendCall writes a call or cast to the connection. The caller holds the mutex.
+func (c *Client) sendCall(call *Pending, now time.Time) {
 	l := c.link
 	switch {
-	case k.origin == byCast:
-	case k.ref == 0:
+	case call.origin == byCast:
+	case call.ref == 0:
 		c.ref++
-		k.ref, k.before = c.ref, c.seen.position(k.topic)
-	case k.refusal != nil:
+		call.ref, call.offsetAtSend = c.ref, c.seen.lastOffset(call.topic)
+	case call.refusal != nil:
 		c.stats.Retries++
 	default:
 		c.stats.Resent++
 	}
 
-	c.pace.charge(now)
-	c.send(l, func(dst []byte) []byte { return protocol.AppendCall(dst, k.ref, k.topic, k.event, k.payload) })
-	if k.origin == byCast {
+	c.limiter.recordSend(now)
+	c.queueFrame(l, func(dst []byte) []byte {
+		return protocol.AppendCall(dst, call.ref, call.topic, call.event, call.payload)
+	})
+	if call.origin == byCast {
 		return
 	}
 
-	k.isSent = true
-	l.open = l.open + 1
-	l.openBytes = l.openBytes + len(k.payload)
-	if l.open == 1 { // let the reader expect an answer soon, not only the next heartbeat
-		_ = l.conn.SetReadDeadline(now.Add(l.patience()))
+	call.isSent = true
+	l.openCalls = l.openCalls + 1
+	l.openBytes = l.openBytes + len(call.payload)
+	if l.openCalls == 1 { // let the reader expect an answer soon, not only the next heartbeat
+		_ = l.conn.SetReadDeadline(now.Add(l.readTimeout()))
 	}
 }
 
-// replied passes an answer to its call. payload aliases the reader's buffer.
-func (c *Client) replied(l *link, ref uint64, status protocol.Code, payload []byte) {
+// handleReply passes an answer to its call. payload aliases the reader's buffer.
+func (c *Client) handleReply(l *link, ref uint64, status protocol.Code, payload []byte) {
 	payload = slices.Clone(payload)
 	c.mu.Lock()
-	i := slices.IndexFunc(c.calls, func(k *Pending) bool { return k.ref == ref && k.isSent })
+	i := slices.IndexFunc(c.calls, func(call *Pending) bool { return call.ref == ref && call.isSent })
 	if i < 0 {
 		c.mu.Unlock()
 		return
 	}
 
-	k := c.calls[i]
-	k.isSent = false
-	l.open = l.open - 1
-	l.openBytes = l.openBytes - len(k.payload)
+	call := c.calls[i]
+	call.isSent = false
+	l.openCalls = l.openCalls - 1
+	l.openBytes = l.openBytes - len(call.payload)
 	l.isSlow = false
 
 	if status == protocol.CodeOK {
-		c.settle(k, payload, nil)
+		c.dequeueAndCompleteCall(call, payload, nil)
 	} else {
-		c.refused(k, failure(status, payload))
+		c.retryOrFailCall(call, parseRefusal(status, payload))
 	}
 
-	c.flush()
-	hasRejoined := k.origin == byRejoin && status == protocol.CodeOK && k.room.isWanted
+	c.sendQueuedCalls()
+	hasRejoined := call.origin == byRejoin && status == protocol.CodeOK && call.room.isWanted
 	c.mu.Unlock()
 	if hasRejoined && c.opts.OnPush != nil { // before the reader gets to the topic's pushes
-		offset, _ := offsetOf(payload)
-		c.notes.push(c.ctx, noteOf(c.opts.OnPush, Push{Topic: k.topic, Offset: offset, Event: "state", Payload: payload}))
+		offset, _ := parseJoinOffset(payload)
+		c.callbacks.enqueuePushOrWait(c.ctx,
+			bindCallback(c.opts.OnPush, Push{Topic: call.topic, Offset: offset, Event: "state", Payload: payload}))
 	}
 }
 
-// refused ends a call or plans its retry. The server asks for a retry by sending a time, which also works for codes that this client does
-// not know yet. After internal the same call would very likely fail again. The caller holds the mutex.
-func (c *Client) refused(k *Pending, e *Error) {
+// retryOrFailCall ends a call or plans its retry. The server asks for a retry by sending a time, which also works for codes that this
+// client does not know yet. After internal the same call would very likely fail again. The caller holds the mutex.
+func (c *Client) retryOrFailCall(call *Pending, refusal *Error) {
 	now := time.Now()
-	if e.Code == protocol.CodeRateLimited {
-		c.pace.exhaust(now)
+	if refusal.Code == protocol.CodeRateLimited {
+		c.limiter.exhaustBurst(now)
 	}
-	k.refusal, k.retryAt = e, now.Add(e.Retry+rand.N(e.Retry/4+time.Millisecond))
-	mayRetry := e.HasRetry && e.Code != protocol.CodeInternal && !c.opts.NoRetry
-	if !mayRetry || k.isOver || !k.retryAt.Before(k.deadline) {
-		c.settle(k, nil, e)
+	call.refusal, call.retryAt = refusal, now.Add(refusal.Retry+rand.N(refusal.Retry/4+time.Millisecond))
+	mayRetry := refusal.HasRetry && refusal.Code != protocol.CodeInternal && !c.opts.NoRetry
+	if !mayRetry || call.isDone || !call.retryAt.Before(call.deadline) {
+		c.dequeueAndCompleteCall(call, nil, refusal)
 	}
 }
 
-func failure(status protocol.Code, payload []byte) *Error {
+func parseRefusal(status protocol.Code, payload []byte) *Error {
 	e := &Error{Code: status}
 	if f, ok := protocol.ParseFailure(payload); ok {
 		e.Message = f.Message
 		e.HasRetry = f.HasRetry
-		e.Retry = time.Duration(min(max(f.RetryMS, 0), maxRetry.Milliseconds())) * time.Millisecond
+		e.Retry = time.Duration(min(max(f.RetryMS, 0), maxRetryDelay.Milliseconds())) * time.Millisecond
 	}
 	return e
 }
 
-// settle takes a call out of the queue and ends it. The caller holds the mutex.
-func (c *Client) settle(k *Pending, answer []byte, err error) {
-	if i := slices.Index(c.calls, k); i >= 0 {
+// dequeueAndCompleteCall takes a call out of the queue and ends it. The caller holds the mutex.
+func (c *Client) dequeueAndCompleteCall(call *Pending, answer []byte, err error) {
+	if i := slices.Index(c.calls, call); i >= 0 {
 		c.calls = slices.Delete(c.calls, i, i+1)
 	}
-	if k.room != nil {
-		c.noteOutcome(k, answer, err)
+	if call.room != nil {
+		c.applyJoinOrLeaveResult(call, answer, err)
 	}
-	c.finish(k, answer, err)
+	c.completeCall(call, answer, err)
 }
 
-// finish gives the caller the result, unless it has one. The caller holds the mutex.
-func (c *Client) finish(k *Pending, answer []byte, err error) {
-	if k.isOver {
+// completeCall gives the caller the result, unless it has one. The caller holds the mutex.
+func (c *Client) completeCall(call *Pending, answer []byte, err error) {
+	if call.isDone {
 		return
 	}
-	k.isOver = true
-	k.answer = answer
-	k.err = err
-	k.release()
-	c.notes.open(-1)
-	close(k.done)
+	call.isDone = true
+	call.answer = answer
+	call.err = err
+	call.stopDeadlineTimer()
+	c.callbacks.adjustOpenCalls(-1)
+	close(call.done)
 }
 
-// pace keeps the client below the server's rate. It uses half of the burst, because the network may deliver frames closer together.
-type pace struct {
+// rateLimiter keeps the client below the server's rate. It uses half of the burst, because the network may deliver frames closer together.
+type rateLimiter struct {
 	interval, window time.Duration
 	usedUntil        time.Time
 }
 
-func (p *pace) setLimits(limits protocol.Limits) {
-	p.interval = 0
+func (r *rateLimiter) setLimits(limits protocol.Limits) {
+	r.interval = 0
 	if limits.Rate > 0 {
-		p.interval = time.Second / time.Duration(limits.Rate)
+		r.interval = time.Second / time.Duration(limits.Rate)
 	}
-	p.window = p.interval * time.Duration(max(limits.Burst/2-1, 0))
+	r.window = r.interval * time.Duration(max(limits.Burst/2-1, 0))
 }
 
-func (p *pace) freeAt() time.Time { return p.usedUntil.Add(-p.window) }
+func (r *rateLimiter) nextSendTime() time.Time { return r.usedUntil.Add(-r.window) }
 
-func (p *pace) charge(now time.Time) { p.usedUntil = later(p.usedUntil, now).Add(p.interval) }
+func (r *rateLimiter) recordSend(now time.Time) {
+	r.usedUntil = laterTime(r.usedUntil, now).Add(r.interval)
+}
 
-func (p *pace) exhaust(now time.Time) { p.usedUntil = later(p.usedUntil, now.Add(p.window+p.interval)) }
+func (r *rateLimiter) exhaustBurst(now time.Time) {
+	r.usedUntil = laterTime(r.usedUntil, now.Add(r.window+r.interval))
+}
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}
 	return b
 }
 
-// encode makes the payload's bytes and checks the limits of the frame. The server would close the connection after a frame that it does
-// not accept.
-func encode(topic, event string, payload any) (body []byte, err error) {
+// encodePayload makes the payload's bytes and checks the limits of the frame. The server would close the connection after a frame that it
+// does not accept.
+func encodePayload(topic, event string, payload any) (body []byte, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("encode payload: %v", r)

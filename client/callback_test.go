@@ -25,9 +25,9 @@ func flooded(t *testing.T, f func(c *Client)) (c *Client, p *peer) {
 		p.push("chat:x", i+1)
 	}
 	for full := false; !full; runtime.Gosched() {
-		c.notes.mu.Lock()
-		full = c.notes.pushes == 4
-		c.notes.mu.Unlock()
+		c.callbacks.mu.Lock()
+		full = c.callbacks.pushes == 4
+		c.callbacks.mu.Unlock()
 	}
 	close(ready)
 	return c, p

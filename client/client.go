@@ -16,35 +16,35 @@ const byeTimeout = time.Second
 
 // Client is the connection of one player to the cluster. It survives broken connections. The package comment lists its promises.
 type Client struct {
-	opts   Options
-	notes  notes
-	ctx    context.Context // ends when the client must stop at once
-	cancel context.CancelFunc
-	ready  chan struct{}  // closed by the first WELCOME
-	done   chan struct{}  // closed when the client has ended
-	tasks  sync.WaitGroup // the goroutine that writes, if there is one
+	opts      Options
+	callbacks callbackQueue
+	ctx       context.Context // ends when the client must stop at once
+	cancel    context.CancelFunc
+	ready     chan struct{}  // closed by the first WELCOME
+	done      chan struct{}  // closed when the client has ended
+	writers   sync.WaitGroup // the goroutine that writes, if there is one
 
 	// Only the run goroutine uses these two.
-	book    book
-	expired *GoawayError // set from an expired_token until Options.Tokens returns another token
+	book              addressBook
+	expiredTokenError *GoawayError // set from an expired_token until Options.Tokens returns another token
 
-	mu      sync.Mutex // guards the fields below; nothing blocks while holding it
-	link    *link      // the connection; nil between connections
-	failure error      // why the last connection or attempt failed; nil while there is a connection
-	welcome protocol.Welcome
-	ref     uint64     // the highest ref that was sent
-	tries   uint64     // number of HELLOs sent
-	token   string     // the token in the last HELLO
-	calls   []*Pending // calls without a final answer and casts that wait, in the app's order
-	rooms   map[string]*room
-	pace    pace
-	wake    *time.Timer // calls flush at wakeAt
-	wakeAt  time.Time   // zero: the timer is not set
-	seen    streams
-	clock   clock
-	stats   Stats
-	closing bool  // Close was called
-	err     error // why the client ended
+	mu            sync.Mutex // guards the fields below; nothing blocks while holding it
+	link          *link      // the connection; nil between connections
+	lastConnError error      // why the last connection or attempt failed; nil while there is a connection
+	welcome       protocol.Welcome
+	ref           uint64     // the highest ref that was sent
+	helloCount    uint64     // number of HELLOs sent
+	token         string     // the token in the last HELLO
+	calls         []*Pending // calls without a final answer and casts that wait, in the app's order
+	rooms         map[string]*room
+	limiter       rateLimiter
+	sendTimer     *time.Timer // calls sendQueuedCalls at sendTimerAt
+	sendTimerAt   time.Time   // zero: the timer is not set
+	seen          topicOffsets
+	clock         serverClock
+	stats         Stats
+	isClosing     bool  // Close was called
+	err           error // why the client ended
 }
 
 // Dial logs in at the first address that accepts the player. If none does, it tries all of them again after a growing pause, until ctx or
@@ -63,17 +63,17 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	c := &Client{
 		opts:  o,
 		ready: make(chan struct{}), done: make(chan struct{}),
-		book: book{given: slices.Clone(addrs)}, token: o.Token, rooms: map[string]*room{}, seen: streams{},
+		book: addressBook{seeds: slices.Clone(addrs)}, token: o.Token, rooms: map[string]*room{}, seen: topicOffsets{},
 	}
 
-	c.wake = time.AfterFunc(time.Hour, c.woken)
-	c.wake.Stop()
-	c.notes = notes{opts: &c.opts, space: make(chan struct{}, 1)}
+	c.sendTimer = time.AfterFunc(time.Hour, c.onSendTimer)
+	c.sendTimer.Stop()
+	c.callbacks = callbackQueue{opts: &c.opts, space: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	ctx, stop := context.WithTimeout(ctx, o.DialTimeout)
 	defer stop()
 
-	go func() { c.end(c.run()) }()
+	go func() { c.shutDown(c.run()) }()
 	select {
 	case <-c.ready:
 		return c, nil
@@ -81,7 +81,7 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 		return nil, fmt.Errorf("client: log in: %w", c.Err())
 	case <-ctx.Done():
 		c.mu.Lock()
-		last := c.failure
+		last := c.lastConnError
 		c.mu.Unlock()
 		c.cancel()
 		<-c.done
@@ -96,12 +96,12 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 // write. Open calls fail with ErrClosed. No callback starts after Close has returned. Close does not wait for a callback that is running,
 // so a callback may call Close.
 func (c *Client) Close() error {
-	c.notes.close()
+	c.callbacks.close()
 	c.mu.Lock()
-	if !c.closing {
-		c.closing = true
+	if !c.isClosing {
+		c.isClosing = true
 		if c.link != nil {
-			c.send(c.link, protocol.AppendBye)
+			c.queueFrame(c.link, protocol.AppendBye)
 			_ = c.link.conn.SetReadDeadline(time.Now().Add(byeTimeout))
 		} else {
 			c.cancel()
@@ -115,7 +115,7 @@ func (c *Client) Close() error {
 
 // Abort drops the connection without BYE and ends the client. To the server this looks like a crash of the client's process.
 func (c *Client) Abort() {
-	c.notes.close()
+	c.callbacks.close()
 	c.cancel()
 	<-c.done
 }
@@ -131,13 +131,13 @@ func (c *Client) Err() error {
 }
 
 // Player is the player's name, as the server sent it in WELCOME.
-func (c *Client) Player() string { return c.last().Player }
+func (c *Client) Player() string { return c.lastWelcome().Player }
 
 // Node is the name of the node that accepted the last connection.
-func (c *Client) Node() string { return c.last().Node }
+func (c *Client) Node() string { return c.lastWelcome().Node }
 
 // Session is the id of the session. Keep it secret: it lets others resume the session.
-func (c *Client) Session() string { return c.last().Session }
+func (c *Client) Session() string { return c.lastWelcome().Session }
 
 // Token is the token of the last login. A guest's app keeps it, and passes it as Options.Token to be the same guest again.
 func (c *Client) Token() string {
@@ -146,7 +146,7 @@ func (c *Client) Token() string {
 	return c.token
 }
 
-func (c *Client) last() protocol.Welcome {
+func (c *Client) lastWelcome() protocol.Welcome {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.welcome
@@ -163,7 +163,7 @@ func (c *Client) Connected() bool {
 func (c *Client) Seen(topic string) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.seen.position(topic)
+	return c.seen.lastOffset(topic)
 }
 
 // Stats are counters since Dial.
@@ -181,32 +181,32 @@ type Stats struct {
 func (c *Client) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.notes.mu.Lock()
-	defer c.notes.mu.Unlock()
-	c.stats.Dropped = c.notes.dropped
+	c.callbacks.mu.Lock()
+	defer c.callbacks.mu.Unlock()
+	c.stats.Dropped = c.callbacks.dropped
 	return c.stats
 }
 
-// end ends the client because of cause, and fails all waiting calls.
-func (c *Client) end(cause error) {
+// shutDown ends the client because of cause, and fails all waiting calls.
+func (c *Client) shutDown(cause error) {
 	c.cancel()
 	c.mu.Lock()
 	c.err = cause
-	c.wake.Stop()
+	c.sendTimer.Stop()
 
-	for _, k := range c.calls {
-		c.finish(k, nil, c.closedError())
+	for _, call := range c.calls {
+		c.completeCall(call, nil, c.errorAfterClose())
 	}
 
 	c.calls = nil
 	c.mu.Unlock()
 
-	c.tasks.Wait()
+	c.writers.Wait()
 	close(c.done)
 }
 
-// closedError is the error of calls after the client has ended. The caller holds the mutex.
-func (c *Client) closedError() error {
+// errorAfterClose is the error of calls after the client has ended. The caller holds the mutex.
+func (c *Client) errorAfterClose() error {
 	if errors.Is(c.err, ErrClosed) {
 		return ErrClosed
 	}

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	maxRetry    = time.Minute // the longest retry_ms that the client obeys
-	outstanding = 64          // open calls, unless WELCOME sets another limit
-	heartbeat   = 15 * time.Second
+	maxRetryDelay       = time.Minute // the longest retry_ms that the client obeys
+	defaultMaxOpenCalls = 64          // open calls, unless WELCOME sets another limit
+	defaultHeartbeat    = 15 * time.Second
 )
 
 // run is the client's main loop: connect, serve until the connection ends, pause, repeat. It returns why the client ends.
@@ -30,34 +30,34 @@ func (c *Client) run() error {
 		Multiplier: 2, RandomizationFactor: 1.0 / 3}
 	wasSilent := false
 	for {
-		l, err := c.connect(pause, wasSilent)
+		l, err := c.connectWithRetry(pause, wasSilent)
 		if err != nil {
 			return err
 		}
 
-		err = c.serve(l)
+		err = c.readLoop(l)
 		wasSilent = errors.Is(err, errSilent)
-		if final := c.disconnected(l, err); final != nil {
+		if final := c.handleDisconnect(l, err); final != nil {
 			return final
 		}
 
 		// One busy topic can end a slow connection every few seconds. Growing pauses would delay all other topics.
-		if code, _ := CodeOf(err); code == protocol.CodeSlowConsumer || time.Since(l.since) > c.opts.BackoffMax {
+		if code, _ := CodeOf(err); code == protocol.CodeSlowConsumer || time.Since(l.connectedAt) > c.opts.BackoffMax {
 			pause.Reset()
 		}
-		if !wait.Sleep(c.ctx, max(pause.NextBackOff(), hint(err))) {
+		if !wait.Sleep(c.ctx, max(pause.NextBackOff(), goawayRetryDelay(err))) {
 			return ErrClosed
 		}
 	}
 }
 
-// connect tries a round of addresses, then pauses and tries again, until a node accepts the player. It returns an error only when trying
-// again is useless. wasSilent says that the last connection ended because its node did not answer.
-func (c *Client) connect(pause backoff.BackOff, wasSilent bool) (*link, error) {
+// connectWithRetry tries the addresses of one pass, then pauses and tries again, until a node accepts the player. It returns an error only
+// when trying again is useless. wasSilent says that the last connection ended because its node did not answer.
+func (c *Client) connectWithRetry(pause backoff.BackOff, wasSilent bool) (*link, error) {
 	for ; ; wasSilent = false {
-		var asked time.Duration
-		for addr := range c.book.round(wasSilent) {
-			l, err := c.attempt(addr)
+		var requestedDelay time.Duration
+		for addr := range c.book.dialCandidates(wasSilent) {
+			l, err := c.dialAndLogin(addr)
 			if err == nil {
 				return l, nil
 			}
@@ -66,25 +66,25 @@ func (c *Client) connect(pause backoff.BackOff, wasSilent bool) (*link, error) {
 			}
 
 			c.opts.Logger.Debug("log in failed", "addr", addr, "err", err)
-			if g, ok := errors.AsType[*GoawayError](err); ok && g.Final() && !c.mayRenew(g) {
+			if g, ok := errors.AsType[*GoawayError](err); ok && g.Final() && !c.allowTokenRenewal(g) {
 				return nil, g
 			}
 
-			asked = max(asked, hint(err))
+			requestedDelay = max(requestedDelay, goawayRetryDelay(err))
 			c.mu.Lock()
-			c.failure = err
+			c.lastConnError = err
 			c.mu.Unlock()
-			c.notes.tell(note{deliver: noteOf(c.opts.OnError, err).deliver, isError: true})
+			c.callbacks.enqueueOrDrop(queuedCallback{deliver: bindCallback(c.opts.OnError, err).deliver, isError: true})
 		}
 
-		if !wait.Sleep(c.ctx, max(pause.NextBackOff(), asked)) {
+		if !wait.Sleep(c.ctx, max(pause.NextBackOff(), requestedDelay)) {
 			return nil, ErrClosed
 		}
 	}
 }
 
-// hint is the pause that a GOAWAY asks for, plus a small random part.
-func hint(err error) time.Duration {
+// goawayRetryDelay is the pause that a GOAWAY asks for, plus a small random part.
+func goawayRetryDelay(err error) time.Duration {
 	g, ok := errors.AsType[*GoawayError](err)
 	if !ok || g.Retry <= 0 {
 		return 0
@@ -92,24 +92,24 @@ func hint(err error) time.Duration {
 	return g.Retry + rand.N(g.Retry/4+1)
 }
 
-// attempt connects to one address and logs in there.
-func (c *Client) attempt(addr string) (*link, error) {
+// dialAndLogin connects to one address and logs in there.
+func (c *Client) dialAndLogin(addr string) (*link, error) {
 	token, err := c.fetchToken(addr)
 	if err != nil {
 		return nil, fmt.Errorf("get a token: %w", err)
 	}
-	if c.expired != nil && token == c.Token() {
-		return nil, c.expired
+	if c.expiredTokenError != nil && token == c.Token() {
+		return nil, c.expiredTokenError
 	}
 
-	c.expired = nil
-	conn, err := c.open(addr)
+	c.expiredTokenError = nil
+	conn, err := c.dialTransport(addr)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", addr, err)
 	}
 
-	conn = &closing{Conn: conn, close: sync.OnceValue(conn.Close)}
-	l := &link{conn: conn, addr: addr, since: time.Now(), heartbeat: heartbeat}
+	conn = &closeOnceConn{Conn: conn, close: sync.OnceValue(conn.Close)}
+	l := &link{conn: conn, addr: addr, connectedAt: time.Now(), heartbeat: defaultHeartbeat}
 	if err := c.login(l, token); err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("log in at %s: %w", addr, err)
@@ -119,21 +119,21 @@ func (c *Client) attempt(addr string) (*link, error) {
 
 // login sends HELLO and waits for WELCOME.
 func (c *Client) login(l *link, token string) error {
-	defer closeOn(c.ctx, l.conn)()
+	defer closeOnCancel(c.ctx, l.conn)()
 
 	_ = l.conn.SetDeadline(time.Now().Add(c.opts.HelloTimeout))
-	if _, err := l.conn.Write(c.hello(token)); err != nil {
+	if _, err := l.conn.Write(c.buildHelloFrame(token)); err != nil {
 		return fmt.Errorf("write hello: %w", err)
 	}
 
 	for {
-		body, err := l.next()
+		body, err := l.readFrame()
 		if err != nil {
 			return fmt.Errorf("wait for welcome: %w", err)
 		}
 
 		if kind, _ := protocol.FrameKind(body); kind != protocol.KindWelcome {
-			if err := c.handle(l, body); err != nil {
+			if err := c.handleFrame(l, body); err != nil {
 				return err
 			}
 			continue
@@ -149,7 +149,7 @@ func (c *Client) login(l *link, token string) error {
 		}
 
 		_ = l.conn.SetDeadline(time.Time{})
-		return c.welcomed(l, w)
+		return c.handleWelcome(l, w)
 	}
 }
 
@@ -160,7 +160,7 @@ func (c *Client) fetchToken(addr string) (string, error) {
 
 	switch {
 	case c.opts.Guest && c.Token() == "":
-		return c.fetchGuest(ctx, addr)
+		return c.fetchGuestToken(ctx, addr)
 	case c.opts.Tokens == nil:
 		return c.Token(), nil
 	}
@@ -169,7 +169,7 @@ func (c *Client) fetchToken(addr string) (string, error) {
 	done := make(chan error, 1)
 	go func() { // the app's function may ignore ctx, or call Close
 		var err error
-		panicked := guard(func() { token, err = c.opts.Tokens(ctx) })
+		panicked := catchPanic(func() { token, err = c.opts.Tokens(ctx) })
 		done <- errors.Join(err, panicked)
 	}()
 
@@ -181,40 +181,40 @@ func (c *Client) fetchToken(addr string) (string, error) {
 	}
 }
 
-func (c *Client) hello(token string) []byte {
+func (c *Client) buildHelloFrame(token string) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.tries++
+	c.helloCount++
 	c.token = token
 	h := protocol.Hello{V: protocol.Version, Name: c.opts.Name, HasName: c.opts.Name != "", Token: token, HasToken: token != "",
-		Ref: c.ref, Attempt: c.tries}
+		Ref: c.ref, Attempt: c.helloCount}
 	if c.stats.Connects > 0 {
 		h.Session = c.welcome.Session
-		h.Seen = c.seen.list(len(h.Name) + len(h.Token) + len(h.Session))
+		h.Seen = c.seen.offsetsForHello(len(h.Name) + len(h.Token) + len(h.Session))
 	} else if c.opts.Resume {
 		h.Session = "last"
 	}
 	return protocol.AppendHello(nil, h)
 }
 
-// mayRenew reports whether another login is worth trying after a final GOAWAY. It is when the token has expired, and Options.Tokens has
-// not been asked since.
-func (c *Client) mayRenew(g *GoawayError) bool {
-	if g.Code != protocol.CodeExpiredToken || c.opts.Tokens == nil || c.expired == g {
+// allowTokenRenewal reports whether another login is worth trying after a final GOAWAY. It is when the token has expired, and
+// Options.Tokens has not been asked since. In that case it remembers the GOAWAY, so that only one more login is tried.
+func (c *Client) allowTokenRenewal(g *GoawayError) bool {
+	if g.Code != protocol.CodeExpiredToken || c.opts.Tokens == nil || c.expiredTokenError == g {
 		return false
 	}
-	c.expired = g
+	c.expiredTokenError = g
 	return true
 }
 
-// welcomed makes l the client's connection after a successful login. It finds out whether the session was resumed or is new, and sends
+// handleWelcome makes l the client's connection after a successful login. It finds out whether the session was resumed or is new, and sends
 // the open calls.
-func (c *Client) welcomed(l *link, w protocol.Welcome) error {
+func (c *Client) handleWelcome(l *link, w protocol.Welcome) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.closing {
+	if c.isClosing {
 		return ErrClosed
 	}
 	if w.HeartbeatMS > 0 {
@@ -226,16 +226,16 @@ func (c *Client) welcomed(l *link, w protocol.Welcome) error {
 		missed[m.Topic] = m.Missed
 	}
 
-	l.outstanding = outstanding
+	l.maxOpenCalls = defaultMaxOpenCalls
 	if w.Limits.Outstanding > 0 {
-		l.outstanding = int(min(w.Limits.Outstanding, 1<<16))
+		l.maxOpenCalls = int(min(w.Limits.Outstanding, 1<<16))
 	}
 
 	c.stats.Connects++
 	first := c.stats.Connects == 1
 	resumed := w.Resumed && !first
 	if resumed {
-		c.seen.resumed(missed)
+		c.seen.pruneAfterResume(missed)
 	} else {
 		c.stats.Sessions++
 		clear(c.seen)
@@ -244,62 +244,62 @@ func (c *Client) welcomed(l *link, w protocol.Welcome) error {
 	c.ref = max(c.ref, w.Ref) // an app that was restarted may get a session in which higher refs were used
 	c.welcome = w
 	c.link = l
-	c.failure = nil
-	c.pace.setLimits(w.Limits)
-	c.ping(l) // for the clock
-	c.book.connected(l.addr)
-	c.book.learn(w.Addrs, w.Owner, l.addr) // now, because a node that crashes cannot send them in a GOAWAY
+	c.lastConnError = nil
+	c.limiter.setLimits(w.Limits)
+	c.sendPing(l) // for the clock
+	c.book.recordConnected(l.addr)
+	c.book.learnAddrs(w.Addrs, w.Owner, l.addr) // now, because a node that crashes cannot send them in a GOAWAY
 
 	if first {
 		close(c.ready)
 	}
 
 	c.opts.Logger.Debug("logged in", "addr", l.addr, "node", w.Node, "player", w.Player, "resumed", resumed)
-	c.notes.tell(noteOf(c.opts.OnConnect,
+	c.callbacks.enqueueOrDrop(bindCallback(c.opts.OnConnect,
 		Connected{Node: w.Node, Addr: l.addr, Resumed: w.Resumed, Degraded: w.Degraded, Missed: maps.Clone(missed)}))
-	c.restoreRooms(resumed, missed)
-	c.flush()
+	c.rejoinRooms(resumed, missed)
+	c.sendQueuedCalls()
 	return nil
 }
 
-// disconnected removes the connection after it broke. It returns why the client must end, or nil when it should reconnect.
-func (c *Client) disconnected(l *link, cause error) error {
+// handleDisconnect removes the connection after it broke. It returns why the client must end, or nil when it should reconnect.
+func (c *Client) handleDisconnect(l *link, cause error) (fatal error) {
 	l.conn.Close()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	c.link = nil
-	c.failure = cause
-	c.dropConnection()
-	if c.closing || c.ctx.Err() != nil {
+	c.lastConnError = cause
+	c.dropConnectionBoundCalls()
+	if c.isClosing || c.ctx.Err() != nil {
 		return ErrClosed
 	}
 
 	c.opts.Logger.Debug("connection ended", "addr", l.addr, "err", cause)
-	c.notes.tell(noteOf(c.opts.OnDisconnect, cause))
+	c.callbacks.enqueueOrDrop(bindCallback(c.opts.OnDisconnect, cause))
 	if g, ok := errors.AsType[*GoawayError](cause); ok && g.Final() {
 		return g
 	}
 	return nil
 }
 
-// goaway turns a GOAWAY into an error and remembers the other nodes that it names.
-func (c *Client) goaway(l *link, f protocol.Goaway) error {
-	c.book.learn(f.Addrs, "", l.addr)
-	retry := time.Duration(min(max(f.RetryMS, -1), maxRetry.Milliseconds())) * time.Millisecond
+// handleGoaway turns a GOAWAY into an error and remembers the other nodes that it names.
+func (c *Client) handleGoaway(l *link, f protocol.Goaway) error {
+	c.book.learnAddrs(f.Addrs, "", l.addr)
+	retry := time.Duration(min(max(f.RetryMS, -1), maxRetryDelay.Milliseconds())) * time.Millisecond
 	return &GoawayError{Code: f.Code, Reason: f.Reason, Retry: retry, Addrs: f.Addrs}
 }
 
-// closing is a connection that knows when it is really closed: Close returns only then, also if another goroutine called it first.
+// closeOnceConn is a connection that knows when it is really closed: Close returns only then, also if another goroutine called it first.
 // The client opens the next connection after that. If both were open for a moment, the server could take the old one for the newer.
-type closing struct {
+type closeOnceConn struct {
 	net.Conn
 	close func() error
 }
 
-func (c *closing) Close() error { return c.close() }
+func (c *closeOnceConn) Close() error { return c.close() }
 
-// closeOn closes the connection when ctx ends. The returned function cancels that.
-func closeOn(ctx context.Context, conn net.Conn) func() bool {
+// closeOnCancel closes the connection when ctx ends. The returned function cancels that.
+func closeOnCancel(ctx context.Context, conn net.Conn) func() bool {
 	return context.AfterFunc(ctx, func() { conn.Close() })
 }

@@ -16,65 +16,65 @@ import (
 )
 
 const (
-	maxOut   = 1 << 20  // bytes that may wait to be written; with more, casts fail with ErrOverflow
-	keepBuf  = 32 << 10 // larger buffers are freed when they are empty
-	firstBuf = 2 << 10
+	maxUnwrittenBytes  = 1 << 20  // bytes that may wait to be written; with more, casts fail with ErrOverflow
+	maxIdleBufferBytes = 32 << 10 // larger buffers are freed when they are empty
+	minReadBufferBytes = 2 << 10
 )
 
 var errSilent = errors.New("server is silent, and does not answer a ping")
 
-// answerSoon is how long the server may be silent while a call is open. Then the client sends a PING. This finds dead machines fast: a
+// replyTimeout is how long the server may be silent while a call is open. Then the client sends a PING. This finds dead machines fast: a
 // machine that lost its power closes no connection, but within seconds another node serves its players.
 //
-// From that PING until the next answer, slowSoon takes its place. The PINGs and reconnects of a crowd make a slow node slower.
-const answerSoon, slowSoon = 1500 * time.Millisecond, 2500 * time.Millisecond
+// From that PING until the next answer, slowReplyTimeout applies instead. The PINGs and reconnects of a crowd make a slow node slower.
+const replyTimeout, slowReplyTimeout = 1500 * time.Millisecond, 2500 * time.Millisecond
 
-// patience is how long the server may be silent before the client sends a PING, or gives up. The caller holds the client's mutex.
-func (l *link) patience() time.Duration {
+// readTimeout is how long the server may be silent before the client sends a PING, or gives up. The caller holds the client's mutex.
+func (l *link) readTimeout() time.Duration {
 	switch {
-	case l.open == 0:
+	case l.openCalls == 0:
 		return l.heartbeat
 	case l.isSlow:
-		return min(slowSoon, l.heartbeat)
+		return min(slowReplyTimeout, l.heartbeat)
 	}
-	return min(answerSoon, l.heartbeat)
+	return min(replyTimeout, l.heartbeat)
 }
 
 // link is one connection. Only the client's run goroutine reads. The client's mutex guards the fields from out on.
 type link struct {
-	conn      net.Conn
-	addr      string
-	since     time.Time
-	heartbeat time.Duration
+	conn        net.Conn
+	addr        string
+	connectedAt time.Time
+	heartbeat   time.Duration
 
 	in bytes.Buffer // has been read but not handled yet
 
-	out     []byte // bytes to be written
-	writing bool
+	out       []byte // bytes to be written
+	isWriting bool
 
-	open, outstanding int  // calls that wait for the server's answer, and how many it allows
-	openBytes         int  // of their payloads
-	isSlow            bool // an open call has caused a PING, and no call was answered since
+	openCalls, maxOpenCalls int  // calls that wait for the server's answer, and how many it allows
+	openBytes               int  // of their payloads
+	isSlow                  bool // an open call has caused a PING, and no call was answered since
 }
 
-// send adds a frame to the bytes to be written, and starts the writer if there is none. The caller holds the mutex.
-func (c *Client) send(l *link, appendTo func([]byte) []byte) {
+// queueFrame adds a frame to the bytes to be written, and starts the writer if there is none. The caller holds the mutex.
+func (c *Client) queueFrame(l *link, appendTo func([]byte) []byte) {
 	l.out = appendTo(l.out)
-	if !l.writing {
-		l.writing = true
-		c.tasks.Go(func() { c.write(l) })
+	if !l.isWriting {
+		l.isWriting = true
+		c.writers.Go(func() { c.writeLoop(l) })
 	}
 }
 
-// write writes until nothing is left. Frames that are added during a write go out together in the next one. If a write fails, it closes
+// writeLoop writes until nothing is left. Frames that are added during a write go out together in the next one. If a write fails, it closes
 // the connection, and the reader notices that.
-func (c *Client) write(l *link) {
+func (c *Client) writeLoop(l *link) {
 	var spare []byte
 	for {
 		c.mu.Lock()
 		if len(l.out) == 0 {
-			l.writing = false
-			if l.out == nil && cap(spare) <= keepBuf {
+			l.isWriting = false
+			if l.out == nil && cap(spare) <= maxIdleBufferBytes {
 				l.out = spare
 			}
 			c.mu.Unlock()
@@ -89,19 +89,19 @@ func (c *Client) write(l *link) {
 		if _, err := l.conn.Write(batch); err != nil {
 			c.opts.Logger.Debug("write failed", "addr", l.addr, "err", err)
 			l.conn.Close()
-			return // writing stays true, so that no writer starts again for a dead connection
+			return // isWriting stays true, so that no writer starts again for a dead connection
 		}
 
 		spare = batch[:0]
-		if cap(spare) > keepBuf {
+		if cap(spare) > maxIdleBufferBytes {
 			spare = nil
 		}
 	}
 }
 
-// next returns the body of the next frame. It aliases the buffer and is valid until the next call of next. After a timeout the buffer is
-// complete, so next may be called again.
-func (l *link) next() ([]byte, error) {
+// readFrame returns the body of the next frame. It aliases the buffer and is valid until the next call. After a timeout the buffer is
+// intact, so readFrame may be called again.
+func (l *link) readFrame() ([]byte, error) {
 	for {
 		need := 4
 		if have := l.in.Bytes(); len(have) >= 4 {
@@ -114,19 +114,19 @@ func (l *link) next() ([]byte, error) {
 				return l.in.Next(need)[4:], nil
 			}
 		}
-		if err := l.fill(need); err != nil {
+		if err := l.fillReadBuffer(need); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// fill reads once from the socket. It makes room for a frame of need bytes first.
-func (l *link) fill(need int) error {
-	if l.in.Len() == 0 && l.in.Cap() > keepBuf {
+// fillReadBuffer reads once from the socket. It makes room for a frame of frameBytes first.
+func (l *link) fillReadBuffer(frameBytes int) error {
+	if l.in.Len() == 0 && l.in.Cap() > maxIdleBufferBytes {
 		l.in = bytes.Buffer{}
 	}
 
-	l.in.Grow(max(need, firstBuf) - l.in.Len())
+	l.in.Grow(max(frameBytes, minReadBufferBytes) - l.in.Len())
 	room := l.in.AvailableBuffer()
 	n, err := l.conn.Read(room[:cap(room)])
 	if n == 0 {
@@ -137,23 +137,23 @@ func (l *link) fill(need int) error {
 	return nil
 }
 
-// serve handles the server's frames until the connection ends. The error says why it ended.
-func (c *Client) serve(l *link) error {
-	stop := closeOn(c.ctx, l.conn)
+// readLoop handles the server's frames until the connection ends. The error says why it ended.
+func (c *Client) readLoop(l *link) error {
+	stop := closeOnCancel(c.ctx, l.conn)
 	defer stop()
 
 	pinged := false
 	for {
 		c.mu.Lock()
-		if !c.closing { // when closing, Close has set its own deadline for the last frames
-			_ = l.conn.SetReadDeadline(time.Now().Add(l.patience()))
+		if !c.isClosing { // when closing, Close has set its own deadline for the last frames
+			_ = l.conn.SetReadDeadline(time.Now().Add(l.readTimeout()))
 		}
 		c.mu.Unlock()
-		body, err := l.next()
+		body, err := l.readFrame()
 		if err == nil {
-			pinged, err = false, c.handle(l, body)
+			pinged, err = false, c.handleFrame(l, body)
 		} else if errors.Is(err, os.ErrDeadlineExceeded) {
-			pinged, err = true, c.silent(l, pinged)
+			pinged, err = true, c.handleReadTimeout(l, pinged)
 		}
 		if err != nil {
 			return err
@@ -161,20 +161,20 @@ func (c *Client) serve(l *link) error {
 	}
 }
 
-// silent answers a silence of the server with a PING, unless the connection has to end.
-func (c *Client) silent(l *link, hasPinged bool) error {
+// handleReadTimeout answers a silence of the server with a PING, unless the connection has to end.
+func (c *Client) handleReadTimeout(l *link, hasPinged bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if hasPinged || c.closing {
+	if hasPinged || c.isClosing {
 		return errSilent
 	}
-	l.isSlow = l.open > 0
-	c.ping(l)
+	l.isSlow = l.openCalls > 0
+	c.sendPing(l)
 	return nil
 }
 
-// handle handles one frame. It ignores unknown kinds, so that later versions of the server can add some.
-func (c *Client) handle(l *link, body []byte) error {
+// handleFrame ignores unknown kinds, so that later versions of the server can add some.
+func (c *Client) handleFrame(l *link, body []byte) error {
 	if err := protocol.CheckFrame(body); err != nil {
 		return fmt.Errorf("frame from server: %w", err)
 	}
@@ -185,20 +185,20 @@ func (c *Client) handle(l *link, body []byte) error {
 	case protocol.KindReply:
 		var f protocol.Reply
 		if f, ok = protocol.ParseReply(body); ok {
-			c.replied(l, f.Ref, f.Status, f.Payload)
+			c.handleReply(l, f.Ref, f.Status, f.Payload)
 		}
 
 	case protocol.KindPush:
 		var f protocol.Push
 		if f, ok = protocol.ParsePush(body); ok {
-			c.pushed(&f)
+			c.handlePush(&f)
 		}
 
 	case protocol.KindPing:
 		var t []byte
 		if t, ok = protocol.ParsePing(body); ok {
 			c.mu.Lock()
-			c.send(l, func(dst []byte) []byte { return protocol.AppendPong(dst, t) })
+			c.queueFrame(l, func(dst []byte) []byte { return protocol.AppendPong(dst, t) })
 			c.mu.Unlock()
 		}
 
@@ -207,9 +207,9 @@ func (c *Client) handle(l *link, body []byte) error {
 		if t, ok = protocol.ParsePong(body); ok {
 			now, _ := protocol.PongTime(body)
 			c.mu.Lock()
-			c.clock.pong(t, now)
-			if c.clock.isInDoubt && !l.isSlow { // a slow node explains a slow PONG
-				c.ping(l)
+			c.clock.updateFromPong(t, now)
+			if c.clock.needsRemeasure && !l.isSlow { // a slow node explains a slow PONG
+				c.sendPing(l)
 			}
 			c.mu.Unlock()
 		}
@@ -217,7 +217,7 @@ func (c *Client) handle(l *link, body []byte) error {
 	case protocol.KindGoaway:
 		var f protocol.Goaway
 		if f, ok = protocol.ParseGoaway(body); ok {
-			return c.goaway(l, f)
+			return c.handleGoaway(l, f)
 		}
 	default: // a frame that a later version of the server has added
 	}
@@ -228,15 +228,15 @@ func (c *Client) handle(l *link, body []byte) error {
 	return nil
 }
 
-func (c *Client) pushed(f *protocol.Push) {
+func (c *Client) handlePush(f *protocol.Push) {
 	c.mu.Lock()
-	topic, fresh, missing := c.seen.accept(f.Topic, f.Offset)
+	topic, fresh, missing := c.seen.recordPushOffset(f.Topic, f.Offset)
 	isDuplicate := !fresh && string(f.Event) != "state" // a state may have the offset of the last push
 	if isDuplicate {
 		c.stats.Duplicates++
 	} else if missing > 0 {
 		c.stats.Gaps++
-		c.notes.tell(noteOf(c.opts.OnGap, Gap{Topic: topic, From: missing, To: f.Offset - 1}))
+		c.callbacks.enqueueOrDrop(bindCallback(c.opts.OnGap, Gap{Topic: topic, From: missing, To: f.Offset - 1}))
 	}
 	c.mu.Unlock()
 
@@ -245,9 +245,10 @@ func (c *Client) pushed(f *protocol.Push) {
 	}
 	if c.opts.OnPush != nil {
 		payload := append([]byte(nil), f.Payload...)
-		c.notes.push(c.ctx, noteOf(c.opts.OnPush, Push{Topic: topic, Offset: f.Offset, Event: string(f.Event), Payload: payload}))
+		c.callbacks.enqueuePushOrWait(c.ctx,
+			bindCallback(c.opts.OnPush, Push{Topic: topic, Offset: f.Offset, Event: string(f.Event), Payload: payload}))
 	}
 	if string(f.Event) == delta.Event {
-		c.synced(topic, f.Payload)
+		c.handleSyncPush(topic, f.Payload)
 	}
 }

@@ -85,17 +85,17 @@ type Gap struct {
 }
 
 func (o Options) withDefaults() (Options, error) {
-	given := 0
+	identities := 0
 	for _, is := range []bool{o.Name != "", o.Token != "", o.Tokens != nil, o.Guest} {
 		if is {
-			given++
+			identities++
 		}
 	}
 
 	switch {
-	case given == 0:
+	case identities == 0:
 		return o, errors.New("client: one of Name, Token, Tokens and Guest is needed")
-	case given > 1:
+	case identities > 1:
 		return o, errors.New("client: Name, Token, Tokens and Guest exclude each other")
 	case o.Name != "" && !protocol.ValidPlayer(o.Name):
 		return o, errors.New("client: Name: want 1-64 of A-Za-z0-9_.-")

@@ -255,25 +255,25 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 }
 
 func TestPushesBeforeTheJoinsAnswer(t *testing.T) {
-	st := streams{}
-	st.accept([]byte("chat:a"), 8)
-	st.accept([]byte("chat:a"), 9)
-	st.joined("chat:a", 7, 0)
-	if _, fresh, missing := st.accept([]byte("chat:a"), 10); !fresh || missing != 0 {
+	st := topicOffsets{}
+	st.recordPushOffset([]byte("chat:a"), 8)
+	st.recordPushOffset([]byte("chat:a"), 9)
+	st.recordJoinOffset("chat:a", 7, 0)
+	if _, fresh, missing := st.recordPushOffset([]byte("chat:a"), 10); !fresh || missing != 0 {
 		t.Fatal("offset 10 after 9 is neither a duplicate nor a gap")
 	}
 }
 
 func TestSeenFitsIntoAHello(t *testing.T) {
-	st := streams{}
+	st := topicOffsets{}
 	for i := range maxStreams {
-		st.accept([]byte("trivia:"+strings.Repeat("x", 50)+string(rune('a'+i%26))+string(rune('a'+i/26))), 1<<60)
+		st.recordPushOffset([]byte("trivia:"+strings.Repeat("x", 50)+string(rune('a'+i%26))+string(rune('a'+i/26))), 1<<60)
 	}
-	st.accept(nil, 7) // one topic more than the client remembers
+	st.recordPushOffset(nil, 7) // one topic more than the client remembers
 	delete(st, st.anyTopic())
-	st.accept(nil, 7)
+	st.recordPushOffset(nil, 7)
 	h := protocol.Hello{V: 1, HasToken: true, Token: strings.Repeat("t", 1000), Session: strings.Repeat("s", 64)}
-	h.Seen = st.list(1064)
+	h.Seen = st.offsetsForHello(1064)
 	if n := len(protocol.AppendHello(nil, h)) - 4; n > protocol.MaxFrameHello || n < protocol.MaxFrameHello/2 {
 		t.Fatalf("hello of %d bytes", n)
 	}
@@ -282,7 +282,7 @@ func TestSeenFitsIntoAHello(t *testing.T) {
 	}
 }
 
-func (s streams) anyTopic() string {
+func (s topicOffsets) anyTopic() string {
 	for topic := range s {
 		return topic
 	}

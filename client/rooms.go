@@ -11,52 +11,53 @@ import (
 
 // room is a topic that the player has joined, or is joining or leaving. The client's mutex guards it.
 type room struct {
-	isWanted bool   // the app's last word was join, not leave
-	isMember bool   // as far as the server has answered
-	join     []byte // the payload of the join that the server accepted, to be repeated in a new session
+	isWanted    bool   // the app's last request was join, not leave
+	isMember    bool   // as far as the server has answered
+	joinPayload []byte // the payload of the join that the server accepted, to be repeated in a new session
 
-	mirror  delta.Mirror
-	asking  *Pending      // the last call for the whole view
-	hasView chan struct{} // closed when the mirror has a view
+	mirror      delta.Mirror
+	viewRequest *Pending      // the last call for the whole view
+	viewReady   chan struct{} // closed when the mirror has a view
 }
 
-// noteWish notes a join or leave when the app asks for it. So the app's newest wish counts, whichever answers are still on their way.
-func (c *Client) noteWish(k *Pending, hasPayload bool) {
-	isJoin := k.event == "join"
-	if !isJoin && k.event != "leave" {
+// recordJoinOrLeaveIntent records a join or leave when the app asks for it. So the app's newest request counts, whichever answers are still
+// on their way.
+func (c *Client) recordJoinOrLeaveIntent(call *Pending, hasPayload bool) {
+	isJoin := call.event == "join"
+	if !isJoin && call.event != "leave" {
 		return
 	}
-	if isJoin && c.rooms[k.topic] == nil {
-		c.rooms[k.topic] = &room{hasView: make(chan struct{})}
+	if isJoin && c.rooms[call.topic] == nil {
+		c.rooms[call.topic] = &room{viewReady: make(chan struct{})}
 	}
 
-	k.room = c.rooms[k.topic]
-	if k.room == nil {
+	call.room = c.rooms[call.topic]
+	if call.room == nil {
 		return
 	}
 
-	k.room.isWanted = isJoin
+	call.room.isWanted = isJoin
 	switch {
 	case !isJoin:
-		k.room.join = nil
-	case !hasPayload && k.room.join != nil:
-		k.payload = k.room.join
+		call.room.joinPayload = nil
+	case !hasPayload && call.room.joinPayload != nil:
+		call.payload = call.room.joinPayload
 	}
 }
 
-// noteOutcome notes the end of a join or leave.
-func (c *Client) noteOutcome(k *Pending, answer []byte, err error) {
-	r := k.room
+// applyJoinOrLeaveResult updates the room and its offset when a join or leave has ended.
+func (c *Client) applyJoinOrLeaveResult(call *Pending, answer []byte, err error) {
+	r := call.room
 	if err == nil {
-		r.isMember = k.event == "join"
+		r.isMember = call.event == "join"
 	}
 
 	if err == nil && r.isMember {
 		if r.isWanted {
-			r.join = k.payload
+			r.joinPayload = call.payload
 		}
-		if offset, ok := offsetOf(answer); ok {
-			c.seen.joined(k.topic, offset, k.before)
+		if offset, ok := parseJoinOffset(answer); ok {
+			c.seen.recordJoinOffset(call.topic, offset, call.offsetAtSend)
 		}
 	}
 
@@ -64,76 +65,77 @@ func (c *Client) noteOutcome(k *Pending, answer []byte, err error) {
 		return
 	}
 
-	delete(c.seen, k.topic)
-	if !c.isChanging(r) {
-		delete(c.rooms, k.topic)
-		if k.origin == byRejoin && c.ctx.Err() == nil {
-			c.notes.tell(noteOf(c.opts.OnTopicLost, TopicLost{Topic: k.topic, Err: err}))
+	delete(c.seen, call.topic)
+	if !c.hasPendingJoinOrLeave(r) {
+		delete(c.rooms, call.topic)
+		if call.origin == byRejoin && c.ctx.Err() == nil {
+			c.callbacks.enqueueOrDrop(bindCallback(c.opts.OnTopicLost, TopicLost{Topic: call.topic, Err: err}))
 		}
 	}
 }
 
-// isChanging reports whether a join or leave of the room is open.
-func (c *Client) isChanging(r *room) bool {
-	return slices.ContainsFunc(c.calls, func(k *Pending) bool { return k.room == r })
+// hasPendingJoinOrLeave reports whether a join or leave of the room is open.
+func (c *Client) hasPendingJoinOrLeave(r *room) bool {
+	return slices.ContainsFunc(c.calls, func(call *Pending) bool { return call.room == r })
 }
 
-func offsetOf(answer []byte) (offset uint64, ok bool) {
+func parseJoinOffset(answer []byte) (offset uint64, ok bool) {
 	f := game.Payload(answer).Fields()
 	n := f.Int("offset")
 	return uint64(n), f.Err() == nil && n >= 0
 }
 
-// dropConnection removes the calls that end with their connection: casts, those whose callers have given up, and the client's own joins.
-// The next WELCOME says which joins are needed.
-func (c *Client) dropConnection() {
-	for _, k := range slices.Clone(c.calls) {
-		k.isSent = false
-		if k.origin == byRejoin {
-			k.room = nil
+// dropConnectionBoundCalls removes the calls that end with their connection: casts, those whose callers have given up, and the client's own
+// joins. The next WELCOME says which joins are needed.
+func (c *Client) dropConnectionBoundCalls() {
+	for _, call := range slices.Clone(c.calls) {
+		call.isSent = false
+		if call.origin == byRejoin {
+			call.room = nil
 		}
-		if k.isOver || k.origin == byRejoin {
-			c.settle(k, nil, ErrNotConnected)
+		if call.isDone || call.origin == byRejoin {
+			c.dequeueAndCompleteCall(call, nil, ErrNotConnected)
 		}
 	}
 }
 
-// dropSession ends the calls that were sent in a lost session, because nobody knows whether they were executed. Joins and leaves are
-// different: a new session has left every room, and a join can be repeated as a new call.
-func (c *Client) dropSession() {
-	for _, k := range slices.Clone(c.calls) {
+// endCallsOfLostSession ends the calls that were sent in a lost session, because nobody knows whether they were executed. Joins and leaves
+// are different: a new session has left every room, and a join can be repeated as a new call.
+func (c *Client) endCallsOfLostSession() {
+	for _, call := range slices.Clone(c.calls) {
 		switch {
-		case k.room != nil && k.event == "leave":
-			c.settle(k, protocol.AppendMap(nil, 0), nil)
-		case k.room != nil && k.room.isWanted:
-			k.ref = 0
-			k.refusal = nil
-		case k.room != nil || k.ref != 0:
-			c.settle(k, nil, ErrSessionLost)
+		case call.room != nil && call.event == "leave":
+			c.dequeueAndCompleteCall(call, protocol.AppendMap(nil, 0), nil)
+		case call.room != nil && call.room.isWanted:
+			call.ref = 0
+			call.refusal = nil
+		case call.room != nil || call.ref != 0:
+			c.dequeueAndCompleteCall(call, nil, ErrSessionLost)
 		}
 	}
 }
 
-// restoreRooms makes the session of a new connection agree with the app's wishes. member has the topics that the session is in.
-func (c *Client) restoreRooms(isResumed bool, member map[string]bool) {
+// rejoinRooms makes the session of a new connection agree with the joins and leaves that the app has requested. sessionTopics has the
+// topics that the session is in.
+func (c *Client) rejoinRooms(isResumed bool, sessionTopics map[string]bool) {
 	for topic, r := range c.rooms {
-		_, r.isMember = member[topic]
+		_, r.isMember = sessionTopics[topic]
 	}
 	if !isResumed {
-		c.dropSession()
+		c.endCallsOfLostSession()
 	}
 
 	for _, topic := range slices.Backward(slices.Sorted(maps.Keys(c.rooms))) {
 		switch r := c.rooms[topic]; {
-		case r.isMember || c.isChanging(r):
+		case r.isMember || c.hasPendingJoinOrLeave(r):
 		case !r.isWanted:
 			delete(c.rooms, topic)
 		default:
-			k := &Pending{topic: topic, event: "join", payload: r.join, origin: byRejoin, room: r, done: make(chan struct{})}
-			if k.payload == nil {
-				k.payload = protocol.AppendMap(nil, 0)
+			call := &Pending{topic: topic, event: "join", payload: r.joinPayload, origin: byRejoin, room: r, done: make(chan struct{})}
+			if call.payload == nil {
+				call.payload = protocol.AppendMap(nil, 0)
 			}
-			c.begin(c.ctx, k, 0) // before the calls that need it
+			c.enqueueCall(c.ctx, call, 0) // before the calls that need it
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (c *Client) State(ctx context.Context, topic string) (game.Payload, error) 
 	defer cancel()
 
 	select {
-	case <-r.hasView:
+	case <-r.viewReady:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("state of %s: %w", topic, ctx.Err())
 	case <-c.done:
@@ -43,15 +43,15 @@ func (c *Client) State(ctx context.Context, topic string) (game.Payload, error) 
 	return r.mirror.View(), nil
 }
 
-// synced handles a push "sync".
-func (c *Client) synced(topic string, payload []byte) {
-	if s := c.takeSync(topic, payload); s != nil {
-		c.notes.push(c.ctx, noteOf(c.opts.OnSync, *s))
+// handleSyncPush applies a push "sync" and queues Options.OnSync.
+func (c *Client) handleSyncPush(topic string, payload []byte) {
+	if s := c.applySyncDelta(topic, payload); s != nil {
+		c.callbacks.enqueuePushOrWait(c.ctx, bindCallback(c.opts.OnSync, *s))
 	}
 }
 
-// takeSync changes a room's mirror, or asks for the whole view after a gap. It returns what Options.OnSync has to get, if anything.
-func (c *Client) takeSync(topic string, payload []byte) *Sync {
+// applySyncDelta changes a room's mirror, or asks for the whole view after a gap. It returns what Options.OnSync has to get, if anything.
+func (c *Client) applySyncDelta(topic string, payload []byte) *Sync {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -62,14 +62,14 @@ func (c *Client) takeSync(topic string, payload []byte) *Sync {
 
 	hadView := r.mirror.HasView()
 	changes, err := r.mirror.Take(payload)
-	if err != nil && !slices.Contains(c.calls, r.asking) {
-		r.asking = &Pending{topic: topic, event: delta.Event, payload: protocol.AppendMap(nil, 0), done: make(chan struct{})}
-		c.begin(c.ctx, r.asking, len(c.calls))
-		c.flush()
+	if err != nil && !slices.Contains(c.calls, r.viewRequest) {
+		r.viewRequest = &Pending{topic: topic, event: delta.Event, payload: protocol.AppendMap(nil, 0), done: make(chan struct{})}
+		c.enqueueCall(c.ctx, r.viewRequest, len(c.calls))
+		c.sendQueuedCalls()
 	}
 
 	if !hadView && r.mirror.HasView() {
-		close(r.hasView)
+		close(r.viewReady)
 	}
 	if changes == nil || c.opts.OnSync == nil {
 		return nil

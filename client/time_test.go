@@ -268,7 +268,7 @@ func TestSlowCallbackStopsReadingAndLosesNothing(t *testing.T) {
 		}()
 		time.Sleep(time.Second)
 		c.mu.Lock()
-		read := c.seen.position("")
+		read := c.seen.lastOffset("")
 		c.mu.Unlock()
 		if read > 6 {
 			t.Fatalf("%d pushes read with a queue of 4", read)
@@ -323,18 +323,18 @@ func TestASlowNodeIsNotPestered(t *testing.T) {
 		}
 		r := goCall(t.Context(), c, "slow")
 		ref := p.call().Ref
-		sent := pingAfter(answerSoon)
-		time.Sleep(slowSoon - time.Millisecond)
+		sent := pingAfter(replyTimeout)
+		time.Sleep(slowReplyTimeout - time.Millisecond)
 		p.send(protocol.AppendPong(nil, sent))
-		pingAfter(slowSoon)
+		pingAfter(slowReplyTimeout)
 		p.ok(ref, []byte{9})
 		<-r
 
 		goCall(t.Context(), c, "dead")
 		p.call()
-		pingAfter(answerSoon)
+		pingAfter(replyTimeout)
 		begin := time.Now()
-		if p.ended(); time.Since(begin) != slowSoon {
+		if p.ended(); time.Since(begin) != slowReplyTimeout {
 			t.Errorf("the client left %v after its ping", time.Since(begin))
 		}
 	})

@@ -19,7 +19,7 @@ func (s *stack) testLoadWithFaults(t *testing.T) {
 	// The kill comes first. On a busy machine the pause may last seconds, and then n2 would die as the only holder of its partitions.
 	faults, err := cluster.ParseFaults("500ms:kill n2; 1500ms:stop n3 300ms")
 	if err == nil {
-		faults.Nodes, err = c, faults.Check(c.Names())
+		faults.Nodes, err = c, faults.ResolveNodeNames(c.Names())
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -18,15 +18,15 @@ func Branched(g Game) Game {
 	}
 
 	g.Room = func(id string) Room {
-		if place, ok := branch.PlaceOf(g.Name + ":" + id); ok {
+		if place, ok := branch.ParseTopic(g.Name + ":" + id); ok {
 			return branch.NewRoom(place, room(id).(branch.RoomPart))
 		}
 		return room(id)
 	}
 
 	g.Player = func(id string) part.Player {
-		if place, ok := branch.PlaceOf(g.Name + ":" + id); ok {
-			return &branch.Player{PlayerPart: player(id).(branch.PlayerPart), Place: place}
+		if place, ok := branch.ParseTopic(g.Name + ":" + id); ok {
+			return &branch.Player{PlayerPart: player(id).(branch.PlayerPart), Location: place}
 		}
 		return player(id)
 	}
@@ -50,7 +50,7 @@ func (c *RoomContext) Islands() []Island {
 // CountIsland gives an island up, or counts it again. It returns false if there is none of that name.
 func (c *RoomContext) CountIsland(name string, isCounted bool) bool {
 	all, ok := c.raw.Roster.(*branch.Audience)
-	ok = ok && all.Count(name, isCounted)
+	ok = ok && all.SetIslandCounted(name, isCounted)
 	if ok {
 		c.raw.Changed()
 	}

@@ -99,7 +99,7 @@ func (c *PlayerContext) TallyScore(round string, score int32, label string) bool
 
 // IsAmong reports whether a sum lacks this player.
 func (c *PlayerContext) IsAmong(u Uncounted) bool {
-	return c.raw.Tallies.IsAmong(u) || branch.Lacks(c.raw, u)
+	return c.raw.Tallies.IsAmong(u) || branch.IsLeftOutOfSum(c.raw, u)
 }
 
 // Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash.

@@ -282,7 +282,7 @@ func encoderOf[T any](event string, use codec.Use) *codec.Codec {
 // codecOf is encoderOf for a type that is also decoded.
 func codecOf[T any](event string, use codec.Use) *codec.Codec {
 	c := encoderOf[T](event, use)
-	if !c.Reads() {
+	if !c.CanRead() {
 		panic(fmt.Sprintf("game: %s: %s has a field of type any, and the server cannot know what to read there: use a struct or game.Payload",
 			event, reflect.TypeFor[T]()))
 	}

@@ -26,7 +26,7 @@ var (
 //
 // Check does not check whether text is UTF-8. It neither recurses nor allocates. Its time depends on the values that are really there,
 // never on the lengths that they claim. So a short frame that claims a billion values costs nothing.
-func Check(b []byte) error { return check(b, 0, 1, MaxDepth) }
+func Check(b []byte) error { return checkValue(b, 0, 1, MaxDepth) }
 
 // CheckPayload checks that a client can read a REPLY or PUSH with this payload. names is the length of the push's topic and event, in
 // bytes. The error is ErrLength or one of Check.
@@ -41,12 +41,12 @@ func CheckPayload(p []byte, names int) error {
 	case len(p) == 0:
 		return nil
 	}
-	return check(p, 0, headValues, MaxDepth-1)
+	return checkValue(p, 0, headValues, MaxDepth-1)
 }
 
-// check is Check for the value that begins at i and must fill the rest of b. It may be at most deep levels deep. values is the number of
-// values seen so far, this one included.
-func check(b []byte, i, values, deep int) error {
+// checkValue is Check for the value that begins at i and must fill the rest of b. It may be at most maxDepth levels deep. values is the
+// number of values seen so far, this one included.
+func checkValue(b []byte, i, values, maxDepth int) error {
 	var open [MaxDepth]uint16 // values still to come in each array and map that is open
 	depth := 0
 	left := 1
@@ -89,7 +89,7 @@ func check(b []byte, i, values, deep int) error {
 				n *= 2
 			}
 		} else {
-			h := &heads[c-0xc0]
+			h := &typeHeaders[c-0xc0]
 			if h.shape >= shapeBad {
 				if h.shape == shapeExt {
 					return ErrExt
@@ -105,13 +105,13 @@ func check(b []byte, i, values, deep int) error {
 				continue
 			}
 
-			long := readLength(b[i:], h.size)
+			length := readLength(b[i:], h.size)
 			i += int(h.size)
-			if long > uint64(len(b)-i) {
+			if length > uint64(len(b)-i) {
 				return ErrTruncated
 			}
 
-			n = int(long)
+			n = int(length)
 			if h.shape == shapeText {
 				i += n
 				continue
@@ -121,7 +121,7 @@ func check(b []byte, i, values, deep int) error {
 			}
 		}
 
-		if depth == deep {
+		if depth == maxDepth {
 			return ErrDepth
 		}
 
@@ -157,13 +157,13 @@ func (f *Call) Check(body []byte) bool {
 		return false
 	}
 
-	i := f.head(body)
+	i := f.readHeadFast(body)
 	if i == 0 {
-		c := Cursor{data: body, at: 2}
-		if !f.readHead(&c) {
+		c := Cursor{data: body, pos: 2}
+		if !f.readRefTopicEvent(&c) {
 			return false
 		}
-		i = c.at
+		i = c.pos
 	}
 
 	if body[0] == 0x94 {
@@ -172,7 +172,7 @@ func (f *Call) Check(body []byte) bool {
 	}
 
 	f.Payload = body[i:len(body):len(body)]
-	return check(body, i, 1+5, MaxDepth-1) == nil
+	return checkValue(body, i, 1+5, MaxDepth-1) == nil
 }
 
 // What follows the first byte of a value, for first bytes from 0xc0 to 0xdf.
@@ -185,9 +185,9 @@ const (
 	shapeExt          // a length of size bytes (0: the length is fixed), a type, the data
 )
 
-type head struct{ shape, size uint8 }
+type typeHeader struct{ shape, size uint8 }
 
-var heads = [32]head{
+var typeHeaders = [32]typeHeader{
 	0xc0 - 0xc0: {shapeFixed, 0}, // nil
 	0xc1 - 0xc0: {shapeBad, 0},
 	0xc2 - 0xc0: {shapeFixed, 0}, // false

@@ -16,7 +16,7 @@ import (
 // the cursor does not move. This is safe for all bytes, also for unchecked ones. Returned slices alias the bytes.
 type Cursor struct {
 	data []byte
-	at   int
+	pos  int
 }
 
 // NewCursor returns a cursor at the beginning of b.
@@ -24,102 +24,103 @@ func NewCursor(b []byte) Cursor { return Cursor{data: b} }
 
 // Peek returns the first byte of the next value. At the end it returns 0xc1, which is not the first byte of any value.
 func (c *Cursor) Peek() byte {
-	if c.at < len(c.data) {
-		return c.data[c.at]
+	if c.pos < len(c.data) {
+		return c.data[c.pos]
 	}
 	return 0xc1
 }
 
 // Rest returns the bytes that have not been read yet.
-func (c *Cursor) Rest() []byte { return c.data[c.at:] }
+func (c *Cursor) Rest() []byte { return c.data[c.pos:] }
 
 // Array enters an array and returns the number of its values. The number is never higher than the number of bytes left, so it is safe to
 // allocate for it.
 func (c *Cursor) Array() (n int, ok bool) {
 	if v := c.Peek(); v&0xf0 == 0x90 {
 		n = int(v & 0x0f)
-		if n >= len(c.data)-c.at {
+		if n >= len(c.data)-c.pos {
 			return 0, false
 		}
-		c.at++
+		c.pos++
 		return n, true
 	}
-	return c.long(shapeArray, 1)
+	return c.readLongContainerHeader(shapeArray, 1)
 }
 
 // Map enters a map and returns the number of its pairs. Twice this number is never higher than the number of bytes left.
 func (c *Cursor) Map() (n int, ok bool) {
 	if v := c.Peek(); v&0xf0 == 0x80 {
 		n = int(v & 0x0f)
-		if 2*n >= len(c.data)-c.at {
+		if 2*n >= len(c.data)-c.pos {
 			return 0, false
 		}
-		c.at++
+		c.pos++
 		return n, true
 	}
-	return c.long(shapeMap, 2)
+	return c.readLongContainerHeader(shapeMap, 2)
 }
 
-// long enters an array or map whose count follows its first byte.
-func (c *Cursor) long(shape uint8, each uint64) (n int, ok bool) {
+// readLongContainerHeader enters an array or map whose count follows its first byte.
+func (c *Cursor) readLongContainerHeader(shape uint8, valuesPerElement uint64) (n int, ok bool) {
 	v := c.Peek()
-	if v < 0xc0 || v >= 0xe0 || heads[v-0xc0].shape != shape {
+	if v < 0xc0 || v >= 0xe0 || typeHeaders[v-0xc0].shape != shape {
 		return 0, false
 	}
 
-	size := heads[v-0xc0].size
-	rest := c.data[c.at+1:]
+	size := typeHeaders[v-0xc0].size
+	rest := c.data[c.pos+1:]
 	if int(size) > len(rest) {
 		return 0, false
 	}
 
 	count := readLength(rest, size)
-	if count*each > uint64(len(rest)-int(size)) {
+	if count*valuesPerElement > uint64(len(rest)-int(size)) {
 		return 0, false
 	}
 
-	c.at += 1 + int(size)
+	c.pos += 1 + int(size)
 	return int(count), true
 }
 
 // Uint reads an integer that is not negative, in any encoding. It also accepts a float without a fraction, up to 2⁵³, because engines
 // such as Godot write all numbers as floats.
 func (c *Cursor) Uint() (uint64, bool) {
-	if c.at < len(c.data) {
-		if v := c.data[c.at]; v < 0x80 {
-			c.at++
+	if c.pos < len(c.data) {
+		if v := c.data[c.pos]; v < 0x80 {
+			c.pos++
 			return uint64(v), true
 		}
 	}
 
-	v, negative, size := c.integer()
+	v, negative, size := c.peekInteger()
 	if size == 0 {
-		v, negative, size = c.whole()
+		v, negative, size = c.peekFloatAsInteger()
 	}
 	if size == 0 || negative {
 		return 0, false
 	}
 
-	c.at += size
+	c.pos += size
 	return v, true
 }
 
 // Int reads an integer up to 2⁶³−1. It accepts floats as Uint does.
 func (c *Cursor) Int() (int64, bool) {
-	v, negative, size := c.integer()
+	v, negative, size := c.peekInteger()
 	if size == 0 {
-		v, negative, size = c.whole()
+		v, negative, size = c.peekFloatAsInteger()
 	}
 	if size == 0 || !negative && v > math.MaxInt64 {
 		return 0, false
 	}
-	c.at += size
+	c.pos += size
 	return int64(v), true
 }
 
-// integer returns the next integer in two's complement and the number of bytes it takes. size is 0 when the next value is not an integer.
-func (c *Cursor) integer() (v uint64, negative bool, size int) {
-	rest := c.data[c.at:]
+// peekInteger returns the next integer in two's complement and the number of bytes it takes. size is 0 when the next value is not an
+// integer.
+func (c *Cursor) peekInteger() (v uint64, negative bool, size int) {
+	rest := c.data[c.pos:]
 	if len(rest) == 0 {
 		return 0, false, 0
 	}
@@ -135,7 +136,7 @@ func (c *Cursor) integer() (v uint64, negative bool, size int) {
 		return 0, false, 0
 	}
 
-	size = 1 + int(heads[first-0xc0].size)
+	size = 1 + int(typeHeaders[first-0xc0].size)
 	if size > len(rest) {
 		return 0, false, 0
 	}
@@ -162,28 +163,28 @@ func (c *Cursor) integer() (v uint64, negative bool, size int) {
 	return uint64(s), s < 0, size
 }
 
-// maxWhole is 2⁵³. A 64-bit float represents every whole number up to it exactly, and not all above.
-const maxWhole = 1 << 53
+// maxExactFloatInteger is 2⁵³. A 64-bit float represents every whole number up to it exactly, and not all above.
+const maxExactFloatInteger = 1 << 53
 
-// whole is integer for a float without a fraction.
-func (c *Cursor) whole() (v uint64, negative bool, size int) {
-	at := *c
-	f, ok := at.Float()
-	if !ok || f != math.Trunc(f) || math.Abs(f) > maxWhole {
+// peekFloatAsInteger is peekInteger for a float without a fraction.
+func (c *Cursor) peekFloatAsInteger() (v uint64, negative bool, size int) {
+	ahead := *c
+	f, ok := ahead.Float()
+	if !ok || f != math.Trunc(f) || math.Abs(f) > maxExactFloatInteger {
 		return 0, false, 0
 	}
-	return uint64(int64(f)), f < 0, at.at - c.at
+	return uint64(int64(f)), f < 0, ahead.pos - c.pos
 }
 
 // Float reads a float of 32 or 64 bits. It does not accept integers.
 func (c *Cursor) Float() (float64, bool) {
-	rest := c.data[c.at:]
+	rest := c.data[c.pos:]
 	switch v := c.Peek(); {
 	case v == 0xca && len(rest) >= 5:
-		c.at += 5
+		c.pos += 5
 		return float64(math.Float32frombits(binary.BigEndian.Uint32(rest[1:]))), true
 	case v == 0xcb && len(rest) >= 9:
-		c.at += 9
+		c.pos += 9
 		return math.Float64frombits(binary.BigEndian.Uint64(rest[1:])), true
 	}
 	return 0, false
@@ -192,7 +193,7 @@ func (c *Cursor) Float() (float64, bool) {
 // Bool reads true or false.
 func (c *Cursor) Bool() (v, ok bool) {
 	if first := c.Peek(); first == 0xc2 || first == 0xc3 {
-		c.at++
+		c.pos++
 		return first == 0xc3, true
 	}
 	return false, false
@@ -201,7 +202,7 @@ func (c *Cursor) Bool() (v, ok bool) {
 // Nil reads a nil and reports whether there was one.
 func (c *Cursor) Nil() bool {
 	if c.Peek() == 0xc0 {
-		c.at++
+		c.pos++
 		return true
 	}
 	return false
@@ -209,7 +210,7 @@ func (c *Cursor) Nil() bool {
 
 // Text reads a str or bin. Its bytes need not be UTF-8.
 func (c *Cursor) Text() ([]byte, bool) {
-	rest := c.data[c.at:]
+	rest := c.data[c.pos:]
 	if len(rest) == 0 {
 		return nil, false
 	}
@@ -220,26 +221,26 @@ func (c *Cursor) Text() ([]byte, bool) {
 		if end > len(rest) {
 			return nil, false
 		}
-		c.at += end
+		c.pos += end
 		return rest[1:end:end], true
 	}
 
-	if first < 0xc4 || first > 0xdb || heads[first-0xc0].shape != shapeText {
+	if first < 0xc4 || first > 0xdb || typeHeaders[first-0xc0].shape != shapeText {
 		return nil, false
 	}
 
-	start := 1 + int(heads[first-0xc0].size)
+	start := 1 + int(typeHeaders[first-0xc0].size)
 	if start > len(rest) {
 		return nil, false
 	}
 
-	n := readLength(rest[1:], heads[first-0xc0].size)
+	n := readLength(rest[1:], typeHeaders[first-0xc0].size)
 	if n > uint64(len(rest)-start) {
 		return nil, false
 	}
 
 	end := start + int(n)
-	c.at += end
+	c.pos += end
 	return rest[start:end:end], true
 }
 
@@ -251,17 +252,17 @@ func (c *Cursor) Skip() bool {
 
 // Raw returns the next value as it is encoded.
 func (c *Cursor) Raw() ([]byte, bool) {
-	i, ok := skip(c.data, c.at)
+	i, ok := skipValue(c.data, c.pos)
 	if !ok {
 		return nil, false
 	}
-	v := c.data[c.at:i:i]
-	c.at = i
+	v := c.data[c.pos:i:i]
+	c.pos = i
 	return v, true
 }
 
-// skip returns the end of the value that begins at i.
-func skip(b []byte, i int) (end int, ok bool) {
+// skipValue returns the end of the value that begins at i.
+func skipValue(b []byte, i int) (end int, ok bool) {
 	for left := 1; left > 0; left-- {
 		if i >= len(b) {
 			return 0, false
@@ -283,7 +284,7 @@ func skip(b []byte, i int) (end int, ok bool) {
 			n = uint64(v & 0x1f)
 
 		default:
-			h := heads[v-0xc0]
+			h := typeHeaders[v-0xc0]
 			n = uint64(h.size)
 			if n > uint64(len(b)-i) {
 				return 0, false

@@ -5,38 +5,38 @@ import (
 	"encoding/binary"
 )
 
-// begin reserves the bytes for a frame's length.
-func begin(dst []byte) (b []byte, at int) {
+// beginFrame reserves the bytes for a frame's length.
+func beginFrame(dst []byte) (b []byte, frameStart int) {
 	return append(dst, 0, 0, 0, 0), len(dst)
 }
 
-// end writes the length of the frame that begins at at.
-func end(dst []byte, at int) []byte {
-	binary.BigEndian.PutUint32(dst[at:], uint32(len(dst)-at-LengthSize))
+// finishFrame writes the length of the frame that begins at frameStart.
+func finishFrame(dst []byte, frameStart int) []byte {
+	binary.BigEndian.PutUint32(dst[frameStart:], uint32(len(dst)-frameStart-LengthSize))
 	return dst
 }
 
 // AppendCall appends a CALL frame. payload is one encoded value; an empty payload becomes nil.
 func AppendCall[T, E ~string | ~[]byte](dst []byte, ref uint64, topic T, event E, payload []byte) []byte {
-	dst, at := begin(dst)
+	dst, at := beginFrame(dst)
 	dst = append(dst, 0x95, byte(KindCall))
 	dst = AppendUint(dst, ref)
 	dst = AppendStr(dst, topic)
 	dst = AppendStr(dst, event)
-	return end(appendPayload(dst, payload), at)
+	return finishFrame(appendPayload(dst, payload), at)
 }
 
 // AppendReply appends a REPLY frame with status ok. payload is one encoded value; an empty payload becomes nil.
 func AppendReply(dst []byte, ref uint64, payload []byte) []byte {
-	dst, at := begin(dst)
+	dst, at := beginFrame(dst)
 	dst = append(dst, 0x94, byte(KindReply))
 	dst = AppendUint(dst, ref)
 	dst = append(dst, 0xa2, 'o', 'k')
-	return end(appendPayload(dst, payload), at)
+	return finishFrame(appendPayload(dst, payload), at)
 }
 
-// retryDefault is the retry_ms when the caller does not name one, in milliseconds.
-const retryDefault = 250
+// defaultRetryMS is the retry_ms when the caller does not name one, in milliseconds.
+const defaultRetryMS = 250
 
 // AppendReplyError appends a REPLY frame that says why a call failed. The frame contains retry_ms only when the code is of class retry.
 // So clients can retry correctly without a table of codes. retryMS below 0 means the default.
@@ -45,52 +45,52 @@ func AppendReplyError(dst []byte, ref uint64, code Code, message string, retryMS
 	case code.Class() != ClassRetry:
 		retryMS = -1
 	case retryMS < 0:
-		retryMS = retryDefault
+		retryMS = defaultRetryMS
 	}
 
-	dst, at := begin(dst)
+	dst, at := beginFrame(dst)
 	dst = append(dst, 0x94, byte(KindReply))
 	dst = AppendUint(dst, ref)
 	dst = AppendStr(dst, code)
-	return end(AppendFailure(dst, message, retryMS), at)
+	return finishFrame(AppendFailure(dst, message, retryMS), at)
 }
 
 // AppendFailure appends the payload of a REPLY to a call that failed. With retryMS below 0 it contains no retry_ms.
 func AppendFailure(dst []byte, message string, retryMS int64) []byte {
 	if retryMS < 0 {
-		return appendText(AppendMap(dst, 1), "message", message)
+		return appendTextField(AppendMap(dst, 1), "message", message)
 	}
-	dst = appendText(AppendMap(dst, 2), "message", message)
-	return appendNumber(dst, "retry_ms", retryMS)
+	dst = appendTextField(AppendMap(dst, 2), "message", message)
+	return appendIntField(dst, "retry_ms", retryMS)
 }
 
 // AppendPush appends a PUSH frame. payload is one encoded value; an empty payload becomes nil.
 func AppendPush[T, E ~string | ~[]byte](dst []byte, topic T, offset uint64, event E, payload []byte) []byte {
-	dst, at := begin(dst)
+	dst, at := beginFrame(dst)
 	dst = append(dst, 0x95, byte(KindPush))
 	dst = AppendStr(dst, topic)
 	dst = AppendUint(dst, offset)
 	dst = AppendStr(dst, event)
-	return end(appendPayload(dst, payload), at)
+	return finishFrame(appendPayload(dst, payload), at)
 }
 
 // AppendPing appends a PING frame. t is one encoded value that the other side returns in its PONG; an empty t becomes nil.
-func AppendPing(dst, t []byte) []byte { return appendBeat(dst, KindPing, t) }
+func AppendPing(dst, t []byte) []byte { return appendHeartbeat(dst, KindPing, t) }
 
 // AppendPong appends a PONG frame. t is the value from the PING; an empty t becomes nil.
-func AppendPong(dst, t []byte) []byte { return appendBeat(dst, KindPong, t) }
+func AppendPong(dst, t []byte) []byte { return appendHeartbeat(dst, KindPong, t) }
 
 // AppendServerPong appends the PONG frame of a server. It also contains the server's time, in milliseconds since 1970.
 func AppendServerPong(dst, t []byte, nowMS int64) []byte {
-	dst, at := begin(dst)
+	dst, at := beginFrame(dst)
 	dst = appendPayload(append(dst, 0x93, byte(KindPong)), t)
-	return end(AppendInt(dst, nowMS), at)
+	return finishFrame(AppendInt(dst, nowMS), at)
 }
 
-func appendBeat(dst []byte, kind Kind, t []byte) []byte {
-	dst, at := begin(dst)
+func appendHeartbeat(dst []byte, kind Kind, t []byte) []byte {
+	dst, at := beginFrame(dst)
 	dst = append(dst, 0x92, byte(kind))
-	return end(appendPayload(dst, t), at)
+	return finishFrame(appendPayload(dst, t), at)
 }
 
 // AppendBye appends a BYE frame.
@@ -101,7 +101,7 @@ func AppendBye(dst []byte) []byte {
 // AppendHello appends a HELLO frame. It contains name and token if HasName and HasToken are set, and the other fields if they are not
 // zero.
 func AppendHello(dst []byte, h Hello) []byte {
-	dst, at := begin(dst)
+	dst, at := beginFrame(dst)
 	dst = append(dst, 0x92, byte(KindHello))
 	n := 1
 	for _, has := range [...]bool{h.HasName, h.HasToken, h.Session != "", len(h.Seen) > 0, h.Ref > 0, h.Attempt > 0} {
@@ -114,13 +114,13 @@ func AppendHello(dst []byte, h Hello) []byte {
 	dst = AppendStr(dst, "v")
 	dst = AppendInt(dst, h.V)
 	if h.HasName {
-		dst = appendText(dst, "name", h.Name)
+		dst = appendTextField(dst, "name", h.Name)
 	}
 	if h.HasToken {
-		dst = appendText(dst, "token", h.Token)
+		dst = appendTextField(dst, "token", h.Token)
 	}
 	if h.Session != "" {
-		dst = appendText(dst, "session", h.Session)
+		dst = appendTextField(dst, "session", h.Session)
 	}
 	if len(h.Seen) > 0 {
 		dst = AppendStr(dst, "seen")
@@ -132,7 +132,7 @@ func AppendHello(dst []byte, h Hello) []byte {
 	if h.Attempt > 0 {
 		dst = AppendUint(AppendStr(dst, "attempt"), h.Attempt)
 	}
-	return end(dst, at)
+	return finishFrame(dst, at)
 }
 
 // AppendSeen appends the map {topic: offset} for the key "seen" of HELLO.
@@ -147,12 +147,12 @@ func AppendSeen(dst []byte, seen []Seen) []byte {
 
 // AppendWelcome appends a WELCOME frame with all its keys.
 func AppendWelcome(dst []byte, w Welcome) []byte {
-	dst, at := begin(dst)
+	dst, at := beginFrame(dst)
 	dst = append(dst, 0x92, byte(KindWelcome))
 	dst = AppendMap(dst, 11)
-	dst = appendText(dst, "player", w.Player)
-	dst = appendText(dst, "session", w.Session)
-	dst = appendText(dst, "node", w.Node)
+	dst = appendTextField(dst, "player", w.Player)
+	dst = appendTextField(dst, "session", w.Session)
+	dst = appendTextField(dst, "node", w.Node)
 	dst = AppendStr(dst, "resumed")
 	dst = AppendBool(dst, w.Resumed)
 	dst = AppendStr(dst, "missed")
@@ -164,16 +164,16 @@ func AppendWelcome(dst []byte, w Welcome) []byte {
 
 	dst = AppendStr(dst, "degraded")
 	dst = AppendBool(dst, w.Degraded)
-	dst = appendNumber(dst, "heartbeat_ms", w.HeartbeatMS)
+	dst = appendIntField(dst, "heartbeat_ms", w.HeartbeatMS)
 	dst = AppendStr(dst, "limits")
 	dst = AppendMap(dst, 4)
-	dst = appendNumber(dst, "frame", w.Limits.Frame)
-	dst = appendNumber(dst, "rate", w.Limits.Rate)
-	dst = appendNumber(dst, "burst", w.Limits.Burst)
-	dst = appendNumber(dst, "outstanding", w.Limits.Outstanding)
+	dst = appendIntField(dst, "frame", w.Limits.Frame)
+	dst = appendIntField(dst, "rate", w.Limits.Rate)
+	dst = appendIntField(dst, "burst", w.Limits.Burst)
+	dst = appendIntField(dst, "outstanding", w.Limits.Outstanding)
 	dst = AppendUint(AppendStr(dst, "ref"), w.Ref)
-	dst = appendNumber(dst, "session_ms", w.SessionMS)
-	return end(appendRoutes(dst, at, w.Addrs, w.Owner), at) // must be last: AppendWelcomeAddrs replaces them
+	dst = appendIntField(dst, "session_ms", w.SessionMS)
+	return finishFrame(appendAddrsAndOwner(dst, at, w.Addrs, w.Owner), at) // must be last: AppendWelcomeAddrs replaces them
 }
 
 // AppendWelcomeAddrs copies a WELCOME frame that AppendWelcome wrote without addresses, and adds addresses. The player's owner writes the
@@ -185,15 +185,15 @@ func AppendWelcomeAddrs(dst, frame []byte, addrs []string, owner string) []byte 
 	}
 	at := len(dst)
 	dst = append(dst, frame[:len(frame)-len(none)]...)
-	return end(appendRoutes(dst, at, addrs, owner), at)
+	return finishFrame(appendAddrsAndOwner(dst, at, addrs, owner), at)
 }
 
-// appendRoutes appends the last keys of the WELCOME frame that begins at dst[at].
-func appendRoutes(dst []byte, at int, addrs []string, owner string) []byte {
+// appendAddrsAndOwner appends the last keys of the WELCOME frame that begins at dst[at].
+func appendAddrsAndOwner(dst []byte, at int, addrs []string, owner string) []byte {
 	dst = appendAddrs(dst, addrs)
 	if owner != "" {
 		dst[at+LengthSize+2]++ // the number of keys, behind the array's header and the kind. It fits: a short map has up to 15
-		dst = appendText(dst, "owner", owner)
+		dst = appendTextField(dst, "owner", owner)
 	}
 	return dst
 }
@@ -213,19 +213,19 @@ func AppendGoaway(dst []byte, g Goaway) []byte {
 		g.RetryMS = -1
 	}
 
-	dst, at := begin(dst)
+	dst, at := beginFrame(dst)
 	dst = append(dst, 0x92, byte(KindGoaway))
 	dst = AppendMap(dst, 4)
-	dst = appendText(dst, "code", string(g.Code))
-	dst = appendText(dst, "reason", g.Reason)
-	dst = appendNumber(dst, "retry_ms", g.RetryMS)
-	return end(appendAddrs(dst, g.Addrs), at)
+	dst = appendTextField(dst, "code", string(g.Code))
+	dst = appendTextField(dst, "reason", g.Reason)
+	dst = appendIntField(dst, "retry_ms", g.RetryMS)
+	return finishFrame(appendAddrs(dst, g.Addrs), at)
 }
 
-func appendText(dst []byte, key, v string) []byte {
+func appendTextField(dst []byte, key, v string) []byte {
 	return AppendStr(AppendStr(dst, key), v)
 }
 
-func appendNumber(dst []byte, key string, v int64) []byte {
+func appendIntField(dst []byte, key string, v int64) []byte {
 	return AppendInt(AppendStr(dst, key), v)
 }

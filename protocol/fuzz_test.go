@@ -180,7 +180,7 @@ func FuzzJSON(f *testing.F) {
 // retryOf returns the retry_ms that an answer gets when its sender gives none. −1 means that the client must not repeat the call.
 func retryOf(c Code) int64 {
 	if c.Class() == ClassRetry {
-		return retryDefault
+		return defaultRetryMS
 	}
 	return -1
 }

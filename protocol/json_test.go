@@ -379,7 +379,7 @@ func TestFloatsReadBack(t *testing.T) {
 
 // normalized returns a frame whose payload is plain msgpack, as a client of the binary dialect would send it.
 func normalized(body []byte) ([]byte, error) {
-	c, _, isCall := enter(body, KindCall, 5)
+	c, _, isCall := openFrame(body, KindCall, 5)
 	for i := 0; isCall && i < 3; i++ { // not ParseCall: the payload is tagged even if ref, topic or event have a wrong type
 		c.Skip()
 	}

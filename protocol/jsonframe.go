@@ -17,8 +17,8 @@ func FrameFromJSON(dst, line []byte) ([]byte, error) {
 	}
 
 	var r jsonReader
-	out, at := begin(dst)
-	out, err := r.convert(out, line)
+	out, at := beginFrame(dst)
+	out, err := r.appendAsMsgpack(out, line)
 	if err != nil {
 		return dst, err
 	}
@@ -28,17 +28,17 @@ func FrameFromJSON(dst, line []byte) ([]byte, error) {
 		return dst, ErrFrame
 	}
 
-	if c, n, isCall := enter(body, KindCall, 4); isCall {
-		from := c.at
+	if c, n, isCall := openFrame(body, KindCall, 4); isCall {
+		from := c.pos
 		for range 3 { // ref, topic and event
 			c.Skip()
 		}
-		out = append(append(out[:at+LengthSize], 0x90|byte(min(n, 5)), byte(KindCall)), body[from:c.at]...)
+		out = append(append(out[:at+LengthSize], 0x90|byte(min(n, 5)), byte(KindCall)), body[from:c.pos]...)
 		if n > 4 {
 			out = AppendTaggedJSON(out, r.payload)
 		}
 	}
-	return end(out, at), nil
+	return finishFrame(out, at), nil
 }
 
 // CallRefFromJSON is CallRef for a JSON line.

@@ -26,7 +26,9 @@ var (
 //   - A key that comes twice stays twice.
 //
 // MaxDepth and MaxValues apply. On an error dst is returned unchanged. The errors are sentinels of this package.
-func AppendFromJSON(dst, text []byte) ([]byte, error) { return new(jsonReader).convert(dst, text) }
+func AppendFromJSON(dst, text []byte) ([]byte, error) {
+	return new(jsonReader).appendAsMsgpack(dst, text)
+}
 
 // jsonReader converts JSON. It leaves the grammar to encoding/json, so most of its methods need valid text.
 type jsonReader struct {
@@ -35,19 +37,19 @@ type jsonReader struct {
 	payload []byte // the text of the fifth element of the outermost array
 }
 
-func (r *jsonReader) convert(dst, text []byte) ([]byte, error) {
-	if !json.Valid(text) {
-		if bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > MaxValues { // json.Valid gives up at 10,000 levels
+func (r *jsonReader) appendAsMsgpack(dst, jsonText []byte) ([]byte, error) {
+	if !json.Valid(jsonText) {
+		if bytes.Count(jsonText, []byte("["))+bytes.Count(jsonText, []byte("{")) > MaxValues { // json.Valid gives up at 10,000 levels
 			return dst, ErrDepth
 		}
 		return dst, ErrJSON
 	}
 
-	if !utf8.Valid(text) {
+	if !utf8.Valid(jsonText) {
 		return dst, ErrUTF8
 	}
 
-	r.rest = text
+	r.rest = jsonText
 	out, err := r.appendValue(dst, 0)
 	if err != nil {
 		return dst, err
@@ -55,15 +57,15 @@ func (r *jsonReader) convert(dst, text []byte) ([]byte, error) {
 	return out, nil
 }
 
-// peek moves to the next value or closing bracket, and returns its first byte.
-func (r *jsonReader) peek() byte {
+// skipSeparatorsAndPeek moves to the next value or closing bracket, and returns its first byte.
+func (r *jsonReader) skipSeparatorsAndPeek() byte {
 	for r.rest[0] <= ' ' || r.rest[0] == ',' || r.rest[0] == ':' {
 		r.rest = r.rest[1:]
 	}
 	return r.rest[0]
 }
 
-func (r *jsonReader) take(n int) (taken []byte) {
+func (r *jsonReader) consumeBytes(n int) (taken []byte) {
 	taken = r.rest[:n]
 	r.rest = r.rest[n:]
 	return taken
@@ -76,34 +78,34 @@ func (r *jsonReader) appendValue(dst []byte, depth int) ([]byte, error) {
 		return nil, ErrValues
 	}
 
-	switch r.peek() {
+	switch r.skipSeparatorsAndPeek() {
 	case '[', '{':
-		return r.appendElements(dst, depth)
+		return r.appendArrayOrObject(dst, depth)
 	case '"':
-		return r.appendText(dst), nil
+		return r.appendStringValue(dst), nil
 	case 't':
-		r.take(len("true"))
+		r.consumeBytes(len("true"))
 		return AppendBool(dst, true), nil
 	case 'f':
-		r.take(len("false"))
+		r.consumeBytes(len("false"))
 		return AppendBool(dst, false), nil
 	case 'n':
-		r.take(len("null"))
+		r.consumeBytes(len("null"))
 		return AppendNil(dst), nil
 	}
 	return r.appendNumber(dst)
 }
 
-// appendElements converts an array or object. Its head comes first, but is known last. Most heads have one byte.
-func (r *jsonReader) appendElements(dst []byte, depth int) (_ []byte, err error) {
+// appendArrayOrObject converts an array or object. Its head comes first, but is known last. Most heads have one byte.
+func (r *jsonReader) appendArrayOrObject(dst []byte, depth int) (_ []byte, err error) {
 	if depth == MaxDepth {
 		return nil, ErrDepth
 	}
 
-	isObject := r.take(1)[0] == '{'
+	isObject := r.consumeBytes(1)[0] == '{'
 	at := len(dst)
 	n := 0
-	for dst = append(dst, 0); r.peek() != ']' && r.peek() != '}'; n++ {
+	for dst = append(dst, 0); r.skipSeparatorsAndPeek() != ']' && r.skipSeparatorsAndPeek() != '}'; n++ {
 		from := r.rest
 		if dst, err = r.appendValue(dst, depth+1); err != nil {
 			return nil, err
@@ -113,7 +115,7 @@ func (r *jsonReader) appendElements(dst []byte, depth int) (_ []byte, err error)
 		}
 	}
 
-	r.take(1)
+	r.consumeBytes(1)
 	var head [5]byte
 	if isObject {
 		return slices.Replace(dst, at, at+1, AppendMap(head[:0], n/2)...), nil
@@ -128,7 +130,7 @@ func (r *jsonReader) appendNumber(dst []byte) ([]byte, error) {
 	}
 
 	var err error
-	switch text := string(r.take(n)); {
+	switch text := string(r.consumeBytes(n)); {
 	case strings.ContainsAny(text, ".eE"):
 		v, failed := strconv.ParseFloat(text, 64)
 		dst = AppendFloat(dst, v)
@@ -149,19 +151,20 @@ func (r *jsonReader) appendNumber(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// appendText converts a string. It does not use json.Unmarshal, which would allocate for each of the 4,096 strings of a hostile frame.
-func (r *jsonReader) appendText(dst []byte) []byte {
+// appendStringValue converts a string. It does not use json.Unmarshal, which would allocate for each of the 4,096 strings of a hostile
+// frame.
+func (r *jsonReader) appendStringValue(dst []byte) []byte {
 	at := len(dst)
 	dst = append(dst, 0)
-	for r.take(1); r.rest[0] != '"'; {
-		if c := r.take(1)[0]; c == '\\' {
-			dst = utf8.AppendRune(dst, r.escaped())
+	for r.consumeBytes(1); r.rest[0] != '"'; {
+		if c := r.consumeBytes(1)[0]; c == '\\' {
+			dst = utf8.AppendRune(dst, r.readEscapeSequence())
 		} else {
 			dst = append(dst, c)
 		}
 	}
 
-	r.take(1)
+	r.consumeBytes(1)
 	var head [5]byte
 	return slices.Replace(dst, at, at+1, appendStrHead(head[:0], len(dst)-at-1)...)
 }
@@ -172,16 +175,16 @@ const (
 	escapeLetters = `"\bfnrt/`
 )
 
-// escaped reads what follows a backslash. A lone surrogate stays as it is: utf8.AppendRune replaces it.
-func (r *jsonReader) escaped() rune {
-	if c := r.take(1)[0]; c != 'u' {
+// readEscapeSequence reads what follows a backslash. A lone surrogate stays as it is: utf8.AppendRune replaces it.
+func (r *jsonReader) readEscapeSequence() rune {
+	if c := r.consumeBytes(1)[0]; c != 'u' {
 		return rune(escapedChars[strings.IndexByte(escapeLetters, c)])
 	}
 
-	first := hexRune(r.take(4))
+	first := hexRune(r.consumeBytes(4))
 	if bytes.HasPrefix(r.rest, []byte(`\u`)) {
 		if pair := utf16.DecodeRune(first, hexRune(r.rest[2:6])); pair != utf8.RuneError {
-			r.take(6)
+			r.consumeBytes(6)
 			return pair
 		}
 	}

@@ -29,7 +29,7 @@ func AppendJSON(dst, msgpack []byte) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	if c.at != len(msgpack) {
+	if c.pos != len(msgpack) {
 		return dst, ErrTrailing
 	}
 	return out, nil
@@ -79,7 +79,7 @@ func appendScalar(dst []byte, c *Cursor, isKey bool) ([]byte, error) {
 			dst = base64.StdEncoding.AppendEncode(dst, text)
 			return append(dst, '"'), nil
 		}
-		return appendString(dst, text), nil
+		return appendJSONString(dst, text), nil
 	}
 
 	if first >= 0xc7 && first <= 0xc9 && !isKey {
@@ -107,7 +107,7 @@ func appendScalar(dst []byte, c *Cursor, isKey bool) ([]byte, error) {
 	} else if c.Nil() {
 		dst = append(dst, "null"...)
 	} else {
-		return dst, notScalar(c, isKey)
+		return dst, nonScalarError(c, isKey)
 	}
 
 	if isKey {
@@ -116,10 +116,10 @@ func appendScalar(dst []byte, c *Cursor, isKey bool) ([]byte, error) {
 	return dst, nil
 }
 
-// notScalar returns the error for a next value that JSON cannot represent.
-func notScalar(c *Cursor, isKey bool) error {
+// nonScalarError returns the error for a next value that JSON cannot represent.
+func nonScalarError(c *Cursor, isKey bool) error {
 	first := c.Peek()
-	switch isExt := first >= 0xc0 && first < 0xe0 && heads[first-0xc0].shape == shapeExt; {
+	switch isExt := first >= 0xc0 && first < 0xe0 && typeHeaders[first-0xc0].shape == shapeExt; {
 	case len(c.Rest()) == 0:
 		return ErrTruncated
 	case isExt && isKey:
@@ -150,8 +150,8 @@ func appendFloatText(dst []byte, v float64) []byte {
 
 const hexDigits = "0123456789abcdef"
 
-// appendString writes text as a JSON string.
-func appendString(dst, text []byte) []byte {
+// appendJSONString writes text as a JSON string.
+func appendJSONString(dst, text []byte) []byte {
 	dst = append(dst, '"')
 	plain := 0 // start of the bytes that need no escape
 	for i := 0; i < len(text); {

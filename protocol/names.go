@@ -33,7 +33,7 @@ var nameBytes = func() (t [256]uint8) {
 	return t
 }()
 
-func allIn[T ~string | ~[]byte](s T, class uint8) bool {
+func allBytesInClass[T ~string | ~[]byte](s T, class uint8) bool {
 	for i := 0; i < len(s); i++ {
 		if nameBytes[s[i]]&class == 0 {
 			return false
@@ -45,12 +45,12 @@ func allIn[T ~string | ~[]byte](s T, class uint8) bool {
 // ValidPlayer reports whether s can be a player's name: 1–64 characters of A-Z, a-z, 0-9, "_", "." and "-". The names "." and ".." are
 // not allowed, because they mean a folder in a path: the request players/../kick would never reach the player.
 func ValidPlayer[T ~string | ~[]byte](s T) bool {
-	return len(s) > 0 && len(s) <= MaxPlayer && allIn(s, inPlayer) && string(s) != "." && string(s) != ".."
+	return len(s) > 0 && len(s) <= MaxPlayer && allBytesInClass(s, inPlayer) && string(s) != "." && string(s) != ".."
 }
 
 // ValidGame reports whether s can be a game's name: 1–32 characters of a-z, 0-9 and "-".
 func ValidGame[T ~string | ~[]byte](s T) bool {
-	return len(s) > 0 && len(s) <= MaxGame && allIn(s, inGame)
+	return len(s) > 0 && len(s) <= MaxGame && allBytesInClass(s, inGame)
 }
 
 // ValidTopic reports whether t is well-formed: either "" (the player's own topic) or a topic that SplitTopic accepts.
@@ -69,7 +69,7 @@ func SplitTopic[T ~string | ~[]byte](t T) (game, id T, ok bool) {
 		if t[i] == ':' {
 			game = t[:i]
 			id = t[i+1:]
-			return game, id, i > 0 && allIn(game, inGame) && len(id) <= MaxID && allIn(id, inPlayer)
+			return game, id, i > 0 && allBytesInClass(game, inGame) && len(id) <= MaxID && allBytesInClass(id, inPlayer)
 		}
 	}
 	return game, id, false
@@ -78,7 +78,7 @@ func SplitTopic[T ~string | ~[]byte](t T) (game, id T, ok bool) {
 // MaxBranches is the largest number of branches that a room has in one cluster.
 const MaxBranches = 64
 
-var branched = regexp.MustCompile(`^([^:]+:.{1,57}\.\.([1-9][0-9]?))(?:\.(0|[1-9][0-9]?))?$`)
+var branchTopicPattern = regexp.MustCompile(`^([^:]+:.{1,57}\.\.([1-9][0-9]?))(?:\.(0|[1-9][0-9]?))?$`)
 
 // SplitBranch reads the topic of a room with branches, such as "quiz:friday..8", or of one of its branches, such as "quiz:friday..8.3".
 // room is the first form, for which branch is -1. ok is false for the topic of an ordinary room.
@@ -86,7 +86,7 @@ func SplitBranch(topic string) (room string, branches, branch int, ok bool) {
 	if !strings.Contains(topic, "..") {
 		return "", 0, 0, false
 	}
-	m := branched.FindStringSubmatch(topic)
+	m := branchTopicPattern.FindStringSubmatch(topic)
 	if m == nil {
 		return "", 0, 0, false
 	}

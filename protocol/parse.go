@@ -9,11 +9,11 @@ import (
 // element is missing, or when a field has the wrong type. Each of these means bad_frame. Unknown elements and keys are ignored. If a key
 // comes twice, the last one counts. A key with the value nil counts as missing.
 
-// enter returns a cursor behind the kind. ok is false when the frame is of another kind or has fewer than n elements.
-func enter(body []byte, kind Kind, n int) (c Cursor, elements int, ok bool) {
+// openFrame returns a cursor behind the kind. ok is false when the frame is of another kind or has fewer than minElements elements.
+func openFrame(body []byte, kind Kind, minElements int) (c Cursor, elements int, ok bool) {
 	c = NewCursor(body)
 	elements, ok = c.Array()
-	if !ok || elements < n {
+	if !ok || elements < minElements {
 		return c, 0, false
 	}
 	k, ok := c.Uint()
@@ -32,8 +32,8 @@ func ParseCall(body []byte) (f Call, ok bool) {
 
 // Parse is ParseCall into existing memory. When it returns false, do not use f.
 func (f *Call) Parse(body []byte) (ok bool) {
-	if i := f.head(body); i > 0 && body[0] == 0x95 {
-		end, ok := skip(body, i)
+	if i := f.readHeadFast(body); i > 0 && body[0] == 0x95 {
+		end, ok := skipValue(body, i)
 		if !ok {
 			return false
 		}
@@ -41,17 +41,17 @@ func (f *Call) Parse(body []byte) (ok bool) {
 		return true
 	}
 
-	c, n, ok := enter(body, KindCall, 4)
-	if !ok || !f.readHead(&c) {
+	c, n, ok := openFrame(body, KindCall, 4)
+	if !ok || !f.readRefTopicEvent(&c) {
 		return false
 	}
 
-	f.Payload, ok = c.optional(n > 4)
+	f.Payload, ok = c.readOptionalValue(n > 4)
 	return ok
 }
 
-// readHead reads ref, topic and event in any encoding.
-func (f *Call) readHead(c *Cursor) bool {
+// readRefTopicEvent reads ref, topic and event in any encoding.
+func (f *Call) readRefTopicEvent(c *Cursor) (ok bool) {
 	var isUint, isTopic, isEvent bool
 	f.Ref, isUint = c.Uint()
 	f.Topic, isTopic = c.Text()
@@ -59,18 +59,18 @@ func (f *Call) readHead(c *Cursor) bool {
 	return isUint && isTopic && isEvent
 }
 
-// optional reads the last element of a frame as it is encoded. If the frame lacks it, it is nil.
-func (c *Cursor) optional(isThere bool) ([]byte, bool) {
-	if !isThere {
+// readOptionalValue reads the last element of a frame as it is encoded. If the frame lacks it, it is nil.
+func (c *Cursor) readOptionalValue(isPresent bool) (encoded []byte, ok bool) {
+	if !isPresent {
 		return nilValue, true
 	}
 	return c.Raw()
 }
 
-// head is the fast path for a usual CALL: it reads everything but the payload in one go. The frame must have four or five elements, and
-// topic and event must be shorter than 32 bytes. head returns where the payload begins, which may be the end of body. It returns 0 when
+// readHeadFast is the fast path for a usual CALL: it reads everything but the payload in one go. The frame must have four or five elements,
+// and topic and event must be shorter than 32 bytes. It returns where the payload begins, which may be the end of body. It returns 0 when
 // the frame has another form.
-func (f *Call) head(body []byte) (i int) {
+func (f *Call) readHeadFast(body []byte) (payloadStart int) {
 	if len(body) < 5 || body[0]&0xfe != 0x94 || body[1] != byte(KindCall) {
 		return 0
 	}
@@ -78,50 +78,50 @@ func (f *Call) head(body []byte) (i int) {
 	switch v := body[2]; {
 	case v < 0x80:
 		f.Ref = uint64(v)
-		i = 3
+		payloadStart = 3
 	case v == 0xcc:
 		f.Ref = uint64(body[3])
-		i = 4
+		payloadStart = 4
 	case v == 0xcd:
 		f.Ref = uint64(binary.BigEndian.Uint16(body[3:]))
-		i = 5
+		payloadStart = 5
 	case v == 0xce && len(body) >= 7:
 		f.Ref = uint64(binary.BigEndian.Uint32(body[3:]))
-		i = 7
+		payloadStart = 7
 	case v == 0xcf && len(body) >= 11:
 		f.Ref = binary.BigEndian.Uint64(body[3:])
-		i = 11
+		payloadStart = 11
 	default:
 		return 0
 	}
 
-	end := i + 1
-	if i >= len(body) || body[i]&0xe0 != 0xa0 || len(body)-end < int(body[i]&0x1f) {
+	end := payloadStart + 1
+	if payloadStart >= len(body) || body[payloadStart]&0xe0 != 0xa0 || len(body)-end < int(body[payloadStart]&0x1f) {
 		return 0
 	}
 
-	i = end + int(body[i]&0x1f)
-	f.Topic = body[end:i:i]
-	end = i + 1
-	if i >= len(body) || body[i]&0xe0 != 0xa0 || len(body)-end < int(body[i]&0x1f) {
+	payloadStart = end + int(body[payloadStart]&0x1f)
+	f.Topic = body[end:payloadStart:payloadStart]
+	end = payloadStart + 1
+	if payloadStart >= len(body) || body[payloadStart]&0xe0 != 0xa0 || len(body)-end < int(body[payloadStart]&0x1f) {
 		return 0
 	}
 
-	i = end + int(body[i]&0x1f)
-	f.Event = body[end:i:i]
-	return i
+	payloadStart = end + int(body[payloadStart]&0x1f)
+	f.Event = body[end:payloadStart:payloadStart]
+	return payloadStart
 }
 
 // ParseReply reads a REPLY. Ref and status are required. A missing payload becomes nil.
 func ParseReply(body []byte) (f Reply, ok bool) {
-	c, n, ok := enter(body, KindReply, 3)
+	c, n, ok := openFrame(body, KindReply, 3)
 	if !ok {
 		return Reply{}, false
 	}
 
 	ref, isUint := c.Uint()
 	status, isText := c.Text()
-	payload, ok := c.optional(n > 3)
+	payload, ok := c.readOptionalValue(n > 3)
 	if !isUint || !isText || !ok {
 		return Reply{}, false
 	}
@@ -131,12 +131,12 @@ func ParseReply(body []byte) (f Reply, ok bool) {
 // CallRef reads only the ref of a CALL. The payload may break the limits of CheckFrame, so the server can still name the call in its
 // error.
 func CallRef(body []byte) (ref uint64, ok bool) {
-	c, _, ok := enter(body, KindCall, 5)
+	c, _, ok := openFrame(body, KindCall, 5)
 	if !ok {
 		return 0, false
 	}
 	var f Call
-	ok = f.readHead(&c)
+	ok = f.readRefTopicEvent(&c)
 	return f.Ref, ok
 }
 
@@ -153,7 +153,7 @@ func Ref(body []byte, kind Kind) (ref uint64, ok bool) {
 		}
 	}
 
-	c, _, ok := enter(body, kind, 3)
+	c, _, ok := openFrame(body, kind, 3)
 	if !ok {
 		return 0, false
 	}
@@ -162,7 +162,7 @@ func Ref(body []byte, kind Kind) (ref uint64, ok bool) {
 
 // ParsePush reads a PUSH. Topic, offset and event are required. A missing payload becomes nil.
 func ParsePush(body []byte) (f Push, ok bool) {
-	c, n, ok := enter(body, KindPush, 4)
+	c, n, ok := openFrame(body, KindPush, 4)
 	if !ok {
 		return Push{}, false
 	}
@@ -172,7 +172,7 @@ func ParsePush(body []byte) (f Push, ok bool) {
 	f.Offset, isUint = c.Uint()
 	f.Event, isEvent = c.Text()
 
-	f.Payload, ok = c.optional(n > 4)
+	f.Payload, ok = c.readOptionalValue(n > 4)
 	hasRequired := isTopic && isUint && isEvent
 	if !hasRequired || !ok {
 		return Push{}, false
@@ -181,31 +181,31 @@ func ParsePush(body []byte) (f Push, ok bool) {
 }
 
 // ParsePing reads the value t of a PING. It is one encoded value of any type and aliases the body. A missing t becomes nil.
-func ParsePing(body []byte) (t []byte, ok bool) { return parseBeat(body, KindPing) }
+func ParsePing(body []byte) (t []byte, ok bool) { return parseHeartbeat(body, KindPing) }
 
 // ParsePong reads the value t of a PONG, as ParsePing does.
-func ParsePong(body []byte) (t []byte, ok bool) { return parseBeat(body, KindPong) }
+func ParsePong(body []byte) (t []byte, ok bool) { return parseHeartbeat(body, KindPong) }
 
 // PongTime reads the server's time in a PONG, in milliseconds since 1970. ok is false when the PONG has none, as that of a client.
 func PongTime(body []byte) (ms int64, ok bool) {
-	c, _, ok := enter(body, KindPong, 3)
+	c, _, ok := openFrame(body, KindPong, 3)
 	if !ok || !c.Skip() {
 		return 0, false
 	}
 	return c.Int()
 }
 
-func parseBeat(body []byte, kind Kind) (t []byte, ok bool) {
-	c, n, ok := enter(body, kind, 1)
+func parseHeartbeat(body []byte, kind Kind) (t []byte, ok bool) {
+	c, n, ok := openFrame(body, kind, 1)
 	if !ok {
 		return nil, false
 	}
-	return c.optional(n > 1)
+	return c.readOptionalValue(n > 1)
 }
 
 // ParseHello reads a HELLO. Missing fields are zero. The caller must check version, name and token.
 func ParseHello(body []byte) (f Hello, ok bool) {
-	c, _, ok := enter(body, KindHello, 2)
+	c, _, ok := openFrame(body, KindHello, 2)
 	ok = ok && readMap(&c, func(key []byte) bool { // each login comes here, and a map of fields would take twice as long
 		switch string(key) {
 		case "v":
@@ -235,7 +235,7 @@ func ParseHello(body []byte) (f Hello, ok bool) {
 
 // ParseWelcome reads a WELCOME. Missing fields are zero.
 func ParseWelcome(body []byte) (f Welcome, ok bool) {
-	c, _, ok := enter(body, KindWelcome, 2)
+	c, _, ok := openFrame(body, KindWelcome, 2)
 	limits := fields{"frame": &f.Limits.Frame, "rate": &f.Limits.Rate, "burst": &f.Limits.Burst, "outstanding": &f.Limits.Outstanding}
 	if !ok || !readInto(&c, fields{
 		"player": &f.Player, "session": &f.Session, "node": &f.Node, "resumed": &f.Resumed, "missed": &f.Missed, "degraded": &f.Degraded,
@@ -249,7 +249,7 @@ func ParseWelcome(body []byte) (f Welcome, ok bool) {
 
 // ParseGoaway reads a GOAWAY. Missing fields are zero.
 func ParseGoaway(body []byte) (f Goaway, ok bool) {
-	c, _, ok := enter(body, KindGoaway, 2)
+	c, _, ok := openFrame(body, KindGoaway, 2)
 	if !ok || !readInto(&c, fields{"code": (*string)(&f.Code), "reason": &f.Reason, "retry_ms": &f.RetryMS, "addrs": &f.Addrs}) {
 		return Goaway{}, false
 	}

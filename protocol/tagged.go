@@ -29,7 +29,7 @@ func TaggedJSON(payload []byte) (json []byte, ok bool) {
 	if len(payload) < 3 || payload[0] < 0xc7 || payload[0] > 0xc9 {
 		return nil, false
 	}
-	size := heads[payload[0]-0xc0].size
+	size := typeHeaders[payload[0]-0xc0].size
 	start := 1 + int(size) + 1
 	if len(payload) < start || payload[start-1] != ExtJSON || readLength(payload[1:], size) != uint64(len(payload)-start) {
 		return nil, false

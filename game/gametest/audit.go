@@ -22,18 +22,18 @@ func (w *World) audit(p *entity.Part, c *part.Context) {
 	}
 
 	state := p.Impl.Snapshot(nil)
-	before := p.Blank()
-	if p.IsKept && !out.Changed {
+	before := p.NewImpl()
+	if p.HasSnapshot && !out.Changed {
 		_ = before.Restore(p.Snapshot) // it was read before. Another version may have written it, with other bytes
 	}
 
 	committed := before.Snapshot(nil)
-	p.Impl = p.Blank()
+	p.Impl = p.NewImpl()
 	if !out.Changed && !bytes.Equal(state, committed) {
 		w.tb.Errorf("gametest: %v changed its state in a function that must only read it, such as that of Read or View", c.Me)
 		state = bytes.Clone(committed)
 	}
-	if !out.Changed && !p.IsKept {
+	if !out.Changed && !p.HasSnapshot {
 		return
 	}
 	if err := p.Impl.Restore(state); err != nil {

@@ -59,14 +59,14 @@ func (w *World) Start(from, to game.Address, event string, payload any) *Pending
 // the refusal. If the receiver asks for another try, the code is CodeUnavailable, and the message is not sent again.
 func (w *World) Deliver(from, to game.Address, event string, payload any) protocol.Code {
 	w.settle()
-	var post deliver.Post
+	var post deliver.Endpoint
 	var change state.Change
 	var out sender
 	key := envelope.KeyOf(from)
 	code := protocol.CodeUnavailable
 
 	answered := func(m *deliver.Outcomes) {
-		post.Answered(&change, w.Now(), key, m, out, func(d *deliver.Sent) deliver.Verdict { code = d.Code; return deliver.Settled })
+		post.HandleOutcomes(&change, w.Now(), key, m, out, func(d *deliver.Sent) deliver.Disposition { code = d.Code; return deliver.Handled })
 		post.Flush(&change, w.Now(), key, out)
 	}
 	out = func(e *envelope.Envelope) {

@@ -32,7 +32,7 @@ func (w *World) watchWorker(node envelope.NodeID, m *monitor.WatchWorker) {
 	if w.watched[id] == nil {
 		w.watched[id] = &watchedWorker{}
 	}
-	if a, ok := w.watched[id].watchers.Watched(w.Now(), &m.Watch, w.watched[id].crashes+1, ""); ok {
+	if a, ok := w.watched[id].watchers.HandleWatch(w.Now(), &m.Watch, w.watched[id].crashes+1, ""); ok {
 		w.route(envelope.Pack(m.Watch.Watcher, &a))
 	}
 }
@@ -47,7 +47,7 @@ func (w *World) NodeDown(name string) {
 	w.table.Nodes = slices.DeleteFunc(w.table.Nodes, func(n envelope.NodeID) bool { return n == id })
 	w.table.Missing = append(w.table.Missing, shard.Missing{ID: id})
 	w.worker.EachEntity(func(key string, _ shard.Entity) bool {
-		w.worker.With(key, func(e shard.Entity) { e.Rebase(w.worker.Worker, w.table.Has) })
+		w.worker.WithEntity(key, func(e shard.Entity) { e.OnTableChanged(w.worker.Worker, w.table.Has) })
 		return true
 	})
 	w.settle()
@@ -57,7 +57,7 @@ func (w *World) NodeDown(name string) {
 func (w *World) WorkerDown(node string, worker int) {
 	if x := w.watched[workerID{node, uint64(worker)}]; x != nil {
 		x.crashes++
-		x.watchers.Ended(nil, x.crashes, part.DownCrashed, w.route)
+		x.watchers.ReportEnd(nil, x.crashes, part.DownCrashed, w.route)
 	}
 	w.settle()
 }

@@ -25,7 +25,7 @@ func (w *World) newPolicy() *replica.Policy {
 	w.table = shard.TableOf(1, here)
 	w.leave = w.send
 	parts := replica.NewPartitions(replica.PartitionsOptions{Self: here,
-		Leave: func(e *envelope.Envelope, to envelope.NodeID) { w.leave(e, to) }})
+		SendCommitted: func(e *envelope.Envelope, to envelope.NodeID) { w.leave(e, to) }})
 	parts.Install(w.table)
 	w.parts = parts
 	return &replica.Policy{Router: node{w}, Partitions: parts}

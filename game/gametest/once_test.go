@@ -48,7 +48,7 @@ func TestARoomKeepsOnlyTheOldAnswersThatTheClientLacks(t *testing.T) {
 			ann.OK("chat:a", "say", hi)
 		}
 		var kept state.Change
-		w.worker.With("chat/b", func(e shard.Entity) { e.Whole(&kept) })
+		w.worker.WithEntity("chat/b", func(e shard.Entity) { e.Snapshot(&kept) })
 		if _, ok := kept.Sections()["r/ann/"+ann.session+"/3"]; ok {
 			t.Error("the room keeps the answer to a stale ref")
 		}

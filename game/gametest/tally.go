@@ -19,8 +19,8 @@ func (w *World) notify(m *membership.Notice) {
 		}
 		own := *m
 		own.Payload = slices.Clone(m.Payload)
-		w.worker.With(envelope.PlayerPrefix+name, func(p shard.Entity) {
-			p.(*player.Entity).Notice(w.worker.Worker, &own)
+		w.worker.WithEntity(envelope.PlayerPrefix+name, func(p shard.Entity) {
+			p.(*player.Entity).HandleNotice(w.worker.Worker, &own)
 		})
 		spoil(own.Payload)
 	}
@@ -32,7 +32,7 @@ func (w *World) collect(to envelope.NodeID, m *tally.Collect) {
 	answer := tally.Tallied{Attempt: a, OwnerTerm: w.table.OwnerTerm}
 	if to == here {
 		away, isInVain := w.movingPartitions(a.Round)
-		isDeaf := m.Notice > 0 && len(slices.DeleteFunc(w.local.Deaf(a.Topic, m.Notice), w.isSilent)) > 0
+		isDeaf := m.Notice > 0 && len(slices.DeleteFunc(w.local.MembersMissingNotice(a.Topic, m.Notice), w.isSilent)) > 0
 		if !isInVain && isDeaf { // the room sends its notices again, and asks again
 			return
 		}
@@ -79,7 +79,7 @@ func (w *World) sumWithoutSilent(a tally.Attempt) part.Tally {
 	for _, p := range w.players {
 		if w.isSilent(p.key()) {
 			var c tally.Contribution
-			w.worker.With(p.key(), func(e shard.Entity) { c = e.(*player.Entity).Contribution(a.Topic, round) })
+			w.worker.WithEntity(p.key(), func(e shard.Entity) { c = e.(*player.Entity).Contribution(a.Topic, round) })
 			w.local.Tallies.Remove(w.Now(), a.Topic, round, c)
 			defer w.local.Tallies.Restore(w.Now(), a.Topic, round, c)
 		}

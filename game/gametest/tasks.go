@@ -37,7 +37,7 @@ func (w *World) run(id answerID) {
 		w.tb.Logf("gametest: a task panicked: %s\n%s", cause, stack)
 	})
 	j.tries++
-	if pause, again := tasks.Retry(j.task, j.tries); mayRetry && again {
+	if pause, again := tasks.ShouldRetry(j.task, j.tries); mayRetry && again {
 		w.after(pause, func() { w.run(id) })
 		return
 	}

@@ -73,8 +73,8 @@ func New(t testing.TB, games ...game.Game) *World {
 	log := slog.New(slog.DiscardHandler)
 	metrics := prometheus.NewRegistry()
 	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
-	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, Dead: w.died, Banned: func(string, time.Time) {},
-		Log: log, Audit: w.audit, Watch: newWatchdog(t).watch, Mistake: func(text string) { t.Errorf("gametest: %s", text) }}
+	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, OnDeadLetter: w.died, OnQuarantined: func(string, time.Time) {},
+		Log: log, Audit: w.audit, WatchHandler: newWatchdog(t).watch, ReportMistake: func(text string) { t.Errorf("gametest: %s", text) }}
 	w.deps = &player.Deps{Deps: common, SessionTTL: time.Minute, Metrics: player.NewMetrics(metrics),
 		Degraded: func() bool { return false }, Link: func(envelope.NodeID) uint64 { return 0 }}
 	w.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics), SessionTTL: w.deps.SessionTTL, Watchlist: &room.Watchlist{}}
@@ -179,7 +179,7 @@ func (w *World) after(d time.Duration, do func()) {
 
 // Members returns the players in a room, in the order in which they joined.
 func (w *World) Members(topic string) (names []string) {
-	w.worker.With(envelope.RoomKey(topic), func(e shard.Entity) { names = e.(*room.Entity).Members() })
+	w.worker.WithEntity(envelope.RoomKey(topic), func(e shard.Entity) { names = e.(*room.Entity).Members() })
 	return names
 }
 
@@ -199,6 +199,6 @@ func (w *World) inspect(who game.Address) (state []byte, timers []string) {
 	type inspector interface {
 		Inspect(topic string) ([]byte, []string)
 	}
-	w.worker.With(envelope.KeyOf(who), func(e shard.Entity) { state, timers = e.(inspector).Inspect(who.Topic) })
+	w.worker.WithEntity(envelope.KeyOf(who), func(e shard.Entity) { state, timers = e.(inspector).Inspect(who.Topic) })
 	return state, timers
 }

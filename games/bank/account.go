@@ -12,7 +12,7 @@ import (
 type account struct {
 	Balance int64
 	Sent    int64       // sum of the transfers without an outcome yet: the receiver may refuse them, and the money comes back
-	Done    []operation // operations with an id, oldest first, at most kept
+	Done    []operation // operations with an id, oldest first, at most maxRememberedOperations
 	IsOpen  bool        `msgpack:"o"` // the account has had money
 	Opened  int         `msgpack:"n"` // accounts that transfers from this one have opened for players who were not logged in
 }
@@ -32,10 +32,10 @@ var (
 	errLimit    = fmt.Errorf("amount: an account holds at most %d", int64(Max))
 )
 
-// apply executes an operation. If an operation with the same id was executed before, it returns the first balance and changes nothing. A
-// refused operation changes nothing either.
-func (a *account) apply(op operation) (balance int64, repeated bool, err error) {
-	if d := a.find(op.ID); d != nil {
+// applyOnce executes an operation. If an operation with the same id was executed before, it returns the first balance and changes nothing.
+// A refused operation changes nothing either.
+func (a *account) applyOnce(op operation) (balance int64, repeated bool, err error) {
+	if d := a.findOperation(op.ID); d != nil {
 		if d.Kind != op.Kind || d.Amount != op.Amount || d.To != op.To {
 			return 0, false, errConflict
 		}
@@ -44,7 +44,7 @@ func (a *account) apply(op operation) (balance int64, repeated bool, err error) 
 
 	switch {
 	case op.Kind == "deposit":
-		if err := a.add(op.Amount); err != nil {
+		if err := a.addToBalance(op.Amount); err != nil {
 			return 0, false, err
 		}
 	case op.Amount > a.Balance:
@@ -58,24 +58,24 @@ func (a *account) apply(op operation) (balance int64, repeated bool, err error) 
 
 	op.Balance = a.Balance
 	if op.ID != "" {
-		if len(a.Done) >= kept {
-			a.Done = append(a.Done[:0], a.Done[len(a.Done)-kept+1:]...)
+		if len(a.Done) >= maxRememberedOperations {
+			a.Done = append(a.Done[:0], a.Done[len(a.Done)-maxRememberedOperations+1:]...)
 		}
 		a.Done = append(a.Done, op)
 	}
 	return a.Balance, false, nil
 }
 
-// find returns the operation that was executed with an id, or nil.
-func (a *account) find(id string) *operation {
+// findOperation returns the operation that was executed with an id, or nil.
+func (a *account) findOperation(id string) *operation {
 	if i := slices.IndexFunc(a.Done, func(d operation) bool { return d.ID == id }); i >= 0 {
 		return &a.Done[i]
 	}
 	return nil
 }
 
-// add adds an amount to the account. It keeps room for transfers that may come back.
-func (a *account) add(amount int64) error {
+// addToBalance adds an amount to the account. It keeps room for transfers that may come back.
+func (a *account) addToBalance(amount int64) error {
 	if amount > Max-a.Balance-a.Sent {
 		return errLimit
 	}
@@ -84,10 +84,10 @@ func (a *account) add(amount int64) error {
 	return nil
 }
 
-// settle ends a transfer: the receiver has accepted or refused it.
-func (a *account) settle(amount int64, refused bool) {
+// finishTransfer ends a transfer: the receiver has accepted or refused it.
+func (a *account) finishTransfer(amount int64, wasRefused bool) {
 	a.Sent -= amount
-	if refused {
+	if wasRefused {
 		a.Balance += amount
 	}
 }

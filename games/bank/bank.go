@@ -33,8 +33,8 @@ const Topic = "bank:"
 // Max is the highest balance.
 const Max = 1 << 53
 
-// kept is the number of operations that an account remembers.
-const kept = 128
+// maxRememberedOperations is the number of operations that an account remembers.
+const maxRememberedOperations = 128
 
 // Game returns the game bank for the server.
 func Game() game.Game {
@@ -45,14 +45,14 @@ func Game() game.Game {
 			game.On("deposit", (*account).deposit),
 			game.On("withdraw", (*account).withdraw),
 			game.On("transfer", (*account).transfer),
-			game.Read("balance", account.balance),
-			game.Receive(credit, (*account).credit),
-			game.Delivered(credit, (*account).credited),
-			game.Receive(opened, (*account).opened),
-			game.OnAsk(exists, account.exists),
-			game.OnAnswer(exists, (*account).checked),
-			game.OnAsk(isLocal, account.isLocal),
-			game.OnAnswer(isLocal, (*account).located),
+			game.Read("balance", account.readBalance),
+			game.Receive(creditMessage, (*account).receiveCredit),
+			game.Delivered(creditMessage, (*account).onCreditDelivered),
+			game.Receive(openedMessage, (*account).countOpenedAccount),
+			game.OnAsk(existsRequest, account.reportExistence),
+			game.OnAnswer(existsRequest, (*account).sendOrRefundPayment),
+			game.OnAsk(isLocalRequest, account.reportExistenceOnIsland),
+			game.OnAnswer(isLocalRequest, (*account).executeOrRefuseTransfer),
 		),
 		Words: []game.Word{
 			{Name: "deposit", Usage: "<amount>", Help: "add to your account", Topic: Topic, Event: "deposit", Parse: parseAmount},
@@ -64,7 +64,7 @@ func Game() game.Game {
 }
 
 func parseAmount(args string, _ game.Memory) (game.Payload, error) {
-	n, err := whole(strings.TrimSpace(args))
+	n, err := parseWholeNumber(strings.TrimSpace(args))
 	if err != nil {
 		return nil, err
 	}
@@ -73,14 +73,14 @@ func parseAmount(args string, _ game.Memory) (game.Payload, error) {
 
 func parseTransfer(args string, _ game.Memory) (game.Payload, error) {
 	to, rest, _ := strings.Cut(strings.TrimSpace(args), " ")
-	n, err := whole(strings.TrimSpace(rest))
+	n, err := parseWholeNumber(strings.TrimSpace(rest))
 	if err != nil {
 		return nil, err
 	}
 	return game.Encode(transfer{to, amount{Amount: n}}), nil
 }
 
-func whole(s string) (int64, error) {
+func parseWholeNumber(s string) (int64, error) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil {
 		return 0, errors.New("amount: want a whole number")
@@ -90,10 +90,10 @@ func whole(s string) (int64, error) {
 
 // The messages between accounts.
 const (
-	credit  game.Event[amount]    = "credit"
-	opened  game.Event[game.None] = "opened"
-	exists  game.Event[payment]   = "exists"
-	isLocal game.Event[pending]   = "is_local"
+	creditMessage  game.Event[amount]          = "credit"
+	openedMessage  game.Event[game.None]       = "opened"
+	existsRequest  game.Event[payment]         = "exists"
+	isLocalRequest game.Event[pendingTransfer] = "is_local"
 )
 
 // amount is the payload of deposit, withdraw and credit.
@@ -112,11 +112,11 @@ type transfer struct {
 type answer struct{ Balance int64 }
 
 func (a *account) deposit(c *game.PlayerContext, in amount) (answer, error) {
-	return a.operate(c, operation{Kind: "deposit", Amount: in.Amount, ID: in.ID})
+	return a.executeOperation(c, operation{Kind: "deposit", Amount: in.Amount, ID: in.ID})
 }
 
 func (a *account) withdraw(c *game.PlayerContext, in amount) (answer, error) {
-	return a.operate(c, operation{Kind: "withdraw", Amount: in.Amount, ID: in.ID})
+	return a.executeOperation(c, operation{Kind: "withdraw", Amount: in.Amount, ID: in.ID})
 }
 
 func (a *account) transfer(c *game.PlayerContext, in transfer) (answer, error) {
@@ -124,42 +124,42 @@ func (a *account) transfer(c *game.PlayerContext, in transfer) (answer, error) {
 		return answer{}, errors.New("to: want another player's name")
 	}
 	op := operation{Kind: "transfer", Amount: in.Amount, To: in.To, ID: in.ID}
-	if c.IsIsland() && a.find(op.ID) == nil {
+	if c.IsIsland() && a.findOperation(op.ID) == nil {
 		c.Durable() // so that it is refused at once while the store is down
-		isLocal.Ask(c, payment{To: in.To}.receiver(), pending{Transfer: op, Caller: c.Defer(), Asked: c.Now()})
+		isLocalRequest.Ask(c, payment{To: in.To}.receiverAddress(), pendingTransfer{Transfer: op, Caller: c.Defer(), Asked: c.Now()})
 		return answer{}, nil
 	}
-	return a.operate(c, op)
+	return a.executeOperation(c, op)
 }
 
-func (a account) balance(*game.PlayerContext, game.None) (answer, error) {
+func (a account) readBalance(*game.PlayerContext, game.None) (answer, error) {
 	return answer{a.Balance}, nil
 }
 
-// operate executes a command of the account's owner, once per id.
-func (a *account) operate(c *game.PlayerContext, op operation) (answer, error) {
-	now, repeated, err := a.apply(op)
+// executeOperation executes a command of the account's owner, once per id.
+func (a *account) executeOperation(c *game.PlayerContext, op operation) (answer, error) {
+	balance, repeated, err := a.applyOnce(op)
 	if err != nil {
-		return answer{now}, err
+		return answer{balance}, err
 	}
 	c.Durable() // also when it is repeated: the store may not have the first attempt yet
 	if op.Kind == "transfer" && !repeated {
-		a.pay(c, payment{op.To, op.Amount})
+		a.sendPayment(c, payment{op.To, op.Amount})
 	}
-	return answer{now}, nil
+	return answer{balance}, nil
 }
 
-// credit adds money from another player or a game.
-func (a *account) credit(c *game.PlayerContext, in amount) error {
+// receiveCredit adds money from another player or a game.
+func (a *account) receiveCredit(c *game.PlayerContext, in amount) error {
 	c.Durable()
-	if from := c.From(); from.Topic == Topic && !a.isKnown(c) {
-		opened.Deliver(c, from, game.None{})
+	if from := c.From(); from.Topic == Topic && !a.hasHadMoneyOrIsOnline(c) {
+		openedMessage.Deliver(c, from, game.None{})
 	}
-	return a.add(in.Amount)
+	return a.addToBalance(in.Amount)
 }
 
-// credited learns the outcome of a transfer: the receiver accepted it, or refused it and the money comes back.
-func (a *account) credited(c *game.PlayerContext, sent amount, refused error) {
+// onCreditDelivered handles the outcome of a transfer: the receiver accepted it, or refused it and the money comes back.
+func (a *account) onCreditDelivered(c *game.PlayerContext, sent amount, refused error) {
 	c.Durable()
-	a.settle(sent.Amount, refused != nil)
+	a.finishTransfer(sent.Amount, refused != nil)
 }

@@ -21,8 +21,8 @@ import (
 const Lobby = "cards:"
 
 const (
-	handSize = 5
-	turnFor  = 15 * time.Second
+	handSize     = 5
+	turnDuration = 15 * time.Second
 
 	stakeEvent  game.Event[payment] = "stake" // from a table to a wallet
 	payoutEvent game.Event[payment] = "payout"
@@ -44,17 +44,17 @@ func Game() game.Game {
 			w.Rating = 1500
 		}),
 		game.Read("wallet", func(w Wallet, _ *game.PlayerContext, _ game.None) (Wallet, error) { return w, nil }),
-		game.OnQueue(Wallet.queue),
-		game.Receive(stakeEvent, (*Wallet).stake),
-		game.Receive(payoutEvent, (*Wallet).payout),
+		game.OnQueue(Wallet.addRatingToWish),
+		game.Receive(stakeEvent, (*Wallet).deductStake),
+		game.Receive(payoutEvent, (*Wallet).receivePayout),
 	), Room: game.RoomOf(
-		game.Matchmaker(pair, (*Table).begin),
+		game.Matchmaker(pairByRating, (*Table).seatPlayersAndRequestStakes),
 		game.Seats(func(t Table) game.Seating { return game.Seating{Spectators: 50 * len(t.Seats), InviteOnly: true} }),
-		game.Sync(Table.sight),
-		game.Delivered(stakeEvent, (*Table).staked),
-		game.On("play", (*Table).play),
-		game.OnTimer("turn", func(t *Table, c *game.RoomContext) { t.put(c, t.playable(t.Turn)[0]) }),
-		game.OnClose((*Table).callOff),
+		game.Sync(Table.viewForMember),
+		game.Delivered(stakeEvent, (*Table).onStakeDelivered),
+		game.On("play", (*Table).handlePlayCard),
+		game.OnTimer("turn", func(t *Table, c *game.RoomContext) { t.applyCard(c, t.playableCards(t.Turn)[0]) }),
+		game.OnClose((*Table).cancelAndRefundStakes),
 	)}
 }
 
@@ -71,24 +71,24 @@ type wish struct {
 	Rating int `json:"-"` // clients cannot send it
 }
 
-func (w Wallet) queue(_ *game.PlayerContext, in wish) (wish, error) {
-	return wish{in.Stake, w.Rating}, w.afford(in.Stake)
+func (w Wallet) addRatingToWish(_ *game.PlayerContext, in wish) (wish, error) {
+	return wish{in.Stake, w.Rating}, w.checkCanAfford(in.Stake)
 }
 
-func (w Wallet) afford(stake int) error {
+func (w Wallet) checkCanAfford(stake int) error {
 	if stake > w.Coins {
 		return errors.New("stake: you do not have so many coins")
 	}
 	return nil
 }
 
-func (w *Wallet) stake(c *game.PlayerContext, p payment) error {
-	err := w.afford(p.Coins) // an error undoes the change
+func (w *Wallet) deductStake(c *game.PlayerContext, p payment) error {
+	err := w.checkCanAfford(p.Coins) // an error undoes the change
 	w.Coins, w.Table = w.Coins-p.Coins, c.From().Topic
 	return err
 }
 
-func (w *Wallet) payout(c *game.PlayerContext, p payment) error {
+func (w *Wallet) receivePayout(c *game.PlayerContext, p payment) error {
 	w.Coins = w.Coins + p.Coins
 	w.Rating = w.Rating + p.Points
 	if w.Table == c.From().Topic {
@@ -97,15 +97,15 @@ func (w *Wallet) payout(c *game.PlayerContext, p payment) error {
 	return nil
 }
 
-// pair matches neighbours in rating who offer the same stake. The two players of a party play each other.
-func pair(waiting []ticket) (matches [][]ticket) {
+// pairByRating matches neighbours in rating who offer the same stake. The two players of a party play each other.
+func pairByRating(waiting []ticket) (matches [][]ticket) {
 	slices.SortStableFunc(waiting, func(a, b ticket) int {
 		return cmp.Or(len(a.Players)-len(b.Players), a.Wishes[0].Stake-b.Wishes[0].Stake, a.Wishes[0].Rating-b.Wishes[0].Rating)
 	})
 	for ; len(waiting) > 0; waiting = waiting[1:] {
 		if len(waiting[0].Players) > 1 {
 			matches = append(matches, waiting[:1])
-		} else if len(waiting) > 1 && fits(waiting[0], waiting[1]) {
+		} else if len(waiting) > 1 && canPair(waiting[0], waiting[1]) {
 			matches = append(matches, waiting[:2])
 			waiting = waiting[1:]
 		}
@@ -113,9 +113,9 @@ func pair(waiting []ticket) (matches [][]ticket) {
 	return matches
 }
 
-func fits(a, b ticket) bool {
-	reach := 100 + 50*int(min(a.Waited, b.Waited).Seconds()) // the longer both wait, the more their ratings may differ
-	return len(b.Players) == 1 && a.Wishes[0].Stake == b.Wishes[0].Stake && b.Wishes[0].Rating-a.Wishes[0].Rating <= reach
+func canPair(a, b ticket) bool {
+	maxRatingGap := 100 + 50*int(min(a.Waited, b.Waited).Seconds()) // the longer both wait, the more their ratings may differ
+	return len(b.Players) == 1 && a.Wishes[0].Stake == b.Wishes[0].Stake && b.Wishes[0].Rating-a.Wishes[0].Rating <= maxRatingGap
 }
 
 // Table is one game. A card is a number below 32: its suit is card/8, its rank card%8.
@@ -140,17 +140,17 @@ type Sight struct {
 	Hand, Playable []int
 }
 
-func (t Table) sight(c *game.RoomContext) Sight {
+func (t Table) viewForMember(c *game.RoomContext) Sight {
 	s := Sight{Table: t}
 	for i, seat := range t.Seats {
 		if c.OwnGroup() != game.Spectators && seat.Name == c.Player() {
-			s.Hand, s.Playable = seat.Hand, t.playable(i)
+			s.Hand, s.Playable = seat.Hand, t.playableCards(i)
 		}
 	}
 	return s
 }
 
-func (t *Table) playable(seat int) []int {
+func (t *Table) playableCards(seat int) []int {
 	if t.Phase != "playing" || t.Turn != seat {
 		return nil
 	}
@@ -161,7 +161,7 @@ func (t *Table) playable(seat int) []int {
 	return hand
 }
 
-func (t *Table) begin(c *game.RoomContext, match []ticket) error {
+func (t *Table) seatPlayersAndRequestStakes(c *game.RoomContext, match []ticket) error {
 	for _, ticket := range match {
 		for i, name := range ticket.Players {
 			t.Seats = append(t.Seats, Seat{Name: name, Rating: ticket.Wishes[i].Rating})
@@ -178,11 +178,11 @@ func (t *Table) begin(c *game.RoomContext, match []ticket) error {
 	return nil
 }
 
-func (t *Table) staked(c *game.RoomContext, p payment, refused error) {
+func (t *Table) onStakeDelivered(c *game.RoomContext, p payment, refused error) {
 	c.Durable()
 	switch {
 	case refused != nil:
-		t.callOff(c)
+		t.cancelAndRefundStakes(c)
 	case t.Phase != "staking":
 		payoutEvent.Deliver(c, game.Address{Player: p.Player, Topic: Lobby}, p)
 	default:
@@ -200,23 +200,23 @@ func (t *Table) staked(c *game.RoomContext, p payment, refused error) {
 }
 
 func (t *Table) beginTurn(c *game.RoomContext, seat int) {
-	t.Turn, t.Until = seat, c.Now().Add(turnFor)
-	c.After("turn", turnFor)
+	t.Turn, t.Until = seat, c.Now().Add(turnDuration)
+	c.After("turn", turnDuration)
 }
 
-// play has the number of the move, so that a card which comes just too late does not count for the next turn.
-func (t *Table) play(c *game.RoomContext, in struct{ Card, Move int }) (game.None, error) {
+// handlePlayCard requires the number of the move, so that a card which comes just too late does not count for the next turn.
+func (t *Table) handlePlayCard(c *game.RoomContext, in struct{ Card, Move int }) (game.None, error) {
 	if t.Phase != "playing" || in.Move != t.Move || t.Seats[t.Turn].Name != c.Player() {
 		return game.None{}, game.Refuse(protocol.CodeTooLate, "move %d is not yours now", in.Move)
 	}
-	if !slices.Contains(t.playable(t.Turn), in.Card) {
+	if !slices.Contains(t.playableCards(t.Turn), in.Card) {
 		return game.None{}, errors.New("card: want one of yours, and follow suit if you can")
 	}
-	t.put(c, in.Card)
+	t.applyCard(c, in.Card)
 	return game.None{}, nil
 }
 
-func (t *Table) put(c *game.RoomContext, card int) {
+func (t *Table) applyCard(c *game.RoomContext, card int) {
 	c.Durable() // a card that the other player has seen must not come back after a power cut
 	seat := &t.Seats[t.Turn]
 	next := 1 - t.Turn
@@ -235,12 +235,12 @@ func (t *Table) put(c *game.RoomContext, card int) {
 
 	t.beginTurn(c, next)
 	if t.Move == 2*handSize {
-		t.finish(c)
+		t.finishAndPayWinner(c)
 	}
 }
 
-// finish gives the winner the pot, and points by Elo's formula.
-func (t *Table) finish(c *game.RoomContext) {
+// finishAndPayWinner gives the winner the pot, and points by Elo's formula.
+func (t *Table) finishAndPayWinner(c *game.RoomContext) {
 	winner := &t.Seats[0]
 	loser := &t.Seats[1]
 	if loser.Tricks > winner.Tricks {
@@ -257,8 +257,8 @@ func (t *Table) finish(c *game.RoomContext) {
 	c.Cancel("turn")
 }
 
-// callOff gives the stakes back: a player cannot pay, or both have left before the end.
-func (t *Table) callOff(c *game.RoomContext) {
+// cancelAndRefundStakes gives the stakes back: a player cannot pay, or both have left before the end.
+func (t *Table) cancelAndRefundStakes(c *game.RoomContext) {
 	for i, seat := range t.Seats {
 		if seat.Pot > 0 {
 			payoutEvent.Deliver(c, game.Address{Player: seat.Name, Topic: Lobby}, payment{Coins: seat.Pot})

@@ -96,11 +96,11 @@ func TestTheTimerPlaysForThoseWhoDoNot(t *testing.T) {
 	ann, bob := w.Player("ann"), w.Player("bob")
 	topic := sit(w, 10, ann, bob)
 	bob.End()
-	w.Advance(3 * turnFor)
+	w.Advance(3 * turnDuration)
 	if bob.OK(topic, "join", nil); bob.State(topic).Int("move") != 3 {
 		t.Errorf("bob comes back to %s", bob.State(topic))
 	}
-	w.Advance(7 * turnFor)
+	w.Advance(7 * turnDuration)
 	if a, b := walletOf(t, ann), walletOf(t, bob); a.Coins+b.Coins != 2000 || a.Coins == b.Coins {
 		t.Errorf("%v and %v after %s", a, b, ann.State(topic))
 	}

@@ -26,9 +26,9 @@ const (
 )
 
 const (
-	countEvery = time.Second    // a room announces its count and its reactions at most this often
-	forget     = time.Minute    // how long a room is kept after the last member has left
-	keepRules  = 24 * time.Hour // the same for a room with a host
+	countEvery       = time.Second    // a room announces its count and its reactions at most this often
+	emptyRoomExpiry  = time.Minute    // how long a room is kept after the last member has left
+	hostedRoomExpiry = 24 * time.Hour // the same for a room with a host
 )
 
 // Game returns the game chat for the server.
@@ -36,19 +36,19 @@ func Game() game.Game {
 	return game.Game{
 		Name:     "chat",
 		HasTopic: func(id string) bool { return id != "" },
-		Pushes:   game.Pushes{said, joined, left, counted, reacted},
+		Pushes:   game.Pushes{saidPush, joinedPush, leftPush, countPush, reactionsPush},
 		Player:   game.PlayerOf(game.On("react", react, game.Members)),
 		Room: game.RoomOf(
-			game.OnJoin((*room).join),
-			game.OnLeave((*room).leave),
-			game.View(room.view),
-			game.Read("who", room.who),
-			game.On("say", (*room).say),
-			game.OnTimer("count", (*room).count),
+			game.OnJoin((*room).handleJoin),
+			game.OnLeave((*room).handleLeave),
+			game.View(room.listMembers),
+			game.Read("who", room.handleWho),
+			game.On("say", (*room).handleSay),
+			game.OnTimer("count", (*room).broadcastMemberCount),
 			game.On("rules", (*room).setRules, game.Role("host")),
-			game.On("mute", (*room).mute, game.Role("host")),
-			game.OnTimer("poll", (*room).poll),
-			game.OnTally((*room).polled),
+			game.On("mute", (*room).mutePlayer, game.Role("host")),
+			game.OnTimer("poll", (*room).pollReactions),
+			game.OnTally((*room).broadcastReactionCounts),
 		),
 		Words: []game.Word{
 			{Name: "say", Usage: "<text>", Help: "say something in the room joined last", Event: "say", Parse: parseSay},
@@ -67,11 +67,11 @@ func parseSay(args string, _ game.Memory) (game.Payload, error) {
 
 // The pushes of a room.
 const (
-	said    game.Event[message]  = "said"
-	joined  game.Event[presence] = "joined"
-	left    game.Event[presence] = "left"
-	counted game.Event[count]    = "count"
-	reacted game.Event[totals]   = "reactions"
+	saidPush      game.Event[message]  = "said"
+	joinedPush    game.Event[presence] = "joined"
+	leftPush      game.Event[presence] = "left"
+	countPush     game.Event[count]    = "count"
+	reactionsPush game.Event[totals]   = "reactions"
 )
 
 type line struct {
@@ -106,17 +106,17 @@ type room struct {
 	Window     window
 }
 
-func (r *room) join(c *game.RoomContext, _ game.None) error {
+func (r *room) handleJoin(c *game.RoomContext, _ game.None) error {
 	if c.Len() == 1 && (r.WasLarge || r.Rules != nil) {
 		c.ExpireAfter(0)
-		r.poll(c)
+		r.pollReactions(c)
 	}
-	r.announce(c, joined)
+	r.announcePresence(c, joinedPush)
 	return nil
 }
 
-func (r *room) leave(c *game.RoomContext) {
-	r.announce(c, left)
+func (r *room) handleLeave(c *game.RoomContext) {
+	r.announcePresence(c, leftPush)
 	r.expireIfEmpty(c)
 }
 
@@ -124,15 +124,15 @@ func (r *room) expireIfEmpty(c *game.RoomContext) {
 	switch {
 	case c.Len() > 0:
 	case r.Rules != nil:
-		c.ExpireAfter(keepRules)
+		c.ExpireAfter(hostedRoomExpiry)
 	case r.WasLarge:
-		c.ExpireAfter(forget)
+		c.ExpireAfter(emptyRoomExpiry)
 	}
 }
 
-// announce tells the other members that a player came or left. A small room names the player. A large room announces its new count a
-// little later.
-func (r *room) announce(c *game.RoomContext, event game.Event[presence]) {
+// announcePresence notifies the other members that a player came or left. A small room names the player. A large room announces its new
+// count a little later.
+func (r *room) announcePresence(c *game.RoomContext, event game.Event[presence]) {
 	switch {
 	case c.Len() <= MaxListed:
 		event.Broadcast(c, presence{c.Player()}, game.Except(c.Player()))
@@ -143,32 +143,34 @@ func (r *room) announce(c *game.RoomContext, event game.Event[presence]) {
 	}
 }
 
-func (r *room) count(c *game.RoomContext) {
+func (r *room) broadcastMemberCount(c *game.RoomContext) {
 	r.IsCounting = false
-	counted.Broadcast(c, count{c.Len()}, game.Latest("count"))
+	countPush.Broadcast(c, count{c.Len()}, game.Latest("count"))
 }
 
-func (r *room) say(c *game.RoomContext, in line) (position, error) {
+func (r *room) handleSay(c *game.RoomContext, in line) (position, error) {
 	if r.Rules != nil {
-		if err := r.Rules.check(c, in.Text); err != nil {
+		if err := r.Rules.checkMessageAllowed(c, in.Text); err != nil {
 			return position{}, err
 		}
 	}
 
-	if !r.spend(c, len(in.Text)) {
+	if !r.trySpendBudget(c, len(in.Text)) {
 		return position{Dropped: new(true)}, nil
 	}
 	if r.Rules != nil && r.Rules.SlowSeconds > 0 {
-		silence(c, c.Player(), r.Rules.SlowSeconds)
+		muteFor(c, c.Player(), r.Rules.SlowSeconds)
 	}
 
-	said.Broadcast(c, message{c.Player(), in.Text})
+	saidPush.Broadcast(c, message{c.Player(), in.Text})
 	return position{Offset: c.Offset()}, nil
 }
 
-func (r room) who(c *game.RoomContext, _ game.None) (listing, error) { return r.view(c), nil }
+func (r room) handleWho(c *game.RoomContext, _ game.None) (listing, error) {
+	return r.listMembers(c), nil
+}
 
-func (room) view(c *game.RoomContext) listing {
+func (room) listMembers(c *game.RoomContext) listing {
 	members := make([]string, 0, min(c.Len(), MaxListed))
 	for player := range c.Members() {
 		members = append(members, player)

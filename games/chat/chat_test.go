@@ -161,13 +161,13 @@ func TestABigRoomIsForgotten(t *testing.T) {
 		w.Player(fmt.Sprint("p", i)).End()
 	}
 	w.Player("ann").OK(lobby, "join", nil)
-	w.Advance(2 * forget)
+	w.Advance(2 * emptyRoomExpiry)
 	want(t, w.Members(lobby), []string{"ann"})
 	w.Player("ann").End()
 	if w.State(game.Address{Topic: lobby}) == nil {
 		t.Fatal("a large room has no state")
 	}
-	if w.Advance(forget); w.State(game.Address{Topic: lobby}) != nil {
+	if w.Advance(emptyRoomExpiry); w.State(game.Address{Topic: lobby}) != nil {
 		t.Error("the room is kept")
 	}
 }

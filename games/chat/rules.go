@@ -23,8 +23,8 @@ const (
 )
 
 const (
-	maxWord = 64 // bytes of an entry of the word filter
-	kinds   = 8  // of reactions
+	maxWord       = 64 // bytes of an entry of the word filter
+	reactionKinds = 8  // of reactions
 )
 
 // rules are what a host sets. The zero value is a room without a host.
@@ -49,30 +49,30 @@ type window struct {
 
 func (r *room) setRules(c *game.RoomContext, in rules) (game.None, error) {
 	for i, word := range in.Words {
-		in.Words[i] = fold(word)
+		in.Words[i] = normalizeText(word)
 		if len(word) > maxWord || strings.TrimSpace(in.Words[i]) == "" {
 			return game.None{}, fmt.Errorf("words: entry %d needs a letter or symbol, and at most %d bytes", i, maxWord)
 		}
 	}
 	r.Rules = &in
-	r.switchReactions(c, in.Reactions)
+	r.setReactionsEnabled(c, in.Reactions)
 	r.expireIfEmpty(c)
 	return game.None{}, nil
 }
 
-func (r *room) mute(c *game.RoomContext, in muting) (game.None, error) {
+func (r *room) mutePlayer(c *game.RoomContext, in muting) (game.None, error) {
 	r.Rules = cmp.Or(r.Rules, &rules{})
-	silence(c, in.Player, in.Seconds)
+	muteFor(c, in.Player, in.Seconds)
 	r.expireIfEmpty(c)
 	return game.None{}, nil
 }
 
-// silenced has the end of each mute and of each wait in slow mode, in Unix milliseconds. To leave and join again does not end them.
-func silenced(c *game.RoomContext) game.Board { return c.Board("silenced") }
+// muteDeadlines has the end of each mute and of each wait in slow mode, in Unix milliseconds. To leave and join again does not end them.
+func muteDeadlines(c *game.RoomContext) game.Board { return c.Board("silenced") }
 
-// silence also deletes up to two entries that are over, so that the board does not grow with everybody who has ever written.
-func silence(c *game.RoomContext, player string, seconds int) {
-	board := silenced(c)
+// muteFor also deletes up to two entries that are over, so that the board does not grow with everybody who has ever written.
+func muteFor(c *game.RoomContext, player string, seconds int) {
+	board := muteDeadlines(c)
 	now := c.Now()
 	for _, oldest := range board.Range(board.Len()-1, 2) {
 		if oldest.Score <= now.UnixMilli() {
@@ -82,20 +82,21 @@ func silence(c *game.RoomContext, player string, seconds int) {
 	board.Set(player, now.Add(time.Duration(seconds)*time.Second).UnixMilli())
 }
 
-// check refuses a line that breaks a rule. It avoids the code rate_limited: a client would hold back all later calls, also those of a show.
-func (r *rules) check(c *game.RoomContext, text string) error {
-	if waitMS := silenced(c).Place(c.Player()).Score - c.Now().UnixMilli(); waitMS > 0 {
+// checkMessageAllowed refuses a line that breaks a rule. It avoids the code rate_limited: a client would hold back all later calls, also
+// those of a show.
+func (r *rules) checkMessageAllowed(c *game.RoomContext, text string) error {
+	if waitMS := muteDeadlines(c).Place(c.Player()).Score - c.Now().UnixMilli(); waitMS > 0 {
 		return game.Refuse(protocol.CodeForbidden, "you may write again in %d s", (waitMS+999)/1000)
 	}
-	folded := " " + fold(text) + " "
+	folded := " " + normalizeText(text) + " "
 	if slices.ContainsFunc(r.Words, func(word string) bool { return strings.Contains(folded, word) }) {
 		return game.Refuse(protocol.CodeInvalid, "text: it has a word that the host does not allow")
 	}
 	return nil
 }
 
-// fold returns a text in lower case, without invisible characters, and with spaces for punctuation.
-func fold(text string) string {
+// normalizeText returns a text in lower case, without invisible characters, and with spaces for punctuation.
+func normalizeText(text string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
 		case unicode.IsSpace(r) || unicode.IsPunct(r):
@@ -107,8 +108,8 @@ func fold(text string) string {
 	}, text)
 }
 
-// budget returns the lines and bytes that a room may push in a window; math.MaxInt: no limit.
-func (r *room) budget(members int) (lines, bytes int) {
+// budgetPerWindow returns the lines and bytes that a room may push in a window; math.MaxInt: no limit.
+func (r *room) budgetPerWindow(members int) (lines, bytes int) {
 	lines = math.MaxInt
 	bytes = math.MaxInt
 	if members > MaxUnsampled {
@@ -124,10 +125,10 @@ func (r *room) budget(members int) (lines, bytes int) {
 // windowMS is how long a budget lasts. Each window costs a write to every socket, so a crowd gets longer ones.
 func windowMS(members int) int64 { return int64(min(max(members/8, 1000), 5000)) }
 
-// spend reports whether a line fits into the budget, and counts it if so. The sample is the first lines of each window. So they reach a
-// socket in one or two writes, and a dropped line changes nothing that the copy must get.
-func (r *room) spend(c *game.RoomContext, bytes int) bool {
-	maxLines, maxBytes := r.budget(c.Len())
+// trySpendBudget reports whether a line fits into the budget, and counts it if so. The sample is the first lines of each window. So they
+// reach a socket in one or two writes, and a dropped line changes nothing that the copy must get.
+func (r *room) trySpendBudget(c *game.RoomContext, bytes int) (fits bool) {
+	maxLines, maxBytes := r.budgetPerWindow(c.Len())
 	if min(maxLines, maxBytes) == math.MaxInt {
 		return true
 	}
@@ -161,29 +162,29 @@ func react(_ *game.None, c *game.PlayerContext, in reaction) (game.None, error) 
 	return game.None{}, nil
 }
 
-func (r *room) switchReactions(c *game.RoomContext, isOn bool) {
+func (r *room) setReactionsEnabled(c *game.RoomContext, isOn bool) {
 	if !isOn {
 		r.Round = ""
 		r.Counts = nil
 	} else if r.Round == "" {
 		r.Round = strconv.FormatInt(c.Now().UnixMilli(), 36)
-		r.Counts = make([]int64, kinds)
+		r.Counts = make([]int64, reactionKinds)
 		c.After("poll", countEvery)
 	}
 	c.Share(r.Round)
 }
 
-// poll asks for the sum. In an empty room the polling ends, and join begins it again.
-func (r *room) poll(c *game.RoomContext) {
+// pollReactions asks for the sum. In an empty room the polling ends, and handleJoin begins it again.
+func (r *room) pollReactions(c *game.RoomContext) {
 	if r.Round != "" && c.Len() > 0 {
 		c.Peek(r.Round)
 	}
 }
 
-func (r *room) polled(c *game.RoomContext, t game.Tally) {
-	if t.Round == r.Round && !slices.Equal(r.Counts, t.Slots[:kinds]) {
-		r.Counts = slices.Clone(t.Slots[:kinds])
-		reacted.Broadcast(c, totals{r.Counts}, game.Latest("reactions"))
+func (r *room) broadcastReactionCounts(c *game.RoomContext, t game.Tally) {
+	if t.Round == r.Round && !slices.Equal(r.Counts, t.Slots[:reactionKinds]) {
+		r.Counts = slices.Clone(t.Slots[:reactionKinds])
+		reactionsPush.Broadcast(c, totals{r.Counts}, game.Latest("reactions"))
 	}
 	c.After("poll", countEvery)
 }

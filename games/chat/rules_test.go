@@ -60,7 +60,7 @@ func TestOnlyAHugeRoomHasABudgetByDefault(t *testing.T) {
 		{nil, MaxUnsampled + 1, defaultLines, defaultBytes},
 		{&rules{Lines: 50}, MaxUnsampled + 1, 50, defaultBytes},
 	} {
-		if lines, bytes := (&room{Rules: c.rules}).budget(c.members); lines != c.lines || bytes != c.bytes {
+		if lines, bytes := (&room{Rules: c.rules}).budgetPerWindow(c.members); lines != c.lines || bytes != c.bytes {
 			t.Errorf("%+v: %d lines and %d bytes", c, lines, bytes)
 		}
 	}
@@ -108,7 +108,7 @@ func TestRulesAreForgottenADayAfterTheLastMember(t *testing.T) {
 	room := game.Address{Topic: lobby}
 	ann.End()
 	bob.End()
-	if w.Advance(keepRules - time.Minute); w.State(room) == nil {
+	if w.Advance(hostedRoomExpiry - time.Minute); w.State(room) == nil {
 		t.Fatal("the rules are gone")
 	}
 	if w.Advance(2 * time.Minute); w.State(room) != nil {
@@ -121,10 +121,10 @@ func TestReactionsAreSummed(t *testing.T) {
 	ann.Refused(protocol.CodeForbidden, lobby, "react", reaction{0})
 	host.OK(lobby, "rules", gametest.JSON(`{"reactions":true}`))
 	host.Refused(protocol.CodeForbidden, lobby, "react", reaction{0})
-	ann.Refused(protocol.CodeInvalid, lobby, "react", reaction{kinds})
+	ann.Refused(protocol.CodeInvalid, lobby, "react", reaction{reactionKinds})
 	ann.OK(lobby, "react", reaction{0})
 	bob.OK(lobby, "react", reaction{0})
-	bob.Cast(lobby, "react", reaction{kinds - 1})
+	bob.Cast(lobby, "react", reaction{reactionKinds - 1})
 	w.Crash(game.Address{Topic: lobby})
 	w.Advance(5 * time.Second)
 	want(t, events(ann.Pushes()), []string{`0 reactions {"counts":[2,0,0,0,0,0,0,1]}`})

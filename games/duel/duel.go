@@ -29,13 +29,13 @@ const (
 
 // The rules. Distances are in steps.
 const (
-	seats     = 10
-	tickEvery = 50 * time.Millisecond
-	size      = 1000 // of the square arena
-	speed     = 10   // per tick
-	reach     = 80
-	reload    = 10 // ticks between two strikes
-	toWin     = 10 // hits
+	seats       = 10
+	tickEvery   = 50 * time.Millisecond
+	arenaSize   = 1000 // of the square arena
+	speed       = 10   // per tick
+	reach       = 80
+	reloadTicks = 10 // between two strikes
+	hitsToWin   = 10
 )
 
 // The pushes of a match. The ranks get wonEvent too.
@@ -53,19 +53,19 @@ var page embed.FS
 // Game returns the game duel for the server.
 func Game() game.Game {
 	matches := game.RoomOf(
-		game.Lobby((*match).open),
+		game.Lobby((*match).handleOpen),
 		game.Seats(func(match) game.Seating { return game.Seating{Players: seats, Spectators: 100} }),
-		game.OnJoin((*match).join),
-		game.OnLeave((*match).leave),
-		game.View(match.view),
-		game.Sync(match.view),
-		game.OnTick((*match).tick),
-		game.On("move", (*match).move),
-		game.On("strike", (*match).strike),
-		game.On("invite", (*match).invite),
+		game.OnJoin((*match).addFighter),
+		game.OnLeave((*match).removeFighter),
+		game.View(match.viewForMember),
+		game.Sync(match.viewForMember),
+		game.OnTick((*match).advanceTick),
+		game.On("move", (*match).setDirection),
+		game.On("strike", (*match).strikeNearestEnemy),
+		game.On("invite", (*match).invitePlayer),
 	)
 
-	ranks := game.RoomOf(game.Receive(wonEvent, addWin), game.Read("top", top, game.Anyone))
+	ranks := game.RoomOf(game.Receive(wonEvent, addWin), game.Read("top", readLeaderboard, game.Anyone))
 	return game.Game{Name: "duel", Page: page, Pushes: game.Pushes{tickEvent, hitEvent, wonEvent}, Room: func(id string) game.Room {
 		if Lobby+id == Ranks {
 			return ranks(id)
@@ -93,7 +93,7 @@ type fighter struct {
 // maxLabels is the most bytes that the names and values of a match's labels may have. Clients choose them, and can open 128 matches each.
 const maxLabels = 128
 
-func (m *match) open(_ *game.RoomContext, labels game.Labels) error {
+func (m *match) handleOpen(_ *game.RoomContext, labels game.Labels) error {
 	size := 0
 	for name, value := range labels {
 		size += len(name) + len(value)
@@ -105,7 +105,7 @@ func (m *match) open(_ *game.RoomContext, labels game.Labels) error {
 	return nil
 }
 
-func (m *match) join(c *game.RoomContext, _ game.None) error {
+func (m *match) addFighter(c *game.RoomContext, _ game.None) error {
 	if m.Round == 0 {
 		return game.Refuse(protocol.CodeNotFound, "no such match: call find on %s", Lobby)
 	}
@@ -116,20 +116,20 @@ func (m *match) join(c *game.RoomContext, _ game.None) error {
 	}
 
 	c.SetGroup(f.Name, teams[f.Team])
-	f.X, f.Y = f.home(), c.GroupLen(teams[f.Team])*size/6
+	f.X, f.Y = f.spawnX(), c.GroupLen(teams[f.Team])*arenaSize/6
 	m.Fighters = append(m.Fighters, f)
 	c.Every(tickEvery)
 	return nil
 }
 
-// home is the X at which a team starts.
-func (f *fighter) home() int { return size/10 + f.Team*size*8/10 }
+// spawnX is the X at which a team starts.
+func (f *fighter) spawnX() int { return arenaSize/10 + f.Team*arenaSize*8/10 }
 
-func (m *match) leave(c *game.RoomContext) {
+func (m *match) removeFighter(c *game.RoomContext) {
 	m.Fighters = slices.DeleteFunc(m.Fighters, func(f fighter) bool { return f.Name == c.Player() })
 }
 
-func (m *match) fighter(c *game.RoomContext) *fighter {
+func (m *match) callersFighter(c *game.RoomContext) *fighter {
 	return &m.Fighters[slices.IndexFunc(m.Fighters, func(f fighter) bool { return f.Name == c.Player() })]
 }
 
@@ -140,11 +140,11 @@ type view struct {
 	Mates       []fighter
 }
 
-func (m match) view(c *game.RoomContext) view {
-	return view{Team: c.OwnGroup(), Score: m.Score, Size: size, Reach: reach, Mates: m.mates(c.OwnGroup())}
+func (m match) viewForMember(c *game.RoomContext) view {
+	return view{Team: c.OwnGroup(), Score: m.Score, Size: arenaSize, Reach: reach, Mates: m.fightersOfTeam(c.OwnGroup())}
 }
 
-func (m match) mates(team string) []fighter {
+func (m match) fightersOfTeam(team string) []fighter {
 	return slices.DeleteFunc(slices.Clone(m.Fighters), func(f fighter) bool { return teams[f.Team] != team })
 }
 
@@ -154,8 +154,8 @@ type direction struct {
 
 type moved struct{ Moves int }
 
-func (m *match) move(c *game.RoomContext, in direction) (moved, error) {
-	f := m.fighter(c)
+func (m *match) setDirection(c *game.RoomContext, in direction) (moved, error) {
+	f := m.callersFighter(c)
 	f.DX = in.DX
 	f.DY = in.DY
 	f.Moves++
@@ -169,33 +169,33 @@ type Tick struct {
 	Mates []fighter
 }
 
-func (m *match) tick(c *game.RoomContext) {
+func (m *match) advanceTick(c *game.RoomContext) {
 	m.Tick++
 	for i := range m.Fighters {
 		f := &m.Fighters[i]
-		f.X = min(max(f.X+f.DX*speed, 0), size)
-		f.Y = min(max(f.Y+f.DY*speed, 0), size)
+		f.X = min(max(f.X+f.DX*speed, 0), arenaSize)
+		f.Y = min(max(f.Y+f.DY*speed, 0), arenaSize)
 	}
 
 	for i := range m.Fighters {
-		_, m.Fighters[i].Near = m.nearest(&m.Fighters[i])
+		_, m.Fighters[i].Near = m.nearestEnemy(&m.Fighters[i])
 	}
 	for _, team := range teams {
-		tickEvent.Broadcast(c, Tick{Tick: m.Tick, AtUS: c.Now().UnixMicro(), Mates: m.mates(team)}, game.To(team), game.Latest("tick"))
+		tickEvent.Broadcast(c, Tick{Tick: m.Tick, AtUS: c.Now().UnixMicro(), Mates: m.fightersOfTeam(team)}, game.To(team), game.Latest("tick"))
 	}
 }
 
-// nearest returns the nearest enemy, and its distance as in fighter.Near.
-func (m *match) nearest(f *fighter) (enemy *fighter, near int) {
+// nearestEnemy returns the nearest enemy, and its distance as in fighter.Near.
+func (m *match) nearestEnemy(f *fighter) (enemy *fighter, distanceInReaches int) {
 	least := math.Inf(1)
 	for i, other := range m.Fighters {
 		if d := math.Hypot(float64(other.X-f.X), float64(other.Y-f.Y)); other.Team != f.Team && d < least {
 			enemy = &m.Fighters[i]
-			near = int(d/reach) + 1
+			distanceInReaches = int(d/reach) + 1
 			least = d
 		}
 	}
-	return enemy, near
+	return enemy, distanceInReaches
 }
 
 type struck struct{ Hit bool }
@@ -210,32 +210,32 @@ type victory struct {
 	Players []string
 }
 
-func (m *match) strike(c *game.RoomContext, _ game.None) (struck, error) {
-	f := m.fighter(c)
+func (m *match) strikeNearestEnemy(c *game.RoomContext, _ game.None) (struck, error) {
+	f := m.callersFighter(c)
 	if m.Tick < f.Ready {
 		return struck{}, errors.New("you can strike twice a second")
 	}
 
-	f.Ready = m.Tick + reload
-	enemy, near := m.nearest(f)
+	f.Ready = m.Tick + reloadTicks
+	enemy, near := m.nearestEnemy(f)
 	if near != 1 {
 		return struck{}, nil
 	}
 
-	enemy.X = enemy.home()
-	enemy.Y = (enemy.Y + size/2) % size
+	enemy.X = enemy.spawnX()
+	enemy.Y = (enemy.Y + arenaSize/2) % arenaSize
 	m.Score[f.Team]++
 	hitEvent.Broadcast(c, hit{By: f.Name, Victim: enemy.Name, Score: m.Score})
 
-	if m.Score[f.Team] == toWin {
-		m.win(c, f.Team)
+	if m.Score[f.Team] == hitsToWin {
+		m.announceWinAndResetScore(c, f.Team)
 	}
 	return struck{true}, nil
 }
 
-func (m *match) win(c *game.RoomContext, team int) {
+func (m *match) announceWinAndResetScore(c *game.RoomContext, team int) {
 	v := victory{Team: teams[team]}
-	for _, f := range m.mates(v.Team) {
+	for _, f := range m.fightersOfTeam(v.Team) {
 		v.Players = append(v.Players, f.Name)
 	}
 	wonEvent.Broadcast(c, v)
@@ -244,7 +244,7 @@ func (m *match) win(c *game.RoomContext, team int) {
 	m.Score = [2]int{}
 }
 
-func (m *match) invite(c *game.RoomContext, in struct{ Player string }) (game.None, error) {
+func (m *match) invitePlayer(c *game.RoomContext, in struct{ Player string }) (game.None, error) {
 	return game.None{}, c.Invite(in.Player, 30*time.Second)
 }
 
@@ -260,6 +260,6 @@ type ranking struct {
 	You game.Place
 }
 
-func top(_ game.None, c *game.RoomContext, _ game.None) (ranking, error) {
+func readLeaderboard(_ game.None, c *game.RoomContext, _ game.None) (ranking, error) {
 	return ranking{c.Board("wins").Top(10), c.Board("wins").Place(c.Player())}, nil
 }

@@ -69,7 +69,7 @@ func TestTheWinnerEntersTheRanks(t *testing.T) {
 	ann, bob := w.Player("ann"), w.Player("bob")
 	topic, _ := enter(ann)
 	enter(bob)
-	for hits, steps := 0, 0; hits < toWin && steps < 2000; steps++ {
+	for hits, steps := 0, 0; hits < hitsToWin && steps < 2000; steps++ {
 		w.Advance(tickEvery)
 		a, b := ticks(t, ann)[0].Mates[0], ticks(t, bob)[0].Mates[0]
 		ann.Cast(topic, "move", direction{cmp.Compare(b.X, a.X), cmp.Compare(b.Y, a.Y)})

@@ -9,10 +9,10 @@ const Topic = "echo:"
 
 // Game returns the game echo for the server.
 func Game() game.Game {
-	return game.Game{Name: "echo", Player: game.PlayerOf(game.OnOther(answer))}
+	return game.Game{Name: "echo", Player: game.PlayerOf(game.OnOther(echoPayload))}
 }
 
-// answer returns the payload as it is. A client gets the same bytes back.
-func answer(_ *game.None, _ *game.PlayerContext, _ string, in game.Payload) (game.Payload, error) {
+// echoPayload returns the payload as it is. A client gets the same bytes back.
+func echoPayload(_ *game.None, _ *game.PlayerContext, _ string, in game.Payload) (game.Payload, error) {
 	return in, nil
 }

@@ -41,7 +41,7 @@ func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 	defer cancel()
 
 	context.AfterFunc(ctx, func() { l.Close() })
-	places := make(chan struct{}, maxFeeds)
+	slots := make(chan struct{}, maxFeeds)
 	for {
 		conn, err := l.Accept()
 		if err != nil && ctx.Err() != nil {
@@ -51,11 +51,11 @@ func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 		}
 
 		select {
-		case places <- struct{}{}:
+		case slots <- struct{}{}:
 			feeds.Go(func() {
-				defer func() { conn.Close(); <-places }()
+				defer func() { conn.Close(); <-slots }()
 				defer context.AfterFunc(ctx, func() { conn.Close() })()
-				if err := follow(ctx, conn, cluster); err != nil {
+				if err := forwardFeedEvents(ctx, conn, cluster); err != nil {
 					fmt.Fprintln(conn, "error", err)
 				}
 			})
@@ -65,7 +65,7 @@ func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 	}
 }
 
-func follow(ctx context.Context, conn net.Conn, cluster Caller) error {
+func forwardFeedEvents(ctx context.Context, conn net.Conn, cluster Caller) error {
 	lines := bufio.NewScanner(conn)
 	lines.Buffer(nil, maxLine)
 	for conn.SetDeadline(time.Now().Add(maxSilence)) == nil && lines.Scan() {

@@ -35,9 +35,9 @@ type match struct {
 }
 
 const (
-	publishEvery = 100 * time.Millisecond
-	keptQuotes   = 1000 // a bet on an older one is refused
-	payAtOnce    = 500  // players paid in one step, so that the worker's other rooms need not wait for a million payments
+	publishEvery    = 100 * time.Millisecond
+	keptQuotes      = 1000 // a bet on an older one is refused
+	payoutBatchSize = 500  // players paid in one step, so that the worker's other rooms need not wait for a million payments
 )
 
 func quotes(c *game.RoomContext) game.Table[Quote] { return game.TableOf[Quote](c, "quotes") }
@@ -45,7 +45,7 @@ func quotes(c *game.RoomContext) game.Table[Quote] { return game.TableOf[Quote](
 // returns has what each player gets for each outcome.
 func returns(c *game.RoomContext) game.Table[[3]int64] { return game.TableOf[[3]int64](c, "returns") }
 
-func (m *match) event(c *game.RoomContext, e Event) (game.None, error) {
+func (m *match) applyFeedEvent(c *game.RoomContext, e Event) (game.None, error) {
 	switch {
 	case e.Seq <= m.Seq:
 		return game.None{}, nil
@@ -62,19 +62,19 @@ func (m *match) event(c *game.RoomContext, e Event) (game.None, error) {
 
 	m.Seq = e.Seq
 	m.Minute = max(m.Minute, e.Minute)
-	if odds := price(m.Goals, m.Minute); odds != m.Odds || e.Kind != "clock" {
+	if odds := computeOdds(m.Goals, m.Minute); odds != m.Odds || e.Kind != "clock" {
 		m.Version = m.Version + 1
 		m.SinceMS = c.Now().UnixMilli()
 		m.Odds = odds
 		quotes(c).Put(strconv.Itoa(m.Version), m.Quote)
 		quotes(c).Delete(strconv.Itoa(m.Version - keptQuotes))
 		c.Share(m.Quote)
-		c.ExpireAfter(keepFor)
+		c.ExpireAfter(retention)
 	}
 	return game.None{}, nil
 }
 
-func (m *match) join(c *game.RoomContext, _ game.None) error {
+func (m *match) handleJoin(c *game.RoomContext, _ game.None) error {
 	if m.Version == 0 {
 		return game.Refuse(protocol.CodeNotFound, "the feed has not begun this match")
 	}
@@ -82,10 +82,10 @@ func (m *match) join(c *game.RoomContext, _ game.None) error {
 	return nil
 }
 
-func (m match) view(*game.RoomContext) Quote { return m.Quote }
+func (m match) currentQuote(*game.RoomContext) Quote { return m.Quote }
 
-// publish sends new odds. Once a second it also sends unchanged ones, for clients that have just reconnected.
-func (m *match) publish(c *game.RoomContext) {
+// publishOdds sends new odds. Once a second it also sends unchanged ones, for clients that have just reconnected.
+func (m *match) publishOdds(c *game.RoomContext) {
 	m.Ticks++
 	if m.Published != m.Version || m.Ticks%10 == 0 {
 		m.Published = m.Version
@@ -96,7 +96,7 @@ func (m *match) publish(c *game.RoomContext) {
 	}
 }
 
-func (m *match) bet(c *game.RoomContext, in placedBet) error {
+func (m *match) acceptBet(c *game.RoomContext, in placedBet) error {
 	q, isKnown := quotes(c).Get(strconv.Itoa(in.Version))
 	next, isReplaced := quotes(c).Get(strconv.Itoa(in.Version + 1))
 	if !isKnown || q.IsOver || isReplaced && next.SinceMS <= in.AtMS {
@@ -106,35 +106,36 @@ func (m *match) bet(c *game.RoomContext, in placedBet) error {
 	r, _ := returns(c).Get(c.Player())
 	r[in.Outcome] += in.Stake * q.Odds[in.Outcome] / 100
 	if m.IsOver { // the bet was placed in time and came late
-		m.payOne(c, c.Player(), r)
+		m.payPlayer(c, c.Player(), r)
 	} else {
 		returns(c).Put(c.Player(), r)
 	}
 	return nil
 }
 
-// payLater pays in a message to the room itself. That waits while the store is down; a durable timer would hold the whole room back.
-func (*match) payLater(c *game.RoomContext) {
-	paySome.Deliver(c, game.Address{Topic: c.Topic()}, game.None{})
+// queuePayoutBatch pays in a message to the room itself. That waits while the store is down; a durable timer would hold the whole room
+// back.
+func (*match) queuePayoutBatch(c *game.RoomContext) {
+	payBatchMessage.Deliver(c, game.Address{Topic: c.Topic()}, game.None{})
 }
 
-func (m *match) pay(c *game.RoomContext, _ game.None) error {
+func (m *match) payNextBatch(c *game.RoomContext, _ game.None) error {
 	paid := 0
 	for player, r := range returns(c).All() {
 		paid++
-		if paid > payAtOnce {
+		if paid > payoutBatchSize {
 			c.After("pay", 10*time.Millisecond)
 			break
 		}
-		m.payOne(c, player, r)
+		m.payPlayer(c, player, r)
 	}
 	return nil
 }
 
-func (m *match) payOne(c *game.RoomContext, player string, r [3]int64) {
+func (m *match) payPlayer(c *game.RoomContext, player string, returnsByOutcome [3]int64) {
 	c.Durable() // otherwise a power cut could restore the row, and the player would be paid twice
 	returns(c).Delete(player)
-	if won := r[outcome(m.Goals[0], m.Goals[1])]; won > 0 {
-		payOut.Deliver(c, game.Address{Player: player, Topic: c.Topic()}, won)
+	if won := returnsByOutcome[outcome(m.Goals[0], m.Goals[1])]; won > 0 {
+		payoutMessage.Deliver(c, game.Address{Player: player, Topic: c.Topic()}, won)
 	}
 }

@@ -8,8 +8,8 @@ import (
 // outcome is 0 if home has won, 1 for a draw and 2 if away has won.
 func outcome(home, away int) int { return 1 + cmp.Compare(away, home) }
 
-// price is the model. Each team scores at random at its usual rate, which is a Poisson process. The house keeps 5 %.
-func price(goals [2]int, minute int) (odds [3]int64) {
+// computeOdds is the model. Each team scores at random at its usual rate, which is a Poisson process. The house keeps 5 %.
+func computeOdds(goals [2]int, minute int) (odds [3]int64) {
 	const homeRate, awayRate = 1.5, 1.2 // goals in 90 minutes
 	left := float64(max(90-minute, 1)) / 90
 	var chances [3]float64

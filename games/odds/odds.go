@@ -25,8 +25,8 @@ import (
 // Chips is what each player has for each match.
 const Chips = 1000
 
-// keepFor is how long matches and slips are kept after their last message.
-const keepFor = 24 * time.Hour
+// retention is how long matches and slips are kept after their last message.
+const retention = 24 * time.Hour
 
 //go:embed page
 var page embed.FS
@@ -37,31 +37,31 @@ func Game() game.Game {
 		Name: "odds",
 		Page: page,
 		Player: game.PlayerOf(
-			game.On("bet", (*slip).bet),
-			game.Read("slip", slip.show),
-			game.Delivered(placeBet, (*slip).judged),
-			game.Receive(payOut, (*slip).paid),
+			game.On("bet", (*slip).placeBet),
+			game.Read("slip", slip.readSummary),
+			game.Delivered(betMessage, (*slip).onBetAcceptedOrRefused),
+			game.Receive(payoutMessage, (*slip).receiveWinnings),
 		),
 		Room: game.RoomOf(
-			game.On("event", (*match).event, game.Role("feed")),
-			game.OnJoin((*match).join),
-			game.View(match.view),
-			game.OnTick((*match).publish),
-			game.Receive(placeBet, (*match).bet),
-			game.OnTimer("pay", (*match).payLater),
-			game.Receive(paySome, (*match).pay),
+			game.On("event", (*match).applyFeedEvent, game.Role("feed")),
+			game.OnJoin((*match).handleJoin),
+			game.View(match.currentQuote),
+			game.OnTick((*match).publishOdds),
+			game.Receive(betMessage, (*match).acceptBet),
+			game.OnTimer("pay", (*match).queuePayoutBatch),
+			game.Receive(payBatchMessage, (*match).payNextBatch),
 		),
 	}
 }
 
 // The pushes, and the messages between a slip and its match.
 const (
-	oddsPush    game.Event[Quote]     = "odds"
-	verdictPush game.Event[Verdict]   = "verdict"
-	paidPush    game.Event[payment]   = "paid"
-	placeBet    game.Event[placedBet] = "bet"
-	payOut      game.Event[int64]     = "pay"
-	paySome     game.Event[game.None] = "pay_some"
+	oddsPush        game.Event[Quote]     = "odds"
+	verdictPush     game.Event[Verdict]   = "verdict"
+	paidPush        game.Event[payment]   = "paid"
+	betMessage      game.Event[placedBet] = "bet"
+	payoutMessage   game.Event[int64]     = "pay"
+	payBatchMessage game.Event[game.None] = "pay_some"
 )
 
 // slip is one player's side of one match.
@@ -99,7 +99,7 @@ type receipt struct {
 
 var errChanged = game.Refuse(protocol.CodeTooLate, "the odds have changed")
 
-func (s *slip) bet(c *game.PlayerContext, in Bet) (receipt, error) {
+func (s *slip) placeBet(c *game.PlayerContext, in Bet) (receipt, error) {
 	at := c.Now().Add(-c.Age()).UnixMilli()
 	// After a goal, thousands bet on the old odds. Their own nodes refuse them, so they do not queue up at the match.
 	switch q, ok := game.Shared[Quote](c); {
@@ -113,12 +113,12 @@ func (s *slip) bet(c *game.PlayerContext, in Bet) (receipt, error) {
 
 	s.Gain -= in.Stake
 	s.Bets++
-	placeBet.Deliver(c, game.Address{Topic: c.Topic()}, placedBet{Bet: in, Number: s.Bets, AtMS: at})
-	c.ExpireAfter(keepFor)
+	betMessage.Deliver(c, game.Address{Topic: c.Topic()}, placedBet{Bet: in, Number: s.Bets, AtMS: at})
+	c.ExpireAfter(retention)
 	return receipt{s.Bets, Chips + s.Gain}, nil
 }
 
-func (s *slip) judged(c *game.PlayerContext, bet placedBet, refused error) {
+func (s *slip) onBetAcceptedOrRefused(c *game.PlayerContext, bet placedBet, refused error) {
 	why := ""
 	if refused != nil {
 		s.Gain, why = s.Gain+bet.Stake, refused.Error()
@@ -131,7 +131,7 @@ type payment struct {
 	Won, Chips int64
 }
 
-func (s *slip) paid(c *game.PlayerContext, won int64) error {
+func (s *slip) receiveWinnings(c *game.PlayerContext, won int64) error {
 	s.Gain += won
 	c.Durable()
 	paidPush.Push(c, payment{Topic: c.Topic(), Won: won, Chips: Chips + s.Gain})
@@ -143,6 +143,6 @@ type summary struct {
 	Bets  int
 }
 
-func (s slip) show(*game.PlayerContext, game.None) (summary, error) {
+func (s slip) readSummary(*game.PlayerContext, game.None) (summary, error) {
 	return summary{Chips + s.Gain, s.Bets}, nil
 }

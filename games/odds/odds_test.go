@@ -58,7 +58,7 @@ func TestABetCountsAtTheOddsOfItsMoment(t *testing.T) {
 	w.Faults(nil)
 	w.Advance(time.Minute)
 	ann.OK(final, "bet", Bet{Stake: 100, Version: 4}) // on the result
-	wantChips(t, ann, Chips-200+2*price([2]int{}, 0)[0])
+	wantChips(t, ann, Chips-200+2*computeOdds([2]int{}, 0)[0])
 }
 
 func TestOnlyPaymentsWaitForTheStore(t *testing.T) {
@@ -72,7 +72,7 @@ func TestOnlyPaymentsWaitForTheStore(t *testing.T) {
 	wantChips(t, ann, Chips-100)
 	w.StoreDown(false)
 	w.Advance(time.Minute)
-	wantChips(t, ann, Chips-100+price([2]int{}, 0)[1])
+	wantChips(t, ann, Chips-100+computeOdds([2]int{}, 0)[1])
 }
 
 func TestABurstOfEventsIsOnePush(t *testing.T) {

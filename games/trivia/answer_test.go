@@ -55,7 +55,7 @@ func TestTooLateWhenTheQuestionHasClosed(t *testing.T) {
 	h.refused(protocol.CodeTooLate, "bob", 1, 1)
 	h.refused(protocol.CodeTooLate, "bob", 1, 99) // no question is open, so the choice is not checked
 	h.answer("ann", 1, 1)                         // a repeat is answered at any time
-	h.Advance(grace)
+	h.Advance(closeGrace)
 	h.refused(protocol.CodeOut, "bob", 1, 1)
 	h.refused(protocol.CodeTooLate, "ann", 2, 0) // not asked yet
 	if got := h.Player("cat").Push("result").String(); got != `trivia:friday result {"q":1,"answer":1,"counts":[0,1,0],"alive":1}` {
@@ -73,7 +73,7 @@ func TestJoinTellsTheOpenQuestionAndTheAnswerGiven(t *testing.T) {
 	h.joinSees("ann", `{"phase":"question","players":2,"alive":true,"offset":1,`+question+`,"answer":2}`)
 	h.joinSees("bob", `{"phase":"question","players":2,"alive":true,"offset":1,`+question+`}`)
 	h.joinSees("late", `{"phase":"question","players":3,"alive":false,"offset":1,`+question+`}`)
-	h.Advance(6*time.Second + grace)
+	h.Advance(6*time.Second + closeGrace)
 	h.joinSees("ann", `{"phase":"result","players":3,"alive":false,"offset":2}`)
 	h.Player("bob").End()
 	h.joinSees("ann", `{"phase":"result","players":2,"alive":false,"offset":2}`)
@@ -227,9 +227,9 @@ func TestAForgottenQuestionKeepsItsClock(t *testing.T) {
 			h.Crash(room0)
 		}
 		h.answer("ann", 1, 1)
-		h.Advance(5*time.Second + grace/2) // bob got the question later than the room sent it
+		h.Advance(5*time.Second + closeGrace/2) // bob got the question later than the room sent it
 		h.answer("bob", 1, 1)
-		h.Advance(grace) // the round stays open, because the count waits for the part of dan
+		h.Advance(closeGrace) // the round stays open, because the count waits for the part of dan
 		h.refused(protocol.CodeTooLate, "cat", 1, 1)
 		h.LoseNotices(nil)
 		h.Advance(2 * time.Second)
@@ -288,7 +288,7 @@ func TestALateQuestionIsOpenForItsWholeTime(t *testing.T) {
 		h.Advance(10*time.Second + min(delay, maxDelay) - time.Millisecond)
 		h.answer("ann", 1, 1)
 		h.forget("ann")
-		h.Advance(grace + time.Millisecond)
+		h.Advance(closeGrace + time.Millisecond)
 		if got := h.Player("ann").Push("result"); got.Int("alive") != 1 {
 			t.Errorf("a question that took %v: %s", delay, got)
 		}

@@ -20,15 +20,15 @@ type contestant struct {
 	Seq        int // of the last standing
 	Phase      phase
 	Q, Choices int
-	Closes     time.Time // the time counts from when this part heard of the question
+	Closes     time.Time // the time counts from when this part learned of the question
 	Chosen     []byte    // by question: the choice + 1; 0: no answer
 	Judged     int       // questions with a result
 	Role       role
-	IsAway     bool   `msgpack:",omitempty"` // the player has left, so the count of the finalists lacks this part
-	IsCutOff   bool   `msgpack:",omitempty"` // a count of this run lacked the player's island
-	IsAtStake  bool   `msgpack:",omitempty"` // see standing
-	Ranked     int    // the Seq for which the round "in" has this player's score; 0: it has none
-	Sheet      *sheet `msgpack:",omitempty"` // nil in a show without any of the Rules
+	IsAway     bool        `msgpack:",omitempty"` // the player has left, so the count of the finalists lacks this part
+	IsCutOff   bool        `msgpack:",omitempty"` // a count of this run lacked the player's island
+	IsAtStake  bool        `msgpack:",omitempty"` // see standing
+	Ranked     int         // the Seq for which the round "in" has this player's score; 0: it has none
+	Sheet      *scoreSheet `msgpack:",omitempty"` // nil in a show without any of the Rules
 }
 
 // role is what a player is in a run.
@@ -46,15 +46,15 @@ const (
 
 var roleNames = [...]string{"playing", "eliminated", "watching", "banned", "finalist", "placed", "winner"}
 
-func (r role) isIn() bool { return r == playing || r >= finalist }
+func (r role) isStillInShow() bool { return r == playing || r >= finalist }
 
-// sheet is what a show with rules keeps beside the choices.
-type sheet struct {
+// scoreSheet is what a show with rules keeps beside the choices.
+type scoreSheet struct {
 	Rules
 	Of     int
 	Opened time.Time // the last question, for a player without delay
 	Span   time.Duration
-	Marks  []mark // by question, like Chosen
+	Marks  []answerScore // by question, like Chosen
 
 	Points      int32
 	LivesLeft   int
@@ -62,7 +62,7 @@ type sheet struct {
 	Prize       int64
 }
 
-type mark struct {
+type answerScore struct {
 	MS      int32 // the time for the answer
 	Worth   int32 // the points for it, if it is right
 	IsRight bool  // and counts
@@ -82,23 +82,25 @@ type verdict struct {
 
 type credit struct{ Amount, Run int64 }
 
-func (p contestant) chosen(q int) (choice int, ok bool) {
+func (p contestant) choiceForQuestion(q int) (choice int, ok bool) {
 	if q < 1 || q > len(p.Chosen) || p.Chosen[q-1] == 0 {
 		return 0, false
 	}
 	return int(p.Chosen[q-1]) - 1, true
 }
 
-func (p contestant) points() int32 {
+func (p contestant) totalPoints() int32 {
 	if p.Sheet == nil {
 		return 0
 	}
 	return p.Sheet.Points
 }
 
-func (p contestant) isStrict() bool { return p.Sheet == nil || p.Sheet.isStrict() }
+func (p contestant) requiresFullAttendance() bool {
+	return p.Sheet == nil || p.Sheet.requiresFullAttendance()
+}
 
-func (p *contestant) answer(c *game.PlayerContext, in choice) (choice, error) {
+func (p *contestant) handleAnswer(c *game.PlayerContext, in choice) (choice, error) {
 	mayBeAhead := p.Phase == over || p.Role == playing && in.Q > p.Q // a push can reach the client before the notice reaches this part
 	if mayBeAhead && c.CatchUp() {
 		return in, nil
@@ -106,37 +108,37 @@ func (p *contestant) answer(c *game.PlayerContext, in choice) (choice, error) {
 
 	arrived := c.Now().Add(-c.Age())
 	isOpen := p.Q > p.Judged && p.Phase < judging && arrived.Before(p.Closes)
-	switch first, isRepeat := p.chosen(in.Q); {
+	switch first, isRepeat := p.choiceForQuestion(in.Q); {
 	case isOpen && (in.Choice < 0 || in.Choice >= p.Choices):
 		return in, errors.New("choice: the open question has no such choice")
 	case isRepeat:
 		return choice{Q: in.Q, Choice: first}, nil
-	case !p.Role.isIn():
+	case !p.Role.isStillInShow():
 		return in, game.Refuse(protocol.CodeOut, "you are watching")
-	case !isOpen || in.Q != p.Q || !c.Tally(round(p.Run, strconv.Itoa(p.Q)), in.Choice, 1):
+	case !isOpen || in.Q != p.Q || !c.Tally(roundName(p.Run, strconv.Itoa(p.Q)), in.Choice, 1):
 		return in, game.Refuse(protocol.CodeTooLate, "this question is not open")
 	}
 
 	p.Chosen = append(p.Chosen, make([]byte, p.Q-len(p.Chosen))...)
 	p.Chosen[p.Q-1] = byte(in.Choice + 1)
 	if p.Sheet != nil {
-		p.Sheet.note(p.Q, arrived, in.Delay)
+		p.Sheet.recordAnswerTime(p.Q, arrived, in.Delay)
 	}
 	return choice{Q: in.Q, Choice: in.Choice}, nil
 }
 
-func (s *sheet) note(q int, arrived time.Time, delay time.Duration) {
+func (s *scoreSheet) recordAnswerTime(q int, arrived time.Time, delay time.Duration) {
 	took := arrived.Sub(s.Opened) - min(max(delay, 0), seconds(s.Delay))
 	took = min(max(took, 0), s.Span)
-	s.Marks = append(s.Marks, make([]mark, q-len(s.Marks))...)
+	s.Marks = append(s.Marks, make([]answerScore, q-len(s.Marks))...)
 	s.Marks[q-1].MS = int32(took.Milliseconds())
 	if s.Kind == Points {
 		s.Marks[q-1].Worth = int32(1000 - 500*took/s.Span)
 	}
 }
 
-// hear takes the room's standing. It may come twice, or after a newer one.
-func (p *contestant) hear(c *game.PlayerContext, s standing) {
+// applyStanding updates this part from the room's standing. It may come twice, or after a newer one.
+func (p *contestant) applyStanding(c *game.PlayerContext, s standing) {
 	if s.Run < p.Run || s.Run == 0 {
 		return
 	}
@@ -145,8 +147,8 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	role := p.Role
 	q := p.Q
 	if s.Run > p.Run {
-		p.settle(c, s.Payouts)
-		p.begin(s)
+		p.applyPayout(c, s.Payouts)
+		p.resetForNewRun(s)
 	}
 	if s.IsLate && len(p.Chosen) == 0 && p.Role == playing {
 		p.Role = watching
@@ -159,39 +161,39 @@ func (p *contestant) hear(c *game.PlayerContext, s standing) {
 	p.Seq = s.Seq
 	p.Phase = s.Phase
 	p.IsAtStake = s.IsAtStake
-	p.setClock(c, s)
+	p.updateQuestionDeadline(c, s)
 
-	if p.Role <= watching && s.Banned.has(c.Player()) {
+	if p.Role <= watching && s.Banned.contains(c.Player()) {
 		p.Role = banned
 	}
 	if !p.IsCutOff && c.IsAmong(game.Uncounted{Islands: s.Islands}) {
-		p.cutOff(c)
+		p.markIslandUncounted(c)
 	}
 
-	p.judge(c, s)
+	p.scoreAnswers(c, s)
 	if s.Phase == ranking {
-		p.rank(c, p.Role == playing)
+		p.updateRankingTally(c, p.Role == playing)
 	}
 	if s.Phase >= judging && p.Role == playing {
-		p.enterFinal(c)
+		p.becomeFinalist(c)
 	}
 
-	p.settle(c, s.Payouts)
-	if isNews := before < paying && before != s.Phase; isNews && s.Phase >= approving {
-		p.report(c)
+	p.applyPayout(c, s.Payouts)
+	if isNewPhase := before < paying && before != s.Phase; isNewPhase && s.Phase >= approving {
+		p.deliverExportRow(c)
 	}
 
-	// If a crash undoes this, the next standing tells a watcher all of it again. An answer to a forgotten question asks for the brief.
+	// If a crash undoes this, the next standing brings a spectator up to date again. An answer to a forgotten question asks for the brief.
 	isOpening := s.Phase == asking && s.Q > q && s.Slack > 0 // an older room has no slack, and repeats notices without their age
-	if isSame := run == p.Run && role == p.Role; isSame && (isOpening || !role.isIn()) {
+	if isSame := run == p.Run && role == p.Role; isSame && (isOpening || !role.isStillInShow()) {
 		c.SaveLater()
 	}
 }
 
-// cutOff tells a player whose island was not counted. A finalist learns from the payout that there is no share.
-func (p *contestant) cutOff(c *game.PlayerContext) {
+// markIslandUncounted notifies a player whose island was not counted. A finalist learns from the payout that there is no share.
+func (p *contestant) markIslandUncounted(c *game.PlayerContext) {
 	p.IsCutOff = true
-	if p.Role.isIn() {
+	if p.Role.isStillInShow() {
 		verdictPush.Push(c, verdict{Topic: c.Topic(), Q: p.Q, IsUncounted: true})
 	}
 	if p.Role <= eliminated {
@@ -199,40 +201,41 @@ func (p *contestant) cutOff(c *game.PlayerContext) {
 	}
 }
 
-// enterFinal makes the player a finalist. If the round is closed, the room may open it again for this part: then the notice comes again.
-func (p *contestant) enterFinal(c *game.PlayerContext) {
-	switch isIdle := len(p.Chosen) == 0 && !p.isStrict(); { // with enough lives a forgotten window would win
+// becomeFinalist makes the player a finalist. If the round is closed, the room may open it again for this part: then the notice comes
+// again.
+func (p *contestant) becomeFinalist(c *game.PlayerContext) {
+	switch isIdle := len(p.Chosen) == 0 && !p.requiresFullAttendance(); { // with enough lives a forgotten window would win
 	case p.Phase > judging || isIdle:
 		p.Role = watching
-	case c.TallyScore(round(p.Run, "win"), p.points(), p.Nick):
+	case c.TallyScore(roundName(p.Run, "win"), p.totalPoints(), p.Nick):
 		p.Role = finalist
-		p.owe(c, 1)
+		p.addOwedPrizes(c, 1)
 	}
 }
 
-// owe adds to the prizes that are owed, in a change that decides who shares the prize. The count then waits until the store has it.
-// Otherwise a power cut could leave a counted winner unpaid, or pay one who was not counted.
-func (p *contestant) owe(c *game.PlayerContext, prizes int64) {
-	c.Tally(round(p.Run, "owed"), prizeSlot, prizes)
+// addOwedPrizes adds to the prizes that are owed, in a change that decides who shares the prize. The count then waits until the store has
+// it. Otherwise a power cut could leave a counted winner unpaid, or pay one who was not counted.
+func (p *contestant) addOwedPrizes(c *game.PlayerContext, prizes int64) {
+	c.Tally(roundName(p.Run, "owed"), prizeSlot, prizes)
 	if p.IsAtStake {
 		c.Durable()
 	}
 }
 
-// begin makes this the part of another run.
-func (p *contestant) begin(s standing) {
+// resetForNewRun makes this the part of another run.
+func (p *contestant) resetForNewRun(s standing) {
 	*p = contestant{Nick: p.Nick, Run: s.Run, Phase: s.Phase, Judged: len(s.Keys)}
-	if s.Phase >= judging || s.isStrict() && p.Judged > 0 {
+	if s.Phase >= judging || s.requiresFullAttendance() && p.Judged > 0 {
 		p.Role = watching
 	}
 	if s.Rules != (Rules{}) {
-		p.Sheet = &sheet{Rules: s.Rules, Of: s.Of}
+		p.Sheet = &scoreSheet{Rules: s.Rules, Of: s.Of}
 	}
 }
 
-// setClock starts the question's time when the part hears of it, which is about when the player sees it. A brief or a repeated notice does
-// not tell when that was. Then points go by the room's clock, and answers are accepted for as long as the room waits.
-func (p *contestant) setClock(c *game.PlayerContext, s standing) {
+// updateQuestionDeadline starts the question's time when the part learns of it, which is about when the player sees it. A brief or a
+// repeated notice does not say when that was. Then points go by the room's clock, and answers are accepted for as long as the room waits.
+func (p *contestant) updateQuestionDeadline(c *game.PlayerContext, s standing) {
 	closes := c.Now().Add(s.Left - c.Age())
 	if s.BriefedAt != 0 { // it may have waited for the room's copies
 		closes = time.UnixMilli(s.BriefedAt).Add(s.Left)
@@ -256,19 +259,20 @@ func (p *contestant) setClock(c *game.PlayerContext, s standing) {
 	}
 }
 
-// judge goes through all results from the first, because the host may have corrected one.
-func (p *contestant) judge(c *game.PlayerContext, s standing) {
+// scoreAnswers computes points and lives, and pushes the new verdicts. It starts from the first result, because the host may have corrected
+// one.
+func (p *contestant) scoreAnswers(c *game.PlayerContext, s standing) {
 	lives := s.Lives
 	points := int32(0)
 	isUncounted := false
 	last := verdict{Topic: c.Topic()}
 	for i, key := range s.Keys {
 		q := i + 1
-		given, hasAnswered := p.chosen(q)
+		choice, hasAnswered := p.choiceForQuestion(q)
 		isUncounted = slices.ContainsFunc(s.Gaps, func(g gap) bool { return g.Q == q && c.IsAmong(g.Uncounted) })
 		counts := key != 0 && !isUncounted && lives >= 0
 
-		isRight := counts && hasAnswered && key&(1<<given) != 0
+		isRight := counts && hasAnswered && key&(1<<choice) != 0
 		if p.Sheet != nil && hasAnswered {
 			p.Sheet.Marks[i].IsRight = isRight
 			if isRight {
@@ -307,28 +311,28 @@ func (p *contestant) judge(c *game.PlayerContext, s standing) {
 	}
 }
 
-// rank puts the player's score into the round "in", or takes it out.
-func (p *contestant) rank(c *game.PlayerContext, isIn bool) {
-	if isIn {
+// updateRankingTally puts the player's score into the round "in", or takes it out.
+func (p *contestant) updateRankingTally(c *game.PlayerContext, isRanked bool) {
+	if isRanked {
 		p.Ranked = p.Seq
-		c.TallyScore(round(p.Run, "in"), p.points(), p.Nick)
+		c.TallyScore(roundName(p.Run, "in"), p.totalPoints(), p.Nick)
 	} else if p.Ranked > 0 {
 		p.Ranked = 0
-		c.TallyScore(round(p.Run, "in"), -1, "")
+		c.TallyScore(roundName(p.Run, "in"), -1, "")
 	}
 }
 
-// settle pays a finalist who has won.
-func (p *contestant) settle(c *game.PlayerContext, payouts []payout) {
+// applyPayout pays a finalist who has won.
+func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout) {
 	i := slices.IndexFunc(payouts, func(pay payout) bool { return pay.Run == p.Run })
 	if i < 0 || p.Role != finalist {
 		return
 	}
 
 	switch pay := payouts[i]; {
-	case pay.Banned.has(c.Player()):
+	case pay.Banned.contains(c.Player()):
 		p.Role = banned
-	case p.points() < pay.Cutoff || c.IsAmong(pay.Uncounted):
+	case p.totalPoints() < pay.Cutoff || c.IsAmong(pay.Uncounted):
 		p.Role = placed
 	case !pay.IsApproved:
 		return
@@ -342,12 +346,12 @@ func (p *contestant) settle(c *game.PlayerContext, payouts []payout) {
 			return
 		}
 	}
-	c.Tally(round(p.Run, "owed"), prizeSlot, -1)
+	c.Tally(roundName(p.Run, "owed"), prizeSlot, -1)
 }
 
-// credited learns that the account has the prize. A full account refuses it; that settles the prize, too.
-func (*contestant) credited(c *game.PlayerContext, sent credit, _ error) {
-	c.Tally(round(sent.Run, "owed"), prizeSlot, -1)
+// onPrizeCredited is called when the account has the prize. A full account refuses it; that settles the prize, too.
+func (*contestant) onPrizeCredited(c *game.PlayerContext, sent credit, _ error) {
+	c.Tally(roundName(sent.Run, "owed"), prizeSlot, -1)
 }
 
 type welcome struct {
@@ -360,7 +364,7 @@ type welcome struct {
 	Stage    *stage `msgpack:",omitempty"`
 }
 
-func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
+func (p *contestant) syncStandingAndBuildWelcome(c *game.PlayerContext, v view) welcome {
 	if p.IsAway && p.Role == playing && v.Standing.Phase >= judging { // a node that is new or has restarted would find the round open
 		p.Role = watching
 	}
@@ -369,60 +373,60 @@ func (p *contestant) joined(c *game.PlayerContext, v view) welcome {
 	}
 
 	p.IsAway = false
-	p.hear(c, v.Standing)
+	p.applyStanding(c, v.Standing)
 	c.ExpireAfter(0)
 
 	w := welcome{
 		Phase:    phaseNames[v.Standing.Phase],
 		Players:  v.Players,
-		Alive:    p.Role.isIn(),
+		Alive:    p.Role.isStillInShow(),
 		Offset:   v.Offset,
 		Question: v.Question,
 		Answer:   nil,
 		Stage:    v.Stage,
 	}
 
-	if given, ok := p.chosen(p.Q); ok && v.Question != nil {
-		w.Answer = &given
+	if choice, ok := p.choiceForQuestion(p.Q); ok && v.Question != nil {
+		w.Answer = &choice
 	}
 	return w
 }
 
-// leave forfeits a strict show that has begun. In another show the player is not ranked while away.
-func (p *contestant) leave(c *game.PlayerContext) {
+// handleLeave forfeits a strict show that has begun. In another show the player is not ranked while away.
+func (p *contestant) handleLeave(c *game.PlayerContext) {
 	if p.IsAtStake && p.Role == playing {
-		p.owe(c, 0)
+		p.addOwedPrizes(c, 0)
 	}
 
-	if hasForfeited := p.isStrict() && p.Q > 0; hasForfeited && p.Role <= eliminated {
-		if given, ok := p.chosen(p.Q); ok && p.Q > p.Judged {
-			c.Tally(round(p.Run, strconv.Itoa(p.Q)), given+MaxChoices, 1)
+	if hasForfeited := p.requiresFullAttendance() && p.Q > 0; hasForfeited && p.Role <= eliminated {
+		if choice, ok := p.choiceForQuestion(p.Q); ok && p.Q > p.Judged {
+			c.Tally(roundName(p.Run, strconv.Itoa(p.Q)), choice+MaxChoices, 1)
 		}
 		p.Role = watching
 	}
 
 	if p.Q > 0 && p.Phase < approving {
-		p.rank(c, false)
-		p.report(c)
+		p.updateRankingTally(c, false)
+		p.deliverExportRow(c)
 	}
 
 	p.IsAway = true
-	p.claim(c)
+	p.pollPayoutWhileAway(c)
 }
 
-// claim asks for the share of a finalist who has left, and so gets no notices.
-func (p *contestant) claim(c *game.PlayerContext) {
+// pollPayoutWhileAway asks for the share of a finalist who has left, and so gets no notices.
+func (p *contestant) pollPayoutWhileAway(c *game.PlayerContext) {
 	if c.IsMember() {
 		return
 	}
 
-	c.ExpireAfter(forgetPart)
-	if !p.isStrict() {
-		c.ExpireAfter(forgetSheet)
+	c.ExpireAfter(strictPartExpiry)
+	if !p.requiresFullAttendance() {
+		c.ExpireAfter(lenientPartExpiry)
 	}
 
 	if p.Role == finalist {
-		c.ExpireAfter(forgetRoom) // the cluster may be down for longer than forgetPart
+		c.ExpireAfter(roomExpiry) // the cluster may be down for longer than strictPartExpiry
 		c.CatchUp()
 		c.After("claim", claimEvery)
 	}
@@ -434,8 +438,8 @@ type nickname struct {
 
 const maxNick = 30 // code points. A name in Devanagari needs two or three for each letter that people see
 
-// rename sets what others see of this player. Namesakes are different players.
-func (p *contestant) rename(_ *game.PlayerContext, in nickname) (nickname, error) {
+// setNickname sets what others see of this player. Namesakes are different players.
+func (p *contestant) setNickname(_ *game.PlayerContext, in nickname) (nickname, error) {
 	in.Nick = strings.Join(strings.Fields(in.Nick), " ")
 	isVisible := func(r rune) bool { return unicode.In(r, unicode.L, unicode.N, unicode.So) }
 	isHarmful := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control) || r == utf8.RuneError }
@@ -464,10 +468,10 @@ type self struct {
 	Prize          int64
 }
 
-func (p contestant) me(c *game.PlayerContext, _ game.None) (self, error) {
+func (p contestant) readOwnStatus(c *game.PlayerContext, _ game.None) (self, error) {
 	me := self{Nick: p.Nick, Role: roleNames[p.Role], Q: len(p.Chosen), IsUncounted: p.IsCutOff}
-	if given, ok := p.chosen(me.Q); ok {
-		me.Answer = &given
+	if choice, ok := p.choiceForQuestion(me.Q); ok {
+		me.Answer = &choice
 	}
 
 	s := p.Sheet
@@ -483,21 +487,21 @@ func (p contestant) me(c *game.PlayerContext, _ game.None) (self, error) {
 	if me.Q > 0 && s.Marks[me.Q-1].IsRight {
 		me.Gained = s.Marks[me.Q-1].Worth
 	}
-	if b := p.board(c); b.Seq >= max(p.Ranked, 1) && p.Role.isIn() {
-		me.Rank, me.Ranked = b.rank(s.Points)
+	if b := p.sharedLeaderboard(c); b.Seq >= max(p.Ranked, 1) && p.Role.isStillInShow() {
+		me.Rank, me.Ranked = b.rankOfScore(s.Points)
 	}
 	return me, nil
 }
 
-func (p contestant) board(c *game.PlayerContext) board {
+func (p contestant) sharedLeaderboard(c *game.PlayerContext) board {
 	if b, _ := game.Shared[board](c); b.Run == p.Run {
 		return b
 	}
 	return board{}
 }
 
-// best answers with the best 100 of a show with points.
-func (p contestant) best(c *game.PlayerContext, _ game.None) (out struct{ Best []entry }, _ error) {
-	out.Best = p.board(c).entries()
+// readLeaderboard answers with the best 100 of a show with points.
+func (p contestant) readLeaderboard(c *game.PlayerContext, _ game.None) (out struct{ Best []entry }, _ error) {
+	out.Best = p.sharedLeaderboard(c).rankedEntries()
 	return out, nil
 }

@@ -77,7 +77,7 @@ func TestCountsAreExact(t *testing.T) {
 				}
 			}
 			h.forget("eye")
-			h.Advance(5*time.Second + grace)
+			h.Advance(5*time.Second + closeGrace)
 			still := int64(0)
 			for name, in := range alive {
 				c, ok := given[name]

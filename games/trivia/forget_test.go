@@ -27,21 +27,21 @@ func TestWhatIsOverIsForgotten(t *testing.T) {
 	h.answer("bob", 1, 1)
 	h.Player("cat").OK(friday, "leave", nil)
 	h.result()
-	h.Advance(2 * forgetPart)
+	h.Advance(2 * strictPartExpiry)
 	h.stateless(part0("cat"))
 	if h.State(part0("ann")) == nil || h.State(room0) == nil {
 		t.Fatal("a member is forgotten, or the room")
 	}
 	h.Player("ann").End()
 	h.Player("bob").OK(friday, "leave", nil)
-	h.Advance(forgetRoom - time.Second)
+	h.Advance(roomExpiry - time.Second)
 	if h.State(room0) == nil {
 		t.Error("the room is forgotten too early")
 	}
 	h.Advance(time.Second)
 	h.stateless(part0("ann"), part0("bob"), room0)
 	h.join("ann")
-	h.Advance(2 * forgetRoom)
+	h.Advance(2 * roomExpiry)
 	if got := h.Members(friday); len(got) != 1 {
 		t.Errorf("members %q long after a new beginning", got)
 	}
@@ -54,24 +54,24 @@ func TestAPrizeIsNotForgotten(t *testing.T) {
 	h.pause()
 	h.Advance(time.Second)
 	h.Player("ann").End()
-	h.Advance(2 * forgetPart)
+	h.Advance(2 * strictPartExpiry)
 	h.StoreDown(false)
 	h.Advance(time.Minute)
 	h.holds("ann", 50)
-	h.Advance(2 * forgetPart)
+	h.Advance(2 * strictPartExpiry)
 	h.stateless(part0("ann"))
 }
 
 // A show without players is deleted. So is the part of a player whose join failed.
 func TestWhatNobodyCameToIsForgotten(t *testing.T) {
 	h := open(t, three)
-	h.Advance(forgetRoom)
+	h.Advance(roomExpiry)
 	h.stateless(room0)
 	for i := range 3 {
 		name := fmt.Sprint("p", i)
 		h.join(name)
 		h.Player(name).OK(friday, "leave", nil)
 	}
-	h.Advance(forgetPart)
+	h.Advance(strictPartExpiry)
 	h.stateless(room0, part0("p0"), part0("p1"), part0("p2"))
 }

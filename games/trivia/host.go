@@ -20,16 +20,16 @@ const maxUnpaid = 8
 // step is the payload of an event that depends on where the show is. With Q, a second press on a slow line cannot skip a question.
 type step struct{ Q *int }
 
-func (r room) expect(in step, p phase, text string) error {
+func (r room) requireQuestionAndPhase(in step, p phase, refusal string) error {
 	if in.Q != nil && *in.Q != r.Q {
 		return game.Refuse(protocol.CodeConflict, "the show is at question %d now", r.Q)
 	} else if r.Phase != p {
-		return game.Refuse(protocol.CodeConflict, "%s", text)
+		return game.Refuse(protocol.CodeConflict, "%s", refusal)
 	}
 	return nil
 }
 
-func (r *room) open(c *game.RoomContext, in game.Payload) (out struct{ Questions int }, err error) {
+func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Questions int }, err error) {
 	show, err := ReadShow(in)
 	if err != nil {
 		return out, err
@@ -38,7 +38,7 @@ func (r *room) open(c *game.RoomContext, in game.Payload) (out struct{ Questions
 		return out, game.Refuse(protocol.CodeConflict, "a show is under way")
 	}
 	if !r.HasUnpaid {
-		r.forgetPayout()
+		r.deleteCurrentPayout()
 	}
 
 	*r = room{
@@ -50,23 +50,23 @@ func (r *room) open(c *game.RoomContext, in game.Payload) (out struct{ Questions
 	}
 
 	boards(c).Delete("")
-	countConnected(c)
-	r.enter(c, lobby)
+	includeConnectedIslands(c)
+	r.enterPhase(c, lobby)
 	out.Questions = r.Of
 	return out, nil
 }
 
-func (r *room) start(c *game.RoomContext, _ game.None) (none game.None, _ error) {
+func (r *room) startShow(c *game.RoomContext, _ game.None) (none game.None, _ error) {
 	if r.Phase != lobby || r.Run == 0 {
 		return none, game.Refuse(protocol.CodeConflict, "there is no show in the lobby: open one")
 	}
-	countConnected(c)
-	r.ask(c)
+	includeConnectedIslands(c)
+	r.askNextQuestion(c)
 	return none, nil
 }
 
-// countConnected gives the islands that were lost in an earlier show, or in the lobby, a new chance.
-func countConnected(c *game.RoomContext) {
+// includeConnectedIslands gives the islands that were lost in an earlier show, or in the lobby, a new chance.
+func includeConnectedIslands(c *game.RoomContext) {
 	for _, island := range c.Islands() {
 		if island.IsConnected(c.Now()) {
 			c.CountIsland(island.Name, true)
@@ -74,27 +74,27 @@ func countConnected(c *game.RoomContext) {
 	}
 }
 
-// giveUp lets the show go on without an island. If half of them cannot be reached, the show waits for that.
-func (*room) giveUp(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
+// excludeIsland lets the show go on without an island. If half of them cannot be reached, the show waits for that.
+func (*room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
 	if !c.CountIsland(in.Island, false) {
 		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q", in.Island)
 	}
 	return none, nil
 }
 
-func (r *room) goOn(c *game.RoomContext, in step) (none game.None, err error) {
-	if err = r.expect(in, showing, "next follows a result"); err == nil {
-		r.next(c)
+func (r *room) advanceShow(c *game.RoomContext, in step) (none game.None, err error) {
+	if err = r.requireQuestionAndPhase(in, showing, "next follows a result"); err == nil {
+		r.askNextOrCountFinalists(c)
 	}
 	return none, err
 }
 
-// pause holds the show at the next result. An open question keeps its time: a stopped clock would let players look the answer up.
-func (r *room) pause(c *game.RoomContext, _ game.None) (game.None, error) {
+// pauseShow holds the show at the next result. An open question keeps its time: a stopped clock would let players look the answer up.
+func (r *room) pauseShow(c *game.RoomContext, _ game.None) (game.None, error) {
 	return r.setPaused(c, true)
 }
 
-func (r *room) resume(c *game.RoomContext, _ game.None) (game.None, error) {
+func (r *room) resumeShow(c *game.RoomContext, _ game.None) (game.None, error) {
 	return r.setPaused(c, false)
 }
 
@@ -104,14 +104,14 @@ func (r *room) setPaused(c *game.RoomContext, isPaused bool) (none game.None, _ 
 	}
 	r.IsPaused = isPaused
 	c.Cancel("next")
-	r.schedule(c)
-	r.announce(c)
+	r.scheduleNextQuestion(c)
+	r.broadcastStage(c)
 	return none, nil
 }
 
-// closeEarly ends the open question now. Players with a late video may answer until they see that.
-func (r *room) closeEarly(c *game.RoomContext, in step) (none game.None, err error) {
-	if err = r.expect(in, asking, "no question is open"); err != nil || c.Now().After(r.Closes) {
+// closeQuestionEarly ends the open question now. Players with a late video may answer until they see that.
+func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None, err error) {
+	if err = r.requireQuestionAndPhase(in, asking, "no question is open"); err != nil || c.Now().After(r.Closes) {
 		return none, err
 	} else if r.IsSpreading && hasBranches(c) && r.Key != 0 { // an island would get the question and its end at once
 		return none, game.Refuse(protocol.CodeBusy, "not all players have the question yet")
@@ -121,16 +121,16 @@ func (r *room) closeEarly(c *game.RoomContext, in step) (none game.None, err err
 	r.IsSpreading = false
 	r.Spread = 0
 	r.IsClosedEarly = true
-	r.enter(c, asking)
-	r.closeAfter(c, grace)
+	r.enterPhase(c, asking)
+	r.scheduleQuestionClose(c, closeGrace)
 	return none, nil
 }
 
-// skip voids and closes question Q if it is open, and leaves it out if it comes next.
-func (r *room) skip(c *game.RoomContext, in struct{ Q int }) (none game.None, err error) {
+// skipQuestion voids and closes question Q if it is open, and leaves it out if it comes next.
+func (r *room) skipQuestion(c *game.RoomContext, in struct{ Q int }) (none game.None, err error) {
 	if r.Phase == asking && in.Q == r.Q {
 		r.Key = 0
-		return r.closeEarly(c, step{})
+		return r.closeQuestionEarly(c, step{})
 	}
 	if isNext := r.Phase == showing && in.Q == r.Q+1; !isNext || in.Q > r.Of {
 		return none, game.Refuse(protocol.CodeConflict, "question %d is neither open nor the next", in.Q)
@@ -138,7 +138,7 @@ func (r *room) skip(c *game.RoomContext, in struct{ Q int }) (none game.None, er
 
 	r.Q = r.Q + 1
 	r.Keys = append(r.Keys, 0)
-	r.enter(c, showing)
+	r.enterPhase(c, showing)
 	return none, nil
 }
 
@@ -147,10 +147,10 @@ type correction struct {
 	Answers []int // none: the question is void
 }
 
-// correct replaces the right choices of a question, and all players are judged again. An elimination can only correct its last result:
-// the players that an earlier one put out have not answered since.
-func (r *room) correct(c *game.RoomContext, in correction) (none game.None, err error) {
-	if err = r.expect(step{}, showing, "correct follows a result"); err != nil {
+// correctAnswerKey replaces the right choices of a question, and all players are scored again. An elimination can only correct its last
+// result: the players that an earlier one put out have not answered since.
+func (r *room) correctAnswerKey(c *game.RoomContext, in correction) (none game.None, err error) {
+	if err = r.requireQuestionAndPhase(step{}, showing, "correct follows a result"); err != nil {
 		return none, err
 	}
 
@@ -161,20 +161,20 @@ func (r *room) correct(c *game.RoomContext, in correction) (none game.None, err 
 	}
 
 	q, _ := questions(c).Get(strconv.Itoa(in.Q))
-	if r.Keys[in.Q-1], err = keyOf(in.Answers, len(q.Choices)); err == nil {
-		r.rank(c)
+	if r.Keys[in.Q-1], err = answerKeyOf(in.Answers, len(q.Choices)); err == nil {
+		r.startRanking(c)
 	}
 	return none, err
 }
 
-// ban takes a player out of this run.
-func (r *room) ban(c *game.RoomContext, in struct{ Player string }) (none game.None, _ error) {
+// banPlayer takes a player out of this run.
+func (r *room) banPlayer(c *game.RoomContext, in struct{ Player string }) (none game.None, _ error) {
 	switch {
 	case !protocol.ValidPlayer(in.Player):
 		return none, fmt.Errorf("player %.70q: want the name from the leaderboard or the export, not the nickname", in.Player)
 	case r.Run == 0 || r.Phase >= paying:
 		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
-	case r.Banned.has(in.Player):
+	case r.Banned.contains(in.Player):
 		return none, nil
 	case r.Phase == ranking || r.Phase == judging: // some nodes may have counted the player already
 		return none, game.Refuse(protocol.CodeBusy, "the scores are being counted")
@@ -185,14 +185,14 @@ func (r *room) ban(c *game.RoomContext, in struct{ Player string }) (none game.N
 	r.Banned += banList(in.Player + " ")
 	switch r.Phase {
 	case showing:
-		r.rank(c)
+		r.startRanking(c)
 	case approving:
 		b, _ := boards(c).Get("")
 		b.Banned = r.Banned
-		r.keepBoard(c, b)
-		r.decide(c, false)
+		r.saveLeaderboard(c, b)
+		r.determineWinners(c, false)
 	case lobby, asking, counting, ranking, judging, paying, over:
-		r.enter(c, r.Phase)
+		r.enterPhase(c, r.Phase)
 	}
 	return none, nil
 }
@@ -201,17 +201,17 @@ type approval struct {
 	Prize int64 `msgpack:",optional" limit:"0..9007199254740992"` // if given, it replaces the show's: the share may be too small
 }
 
-func (r *room) approve(c *game.RoomContext, in approval) (none game.None, err error) {
-	if err = r.expect(step{}, approving, "no winners wait for approval"); err != nil {
+func (r *room) approveWinners(c *game.RoomContext, in approval) (none game.None, err error) {
+	if err = r.requireQuestionAndPhase(step{}, approving, "no winners wait for approval"); err != nil {
 		return none, err
 	}
 	r.Prize = cmp.Or(in.Prize, r.Prize)
-	r.decide(c, true)
+	r.determineWinners(c, true)
 	return none, nil
 }
 
-// abort ends the show without winners.
-func (r *room) abort(c *game.RoomContext, _ game.None) (none game.None, _ error) {
+// abortShow ends the show without winners.
+func (r *room) abortShow(c *game.RoomContext, _ game.None) (none game.None, _ error) {
 	if r.Run == 0 || r.Phase >= paying {
 		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
 	}
@@ -220,7 +220,7 @@ func (r *room) abort(c *game.RoomContext, _ game.None) (none game.None, _ error)
 	r.Winners = winners{IsAborted: true}
 	r.Top = nil
 	r.IsPaused = false
-	r.pay(c, payout{Run: r.Run, Cutoff: math.MaxInt32, IsApproved: true})
+	r.startPayout(c, payout{Run: r.Run, Cutoff: math.MaxInt32, IsApproved: true})
 	return none, nil
 }
 
@@ -244,14 +244,14 @@ type island struct {
 	IsCounted   bool          `msgpack:"counted"`
 }
 
-func (r room) status(c *game.RoomContext, _ game.None) (status, error) {
+func (r room) readHostStatus(c *game.RoomContext, _ game.None) (status, error) {
 	b, _ := boards(c).Get("")
 	b.Banned = r.Banned
 	s := status{
-		Stage:     r.stage(c),
-		Right:     choicesOf(r.Key),
+		Stage:     r.buildStage(c),
+		Right:     rightChoicesOfKey(r.Key),
 		Next:      nil,
-		Best:      b.entries(),
+		Best:      b.rankedEntries(),
 		Banned:    r.Banned.names(),
 		Winners:   r.Winners,
 		HasExport: r.HasExport,

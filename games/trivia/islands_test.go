@@ -228,8 +228,8 @@ func TestAnExportOfTheMostBranches(t *testing.T) {
 	}
 	a.does("abort", "{}")
 	a.await("over")
-	if rows := strings.Count(a.exported(), "\np"); rows != 300 || ledgers(a.topic) != protocol.MaxBranches {
-		t.Errorf("%d ledgers have %d of the 300 rows", ledgers(a.topic), rows)
+	if rows := strings.Count(a.exported(), "\np"); rows != 300 || ledgerCount(a.topic) != protocol.MaxBranches {
+		t.Errorf("%d ledgers have %d of the 300 rows", ledgerCount(a.topic), rows)
 	}
 }
 
@@ -337,7 +337,7 @@ func TestTheShowGoesOnWithoutAnIsland(t *testing.T) {
 		answerAll(1, 1, fans...)
 		lost := a.islands[1]
 		lost.isCut = true
-		if took := a.await("result"); took < patience || took > patience+12*time.Second {
+		if took := a.await("result"); took < tallyTimeout || took > tallyTimeout+12*time.Second {
 			t.Errorf("the result came after %v", took)
 		}
 		a.has(a.stage(), `"counts":[0,8,0],"alive":8,"uncounted":4,"islands":["hub","a","c"]`)
@@ -502,7 +502,7 @@ func TestABranchThatComesBackLate(t *testing.T) {
 		return map[bool]gametest.Fate{true: gametest.Lose}[d.To.Topic == fans[0].topic]
 	})
 	a.ask("next")
-	a.pass(patience + 4*time.Second)
+	a.pass(tallyTimeout + 4*time.Second)
 	a.islands[0].Faults(nil)
 	a.await("result")
 	a.has(a.stage(), `"islands":["hub","a"]`)
@@ -570,9 +570,9 @@ func TestASlowIslandHasTheWholeWait(t *testing.T) {
 	answerAll(1, 1, a.begin(Rules{})...)
 	slow, all := a.islands[0], a.islands[0].pumps
 	slow.pumps = all[1:] // it is connected, and gets no cues
-	a.pass(10*time.Second + patience + 3*time.Second)
+	a.pass(10*time.Second + tallyTimeout + 3*time.Second)
 	slow.isCut = true
-	a.pass(patience / 2)
+	a.pass(tallyTimeout / 2)
 	slow.isCut, slow.pumps = false, all
 	a.await("result")
 	a.has(a.stage(), `"alive":12`)
@@ -597,7 +597,7 @@ func TestAnIslandIsNotBlamedForTheHubsStore(t *testing.T) {
 	a.playOn(fans...)
 	a.does("next", "{}")
 	a.hub.StoreDown(true)
-	a.pass(4 * patience)
+	a.pass(4 * tallyTimeout)
 	a.hub.StoreDown(false)
 	a.await("over")
 	a.has(a.stage(), `"count":12`)

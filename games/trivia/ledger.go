@@ -23,13 +23,13 @@ const (
 	pageRows     = 2000
 )
 
-// ledgers returns how many a show has in each cluster. None gets more rows than a branch has members.
-func ledgers(show string) uint32 {
+// ledgerCount returns how many ledgers a show has in each cluster. None gets more rows than a branch has members.
+func ledgerCount(show string) uint32 {
 	_, branches, _, _ := protocol.SplitBranch(show)
 	return uint32(min(max(32, branches), protocol.MaxBranches))
 }
 
-func ledgerOf(show string, run int64, n uint32) game.Address {
+func ledgerAddress(show string, run int64, n uint32) game.Address {
 	show, _, _ = strings.Cut(show, "..") // all branches of a cluster use the same ledgers
 	return game.Address{Topic: fmt.Sprintf("trivia:%s%x.%x.%d", ledgerPrefix, crc32.ChecksumIEEE([]byte(show)), run, n)}
 }
@@ -39,36 +39,37 @@ type row struct {
 	CSV string
 }
 
-// report delivers the player's row. It replaces an earlier one.
-func (p *contestant) report(c *game.PlayerContext) {
+// deliverExportRow delivers the player's row. It replaces an earlier one.
+func (p *contestant) deliverExportRow(c *game.PlayerContext) {
 	s := p.Sheet
 	if s == nil || !s.HasExport {
 		return
 	}
 
-	cells := []string{asText(c.Player()), asText(p.Nick), roleNames[p.Role], fmt.Sprint(s.Points), fmt.Sprint(s.Prize)}
+	cells := []string{escapeFormula(c.Player()), escapeFormula(p.Nick), roleNames[p.Role], fmt.Sprint(s.Points), fmt.Sprint(s.Prize)}
 	for q := 1; q <= s.Of; q++ {
-		switch given, ok := p.chosen(q); {
+		switch choice, ok := p.choiceForQuestion(q); {
 		case !ok:
 			cells = append(cells, "", "", "", "")
 		case q > p.Judged: // the player has left before the result
-			cells = append(cells, string(rune('A'+given)), "", fmt.Sprint(s.Marks[q-1].MS), "")
+			cells = append(cells, string(rune('A'+choice)), "", fmt.Sprint(s.Marks[q-1].MS), "")
 		case s.Marks[q-1].IsRight:
-			cells = append(cells, string(rune('A'+given)), "1", fmt.Sprint(s.Marks[q-1].MS), fmt.Sprint(s.Marks[q-1].Worth))
+			cells = append(cells, string(rune('A'+choice)), "1", fmt.Sprint(s.Marks[q-1].MS), fmt.Sprint(s.Marks[q-1].Worth))
 		default:
-			cells = append(cells, string(rune('A'+given)), "0", fmt.Sprint(s.Marks[q-1].MS), "0")
+			cells = append(cells, string(rune('A'+choice)), "0", fmt.Sprint(s.Marks[q-1].MS), "0")
 		}
 	}
 
-	rowMessage.Deliver(c, ledgerOf(c.Topic(), p.Run, crc32.ChecksumIEEE([]byte(c.Player()))%ledgers(c.Topic())), row{p.Run, csvLine(cells)})
-	c.Tally(round(p.Run, "owed"), rowSlot, 1)
+	ledgerIndex := crc32.ChecksumIEEE([]byte(c.Player())) % ledgerCount(c.Topic())
+	rowMessage.Deliver(c, ledgerAddress(c.Topic(), p.Run, ledgerIndex), row{p.Run, csvLine(cells)})
+	c.Tally(roundName(p.Run, "owed"), rowSlot, 1)
 }
 
-func (*contestant) reported(c *game.PlayerContext, sent row, _ error) {
-	c.Tally(round(sent.Run, "owed"), rowSlot, -1)
+func (*contestant) onExportRowDelivered(c *game.PlayerContext, sent row, _ error) {
+	c.Tally(roundName(sent.Run, "owed"), rowSlot, -1)
 }
 
-func header(questions int) string {
+func csvHeader(questions int) string {
 	cells := []string{"player", "nickname", "role", "points", "prize"}
 	for q := 1; q <= questions; q++ {
 		for _, name := range []string{"answer", "right", "ms", "points"} {
@@ -87,32 +88,32 @@ func csvLine(cells []string) string {
 // formula matches where a spreadsheet would begin one. In some countries it also begins a cell at each semicolon.
 var formula = regexp.MustCompile(`(^|;)([ "]*[=+@-])`)
 
-// asText keeps a spreadsheet from running a player's name as a formula.
-func asText(cell string) string { return formula.ReplaceAllString(cell, "$1'$2") }
+// escapeFormula keeps a spreadsheet from running a player's name as a formula.
+func escapeFormula(cell string) string { return formula.ReplaceAllString(cell, "$1'$2") }
 
 // ledger has the rows in a table, and their order on a board.
 type ledger struct{}
 
 var ledgerRoom = game.RoomOf(
-	game.Receive(rowMessage, (*ledger).add),
-	game.OnAsk(rowsQuestion, ledger.rows),
+	game.Receive(rowMessage, (*ledger).storeRow),
+	game.OnAsk(rowsRequest, ledger.readCSVPage),
 	game.OnJoin(func(*ledger, *game.RoomContext, game.None) error {
 		return game.Refuse(protocol.CodeForbidden, "this is no show")
 	}),
 )
 
-func (*ledger) add(c *game.RoomContext, in row) error {
+func (*ledger) storeRow(c *game.RoomContext, in row) error {
 	rows := game.TableOf[string](c, "rows")
 	player := c.From().Player
 	if _, isKnown := rows.Get(player); !isKnown {
 		c.Board("order").Set(player, -int64(rows.Len())) // new rows go to the end, so that a running export has none twice
 	}
 	rows.Put(player, in.CSV)
-	c.ExpireAfter(forgetRoom)
+	c.ExpireAfter(roomExpiry)
 	return nil
 }
 
-// cursor is a place in the export. The zero value is the beginning.
+// cursor is a position in the export. The zero value is the beginning.
 type cursor struct {
 	Ledger uint32 `msgpack:",optional" limit:"0..64"` // 64 is behind the last one
 	Row    int    `msgpack:",optional" limit:"0.."`
@@ -120,8 +121,8 @@ type cursor struct {
 	Island string `msgpack:",omitempty"` // "": the hub
 }
 
-// rowsFrom asks a ledger for a page.
-type rowsFrom struct {
+// rowsQuery asks a ledger for a page.
+type rowsQuery struct {
 	cursor
 	Caller game.Caller
 	Header string
@@ -132,16 +133,16 @@ type csvPage struct {
 	Next *cursor `msgpack:",omitempty"` // the payload for the next page; nil after the last
 }
 
-func (ledger) rows(c *game.RoomContext, in rowsFrom) (csvPage, error) {
+func (ledger) readCSVPage(c *game.RoomContext, in rowsQuery) (csvPage, error) {
 	var text strings.Builder
 	text.WriteString(in.Header)
 	rows := game.TableOf[string](c, "rows")
 	next := in.cursor
-	for _, place := range c.Board("order").Range(in.Row+1, pageRows) {
+	for _, entry := range c.Board("order").Range(in.Row+1, pageRows) {
 		if text.Len() > pageBytes {
 			break
 		}
-		line, _ := rows.Get(place.Name)
+		line, _ := rows.Get(entry.Name)
 		text.WriteString(line)
 		next.Row++
 	}
@@ -153,8 +154,8 @@ func (ledger) rows(c *game.RoomContext, in rowsFrom) (csvPage, error) {
 	return csvPage{text.String(), &next}, nil
 }
 
-func (r *room) export(c *game.RoomContext, in cursor) (csvPage, error) {
-	from := rowsFrom{cursor: in}
+func (r *room) requestExportPage(c *game.RoomContext, in cursor) (csvPage, error) {
+	from := rowsQuery{cursor: in}
 	run := strconv.FormatInt(r.Run, 36)
 	switch {
 	case !r.HasExport:
@@ -164,7 +165,7 @@ func (r *room) export(c *game.RoomContext, in cursor) (csvPage, error) {
 	case r.LacksRows:
 		return csvPage{}, game.Refuse(protocol.CodeBusy, "not all results have come in yet; if nodes are down, wait for them")
 	case in == cursor{}:
-		from.Header = header(r.Of)
+		from.Header = csvHeader(r.Of)
 		from.Run = run
 	case in.Run != run:
 		return csvPage{}, errors.New("run: another show was opened during the export")
@@ -174,23 +175,23 @@ func (r *room) export(c *game.RoomContext, in cursor) (csvPage, error) {
 	if slices.ContainsFunc(c.Islands(), isLost) {
 		cells := make([]string, 5+4*r.Of)
 		cells[0], cells[2] = "(island "+in.Island+")", "unreachable"
-		return csvPage{csvLine(cells), nextIsland(c, in)}, nil
+		return csvPage{csvLine(cells), nextIslandCursor(c, in)}, nil
 	}
 
 	from.Caller = c.Defer()
-	c.AskIsland(in.Island, ledgerOf(c.Topic(), r.Run, in.Ledger), string(rowsQuestion), from)
+	c.AskIsland(in.Island, ledgerAddress(c.Topic(), r.Run, in.Ledger), string(rowsRequest), from)
 	return csvPage{}, nil
 }
 
-func (*room) exported(c *game.RoomContext, asked rowsFrom, page csvPage, err error) {
-	if page.Next == nil || page.Next.Ledger >= ledgers(c.Topic()) {
-		page.Next = nextIsland(c, asked.cursor)
+func (*room) replyWithExportPage(c *game.RoomContext, asked rowsQuery, page csvPage, err error) {
+	if page.Next == nil || page.Next.Ledger >= ledgerCount(c.Topic()) {
+		page.Next = nextIslandCursor(c, asked.cursor)
 	}
 	c.Answer(asked.Caller, page, err)
 }
 
-// nextIsland returns the beginning of the next island's rows; nil after the last.
-func nextIsland(c *game.RoomContext, after cursor) *cursor {
+// nextIslandCursor returns the beginning of the next island's rows; nil after the last.
+func nextIslandCursor(c *game.RoomContext, after cursor) *cursor {
 	for i, island := range c.Islands() {
 		if i > 0 && island.Name > after.Island {
 			return &cursor{Run: after.Run, Island: island.Name}

@@ -122,7 +122,7 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 				}
 				for topic, f := range stands[s] {
 					var out struct{ Counts [2]int64 }
-					code, p := f.Call(topic, "roar", roar{round(state.Run, strconv.FormatInt(q, 10)), seed + uint64(i), size})
+					code, p := f.Call(topic, "roar", roar{roundName(state.Run, strconv.FormatInt(q, 10)), seed + uint64(i), size})
 					if code == protocol.CodeOK && p.Decode(&out) == nil {
 						mine.counts[0], mine.counts[1] = mine.counts[0]+out.Counts[0], mine.counts[1]+out.Counts[1]
 						if _, isSolved := results[q]; isSolved {

@@ -46,7 +46,7 @@ func (h hall) noWinnersYet() {
 func TestTheShareIsRoundedDown(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob", "cat")
 	h.pause()
-	h.Advance(payPoll)
+	h.Advance(payoutPollMin)
 	if got := h.winners(); got != `{"count":3,"share":33,"names":["ann","bob","cat"]}` {
 		t.Error(got)
 	}
@@ -81,7 +81,7 @@ func TestTheFirstTwentyNames(t *testing.T) {
 	}
 	h := toWinners(t, 3000, all...)
 	h.pause()
-	h.Advance(payPoll)
+	h.Advance(payoutPollMin)
 	for _, p := range h.Player("watcher").Pushes() {
 		if p.Event == "winners" && (p.Int("count") != 30 || p.Int("share") != 100 || len(p.Texts("names")) != 20) {
 			t.Error(p)
@@ -105,7 +105,7 @@ func TestWinnersAreToldWhenAllAreCredited(t *testing.T) {
 	h.holds("bob", 0)
 	h.host.Refused(protocol.CodeConflict, friday, "open", three.Payload())
 	lost = false
-	h.Advance(8*time.Second + payPollMax) // Deliver tries again after 8 s at most
+	h.Advance(8*time.Second + payoutPollMax) // Deliver tries again after 8 s at most
 	h.holds("bob", 50)
 	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
 		t.Error(got)
@@ -159,7 +159,7 @@ func TestWhoLeavesBeforeThePrizesIsNoWinner(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob")
 	h.Player("bob").End()
 	h.pause()
-	h.Advance(payPoll)
+	h.Advance(payoutPollMin)
 	if got := h.winners(); got != `{"count":1,"share":100,"names":["ann"]}` {
 		t.Error(got)
 	}
@@ -176,7 +176,7 @@ func TestAFullAccountHoldsNobodyUp(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob")
 	h.Player("bob").OK("bank:", "deposit", part.NewMap().Int("amount", bank.Max))
 	h.pause()
-	h.Advance(payPoll)
+	h.Advance(payoutPollMin)
 	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
 		t.Error(got)
 	}
@@ -187,12 +187,12 @@ func TestAFullAccountHoldsNobodyUp(t *testing.T) {
 func TestPrizesOfTwoShowsAddUp(t *testing.T) {
 	h := toWinners(t, 100, "ann")
 	h.pause()
-	h.Advance(payPoll)
+	h.Advance(payoutPollMin)
 	h.host.OK(friday, "open", Show{Questions: three.Questions[:1], Prize: 7}.Payload())
 	h.start()
 	h.answer("ann", 1, 1)
 	h.result()
-	h.Advance(payPoll)
+	h.Advance(payoutPollMin)
 	h.holds("ann", 107)
 }
 
@@ -203,7 +203,7 @@ func TestTheStoreIsDownDuringThePrizes(t *testing.T) {
 	h.Advance(time.Minute)
 	h.noWinnersYet()
 	h.StoreDown(false)
-	h.Advance(claimEvery + payPollMax)
+	h.Advance(claimEvery + payoutPollMax)
 	h.holds("ann", 100)
 	if h.winners() == "" {
 		t.Error("no winners")

@@ -56,8 +56,9 @@ type Rules struct {
 	HasExport     bool `msgpack:"export,omitempty"`   // the players' answers are kept for export
 }
 
-// isStrict reports whether a player must be there from the start to the end. Otherwise only the missed questions count against a player.
-func (r Rules) isStrict() bool { return r.Kind != Points && r.Lives == 0 && !r.HasPages }
+// requiresFullAttendance reports whether the show is "strict": a player must be there from the start to the end. Otherwise only the missed
+// questions count against a player.
+func (r Rules) requiresFullAttendance() bool { return r.Kind != Points && r.Lives == 0 && !r.HasPages }
 
 // Payload returns the show as the payload of open.
 func (s Show) Payload() game.Payload { return game.Encode(s) }
@@ -89,14 +90,14 @@ func ReadShow(p game.Payload) (Show, error) {
 // CheckQuestion says what is wrong with an encoded question.
 func CheckQuestion(raw game.Payload) error {
 	var q Question
-	var given struct{ Answer *int }
-	if err := errors.Join(raw.Decode(&q), raw.Decode(&given)); err != nil {
+	var explicit struct{ Answer *int }
+	if err := errors.Join(raw.Decode(&q), raw.Decode(&explicit)); err != nil {
 		return err
 	}
-	if given.Answer == nil && len(q.Answers) == 0 && !q.IsPoll {
+	if explicit.Answer == nil && len(q.Answers) == 0 && !q.IsPoll {
 		return errors.New("answer is missing: the index of the right choice, from 0")
 	}
-	_, err := keyOf(q.Right(), len(q.Choices))
+	_, err := answerKeyOf(q.Right(), len(q.Choices))
 	return err
 }
 
@@ -111,8 +112,8 @@ func (q Question) Right() []int {
 	return []int{q.Answer}
 }
 
-// keyOf returns an answer key: a bit for each right choice. A question with the key 0 counts for nobody.
-func keyOf(right []int, choices int) (key byte, err error) {
+// answerKeyOf returns an answer key: a bit for each right choice. A question with the key 0 counts for nobody.
+func answerKeyOf(right []int, choices int) (key byte, err error) {
 	for _, choice := range right {
 		if choice < 0 || choice >= choices {
 			return 0, errors.New("answer: want the index of a choice, from 0")

@@ -34,7 +34,7 @@ func TestAWholeShow(t *testing.T) {
 	h.sees("cat", r3) // eliminated players still get the room's pushes
 	h.holds("bob", 0)
 	h.pause()
-	h.Advance(payPoll)
+	h.Advance(payoutPollMin)
 	h.sees("cat", `trivia:friday winners {"count":1,"share":100,"names":["bob"]}`)
 	h.holds("bob", 100)
 	h.holds("ann", 0)
@@ -129,7 +129,7 @@ func TestOpenAndStartInTheirPlace(t *testing.T) {
 	}
 	h.Advance(seconds(one.Questions[0].Seconds))
 	running()
-	h.Advance(grace)
+	h.Advance(closeGrace)
 	h.host.Refused(protocol.CodeConflict, friday, "start", nil) // the show is over
 	h.host.OK(friday, "open", three.Payload())
 	h.start()

@@ -2,7 +2,7 @@
 // share the prize. docs/shows.md explains it to hosts, and docs/PROTOCOL.md has the events of the topic "trivia:<show>".
 //
 // An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
-// questions, tells the parts its standing, and collects the tallies. So a million answers are a million small messages on all nodes.
+// questions, sends the parts its standing, and collects the tallies. So a million answers are a million small messages on all nodes.
 // Ranks come from tallies too, and the rows of the export go to rooms of their own (ledger.go).
 package trivia
 
@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	grace       = 200 * time.Millisecond // players get a question a little later than the room sends it, so the count waits this long
-	largeShow   = 2000                   // from so many members on, the room measures how long a question takes to reach them
-	maxDelay    = 5 * time.Second        // the longest time by which that delays the count
-	payPoll     = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payPollMax
-	payPollMax  = 2 * time.Second
-	claimEvery  = 5 * time.Second
-	patience    = 12 * time.Second       // how long a count waits for an island, or for players whose owner and copies are all down
-	peekEvery   = 500 * time.Millisecond // for the number of answers on the pages
-	forgetPart  = 10 * time.Minute       // after the player has left a strict show
-	forgetSheet = 3 * time.Hour          // after the player has left another show, and may come back
-	forgetRoom  = 7 * 24 * time.Hour
+	closeGrace        = 200 * time.Millisecond // players get a question a little later than the room sends it, so the count waits this long
+	largeShow         = 2000                   // from so many members on, the room measures how long a question takes to reach them
+	maxDelay          = 5 * time.Second        // the longest time by which that delays the count
+	payoutPollMin     = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payoutPollMax
+	payoutPollMax     = 2 * time.Second
+	claimEvery        = 5 * time.Second
+	tallyTimeout      = 12 * time.Second       // how long a count waits for an island, or for players whose owner and copies are all down
+	peekEvery         = 500 * time.Millisecond // for the number of answers on the pages
+	strictPartExpiry  = 10 * time.Minute       // after the player has left a strict show
+	lenientPartExpiry = 3 * time.Hour          // after the player has left another show, and may come back
+	roomExpiry        = 7 * 24 * time.Hour
 )
 
 //go:embed page
@@ -38,32 +38,32 @@ var page embed.FS
 func Game() game.Game {
 	host := game.Role("host")
 	show := game.RoomOf(
-		game.On("open", (*room).open, host),
-		game.On("start", (*room).start, host),
-		game.On("next", (*room).goOn, host),
-		game.On("pause", (*room).pause, host),
-		game.On("resume", (*room).resume, host),
-		game.On("close", (*room).closeEarly, host),
-		game.On("skip", (*room).skip, host),
-		game.On("correct", (*room).correct, host),
-		game.On("ban", (*room).ban, host),
-		game.On("approve", (*room).approve, host),
-		game.On("abort", (*room).abort, host),
-		game.On("give_up", (*room).giveUp, host),
-		game.Read("status", room.status, host),
-		game.On("export", (*room).export, host),
-		game.OnAnswer(rowsQuestion, (*room).exported),
-		game.Read("stage", room.look, game.Anyone),
-		game.OnJoin((*room).join),
-		game.OnLeave((*room).setExpiry),
-		game.View(room.view),
-		game.Brief(standingNotice, room.brief),
-		game.OnReplay(questionPush, room.replay),
-		game.OnReplay(stagePush, room.replayStage),
-		game.OnTimer("close", (*room).close),
-		game.OnTimer("next", (*room).next),
-		game.OnTimer("poll", (*room).poll),
-		game.OnPartialTally(patience, (*room).tallied),
+		game.On("open", (*room).openShow, host),
+		game.On("start", (*room).startShow, host),
+		game.On("next", (*room).advanceShow, host),
+		game.On("pause", (*room).pauseShow, host),
+		game.On("resume", (*room).resumeShow, host),
+		game.On("close", (*room).closeQuestionEarly, host),
+		game.On("skip", (*room).skipQuestion, host),
+		game.On("correct", (*room).correctAnswerKey, host),
+		game.On("ban", (*room).banPlayer, host),
+		game.On("approve", (*room).approveWinners, host),
+		game.On("abort", (*room).abortShow, host),
+		game.On("give_up", (*room).excludeIsland, host),
+		game.Read("status", room.readHostStatus, host),
+		game.On("export", (*room).requestExportPage, host),
+		game.OnAnswer(rowsRequest, (*room).replyWithExportPage),
+		game.Read("stage", room.readStage, game.Anyone),
+		game.OnJoin((*room).handleJoin),
+		game.OnLeave((*room).updateExpiry),
+		game.View(room.buildJoinView),
+		game.Brief(standingNotice, room.timestampedStanding),
+		game.OnReplay(questionPush, room.refreshReplayedQuestion),
+		game.OnReplay(stagePush, room.refreshReplayedStage),
+		game.OnTimer("close", (*room).closeQuestion),
+		game.OnTimer("next", (*room).askNextOrCountFinalists),
+		game.OnTimer("poll", (*room).pollTally),
+		game.OnPartialTally(tallyTimeout, (*room).handleTally),
 	)
 
 	return game.Branched(game.Game{
@@ -78,16 +78,16 @@ func Game() game.Game {
 			return show(id)
 		},
 		Player: game.PlayerOf(
-			game.On("answer", (*contestant).answer, game.Members),
-			game.On("nick", (*contestant).rename, game.Members),
-			game.Read("me", contestant.me, game.Members),
-			game.Read("best", contestant.best, game.Members),
-			game.OnView((*contestant).joined),
-			game.OnLeave((*contestant).leave),
-			game.OnNotice(standingNotice, (*contestant).hear),
-			game.OnTimer("claim", (*contestant).claim),
-			game.Delivered(creditMessage, (*contestant).credited),
-			game.Delivered(rowMessage, (*contestant).reported),
+			game.On("answer", (*contestant).handleAnswer, game.Members),
+			game.On("nick", (*contestant).setNickname, game.Members),
+			game.Read("me", contestant.readOwnStatus, game.Members),
+			game.Read("best", contestant.readLeaderboard, game.Members),
+			game.OnView((*contestant).syncStandingAndBuildWelcome),
+			game.OnLeave((*contestant).handleLeave),
+			game.OnNotice(standingNotice, (*contestant).applyStanding),
+			game.OnTimer("claim", (*contestant).pollPayoutWhileAway),
+			game.Delivered(creditMessage, (*contestant).onPrizeCredited),
+			game.Delivered(rowMessage, (*contestant).onExportRowDelivered),
 		),
 		Words: []game.Word{{Name: "answer", Usage: "<n>", Help: "the n-th choice of the open question, counted from 1",
 			Event: "answer", Parse: parseAnswer}},
@@ -95,18 +95,18 @@ func Game() game.Game {
 }
 
 const (
-	questionPush   game.Event[asked]    = "question"
-	resultPush     game.Event[result]   = "result"
-	winnersPush    game.Event[winners]  = "winners"
-	stagePush      game.Event[stage]    = "stage"
-	verdictPush    game.Event[verdict]  = "verdict"
-	standingNotice game.Event[standing] = "standing"
-	creditMessage  game.Event[credit]   = "credit"
-	rowMessage     game.Event[row]      = "row"
-	rowsQuestion   game.Event[rowsFrom] = "rows"
+	questionPush   game.Event[asked]     = "question"
+	resultPush     game.Event[result]    = "result"
+	winnersPush    game.Event[winners]   = "winners"
+	stagePush      game.Event[stage]     = "stage"
+	verdictPush    game.Event[verdict]   = "verdict"
+	standingNotice game.Event[standing]  = "standing"
+	creditMessage  game.Event[credit]    = "credit"
+	rowMessage     game.Event[row]       = "row"
+	rowsRequest    game.Event[rowsQuery] = "rows"
 )
 
-// standing is what the player parts must know about the room.
+// standing is what the player parts must know about the room. They get it in notices, and in the brief (game.Brief) when they catch up.
 type standing struct {
 	Run            int64
 	Seq            int // grows with each standing
@@ -116,7 +116,7 @@ type standing struct {
 	Left           time.Duration // until it closes for a player with the largest delay; negative when it has closed
 	Slack          time.Duration // how much longer the room waits, at most, for players who got the question late
 	BriefedAt      int64         `msgpack:",omitempty"` // only in a brief: when it was made, in Unix milliseconds of this cluster
-	Keys           []byte        // of the questions that have a result, see keyOf
+	Keys           []byte        // of the questions that have a result, see answerKeyOf
 	Gaps           []gap         `msgpack:",omitempty"`
 	Banned         banList       `msgpack:",omitempty"`
 	Payouts        []payout      `msgpack:",omitempty"`
@@ -147,7 +147,7 @@ type banList string
 
 const maxBans = 100
 
-func (b banList) has(player string) bool { return b != "" && slices.Contains(b.names(), player) }
+func (b banList) contains(player string) bool { return b != "" && slices.Contains(b.names(), player) }
 
 func (b banList) names() []string { return strings.Fields(string(b)) }
 
@@ -156,7 +156,7 @@ func (b banList) names() []string { return strings.Fields(string(b)) }
 //   - "in" has the scores of the members who are still in. Without points all scores are 0.
 //   - "win" has the same at the end.
 //   - "owed" counts the finalists whose prize is not settled, and the rows on their way to a ledger.
-func round(run int64, name string) string { return strconv.FormatInt(run, 36) + "/" + name }
+func roundName(run int64, name string) string { return strconv.FormatInt(run, 36) + "/" + name }
 
 // The slots of the round "owed".
 const (

@@ -71,36 +71,36 @@ var (
 	stageNames = [...]string{"lobby", "question", "counting", "counting", "result", "judging", "approval", "paying", "over"}
 )
 
-func (r room) stamp(c *game.RoomContext) int64 {
+func (r room) pushTimestamp(c *game.RoomContext) int64 {
 	if r.HasPages || r.Delay > 0 {
 		return c.Now().UnixMilli()
 	}
 	return 0
 }
 
-func (r room) asked(c *game.RoomContext) asked {
+func (r room) questionWithTimeLeft(c *game.RoomContext) asked {
 	r.Asked.Left = max(r.Closes.Sub(c.Now()), 0)
 	return r.Asked
 }
 
-// replay gives a reconnecting client the time that is left now. Only a stage can follow the push of an open question.
-func (r room) replay(c *game.RoomContext, old asked, isNewest bool) asked {
+// refreshReplayedQuestion gives a reconnecting client the time that is left now. Only a stage can follow the push of an open question.
+func (r room) refreshReplayedQuestion(c *game.RoomContext, old asked, isNewest bool) asked {
 	if isNewest || old.At != 0 && old.At == r.Asked.At {
-		return r.asked(c)
+		return r.questionWithTimeLeft(c)
 	}
 	old.Left = 0
 	return old
 }
 
-func (room) replayStage(c *game.RoomContext, old stage, _ bool) stage {
+func (room) refreshReplayedStage(c *game.RoomContext, old stage, _ bool) stage {
 	old.Lag = c.Lag()
 	return old
 }
 
-func (r room) result() result {
+func (r room) lastQuestionResult() result {
 	out := r.Result
 	out.Answer = -1
-	if right := choicesOf(r.Keys[out.Q-1]); len(right) == 1 {
+	if right := rightChoicesOfKey(r.Keys[out.Q-1]); len(right) == 1 {
 		out.Answer = right[0]
 	} else if len(right) > 1 {
 		out.Answer = right[0]
@@ -109,7 +109,7 @@ func (r room) result() result {
 	return out
 }
 
-func choicesOf(key byte) (right []int) {
+func rightChoicesOfKey(key byte) (right []int) {
 	for choice := range MaxChoices {
 		if key&(1<<choice) != 0 {
 			right = append(right, choice)
@@ -118,9 +118,9 @@ func choicesOf(key byte) (right []int) {
 	return right
 }
 
-func (b board) entries() (list []entry) {
+func (b board) rankedEntries() (list []entry) {
 	for _, s := range b.Best {
-		if b.Banned.has(s.Player) {
+		if b.Banned.contains(s.Player) {
 			continue
 		}
 		e := entry{Rank: len(list) + 1, Player: s.Player, Nick: cmp.Or(s.Label, s.Player), Points: s.Score}
@@ -132,11 +132,11 @@ func (b board) entries() (list []entry) {
 	return list
 }
 
-// rank returns the rank of a score, and the number of ranked players.
-func (b board) rank(score int32) (rank, of int) {
+// rankOfScore returns the rank of a score, and the number of ranked players.
+func (b board) rankOfScore(score int32) (rank, of int) {
 	rank, of = b.Ranking.Above(score)+1, b.Ranking.Len()
 	for _, s := range b.Best {
-		if b.Banned.has(s.Player) {
+		if b.Banned.contains(s.Player) {
 			of--
 			if s.Score > score {
 				rank--
@@ -146,7 +146,7 @@ func (b board) rank(score int32) (rank, of int) {
 	return rank, max(rank, of)
 }
 
-func (r room) stage(c *game.RoomContext) stage {
+func (r room) buildStage(c *game.RoomContext) stage {
 	s := stage{
 		Run: time.Unix(0, r.Run).UnixMilli(), At: c.Now().UnixMilli(), Title: r.Title, Kind: cmp.Or(r.Kind, Elimination),
 		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: c.Len(), Answered: r.Answered, Prize: r.Prize,
@@ -155,10 +155,10 @@ func (r room) stage(c *game.RoomContext) stage {
 
 	switch r.Phase {
 	case asking, counting, ranking:
-		s.Question, s.ClosesAt = new(r.asked(c)), r.Closes.UnixMilli()
+		s.Question, s.ClosesAt = new(r.questionWithTimeLeft(c)), r.Closes.UnixMilli()
 	case showing:
-		s.Question = new(r.asked(c))
-		s.Result = new(r.result())
+		s.Question = new(r.questionWithTimeLeft(c))
+		s.Result = new(r.lastQuestionResult())
 		s.Best = r.Top
 	case over:
 		s.Winners = &r.Winners
@@ -168,17 +168,17 @@ func (r room) stage(c *game.RoomContext) stage {
 	return s
 }
 
-// look answers the event stage, with which the big screen follows a show without being a member.
-func (r room) look(c *game.RoomContext, _ game.None) (stage, error) { return r.stage(c), nil }
+// readStage answers the event stage, with which the big screen follows a show without being a member.
+func (r room) readStage(c *game.RoomContext, _ game.None) (stage, error) { return r.buildStage(c), nil }
 
-// announce pushes the stage. While the scores are collected, a page has nothing new to show.
-func (r room) announce(c *game.RoomContext) {
+// broadcastStage pushes the stage. While the scores are collected, a page has nothing new to show.
+func (r room) broadcastStage(c *game.RoomContext) {
 	if r.HasPages && r.Phase != ranking {
-		stagePush.Broadcast(c, r.stage(c))
+		stagePush.Broadcast(c, r.buildStage(c))
 	}
 }
 
-// view is what the room tells the part of a player who joins.
+// view is what the room sends to the part of a player who joins.
 type view struct {
 	Standing standing
 	Players  int
@@ -187,13 +187,13 @@ type view struct {
 	Offset   uint64
 }
 
-func (r room) view(c *game.RoomContext) view {
-	v := view{Standing: r.standing(c), Players: c.Len(), Offset: c.Offset()}
+func (r room) buildJoinView(c *game.RoomContext) view {
+	v := view{Standing: r.buildStanding(c), Players: c.Len(), Offset: c.Offset()}
 	if r.Phase == asking {
-		v.Question = new(r.asked(c))
+		v.Question = new(r.questionWithTimeLeft(c))
 	}
 	if r.HasPages {
-		v.Stage = new(r.stage(c))
+		v.Stage = new(r.buildStage(c))
 	}
 	return v
 }

@@ -39,8 +39,8 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		if place, ok := r.Context().Value(placeKey{}).(*limit.Slot); ok && !open(r) {
 			defer s.serving.Add(-1)
 			if s.serving.Add(1) <= maxKept {
-				place.Keep(true)
-				defer place.Keep(false)
+				place.SetProtected(true)
+				defer place.SetProtected(false)
 			}
 		}
 

@@ -80,7 +80,7 @@ func New(opt Options) (*Server, error) {
 		}
 	}
 
-	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), loopback: config.Loopback(ln.Addr().String()),
+	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), loopback: config.IsLoopback(ln.Addr().String()),
 		audit: opt.Log.With("audit", true)}
 	if !s.loopback && opt.Who == nil && !opt.Insecure {
 		_ = ln.Close()

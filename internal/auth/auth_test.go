@@ -36,7 +36,7 @@ func mustKey(t testing.TB, alg, id string) *Key {
 // ring returns a keyring of the cluster "show" whose clock stands at noon.
 func ring(keys ...*Key) *Keyring {
 	r := &Keyring{trust: Trust{Cluster: "show"}, now: func() time.Time { return noon }}
-	r.use(keys)
+	r.setFileKeys(keys)
 	return r
 }
 
@@ -260,7 +260,7 @@ func TestKeyFiles(t *testing.T) {
 // An identity provider publishes the keys for many programs in one file. Keys that are not for gamed must not keep a node from starting.
 func TestForeignKeysAreLeftOut(t *testing.T) {
 	ours := mustKey(t, EdDSA, "ours")
-	text, err := json.Marshal(ours.Public().jwk())
+	text, err := json.Marshal(ours.Public().toJWK())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,12 +33,12 @@ type Pair struct{ Cert, Key []byte }
 // clockSlack is how long before its creation a certificate becomes valid. Otherwise a machine whose clock is behind would refuse it.
 const clockSlack = time.Hour
 
-// NewCA creates a CA for a cluster. It is valid for the time life.
-func NewCA(cluster string, life time.Duration) (*CA, Pair, error) {
+// NewCA creates a CA for a cluster. It expires after validFor.
+func NewCA(cluster string, validFor time.Duration) (*CA, Pair, error) {
 	tmpl := &x509.Certificate{Subject: pkix.Name{CommonName: "gamed " + cluster}, IsCA: true, BasicConstraintsValid: true,
 		MaxPathLenZero: true,
 		KeyUsage:       x509.KeyUsageCertSign | x509.KeyUsageCRLSign}
-	p, err := new(CA).issue(tmpl, life)
+	p, err := new(CA).issueCertificate(tmpl, validFor)
 	if err != nil {
 		return nil, Pair{}, err
 	}
@@ -58,11 +58,11 @@ func ParseCA(p Pair) (*CA, error) {
 	return &CA{pair.Leaf, pair.PrivateKey.(crypto.Signer)}, nil
 }
 
-// Node creates the certificate that a node uses in the mesh, as client and as server. It is valid for the node's name.
-func (a *CA) Node(name string, life time.Duration) (Pair, error) {
+// IssueNode creates the certificate that a node uses in the mesh, as client and as server. It is valid for the node's name.
+func (a *CA) IssueNode(name string, validFor time.Duration) (Pair, error) {
 	tmpl := &x509.Certificate{Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
-	p, err := a.issueFor(name, tmpl, life)
+	p, err := a.issueAndVerify(name, tmpl, validFor)
 	if err != nil {
 		return Pair{}, fmt.Errorf("node %q: a certificate cannot be for this name: want the form of a host's name, such as gamed-1: %w", name,
 			err)
@@ -76,14 +76,14 @@ const revocationList = "X509 CRL"
 // Revoke adds certificates to the revocation list in file and signs the list again. The file also contains the CA's certificate. Nodes
 // that read it refuse the revoked certificates. The list is valid as long as the CA, and certificates are never removed from it.
 func (a *CA) Revoke(file string, serials ...*big.Int) error {
-	text, err := textfile.Read(file, maxBundle)
+	text, err := textfile.Read(file, maxBundleBytes)
 	if err != nil {
 		return fmt.Errorf("read CA: %w", err)
 	}
 
 	now := time.Now()
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now, NextUpdate: a.cert.NotAfter}
-	var keep []byte
+	var otherBlocks []byte
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == revocationList {
 			old, err := x509.ParseRevocationList(block.Bytes)
@@ -96,7 +96,7 @@ func (a *CA) Revoke(file string, serials ...*big.Int) error {
 				continue
 			}
 		}
-		keep = append(keep, pem.EncodeToMemory(block)...)
+		otherBlocks = append(otherBlocks, pem.EncodeToMemory(block)...)
 	}
 
 	for _, serial := range serials {
@@ -111,14 +111,14 @@ func (a *CA) Revoke(file string, serials ...*big.Int) error {
 	if err != nil {
 		return fmt.Errorf("sign the revocation list: %w", err)
 	}
-	if err := WriteFile(file, append(keep, pem.EncodeToMemory(&pem.Block{Type: revocationList, Bytes: der})...)); err != nil {
+	if err := WriteFile(file, append(otherBlocks, pem.EncodeToMemory(&pem.Block{Type: revocationList, Bytes: der})...)); err != nil {
 		return err
 	}
 	return os.Chmod(file, 0o644) // everybody may read it, as before
 }
 
-// Issued reads a certificate and checks that this CA has signed it.
-func (a *CA) Issued(file string) (*x509.Certificate, error) {
+// ReadIssued reads a certificate and checks that this CA has signed it.
+func (a *CA) ReadIssued(file string) (*x509.Certificate, error) {
 	text, err := ReadFile(file)
 	if err != nil {
 		return nil, err
@@ -139,8 +139,8 @@ func (a *CA) Issued(file string) (*x509.Certificate, error) {
 	return cert, nil
 }
 
-// Server creates a certificate for a server, for example the player port. hosts are DNS names or IP addresses.
-func (a *CA) Server(life time.Duration, hosts ...string) (Pair, error) {
+// IssueServer creates a certificate for a server, for example the player port. hosts are DNS names or IP addresses.
+func (a *CA) IssueServer(validFor time.Duration, hosts ...string) (Pair, error) {
 	tmpl := &x509.Certificate{Subject: pkix.Name{CommonName: hosts[0]}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
 	for _, h := range hosts {
@@ -150,12 +150,12 @@ func (a *CA) Server(life time.Duration, hosts ...string) (Pair, error) {
 			tmpl.DNSNames = append(tmpl.DNSNames, h)
 		}
 	}
-	return a.issueFor(hosts[0], tmpl, life)
+	return a.issueAndVerify(hosts[0], tmpl, validFor)
 }
 
-// issueFor creates a host's certificate, and checks it in the way in which the other side will.
-func (a *CA) issueFor(host string, tmpl *x509.Certificate, life time.Duration) (Pair, error) {
-	p, err := a.issue(tmpl, life)
+// issueAndVerify creates a host's certificate, and checks it in the way in which the other side will.
+func (a *CA) issueAndVerify(host string, tmpl *x509.Certificate, validFor time.Duration) (Pair, error) {
+	p, err := a.issueCertificate(tmpl, validFor)
 	if err != nil {
 		return Pair{}, err
 	}
@@ -171,15 +171,15 @@ func (a *CA) issueFor(host string, tmpl *x509.Certificate, life time.Duration) (
 	return p, err
 }
 
-// issue creates a key and signs a certificate for it. If the CA has no certificate yet, the new one signs itself.
-func (a *CA) issue(tmpl *x509.Certificate, life time.Duration) (Pair, error) {
+// issueCertificate creates a key and signs a certificate for it. If the CA has no certificate yet, the new one signs itself.
+func (a *CA) issueCertificate(tmpl *x509.Certificate, validFor time.Duration) (Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return Pair{}, fmt.Errorf("make key: %w", err)
 	}
 
 	now := time.Now()
-	tmpl.NotBefore, tmpl.NotAfter = now.Add(-clockSlack), now.Add(life)
+	tmpl.NotBefore, tmpl.NotAfter = now.Add(-clockSlack), now.Add(validFor)
 	parent := a.cert
 	signer := a.key
 	if parent == nil {
@@ -216,7 +216,7 @@ func (p Pair) Write(file string) error {
 
 // ReadCA reads the two files that Write has written for a CA.
 func ReadCA(file string) (*CA, error) {
-	cert, certErr := textfile.Read(file+".pem", maxBundle) // larger than a key file: it also contains the revocation list
+	cert, certErr := textfile.Read(file+".pem", maxBundleBytes) // larger than a key file: it also contains the revocation list
 	key, keyErr := ReadFile(file + ".key")
 	if err := cmp.Or(certErr, keyErr); err != nil {
 		return nil, err

@@ -30,7 +30,7 @@ func office(t *testing.T) (dir string, ca *CA, roots *Roots) {
 
 func node(t *testing.T, dir string, ca *CA, name string) *Certificate {
 	t.Helper()
-	p, err := ca.Node(name, 24*time.Hour)
+	p, err := ca.IssueNode(name, 24*time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,30 +74,30 @@ func shake(server, client *tls.Config, name string) error {
 func TestNodesKnowEachOtherByTheirCA(t *testing.T) {
 	dir, ca, pool := office(t)
 	a, b := node(t, dir, ca, "gamed-1"), node(t, dir, ca, "Node_2.x")
-	if err := shake(a.Mutual(pool), b.Mutual(pool), "gamed-1"); err != nil {
+	if err := shake(a.MutualConfig(pool), b.MutualConfig(pool), "gamed-1"); err != nil {
 		t.Error(err)
 	}
-	if err := shake(b.Mutual(pool), a.Mutual(pool), "Node_2.x"); err != nil {
+	if err := shake(b.MutualConfig(pool), a.MutualConfig(pool), "Node_2.x"); err != nil {
 		t.Error(err)
 	}
-	if err := shake(a.Mutual(pool), b.Mutual(pool), "gamed-2"); err == nil {
+	if err := shake(a.MutualConfig(pool), b.MutualConfig(pool), "gamed-2"); err == nil {
 		t.Error("another name was taken")
 	}
 	otherDir, otherCA, otherPool := office(t)
 	stranger := node(t, otherDir, otherCA, "gamed-1")
-	if err := shake(stranger.Mutual(pool), b.Mutual(pool), "gamed-1"); err == nil {
+	if err := shake(stranger.MutualConfig(pool), b.MutualConfig(pool), "gamed-1"); err == nil {
 		t.Error("another CA's server was taken")
 	}
-	if err := shake(a.Mutual(pool), stranger.Mutual(pool), "gamed-1"); err == nil {
+	if err := shake(a.MutualConfig(pool), stranger.MutualConfig(pool), "gamed-1"); err == nil {
 		t.Error("another CA's client was taken")
 	}
-	if err := shake(a.Mutual(pool), b.Mutual(otherPool), "gamed-1"); err == nil {
+	if err := shake(a.MutualConfig(pool), b.MutualConfig(otherPool), "gamed-1"); err == nil {
 		t.Error("a client trusts a CA it was not told of")
 	}
 	if life := time.Until(a.NotAfter()); life > time.Hour {
 		t.Errorf("a certificate lives %v, longer than its CA", life)
 	}
-	p, err := ca.Server(time.Hour, "127.0.0.1", "game.example")
+	p, err := ca.IssueServer(time.Hour, "127.0.0.1", "game.example")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,9 +105,9 @@ func TestNodesKnowEachOtherByTheirCA(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	asClient := a.Mutual(pool)
+	asClient := a.MutualConfig(pool)
 	asClient.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &server, nil }
-	if err := shake(b.Mutual(pool), asClient, "Node_2.x"); err == nil {
+	if err := shake(b.MutualConfig(pool), asClient, "Node_2.x"); err == nil {
 		t.Error("the players' certificate passes as a node's")
 	}
 }
@@ -115,7 +115,7 @@ func TestNodesKnowEachOtherByTheirCA(t *testing.T) {
 func TestNamesThatNoCertificateCanHave(t *testing.T) {
 	dir, ca, _ := office(t)
 	for _, name := range []string{"10.0.0.1", "::1"} {
-		if _, err := ca.Node(name, time.Hour); err == nil || !strings.Contains(err.Error(), "gamed-1") {
+		if _, err := ca.IssueNode(name, time.Hour); err == nil || !strings.Contains(err.Error(), "gamed-1") {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
@@ -146,21 +146,21 @@ func TestNamesThatNoCertificateCanHave(t *testing.T) {
 func TestABrokenCertificateChangesNothing(t *testing.T) {
 	dir, ca, _ := office(t)
 	c := node(t, dir, ca, "a")
-	before := c.now.Load()
+	before := c.current.Load()
 	if err := os.WriteFile(filepath.Join(dir, "a.pem"), []byte("no"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Reload(); err == nil || c.now.Load() != before {
+	if err := c.Reload(); err == nil || c.current.Load() != before {
 		t.Errorf("broken: %v", err)
 	}
-	p, err := ca.Node("b", time.Hour) // a valid certificate, but for another node
+	p, err := ca.IssueNode("b", time.Hour) // a valid certificate, but for another node
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := p.Write(filepath.Join(dir, "a")); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Reload(); err == nil || c.now.Load() != before {
+	if err := c.Reload(); err == nil || c.current.Load() != before {
 		t.Errorf("another's: %v", err)
 	}
 	if _, err := LoadRoots(filepath.Join(dir, "a.key"), nil); err == nil {
@@ -193,7 +193,7 @@ func TestRootsAreReplaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	trusts := func(c *Certificate) bool { return Vouched(chain(t, c), r.Pool()) == nil }
+	trusts := func(c *Certificate) bool { return VerifyNodeChain(chain(t, c), r.Pool()) == nil }
 	if !trusts(a) || trusts(peer) {
 		t.Error("the old CA alone")
 	}
@@ -207,7 +207,7 @@ func TestRootsAreReplaced(t *testing.T) {
 	if err := r.Reload(); err != nil || !trusts(a) || !trusts(peer) {
 		t.Errorf("both: %v", err)
 	}
-	p, err := newCA.Node("a", time.Hour)
+	p, err := newCA.IssueNode("a", time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,14 +219,14 @@ func TestRootsAreReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	give(newDir)
-	if err := r.Reload(); err != nil || !trusts(a) || !trusts(peer) || Vouched(old, r.Pool()) == nil {
+	if err := r.Reload(); err != nil || !trusts(a) || !trusts(peer) || VerifyNodeChain(old, r.Pool()) == nil {
 		t.Errorf("the new CA alone: %v", err)
 	}
 }
 
 func chain(t *testing.T, c *Certificate) (all []*x509.Certificate) {
 	t.Helper()
-	for _, der := range c.now.Load().Certificate {
+	for _, der := range c.current.Load().Certificate {
 		one, err := x509.ParseCertificate(der)
 		if err != nil {
 			t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 type Certificate struct {
 	certFile, keyFile string
 	name              string // the DNS name that the certificate must have; "" for any
-	now               atomic.Pointer[tls.Certificate]
+	current           atomic.Pointer[tls.Certificate]
 }
 
 // LoadCertificate reads a certificate chain and its key, both in PEM form. If name is not empty, it must be one of the certificate's DNS
@@ -26,12 +26,12 @@ func LoadCertificate(certFile, keyFile, name string) (*Certificate, error) {
 
 // Reload reads the files again. After an error the old certificate stays in use.
 func (c *Certificate) Reload() error {
-	chain, err := textfile.Read(c.certFile, maxBundle)
+	chain, err := textfile.Read(c.certFile, maxBundleBytes)
 	if err != nil {
 		return fmt.Errorf("load certificate: %w", err)
 	}
 
-	key, err := textfile.Read(c.keyFile, maxBundle)
+	key, err := textfile.Read(c.keyFile, maxBundleBytes)
 	if err != nil {
 		return fmt.Errorf("load key: %w", err)
 	}
@@ -45,28 +45,28 @@ func (c *Certificate) Reload() error {
 			c.name)
 	}
 
-	c.now.Store(&pair)
+	c.current.Store(&pair)
 	return nil
 }
 
 // NotAfter returns when the certificate expires.
-func (c *Certificate) NotAfter() time.Time { return c.now.Load().Leaf.NotAfter }
+func (c *Certificate) NotAfter() time.Time { return c.current.Load().Leaf.NotAfter }
 
-// Server returns a configuration for a TLS server. It always uses the newest certificate. The player port also allows TLS 1.2.
-func (c *Certificate) Server() *tls.Config {
-	return &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: c.toClient}
+// ServerConfig returns a configuration for a TLS server. It always uses the newest certificate. The player port also allows TLS 1.2.
+func (c *Certificate) ServerConfig() *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: c.currentServerCertificate}
 }
 
-// Mutual returns a configuration for both sides of a mesh connection, where each node checks the other one's certificate. It uses the CAs
-// of this moment. VerifyConnection refuses revoked certificates. Call it again after the CAs have changed, to check connections that are
-// still open.
-func (c *Certificate) Mutual(r *Roots) *tls.Config {
-	set := r.now.Load()
-	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: set.pool, ClientCAs: set.pool, GetCertificate: c.toClient,
-		VerifyConnection:     func(s tls.ConnectionState) error { return set.check(s.PeerCertificates) },
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.now.Load(), nil }}
+// MutualConfig returns a configuration for both sides of a mesh connection, where each node checks the other one's certificate. It uses the
+// CAs of this moment. VerifyConnection refuses revoked certificates. Call it again after the CAs have changed, to check connections that
+// are still open.
+func (c *Certificate) MutualConfig(r *Roots) *tls.Config {
+	set := r.current.Load()
+	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: set.pool, ClientCAs: set.pool, GetCertificate: c.currentServerCertificate,
+		VerifyConnection:     func(s tls.ConnectionState) error { return set.checkNotRevoked(s.PeerCertificates) },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return c.current.Load(), nil }}
 }
 
-func (c *Certificate) toClient(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	return c.now.Load(), nil
+func (c *Certificate) currentServerCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	return c.current.Load(), nil
 }

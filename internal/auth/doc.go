@@ -17,7 +17,7 @@
 //   - role is missing or a single word. Any other role in a login service's token counts as none.
 //
 // To replace a key, add the new key to the file on all nodes, then sign new tokens with it. Remove the old key when its last token has
-// expired. [Keyring.Reload] reads the file again. If the file is broken, the old keys stay in use. [Keyring.Follow] fetches
+// expired. [Keyring.Reload] reads the file again. If the file is broken, the old keys stay in use. [Keyring.PollServiceKeys] fetches
 // the keys of a login service.
 //
 // A [Keyring] is safe for concurrent use, and [Keyring.Check] does no I/O. Errors never contain a part of a key or token, so they can be

@@ -28,7 +28,7 @@ func NewGossipKey() []byte {
 // ParseGossipKeys reads one or two keys, each on its own line: 16, 24 or 32 bytes in base64. Empty lines and lines with # are ignored.
 func ParseGossipKeys(text string) (GossipKeys, error) {
 	var keys GossipKeys
-	for _, line := range lines(text) {
+	for _, line := range contentLines(text) {
 		k, err := base64.StdEncoding.DecodeString(line)
 		if err != nil || len(k) != 16 && len(k) != 24 && len(k) != 32 {
 			return nil, fmt.Errorf("gossip key %d: want base64 of 16, 24 or 32 bytes; gamed certs gossip-key makes one", len(keys)+1)
@@ -69,15 +69,15 @@ func ReadGossipKeys(file string) (GossipKeys, error) {
 
 // ReadFile reads a file of keys or tokens, of at most 64 KiB. A byte order mark is removed.
 func ReadFile(file string) ([]byte, error) {
-	b, err := textfile.Read(file, maxFile)
+	b, err := textfile.Read(file, maxFileBytes)
 	if err != nil {
 		return nil, fmt.Errorf("read keys: %w", err)
 	}
 	return b, nil
 }
 
-// lines returns the lines of a text without comments, empty lines, and white space at both ends.
-func lines(text string) (out []string) {
+// contentLines returns the lines of a text without comments, empty lines, and white space at both ends.
+func contentLines(text string) (out []string) {
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if line != "" && line[0] != '#' {

@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	guestPrefix = "guest-"
-	guestRole   = "guest"
-	guestLife   = 30 * 24 * time.Hour
+	guestPrefix   = "guest-"
+	guestRole     = "guest"
+	guestTokenTTL = 30 * 24 * time.Hour
 )
 
 // NewGuest returns a random name and a token for it, which lasts 30 days and has the role guest. The first key of the key file that can
 // sign makes the token.
 func (r *Keyring) NewGuest() (player, token string, err error) {
-	keys := *r.keys.Load()
-	i := slices.IndexFunc(keys, (*Key).Signs)
+	keys := *r.fileKeys.Load()
+	i := slices.IndexFunc(keys, (*Key).CanSign)
 	if i < 0 {
 		return "", "", errors.New("no key can sign the tokens of guests: add one to --auth-key-file with gamed token --new-key")
 	}
 	player, now := guestPrefix+strings.ToLower(rand.Text()[:20]), r.now()
-	token, err = Mint(keys[i], r.trust.Cluster, Claims{Player: player, Role: guestRole}, now, now.Add(guestLife))
+	token, err = Mint(keys[i], r.trust.Cluster, Claims{Player: player, Role: guestRole}, now, now.Add(guestTokenTTL))
 	return player, token, err
 }
 
@@ -33,6 +33,6 @@ func (r *Keyring) NewGuest() (player, token string, err error) {
 func OpenKeyring(cluster string) *Keyring {
 	secret := sha256.Sum256([]byte("guests of " + cluster))
 	r := &Keyring{trust: Trust{Cluster: cluster}, now: time.Now}
-	r.use([]*Key{{ID: "open", Alg: HS256, signer: secret[:], verifier: secret[:]}})
+	r.setFileKeys([]*Key{{ID: "open", Alg: HS256, signer: secret[:], verifier: secret[:]}})
 	return r
 }

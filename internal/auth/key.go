@@ -29,12 +29,12 @@ const (
 
 // Limits of a key file and its keys.
 const (
-	maxFile    = 64 << 10
-	maxKeys    = 16
-	minSecret  = 32 // shortest HS256 key, in bytes: the length of the hash
-	maxSecret  = 512
-	minRSABits = 2048
-	maxRSABits = 4096 // a poll loop checks the signatures
+	maxFileBytes = 64 << 10
+	maxKeys      = 16
+	minSecret    = 32 // shortest HS256 key, in bytes: the length of the hash
+	maxSecret    = 512
+	minRSABits   = 2048
+	maxRSABits   = 4096 // a poll loop checks the signatures
 )
 
 // Key is one key of a key file. Printing it never shows the secret.
@@ -45,11 +45,11 @@ type Key struct {
 	verifier any // the same []byte, or a public key
 }
 
-// Signs reports whether the key can sign tokens.
-func (k *Key) Signs() bool { return k.signer != nil }
+// CanSign reports whether the key can sign tokens.
+func (k *Key) CanSign() bool { return k.signer != nil }
 
-// isOfService reports whether the key has an algorithm that only login services use.
-func (k *Key) isOfService() bool { return k.Alg == RS256 || k.Alg == ES256 }
+// isLoginServiceKey reports whether the key has an algorithm that only login services use.
+func (k *Key) isLoginServiceKey() bool { return k.Alg == RS256 || k.Alg == ES256 }
 
 // String names the key without its secret.
 func (k *Key) String() string { return fmt.Sprintf("%s (%s)", k.ID, k.Alg) }
@@ -57,7 +57,7 @@ func (k *Key) String() string { return fmt.Sprintf("%s (%s)", k.ID, k.Alg) }
 // GoString hides the secret when the key is printed with %#v.
 func (k *Key) GoString() string { return k.String() }
 
-// Public returns the part of the key that can only check tokens. For HS256 it is nil, because the same secret signs and checks.
+// Public returns the half of the key that can only check tokens. For HS256 it is nil, because the same secret signs and checks.
 func (k *Key) Public() *Key {
 	if k.Alg != EdDSA {
 		return nil
@@ -75,22 +75,22 @@ func NewKey(alg, id string) (*Key, error) {
 		id = base64.RawURLEncoding.EncodeToString(name)
 	}
 
-	if !validID(id) {
-		return nil, errID
+	if !isValidKeyID(id) {
+		return nil, errBadKeyID
 	}
 
 	switch alg {
 	case HS256:
-		return keyFrom(id, random)
+		return keyFromMaterial(id, random)
 	case EdDSA:
-		return keyFrom(id, ed25519.NewKeyFromSeed(random))
+		return keyFromMaterial(id, ed25519.NewKeyFromSeed(random))
 	}
 	return nil, fmt.Errorf("algorithm %q: want %s or %s", alg, HS256, EdDSA)
 }
 
-var errID = errors.New("kid: want 1 to 64 printable ASCII characters without blanks")
+var errBadKeyID = errors.New("kid: want 1 to 64 printable ASCII characters without blanks")
 
-func validID(id string) bool {
+func isValidKeyID(id string) bool {
 	return len(id) >= 1 && len(id) <= 64 && !strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
@@ -105,8 +105,8 @@ func ParseKeys(text []byte) ([]*Key, error) {
 
 // parseKeySet also returns the number of each key that was left out, with the reason.
 func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
-	if len(text) > maxFile {
-		return nil, nil, fmt.Errorf("a key file has at most %d bytes", maxFile)
+	if len(text) > maxFileBytes {
+		return nil, nil, fmt.Errorf("a key file has at most %d bytes", maxFileBytes)
 	}
 
 	var set struct {
@@ -140,8 +140,8 @@ func parseKeySet(text []byte) (keys []*Key, ignored []error, err error) {
 }
 
 var (
-	errKind   = errors.New(`want "kty":"oct" (HS256), "kty":"OKP","crv":"Ed25519" (EdDSA), or a public key for RS256 or ES256`)
-	errSecret = fmt.Errorf("k: want base64url of %d to %d bytes", minSecret, maxSecret)
+	errKeyType   = errors.New(`want "kty":"oct" (HS256), "kty":"OKP","crv":"Ed25519" (EdDSA), or a public key for RS256 or ES256`)
+	errBadSecret = fmt.Errorf("k: want base64url of %d to %d bytes", minSecret, maxSecret)
 )
 
 // parseKey checks a key from a file and converts it. It wraps no error of a decoder, because that may contain a part of the file.
@@ -157,31 +157,31 @@ func parseKey(raw []byte) (*Key, error) {
 	var parsed jose.JSONWebKey
 	_ = parsed.UnmarshalJSON(raw) // it sets Key if that is sound. A fault in another member, such as x5t, does not matter
 	switch {
-	case !validID(head.Kid):
-		return nil, errID
+	case !isValidKeyID(head.Kid):
+		return nil, errBadKeyID
 	case head.Use != "" && head.Use != "sig":
 		return nil, errors.New(`use: want "sig"`)
 	case len(head.Ops) > 0 && !slices.Contains(head.Ops, "verify") && !slices.Contains(head.Ops, "sign"):
 		return nil, errors.New(`key_ops: want "verify"`)
 	case parsed.Key == nil && head.Kty == "oct":
-		return nil, errSecret
+		return nil, errBadSecret
 	case parsed.Key == nil && head.Crv == "Ed25519":
 		return nil, errors.New("x: want base64url of an Ed25519 public key. If there is a private key d, the two must belong together")
 	}
 
-	k, err := keyFrom(head.Kid, parsed.Key)
+	k, err := keyFromMaterial(head.Kid, parsed.Key)
 	if err == nil && head.Alg != "" && head.Alg != k.Alg {
-		return nil, errKind
+		return nil, errKeyType
 	}
 	return k, err
 }
 
-// keyFrom makes a key. The type of the material decides the algorithm.
-func keyFrom(id string, material any) (*Key, error) {
+// keyFromMaterial makes a key. The type of the material decides the algorithm.
+func keyFromMaterial(id string, material any) (*Key, error) {
 	switch m := material.(type) {
 	case []byte:
 		if len(m) < minSecret || len(m) > maxSecret {
-			return nil, errSecret
+			return nil, errBadSecret
 		}
 		return &Key{ID: id, Alg: HS256, signer: m, verifier: m}, nil
 
@@ -200,12 +200,12 @@ func keyFrom(id string, material any) (*Key, error) {
 			return &Key{ID: id, Alg: ES256, verifier: m}, nil
 		}
 	}
-	return nil, errKind
+	return nil, errKeyType
 }
 
-func (k *Key) jwk() jose.JSONWebKey {
+func (k *Key) toJWK() jose.JSONWebKey {
 	j := jose.JSONWebKey{Key: k.verifier, KeyID: k.ID, Algorithm: k.Alg, Use: "sig"}
-	if k.Signs() {
+	if k.CanSign() {
 		j.Key = k.signer
 	}
 	return j
@@ -221,7 +221,7 @@ func ReadKeys(file string) ([]*Key, error) {
 // delete them.
 func ReadOwnKeys(file string) ([]*Key, error) {
 	keys, ignored, err := readKeySet(file)
-	if i := slices.IndexFunc(keys, (*Key).isOfService); i >= 0 {
+	if i := slices.IndexFunc(keys, (*Key).isLoginServiceKey); i >= 0 {
 		ignored = append(ignored, fmt.Errorf("key %v", keys[i]))
 	}
 	if err == nil && len(ignored) > 0 {
@@ -247,7 +247,7 @@ func readKeySet(file string) (keys []*Key, ignored []error, err error) {
 func WriteKeys(file string, keys []*Key) error {
 	var set jose.JSONWebKeySet
 	for _, k := range keys {
-		set.Keys = append(set.Keys, k.jwk())
+		set.Keys = append(set.Keys, k.toJWK())
 	}
 
 	text, err := json.MarshalIndent(set, "", "  ")

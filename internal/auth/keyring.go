@@ -20,8 +20,8 @@ import (
 // Skew is how much the clock of the machine that signed a token may differ from this node's.
 const Skew = 30 * time.Second
 
-// maxToken is the limit for a token, in bytes. A longer one does not fit into HELLO.
-const maxToken = protocol.MaxFrameHello
+// maxTokenBytes is the limit for a token, in bytes. A longer one does not fit into HELLO.
+const maxTokenBytes = protocol.MaxFrameHello
 
 // Claims is what a token says about its player.
 type Claims struct {
@@ -43,16 +43,16 @@ type Trust struct {
 
 // Keyring checks players' tokens.
 type Keyring struct {
-	trust   Trust
-	now     func() time.Time
-	keys    atomic.Pointer[[]*Key] // of the key file
-	service service
+	trust    Trust
+	now      func() time.Time
+	fileKeys atomic.Pointer[[]*Key] // of the key file
+	service  serviceKeyCache
 }
 
-// LoadKeyring reads the key file. The keys of a login service come with [Keyring.Follow].
+// LoadKeyring reads the key file. The keys of a login service come with [Keyring.PollServiceKeys].
 func LoadKeyring(trust Trust) (*Keyring, error) {
-	r := &Keyring{trust: trust, now: time.Now, service: service{wanted: make(chan struct{}, 1)}}
-	r.use(nil)
+	r := &Keyring{trust: trust, now: time.Now, service: serviceKeyCache{fetchRequests: make(chan struct{}, 1)}}
+	r.setFileKeys(nil)
 	if trust.KeyFile == "" {
 		return r, nil
 	}
@@ -72,11 +72,11 @@ func (r *Keyring) Reload() error {
 		}
 	}
 
-	r.use(keys)
+	r.setFileKeys(keys)
 	return nil
 }
 
-func (r *Keyring) use(keys []*Key) { r.keys.Store(&keys) }
+func (r *Keyring) setFileKeys(keys []*Key) { r.fileKeys.Store(&keys) }
 
 // claims is the content of a token.
 type claims struct {
@@ -95,7 +95,7 @@ var claimNames = []string{"role", "iss", "sub", "aud", "exp", "nbf", "iat", "jti
 func (c *claims) UnmarshalJSON(b []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	if start, err := dec.Token(); err != nil || start != json.Delim('{') {
-		return errBad
+		return errBadToken
 	}
 
 	seen := map[string]bool{}
@@ -107,7 +107,7 @@ func (c *claims) UnmarshalJSON(b []byte) error {
 		name, _ := key.(string)
 		isLookalike := slices.ContainsFunc(claimNames, func(n string) bool { return n != name && strings.EqualFold(n, name) })
 		if seen[name] || isLookalike {
-			return errBad
+			return errBadToken
 		}
 		seen[name] = true
 		var value json.RawMessage
@@ -122,10 +122,10 @@ func (c *claims) UnmarshalJSON(b []byte) error {
 
 // The reasons to refuse a token. Their texts go to clients.
 var (
-	errBad     = errors.New("the token is not accepted")
-	errExpired = errors.New("the token is over its time")
-	errRole    = errors.New("the token's role is no word of a-z, 0-9 and -")
-	errSubject = errors.New("the token's subject is no player's name")
+	errBadToken = errors.New("the token is not accepted")
+	errExpired  = errors.New("the token is over its time")
+	errRole     = errors.New("the token's role is no word of a-z, 0-9 and -")
+	errSubject  = errors.New("the token's subject is no player's name")
 
 	errIssuer   = errors.New("the token's iss is not the one of --auth-issuer")
 	errAudience = errors.New("the token's aud is neither the one of --auth-audience nor the cluster's name")
@@ -136,35 +136,35 @@ var (
 //   - CodeUnavailable: the login service's keys cannot be fetched, and the token may be signed by one that is not known.
 //   - CodeBadToken: anything else.
 //
-// If newer keys of the login service could change the answer, err is a *KeyUnknown.
+// If newer keys of the login service could change the answer, err is a *UnknownKeyError.
 func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) {
 	// base64 decoders ignore line breaks, so one token would have many spellings.
-	if len(token) > maxToken || strings.ContainsAny(token, "\r\n") {
-		return Claims{}, protocol.CodeBadToken, errBad
+	if len(token) > maxTokenBytes || strings.ContainsAny(token, "\r\n") {
+		return Claims{}, protocol.CodeBadToken, errBadToken
 	}
 
 	var body claims
 	var signer *Key
 	parsed, err := jwt.ParseWithClaims(token, &body, func(t *jwt.Token) (any, error) {
-		signer = r.keyOf(t)
+		signer = r.findVerificationKey(t)
 		if signer == nil {
-			return nil, errBad
+			return nil, errBadToken
 		}
 		return signer.verifier, nil
 	}, jwt.WithStrictDecoding(), jwt.WithExpirationRequired(), jwt.WithLeeway(Skew), jwt.WithTimeFunc(r.now))
 	if r.mayNeedNewKey(parsed, err) {
 		code = protocol.CodeBadToken
-		if signer == nil && !r.service.isFresh() {
+		if signer == nil && !r.service.lastFetchSucceeded() {
 			code = protocol.CodeUnavailable
 		}
-		return Claims{}, code, &KeyUnknown{&r.service, code}
+		return Claims{}, code, &UnknownKeyError{&r.service, code}
 	}
 
-	expired := errors.Is(err, jwt.ErrTokenExpired) && !slices.ContainsFunc(otherFaults, func(f error) bool { return errors.Is(err, f) })
+	expired := errors.Is(err, jwt.ErrTokenExpired) && !slices.ContainsFunc(nonExpiryErrors, func(f error) bool { return errors.Is(err, f) })
 	if err != nil && !expired {
-		return Claims{}, protocol.CodeBadToken, errBad
+		return Claims{}, protocol.CodeBadToken, errBadToken
 	}
-	if c, err = r.judge(&body, signer); err != nil {
+	if c, err = r.validateClaims(&body, signer); err != nil {
 		return Claims{}, protocol.CodeBadToken, err
 	}
 	if expired {
@@ -173,11 +173,11 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 	return c, "", nil
 }
 
-// judge checks the claims of a token whose signature is good.
-func (r *Keyring) judge(body *claims, signer *Key) (Claims, error) {
+// validateClaims checks the claims of a token whose signature is good.
+func (r *Keyring) validateClaims(body *claims, signer *Key) (Claims, error) {
 	role, isText := body.Role.(string)
-	hasValidRole := body.Role == nil || isText && validRole(role)
-	hasOwnKey := !signer.isOfService() && slices.Contains(*r.keys.Load(), signer)
+	hasValidRole := body.Role == nil || isText && isValidRole(role)
+	hasOwnKey := !signer.isLoginServiceKey() && slices.Contains(*r.fileKeys.Load(), signer)
 
 	isOwn := hasOwnKey && body.Issuer == "" && slices.Contains(body.Audience, r.trust.Cluster) // made by gamed token, or for a guest
 	switch {
@@ -223,19 +223,19 @@ func (r *Keyring) mayNeedNewKey(t *jwt.Token, err error) bool {
 	return isUnverified && slices.Contains([]string{RS256, ES256, EdDSA}, t.Method.Alg())
 }
 
-// otherFaults are what can be wrong with a token besides its expiry time.
-var otherFaults = []error{jwt.ErrTokenMalformed, jwt.ErrTokenUnverifiable, jwt.ErrTokenSignatureInvalid,
+// nonExpiryErrors are the faults that a token can have besides its expiry time.
+var nonExpiryErrors = []error{jwt.ErrTokenMalformed, jwt.ErrTokenUnverifiable, jwt.ErrTokenSignatureInvalid,
 	jwt.ErrTokenRequiredClaimMissing, jwt.ErrTokenNotValidYet, jwt.ErrTokenUsedBeforeIssued}
 
-// keyOf returns the key to check the signature with, or nil. The key decides the algorithm, not the token. Otherwise an attacker could take
-// the public half of a key, which is no secret, and use it as the shared secret of an HS256 token.
-func (r *Keyring) keyOf(t *jwt.Token) *Key {
+// findVerificationKey returns the key to check the signature with, or nil. The key decides the algorithm, not the token. Otherwise an
+// attacker could take the public half of a key, which is no secret, and use it as the shared secret of an HS256 token.
+func (r *Keyring) findVerificationKey(t *jwt.Token) *Key {
 	if _, critical := t.Header["crit"]; critical { // these are extensions that must be understood, and gamed knows none
 		return nil
 	}
 
 	id, isNamed := t.Header["kid"].(string)
-	for _, keys := range [][]*Key{*r.keys.Load(), r.service.present()} {
+	for _, keys := range [][]*Key{*r.fileKeys.Load(), r.service.currentKeys()} {
 		for _, k := range keys {
 			if isMeant := k.ID == id || !isNamed && len(keys) == 1; isMeant && k.Alg == t.Method.Alg() {
 				return k
@@ -245,19 +245,19 @@ func (r *Keyring) keyOf(t *jwt.Token) *Key {
 	return nil
 }
 
-// validRole reports whether a role is "" or a single word. part.AnyRole is not valid: it is for servers without authentication.
-func validRole(role string) bool {
+// isValidRole reports whether a role is "" or a single word. part.AnyRole is not valid: it is for servers without authentication.
+func isValidRole(role string) bool {
 	return len(role) <= 32 && strings.Trim(role, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 }
 
 // Mint creates a token that expires at the given time.
 func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, error) {
 	switch {
-	case !k.Signs():
+	case !k.CanSign():
 		return "", errors.New("the key can check tokens, not sign them: use the file with its private half")
 	case !protocol.ValidPlayer(c.Player):
 		return "", errSubject
-	case !validRole(c.Role):
+	case !isValidRole(c.Role):
 		return "", errRole
 	case !expiry.After(now):
 		return "", errors.New("the token would be over its time already")

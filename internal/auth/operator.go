@@ -23,9 +23,9 @@ type Operator struct {
 }
 
 const (
-	maxOperators = 256
-	minToken     = 16 // in characters
-	hashPrefix   = "sha256:"
+	maxOperators        = 256
+	minOperatorTokenLen = 16 // in characters
+	hashPrefix          = "sha256:"
 )
 
 // NewOperatorToken returns a random token.
@@ -45,7 +45,7 @@ func OperatorLine(role, name, token string) string {
 // ParseOperators reads the tokens of the admin port. Each line is ROLE NAME TOKEN, where TOKEN is the token itself or sha256:HEX. A file
 // with a single token and nothing else gives its holder the role admin.
 func ParseOperators(text string) ([]Operator, error) {
-	list := lines(text)
+	list := contentLines(text)
 	if len(list) == 0 {
 		return nil, errors.New("no admin token: gamed certs admin-token makes one")
 	}
@@ -70,8 +70,8 @@ func ParseOperators(text string) ([]Operator, error) {
 				return nil, fmt.Errorf("admin token %d: want sha256: and 64 hexadecimal digits", i+1)
 			}
 			o.hash = [sha256.Size]byte(b)
-		} else if len(f[2]) < minToken {
-			return nil, fmt.Errorf("admin token %d: want at least %d characters", i+1, minToken)
+		} else if len(f[2]) < minOperatorTokenLen {
+			return nil, fmt.Errorf("admin token %d: want at least %d characters", i+1, minOperatorTokenLen)
 		} else {
 			o.hash = sha256.Sum256([]byte(f[2]))
 		}
@@ -84,8 +84,8 @@ func ParseOperators(text string) ([]Operator, error) {
 	return out, nil
 }
 
-// WhoIs returns the holder of a token. It compares hashes, so the time that it takes reveals nothing about a token.
-func WhoIs(all []Operator, token string) (Operator, bool) {
+// FindOperator returns the holder of a token. It compares hashes, so the time that it takes reveals nothing about a token.
+func FindOperator(all []Operator, token string) (Operator, bool) {
 	sum := sha256.Sum256([]byte(token))
 	for _, o := range all {
 		if o.hash == sum {

@@ -13,7 +13,7 @@ func TestOperators(t *testing.T) {
 		t.Fatal(all, err)
 	}
 	for token, want := range map[string]string{ada: "ada", otto: "otto", ada + "x": "", "": "", strings.ToUpper(ada): ""} {
-		if o, ok := WhoIs(all, token); o.Name != want || ok != (want != "") {
+		if o, ok := FindOperator(all, token); o.Name != want || ok != (want != "") {
 			t.Errorf("%q: %+v", token, o)
 		}
 	}

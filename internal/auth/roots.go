@@ -13,15 +13,15 @@ import (
 	"gamed/internal/config/textfile"
 )
 
-// maxBundle is the longest file of certificates, in bytes. The complete CA bundle of a Linux distribution has about 250 KiB.
-const maxBundle = 4 << 20
+// maxBundleBytes is the longest file of certificates, in bytes. The complete CA bundle of a Linux distribution has about 250 KiB.
+const maxBundleBytes = 4 << 20
 
 // Roots are the CAs that sign nodes' certificates, and the certificates that these CAs have revoked. They can be replaced while the node
 // runs. New connections are checked with the new ones.
 type Roots struct {
-	file string
-	own  *Certificate // this node's certificate; nil: none
-	now  atomic.Pointer[rootSet]
+	file    string
+	own     *Certificate // this node's certificate; nil: none
+	current atomic.Pointer[rootSet]
 }
 
 // rootSet is the content of a file of CAs. It never changes; a new file gives a new set.
@@ -42,7 +42,7 @@ func LoadRoots(file string, own *Certificate) (*Roots, error) {
 
 // Reload reads the file again. After an error the old CAs stay in use.
 func (r *Roots) Reload() error {
-	text, err := textfile.Read(r.file, maxBundle)
+	text, err := textfile.Read(r.file, maxBundleBytes)
 	if err != nil {
 		return fmt.Errorf("read CA: %w", err)
 	}
@@ -53,16 +53,16 @@ func (r *Roots) Reload() error {
 	}
 
 	if r.own != nil {
-		own, err := x509.ParseCertificates(slices.Concat(r.own.now.Load().Certificate...))
+		own, err := x509.ParseCertificates(slices.Concat(r.own.current.Load().Certificate...))
 		if err == nil {
-			err = errors.Join(Vouched(own, set.pool), set.check(own))
+			err = errors.Join(VerifyNodeChain(own, set.pool), set.checkNotRevoked(own))
 		}
 		if err != nil {
 			return fmt.Errorf("CA %s does not vouch for this node's own certificate, which comes first: %w", r.file, err)
 		}
 	}
 
-	r.now.Store(set)
+	r.current.Store(set)
 	return nil
 }
 
@@ -113,8 +113,8 @@ func revokedKey(authority []byte, serial *big.Int) string {
 	return string(authority) + "/" + serial.Text(16)
 }
 
-// check returns an error if one of the certificates has been revoked.
-func (s *rootSet) check(chain []*x509.Certificate) error {
+// checkNotRevoked returns an error if one of the certificates has been revoked.
+func (s *rootSet) checkNotRevoked(chain []*x509.Certificate) error {
 	for _, c := range chain {
 		if s.revoked[revokedKey(c.AuthorityKeyId, c.SerialNumber)] {
 			return fmt.Errorf("the certificate for %q with serial number %x is revoked", c.DNSNames, c.SerialNumber)
@@ -123,16 +123,17 @@ func (s *rootSet) check(chain []*x509.Certificate) error {
 	return nil
 }
 
-// Vouched checks that one of the CAs has signed a node's certificate and that it is valid now. chain also contains the certificates
-// between it and the CA. The certificate must be for servers and for clients, because a node is both. So a certificate of the player
+// VerifyNodeChain checks that one of the CAs has signed a node's certificate and that it is valid now. chain also contains the intermediate
+// certificates. The certificate must be for servers and for clients, because a node is both. So a certificate of the player
 // port, which is only for servers, is refused, whatever names it contains.
-func Vouched(chain []*x509.Certificate, roots *x509.CertPool) error {
-	between := x509.NewCertPool()
+func VerifyNodeChain(chain []*x509.Certificate, roots *x509.CertPool) error {
+	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if _, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{use}}); err != nil {
+		options := x509.VerifyOptions{Roots: roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{use}}
+		if _, err := chain[0].Verify(options); err != nil {
 			return err
 		}
 	}
@@ -140,7 +141,7 @@ func Vouched(chain []*x509.Certificate, roots *x509.CertPool) error {
 }
 
 // Pool returns the CAs in use.
-func (r *Roots) Pool() *x509.CertPool { return r.now.Load().pool }
+func (r *Roots) Pool() *x509.CertPool { return r.current.Load().pool }
 
 // NotAfter returns when the last of the CAs expires.
-func (r *Roots) NotAfter() time.Time { return r.now.Load().notAfter }
+func (r *Roots) NotAfter() time.Time { return r.current.Load().notAfter }

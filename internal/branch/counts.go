@@ -10,9 +10,9 @@ import (
 	"gamed/internal/part"
 )
 
-// count is a round that a room is adding up.
-type count struct {
-	sum
+// pendingCount is a round that a room is adding up.
+type pendingCount struct {
+	roundSum
 	Begun   time.Time
 	From    []string // the followers whose sums it has
 	Beats   int      // since it began
@@ -20,110 +20,116 @@ type count struct {
 	IsStale bool     // branches: the runtime is still collecting for an earlier request
 }
 
-// repeatEvery is the number of beats after which a request is repeated. A follower may have missed it in a gap, or a power cut may have
-// taken its sum back.
-const repeatEvery = 3
+// repeatEveryBeats is the number of beats after which a request is repeated. A follower may have missed it in a gap, or a power cut may
+// have taken its sum back.
+const repeatEveryBeats = 3
 
-func (q request) key() string {
+func (q sumRequest) countKey() string {
 	if q.IsPeek {
 		return part.PeekPrefix + q.Round
 	}
 	return q.Round
 }
 
-func (r *Room) beginCount(c *part.Context, q request) {
-	_, isRunning := c.Entries.Get(countsTable, q.key())
-	store(c, countsTable, q.key(), count{sum: sum{Request: q}, Begun: c.At, IsStale: isRunning})
+func (r *Room) beginCount(c *part.Context, request sumRequest) {
+	_, isRunning := c.Entries.Get(countsTable, request.countKey())
+	saveToTable(c, countsTable, request.countKey(), pendingCount{roundSum: roundSum{Request: request}, Begun: c.At, IsStale: isRunning})
 	r.HasCounted = true
-	if !r.place.isBranch() {
+	if !r.location.isBranch() {
 		return
 	}
 	if !isRunning {
-		c.Collect(q.key())
+		c.Collect(request.countKey())
 	}
 
-	c.Cancel(touchTimer)
-	if q.IsPeek {
-		r.OpenRound = q.Round
-		c.After(touchTimer, touchEvery)
+	c.Cancel(keepAliveTimer)
+	if request.IsPeek {
+		r.OpenRound = request.Round
+		c.After(keepAliveTimer, keepAliveInterval)
 	}
 }
 
-// requested takes a request to the follower of this name. It reports whether a count has begun.
-func (r *Room) requested(c *part.Context, name string, q *request) bool {
-	running, isRunning := load[count](c, countsTable, q.key())
-	if isRunning && running.Request.ID == q.ID || slices.Contains(q.Except, name) {
+// handleSumRequest begins a count on this follower, or reports a saved sum again.
+func (r *Room) handleSumRequest(c *part.Context, followerName string, request *sumRequest) (hasBegunCount bool) {
+	running, isRunning := loadFromTable[pendingCount](c, countsTable, request.countKey())
+	if isRunning && running.Request.ID == request.ID || slices.Contains(request.Except, followerName) {
 		return false
 	}
 
-	q.Except = nil
-	if last, ok := load[sum](c, lastTable, "sum"); ok && last.Request.key() == q.key() { // to collect again could open the round once more
-		last.Request = *q
-		r.report(c, report{Sum: &last})
+	request.Except = nil
+
+	// To collect again could open the round once more.
+	if last, ok := loadFromTable[roundSum](c, lastTable, "sum"); ok && last.Request.countKey() == request.countKey() {
+		last.Request = *request
+		r.queueReportToParent(c, report{Sum: &last})
 		return false
 	}
 
-	r.beginCount(c, *q)
+	r.beginCount(c, *request)
 	return true
 }
 
 // Collected implements part.Collected. Only branches collect.
 func (r *Room) Collected(c *part.Context, key string, t part.Tally, missing part.Uncounted) {
-	n, ok := load[count](c, countsTable, key)
+	n, ok := loadFromTable[pendingCount](c, countsTable, key)
 	switch {
 	case !ok:
 	case n.IsStale: // the sum may lack what the parts did after the last notice
 		c.Entries.Delete(countsTable, key)
 		r.beginCount(c, n.Request)
-	case n.Request.ID == 0: // see touchEvery
+	case n.Request.ID == 0: // see keepAliveInterval
 		c.Entries.Delete(countsTable, key)
 	default:
 		n.Tally = t
 		n.Missing = missing
-		r.finish(c, &n)
+		r.publishCountResult(c, &n)
 	}
-	r.flush(c)
+	r.flushToPeers(c)
 }
 
-// addSum takes one sum for each follower and request.
-func (r *Room) addSum(c *part.Context, from string, s *sum) {
-	p := r.Followers[from]
-	n, ok := load[count](c, countsTable, s.Request.key())
-	isAwaited := ok && n.Request.ID == s.Request.ID && !slices.Contains(n.From, from)
-	if !isAwaited || p.IsOut {
+// mergeFollowerSum adds a follower's sum to a count, at most once for each follower and request.
+func (r *Room) mergeFollowerSum(c *part.Context, followerName string, s *roundSum) {
+	p := r.Followers[followerName]
+	n, ok := loadFromTable[pendingCount](c, countsTable, s.Request.countKey())
+	isAwaited := ok && n.Request.ID == s.Request.ID && !slices.Contains(n.From, followerName)
+	if !isAwaited || p.IsExcluded {
 		return
 	}
 
-	n.From, p.Delay = append(n.From, from), c.At.Sub(n.Begun)
+	n.From = append(n.From, followerName)
+	p.Delay = c.At.Sub(n.Begun)
 	n.Tally.Merge(s.Tally)
 	n.Missing.Players += s.Missing.Players
 	n.Missing.Holes = append(n.Missing.Holes, s.Missing.Holes...)
 
 	if len(s.Missing.Partitions) > 0 { // branches count at slightly different times, so they may lack different partitions
-		hole := n.hole(c)
+		hole := n.ensureLocalHole(c)
 		hole.Partitions = append(hole.Partitions, make([]byte, max(0, len(s.Missing.Partitions)-len(hole.Partitions)))...)
 		for i, bits := range s.Missing.Partitions {
 			hole.Partitions[i] |= bits
 		}
 	}
 
-	store(c, countsTable, n.Request.key(), n)
-	if len(r.awaited(&n)) == 0 { // not in this call: if the game's handler failed, the follower would seem not to have reported
+	saveToTable(c, countsTable, n.Request.countKey(), n)
+	if len(r.awaitedFollowers(&n)) == 0 { // not in this call: if the game's handler failed, the follower would seem not to have reported
 		c.After(finishTimer, 0)
 	}
 }
 
-func eachCount(c *part.Context, f func(*count)) {
+func eachCount(c *part.Context, f func(*pendingCount)) {
 	var keys []string
-	c.Entries.Each(countsTable, func(e part.Entry) bool { keys = append(keys, e.Key); return true })
+	c.Entries.Each(countsTable, func(e part.Entry) bool {
+		keys = append(keys, e.Key)
+		return true
+	})
 	for _, key := range keys {
-		n, _ := load[count](c, countsTable, key)
+		n, _ := loadFromTable[pendingCount](c, countsTable, key)
 		f(&n)
 	}
 }
 
-// hole returns what the count lacks of this cluster.
-func (n *count) hole(c *part.Context) *part.Hole {
+// ensureLocalHole returns what the count lacks of this cluster.
+func (n *pendingCount) ensureLocalHole(c *part.Context) *part.Hole {
 	cluster, _ := c.Cluster.Island()
 	i := slices.IndexFunc(n.Missing.Holes, func(h part.Hole) bool { return h.Island == cluster })
 	if i < 0 {
@@ -133,22 +139,22 @@ func (n *count) hole(c *part.Context) *part.Hole {
 	return &n.Missing.Holes[i]
 }
 
-// awaited returns the followers whose sums a count waits for.
-func (r *Room) awaited(n *count) []string {
-	hasNoPart := func(name string) bool { return r.Followers[name].IsOut || slices.Contains(n.From, name) }
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Followers)), hasNoPart)
+// awaitedFollowers returns the followers whose sums a count waits for.
+func (r *Room) awaitedFollowers(n *pendingCount) []string {
+	isNotAwaited := func(name string) bool { return r.Followers[name].IsExcluded || slices.Contains(n.From, name) }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Followers)), isNotAwaited)
 }
 
-// lacksMinority reports whether more than half of the islands have reported; without islands, of the branches. These islands must still be
-// connected. Otherwise it may be the hub that is cut off, and then nobody must be given up.
-func (r *Room) lacksMinority(c *part.Context, n *count) bool {
+// hasMajorityReported reports whether more than half of the islands have reported; without islands, of the branches. These islands must
+// still be connected. Otherwise it may be the hub that is cut off, and then no follower must be excluded.
+func (r *Room) hasMajorityReported(c *part.Context, n *pendingCount) bool {
 	var all, reported [2]int // branches and islands
 	for name, p := range r.Followers {
 		kind := min(p.Origin, 1)
-		if !p.IsOut {
+		if !p.IsExcluded {
 			all[kind]++
 		}
-		if isThere := p.Origin == 0 || island(name, p).IsConnected(c.At); isThere && !p.IsOut && slices.Contains(n.From, name) {
+		if isThere := p.Origin == 0 || describeIsland(name, p).IsConnected(c.At); isThere && !p.IsExcluded && slices.Contains(n.From, name) {
 			reported[kind]++
 		}
 	}
@@ -157,92 +163,95 @@ func (r *Room) lacksMinority(c *part.Context, n *count) bool {
 	return 2*reported[kind] > all[kind]
 }
 
-// reviewCounts repeats requests, and gives up the followers for which a count has waited long enough. It counts beats, not time: if the hub
-// stands still, the sums that wait outside must still count.
-func (r *Room) reviewCounts(c *part.Context) {
+// retryOrTimeOutCounts repeats requests, and excludes the followers for which a count has waited long enough. It counts beats, not time: if
+// the hub stands still, the sums that wait outside must still count.
+func (r *Room) retryOrTimeOutCounts(c *part.Context) {
 	r.WaitingSince = time.Time{}
 	r.WaitsFor = ""
-	if r.place.isBranch() {
+	if r.location.isBranch() {
 		return
 	}
 
-	eachCount(c, func(n *count) {
+	eachCount(c, func(n *pendingCount) {
 		n.Beats++
-		if r.lacksMinority(c, n) {
+		if r.hasMajorityReported(c, n) {
 			n.Waited++
-			r.giveUp(c, r.awaited(n), time.Duration(n.Waited)*beat)
+			r.excludeTimedOutFollowers(c, r.awaitedFollowers(n), time.Duration(n.Waited)*beatInterval)
 		}
-		if r.finishIfWhole(c, n) || n.Beats < repeatEvery {
+		if r.finishCountIfComplete(c, n) || n.Beats < repeatEveryBeats {
 			return
 		}
-		r.WaitingSince, r.WaitsFor = cmp.Or(r.WaitingSince, n.Begun), strings.Join(r.awaited(n), ", ")
-		if n.Beats%repeatEvery == 0 {
+		r.WaitingSince = cmp.Or(r.WaitingSince, n.Begun)
+		r.WaitsFor = strings.Join(r.awaitedFollowers(n), ", ")
+		if n.Beats%repeatEveryBeats == 0 {
 			n.Request.Except = n.From
-			r.cue(c, cue{Steps: []step{{Count: &n.Request}}})
+			r.appendLogEntry(c, logEntry{Steps: []step{{Count: &n.Request}}})
 		}
 	})
 }
 
-// giveUp stops waiting for the followers whose time is up.
-func (r *Room) giveUp(c *part.Context, names []string, waited time.Duration) {
-	for _, name := range names {
-		p, patience := r.Followers[name], r.Patience()
-		if c.At.Sub(p.Seen) <= patience { // this island may be waiting for silent partitions, and then for a branch
-			patience *= 3
+// excludeTimedOutFollowers stops waiting for the followers whose time is up.
+func (r *Room) excludeTimedOutFollowers(c *part.Context, followerNames []string, waited time.Duration) {
+	for _, name := range followerNames {
+		p := r.Followers[name]
+		timeout := r.Patience()
+		if c.At.Sub(p.Seen) <= timeout { // this island may be waiting for silent partitions, and then for a branch
+			timeout *= 3
 		}
-		p.IsOut = patience > 0 && waited > patience
+		p.IsExcluded = timeout > 0 && waited > timeout
 	}
 }
 
-// finishIfWhole finishes a count that waits for nobody, and names the followers that it lacks. Otherwise it saves the count.
-func (r *Room) finishIfWhole(c *part.Context, n *count) bool {
-	if len(r.awaited(n)) > 0 {
-		store(c, countsTable, n.Request.key(), *n)
+// finishCountIfComplete finishes a count that waits for nobody, and names the followers that it lacks. Otherwise it saves the count.
+func (r *Room) finishCountIfComplete(c *part.Context, n *pendingCount) (isFinished bool) {
+	if len(r.awaitedFollowers(n)) > 0 {
+		saveToTable(c, countsTable, n.Request.countKey(), *n)
 		return false
 	}
 
 	n.Missing.Islands, _ = c.Cluster.Island()
 	for _, name := range slices.Sorted(maps.Keys(r.Followers)) {
-		p, isCounted := r.Followers[name], slices.Contains(n.From, name)
-		switch place, isBranch := PlaceOf(name); {
+		p := r.Followers[name]
+		isCounted := slices.Contains(n.From, name)
+		switch location, isBranch := ParseTopic(name); {
 		case !isCounted && isBranch:
-			hole := n.hole(c)
-			hole.Branches = append(hole.Branches, place.Branch)
+			hole := n.ensureLocalHole(c)
+			hole.Branches = append(hole.Branches, location.Branch)
 		case isCounted && !isBranch:
 			n.Missing.Islands += " " + name
 		}
 		if !isCounted {
-			n.Missing.Players += p.members(c.At)
+			n.Missing.Players += p.liveMemberCount(c.At)
 		}
 	}
 
-	r.finish(c, n)
+	r.publishCountResult(c, n)
 	return true
 }
 
-// finish gives a sum to the room above, or to the game.
-func (r *Room) finish(c *part.Context, n *count) {
-	c.Entries.Delete(countsTable, n.Request.key())
+// publishCountResult gives a sum to the parent, or to the game.
+func (r *Room) publishCountResult(c *part.Context, n *pendingCount) {
+	c.Entries.Delete(countsTable, n.Request.countKey())
 	if r.isLead() {
-		r.Audience = r.members(c)
-		r.run(c, func() { r.RoomPart.Collected(c, n.Request.key(), n.Tally, n.Missing) })
+		r.TotalMembers = r.countSubtreeMembers(c)
+		r.runGameHandler(c, func() { r.RoomPart.Collected(c, n.Request.countKey(), n.Tally, n.Missing) })
 		return
 	}
-	r.report(c, report{Sum: &n.sum})
+	r.queueReportToParent(c, report{Sum: &n.roundSum})
 	if !n.Request.IsPeek {
-		store(c, lastTable, "sum", n.sum)
+		saveToTable(c, lastTable, "sum", n.roundSum)
 	}
 }
 
-// Lacks reports whether a sum over branches lacks the player of this context.
-func Lacks(c *part.Context, u part.Uncounted) bool {
+// IsLeftOutOfSum reports whether a sum over branches lacks the player of this context.
+func IsLeftOutOfSum(c *part.Context, u part.Uncounted) bool {
 	cluster, _ := c.Cluster.Island()
 	if u.Islands != "" && !strings.Contains(" "+u.Islands+" ", " "+cluster+" ") {
 		return true
 	}
 	return slices.ContainsFunc(u.Holes, func(h part.Hole) bool {
-		place, _ := PlaceOf(c.Me.Topic)
-		isInside := slices.Contains(h.Branches, place.Branch) || c.Tallies.IsAmong(part.Uncounted{Partitions: h.Partitions})
+		location, _ := ParseTopic(c.Me.Topic)
+		isInside := slices.Contains(h.Branches, location.Branch) || c.Tallies.IsAmong(part.Uncounted{Partitions: h.Partitions})
 		return h.Island == cluster && isInside
 	})
 }

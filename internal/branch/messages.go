@@ -9,50 +9,51 @@ import (
 	"gamed/protocol"
 )
 
-// A hub and its islands are upgraded one after the other. So readers skip the fields that they do not know, and no field may change.
+// A hub and its islands are upgraded one after the other. So readers skip the fields that they do not know, and no key may change.
+// A key is its field's name in snake case, unless a tag gives it. In keys and events "cue" means a log entry, and "keyframe" a snapshot.
 
-// cue goes from the lead to all branches.
-type cue struct {
+// logEntry goes from the lead to all branches.
+type logEntry struct {
 	NoticeAt   int64  // the lead's time of its last notice, in Unix nanoseconds
 	Members    int    // of the whole room
 	State      []byte `msgpack:",omitempty"` // the game's; empty: as before
 	Steps      []step `msgpack:",omitempty"`
-	IsKeyframe bool   `msgpack:",omitempty"` // it has all that a follower needs after a gap. The others skip it
+	IsSnapshot bool   `msgpack:"is_keyframe,omitempty"` // it has all that a follower needs after a gap. The others skip it
 }
 
 // step is one thing that the lead's handler asked for. One of its fields is set.
 type step struct {
-	Push     *push     `msgpack:",omitempty"`
-	Notice   *push     `msgpack:",omitempty"`
-	Share    []byte    `msgpack:",omitempty"`
-	Count    *request  `msgpack:",omitempty"`
-	Question *question `msgpack:",omitempty"`
+	Push   *push       `msgpack:",omitempty"`
+	Notice *push       `msgpack:",omitempty"`
+	Share  []byte      `msgpack:",omitempty"`
+	Count  *sumRequest `msgpack:",omitempty"`
+	Call   *islandCall `msgpack:"question,omitempty"`
 }
 
 // push is a push or a notice.
 type push struct {
 	Event   string
 	Payload []byte
-	Outside *audience `msgpack:",omitempty"` // nil: it is a push of the stream
+	Options *pushOptions `msgpack:"outside,omitempty"` // nil: it is a push of the stream
 }
 
-// audience has the options of a push outside the stream.
-type audience struct {
+// pushOptions has the options of a push outside the stream.
+type pushOptions struct {
 	Player, Group, Except string
 	Class                 part.Class
 	Key                   string
 }
 
-// request asks for the sum of a round.
-type request struct {
+// sumRequest asks for the sum of a round.
+type sumRequest struct {
 	ID     int64
 	Round  string
 	IsPeek bool
 	Except []string `msgpack:",omitempty"` // when it is repeated: the followers that have reported
 }
 
-// question asks a part on one island.
-type question struct {
+// islandCall is the lead's call to a part on one island.
+type islandCall struct {
 	ID      int64
 	Island  string
 	To      part.Address
@@ -60,35 +61,35 @@ type question struct {
 	Payload []byte
 }
 
-// report goes from a follower to the room above it. At most one of its pointers is set.
+// report goes from a follower to its parent. At most one of its pointers is set.
 type report struct {
-	Members int     // of the follower
-	Sum     *sum    `msgpack:",omitempty"`
-	Answer  *answer `msgpack:",omitempty"`
-	Letter  *letter `msgpack:",omitempty"`
+	Members int               // of the follower
+	Sum     *roundSum         `msgpack:",omitempty"`
+	Answer  *islandReply      `msgpack:",omitempty"`
+	Message *forwardedMessage `msgpack:"letter,omitempty"`
 }
 
-// sum answers a request.
-type sum struct {
-	Request request
+// roundSum answers a sumRequest.
+type roundSum struct {
+	Request sumRequest
 	Tally   part.Tally
 	Missing part.Uncounted
 }
 
-// answer answers a question.
-type answer struct {
+// islandReply answers an islandCall.
+type islandReply struct {
 	ID      int64
 	Code    protocol.Code
 	Payload []byte
 }
 
-// letter is a message of Deliver on its way to the lead.
-type letter struct {
+// forwardedMessage is a message of Deliver on its way to the lead.
+type forwardedMessage struct {
 	From      part.Address
 	Event     string
 	Payload   []byte
 	IsDurable bool
-	Number    int64 `msgpack:",omitempty"` // the durable letters of a follower have rising numbers
+	Number    int64 `msgpack:",omitempty"` // the durable messages of a follower have rising numbers
 }
 
 func codecOf[T any]() *codec.Codec {
@@ -107,8 +108,8 @@ func decode[T any](b []byte) (v T, err error) {
 	return v, err
 }
 
-// load reads an entry of one of the room's own tables.
-func load[T any](c *part.Context, table, key string) (v T, ok bool) {
+// loadFromTable reads an entry of one of the room's own tables.
+func loadFromTable[T any](c *part.Context, table, key string) (v T, ok bool) {
 	e, ok := c.Entries.Get(table, key)
 	if !ok {
 		return v, false
@@ -120,13 +121,13 @@ func load[T any](c *part.Context, table, key string) (v T, ok bool) {
 	return v, true
 }
 
-func store[T any](c *part.Context, table, key string, v T) {
+func saveToTable[T any](c *part.Context, table, key string, v T) {
 	c.Entries.Put(table, part.Entry{Key: key, Value: encode(&v)})
 }
 
 // The tables. No game can have these names.
 const (
-	chunksTable   = ".chunks"   // of both feeds, by id
+	chunksTable   = ".chunks"   // of both chunk logs, by id
 	partialsTable = ".partials" // by peer: the beginning of a message whose last chunk has not come
 	countsTable   = ".counts"   // by round
 	lastTable     = ".last"     // the last shared value, and the last sum of a closed round

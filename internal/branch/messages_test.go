@@ -16,11 +16,11 @@ var formats []byte
 func TestTheFormatsStay(t *testing.T) {
 	b := []byte("b")
 	for _, got := range []part.Payload{
-		encode(&cue{1, 2, b, []step{{&push{"e", b, &audience{"p", "g", "x", 1, "k"}}, &push{"e", b, nil}, b,
-			&request{3, "r", true, []string{"i"}}, &question{4, "i", part.Address{Player: "p", Topic: "t"}, "e", b}}}, true}),
-		encode(&report{Members: 1, Answer: &answer{2, protocol.CodeOK, b}, Letter: &letter{part.Address{}, "e", b, true, 3},
-			Sum: &sum{Tally: part.Tally{Best: []part.Scored{{}}}, Missing: part.Uncounted{Islands: "i", Holes: []part.Hole{{}}}}}),
-		encode(&batch{position{1, "i", 2}, 3, []chunk{{b, true}}, true}),
+		encode(&logEntry{1, 2, b, []step{{&push{"e", b, &pushOptions{"p", "g", "x", 1, "k"}}, &push{"e", b, nil}, b,
+			&sumRequest{3, "r", true, []string{"i"}}, &islandCall{4, "i", part.Address{Player: "p", Topic: "t"}, "e", b}}}, true}),
+		encode(&report{Members: 1, Answer: &islandReply{2, protocol.CodeOK, b}, Message: &forwardedMessage{part.Address{}, "e", b, true, 3},
+			Sum: &roundSum{Tally: part.Tally{Best: []part.Scored{{}}}, Missing: part.Uncounted{Islands: "i", Holes: []part.Hole{{}}}}}),
+		encode(&chunkBatch{logPosition{1, "i", 2}, 3, []chunk{{b, true}}, true}),
 	} {
 		if text, err := protocol.AppendJSON(nil, got); err != nil || !bytes.Contains(formats, text) {
 			t.Errorf("testdata/formats.jsonl lacks %s (%v)", text, err)
@@ -29,11 +29,11 @@ func TestTheFormatsStay(t *testing.T) {
 }
 
 func TestPlaces(t *testing.T) {
-	for topic, want := range map[string]Place{
+	for topic, want := range map[string]Location{
 		"quiz:friday..8": {"quiz:friday..8", 8, -1}, "quiz:a..b..64.63": {"quiz:a..b..64", 64, 63},
 		"quiz:friday": {}, "quiz:..8": {}, "quiz:a..0": {}, "quiz:a..08": {}, "quiz:a..65": {}, "quiz:a..8.8": {}, "quiz:a..8.01": {},
 	} {
-		if got, ok := PlaceOf(topic); ok != (want != Place{}) || ok && got != want {
+		if got, ok := ParseTopic(topic); ok != (want != Location{}) || ok && got != want {
 			t.Errorf("%s: %+v, %v", topic, got, ok)
 		}
 	}

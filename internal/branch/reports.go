@@ -9,95 +9,95 @@ import (
 	"gamed/protocol"
 )
 
-// report adds a report to a follower's feed.
-func (r *Room) report(c *part.Context, m report) {
-	r.Told = r.members(c)
-	m.Members = r.Told
-	r.Reports.add(c, encode(&m))
+// queueReportToParent adds a report to a follower's log.
+func (r *Room) queueReportToParent(c *part.Context, m report) {
+	r.SentMembers = r.countSubtreeMembers(c)
+	m.Members = r.SentMembers
+	r.ReportLog.appendMessage(c, encode(&m))
 	c.Changed()
 }
 
-// reported takes a follower's report.
-func (r *Room) reported(c *part.Context, from string, m report) error {
-	p := r.Followers[from]
+func (r *Room) handleFollowerReport(c *part.Context, followerName string, m report) error {
+	p := r.Followers[followerName]
 	p.Members = max(m.Members, 0)
 	if p.Origin == 0 { // a branch that is back counts again. An island does when the game says so
-		p.IsOut = false
+		p.IsExcluded = false
 	}
 
 	switch {
 	case m.Sum != nil:
-		r.addSum(c, from, m.Sum)
+		r.mergeFollowerSum(c, followerName, m.Sum)
 	case m.Answer != nil:
-		r.answered(c, m.Answer)
-	case m.Letter != nil && m.Letter.Number != 0 && m.Letter.Number <= p.Letter: // a power cut has set the follower's feed back
-	case m.Letter != nil:
-		p.Letter = max(p.Letter, m.Letter.Number)
-		return r.passUp(c, m.Letter)
+		r.acceptIslandReply(c, m.Answer)
+	case m.Message != nil && m.Message.Number != 0 && m.Message.Number <= p.LastDurable: // a power cut has set the follower's log back
+	case m.Message != nil:
+		p.LastDurable = max(p.LastDurable, m.Message.Number)
+		return r.forwardToLead(c, m.Message)
 	}
 	return nil
 }
 
-// passUp sends a message of Deliver on to the lead. For its sender it is delivered from now on.
-func (r *Room) passUp(c *part.Context, l *letter) error {
-	if l.IsDurable { // only then does the number survive a power cut
-		l.Number = max(r.Letter+1, c.At.UnixNano()) // so the numbers also rise after this room has expired
-		r.Letter = l.Number
+// forwardToLead sends a message of Deliver on to the lead. For its sender it is delivered from now on.
+func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
+	if m.IsDurable { // only then does the number survive a power cut
+		m.Number = max(r.LastDurable+1, c.At.UnixNano()) // so the numbers also rise after this room has expired
+		r.LastDurable = m.Number
 		c.Durable()
 	}
 
 	switch {
-	case r.isLead(): // as a message of its own, so that a refusal or a panic makes a dead letter and does not stop the feed
-		c.Deliver(c.Me, letterEvent, encode(l))
-	case len(l.Payload) > part.MaxDelivery/2:
-		return refusal{protocol.CodeInvalid, "a message to a room with branches may have 32 KiB"}
-	case len(r.Reports.IDs) >= maxChunks:
-		return refusal{protocol.CodeBusy, "too many messages wait for the lead"}
+	case r.isLead(): // as a message of its own, so that a refusal or a panic makes a dead letter and does not stop the log
+		c.Deliver(c.Me, forwardEvent, encode(m))
+	case len(m.Payload) > part.MaxDelivery/2:
+		return codedError{protocol.CodeInvalid, "a message to a room with branches may have 32 KiB"}
+	case len(r.ReportLog.IDs) >= maxChunks:
+		return codedError{protocol.CodeBusy, "too many messages wait for the lead"}
 	default:
-		r.report(c, report{Letter: l})
+		r.queueReportToParent(c, report{Message: m})
 	}
 	return nil
 }
 
-// openLetter gives the game a message of Deliver that was sent to a follower.
-func (r *Room) openLetter(c *part.Context, m *part.Message) error {
-	l, err := decode[letter](m.Payload)
+// passForwardedMessageToGame gives the game a message of Deliver that was sent to a follower.
+func (r *Room) passForwardedMessageToGame(c *part.Context, m *part.Message) error {
+	forwarded, err := decode[forwardedMessage](m.Payload)
 	if err == nil {
-		c.Message = &part.Message{Event: l.Event, Payload: l.Payload, From: l.From, Once: true}
-		r.run(c, func() { r.RoomPart.Call(c, c.Message) })
+		c.Message = &part.Message{Event: forwarded.Event, Payload: forwarded.Payload, From: forwarded.From, Once: true}
+		r.runGameHandler(c, func() { r.RoomPart.Call(c, c.Message) })
 	}
 	return err
 }
 
-// openQuestion is a question of the lead to a part on an island.
-type openQuestion struct {
+// pendingIslandCall is an islandCall whose reply the game has not got yet.
+type pendingIslandCall struct {
 	Tag    []byte
 	Until  time.Time
-	Answer *answer `msgpack:",omitempty"` // it is on its way to the game
+	Answer *islandReply `msgpack:",omitempty"` // it is on its way to the game
 }
 
-// answered takes the first answer to a question. The game gets it in a message of its own, like a letter.
-func (r *Room) answered(c *part.Context, a *answer) {
-	if q, isOpen := r.Questions[a.ID]; isOpen && q.Answer == nil {
-		r.Questions[a.ID] = openQuestion{Tag: q.Tag, Until: q.Until, Answer: a}
-		c.Deliver(c.Me, answerEvent, encode(&answer{ID: a.ID})) // a whole answer may be too long for Deliver
+// acceptIslandReply keeps the first reply to an islandCall. The game gets it in a message of its own, like a forwardedMessage.
+func (r *Room) acceptIslandReply(c *part.Context, a *islandReply) {
+	if call, isOpen := r.PendingCalls[a.ID]; isOpen && call.Answer == nil {
+		r.PendingCalls[a.ID] = pendingIslandCall{Tag: call.Tag, Until: call.Until, Answer: a}
+		c.Deliver(c.Me, answerEvent, encode(&islandReply{ID: a.ID})) // a whole answer may be too long for Deliver
 	}
 }
 
-func (r *Room) openAnswer(c *part.Context, m *part.Message) error {
-	a, err := decode[answer](m.Payload)
-	if q := r.Questions[a.ID]; q.Answer != nil {
+func (r *Room) passIslandReplyToGame(c *part.Context, m *part.Message) error {
+	a, err := decode[islandReply](m.Payload)
+	if call := r.PendingCalls[a.ID]; call.Answer != nil {
 		c.Message = nil // an answer has none
-		r.run(c, func() { r.RoomPart.Answered(c, string(q.Tag), q.Answer.Code, q.Answer.Payload) })
-		c.Message, c.Outcome().IsUnknown = m, false
+		r.runGameHandler(c, func() { r.RoomPart.Answered(c, string(call.Tag), call.Answer.Code, call.Answer.Payload) })
+		c.Message = m
+		c.Outcome().IsUnknown = false
 	}
 	return err
 }
 
-func (r *Room) expireQuestions(c *part.Context) {
-	for _, id := range slices.Sorted(maps.Keys(r.Questions)) {
-		if r.Questions[id].Until.Before(c.At) {
-			r.answered(c, &answer{
+func (r *Room) expireIslandCalls(c *part.Context) {
+	for _, id := range slices.Sorted(maps.Keys(r.PendingCalls)) {
+		if r.PendingCalls[id].Until.Before(c.At) {
+			r.acceptIslandReply(c, &islandReply{
 				ID:      id,
 				Code:    protocol.CodeUnavailable,
 				Payload: part.NewMap().Text("message", "the island does not answer").Payload(),
@@ -114,7 +114,7 @@ type Audience struct {
 }
 
 // Len implements part.Roster.
-func (a *Audience) Len() int { return max(a.room.Audience, a.Roster.Len()) }
+func (a *Audience) Len() int { return max(a.room.TotalMembers, a.Roster.Len()) }
 
 // Lag is the time by which the game's clock is behind the cluster's here.
 func (a *Audience) Lag() time.Duration { return a.room.Lag }
@@ -125,40 +125,40 @@ func (a *Audience) Islands(now time.Time) []part.Island {
 	own.Name, _ = a.cluster.Island()
 	for _, p := range a.room.Followers {
 		if p.Origin == 0 {
-			own.Players = own.Players + p.Members
+			own.Players += p.Members
 			own.Delay = max(own.Delay, p.Delay)
 		}
 	}
-	return append([]part.Island{own}, a.room.islands()...)
+	return append([]part.Island{own}, a.room.listIslands()...)
 }
 
-// Count decides whether counts wait for an island and have its sum. It returns false if there is no such island.
-func (a *Audience) Count(name string, isCounted bool) bool {
+// SetIslandCounted decides whether counts wait for an island and have its sum. It returns false if there is no such island.
+func (a *Audience) SetIslandCounted(name string, isCounted bool) bool {
 	p := a.room.Followers[name]
 	if p == nil || p.Origin == 0 {
 		return false
 	}
-	p.IsOut = !isCounted
+	p.IsExcluded = !isCounted
 	return true
 }
 
-func (r *Room) islands() (list []part.Island) {
+func (r *Room) listIslands() (list []part.Island) {
 	for _, name := range slices.Sorted(maps.Keys(r.Followers)) {
 		if p := r.Followers[name]; p.Origin != 0 {
-			list = append(list, island(name, p))
+			list = append(list, describeIsland(name, p))
 		}
 	}
 	return list
 }
 
-func island(name string, p *peer) part.Island {
-	return part.Island{Name: name, Players: p.Members, Delay: p.Delay, Seen: p.Seen, IsCounted: !p.IsOut}
+func describeIsland(name string, p *peer) part.Island {
+	return part.Island{Name: name, Players: p.Members, Delay: p.Delay, Seen: p.Seen, IsCounted: !p.IsExcluded}
 }
 
 // Status implements part.Watched.
 func (r *Room) Status() part.Status {
-	if r.place.isBranch() {
+	if r.location.isBranch() {
 		return part.Status{}
 	}
-	return part.Status{Members: r.Audience, WaitingSince: r.WaitingSince, WaitsFor: r.WaitsFor, Islands: r.islands()}
+	return part.Status{Members: r.TotalMembers, WaitingSince: r.WaitingSince, WaitsFor: r.WaitsFor, Islands: r.listIslands()}
 }

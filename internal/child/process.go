@@ -21,10 +21,10 @@ import (
 	"gamed/internal/wait"
 )
 
-// startLimit is how long a node may take to bind its ports. endLimit is how long it may take to end after SIGKILL.
+// startTimeout is how long a node may take to bind its ports. killTimeout is how long it may take to end after SIGKILL.
 const (
-	startLimit = 30 * time.Second
-	endLimit   = 10 * time.Second
+	startTimeout = 30 * time.Second
+	killTimeout  = 10 * time.Second
 )
 
 // Process is one run of gamed serve. Its methods may be called from any goroutine.
@@ -36,7 +36,7 @@ type Process struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	cmd  *exec.Cmd
-	log  *tail
+	log  *logTail
 	done chan struct{}
 }
 
@@ -51,14 +51,14 @@ func (e *ExitError) Error() string { return fmt.Sprintf("it ended with code %d:\
 // Serve runs a gamed serve command and waits until its ports are bound. If the command has a Stderr, that gets a copy of the log. If it has
 // a Stdout, that gets all lines but the one with the addresses; otherwise this line must be the first. After an error no process is left.
 func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
-	p := &Process{cmd: cmd, log: &tail{copyTo: cmd.Stderr}, done: make(chan struct{})}
+	p := &Process{cmd: cmd, log: &logTail{copyTo: cmd.Stderr}, done: make(chan struct{})}
 	rest := cmp.Or(cmd.Stdout, io.Discard)
 	first := make(chan []byte, 1)
 	out, in := io.Pipe()
 	cmd.Stdout = in
 	cmd.Stderr = p.log
 	cmd.WaitDelay = time.Second
-	DieWithUs(cmd)
+	KillWithParent(cmd)
 
 	if err := cmd.Start(); err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 		_, _ = cmd.Wait(), in.Close() // ExitCode and the log say how it ended
 		close(p.done)
 	}()
-	ctx, stop := context.WithTimeout(ctx, startLimit)
+	ctx, stop := context.WithTimeout(ctx, startTimeout)
 	defer stop()
 
 	select {
@@ -115,23 +115,23 @@ func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
 // Kill ends the process with SIGKILL and waits until it is gone. It is no error if the process had ended already.
 func (p *Process) Kill() error {
 	_ = p.cmd.Process.Kill() // can fail only when the process has ended
-	return p.awaitEnd(endLimit)
+	return p.waitForExit(killTimeout)
 }
 
 // Terminate sends SIGTERM, which drains the node, and waits until the process has ended.
-func (p *Process) Terminate(limit time.Duration) error {
+func (p *Process) Terminate(timeout time.Duration) error {
 	if err := p.Signal(syscall.SIGTERM); err != nil {
 		return fmt.Errorf("terminate %s: %w", p.Node, err)
 	}
-	return p.awaitEnd(limit)
+	return p.waitForExit(timeout)
 }
 
-func (p *Process) awaitEnd(limit time.Duration) error {
+func (p *Process) waitForExit(timeout time.Duration) error {
 	select {
 	case <-p.done:
 		return nil
-	case <-time.After(limit):
-		return fmt.Errorf("node %s has not ended after %v", p.Node, limit)
+	case <-time.After(timeout):
+		return fmt.Errorf("node %s has not ended after %v", p.Node, timeout)
 	}
 }
 
@@ -151,10 +151,10 @@ func (p *Process) ExitCode() int {
 func (p *Process) Log() string { return p.log.String() }
 
 // LastLines returns the last n lines of the log.
-func (p *Process) LastLines(n int) string { return p.log.last(n) }
+func (p *Process) LastLines(n int) string { return p.log.lastLines(n) }
 
 // ErrorLines returns the number of errors in the log.
-func (p *Process) ErrorLines() int { return p.log.errorLines() }
+func (p *Process) ErrorLines() int { return p.log.errorLineCount() }
 
 // Client returns a client of the node's admin port. token may be "".
 func (p *Process) Client(token string) *admin.Client {

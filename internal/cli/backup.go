@@ -23,9 +23,9 @@ import (
 
 // A backup that fails, because a node has died or partitions have moved, begins again after a pause.
 const (
-	backupTries   = 20
-	backupPause   = time.Second
-	backupSilence = time.Minute // for so long the node may send nothing
+	maxBackupAttempts = 20
+	backupRetryDelay  = time.Second
+	backupIdleTimeout = time.Minute // how long the node may send nothing
 )
 
 func newBackup(e *Env) *cobra.Command {
@@ -37,17 +37,17 @@ Players play on. Money that is on its way is counted once. If a node dies meanwh
 FILE appears only when it is complete and its checksum is right. It has the players' data, so only its owner may read it.`,
 		Example: `  gamed backup monday.gamed
   gamed backup --check monday.gamed`,
-		Args: Exactly,
+		Args: ArgsFromUsage,
 	}
 
-	a := addClosedAPI(cmd, e)
+	a := addLazyAdminClient(cmd, e)
 	isCheck := cmd.Flags().Bool("check", false, "ask no node: read FILE, and say what is in it")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) (err error) {
 		var summary archive.Summary
 		if *isCheck {
 			summary, err = checkBackup(args[0])
 		} else {
-			summary, err = a.backup(ctx, args[0])
+			summary, err = a.saveBackup(ctx, args[0])
 		}
 		if err != nil {
 			return err
@@ -61,36 +61,37 @@ func printBackup(out io.Writer, s archive.Summary) error {
 	total := 0
 	var rows []string
 	for _, kind := range slices.Sorted(maps.Keys(s.Entities)) {
-		rows = append(rows, Cells("%s\t%d", kind, s.Entities[kind]))
+		rows = append(rows, FormatRow("%s\t%d", kind, s.Entities[kind]))
 		total = total + s.Entities[kind]
 	}
 
 	fmt.Fprintf(out, "✓ %d records of cluster %s, from %s, written by gamed %s\nsha256 %s\n",
 		total, Printable(s.Cluster), s.Time.Format(time.RFC3339), Printable(s.Version), s.SHA256)
-	Columns(out, "KIND\tRECORDS", rows)
+	PrintColumns(out, "KIND\tRECORDS", rows)
 	for _, key := range s.Damaged {
 		fmt.Fprintf(out, "✗ %s was damaged in the store, and is missing\n", Printable(key))
 	}
 	if len(s.Damaged) > 0 {
-		return Finding(fmt.Errorf("the backup lacks %d damaged records: keep the backup before it too", len(s.Damaged)))
+		return ProblemError(fmt.Errorf("the backup lacks %d damaged records: keep the backup before it too", len(s.Damaged)))
 	}
 	return nil
 }
 
-// backup downloads a backup beside the file, so that a failure does not destroy the last good one.
-func (a *api) backup(ctx context.Context, path string) (s archive.Summary, err error) {
-	if err := a.open(); err != nil {
+// saveBackup downloads a backup beside the file, so that a failure does not destroy the last good one.
+func (a *adminClient) saveBackup(ctx context.Context, path string) (s archive.Summary, err error) {
+	if err := a.resolveURLAndToken(); err != nil {
 		return s, err
 	}
 	if old, err := os.Lstat(path); err == nil && !old.Mode().IsRegular() || path == "-" {
-		return s, Usage(fmt.Errorf("%s is no ordinary file: a backup may have to begin again, so it cannot go to a pipe", path))
+		return s, UsageError(fmt.Errorf("%s is no ordinary file: a backup may have to begin again, so it cannot go to a pipe", path))
 	}
 
 	hasFile := false
 	err = textfile.Replace(path, func(file *os.File) (err error) {
 		hasFile = true
-		s, err = backoff.Retry(ctx, func() (archive.Summary, error) { return a.download(ctx, file) },
-			backoff.WithBackOff(backoff.NewConstantBackOff(backupPause)), backoff.WithMaxTries(backupTries), backoff.WithMaxElapsedTime(0),
+		s, err = backoff.Retry(ctx, func() (archive.Summary, error) { return a.downloadBackupOnce(ctx, file) },
+			backoff.WithBackOff(backoff.NewConstantBackOff(backupRetryDelay)), backoff.WithMaxTries(maxBackupAttempts),
+			backoff.WithMaxElapsedTime(0),
 			backoff.WithNotify(func(err error, _ time.Duration) {
 				fmt.Fprintln(a.env.Stderr, "beginning again:", Printable(err.Error()))
 			}))
@@ -98,17 +99,17 @@ func (a *api) backup(ctx context.Context, path string) (s archive.Summary, err e
 	})
 
 	if !hasFile {
-		return s, Usage(err)
+		return s, UsageError(err)
 	}
 	return s, err
 }
 
-func (a *api) download(ctx context.Context, file *os.File) (s archive.Summary, err error) {
+func (a *adminClient) downloadBackupOnce(ctx context.Context, file *os.File) (s archive.Summary, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	silence := time.AfterFunc(backupSilence, cancel)
-	defer silence.Stop()
+	idleTimer := time.AfterFunc(backupIdleTimeout, cancel)
+	defer idleTimer.Stop()
 
 	body, err := a.Backup(ctx)
 	if refusal, ok := errors.AsType[*admin.StatusError](err); ok && refusal.Status == http.StatusServiceUnavailable {
@@ -123,10 +124,10 @@ func (a *api) download(ctx context.Context, file *os.File) (s archive.Summary, e
 		return s, backoff.Permanent(err)
 	}
 
-	progress := counter{out: a.env.Stderr, what: "records received"}
+	progress := progressCounter{out: a.env.Stderr, label: "records received"}
 	s, err = archive.Read(io.TeeReader(body, io.NewOffsetWriter(file, 0)), func([]byte) error {
-		progress.add()
-		silence.Reset(backupSilence)
+		progress.incrementAndReport()
+		idleTimer.Reset(backupIdleTimeout)
 		return nil
 	})
 	if errors.As(err, new(*os.PathError)) {
@@ -135,11 +136,11 @@ func (a *api) download(ctx context.Context, file *os.File) (s archive.Summary, e
 	return s, err
 }
 
-// readBackup calls each for the entities of a backup file.
-func readBackup(path string, each func(w store.Write, size int) error) (s archive.Summary, err error) {
+// readBackup calls visit for each entity of a backup file.
+func readBackup(path string, visit func(w store.Write, size int) error) (s archive.Summary, err error) {
 	file, err := os.Open(path)
 	if err != nil {
-		return s, Usage(err)
+		return s, UsageError(err)
 	}
 	defer file.Close()
 
@@ -148,10 +149,10 @@ func readBackup(path string, each func(w store.Write, size int) error) (s archiv
 		if err != nil {
 			return fmt.Errorf("it is damaged: %w", err)
 		}
-		return each(w, len(line))
+		return visit(w, len(line))
 	})
 	if err != nil {
-		return s, Finding(fmt.Errorf("backup %s: %w", path, err))
+		return s, ProblemError(fmt.Errorf("backup %s: %w", path, err))
 	}
 	return s, nil
 }
@@ -169,14 +170,14 @@ With files, restore into the data directory of one node, and start the others wi
 A backup that is cut off or damaged is refused before anything is written.`,
 		Example: `  gamed restore monday.gamed --data-dir /var/lib/gamed
   gamed restore monday.gamed --store postgres://gamed@db/gamed`,
-		Args: Exactly,
+		Args: ArgsFromUsage,
 	}
 
 	c := addStoreFlags(cmd, e)
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		summary, err := checkBackup(args[0])
 		if err == nil {
-			err = c.with(ctx, func(ctx context.Context) error { return c.restore(ctx, args[0]) }, writes)
+			err = c.withOpenStore(ctx, func(ctx context.Context) error { return c.restoreBackup(ctx, args[0]) }, accessWrite)
 		}
 		if err != nil {
 			return err
@@ -187,30 +188,30 @@ A backup that is cut off or damaged is refused before anything is written.`,
 	return cmd
 }
 
-func (c *storeCommand) restore(ctx context.Context, path string) error {
+func (c *storeCommand) restoreBackup(ctx context.Context, path string) error {
 	notEmpty := errors.New("the store is not empty, and a restore makes a new cluster: give it an empty directory or database")
-	for part := range uint16(shard.Partitions) {
-		if err := c.store.Scan(ctx, part, func(store.Record, error) error { return notEmpty }); errors.Is(err, notEmpty) {
-			return Finding(notEmpty)
+	for partition := range uint16(shard.Partitions) {
+		if err := c.store.Scan(ctx, partition, func(store.Record, error) error { return notEmpty }); errors.Is(err, notEmpty) {
+			return ProblemError(notEmpty)
 		} else if err != nil {
-			return Unreachable(err)
+			return UnreachableError(err)
 		}
 	}
 
 	im := c.newImporter()
-	if err := im.begin(ctx); err != nil {
+	if err := im.prepareStoreForImport(ctx); err != nil {
 		return err
 	}
 
-	_, err := readBackup(path, func(w store.Write, size int) error { return errors.Join(im.add(ctx, w, size), ctx.Err()) })
+	_, err := readBackup(path, func(w store.Write, size int) error { return errors.Join(im.queueRecord(ctx, w, size), ctx.Err()) })
 	if err == nil {
-		err = im.flush(ctx)
+		err = im.savePendingRecords(ctx)
 	}
 	if err == nil {
-		err = im.finish(ctx)
+		err = im.finishImport(ctx)
 	}
 	if err != nil {
-		return Unreachable(fmt.Errorf("the restore is incomplete; empty the store and begin again: %w", err))
+		return UnreachableError(fmt.Errorf("the restore is incomplete; empty the store and begin again: %w", err))
 	}
 	return nil
 }

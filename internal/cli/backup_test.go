@@ -200,14 +200,14 @@ func TestOnlyAWholeBackupIsRestored(t *testing.T) {
 		if err := os.WriteFile(file+".bad", bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		expect(t, exitFinding, "restore", file+".bad", "--data-dir", dir)
+		expect(t, exitProblem, "restore", file+".bad", "--data-dir", dir)
 		if _, err := os.Stat(dir); err == nil {
 			t.Fatalf("something was written for %q", bad)
 		}
 	}
 	expect(t, exitOK, "restore", file, "--data-dir", dir)
-	expect(t, exitFinding, "restore", file, "--data-dir", dir)
-	runCluster(t, 1, "", "")[0].ask(t, exitFinding, "backup", file)
+	expect(t, exitProblem, "restore", file, "--data-dir", dir)
+	runCluster(t, 1, "", "")[0].ask(t, exitProblem, "backup", file)
 	expect(t, exitOK, "backup", "--check", file) // the failure has not destroyed it
 }
 
@@ -216,10 +216,10 @@ func TestNoNodeStartsFromHalfARestore(t *testing.T) {
 	n := runCluster(t, 1, t.TempDir(), "")[0]
 	n.kill()
 	c := &storeCommand{env: &newTerminal().Env, dataDir: n.cfg.DataDir}
-	err := c.with(t.Context(), func(ctx context.Context) error {
+	err := c.withOpenStore(t.Context(), func(ctx context.Context) error {
 		im, write := c.newImporter(), store.Write{Key: "player/ann", IsWhole: true, Edits: []state.Edit{{Name: "g", Value: []byte{1}}}}
-		return errors.Join(im.begin(ctx), im.add(ctx, write, 1), im.flush(ctx))
-	}, writes)
+		return errors.Join(im.prepareStoreForImport(ctx), im.queueRecord(ctx, write, 1), im.savePendingRecords(ctx))
+	}, accessWrite)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -236,7 +236,7 @@ func TestDamageThatABackupMeetsIsReported(t *testing.T) {
 	n := runCluster(t, 1, t.TempDir(), url)[0]
 	n.ask(t, exitOK, "erase", "ann") // it waits for the scan at the start, which would meet the damage too
 	db.SQL(t, url, fmt.Sprintf("INSERT INTO gamed_sections VALUES (%d, 'player/ann', 'g', 'mould', 0)", shard.PartitionOf("player/ann")))
-	n.ask(t, exitFinding, "backup", filepath.Join(t.TempDir(), "backup"))
+	n.ask(t, exitProblem, "backup", filepath.Join(t.TempDir(), "backup"))
 	testkit.Await(t, "the report", func() bool { return n.says("player/ann") })
 }
 
@@ -248,9 +248,9 @@ func TestSupportLooksAndErases(t *testing.T) {
 	if got := nodes[1].ask(t, exitOK, "state", "ann", "bank:"); !strings.Contains(got, "4711") {
 		t.Errorf("Ann has %s", got)
 	}
-	nodes[0].ask(t, exitFinding, "state", "ann", "chat:lobby")
+	nodes[0].ask(t, exitProblem, "state", "ann", "chat:lobby")
 	nodes[1].ask(t, exitOK, "erase", "ann")
-	nodes[0].ask(t, exitFinding, "state", "ann")
+	nodes[0].ask(t, exitProblem, "state", "ann")
 	for _, n := range nodes {
 		n.kill()
 	}

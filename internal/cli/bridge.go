@@ -38,34 +38,34 @@ the island, of a player that nobody else uses, not even the other bridge. A toke
   gamed token --auth-key-file hub-keys.json --cluster hub --role bridge --ttl 24h east-1 > hub.token`,
 		Example: `  gamed bridge trivia:friday..8 --hub-addr 10.0.0.1:7300,10.0.0.2:7300 --addr 10.1.0.1:7300,10.1.0.2:7300 --admin 127.0.0.1:7304
   gamed bridge trivia:friday..8 --hub-addr hub:443 --hub-tls --hub-token-file hub.token --addr east:443 --tls --token-file east.token`,
-		Args: Exactly,
+		Args: ArgsFromUsage,
 	}
 
 	name := fmt.Sprintf("bridge-%x", part.NewRand().Uint32())
-	hub := addLogin(cmd, "hub-")
-	island := addLogin(cmd, "")
+	hub := addLoginFlags(cmd, "hub-")
+	island := addLoginFlags(cmd, "")
 	hub.name, island.name = name, name
 
 	listen := cmd.Flags().String("admin", "", "serve /healthz and /metrics at `HOST:PORT`")
 	_ = cmd.MarkFlagRequired("hub-addr") // the flag exists
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) (err error) {
-		if place, ok := branch.PlaceOf(args[0]); !ok || place.Lead != args[0] {
-			return Usage(fmt.Errorf("topic %q: want one with 1 to %d branches, such as trivia:friday..8", args[0], branch.Max))
+		if position, ok := branch.ParseTopic(args[0]); !ok || position.Lead != args[0] {
+			return UsageError(fmt.Errorf("topic %q: want one with 1 to %d branches, such as trivia:friday..8", args[0], branch.Max))
 		}
 
 		b := &Bridge{Topic: args[0], Log: NewLogger(e.Stderr, "text", slog.LevelInfo), Metrics: prometheus.NewRegistry()}
-		if b.Hub, err = shoreOf(hub); err != nil {
+		if b.Hub, err = endpointFromLogin(hub); err != nil {
 			return err
-		} else if b.Island, err = shoreOf(island); err != nil {
+		} else if b.Island, err = endpointFromLogin(island); err != nil {
 			return err
 		}
 
 		if *listen != "" {
 			l, err := net.Listen("tcp", *listen)
 			if err != nil {
-				return Usage(fmt.Errorf("--admin: %w", err))
+				return UsageError(fmt.Errorf("--admin: %w", err))
 			}
-			server := &http.Server{Handler: b.routes(), ReadHeaderTimeout: 5 * time.Second}
+			server := &http.Server{Handler: b.healthAndMetricsHandler(), ReadHeaderTimeout: 5 * time.Second}
 			defer server.Close()
 			go func() { _ = server.Serve(l) }() // it ends with Close
 			b.Log.Info("serving health and metrics", "admin", l.Addr())
@@ -75,29 +75,30 @@ the island, of a player that nobody else uses, not even the other bridge. A toke
 	return cmd
 }
 
-// Bridge carries cues from a hub to an island, and reports back. It does not look into them; see package branch.
+// Bridge carries the lead's log entries from a hub to an island, and the branches' reports back. It does not parse them; see package
+// branch.
 type Bridge struct {
 	Topic       string
-	Hub, Island Shore
+	Hub, Island Endpoint
 	Log         *slog.Logger
 	Metrics     *prometheus.Registry
 
-	carried [2]atomic.Int64 // when each direction last made a whole turn, in Unix milliseconds
+	lastSuccessMS [2]atomic.Int64 // when each direction last completed an exchange, in Unix milliseconds
 }
 
-// Shore is one of a bridge's two clusters.
-type Shore struct {
+// Endpoint is one of a bridge's two clusters.
+type Endpoint struct {
 	Addrs   []string
 	Options client.Options
 }
 
-// shoreOf reads a token's file for each login, because a bridge may run for longer than its token lasts.
-func shoreOf(l *Login) (Shore, error) {
+// endpointFromLogin reads a token's file for each login, because a bridge may run for longer than its token lasts.
+func endpointFromLogin(l *Login) (Endpoint, error) {
 	opt, err := l.Options()
 	if l.tokenFile != "" {
 		opt.Token, opt.Tokens = "", func(context.Context) (string, error) { return config.ReadSecret(l.tokenFile) }
 	}
-	return Shore{l.Addrs, opt}, err
+	return Endpoint{l.Addrs, opt}, err
 }
 
 // Run works until ctx ends, or a cluster ends the bridge's session for good. It waits for a cluster that cannot be reached.
@@ -109,23 +110,23 @@ func (b *Bridge) Run(ctx context.Context) error {
 	errs := counter("gamed_bridge_errors_total", "Calls that failed.")
 	silence := prometheus.GaugeOpts{Name: "gamed_bridge_silence_seconds", Help: "Time since both directions last worked."}
 	began := time.Now()
-	seconds := func() float64 { return min(b.silence(), time.Since(began)).Seconds() }
+	seconds := func() float64 { return min(b.timeSinceLastSuccess(), time.Since(began)).Seconds() }
 	b.Metrics.MustRegister(bytes, errs, prometheus.NewGaugeFunc(silence, seconds))
 
-	hub, err := b.dial(ctx, b.Hub)
+	hub, err := b.dialWithRetry(ctx, b.Hub)
 	if hub == nil {
 		return err
 	}
 	defer hub.Close()
 
-	island, err := b.dial(ctx, b.Island)
+	island, err := b.dialWithRetry(ctx, b.Island)
 	if island == nil {
 		return err
 	}
 	defer island.Close()
 
 	both, ctx := errgroup.WithContext(ctx)
-	for i, events := range [][2]string{{branch.TakeCues, branch.GetCues}, {branch.GetReports, branch.TakeReports}} {
+	for i, events := range [][2]string{{branch.TakeEntries, branch.GetEntries}, {branch.GetReports, branch.TakeReports}} {
 		direction := [...]string{"down", "up"}[i]
 		both.Go(func() error {
 			var message part.Payload
@@ -146,7 +147,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 
 				last = err
 				if err == nil {
-					b.carried[i].Store(time.Now().UnixMilli())
+					b.lastSuccessMS[i].Store(time.Now().UnixMilli())
 					continue
 				}
 
@@ -160,31 +161,31 @@ func (b *Bridge) Run(ctx context.Context) error {
 	return both.Wait()
 }
 
-// dial returns nil if ctx ends first.
-func (b *Bridge) dial(ctx context.Context, s Shore) (*client.Client, error) {
-	s.Options.BackoffMax = 250 * time.Millisecond
-	s.Options.CallTimeout = 4 * time.Second
+// dialWithRetry logs in, and tries again until that succeeds or is refused for good. It returns nil if ctx ends first.
+func (b *Bridge) dialWithRetry(ctx context.Context, endpoint Endpoint) (*client.Client, error) {
+	endpoint.Options.BackoffMax = 250 * time.Millisecond
+	endpoint.Options.CallTimeout = 4 * time.Second
 	for ctx.Err() == nil {
-		c, err := client.Dial(ctx, s.Addrs, s.Options)
+		c, err := client.Dial(ctx, endpoint.Addrs, endpoint.Options)
 		if refusal, ok := errors.AsType[*client.GoawayError](err); ok && refusal.Final() {
-			return nil, LoginError(s.Addrs, err)
+			return nil, LoginError(endpoint.Addrs, err)
 		} else if err == nil {
 			return c, nil
 		}
-		b.Log.Warn("cannot log in yet", "addr", strings.Join(s.Addrs, ","), "error", err)
+		b.Log.Warn("cannot log in yet", "addr", strings.Join(endpoint.Addrs, ","), "error", err)
 	}
 	return nil, nil
 }
 
-func (b *Bridge) silence() time.Duration {
-	return time.Since(time.UnixMilli(min(b.carried[0].Load(), b.carried[1].Load())))
+func (b *Bridge) timeSinceLastSuccess() time.Duration {
+	return time.Since(time.UnixMilli(min(b.lastSuccessMS[0].Load(), b.lastSuccessMS[1].Load())))
 }
 
-func (b *Bridge) routes() http.Handler {
+func (b *Bridge) healthAndMetricsHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(b.Metrics, promhttp.HandlerOpts{}))
 	health := func(w http.ResponseWriter, _ *http.Request) {
-		answer := admin.Readiness{Ready: b.silence() < 5*time.Second}
+		answer := admin.Readiness{Ready: b.timeSinceLastSuccess() < 5*time.Second}
 		if !answer.Ready {
 			answer.Reasons = []string{"the hub or the island does not answer, or refuses the bridge: see its log"}
 			w.WriteHeader(http.StatusServiceUnavailable)

@@ -18,7 +18,7 @@ func TestABridgeIsSilentBeforeItsLogin(t *testing.T) {
 	if err := b.Run(ctx); err != nil {
 		t.Fatal(err)
 	}
-	b.routes().ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	b.healthAndMetricsHandler().ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	if !strings.Contains(page.Body.String(), "gamed_bridge_silence_seconds") {
 		t.Errorf("the metrics are %q", page.Body)
 	}

@@ -38,9 +38,9 @@ certificate of the new CA; the file holds the new ca.pem only.`,
   gamed certs server certs players game.example 203.0.113.7
   gamed certs gossip-key certs/gossip.key
   gamed certs admin-token certs/admin.tokens --role operator --name ann > ann.token`,
-		Args: NoSuchCommand,
+		Args: RejectUnknownCommand,
 		RunE: Action(func(cmd *cobra.Command, _ []string) error {
-			return Usage(fmt.Errorf("what of? see %s --help", cmd.CommandPath()))
+			return UsageError(fmt.Errorf("what of? see %s --help", cmd.CommandPath()))
 		}),
 	}
 
@@ -49,7 +49,7 @@ certificate of the new CA; the file holds the new ca.pem only.`,
 }
 
 func newCertsCA(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "ca DIR", Short: "Make the CA that nodes trust", Args: Exactly,
+	cmd := &cobra.Command{Use: "ca DIR", Short: "Make the CA that nodes trust", Args: ArgsFromUsage,
 		Long: "Makes DIR/ca.pem and DIR/ca.key, and DIR itself; a CA that is there is not replaced."}
 	days := cmd.Flags().Int("days", 3650, "how many `DAYS` it is good")
 	cluster := cmd.Flags().String("cluster", config.Default().Cluster, "`NAME` of the cluster, for people")
@@ -57,22 +57,22 @@ func newCertsCA(e *Env) *cobra.Command {
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		file := filepath.Join(args[0], "ca")
 		if _, err := os.Stat(file + ".key"); err == nil {
-			return Usage(fmt.Errorf("%s.key is there already: certificates of two CAs do not know each other; take another directory", file))
+			return UsageError(fmt.Errorf("%s.key is there already: certificates of two CAs do not know each other; take another directory", file))
 		}
 		if err := os.MkdirAll(args[0], 0o700); err != nil {
-			return Usage(err)
+			return UsageError(err)
 		}
 		_, p, err := auth.NewCA(*cluster, time.Duration(*days)*day)
 		if err != nil {
 			return err
 		}
-		return written(e, o, map[string]auth.Pair{file: p})
+		return writeCertificates(e, o, map[string]auth.Pair{file: p})
 	})
 	return cmd
 }
 
-// written writes certificates with their keys and prints where. The map's keys are the names of the files without .pem and .key.
-func written(e *Env, o *Output, pairs map[string]auth.Pair) error {
+// writeCertificates writes certificates with their keys and prints where. The map's keys are the names of the files without .pem and .key.
+func writeCertificates(e *Env, o *Output, pairs map[string]auth.Pair) error {
 	type row struct {
 		Certificate string `json:"certificate"`
 		Key         string `json:"key"`
@@ -80,12 +80,12 @@ func written(e *Env, o *Output, pairs map[string]auth.Pair) error {
 	var rows []row
 	for _, file := range slices.Sorted(maps.Keys(pairs)) {
 		if err := pairs[file].Write(file); err != nil {
-			return Usage(err)
+			return UsageError(err)
 		}
 		rows = append(rows, row{file + ".pem", file + ".key"})
 	}
 
-	return o.print(e.Stdout, rows, func(out io.Writer) {
+	return o.printJSONOrText(e.Stdout, rows, func(out io.Writer) {
 		for _, r := range rows {
 			fmt.Fprintln(out, r.Certificate, r.Key)
 		}
@@ -97,7 +97,7 @@ func withCA(run func(ca *auth.CA, args []string) error) func(*cobra.Command, []s
 	return Action(func(_ *cobra.Command, args []string) error {
 		ca, err := auth.ReadCA(filepath.Join(args[0], "ca"))
 		if err != nil {
-			return Usage(fmt.Errorf("%w (gamed certs ca %s makes one)", err, args[0]))
+			return UsageError(fmt.Errorf("%w (gamed certs ca %s makes one)", err, args[0]))
 		}
 		return run(ca, args)
 	})
@@ -112,15 +112,15 @@ func newCertsNode(e *Env) *cobra.Command {
 		pairs := map[string]auth.Pair{}
 		for _, name := range args[1:] {
 			if !protocol.ValidPlayer(name) || name == "ca" {
-				return Usage(fmt.Errorf("node name %q: want 1 to 64 of A-Z a-z 0-9 _ . - and not ca", name))
+				return UsageError(fmt.Errorf("node name %q: want 1 to 64 of A-Z a-z 0-9 _ . - and not ca", name))
 			}
-			p, err := ca.Node(name, time.Duration(*days)*day)
+			p, err := ca.IssueNode(name, time.Duration(*days)*day)
 			if err != nil {
-				return Usage(err)
+				return UsageError(err)
 			}
 			pairs[filepath.Join(args[0], name)] = p
 		}
-		return written(e, o, pairs)
+		return writeCertificates(e, o, pairs)
 	})
 	return cmd
 }
@@ -133,13 +133,13 @@ Clients of the open world want a certificate of a public CA.`}
 	o := AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		if !protocol.ValidPlayer(args[1]) || args[1] == "ca" {
-			return Usage(fmt.Errorf("%q is no name for a file here", args[1]))
+			return UsageError(fmt.Errorf("%q is no name for a file here", args[1]))
 		}
-		p, err := ca.Server(time.Duration(*days)*day, args[2:]...)
+		p, err := ca.IssueServer(time.Duration(*days)*day, args[2:]...)
 		if err != nil {
-			return Usage(err)
+			return UsageError(err)
 		}
-		return written(e, o, map[string]auth.Pair{filepath.Join(args[0], args[1]): p})
+		return writeCertificates(e, o, map[string]auth.Pair{filepath.Join(args[0], args[1]): p})
 	})
 	return cmd
 }
@@ -162,32 +162,32 @@ The holder of a certificate may know the gossip key too: change it with gamed ce
 		var serials []*big.Int
 		var rows []string
 		for _, arg := range args[1:] {
-			serial, err := serialOf(ca, args[0], arg)
+			serial, err := resolveSerial(ca, args[0], arg)
 			if err != nil {
-				return Usage(err)
+				return UsageError(err)
 			}
 			serials, rows = append(serials, serial), append(rows, serial.Text(16))
 		}
 
 		file := filepath.Join(args[0], "ca.pem")
 		if err := ca.Revoke(file, serials...); err != nil {
-			return Usage(err)
+			return UsageError(err)
 		}
 
-		return o.print(e.Stdout, map[string]any{"file": file, "revoked": rows}, func(out io.Writer) {
+		return o.printJSONOrText(e.Stdout, map[string]any{"file": file, "revoked": rows}, func(out io.Writer) {
 			fmt.Fprintf(out, "revoked: %s\nnow give %s to all nodes (--mesh-ca)\n", strings.Join(rows, " "), file)
 		})
 	})
 	return cmd
 }
 
-// serialOf returns the serial number of a certificate. arg is a node's name, a file, or the number itself.
-func serialOf(ca *auth.CA, dir, arg string) (*big.Int, error) {
+// resolveSerial returns the serial number of a certificate. arg is a node's name, a file, or the number itself.
+func resolveSerial(ca *auth.CA, dir, arg string) (*big.Int, error) {
 	for _, file := range []string{filepath.Join(dir, arg+".pem"), arg} {
 		if info, err := os.Stat(file); err != nil || info.IsDir() {
 			continue
 		}
-		cert, err := ca.Issued(file)
+		cert, err := ca.ReadIssued(file)
 		if err != nil {
 			return nil, err
 		}
@@ -204,7 +204,7 @@ func serialOf(ca *auth.CA, dir, arg string) (*big.Int, error) {
 }
 
 func newGossipKey(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "gossip-key FILE", Short: "Make or change the key that gossip is encrypted with", Args: Exactly,
+	cmd := &cobra.Command{Use: "gossip-key FILE", Short: "Make or change the key that gossip is encrypted with", Args: ArgsFromUsage,
 		Long: `Makes FILE with a new key. To change the key of a cluster that runs, do each step, give the file to all nodes, and go on when all
 have read it (gamed_node_secret_reads_total): --add puts a new key behind the one in use, so that all can read it; --use has it send;
 --drop takes the old one out.`}
@@ -215,22 +215,22 @@ have read it (gamed_node_secret_reads_total): --add puts a new key behind the on
 
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		keys, err := changedKeys(args[0], *add, *use, *drop)
+		keys, err := rotateGossipKeys(args[0], *add, *use, *drop)
 		if err != nil {
-			return Usage(err)
+			return UsageError(err)
 		}
 		if err := auth.WriteFile(args[0], []byte(keys.Text())); err != nil {
-			return Usage(err)
+			return UsageError(err)
 		}
-		return o.print(e.Stdout, map[string]any{"file": args[0], "keys": len(keys)}, func(out io.Writer) {
+		return o.printJSONOrText(e.Stdout, map[string]any{"file": args[0], "keys": len(keys)}, func(out io.Writer) {
 			fmt.Fprintf(out, "%s: %s\n", args[0], admin.Plural(len(keys), "key"))
 		})
 	})
 	return cmd
 }
 
-// changedKeys returns the gossip keys of a file after one step of a key change.
-func changedKeys(file string, add, use, drop bool) (auth.GossipKeys, error) {
+// rotateGossipKeys returns the gossip keys of a file after one step of a key change.
+func rotateGossipKeys(file string, add, use, drop bool) (auth.GossipKeys, error) {
 	if !add && !use && !drop {
 		if _, err := os.Stat(file); err == nil {
 			return nil, fmt.Errorf("%s is there already: --add, --use and --drop change it step by step", file)
@@ -253,7 +253,7 @@ func changedKeys(file string, add, use, drop bool) (auth.GossipKeys, error) {
 }
 
 func newAdminToken(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Make an operator's token for the admin port", Args: Exactly,
+	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Make an operator's token for the admin port", Args: ArgsFromUsage,
 		Long: `Prints a new token and adds its line to FILE, which --admin-token-file of the nodes names. FILE has the token's hash only. Commands
 take the token from the file named by their --admin-token-file or GAMED_ADMIN_TOKEN_FILE. Roles: a viewer looks, an operator drains,
 kicks and closes too, a backend only sends messages to games (POST /api/v1/deliver), and an admin may do everything.
@@ -265,24 +265,24 @@ To withdraw a token, delete its line.`}
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		if !protocol.ValidPlayer(*name) {
-			return Usage(errors.New("--name NAME is missing, or not 1 to 64 of A-Z a-z 0-9 _ . -"))
+			return UsageError(errors.New("--name NAME is missing, or not 1 to 64 of A-Z a-z 0-9 _ . -"))
 		}
 
 		text, err := auth.ReadFile(args[0])
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return Usage(err)
+			return UsageError(err)
 		}
 
 		token := auth.NewOperatorToken()
 		text = fmt.Appendln(text, auth.OperatorLine(*role, *name, token))
 		if _, err := auth.ParseOperators(string(text)); err != nil {
-			return Usage(err)
+			return UsageError(err)
 		}
 		if err := auth.WriteFile(args[0], text); err != nil {
-			return Usage(err)
+			return UsageError(err)
 		}
 
-		return o.print(e.Stdout, map[string]string{"token": token, "role": *role, "name": *name},
+		return o.printJSONOrText(e.Stdout, map[string]string{"token": token, "role": *role, "name": *name},
 			func(out io.Writer) { fmt.Fprintln(out, token) })
 	})
 	return cmd

@@ -131,7 +131,7 @@ func TestCertsCommands(t *testing.T) {
 	if err != nil || len(all) != 2 || strings.Contains(string(text), a) {
 		t.Fatalf("%s: %v", text, err)
 	}
-	if o, _ := auth.WhoIs(all, b); o.Role != "viewer" || o.Name != "vera" {
+	if o, _ := auth.FindOperator(all, b); o.Role != "viewer" || o.Name != "vera" {
 		t.Errorf("%+v", o)
 	}
 	for _, tc := range []struct{ args, want string }{
@@ -197,7 +197,7 @@ func TestTokenInAFileOfTheNode(t *testing.T) {
 		"a sha256:00\nb c d":  "d",
 		"one\ntwo":            "",
 	} {
-		if got := ownToken(text); got != want {
+		if got := firstPlainToken(text); got != want {
 			t.Errorf("%q: %q, want %q", text, got, want)
 		}
 	}

@@ -22,28 +22,28 @@ cannot be reached, partitions without an owner or a copy, limits that are nearly
 largest rooms, the limits of that node, and which player's connection has most data waiting.`,
 		Args: cobra.NoArgs,
 	}
-	return judging(e, cmd, (*api).check, printCheck, func(c checked) bool { return c.Level != admin.Well })
+	return checkCommand(e, cmd, (*adminClient).fetchVerdictAndLimits, printCheck, func(c checkResult) bool { return c.Level != admin.Well })
 }
 
-// checked is the answer of gamed check. Scripts may search its JSON as text, so the keys keep their order.
-type checked struct {
+// checkResult is the answer of gamed check. Scripts may search its JSON as text, so the keys keep their order.
+type checkResult struct {
 	admin.Verdict
 	limits []admin.Limit
 }
 
-func (c checked) MarshalJSON() ([]byte, error) {
+func (c checkResult) MarshalJSON() ([]byte, error) {
 	return json.Marshal(map[string]any{"ok": c.Level == admin.Well, "level": c.Level, "title": c.Title, "survives": c.Survives,
 		"findings": c.Findings, "limits": c.limits, "rooms": append([]admin.Room{}, c.Rooms...)})
 }
 
-func (a *api) check(ctx context.Context, _ string) (c checked, err error) {
+func (a *adminClient) fetchVerdictAndLimits(ctx context.Context, _ string) (c checkResult, err error) {
 	if c.Verdict, err = a.Verdict(ctx); err == nil {
 		c.limits, err = a.Limits(ctx)
 	}
 	return c, err
 }
 
-func printCheck(out io.Writer, c checked) {
+func printCheck(out io.Writer, c checkResult) {
 	mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
 	if c.Level == admin.Well {
 		c.Title = admin.Plural(c.Nodes, "node") + ", all is well"
@@ -67,7 +67,7 @@ func printCheck(out io.Writer, c checked) {
 	}
 
 	fmt.Fprintln(out)
-	showLimits(out, c.limits)
+	printLimits(out, c.limits)
 }
 
 func newHealth(e *Env) *cobra.Command {
@@ -77,8 +77,8 @@ func newHealth(e *Env) *cobra.Command {
 		Long:  "Asks /readyz: exit code 0 when the node takes players, 1 with the reasons when not, 3 when it does not answer.",
 		Args:  cobra.NoArgs,
 	}
-	ask := func(a *api, ctx context.Context, _ string) (admin.Readiness, error) { return a.Ready(ctx) }
-	return judging(e, cmd, ask, printHealth, func(r admin.Readiness) bool { return !r.Ready })
+	ask := func(a *adminClient, ctx context.Context, _ string) (admin.Readiness, error) { return a.Ready(ctx) }
+	return checkCommand(e, cmd, ask, printHealth, func(r admin.Readiness) bool { return !r.Ready })
 }
 
 func printHealth(out io.Writer, r admin.Readiness) {
@@ -92,8 +92,8 @@ func printHealth(out io.Writer, r admin.Readiness) {
 	}
 }
 
-// showLimits prints the limits in force.
-func showLimits(out io.Writer, limits []admin.Limit) {
+// printLimits prints the limits in force.
+func printLimits(out io.Writer, limits []admin.Limit) {
 	rows := make([]string, 0, len(limits))
 	for _, l := range limits {
 		limit := "off"
@@ -104,7 +104,7 @@ func showLimits(out io.Writer, limits []admin.Limit) {
 		if l.Used >= 0 {
 			used = strconv.FormatInt(l.Used, 10)
 		}
-		rows = append(rows, Cells("%s\t%s\t%s\t%s", l.Name, limit, used, l.By))
+		rows = append(rows, FormatRow("%s\t%s\t%s\t%s", l.Name, limit, used, l.By))
 	}
-	Columns(out, "LIMIT\tVALUE\tTAKEN\tBY", rows)
+	PrintColumns(out, "LIMIT\tVALUE\tTAKEN\tBY", rows)
 }

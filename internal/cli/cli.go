@@ -38,7 +38,7 @@ var Version string
 // Exit codes.
 const (
 	exitOK          = 0
-	exitFinding     = 1
+	exitProblem     = 1
 	exitUsage       = 2
 	exitUnreachable = 3
 )
@@ -70,11 +70,11 @@ type Env struct {
 	Environ        []string
 	Signals        <-chan os.Signal
 
-	start  func(node.Options) (Server, error) // nil: a real node
-	atExit func()                             // writes buffered output
+	newServer func(node.Options) (Server, error) // nil: a real node
+	atExit    func()                             // writes buffered output
 }
 
-func (e *Env) name() string { return cmp.Or(e.Name, "gamed") }
+func (e *Env) programName() string { return cmp.Or(e.Name, "gamed") }
 
 // getenv returns the value of a variable, or "" if it is not set.
 func (e *Env) getenv(key string) string {
@@ -108,29 +108,29 @@ func (e *Env) Interruptible(f func(ctx context.Context, args []string) error) fu
 	return Action(func(cmd *cobra.Command, args []string) error { return f(cmd.Context(), args) })
 }
 
-// exit is an error with an exit code. If err is nil, nothing is printed, because the command has already said what is wrong.
-type exit struct {
+// exitError is an error with an exit code. If err is nil, nothing is printed, because the command has already said what is wrong.
+type exitError struct {
 	code int
 	err  error
 }
 
-func (e *exit) Error() string {
+func (e *exitError) Error() string {
 	if e.err == nil {
 		return fmt.Sprintf("exit code %d", e.code)
 	}
 	return e.err.Error()
 }
 
-func (e *exit) Unwrap() error { return e.err }
+func (e *exitError) Unwrap() error { return e.err }
 
-// Usage gives an error the exit code 2.
-func Usage(err error) error { return &exit{exitUsage, err} }
+// UsageError gives an error the exit code 2.
+func UsageError(err error) error { return &exitError{exitUsage, err} }
 
-// Unreachable gives an error the exit code 3.
-func Unreachable(err error) error { return &exit{exitUnreachable, err} }
+// UnreachableError gives an error the exit code 3.
+func UnreachableError(err error) error { return &exitError{exitUnreachable, err} }
 
-// Finding gives an error the exit code 1.
-func Finding(err error) error { return &exit{exitFinding, err} }
+// ProblemError gives an error the exit code 1.
+func ProblemError(err error) error { return &exitError{exitProblem, err} }
 
 // Run executes a command and returns its exit code. Tests call it with their own env.
 // The first SIGINT or SIGTERM ends the context of every command but serve, with the cause ErrInterrupted.
@@ -148,24 +148,24 @@ func Run(args []string, e *Env) int {
 		}
 	}
 
-	root.SetArgs(JoinWatch(args))
+	root.SetArgs(JoinWatchArg(args))
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exitOK
 	}
 
-	ex, ok := errors.AsType[*exit](err)
+	ex, ok := errors.AsType[*exitError](err)
 	if !ok { // an error of cobra: it does not understand the arguments
-		ex = &exit{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
+		ex = &exitError{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 	}
 	if ex.err != nil {
-		fmt.Fprintln(e.Stderr, e.name()+": "+Printable(strings.Join(strings.Fields(ex.err.Error()), " ")))
+		fmt.Fprintln(e.Stderr, e.programName()+": "+Printable(strings.Join(strings.Fields(ex.err.Error()), " ")))
 	}
 	return ex.code
 }
 
-// JoinWatch changes "--watch 1s" to "--watch=1s". The flag also works without a value, so cobra would take 1s for an argument.
-func JoinWatch(args []string) []string {
+// JoinWatchArg changes "--watch 1s" to "--watch=1s". The flag also works without a value, so cobra would take 1s for an argument.
+func JoinWatchArg(args []string) []string {
 	var out []string
 	for i := 0; i < len(args); i++ {
 		if i+1 < len(args) && (args[i] == "--watch" || args[i] == "-w") {
@@ -184,7 +184,7 @@ func JoinWatch(args []string) []string {
 func NewRoot(e *Env) *cobra.Command {
 	serve := newServe(e)
 	root := &cobra.Command{
-		Use:   e.name(),
+		Use:   e.programName(),
 		Short: "A live-game server that is a cluster out of the box",
 		Long: `gamed is a live-game server that is a cluster out of the box: start it on one machine or on twenty, nothing else is needed.
 Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --listen 127.0.0.1:7300".`,
@@ -192,7 +192,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
   gamed --listen 127.0.0.1:7400 --mesh 127.0.0.1:7401 --gossip 127.0.0.1:7402 --admin 127.0.0.1:7403 --join 127.0.0.1:7302   # a second node
   gamed play --addr 127.0.0.1:7300 --as ann    # play in the terminal
   gamed members                                # the nodes of the cluster`,
-		Args:          NoSuchCommand,
+		Args:          RejectUnknownCommand,
 		RunE:          serve.RunE,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -204,23 +204,24 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	root.SetIn(e.Stdin)
 	root.SetOut(e.Stdout)
 	root.SetErr(e.Stderr)
-	root.SetFlagErrorFunc(flagError)
+	root.SetFlagErrorFunc(withFlagSuggestion)
 	root.SetUsageTemplate(usageTemplate)
 	root.AddGroup(&cobra.Group{ID: "serve", Title: "Serve:"}, &cobra.Group{ID: "play", Title: "Play:"},
 		&cobra.Group{ID: "write", Title: "Write a game:"},
 		&cobra.Group{ID: "look", Title: "Look at a cluster:"}, &cobra.Group{ID: "act", Title: "Change a cluster:"})
-	group(root, "serve", serve, newBridge(e), newConfig(e), newToken(e), newCerts(e), newBackup(e), newRestore(e), newStore(e), newVersion(e))
-	group(root, "play", newPlay(e))
-	group(root, "write", newNew(e), newDev(e), newTypes(e))
-	group(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newState(e), newEvents(e), newSupervision(e),
-		newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
-	group(root, "act", newDrain(e), newForget(e), newRecover(e), newKick(e), newErase(e), newClose(e))
+	addToGroup(root, "serve", serve, newBridge(e), newConfig(e), newToken(e), newCerts(e), newBackup(e), newRestore(e),
+		newStore(e), newVersion(e))
+	addToGroup(root, "play", newPlay(e))
+	addToGroup(root, "write", newNew(e), newDev(e), newTypes(e))
+	addToGroup(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newState(e), newEvents(e),
+		newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
+	addToGroup(root, "act", newDrain(e), newForget(e), newRecover(e), newKick(e), newErase(e), newClose(e))
 
 	if e.Extend != nil {
 		e.Extend(root, e)
 	}
 
-	renameExamples(root, e.name())
+	renameExamples(root, e.programName())
 	return root
 }
 
@@ -234,15 +235,15 @@ func renameExamples(cmd *cobra.Command, name string) {
 	}
 }
 
-func group(root *cobra.Command, id string, cmds ...*cobra.Command) {
+func addToGroup(root *cobra.Command, id string, cmds ...*cobra.Command) {
 	for _, c := range cmds {
 		c.GroupID = id
 		root.AddCommand(c)
 	}
 }
 
-// NoSuchCommand refuses an argument in the place of a command.
-func NoSuchCommand(cmd *cobra.Command, args []string) error {
+// RejectUnknownCommand refuses an argument where a command is expected.
+func RejectUnknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
@@ -256,24 +257,24 @@ func NoSuchCommand(cmd *cobra.Command, args []string) error {
 	if s := config.Suggest(args[0], names); s != "" {
 		hint = fmt.Sprintf("; did you mean %s %s?", cmd.CommandPath(), s)
 	}
-	return Usage(fmt.Errorf("there is no command %q%s (see %s --help)", args[0], hint, cmd.CommandPath()))
+	return UsageError(fmt.Errorf("there is no command %q%s (see %s --help)", args[0], hint, cmd.CommandPath()))
 }
 
-// Exactly checks that there are as many arguments as the command's usage line names.
-func Exactly(cmd *cobra.Command, args []string) error {
+// ArgsFromUsage checks that there are as many arguments as the command's usage line names.
+func ArgsFromUsage(cmd *cobra.Command, args []string) error {
 	names := strings.Fields(cmd.Use)[1:]
 	usageLine := strings.TrimSuffix(cmd.UseLine(), " [flags]")
 	switch {
 	case len(args) < len(names):
-		return Usage(fmt.Errorf("%s is missing: %s (see %s --help)", names[len(args)], usageLine, cmd.CommandPath()))
+		return UsageError(fmt.Errorf("%s is missing: %s (see %s --help)", names[len(args)], usageLine, cmd.CommandPath()))
 	case len(args) > len(names):
-		return Usage(fmt.Errorf("%q is one too many: %s (see %s --help)", args[len(names)], usageLine, cmd.CommandPath()))
+		return UsageError(fmt.Errorf("%q is one too many: %s (see %s --help)", args[len(names)], usageLine, cmd.CommandPath()))
 	}
 	return nil
 }
 
-// flagError adds a suggestion to the error about an unknown flag.
-func flagError(cmd *cobra.Command, err error) error {
+// withFlagSuggestion adds a suggestion to the error about an unknown flag.
+func withFlagSuggestion(cmd *cobra.Command, err error) error {
 	hint := ""
 	if name, ok := strings.CutPrefix(err.Error(), "unknown flag: --"); ok {
 		var names []string
@@ -282,7 +283,7 @@ func flagError(cmd *cobra.Command, err error) error {
 			hint = "; did you mean --" + s + "?"
 		}
 	}
-	return Usage(fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath()))
+	return UsageError(fmt.Errorf("%w%s (see %s --help)", err, hint, cmd.CommandPath()))
 }
 
 // Action wraps a command's function. An error without an exit code gets the one for a problem (1).
@@ -290,8 +291,8 @@ func Action(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command
 	return func(cmd *cobra.Command, args []string) error { return withExitCode(f(cmd, args)) }
 }
 
-// before adds a check that must pass before the command runs.
-func before(cmd *cobra.Command, check func() error) {
+// addPreRunCheck adds a check that must pass before the command runs.
+func addPreRunCheck(cmd *cobra.Command, check func() error) {
 	earlier := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		if err := check(); err != nil || earlier == nil {

@@ -71,7 +71,7 @@ type terminal struct {
 func newTerminal(environ ...string) *terminal {
 	t := &terminal{signals: make(chan os.Signal, 4)}
 	t.Env = Env{Program: Program{Games: games.All()}, Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err, Environ: environ,
-		Signals: t.signals, start: noNode}
+		Signals: t.signals, newServer: noNode}
 	return t
 }
 
@@ -400,7 +400,7 @@ func TestWatch(t *testing.T) {
 func TestFindingsOfASickCluster(t *testing.T) {
 	addr := adminPort(t, &source{})
 	tm := newTerminal()
-	if code := tm.run("check", "--admin", addr); code != exitFinding {
+	if code := tm.run("check", "--admin", addr); code != exitProblem {
 		t.Errorf("exit code %d", code)
 	}
 	for _, want := range []string{"not ready: 1 of 3 nodes met", "1 partition owned by c, which is not alive",
@@ -410,7 +410,7 @@ func TestFindingsOfASickCluster(t *testing.T) {
 		}
 	}
 	tm = newTerminal()
-	if code := tm.run("health", "--admin", addr); code != exitFinding || !strings.Contains(tm.out.String(), "1 of 3 nodes met") {
+	if code := tm.run("health", "--admin", addr); code != exitProblem || !strings.Contains(tm.out.String(), "1 of 3 nodes met") {
 		t.Errorf("health: exit code %d, %s", code, tm.out.String())
 	}
 }
@@ -435,8 +435,8 @@ func TestChangeACluster(t *testing.T) {
 // Ctrl-C ends a command that waits for a node's answer. That is no sign of an unreachable node.
 func TestInterruptEndsARequest(t *testing.T) {
 	for args, want := range map[string]int{
-		"recover": exitFinding, "debug bundle": exitFinding, "state ann": exitFinding, "kick ann": exitFinding, "deadletters": exitFinding,
-		"version": exitFinding, "members": exitFinding, "drain b": exitFinding, "members --watch": exitOK,
+		"recover": exitProblem, "debug bundle": exitProblem, "state ann": exitProblem, "kick ann": exitProblem, "deadletters": exitProblem,
+		"version": exitProblem, "members": exitProblem, "drain b": exitProblem, "members --watch": exitOK,
 	} {
 		tm := newTerminal()
 		silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

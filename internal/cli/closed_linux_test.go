@@ -29,10 +29,10 @@ func TestAClosedTerminal(t *testing.T) {
 		t.Skipf("no terminals here: %v", err)
 	}
 	defer inside.Close()
-	if closed(inside) || closed(nil) {
+	if isClosedTerminal(inside) || isClosedTerminal(nil) {
 		t.Error("closed before it is")
 	}
-	if window.Close(); !closed(inside) {
+	if window.Close(); !isClosedTerminal(inside) {
 		t.Error("nobody noticed")
 	}
 }

@@ -49,13 +49,13 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
 			return printYAML(e.Stdout, list)
 		}
 
-		return o.print(e.Stdout, list, func(out io.Writer) {
+		return o.printJSONOrText(e.Stdout, list, func(out io.Writer) {
 			rows := make([]string, len(list))
 			for i, s := range list {
 				f, _ := config.Lookup(s.Key)
-				rows[i] = fmt.Sprintf("%s\t%s\t%s", s.Key, f.Show(&l.Config), s.Origin)
+				rows[i] = fmt.Sprintf("%s\t%s\t%s", s.Key, f.RedactedText(&l.Config), s.Origin)
 			}
-			Columns(out, "SETTING\tVALUE\tFROM", rows)
+			PrintColumns(out, "SETTING\tVALUE\tFROM", rows)
 		})
 	})
 	return cmd
@@ -79,7 +79,7 @@ func printYAML(out io.Writer, list []setting) error {
 
 func newVersion(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "version", Short: "What this program is", Args: cobra.NoArgs}
-	a := addClosedAPI(cmd, e)
+	a := addLazyAdminClient(cmd, e)
 	o := AddOutput(cmd)
 	cmd.Flags().Lookup("admin").Usage = "also what the nodes of a cluster are: admin `HOST:PORT` of any"
 
@@ -88,7 +88,7 @@ func newVersion(e *Env) *cobra.Command {
 			"protocol": protocol.Version, "wire_min": cluster.WireMin, "wire_max": cluster.WireMax}
 		var nodes []admin.Member
 		if cmd.Flags().Changed("admin") {
-			if err := a.open(); err != nil {
+			if err := a.resolveURLAndToken(); err != nil {
 				return err
 			}
 			var err error
@@ -102,7 +102,7 @@ func newVersion(e *Env) *cobra.Command {
 			v["nodes"] = versions
 		}
 
-		return o.print(e.Stdout, v, func(out io.Writer) {
+		return o.printJSONOrText(e.Stdout, v, func(out io.Writer) {
 			fmt.Fprintf(out, "%s\nspeaks player protocol %d, and with other nodes wire versions %d to %d\n", versionLine(), protocol.Version,
 				cluster.WireMin, cluster.WireMax) // in a single write: a reader that needs only the first line closes the pipe after it
 			for _, m := range nodes {

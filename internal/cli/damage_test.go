@@ -30,7 +30,7 @@ func eachTrader(t *testing.T, n *testNode, f func(a account)) {
 
 func (n *testNode) says(text string) bool {
 	tm := newTerminal()
-	return tm.run("check", "--admin", n.Addrs().Admin) == exitFinding && strings.Contains(tm.out.String(), text)
+	return tm.run("check", "--admin", n.Addrs().Admin) == exitProblem && strings.Contains(tm.out.String(), text)
 }
 
 func TestADeletedDirectoryStopsNoDeposit(t *testing.T) {
@@ -59,7 +59,7 @@ func damage(t *testing.T, dir string) {
 	if _, err := table.WriteAt([]byte("mould"), 100); errors.Join(err, table.Close()) != nil {
 		t.Fatal(err)
 	}
-	expect(t, exitFinding, "store", "check", "--data-dir", dir)
+	expect(t, exitProblem, "store", "check", "--data-dir", dir)
 }
 
 func (n *testNode) hasSavedAll(t *testing.T) bool {

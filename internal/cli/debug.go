@@ -19,7 +19,7 @@ import (
 )
 
 func newDebug(e *Env) *cobra.Command {
-	cmd := &cobra.Command{Use: "debug", Short: "Collect what a bug report needs", Args: NoSuchCommand,
+	cmd := &cobra.Command{Use: "debug", Short: "Collect what a bug report needs", Args: RejectUnknownCommand,
 		RunE: Action(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })}
 	bundle := &cobra.Command{
 		Use:   "bundle [FILE]",
@@ -33,14 +33,14 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
 		Args: cobra.MaximumNArgs(1),
 	}
 
-	a := addAPI(bundle, e)
+	a := addAdminClient(bundle, e)
 	bundle.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		file := "gamed-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
 		if len(args) > 0 {
 			file = args[0]
 		}
 
-		files, missing, err := a.collect(cmd.Context())
+		files, missing, err := a.collectDebugFiles(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -59,21 +59,21 @@ Keys, tokens and passwords are not in it. Names of players and rooms are: look b
 	return cmd
 }
 
-// collect asks all nodes for their files. If a node does not answer, its files are missing, and the others are still collected.
-func (a *api) collect(ctx context.Context) (files map[string][]byte, missing []string, err error) {
+// collectDebugFiles asks all nodes for their files. If a node does not answer, its files are missing, and the others are still collected.
+func (a *adminClient) collectDebugFiles(ctx context.Context) (files map[string][]byte, missing []string, err error) {
 	files = map[string][]byte{}
 	members, err := a.Members(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	for _, what := range []string{"members", "verdict", "table", "stats", "history", "limits", "supervision", "deadletters"} {
+	for _, endpoint := range []string{"members", "verdict", "table", "stats", "history", "limits", "supervision", "deadletters"} {
 		var v json.RawMessage
-		if err := a.Do(ctx, http.MethodGet, "/api/v1/"+what, &v); err != nil {
-			missing = append(missing, what+": "+err.Error())
+		if err := a.Do(ctx, http.MethodGet, "/api/v1/"+endpoint, &v); err != nil {
+			missing = append(missing, endpoint+": "+err.Error())
 			continue
 		}
-		files["cluster/"+what+".json"] = v
+		files["cluster/"+endpoint+".json"] = v
 	}
 
 	for _, m := range members {
@@ -81,12 +81,12 @@ func (a *api) collect(ctx context.Context) (files map[string][]byte, missing []s
 			missing = append(missing, m.Node+": it is dead")
 			continue
 		}
-		of, err := a.Debug(ctx, m.Node)
+		nodeFiles, err := a.Debug(ctx, m.Node)
 		if err != nil {
 			missing = append(missing, m.Node+": "+err.Error())
 			continue
 		}
-		for name, text := range of {
+		for name, text := range nodeFiles {
 			files[path.Clean("/" + m.Node + "/" + name)[1:]] = text // a name with .. must not lead out of the archive's folder
 		}
 	}
@@ -97,7 +97,7 @@ func (a *api) collect(ctx context.Context) (files map[string][]byte, missing []s
 func writeArchive(file string, files map[string][]byte) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return Usage(fmt.Errorf("write the archive: %w", err))
+		return UsageError(fmt.Errorf("write the archive: %w", err))
 	}
 
 	zip := gzip.NewWriter(f)

@@ -44,39 +44,39 @@ It takes the flags of serve. The first line on standard output tells the address
 			return err
 		}
 		if l.DataDir != "" || len(l.Join) > 0 {
-			return Usage(errors.New("dev runs a cluster of its own, and two versions cannot share a directory: " +
+			return UsageError(errors.New("dev runs a cluster of its own, and two versions cannot share a directory: " +
 				"leave out --data-dir and --join, or use serve"))
 		}
-		d := &dev{env: e, settings: in}
-		if d.builds, err = os.MkdirTemp("", "gamed-dev-"); err != nil {
-			return Finding(err)
+		d := &devServer{env: e, settings: in}
+		if d.buildDir, err = os.MkdirTemp("", "gamed-dev-"); err != nil {
+			return ProblemError(err)
 		}
-		defer os.RemoveAll(d.builds)
+		defer os.RemoveAll(d.buildDir)
 		return d.run(ctx, l.Listen, l.Admin, *pages)
 	})
 	return cmd
 }
 
-// dev owns the addresses that players and operators know, and passes their connections on to the newest node.
-type dev struct {
-	env      *Env
-	settings config.Input
-	builds   string // the directory of the programs
-	players  string // the address for players
-	version  int
-	node     atomic.Pointer[child.Process]
+// devServer owns the addresses that players and operators know, and passes their connections on to the newest node.
+type devServer struct {
+	env         *Env
+	settings    config.Input
+	buildDir    string // the directory of the programs
+	playersAddr string // the address for players
+	version     int
+	node        atomic.Pointer[child.Process]
 }
 
-func (d *dev) say(format string, args ...any) {
+func (d *devServer) logf(format string, args ...any) {
 	fmt.Fprintf(d.env.Stderr, "dev: "+format+"\n", args...)
 }
 
-func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string) error {
+func (d *devServer) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string) error {
 	var ports []net.Listener
 	for _, addr := range []string{playersAddr, adminAddr, pagesAddr} {
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
-			return Usage(fmt.Errorf("%w: choose other ports with --listen, --admin and --pages", err))
+			return UsageError(fmt.Errorf("%w: choose other ports with --listen, --admin and --pages", err))
 		}
 		defer l.Close()
 		ports = append(ports, l)
@@ -85,39 +85,39 @@ func (d *dev) run(ctx context.Context, playersAddr, adminAddr, pagesAddr string)
 	players := ports[0]
 	admin := ports[1]
 	pages := ports[2]
-	d.players = players.Addr().String()
+	d.playersAddr = players.Addr().String()
 
 	self, err := os.Executable()
 	if err != nil {
-		return Finding(err)
+		return ProblemError(err)
 	}
 
-	built, saved := sources()
+	built, saved := sourceFingerprint()
 	if info, err := os.Stat(self); err == nil && saved.After(info.ModTime()) {
 		built = "" // this program is older than its sources
 	}
 
-	first, err := d.start(ctx, self)
+	first, err := d.startNode(ctx, self)
 	if err != nil {
-		return Finding(err)
+		return ProblemError(err)
 	}
 
 	d.node.Store(first)
 	defer func() { stopNode(d.node.Load()) }()
 
-	go forward(players, func() string { return d.node.Load().Players })
-	go forward(admin, func() string { return d.node.Load().Admin })
-	shown := node.Addrs{Node: first.Node, Players: d.players, Mesh: first.Mesh, Gossip: first.Gossip, Admin: admin.Addr().String()}
-	if err := PrintJSON(d.env.Stdout, firstLine{true, shown}); err != nil {
+	go proxyConnections(players, func() string { return d.node.Load().Players })
+	go proxyConnections(admin, func() string { return d.node.Load().Admin })
+	shown := node.Addrs{Node: first.Node, Players: d.playersAddr, Mesh: first.Mesh, Gossip: first.Gossip, Admin: admin.Addr().String()}
+	if err := PrintJSON(d.env.Stdout, readyLine{true, shown}); err != nil {
 		return err
 	}
 
-	d.servePages(pages)
-	d.say("players on %s, console on http://%s; save a Go file to replace the code", shown.Players, shown.Admin)
-	return d.watch(ctx, built)
+	d.serveGamePages(pages)
+	d.logf("players on %s, console on http://%s; save a Go file to replace the code", shown.Players, shown.Admin)
+	return d.rebuildOnChange(ctx, built)
 }
 
-func (d *dev) servePages(l net.Listener) {
+func (d *devServer) serveGamePages(l net.Listener) {
 	mux := http.NewServeMux()
 	paths := node.MountPages(mux, d.env.Games)
 	if _, err := os.Stat("page"); err == nil {
@@ -126,40 +126,41 @@ func (d *dev) servePages(l net.Listener) {
 	}
 
 	mux.HandleFunc("GET /config.json", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, `{"nodes":[%q]}`, "ws://"+d.players)
+		fmt.Fprintf(w, `{"nodes":[%q]}`, "ws://"+d.playersAddr)
 	})
 	for _, path := range paths {
-		d.say("play in your browser: http://%s/%s", l.Addr(), path)
+		d.logf("play in your browser: http://%s/%s", l.Addr(), path)
 	}
 	go func() { _ = (&http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}).Serve(l) }() // ends with l
 }
 
-// watch replaces the node whenever the sources differ from those that were built.
-func (d *dev) watch(ctx context.Context, built string) error {
-	for before := built; ; {
+// rebuildOnChange replaces the node whenever the sources differ from those that were built.
+func (d *devServer) rebuildOnChange(ctx context.Context, builtFingerprint string) error {
+	for previous := builtFingerprint; ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-d.node.Load().Done():
-			return Finding(errors.New("the node has ended: its log is above"))
+			return ProblemError(errors.New("the node has ended: its log is above"))
 		case <-time.After(100 * time.Millisecond):
 		}
-		now, _ := sources()
-		if now != built && now == before { // an editor saves in several steps, so the files must have been quiet for a moment
-			built = now
-			if err := d.replace(ctx); err != nil && ctx.Err() == nil {
-				d.say("the old code goes on: %v", err)
+		current, _ := sourceFingerprint()
+		// An editor saves in several steps, so the files must have been quiet for a moment.
+		if current != builtFingerprint && current == previous {
+			builtFingerprint = current
+			if err := d.rebuildAndReplaceNode(ctx); err != nil && ctx.Err() == nil {
+				d.logf("the old code goes on: %v", err)
 			}
 		}
-		before = now
+		previous = current
 	}
 }
 
-// sources returns a text that changes when a source file does, and when the last one was saved. Polling works with every editor and file
-// system.
-func sources() (stamp string, saved time.Time) {
+// sourceFingerprint returns a text that changes when a source file does, and when the last one was saved. Polling works with every editor
+// and file system.
+func sourceFingerprint() (fingerprint string, lastModified time.Time) {
 	var all strings.Builder
-	_ = filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error { // a file that vanishes shows at the next look
+	_ = filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error { // a file that vanishes shows at the next poll
 		name := filepath.Base(path)
 		isHidden := path != "." && name[0] == '.' || name == "node_modules"
 		switch {
@@ -169,21 +170,21 @@ func sources() (stamp string, saved time.Time) {
 		case strings.HasSuffix(name, ".go") || name == "go.mod" || name == "go.sum":
 			if info, err := entry.Info(); err == nil {
 				fmt.Fprintln(&all, path, info.Size(), info.ModTime().UnixNano())
-				if info.ModTime().After(saved) {
-					saved = info.ModTime()
+				if info.ModTime().After(lastModified) {
+					lastModified = info.ModTime()
 				}
 			}
 		}
 		return nil
 	})
-	return all.String(), saved
+	return all.String(), lastModified
 }
 
-// replace is a rolling upgrade of a cluster of one: build, join, drain.
-func (d *dev) replace(ctx context.Context) error {
-	d.say("building")
+// rebuildAndReplaceNode is a rolling upgrade of a cluster of one: build, join, drain.
+func (d *devServer) rebuildAndReplaceNode(ctx context.Context) error {
+	d.logf("building")
 	begun := time.Now()
-	program := filepath.Join(d.builds, "v"+strconv.Itoa(d.version+1))
+	program := filepath.Join(d.buildDir, "v"+strconv.Itoa(d.version+1))
 	defer os.Remove(program) // a running program does not need its file
 
 	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-w", "-o", program, ".")
@@ -196,12 +197,12 @@ func (d *dev) replace(ctx context.Context) error {
 	}
 
 	built := time.Now()
-	next, err := d.start(ctx, program)
+	next, err := d.startNode(ctx, program)
 	if err != nil {
 		return err
 	}
 
 	stopNode(d.node.Swap(next))
-	d.say("the new code runs: built in %.1f s, replaced in %.1f s", built.Sub(begun).Seconds(), time.Since(built).Seconds())
+	d.logf("the new code runs: built in %.1f s, replaced in %.1f s", built.Sub(begun).Seconds(), time.Since(built).Seconds())
 	return nil
 }

@@ -15,13 +15,13 @@ import (
 	"gamed/internal/wait"
 )
 
-// devPatience is how long a version may take to become ready, and to drain.
-const devPatience = 30 * time.Second
+// devNodeTimeout is how long a version may take to become ready, and to drain.
+const devNodeTimeout = 30 * time.Second
 
-// start runs a program as a node beside the present one, and waits until it is ready.
-func (d *dev) start(ctx context.Context, program string) (*child.Process, error) {
+// startNode runs a program as a node beside the present one, and waits until it is ready.
+func (d *devServer) startNode(ctx context.Context, executable string) (*child.Process, error) {
 	d.version++
-	cmd := exec.Command(program, d.arguments()...)
+	cmd := exec.Command(executable, d.nodeArgs()...)
 	cmd.Env = append([]string{"GAMED_LOG_LEVEL=warn"}, d.env.Environ...)
 	cmd.Stdout = d.env.Stderr
 	cmd.Stderr = d.env.Stderr
@@ -34,7 +34,7 @@ func (d *dev) start(ctx context.Context, program string) (*child.Process, error)
 	}
 
 	var state admin.Readiness
-	wait.Within(ctx, devPatience, func() bool {
+	wait.Within(ctx, devNodeTimeout, func() bool {
 		state, _ = p.Client("").Ready(ctx) // without an answer it is not ready
 		return state.Ready || !p.IsAlive()
 	})
@@ -45,15 +45,15 @@ func (d *dev) start(ctx context.Context, program string) (*child.Process, error)
 	return p, nil
 }
 
-func (d *dev) arguments() []string {
+func (d *devServer) nodeArgs() []string {
 	flags := maps.Clone(d.settings.Flags)
 	for _, port := range []string{"listen", "mesh", "gossip", "admin"} {
 		flags[port] = []string{"127.0.0.1:0"}
 	}
 
 	flags["node"] = []string{"dev-" + strconv.Itoa(d.version)}
-	if host, _, _ := net.SplitHostPort(d.players); flags["advertise-players"] == nil && !net.ParseIP(host).IsUnspecified() {
-		flags["advertise-players"] = []string{d.players}
+	if host, _, _ := net.SplitHostPort(d.playersAddr); flags["advertise-players"] == nil && !net.ParseIP(host).IsUnspecified() {
+		flags["advertise-players"] = []string{d.playersAddr}
 	}
 	if old := d.node.Load(); old != nil {
 		flags["join"], flags["expect"] = []string{old.Gossip}, []string{"0"}
@@ -73,13 +73,13 @@ func (d *dev) arguments() []string {
 
 // stopNode drains a node and waits for its end.
 func stopNode(p *child.Process) {
-	if p.Terminate(devPatience) != nil {
+	if p.Terminate(devNodeTimeout) != nil {
 		_ = p.Kill() // nothing else can be done
 	}
 }
 
-// forward passes each connection on to an address, until l is closed. The node behind it limits and ends the connections.
-func forward(l net.Listener, to func() string) {
+// proxyConnections passes each connection on to an address, until l is closed. The node behind it limits and ends the connections.
+func proxyConnections(l net.Listener, targetAddr func() string) {
 	for {
 		front, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -91,7 +91,7 @@ func forward(l net.Listener, to func() string) {
 
 		go func() {
 			defer front.Close()
-			back, err := net.DialTimeout("tcp", to(), time.Second)
+			back, err := net.DialTimeout("tcp", targetAddr(), time.Second)
 			if err != nil {
 				return
 			}

@@ -20,20 +20,20 @@ func newDrain(e *Env) *cobra.Command {
 		Long: `Empties a node: it takes no new players, its partitions move to the others and its players are told where to go. The process
 stays, empty; stop it then. Waits and shows progress; exit code 1 when it is not empty within --timeout.`,
 		Example: `  gamed drain gamed-2 && systemctl stop gamed   # on gamed-2`,
-		Args:    Exactly,
+		Args:    ArgsFromUsage,
 	}
 
-	a := addAPI(cmd, e)
+	a := addAdminClient(cmd, e)
 	o := AddOutput(cmd)
 	timeout := cmd.Flags().Duration("timeout", 2*time.Minute, "how long to wait")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
-		return drain(ctx, e, a, o, args[0], *timeout)
+		return drainAndWait(ctx, e, a, o, args[0], *timeout)
 	})
 	return cmd
 }
 
-// progress is one line of `gamed drain -o json`.
-type progress struct {
+// drainProgress is one line of `gamed drain -o json`.
+type drainProgress struct {
 	Node       string  `json:"node"`
 	Partitions int     `json:"partitions"` // number of partitions that the node still owns
 	Players    int     `json:"players"`    // number of players that it still has
@@ -41,23 +41,23 @@ type progress struct {
 	Done       bool    `json:"done"`
 }
 
-func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout time.Duration) error {
+func drainAndWait(ctx context.Context, e *Env, a *adminClient, o *Output, node string, timeout time.Duration) error {
 	if err := a.Drain(ctx, node); err != nil {
 		return err
 	}
 
 	start := time.Now()
-	last := progress{Partitions: -1}
+	last := drainProgress{Partitions: -1}
 	for {
 		members, err := a.Members(ctx)
 		if ctx.Err() != nil {
-			return Finding(fmt.Errorf("interrupted: the drain of %s goes on", node))
+			return ProblemError(fmt.Errorf("interrupted: the drain of %s goes on", node))
 		} else if err != nil {
 			return err
 		}
 
 		i := slices.IndexFunc(members, func(m admin.Member) bool { return m.Node == node && m.State != "dead" })
-		p := progress{Node: node, Done: true, Seconds: time.Since(start).Seconds()}
+		p := drainProgress{Node: node, Done: true, Seconds: time.Since(start).Seconds()}
 		if i >= 0 {
 			m := members[i]
 			p.Partitions = m.Partitions
@@ -66,21 +66,21 @@ func drain(ctx context.Context, e *Env, a *api, o *Output, node string, timeout 
 		}
 
 		if p.Done || p.Partitions != last.Partitions || p.Players != last.Players {
-			if err := o.print(e.Stdout, p, p.print); err != nil || p.Done {
+			if err := o.printJSONOrText(e.Stdout, p, p.print); err != nil || p.Done {
 				return err
 			}
 			last = p
 		}
 
 		if time.Since(start) > timeout {
-			return Finding(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node,
+			return ProblemError(fmt.Errorf("%s still has %d partitions and %d players after %v: it goes on; look again with gamed members", node,
 				p.Partitions, p.Players, timeout))
 		}
 		wait.Sleep(ctx, 250*time.Millisecond)
 	}
 }
 
-func (p progress) print(out io.Writer) {
+func (p drainProgress) print(out io.Writer) {
 	if p.Done {
 		fmt.Fprintf(out, "%6.1fs  %s is empty\n", p.Seconds, p.Node)
 	} else {
@@ -89,7 +89,7 @@ func (p progress) print(out io.Writer) {
 }
 
 func newForget(e *Env) *cobra.Command {
-	return change(e, "forget NODE", "Give up a node that is missing",
+	return postCommand(e, "forget NODE", "Give up a node that is missing",
 		`The cluster stops waiting for the node, and its vote goes to another one.
 That needs a majority of the voters: without one, see gamed recover.
 A partition that only forgotten nodes had goes on from the database, from an older state, or empty; gamed events says which.

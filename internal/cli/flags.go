@@ -10,16 +10,16 @@ import (
 	"gamed/internal/config"
 )
 
-// given collects the values of a flag as text. config.Load parses them, so that values from all sources are checked in the same way.
-type given struct {
+// rawFlagValue collects the values of a flag as text. config.Load parses them, so that values from all sources are checked in the same way.
+type rawFlagValue struct {
 	values []string
 	field  config.Field
 }
 
-func (g *given) String() string { return g.field.Default }
-func (g *given) Type() string   { return g.field.Arg }
-func (g *given) Set(v string) error {
-	g.values = append(g.values, v)
+func (v *rawFlagValue) String() string { return v.field.Default }
+func (v *rawFlagValue) Type() string   { return v.field.Arg }
+func (v *rawFlagValue) Set(text string) error {
+	v.values = append(v.values, text)
 	return nil
 }
 
@@ -30,7 +30,7 @@ func addConfigFlags(cmd *cobra.Command) {
 	flags.String("config", "", "YAML `FILE` with settings (environment GAMED_CONFIG)")
 
 	for _, f := range config.Fields() {
-		flag := flags.VarPF(&given{field: f}, f.Key, "", f.Doc)
+		flag := flags.VarPF(&rawFlagValue{field: f}, f.Key, "", f.Doc)
 		if f.Switch {
 			flag.NoOptDefVal = "true"
 		}
@@ -50,13 +50,13 @@ func loadConfig(cmd *cobra.Command, e *Env) (config.Input, *config.Loaded, error
 
 	for _, f := range config.Fields() {
 		if flag := cmd.Flags().Lookup(f.Key); flag.Changed {
-			in.Flags[f.Key] = slices.Clone(flag.Value.(*given).values)
+			in.Flags[f.Key] = slices.Clone(flag.Value.(*rawFlagValue).values)
 		}
 	}
 
 	l, err := config.Load(in)
 	if err != nil {
-		return in, nil, Usage(err)
+		return in, nil, UsageError(err)
 	}
 	return in, l, nil
 }

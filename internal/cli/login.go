@@ -20,27 +20,27 @@ type Login struct {
 	Addrs            []string
 	name             string
 	token, tokenFile string
-	tls              bool
-	ca               string
+	useTLS           bool
+	caFile           string
 	prefix           string // of the flags
 }
 
 // AddLogin adds the flags. flag is the one for the player's name, and name is its default.
 func AddLogin(cmd *cobra.Command, flag, name string) *Login {
-	l := addLogin(cmd, "")
+	l := addLoginFlags(cmd, "")
 	cmd.Flags().StringVar(&l.name, flag, name, "`NAME` of the player")
 	return l
 }
 
-// addLogin adds all flags but that for the name. The prefix tells those of a second cluster apart.
-func addLogin(cmd *cobra.Command, prefix string) *Login {
+// addLoginFlags adds all flags but that for the name. The prefix tells those of a second cluster apart.
+func addLoginFlags(cmd *cobra.Command, prefix string) *Login {
 	l, f := &Login{prefix: prefix}, cmd.Flags()
 	f.StringSliceVar(&l.Addrs, prefix+"addr", []string{"127.0.0.1:7300"}, "players' `HOST:PORT` of any node; several help when one is down")
 	f.StringVar(&l.token, prefix+"token", "",
 		"`TOKEN` where the server asks for one (seen by others in the list of processes: prefer --"+prefix+"token-file)")
 	f.StringVar(&l.tokenFile, prefix+"token-file", "", "`FILE` that holds the token")
-	f.BoolVar(&l.tls, prefix+"tls", false, "speak TLS; the node's certificate must be for the host in --"+prefix+"addr")
-	f.StringVar(&l.ca, prefix+"tls-ca", "",
+	f.BoolVar(&l.useTLS, prefix+"tls", false, "speak TLS; the node's certificate must be for the host in --"+prefix+"addr")
+	f.StringVar(&l.caFile, prefix+"tls-ca", "",
 		"`FILE` with the CA that the node's certificate comes from, instead of the system's (implies --"+prefix+"tls)")
 	cmd.MarkFlagsMutuallyExclusive(prefix+"token", prefix+"token-file")
 	return l
@@ -52,14 +52,14 @@ const dialTimeout = 6 * time.Second
 // Options checks the flags and turns them into the client's options.
 func (l *Login) Options() (client.Options, error) {
 	opt := client.Options{DialTimeout: dialTimeout}
-	if l.tls || l.ca != "" {
+	if l.useTLS || l.caFile != "" {
 		opt.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
 	}
 
-	if l.ca != "" {
-		roots, err := auth.LoadRoots(l.ca, nil)
+	if l.caFile != "" {
+		roots, err := auth.LoadRoots(l.caFile, nil)
 		if err != nil {
-			return client.Options{}, Usage(fmt.Errorf("--%stls-ca: %w", l.prefix, err))
+			return client.Options{}, UsageError(fmt.Errorf("--%stls-ca: %w", l.prefix, err))
 		}
 		opt.TLS.RootCAs = roots.Pool()
 	}
@@ -67,7 +67,7 @@ func (l *Login) Options() (client.Options, error) {
 	if l.tokenFile != "" {
 		token, err := config.ReadSecret(l.tokenFile)
 		if err != nil {
-			return client.Options{}, Usage(fmt.Errorf("--%stoken-file: %w", l.prefix, err))
+			return client.Options{}, UsageError(fmt.Errorf("--%stoken-file: %w", l.prefix, err))
 		}
 		l.token = token
 	}
@@ -77,7 +77,7 @@ func (l *Login) Options() (client.Options, error) {
 		return opt, nil
 	}
 	if !protocol.ValidPlayer(l.name) {
-		return client.Options{}, Usage(fmt.Errorf("player name %q: want 1 to 64 of A-Z a-z 0-9 _ . -", l.name))
+		return client.Options{}, UsageError(fmt.Errorf("player name %q: want 1 to 64 of A-Z a-z 0-9 _ . -", l.name))
 	}
 
 	opt.Name = l.name
@@ -91,8 +91,8 @@ func LoginError(addrs []string, err error) error {
 		if g.Code == protocol.CodeBadToken || g.Code == protocol.CodeExpiredToken {
 			hint = "; give a good one with --token-file FILE (gamed token makes them)"
 		}
-		return Usage(fmt.Errorf("%s does not let you in: %s%s", strings.Join(addrs, ", "), g.Reason, hint))
+		return UsageError(fmt.Errorf("%s does not let you in: %s%s", strings.Join(addrs, ", "), g.Reason, hint))
 	}
-	return Unreachable(fmt.Errorf("cannot log in at %s: %w; is gamed running? name another node with --addr HOST:PORT",
+	return UnreachableError(fmt.Errorf("cannot log in at %s: %w; is gamed running? name another node with --addr HOST:PORT",
 		strings.Join(addrs, ", "), err))
 }

@@ -22,7 +22,8 @@ func newMembers(e *Env) *cobra.Command {
   gamed members --admin 10.0.0.2:7303 -o json`,
 		Args: cobra.NoArgs,
 	}
-	return looking(e, cmd, func(a *api, ctx context.Context, _ string) ([]admin.Member, error) { return a.Members(ctx) }, printMembers)
+	ask := func(a *adminClient, ctx context.Context, _ string) ([]admin.Member, error) { return a.Members(ctx) }
+	return queryCommand(e, cmd, ask, printMembers)
 }
 
 func printMembers(out io.Writer, list []admin.Member) {
@@ -33,12 +34,13 @@ func printMembers(out io.Writer, list []admin.Member) {
 			role += " in " + m.Zone
 		}
 		if m.Error != "" {
-			rows = append(rows, Cells("%s\t%s\t%s\t%s\t-\t%d\t-\t%s", m.Node, m.State, role, m.Addr, m.Partitions, m.Error))
+			rows = append(rows, FormatRow("%s\t%s\t%s\t%s\t-\t%d\t-\t%s", m.Node, m.State, role, m.Addr, m.Partitions, m.Error))
 			continue
 		}
-		rows = append(rows, Cells("%s\t%s\t%s\t%s\t%.2fms\t%d\t%d\t%s", m.Node, m.State, role, m.Addr, m.RTT, m.Partitions, m.Players, m.Version))
+		rows = append(rows, FormatRow("%s\t%s\t%s\t%s\t%.2fms\t%d\t%d\t%s",
+			m.Node, m.State, role, m.Addr, m.RTT, m.Partitions, m.Players, m.Version))
 	}
-	Columns(out, "NODE\tSTATE\tROLE\tPLAYERS CONNECT TO\tRTT\tPARTITIONS\tPLAYERS\tVERSION", rows)
+	PrintColumns(out, "NODE\tSTATE\tROLE\tPLAYERS CONNECT TO\tRTT\tPARTITIONS\tPLAYERS\tVERSION", rows)
 }
 
 func newTable(e *Env) *cobra.Command {
@@ -50,24 +52,25 @@ func newTable(e *Env) *cobra.Command {
 		Args: cobra.NoArgs,
 	}
 	all := cmd.Flags().Bool("all", false, "every partition")
-	ask := func(a *api, ctx context.Context, _ string) (admin.Table, error) { return a.Table(ctx) }
-	return looking(e, cmd, ask, func(out io.Writer, t admin.Table) { printTable(out, t, *all) })
+	ask := func(a *adminClient, ctx context.Context, _ string) (admin.Table, error) { return a.Table(ctx) }
+	return queryCommand(e, cmd, ask, func(out io.Writer, t admin.Table) { printTable(out, t, *all) })
 }
 
-func printTable(out io.Writer, t admin.Table, all bool) {
+func printTable(out io.Writer, t admin.Table, showPartitions bool) {
 	fmt.Fprintf(out, "term %d  hash %s  partitions %d\n", t.Term, Printable(t.Hash), len(t.Partitions))
 	var rows []string
-	if all {
+	if showPartitions {
 		for i, p := range t.Partitions {
-			rows = append(rows, Cells("%d\t%s\t%s\t%s\t%d", i, nobody(p.Owner), nobody(p.Copies...), strings.Join(p.Filling, " "), p.Term))
+			rows = append(rows, FormatRow("%d\t%s\t%s\t%s\t%d",
+				i, formatNodes(p.Owner), formatNodes(p.Copies...), strings.Join(p.Filling, " "), p.Term))
 		}
-		Columns(out, "PARTITION\tOWNER\tCOPIES\tFILLING\tTERM", rows)
+		PrintColumns(out, "PARTITION\tOWNER\tCOPIES\tFILLING\tTERM", rows)
 		return
 	}
 
 	type count struct{ owned, copies, filling int }
 	counts := map[string]*count{}
-	of := func(node string) *count {
+	countOf := func(node string) *count {
 		if counts[node] == nil {
 			counts[node] = &count{}
 		}
@@ -75,25 +78,25 @@ func printTable(out io.Writer, t admin.Table, all bool) {
 	}
 
 	for _, p := range t.Partitions {
-		of(p.Owner).owned++
+		countOf(p.Owner).owned++
 		for _, node := range p.Copies {
-			of(node).copies++
+			countOf(node).copies++
 		}
 		for _, node := range p.Filling {
-			of(node).filling++
+			countOf(node).filling++
 		}
 	}
 
 	for node, c := range counts {
-		rows = append(rows, Cells("%s\t%d\t%d\t%d", nobody(node), c.owned, c.copies, c.filling))
+		rows = append(rows, FormatRow("%s\t%d\t%d\t%d", formatNodes(node), c.owned, c.copies, c.filling))
 	}
 
 	sort.Strings(rows)
-	Columns(out, "NODE\tOWNS\tCOPIES\tFILLING", rows)
+	PrintColumns(out, "NODE\tOWNS\tCOPIES\tFILLING", rows)
 }
 
-// nobody formats names of nodes. If there are none, it says so, because an empty cell would look like a mistake.
-func nobody(nodes ...string) string {
+// formatNodes formats names of nodes. If there are none, it says so, because an empty cell would look like a mistake.
+func formatNodes(nodes ...string) string {
 	return cmp.Or(strings.Join(nodes, " "), "(nobody)")
 }
 
@@ -104,11 +107,11 @@ func newLocate(e *Env) *cobra.Command {
 		Long:  "Shows partition, owner, copies and fencing token of a key. Keys are player/NAME and GAME/ID, such as trivia/friday.",
 		Example: `  gamed locate player/ann
   gamed locate chat/lobby -o json`,
-		Args: Exactly,
+		Args: ArgsFromUsage,
 	}
 
-	return looking(e, cmd, (*api).Locate, func(out io.Writer, l admin.Location) {
-		Columns(out, "PARTITION\tOWNER\tCOPIES\tTERM",
-			[]string{Cells("%d\t%s\t%s\t%d", l.Partition, nobody(l.Owner), nobody(l.Copies...), l.Term)})
+	return queryCommand(e, cmd, (*adminClient).Locate, func(out io.Writer, l admin.Location) {
+		PrintColumns(out, "PARTITION\tOWNER\tCOPIES\tTERM",
+			[]string{FormatRow("%d\t%s\t%s\t%d", l.Partition, formatNodes(l.Owner), formatNodes(l.Copies...), l.Term)})
 	})
 }

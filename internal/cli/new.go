@@ -14,10 +14,10 @@ import (
 	"gamed/protocol"
 )
 
-// starter has the files of a new game. NAME stands for its name, and MODULE for the path of gamed's module.
+// starterFS has the files of a new game. NAME stands for its name, and MODULE for the path of gamed's module.
 //
 //go:embed starter
-var starter embed.FS
+var starterFS embed.FS
 
 func newNew(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
@@ -34,21 +34,21 @@ To update gamed, replace that directory.`,
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		dir, name := args[0], filepath.Base(args[0])
 		if !protocol.ValidGame(name) || name == "player" || name[0] == '-' {
-			return Usage(fmt.Errorf("name %q: want 1 to 32 of a-z, 0-9 and -, and not player", name))
+			return UsageError(fmt.Errorf("name %q: want 1 to 32 of a-z, 0-9 and -, and not player", name))
 		}
 
 		files, err := starterFiles(name, *source)
 		if err != nil {
-			return Usage(fmt.Errorf("%s is not a checkout of gamed (%w): name one with --source DIR", *source, err))
+			return UsageError(fmt.Errorf("%s is not a checkout of gamed (%w): name one with --source DIR", *source, err))
 		}
 		if err := os.Mkdir(dir, 0o755); err != nil {
-			return Usage(fmt.Errorf("%w: choose another name", err))
+			return UsageError(fmt.Errorf("%w: choose another name", err))
 		}
 
 		for file, text := range files {
 			file = filepath.Join(dir, file)
 			if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o644)); err != nil {
-				return Finding(err)
+				return ProblemError(err)
 			}
 		}
 
@@ -83,7 +83,7 @@ func starterFiles(name, source string) (map[string]string, error) {
 	files["go.mod"] = fmt.Sprintf("module example/%s\n%s\nrequire %s v0.0.0\n\nreplace %[3]s => ./%s\n", name, requirements, module, vendorDir)
 	files["go.sum"] = files[vendorDir+"/go.sum"]
 	for _, file := range []string{"game.go", "game_test.go", "main.go"} {
-		b, err := starter.ReadFile("starter/" + file + ".txt")
+		b, err := starterFS.ReadFile("starter/" + file + ".txt")
 		if err != nil {
 			return nil, err
 		}

@@ -24,31 +24,31 @@ import (
 
 // Output is the flag -o of a command.
 type Output struct {
-	Format string
-	forms  []string
+	Format  string
+	formats []string
 }
 
-// AddOutput adds the flag -o. forms are the formats beside text and json.
-func AddOutput(cmd *cobra.Command, forms ...string) *Output {
-	o := &Output{forms: append([]string{"text", "json"}, forms...)}
-	cmd.Flags().StringVarP(&o.Format, "output", "o", "text", "form of the answer: `"+strings.Join(o.forms, "|")+"`")
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(o.forms, cobra.ShellCompDirectiveNoFileComp))
-	before(cmd, func() error {
-		if !slices.Contains(o.forms, o.Format) {
-			return Usage(fmt.Errorf("--output %q: want %s", o.Format, strings.Join(o.forms, " or ")))
+// AddOutput adds the flag -o. extraFormats are the formats besides text and json.
+func AddOutput(cmd *cobra.Command, extraFormats ...string) *Output {
+	o := &Output{formats: append([]string{"text", "json"}, extraFormats...)}
+	cmd.Flags().StringVarP(&o.Format, "output", "o", "text", "form of the answer: `"+strings.Join(o.formats, "|")+"`")
+	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(o.formats, cobra.ShellCompDirectiveNoFileComp))
+	addPreRunCheck(cmd, func() error {
+		if !slices.Contains(o.formats, o.Format) {
+			return UsageError(fmt.Errorf("--output %q: want %s", o.Format, strings.Join(o.formats, " or ")))
 		}
 		return nil
 	})
 	return o
 }
 
-// print writes v as JSON, or calls text to write it for people.
-func (o *Output) print(w io.Writer, v any, text func(io.Writer)) error {
+// printJSONOrText writes v as JSON, or calls writeText to write it for people.
+func (o *Output) printJSONOrText(w io.Writer, v any, writeText func(io.Writer)) error {
 	if o.Format == "json" {
 		return PrintJSON(w, v)
 	}
 	var page bytes.Buffer // one write, so that a terminal does not flicker
-	text(&page)
+	writeText(&page)
 	_, err := page.WriteTo(PlainWriter{w})
 	return err
 }
@@ -72,24 +72,24 @@ func PrintJSON(w io.Writer, v any) error {
 // addresses and versions. Control characters in them could move the cursor, change the window's title, and on some terminals even type
 // commands. So they are removed.
 
-// controls reports whether a terminal may act on a character instead of showing it. That includes characters that change the direction of
-// writing, because they make one text look like another.
-func controls(r rune) bool {
+// isTerminalControl reports whether a terminal may act on a character instead of showing it. That includes characters that change the
+// direction of writing, because they make one text look like another.
+func isTerminalControl(r rune) bool {
 	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) || r == '\u2028' || r == '\u2029'
 }
 
 // Printable replaces control characters by spaces, so that a text is harmless for a terminal and stays in its line.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
-		if controls(r) {
+		if isTerminalControl(r) {
 			return ' '
 		}
 		return r
 	}, s)
 }
 
-// Cells formats one row for columns. Control characters in its texts are replaced, so that no text can start a new cell or row.
-func Cells(format string, args ...any) string {
+// FormatRow formats one row for PrintColumns. Control characters in its texts are replaced, so that no text can start a new cell or row.
+func FormatRow(format string, args ...any) string {
 	for i, a := range args {
 		if s, ok := a.(string); ok {
 			args[i] = Printable(s)
@@ -103,7 +103,7 @@ type PlainWriter struct{ io.Writer }
 
 func (w PlainWriter) Write(b []byte) (int, error) {
 	clean := bytes.Map(func(r rune) rune {
-		if r != '\n' && r != '\t' && controls(r) {
+		if r != '\n' && r != '\t' && isTerminalControl(r) {
 			return ' '
 		}
 		return r
@@ -117,13 +117,13 @@ func (w PlainWriter) Write(b []byte) (int, error) {
 // escapeJSON escapes the control characters that JSON allows in texts. For a program the JSON stays the same, and for a terminal it is
 // harmless.
 func escapeJSON(b []byte) []byte {
-	if !bytes.ContainsFunc(b, func(r rune) bool { return r != '\n' && controls(r) }) {
+	if !bytes.ContainsFunc(b, func(r rune) bool { return r != '\n' && isTerminalControl(r) }) {
 		return b
 	}
 
 	var out []byte
 	for _, r := range string(b) {
-		if r != '\n' && controls(r) {
+		if r != '\n' && isTerminalControl(r) {
 			out = fmt.Appendf(out, "\\u%04x", r)
 			continue
 		}
@@ -132,8 +132,8 @@ func escapeJSON(b []byte) []byte {
 	return out
 }
 
-// Columns writes a heading and rows as an aligned table. Cells are separated by tabs. Make rows with the function cells.
-func Columns(w io.Writer, heading string, rows []string) {
+// PrintColumns writes a heading and rows in aligned columns. Cells are separated by tabs. Make rows with FormatRow.
+func PrintColumns(w io.Writer, heading string, rows []string) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, heading)
 	for _, r := range rows {
@@ -142,13 +142,13 @@ func Columns(w io.Writer, heading string, rows []string) {
 	_ = tw.Flush()
 }
 
-// repeat calls f once, or with --watch again and again until the first signal. f writes to out. A terminal is cleared before each time.
-func repeat(ctx context.Context, e *Env, o *Output, every time.Duration, f func(out io.Writer) error) error {
-	if every == 0 {
-		return f(e.Stdout)
+// runOrWatch calls render once, or with --watch repeatedly until the first signal. A terminal is cleared before each call.
+func runOrWatch(ctx context.Context, e *Env, o *Output, interval time.Duration, render func(out io.Writer) error) error {
+	if interval == 0 {
+		return render(e.Stdout)
 	}
-	if every < 100*time.Millisecond {
-		return Usage(fmt.Errorf("--watch %v: want at least 100ms", every))
+	if interval < 100*time.Millisecond {
+		return UsageError(fmt.Errorf("--watch %v: want at least 100ms", interval))
 	}
 
 	for {
@@ -156,7 +156,7 @@ func repeat(ctx context.Context, e *Env, o *Output, every time.Duration, f func(
 		if o.Format == "text" && logging.IsTerminal(e.Stdout) {
 			page.WriteString(clearScreen)
 		}
-		if err := f(&page); errors.Is(err, ErrInterrupted) {
+		if err := render(&page); errors.Is(err, ErrInterrupted) {
 			return nil
 		} else if err != nil {
 			return err
@@ -164,39 +164,39 @@ func repeat(ctx context.Context, e *Env, o *Output, every time.Duration, f func(
 		if _, err := io.WriteString(e.Stdout, page.String()); err != nil {
 			return fmt.Errorf("write answer: %w", err)
 		}
-		if !wait.Sleep(ctx, every) {
+		if !wait.Sleep(ctx, interval) {
 			return nil
 		}
 	}
 }
 
-// question asks a node. arg is the argument of the command, if it has one.
-type question[T any] func(a *api, ctx context.Context, arg string) (T, error)
+// queryFunc asks a node. arg is the argument of the command, if it has one.
+type queryFunc[T any] func(a *adminClient, ctx context.Context, arg string) (T, error)
 
-// looking makes cmd a command that asks a node and shows the answer, with the flags --admin, --output and --watch.
-func looking[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Writer, T)) *cobra.Command {
-	return judging(e, cmd, ask, text, func(T) bool { return false })
+// queryCommand makes cmd a command that asks a node and shows the answer, with the flags --admin, --output and --watch.
+func queryCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeText func(io.Writer, T)) *cobra.Command {
+	return checkCommand(e, cmd, query, writeText, func(T) bool { return false })
 }
 
-// judging is looking with the exit code 1 if the last answer was bad.
-func judging[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Writer, T), isBad func(T) bool) *cobra.Command {
-	a := addAPI(cmd, e)
+// checkCommand is like queryCommand, but the exit code is 1 if the last answer was bad.
+func checkCommand[T any](e *Env, cmd *cobra.Command, query queryFunc[T], writeText func(io.Writer, T), isBad func(T) bool) *cobra.Command {
+	a := addAdminClient(cmd, e)
 	o := AddOutput(cmd)
 	every := cmd.Flags().DurationP("watch", "w", 0, "show it again every `TIME` (without a value: 2s) until interrupted")
 	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
 
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
 		wasBad := false
-		err := repeat(ctx, e, o, *every, func(out io.Writer) error {
-			v, err := ask(a, ctx, strings.Join(args, ""))
+		err := runOrWatch(ctx, e, o, *every, func(out io.Writer) error {
+			v, err := query(a, ctx, strings.Join(args, ""))
 			if err != nil {
 				return err
 			}
 			wasBad = isBad(v)
-			return o.print(out, v, func(out io.Writer) { text(out, v) })
+			return o.printJSONOrText(out, v, func(out io.Writer) { writeText(out, v) })
 		})
 		if err == nil && wasBad {
-			return Finding(nil)
+			return ProblemError(nil)
 		}
 		return err
 	})
@@ -205,8 +205,8 @@ func judging[T any](e *Env, cmd *cobra.Command, ask question[T], text func(io.Wr
 
 const clearScreen = "\x1b[H\x1b[2J"
 
-// closed reports whether w is a terminal that has been closed. A program that was started in it should then end too.
-func closed(w any) bool {
+// isClosedTerminal reports whether w is a terminal that has been closed. A program that was started in it should then end too.
+func isClosedTerminal(w any) bool {
 	if !logging.IsTerminal(w) {
 		return false
 	}

@@ -85,7 +85,7 @@ func TestHostileTexts(t *testing.T) {
 			if !strings.Contains(out, "evil") {
 				t.Errorf("%s: the text itself is missing: %q", args, out)
 			}
-			if i := strings.IndexFunc(out, func(r rune) bool { return r != '\n' && controls(r) }); i >= 0 {
+			if i := strings.IndexFunc(out, func(r rune) bool { return r != '\n' && isTerminalControl(r) }); i >= 0 {
 				t.Errorf("%s: control character %q in %q", args, out[i:i+1], out)
 			}
 			if strings.Contains(out, "\nFORGED") {

@@ -25,8 +25,8 @@ import (
 // playTimeout is how long one command of a player may take.
 const playTimeout = 10 * time.Second
 
-// lingering is how long the program waits for late pushes after the end of the input.
-const lingering = 300 * time.Millisecond
+// lingerTime is how long the program waits for late pushes after the end of the input.
+const lingerTime = 300 * time.Millisecond
 
 func newPlay(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
@@ -44,7 +44,7 @@ the input.`,
 	topic := cmd.Flags().String("join", "", "`TOPIC` to join at once, such as trivia:demo")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		if l.name == "" && l.token == "" && l.tokenFile == "" {
-			return Usage(errors.New("who plays? say --as NAME (or --token-file FILE)"))
+			return UsageError(errors.New("who plays? say --as NAME (or --token-file FILE)"))
 		}
 		opt, err := l.Options()
 		if err != nil {
@@ -55,20 +55,20 @@ the input.`,
 	return cmd
 }
 
-// player is a person at a terminal.
-type player struct {
+// terminalPlayer is a person at a terminal.
+type terminalPlayer struct {
 	client *client.Client
 	words  map[string]part.Word
 	topic  string // the topic that was joined last; only the goroutine that reads commands uses it
 
-	mu  sync.Mutex // guards the fields below
-	out io.Writer
-	mem map[string]part.Payload
+	mu           sync.Mutex // guards the fields below
+	out          io.Writer
+	lastPayloads map[string]part.Payload
 }
 
 // play reads commands from the input and prints what comes from the server, until the input ends.
 func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic string) error {
-	p := &player{out: e.Stdout, words: map[string]part.Word{}, mem: map[string]part.Payload{}}
+	p := &terminalPlayer{out: e.Stdout, words: map[string]part.Word{}, lastPayloads: map[string]part.Payload{}}
 	for _, g := range e.Games {
 		for _, w := range g.Words {
 			p.words[w.Name] = w
@@ -77,24 +77,26 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 
 	first := true
 	opt.OnPush = func(n client.Push) {
-		p.remember("push", n.Topic, n.Event, n.Payload)
-		p.say("%s", Describe(n.Topic, n.Event, n.Payload))
+		p.recordLastPayload("push", n.Topic, n.Event, n.Payload)
+		p.printLine("%s", DescribePush(n.Topic, n.Event, n.Payload))
 	}
-	opt.OnDisconnect = func(err error) { p.say("* connection lost (%v); looking for another node …", err) }
+	opt.OnDisconnect = func(err error) { p.printLine("* connection lost (%v); looking for another node …", err) }
 
 	opt.OnConnect = func(w client.Connected) {
 		switch {
 		case first:
-			p.say("* connected to %s; help lists the commands", w.Node)
+			p.printLine("* connected to %s; help lists the commands", w.Node)
 		case w.Resumed:
-			p.say("* connected again, to %s; nothing was missed%s", w.Node, exceptions(w.Missed))
+			p.printLine("* connected again, to %s; nothing was missed%s", w.Node, describeMissedTopics(w.Missed))
 		default:
-			p.say("* connected again, to %s, but the session was lost; joining the same topics again", w.Node)
+			p.printLine("* connected again, to %s, but the session was lost; joining the same topics again", w.Node)
 		}
 		first = false
 	}
 
-	opt.OnGap = func(g client.Gap) { p.say("* %s of %s did not come", admin.Plural(g.To-g.From+1, "message"), g.Topic) }
+	opt.OnGap = func(g client.Gap) {
+		p.printLine("* %s of %s did not come", admin.Plural(g.To-g.From+1, "message"), g.Topic)
+	}
 	c, err := client.Dial(ctx, addrs, opt)
 	if err != nil {
 		return LoginError(addrs, err)
@@ -103,7 +105,7 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 
 	p.client = c
 	if topic != "" {
-		p.do(ctx, "join "+topic)
+		p.executeLine(ctx, "join "+topic)
 	}
 
 	lines := ReadLines(ctx, e.Stdin)
@@ -111,21 +113,21 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 		select {
 		case line, ok := <-lines:
 			if !ok {
-				wait.Sleep(ctx, lingering)
+				wait.Sleep(ctx, lingerTime)
 				return nil
 			}
-			if !p.do(ctx, line) {
+			if !p.executeLine(ctx, line) {
 				return nil
 			}
 		case <-c.Done():
-			return Finding(fmt.Errorf("the server ended the session: %w", c.Err()))
+			return ProblemError(fmt.Errorf("the server ended the session: %w", c.Err()))
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-func exceptions(missed map[string]bool) string {
+func describeMissedTopics(missed map[string]bool) string {
 	var topics []string
 	for t, yes := range missed {
 		if yes {
@@ -156,14 +158,14 @@ func ReadLines(ctx context.Context, in io.Reader) <-chan string {
 	return lines
 }
 
-func (p *player) say(format string, args ...any) {
+func (p *terminalPlayer) printLine(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	fmt.Fprintf(PlainWriter{p.out}, format+"\n", args...)
 }
 
-// do executes one line. False: the player wants to stop.
-func (p *player) do(ctx context.Context, line string) bool {
+// executeLine executes one line that the player has typed.
+func (p *terminalPlayer) executeLine(ctx context.Context, line string) (keepRunning bool) {
 	word, args, _ := strings.Cut(strings.TrimSpace(line), " ")
 	args = strings.TrimSpace(args)
 	ctx, cancel := context.WithTimeout(ctx, playTimeout)
@@ -174,117 +176,117 @@ func (p *player) do(ctx context.Context, line string) bool {
 	case "bye", "quit", "exit":
 		return false
 	case "help":
-		p.help()
+		p.printHelp()
 
 	case "join":
 		if !protocol.ValidTopic(args) || args == "" {
-			p.say("join what? for example: join chat:lobby")
+			p.printLine("join what? for example: join chat:lobby")
 			break
 		}
 		if own, err := p.client.Branch(ctx, args); err != nil {
-			p.say("- %v", err)
+			p.printLine("- %v", err)
 		} else {
-			p.call(ctx, own, "join", nil)
+			p.callAndPrintReply(ctx, own, "join", nil)
 		}
 
 	case "call":
-		p.raw(ctx, args)
+		p.executeRawCall(ctx, args)
 	default:
-		p.word(ctx, strings.ToLower(word), args)
+		p.executeGameCommand(ctx, strings.ToLower(word), args)
 	}
 	return true
 }
 
-// raw executes "call TOPIC EVENT {json}".
-func (p *player) raw(ctx context.Context, args string) {
-	parts := strings.SplitN(args, " ", 3)
-	if len(parts) < 2 {
-		p.say(`call what? for example: call echo: anything {"a":1}`)
+// executeRawCall executes "call TOPIC EVENT {json}".
+func (p *terminalPlayer) executeRawCall(ctx context.Context, args string) {
+	fields := strings.SplitN(args, " ", 3)
+	if len(fields) < 2 {
+		p.printLine(`call what? for example: call echo: anything {"a":1}`)
 		return
 	}
 
 	var payload part.Payload
-	if len(parts) == 3 {
-		b, err := protocol.AppendFromJSON(nil, []byte(parts[2]))
+	if len(fields) == 3 {
+		b, err := protocol.AppendFromJSON(nil, []byte(fields[2]))
 		if err != nil {
-			p.say("the payload is not JSON: %v", err)
+			p.printLine("the payload is not JSON: %v", err)
 			return
 		}
 		payload = b
 	}
-	p.call(ctx, parts[0], parts[1], payload)
+	p.callAndPrintReply(ctx, fields[0], fields[1], payload)
 }
 
-func (p *player) word(ctx context.Context, name, args string) {
+func (p *terminalPlayer) executeGameCommand(ctx context.Context, name, args string) {
 	w, ok := p.words[name]
 	if !ok {
-		p.say("there is no command %q; help lists them", Printable(name))
+		p.printLine("there is no command %q; help lists them", Printable(name))
 		return
 	}
 
 	topic := cmp.Or(w.Topic, p.topic)
 	if topic == "" {
-		p.say("join a topic first, for example: join chat:lobby")
+		p.printLine("join a topic first, for example: join chat:lobby")
 		return
 	}
 
 	payload := part.Payload(nil)
 	if w.Parse != nil {
 		var err error
-		if payload, err = w.Parse(args, memory{p, topic}); err != nil {
-			p.say("%s %s: %v", w.Name, w.Usage, err)
+		if payload, err = w.Parse(args, topicMemory{p, topic}); err != nil {
+			p.printLine("%s %s: %v", w.Name, w.Usage, err)
 			return
 		}
 	}
-	p.call(ctx, topic, w.Event, payload)
+	p.callAndPrintReply(ctx, topic, w.Event, payload)
 }
 
-func (p *player) call(ctx context.Context, topic, event string, payload part.Payload) {
+func (p *terminalPlayer) callAndPrintReply(ctx context.Context, topic, event string, payload part.Payload) {
 	answer, err := p.client.Call(ctx, topic, event, payload)
 	if err != nil {
-		p.say("- %v", err)
+		p.printLine("- %v", err)
 		return
 	}
-	p.remember("reply", topic, event, answer)
+	p.recordLastPayload("reply", topic, event, answer)
 	if event == "join" {
 		p.topic = topic
 	}
-	p.say("+ %s", JSONOf(answer))
+	p.printLine("+ %s", JSONOf(answer))
 }
 
-func (p *player) help() {
-	p.say("%-32s %s", "join TOPIC", "enter a room, such as chat:lobby or trivia:demo")
+func (p *terminalPlayer) printHelp() {
+	p.printLine("%-32s %s", "join TOPIC", "enter a room, such as chat:lobby or trivia:demo")
 	for _, name := range slices.Sorted(maps.Keys(p.words)) {
 		w := p.words[name]
-		p.say("%-32s %s", strings.TrimSpace(w.Name+" "+w.Usage), w.Help)
+		p.printLine("%-32s %s", strings.TrimSpace(w.Name+" "+w.Usage), w.Help)
 	}
-	p.say("%-32s %s", "call TOPIC EVENT {json}", "anything else")
-	p.say("%-32s %s", "bye", "leave")
+	p.printLine("%-32s %s", "call TOPIC EVENT {json}", "anything else")
+	p.printLine("%-32s %s", "bye", "leave")
 }
 
-// maxMemory limits how many events are remembered, over all topics.
-const maxMemory = 1024
+// maxLastPayloads limits how many events are remembered, over all topics.
+const maxLastPayloads = 1024
 
-func (p *player) remember(kind, topic, event string, payload part.Payload) {
+func (p *terminalPlayer) recordLastPayload(kind, topic, event string, payload part.Payload) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.mem) >= maxMemory {
-		clear(p.mem)
+	if len(p.lastPayloads) >= maxLastPayloads {
+		clear(p.lastPayloads)
 	}
-	p.mem[kind+" "+topic+" "+event] = payload
+	p.lastPayloads[kind+" "+topic+" "+event] = payload
 }
 
-// memory gives a game's commands access to what their topic has sent.
-type memory struct {
-	player *player
+// topicMemory gives a game's commands access to what their topic has sent.
+type topicMemory struct {
+	player *terminalPlayer
 	topic  string
 }
 
-func (m memory) get(kind, event string) part.Payload {
+func (m topicMemory) lastPayload(kind, event string) part.Payload {
 	m.player.mu.Lock()
 	defer m.player.mu.Unlock()
-	return m.player.mem[kind+" "+m.topic+" "+event]
+	return m.player.lastPayloads[kind+" "+m.topic+" "+event]
 }
 
-func (m memory) Pushed(event string) part.Payload  { return m.get("push", event) }
-func (m memory) Replied(event string) part.Payload { return m.get("reply", event) }
+func (m topicMemory) Pushed(event string) part.Payload  { return m.lastPayload("push", event) }
+func (m topicMemory) Replied(event string) part.Payload { return m.lastPayload("reply", event) }

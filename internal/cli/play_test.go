@@ -91,7 +91,7 @@ func TestPlayCannotConnect(t *testing.T) {
 func TestABridgeReadsItsTokenForEachLogin(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	testkit.Must(t, os.WriteFile(file, []byte("old"), 0o600))
-	shore, err := shoreOf(&Login{tokenFile: file})
+	shore, err := endpointFromLogin(&Login{tokenFile: file})
 	testkit.Must(t, err)
 	testkit.Must(t, os.WriteFile(file, []byte("new"), 0o600))
 	if token, err := shore.Options.Tokens(t.Context()); token != "new" || shore.Options.Token != "" {

@@ -25,10 +25,10 @@ func newPlayers(e *Env) *cobra.Command {
 	cursor := cmd.Flags().String("cursor", "", "begin after this `CURSOR`, as the last page gave it")
 	limit := cmd.Flags().Int("limit", 100, "rows a page, at most 1000")
 	all := cmd.Flags().Bool("all", false, "all pages")
-	ask := func(a *api, ctx context.Context, _ string) (admin.PlayersPage, error) {
+	ask := func(a *adminClient, ctx context.Context, _ string) (admin.PlayersPage, error) {
 		sum := admin.PlayersPage{Players: []admin.PlayerRow{}, Cursor: *cursor}
 		if *limit < 1 || *limit > 1000 {
-			return sum, Usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
+			return sum, UsageError(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
 		}
 		for more := true; more; more = *all && sum.Cursor != "" {
 			page, err := a.Players(ctx, sum.Cursor, *limit)
@@ -41,16 +41,16 @@ func newPlayers(e *Env) *cobra.Command {
 		}
 		return sum, nil
 	}
-	return looking(e, cmd, ask, printPlayers)
+	return queryCommand(e, cmd, ask, printPlayers)
 }
 
 func printPlayers(out io.Writer, page admin.PlayersPage) {
 	rows := make([]string, 0, len(page.Players))
 	for _, p := range page.Players {
-		rows = append(rows, Cells("%s\t%s\t%s\t%d", p.Player, p.Owner, cmp.Or(p.Gateway, "(away)"), p.Topics))
+		rows = append(rows, FormatRow("%s\t%s\t%s\t%d", p.Player, p.Owner, cmp.Or(p.Gateway, "(away)"), p.Topics))
 	}
 
-	Columns(out, "PLAYER\tOWNER\tGATEWAY\tTOPICS", rows)
+	PrintColumns(out, "PLAYER\tOWNER\tGATEWAY\tTOPICS", rows)
 	for _, e := range page.Errors {
 		fmt.Fprintln(out, "incomplete:", Printable(e))
 	}
@@ -64,31 +64,32 @@ func newPlayer(e *Env) *cobra.Command {
 		Use:   "player ID",
 		Short: "One player",
 		Long:  "Shows where a player lives and is connected, what waits in the mailbox, the last refs and the topics.",
-		Args:  Exactly,
+		Args:  ArgsFromUsage,
 	}
 
-	return looking(e, cmd, (*api).Player, func(out io.Writer, p admin.Player) {
+	return queryCommand(e, cmd, (*adminClient).Player, func(out io.Writer, p admin.Player) {
 		refs := make([]string, len(p.Refs))
 		for i, r := range p.Refs {
 			refs[i] = strconv.FormatUint(r, 10)
 		}
-		rows := []string{Cells("owner\t%s", nobody(p.Owner)), Cells("copies\t%s", nobody(p.Copies...)),
-			Cells("gateway\t%s", p.Gateway), Cells("session\t%s…", p.Session), Cells("mailbox\t%d", p.Mailbox),
-			Cells("last refs\t%s", strings.Join(refs, " ")), Cells("topics\t%s", strings.Join(p.Topics, " "))}
+		rows := []string{FormatRow("owner\t%s", formatNodes(p.Owner)), FormatRow("copies\t%s", formatNodes(p.Copies...)),
+			FormatRow("gateway\t%s", p.Gateway), FormatRow("session\t%s…", p.Session), FormatRow("mailbox\t%d", p.Mailbox),
+			FormatRow("last refs\t%s", strings.Join(refs, " ")), FormatRow("topics\t%s", strings.Join(p.Topics, " "))}
 		for _, command := range p.Commands {
-			rows = append(rows, Cells("command\t%s", command))
+			rows = append(rows, FormatRow("command\t%s", command))
 		}
-		Columns(out, Cells("player\t%s", p.Player), rows)
+		PrintColumns(out, FormatRow("player\t%s", p.Player), rows)
 	})
 }
 
 func newKick(e *Env) *cobra.Command {
-	return change(e, "kick PLAYER", "End a player's session", "Ends the session: the player leaves all topics, the socket gets GOAWAY kicked.",
+	return postCommand(e, "kick PLAYER", "End a player's session",
+		"Ends the session: the player leaves all topics, the socket gets GOAWAY kicked.",
 		(*admin.Client).Kick)
 }
 
 func newErase(e *Env) *cobra.Command {
-	return change(e, "erase PLAYER", "Delete a player for good",
+	return postCommand(e, "erase PLAYER", "Delete a player for good",
 		`Ends the player's session, and deletes the account from memory, copies and store. It needs the role admin, and is logged.
 It is refused while money of the player is on its way. Backups, and what rooms have kept of the player, do not change.`,
 		(*admin.Client).Erase)
@@ -106,7 +107,7 @@ func newState(e *Env) *cobra.Command {
 		Args: cobra.RangeArgs(1, 2),
 	}
 
-	a := addAPI(cmd, e)
+	a := addAdminClient(cmd, e)
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		var state any
 		var err error
@@ -126,15 +127,15 @@ func newState(e *Env) *cobra.Command {
 }
 
 func newClose(e *Env) *cobra.Command {
-	return change(e, "close TOPIC", "Close a room",
+	return postCommand(e, "close TOPIC", "Close a room",
 		"Ends a room such as chat:lobby: its members leave it. Its state and timers stay: end a show on the host's page.",
 		(*admin.Client).CloseRoom)
 }
 
-// change returns a command that sends one POST request.
-func change(e *Env, use, short, long string, send func(*admin.Client, context.Context, string) error) *cobra.Command {
-	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: Exactly}
-	a := addAPI(cmd, e)
+// postCommand returns a command that sends one POST request.
+func postCommand(e *Env, use, short, long string, send func(*admin.Client, context.Context, string) error) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: ArgsFromUsage}
+	a := addAdminClient(cmd, e)
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		return send(&a.Client, cmd.Context(), args[0])
 	})

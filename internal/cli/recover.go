@@ -13,8 +13,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// recoverWait is how long gamed recover waits for the new cluster. A database's claim must have stood still for 15 s first.
-const recoverWait = 45 * time.Second
+// recoverTimeout is how long gamed recover waits for the new cluster. A database's claim must have stood still for 15 s first.
+const recoverTimeout = 45 * time.Second
 
 func newRecover(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
@@ -30,7 +30,7 @@ with an empty data directory.`,
 		Args: cobra.NoArgs,
 	}
 
-	a := addAPI(cmd, e)
+	a := addAdminClient(cmd, e)
 	isSure := cmd.Flags().Bool("yes", false, "do not ask")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
 		plan, err := a.Recovery(ctx)
@@ -38,9 +38,9 @@ with an empty data directory.`,
 			return err
 		}
 		fmt.Fprintf(e.Stdout, "These nodes go on:      %s\nThese are given up:     %s\nWhat can be lost:       %s\n",
-			Printable(nobody(plan.Staying...)), Printable(nobody(plan.GivenUp...)), Printable(plan.Loss))
-		if !*isSure && !confirms(ctx, e) {
-			return Finding(errors.New("nothing was changed: answer yes, or add --yes"))
+			Printable(formatNodes(plan.Staying...)), Printable(formatNodes(plan.GivenUp...)), Printable(plan.Loss))
+		if !*isSure && !confirmRecovery(ctx, e) {
+			return ProblemError(errors.New("nothing was changed: answer yes, or add --yes"))
 		}
 		if err := a.Recover(ctx); err != nil {
 			return err
@@ -50,7 +50,7 @@ with an empty data directory.`,
 	return cmd
 }
 
-func confirms(ctx context.Context, e *Env) bool {
+func confirmRecovery(ctx context.Context, e *Env) bool {
 	fmt.Fprint(e.Stderr, "Are the other nodes switched off for good? Type yes to recover: ")
 	select {
 	case line := <-ReadLines(ctx, e.Stdin): // without input, the answer is no
@@ -60,16 +60,16 @@ func confirms(ctx context.Context, e *Env) bool {
 	}
 }
 
-func awaitRecovery(ctx context.Context, e *Env, a *api) error {
+func awaitRecovery(ctx context.Context, e *Env, a *adminClient) error {
 	fmt.Fprintln(e.Stderr, "waiting for the new cluster")
 	hasRecovered := func() bool {
 		_, refusal := a.Recovery(ctx) // it is refused when there is a majority
 		r, err := a.Ready(ctx)
 		return refusal != nil && err == nil && r.Ready
 	}
-	if !wait.Within(ctx, recoverWait, hasRecovered) {
-		late := fmt.Errorf("the node does not serve after %v: gamed health says what it waits for", recoverWait)
-		return cmp.Or(context.Cause(ctx), Finding(late))
+	if !wait.Within(ctx, recoverTimeout, hasRecovered) {
+		late := fmt.Errorf("the node does not serve after %v: gamed health says what it waits for", recoverTimeout)
+		return cmp.Or(context.Cause(ctx), ProblemError(late))
 	}
 
 	fmt.Fprintln(e.Stdout, "✓ recovered; now see gamed check")

@@ -29,8 +29,8 @@ type Server interface {
 	Addrs() node.Addrs
 }
 
-// firstLine is the first line that `gamed serve` prints.
-type firstLine struct {
+// readyLine is the first line that `gamed serve` prints.
+type readyLine struct {
 	Ready bool `json:"ready"`
 	node.Addrs
 }
@@ -83,23 +83,23 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 	cfg := l.Config
 	cfg.Node = cfg.NodeName()
 	level := new(slog.LevelVar)
-	level.Set(LogLevel(cfg.LogLevel))
+	level.Set(ParseLogLevel(cfg.LogLevel))
 	log := NewLogger(e.Stderr, cfg.LogFormat, level)
 
-	if e.start == nil {
-		e.start = func(o node.Options) (Server, error) { return node.New(o) }
+	if e.newServer == nil {
+		e.newServer = func(o node.Options) (Server, error) { return node.New(o) }
 	}
 
 	options := e.NodeOptions(cfg, log)
 	options.LogDropped = errs.Dropped
-	n, err := e.start(options)
+	n, err := e.newServer(options)
 	if err != nil {
-		return Usage(err)
+		return UsageError(err)
 	}
 	if n := listener.MaxFiles(); n > 0 { // each player's connection needs one
 		log.Info("limits", "open_files", n, "pid", os.Getpid())
 	}
-	if err := PrintJSON(out, firstLine{true, n.Addrs()}); err != nil {
+	if err := PrintJSON(out, readyLine{true, n.Addrs()}); err != nil {
 		n.Kill()
 		return err
 	}
@@ -109,40 +109,40 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
-	stopping := false
+	isStopping := false
 	for {
 		select {
 		case err := <-done:
 			switch {
 			case err == nil:
 				return nil
-			case stopping:
-				return Finding(fmt.Errorf("stopped before everything was moved: %w", err))
+			case isStopping:
+				return ProblemError(fmt.Errorf("stopped before everything was moved: %w", err))
 			case errors.Is(err, cluster.ErrDuplicate):
-				return Usage(err)
+				return UsageError(err)
 			}
-			return Finding(err)
+			return ProblemError(err)
 
 		case s := <-e.Signals:
 			switch {
-			case s == syscall.SIGHUP && !closed(e.Stdout):
-				reload(log, level, in, l)
+			case s == syscall.SIGHUP && !isClosedTerminal(e.Stdout):
+				reloadSettings(log, level, in, l)
 				_ = n.Reload() // errors have been logged
-			case stopping:
+			case isStopping:
 				log.Warn("stopping now", "signal", s.String())
 				n.Kill()
-				return Finding(errors.New("stopped at once: a second signal came before everything was moved"))
+				return ProblemError(errors.New("stopped at once: a second signal came before everything was moved"))
 			default:
 				log.Info("stopping", "signal", s.String(), "drain_timeout", cfg.DrainTimeout)
-				stopping = true
+				isStopping = true
 				cancel()
 			}
 		}
 	}
 }
 
-// reload reads the settings again. The log names changed settings that need a restart.
-func reload(log *slog.Logger, level *slog.LevelVar, in config.Input, l *config.Loaded) {
+// reloadSettings reads the settings again. The log names changed settings that need a restart.
+func reloadSettings(log *slog.Logger, level *slog.LevelVar, in config.Input, l *config.Loaded) {
 	fresh, err := config.Load(in)
 	if err != nil {
 		log.Error("settings not read again", "err", err)
@@ -156,12 +156,12 @@ func reload(log *slog.Logger, level *slog.LevelVar, in config.Input, l *config.L
 		}
 	}
 
-	level.Set(LogLevel(fresh.LogLevel))
+	level.Set(ParseLogLevel(fresh.LogLevel))
 	log.Info("settings read again", "log_level", fresh.LogLevel, "need_restart", restart)
 }
 
-// LogLevel parses the value of --log-level.
-func LogLevel(name string) (l slog.Level) {
+// ParseLogLevel parses the value of --log-level.
+func ParseLogLevel(name string) (l slog.Level) {
 	_ = l.UnmarshalText([]byte(name)) // package config has checked the name; after an error it is info
 	return l
 }

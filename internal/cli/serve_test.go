@@ -55,7 +55,7 @@ func (p *puppet) Run(ctx context.Context) error {
 func serving(t *testing.T, p *puppet, args ...string) (tm *terminal, code chan int) {
 	t.Helper()
 	tm = newTerminal()
-	tm.start = p.start
+	tm.newServer = p.start
 	code = make(chan int, 1)
 	go func() { code <- tm.run(args...) }()
 	testkit.Await(t, "the ready line", func() bool { return strings.Contains(tm.out.String(), "\n") })
@@ -99,16 +99,16 @@ func TestHowServeEnds(t *testing.T) {
 		{"not drained in time", func(p *puppet, tm *terminal) {
 			p.drain = func() error { return errors.New("3 players left") }
 			tm.signals <- syscall.SIGTERM
-		}, exitFinding, "3 players left"},
+		}, exitProblem, "3 players left"},
 		{"two signals", func(p *puppet, tm *terminal) {
 			p.drain = func() error { <-p.killed; return nil }
 			tm.signals <- syscall.SIGTERM
 			tm.signals <- syscall.SIGTERM
-		}, exitFinding, "stopped at once"},
+		}, exitProblem, "stopped at once"},
 		{"duplicate name", func(p *puppet, tm *terminal) {
 			p.fail <- fmt.Errorf("%w: a is at 127.0.0.1:9", cluster.ErrDuplicate)
 		}, exitUsage, "a is at 127.0.0.1:9"},
-		{"failed", func(p *puppet, tm *terminal) { p.fail <- errors.New("mesh broke") }, exitFinding, "mesh broke"},
+		{"failed", func(p *puppet, tm *terminal) { p.fail <- errors.New("mesh broke") }, exitProblem, "mesh broke"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p := newPuppet()

@@ -28,9 +28,9 @@ type storeCommand struct {
 	force        bool
 	roles        []string
 
-	store store.Store
-	log   *files.Log         // nil: the store is a database
-	held  shard.PartitionSet // the partitions that the store has whole. A data directory may have old states of others
+	store          store.Store
+	raftLog        *files.Log         // nil: the store is a database
+	heldPartitions shard.PartitionSet // the partitions that the store has completely. A data directory may have old states of others
 }
 
 func newStore(e *Env) *cobra.Command {
@@ -45,14 +45,14 @@ state of each entity, in whatever order the exports come.`,
 		Example: `  gamed store check --data-dir /var/lib/gamed
   gamed store export --store postgres://gamed@db/gamed | zstd >backup.jsonl.zst
   zstdcat backup.jsonl.zst | gamed store import --data-dir /var/lib/gamed`,
-		Args: NoSuchCommand,
+		Args: RejectUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 
 	c := addStoreFlags(cmd, e)
-	sub := func(use, short, long string, needs access, run func(context.Context) error) *cobra.Command {
+	sub := func(use, short, long string, needs storeAccess, run func(context.Context) error) *cobra.Command {
 		sub := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.NoArgs}
-		sub.RunE = e.Interruptible(func(ctx context.Context, _ []string) error { return c.with(ctx, run, needs) })
+		sub.RunE = e.Interruptible(func(ctx context.Context, _ []string) error { return c.withOpenStore(ctx, run, needs) })
 		cmd.AddCommand(sub)
 		return sub
 	}
@@ -60,76 +60,78 @@ state of each entity, in whatever order the exports come.`,
 	sub("check", "Read every record and compare its checksum (exit code 1 when some are damaged)",
 		`Reads everything and names what is damaged. The bytes of damaged records stay in the store.
 In a cluster with files, start that node with an empty directory: the others fill it. Otherwise see docs/operating/state.md.`,
-		reads, c.check)
+		accessRead, c.reportDamagedRecords)
 	sub("export", "Write all records to standard output, one JSON object a line",
 		`Each line has key, partition, term, count and state (base64), which import reads, and the
-games' parts in readable form, for people. Progress goes to standard error.`, reads, c.export)
+games' parts in readable form, for people. Progress goes to standard error.`, accessRead, c.exportRecords)
 	sub("import", "Read records from standard input, as export writes them",
 		`An import makes a new cluster, so stop all nodes first. With files, import into one empty data directory, and start
 the other nodes with empty ones: they are filled. An entity that the store has already stays, unless --force is given.`,
-		writes, c.importLines).Flags().BoolVar(&c.force, "force", false, "replace entities that the store has already")
+		accessWrite, c.importFromStdin).Flags().BoolVar(&c.force, "force", false, "replace entities that the store has already")
 
 	sub("migrate", "Create the tables in a database, and give the nodes' role its rights",
 		`Run it as the database's owner, if the nodes' role may not create tables. It changes nothing that is there already:
 
   gamed store migrate --store postgres://owner@db/gamed --grant gamed_nodes`,
-		writesDatabase, c.migrate).Flags().StringArrayVar(&c.roles, "grant", nil, "give this `ROLE` the least rights that a node needs")
+		accessWriteDatabase, c.migrateDatabase).Flags().StringArrayVar(&c.roles, "grant", nil,
+		"give this `ROLE` the least rights that a node needs")
 	return cmd
 }
 
-// access says what a command does with the store.
-type access uint8
+// storeAccess says what a command does with the store.
+type storeAccess uint8
 
 const (
-	reads access = iota
-	writes
-	writesDatabase
+	accessRead storeAccess = iota
+	accessWrite
+	accessWriteDatabase
 )
 
-// with opens the store, calls run and closes the store.
-func (c *storeCommand) with(ctx context.Context, run func(context.Context) error, needs access) (err error) {
+// withOpenStore opens the store, calls run and closes the store.
+func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Context) error, access storeAccess) (err error) {
 	if c.url == "" && c.dataDir == "" {
 		c.url, c.dataDir = c.env.getenv("GAMED_STORE"), c.env.getenv("GAMED_DATA_DIR")
 	}
 	for p := range uint16(shard.Partitions) {
-		c.held.Add(p)
+		c.heldPartitions.Add(p)
 	}
 
 	switch {
-	case store.IsDatabase(c.url) && needs == reads:
+	case store.IsDatabase(c.url) && access == accessRead:
 		c.store, err = postgres.OpenReadOnly(c.url)
 	case store.IsDatabase(c.url):
 		c.store, err = postgres.Open(c.url)
-	case needs == writesDatabase:
-		return Usage(errors.New("which database? give --store postgres://…"))
+	case access == accessWriteDatabase:
+		return UsageError(errors.New("which database? give --store postgres://…"))
 	case c.dataDir != "":
-		err = c.openFiles(needs == reads) // a command that only reads creates nothing, so a typing error gives no empty backup
+		err = c.openFileStore(access == accessRead) // a command that only reads creates nothing, so a typing error gives no empty backup
 	default:
-		return Usage(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
+		return UsageError(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
 	}
 
-	if c.log != nil {
-		defer c.log.Close()
+	if c.raftLog != nil {
+		defer c.raftLog.Close()
 	}
 	if err != nil {
-		return Unreachable(err)
+		return UnreachableError(err)
 	}
 	return errors.Join(run(ctx), c.store.Close())
 }
 
-func (c *storeCommand) openFiles(readOnly bool) (err error) {
-	if c.log, err = files.OpenLog(c.dataDir, readOnly); err != nil && !errors.Is(err, fs.ErrNotExist) { // entities can be read without a log
+func (c *storeCommand) openFileStore(readOnly bool) (err error) {
+	c.raftLog, err = files.OpenLog(c.dataDir, readOnly)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // entities can be read without a log
 		return err
 	}
 
-	if c.log != nil && len(c.log.Read()) > 0 {
-		t, member, err := consensus.ReadLog(c.log.Read())
+	if c.raftLog != nil && len(c.raftLog.Read()) > 0 {
+		t, member, err := consensus.ReadLog(c.raftLog.Read())
 		if err != nil {
 			return fmt.Errorf("data directory %s: %w", c.dataDir, err)
 		}
-		for p, line := range &t.Assignments {
-			if !slices.ContainsFunc(line.Replicas, func(s shard.Replica) bool { return s.Member == member && s.IsHolder() }) {
-				c.held.Remove(uint16(p))
+		for p, assignment := range &t.Assignments {
+			if !slices.ContainsFunc(assignment.Replicas, func(s shard.Replica) bool { return s.Member == member && s.IsHolder() }) {
+				c.heldPartitions.Remove(uint16(p))
 			}
 		}
 	}
@@ -146,58 +148,58 @@ func addStoreFlags(cmd *cobra.Command, e *Env) *storeCommand {
 	return c
 }
 
-func (c *storeCommand) migrate(ctx context.Context) error {
+func (c *storeCommand) migrateDatabase(ctx context.Context) error {
 	if err := c.store.(*postgres.Store).Migrate(ctx, c.roles); err != nil {
-		return Unreachable(err)
+		return UnreachableError(err)
 	}
 	_, err := fmt.Fprintln(c.env.Stdout, "✓ the tables are up to date")
 	return err
 }
 
-// scan calls each for all entities of the partitions that the store holds, as they are at one moment.
-func (c *storeCommand) scan(ctx context.Context, each func(r store.Record, damage error) error) error {
-	now, err := c.store.Snapshot(ctx)
+// forEachRecord calls visit for all entities of the partitions that the store holds, as they are at one moment.
+func (c *storeCommand) forEachRecord(ctx context.Context, visit func(r store.Record, damage error) error) error {
+	snapshot, err := c.store.Snapshot(ctx)
 	if err != nil {
-		return Unreachable(err)
+		return UnreachableError(err)
 	}
-	defer now.Close()
+	defer snapshot.Close()
 
-	for p := range c.held.All {
-		if err := now.Scan(ctx, p, each); err != nil {
-			return Unreachable(fmt.Errorf("read partition %d: %w", p, err))
+	for p := range c.heldPartitions.All {
+		if err := snapshot.Scan(ctx, p, visit); err != nil {
+			return UnreachableError(fmt.Errorf("read partition %d: %w", p, err))
 		}
 	}
 	return nil
 }
 
-// counter shows the progress on standard error, once a second.
-type counter struct {
-	out   io.Writer
-	what  string
-	count int
-	next  time.Time
+// progressCounter shows the progress on standard error, once a second.
+type progressCounter struct {
+	out          io.Writer
+	label        string
+	count        int
+	nextReportAt time.Time
 }
 
-func (c *counter) add() {
+func (c *progressCounter) incrementAndReport() {
 	c.count++
-	if c.count%256 == 0 && time.Now().After(c.next) {
-		c.next = time.Now().Add(time.Second)
-		_, _ = fmt.Fprintf(c.out, "%d %s\n", c.count, c.what) // an error only means that nobody reads it
+	if c.count%256 == 0 && time.Now().After(c.nextReportAt) {
+		c.nextReportAt = time.Now().Add(time.Second)
+		_, _ = fmt.Fprintf(c.out, "%d %s\n", c.count, c.label) // an error only means that nobody reads it
 	}
 }
 
-// check reads all records and reports the damaged ones.
-func (c *storeCommand) check(ctx context.Context) error {
-	seen := counter{out: c.env.Stderr, what: "records read"}
+// reportDamagedRecords reads all records and reports the damaged ones.
+func (c *storeCommand) reportDamagedRecords(ctx context.Context) error {
+	seen := progressCounter{out: c.env.Stderr, label: "records read"}
 	damaged := 0
 	size := 0
-	err := c.scan(ctx, func(r store.Record, damage error) (err error) {
+	err := c.forEachRecord(ctx, func(r store.Record, damage error) (err error) {
 		if damage != nil {
 			damaged++
 			_, err = fmt.Fprintf(c.env.Stdout, "✗ %s is damaged\n", Printable(r.Key))
 			return err
 		}
-		seen.add()
+		seen.incrementAndReport()
 		size += r.Sections.Change().Len()
 		return nil
 	})
@@ -206,7 +208,7 @@ func (c *storeCommand) check(ctx context.Context) error {
 	case err != nil:
 		return err
 	case damaged > 0:
-		return Finding(fmt.Errorf("%d records are damaged, %d are well: %s", damaged, seen.count, c.repairAdvice()))
+		return ProblemError(fmt.Errorf("%d records are damaged, %d are well: %s", damaged, seen.count, c.repairAdvice()))
 	}
 
 	_, err = fmt.Fprintf(c.env.Stdout, "✓ %d records, %d bytes\n", seen.count, size)
@@ -214,25 +216,25 @@ func (c *storeCommand) check(ctx context.Context) error {
 }
 
 func (c *storeCommand) repairAdvice() string {
-	if c.log == nil {
+	if c.raftLog == nil {
 		return "replace the damaged ones from a backup with gamed store import --force"
 	}
 	return "if other nodes have copies, start this one with an empty directory. Otherwise export what is left, and import it into an empty " +
 		"directory, together with the damaged ones from a backup"
 }
 
-// export writes all records as lines of JSON.
-func (c *storeCommand) export(ctx context.Context) error {
+// exportRecords writes all records as lines of JSON.
+func (c *storeCommand) exportRecords(ctx context.Context) error {
 	out := bufio.NewWriterSize(c.env.Stdout, 1<<16)
 	enc := json.NewEncoder(out)
-	done := counter{out: c.env.Stderr, what: "records exported"}
+	done := progressCounter{out: c.env.Stderr, label: "records exported"}
 	damaged := 0
-	err := c.scan(ctx, func(r store.Record, damage error) error {
+	err := c.forEachRecord(ctx, func(r store.Record, damage error) error {
 		if damage != nil {
 			damaged++
 			return nil
 		}
-		done.add()
+		done.incrementAndReport()
 		line := archive.LineOf(r)
 		line.Parts = archive.Readable(r.Sections)
 		return enc.Encode(line)
@@ -243,7 +245,7 @@ func (c *storeCommand) export(ctx context.Context) error {
 
 	fmt.Fprintf(c.env.Stderr, "%d records exported\n", done.count)
 	if damaged > 0 {
-		return Finding(fmt.Errorf("%d damaged records are left out (see gamed store check)", damaged))
+		return ProblemError(fmt.Errorf("%d damaged records are left out (see gamed store check)", damaged))
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func TestStoreCommands(t *testing.T) {
 		t.Fatalf("exported %q", backup)
 	}
 	runStore(t, exitOK, exportLine("player/ann", 5, 9, storedState("newer")), "import", "--data-dir", to)
-	runStore(t, exitFinding, backup, "import", "--data-dir", to)
+	runStore(t, exitProblem, backup, "import", "--data-dir", to)
 	if got := runStore(t, exitOK, "", "check", "--data-dir", to); !strings.Contains(got, "2 records") ||
 		stateOf(t, to, "player/ann") != "newer" {
 		t.Errorf("a record was replaced without --force, or the other is missing: %s", got)
@@ -36,7 +36,7 @@ func TestStoreCommands(t *testing.T) {
 	if got := stateOf(t, to, "player/ann"); got != "from the backup" {
 		t.Errorf("restored %q", got)
 	}
-	runStore(t, exitFinding, "{\"key\":\"player/ann\"}\n", "import", "--data-dir", from+"/new")
+	runStore(t, exitProblem, "{\"key\":\"player/ann\"}\n", "import", "--data-dir", from+"/new")
 	runStore(t, exitUsage, "", "check")
 }
 
@@ -75,7 +75,7 @@ func TestImportStopsAtABadLine(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			runStore(t, exitFinding, good+bad, "import", "--data-dir", dir)
+			runStore(t, exitProblem, good+bad, "import", "--data-dir", dir)
 			if got := stateOf(t, dir, ann); got != "newest" {
 				t.Errorf("imported %q", got)
 			}

@@ -35,12 +35,15 @@ With --dispatch per-player only workers that are something to look at are shown.
 		Args: cobra.NoArgs,
 	}
 
-	ask := func(a *api, ctx context.Context, _ string) (admin.Supervision, error) { return a.Supervision(ctx) }
-	return judging(e, cmd, ask, printSupervision, func(s admin.Supervision) bool { return troubled(s) && !cmd.Flags().Changed("watch") })
+	ask := func(a *adminClient, ctx context.Context, _ string) (admin.Supervision, error) {
+		return a.Supervision(ctx)
+	}
+	return checkCommand(e, cmd, ask, printSupervision,
+		func(s admin.Supervision) bool { return needsAttention(s) && !cmd.Flags().Changed("watch") })
 }
 
-// troubled reports whether a worker is stuck, an entity is in quarantine, or a node does not answer.
-func troubled(s admin.Supervision) bool {
+// needsAttention reports whether a worker is stuck, an entity is in quarantine, or a node does not answer.
+func needsAttention(s admin.Supervision) bool {
 	isStuck := func(w admin.SupervisedWorker) bool { return w.State != "fine" && w.State != "slow" }
 	return slices.ContainsFunc(s.Nodes, func(n admin.SupervisedNode) bool {
 		return n.Error != "" || len(n.Quarantined) > 0 || slices.ContainsFunc(n.Workers, isStuck)
@@ -51,26 +54,26 @@ func printSupervision(out io.Writer, s admin.Supervision) {
 	var rows []string
 	for _, n := range s.Nodes {
 		if n.Error != "" {
-			rows = append(rows, Cells("%s\tdoes not answer: %s", n.Node, n.Error))
+			rows = append(rows, FormatRow("%s\tdoes not answer: %s", n.Node, n.Error))
 			continue
 		}
 
-		rows = append(rows, Cells("%s\t%s\t%d\t\t\t%d dead letters, %d quarantines so far", n.Node, n.Dispatch, n.Entities, n.DeadLetters,
+		rows = append(rows, FormatRow("%s\t%s\t%d\t\t\t%d dead letters, %d quarantines so far", n.Node, n.Dispatch, n.Entities, n.DeadLetters,
 			n.Quarantines))
 		for _, w := range n.Workers {
-			with := ""
+			running := ""
 			if w.RunningMS > 0 {
-				with = fmt.Sprintf("%s (%s) for %v", w.Key, w.What, (time.Duration(w.RunningMS) * time.Millisecond).Round(10*time.Millisecond))
+				running = fmt.Sprintf("%s (%s) for %v", w.Key, w.What, (time.Duration(w.RunningMS) * time.Millisecond).Round(10*time.Millisecond))
 			}
-			rows = append(rows, Cells("  worker %s\t%s\t%d\t%d\t%d\t%s", w.Worker, w.State, w.Entities, w.Mailbox, w.Restarts, with))
+			rows = append(rows, FormatRow("  worker %s\t%s\t%d\t%d\t%d\t%s", w.Worker, w.State, w.Entities, w.Mailbox, w.Restarts, running))
 		}
 
 		for _, q := range n.Quarantined {
-			rows = append(rows, Cells("  %s\tquarantined\t\t\t\tfor another %v", q.Key,
+			rows = append(rows, FormatRow("  %s\tquarantined\t\t\t\tfor another %v", q.Key,
 				(time.Duration(q.LeftMS)*time.Millisecond).Round(100*time.Millisecond)))
 		}
 	}
-	Columns(out, "NODE\tSTATE\tENTITIES\tMAILBOX\tRESTARTS\tWITH", rows)
+	PrintColumns(out, "NODE\tSTATE\tENTITIES\tMAILBOX\tRESTARTS\tWITH", rows)
 }
 
 func newDeadLetters(e *Env) *cobra.Command {
@@ -89,25 +92,26 @@ The others made a handler panic, and changed nothing. Each node keeps its last 1
 		Args: cobra.MaximumNArgs(1),
 	}
 
-	a := addAPI(cmd, e)
+	a := addAdminClient(cmd, e)
 	o := AddOutput(cmd)
 	limit := cmd.Flags().Int("limit", 100, "rows, at most 1000")
 
 	cmd.AddCommand(
-		change(e, "retry ID", "Send a dead letter again", "If the receiver refuses it again, it is listed with a new id.",
+		postCommand(e, "retry ID", "Send a dead letter again", "If the receiver refuses it again, it is listed with a new id.",
 			(*admin.Client).RetryLetter),
-		change(e, "drop ID", "Give up a letter", `A dead letter is deleted for good, with the money in it. It needs the role admin, and is logged.
+		postCommand(e, "drop ID", "Give up a letter",
+			`A dead letter is deleted for good, with the money in it. It needs the role admin, and is logged.
 A message that waits is refused instead: it returns to its sender's handler, or becomes a dead letter.`, (*admin.Client).DropLetter))
 
 	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
 		if *limit < 1 || *limit > 1000 {
-			return Usage(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
+			return UsageError(fmt.Errorf("--limit %d: want 1 to 1000", *limit))
 		}
 		page, err := a.DeadLetters(cmd.Context(), strings.Join(args, ""), *limit)
 		if err != nil {
 			return err
 		}
-		return o.print(e.Stdout, page, func(out io.Writer) { printDeadLetters(out, page) })
+		return o.printJSONOrText(e.Stdout, page, func(out io.Writer) { printDeadLetters(out, page) })
 	})
 	return cmd
 }
@@ -115,18 +119,18 @@ A message that waits is refused instead: it returns to its sender's handler, or 
 func printDeadLetters(out io.Writer, page admin.DeadLettersPage) {
 	rows := make([]string, 0, len(page.DeadLetters))
 	for _, l := range page.DeadLetters {
-		banned := ""
+		quarantine := ""
 		if l.Quarantined != nil {
-			banned = "for " + l.Quarantined.Sub(l.Time).Round(time.Second).String()
+			quarantine = "for " + l.Quarantined.Sub(l.Time).Round(time.Second).String()
 		}
 		if l.IsWaiting {
 			l.Cause = "waits: " + l.Cause
 		}
-		rows = append(rows, Cells("%s\t%s\t%s\t%s\t%d\t%s\t%s", l.Time.Local().Format(time.DateTime), l.Node, cmp.Or(l.ID, l.Key), l.What,
-			l.Bytes, banned, l.Cause))
+		rows = append(rows, FormatRow("%s\t%s\t%s\t%s\t%d\t%s\t%s", l.Time.Local().Format(time.DateTime), l.Node, cmp.Or(l.ID, l.Key), l.What,
+			l.Bytes, quarantine, l.Cause))
 	}
 
-	Columns(out, "TIME\tNODE\tKEY OR ID\tWHAT\tBYTES\tQUARANTINED\tCAUSE", rows)
+	PrintColumns(out, "TIME\tNODE\tKEY OR ID\tWHAT\tBYTES\tQUARANTINED\tCAUSE", rows)
 	if page.Total > uint64(len(rows)) {
 		fmt.Fprintf(out, "%d in all\n", page.Total)
 	}

@@ -58,68 +58,68 @@ give the file to all nodes again.`,
 		o.cluster = cmp.Or(o.cluster, e.getenv("GAMED_CLUSTER"), config.Default().Cluster)
 		switch changes := o.newKey != "" || o.dropKey != ""; {
 		case o.file == "":
-			return Usage(errors.New("--auth-key-file FILE is missing: the keys that sign; " +
+			return UsageError(errors.New("--auth-key-file FILE is missing: the keys that sign; " +
 				"gamed token --new-key EdDSA --auth-key-file FILE makes one"))
 		case changes && len(args) > 0:
-			return Usage(errors.New("--new-key and --drop-key change the keys and make no token: leave PLAYER out"))
+			return UsageError(errors.New("--new-key and --drop-key change the keys and make no token: leave PLAYER out"))
 		case changes:
-			return o.change(e, out)
+			return o.addOrDropKey(e, out)
 		case len(args) == 0:
-			return Usage(errors.New("PLAYER is missing: whose token? (see gamed token --help)"))
+			return UsageError(errors.New("PLAYER is missing: whose token? (see gamed token --help)"))
 		}
-		return o.mint(e, out, args[0])
+		return o.mintAndPrintToken(e, out, args[0])
 	})
 	return cmd
 }
 
-// mint creates and prints a token.
-func (o *tokenOptions) mint(e *Env, out *Output, player string) error {
+// mintAndPrintToken creates and prints a token.
+func (o *tokenOptions) mintAndPrintToken(e *Env, out *Output, player string) error {
 	keys, err := auth.ReadKeys(o.file)
 	if err != nil {
-		return Usage(err)
+		return UsageError(err)
 	}
 
-	i := slices.IndexFunc(keys, func(k *auth.Key) bool { return k.Signs() && (o.kid == "" || k.ID == o.kid) })
+	i := slices.IndexFunc(keys, func(k *auth.Key) bool { return k.CanSign() && (o.kid == "" || k.ID == o.kid) })
 	if i < 0 {
-		return Usage(fmt.Errorf("%s has no key %s that signs: the half that only checks is for nodes", o.file, o.kid))
+		return UsageError(fmt.Errorf("%s has no key %s that signs: the half that only checks is for nodes", o.file, o.kid))
 	}
 
 	now := time.Now()
 	token, err := auth.Mint(keys[i], o.cluster, auth.Claims{Player: player, Role: o.role}, now, now.Add(o.ttl))
 	if err != nil {
-		return Usage(err)
+		return UsageError(err)
 	}
 
 	v := map[string]any{"token": token, "player": player, "role": o.role, "cluster": o.cluster, "kid": keys[i].ID,
 		"expires": now.Add(o.ttl).UTC().Truncate(time.Second)}
-	return out.print(e.Stdout, v, func(w io.Writer) { fmt.Fprintln(w, token) })
+	return out.printJSONOrText(e.Stdout, v, func(w io.Writer) { fmt.Fprintln(w, token) })
 }
 
-// change creates or removes a key.
-func (o *tokenOptions) change(e *Env, out *Output) error {
+// addOrDropKey creates or removes a key.
+func (o *tokenOptions) addOrDropKey(e *Env, out *Output) error {
 	keys, err := auth.ReadOwnKeys(o.file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return Usage(err)
+		return UsageError(err)
 	}
 
 	if o.dropKey != "" {
 		before := len(keys)
 		keys = slices.DeleteFunc(keys, func(k *auth.Key) bool { return k.ID == o.dropKey })
 		if len(keys) == before || len(keys) == 0 {
-			return Usage(fmt.Errorf("%s has no key %q, or no other one", o.file, o.dropKey))
+			return UsageError(fmt.Errorf("%s has no key %q, or no other one", o.file, o.dropKey))
 		}
 	}
 
 	if o.newKey != "" {
 		k, err := auth.NewKey(o.newKey, o.kid)
 		if err != nil {
-			return Usage(err)
+			return UsageError(err)
 		}
 		keys = append([]*auth.Key{k}, keys...)
 	}
 
 	if err := auth.WriteKeys(o.file, keys); err != nil {
-		return Usage(err)
+		return UsageError(err)
 	}
 
 	if o.public != "" {
@@ -130,10 +130,10 @@ func (o *tokenOptions) change(e *Env, out *Output) error {
 			}
 		}
 		if len(public) < len(keys) {
-			return Usage(errors.New("--public: an HS256 key has no half that only checks; give nodes the file itself"))
+			return UsageError(errors.New("--public: an HS256 key has no half that only checks; give nodes the file itself"))
 		}
 		if err := auth.WriteKeys(o.public, public); err != nil {
-			return Usage(err)
+			return UsageError(err)
 		}
 	}
 
@@ -145,10 +145,10 @@ func (o *tokenOptions) change(e *Env, out *Output) error {
 
 	rows := []row{}
 	for _, k := range keys {
-		rows = append(rows, row{KID: k.ID, Alg: k.Alg, Signs: k.Signs()})
+		rows = append(rows, row{KID: k.ID, Alg: k.Alg, Signs: k.CanSign()})
 	}
 
-	return out.print(e.Stdout, rows, func(w io.Writer) {
+	return out.printJSONOrText(e.Stdout, rows, func(w io.Writer) {
 		for _, r := range rows {
 			fmt.Fprintln(w, r.KID, r.Alg)
 		}

@@ -34,25 +34,25 @@ such as duel:ranks. Pushes have types if the game lists them in Game.Pushes.`,
 	library := cmd.Flags().String("import", "gamed", "`MODULE` from which TypeScript imports the client library")
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		if *isTypeScript == *isCSharp {
-			return Usage(errors.New("say --ts or --csharp"))
+			return UsageError(errors.New("say --ts or --csharp"))
 		}
-		s, err := newSchema(e.Games, args)
+		gen, err := newTypeGenerator(e.Games, args)
 		switch {
 		case err != nil:
-			return Usage(err)
+			return UsageError(err)
 		case *isTypeScript:
-			s.writeTypeScript(*library)
+			gen.writeTypeScript(*library)
 		default:
-			s.writeCSharp()
+			gen.writeCSharp()
 		}
-		_, err = fmt.Fprint(e.Stdout, s.text.String())
+		_, err = fmt.Fprint(e.Stdout, gen.text.String())
 		return err
 	})
 	return cmd
 }
 
-// schema is the source file in the making.
-type schema struct {
+// typeGenerator builds a TypeScript or C# source file with the types of the games.
+type typeGenerator struct {
 	topics  []topicType // those with one id first, because the first match counts
 	structs []reflect.Type
 	names   map[reflect.Type]string
@@ -68,31 +68,31 @@ type topicType struct {
 	pushes      map[string]reflect.Type
 }
 
-func newSchema(games []part.Game, topics []string) (*schema, error) {
-	s := &schema{names: map[reflect.Type]string{}, isTaken: map[string]bool{}}
+func newTypeGenerator(games []part.Game, topics []string) (*typeGenerator, error) {
+	gen := &typeGenerator{names: map[reflect.Type]string{}, isTaken: map[string]bool{}}
 	for _, topic := range topics {
 		name, id, ok := protocol.SplitTopic(topic)
 		i := slices.IndexFunc(games, func(g part.Game) bool { return g.Name == name })
-		if !ok || i < 0 || !s.addTopic(&games[i], id, id, false) {
+		if !ok || i < 0 || !gen.addTopic(&games[i], id, id, false) {
 			return nil, fmt.Errorf("this server has no topic %q", topic)
 		}
 	}
 
 	for i := range games {
-		s.addTopic(&games[i], "", "root", false)
-		s.addTopic(&games[i], "1", "", true)
+		gen.addTopic(&games[i], "", "root", false)
+		gen.addTopic(&games[i], "1", "", true)
 	}
-	return s, nil
+	return gen, nil
 }
 
-func (s *schema) addTopic(g *part.Game, id, suffix string, hasAnyID bool) (exists bool) {
+func (gen *typeGenerator) addTopic(g *part.Game, id, nameSuffix string, hasAnyID bool) (exists bool) {
 	if g.HasTopic != nil && !g.HasTopic(id) {
 		return false
 	}
 
 	t := topicType{
 		API:      part.APIOf(g, id),
-		name:     s.unique(g.Name + "-" + suffix + "-topic"),
+		name:     gen.reserveUniqueName(g.Name + "-" + nameSuffix + "-topic"),
 		topic:    g.Name + ":" + id,
 		hasAnyID: hasAnyID,
 		pushes:   map[string]reflect.Type{},
@@ -106,42 +106,44 @@ func (s *schema) addTopic(g *part.Game, id, suffix string, hasAnyID bool) (exist
 		t.pushes[event] = payload
 	}
 
-	s.topics = append(s.topics, t)
+	gen.topics = append(gen.topics, t)
 	return true
 }
 
-func (s *schema) printf(format string, args ...any) { fmt.Fprintf(&s.text, format+"\n", args...) }
+func (gen *typeGenerator) emitLine(format string, args ...any) {
+	fmt.Fprintf(&gen.text, format+"\n", args...)
+}
 
-func (s *schema) unique(words string) string {
-	name := pascal(words)
-	for n := 2; s.isTaken[name]; n++ {
-		name = fmt.Sprint(pascal(words), n)
+func (gen *typeGenerator) reserveUniqueName(words string) string {
+	name := pascalCase(words)
+	for n := 2; gen.isTaken[name]; n++ {
+		name = fmt.Sprint(pascalCase(words), n)
 	}
-	s.isTaken[name] = true
+	gen.isTaken[name] = true
 	return name
 }
 
-// nameOf returns the name of a struct, which is then due to be written. hint names one that has no name in Go.
-func (s *schema) nameOf(t reflect.Type, hint string) string {
-	if s.names[t] == "" {
+// registerStruct returns the name of a struct, and queues the struct to be written. fallbackName is for one that has no name in Go.
+func (gen *typeGenerator) registerStruct(t reflect.Type, fallbackName string) string {
+	if gen.names[t] == "" {
 		if token.IsIdentifier(t.Name()) {
-			hint = path.Base(t.PkgPath()) + "-" + t.Name()
+			fallbackName = path.Base(t.PkgPath()) + "-" + t.Name()
 		}
-		s.names[t] = s.unique(hint)
-		s.structs = append(s.structs, t)
+		gen.names[t] = gen.reserveUniqueName(fallbackName)
+		gen.structs = append(gen.structs, t)
 	}
-	return s.names[t]
+	return gen.names[t]
 }
 
-// eachStruct also visits the structs that visit finds.
-func (s *schema) eachStruct(visit func(name string, fields []codec.Field)) {
-	for i := 0; i < len(s.structs); i++ { //nolint:intrange // the list grows
-		visit(s.names[s.structs[i]], codec.Fields(s.structs[i]))
+// forEachStruct also visits the structs that visit finds.
+func (gen *typeGenerator) forEachStruct(visit func(name string, fields []codec.Field)) {
+	for i := 0; i < len(gen.structs); i++ { //nolint:intrange // the list grows
+		visit(gen.names[gen.structs[i]], codec.Fields(gen.structs[i]))
 	}
 }
 
-// pascal makes an identifier: closes_in_ms becomes ClosesInMs.
-func pascal(words string) (name string) {
+// pascalCase makes an identifier: closes_in_ms becomes ClosesInMs.
+func pascalCase(words string) (name string) {
 	for word := range strings.FieldsFuncSeq(words, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }) {
 		letters := []rune(word)
 		name += string(unicode.ToUpper(letters[0])) + string(letters[1:])
@@ -152,9 +154,9 @@ func pascal(words string) (name string) {
 	return name
 }
 
-// shapeOf returns what a Go type looks like on the wire: Bool, Int, Float64, String, Slice, Map, Pointer or Struct. Any other kind stands
+// wireKind returns what a Go type looks like on the wire: Bool, Int, Float64, String, Slice, Map, Pointer or Struct. Any other kind stands
 // for any value.
-func shapeOf(t reflect.Type) reflect.Kind {
+func wireKind(t reflect.Type) reflect.Kind {
 	zero := reflect.Zero(t)
 	switch kind := t.Kind(); {
 	case t == reflect.TypeFor[time.Time](), zero.CanInt(), zero.CanUint():

@@ -23,79 +23,80 @@ import (
 )
 
 const (
-	heartbeat     = 500 * time.Millisecond
-	leaveWait     = 500 * time.Millisecond // time for gossip to spread a goodbye
-	moveWait      = 3 * time.Second        // time for the other nodes to take over what this node owned
-	announceWait  = 10 * time.Millisecond  // gossip goes on spreading an update after that. A longer wait would hold up the end of the process
-	announceEvery = 500 * time.Millisecond
-	pollEvery     = 20 * time.Millisecond
+	heartbeatInterval  = 500 * time.Millisecond
+	gossipLeaveTimeout = 500 * time.Millisecond // time for gossip to spread a goodbye
+	handoverTimeout    = 3 * time.Second        // time for the other nodes to take over what this node owned
+	// gossip goes on spreading an update after that. A longer wait would hold up the end of the process
+	announceTimeout  = 10 * time.Millisecond
+	announceInterval = 500 * time.Millisecond
+	pollInterval     = 20 * time.Millisecond
 )
 
 // Cluster is this node's membership in the cluster. See the package comment. Its methods may be called from any goroutine.
 type Cluster struct {
-	opt     Options
-	log     *slog.Logger
-	self    shard.NodeID
-	meta    meta // the metadata at the start
-	places  *places
-	gossip  *gossip
-	mesh    *mesh.Mesh
-	listen  net.Listener
-	metrics *metrics
-	inbox   *inbox
-	seeds   *seeds
-	machine *consensus.Machine // only the loop uses it
+	opt      Options
+	log      *slog.Logger
+	self     shard.NodeID
+	meta     nodeMeta // the metadata at the start
+	addrs    *advertisedAddrs
+	gossip   *gossip
+	mesh     *mesh.Mesh
+	listener net.Listener
+	metrics  *metrics
+	inbox    *inbox
+	seeds    *seedJoiner
+	machine  *consensus.Machine // only the loop uses it
 
-	announce chan struct{} // capacity 1: the metadata has changed
-	left     chan struct{} // closed when this node has said goodbye
-	tasks    sync.WaitGroup
+	metaChanged chan struct{} // capacity 1: the metadata has changed
+	left        chan struct{} // closed when this node has said goodbye
+	tasks       sync.WaitGroup
 
-	table    atomic.Pointer[shard.Table]
-	agreed   atomic.Pointer[shard.Table]    // differs from table while the cluster forms, or the node is cut off
-	foreign  atomic.Pointer[[]shard.NodeID] // see consensus.Status.Foreign
-	report   atomic.Pointer[[]byte]
-	shown    atomic.Pointer[view]
-	others   atomic.Bool                           // see Others
-	expected atomic.Pointer[map[shard.NodeID]bool] // see loop.expect
+	table        atomic.Pointer[shard.Table]
+	agreed       atomic.Pointer[shard.Table]    // differs from table while the cluster forms, or the node is cut off
+	foreign      atomic.Pointer[[]shard.NodeID] // see consensus.Status.Foreign
+	report       atomic.Pointer[[]byte]
+	view         atomic.Pointer[view]
+	hasOthers    atomic.Bool                           // see HasOtherMembers
+	allowedPeers atomic.Pointer[map[shard.NodeID]bool] // see eventLoop.updateAllowedPeers
 
-	began time.Time // zero point of the loop's clock
-	time  timekeeper
-	lease Lease
-	loud  logging.Rare // logs problems with what other nodes send
+	startedAt time.Time // zero point of the loop's clock
+	clockSync clockSync
+	lease     Lease
+	rareLog   logging.Throttle // logs problems with what other nodes send
 
-	mu      sync.Mutex // guards what follows
-	cuts    map[string]bool
-	running bool
-	ended   bool
-	cancel  context.CancelCauseFunc // cancels Run; nil before Run
-	cause   error                   // the error with which Run must return if it has not started yet
+	mu        sync.Mutex // guards what follows
+	cuts      map[string]bool
+	isRunning bool
+	isKilled  bool
+	cancel    context.CancelCauseFunc // cancels Run; nil before Run
+	cause     error                   // the error with which Run must return if it has not started yet
 }
 
 var errKilled = errors.New("killed")
 
 // New binds the ports for the mesh and for gossip. Nothing is sent or accepted before Run.
 func New(o Options) (*Cluster, error) {
-	o.defaults()
+	o.applyDefaults()
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
 
 	o.Boot = cmp.Or(o.Boot, rand.Uint64(), 1)
 	c := &Cluster{opt: o, log: o.Log, self: shard.NodeID{Name: o.Name, Boot: o.Boot}, inbox: newInbox(), cuts: map[string]bool{},
-		announce: make(chan struct{}, 1), left: make(chan struct{})}
-	c.began = time.Now()
-	c.time.clock = o.Clock
+		metaChanged: make(chan struct{}, 1), left: make(chan struct{})}
+	c.startedAt = time.Now()
+	c.clockSync.clock = o.Clock
 
 	if o.Clock == nil {
-		c.time.clock = clock.New()
+		c.clockSync.clock = clock.New()
 	}
 
-	c.lease.start = c.began
-	c.loud.To = o.Log
+	c.lease.start = c.startedAt
+	c.rareLog.To = o.Log
 	c.table.Store(shard.Empty())
-	c.expected.Store(&map[shard.NodeID]bool{})
+	c.allowedPeers.Store(&map[shard.NodeID]bool{})
 	c.foreign.Store(new([]shard.NodeID))
-	c.shown.Store(&view{status: consensus.Status{Waiting: "not started"}})
+	c.view.Store(&view{status: consensus.Status{WhyNotServing: "not started"}})
 
 	var err error
 	if c.machine, err = consensus.New(c.machineConfig()); err != nil {
@@ -103,16 +104,16 @@ func New(o Options) (*Cluster, error) {
 	}
 
 	c.agreed.Store(c.machine.Table())
-	if c.listen, err = o.network.listen(o.MeshAddr); err != nil {
+	if c.listener, err = o.network.listen(o.MeshAddr); err != nil {
 		return nil, fmt.Errorf("mesh port %s is taken or not ours: choose another one with --mesh: %w", o.MeshAddr, err)
 	}
 	if c.gossip, err = newGossip(&c.opt, c.self, c.inbox); err != nil {
-		_ = c.listen.Close()
+		_ = c.listener.Close()
 		return nil, fmt.Errorf("%w: choose another one with --gossip", err)
 	}
 
-	if err = c.build(); err != nil {
-		_ = c.listen.Close()
+	if err = c.initMeshAndSeeds(); err != nil {
+		_ = c.listener.Close()
 		c.gossip.stop()
 		return nil, err
 	}
@@ -121,60 +122,61 @@ func New(o Options) (*Cluster, error) {
 
 func (c *Cluster) machineConfig() consensus.Config {
 	o := &c.opt
-	cfg := consensus.Config{Self: c.self, Started: c.began.UnixMilli(), Name: o.Cluster, Zone: o.Zone, Copies: o.Copies, Expect: o.Expect,
-		Search: len(o.Join) > 0, PlaysOn: o.Policy == Available, Store: o.Store, HasDir: o.Dir != nil,
-		Imported: o.Imported, ImportedTerm: o.ImportedTerm, Place: (&placer{cluster: c}).place, Random: rand.Uint64}
+	cfg := consensus.Config{Self: c.self, Started: c.startedAt.UnixMilli(), Name: o.Cluster, Zone: o.Zone, Copies: o.Copies, Expect: o.Expect,
+		HasSeeds: len(o.Join) > 0, ServesWhenCutOff: o.Policy == Available, Store: o.Store, HasDir: o.Dir != nil,
+		Imported: o.Imported, ImportedTerm: o.ImportedTerm, Place: (&placer{cluster: c}).getOrStartPlacement, Random: rand.Uint64}
 	if o.Dir != nil {
 		cfg.Log = o.Dir.Read()
 	}
 	return cfg
 }
 
-// build creates everything that needs to know the bound ports.
-func (c *Cluster) build() error {
+// initMeshAndSeeds creates everything that needs to know the bound ports.
+func (c *Cluster) initMeshAndSeeds() error {
 	o := &c.opt
-	addr, err := c.gossip.addr()
+	addr, err := c.gossip.advertiseAddr()
 	if err != nil {
 		return err
 	}
 
-	c.places = newPlaces(o, addr, c.listen.Addr().(*net.TCPAddr))
-	c.meta = meta{Node: c.self, Version: o.Version, WireMin: WireMin, WireMax: WireMax,
+	c.addrs = newAdvertisedAddrs(o, addr, c.listener.Addr().(*net.TCPAddr))
+	c.meta = nodeMeta{Node: c.self, Version: o.Version, WireMin: WireMin, WireMax: WireMax,
 		Config: ConfigHash(o.Cluster, o.Policy, o.Store), Started: uint64(time.Now().UnixMilli())}
-	c.places.describe(&c.meta)
-	if err := c.meta.check(); err != nil {
+	c.addrs.writeToMeta(&c.meta)
+	if err := c.meta.validateSize(); err != nil {
 		return err
 	}
 
 	encoded := c.meta.encode()
 	c.gossip.meta.Store(&encoded)
-	c.metrics = newMetrics(o.Registerer, c.gossip.stray.Load)
+	c.metrics = newMetrics(o.Registerer, c.gossip.malformedMeta.Load)
 	report := envelope.Marshal(c.machine.Report())
 	c.report.Store(&report)
 
 	c.mesh, err = mesh.New(mesh.Options{Self: c.self, Cluster: o.Cluster, ConfigHash: c.meta.Config, WireMin: WireMin, WireMax: WireMax,
-		Listen: c.listen, Dial: o.network.dial, TLS: o.TLS, Heartbeat: heartbeat, Log: o.Log, Registerer: o.Registerer,
-		Receive: c.receive, OnLink: c.inbox.link, OnHello: c.hello, Hello: func() []byte { return c.time.append(*c.report.Load()) },
-		OnAnswer: c.answer, Reaches: reaches, Strand: strand,
-		Expected: func(id mesh.NodeID) bool { return o.TLS == nil || (*c.expected.Load())[id] },
+		Listen: c.listener, Dial: o.network.dial, TLS: o.TLS, Heartbeat: heartbeatInterval, Log: o.Log, Registerer: o.Registerer,
+		Receive: c.handleEnvelope, OnLink: c.inbox.putLinkEvent, OnPeerState: c.handlePeerState,
+		LocalState:     func() []byte { return c.clockSync.prependTime(*c.report.Load()) },
+		OnHeartbeatAck: c.handleHeartbeatAck, HasDirectLink: listsDirectLink, Strand: strandOf,
+		IsKnownMember: func(id mesh.NodeID) bool { return o.TLS == nil || (*c.allowedPeers.Load())[id] },
 		OnRefused: func(peer mesh.NodeID, byPeer bool, why mesh.Refusal) {
-			c.inbox.put(func(in *letters) {
-				keep(in, &in.refusals, refusal{peer: peer, byPeer: byPeer, reason: why.String()}, true)
+			c.inbox.updateAndWake(func(in *inboxBatch) {
+				putBounded(in, &in.refusals, refusal{peer: peer, byPeer: byPeer, reason: why.String()}, true)
 			})
 		},
 		OnDialError: func(peer mesh.NodeID, refused bool, _ error) {
 			if refused {
-				c.Tell(consensus.Refused{ID: peer})
+				c.Submit(consensus.ConnRefused{ID: peer})
 			}
 		}})
 	if err != nil {
 		return fmt.Errorf("make the mesh: %w", err)
 	}
 
-	c.seeds = &seeds{join: o.Join, links: c.mesh.Peers, self: c.places.own(), metrics: c.metrics, log: o.Log,
+	c.seeds = &seedJoiner{join: o.Join, links: c.mesh.Peers, self: c.addrs.ownGossipAddrs(), metrics: c.metrics, log: o.Log,
 		lookup:  net.DefaultResolver.LookupHost,
 		contact: func(a string) error { _, err := c.gossip.list.Join([]string{a}); return err }}
-	c.seeds.wanted.Store(&seedView{alone: true})
+	c.seeds.view.Store(&seedView{isAlone: true})
 	return nil
 }
 
@@ -186,33 +188,33 @@ func (c *Cluster) Run(ctx context.Context) error {
 	defer cancel(nil)
 
 	c.mu.Lock()
-	if c.running || c.ended {
+	if c.isRunning || c.isKilled {
 		cause := c.cause
 		c.mu.Unlock()
-		return ending(cause)
+		return runErrorOf(cause)
 	}
 
-	c.running = true
+	c.isRunning = true
 	c.cancel = cancel
 	c.mu.Unlock()
 
 	err := c.gossip.start()
 	if err == nil {
-		c.work(ctx, cancel)
-		err = ending(context.Cause(ctx))
+		c.runTasks(ctx, cancel)
+		err = runErrorOf(context.Cause(ctx))
 	} else {
-		_ = c.listen.Close()
+		_ = c.listener.Close()
 	}
 
 	c.gossip.stop()
 	c.lease.until.Store(0)
-	c.show(nil, consensus.Status{Waiting: "stopped"})
+	c.publishView(nil, consensus.Status{WhyNotServing: "stopped"})
 	return err
 }
 
-// work runs all goroutines and waits until they have ended.
-func (c *Cluster) work(ctx context.Context, cancel context.CancelCauseFunc) {
-	l := newLoop(ctx, c)
+// runTasks runs all goroutines and waits until they have ended.
+func (c *Cluster) runTasks(ctx context.Context, cancel context.CancelCauseFunc) {
+	l := newEventLoop(ctx, c)
 	c.tasks.Go(func() {
 		if err := c.mesh.Run(ctx); err != nil {
 			cancel(fmt.Errorf("mesh: %w", err))
@@ -220,15 +222,15 @@ func (c *Cluster) work(ctx context.Context, cancel context.CancelCauseFunc) {
 	})
 
 	c.tasks.Go(func() { c.seeds.run(ctx) })
-	c.tasks.Go(func() { c.announcer(ctx) })
+	c.tasks.Go(func() { c.announceMetaLoop(ctx) })
 	c.tasks.Go(l.run)
 	<-ctx.Done()
-	c.gossip.wire.stop() // closes the streams that a goroutine may be waiting for
+	c.gossip.transport.stop() // closes the streams that a goroutine may be waiting for
 	c.tasks.Wait()
 }
 
-// ending returns the error of Run for the cause that ended its context.
-func ending(cause error) error {
+// runErrorOf returns the error of Run for the cause that ended its context.
+func runErrorOf(cause error) error {
 	isAskedFor := errors.Is(cause, context.Canceled) || errors.Is(cause, context.DeadlineExceeded)
 	if cause == nil || isAskedFor || errors.Is(cause, errKilled) {
 		return nil
@@ -236,8 +238,8 @@ func ending(cause error) error {
 	return cause
 }
 
-// fatal makes Run return err.
-func (c *Cluster) fatal(err error) {
+// stopWithError makes Run return err.
+func (c *Cluster) stopWithError(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cause == nil {
@@ -248,21 +250,21 @@ func (c *Cluster) fatal(err error) {
 	}
 }
 
-// announcer spreads the metadata by gossip after it has changed, at most twice a second.
-func (c *Cluster) announcer(ctx context.Context) {
+// announceMetaLoop spreads the metadata by gossip after it has changed, at most twice a second.
+func (c *Cluster) announceMetaLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.announce:
+		case <-c.metaChanged:
 		}
-		_ = c.gossip.list.UpdateNode(announceWait) // its only error is the timeout
-		wait.Sleep(ctx, announceEvery)
+		_ = c.gossip.list.UpdateNode(announceTimeout) // its only error is the timeout
+		wait.Sleep(ctx, announceInterval)
 	}
 }
 
-// receive handles the envelopes that come over the mesh. It runs on the reader of the peer's lane.
-func (c *Cluster) receive(from mesh.NodeID, _ mesh.Lane, e *envelope.Envelope) {
+// handleEnvelope handles the envelopes that come over the mesh. It runs on the reader of the peer's lane.
+func (c *Cluster) handleEnvelope(from mesh.NodeID, _ mesh.Lane, e *envelope.Envelope) {
 	if e.Kind != envelope.Table {
 		if !slices.Contains(*c.foreign.Load(), from) { // rule 7
 			c.opt.Receive(from, e)
@@ -270,17 +272,17 @@ func (c *Cluster) receive(from mesh.NodeID, _ mesh.Lane, e *envelope.Envelope) {
 		return
 	}
 
-	m := consensus.Received{From: from}
+	m := consensus.MessageReceived{From: from}
 	if err := envelope.Unmarshal(e.Payload, &m.Message); err != nil {
-		c.malformed(from, "a message about the table could not be read", err)
+		c.reportMalformed(from, "a message about the table could not be read", err)
 		return
 	}
-	c.inbox.message(m)
+	c.inbox.putMessage(m)
 }
 
-// strand names the partition or socket that a message is for. Two of these may as well be on different nodes, so nothing can depend on the
-// order between them. A message for a whole node, such as a room's notice or push, stays in order with all others.
-func strand(e *envelope.Envelope) (strand uint64, ok bool) {
+// strandOf names the partition or socket that a message is for. Two of these may as well be on different nodes, so nothing can depend on
+// the order between them. A message for a whole node, such as a room's notice or push, stays in order with all others.
+func strandOf(e *envelope.Envelope) (strand uint64, ok bool) {
 	switch {
 	case e.Kind == envelope.Out:
 		return e.Conn, true
@@ -292,42 +294,44 @@ func strand(e *envelope.Envelope) (strand uint64, ok bool) {
 	return 0, false
 }
 
-// malformed counts and logs data of another node that could not be decoded. The data was ignored.
-func (c *Cluster) malformed(from mesh.NodeID, what string, err error) {
+// reportMalformed counts and logs data of another node that could not be decoded. The data was ignored.
+func (c *Cluster) reportMalformed(from mesh.NodeID, problem string, err error) {
 	c.metrics.malformed.Inc()
-	c.Complain(from, what, "err", err)
+	c.LogPeerProblem(from, problem, "err", err)
 }
 
-// Complain logs a problem with something that another node sent. The same problem of the same node is logged at most once in ten seconds.
-func (c *Cluster) Complain(from shard.NodeID, what string, args ...any) {
-	c.loud.Warn(from.Name+" "+what, what, append([]any{"from", from.String()}, args...)...)
+// LogPeerProblem logs a problem with something that another node sent. The same problem of the same node is logged at most once in ten
+// seconds.
+func (c *Cluster) LogPeerProblem(from shard.NodeID, problem string, args ...any) {
+	c.rareLog.Warn(from.Name+" "+problem, problem, append([]any{"from", from.String()}, args...)...)
 }
 
-// hello handles the state that a peer sends with its hello and its heartbeats.
-func (c *Cluster) hello(from mesh.NodeID, b []byte) {
-	_, b = readTime(b)
-	c.receiveReport(from, b, 0)
+// handlePeerState handles the state that a peer sends with its hello and its heartbeats.
+func (c *Cluster) handlePeerState(from mesh.NodeID, state []byte) {
+	_, state = splitTime(state)
+	c.enqueuePeerReport(from, state, 0)
 }
 
-// reaches reports whether a peer's state lists a direct link to a node.
-func reaches(state []byte, to mesh.NodeID) bool {
-	_, state = readTime(state)
+// listsDirectLink reports whether a peer's state lists a direct link to a node.
+func listsDirectLink(state []byte, to mesh.NodeID) bool {
+	_, state = splitTime(state)
 	var r consensus.Report
-	return envelope.Unmarshal(state, &r) == nil && slices.Contains(r.Links, consensus.Short(to))
+	return envelope.Unmarshal(state, &r) == nil && slices.Contains(r.Links, consensus.ShortID(to))
 }
 
-// answer handles the state that a peer sends with its answer to a heartbeat. sent is the time when this node sent the heartbeat.
-func (c *Cluster) answer(from mesh.NodeID, b []byte, sent time.Time) {
-	theirs, b := readTime(b)
-	c.time.heard(from, theirs, sent, time.Now())
-	c.receiveReport(from, b, max(sent.Sub(c.began), 1))
+// handleHeartbeatAck handles the state that a peer sends with its answer to a heartbeat. sentAt is the time when this node sent the
+// heartbeat.
+func (c *Cluster) handleHeartbeatAck(from mesh.NodeID, state []byte, sentAt time.Time) {
+	peerTime, state := splitTime(state)
+	c.clockSync.recordPeerTime(from, peerTime, sentAt, time.Now())
+	c.enqueuePeerReport(from, state, max(sentAt.Sub(c.startedAt), 1))
 }
 
-func (c *Cluster) receiveReport(from mesh.NodeID, b []byte, sent time.Duration) {
+func (c *Cluster) enqueuePeerReport(from mesh.NodeID, encoded []byte, heartbeatSentAt time.Duration) {
 	r := new(consensus.Report)
-	if err := envelope.Unmarshal(b, r); err != nil {
-		c.malformed(from, "a state could not be read", err)
+	if err := envelope.Unmarshal(encoded, r); err != nil {
+		c.reportMalformed(from, "a state could not be read", err)
 		return
 	}
-	c.inbox.report(from, consensus.Heard{From: from, Report: r, Sent: sent})
+	c.inbox.putReport(from, consensus.ReportReceived{From: from, Report: r, HeartbeatSentAt: heartbeatSentAt})
 }

@@ -14,13 +14,13 @@
 //
 //   - Gossip finds nodes, and suspects that nodes are dead.
 //   - The mesh knows which nodes can be reached.
-//   - Only the agreement moves partitions. A node is in the table when Raft's leader has a working link to it.
+//   - Only consensus moves partitions. A node is in the table when Raft's leader has a working link to it.
 //
 // Types of memberlist stay inside this package.
 //
 // # Goroutines
 //
-// Run starts and ends all goroutines. One of them, the loop, owns the state: the known members and the agreement's machine. The others
+// Run starts and ends all goroutines. One of them, the event loop, owns the state: the known members and the consensus machine. The others
 // report to it through the inbox: memberlist's callbacks, which run under memberlist's lock, and the readers of the mesh. The inbox keeps
 // only the latest report of each kind for each node. So it never blocks, and never grows beyond the number of nodes.
 //
@@ -33,7 +33,7 @@
 // memberlist does not report a quick restart under the same name. Its id in Raft belongs to its data directory, if it has one.
 //
 //   - Two live nodes have the same name: the one that started later ends with ErrDuplicate.
-//   - The cluster already has a newer life of this node, for example after this one was paused for long: this one ends with ErrReplaced.
+//   - The cluster already has a newer process of this node, for example after this one was paused for long: this one ends with ErrReplaced.
 //
 // Gossip is a hint, never a proof: any process that has the gossip key can claim anything about any node. So a node ends itself only for
 // what it hears over the mesh, where the other side shows a certificate. For a node that has a link, gossip can change only whether it has
@@ -42,7 +42,7 @@
 // # Simulation
 //
 // Tests named Sim run whole clusters of real nodes, with the real memberlist and mesh, in synctest bubbles. The network is simulated in
-// memory (simnet_test.go, simconn_test.go). Options.network puts it in the place of the machine's own.
+// memory (simnet_test.go, simconn_test.go). Options.network substitutes it for the machine's own.
 //
 // # Debugging
 //

@@ -8,91 +8,92 @@ import (
 	"gamed/internal/shard"
 )
 
-// Two nodes may have the same name. Either somebody has copied a configuration, or gossip still lists an earlier life of this node that was
-// killed a moment ago. A node finds out while it starts, before it takes part. If the other node (the twin) is really there, the starting
-// node ends with ErrDuplicate.
+// Two nodes may have the same name. Either somebody has copied a configuration, or gossip still lists an earlier process of this node that
+// was killed a moment ago. A node finds out while it starts, before it takes part. If the other node (the duplicate) is really there, the
+// starting node ends with ErrDuplicate.
 //
-// Gossip only tells where to ask. Any process with the gossip key can announce any node. So a twin counts only if it answers over the mesh,
-// where it needs a certificate for the name.
+// Gossip only tells where to ask. Any process with the gossip key can announce any node. So a duplicate counts only if it answers over the
+// mesh, where it needs a certificate for the name.
 //
-// A node that has served never ends because of a twin: the newcomer does. But if it was away, and the cluster has taken the
+// A node that has served never ends because of a duplicate: the newcomer does. But if it was away, and the cluster has taken the
 // newcomer meanwhile, all nodes refuse it. Then it ends with ErrReplaced.
 const (
-	askAgain    = time.Second
-	askTimeout  = 2 * time.Second
-	askAtOnce   = 8                     // number of twins that are asked at the same time
-	firstLook   = 50 * time.Millisecond // time after the first node that gossip reported; by then gossip has reported all nodes it knows
-	heldMax     = 10 * time.Second      // invented twins can delay a start by at most this
-	takenMax    = 4 * time.Second       // how long other nodes may say that the name is taken; by then the link of a dead node is down
-	takenRecent = 3 * time.Second
+	duplicateProbeInterval = time.Second
+	duplicateProbeTimeout  = 2 * time.Second
+	maxDuplicateProbes     = 8                     // number of duplicates that are probed at the same time
+	firstGossipWait        = 50 * time.Millisecond // this long after its first node, gossip has reported all nodes it knows
+	maxDialDelay           = 10 * time.Second      // invented duplicates can delay a start by at most this
+	nameTakenGrace         = 4 * time.Second       // how long others may say that the name is taken; by then a dead node's link is down
+	nameTakenResetAfter    = 3 * time.Second
 )
 
-// held reports whether the mesh must not dial yet. It waits until gossip has reported all nodes, and while a node with this node's name may
-// be alive.
-func (l *loop) held(now time.Time) bool {
+// mustDelayDialing reports whether the mesh must not dial yet. It waits until gossip has reported all nodes, and while a node with this
+// node's name may be alive.
+func (l *eventLoop) mustDelayDialing(now time.Time) bool {
 	switch {
 	case l.meta.HasServed:
 		return false
-	case l.first.IsZero() || now.Sub(l.first) < firstLook:
+	case l.firstGossipAt.IsZero() || now.Sub(l.firstGossipAt) < firstGossipWait:
 		return true
-	case now.Sub(l.first) > heldMax: // a real twin has been found by now, and otherwise the other nodes refuse this one
+	case now.Sub(l.firstGossipAt) > maxDialDelay: // a real duplicate has been found by now, and otherwise the other nodes refuse this one
 		return false
 	}
 
 	for _, m := range l.members {
-		if l.twin(m) && !m.silent {
+		if l.isLiveWithOwnName(m) && !m.failedProbe {
 			return true
 		}
 	}
 	return false
 }
 
-// twin reports whether gossip lists m as a live node with this node's name.
-func (l *loop) twin(m *member) bool {
-	isLive := m.gossip && !m.left && m.unfit == ""
+// isLiveWithOwnName reports whether gossip lists m as a live node with this node's name.
+func (l *eventLoop) isLiveWithOwnName(m *member) bool {
+	isLive := m.isAliveInGossip && !m.hasLeft && m.incompatibility == ""
 	return isLive && m.id.Name == l.self.Name
 }
 
-// askTwins asks the nodes with this node's name whether they are alive. It does so only while this node starts.
-func (l *loop) askTwins(now time.Time) {
+// probeDuplicates asks the nodes with this node's name whether they are alive. It does so only while this node starts.
+func (l *eventLoop) probeDuplicates(now time.Time) {
 	if l.meta.HasServed {
 		return
 	}
 
 	for _, m := range l.members {
-		isAsked := m.asking || now.Sub(m.asked) < askAgain
-		if !l.twin(m) || isAsked || l.asking >= askAtOnce {
+		wasProbed := m.isProbing || now.Sub(m.probedAt) < duplicateProbeInterval
+		if !l.isLiveWithOwnName(m) || wasProbed || l.activeProbes >= maxDuplicateProbes {
 			continue
 		}
-		m.asking = true
-		m.asked = now
-		l.asking++
+		m.isProbing = true
+		m.probedAt = now
+		l.activeProbes++
 		id := m.id
 		addr := m.meta.Mesh
 		l.cluster.tasks.Go(func() {
-			ctx, cancel := context.WithTimeout(l.ctx, askTimeout)
+			ctx, cancel := context.WithTimeout(l.ctx, duplicateProbeTimeout)
 			defer cancel()
-			alive := l.cluster.mesh.Namesake(ctx, id, addr)
-			l.cluster.inbox.put(func(in *letters) { keep(in, &in.twins, id, alive) })
+			alive := l.cluster.mesh.ProbeDuplicate(ctx, id, addr)
+			l.cluster.inbox.updateAndWake(func(in *inboxBatch) { putBounded(in, &in.duplicateProbes, id, alive) })
 		})
 	}
 }
 
-// answered handles the answer of a twin, or its silence. If both nodes are starting, the one that started first stays.
-func (l *loop) answered(id shard.NodeID, alive bool) {
-	l.asking--
+// handleDuplicateProbeResult handles the answer of a duplicate, or its silence. If both nodes are starting, the one that started first
+// stays.
+func (l *eventLoop) handleDuplicateProbeResult(id shard.NodeID, isAlive bool) {
+	l.activeProbes--
 	m := l.members[id]
 	if m == nil {
 		return
 	}
-	m.asking = false
-	m.silent = !alive
-	if hasTwin := alive && l.twin(m); hasTwin && !l.meta.HasServed && l.yields(&m.meta) {
-		l.cluster.fatal(fmt.Errorf("%w (%s at %s)", ErrDuplicate, id, m.addr))
+	m.isProbing = false
+	m.failedProbe = !isAlive
+	if hasDuplicate := isAlive && l.isLiveWithOwnName(m); hasDuplicate && !l.meta.HasServed && l.shouldYieldName(&m.meta) {
+		l.cluster.stopWithError(fmt.Errorf("%w (%s at %s)", ErrDuplicate, id, m.addr))
 	}
 }
 
-func (l *loop) yields(other *meta) bool {
+func (l *eventLoop) shouldYieldName(other *nodeMeta) bool {
 	mine := &l.meta
 	switch {
 	case other.HasServed != mine.HasServed:
@@ -103,19 +104,19 @@ func (l *loop) yields(other *meta) bool {
 	return other.Node.Boot < mine.Node.Boot
 }
 
-// nameTaken handles a refusal by another node that already has a link to a node of this name. If the name stays taken while this node
-// starts or has no link, this node ends.
-func (l *loop) nameTaken(by shard.NodeID, now time.Time) {
-	if l.taken.IsZero() || now.Sub(l.takenLast) > takenRecent {
-		l.taken = now
+// handleNameTakenRefusal handles a refusal by another node that already has a link to a node of this name. If the name stays taken while
+// this node starts or has no link, this node ends.
+func (l *eventLoop) handleNameTakenRefusal(by shard.NodeID, now time.Time) {
+	if l.nameTakenSince.IsZero() || now.Sub(l.nameTakenLastAt) > nameTakenResetAfter {
+		l.nameTakenSince = now
 	}
 
-	l.takenLast = now
+	l.nameTakenLastAt = now
 	switch {
-	case now.Sub(l.taken) <= takenMax:
+	case now.Sub(l.nameTakenSince) <= nameTakenGrace:
 	case !l.meta.HasServed:
-		l.cluster.fatal(fmt.Errorf("%w (says %s)", ErrDuplicate, by))
-	case len(l.status.Kin) == 0:
-		l.cluster.fatal(fmt.Errorf("%w (says %s)", ErrReplaced, by))
+		l.cluster.stopWithError(fmt.Errorf("%w (says %s)", ErrDuplicate, by))
+	case len(l.status.Peers) == 0:
+		l.cluster.stopWithError(fmt.Errorf("%w (says %s)", ErrReplaced, by))
 	}
 }

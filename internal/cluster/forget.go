@@ -21,7 +21,7 @@ var (
 	ErrUnknown = errors.New("no such node is missing or dead")
 )
 
-const forgetWait = 8 * time.Second
+const forgetTimeout = 8 * time.Second
 
 // Forget gives up a node that is missing or dead, on all nodes:
 //
@@ -38,32 +38,32 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 
 	state := func() (s string) {
 		for _, m := range c.Members() {
-			if m.Node.Name == name && (s == "" || m.State != stateDead.String()) { // dead lives of a node may be listed beside one that is alive
+			if m.Node.Name == name && (s == "" || m.State != stateDead.String()) { // dead processes of a node may be listed beside one that is alive
 				s = m.State
 			}
 		}
 		return s
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, forgetWait)
+	ctx, cancel := context.WithTimeout(ctx, forgetTimeout)
 	defer cancel()
 
 	for state() == stateSuspect.String() && ctx.Err() == nil { // it may have been killed a moment ago: gossip needs seconds to notice
-		wait.Sleep(ctx, pollEvery)
+		wait.Sleep(ctx, pollInterval)
 	}
 
 	now := state()
 	dead := now == stateDead.String()
-	if now != "" && !dead && !c.missing(name) { // a live node may wait until its old data directory is given up
+	if now != "" && !dead && !c.isMissingMember(name) { // a live node may wait until its old data directory is given up
 		return fmt.Errorf("forget %s: %w, as %s sees it %s; drain it, or wait until it is dead", name, ErrLive, c.self.Name, now)
 	}
-	if !dead && !c.missing(name) {
+	if !dead && !c.isMissingMember(name) {
 		return fmt.Errorf("forget %s: %w", name, ErrUnknown)
 	}
 
-	c.Tell(consensus.Forget{Name: name})
-	for c.missing(name) || state() == stateDead.String() {
-		wait.Sleep(ctx, pollEvery)
+	c.Submit(consensus.Forget{Name: name})
+	for c.isMissingMember(name) || state() == stateDead.String() {
+		wait.Sleep(ctx, pollInterval)
 		if ctx.Err() != nil {
 			return fmt.Errorf("forget %s: the leader has not done it yet. That needs a majority of the voters: without one, see gamed recover: %w",
 				name, ctx.Err())
@@ -72,13 +72,13 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	return nil
 }
 
-// missing reports whether the table waits for a node with this name.
-func (c *Cluster) missing(name string) bool {
+// isMissingMember reports whether the table waits for a node with this name.
+func (c *Cluster) isMissingMember(name string) bool {
 	return slices.ContainsFunc(c.agreed.Load().Missing, func(m shard.Missing) bool { return m.ID.Name == name })
 }
 
-// unlist removes a dead node that an operator has given up from the members.
-func (l *loop) unlist(name string) {
+// removeDeadMember removes a dead node that an operator has given up from the members.
+func (l *eventLoop) removeDeadMember(name string) {
 	maps.DeleteFunc(l.members, func(id shard.NodeID, m *member) bool { return id.Name == name && m.state == stateDead })
 }
 
@@ -96,12 +96,12 @@ type Recovery struct {
 func (c *Cluster) Recovery() (Recovery, error) {
 	t := c.agreed.Load()
 	status := c.Status()
-	if t.Term != 0 && status.CanGoOn {
+	if t.Term != 0 && status.HasQuorum {
 		return Recovery{}, ErrMajority
 	}
 
 	r := Recovery{Staying: []string{c.self.Name}, Store: c.opt.Store}
-	for _, id := range status.Kin {
+	for _, id := range status.Peers {
 		r.Staying = append(r.Staying, id.Name)
 	}
 
@@ -125,7 +125,7 @@ func (c *Cluster) Recovery() (Recovery, error) {
 func (c *Cluster) Recover() error {
 	_, err := c.Recovery()
 	if err == nil {
-		c.Tell(consensus.Recover{})
+		c.Submit(consensus.Recover{})
 	}
 	return err
 }

@@ -57,7 +57,7 @@ func TestForgetAndRecover(t *testing.T) {
 	if err := nodes[1].Forget(ctx, "gamed-4"); err != nil {
 		t.Error(err)
 	}
-	testkit.Await(t, "all copies", func() bool { return !first.Table().Degraded() && first.Table().Settled })
+	testkit.Await(t, "all copies", func() bool { return !first.Table().IsDegraded() && first.Table().Settled })
 	if err := first.Recover(); !errors.Is(err, ErrMajority) {
 		t.Errorf("a recovery with a majority: %v", err)
 	}

@@ -13,7 +13,7 @@ import (
 // FuzzMeta: a process with the gossip key can publish any bytes as a node's metadata. Nothing may panic, and metadata that can be decoded
 // must be encoded to the same bytes.
 func FuzzMeta(f *testing.F) {
-	good := meta{Node: shard.NodeID{Name: "gamed-1", Boot: 7}, Mesh: "10.0.0.1:7301", Players: "10.0.0.1:7300", Admin: "10.0.0.1:7303",
+	good := nodeMeta{Node: shard.NodeID{Name: "gamed-1", Boot: 7}, Mesh: "10.0.0.1:7301", Players: "10.0.0.1:7300", Admin: "10.0.0.1:7303",
 		Version: "v1",
 		WireMin: 1, WireMax: 2, Config: 9, HasServed: true, Draining: true, Started: 5}
 	f.Add(good.encode())
@@ -24,7 +24,7 @@ func FuzzMeta(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if !protocol.ValidPlayer(m.Node.Name) || m.Node.Boot == 0 || len(b) > metaMax {
+		if !protocol.ValidPlayer(m.Node.Name) || m.Node.Boot == 0 || len(b) > maxMetaSize {
 			t.Fatalf("%+v", m)
 		}
 		again, err := parseMeta(m.encode())
@@ -44,11 +44,11 @@ func FuzzInspect(f *testing.F) {
 	f.Add([]byte{gossipState, 0x81, 0xa5, 'N', 'o', 'd', 'e', 's', 0xce, 0, 0x10, 0, 0})
 	f.Add([]byte{gossipLabel, 1, 'x', gossipEncrypted, 0, 0, 0, 2, 1, 2})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		usualStream(b)
-		for _, look := range []inspector{{nil, "x"}, {ring, "x"}} {
-			look.packet(b)
+		isExpectedStream(b)
+		for _, look := range []gossipFilter{{nil, "x"}, {ring, "x"}} {
+			look.allowsPacket(b)
 			for _, labelled := range []bool{true, false} {
-				if got, err := look.message(bytes.NewReader(b), labelled); err == nil && !bytes.HasPrefix(b, got) {
+				if got, err := look.readAndValidateStream(bytes.NewReader(b), labelled); err == nil && !bytes.HasPrefix(b, got) {
 					t.Fatalf("%x became %x", b, got)
 				}
 			}

@@ -19,11 +19,11 @@ func TestGossipLinesOfOneKind(t *testing.T) {
 		{"Failed to decode ping request: msgpack decode error [pos 3]: x from=a", "Failed to decode ping request: EOF from=b"},
 		{`discarding packet with unacceptable label "gamed/x": from=1`, `discarding packet with unacceptable label "other": from=2`},
 	} {
-		if kindOf(lines[0]) != kindOf(lines[1]) || kindOf(lines[0]) == "" {
+		if logLineKind(lines[0]) != logLineKind(lines[1]) || logLineKind(lines[0]) == "" {
 			t.Errorf("%q and %q are of two kinds", lines[0], lines[1])
 		}
 	}
-	if kindOf("Failed to decode ping request: x") == kindOf("Failed to decode ack: x") {
+	if logLineKind("Failed to decode ping request: x") == logLineKind("Failed to decode ack: x") {
 		t.Error("two kinds are one")
 	}
 }
@@ -76,9 +76,9 @@ func TestForgedFramesChangeNothing(t *testing.T) {
 		envelope.Marshal(&consensus.Message{Cluster: 7, Parent: was.Cluster, Raft: []byte("garbage")})}
 	for range 200 {
 		for _, b := range frames {
-			victim.receive(from, mesh.Control, &envelope.Envelope{Kind: envelope.Table, Payload: b})
+			victim.handleEnvelope(from, mesh.Control, &envelope.Envelope{Kind: envelope.Table, Payload: b})
 		}
-		victim.hello(from, []byte{1, 2, 3})
+		victim.handlePeerState(from, []byte{1, 2, 3})
 	}
 	testkit.Await(t, "refusals", func() bool { return strings.Contains(nodes[0].logs.String(), "malformed Raft message") })
 	begin := time.Now()

@@ -18,15 +18,15 @@ import (
 
 // gossip wraps memberlist. It tells the inbox which nodes are alive and which are not. Nothing else is sent over gossip.
 type gossip struct {
-	conf  *memberlist.Config
-	list  *memberlist.Memberlist // nil before start
-	wire  *transport
-	meta  atomic.Pointer[[]byte] // encoded metadata of this node
-	inbox *inbox
-	stray atomic.Uint64 // counts nodes with malformed metadata
+	conf          *memberlist.Config
+	list          *memberlist.Memberlist // nil before start
+	transport     *transport
+	meta          atomic.Pointer[[]byte] // encoded metadata of this node
+	inbox         *inbox
+	malformedMeta atomic.Uint64 // counts nodes with malformed metadata
 
-	heardOf map[string]time.Time // names in gossip, and when each was last reported alive; memberlist's lock guards this field and the next
-	swept   time.Time            // when old names were last deleted
+	lastAlive map[string]time.Time // names in gossip, and when each was last reported alive; memberlist's lock guards this field and the next
+	sweptAt   time.Time            // when old names were last deleted
 }
 
 // newGossip binds the gossip port.
@@ -42,7 +42,7 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 		ip = bind.IP.String()
 	}
 
-	g := &gossip{inbox: in, heardOf: map[string]time.Time{}}
+	g := &gossip{inbox: in, lastAlive: map[string]time.Time{}}
 	c := memberlist.DefaultLANConfig()
 	c.Name = gossipName(id)
 	c.Label = "gamed/" + o.Cluster
@@ -66,27 +66,27 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	c.Delegate = g
 	c.Events = g
 	c.Alive = g
-	c.Logger = log.New(&logWriter{log: logging.Rare{To: o.Log}, strange: newStrangers(o.Registerer)}, "", 0)
+	c.Logger = log.New(&logWriter{log: logging.Throttle{To: o.Log}, refusals: newGossipRefusalCounters(o.Registerer)}, "", 0)
 
-	if g.wire, err = newTransport(o.network, ip, port, inspector{c.Keyring, c.Label}, c.Logger); err != nil {
+	if g.transport, err = newTransport(o.network, ip, port, gossipFilter{c.Keyring, c.Label}, c.Logger); err != nil {
 		return nil, fmt.Errorf("gossip port %s is taken or not ours (TCP and UDP are needed): %w", o.GossipAddr, err)
 	}
 
-	c.Transport = g.wire
+	c.Transport = g.transport
 	metric.Of(o.Registerer, "cluster").CounterFunc("gossip_streams_displaced_total",
-		"Streams of gossip closed because their address, or all together, had too many open.", g.wire.places.Evicted)
-	c.BindPort = g.wire.GetAutoBindPort()
+		"Streams of gossip closed because their address, or all together, had too many open.", g.transport.streamSlots.EvictedCount)
+	c.BindPort = g.transport.GetAutoBindPort()
 
 	switch {
 	case o.AdvertiseHost != "":
 		host, err := net.ResolveIPAddr("ip", o.AdvertiseHost)
 		if err != nil {
-			_ = g.wire.Shutdown()
+			_ = g.transport.Shutdown()
 			return nil, fmt.Errorf("advertise host %q: %w", o.AdvertiseHost, err)
 		}
 		c.AdvertiseAddr = host.IP.String()
 	case net.ParseIP(ip).IsUnspecified():
-		c.AdvertiseAddr = Outward(o.Join, ip == "0.0.0.0").String()
+		c.AdvertiseAddr = GuessOutboundAddr(o.Join, ip == "0.0.0.0").String()
 	}
 
 	c.AdvertisePort = c.BindPort
@@ -94,9 +94,9 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	return g, nil
 }
 
-// addr returns the address at which other nodes reach this node's gossip.
-func (g *gossip) addr() (*net.TCPAddr, error) {
-	ip, port, err := g.wire.FinalAdvertiseAddr(g.conf.AdvertiseAddr, g.conf.AdvertisePort)
+// advertiseAddr returns the address at which other nodes reach this node's gossip.
+func (g *gossip) advertiseAddr() (*net.TCPAddr, error) {
+	ip, port, err := g.transport.FinalAdvertiseAddr(g.conf.AdvertiseAddr, g.conf.AdvertisePort)
 	if err != nil {
 		return nil, fmt.Errorf("find the address to advertise: %w", err)
 	}
@@ -119,7 +119,7 @@ func (g *gossip) stop() {
 		_ = g.list.Shutdown() // closes the transport; its errors are logged
 		return
 	}
-	_ = g.wire.Shutdown()
+	_ = g.transport.Shutdown()
 }
 
 // NodeMeta implements memberlist.Delegate.
@@ -139,54 +139,55 @@ func (g *gossip) MergeRemoteState([]byte, bool) {}
 
 // NotifyJoin implements memberlist.EventDelegate. Like the next two methods it runs under memberlist's lock, so it only copies what it
 // needs and returns.
-func (g *gossip) NotifyJoin(n *memberlist.Node) { g.heard(n, true) }
+func (g *gossip) NotifyJoin(n *memberlist.Node) { g.enqueueNodeEvent(n, true) }
 
 // NotifyUpdate implements memberlist.EventDelegate.
-func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.heard(n, true) }
+func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.enqueueNodeEvent(n, true) }
 
 // NotifyLeave implements memberlist.EventDelegate. It is called after a crash as well as after a goodbye.
-func (g *gossip) NotifyLeave(n *memberlist.Node) { g.heard(n, false) }
+func (g *gossip) NotifyLeave(n *memberlist.Node) { g.enqueueNodeEvent(n, false) }
 
-// Bounds of NotifyAlive. A table has at most consensus.MaxMembers nodes. The rest is for lives that have just ended.
+// Bounds of NotifyAlive. A table has at most consensus.MaxMembers nodes. The rest is for processes that have just ended.
 const (
-	maxHeard = 4 * consensus.MaxMembers
-	heardFor = 2 * time.Minute // longer than memberlist remembers dead nodes, and far longer than it takes until live ones are reported again
+	maxGossipNodes = 4 * consensus.MaxMembers
+	// longer than memberlist remembers dead nodes, and far longer than it takes until live ones are reported again
+	gossipNodeTTL = 2 * time.Minute
 )
 
-var errManyNodes = errors.New("too many nodes are known")
+var errTooManyNodes = errors.New("too many nodes are known")
 
 // NotifyAlive implements memberlist.AliveDelegate. An error keeps a node out of memberlist's list. Without this limit, any process with the
 // gossip key could fill the memory with invented nodes.
 func (g *gossip) NotifyAlive(n *memberlist.Node) error {
 	now := time.Now()
-	if _, known := g.heardOf[n.Name]; !known && len(g.heardOf) >= maxHeard {
-		if now.Sub(g.swept) < time.Second {
-			return errManyNodes
+	if _, known := g.lastAlive[n.Name]; !known && len(g.lastAlive) >= maxGossipNodes {
+		if now.Sub(g.sweptAt) < time.Second {
+			return errTooManyNodes
 		}
-		g.swept = now
-		for name, at := range g.heardOf {
-			if now.Sub(at) > heardFor {
-				delete(g.heardOf, name)
-				g.wire.routes.Delete(name)
+		g.sweptAt = now
+		for name, at := range g.lastAlive {
+			if now.Sub(at) > gossipNodeTTL {
+				delete(g.lastAlive, name)
+				g.transport.addrOverrides.Delete(name)
 			}
 		}
-		if len(g.heardOf) >= maxHeard {
-			return errManyNodes
+		if len(g.lastAlive) >= maxGossipNodes {
+			return errTooManyNodes
 		}
 	}
 
-	g.heardOf[n.Name] = now
+	g.lastAlive[n.Name] = now
 	return nil
 }
 
-func (g *gossip) heard(n *memberlist.Node, alive bool) {
+func (g *gossip) enqueueNodeEvent(n *memberlist.Node, isAlive bool) {
 	if n.Name == g.conf.Name {
 		return
 	}
 
 	m, err := parseMeta(n.Meta)
 	if err != nil || gossipName(m.Node) != n.Name {
-		g.stray.Add(1)
+		g.malformedMeta.Add(1)
 		return
 	}
 
@@ -195,8 +196,8 @@ func (g *gossip) heard(n *memberlist.Node, alive bool) {
 		addr = m.Gossip
 	}
 
-	g.wire.reroute(n.Name, n.Address(), addr)
+	g.transport.setAddrOverride(n.Name, n.Address(), addr)
 	name := n.Name
-	word := gossiped{meta: m, addr: addr, alive: alive}
-	g.inbox.put(func(in *letters) { keep(in, &in.gossip, name, word) })
+	event := gossipEvent{meta: m, addr: addr, isAlive: isAlive}
+	g.inbox.updateAndWake(func(in *inboxBatch) { putBounded(in, &in.gossip, name, event) })
 }

@@ -12,7 +12,7 @@ import (
 type Lease struct {
 	start time.Time
 	until atomic.Int64 // end of the lease, as nanoseconds since start
-	skew  atomic.Int64 // skewAt of the agreement's last step
+	skew  atomic.Int64 // wallClockSkewAt of the consensus machine's last step
 }
 
 // HeldAt reports whether this node may act. The caller must have just read the clock.
@@ -20,14 +20,15 @@ func (l *Lease) HeldAt(now time.Time) bool {
 	return int64(now.Sub(l.start)) < l.until.Load() && !l.wasSuspended(now)
 }
 
-// wasSuspended reports whether the wall clock has jumped ahead since the agreement's last step. The monotonic clock stands still while a
-// machine is suspended, so only the wall clock shows that. If an operator has set the clock, the node needlessly asks its peers once.
+// wasSuspended reports whether the wall clock has jumped ahead since the consensus machine's last step. The monotonic clock stands still
+// while a machine is suspended, so only the wall clock shows that. If an operator has set the clock, the node needlessly asks its peers
+// once.
 func (l *Lease) wasSuspended(now time.Time) bool {
-	return l.skewAt(now)-l.skew.Load() > int64(consensus.MaxGap)
+	return l.wallClockSkewAt(now)-l.skew.Load() > int64(consensus.MaxGap)
 }
 
-// skewAt returns how many nanoseconds the wall clock has gained on the monotonic clock since start.
-func (l *Lease) skewAt(now time.Time) int64 {
+// wallClockSkewAt returns how many nanoseconds the wall clock has gained on the monotonic clock since start.
+func (l *Lease) wallClockSkewAt(now time.Time) int64 {
 	return now.UnixNano() - l.start.UnixNano() - int64(now.Sub(l.start))
 }
 

@@ -11,8 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// meta is what a node publishes about itself in gossip (memberlist's NodeMeta).
-type meta struct {
+// nodeMeta is what a node publishes about itself in gossip (memberlist's NodeMeta).
+type nodeMeta struct {
 	Node      shard.NodeID
 	Mesh      string // addresses
 	Players   string
@@ -27,12 +27,12 @@ type meta struct {
 	Started   uint64 // wall clock at its start, in ms. It only decides which of two nodes with the same name started second
 }
 
-// metaMax is memberlist's limit for metadata, in bytes. memberlist panics above it.
-const metaMax = 512
+// maxMetaSize is memberlist's limit for metadata, in bytes. memberlist panics above it.
+const maxMetaSize = 512
 
 const metaFormat = 2
 
-// storedMeta is the encoded form of meta. Its keys are short, because all of it must fit into metaMax.
+// storedMeta is the encoded form of nodeMeta. Its keys are short, because all of it must fit into maxMetaSize.
 type storedMeta struct {
 	Format    int    `msgpack:"f"`
 	Name      string `msgpack:"n"`
@@ -50,7 +50,7 @@ type storedMeta struct {
 	Started   uint64 `msgpack:"t"`
 }
 
-func (m *meta) encode() []byte {
+func (m *nodeMeta) encode() []byte {
 	return envelope.Marshal(&storedMeta{
 		Format:    metaFormat,
 		Name:      m.Node.Name,
@@ -69,12 +69,12 @@ func (m *meta) encode() []byte {
 	})
 }
 
-// check reports an error if the metadata is too long.
-func (m meta) check() error {
+// validateSize reports an error if the metadata is too long.
+func (m nodeMeta) validateSize() error {
 	m.HasServed = true
 	m.Draining = true
-	if n := len(m.encode()); n > metaMax {
-		return fmt.Errorf("name, version and addresses make %d bytes of gossip metadata, at most %d fit: shorten the addresses", n, metaMax)
+	if n := len(m.encode()); n > maxMetaSize {
+		return fmt.Errorf("name, version and addresses make %d bytes of gossip metadata, at most %d fit: shorten the addresses", n, maxMetaSize)
 	}
 	return nil
 }
@@ -82,19 +82,19 @@ func (m meta) check() error {
 var errMeta = errors.New("malformed node metadata")
 
 // parseMeta decodes the metadata of another node. Any process with the gossip key can send anything, so every field is checked.
-func parseMeta(b []byte) (meta, error) {
+func parseMeta(b []byte) (nodeMeta, error) {
 	var s storedMeta
-	if len(b) > metaMax || envelope.Unmarshal(b, &s) != nil || s.Format != metaFormat {
-		return meta{}, errMeta
+	if len(b) > maxMetaSize || envelope.Unmarshal(b, &s) != nil || s.Format != metaFormat {
+		return nodeMeta{}, errMeta
 	}
 
 	texts := s.Mesh + s.Players + s.Admin + s.Version + s.Gossip // operators see these texts in their terminals
 	isPrintable := !strings.ContainsFunc(texts, func(r rune) bool { return !unicode.IsPrint(r) })
 	if !isPrintable || s.Boot == 0 || !protocol.ValidPlayer(s.Name) {
-		return meta{}, errMeta
+		return nodeMeta{}, errMeta
 	}
 
-	return meta{
+	return nodeMeta{
 		Node:      shard.NodeID{Name: s.Name, Boot: s.Boot},
 		Mesh:      s.Mesh,
 		Players:   s.Players,
@@ -110,11 +110,11 @@ func parseMeta(b []byte) (meta, error) {
 	}, nil
 }
 
-// gossipName returns a name that is unique for each life of a node.
+// gossipName returns a name that is unique for each process of a node.
 func gossipName(id shard.NodeID) string { return fmt.Sprintf("%s#%016x", id.Name, id.Boot) }
 
-// unfit explains why a node can never be a member of this cluster. It returns "" when it can.
-func (m *meta) unfit(self *meta) string {
+// whyIncompatible explains why a node can never be a member of this cluster. It returns "" when it can.
+func (m *nodeMeta) whyIncompatible(self *nodeMeta) string {
 	switch {
 	case m.WireMin > self.WireMax || m.WireMax < self.WireMin:
 		return fmt.Sprintf("it speaks wire versions %d to %d, this node %d to %d", m.WireMin, m.WireMax, self.WireMin, self.WireMax)

@@ -9,7 +9,7 @@ import (
 )
 
 func TestMetaWire(t *testing.T) {
-	want := meta{Node: shard.NodeID{Name: "gamed-1", Boot: 77}, Mesh: "127.0.0.1:7301", Players: "127.0.0.1:7300", Admin: "127.0.0.1:7303",
+	want := nodeMeta{Node: shard.NodeID{Name: "gamed-1", Boot: 77}, Mesh: "127.0.0.1:7301", Players: "127.0.0.1:7300", Admin: "127.0.0.1:7303",
 		Version: "v1",
 		WireMin: 1, WireMax: 2, Config: 1 << 63, HasServed: true, Draining: true, Started: 1 << 40}
 	b := want.encode()
@@ -24,29 +24,29 @@ func TestMetaWire(t *testing.T) {
 	if _, err := parseMeta(protocol.AppendStr(nil, strings.Repeat("x", 300))); err == nil {
 		t.Error("a string was taken")
 	}
-	if err := want.check(); err != nil {
+	if err := want.validateSize(); err != nil {
 		t.Error(err)
 	}
 	want.Mesh = strings.Repeat("h", 500)
-	if want.check() == nil {
+	if want.validateSize() == nil {
 		t.Error("more than 512 bytes of metadata: memberlist would panic")
 	}
 }
 
 func TestUnfit(t *testing.T) {
-	self := meta{WireMin: 2, WireMax: 3, Config: ConfigHash("a", Available, "")}
+	self := nodeMeta{WireMin: 2, WireMax: 3, Config: ConfigHash("a", Available, "")}
 	for _, c := range []struct {
-		m   meta
+		m   nodeMeta
 		fit bool
 	}{
 		{self, true},
-		{meta{WireMin: 3, WireMax: 9, Config: self.Config}, true},
-		{meta{WireMin: 1, WireMax: 1, Config: self.Config}, false},
-		{meta{WireMin: 4, WireMax: 5, Config: self.Config}, false},
-		{meta{WireMin: 2, WireMax: 3, Config: ConfigHash("a", Quorum, "")}, false},
-		{meta{WireMin: 2, WireMax: 3, Config: ConfigHash("b", Available, "")}, false},
+		{nodeMeta{WireMin: 3, WireMax: 9, Config: self.Config}, true},
+		{nodeMeta{WireMin: 1, WireMax: 1, Config: self.Config}, false},
+		{nodeMeta{WireMin: 4, WireMax: 5, Config: self.Config}, false},
+		{nodeMeta{WireMin: 2, WireMax: 3, Config: ConfigHash("a", Quorum, "")}, false},
+		{nodeMeta{WireMin: 2, WireMax: 3, Config: ConfigHash("b", Available, "")}, false},
 	} {
-		if why := c.m.unfit(&self); (why == "") != c.fit {
+		if why := c.m.whyIncompatible(&self); (why == "") != c.fit {
 			t.Errorf("%+v: %q", c.m, why)
 		}
 	}

@@ -9,11 +9,11 @@ import (
 
 // metrics of the cluster as this node sees it. The mesh has its own metrics for the links.
 type metrics struct {
-	members        [states]prometheus.Gauge
+	members        [stateCount]prometheus.Gauge
 	term           prometheus.Gauge
 	nodes          prometheus.Gauge
 	owned          prometheus.Gauge
-	backed         prometheus.Gauge
+	copies         prometheus.Gauge
 	leader         prometheus.Gauge
 	ready          prometheus.Gauge
 	installed      prometheus.Counter
@@ -26,13 +26,13 @@ type metrics struct {
 	partial        prometheus.Counter
 }
 
-func newMetrics(reg prometheus.Registerer, stray func() uint64) *metrics {
+func newMetrics(reg prometheus.Registerer, malformedMeta func() uint64) *metrics {
 	group := metric.Of(reg, "cluster")
 	m := &metrics{
 		term:      group.Gauge("table_term", "Term of the table installed."),
 		nodes:     group.Gauge("table_nodes", "Nodes in the table installed."),
 		owned:     group.Gauge("partitions_owned", "Partitions that this node owns."),
-		backed:    group.Gauge("partitions_backed", "Partitions whose copy this node holds."),
+		copies:    group.Gauge("partitions_backed", "Partitions whose copy this node holds."),
 		leader:    group.Gauge("leader", "1 while this node is Raft's leader."),
 		ready:     group.Gauge("ready", "1 when this node is in the table."),
 		installed: group.Counter("tables_installed_total", "Tables installed."),
@@ -48,16 +48,16 @@ func newMetrics(reg prometheus.Registerer, stray func() uint64) *metrics {
 	tries := group.Counters("contacts_total", "Attempts to contact nodes that are not members now.", "result")
 	m.contactsMade, m.contactsFailed = tries.WithLabelValues("ok"), tries.WithLabelValues("failed")
 	members := group.Gauges("members", "Members known, by state.", "state")
-	for s := range states {
+	for s := range stateCount {
 		m.members[s] = members.WithLabelValues(s.String())
 	}
 
-	group.CounterFunc("stray_metadata_total", "Gossip messages about nodes whose metadata could not be read.", stray)
+	group.CounterFunc("stray_metadata_total", "Gossip messages about nodes whose metadata could not be read.", malformedMeta)
 	return m
 }
 
-// table updates the metrics for a new table.
-func (m *metrics) table(t *shard.Table, self shard.NodeID) {
+// recordTable updates the metrics for a new table.
+func (m *metrics) recordTable(t *shard.Table, self shard.NodeID) {
 	m.installed.Inc()
 	m.term.Set(float64(t.Term))
 	m.nodes.Set(float64(len(t.Nodes)))
@@ -66,5 +66,5 @@ func (m *metrics) table(t *shard.Table, self shard.NodeID) {
 		count[role]++
 	}
 	m.owned.Set(float64(count[shard.Owner]))
-	m.backed.Set(float64(count[shard.Copy]))
+	m.copies.Set(float64(count[shard.Copy]))
 }

@@ -14,8 +14,8 @@ type network interface {
 	listen(addr string) (net.Listener, error)
 	// dial opens a TCP connection for the mesh or for gossip. It gives up when ctx ends.
 	dial(ctx context.Context, addr string) (net.Conn, error)
-	// gossip binds the port for gossip, TCP and UDP. Port 0 picks a free one.
-	gossip(ip string, port int, logger *log.Logger) (gossipPort, error)
+	// listenGossip binds the port for gossip, TCP and UDP. Port 0 picks a free one.
+	listenGossip(ip string, port int, logger *log.Logger) (gossipPort, error)
 }
 
 // gossipPort is a transport for memberlist on a bound port.
@@ -24,16 +24,16 @@ type gossipPort interface {
 	GetAutoBindPort() int
 }
 
-// system is the real network of this machine.
-type system struct{}
+// systemNetwork is the real network of this machine.
+type systemNetwork struct{}
 
-func (system) listen(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+func (systemNetwork) listen(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 
-func (system) dial(ctx context.Context, addr string) (net.Conn, error) {
+func (systemNetwork) dial(ctx context.Context, addr string) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-func (system) gossip(ip string, port int, logger *log.Logger) (gossipPort, error) {
+func (systemNetwork) listenGossip(ip string, port int, logger *log.Logger) (gossipPort, error) {
 	return memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{ip}, BindPort: port, Logger: logger})
 }

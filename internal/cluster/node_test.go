@@ -69,7 +69,7 @@ func start(t *testing.T, name string, change func(*Options)) *node {
 			n.mu.Lock()
 			n.tables = append(n.tables, t)
 			n.mu.Unlock()
-			n.Tell(consensus.Filled{Table: t.Term, Partitions: ownedBy(t, n.Self())})
+			n.Submit(consensus.Filled{Table: t.Term, Partitions: ownedBy(t, n.Self())})
 		},
 		OnEvent: func(e Event) {
 			n.mu.Lock()
@@ -165,8 +165,8 @@ func startN(t *testing.T, count int, change func(int, *Options)) []*node {
 	return nodes
 }
 
-func firstCopy(t *shard.Table, part uint16) (id shard.NodeID, ok bool) {
-	if copies := t.CopiesOf(part); len(copies) > 0 {
+func firstCopy(t *shard.Table, partitionID uint16) (id shard.NodeID, ok bool) {
+	if copies := t.CopiesOf(partitionID); len(copies) > 0 {
 		return copies[0], true
 	}
 	return id, false

@@ -34,7 +34,7 @@ const (
 type Options struct {
 	Name    string // of this node: 1 to 64 of A-Z a-z 0-9 _ . -
 	Cluster string // name of the cluster; nodes of other clusters are refused
-	Boot    uint64 // id of this life of the node; 0: a random one
+	Boot    uint64 // id of this process of the node; 0: a random one
 	Version string // of this build, for people
 
 	MeshAddr      string // host:port to listen on (TCP); port 0 picks one
@@ -70,7 +70,7 @@ type Options struct {
 	network network // nil: the real network of this machine
 }
 
-// Dir is the place of the Raft log in a data directory.
+// Dir stores the Raft log in a data directory.
 type Dir interface {
 	Read() []byte
 	// Write replaces the log, and returns when it is on disk.
@@ -121,9 +121,9 @@ func (o *Options) validate() error {
 	return nil
 }
 
-func (o *Options) defaults() {
+func (o *Options) applyDefaults() {
 	o.Policy, o.Log = cmp.Or(o.Policy, Quorum), cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.network == nil {
-		o.network = system{}
+		o.network = systemNetwork{}
 	}
 }

@@ -10,20 +10,20 @@ import (
 // Only the loop uses it.
 type placer struct {
 	cluster *Cluster
-	known   [2]*placement.Assignment   // the latest first; a node that restarts needs two: without it, and with it
+	cache   [2]*placement.Assignment   // the latest first; a node that restarts needs two: without it, and with it
 	running chan *placement.Assignment // gets the result; nil: nothing is being computed
 }
 
-// place implements consensus.Config.Place. If the placement is not known yet, it returns nil and wakes the loop later.
-func (p *placer) place(nodes []placement.Node, copies int) *placement.Assignment {
+// getOrStartPlacement implements consensus.Config.Place. If the placement is not known yet, it returns nil and wakes the loop later.
+func (p *placer) getOrStartPlacement(nodes []placement.Node, copies int) *placement.Assignment {
 	select {
 	case a := <-p.running:
-		p.known = [2]*placement.Assignment{a, p.known[0]}
+		p.cache = [2]*placement.Assignment{a, p.cache[0]}
 		p.running = nil
 	default:
 	}
 
-	for _, a := range p.known {
+	for _, a := range p.cache {
 		if a != nil && slices.Equal(a.Nodes, nodes) {
 			return a
 		}
@@ -34,7 +34,7 @@ func (p *placer) place(nodes []placement.Node, copies int) *placement.Assignment
 		p.running = result
 		p.cluster.tasks.Go(func() {
 			result <- placement.Compute(nodes, copies)
-			p.cluster.inbox.put(func(*letters) {})
+			p.cluster.inbox.updateAndWake(func(*inboxBatch) {})
 		})
 	}
 	return nil

@@ -17,53 +17,53 @@ import (
 	"gamed/internal/wait"
 )
 
-// seeds is the loop that always looks for other nodes. memberlist never contacts a node again that it considers dead. Without this loop, a
-// split that lasts longer than half a minute would never heal.
-type seeds struct {
+// seedJoiner is the loop that always looks for other nodes. memberlist never contacts a node again that it considers dead. Without this
+// loop, a split that lasts longer than half a minute would never heal.
+type seedJoiner struct {
 	join    []string                // as configured
 	contact func(addr string) error // exchanges everything that both sides know about nodes
 	lookup  func(context.Context, string) ([]string, error)
 	self    []string // this node's own gossip addresses
 	links   func() []mesh.PeerState
-	wanted  atomic.Pointer[seedView]
+	view    atomic.Pointer[seedView]
 	metrics *metrics
 	log     *slog.Logger
 
-	mu     sync.Mutex // guards what follows
-	warned []string
-	errs   map[string]string // for each address that the last round could not reach: the reason
-	told   time.Time         // when report last wrote to the log
+	mu       sync.Mutex // guards what follows
+	warned   []string
+	errs     map[string]string // for each address that the last pass could not reach: the reason
+	loggedAt time.Time         // when logWhyNotJoined last wrote to the log
 }
 
-// seedView is what the loop needs to know about the members.
+// seedView is what the seedJoiner needs to know about the members.
 type seedView struct {
-	alive map[string]bool // gossip addresses of members that are alive and linked, which need no contact
-	lost  []string        // gossip addresses of the other members
-	alone bool            // no other member is known
+	alive   map[string]bool // gossip addresses of members that are alive and linked, which need no contact
+	lost    []string        // gossip addresses of the other members
+	isAlone bool            // no other member is known
 
-	waiting string // why this node does not serve yet; "" when it does
+	whyNotServing string // why this node does not serve yet; "" when it does
 }
 
 const (
-	dnsPrefix   = "dns+"
-	eagerFor    = 5 * time.Second // time after the start in which a node that is alone retries faster
-	eagerEvery  = 250 * time.Millisecond
-	rejoinEvery = time.Second // least time between two rounds; the real time is up to twice as long, at random
-	lookupLimit = 2 * time.Second
-	contacts    = 8 // number of contacts at the same time
-	maxTargets  = 128
+	dnsPrefix           = "dns+"
+	fastRetryPeriod     = 5 * time.Second // time after the start in which a node that is alone retries faster
+	fastRetryInterval   = 250 * time.Millisecond
+	rejoinInterval      = time.Second // least time between two passes; the real time is up to twice as long, at random
+	lookupTimeout       = 2 * time.Second
+	maxParallelContacts = 8 // number of contacts at the same time
+	maxTargets          = 128
 )
 
 // run repeats the search until ctx ends. It returns when the contacts in progress have finished.
-func (s *seeds) run(ctx context.Context) {
+func (s *seedJoiner) run(ctx context.Context) {
 	begun := time.Now()
-	s.told = begun.Add(firstReport - reportEvery)
+	s.loggedAt = begun.Add(firstJoinLogDelay - joinLogInterval)
 	for {
-		s.round(ctx)
-		s.report(time.Now())
-		pause := rejoinEvery + rand.N(rejoinEvery)
-		if s.wanted.Load().alone && time.Since(begun) < eagerFor {
-			pause = eagerEvery/2 + rand.N(eagerEvery)
+		s.contactUnlinkedNodes(ctx)
+		s.logWhyNotJoined(time.Now())
+		pause := rejoinInterval + rand.N(rejoinInterval)
+		if s.view.Load().isAlone && time.Since(begun) < fastRetryPeriod {
+			pause = fastRetryInterval/2 + rand.N(fastRetryInterval)
 		}
 		if !wait.Sleep(ctx, pause) {
 			return
@@ -71,14 +71,14 @@ func (s *seeds) run(ctx context.Context) {
 	}
 }
 
-// round contacts every address that may belong to a member, except those of members that are alive.
-func (s *seeds) round(ctx context.Context) {
+// contactUnlinkedNodes contacts every address that may belong to a member, except those of members that are alive.
+func (s *seedJoiner) contactUnlinkedNodes(ctx context.Context) {
 	s.mu.Lock()
 	s.errs = map[string]string{}
 	s.mu.Unlock()
 
-	view := s.wanted.Load()
-	targets := slices.Concat(s.resolve(ctx), view.lost)
+	view := s.view.Load()
+	targets := slices.Concat(s.resolveJoinAddrs(ctx), view.lost)
 	slices.Sort(targets)
 	targets = slices.DeleteFunc(slices.Compact(targets), func(a string) bool { return slices.Contains(s.self, a) || view.alive[a] })
 	if len(targets) > maxTargets {
@@ -87,17 +87,17 @@ func (s *seeds) round(ctx context.Context) {
 	}
 
 	var wg sync.WaitGroup
-	places := make(chan struct{}, contacts)
+	slots := make(chan struct{}, maxParallelContacts)
 	for _, a := range targets {
 		if ctx.Err() != nil {
 			break
 		}
-		places <- struct{}{}
+		slots <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-places }()
+			defer func() { <-slots }()
 			if err := s.contact(a); err != nil {
 				s.metrics.contactsFailed.Inc()
-				s.failed(a, err)
+				s.handleContactFailure(a, err)
 				return
 			}
 			s.metrics.contactsMade.Inc()
@@ -106,10 +106,10 @@ func (s *seeds) round(ctx context.Context) {
 	wg.Wait()
 }
 
-// failed logs a contact that failed. If the other side accepted the connection and closed it again, a warning is logged once for its
-// address, because nodes of other clusters answer in this way.
-func (s *seeds) failed(addr string, err error) {
-	s.unreached(addr, err)
+// handleContactFailure logs a contact that failed. If the other side accepted the connection and closed it again, a warning is logged once
+// for its address, because nodes of other clusters answer in this way.
+func (s *seedJoiner) handleContactFailure(addr string, err error) {
+	s.recordUnreachable(addr, err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if strings.Contains(err.Error(), io.EOF.Error()) && !slices.Contains(s.warned, addr) && len(s.warned) < maxTargets {
@@ -119,8 +119,8 @@ func (s *seeds) failed(addr string, err error) {
 	}
 }
 
-// resolve returns the configured addresses as ip:port. Names that cannot be resolved now are tried again in the next round.
-func (s *seeds) resolve(ctx context.Context) []string {
+// resolveJoinAddrs returns the configured addresses as ip:port. Names that cannot be resolved now are tried again in the next pass.
+func (s *seedJoiner) resolveJoinAddrs(ctx context.Context) []string {
 	var out []string
 	for _, j := range s.join {
 		name, all := strings.CutPrefix(j, dnsPrefix)
@@ -133,11 +133,11 @@ func (s *seeds) resolve(ctx context.Context) []string {
 			continue
 		}
 
-		limited, cancel := context.WithTimeout(ctx, lookupLimit)
+		limited, cancel := context.WithTimeout(ctx, lookupTimeout)
 		ips, err := s.lookup(limited, host)
 		cancel()
 		if err != nil {
-			s.unreached(j, err)
+			s.recordUnreachable(j, err)
 			continue
 		}
 
@@ -155,12 +155,12 @@ func (s *seeds) resolve(ctx context.Context) []string {
 // How often a node that does not serve yet logs the addresses that it cannot reach. The first report waits, so that nodes that start
 // together can find each other.
 const (
-	firstReport = 3 * time.Second
-	reportEvery = 10 * time.Second
+	firstJoinLogDelay = 3 * time.Second
+	joinLogInterval   = 10 * time.Second
 )
 
-// unreached remembers why an address could not be reached.
-func (s *seeds) unreached(addr string, err error) {
+// recordUnreachable remembers why an address could not be reached.
+func (s *seedJoiner) recordUnreachable(addr string, err error) {
 	s.log.Debug("contact a node", "addr", addr, "err", err)
 	why := strings.Join(strings.Fields(err.Error()), " ")
 	if _, after, ok := strings.Cut(why, "Failed to join "+addr+": "); ok { // memberlist wraps a single error in a list
@@ -183,14 +183,14 @@ func (s *seeds) unreached(addr string, err error) {
 	s.errs[addr] = why
 }
 
-// report logs every ten seconds what keeps this node from joining a cluster.
-func (s *seeds) report(now time.Time) {
-	view := s.wanted.Load()
-	if view.waiting == "" || now.Sub(s.told) < reportEvery {
+// logWhyNotJoined logs every ten seconds what keeps this node from joining a cluster.
+func (s *seedJoiner) logWhyNotJoined(now time.Time) {
+	view := s.view.Load()
+	if view.whyNotServing == "" || now.Sub(s.loggedAt) < joinLogInterval {
 		return
 	}
 
-	s.told = now
+	s.loggedAt = now
 	s.mu.Lock()
 	var unreached []string
 	for _, addr := range slices.Sorted(maps.Keys(s.errs)) {
@@ -204,11 +204,11 @@ func (s *seeds) report(now time.Time) {
 		}
 	}
 
-	if len(unreached) == 0 && view.alone && len(s.join) > 0 {
+	if len(unreached) == 0 && view.isAlone && len(s.join) > 0 {
 		unreached = append(unreached, strings.Join(s.join, ", ")+" (no other node than this one)")
 	}
 
-	s.log.Warn("not in a cluster yet", "why", view.waiting, "unreachable", strings.Join(unreached, ", "),
+	s.log.Warn("not in a cluster yet", "why", view.whyNotServing, "unreachable", strings.Join(unreached, ", "),
 		"todo", "check --join and the firewall. To found a cluster, start with --expect 1 (this node alone) or --expect N (N nodes together)")
 }
 

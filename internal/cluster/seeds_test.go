@@ -23,11 +23,11 @@ type contacted struct {
 	at    []time.Time
 }
 
-func newSeeds(t *testing.T, join ...string) (*seeds, *contacted) {
+func newSeeds(t *testing.T, join ...string) (*seedJoiner, *contacted) {
 	t.Helper()
 	m := newMetrics(prometheus.NewRegistry(), func() uint64 { return 0 })
 	c := &contacted{}
-	s := &seeds{join: join, self: []string{"10.0.0.1:7302"}, metrics: m, log: slog.New(slog.DiscardHandler),
+	s := &seedJoiner{join: join, self: []string{"10.0.0.1:7302"}, metrics: m, log: slog.New(slog.DiscardHandler),
 		lookup: func(_ context.Context, host string) ([]string, error) {
 			switch host {
 			case "gamed":
@@ -46,14 +46,14 @@ func newSeeds(t *testing.T, join ...string) (*seeds, *contacted) {
 			}
 			return nil
 		}}
-	s.wanted.Store(&seedView{alone: true})
+	s.view.Store(&seedView{isAlone: true})
 	return s, c
 }
 
 func TestSeedsRound(t *testing.T) {
 	s, c := newSeeds(t, "dns+gamed:7302", "both:1", "10.0.0.2:7302", "nowhere:1", "10.0.0.4:7302", "10.0.0.66:1")
-	s.wanted.Store(&seedView{alive: map[string]bool{"10.0.0.4:7302": true}, lost: []string{"10.0.0.8:7302", "10.0.0.1:7302"}})
-	s.round(t.Context())
+	s.view.Store(&seedView{alive: map[string]bool{"10.0.0.4:7302": true}, lost: []string{"10.0.0.8:7302", "10.0.0.1:7302"}})
+	s.contactUnlinkedNodes(t.Context())
 	slices.Sort(c.addrs)
 	// Without this node itself, without nodes that are alive, and without duplicates. For a plain name only IPv4 addresses count.
 	want := []string{"10.0.0.2:7302", "10.0.0.3:7302", "10.0.0.66:1", "10.0.0.8:7302", "10.0.0.9:1"}
@@ -78,7 +78,7 @@ func TestSeedsForEver(t *testing.T) {
 		}
 		for i := 1; i < len(c.at); i++ {
 			gap := c.at[i].Sub(c.at[i-1])
-			if gap > 2*time.Second || c.at[i-1].Sub(begin) > eagerFor && gap < time.Second {
+			if gap > 2*time.Second || c.at[i-1].Sub(begin) > fastRetryPeriod && gap < time.Second {
 				t.Fatalf("%v after the start: %v between two contacts", c.at[i].Sub(begin), gap)
 			}
 		}
@@ -91,7 +91,7 @@ func TestSeedsForEver(t *testing.T) {
 func TestLogWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		w := &logWriter{log: logging.Rare{To: slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))}}
+		w := &logWriter{log: logging.Throttle{To: slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))}}
 		say := func(line string) string {
 			out.Reset()
 			_, _ = w.Write([]byte(line + "\n"))
@@ -109,7 +109,7 @@ func TestLogWriter(t *testing.T) {
 		if say("[ERR] memberlist: x from=1.2.3.4:5") == "" || say("[ERR] memberlist: x from=1.2.3.4:6") != "" {
 			t.Error("the same complaint of another port was repeated at once")
 		}
-		time.Sleep(logging.RareEvery)
+		time.Sleep(logging.ThrottleInterval)
 		if say("[ERR] memberlist: x from=1.2.3.4:7") == "" {
 			t.Error("a complaint is not repeated after ten seconds")
 		}

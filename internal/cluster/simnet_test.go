@@ -224,7 +224,7 @@ func (s *simNet) connect(from netip.Addr, to netip.AddrPort) (net.Conn, error) {
 	}
 }
 
-func (h *simHost) gossip(ip string, port int, _ *log.Logger) (gossipPort, error) {
+func (h *simHost) listenGossip(ip string, port int, _ *log.Logger) (gossipPort, error) {
 	a, err := netip.ParseAddrPort(net.JoinHostPort(ip, fmt.Sprint(port)))
 	if err != nil {
 		return nil, err

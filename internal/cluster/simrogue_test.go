@@ -47,7 +47,7 @@ func newAuthority(t *testing.T) *authority {
 func (a *authority) node(name string) func() *tls.Config {
 	a.t.Helper()
 	file := filepath.Join(a.dir, name)
-	pair, err := a.ca.Node(name, time.Hour*24*300)
+	pair, err := a.ca.IssueNode(name, time.Hour*24*300)
 	if err == nil {
 		err = pair.Write(file)
 	}
@@ -63,7 +63,7 @@ func (a *authority) node(name string) func() *tls.Config {
 		a.t.Fatal(err)
 	}
 	a.roots = append(a.roots, roots)
-	return func() *tls.Config { return cert.Mutual(roots) }
+	return func() *tls.Config { return cert.MutualConfig(roots) }
 }
 
 var simGossipKey = []byte("0123456789abcdef")
@@ -74,7 +74,7 @@ func (a *authority) secured(o *Options) { o.GossipKeys, o.TLS = [][]byte{simGoss
 // liar is a memberlist of an attacker that has the gossip key but no certificate. It can claim anything.
 type liar struct {
 	*transport
-	claims meta
+	claims nodeMeta
 	at     netip.AddrPort // the address that it claims to have
 }
 
@@ -90,13 +90,13 @@ func (*liar) MergeRemoteState([]byte, bool)   {}
 func (w *world) host(i int) *simHost          { return &simHost{w.net, hostOf(i)} }
 func (w *world) mesh(i int) string            { return netip.AddrPortFrom(hostOf(i), 7301).String() }
 func (w *world) gossip(i int) netip.AddrPort  { return netip.AddrPortFrom(hostOf(i), 7302) }
-func (w *world) claim(i int, at netip.AddrPort, claims meta, during func()) {
+func (w *world) claim(i int, at netip.AddrPort, claims nodeMeta, during func()) {
 	w.t.Helper()
 	ring, err := memberlist.NewKeyring([][]byte{simGossipKey}, simGossipKey)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	port, err := newTransport(w.host(i), hostOf(i).String(), 7302, inspector{ring, "gamed/sim"}, nil)
+	port, err := newTransport(w.host(i), hostOf(i).String(), 7302, gossipFilter{ring, "gamed/sim"}, nil)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -130,17 +130,17 @@ func TestSimGossipKeyAlone(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(3, newAuthority(t).secured)
 		time.Sleep(time.Minute)
-		for name, lie := range map[string]func(m *meta) (at netip.AddrPort){
-			"another life that has served, whose mesh port answers nobody": func(m *meta) netip.AddrPort {
+		for name, lie := range map[string]func(m *nodeMeta) (at netip.AddrPort){
+			"another life that has served, whose mesh port answers nobody": func(m *nodeMeta) netip.AddrPort {
 				m.Node.Boot, m.Mesh, m.HasServed, m.Started = 0x1111, w.mesh(9), true, 1
 				return w.gossip(8)
 			},
-			"another life behind the node's own mesh port": func(m *meta) netip.AddrPort {
+			"another life behind the node's own mesh port": func(m *nodeMeta) netip.AddrPort {
 				m.Node.Boot, m.HasServed, m.Started = 0x2222, true, 1
 				return w.gossip(8)
 			},
-			"this very life elsewhere": func(*meta) netip.AddrPort { return w.gossip(8) },
-			"another configuration of this life": func(m *meta) netip.AddrPort {
+			"this very life elsewhere": func(*nodeMeta) netip.AddrPort { return w.gossip(8) },
+			"another configuration of this life": func(m *nodeMeta) netip.AddrPort {
 				m.Config++
 				return w.gossip(1)
 			},
@@ -208,16 +208,16 @@ func TestSimCertificateAlone(t *testing.T) {
 		rogue, err := mesh.New(mesh.Options{Self: shard.NodeID{Name: "gamed-9", Boot: 9}, Cluster: "sim",
 			ConfigHash: ConfigHash("sim", Available, ""), WireMin: WireMin,
 			WireMax: WireMax, Listen: listen, Dial: host.dial, TLS: ca.node("gamed-9"), Receive: func(mesh.NodeID, mesh.Lane, *envelope.Envelope) {},
-			Log:         slog.New(slog.DiscardHandler),
-			Expected:    func(mesh.NodeID) bool { return true },
-			Reaches:     func([]byte, mesh.NodeID) bool { return false },
-			Strand:      strand,
-			Hello:       func() []byte { return nil },
-			OnHello:     func(mesh.NodeID, []byte) {},
-			OnAnswer:    func(mesh.NodeID, []byte, time.Time) {},
-			OnDialError: func(mesh.NodeID, bool, error) {},
-			OnLink:      func(id mesh.NodeID, _ bool, _ string) { t.Errorf("a link to %s", id) },
-			OnRefused:   func(_ mesh.NodeID, _ bool, why mesh.Refusal) { refused[why]++ }})
+			Log:            slog.New(slog.DiscardHandler),
+			IsKnownMember:  func(mesh.NodeID) bool { return true },
+			HasDirectLink:  func([]byte, mesh.NodeID) bool { return false },
+			Strand:         strandOf,
+			LocalState:     func() []byte { return nil },
+			OnPeerState:    func(mesh.NodeID, []byte) {},
+			OnHeartbeatAck: func(mesh.NodeID, []byte, time.Time) {},
+			OnDialError:    func(mesh.NodeID, bool, error) {},
+			OnLink:         func(id mesh.NodeID, _ bool, _ string) { t.Errorf("a link to %s", id) },
+			OnRefused:      func(_ mesh.NodeID, _ bool, why mesh.Refusal) { refused[why]++ }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -227,7 +227,7 @@ func TestSimCertificateAlone(t *testing.T) {
 		rogue.SetPeers([]mesh.Peer{{ID: w.nodes[0].self, Addr: w.mesh(0)}, {ID: w.nodes[1].self, Addr: w.mesh(1)}})
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if len(refused) != 1 || refused[mesh.RefusedStranger] < 10 {
+		if len(refused) != 1 || refused[mesh.RefusedNotMember] < 10 {
 			t.Errorf("refusals: %v", refused)
 		}
 		cancel()
@@ -240,7 +240,7 @@ func TestSimRevoked(t *testing.T) {
 	simulate(t, func(w *world) {
 		ca := newAuthority(t)
 		w.form(3, ca.secured)
-		cert, err := ca.ca.Issued(filepath.Join(ca.dir, "gamed-3.pem"))
+		cert, err := ca.ca.ReadIssued(filepath.Join(ca.dir, "gamed-3.pem"))
 		if err == nil {
 			err = ca.ca.Revoke(filepath.Join(ca.dir, "ca.pem"), cert.SerialNumber)
 		}
@@ -268,12 +268,12 @@ func TestSimRevoked(t *testing.T) {
 	})
 }
 
-// TestSimTwinsOfCutNodes: an attacker with the gossip key announces a newer life of both ends of a broken link. Each node must still be
+// TestSimTwinsOfCutNodes: an attacker with the gossip key announces a newer process of both ends of a broken link. Each node must still be
 // listed once, because two series of one name break /metrics. The link must come back when the network does.
 func TestSimTwinsOfCutNodes(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(2, newAuthority(t).secured)
-		twin := func(i int) meta {
+		twin := func(i int) nodeMeta {
 			m, err := parseMeta(*w.nodes[i].gossip.meta.Load())
 			if err != nil {
 				t.Fatal(err)

@@ -58,7 +58,7 @@ type world struct {
 	nodes []*simNode // the nodes that run, by number
 }
 
-// simNode is one life of a node.
+// simNode is one process of a node.
 type simNode struct {
 	*Cluster
 	host *simHost
@@ -128,7 +128,7 @@ func hostOf(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(i 
 
 func gossipOf(i int) string { return netip.AddrPortFrom(hostOf(i), 7302).String() }
 
-// start runs a new life of node number i on its host. The node looks for the nodes 1 to count.
+// start runs a new process of node number i on its host. The node looks for the nodes 1 to count.
 func (w *world) start(i, count int, change func(*Options)) *simNode {
 	w.t.Helper()
 	return w.startOn(hostOf(i), i, count, change)
@@ -193,19 +193,19 @@ func (n *simNode) table(t *shard.Table) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.tables = append(n.tables, simTable{time.Now(), t})
-	time.AfterFunc(fillTime, func() { n.Tell(consensus.Filled{Table: t.Term, Partitions: ownedBy(t, n.self)}) })
+	time.AfterFunc(fillTime, func() { n.Submit(consensus.Filled{Table: t.Term, Partitions: ownedBy(t, n.self)}) })
 }
 
 // fillTime is how long it takes until a filling node is reported as full. In these tests no state is really sent to it.
 const fillTime = 200 * time.Millisecond
 
-func ownedBy(t *shard.Table, id shard.NodeID) (parts shard.PartitionSet) {
+func ownedBy(t *shard.Table, id shard.NodeID) (partitions shard.PartitionSet) {
 	for p := range uint16(shard.Partitions) {
 		if o, ok := t.OwnerOf(p); ok && o == id {
-			parts.Add(p)
+			partitions.Add(p)
 		}
 	}
-	return parts
+	return partitions
 }
 
 func (n *simNode) event(e Event) {

@@ -31,8 +31,8 @@ func labelled(b []byte) []byte {
 	return append(append([]byte{gossipLabel, byte(len(testLabel))}, testLabel...), b...)
 }
 
-// TestStrangersStreams: a process that reaches the gossip port without the key gets only some of the places for streams, and only a part of
-// the memory that memberlist would use for a stream. Meanwhile a node can join.
+// TestStrangersStreams: a process that reaches the gossip port without the key gets only some of the slots for streams, and only a fraction
+// of the memory that memberlist would use for a stream. Meanwhile a node can join.
 func TestStrangersStreams(t *testing.T) {
 	a := start(t, "gamed-1", keyed)
 	testkit.Await(t, "table", func() bool { return agreed(a) })
@@ -43,7 +43,7 @@ func TestStrangersStreams(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = c.Close() })
 		if _, err := c.Write(labelled(binary.BigEndian.AppendUint32([]byte{gossipEncrypted}, size))); err != nil &&
-			a.gossip.wire.places.Evicted() == 0 {
+			a.gossip.transport.streamSlots.EvictedCount() == 0 {
 			t.Fatal(err)
 		}
 		return c
@@ -59,7 +59,7 @@ func TestStrangersStreams(t *testing.T) {
 	}
 	b := start(t, "gamed-2", func(o *Options) { keyed(o); joining(a)(o) })
 	testkit.Await(t, "a node among strangers", func() bool {
-		if open := a.gossip.wire.places.Open(); open > maxStreamsPerAddr {
+		if open := a.gossip.transport.streamSlots.InUse(); open > maxStreamsPerAddr {
 			t.Fatalf("%d streams of one address are open", open)
 		}
 		return agreed(a, b)
@@ -113,7 +113,7 @@ func TestGossipBombs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	look := inspector{ring, testLabel}
+	look := gossipFilter{ring, testLabel}
 	state := func(pairs ...any) []byte { return fields([]byte{gossipState}, pairs...) }
 	compressed := compressedBomb()
 	compound := func(part []byte) []byte {
@@ -139,12 +139,12 @@ func TestGossipBombs(t *testing.T) {
 	} {
 		msg := streamed(t, tc.plain)
 		for _, all := range [][]byte{labelled(msg), msg} {
-			got, err := look.message(bytes.NewReader(all), len(all) > len(msg))
-			if tc.stream && (err != nil || !bytes.Equal(got, all)) || !tc.stream && !errors.Is(err, errUseless) {
+			got, err := look.readAndValidateStream(bytes.NewReader(all), len(all) > len(msg))
+			if tc.stream && (err != nil || !bytes.Equal(got, all)) || !tc.stream && !errors.Is(err, errUnexpectedMessage) {
 				t.Errorf("stream with %s: %d of %d bytes, %v", name, len(got), len(all), err)
 			}
 		}
-		if look.packet(labelled(sealed(t, tc.plain, testLabel))) != tc.packet {
+		if look.allowsPacket(labelled(sealed(t, tc.plain, testLabel))) != tc.packet {
 			t.Errorf("packet with %s: passes %v", name, !tc.packet)
 		}
 	}
@@ -195,8 +195,8 @@ func TestGossipGuards(t *testing.T) {
 		}
 	})
 
-	crowd := fields([]byte{gossipState}, "Nodes", 2*maxHeard)
-	for i := range 2 * maxHeard {
+	crowd := fields([]byte{gossipState}, "Nodes", 2*maxGossipNodes)
+	for i := range 2 * maxGossipNodes {
 		crowd = protocol.AppendStr(protocol.AppendStr(protocol.AppendMap(crowd, 5), "Name"), fmt.Sprint("invented-", i))
 		crowd = protocol.AppendBin(protocol.AppendStr(crowd, "Addr"), []byte{127, 0, 0, 1})
 		crowd = protocol.AppendInt(protocol.AppendStr(crowd, "Port"), 1)
@@ -208,9 +208,9 @@ func TestGossipGuards(t *testing.T) {
 	if len(answer) < 5 {
 		t.Fatalf("the node answers %q", answer)
 	}
-	known, err := a.gossip.wire.inspect.opens(answer[5:], append(answer[:5:5], testLabel...))
-	if n := bytes.Count(known, []byte("invented-")); err != nil || n == 0 || n > maxHeard {
-		t.Errorf("the node knows %d of %d invented nodes, want at most %d: %v", n, 2*maxHeard, maxHeard, err)
+	known, err := a.gossip.transport.filter.decrypt(answer[5:], append(answer[:5:5], testLabel...))
+	if n := bytes.Count(known, []byte("invented-")); err != nil || n == 0 || n > maxGossipNodes {
+		t.Errorf("the node knows %d of %d invented nodes, want at most %d: %v", n, 2*maxGossipNodes, maxGossipNodes, err)
 	}
 }
 
@@ -218,18 +218,18 @@ func TestGossipGuards(t *testing.T) {
 // new ones are accepted again when the invented ones have been forgotten.
 func TestInventedNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &gossip{wire: &transport{}, heardOf: map[string]time.Time{}}
+		g := &gossip{transport: &transport{}, lastAlive: map[string]time.Time{}}
 		alive := func(name string) bool { return g.NotifyAlive(&memberlist.Node{Name: name}) == nil }
 		alive("real-1")
-		for i := range 10 * maxHeard {
+		for i := range 10 * maxGossipNodes {
 			alive(fmt.Sprint("invented-", i))
 		}
-		if len(g.heardOf) != maxHeard || !alive("real-1") || alive("real-2") {
-			t.Fatalf("%d nodes are kept", len(g.heardOf))
+		if len(g.lastAlive) != maxGossipNodes || !alive("real-1") || alive("real-2") {
+			t.Fatalf("%d nodes are kept", len(g.lastAlive))
 		}
-		time.Sleep(heardFor + time.Second)
-		if !alive("real-2") || len(g.heardOf) > 2 {
-			t.Errorf("%d nodes are kept", len(g.heardOf))
+		time.Sleep(gossipNodeTTL + time.Second)
+		if !alive("real-2") || len(g.lastAlive) > 2 {
+			t.Errorf("%d nodes are kept", len(g.lastAlive))
 		}
 	})
 }

@@ -27,19 +27,19 @@ import (
 //   - Shutdown closes the open streams, so that nothing waits for their timeouts.
 type transport struct {
 	gossipPort
-	network network
-	packets chan *memberlist.Packet
-	streams chan net.Conn
-	places  *limit.Slots // limits the streams that other nodes opened
-	inspect inspector
-	ctx     context.Context // ends with Shutdown
-	stop    context.CancelFunc
-	once    sync.Once     // of Shutdown
-	ended   chan struct{} // closed when the wrapped transport has ended
-	done    sync.WaitGroup
+	network     network
+	packets     chan *memberlist.Packet
+	streams     chan net.Conn
+	streamSlots *limit.Slots // limits the streams that other nodes opened
+	filter      gossipFilter
+	ctx         context.Context // ends with Shutdown
+	stop        context.CancelFunc
+	once        sync.Once     // of Shutdown
+	ended       chan struct{} // closed when the wrapped transport has ended
+	done        sync.WaitGroup
 
-	cut    atomic.Pointer[cutSet]
-	routes sync.Map // maps a name in gossip to an address, for nodes that first announced a wrong one
+	cut           atomic.Pointer[cutSet]
+	addrOverrides sync.Map // maps a name in gossip to an address, for nodes that first announced a wrong one
 
 }
 
@@ -51,11 +51,11 @@ type cutSet struct {
 
 var errCut = errors.New("cut off by hand")
 
-func newTransport(n network, ip string, port int, inspect inspector, logger *log.Logger) (*transport, error) {
+func newTransport(n network, ip string, port int, filter gossipFilter, logger *log.Logger) (*transport, error) {
 	var inner gossipPort
 	var err error
 	for range 10 { // a port that was picked is free for TCP, but maybe not for UDP
-		inner, err = n.gossip(ip, port, logger)
+		inner, err = n.listenGossip(ip, port, logger)
 		if err == nil || port != 0 {
 			break
 		}
@@ -69,22 +69,22 @@ func newTransport(n network, ip string, port int, inspect inspector, logger *log
 	}
 
 	t := &transport{gossipPort: inner, network: n, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
-		places: limit.NewSlots(maxStreams, maxStreamsPerAddr), inspect: inspect, ended: make(chan struct{})}
+		streamSlots: limit.NewSlots(maxStreams, maxStreamsPerAddr), filter: filter, ended: make(chan struct{})}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	t.cut.Store(&cutSet{})
-	t.done.Go(t.filter)
-	t.done.Go(t.admit)
+	t.done.Go(t.filterPacketsLoop)
+	t.done.Go(t.acceptStreamsLoop)
 	return t, nil
 }
 
-// filter passes packets on to memberlist, except those of nodes that are cut off. During Shutdown it discards what the wrapped transport
-// still delivers, because that could not end otherwise.
-func (t *transport) filter() {
+// filterPacketsLoop passes packets on to memberlist, except those of nodes that are cut off. During Shutdown it discards what the wrapped
+// transport still delivers, because that could not end otherwise.
+func (t *transport) filterPacketsLoop() {
 	in := t.gossipPort.PacketCh()
 	for t.ctx.Err() == nil {
 		select {
 		case p := <-in:
-			if cut := t.cut.Load(); len(cut.addrs) > 0 && cut.addrs[p.From.String()] || !t.inspect.packet(p.Buf) {
+			if cut := t.cut.Load(); len(cut.addrs) > 0 && cut.addrs[p.From.String()] || !t.filter.allowsPacket(p.Buf) {
 				continue
 			}
 			select {
@@ -114,13 +114,13 @@ const (
 	maxStreamHead     = 512 // space for the cluster's label and the length
 )
 
-// admit gives each stream that another node opens a place. If there is none, the oldest stream is closed: a stream of a real node lasts
-// only milliseconds.
-func (t *transport) admit() {
+// acceptStreamsLoop gives each stream that another node opens a slot. If there is none, the oldest stream is closed: a stream of a real
+// node lasts only milliseconds.
+func (t *transport) acceptStreamsLoop() {
 	for {
 		select {
 		case c := <-t.gossipPort.StreamCh():
-			s := t.track(c, t.places.Take(c))
+			s := t.wrapStream(c, t.streamSlots.Take(c))
 			select {
 			case t.streams <- s:
 			case <-t.ctx.Done():
@@ -133,23 +133,23 @@ func (t *transport) admit() {
 }
 
 // stream is a connection for one message in each direction. Of the other side's message it reads at most maxStreamBytes, and only what the
-// inspector allows.
+// gossipFilter allows.
 type stream struct {
 	net.Conn
-	transport *transport
-	place     *limit.Slot // nil: this node opened the stream
-	in        io.Reader   // the connection, up to the limit
-	untrack   func() bool
-	inspected bool
+	transport   *transport
+	slot        *limit.Slot // nil: this node opened the stream
+	in          io.Reader   // the connection, up to the limit
+	untrack     func() bool
+	isValidated bool
 }
 
 var errTooLong = fmt.Errorf("a stream of gossip brings at most %d bytes", maxStreamBytes)
 
 // Read implements net.Conn.
 func (s *stream) Read(b []byte) (int, error) {
-	if !s.inspected {
-		s.inspected = true
-		first, err := s.transport.inspect.message(s.in, s.place != nil)
+	if !s.isValidated {
+		s.isValidated = true
+		first, err := s.transport.filter.readAndValidateStream(s.in, s.slot != nil)
 		if err != nil {
 			return 0, err
 		}
@@ -160,8 +160,8 @@ func (s *stream) Read(b []byte) (int, error) {
 
 // Close implements net.Conn.
 func (s *stream) Close() error {
-	if s.place != nil {
-		s.place.Release()
+	if s.slot != nil {
+		s.slot.Release()
 	}
 	s.untrack()
 	return s.Conn.Close()
@@ -178,18 +178,18 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	return t.WriteToAddress(b, memberlist.Address{Addr: addr})
 }
 
-// reroute records that a node is reached at another address than memberlist believes. gossip.NotifyAlive bounds the entries.
-func (t *transport) reroute(name, believed, addr string) {
-	if believed == addr {
-		t.routes.Delete(name)
+// setAddrOverride records that a node is reached at another address than memberlist believes. gossip.NotifyAlive bounds the entries.
+func (t *transport) setAddrOverride(nodeName, announced, actual string) {
+	if announced == actual {
+		t.addrOverrides.Delete(nodeName)
 	} else {
-		t.routes.Store(name, addr)
+		t.addrOverrides.Store(nodeName, actual)
 	}
 }
 
-// route returns a with the address at which the node is really reached.
-func (t *transport) route(a memberlist.Address) memberlist.Address {
-	if addr, ok := t.routes.Load(a.Name); ok {
+// applyAddrOverride returns a with the address at which the node is really reached.
+func (t *transport) applyAddrOverride(a memberlist.Address) memberlist.Address {
+	if addr, ok := t.addrOverrides.Load(a.Name); ok {
 		a.Addr = addr.(string)
 	}
 	return a
@@ -197,8 +197,8 @@ func (t *transport) route(a memberlist.Address) memberlist.Address {
 
 // WriteToAddress implements memberlist.NodeAwareTransport. Packets to nodes that are cut off are lost, as in a real split.
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	a = t.route(a)
-	if t.isCut(a) {
+	a = t.applyAddrOverride(a)
+	if t.isCutOff(a) {
 		return time.Now(), nil
 	}
 	return t.gossipPort.WriteToAddress(b, a)
@@ -211,8 +211,8 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	a = t.route(a)
-	if t.isCut(a) {
+	a = t.applyAddrOverride(a)
+	if t.isCutOff(a) {
 		return nil, errCut
 	}
 
@@ -223,19 +223,19 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	if err != nil {
 		return nil, err
 	}
-	return t.track(c, nil), nil
+	return t.wrapStream(c, nil), nil
 }
 
-func (t *transport) isCut(a memberlist.Address) bool {
+func (t *transport) isCutOff(a memberlist.Address) bool {
 	cut := t.cut.Load()
 	name, _, _ := strings.Cut(a.Name, "#")
 	return cut.names[name] || cut.addrs[a.Addr]
 }
 
-// track wraps a connection so that Shutdown closes it. place is nil for a connection that this node opened.
-func (t *transport) track(c net.Conn, place *limit.Slot) net.Conn {
+// wrapStream wraps a connection so that Shutdown closes it. slot is nil for a connection that this node opened.
+func (t *transport) wrapStream(c net.Conn, slot *limit.Slot) net.Conn {
 	untrack := context.AfterFunc(t.ctx, func() { _ = c.Close() })
-	return &stream{Conn: c, transport: t, place: place, in: io.LimitReader(c, maxStreamBytes+maxStreamHead), untrack: untrack}
+	return &stream{Conn: c, transport: t, slot: slot, in: io.LimitReader(c, maxStreamBytes+maxStreamHead), untrack: untrack}
 }
 
 // Shutdown implements memberlist.Transport. It may be called more than once.

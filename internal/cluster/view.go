@@ -24,26 +24,27 @@ type view struct {
 	addrs  []string
 }
 
-// view returns the list of members by name, including this node.
-func (l *loop) view() []Member {
+// buildMemberList returns the list of members by name, including this node.
+func (l *eventLoop) buildMemberList() []Member {
 	own := Member{Node: l.self, State: l.ownState().String(), Addr: l.meta.Players, Version: l.meta.Version,
-		Gossip: cmp.Or(l.meta.Gossip, l.cluster.places.gossip.String())}
-	latest := make(map[string]*member, len(l.members)) // a restarted node is listed once, without its former lives
+		Gossip: cmp.Or(l.meta.Gossip, l.cluster.addrs.gossip.String())}
+	latest := make(map[string]*member, len(l.members)) // a restarted node is listed once, without its former processes
 	for _, m := range l.members {
-		rumour := m.state == stateDead && !m.proved && !m.left // it never had a link, so gossip may have invented it
-		isPeer := m.unfit == "" && m.id.Name != l.self.Name && !slices.Contains(l.status.Foreign, m.id)
-		if !isPeer || m.state == states || rumour {
+		isUnverified := m.state == stateDead && !m.isVerified && !m.hasLeft // it never had a link, so gossip may have invented it
+		isPeer := m.incompatibility == "" && m.id.Name != l.self.Name && !slices.Contains(l.status.Foreign, m.id)
+		if !isPeer || m.state == stateCount || isUnverified {
 			continue
 		}
 		o := latest[m.id.Name]
-		if o == nil || cmp.Or(order(m.linked, o.linked), cmp.Compare(m.meta.Started, o.meta.Started), cmp.Compare(m.id.Boot, o.id.Boot)) > 0 {
+		if o == nil || cmp.Or(compareBools(m.isLinked, o.isLinked), cmp.Compare(m.meta.Started, o.meta.Started),
+			cmp.Compare(m.id.Boot, o.id.Boot)) > 0 {
 			latest[m.id.Name] = m
 		}
 	}
 
 	out := append(make([]Member, 0, len(latest)+1), own)
 	for _, m := range latest {
-		if m.state != stateDead || !m.left { // a node that said goodbye is not a failure
+		if m.state != stateDead || !m.hasLeft { // a node that said goodbye is not a failure
 			out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.meta.Players, Gossip: m.addr, Version: m.meta.Version})
 		}
 	}
@@ -56,8 +57,8 @@ func (l *loop) view() []Member {
 	}
 
 	for i := range out {
-		if m := t.Named(out[i].Node.Name); m != nil {
-			out[i].Role = l.roleOf(m)
+		if m := t.MemberByName(out[i].Node.Name); m != nil {
+			out[i].Role = l.raftRoleOf(m)
 			out[i].Zone = m.Zone
 		}
 	}
@@ -66,7 +67,7 @@ func (l *loop) view() []Member {
 	return out
 }
 
-func (l *loop) roleOf(m *shard.Member) string {
+func (l *eventLoop) raftRoleOf(m *shard.Member) string {
 	switch {
 	case m.Node.Name == l.status.Leader:
 		return "leader"
@@ -76,11 +77,11 @@ func (l *loop) roleOf(m *shard.Member) string {
 	return "learner"
 }
 
-// show publishes a new view.
-func (c *Cluster) show(members []Member, status consensus.Status) {
-	c.shown.Store(&view{members: members, status: status})
+// publishView publishes a new view.
+func (c *Cluster) publishView(members []Member, status consensus.Status) {
+	c.view.Store(&view{members: members, status: status})
 	ready := 0.0
-	if status.Waiting == "" {
+	if status.WhyNotServing == "" {
 		ready = 1
 	}
 
@@ -88,7 +89,7 @@ func (c *Cluster) show(members []Member, status consensus.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.cuts) > 0 && members != nil {
-		c.recut(members)
+		c.updateGossipCuts(members)
 	}
 }
 
@@ -99,11 +100,11 @@ func (c *Cluster) Self() shard.NodeID { return c.self }
 func (c *Cluster) Table() *shard.Table { return c.table.Load() }
 
 // Status returns how this node stands in its cluster.
-func (c *Cluster) Status() consensus.Status { return c.shown.Load().status }
+func (c *Cluster) Status() consensus.Status { return c.view.Load().status }
 
 // Members returns all known nodes by name: this one, those that are alive, and those that died within the last day.
 func (c *Cluster) Members() []Member {
-	members := slices.Clone(c.shown.Load().members)
+	members := slices.Clone(c.view.Load().members)
 	for _, p := range c.mesh.Peers() {
 		for i := range members {
 			if p.Up && members[i].Node == p.ID {
@@ -118,7 +119,7 @@ func (c *Cluster) Members() []Member {
 // PlayersAddrs returns the player addresses of the other nodes, the newest member first. Those of healthy nodes are preferred; the others
 // are returned only if there is no healthy one. The caller must not change the list.
 func (c *Cluster) PlayersAddrs() []string {
-	v := c.shown.Load()
+	v := c.view.Load()
 	v.sorted.Do(func() {
 		// the node that has been in the table longest comes first
 		members := slices.Clone(v.members)
@@ -145,7 +146,7 @@ func (c *Cluster) PlayersAddrs() []string {
 
 // PlayersAddr returns the player address of another node that is healthy, or "".
 func (c *Cluster) PlayersAddr(node shard.NodeID) string {
-	for _, m := range c.shown.Load().members {
+	for _, m := range c.view.Load().members {
 		if m.Node == node && node != c.self && m.State == stateAlive.String() {
 			return m.Addr
 		}
@@ -155,7 +156,7 @@ func (c *Cluster) PlayersAddr(node shard.NodeID) string {
 
 // Ready reports whether the cluster allows this node to serve players. If not, it returns the reasons.
 func (c *Cluster) Ready() (ok bool, reasons []string) {
-	if w := c.shown.Load().status.Waiting; w != "" {
+	if w := c.view.Load().status.WhyNotServing; w != "" {
 		return false, []string{w}
 	}
 	return true, nil
@@ -173,7 +174,7 @@ func (c *Cluster) Link(to shard.NodeID) uint64 { return c.mesh.Link(to) }
 func (c *Cluster) Backlog(to shard.NodeID) (bytes int, up bool) { return c.mesh.Backlog(to) }
 
 // MeshAddr returns the address on which this node listens for the mesh, with the real port if port 0 was configured.
-func (c *Cluster) MeshAddr() net.Addr { return c.listen.Addr() }
+func (c *Cluster) MeshAddr() net.Addr { return c.listener.Addr() }
 
 // GossipAddr returns the address on which this node listens for gossip (TCP and UDP).
 func (c *Cluster) GossipAddr() net.Addr {
@@ -183,12 +184,12 @@ func (c *Cluster) GossipAddr() net.Addr {
 // SetDraining says whether this node should give away all its partitions. The other nodes learn it within a heartbeat, and the next tables
 // move its partitions to them.
 func (c *Cluster) SetDraining(on bool) {
-	c.Tell(consensus.Drain{On: on})
+	c.Submit(consensus.Drain{On: on})
 }
 
-// Tell gives an event to the agreement. It does not block.
-func (c *Cluster) Tell(ev consensus.Event) {
-	c.inbox.put(func(in *letters) { in.events = append(in.events, ev) })
+// Submit gives an event to the consensus machine. It does not block.
+func (c *Cluster) Submit(ev consensus.Event) {
+	c.inbox.updateAndWake(func(in *inboxBatch) { in.events = append(in.events, ev) })
 }
 
 // Leave moves this node's partitions to other nodes, which may take up to 3 s, and says goodbye. Then the other nodes need not find out
@@ -196,7 +197,7 @@ func (c *Cluster) Tell(ev consensus.Event) {
 // goodbye may not have been sent.
 func (c *Cluster) Leave(ctx context.Context) error {
 	c.mu.Lock()
-	running := c.running && !c.ended
+	running := c.isRunning && !c.isKilled
 	c.mu.Unlock()
 
 	if !running {
@@ -204,11 +205,11 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	}
 
 	c.SetDraining(true)
-	handed, cancel := context.WithTimeout(ctx, moveWait)
+	handoverCtx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 
-	for handed.Err() == nil && !c.Relieved() {
-		wait.Sleep(handed, pollEvery)
+	for handoverCtx.Err() == nil && !c.IsDrainComplete() {
+		wait.Sleep(handoverCtx, pollInterval)
 	}
 
 	links := map[shard.NodeID]uint64{}
@@ -216,36 +217,36 @@ func (c *Cluster) Leave(ctx context.Context) error {
 		links[p.ID] = c.Link(p.ID)
 	}
 
-	c.Tell(consensus.Leave{})
-	said, cancel := context.WithTimeout(ctx, 2*leaveWait)
+	c.Submit(consensus.Leave{})
+	goodbyeCtx, cancel := context.WithTimeout(ctx, 2*gossipLeaveTimeout)
 	defer cancel()
 
 	select {
 	case <-c.left:
 		// Gossip is done at once if it knows no live node, as just after a split. The goodbye may then still be in the mesh's queue, and
 		// the others would report a crash. A node that has read the goodbye closes the link.
-		for !c.Status().IsLeft && said.Err() == nil {
-			wait.Sleep(said, pollEvery)
+		for !c.Status().HasLeft && goodbyeCtx.Err() == nil {
+			wait.Sleep(goodbyeCtx, pollInterval)
 		}
 		for id, link := range links {
-			for link != 0 && c.Link(id) == link && said.Err() == nil {
-				wait.Sleep(said, pollEvery)
+			for link != 0 && c.Link(id) == link && goodbyeCtx.Err() == nil {
+				wait.Sleep(goodbyeCtx, pollInterval)
 			}
 		}
 		return nil
-	case <-said.Done():
+	case <-goodbyeCtx.Done():
 		return errors.Join(errors.New("leave: the others may not have heard it"), ctx.Err())
 	}
 }
 
-// Relieved reports whether this node, which is draining, may stop. It has no partition and will get none, or there is no other node that
-// could take them.
-func (c *Cluster) Relieved() bool {
-	return !c.Others() || c.Status().IsRelieved
+// IsDrainComplete reports whether this node, which is draining, may stop. It has no partition and will get none, or there is no other node
+// that could take them.
+func (c *Cluster) IsDrainComplete() bool {
+	return !c.HasOtherMembers() || c.Status().IsDrainComplete
 }
 
-// Others reports whether there are other nodes that will stay. A node whose link has just broken still counts for a moment.
-func (c *Cluster) Others() bool { return c.others.Load() }
+// HasOtherMembers reports whether there are other nodes that will stay. A node whose link has just broken still counts for a moment.
+func (c *Cluster) HasOtherMembers() bool { return c.hasOthers.Load() }
 
 // Cut simulates a network split. With on it drops the link and the gossip to all nodes of a name, until it is called with on = false. Call
 // it on both sides: otherwise gossip that the other side sends by TCP still gets through.
@@ -256,33 +257,33 @@ func (c *Cluster) Cut(name string, on bool) {
 	} else {
 		delete(c.cuts, name)
 	}
-	c.recut(c.shown.Load().members)
+	c.updateGossipCuts(c.view.Load().members)
 	c.mu.Unlock()
 	c.mesh.Cut(name, on)
 }
 
-// recut tells the gossip transport which nodes are cut off. Cluster.mu must be held.
-func (c *Cluster) recut(members []Member) {
+// updateGossipCuts tells the gossip transport which nodes are cut off. Cluster.mu must be held.
+func (c *Cluster) updateGossipCuts(members []Member) {
 	set := &cutSet{names: maps.Clone(c.cuts), addrs: map[string]bool{}}
 	for _, m := range members {
 		if c.cuts[m.Node.Name] && m.Gossip != "" {
 			set.addrs[m.Gossip] = true
 		}
 	}
-	c.gossip.wire.cut.Store(set)
+	c.gossip.transport.cut.Store(set)
 }
 
 // Kill ends this node as a crash would: it closes all sockets and tells no other node. Run returns nil soon after.
 func (c *Cluster) Kill() {
 	c.mu.Lock()
-	running := c.running
-	c.ended = true
+	running := c.isRunning
+	c.isKilled = true
 	if c.cancel != nil {
 		c.cancel(errKilled)
 	}
 	c.mu.Unlock()
 	if !running {
-		_ = c.listen.Close()
+		_ = c.listener.Close()
 		c.gossip.stop()
 	}
 }

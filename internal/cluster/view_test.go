@@ -13,8 +13,8 @@ import (
 
 // Operators see each name once, and a dead node only if it really failed.
 func TestListedMembers(t *testing.T) {
-	crashed, alive := member{state: stateDead, proved: true}, member{state: stateAlive, proved: true, linked: true}
-	left, suspect := member{state: stateDead, proved: true, left: true}, member{state: stateSuspect, gossip: true}
+	crashed, alive := member{state: stateDead, isVerified: true}, member{state: stateAlive, isVerified: true, isLinked: true}
+	left, suspect := member{state: stateDead, isVerified: true, hasLeft: true}, member{state: stateSuspect, isAliveInGossip: true}
 	for _, tc := range []struct {
 		name  string
 		lives []member // the oldest first
@@ -28,14 +28,14 @@ func TestListedMembers(t *testing.T) {
 		{"invented by gossip", []member{{state: stateDead}}, ""},
 		{"an invented later life", []member{alive, suspect}, "1 alive"},
 	} {
-		l := &loop{self: shard.NodeID{Name: "a"}, cluster: &Cluster{places: &places{}}, members: map[shard.NodeID]*member{}}
+		l := &eventLoop{self: shard.NodeID{Name: "a"}, cluster: &Cluster{addrs: &advertisedAddrs{}}, members: map[shard.NodeID]*member{}}
 		l.machine, _ = consensus.New(consensus.Config{Random: rand.Uint64}) // only a log can be refused
 		for i, m := range tc.lives {
 			m.id, m.meta.Started = shard.NodeID{Name: "b", Boot: uint64(i + 1)}, uint64(i)
 			l.members[m.id] = &m
 		}
 		got := ""
-		for _, m := range l.view()[1:] {
+		for _, m := range l.buildMemberList()[1:] {
 			got += fmt.Sprint(m.Node.Boot, " ", m.State)
 		}
 		if got != tc.want {
@@ -49,7 +49,7 @@ func TestSimGoodbyeWithoutGossip(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(2, nil)
 		for i, other := range []string{"gamed-2", "gamed-1"} {
-			w.nodes[i].gossip.wire.cut.Store(&cutSet{names: map[string]bool{other: true}})
+			w.nodes[i].gossip.transport.cut.Store(&cutSet{names: map[string]bool{other: true}})
 		}
 		w.within(time.Minute, "gossip to give up", func() bool { return w.nodes[1].gossip.list.NumMembers() == 1 })
 		began := time.Now()

@@ -25,17 +25,17 @@ const (
 
 // Codec reads and writes one type.
 type Codec struct {
-	typ   reflect.Type
-	add   func(b []byte, p unsafe.Pointer, depth int) []byte
-	read  func(c *reader, p unsafe.Pointer) error
-	init  func(p unsafe.Pointer)       // makes the maps inside a zero value; nil: there are none
-	check func(p unsafe.Pointer) error // compares a value with the limits inside it; nil: there are none
-	blind bool                         // there is an interface inside, which can be written but not read
+	typ         reflect.Type
+	write       func(b []byte, p unsafe.Pointer, depth int) []byte
+	read        func(c *reader, p unsafe.Pointer) error
+	init        func(p unsafe.Pointer)       // makes the maps inside a zero value; nil: there are none
+	check       func(p unsafe.Pointer) error // compares a value with the limits inside it; nil: there are none
+	isWriteOnly bool                         // there is an interface inside, which can be written but not read
 
 	fields []field // of a struct
 }
 
-type key struct {
+type cacheKey struct {
 	typ reflect.Type
 	use Use
 }
@@ -49,49 +49,50 @@ var (
 
 // For returns the codec of a type. The error names the field that cannot be encoded, such as a channel.
 func For(t reflect.Type, use Use) (*Codec, error) {
-	if c, ok := compiled.Load(key{t, use}); ok {
+	if c, ok := compiled.Load(cacheKey{t, use}); ok {
 		return c.(*Codec), nil
 	}
 
 	mu.Lock()
 	defer mu.Unlock()
 
-	m := compiler{use: use, done: map[reflect.Type]*Codec{}}
+	m := compiler{use: use, codecs: map[reflect.Type]*Codec{}}
 	c, err := m.compile(t)
 	if err != nil {
 		return nil, err
 	}
-	for t, c := range m.done {
-		compiled.LoadOrStore(key{t, use}, c)
+	for t, c := range m.codecs {
+		compiled.LoadOrStore(cacheKey{t, use}, c)
 	}
 	return c, nil
 }
 
 // Append encodes *v behind b. v must have the type that the codec was made for.
-func Append[T any](c *Codec, b []byte, v *T) []byte { return c.add(b, unsafe.Pointer(v), 0) }
+func Append[T any](c *Codec, b []byte, v *T) []byte { return c.write(b, unsafe.Pointer(v), 0) }
 
 // AppendAny is Append for a value whose type is known only at run time.
-func AppendAny(c *Codec, b []byte, v reflect.Value) []byte { return c.addValue(b, v, 0) }
+func AppendAny(c *Codec, b []byte, v reflect.Value) []byte { return c.appendReflectValue(b, v, 0) }
 
-func (c *Codec) addValue(b []byte, v reflect.Value, depth int) []byte {
+func (c *Codec) appendReflectValue(b []byte, v reflect.Value, depth int) []byte {
 	at := reflect.New(c.typ)
 	at.Elem().Set(v)
-	return c.add(b, at.UnsafePointer(), depth)
+	return c.write(b, at.UnsafePointer(), depth)
 }
 
 // maxDepth limits how many pointers, lists and maps may lead to a value.
 const maxDepth = 1000
 
-// deeper counts one of them. A value that contains itself would overflow the stack, which ends the whole node. A panic costs one message.
-func (c *Codec) deeper(depth int) int {
+// incrementDepthOrPanic counts one more pointer, list or map. A value that contains itself would overflow the stack, which ends the whole
+// node. A panic costs one message.
+func (c *Codec) incrementDepthOrPanic(depth int) int {
 	if depth == maxDepth {
 		panic("game: a " + c.typ.String() + " contains itself, or has more than 1000 levels: refer to values by name or index")
 	}
 	return depth + 1
 }
 
-// Reads reports whether the codec can also read. It cannot when there is an interface inside.
-func (c *Codec) Reads() bool { return !c.blind }
+// CanRead reports whether the codec can also read. It cannot when there is an interface inside.
+func (c *Codec) CanRead() bool { return !c.isWriteOnly }
 
 // Mode says what Read demands of a value.
 type Mode uint8
@@ -118,20 +119,20 @@ type reader struct {
 // Read decodes one value into *v, which must be zero. An error names the field and what is expected there. unknown counts the keys that
 // have no field. Outside a State, those with a zero value do not count: nothing is lost with them.
 func Read[T any](c *Codec, b []byte, v *T, mode Mode) (unknown int, err error) {
-	return c.readAll(b, unsafe.Pointer(v), mode)
+	return c.decodeAndValidate(b, unsafe.Pointer(v), mode)
 }
 
 // ReadAny is Read into what v points to.
 func ReadAny(c *Codec, b []byte, v reflect.Value, mode Mode) (unknown int, err error) {
-	return c.readAll(b, v.UnsafePointer(), mode)
+	return c.decodeAndValidate(b, v.UnsafePointer(), mode)
 }
 
-func (c *Codec) readAll(b []byte, p unsafe.Pointer, mode Mode) (unknown int, err error) {
+func (c *Codec) decodeAndValidate(b []byte, p unsafe.Pointer, mode Mode) (unknownKeys int, err error) {
 	cur := reader{Cursor: protocol.NewCursor(b), mode: mode}
 	if len(b) > 0 && !cur.Nil() {
 		err = c.read(&cur, p)
 	} else {
-		err = c.missing(mode, nil)
+		err = c.checkRequiredFields(mode, nil)
 	}
 
 	switch {
@@ -164,10 +165,10 @@ func (e *Error) Error() string {
 	return e.Path + ": want " + e.Want
 }
 
-func want(what string) error { return &Error{Want: what} }
+func wantError(expected string) error { return &Error{Want: expected} }
 
-// at adds the name of a field, or the place in a list, to the path of an error from inside it.
-func at(path string, err error) error {
+// prefixErrorPath adds the name of a field, or the index in a list, to the path of an error from inside it.
+func prefixErrorPath(path string, err error) error {
 	var e *Error
 	if !errors.As(err, &e) {
 		return err
@@ -180,56 +181,56 @@ func at(path string, err error) error {
 
 // compiler compiles a type and the types inside it.
 type compiler struct {
-	use  Use
-	done map[reflect.Type]*Codec
+	use    Use
+	codecs map[reflect.Type]*Codec
 }
 
 func (m *compiler) compile(t reflect.Type) (*Codec, error) {
-	if c := m.done[t]; c != nil { // a type that contains itself finds its codec here, which is complete before the first use
+	if c := m.codecs[t]; c != nil { // a type that contains itself finds its codec here, which is complete before the first use
 		return c, nil
 	}
 
 	c := &Codec{typ: t}
-	m.done[t] = c
+	m.codecs[t] = c
 	var err error
 	switch {
 	case strings.HasSuffix(t.PkgPath(), "/internal/part") && t.Name() == "Payload":
-		c.raw()
+		c.compileRawPayload()
 	case t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
-		c.bytes()
+		c.compileBytes()
 	case t == timeType:
-		c.time(m.use)
+		c.compileTime(m.use)
 	case t == durationType:
-		c.duration(m.use)
+		c.compileDuration(m.use)
 	default:
-		err = m.kind(c, t)
+		err = m.compileByKind(c, t)
 	}
 
 	if err != nil {
-		delete(m.done, t)
+		delete(m.codecs, t)
 		return nil, err
 	}
 	return c, nil
 }
 
-func (m *compiler) kind(c *Codec, t reflect.Type) error {
+func (m *compiler) compileByKind(c *Codec, t reflect.Type) error {
 	switch t.Kind() {
 	case reflect.Bool:
-		c.bool()
+		c.compileBool()
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		c.int(t)
+		c.compileInt(t)
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		c.uint(t)
+		c.compileUint(t)
 	case reflect.Float32, reflect.Float64:
-		c.float(t, m.use)
+		c.compileFloat(t, m.use)
 	case reflect.String:
-		c.text(m.use)
+		c.compileString(m.use)
 	case reflect.Slice, reflect.Array, reflect.Map, reflect.Pointer:
-		return m.container(c, t)
+		return m.compileContainer(c, t)
 	case reflect.Struct:
-		return m.fields(c, t)
+		return m.compileStruct(c, t)
 	case reflect.Interface:
-		return m.dynamic(c, t)
+		return m.compileInterface(c, t)
 	default:
 		return fmt.Errorf("%s cannot be encoded", t)
 	}

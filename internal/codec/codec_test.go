@@ -116,7 +116,7 @@ func TestNamesOnTheWire(t *testing.T) {
 		&v)); got != `{"by":"ann","retry_ms":5,"http_get":false,"any":[{"name":"a","count":1}]}` {
 		t.Error(got)
 	}
-	if forType[out](t, Message).Reads() {
+	if forType[out](t, Message).CanRead() {
 		t.Error("claims that it can read into any")
 	}
 }

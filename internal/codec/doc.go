@@ -4,7 +4,7 @@
 //	b := codec.Append(c, nil, &acc)                               // for each message
 //	_, err = codec.Read(c, b, &acc, codec.Unchecked)
 //
-// A codec is compiled once for each type. After that it reads and writes fields by their place in memory, without reflection.
+// A codec is compiled once for each type. After that it reads and writes fields by their offset in memory, without reflection.
 // Reflection per message would take longer than most handlers. Maps are the exception: Go can access them only by reflection.
 //
 // A struct is a map whose keys are the fields' names in snake case: RetryMS becomes retry_ms. Package game describes the tags. [Use] says

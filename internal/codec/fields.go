@@ -20,9 +20,9 @@ type field struct {
 	key    []byte // the name as it is encoded
 	alias  string // another key that is read as this field; "": none
 	offset uintptr
-	limit  limit
+	limit  limitCheck
 
-	demandedFrom Mode                      // a value without the key is refused in this mode and in stricter ones
+	requiredFrom Mode                      // a value without the key is refused in this mode and in stricter ones
 	isEmpty      func(unsafe.Pointer) bool // of a field with omitempty; else nil
 	isHidden     bool                      // from clients
 }
@@ -38,21 +38,21 @@ type Field struct {
 func Fields(t reflect.Type) (list []Field) {
 	if c, err := For(t, Message); err == nil {
 		for _, f := range c.fields {
-			list = append(list, Field{Name: f.name, Type: f.typ, IsOptional: f.demandedFrom == never})
+			list = append(list, Field{Name: f.name, Type: f.typ, IsOptional: f.requiredFrom == neverRequired})
 		}
 	}
 	return list
 }
 
-// never is the field.demandedFrom of an optional field.
-const never = Strict + 1
+// neverRequired is the field.requiredFrom of an optional field.
+const neverRequired = Strict + 1
 
 func (f *field) isOmitted(p unsafe.Pointer) bool {
 	return f.isEmpty != nil && f.isEmpty(unsafe.Add(p, f.offset))
 }
 
-// emptyTest returns the test of omitempty for a type, or nil if the type has none.
-func emptyTest(t reflect.Type) func(unsafe.Pointer) bool {
+// isEmptyFunc returns the test of omitempty for a type, or nil if the type has none.
+func isEmptyFunc(t reflect.Type) func(unsafe.Pointer) bool {
 	switch kind := t.Kind(); {
 	case kind == reflect.String:
 		return func(p unsafe.Pointer) bool { return *(*string)(p) == "" }
@@ -65,15 +65,15 @@ func emptyTest(t reflect.Type) func(unsafe.Pointer) bool {
 	return nil
 }
 
-func (m *compiler) fields(c *Codec, t reflect.Type) error {
-	list, err := m.list(t, 0, false)
+func (m *compiler) compileStruct(c *Codec, t reflect.Type) error {
+	list, err := m.collectFields(t, 0, false)
 	if err != nil {
 		return err
 	}
 
 	var optional []*field
 	for i, f := range list {
-		c.blind = c.blind || f.blind
+		c.isWriteOnly = c.isWriteOnly || f.isWriteOnly
 		if f.isEmpty != nil {
 			optional = append(optional, &list[i])
 		}
@@ -82,7 +82,7 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 		}
 	}
 
-	c.add = func(b []byte, p unsafe.Pointer, depth int) []byte {
+	c.write = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		keys := len(list)
 		for _, f := range optional {
 			if f.isOmitted(p) {
@@ -92,7 +92,7 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 		b = protocol.AppendMap(b, keys)
 		for i := range list {
 			if f := &list[i]; !f.isOmitted(p) {
-				b = f.add(append(b, f.key...), unsafe.Add(p, f.offset), depth)
+				b = f.write(append(b, f.key...), unsafe.Add(p, f.offset), depth)
 			}
 		}
 		return b
@@ -102,8 +102,8 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 	c.read = func(cur *reader, p unsafe.Pointer) error { return c.readFields(cur, p, m.use) }
 	c.check = func(p unsafe.Pointer) error {
 		for i := range list {
-			if err := list[i].checkAt(unsafe.Add(p, list[i].offset)); err != nil {
-				return at(list[i].name, err)
+			if err := list[i].validateValue(unsafe.Add(p, list[i].offset)); err != nil {
+				return prefixErrorPath(list[i].name, err)
 			}
 		}
 		return nil
@@ -117,8 +117,8 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 		}
 	}
 
-	// Functions that have nothing to do must cost nothing. In a type that contains itself, a field without add is not compiled yet.
-	if !slices.ContainsFunc(list, func(f field) bool { return f.limit != nil || f.check != nil || f.add == nil }) {
+	// Functions that have nothing to do must cost nothing. In a type that contains itself, a field without write is not compiled yet.
+	if !slices.ContainsFunc(list, func(f field) bool { return f.limit != nil || f.check != nil || f.write == nil }) {
 		c.check = nil
 	}
 	if !slices.ContainsFunc(list, func(f field) bool { return f.init != nil }) {
@@ -127,12 +127,12 @@ func (m *compiler) fields(c *Codec, t reflect.Type) error {
 	return nil
 }
 
-// list returns the fields to encode. Those of an embedded struct count as fields of the struct around it, as in Go.
-func (m *compiler) list(t reflect.Type, offset uintptr, isHidden bool) (list []field, err error) {
+// collectFields returns the fields to encode. Those of an embedded struct count as fields of the struct around it, as in Go.
+func (m *compiler) collectFields(t reflect.Type, offset uintptr, isHidden bool) (list []field, err error) {
 	for f := range t.Fields() {
 		tag := tagsOf(f)
 		if m.use != Own { // the result of a task may have tags for the service that it comes from
-			if err := tag.check(f); err != nil {
+			if err := tag.validate(f); err != nil {
 				return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
 			}
 		}
@@ -143,7 +143,7 @@ func (m *compiler) list(t reflect.Type, offset uintptr, isHidden bool) (list []f
 		}
 
 		if hasFields := f.Type.Kind() == reflect.Struct && f.Type != timeType; hasFields && f.Anonymous && f.Tag.Get("msgpack") == "" {
-			inner, err := m.list(f.Type, offset+f.Offset, tag.isHidden)
+			inner, err := m.collectFields(f.Type, offset+f.Offset, tag.isHidden)
 			if err != nil {
 				return nil, err
 			}
@@ -151,7 +151,7 @@ func (m *compiler) list(t reflect.Type, offset uintptr, isHidden bool) (list []f
 			continue
 		}
 
-		next, err := m.field(f, tag)
+		next, err := m.compileField(f, tag)
 		if err != nil {
 			return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
 		}
@@ -164,12 +164,12 @@ func (m *compiler) list(t reflect.Type, offset uintptr, isHidden bool) (list []f
 
 var errUnexported = errors.New(`clients cannot get or send an unexported field: export it, or hide it with json:"-"`)
 
-func (m *compiler) field(f reflect.StructField, tag tags) (next field, err error) {
+func (m *compiler) compileField(f reflect.StructField, tag fieldTags) (next field, err error) {
 	if !f.IsExported() && m.use == Message {
 		return next, errUnexported
 	}
 
-	next = field{name: tag.name, alias: tag.was, demandedFrom: Strict, isHidden: tag.isHidden || !f.IsExported()}
+	next = field{name: tag.name, alias: tag.was, requiredFrom: Strict, isHidden: tag.isHidden || !f.IsExported()}
 	if m.use == State { // a renamed field is saved under its first name, so that all versions of the game share it
 		next.name = cmp.Or(tag.was, tag.name)
 		next.alias = ""
@@ -178,13 +178,13 @@ func (m *compiler) field(f reflect.StructField, tag tags) (next field, err error
 	isPointer := f.Type.Kind() == reflect.Pointer
 	next.key = protocol.AppendStr(nil, next.name)
 	if tag.option == "omitempty" && (isPointer || m.use != State) { // Merge would take a saved 0 for the field of another version
-		next.isEmpty = emptyTest(f.Type)
+		next.isEmpty = isEmptyFunc(f.Type)
 	}
 
 	if tag.option == "required" {
-		next.demandedFrom = Lenient
+		next.requiredFrom = Lenient
 	} else if isPointer || tag.option != "" {
-		next.demandedFrom = never
+		next.requiredFrom = neverRequired
 	}
 
 	if text, ok := f.Tag.Lookup("limit"); ok && m.use != State {
@@ -201,7 +201,7 @@ func (m *compiler) field(f reflect.StructField, tag tags) (next field, err error
 func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 	n, ok := cur.Map()
 	if !ok {
-		return want("a map")
+		return wantError("a map")
 	}
 
 	isRead := append(make([]bool, 0, 64), make([]bool, len(c.fields))...)
@@ -212,7 +212,7 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 			return protocol.ErrTruncated
 		}
 
-		i := c.find(key, next)
+		i := c.fieldIndex(key, next)
 		if i < 0 || c.fields[i].isHidden && cur.mode == Public {
 			value, ok := cur.Raw()
 			if !ok {
@@ -227,21 +227,22 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 		f := &c.fields[i]
 		next = i + 1
 		if cur.Nil() {
-			isRead[i] = f.demandedFrom != Lenient && f.mayBeNil()
+			isRead[i] = f.requiredFrom != Lenient && f.mayBeNil()
 			continue
 		}
 		if err := f.read(cur, unsafe.Add(p, f.offset)); err != nil {
-			return at(f.name, err)
+			return prefixErrorPath(f.name, err)
 		}
 		isRead[i] = true
 	}
-	return c.missing(cur.mode, isRead)
+	return c.checkRequiredFields(cur.mode, isRead)
 }
 
-// find returns the index of a key's field, or -1. Most clients send the keys in the order of the fields, so the search begins at next.
-func (c *Codec) find(key []byte, next int) int {
+// fieldIndex returns the index of a key's field, or -1. Most clients send the keys in the order of the fields, so the search begins at
+// searchFrom.
+func (c *Codec) fieldIndex(key []byte, searchFrom int) int {
 	for i := range c.fields {
-		at := (next + i) % len(c.fields)
+		at := (searchFrom + i) % len(c.fields)
 		if f := &c.fields[at]; string(key) == f.name || f.alias != "" && string(key) == f.alias {
 			return at
 		}
@@ -259,17 +260,17 @@ func (c *Codec) mayBeNil() bool {
 	return c.typ.Kind() == reflect.Slice || c.typ.Kind() == reflect.Map || c.typ == timeType
 }
 
-// missing returns the error for the first field that the mode demands and that was not read. isRead is nil if none was.
-func (c *Codec) missing(mode Mode, isRead []bool) error {
+// checkRequiredFields returns the error for the first field that the mode demands and that was not read. isRead is nil if none was.
+func (c *Codec) checkRequiredFields(mode Mode, isRead []bool) error {
 	for i := range c.fields {
-		if f := &c.fields[i]; mode >= f.demandedFrom && (isRead == nil || !isRead[i]) {
-			return at(f.name, want("a value"))
+		if f := &c.fields[i]; mode >= f.requiredFrom && (isRead == nil || !isRead[i]) {
+			return prefixErrorPath(f.name, wantError("a value"))
 		}
 	}
 	return nil
 }
 
-func (f *field) checkAt(p unsafe.Pointer) (err error) {
+func (f *field) validateValue(p unsafe.Pointer) (err error) {
 	if f.limit != nil {
 		err = f.limit(p)
 	}
@@ -279,8 +280,8 @@ func (f *field) checkAt(p unsafe.Pointer) (err error) {
 	return err
 }
 
-// snake turns a field's name into the one on the wire: RetryMS into retry_ms, PlayerIDs into player_ids.
-func snake(name string) string {
+// snakeCase turns a field's name into the one on the wire: RetryMS into retry_ms, PlayerIDs into player_ids.
+func snakeCase(name string) string {
 	var b strings.Builder
 	r := []rune(name)
 	for i, c := range r {

@@ -10,25 +10,25 @@ import (
 	"unsafe"
 )
 
-// limit compares a field with its tag `limit:"1..100"`. The tag limits a number, the bytes of a text, or the length of a list or map.
+// limitCheck compares a field with its tag `limit:"1..100"`. The tag limits a number, the bytes of a text, or the length of a list or map.
 // Either end may be missing. A field without a key is zero and is checked too.
-type limit func(p unsafe.Pointer) error
+type limitCheck func(p unsafe.Pointer) error
 
-func parseLimit(tag string, t reflect.Type) (limit, error) {
+func parseLimit(tag string, t reflect.Type) (limitCheck, error) {
 	size := t.Size()
 	if t == durationType { // in the unit that the client sends
-		return between(tag, " ms", math.MinInt64, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return signed(p, size) / 1e6 })
+		return newRangeCheck(tag, " ms", math.MinInt64, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return loadInt(p, size) / 1e6 })
 	}
 
 	switch t.Kind() {
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		return between(tag, "", math.MinInt64, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return signed(p, size) })
+		return newRangeCheck(tag, "", math.MinInt64, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return loadInt(p, size) })
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		parse := func(s string) (uint64, error) { return strconv.ParseUint(s, 10, 64) }
-		return between(tag, "", 0, math.MaxUint64, parse, func(p unsafe.Pointer) uint64 { return unsigned(p, size) })
+		return newRangeCheck(tag, "", 0, math.MaxUint64, parse, func(p unsafe.Pointer) uint64 { return loadUint(p, size) })
 	case reflect.Float32, reflect.Float64:
 		parse := func(s string) (float64, error) { return strconv.ParseFloat(s, t.Bits()) }
-		return between(tag, "", math.Inf(-1), math.Inf(1), parse, func(p unsafe.Pointer) float64 {
+		return newRangeCheck(tag, "", math.Inf(-1), math.Inf(1), parse, func(p unsafe.Pointer) float64 {
 			if size == 4 {
 				return float64(*(*float32)(p))
 			}
@@ -36,16 +36,16 @@ func parseLimit(tag string, t reflect.Type) (limit, error) {
 		})
 
 	case reflect.String:
-		return between(tag, " bytes", 0, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return int64(len(*(*string)(p))) })
+		return newRangeCheck(tag, " bytes", 0, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return int64(len(*(*string)(p))) })
 	case reflect.Slice:
 		unit := " values"
 		if t.Elem().Kind() == reflect.Uint8 {
 			unit = " bytes"
 		}
-		return between(tag, unit, 0, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return int64((*list)(p).len) })
+		return newRangeCheck(tag, unit, 0, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return int64((*sliceHeader)(p).len) })
 
 	case reflect.Map:
-		return between(tag, " values", 0, math.MaxInt64, parseInt,
+		return newRangeCheck(tag, " values", 0, math.MaxInt64, parseInt,
 			func(p unsafe.Pointer) int64 { return int64(reflect.NewAt(t, p).Elem().Len()) })
 	}
 	return nil, fmt.Errorf("%s has no limit", t)
@@ -53,12 +53,12 @@ func parseLimit(tag string, t reflect.Type) (limit, error) {
 
 func parseInt(s string) (int64, error) { return strconv.ParseInt(s, 10, 64) }
 
-// between makes the limit of a tag. least and most count where the tag names no end.
-func between[T int64 | uint64 | float64](tag, unit string, least, most T, parse func(string) (T, error),
-	get func(unsafe.Pointer) T) (limit, error) {
+// newRangeCheck makes the limit of a tag. lowest and highest count where the tag names no end.
+func newRangeCheck[T int64 | uint64 | float64](tag, unit string, lowest, highest T, parse func(string) (T, error),
+	get func(unsafe.Pointer) T) (limitCheck, error) {
 	low, high, ok := strings.Cut(tag, "..")
-	from := least
-	to := most
+	from := lowest
+	to := highest
 	var err1, err2 error
 	if low != "" {
 		from, err1 = parse(low)
@@ -82,7 +82,7 @@ func between[T int64 | uint64 | float64](tag, unit string, least, most T, parse 
 
 	return func(p unsafe.Pointer) error {
 		if v := get(p); cmp.Less(v, from) || v > to { // NaN is less than any number
-			return want(fmt.Sprintf("%s, got %v", text, v))
+			return wantError(fmt.Sprintf("%s, got %v", text, v))
 		}
 		return nil
 	}, nil

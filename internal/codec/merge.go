@@ -36,7 +36,7 @@ func Merge(dst, saved, known, next []byte) []byte {
 	nextItems := itemsOf(next)
 	if nextItems != nil && len(savedItems) == len(knownItems) {
 		dst = protocol.AppendArray(dst, len(nextItems))
-		for i, from := range origins(knownItems, nextItems) {
+		for i, from := range matchItems(knownItems, nextItems) {
 			if from < 0 {
 				dst = append(dst, nextItems[i]...)
 			} else {
@@ -119,16 +119,16 @@ func mergePairs(dst []byte, saved, known, next []pair) []byte {
 	return appendPairs(dst, next)
 }
 
-// origins returns for each item of a list its index before the handler, or -1 for a new item. The handler may have sorted the list, or
+// matchItems returns for each item of a list its index before the handler, or -1 for a new item. The handler may have sorted the list, or
 // removed items from it. An item is recognized, in this order:
 //
 //  1. if it has not changed,
 //  2. by its field id, or else by its first field,
-//  3. by its place, unless that field is an id or a text. Then it is another item.
-func origins(before, after [][]byte) []int {
+//  3. by its index, unless that field is an id or a text. Then it is another item.
+func matchItems(before, after [][]byte) []int {
 	from := slices.Repeat([]int{-1}, len(after))
 	isTaken := make([]bool, len(before))
-	for _, identity := range []func([]byte) []byte{func(item []byte) []byte { return item }, labelValue} {
+	for _, identity := range []func([]byte) []byte{func(item []byte) []byte { return item }, identityValue} {
 		free := map[string][]int{}
 		for i, item := range before {
 			if id := string(identity(item)); !isTaken[i] && id != "" {
@@ -136,7 +136,7 @@ func origins(before, after [][]byte) []int {
 			}
 		}
 
-		for _, isMoved := range []bool{false, true} { // of two equal items, one that has kept its place is itself
+		for _, isMoved := range []bool{false, true} { // of two equal items, one that has kept its index is itself
 			for i, item := range after {
 				id := string(identity(item))
 				at, isThere := slices.BinarySearch(free[id], i)
@@ -154,27 +154,27 @@ func origins(before, after [][]byte) []int {
 	}
 
 	for i := range min(len(before), len(after)) {
-		if from[i] < 0 && !isTaken[i] && looksSame(before[i], after[i]) {
+		if from[i] < 0 && !isTaken[i] && mayBeSameItem(before[i], after[i]) {
 			from[i] = i
 		}
 	}
 	return from
 }
 
-// labelOf returns the field by which an item is recognized; the zero pair if it has no fields.
-func labelOf(item []byte) pair {
+// identityField returns the field by which an item is recognized; the zero pair if it has no fields.
+func identityField(item []byte) pair {
 	pairs := append(pairsOf(item), pair{})
 	return pairs[max(slices.IndexFunc(pairs, func(p pair) bool { return p.key == "id" }), 0)]
 }
 
-func labelValue(item []byte) []byte { return labelOf(item).value }
+func identityValue(item []byte) []byte { return identityField(item).value }
 
-// looksSame reports whether an item may be the one that had its place before.
-func looksSame(before, after []byte) bool {
-	label := labelOf(after)
+// mayBeSameItem reports whether an item may be the one that had its index before.
+func mayBeSameItem(before, after []byte) bool {
+	label := identityField(after)
 	_, isText := new(protocol.NewCursor(label.value)).Text()
 	isName := isText || strings.HasSuffix("_"+label.key, "_id")
-	return !isName || bytes.Equal(labelValue(before), label.value)
+	return !isName || bytes.Equal(identityValue(before), label.value)
 }
 
 // versionKey begins the saved state of a struct from its second version on. No field can have this name by accident.
@@ -199,8 +199,8 @@ func (c *Codec) CutVersion(b []byte) (rest []byte, version int) {
 // WithoutChanged removes the keys of those fields of old from a saved struct that c lacks, or has with another type.
 func (c *Codec) WithoutChanged(b []byte, old *Codec) []byte {
 	return appendPairs(nil, slices.DeleteFunc(pairsOf(b), func(p pair) bool {
-		before := old.find([]byte(p.key), 0)
-		now := c.find([]byte(p.key), 0)
+		before := old.fieldIndex([]byte(p.key), 0)
+		now := c.fieldIndex([]byte(p.key), 0)
 		return before >= 0 && (now < 0 || c.fields[now].typ != old.fields[before].typ)
 	}))
 }

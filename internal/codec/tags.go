@@ -9,23 +9,28 @@ import (
 	"strings"
 )
 
-// tags are the tags of a struct's field.
-type tags struct {
+// fieldTags has the tags of a struct's field.
+type fieldTags struct {
 	name     string // on the wire
 	option   string // behind the comma of the tag msgpack
 	was      string // the name before the field was renamed; "": it never was
 	isHidden bool
 }
 
-func tagsOf(f reflect.StructField) tags {
+func tagsOf(f reflect.StructField) fieldTags {
 	name, option, _ := strings.Cut(f.Tag.Get("msgpack"), ",")
-	return tags{name: cmp.Or(name, snake(f.Name)), option: option, was: snake(f.Tag.Get("was")), isHidden: f.Tag.Get("json") == "-"}
+	return fieldTags{
+		name:     cmp.Or(name, snakeCase(f.Name)),
+		option:   option,
+		was:      snakeCase(f.Tag.Get("was")),
+		isHidden: f.Tag.Get("json") == "-",
+	}
 }
 
 var knownTags = regexp.MustCompile(`(^| )(msgpack|json|limit|was):"[^"]*"`)
 
-// check returns an error for a tag that would have no effect. Its author relies on it, for example to keep a hand of cards secret.
-func (t tags) check(f reflect.StructField) error {
+// validate returns an error for a tag that would have no effect. Its author relies on it, for example to keep a hand of cards secret.
+func (t fieldTags) validate(f reflect.StructField) error {
 	if rest := strings.TrimSpace(knownTags.ReplaceAllString(string(f.Tag), "")); rest != "" {
 		return fmt.Errorf("the tag %s would be ignored: there are msgpack, limit, was and json:\"-\"", rest)
 	}
@@ -43,7 +48,7 @@ func (t tags) check(f reflect.StructField) error {
 	case "", "optional", "required":
 		return nil
 	case "omitempty":
-		if emptyTest(f.Type) != nil {
+		if isEmptyFunc(f.Type) != nil {
 			return nil
 		}
 	}

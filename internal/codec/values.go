@@ -16,20 +16,20 @@ var (
 	durationType = reflect.TypeFor[time.Duration]()
 )
 
-func (c *Codec) bool() {
-	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBool(b, *(*bool)(p)) }
+func (c *Codec) compileBool() {
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBool(b, *(*bool)(p)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Bool()
 		if !ok {
-			return want("true or false")
+			return wantError("true or false")
 		}
 		*(*bool)(p) = v
 		return nil
 	}
 }
 
-// signed and unsigned read and write an integer of size bytes.
-func signed(p unsafe.Pointer, size uintptr) int64 {
+// loadInt and loadUint read an integer of size bytes.
+func loadInt(p unsafe.Pointer, size uintptr) int64 {
 	switch size {
 	case 1:
 		return int64(*(*int8)(p))
@@ -41,12 +41,12 @@ func signed(p unsafe.Pointer, size uintptr) int64 {
 	return *(*int64)(p)
 }
 
-func unsigned(p unsafe.Pointer, size uintptr) uint64 {
-	return uint64(signed(p, size)) & (math.MaxUint64 >> (64 - 8*size))
+func loadUint(p unsafe.Pointer, size uintptr) uint64 {
+	return uint64(loadInt(p, size)) & (math.MaxUint64 >> (64 - 8*size))
 }
 
-// set writes the low bytes of v.
-func set(p unsafe.Pointer, size uintptr, v uint64) {
+// storeInt writes the low bytes of v.
+func storeInt(p unsafe.Pointer, size uintptr, v uint64) {
 	switch size {
 	case 1:
 		*(*uint8)(p) = uint8(v)
@@ -59,42 +59,42 @@ func set(p unsafe.Pointer, size uintptr, v uint64) {
 	}
 }
 
-func (c *Codec) int(t reflect.Type) {
+func (c *Codec) compileInt(t reflect.Type) {
 	size := t.Size()
-	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendInt(b, signed(p, size)) }
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendInt(b, loadInt(p, size)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Int()
 		if !ok {
-			return want("a whole number")
+			return wantError("a whole number")
 		}
-		set(p, size, uint64(v))
-		if signed(p, size) != v {
-			return want(fmt.Sprintf("a whole number of %d bits", t.Bits()))
+		storeInt(p, size, uint64(v))
+		if loadInt(p, size) != v {
+			return wantError(fmt.Sprintf("a whole number of %d bits", t.Bits()))
 		}
 		return nil
 	}
 }
 
-func (c *Codec) uint(t reflect.Type) {
+func (c *Codec) compileUint(t reflect.Type) {
 	size := t.Size()
-	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendUint(b, unsigned(p, size)) }
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendUint(b, loadUint(p, size)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Uint()
 		if !ok {
-			return want("a whole number that is not negative")
+			return wantError("a whole number that is not negative")
 		}
-		set(p, size, v)
-		if unsigned(p, size) != v {
-			return want(fmt.Sprintf("a whole number of %d bits", t.Bits()))
+		storeInt(p, size, v)
+		if loadUint(p, size) != v {
+			return wantError(fmt.Sprintf("a whole number of %d bits", t.Bits()))
 		}
 		return nil
 	}
 }
 
-func (c *Codec) float(t reflect.Type, use Use) {
-	short := t.Kind() == reflect.Float32
-	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte {
-		if short {
+func (c *Codec) compileFloat(t reflect.Type, use Use) {
+	isFloat32 := t.Kind() == reflect.Float32
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte {
+		if isFloat32 {
 			return protocol.AppendFloat(b, float64(*(*float32)(p)))
 		}
 		return protocol.AppendFloat(b, *(*float64)(p))
@@ -108,13 +108,13 @@ func (c *Codec) float(t reflect.Type, use Use) {
 			ok = whole
 		}
 
-		isTooLarge := math.IsInf(v, 0) || short && math.Abs(v) > math.MaxFloat32
+		isTooLarge := math.IsInf(v, 0) || isFloat32 && math.Abs(v) > math.MaxFloat32
 		isUnfit := math.IsNaN(v) || isTooLarge
 		if !ok || use == Message && isUnfit {
-			return want("a number")
+			return wantError("a number")
 		}
 
-		if short {
+		if isFloat32 {
 			*(*float32)(p) = float32(v)
 		} else {
 			*(*float64)(p) = v
@@ -123,27 +123,27 @@ func (c *Codec) float(t reflect.Type, use Use) {
 	}
 }
 
-func (c *Codec) text(use Use) {
-	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendStr(b, *(*string)(p)) }
+func (c *Codec) compileString(use Use) {
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendStr(b, *(*string)(p)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Text()
 		if !ok {
-			return want("text")
+			return wantError("text")
 		}
 		if use == Message && !utf8.Valid(v) {
-			return want("text in UTF-8")
+			return wantError("text in UTF-8")
 		}
 		*(*string)(p) = string(v)
 		return nil
 	}
 }
 
-func (c *Codec) bytes() {
-	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBin(b, *(*[]byte)(p)) }
+func (c *Codec) compileBytes() {
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBin(b, *(*[]byte)(p)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Text()
 		if !ok {
-			return want("bytes")
+			return wantError("bytes")
 		}
 		*(*[]byte)(p) = append([]byte{}, v...)
 		return nil
@@ -158,9 +158,9 @@ func AppendRaw(b, value []byte) []byte {
 	return protocol.AppendNil(b)
 }
 
-// raw is a game.Payload: a value that stays encoded.
-func (c *Codec) raw() {
-	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte { return AppendRaw(b, *(*[]byte)(p)) }
+// compileRawPayload compiles a game.Payload: a value that stays encoded.
+func (c *Codec) compileRawPayload() {
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return AppendRaw(b, *(*[]byte)(p)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, ok := cur.Raw()
 		if !ok {
@@ -171,9 +171,9 @@ func (c *Codec) raw() {
 	}
 }
 
-// time writes a time as milliseconds since 1970, which every client can read.
-func (c *Codec) time(use Use) {
-	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte {
+// compileTime makes the codec write a time as milliseconds since 1970, which every client can read.
+func (c *Codec) compileTime(use Use) {
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte {
 		if t := (*time.Time)(p); !t.IsZero() {
 			return appendMillis(b, use, t.UnixMilli(), time.Duration(t.Nanosecond()))
 		}
@@ -183,21 +183,21 @@ func (c *Codec) time(use Use) {
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, rest, ok := readMillis(cur, use)
 		if !ok {
-			return want("a time in milliseconds since 1970")
+			return wantError("a time in milliseconds since 1970")
 		}
 		*(*time.Time)(p) = time.UnixMilli(v).Add(rest).UTC()
 		return nil
 	}
 }
 
-func (c *Codec) duration(use Use) {
-	c.add = func(b []byte, p unsafe.Pointer, _ int) []byte {
+func (c *Codec) compileDuration(use Use) {
+	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte {
 		return appendMillis(b, use, (*time.Duration)(p).Milliseconds(), *(*time.Duration)(p))
 	}
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		v, rest, ok := readMillis(cur, use)
 		if !ok || v > math.MaxInt64/1_000_000 || v < math.MinInt64/1_000_000 {
-			return want("a duration in milliseconds")
+			return wantError("a duration in milliseconds")
 		}
 		*(*time.Duration)(p) = time.Duration(v)*time.Millisecond + rest
 		return nil

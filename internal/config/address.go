@@ -14,8 +14,8 @@ import (
 	"strings"
 )
 
-// withPort adds the default port if an address has none.
-func withPort(addr, port string) string {
+// withDefaultPort adds the default port if an address has none.
+func withDefaultPort(addr, port string) string {
 	if addr == "" {
 		return addr
 	}
@@ -28,8 +28,8 @@ func withPort(addr, port string) string {
 	return addr
 }
 
-// Loopback reports whether an address HOST:PORT can be reached only from this machine. Of all names, only localhost counts.
-func Loopback(addr string) bool {
+// IsLoopback reports whether an address HOST:PORT can be reached only from this machine. Of all names, only localhost counts.
+func IsLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return false
@@ -41,8 +41,8 @@ func Loopback(addr string) bool {
 	return err == nil && ip.Unmap().IsLoopback()
 }
 
-// checkAddr checks an address HOST:PORT. zeroPort allows port 0 (pick a free one), which makes sense only for addresses to listen on.
-func checkAddr(addr string, zeroPort bool) error {
+// checkAddr checks an address HOST:PORT. allowZeroPort allows port 0 (pick a free one), which makes sense only for addresses to listen on.
+func checkAddr(addr string, allowZeroPort bool) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return errors.New("want HOST:PORT, such as 127.0.0.1:7300")
@@ -52,10 +52,10 @@ func checkAddr(addr string, zeroPort bool) error {
 	if err != nil {
 		return fmt.Errorf("port %q: want a number from 1 to 65535", port)
 	}
-	if n == 0 && !zeroPort {
+	if n == 0 && !allowZeroPort {
 		return errors.New("port 0 cannot be connected to: name the port that the other side listens on")
 	}
-	if host == "" && !zeroPort {
+	if host == "" && !allowZeroPort {
 		return errors.New("the host is missing: want HOST:PORT")
 	}
 	return checkHost(host)
@@ -113,7 +113,7 @@ func (c *Config) NodeName() string {
 		host = "node"
 	}
 
-	host = notInName.ReplaceAllString(host, "-")
+	host = invalidNameChar.ReplaceAllString(host, "-")
 	_, port, _ := net.SplitHostPort(c.Listen)
 	switch port {
 	case "7300", "":
@@ -129,5 +129,5 @@ func (c *Config) NodeName() string {
 	return host
 }
 
-// notInName matches a character that a node's name may not contain. The alphabet is that of players' names.
-var notInName = regexp.MustCompile(`[^A-Za-z0-9_.-]`)
+// invalidNameChar matches a character that a node's name may not contain. The alphabet is that of players' names.
+var invalidNameChar = regexp.MustCompile(`[^A-Za-z0-9_.-]`)

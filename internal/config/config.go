@@ -8,7 +8,7 @@
 // default. An unknown key is an error that suggests the nearest known one.
 //
 // The package opens no sockets and reads no keys. A Config is a plain value and may be copied. The package imports almost nothing of gamed,
-// so every part of gamed can use it.
+// so every package of gamed can use it.
 package config
 
 import "time"
@@ -80,7 +80,7 @@ func Default() Config {
 		if f.Default == "" {
 			continue
 		}
-		if err := f.set(&c, []string{f.Default}); err != nil {
+		if err := f.parseAndSet(&c, []string{f.Default}); err != nil {
 			panic("config: default of " + f.Key + ": " + err.Error()) // a mistake in the tags above
 		}
 	}

@@ -72,7 +72,7 @@ func TestFlagValues(t *testing.T) {
 			continue
 		}
 		f, _ := Lookup(tc.key)
-		if got := f.Show(&l.Config); got != tc.want {
+		if got := f.RedactedText(&l.Config); got != tc.want {
 			t.Errorf("%v: %s = %q, want %q", tc.in.Flags, tc.key, got, tc.want)
 		}
 		if o := l.Origin(tc.key); o != "flag --"+tc.key {
@@ -276,7 +276,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 	for _, url := range []string{"postgres://u:hunter2@h/d", "postgres://u:hunter2%zz@h/d"} {
 		c.Store = url
 		f, _ := Lookup("store")
-		if got := f.Show(&c); strings.Contains(got, "hunter2") {
+		if got := f.RedactedText(&c); strings.Contains(got, "hunter2") {
 			t.Errorf("shown: %s", got)
 		}
 	}
@@ -316,7 +316,7 @@ func TestNodeName(t *testing.T) {
 
 func TestSuggest(t *testing.T) {
 	for word, want := range map[string]string{"lisetn": "listen", "lister": "listen", "zzzzzz": "", "dran-timeout": "drain-timeout"} {
-		if got := Suggest(word, keys()); got != want {
+		if got := Suggest(word, settingKeys()); got != want {
 			t.Errorf("%q: %q, want %q", word, got, want)
 		}
 	}
@@ -327,7 +327,7 @@ func TestPasswordsInEveryPlaceOfAURL(t *testing.T) {
 		"postgres://u@db/x?sslmode=require&sslpassword=hunter2",
 		"postgres://db/x?%70assword=hunter2", "postgres://u:1/hunter2@db/x", "postgres://db:x/?password=hunter2"} {
 		for _, f := range Fields() {
-			if shown := f.Show(&Config{Store: store}); strings.Contains(shown, "hunter2") {
+			if shown := f.RedactedText(&Config{Store: store}); strings.Contains(shown, "hunter2") {
 				t.Errorf("%s is shown as %s", store, shown)
 			}
 		}

@@ -13,18 +13,18 @@ import (
 
 // Field describes one setting. It is made from the tags of a field of Config.
 type Field struct {
-	Key     string // flag --key and YAML key
-	Env     string // GAMED_KEY
-	EnvFile string // GAMED_KEY_FILE for secrets, otherwise ""
-	Arg     string // placeholder in the help text; "" for switches
-	Default string
-	Doc     string
-	List    bool // may be given more than once
-	Switch  bool // may be given without a value
-	off     string
-	port    string
-	secret  bool
-	index   int
+	Key      string // flag --key and YAML key
+	Env      string // GAMED_KEY
+	EnvFile  string // GAMED_KEY_FILE for secrets, otherwise ""
+	Arg      string // placeholder in the help text; "" for switches
+	Default  string
+	Doc      string
+	List     bool // may be given more than once
+	Switch   bool // may be given without a value
+	off      string
+	port     string
+	isSecret bool
+	index    int
 }
 
 // Fields returns all settings in the order of the struct. The slice is shared, so do not change it.
@@ -36,12 +36,12 @@ var fields = sync.OnceValue(func() []Field {
 	for i := range t.NumField() {
 		tag := t.Field(i).Tag
 		f := Field{Key: tag.Get("key"), Arg: tag.Get("arg"), Default: tag.Get("default"), Doc: tag.Get("doc"), off: tag.Get("off"),
-			port: tag.Get("port"), secret: tag.Get("secret") != "", index: i}
+			port: tag.Get("port"), isSecret: tag.Get("secret") != "", index: i}
 		if f.Key == "" {
 			continue
 		}
 		f.Env = "GAMED_" + strings.ToUpper(strings.ReplaceAll(f.Key, "-", "_"))
-		if f.secret {
+		if f.isSecret {
 			f.EnvFile = f.Env + "_FILE"
 		}
 		f.List = t.Field(i).Type.Kind() == reflect.Slice
@@ -61,17 +61,17 @@ func Lookup(key string) (Field, bool) {
 	return Field{}, false
 }
 
-// Show returns the setting's value in c as text. Secrets are redacted.
-func (f Field) Show(c *Config) string {
-	v := f.text(c)
-	if !f.secret {
+// RedactedText returns the setting's value in c as text. Secrets are redacted.
+func (f Field) RedactedText(c *Config) string {
+	v := f.unredactedText(c)
+	if !f.isSecret {
 		return v
 	}
 
 	v, _, hasQuery := strings.Cut(v, "?") // several parameters can contain passwords, so none is shown
 	if u, err := url.Parse(v); err == nil && u.User != nil {
 		v = u.Redacted()
-	} else if strings.Contains(f.text(c), "@") { // it may be a URL with a password that cannot be parsed, so hide all of it
+	} else if strings.Contains(f.unredactedText(c), "@") { // it may be a URL with a password that cannot be parsed, so hide all of it
 		return "xxxxx"
 	}
 
@@ -83,42 +83,42 @@ func (f Field) Show(c *Config) string {
 
 // Value returns the setting's value in c as a string, int, bool or []string. Durations become text, and secrets are redacted.
 func (f Field) Value(c *Config) any {
-	switch v := f.value(c).Interface().(type) {
+	switch v := f.reflectValue(c).Interface().(type) {
 	case []string:
 		return append([]string{}, v...)
 	case int, bool:
 		return v
 	default:
-		return f.Show(c)
+		return f.RedactedText(c)
 	}
 }
 
-func (f Field) value(c *Config) reflect.Value { return reflect.ValueOf(c).Elem().Field(f.index) }
+func (f Field) reflectValue(c *Config) reflect.Value { return reflect.ValueOf(c).Elem().Field(f.index) }
 
-// text returns the setting's value in c as text, with secrets in it.
-func (f Field) text(c *Config) string {
-	if list, ok := f.value(c).Interface().([]string); ok {
+// unredactedText returns the setting's value in c as text, with secrets in it.
+func (f Field) unredactedText(c *Config) string {
+	if list, ok := f.reflectValue(c).Interface().([]string); ok {
 		return strings.Join(list, ",")
 	}
-	text := fmt.Sprint(f.value(c).Interface())
+	text := fmt.Sprint(f.reflectValue(c).Interface())
 	if f.off != "" && text == f.off {
 		return "off"
 	}
 	return text
 }
 
-// set parses a value and stores it in c. Only lists use all of values; for other settings the last one counts.
-func (f Field) set(c *Config, values []string) error {
+// parseAndSet parses a value and stores it in c. Only lists use all of values; for other settings the last one counts.
+func (f Field) parseAndSet(c *Config, values []string) error {
 	if len(values) == 0 {
 		return errors.New("want a value")
 	}
 
-	v := f.value(c)
+	v := f.reflectValue(c)
 	last := strings.TrimSpace(values[len(values)-1])
 	switch v.Interface().(type) {
 	case string:
 		if f.port != "" {
-			last = withPort(last, f.port)
+			last = withDefaultPort(last, f.port)
 		}
 		v.SetString(last)
 
@@ -152,10 +152,10 @@ func (f Field) set(c *Config, values []string) error {
 	case []string:
 		list := []string{}
 		for _, s := range values {
-			for part := range strings.SplitSeq(s, ",") {
-				part = strings.TrimSpace(part)
-				if part != "" {
-					list = append(list, part)
+			for item := range strings.SplitSeq(s, ",") {
+				item = strings.TrimSpace(item)
+				if item != "" {
+					list = append(list, item)
 				}
 			}
 		}

@@ -36,18 +36,18 @@ func Load(in Input) (*Loaded, error) {
 	l := &Loaded{Config: Default(), origin: map[string]string{}}
 	l.HasTokenCheck = in.HasTokenCheck
 	if in.File != "" {
-		if err := l.readFile(in.File); err != nil {
+		if err := l.applyYAMLFile(in.File); err != nil {
 			return nil, err
 		}
 	}
 
-	if err := l.readEnv(in.Env); err != nil {
+	if err := l.applyEnv(in.Env); err != nil {
 		return nil, err
 	}
 
 	for _, f := range Fields() {
 		if values, ok := in.Flags[f.Key]; ok {
-			if err := l.set(f, values, "flag --"+f.Key); err != nil {
+			if err := l.setWithOrigin(f, values, "flag --"+f.Key); err != nil {
 				return nil, err
 			}
 		}
@@ -69,29 +69,30 @@ func Load(in Input) (*Loaded, error) {
 	return l, nil
 }
 
-func (l *Loaded) set(f Field, values []string, o string) error {
-	if err := f.set(&l.Config, values); err != nil {
-		return &Error{Key: f.Key, Origin: o, Reason: err.Error()}
+func (l *Loaded) setWithOrigin(f Field, values []string, origin string) error {
+	if err := f.parseAndSet(&l.Config, values); err != nil {
+		return &Error{Key: f.Key, Origin: origin, Reason: err.Error()}
 	}
-	l.origin[f.Key] = o
+	l.origin[f.Key] = origin
 	return nil
 }
 
 // notSettings are variables with GAMED_ that are not settings of a node. For example, GAMED_SERVER tells commands which node to ask.
 var notSettings = map[string]bool{"GAMED_CONFIG": true, "GAMED_SERVER": true}
 
-// ofPlatform matches the variables that Kubernetes and Docker set for a service or a linked container whose name begins with "gamed". For
-// a service gamed-tls these are GAMED_TLS_SERVICE_HOST, GAMED_TLS_PORT, GAMED_TLS_PORT_7300_TCP_ADDR and others.
-var ofPlatform = regexp.MustCompile(`^GAMED_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_[0-9]+(_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)` +
-	`?|ENV_.+)$`)
+// platformVariable matches the variables that Kubernetes and Docker set for a service or a linked container whose name begins with "gamed".
+// For a service gamed-tls these are GAMED_TLS_SERVICE_HOST, GAMED_TLS_PORT, GAMED_TLS_PORT_7300_TCP_ADDR and others.
+var platformVariable = regexp.MustCompile(
+	`^GAMED_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_[0-9]+(_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)` +
+		`?|ENV_.+)$`)
 
-// fromPlatform reports whether a container platform has set the variable. For a link, Docker also sets GAMED_NAME=/this-container/gamed.
-func fromPlatform(name, value string) bool {
-	return ofPlatform.MatchString(name) || strings.HasSuffix(name, "_NAME") && strings.HasPrefix(value, "/")
+// isSetByPlatform reports whether a container platform has set the variable. For a link, Docker also sets GAMED_NAME=/this-container/gamed.
+func isSetByPlatform(name, value string) bool {
+	return platformVariable.MatchString(name) || strings.HasSuffix(name, "_NAME") && strings.HasPrefix(value, "/")
 }
 
-// readEnv sets all settings of the environment, and looks for misspelt variables.
-func (l *Loaded) readEnv(env []string) error {
+// applyEnv sets all settings of the environment, and looks for misspelt variables.
+func (l *Loaded) applyEnv(env []string) error {
 	values := map[string]string{}
 	for _, kv := range env {
 		if k, v, ok := strings.Cut(kv, "="); ok && strings.HasPrefix(k, "GAMED_") && !notSettings[k] {
@@ -115,7 +116,7 @@ func (l *Loaded) readEnv(env []string) error {
 				if err != nil {
 					return &Error{Key: f.Key, Origin: "env " + f.EnvFile, Reason: err.Error()}
 				}
-				if err := l.set(f, []string{secret}, "env "+f.EnvFile); err != nil {
+				if err := l.setWithOrigin(f, []string{secret}, "env "+f.EnvFile); err != nil {
 					return err
 				}
 			}
@@ -125,18 +126,18 @@ func (l *Loaded) readEnv(env []string) error {
 		if v == "" { // compose files pass variables that are not set as empty ones
 			continue
 		}
-		if err := l.set(f, []string{v}, "env "+f.Env); err != nil {
+		if err := l.setWithOrigin(f, []string{v}, "env "+f.Env); err != nil {
 			return err
 		}
 	}
 
 	for k, v := range values {
-		if fromPlatform(k, v) {
+		if isSetByPlatform(k, v) {
 			continue
 		}
 		for _, name := range known {
 			// In a short name two letters make another word: GAMED_HOME is no misspelt GAMED_NODE.
-			if d := distance(k, name); d <= 1 || d == 2 && len(name) >= len("GAMED_")+7 {
+			if d := editDistance(k, name); d <= 1 || d == 2 && len(name) >= len("GAMED_")+7 {
 				return &Error{Reason: fmt.Sprintf("environment variable %s is not known: did you mean %s?", k, name)}
 			}
 		}

@@ -11,10 +11,10 @@ import (
 // checkSecurity checks the settings for security. It refuses to listen beyond loopback without authentication, unless --insecure is set.
 func checkSecurity(c *Config) error {
 	if (c.TLSCert == "") != (c.TLSKey == "") {
-		return bad("tls-cert", "--tls-cert and --tls-key go together: give both or neither")
+		return settingErrorf("tls-cert", "--tls-cert and --tls-key go together: give both or neither")
 	}
 	if files := []string{c.MeshCA, c.MeshCert, c.MeshKey}; cmp.Or(files...) != "" && slices.Contains(files, "") {
-		return bad("mesh-ca", "--mesh-ca, --mesh-cert and --mesh-key go together: give all three or none")
+		return settingErrorf("mesh-ca", "--mesh-ca, --mesh-cert and --mesh-key go together: give all three or none")
 	}
 	if err := checkAuth(c); err != nil {
 		return err
@@ -22,37 +22,38 @@ func checkSecurity(c *Config) error {
 
 	for _, network := range c.ProxyNetworks {
 		if _, err := netip.ParsePrefix(network); err != nil {
-			return bad("proxy-networks", "%q: want a network such as 10.0.0.0/8 or fd00::/8", network)
+			return settingErrorf("proxy-networks", "%q: want a network such as 10.0.0.0/8 or fd00::/8", network)
 		}
 	}
 
 	for _, origin := range c.WebOrigins {
 		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || origin != u.Scheme+"://"+u.Host) {
-			return bad("web-origins", "%q: want scheme and host as browsers name them, such as https://play.example.com, or *", origin)
+			return settingErrorf("web-origins", "%q: want scheme and host as browsers name them, such as https://play.example.com, or *", origin)
 		}
 	}
 
 	if c.Insecure {
 		return nil
 	}
-	if !Loopback(c.Listen) && c.Auth == "none" && !c.HasTokenCheck {
-		return bad("listen", "%s can be reached from other machines and players need not prove who they are: "+
+	if !IsLoopback(c.Listen) && c.Auth == "none" && !c.HasTokenCheck {
+		return settingErrorf("listen", "%s can be reached from other machines and players need not prove who they are: "+
 			"listen on 127.0.0.1, or say --insecure", c.Listen)
 	}
-	if !Loopback(c.Listen) && c.TLSCert == "" && len(c.ProxyNetworks) == 0 {
-		return bad("listen", "%s can be reached from other machines and tokens would cross the network in the clear: "+
+	if !IsLoopback(c.Listen) && c.TLSCert == "" && len(c.ProxyNetworks) == 0 {
+		return settingErrorf("listen", "%s can be reached from other machines and tokens would cross the network in the clear: "+
 			"add --tls-cert and --tls-key, or --proxy-networks of what ends TLS in front; or say --insecure", c.Listen)
 	}
 
 	for _, a := range []struct{ key, addr string }{{"mesh", c.Mesh}, {"gossip", c.Gossip}} {
-		if !Loopback(a.addr) && (c.MeshCA == "" || c.GossipKeyFile == "") {
-			return bad(a.key, "%s can be reached from other machines: beyond loopback nodes need --mesh-ca, --mesh-cert, "+
+		if !IsLoopback(a.addr) && (c.MeshCA == "" || c.GossipKeyFile == "") {
+			return settingErrorf(a.key, "%s can be reached from other machines: beyond loopback nodes need --mesh-ca, --mesh-cert, "+
 				"--mesh-key and --gossip-key-file; or say --insecure", a.addr)
 		}
 	}
 
-	if !Loopback(c.Admin) && c.AdminTokenFile == "" {
-		return bad("admin", "%s can be reached from other machines: listen on 127.0.0.1, add --admin-token-file FILE, or say --insecure", c.Admin)
+	if !IsLoopback(c.Admin) && c.AdminTokenFile == "" {
+		return settingErrorf("admin",
+			"%s can be reached from other machines: listen on 127.0.0.1, add --admin-token-file FILE, or say --insecure", c.Admin)
 	}
 	return nil
 }
@@ -61,13 +62,13 @@ func checkSecurity(c *Config) error {
 func checkAuth(c *Config) error {
 	if c.Auth == "none" {
 		if c.Guests && c.HasTokenCheck { // anybody can forge the tokens of guests without a key
-			return bad("guests", "needs a key in a program that checks tokens: add --auth jwt and --auth-key-file FILE")
+			return settingErrorf("guests", "needs a key in a program that checks tokens: add --auth jwt and --auth-key-file FILE")
 		}
 		for _, s := range []struct{ key, value string }{
 			{"auth-key-file", c.AuthKeyFile}, {"auth-jwks-url", c.AuthJWKSURL}, {"auth-issuer", c.AuthIssuer}, {"auth-audience", c.AuthAudience},
 		} {
 			if s.value != "" {
-				return bad(s.key, "has no effect with --auth none: add --auth jwt or leave it out")
+				return settingErrorf(s.key, "has no effect with --auth none: add --auth jwt or leave it out")
 			}
 		}
 		return nil
@@ -75,23 +76,23 @@ func checkAuth(c *Config) error {
 
 	switch {
 	case c.AuthKeyFile == "" && c.Guests:
-		return bad("guests", "needs a key that signs their tokens: add --auth-key-file FILE, which gamed token --new-key makes")
+		return settingErrorf("guests", "needs a key that signs their tokens: add --auth-key-file FILE, which gamed token --new-key makes")
 	case c.AuthKeyFile == "" && c.AuthJWKSURL == "":
-		return bad("auth", "jwt needs --auth-key-file FILE or --auth-jwks-url URL")
+		return settingErrorf("auth", "jwt needs --auth-key-file FILE or --auth-jwks-url URL")
 	case c.AuthJWKSURL == "":
 		return nil
 	}
 
 	u, err := url.Parse(c.AuthJWKSURL)
 	if err != nil || u.Hostname() == "" || u.User != nil {
-		return bad("auth-jwks-url", "want a URL without a password, such as https://login.example.com/.well-known/jwks.json")
+		return settingErrorf("auth-jwks-url", "want a URL without a password, such as https://login.example.com/.well-known/jwks.json")
 	}
 
-	mayBePlain := c.Insecure || Loopback(net.JoinHostPort(u.Hostname(), "0"))
+	mayBePlain := c.Insecure || IsLoopback(net.JoinHostPort(u.Hostname(), "0"))
 	if u.Scheme == "https" || u.Scheme == "http" && mayBePlain {
 		return nil
 	}
 
-	return bad("auth-jwks-url", "%q: whoever changes these keys on their way can log in as anybody: use https, or say --insecure",
+	return settingErrorf("auth-jwks-url", "%q: whoever changes these keys on their way can log in as anybody: use https, or say --insecure",
 		c.AuthJWKSURL)
 }

@@ -7,7 +7,7 @@ func Suggest(word string, candidates []string) string {
 	best := ""
 	bestDistance := max(2, len(word)/3) + 1
 	for _, c := range candidates {
-		if d := distance(word, c); d < bestDistance {
+		if d := editDistance(word, c); d < bestDistance {
 			best = c
 			bestDistance = d
 		}
@@ -22,8 +22,8 @@ func didYouMean(word string, candidates []string) string {
 	return ""
 }
 
-// distance returns how many letters must be inserted, deleted, replaced or swapped with their neighbour to change a into b.
-func distance(a, b string) int {
+// editDistance returns how many letters must be inserted, deleted, replaced or swapped with their neighbour to change a into b.
+func editDistance(a, b string) int {
 	if len(a) > 64 || len(b) > 64 {
 		return 64
 	}

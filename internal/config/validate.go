@@ -26,13 +26,13 @@ func (e *Error) Error() string {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f }), " ")
 }
 
-func bad(key, format string, args ...any) error {
+func settingErrorf(key, format string, args ...any) error {
 	return &Error{Key: key, Reason: fmt.Sprintf(format, args...)}
 }
 
 // Validate returns what is wrong with the configuration, or nil if a node can start with it. It uses neither network nor disk.
 func (c *Config) Validate() error {
-	for _, check := range []func(*Config) error{checkNames, checkAddresses, checkRanges, checkWords, checkStore, checkSecurity} {
+	for _, check := range []func(*Config) error{checkNames, checkAddresses, checkRanges, checkEnums, checkStore, checkSecurity} {
 		if err := check(c); err != nil {
 			return err
 		}
@@ -46,8 +46,8 @@ func checkNames(c *Config) error {
 			continue
 		}
 		isBadFileName := n.name == "" || n.name == "." || n.name == ".."
-		if isBadFileName || len(n.name) > maxName || notInName.MatchString(n.name) {
-			return bad(n.key, "%q: want 1 to 64 of A-Z a-z 0-9 _ . -, but not . or ..", n.name)
+		if isBadFileName || len(n.name) > maxName || invalidNameChar.MatchString(n.name) {
+			return settingErrorf(n.key, "%q: want 1 to 64 of A-Z a-z 0-9 _ . -, but not . or ..", n.name)
 		}
 	}
 	return nil
@@ -56,23 +56,23 @@ func checkNames(c *Config) error {
 func checkAddresses(c *Config) error {
 	for _, a := range []struct{ key, addr string }{{"listen", c.Listen}, {"mesh", c.Mesh}, {"gossip", c.Gossip}, {"admin", c.Admin}} {
 		if err := checkAddr(a.addr, true); err != nil {
-			return bad(a.key, "%q: %v", a.addr, err)
+			return settingErrorf(a.key, "%q: %v", a.addr, err)
 		}
 	}
 
 	if c.Advertise != "" {
 		if err := checkHost(c.Advertise); err != nil {
-			return bad("advertise", "%v (without a port)", err)
+			return settingErrorf("advertise", "%v (without a port)", err)
 		}
 	}
 
 	if err := checkAdvertised(c.AdvertisePlayers); err != nil {
-		return bad("advertise-players", "%q: %v", c.AdvertisePlayers, err)
+		return settingErrorf("advertise-players", "%q: %v", c.AdvertisePlayers, err)
 	}
 
 	for _, j := range c.Join {
 		if err := checkAddr(strings.TrimPrefix(j, "dns+"), false); err != nil {
-			return bad("join", "%q: %v; name the gossip address of a node, such as 10.0.0.1:7302, or dns+NAME:7302", j, err)
+			return settingErrorf("join", "%q: %v; name the gossip address of a node, such as 10.0.0.1:7302, or dns+NAME:7302", j, err)
 		}
 	}
 	return nil
@@ -86,7 +86,7 @@ func checkRanges(c *Config) error {
 		{"new-connections-per-address", c.AddressRate, 0, 1_000_000}, {"workers", c.Workers, 0, 4096}, {"copies", c.Copies, 1, 3},
 		{"guests-per-address", c.GuestRate, 0, 1_000_000}, {"new-connections", c.AcceptRate, 0, 10_000_000}} {
 		if n.value < n.least || n.value > n.most {
-			return bad(n.key, "%d: want %d to %d", n.value, n.least, n.most)
+			return settingErrorf(n.key, "%d: want %d to %d", n.value, n.least, n.most)
 		}
 	}
 
@@ -97,13 +97,13 @@ func checkRanges(c *Config) error {
 		{"session-ttl", c.SessionTTL, 100 * time.Millisecond, 24 * time.Hour},
 		{"drain-timeout", c.DrainTimeout, 0, 24 * time.Hour}, {"idle", c.Idle, time.Second, 7 * 24 * time.Hour}} {
 		if d.value < d.least || d.value > d.most {
-			return bad(d.key, "%v: want %v to %v", d.value, d.least, d.most)
+			return settingErrorf(d.key, "%v: want %v to %v", d.value, d.least, d.most)
 		}
 	}
 	return nil
 }
 
-func checkWords(c *Config) error {
+func checkEnums(c *Config) error {
 	for _, w := range []struct{ key, value, words string }{
 		{"policy", c.Policy, "available quorum"}, {"dispatch", c.Dispatch, "sharded single per-player"},
 		{"restore", c.Restore, "lazy eager"}, {"auth", c.Auth, "none jwt"}, {"log-level", c.LogLevel, "debug info warn error"},
@@ -111,7 +111,7 @@ func checkWords(c *Config) error {
 	} {
 		list := strings.Fields(w.words)
 		if !slices.Contains(list, w.value) {
-			return bad(w.key, "%q: want %s%s", w.value, strings.Join(list, " or "), didYouMean(w.value, list))
+			return settingErrorf(w.key, "%q: want %s%s", w.value, strings.Join(list, " or "), didYouMean(w.value, list))
 		}
 	}
 	return nil
@@ -121,13 +121,16 @@ func checkWords(c *Config) error {
 func checkStore(c *Config) error {
 	switch {
 	case c.Store == "mem" && c.DataDir != "":
-		return bad("data-dir", "--store mem keeps nothing on disk: leave one of the two out (a data directory alone means --store files)")
+		return settingErrorf("data-dir",
+			"--store mem keeps nothing on disk: leave one of the two out (a data directory alone means --store files)")
 	case c.Store == "files" && c.DataDir == "":
-		return bad("store", "files need --data-dir DIR")
+		return settingErrorf("store", "files need --data-dir DIR")
 	case c.Store == "mem", c.Store == "files":
 		return nil
 	case strings.HasPrefix(c.Store, "postgres://"), strings.HasPrefix(c.Store, "postgresql://"):
 		return nil
 	}
-	return bad("store", "want mem, files or postgres://USER@HOST/DATABASE") // without the value: it may be a password in the wrong place
+
+	// The error does not show the value: it may be a password given to the wrong setting.
+	return settingErrorf("store", "want mem, files or postgres://USER@HOST/DATABASE")
 }

@@ -41,13 +41,13 @@ import (
 	"gamed/protocol"
 )
 
-// Cluster is the way to the other nodes; cluster.Cluster describes the methods. None of them may block.
+// Cluster is the connection to the other nodes; cluster.Cluster describes the methods. None of them may block.
 type Cluster interface {
 	Self() shard.NodeID
 	Send(to shard.NodeID, e *envelope.Envelope) error
 	Link(to shard.NodeID) uint64
 	Backlog(to shard.NodeID) (bytes int, up bool)
-	Tell(ev consensus.Event)
+	Submit(ev consensus.Event)
 }
 
 // Options are what New needs. Only Store may be nil, if StoreKind is store.InMemory.
@@ -79,28 +79,28 @@ type Core struct {
 	Gateway     *gateway.Gateway
 	Relays      *relay.Relays
 	Players     *player.Deps
-	Troubles    entity.Troubles
+	Troubles    entity.ProblemRegistry
 	Watchlist   room.Watchlist
 
-	opt      Options
-	rooms    *room.Deps
-	tasks    *tasks.Pool
-	gate     *tally.Gate
-	crashes  crashes
-	ahead    ahead
-	hold     hold
-	feed     chan struct{} // capacity 1: Parts.Feed has work
-	news     chan struct{} // capacity 1: degraded has changed
-	closed   atomic.Bool
-	degraded atomic.Bool
-	isCutOff atomic.Bool
-	sent     atomic.Uint64
-	owners   atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
-	takeOver atomic.Pointer[time.Time]   // when the last take-over ends, see beginTakeOver; nil: there was none
+	opt             Options
+	rooms           *room.Deps
+	tasks           *tasks.Pool
+	gate            *tally.Gate
+	workerMonitors  workerMonitors
+	early           earlyMessages
+	backupHold      backupHold
+	snapshotsDue    chan struct{} // capacity 1: there are snapshots to send
+	degradedChanged chan struct{} // capacity 1: degraded has changed
+	closed          atomic.Bool
+	degraded        atomic.Bool
+	isCutOff        atomic.Bool
+	sent            atomic.Uint64
+	ownersTable     atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
+	failoverEnd     atomic.Pointer[time.Time]   // when the last failover ends, see beginFailover; nil: there was none
 
-	taken, given prometheus.Counter
+	partitionsGained, partitionsLost prometheus.Counter
 
-	installing sync.Mutex // held by Install and by tick
+	installing sync.Mutex // held by Install and by runPeriodicChecks
 	entities   int        // the last value of consensus.Load; guarded by installing
 
 	mu       sync.Mutex        // guards building
@@ -109,38 +109,39 @@ type Core struct {
 
 // New starts the workers of a node that has no table yet.
 func New(opt Options) *Core {
-	c := &Core{opt: opt, gate: tally.NewGate(), feed: make(chan struct{}, 1), news: make(chan struct{}, 1), building: map[uint16]uint64{}}
+	c := &Core{opt: opt, gate: tally.NewGate(), snapshotsDue: make(chan struct{}, 1), degradedChanged: make(chan struct{}, 1),
+		building: map[uint16]uint64{}}
 	reg := opt.Registerer
-	dead := opt.Workers.Panicked
-	c.register(reg)
-	c.Router = shard.NewRouter(opt.Cluster.Self(), local{c}, local{c})
+	reportPanic := opt.Workers.Panicked
+	c.registerMetrics(reg)
+	c.Router = shard.NewRouter(opt.Cluster.Self(), localNode{c}, localNode{c})
 	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link)
 	c.Partitions = replica.NewPartitions(c.partitionsOptions())
 	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
-	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, Dead: dead, Log: opt.Log, Registerer: reg})
-	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: places{c.Router, &c.opt},
-		Dead: dead, Banned: opt.Banned, Log: opt.Log, Troubles: &c.Troubles}
+	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, OnDeadLetter: reportPanic, Log: opt.Log, Registerer: reg})
+	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: clusterInfo{c.Router, &c.opt},
+		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Troubles}
 	c.Players = &player.Deps{Deps: common, Link: opt.Cluster.Link, Metrics: player.NewMetrics(reg),
-		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded,
+		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,
 		PlaysCutOff: opt.PlaysCutOff}
 	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg), SessionTTL: opt.SessionTTL, Watchlist: &c.Watchlist,
-		RushWait: 100 * time.Millisecond}
+		JoinBatchWait: 100 * time.Millisecond}
 	o := opt.Workers
 	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
 	o.New = c.newEntity
-	o.Local = c.newWorker
-	o.Mine = c.Partitions.Owns
-	o.Saved = c.Partitions.Take
-	o.Stray = c.Router.Stray
-	o.Refuse = c.refuse
-	o.Died = c.workerDied
-	o.Alive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
+	o.Local = c.newWorkerState
+	o.Owns = c.Partitions.Owns
+	o.TakeSaved = c.Partitions.Take
+	o.Reroute = c.Router.Reroute
+	o.Refuse = c.handleUndeliverable
+	o.Died = c.notifyMonitorsOfCrash
+	o.IsAlive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
 
 	if opt.Store != nil {
 		o.Load = c.Partitions.Load
 		c.StoreWriter = replica.NewStoreWriter(c.Partitions, replica.StoreWriterOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
 			IsNeeded: func(key string, s state.Sections) bool { return opt.Eager || hasDeadline(key, s) },
-			Build:    func(key string) { c.Workers.Awaken([]string{key}, func() {}) }})
+			Build:    func(key string) { c.Workers.Activate([]string{key}, func() {}) }})
 	}
 
 	c.Workers = shard.NewWorkers(o)
@@ -155,10 +156,10 @@ func hasDeadline(key string, s state.Sections) bool {
 	return room.IsActive(s) || entity.HasWork(s)
 }
 
-func (c *Core) register(reg prometheus.Registerer) {
+func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	group := metric.Of(reg, "ownership")
-	c.taken = group.Counter("partitions_taken_total", "Partitions of which this node became the owner.")
-	c.given = group.Counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
+	c.partitionsGained = group.Counter("partitions_taken_total", "Partitions of which this node became the owner.")
+	c.partitionsLost = group.Counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
 }
 
 // fillWindow is how many bytes may wait for a node before the next states are sent to it. Players' messages queue up behind these states.
@@ -171,31 +172,31 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 		Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
 
-	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, Leave: c.leave,
-		Filled: func(table uint64, parts shard.PartitionSet) {
-			cluster.Tell(consensus.Filled{Table: table, Partitions: parts})
+	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, SendCommitted: c.sendFromEntity,
+		Filled: func(table uint64, partitions shard.PartitionSet) {
+			cluster.Submit(consensus.Filled{Table: table, Partitions: partitions})
 		},
-		Whole:     func(key string, f func(*state.Change)) { c.Workers.Committed(key, f) },
-		Committed: commits.Observe,
-		IsBusy:    c.isTakingOver,
-		Room: func(to shard.NodeID) bool {
-			waits, up := cluster.Backlog(to)
-			return up && waits < fillWindow
+		ReadWholeState: func(key string, f func(*state.Change)) { c.Workers.WithCommittedState(key, f) },
+		Committed:      commits.Observe,
+		IsBusy:         c.isFailingOver,
+		HasSendCapacity: func(to shard.NodeID) bool {
+			queuedBytes, up := cluster.Backlog(to)
+			return up && queuedBytes < fillWindow
 		},
-		Wake: func() { wait.Offer(c.feed) },
+		Wake: func() { wait.Offer(c.snapshotsDue) },
 	}
 }
 
-// tickEvery is how often the core looks for answers that are late.
-const tickEvery = 100 * time.Millisecond
+// tickInterval is how often the core looks for answers that are late.
+const tickInterval = 100 * time.Millisecond
 
 // Run does the regular work until ctx ends.
 func (c *Core) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 
-	wg.Go(func() { c.announce(ctx) })
-	tick := time.NewTimer(tickEvery)
+	wg.Go(func() { c.pushDegradedChanges(ctx) })
+	tick := time.NewTimer(tickInterval)
 	defer tick.Stop()
 
 	var more <-chan time.Time
@@ -204,15 +205,15 @@ func (c *Core) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			tick.Reset(wait.OnBeat(tickEvery))
-			c.tick(time.Now())
+			tick.Reset(wait.OnBeat(tickInterval))
+			c.runPeriodicChecks(time.Now())
 			continue
-		case <-c.feed:
+		case <-c.snapshotsDue:
 		case <-more:
 			more = nil
 		}
-		if c.Partitions.Feed() && more == nil {
-			more = time.After(replica.FeedEvery)
+		if c.Partitions.SendSnapshots() && more == nil {
+			more = time.After(replica.SnapshotInterval)
 		}
 	}
 }
@@ -226,15 +227,15 @@ func (c *Core) Close() {
 	c.Relays.Close()
 }
 
-// Closed reports the end of a player's connection.
-func (c *Core) Closed(conn gateway.Conn) {
+// ConnClosed reports the end of a player's connection.
+func (c *Core) ConnClosed(conn gateway.Conn) {
 	c.Gateway.Closed(conn)
-	c.Relays.Gone(conn.ID())
+	c.Relays.RemoveConn(conn.ID())
 }
 
-// Degraded reports whether this node is degraded. It becomes so when a table is, or the store fails. It stays so until all copies are back.
-// A join or a drain alone does not make it degraded.
-func (c *Core) Degraded() bool { return c.degraded.Load() }
+// IsDegraded reports whether this node is degraded. It becomes so when a table is, or the store fails. It stays so until all copies are
+// back. A join or a drain alone does not make it degraded.
+func (c *Core) IsDegraded() bool { return c.degraded.Load() }
 
-// Sent returns the number of messages that entities and sockets have sent to other nodes.
-func (c *Core) Sent() uint64 { return c.sent.Load() }
+// SentMessages returns the number of messages that entities and sockets have sent to other nodes.
+func (c *Core) SentMessages() uint64 { return c.sent.Load() }

@@ -29,7 +29,7 @@ type fakeCluster struct {
 
 func (*fakeCluster) Self() shard.NodeID { return shard.NodeID{Name: "gateway", Boot: 1} }
 
-func (*fakeCluster) Tell(consensus.Event) {}
+func (*fakeCluster) Submit(consensus.Event) {}
 
 func (f *fakeCluster) Link(shard.NodeID) (link uint64) {
 	link, f.link = f.link, f.nextLink
@@ -115,12 +115,12 @@ func TestInstallDoesNotWaitForSockets(t *testing.T) {
 	})
 }
 
-// The push "degraded" waits for a take-over, but not for a worker that never finishes.
+// The push "degraded" waits for a failover, but not for a worker that never finishes.
 func TestATakeOverGoesFirst(t *testing.T) {
-	for built, want := range map[time.Duration]time.Duration{100 * time.Millisecond: 200 * time.Millisecond, time.Hour: maxTakeOver} {
+	for built, want := range map[time.Duration]time.Duration{100 * time.Millisecond: 200 * time.Millisecond, time.Hour: maxFailover} {
 		synctest.Test(t, func(t *testing.T) {
 			c, conn, _ := newGateway(t, &fakeCluster{})
-			began, done := time.Now(), c.beginTakeOver(2)
+			began, done := time.Now(), c.beginFailover(2)
 			done()
 			defer time.AfterFunc(built, done).Stop()
 			c.setDegraded(true)
@@ -143,13 +143,13 @@ func TestAMessageAheadOfTheTableIsKeptForFourSeconds(t *testing.T) {
 			Payload: protocol.AppendCall(nil, 1, "bank:", "deposit", part.EmptyMap)})
 		select {
 		case code := <-cluster.replies:
-			if kept := time.Since(began); code != protocol.CodeUnavailable || kept < 4*time.Second || kept > 4*time.Second+tickEvery {
+			if kept := time.Since(began); code != protocol.CodeUnavailable || kept < 4*time.Second || kept > 4*time.Second+tickInterval {
 				t.Errorf("%s after %v, want unavailable after 4 s", code, kept)
 			}
 		case <-time.After(time.Minute):
 			t.Error("the call has no answer after a minute")
 		}
-		if synctest.Wait(); c.ahead.bytes.Load() != 0 {
+		if synctest.Wait(); c.early.bytes.Load() != 0 {
 			t.Error("the call is still kept")
 		}
 	})

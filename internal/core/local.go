@@ -16,23 +16,23 @@ import (
 	"gamed/internal/shard"
 )
 
-// local is this node from the router's point of view: the router gives it everything that is for this node. It implements shard.Local.
-type local struct{ *Core }
+// localNode is this node from the router's point of view: the router gives it everything that is for this node. It implements shard.Local.
+type localNode struct{ *Core }
 
-// worker is the state that all entities of one worker share.
-type worker struct {
+// workerState is the state that all entities of one worker share.
+type workerState struct {
 	tallies *tally.Set
 	player  *player.Local
 	room    *room.Local
 }
 
-func (c *Core) newWorker() any {
+func (c *Core) newWorkerState() any {
 	t := tally.NewSet(c.gate)
-	return &worker{tallies: t, player: player.NewLocal(t), room: &room.Local{}}
+	return &workerState{tallies: t, player: player.NewLocal(t), room: &room.Local{}}
 }
 
 func (c *Core) newEntity(w *shard.Worker, key string) shard.Entity {
-	l := w.Local.(*worker)
+	l := w.Local.(*workerState)
 	if strings.HasPrefix(key, envelope.PlayerPrefix) {
 		return player.New(c.Players, l.player, key)
 	}
@@ -40,22 +40,22 @@ func (c *Core) newEntity(w *shard.Worker, key string) shard.Entity {
 }
 
 // Post implements shard.Local.
-func (l local) Post(e *envelope.Envelope) error {
-	if l.isHeldBack(e) || l.hold.keeps(e) {
+func (l localNode) Post(e *envelope.Envelope) error {
+	if l.shouldDropWhileCutOff(e) || l.backupHold.holdDuringBackup(e) {
 		return nil
 	}
 	return l.Workers.Post(e)
 }
 
-// isHeldBack reports whether a message of Deliver must wait in its sender, because this node is cut off. The state of its sender or of its
-// receiver may be overwritten afterwards, and then the message would count twice or not at all.
-func (c *Core) isHeldBack(e *envelope.Envelope) bool {
+// shouldDropWhileCutOff reports whether a message of Deliver must wait in its sender, because this node is cut off. The state of its sender
+// or of its receiver may be overwritten afterwards, and then the message would count twice or not at all.
+func (c *Core) shouldDropWhileCutOff(e *envelope.Envelope) bool {
 	return (e.Kind == envelope.Deliver || e.Kind == envelope.Delivered) && c.isCutOff.Load()
 }
 
 // Send implements shard.Mesh.
-func (l local) Send(to shard.NodeID, e *envelope.Envelope) error {
-	if l.isHeldBack(e) {
+func (l localNode) Send(to shard.NodeID, e *envelope.Envelope) error {
+	if l.shouldDropWhileCutOff(e) {
 		return nil
 	}
 	if e.Link != 0 && e.Link != uint32(l.opt.Cluster.Link(to))+1 {
@@ -74,8 +74,8 @@ func (l local) Send(to shard.NodeID, e *envelope.Envelope) error {
 	return err
 }
 
-// leave sends a message of an entity to a node or, if node is zero, to the entity of its key.
-func (c *Core) leave(e *envelope.Envelope, node shard.NodeID) {
+// sendFromEntity sends a message of an entity to a node or, if node is zero, to the entity of its key.
+func (c *Core) sendFromEntity(e *envelope.Envelope, node shard.NodeID) {
 	var err error
 	switch {
 	case e.Kind == envelope.Out && e.Topic == "" && node == c.Router.Self(): // the hot path: an answer for a socket of this node
@@ -87,24 +87,26 @@ func (c *Core) leave(e *envelope.Envelope, node shard.NodeID) {
 	}
 
 	if err != nil {
-		c.refuse(e, err)
+		c.handleUndeliverable(e, err)
 	}
 }
 
-func (c *Core) refuse(e *envelope.Envelope, why error) { local{c}.Refused(c.Router.Self(), e, why) }
+func (c *Core) handleUndeliverable(e *envelope.Envelope, reason error) {
+	localNode{c}.HandleRefused(c.Router.Self(), e, reason)
+}
 
-// Node implements shard.Local.
-func (l local) Node(from envelope.NodeID, e *envelope.Envelope) {
+// HandleForNode implements shard.Local.
+func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Out:
-		if e.Flags.Has(envelope.FlagState) && !l.Gateway.TakesState(e.Conn, e.Topic) {
+		if e.Flags.Has(envelope.FlagState) && !l.Gateway.AcceptStateOnce(e.Conn, e.Topic) {
 			return
 		}
 		if e.Topic == "" || len(e.Payload) > 0 {
 			l.Gateway.Write(e)
 		}
 		if e.Topic != "" { // the room's stream was waiting for this answer
-			l.Relays.Opened(e.Conn, e.Topic, e.Offset)
+			l.Relays.ReleaseStream(e.Conn, e.Topic, e.Offset)
 		}
 
 	case envelope.AskSeen, envelope.AskOpen:
@@ -112,105 +114,105 @@ func (l local) Node(from envelope.NodeID, e *envelope.Envelope) {
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach, envelope.RollCall:
 		l.Relays.Handle(e)
 	case envelope.Notice:
-		envelope.Open(e, l.notify)
+		envelope.Open(e, l.deliverNoticeToMembers)
 	case envelope.Share:
 		envelope.Open(e, func(m *membership.Share) { l.Players.Shares.Put(time.Now(), m) })
 	case envelope.Settle:
-		envelope.Open(e, func(m *tally.Settle) { l.settle(m.Attempt, time.Now(), time.Now().Add(m.Wait)) })
+		envelope.Open(e, func(m *tally.Settle) { l.reportWhenCallsAnswered(m.Attempt, time.Now(), time.Now().Add(m.Wait)) })
 	case envelope.Reopen:
 		envelope.Open(e, func(m *tally.Reopen) { l.gate.Begin(time.Now(), m.Topic, m.Round, m.Number) })
 	case envelope.Collect:
-		envelope.Open(e, l.collect)
+		envelope.Open(e, l.startTallyCollection)
 	case envelope.StartTask:
 		envelope.Open(e, l.tasks.Start)
 	case envelope.StopTask:
 		envelope.Open(e, l.tasks.Stop)
 	case envelope.WatchWorker:
-		envelope.Open(e, l.workerWatched)
+		envelope.Open(e, l.handleWatchWorker)
 	default: // the other kinds are for entities, or were taken before the router
 	}
 }
 
-// Refused implements shard.Local. A closed worker ignores Tell; the entity's next owner repairs what was lost.
-func (l local) Refused(from envelope.NodeID, e *envelope.Envelope, why error) {
+// HandleRefused implements shard.Local. A closed worker ignores WithEntity; the entity's next owner repairs what was lost.
+func (l localNode) HandleRefused(from envelope.NodeID, e *envelope.Envelope, reason error) {
 	switch e.Kind {
 	case envelope.Out:
 		if conn := e.Conn; e.Flags.Has(envelope.FlagOwnPushes | envelope.FlagWelcome) {
-			_ = l.Workers.Tell(e.Key, func(w *shard.Worker, ent shard.Entity) {
+			_ = l.Workers.WithEntity(e.Key, func(w *shard.Worker, ent shard.Entity) {
 				if p, ok := ent.(*player.Entity); ok {
-					p.Refused(w, conn)
+					p.HandleUnsentPushes(w, conn)
 				}
 			})
 		}
 
 	case envelope.RollCall:
-		if errors.Is(why, shard.ErrBusy) { // otherwise the next link begins with a roll call
-			l.returnToRoom(*e)
+		if errors.Is(reason, shard.ErrBusy) { // otherwise the next link begins with a roll call
+			l.notifyRoomOfFailedSend(*e)
 		}
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach:
-		l.returnToRoom(*e)
+		l.notifyRoomOfFailedSend(*e)
 	case envelope.Gone, envelope.Dropped, envelope.Removed, envelope.NoMember: // these are sent only once, so they must arrive
-		l.Router.Again(e)
+		l.Router.RetryLater(e)
 	case envelope.Reply, envelope.Returned:
-		if errors.Is(why, shard.ErrNoLink) || errors.Is(why, shard.ErrNoOwner) { // the caller may have a new owner soon
-			l.Router.Again(e)
+		if errors.Is(reason, shard.ErrNoLink) || errors.Is(reason, shard.ErrNoOwner) { // the caller may have a new owner soon
+			l.Router.RetryLater(e)
 		}
 	default:
-		l.refuseCaller(from, e, why)
+		l.sendRefusalToCaller(from, e, reason)
 	}
 }
 
-// returnToRoom tells a room that a message to one of its relays could not be sent.
-func (l local) returnToRoom(e envelope.Envelope) {
+// notifyRoomOfFailedSend tells a room that a message to one of its relays could not be sent.
+func (l localNode) notifyRoomOfFailedSend(e envelope.Envelope) {
 	payload := e.Payload
 	e.Payload = nil
 	if e.Kind == envelope.Attach || e.Kind == envelope.RollCall {
 		e.Payload = slices.Clone(payload)
 	}
-	_ = l.Workers.Tell(envelope.RoomKey(e.Topic), func(w *shard.Worker, ent shard.Entity) {
+	_ = l.Workers.WithEntity(envelope.RoomKey(e.Topic), func(w *shard.Worker, ent shard.Entity) {
 		if h, ok := ent.(*room.Entity); ok {
-			h.Refused(w, &e)
+			h.HandleUnsent(w, &e)
 		}
 	})
 }
 
-// refuseCaller answers a message that could not be delivered, if its sender waits for an answer.
-func (l local) refuseCaller(from envelope.NodeID, e *envelope.Envelope, why error) {
-	back, toNode, ok := shard.Refuse(e, why)
+// sendRefusalToCaller answers a message that could not be delivered, if its sender waits for an answer.
+func (l localNode) sendRefusalToCaller(from envelope.NodeID, e *envelope.Envelope, reason error) {
+	refusal, toNode, ok := shard.Refuse(e, reason)
 	if !ok {
 		return
 	}
 	if !toNode {
-		_ = l.Router.Route(&back) // if this fails, the caller's deadline ends the call
+		_ = l.Router.Route(&refusal) // if this fails, the caller's deadline ends the call
 		return
 	}
 	if !e.Node.IsZero() {
 		from = e.Node
 	}
-	_ = l.Router.ToNode(from, &back) // if this fails, the gateway is gone, and the client's socket with it
+	_ = l.Router.ToNode(from, &refusal) // if this fails, the gateway is gone, and the client's socket with it
 }
 
-// notify delivers a room's notice to the members on this node that have not received it yet.
-func (l local) notify(m *membership.Notice) {
+// deliverNoticeToMembers delivers a room's notice to the members on this node that have not received it yet.
+func (l localNode) deliverNoticeToMembers(m *membership.Notice) {
 	l.Workers.Each(func(w *shard.Worker) {
-		w.Local.(*worker).player.Notify(w, m)
+		w.Local.(*workerState).player.Notify(w, m)
 	}, nil)
 }
 
-// places tells game code which node an entity is on. It implements part.Cluster.
-type places struct {
+// clusterInfo tells game code which node an entity is on. It implements part.Cluster.
+type clusterInfo struct {
 	router *shard.Router
 	opt    *Options
 }
 
 // Island implements part.Cluster.
-func (p places) Island() (name string, hasQuorum bool) { return p.opt.Name, !p.opt.PlaysCutOff }
+func (p clusterInfo) Island() (name string, hasQuorum bool) { return p.opt.Name, !p.opt.PlaysCutOff }
 
 // IsIsland implements part.Cluster.
-func (p places) IsIsland() bool { return p.opt.IsIsland }
+func (p clusterInfo) IsIsland() bool { return p.opt.IsIsland }
 
 // Where implements part.Cluster.
-func (p places) Where(a part.Address) (node string, here bool) {
+func (p clusterInfo) Where(a part.Address) (node string, here bool) {
 	owner, _ := p.router.Table().OwnerOf(shard.PartitionOf(envelope.KeyOf(a)))
 	return owner.Name, owner == p.router.Self()
 }

@@ -24,172 +24,175 @@ func (c *Core) Install(t *shard.Table) {
 	defer c.installing.Unlock()
 
 	old := c.Router.Table()
-	hasParted := old.IsCutOff && !t.IsCutOff || !t.Follows(old) // the clients here have seen states that do not count any more
+	hasDiverged := old.IsCutOff && !t.IsCutOff || !t.Follows(old) // the clients here have seen states that do not count any more
 	hasOtherNodes := !slices.Equal(old.Nodes, t.Nodes) || old.IsCutOff != t.IsCutOff
-	moved := old.OwnerTerm != t.OwnerTerm || hasOtherNodes || hasParted
+	moved := old.OwnerTerm != t.OwnerTerm || hasOtherNodes || hasDiverged
 	c.isCutOff.Store(old.IsCutOff || t.IsCutOff)
 	defer c.isCutOff.Store(t.IsCutOff)
 
 	if moved {
-		c.owners.Store(nil)
+		c.ownersTable.Store(nil)
 	}
 
 	change := c.Partitions.Install(t)
 	c.Router.Install(t)
 	if moved {
-		c.release(t, change.Lost, hasOtherNodes || hasParted)
-		c.build(t, change, hasOtherNodes)
-		c.owners.Store(t)
+		c.releaseLostPartitions(t, change.Lost, hasOtherNodes || hasDiverged)
+		c.activateGainedPartitions(t, change, hasOtherNodes)
+		c.ownersTable.Store(t)
 	}
 
-	if hasParted {
-		c.Gateway.SendAway(protocol.CodeMoved, "a split of the network has healed: resume", 50)
+	if hasDiverged {
+		c.Gateway.GoawayAll(protocol.CodeMoved, "a split of the network has healed: resume", 50)
 	}
 
-	c.ahead.follow(c, time.Now())
+	c.early.deliverReadyOrExpire(c, time.Now())
 	c.Gateway.TableChanged()
-	if t.Degraded() || t.IsCutOff {
+	if t.IsDegraded() || t.IsCutOff {
 		c.setDegraded(true)
 	}
 }
 
 // Clear is replica.Partitions.Clear, between two tables.
-func (c *Core) Clear(files func() error) (isCleared bool, err error) {
+func (c *Core) Clear(clearFiles func() error) (isCleared bool, err error) {
 	c.installing.Lock()
 	defer c.installing.Unlock()
-	return c.Partitions.Clear(files)
+	return c.Partitions.Clear(clearFiles)
 }
 
-// release makes the workers drop the entities that this node does not own any more, and tell the others of the new table.
-func (c *Core) release(t *shard.Table, lost []uint16, hasOtherNodes bool) {
-	c.given.Add(float64(len(lost)))
+// releaseLostPartitions makes the workers drop the entities that this node does not own any more, and tell the others of the new table.
+func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, hasOtherNodes bool) {
+	c.partitionsLost.Add(float64(len(lost)))
 	var stopped shard.PartitionSet // a partition that starts from the store is lost, even if this node gets it again
-	for _, part := range lost {
-		stopped.Add(part)
+	for _, partition := range lost {
+		stopped.Add(partition)
 	}
 
-	mine := func(part uint16) bool {
-		owner, _ := t.OwnerOf(part)
-		return owner == c.Router.Self() && !stopped.Has(part)
+	isOwned := func(partition uint16) bool {
+		owner, _ := t.OwnerOf(partition)
+		return owner == c.Router.Self() && !stopped.Has(partition)
 	}
 	c.Workers.Each(func(w *shard.Worker) {
-		w.Release(mine, t.Has, hasOtherNodes, func(key string, part uint16, s *state.Change) { c.Partitions.Put(key, part, s.Sections()) })
+		w.Release(isOwned, t.Has, hasOtherNodes, func(key string, partition uint16, s *state.Change) {
+			c.Partitions.Put(key, partition, s.Sections())
+		})
 	}, func() { c.Partitions.Released(lost) })
 }
 
-// build builds the entities of partitions that this node has just got. Their timers have to run, and a count needs all players. It goes
-// through the partitions of each worker one after the other. An entity that gets a message meanwhile is built at once.
-func (c *Core) build(t *shard.Table, change replica.Change, hasOtherNodes bool) {
-	c.taken.Add(float64(len(change.Gained)))
+// activateGainedPartitions builds the entities of partitions that this node has just got. Their timers have to run, and a tally needs all
+// players. It goes through the partitions of each worker one after the other. An entity that gets a message meanwhile is built at once.
+func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChange, hasOtherNodes bool) {
+	c.partitionsGained.Add(float64(len(change.Gained)))
 	queues := make([][]uint16, c.Workers.Len())
 	c.mu.Lock()
-	for _, part := range change.Lost {
-		delete(c.building, part)
+	for _, partition := range change.Lost {
+		delete(c.building, partition)
 	}
-	for _, part := range change.Gained {
-		c.building[part] = t.Term
-		queues[int(part)%len(queues)] = append(queues[int(part)%len(queues)], part)
+	for _, partition := range change.Gained {
+		c.building[partition] = t.Term
+		queues[int(partition)%len(queues)] = append(queues[int(partition)%len(queues)], partition)
 	}
 	c.mu.Unlock()
 
 	done := func() {}
 	if hasOtherNodes {
-		done = c.beginTakeOver(len(queues))
+		done = c.beginFailover(len(queues))
 	}
-	for _, parts := range queues {
-		c.buildNext(parts, t.Term, done)
+	for _, partitions := range queues {
+		c.activatePartitionsInOrder(partitions, t.Term, done)
 	}
 }
 
-// maxTakeOver is the longest time for which a take-over holds other work back.
-const maxTakeOver = time.Second
+// maxFailover is the longest time for which a failover holds other work back.
+const maxFailover = time.Second
 
-// beginTakeOver holds back new copies and the push "degraded", because players wait for the entities of a lost node. That lasts until each
+// beginFailover holds back new copies and the push "degraded", because players wait for the entities of a lost node. That lasts until each
 // queue has called done, and then as long again: the calls that have piled up come next. With few entities it is over in milliseconds.
-func (c *Core) beginTakeOver(queues int) (done func()) {
+func (c *Core) beginFailover(queues int) (done func()) {
 	began := time.Now()
 	built := new(atomic.Int64)
-	latest := new(began.Add(maxTakeOver))
-	c.takeOver.Store(latest)
+	latest := new(began.Add(maxFailover))
+	c.failoverEnd.Store(latest)
 	return func() {
 		if built.Add(1) == int64(queues) {
-			c.takeOver.CompareAndSwap(latest, new(began.Add(min(2*time.Since(began), maxTakeOver))))
+			c.failoverEnd.CompareAndSwap(latest, new(began.Add(min(2*time.Since(began), maxFailover))))
 		}
 	}
 }
 
-func (c *Core) isTakingOver() bool {
-	end := c.takeOver.Load()
+func (c *Core) isFailingOver() bool {
+	end := c.failoverEnd.Load()
 	return end != nil && time.Now().Before(*end)
 }
 
-func (c *Core) buildNext(parts []uint16, term uint64, done func()) {
-	if len(parts) == 0 {
+func (c *Core) activatePartitionsInOrder(partitions []uint16, term uint64, done func()) {
+	if len(partitions) == 0 {
 		done()
 		return
 	}
 
-	c.Workers.Awaken(c.Partitions.Keys(parts[0]), func() {
+	c.Workers.Activate(c.Partitions.Keys(partitions[0]), func() {
 		c.mu.Lock()
-		if c.building[parts[0]] == term {
-			delete(c.building, parts[0])
+		if c.building[partitions[0]] == term {
+			delete(c.building, partitions[0])
 		}
 		c.mu.Unlock()
-		c.buildNext(parts[1:], term, done)
+		c.activatePartitionsInOrder(partitions[1:], term, done)
 	})
 }
 
 // Building returns the partitions of this node whose entities are not all built yet.
 func (c *Core) Building() map[uint16]bool {
-	parts := c.Partitions.Unread() // a partition that has been read has all its entities built, or waiting in the workers' mailboxes
+	// a partition that has been read has all its entities built, or waiting in the workers' mailboxes
+	partitions := c.Partitions.UnrestoredPartitions()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for part := range c.building {
-		parts[part] = true
+	for partition := range c.building {
+		partitions[partition] = true
 	}
-	return parts
+	return partitions
 }
 
-// tick does what is due.
-func (c *Core) tick(now time.Time) {
+// runPeriodicChecks does what is due.
+func (c *Core) runPeriodicChecks(now time.Time) {
 	c.Gateway.Sweep(now)
 	c.installing.Lock()
 	defer c.installing.Unlock()
 
 	if entities := c.Partitions.Tick(now); entities != c.entities {
 		c.entities = entities
-		c.opt.Cluster.Tell(consensus.Load{Entities: entities})
+		c.opt.Cluster.Submit(consensus.Load{Entities: entities})
 	}
 
-	c.ahead.follow(c, now)
+	c.early.deliverReadyOrExpire(c, now)
 	switch t := c.Router.Table(); {
 	case c.Partitions.StoreFailure() != nil:
 		c.setDegraded(true)
-	case c.Degraded() && !t.IsCutOff:
-		c.setDegraded(t.Degraded() || !t.Full())
+	case c.IsDegraded() && !t.IsCutOff:
+		c.setDegraded(t.IsDegraded() || !t.IsFullyReplicated())
 	}
 }
 
-// setDegraded changes the state, and wakes announce.
-func (c *Core) setDegraded(on bool) {
-	if c.degraded.Swap(on) != on {
-		wait.Offer(c.news)
+// setDegraded changes the state, and wakes pushDegradedChanges.
+func (c *Core) setDegraded(isDegraded bool) {
+	if c.degraded.Swap(isDegraded) != isDegraded {
+		wait.Offer(c.degradedChanged)
 	}
 }
 
-// announce tells the clients of this node when it becomes degraded, and when that ends. The gateway sends it, because a new owner does not
-// know yet which players are connected.
+// pushDegradedChanges tells the clients of this node when it becomes degraded, and when that ends. The gateway sends it, because a new
+// owner does not know yet which players are connected.
 //
 // It needs its own goroutine. Writing to all sockets can take a second, and the goroutine that installs tables also renews the lease.
-func (c *Core) announce(ctx context.Context) {
+func (c *Core) pushDegradedChanges(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.news:
-			for c.isTakingOver() && wait.Sleep(ctx, replica.FeedEvery) {
+		case <-c.degradedChanged:
+			for c.isFailingOver() && wait.Sleep(ctx, replica.SnapshotInterval) {
 			}
-			c.Gateway.SendAll(ctx, protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", c.Degraded()).Payload()))
+			c.Gateway.SendAll(ctx, protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", c.IsDegraded()).Payload()))
 		}
 	}
 }
@@ -198,26 +201,26 @@ func (c *Core) announce(ctx context.Context) {
 //   - Changes, HELLOs and calls without an answer are sent again.
 //   - Players' own streams and rooms' streams that come from that node continue where they stopped.
 //   - Rooms and players on this node check their sockets on that node.
-func (c *Core) Linked(name string) {
+func (c *Core) Linked(nodeName string) {
 	t := c.Router.Table()
-	c.Partitions.Linked(name)
-	c.Gateway.Linked(name)
+	c.Partitions.LinkOpened(nodeName)
+	c.Gateway.Linked(nodeName)
 	c.Relays.Linked(func(topic string) bool {
 		owner, _ := t.OwnerOf(shard.PartitionOf(envelope.RoomKey(topic)))
-		return owner.Name == name
+		return owner.Name == nodeName
 	})
 
 	c.Workers.Each(func(w *shard.Worker) {
 		w.EachEntity(func(key string, e shard.Entity) bool {
 			switch e := e.(type) {
 			case *room.Entity:
-				w.With(key, func(shard.Entity) { e.Linked(w, name) })
+				w.WithEntity(key, func(shard.Entity) { e.HandleLinkUp(w, nodeName) })
 			case *player.Entity:
-				if e.PassedTo(name) {
-					w.With(key, func(shard.Entity) { e.Unlinked(w, name) })
+				if e.HasForwardedCallsTo(nodeName) {
+					w.WithEntity(key, func(shard.Entity) { e.HandleLinkDown(w, nodeName) })
 				}
-				if e.On(name) {
-					w.With(key, func(shard.Entity) { e.Linked(w) })
+				if e.IsConnectedVia(nodeName) {
+					w.WithEntity(key, func(shard.Entity) { e.HandleLinkUp(w) })
 				}
 			}
 			return true

@@ -32,9 +32,9 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 		case part.EffectCall:
 			r.sendCall(w, p, e)
 		case part.EffectCast:
-			r.Outbox.Route(r.envelopeOf(envelope.Cast, p, e))
+			r.Outbox.Route(r.envelopeForEffect(envelope.Cast, p, e))
 		case part.EffectDeliver:
-			r.deliver(w, p, e, out.Durable)
+			r.queueDurableMessage(w, p, e, out.Durable)
 		case part.EffectGo:
 			r.startTask(w, &Call{Topic: p.Topic, tag: e.Name, task: e.Event}, e.Payload)
 		case part.EffectStop:
@@ -51,54 +51,54 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 	}
 
 	if r.Timers.Len() > 0 {
-		r.notePayout(w, p)
+		r.syncPayoutTimer(w, p)
 	}
 }
 
-// runTimers calls the handlers of the timers that are due. If a handler fails, its timer fires again later. A timer that this
+// runDueTimers calls the handlers of the timers that are due. If a handler fails, its timer fires again later. A timer that this
 // version of the game does not know waits for another version.
-func (r *Runtime) runTimers(w *shard.Worker) {
+func (r *Runtime) runDueTimers(w *shard.Worker) {
 	for {
 		r.CloseIfAsked(w)
-		t, isDue := r.Timers.Due(w.Now())
+		t, isDue := r.Timers.PopDue(w.Now())
 		if !isDue {
 			return
 		}
 
 		p := r.PartOf(t.Scope)
 		if t.Name == actor.Tick {
-			r.tick(w, p, t)
+			r.runAndRescheduleTick(w, p, t)
 			continue
 		}
 
 		r.dirty |= dirtyTimers
-		result := failed
+		result := resultFailed
 		switch {
 		case p == nil:
-			result = unknown
+			result = resultUnknown
 		case t.Name == actor.Closing && t.Period == 0:
-			r.deleteIfSettled(w, p)
+			r.deletePartOrAwaitOutcomes(w, p)
 			continue
 		case t.Name == actor.Closing || t.Name == actor.Expiry:
-			result = unknown
+			result = resultUnknown
 			if needsOnClose := t.Name == actor.Closing || r.Timers.Has(t.Scope, actor.Payout); !needsOnClose || hasOnClose(p) {
-				result = r.closePart(w, p)
+				result = r.closeAndDeletePart(w, p)
 			}
-		case !r.post.Full():
+		case !r.deliveries.IsFull():
 			result = invoke(r, w, p, func(h part.Timed, c *part.Context) { h.Timer(c, t.Name) })
 		}
 
-		if result != done {
+		if result != resultDone {
 			r.Timers.Hold(t)
 		}
-		if result == failed { // the timer keeps its period
-			r.Timers.Set(t.Scope, t.Name, r.retryAt(w))
+		if result == resultFailed { // the timer keeps its period
+			r.Timers.Set(t.Scope, t.Name, r.nextRetryTime(w))
 		}
 	}
 }
 
-// tick runs the part's tick and sets the next one. Ticks that a busy node has missed are left out.
-func (r *Runtime) tick(w *shard.Worker, p *Part, t actor.Timer) {
+// runAndRescheduleTick runs the part's tick and sets the next one. Ticks that a busy node has missed are left out.
+func (r *Runtime) runAndRescheduleTick(w *shard.Worker, p *Part, t actor.Timer) {
 	r.Timers.Repeat(t, w.Now())
 	if r.IsBusy() {
 		return

@@ -33,17 +33,17 @@ func (r *Runtime) Begin(w *shard.Worker, p *Part) *part.Frame {
 	return f
 }
 
-// Quarantined returns the answer for callers while the entity is in quarantine, and otherwise nil.
-func (r *Runtime) Quarantined(w *shard.Worker) *part.Answer {
-	if left := r.Quarantine.Left(w.Now()); left > 0 {
+// QuarantineRefusal returns the answer for callers while the entity is in quarantine, and otherwise nil.
+func (r *Runtime) QuarantineRefusal(w *shard.Worker) *part.Answer {
+	if left := r.Quarantine.Remaining(w.Now()); left > 0 {
 		return new(part.Failed(protocol.CodeUnavailable, left, "quarantined after repeated failures"))
 	}
 	return nil
 }
 
-// retryAt returns when a handler that failed may run again.
-func (r *Runtime) retryAt(w *shard.Worker) time.Time {
-	return w.Now().Add(max(RetryEvery, r.Quarantine.Left(w.Now())))
+// nextRetryTime returns when a handler that failed may run again.
+func (r *Runtime) nextRetryTime(w *shard.Worker) time.Time {
+	return w.Now().Add(max(RetryEvery, r.Quarantine.Remaining(w.Now())))
 }
 
 // Call lets a part handle the message of the frame, and commits what it changed. The caller sends the answer and calls Execute. If the
@@ -51,26 +51,26 @@ func (r *Runtime) retryAt(w *shard.Worker) time.Time {
 //
 // isReplay says that the client's call ran before, and changed nothing then.
 func (r *Runtime) Call(w *shard.Worker, p *Part, isReplay bool) *part.Outcome {
-	if refusal := r.Quarantined(w); refusal != nil {
-		return r.failed(refusal)
+	if refusal := r.QuarantineRefusal(w); refusal != nil {
+		return r.failureOutcome(refusal)
 	}
 	if r.isClosing(p) {
-		return r.failed(&beingDeleted)
+		return r.failureOutcome(&beingDeleted)
 	}
 	if r.Timers.Len() > 0 && r.Timers.Touch(p.Scope(), w.Now()) {
 		r.dirty |= dirtyTimers
 	}
 	if failure := r.Run(w, p, func(c *part.Context) { p.Impl.Call(c, c.Message) }); failure != nil {
-		return r.failed(failure)
+		return r.failureOutcome(failure)
 	}
 
 	out := r.local.Context.Outcome()
-	if refusal := r.veto(out, isReplay); refusal != nil {
-		r.undo(p)
-		return r.failed(refusal)
+	if refusal := r.refusalIfMustUndo(out, isReplay); refusal != nil {
+		r.rollBackPart(p)
+		return r.failureOutcome(refusal)
 	}
 
-	r.commit(w, p, out)
+	r.commitHandlerChanges(w, p, out)
 	if !out.Answer.Set {
 		out.Answer.Set = true
 		out.Answer.Code = protocol.CodeOK
@@ -78,7 +78,7 @@ func (r *Runtime) Call(w *shard.Worker, p *Part, isReplay bool) *part.Outcome {
 	return out
 }
 
-func (r *Runtime) failed(a *part.Answer) *part.Outcome {
+func (r *Runtime) failureOutcome(a *part.Answer) *part.Outcome {
 	r.local.failure.Answer = *a
 	return &r.local.failure
 }
@@ -92,13 +92,13 @@ var (
 	interrupted  = part.Failed(protocol.CodeBusy, 0, "the call was interrupted: send it again")
 )
 
-// veto returns the answer if the handler of a call has to be undone, and otherwise nil.
-func (r *Runtime) veto(out *part.Outcome, isReplay bool) *part.Answer {
+// refusalIfMustUndo returns the answer if the handler of a call has to be undone, and otherwise nil.
+func (r *Runtime) refusalIfMustUndo(out *part.Outcome, isReplay bool) *part.Answer {
 	m := r.local.Context.Message
 	switch {
-	case out.Durable && r.deps.Replica.Storable(r.Key) != nil:
+	case out.Durable && r.deps.Replica.CheckStorable(r.Key) != nil:
 		return &noStore
-	case out.HasDelivered && r.post.FullFor(out.Effects, m.Once):
+	case out.HasDelivered && r.deliveries.IsFullFor(out.Effects, m.Once):
 		return &receiverFull
 	case out.Undone(m):
 		return &out.Answer
@@ -110,56 +110,56 @@ func (r *Runtime) veto(out *part.Outcome, isReplay bool) *part.Answer {
 	return nil
 }
 
-// result says how a handler without a caller has ended. Unless it is done, nothing was changed.
-type result uint8
+// handlerResult says how a handler without a caller has ended. Unless it is resultDone, nothing was changed.
+type handlerResult uint8
 
 const (
-	done    result = iota
-	failed         // it panicked, or the entity is in quarantine
-	unknown        // this version of the game lacks the handler, or cannot read the state
+	resultDone    handlerResult = iota
+	resultFailed                // it panicked, or the entity is in quarantine
+	resultUnknown               // this version of the game lacks the handler, or cannot read the state
 )
 
 // Invoke runs a handler of the interface T, for example part.Timed, and carries out its effects. It returns false if the handler failed
 // or cannot run; nothing was changed then. It returns true if p is nil, has been closed, or does not implement T.
 func Invoke[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) bool {
-	return invoke(r, w, p, handle) == done
+	return invoke(r, w, p, handle) == resultDone
 }
 
-func invoke[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) result {
+func invoke[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) handlerResult {
 	if p == nil {
-		return done
+		return resultDone
 	}
 	r.CloseIfAsked(w)
 	if r.isClosing(p) { // OnClose pays out. A member who leaves now must not be paid again
-		return done
+		return resultDone
 	}
 	return invokeEvenIfClosing(r, w, p, handle)
 }
 
-func invokeEvenIfClosing[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) result {
+func invokeEvenIfClosing[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) handlerResult {
 	impl, ok := p.Impl.(T)
 	switch {
 	case p.isUnreadable:
-		return unknown
+		return resultUnknown
 	case !ok:
-		return done
-	case r.Quarantine.Left(w.Now()) > 0:
-		return failed
+		return resultDone
+	case r.Quarantine.Remaining(w.Now()) > 0:
+		return resultFailed
 	}
 
 	r.Begin(w, p)
 	if r.Run(w, p, func(c *part.Context) { handle(impl, c) }) != nil {
-		return failed
+		return resultFailed
 	}
 
 	out := r.local.Context.Outcome()
 	if out.IsUnknown {
-		return unknown
+		return resultUnknown
 	}
 
-	r.commit(w, p, out)
+	r.commitHandlerChanges(w, p, out)
 	r.Execute(w, p, out)
-	return done
+	return resultDone
 }
 
 // PartOf returns the part of a topic or scope, and makes it if it is not in memory; nil: there can be none.
@@ -172,15 +172,15 @@ func (r *Runtime) PartOf(topic string) *Part {
 // its caller.
 func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (failure *part.Answer) {
 	c := &r.local.Context
-	if a := r.Outbox.Poisonous(w.Handling(&c.Frame)); a != nil {
+	if a := r.Outbox.PoisonAnswer(w.BeginHandler(&c.Frame)); a != nil {
 		return a
 	}
 	if p.isUnreadable {
 		return &cannotRead
 	}
-	if r.deps.Watch != nil {
-		r.deps.Watch(true)
-		defer r.deps.Watch(false)
+	if r.deps.WatchHandler != nil {
+		r.deps.WatchHandler(true)
+		defer r.deps.WatchHandler(false)
 	}
 
 	failure = &HandlerFailed
@@ -189,16 +189,16 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (f
 			r.reportPanic(w, p, cause)
 		}
 		if failure != nil { // also when the handler called runtime.Goexit
-			r.undo(p)
+			r.rollBackPart(p)
 		}
 	}()
 
 	handle(c)
 	if err := c.Judge(); err != nil {
-		r.deps.Dead(actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: err.Error()})
+		r.deps.OnDeadLetter(actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: err.Error()})
 		return new(part.Failed(protocol.CodeInvalid, -1, err.Error()))
 	}
-	if c.Entries != nil && c.Entries.Edited() {
+	if c.Entries != nil && c.Entries.HasEdits() {
 		c.Changed() // a room with entries has state, and a call that changed them must not be executed again
 	}
 	if r.deps.Audit != nil {
@@ -211,33 +211,33 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (f
 }
 
 func (r *Runtime) reportPanic(w *shard.Worker, p *Part, cause any) {
-	letter := actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: fmt.Sprint(cause), Stack: string(debug.Stack())}
+	deadLetter := actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: fmt.Sprint(cause), Stack: string(debug.Stack())}
 	if m := r.local.Context.Message; m != nil {
-		letter.What = p.Topic + " " + m.Event
-		letter.Size = len(m.Payload)
+		deadLetter.What = p.Topic + " " + m.Event
+		deadLetter.Size = len(m.Payload)
 	}
 	if why, ok := cause.(part.Unreadable); ok {
-		r.reportUnreadable(p, string(why))
+		r.reportUnreadableState(p, string(why))
 	}
-	if r.Quarantine.Panicked(w.Now()) {
-		letter.Banned = r.Quarantine.Until()
+	if r.Quarantine.RecordPanic(w.Now()) {
+		deadLetter.QuarantinedUntil = r.Quarantine.Until()
 		r.ReportQuarantine()
 	}
-	r.deps.Dead(letter)
+	r.deps.OnDeadLetter(deadLetter)
 }
 
-// undo returns a part to its committed state. The effects of the handler have not been executed.
-func (r *Runtime) undo(p *Part) {
+// rollBackPart returns a part to its committed state. The effects of the handler have not been executed.
+func (r *Runtime) rollBackPart(p *Part) {
 	r.host.Undo()
-	p.Impl = p.Blank()
-	if p.IsKept {
+	p.Impl = p.NewImpl()
+	if p.HasSnapshot {
 		r.RestorePart(p, p.Snapshot)
 	}
 }
 
-func (r *Runtime) commit(w *shard.Worker, p *Part, out *part.Outcome) {
+func (r *Runtime) commitHandlerChanges(w *shard.Worker, p *Part, out *part.Outcome) {
 	if out.Durable {
-		r.Outbox.Durable()
+		r.Outbox.MarkDurable()
 	}
 	r.host.Commit(w, p, out, r.local.snapshot)
 }
@@ -252,8 +252,8 @@ func MessageOf(e *envelope.Envelope) part.Message {
 	return m
 }
 
-// Plain turns a payload that came as JSON into msgpack, which every client and part can read. An empty payload becomes an empty map.
-func Plain(p part.Payload) part.Payload {
+// ToMsgpack turns a payload that came as JSON into msgpack, which every client and part can read. An empty payload becomes an empty map.
+func ToMsgpack(p part.Payload) part.Payload {
 	b, err := protocol.Normalize(p)
 	if err != nil || len(b) == 0 {
 		return part.EmptyMap

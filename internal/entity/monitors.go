@@ -18,11 +18,11 @@ func (r *Runtime) EnsureMonitors() *monitor.Set {
 // answerWatcher answers an entity that watches this one.
 func (r *Runtime) answerWatcher(w *shard.Worker, m *monitor.Watch) {
 	var down part.DownReason
-	if r.Quarantine.Left(w.Now()) > 0 {
+	if r.Quarantine.Remaining(w.Now()) > 0 {
 		down = part.DownQuarantined
 	}
 	life := r.host.Life(!m.IsOver)
-	if answer, ok := r.EnsureMonitors().Watched(w.Now(), m, life, down); ok {
+	if answer, ok := r.EnsureMonitors().HandleWatch(w.Now(), m, life, down); ok {
 		r.Outbox.Route(envelope.Pack(m.Watcher, &answer))
 	}
 }
@@ -30,27 +30,27 @@ func (r *Runtime) answerWatcher(w *shard.Worker, m *monitor.Watch) {
 // ReportEnd tells the watchers that the entity's present life has ended.
 func (r *Runtime) ReportEnd(why part.DownReason) {
 	if life := r.host.Life(false); life != 0 {
-		r.Monitors.Ended(&r.local.Change, life, why, r.Outbox.Route)
+		r.Monitors.ReportEnd(&r.local.Change, life, why, r.Outbox.Route)
 	}
 }
 
 // ReportQuarantine tells the watchers that the entity is in quarantine.
-func (r *Runtime) ReportQuarantine() { r.Monitors.Quarantined(r.host.Life(false), r.Outbox.Route) }
+func (r *Runtime) ReportQuarantine() { r.Monitors.ReportQuarantine(r.host.Life(false), r.Outbox.Route) }
 
-// reportDown tells the parts which watched entities, nodes and workers are down. If a handler fails, it is told again later.
-func (r *Runtime) reportDown(w *shard.Worker) {
+// runDueDownHandlers tells the parts which watched entities, nodes and workers are down. If a handler fails, it is told again later.
+func (r *Runtime) runDueDownHandlers(w *shard.Worker) {
 	for {
 		r.CloseIfAsked(w)
-		scope, d, ok := r.Monitors.Due(&r.local.Change, w.Now())
+		scope, d, ok := r.Monitors.TakeDue(&r.local.Change, w.Now())
 		if !ok {
 			return
 		}
 		switch invoke(r, w, r.PartOf(scope), func(h part.Downed, c *part.Context) { h.Down(c, d) }) {
-		case failed:
-			r.Monitors.Again(&r.local.Change, scope, d, r.retryAt(w))
-		case unknown:
-			r.Monitors.Again(&r.local.Change, scope, d, w.Now().Add(untilUpgrade))
-		case done:
+		case resultFailed:
+			r.Monitors.Requeue(&r.local.Change, scope, d, r.nextRetryTime(w))
+		case resultUnknown:
+			r.Monitors.Requeue(&r.local.Change, scope, d, w.Now().Add(upgradeRetryDelay))
+		case resultDone:
 		}
 	}
 }

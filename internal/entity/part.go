@@ -13,10 +13,10 @@ import (
 
 // Part is a game's code and state inside an entity, for example the player's side of `trivia:friday`.
 type Part struct {
-	Topic    string
-	Impl     part.Player // a part.Room has the same methods
-	Snapshot []byte      // the committed state, if IsKept
-	IsKept   bool
+	Topic       string
+	Impl        part.Player // a part.Room has the same methods
+	Snapshot    []byte      // the committed state, if HasSnapshot
+	HasSnapshot bool
 
 	isRoom       bool
 	isUnsent     bool // the copies have an older snapshot
@@ -24,41 +24,42 @@ type Part struct {
 	game         *part.Game
 
 	// Only players use these.
-	Noticed  uint64 // the number of the room's last notice that the part has heard
-	CaughtUp int64  // when the part last asked for the room's brief, in Unix nanoseconds
+	LastNotice uint64 // the number of the room's last notice that the part has handled
+	CaughtUpAt int64  // when the part last asked for the room's game.Brief, in Unix nanoseconds
 }
 
 // NewPlayerPart makes a player part without state.
 func NewPlayerPart(g *part.Game, topic string) *Part {
 	p := &Part{Topic: topic, game: g}
-	p.Impl = p.Blank()
+	p.Impl = p.NewImpl()
 	return p
 }
 
 // NewRoomPart makes a room part without state.
 func NewRoomPart(g *part.Game, topic string) *Part {
 	p := &Part{Topic: topic, game: g, isRoom: true}
-	p.Impl = p.Blank()
+	p.Impl = p.NewImpl()
 	return p
 }
 
-// NewStandIn makes the part for a saved state whose game or topic this version lacks. It keeps the state for a version that has them.
-func NewStandIn(topic string, isRoom bool) *Part {
-	return &Part{Topic: topic, Impl: standIn{}, game: &part.Game{}, isRoom: isRoom, isUnreadable: true}
+// NewPlaceholderPart makes the part for a saved state whose game or topic this version lacks. It keeps the state for a version that has
+// them.
+func NewPlaceholderPart(topic string, isRoom bool) *Part {
+	return &Part{Topic: topic, Impl: placeholderCode{}, game: &part.Game{}, isRoom: isRoom, isUnreadable: true}
 }
 
-// standIn is the code of a part that is unreadable.
-type standIn struct{ part.Stateless }
+// placeholderCode is the code of a part that is unreadable.
+type placeholderCode struct{ part.Stateless }
 
-func (standIn) Call(*part.Context, *part.Message) {}
+func (placeholderCode) Call(*part.Context, *part.Message) {}
 
 var cannotRead = part.Failed(protocol.CodeUnavailable, -1, "this version of the game cannot read the saved state")
 
 // Game returns the part's game.
 func (p *Part) Game() *part.Game { return p.game }
 
-// Blank returns a new instance of the game's code, without state.
-func (p *Part) Blank() part.Player {
+// NewImpl returns a new instance of the game's code, without state.
+func (p *Part) NewImpl() part.Player {
 	_, id, _ := protocol.SplitTopic(p.Topic)
 	if p.isRoom {
 		return p.game.Room(id)
@@ -80,59 +81,59 @@ const (
 	PlayerSection = "p/" // + topic
 )
 
-func (p *Part) section() string {
+func (p *Part) sectionName() string {
 	if p.isRoom {
 		return RoomSection
 	}
 	return PlayerSection + p.Topic
 }
 
-// Keep makes a copy of snapshot the state that a failed handler returns to.
-func (p *Part) Keep(snapshot []byte) {
+// SetSnapshot makes a copy of snapshot the state that a failed handler returns to.
+func (p *Part) SetSnapshot(snapshot []byte) {
 	if cap(p.Snapshot) < len(snapshot) {
 		p.Snapshot = nil // append would double it
 	}
 	p.Snapshot = append(p.Snapshot[:0], snapshot...)
-	p.IsKept = true
+	p.HasSnapshot = true
 }
 
 // Commit makes a copy of snapshot the committed state, and adds it to a change. The copies get only what differs.
 func (p *Part) Commit(c *state.Change, snapshot []byte) {
 	if p.isUnsent {
-		c.Put(p.section(), snapshot)
+		c.Put(p.sectionName(), snapshot)
 	} else {
-		c.Replace(p.section(), p.Snapshot, snapshot)
+		c.Replace(p.sectionName(), p.Snapshot, snapshot)
 	}
-	p.Keep(snapshot)
+	p.SetSnapshot(snapshot)
 	p.isUnsent = false
 }
 
 // CommitLazily is Commit that leaves the snapshot to the part's next change.
 func (p *Part) CommitLazily(snapshot []byte) {
-	p.Keep(snapshot)
+	p.SetSnapshot(snapshot)
 	p.isUnsent = true
 }
 
 // Record adds the part's committed state to a change, if it has one.
 func (p *Part) Record(c *state.Change) {
-	if p.IsKept {
-		c.Put(p.section(), p.Snapshot)
+	if p.HasSnapshot {
+		c.Put(p.sectionName(), p.Snapshot)
 	}
 }
 
 // RestorePart gives a blank part its saved state, and keeps snapshot. If the game cannot read it, the part refuses all calls, and the
 // state stays as it is.
 func (r *Runtime) RestorePart(p *Part, snapshot []byte) {
-	if err := restore(p.Impl, snapshot); err != nil {
-		p.Impl = standIn{}
+	if err := restoreOrRecover(p.Impl, snapshot); err != nil {
+		p.Impl = placeholderCode{}
 		p.isUnreadable = true
-		r.reportUnreadable(p, err.Error())
+		r.reportUnreadableState(p, err.Error())
 	}
 	p.Snapshot = snapshot
-	p.IsKept = true
+	p.HasSnapshot = true
 }
 
-func restore(impl part.Stater, snapshot []byte) (err error) {
+func restoreOrRecover(impl part.Stater, snapshot []byte) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("panic: %v", cause)
@@ -147,7 +148,7 @@ func (r *Runtime) Inspect(topic string) (snapshot []byte, timers []string) {
 	if p == nil {
 		return nil, nil
 	}
-	if p.IsKept {
+	if p.HasSnapshot {
 		snapshot = append([]byte{}, p.Snapshot...)
 	}
 	return snapshot, r.Timers.Names(p.Scope())
@@ -156,31 +157,31 @@ func (r *Runtime) Inspect(topic string) (snapshot []byte, timers []string) {
 // CloseIfAsked deletes the part that the last handler has closed. It must run before the next handler, or an auction would take a bid
 // after the sale. It cannot run among the effects, because the part's last handler needs the context that they are in.
 func (r *Runtime) CloseIfAsked(w *shard.Worker) {
-	if p := r.closing; p != nil && r.closePart(w, p) != done {
-		r.Timers.Set(p.Scope(), actor.Expiry, r.retryAt(w))
+	if p := r.closing; p != nil && r.closeAndDeletePart(w, p) != resultDone {
+		r.Timers.Set(p.Scope(), actor.Expiry, r.nextRetryTime(w))
 	}
 }
 
-// closePart runs the part's last handler, and then deletes it. If that handler fails, the part stays, and the caller tries again later.
-// Otherwise a bug in that handler would destroy what it had to pay out.
+// closeAndDeletePart runs the part's last handler, and then deletes it. If that handler fails, the part stays, and the caller tries again
+// later. Otherwise a bug in that handler would destroy what it had to pay out.
 //
 // OnClose waits for the outcomes of earlier messages. Otherwise a stake that is on its way would arrive after the pot was paid out.
-func (r *Runtime) closePart(w *shard.Worker, p *Part) result {
+func (r *Runtime) closeAndDeletePart(w *shard.Worker, p *Part) handlerResult {
 	r.closing = nil // or the last handler would come back here
 	r.dirty |= dirtyTimers
 	switch {
 	case r.isClosing(p):
-		return done
-	case hasOnClose(p) && r.post.Awaits(p.Topic):
+		return resultDone
+	case hasOnClose(p) && r.deliveries.AwaitsOutcome(p.Topic):
 		r.Timers.CancelAll(p.Scope())
 		r.Timers.Hold(actor.Timer{Scope: p.Scope(), Name: actor.Closing, At: w.Now(), Period: RetryEvery})
-		return done
+		return resultDone
 	}
 
 	result := invoke(r, w, p, part.Expirer.Expiring)
 	r.closing = nil
-	if result == done {
-		r.deleteIfSettled(w, p)
+	if result == resultDone {
+		r.deletePartOrAwaitOutcomes(w, p)
 	}
 	return result
 }
@@ -190,14 +191,15 @@ func hasOnClose(p *Part) bool {
 	return ok && last.HasOnClose()
 }
 
-// notePayout keeps the timer actor.Payout up to date. Without it a rollback would let a pot expire that the newer version pays out.
-func (r *Runtime) notePayout(w *shard.Worker, p *Part) {
+// syncPayoutTimer keeps the timer actor.Payout up to date. It marks an expiring part that has an OnClose. Otherwise, after a rollback to a
+// version without OnClose, the part would expire and never pay out.
+func (r *Runtime) syncPayoutTimer(w *shard.Worker, p *Part) {
 	const never = 100 * 365 * 24 * time.Hour
-	switch expires, isNoted := r.Timers.Has(p.Scope(), actor.Expiry), r.Timers.Has(p.Scope(), actor.Payout); {
-	case expires && !isNoted && hasOnClose(p):
+	switch expires, hasPayoutTimer := r.Timers.Has(p.Scope(), actor.Expiry), r.Timers.Has(p.Scope(), actor.Payout); {
+	case expires && !hasPayoutTimer && hasOnClose(p):
 		r.Timers.Set(p.Scope(), actor.Payout, w.Now().Add(never))
 		r.dirty |= dirtyTimers
-	case isNoted && !expires:
+	case hasPayoutTimer && !expires:
 		r.Timers.Cancel(p.Scope(), actor.Payout)
 		r.dirty |= dirtyTimers
 	}
@@ -208,19 +210,19 @@ func (r *Runtime) isClosing(p *Part) bool {
 	return r.Timers.Len() > 0 && r.Timers.Has(p.Scope(), actor.Closing)
 }
 
-// deleteIfSettled resets a closed part, as if it had never been used. While a handler waits for an outcome, the part keeps its
+// deletePartOrAwaitOutcomes resets a closed part, as if it had never been used. While a handler waits for an outcome, the part keeps its
 // state. Otherwise a refused prize would come back to a room that knows nothing of it.
-func (r *Runtime) deleteIfSettled(w *shard.Worker, p *Part) {
+func (r *Runtime) deletePartOrAwaitOutcomes(w *shard.Worker, p *Part) {
 	r.Timers.CancelAll(p.Scope())
-	if r.post.Awaits(p.Topic) || p.isUnreadable {
+	if r.deliveries.AwaitsOutcome(p.Topic) || p.isUnreadable {
 		r.Timers.Hold(actor.Timer{Scope: p.Scope(), Name: actor.Closing, At: w.Now()})
 		return
 	}
 
 	r.host.Deleted(w, p)
-	p.Impl = p.Blank()
-	p.IsKept = false
+	p.Impl = p.NewImpl()
+	p.HasSnapshot = false
 	p.Snapshot = nil
-	r.local.Change.Delete(p.section())
-	r.Monitors.Forget(&r.local.Change, r.Key, p.Scope(), &r.Outbox)
+	r.local.Change.Delete(p.sectionName())
+	r.Monitors.UnwatchAll(&r.local.Change, r.Key, p.Scope(), &r.Outbox)
 }

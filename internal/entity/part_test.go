@@ -17,7 +17,7 @@ func TestACopyCatchesUpAfterALazyCommit(t *testing.T) {
 		}
 		var c state.Change
 		p.Commit(&c, snapshot)
-		if err := copied.Apply(c.Append(nil)); err != nil || !bytes.Equal(copied[p.section()], snapshot) {
+		if err := copied.Apply(c.Append(nil)); err != nil || !bytes.Equal(copied[p.sectionName()], snapshot) {
 			t.Fatalf("commit %d: the copy differs: %v", i, err)
 		}
 	}

@@ -31,20 +31,20 @@ import (
 
 // Deps is shared by all entities of a node. It does not change.
 type Deps struct {
-	Replica  *replica.Policy
-	Clock    *clock.Clock // the time that games see; nil: the machine's clock
-	Games    map[string]*part.Game
-	Tasks    *tasks.Pool
-	Cluster  part.Cluster
-	Dead     func(actor.DeadLetter)
-	Banned   func(key string, until time.Time) // reports a restored entity that is in quarantine
-	Log      *slog.Logger
-	Troubles *Troubles
+	Replica       *replica.Policy
+	Clock         *clock.Clock // the time that games see; nil: the machine's clock
+	Games         map[string]*part.Game
+	Tasks         *tasks.Pool
+	Cluster       part.Cluster
+	OnDeadLetter  func(actor.DeadLetter)
+	OnQuarantined func(key string, until time.Time) // reports a restored entity that is in quarantine
+	Log           *slog.Logger
+	Problems      *ProblemRegistry
 
 	// These are nil on a server.
-	Audit   func(p *Part, c *part.Context) // gametest checks the part after each handler that returned
-	Watch   func(isRunning bool)           // gametest watches each handler while it runs
-	Mistake func(text string)              // fails the test
+	Audit         func(p *Part, c *part.Context) // gametest checks the part after each handler that returned
+	WatchHandler  func(isRunning bool)           // gametest watches each handler while it runs
+	ReportMistake func(text string)              // fails the test
 }
 
 // Local is shared by entities of one worker. The zero value is ready.
@@ -62,7 +62,7 @@ type Local struct {
 type Host interface {
 	// Part returns the part of a topic, and makes it if it is not in memory. If there can be none, refusal says why.
 	Part(topic string) (p *Part, refusal *part.Answer)
-	// Prepare adds the host's own to the frame of the next handler.
+	// Prepare adds the host's own fields to the frame of the next handler.
 	Prepare(w *shard.Worker, f *part.Frame)
 	// Undo reverts what the handler did through that frame.
 	Undo()
@@ -88,14 +88,14 @@ type Runtime struct {
 	Quarantine actor.Quarantine
 	Monitors   *monitor.Set // nil: the entity neither watches nor is watched
 
-	deps    *Deps
-	local   *Local
-	host    Host
-	calls   actor.Calls[*Call]
-	retries []retry
-	post    *deliver.Post // nil: the entity has neither sent nor received a message of Deliver
-	closing *Part         // see CloseIfAsked
-	dirty   dirt
+	deps       *Deps
+	local      *Local
+	host       Host
+	calls      actor.Calls[*Call]
+	retries    []scheduledRetry
+	deliveries *deliver.Endpoint // nil: the entity has neither sent nor received a message of Deliver
+	closing    *Part             // see CloseIfAsked
+	dirty      dirtyFlags
 }
 
 // RetryEvery is the shortest pause before a handler that failed runs again, for example that of a timer.
@@ -119,25 +119,25 @@ func (r *Runtime) Start() {
 func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Reply:
-		r.Answered(w, e.Ref, e.Answer(), e.Flags)
+		r.HandleReply(w, e.Ref, e.Answer(), e.Flags)
 	case envelope.Watch:
 		envelope.Open(e, func(m *monitor.Watch) { r.answerWatcher(w, m) })
 	case envelope.Down:
-		envelope.Open(e, func(m *monitor.Down) { r.Monitors.Heard(&r.local.Change, w.Now(), r.deps.Replica.Router, m) })
+		envelope.Open(e, func(m *monitor.Down) { r.Monitors.HandleDown(&r.local.Change, w.Now(), r.deps.Replica.Router, m) })
 	case envelope.Deliver:
-		envelope.Open(e, func(m *deliver.Batch) { r.receive(w, m) })
+		envelope.Open(e, func(m *deliver.Batch) { r.receiveDurableMessages(w, m) })
 	case envelope.Delivered:
-		envelope.Open(e, func(m *deliver.Outcomes) { r.reportOutcomes(w, m) })
+		envelope.Open(e, func(m *deliver.Outcomes) { r.handleDeliveryOutcomes(w, m) })
 	default: // the host handles the others
 	}
 }
 
 // RunDue does everything whose time has come.
 func (r *Runtime) RunDue(w *shard.Worker) {
-	r.runTimers(w)
-	r.tellPostponed(w)
-	r.expireCalls(w)
-	r.reportDown(w)
+	r.runDueTimers(w)
+	r.retryPostponedOutcomes(w)
+	r.expireCallsAndRunRetries(w)
+	r.runDueDownHandlers(w)
 }
 
 // HasChanged reports whether the message being handled has changed the state.
@@ -147,13 +147,13 @@ func (r *Runtime) HasChanged() bool { return r.dirty != 0 || !r.local.Change.Emp
 func (r *Runtime) Finish(w *shard.Worker) {
 	change := &r.local.Change
 	if r.dirty != 0 {
-		r.record(change, r.dirty)
+		r.recordDirtySections(change, r.dirty)
 	}
-	if at, ok := r.Monitors.Ask(change, w.Now(), r.deps.Replica.Router, r.Key, &r.Outbox); ok {
+	if at, ok := r.Monitors.SendDueProbes(change, w.Now(), r.deps.Replica.Router, r.Key, &r.Outbox); ok {
 		w.WakeAt(at)
 	}
-	if r.post != nil {
-		r.flushPost(w)
+	if r.deliveries != nil {
+		r.flushDurableMessages(w)
 	}
 
 	r.Outbox.Finish(r.deps.Replica, r.Key, change)
@@ -170,8 +170,8 @@ func (r *Runtime) Finish(w *shard.Worker) {
 
 // Answers of Refusal.
 var (
-	isBehind   = part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
-	isUnstored = part.Failed(protocol.CodeUnavailable, time.Second, replica.ErrUnstored.Error())
+	copyIsBehind  = part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
+	storeIsBehind = part.Failed(protocol.CodeUnavailable, time.Second, replica.ErrUnstored.Error())
 )
 
 // Refusal returns the answer to all commands while the copies, the store or the receivers of Deliver are far behind. Usually it is nil. The
@@ -179,9 +179,9 @@ var (
 func (r *Runtime) Refusal() *part.Answer {
 	switch err := r.Outbox.Refusal(); {
 	case err == replica.ErrUnstored:
-		return &isUnstored
-	case err != nil || r.post.Full():
-		return &isBehind
+		return &storeIsBehind
+	case err != nil || r.deliveries.IsFull():
+		return &copyIsBehind
 	}
 	return nil
 }
@@ -192,22 +192,22 @@ func (r *Runtime) IsBusy() bool { return r.Refusal() != nil }
 // HasWork reports whether something still has to happen, so that the entity must stay in memory.
 func (r *Runtime) HasWork() bool {
 	pending := r.Timers.Len() + r.calls.Len() + len(r.retries) + r.Monitors.Len()
-	return pending > 0 || r.Outbox.Waits() || !r.post.Empty()
+	return pending > 0 || r.Outbox.MustHold() || !r.deliveries.IsEmpty()
 }
 
 // HasHistory reports whether the entity remembers a panic or a message of Deliver, which a new one would not know.
-func (r *Runtime) HasHistory() bool { return r.post != nil || r.Quarantine.HasPanicked() }
+func (r *Runtime) HasHistory() bool { return r.deliveries != nil || r.Quarantine.HasPanicked() }
 
 // TableChanged fails the calls to nodes that are gone, and repeats the messages that were on their way to old owners.
-func (r *Runtime) TableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) {
-	r.abandonCalls(w, alive)
-	r.Monitors.Rebase(&r.local.Change, r.deps.Replica.Router.Table())
-	r.post.Rebase()
+func (r *Runtime) TableChanged(w *shard.Worker, isAlive func(envelope.NodeID) bool) {
+	r.failCallsToLostOwners(w, isAlive)
+	r.Monitors.TableChanged(&r.local.Change, r.deps.Replica.Router.Table())
+	r.deliveries.TableChanged()
 }
 
 // Moved implements shard.Entity: another entity continues from this one's state, and starts the tasks again that ask for it.
 func (r *Runtime) Moved(*shard.Worker) {
-	r.deps.Troubles.update(r.Key, func(t *Trouble) { *t = Trouble{} })
+	r.deps.Problems.updateProblemOf(r.Key, func(t *Problem) { *t = Problem{} })
 	if r.calls.Len() > 0 {
 		r.deps.Tasks.Cancel(r.Key)
 	}

@@ -40,7 +40,7 @@ const (
 	FlagText       Flags = 1 << iota // Hello: the client speaks JSON or plain words
 	FlagConfirm                      // Hello: it answers the AskOpen with this Ref
 	FlagBye                          // Gone: the client said BYE
-	FlagAgain                        // Frames: the gateway may have sent these calls before
+	FlagResent                       // Frames: the gateway may have sent these calls before
 	FlagWelcome                      // Out: the payload is the WELCOME frame. The player's own stream continues after Offset
 	FlagClose                        // Out: close the connection after the payload, which is GOAWAY or empty
 	FlagOwnPushes                    // Out: the payload has pushes of the player's own stream
@@ -58,7 +58,7 @@ const (
 )
 
 // Has reports whether any of these flags is set.
-func (f Flags) Has(these Flags) bool { return f&these != 0 }
+func (f Flags) Has(flags Flags) bool { return f&flags != 0 }
 
 // Envelope is one message. A zero field is absent.
 type Envelope struct {
@@ -174,13 +174,13 @@ func (e *Envelope) Decode(b []byte) error {
 
 	d := decoder{Cursor: protocol.NewCursor(b)}
 	n, _ := d.Array() // 0 for anything else
-	d.left = n
+	d.remaining = n
 
-	kind := d.uint(math.MaxUint64)
+	kind := d.readUint(math.MaxUint64)
 	switch {
-	case kind == 0 || d.isBad:
+	case kind == 0 || d.isMalformed:
 		return ErrFormat
-	case kind >= uint64(sentinel): // its other elements may have any shape
+	case kind >= uint64(kindCount): // its other elements may have any shape
 		UnknownKinds.Add(1)
 		return ErrKind
 	case n < headFields:
@@ -189,30 +189,31 @@ func (e *Envelope) Decode(b []byte) error {
 		UnknownFields.Add(1)
 	}
 
-	*e = Envelope{Kind: Kind(kind), Partition: uint16(d.uint(math.MaxUint16)), Term: d.uint(math.MaxUint64), Conn: d.uint(math.MaxUint64)}
-	if key := d.bytes(); len(key) > 0 {
+	*e = Envelope{Kind: Kind(kind), Partition: uint16(d.readUint(math.MaxUint16)), Term: d.readUint(math.MaxUint64),
+		Conn: d.readUint(math.MaxUint64)}
+	if key := d.readBytes(); len(key) > 0 {
 		e.Key = unsafe.String(&key[0], len(key))
 	}
 
-	e.Payload = d.bytes()
-	e.Flags, e.Received = Flags(d.uint(math.MaxUint32)), d.uint(math.MaxUint64)
-	if d.left > 0 { // Frames and Out end here
-		e.Offset = d.uint(math.MaxUint64)
-		e.Hops = uint8(d.uint(math.MaxUint8))
-		e.Ref = d.uint(math.MaxUint64)
-		e.TTL, e.Age = time.Duration(d.uint(maxTTL))*time.Millisecond, time.Duration(d.uint(maxTTL))*time.Millisecond
-		e.Attempt, e.Notice = uint8(d.uint(math.MaxUint8)), d.uint(math.MaxUint64)
-		e.Class, e.Node.Boot = part.Class(d.uint(math.MaxUint8)), d.uint(math.MaxUint64)
-		e.Topic = d.text()
-		e.Event = d.text()
-		e.From = d.text()
-		e.FromTopic = d.text()
-		e.Session = d.text()
-		e.Node.Name = d.text()
-		e.Role = d.text()
+	e.Payload = d.readBytes()
+	e.Flags, e.Received = Flags(d.readUint(math.MaxUint32)), d.readUint(math.MaxUint64)
+	if d.remaining > 0 { // Frames and Out end here
+		e.Offset = d.readUint(math.MaxUint64)
+		e.Hops = uint8(d.readUint(math.MaxUint8))
+		e.Ref = d.readUint(math.MaxUint64)
+		e.TTL, e.Age = time.Duration(d.readUint(maxTTL))*time.Millisecond, time.Duration(d.readUint(maxTTL))*time.Millisecond
+		e.Attempt, e.Notice = uint8(d.readUint(math.MaxUint8)), d.readUint(math.MaxUint64)
+		e.Class, e.Node.Boot = part.Class(d.readUint(math.MaxUint8)), d.readUint(math.MaxUint64)
+		e.Topic = d.readString()
+		e.Event = d.readString()
+		e.From = d.readString()
+		e.FromTopic = d.readString()
+		e.Session = d.readString()
+		e.Node.Name = d.readString()
+		e.Role = d.readString()
 	}
 
-	if d.isBad {
+	if d.isMalformed {
 		return ErrFormat
 	}
 	return nil
@@ -221,28 +222,28 @@ func (e *Envelope) Decode(b []byte) error {
 // decoder reads the elements of an array. Behind its end it returns zero values.
 type decoder struct {
 	protocol.Cursor
-	left  int
-	isBad bool
+	remaining   int
+	isMalformed bool
 }
 
-func (d *decoder) uint(limit uint64) uint64 {
-	d.left--
-	if d.left < 0 {
+func (d *decoder) readUint(maxValue uint64) uint64 {
+	d.remaining--
+	if d.remaining < 0 {
 		return 0
 	}
 	v, ok := d.Uint()
-	d.isBad = d.isBad || !ok || v > limit
+	d.isMalformed = d.isMalformed || !ok || v > maxValue
 	return v
 }
 
-func (d *decoder) bytes() []byte {
-	d.left--
-	if d.left < 0 {
+func (d *decoder) readBytes() []byte {
+	d.remaining--
+	if d.remaining < 0 {
 		return nil
 	}
 	v, ok := d.Text()
-	d.isBad = d.isBad || !ok
+	d.isMalformed = d.isMalformed || !ok
 	return v
 }
 
-func (d *decoder) text() string { return string(d.bytes()) }
+func (d *decoder) readString() string { return string(d.readBytes()) }

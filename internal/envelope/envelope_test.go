@@ -34,7 +34,7 @@ func drawn() *rapid.Generator[Envelope] {
 			return rapid.Uint64Range(0, limit).Draw(t, name)
 		}
 		e := Envelope{
-			Kind:      Kind(rapid.IntRange(1, int(sentinel)-1).Draw(t, "kind")),
+			Kind:      Kind(rapid.IntRange(1, int(kindCount)-1).Draw(t, "kind")),
 			Partition: uint16(number("part", 1<<16-1)), Term: number("term", 1<<64-1), Conn: number("conn", 1<<64-1),
 			Key: text("key"), Flags: Flags(number("flags", 1<<32-1)), Hops: uint8(number("hops", 255)), Ref: number("ref", 1<<64-1),
 			TTL: time.Duration(number("ttl", 1<<40)) * time.Millisecond, Offset: number("offset", 1<<64-1),
@@ -157,7 +157,7 @@ func TestWhatIsNoEnvelopeIsRefused(t *testing.T) {
 		want error
 	}{
 		"kind 0":           {base(0, 0), ErrFormat},
-		"kind too large":   {base(int(sentinel), 0), ErrKind},
+		"kind too large":   {base(int(kindCount), 0), ErrKind},
 		"kind 256":         {base(256, 0), ErrKind},
 		"another shape":    {[]byte{0x92, 0x7f, 0x80}, ErrKind},
 		"negative kind":    {base(-1, 0), ErrFormat},
@@ -185,14 +185,14 @@ func TestWhatIsNoEnvelopeIsRefused(t *testing.T) {
 
 func TestEveryKindHasAName(t *testing.T) {
 	seen := map[string]Kind{}
-	for k := Kind(1); k < sentinel; k++ {
+	for k := Kind(1); k < kindCount; k++ {
 		name := k.String()
 		if old, twice := seen[name]; name == "" || strings.HasPrefix(name, "kind(") || twice {
 			t.Errorf("kind %d is called %q, as %d", k, name, old)
 		}
 		seen[name] = k
 	}
-	if Kind(0).ToEntity() || Kind(0).String() != "kind(0)" || sentinel.String() == "" {
+	if Kind(0).ToEntity() || Kind(0).String() != "kind(0)" || kindCount.String() == "" {
 		t.Error("kind 0 or one past the last is taken for a kind")
 	}
 }

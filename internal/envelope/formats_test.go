@@ -24,7 +24,7 @@ func TestFormats(t *testing.T) {
 		kinds = fmt.Appendf(kinds, "%d=%v ", k, k)
 	}
 	for _, f := range []envelope.Flags{
-		envelope.FlagText, envelope.FlagConfirm, envelope.FlagBye, envelope.FlagAgain, envelope.FlagWelcome, envelope.FlagClose,
+		envelope.FlagText, envelope.FlagConfirm, envelope.FlagBye, envelope.FlagResent, envelope.FlagWelcome, envelope.FlagClose,
 		envelope.FlagOwnPushes, envelope.FlagRefused, envelope.FlagState, envelope.FlagClient, envelope.FlagManyTopics, envelope.FlagJoined,
 		envelope.FlagLeft, envelope.FlagChanged, envelope.FlagAttached, envelope.FlagMissed, envelope.FlagHold, envelope.FlagInterleave,
 	} {

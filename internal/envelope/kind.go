@@ -80,11 +80,11 @@ const (
 	Query
 	Answer
 
-	sentinel // one past the last kind
+	kindCount // one past the last kind
 )
 
 // kinds has the name of each kind, and whether it is routed to the entity of its Key. The other kinds are sent to a node.
-var kinds = [sentinel]struct {
+var kinds = [kindCount]struct {
 	name       string
 	isToEntity bool
 }{
@@ -108,14 +108,14 @@ var kinds = [sentinel]struct {
 }
 
 func (k Kind) String() string {
-	if k > 0 && k < sentinel {
+	if k > 0 && k < kindCount {
 		return kinds[k].name
 	}
 	return fmt.Sprintf("kind(%d)", uint8(k))
 }
 
 // ToEntity reports whether envelopes of this kind are routed by Key.
-func (k Kind) ToEntity() bool { return k < sentinel && kinds[k].isToEntity }
+func (k Kind) ToEntity() bool { return k < kindCount && kinds[k].isToEntity }
 
 // IsCall reports whether the entity From waits for a Reply to Ref, for as long as TTL.
 func (k Kind) IsCall() bool { return k == Call || k == Resume || k == Leave }

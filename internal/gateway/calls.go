@@ -13,60 +13,60 @@ import (
 
 // openCalls has the open calls of one connection. The zero value has none.
 type openCalls struct {
-	open   []call  // a part of mem.list
-	resent bool    // an open call may have been sent twice
-	aged   bool    // an open call is a retry, and has kept the age of its first attempt
-	mem    *memory // nil if no call is open
-	bytes  int
-	twice  []closedCall // calls that were sent twice or given up, oldest first. A further answer is not for the client
+	open         []openCall  // a subslice of buf.list
+	hasResent    bool        // an open call may have been sent twice
+	hasAgedRetry bool        // an open call is a retry, and has kept the age of its first attempt
+	buf          *callBuffer // nil if no call is open
+	bytes        int
+	closed       []closedCall // calls that were sent twice or have expired, oldest first. A further answer is not for the client
 }
 
 // closedCall is a call that took long, and whose client has an answer. If that was unavailable, the client sends the call again, and it
 // keeps its age. Example: Ann answers a question in time, and her owner stands still until it has closed.
 type closedCall struct {
-	ref, hash uint64 // hash of the frame, so that a different call with the same ref does not inherit the age
-	received  time.Time
-	topic     string    // of a call that was given up
-	awaited   time.Time // until then it still counts as open for that topic
+	ref, hash          uint64 // hash of the frame, so that a different call with the same ref does not inherit the age
+	received           time.Time
+	topic              string    // of a call that has expired
+	retryExpectedUntil time.Time // until then it still counts as open for that topic
 }
 
-type call struct {
-	ref   uint64
-	since time.Duration // when the call came, as time after mem.epoch
-	early time.Duration // how long before that the client sent it for the first time
-	at    uint32        // where the call's frame begins in mem.frames
-	size  uint32        // length of the frame
-	again bool          // it was sent more than once
-	late  bool          // expire has reported it
+type openCall struct {
+	ref          uint64
+	arrivedAt    time.Duration // when the call came, as time after buf.epoch
+	inheritedAge time.Duration // how long before that the client sent it for the first time
+	frameStart   uint32        // where the call's frame begins in buf.frames
+	size         uint32        // length of the frame
+	wasResent    bool          // it was sent more than once
+	isOverdue    bool          // expireOldCalls has reported it
 }
 
-// memory has the frames of a connection's open calls. When the last one is answered, the memory goes to another connection. So quiet
+// callBuffer has the frames of a connection's open calls. When the last one is answered, the buffer goes to another connection. So quiet
 // connections hold none.
-type memory struct {
+type callBuffer struct {
 	epoch  time.Time
-	list   []call
+	list   []openCall
 	frames []byte // the frames of the calls in their order. Between them are frames that were answered meanwhile, or were no calls
 }
 
-var memories = sync.Pool{New: func() any { return new(memory) }}
+var callBuffers = sync.Pool{New: func() any { return new(callBuffer) }}
 
 // maxPooled is the largest buffer of frames, in bytes, that another connection gets. It is also the most that answered frames may occupy
 // among open ones.
 const maxPooled = 16 << 10
 
-// reach makes sure that there is memory. It returns the present time in the form that calls store.
-func (c *openCalls) reach(now time.Time) (since time.Duration) {
-	if c.mem == nil {
-		c.mem = memories.Get().(*memory)
-		c.mem.epoch = now
-		c.open = c.mem.list[:0]
+// ensureBuffer makes sure that there is a buffer. It returns the current time in the form that calls store.
+func (c *openCalls) ensureBuffer(now time.Time) (sinceEpoch time.Duration) {
+	if c.buf == nil {
+		c.buf = callBuffers.Get().(*callBuffer)
+		c.buf.epoch = now
+		c.open = c.buf.list[:0]
 	}
-	return now.Sub(c.mem.epoch)
+	return now.Sub(c.buf.epoch)
 }
 
-// push appends a call. The caller sets its fields.
-func (c *openCalls) push() *call {
-	m := c.mem
+// appendEmptyCall appends a call. The caller sets its fields.
+func (c *openCalls) appendEmptyCall() *openCall {
+	m := c.buf
 	n := len(c.open)
 	if n == cap(c.open) { // no space behind the last call: either the first calls were answered, or the list must grow
 		m.list = append(m.list[:0], c.open...)
@@ -80,51 +80,53 @@ func (c *openCalls) push() *call {
 	return &c.open[n]
 }
 
-// store copies the frames of a read into the memory, and returns where they begin.
-func (c *openCalls) store(batch []byte) (at int) {
-	m := c.mem
+// storeFrames copies the frames of a read into the buffer, and returns where they begin.
+func (c *openCalls) storeFrames(batch []byte) (start int) {
+	m := c.buf
 	if len(m.frames)-c.bytes > maxPooled {
-		c.compact()
+		c.compactFrames()
 	}
-	at = len(m.frames)
+	start = len(m.frames)
 	m.frames = append(m.frames, batch...)
-	return at
+	return start
 }
 
-// compact removes everything but the frames of open calls.
-func (c *openCalls) compact() {
-	b := c.mem.frames
+// compactFrames removes everything but the frames of open calls.
+func (c *openCalls) compactFrames() {
+	b := c.buf.frames
 	n := 0
 	for i := range c.open {
-		k := &c.open[i]
-		size := copy(b[n:], b[k.at:k.at+k.size])
-		k.at = uint32(n)
+		call := &c.open[i]
+		size := copy(b[n:], b[call.frameStart:call.frameStart+call.size])
+		call.frameStart = uint32(n)
 		n += size
 	}
-	c.mem.frames = b[:n]
+	c.buf.frames = b[:n]
 }
 
-func (c *openCalls) frame(k *call) []byte { return c.mem.frames[k.at : k.at+k.size] }
+func (c *openCalls) frameOf(call *openCall) []byte {
+	return c.buf.frames[call.frameStart : call.frameStart+call.size]
+}
 
 // Bounds for one connection.
 const (
-	maxOpen    = 256
-	maxBytes   = 256 << 10
-	holdFor    = 4 * time.Second  // without an owner, a call fails after this time with unavailable
-	openFor    = 10 * time.Second // the longest time that a call stays open
-	retryFor   = 2 * time.Second  // how long a call that was given up is expected again
-	suspicious = 3 * time.Second  // a call without an answer for so long is sent again, because it may have met a full queue
+	maxOpenCalls   = 256
+	maxOpenBytes   = 256 << 10
+	noOwnerTimeout = 4 * time.Second  // without an owner, a call fails after this time with unavailable
+	callTimeout    = 10 * time.Second // the longest time that a call stays open
+	retryWindow    = 2 * time.Second  // how long a call that has expired is expected again
+	resendAfter    = 3 * time.Second  // a call without an answer for so long is sent again, because it may have met a full queue
 )
 
-// keep notes the calls of a batch, and returns the part of the batch that may be sent.
-func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byte {
+// admitCalls records the calls of a batch as open and refuses those over the bounds. It returns the frames that may be sent.
+func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte)) (admitted []byte) {
 	var refused []uint64
 	stored := -1
-	if len(c.twice) > 0 && now.Sub(c.twice[len(c.twice)-1].received) > 2*openFor { // by now no second answer can be on its way
-		c.twice = nil
+	if len(c.closed) > 0 && now.Sub(c.closed[len(c.closed)-1].received) > 2*callTimeout { // by now no second answer can be on its way
+		c.closed = nil
 	}
 
-	since := c.reach(now)
+	since := c.ensureBuffer(now)
 	at := 0
 	for frame, rest := envelope.CutFrame(batch); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		from := at
@@ -134,121 +136,123 @@ func (c *openCalls) keep(now time.Time, batch []byte, refuse func([]byte)) []byt
 			continue
 		}
 
-		if len(c.open) >= maxOpen || c.bytes+len(frame) > maxBytes {
+		if len(c.open) >= maxOpenCalls || c.bytes+len(frame) > maxOpenBytes {
 			refuse(frame)
 			refused = append(refused, ref)
 			continue
 		}
 
 		if stored < 0 {
-			stored = c.store(batch)
+			stored = c.storeFrames(batch)
 		}
 
-		k := c.push()
-		*k = call{ref: ref, since: since, at: uint32(stored + from), size: uint32(len(frame))}
+		call := c.appendEmptyCall()
+		*call = openCall{ref: ref, arrivedAt: since, frameStart: uint32(stored + from), size: uint32(len(frame))}
 		c.bytes += len(frame)
 
-		if len(c.twice) > 0 {
-			if i := c.closed(ref); i >= 0 {
-				if c.twice[i].hash == xxhash.Sum64(frame) {
-					k.early = now.Sub(c.twice[i].received)
-					c.aged = true
+		if len(c.closed) > 0 {
+			if i := c.indexOfClosed(ref); i >= 0 {
+				if c.closed[i].hash == xxhash.Sum64(frame) {
+					call.inheritedAge = now.Sub(c.closed[i].received)
+					c.hasAgedRetry = true
 				}
-				c.twice = slices.Delete(c.twice, i, i+1)
+				c.closed = slices.Delete(c.closed, i, i+1)
 			}
 		}
 	}
 
-	c.rest()
+	c.releaseBufferIfEmpty()
 	if refused == nil {
 		return batch
 	}
 
-	return without(batch, func(body []byte) bool {
+	return filterFrames(batch, func(body []byte) bool {
 		ref, _ := protocol.Ref(body, protocol.KindCall)
 		return slices.Contains(refused, ref)
 	})
 }
 
-// rest returns the memory to the pool if no call is open.
-func (c *openCalls) rest() {
-	if len(c.open) > 0 || c.mem == nil {
+// releaseBufferIfEmpty returns the buffer to the pool if no call is open.
+func (c *openCalls) releaseBufferIfEmpty() {
+	if len(c.open) > 0 || c.buf == nil {
 		return
 	}
-	if m := c.mem; cap(m.frames) <= maxPooled {
+	if m := c.buf; cap(m.frames) <= maxPooled {
 		m.frames = m.frames[:0]
-		memories.Put(m)
+		callBuffers.Put(m)
 	}
-	c.mem = nil
+	c.buf = nil
 	c.open = nil
-	c.resent = false
+	c.hasResent = false
 }
 
-// batch is the frames of calls that came in one read.
-type batch struct {
+// callBatch is the frames of calls that came in one read.
+type callBatch struct {
 	frames   []byte
 	received time.Time
 }
 
-// again returns a copy of all open calls, in order, to be sent once more.
-func (c *openCalls) again() (all []batch) {
-	c.resent = len(c.open) > 0
+// collectForResend returns a copy of all open calls, in order, to be sent once more.
+func (c *openCalls) collectForResend() (all []callBatch) {
+	c.hasResent = len(c.open) > 0
 	for i := range c.open {
-		k := &c.open[i]
-		if i == 0 || !c.received(k).Equal(c.received(&c.open[i-1])) {
-			all = append(all, batch{received: c.received(k)})
+		call := &c.open[i]
+		if i == 0 || !c.firstReceivedAt(call).Equal(c.firstReceivedAt(&c.open[i-1])) {
+			all = append(all, callBatch{received: c.firstReceivedAt(call)})
 		}
 		b := &all[len(all)-1]
-		b.frames = append(b.frames, c.frame(k)...)
-		k.again = true
+		b.frames = append(b.frames, c.frameOf(call)...)
+		call.wasResent = true
 	}
 	return all
 }
 
-// waits reports whether a call for a topic is open that came before a moment.
-func (c *openCalls) waits(topic string, before, now time.Time) bool {
+// hasOpenCallBefore reports whether a call for a topic is open that came before a moment.
+func (c *openCalls) hasOpenCallBefore(topic string, before, now time.Time) bool {
 	for i := range c.open {
 		var p protocol.Call
-		if k := &c.open[i]; c.received(k).Before(before) && p.Parse(c.frame(k)[protocol.LengthSize:]) && string(p.Topic) == topic {
+		call := &c.open[i]
+		if c.firstReceivedAt(call).Before(before) && p.Parse(c.frameOf(call)[protocol.LengthSize:]) && string(p.Topic) == topic {
 			return true
 		}
 	}
-	return slices.ContainsFunc(c.twice, func(k closedCall) bool {
-		return k.topic == topic && k.received.Before(before) && now.Before(k.awaited)
+	return slices.ContainsFunc(c.closed, func(call closedCall) bool {
+		return call.topic == topic && call.received.Before(before) && now.Before(call.retryExpectedUntil)
 	})
 }
 
-// expire gives up the calls that are older than limit. It reports whether one of the others is suspiciously old, once for each call.
-// That includes a call that has followed its player to a new owner, because it may have been lost on that way too.
-func (c *openCalls) expire(now time.Time, limit time.Duration, giveUp func(ref uint64)) (late bool) {
-	for len(c.open) > 0 && c.age(now, 0) > limit {
-		c.open[0].again = true // an answer may still come, and is not for the client then
-		giveUp(c.open[0].ref)
-		p, _ := protocol.ParseCall(c.frame(&c.open[0])[protocol.LengthSize:])
+// expireOldCalls fails the calls that are older than maxAge. It reports whether one of the others is older than resendAfter, once for each
+// call. That includes a call that has followed its player to a new owner, because it may have been lost on that way too.
+func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpired func(ref uint64)) (needsResend bool) {
+	for len(c.open) > 0 && c.ageOf(now, 0) > maxAge {
+		c.open[0].wasResent = true // an answer may still come, and is not for the client then
+		onExpired(c.open[0].ref)
+		p, _ := protocol.ParseCall(c.frameOf(&c.open[0])[protocol.LengthSize:])
 		topic := string(p.Topic[:min(len(p.Topic), 256)])
-		c.settle(c.open[0].ref)
-		last := &c.twice[len(c.twice)-1]
-		last.topic, last.awaited = topic, now.Add(retryFor)
+		c.closeCall(c.open[0].ref)
+		last := &c.closed[len(c.closed)-1]
+		last.topic = topic
+		last.retryExpectedUntil = now.Add(retryWindow)
 	}
 
-	i := slices.IndexFunc(c.open, func(o call) bool { return !o.late })
-	if i < 0 || c.age(now, i) <= suspicious {
+	i := slices.IndexFunc(c.open, func(o openCall) bool { return !o.isOverdue })
+	if i < 0 || c.ageOf(now, i) <= resendAfter {
 		return false
 	}
 	for i := range c.open { // all are sent again
-		c.open[i].late = true
+		c.open[i].isOverdue = true
 	}
 	return true
 }
 
-// age returns for how long call i is open.
-func (c *openCalls) age(now time.Time, i int) time.Duration {
-	return now.Sub(c.mem.epoch) - c.open[i].since
+// ageOf returns for how long the call at index has been open.
+func (c *openCalls) ageOf(now time.Time, index int) time.Duration {
+	return now.Sub(c.buf.epoch) - c.open[index].arrivedAt
 }
 
-// answered closes the calls that frames answer. It returns the frames that are for the client.
-func (c *openCalls) answered(frames []byte) []byte {
-	if len(c.open)+len(c.twice) == 0 {
+// closeAnsweredCalls closes the calls that frames answer. It returns the frames that are for the client.
+func (c *openCalls) closeAnsweredCalls(frames []byte) (forClient []byte) {
+	if len(c.open)+len(c.closed) == 0 {
 		return frames
 	}
 
@@ -258,12 +262,12 @@ func (c *openCalls) answered(frames []byte) []byte {
 		drop := false
 		inDoubt := false
 		ref, ok := protocol.Ref(frame[protocol.LengthSize:], protocol.KindReply)
-		if ok && len(c.open) > 1 && c.open[0].ref == ref && !c.open[0].again { // the usual case, without the search of settle
+		if ok && len(c.open) > 1 && c.open[0].ref == ref && !c.open[0].wasResent { // the usual case, without the search of closeCall
 			c.bytes -= int(c.open[0].size)
 			c.open = c.open[1:]
 		} else if ok {
-			inDoubt = c.resent && c.refusesRepeat(ref, frame)
-			drop = c.settle(ref) || inDoubt
+			inDoubt = c.hasResent && c.isBusyReplyToResend(ref, frame)
+			drop = c.closeCall(ref) || inDoubt
 		}
 
 		switch {
@@ -285,28 +289,28 @@ func (c *openCalls) answered(frames []byte) []byte {
 	return out
 }
 
-// refusesRepeat reports whether a reply says busy to a call that was sent twice. The first one may be running in a slow handler, so the
-// client must not conclude that the call was turned away.
-func (c *openCalls) refusesRepeat(ref uint64, frame []byte) bool {
-	if i := slices.IndexFunc(c.open, func(k call) bool { return k.ref == ref }); i < 0 || !c.open[i].again {
+// isBusyReplyToResend reports whether a reply says busy to a call that was sent twice. The first one may be running in a slow handler, so
+// the client must not conclude that the call was turned away.
+func (c *openCalls) isBusyReplyToResend(ref uint64, frame []byte) bool {
+	if i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref }); i < 0 || !c.open[i].wasResent {
 		return false
 	}
 	r, ok := protocol.ParseReply(frame[protocol.LengthSize:])
 	return ok && r.Status == protocol.CodeBusy
 }
 
-// settle closes the call ref. It returns true if the client has an answer already.
-func (c *openCalls) settle(ref uint64) bool {
-	i := slices.IndexFunc(c.open, func(k call) bool { return k.ref == ref })
+// closeCall closes the call ref. It returns true if the client has an answer already.
+func (c *openCalls) closeCall(ref uint64) (wasAnswered bool) {
+	i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref })
 	if i < 0 {
-		return c.closed(ref) >= 0
+		return c.indexOfClosed(ref) >= 0
 	}
 
-	if c.open[i].again {
-		if len(c.twice) == maxOpen {
-			c.twice = slices.Delete(c.twice, 0, 1)
+	if c.open[i].wasResent {
+		if len(c.closed) == maxOpenCalls {
+			c.closed = slices.Delete(c.closed, 0, 1)
 		}
-		c.twice = append(c.twice, closedCall{ref: ref, hash: xxhash.Sum64(c.frame(&c.open[i])), received: c.received(&c.open[i])})
+		c.closed = append(c.closed, closedCall{ref: ref, hash: xxhash.Sum64(c.frameOf(&c.open[i])), received: c.firstReceivedAt(&c.open[i])})
 	}
 
 	c.bytes -= int(c.open[i].size)
@@ -316,15 +320,15 @@ func (c *openCalls) settle(ref uint64) bool {
 		c.open = slices.Delete(c.open, i, i+1)
 	}
 
-	c.rest()
+	c.releaseBufferIfEmpty()
 	return false
 }
 
-// without returns the frames except those whose body is to be left out. It copies them only if there is such a frame.
-func without(frames []byte, isLeftOut func(body []byte) bool) []byte {
+// filterFrames returns the frames except those for which shouldDrop is true. It copies them only if there is such a frame.
+func filterFrames(frames []byte, shouldDrop func(body []byte) bool) []byte {
 	var out []byte // nil until a frame is left out
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		switch drop := isLeftOut(frame[protocol.LengthSize:]); {
+		switch drop := shouldDrop(frame[protocol.LengthSize:]); {
 		case drop && out == nil:
 			out = append(make([]byte, 0, len(frames)), frames[:len(frames)-len(rest)-len(frame)]...)
 		case !drop && out != nil:
@@ -338,15 +342,17 @@ func without(frames []byte, isLeftOut func(body []byte) bool) []byte {
 	return out
 }
 
-// received returns when this node first received a call.
-func (c *openCalls) received(k *call) time.Time { return c.mem.epoch.Add(k.since - k.early) }
-
-// closed returns the index of a ref in twice, or -1.
-func (c *openCalls) closed(ref uint64) int {
-	return slices.IndexFunc(c.twice, func(k closedCall) bool { return k.ref == ref })
+// firstReceivedAt returns when this node first received a call.
+func (c *openCalls) firstReceivedAt(call *openCall) time.Time {
+	return c.buf.epoch.Add(call.arrivedAt - call.inheritedAge)
 }
 
-// idle reports whether no call is open or expected again.
-func (c *openCalls) idle(now time.Time) bool {
-	return len(c.open) == 0 && !slices.ContainsFunc(c.twice, func(k closedCall) bool { return now.Before(k.awaited) })
+// indexOfClosed returns the index of a ref in c.closed, or -1.
+func (c *openCalls) indexOfClosed(ref uint64) int {
+	return slices.IndexFunc(c.closed, func(call closedCall) bool { return call.ref == ref })
+}
+
+// isIdle reports whether no call is open or expected again.
+func (c *openCalls) isIdle(now time.Time) bool {
+	return len(c.open) == 0 && !slices.ContainsFunc(c.closed, func(call closedCall) bool { return now.Before(call.retryExpectedUntil) })
 }

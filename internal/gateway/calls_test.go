@@ -47,31 +47,31 @@ func TestKeepsCallsUntilTheyAreAnswered(t *testing.T) {
 	now := time.Now()
 	refuse := func([]byte) { t.Fatal("refused") }
 	batch := calls(1, 0, 2, 3)
-	if got := f.keep(now, batch, refuse); string(got) != string(batch) {
+	if got := f.admitCalls(now, batch, refuse); string(got) != string(batch) {
 		t.Fatal("the batch was changed")
 	}
 	if got := openRefs(&f); !slices.Equal(got, []uint64{1, 2, 3}) {
 		t.Fatalf("kept %v: casts must not be", got)
 	}
-	if got := f.answered(replies(2)); string(got) != string(replies(2)) {
+	if got := f.closeAnsweredCalls(replies(2)); string(got) != string(replies(2)) {
 		t.Fatal("an answer did not get through")
 	}
 	if got := openRefs(&f); !slices.Equal(got, []uint64{1, 3}) {
 		t.Fatalf("open %v", got)
 	}
 	for i := range f.open {
-		f.open[i].again = true // sent to a second owner
+		f.open[i].wasResent = true // sent to a second owner
 	}
 	push := protocol.AppendPush(nil, "chat:lobby", 7, "said", nil)
 	mixed := append(append(replies(1), push...), replies(3)...)
-	if got := f.answered(mixed); string(got) != string(mixed) {
+	if got := f.closeAnsweredCalls(mixed); string(got) != string(mixed) {
 		t.Fatal("first answers and pushes must get through")
 	}
-	if got := f.answered(mixed); string(got) != string(push) {
+	if got := f.closeAnsweredCalls(mixed); string(got) != string(push) {
 		t.Fatal("the second answers must not reach the client, the push must")
 	}
-	f.keep(now, calls(3), refuse) // the client itself sends the call again
-	if got := f.answered(replies(3)); string(got) != string(replies(3)) {
+	f.admitCalls(now, calls(3), refuse) // the client itself sends the call again
+	if got := f.closeAnsweredCalls(replies(3)); string(got) != string(replies(3)) {
 		t.Fatal("a call that the client sent again must be answered")
 	}
 	if len(f.open) != 0 || f.bytes != 0 {
@@ -86,12 +86,12 @@ func TestIsBounded(t *testing.T) {
 		c, _ := protocol.ParseCall(frame[4:])
 		refused = append(refused, c.Ref)
 	}
-	for ref := uint64(1); ref <= maxOpen; ref++ {
-		f.keep(time.Now(), calls(ref), refuse)
+	for ref := uint64(1); ref <= maxOpenCalls; ref++ {
+		f.admitCalls(time.Now(), calls(ref), refuse)
 	}
 	batch := calls(1000, 0, 1001)
 	before := slices.Clone(batch)
-	got := f.keep(time.Now(), batch, refuse)
+	got := f.admitCalls(time.Now(), batch, refuse)
 	if !slices.Equal(refused, []uint64{1000, 1001}) || string(got) != string(calls(0)) {
 		t.Fatalf("refused %v, %d bytes left of the batch", refused, len(got))
 	}
@@ -106,26 +106,26 @@ func TestMemoryIsBoundedByWhatIsOpen(t *testing.T) {
 	var f openCalls
 	now := time.Now()
 	refuse := func([]byte) { t.Fatal("refused") }
-	f.keep(now, calls(1, 2), refuse)
-	f.answered(replies(1))
+	f.admitCalls(now, calls(1, 2), refuse)
+	f.closeAnsweredCalls(replies(1))
 	last := uint64(2)
 	for range 2000 {
-		f.keep(now, calls(last+1, last+2, last+3), refuse)
-		f.answered(replies(last+1, last+3))
+		f.admitCalls(now, calls(last+1, last+2, last+3), refuse)
+		f.closeAnsweredCalls(replies(last+1, last+3))
 		if last > 2 {
-			f.answered(replies(last))
+			f.closeAnsweredCalls(replies(last))
 		}
 		last += 2 // the call stays open until the next but one read
-		f.answered(replies(last + 1))
+		f.closeAnsweredCalls(replies(last + 1))
 	}
-	if n := cap(f.mem.frames); n > 4*maxPooled {
+	if n := cap(f.buf.frames); n > 4*maxPooled {
 		t.Errorf("%d bytes for %d open calls", n, len(f.open))
 	}
-	if n := cap(f.mem.list); n > 64 {
+	if n := cap(f.buf.list); n > 64 {
 		t.Errorf("a list of %d for %d open calls", n, len(f.open))
 	}
 	want := string(calls(openRefs(&f)...))
-	if got := f.again()[0].frames; string(got) != want || len(want) == 0 {
+	if got := f.collectForResend()[0].frames; string(got) != want || len(want) == 0 {
 		t.Errorf("sent again: %q, want %q", got, want)
 	}
 }
@@ -133,13 +133,14 @@ func TestMemoryIsBoundedByWhatIsOpen(t *testing.T) {
 func TestACallThatComesAgainKeepsItsAge(t *testing.T) {
 	var c openCalls
 	first := time.Now()
-	now := first.Add(holdFor + time.Second)
-	c.keep(first, calls(1, 2), nil)
-	if c.expire(now, holdFor, func(uint64) {}); !c.waits("echo:", now, now) || c.waits("echo:", now, now.Add(retryFor)) {
+	now := first.Add(noOwnerTimeout + time.Second)
+	c.admitCalls(first, calls(1, 2), nil)
+	if c.expireOldCalls(now, noOwnerTimeout, func(uint64) {}); !c.hasOpenCallBefore("echo:", now, now) ||
+		c.hasOpenCallBefore("echo:", now, now.Add(retryWindow)) {
 		t.Error("a count must wait a moment for calls that were given up")
 	}
-	c.keep(now, protocol.AppendCall(calls(1), 2, "echo:", "another", nil), nil)
-	if all := c.again(); len(all) != 2 || !all[0].received.Equal(first) || !all[1].received.Equal(now) {
+	c.admitCalls(now, protocol.AppendCall(calls(1), 2, "echo:", "another", nil), nil)
+	if all := c.collectForResend(); len(all) != 2 || !all[0].received.Equal(first) || !all[1].received.Equal(now) {
 		t.Errorf("the same call must keep its time, and another one must not: %v", all)
 	}
 }

@@ -44,41 +44,41 @@ type Conn interface {
 
 // Gateway has the sockets of one node. Its methods do not block, and any goroutine may call them.
 type Gateway struct {
-	router *shard.Router
-	clock  *clock.Clock
-	links  func(envelope.NodeID) uint64
-	shards [64]socketMap
-	near   [1 << 14]atomic.Pointer[socket] // cache of sockets found last, by the low bits of the connection's ID
-	busy   busySockets
-	last   *shard.Table // the newest table that had this node in it; used by TableChanged alone
+	router      *shard.Router
+	clock       *clock.Clock
+	links       func(envelope.NodeID) uint64
+	shards      [64]socketMap
+	socketCache [1 << 14]atomic.Pointer[socket] // cache of sockets found last, by the low bits of the connection's ID
+	busy        busySockets
+	lastTable   *shard.Table // the newest table that had this node in it; used by TableChanged alone
 }
 
 // socket is one connection, and what it has sent that is not answered yet.
 type socket struct {
-	conn Conn
-	id   uint64
-	key  string
-	part uint16
+	conn      Conn
+	id        uint64
+	key       string
+	partition uint16
 
-	mu       sync.Mutex // guards the fields below
-	isBusy   bool       // it is in Gateway.busy
-	ended    bool
-	hasLanes bool          // see Conn.Interleave
-	hello    *pendingHello // nil once HELLO has been answered
-	calls    openCalls
-	sent     route  // the route by which hello and calls were sent; zero: they have to be sent
-	refusals []byte // to send before the next calls, see refuse
-	own      ownStream
-	states   []string // the topics whose state the client has got
+	mu              sync.Mutex // guards the fields below
+	isBusy          bool       // it is in Gateway.busy
+	hasEnded        bool
+	isInterleaved   bool          // see Conn.Interleave
+	hello           *pendingHello // nil once HELLO has been answered
+	calls           openCalls
+	sentRoute       route  // the route by which hello and calls were sent; zero: they have to be sent
+	refusals        []byte // to send before the next calls, see refuseCalls
+	own             ownStream
+	topicsWithState []string // the topics whose state the client has got
 }
 
 // pendingHello is a HELLO without an answer.
 type pendingHello struct {
 	envelope.Envelope
-	came, again time.Time
+	receivedAt, resendAt time.Time
 }
 
-// New returns a gateway without sockets. links returns the number of the present mesh link to a node.
+// New returns a gateway without sockets. links returns the number of the current mesh link to a node.
 func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) uint64) *Gateway {
 	g := &Gateway{router: router, clock: clock, links: links, busy: busySockets{all: map[*socket]struct{}{}}}
 	for i := range g.shards {
@@ -88,13 +88,14 @@ func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) u
 }
 
 const (
-	helloWait  = 5 * time.Second       // how long HELLO waits for an owner
-	helloAgain = time.Second           // without an answer HELLO is sent again after this time, because it may have met a full queue
-	retryEvery = 50 * time.Millisecond // pause between two attempts to tell an owner about a socket
+	helloTimeout     = 5 * time.Second       // how long HELLO waits for an owner
+	helloResendAfter = time.Second           // without an answer HELLO is sent again after this time, because it may have met a full queue
+	retryInterval    = 50 * time.Millisecond // pause between two attempts to tell an owner about a socket
 )
 
-// lastHeard returns when the client's last bytes came. A stall between reading the clock and asking the kernel would make that too early.
-func lastHeard(c Conn) time.Time {
+// lastReceivedAt returns when the client's last bytes came. A stall between reading the clock and asking the kernel would make that too
+// early.
+func lastReceivedAt(c Conn) time.Time {
 	for {
 		now := time.Now()
 		if silence := c.Silence(); time.Since(now) < 10*time.Millisecond {
@@ -110,51 +111,51 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	e := envelope.NewHello(key, g.router.Self(), c.ID(), c.Role(), h)
 
 	// If this process was paused, the HELLO has waited in the kernel, and its client may have logged in elsewhere since. That login is later.
-	e.Received = uint64(g.clock.Of(lastHeard(c)).UnixMilli()) //nolint:gosec // after 1970
+	e.Received = uint64(g.clock.Of(lastReceivedAt(c)).UnixMilli()) //nolint:gosec // after 1970
 	if c.Text() {
 		e.Flags |= envelope.FlagText
 	}
 
-	l := &socket{
-		conn:  c,
-		id:    c.ID(),
-		key:   key,
-		part:  shard.PartitionOf(key),
-		hello: &pendingHello{Envelope: e, came: now, again: now.Add(helloAgain)},
+	sock := &socket{
+		conn:      c,
+		id:        c.ID(),
+		key:       key,
+		partition: shard.PartitionOf(key),
+		hello:     &pendingHello{Envelope: e, receivedAt: now, resendAt: now.Add(helloResendAfter)},
 	}
 
-	s := g.shard(l.id)
-	s.mu.Lock()
-	s.conns[l.id] = l
-	s.mu.Unlock()
+	m := g.socketMapFor(sock.id)
+	m.mu.Lock()
+	m.conns[sock.id] = sock
+	m.mu.Unlock()
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
 
-	g.busy.add(l)
-	g.follow(l)
+	g.busy.add(sock)
+	g.resendIfRouteChanged(sock)
 }
 
 // Bye reports that the player leaves for good.
-func (g *Gateway) Bye(c Conn) { g.gone(g.find(c.ID()), envelope.FlagBye) }
+func (g *Gateway) Bye(c Conn) { g.reportSocketEnded(g.findSocket(c.ID()), envelope.FlagBye) }
 
 // Closed is the last call for a connection.
 func (g *Gateway) Closed(c Conn) {
-	l := g.find(c.ID())
-	g.gone(l, 0)
-	g.forget(l)
+	sock := g.findSocket(c.ID())
+	g.reportSocketEnded(sock, 0)
+	g.removeSocket(sock)
 }
 
-// gone reports the end of a socket to the player's owner, once.
-func (g *Gateway) gone(l *socket, flags envelope.Flags) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.ended {
+// reportSocketEnded reports the end of a socket to the player's owner, once.
+func (g *Gateway) reportSocketEnded(sock *socket, flags envelope.Flags) {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+	if sock.hasEnded {
 		return
 	}
-	l.ended = true
-	g.send(l, nil, time.Now(), 0) // the last refusals
-	g.sayGone(envelope.NewGone(l.key, l.id, flags), time.Now().Add(goneFor))
+	sock.hasEnded = true
+	g.sendToOwner(sock, nil, time.Now(), 0) // the last refusals
+	g.sendGoneWithRetry(envelope.NewGone(sock.key, sock.id, flags), time.Now().Add(notifyTimeout))
 }
 
 // TableChanged sends what is not answered to the new owners. One goroutine calls it, after each new table.
@@ -164,134 +165,134 @@ func (g *Gateway) gone(l *socket, flags envelope.Flags) {
 func (g *Gateway) TableChanged() {
 	g.Sweep(time.Now())
 	t := g.router.Table()
-	last := g.last
+	last := g.lastTable
 	if !t.Has(g.router.Self()) {
 		return
 	}
 
-	g.last = t
+	g.lastTable = t
 	switch {
 	case last == nil:
 	case t.Term != last.Term+1: // this node missed a table, or was not in it
-		g.recheck(func(envelope.NodeID) bool { return true })
+		g.recheckSocketsByOwner(func(envelope.NodeID) bool { return true })
 	case !slices.Equal(t.Nodes, last.Nodes):
-		g.recheck(func(owner envelope.NodeID) bool { return !last.Has(owner) })
+		g.recheckSocketsByOwner(func(owner envelope.NodeID) bool { return !last.Has(owner) })
 	}
 }
 
 // Linked repairs what the old link to a node may have lost, when there is a new one.
 func (g *Gateway) Linked(name string) {
 	g.Sweep(time.Now())
-	g.recheck(func(owner envelope.NodeID) bool { return owner.Name == name })
+	g.recheckSocketsByOwner(func(owner envelope.NodeID) bool { return owner.Name == name })
 }
 
-// recheck calls doubt for the sockets whose players are on some nodes.
-func (g *Gateway) recheck(on func(owner envelope.NodeID) bool) {
+// recheckSocketsByOwner calls sendSeenWithRetry for the sockets whose players are on some nodes.
+func (g *Gateway) recheckSocketsByOwner(matches func(owner envelope.NodeID) bool) {
 	t := g.router.Table()
-	until := time.Now().Add(goneFor)
-	for l := range g.all {
-		if owner, ok := t.OwnerOf(l.part); ok && on(owner) {
-			g.doubt(l, until)
+	until := time.Now().Add(notifyTimeout)
+	for sock := range g.allSockets {
+		if owner, ok := t.OwnerOf(sock.partition); ok && matches(owner) {
+			g.sendSeenWithRetry(sock, until)
 		}
 	}
 }
 
-// goneFor is how long the gateway tries to tell an owner that a socket has ended. By default, sessions do not wait longer than that
+// notifyTimeout is how long the gateway tries to tell an owner that a socket has ended. By default, sessions do not wait longer than that
 // either.
-const goneFor = time.Minute
+const notifyTimeout = time.Minute
 
-// sayGone tells the player's owner that the socket has ended. It tries again until the owner can be reached.
-func (g *Gateway) sayGone(e envelope.Envelope, until time.Time) {
-	if err := g.router.Route(&e); err != nil && time.Now().Before(until) {
-		time.AfterFunc(retryEvery, func() { g.sayGone(e, until) })
+// sendGoneWithRetry tells the player's owner that the socket has ended. It tries again until the owner can be reached.
+func (g *Gateway) sendGoneWithRetry(e envelope.Envelope, deadline time.Time) {
+	if err := g.router.Route(&e); err != nil && time.Now().Before(deadline) {
+		time.AfterFunc(retryInterval, func() { g.sendGoneWithRetry(e, deadline) })
 	}
 }
 
 // Write handles a message of a player's entity to a connection: Out, AskSeen or AskOpen.
 func (g *Gateway) Write(e *envelope.Envelope) {
-	l := g.find(e.Conn)
+	sock := g.findSocket(e.Conn)
 	switch {
-	case l == nil:
+	case sock == nil:
 		if e.Key != "" { // tell the owner that the socket is gone
-			g.sayGone(envelope.NewGone(strings.Clone(e.Key), e.Conn, 0), time.Now())
+			g.sendGoneWithRetry(envelope.NewGone(strings.Clone(e.Key), e.Conn, 0), time.Now())
 		}
 	case e.Kind == envelope.AskOpen:
 		if e.TTL > 0 {
 			ref := e.Ref // the caller reuses the envelope
-			time.AfterFunc(e.TTL, func() { g.confirm(l, ref) })
+			time.AfterFunc(e.TTL, func() { g.confirmSocketOpen(sock, ref) })
 		} else {
-			g.confirm(l, e.Ref)
+			g.confirmSocketOpen(sock, e.Ref)
 		}
 
 	case e.Flags.Has(envelope.FlagWelcome):
-		l.mu.Lock()
-		first := l.hello != nil
+		sock.mu.Lock()
+		first := sock.hello != nil
 		if first {
-			l.hello = nil
-			l.own.begin(e.Offset)
+			sock.hello = nil
+			sock.own.setStartOnce(e.Offset)
 		}
-		l.mu.Unlock()
+		sock.mu.Unlock()
 		if first {
-			l.conn.Welcome(e.Payload)
+			sock.conn.Welcome(e.Payload)
 		}
 		if e.Flags.Has(envelope.FlagInterleave) { // after the replay, which would otherwise fill the outbox
-			l.conn.Interleave()
+			sock.conn.Interleave()
 		}
 
 	case e.Flags.Has(envelope.FlagClose):
-		l.mu.Lock()
-		l.hello = nil // this answers HELLO too: a client that was sent away must not take over the session again
-		l.mu.Unlock()
+		sock.mu.Lock()
+		sock.hello = nil // this answers HELLO too: a client that was sent away must not take over the session again
+		sock.mu.Unlock()
 		if len(e.Payload) > 4 {
 			if f, ok := protocol.ParseGoaway(e.Payload[4:]); ok {
-				l.conn.Goaway(f.Code, f.Reason, f.RetryMS)
+				sock.conn.Goaway(f.Code, f.Reason, f.RetryMS)
 				return
 			}
 		}
-		l.conn.Close()
+		sock.conn.Close()
 
 	default:
-		l.mu.Lock()
-		defer l.mu.Unlock()
+		sock.mu.Lock()
+		defer sock.mu.Unlock()
 
 		frames := e.Payload
-		gap := false
+		hasGap := false
 		if e.Flags.Has(envelope.FlagOwnPushes) {
-			frames, gap = l.own.take(frames)
+			frames, hasGap = sock.own.filterInOrder(frames)
 		}
 
-		byNode := e.Flags.Has(envelope.FlagRefused)
-		mayRefuse := l.calls.resent || byNode
-		if e.Flags.Has(envelope.FlagInterleave) && !l.hasLanes {
-			l.hasLanes = true
-			l.conn.Interleave()
+		isRefusedByNode := e.Flags.Has(envelope.FlagRefused)
+		mayRefuse := sock.calls.hasResent || isRefusedByNode
+		if e.Flags.Has(envelope.FlagInterleave) && !sock.isInterleaved {
+			sock.isInterleaved = true
+			sock.conn.Interleave()
 		}
 
-		if l.hasLanes && l.conn.IsBlocked() {
-			frames = l.answerInLanes(frames)
-		} else if frames = l.calls.answered(frames); len(frames) > 0 {
-			l.conn.Send(frames)
+		if sock.isInterleaved && sock.conn.IsBlocked() {
+			frames = sock.sendRepliesByTopic(frames)
+		} else if frames = sock.calls.closeAnsweredCalls(frames); len(frames) > 0 {
+			sock.conn.Send(frames)
 		}
 
 		if mayRefuse {
-			l.rememberRetries(frames, byNode)
+			sock.queueRetryRepliesForOwner(frames, isRefusedByNode)
 		}
-		if gap || e.Kind == envelope.AskSeen { // a gap: pushes were lost on the way
-			_ = g.saySeen(l)
+		if hasGap || e.Kind == envelope.AskSeen { // a gap: pushes were lost on the way
+			_ = g.sendSeenOffset(sock)
 		}
 	}
 }
 
-// answerInLanes names the topic of each answer, so that it waits behind the pushes of this topic and of no other. It returns the frames
-// that were sent. The caller holds the socket's mutex.
-func (l *socket) answerInLanes(frames []byte) []byte {
+// sendRepliesByTopic names the topic of each answer, so that it waits behind the pushes of this topic and of no other. It returns the
+// frames that were sent. The caller holds the socket's mutex.
+func (sock *socket) sendRepliesByTopic(frames []byte) (sent []byte) {
 	topics := map[uint64]string{}
-	for i := range l.calls.open {
-		call, _ := protocol.ParseCall(l.calls.frame(&l.calls.open[i])[protocol.LengthSize:])
+	for i := range sock.calls.open {
+		call, _ := protocol.ParseCall(sock.calls.frameOf(&sock.calls.open[i])[protocol.LengthSize:])
 		topics[call.Ref] = string(call.Topic)
 	}
 
-	frames = l.calls.answered(frames)
+	frames = sock.calls.closeAnsweredCalls(frames)
 	var marks []envelope.Mark
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		ref, isReply := protocol.Ref(frame[protocol.LengthSize:], protocol.KindReply)
@@ -300,55 +301,56 @@ func (l *socket) answerInLanes(frames []byte) []byte {
 		}
 	}
 
-	l.conn.Push(frames, marks)
+	sock.conn.Push(frames, marks)
 	return frames
 }
 
-// TakesState reports whether a connection is to get the state of a topic. That is true only once. Each repeated HELLO causes another
+// AcceptStateOnce reports whether a connection is to get the state of a topic. That is true only once. Each repeated HELLO causes another
 // state, and the topic's stream waits only for the first one. A later one could overtake pushes, or undo them.
-func (g *Gateway) TakesState(conn uint64, topic string) bool {
-	l := g.find(conn)
-	if l == nil {
+func (g *Gateway) AcceptStateOnce(conn uint64, topic string) (isFirst bool) {
+	sock := g.findSocket(conn)
+	if sock == nil {
 		return false
 	}
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
 
-	if slices.Contains(l.states, topic) {
+	if slices.Contains(sock.topicsWithState, topic) {
 		return false
 	}
 
-	l.states = append(l.states, strings.Clone(topic))
+	sock.topicsWithState = append(sock.topicsWithState, strings.Clone(topic))
 	return true
 }
 
-// confirm answers an owner that asks whether a socket is still open: it sends HELLO again. If the client has closed the socket, it does
-// not, even when the end has not been read yet. The client may have connected to another node.
-func (g *Gateway) confirm(l *socket, ref uint64) {
-	if l.conn.HungUp() {
+// confirmSocketOpen answers an owner that asks whether a socket is still open: it sends HELLO again. If the client has closed the socket,
+// it does not, even when the end has not been read yet. The client may have connected to another node.
+func (g *Gateway) confirmSocketOpen(sock *socket, ref uint64) {
+	if sock.conn.HungUp() {
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	g.sayHello(l, envelope.FlagConfirm, ref)
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+	g.sendPendingHello(sock, envelope.FlagConfirm, ref)
 }
 
-// doubt asks the player's owner to check whether a socket still belongs to the session. It tries again until the owner can be reached.
-func (g *Gateway) doubt(l *socket, until time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if err := g.saySeen(l); err != nil && time.Now().Before(until) {
-		time.AfterFunc(retryEvery, func() { g.doubt(l, until) })
+// sendSeenWithRetry asks the player's owner to check whether a socket still belongs to the session. It tries again until the owner can be
+// reached.
+func (g *Gateway) sendSeenWithRetry(sock *socket, deadline time.Time) {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+	if err := g.sendSeenOffset(sock); err != nil && time.Now().Before(deadline) {
+		time.AfterFunc(retryInterval, func() { g.sendSeenWithRetry(sock, deadline) })
 	}
 }
 
-// saySeen tells the player's owner how far the client has received the own stream. If the message is lost, the owner asks again. The
+// sendSeenOffset tells the player's owner how far the client has received the own stream. If the message is lost, the owner asks again. The
 // caller holds the socket's mutex.
-func (g *Gateway) saySeen(l *socket) error {
-	if !l.own.known || l.ended {
+func (g *Gateway) sendSeenOffset(sock *socket) error {
+	if !sock.own.isStarted || sock.hasEnded {
 		return nil
 	}
-	e := envelope.NewSeen(l.key, l.conn.ID(), l.own.at, l.conn.Age())
-	return g.router.RouteToPartition(&e, l.part)
+	e := envelope.NewSeen(sock.key, sock.conn.ID(), sock.own.offset, sock.conn.Age())
+	return g.router.RouteToPartition(&e, sock.partition)
 }

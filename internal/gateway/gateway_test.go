@@ -82,11 +82,11 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	r.owner(ownerA)
 	g.TableChanged()
 	r.want("the first owner", "a:hello a:1")
-	g.Sweep(time.Now().Add(helloAgain + time.Millisecond))
+	g.Sweep(time.Now().Add(helloResendAfter + time.Millisecond))
 	r.want("HELLO has no answer", "a:hello a:1")
 	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
 	g.Frames(r, calls(0, 2))
-	g.Sweep(time.Now().Add(suspicious + time.Millisecond))
+	g.Sweep(time.Now().Add(resendAfter + time.Millisecond))
 	r.want("the owner is silent", "a:0 a:2 a:1 a:2")
 	r.owner(ownerB)
 	g.Frames(r, calls(3))
@@ -101,7 +101,7 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	r.want("a new link", "b:2 b:3 b:4")
 	r.link = 0
 	g.Frames(r, protocol.AppendReplyError(nil, 5, protocol.CodeRateLimited, "", 1))
-	g.Sweep(time.Now().Add(openFor + time.Millisecond))
+	g.Sweep(time.Now().Add(callTimeout + time.Millisecond))
 	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(2)})
 	r.want("no link, then a late answer", "client:2=unavailable client:3=unavailable client:4=unavailable")
 	r.link = 3
@@ -116,7 +116,7 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	g.Write(&envelope.Envelope{Conn: 1, Payload: protocol.AppendReplyError(nil, 7, protocol.CodeBusy, "", 0)})
 	g.Frames(r, calls(7))
 	r.want("the entity has refused a call that came twice", "b:7 client:7=unavailable b:7=unavailable b:7")
-	if !g.TakesState(1, "chat:a") || g.TakesState(1, "chat:a") || !g.TakesState(1, "chat:b") {
+	if !g.AcceptStateOnce(1, "chat:a") || g.AcceptStateOnce(1, "chat:a") || !g.AcceptStateOnce(1, "chat:b") {
 		t.Error("a socket takes one state of each topic")
 	}
 }
@@ -131,7 +131,7 @@ func TestARefusalThatOvertakesDoesNotFreeTheRef(t *testing.T) {
 	g.Hello(r, protocol.Hello{})
 	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
 	g.Frames(r, calls(1))
-	g.Sweep(time.Now().Add(suspicious + time.Millisecond))
+	g.Sweep(time.Now().Add(resendAfter + time.Millisecond))
 	back, _, _ := shard.Refuse(&envelope.Envelope{Kind: envelope.Frames, Conn: 1, Payload: calls(1)}, shard.ErrBusy)
 	g.Write(&back)
 	r.want("the worker is slow", "a:hello a:1 a:1 client:1=unavailable")
@@ -140,14 +140,15 @@ func TestARefusalThatOvertakesDoesNotFreeTheRef(t *testing.T) {
 	r.want("the first attempt's answer crosses the retry", "a:1 client:1=forbidden")
 }
 
-// Without an owner the oldest call fails after holdFor. If a younger one went on waiting, it would pass the client's retry of the oldest.
+// Without an owner the oldest call fails after noOwnerTimeout. If a younger one went on waiting, it would pass the client's retry of the
+// oldest.
 func TestYoungerCallsFailWithTheOldest(t *testing.T) {
 	r := &rig{t: t}
 	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g.Hello(r, protocol.Hello{})
-	now, l := time.Now(), r.g.find(r.ID())
-	l.calls.keep(now.Add(-holdFor), calls(1), nil)
-	l.calls.keep(now, calls(2), nil)
+	now, sock := time.Now(), r.g.findSocket(r.ID())
+	sock.calls.admitCalls(now.Add(-noOwnerTimeout), calls(1), nil)
+	sock.calls.admitCalls(now, calls(2), nil)
 	r.g.Sweep(now)
 	r.want("before the limit", "")
 	r.g.Sweep(now.Add(time.Millisecond))

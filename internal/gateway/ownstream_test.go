@@ -13,12 +13,12 @@ import (
 func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var o ownStream
-		if out, gap := o.take(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap)); len(out) > 0 || !gap {
+		if out, gap := o.filterInOrder(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap)); len(out) > 0 || !gap {
 			t.Fatal("taken before WELCOME")
 		}
 		begin := rapid.Uint64Range(0, 3).Draw(t, "begin")
-		o.begin(begin)
-		o.begin(begin + 5) // a later WELCOME changes nothing
+		o.setStartOnce(begin)
+		o.setStartOnce(begin + 5) // a later WELCOME changes nothing
 		last, others := begin, 0
 		for range rapid.IntRange(1, 30).Draw(t, "outs") {
 			var in []byte
@@ -36,7 +36,7 @@ func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 					}
 				}
 			}
-			out, gap := o.take(in)
+			out, gap := o.filterInOrder(in)
 			for len(out) > 0 {
 				n := protocol.LengthSize + int(out[2])<<8 + int(out[3])
 				if offset, own := ownPush(out[protocol.LengthSize:n]); !own {
@@ -50,19 +50,19 @@ func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 			if sent != 0 {
 				t.Fatalf("%d other frames too many or too few", -sent)
 			}
-			if o.at != last || highest > last && !gap {
-				t.Fatalf("stands at %d, wrote up to %d, saw %d: gap %v", o.at, last, highest, gap)
+			if o.offset != last || highest > last && !gap {
+				t.Fatalf("stands at %d, wrote up to %d, saw %d: gap %v", o.offset, last, highest, gap)
 			}
 		}
 	})
 }
 
 func TestAStreamThatIsWholeIsNotCopied(t *testing.T) {
-	o := ownStream{known: true}
+	o := ownStream{isStarted: true}
 	in := protocol.AppendReply(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap), 1, part.EmptyMap)
 	if n := testing.AllocsPerRun(100, func() {
-		o.at = 0
-		if out, _ := o.take(in); len(out) != len(in) {
+		o.offset = 0
+		if out, _ := o.filterInOrder(in); len(out) != len(in) {
 			t.Fatal("something is left out")
 		}
 	}); n > 0 {

@@ -12,47 +12,49 @@ import (
 	"gamed/protocol"
 )
 
-// socketMap contains a part of the connections. There are several, so that goroutines rarely wait for the same lock.
+// socketMap contains some of the connections. There are several, so that goroutines rarely wait for the same lock.
 type socketMap struct {
 	mu    sync.RWMutex // guards conns
 	conns map[uint64]*socket
 }
 
-func (g *Gateway) shard(id uint64) *socketMap { return &g.shards[id%uint64(len(g.shards))] }
-
-// find returns a connection by its ID, or nil. The cache near makes the usual case fast: no lock and no map.
-func (g *Gateway) find(id uint64) *socket {
-	near := &g.near[id%uint64(len(g.near))]
-	if l := near.Load(); l != nil && l.id == id {
-		return l
-	}
-
-	s := g.shard(id)
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-
-	l := s.conns[id]
-	if l != nil {
-		near.Store(l)
-	}
-	return l
+func (g *Gateway) socketMapFor(connID uint64) *socketMap {
+	return &g.shards[connID%uint64(len(g.shards))]
 }
 
-// forget removes a connection, so that find does not return it any more.
-func (g *Gateway) forget(l *socket) {
-	id := l.id
-	s := g.shard(id)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.conns, id)
-	g.near[id%uint64(len(g.near))].CompareAndSwap(l, nil)
+// findSocket returns a connection by its ID, or nil. socketCache makes the usual case fast: no lock and no map.
+func (g *Gateway) findSocket(connID uint64) *socket {
+	cached := &g.socketCache[connID%uint64(len(g.socketCache))]
+	if sock := cached.Load(); sock != nil && sock.id == connID {
+		return sock
+	}
+
+	m := g.socketMapFor(connID)
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+
+	sock := m.conns[connID]
+	if sock != nil {
+		cached.Store(sock)
+	}
+	return sock
+}
+
+// removeSocket removes a connection, so that findSocket does not return it any more.
+func (g *Gateway) removeSocket(sock *socket) {
+	id := sock.id
+	m := g.socketMapFor(id)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.conns, id)
+	g.socketCache[id%uint64(len(g.socketCache))].CompareAndSwap(sock, nil)
 }
 
 // list returns the connections of this shard. The caller can then work on them without holding the lock.
-func (s *socketMap) list() []*socket {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return slices.Collect(maps.Values(s.conns))
+func (m *socketMap) list() []*socket {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return slices.Collect(maps.Values(m.conns))
 }
 
 // busySockets are the connections with open calls. Only these are checked regularly: of 100,000 players, most are silent at any moment.
@@ -61,23 +63,23 @@ type busySockets struct {
 	all map[*socket]struct{}
 }
 
-// add notes that a socket has open calls. The caller holds the socket's mutex.
-func (b *busySockets) add(l *socket) {
-	if l.isBusy {
+// add records that a socket has open calls. The caller holds the socket's mutex.
+func (b *busySockets) add(sock *socket) {
+	if sock.isBusy {
 		return
 	}
-	l.isBusy = true
+	sock.isBusy = true
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.all[l] = struct{}{}
+	b.all[sock] = struct{}{}
 }
 
-// remove notes that a socket has no open call any more. The caller holds the socket's mutex.
-func (b *busySockets) remove(l *socket) {
-	l.isBusy = false
+// remove records that a socket has no open call any more. The caller holds the socket's mutex.
+func (b *busySockets) remove(sock *socket) {
+	sock.isBusy = false
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	delete(b.all, l)
+	delete(b.all, sock)
 }
 
 func (b *busySockets) list() []*socket {
@@ -86,11 +88,11 @@ func (b *busySockets) list() []*socket {
 	return slices.Collect(maps.Keys(b.all))
 }
 
-// all yields every socket. It holds no lock meanwhile.
-func (g *Gateway) all(yield func(*socket) bool) {
+// allSockets yields every socket. It holds no lock meanwhile.
+func (g *Gateway) allSockets(yield func(*socket) bool) {
 	for i := range g.shards {
-		for _, l := range g.shards[i].list() {
-			if !yield(l) {
+		for _, sock := range g.shards[i].list() {
+			if !yield(sock) {
 				return
 			}
 		}
@@ -99,8 +101,8 @@ func (g *Gateway) all(yield func(*socket) bool) {
 
 // Conn returns the connection with this ID, or nil if it has ended.
 func (g *Gateway) Conn(id uint64) Conn {
-	if l := g.find(id); l != nil {
-		return l.conn
+	if sock := g.findSocket(id); sock != nil {
+		return sock.conn
 	}
 	return nil
 }
@@ -110,8 +112,8 @@ func (g *Gateway) Conn(id uint64) Conn {
 func (g *Gateway) SendAll(ctx context.Context, frames []byte) {
 	sent := 0
 	began := time.Now()
-	for l := range g.all {
-		l.conn.Send(frames)
+	for sock := range g.allSockets {
+		sock.conn.Send(frames)
 		sent++
 		if sent%250 == 0 {
 			if !wait.Sleep(ctx, min(4*time.Since(began), time.Second)) {
@@ -122,14 +124,14 @@ func (g *Gateway) SendAll(ctx context.Context, frames []byte) {
 	}
 }
 
-// SendAway closes all connections with GOAWAY. The clients come back after first milliseconds, spread over another 1.5 s.
-func (g *Gateway) SendAway(code protocol.Code, reason string, first int64) {
-	for l := range g.all {
-		l.conn.Goaway(code, reason, first+rand.Int64N(1500))
-		l.mu.Lock()
+// GoawayAll closes all connections with GOAWAY. The clients come back after minRetryMS, spread over another 1.5 s.
+func (g *Gateway) GoawayAll(code protocol.Code, reason string, minRetryMS int64) {
+	for sock := range g.allSockets {
+		sock.conn.Goaway(code, reason, minRetryMS+rand.Int64N(1500))
+		sock.mu.Lock()
 		// the client sends them again
-		l.hello = nil
-		l.calls = openCalls{}
-		l.mu.Unlock()
+		sock.hello = nil
+		sock.calls = openCalls{}
+		sock.mu.Unlock()
 	}
 }

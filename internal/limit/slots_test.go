@@ -16,12 +16,12 @@ type conn struct {
 func (c *conn) RemoteAddr() net.Addr { a, _ := net.ResolveTCPAddr("tcp", c.from); return a }
 func (c *conn) Close() error         { c.closed = true; return nil }
 
-func take(p *Slots, count int, from string) (conns []*conn, places []*Slot) {
+func take(p *Slots, count int, from string) (conns []*conn, slots []*Slot) {
 	for i := range count {
 		c := &conn{from: net.JoinHostPort(from, fmt.Sprint(1000+i))}
-		conns, places = append(conns, c), append(places, p.Take(c))
+		conns, slots = append(conns, c), append(slots, p.Take(c))
 	}
-	return conns, places
+	return conns, slots
 }
 
 func open(conns []*conn) (n int) {
@@ -33,7 +33,7 @@ func open(conns []*conn) (n int) {
 	return n
 }
 
-// A crowd displaces itself: first up to its address' share, then the address with the most makes room. Nobody is refused.
+// A flood evicts its own connections: first up to its address' share, then the address with the most makes room. Nobody is refused.
 func TestCrowd(t *testing.T) {
 	p := NewSlots(10, 6)
 	honest, _ := take(p, 2, "10.0.0.1")
@@ -42,11 +42,11 @@ func TestCrowd(t *testing.T) {
 		t.Fatalf("%d honest and %d of the crowd are open", open(honest), open(crowd))
 	}
 	late, _ := take(p, 3, "10.0.0.3")
-	if open(honest) != 2 || open(crowd) != 5 || open(late) != 3 || p.Open() != 10 {
+	if open(honest) != 2 || open(crowd) != 5 || open(late) != 3 || p.InUse() != 10 {
 		t.Fatalf("%d honest, %d late and %d of the crowd are open", open(honest), open(late), open(crowd))
 	}
-	if p.Evicted() != 995 {
-		t.Errorf("%d were closed", p.Evicted())
+	if p.EvictedCount() != 995 {
+		t.Errorf("%d were closed", p.EvictedCount())
 	}
 }
 
@@ -64,27 +64,27 @@ func TestIPv6(t *testing.T) {
 	}
 }
 
-// Connections that are kept stay; when there are only such, the new one has to go.
+// Connections that are protected stay; when there are only such, the new one has to go.
 func TestKeep(t *testing.T) {
 	p := NewSlots(3, 3)
-	conns, places := take(p, 3, "10.0.0.1")
-	for _, n := range places {
-		n.Keep(true)
+	conns, slots := take(p, 3, "10.0.0.1")
+	for _, n := range slots {
+		n.SetProtected(true)
 	}
 	late, evicted := take(p, 1, "10.0.0.2")
-	if open(conns) != 3 || !late[0].closed || !evicted[0].Evicted() {
+	if open(conns) != 3 || !late[0].closed || !evicted[0].WasEvicted() {
 		t.Fatalf("%d kept connections are open, the new one is closed: %v", open(conns), late[0].closed)
 	}
-	places[1].Keep(false)
+	slots[1].SetProtected(false)
 	late, _ = take(p, 1, "10.0.0.2")
 	if !conns[1].closed || late[0].closed {
 		t.Error("the one that is not kept any more did not make room")
 	}
-	for _, n := range places {
+	for _, n := range slots {
 		n.Release()
 		n.Release()
 	}
-	if p.Open() != 1 {
-		t.Errorf("%d places are taken", p.Open())
+	if p.InUse() != 1 {
+		t.Errorf("%d places are taken", p.InUse())
 	}
 }

@@ -13,31 +13,31 @@ import (
 )
 
 const (
-	acceptPauseMin = 5 * time.Millisecond
-	acceptPauseMax = time.Second
-	acceptParts    = 100 // AcceptRate is a number per second; at most a hundredth of it may come at the same moment
-	acceptInARow   = 8   // after so many connections in a row, other goroutines get their turn
+	acceptPauseMin     = 5 * time.Millisecond
+	acceptPauseMax     = time.Second
+	acceptBurstDivisor = 100 // AcceptRate is a number per second; at most a hundredth of it may come at the same moment
+	acceptsPerYield    = 8   // after so many connections in a row, other goroutines get their turn
 )
 
-// accept takes new connections until the port is closed. When it fails, for example because no file descriptor is free, it waits up to a
-// second and tries again.
-func (s *Server) accept(ctx context.Context) error {
-	var share share
+// acceptLoop takes new connections until the port is closed. When it fails, for example because no file descriptor is free, it waits up to
+// a second and tries again.
+func (s *Server) acceptLoop(ctx context.Context) error {
+	var yielder fairYielder
 	pause := time.Duration(0)
-	row := 0
+	accepted := 0
 	for {
 		a, err := s.port.accept()
 		switch {
 		case err == nil:
 			pause = 0
-			if err := s.pace.Wait(ctx); err != nil {
+			if err := s.acceptLimiter.Wait(ctx); err != nil {
 				a.close()
 				return nil
 			}
-			s.admit(a)
-			row++
-			if row%acceptInARow == 0 {
-				share.yield()
+			s.admitSocket(a)
+			accepted++
+			if accepted%acceptsPerYield == 0 {
+				yielder.maybeYield()
 			}
 			continue
 		case errors.Is(err, net.ErrClosed):
@@ -56,115 +56,118 @@ func (s *Server) accept(ctx context.Context) error {
 	}
 }
 
-// awaitLoop keeps accept from running ahead of the loops. It waits for each in turn. Otherwise, on a busy node, the HELLOs of a crowd
-// would wait for longer than HelloTimeout. Each client would try again, and no login would succeed any more.
-func (s *Server) awaitLoop(turn uint64) {
+// waitForLoopBacklog keeps acceptLoop from running ahead of the loops. It waits for each in turn. Otherwise, on a busy node, the HELLOs of
+// a burst of clients would wait for longer than HelloTimeout. Each client would try again, and no login would succeed any more.
+func (s *Server) waitForLoopBacklog(sequence uint64) {
 	if len(s.loops) > 0 {
-		s.loops[turn%uint64(len(s.loops))].awaitOthers()
+		s.loops[sequence%uint64(len(s.loops))].waitForLowPriorityBacklog()
 	}
 }
 
-// share lets a goroutine yield often, and still get its share of a busy node. Others run for 10 ms at a time. A loop that yielded to them
-// after each 32 sockets would read a crowd's answers seconds late, and clients without a PONG would take the node for dead. So after a long
-// yield it makes none for several times as long, and the runtime preempts it like the others.
-type share struct{ until time.Duration } // it does not yield before this time since started
+// fairYielder lets a goroutine yield often, and still get its share of a busy node. Others run for 10 ms at a time. A loop that yielded to
+// them after each 32 sockets would read a crowd's answers seconds late, and clients without a PONG would take the node for dead. So after a
+// long yield it makes none for several times as long, and the runtime preempts it like the others.
+type fairYielder struct{ skipUntil time.Duration } // it does not yield before this time since started
 
-var started = time.Now()
+var processStart = time.Now()
 
-const longYield, maxShare = 2 * time.Millisecond, time.Second
+const (
+	longYield    = 2 * time.Millisecond
+	maxYieldSkip = time.Second
+)
 
-func (s *share) yield() {
-	before := time.Since(started)
-	if before < s.until {
+func (y *fairYielder) maybeYield() {
+	before := time.Since(processStart)
+	if before < y.skipUntil {
 		return
 	}
 	runtime.Gosched()
-	if now := time.Since(started); now-before > longYield {
-		s.until = now + min(8*(now-before), maxShare)
+	if now := time.Since(processStart); now-before > longYield {
+		y.skipUntil = now + min(8*(now-before), maxYieldSkip)
 	}
 }
 
-// admit checks the limits for a new socket and starts its connection.
-func (s *Server) admit(a arrival) {
+// admitSocket checks the limits for a new socket and starts its connection.
+func (s *Server) admitSocket(a acceptedSocket) {
 	if s.Count() >= s.opt.MaxConns {
-		s.turnAway(a, refuseFull)
+		s.refuseSocket(a, refuseFull)
 		return
 	}
 
-	// a load balancer's address says nothing: the gate counts the client's address, which comes in the PROXY header
-	proxied := s.balancer(a.remote.Addr())
-	if !proxied {
-		if why, ok := s.gate.enter(a.remote.Addr(), s.clock.now()); !ok {
-			s.turnAway(a, why)
+	// a load balancer's address says nothing: the limiter counts the client's address, which comes in the PROXY header
+	isProxied := s.isProxyAddr(a.remote.Addr())
+	if !isProxied {
+		if reason, ok := s.connLimiter.tryAddConn(a.remote.Addr(), s.clock.now()); !ok {
+			s.refuseSocket(a, reason)
 			return
 		}
 	}
 
-	if err := s.begin(a, proxied); err != nil {
+	if err := s.startConn(a, isProxied); err != nil {
 		s.log.Error("cannot serve a connection", "addr", a.remote.String(), "err", err)
-		if !proxied {
-			s.gate.leave(a.remote.Addr())
+		if !isProxied {
+			s.connLimiter.removeConn(a.remote.Addr())
 		}
 		a.close()
 	}
 }
 
-// begin starts a connection. behind means that it comes from a load balancer. After an error the caller closes the socket.
-func (s *Server) begin(a arrival, behind bool) error {
-	c := &Conn{id: ids.Add(1), srv: s, remote: compact(a.remote)}
-	if behind {
+// startConn starts a connection. isProxied means that it comes from a load balancer. After an error the caller closes the socket.
+func (s *Server) startConn(a acceptedSocket, isProxied bool) error {
+	c := &Conn{id: lastConnID.Add(1), srv: s, remote: newCompactAddr(a.remote)}
+	if isProxied {
 		c.proxy = proxyAwaited
 	}
 
-	serve, err := s.equip(c, a)
+	serve, err := s.attachTransport(c, a)
 	if err != nil {
 		return err
 	}
 
 	now := s.clock.now()
-	c.heard.Store(now)
-	c.opened = now
+	c.lastFrameAt.Store(now)
+	c.acceptedAt = now
 	s.mu.Lock()
 	s.all.add(c)
-	s.early.add(c)
+	s.preHello.add(c)
 	s.open.Add(1)
 
 	var oldest *Conn
-	if s.early.count > s.opt.MaxEarly {
-		oldest = s.early.head
-		s.early.remove(oldest)
-		s.metrics.early.Dec()
+	if s.preHello.count > s.opt.MaxPreHello {
+		oldest = s.preHello.head
+		s.preHello.remove(oldest)
+		s.metrics.preHello.Dec()
 	}
 	s.mu.Unlock()
 
 	s.metrics.accepted.Inc()
 	s.metrics.conns.Inc()
-	s.metrics.early.Inc()
+	s.metrics.preHello.Inc()
 	if oldest != nil {
-		oldest.finishWith(ending{reason: ReasonCrowded})
+		oldest.requestClose(closeInfo{reason: ReasonCrowded})
 	}
 
-	s.clock.put(c, now+int64(s.opt.HelloTimeout))
+	s.clock.scheduleCheck(c, now+int64(s.opt.HelloTimeout))
 	serve()
-	if c.id%acceptInARow == 0 {
-		s.awaitLoop(c.id / acceptInARow)
+	if c.id%acceptsPerYield == 0 {
+		s.waitForLoopBacklog(c.id / acceptsPerYield)
 	}
 	return nil
 }
 
-// leaveEarly removes c from the list of connections that have not said HELLO: it has now, or it has ended.
-func (s *Server) leaveEarly(c *Conn) {
+// removeFromPreHelloList removes c from the list of connections that have not said HELLO: it has now, or it has ended.
+func (s *Server) removeFromPreHelloList(c *Conn) {
 	s.mu.Lock()
-	if s.early.has(c) {
-		s.early.remove(c)
-		s.metrics.early.Dec()
+	if s.preHello.contains(c) {
+		s.preHello.remove(c)
+		s.metrics.preHello.Dec()
 	}
 	s.mu.Unlock()
 }
 
-// leave removes a closed connection from the lists and counters.
-func (s *Server) leave(c *Conn) {
-	s.gate.leave(c.RemoteAddr().Addr())
+// unregisterConn removes a closed connection from the lists and counters.
+func (s *Server) unregisterConn(c *Conn) {
+	s.connLimiter.removeConn(c.RemoteAddr().Addr())
 	s.metrics.conns.Dec()
 	s.mu.Lock()
 	s.all.remove(c)
@@ -172,19 +175,19 @@ func (s *Server) leave(c *Conn) {
 	s.open.Done()
 }
 
-func (s *Server) turnAway(a arrival, why refusal) {
-	s.refused(a.remote.Addr(), why)
+func (s *Server) refuseSocket(a acceptedSocket, reason refusalReason) {
+	s.reportRefusal(a.remote.Addr(), reason)
 	a.close()
 }
 
-// refused counts and logs a connection that a limit has turned away. The client only sees a closed socket, so the log must name the
+// reportRefusal counts and logs a connection that a limit has turned away. The client only sees a closed socket, so the log must name the
 // setting.
-func (s *Server) refused(from netip.Addr, why refusal) {
-	s.noteRefusal(why, refusalAdvice[why])
-	limits := [refusals]int{refuseFull: s.opt.MaxConns, refuseAddr: s.opt.PerAddrConns, refuseAddrRate: s.opt.PerAddrRate,
+func (s *Server) reportRefusal(from netip.Addr, reason refusalReason) {
+	s.recordRefusal(reason, refusalAdvice[reason])
+	limits := [numRefusalReasons]int{refuseFull: s.opt.MaxConns, refuseAddr: s.opt.PerAddrConns, refuseAddrRate: s.opt.PerAddrRate,
 		refuseGuest: s.opt.GuestRate}
-	s.rare.Warn("refused "+why.String(), "connections of players are refused: "+refusalAdvice[why],
-		"reason", why.String(), "limit", limits[why], "addr", from.String())
+	s.rareLog.Warn("refused "+reason.String(), "connections of players are refused: "+refusalAdvice[reason],
+		"reason", reason.String(), "limit", limits[reason], "addr", from.String())
 }
 
 // lastRefusal is what Limits reports of a refusal, and until when on the clock.
@@ -193,7 +196,7 @@ type lastRefusal struct {
 	until  int64
 }
 
-func (s *Server) noteRefusal(why refusal, advice string) {
-	s.metrics.refused[why].Inc()
-	s.lastRefusals[why].Store(&lastRefusal{advice: advice, until: s.clock.now() + refusalShown})
+func (s *Server) recordRefusal(reason refusalReason, advice string) {
+	s.metrics.refused[reason].Inc()
+	s.lastRefusals[reason].Store(&lastRefusal{advice: advice, until: s.clock.now() + refusalAdviceTTL})
 }

@@ -79,15 +79,15 @@ func BenchmarkInput(b *testing.B) {
 		b.Fatal(err)
 	}
 	c := &Conn{srv: s, transport: &sinkhole{}}
-	c.input(helloFrame("ann"))
+	c.dispatchInputByDialect(helloFrame("ann"))
 	var in []byte
 	for i := range uint64(16) {
 		in = append(in, call(1000+i, strings.Repeat("x", 64))...)
 	}
 	b.ReportAllocs()
 	for i := 0; i < b.N; i += 16 {
-		if !c.input(in) {
-			b.Fatal(c.end)
+		if !c.dispatchInputByDialect(in) {
+			b.Fatal(c.closeInfo)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func BenchmarkPush(b *testing.B) {
 		"latest": {{End: len(f), Class: part.ClassLatest, Topic: "chat:x", Key: "count"}}} {
 		b.Run(name, func(b *testing.B) {
 			c := &Conn{srv: s, transport: &sinkhole{}}
-			c.input(helloFrame("ann"))
+			c.dispatchInputByDialect(helloFrame("ann"))
 			b.ReportAllocs()
 			for b.Loop() {
 				c.Push(f, marks)

@@ -245,11 +245,11 @@ func TestHeldBeforeWelcome(t *testing.T) {
 func TestTooMuchHeld(t *testing.T) {
 	h := newEcho()
 	h.mute = func(*Conn) bool { return true }
-	s := start(t, h, func(o *Options) { o.OutboxBytes = 1000 })
+	s := start(t, h, func(o *Options) { o.SendQueueBytes = 1000 })
 	p := dial(t, s)
 	p.send(helloFrame("ann"))
 	c := h.only(t)
-	c.Send(make([]byte, heldOutboxes*1000-100))
+	c.Send(make([]byte, backlogFactor*1000-100))
 	c.Send(make([]byte, 101))
 	p.expectGoaway(protocol.CodeSlowConsumer)
 	if r := h.reason(t); r != ReasonSlowConsumer {

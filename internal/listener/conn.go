@@ -27,12 +27,12 @@ const (
 type phase uint32
 
 const (
-	phaseHello  phase = iota // HELLO is not complete yet
-	phaseLogin               // the handler has HELLO; WELCOME has not been sent
-	phaseLive                // WELCOME has been sent
-	phaseHTTP                // instead of the two above: the HTTP server has a request that starts no WebSocket
-	phaseEnding              // the connection ends: input is ignored, and no output is accepted
-	phaseClosed              // the socket is closed
+	phaseHello   phase = iota // HELLO is not complete yet
+	phaseLogin                // the handler has HELLO; WELCOME has not been sent
+	phaseLive                 // WELCOME has been sent
+	phaseHTTP                 // instead of the two above: the HTTP server has a request that starts no WebSocket
+	phaseClosing              // the connection ends: input is ignored, and no output is accepted
+	phaseClosed               // the socket is closed
 )
 
 // Conn is one player's connection. Its methods are safe for concurrent use and never block. A node has very many of them, so everything
@@ -41,48 +41,48 @@ type Conn struct {
 	// The fields that every message needs come first, in two cache lines.
 
 	srv       *Server
-	mu        sync.Mutex // guards writing, and transport, tls, words, out, end
+	mu        sync.Mutex // guards writing, and transport, tls, words, sendQueue, closeInfo
 	transport transport  // never changes
 	tls       *tlsLayer  // nil without TLS, or before its first byte
 	id        uint64     // never changes
 	phase     atomic.Uint32
-	blocked   atomic.Bool // bytes wait in the outbox; set with mu held
+	blocked   atomic.Bool // bytes wait in the send queue; set with mu held
 
-	// The fields down to begun belong to the owner, the goroutine that reads this connection.
-	stage   stage
-	talk    dialect // does not change after Handler.Hello
-	handed  bool    // HELLO has come; the handler has it, unless it is held
-	leaving bool    // the client said BYE: reading has stopped, but earlier calls have no answer yet
-	saidBye bool    // the handler knows of BYE and will close the connection
-	proxy   proxied // whether the connection came through a load balancer; does not change after its first bytes were read
-	strain  uint16  // how many useless frames the last read had: dropped, refused, or free of charge; see strainMax
-	wire
-	attached any    // nil, a *heldLogin or an *exchange
-	begun    []byte // the beginning of a frame whose rest has not come yet
+	// The fields down to partial belong to the owner, the goroutine that reads this connection.
+	stage         closeStage
+	dialect       dialect    // does not change after Handler.Hello
+	hasHello      bool       // HELLO has come; the handler has it, unless the login is deferred
+	gotBye        bool       // the client said BYE: reading has stopped, but earlier calls have no answer yet
+	isByeReported bool       // the handler knows of BYE and will close the connection
+	proxy         proxyState // whether the connection came through a load balancer; does not change after its first bytes were read
+	wastedFrames  uint16     // how many wasted frames the last read had: dropped, refused, or free of charge; see maxWastedFrames
+	pollState
+	attachment any    // nil, a *pendingLogin or an *httpExchange
+	partial    []byte // the beginning of a frame whose rest has not come yet
 
-	heard  atomic.Int64 // when the last complete frame came
-	opened int64        // never changes
+	lastFrameAt atomic.Int64 // when the last complete frame came
+	acceptedAt  int64        // never changes
 
-	bucket bucket
-	debt   atomic.Int64 // allowance that the player's earlier connections used; the owner adds it to bucket
+	bucket   tokenBucket
+	rateDebt atomic.Int64 // allowance that the player's earlier connections used; the owner adds it to bucket
 
-	pinged uint32      // used by the clock alone: the low half of heard at the time of the last PING
-	remote compactAddr // does not change after the first bytes were read
-	tick   uint16      // slot in the clock's wheel; guarded by clock.mu, like due
-	due    int64
+	pingedFor uint32      // used by the clock alone: the low half of lastFrameAt at the time of the last PING
+	remote    compactAddr // does not change after the first bytes were read
+	wheelSlot uint16      // slot in the clock's wheel; guarded by timerWheel.mu, like checkAt
+	checkAt   int64
 
 	// Written by the owner, read by the clock.
-	partSince atomic.Int64 // when the first part of the frame in begun came; 0: begun is empty
-	endBy     atomic.Int64 // until when the owner waits, for the client at the end or before it reads on; 0: it does not wait
+	partialSince atomic.Int64 // when the first bytes of the frame in partial came; 0: partial is empty
+	waitDeadline atomic.Int64 // until when the owner waits, for the client at the end or before it reads on; 0: it does not wait
 
-	links [memberships]links // for each list that the connection is in; guarded by the owner of that list
+	links [numListKinds]links // for each list that the connection is in; guarded by the owner of that list
 
 	player, role string // written by the owner before Handler.Hello, unchanged after it
 
-	words *wordState // nil in other dialects
-	web   *webSocket // nil unless this is a WebSocket; written by the owner with mu held
-	out   *outbox    // nil when nothing waits
-	end   *ending    // nil until the connection ends
+	words     *wordState // nil in other dialects
+	web       *webSocket // nil unless this is a WebSocket; written by the owner with mu held
+	sendQueue *sendQueue // nil when nothing waits
+	closeInfo *closeInfo // nil until the connection ends
 }
 
 // compactAddr is a netip.AddrPort without a zone. It needs only 18 bytes.
@@ -91,7 +91,7 @@ type compactAddr struct {
 	port [2]byte
 }
 
-func compact(a netip.AddrPort) compactAddr {
+func newCompactAddr(a netip.AddrPort) compactAddr {
 	return compactAddr{a.Addr().As16(), [2]byte{byte(a.Port() >> 8), byte(a.Port())}}
 }
 
@@ -106,7 +106,7 @@ func (c *Conn) Role() string { return c.role }
 
 // Text reports whether the client speaks a text dialect: JSON or words.
 func (c *Conn) Text() bool {
-	return c.talk == dialectJSON || c.talk == dialectWebJSON || c.talk == dialectWords
+	return c.dialect == dialectJSON || c.dialect == dialectWebJSON || c.dialect == dialectWords
 }
 
 // RemoteAddr returns the client's address. Behind a load balancer it is the one in the PROXY header or in X-Forwarded-For.
@@ -116,21 +116,21 @@ func (c *Conn) RemoteAddr() netip.AddrPort {
 }
 
 // Age returns the time since the connection was accepted.
-func (c *Conn) Age() time.Duration { return time.Duration(c.srv.clock.now() - c.opened) }
+func (c *Conn) Age() time.Duration { return time.Duration(c.srv.clock.now() - c.acceptedAt) }
 
-// heldOutboxes says how much may wait for WELCOME, or in all lanes together, as a multiple of OutboxBytes. When a client resumes, all its
-// topics replay what it missed. If that did not fit, every new attempt to resume would fail too.
-const heldOutboxes = 3
+// backlogFactor says how much may wait for WELCOME, or in all topic queues together, as a multiple of SendQueueBytes. When a client
+// resumes, all its topics replay what it missed. If that did not fit, every new attempt to resume would fail too.
+const backlogFactor = 3
 
 // Send sends complete binary frames. It copies what it cannot write at once, so the caller may reuse frames. Frames sent before WELCOME
-// wait and follow it. If more than OutboxBytes wait for the client, the connection is closed (slow_consumer). If the connection has
+// wait and follow it. If more than SendQueueBytes wait for the client, the connection is closed (slow_consumer). If the connection has
 // ended, the frames are dropped.
 func (c *Conn) Send(frames []byte) { c.Push(frames, nil) }
 
 // Push is Send for frames of which some are marked. marks must be in the order of the frames. Marks matter only while bytes wait for the
 // client:
 //   - part.ClassLatest: a newer push of the same topic and key replaces the one that waits. It goes to the end of the queue.
-//   - part.ClassDroppable: these pushes are dropped when more than half of OutboxBytes would wait.
+//   - part.ClassDroppable: these pushes are dropped when more than half of SendQueueBytes would wait.
 //
 // Bytes that are already on their way cannot be replaced or dropped. These are the rest of an earlier Send or Push, and up to 8 KiB
 // after it. A mark of part.ClassKept only names the topic of an answer, see Interleave.
@@ -140,35 +140,35 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 	switch phase(c.phase.Load()) {
 	case phaseLive:
 		switch blocked := c.blocked.Load(); {
-		case !blocked && c.talk == dialectBinary && c.tls == nil: // keeps the stack short, see polled.read
+		case !blocked && c.dialect == dialectBinary && c.tls == nil: // keeps the stack short, see epollTransport.read
 			c.writeRaw(frames)
 		case blocked:
 			c.enqueueFrames(frames, marks)
 		default:
-			c.put(frames)
+			c.translateAndWrite(frames)
 		}
 
 	case phaseHello, phaseLogin:
-		if c.out == nil {
-			c.out = &outbox{}
+		if c.sendQueue == nil {
+			c.sendQueue = &sendQueue{}
 		}
-		if len(c.out.held)+len(frames) > heldOutboxes*c.srv.opt.OutboxBytes {
-			c.endLocked(refusing(protocol.CodeSlowConsumer, "too much waited for WELCOME"))
+		if len(c.sendQueue.beforeWelcome)+len(frames) > backlogFactor*c.srv.opt.SendQueueBytes {
+			c.requestCloseLocked(newGoawayClose(protocol.CodeSlowConsumer, "too much waited for WELCOME"))
 			return
 		}
-		c.out.held = append(c.out.held, frames...)
-	case phaseHTTP, phaseEnding, phaseClosed:
+		c.sendQueue.beforeWelcome = append(c.sendQueue.beforeWelcome, frames...)
+	case phaseHTTP, phaseClosing, phaseClosed:
 	}
 }
 
 // Interleave keeps one topic from delaying another when the client reads slowly. From now on the kernel takes only a few unsent bytes.
-// The rest waits in the outbox, where the topics take turns. Frames without a topic go first. Word mode stays in order.
+// The rest waits in the send queue, where the topics take turns. Frames without a topic go first. Word mode stays in order.
 func (c *Conn) Interleave() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.ending() && c.talk != dialectWords {
+	if !c.isClosing() && c.dialect != dialectWords {
 		c.isInterleaved = true
-		c.transport.limitUnsent()
+		c.transport.limitUnsentBytes()
 	}
 }
 
@@ -187,17 +187,17 @@ func (c *Conn) Welcome(frame []byte) {
 
 	c.phase.Store(uint32(phaseLive))
 	owner := c.srv.opt.Owner(c.player)
-	b := protocol.AppendWelcomeAddrs(make([]byte, 0, 2*len(frame)), frame, c.others(), c.address(owner))
-	if o := c.out; o != nil {
-		b = append(b, o.held...)
-		o.held = nil
+	b := protocol.AppendWelcomeAddrs(make([]byte, 0, 2*len(frame)), frame, c.sampleOtherNodeAddrs(), c.formatAddrForClient(owner))
+	if o := c.sendQueue; o != nil {
+		b = append(b, o.beforeWelcome...)
+		o.beforeWelcome = nil
 		if !c.blocked.Load() {
-			c.out = nil
+			c.sendQueue = nil
 		}
 	}
 
-	c.put(b)
-	c.srv.clock.put(c, c.heard.Load()+min(int64(c.srv.opt.Heartbeat), int64(c.srv.opt.FrameTimeout)))
+	c.translateAndWrite(b)
+	c.srv.clock.scheduleCheck(c, c.lastFrameAt.Load()+min(int64(c.srv.opt.Heartbeat), int64(c.srv.opt.FrameTimeout)))
 }
 
 // HungUp reports whether the client has closed the connection, even if earlier input of the client has not been read yet. A client in
@@ -205,11 +205,11 @@ func (c *Conn) Welcome(frame []byte) {
 func (c *Conn) HungUp() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ending() {
+	if c.isClosing() {
 		return true
 	}
-	view := c.transport.inspect()
-	return view.isGone || view.hasEnded && c.words == nil
+	view := c.transport.queryTCPState()
+	return view.isGone || view.hasPeerClosed && c.words == nil
 }
 
 // Silence returns how long ago the client's last bytes reached this machine. After a pause of the process, that is long before they were
@@ -217,18 +217,18 @@ func (c *Conn) HungUp() bool {
 func (c *Conn) Silence() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ending() {
+	if c.isClosing() {
 		return 0
 	}
-	return c.transport.inspect().silence
+	return c.transport.queryTCPState().silence
 }
 
-// Goaway ends the connection. The outbox and then a GOAWAY are written, for at most WriteTimeout. The client gets a moment to read them,
-// then the socket closes. retryMS is after how many milliseconds the client may come back, -1 for never. Only the first call that ends
-// the connection counts.
+// Goaway ends the connection. The send queue and then a GOAWAY are written, for at most WriteTimeout. The client gets a moment to read
+// them, then the socket closes. retryMS is after how many milliseconds the client may come back, -1 for never. Only the first call that
+// ends the connection counts.
 func (c *Conn) Goaway(code protocol.Code, reason string, retryMS int64) {
-	c.finishWith(ending{reason: reasonOf(code), code: code, text: reason, retryMS: retryMS})
+	c.requestClose(closeInfo{reason: reasonOf(code), code: code, text: reason, retryMS: retryMS})
 }
 
-// Close ends the connection without a GOAWAY. The outbox is still written, for at most WriteTimeout.
-func (c *Conn) Close() { c.finishWith(ending{reason: ReasonClosed}) }
+// Close ends the connection without a GOAWAY. The send queue is still written, for at most WriteTimeout.
+func (c *Conn) Close() { c.requestClose(closeInfo{reason: ReasonClosed}) }

@@ -17,8 +17,9 @@ import (
 // ones. So an idle connection needs no memory for a window, and a message for a whole room is compressed only once.
 
 const (
-	deflateMin    = 1 << 10 // shorter messages, in bytes, are sent as they are: compressing costs more than it saves
-	inflateStrain = 512     // so many inflated bytes count as one useless frame, see strainMax: a hostile message grows a thousandfold
+	deflateMin = 1 << 10 // shorter messages, in bytes, are sent as they are: compressing costs more than it saves
+	// so many inflated bytes count as one wasted frame, see maxWastedFrames: a hostile message grows a thousandfold
+	inflatedBytesPerWastedFrame = 512
 )
 
 var (
@@ -41,54 +42,57 @@ func inflate(dst, b []byte, limit int) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// negotiate accepts an offer to compress. window is the farthest that the server's messages may refer back, in bytes; 0: the offer is
-// declined.
-func negotiate(offer httphead.Option) (answer httphead.Option, window int) {
-	var wish wsflate.Parameters
-	if string(offer.Name) != wsflate.ExtensionName || wish.Parse(offer) != nil {
+// negotiateDeflate accepts an offer to compress. window is the farthest that the server's messages may refer back, in bytes; 0: the offer
+// is declined.
+func negotiateDeflate(offer httphead.Option) (answer httphead.Option, window int) {
+	var offered wsflate.Parameters
+	if string(offer.Name) != wsflate.ExtensionName || offered.Parse(offer) != nil {
 		return answer, 0
 	}
-	agreed := wsflate.Parameters{ServerNoContextTakeover: true, ClientNoContextTakeover: true, ServerMaxWindowBits: wish.ServerMaxWindowBits}
-	if bits := wish.ServerMaxWindowBits; bits.Defined() && bits.Bytes() < wsflate.MaxLZ77WindowSize {
+	agreed := wsflate.Parameters{ServerNoContextTakeover: true, ClientNoContextTakeover: true,
+		ServerMaxWindowBits: offered.ServerMaxWindowBits}
+	if bits := offered.ServerMaxWindowBits; bits.Defined() && bits.Bytes() < wsflate.MaxLZ77WindowSize {
 		return agreed.Option(), bits.Bytes()
 	}
-	return agreed.Option(), wholeMessage
+	return agreed.Option(), unlimitedWindow
 }
 
-// wholeMessage is the window of a client that sets no limit.
-const wholeMessage = math.MaxInt32
+// unlimitedWindow is the window of a client that sets no limit.
+const unlimitedWindow = math.MaxInt32
 
-// packedMessage remembers the last compressed message: a push to a room goes to many clients, one after the other.
-type packedMessage struct{ last atomic.Pointer[packing] }
-
-type packing struct {
-	plain, packed []byte
-	window        int
+// deflateCache remembers the last compressed message: a push to a room goes to many clients, one after the other.
+type deflateCache struct {
+	last atomic.Pointer[deflatedMessage]
 }
 
-// deflate compresses b. The result is shared with later callers. It is empty if b does not become shorter.
+type deflatedMessage struct {
+	plain, compressed []byte
+	window            int
+}
+
+// compress deflates message. The result is shared with later callers. It is empty if the message does not become shorter.
 //
 // The window of compress/flate cannot be set. So each piece of the window's size is compressed by itself, and refers to nothing before it.
-func (p *packedMessage) deflate(b []byte, window int) []byte {
-	if l := p.last.Load(); l != nil && l.window == window && bytes.Equal(l.plain, b) {
-		return l.packed
+func (c *deflateCache) compress(message []byte, windowBytes int) []byte {
+	if l := c.last.Load(); l != nil && l.window == windowBytes && bytes.Equal(l.plain, message) {
+		return l.compressed
 	}
 
 	w := deflaters.Get().(*flate.Writer)
 	defer deflaters.Put(w)
 
 	var out bytes.Buffer
-	for piece := range slices.Chunk(b, window) {
+	for piece := range slices.Chunk(message, windowBytes) {
 		w.Reset(&out)
 		_, _ = w.Write(piece) // a bytes.Buffer does not fail
 		_ = w.Flush()
 	}
 
-	packed := bytes.TrimSuffix(out.Bytes(), []byte{0, 0, 0xff, 0xff}) // RFC 7692, section 7.2.1
-	if len(packed) >= len(b) {
-		packed = nil
+	compressed := bytes.TrimSuffix(out.Bytes(), []byte{0, 0, 0xff, 0xff}) // RFC 7692, section 7.2.1
+	if len(compressed) >= len(message) {
+		compressed = nil
 	}
 
-	p.last.Store(&packing{plain: bytes.Clone(b), packed: packed, window: window})
-	return packed
+	c.last.Store(&deflatedMessage{plain: bytes.Clone(message), compressed: compressed, window: windowBytes})
+	return compressed
 }

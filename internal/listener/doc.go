@@ -15,9 +15,9 @@
 // is complete and checked (protocol.CheckFrame). All complete frames of one read come as one batch.
 //
 // Output: frames leave in the order of the Send calls. Frames that are sent before WELCOME wait and follow it. [Conn.Send] never blocks.
-// It writes what the kernel takes and puts the rest into the connection's outbox. The outbox is bounded in bytes and time; a client that
-// exceeds a bound is closed (slow_consumer). Only marked pushes ([Conn.Push]) may be dropped from the outbox, or replaced by a newer
-// push. After [Conn.Interleave] only the frames of one topic keep their order.
+// It writes what the kernel takes and puts the rest into the connection's send queue. The send queue is bounded in bytes and time; a client
+// that exceeds a bound is closed (slow_consumer). Only marked pushes ([Conn.Push]) may be dropped from the send queue, or replaced by a
+// newer push. After [Conn.Interleave] only the frames of one topic keep their order.
 //
 // A slow or hostile client hurts only itself. Every length is checked before memory is allocated for it. Every phase has a deadline: the
 // whole HELLO, one frame, silence, blocked writes. Every count has a limit. A connection ends once, with a [Reason]. If the client can
@@ -27,10 +27,10 @@
 //
 // One goroutine accepts. One is the clock: it keeps the time for all connections and checks their deadlines, which are in a timer wheel.
 //
-// Every connection has one owner, the goroutine that runs [Conn.step]. On Linux (amd64, arm64) the owner is a poll loop that owns
+// Every connection has one owner, the goroutine that runs [Conn.serveOnce]. On Linux (amd64, arm64) the owner is a poll loop that owns
 // thousands of connections. On other systems each connection has its own goroutine, and a second one while the socket is blocked. A TLS
 // handshake has a goroutine from the client's first complete message until the handshake ends. A plain HTTP request has the goroutines
-// of net/http and one that feeds them; see http.go.
+// of net/http and one that passes the input to them; see http.go.
 //
 // Only the owner reads, ends the connection and closes its socket; all other goroutines only wake it. The reason: when a descriptor is
 // closed, the kernel gives its number to the next socket. A writer that did not notice would then write one player's data to another
@@ -41,6 +41,6 @@
 // # Files
 //
 // [Conn] handles bytes; the sockets are behind the transport interface. The dialects (binary, JSON, words, WebSocket) differ only in how
-// bytes become binary frames and back: input.go, words.go, web.go. step.go is the life of a connection as its owner runs it. It is the
-// same for both transports, and all tests run with both.
+// bytes become binary frames and back: input.go, words.go, websocket.go. lifecycle.go is the life of a connection as its owner runs it. It
+// is the same for both transports, and all tests run with both.
 package listener

@@ -19,7 +19,7 @@ type tape struct {
 }
 
 func (p *tape) read(b []byte) (int, error) {
-	for i := range b { // the bytes of a read are valid only during one step
+	for i := range b { // the bytes of a read are valid only during one serveOnce
 		b[i] = 0xdd
 	}
 	switch {
@@ -34,20 +34,20 @@ func (p *tape) read(b []byte) (int, error) {
 }
 
 func (p *tape) write(b []byte) (int, error) { p.wrote = append(p.wrote, b...); return len(b), nil }
-func (p *tape) awaitWritable()              {}
-func (p *tape) limitUnsent()                {}
-func (p *tape) poke()                       {}
-func (p *tape) inspect() kernelView         { return kernelView{} }
-func (p *tape) halfClose()                  {}
+func (p *tape) flushWhenWritable()          {}
+func (p *tape) limitUnsentBytes()           {}
+func (p *tape) wakeOwner()                  {}
+func (p *tape) queryTCPState() tcpState     { return tcpState{} }
+func (p *tape) closeWrite()                 {}
 func (p *tape) close()                      { p.closed = true }
 
 // skip moves a clock on that is not running.
-func (k *clock) skip(d time.Duration) { k.start = k.start.Add(-d) }
+func (w *timerWheel) skip(d time.Duration) { w.start = w.start.Add(-d) }
 
 // play runs a connection on a tape until its end. No clock is running, so deadlines pass at once.
 func play(c *Conn, all bool) {
 	buf := make([]byte, 256)
-	for c.step(buf, all) != turnOver {
+	for c.serveOnce(buf, all) != serveClosed {
 		c.srv.clock.skip(10 * time.Millisecond)
 	}
 }
@@ -122,15 +122,15 @@ func FuzzBytes(f *testing.F) {
 			h := &strict{}
 			s.handler = h
 			tp := &tape{in: append([]byte(nil), b...), cut: rand.New(rand.NewPCG(seed, uint64(i)))}
-			c := &Conn{id: 1, srv: s, transport: tp, remote: compact(netip.MustParseAddrPort("127.0.0.1:1"))}
+			c := &Conn{id: 1, srv: s, transport: tp, remote: newCompactAddr(netip.MustParseAddrPort("127.0.0.1:1"))}
 			play(c, i == 0)
-			if c.talk == dialectHTTP { // net/http answers on a goroutine of its own
+			if c.dialect == dialectHTTP { // net/http answers on a goroutine of its own
 				return
 			}
-			if !tp.closed || h.state == 1 || h.state == 2 || phase(c.phase.Load()) != phaseClosed || c.begun != nil || c.out != nil {
+			if !tp.closed || h.state == 1 || h.state == 2 || phase(c.phase.Load()) != phaseClosed || c.partial != nil || c.sendQueue != nil {
 				t.Fatalf("not over: state %d", h.state)
 			}
-			if c.talk == dialectBinary {
+			if c.dialect == dialectBinary {
 				for w := tp.wrote; len(w) > 0; {
 					n := frameLen(w)
 					if len(w) < 4+n || protocol.CheckFrame(w[4:4+n]) != nil {

@@ -17,31 +17,31 @@ import (
 // net/http sees a connection in memory, which carries one request.
 
 const (
-	maxExchanges = 512              // requests in progress; one more ends the oldest one of the address that has most
-	maxBody      = 64 << 10         // longest body of a request, in bytes
-	exchangeTime = 30 * time.Second // from the end of a request's header to the end of its answer
+	maxExchanges    = 512              // requests in progress; one more ends the oldest one of the address that has most
+	maxBody         = 64 << 10         // longest body of a request, in bytes
+	exchangeTimeout = 30 * time.Second // from the end of a request's header to the end of its answer
 )
 
-// exchange is one HTTP request and its answer. It is the net.Conn of net/http.
-type exchange struct {
-	net.Conn          // reads what pump writes to feed; it provides the read deadlines
-	feed     net.Conn // the other end of the pipe
-	conn     *Conn
-	secure   bool // the client used https, here or at a proxy
-	place    *limit.Slot
-	wake     chan struct{} // tells pump that there is input
-	ended    chan struct{} // closed when the connection ends
+// httpExchange is one HTTP request and its answer. It is the net.Conn of net/http.
+type httpExchange struct {
+	net.Conn            // reads what pumpInputToPipe writes to pipeWriter; it provides the read deadlines
+	pipeWriter net.Conn // the other end of the pipe
+	conn       *Conn
+	isSecure   bool // the client used https, here or at a proxy
+	slot       *limit.Slot
+	wake       chan struct{} // tells pumpInputToPipe that there is input
+	ended      chan struct{} // closed when the connection ends
 
-	mu       sync.Mutex // guards the fields below
-	input    []byte
-	received int
+	mu            sync.Mutex // guards the fields below
+	input         []byte
+	receivedBytes int
 }
 
 type exchangeKey struct{}
 
 func (s *Server) newHTTPServer() *http.Server {
 	server := &http.Server{
-		Handler:        http.MaxBytesHandler(s.site(), maxBody),
+		Handler:        http.MaxBytesHandler(s.newHTTPHandler(), maxBody),
 		MaxHeaderBytes: maxRequest,
 		ReadTimeout:    s.opt.FrameTimeout,
 		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
@@ -54,37 +54,37 @@ func (s *Server) newHTTPServer() *http.Server {
 	return server
 }
 
-// serveHTTP hands a request to net/http. request is its whole header, and what has come of its body.
-func (c *Conn) serveHTTP(request []byte, secure bool) {
-	if !c.enter(phaseHTTP) {
+// startHTTPExchange hands a request to net/http. request is its whole header, and what has come of its body.
+func (c *Conn) startHTTPExchange(request []byte, isSecure bool) {
+	if !c.advanceFromHelloPhase(phaseHTTP) {
 		return
 	}
 
-	e := &exchange{conn: c, secure: secure, wake: make(chan struct{}, 1), ended: make(chan struct{})}
-	e.Conn, e.feed = net.Pipe()
-	e.place = c.srv.exchanges.Take(evicted{e})
-	c.attached = e
-	c.heard.Store(c.srv.clock.now())
-	e.receive(request)
-	c.srv.running.Go(e.pump)
+	e := &httpExchange{conn: c, isSecure: isSecure, wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	e.Conn, e.pipeWriter = net.Pipe()
+	e.slot = c.srv.exchanges.Take(evictableExchange{e})
+	c.attachment = e
+	c.lastFrameAt.Store(c.srv.clock.now())
+	e.bufferInput(request)
+	c.srv.running.Go(e.pumpInputToPipe)
 	_ = c.srv.http.Serve(&singleListener{e}) // starts a goroutine for the request, and returns at once
 }
 
-// receive takes input from the owner. It never blocks. The limit leaves room for net/http to notice a body that is too long.
-func (e *exchange) receive(b []byte) {
+// bufferInput takes input from the owner. It never blocks. The limit leaves room for net/http to notice a body that is too long.
+func (e *httpExchange) bufferInput(b []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.received += len(b)
-	if e.received > maxRequest+maxBody+2*readBuffer {
-		e.conn.strained(strainMax)
+	e.receivedBytes += len(b)
+	if e.receivedBytes > maxRequest+maxBody+2*readBufferSize {
+		e.conn.countWastedFrames(maxWastedFrames)
 		return
 	}
 	e.input = append(e.input, b...)
-	wait.Offer(e.wake) // pump has been woken already
+	wait.Offer(e.wake) // if the channel is full, pumpInputToPipe has been woken already
 }
 
-// pump passes the input on to net/http until the connection ends. Closing the pipe then cancels the request's context.
-func (e *exchange) pump() {
+// pumpInputToPipe passes the input on to net/http until the connection ends. Closing the pipe then cancels the request's context.
+func (e *httpExchange) pumpInputToPipe() {
 	for {
 		select {
 		case <-e.ended:
@@ -95,23 +95,23 @@ func (e *exchange) pump() {
 		b := e.input
 		e.input = nil
 		e.mu.Unlock()
-		if _, err := e.feed.Write(b); err != nil {
+		if _, err := e.pipeWriter.Write(b); err != nil {
 			return
 		}
 	}
 }
 
-// stop is called by the owner when the connection ends.
-func (e *exchange) stop() {
+// releaseResources is called by the owner when the connection ends.
+func (e *httpExchange) releaseResources() {
 	close(e.ended)
-	_ = e.feed.Close()
-	e.place.Release()
+	_ = e.pipeWriter.Close()
+	e.slot.Release()
 }
 
-// Write sends a part of the answer. It waits while the client does not read, so a long answer needs little memory.
-func (e *exchange) Write(b []byte) (n int, err error) {
-	for piece := range slices.Chunk(b, chunk) {
-		drained, ok := e.conn.writePiece(piece)
+// Write sends a piece of the response. It waits while the client does not read, so a long answer needs little memory.
+func (e *httpExchange) Write(b []byte) (n int, err error) {
+	for piece := range slices.Chunk(b, chunkSize) {
+		drained, ok := e.conn.writeHTTPChunk(piece)
 		if !ok {
 			return n, net.ErrClosed
 		}
@@ -126,39 +126,39 @@ func (e *exchange) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// writePiece writes b. If bytes wait for the client then, it returns a channel that is closed when they have left.
-func (c *Conn) writePiece(b []byte) (drained <-chan struct{}, ok bool) {
+// writeHTTPChunk writes b. If bytes wait for the client then, it returns a channel that is closed when they have left.
+func (c *Conn) writeHTTPChunk(b []byte) (drained <-chan struct{}, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.ending() {
+	if c.isClosing() {
 		return nil, false
 	}
 
-	c.write(b, false)
+	c.writeOrEnqueue(b, false)
 	if !c.blocked.Load() {
 		return nil, true
 	}
 
-	c.out.drained = make(chan struct{})
-	return c.out.drained, true
+	c.sendQueue.drained = make(chan struct{})
+	return c.sendQueue.drained, true
 }
 
 // Close ends the connection after the answer.
-func (e *exchange) Close() error {
-	e.conn.finishWith(ending{reason: ReasonHTTP})
+func (e *httpExchange) Close() error {
+	e.conn.requestClose(closeInfo{reason: ReasonHTTP})
 	return nil
 }
 
 // RemoteAddr returns the client's address, also behind a proxy.
-func (e *exchange) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(e.conn.RemoteAddr()) }
+func (e *httpExchange) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(e.conn.RemoteAddr()) }
 
-// evicted is an exchange whose Close makes room for another one.
-type evicted struct{ *exchange }
+// evictableExchange is an httpExchange whose Close makes room for another one.
+type evictableExchange struct{ *httpExchange }
 
 // Close ends the connection without waiting for the client.
-func (e evicted) Close() error {
-	e.conn.abandon(ReasonCrowded)
+func (e evictableExchange) Close() error {
+	e.conn.abort(ReasonCrowded)
 	return nil
 }
 

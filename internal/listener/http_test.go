@@ -248,7 +248,7 @@ func TestWebSocketBehindAWebProxy(t *testing.T) {
 	if r, _ := late.answer("GET"); r.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("in a drain the proxy must try another node: %s", r.Status)
 	}
-	if addr := (&Conn{}).address("wss://play.example/game"); addr != "" {
+	if addr := (&Conn{}).formatAddrForClient("wss://play.example/game"); addr != "" {
 		t.Errorf("a client without WebSocket gets %s", addr)
 	}
 }

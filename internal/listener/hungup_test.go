@@ -51,7 +51,7 @@ func TestHungUp(t *testing.T) {
 
 // A login counts from the moment at which it reached the machine, also if the process reads it much later.
 func TestSilence(t *testing.T) {
-	if loopsByDefault() < 1 {
+	if defaultLoopCount() < 1 {
 		t.Skip("NOT TESTED: only Linux tells when bytes arrived")
 	}
 	const wait = 50 * time.Millisecond

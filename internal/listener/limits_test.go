@@ -287,7 +287,7 @@ func TestRateOnTheWire(t *testing.T) {
 	p.expectEnd()
 }
 
-func slowOptions(o *Options) { o.SendBuffer, o.OutboxBytes = 16<<10, 64<<10 }
+func slowOptions(o *Options) { o.SendBuffer, o.SendQueueBytes = 16<<10, 64<<10 }
 
 func TestSlowClientByBytes(t *testing.T) {
 	h := newEcho()
@@ -307,9 +307,9 @@ func TestSlowClientByBytes(t *testing.T) {
 		c.Send(frame)
 		c.mu.Lock()
 		queued := 0
-		if c.out != nil {
-			queued = cap(c.out.bytes)
-			for p := c.out.queue.common.head; p != nil; p = p.next {
+		if c.sendQueue != nil {
+			queued = cap(c.sendQueue.writing)
+			for p := c.sendQueue.backlog.common.head; p != nil; p = p.next {
 				queued += cap(p.bytes)
 			}
 		}
@@ -339,13 +339,13 @@ func TestSlowClientByBytes(t *testing.T) {
 
 func TestSlowClientByTime(t *testing.T) {
 	h := newEcho()
-	s := start(t, h, func(o *Options) { slowOptions(o); o.WriteTimeout = short; o.OutboxBytes = 8 << 20 })
+	s := start(t, h, func(o *Options) { slowOptions(o); o.WriteTimeout = short; o.SendQueueBytes = 8 << 20 })
 	p := dial(t, s)
 	_ = p.tcp.SetReadBuffer(64 << 10)
 	p.hello("ann")
 	c := h.only(t)
 	begun := time.Now()
-	c.Send(make([]byte, 1<<20)) // a single write into an empty outbox may exceed its limit
+	c.Send(make([]byte, 1<<20)) // a single write into an empty send queue may exceed its limit
 	if r := h.reason(t); r != ReasonSlowConsumer {
 		t.Fatalf("reason %v", r)
 	}
@@ -355,10 +355,10 @@ func TestSlowClientByTime(t *testing.T) {
 	testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
 }
 
-// A client that reads slowly gets everything in order through the outbox.
+// A client that reads slowly gets everything in order through the send queue.
 func TestOutboxKeepsOrder(t *testing.T) {
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.SendBuffer = 4096; o.OutboxBytes = 1 << 20 })
+	s := start(t, h, func(o *Options) { o.SendBuffer = 4096; o.SendQueueBytes = 1 << 20 })
 	p := dial(t, s)
 	p.hello("ann")
 	c := h.only(t)
@@ -367,7 +367,7 @@ func TestOutboxKeepsOrder(t *testing.T) {
 		for i := range uint64(n) {
 			for {
 				c.mu.Lock()
-				room := c.waiting() < 500_000
+				room := c.queuedBytes() < 500_000
 				c.mu.Unlock()
 				if room {
 					break
@@ -386,7 +386,7 @@ func TestOutboxKeepsOrder(t *testing.T) {
 	testkit.Await(t, "the drainer is gone", func() bool { return value(t, s.metrics.blocked) == 0 })
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.out != nil || c.blocked.Load() {
+	if c.sendQueue != nil || c.blocked.Load() {
 		t.Fatal("an idle connection holds an outbox")
 	}
 }

@@ -17,32 +17,32 @@ type Undecided interface {
 	Await(decided func())
 }
 
-// heldLogin is a HELLO whose token is undecided, with the calls that followed it. The handler knows nothing of the connection yet.
+// pendingLogin is a HELLO whose token is undecided, with the calls that followed it. The handler knows nothing of the connection yet.
 // HelloTimeout bounds the wait.
-type heldLogin struct {
+type pendingLogin struct {
 	hello     protocol.Hello
 	calls     []byte
 	isDecided atomic.Bool
 }
 
-// maxHeldCalls bounds heldLogin.calls, in bytes.
-const maxHeldCalls = 32 << 10
+// maxPendingCallBytes bounds pendingLogin.calls, in bytes.
+const maxPendingCallBytes = 32 << 10
 
-// hello checks HELLO and gives it to the handler.
-func (c *Conn) hello(in *intake, body []byte) {
+// handleHello checks HELLO and gives it to the handler.
+func (c *Conn) handleHello(in *readState, body []byte) {
 	h, ok := protocol.ParseHello(body)
 	switch {
 	case !ok:
-		in.refuse(protocol.CodeBadFrame, "HELLO: a wrongly typed field")
+		in.stopWithGoaway(protocol.CodeBadFrame, "HELLO: a wrongly typed field")
 	case h.V != protocol.Version:
-		in.refuse(protocol.CodeBadVersion, "this server speaks version 1")
+		in.stopWithGoaway(protocol.CodeBadVersion, "this server speaks version 1")
 	default:
-		code, err := c.identify(h)
-		if undecided, waits := errors.AsType[Undecided](err); waits {
-			c.hold(h, undecided)
+		code, err := c.authenticate(h)
+		if undecided, isUndecided := errors.AsType[Undecided](err); isUndecided {
+			c.deferLogin(h, undecided)
 			return
 		}
-		c.login(in, h, code, err)
+		c.acceptOrRefuseLogin(in, h, code, err)
 	}
 }
 
@@ -53,8 +53,8 @@ var (
 	errSubject = errors.New("the token's subject is no player's name")
 )
 
-// identify sets the connection's player and role, or returns why HELLO is refused.
-func (c *Conn) identify(h protocol.Hello) (protocol.Code, error) {
+// authenticate sets the connection's player and role, or returns why HELLO is refused.
+func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
 	o := &c.srv.opt
 	hasOnlyToken := h.HasToken && !h.HasName
 	if o.Authenticate == nil || o.AnyName && !hasOnlyToken {
@@ -83,94 +83,95 @@ func (c *Conn) identify(h protocol.Hello) (protocol.Code, error) {
 	return "", nil
 }
 
-// hold makes a HELLO wait until its token can be judged.
-func (c *Conn) hold(h protocol.Hello, token Undecided) {
-	held := &heldLogin{hello: h}
-	c.attached = held
-	c.handed = true
+// deferLogin makes a HELLO wait until its token can be verified.
+func (c *Conn) deferLogin(h protocol.Hello, token Undecided) {
+	login := &pendingLogin{hello: h}
+	c.attachment = login
+	c.hasHello = true
 	token.Await(func() {
-		held.isDecided.Store(true)
-		c.nudge()
+		login.isDecided.Store(true)
+		c.wakeOwner()
 	})
 }
 
-// release continues a login that was held.
-func (c *Conn) release(held *heldLogin) {
-	c.attached = nil
-	c.handed = false
-	in := &intake{now: c.srv.clock.now()}
-	code, err := c.identify(held.hello)
-	c.login(in, held.hello, code, err)
-	if c.handed && len(held.calls) > 0 {
-		c.srv.handler.Frames(c, held.calls)
+// resumeLogin continues a login that was deferred.
+func (c *Conn) resumeLogin(login *pendingLogin) {
+	c.attachment = nil
+	c.hasHello = false
+	in := &readState{now: c.srv.clock.now()}
+	code, err := c.authenticate(login.hello)
+	c.acceptOrRefuseLogin(in, login.hello, code, err)
+	if c.hasHello && len(login.calls) > 0 {
+		c.srv.handler.Frames(c, login.calls)
 	}
-	c.settle(in)
+	c.flushRepliesAfterRead(in)
 }
 
-// isHeld reports whether the client's HELLO waits for its token to be judged.
-func (c *Conn) isHeld() bool {
-	_, held := c.attached.(*heldLogin)
-	return held
+// isLoginDeferred reports whether the client's HELLO waits for its token to be verified.
+func (c *Conn) isLoginDeferred() bool {
+	_, isDeferred := c.attachment.(*pendingLogin)
+	return isDeferred
 }
 
-// deliver gives the calls of one read to the handler.
-func (c *Conn) deliver(batch []byte) {
-	held, ok := c.attached.(*heldLogin)
+// deliverCalls gives the calls of one read to the handler.
+func (c *Conn) deliverCalls(batch []byte) {
+	login, ok := c.attachment.(*pendingLogin)
 	switch {
 	case !ok:
-		c.tellRefused()
+		c.reportRefusedCalls()
 		c.srv.handler.Frames(c, batch)
-	case len(held.calls)+len(batch) > maxHeldCalls:
-		c.refuse(protocol.CodeUnavailable, "too many calls came while the token was being checked")
+	case len(login.calls)+len(batch) > maxPendingCallBytes:
+		c.closeWithGoaway(protocol.CodeUnavailable, "too many calls came while the token was being checked")
 	default:
-		held.calls = append(held.calls, batch...)
+		login.calls = append(login.calls, batch...)
 	}
 }
 
-// login refuses a HELLO, or moves the connection to the phase in which it waits for WELCOME. code and err are the results of identify.
-func (c *Conn) login(in *intake, h protocol.Hello, code protocol.Code, err error) {
-	if err != nil {
-		in.refuse(code, err.Error())
+// acceptOrRefuseLogin refuses a HELLO, or moves the connection to the phase in which it waits for WELCOME. code and authErr are the results
+// of authenticate.
+func (c *Conn) acceptOrRefuseLogin(in *readState, h protocol.Hello, code protocol.Code, authErr error) {
+	if authErr != nil {
+		in.stopWithGoaway(code, authErr.Error())
 		return
 	}
 
-	if e, turned := c.srv.turns(h); turned {
-		in.stop = true
-		in.end = e
+	if e, isRefused := c.srv.shouldRefuseLogin(h); isRefused {
+		in.mustStop = true
+		in.closeInfo = e
 		return
 	}
 
-	c.heard.Store(in.now)
-	if !c.enter(phaseLogin) {
+	c.lastFrameAt.Store(in.now)
+	if !c.advanceFromHelloPhase(phaseLogin) {
 		return
 	}
 
-	c.handed = true
+	c.hasHello = true
 	if c.srv.rate.interval > 0 {
-		c.srv.tabs.open(c, in.now)
+		c.srv.rateDebts.transferDebtTo(c, in.now)
 	}
 
-	c.srv.leaveEarly(c)
-	c.srv.clock.put(c, in.now+int64(c.srv.opt.WelcomeTimeout))
+	c.srv.removeFromPreHelloList(c)
+	c.srv.clock.scheduleCheck(c, in.now+int64(c.srv.opt.WelcomeTimeout))
 	c.srv.handler.Hello(c, h)
 }
 
-// enter leaves phaseHello for another phase. It returns false if the connection is ending.
-func (c *Conn) enter(next phase) bool {
+// advanceFromHelloPhase leaves phaseHello for another phase. It returns false if the connection is ending.
+func (c *Conn) advanceFromHelloPhase(next phase) (ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.phase.CompareAndSwap(uint32(phaseHello), uint32(next))
 }
 
-// turns reports whether a correct HELLO is refused because of the node: it is draining, or short of memory. When memory is short, it
-// refuses new sessions first, then all logins.
-func (s *Server) turns(h protocol.Hello) (ending, bool) {
-	if turn := s.turning.Load(); turn != nil {
-		return (*turn)(), true
+// shouldRefuseLogin reports whether a correct HELLO is refused because of the node: it is draining, or short of memory. When memory is
+// short, it refuses new sessions first, then all logins.
+func (s *Server) shouldRefuseLogin(h protocol.Hello) (refusal closeInfo, mustRefuse bool) {
+	if newClose := s.shutdownClose.Load(); newClose != nil {
+		return (*newClose)(), true
 	}
 	if p := s.opt.Pressure(); p == PressureNone || p == PressureHigh && h.Session != "" {
-		return ending{}, false
+		return closeInfo{}, false
 	}
-	return ending{reason: ReasonShed, code: protocol.CodeUnavailable, text: "the node is short of memory: go on at another one",
+	return closeInfo{reason: ReasonShed, code: protocol.CodeUnavailable, text: "the node is short of memory: go on at another one",
 		retryMS: 2*retrySoon + rand.Int64N(4*retrySoon)}, true
 }

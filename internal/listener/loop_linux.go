@@ -13,249 +13,252 @@ import (
 	"unsafe"
 )
 
-// loop serves many connections with one goroutine. Its epoll descriptor is edge-triggered and is itself watched by Go's poller. So no
+// pollLoop serves many connections with one goroutine. Its epoll descriptor is edge-triggered and is itself watched by Go's poller. So no
 // thread blocks in the loop, and an idle connection needs no goroutine, no buffer, and no entry in Go's poller.
 //
-// The loop works in rounds. In each round it does one read for every player that has sent something. If there may be more to read, the
-// connection gets its next turn after all others. Of the connections before WELCOME or after their end, only a few get a turn in each
-// round. So however many strangers connect at once, a player waits only for these few.
-type loop struct {
-	srv  *Server
-	no   int // index in Server.loops
-	ep   int
-	bell int // an eventfd in ep: wakes the loop when it waits and somebody pokes a connection
-	file *os.File
-	raw  syscall.RawConn
+// The loop works in batches. In each batch it does one read for every player that has sent something. If there may be more to read, the
+// connection gets its next turn after all others. Of the connections before WELCOME or after their end, only a few (low priority) get a
+// turn in each batch. So however many unauthenticated clients connect at once, a player waits only for these few.
+type pollLoop struct {
+	srv     *Server
+	index   int // index in Server.loops
+	epollFD int
+	wakeFD  int // an eventfd in epollFD: wakes the loop when it waits and somebody wakes a connection
+	file    *os.File
+	raw     syscall.RawConn
 
 	// Used by the loop's goroutine alone.
-	buf    []byte
-	events []syscall.EpollEvent
-	round  []ready
-	share  share
-	again  []*Conn // connections that filled the buffer in this round, so there may be more to read
+	buf       []byte
+	events    []syscall.EpollEvent
+	batch     []readyConn
+	yielder   fairYielder
+	readAgain []*Conn // connections that filled the buffer in this batch, so there may be more to read
 
-	mu       sync.Mutex // guards the fields below
-	slots    []*Conn    // indexed by wire.slot
-	free     []int32
-	poked    []*Conn
-	others   []*Conn // connections that are not players, or not any more, waiting for a turn; their events are in wire.late
-	parked   bool    // the loop waits for events, or is about to
-	stopping bool
-	served   int       // how many turns the others have had
-	turned   sync.Cond // served has grown
+	mu        sync.Mutex // guards the fields below
+	slots     []*Conn    // indexed by pollState.slot
+	freeSlots []int32
+	woken     []*Conn
+	// connections that are not players, or not any more, waiting for a turn; their events are in pollState.deferredEvents
+	lowPriority      []*Conn
+	isParked         bool // the loop waits for events, or is about to
+	isStopping       bool
+	lowPriorityTurns int       // how many turns the connections in lowPriority have had
+	turnTaken        sync.Cond // lowPriorityTurns has grown
 }
 
-// ready is a connection that has a turn in this round, with the events that epoll reported for it.
-type ready struct {
+// readyConn is a connection that has a turn in this batch, with the events that epoll reported for it.
+type readyConn struct {
 	conn   *Conn
 	events uint32
 }
 
-// wire is a connection's place in a loop. Its transport is (*polled)(c).
-type wire struct {
-	fd      int32
-	slot    int32
-	late    uint16 // used by the loop alone: the events while the connection is in loop.others, which all fit in 16 bits; 0: it is not there
-	loop    uint8  // index in Server.loops
-	hungUp  bool   // used by the loop alone: the client has closed its sending side
-	gone    bool   // used by the loop alone: the connection is closed
-	isAgain bool   // used by the loop alone: the connection is in loop.again
-	isPoked bool   // guarded by loop.mu: the connection is in loop.poked
+// pollState is what a poll loop keeps for one connection. Its transport is (*epollTransport)(c).
+type pollState struct {
+	fd   int32
+	slot int32
+	// used by the loop alone: the events while the connection is in pollLoop.lowPriority, which all fit in 16 bits; 0: it is not there
+	deferredEvents uint16
+	loop           uint8 // index in Server.loops
+	hungUp         bool  // used by the loop alone: the client has closed its sending side
+	isClosed       bool  // used by the loop alone: the connection is closed
+	isInReadAgain  bool  // used by the loop alone: the connection is in pollLoop.readAgain
+	isWoken        bool  // guarded by pollLoop.mu: the connection is in pollLoop.woken
 
 	isInterleaved bool // guarded by Conn.mu, see Conn.Interleave; it is here because Conn has no other free byte
 }
 
 const (
-	edges      = syscall.EPOLLIN | syscall.EPOLLRDHUP | 1<<31 // 1<<31 is EPOLLET, which package syscall declares as a negative number
-	hangups    = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
-	roundSize  = 32               // small enough that the sockets are still in the CPU's cache when the answers are written
-	othersSize = 4                // turns per round for connections that are not players: closing a socket takes 0.1 ms
-	maxAwaited = 4 * acceptInARow // a connection needs up to three turns as one of the others
-	bellSlot   = -1
-	pollPause  = 10 * time.Millisecond
-	eventfdOpt = syscall.O_NONBLOCK | syscall.O_CLOEXEC
+	readEvents          = syscall.EPOLLIN | syscall.EPOLLRDHUP | 1<<31 // 1<<31 is EPOLLET, which package syscall declares as a negative number
+	hangupEvents        = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
+	batchSize           = 32                  // small enough that the sockets are still in the CPU's cache when the answers are written
+	lowPriorityPerBatch = 4                   // turns per batch for connections that are not players: closing a socket takes 0.1 ms
+	maxAwaited          = 4 * acceptsPerYield // a connection needs up to three turns with low priority
+	wakeSlot            = -1
+	pollPause           = 10 * time.Millisecond
+	eventfdOpt          = syscall.O_NONBLOCK | syscall.O_CLOEXEC
 )
 
-// loopsByDefault returns a little more than half of the processors. A saturated node gives each busy goroutine the same time, and one loop
-// among the workers and links of two cores would get too little to read its sockets.
-func loopsByDefault() int { return runtime.GOMAXPROCS(0)/2 + 1 }
+// defaultLoopCount returns a little more than half of the processors. A saturated node gives each busy goroutine the same time, and one
+// loop among the workers and links of two cores would get too little to read its sockets.
+func defaultLoopCount() int { return runtime.GOMAXPROCS(0)/2 + 1 }
 
-// newLoop opens the epoll descriptor of a loop, and an eventfd to wake it.
-func newLoop(s *Server, no int) (*loop, error) {
+// newPollLoop opens the epoll descriptor of a loop, and an eventfd to wake it.
+func newPollLoop(s *Server, index int) (*pollLoop, error) {
 	ep, err := syscall.EpollCreate1(syscall.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("epoll_create1", err)
 	}
 
 	_ = syscall.SetNonblock(ep, true) // otherwise os.NewFile would not register it with Go's poller
-	l := &loop{srv: s, no: no, ep: ep, bell: -1, file: os.NewFile(uintptr(ep), "epoll"), buf: make([]byte, readBuffer),
-		events: make([]syscall.EpollEvent, roundSize)}
-	l.turned.L = &l.mu
+	l := &pollLoop{srv: s, index: index, epollFD: ep, wakeFD: -1, file: os.NewFile(uintptr(ep), "epoll"), buf: make([]byte, readBufferSize),
+		events: make([]syscall.EpollEvent, batchSize)}
+	l.turnTaken.L = &l.mu
 	l.raw, _ = l.file.SyscallConn() // fails only for a nil file
 
 	if err := l.file.SetReadDeadline(time.Time{}); err != nil {
-		return nil, l.fail(err) // Go's poller does not accept the descriptor
+		return nil, l.closeAndWrapError(err) // Go's poller does not accept the descriptor
 	}
 
-	bell, _, errno := syscall.RawSyscall(syscall.SYS_EVENTFD2, 0, eventfdOpt, 0)
+	wakeFD, _, errno := syscall.RawSyscall(syscall.SYS_EVENTFD2, 0, eventfdOpt, 0)
 	if errno != 0 {
-		return nil, l.fail(os.NewSyscallError("eventfd2", errno))
+		return nil, l.closeAndWrapError(os.NewSyscallError("eventfd2", errno))
 	}
 
-	l.bell = int(bell)
-	ev := syscall.EpollEvent{Events: edges, Fd: bellSlot}
-	if err := syscall.EpollCtl(ep, syscall.EPOLL_CTL_ADD, l.bell, &ev); err != nil {
-		return nil, l.fail(os.NewSyscallError("epoll_ctl", err))
+	l.wakeFD = int(wakeFD)
+	ev := syscall.EpollEvent{Events: readEvents, Fd: wakeSlot}
+	if err := syscall.EpollCtl(ep, syscall.EPOLL_CTL_ADD, l.wakeFD, &ev); err != nil {
+		return nil, l.closeAndWrapError(os.NewSyscallError("epoll_ctl", err))
 	}
 	return l, nil
 }
 
-func (l *loop) fail(err error) error {
-	l.release()
+func (l *pollLoop) closeAndWrapError(err error) error {
+	l.closeDescriptors()
 	return fmt.Errorf("listener: make a poll loop: %w", err)
 }
 
-func (l *loop) release() {
-	if l.bell >= 0 {
-		_ = syscall.Close(l.bell)
+func (l *pollLoop) closeDescriptors() {
+	if l.wakeFD >= 0 {
+		_ = syscall.Close(l.wakeFD)
 	}
 	_ = l.file.Close()
 }
 
-// run serves until stop has been called and all connections are closed.
-func (l *loop) run() {
-	defer l.release()
-	for over := false; !over; {
-		if err := l.raw.Read(func(uintptr) bool { over = l.work(); return over }); err != nil {
+// run serves until requestStop has been called and all connections are closed.
+func (l *pollLoop) run() {
+	defer l.closeDescriptors()
+	for isStopped := false; !isStopped; {
+		if err := l.raw.Read(func(uintptr) bool { isStopped = l.serveUntilIdle(); return isStopped }); err != nil {
 			l.srv.log.Error("the poll loop cannot wait", "err", err)
 			time.Sleep(pollPause)
 		}
 	}
 }
 
-// work does rounds until there is nothing to do. It returns true when the loop has ended for good.
-func (l *loop) work() bool {
-	for rounds := 0; ; rounds++ {
-		isQuiet := rounds == 1 && len(l.round) == 1 // then there is rarely another event. If there is, Go's poller reports it
-		over, idle := l.gather(!isQuiet)
-		if idle {
-			return over
+// serveUntilIdle serves batches until there is nothing to do. It returns true when the loop has ended for good.
+func (l *pollLoop) serveUntilIdle() (isStopped bool) {
+	for batches := 0; ; batches++ {
+		isQuiet := batches == 1 && len(l.batch) == 1 // then there is rarely another event. If there is, Go's poller reports it
+		isDone, isIdle := l.collectBatch(!isQuiet)
+		if isIdle {
+			return isDone
 		}
-		if rounds > 0 { // the workers have just got messages, and run first. Not after the last round: yielding wakes another thread
-			l.share.yield()
+		if batches > 0 { // the workers have just got messages, and run first. Not after the last batch: yielding wakes another thread
+			l.yielder.maybeYield()
 		}
-		for _, r := range l.round {
-			l.turn(r.conn, r.events)
+		for _, r := range l.batch {
+			l.serveConn(r.conn, r.events)
 		}
-		clear(l.round)
+		clear(l.batch)
 	}
 }
 
-// gather collects the connections of the next round: all players that have events, were poked or may have more to read, then a few of the
-// others. If there are none, the loop counts as parked from then on.
-func (l *loop) gather(asksKernel bool) (over, idle bool) {
-	l.round = l.round[:0]
-	for more := asksKernel; more && len(l.round) < roundSize; { // continue, because players may come after many others in epoll's list
-		n := epollWait(l.ep, l.events)
-		l.note(l.events[:n])
-		more = n == roundSize
+// collectBatch collects the connections of the next batch: all players that have events, were woken or may have more to read, then a few of
+// the others. If there are none, the loop counts as parked from then on.
+func (l *pollLoop) collectBatch(pollKernel bool) (isStopped, isIdle bool) {
+	l.batch = l.batch[:0]
+	for more := pollKernel; more && len(l.batch) < batchSize; { // continue, because players may come after many others in epoll's list
+		n := epollWait(l.epollFD, l.events)
+		l.enqueueEvents(l.events[:n])
+		more = n == batchSize
 	}
 
-	for _, c := range l.again {
-		c.isAgain = false
-		l.put(c, syscall.EPOLLIN)
+	for _, c := range l.readAgain {
+		c.isInReadAgain = false
+		l.enqueueByPriority(c, syscall.EPOLLIN)
 	}
 
-	clear(l.again)
-	l.again = l.again[:0]
+	clear(l.readAgain)
+	l.readAgain = l.readAgain[:0]
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	for _, c := range l.poked {
-		c.isPoked = false
-		l.put(c, syscall.EPOLLIN)
+	for _, c := range l.woken {
+		c.isWoken = false
+		l.enqueueByPriority(c, syscall.EPOLLIN)
 	}
 
-	clear(l.poked)
-	l.poked = l.poked[:0]
-	few := min(len(l.others), othersSize)
-	for _, c := range l.others[:few] {
-		l.round = append(l.round, ready{c, uint32(c.late)})
-		c.late = 0
+	clear(l.woken)
+	l.woken = l.woken[:0]
+	few := min(len(l.lowPriority), lowPriorityPerBatch)
+	for _, c := range l.lowPriority[:few] {
+		l.batch = append(l.batch, readyConn{c, uint32(c.deferredEvents)})
+		c.deferredEvents = 0
 	}
 
-	l.others = slices.Delete(l.others, 0, few)
+	l.lowPriority = slices.Delete(l.lowPriority, 0, few)
 	if few > 0 {
-		l.served += few
-		l.turned.Broadcast()
+		l.lowPriorityTurns += few
+		l.turnTaken.Broadcast()
 	}
 
-	l.parked = len(l.round) == 0
-	return l.stopping && len(l.free) == len(l.slots), l.parked
+	l.isParked = len(l.batch) == 0
+	return l.isStopping && len(l.freeSlots) == len(l.slots), l.isParked
 }
 
-// note puts the connections that epoll reported into the round or into others.
-func (l *loop) note(events []syscall.EpollEvent) {
+// enqueueEvents puts the connections that epoll reported into the batch or into lowPriority.
+func (l *pollLoop) enqueueEvents(events []syscall.EpollEvent) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range events {
-		if e.Fd == bellSlot || int(e.Fd) >= len(l.slots) {
+		if e.Fd == wakeSlot || int(e.Fd) >= len(l.slots) {
 			continue
 		}
 		// otherwise the event belongs to a socket that is closed, whose slot may be in use again
 		if c := l.slots[e.Fd]; c != nil && int32(c.id) == e.Pad {
-			l.put(c, e.Events)
+			l.enqueueByPriority(c, e.Events)
 		}
 	}
 }
 
-// put adds a player to this round. Other connections go to the end of others.
-func (l *loop) put(c *Conn, events uint32) {
+// enqueueByPriority adds a player to this batch. Other connections go to the end of lowPriority.
+func (l *pollLoop) enqueueByPriority(c *Conn, events uint32) {
 	if phase(c.phase.Load()) == phaseLive {
-		l.round = append(l.round, ready{c, events})
+		l.batch = append(l.batch, readyConn{c, events})
 		return
 	}
-	if c.late == 0 {
-		l.others = append(l.others, c)
+	if c.deferredEvents == 0 {
+		l.lowPriority = append(l.lowPriority, c)
 	}
-	c.late |= uint16(events)
+	c.deferredEvents |= uint16(events)
 }
 
-// turn does one connection's work in a round.
-func (l *loop) turn(c *Conn, events uint32) {
-	if c.gone {
+// serveConn does one connection's work in a batch.
+func (l *pollLoop) serveConn(c *Conn, events uint32) {
+	if c.isClosed {
 		return
 	}
 
-	c.hungUp = c.hungUp || events&hangups != 0 // remember it: epoll reports the hangup only once, but the end of the stream must be read too
-	if c.blocked.Load() && events&(syscall.EPOLLOUT|hangups) != 0 {
-		c.drain()
+	// remember it: epoll reports the hangup only once, but the end of the stream must be read too
+	c.hungUp = c.hungUp || events&hangupEvents != 0
+	if c.blocked.Load() && events&(syscall.EPOLLOUT|hangupEvents) != 0 {
+		c.flushSendQueue()
 	}
-	if events&(syscall.EPOLLIN|hangups) == 0 {
+	if events&(syscall.EPOLLIN|hangupEvents) == 0 {
 		return
 	}
 
-	switch c.step(l.buf, c.hungUp) {
-	case turnAgain:
-		if !c.isAgain {
-			c.isAgain = true
-			l.again = append(l.again, c)
+	switch c.serveOnce(l.buf, c.hungUp) {
+	case serveAgain:
+		if !c.isInReadAgain {
+			c.isInReadAgain = true
+			l.readAgain = append(l.readAgain, c)
 		}
-	case turnOver:
-		l.forget(c)
-		l.srv.leave(c)
-	case turnWait:
+	case serveClosed:
+		l.removeConn(c)
+		l.srv.unregisterConn(c)
+	case serveWait:
 	}
 }
 
-// take makes the loop the owner of a connection with this descriptor. It is safe for concurrent use.
-func (l *loop) take(c *Conn, fd int) {
-	c.wire = wire{loop: uint8(l.no), fd: int32(fd)}
-	c.transport = (*polled)(c)
+// addConn makes the loop the owner of a connection with this descriptor. It is safe for concurrent use.
+func (l *pollLoop) addConn(c *Conn, fd int) {
+	c.pollState = pollState{loop: uint8(l.index), fd: int32(fd)}
+	c.transport = (*epollTransport)(c)
 	l.mu.Lock()
-	if n := len(l.free); n > 0 {
-		c.slot = l.free[n-1]
-		l.free = l.free[:n-1]
+	if n := len(l.freeSlots); n > 0 {
+		c.slot = l.freeSlots[n-1]
+		l.freeSlots = l.freeSlots[:n-1]
 		l.slots[c.slot] = c
 	} else {
 		c.slot = int32(len(l.slots))
@@ -264,58 +267,58 @@ func (l *loop) take(c *Conn, fd int) {
 	l.mu.Unlock()
 }
 
-// watch tells the kernel to report events of a connection to the loop.
-func (l *loop) watch(c *Conn) {
-	if err := (*polled)(c).control(syscall.EPOLL_CTL_ADD, edges); err != nil {
+// registerWithEpoll tells the kernel to report events of a connection to the loop.
+func (l *pollLoop) registerWithEpoll(c *Conn) {
+	if err := (*epollTransport)(c).epollCtl(syscall.EPOLL_CTL_ADD, readEvents); err != nil {
 		l.srv.log.Error("cannot watch a connection", "conn", c.id, "err", err)
-		c.abandon(ReasonReset)
+		c.abort(ReasonReset)
 	}
 }
 
-// awaitOthers returns when the connections that are in others now have had their turn, or maxAwaited of them. Strangers can make that
-// list long.
-func (l *loop) awaitOthers() {
+// waitForLowPriorityBacklog returns when the connections that are in lowPriority now have had their turn, or maxAwaited of them.
+// Unauthenticated clients can make that list long.
+func (l *pollLoop) waitForLowPriorityBacklog() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for until := l.served + min(len(l.others), maxAwaited); l.served < until; {
-		l.turned.Wait()
+	for until := l.lowPriorityTurns + min(len(l.lowPriority), maxAwaited); l.lowPriorityTurns < until; {
+		l.turnTaken.Wait()
 	}
 }
 
-// forget frees the slot of a connection. Only the loop calls it, so a slot never changes hands within a round.
-func (l *loop) forget(c *Conn) {
-	c.gone = true
+// removeConn frees the slot of a connection. Only the loop calls it, so a slot never changes hands within a batch.
+func (l *pollLoop) removeConn(c *Conn) {
+	c.isClosed = true
 	l.mu.Lock()
 	l.slots[c.slot] = nil
-	l.free = append(l.free, c.slot)
+	l.freeSlots = append(l.freeSlots, c.slot)
 	l.mu.Unlock()
 }
 
-// stop ends the loop once its connections are closed.
-func (l *loop) stop() {
+// requestStop ends the loop once its connections are closed.
+func (l *pollLoop) requestStop() {
 	l.mu.Lock()
-	l.stopping = true
-	l.ring()
+	l.isStopping = true
+	l.wakeIfParked()
 	l.mu.Unlock()
 }
 
-// ring wakes the loop if it waits. l.mu is held.
-func (l *loop) ring() {
-	if !l.parked {
+// wakeIfParked wakes the loop if it waits. l.mu is held.
+func (l *pollLoop) wakeIfParked() {
+	if !l.isParked {
 		return
 	}
-	l.parked = false
+	l.isParked = false
 	one := uint64(1)
 	// edge-triggered, so nobody needs to read the eventfd
-	_, _, _ = syscall.RawSyscall(syscall.SYS_WRITE, uintptr(l.bell), uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one))
+	_, _, _ = syscall.RawSyscall(syscall.SYS_WRITE, uintptr(l.wakeFD), uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one))
 }
 
-// polled is the transport of a connection in a loop.
-type polled Conn
+// epollTransport is the transport of a connection in a loop.
+type epollTransport Conn
 
 // read and write make the first system call themselves. In a profile, each function on the stack of a system call costs about 0.3 % of
 // an echo, probably because the processor mispredicts its return.
-func (p *polled) read(b []byte) (int, error) {
+func (p *epollTransport) read(b []byte) (int, error) {
 	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0,
 		0, 0)
 	if int(n) > 0 {
@@ -327,10 +330,10 @@ func (p *polled) read(b []byte) (int, error) {
 	return readFD(int(p.fd), b)
 }
 
-func (p *polled) write(b []byte) (int, error) {
+func (p *epollTransport) write(b []byte) (int, error) {
 	flags := uintptr(syscall.MSG_NOSIGNAL)
 	if p.isInterleaved {
-		flags |= syscall.MSG_EOR // otherwise the kernel ignores limitUnsent until its last segment has 64 KiB
+		flags |= syscall.MSG_EOR // otherwise the kernel ignores limitUnsentBytes until its last segment has 64 KiB
 	}
 
 	n, _, _ := syscall.RawSyscall6(syscall.SYS_SENDTO, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)),
@@ -344,31 +347,35 @@ func (p *polled) write(b []byte) (int, error) {
 	return done + rest, err
 }
 
-func (p *polled) inspect() kernelView { return inspect(int(p.fd)) }
-func (p *polled) limitUnsent()        { limitUnsent(int(p.fd)) }
-func (p *polled) halfClose() {
+func (p *epollTransport) queryTCPState() tcpState { return queryTCPState(int(p.fd)) }
+func (p *epollTransport) limitUnsentBytes()       { limitUnsentBytes(int(p.fd)) }
+func (p *epollTransport) closeWrite() {
 	_, _, _ = syscall.RawSyscall(syscall.SYS_SHUTDOWN, uintptr(p.fd), syscall.SHUT_WR, 0)
 }
-func (p *polled) close() { _, _, _ = syscall.RawSyscall(syscall.SYS_CLOSE, uintptr(p.fd), 0, 0) }
-
-// awaitWritable registers for the event again. So the kernel reports it even if the socket became writable just before.
-func (p *polled) awaitWritable() { _ = p.control(syscall.EPOLL_CTL_MOD, edges|syscall.EPOLLOUT) }
-
-func (p *polled) owner() *loop { return p.srv.loops[p.loop] }
-
-func (p *polled) control(op int, events uint32) error {
-	ev := syscall.EpollEvent{Events: events, Fd: p.slot, Pad: int32(p.id)}
-	return os.NewSyscallError("epoll_ctl", syscall.EpollCtl(p.owner().ep, op, int(p.fd), &ev))
+func (p *epollTransport) close() {
+	_, _, _ = syscall.RawSyscall(syscall.SYS_CLOSE, uintptr(p.fd), 0, 0)
 }
 
-func (p *polled) poke() {
-	l := p.owner()
+// flushWhenWritable registers for the event again. So the kernel reports it even if the socket became writable just before.
+func (p *epollTransport) flushWhenWritable() {
+	_ = p.epollCtl(syscall.EPOLL_CTL_MOD, readEvents|syscall.EPOLLOUT)
+}
+
+func (p *epollTransport) ownerLoop() *pollLoop { return p.srv.loops[p.loop] }
+
+func (p *epollTransport) epollCtl(op int, events uint32) error {
+	ev := syscall.EpollEvent{Events: events, Fd: p.slot, Pad: int32(p.id)}
+	return os.NewSyscallError("epoll_ctl", syscall.EpollCtl(p.ownerLoop().epollFD, op, int(p.fd), &ev))
+}
+
+func (p *epollTransport) wakeOwner() {
+	l := p.ownerLoop()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !p.isPoked {
-		p.isPoked = true
-		l.poked = append(l.poked, (*Conn)(p))
-		l.ring()
+	if !p.isWoken {
+		p.isWoken = true
+		l.woken = append(l.woken, (*Conn)(p))
+		l.wakeIfParked()
 	}
 }
 

@@ -60,7 +60,7 @@ func unread(c *Conn) int {
 	return int(n)
 }
 
-// A connection with much input gets only one read in each round. So others never wait for more than that.
+// A connection with much input gets only one read in each batch. So others never wait for more than that.
 func TestFloodStarvesNobody(t *testing.T) {
 	plainOnly(t)
 	needLoops(t)
@@ -99,7 +99,7 @@ func TestFloodStarvesNobody(t *testing.T) {
 	for h.order[at] != "small" {
 		at++
 	}
-	if most := 1 + readBuffer/len(frame); at > most {
+	if most := 1 + readBufferSize/len(frame); at > most {
 		t.Fatalf("%d calls went before it, one read has at most %d", at, most)
 	}
 	if h.order[len(h.order)-1] != "flood" {
@@ -116,7 +116,7 @@ func TestPlayersGoBeforeOthers(t *testing.T) {
 	gate, small := dial(t, s), dial(t, s)
 	gate.hello("gate")
 	small.hello("small")
-	players := s.conns()
+	players := s.listConns()
 	gate.send(call(1, "hold the loop up"))
 	<-h.at
 	const crowd = 200
@@ -126,7 +126,7 @@ func TestPlayersGoBeforeOthers(t *testing.T) {
 	there := func(n int) func() bool {
 		return func() bool {
 			n := n
-			for _, c := range s.conns() {
+			for _, c := range s.listConns() {
 				if unread(c) > 0 {
 					n--
 				}
@@ -204,13 +204,13 @@ func TestEventsOfAnOldTenant(t *testing.T) {
 	s := start(t, h, func(o *Options) { o.Loops = 1 })
 	dial(t, s).hello("ann")
 	c := h.only(t)
-	probe := &loop{srv: s, slots: []*Conn{c}}
+	probe := &pollLoop{srv: s, slots: []*Conn{c}}
 	event := syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: 0, Pad: int32(c.id)}
-	if probe.note([]syscall.EpollEvent{event}); len(probe.round) != 1 {
+	if probe.enqueueEvents([]syscall.EpollEvent{event}); len(probe.batch) != 1 {
 		t.Fatal("its own event was not taken")
 	}
 	event.Pad--
-	if probe.note([]syscall.EpollEvent{event, {Fd: 7}, {Fd: bellSlot}}); len(probe.round)+len(probe.others) != 1 {
+	if probe.enqueueEvents([]syscall.EpollEvent{event, {Fd: 7}, {Fd: wakeSlot}}); len(probe.batch)+len(probe.lowPriority) != 1 {
 		t.Fatal("an event of another connection was taken")
 	}
 }
@@ -221,7 +221,7 @@ func TestConnIsSmall(t *testing.T) {
 	if n := unsafe.Sizeof(c); n > 320 {
 		t.Errorf("a Conn has %d bytes", n)
 	}
-	if n := unsafe.Offsetof(c.heard) + 8; n > 128 {
+	if n := unsafe.Offsetof(c.lastFrameAt) + 8; n > 128 {
 		t.Errorf("what every message touches spreads over %d bytes", n)
 	}
 }

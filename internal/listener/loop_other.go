@@ -8,31 +8,31 @@ import (
 	"syscall"
 )
 
-// loop is the epoll transport, which does not exist on this system.
-type loop struct{}
+// pollLoop is the epoll transport, which does not exist on this system.
+type pollLoop struct{}
 
-// wire is a connection's place in a loop.
-type wire struct{ isInterleaved bool }
+// pollState is what a poll loop keeps for one connection.
+type pollState struct{ isInterleaved bool }
 
 var errNoEpoll = errors.New("listener: there is no epoll on this system")
 
-func loopsByDefault() int { return 0 }
+func defaultLoopCount() int { return 0 }
 
-func newLoop(*Server, int) (*loop, error)          { return nil, errNoEpoll }
+func newPollLoop(*Server, int) (*pollLoop, error)  { return nil, errNoEpoll }
 func newRawPort(ln *net.TCPListener) (port, error) { return nil, errNoEpoll }
 
-func (l *loop) run()             {}
-func (l *loop) awaitOthers()     {}
-func (l *loop) stop()            {}
-func (l *loop) release()         {}
-func (l *loop) take(*Conn, int)  {}
-func (l *loop) watch(*Conn)      {}
-func setOptions(fd, sendBuf int) {}
-func limitUnsent(int)            {}
+func (l *pollLoop) run()                       {}
+func (l *pollLoop) waitForLowPriorityBacklog() {}
+func (l *pollLoop) requestStop()               {}
+func (l *pollLoop) closeDescriptors()          {}
+func (l *pollLoop) addConn(*Conn, int)         {}
+func (l *pollLoop) registerWithEpoll(*Conn)    {}
+func setSocketOptions(fd, sendBuf int)         {}
+func limitUnsentBytes(int)                     {}
 
-func inspect(int) kernelView { return kernelView{} }
+func queryTCPState(int) tcpState { return tcpState{} }
 
-func result(n int, err error) (int, syscall.Errno) {
+func toErrno(n int, err error) (int, syscall.Errno) {
 	var errno syscall.Errno
 	if err != nil && !errors.As(err, &errno) {
 		errno = syscall.EIO

@@ -44,7 +44,7 @@ func TestMain(m *testing.M) {
 	switch {
 	case flag.Lookup("test.fuzz").Value.String() != "" || flag.Lookup("test.list").Value.String() != "":
 		transports = transports[:1]
-	case loopsByDefault() < 1:
+	case defaultLoopCount() < 1:
 		transports = slices.Delete(transports, 1, 2)
 	}
 	for _, tr := range transports {
@@ -62,7 +62,7 @@ func serverTLS() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := ca.Server(time.Hour, "localhost")
+	p, err := ca.IssueServer(time.Hour, "localhost")
 	if err != nil {
 		return nil, err
 	}
@@ -113,8 +113,8 @@ func (e *echo) Hello(c *Conn, h protocol.Hello) {
 }
 
 func (e *echo) Frames(c *Conn, batch []byte) {
-	out := lend()
-	defer giveBack(out)
+	out := getBuffer()
+	defer putBuffer(out)
 	for len(batch) > 0 {
 		n := frameLen(batch)
 		call, ok := protocol.ParseCall(batch[4 : 4+n])

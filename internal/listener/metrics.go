@@ -9,35 +9,35 @@ import (
 // metrics are the listener's metrics. All label values exist from the start, with the value 0, so that rates are right from the first
 // event on.
 type metrics struct {
-	conns, early, blocked prometheus.Gauge
-	accepted, acceptErrs  prometheus.Counter
-	framesIn              prometheus.Counter
-	bytesIn, bytesOut     prometheus.Counter
-	limited               prometheus.Counter
-	refused               [refusals]prometheus.Counter
-	closed                map[Reason]prometheus.Counter
-	dropped               [drops]prometheus.Counter
+	conns, preHello, blocked prometheus.Gauge
+	accepted, acceptErrs     prometheus.Counter
+	framesIn                 prometheus.Counter
+	bytesIn, bytesOut        prometheus.Counter
+	rateLimited              prometheus.Counter
+	refused                  [numRefusalReasons]prometheus.Counter
+	closed                   map[Reason]prometheus.Counter
+	dropped                  [numDropReasons]prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	group := metric.Of(reg, "listener")
 	m := &metrics{
-		conns:      group.Gauge("connections", "Open player connections."),
-		early:      group.Gauge("connections_before_hello", "Open connections whose HELLO is not complete."),
-		blocked:    group.Gauge("connections_blocked", "Connections whose client does not read fast enough: bytes wait in the outbox."),
-		accepted:   group.Counter("accepted_total", "Connections accepted."),
-		acceptErrs: group.Counter("accept_errors_total", "Failed accepts, for example because no file descriptor was free."),
-		framesIn:   group.Counter("frames_received_total", "Frames received from clients."),
-		bytesIn:    group.Counter("received_bytes_total", "Bytes received from clients, inside TLS."),
-		bytesOut:   group.Counter("sent_bytes_total", "Bytes written to the sockets or next to be, TLS included."),
-		limited:    group.Counter("calls_rate_limited_total", "Calls answered rate_limited."),
+		conns:       group.Gauge("connections", "Open player connections."),
+		preHello:    group.Gauge("connections_before_hello", "Open connections whose HELLO is not complete."),
+		blocked:     group.Gauge("connections_blocked", "Connections whose client does not read fast enough: bytes wait in the outbox."),
+		accepted:    group.Counter("accepted_total", "Connections accepted."),
+		acceptErrs:  group.Counter("accept_errors_total", "Failed accepts, for example because no file descriptor was free."),
+		framesIn:    group.Counter("frames_received_total", "Frames received from clients."),
+		bytesIn:     group.Counter("received_bytes_total", "Bytes received from clients, inside TLS."),
+		bytesOut:    group.Counter("sent_bytes_total", "Bytes written to the sockets or next to be, TLS included."),
+		rateLimited: group.Counter("calls_rate_limited_total", "Calls answered rate_limited."),
 	}
 
 	refused := group.Counters("refused_total", "Connections closed at once after accept, and refused origins and guests.", "reason")
 	closed := group.Counters("closed_total", "Connections ended.", "reason")
 	dropped := group.Counters("dropped_total", "Frames thrown away while the connection lived on.", "reason")
 	for i := range m.refused {
-		m.refused[i] = refused.WithLabelValues(refusal(i).String())
+		m.refused[i] = refused.WithLabelValues(refusalReason(i).String())
 	}
 
 	m.closed = map[Reason]prometheus.Counter{}

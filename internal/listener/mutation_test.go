@@ -102,24 +102,24 @@ func (p *sink) read(b []byte) (int, error) {
 	return n, nil
 }
 func (p *sink) write(b []byte) (int, error) { p.wrote = append(p.wrote, b...); return len(b), nil }
-func (p *sink) awaitWritable()              {}
-func (p *sink) limitUnsent()                {}
-func (p *sink) poke()                       {}
-func (p *sink) inspect() kernelView         { return kernelView{} }
-func (p *sink) halfClose()                  {}
+func (p *sink) flushWhenWritable()          {}
+func (p *sink) limitUnsentBytes()           {}
+func (p *sink) wakeOwner()                  {}
+func (p *sink) queryTCPState() tcpState     { return tcpState{} }
+func (p *sink) closeWrite()                 {}
 func (p *sink) close()                      { p.over = true }
 
 // breed feeds connections with damaged frames until all goroutines together have fed enough. It returns what went wrong, or "".
-func breed(seed, lane uint64, fed *atomic.Int64, enough int64, known [4][][]byte) string {
+func breed(seed, worker uint64, fed *atomic.Int64, enough int64, known [4][][]byte) string {
 	h := &strict{}
 	s, err := newServer(Options{Listener: noListener{}, Words: testWords}, h)
 	if err != nil {
 		return err.Error()
 	}
-	r := rand.New(rand.NewPCG(seed, lane))
+	r := rand.New(rand.NewPCG(seed, worker))
 	buf := make([]byte, 4096)
 	var script, spare []byte
-	from := compact(netip.MustParseAddrPort("127.0.0.1:1"))
+	from := newCompactAddr(netip.MustParseAddrPort("127.0.0.1:1"))
 	p := &sink{}
 	for fed.Load() < enough {
 		dialect := r.IntN(5) % 4 // the binary dialect gets twice as many
@@ -138,15 +138,15 @@ func breed(seed, lane uint64, fed *atomic.Int64, enough int64, known [4][][]byte
 		*p = sink{in: script, piece: 1 + r.IntN(len(script)), wrote: p.wrote[:0]}
 		c := &Conn{id: 1, srv: s, transport: p, remote: from}
 		for c.stage == stageOpen && len(p.in) > 0 {
-			c.step(buf, true)
+			c.serveOnce(buf, true)
 		}
-		c.abandon(ReasonStopped)
-		for i := 0; c.step(buf, true) != turnOver; i++ {
+		c.abort(ReasonStopped)
+		for i := 0; c.serveOnce(buf, true) != serveClosed; i++ {
 			if i > 100 {
 				return "the connection does not end"
 			}
 		}
-		if !p.over || h.state == 1 || h.state == 2 || c.begun != nil || c.out != nil {
+		if !p.over || h.state == 1 || h.state == 2 || c.partial != nil || c.sendQueue != nil {
 			return "not over"
 		}
 		for w := p.wrote; dialect == 0 && len(w) > 0; {

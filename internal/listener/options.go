@@ -73,17 +73,17 @@ type Options struct {
 	HelloTimeout   time.Duration // from accept to the end of HELLO, TLS handshake included
 	WelcomeTimeout time.Duration // from HELLO to WELCOME; after that the client gets GOAWAY unavailable
 	Heartbeat      time.Duration // after this silence the server sends PING; after twice as long it closes the connection
-	WriteTimeout   time.Duration // how long bytes may wait in the outbox
+	WriteTimeout   time.Duration // how long bytes may wait in the send queue
 	IdleWord       time.Duration // how long a client in word mode may be silent
 	FrameTimeout   time.Duration // from the first byte of a frame to its last
 
-	OutboxBytes int // limit of a connection's outbox, or of one lane in it; a marked push counts 256 bytes more than its length
-	SendBuffer  int // size of the kernel's send buffer for each socket, in bytes; negative: the kernel decides
+	SendQueueBytes int // limit of a connection's send queue, or of one topic queue in it; a marked push counts 256 bytes more than its length
+	SendBuffer     int // size of the kernel's send buffer for each socket, in bytes; negative: the kernel decides
 
 	Rate, Burst int // frames per second and at once for each player, over all connections; 0: no limit
 
 	MaxConns     int // open connections; the default is what the limit of open files allows
-	MaxEarly     int // connections that have not completed HELLO, at most half of MaxConns; one more closes the oldest of them
+	MaxPreHello  int // connections that have not completed HELLO, at most half of MaxConns; one more closes the oldest of them
 	PerAddrConns int // open connections from one address (IPv6: one /64), not for loopback; NoLimit: no limit
 	PerAddrRate  int // new connections per second from one address, not for loopback; NoLimit: no limit
 	AcceptRate   int // new connections per second in total; the others wait in the kernel's queue
@@ -103,34 +103,34 @@ type Options struct {
 // NoLimit switches off a limit for each address.
 const NoLimit = math.MaxInt32
 
-// droppableBytes is how many bytes may wait before droppable pushes are dropped.
-func (o *Options) droppableBytes() int { return o.OutboxBytes / 2 }
+// maxDroppableBytes is how many bytes may wait before droppable pushes are dropped.
+func (o *Options) maxDroppableBytes() int { return o.SendQueueBytes / 2 }
 
 // DefaultOptions returns the defaults of the player port. Addr is empty.
 func DefaultOptions() Options {
 	return Options{
 		HelloTimeout: 5 * time.Second, WelcomeTimeout: 10 * time.Second, Heartbeat: 15 * time.Second, WriteTimeout: 5 * time.Second,
-		IdleWord: 10 * time.Minute, FrameTimeout: 10 * time.Second, OutboxBytes: 256 << 10, SendBuffer: 256 << 10, Rate: 60, Burst: 120,
-		MaxConns: fileLimit(), MaxEarly: 8192, PerAddrConns: 1000, PerAddrRate: 200, Loops: loopsByDefault(),
+		IdleWord: 10 * time.Minute, FrameTimeout: 10 * time.Second, SendQueueBytes: 256 << 10, SendBuffer: 256 << 10, Rate: 60, Burst: 120,
+		MaxConns: defaultMaxConns(), MaxPreHello: 8192, PerAddrConns: 1000, PerAddrRate: 200, Loops: defaultLoopCount(),
 		AcceptRate: max(10_000, 2500*runtime.GOMAXPROCS(0)), GuestRate: 10,
 	}
 }
 
-// filesKept is how many of the process's file descriptors are reserved for everything except players. Strangers can take 128 on the admin
-// port, 128 on the mesh port and 32 on the gossip port. The rest is for links, stores and logs.
-const filesKept = 640
+// reservedFiles is how many of the process's file descriptors are reserved for everything except players. Unauthenticated clients can take
+// 128 on the admin port, 128 on the mesh port and 32 on the gossip port. The rest is for links, stores and logs.
+const reservedFiles = 640
 
-// fileLimit returns how many sockets the limit of open files allows after filesKept are reserved.
-func fileLimit() int {
+// defaultMaxConns returns how many sockets the limit of open files allows after reservedFiles are reserved.
+func defaultMaxConns() int {
 	n := MaxFiles()
 	if n == 0 {
 		return 1 << 20
 	}
-	return max(n-min(n/3, filesKept), 1)
+	return max(n-min(n/3, reservedFiles), 1)
 }
 
-// complete fills in the defaults. Package config has checked the numbers.
-func (o *Options) complete() {
+// applyDefaults fills in the defaults. Package config has checked the numbers.
+func (o *Options) applyDefaults() {
 	d := DefaultOptions()
 	o.HelloTimeout = cmp.Or(o.HelloTimeout, d.HelloTimeout)
 	o.WelcomeTimeout = cmp.Or(o.WelcomeTimeout, d.WelcomeTimeout)
@@ -138,7 +138,7 @@ func (o *Options) complete() {
 	o.FrameTimeout = cmp.Or(o.FrameTimeout, d.FrameTimeout)
 	o.Heartbeat = cmp.Or(o.Heartbeat, d.Heartbeat)
 	o.IdleWord = cmp.Or(o.IdleWord, d.IdleWord)
-	o.OutboxBytes = cmp.Or(o.OutboxBytes, d.OutboxBytes)
+	o.SendQueueBytes = cmp.Or(o.SendQueueBytes, d.SendQueueBytes)
 	o.SendBuffer = cmp.Or(o.SendBuffer, d.SendBuffer)
 	o.PerAddrConns = cmp.Or(o.PerAddrConns, d.PerAddrConns)
 	o.PerAddrRate = cmp.Or(o.PerAddrRate, d.PerAddrRate)
@@ -147,9 +147,10 @@ func (o *Options) complete() {
 	o.Burst = cmp.Or(o.Burst, 2*o.Rate)
 	o.Loops = min(cmp.Or(o.Loops, d.Loops), 256)
 	o.MaxConns = cmp.Or(o.MaxConns, d.MaxConns)
-	o.MaxEarly = cmp.Or(o.MaxEarly, d.MaxEarly)
-	o.MaxEarly = min(o.MaxEarly, max(o.MaxConns/2, 1)) // so that silent sockets never take more than half of all places
-	o.Routes, o.Logger = cmp.Or(o.Routes, http.NewServeMux()), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.MaxPreHello = cmp.Or(o.MaxPreHello, d.MaxPreHello)
+	o.MaxPreHello = min(o.MaxPreHello, max(o.MaxConns/2, 1)) // so that silent sockets never take more than half of all slots
+	o.Routes = cmp.Or(o.Routes, http.NewServeMux())
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 
 	if o.TLS != nil {
 		o.TLS = o.TLS.Clone()

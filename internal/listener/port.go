@@ -9,19 +9,19 @@ import (
 // port is where connections arrive.
 type port interface {
 	// accept waits for the next connection. After Close it returns net.ErrClosed.
-	accept() (arrival, error)
+	accept() (acceptedSocket, error)
 	Close() error
 	Addr() net.Addr
 }
 
-// arrival is a new socket: a connection of the standard library, or a non-blocking file descriptor.
-type arrival struct {
+// acceptedSocket is a new socket: a connection of the standard library, or a non-blocking file descriptor.
+type acceptedSocket struct {
 	conn   net.Conn
 	fd     int // used if conn is nil
 	remote netip.AddrPort
 }
 
-func (a arrival) close() {
+func (a acceptedSocket) close() {
 	if a.conn != nil {
 		_ = a.conn.Close()
 		return
@@ -32,12 +32,12 @@ func (a arrival) close() {
 // stdPort is a port that uses the standard library.
 type stdPort struct{ net.Listener }
 
-func (p stdPort) accept() (arrival, error) {
+func (p stdPort) accept() (acceptedSocket, error) {
 	conn, err := p.Accept()
 	if err != nil {
-		return arrival{}, err
+		return acceptedSocket{}, err
 	}
-	a := arrival{conn: conn}
+	a := acceptedSocket{conn: conn}
 	if tcp, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		ap := tcp.AddrPort()
 		a.remote = netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
@@ -45,13 +45,14 @@ func (p stdPort) accept() (arrival, error) {
 	return a, nil
 }
 
-// equip sets the options of an accepted socket and gives it a transport. The function that it returns starts to serve the connection.
-func (s *Server) equip(c *Conn, a arrival) (func(), error) {
+// attachTransport sets the options of an accepted socket and gives it a transport. The function that it returns starts to serve the
+// connection.
+func (s *Server) attachTransport(c *Conn, a acceptedSocket) (start func(), err error) {
 	if a.conn == nil {
-		setOptions(a.fd, s.opt.SendBuffer)
+		setSocketOptions(a.fd, s.opt.SendBuffer)
 		l := s.loops[c.id%uint64(len(s.loops))]
-		l.take(c, a.fd)
-		return func() { l.watch(c) }, nil
+		l.addConn(c, a.fd)
+		return func() { l.registerWithEpoll(c) }, nil
 	}
 
 	tcp, ok := a.conn.(*net.TCPConn)
@@ -62,7 +63,7 @@ func (s *Server) equip(c *Conn, a arrival) (func(), error) {
 		_ = tcp.SetWriteBuffer(s.opt.SendBuffer)
 	}
 
-	sock, err := newSocket(c, tcp)
+	sock, err := newGoroutineTransport(c, tcp)
 	if err != nil {
 		return nil, fmt.Errorf("listener: open socket: %w", err)
 	}
@@ -71,8 +72,8 @@ func (s *Server) equip(c *Conn, a arrival) (func(), error) {
 	return func() { go sock.serve() }, nil
 }
 
-// bind opens the player port, or uses the listener in the options.
-func bind(o Options) (port, error) {
+// openPort opens the player port, or uses the listener in the options.
+func openPort(o Options) (port, error) {
 	ln := o.Listener
 	if ln == nil {
 		var err error
@@ -93,11 +94,11 @@ func (s *Server) startLoops() error {
 		return nil
 	}
 
-	for no := range s.opt.Loops {
-		l, err := newLoop(s, no)
+	for index := range s.opt.Loops {
+		l, err := newPollLoop(s, index)
 		if err != nil {
 			for _, l := range s.loops {
-				l.release()
+				l.closeDescriptors()
 			}
 			return err
 		}

@@ -20,10 +20,10 @@ import (
 //
 // The system calls in this file never block, and bypass Go's scheduler. An ordinary one wakes the runtime's monitor thread on a quiet node.
 type rawPort struct {
-	file *os.File
-	raw  syscall.RawConn
-	addr net.Addr
-	over atomic.Bool
+	file     *os.File
+	raw      syscall.RawConn
+	addr     net.Addr
+	isClosed atomic.Bool
 }
 
 // newRawPort takes over the socket of a listener.
@@ -40,19 +40,19 @@ func newRawPort(ln *net.TCPListener) (port, error) {
 func (p *rawPort) Addr() net.Addr { return p.addr }
 
 func (p *rawPort) Close() error {
-	p.over.Store(true)
+	p.isClosed.Store(true)
 	return p.file.Close()
 }
 
 // accept accepts the next connection without blocking a thread: Go's poller waits for it.
-func (p *rawPort) accept() (arrival, error) {
+func (p *rawPort) accept() (acceptedSocket, error) {
 	var (
 		fd    uintptr
 		from  syscall.RawSockaddrInet6 // large enough for IPv4 too
 		errno syscall.Errno
 	)
 
-	waited := p.raw.Read(func(ln uintptr) bool {
+	waitErr := p.raw.Read(func(ln uintptr) bool {
 		for {
 			size := uint32(unsafe.Sizeof(from))
 			fd, _, errno = syscall.RawSyscall6(syscall.SYS_ACCEPT4, ln, uintptr(unsafe.Pointer(&from)), uintptr(unsafe.Pointer(&size)),
@@ -64,14 +64,14 @@ func (p *rawPort) accept() (arrival, error) {
 	})
 
 	switch {
-	case waited != nil && p.over.Load():
-		return arrival{}, net.ErrClosed
-	case waited != nil:
-		return arrival{}, waited
+	case waitErr != nil && p.isClosed.Load():
+		return acceptedSocket{}, net.ErrClosed
+	case waitErr != nil:
+		return acceptedSocket{}, waitErr
 	case errno != 0:
-		return arrival{}, os.NewSyscallError("accept4", errno)
+		return acceptedSocket{}, os.NewSyscallError("accept4", errno)
 	}
-	return arrival{fd: int(fd), remote: addrPort(&from)}, nil
+	return acceptedSocket{fd: int(fd), remote: addrPort(&from)}, nil
 }
 
 func addrPort(sa *syscall.RawSockaddrInet6) netip.AddrPort {
@@ -82,33 +82,33 @@ func addrPort(sa *syscall.RawSockaddrInet6) netip.AddrPort {
 	return netip.AddrPortFrom(addr, bits.ReverseBytes16(sa.Port)) // amd64 and arm64 are little-endian
 }
 
-func setOption(fd, level, name, value int) {
+func setSocketOption(fd, level, name, value int) {
 	v := int32(value)
 	_, _, _ = syscall.RawSyscall6(syscall.SYS_SETSOCKOPT, uintptr(fd), uintptr(level), uintptr(name), uintptr(unsafe.Pointer(&v)), 4, 0)
 }
 
-// setOptions sets the socket options that the standard library sets for its connections. Errors are ignored: they only cost speed.
-func setOptions(fd, sendBuffer int) {
-	setOption(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
+// setSocketOptions sets the socket options that the standard library sets for its connections. Errors are ignored: they only cost speed.
+func setSocketOptions(fd, sendBuffer int) {
+	setSocketOption(fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
 	if sendBuffer > 0 {
-		setOption(fd, syscall.SOL_SOCKET, syscall.SO_SNDBUF, sendBuffer)
+		setSocketOption(fd, syscall.SOL_SOCKET, syscall.SO_SNDBUF, sendBuffer)
 	}
 }
 
-// limitUnsent shortens the kernel's queue, and not its buffer: bytes that wait for their ACK do not count, so a fast link stays fast.
-func limitUnsent(fd int) {
-	setOption(fd, syscall.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, chunk)
+// limitUnsentBytes shortens the kernel's queue, and not its buffer: bytes that wait for their ACK do not count, so a fast link stays fast.
+func limitUnsentBytes(fd int) {
+	setSocketOption(fd, syscall.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, chunkSize)
 }
 
-// inspect asks the kernel about a connection.
-func inspect(fd int) kernelView {
+// queryTCPState asks the kernel about a connection.
+func queryTCPState(fd int) tcpState {
 	var info unix.TCPInfo
 	size := uint32(unsafe.Sizeof(info))
 	_, _, errno := syscall.RawSyscall6(syscall.SYS_GETSOCKOPT, uintptr(fd), unix.IPPROTO_TCP, unix.TCP_INFO, uintptr(unsafe.Pointer(&info)),
 		uintptr(unsafe.Pointer(&size)), 0)
 	if errno != 0 {
-		return kernelView{}
+		return tcpState{}
 	}
-	return kernelView{hasEnded: info.State != unix.BPF_TCP_ESTABLISHED, isGone: info.State == unix.BPF_TCP_CLOSE,
+	return tcpState{hasPeerClosed: info.State != unix.BPF_TCP_ESTABLISHED, isGone: info.State == unix.BPF_TCP_CLOSE,
 		silence: time.Duration(info.Last_data_recv) * time.Millisecond}
 }

@@ -12,14 +12,14 @@ import (
 	"strings"
 )
 
-// proxied says whether a connection comes through a load balancer.
-type proxied uint8
+// proxyState says whether a connection comes through a load balancer.
+type proxyState uint8
 
 const (
-	direct       proxied = iota
-	proxyAwaited         // through a load balancer: the PROXY header has not come yet
-	proxyRead            // the header has been read; remote is the client's address
-	proxyHTTP            // there was no header, so an HTTP request must follow; its X-Forwarded headers are believed
+	proxyNone    proxyState = iota
+	proxyAwaited            // through a load balancer: the PROXY header has not come yet
+	proxyRead               // the header has been read; remote is the client's address
+	proxyHTTP               // there was no header, so an HTTP request must follow; its X-Forwarded headers are believed
 )
 
 // proxySignature begins a header of version 2.
@@ -29,9 +29,9 @@ var proxySignature = []byte("\r\n\r\n\x00\r\nQUIT\n")
 var proxyText = []byte("PROXY ")
 
 const (
-	proxyFixed = 16  // length of signature, version and command, family, length
-	proxyMax   = 512 // longest header that is accepted, in bytes; those of load balancers are shorter
-	proxyLine  = 107 // longest line of version 1, in bytes, with its end
+	proxyFixedLen   = 16  // length of signature, version and command, family, length
+	proxyMaxLen     = 512 // longest header that is accepted, in bytes; those of load balancers are shorter
+	proxyMaxLineLen = 107 // longest line of version 1, in bytes, with its end
 )
 
 // addressSizes has the families TCP over IPv4 and TCP over IPv6.
@@ -39,23 +39,23 @@ var addressSizes = map[byte]int{0x11: 4, 0x21: 16}
 
 var errProxy = errors.New("no PROXY protocol header")
 
-// parseProxy reads a PROXY protocol header, version 1 or 2, at the beginning of b. n is its length, or 0 if more bytes are needed. from
-// is the client's address. It is not valid if the load balancer speaks for itself, as in a health check, or does not say.
-func parseProxy(b []byte) (n int, from netip.AddrPort, err error) {
+// parseProxyHeader reads a PROXY protocol header, version 1 or 2, at the beginning of b. n is its length, or 0 if more bytes are needed.
+// from is the client's address. It is not valid if the load balancer speaks for itself, as in a health check, or does not say.
+func parseProxyHeader(b []byte) (n int, from netip.AddrPort, err error) {
 	if k := min(len(b), len(proxyText)); k > 0 && bytes.Equal(b[:k], proxyText[:k]) {
 		return parseProxyLine(b)
 	}
 	if k := min(len(b), len(proxySignature)); !bytes.Equal(b[:k], proxySignature[:k]) {
 		return 0, from, errProxy
 	}
-	if len(b) < proxyFixed {
+	if len(b) < proxyFixedLen {
 		return 0, from, nil
 	}
 
 	command := b[12]
 	family := b[13]
-	n = proxyFixed + int(binary.BigEndian.Uint16(b[14:]))
-	if command>>4 != 2 || command&0xf > 1 || n > proxyMax {
+	n = proxyFixedLen + int(binary.BigEndian.Uint16(b[14:]))
+	if command>>4 != 2 || command&0xf > 1 || n > proxyMaxLen {
 		return 0, from, errProxy
 	}
 	if len(b) < n {
@@ -63,7 +63,7 @@ func parseProxy(b []byte) (n int, from netip.AddrPort, err error) {
 	}
 
 	// the body has two addresses and then two ports, each time the client's first
-	body := b[proxyFixed:n]
+	body := b[proxyFixedLen:n]
 	size := addressSizes[family]
 	switch {
 	case command&0xf == 0 || size == 0:
@@ -78,9 +78,9 @@ func parseProxy(b []byte) (n int, from netip.AddrPort, err error) {
 
 // parseProxyLine reads version 1, such as "PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300\r\n". After "PROXY UNKNOWN" anything may follow.
 func parseProxyLine(b []byte) (n int, from netip.AddrPort, err error) {
-	line, _, whole := bytes.Cut(b[:min(len(b), proxyLine)], []byte("\r\n"))
+	line, _, whole := bytes.Cut(b[:min(len(b), proxyMaxLineLen)], []byte("\r\n"))
 	if !whole {
-		if len(b) >= proxyLine {
+		if len(b) >= proxyMaxLineLen {
 			err = errProxy
 		}
 		return 0, from, err
@@ -103,68 +103,68 @@ func parseProxyLine(b []byte) (n int, from netip.AddrPort, err error) {
 	return n, netip.AddrPortFrom(ip.Unmap(), uint16(port)), nil
 }
 
-// balancer reports whether an address belongs to one of ProxyNetworks.
-func (s *Server) balancer(a netip.Addr) bool {
+// isProxyAddr reports whether an address belongs to one of ProxyNetworks.
+func (s *Server) isProxyAddr(a netip.Addr) bool {
 	return slices.ContainsFunc(s.opt.ProxyNetworks, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// unwrap removes the PROXY header from the first bytes. From then on the limits for each address count the client's address. If ok is
-// false, the connection ends. If rest is empty, wait for more input.
-func (c *Conn) unwrap(b []byte) (rest []byte, ok bool) {
-	n, from, err := parseProxy(b)
+// consumeProxyHeader removes the PROXY header from the first bytes. From then on the limits for each address count the client's address. If
+// ok is false, the connection ends. If rest is empty, wait for more input.
+func (c *Conn) consumeProxyHeader(b []byte) (rest []byte, ok bool) {
+	n, from, err := parseProxyHeader(b)
 	switch {
 	case err != nil:
 		c.proxy = proxyHTTP
 		_, mayBeRequest := beginsRequest(b)
 		if beginsTLS := b[0] == 0x16 && c.srv.opt.TLS != nil; !mayBeRequest && !beginsTLS {
-			return nil, c.refuseProxy()
+			return nil, c.refuseMissingProxyHeader()
 		}
 		return b, true
 	case n == 0:
-		c.begun = bytes.Clone(b)
+		c.partial = bytes.Clone(b)
 		return nil, true
 	}
 
 	c.proxy = proxyRead
-	if from.IsValid() && !c.comesFrom(from) {
-		c.finishWith(ending{reason: ReasonClosed})
+	if from.IsValid() && !c.admitClientAddr(from) {
+		c.requestClose(closeInfo{reason: ReasonClosed})
 		return nil, false
 	}
 	return b[n:], true
 }
 
-// proxyAllowed refuses a load balancer's connection that has no way to name its client. The dialect is known only inside TLS.
-func (c *Conn) proxyAllowed() bool {
-	if c.proxy != proxyHTTP || c.talk == dialectNone || c.talk == dialectHTTP {
+// enforceProxyHeader refuses a load balancer's connection that has no way to name its client. The dialect is known only inside TLS.
+func (c *Conn) enforceProxyHeader() (isAllowed bool) {
+	if c.proxy != proxyHTTP || c.dialect == dialectNone || c.dialect == dialectHTTP {
 		return true
 	}
-	return c.refuseProxy()
+	return c.refuseMissingProxyHeader()
 }
 
-func (c *Conn) refuseProxy() bool {
-	c.srv.rare.Warn("no proxy header", "a load balancer's connection was closed: it begins with neither a PROXY protocol header nor HTTP. "+
+func (c *Conn) refuseMissingProxyHeader() (keepReading bool) {
+	c.srv.rareLog.Warn("no proxy header", "a load balancer's connection was closed: it begins with neither a PROXY protocol header nor HTTP. "+
 		"Turn the header on at the balancer, or take the address out of --proxy-networks", "addr", c.RemoteAddr().String())
-	c.finishWith(ending{reason: ReasonProxy})
+	c.requestClose(closeInfo{reason: ReasonProxy})
 	return false
 }
 
-// comesFrom replaces the load balancer's address by the client's. It returns false if that address is over a limit.
-func (c *Conn) comesFrom(client netip.AddrPort) bool {
-	why, ok := c.srv.gate.enter(client.Addr(), c.srv.clock.now())
+// admitClientAddr replaces the load balancer's address by the client's. It returns false if that address is over a limit.
+func (c *Conn) admitClientAddr(client netip.AddrPort) (isAllowed bool) {
+	reason, ok := c.srv.connLimiter.tryAddConn(client.Addr(), c.srv.clock.now())
 	if !ok {
-		c.srv.refused(client.Addr(), why)
+		c.srv.reportRefusal(client.Addr(), reason)
 		return false
 	}
-	c.remote = compact(client)
+	c.remote = newCompactAddr(client)
 	return true
 }
 
-// forwardedFor takes the client's address from X-Forwarded-For, if the request comes from a proxy. It returns false if that address is
+// admitForwardedFor takes the client's address from X-Forwarded-For, if the request comes from a proxy. It returns false if that address is
 // over a limit.
 //
 // Each proxy appends the address that it sees, and the client can write anything in front. So the last address that is no proxy counts.
 // After a PROXY header nothing counts: such a balancer passes the client's bytes on unchanged.
-func (c *Conn) forwardedFor(r *http.Request) bool {
+func (c *Conn) admitForwardedFor(r *http.Request) (isAllowed bool) {
 	if c.proxy != proxyHTTP {
 		return true
 	}
@@ -176,11 +176,11 @@ func (c *Conn) forwardedFor(r *http.Request) bool {
 			break
 		}
 		client = netip.AddrPortFrom(addr.Unmap().WithZone(""), 0)
-		if !c.srv.balancer(client.Addr()) {
+		if !c.srv.isProxyAddr(client.Addr()) {
 			break
 		}
 	}
-	return !client.IsValid() || c.comesFrom(client)
+	return !client.IsValid() || c.admitClientAddr(client)
 }
 
 // parseHop reads one address of X-Forwarded-For. Some proxies add the port.
@@ -192,8 +192,8 @@ func parseHop(hop string) (netip.Addr, bool) {
 	return addr, err == nil
 }
 
-// forwarded returns the first value of an X-Forwarded header, or "" if the request does not come from a proxy.
-func (c *Conn) forwarded(r *http.Request, header string) string {
+// trustedForwardedHeader returns the first value of an X-Forwarded header, or "" if the request does not come from a proxy.
+func (c *Conn) trustedForwardedHeader(r *http.Request, header string) string {
 	if c.proxy != proxyHTTP {
 		return ""
 	}
@@ -201,23 +201,23 @@ func (c *Conn) forwarded(r *http.Request, header string) string {
 	return strings.TrimSpace(first)
 }
 
-// hostOf returns the host that the client has asked for.
-func (c *Conn) hostOf(r *http.Request) string {
-	return cmp.Or(c.forwarded(r, "X-Forwarded-Host"), r.Host)
+// requestedHost returns the host that the client has asked for.
+func (c *Conn) requestedHost(r *http.Request) string {
+	return cmp.Or(c.trustedForwardedHeader(r, "X-Forwarded-Host"), r.Host)
 }
 
-// isSecure reports whether the client used TLS, which may have ended at a proxy. If the proxy does not say so, the page's origin does:
+// clientUsedTLS reports whether the client used TLS, which may have ended at a proxy. If the proxy does not say so, the page's origin does:
 // browsers do not allow ws:// on an https page.
-func (c *Conn) isSecure(r *http.Request) bool {
-	if proto := strings.ToLower(c.forwarded(r, "X-Forwarded-Proto")); proto == "https" || proto == "wss" {
+func (c *Conn) clientUsedTLS(r *http.Request) bool {
+	if proto := strings.ToLower(c.trustedForwardedHeader(r, "X-Forwarded-Proto")); proto == "https" || proto == "wss" {
 		return true
 	}
 	return c.tls != nil || strings.HasPrefix(r.Header.Get("Origin"), "https://")
 }
 
-// mayBePlain reports whether a client may connect without TLS: TLS is not required, or the client is on this machine or behind one of our
-// load balancers.
-func (c *Conn) mayBePlain() bool {
-	isNear := c.proxy != direct || c.RemoteAddr().Addr().IsLoopback()
+// allowsPlaintext reports whether a client may connect without TLS: TLS is not required, or the client is on this machine or behind one of
+// our load balancers.
+func (c *Conn) allowsPlaintext() bool {
+	isNear := c.proxy != proxyNone || c.RemoteAddr().Addr().IsLoopback()
 	return !c.srv.opt.TLSOnly || c.tls != nil || isNear
 }

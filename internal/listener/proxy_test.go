@@ -36,11 +36,11 @@ func TestParseProxy(t *testing.T) {
 		want := netip.MustParseAddrPort(from)
 		want = netip.AddrPortFrom(want.Addr().Unmap(), want.Port())
 		for n := range len(h) {
-			if k, _, err := parseProxy(h[:n]); k != 0 || err != nil {
+			if k, _, err := parseProxyHeader(h[:n]); k != 0 || err != nil {
 				t.Fatalf("%s, %d bytes: %d %v", from, n, k, err)
 			}
 		}
-		if n, got, err := parseProxy(append(h, "rest"...)); n != len(h) || got != want || err != nil {
+		if n, got, err := parseProxyHeader(append(h, "rest"...)); n != len(h) || got != want || err != nil {
 			t.Errorf("%s: %d %v %v", from, n, got, err)
 		}
 	}
@@ -49,11 +49,11 @@ func TestParseProxy(t *testing.T) {
 		"PROXY UNKNOWN":                        "invalid AddrPort", "PROXY UNKNOWN a b c d e f": "invalid AddrPort"} {
 		h := []byte(line + "\r\n")
 		for n := range len(h) {
-			if k, _, err := parseProxy(h[:n]); k != 0 || err != nil {
+			if k, _, err := parseProxyHeader(h[:n]); k != 0 || err != nil {
 				t.Fatalf("%s, %d bytes: %d %v", line, n, k, err)
 			}
 		}
-		if n, got, err := parseProxy(append(h, "hello ann"...)); n != len(h) || got.String() != want || err != nil {
+		if n, got, err := parseProxyHeader(append(h, "hello ann"...)); n != len(h) || got.String() != want || err != nil {
 			t.Errorf("%s: %d %v %v", line, n, got, err)
 		}
 	}
@@ -69,12 +69,12 @@ func TestParseProxy(t *testing.T) {
 		"another command": with(12, 0x22),
 		"too long":        with(14, 2), "too short for IPv4": with(15, 4), "a frame": helloFrame("ann"), "a zero byte": {0}, "TLS": {0x16, 3,
 			1}} {
-		if n, _, err := parseProxy(append(b, make([]byte, 600)...)); err == nil {
+		if n, _, err := parseProxyHeader(append(b, make([]byte, 600)...)); err == nil {
 			t.Errorf("%s: taken, %d bytes", name, n)
 		}
 	}
 	for name, b := range map[string][]byte{"the balancer itself": with(12, 0x20), "an unknown family": with(13, 0)} {
-		if n, from, err := parseProxy(b); n != len(b) || from.IsValid() || err != nil {
+		if n, from, err := parseProxyHeader(b); n != len(b) || from.IsValid() || err != nil {
 			t.Errorf("%s: %d %v %v", name, n, from, err)
 		}
 	}
@@ -86,12 +86,12 @@ func FuzzProxy(f *testing.F) {
 	f.Add(proxyHeader("[2001:db8::1]:4711", 1, 2, 3))
 	f.Add([]byte("PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300\r\nhello"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		n, from, err := parseProxy(b)
-		if n > len(b) || n > proxyMax || err != nil && from.IsValid() {
+		n, from, err := parseProxyHeader(b)
+		if n > len(b) || n > proxyMaxLen || err != nil && from.IsValid() {
 			t.Fatalf("%d %v %v", n, from, err)
 		}
 		for k := range min(len(b), 64) {
-			m, _, early := parseProxy(b[:k])
+			m, _, early := parseProxyHeader(b[:k])
 			if early != nil && err == nil || m != 0 && m != n {
 				t.Fatalf("of %d bytes: %d %v, of all: %d %v", k, m, early, n, err)
 			}
@@ -177,9 +177,9 @@ func TestLimitsBehindProxy(t *testing.T) {
 func TestTLSOnly(t *testing.T) {
 	for _, tc := range []struct {
 		remote string
-		proxy  proxied
+		proxy  proxyState
 		turned bool
-	}{{"127.0.0.1:1", direct, false}, {"[::1]:1", direct, false}, {"10.0.0.1:1", direct, true}, {"[2001:db8::1]:1", direct,
+	}{{"127.0.0.1:1", proxyNone, false}, {"[::1]:1", proxyNone, false}, {"10.0.0.1:1", proxyNone, true}, {"[2001:db8::1]:1", proxyNone,
 		true}, {"10.0.0.1:1", proxyRead, false}} {
 		for _, first := range [][]byte{helloFrame("ann"), []byte(`[1,{"v":1,"name":"ann"}]` + "\n"), []byte("hello ann\n")} {
 			h := &strict{}
@@ -188,11 +188,11 @@ func TestTLSOnly(t *testing.T) {
 				t.Fatal(err)
 			}
 			tp := &tape{in: first, cut: rand.New(rand.NewPCG(1, 2))}
-			c := &Conn{id: 1, srv: s, transport: tp, remote: compact(netip.MustParseAddrPort(tc.remote)), proxy: tc.proxy}
+			c := &Conn{id: 1, srv: s, transport: tp, remote: newCompactAddr(netip.MustParseAddrPort(tc.remote)), proxy: tc.proxy}
 			play(c, true)
 			told := strings.Contains(string(tp.wrote), string(protocol.CodeForbidden))
-			if turned := h.state == 0; turned != tc.turned || told != tc.turned || turned != (c.end.reason == ReasonPlain) {
-				t.Errorf("%+v: turned away %v, told %v, %v", tc, turned, told, c.end.reason)
+			if turned := h.state == 0; turned != tc.turned || told != tc.turned || turned != (c.closeInfo.reason == ReasonPlain) {
+				t.Errorf("%+v: turned away %v, told %v, %v", tc, turned, told, c.closeInfo.reason)
 			}
 		}
 	}
@@ -207,7 +207,7 @@ func TestMissingSettingsAreExplained(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		(&Conn{id: 1, srv: s, transport: &tape{}}).input([]byte(first))
+		(&Conn{id: 1, srv: s, transport: &tape{}}).dispatchInputByDialect([]byte(first))
 		if !strings.Contains(log.String(), setting) {
 			t.Errorf("after %q the log says %q", first, log.String())
 		}

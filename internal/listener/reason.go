@@ -35,8 +35,8 @@ var reasons = []Reason{
 	"rate_limited", "replaced", "kicked", "draining", "shutdown", "unavailable",
 }
 
-// lingers reports whether the client may still be reading, so that it gets time for that before the socket closes.
-func (r Reason) lingers() bool {
+// shouldLinger reports whether the client may still be reading, so that it gets time for that before the socket closes.
+func (r Reason) shouldLinger() bool {
 	return r != ReasonPeer && r != ReasonReset && r != ReasonStopped && r != ReasonCrowded && r != ReasonProxy
 }
 
@@ -48,38 +48,38 @@ func reasonOf(code protocol.Code) Reason {
 	return ReasonOther
 }
 
-// drop says why a frame was dropped although its connection stays open.
-type drop uint8
+// dropReason says why a frame was dropped although its connection stays open.
+type dropReason uint8
 
 const (
-	dropCast      drop = iota // a cast over the rate
-	dropPing                  // a PING over the rate
-	dropForeign               // a frame that the client's dialect cannot express
-	dropConflated             // a push (ClassLatest) that was replaced by a newer one while it waited
-	dropDroppable             // a push (ClassDroppable) that was dropped because much waited
-	drops
+	dropCast         dropReason = iota // a cast over the rate
+	dropPing                           // a PING over the rate
+	dropNotInDialect                   // a frame that the client's dialect cannot express
+	dropConflated                      // a push (ClassLatest) that was replaced by a newer one while it waited
+	dropDroppable                      // a push (ClassDroppable) that was dropped because much waited
+	numDropReasons
 )
 
-var dropNames = [drops]string{dropCast: "cast_over_rate", dropPing: "ping_over_rate", dropForeign: "not_in_dialect",
+var dropNames = [numDropReasons]string{dropCast: "cast_over_rate", dropPing: "ping_over_rate", dropNotInDialect: "not_in_dialect",
 	dropConflated: "conflated", dropDroppable: "droppable"}
 
-// refusal says why a socket was closed directly after accept, or its request was refused.
-type refusal uint8
+// refusalReason says why a socket was closed directly after accept, or its request was refused.
+type refusalReason uint8
 
 const (
-	refuseFull     refusal = iota // MaxConns
-	refuseAddr                    // PerAddrConns
-	refuseAddrRate                // PerAddrRate
-	refuseOrigin                  // WebOrigins
-	refuseGuest                   // GuestRate
-	refusals
+	refuseFull     refusalReason = iota // MaxConns
+	refuseAddr                          // PerAddrConns
+	refuseAddrRate                      // PerAddrRate
+	refuseOrigin                        // WebOrigins
+	refuseGuest                         // GuestRate
+	numRefusalReasons
 )
 
-var refusalNames = [refusals]string{refuseFull: "max_conns", refuseAddr: "per_addr_conns", refuseAddrRate: "per_addr_rate",
+var refusalNames = [numRefusalReasons]string{refuseFull: "max_conns", refuseAddr: "per_addr_conns", refuseAddrRate: "per_addr_rate",
 	refuseOrigin: "origin", refuseGuest: "guest_rate"}
 
 // refusalAdvice tells the operator what to do.
-var refusalAdvice = [refusals]string{
+var refusalAdvice = [numRefusalReasons]string{
 	refuseFull: "the process may not open more files; raise its limit (ulimit -n, LimitNOFILE) or add a node",
 	refuseAddr: "too many come from one address. If that is a NAT, a proxy or Docker, " +
 		"raise --connections-per-address or use --proxy-networks",
@@ -89,4 +89,4 @@ var refusalAdvice = [refusals]string{
 		"raise --guests-per-address or use --proxy-networks",
 }
 
-func (r refusal) String() string { return refusalNames[r] }
+func (r refusalReason) String() string { return refusalNames[r] }

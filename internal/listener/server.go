@@ -36,7 +36,7 @@ type Handler interface {
 	// Bye says that the player leaves for good. Call Close when all answers have been sent; otherwise the connection ends after
 	// WriteTimeout. Closed follows.
 	Bye(c *Conn)
-	// Closed is the last call, once for each Hello. Nothing is read or accepted for sending any more. The outbox may still be written.
+	// Closed is the last call, once for each Hello. Nothing is read or accepted for sending any more. The send queue may still be written.
 	Closed(c *Conn, reason Reason)
 }
 
@@ -45,63 +45,65 @@ type Server struct {
 	opt     Options
 	handler Handler
 	port    port
-	loops   []*loop // set by Run; empty: each connection has a goroutine
+	loops   []*pollLoop // set by Run; empty: each connection has a goroutine
 	metrics *metrics
 	log     *slog.Logger
-	rare    logging.Rare // limits log lines that any client can cause
+	rareLog logging.Throttle // limits log lines that any client can cause
 
-	lastRefusals [refusals]atomic.Pointer[lastRefusal]
+	lastRefusals [numRefusalReasons]atomic.Pointer[lastRefusal]
 
-	clock  *clock
-	rate   rateLimit
-	pace   *rate.Limiter
-	gate   *gate
-	tabs   tabs
-	shakes handshakes
-	words  []word
-	packed packedMessage
+	clock         *timerWheel
+	rate          rateLimit
+	acceptLimiter *rate.Limiter
+	connLimiter   *addrLimiter
+	rateDebts     rateDebts
+	handshakes    handshakeLimiter
+	commands      []wordCommand
+	deflateCache  deflateCache
 
-	http      *http.Server
-	exchanges *limit.Slots
-	guests    *gate
+	http         *http.Server
+	exchanges    *limit.Slots
+	guestLimiter *addrLimiter
 
-	turning atomic.Pointer[func() ending] // set by Shutdown: how HELLO is refused since then
+	shutdownClose atomic.Pointer[func() closeInfo] // set by Shutdown: how HELLO is refused since then
 
 	open    sync.WaitGroup // counts open connections
-	running sync.WaitGroup // counts the goroutines of Run, and those that write blocked outboxes
+	running sync.WaitGroup // counts the goroutines of Run, and those that write blocked send queues
 
-	mu    sync.Mutex // guards the fields below
-	all   list
-	early list
+	mu       sync.Mutex // guards the fields below
+	all      connList
+	preHello connList
 }
 
-// ids is the last number given to a connection in this process.
-var ids atomic.Uint64
+// lastConnID is the last number given to a connection in this process.
+var lastConnID atomic.Uint64
 
 // New checks the options and binds the port. Call Run to serve, or Close to release the port.
 func New(o Options, h Handler) (*Server, error) {
-	o.complete()
-	words, err := wordsOf(o.Words)
+	o.applyDefaults()
+	words, err := buildCommands(o.Words)
 	if err != nil {
 		return nil, err
 	}
 
-	p, err := bind(o)
+	p, err := openPort(o)
 	if err != nil {
 		return nil, err
 	}
 
-	s := &Server{opt: o, handler: h, port: p, log: o.Logger, rare: logging.Rare{To: o.Logger}, clock: newClock(),
-		rate: newRate(o.Rate, o.Burst),
-		pace: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptParts, 1)), words: words}
-	s.gate = newGate(o.PerAddrConns, newRate(o.PerAddrRate, o.PerAddrRate))
-	s.guests = newGate(0, newRate(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
-	s.http, s.exchanges = s.newHTTPServer(), limit.NewSlots(maxExchanges, maxExchanges)
-	s.tabs.init()
-	s.shakes.turn = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
-	s.all.kind, s.early.kind = inAll, inEarly
+	s := &Server{opt: o, handler: h, port: p, log: o.Logger, rareLog: logging.Throttle{To: o.Logger}, clock: newTimerWheel(),
+		rate:          newRateLimit(o.Rate, o.Burst),
+		acceptLimiter: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptBurstDivisor, 1)), commands: words}
+	s.connLimiter = newAddrLimiter(o.PerAddrConns, newRateLimit(o.PerAddrRate, o.PerAddrRate))
+	s.guestLimiter = newAddrLimiter(0, newRateLimit(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
+	s.http = s.newHTTPServer()
+	s.exchanges = limit.NewSlots(maxExchanges, maxExchanges)
+	s.rateDebts.init()
+	s.handshakes.cpuSlots = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
+	s.all.kind = inAll
+	s.preHello.kind = inPreHello
 	s.metrics = newMetrics(o.Registerer)
-	s.showLimits()
+	s.exportLimitMetrics()
 	return s, nil
 }
 
@@ -124,19 +126,19 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 
 	ticking, stop := context.WithCancel(context.Background()) // connections need the clock to end, after ctx has
-	s.running.Go(func() { s.clock.run(ticking, s.look) })
+	s.running.Go(func() { s.clock.run(ticking, s.enforceDeadlines) })
 	release := context.AfterFunc(ctx, func() { _ = s.port.Close() })
-	err := s.accept(ctx)
+	err := s.acceptLoop(ctx)
 	release()
 
 	_ = s.port.Close()
-	for _, c := range s.conns() {
-		c.abandon(ReasonStopped)
+	for _, c := range s.listConns() {
+		c.abort(ReasonStopped)
 	}
 
 	s.open.Wait()
 	for _, l := range s.loops {
-		l.stop()
+		l.requestStop()
 	}
 
 	stop()
@@ -153,12 +155,12 @@ func (s *Server) Run(ctx context.Context) error {
 // spread the clients over some time. The port stays open until Run ends: a client that connects meanwhile gets the same GOAWAY after its
 // HELLO, with the addresses of other nodes.
 func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string, retry func() int64) error {
-	turn := func() ending { return ending{reason: reasonOf(code), code: code, text: reason, retryMS: retry()} }
-	s.turning.Store(&turn)
-	conns := s.conns()
+	newClose := func() closeInfo { return closeInfo{reason: reasonOf(code), code: code, text: reason, retryMS: retry()} }
+	s.shutdownClose.Store(&newClose)
+	conns := s.listConns()
 	for _, c := range conns {
 		if phase(c.phase.Load()) != phaseHTTP { // a request gets its answer
-			c.finishWith(turn())
+			c.requestClose(newClose())
 		}
 	}
 
@@ -177,7 +179,7 @@ func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string
 // Close closes the port of a Server on which Run was not called.
 func (s *Server) Close() { _ = s.port.Close() }
 
-func (s *Server) conns() []*Conn {
+func (s *Server) listConns() []*Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := make([]*Conn, 0, s.all.count)
@@ -187,74 +189,75 @@ func (s *Server) conns() []*Conn {
 	return out
 }
 
-// look is called by the clock. It enforces the deadlines of a connection and returns when to look again.
-func (s *Server) look(c *Conn, now int64) int64 {
-	next := s.lookPhase(c, now)
-	if by := c.writeBy(now); by > 0 && next > 0 {
+// enforceDeadlines is called by the clock. It enforces the deadlines of a connection and returns when to check again.
+func (s *Server) enforceDeadlines(c *Conn, now int64) (nextCheck int64) {
+	next := s.enforcePhaseDeadline(c, now)
+	if by := c.enforceWriteDeadline(now); by > 0 && next > 0 {
 		next = min(next, by)
 	}
 
-	switch by := c.endBy.Load(); {
+	switch by := c.waitDeadline.Load(); {
 	case by == 0:
 	case now >= by: // the owner has waited long enough
-		c.nudge()
+		c.wakeOwner()
 	case next == 0 || by < next:
 		next = by
 	}
 	return next
 }
 
-// lookPhase enforces the deadlines of the connection's phase and returns when to look again; 0: not because of the phase.
-func (s *Server) lookPhase(c *Conn, now int64) int64 {
-	heard := c.heard.Load()
+// enforcePhaseDeadline enforces the deadlines of the connection's phase and returns when to check again; 0: not because of the phase.
+func (s *Server) enforcePhaseDeadline(c *Conn, now int64) (nextCheck int64) {
+	lastFrameAt := c.lastFrameAt.Load()
 	switch phase(c.phase.Load()) {
 	case phaseHello:
-		return c.refuseAt(heard+int64(s.opt.HelloTimeout), now, protocol.CodeHelloTimeout, "no whole HELLO came in time")
+		return c.closeIfOverdue(lastFrameAt+int64(s.opt.HelloTimeout), now, protocol.CodeHelloTimeout, "no whole HELLO came in time")
 	case phaseLogin:
-		return c.refuseAt(heard+int64(s.opt.WelcomeTimeout), now, protocol.CodeUnavailable, "the player's owner did not answer")
+		return c.closeIfOverdue(lastFrameAt+int64(s.opt.WelcomeTimeout), now, protocol.CodeUnavailable, "the player's owner did not answer")
 	case phaseLive:
-		return s.lookLive(c, now, heard)
+		return s.pingOrCloseIfIdle(c, now, lastFrameAt)
 	case phaseHTTP:
-		if at := heard + int64(exchangeTime); now < at {
+		if at := lastFrameAt + int64(exchangeTimeout); now < at {
 			return at
 		}
-		c.abandon(ReasonHTTP)
-	case phaseEnding, phaseClosed:
+		c.abort(ReasonHTTP)
+	case phaseClosing, phaseClosed:
 	}
 	return 0
 }
 
-// refuseAt returns a deadline that has not passed yet. Otherwise it ends the connection and returns 0.
-func (c *Conn) refuseAt(deadline, now int64, code protocol.Code, text string) int64 {
+// closeIfOverdue returns a deadline that has not passed yet. Otherwise it ends the connection and returns 0.
+func (c *Conn) closeIfOverdue(deadline, now int64, code protocol.Code, text string) (nextCheck int64) {
 	if now < deadline {
 		return deadline
 	}
-	c.refuse(code, text)
+	c.closeWithGoaway(code, text)
 	return 0
 }
 
-// lookLive enforces the deadlines of a logged-in connection. It sends PING after a time of silence, and closes the connection after twice
-// that time.
-func (s *Server) lookLive(c *Conn, now, heard int64) int64 {
-	next := heard + int64(s.opt.IdleWord)
-	if c.talk != dialectWords {
-		next = heard + 2*int64(s.opt.Heartbeat)
+// pingOrCloseIfIdle enforces the deadlines of a logged-in connection. It sends PING after a time of silence, and closes the connection
+// after twice that time.
+func (s *Server) pingOrCloseIfIdle(c *Conn, now, lastFrameAt int64) (nextCheck int64) {
+	next := lastFrameAt + int64(s.opt.IdleWord)
+	if c.dialect != dialectWords {
+		next = lastFrameAt + 2*int64(s.opt.Heartbeat)
 	}
-	if c.refuseAt(next, now, protocol.CodeIdle, "nothing was heard for too long") == 0 {
+	if c.closeIfOverdue(next, now, protocol.CodeIdle, "nothing was heard for too long") == 0 {
 		return 0
 	}
 
-	if ping := heard + int64(s.opt.Heartbeat); c.talk != dialectWords && c.pinged != uint32(heard) {
+	if ping := lastFrameAt + int64(s.opt.Heartbeat); c.dialect != dialectWords && c.pingedFor != uint32(lastFrameAt) {
 		if now >= ping {
-			c.pinged = uint32(heard)
+			c.pingedFor = uint32(lastFrameAt)
 			c.Send(protocol.AppendPing(nil, protocol.AppendInt(nil, now/int64(time.Millisecond))))
 		} else {
 			next = ping
 		}
 	}
 
-	if since := c.partSince.Load(); since > 0 {
-		return min(next, c.refuseAt(since+int64(s.opt.FrameTimeout), now, protocol.CodeIdle, "a frame was begun and not completed in time"))
+	if since := c.partialSince.Load(); since > 0 {
+		return min(next, c.closeIfOverdue(since+int64(s.opt.FrameTimeout), now, protocol.CodeIdle,
+			"a frame was begun and not completed in time"))
 	}
 	return next
 }

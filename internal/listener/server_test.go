@@ -73,10 +73,10 @@ func TestMaxConns(t *testing.T) {
 	dial(t, s).hello("cid")
 }
 
-// Too many silent connections cost the oldest of them its place. Honest logins are not affected.
+// Too many silent connections cost the oldest of them its slot. Honest logins are not affected.
 func TestCrowd(t *testing.T) {
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.MaxEarly = 50 })
+	s := start(t, h, func(o *Options) { o.MaxPreHello = 50 })
 	honest := dial(t, s)
 	honest.hello("ann")
 	var crowd []*peer
@@ -86,7 +86,7 @@ func TestCrowd(t *testing.T) {
 	dial(t, s).hello("bob")
 	testkit.Await(t, "the crowd is thinned", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 151 })
 	crowd[0].expectClosed()
-	if n := value(t, s.metrics.early); n != 49 {
+	if n := value(t, s.metrics.preHello); n != 49 {
 		t.Fatalf("%v before hello", n)
 	}
 	honest.send(call(1, "still here"))

@@ -10,72 +10,72 @@ import (
 	"time"
 )
 
-// socket is the transport that uses Go's poller. Each connection has a goroutine, which is its owner.
-type socket struct {
+// goroutineTransport is the transport that uses Go's poller. Each connection has a goroutine, which is its owner.
+type goroutineTransport struct {
 	conn *Conn
 	file *net.TCPConn
 	raw  syscall.RawConn
 	fd   int // valid until the owner closes the file; callers of write check the phase first
 }
 
-var readBuffers = sync.Pool{New: func() any { return new([readBuffer]byte) }}
+var readBuffers = sync.Pool{New: func() any { return new([readBufferSize]byte) }}
 
-func newSocket(c *Conn, f *net.TCPConn) (*socket, error) {
+func newGoroutineTransport(c *Conn, f *net.TCPConn) (*goroutineTransport, error) {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return nil, err
 	}
-	s := &socket{conn: c, file: f, raw: raw}
+	s := &goroutineTransport{conn: c, file: f, raw: raw}
 	if err := raw.Control(func(fd uintptr) { s.fd = int(fd) }); err != nil {
 		return nil, err
 	}
 	return s, setNonblocking(s.fd)
 }
 
-// serve is the owner's goroutine: it serves the connection until it is closed. Go's poller reports new input only once, so each step
+// serve is the owner's goroutine: it serves the connection until it is closed. Go's poller reports new input only once, so each serveOnce
 // reads until the kernel has no more. While serve waits, it holds no buffer.
-func (s *socket) serve() {
-	t := turnWait
-	defer s.conn.srv.leave(s.conn)
+func (s *goroutineTransport) serve() {
+	t := serveWait
+	defer s.conn.srv.unregisterConn(s.conn)
 
-	for t != turnOver {
+	for t != serveClosed {
 		err := s.raw.Read(func(uintptr) bool {
-			buf := readBuffers.Get().(*[readBuffer]byte)
+			buf := readBuffers.Get().(*[readBufferSize]byte)
 			defer readBuffers.Put(buf)
-			t = s.conn.step(buf[:], true)
-			for t == turnAgain {
-				t = s.conn.step(buf[:], true)
+			t = s.conn.serveOnce(buf[:], true)
+			for t == serveAgain {
+				t = s.conn.serveOnce(buf[:], true)
 			}
-			return t != turnWait
+			return t != serveWait
 		})
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			_ = s.file.SetReadDeadline(time.Time{}) // a poke, see poke: the next step finds out what it was for
+			_ = s.file.SetReadDeadline(time.Time{}) // a wake-up, see wakeOwner: the next serveOnce finds out what it was for
 		}
 	}
-	_ = s.file.Close() // waits for the goroutine of awaitWritable, which notices that the file is closed
+	_ = s.file.Close() // waits for the goroutine of flushWhenWritable, which notices that the file is closed
 }
 
-func (s *socket) poke() { _ = s.file.SetReadDeadline(time.Unix(1, 0)) }
+func (s *goroutineTransport) wakeOwner() { _ = s.file.SetReadDeadline(time.Unix(1, 0)) }
 
-func (s *socket) read(b []byte) (int, error) {
+func (s *goroutineTransport) read(b []byte) (int, error) {
 	return readFD(s.fd, b)
 }
 
-func (s *socket) write(b []byte) (int, error) { return writeFD(s.fd, b) }
+func (s *goroutineTransport) write(b []byte) (int, error) { return writeFD(s.fd, b) }
 
-// awaitWritable starts a goroutine that writes the outbox. It ends when everything is written, after an error, or when the file is
+// flushWhenWritable starts a goroutine that writes the send queue. It ends when everything is written, after an error, or when the file is
 // closed.
-func (s *socket) awaitWritable() {
-	s.conn.srv.running.Go(func() { whileWritable(s.raw, s.conn.drain) })
+func (s *goroutineTransport) flushWhenWritable() {
+	s.conn.srv.running.Go(func() { whileWritable(s.raw, s.conn.flushSendQueue) })
 }
 
-func (s *socket) inspect() kernelView { return inspect(s.fd) }
+func (s *goroutineTransport) queryTCPState() tcpState { return queryTCPState(s.fd) }
 
-func (s *socket) limitUnsent() { limitUnsent(s.fd) }
+func (s *goroutineTransport) limitUnsentBytes() { limitUnsentBytes(s.fd) }
 
-func (s *socket) halfClose() { halfCloseFD(s.fd) }
+func (s *goroutineTransport) closeWrite() { closeWriteFD(s.fd) }
 
-func (s *socket) close() {} // serve closes the file, because Go's poller still uses it here
+func (s *goroutineTransport) close() {} // serve closes the file, because Go's poller still uses it here
 
 // readError says why a read of a non-blocking socket returned no bytes. It returns nil if the read has to be repeated.
 func readError(errno syscall.Errno) error {

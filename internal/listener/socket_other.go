@@ -4,5 +4,5 @@ package listener
 
 import "syscall"
 
-func read(fd int, b []byte) (int, syscall.Errno)  { return result(syscall.Read(fd, b)) }
-func write(fd int, b []byte) (int, syscall.Errno) { return result(syscall.Write(fd, b)) }
+func read(fd int, b []byte) (int, syscall.Errno)  { return toErrno(syscall.Read(fd, b)) }
+func write(fd int, b []byte) (int, syscall.Errno) { return toErrno(syscall.Write(fd, b)) }

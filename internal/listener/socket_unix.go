@@ -7,8 +7,8 @@ import "syscall"
 // setNonblocking does nothing: the sockets of the standard library do not block here.
 func setNonblocking(int) error { return nil }
 
-func closeFD(fd int)     { _ = syscall.Close(fd) }
-func halfCloseFD(fd int) { _ = syscall.Shutdown(fd, syscall.SHUT_WR) }
+func closeFD(fd int)      { _ = syscall.Close(fd) }
+func closeWriteFD(fd int) { _ = syscall.Shutdown(fd, syscall.SHUT_WR) }
 
 // whileWritable calls flush each time the socket takes more bytes, until flush returns true or the socket is closed.
 func whileWritable(raw syscall.RawConn, flush func() bool) {

@@ -18,30 +18,30 @@ func setNonblocking(fd int) error {
 	return windows.WSAIoctl(windows.Handle(fd), fionbio, (*byte)(unsafe.Pointer(&on)), 4, nil, 0, &size, nil, 0)
 }
 
-func closeFD(fd int)     { _ = syscall.Closesocket(syscall.Handle(fd)) }
-func halfCloseFD(fd int) { _ = syscall.Shutdown(syscall.Handle(fd), syscall.SHUT_WR) }
+func closeFD(fd int)      { _ = syscall.Closesocket(syscall.Handle(fd)) }
+func closeWriteFD(fd int) { _ = syscall.Shutdown(syscall.Handle(fd), syscall.SHUT_WR) }
 
 func read(fd int, b []byte) (int, syscall.Errno) {
 	var n, flags uint32
 	err := windows.WSARecv(windows.Handle(fd), &windows.WSABuf{Len: uint32(len(b)), Buf: unsafe.SliceData(b)}, 1, &n, &flags, nil, nil)
-	return transferred(n, err)
+	return toUnixResult(n, err)
 }
 
 func write(fd int, b []byte) (int, syscall.Errno) {
 	var n uint32
 	err := windows.WSASend(windows.Handle(fd), &windows.WSABuf{Len: uint32(len(b)), Buf: unsafe.SliceData(b)}, 1, &n, 0, nil, nil)
-	return transferred(n, err)
+	return toUnixResult(n, err)
 }
 
-// transferred gives the result of a Winsock call the form that it has on Unix.
-func transferred(n uint32, err error) (int, syscall.Errno) {
+// toUnixResult gives the result of a Winsock call the form that it has on Unix.
+func toUnixResult(n uint32, err error) (int, syscall.Errno) {
 	switch err {
 	case nil:
 		return int(n), 0
 	case windows.WSAEWOULDBLOCK:
 		return -1, syscall.EAGAIN
 	}
-	return result(-1, err)
+	return toErrno(-1, err)
 }
 
 // whileWritable calls flush until it returns true or the socket is closed. On Windows Go's poller cannot wait until a socket takes more

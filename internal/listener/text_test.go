@@ -169,7 +169,7 @@ func TestWords(t *testing.T) {
 		t.Fatal(l)
 	}
 	seen := map[string]bool{}
-	for range len(builtins) + len(testWords) {
+	for range len(builtinCommands) + len(testWords) {
 		seen[strings.Fields(p.line())[0]] = true
 	}
 	if !seen["hello"] || !seen["deposit"] {
@@ -327,20 +327,20 @@ func (h *collector) Frames(_ *Conn, batch []byte) {
 
 func TestWordMemoryIsBounded(t *testing.T) {
 	w := &wordState{}
-	big := make(part.Payload, memoBytes/4)
+	big := make(part.Payload, maxCacheBytes/4)
 	for i := range 1000 {
-		w.remember(memo{push: true, topic: strconv.Itoa(i), event: "e", payload: big})
-		w.remember(memo{push: true, topic: "same", event: "e", payload: part.Payload{byte(i)}})
+		w.cachePayload(cachedPayload{isPush: true, topic: strconv.Itoa(i), event: "e", payload: big})
+		w.cachePayload(cachedPayload{isPush: true, topic: "same", event: "e", payload: part.Payload{byte(i)}})
 	}
-	if w.bytes > memoBytes || len(w.memos) > maxMemos {
-		t.Fatalf("%d bytes in %d memos", w.bytes, len(w.memos))
+	if w.cacheBytes > maxCacheBytes || len(w.cache) > maxCachedPayloads {
+		t.Fatalf("%d bytes in %d memos", w.cacheBytes, len(w.cache))
 	}
 	sum := 0
-	for _, m := range w.memos {
+	for _, m := range w.cache {
 		sum += len(m.payload)
 	}
-	if sum != w.bytes {
-		t.Fatalf("%d bytes counted, %d there", w.bytes, sum)
+	if sum != w.cacheBytes {
+		t.Fatalf("%d bytes counted, %d there", w.cacheBytes, sum)
 	}
 }
 
@@ -355,25 +355,27 @@ func TestWordsAreChecked(t *testing.T) {
 // TestWordAnswersThatWaitAreBounded: one command has no answer yet. The answers to later commands wait behind it, but only up to a limit.
 func TestWordAnswersThatWaitAreBounded(t *testing.T) {
 	w := &wordState{}
-	for ref := range uint64(maxAsked) {
-		w.asked = append(w.asked, question{ref: ref + 1})
+	for ref := range uint64(maxPendingCommands) {
+		w.pending = append(w.pending, pendingCommand{ref: ref + 1})
 	}
 	answer := func(ref uint64, n int) []byte {
-		out, err := w.show(nil, protocol.AppendReply(nil, ref, protocol.AppendStr(nil, strings.Repeat("x", n)))[protocol.LengthSize:])
+		out, err := w.appendFrameAsText(nil,
+			protocol.AppendReply(nil, ref, protocol.AppendStr(nil, strings.Repeat("x", n)))[protocol.LengthSize:])
 		if err != nil {
 			t.Fatal(err)
 		}
 		return out
 	}
-	for ref := uint64(2); ref <= maxAsked; ref++ {
+	for ref := uint64(2); ref <= maxPendingCommands; ref++ {
 		answer(ref, 60_000)
 	}
 	out := answer(1, 60_000)
-	if len(out) > 60_000+waitBytes+maxAsked*100 || bytes.Count(out, []byte("\n")) != maxAsked || !bytes.Contains(out, []byte("\n-internal ")) {
+	if len(out) > 60_000+maxWaitingAnswerBytes+maxPendingCommands*100 || bytes.Count(out, []byte("\n")) != maxPendingCommands ||
+		!bytes.Contains(out, []byte("\n-internal ")) {
 		t.Errorf("%d bytes in %d lines", len(out), bytes.Count(out, []byte("\n")))
 	}
-	if w.waits != 0 || w.asked != nil {
-		t.Errorf("%d bytes wait", w.waits)
+	if w.waitingAnswerBytes != 0 || w.pending != nil {
+		t.Errorf("%d bytes wait", w.waitingAnswerBytes)
 	}
 }
 
@@ -389,13 +391,13 @@ func TestWordsThatWaitAreBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := &Conn{srv: s, transport: &tape{}}
-	c.input([]byte("hello ann\ncall echo: x\n"))
-	for range 2 * maxAsked {
-		c.input([]byte("call x\n"))
-		c.say(strings.Repeat("x", 10_000))
-		c.input(append(bytes.Repeat([]byte{0xf3}, 60_000), '\n'))
+	c.dispatchInputByDialect([]byte("hello ann\ncall echo: x\n"))
+	for range 2 * maxPendingCommands {
+		c.dispatchInputByDialect([]byte("call x\n"))
+		c.writeLineInOrder(strings.Repeat("x", 10_000))
+		c.dispatchInputByDialect(append(bytes.Repeat([]byte{0xf3}, 60_000), '\n'))
 	}
-	if n := c.words.waits; n > waitBytes+maxAsked*100 {
+	if n := c.words.waitingAnswerBytes; n > maxWaitingAnswerBytes+maxPendingCommands*100 {
 		t.Errorf("%d bytes wait", n)
 	}
 }

@@ -20,23 +20,23 @@ import (
 // So crypto/tls gets a connection in memory: the owner puts in what it has read and takes out what must be written. Only the handshake
 // blocks. It has a goroutine of its own, from the client's first complete message until it ends.
 type tlsLayer struct {
-	conn *tls.Conn // nil during the handshake
-	up   bool      // the handshake has succeeded; used by the owner, which sets it with Conn.mu held
-	slim bool      // the handshake's buffers have been freed; used by the owner alone
+	conn            *tls.Conn // nil during the handshake
+	isEstablished   bool      // the handshake has succeeded; used by the owner, which sets it with Conn.mu held
+	hasFreedBuffers bool      // the handshake's buffers have been freed; used by the owner alone
 
-	mu    sync.Mutex    // guards out, and the fields below until up
-	out   []byte        // encrypted bytes to write; reading adds to them too (key updates)
-	in    []byte        // bytes read and not decrypted yet; used by the owner alone once up is set
-	more  chan struct{} // wakes the handshake; nil before it starts
-	busy  bool          // the handshake works on input; the owner reads no more until it asks for more or ends
-	over  bool          // the handshake has ended
-	err   error         // why the handshake failed
-	quits bool          // the handshake must end
+	mu         sync.Mutex    // guards out, and the fields below until isEstablished is set
+	out        []byte        // encrypted bytes to write; reading adds to them too (key updates)
+	in         []byte        // bytes read and not decrypted yet; used by the owner alone once isEstablished is set
+	inputReady chan struct{} // wakes the handshake; nil before it starts
+	isBusy     bool          // the handshake works on input; the owner reads no more until it asks for more or ends
+	isDone     bool          // the handshake has ended
+	err        error         // why the handshake failed
+	isCanceled bool          // the handshake must end
 
 	// crypto/tls gets the input record by record, so that records without data can be counted. Guarded like in.
-	left  int  // bytes that are missing of the present record
-	whole bool // crypto/tls has a whole record; it gets no more until open continues
-	idle  int  // number of records without data
+	recordBytesLeft int  // bytes that are missing of the current record
+	hasWholeRecord  bool // crypto/tls has a whole record; it gets no more until decryptAndHandle continues
+	emptyRecords    int  // number of records without data
 }
 
 // playerCiphers are the cipher suites of TLS 1.2 that have forward secrecy and AEAD. Unity and Mono have no TLS 1.3.
@@ -53,23 +53,23 @@ const (
 )
 
 const (
-	recordHead = 5
-	sealCost   = 64 // a TLS record adds 22 bytes, and the first records are short
+	recordHeaderLen = 5
+	recordOverhead  = 64 // a TLS record adds 22 bytes, and the first records are short
 	// for one connection: an honest client changes its keys only every 2²⁴ records, and each change costs as much as a hundred calls
-	maxIdleRecords = 256
+	maxEmptyRecords = 256
 )
 
-// handshakes limits two things: how many handshakes wait for their clients, and how many compute at the same time. Half of the processors
-// may compute handshakes.
-type handshakes struct {
-	turn chan struct{}
+// handshakeLimiter limits two things: how many handshakes wait for their clients, and how many compute at the same time. Half of the
+// processors may compute handshakes.
+type handshakeLimiter struct {
+	cpuSlots chan struct{}
 
 	mu      sync.Mutex // guards running
 	running []*Conn    // the oldest first
 }
 
-// add notes a handshake. If there are too many then, it returns the oldest one, which must be ended.
-func (h *handshakes) add(c *Conn) (oldest *Conn) {
+// add records a handshake. If there are too many then, it returns the oldest one, which must be ended.
+func (h *handshakeLimiter) add(c *Conn) (oldest *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.running = append(h.running, c)
@@ -80,73 +80,74 @@ func (h *handshakes) add(c *Conn) (oldest *Conn) {
 	return oldest
 }
 
-func (h *handshakes) remove(c *Conn) {
+func (h *handshakeLimiter) remove(c *Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.running = slices.DeleteFunc(h.running, func(other *Conn) bool { return other == c })
 }
 
-func (h *handshakes) count() int {
+func (h *handshakeLimiter) count() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.running)
 }
 
-// handshake does the TLS handshake, on a goroutine of its own.
-func (c *Conn) handshake(l *tlsLayer) {
-	h := &c.srv.shakes
+// runTLSHandshake does the TLS handshake, on a goroutine of its own.
+func (c *Conn) runTLSHandshake(l *tlsLayer) {
+	h := &c.srv.handshakes
 	if oldest := h.add(c); oldest != nil {
-		oldest.finishWith(ending{reason: ReasonCrowded})
+		oldest.requestClose(closeInfo{reason: ReasonCrowded})
 	}
 
-	w := &handshaker{client: c, tlsLayer: l}
-	w.take()
+	w := &tlsAdapter{client: c, tlsLayer: l}
+	w.acquireCPUSlot()
 	conn := tls.Server(w, c.srv.opt.TLS)
 	err := conn.Handshake()
-	w.give()
+	w.releaseCPUSlot()
 	h.remove(c)
 
 	if errors.Is(err, errStopped) { // a client that does not trust the certificate often just closes the socket
 		err = errUnfinished
 	}
 	if err != nil { // many clients tell their users nothing but "failed"
-		c.srv.rare.Warn("tls handshake", "a player's TLS handshake failed. The client needs TLS 1.2 with ECDHE and an AEAD cipher, or TLS 1.3, "+
-			"and must trust the certificate", "addr", c.RemoteAddr().String(), "err", err)
+		c.srv.rareLog.Warn("tls handshake",
+			"a player's TLS handshake failed. The client needs TLS 1.2 with ECDHE and an AEAD cipher, or TLS 1.3, "+
+				"and must trust the certificate", "addr", c.RemoteAddr().String(), "err", err)
 	}
 
 	w.client = nil
 	l.mu.Lock()
 	l.conn = conn
 	l.err = err
-	l.busy = false
-	l.over = true
+	l.isBusy = false
+	l.isDone = true
 	l.mu.Unlock()
-	c.nudge()
+	c.wakeOwner()
 }
 
-// wholeRecord reports whether b begins with a complete TLS record. It is also true for bytes that are no TLS: crypto/tls then sends the
+// hasWholeRecord reports whether b begins with a complete TLS record. It is also true for bytes that are no TLS: crypto/tls then sends the
 // client an alert.
-func wholeRecord(b []byte) bool {
-	if len(b) < recordHead {
+func hasWholeRecord(b []byte) bool {
+	if len(b) < recordHeaderLen {
 		return false
 	}
 	n := recordLen(b)
-	return len(b) >= recordHead+n || b[1] != 3 || n > maxClientHello
+	return len(b) >= recordHeaderLen+n || b[1] != 3 || n > maxClientHello
 }
 
-func recordLen(b []byte) int { return int(binary.BigEndian.Uint16(b[recordHead-2:])) }
+func recordLen(b []byte) int { return int(binary.BigEndian.Uint16(b[recordHeaderLen-2:])) }
 
-// next copies at most the rest of one record to b.
-func (l *tlsLayer) next(b []byte) int {
-	if l.left == 0 {
-		if len(l.in) < recordHead {
+// readRecordBytes copies at most the rest of one record to dst.
+func (l *tlsLayer) readRecordBytes(dst []byte) int {
+	if l.recordBytesLeft == 0 {
+		if len(l.in) < recordHeaderLen {
 			return 0
 		}
-		l.left = recordHead + recordLen(l.in)
+		l.recordBytesLeft = recordHeaderLen + recordLen(l.in)
 	}
 
-	n := copy(b[:min(len(b), l.left)], l.in)
-	l.left -= n
+	n := copy(dst[:min(len(dst), l.recordBytesLeft)], l.in)
+	l.recordBytesLeft -= n
 	l.in = l.in[n:]
 	if len(l.in) == 0 {
 		l.in = nil
@@ -154,132 +155,132 @@ func (l *tlsLayer) next(b []byte) int {
 	return n
 }
 
-// shake gives input to the handshake. It starts the handshake with the first complete record, and notices its end. After an error,
-// nothing more is read.
-func (c *Conn) shake(b []byte) error {
+// advanceTLSHandshake gives input to the handshake. It starts the handshake with the first complete record, and notices its end. After an
+// error, nothing more is read.
+func (c *Conn) advanceTLSHandshake(input []byte) error {
 	l := c.tls
 	l.mu.Lock()
-	l.in = append(l.in, b...)
-	over := l.over
+	l.in = append(l.in, input...)
+	isDone := l.isDone
 	err := l.err
 
 	switch {
-	case over:
-	case l.more != nil:
-		l.busy = true
-		wait.Offer(l.more)
-	case wholeRecord(l.in):
-		l.busy = true
-		l.more = make(chan struct{}, 1)
-		c.srv.running.Go(func() { c.handshake(l) })
+	case isDone:
+	case l.inputReady != nil:
+		l.isBusy = true
+		wait.Offer(l.inputReady)
+	case hasWholeRecord(l.in):
+		l.isBusy = true
+		l.inputReady = make(chan struct{}, 1)
+		c.srv.running.Go(func() { c.runTLSHandshake(l) })
 	}
 	l.mu.Unlock()
 
 	switch {
 	case err != nil:
-		c.finishWith(ending{reason: ReasonTLS})
+		c.requestClose(closeInfo{reason: ReasonTLS})
 		return err
-	case over:
+	case isDone:
 		c.mu.Lock()
-		l.up = true
+		l.isEstablished = true
 		c.mu.Unlock()
 	}
 	return nil
 }
 
 var (
-	errUnfinished  = errors.New("the connection ended before the handshake did")
-	errIdleRecords = errors.New("too many TLS records without data")
+	errUnfinished   = errors.New("the connection ended before the handshake did")
+	errEmptyRecords = errors.New("too many TLS records without data")
 )
 
-// shaking reports whether the handshake works on its input, and whether it has ended without the owner having noticed. Only the owner
-// calls it.
+// tlsHandshakeState reports whether the handshake works on its input, and whether it has ended without the owner having noticed. Only the
+// owner calls it.
 //
 // A client of TLS 1.3 sends its data, and may close, right after its last handshake message. All that stays in the kernel while the
 // handshake is busy. So the input that waits here is at most one read and one record.
-func (c *Conn) shaking() (isBusy, isOver bool) {
+func (c *Conn) tlsHandshakeState() (isBusy, hasJustFinished bool) {
 	l := c.tls
-	if l == nil || l.up {
+	if l == nil || l.isEstablished {
 		return false, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.busy, l.over
+	return l.isBusy, l.isDone
 }
 
-// quit ends a handshake that may still be running.
-func (l *tlsLayer) quit() {
+// cancelHandshake ends a handshake that may still be running.
+func (l *tlsLayer) cancelHandshake() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.quits = true
-	wait.Offer(l.more)
+	l.isCanceled = true
+	wait.Offer(l.inputReady)
 }
 
-// open decrypts the bytes of one read and handles them as input. After an error nothing more is read; errStopped means that the input
-// asked for it.
-func (c *Conn) open(b []byte) error {
+// decryptAndHandle decrypts the bytes of one read and handles them as input. After an error nothing more is read; errStopped means that the
+// input asked for it.
+func (c *Conn) decryptAndHandle(ciphertext []byte) error {
 	l := c.tls
 	switch {
-	case !l.up:
-		if err := c.shake(b); err != nil || !l.up {
+	case !l.isEstablished:
+		if err := c.advanceTLSHandshake(ciphertext); err != nil || !l.isEstablished {
 			return err
 		}
 	case len(l.in) == 0:
-		l.in = b
+		l.in = ciphertext
 	default:
-		l.in = append(l.in, b...)
+		l.in = append(l.in, ciphertext...)
 	}
 
-	buf := readBuffers.Get().(*[readBuffer]byte)
+	buf := readBuffers.Get().(*[readBufferSize]byte)
 	defer readBuffers.Put(buf)
 	for {
-		l.whole = false
-		c.strained(1)
+		l.hasWholeRecord = false
+		c.countWastedFrames(1)
 		n, err := l.conn.Read(buf[:])
-		if n > 0 && !c.input(buf[:n]) {
+		if n > 0 && !c.dispatchInputByDialect(buf[:n]) {
 			return errStopped
 		}
 
 		switch {
 		case err == nil:
-		case errors.Is(err, errNoInput) && l.whole:
-			l.idle++
-			if l.idle > maxIdleRecords {
-				c.finishWith(ending{reason: ReasonTLS})
-				return errIdleRecords
+		case errors.Is(err, errNoInput) && l.hasWholeRecord:
+			l.emptyRecords++
+			if l.emptyRecords > maxEmptyRecords {
+				c.requestClose(closeInfo{reason: ReasonTLS})
+				return errEmptyRecords
 			}
 
 		case errors.Is(err, errNoInput):
-			l.in = bytes.Clone(l.in) // the caller reuses b
-			slim(l.conn, !l.slim)
-			l.slim = true
+			l.in = bytes.Clone(l.in) // the caller reuses ciphertext
+			freeTLSBuffers(l.conn, !l.hasFreedBuffers)
+			l.hasFreedBuffers = true
 			return nil
 
 		case errors.Is(err, io.EOF):
 			return io.EOF
 		default:
-			c.finishWith(ending{reason: ReasonTLS})
+			c.requestClose(closeInfo{reason: ReasonTLS})
 			return fmt.Errorf("read TLS: %w", err)
 		}
 	}
 }
 
-// seal appends b, encrypted, to dst. Conn.mu is held.
-func (l *tlsLayer) seal(dst, b []byte) ([]byte, error) {
+// appendEncrypted appends plaintext, encrypted, to dst. Conn.mu is held.
+func (l *tlsLayer) appendEncrypted(dst, plaintext []byte) ([]byte, error) {
 	l.mu.Lock()
-	l.out = append(slices.Grow(dst, len(l.out)+len(b)+len(b)/sealCost+sealCost), l.out...)
+	l.out = append(slices.Grow(dst, len(l.out)+len(plaintext)+len(plaintext)/recordOverhead+recordOverhead), l.out...)
 	l.mu.Unlock()
-	_, err := l.conn.Write(b)
-	return l.take(), err
+	_, err := l.conn.Write(plaintext)
+	return l.takeOutput(), err
 }
 
-// bye returns the bytes that end the TLS stream. Conn.mu is held.
-func (l *tlsLayer) bye() []byte {
+// buildCloseNotify returns the bytes that end the TLS stream. Conn.mu is held.
+func (l *tlsLayer) buildCloseNotify() []byte {
 	_ = l.conn.CloseWrite()
-	return l.take()
+	return l.takeOutput()
 }
 
-func (l *tlsLayer) take() []byte {
+func (l *tlsLayer) takeOutput() []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := l.out
@@ -290,34 +291,34 @@ func (l *tlsLayer) take() []byte {
 // errNoInput tells crypto/tls that there is nothing to read now. It is a temporary error, so crypto/tls may try again.
 var errNoInput = os.ErrDeadlineExceeded
 
-// handshaker is the connection that crypto/tls sees. During the handshake, Read waits for the owner and Write writes to the socket. Later
+// tlsAdapter is the connection that crypto/tls sees. During the handshake, Read waits for the owner and Write writes to the socket. Later
 // both use memory only.
-type handshaker struct {
+type tlsAdapter struct {
 	*tlsLayer
-	client *Conn // nil after the handshake
-	turns  bool  // this handshake may compute now
+	client     *Conn // nil after the handshake
+	hasCPUSlot bool  // this handshake may compute now
 }
 
-// take waits until this handshake may compute. give ends its turn, so that another one can.
-func (w *handshaker) take() {
-	w.client.srv.shakes.turn <- struct{}{}
-	w.turns = true
+// acquireCPUSlot waits until this handshake may compute. releaseCPUSlot ends its turn, so that another one can.
+func (w *tlsAdapter) acquireCPUSlot() {
+	w.client.srv.handshakes.cpuSlots <- struct{}{}
+	w.hasCPUSlot = true
 }
 
-func (w *handshaker) give() {
-	if w.turns {
-		w.turns = false
-		<-w.client.srv.shakes.turn
+func (w *tlsAdapter) releaseCPUSlot() {
+	if w.hasCPUSlot {
+		w.hasCPUSlot = false
+		<-w.client.srv.handshakes.cpuSlots
 	}
 }
 
-func (w *handshaker) Read(b []byte) (int, error) {
+func (w *tlsAdapter) Read(b []byte) (int, error) {
 	if w.client == nil {
-		if w.whole {
+		if w.hasWholeRecord {
 			return 0, errNoInput
 		}
-		n := w.next(b)
-		w.whole = n > 0 && w.left == 0
+		n := w.readRecordBytes(b)
+		w.hasWholeRecord = n > 0 && w.recordBytesLeft == 0
 		if n == 0 {
 			return 0, errNoInput
 		}
@@ -326,23 +327,23 @@ func (w *handshaker) Read(b []byte) (int, error) {
 
 	for {
 		w.mu.Lock()
-		n := w.next(b)
-		w.busy = n > 0
-		quits := w.quits
+		n := w.readRecordBytes(b)
+		w.isBusy = n > 0
+		isCanceled := w.isCanceled
 		w.mu.Unlock()
 		switch {
-		case quits:
+		case isCanceled:
 			return 0, errStopped
 		case n > 0:
 			return n, nil
 		}
-		w.give() // do not hold the turn while waiting for the client; little is left to compute after its answer
-		w.client.nudge()
-		<-w.more
+		w.releaseCPUSlot() // do not hold the CPU slot while waiting for the client; little is left to compute after its answer
+		w.client.wakeOwner()
+		<-w.inputReady
 	}
 }
 
-func (w *handshaker) Write(b []byte) (int, error) {
+func (w *tlsAdapter) Write(b []byte) (int, error) {
 	if w.client == nil {
 		w.mu.Lock()
 		w.out = append(w.out, b...)
@@ -353,7 +354,7 @@ func (w *handshaker) Write(b []byte) (int, error) {
 	w.client.mu.Lock()
 	defer w.client.mu.Unlock()
 
-	if w.client.ending() {
+	if w.client.isClosing() {
 		return 0, errStopped
 	}
 
@@ -361,9 +362,9 @@ func (w *handshaker) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (w *handshaker) Close() error                     { return nil }
-func (w *handshaker) LocalAddr() net.Addr              { return &net.TCPAddr{} }
-func (w *handshaker) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
-func (w *handshaker) SetDeadline(time.Time) error      { return nil }
-func (w *handshaker) SetReadDeadline(time.Time) error  { return nil }
-func (w *handshaker) SetWriteDeadline(time.Time) error { return nil }
+func (w *tlsAdapter) Close() error                     { return nil }
+func (w *tlsAdapter) LocalAddr() net.Addr              { return &net.TCPAddr{} }
+func (w *tlsAdapter) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
+func (w *tlsAdapter) SetDeadline(time.Time) error      { return nil }
+func (w *tlsAdapter) SetReadDeadline(time.Time) error  { return nil }
+func (w *tlsAdapter) SetWriteDeadline(time.Time) error { return nil }

@@ -68,7 +68,7 @@ func startTLS(t testing.TB, h Handler, change func(*Options)) (*Server, files) {
 		t.Fatal(err)
 	}
 	return start(t, h, func(o *Options) {
-		o.TLS = cert.Server()
+		o.TLS = cert.ServerConfig()
 		if change != nil {
 			change(o)
 		}
@@ -231,9 +231,9 @@ func TestTLSSlowClient(t *testing.T) {
 	}
 }
 
-// The buffers of a finished handshake are freed. This test fails if a new version of Go has other fields, see slim.go.
+// The buffers of a finished handshake are freed. This test fails if a new version of Go has other fields, see tlsbuffers.go.
 func TestTLSKeepsNoBuffers(t *testing.T) {
-	if !knowsRawInput || !knowsHand || !knowsInput {
+	if !hasRawInputField || !hasHandField || !hasInputField {
 		t.Error("crypto/tls has its buffers elsewhere now: see slim")
 	}
 	h := newEcho()
@@ -247,7 +247,7 @@ func TestTLSKeepsNoBuffers(t *testing.T) {
 	p.expectReply(2, "x")
 	conn := h.only(t)
 	_ = p.Close()
-	h.reason(t) // then the owner has finished its step
+	h.reason(t) // then the owner has finished serveOnce
 	for name, offset := range map[string]uintptr{"rawInput": tlsRawInput, "hand": tlsHand} {
 		if n := (*bytes.Buffer)(unsafe.Add(unsafe.Pointer(conn.tls.conn), offset)).Cap(); n > 1024 { // enough for HELLO and a call
 			t.Errorf("%s keeps %d bytes", name, n)
@@ -266,14 +266,14 @@ func TestTLSHandshakesAreBounded(t *testing.T) {
 		p.send(hello[:len(hello)-1])
 		all = append(all, p)
 	}
-	if n := s.shakes.count(); n != 0 {
+	if n := s.handshakes.count(); n != 0 {
 		t.Fatalf("%d handshakes were begun by messages that are not whole", n)
 	}
 	for _, p := range all {
 		p.send(hello[len(hello)-1:])
 	}
 	testkit.Await(t, "some made room", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 10 })
-	if n := s.shakes.count(); n != maxHandshakes {
+	if n := s.handshakes.count(); n != maxHandshakes {
 		t.Fatalf("%d handshakes", n)
 	}
 	p, _ := dialTLS(t, s, nil)
@@ -281,7 +281,7 @@ func TestTLSHandshakesAreBounded(t *testing.T) {
 	for _, p := range all {
 		_ = p.Close()
 	}
-	testkit.Await(t, "none is left", func() bool { return s.shakes.count() == 0 })
+	testkit.Await(t, "none is left", func() bool { return s.handshakes.count() == 0 })
 }
 
 // clientHello returns the first message of a TLS client.

@@ -38,7 +38,7 @@ func (s *sealer) expand(label string, n int) []byte {
 	return out
 }
 
-// record returns one record, encrypted with the present keys.
+// record returns one record, encrypted with the current keys.
 func (s *sealer) record(kind byte, text []byte) []byte {
 	block, err := aes.NewCipher(s.expand("key", 16))
 	if err != nil {

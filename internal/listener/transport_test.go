@@ -20,7 +20,7 @@ import (
 // A slow client reads exactly the bytes that were sent, however the kernel cuts them.
 func TestDrainIsByteExact(t *testing.T) {
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.SendBuffer, o.OutboxBytes, o.WriteTimeout = 64<<10, 8<<20, 10*patience })
+	s := start(t, h, func(o *Options) { o.SendBuffer, o.SendQueueBytes, o.WriteTimeout = 64<<10, 8<<20, 10*patience })
 	p := dial(t, s)
 	_ = p.tcp.SetReadBuffer(64 << 10)
 	p.hello("ann")
@@ -65,7 +65,7 @@ func TestDrainIsByteExact(t *testing.T) {
 func (c *Conn) backlog() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.waiting()
+	return c.queuedBytes()
 }
 
 // A client that closes only its sending side still reads the answers. That works whether the end comes with the last bytes or later.

@@ -25,12 +25,12 @@ func value(t testing.TB, c prometheus.Metric) float64 {
 }
 
 func TestBucket(t *testing.T) {
-	r := newRate(60, 120)
+	r := newRateLimit(60, 120)
 	sec := int64(time.Second)
-	var b bucket
+	var b tokenBucket
 	pass := func(from, to, perSecond int64) (passed, refused int, sustained bool) {
 		for i := from * perSecond; i < to*perSecond; i++ {
-			ok, wait, s := b.take(i*sec/perSecond+1, r)
+			ok, wait, s := b.tryTake(i*sec/perSecond+1, r)
 			switch {
 			case ok:
 				passed++
@@ -56,35 +56,35 @@ func TestBucket(t *testing.T) {
 	if _, _, s := pass(31, 34, 1000); !s {
 		t.Fatal("ten seconds over without pause")
 	}
-	b = bucket{}
+	b = tokenBucket{}
 	for i := range 121 {
-		ok, wait, _ := b.take(5*sec, r)
+		ok, wait, _ := b.tryTake(5*sec, r)
 		if ok != (i < 120) {
 			t.Fatalf("burst: frame %d passed: %v", i, ok)
 		}
 		if !ok {
-			if early, _, _ := b.take(5*sec+wait-1, r); early {
+			if early, _, _ := b.tryTake(5*sec+wait-1, r); early {
 				t.Fatal("wait is too long")
 			}
-			if in, _, _ := b.take(5*sec+wait, r); !in {
+			if in, _, _ := b.tryTake(5*sec+wait, r); !in {
 				t.Fatal("wait is too short")
 			}
 		}
 	}
-	if ok, _, _ := (&bucket{}).take(1, rateLimit{}); !ok {
+	if ok, _, _ := (&tokenBucket{}).tryTake(1, rateLimit{}); !ok {
 		t.Fatal("the zero rate limits nothing")
 	}
 }
 
-// The wheel looks at each connection at most one tick after its time, and once for each put.
+// The wheel returns each connection at most one tick after its time, and once for each scheduleCheck.
 func TestWheel(t *testing.T) {
-	k := newClock()
+	k := newTimerWheel()
 	r := rand.New(rand.NewPCG(1, 2))
 	want := map[*Conn]int64{}
 	var due []*Conn
 	horizon := int64(20 * time.Second)
 	for before, now := int64(0), int64(0); now < int64(time.Minute); before, now = now, now+r.Int64N(int64(3*tick)) {
-		due = k.advance(time.Duration(now), due[:0])
+		due = k.collectDue(time.Duration(now), due[:0])
 		for _, c := range due {
 			at, ok := want[c]
 			if !ok {
@@ -101,34 +101,34 @@ func TestWheel(t *testing.T) {
 		for range r.IntN(20) {
 			c := &Conn{}
 			at := now + r.Int64N(horizon)
-			k.put(c, at)
+			k.scheduleCheck(c, at)
 			want[c] = at
 			switch r.IntN(4) {
 			case 0:
-				k.drop(c)
+				k.cancelCheck(c)
 				delete(want, c)
 			case 1:
-				k.put(c, at+r.Int64N(horizon)) // a later time does not replace the earlier one
+				k.scheduleCheck(c, at+r.Int64N(horizon)) // a later time does not replace the earlier one
 			case 2:
 				want[c] = now + r.Int64N(at-now+1)
-				k.put(c, want[c])
+				k.scheduleCheck(c, want[c])
 			}
 		}
 	}
 	if len(want) == 0 {
 		t.Fatal("nothing was left to come")
 	}
-	due = k.advance(10*time.Minute, due[:0]) // as if the process had been paused
+	due = k.collectDue(10*time.Minute, due[:0]) // as if the process had been paused
 	if len(due) != len(want) {
 		t.Fatalf("after a pause %d are due, want %d", len(due), len(want))
 	}
 	far := &Conn{}
-	k.put(far, int64(70*time.Minute))
+	k.scheduleCheck(far, int64(70*time.Minute))
 	looks := 0
 	for now := 10 * time.Minute; now < 69*time.Minute; now += tick {
-		for range k.advance(now, due[:0]) {
+		for range k.collectDue(now, due[:0]) {
 			looks++
-			k.put(far, int64(70*time.Minute))
+			k.scheduleCheck(far, int64(70*time.Minute))
 		}
 	}
 	if looks == 0 || looks > 200 {
@@ -137,50 +137,50 @@ func TestWheel(t *testing.T) {
 }
 
 func TestGate(t *testing.T) {
-	g := newGate(5, newRate(10, 10))
+	g := newAddrLimiter(5, newRateLimit(10, 10))
 	a := netip.MustParseAddr("192.0.2.1")
 	now := int64(time.Second)
 	for i := range 5 {
-		if why, ok := g.enter(a, now); !ok {
+		if why, ok := g.tryAddConn(a, now); !ok {
 			t.Fatalf("connection %d: %v", i, why)
 		}
 	}
-	if why, ok := g.enter(a, now); ok || why != refuseAddr {
+	if why, ok := g.tryAddConn(a, now); ok || why != refuseAddr {
 		t.Fatalf("the sixth: %v %v", why, ok)
 	}
-	if _, ok := g.enter(netip.MustParseAddr("192.0.2.2"), now); !ok {
+	if _, ok := g.tryAddConn(netip.MustParseAddr("192.0.2.2"), now); !ok {
 		t.Fatal("another address pays for it")
 	}
-	g.leave(a)
-	if _, ok := g.enter(a, now); !ok {
+	g.removeConn(a)
+	if _, ok := g.tryAddConn(a, now); !ok {
 		t.Fatal("after one left")
 	}
 	for range 3 {
-		g.enter(a, now)
+		g.tryAddConn(a, now)
 	}
-	if why, ok := g.enter(a, now); ok || why != refuseAddrRate {
+	if why, ok := g.tryAddConn(a, now); ok || why != refuseAddrRate {
 		t.Fatalf("the eleventh in a second: %v %v", why, ok)
 	}
 	v6 := netip.MustParseAddr("2001:db8::1")
 	for range 5 {
-		g.enter(v6, now)
+		g.tryAddConn(v6, now)
 	}
-	if _, ok := g.enter(netip.MustParseAddr("2001:db8::2"), now); ok {
+	if _, ok := g.tryAddConn(netip.MustParseAddr("2001:db8::2"), now); ok {
 		t.Fatal("the same /64 is the same client")
 	}
 	for _, free := range []string{"127.0.0.1", "127.9.9.9", "::1"} {
 		for range 100 {
-			if _, ok := g.enter(netip.MustParseAddr(free), now); !ok {
+			if _, ok := g.tryAddConn(netip.MustParseAddr(free), now); !ok {
 				t.Fatalf("%s is exempt", free)
 			}
 		}
 	}
 	for range 5 {
-		g.leave(a)
-		g.leave(v6)
+		g.removeConn(a)
+		g.removeConn(v6)
 	}
-	g.leave(netip.MustParseAddr("192.0.2.2"))
-	g.enter(netip.MustParseAddr("198.51.100.1"), now+int64(time.Minute))
+	g.removeConn(netip.MustParseAddr("192.0.2.2"))
+	g.tryAddConn(netip.MustParseAddr("198.51.100.1"), now+int64(time.Minute))
 	if len(g.addrs) != 1 {
 		t.Fatalf("%d addresses are remembered", len(g.addrs))
 	}
@@ -200,7 +200,8 @@ func TestEnumsAndMetricsAgree(t *testing.T) {
 			t.Errorf("name %s", f.GetName())
 		}
 	}
-	for name, n := range map[string]int{"closed_total": len(reasons), "dropped_total": int(drops), "refused_total": int(refusals)} {
+	for name, n := range map[string]int{"closed_total": len(reasons), "dropped_total": int(numDropReasons),
+		"refused_total": int(numRefusalReasons)} {
 		if got := series["gamed_listener_"+name]; got != n {
 			t.Errorf("%s has %d series at the start, the enum %d values", name, got, n)
 		}
@@ -228,7 +229,7 @@ func TestOptions(t *testing.T) {
 		}
 	}
 	o := Options{Addr: "x"}
-	if o.complete(); o.Rate != 0 || o.HelloTimeout != 5*time.Second || o.MaxConns < 1 || o.Logger == nil {
+	if o.applyDefaults(); o.Rate != 0 || o.HelloTimeout != 5*time.Second || o.MaxConns < 1 || o.Logger == nil {
 		t.Errorf("completed to %+v", o)
 	}
 }

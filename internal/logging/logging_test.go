@@ -47,7 +47,7 @@ func TestAStuckReaderBlocksNobody(t *testing.T) {
 		fmt.Fprintln(w, "first")
 		synctest.Wait() // if the writer took its first batch later, the queue would fill twice, and the log would have two gaps
 		line := strings.Repeat("x", 1023) + "\n"
-		const fit, dropped = queueBytes / 1024, 4000
+		const fit, dropped = maxQueueBytes / 1024, 4000
 		for range fit + dropped { // the test hangs here if Write waits
 			if n, err := fmt.Fprint(w, line); n != len(line) || err != nil {
 				t.Fatal(n, err)
@@ -92,21 +92,21 @@ func TestCloseDoesNotWaitForAStuckReader(t *testing.T) {
 func TestRareSaysHowManyItLeftOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b bytes.Buffer
-		r := Rare{To: slog.New(slog.NewTextHandler(&b, nil))}
+		r := Throttle{To: slog.New(slog.NewTextHandler(&b, nil))}
 		for range 101 {
 			r.Warn("a", "bad thing")
 		}
 		r.Warn("b", "other thing")
-		time.Sleep(RareEvery)
+		time.Sleep(ThrottleInterval)
 		r.Warn("a", "bad thing")
 		if got := strings.Count(b.String(), "bad thing"); got != 2 || !strings.Contains(b.String(), "left_out=100") ||
 			!strings.Contains(b.String(), "other thing") {
 			t.Errorf("%d lines:\n%s", got, b.String())
 		}
-		for i := range 10 * rareKinds {
+		for i := range 10 * maxThrottleKinds {
 			r.Warn(fmt.Sprint("kind", i), "many kinds")
 		}
-		if got := strings.Count(b.String(), "many kinds"); got > rareKinds || len(r.kinds) > rareKinds+1 {
+		if got := strings.Count(b.String(), "many kinds"); got > maxThrottleKinds || len(r.kinds) > maxThrottleKinds+1 {
 			t.Errorf("%d lines of kinds without end, %d kept", got, len(r.kinds))
 		}
 	})

@@ -1,6 +1,6 @@
 // Package logging keeps a slow log from blocking a node. A node writes its log to standard error, and its reader (journald, a
 // container's log driver, a terminal) may stop reading or go away. A plain write would then block the goroutine that logs, and with
-// it take-overs and players.
+// it failovers and players.
 //
 //	w := logging.NewWriter(os.Stderr)
 //	log := slog.New(slog.NewTextHandler(w, nil))
@@ -17,28 +17,28 @@ import (
 	"gamed/internal/wait"
 )
 
-// queueBytes is how much text may wait for the reader. A node under load logs some 10 KiB a second, so that a reader may pause for
+// maxQueueBytes is how much text may wait for the reader. A node under load logs some 10 KiB a second, so that a reader may pause for
 // more than a minute before lines are lost.
-const queueBytes = 1 << 20
+const maxQueueBytes = 1 << 20
 
 // Writer is an io.Writer that never blocks and never fails. One goroutine writes to the real destination. When that does not keep up,
 // whole lines are dropped and counted; a line that says how many follows once the destination accepts text again. Its methods may be
 // called from any goroutine.
 type Writer struct {
-	to      io.Writer
+	dest    io.Writer
 	wake    chan struct{} // capacity 1
 	drained chan struct{} // closed when the goroutine has written everything after Close
 
-	mu      sync.Mutex // guards what follows
-	queue   []byte
-	gap     uint64 // lines dropped since the last one that was queued
-	dropped uint64
-	closed  bool
+	mu              sync.Mutex // guards what follows
+	queue           []byte
+	unreportedDrops uint64 // lines dropped since the last one that was queued
+	dropped         uint64
+	isClosed        bool
 }
 
 // NewWriter starts the goroutine that writes to w.
 func NewWriter(w io.Writer) *Writer {
-	l := &Writer{to: w, wake: make(chan struct{}, 1), drained: make(chan struct{})}
+	l := &Writer{dest: w, wake: make(chan struct{}, 1), drained: make(chan struct{})}
 	go l.run()
 	return l
 }
@@ -48,15 +48,15 @@ func (w *Writer) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock() // also covers the wake-up, which must not meet the channel that Close has closed
 
-	if w.closed || len(w.queue)+len(p) > queueBytes {
-		w.gap++
+	if w.isClosed || len(w.queue)+len(p) > maxQueueBytes {
+		w.unreportedDrops++
 		w.dropped++
 		return len(p), nil
 	}
 
-	if w.gap > 0 {
-		w.queue = fmt.Appendf(w.queue, "gamed: %d log lines were dropped here: nobody read the log\n", w.gap)
-		w.gap = 0
+	if w.unreportedDrops > 0 {
+		w.queue = fmt.Appendf(w.queue, "gamed: %d log lines were dropped here: nobody read the log\n", w.unreportedDrops)
+		w.unreportedDrops = 0
 	}
 
 	w.queue = append(w.queue, p...)
@@ -75,8 +75,8 @@ func (w *Writer) Dropped() uint64 {
 // later are dropped.
 func (w *Writer) Close(timeout time.Duration) {
 	w.mu.Lock()
-	first := !w.closed
-	w.closed = true
+	first := !w.isClosed
+	w.isClosed = true
 	w.mu.Unlock()
 
 	if first {
@@ -101,7 +101,7 @@ func (w *Writer) run() {
 			continue
 		}
 		// An error means that this text is lost (the reader is gone, the disk is full). The next lines may fare better.
-		if _, err := w.to.Write(batch); err != nil {
+		if _, err := w.dest.Write(batch); err != nil {
 			w.mu.Lock()
 			w.dropped++
 			w.mu.Unlock()

@@ -142,9 +142,9 @@ func named(t *testing.T, key func(name string) string, owner, copyNode *running)
 	table := owner.router.Table()
 	for i := range 10_000 {
 		name := fmt.Sprintf("p%d", i)
-		part := shard.PartitionOf(key(name))
-		o, _ := table.OwnerOf(part)
-		b, _ := firstCopy(table, part)
+		partition := shard.PartitionOf(key(name))
+		o, _ := table.OwnerOf(partition)
+		b, _ := firstCopy(table, partition)
 		if o.Name == owner.name && (copyNode == nil || b.Name == copyNode.name) {
 			return name
 		}

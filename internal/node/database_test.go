@@ -125,7 +125,7 @@ func TestTheLeastRightsAndANewPassword(t *testing.T) {
 	})
 	testkit.Await(t, "the reason", func() bool {
 		isReady, why := second.Ready()
-		return !isReady && strings.Contains(fmt.Sprint(why), "password authentication failed") && second.owned() == 0
+		return !isReady && strings.Contains(fmt.Sprint(why), "password authentication failed") && second.ownedPartitionCount() == 0
 	})
 	setPassword("new")
 	testkit.Await(t, "the node to be ready", func() bool { isReady, _ := second.Ready(); return isReady })

@@ -23,7 +23,7 @@ func dumpKey(key string, nodes []*running) string {
 	for _, n := range nodes {
 		o, _ := n.router.Table().OwnerOf(p)
 		bk, _ := firstCopy(n.router.Table(), p)
-		_ = n.core.Workers.Do(key, time.Second, func(w *shard.Worker, e shard.Entity) {
+		_ = n.core.Workers.WithEntitySync(key, time.Second, func(w *shard.Worker, e shard.Entity) {
 			out = append(out, fmt.Sprintf("entity at %s: %T", n.name, e))
 			if pe, ok := e.(*player.Entity); ok {
 				out = append(out, fmt.Sprintf("%+v", pe.Status()))

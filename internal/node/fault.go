@@ -12,13 +12,13 @@ import (
 // faultHook lets tests kill the process at a given step of a partition's move. It is nil unless GAMED_FAULT=POINT:N:kill is set: then the
 // process kills itself, as kill -9 would, when it reaches the point for the Nth time. A point is a table that changes this
 // node's role for some partition. In the order of a move: nothing-filling, filling-copy, copy-owner, owner-copy, copy-nothing.
-var faultHook = faultFrom(os.Getenv("GAMED_FAULT"), func() {
+var faultHook = parseFaultHook(os.Getenv("GAMED_FAULT"), func() {
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = self.Kill()
 	}
 })
 
-func faultPoints(old, t *shard.Table, self shard.NodeID) {
+func triggerFaultPoints(old, t *shard.Table, self shard.NodeID) {
 	if faultHook == nil {
 		return
 	}
@@ -33,8 +33,8 @@ func faultPoints(old, t *shard.Table, self shard.NodeID) {
 	}
 }
 
-// faultFrom parses the value of GAMED_FAULT. An invalid value means no fault.
-func faultFrom(setting string, kill func()) func(point string) {
+// parseFaultHook parses the value of GAMED_FAULT. An invalid value means no fault.
+func parseFaultHook(setting string, kill func()) func(point string) {
 	words := strings.Split(setting, ":")
 	if len(words) != 3 || words[2] != "kill" {
 		return nil

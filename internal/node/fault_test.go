@@ -11,7 +11,7 @@ func TestAFaultComesOnceAtItsPoint(t *testing.T) {
 	}{{"give:3:kill", 3}, {"give:1:kill", 1}, {"", 0}, {"give", 0}, {"give:x:kill", 0}, {"give:0:kill", 0}, {"give:1:sing",
 		0}, {"sealed:1:kill", 0}} {
 		kills := 0
-		hook := faultFrom(c.setting, func() { kills++ })
+		hook := parseFaultHook(c.setting, func() { kills++ })
 		if (hook == nil) != (c.at == 0 && c.setting != "sealed:1:kill") {
 			t.Fatalf("%q: hook %v", c.setting, hook != nil)
 		}

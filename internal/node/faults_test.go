@@ -25,7 +25,7 @@ func TestAKilledOwner(t *testing.T) {
 	name := named(t, playerKey, nodes[1], nil)
 	ann := dial(t, name, nodes[0])
 	host := dial(t, named(t, playerKey, nodes[0], nil), nodes[2])
-	room := "chat:" + named(t, chatKey, nodes[1], nil) // the killed node is also the room's home
+	room := "chat:" + named(t, chatKey, nodes[1], nil) // the killed node is also the room's owner
 	ann.call(room, "join", nil)
 	host.call(room, "join", nil)
 	session := ann.Session()

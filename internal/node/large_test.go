@@ -52,7 +52,7 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	const members = 100_000
 	nodes := startCluster(t, 3, nil)
 	id := named(t, chatKey, nodes[1], nil)
-	room, part := "chat:"+id, shard.PartitionOf(chatKey(id))
+	room, partition := "chat:"+id, shard.PartitionOf(chatKey(id))
 	ann := dial(t, named(t, playerKey, nodes[0], nil), nodes[0])
 	runtime.GC()
 	var m runtime.MemStats
@@ -80,7 +80,7 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	}
 	began := time.Now()
 	ann.call(room, "join", nil)
-	copyNode, _ := firstCopy(nodes[1].router.Table(), part)
+	copyNode, _ := firstCopy(nodes[1].router.Table(), partition)
 	for _, n := range nodes {
 		if n.router.Self() == copyNode && membersOf(n, room) != members+1 {
 			t.Fatalf("%s was told that she is a member, and the copy has %d", ann.Player(), membersOf(n, room))
@@ -98,13 +98,13 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	leftWith(t, left)
 
 	heir := left[0]
-	if o, _ := heir.router.Table().OwnerOf(part); o != heir.router.Self() {
+	if o, _ := heir.router.Table().OwnerOf(partition); o != heir.router.Self() {
 		heir = left[1]
 	}
 	began = time.Now()
 	heir.cluster.SetDraining(true)
 	testkit.Await(t, "the room to be given away", func() bool {
-		o, ok := heir.router.Table().OwnerOf(part)
+		o, ok := heir.router.Table().OwnerOf(partition)
 		return ok && o != heir.router.Self()
 	})
 	if f := ann.call(room, "who", nil); f.Int("count") != members+1 {
@@ -126,7 +126,9 @@ func BenchmarkSaveAMillionMembers(b *testing.B) {
 	n, key := startCluster(b, 1, func(c *config.Config) { c.Store, c.DataDir = "files", b.TempDir() })[0], chatKey("large")
 	loaded := make(chan error, 1)
 	n.core.Partitions.Load(shard.PartitionOf(key), key, func(err error) { loaded <- err })
-	visit := func() error { return n.core.Workers.Do(key, time.Minute, func(*shard.Worker, shard.Entity) {}) }
+	visit := func() error {
+		return n.core.Workers.WithEntitySync(key, time.Minute, func(*shard.Worker, shard.Entity) {})
+	}
 	if err := errors.Join(<-loaded, n.core.Workers.Restore(key, crowded(1_000_000)), visit()); err != nil {
 		b.Fatal(err)
 	}

@@ -115,8 +115,8 @@ func agreed(nodes []*running, members int) bool {
 	return true
 }
 
-func firstCopy(t *shard.Table, part uint16) (id shard.NodeID, ok bool) {
-	if copies := t.CopiesOf(part); len(copies) > 0 {
+func firstCopy(t *shard.Table, partition uint16) (id shard.NodeID, ok bool) {
+	if copies := t.CopiesOf(partition); len(copies) > 0 {
 		return copies[0], true
 	}
 	return id, false

@@ -10,7 +10,7 @@ import (
 )
 
 func TestPlayersAreSentAwayOnce(t *testing.T) {
-	var m minority
+	var m minorityDetector
 	now := time.Now()
 	steps := []struct {
 		at   time.Duration
@@ -22,7 +22,7 @@ func TestPlayersAreSentAwayOnce(t *testing.T) {
 		{3 * time.Second, false, false}, {4 * time.Second, true, false}, {5 * time.Second, false, false}, {6 * time.Second, false, true},
 	}
 	for _, s := range steps {
-		if got := m.look(now.Add(s.at), s.held); got != s.away {
+		if got := m.shouldDisconnectPlayers(now.Add(s.at), s.held); got != s.away {
 			t.Fatalf("at %v: sent away %v", s.at, got)
 		}
 	}

@@ -156,7 +156,7 @@ func TestMonitorsOfWorkers(t *testing.T) {
 		for i := 0; shard.PartitionOf(key)%2 != 1; i++ {
 			key = playerKey(strconv.Itoa(i))
 		}
-		if err := n.core.Workers.Tell(key, func(*shard.Worker, shard.Entity) { runtime.Goexit() }); err != nil {
+		if err := n.core.Workers.WithEntity(key, func(*shard.Worker, shard.Entity) { runtime.Goexit() }); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -1,5 +1,5 @@
-// Package node runs one gamed node: it creates all parts of a node (listener, cluster, workers, store, admin port) and connects them. No
-// other package imports all of them. The usual sequence of calls:
+// Package node runs one gamed node: it creates all components of a node (listener, cluster, workers, store, admin port) and connects them.
+// No other package imports all of them. The usual sequence of calls:
 //
 //	n, err := node.New(node.Options{Config: cfg, Games: games, Version: "1.4.0", Log: log}) // binds all ports
 //	err = n.Run(ctx)                                                                         // serves until ctx ends, then drains the node
@@ -132,7 +132,7 @@ func New(opt Options) (_ *Node, err error) {
 	if n.secrets, err = secrets.Load(&n.opt.Config, n.log, reg); err != nil {
 		return nil, err
 	}
-	if n.listener, err = n.listen(words, reg); err != nil {
+	if n.listener, err = n.openPlayerPort(words, reg); err != nil {
 		return nil, err
 	}
 
@@ -144,14 +144,14 @@ func New(opt Options) (_ *Node, err error) {
 	undo = append(undo, func() { _ = n.storage.close() })
 	options := cluster.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, MeshAddr: cfg.Mesh, GossipAddr: cfg.Gossip, AdvertiseHost: cfg.Advertise,
-		PlayersAddr: n.playersAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy, Copies: cfg.Copies,
+		PlayersAddr: n.advertisedPlayersAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy, Copies: cfg.Copies,
 		Zone: cfg.Zone, Version: opt.Version, Log: opt.Log,
 		Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh, GossipKeys: n.secrets.GossipKeys,
-		Receive: n.receive,
-		OnTable: n.installed, OnEvent: n.happened,
+		Receive: n.handleMeshMessage,
+		OnTable: n.installTable, OnEvent: n.handleClusterEvent,
 	}
 
-	n.storage.describe(&options)
+	n.storage.fillClusterOptions(&options)
 	if n.cluster, err = cluster.New(options); err != nil {
 		return nil, err
 	}
@@ -159,7 +159,7 @@ func New(opt Options) (_ *Node, err error) {
 	undo = append(undo, n.cluster.Kill)
 	n.secrets.OnGossipKeys = n.cluster.SetGossipKeys
 	n.secrets.OnRoots = n.cluster.RecheckCertificates
-	n.compose(games, reg)
+	n.createCore(games, reg)
 	n.ops.Attach(n.cluster, n.core, n.listener)
 	undo = append(undo, n.core.Close)
 
@@ -169,7 +169,7 @@ func New(opt Options) (_ *Node, err error) {
 		}
 	}
 
-	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.Who, Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg,
+	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.IdentifyAdmin, Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg,
 		Registerer: reg, Log: opt.Log})
 	if err != nil {
 		return nil, err
@@ -177,8 +177,8 @@ func New(opt Options) (_ *Node, err error) {
 	return n, nil
 }
 
-// compose creates the core, which runs the entities.
-func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
+// createCore creates the core, which runs the entities.
+func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer) {
 	cfg := n.opt.Config
 	games = maps.Clone(games)
 	games[ops.Door.Name] = &ops.Door
@@ -187,33 +187,33 @@ func (n *Node) compose(games map[string]*part.Game, reg prometheus.Registerer) {
 		Name: cfg.Cluster, Eager: cfg.Restore == "eager", PlaysCutOff: cfg.Policy != cluster.Quorum, IsIsland: cfg.IsIsland,
 		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
 		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
-			Outstanding: player.OpenCalls},
+			Outstanding: player.MaxOpenCalls},
 		Banned: n.ops.Banned, Log: n.log, Registerer: reg,
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, runtime.GOMAXPROCS(0)), IdleTimeout: cfg.Idle,
-			Lease: n.cluster.Lease().HeldAt, Panicked: n.ops.Died, Delayed: n.ops.Delayed, Exhausted: n.ops.Exhausted}}
+			HasLease: n.cluster.Lease().HeldAt, Panicked: n.ops.Died, Delayed: n.ops.Delayed, Exhausted: n.ops.Exhausted}}
 
-	o.Workers.Dozes = o.Workers.Workers <= 128 // more would need the file descriptors that are meant for links and stores
+	o.Workers.UsesPollWaker = o.Workers.Workers <= 128 // more would need the file descriptors that are meant for links and stores
 	n.core = core.New(o)
 	n.router = n.core.Router
 }
 
-// sockets connects the player port with the gateway. It implements listener.Handler.
-type sockets struct{ node *Node }
+// socketHandler connects the player port with the gateway. It implements listener.Handler.
+type socketHandler struct{ node *Node }
 
 // Hello implements listener.Handler.
-func (s sockets) Hello(c *listener.Conn, h protocol.Hello) { s.node.core.Gateway.Hello(c, h) }
+func (s socketHandler) Hello(c *listener.Conn, h protocol.Hello) { s.node.core.Gateway.Hello(c, h) }
 
 // Frames implements listener.Handler.
-func (s sockets) Frames(c *listener.Conn, batch []byte) { s.node.core.Gateway.Frames(c, batch) }
+func (s socketHandler) Frames(c *listener.Conn, batch []byte) { s.node.core.Gateway.Frames(c, batch) }
 
 // Bye implements listener.Handler.
-func (s sockets) Bye(c *listener.Conn) { s.node.core.Gateway.Bye(c) }
+func (s socketHandler) Bye(c *listener.Conn) { s.node.core.Gateway.Bye(c) }
 
 // Closed implements listener.Handler.
-func (s sockets) Closed(c *listener.Conn, _ listener.Reason) { s.node.core.Closed(c) }
+func (s socketHandler) Closed(c *listener.Conn, _ listener.Reason) { s.node.core.ConnClosed(c) }
 
-// receive handles a message from the mesh. e and its bytes are valid only during the call.
-func (n *Node) receive(from shard.NodeID, e *envelope.Envelope) {
+// handleMeshMessage handles a message from the mesh. e and its bytes are valid only during the call.
+func (n *Node) handleMeshMessage(from shard.NodeID, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Query, envelope.Answer:
 		n.ops.Receive(from, e)
@@ -222,11 +222,11 @@ func (n *Node) receive(from shard.NodeID, e *envelope.Envelope) {
 	}
 }
 
-// installed makes a table take effect. One goroutine calls it for all tables in order.
-func (n *Node) installed(t *shard.Table) {
+// installTable makes a table take effect. One goroutine calls it for all tables in order.
+func (n *Node) installTable(t *shard.Table) {
 	old := n.router.Table()
 	n.core.Install(t)
-	faultPoints(old, t, n.router.Self())
+	triggerFaultPoints(old, t, n.router.Self())
 }
 
 // Run serves until ctx ends. Then it drains the node: its partitions move to other nodes, the players get GOAWAY, and the node leaves the
@@ -238,11 +238,11 @@ func (n *Node) Run(ctx context.Context) error {
 	defer stop()
 
 	ended := make(chan error, 3)
-	run := func(what string, f func(context.Context) error) {
+	run := func(name string, f func(context.Context) error) {
 		n.wg.Go(func() {
 			err := f(inner)
 			if err != nil {
-				err = fmt.Errorf("%s: %w", what, err)
+				err = fmt.Errorf("%s: %w", name, err)
 			}
 			ended <- err
 		})
@@ -251,26 +251,26 @@ func (n *Node) Run(ctx context.Context) error {
 	run("cluster", n.cluster.Run)
 	run("listener", n.listener.Run)
 	run("admin", n.admin.Run)
-	stopStorage := n.storage.run(n.core.StoreWriter) // it stops last, so that it can write what the drain changes
+	stopStorage := n.storage.startWriter(n.core.StoreWriter) // it stops last, so that it can write what the drain changes
 
 	if disk, ok := n.storage.store.(*files.Store); ok {
-		n.wg.Go(func() { n.watchDisk(inner, disk) })
+		n.wg.Go(func() { n.drainWhileDiskFails(inner, disk) })
 	}
-	for _, loop := range []func(context.Context){n.core.Run, n.secrets.Watch, n.memory.Watch, n.ops.Run, n.watchMajority} {
+	for _, loop := range []func(context.Context){n.core.Run, n.secrets.Watch, n.memory.Watch, n.ops.Run, n.disconnectPlayersInMinority} {
 		n.wg.Go(func() { loop(inner) })
 	}
 
 	var err error
-	within := closeMost
+	timeout := maxCloseWait
 	select {
 	case <-ctx.Done():
 		limit := n.opt.Config.DrainTimeout
 		end := time.Now().Add(limit)
-		err = n.leave(limit)
-		within = time.Until(end)
+		err = n.drainAndLeaveCluster(limit)
+		timeout = time.Until(end)
 	case err = <-n.ops.Poisoned():
 		n.log.Error("the node gives its players to the copies and ends", "err", err)
-		err = errors.Join(err, n.leave(min(n.opt.Config.DrainTimeout, actor.BlockedAfter)))
+		err = errors.Join(err, n.drainAndLeaveCluster(min(n.opt.Config.DrainTimeout, actor.BlockedAfter)))
 	case <-n.ctx.Done(): // Kill was called
 	case err = <-ended:
 		n.stopListener(protocol.CodeShutdown, "the node stops")
@@ -278,19 +278,19 @@ func (n *Node) Run(ctx context.Context) error {
 
 	stop()
 	n.cancel()
-	n.close(within)
+	n.waitForShutdown(timeout)
 	return errors.Join(err, stopStorage())
 }
 
 // Go cannot stop a handler that does not return; it ends with the process. When the node stops, it waits for such a handler at least
-// closeLeast and at most closeMost. closeLeast is part of the drain timeout.
+// minCloseWait and at most maxCloseWait. minCloseWait is part of the drain timeout.
 const (
-	closeLeast = time.Second
-	closeMost  = 6 * time.Second // tasks may take 5 s
+	minCloseWait = time.Second
+	maxCloseWait = 6 * time.Second // tasks may take 5 s
 )
 
-// close waits until all goroutines of the node have ended, but not for a handler that blocks its worker.
-func (n *Node) close(within time.Duration) {
+// waitForShutdown waits until all goroutines of the node have ended, but not for a handler that blocks its worker.
+func (n *Node) waitForShutdown(timeout time.Duration) {
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
@@ -298,45 +298,46 @@ func (n *Node) close(within time.Duration) {
 		n.core.Close()
 	}()
 
-	for waited := closeLeast; ; waited += closeLeast {
+	for waited := minCloseWait; ; waited += minCloseWait {
 		select {
 		case <-closed:
 			return
-		case <-time.After(closeLeast):
+		case <-time.After(minCloseWait):
 		}
-		if blocked := n.ops.Blocked(); len(blocked) > 0 || waited >= min(within, closeMost) {
+		if blocked := n.ops.Blocked(); len(blocked) > 0 || waited >= min(timeout, maxCloseWait) {
 			n.log.Error("a handler does not return: it ends with the process", "blocked", blocked)
 			return
 		}
 	}
 }
 
-// leave stops a node in order: drain it, then tell the cluster that it leaves on purpose, so that the others do not wait for it to come
-// back.
-func (n *Node) leave(limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(n.ctx, max(limit-2*closeLeast, limit/2)) // the rest is for closing, and for the end of the process
+// drainAndLeaveCluster stops a node in order: drain it, then tell the cluster that it leaves on purpose, so that the others do not wait for
+// it to come back.
+func (n *Node) drainAndLeaveCluster(timeout time.Duration) error {
+	// the rest is for closing, and for the end of the process
+	ctx, cancel := context.WithTimeout(n.ctx, max(timeout-2*minCloseWait, timeout/2))
 	defer cancel()
 
 	begun := time.Now()
 	players := n.core.Players.Metrics.Live()
-	partitions := n.owned()
-	others := n.cluster.Others()
+	partitions := n.ownedPartitionCount()
+	hasOthers := n.cluster.HasOtherMembers()
 	err := n.drain(ctx)
-	n.warnOfLoss()
-	err = errors.Join(err, n.flush(), n.cluster.Leave(ctx)) // a database gets only what the copies have, so the links are still needed
-	n.log.Info("stopped", "players", players, "partitions", partitions, "moved", others && err == nil, "took",
+	n.warnOfStateLoss()
+	err = errors.Join(err, n.flushStore(), n.cluster.Leave(ctx)) // a database gets only what the copies have, so the links are still needed
+	n.log.Info("stopped", "players", players, "partitions", partitions, "moved", hasOthers && err == nil, "took",
 		time.Since(begun).Round(time.Millisecond))
 	return err
 }
 
-// warnOfLoss logs how much state ends with this node: it is the last one, or its drain has timed out before all partitions had a copy.
-func (n *Node) warnOfLoss() {
+// warnOfStateLoss logs how much state ends with this node: it is the last one, or its drain has timed out before all partitions had a copy.
+func (n *Node) warnOfStateLoss() {
 	if n.storage.store != nil {
 		return
 	}
 	t := n.router.Table()
-	others := n.cluster.Others()
-	isLast := func(part uint16) bool { return !others || len(t.CopiesOf(part)) == 0 }
+	hasOthers := n.cluster.HasOtherMembers()
+	isLast := func(partition uint16) bool { return !hasOthers || len(t.CopiesOf(partition)) == 0 }
 	if entities := n.core.Partitions.Count("", isLast); entities > 0 {
 		n.log.Warn("this node has the last copy of players or rooms and stores nothing: their state ends with it (--data-dir keeps it)",
 			"players", n.core.Partitions.Count(envelope.PlayerPrefix, isLast), "entities", entities)
@@ -358,43 +359,43 @@ func (n *Node) drain(ctx context.Context) error {
 	n.ops.Record("draining", n.router.Self().Name, "drain begun")
 	n.cluster.SetDraining(true)
 	if n.core.StoreWriter != nil {
-		n.core.StoreWriter.Hurry()
+		n.core.StoreWriter.WriteWithoutDelay()
 	}
 
 	code := protocol.CodeDraining
 	reason := "the node is drained: go on at another one"
 	var err error
-	if !n.cluster.Others() {
+	if !n.cluster.HasOtherMembers() {
 		code = protocol.CodeShutdown
 		reason = "the server stops"
 	} else {
-		err = n.awaitRelief(ctx)
+		err = n.waitForHandover(ctx)
 	}
 
-	spread := func() int64 { return rand.Int64N(1 + min(int64(n.listener.Count())/2, 5000)) }
-	return errors.Join(err, n.listener.Shutdown(ctx, code, reason, spread))
+	retryJitterMS := func() int64 { return rand.Int64N(1 + min(int64(n.listener.Count())/2, 5000)) }
+	return errors.Join(err, n.listener.Shutdown(ctx, code, reason, retryJitterMS))
 }
 
-// awaitRelief waits until the other nodes own all partitions and have their state. It stops waiting when no other node stays in the
+// waitForHandover waits until the other nodes own all partitions and have their state. It stops waiting when no other node stays in the
 // cluster.
-func (n *Node) awaitRelief(ctx context.Context) error {
-	for !n.cluster.Relieved() {
-		if !n.cluster.Others() {
+func (n *Node) waitForHandover(ctx context.Context) error {
+	for !n.cluster.IsDrainComplete() {
+		if !n.cluster.HasOtherMembers() {
 			return nil // all others leave too, so there is no node to move to
 		}
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
-			if n.owned() == 0 {
+			if n.ownedPartitionCount() == 0 {
 				return fmt.Errorf("states of this node could not be moved, because their owners or copies do not answer (see gamed check): %w",
 					ctx.Err())
 			}
-			return fmt.Errorf("%d partitions could not be moved: %w", n.owned(), ctx.Err())
+			return fmt.Errorf("%d partitions could not be moved: %w", n.ownedPartitionCount(), ctx.Err())
 		}
 	}
 	return nil
 }
 
-// owned returns how many partitions this node owns.
-func (n *Node) owned() int { return n.router.Table().OwnedBy(n.router.Self()).Len() }
+// ownedPartitionCount returns how many partitions this node owns.
+func (n *Node) ownedPartitionCount() int { return n.router.Table().OwnedBy(n.router.Self()).Len() }
 
 func (n *Node) stopListener(code protocol.Code, reason string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -420,21 +421,21 @@ func (n *Node) Ready() (bool, []string) {
 		return false, []string{"the node is drained"}
 	}
 
-	ok, why := n.cluster.Ready()
+	ok, reasons := n.cluster.Ready()
 	if err := n.core.StoreWriter.Refusal(); err != nil {
-		return false, append(why, err.Error())
+		return false, append(reasons, err.Error())
 	}
 	if blocked := n.ops.Blocked(); len(blocked) > 0 {
-		return false, append(why, blocked...)
+		return false, append(reasons, blocked...)
 	}
-	return ok, why
+	return ok, reasons
 }
 
-// Cluster returns the node's cluster part, for tools and tests that cut links.
+// Cluster returns the node's cluster component, for tools and tests that cut links.
 func (n *Node) Cluster() *cluster.Cluster { return n.cluster }
 
-// happened handles an event of the cluster. Over a new link, lost messages are sent again.
-func (n *Node) happened(e cluster.Event) {
+// handleClusterEvent handles an event of the cluster. Over a new link, lost messages are sent again.
+func (n *Node) handleClusterEvent(e cluster.Event) {
 	if e.Kind == cluster.EventLinkUp {
 		n.core.Linked(e.Node)
 	}

@@ -33,7 +33,7 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 		if err := n.core.Workers.Post(&boom); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.core.Workers.Tell(bob, func(*shard.Worker, shard.Entity) { next <- time.Now() }); err != nil {
+		if err := n.core.Workers.WithEntity(bob, func(*shard.Worker, shard.Entity) { next <- time.Now() }); err != nil {
 			t.Fatal(err)
 		}
 		if took := (<-next).Sub(began); n.deadLetters() > before {
@@ -49,7 +49,7 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 func oneWorker(t testing.TB) *running {
 	t.Helper()
 	n := startTelling(t, "a", slog.NewTextHandler(io.Discard, nil), func(c *config.Config) { c.Workers = 1 })
-	testkit.Await(t, "a table", func() bool { return n.owned() == shard.Partitions })
+	testkit.Await(t, "a table", func() bool { return n.ownedPartitionCount() == shard.Partitions })
 	return n
 }
 

@@ -17,8 +17,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// listen opens the player port.
-func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.Server, error) {
+// openPlayerPort opens the player port.
+func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*listener.Server, error) {
 	cfg := n.opt.Config
 	o := listener.DefaultOptions()
 	o.Addr = cfg.Listen
@@ -30,8 +30,8 @@ func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.S
 	o.Words = words
 	o.Logger = n.log
 	o.Registerer = reg
-	o.Addrs = n.otherPlayersAddrs
-	o.Owner = n.ownersAddr
+	o.Addrs = n.playerPortAddrsOfPeers
+	o.Owner = n.ownerAddrForPlayer
 	o.AcceptRate = cfg.AcceptRate
 	o.TLS = n.secrets.PlayersTLS
 	o.Authenticate = n.secrets.Authenticate
@@ -65,7 +65,7 @@ func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.S
 	if err := mountRoutes(o.Routes, n.opt.Routes); err != nil {
 		return nil, err
 	}
-	return listener.New(o, sockets{n})
+	return listener.New(o, socketHandler{n})
 }
 
 // mountRoutes adds the routes of a server's author. http.ServeMux reports a wrong or conflicting pattern only by a panic.
@@ -100,22 +100,22 @@ func MountPages(mux *http.ServeMux, games []part.Game) (paths []string) {
 	return paths
 }
 
-// otherPlayersAddrs returns the player addresses of the other nodes, for GOAWAY and WELCOME.
-func (n *Node) otherPlayersAddrs() []string {
+// playerPortAddrsOfPeers returns the player addresses of the other nodes, for GOAWAY and WELCOME.
+func (n *Node) playerPortAddrsOfPeers() []string {
 	if n.cluster == nil {
 		return nil
 	}
 	return n.cluster.PlayersAddrs()
 }
 
-// ownersAddr returns the player address of a player's owner, if that is another node.
-func (n *Node) ownersAddr(player string) string {
+// ownerAddrForPlayer returns the player address of a player's owner, if that is another node.
+func (n *Node) ownerAddrForPlayer(player string) string {
 	owner, _ := n.router.Table().OwnerOf(shard.PartitionOf(envelope.PlayerPrefix + player))
 	return n.cluster.PlayersAddr(owner)
 }
 
-// playersAddr returns the address that other nodes tell their players; "": none.
-func (n *Node) playersAddr() string {
+// advertisedPlayersAddr returns the address that other nodes tell their players; "": none.
+func (n *Node) advertisedPlayersAddr() string {
 	if n.opt.Config.AdvertisePlayers == config.Off {
 		return ""
 	}

@@ -156,7 +156,7 @@ func TestPagesAndAdvertisedAddresses(t *testing.T) {
 	nodes := startCluster(t, 3, func(c *config.Config) {
 		c.AdvertisePlayers = map[string]string{"n2": config.Off, "n3": "wss://play.example.com/game"}[c.Node]
 	})
-	if addrs := nodes[0].otherPlayersAddrs(); len(addrs) != 1 || addrs[0] != "wss://play.example.com/game" {
+	if addrs := nodes[0].playerPortAddrsOfPeers(); len(addrs) != 1 || addrs[0] != "wss://play.example.com/game" {
 		t.Errorf("players are told %q", addrs)
 	}
 	for _, path := range []string{"/healthz", "/gamed.js", "/duel/", "/config.json"} {

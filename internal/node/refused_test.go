@@ -24,7 +24,10 @@ func TestACallRefusedAtTheGatewayIsNeverStale(t *testing.T) {
 	for story, refuse := range map[string]func(t *testing.T, n *running, r *raw){
 		"its player's worker is busy": func(t *testing.T, n *running, r *raw) {
 			release, isWaiting := make(chan struct{}), new(atomic.Bool)
-			if err := n.core.Workers.Tell(playerKey("ann"), func(*shard.Worker, shard.Entity) { isWaiting.Store(true); <-release }); err != nil {
+			if err := n.core.Workers.WithEntity(playerKey("ann"), func(*shard.Worker, shard.Entity) {
+				isWaiting.Store(true)
+				<-release
+			}); err != nil {
 				t.Fatal(err)
 			}
 			fill := envelope.Envelope{Kind: envelope.Cast, Key: playerKey("ann"), Partition: shard.PartitionOf(playerKey("ann")), Topic: "echo:"}

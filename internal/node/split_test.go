@@ -58,11 +58,11 @@ func whole(t *testing.T, nodes []*running) {
 	t.Helper()
 	defer dumpIfFailed(t, nodes)
 	testkit.Await(t, "one table of all, not degraded", func() bool {
-		if !agreed(nodes, len(nodes)) || nodes[0].router.Table().Degraded() {
+		if !agreed(nodes, len(nodes)) || nodes[0].router.Table().IsDegraded() {
 			return false
 		}
 		for _, n := range nodes {
-			if n.core.Degraded() {
+			if n.core.IsDegraded() {
 				return false
 			}
 		}

@@ -17,15 +17,15 @@ import (
 
 // storage is what a node keeps outside memory. The zero value keeps nothing.
 type storage struct {
-	kind  store.Kind
-	store store.Store
-	log   *files.Log // nil: there is no data directory
+	kind    store.Kind
+	store   store.Store
+	raftLog *files.Log // nil: there is no data directory
 }
 
 // openStorage opens the data directory and the store that the configuration names. It does not wait for a database.
 func openStorage(cfg *config.Config, log *slog.Logger) (s storage, err error) {
 	if cfg.DataDir != "" {
-		if s.log, err = files.OpenLog(cfg.DataDir, false); err != nil {
+		if s.raftLog, err = files.OpenLog(cfg.DataDir, false); err != nil {
 			return s, err
 		}
 	}
@@ -33,7 +33,7 @@ func openStorage(cfg *config.Config, log *slog.Logger) (s storage, err error) {
 	switch {
 	case store.IsDatabase(cfg.Store):
 		err = s.openDatabase(cfg.Store)
-	case s.log != nil:
+	case s.raftLog != nil:
 		err = s.openFiles(cfg.DataDir, log)
 	}
 
@@ -54,14 +54,14 @@ func (s *storage) openDatabase(url string) error {
 
 // openFiles refuses entities that nothing accounts for. A blank node would erase them when it joins a cluster.
 func (s *storage) openFiles(dir string, log *slog.Logger) error {
-	entities, err := files.Open(dir, files.Options{Log: log, MustExist: len(s.log.Read()) > 0})
+	entities, err := files.Open(dir, files.Options{Log: log, MustExist: len(s.raftLog.Read()) > 0})
 	if err != nil {
 		return err
 	}
 
 	s.kind = store.InFiles
 	s.store = entities
-	if len(s.log.Read()) > 0 || s.log.Import().Digest != 0 {
+	if len(s.raftLog.Read()) > 0 || s.raftLog.Import().Digest != 0 {
 		return nil
 	}
 	if isEmpty, err := entities.IsEmpty(); err != nil || isEmpty {
@@ -72,17 +72,17 @@ func (s *storage) openFiles(dir string, log *slog.Logger) error {
 		"save them with gamed store export, and empty the directory", dir)
 }
 
-// describe tells the cluster of the storage.
-func (s *storage) describe(o *cluster.Options) {
+// fillClusterOptions sets the options that tell the cluster about the storage.
+func (s *storage) fillClusterOptions(o *cluster.Options) {
 	o.Store = s.kind
 	if s.kind == store.InDatabase {
 		o.Database = s.store.(store.Database)
 	}
-	if s.log != nil {
-		o.Dir = s.log
+	if s.raftLog != nil {
+		o.Dir = s.raftLog
 	}
 	if s.kind == store.InFiles {
-		o.Imported, o.ImportedTerm = s.log.Import().Digest, s.log.Import().Term
+		o.Imported, o.ImportedTerm = s.raftLog.Import().Digest, s.raftLog.Import().Term
 	}
 }
 
@@ -90,22 +90,22 @@ func (s *storage) close() (err error) {
 	if s.store != nil {
 		err = s.store.Close()
 	}
-	if s.log != nil {
-		err = errors.Join(err, s.log.Close())
+	if s.raftLog != nil {
+		err = errors.Join(err, s.raftLog.Close())
 	}
 	return err
 }
 
-// storeWait is the least time that a node which stops waits for its store.
-const storeWait = 5 * time.Second
+// storeTimeout is the least time that a node which stops waits for its store.
+const storeTimeout = 5 * time.Second
 
-// run runs the keeper, if there is one. The function that it returns stops the keeper and closes the storage.
-func (s *storage) run(keeper *replica.StoreWriter) (stop func() error) {
+// startWriter runs the store writer, if there is one. The function that it returns stops the writer and closes the storage.
+func (s *storage) startWriter(writer *replica.StoreWriter) (stop func() error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	closed := make(chan error, 1)
 	go func() {
-		if keeper != nil {
-			keeper.Run(ctx)
+		if writer != nil {
+			writer.Run(ctx)
 		}
 		<-ctx.Done()
 		closed <- s.close()
@@ -116,18 +116,18 @@ func (s *storage) run(keeper *replica.StoreWriter) (stop func() error) {
 		select {
 		case err := <-closed:
 			return err
-		case <-time.After(storeWait):
+		case <-time.After(storeTimeout):
 			return errors.New("the store was not closed in time")
 		}
 	}
 }
 
-// flush waits until the store has all changes.
-func (n *Node) flush() error {
+// flushStore waits until the store has all changes.
+func (n *Node) flushStore() error {
 	if n.core.StoreWriter == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, max(storeWait, n.opt.Config.DrainTimeout/4))
+	ctx, cancel := context.WithTimeout(n.ctx, max(storeTimeout, n.opt.Config.DrainTimeout/4))
 	defer cancel()
 	return n.core.StoreWriter.Flush(ctx)
 }

@@ -79,7 +79,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 		_ = c.Close()
 		t.Error("a player whose account cannot be read was given a new one")
 	}
-	testkit.Await(t, "the node to be degraded", n.core.Degraded)
+	testkit.Await(t, "the node to be degraded", n.core.IsDegraded)
 	if len(n.degradedWhy()) == 0 {
 		t.Error("operators are not told")
 	}
@@ -98,7 +98,9 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	// An idle player leaves memory. When the player comes back, the account is there.
 	testkit.Await(t, "an idle player to leave memory", func() bool {
 		there := true
-		if err := n.core.Workers.Do(playerKey("dan"), testkit.Patience, func(_ *shard.Worker, e shard.Entity) { there = e != nil }); err != nil {
+		if err := n.core.Workers.WithEntitySync(playerKey("dan"), testkit.Patience, func(_ *shard.Worker, e shard.Entity) {
+			there = e != nil
+		}); err != nil {
 			t.Fatal(err)
 		}
 		return !there
@@ -136,7 +138,7 @@ func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
 func TestTheLastNodeWarnsOfWhatIsLost(t *testing.T) {
 	var log bytes.Buffer // slog's handler locks it
 	n := startTelling(t, "a", slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}), nil)
-	testkit.Await(t, "a table", func() bool { return n.owned() == shard.Partitions })
+	testkit.Await(t, "a table", func() bool { return n.ownedPartitionCount() == shard.Partitions })
 	ann, bob := dial(t, "ann", n), dial(t, "bob", n)
 	ann.deposit(1)
 	_ = ann.Close()
@@ -168,7 +170,7 @@ func TestADrainThatTimesOutWarnsOfWhatIsLost(t *testing.T) {
 	testkit.Await(t, "one table", func() bool { return agreed([]*running{a, b}, 2) })
 	a.cluster.Cut("b", true)
 	b.cluster.Cut("a", true)
-	testkit.Await(t, "a to go on alone", func() bool { return a.owned() == shard.Partitions })
+	testkit.Await(t, "a to go on alone", func() bool { return a.ownedPartitionCount() == shard.Partitions })
 	dial(t, "ann", a).deposit(1)
 	a.stop()
 	if err := <-a.done; !strings.Contains(fmt.Sprint(err), "could not be moved") || !log.seen.Load() {

@@ -16,20 +16,20 @@ import (
 type TokenCheck func(ctx context.Context, token string) (listener.Identity, protocol.Code, error)
 
 const (
-	maxChecks    = 256             // that run at a time; further logins are told to try again
-	checkTimeout = 3 * time.Second // below the listener's time for a HELLO
-	verdictFor   = 2 * time.Second // how long a verdict waits for the listener, and serves other logins with the same token
+	maxChecks      = 256             // that run at a time; further logins are told to try again
+	checkTimeout   = 3 * time.Second // below the listener's time for a HELLO
+	checkResultTTL = 2 * time.Second // how long a result waits for the listener, and serves other logins with the same token
 )
 
 // tokenChecker runs a TokenCheck beside the listener's loops, which must not block.
 type tokenChecker struct {
-	node     *Node
-	builtIn  func(token string) (listener.Identity, protocol.Code, error) // nil: the cluster has no tokens of its own
-	running  chan struct{}
-	verdicts sync.Map // token → *verdict
+	node    *Node
+	builtIn func(token string) (listener.Identity, protocol.Code, error) // nil: the cluster has no tokens of its own
+	running chan struct{}
+	results sync.Map // token → *checkResult
 }
 
-type verdict struct {
+type checkResult struct {
 	identity listener.Identity
 	code     protocol.Code
 	err      error
@@ -50,26 +50,26 @@ func (c *tokenChecker) authenticate(token string) (listener.Identity, protocol.C
 		}
 	}
 
-	if found, ok := c.verdicts.Load(token); ok {
-		v := found.(*verdict)
+	if found, ok := c.results.Load(token); ok {
+		v := found.(*checkResult)
 		return v.identity, v.code, v.err
 	}
 	if len(c.running) == maxChecks {
 		return listener.Identity{}, protocol.CodeUnavailable, errCheckLater
 	}
-	return listener.Identity{}, protocol.CodeUnavailable, unchecked{c, token}
+	return listener.Identity{}, protocol.CodeUnavailable, pendingToken{c, token}
 }
 
-// unchecked is a token that has no verdict yet. It implements listener.Undecided.
-type unchecked struct {
+// pendingToken is a token that has no result yet. It implements listener.Undecided.
+type pendingToken struct {
 	checker *tokenChecker
 	token   string
 }
 
-func (unchecked) Error() string { return errCheckLater.Error() }
+func (pendingToken) Error() string { return errCheckLater.Error() }
 
 // Await implements listener.Undecided.
-func (u unchecked) Await(decided func()) {
+func (u pendingToken) Await(decided func()) {
 	c := u.checker
 	if !wait.Offer(c.running) {
 		decided()
@@ -79,25 +79,25 @@ func (u unchecked) Await(decided func()) {
 	go func() {
 		defer func() { <-c.running }()
 		defer decided()
-		v := c.check(u.token)
-		c.verdicts.Store(u.token, v)
-		time.AfterFunc(verdictFor, func() { c.verdicts.CompareAndDelete(u.token, v) })
+		v := c.runCustomCheck(u.token)
+		c.results.Store(u.token, v)
+		time.AfterFunc(checkResultTTL, func() { c.results.CompareAndDelete(u.token, v) })
 	}()
 }
 
-func (c *tokenChecker) check(token string) (v *verdict) {
+func (c *tokenChecker) runCustomCheck(token string) (v *checkResult) {
 	ctx, cancel := context.WithTimeout(c.node.ctx, checkTimeout)
 	defer cancel()
 	defer func() {
 		if cause := recover(); cause != nil {
 			c.node.log.Error("the program's token check panicked", "cause", fmt.Sprint(cause))
-			v = &verdict{code: protocol.CodeUnavailable, err: errCheckLater}
+			v = &checkResult{code: protocol.CodeUnavailable, err: errCheckLater}
 		}
 	}()
 
 	identity, code, err := c.node.opt.CheckToken(ctx, token)
 	if err != nil && ctx.Err() != nil {
-		return &verdict{code: protocol.CodeUnavailable, err: errCheckLater}
+		return &checkResult{code: protocol.CodeUnavailable, err: errCheckLater}
 	}
-	return &verdict{identity: identity, code: code, err: err}
+	return &checkResult{identity: identity, code: code, err: err}
 }

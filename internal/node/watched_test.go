@@ -25,10 +25,10 @@ func TestAWorkerThatDiesTooOftenDrainsTheNode(t *testing.T) {
 		if !s.Live() {
 			t.Fatal("not live before it was drained")
 		}
-		_ = nodes[0].core.Workers.Tell(playerKey(name), func(*shard.Worker, shard.Entity) { runtime.Goexit() })
+		_ = nodes[0].core.Workers.WithEntity(playerKey(name), func(*shard.Worker, shard.Entity) { runtime.Goexit() })
 	}
 	testkit.Await(t, "the node drains itself", func() bool {
-		return nodes[0].owned() == 0 && nodes[1].owned() == shard.Partitions && !s.Live()
+		return nodes[0].ownedPartitionCount() == 0 && nodes[1].ownedPartitionCount() == shard.Partitions && !s.Live()
 	})
 	if ok, why := nodes[0].Ready(); ok {
 		t.Errorf("ready: %v", why)

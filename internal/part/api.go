@@ -22,7 +22,7 @@ type Push interface{ Declared() (string, reflect.Type) }
 // APIOf returns the API of a game's topic.
 func APIOf(g *Game, id string) API {
 	api := API{Calls: map[string]Signature{}}
-	for _, p := range g.parts(id) {
+	for _, p := range g.newParts(id) {
 		if d, ok := p.(Describer); ok {
 			d.Describe(&api)
 		}

@@ -14,9 +14,9 @@ import (
 // of them happens.
 type Context struct {
 	Frame
-	out         Outcome
-	broadcasted uint64
-	Typed       any // belongs to package game, which keeps its own contexts here between messages
+	out          Outcome
+	streamPushes uint64
+	Typed        any // belongs to package game, which keeps its own contexts here between messages
 }
 
 // Frame is the runtime's part of a Context: what the server knows about the message that is being handled.
@@ -119,7 +119,7 @@ func (c *Context) Reply(v any) {
 
 // ReplyPayload answers with p as it is, without allocating. p may be the message's own payload.
 func (c *Context) ReplyPayload(p Payload) {
-	if a := c.unanswered(); a != nil {
+	if a := c.answerSlotIfUnanswered(); a != nil {
 		a.Set = true
 		a.Code = protocol.CodeOK
 		a.Payload = p
@@ -133,14 +133,14 @@ func (c *Context) Fail(code protocol.Code, format string, args ...any) {
 	if len(args) > 0 {
 		text = fmt.Sprintf(format, args...)
 	}
-	if a := c.unanswered(); a != nil {
+	if a := c.answerSlotIfUnanswered(); a != nil {
 		*a = Failed(code, -1, text)
 	}
 }
 
-// unanswered returns the place for the answer. It returns nil when the message is answered already, or when the answer was deferred or
-// forwarded.
-func (c *Context) unanswered() *Answer {
+// answerSlotIfUnanswered returns where to store the answer. It returns nil when the message is answered already, or when the answer was
+// deferred or forwarded.
+func (c *Context) answerSlotIfUnanswered() *Answer {
 	if c.out.Answer.Set || c.out.Deferred || c.out.Forward {
 		return nil
 	}
@@ -156,12 +156,12 @@ func (c *Context) Defer() ReplyTo {
 
 // ReplyTo answers a deferred message.
 func (c *Context) ReplyTo(to ReplyTo, v any) {
-	c.add(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
+	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
 }
 
 // FailTo fails a deferred message.
 func (c *Context) FailTo(to ReplyTo, code protocol.Code, text string) {
-	c.add(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: code, Text: text, Retry: -1}})
+	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: code, Text: text, Retry: -1}})
 }
 
 // Forward (player part) passes the message on to the topic's room. The room then answers the client. The room executes
@@ -229,7 +229,7 @@ func (c *Context) Again() *Frame {
 	o.Durable = false
 	o.Undo = false
 	o.HasDelivered = false
-	c.broadcasted = 0
+	c.streamPushes = 0
 	return &c.Frame
 }
 

@@ -25,7 +25,7 @@ const (
 	EffectTimer                               // Name, After
 	EffectCancel                              // Name
 	EffectCollect                             // Name (round)
-	EffectJoined                              // Name: Roster.Join has added the member; the effect marks its place among the pushes
+	EffectJoined                              // Name: Roster.Join has added the member; the effect marks its position among the pushes
 	EffectLeft                                // Name: the same for Roster.Remove
 	EffectMonitor                             // Ref, Address; or Name (node)
 	EffectMonitorWorker                       // Ref, Name (node), Worker
@@ -106,7 +106,7 @@ func (o *Outcome) Undone(m *Message) bool {
 
 // Push (player part) sends an event to the player's own client, on topic "".
 func (c *Context) Push(event string, v any) {
-	c.add(Effect{Kind: EffectPush, Event: event, Payload: PayloadOf(v)})
+	c.addEffect(Effect{Kind: EffectPush, Event: event, Payload: PayloadOf(v)})
 }
 
 // Find asks whether a player is online, on any node. The result comes to Answered with the tag, like the answer to a call. It is
@@ -117,12 +117,12 @@ func (c *Context) Find(player, tag string) { c.Call(Address{Player: player}, "fi
 // Call calls another part, at most once. The answer comes to Answered with the tag, within CallTimeout. If this handler serves a call
 // itself, the new call waits no longer than that call's caller does. So no handler runs for a caller that has given up.
 func (c *Context) Call(to Address, event string, v any, tag string) {
-	c.add(Effect{Kind: EffectCall, Address: to, Event: event, Payload: PayloadOf(v), Name: tag})
+	c.addEffect(Effect{Kind: EffectCall, Address: to, Event: event, Payload: PayloadOf(v), Name: tag})
 }
 
 // Cast sends a message to another part, at most once, without an answer.
 func (c *Context) Cast(to Address, event string, v any) {
-	c.add(Effect{Kind: EffectCast, Address: to, Event: event, Payload: PayloadOf(v)})
+	c.addEffect(Effect{Kind: EffectCast, Address: to, Event: event, Payload: PayloadOf(v)})
 }
 
 // Limits of Deliver.
@@ -159,14 +159,14 @@ func (c *Context) Deliver(to Address, event string, v any) {
 	if len(p) > MaxDelivery {
 		panic(fmt.Sprintf("game: Deliver of %s: %d bytes, the limit is %d", event, len(p), MaxDelivery))
 	}
-	c.add(Effect{Kind: EffectDeliver, Address: to, Event: event, Payload: p})
+	c.addEffect(Effect{Kind: EffectDeliver, Address: to, Event: event, Payload: p})
 	c.out.HasDelivered = true
 }
 
 // Notify (room part) sends an event to the player parts of all members, not to their clients. It has no order relative to the pushes of
 // Broadcast. A Collect after Notify includes everything that the player parts did when they got the event.
 func (c *Context) Notify(event string, v any) {
-	c.add(Effect{Kind: EffectNotify, Event: event, Payload: PayloadOf(v)})
+	c.addEffect(Effect{Kind: EffectNotify, Event: event, Payload: PayloadOf(v)})
 }
 
 // Tally (player part) adds n to a counter of the topic's round. slot is 0 to TallySlots-1. It returns false when the round is already
@@ -177,7 +177,7 @@ func (c *Context) Tally(round string, slot int, n int64) bool {
 
 // Collect (room part) closes a round on every partition, adds up the counters and brings the sum to Collected.
 func (c *Context) Collect(round string) {
-	c.add(Effect{Kind: EffectCollect, Name: round})
+	c.addEffect(Effect{Kind: EffectCollect, Name: round})
 }
 
 // PeekPrefix before the name of a round makes Collect leave the round open.
@@ -188,16 +188,16 @@ func Peeked(name string) (round string, isPeek bool) { return strings.CutPrefix(
 
 // After sets the part's timer with that name. If the timer is set already, the new time replaces the old one.
 func (c *Context) After(name string, d time.Duration) {
-	c.add(Effect{Kind: EffectTimer, Name: name, After: d})
+	c.addEffect(Effect{Kind: EffectTimer, Name: name, After: d})
 }
 
 // Cancel stops a timer.
-func (c *Context) Cancel(name string) { c.add(Effect{Kind: EffectCancel, Name: name}) }
+func (c *Context) Cancel(name string) { c.addEffect(Effect{Kind: EffectCancel, Name: name}) }
 
 // ExpireAfter makes the server delete the part when it has been idle for d. Each call, cast or delivered message starts the time anew, and
 // may add a sixteenth to it; timers and ticks do not. With 0 the part stays for ever, which is the default. Its state, tables, timers and
 // monitors are deleted on all nodes, and a room loses its members. The next message meets a new part.
-func (c *Context) ExpireAfter(d time.Duration) { c.add(Effect{Kind: EffectExpire, After: d}) }
+func (c *Context) ExpireAfter(d time.Duration) { c.addEffect(Effect{Kind: EffectExpire, After: d}) }
 
 // Errors of Go.
 var (
@@ -222,12 +222,12 @@ func (c *Context) Go(task string, arg any, tag string) error {
 	if len(p) > MaxTaskArg {
 		return ErrTaskArg
 	}
-	c.add(Effect{Kind: EffectGo, Event: task, Payload: p, Name: tag})
+	c.addEffect(Effect{Kind: EffectGo, Event: task, Payload: p, Name: tag})
 	return nil
 }
 
 // StopTask ends all tasks that this part started with the tag, both waiting and running ones. Answered is not called for them.
-func (c *Context) StopTask(tag string) { c.add(Effect{Kind: EffectStop, Name: tag}) }
+func (c *Context) StopTask(tag string) { c.addEffect(Effect{Kind: EffectStop, Name: tag}) }
 
 // MaxMonitors is how many monitors one entity may have at a time. A player's entity shares this limit among all its parts.
 const MaxMonitors = 1024
@@ -242,13 +242,13 @@ var ErrMonitors = errors.New("too many monitors")
 // An entity is not down when it moves, restarts after a panic, loses its worker, or when its copy takes over from a dead node. The
 // monitor itself survives moves and crashes, like a timer. The only error is ErrMonitors.
 func (c *Context) Monitor(a Address) (ref uint64, err error) {
-	return c.monitor(Effect{Kind: EffectMonitor, Address: a})
+	return c.addMonitorEffect(Effect{Kind: EffectMonitor, Address: a})
 }
 
 // MonitorNode is Monitor for a node. The node is down when the cluster continues without it: it was killed, fell silent or was drained. A
 // restarted node with the same name counts as another node.
 func (c *Context) MonitorNode(name string) (ref uint64, err error) {
-	return c.monitor(Effect{Kind: EffectMonitor, Name: name})
+	return c.addMonitorEffect(Effect{Kind: EffectMonitor, Name: name})
 }
 
 // MonitorWorker is Monitor for one worker of a node. Workers are numbered from 0. The worker is down in two cases:
@@ -260,20 +260,20 @@ func (c *Context) MonitorNode(name string) (ref uint64, err error) {
 // If the node has no such worker, the worker is down at once. With --dispatch per-player, workers that run a single entity have no
 // number. If the worker dies before the node knows of the monitor, the part is not told.
 func (c *Context) MonitorWorker(node string, worker int) (ref uint64, err error) {
-	return c.monitor(Effect{Kind: EffectMonitorWorker, Name: node, Worker: worker})
+	return c.addMonitorEffect(Effect{Kind: EffectMonitorWorker, Name: node, Worker: worker})
 }
 
-func (c *Context) monitor(e Effect) (uint64, error) {
+func (c *Context) addMonitorEffect(e Effect) (uint64, error) {
 	if c.Watches >= MaxMonitors {
 		return 0, ErrMonitors
 	}
 	c.Watches++
 	e.Ref = 1 + rand.Uint64N(1<<53-1)
-	c.add(e)
+	c.addEffect(e)
 	return e.Ref, nil
 }
 
 // Demonitor removes a monitor of this part. Downed is not called for it any more.
-func (c *Context) Demonitor(ref uint64) { c.add(Effect{Kind: EffectDemonitor, Ref: ref}) }
+func (c *Context) Demonitor(ref uint64) { c.addEffect(Effect{Kind: EffectDemonitor, Ref: ref}) }
 
-func (c *Context) add(e Effect) { c.out.Effects = append(c.out.Effects, e) }
+func (c *Context) addEffect(e Effect) { c.out.Effects = append(c.out.Effects, e) }

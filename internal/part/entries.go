@@ -26,10 +26,10 @@ type Entries interface {
 	Each(table string, f func(Entry) bool)
 	// Range returns at most n entries in that order, from a rank on. Both must be at least 1.
 	Range(table string, rank, n int) []Entry
-	// Rank is the place of a key in that order, from 1. It is 0 if there is no such entry.
+	// Rank is the position of a key in that order, from 1. It is 0 if there is no such entry.
 	Rank(table, key string) int
 	// Bytes is the size of all tables; see MaxEntryBytes.
 	Bytes() int
-	// Edited reports whether the handler has changed an entry.
-	Edited() bool
+	// HasEdits reports whether the handler has changed an entry.
+	HasEdits() bool
 }

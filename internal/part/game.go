@@ -29,20 +29,20 @@ type Game struct {
 	Pushes []Push
 }
 
-// parts returns new parts of a topic. The player part is the last one, because it sees a client's events first.
-func (g *Game) parts(id string) (parts []Stater) {
+// newParts returns new parts of a topic. The player part is the last one, because it sees a client's events first.
+func (g *Game) newParts(topicID string) (parts []Stater) {
 	if g.Room != nil {
-		parts = append(parts, g.Room(id))
+		parts = append(parts, g.Room(topicID))
 	}
 	if g.Player != nil {
-		parts = append(parts, g.Player(id))
+		parts = append(parts, g.Player(topicID))
 	}
 	return parts
 }
 
 // TaskOf returns the task of this name that one of the game's parts can start, or nil.
 func TaskOf(g *Game, id, name string) *Task {
-	for _, p := range g.parts(id) {
+	for _, p := range g.newParts(id) {
 		if tasker, ok := p.(Tasker); ok && tasker.Task(name) != nil {
 			return tasker.Task(name)
 		}

@@ -9,11 +9,11 @@ import (
 // Judge returns an error if the handler sends something that clients cannot read, or passes a limit. The runtime then undoes the handler.
 //
 // A client closes its connection when a frame breaks the protocol's limits. It resumes, gets the same frame again, and never gets further.
-// So such a frame must not enter a stream or the kept answers.
+// So such a frame must not enter a stream or the reply cache.
 func (c *Context) Judge() error {
-	if p := c.out.Answer.Payload; c.To.Client && len(p) > 0 && !c.isRequest(p) {
+	if p := c.out.Answer.Payload; c.To.Client && len(p) > 0 && !c.isRequestPayload(p) {
 		if err := protocol.CheckPayload(p, 0); err != nil {
-			return unsendable("the answer", p, err)
+			return unsendableError("the answer", p, err)
 		}
 	}
 
@@ -21,11 +21,11 @@ func (c *Context) Judge() error {
 		switch e := &c.out.Effects[i]; e.Kind {
 		case EffectPush, EffectBroadcast, EffectAnnounce, EffectShare:
 			if err := protocol.CheckPayload(e.Payload, len(c.Me.Topic)+len(e.Event)); err != nil {
-				return unsendable(fmt.Sprintf("%.64q", e.Event), e.Payload, err)
+				return unsendableError(fmt.Sprintf("%.64q", e.Event), e.Payload, err)
 			}
 		case EffectAnswer:
 			if err := protocol.CheckPayload(e.Answer.Payload, 0); err != nil && e.To.Client {
-				return unsendable("the answer", e.Answer.Payload, err)
+				return unsendableError("the answer", e.Answer.Payload, err)
 			}
 		default: // the others carry nothing to a client
 		}
@@ -38,12 +38,12 @@ func (c *Context) Judge() error {
 	return nil
 }
 
-// isRequest reports whether p is the payload that the client sent. The listener has checked that already.
-func (c *Context) isRequest(p Payload) bool {
+// isRequestPayload reports whether p is the payload that the client sent. The listener has checked that already.
+func (c *Context) isRequestPayload(p Payload) bool {
 	m := c.Message
 	return m != nil && len(m.Payload) == len(p) && &m.Payload[0] == &p[0]
 }
 
-func unsendable(what string, p Payload, err error) error {
-	return fmt.Errorf("the game cannot send %s (%d bytes): %w; send it in parts, or numbers as []byte", what, len(p), err)
+func unsendableError(subject string, p Payload, err error) error {
+	return fmt.Errorf("the game cannot send %s (%d bytes): %w; send it in parts, or numbers as []byte", subject, len(p), err)
 }

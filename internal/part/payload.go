@@ -35,7 +35,7 @@ func (p Payload) Decode(v any) error {
 	}
 
 	if to := reflect.ValueOf(v); to.Kind() == reflect.Pointer && !to.IsNil() {
-		if c, err := codec.For(to.Type().Elem(), codec.Own); err == nil && c.Reads() {
+		if c, err := codec.For(to.Type().Elem(), codec.Own); err == nil && c.CanRead() {
 			_, err = codec.ReadAny(c, b, to, codec.Public)
 			return err
 		}
@@ -98,9 +98,11 @@ func (f *Fields) Raw(key string) (value Payload) {
 }
 
 // Int reads a whole number. It also accepts a float without a fraction, up to 2⁵³, because some engines write all numbers as floats.
-func (f *Fields) Int(key string) int64 { return read(f, key, "a whole number", (*protocol.Cursor).Int) }
+func (f *Fields) Int(key string) int64 {
+	return readField(f, key, "a whole number", (*protocol.Cursor).Int)
+}
 
-func read[T any](f *Fields, key, want string, next func(*protocol.Cursor) (T, bool)) T {
+func readField[T any](f *Fields, key, want string, next func(*protocol.Cursor) (T, bool)) T {
 	v, ok := next(new(protocol.NewCursor(f.Raw(key))))
 	if !ok && f.err == nil {
 		f.err = fmt.Errorf("%s: want %s", key, want)
@@ -118,15 +120,17 @@ func (f *Fields) IntOr(key string, absent int64) int64 {
 
 // Text reads a msgpack str or bin.
 func (f *Fields) Text(key string) string {
-	return string(read(f, key, "text", (*protocol.Cursor).Text))
+	return string(readField(f, key, "text", (*protocol.Cursor).Text))
 }
 
 // Bool reads true or false.
-func (f *Fields) Bool(key string) bool { return read(f, key, "true or false", (*protocol.Cursor).Bool) }
+func (f *Fields) Bool(key string) bool {
+	return readField(f, key, "true or false", (*protocol.Cursor).Bool)
+}
 
 // List returns the values of an array as they are encoded.
 func (f *Fields) List(key string) []Payload {
-	return read(f, key, "a list", func(*protocol.Cursor) (list []Payload, ok bool) {
+	return readField(f, key, "a list", func(*protocol.Cursor) (list []Payload, ok bool) {
 		err := f.Raw(key).Decode(&list)
 		return list, err == nil && f.Has(key)
 	})
@@ -144,7 +148,7 @@ type Map struct {
 // NewMap starts an empty map.
 func NewMap() *Map { return &Map{encoded: make([]byte, 3, 64)} }
 
-func (m *Map) key(k string) {
+func (m *Map) appendKey(k string) {
 	if m.isSent { // the number of keys stands in the first bytes, and must not change in the payload
 		m.encoded = Payload(m.encoded).Clone()
 		m.isSent = false
@@ -155,28 +159,28 @@ func (m *Map) key(k string) {
 
 // Int adds a whole number.
 func (m *Map) Int(k string, v int64) *Map {
-	m.key(k)
+	m.appendKey(k)
 	m.encoded = protocol.AppendInt(m.encoded, v)
 	return m
 }
 
 // Text adds a str.
 func (m *Map) Text(k, v string) *Map {
-	m.key(k)
+	m.appendKey(k)
 	m.encoded = protocol.AppendStr(m.encoded, v)
 	return m
 }
 
 // Bool adds true or false.
 func (m *Map) Bool(k string, v bool) *Map {
-	m.key(k)
+	m.appendKey(k)
 	m.encoded = protocol.AppendBool(m.encoded, v)
 	return m
 }
 
 // Raw adds a value that is encoded already. An empty or malformed value is added as nil.
 func (m *Map) Raw(k string, p Payload) *Map {
-	m.key(k)
+	m.appendKey(k)
 	m.encoded = codec.AppendRaw(m.encoded, p)
 	return m
 }

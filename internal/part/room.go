@@ -11,7 +11,7 @@ func (c *Context) Join() bool {
 	if !c.Roster.Join() {
 		return false
 	}
-	c.add(Effect{Kind: EffectJoined, Name: c.Message.From.Player})
+	c.addEffect(Effect{Kind: EffectJoined, Name: c.Message.From.Player})
 	return true
 }
 
@@ -20,12 +20,12 @@ func (c *Context) Leave(player string) bool {
 	if !c.Roster.Remove(player) {
 		return false
 	}
-	c.add(Effect{Kind: EffectLeft, Name: player})
+	c.addEffect(Effect{Kind: EffectLeft, Name: player})
 	return true
 }
 
 // StreamOffset (room part) is the offset of the last push in the room's stream. It includes the pushes of this handler.
-func (c *Context) StreamOffset() uint64 { return c.Offset + c.broadcasted }
+func (c *Context) StreamOffset() uint64 { return c.Offset + c.streamPushes }
 
 // Option changes who gets a push, or what happens to it when a client reads slowly. A push with an option is outside the stream and has the
 // offset 0. A member whose connection is broken misses it.
@@ -58,11 +58,11 @@ func Except(player string) Option { return Option{except: player} }
 // A push or an answer may have 128 KiB, 4,090 values and 15 levels. A handler that sends more is undone, and its caller gets invalid.
 func (c *Context) Broadcast(event string, v any, options ...Option) uint64 {
 	if len(options) > 0 {
-		c.announce("", event, v, options)
+		c.pushOutsideStream("", event, v, options)
 		return 0
 	}
-	c.broadcasted++
-	c.add(Effect{Kind: EffectBroadcast, Event: event, Payload: PayloadOf(v)})
+	c.streamPushes++
+	c.addEffect(Effect{Kind: EffectBroadcast, Event: event, Payload: PayloadOf(v)})
 	return c.StreamOffset()
 }
 
@@ -70,11 +70,11 @@ func (c *Context) Broadcast(event string, v any, options ...Option) uint64 {
 // connection is broken misses it. For a player who is not a member it does nothing.
 func (c *Context) Send(player, event string, v any, options ...Option) {
 	if player != "" {
-		c.announce(player, event, v, options)
+		c.pushOutsideStream(player, event, v, options)
 	}
 }
 
-func (c *Context) announce(player, event string, v any, options []Option) {
+func (c *Context) pushOutsideStream(player, event string, v any, options []Option) {
 	e := Effect{Kind: EffectAnnounce, Event: event, Payload: PayloadOf(v), Address: Address{Player: player}}
 	for _, o := range options {
 		e.Class = cmp.Or(o.class, e.Class)
@@ -82,14 +82,14 @@ func (c *Context) announce(player, event string, v any, options []Option) {
 		e.Group = cmp.Or(o.group, e.Group)
 		e.Name = cmp.Or(o.except, e.Name)
 	}
-	c.add(e)
+	c.addEffect(e)
 }
 
 // SetGroup (room part) puts a member into a group, for example a team. A member is in one group at most; "" is none. For a player who is
 // not a member it does nothing.
 func (c *Context) SetGroup(player, group string) {
 	if c.Roster.SetGroup(player, group) {
-		c.add(Effect{Kind: EffectGroup, Name: player})
+		c.addEffect(Effect{Kind: EffectGroup, Name: player})
 	}
 }
 
@@ -106,7 +106,7 @@ func (c *Context) Every(d time.Duration) {
 	if d > 0 {
 		d = max(d, MinTick)
 	}
-	c.add(Effect{Kind: EffectEvery, After: d})
+	c.addEffect(Effect{Kind: EffectEvery, After: d})
 }
 
 // JoinEvent is the event with which a client joins a room, or asks for its state again.
@@ -119,12 +119,12 @@ const InviteEvent = ".invited"
 const PushTopic = "player:"
 
 // Close deletes the part right after this handler.
-func (c *Context) Close() { c.add(Effect{Kind: EffectClose}) }
+func (c *Context) Close() { c.addEffect(Effect{Kind: EffectClose}) }
 
 // SkipPushes (room part) tells the members that they have missed pushes. Their clients resume, and get the room's state.
 func (c *Context) SkipPushes() {
-	c.broadcasted++
-	c.add(Effect{Kind: EffectSkip})
+	c.streamPushes++
+	c.addEffect(Effect{Kind: EffectSkip})
 }
 
 // Island is a cluster that plays in a room with branches.

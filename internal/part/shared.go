@@ -21,5 +21,5 @@ type SharedValue struct {
 // limits of a push. A show with a million players shares its question this way, instead of sending a million messages.
 func (c *Context) Share(v any) {
 	c.Changed() // the value is part of the room's state
-	c.add(Effect{Kind: EffectShare, Event: "Share", Payload: OwnPayloadOf(v)})
+	c.addEffect(Effect{Kind: EffectShare, Event: "Share", Payload: OwnPayloadOf(v)})
 }

@@ -63,32 +63,34 @@ type Ranking []byte
 
 const stepSize = 8
 
-func (r Ranking) steps() int { return len(r) / stepSize }
+func (r Ranking) stepCount() int { return len(r) / stepSize }
 
-func (r Ranking) score(step int) int32 { return int32(binary.BigEndian.Uint32(r[step*stepSize:])) }
+func (r Ranking) scoreAtStep(step int) int32 {
+	return int32(binary.BigEndian.Uint32(r[step*stepSize:]))
+}
 
-// players returns the number of players in the first steps.
-func (r Ranking) players(steps int) int {
+// playersInFirstSteps returns the number of players in the first steps.
+func (r Ranking) playersInFirstSteps(steps int) int {
 	if steps == 0 {
 		return 0
 	}
 	return int(binary.BigEndian.Uint32(r[steps*stepSize-4:]))
 }
 
-// with adds a score that is not above the last one.
-func (r Ranking) with(score int32, atLeast int) Ranking {
-	if n := r.steps(); n == MaxRanked || n > 0 && r.score(n-1) == score {
+// appendStep adds a score that is not above the last one.
+func (r Ranking) appendStep(score int32, playersAtOrAbove int) Ranking {
+	if n := r.stepCount(); n == MaxRanked || n > 0 && r.scoreAtStep(n-1) == score {
 		r = r[:len(r)-stepSize]
 	}
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(r, uint32(score)), uint32(atLeast))
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(r, uint32(score)), uint32(playersAtOrAbove))
 }
 
 // Len is the number of players with a score.
-func (r Ranking) Len() int { return r.players(r.steps()) }
+func (r Ranking) Len() int { return r.playersInFirstSteps(r.stepCount()) }
 
 // Above is the number of players with a higher score.
 func (r Ranking) Above(score int32) int {
-	return r.players(sort.Search(r.steps(), func(i int) bool { return r.score(i) <= score }))
+	return r.playersInFirstSteps(sort.Search(r.stepCount(), func(i int) bool { return r.scoreAtStep(i) <= score }))
 }
 
 // SetScores fills Best and Ranking. It sorts the list, and does not keep it.
@@ -97,7 +99,7 @@ func (t *Tally) SetScores(all []Scored) {
 	t.Best = slices.Clone(all[:min(len(all), TallyBest)])
 	t.Ranking = nil
 	for i, s := range all {
-		t.Ranking = t.Ranking.with(s.Score, i+1)
+		t.Ranking = t.Ranking.appendStep(s.Score, i+1)
 	}
 }
 
@@ -115,15 +117,15 @@ func (t *Tally) Merge(o Tally) {
 	b := o.Ranking
 	t.Ranking = nil
 
-	for i, j := 0, 0; i < a.steps() || j < b.steps(); {
+	for i, j := 0, 0; i < a.stepCount() || j < b.stepCount(); {
 		var score int32
-		if j == b.steps() || i < a.steps() && a.score(i) >= b.score(j) {
-			score = a.score(i)
+		if j == b.stepCount() || i < a.stepCount() && a.scoreAtStep(i) >= b.scoreAtStep(j) {
+			score = a.scoreAtStep(i)
 			i = i + 1
 		} else {
-			score = b.score(j)
+			score = b.scoreAtStep(j)
 			j = j + 1
 		}
-		t.Ranking = t.Ranking.with(score, a.players(i)+b.players(j))
+		t.Ranking = t.Ranking.appendStep(score, a.playersInFirstSteps(i)+b.playersInFirstSteps(j))
 	}
 }

@@ -63,7 +63,7 @@ func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *r
 		p.Handle(&r.w, &envelope.Envelope{Kind: envelope.Hello, Key: p.Key, Conn: uint64(i + 1), Node: here})
 		r.players = append(r.players, p)
 	}
-	for range 2 * n * (keptAnswers/depth + 1) {
+	for range 2 * n * (maxCachedReplies/depth + 1) {
 		r.next()
 	}
 	return r

@@ -89,20 +89,20 @@ func TestRetryCodesAreNotKept(t *testing.T) {
 func TestStaleRefs(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		for ref := uint64(10); ref < 10+2*keptAnswers; ref += 2 {
+		for ref := uint64(10); ref < 10+2*maxCachedReplies; ref += 2 {
 			r.call(1, ref, "solo:", "add", nil)
 		}
 		wantN(t, r.call(1, 10, "solo:", "add", nil), 1) // the oldest one kept
-		wantN(t, r.call(1, 1000, "solo:", "add", nil), keptAnswers+1)
+		wantN(t, r.call(1, 1000, "solo:", "add", nil), maxCachedReplies+1)
 		wantCode(t, r.call(1, 10, "solo:", "add", nil), protocol.CodeStaleRef)
 		wantCode(t, r.call(1, 9, "solo:", "add", nil), protocol.CodeStaleRef)  // below it, never used
-		wantN(t, r.call(1, 11, "solo:", "add", nil), keptAnswers+2)            // above it, never used
+		wantN(t, r.call(1, 11, "solo:", "add", nil), maxCachedReplies+2)       // above it, never used
 		wantN(t, r.call(1, 12+2, "solo:", "add", nil), 3)                      // kept
 		wantCode(t, r.call(1, 10, "solo:", "add", nil), protocol.CodeStaleRef) // it stays stale
-		wantN(t, r.call(1, 1<<63, "solo:", "add", nil), keptAnswers+3)         // any positive integer
-		wantN(t, r.call(1, 1000, "solo:", "add", nil), keptAnswers+1)          // the first answer
+		wantN(t, r.call(1, 1<<63, "solo:", "add", nil), maxCachedReplies+3)    // any positive integer
+		wantN(t, r.call(1, 1000, "solo:", "add", nil), maxCachedReplies+1)     // the first answer
 		wantCode(t, r.call(1, 1000, "solo:", "get", nil), protocol.CodeConflict)
-		wantN(t, r.call(1, 1002, "solo:", "get", nil), keptAnswers+3) // refs need not increase
+		wantN(t, r.call(1, 1002, "solo:", "get", nil), maxCachedReplies+3) // refs need not increase
 		if h := r.send(1, frames{}.call(9, "solo:", "add", nil)); len(h.replies) != 1 {
 			t.Fatalf("%d replies to a stale ref", len(h.replies))
 		}
@@ -135,10 +135,10 @@ func TestACallRefusedOverTheRateIsNeverStale(t *testing.T) {
 			refused = protocol.AppendReplyError(refused, ref, protocol.CodeRateLimited, "", -1)
 		}
 		r.send(1, refused)
-		for ref := uint64(10); ref < 10+2*keptAnswers; ref++ {
+		for ref := uint64(10); ref < 10+2*maxCachedReplies; ref++ {
 			r.call(1, ref, "solo:", "add", nil)
 		}
-		wantN(t, r.call(1, 2, "solo:", "add", nil), 2*keptAnswers+2)
+		wantN(t, r.call(1, 2, "solo:", "add", nil), 2*maxCachedReplies+2)
 		wantCode(t, r.call(1, 1, "solo:", "add", nil), protocol.CodeStaleRef)
 	})
 }
@@ -147,21 +147,21 @@ func TestSixtyFourCallsMayBeOpen(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		var f frames
-		for ref := uint64(1); ref <= OpenCalls+1; ref++ {
+		for ref := uint64(1); ref <= MaxOpenCalls+1; ref++ {
 			f = f.call(ref, "solo:", "wait", nil)
 		}
 		h := r.send(1, f)
 		if len(h.replies) != 1 {
 			t.Fatalf("%d replies", len(h.replies))
 		}
-		wantCode(t, h.reply(t, OpenCalls+1), protocol.CodeBusy)
+		wantCode(t, h.reply(t, MaxOpenCalls+1), protocol.CodeBusy)
 		wantCode(t, r.call(1, 100, "solo:", "get", nil), protocol.CodeBusy)
 		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "release"})
 		h = r.conn(1)
-		if len(h.replies) != OpenCalls {
+		if len(h.replies) != MaxOpenCalls {
 			t.Fatalf("%d deferred answers", len(h.replies))
 		}
-		wantN(t, r.call(1, 100, "solo:", "get", nil), OpenCalls) // the ref is lower than others, and stays open
+		wantN(t, r.call(1, 100, "solo:", "get", nil), MaxOpenCalls) // the ref is lower than others, and stays open
 	})
 }
 
@@ -169,7 +169,7 @@ func TestNoCallIsOpenLongerThanTenSeconds(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "solo:", "wait", nil).call(2, "rooms:a", "say", nil))
-		time.Sleep(callLimit - time.Millisecond)
+		time.Sleep(callTimeout - time.Millisecond)
 		if h := r.conn(1); len(h.replies) != 0 {
 			t.Fatalf("answered early: %+v", h.replies)
 		}
@@ -225,7 +225,7 @@ func TestTheRoomCannotBeReached(t *testing.T) {
 		r.drain()
 		r.reach("rooms/a", false)
 		r.send(1, frames{}.call(1, "rooms:a", "say", []byte{1}).call(2, "rooms:a", "say", []byte{2}))
-		time.Sleep(roomWait/2 - roomEvery/2)
+		time.Sleep(unreachableRoomTimeout/2 - roomRetryDelay/2)
 		r.reach("rooms/a", true)
 		if h := r.send(1, frames{}.call(3, "rooms:a", "say", []byte{3}).call(4, "rooms:b", "say", nil)); len(h.replies) != 0 {
 			t.Fatalf("answered: %+v", h.replies)
@@ -233,25 +233,25 @@ func TestTheRoomCannotBeReached(t *testing.T) {
 		if out := r.routed(); len(out) != 1 || out[0].Ref != 4 {
 			t.Fatalf("a call overtook those that wait: %+v", out)
 		}
-		time.Sleep(roomEvery)
+		time.Sleep(roomRetryDelay)
 		out := r.routed()
 		if len(out) != 3 {
 			t.Fatalf("routed %+v", out)
 		}
 		for i, e := range out {
-			if e.Ref != uint64(i+1) || e.Key != "rooms/a" || !bytes.Equal(e.Payload, []byte{byte(i + 1)}) || e.TTL > callLimit ||
-				e.TTL < callLimit-roomWait {
+			if e.Ref != uint64(i+1) || e.Key != "rooms/a" || !bytes.Equal(e.Payload, []byte{byte(i + 1)}) || e.TTL > callTimeout ||
+				e.TTL < callTimeout-unreachableRoomTimeout {
 				t.Errorf("call %d: %+v", i+1, e)
 			}
 		}
 
 		r.reach("rooms/c", false)
 		r.send(1, frames{}.call(11, "rooms:c", "say", nil))
-		time.Sleep(roomWait - 2*roomEvery)
+		time.Sleep(unreachableRoomTimeout - 2*roomRetryDelay)
 		if h := r.conn(1); len(h.replies) != 0 {
 			t.Fatalf("given up early: %+v", h.replies)
 		}
-		time.Sleep(3 * roomEvery)
+		time.Sleep(3 * roomRetryDelay)
 		h := r.conn(1)
 		wantCode(t, h.reply(t, 11), protocol.CodeUnavailable)
 		r.reach("rooms/c", true)
@@ -272,12 +272,12 @@ func TestARoomIsAskedOnceMore(t *testing.T) {
 		time.Sleep(time.Second)
 		r.send(1, frames{}.call(2, "rooms:a", "say", []byte{2}))
 		r.routed()
-		time.Sleep(roomSlow - time.Second)
+		time.Sleep(roomResendAfter - time.Second)
 		if out := r.routed(); len(out) != 1 || out[0].Ref != 1 || !bytes.Equal(out[0].Payload, []byte{1}) {
 			t.Fatalf("once more: %+v", out)
 		}
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient, Session: w.Session, FromTopic: "rooms:a", Event: "ok"})
-		time.Sleep(callLimit - roomSlow)
+		time.Sleep(callTimeout - roomResendAfter)
 		if out := r.routed(); len(out) != 0 {
 			t.Fatalf("and again: %+v", out)
 		}
@@ -290,7 +290,7 @@ func TestARoomIsAskedOnceMore(t *testing.T) {
 func TestRoomsGetSoMuchOfOneClient(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		large := protocol.AppendBin(nil, make([]byte, maxPassed/5))
+		large := protocol.AppendBin(nil, make([]byte, maxForwardedBytes/5))
 		var f frames
 		for ref := uint64(1); ref <= 5; ref++ {
 			f = f.call(ref, "rooms:a", "say", large)
@@ -420,15 +420,15 @@ func TestReadsAreNotKept(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		long := protocol.AppendStr(nil, strings.Repeat("x", 60_000))
-		for ref := uint64(1); ref <= 2*keptAnswers; ref++ {
+		for ref := uint64(1); ref <= 2*maxCachedReplies; ref++ {
 			r.call(1, ref, "solo:", "same", long)
 		}
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if n := cap(p.session.answers.ring); n > 0 {
+			if n := cap(p.session.replies.ring); n > 0 {
 				t.Errorf("%d bytes are kept", n)
 			}
 		})
-		const last = 2 * keptAnswers
+		const last = 2 * maxCachedReplies
 		if got := r.call(1, last, "solo:", "same", long); !bytes.Equal(got.Payload, long) {
 			t.Error("the answer made anew is another")
 		}
@@ -450,7 +450,7 @@ func TestOperatorsSeeTheLastCommands(t *testing.T) {
 		}
 		r.call(1, 6, "solo:", "busy", nil)
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if got := p.Status().Commands; len(got) != trailLength || got[0] != "#2 solo: add" || got[3] != "#5 solo: add" {
+			if got := p.Status().Commands; len(got) != commandHistoryLen || got[0] != "#2 solo: add" || got[3] != "#5 solo: add" {
 				t.Errorf("commands %q", got)
 			}
 		})
@@ -472,7 +472,7 @@ func TestARoomAsks(t *testing.T) {
 			t.Errorf("sent %+v", got)
 		}
 		ask("rooms:a")
-		if h := r.conn(1); h.goaway == nil || h.goaway.Code != protocol.CodeMoved || h.goaway.RetryMS != comeAgain.Milliseconds() {
+		if h := r.conn(1); h.goaway == nil || h.goaway.Code != protocol.CodeMoved || h.goaway.RetryMS != reconnectDelay.Milliseconds() {
 			t.Errorf("%+v", h)
 		}
 		ask("rooms:a")

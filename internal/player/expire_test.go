@@ -61,7 +61,7 @@ func TestAPlayerWithoutStateLeavesMemory(t *testing.T) {
 		}
 		r.hello(2, "")
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if p.own.Offset() != 0 {
+			if p.ownStream.Offset() != 0 {
 				t.Error("he is not new")
 			}
 		})

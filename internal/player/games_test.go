@@ -21,7 +21,7 @@ func testGames() []part.Game {
 	}
 }
 
-// watcher notes what it is told of its player's session.
+// watcher records what it is told of its player's session.
 type watcher struct{ heard string }
 
 func (p *watcher) Call(c *part.Context, m *part.Message) {

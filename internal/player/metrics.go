@@ -11,10 +11,10 @@ import (
 
 // Metrics counts what all players of a node do.
 type Metrics struct {
-	Reads, Again  prometheus.Counter
-	calls, failed atomic.Uint64
-	failures      map[protocol.Code]prometheus.Counter
-	sessions      atomic.Int64
+	Reads, Retries prometheus.Counter
+	calls, failed  atomic.Uint64
+	failures       map[protocol.Code]prometheus.Counter
+	sessions       atomic.Int64
 }
 
 // Count returns how many calls and casts were begun.
@@ -26,8 +26,8 @@ func (m *Metrics) Failures() uint64 { return m.failed.Load() }
 // Live returns the number of sessions, with or without a socket.
 func (m *Metrics) Live() int64 { return m.sessions.Load() }
 
-// fail counts an answer with a code other than ok.
-func (m *Metrics) fail(code protocol.Code) {
+// countFailure counts an answer with a code other than ok.
+func (m *Metrics) countFailure(code protocol.Code) {
 	m.failed.Add(1)
 	c := m.failures[code]
 	if c == nil {
@@ -40,8 +40,8 @@ func (m *Metrics) fail(code protocol.Code) {
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	group := metric.Of(r, "player")
 	m := &Metrics{
-		Reads: group.Counter("reads_total", "Reads of clients' sockets handled."),
-		Again: group.Counter("calls_again_total", "Calls that came again with the same ref and got the answer kept."),
+		Reads:   group.Counter("reads_total", "Reads of clients' sockets handled."),
+		Retries: group.Counter("calls_again_total", "Calls that came again with the same ref and got the answer kept."),
 	}
 	byCode := group.Counters("calls_failed_total", "Calls answered with a code other than ok.", "code")
 	m.failures = map[protocol.Code]prometheus.Counter{}

@@ -200,7 +200,7 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 			alone.PartitionTerm[p] = 1
 		}
 		last.install(alone)
-		last.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, alone.Has) })
+		last.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, alone.Has) })
 		last.hello(1, r.session())
 		wantDowns(t, last.soon().downs(), "copy ended")
 	})
@@ -232,7 +232,7 @@ func TestWhatNobodyOwnsIsDown(t *testing.T) {
 		cut.Missing = []shard.Missing{{ID: copyNode}}
 		cut.Owner[shard.PartitionOf("player/bob")] = shard.None
 		r.install(cut)
-		r.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, cut.Has) })
+		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, cut.Has) })
 		got := r.soon().downs()
 		if len(got) == 2 && got[0] > got[1] {
 			got[0], got[1] = got[1], got[0]

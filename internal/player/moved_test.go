@@ -43,7 +43,7 @@ func TestCallsOfPartsAreAnsweredAfterAReplacement(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 				var heard []string
 				next.entity(func(_ *shard.Worker, p *Entity) {
-					for _, f := range p.own.Frames() {
+					for _, f := range p.ownStream.Frames() {
 						push, _ := protocol.ParsePush(f[protocol.LengthSize:])
 						fields := part.Payload(push.Payload).Fields()
 						heard = append(heard, fields.Text("status"))

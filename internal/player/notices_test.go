@@ -18,18 +18,18 @@ func news(number uint64) *membership.Notice {
 	return &membership.Notice{Topic: "probe:a", Event: "news", Number: number}
 }
 
-// After a take-over many parts ask for the brief at once, and the room may be busy. The call must keep the time of its arrival.
+// After a failover many parts ask for the snapshot at once, and the room may be busy. The call must keep the time of its arrival.
 func TestARefusedBriefIsAskedForAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames(protocol.AppendCall(nil, 1, "probe:a", "catch up", part.EmptyMap)))
 		for i := range 3 {
 			asked := r.routed()
-			if len(asked) != 1 || asked[0].Event != part.BriefEvent || asked[0].Age != time.Duration(i)*roomEvery {
+			if len(asked) != 1 || asked[0].Event != part.BriefEvent || asked[0].Age != time.Duration(i)*roomRetryDelay {
 				t.Fatalf("the room got %+v", asked)
 			}
 			r.post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
-			time.Sleep(roomEvery)
+			time.Sleep(roomRetryDelay)
 			synctest.Wait()
 		}
 	})
@@ -58,8 +58,8 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 		r.call(1, 1, "probe:a", "add", nil)
 		r.post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
 		var member state.Change
-		r.entity(func(_ *shard.Worker, p *Entity) { p.Whole(&member) })
-		const others = 3 * noticeSlice
+		r.entity(func(_ *shard.Worker, p *Entity) { p.Snapshot(&member) })
+		const others = 3 * noticeBatchSize
 		for i := range others {
 			if err := r.workers.Restore(fmt.Sprint("player/", i), member.Sections()); err != nil {
 				t.Fatal(err)
@@ -67,7 +67,7 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 		}
 		synctest.Wait()
 		want := func(number uint64, deaf int) {
-			if got := len(r.local.Deaf("probe:a", number)); got != deaf {
+			if got := len(r.local.MembersMissingNotice("probe:a", number)); got != deaf {
 				t.Errorf("%d members have not heard notice %d, want %d", got, number, deaf)
 			}
 		}
@@ -76,7 +76,7 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 			r.local.Notify(w, news(5))
 			p.Handle(w, &envelope.Envelope{Kind: envelope.Gone, Conn: 99})
 			want(5, others)
-			w.Later(func(*shard.Worker) { want(4, others-noticeSlice) })
+			w.Later(func(*shard.Worker) { want(4, others-noticeBatchSize) })
 		})
 		synctest.Wait()
 		want(5, 0)

@@ -27,7 +27,7 @@ func TestTheNextOwnerSendsNoAnsweredCallToARoom(t *testing.T) {
 		defer next.workers.Close()
 		next.hello(2, session)
 		talk(next, 2, 101)
-		for ref, want := range map[uint64]protocol.Code{200 - keptAnswers: protocol.CodeStaleRef, 201 - keptAnswers: protocol.CodeOK} {
+		for ref, want := range map[uint64]protocol.Code{200 - maxCachedReplies: protocol.CodeStaleRef, 201 - maxCachedReplies: protocol.CodeOK} {
 			if got := next.call(2, ref, "rooms:a", "say", nil).Status; got != want {
 				t.Errorf("ref %d: %s, want %s", ref, got, want)
 			}
@@ -50,13 +50,13 @@ func TestALongAnswerToJoinIsNotKept(t *testing.T) {
 				t.Fatalf("the client got %q", got)
 			}
 		}
-		if n := r.copy().Change().Len(); n > maxKeptJoin {
+		if n := r.copy().Change().Len(); n > maxCachedJoinBytes {
 			t.Errorf("the copy has %d bytes", n)
 		}
 		r.send(1, frames{}.call(2, "rooms:a", "leave", nil))
 		r.routed()
 		again := r.send(1, join).reply(t, 1)
-		if asked := r.routed(); len(asked) > 0 || offsetOf(again.Payload) != 7 {
+		if asked := r.routed(); len(asked) > 0 || streamOffsetOf(again.Payload) != 7 {
 			t.Errorf("behind a leave the room heard %+v, and the client got %+v", asked, again)
 		}
 	})

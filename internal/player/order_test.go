@@ -32,7 +32,7 @@ func TestACastDoesNotOvertake(t *testing.T) {
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		r.reach("rooms/a", true)
 		r.send(1, frames{}.call(0, "rooms:a", "say", nil))
-		time.Sleep(2 * roomEvery)
+		time.Sleep(2 * roomRetryDelay)
 		r.send(1, frames{}.call(0, "rooms:a", "say", nil))
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 0}) {
 			t.Errorf("the room heard %v", got)
@@ -62,8 +62,8 @@ func TestOrderWhileATableComes(t *testing.T) {
 		r.refs("rooms:a")
 		install(copyNode, 2)
 		r.send(1, frames{}.call(2, "rooms:a", "say", nil))
-		time.Sleep(2 * roomEvery)
-		r.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, r.Table().Has) })
+		time.Sleep(2 * roomRetryDelay)
+		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, r.Table().Has) })
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 2}) {
 			t.Errorf("the next owner heard %v", got)
 		}
@@ -79,7 +79,7 @@ func TestOrderOverTheNextLink(t *testing.T) {
 		r.refs("rooms:a")
 		r.links.Add(1)
 		r.send(1, frames{}.call(2, "rooms:a", "say", nil))
-		time.Sleep(2 * roomEvery)
+		time.Sleep(2 * roomRetryDelay)
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 2}) {
 			t.Errorf("the room heard %v", got)
 		}
@@ -144,7 +144,7 @@ func TestAnOwnerKnowsNotHowNewASocketIs(t *testing.T) {
 		defer next.workers.Close()
 		next.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Role: part.AnyRole})
 		out := next.drain()
-		if !slices.ContainsFunc(out, func(s sent) bool { return s.Conn == 2 && s.Kind == envelope.AskOpen && s.TTL == endingFor }) {
+		if !slices.ContainsFunc(out, func(s sent) bool { return s.Conn == 2 && s.Kind == envelope.AskOpen && s.TTL == probeDelay }) {
 			t.Errorf("asked %+v", out)
 		}
 	})
@@ -160,8 +160,8 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 		amount := part.NewMap().Int("amount", 100).Payload()
 		calls := frames{}.call(1, "bank:", "withdraw", amount).call(2, "bank:", "deposit", amount)
 		givenUp := protocol.AppendReplyError(nil, 1, protocol.CodeUnavailable, "", 500)
-		for i, e := range []envelope.Envelope{{Payload: calls}, {Payload: calls, Flags: envelope.FlagAgain},
-			{Payload: append(givenUp, calls...), Flags: envelope.FlagAgain}, {Payload: calls}} {
+		for i, e := range []envelope.Envelope{{Payload: calls}, {Payload: calls, Flags: envelope.FlagResent},
+			{Payload: append(givenUp, calls...), Flags: envelope.FlagResent}, {Payload: calls}} {
 			e.Kind, e.Conn, e.Node = envelope.Frames, 1, far
 			r.post(e)
 			if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeInvalid {
@@ -185,7 +185,7 @@ func TestALongRefusalIsKeptWithoutItsText(t *testing.T) {
 		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &g })
 		event := string(bytes.Repeat([]byte{'.'}, 30_000)) // the refusal of such an event quotes it
 		first, again := r.call(1, 1, "bank:", event, nil), r.call(1, 1, "bank:", event, nil)
-		if first.Status != protocol.CodeNotFound || again.Status != first.Status || len(again.Payload) > keptRefusal {
+		if first.Status != protocol.CodeNotFound || again.Status != first.Status || len(again.Payload) > maxCachedRefusalBytes {
 			t.Errorf("%s, then %s with %d bytes", first.Status, again.Status, len(again.Payload))
 		}
 	})
@@ -196,7 +196,7 @@ func TestTheLastAttemptAtARoomCounts(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
-		time.Sleep(roomSlow + roomEvery)
+		time.Sleep(roomResendAfter + roomRetryDelay)
 		for i, code := range []protocol.Code{protocol.CodeForbidden, protocol.CodeOK} {
 			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: string(code), Session: session,
 				Flags: envelope.FlagClient, Attempt: uint8(i + 1)})
@@ -213,7 +213,7 @@ func TestARoomsLateRefusalDoesNotAnswerARetry(t *testing.T) {
 		session, call := r.hello(1, "").Session, frames{}.call(1, "rooms:a", "say", nil)
 		r.send(1, call)
 		first := r.drain()[0].Attempt
-		time.Sleep(callLimit + time.Second)
+		time.Sleep(callTimeout + time.Second)
 		if h := r.conn(1); h.reply(t, 1).Status.Class() != protocol.ClassRetry {
 			t.Fatalf("the call was not given up: %+v", h.reply(t, 1))
 		}
@@ -236,7 +236,7 @@ func TestAPlayerThatWaitsIsNotAtRest(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		expect := func(when string, want bool) {
 			r.entity(func(w *shard.Worker, p *Entity) {
-				if got := p.Rebase(w, func(envelope.NodeID) bool { return true }); got != want {
+				if got := p.OnTableChanged(w, func(envelope.NodeID) bool { return true }); got != want {
 					t.Errorf("%s: at rest is %v", when, got)
 				}
 			})
@@ -258,12 +258,12 @@ func TestALateRefusalOfTheLastOwnerIsIgnored(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
-		time.Sleep(roomWait + time.Second)
+		time.Sleep(unreachableRoomTimeout + time.Second)
 		r.entity(func(w *shard.Worker, p *Entity) {
-			term := p.session.open[0].room.term
-			if p.returned(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term - 1}); !p.session.isOpen(1) {
+			term := p.session.openCalls[0].forwarded.term
+			if p.handleUndeliveredCall(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term - 1}); !p.session.isCallOpen(1) {
 				t.Error("the last owner's refusal has ended the call")
-			} else if p.returned(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term}); p.session.isOpen(1) {
+			} else if p.handleUndeliveredCall(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term}); p.session.isCallOpen(1) {
 				t.Error("the present owner's refusal has not ended the call")
 			}
 		})
@@ -314,7 +314,7 @@ func TestCallsThatWaitForARoomFailTogether(t *testing.T) {
 		r.reach("rooms/a", false)
 		for ref := range uint64(2) {
 			r.send(1, frames{}.call(ref+1, "rooms:a", "say", nil))
-			time.Sleep(roomWait/2 + roomEvery)
+			time.Sleep(unreachableRoomTimeout/2 + roomRetryDelay)
 		}
 		if h := r.conn(1); h.reply(t, 2).Status != protocol.CodeUnavailable {
 			t.Error("call 2 can overtake call 1")
@@ -325,9 +325,9 @@ func TestCallsThatWaitForARoomFailTogether(t *testing.T) {
 func TestAStateForAnOldSocketIsDropped(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
-		r.entity(func(w *shard.Worker, p *Entity) { p.askState(w, "rooms:a") })
+		r.entity(func(w *shard.Worker, p *Entity) { p.requestTopicState(w, "rooms:a") })
 		r.hello(2, session)
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: stateRefs + 1, Event: "ok", Session: session, Flags: envelope.FlagClient,
+		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: stateRefBase + 1, Event: "ok", Session: session, Flags: envelope.FlagClient,
 			Payload: part.EmptyMap})
 		if slices.ContainsFunc(r.drain(), func(s sent) bool { return s.Kind == envelope.Out && s.Topic == "rooms:a" }) {
 			t.Error("the new socket gets a state that is older than its stream")

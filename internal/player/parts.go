@@ -23,7 +23,7 @@ type host struct{ player *Entity }
 
 // Part implements entity.Host.
 func (h host) Part(topic string) (*entity.Part, *part.Answer) {
-	pt, _, refusal := h.player.target([]byte(topic))
+	pt, _, refusal := h.player.findOrCreatePart([]byte(topic))
 	if pt == nil && refusal == nil {
 		return nil, &noPart
 	}
@@ -33,29 +33,29 @@ func (h host) Part(topic string) (*entity.Part, *part.Answer) {
 // Prepare implements entity.Host.
 func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	p := h.player
-	p.local.tally.player = p
-	p.local.tally.now = w.Now()
-	p.local.called = nil
+	p.local.partServices.player = p
+	p.local.partServices.now = w.Now()
+	p.local.framePart = nil
 	f.Me.Player = p.Name()
-	f.Tallies = &p.local.tally
-	f.Membership = &p.local.tally
+	f.Tallies = &p.local.partServices
+	f.Membership = &p.local.partServices
 	f.HasSession = p.session != nil
-	p.beginTallies()
+	p.checkpointTallies()
 }
 
 // Undo implements entity.Host.
 func (h host) Undo() {
 	p := h.player
 	p.local.Tallies.Undo()
-	p.local.added = p.local.added[:0]
+	p.local.additions = p.local.additions[:0]
 }
 
 // Commit implements entity.Host. If the handler did anything that others can notice, its answer must be recorded too, so that a repeated
 // call is not executed again.
 func (h host) Commit(_ *shard.Worker, pt *entity.Part, out *part.Outcome, snapshot []byte) {
 	p := h.player
-	isUnseen := len(out.Effects)+len(p.local.added) == 0 && p.local.Context.Message == nil
-	if isLazy := out.IsLazy && out.Changed && !out.Durable; isLazy && isUnseen && pt.IsKept {
+	isUnseen := len(out.Effects)+len(p.local.additions) == 0 && p.local.Context.Message == nil
+	if isLazy := out.IsLazy && out.Changed && !out.Durable; isLazy && isUnseen && pt.HasSnapshot {
 		pt.CommitLazily(snapshot)
 		return
 	}
@@ -66,7 +66,7 @@ func (h host) Commit(_ *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 		p.dirty |= dirtyState
 	}
 	if len(out.Effects) > 0 {
-		p.local.called = nil // the effects may change what the frame says, or close the part
+		p.local.framePart = nil // the effects may change what the frame says, or close the part
 	}
 	p.commitTallies()
 }
@@ -75,9 +75,9 @@ func (h host) Commit(_ *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 func (h host) Execute(_ *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	switch e.Kind { // the runtime executes the others, or only rooms have them
 	case part.EffectPush:
-		h.player.push(e.Event, e.Payload)
+		h.player.pushToOwnStream(e.Event, e.Payload)
 	case part.EffectAnswer:
-		h.player.answer(e.To, e.Answer)
+		h.player.replyToCaller(e.To, e.Answer)
 	default:
 		return false
 	}
@@ -106,37 +106,37 @@ func (h host) Life(bool) uint64 {
 }
 
 // Record implements entity.Host.
-func (h host) Record(c *state.Change) { h.player.whole(c) }
+func (h host) Record(c *state.Change) { h.player.recordFullState(c) }
 
-// beginCall is Begin for a call of the client. It reuses the frame if the call before it in the same read went to the same part.
-func (p *Entity) beginCall(w *shard.Worker, pt *entity.Part) *part.Frame {
-	if p.local.called == pt {
-		p.beginTallies()
+// prepareCallFrame is Begin for a call of the client. It reuses the frame if the call before it in the same read went to the same part.
+func (p *Entity) prepareCallFrame(w *shard.Worker, pt *entity.Part) *part.Frame {
+	if p.local.framePart == pt {
+		p.checkpointTallies()
 		return p.local.Context.Again()
 	}
 	f := p.Begin(w, pt)
 	f.To.Key = p.Key
 	f.To.Client = true
 	f.To.Session = p.session.id
-	p.local.called = pt
+	p.local.framePart = pt
 	return f
 }
 
-// answer sends an answer to the client or entity that waits for it.
-func (p *Entity) answer(to part.ReplyTo, a part.Answer) {
+// replyToCaller sends an answer to the client or entity that waits for it.
+func (p *Entity) replyToCaller(to part.ReplyTo, a part.Answer) {
 	switch {
 	case to.Ref == 0:
 	case to.Client && to.Key == p.Key:
-		if p.session != nil && p.session.id == to.Session && p.session.isOpen(to.Ref) {
-			p.settle(to.Ref, &a, false)
+		if p.session != nil && p.session.id == to.Session && p.session.isCallOpen(to.Ref) {
+			p.completeClientCall(to.Ref, &a, false)
 		}
 	default:
 		p.Outbox.Route(new(envelope.NewReply(to.Key, to.Ref, a)))
 	}
 }
 
-// called handles a call or cast of another entity to one of the player's parts.
-func (p *Entity) called(w *shard.Worker, e *envelope.Envelope) {
+// handleEntityCall handles a call or cast of another entity to one of the player's parts.
+func (p *Entity) handleEntityCall(w *shard.Worker, e *envelope.Envelope) {
 	to := part.ReplyTo{Key: e.From, Ref: e.Ref}
 	if e.Kind == envelope.Cast {
 		to.Ref = 0
@@ -144,19 +144,19 @@ func (p *Entity) called(w *shard.Worker, e *envelope.Envelope) {
 
 	if e.Event == part.InviteEvent {
 		if p.session != nil {
-			p.push("invited", e.Payload)
+			p.pushToOwnStream("invited", e.Payload)
 		}
 		return
 	}
 
 	if e.Topic == "" {
-		p.answer(to, p.found())
+		p.replyToCaller(to, p.presenceAnswer())
 		return
 	}
 
-	pt, fail := host{p}.Part(e.Topic)
+	pt, refusal := host{p}.Part(e.Topic)
 	if pt == nil {
-		p.answer(to, *fail)
+		p.replyToCaller(to, *refusal)
 		return
 	}
 
@@ -174,30 +174,30 @@ func (p *Entity) called(w *shard.Worker, e *envelope.Envelope) {
 	switch {
 	case out.Deferred:
 	case out.Forward:
-		p.answer(to, part.Failed(protocol.CodeInternal, -1, "a message of another entity was forwarded"))
+		p.replyToCaller(to, part.Failed(protocol.CodeInternal, -1, "a message of another entity was forwarded"))
 	default:
-		p.answer(to, out.Answer)
+		p.replyToCaller(to, out.Answer)
 	}
 	p.Execute(w, pt, out)
 }
 
-// found returns the answer to part.Context.Find: whether the player has a session, and whether it has a socket.
-func (p *Entity) found() part.Answer {
+// presenceAnswer returns the answer to part.Context.Find: whether the player has a session, and whether it has a socket.
+func (p *Entity) presenceAnswer() part.Answer {
 	if p.session == nil {
 		return part.Failed(protocol.CodeNotFound, -1, "the player is not here")
 	}
 	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.NewMap().Bool("socket", p.session.conn != 0).Payload()}
 }
 
-// Notice tells the player part what a room told its members. A part hears each notice once, unless its number is 0.
-func (p *Entity) Notice(w *shard.Worker, m *membership.Notice) {
-	pt := p.find(m.Topic)
+// HandleNotice tells the player part what a room told its members. A part hears each notice once, unless its number is 0.
+func (p *Entity) HandleNotice(w *shard.Worker, m *membership.Notice) {
+	pt := p.findPart(m.Topic)
 	seq := m.Number
-	if pt == nil || !p.session.in(m.Topic) || seq != 0 && seq <= pt.Noticed {
+	if pt == nil || !p.session.isMemberOf(m.Topic) || seq != 0 && seq <= pt.LastNotice {
 		return
 	}
 
-	p.start()
+	p.beginMessage()
 	done := entity.Invoke(&p.Runtime, w, pt, func(h part.Noticed, c *part.Context) {
 		if m.FirstSent != 0 {
 			c.Age = max(c.At.Sub(time.UnixMilli(m.FirstSent)), time.Nanosecond)
@@ -206,11 +206,11 @@ func (p *Entity) Notice(w *shard.Worker, m *membership.Notice) {
 	})
 
 	if seq != 0 {
-		pt.Noticed = seq
+		pt.LastNotice = seq
 		// otherwise the notice changed nothing, or its handler failed, and the part may hear it again on another node
 		if done && p.dirty&dirtyState != 0 {
-			p.recordNoticed(pt)
+			p.recordLastNoticeNumber(pt)
 		}
 	}
-	p.finish(w)
+	p.finishMessage(w)
 }

@@ -16,36 +16,36 @@ import (
 // Restore implements shard.Entity: the player continues on this node, from a copy, from the store, or from the entity that it replaces.
 func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.isRestored = true
-	p.start()
+	p.beginMessage()
 	now := w.Now()
-	p.own.Load(sections)
+	p.ownStream.Load(sections)
 	p.restoreSession(now, sections)
 	p.restoreParts(sections)
 
 	for name, b := range sections {
 		if key, ok := strings.CutPrefix(name, tallySection); ok {
-			p.restoreTally(now, key, b)
+			p.restoreRoundTotal(now, key, b)
 		}
 	}
 
-	slices.SortFunc(p.given, func(a, b *gave) int { return int(a.order) - int(b.order) })
-	p.restoreLeaves(now, sections[leavesSection])
+	slices.SortFunc(p.roundTotals, func(a, b *roundTotal) int { return int(a.useSeq) - int(b.useSeq) })
+	p.restorePendingLeaves(now, sections[leavesSection])
 	p.Load(w, sections)
 	if p.session != nil && p.session.conn != 0 { // if the socket has ended, its gateway says so
-		p.askGateway(now)
+		p.queryGatewayOffset(now)
 	}
-	p.finish(w)
+	p.finishMessage(w)
 }
 
-// number reads a section that is one number; 0 if there is no such section.
-func number(b []byte) uint64 {
+// parseUint reads a section that is one number; 0 if there is no such section.
+func parseUint(b []byte) uint64 {
 	c := protocol.NewCursor(b)
 	n, _ := c.Uint()
 	return n
 }
 
-// numbers reads a section that is a list of numbers, up to the first damage.
-func numbers(b []byte) (list []uint64) {
+// parseUintList reads a section that is a list of numbers, up to the first damage.
+func parseUintList(b []byte) (list []uint64) {
 	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {
 		n, ok := c.Uint()
 		if !ok {
@@ -68,60 +68,59 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		return
 	}
 
-	// answers to the last owner's calls may still come
 	p.session = s
-	s.since = now
-	s.passes = uint8(now.UnixMilli())
+	s.helloAt = now
+	s.forwardCount = uint8(now.UnixMilli()) // answers to the last owner's calls may still come
 	p.deps.Metrics.sessions.Add(1)
 
 	if s.conn == 0 {
-		s.expires = now.Add(p.timeLeft(now, s))
+		s.expiresAt = now.Add(p.remainingSessionTTL(now, s))
 	}
 
-	kept := make([]answer, 0, min(len(sections), keptAnswers))
+	replies := make([]cachedReply, 0, min(len(sections), maxCachedReplies))
 	for name, b := range sections {
-		ref, isAnswer := strings.CutPrefix(name, answerSection)
+		ref, isAnswer := strings.CutPrefix(name, replySection)
 		if !isAnswer {
 			continue
 		}
 		c := protocol.NewCursor(b)
 		n, err := strconv.ParseUint(ref, 10, 64)
-		order, ok := c.Uint()
-		sum, okSum := c.Uint()
-		if err != nil || !ok || !okSum || len(c.Rest()) < protocol.LengthSize {
+		seq, ok := c.Uint()
+		fingerprint, okFingerprint := c.Uint()
+		if err != nil || !ok || !okFingerprint || len(c.Rest()) < protocol.LengthSize {
 			p.deps.Log.Error("an answer from the copy is damaged and lost", "key", p.Key, "ref", ref)
 			continue
 		}
-		kept = append(kept, answer{ref: n, order: order, sum: sum, frame: c.Rest()})
+		replies = append(replies, cachedReply{ref: n, seq: seq, fingerprint: fingerprint, frame: c.Rest()})
 	}
 
-	a := &s.answers
-	if refs := numbers(sections[refsSection]); len(refs) >= 2 {
-		a.highest = refs[0]
-		a.dropped = refs[1]
-		a.retry = refs[2:]
+	cache := &s.replies
+	if refs := parseUintList(sections[refsSection]); len(refs) >= 2 {
+		cache.highestRef = refs[0]
+		cache.highestEvicted = refs[1]
+		cache.retryRefs = refs[2:]
 	}
 
-	a.restore(kept)
-	if !s.text {
-		a.normalize()
+	cache.replaceAll(replies)
+	if !s.isText {
+		cache.convertJSONToMsgpack()
 	}
 
-	for _, ref := range numbers(sections[openSection]) {
-		s.open = append(s.open, openCall{ref: ref, deadline: now.Add(callLimit), saved: true})
-		a.begun(ref)
-		a.forgetRetry(ref)
+	for _, ref := range parseUintList(sections[openCallsSection]) {
+		s.openCalls = append(s.openCalls, openCall{ref: ref, deadline: now.Add(callTimeout), isReplicated: true})
+		cache.markUsed(ref)
+		cache.removeRetryRef(ref)
 	}
 }
 
-// timeLeft returns how long a restored session without a socket still waits. A move does not start its time again. But the client could
-// not resume while the player had no owner, so it gets at least a quarter of the time.
-func (p *Entity) timeLeft(now time.Time, s *session) time.Duration {
+// remainingSessionTTL returns how long a restored session without a socket still waits. A move does not start its time again. But the
+// client could not resume while the player had no owner, so it gets at least a quarter of the time.
+func (p *Entity) remainingSessionTTL(now time.Time, s *session) time.Duration {
 	ttl := p.deps.SessionTTL
-	if s.dropped == 0 {
+	if s.disconnectedAtMS == 0 {
 		return ttl
 	}
-	away := p.deps.Clock.Of(now).Sub(time.UnixMilli(s.dropped))
+	away := p.deps.Clock.Of(now).Sub(time.UnixMilli(s.disconnectedAtMS))
 	return max(ttl-max(away, 0), ttl/4)
 }
 
@@ -133,7 +132,7 @@ func (p *Entity) restoreParts(sections state.Sections) {
 		}
 		pt := p.PartOf(topic)
 		if pt == nil {
-			pt = entity.NewStandIn(topic, false)
+			pt = entity.NewPlaceholderPart(topic, false)
 			p.parts = append(p.parts, pt)
 		}
 		p.RestorePart(pt, snap)
@@ -145,52 +144,52 @@ func (p *Entity) restoreParts(sections state.Sections) {
 
 	for _, topic := range p.session.topics { // also parts without state of their own
 		if pt := p.PartOf(topic); pt != nil {
-			pt.Noticed = number(sections[noticeSection+topic])
+			pt.LastNotice = parseUint(sections[noticeSection+topic])
 		}
-		p.index(topic)
+		p.subscribeToNotices(topic)
 	}
 }
 
-// restoreLeaves tells rooms again which sessions have left them.
-func (p *Entity) restoreLeaves(now time.Time, b []byte) {
-	leaves, err := envelope.Items[storedLeave](b)
+// restorePendingLeaves tells rooms again which sessions have left them.
+func (p *Entity) restorePendingLeaves(now time.Time, section []byte) {
+	leaves, err := envelope.Items[storedLeave](section)
 	if err != nil {
 		p.deps.Log.Error("leaves from the copy are damaged and lost", "key", p.Key, "err", err)
 	}
 	for _, l := range leaves {
-		p.RetryAt(now, &entity.Call{Topic: l.Topic, Errand: &leaving{player: p, session: l.Session}})
+		p.ScheduleRetry(now, &entity.Call{Topic: l.Topic, Internal: &leaveCall{player: p, session: l.Session}})
 	}
 }
 
-// Rebase implements shard.Entity: the table has changed. A socket on a node that is not alive is gone, and the session waits for its
-// client. Calls to such nodes fail now, because their answers will not come.
-func (p *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
-	p.start()
+// OnTableChanged implements shard.Entity: the table has changed. A socket on a node that is not alive is gone, and the session waits for
+// its client. Calls to such nodes fail now, because their answers will not come.
+func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
+	p.beginMessage()
 	if s := p.session; s != nil && s.conn != 0 && !alive(s.node) {
-		s.parting = p.own.Part()
-		p.cut(w)
+		s.detachPoint = p.ownStream.DetachPoint()
+		p.markDisconnected(w)
 	}
 	if p.session != nil {
-		p.passAgain(w)
+		p.retryForwardedCalls(w)
 	}
 
 	p.TableChanged(w, alive)
-	p.finish(w)
-	return !p.HasWork() && (p.session == nil || len(p.session.open) == 0)
+	p.finishMessage(w)
+	return !p.HasWork() && (p.session == nil || len(p.session.openCalls) == 0)
 }
 
-// Moved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
-func (p *Entity) Moved(w *shard.Worker) {
+// OnMoved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
+func (p *Entity) OnMoved(w *shard.Worker) {
 	p.Runtime.Moved(w)
 	if p.session != nil {
 		for _, t := range p.session.topics {
-			p.unindex(t)
+			p.unsubscribeFromNotices(t)
 		}
 		p.deps.Metrics.sessions.Add(-1)
 	}
 
-	for _, g := range p.given {
-		delete(p.local.unsafe, p)
-		p.local.Tallies.Remove(w.Now(), g.topic, g.round, g.Contribution)
+	for _, total := range p.roundTotals {
+		delete(p.local.unreplicated, p)
+		p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
 	}
 }

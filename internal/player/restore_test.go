@@ -24,10 +24,10 @@ func (r *rig) wholeState() state.Sections {
 	r.t.Helper()
 	var c state.Change
 	r.entity(func(w *shard.Worker, p *Entity) {
-		if !p.Whole(&c) {
+		if !p.Snapshot(&c) {
 			r.t.Error("ann has no state")
 		}
-		p.Moved(w)
+		p.OnMoved(w)
 	})
 	s := state.Sections{}
 	if err := s.Apply(c.Append(nil)); err != nil {
@@ -155,7 +155,7 @@ func (l *life) remembers(what string, s state.Sections, tallied int64) {
 // staleBy returns an error if the first owner had not dropped the answer to ref.
 func staleBy(r *rig, ref uint64) (err error) {
 	r.entity(func(_ *shard.Worker, p *Entity) {
-		if v, _ := p.session.answers.judge(ref); v != refStale {
+		if v, _ := p.session.replies.lookup(ref); v != refStale {
 			err = fmt.Errorf("ref %d became stale", ref)
 		}
 	})
@@ -175,8 +175,8 @@ func (r *rig) tallySum() (sum int64) {
 func (r *rig) shape() (s string) {
 	r.entity(func(_ *shard.Worker, p *Entity) {
 		var b strings.Builder
-		fmt.Fprintf(&b, "topics %q own %d from %d timers %d", p.session.topics, p.own.Offset(), p.own.First(), p.Timers.Len())
-		for _, f := range p.own.Frames() {
+		fmt.Fprintf(&b, "topics %q own %d from %d timers %d", p.session.topics, p.ownStream.Offset(), p.ownStream.First(), p.Timers.Len())
+		for _, f := range p.ownStream.Frames() {
 			fmt.Fprintf(&b, " %x", f)
 		}
 		s = b.String()
@@ -190,8 +190,8 @@ func (r *rig) leaks() (found []string) {
 	kept := r.copy()
 	stale := 0
 	r.entity(func(_ *shard.Worker, p *Entity) {
-		forget := len(p.session.answers.forget)
-		p.whole(&c)
+		forget := len(p.session.replies.pendingDeletes)
+		p.recordFullState(&c)
 		stale = forget
 	})
 	all := state.Sections{}
@@ -202,7 +202,7 @@ func (r *rig) leaks() (found []string) {
 		switch v, ok := all[name]; {
 		// refs of calls that changed nothing; times are rounded; what is changed here goes along only with all of it
 		case name == refsSection, name == actor.TimersSection:
-		case !ok && strings.HasPrefix(name, answerSection) && stale > 0:
+		case !ok && strings.HasPrefix(name, replySection) && stale > 0:
 			stale--
 		case !ok:
 			found = append(found, "too much: "+name)
@@ -211,7 +211,7 @@ func (r *rig) leaks() (found []string) {
 		}
 	}
 	for name, b := range all {
-		if _, ok := kept[name]; !ok && len(b) > 0 && name != refsSection && !strings.HasPrefix(name, answerSection) {
+		if _, ok := kept[name]; !ok && len(b) > 0 && name != refsSection && !strings.HasPrefix(name, replySection) {
 			found = append(found, "missing: "+name)
 		}
 	}
@@ -247,8 +247,8 @@ func TestStateGoesRound(t *testing.T) {
 					tallied = 0
 					for name, b := range s {
 						if strings.HasPrefix(name, tallySection) {
-							var g gave
-							g.read(b, "ann")
+							var g roundTotal
+							g.decode(b, "ann")
 							tallied += g.Slots[1]
 						}
 					}
@@ -302,14 +302,14 @@ func TestDeadNodesAreNotWaitedFor(t *testing.T) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(2, "solo:", "ask", nil))
 		r.entity(func(w *shard.Worker, p *Entity) {
-			p.Rebase(w, func(n envelope.NodeID) bool { return n != here })
+			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != here })
 		})
 		h := r.conn(1)
 		if len(h.pushes) != 1 {
 			t.Fatalf("the part heard %+v", h.pushes)
 		}
 		r.entity(func(w *shard.Worker, p *Entity) {
-			p.Rebase(w, func(n envelope.NodeID) bool { return n != far })
+			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 			if p.session.conn != 0 {
 				t.Error("a socket on a dead node")
 			}

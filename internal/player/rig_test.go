@@ -41,7 +41,7 @@ var (
 
 const ann = envelope.PlayerPrefix + "ann"
 
-// rig is a node without sockets. It has one worker, a router that notes what is sent, and a copy.
+// rig is a node without sockets. It has one worker, a router that records what is sent, and a copy.
 type rig struct {
 	t       *testing.T
 	self    envelope.NodeID
@@ -95,9 +95,10 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 	}
 	r.metrics = NewMetrics(prometheus.NewRegistry())
 	d := &Deps{SessionTTL: time.Minute, Link: r.link, HeartbeatMS: 15000, Degraded: r.split.Load, PlaysCutOff: true,
-		Limits: protocol.Limits{Outstanding: OpenCalls}, Metrics: r.metrics}
+		Limits: protocol.Limits{Outstanding: MaxOpenCalls}, Metrics: r.metrics}
 	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: log,
-		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
+		OnDeadLetter:  func(l actor.DeadLetter) { r.dead = append(r.dead, l) },
+		OnQuarantined: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	for _, g := range testGames() {
 		d.Games[g.Name] = &g
 	}
@@ -105,7 +106,7 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 	r.work = func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }
 	known := taskGames(r)
 	d.Games["worker"] = &part.Game{Name: "worker", Player: func(string) part.Player { return &tasker{tasks: known} }}
-	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: r.Route, Dead: d.Dead, Log: log})
+	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: r.Route, OnDeadLetter: d.OnDeadLetter, Log: log})
 	r.deps, r.pool = d, d.Tasks
 	refused := func(e *envelope.Envelope, why error) {
 		if back, toNode, ok := shard.Refuse(e, why); ok && !toNode {
@@ -120,7 +121,7 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 		if err := send(e); err != nil {
 			refused(e, err)
 		}
-	}, func(key string, f func(*state.Change)) { r.workers.Committed(key, f) })
+	}, func(key string, f func(*state.Change)) { r.workers.WithCommittedState(key, f) })
 	d.Replica = &replica.Policy{Router: r, Partitions: r.pair.Owner}
 	options := shard.Options{Dispatch: shard.Single,
 		New: func(_ *shard.Worker, key string) shard.Entity { return New(d, r.local, key) },
@@ -130,7 +131,7 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 			}
 		}}
 	if kind != store.InMemory {
-		options.Load, options.Saved = r.pair.Owner.Load, r.pair.Owner.Take
+		options.Load, options.TakeSaved = r.pair.Owner.Load, r.pair.Owner.Take
 	}
 	r.workers = shard.NewWorkers(options)
 	return r
@@ -416,12 +417,12 @@ func init() { boots.Store(100) }
 // entity runs f with ann's entity on its worker.
 func (r *rig) entity(f func(w *shard.Worker, p *Entity)) {
 	r.t.Helper()
-	err := r.workers.Do(ann, time.Second, func(w *shard.Worker, e shard.Entity) {
+	err := r.workers.WithEntitySync(ann, time.Second, func(w *shard.Worker, e shard.Entity) {
 		if e == nil {
 			r.t.Error("ann is not in memory")
 			return
 		}
-		w.With(ann, func(e shard.Entity) { f(w, e.(*Entity)) })
+		w.WithEntity(ann, func(e shard.Entity) { f(w, e.(*Entity)) })
 	})
 	if err != nil {
 		r.t.Fatal(err)

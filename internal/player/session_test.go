@@ -56,7 +56,9 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
-		r.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
+		r.entity(func(w *shard.Worker, p *Entity) {
+			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
+		})
 		for range 2 {
 			r.post(envelope.NewCall(envelope.Cast, "player/bob", "probe:a", part.Address{Player: "ann", Topic: "probe:a"}, "push", nil))
 		}
@@ -82,7 +84,7 @@ func TestANewSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		if w.Player != "ann" || len(w.Session) != 32 || w.Resumed || len(w.Missed) != 0 || w.Node != far.Name ||
-			w.Limits.Outstanding != OpenCalls {
+			w.Limits.Outstanding != MaxOpenCalls {
 			t.Fatalf("welcome %+v", w)
 		}
 		v := r.hello(2, "0123456789abcdef0123456789abcdef")
@@ -212,7 +214,7 @@ func TestAResumeWaitsForARoomThatFailsOver(t *testing.T) {
 			t.Fatalf("while it fails over: %+v", h)
 		}
 		r.reach("rooms/a", true)
-		time.Sleep(2 * resumeEvery)
+		time.Sleep(2 * resumeRetryDelay)
 		asked := r.routed()
 		if len(asked) != 1 {
 			t.Fatalf("asked %+v", asked)
@@ -224,7 +226,7 @@ func TestAResumeWaitsForARoomThatFailsOver(t *testing.T) {
 		r.reach("rooms/a", false)
 		e.Conn = 3
 		r.sayHello(e)
-		time.Sleep(helloWait + time.Second)
+		time.Sleep(resumeTimeout + time.Second)
 		if h := r.conn(3); h.welcome != nil || h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable || h.goaway.RetryMS < 0 {
 			t.Fatalf("a room that stays away: %+v", h)
 		}
@@ -245,7 +247,7 @@ func TestAResumeSparesABusyRoom(t *testing.T) {
 			time.Sleep(time.Duration(pause) * time.Millisecond)
 		}
 		last := r.routed()
-		time.Sleep(helloWait - time.Second) // the room has done the work, so a late answer is better than a new connection
+		time.Sleep(resumeTimeout - time.Second) // the room has done the work, so a late answer is better than a new connection
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: last[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("%+v", h)
@@ -357,7 +359,9 @@ func TestPartsHearOfEveryEnd(t *testing.T) {
 		"kicked":   {func(r *rig) { r.entity(func(w *shard.Worker, p *Entity) { p.Kick(w, "") }) }, "left ann;"},
 		"replaced": {func(*rig) {}, "left ann;"}, // the session that asks in wantHeard replaces it
 		"its gateway died": {func(r *rig) {
-			r.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
+			r.entity(func(w *shard.Worker, p *Entity) {
+				p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
+			})
 			time.Sleep(time.Minute + time.Second)
 		}, "left ann;"},
 	} {
@@ -384,7 +388,9 @@ func TestASessionOfASilentGatewayOutlivesASplit(t *testing.T) {
 			r.mu.Lock()
 			r.table = next
 			r.mu.Unlock()
-			r.entity(func(w *shard.Worker, p *Entity) { p.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
+			r.entity(func(w *shard.Worker, p *Entity) {
+				p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
+			})
 		}
 		gateway(shard.Missing{ID: far})
 		time.Sleep(10 * time.Minute)
@@ -429,7 +435,7 @@ func TestASessionOfASilentGatewayEndsUnderQuorum(t *testing.T) {
 		r.mu.Unlock()
 		r.entity(func(w *shard.Worker, p *Entity) {
 			p.deps.PlaysCutOff = false
-			p.Rebase(w, func(n envelope.NodeID) bool { return n != far })
+			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 		})
 		if time.Sleep(time.Minute + time.Second); r.metrics.Live() != 0 {
 			t.Error("the session did not end")
@@ -450,7 +456,7 @@ func TestByeEndsTheSession(t *testing.T) {
 		if r.metrics.Live() != 0 {
 			t.Fatal("the session did not end")
 		}
-		if s := r.copy(); s[sessionSection] != nil || s[answerName(1)] != nil || s[refsSection] != nil {
+		if s := r.copy(); s[sessionSection] != nil || s[replySectionName(1)] != nil || s[refsSection] != nil {
 			t.Fatalf("the copy still has %v", s)
 		}
 		v := r.hello(2, w.Session)
@@ -518,7 +524,7 @@ func TestTheRoomEndsTheMembership(t *testing.T) {
 			t.Fatalf("the part heard %+v", h.pushes)
 		}
 		r.entity(func(_ *shard.Worker, p *Entity) {
-			if len(p.session.topics) != 0 || len(r.local.Deaf("probe:a", 0)) != 0 {
+			if len(p.session.topics) != 0 || len(r.local.MembersMissingNotice("probe:a", 0)) != 0 {
 				t.Error("still a member")
 			}
 		})
@@ -602,7 +608,7 @@ func TestNoticesComeOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		notice := func(seq uint64) {
-			r.entity(func(w *shard.Worker, p *Entity) { p.Notice(w, news(seq)) })
+			r.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, news(seq)) })
 		}
 		notice(1)
 		r.send(1, frames{}.call(1, "probe:a", "get", nil))
@@ -618,7 +624,7 @@ func TestNoticesComeOnce(t *testing.T) {
 			t.Fatalf("heard %d notices, want 5 and 6", len(h.pushes))
 		}
 		next := r.successor(r.copy())
-		next.entity(func(w *shard.Worker, p *Entity) { p.Notice(w, news(6)) })
+		next.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, news(6)) })
 		if h := next.conn(1); len(h.pushes) != 0 {
 			t.Fatal("heard again on another node")
 		}
@@ -730,7 +736,7 @@ func TestManyRoomsShareWhatIsReplayed(t *testing.T) {
 			}
 			_, asked := r.resume(1, session, rooms)
 			for _, s := range asked {
-				if share := resumeOf(s).MaxReplay; i == 9 && share > 0 || i == 19 && share != replayBytes/20 {
+				if share := resumeOf(s).MaxReplay; i == 9 && share > 0 || i == 19 && share != maxReplayBytes/20 {
 					t.Fatalf("with %d rooms one may replay %d bytes", i+1, share)
 				}
 			}
@@ -739,7 +745,7 @@ func TestManyRoomsShareWhatIsReplayed(t *testing.T) {
 }
 
 // TestAnEndMayBeBehindItsHello: another connection wants to take over from a new one. Its gateway is asked whether it will still be open a
-// little later. If its socket is really the older one, the message of its end arrives in this time. If the present connection is not new,
+// little later. If its socket is really the older one, the message of its end arrives in this time. If the current connection is not new,
 // the question is for now.
 func TestAnEndMayBeBehindItsHello(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
@@ -754,11 +760,11 @@ func TestAnEndMayBeBehindItsHello(t *testing.T) {
 		r.hello(1, "")
 		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Payload: helloPayload(protocol.Hello{})}
 		r.post(e)
-		question(2, endingFor)
-		e.Age = time.Millisecond // its socket was opened 1 ms ago, before that of the present connection
+		question(2, probeDelay)
+		e.Age = time.Millisecond // its socket was opened 1 ms ago, before that of the current connection
 		r.post(e)
-		question(2, lateFor)
-		time.Sleep(youngFor)
+		question(2, olderSocketProbeDelay)
+		time.Sleep(youngConnAge)
 		r.post(e)
 		question(2, 0)
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})

@@ -16,37 +16,38 @@ import (
 // A session's id is 16 bytes in hex: 8 random bytes, the time of the login (6 bytes, in milliseconds), and a checksum with the player's
 // key.
 //
-// The time tells which of two sessions is the later one, although the player remembers only its present session. The checksum tells an
+// The time tells which of two sessions is the later one, although the player remembers only its current session. The checksum tells an
 // id of this player from any other text.
 const (
-	loginShift  = 16
-	sessionSize = 16
+	loginShift    = 16
+	sessionIDSize = 16
 )
 
-// sameMoment is how far the clocks of two gateways may differ, in milliseconds. Logins that are closer count in the order of their arrival.
-const sameMoment = 100
+// maxClockSkewMS is how far the clocks of two gateways may differ, in milliseconds. Logins that are closer count in the order of their
+// arrival.
+const maxClockSkewMS = 100
 
-func newSessionID(key string, login uint64) string {
-	var id [sessionSize]byte
+func newSessionID(key string, loginMS uint64) string {
+	var id [sessionIDSize]byte
 	_, _ = rand.Read(id[:8]) // never fails
-	binary.BigEndian.PutUint64(id[8:], sealLogin(key, id[:8], login))
+	binary.BigEndian.PutUint64(id[8:], loginWithChecksum(key, id[:8], loginMS))
 	return hex.EncodeToString(id[:])
 }
 
-func sealLogin(key string, random []byte, login uint64) uint64 {
-	sum := xxhash.Sum64(binary.BigEndian.AppendUint64(append([]byte(key), random...), login))
-	return login<<loginShift | sum>>(64-loginShift)
+func loginWithChecksum(key string, random []byte, loginMS uint64) uint64 {
+	sum := xxhash.Sum64(binary.BigEndian.AppendUint64(append([]byte(key), random...), loginMS))
+	return loginMS<<loginShift | sum>>(64-loginShift)
 }
 
-// loginOf returns the time of the login that a session goes back to. ok is false if id is no session of this player.
-func loginOf(key, id string) (login uint64, ok bool) {
+// loginTimeOf returns the time of the login that a session goes back to. ok is false if id is no session of this player.
+func loginTimeOf(key, id string) (loginMS uint64, ok bool) {
 	b, err := hex.DecodeString(id)
-	if err != nil || len(b) != sessionSize {
+	if err != nil || len(b) != sessionIDSize {
 		return 0, false
 	}
 	sealed := binary.BigEndian.Uint64(b[8:])
-	login = sealed >> loginShift
-	return login, sealed == sealLogin(key, b[:8], login)
+	loginMS = sealed >> loginShift
+	return loginMS, sealed == loginWithChecksum(key, b[:8], loginMS)
 }
 
 // nextSessionID returns the id of the session that a HELLO begins.
@@ -54,37 +55,37 @@ func loginOf(key, id string) (login uint64, ok bool) {
 // A resume that comes too late is no new login, so the new session keeps the old time. If its WELCOME is lost, the client names the old
 // session again, and must not be told that it was replaced.
 func (p *Entity) nextSessionID(w *shard.Worker, hello *envelope.Envelope) string {
-	if login, ok := loginOf(p.Key, hello.Session); ok {
+	if login, ok := loginTimeOf(p.Key, hello.Session); ok {
 		return newSessionID(p.Key, login)
 	}
 	login := cmp.Or(hello.Received, uint64(p.deps.Clock.Of(w.Now()).UnixMilli()))
 	if p.session != nil {
-		last, _ := loginOf(p.Key, p.session.id)
+		last, _ := loginTimeOf(p.Key, p.session.id)
 		login = max(login, last+1)
 	}
 	return newSessionID(p.Key, login)
 }
 
-// refusesReplaced refuses a HELLO that names a session which a later login has replaced. Example: Ann's laptop sleeps, and she logs in on
-// her phone. When the laptop wakes up, its library reconnects by itself. That must not end the session of the phone.
+// rejectIfSupersededLogin refuses a HELLO that names a session which a later login has replaced. Example: Ann's laptop sleeps, and she logs
+// in on her phone. When the laptop wakes up, its library reconnects by itself. That must not end the session of the phone.
 //
-// It also refuses a login that its gateway got before the present one. Example: a HELLO waits in the link to a paused owner, and the client
+// It also refuses a login that its gateway got before the current one. Example: a HELLO waits in the link to a paused owner, and the client
 // gives up and logs in again. When the first HELLO arrives at last, it must not end that session.
-func (p *Entity) refusesReplaced(e *envelope.Envelope) bool {
+func (p *Entity) rejectIfSupersededLogin(hello *envelope.Envelope) bool {
 	if p.session == nil {
 		return false
 	}
 
-	present, _ := loginOf(p.Key, p.session.id)
+	currentLogin, _ := loginTimeOf(p.Key, p.session.id)
 	goaway := protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player has logged in again since this session began", RetryMS: -1}
-	switch named, isResume := loginOf(p.Key, e.Session); {
-	case isResume && named < present:
-	case !isResume && e.Received != 0 && e.Received+sameMoment <= present:
+	switch namedLogin, isResume := loginTimeOf(p.Key, hello.Session); {
+	case isResume && namedLogin < currentLogin:
+	case !isResume && hello.Received != 0 && hello.Received+maxClockSkewMS <= currentLogin:
 		goaway = protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "a later login has overtaken this one", RetryMS: 1000}
 	default:
 		return false
 	}
 
-	p.sendTo(p.gateway(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
+	p.sendToConn(p.gatewayOf(hello), hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
 	return true
 }

@@ -10,25 +10,25 @@ import (
 	"gamed/protocol"
 )
 
-// dirt tells which sections a message changed, as far as they are not recorded at once.
-type dirt uint8
+// dirtyFlags tells which sections a message changed, as far as they are not recorded at once.
+type dirtyFlags uint8
 
 const (
-	dirtySession dirt = 1 << iota
-	dirtyState        // the message did something that must not be done twice, so its answer must be recorded too
+	dirtySession dirtyFlags = 1 << iota
+	dirtyState              // the message did something that must not be done twice, so its answer must be recorded too
 	dirtyLeaves
-	dirtyOpen
+	dirtyOpenCalls
 )
 
 // The sections of a player's state.
 const (
-	sessionSection = "s"  // see session.append
-	refsSection    = "k"  // the highest ref and the highest dropped one, then the refs that are never stale
-	answerSection  = "a/" // + ref: order, fingerprint of the call, the REPLY frame
-	openSection    = "w"  // refs of open calls that have changed something
-	noticeSection  = "n/" // + topic: the number of the room's last notice
-	leavesSection  = "l"  // a list of storedLeave
-	tallySection   = "y/" // + topic + NUL + round: what was added
+	sessionSection   = "s"  // see session.appendEncoded
+	refsSection      = "k"  // the highest ref and the highest evicted one, then the refs that are never stale
+	replySection     = "a/" // + ref: seq, fingerprint of the call, the REPLY frame
+	openCallsSection = "w"  // refs of open calls that have changed something
+	noticeSection    = "n/" // + topic: the number of the room's last notice
+	leavesSection    = "l"  // a list of storedLeave
+	tallySection     = "y/" // + topic + NUL + round: what was added
 )
 
 // storedLeave is a leave that its room has not confirmed.
@@ -37,178 +37,182 @@ type storedLeave struct {
 	Session string `msgpack:"session"`
 }
 
-func answerName(ref uint64) string { return answerSection + strconv.FormatUint(ref, 10) }
+func replySectionName(ref uint64) string { return replySection + strconv.FormatUint(ref, 10) }
 
-// recordAnswer adds the kept answer at at to the message's change.
-func (p *Entity) recordAnswer(at uint32) {
-	p.forgetAnswers()
-	a := &p.session.answers
-	kept := a.at(at)
-	p.putAnswer(&p.local.Change, kept)
-	if a.dropped > 0 || a.highest > kept.ref { // otherwise the refs follow from the answers, and the store has one section less to write
-		p.recordRefs(&p.local.Change)
+// recordCachedReply adds the cached reply at ringOffset to the message's change.
+func (p *Entity) recordCachedReply(ringOffset uint32) {
+	p.deleteEvictedReplySections()
+	cache := &p.session.replies
+	reply := cache.recordAt(ringOffset)
+	p.putReplySection(&p.local.Change, reply)
+
+	// if the watermarks follow from the cached replies, the store has one section less to write
+	if cache.highestEvicted > 0 || cache.highestRef > reply.ref {
+		p.recordRefWatermarks(&p.local.Change)
 	}
 }
 
-func (p *Entity) putAnswer(c *state.Change, a answer) {
-	p.local.Scratch = append(protocol.AppendUint(protocol.AppendUint(p.local.Scratch[:0], a.order), a.sum), a.frame...)
-	c.Put(answerName(a.ref), p.local.Scratch)
+func (p *Entity) putReplySection(c *state.Change, reply cachedReply) {
+	p.local.Scratch = append(protocol.AppendUint(protocol.AppendUint(p.local.Scratch[:0], reply.seq), reply.fingerprint), reply.frame...)
+	c.Put(replySectionName(reply.ref), p.local.Scratch)
 }
 
-// forgetAnswers deletes dropped answers from the copy.
-func (p *Entity) forgetAnswers() {
-	a := &p.session.answers
-	for _, ref := range a.forget {
-		p.local.Change.Delete(answerName(ref))
+// deleteEvictedReplySections deletes evicted replies from the copy.
+func (p *Entity) deleteEvictedReplySections() {
+	cache := &p.session.replies
+	for _, ref := range cache.pendingDeletes {
+		p.local.Change.Delete(replySectionName(ref))
 	}
-	a.forget = a.forget[:0]
+	cache.pendingDeletes = cache.pendingDeletes[:0]
 }
 
-func (p *Entity) recordRefs(c *state.Change) {
-	a := &p.session.answers
-	p.local.Scratch = p.appendOldRefs(protocol.AppendUint(protocol.AppendUint(p.local.Scratch[:0], a.highest), a.dropped))
+func (p *Entity) recordRefWatermarks(c *state.Change) {
+	cache := &p.session.replies
+	watermarks := protocol.AppendUint(protocol.AppendUint(p.local.Scratch[:0], cache.highestRef), cache.highestEvicted)
+	p.local.Scratch = p.appendUnansweredOldRefs(watermarks)
 	c.Put(refsSection, p.local.Scratch)
 }
 
-// appendOldRefs appends the refs up to answers.dropped that are not stale, because the client has no final answer to them.
-func (p *Entity) appendOldRefs(b []byte) []byte {
-	a := &p.session.answers
-	for _, ref := range a.retry {
-		if ref <= a.dropped {
+// appendUnansweredOldRefs appends the refs up to replyCache.highestEvicted that are not stale, because the client has no final answer to
+// them.
+func (p *Entity) appendUnansweredOldRefs(b []byte) []byte {
+	cache := &p.session.replies
+	for _, ref := range cache.retryRefs {
+		if ref <= cache.highestEvicted {
 			b = protocol.AppendUint(b, ref)
 		}
 	}
 
-	for _, o := range p.session.open {
-		if o.ref <= a.dropped {
+	for _, o := range p.session.openCalls {
+		if o.ref <= cache.highestEvicted {
 			b = protocol.AppendUint(b, o.ref)
 		}
 	}
 	return b
 }
 
-func (p *Entity) recordOpen(c *state.Change, all bool) {
+func (p *Entity) recordOpenCalls(c *state.Change, includeUnreplicated bool) {
 	b := p.local.Scratch[:0]
-	for _, o := range p.session.open {
-		if (all || o.saved) && o.state == "" {
+	for _, o := range p.session.openCalls {
+		if (includeUnreplicated || o.isReplicated) && o.stateTopic == "" {
 			b = protocol.AppendUint(b, o.ref)
 		}
 	}
 	p.local.Scratch = b
-	c.Put(openSection, b)
+	c.Put(openCallsSection, b)
 }
 
-// endAnswers deletes the answers of a session that ended from the copy.
-func (p *Entity) endAnswers(s *session) {
+// deleteReplySections deletes the answers of a session that ended from the copy.
+func (p *Entity) deleteReplySections(ended *session) {
 	c := &p.local.Change
-	for _, a := range s.answers.all() {
-		c.Delete(answerName(a.ref))
+	for _, a := range ended.replies.all() {
+		c.Delete(replySectionName(a.ref))
 	}
-	for _, ref := range s.answers.forget {
-		c.Delete(answerName(ref))
+	for _, ref := range ended.replies.pendingDeletes {
+		c.Delete(replySectionName(ref))
 	}
 	c.Delete(refsSection)
-	c.Delete(openSection)
+	c.Delete(openCallsSection)
 }
 
-func (p *Entity) recordNoticed(pt *entity.Part) {
-	p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.Noticed)
+func (p *Entity) recordLastNoticeNumber(pt *entity.Part) {
+	p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.LastNotice)
 	p.local.Change.Put(noticeSection+pt.Topic, p.local.Scratch)
 }
 
-// record adds the dirty sections to a change.
-func (p *Entity) record(c *state.Change, d dirt) {
+// recordDirtySections adds the dirty sections to a change.
+func (p *Entity) recordDirtySections(c *state.Change, d dirtyFlags) {
 	if d&dirtySession != 0 {
 		if p.session == nil {
 			c.Delete(sessionSection)
 		} else {
-			p.local.Scratch = p.session.append(p.local.Scratch[:0])
+			p.local.Scratch = p.session.appendEncoded(p.local.Scratch[:0])
 			c.Put(sessionSection, p.local.Scratch)
 		}
 	}
 
-	if d&dirtyOpen != 0 && p.session != nil {
-		p.recordOpen(c, false)
+	if d&dirtyOpenCalls != 0 && p.session != nil {
+		p.recordOpenCalls(c, false)
 	}
 
 	if d&dirtyLeaves != 0 {
 		p.local.Scratch = p.local.Scratch[:0]
 		p.EachCall(func(call *entity.Call, _ bool) {
-			if errand, ok := call.Errand.(*leaving); ok {
-				p.local.Scratch = envelope.AppendItem(p.local.Scratch, &storedLeave{call.Topic, errand.session})
+			if leave, ok := call.Internal.(*leaveCall); ok {
+				p.local.Scratch = envelope.AppendItem(p.local.Scratch, &storedLeave{call.Topic, leave.session})
 			}
 		})
 		c.Put(leavesSection, p.local.Scratch)
 	}
 }
 
-// whole adds the player's whole state to a change, for a copy that has nothing of it.
-func (p *Entity) whole(c *state.Change) {
-	p.record(c, dirtySession|dirtyOpen|dirtyLeaves)
+// recordFullState adds the player's whole state to a change, for a copy that has nothing of it.
+func (p *Entity) recordFullState(c *state.Change) {
+	p.recordDirtySections(c, dirtySession|dirtyOpenCalls|dirtyLeaves)
 	p.Record(c)
 	if p.session != nil {
-		p.recordRefs(c)
-		c.Grow(int(p.session.answers.used()))
-		for _, a := range p.session.answers.all() {
-			p.putAnswer(c, a)
+		p.recordRefWatermarks(c)
+		c.Grow(int(p.session.replies.usedBytes()))
+		for _, a := range p.session.replies.all() {
+			p.putReplySection(c, a)
 		}
 	}
 
 	for _, pt := range p.parts {
 		pt.Record(c)
-		if pt.Noticed > 0 {
-			p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.Noticed)
+		if pt.LastNotice > 0 {
+			p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.LastNotice)
 			c.Put(noticeSection+pt.Topic, p.local.Scratch)
 		}
 	}
 
-	p.own.Record(c)
-	for _, g := range p.given {
-		c.Put(g.section(), p.appendGave(g))
+	p.ownStream.Record(c)
+	for _, total := range p.roundTotals {
+		c.Put(total.sectionName(), p.encodeRoundTotal(total))
 	}
 }
 
-// kept reports whether there is state that the copy should have.
-func (p *Entity) kept() bool { return p.active() || p.hasParts() }
+// hasStateToReplicate reports whether there is state that the copy should have.
+func (p *Entity) hasStateToReplicate() bool { return p.hasSessionOrWork() || p.hasCommittedParts() }
 
-// Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
+// Snapshot implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
 // That includes the open calls, which the copies do not need. It returns false if there is no state.
-func (p *Entity) Whole(c *state.Change) bool {
-	if !p.kept() {
+func (p *Entity) Snapshot(c *state.Change) bool {
+	if !p.hasStateToReplicate() {
 		return false
 	}
-	p.handBack()
-	p.whole(c)
+	p.refuseUnstartedCallsOnMove()
+	p.recordFullState(c)
 	if p.session != nil {
-		p.recordOpen(c, true)
+		p.recordOpenCalls(c, true)
 	}
 	p.RecordReplacement(c)
 	return true
 }
 
-// Committed implements shard.Entity: it returns the state that the copies of the player have.
-func (p *Entity) Committed(c *state.Change) bool {
-	p.whole(c)
+// SnapshotCommitted implements shard.Entity: it returns the state that the copies of the player have.
+func (p *Entity) SnapshotCommitted(c *state.Change) bool {
+	p.recordFullState(c)
 	return true
 }
 
-// append encodes the session without its answers.
-func (s *session) append(b []byte) []byte {
+// appendEncoded encodes the session without its answers.
+func (s *session) appendEncoded(b []byte) []byte {
 	b = protocol.AppendStr(b, s.id)
 	b = protocol.AppendStr(b, s.node.Name)
 	b = protocol.AppendUint(b, s.node.Boot)
 	b = protocol.AppendUint(b, s.conn)
-	b = protocol.AppendBool(b, s.text)
+	b = protocol.AppendBool(b, s.isText)
 	b = protocol.AppendStr(b, s.role)
-	b = protocol.AppendUint(b, s.began)
-	b = protocol.AppendUint(b, s.lost)
+	b = protocol.AppendUint(b, s.startOffset)
+	b = protocol.AppendUint(b, s.highestLostRef)
 	b = protocol.AppendUint(b, s.attempt)
 	b = protocol.AppendArray(b, len(s.topics))
 	for _, t := range s.topics {
 		b = protocol.AppendStr(b, t)
 	}
 	if s.conn == 0 {
-		b = protocol.AppendInt(b, s.dropped)
+		b = protocol.AppendInt(b, s.disconnectedAtMS)
 	}
 	return b
 }
@@ -235,10 +239,10 @@ func parseSession(b []byte) (*session, bool) {
 	s.conn = number()
 	isText, ok := c.Bool()
 	good = good && ok
-	s.text = isText
+	s.isText = isText
 	s.role = text()
-	s.began = number()
-	s.lost = number()
+	s.startOffset = number()
+	s.highestLostRef = number()
 	s.attempt = number()
 
 	n, ok := c.Array()
@@ -249,7 +253,7 @@ func parseSession(b []byte) (*session, bool) {
 		s.topics = append(s.topics, text())
 	}
 
-	s.dropped, _ = c.Int() // a session with a socket has none
+	s.disconnectedAtMS, _ = c.Int() // a session with a socket has none
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 

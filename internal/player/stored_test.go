@@ -36,8 +36,9 @@ func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig,
 		if err := errors.Join(claimErr, err); err != nil {
 			t.Fatal(err)
 		}
-		go replica.NewStoreWriter(r.pair.Owner, replica.StoreWriterOptions{Store: db, IsNeeded: func(string, state.Sections) bool { return false },
-			Log: r.deps.Log, Registerer: prometheus.NewRegistry()}).Run(t.Context())
+		go replica.NewStoreWriter(r.pair.Owner, replica.StoreWriterOptions{Store: db,
+			IsNeeded: func(string, state.Sections) bool { return false },
+			Log:      r.deps.Log, Registerer: prometheus.NewRegistry()}).Run(t.Context())
 		time.Sleep(time.Second)
 		f(t, r, db)
 	})
@@ -66,7 +67,7 @@ func (r *rig) playOnce(topic, event string, payload part.Payload) protocol.Code 
 }
 
 func (r *rig) mayLeave() (idle bool) {
-	r.entity(func(w *shard.Worker, p *Entity) { idle = p.Idle(w) })
+	r.entity(func(w *shard.Worker, p *Entity) { idle = p.CanEvict(w) })
 	return idle
 }
 
@@ -123,7 +124,7 @@ func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
 		}
 		isPending := func() bool {
 			found, err := db.Load(t.Context(), shard.PartitionOf(ann), ann, 0)
-			return err != nil || deliver.Pending(found.Sections)
+			return err != nil || deliver.HasPending(found.Sections)
 		}
 		r.hello(1, "")
 		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Payload: frames{}.call(1, "gift:", "give", nil)})
@@ -131,7 +132,7 @@ func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
 		if !isPending() {
 			t.Fatal("the message has left before it was stored")
 		}
-		new(deliver.Post).Receive(new(state.Change), time.Now(), envelope.PlayerPrefix+"bob", &message,
+		new(deliver.Endpoint).Receive(new(state.Change), time.Now(), envelope.PlayerPrefix+"bob", &message,
 			outbox(func(e *envelope.Envelope) { r.post(*e) }), func(*deliver.Incoming) part.Answer { return part.Answer{Code: protocol.CodeOK} })
 		if confirmation := nextBatch(); confirmation.First() != nil || isPending() {
 			t.Errorf("ann sends %v, and the store still has the message: %t", confirmation, isPending())

@@ -11,229 +11,230 @@ import (
 	"gamed/protocol"
 )
 
-// given names a round that the player added to.
-type given struct{ topic, round string }
+// roundKey names a round that the player added to.
+type roundKey struct{ topic, round string }
 
-// contribution is one addition to a round.
-type contribution struct {
-	given
+// addition is one addition to a round.
+type addition struct {
+	roundKey
 	slot   int
 	amount int64
 	score  *part.Scored // nil: the amount goes into the slot
 }
 
-// gave is everything that the player added to one round.
-type gave struct {
-	*given // shared with other players, see Local.round
+// roundTotal is everything that the player added to one round.
+type roundTotal struct {
+	*roundKey // shared with other players, see Local.internRoundKey
 	tally.Contribution
-	order uint64 // counts up; the round that was used last has the largest
+	useSeq uint64 // counts up; the round that was used last has the largest
 }
 
-// keptGiven is the number of rounds, of all topics, whose additions by the player are remembered: those used last.
-const keptGiven = 16
+// maxRoundTotals is the number of rounds, of all topics, whose additions by the player are remembered: those used last.
+const maxRoundTotals = 16
 
-// tallies implements part.Tallies and part.Membership for the player whose message the worker handles.
-type tallies struct {
+// partServices implements part.Tallies and part.Membership for the player whose message the worker handles.
+type partServices struct {
 	player *Entity
 	now    time.Time
 }
 
 // Add implements part.Tallies.
-func (t *tallies) Add(topic, round string, slot int, n int64) bool {
-	if !t.player.local.Tallies.Add(t.now, t.place(), topic, round, slot, n) {
+func (ps *partServices) Add(topic, round string, slot int, n int64) bool {
+	if !ps.player.local.Tallies.Add(ps.now, ps.tallyOrigin(), topic, round, slot, n) {
 		return false
 	}
-	t.player.local.added = append(t.player.local.added, contribution{given: given{topic, round}, slot: slot, amount: n, score: nil})
+	ps.player.local.additions = append(ps.player.local.additions, addition{roundKey: roundKey{topic, round}, slot: slot, amount: n})
 	return true
 }
 
 // Score implements part.Tallies.
-func (t *tallies) Score(topic, round string, s part.Scored) bool {
-	if !t.player.local.Tallies.Score(t.now, t.place(), topic, round, s) {
+func (ps *partServices) Score(topic, round string, s part.Scored) bool {
+	if !ps.player.local.Tallies.Score(ps.now, ps.tallyOrigin(), topic, round, s) {
 		return false
 	}
-	t.player.local.added = append(t.player.local.added, contribution{given: given{topic, round}, score: &s})
+	ps.player.local.additions = append(ps.player.local.additions, addition{roundKey: roundKey{topic, round}, score: &s})
 	return true
 }
 
 // IsAmong implements part.Tallies.
-func (t *tallies) IsAmong(u part.Uncounted) bool {
+func (ps *partServices) IsAmong(u part.Uncounted) bool {
 	var set shard.PartitionSet
-	return copy(set[:], u.Partitions) > 0 && set.Has(t.place().Partition)
+	return copy(set[:], u.Partitions) > 0 && set.Has(ps.tallyOrigin().Partition)
 }
 
-func (t *tallies) place() tally.Origin {
-	partition := shard.PartitionOf(t.player.Key)
-	return tally.Origin{Partition: partition, Term: t.player.deps.Replica.Router.Table().PartitionTerm[partition]}
+func (ps *partServices) tallyOrigin() tally.Origin {
+	partition := shard.PartitionOf(ps.player.Key)
+	return tally.Origin{Partition: partition, Term: ps.player.deps.Replica.Router.Table().PartitionTerm[partition]}
 }
 
-// beginTallies marks the point that a failed handler returns to.
-func (p *Entity) beginTallies() {
+// checkpointTallies marks the point that a failed handler returns to.
+func (p *Entity) checkpointTallies() {
 	p.local.Tallies.Begin()
-	p.local.added = p.local.added[:0]
+	p.local.additions = p.local.additions[:0]
 }
 
 // commitTallies records in the player's state what the handler added to tallies. If the player's partition gets a new owner, that owner
 // counts it there.
 func (p *Entity) commitTallies() {
-	for _, c := range p.local.added {
-		g := p.gave(c.given)
+	for _, c := range p.local.additions {
+		total := p.findOrAddRoundTotal(c.roundKey)
 		if c.score != nil {
-			g.Score = c.score
+			total.Score = c.score
 		} else {
-			g.Slots = append(g.Slots, make([]int64, max(0, c.slot+1-len(g.Slots)))...)
-			g.Slots[c.slot] += c.amount
+			total.Slots = append(total.Slots, make([]int64, max(0, c.slot+1-len(total.Slots)))...)
+			total.Slots[c.slot] += c.amount
 		}
-		p.local.Change.Put(g.section(), p.appendGave(g))
+		p.local.Change.Put(total.sectionName(), p.encodeRoundTotal(total))
 		p.dirty |= dirtyState
-		if p.added != "" && p.added != g.topic {
-			p.added = allTopics
+		if p.addedTopic != "" && p.addedTopic != total.topic {
+			p.addedTopic = allTopics
 		} else {
-			p.added = g.topic
+			p.addedTopic = total.topic
 		}
 	}
-	p.local.added = p.local.added[:0]
+	p.local.additions = p.local.additions[:0]
 }
 
 // allTopics stands for several topics. No topic has this name.
 const allTopics = "*"
 
-// note remembers which players have additions that the copy does not have yet. While there are any, no sum is reported: a crash could
-// take them back.
-func (p *Entity) note() {
+// trackUnreplicatedTallies remembers which players have additions that the copy does not have yet. While there are any, no sum is reported:
+// a crash could take them back.
+func (p *Entity) trackUnreplicatedTallies() {
 	switch {
-	case !p.Outbox.Waits():
-		delete(p.local.unsafe, p)
-	case p.added != "":
-		if before, some := p.local.unsafe[p]; some && before != p.added {
-			p.added = allTopics
+	case !p.Outbox.MustHold():
+		delete(p.local.unreplicated, p)
+	case p.addedTopic != "":
+		if before, some := p.local.unreplicated[p]; some && before != p.addedTopic {
+			p.addedTopic = allTopics
 		}
-		p.local.unsafe[p] = p.added
+		p.local.unreplicated[p] = p.addedTopic
 	}
-	p.added = ""
+	p.addedTopic = ""
 }
 
-// Safe reports whether the copies have everything that this worker's players added to tallies of a topic.
-func (l *Local) Safe(topic string) bool {
-	for p, t := range l.unsafe {
-		if !p.Outbox.Waits() {
-			delete(l.unsafe, p)
+// AreTalliesReplicated reports whether the copies have everything that this worker's players added to tallies of a topic.
+func (l *Local) AreTalliesReplicated(topic string) bool {
+	for p, t := range l.unreplicated {
+		if !p.Outbox.MustHold() {
+			delete(l.unreplicated, p)
 		} else if t == topic || t == allTopics {
 			return false
 		}
 	}
 
-	if len(l.unsafe) == 0 {
-		l.unsafe = map[*Entity]string{} // a map never shrinks
+	if len(l.unreplicated) == 0 {
+		l.unreplicated = map[*Entity]string{} // a map never shrinks
 	}
 	return true
 }
 
-// Heard reports whether this worker's members of a topic have heard the room's notices up to this number.
-func (l *Local) Heard(topic string, number uint64) bool {
+// HaveMembersReceivedNotice reports whether this worker's members of a topic have heard the room's notices up to this number.
+func (l *Local) HaveMembersReceivedNotice(topic string, number uint64) bool {
 	for p := range l.topics[topic] {
-		if p.deaf(topic, number) {
+		if p.isMissingNotice(topic, number) {
 			return false
 		}
 	}
 	return true
 }
 
-// Has reports whether this worker has a member of a topic. Any goroutine may call it, even while the worker is blocked.
-func (l *Local) Has(topic string) bool {
-	l.keys.Lock()
-	defer l.keys.Unlock()
+// HasMemberOf reports whether this worker has a member of a topic. Any goroutine may call it, even while the worker is blocked.
+func (l *Local) HasMemberOf(topic string) bool {
+	l.topicsMu.Lock()
+	defer l.topicsMu.Unlock()
 	return l.topics[topic] != nil
 }
 
-// Deaf returns the keys of this worker's members of a topic that have a player part and have not heard the notice of this number. If the
-// number is 0, it returns all members with a player part.
-func (l *Local) Deaf(topic string, number uint64) (keys []string) {
+// MembersMissingNotice returns the keys of this worker's members of a topic that have a player part and have not heard the notice of this
+// number. If the number is 0, it returns all members with a player part.
+func (l *Local) MembersMissingNotice(topic string, number uint64) (keys []string) {
 	for p := range l.topics[topic] {
-		if number == 0 || p.deaf(topic, number) {
+		if number == 0 || p.isMissingNotice(topic, number) {
 			keys = append(keys, p.Key)
 		}
 	}
 	return keys
 }
 
-func (p *Entity) deaf(topic string, number uint64) bool {
-	pt := p.find(topic)
-	return pt != nil && pt.Noticed < number
+func (p *Entity) isMissingNotice(topic string, number uint64) bool {
+	pt := p.findPart(topic)
+	return pt != nil && pt.LastNotice < number
 }
 
-// gave returns what the player added to a round, and makes it the last in the list. If the round is new and the list is full, it replaces
-// the round that was not used for longest.
-func (p *Entity) gave(k given) *gave {
-	i := slices.IndexFunc(p.given, func(g *gave) bool { return *g.given == k })
-	var g *gave
+// findOrAddRoundTotal returns what the player added to a round, and makes it the last in the list. If the round is new and the list is
+// full, it replaces the round that was not used for longest.
+func (p *Entity) findOrAddRoundTotal(key roundKey) *roundTotal {
+	i := slices.IndexFunc(p.roundTotals, func(total *roundTotal) bool { return *total.roundKey == key })
+	var total *roundTotal
 	switch {
 	case i >= 0:
-		g = p.given[i]
-		p.given = slices.Delete(p.given, i, i+1)
+		total = p.roundTotals[i]
+		p.roundTotals = slices.Delete(p.roundTotals, i, i+1)
 	default:
-		if len(p.given) >= keptGiven {
-			p.local.Change.Delete(p.given[0].section())
-			p.given = slices.Delete(p.given, 0, 1)
+		if len(p.roundTotals) >= maxRoundTotals {
+			p.local.Change.Delete(p.roundTotals[0].sectionName())
+			p.roundTotals = slices.Delete(p.roundTotals, 0, 1)
 		}
-		g = &gave{given: p.local.round(k)}
+		total = &roundTotal{roundKey: p.local.internRoundKey(key)}
 	}
 
-	g.order = 1
-	if n := len(p.given); n > 0 {
-		g.order = p.given[n-1].order + 1
+	total.useSeq = 1
+	if n := len(p.roundTotals); n > 0 {
+		total.useSeq = p.roundTotals[n-1].useSeq + 1
 	}
 
-	p.given = append(p.given, g)
-	return g
+	p.roundTotals = append(p.roundTotals, total)
+	return total
 }
 
-// round returns a copy of a round's name that must not be changed. The players of a crowd come one after the other, and get the same one.
-func (l *Local) round(k given) *given {
-	if l.lastRound == nil || *l.lastRound != k {
-		l.lastRound = &given{strings.Clone(k.topic), strings.Clone(k.round)}
+// internRoundKey returns a copy of a round's name that must not be changed. The players of a crowd come one after the other, and get the
+// same one.
+func (l *Local) internRoundKey(key roundKey) *roundKey {
+	if l.lastRound == nil || *l.lastRound != key {
+		l.lastRound = &roundKey{strings.Clone(key.topic), strings.Clone(key.round)}
 	}
 	return l.lastRound
 }
 
 // Contribution returns what the player has added to a round.
 func (p *Entity) Contribution(topic, round string) tally.Contribution {
-	if i := slices.IndexFunc(p.given, func(g *gave) bool { return *g.given == given{topic, round} }); i >= 0 {
-		return p.given[i].Contribution
+	if i := slices.IndexFunc(p.roundTotals, func(total *roundTotal) bool { return *total.roundKey == roundKey{topic, round} }); i >= 0 {
+		return p.roundTotals[i].Contribution
 	}
 	return tally.Contribution{}
 }
 
-func (g *gave) section() string { return tallySection + g.topic + "\x00" + g.round }
+func (t *roundTotal) sectionName() string { return tallySection + t.topic + "\x00" + t.round }
 
-// appendGave encodes into the worker's scratch buffer: the order, the list of slots, and the score with its label if there is one.
-func (p *Entity) appendGave(g *gave) []byte {
-	b := protocol.AppendArray(protocol.AppendUint(p.local.Scratch[:0], g.order), len(g.Slots))
-	for _, n := range g.Slots {
+// encodeRoundTotal encodes into the worker's scratch buffer: useSeq, the list of slots, and the score with its label if there is one.
+func (p *Entity) encodeRoundTotal(total *roundTotal) []byte {
+	b := protocol.AppendArray(protocol.AppendUint(p.local.Scratch[:0], total.useSeq), len(total.Slots))
+	for _, n := range total.Slots {
 		b = protocol.AppendInt(b, n)
 	}
-	if g.Score != nil {
-		b = protocol.AppendStr(protocol.AppendInt(b, int64(g.Score.Score)), g.Score.Label)
+	if total.Score != nil {
+		b = protocol.AppendStr(protocol.AppendInt(b, int64(total.Score.Score)), total.Score.Label)
 	}
 	p.local.Scratch = b
 	return b
 }
 
-// restoreTally loads what the player added to one round, and adds it to this worker's tallies.
-func (p *Entity) restoreTally(now time.Time, key string, b []byte) {
+// restoreRoundTotal loads what the player added to one round, and adds it to this worker's tallies.
+func (p *Entity) restoreRoundTotal(now time.Time, key string, section []byte) {
 	topic, round, hasRound := strings.Cut(key, "\x00")
-	g := &gave{given: p.local.round(given{topic, round})}
-	if !hasRound || !g.read(b, p.Name()) {
+	total := &roundTotal{roundKey: p.local.internRoundKey(roundKey{topic, round})}
+	if !hasRound || !total.decode(section, p.Name()) {
 		p.deps.Log.Error("what a player added to a tally is damaged and lost", "key", p.Key, "topic", topic, "round", round)
 		return
 	}
-	p.given = append(p.given, g)
-	p.local.Tallies.Restore(now, topic, round, g.Contribution)
+	p.roundTotals = append(p.roundTotals, total)
+	p.local.Tallies.Restore(now, topic, round, total.Contribution)
 }
 
-func (g *gave) read(b []byte, player string) (ok bool) {
+func (t *roundTotal) decode(b []byte, player string) (ok bool) {
 	c := protocol.NewCursor(b)
-	if g.order, ok = c.Uint(); !ok {
+	if t.useSeq, ok = c.Uint(); !ok {
 		return false
 	}
 
@@ -242,16 +243,16 @@ func (g *gave) read(b []byte, player string) (ok bool) {
 		return false
 	}
 
-	g.Slots = make([]int64, n)
-	for i := range g.Slots {
-		if g.Slots[i], ok = c.Int(); !ok {
+	t.Slots = make([]int64, n)
+	for i := range t.Slots {
+		if t.Slots[i], ok = c.Int(); !ok {
 			return false
 		}
 	}
 
 	if score, hasScore := c.Int(); hasScore {
 		label, _ := c.Text()
-		g.Score = &part.Scored{Player: player, Label: string(label), Score: int32(score)}
+		t.Score = &part.Scored{Player: player, Label: string(label), Score: int32(score)}
 	}
 	return true
 }

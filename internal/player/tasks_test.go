@@ -220,7 +220,7 @@ func TestTasksWhenTheirEntityLeaves(t *testing.T) {
 func (r *rig) own() (out []string) {
 	h := heard{}
 	r.entity(func(_ *shard.Worker, p *Entity) {
-		frames, _ := p.own.Since(0)
+		frames, _ := p.ownStream.Since(0)
 		for _, f := range frames {
 			h.parse(r.t, f)
 		}

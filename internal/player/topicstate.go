@@ -20,81 +20,83 @@ const (
 	joinEvent  = "join"
 )
 
-// stateRefs is added to the refs of the calls that askState makes. Clients count their refs from 1 and never get so far.
-const stateRefs = 0xf1a7 << 48
+// stateRefBase is added to the refs of the calls that requestTopicState makes. Clients count their refs from 1 and never get so far.
+const stateRefBase = 0xf1a7 << 48
 
-// askState requests the topic's state from the game. The answer goes to the client, see tellState.
-func (p *Entity) askState(w *shard.Worker, topic string) {
-	p.session.states++
-	p.local.telling = topic
-	p.do(w, &protocol.Call{Ref: stateRefs + p.session.states, Topic: []byte(topic), Event: []byte(joinEvent), Payload: part.EmptyMap})
-	p.local.telling = ""
+// requestTopicState requests the topic's state from the game. The answer goes to the client, see sendTopicState.
+func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
+	p.session.stateRequests++
+	p.local.stateTopic = topic
+	p.dispatchCall(w, &protocol.Call{Ref: stateRefBase + p.session.stateRequests, Topic: []byte(topic), Event: []byte(joinEvent),
+		Payload: part.EmptyMap})
+	p.local.stateTopic = ""
 }
 
-// tellState sends a topic's state to the client. If the game cannot answer now, the client has to resume: without the state it would not
-// know what it missed.
-func (p *Entity) tellState(topic string, a *part.Answer) {
+// sendTopicState sends a topic's state to the client. If the game cannot answer now, the client has to resume: without the state it would
+// not know what it missed.
+func (p *Entity) sendTopicState(topic string, a *part.Answer) {
 	switch {
 	case a.Code == protocol.CodeOK:
-		p.flush()
-		at := offsetOf(a.Payload)
-		e := envelope.NewOut(p.session.conn, envelope.FlagState, protocol.AppendPush(nil, topic, at, stateEvent, entity.Plain(a.Payload)))
+		p.flushToClient()
+		at := streamOffsetOf(a.Payload)
+		e := envelope.NewOut(p.session.conn, envelope.FlagState, protocol.AppendPush(nil, topic, at, stateEvent, entity.ToMsgpack(a.Payload)))
 		e.OpenTopic(topic, at)
 		p.Outbox.ToNode(p.session.node, &e)
 	case a.Code.Class() == protocol.ClassRetry:
-		p.flush()
-		p.send(envelope.FlagClose, protocol.AppendGoaway(nil,
+		p.flushToClient()
+		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
 			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be told: resume", RetryMS: 1000}))
 	default: // a game without join has no state to tell
-		p.open(topic, nil)
+		p.releaseStreamAfterReply(topic, nil)
 	}
 }
 
 const (
-	maxKeptJoin = 1 << 10  // bytes
-	shortKey    = ".short" // marks an answer to join of which only the offset was kept
+	maxCachedJoinBytes = 1 << 10  // bytes
+	shortenedKey       = ".short" // marks an answer to join of which only the offset was cached
 )
 
-// shortenJoin returns the frame to keep of an answer to join. Of a long answer that is only the offset. Otherwise each member of a large
-// chat would keep a thousand names, here, on the copies and in the store.
-func shortenJoin(frame []byte, ref uint64, answer part.Payload) []byte {
-	if len(frame) <= maxKeptJoin {
+// shortenJoinReply returns the frame to cache for an answer to join. Of a long answer that is only the offset. Otherwise each member of a
+// large chat would keep a thousand names, here, on the copies and in the store.
+func shortenJoinReply(frame []byte, ref uint64, answer part.Payload) []byte {
+	if len(frame) <= maxCachedJoinBytes {
 		return frame
 	}
-	return protocol.AppendReply(nil, ref, part.EmptyMap.WithOffset(offsetOf(answer)).With(shortKey, protocol.AppendBool(nil, true)))
+	return protocol.AppendReply(nil, ref, part.EmptyMap.WithOffset(streamOffsetOf(answer)).With(shortenedKey, protocol.AppendBool(nil, true)))
 }
 
-// mayJoinAgain reports whether a call that came again is a join whose answer was shortened, and the game can tell its state again. That
+// canReexecuteJoin reports whether a call that came again is a join whose answer was shortened, and the game can tell its state again. That
 // changes nothing only for a member. A player who has left would be a member again.
-func (s *session) mayJoinAgain(c *protocol.Call, kept answer) bool {
-	if string(c.Event) != joinEvent || !s.in(string(c.Topic)) {
+func (s *session) canReexecuteJoin(c *protocol.Call, cached cachedReply) bool {
+	if string(c.Event) != joinEvent || !s.isMemberOf(string(c.Topic)) {
 		return false
 	}
-	reply, _ := protocol.ParseReply(kept.frame[protocol.LengthSize:])
+	reply, _ := protocol.ParseReply(cached.frame[protocol.LengthSize:])
 	fields := part.Payload(reply.Payload).Fields()
-	_, leaving := s.changingTopics()
-	return fields.Has(shortKey) && !slices.Contains(leaving, string(c.Topic))
+	_, leaving := s.pendingJoinsAndLeaves()
+	return fields.Has(shortenedKey) && !slices.Contains(leaving, string(c.Topic))
 }
 
-// open lets the gateway continue a topic's stream after it has sent this message's frames. told is the answer to join; its
-// field offset says from where the stream continues.
-func (p *Entity) open(topic string, told part.Payload) {
-	if p.local.opened != "" && p.local.opened != topic { // the answers for several topics came at once
-		p.openNow()
+// releaseStreamAfterReply lets the gateway continue a topic's stream after it has sent this message's frames. joinAnswer is the answer to
+// join; its field offset says from where the stream continues.
+func (p *Entity) releaseStreamAfterReply(topic string, joinAnswer part.Payload) {
+	if p.local.topicToOpen != "" && p.local.topicToOpen != topic { // the answers for several topics came at once
+		p.flushAndReleaseStream()
 	}
-	p.local.opened, p.local.at = topic, offsetOf(told)
+	p.local.topicToOpen = topic
+	p.local.openOffset = streamOffsetOf(joinAnswer)
 }
 
-func offsetOf(answer part.Payload) uint64 {
+func streamOffsetOf(answer part.Payload) uint64 {
 	f := answer.Fields()
 	return uint64(max(f.IntOr("offset", 0), 0))
 }
 
-// openNow sends what was written so far and opens its topic, so that another topic can be opened.
-func (p *Entity) openNow() {
-	p.flush()
+// flushAndReleaseStream sends what was written so far and opens its topic, so that another topic can be opened.
+func (p *Entity) flushAndReleaseStream() {
+	p.flushToClient()
 	e := envelope.NewOut(p.session.conn, 0, nil)
-	e.OpenTopic(p.local.opened, p.local.at)
+	e.OpenTopic(p.local.topicToOpen, p.local.openOffset)
 	p.Outbox.ToNode(p.session.node, &e)
-	p.local.opened = ""
+	p.local.topicToOpen = ""
 }

@@ -8,17 +8,17 @@
 //	o.ToNode(gateway, &reply)  // while the entity handles a message: nothing leaves yet
 //	o.Finish(p, key, &change)  // the change goes to the copies and the store; the reply leaves when it is safe
 //
-// # Rounds
+// # Streams
 //
-// An owner talks to its followers, the copies and the filling node, in rounds:
+// An owner has a replication stream to each of its followers, the copies and the filling node. A stream begins with a comparison:
 //
-//	owner     check    the entities in my memory, with their versions
-//	follower  wants    those that differ here
-//	owner     listing  with files, to a filling node: the entities on my disk, page by page. The answer is wants again
-//	owner     update   the whole states of the wanted entities, then every change as it is committed
-//	follower  confirm  how far my memory is, and how far my disk is
+//	owner     versionCheck     the entities in my memory, with their versions
+//	follower  snapshotRequest  those that differ here
+//	owner     listing          with files, to a filling node: the entities on my disk, page by page. The answer is a snapshotRequest
+//	owner     update           a snapshot (the whole state) of each requested entity, then every change as it is committed
+//	follower  confirmation     how far my memory is, and how far my disk is
 //
-// The updates of a round are numbered. A follower that misses one says so, and the owner starts another round. So a broken link, a full
+// The updates of a stream are numbered. A follower that misses one says so, and the owner starts another stream. So a broken link, a full
 // queue and a new owner are all handled in the same way.
 //
 // # Positions

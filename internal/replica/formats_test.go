@@ -9,9 +9,10 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	u := update{round: roundID{1, 2}, number: 3, action: whole, version: store.Version{Term: 4, Count: 5}, isDurable: true,
+	u := update{stream: streamID{1, 2}, number: 3, action: whole, version: store.Version{Term: 4, Count: 5}, isDurable: true,
 		idle: time.Second, body: []byte("body"), position: 6, stored: store.Version{Term: 7, Count: 8}}
-	c := confirmation{roundID{1, 2}, 3, 4, 5, 6, true}
+	c := confirmation{streamID{1, 2}, 3, 4, 5, 6, true}
 	envelopetest.Golden(t, &syncMessage{},
-		envelopetest.Bytes{Name: "update", Encoded: u.append(nil)}, envelopetest.Bytes{Name: "confirmation", Encoded: c.append(nil)})
+		envelopetest.Bytes{Name: "update", Encoded: u.appendEncoded(nil)},
+		envelopetest.Bytes{Name: "confirmation", Encoded: c.appendEncoded(nil)})
 }

@@ -8,15 +8,15 @@ import (
 	"gamed/internal/logging/metric"
 )
 
-type keeperMetrics struct {
+type storeMetrics struct {
 	seconds                    *prometheus.HistogramVec
 	failures                   *prometheus.CounterVec
 	written, refused, wentBack prometheus.Counter
 }
 
-func newKeeperMetrics(k *StoreWriter) *keeperMetrics {
-	group := metric.Of(k.opt.Registerer, "store")
-	m := &keeperMetrics{
+func newStoreMetrics(sw *StoreWriter) *storeMetrics {
+	group := metric.Of(sw.opt.Registerer, "store")
+	m := &storeMetrics{
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "store", Name: "seconds",
 			Help: "Time that one write of a batch, or one load, took.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15)}, []string{"op"}),
 		failures: group.Counters("failures_total", "Writes and loads that failed.", "op"),
@@ -30,14 +30,15 @@ func newKeeperMetrics(k *StoreWriter) *keeperMetrics {
 		m.failures.WithLabelValues(op)
 	}
 
-	s := &k.parts.storing
-	k.opt.Registerer.MustRegister(m.seconds)
+	s := &sw.partitions.storeQueues
+	sw.opt.Registerer.MustRegister(m.seconds)
 	group.GaugeFunc("unsaved", "Entities whose last change is not in the store yet.", func() float64 { return float64(s.records.Load()) })
 	group.GaugeFunc("unsaved_bytes", "Bytes of their changes.", func() float64 { return float64(s.bytes.Load()) })
-	group.GaugeFunc("oldest_unsaved_seconds", "How long the present write has been tried.", func() float64 { return k.writeAge().Seconds() })
+	group.GaugeFunc("oldest_unsaved_seconds", "How long the present write has been tried.",
+		func() float64 { return sw.currentWriteAge().Seconds() })
 
 	group.GaugeFunc("breaker", "0: the store works; 2: it does not, and durable commands are refused.", func() float64 {
-		if k.parts.StoreFailure() != nil {
+		if sw.partitions.StoreFailure() != nil {
 			return 2
 		}
 		return 0
@@ -45,7 +46,7 @@ func newKeeperMetrics(k *StoreWriter) *keeperMetrics {
 	return m
 }
 
-func (m *keeperMetrics) observe(op string, began time.Time, err error) {
+func (m *storeMetrics) recordOperation(op string, began time.Time, err error) {
 	m.seconds.WithLabelValues(op).Observe(time.Since(began).Seconds())
 	if err != nil {
 		m.failures.WithLabelValues(op).Inc()

@@ -17,10 +17,10 @@ import (
 
 var errNotOwner = errors.New("the partition has another owner now")
 
-// await asks isDone under a partition's lock until it returns true. It fails if this node is not the owner, or is cut off.
-func (ps *Partitions) await(ctx context.Context, part uint16, isDone func(*partition) bool) error {
+// pollWhileOwner asks isDone under a partition's lock until it returns true. It fails if this node is not the owner, or is cut off.
+func (ps *Partitions) pollWhileOwner(ctx context.Context, partitionID uint16, isDone func(*partition) bool) error {
 	for {
-		p := ps.lock(part)
+		p := ps.lockPartition(partitionID)
 		isOwner := p.owner != nil && !p.owner.isCutOff
 		done := isOwner && isDone(p)
 		p.mu.Unlock()
@@ -31,87 +31,88 @@ func (ps *Partitions) await(ctx context.Context, part uint16, isDone func(*parti
 			return errNotOwner
 		}
 		if !wait.Sleep(ctx, 2*time.Millisecond) {
-			return fmt.Errorf("partition %d waits for its store or a copy: %w", part, errors.Join(ps.StoreFailure(), ctx.Err()))
+			return fmt.Errorf("partition %d waits for its store or a copy: %w", partitionID, errors.Join(ps.StoreFailure(), ctx.Err()))
 		}
 	}
 }
 
 // IsShared reports whether all nodes use this store.
-func (k *StoreWriter) IsShared() bool { return k.parts.opt.Store == store.InDatabase }
+func (sw *StoreWriter) IsShared() bool { return sw.partitions.opt.Store == store.InDatabase }
 
 // Read returns what the store has of an entity that this node owns, and that is not in memory.
-func (k *StoreWriter) Read(ctx context.Context, key string) (state.Sections, error) {
-	part := shard.PartitionOf(key)
-	if err := k.parts.await(ctx, part, func(p *partition) bool { return p.reading.isAllowed }); err != nil {
+func (sw *StoreWriter) Read(ctx context.Context, key string) (state.Sections, error) {
+	partitionID := shard.PartitionOf(key)
+	if err := sw.partitions.pollWhileOwner(ctx, partitionID, func(p *partition) bool { return p.reads.isAllowed }); err != nil {
 		return nil, err
 	}
-	r, err := k.opt.Store.Load(ctx, part, key, 0)
-	k.NoteDamage(err)
+	r, err := sw.opt.Store.Load(ctx, partitionID, key, 0)
+	sw.ReportDamage(err)
 	return r.Sections, err
 }
 
 // Erase deletes the state of an entity as a durable change, and returns the version of that change. It does not read the state, which may
 // be damaged. Call it on the entity's worker, and discard the entity afterwards.
 func (ps *Partitions) Erase(key string) (store.Version, error) {
-	p := ps.lock(shard.PartitionOf(key))
+	p := ps.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
 
 	if p.owner == nil {
 		return store.Version{}, errNotOwner
 	}
-	if err := p.storable(); err != nil {
+	if err := p.checkStorable(); err != nil {
 		return store.Version{}, err
 	}
 
 	r := p.records[key]
 	if r == nil {
-		r = p.add(key)
+		r = p.addRecord(key)
 	}
 
-	delete(p.reading.loads, key) // a read that is on its way must not bring the state back
-	p.end(r, true)
+	delete(p.reads.loads, key) // a read that is on its way must not bring the state back
+	p.deleteEntityState(r, true)
 	return r.version, nil
 }
 
 // AwaitRestored waits until all entities of a partition that have unfinished work are in memory.
-func (ps *Partitions) AwaitRestored(ctx context.Context, part uint16) error {
-	return ps.await(ctx, part, func(p *partition) bool { return p.isRestored || ps.opt.Store == store.InMemory })
+func (ps *Partitions) AwaitRestored(ctx context.Context, partitionID uint16) error {
+	return ps.pollWhileOwner(ctx, partitionID, func(p *partition) bool { return p.isRestored || ps.opt.Store == store.InMemory })
 }
 
 // AwaitStored waits until the store has a change that this node has made as the owner.
-func (ps *Partitions) AwaitStored(ctx context.Context, part uint16, v store.Version) error {
-	return ps.await(ctx, part, func(p *partition) bool { return p.owner.term == v.Term && !p.stored.Before(v) })
+func (ps *Partitions) AwaitStored(ctx context.Context, partitionID uint16, v store.Version) error {
+	return ps.pollWhileOwner(ctx, partitionID, func(p *partition) bool { return p.owner.term == v.Term && !p.stored.Before(v) })
 }
 
 // Snapshot returns a snapshot of the store that has every change which this node has made so far in some partitions.
-func (k *StoreWriter) Snapshot(ctx context.Context, parts shard.PartitionSet) (store.Scanner, error) {
+func (sw *StoreWriter) Snapshot(ctx context.Context, chosen shard.PartitionSet) (store.Scanner, error) {
 	began := time.Now()
 	var last [shard.Partitions]uint64
-	for p := range k.parts.each {
-		last[p.number] = p.last
-		if parts.Has(p.number) && p.saving.position < p.last {
-			p.save(atOnce)
+	for p := range sw.partitions.allLocked {
+		last[p.number] = p.lastPosition
+		if chosen.Has(p.number) && p.writes.position < p.lastPosition {
+			p.scheduleWrite(atOnce)
 		}
 	}
 
-	for part := range parts.All {
-		if err := k.parts.await(ctx, part, func(p *partition) bool { return p.saving.position >= last[part] }); err != nil {
+	for partitionID := range chosen.All {
+		isWritten := func(p *partition) bool { return p.writes.position >= last[partitionID] }
+		if err := sw.partitions.pollWhileOwner(ctx, partitionID, isWritten); err != nil {
 			return nil, err
 		}
 	}
 
-	snapshot, err := k.opt.Store.Snapshot(ctx)
-	if err != nil || k.parts.opt.Store != store.InDatabase {
+	snapshot, err := sw.opt.Store.Snapshot(ctx)
+	if err != nil || sw.partitions.opt.Store != store.InDatabase {
 		return snapshot, err
 	}
 
 	// The snapshot may be that of a standby which has just been promoted, and lacks acknowledged changes.
-	err = k.watchDatabase(ctx)
-	k.mu.Lock()
-	if k.wentBack.After(began) {
+	err = sw.checkDatabaseForLostWrites(ctx)
+	sw.mu.Lock()
+	if sw.wentBack.After(began) {
 		err = errWentBack
 	}
-	k.mu.Unlock()
+	sw.mu.Unlock()
 
 	if err != nil {
 		return nil, errors.Join(err, snapshot.Close())
@@ -119,8 +120,8 @@ func (k *StoreWriter) Snapshot(ctx context.Context, parts shard.PartitionSet) (s
 	return snapshot, nil
 }
 
-// Clear empties the files with the given function, and forgets all entities in memory. A later round would otherwise take them for saved.
-// It does nothing, and returns false, unless this node has only spare seats. No table may be installed meanwhile.
+// Clear empties the files with the given function, and forgets all entities in memory. A later stream would otherwise take them for saved.
+// It does nothing, and returns false, unless this node has only spare replicas. No table may be installed meanwhile.
 func (ps *Partitions) Clear(files func() error) (isCleared bool, err error) {
 	t := ps.Table()
 	self := t.MemberOf(ps.opt.Self)
@@ -130,8 +131,8 @@ func (ps *Partitions) Clear(files func() error) (isCleared bool, err error) {
 	}
 
 	err = files()
-	for p := range ps.each {
-		p.dropMemory(true) // a batch that was on its way may still arrive, so the partition is erased after it
+	for p := range ps.allLocked {
+		p.dropAllRecords(true) // a batch that was on its way may still arrive, so the partition is erased after it
 	}
 	return err == nil, err
 }

@@ -28,11 +28,11 @@ type Policy struct {
 // Outbox holds back what an entity sends until every copy has the state behind it, and the store has every durable change in that state. It
 // belongs to one entity, and so to one goroutine. The zero value is ready.
 type Outbox struct {
-	at        *partition // nil until the entity has handled something
-	record    *Record    // nil: the entity has no state
-	batch     *batch     // of the message being handled; nil: it has sent nothing
-	poisons   []byte     // see poisonSection
-	isDurable bool       // the message being handled has changed something durable
+	partition      *partition    // nil until the entity has handled something
+	record         *Record       // nil: the entity has no state
+	batch          *messageBatch // of the message being handled; nil: it has sent nothing
+	poisonCommands []byte        // see poisonSection
+	isDurable      bool          // the message being handled has changed something durable
 }
 
 const (
@@ -46,55 +46,55 @@ const (
 	maxWhole = 16 * MaxState
 )
 
-type sending struct {
+type outgoingMessage struct {
 	env  envelope.Envelope
 	node envelope.NodeID // zero: by key
 }
 
-// batch has the messages that an entity sends while it handles one message. Its memory goes from one outbox to the next, so that an
-// entity at rest holds none.
-type batch struct{ list []sending }
+// messageBatch has the messages that an entity sends while it handles one message. Its memory goes from one outbox to the next, so that an
+// idle entity holds none.
+type messageBatch struct{ list []outgoingMessage }
 
-var batches = sync.Pool{New: func() any { return new(batch) }}
+var batches = sync.Pool{New: func() any { return new(messageBatch) }}
 
-// keptBatch is the longest batch whose memory is kept.
-const keptBatch = 256
+// maxPooledBatch is the longest batch whose memory is kept.
+const maxPooledBatch = 256
 
 // Route sends by key when the message is done.
-func (o *Outbox) Route(e *envelope.Envelope) { o.add(e, envelope.NodeID{}) }
+func (o *Outbox) Route(e *envelope.Envelope) { o.queueMessage(e, envelope.NodeID{}) }
 
 // ToNode sends to a node when the message is done.
-func (o *Outbox) ToNode(n envelope.NodeID, e *envelope.Envelope) { o.add(e, n) }
+func (o *Outbox) ToNode(n envelope.NodeID, e *envelope.Envelope) { o.queueMessage(e, n) }
 
-func (o *Outbox) add(e *envelope.Envelope, n envelope.NodeID) {
+func (o *Outbox) queueMessage(e *envelope.Envelope, node envelope.NodeID) {
 	if o.batch == nil {
-		o.batch = batches.Get().(*batch)
+		o.batch = batches.Get().(*messageBatch)
 	}
-	o.batch.list = append(o.batch.list, sending{env: *e, node: n})
+	o.batch.list = append(o.batch.list, outgoingMessage{env: *e, node: node})
 }
 
-// free gives the batch's memory to the next one.
-func (b *batch) free() {
+// returnToPool gives the batch's memory to the next one.
+func (b *messageBatch) returnToPool() {
 	if b == nil {
 		return
 	}
 	clear(b.list)
 	b.list = b.list[:0]
-	if cap(b.list) <= keptBatch {
+	if cap(b.list) <= maxPooledBatch {
 		batches.Put(b)
 	}
 }
 
-// Durable marks the change of the message being handled as durable. Nothing leaves the entity any more before the store has it.
-func (o *Outbox) Durable() { o.isDurable = true }
+// MarkDurable marks the change of the message being handled as durable. Nothing leaves the entity any more before the store has it.
+func (o *Outbox) MarkDurable() { o.isDurable = true }
 
-// Waits reports whether the entity's messages must not leave now: a copy lacks a change, the store lacks a durable one, or this node is no
-// longer the owner.
-func (o *Outbox) Waits() bool {
+// MustHold reports whether the entity's messages must not leave now: a copy lacks a change, the store lacks a durable one, or this node is
+// no longer the owner.
+func (o *Outbox) MustHold() bool {
 	if o.record == nil {
-		return o.at != nil && !o.at.isOwned.Load()
+		return o.partition != nil && !o.partition.isOwned.Load()
 	}
-	return o.record.waits.Load()
+	return o.record.mustHold.Load()
 }
 
 // Reasons for which an entity refuses calls.
@@ -105,16 +105,16 @@ var (
 
 // Refusal returns why the entity should refuse calls at once, because their answers would wait for too long. Usually it is nil.
 func (o *Outbox) Refusal() error {
-	if o.record == nil || !o.Waits() {
+	if o.record == nil || !o.MustHold() {
 		return nil
 	}
 
-	p := o.at
+	p := o.partition
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	switch {
-	case p.owner != nil && p.stored.Before(o.record.durable) && p.storable() != nil:
+	case p.owner != nil && p.stored.Before(o.record.durable) && p.checkStorable() != nil:
 		return ErrUnstored
 	case len(o.record.held) >= MaxHeld:
 		return ErrCopyBehind
@@ -122,11 +122,11 @@ func (o *Outbox) Refusal() error {
 	return nil
 }
 
-// attach connects the outbox of a new entity to its partition, and to the empty record that waits for it, if there is one.
-func (o *Outbox) attach(ps *Partitions, key string) {
-	p := ps.lock(shard.PartitionOf(key))
+// attachToPartition connects the outbox of a new entity to its partition, and to the empty record that waits for it, if there is one.
+func (o *Outbox) attachToPartition(ps *Partitions, key string) {
+	p := ps.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
-	o.at = p
+	o.partition = p
 	if r := p.records[key]; r != nil && r.phase == building && r.isEmpty() {
 		o.record = r
 		r.phase = running
@@ -135,105 +135,105 @@ func (o *Outbox) attach(ps *Partitions, key string) {
 
 // mayCommit reports whether the entity is the one that its owner runs under this key. The partition must be locked.
 func (o *Outbox) mayCommit(key string) bool {
-	p := o.at
+	p := o.partition
 	if o.record == nil { // with a store, every entity gets a record when it is loaded
-		return p.owner != nil && p.records[key] == nil && p.all.opt.Store == store.InMemory
+		return p.owner != nil && p.records[key] == nil && p.parent.opt.Store == store.InMemory
 	}
 	return p.owner != nil && o.record.phase == running
 }
 
 // Finish ends the handling of a message. The change goes to the copies and the store. The messages that the entity sent leave, or wait.
 func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
-	if o.at == nil {
-		o.attach(policy.Partitions, key)
+	if o.partition == nil {
+		o.attachToPartition(policy.Partitions, key)
 	}
 
-	p := o.at
+	p := o.partition
 	b := o.batch
 	isDurable := o.isDurable
 	o.batch = nil
 	o.isDurable = false
 
-	if change.Empty() && !isDurable && !o.Waits() { // the usual read
+	if change.Empty() && !isDurable && !o.MustHold() { // the usual read
 		for i := 0; b != nil && i < len(b.list); i++ {
-			p.all.opt.Leave(&b.list[i].env, b.list[i].node)
+			p.parent.opt.SendCommitted(&b.list[i].env, b.list[i].node)
 		}
-		b.free()
+		b.returnToPool()
 		return
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	defer b.free()
+	defer b.returnToPool()
 
 	if !o.mayCommit(key) { // the node was replaced as owner: nobody may hear of this change. The worker drops the entity next
-		o.disown(change, isDurable)
+		o.markUnreplicated(change, isDurable)
 		return
 	}
 
 	if !change.Empty() {
 		if o.record == nil {
-			o.record = p.add(key)
+			o.record = p.addRecord(key)
 			o.record.phase = running
 			o.record.base = nowhere
 		}
-		p.commit(o.record, change, edit, isDurable)
+		p.commitChange(o.record, change, edit, isDurable)
 	} else if isDurable && o.record != nil && o.record.base == shared {
-		p.makeDurable(o.record)
-		p.awaitIfNeeded(o.record)
-		if p.all.opt.Store == store.InFiles && p.stored.Before(o.record.durable) {
-			p.spread(&update{action: mark, isDurable: true})
+		p.markDurable(o.record)
+		p.holdMessagesIfUncommitted(o.record)
+		if p.parent.opt.Store == store.InFiles && p.stored.Before(o.record.durable) {
+			p.sendToFollowers(&update{action: progressOnly, isDurable: true})
 		}
 	}
 
 	for i := 0; b != nil && i < len(b.list); i++ {
-		p.let(o.record, &b.list[i])
+		p.sendOrHoldMessage(o.record, &b.list[i])
 	}
 }
 
-// disown notes a change that no other node will learn of.
-func (o *Outbox) disown(change *state.Change, isDurable bool) {
+// markUnreplicated records a change that no other node will learn of.
+func (o *Outbox) markUnreplicated(change *state.Change, isDurable bool) {
 	switch r := o.record; {
 	case r == nil:
-		o.record = &Record{phase: forgotten}
-		o.record.waits.Store(true)
+		o.record = &Record{phase: removed}
+		o.record.mustHold.Store(true)
 	case r.phase == running && !change.Empty():
 		r.version = (store.Version{})
 		r.base = shared
 		if isDurable {
-			o.at.makeDurable(r)
+			o.partition.markDurable(r)
 		}
 	}
 }
 
-// Last sends to a node after everything else that the message sent. Call it after Finish. It copies e only if e has to wait.
-func (o *Outbox) Last(policy *Policy, n envelope.NodeID, e *envelope.Envelope) {
-	if !o.Waits() {
-		policy.Partitions.opt.Leave(e, n)
+// SendAfterCommit sends to a node after everything else that the message sent. Call it after Finish. It copies e only if e has to wait.
+func (o *Outbox) SendAfterCommit(policy *Policy, n envelope.NodeID, e *envelope.Envelope) {
+	if !o.MustHold() {
+		policy.Partitions.opt.SendCommitted(e, n)
 		return
 	}
-	p := o.at
+	p := o.partition
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if o.record != nil && o.mayCommit(o.record.key) {
-		p.let(o.record, &sending{*e, n})
+		p.sendOrHoldMessage(o.record, &outgoingMessage{*e, n})
 	}
 }
 
 // Restored is called when an entity has been built from the state s, before it changes anything. whole writes its whole state.
 func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole func(*state.Change)) {
-	p := policy.Partitions.lock(shard.PartitionOf(key))
+	p := policy.Partitions.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
 
-	o.at = p
-	o.poisons = s[poisonSection]
+	o.partition = p
+	o.poisonCommands = s[poisonSection]
 	r := p.records[key]
 	if r == nil && o.mayCommit(key) {
-		r = p.add(key)
+		r = p.addRecord(key)
 		r.phase = running
 	}
-	if r == nil || r.phase == resting {
-		o.disown(nil, false)
+	if r == nil || r.phase == inactive {
+		o.markUnreplicated(nil, false)
 		return
 	}
 
@@ -241,7 +241,7 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 	o.record = r
 	r.phase = running
 	r.sections = state.Packed{}
-	r.poisons = o.poisons
+	r.poisonCommands = o.poisonCommands
 
 	if isOwnState && (r.base == shared || p.owner == nil) {
 		return
@@ -251,32 +251,32 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 	whole(&all)
 	switch {
 	case isOwnState:
-		p.share(r, &all)
+		p.sendLoadedStateToFollowers(r, &all)
 	case p.owner != nil:
 		r.base = nowhere
-		p.commit(r, &all, edit, false)
+		p.commitChange(r, &all, edit, false)
 	default:
-		o.disown(&all, false)
+		o.markUnreplicated(&all, false)
 	}
 }
 
-// Stored reports whether the store has the whole state and can return it. Then the entity may leave memory with its state.
-func (o *Outbox) Stored() bool {
+// IsStored reports whether the store has the whole state and can return it. Then the entity may leave memory with its state.
+func (o *Outbox) IsStored() bool {
 	if o.record == nil {
 		return false
 	}
-	o.at.mu.Lock()
-	defer o.at.mu.Unlock()
-	return o.mayCommit(o.record.key) && !o.at.owner.isCutOff && o.at.isStored(o.record)
+	o.partition.mu.Lock()
+	defer o.partition.mu.Unlock()
+	return o.mayCommit(o.record.key) && !o.partition.owner.isCutOff && o.partition.isRecordStored(o.record)
 }
 
 // Drop tells the copies that the entity has left memory. If hasState is false, the store forgets it too.
 func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
-	if o.at == nil {
-		o.attach(policy.Partitions, key)
+	if o.partition == nil {
+		o.attachToPartition(policy.Partitions, key)
 	}
 
-	p := o.at
+	p := o.partition
 	r := o.record
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -284,60 +284,60 @@ func (o *Outbox) Drop(policy *Policy, key string, hasState bool) {
 	switch {
 	case r == nil || !o.mayCommit(key):
 	case r.base == nowhere:
-		p.forget(r)
-	case hasState || p.all.opt.Store == store.InMemory:
-		p.evict(r)
+		p.removeRecord(r)
+	case hasState || p.parent.opt.Store == store.InMemory:
+		p.evictRecord(r)
 	default:
-		p.end(r, false)
+		p.deleteEntityState(r, false)
 	}
 	o.record = nil
 }
 
-// Errors of Storable.
+// Errors of CheckStorable.
 var (
-	errCutOff    = errors.New("this node is cut off from the majority")
-	errFenced    = errors.New("the database knows a newer owner")
-	errLocked    = errors.New("another transaction has locked a row in the database")
-	errCopysDisk = errors.New("the disk of a copy does not work")
+	errCutOff          = errors.New("this node is cut off from the majority")
+	errFenced          = errors.New("the database knows a newer owner")
+	errLocked          = errors.New("another transaction has locked a row in the database")
+	errCopyDiskFailing = errors.New("the disk of a copy does not work")
 )
 
-// Storable returns nil when durable changes of an entity are possible now. Otherwise a durable change must not be started, because it could
-// not be acknowledged.
-func (policy *Policy) Storable(key string) error {
-	p := policy.Partitions.lock(shard.PartitionOf(key))
+// CheckStorable returns nil when durable changes of an entity are possible now. Otherwise a durable change must not be started, because it
+// could not be acknowledged.
+func (policy *Policy) CheckStorable(key string) error {
+	p := policy.Partitions.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
-	return p.storable()
+	return p.checkStorable()
 }
 
-func (p *partition) storable() error {
+func (p *partition) checkStorable() error {
 	switch o := p.owner; {
 	case o == nil: // the answer does not leave anyway
 	case o.isCutOff:
 		return errCutOff
-	case p.saving.isFenced:
+	case p.writes.isFenced:
 		return errFenced
-	case p.saving.isLocked:
+	case p.writes.isLocked:
 		return errLocked
-	case slices.ContainsFunc(o.followers, func(f *follower) bool { return f.standing != filling && f.has.isDiskFailing }):
-		return errCopysDisk
+	case slices.ContainsFunc(o.followers, func(f *follower) bool { return f.status != filling && f.confirmed.isDiskFailing }):
+		return errCopyDiskFailing
 	}
-	return p.all.StoreFailure()
+	return p.parent.StoreFailure()
 }
 
-// Place is the partition of a key together with its owner's term at the time when a call was sent. See Elsewhere.
-type Place struct {
-	term uint64 // 0: not recorded
-	part uint16
+// OwnerTerm is the partition of a key together with its owner's term at the time when a call was sent. See HasOwnerChanged.
+type OwnerTerm struct {
+	term        uint64 // 0: not recorded
+	partitionID uint16
 }
 
-// PlaceOf returns the current place of a key.
-func (policy *Policy) PlaceOf(key string) Place {
-	part := shard.PartitionOf(key)
-	return Place{policy.Router.Table().PartitionTerm[part], part}
+// OwnerTermOf returns the partition of a key, and its owner's current term.
+func (policy *Policy) OwnerTermOf(key string) OwnerTerm {
+	partitionID := shard.PartitionOf(key)
+	return OwnerTerm{policy.Router.Table().PartitionTerm[partitionID], partitionID}
 }
 
-// Elsewhere reports whether the partition was taken over since at was recorded. A call that was sent before may then be lost, or its
+// HasOwnerChanged reports whether the partition was taken over since at was recorded. A call that was sent before may then be lost, or its
 // answer.
-func (policy *Policy) Elsewhere(at Place) bool {
-	return at.term != 0 && policy.Router.Table().PartitionTerm[at.part] != at.term
+func (policy *Policy) HasOwnerChanged(since OwnerTerm) bool {
+	return since.term != 0 && policy.Router.Table().PartitionTerm[since.partitionID] != since.term
 }

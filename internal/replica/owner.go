@@ -13,65 +13,65 @@ import (
 
 // ownerState is what the owner of a partition knows, in addition to the records.
 type ownerState struct {
-	term      uint64 // the table that named this owner
-	first     uint64 // the position that stands for everything that it has inherited
-	isCutOff  bool
-	confirmed store.Version // all copies have every change up to this one
-	durable   store.Version // the last durable change
-	leaving   store.Version // the last change of an entity that waits for the store before it leaves memory
-	followers []*follower
+	term             uint64 // the table that named this owner
+	firstPosition    uint64 // the position that stands for everything that it has inherited
+	isCutOff         bool
+	confirmed        store.Version // all copies have every change up to this one
+	durable          store.Version // the last durable change
+	evictionWaitsFor store.Version // the last change of an entity that waits for the store before it leaves memory
+	followers        []*follower
 
-	waiting []*Record // whose messages wait for the copies or the store
-	ended   []*Record // without state; they stay until the store has deleted them too
-	watch   stopwatch
+	waiting     []*Record // whose messages wait for the copies or the store
+	deleted     []*Record // without state; they stay until the store has deleted them too
+	commitTimer stopwatch
 }
 
-// progress says how far a follower has come in its round. The values are in the order in which it passes through them.
-type progress uint8
+// streamPhase says how far a follower has come in its stream. The values are in the order in which it passes through them.
+type streamPhase uint8
 
 const (
-	lost      progress = iota // the owner must start another round
-	asked                     // a check was sent
-	catching                  // it needs whole states
-	following                 // it gets every change
+	streamBroken     streamPhase = iota // the owner must start another stream
+	streamChecking                      // a check was sent
+	streamCatchingUp                    // it needs whole states
+	streamLive                          // it gets every change
 )
 
-// standing says how much a follower counts. A filling node passes through the values in order (rule 4).
-type standing uint8
+// followerStatus says how much a follower counts. A filling node passes through the values in order (rule 4).
+type followerStatus uint8
 
 const (
-	filling  standing = iota // the owner does not wait for it
-	awaited                  // the owner waits for it too, and reports it when it has confirmed follower.upTo
-	reported                 // the next table may name it as a copy
-	aCopy
+	filling  followerStatus = iota // the owner does not wait for it
+	awaited                        // the owner waits for it too, and reports it when it has confirmed follower.promoteAt
+	reported                       // the next table may name it as a copy
+	fullCopy
 )
 
 // follower is a copy or the filling node, as the owner sees it.
 type follower struct {
-	node     envelope.NodeID
-	standing standing
-	upTo     uint64
-	retries  uint8        // rounds that ended by timeout since it last had everything
-	has      confirmation // the highest values that it has confirmed, in any round
+	node      envelope.NodeID
+	status    followerStatus
+	promoteAt uint64
+	retries   uint8        // streams that ended by timeout since it last had everything
+	confirmed confirmation // the highest values that it has confirmed, in any stream
 
-	round
+	stream
 }
 
-// round is the state of the present round with a follower.
-type round struct {
-	id       roundID
-	progress progress
-	at       time.Time // since when an answer is owed, or when the last one came
-	sent     uint64    // the number of the last update
-	acked    uint64
-	told     update // the last update that had a position; only its news about the partition are set
+// stream is the state of the current stream with a follower.
+type stream struct {
+	id           streamID
+	phase        streamPhase
+	waitingSince time.Time // since when an answer is owed, or when the last one came
+	sent         uint64    // the number of the last update
+	acked        uint64
+	lastProgress update // the last update that had a position; only its position, stored and isRestored are set
 
-	missing  map[string]struct{} // entities whose whole state the follower needs
-	todo     []string            // those of missing that have not been requested yet
-	wanted   int                 // how many states were requested from workers or the store, and have not come yet
-	transfer *transfer
-	listed   string // the follower has compared its files up to this key; lastKey: nothing is left to compare
-	page     pageState
+	missing     map[string]struct{} // entities whose whole state the follower needs
+	unrequested []string            // those of missing that have not been requested yet
+	requested   int                 // how many states were requested from workers or the store, and have not come yet
+	transfer    *transfer
+	listedUntil string // the follower has compared its files up to this key; lastKey: nothing is left to compare
+	page        pageState
 }
 
 // pageState says where the next listing is.
@@ -79,56 +79,56 @@ type pageState uint8
 
 const (
 	noPage pageState = iota
-	pageRead
+	pageReading
 	pageSent
 )
 
 const (
-	answerIn   = time.Second // a follower that is silent for so long gets a new round
-	maxRetries = 3           // how often that time doubles. Otherwise every answer of an overloaded node would come too late for its round
+	answerTimeout = time.Second // a follower that is silent for so long gets a new stream
+	maxRetries    = 3           // how often that time doubles. Otherwise every answer of an overloaded node would come too late for its stream
 )
 
-// lead follows a table that names this node as the owner. old is the partition's line in the table before.
+// applyTableAsOwner applies a table that names this node as the owner. old is the partition's assignment in the table before.
 //
-// A new term with the same owner is no take-over: the copies that stay go on in their rounds. A filling node starts again, because a
+// A new term with the same owner is no failover: the copies that stay go on in their streams. A filling node starts again, because a
 // report counts only in its term.
-func (p *partition) lead(t *shard.Table, old *shard.Assignment) {
-	if p.owner == nil || p.owner.term != p.line.OwnerTerm || p.owner.isCutOff != t.IsCutOff {
-		p.takeOver(t.IsCutOff)
-	} else if p.line.Term == old.Term {
+func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
+	if p.owner == nil || p.owner.term != p.assignment.OwnerTerm || p.owner.isCutOff != t.IsCutOff {
+		p.becomeOwner(t.IsCutOff)
+	} else if p.assignment.Term == old.Term {
 		return
 	}
 
 	o := p.owner
 	before := o.followers
 	o.followers = nil
-	p.saving.isFenced = false
+	p.writes.isFenced = false
 	p.setFilled(false)
 
 	for _, node := range t.CopiesOf(p.number) {
-		if i := slices.IndexFunc(before, func(f *follower) bool { return f.node == node && f.standing >= reported }); i >= 0 {
-			before[i].standing = aCopy
+		if i := slices.IndexFunc(before, func(f *follower) bool { return f.node == node && f.status >= reported }); i >= 0 {
+			before[i].status = fullCopy
 			o.followers = append(o.followers, before[i])
 		} else {
-			p.addFollower(node, aCopy)
+			p.addFollower(node, fullCopy)
 		}
 	}
 
-	for _, node := range t.With(shard.Filling, p.number) {
+	for _, node := range t.NodesWithRole(shard.Filling, p.number) {
 		p.addFollower(node, filling)
 	}
-	p.release()
+	p.releaseCommittedMessages()
 }
 
-func (p *partition) addFollower(node envelope.NodeID, s standing) {
-	f := &follower{node: node, standing: s}
+func (p *partition) addFollower(node envelope.NodeID, s followerStatus) {
+	f := &follower{node: node, status: s}
 	p.owner.followers = append(p.owner.followers, f)
-	p.startRound(f)
+	p.restartStream(f)
 }
 
-// takeOver makes this node the owner, or lets it go on in another term or after it was cut off. It has all acknowledged state, but counts
-// nothing as confirmed, and as stored only what it knows to be (rule 1).
-func (p *partition) takeOver(isCutOff bool) {
+// becomeOwner makes this node the owner, or lets it go on in another term or after it was cut off. It has all acknowledged state, but
+// counts nothing as confirmed, and as stored only what it knows to be (rule 1).
+func (p *partition) becomeOwner(isCutOff bool) {
 	if p.owner == nil {
 		p.owner = &ownerState{}
 		p.copy = copyState{}
@@ -136,138 +136,138 @@ func (p *partition) takeOver(isCutOff bool) {
 	}
 
 	o := p.owner
-	p.last++
-	*o = ownerState{term: p.line.OwnerTerm, first: p.last, isCutOff: isCutOff, waiting: o.waiting}
-	p.restartSaving()
+	p.lastPosition++
+	*o = ownerState{term: p.assignment.OwnerTerm, firstPosition: p.lastPosition, isCutOff: isCutOff, waiting: o.waiting}
+	p.resetWriteProgress()
 
 	for _, r := range p.records {
 		isNew := r.version.IsZero() && !isCutOff
 		if isNew {
-			r.version = p.presentVersion()
-			p.renumber(r)
+			r.version = p.currentVersion()
+			p.moveWaitersToNewVersion(r)
 		}
-		if isNew || p.all.opt.Store == store.InDatabase && p.stored.Before(r.version) {
-			p.saveWhole(r)
+		if isNew || p.parent.opt.Store == store.InDatabase && p.stored.Before(r.version) {
+			p.queueWholeStateForWrite(r)
 		}
 
 		r.isEvicted = false
 		if r.isEmpty() {
-			o.ended = append(o.ended, r)
+			o.deleted = append(o.deleted, r)
 		}
 		if o.durable.Before(r.durable) {
 			o.durable = r.durable
 		}
-		p.await(r)
+		p.holdMessages(r)
 	}
 }
 
-// renumber lets everything wait for a record's new version that has waited for a change without one.
-func (p *partition) renumber(r *Record) {
-	if r.durable == endless {
+// moveWaitersToNewVersion lets everything wait for a record's new version that has waited for a change without one.
+func (p *partition) moveWaitersToNewVersion(r *Record) {
+	if r.durable == maxVersion {
 		r.durable = r.version
 	}
 	for i := range r.held {
-		if h := &r.held[i]; h.version.IsZero() || h.durable == endless {
+		if h := &r.held[i]; h.version.IsZero() || h.durable == maxVersion {
 			h.version = r.version
 			h.durable = r.durable
 		}
 	}
 }
 
-// presentVersion returns the version of a state that an entity has at the last position.
+// currentVersion returns the version of a state that an entity has at the last position.
 // A node that is cut off has no term of its own, so its versions are zero.
-func (p *partition) presentVersion() store.Version {
+func (p *partition) currentVersion() store.Version {
 	if p.owner.isCutOff {
 		return store.Version{}
 	}
-	return store.Version{Term: p.owner.term, Count: p.last}
+	return store.Version{Term: p.owner.term, Count: p.lastPosition}
 }
 
-// resign ends the ownership. Messages that wait are dropped: their callers ask the next owner.
-func (p *partition) resign() {
+// giveUpOwnership ends the ownership. Messages that wait are dropped: their callers ask the next owner.
+func (p *partition) giveUpOwnership() {
 	for _, r := range p.owner.waiting {
 		r.held = nil
-		r.isAwaited = false
+		r.isWaiting = false
 	}
 	for _, r := range p.records {
-		r.waits.Store(true)
+		r.mustHold.Store(true)
 	}
 
 	p.owner = nil
 	p.isOwned.Store(false)
-	p.copy = copyState{releasing: p.all.opt.Now()}
+	p.copy = copyState{releasingSince: p.parent.opt.Now()}
 	p.setFilled(false)
-	p.restartSaving()
+	p.resetWriteProgress()
 }
 
-// startRound asks a follower to compare its entities with the owner's.
-func (p *partition) startRound(f *follower) {
-	p.rounds++
-	f.round = round{id: roundID{p.owner.term, p.rounds}, progress: asked, at: p.all.opt.Now(), listed: lastKey}
-	if p.all.opt.Store == store.InFiles && f.standing < reported {
-		f.standing = filling
-		f.listed = ""
-		f.has = confirmation{}
+// restartStream asks a follower to compare its entities with the owner's.
+func (p *partition) restartStream(f *follower) {
+	p.streamCount++
+	f.stream = stream{id: streamID{p.owner.term, p.streamCount}, phase: streamChecking, waitingSince: p.parent.opt.Now(), listedUntil: lastKey}
+	if p.parent.opt.Store == store.InFiles && f.status < reported {
+		f.status = filling
+		f.listedUntil = ""
+		f.confirmed = confirmation{}
 	}
 
 	entries := make([]byte, 0, 32*len(p.records))
 	for _, key := range slices.Sorted(maps.Keys(p.records)) { // sorted, so that a simulation can be repeated
 		entries = appendEntry(entries, key, p.records[key].version)
 	}
-	if p.sendSync(f.node, &syncMessage{Round: f.id, Check: &check{Term: p.line.Term, Entries: entries}}) != nil {
-		f.progress = lost
+	if p.sendSyncMessage(f.node, &syncMessage{Round: f.id, Check: &versionCheck{Term: p.assignment.Term, Entries: entries}}) != nil {
+		f.phase = streamBroken
 	}
 }
 
 func (f *follower) owesAnswer() bool {
-	return f.progress == asked || f.acked < f.sent || f.page == pageSent
+	return f.phase == streamChecking || f.acked < f.sent || f.page == pageSent
 }
 
-// lookAtFollowers starts a new round with the followers that have not answered in time, and tells the others what is new.
-func (p *partition) lookAtFollowers(now time.Time) {
+// tickFollowers starts a new stream with the followers that have not answered in time, and tells the others what is new.
+func (p *partition) tickFollowers(now time.Time) {
 	for _, f := range p.owner.followers {
-		silent := now.Sub(f.at)
+		silent := now.Sub(f.waitingSince)
 		switch {
-		case f.progress == lost:
-			p.startRound(f)
+		case f.phase == streamBroken:
+			p.restartStream(f)
 		case f.owesAnswer():
-			if silent >= answerIn<<f.retries {
+			if silent >= answerTimeout<<f.retries {
 				f.retries = min(f.retries+1, maxRetries)
-				p.startRound(f)
+				p.restartStream(f)
 			}
-		case f.progress == following && p.needsMark(f, silent):
-			p.send(f, &update{action: mark})
+		case f.phase == streamLive && p.needsProgressUpdate(f, silent):
+			p.sendUpdate(f, &update{action: progressOnly})
 		}
 	}
 }
 
-// needsMark reports whether a follower should get an update although nothing has changed.
-func (p *partition) needsMark(f *follower, silent time.Duration) bool {
-	hasNews := f.told.stored != p.stored || f.told.isRestored != p.isRestored
-	if hasNews && f.told.stored.Before(p.owner.durable) { // as the next owner, it would hold that entity back while the store is down
+// needsProgressUpdate reports whether a follower should get an update although nothing has changed.
+func (p *partition) needsProgressUpdate(f *follower, silence time.Duration) bool {
+	hasNews := f.lastProgress.stored != p.stored || f.lastProgress.isRestored != p.isRestored
+	if hasNews && f.lastProgress.stored.Before(p.owner.durable) { // as the next owner, it would hold that entity back while the store is down
 		return true
 	}
 
 	switch {
-	case p.all.opt.Store == store.InMemory || silent < answerIn:
+	case p.parent.opt.Store == store.InMemory || silence < answerTimeout:
 		return false
-	case f.has.term < p.line.Term || f.told.isRestored != p.isRestored:
+	case f.confirmed.term < p.assignment.Term || f.lastProgress.isRestored != p.isRestored:
 		return true
-	case p.all.opt.Store == store.InDatabase:
+	case p.parent.opt.Store == store.InDatabase:
 		return hasNews
 	}
-	return f.has.disk < f.told.position && p.awaitsDisk(f)
+	return f.confirmed.disk < f.lastProgress.position && p.isWaitingForDiskOf(f)
 }
 
-// awaitsDisk reports whether it matters how far a follower's disk is. Otherwise the owner learns that with the next change. In a show,
-// asking would take a third more messages.
-func (p *partition) awaitsDisk(f *follower) bool {
-	holdsBack := p.stored.Before(p.owner.durable) || p.stored.Before(p.owner.leaving)
-	return holdsBack || f.standing == awaited || f.has.isDiskFailing
+// isWaitingForDiskOf reports whether it matters how far a follower's disk is. Otherwise the owner learns that with the next change. In a
+// show, asking would take a third more messages.
+func (p *partition) isWaitingForDiskOf(f *follower) bool {
+	holdsBack := p.stored.Before(p.owner.durable) || p.stored.Before(p.owner.evictionWaitsFor)
+	return holdsBack || f.status == awaited || f.confirmed.isDiskFailing
 }
 
-// follower returns the follower that a message of the present round came from, or nil.
-func (p *partition) follower(from envelope.NodeID, id roundID) *follower {
+// findFollower returns the follower that a message of the current stream came from, or nil.
+func (p *partition) findFollower(from envelope.NodeID, id streamID) *follower {
 	for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {
 		if f := p.owner.followers[i]; f.node == from && f.id == id {
 			return f
@@ -276,113 +276,118 @@ func (p *partition) follower(from envelope.NodeID, id roundID) *follower {
 	return nil
 }
 
-// wants handles the answer to a check or a listing.
-func (p *partition) wants(f *follower, w *wants) {
+// handleSnapshotRequest handles the answer to a check or a listing.
+func (p *partition) handleSnapshotRequest(f *follower, w *snapshotRequest) {
 	switch {
-	case f.progress == asked && w.Until == "":
-		f.progress = catching
-	case f.page == pageSent && w.Until > f.listed:
+	case f.phase == streamChecking && w.Until == "":
+		f.phase = streamCatchingUp
+	case f.page == pageSent && w.Until > f.listedUntil:
 		f.page = noPage
-		f.listed = min(w.Until, lastKey)
+		f.listedUntil = min(w.Until, lastKey)
 	default:
 		return
 	}
 
-	f.at = p.all.opt.Now()
+	f.waitingSince = p.parent.opt.Now()
 	for c := protocol.NewCursor(w.Keys); len(c.Rest()) > 0; {
 		key, ok := c.Text()
 		if !ok {
 			break
 		}
 		if shard.PartitionOf(string(key)) == p.number && store.ValidKey(string(key)) {
-			p.sendLater(f, string(key))
+			p.queueSnapshot(f, string(key))
 		}
 	}
 
-	if !p.caughtUp(f) {
-		p.needsFood()
+	if !p.finishCatchUpIfDone(f) {
+		p.scheduleSnapshots()
 	}
 }
 
-// caughtUp checks whether everything that a follower needs has been sent. If so, it tells the follower its position and returns true.
-func (p *partition) caughtUp(f *follower) bool {
-	lacksStates := len(f.missing) > 0 || f.transfer != nil || f.listed != lastKey
-	if f.progress != catching || lacksStates {
+// finishCatchUpIfDone checks whether everything that a follower needs has been sent. If so, it tells the follower its position and returns
+// true.
+func (p *partition) finishCatchUpIfDone(f *follower) bool {
+	lacksStates := len(f.missing) > 0 || f.transfer != nil || f.listedUntil != lastKey
+	if f.phase != streamCatchingUp || lacksStates {
 		return false
 	}
-	f.progress = following
-	p.send(f, &update{action: mark, isDurable: true})
+	f.phase = streamLive
+	p.sendUpdate(f, &update{action: progressOnly, isDurable: true})
 	return true
 }
 
-// confirm handles a follower's confirmation.
-func (p *partition) confirm(f *follower, c *confirmation) {
-	// If the answer to the check was lost, confirmations must not keep the round alive. A busy partition would never answer again.
-	if f.progress == asked || c.number > f.sent || c.memory > f.told.position {
+// handleConfirmation handles a follower's confirmation.
+func (p *partition) handleConfirmation(f *follower, c *confirmation) {
+	// If the answer to the check was lost, confirmations must not keep the stream alive. A busy partition would never answer again.
+	if f.phase == streamChecking || c.number > f.sent || c.memory > f.lastProgress.position {
 		return
 	}
 	if c.number > f.acked {
-		f.acked, f.at = c.number, p.all.opt.Now()
+		f.acked, f.waitingSince = c.number, p.parent.opt.Now()
 	}
 
-	f.has = confirmation{memory: max(f.has.memory, c.memory), disk: max(f.has.disk, c.disk), term: max(f.has.term, c.term),
-		isDiskFailing: c.isDiskFailing}
-	if c.memory > 0 && f.progress == following {
-		f.retries = 0
-		p.promote(f)
+	f.confirmed = confirmation{
+		memory:        max(f.confirmed.memory, c.memory),
+		disk:          max(f.confirmed.disk, c.disk),
+		term:          max(f.confirmed.term, c.term),
+		isDiskFailing: c.isDiskFailing,
 	}
-	p.release()
+	if c.memory > 0 && f.phase == streamLive {
+		f.retries = 0
+		p.promoteFillingFollower(f)
+	}
+	p.releaseCommittedMessages()
 }
 
-// promote moves a filling node on, which has just confirmed that it gets every change.
-func (p *partition) promote(f *follower) {
-	if f.standing == filling {
-		f.standing = awaited
-		f.upTo = f.told.position
+// promoteFillingFollower moves a filling node on, which has just confirmed that it gets every change.
+func (p *partition) promoteFillingFollower(f *follower) {
+	if f.status == filling {
+		f.status = awaited
+		f.promoteAt = f.lastProgress.position
 	}
-	isOnDisk := p.all.opt.Store != store.InFiles || f.has.disk >= f.upTo
-	if f.standing == awaited && f.has.memory >= f.upTo && isOnDisk {
-		f.standing = reported
+	isOnDisk := p.parent.opt.Store != store.InFiles || f.confirmed.disk >= f.promoteAt
+	if f.status == awaited && f.confirmed.memory >= f.promoteAt && isOnDisk {
+		f.status = reported
 		p.setFilled(true)
 	}
 }
 
-// send sends the next update of a round.
-func (p *partition) send(f *follower, u *update) {
-	if f.progress == lost {
+// sendUpdate sends the next update of a stream.
+func (p *partition) sendUpdate(f *follower, u *update) {
+	if f.phase == streamBroken {
 		return
 	}
 	if !f.owesAnswer() {
-		f.at = p.all.opt.Now() // the time to answer starts now
+		f.waitingSince = p.parent.opt.Now() // the time to answer starts now
 	}
 
 	f.sent++
-	u.round = f.id
+	u.stream = f.id
 	u.number = f.sent
 	u.position = 0
 
-	if f.progress == following {
-		u.position = p.last
+	if f.phase == streamLive {
+		u.position = p.lastPosition
 		u.stored = p.stored
 		u.isRestored = p.isRestored
-		f.told.position = u.position
-		f.told.stored = u.stored
-		f.told.isRestored = u.isRestored
+		f.lastProgress.position = u.position
+		f.lastProgress.stored = u.stored
+		f.lastProgress.isRestored = u.isRestored
 	}
 
-	e := outgoing.Get().(*envelope.Envelope)
+	e := envelopePool.Get().(*envelope.Envelope)
 	e.Kind = envelope.Replicate
 	e.Key = u.key
-	e.Payload = u.append(e.Payload)
+	e.Payload = u.appendEncoded(e.Payload)
 
-	if p.sendOutgoing(f.node, e) != nil {
-		f.progress = lost
+	if p.sendPooledEnvelope(f.node, e) != nil {
+		f.phase = streamBroken
 	}
 }
 
 // setFilled records whether the partition's filling node has everything.
 func (p *partition) setFilled(isFilled bool) {
-	ps := p.all
+	ps := p.parent
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if !isFilled {
@@ -394,10 +399,10 @@ func (p *partition) setFilled(isFilled bool) {
 	ps.opt.Wake()
 }
 
-func (ps *Partitions) setFilledBy(table uint64) {
+func (ps *Partitions) setFilledTable(table uint64) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.filledBy = table
+	ps.filledTable = table
 	ps.isReported = false
 	if table != 0 && ps.opt.Wake != nil {
 		ps.opt.Wake()

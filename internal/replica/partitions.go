@@ -14,49 +14,49 @@ import (
 	"gamed/internal/store"
 )
 
-// Partitions keeps the committed state of every partition that this node has a seat for.
+// Partitions keeps the committed state of every partition that this node has a replica of.
 //
-// Every partition has its own lock. Workers, the readers of mesh links, the feeder and the Keeper hold it for microseconds. Nothing that is
-// called under it may wait. Methods may be called from any goroutine.
+// Every partition has its own lock. Workers, the readers of mesh links, the sender of snapshots and the store writer hold it for
+// microseconds. Nothing that is called under it may wait. Methods may be called from any goroutine.
 type Partitions struct {
-	opt   PartitionsOptions
-	table atomic.Pointer[shard.Table]
-	parts [shard.Partitions]partition
+	opt        PartitionsOptions
+	table      atomic.Pointer[shard.Table]
+	partitions [shard.Partitions]partition
 
 	epoch time.Time
 	now   atomic.Int64 // nanoseconds from epoch to the last Tick: cheaper than the clock, and exact enough for idle times
 
-	budget   int       // bytes that Feed may still send to filling nodes
-	refilled time.Time // when the budget was last renewed
+	snapshotBudget  int       // bytes that SendSnapshots may still send to filling nodes
+	budgetRenewedAt time.Time // when the budget was last renewed
 
-	storing storing
+	storeQueues storeQueues
 
-	mu         sync.Mutex         // guards what follows; locked after a partition's lock, never before it
-	hungry     shard.PartitionSet // partitions with followers that need whole states
-	filled     shard.PartitionSet // partitions whose filling node has everything
-	filledBy   uint64             // the table for which filled is true; 0: one is being installed
-	isReported bool               // opt.Filled knows both
+	mu            sync.Mutex         // guards what follows; locked after a partition's lock, never before it
+	needSnapshots shard.PartitionSet // partitions with followers that need whole states
+	filled        shard.PartitionSet // partitions whose filling node has everything
+	filledTable   uint64             // the table for which filled is true; 0: one is being installed
+	isReported    bool               // opt.Filled knows both
 }
 
 // PartitionsOptions configures Partitions. The functions must not block. They must not call back into Partitions unless their comment says
 // so.
 type PartitionsOptions struct {
 	Self  envelope.NodeID
-	Store store.Kind // a store needs a Keeper
+	Store store.Kind // a store needs a StoreWriter
 	// Send queues a copy of e for another node, in order. An error means that e was not sent.
 	Send func(to envelope.NodeID, e *envelope.Envelope) error
-	// Leave sends a message whose state is safe. It goes to node, or to the entity of its key if node is zero.
-	Leave func(e *envelope.Envelope, node envelope.NodeID)
-	// Whole calls f on the worker of an entity, with the entity's whole state, or with nil if it is not in memory. f calls back into
+	// SendCommitted sends a message whose state is safe. It goes to node, or to the entity of its key if node is zero.
+	SendCommitted func(e *envelope.Envelope, node envelope.NodeID)
+	// ReadWholeState calls f on the worker of an entity, with the entity's whole state, or with nil if it is not in memory. f calls back into
 	// Partitions.
-	Whole func(key string, f func(whole *state.Change))
-	// Room reports whether a node's queue has room for states that no player waits for.
-	Room func(to envelope.NodeID) bool
+	ReadWholeState func(key string, f func(whole *state.Change))
+	// HasSendCapacity reports whether a node's queue has room for states that no player waits for.
+	HasSendCapacity func(to envelope.NodeID) bool
 	// IsBusy reports whether filling nodes have to wait for more urgent work. It may be nil.
 	IsBusy func() bool
 	// Committed gets the time until all copies had a change, for a sample of the changes. It may be nil.
 	Committed func(seconds float64)
-	// Wake asks for a call of Feed.
+	// Wake asks for a call of SendSnapshots.
 	Wake func()
 	// Now returns the time; nil: time.Now.
 	Now func() time.Time
@@ -66,28 +66,28 @@ type PartitionsOptions struct {
 
 // partition is what this node has of one partition.
 type partition struct {
-	all     *Partitions
+	parent  *Partitions
 	number  uint16
 	isOwned atomic.Bool // owner is set
 
-	mu      sync.Mutex // guards what follows
-	role    shard.Role
-	line    shard.Assignment
-	leader  envelope.NodeID // the owner by this node's table; zero: there is none
-	records map[string]*Record
-	stored  store.Version // the store has every change up to this one, as far as this node knows
+	mu         sync.Mutex // guards what follows
+	role       shard.Role
+	assignment shard.Assignment
+	ownerNode  envelope.NodeID // the owner by this node's table; zero: there is none
+	records    map[string]*Record
+	stored     store.Version // the store has every change up to this one, as far as this node knows
 
 	// isRestored says that all entities with unfinished work are in memory. After a start from the store the owner has to look for them.
 	isRestored bool
 
-	last   uint64 // the position of the last change that this node has made as an owner; it never falls
-	rounds uint64 // how many rounds this node has started
+	lastPosition uint64 // the position of the last change that this node has made as an owner; it never falls
+	streamCount  uint64 // how many streams this node has started
 
-	owner   *ownerState // nil: this node is not the owner
-	copy    copyState
-	early   *earlyCheck
-	saving  saving
-	reading reading
+	owner      *ownerState // nil: this node is not the owner
+	copy       copyState
+	earlyCheck *pendingCheck
+	writes     writeState
+	reads      readState
 }
 
 // NewPartitions returns the partitions of a node that has no state in memory yet.
@@ -97,26 +97,26 @@ func NewPartitions(opt PartitionsOptions) *Partitions {
 	}
 
 	ps := &Partitions{opt: opt, epoch: opt.Now()}
-	ps.storing.wake, ps.storing.reads = make(chan struct{}, 1), make(chan read, readsFor(opt.Store))
+	ps.storeQueues.wake, ps.storeQueues.reads = make(chan struct{}, 1), make(chan readJob, readQueueSize(opt.Store))
 	ps.table.Store(shard.Initial())
-	for i := range ps.parts {
-		ps.parts[i].all = ps
-		ps.parts[i].number = uint16(i)
+	for i := range ps.partitions {
+		ps.partitions[i].parent = ps
+		ps.partitions[i].number = uint16(i)
 	}
 	return ps
 }
 
-// lock returns a partition, locked.
-func (ps *Partitions) lock(part uint16) *partition {
-	p := &ps.parts[part]
+// lockPartition returns a partition, locked.
+func (ps *Partitions) lockPartition(partitionID uint16) *partition {
+	p := &ps.partitions[partitionID]
 	p.mu.Lock()
 	return p
 }
 
-// each yields all partitions. Each is locked while it is yielded.
-func (ps *Partitions) each(yield func(*partition) bool) {
-	for part := range uint16(shard.Partitions) {
-		p := ps.lock(part)
+// allLocked yields all partitions. Each is locked while it is yielded.
+func (ps *Partitions) allLocked(yield func(*partition) bool) {
+	for partitionID := range uint16(shard.Partitions) {
+		p := ps.lockPartition(partitionID)
 		more := yield(p)
 		p.mu.Unlock()
 		if !more {
@@ -129,80 +129,80 @@ func (ps *Partitions) each(yield func(*partition) bool) {
 func (ps *Partitions) Table() *shard.Table { return ps.table.Load() }
 
 // Owns reports whether this node runs the entities of a partition.
-func (ps *Partitions) Owns(part uint16) bool {
-	return int(part) < shard.Partitions && ps.parts[part].isOwned.Load()
+func (ps *Partitions) Owns(partitionID uint16) bool {
+	return int(partitionID) < shard.Partitions && ps.partitions[partitionID].isOwned.Load()
 }
 
-// Change says what a new table means for this node. A partition that starts from the store on its present owner is in both lists.
-type Change struct {
+// TableChange says what a new table means for this node. A partition that starts from the store on its current owner is in both lists.
+type TableChange struct {
 	Lost   []uint16 // the entities of these partitions must stop: give each one's state to Put, then call Released
 	Gained []uint16 // this node runs the entities of these partitions from now on: see Keys and Take
 }
 
 // Install adopts a new table. Tables must be installed in order.
-func (ps *Partitions) Install(t *shard.Table) (c Change) {
+func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 	before := ps.table.Swap(t)
-	ps.setFilledBy(0)
+	ps.setFilledTable(0)
 	roles := t.Roles(ps.opt.Self)
 	isListed := t.MemberOf(ps.opt.Self) != nil
 	wasListed := before.MemberOf(ps.opt.Self) != nil
-	for p := range ps.each {
+	for p := range ps.allLocked {
 		was := p.role
-		old := p.line
+		old := p.assignment
 		p.role = roles[p.number]
-		p.line = t.Assignments[p.number]
-		p.leader, _ = t.OwnerOf(p.number)
+		p.assignment = t.Assignments[p.number]
+		p.ownerNode, _ = t.OwnerOf(p.number)
 
-		startsAnew := p.line.StartTerm > before.Term || !t.Follows(before)
-		if p.owner != nil && (p.role != shard.Owner || startsAnew) {
+		startsFromStore := p.assignment.StartTerm > before.Term || !t.Follows(before)
+		if p.owner != nil && (p.role != shard.Owner || startsFromStore) {
 			c.Lost = append(c.Lost, p.number)
-			p.resign()
+			p.giveUpOwnership()
 		}
 
 		// A table that does not list this process may still name its data directory (rule 6).
-		isNews := was != shard.Nothing || !wasListed
-		isUnnamed := p.role == shard.Nothing && isListed && isNews
-		if startsAnew || isUnnamed {
-			p.dropMemory(isUnnamed)
+		isChanged := was != shard.Nothing || !wasListed
+		isUnnamed := p.role == shard.Nothing && isListed && isChanged
+		if startsFromStore || isUnnamed {
+			p.dropAllRecords(isUnnamed)
 		}
 		if p.role != shard.Owner {
-			p.follow(&old)
+			p.applyTableAsNonOwner(&old)
 			continue
 		}
 		if p.owner == nil {
 			c.Gained = append(c.Gained, p.number)
 		}
-		p.lead(t, &old)
+		p.applyTableAsOwner(t, &old)
 	}
 
-	ps.setFilledBy(t.Term)
+	ps.setFilledTable(t.Term)
 	return c
 }
 
-// dropMemory forgets all entities. With erase, the files lose them too.
-func (p *partition) dropMemory(erase bool) {
+// dropAllRecords forgets all entities. With erase, the files lose them too.
+func (p *partition) dropAllRecords(alsoFromFiles bool) {
 	for _, r := range p.records {
-		p.forget(r)
+		p.removeRecord(r)
 	}
 	p.records = nil
 	p.stored = store.Version{}
 	p.isRestored = false
-	p.copy = copyState{releasing: p.copy.releasing}
-	p.saving.erase = p.saving.erase || erase && p.all.opt.Store == store.InFiles
-	p.readAfterWrites()
+	p.copy = copyState{releasingSince: p.copy.releasingSince}
+	p.writes.erase = p.writes.erase || alsoFromFiles && p.parent.opt.Store == store.InFiles
+	p.blockReadsUntilWritten()
 }
 
 // Keys returns the keys of the entities of a partition, sorted.
-func (ps *Partitions) Keys(part uint16) []string {
-	p := ps.lock(part)
+func (ps *Partitions) Keys(partitionID uint16) []string {
+	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.records)), func(key string) bool { return p.records[key].isEmpty() })
 }
 
 // Take returns the state of an entity that is about to run here, and for how long it has not changed. It is nil when the entity has none.
 // The caller must not change the state before it has called Outbox.Restored.
-func (ps *Partitions) Take(key string, part uint16) (s state.Sections, idle time.Duration) {
-	p := ps.lock(part)
+func (ps *Partitions) Take(key string, partitionID uint16) (s state.Sections, idle time.Duration) {
+	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
 
 	r := p.records[key]
@@ -210,7 +210,7 @@ func (ps *Partitions) Take(key string, part uint16) (s state.Sections, idle time
 		return nil, 0
 	}
 	if r.phase == running { // its entity ended in a panic
-		p.abandon(r)
+		p.evictCrashedEntity(r)
 		return nil, 0
 	}
 
@@ -218,48 +218,48 @@ func (ps *Partitions) Take(key string, part uint16) (s state.Sections, idle time
 	if r.isEmpty() {
 		return nil, 0
 	}
-	return r.sections.Sections(), time.Duration(ps.now.Load() - r.changed)
+	return r.sections.Sections(), time.Duration(ps.now.Load() - r.changedAt)
 }
 
 // Put stores the state of an entity that no longer runs here.
-func (ps *Partitions) Put(key string, part uint16, s state.Sections) {
-	p := ps.lock(part)
+func (ps *Partitions) Put(key string, partitionID uint16, s state.Sections) {
+	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
 	if r := p.records[key]; r != nil && r.phase == running {
-		r.phase, r.sections = resting, state.Pack(s)
+		r.phase, r.sections = inactive, state.Pack(s)
 	}
 }
 
 // Released reports that the workers have released all entities of partitions that this node lost. Now all their state is in the records,
 // and the new owner can compare it with its own.
-func (ps *Partitions) Released(parts []uint16) {
-	for _, part := range parts {
-		p := ps.lock(part)
+func (ps *Partitions) Released(partitionIDs []uint16) {
+	for _, partitionID := range partitionIDs {
+		p := ps.lockPartition(partitionID)
 		for _, r := range p.records {
 			if r.phase == running && p.owner == nil { // its entity had ended in a panic
-				p.forget(r)
+				p.removeRecord(r)
 			}
 		}
-		p.copy.releasing = time.Time{}
-		p.askForCheck()
+		p.copy.releasingSince = time.Time{}
+		p.askOwnerToRepeatCheck()
 		p.mu.Unlock()
 	}
 }
 
 // Peek returns this node's copy of the state of an entity that runs elsewhere.
 func (ps *Partitions) Peek(key string) (s state.Sections, ok bool) {
-	p := ps.lock(shard.PartitionOf(key))
+	p := ps.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
 	r := p.records[key]
 	if r == nil || r.phase == running {
 		return nil, false
 	}
-	return r.whole().Sections(), true
+	return r.wholeState().Sections(), true
 }
 
 // Count returns how many entities this node owns whose key begins with prefix, in the chosen partitions. It looks at all of them.
-func (ps *Partitions) Count(prefix string, chosen func(part uint16) bool) (n int) {
-	for p := range ps.each {
+func (ps *Partitions) Count(prefix string, chosen func(partitionID uint16) bool) (n int) {
+	for p := range ps.allLocked {
 		if p.owner == nil || !chosen(p.number) {
 			continue
 		}
@@ -277,29 +277,29 @@ func (ps *Partitions) Count(prefix string, chosen func(part uint16) bool) (n int
 func (ps *Partitions) Tick(now time.Time) (entities int) {
 	ps.now.Store(int64(now.Sub(ps.epoch)))
 	used := 0
-	for p := range ps.each {
+	for p := range ps.allLocked {
 		entities = entities + len(p.records)
 		used = used + min(len(p.records), 1)
-		p.expireReads(now)
+		p.expireBlockedReads(now)
 		if p.owner != nil {
-			p.lookAtFollowers(now)
-			p.evictEnded()
-		} else if since := p.copy.releasing; !since.IsZero() && now.Sub(since) >= answerIn {
-			p.copy.releasing = time.Time{} // a worker is blocked: get its states from the new owner
-			p.askForCheck()
-		} else if !p.copy.hasToldFailure && p.isDiskFailing() {
+			p.tickFollowers(now)
+			p.evictDeletedRecords()
+		} else if since := p.copy.releasingSince; !since.IsZero() && now.Sub(since) >= answerTimeout {
+			p.copy.releasingSince = time.Time{} // a worker is blocked: get its states from the new owner
+			p.askOwnerToRepeatCheck()
+		} else if !p.copy.hasReportedDiskFailure && p.isDiskFailing() {
 			p.sendConfirmation()
 		}
 	}
 	return entities / max(used, 1)
 }
 
-// Linked reports a new connection to a node. Whatever the node has not answered may have been lost with the old one.
-func (ps *Partitions) Linked(name string) {
-	for p := range ps.each {
+// LinkOpened reports a new connection to a node. Whatever the node has not answered may have been lost with the old one.
+func (ps *Partitions) LinkOpened(name string) {
+	for p := range ps.allLocked {
 		for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {
-			if f := p.owner.followers[i]; f.node.Name == name && (f.progress == lost || f.owesAnswer()) {
-				p.startRound(f)
+			if f := p.owner.followers[i]; f.node.Name == name && (f.phase == streamBroken || f.owesAnswer()) {
+				p.restartStream(f)
 			}
 		}
 	}

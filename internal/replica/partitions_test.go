@@ -46,8 +46,8 @@ const simPart = uint16(17)
 
 var simKeys = func() (keys []string) {
 	for i := 0; len(keys) < 5; i++ {
-		if k := fmt.Sprintf("player/p%d", i); shard.PartitionOf(k) == simPart {
-			keys = append(keys, k)
+		if sw := fmt.Sprintf("player/p%d", i); shard.PartitionOf(sw) == simPart {
+			keys = append(keys, sw)
 		}
 	}
 	return keys
@@ -139,7 +139,7 @@ func (w *partWorld) logf(format string, a ...any) {
 func (w *partWorld) newNode(i int) *partNode {
 	n := &partNode{w: w, i: i, id: w.tables[0].Members[i].Node, entities: map[string]*partEntity{}}
 	n.ps = NewPartitions(PartitionsOptions{Self: n.id, Now: func() time.Time { return w.now },
-		Room: func(envelope.NodeID) bool { return w.r.IntN(4) > 0 },
+		HasSendCapacity: func(envelope.NodeID) bool { return w.r.IntN(4) > 0 },
 		Send: func(to envelope.NodeID, e *envelope.Envelope) error {
 			j := int(to.Boot) - 1
 			if w.nodes[j].dead || w.r.IntN(300) == 0 && !w.calm {
@@ -148,14 +148,14 @@ func (w *partWorld) newNode(i int) *partNode {
 			w.links[[2]int{i, j}] = append(w.links[[2]int{i, j}], partFrame{e.Append(nil)})
 			return nil
 		},
-		Leave: func(e *envelope.Envelope, _ envelope.NodeID) { // an answer to a client
+		SendCommitted: func(e *envelope.Envelope, _ envelope.NodeID) { // an answer to a client
 			if key, ok := w.open[e.Ref]; ok {
 				w.logf("%d acknowledged by n%d, table %d", e.Ref, i, w.tables[n.table].Term)
 				w.acked[e.Ref] = key
 				delete(w.open, e.Ref)
 			}
 		},
-		Whole: func(key string, f func(*state.Change)) {
+		ReadWholeState: func(key string, f func(*state.Change)) {
 			n.tasks = append(n.tasks, func() {
 				x := n.entities[key]
 				if x == nil {
@@ -227,14 +227,14 @@ func (w *partWorld) write(change func(*seats)) {
 	t, owner := *w.latest(), w.seats.owner
 	change(&w.seats)
 	t.Term++
-	line := &t.Assignments[simPart]
-	if line.Term, line.Replicas = t.Term, nil; w.seats.owner != owner {
-		line.OwnerTerm = t.Term
+	assignment := &t.Assignments[simPart]
+	if assignment.Term, assignment.Replicas = t.Term, nil; w.seats.owner != owner {
+		assignment.OwnerTerm = t.Term
 	}
 	name := func(role shard.Role, nodes ...int) {
 		for _, i := range nodes {
 			if i != none {
-				line.Replicas = append(line.Replicas, shard.Replica{Member: shard.MemberID(i + 1), Role: role})
+				assignment.Replicas = append(assignment.Replicas, shard.Replica{Member: shard.MemberID(i + 1), Role: role})
 			}
 		}
 	}
@@ -297,8 +297,8 @@ func (w *partWorld) step() {
 	if n.dead {
 		return
 	}
-	switch k := w.r.IntN(100); {
-	case k < 45: // a frame arrives
+	switch sw := w.r.IntN(100); {
+	case sw < 45: // a frame arrives
 		for j := range w.nodes {
 			l := [2]int{j, i}
 			if q := w.links[l]; len(q) > 0 && w.r.IntN(2) == 0 {
@@ -307,16 +307,16 @@ func (w *partWorld) step() {
 				return
 			}
 		}
-	case k < 60:
+	case sw < 60:
 		if len(n.tasks) > 0 {
 			f := n.tasks[0]
 			n.tasks = n.tasks[1:]
 			f()
 		}
-	case k < 70:
+	case sw < 70:
 		n.ps.Tick(w.now)
-		n.ps.Feed()
-	case k < 85: // a client sends a call, or retries an open one, to the owner in its gateway's table
+		n.ps.SendSnapshots()
+	case sw < 85: // a client sends a call, or retries an open one, to the owner in its gateway's table
 		if !w.calm && w.r.IntN(2) == 0 {
 			w.next++
 			w.open[w.next] = simKeys[w.r.IntN(len(simKeys))]
@@ -332,17 +332,17 @@ func (w *partWorld) step() {
 				w.nodes[o.Boot-1].command(w.open[ref], ref)
 			}
 		}
-	case k < 92: // a table arrives
+	case sw < 92: // a table arrives
 		if last := len(w.tables) - 1; n.table < last {
 			n.install(n.table + 1 + w.r.IntN(last-n.table))
 		}
-	case k < 95:
+	case sw < 95:
 		w.plan()
 	case w.calm:
-	case k < 97: // a link breaks
+	case sw < 97: // a link breaks
 		j := w.r.IntN(len(w.nodes))
 		w.links[[2]int{i, j}], w.links[[2]int{j, i}] = nil, nil
-	case k == 97 && w.r.IntN(4) == 0:
+	case sw == 97 && w.r.IntN(4) == 0:
 		w.crash(i)
 	}
 }
@@ -420,8 +420,8 @@ func (w *partWorld) judge() string {
 	owner := w.nodes[w.seats.owner]
 	for _, key := range simKeys {
 		var want []uint64
-		for ref, k := range w.acked {
-			if k == key {
+		for ref, sw := range w.acked {
+			if sw == key {
 				want = append(want, ref)
 			}
 		}

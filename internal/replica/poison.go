@@ -17,7 +17,7 @@ const poisonSection = "!"
 
 // Poison tells the copies that a command has blocked its worker. The worker cannot do that itself.
 func (ps *Partitions) Poison(key string, command uint64) {
-	p := ps.lock(shard.PartitionOf(key))
+	p := ps.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
 
 	if p.owner == nil {
@@ -26,7 +26,7 @@ func (ps *Partitions) Poison(key string, command uint64) {
 
 	r := p.records[key]
 	if r == nil && ps.opt.Store == store.InMemory {
-		r = p.add(key)
+		r = p.addRecord(key)
 		r.base = nowhere
 	}
 	if r == nil || r.phase != running && !r.isEmpty() { // it is not a handler that blocks
@@ -34,14 +34,14 @@ func (ps *Partitions) Poison(key string, command uint64) {
 	}
 
 	var c state.Change
-	r.phase, r.poisons = running, binary.BigEndian.AppendUint64(slices.Clip(r.poisons), command)
-	c.Put(poisonSection, r.poisons)
-	p.commit(r, &c, edit, false)
+	r.phase, r.poisonCommands = running, binary.BigEndian.AppendUint64(slices.Clip(r.poisonCommands), command)
+	c.Put(poisonSection, r.poisonCommands)
+	p.commitChange(r, &c, edit, false)
 }
 
-// Poisonous returns the answer to a command that has blocked a worker before, and must not be executed. For all others it returns nil.
-func (o *Outbox) Poisonous(command uint64) *part.Answer {
-	for b := o.poisons; len(b) >= 8; b = b[8:] {
+// PoisonAnswer returns the answer to a command that has blocked a worker before, and must not be executed. For all others it returns nil.
+func (o *Outbox) PoisonAnswer(command uint64) *part.Answer {
+	for b := o.poisonCommands; len(b) >= 8; b = b[8:] {
 		if binary.BigEndian.Uint64(b) == command {
 			return &part.Answer{Set: true, Code: protocol.CodeInvalid, Retry: -1,
 				Text: "the handler of this command did not return; it is not executed again"}
@@ -50,9 +50,9 @@ func (o *Outbox) Poisonous(command uint64) *part.Answer {
 	return nil
 }
 
-// Record adds the outbox's own sections to the entity's whole state.
-func (o *Outbox) Record(c *state.Change) {
-	if len(o.poisons) > 0 {
-		c.Put(poisonSection, o.poisons)
+// AddOwnSections adds the outbox's own sections to the entity's whole state.
+func (o *Outbox) AddOwnSections(c *state.Change) {
+	if len(o.poisonCommands) > 0 {
+		c.Put(poisonSection, o.poisonCommands)
 	}
 }

@@ -11,55 +11,55 @@ import (
 
 // Record is the committed state of one entity. Its partition's lock guards it.
 type Record struct {
-	key      string
-	version  store.Version // zero: no other node knows this state, because it was made while cut off, or after this node was replaced
-	durable  store.Version // that of its last durable change
-	changed  int64         // when it last changed, see Partitions.now
-	sections state.Packed  // the state, unless the phase is running
-	poisons  []byte        // see poisonSection
-	phase    phase
-	base     base
+	key            string
+	version        store.Version // zero: no other node knows this state, because it was made while cut off, or after this node was replaced
+	durable        store.Version // that of its last durable change
+	changedAt      int64         // when it last changed, see Partitions.now
+	sections       state.Packed  // the state, unless the phase is running
+	poisonCommands []byte        // see poisonSection
+	phase          phase
+	base           followerBase
 
-	waits atomic.Bool // messages of the entity must not leave at once. Its worker reads this without the lock
-	held  []held      // on the owner: the messages that wait, in order
+	mustHold atomic.Bool   // messages of the entity must not leave at once. Its worker reads this without the lock
+	held     []heldMessage // on the owner: the messages that wait, in order
 
-	unsaved   *unsaved // what the store lacks; nil: nothing
-	isWritten bool     // a batch with a change of it is on its way to the store
-	isEvicted bool     // on a follower: it leaves memory as soon as the files have it
-	isAwaited bool     // it is in ownerState.waiting
+	unsaved        *unsaved // what the store lacks; nil: nothing
+	isBeingWritten bool     // a batch with a change of it is on its way to the store
+	isEvicted      bool     // on a follower: it leaves memory as soon as the files have it
+	isWaiting      bool     // it is in ownerState.waiting
 }
 
 // phase says where the state of a record is.
 type phase uint8
 
 const (
-	resting   phase = iota // in the record
-	building               // in the record, and a worker is building the entity from it
-	running                // in the entity
-	forgotten              // the record is not in its partition any more. If a worker still has the entity, nothing of it may leave
+	inactive phase = iota // in the record
+	building              // in the record, and a worker is building the entity from it
+	running               // in the entity
+	removed               // the record is not in its partition any more. If a worker still has the entity, nothing of it may leave
 )
 
-// base says what the followers have of an entity, to apply its next change to.
-type base uint8
+// followerBase says what the followers have of an entity, to apply its next change to.
+type followerBase uint8
 
 const (
-	shared     base = iota // its state
-	storedOnly             // nothing in memory: the owner has just read it from the store
-	nowhere                // nothing, and the store has nothing either. So its first change is its whole state
+	shared     followerBase = iota // its state
+	storedOnly                     // nothing in memory: the owner has just read it from the store
+	nowhere                        // nothing, and the store has nothing either. So its first change is its whole state
 )
 
-// endless comes after all versions.
-var endless = store.Version{Term: math.MaxUint64}
+// maxVersion comes after all versions.
+var maxVersion = store.Version{Term: math.MaxUint64}
 
 // isEmpty reports whether the record stands for an entity without state.
 func (r *Record) isEmpty() bool { return r.phase != running && r.sections.IsEmpty() }
 
-// whole returns the state of a record that does not run, as the change that makes it.
-func (r *Record) whole() *state.Change { return r.sections.Sections().Change() }
+// wholeState returns the state of a record that does not run, as the change that makes it.
+func (r *Record) wholeState() *state.Change { return r.sections.Sections().Change() }
 
-// add makes the record of a key.
-func (p *partition) add(key string) *Record {
-	r := &Record{key: strings.Clone(key), changed: p.all.now.Load()}
+// addRecord makes the record of a key.
+func (p *partition) addRecord(key string) *Record {
+	r := &Record{key: strings.Clone(key), changedAt: p.parent.now.Load()}
 	if p.records == nil {
 		p.records = map[string]*Record{}
 	}
@@ -67,25 +67,25 @@ func (p *partition) add(key string) *Record {
 	return r
 }
 
-// forget removes a record, with whatever the store lacks of it.
-func (p *partition) forget(r *Record) {
+// removeRecord removes a record, with whatever the store lacks of it.
+func (p *partition) removeRecord(r *Record) {
 	delete(p.records, r.key)
-	r.phase = forgotten
-	r.waits.Store(true)
+	r.phase = removed
+	r.mustHold.Store(true)
 	p.discardUnsaved(r)
 }
 
 // isSaved reports whether this node has nothing of a record left to write.
-func (r *Record) isSaved() bool { return r.unsaved == nil && !r.isWritten }
+func (r *Record) isSaved() bool { return r.unsaved == nil && !r.isBeingWritten }
 
-// isStored reports whether the store can give the state of a record back, to this node and to every later owner. Until the partition is
-// restored nothing counts as stored, because the scan may hold an older state. The owner asks this of a record that is to leave memory.
-func (p *partition) isStored(r *Record) bool {
+// isRecordStored reports whether the store can give the state of a record back, to this node and to every later owner. Until the partition
+// is restored nothing counts as stored, because the scan may hold an older state. The owner asks this of a record that is to leave memory.
+func (p *partition) isRecordStored(r *Record) bool {
 	if !p.isRestored || r.version.IsZero() {
 		return false
 	}
-	if r.base == shared && p.owner.leaving.Before(r.version) {
-		p.owner.leaving = r.version
+	if r.base == shared && p.owner.evictionWaitsFor.Before(r.version) {
+		p.owner.evictionWaitsFor = r.version
 	}
 	return r.base != shared || r.isSaved() && !p.stored.Before(r.version)
 }

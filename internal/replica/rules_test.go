@@ -76,7 +76,7 @@ func TestAnOwnerThatWasReplacedSaysNothing(t *testing.T) {
 	owner.install(len(w.tables) - 1)
 	w.pass(copy, owner)
 	e := owner.entities[simKeys[0]] // the worker has not released it yet
-	e.o.Last(owner.pol, owner.id, &envelope.Envelope{Kind: envelope.Out, Ref: 1})
+	e.o.SendAfterCommit(owner.pol, owner.id, &envelope.Envelope{Kind: envelope.Out, Ref: 1})
 	if len(w.acked) > 0 {
 		t.Error("the old owner acknowledged")
 	}
@@ -87,7 +87,7 @@ func TestAnEntityEndsWhileItsStateIsAwaited(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	clear(w.links)
-	owner.ps.Linked(copy.id.Name)
+	owner.ps.LinkOpened(copy.id.Name)
 	w.pass(owner, copy)
 	w.pass(copy, owner)
 	owner.entities[simKeys[0]].o.Drop(owner.pol, simKeys[0], false)
@@ -147,7 +147,7 @@ func TestAFillingWaitsForUrgentWork(t *testing.T) {
 	owner.install(table)
 	for _, isBusy := range []bool{true, false} {
 		owner.ps.opt.IsBusy = func() bool { return isBusy }
-		w.now = w.now.Add(FeedEvery)
+		w.now = w.now.Add(SnapshotInterval)
 		w.feed(owner, next)
 		if _, hasState := next.ps.Peek(simKeys[0]); hasState == isBusy {
 			t.Errorf("the owner is busy: %v; the filling node has the state: %v", isBusy, hasState)
@@ -160,7 +160,7 @@ func (w *partWorld) feed(owner, n *partNode) {
 	for range 20 {
 		w.pass(owner, n)
 		w.pass(n, owner)
-		for owner.ps.Feed(); len(owner.tasks) > 0; owner.tasks = owner.tasks[1:] {
+		for owner.ps.SendSnapshots(); len(owner.tasks) > 0; owner.tasks = owner.tasks[1:] {
 			owner.tasks[0]()
 		}
 	}
@@ -170,13 +170,13 @@ func TestALostAnswerToACheckEndsTheRoundOfABusyPartition(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	clear(w.links)
-	owner.ps.Linked(copy.id.Name)
+	owner.ps.LinkOpened(copy.id.Name)
 	w.pass(owner, copy)
 	clear(w.links)
 	for ref := range uint64(6) {
 		w.open[2+ref] = simKeys[1]
 		owner.command(simKeys[1], 2+ref)
-		w.now = w.now.Add(answerIn / 2)
+		w.now = w.now.Add(answerTimeout / 2)
 		owner.ps.Tick(w.now)
 		w.feed(owner, copy)
 	}
@@ -188,10 +188,10 @@ func TestALostAnswerToACheckEndsTheRoundOfABusyPartition(t *testing.T) {
 // Whatever another node sends, neither an owner nor a copy panics.
 func FuzzReceive(f *testing.F) {
 	_, owner, copy := copied()
-	round := copy.ps.parts[simPart].copy.round
-	f.Add(uint8(0), (&update{round: round, number: 2, action: whole, body: state.Sections{"a": {1}}.Change().Append(nil)}).append(nil))
-	f.Add(uint8(1), envelope.Marshal(&syncMessage{Round: round, Check: &check{Term: 1, Entries: []byte{0xa1, 'k', 1, 1}}}))
-	f.Add(uint8(2), (&confirmation{round: round, number: 1}).append(nil))
+	round := copy.ps.partitions[simPart].copy.stream
+	f.Add(uint8(0), (&update{stream: round, number: 2, action: whole, body: state.Sections{"a": {1}}.Change().Append(nil)}).appendEncoded(nil))
+	f.Add(uint8(1), envelope.Marshal(&syncMessage{Round: round, Check: &versionCheck{Term: 1, Entries: []byte{0xa1, 'k', 1, 1}}}))
+	f.Add(uint8(2), (&confirmation{stream: round, number: 1}).appendEncoded(nil))
 	f.Fuzz(func(_ *testing.T, kind uint8, payload []byte) {
 		kinds := []envelope.Kind{envelope.Replicate, envelope.Sync, envelope.Confirm}
 		e := envelope.Envelope{Kind: kinds[kind%3], Partition: simPart, Key: simKeys[0], Payload: payload}

@@ -12,13 +12,13 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file decides what is written to the store. Changes collect in their records. The Keeper seals them into one batch for each
+// This file decides what is written to the store. Changes collect in their records. The store writer seals them into one batch for each
 // partition, and writes it as soon as that is allowed. A partition has one batch at a time, so its batches arrive in order.
 
-// storing is what the partitions of a node share with its Keeper.
-type storing struct {
+// storeQueues is what the partitions of a node share with its store writer.
+type storeQueues struct {
 	wake  chan struct{} // capacity 1: a partition is urgent
-	reads chan read
+	reads chan readJob
 
 	records    atomic.Int64 // that are not saved
 	bytes      atomic.Int64 // of their collected changes
@@ -29,7 +29,7 @@ type storing struct {
 	due, urgent shard.PartitionSet
 }
 
-// maxUnsaved bounds the changes that a node collects, in bytes. Beyond it, a record only notes that it has to be written whole. So an
+// maxUnsaved bounds the changes that a node collects, in bytes. Beyond it, a record only records that it has to be written whole. So an
 // outage of the store costs no further memory, however long it lasts.
 const maxUnsaved = 128 << 20
 
@@ -65,102 +65,102 @@ func urgencyOf(isDurable bool) urgency {
 	return later
 }
 
-// saving is what a partition knows about its writes.
-type saving struct {
-	dirty     []*Record // records that have had unsaved set since the last batch
-	sealed    *sealedBatch
-	urgency   urgency
-	erase     bool
-	position  uint64 // this node has written everything up to here
-	epoch     uint64 // changes whenever positions get another meaning
-	serial    uint64 // database: that of the last batch which it took in this epoch; 0: none
-	isFenced  bool   // database: it knows a higher term. The owner keeps what it has, and waits for a table (rule 2)
-	isLocked  bool   // database: the sealed batch has waited for a locked row for too long
-	isDoubted bool   // database: it may have lost the term, so the next batch is written even without records
+// writeState is what a partition knows about its writes.
+type writeState struct {
+	dirty           []*Record // records that have had unsaved set since the last batch
+	sealed          *sealedBatch
+	urgency         urgency
+	erase           bool
+	position        uint64 // this node has written everything up to here
+	epoch           uint64 // changes whenever positions get another meaning
+	serial          uint64 // database: that of the last batch which it took in this epoch; 0: none
+	isFenced        bool   // database: it knows a higher term. The owner keeps what it has, and waits for a table (rule 2)
+	isLocked        bool   // database: the sealed batch has waited for a locked row for too long
+	mustRewriteTerm bool   // database: it may have lost the term, so the next batch is written even without records
 }
 
 // sealedBatch is a batch that takes no further changes.
 type sealedBatch struct {
-	part       uint16
-	erase      bool
-	records    []*Record
-	changes    []*unsaved // of these records
-	term       uint64     // set when it is taken
-	after      uint64
-	serial     uint64
-	takenAt    time.Time
-	position   uint64
-	epoch      uint64
-	drops      uint64
-	isComplete bool // it has everything up to position
-	isTaken    bool // the Keeper is writing it
+	partitionID uint16
+	erase       bool
+	records     []*Record
+	changes     []*unsaved // of these records
+	term        uint64     // set when it is taken
+	after       uint64
+	serial      uint64
+	takenAt     time.Time
+	position    uint64
+	epoch       uint64
+	drops       uint64
+	isComplete  bool // it has everything up to position
+	isTaken     bool // the store writer is writing it
 }
 
-// writes reports whether this node writes the partition.
-func (p *partition) writes() bool {
-	kind := p.all.opt.Store
+// isWrittenHere reports whether this node writes the partition.
+func (p *partition) isWrittenHere() bool {
+	kind := p.parent.opt.Store
 	isServing := p.owner != nil && !p.owner.isCutOff
 	return kind == store.InFiles || kind == store.InDatabase && isServing
 }
 
-// save asks for a batch.
-func (p *partition) save(u urgency) {
-	if u == later && p.all.storing.isStopping.Load() {
+// scheduleWrite asks for a batch.
+func (p *partition) scheduleWrite(u urgency) {
+	if u == later && p.parent.storeQueues.isStopping.Load() {
 		u = atOnce
 	}
-	if u > p.saving.urgency && p.writes() {
-		p.saving.urgency = u
-		p.all.wakeKeeper(p.number, u)
+	if u > p.writes.urgency && p.isWrittenHere() {
+		p.writes.urgency = u
+		p.parent.wakeStoreWriter(p.number, u)
 	}
 }
 
-func (ps *Partitions) wakeKeeper(part uint16, u urgency) {
-	s := &ps.storing
+func (ps *Partitions) wakeStoreWriter(partitionID uint16, u urgency) {
+	s := &ps.storeQueues
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.due.Add(part)
+	s.due.Add(partitionID)
 	if u == atOnce {
-		s.urgent.Add(part)
+		s.urgent.Add(partitionID)
 		wait.Offer(s.wake)
 	}
 }
 
-// restartSaving is called when positions get another meaning: for a new owner, and in a new round. Files still get what was collected. A
-// database does not, because a new owner writes everything whole that it does not know to be stored.
-func (p *partition) restartSaving() {
-	s := &p.saving
+// resetWriteProgress is called when positions get another meaning: for a new owner, and in a new stream. Files still get what was
+// collected. A database does not, because a new owner writes everything whole that it does not know to be stored.
+func (p *partition) resetWriteProgress() {
+	s := &p.writes
 	s.epoch++
 	s.position = 0
 	s.serial = 0
 
-	if p.all.opt.Store == store.InDatabase {
+	if p.parent.opt.Store == store.InDatabase {
 		for _, r := range s.dirty {
 			p.discardUnsaved(r)
 		}
 		s.dirty = nil
 		s.urgency = never
 		if s.sealed != nil && !s.sealed.isTaken {
-			p.unseal()
+			p.clearSealedBatch()
 		}
-		p.reading.isAllowed = false // until the database has this owner's term (rule 2)
+		p.reads.isAllowed = false // until the database has this owner's term (rule 2)
 	}
 
 	if p.owner != nil {
-		p.save(atOnce)
+		p.scheduleWrite(atOnce)
 	}
 }
 
-// saveChange collects an encoded change of a record.
-func (p *partition) saveChange(r *Record, change []byte, isWhole bool) {
-	if !p.writes() {
+// queueChangeForWrite collects an encoded change of a record.
+func (p *partition) queueChangeForWrite(r *Record, change []byte, isWhole bool) {
+	if !p.isWrittenHere() {
 		return
 	}
-	if p.all.storing.bytes.Load() > maxUnsaved {
-		p.saveWhole(r)
+	if p.parent.storeQueues.bytes.Load() > maxUnsaved {
+		p.queueWholeStateForWrite(r)
 		return
 	}
 
-	u := p.unsavedOf(r)
+	u := p.ensureUnsaved(r)
 	if isWhole {
 		p.resetUnsaved(u, allChanges)
 	}
@@ -169,65 +169,65 @@ func (p *partition) saveChange(r *Record, change []byte, isWhole bool) {
 		before := u.changes.Len()
 		u.changes.AddEncoded(change)
 		u.version = r.version
-		p.all.storing.bytes.Add(int64(u.changes.Len() - before))
+		p.parent.storeQueues.bytes.Add(int64(u.changes.Len() - before))
 	}
 }
 
-// saveWhole notes that the whole state of a record has to be written.
-func (p *partition) saveWhole(r *Record) {
-	if !p.writes() || r.base == nowhere {
+// queueWholeStateForWrite records that the whole state of a record has to be written.
+func (p *partition) queueWholeStateForWrite(r *Record) {
+	if !p.isWrittenHere() || r.base == nowhere {
 		return
 	}
-	if u := p.unsavedOf(r); u.kind != askedWhole {
+	if u := p.ensureUnsaved(r); u.kind != askedWhole {
 		p.resetUnsaved(u, needsWhole)
 	}
 }
 
-func (p *partition) unsavedOf(r *Record) *unsaved {
+func (p *partition) ensureUnsaved(r *Record) *unsaved {
 	if r.unsaved == nil {
 		r.unsaved = new(unsaved)
-		p.saving.dirty = append(p.saving.dirty, r)
-		p.all.storing.records.Add(1)
+		p.writes.dirty = append(p.writes.dirty, r)
+		p.parent.storeQueues.records.Add(1)
 	}
-	p.save(later)
+	p.scheduleWrite(later)
 	return r.unsaved
 }
 
 func (p *partition) resetUnsaved(u *unsaved, kind unsavedKind) {
-	p.all.storing.bytes.Add(-int64(u.changes.Len()))
+	p.parent.storeQueues.bytes.Add(-int64(u.changes.Len()))
 	*u = unsaved{kind: kind}
 }
 
-func (p *partition) setWhole(r *Record, all *state.Change) {
+func (p *partition) setUnsavedToWholeState(r *Record, all *state.Change) {
 	*r.unsaved = unsaved{kind: allChanges, changes: *all, version: r.version}
-	p.all.storing.bytes.Add(int64(all.Len()))
+	p.parent.storeQueues.bytes.Add(int64(all.Len()))
 }
 
 func (p *partition) discardUnsaved(r *Record) {
 	if r.unsaved != nil {
 		p.resetUnsaved(r.unsaved, someChanges)
-		p.all.storing.records.Add(-1)
+		p.parent.storeQueues.records.Add(-1)
 		r.unsaved = nil
 	}
 }
 
-// seal moves what was collected into a batch. A running entity that has to be written whole comes in a later one.
-func (p *partition) seal() {
-	s := &p.saving
-	b := &sealedBatch{part: p.number, erase: s.erase, position: p.copy.position, epoch: s.epoch, drops: p.reading.drops}
+// sealBatch moves what was collected into a batch. A running entity that has to be written whole comes in a later one.
+func (p *partition) sealBatch() {
+	s := &p.writes
+	b := &sealedBatch{partitionID: p.number, erase: s.erase, position: p.copy.position, epoch: s.epoch, drops: p.reads.drops}
 	if p.owner != nil {
-		b.position = p.last
+		b.position = p.lastPosition
 	}
 
 	s.dirty = slices.DeleteFunc(s.dirty, func(r *Record) bool {
-		if r.unsaved != nil && !p.completeUnsaved(r) {
+		if r.unsaved != nil && !p.prepareUnsavedForWrite(r) {
 			return false
 		}
 		if r.unsaved != nil {
 			b.records = append(b.records, r)
 			b.changes = append(b.changes, r.unsaved)
 			r.unsaved = nil
-			r.isWritten = true
+			r.isBeingWritten = true
 		}
 		return true
 	})
@@ -238,57 +238,58 @@ func (p *partition) seal() {
 	s.erase = false
 }
 
-// completeUnsaved reports whether the unsaved changes of a record can be written. If not, it asks the entity's worker for them.
-func (p *partition) completeUnsaved(r *Record) bool {
+// prepareUnsavedForWrite reports whether the unsaved changes of a record can be written. If not, it asks the entity's worker for them.
+func (p *partition) prepareUnsavedForWrite(r *Record) bool {
 	u := r.unsaved
 	switch {
 	case u.kind <= allChanges:
 		return true
 	case r.phase != running:
-		p.setWhole(r, r.whole())
+		p.setUnsavedToWholeState(r, r.wholeState())
 		return true
 	case u.kind == needsWhole:
 		u.kind = askedWhole
-		p.askWorker(r, func(all *state.Change) {
+		p.requestStateFromWorker(r, func(all *state.Change) {
 			if r.unsaved == u && u.kind == askedWhole && all != nil {
-				p.setWhole(r, all)
+				p.setUnsavedToWholeState(r, all)
 			}
-			p.save(atOnce)
+			p.scheduleWrite(atOnce)
 		})
 	}
 	return false
 }
 
-// unseal ends the present batch.
-func (p *partition) unseal() {
-	b := p.saving.sealed
+// clearSealedBatch ends the current batch.
+func (p *partition) clearSealedBatch() {
+	b := p.writes.sealed
 	for i, r := range b.records {
-		r.isWritten = false
-		p.all.storing.bytes.Add(-int64(b.changes[i].changes.Len()))
+		r.isBeingWritten = false
+		p.parent.storeQueues.bytes.Add(-int64(b.changes[i].changes.Len()))
 	}
-	p.all.storing.records.Add(-int64(len(b.records)))
-	p.saving.sealed = nil
-	p.saving.isLocked = false
+	p.parent.storeQueues.records.Add(-int64(len(b.records)))
+	p.writes.sealed = nil
+	p.writes.isLocked = false
 }
 
-// mayWrite reports whether a batch may go to the store. A database gets only what all copies have (rule 1), and only in a term in which
-// they have answered (rule 2). A copy that survives alone can then tell by the database's term whether it has missed something.
-func (p *partition) mayWrite(b *sealedBatch) bool {
-	if p.all.opt.Store == store.InFiles {
+// mayWriteBatch reports whether a batch may go to the store. A database gets only what all copies have (rule 1), and only in a term in
+// which they have answered (rule 2). A copy that survives alone can then tell by the database's term whether it has missed something.
+func (p *partition) mayWriteBatch(b *sealedBatch) bool {
+	if p.parent.opt.Store == store.InFiles {
 		return true
 	}
 	o := p.owner
-	if !p.writes() || p.saving.isFenced {
+	if !p.isWrittenHere() || p.writes.isFenced {
 		return false
 	}
-	lags := func(f *follower) bool { return f.standing == aCopy && f.has.term < p.line.Term }
+	lags := func(f *follower) bool { return f.status == fullCopy && f.confirmed.term < p.assignment.Term }
 	isConfirmed := !o.confirmed.Before(store.Version{Term: o.term, Count: b.position})
 	return isConfirmed && !slices.ContainsFunc(o.followers, lags)
 }
 
-// isNeeded reports whether a batch has to go to the store at all. An owner's first one raises the term in a database, even without writes.
-func (p *partition) isNeeded(b *sealedBatch) bool {
-	needsTerm := p.all.opt.Store == store.InDatabase && (p.saving.serial == 0 || p.saving.isDoubted)
+// batchNeedsWrite reports whether a batch has to go to the store at all. An owner's first one raises the term in a database, even without
+// writes.
+func (p *partition) batchNeedsWrite(b *sealedBatch) bool {
+	needsTerm := p.parent.opt.Store == store.InDatabase && (p.writes.serial == 0 || p.writes.mustRewriteTerm)
 	return len(b.records) > 0 || b.erase || needsTerm
 }
 
@@ -298,12 +299,13 @@ const (
 	saveBytes   = 8 << 20
 )
 
-// takeBatches returns the batches to write next: those of the urgent partitions, or of all that have changed. It begins behind a partition.
-func (ps *Partitions) takeBatches(all bool, behind uint16) (batches []*sealedBatch) {
-	s := &ps.storing
+// takeBatchesToWrite returns the batches to write next: those of the urgent partitions, or of all that have changed. It begins behind a
+// partition.
+func (ps *Partitions) takeBatchesToWrite(includeNonUrgent bool, afterPartition uint16) (batches []*sealedBatch) {
+	s := &ps.storeQueues
 	s.mu.Lock()
 	chosen := s.urgent
-	if all {
+	if includeNonUrgent {
 		chosen = s.due
 		s.due = shard.PartitionSet{}
 	}
@@ -314,58 +316,58 @@ func (ps *Partitions) takeBatches(all bool, behind uint16) (batches []*sealedBat
 	records := 0
 	bytes := 0
 	for i := range uint16(shard.Partitions) {
-		part := (behind + 1 + i) % shard.Partitions
-		if !chosen.Has(part) {
+		partitionID := (afterPartition + 1 + i) % shard.Partitions
+		if !chosen.Has(partitionID) {
 			continue
 		}
 		if records >= saveRecords || bytes >= saveBytes {
-			ps.wakeKeeper(part, atOnce)
-		} else if b := ps.takeBatch(part); b != nil {
+			ps.wakeStoreWriter(partitionID, atOnce)
+		} else if b := ps.takeBatchToWrite(partitionID); b != nil {
 			batches = append(batches, b)
 			records = records + len(b.records)
-			bytes = bytes + b.size()
+			bytes = bytes + b.byteSize()
 		}
 	}
 	return batches
 }
 
-func (ps *Partitions) takeBatch(part uint16) *sealedBatch {
-	p := ps.lock(part)
+func (ps *Partitions) takeBatchToWrite(partitionID uint16) *sealedBatch {
+	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
 
-	if p.saving.sealed == nil {
-		if !p.writes() {
-			p.saving.urgency = never
+	if p.writes.sealed == nil {
+		if !p.isWrittenHere() {
+			p.writes.urgency = never
 			return nil
 		}
-		p.seal()
+		p.sealBatch()
 	}
 
-	b := p.saving.sealed
+	b := p.writes.sealed
 	switch {
 	case b.isTaken: // it waits for a locked row
-	case !p.isNeeded(b):
-		p.saved()
-	case p.mayWrite(b):
+	case !p.batchNeedsWrite(b):
+		p.finishBatch()
+	case p.mayWriteBatch(b):
 		b.isTaken = true
-		b.term = p.line.Term
-		b.after = p.saving.serial
-		p.saving.isDoubted = false
+		b.term = p.assignment.Term
+		b.after = p.writes.serial
+		p.writes.mustRewriteTerm = false
 		return b
 	}
 	return nil
 }
 
-func (b *sealedBatch) size() (bytes int) {
+func (b *sealedBatch) byteSize() (bytes int) {
 	for _, u := range b.changes {
 		bytes += u.changes.Len()
 	}
 	return bytes
 }
 
-// forStore decodes a batch. It needs no lock, because a batch does not change once it is taken.
-func (b *sealedBatch) forStore() store.Batch {
-	out := store.Batch{Partition: b.part, Erase: b.erase, Term: b.term, Serial: b.serial, After: b.after,
+// toStoreBatch decodes a batch. It needs no lock, because a batch does not change once it is taken.
+func (b *sealedBatch) toStoreBatch() store.Batch {
+	out := store.Batch{Partition: b.partitionID, Erase: b.erase, Term: b.term, Serial: b.serial, After: b.after,
 		Writes: make([]store.Write, len(b.records))}
 	for i, u := range b.changes {
 		w := store.Write{Key: b.records[i].key, Version: u.version, IsWhole: u.kind == allChanges, Edits: u.changes.Edits()}
@@ -377,12 +379,12 @@ func (b *sealedBatch) forStore() store.Batch {
 	return out
 }
 
-// written takes the store's answer to a batch. refusal is nil if it has the batch now.
-func (ps *Partitions) written(b *sealedBatch, refusal *store.Refusal) {
-	p := ps.lock(b.part)
+// handleWriteResult takes the store's answer to a batch. refusal is nil if it has the batch now.
+func (ps *Partitions) handleWriteResult(b *sealedBatch, refusal *store.Refusal) {
+	p := ps.lockPartition(b.partitionID)
 	defer p.mu.Unlock()
 
-	s := &p.saving
+	s := &p.writes
 	switch {
 	case refusal != nil && refusal.Reason == store.Locked:
 		s.isLocked = time.Since(b.takenAt) > slowWrite
@@ -394,37 +396,37 @@ func (ps *Partitions) written(b *sealedBatch, refusal *store.Refusal) {
 		b.isComplete = false
 		s.serial = 0
 		s.isFenced = refusal.Reason == store.Fenced
-		p.saveAll()
+		p.queueAllRecordsForWrite()
 	}
-	p.saved()
+	p.finishBatch()
 }
 
-// saveAll writes all entities in memory again. A database that went back may lack any of them.
-func (p *partition) saveAll() {
+// queueAllRecordsForWrite writes all entities in memory again. A database that went back may lack any of them.
+func (p *partition) queueAllRecordsForWrite() {
 	for _, r := range p.records {
-		p.saveWhole(r)
+		p.queueWholeStateForWrite(r)
 	}
-	p.saving.isDoubted = true
-	p.save(atOnce)
+	p.writes.mustRewriteTerm = true
+	p.scheduleWrite(atOnce)
 }
 
-// saved ends the present batch, which the store has or does not need.
-func (p *partition) saved() {
-	s := &p.saving
-	b := p.saving.sealed
-	p.unseal()
+// finishBatch ends the current batch, which the store has or does not need.
+func (p *partition) finishBatch() {
+	s := &p.writes
+	b := p.writes.sealed
+	p.clearSealedBatch()
 
 	for _, r := range b.records {
-		if r.isEvicted && r.isSaved() && r.phase != forgotten {
-			p.forget(r)
+		if r.isEvicted && r.isSaved() && r.phase != removed {
+			p.removeRecord(r)
 		}
 	}
 
 	if s.urgency != never {
-		p.all.wakeKeeper(p.number, s.urgency)
+		p.parent.wakeStoreWriter(p.number, s.urgency)
 	}
-	if hasTerm := p.all.opt.Store == store.InFiles || s.serial != 0; hasTerm && b.drops == p.reading.drops {
-		p.allowReads()
+	if hasTerm := p.parent.opt.Store == store.InFiles || s.serial != 0; hasTerm && b.drops == p.reads.drops {
+		p.unblockReads()
 	}
 	if b.epoch != s.epoch || !b.isComplete || b.position <= s.position {
 		return
@@ -433,19 +435,19 @@ func (p *partition) saved() {
 	isAwaited := s.position < p.copy.urgent || p.role == shard.Filling
 	s.position = b.position
 	if p.owner != nil {
-		p.release()
-	} else if isAwaited && p.mayTake(p.leader, p.copy.round) {
+		p.releaseCommittedMessages()
+	} else if isAwaited && p.acceptsUpdatesFrom(p.ownerNode, p.copy.stream) {
 		p.sendConfirmation()
 	}
 }
 
 // StoreFailure returns why this node's store does not work, or nil.
 func (ps *Partitions) StoreFailure() error {
-	if err := ps.storing.failure.Load(); err != nil {
+	if err := ps.storeQueues.failure.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
 // SetStoreFailure says why the store does not work, or that it works again. Durable changes are refused meanwhile.
-func (ps *Partitions) SetStoreFailure(err error) { ps.storing.failure.Store(&err) }
+func (ps *Partitions) SetStoreFailure(err error) { ps.storeQueues.failure.Store(&err) }

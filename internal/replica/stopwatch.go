@@ -14,13 +14,13 @@ type stopwatch struct {
 	next   int64 // earliest start of the next measurement, see Partitions.now
 }
 
-func (w *stopwatch) start(ps *Partitions, change store.Version) {
+func (w *stopwatch) startMeasuring(ps *Partitions, change store.Version) {
 	if now := ps.now.Load(); w.change.IsZero() && now >= w.next && ps.opt.Committed != nil {
 		*w = stopwatch{change: change, began: ps.opt.Now(), next: now + int64(time.Second)}
 	}
 }
 
-func (w *stopwatch) stop(ps *Partitions, confirmed store.Version) {
+func (w *stopwatch) stopIfConfirmed(ps *Partitions, confirmed store.Version) {
 	if !w.change.IsZero() && !confirmed.Before(w.change) {
 		w.change = store.Version{}
 		ps.opt.Committed(ps.opt.Now().Sub(w.began).Seconds())

@@ -12,8 +12,8 @@ import (
 // This file has the messages between an owner and its followers. Each is the payload of an envelope that names the partition. Updates and
 // confirmations are on the path of every command, so they are encoded by hand. A later version may add fields at their ends.
 
-// roundID identifies a round.
-type roundID struct {
+// streamID identifies a stream.
+type streamID struct {
 	OwnerTerm uint64 `msgpack:"term"`
 	Number    uint64 `msgpack:"number"`
 }
@@ -22,18 +22,18 @@ type roundID struct {
 type action uint8
 
 const (
-	edit  action = iota // body is a change of the entity
-	whole               // body is its whole state, or the first piece of it
-	piece               // body is the next piece
-	evict               // the entity has left the owner's memory
-	mark                // nothing happens to an entity; only the news about the partition count
+	edit         action = iota // body is a change of the entity
+	whole                      // body is its whole state, or the first piece of it
+	piece                      // body is the next piece
+	evict                      // the entity has left the owner's memory
+	progressOnly               // nothing happens to an entity; only position, stored and isRestored count
 	actions
 )
 
 // update is a message of kind Replicate. Its envelope has the key.
 type update struct {
-	round  roundID
-	number uint64 // counts the updates of the round from 1
+	stream streamID
+	number uint64 // counts the updates of the stream from 1
 	action action
 
 	key       string
@@ -48,8 +48,8 @@ type update struct {
 	isRestored bool          // see partition.isRestored
 }
 
-func (u *update) append(b []byte) []byte {
-	for _, n := range [...]uint64{u.round.OwnerTerm, u.round.Number, u.number, uint64(u.action), u.version.Term, u.version.Count,
+func (u *update) appendEncoded(b []byte) []byte {
+	for _, n := range [...]uint64{u.stream.OwnerTerm, u.stream.Number, u.number, uint64(u.action), u.version.Term, u.version.Count,
 		uint64(max(u.idle.Milliseconds(), 0)), u.position, u.stored.Term, u.stored.Count} {
 		b = protocol.AppendUint(b, n)
 	}
@@ -61,15 +61,15 @@ func (u *update) append(b []byte) []byte {
 func parseUpdate(e *envelope.Envelope) (u update, ok bool) {
 	r := reader{Cursor: protocol.NewCursor(e.Payload)}
 	u.key = e.Key
-	u.round = roundID{r.uint(), r.uint()}
-	u.number = r.uint()
-	u.action = action(min(r.uint(), uint64(actions)))
-	u.version, u.idle = r.version(), time.Duration(min(r.uint(), uint64(maxIdle.Milliseconds())))*time.Millisecond
-	u.position, u.stored = r.uint(), r.version()
-	u.isDurable = r.bool()
-	u.hasMore = r.bool()
-	u.isRestored = r.bool()
-	u.body = r.bytes()
+	u.stream = streamID{r.readUint(), r.readUint()}
+	u.number = r.readUint()
+	u.action = action(min(r.readUint(), uint64(actions)))
+	u.version, u.idle = r.readVersion(), time.Duration(min(r.readUint(), uint64(maxIdle.Milliseconds())))*time.Millisecond
+	u.position, u.stored = r.readUint(), r.readVersion()
+	u.isDurable = r.readBool()
+	u.hasMore = r.readBool()
+	u.isRestored = r.readBool()
+	u.body = r.readBytes()
 	return u, !r.isBad
 }
 
@@ -77,15 +77,15 @@ const maxIdle = 24 * time.Hour
 
 // confirmation is a message of kind Confirm.
 type confirmation struct {
-	round         roundID
+	stream        streamID
 	number        uint64 // of the last update that was applied
 	memory, disk  uint64 // positions
-	term          uint64 // of the partition's line in the follower's table
+	term          uint64 // of the partition's assignment in the follower's table
 	isDiskFailing bool
 }
 
-func (c *confirmation) append(b []byte) []byte {
-	for _, n := range [...]uint64{c.round.OwnerTerm, c.round.Number, c.number, c.memory, c.disk, c.term} {
+func (c *confirmation) appendEncoded(b []byte) []byte {
+	for _, n := range [...]uint64{c.stream.OwnerTerm, c.stream.Number, c.number, c.memory, c.disk, c.term} {
 		b = protocol.AppendUint(b, n)
 	}
 	return protocol.AppendBool(b, c.isDiskFailing)
@@ -94,28 +94,28 @@ func (c *confirmation) append(b []byte) []byte {
 func parseConfirmation(b []byte) (c confirmation, ok bool) {
 	r := reader{Cursor: protocol.NewCursor(b)}
 	c = confirmation{
-		round:         roundID{r.uint(), r.uint()},
-		number:        r.uint(),
-		memory:        r.uint(),
-		disk:          r.uint(),
-		term:          r.uint(),
-		isDiskFailing: r.bool(),
+		stream:        streamID{r.readUint(), r.readUint()},
+		number:        r.readUint(),
+		memory:        r.readUint(),
+		disk:          r.readUint(),
+		term:          r.readUint(),
+		isDiskFailing: r.readBool(),
 	}
 	return c, !r.isBad
 }
 
 // syncMessage is a message of kind Sync. One of its pointers is set.
 type syncMessage struct {
-	Round   roundID  `msgpack:"round"`
-	Check   *check   `msgpack:"check"`
-	Listing *listing `msgpack:"listing"`
-	Wants   *wants   `msgpack:"wants"`
-	Restart *restart `msgpack:"restart"`
+	Round   streamID         `msgpack:"round"`
+	Check   *versionCheck    `msgpack:"check"`
+	Listing *listing         `msgpack:"listing"`
+	Wants   *snapshotRequest `msgpack:"wants"`
+	Restart *restartRequest  `msgpack:"restart"`
 }
 
-// check begins a round.
-type check struct {
-	Term    uint64 `msgpack:"term"`    // of the partition's line. The follower waits until it has that table
+// versionCheck begins a stream.
+type versionCheck struct {
+	Term    uint64 `msgpack:"term"`    // of the partition's assignment. The follower waits until it has that table
 	Entries []byte `msgpack:"entries"` // the entities in the owner's memory, see appendEntry
 }
 
@@ -129,14 +129,14 @@ type listing struct {
 // lastKey sorts after all keys.
 const lastKey = "\x7f"
 
-// wants answers a check or a listing.
-type wants struct {
+// snapshotRequest answers a check or a listing.
+type snapshotRequest struct {
 	Keys  []byte `msgpack:"keys"`  // msgpack strings, one after the other
 	Until string `msgpack:"until"` // for a listing: the last key that was compared
 }
 
-// restart asks for a new round.
-type restart struct {
+// restartRequest asks for a new stream.
+type restartRequest struct {
 	IsReady bool `msgpack:"ready"` // a check came too early, and can be answered now. Otherwise an update is missing
 }
 
@@ -148,8 +148,8 @@ func parseEntries(b []byte) (entries map[string]store.Version, ok bool) {
 	entries = make(map[string]store.Version, len(b)/32)
 	r := reader{Cursor: protocol.NewCursor(b)}
 	for len(r.Rest()) > 0 && !r.isBad {
-		key := string(r.bytes())
-		entries[key] = r.version()
+		key := string(r.readBytes())
+		entries[key] = r.readVersion()
 	}
 	return entries, !r.isBad
 }
@@ -160,39 +160,41 @@ type reader struct {
 	isBad bool
 }
 
-func (r *reader) uint() uint64 {
+func (r *reader) readUint() uint64 {
 	n, ok := r.Uint()
 	r.isBad = r.isBad || !ok
 	return n
 }
 
-func (r *reader) bool() bool {
+func (r *reader) readBool() bool {
 	on, ok := r.Bool()
 	r.isBad = r.isBad || !ok
 	return on
 }
 
-func (r *reader) bytes() []byte {
+func (r *reader) readBytes() []byte {
 	b, ok := r.Text()
 	r.isBad = r.isBad || !ok
 	return b
 }
 
-func (r *reader) version() store.Version { return store.Version{Term: r.uint(), Count: r.uint()} }
-
-// sendSync sends a message of kind Sync. If it is lost, the owner starts another round after a while.
-func (p *partition) sendSync(to envelope.NodeID, m *syncMessage) error {
-	return p.all.opt.Send(to, &envelope.Envelope{Kind: envelope.Sync, Partition: p.number, Payload: envelope.Marshal(m)})
+func (r *reader) readVersion() store.Version {
+	return store.Version{Term: r.readUint(), Count: r.readUint()}
 }
 
-// outgoing has the envelopes of updates and confirmations, with the memory for their payloads.
-var outgoing = sync.Pool{New: func() any { return new(envelope.Envelope) }}
+// sendSyncMessage sends a message of kind Sync. If it is lost, the owner starts another stream after a while.
+func (p *partition) sendSyncMessage(to envelope.NodeID, m *syncMessage) error {
+	return p.parent.opt.Send(to, &envelope.Envelope{Kind: envelope.Sync, Partition: p.number, Payload: envelope.Marshal(m)})
+}
 
-// sendOutgoing sends an envelope of outgoing, and gives it back.
-func (p *partition) sendOutgoing(to envelope.NodeID, e *envelope.Envelope) error {
-	defer outgoing.Put(e)
+// envelopePool has the envelopes of updates and confirmations, with the memory for their payloads.
+var envelopePool = sync.Pool{New: func() any { return new(envelope.Envelope) }}
+
+// sendPooledEnvelope sends an envelope of outgoing, and gives it back.
+func (p *partition) sendPooledEnvelope(to envelope.NodeID, e *envelope.Envelope) error {
+	defer envelopePool.Put(e)
 	e.Partition = p.number
-	err := p.all.opt.Send(to, e)
+	err := p.parent.opt.Send(to, e)
 	e.Key = ""
 	e.Payload = e.Payload[:0]
 	return err

@@ -142,7 +142,7 @@ func TestALostAnswerIsAskedForAgain(t *testing.T) {
 		first := r.collects()
 		r.post(tallied(first[0], 1, third(0), 1, "a"))
 		r.post(tallied(first[0], 1, third(1), 10, "b"))
-		time.Sleep(collectEvery + time.Millisecond)
+		time.Sleep(collectTimeout + time.Millisecond)
 		again := r.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number == collectOf(first[0]).Attempt.Number {
 			t.Fatalf("asked again %+v", again)
@@ -171,7 +171,7 @@ func TestSumsOfDifferentTablesAreNotMixed(t *testing.T) {
 		}
 		next := tableOf(2, here, copyNode, far)
 		r.set(func() { r.table = next })
-		r.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
+		r.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
 		again := r.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number == collectOf(first[0]).Attempt.Number {
 			t.Fatalf("the new table makes it ask again: %+v", again)
@@ -218,7 +218,7 @@ func TestASuccessorAsksAgain(t *testing.T) {
 			t.Fatalf("asked a third time %+v after %d", asked, collectOf(again[0]).Attempt.Number)
 		}
 		for i := range 3 {
-			next.post(tallied(first[0], 1, third(i), 7, "a")) // an answer to the old home
+			next.post(tallied(first[0], 1, third(i), 7, "a")) // an answer to the old owner
 			next.post(tallied(again[0], 1, third(i), 1, "a"))
 		}
 		if n := next.summed(); n != 3 {
@@ -258,7 +258,7 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 			}
 			return out
 		}
-		r.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
+		r.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
 		if got := numbers(r.drain()); len(got) != 2 || got[0] != 1 || got[1] != 2 {
 			t.Fatalf("told again %v", got)
 		}
@@ -283,10 +283,10 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 		if n != maxNotices {
 			t.Fatalf("%d notices on the copy", n)
 		}
-		time.Sleep(2 * noticeFor)
+		time.Sleep(2 * noticeResendWindow)
 		synctest.Wait()
 		next.drain()
-		next.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(envelope.NodeID) bool { return true }) })
+		next.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
 		if got := numbers(next.drain()); len(got) != 0 {
 			t.Fatalf("old news: %v", got)
 		}
@@ -299,7 +299,7 @@ func TestWhatIsOnItsWayIsAskedForSoon(t *testing.T) {
 		r.post(tallied(asked[0], 1, third(0), 1, "a"))
 		r.post(tallied(asked[0], 1, third(1), 10, "b"))
 		r.post(tallied(asked[0], 1, shard.PartitionSet{}, 0, "c"))
-		time.Sleep(collectSoon + 2*time.Millisecond)
+		time.Sleep(collectRetryDelay + 2*time.Millisecond)
 		if again := r.askedAgain(); len(again) != 3 {
 			t.Fatalf("asked again %+v", again)
 		}
@@ -310,7 +310,7 @@ func TestWhatIsOnItsWayIsAskedForSoon(t *testing.T) {
 func TestWhoTakesLongIsGivenLonger(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()
-		for want := collectEvery; want <= collectMost; want *= 2 {
+		for want := collectTimeout; want <= maxCollectTimeout; want *= 2 {
 			if got := collectOf(asked[0]).Wait; got != want-want/10 {
 				t.Fatalf("given %v, want a little less than %v", got, want)
 			}

@@ -11,10 +11,11 @@ import (
 
 func TestFormats(t *testing.T) {
 	r := roster{nodes: []envelope.NodeID{{Name: "a", Boot: 9}}}
-	m := member{session: "session", node: r.nodes[0], conn: 5, joined: 1, seq: 2, since: 3, away: true, missed: true, group: "red"}
-	k := answered{order: 1, sum: 2, answer: part.Answer{Code: protocol.CodeOK, Payload: part.EmptyMap}}
+	m := member{session: "session", node: r.nodes[0], conn: 5, joinOffset: 1, seq: 2, attachOffset: 3,
+		isAway: true, hasMissed: true, group: "red"}
+	cached := cachedReply{seq: 1, fingerprint: 2, answer: part.Answer{Code: protocol.CodeOK, Payload: part.EmptyMap}}
 	envelopetest.Golden(t, &storedRounds{},
-		envelopetest.Bytes{Name: "member", Encoded: m.append(nil, r.nodes)},
-		envelopetest.Bytes{Name: "nodes", Encoded: r.appendNodes(nil)},
-		envelopetest.Bytes{Name: "answered", Encoded: k.append(nil)})
+		envelopetest.Bytes{Name: "member", Encoded: m.appendEncoded(nil, r.nodes)},
+		envelopetest.Bytes{Name: "nodes", Encoded: r.appendEncodedNodes(nil)},
+		envelopetest.Bytes{Name: "answered", Encoded: cached.appendEncoded(nil)})
 }

@@ -17,18 +17,18 @@ import (
 type audience struct {
 	node    envelope.NodeID
 	members []*member
-	names   string // theirs, separated by spaces
+	names   string // the members' names, separated by spaces
 }
 
-// audiencePage is the number of names in one envelope.
-const audiencePage = 1024
+// maxAudienceNames is the number of names in one envelope.
+const maxAudienceNames = 1024
 
 // Group implements part.Roster.
 func (r *roster) Group(player string) string {
 	if m := r.byName[player]; m != nil {
 		return m.group
 	}
-	for _, m := range r.left {
+	for _, m := range r.removed {
 		if m.name == player {
 			return m.group
 		}
@@ -37,7 +37,7 @@ func (r *roster) Group(player string) string {
 }
 
 // GroupLen implements part.Roster.
-func (r *roster) GroupLen(group string) int { return r.groups[group] }
+func (r *roster) GroupLen(group string) int { return r.groupSizes[group] }
 
 // SetGroup implements part.Roster.
 func (r *roster) SetGroup(player, group string) bool {
@@ -46,40 +46,40 @@ func (r *roster) SetGroup(player, group string) bool {
 		return false
 	}
 	old := m.group
-	r.regroup(m, group)
-	r.log = append(r.log, func() { r.regroup(m, old) })
+	r.moveToGroup(m, group)
+	r.undoLog = append(r.undoLog, func() { r.moveToGroup(m, old) })
 	return true
 }
 
-func (r *roster) regroup(m *member, group string) {
-	r.count(m.group, -1)
+func (r *roster) moveToGroup(m *member, group string) {
+	r.adjustGroupSize(m.group, -1)
 	m.group = group
-	r.count(group, 1)
+	r.adjustGroupSize(group, 1)
 }
 
-// count notes that a group has n more members.
-func (r *roster) count(group string, n int) {
+// adjustGroupSize records that a group has delta more members.
+func (r *roster) adjustGroupSize(group string, delta int) {
 	if group == "" {
 		return
 	}
-	if r.groups == nil {
-		r.groups = map[string]int{}
+	if r.groupSizes == nil {
+		r.groupSizes = map[string]int{}
 	}
 
-	r.groups[group] += n
-	if r.groups[group] == 0 {
-		delete(r.groups, group)
+	r.groupSizes[group] += delta
+	if r.groupSizes[group] == 0 {
+		delete(r.groupSizes, group)
 	}
 	delete(r.audiences, group)
 }
 
-// audienceOf returns the receivers of a push to a group. The result is cached, because ticks ask for it many times a second.
-func (r *roster) audienceOf(group string) []audience {
+// groupAudiences returns the receivers of a push to a group. The result is cached, because ticks ask for it many times a second.
+func (r *roster) groupAudiences(group string) []audience {
 	list, cached := r.audiences[group]
-	if cached || r.groups[group] == 0 {
+	if cached || r.groupSizes[group] == 0 {
 		return list
 	}
-	list = audiencesOf(slices.DeleteFunc(slices.Clone(r.order), func(m *member) bool { return m == nil || m.group != group }))
+	list = splitIntoAudiences(slices.DeleteFunc(slices.Clone(r.order), func(m *member) bool { return m == nil || m.group != group }))
 	if r.audiences == nil {
 		r.audiences = map[string][]audience{}
 	}
@@ -87,14 +87,14 @@ func (r *roster) audienceOf(group string) []audience {
 	return list
 }
 
-func audiencesOf(members []*member) (list []audience) {
+func splitIntoAudiences(members []*member) (list []audience) {
 	byNode := map[envelope.NodeID][]*member{}
 	for _, m := range members {
 		byNode[m.node] = append(byNode[m.node], m)
 	}
 
 	for node, members := range byNode {
-		for page := range slices.Chunk(members, audiencePage) {
+		for page := range slices.Chunk(members, maxAudienceNames) {
 			names := make([]string, len(page))
 			for i, m := range page {
 				names[i] = m.name
@@ -105,48 +105,48 @@ func audiencesOf(members []*member) (list []audience) {
 	return list
 }
 
-// noteNamed notes that a member was sent a push that no resume replays. The room never learns whether it has arrived.
-func (h *Entity) noteNamed(m *member) {
-	if !m.isNamed && h.members.byName[m.name] == m {
-		m.isNamed = true
-		h.recordMember(m)
+// markSentTargetedPush records that a member was sent a push that no resume replays. The room never learns whether it has arrived.
+func (r *Entity) markSentTargetedPush(m *member) {
+	if !m.gotTargetedPush && r.members.byName[m.name] == m {
+		m.gotTargetedPush = true
+		r.recordMember(m)
 	}
 }
 
-// announce sends a push outside the stream.
-func (h *Entity) announce(f *part.Effect) {
-	from := len(h.local.frames)
-	h.local.frames = protocol.AppendPush(h.local.frames, h.topic, 0, f.Event, entity.Plain(f.Payload))
-	e := h.source().Announce(h.local.frames[from:], f.Name)
+// sendUnnumberedPush sends a push outside the stream.
+func (r *Entity) sendUnnumberedPush(f *part.Effect) {
+	from := len(r.local.frames)
+	r.local.frames = protocol.AppendPush(r.local.frames, r.topic, 0, f.Event, entity.ToMsgpack(f.Payload))
+	e := r.flushAttachesAndGetSource().Announce(r.local.frames[from:], f.Name)
 	e.SetClass(f.Class, f.Key)
 
 	switch {
 	case f.Address.Player != "":
-		m := h.members.byName[f.Address.Player]
-		if i := slices.IndexFunc(h.members.left, func(m *member) bool { return m.name == f.Address.Player }); i >= 0 {
-			m = h.members.left[i] // the handler removes the member after this push
+		m := r.members.byName[f.Address.Player]
+		if i := slices.IndexFunc(r.members.removed, func(m *member) bool { return m.name == f.Address.Player }); i >= 0 {
+			m = r.members.removed[i] // the handler removes the member after this push
 		}
 		if m == nil || f.Group != "" && f.Group != m.group {
 			return
 		}
-		h.noteNamed(m)
-		if m.attached {
+		r.markSentTargetedPush(m)
+		if m.isAttached {
 			e.SetReceivers(m.name)
-			h.Outbox.ToNode(m.node, &e)
+			r.Outbox.ToNode(m.node, &e)
 		}
 
 	case f.Group != "":
-		for _, a := range h.members.audienceOf(f.Group) {
+		for _, a := range r.members.groupAudiences(f.Group) {
 			for _, m := range a.members {
-				h.noteNamed(m)
+				r.markSentTargetedPush(m)
 			}
-			if h.nodes[a.node] > 0 {
+			if r.socketsByGateway[a.node] > 0 {
 				e.SetReceivers(a.names)
-				h.Outbox.ToNode(a.node, &e)
+				r.Outbox.ToNode(a.node, &e)
 			}
 		}
 
 	default:
-		h.toNodes(&e)
+		r.sendToRelays(&e)
 	}
 }

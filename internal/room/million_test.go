@@ -21,14 +21,14 @@ const (
 	simNodes   = 100
 )
 
-// simNode is a node with the real gate and counters. It learns of a new table later than the home does.
+// simNode is a node with the real gate and counters. It learns of a new table later than the room does.
 type simNode struct {
 	gate  *tally.Gate
 	set   *tally.Set
 	table *shard.Table
 }
 
-// tallyWorld is a real home, and simulated nodes and links around it. Player n is in partition n mod 1,021.
+// tallyWorld is a real room, and simulated nodes and links around it. Player n is in partition n mod 1,021.
 type tallyWorld struct {
 	*rig
 	random   *rand.Rand
@@ -36,11 +36,11 @@ type tallyWorld struct {
 	accepted []int64 // by player: what it added; the copies have it, so it outlives a crash
 	want     int64
 	refused  int
-	toHome   int // messages that the home got
+	toHome   int // messages that the room got
 }
 
-// TestSimTallyOfAMillion counts the answers of a million players on 100 nodes. Nodes crash while players answer and while the home
-// collects. Sums are lost, delayed and doubled. The result must contain exactly the accepted answers, and the home's work must depend on
+// TestSimTallyOfAMillion counts the answers of a million players on 100 nodes. Nodes crash while players answer and while the room
+// collects. Sums are lost, delayed and doubled. The result must contain exactly the accepted answers, and the room's work must depend on
 // the number of nodes only.
 func TestSimTallyOfAMillion(t *testing.T) {
 	for seed := range *tallySeeds {
@@ -139,7 +139,7 @@ func (w *tallyWorld) install(id envelope.NodeID) *simNode {
 	return n
 }
 
-// collect plays the network until the home has the sum. The faults end after some rounds of messages.
+// collect plays the network until the room has the sum. The faults end after some rounds of messages.
 func (w *tallyWorld) collect() int64 {
 	w.ref++
 	w.post(call("ann", w.ref, "collect", nil))
@@ -174,7 +174,7 @@ func (w *tallyWorld) collect() int64 {
 	return 0
 }
 
-// handle returns a node's answers to a message of the home.
+// handle returns a node's answers to a message of the room.
 func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 	n := w.nodes[s.node]
 	if n == nil || !slices.Contains([]envelope.Kind{envelope.Settle, envelope.Reopen, envelope.Collect}, s.Kind) {

@@ -54,7 +54,7 @@ func TestTheEndOfARoomIsTold(t *testing.T) {
 		r.ok("ann", "join", nil)
 		r.post(watchBy("player/zoe", 5, 0))
 		first := r.wantTold("")
-		next := r.successor(r.copy()) // the watchers ask the new home again
+		next := r.successor(r.copy()) // the watchers ask the new owner again
 		defer next.workers.Close()
 		next.post(watchBy("player/zoe", 5, first.Life))
 		if again := next.wantTold(""); again.Life != first.Life {
@@ -67,7 +67,7 @@ func TestTheEndOfARoomIsTold(t *testing.T) {
 		next.ok("ann", "say", nil) // from now on the room has state
 		next.post(watchBy("player/zoe", 6, 0))
 		next.wantTold("")
-		next.home(func(w *shard.Worker, h *Entity) { w.With(key, func(shard.Entity) { h.CloseRoom(w) }) })
+		next.home(func(w *shard.Worker, h *Entity) { w.WithEntity(key, func(shard.Entity) { h.CloseRoom(w) }) })
 		next.wantTold(part.DownClosed)
 	})
 }

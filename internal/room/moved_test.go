@@ -61,7 +61,7 @@ func TestMembersKeepTheirGatewayOverTwoMoves(t *testing.T) {
 			e.Node = envelope.NodeID{Name: "gateway-of-" + player, Boot: 1}
 			r.post(e)
 		}
-		for i := range 2 * manyNodes {
+		for i := range 2 * nodeSlotReuseThreshold {
 			via(r, strconv.Itoa(i), 1, "join")
 			via(r, strconv.Itoa(i), 2, "leave")
 		}
@@ -73,7 +73,7 @@ func TestMembersKeepTheirGatewayOverTwoMoves(t *testing.T) {
 		defer next.workers.Close()
 		via(next, "cid", 1, "join")
 		nodes := parseNodes(next.copy()[nodesSection])
-		if m, _ := parseMember("bob", record, nodes); m.node.Name != "gateway-of-bob" || len(nodes) > manyNodes {
+		if m, _ := parseMember("bob", record, nodes); m.node.Name != "gateway-of-bob" || len(nodes) > nodeSlotReuseThreshold {
 			t.Errorf("bob is at %q, one of %d nodes", m.node.Name, len(nodes))
 		}
 	})

@@ -17,140 +17,141 @@ import (
 )
 
 // Restore implements shard.Entity: the room continues on this node, from a copy, from the store, or from the entity that it replaces.
-func (h *Entity) Restore(w *shard.Worker, sections state.Sections) {
-	h.start()
-	if h.game == nil {
-		h.game = entity.NewStandIn(h.topic, true)
+func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
+	r.beginMessage()
+	if r.game == nil {
+		r.game = entity.NewPlaceholderPart(r.topic, true)
 	}
 	if snap := sections[entity.RoomSection]; snap != nil {
-		h.RestorePart(h.game, snap)
+		r.RestorePart(r.game, snap)
 	}
 
-	h.stream.Load(sections)
-	h.changedAt = w.Now()
-	if n := h.entries.Load(sections); n > 0 {
-		h.deps.Log.Error("entries of tables are damaged and lost", "key", h.Key, "entries", n)
+	r.stream.Load(sections)
+	r.changedAt = w.Now()
+	if n := r.entries.Load(sections); n > 0 {
+		r.deps.Log.Error("entries of tables are damaged and lost", "key", r.Key, "entries", n)
 	}
 
-	h.restoreMembers(w.Now(), sections)
-	h.restoreNotices(w, sections)
-	h.restoreRounds(sections[roundsSection])
-	h.Load(w, sections)
-	h.askAgain(w, true)
+	r.restoreMembers(w.Now(), sections)
+	r.restoreNotices(w, sections)
+	r.restoreCollections(sections[roundsSection])
+	r.Load(w, sections)
+	r.retryCollections(w, true)
 
-	if len(h.rounds) == 0 {
-		h.retell(w.Now())
+	if len(r.collections) == 0 {
+		r.resendNotices(w.Now())
 	}
 
-	h.askUnsure(w.Now(), h.deps.Replica.Router.Table().Has, 0)
-	h.toNodes(new(h.source().Position(h.stream.Offset()))) // relays that are behind ask for the rest
-	h.shareWithAll(w.Now())
-	h.callRoll(func(envelope.NodeID) bool { return true })
-	h.views.hasChanged = h.views.isSynced
+	r.verifySocketlessMembers(w.Now(), r.deps.Replica.Router.Table().Has, 0)
+	r.sendToRelays(new(r.flushAttachesAndGetSource().Position(r.stream.Offset()))) // relays that are behind ask for the rest
+	r.sendSharedValueToAll(w.Now())
+	r.sendMemberListsToRelays(func(envelope.NodeID) bool { return true })
+	r.views.hasChanged = r.views.isSynced
 
-	if h.members.Len() > 0 {
-		entity.Invoke(&h.Runtime, w, h.game, part.Upgrader.Upgrade)
+	if r.members.Len() > 0 {
+		entity.Invoke(&r.Runtime, w, r.game, part.Upgrader.Upgrade)
 	}
-	if h.stream.Offset() > 0 {
-		h.inherited = inherited{h.stream.Offset(), w.Now()}
-		h.confirmAt(w.Now().Add(confirmAfter))
+	if r.stream.Offset() > 0 {
+		r.restorePoint = restorePoint{r.stream.Offset(), w.Now()}
+		r.schedulePositionBroadcast(w.Now().Add(positionDelay))
 	}
-	h.finish(w)
+	r.finishMessage(w)
 }
 
-// inherited is the position of the stream when the room was restored. The zero value means that resendIfBusy has nothing to do.
-type inherited struct {
+// restorePoint is the position of the stream when the room was restored. The zero value means that resendHistoryIfBusyAfterRestore has
+// nothing to do.
+type restorePoint struct {
 	offset uint64
 	at     time.Time
 }
 
-// A restored room is busy if it fills a quarter of its history within busyWithin.
-const busyWithin = 2 * time.Second
+// A restored room is busy if it fills a quarter of its history within busyAfterRestoreWindow.
+const busyAfterRestoreWindow = 2 * time.Second
 
-// resendIfBusy sends the history to all relays, once, if the room is busy right after it was restored.
+// resendHistoryIfBusyAfterRestore sends the history to all relays, once, if the room is busy right after it was restored.
 //
-// The last pushes of the old home may never have left it. A relay notices that and asks. But if a hundred speakers send their open calls
+// The last pushes of the old owner may never have left it. A relay notices that and asks. But if a hundred speakers send their open calls
 // again, the history has moved on before the question arrives, and all members on that node would have to reconnect.
-func (h *Entity) resendIfBusy(w *shard.Worker) {
-	if h.inherited.offset == 0 || w.Now().Sub(h.inherited.at) > busyWithin {
-		h.inherited = inherited{}
+func (r *Entity) resendHistoryIfBusyAfterRestore(w *shard.Worker) {
+	if r.restorePoint.offset == 0 || w.Now().Sub(r.restorePoint.at) > busyAfterRestoreWindow {
+		r.restorePoint = restorePoint{}
 		return
 	}
 
-	frames, _ := h.stream.Since(h.inherited.offset)
-	if len(frames) < stream.MaxPushes/4 && bytesOf(frames) < stream.MaxBytes/4 {
+	frames, _ := r.stream.Since(r.restorePoint.offset)
+	if len(frames) < stream.MaxPushes/4 && totalBytes(frames) < stream.MaxBytes/4 {
 		return
 	}
 
-	h.inherited = inherited{}
-	for n := range h.nodes {
-		h.resync(w, n, h.stream.First()-1)
+	r.restorePoint = restorePoint{}
+	for n := range r.socketsByGateway {
+		r.resendPushesToRelay(w, n, r.stream.First()-1)
 	}
 }
 
 // restoreMembers loads the members. Their relays are still there, and continue from where they are.
-func (h *Entity) restoreMembers(now time.Time, sections state.Sections) {
-	h.members.begin(nil)
+func (r *Entity) restoreMembers(now time.Time, sections state.Sections) {
+	r.members.beginMessage(nil)
 	var list []*member
-	var calls []answered
-	h.members.nodes = parseNodes(sections[nodesSection]) // unchanged, because the records on the copies refer to places in it
+	var replies []cachedReply
+	r.members.nodes = parseNodes(sections[nodesSection]) // unchanged, because the records on the copies refer to indexes in it
 
 	for name, b := range sections {
 		if player, ok := strings.CutPrefix(name, memberSection); ok {
-			m, good := parseMember(player, b, h.members.nodes)
+			m, good := parseMember(player, b, r.members.nodes)
 			if !good {
-				h.deps.Log.Error("a member from the copy is damaged and lost", "key", h.Key, "player", player)
+				r.deps.Log.Error("a member from the copy is damaged and lost", "key", r.Key, "player", player)
 				continue
 			}
 			m.size = len(name) + len(b)
 			list = append(list, m)
-		} else if call, ok := strings.CutPrefix(name, recentSection); ok {
-			k, good := parseAnswered(call, b)
+		} else if call, ok := strings.CutPrefix(name, replySection); ok {
+			cached, good := parseCachedReply(call, b)
 			if !good {
-				h.deps.Log.Error("an answer from the copy is damaged and lost", "key", h.Key, "call", call)
+				r.deps.Log.Error("an answer from the copy is damaged and lost", "key", r.Key, "call", call)
 				continue
 			}
-			calls = append(calls, k)
+			replies = append(replies, cached)
 		}
 	}
 
 	slices.SortFunc(list, func(a, b *member) int { return cmp.Compare(a.seq, b.seq) })
-	h.members.byName = make(map[string]*member, len(list))
+	r.members.byName = make(map[string]*member, len(list))
 	for _, m := range list {
-		h.members.add(m)
+		r.members.add(m)
 		if m.conn != 0 {
-			h.countSocket(m)
+			r.markAttached(m)
 		}
 	}
 
-	slices.SortFunc(calls, func(a, b answered) int { return cmp.Compare(a.order, b.order) })
-	for _, k := range calls {
-		h.remembered = max(h.remembered, k.order)
-		if m := h.members.byName[k.name]; m != nil && m.session == k.session {
-			m.recent = append(m.recent, k)
-			h.members.took(&k)
+	slices.SortFunc(replies, func(a, b cachedReply) int { return cmp.Compare(a.seq, b.seq) })
+	for _, cached := range replies {
+		r.lastReplySeq = max(r.lastReplySeq, cached.seq)
+		if m := r.members.byName[cached.name]; m != nil && m.session == cached.session {
+			m.replies = append(m.replies, cached)
+			r.members.enqueueReplyEvictingOldest(&cached)
 		} else {
-			h.members.past.add(&k, now)
+			r.members.nonMemberReplies.add(&cached, now)
 		}
 	}
 }
 
-func (h *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
-	if b := sections[lastSection]; b != nil {
+func (r *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
+	if b := sections[lastNoticeSection]; b != nil {
 		c := protocol.NewCursor(b)
-		h.notices.last, _ = c.Uint()
+		r.notices.lastNumber, _ = c.Uint()
 	}
 
-	h.notices.least = uint64(h.deps.Clock.Of(w.Now()).UnixMicro())
+	r.notices.minNextNumber = uint64(r.deps.Clock.Of(w.Now()).UnixMicro())
 	var list []notice
 	for name, b := range sections {
 		number, ok := strings.CutPrefix(name, noticeSection)
 		if !ok {
 			continue
 		}
-		item := notice{at: w.Now()}
+		item := notice{sentAt: w.Now()}
 		if envelope.Unmarshal(b, &item.Notice) != nil {
-			h.deps.Log.Error("a notice from the copy is damaged and lost", "key", h.Key, "number", number)
+			r.deps.Log.Error("a notice from the copy is damaged and lost", "key", r.Key, "number", number)
 			continue
 		}
 		list = append(list, item)
@@ -158,58 +159,58 @@ func (h *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
 
 	slices.SortFunc(list, func(a, b notice) int { return cmp.Compare(a.Number, b.Number) })
 	for _, n := range list {
-		h.notices.add(n, func(notice) {})
+		r.notices.add(n, func(notice) {})
 	}
 }
 
-func (h *Entity) restoreRounds(b []byte) {
-	if b == nil {
+func (r *Entity) restoreCollections(section []byte) {
+	if section == nil {
 		return
 	}
 
 	var stored storedRounds
-	err := envelope.Unmarshal(b, &stored)
+	err := envelope.Unmarshal(section, &stored)
 	rounds, listErr := envelope.Items[string](stored.Rounds)
 	if err = errors.Join(err, listErr); err != nil {
-		h.deps.Log.Error("rounds from the copy are damaged and lost", "key", h.Key, "err", err)
+		r.deps.Log.Error("rounds from the copy are damaged and lost", "key", r.Key, "err", err)
 	}
 
-	h.attempt = stored.Attempt + attemptsApart
+	r.lastAttempt = stored.Attempt + attemptGap
 	for _, round := range rounds {
-		if h.rounds == nil {
-			h.rounds = map[string]*collect{}
+		if r.collections == nil {
+			r.collections = map[string]*collection{}
 		}
-		h.rounds[round] = &collect{}
+		r.collections[round] = &collection{}
 	}
 }
 
-// Rebase implements shard.Entity: the table has changed. Sockets on nodes that are not alive are gone; their members stay, and get the
-// stream again when they resume. Messages that were on their way to the old owners of partitions are sent again.
-func (h *Entity) Rebase(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
-	h.start()
-	for n := range h.nodes {
+// OnTableChanged implements shard.Entity: the table has changed. Sockets on nodes that are not alive are gone; their members stay, and get
+// the stream again when they resume. Messages that were on their way to the old owners of partitions are sent again.
+func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
+	r.beginMessage()
+	for n := range r.socketsByGateway {
 		if alive(n) {
 			continue
 		}
-		delete(h.nodes, n)
-		for _, m := range h.members.byName {
-			if m.attached && m.node == n {
-				m.attached = false
+		delete(r.socketsByGateway, n)
+		for _, m := range r.members.byName {
+			if m.isAttached && m.node == n {
+				m.isAttached = false
 				m.conn = 0
-				m.parting = h.stream.Part()
+				m.detachPoint = r.stream.DetachPoint()
 			}
 		}
 	}
 
-	h.TableChanged(w, alive)
-	h.shareWithAll(w.Now())
-	h.askUnsure(w.Now(), alive, 0)
-	h.askAgain(w, true)
+	r.TableChanged(w, alive)
+	r.sendSharedValueToAll(w.Now())
+	r.verifySocketlessMembers(w.Now(), alive, 0)
+	r.retryCollections(w, true)
 
-	if len(h.rounds) == 0 {
-		h.retell(w.Now())
+	if len(r.collections) == 0 {
+		r.resendNotices(w.Now())
 	}
 
-	h.finish(w)
+	r.finishMessage(w)
 	return false // its members may have moved
 }

@@ -43,7 +43,7 @@ const (
 	key   = "club/a"
 )
 
-// rig is a home without sockets. It has one worker, a router that notes what is sent, and a copy that acknowledges.
+// rig is a room without sockets. It has one worker, a router that records what is sent, and a copy that acknowledges.
 type rig struct {
 	watchlist *Watchlist
 
@@ -83,11 +83,12 @@ func newRig(t *testing.T) *rig {
 	d := &Deps{Metrics: NewMetrics(prometheus.NewRegistry()), Watchlist: &Watchlist{}}
 	r.watchlist = d.Watchlist
 	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: slog.New(slog.DiscardHandler),
-		Dead: func(l actor.DeadLetter) { r.dead = append(r.dead, l) }, Banned: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
+		OnDeadLetter:  func(l actor.DeadLetter) { r.dead = append(r.dead, l) },
+		OnQuarantined: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	g := part.Game{Name: "club", Room: func(string) part.Room { return &club{} }}
 	d.Games[g.Name] = &g
-	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: func(e *envelope.Envelope) error { return r.workers.Post(e) }, Dead: d.Dead,
-		Log: d.Log})
+	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: func(e *envelope.Envelope) error { return r.workers.Post(e) },
+		OnDeadLetter: d.OnDeadLetter, Log: d.Log})
 	r.pool, r.games = d.Tasks, d.Games
 	local := &Local{}
 	refused := func(e *envelope.Envelope, _ error) {
@@ -96,7 +97,7 @@ func newRig(t *testing.T) *rig {
 		}
 		c := *e
 		c.Payload = slices.Clone(e.Payload)
-		_ = r.workers.Tell(key, func(w *shard.Worker, ent shard.Entity) { ent.(*Entity).Refused(w, &c) })
+		_ = r.workers.WithEntity(key, func(w *shard.Worker, ent shard.Entity) { ent.(*Entity).HandleUnsent(w, &c) })
 	}
 	r.pair = replicatest.NewPair(key, store.InMemory, func(e *envelope.Envelope, n envelope.NodeID) {
 		send := r.Route
@@ -106,7 +107,7 @@ func newRig(t *testing.T) *rig {
 		if err := send(e); err != nil {
 			refused(e, err)
 		}
-	}, func(key string, f func(*state.Change)) { r.workers.Committed(key, f) })
+	}, func(key string, f func(*state.Change)) { r.workers.WithCommittedState(key, f) })
 	d.Replica = &replica.Policy{Router: r, Partitions: r.pair.Owner}
 	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single,
 		New:      func(_ *shard.Worker, key string) shard.Entity { return New(d, local, key) },
@@ -249,7 +250,7 @@ func text(s string) part.Payload { return part.NewMap().Text("text", s).Payload(
 // home runs f with the room's entity on its worker.
 func (r *rig) home(f func(w *shard.Worker, h *Entity)) {
 	r.t.Helper()
-	if err := r.workers.Do(key, time.Second, func(w *shard.Worker, e shard.Entity) { f(w, e.(*Entity)) }); err != nil {
+	if err := r.workers.WithEntitySync(key, time.Second, func(w *shard.Worker, e shard.Entity) { f(w, e.(*Entity)) }); err != nil {
 		r.t.Fatal(err)
 	}
 	synctest.Wait()

@@ -58,7 +58,7 @@ func TestTheRollIsCalledWhenALinkIsBack(t *testing.T) {
 		r.ok("bob", "join", nil)
 		linked := func(name string) (rolls []sent) {
 			r.drain()
-			if err := r.workers.Tell(key, func(w *shard.Worker, e shard.Entity) { e.(*Entity).Linked(w, name) }); err != nil {
+			if err := r.workers.WithEntity(key, func(w *shard.Worker, e shard.Entity) { e.(*Entity).HandleLinkUp(w, name) }); err != nil {
 				t.Fatal(err)
 			}
 			return r.of(envelope.RollCall)
@@ -78,7 +78,7 @@ func TestTheRollIsCalledWhenALinkIsBack(t *testing.T) {
 
 func TestTheRollComesInPages(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		const n = rollPage + 5
+		const n = rollCallPageSize + 5
 		for i := range n {
 			r.post(call(fmt.Sprintf("p%05d", i), 1, "join", nil))
 		}
@@ -86,7 +86,7 @@ func TestTheRollComesInPages(t *testing.T) {
 		defer next.workers.Close()
 		pages := next.of(envelope.RollCall)
 		slices.SortFunc(pages, func(a, b sent) int { return len(b.Payload) - len(a.Payload) })
-		last := fmt.Sprintf("p%05d", rollPage-1)
+		last := fmt.Sprintf("p%05d", rollCallPageSize-1)
 		if len(pages) != 2 || pageOf(pages[0]).After != "" || pageOf(pages[0]).UpTo != last || pageOf(pages[1]).After != last ||
 			pageOf(pages[1]).UpTo != "" {
 			t.Fatalf("%d pages", len(pages))
@@ -105,7 +105,7 @@ func TestWhoHasLeftHearsNothingMore(t *testing.T) {
 		_, _ = r.ok("bob", "leave", nil)
 		_, _ = r.ok("bob", "join", nil)
 		r.set(func() { r.down[far] = false })
-		time.Sleep(lateEvery)
+		time.Sleep(relayRetryDelay)
 		if got := r.of(envelope.Detach); len(got) != 1 || got[0].From != "ann" || got[0].Conn != connOf("ann") || got[0].node != far {
 			t.Errorf("told %+v", got)
 		}
@@ -121,7 +121,7 @@ func TestWhoHasLeftHearsNothingMore(t *testing.T) {
 	})
 }
 
-// The old home's last push may be lost. A busy new home must send it before it leaves the history, even if no relay has asked yet.
+// The old owner's last push may be lost. A busy new owner must send it before it leaves the history, even if no relay has asked yet.
 func TestABusyNewHomeSendsTheOldPushesAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
@@ -159,7 +159,7 @@ func TestSocketsOfANodeThatIsBackAreAskedFor(t *testing.T) {
 		}
 		table := func(back bool) {
 			r.home(func(w *shard.Worker, h *Entity) {
-				w.With(key, func(e shard.Entity) { e.Rebase(w, func(n envelope.NodeID) bool { return back || n != far }) })
+				w.WithEntity(key, func(e shard.Entity) { e.OnTableChanged(w, func(n envelope.NodeID) bool { return back || n != far }) })
 			})
 		}
 		for i, c := range []struct {
@@ -203,10 +203,10 @@ func TestALateAttachWaitsForTheState(t *testing.T) {
 func TestARollCallThatMetAFullQueueIsRepeated(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
-		r.home(func(w *shard.Worker, h *Entity) { h.Linked(w, far.Name) })
+		r.home(func(w *shard.Worker, h *Entity) { h.HandleLinkUp(w, far.Name) })
 		first := r.of(envelope.RollCall)
-		r.home(func(w *shard.Worker, h *Entity) { h.Refused(w, &first[0].Envelope) })
-		time.Sleep(2 * lateEvery)
+		r.home(func(w *shard.Worker, h *Entity) { h.HandleUnsent(w, &first[0].Envelope) })
+		time.Sleep(2 * relayRetryDelay)
 		if got := r.of(envelope.RollCall); len(got) != 1 {
 			t.Errorf("sent %+v", got)
 		}

@@ -14,82 +14,83 @@ import (
 
 // member is one player in a room.
 type member struct {
-	name     string
-	session  string
-	group    string
-	node     envelope.NodeID // the gateway of its client
-	conn     uint64          // the client's connection on node; 0: no socket
-	joined   uint64          // the stream's offset at the join
-	since    uint64          // the client had the stream up to this offset when conn was attached
-	parting  stream.Parting
-	part     uint16      // the partition of the player's key
-	place    int         // in roster.order
-	seq      uint64      // counts up; the order in which members joined
-	attached bool        // the relay of node gives it the stream
-	away     bool        // the game was told that the member's socket ended
-	missed   bool        // conn resumed too late for the history, so its stream begins with the topic's state
-	size     int         // bytes of the member's state
-	isNamed  bool        // the member was sent a push by name or group. Such a push is not replayed, so a resume ends with "state"
-	view     *delta.View // what the client has when transfer is over; nil: nothing that the room can rely on
-	transfer *transfer
-	joinRef  uint64     // of the call with which the player joined; 0: another owner has executed it
-	joinSum  uint64     // its fingerprint
-	recent   []answered // the last client calls that changed something
+	name            string
+	session         string
+	group           string
+	node            envelope.NodeID // the gateway of its client
+	conn            uint64          // the client's connection on node; 0: no socket
+	joinOffset      uint64          // the stream's offset at the join
+	attachOffset    uint64          // the client had the stream up to this offset when conn was attached
+	detachPoint     stream.DetachPoint
+	partition       uint16      // the partition of the player's key
+	index           int         // in roster.order
+	seq             uint64      // counts up; the order in which members joined
+	isAttached      bool        // the relay of node gives it the stream
+	isAway          bool        // the game was told that the member's socket ended
+	hasMissed       bool        // conn resumed too late for the history, so its stream begins with the topic's state
+	size            int         // bytes of the member's state
+	gotTargetedPush bool        // the member was sent a push by name or group. Such a push is not replayed, so a resume ends with "state"
+	view            *delta.View // what the client has when transfer is over; nil: nothing that the room can rely on
+	transfer        *viewTransfer
+	joinRef         uint64        // of the call with which the player joined; 0: another owner has executed it
+	joinFingerprint uint64        // its fingerprint
+	replies         []cachedReply // the replies to the last client calls that changed something
 }
 
 // roster is the list of a room's members, in the order in which they joined. It implements part.Roster for the message that is being
 // handled.
 type roster struct {
-	byName map[string]*member
-	past   pastCalls         // remembered calls of players who are not members
-	turns  []turn            // remembered calls of members, oldest first
-	order  []*member         // members by place; nil where a member has left
-	parts  map[uint16]int    // the number of members in each partition
-	next   uint64            // the largest seq given
-	nodes  []envelope.NodeID // the nodes of members' sockets. The copy has the same list, and members name their node by its place in it
-	size   int               // bytes of the members' states
+	byName           map[string]*member
+	nonMemberReplies nonMemberReplies  // cached replies to players who are not members
+	replyQueue       []replyQueueEntry // cached replies to members, oldest first
+	order            []*member         // by member.index; nil where a member has left
+	countByPartition map[uint16]int    // the number of members in each partition
+	lastSeq          uint64            // the largest member.seq so far
+	// the nodes of members' sockets. The copy has the same list, and members name their node by its index in it
+	nodes []envelope.NodeID
+	size  int // bytes of the members' states
 
-	groups    map[string]int        // the number of members in each group
-	audiences map[string][]audience // by group; see audienceOf
+	groupSizes map[string]int        // the number of members in each group
+	audiences  map[string][]audience // by group; see groupAudiences
 
-	cause *envelope.Envelope // the call being handled
-	log   []func()           // functions that undo what this message changed; the last one runs first
-	left  []*member          // members that this message removed
-	full  bool               // a player could not join, because the room is full
+	currentCall *envelope.Envelope // the call being handled
+	undoLog     []func()           // functions that undo what this message changed; the last one runs first
+	removed     []*member          // members that this message removed
+	wasFull     bool               // a player could not join, because the room is full
 }
 
-// begin prepares for one message. e is nil if the message is not a call.
-func (r *roster) begin(e *envelope.Envelope) {
+// beginMessage prepares for one message. call is nil if the message is not a call.
+func (r *roster) beginMessage(call *envelope.Envelope) {
 	if r.byName == nil {
 		r.byName = map[string]*member{}
-		r.parts = map[uint16]int{}
+		r.countByPartition = map[uint16]int{}
 	}
-	if len(r.order) > 64 && len(r.order) > 2*len(r.byName) { // not in drop: a handler may remove members while it loops over them
-		r.compact()
+	if len(r.order) > 64 && len(r.order) > 2*len(r.byName) { // not in deleteMember: a handler may remove members while it loops over them
+		r.compactOrder()
 	}
 
-	clear(r.log)
-	r.cause = e
-	r.log = r.log[:0]
-	r.left = r.left[:0]
-	r.full = false
+	clear(r.undoLog)
+	r.currentCall = call
+	r.undoLog = r.undoLog[:0]
+	r.removed = r.removed[:0]
+	r.wasFull = false
 }
 
-// undo reverts what this message changed.
-func (r *roster) undo() {
-	for i := len(r.log) - 1; i >= 0; i-- {
-		r.log[i]()
+// undoChanges reverts what this message changed.
+func (r *roster) undoChanges() {
+	for i := len(r.undoLog) - 1; i >= 0; i-- {
+		r.undoLog[i]()
 	}
-	clear(r.log)
-	r.log = r.log[:0]
+	clear(r.undoLog)
+	r.undoLog = r.undoLog[:0]
 }
 
-// caller returns the player whose call is being handled; "": it is no player's call.
-func (r *roster) caller() string {
-	if r.cause == nil {
+// callerName returns the player whose call is being handled; "": it is no player's call.
+func (r *roster) callerName() string {
+	if r.currentCall == nil {
 		return ""
 	}
-	name, _ := envelope.PlayerOf(r.cause.From)
+	name, _ := envelope.PlayerOf(r.currentCall.From)
 	return name
 }
 
@@ -110,7 +111,7 @@ func (r *roster) Each(f func(player string) bool) {
 
 // Join implements part.Roster.
 func (r *roster) Join() bool {
-	e := r.cause
+	e := r.currentCall
 	if e == nil || e.Session == "" {
 		return false
 	}
@@ -126,25 +127,25 @@ func (r *roster) Join() bool {
 		}
 		// the old membership is of a session that has ended. Its leave is still on the way, and names the old session, so it does no harm
 		r.Remove(name)
-	} else if r.size >= maxRoster {
-		r.full = true
+	} else if r.size >= maxRosterBytes {
+		r.wasFull = true
 		return false
 	}
 
 	name = strings.Clone(name)
-	m := &member{name: name, session: e.Session, node: e.Node, conn: e.Conn, part: shard.PartitionOf(envelope.PlayerPrefix + name)}
+	m := &member{name: name, session: e.Session, node: e.Node, conn: e.Conn, partition: shard.PartitionOf(envelope.PlayerPrefix + name)}
 	r.add(m)
-	r.log = append(r.log, func() { r.drop(m) })
+	r.undoLog = append(r.undoLog, func() { r.deleteMember(m) })
 	return true
 }
 
-// maxRoster is the limit for the bytes of all members' states: the room with its members must fit into what a copy accepts. It is enough
-// for a million players.
-const maxRoster = replica.MaxState / 8 * 7
+// maxRosterBytes is the limit for the bytes of all members' states: the room with its members must fit into what a copy accepts. It is
+// enough for a million players.
+const maxRosterBytes = replica.MaxState / 8 * 7
 
-// sized notes the length of a member's state.
-func (r *roster) sized(m *member, state int) {
-	size := len(memberSection) + len(m.name) + state
+// updateMemberSize records the length of a member's state.
+func (r *roster) updateMemberSize(m *member, encodedBytes int) {
+	size := len(memberSection) + len(m.name) + encodedBytes
 	r.size += size - m.size
 	m.size = size
 }
@@ -155,59 +156,59 @@ func (r *roster) Remove(player string) bool {
 	if m == nil {
 		return false
 	}
-	r.drop(m)
-	r.left = append(r.left, m)
-	r.log = append(r.log, func() { r.readd(m) })
+	r.deleteMember(m)
+	r.removed = append(r.removed, m)
+	r.undoLog = append(r.undoLog, func() { r.reinsertInJoinOrder(m) })
 	return true
 }
 
 func (r *roster) add(m *member) {
-	m.seq = cmp.Or(m.seq, r.next+1)
-	r.next = max(r.next, m.seq)
-	m.place = len(r.order)
+	m.seq = cmp.Or(m.seq, r.lastSeq+1)
+	r.lastSeq = max(r.lastSeq, m.seq)
+	m.index = len(r.order)
 	r.order = append(r.order, m)
 	r.byName[m.name] = m
-	r.parts[m.part]++
-	r.count(m.group, 1)
+	r.countByPartition[m.partition]++
+	r.adjustGroupSize(m.group, 1)
 	r.size += m.size
 }
 
-// readd puts a member back in the place it had.
-func (r *roster) readd(m *member) {
+// reinsertInJoinOrder puts a member back at the position it had.
+func (r *roster) reinsertInJoinOrder(m *member) {
 	r.add(m)
-	r.compact()
+	r.compactOrder()
 	slices.SortFunc(r.order, func(a, b *member) int { return cmp.Compare(a.seq, b.seq) })
-	r.renumber()
+	r.reindexMembers()
 }
 
-func (r *roster) drop(m *member) {
+func (r *roster) deleteMember(m *member) {
 	delete(r.byName, m.name)
 	r.size -= m.size
-	r.count(m.group, -1)
-	r.order[m.place] = nil
-	r.parts[m.part]--
-	if r.parts[m.part] == 0 {
-		delete(r.parts, m.part)
+	r.adjustGroupSize(m.group, -1)
+	r.order[m.index] = nil
+	r.countByPartition[m.partition]--
+	if r.countByPartition[m.partition] == 0 {
+		delete(r.countByPartition, m.partition)
 	}
 }
 
-// compact removes the nil places from the order.
-func (r *roster) compact() {
+// compactOrder removes the nil slots from the order.
+func (r *roster) compactOrder() {
 	r.order = slices.DeleteFunc(r.order, func(m *member) bool { return m == nil })
-	r.renumber()
+	r.reindexMembers()
 }
 
-func (r *roster) renumber() {
+func (r *roster) reindexMembers() {
 	for i, m := range r.order {
-		m.place = i
+		m.index = i
 	}
 }
 
-// gone returns the member of this name that the present message removed; nil: it removed none.
-func (r *roster) gone(name string) *member {
-	for i, m := range r.left {
+// takeRemovedMember returns the member of this name that the current message removed; nil: it removed none.
+func (r *roster) takeRemovedMember(name string) *member {
+	for i, m := range r.removed {
 		if m.name == name {
-			r.left = append(r.left[:i], r.left[i+1:]...)
+			r.removed = append(r.removed[:i], r.removed[i+1:]...)
 			return m
 		}
 	}

@@ -24,7 +24,7 @@ type op struct {
 // leaks returns the sections in which the copy differs from the room's state.
 func (r *rig) leaks() (found []string) {
 	var c state.Change
-	r.home(func(_ *shard.Worker, h *Entity) { h.whole(&c) })
+	r.home(func(_ *shard.Worker, h *Entity) { h.recordFullState(&c) })
 	all := state.Sections{}
 	if err := all.Apply(c.Append(nil)); err != nil {
 		r.t.Fatal(err)
@@ -44,7 +44,7 @@ func (r *rig) leaks() (found []string) {
 		}
 	}
 	for name, b := range all {
-		if _, ok := kept[name]; !ok && len(b) > 0 && name != roundsSection && name != lastSection && name != stream.OffsetSection {
+		if _, ok := kept[name]; !ok && len(b) > 0 && name != roundsSection && name != lastNoticeSection && name != stream.OffsetSection {
 			found = append(found, "missing: "+name)
 		}
 	}

@@ -10,22 +10,22 @@ import (
 	"gamed/protocol"
 )
 
-// dirt tells which sections a message changed, as far as they are not recorded at once.
-type dirt uint8
+// dirtyFlags tells which sections a message changed, as far as they are not recorded at once.
+type dirtyFlags uint8
 
 const (
-	dirtyRounds dirt = 1 << iota
+	dirtyRounds dirtyFlags = 1 << iota
 	dirtyNotices
 )
 
 // The sections of a room's state.
 const (
-	memberSection = "m/" // + player: see recordMember
-	nodesSection  = "n"  // the nodes of members' sockets. Members name their node by its place in this list
-	recentSection = "r/" // + player / session / ref: the answer to a client's call
-	noticeSection = "x/" // + number: a notice
-	lastSection   = "x"  // the number of the last notice
-	roundsSection = "c"  // see storedRounds
+	memberSection     = "m/" // + player: see recordMember
+	nodesSection      = "n"  // the nodes of members' sockets. Members name their node by its index in this list
+	replySection      = "r/" // + player / session / ref: the answer to a client's call
+	noticeSection     = "x/" // + number: a notice
+	lastNoticeSection = "x"  // the number of the last notice
+	roundsSection     = "c"  // see storedRounds
 )
 
 type storedRounds struct {
@@ -33,23 +33,23 @@ type storedRounds struct {
 	Rounds  []byte `msgpack:"rounds"`  // the names of those that are being collected, see envelope.Items
 }
 
-func (h *Entity) recordMember(m *member) {
-	if h.members.known(m.node) {
-		h.local.Scratch = h.members.appendNodes(h.local.Scratch[:0])
-		h.local.Change.Put(nodesSection, h.local.Scratch)
+func (r *Entity) recordMember(m *member) {
+	if r.members.addNodeIfNew(m.node) {
+		r.local.Scratch = r.members.appendEncodedNodes(r.local.Scratch[:0])
+		r.local.Change.Put(nodesSection, r.local.Scratch)
 	}
-	h.local.Scratch = m.append(h.local.Scratch[:0], h.members.nodes)
-	h.local.Change.Put(memberSection+m.name, h.local.Scratch)
-	h.members.sized(m, len(h.local.Scratch))
+	r.local.Scratch = m.appendEncoded(r.local.Scratch[:0], r.members.nodes)
+	r.local.Change.Put(memberSection+m.name, r.local.Scratch)
+	r.members.updateMemberSize(m, len(r.local.Scratch))
 }
 
-// known adds a node to the list if it is not there. fresh says whether it did.
-func (r *roster) known(n envelope.NodeID) (fresh bool) {
+// addNodeIfNew adds a node to the list if it is not there. wasAdded says whether it did.
+func (r *roster) addNodeIfNew(n envelope.NodeID) (wasAdded bool) {
 	if slices.Contains(r.nodes, n) {
 		return false
 	}
 
-	for i := 0; len(r.nodes) >= manyNodes && i < len(r.nodes); i++ {
+	for i := 0; len(r.nodes) >= nodeSlotReuseThreshold && i < len(r.nodes); i++ {
 		if !slices.ContainsFunc(r.order, func(m *member) bool { return m != nil && m.node == r.nodes[i] }) {
 			r.nodes[i] = n
 			return true
@@ -60,17 +60,18 @@ func (r *roster) known(n envelope.NodeID) (fresh bool) {
 	return true
 }
 
-// manyNodes is the length from which a new node takes the place of one that no member uses. Each restart of a gateway is a new node.
-const manyNodes = 32
+// nodeSlotReuseThreshold is the length from which a new node takes the slot of one that no member uses. Each restart of a gateway is a new
+// node.
+const nodeSlotReuseThreshold = 32
 
-func (r *roster) appendNodes(b []byte) []byte {
+func (r *roster) appendEncodedNodes(b []byte) []byte {
 	for _, n := range r.nodes {
 		b = protocol.AppendUint(protocol.AppendStr(b, n.Name), n.Boot)
 	}
 	return b
 }
 
-// parseNodes reads what appendNodes wrote, up to the first damage.
+// parseNodes reads what appendEncodedNodes wrote, up to the first damage.
 func parseNodes(b []byte) (nodes []envelope.NodeID) {
 	for c := protocol.NewCursor(b); len(c.Rest()) > 0; {
 		name, ok1 := c.Text()
@@ -83,9 +84,9 @@ func parseNodes(b []byte) (nodes []envelope.NodeID) {
 	return nodes
 }
 
-// append encodes a member in about 35 bytes, so that a room with a million members fits into what a copy accepts. If the node is not in
-// the list, it is written out.
-func (m *member) append(b []byte, nodes []envelope.NodeID) []byte {
+// appendEncoded encodes a member in about 35 bytes, so that a room with a million members fits into what a copy accepts. If the node is not
+// in the list, it is written out.
+func (m *member) appendEncoded(b []byte, nodes []envelope.NodeID) []byte {
 	if raw, err := hex.DecodeString(m.session); err == nil && len(raw) == 16 {
 		b = protocol.AppendBin(b, raw)
 	} else {
@@ -99,20 +100,20 @@ func (m *member) append(b []byte, nodes []envelope.NodeID) []byte {
 	}
 
 	b = protocol.AppendUint(b, m.conn)
-	b = protocol.AppendUint(b, m.joined)
+	b = protocol.AppendUint(b, m.joinOffset)
 	b = protocol.AppendUint(b, m.seq)
 	var flags uint64
-	if m.away {
+	if m.isAway {
 		flags |= memberAway
 	}
-	if m.missed {
+	if m.hasMissed {
 		flags |= memberMissed
 	}
-	if m.isNamed {
-		flags |= memberNamed
+	if m.gotTargetedPush {
+		flags |= memberGotTargetedPush
 	}
-	if m.since != m.joined || flags != 0 {
-		b = protocol.AppendUint(b, m.since)
+	if m.attachOffset != m.joinOffset || flags != 0 {
+		b = protocol.AppendUint(b, m.attachOffset)
 	}
 	if flags != 0 {
 		b = protocol.AppendUint(b, flags)
@@ -127,7 +128,7 @@ func (m *member) append(b []byte, nodes []envelope.NodeID) []byte {
 const (
 	memberAway = 1 << iota
 	memberMissed
-	memberNamed
+	memberGotTargetedPush
 )
 
 func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool) {
@@ -145,7 +146,7 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 		return v
 	}
 
-	m := &member{name: name, part: shard.PartitionOf(envelope.PlayerPrefix + name)}
+	m := &member{name: name, partition: shard.PartitionOf(envelope.PlayerPrefix + name)}
 	if raw := c.Peek() == 0xc4; raw {
 		m.session = hex.EncodeToString(text())
 	} else {
@@ -159,18 +160,18 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 	}
 
 	m.conn = number()
-	m.joined = number()
+	m.joinOffset = number()
 	m.seq = number()
-	m.since = m.joined
+	m.attachOffset = m.joinOffset
 
 	if since, ok := c.Uint(); ok {
-		m.since = since
+		m.attachOffset = since
 	}
 
 	flags, _ := c.Uint()
-	m.away = flags&memberAway != 0
-	m.missed = flags&memberMissed != 0
-	m.isNamed = flags&memberNamed != 0
+	m.isAway = flags&memberAway != 0
+	m.hasMissed = flags&memberMissed != 0
+	m.gotTargetedPush = flags&memberGotTargetedPush != 0
 
 	if len(c.Rest()) > 0 {
 		m.group = string(text())
@@ -178,78 +179,78 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 	return m, good
 }
 
-// record adds the dirty sections to a change.
-func (h *Entity) record(c *state.Change, d dirt) {
+// recordDirtySections adds the dirty sections to a change.
+func (r *Entity) recordDirtySections(c *state.Change, d dirtyFlags) {
 	if d&dirtyRounds != 0 {
-		stored := storedRounds{Attempt: h.attempt}
-		for round := range h.rounds {
+		stored := storedRounds{Attempt: r.lastAttempt}
+		for round := range r.collections {
 			stored.Rounds = envelope.AppendItem(stored.Rounds, round)
 		}
 		c.Put(roundsSection, envelope.Marshal(&stored))
 	}
 
 	if d&dirtyNotices != 0 {
-		h.local.Scratch = protocol.AppendUint(h.local.Scratch[:0], h.notices.last)
-		c.Put(lastSection, h.local.Scratch)
+		r.local.Scratch = protocol.AppendUint(r.local.Scratch[:0], r.notices.lastNumber)
+		c.Put(lastNoticeSection, r.local.Scratch)
 	}
 }
 
-// whole adds the room's whole state to a change.
-func (h *Entity) whole(c *state.Change) {
-	if h.game != nil {
-		h.game.Record(c)
-		h.recorded = nil // a node that is being filled gets a later snapshot than the copies have
+// recordFullState adds the room's whole state to a change.
+func (r *Entity) recordFullState(c *state.Change) {
+	if r.game != nil {
+		r.game.Record(c)
+		r.replicatedSnapshot = nil // a node that is being filled gets a later snapshot than the copies have
 	}
-	if len(h.members.nodes) > 0 {
-		h.local.Scratch = h.members.appendNodes(h.local.Scratch[:0])
-		c.Put(nodesSection, h.local.Scratch)
+	if len(r.members.nodes) > 0 {
+		r.local.Scratch = r.members.appendEncodedNodes(r.local.Scratch[:0])
+		c.Put(nodesSection, r.local.Scratch)
 	}
 
-	for _, m := range h.members.order {
+	for _, m := range r.members.order {
 		if m != nil {
-			h.local.Scratch = m.append(h.local.Scratch[:0], h.members.nodes)
-			c.Put(memberSection+m.name, h.local.Scratch)
-			for i := range m.recent {
-				h.putAnswered(c, &m.recent[i])
+			r.local.Scratch = m.appendEncoded(r.local.Scratch[:0], r.members.nodes)
+			c.Put(memberSection+m.name, r.local.Scratch)
+			for i := range m.replies {
+				r.putReplySection(c, &m.replies[i])
 			}
 		}
 	}
 
-	for _, k := range h.members.past.byID {
-		h.putAnswered(c, k)
+	for _, cached := range r.members.nonMemberReplies.byID {
+		r.putReplySection(c, cached)
 	}
-	for i := range h.notices.kept {
-		h.notices.kept[i].record(c)
+	for i := range r.notices.recent {
+		r.notices.recent[i].putSection(c)
 	}
 
-	h.stream.Record(c)
-	h.entries.Record(c)
-	h.record(c, dirtyRounds|dirtyNotices)
-	h.Record(c)
+	r.stream.Record(c)
+	r.entries.Record(c)
+	r.recordDirtySections(c, dirtyRounds|dirtyNotices)
+	r.Record(c)
 }
 
-func (h *Entity) putAnswered(c *state.Change, k *answered) {
-	h.local.Scratch = k.append(h.local.Scratch[:0])
-	c.Put(k.section(), h.local.Scratch)
+func (r *Entity) putReplySection(c *state.Change, cached *cachedReply) {
+	r.local.Scratch = cached.appendEncoded(r.local.Scratch[:0])
+	c.Put(cached.sectionName(), r.local.Scratch)
 }
 
-// Whole implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
+// Snapshot implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
 // That includes the open calls, which the copies do not need. It returns false if there is no state.
-func (h *Entity) Whole(c *state.Change) bool {
-	if h.game == nil || h.empty() && h.stream.Offset() == 0 {
+func (r *Entity) Snapshot(c *state.Change) bool {
+	if r.game == nil || r.hasNothingToReplicate() && r.stream.Offset() == 0 {
 		return false
 	}
-	h.whole(c)
-	h.RecordReplacement(c)
+	r.recordFullState(c)
+	r.RecordReplacement(c)
 	return true
 }
 
-// Committed implements shard.Entity: it returns the state that the copies of the room have.
-func (h *Entity) Committed(c *state.Change) bool {
-	if h.game == nil {
+// SnapshotCommitted implements shard.Entity: it returns the state that the copies of the room have.
+func (r *Entity) SnapshotCommitted(c *state.Change) bool {
+	if r.game == nil {
 		return false
 	}
-	h.whole(c)
+	r.recordFullState(c)
 	return true
 }
 

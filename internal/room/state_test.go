@@ -13,15 +13,15 @@ import (
 )
 
 // crowd makes the last n of a million players members.
-func (h *Entity) crowd(n int) {
+func (r *Entity) crowd(n int) {
 	gateways := []envelope.NodeID{{Name: "gamed-1", Boot: 1 << 63}, {Name: "gamed-2", Boot: 1<<63 + 1}}
-	h.start()
-	h.members.begin(nil)
+	r.beginMessage()
+	r.members.beginMessage(nil)
 	for i := 1_000_000 - n; i < 1_000_000; i++ {
 		m := &member{name: fmt.Sprintf("player-%07d", i), session: fmt.Sprintf("%032x", i), node: gateways[i%2], conn: uint64(2 * i),
-			joined: 70_000, since: 70_000, seq: uint64(i)}
-		h.members.add(m)
-		h.recordMember(m)
+			joinOffset: 70_000, attachOffset: 70_000, seq: uint64(i)}
+		r.members.add(m)
+		r.recordMember(m)
 	}
 }
 
@@ -34,14 +34,14 @@ func TestAMillionMembersFitIntoACopy(t *testing.T) {
 		r.home(func(_ *shard.Worker, h *Entity) {
 			h.crowd(n)
 			var c state.Change
-			h.whole(&c)
-			if bytes := c.Len() * (1_000_000 / n); bytes > replica.MaxState || h.members.size*(1_000_000/n) > maxRoster {
+			h.recordFullState(&c)
+			if bytes := c.Len() * (1_000_000 / n); bytes > replica.MaxState || h.members.size*(1_000_000/n) > maxRosterBytes {
 				t.Errorf("a million members are %d bytes, counted %d", bytes, h.members.size*(1_000_000/n))
 			}
 			t.Logf("%d bytes a member", c.Len()/n)
 			var left int
 			for _, m := range h.members.byName {
-				h.members.drop(m)
+				h.members.deleteMember(m)
 				left++
 			}
 			if left != n || h.members.size != 0 {
@@ -56,7 +56,7 @@ func TestAFullRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		size := 0
-		r.home(func(_ *shard.Worker, h *Entity) { size, h.members.size = h.members.size, maxRoster })
+		r.home(func(_ *shard.Worker, h *Entity) { size, h.members.size = h.members.size, maxRosterBytes })
 		if _, a := r.as("bob", "join", nil); a.Event != string(protocol.CodeBusy) || a.Flags&envelope.FlagJoined != 0 {
 			t.Errorf("bob: %s, flags %b", a.Event, a.Flags)
 		}

@@ -92,7 +92,9 @@ func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
 			r.ok("ann", "say", text("kept"))
 			next := r.successor(r.copy())
 			defer next.workers.Close()
-			next.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
+			next.home(func(w *shard.Worker, h *Entity) {
+				h.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
+			})
 			next.ok("ann", "say", text("new"))
 			next.ok("ann", "say", text("new"))
 			if a, _ := next.resume("bob", 40, seen); a.Flags.Has(envelope.FlagMissed) != want {
@@ -114,7 +116,7 @@ func TestALateGatewayGetsWhatItMissed(t *testing.T) {
 		time.Sleep(time.Second)
 		r.drain()
 		r.set(func() { r.down[far] = false })
-		time.Sleep(2 * lateEvery)
+		time.Sleep(2 * relayRetryDelay)
 		var at []sent
 		for _, s := range r.drain() {
 			if s.Kind == envelope.Attach {
@@ -135,7 +137,7 @@ func TestALateGatewayThatMissedTooMuchIsSentAway(t *testing.T) {
 			r.ok("ann", "say", text("x"))
 		}
 		r.set(func() { r.down[far] = false })
-		time.Sleep(2 * lateEvery)
+		time.Sleep(2 * relayRetryDelay)
 		if out := r.of(envelope.Out); len(out) != 1 || out[0].Flags&envelope.FlagClose == 0 || out[0].Conn != connOf("bob") {
 			t.Fatalf("sent away: %+v", out)
 		}
@@ -170,7 +172,9 @@ func TestRelaysAreToldWhereTheStreamIs(t *testing.T) {
 func TestMembersOnADeadNodeWaitUntilTheyResume(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.home(func(w *shard.Worker, h *Entity) { h.Rebase(w, func(n envelope.NodeID) bool { return n != far }) })
+		r.home(func(w *shard.Worker, h *Entity) {
+			h.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
+		})
 		all, _ := r.ok("ann", "say", text("x"))
 		if len(all) != 2 || envelopetest.As[membership.AskMember](&all[1].Envelope).Session != "session-of-ann" { // ann has a socket
 			t.Fatalf("sent %s", kinds(all))
@@ -186,10 +190,10 @@ func (r *rig) wholeState() state.Sections {
 	r.t.Helper()
 	var c state.Change
 	r.home(func(w *shard.Worker, h *Entity) {
-		if !h.Whole(&c) {
+		if !h.Snapshot(&c) {
 			r.t.Error("the room has no state")
 		}
-		h.Moved(w)
+		h.OnMoved(w)
 	})
 	s := state.Sections{}
 	if err := s.Apply(c.Append(nil)); err != nil {

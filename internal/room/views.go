@@ -18,68 +18,69 @@ import (
 // A room with synchronized state remembers the view that it has sent to each member, and sends the difference after each change. None of
 // that is saved. Whenever a push may have been lost, the room forgets what the member has, and so sends the whole view.
 
-// views says which members have to be sent something.
-type views struct {
-	isSynced   bool      // the game has game.Sync
-	hasChanged bool      // the view of any member may have changed
-	lacking    []*member // their views were forgotten
-	resumed    []*member // they may have missed a push outside the stream, and get "state"
-	transfers  []*transfer
+// viewSync says which members have to be sent something.
+type viewSync struct {
+	isSynced     bool      // the game has game.Sync
+	hasChanged   bool      // the view of any member may have changed
+	needFullView []*member // their views were forgotten
+	resumed      []*member // they may have missed a push outside the stream, and get "state"
+	transfers    []*viewTransfer
 }
 
-// transfer is the pushes that bring some members from one view to the next. The members get no other sync until it is over.
-type transfer struct {
+// viewTransfer is the pushes that bring some members from one view to the next. The members get no other sync until it is over.
+type viewTransfer struct {
 	members []*member
-	parts   [][]byte  // those that were not sent yet
-	next    time.Time // when to send more
+	chunks  [][]byte  // those that were not sent yet
+	nextAt  time.Time // when to send more
 }
 
 // A large view is sent in steps. At once it would overflow the queue of the socket, and the client would be closed as too slow.
 const (
-	stepBytes = 32 << 10
-	stepEvery = 25 * time.Millisecond
+	transferStepBytes    = 32 << 10
+	transferStepInterval = 25 * time.Millisecond
 )
 
-// fastTick is the longest period at which the changes of casts wait for the next tick. Otherwise 100 players who each steer 20 times a
-// second would make the room compute 200,000 views a second.
-const fastTick = 100 * time.Millisecond
+// maxFastTickPeriod is the longest period at which the changes of casts wait for the next tick. Otherwise 100 players who each steer 20
+// times a second would make the room compute 200,000 views a second.
+const maxFastTickPeriod = 100 * time.Millisecond
 
-// noteChange notes that a handler may have changed views.
-func (h *Entity) noteChange(out *part.Outcome) {
-	if !h.views.isSynced || !out.Changed && len(out.Effects) == 0 {
+// markViewsDirtyIfChanged records that a handler may have changed views.
+func (r *Entity) markViewsDirtyIfChanged(out *part.Outcome) {
+	if !r.views.isSynced || !out.Changed && len(out.Effects) == 0 {
 		return
 	}
-	isCast := h.mayCommitLater() && !h.local.Context.IsTick
-	if !isCast || h.counts(out) || h.Timers.Period("", actor.Tick) > fastTick {
-		h.views.hasChanged = true
+	isCast := r.isTickOrCastToTickingRoom() && !r.local.Context.IsTick
+	if !isCast || r.needsImmediateCommit(out) || r.Timers.Period("", actor.Tick) > maxFastTickPeriod {
+		r.views.hasChanged = true
 	}
 }
 
-// forgetView makes a member get the whole view.
-func (h *Entity) forgetView(m *member) {
-	if h.views.isSynced && !slices.Contains(h.views.lacking, m) {
+// scheduleFullView makes a member get the whole view.
+func (r *Entity) scheduleFullView(m *member) {
+	if r.views.isSynced && !slices.Contains(r.views.needFullView, m) {
 		m.view = nil
 		m.transfer = nil
-		h.views.lacking = append(h.views.lacking, m)
+		r.views.needFullView = append(r.views.needFullView, m)
 	}
 }
 
-// forgetViewsOn is forgetView for the members whose sockets are on some nodes.
-func (h *Entity) forgetViewsOn(these func(envelope.NodeID) bool) {
-	for _, m := range h.members.order {
-		if m != nil && these(m.node) {
+// scheduleFullViewsOnNodes is scheduleFullView for the members whose sockets are on some nodes.
+func (r *Entity) scheduleFullViewsOnNodes(includesNode func(envelope.NodeID) bool) {
+	for _, m := range r.members.order {
+		if m != nil && includesNode(m.node) {
 			m.view = nil
 			m.transfer = nil
 		}
 	}
-	h.views.hasChanged = h.views.isSynced
+	r.views.hasChanged = r.views.isSynced
 }
 
-// pauseViews handles a push that could not be sent. Its receivers get the whole view after a pause, because the link is still full.
-func (h *Entity) pauseViews(now time.Time, receivers string) {
-	pause := &transfer{next: now.Add(lateEvery)}
+// scheduleFullViewsAfterPause handles a push that could not be sent. Its receivers get the whole view after a pause, because the link is
+// still full.
+func (r *Entity) scheduleFullViewsAfterPause(now time.Time, receivers string) {
+	pause := &viewTransfer{nextAt: now.Add(relayRetryDelay)}
 	for name := range strings.SplitSeq(receivers, " ") {
-		if m := h.members.byName[name]; m != nil && m.view != nil {
+		if m := r.members.byName[name]; m != nil && m.view != nil {
 			m.view = nil
 			m.transfer = pause
 			pause.members = append(pause.members, m)
@@ -87,139 +88,139 @@ func (h *Entity) pauseViews(now time.Time, receivers string) {
 	}
 
 	if len(pause.members) > 0 {
-		h.views.transfers = append(h.views.transfers, pause)
+		r.views.transfers = append(r.views.transfers, pause)
 	}
 }
 
-// askedForView handles the call of a client that has noticed a gap.
-func (h *Entity) askedForView(e *envelope.Envelope) part.Answer {
-	m := h.member(e.From, e.Session)
+// handleFullViewRequest handles the call of a client that has noticed a gap.
+func (r *Entity) handleFullViewRequest(e *envelope.Envelope) part.Answer {
+	m := r.findMember(e.From, e.Session)
 	if m == nil {
 		return part.Failed(protocol.CodeForbidden, -1, "join first")
 	}
-	h.forgetView(m)
+	r.scheduleFullView(m)
 	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}
 }
 
-// sendViews sends everything that is due. If the game fails to make a view, the members keep the old one until the next change.
-func (h *Entity) sendViews(w *shard.Worker) {
-	v := &h.views
-	v.transfers = slices.DeleteFunc(v.transfers, func(t *transfer) bool {
-		isOver := !t.next.After(w.Now()) && h.step(w.Now(), t)
-		v.hasChanged = v.hasChanged || isOver
-		return isOver
+// sendDueViews sends everything that is due. If the game fails to make a view, the members keep the old one until the next change.
+func (r *Entity) sendDueViews(w *shard.Worker) {
+	v := &r.views
+	v.transfers = slices.DeleteFunc(v.transfers, func(t *viewTransfer) bool {
+		isDone := !t.nextAt.After(w.Now()) && r.sendNextViewChunks(w.Now(), t)
+		v.hasChanged = v.hasChanged || isDone
+		return isDone
 	})
 
-	isDue := v.hasChanged || len(v.lacking)+len(v.resumed) > 0
+	isDue := v.hasChanged || len(v.needFullView)+len(v.resumed) > 0
 	if !isDue {
 		return
 	}
-	if left := h.Quarantine.Left(w.Now()); left > 0 {
+	if left := r.Quarantine.Remaining(w.Now()); left > 0 {
 		w.WakeAt(w.Now().Add(left))
 		return
 	}
 
-	h.Begin(w, h.game)
-	members := v.lacking
+	r.Begin(w, r.game)
+	members := v.needFullView
 	resumed := v.resumed
 	if v.hasChanged {
-		members = h.members.order
+		members = r.members.order
 	}
 
 	v.hasChanged = false
-	v.lacking = nil
+	v.needFullView = nil
 	v.resumed = nil
-	game, ok := h.game.Impl.(part.Viewer)
-	if !ok || h.members.Len() == 0 {
+	game, ok := r.game.Impl.(part.Viewer)
+	if !ok || r.members.Len() == 0 {
 		return
 	}
 
-	h.Run(w, h.game, func(c *part.Context) {
-		defer h.entries.Undo() // views change nothing
+	r.Run(w, r.game, func(c *part.Context) {
+		defer r.entries.Undo() // views change nothing
 		for _, m := range resumed {
-			h.sendState(w, m, game.View(c, m.name))
+			r.sendStatePush(w, m, game.View(c, m.name))
 		}
-		h.syncMembers(w, members, func(m *member) part.Scope {
+		r.sendViewDiffs(w, members, func(m *member) part.Scope {
 			var scope part.Scope
-			h.local.view, scope = game.AppendSync(h.local.view[:0], c, m.name)
+			r.local.view, scope = game.AppendSync(r.local.view[:0], c, m.name)
 			return scope
 		})
 		c.Again() // drops what the game has asked for
 	})
 }
 
-// sendState pushes the answer to join to a member who has resumed, behind the replay of the stream.
-func (h *Entity) sendState(w *shard.Worker, m *member, state part.Payload) {
-	if err := protocol.CheckPayload(state, len(h.topic)+len("state")); err != nil {
-		h.reportView(w, err)
-	} else if m.attached {
-		e := h.source().Announce(protocol.AppendPush(nil, h.topic, h.stream.Offset(), "state", entity.Plain(state)), "")
+// sendStatePush pushes the answer to join to a member who has resumed, behind the replay of the stream.
+func (r *Entity) sendStatePush(w *shard.Worker, m *member, state part.Payload) {
+	if err := protocol.CheckPayload(state, len(r.topic)+len("state")); err != nil {
+		r.reportViewError(w, err)
+	} else if m.isAttached {
+		e := r.flushAttachesAndGetSource().Announce(protocol.AppendPush(nil, r.topic, r.stream.Offset(), "state", entity.ToMsgpack(state)), "")
 		e.SetReceivers(m.name)
-		h.Outbox.ToNode(m.node, &e)
+		r.Outbox.ToNode(m.node, &e)
 	}
 }
 
-func (h *Entity) reportView(w *shard.Worker, err error) {
-	h.deps.Dead(actor.DeadLetter{At: w.Now(), Key: h.Key, What: h.topic, Cause: "the game cannot send a view: " + err.Error()})
+func (r *Entity) reportViewError(w *shard.Worker, err error) {
+	r.deps.OnDeadLetter(actor.DeadLetter{At: w.Now(), Key: r.Key, What: r.topic, Cause: "the game cannot send a view: " + err.Error()})
 }
 
 // viewChange is a member's view before and after. Members with the same change share its pushes.
-type viewChange struct{ old, now *delta.View }
+type viewChange struct{ old, current *delta.View }
 
-// syncMembers sends the members the differences to their views. compute writes a member's view to Local.view.
-func (h *Entity) syncMembers(w *shard.Worker, members []*member, compute func(*member) part.Scope) {
+// sendViewDiffs sends the members the differences to their views. computeView writes a member's view to Local.view.
+func (r *Entity) sendViewDiffs(w *shard.Worker, members []*member, computeView func(*member) part.Scope) {
 	var common *delta.View
 	byGroup := map[string]*delta.View{}
 	byVersion := map[uint32]*delta.View{}
 	receivers := map[viewChange][]*member{}
 	for _, m := range members {
-		if m == nil || !m.attached || m.transfer != nil {
+		if m == nil || !m.isAttached || m.transfer != nil {
 			continue
 		}
 
-		now := common
-		if now == nil {
-			now = byGroup[m.group]
+		current := common
+		if current == nil {
+			current = byGroup[m.group]
 		}
 
-		if now == nil {
-			scope := compute(m)
-			now = intern(byVersion, h.local.view, m.view)
+		if current == nil {
+			scope := computeView(m)
+			current = internView(byVersion, r.local.view, m.view)
 			switch scope {
 			case part.ScopeRoom:
-				common = now
+				common = current
 			case part.ScopeGroup:
-				byGroup[m.group] = now
+				byGroup[m.group] = current
 			case part.ScopeMember:
 			}
 		}
 
-		if m.view != nil && bytes.Equal(m.view.Bytes, now.Bytes) {
-			m.view = now
+		if m.view != nil && bytes.Equal(m.view.Bytes, current.Bytes) {
+			m.view = current
 			continue
 		}
-		receivers[viewChange{m.view, now}] = append(receivers[viewChange{m.view, now}], m)
+		receivers[viewChange{m.view, current}] = append(receivers[viewChange{m.view, current}], m)
 	}
 
 	for change, list := range receivers {
-		parts, err := h.local.differ.Diff(change.old, change.now)
+		chunks, err := r.local.differ.Diff(change.old, change.current)
 		if err != nil {
-			h.reportView(w, err)
+			r.reportViewError(w, err)
 			continue
 		}
-		t := &transfer{members: list, parts: parts}
+		t := &viewTransfer{members: list, chunks: chunks}
 		for _, m := range list {
-			m.view = change.now
+			m.view = change.current
 			m.transfer = t
 		}
-		if !h.step(w.Now(), t) {
-			h.views.transfers = append(h.views.transfers, t)
+		if !r.sendNextViewChunks(w.Now(), t) {
+			r.views.transfers = append(r.views.transfers, t)
 		}
 	}
 }
 
-// intern returns the view with these bytes: one of those known, or old, or a copy.
-func intern(known map[uint32]*delta.View, b []byte, old *delta.View) *delta.View {
+// internView returns the view with these bytes: one of those known, or old, or a copy.
+func internView(known map[uint32]*delta.View, b []byte, old *delta.View) *delta.View {
 	version := delta.VersionOf(b)
 	for _, v := range [...]*delta.View{known[version], old} {
 		if v != nil && bytes.Equal(v.Bytes, b) {
@@ -231,21 +232,21 @@ func intern(known map[uint32]*delta.View, b []byte, old *delta.View) *delta.View
 	return known[version]
 }
 
-// step sends the next parts of a transfer, and reports whether it is over.
-func (h *Entity) step(now time.Time, t *transfer) (isOver bool) {
-	t.members = slices.DeleteFunc(t.members, func(m *member) bool { return m.transfer != t || !m.attached })
-	to := audiencesOf(t.members)
-	for sent := 0; len(t.parts) > 0 && sent < stepBytes; t.parts = t.parts[1:] {
-		e := h.source().Announce(protocol.AppendPush(nil, h.topic, 0, delta.Event, t.parts[0]), "")
+// sendNextViewChunks sends the next chunks of a transfer, and reports whether it is over.
+func (r *Entity) sendNextViewChunks(now time.Time, t *viewTransfer) (isDone bool) {
+	t.members = slices.DeleteFunc(t.members, func(m *member) bool { return m.transfer != t || !m.isAttached })
+	to := splitIntoAudiences(t.members)
+	for sent := 0; len(t.chunks) > 0 && sent < transferStepBytes; t.chunks = t.chunks[1:] {
+		e := r.flushAttachesAndGetSource().Announce(protocol.AppendPush(nil, r.topic, 0, delta.Event, t.chunks[0]), "")
 		sent += len(e.Payload)
 		for _, a := range to {
 			e.SetReceivers(a.names)
-			h.Outbox.ToNode(a.node, &e)
+			r.Outbox.ToNode(a.node, &e)
 		}
 	}
 
-	t.next = now.Add(stepEvery)
-	if len(t.parts) > 0 && len(t.members) > 0 {
+	t.nextAt = now.Add(transferStepInterval)
+	if len(t.chunks) > 0 && len(t.members) > 0 {
 		return false
 	}
 	for _, m := range t.members {

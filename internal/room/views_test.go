@@ -113,7 +113,7 @@ func TestAfterALossTheWholeViewComes(t *testing.T) {
 		},
 		"the link breaks": func(r *rig) {
 			step(r)
-			r.home(func(w *shard.Worker, h *Entity) { h.Linked(w, far.Name) })
+			r.home(func(w *shard.Worker, h *Entity) { h.HandleLinkUp(w, far.Name) })
 		},
 		"the relay is full": func(r *rig) {
 			step(r)

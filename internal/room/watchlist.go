@@ -14,8 +14,8 @@ import (
 // Status is what operators see of a room.
 type Status = part.Status
 
-// largeRoom is the number of members from which a room is on the Watchlist.
-const largeRoom = 100
+// largeRoomMembers is the number of members from which a room is on the Watchlist.
+const largeRoomMembers = 100
 
 // Watchlist has the Status of a node's rooms, so that `gamed check` need not ask all of them. The zero value is empty. Any goroutine may
 // use it.
@@ -26,47 +26,48 @@ func (l *Watchlist) All(yield func(string, Status) bool) {
 	l.byTopic.Range(func(topic, s any) bool { return yield(topic.(string), *s.(*Status)) })
 }
 
-func (h *Entity) status() (s Status) {
-	if h.game != nil {
-		if game, ok := h.game.Impl.(part.Watched); ok {
+func (r *Entity) currentStatus() (s Status) {
+	if r.game != nil {
+		if game, ok := r.game.Impl.(part.Watched); ok {
 			s = game.Status()
 		}
 	}
 
-	for _, c := range h.rounds {
+	for _, c := range r.collections {
 		if !c.failedAt.IsZero() && (s.WaitingSince.IsZero() || c.failedAt.Before(s.WaitingSince)) {
 			s.WaitingSince = c.failedAt
-			s.WaitsFor = c.lacked
+			s.WaitsFor = c.waitsFor
 		}
 	}
 
-	s.Members += h.members.Len()
+	s.Members += r.members.Len()
 	return s
 }
 
-func isSame(a, b *Status) bool {
+func isSameStatus(a, b *Status) bool {
 	waitsAlike := a.WaitingSince.Equal(b.WaitingSince) && a.WaitsFor == b.WaitsFor
 	return waitsAlike && a.Members == b.Members && slices.Equal(a.Islands, b.Islands)
 }
 
-func (h *Entity) list(s Status) {
-	switch isWatched := s.Members >= largeRoom || !s.WaitingSince.IsZero() || len(s.Islands) > 0; {
-	case isWatched && (h.listed == nil || !isSame(h.listed, &s)):
-		h.listed = new(s)
-		h.deps.Watchlist.byTopic.Store(h.topic, h.listed)
-	case !isWatched && h.listed != nil:
-		h.deps.Watchlist.byTopic.CompareAndDelete(h.topic, h.listed)
-		h.listed = nil
+func (r *Entity) updateWatchlist(s Status) {
+	switch isWatched := s.Members >= largeRoomMembers || !s.WaitingSince.IsZero() || len(s.Islands) > 0; {
+	case isWatched && (r.listedStatus == nil || !isSameStatus(r.listedStatus, &s)):
+		r.listedStatus = new(s)
+		r.deps.Watchlist.byTopic.Store(r.topic, r.listedStatus)
+	case !isWatched && r.listedStatus != nil:
+		r.deps.Watchlist.byTopic.CompareAndDelete(r.topic, r.listedStatus)
+		r.listedStatus = nil
 	}
 }
 
-// lacks describes the partitions that a sum does not have: by the names of their owners, and by number where there is no owner.
-func lacks(have *shard.PartitionSet, t *shard.Table) string {
+// describeMissingPartitions describes the partitions that a sum does not have: by the names of their owners, and by number where there is
+// no owner.
+func describeMissingPartitions(covered *shard.PartitionSet, t *shard.Table) string {
 	owners := map[string]bool{}
 	orphans := 0
 	for p := range uint16(shard.Partitions) {
 		switch owner, hasOwner := t.OwnerOf(p); {
-		case have.Has(p):
+		case covered.Has(p):
 		case hasOwner:
 			owners["node "+owner.Name] = true
 		default:

@@ -17,16 +17,16 @@ func (r *rig) watched() map[string]Status {
 
 func TestALargeRoomIsListedUntilItMoves(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		for i := range largeRoom {
+		for i := range largeRoomMembers {
 			if all := r.watched(); len(all) > 0 {
 				t.Fatalf("with %d members: %v", i, all)
 			}
 			r.ok("p"+strconv.Itoa(i), "join", nil)
 		}
-		if got := r.watched()[topic]; !isSame(&got, &Status{Members: largeRoom}) {
+		if got := r.watched()[topic]; !isSameStatus(&got, &Status{Members: largeRoomMembers}) {
 			t.Fatalf("%+v", got)
 		}
-		r.home(func(w *shard.Worker, h *Entity) { h.Moved(w) })
+		r.home(func(w *shard.Worker, h *Entity) { h.OnMoved(w) })
 		if all := r.watched(); len(all) > 0 {
 			t.Fatalf("after the move: %v", all)
 		}
@@ -37,8 +37,8 @@ func TestACountThatWaitsSaysForWhat(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked, began := r.collects(), time.Now()
 		r.post(tallied(asked[0], 1, third(0), 1, "a"))
-		time.Sleep(4 * collectEvery) // two attempts fail
-		if got := r.watched()[topic]; got.WaitsFor != "node here" || !got.WaitingSince.Equal(began.Add(collectEvery)) {
+		time.Sleep(4 * collectTimeout) // two attempts fail
+		if got := r.watched()[topic]; got.WaitsFor != "node here" || !got.WaitingSince.Equal(began.Add(collectTimeout)) {
 			t.Fatalf("%+v", got)
 		}
 		asked = r.askedAgain()

@@ -17,7 +17,7 @@ import (
 func owners(ws *Workers) int {
 	ws.mu.RLock()
 	defer ws.mu.RUnlock()
-	return len(ws.own)
+	return len(ws.dedicated)
 }
 
 func TestIdleEntitiesLeaveMemory(t *testing.T) {
@@ -31,11 +31,11 @@ func TestIdleEntitiesLeaveMemory(t *testing.T) {
 			busy.Flags = 1
 			_ = ws.Post(message("player/idle"))
 			_ = ws.Post(busy)
-			time.Sleep(defaultIdle - time.Second)
+			time.Sleep(defaultIdleTimeout - time.Second)
 			if n, _ := ws.Entities(); n != 2 {
 				t.Fatalf("%d in memory before the time", n)
 			}
-			time.Sleep(2*sweepEvery + time.Second)
+			time.Sleep(2*maxSweepInterval + time.Second)
 			if n, _ := ws.Entities(); n != 1 || tr.get(tr.left, "player/idle") != 1 || tr.get(tr.left, "player/busy") != 0 {
 				t.Fatalf("%d in memory, left %v", n, tr.left)
 			}
@@ -68,29 +68,29 @@ func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
 					if err := ws.Post(message(key)); err != nil {
 						t.Errorf("post: %v", err)
 					}
-					time.Sleep(sweepEvery) // the worker's own timer is due at this moment, too
+					time.Sleep(maxSweepInterval) // the worker's own timer is due at this moment, too
 				}
 			})
 			wg.Go(func() {
 				for range rounds {
-					if err := ws.Tell(key, func(*Worker, Entity) { told.Add(1) }); err != nil {
+					if err := ws.WithEntity(key, func(*Worker, Entity) { told.Add(1) }); err != nil {
 						t.Errorf("tell: %v", err)
 					}
 					if err := ws.Restore(key, state.Sections{}); err != nil {
 						t.Errorf("restore: %v", err)
 					}
-					time.Sleep(sweepEvery)
+					time.Sleep(maxSweepInterval)
 				}
 			})
 		}
 		wg.Go(func() {
 			for range rounds {
 				ws.Each(func(*Worker) {}, func() { told.Add(1) })
-				time.Sleep(sweepEvery)
+				time.Sleep(maxSweepInterval)
 			}
 		})
 		wg.Wait()
-		time.Sleep(3 * sweepEvery)
+		time.Sleep(3 * maxSweepInterval)
 		if n := tr.all(tr.handled); n != keys*rounds {
 			t.Errorf("%d handled of %d", n, keys*rounds)
 		}
@@ -109,7 +109,7 @@ func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
 
 func TestPerPlayerWorkersRetireUnderLoad(t *testing.T) {
 	tr := newTrace()
-	tr.handle = func(w *Worker, p *probe, _ *envelope.Envelope) { p.quiet, w.swept = true, time.Time{} }
+	tr.handle = func(w *Worker, p *probe, _ *envelope.Envelope) { p.quiet, w.lastSweepAt = true, time.Time{} }
 	o := tr.options(PerPlayer)
 	o.IdleTimeout = 1
 	ws := NewWorkers(o)

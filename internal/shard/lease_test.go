@@ -42,11 +42,11 @@ func startLeased(t *testing.T) *leased {
 	}
 	tr.wake = func(*Worker, *probe) { l.mu.Lock(); defer l.mu.Unlock(); l.woken++ }
 	opt := tr.options(Single)
-	opt.Lease = func(now time.Time) bool { return now.Sub(l.start).Milliseconds() < l.until.Load() }
-	opt.Refuse = func(e *envelope.Envelope, why error) {
+	opt.HasLease = func(now time.Time) bool { return now.Sub(l.start).Milliseconds() < l.until.Load() }
+	opt.Refuse = func(e *envelope.Envelope, reason error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.refused[e.Ref] = why
+		l.refused[e.Ref] = reason
 	}
 	l.Workers = NewWorkers(opt)
 	return l
@@ -101,7 +101,7 @@ func TestWithoutALeaseMessagesWaitInOrder(t *testing.T) {
 		}
 		l.want("without", 1)
 		ran := false
-		if err := l.Tell("chat/a", func(*Worker, Entity) { ran = true }); err != nil {
+		if err := l.WithEntity("chat/a", func(*Worker, Entity) { ran = true }); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
@@ -113,7 +113,7 @@ func TestWithoutALeaseMessagesWaitInOrder(t *testing.T) {
 			t.Fatal("woken without a lease")
 		}
 		l.grant(time.Hour)
-		time.Sleep(2 * parkEvery)
+		time.Sleep(2 * leaseRetryInterval)
 		l.post("chat/a", 22)
 		var all []uint64
 		for ref := range uint64(22) {
@@ -131,20 +131,20 @@ func TestALeaseThatEndsAmidABatchStopsIt(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
 		block := make(chan struct{})
-		if err := l.Tell("chat/a", func(*Worker, Entity) { <-block }); err != nil {
+		if err := l.WithEntity("chat/a", func(*Worker, Entity) { <-block }); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		looked := 0
-		l.opt.Lease = func(time.Time) bool { looked++; return looked == 1 } // ends after the first look
-		for ref := range uint64(3 * leaseEvery) {
+		l.opt.HasLease = func(time.Time) bool { looked++; return looked == 1 } // ends after the first check
+		for ref := range uint64(3 * messagesPerLeaseCheck) {
 			l.post("chat/a", ref)
 		}
 		close(block)
 		synctest.Wait()
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if n := len(l.handled); n != leaseEvery-1 {
+		if n := len(l.handled); n != messagesPerLeaseCheck-1 {
 			t.Fatalf("%d of a batch handled without a lease", n)
 		}
 	})
@@ -157,7 +157,7 @@ func TestParkedMessagesFollowTheirEntities(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
 		var strayed []uint64
-		l.opt.Stray = func(e *envelope.Envelope) { strayed = append(strayed, e.Ref) }
+		l.opt.Reroute = func(e *envelope.Envelope) { strayed = append(strayed, e.Ref) }
 		for ref := range uint64(6) {
 			l.post([]string{"chat/a", "chat/b"}[ref%2], ref)
 		}
@@ -171,7 +171,7 @@ func TestParkedMessagesFollowTheirEntities(t *testing.T) {
 			t.Fatalf("strayed %v", strayed)
 		}
 		l.grant(time.Hour)
-		time.Sleep(2 * parkEvery)
+		time.Sleep(2 * leaseRetryInterval)
 		l.want("with a lease again", 1, 3, 5)
 	})
 }
@@ -189,7 +189,7 @@ func TestParkedMessagesAreBoundedAndEnd(t *testing.T) {
 		if got := l.refusals(); len(got) != 1 || !errors.Is(got[actor.PerReceiver], actor.ErrFull) {
 			t.Fatalf("refused %v", got)
 		}
-		time.Sleep(parkedFor + 2*parkEvery)
+		time.Sleep(parkTimeout + 2*leaseRetryInterval)
 		synctest.Wait()
 		if got := l.refusals(); len(got) != actor.PerReceiver+2 || !errors.Is(got[0], ErrNoOwner) {
 			t.Fatalf("%d refused", len(got))
@@ -208,10 +208,10 @@ func TestParkedCallsOfAClientAreRefusedTogether(t *testing.T) {
 			if err := l.Post(&envelope.Envelope{Kind: envelope.Frames, Key: key, Partition: PartitionOf(key), Ref: uint64(i + 1)}); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(parkedFor/3 + parkEvery)
+			time.Sleep(parkTimeout/3 + leaseRetryInterval)
 		}
 		l.grant(time.Hour)
-		time.Sleep(2 * parkEvery)
+		time.Sleep(2 * leaseRetryInterval)
 		l.want("Ann's first call was refused", 2)
 	})
 }

@@ -58,15 +58,15 @@ func TestEntitiesAreLoaded(t *testing.T) {
 			}
 			o := tr.options(d)
 			o.Load = r.load
-			o.Saved = func(key string, _ uint16) (state.Sections, time.Duration) {
+			o.TakeSaved = func(key string, _ uint16) (state.Sections, time.Duration) {
 				found, _ := r.loaded.Load(key)
 				s, _ := found.(state.Sections)
 				return s, 0
 			}
-			mine := true
-			o.Mine = func(uint16) bool { return mine }
+			isOwned := true
+			o.Owns = func(uint16) bool { return isOwned }
 			strays := 0
-			o.Stray = func(*envelope.Envelope) { strays++ }
+			o.Reroute = func(*envelope.Envelope) { strays++ }
 			ws := NewWorkers(o)
 			defer ws.Close()
 			post := func(key string, refs ...uint64) {
@@ -106,7 +106,7 @@ func TestEntitiesAreLoaded(t *testing.T) {
 			}
 
 			post("player/cyd", 9)
-			mine = false
+			isOwned = false
 			ws.Each(func(w *Worker) {
 				w.Release(func(uint16) bool { return false }, func(NodeID) bool { return true }, true, func(string, uint16, *state.Change) {})
 			}, nil)

@@ -25,9 +25,9 @@ func tableOf(term uint64, nodes ...NodeID) *Table {
 }
 
 // keyIn finds a key that belongs to a partition.
-func keyIn(part uint16, name string) string {
+func keyIn(partition uint16, name string) string {
 	for i := 0; ; i++ {
-		if k := "player/" + name + strconv.Itoa(i); PartitionOf(k) == part {
+		if k := "player/" + name + strconv.Itoa(i); PartitionOf(k) == partition {
 			return k
 		}
 	}

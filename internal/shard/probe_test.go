@@ -18,7 +18,7 @@ type probe struct {
 	t     *trace
 	key   string
 	count int
-	quiet bool // the result of Idle
+	quiet bool // the result of CanEvict
 }
 
 // trace records what happened to all probes of a test, and contains the hooks that change their behaviour.
@@ -93,10 +93,10 @@ func (t *trace) options(d Dispatch) Options {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.letters = append(t.letters, l)
-	}, Refuse: func(e *envelope.Envelope, why error) {
+	}, Refuse: func(e *envelope.Envelope, reason error) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.refused = append(t.refused, refusal{strings.Clone(e.Key), e.Ref, why, time.Now()})
+		t.refused = append(t.refused, refusal{strings.Clone(e.Key), e.Ref, reason, time.Now()})
 	}, Delayed: func(d Delay) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -140,18 +140,18 @@ func (p *probe) Wake(w *Worker) {
 	}
 }
 
-func (p *probe) Idle(*Worker) bool { return p.quiet }
-func (p *probe) Left(*Worker)      { p.t.add(p.t.left, p.key) }
-func (p *probe) Moved(*Worker)     { p.t.add(p.t.moved, p.key) }
-func (p *probe) Banned(*Worker)    {}
-func (p *probe) Rebase(_ *Worker, _ func(NodeID) bool) bool {
+func (p *probe) CanEvict(*Worker) bool { return p.quiet }
+func (p *probe) OnEvicted(*Worker)     { p.t.add(p.t.left, p.key) }
+func (p *probe) OnMoved(*Worker)       { p.t.add(p.t.moved, p.key) }
+func (p *probe) OnQuarantined(*Worker) {}
+func (p *probe) OnTableChanged(_ *Worker, _ func(NodeID) bool) bool {
 	p.t.add(p.t.rebased, p.key)
 	return p.quiet
 }
 
-func (p *probe) Committed(c *state.Change) bool { return p.Whole(c) }
+func (p *probe) SnapshotCommitted(c *state.Change) bool { return p.Snapshot(c) }
 
-func (p *probe) Whole(c *state.Change) bool {
+func (p *probe) Snapshot(c *state.Change) bool {
 	if p.t.whole != nil {
 		p.t.whole(p)
 	}
@@ -184,7 +184,7 @@ func message(key string) *envelope.Envelope {
 // count returns how many messages the entity of a key remembers, or -1 when it is not in memory.
 func count(t *testing.T, ws *Workers, key string) (n int) {
 	t.Helper()
-	err := ws.Do(key, waitFor, func(_ *Worker, e Entity) {
+	err := ws.WithEntitySync(key, waitFor, func(_ *Worker, e Entity) {
 		if n = -1; e != nil {
 			n = e.(*probe).count
 		}

@@ -13,46 +13,46 @@ import (
 // ErrQuarantined refuses a message for an entity that panicked too often. See actor.Quarantine.
 var ErrQuarantined = errors.New("quarantined after repeated failures")
 
-// maxFallen is the largest number of entities per worker whose panics are remembered.
-const maxFallen = 4096
+// maxQuarantines is the largest number of entities per worker whose panics are remembered.
+const maxQuarantines = 4096
 
-// fell records a panic of an entity, and reports it as a dead letter.
-func (w *Worker) fell(key, what string, size int, cause any) {
-	q := w.fallen[key]
+// recordPanic records a panic of an entity, and reports it as a dead letter.
+func (w *Worker) recordPanic(key, activity string, payloadBytes int, cause any) {
+	q := w.quarantines[key]
 	if q == nil {
-		if len(w.fallen) >= maxFallen {
-			w.pardon()
+		if len(w.quarantines) >= maxQuarantines {
+			w.pruneQuarantines()
 		}
 		q = &actor.Quarantine{}
-		if len(w.fallen) < maxFallen {
-			w.fallen[strings.Clone(key)] = q
+		if len(w.quarantines) < maxQuarantines {
+			w.quarantines[strings.Clone(key)] = q
 		}
 	}
 
-	l := actor.DeadLetter{At: w.now, Key: key, What: what, Size: size}
-	if q.Panicked(w.now) {
-		l.Banned = q.Until()
+	l := actor.DeadLetter{At: w.now, Key: key, What: activity, Size: payloadBytes}
+	if q.RecordPanic(w.now) {
+		l.QuarantinedUntil = q.Until()
 	}
-	w.all.dead(l, cause)
+	w.pool.reportPanic(l, cause)
 }
 
-// pardon forgets the entities whose last panic was long ago.
-func (w *Worker) pardon() {
-	maps.DeleteFunc(w.fallen, func(_ string, q *actor.Quarantine) bool { return q.Over(w.now) })
+// pruneQuarantines forgets the entities whose last panic was long ago.
+func (w *Worker) pruneQuarantines() {
+	maps.DeleteFunc(w.quarantines, func(_ string, q *actor.Quarantine) bool { return q.CanForget(w.now) })
 }
 
-// bannedUntil returns the end of an entity's quarantine. The time may have passed. It is zero when the entity was never in quarantine.
-func (w *Worker) bannedUntil(key string) (until time.Time) {
-	if q := w.fallen[key]; q != nil {
+// quarantinedUntil returns the end of an entity's quarantine. The time may have passed. It is zero when the entity was never in quarantine.
+func (w *Worker) quarantinedUntil(key string) (until time.Time) {
+	if q := w.quarantines[key]; q != nil {
 		return q.Until()
 	}
 	return until
 }
 
-// wake wakes an entity. If the entity is in quarantine, it is woken when the quarantine ends.
-func (w *Worker) wake(s *slot) {
-	if until := w.bannedUntil(s.key); until.After(w.now) {
-		w.wakes.set(s, until)
+// wakeEntity wakes an entity. If the entity is in quarantine, it is woken when the quarantine ends.
+func (w *Worker) wakeEntity(s *entitySlot) {
+	if until := w.quarantinedUntil(s.key); until.After(w.now) {
+		w.wakes.schedule(s, until)
 		return
 	}
 
@@ -60,43 +60,43 @@ func (w *Worker) wake(s *slot) {
 	returned := false
 	defer func() {
 		w.waking.Store(nil)
-		if !returned { // a handler ended its goroutine, see deliver
-			w.left = true
-			w.fell(s.key, "wake", 0, "a handler ended its goroutine")
-			w.revive(s)
+		if !returned { // a handler ended its goroutine, see callEntityHandler
+			w.handlerExited = true
+			w.recordPanic(s.key, "wake", 0, "a handler ended its goroutine")
+			w.restartAfterPanic(s)
 		}
 	}()
 
-	w.enter(s, "wake", func() { s.entity.Wake(w) })
+	w.runAndRestartOnPanic(s, "wake", func() { s.entity.Wake(w) })
 	returned = true
 }
 
-// revive replaces an entity that panicked by a new one, which is restored from the old one's whole state. If the entity is in
+// restartAfterPanic replaces an entity that panicked by a new one, which is restored from the old one's whole state. If the entity is in
 // quarantine, it is woken when the quarantine ends.
-func (w *Worker) revive(s *slot) {
-	if s.gone {
+func (w *Worker) restartAfterPanic(s *entitySlot) {
+	if s.isRemoved {
 		return
 	}
-	if w.bannedUntil(s.key).After(w.now) {
-		w.guard(s, "ban", func() { s.entity.Banned(w) })
+	if w.quarantinedUntil(s.key).After(w.now) {
+		w.runCatchingPanic(s, "ban", func() { s.entity.OnQuarantined(w) })
 	}
-	s = w.replace(s, s.entity.Whole)
-	if s != nil && !s.gone && w.bannedUntil(s.key).After(w.now) {
-		w.wakes.set(s, w.bannedUntil(s.key))
+	s = w.recreateEntity(s, s.entity.Snapshot)
+	if s != nil && !s.isRemoved && w.quarantinedUntil(s.key).After(w.now) {
+		w.wakes.schedule(s, w.quarantinedUntil(s.key))
 	}
 }
 
-// replace drops an entity, and restores a new one from the state that save gives. It returns nil if there is no state. If save panics,
-// the old entity stays.
-func (w *Worker) replace(s *slot, save func(*state.Change) bool) *slot {
+// recreateEntity drops an entity, and restores a new one from the state that snapshot writes. It returns nil if there is no state. If
+// snapshot panics, the old entity stays.
+func (w *Worker) recreateEntity(s *entitySlot, snapshot func(*state.Change) bool) *entitySlot {
 	var whole state.Change
 	hasState := false
-	if !w.guard(s, "save", func() { hasState = save(&whole) }) {
+	if !w.runCatchingPanic(s, "save", func() { hasState = snapshot(&whole) }) {
 		return s
 	}
 	w.Discard(s.key)
 	if !hasState {
 		return nil
 	}
-	return w.restore(s.key, whole.Sections())
+	return w.restoreEntity(s.key, whole.Sections())
 }

@@ -87,14 +87,14 @@ func TestQuarantineHoldsTimers(t *testing.T) {
 		list := wakes(tr, time.Now())
 		ws := NewWorkers(tr.options(Single))
 		defer ws.Close()
-		_ = ws.Tell("player/ann", func(*Worker, Entity) {})
+		_ = ws.WithEntity("player/ann", func(*Worker, Entity) {})
 		_ = ws.Post(message("player/ann"))
 		bad := message("player/ann")
 		bad.Ref = 13
 		for range actor.MaxPanics {
 			_ = ws.Post(bad)
 		}
-		_ = ws.Tell("player/ann", func(w *Worker, _ Entity) { w.WakeAt(w.Now().Add(time.Millisecond)) })
+		_ = ws.WithEntity("player/ann", func(w *Worker, _ Entity) { w.WakeAt(w.Now().Add(time.Millisecond)) })
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if len(*list) != 1 || (*list)[0] != time.Second {
@@ -111,10 +111,10 @@ func TestWhatIsRememberedOfPanicsIsBounded(t *testing.T) {
 		ws := NewWorkers(tr.options(Single))
 		defer ws.Close()
 		remembered := func() (n int) {
-			_ = ws.Do("player/ann", waitFor, func(w *Worker, _ Entity) { n = len(w.fallen) })
+			_ = ws.WithEntitySync("player/ann", waitFor, func(w *Worker, _ Entity) { n = len(w.quarantines) })
 			return n
 		}
-		for i := range maxFallen + 100 {
+		for i := range maxQuarantines + 100 {
 			e := message(keyIn(uint16(i%Partitions), "p"+string(rune('a'+i/Partitions))))
 			e.Ref = 13
 			_ = ws.Post(e)
@@ -122,8 +122,8 @@ func TestWhatIsRememberedOfPanicsIsBounded(t *testing.T) {
 				synctest.Wait()
 			}
 		}
-		if n := remembered(); n != maxFallen {
-			t.Fatalf("%d remembered, want %d", n, maxFallen)
+		if n := remembered(); n != maxQuarantines {
+			t.Fatalf("%d remembered, want %d", n, maxQuarantines)
 		}
 		time.Sleep(10 * time.Minute)
 		if n := remembered(); n != 0 {

@@ -10,8 +10,8 @@ import (
 	"gamed/protocol"
 )
 
-// answerTo returns the answer to a call that the router could not deliver because of err.
-func answerTo(err error) part.Answer {
+// refusalFor returns the answer to a call that the router could not deliver because of err.
+func refusalFor(err error) part.Answer {
 	switch {
 	case errors.Is(err, actor.ErrFull) || errors.Is(err, ErrBusy):
 		return part.Failed(protocol.CodeBusy, 200*time.Millisecond, "too much waits there")
@@ -29,12 +29,12 @@ func answerTo(err error) part.Answer {
 
 // Refuse makes the envelope that tells the sender that e could not be delivered. It is to be sent with ToNode if toNode is set, otherwise
 // with Route. ok is false when nobody waits for an answer.
-func Refuse(e *envelope.Envelope, why error) (back envelope.Envelope, toNode, ok bool) {
-	a := answerTo(why)
-	isUnreached := errors.Is(why, ErrNoOwner) || errors.Is(why, ErrNoLink)
+func Refuse(e *envelope.Envelope, reason error) (refusal envelope.Envelope, toNode, ok bool) {
+	a := refusalFor(reason)
+	isUnreached := errors.Is(reason, ErrNoOwner) || errors.Is(reason, ErrNoLink)
 	switch {
 	case e.Kind == envelope.Frames:
-		frames := RefuseFrames(nil, e.Payload, why)
+		frames := RefuseFrames(nil, e.Payload, reason)
 		return envelope.NewOut(e.Conn, envelope.FlagRefused, frames), true, len(frames) > 0
 	case e.Kind == envelope.Hello:
 		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: a.Code, Reason: a.Text, RetryMS: envelope.RetryMS(a)})
@@ -48,8 +48,8 @@ func Refuse(e *envelope.Envelope, why error) (back envelope.Envelope, toNode, ok
 }
 
 // RefuseFrames appends a REPLY frame for each call in frames, which refuses it.
-func RefuseFrames(dst, frames []byte, why error) []byte {
-	a := answerTo(why)
+func RefuseFrames(dst, frames []byte, reason error) []byte {
+	a := refusalFor(reason)
 	for frame, rest := envelope.CutFrame(frames); len(frame) > protocol.LengthSize; frame, rest = envelope.CutFrame(rest) {
 		if c, ok := protocol.ParseCall(frame[protocol.LengthSize:]); ok && c.Ref != 0 {
 			dst = protocol.AppendReplyError(dst, c.Ref, a.Code, a.Text, envelope.RetryMS(a))

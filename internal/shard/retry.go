@@ -8,20 +8,20 @@ import (
 	"gamed/internal/envelope"
 )
 
-// retries are messages that this node sent to another one, and that came back because that node does not own their key. Each is sent again
-// after a delay, in the order in which they came back. During the delay the newer table usually arrives. The queue is bounded, and one
-// timer serves all messages.
-type retries struct {
+// retryQueue has the messages that this node sent to another one, and that came back because that node does not own their key. Each is sent
+// again after a delay, in the order in which they came back. During the delay the newer table usually arrives. The queue is bounded, and
+// one timer serves all messages.
+type retryQueue struct {
 	router *Router
 
-	mu     sync.Mutex // guards what follows
-	queue  []retry    // first in, first out: a message that is due waits for those before it
+	mu     sync.Mutex     // guards what follows
+	queue  []pendingRetry // first in, first out: a message that is due waits for those before it
 	bytes  int
 	timer  *time.Timer // nil: the queue is empty
 	closed bool
 }
 
-type retry struct {
+type pendingRetry struct {
 	message envelope.Envelope
 	size    int
 	due     time.Time
@@ -37,9 +37,9 @@ const (
 
 // add queues an encoded envelope. When the queue is full the message is refused immediately. An envelope that is not for an entity is
 // dropped.
-func (q *retries) add(b []byte) {
+func (q *retryQueue) add(encoded []byte) {
 	var e envelope.Envelope
-	if err := e.Decode(append([]byte(nil), b...)); err != nil || !e.Kind.ToEntity() {
+	if err := e.Decode(append([]byte(nil), encoded...)); err != nil || !e.Kind.ToEntity() {
 		return
 	}
 
@@ -50,23 +50,23 @@ func (q *retries) add(b []byte) {
 
 	due := time.Now().Add(delay)
 	q.mu.Lock()
-	if q.closed || len(q.queue) >= maxRetries || q.bytes+len(b) > maxRetryBytes {
+	if q.closed || len(q.queue) >= maxRetries || q.bytes+len(encoded) > maxRetryBytes {
 		q.mu.Unlock()
-		q.router.refuse(&e, ErrBusy)
+		q.router.notifyRefused(&e, ErrBusy)
 		return
 	}
 
-	q.queue = append(q.queue, retry{message: e, size: len(b), due: due})
-	q.bytes += len(b)
+	q.queue = append(q.queue, pendingRetry{message: e, size: len(encoded), due: due})
+	q.bytes += len(encoded)
 	if q.timer == nil {
-		q.timer = time.AfterFunc(time.Until(due), q.fire)
+		q.timer = time.AfterFunc(time.Until(due), q.sendDue)
 	}
 	q.mu.Unlock()
 }
 
-// fire sends the messages that are due and sets the timer for the next one. There is only one timer, so fire never runs twice at the same
-// time.
-func (q *retries) fire() {
+// sendDue sends the messages that are due and sets the timer for the next one. There is only one timer, so sendDue never runs twice at the
+// same time.
+func (q *retryQueue) sendDue() {
 	for {
 		q.mu.Lock()
 		if len(q.queue) == 0 {
@@ -83,16 +83,16 @@ func (q *retries) fire() {
 		}
 
 		r := q.queue[0]
-		q.queue[0] = retry{}
+		q.queue[0] = pendingRetry{}
 		q.queue = q.queue[1:]
 		q.bytes -= r.size
 		q.mu.Unlock()
-		q.router.sendAgain(&r.message)
+		q.router.routeOrRefuse(&r.message)
 	}
 }
 
-// close refuses the messages that wait. A message that fire is just sending still leaves.
-func (q *retries) close() {
+// close refuses the messages that wait. A message that sendDue is just sending still leaves.
+func (q *retryQueue) close() {
 	q.mu.Lock()
 	q.closed = true
 	rest := q.queue
@@ -104,6 +104,6 @@ func (q *retries) close() {
 	}
 	q.mu.Unlock()
 	for i := range rest {
-		q.router.refuse(&rest[i].message, ErrNoOwner)
+		q.router.notifyRefused(&rest[i].message, ErrNoOwner)
 	}
 }

@@ -24,31 +24,31 @@ type Mesh interface {
 type Local interface {
 	// Post hands an envelope to the entity that e.Key names. It must copy what it keeps.
 	Post(e *envelope.Envelope) error
-	// Node handles an envelope for the node itself, for example for a connection or a relay. from is the node that sent it.
-	Node(from NodeID, e *envelope.Envelope)
-	// Refused answers an envelope for an entity that could not be delivered. from is the node that it came from.
-	Refused(from NodeID, e *envelope.Envelope, why error)
+	// HandleForNode handles an envelope for the node itself, for example for a connection or a relay. from is the node that sent it.
+	HandleForNode(from NodeID, e *envelope.Envelope)
+	// HandleRefused answers an envelope for an entity that could not be delivered. from is the node that it came from.
+	HandleRefused(from NodeID, e *envelope.Envelope, reason error)
 }
 
 // Router delivers a message to an entity of this node, or sends it over one hop to the owner. Its methods may be called from any goroutine
 // and do not block.
 //
 // Messages that one goroutine sends to one key arrive in order. A call or cast that reaches a node which no longer owns the key is dropped:
-// on a second way it could fall behind later ones. Callers send their calls again when they get the new table (rule 5). Messages whose
+// on a second route it could fall behind later ones. Callers send their calls again when they get the new table (rule 5). Messages whose
 // order does not matter, such as answers, come back to their sender's node and are routed again.
 type Router struct {
-	self  NodeID
-	table atomic.Pointer[Table]
-	local Local
-	mesh  Mesh
-	retry retries
+	self    NodeID
+	table   atomic.Pointer[Table]
+	local   Local
+	mesh    Mesh
+	retries retryQueue
 }
 
 // NewRouter makes a router with an empty table.
 func NewRouter(self NodeID, local Local, mesh Mesh) *Router {
 	r := &Router{self: self, local: local, mesh: mesh}
 	r.table.Store(Initial())
-	r.retry.router = r
+	r.retries.router = r
 	return r
 }
 
@@ -61,29 +61,31 @@ func (r *Router) Table() *Table { return r.table.Load() }
 // Install replaces the current table.
 func (r *Router) Install(t *Table) { r.table.Store(t) }
 
-// Route sends e to the entity that e.Key names. It sets e.Part and e.Term.
+// Route sends e to the entity that e.Key names. It sets e.Partition and e.Term.
 func (r *Router) Route(e *envelope.Envelope) error {
 	return r.RouteToPartition(e, PartitionOf(e.Key))
 }
 
-func (r *Router) sendAgain(e *envelope.Envelope) {
+func (r *Router) routeOrRefuse(e *envelope.Envelope) {
 	if err := r.Route(e); err != nil {
-		r.refuse(e, err)
+		r.notifyRefused(e, err)
 	}
 }
 
-func (r *Router) refuse(e *envelope.Envelope, why error) { r.local.Refused(r.self, e, why) }
+func (r *Router) notifyRefused(e *envelope.Envelope, reason error) {
+	r.local.HandleRefused(r.self, e, reason)
+}
 
 // RouteToPartition is Route for a caller that already knows the partition of e.Key. That saves a hash on the hot path.
-func (r *Router) RouteToPartition(e *envelope.Envelope, part uint16) error {
+func (r *Router) RouteToPartition(e *envelope.Envelope, partition uint16) error {
 	t := r.table.Load()
-	if e.Term != 0 && e.Term != t.PartitionTerm[part] && keptBySender(e) {
+	if e.Term != 0 && e.Term != t.PartitionTerm[partition] && isResentBySender(e) {
 		return nil // the sender's earlier calls went to the old owner. It sends all of them again, in order
 	}
 
-	e.Partition = part
-	e.Term = t.PartitionTerm[part]
-	owner, ok := t.OwnerOf(part)
+	e.Partition = partition
+	e.Term = t.PartitionTerm[partition]
+	owner, ok := t.OwnerOf(partition)
 	if !ok {
 		return ErrNoOwner
 	}
@@ -96,7 +98,7 @@ func (r *Router) RouteToPartition(e *envelope.Envelope, part uint16) error {
 // ToNode sends e to a node itself, for example for a connection or a relay there.
 func (r *Router) ToNode(n NodeID, e *envelope.Envelope) error {
 	if n == r.self {
-		r.local.Node(r.self, e)
+		r.local.HandleForNode(r.self, e)
 		return nil
 	}
 	return r.mesh.Send(n, e)
@@ -109,10 +111,10 @@ const maxHops = 3
 func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 	switch {
 	case e.Kind == envelope.Moved:
-		r.retry.add(e.Payload)
+		r.retries.add(e.Payload)
 		return
 	case !e.Kind.ToEntity():
-		r.local.Node(from, e)
+		r.local.HandleForNode(from, e)
 		return
 	}
 
@@ -122,19 +124,19 @@ func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 
 	e.Partition = PartitionOf(e.Key) // computed here, because a partition from outside may be wrong
 	if r.Owns(e.Partition) {
-		if e.Term != 0 && e.Term < r.Table().PartitionTerm[e.Partition] && keptBySender(e) {
+		if e.Term != 0 && e.Term < r.Table().PartitionTerm[e.Partition] && isResentBySender(e) {
 			return // earlier calls may have been dropped while another node was the owner
 		}
 		if err := r.local.Post(e); err != nil {
-			r.local.Refused(from, e, err)
+			r.local.HandleRefused(from, e, err)
 		}
 		return
 	}
 
 	switch {
-	case !reroutable(e):
+	case !canReroute(e):
 	case e.Hops >= maxHops:
-		r.local.Refused(from, e, ErrNoOwner)
+		r.local.HandleRefused(from, e, ErrNoOwner)
 	default:
 		e.Hops++
 		_ = r.mesh.Send(from, newMoved(e)) // if the link is gone the message is lost, and the caller's deadline ends the wait
@@ -142,48 +144,48 @@ func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 }
 
 // Owns reports whether this node owns the partition.
-func (r *Router) Owns(part uint16) bool {
-	owner, ok := r.Table().OwnerOf(part)
+func (r *Router) Owns(partition uint16) bool {
+	owner, ok := r.Table().OwnerOf(partition)
 	return ok && owner == r.self
 }
 
-// Stray routes a message again that a worker found in its mailbox after another node had become the owner. This counts as a hop.
-func (r *Router) Stray(e *envelope.Envelope) {
+// Reroute routes a message again that a worker found in its mailbox after another node had become the owner. This counts as a hop.
+func (r *Router) Reroute(e *envelope.Envelope) {
 	switch {
-	case !reroutable(e):
+	case !canReroute(e):
 	case e.Hops >= maxHops:
-		r.refuse(e, ErrNoOwner)
+		r.notifyRefused(e, ErrNoOwner)
 	default:
 		e.Hops++
-		r.sendAgain(e)
+		r.routeOrRefuse(e)
 	}
 }
 
-// Again sends a message once more after a delay, because there was no way to its owner. The owner may have died, and the table with the
-// next owner may arrive during the delay. This counts as a hop.
-func (r *Router) Again(e *envelope.Envelope) {
+// RetryLater sends a message once more after a delay, because its owner could not be reached. The owner may have died, and the table with
+// the next owner may arrive during the delay. This counts as a hop.
+func (r *Router) RetryLater(e *envelope.Envelope) {
 	if e.Hops < maxHops {
-		again := *e
-		again.Hops++
-		r.retry.add(again.Append(nil))
+		retry := *e
+		retry.Hops++
+		r.retries.add(retry.Append(nil))
 	}
 }
 
 // Close refuses the messages that wait to be sent again. Nothing is sent again afterwards.
-func (r *Router) Close() { r.retry.close() }
+func (r *Router) Close() { r.retries.close() }
 
-// keptBySender reports whether e has calls of a client. Their sender names the term, and sends them again when it changes.
-func keptBySender(e *envelope.Envelope) bool {
+// isResentBySender reports whether e has calls of a client. Their sender names the term, and sends them again when it changes.
+func isResentBySender(e *envelope.Envelope) bool {
 	return e.Kind == envelope.Frames || e.Kind == envelope.Call && e.Flags.Has(envelope.FlagClient) && e.Ref != 0
 }
 
-// reroutable reports whether a message that missed its owner may be sent after it.
-func reroutable(e *envelope.Envelope) bool {
+// canReroute reports whether a message that missed its owner may be sent on to the new one.
+func canReroute(e *envelope.Envelope) bool {
 	switch e.Kind {
 	case envelope.Frames, envelope.Hello, envelope.Cast:
 		return false
 	case envelope.Call:
-		return keptBySender(e) // it names its term, so it cannot reach a new owner ahead of earlier calls
+		return isResentBySender(e) // it names its term, so it cannot reach a new owner ahead of earlier calls
 	default:
 		return true
 	}

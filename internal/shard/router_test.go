@@ -66,16 +66,16 @@ func (d *node) Post(e *envelope.Envelope) error {
 	return d.full
 }
 
-func (d *node) Node(_ NodeID, e *envelope.Envelope) {
+func (d *node) HandleForNode(_ NodeID, e *envelope.Envelope) {
 	d.net.mu.Lock()
 	defer d.net.mu.Unlock()
 	d.noded = append(d.noded, clone(e))
 }
 
-func (d *node) Refused(_ NodeID, _ *envelope.Envelope, why error) {
+func (d *node) HandleRefused(_ NodeID, _ *envelope.Envelope, reason error) {
 	d.net.mu.Lock()
 	defer d.net.mu.Unlock()
-	d.refused = append(d.refused, why)
+	d.refused = append(d.refused, reason)
 }
 
 func (d *node) Send(to NodeID, e *envelope.Envelope) error {
@@ -157,12 +157,12 @@ func TestMineIsDeliveredElseOneHop(t *testing.T) {
 	tab := tableOf(7, d[0].id, d[1].id)
 	d[0].router.Install(tab)
 	d[1].router.Install(tab)
-	mine, theirs := keyIn(0, "x"), keyIn(1, "x")
-	if !d[0].router.Owns(PartitionOf(mine)) || d[0].router.Owns(PartitionOf(theirs)) ||
+	isOwned, theirs := keyIn(0, "x"), keyIn(1, "x")
+	if !d[0].router.Owns(PartitionOf(isOwned)) || d[0].router.Owns(PartitionOf(theirs)) ||
 		!d[0].router.Owns(0) || d[0].router.Owns(Partitions) {
 		t.Fatal("who owns what")
 	}
-	if err := errors.Join(d[0].router.Route(cast(mine, 1)), d[0].router.Route(cast(theirs, 2))); err != nil {
+	if err := errors.Join(d[0].router.Route(cast(isOwned, 1)), d[0].router.Route(cast(theirs, 2))); err != nil {
 		t.Fatal(err)
 	}
 	n.deliver()
@@ -215,9 +215,9 @@ func TestHostileEnvelopesDoNoHarm(t *testing.T) {
 		n, d := newNet("a", "b")
 		d[0].router.Install(tableOf(1, d[0].id))
 		wrong := cast(keyIn(5, "x"), 1)
-		for _, part := range []uint16{0, 6, Partitions, None} {
+		for _, partition := range []uint16{0, 6, Partitions, None} {
 			e := *wrong
-			e.Partition = part
+			e.Partition = partition
 			d[0].router.Receive(d[1].id, &e)
 		}
 		if len(d[0].posts()) != 4 {
@@ -246,12 +246,12 @@ func TestStraysGoOnAtMostThreeTimes(t *testing.T) {
 	d[0].router.Install(tableOf(1, d[1].id))
 	e := reply("player/ann", 1)
 	for range maxHops {
-		d[0].router.Stray(e)
+		d[0].router.Reroute(e)
 	}
 	if n.sent() != maxHops || len(d[0].refusals()) != 0 {
 		t.Fatalf("%d sends, %d refused", n.sent(), len(d[0].refusals()))
 	}
-	d[0].router.Stray(e)
+	d[0].router.Reroute(e)
 	if n.sent() != maxHops || len(d[0].refusals()) != 1 || !errors.Is(d[0].refusals()[0], ErrNoOwner) {
 		t.Fatalf("%d sends, refused %v", n.sent(), d[0].refusals())
 	}
@@ -315,7 +315,7 @@ func TestCallsAndCastsTakeNoSecondWay(t *testing.T) {
 	n, d := newNet("a", "b")
 	r := d[0].router
 	r.Install(tableOf(2, d[1].id))
-	r.Stray(cast("player/ann", 1))
+	r.Reroute(cast("player/ann", 1))
 	r.Receive(d[1].id, cast("player/ann", 2))
 	if err := r.Route(&envelope.Envelope{Kind: envelope.Frames, Key: "player/ann", Term: 1}); err != nil || n.sent() != 0 {
 		t.Errorf("%d sends, %v", n.sent(), err)

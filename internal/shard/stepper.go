@@ -24,29 +24,29 @@ func (s Stepper) SetNow(now time.Time) { s.now = now }
 func (s Stepper) Handle(e *envelope.Envelope) {
 	slot := s.slots[e.Key]
 	if slot == nil {
-		slot = s.first(e)
+		slot = s.restoreOrCreateEntity(e)
 	}
 	if slot != nil {
-		s.deliver(slot, e)
+		s.callEntityHandler(slot, e)
 	}
 }
 
 // WakeNext moves the time to the earliest wake-up and wakes that entity. It returns false if there is none until end.
 func (s Stepper) WakeNext(end time.Time) bool {
-	slot := s.wakes.due(end)
+	slot := s.wakes.popDue(end)
 	if slot == nil {
 		return false
 	}
 	if slot.wakeAt.After(s.now) {
 		s.now = slot.wakeAt
 	}
-	s.wake(slot)
+	s.wakeEntity(slot)
 	return true
 }
 
 // Restart replaces an entity by one that is restored from its state, as a new owner does.
 func (s Stepper) Restart(key string) {
 	if slot := s.slots[key]; slot != nil {
-		s.replace(slot, slot.entity.Committed)
+		s.recreateEntity(slot, slot.entity.SnapshotCommitted)
 	}
 }

@@ -15,7 +15,7 @@ import (
 // mortal makes workers die outside of all handlers, as long as the returned number is above 0. Each death decreases it.
 func mortal(o *Options) *atomic.Int64 {
 	var deaths atomic.Int64
-	o.Lease = func(time.Time) bool {
+	o.HasLease = func(time.Time) bool {
 		if deaths.Load() > 0 {
 			deaths.Add(-1)
 			panic("the loop dies")
@@ -38,7 +38,7 @@ func TestAWorkerThatDiesGoesOnWithItsEntities(t *testing.T) {
 			synctest.Wait()
 			for i := range 3 {
 				deaths.Store(1)
-				for range 20 { // more than leaseEvery, so that it dies at the beginning of a batch or in the middle
+				for range 20 { // more than messagesPerLeaseCheck, so that it dies at the beginning of a batch or in the middle
 					_ = ws.Post(message("player/ann"))
 				}
 				synctest.Wait()
@@ -68,8 +68,8 @@ func TestTheMessageThatKillsAWorkerIsNotTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newTrace()
 		o := tr.options(Single)
-		o.Mine = func(part uint16) bool {
-			if part == PartitionOf("player/evil") {
+		o.Owns = func(partition uint16) bool {
+			if partition == PartitionOf("player/evil") {
 				panic("mine")
 			}
 			return true

@@ -1,7 +1,7 @@
 // Package shard finds the node that runs an entity, and runs this node's entities on a few goroutines.
 //
-// It has three parts. The Table names the owner of each partition. The Router delivers a message here when this node owns the entity, and
-// otherwise sends it over one hop to the owner. The Workers are n goroutines that run the m entities of this node.
+// It has three components. The Table names the owner of each partition. The Router delivers a message here when this node owns the entity,
+// and otherwise sends it over one hop to the owner. The Workers are n goroutines that run the m entities of this node.
 //
 //	ws := shard.NewWorkers(shard.Options{Dispatch: shard.Sharded, Workers: 8, New: newEntity})
 //	r := shard.NewRouter(self, local, mesh) // local.Post calls ws.Post
@@ -56,8 +56,8 @@ type Table struct {
 	Nodes         []NodeID           // the processes of the members that are up
 	Missing       []Missing          // those of the other members
 	Owner         [Partitions]uint16 // index into Nodes, or None: the partition is unavailable
-	PartitionTerm [Partitions]uint64 // Line.OwnerTerm. Callers send their open calls again when it changes
-	OwnerTerm     uint64             // the last Term in which an owner changed. A running count of a show survives all other tables
+	PartitionTerm [Partitions]uint64 // Assignment.OwnerTerm. Callers send their open calls again when it changes
+	OwnerTerm     uint64             // the last Term in which an owner changed. A running tally of a show survives all other tables
 
 	IsCutOff bool // the table is not agreed: see CutOff
 }
@@ -98,9 +98,9 @@ type Missing struct {
 	Dead bool // its presence is Ended
 }
 
-// Assignment says which members have one partition. Tables share the seats of lines that did not change.
+// Assignment says which members have one partition. Tables share the replicas of assignments that did not change.
 type Assignment struct {
-	Term      uint64    // the table that last changed this line: the fencing token
+	Term      uint64    // the table that last changed this assignment: the fencing token
 	OwnerTerm uint64    // the table that named the present owner
 	StartTerm uint64    // the table that last started the partition from the store. Older memory of it must be dropped
 	Replicas  []Replica // at most one owner and one filling node. Both are up and warm
@@ -110,7 +110,7 @@ type Assignment struct {
 type Replica struct {
 	Member    MemberID
 	Role      Role
-	Cold      bool   // the member has restarted since it got the seat, so only its files are left
+	Cold      bool   // the member has restarted since it got the replica, so only its files are left
 	HeldUntil uint64 // the table that took it out as a holder; 0: it is a holder, or never was one
 }
 
@@ -130,28 +130,28 @@ var roleNames = [...]string{Nothing: "nothing", Spare: "spare", Filling: "fillin
 
 func (r Role) String() string { return roleNames[r] }
 
-// IsHolder reports whether the seat is that of the owner or of a copy.
-func (s Replica) IsHolder() bool { return s.Role >= Copy }
+// IsHolder reports whether the replica is the owner or a copy.
+func (r Replica) IsHolder() bool { return r.Role >= Copy }
 
 // PartitionOf returns the partition of a key such as "player/ann" or "chat/lobby".
 func PartitionOf(key string) uint16 { return uint16(xxhash.Sum64String(key) % Partitions) }
 
 // OwnerOf returns the owner of a partition. It returns false when the partition has no owner or does not exist.
-func (t *Table) OwnerOf(part uint16) (NodeID, bool) {
-	if part >= Partitions || int(t.Owner[part]) >= len(t.Nodes) {
+func (t *Table) OwnerOf(partition uint16) (NodeID, bool) {
+	if partition >= Partitions || int(t.Owner[partition]) >= len(t.Nodes) {
 		return NodeID{}, false
 	}
-	return t.Nodes[t.Owner[part]], true
+	return t.Nodes[t.Owner[partition]], true
 }
 
 // OwnedBy returns the partitions that a process owns.
-func (t *Table) OwnedBy(node NodeID) (parts PartitionSet) {
+func (t *Table) OwnedBy(node NodeID) (partitions PartitionSet) {
 	for p := range uint16(Partitions) {
 		if owner, ok := t.OwnerOf(p); ok && owner == node {
-			parts.Add(p)
+			partitions.Add(p)
 		}
 	}
-	return parts
+	return partitions
 }
 
 // Has reports whether a process is a member and up. Another process of the same node does not count.
@@ -159,20 +159,20 @@ func (t *Table) Has(id NodeID) bool { return slices.Contains(t.Nodes, id) }
 
 // Member returns the member with an id, or nil.
 func (t *Table) Member(id MemberID) *Member {
-	return t.find(func(m *Member) bool { return m.ID == id })
+	return t.findMember(func(m *Member) bool { return m.ID == id })
 }
 
 // MemberOf returns the member whose latest process is node, or nil.
 func (t *Table) MemberOf(node NodeID) *Member {
-	return t.find(func(m *Member) bool { return m.Node == node })
+	return t.findMember(func(m *Member) bool { return m.Node == node })
 }
 
-// Named returns the member with a name, or nil.
-func (t *Table) Named(name string) *Member {
-	return t.find(func(m *Member) bool { return m.Node.Name == name })
+// MemberByName returns the member with a name, or nil.
+func (t *Table) MemberByName(name string) *Member {
+	return t.findMember(func(m *Member) bool { return m.Node.Name == name })
 }
 
-func (t *Table) find(matches func(*Member) bool) *Member {
+func (t *Table) findMember(matches func(*Member) bool) *Member {
 	for i := range t.Members {
 		if matches(&t.Members[i]) {
 			return &t.Members[i]
@@ -193,43 +193,43 @@ func (t *Table) Roles(node NodeID) (roles [Partitions]Role) {
 		return roles
 	}
 
-	for part := range t.Assignments {
-		for _, s := range t.Assignments[part].Replicas {
-			if s.Member == m.ID && s.Cold {
-				roles[part] = Spare
-			} else if s.Member == m.ID {
-				roles[part] = s.Role
+	for partition := range t.Assignments {
+		for _, r := range t.Assignments[partition].Replicas {
+			if r.Member == m.ID && r.Cold {
+				roles[partition] = Spare
+			} else if r.Member == m.ID {
+				roles[partition] = r.Role
 			}
 		}
 	}
 	return roles
 }
 
-// With returns the latest processes of the members that have a role for a partition, cold or warm.
-func (t *Table) With(role Role, part uint16) (nodes []NodeID) {
-	for _, s := range t.Assignments[part].Replicas {
-		if s.Role == role {
-			nodes = append(nodes, t.Member(s.Member).Node)
+// NodesWithRole returns the latest processes of the members that have a role for a partition, cold or warm.
+func (t *Table) NodesWithRole(role Role, partition uint16) (nodes []NodeID) {
+	for _, r := range t.Assignments[partition].Replicas {
+		if r.Role == role {
+			nodes = append(nodes, t.Member(r.Member).Node)
 		}
 	}
 	return nodes
 }
 
 // CopiesOf returns the nodes that have all acknowledged state of a partition, without its owner.
-func (t *Table) CopiesOf(part uint16) []NodeID { return t.With(Copy, part) }
+func (t *Table) CopiesOf(partition uint16) []NodeID { return t.NodesWithRole(Copy, partition) }
 
-// Count returns how many seats have a role.
-func (l *Assignment) Count(role Role) (n int) {
-	for _, s := range l.Replicas {
-		if s.Role == role {
+// Count returns how many replicas have a role.
+func (a *Assignment) Count(role Role) (n int) {
+	for _, r := range a.Replicas {
+		if r.Role == role {
 			n++
 		}
 	}
 	return n
 }
 
-// Short returns the partitions that have fewer copies than they should and could have.
-func (t *Table) Short() (short PartitionSet) {
+// UnderReplicated returns the partitions that have fewer copies than they should and could have.
+func (t *Table) UnderReplicated() (short PartitionSet) {
 	staying := 0
 	for _, m := range t.Members {
 		if m.Presence == Up && !m.Draining {
@@ -245,20 +245,20 @@ func (t *Table) Short() (short PartitionSet) {
 	return short
 }
 
-// Full reports whether no partition is short of copies.
-func (t *Table) Full() bool { return t.Short() == PartitionSet{} }
+// IsFullyReplicated reports whether no partition is short of copies.
+func (t *Table) IsFullyReplicated() bool { return t.UnderReplicated() == PartitionSet{} }
 
-// Degraded reports whether a member is missing, the cluster has too few nodes for its copies, or a holder that was taken out is not
+// IsDegraded reports whether a member is missing, the cluster has too few nodes for its copies, or a holder that was taken out is not
 // replaced yet. A single node is no cluster yet, and a join alone degrades nothing.
-func (t *Table) Degraded() bool {
+func (t *Table) IsDegraded() bool {
 	hasTooFewNodes := len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies
 	if len(t.Missing) > 0 || hasTooFewNodes {
 		return true
 	}
 
-	short := t.Short()
+	short := t.UnderReplicated()
 	for p := range short.All {
-		if slices.ContainsFunc(t.Assignments[p].Replicas, func(s Replica) bool { return s.HeldUntil > 0 }) {
+		if slices.ContainsFunc(t.Assignments[p].Replicas, func(r Replica) bool { return r.HeldUntil > 0 }) {
 			return true
 		}
 	}
@@ -290,13 +290,13 @@ func (t *Table) Seal() *Table {
 	}
 
 	for p := range t.Assignments {
-		line := &t.Assignments[p]
+		assignment := &t.Assignments[p]
 		t.Owner[p] = None
-		t.PartitionTerm[p] = line.OwnerTerm
-		t.OwnerTerm = max(t.OwnerTerm, line.OwnerTerm)
-		for _, s := range line.Replicas {
-			if s.Role == Owner {
-				t.Owner[p] = index[s.Member]
+		t.PartitionTerm[p] = assignment.OwnerTerm
+		t.OwnerTerm = max(t.OwnerTerm, assignment.OwnerTerm)
+		for _, r := range assignment.Replicas {
+			if r.Role == Owner {
+				t.Owner[p] = index[r.Member]
 			}
 		}
 	}
@@ -304,7 +304,7 @@ func (t *Table) Seal() *Table {
 }
 
 // CutOff returns the table by which nodes without a majority play on in memory. Each partition runs on its first warm holder among the
-// nodes that are reached. All other seats become spares, so nothing is copied and nothing is dropped.
+// nodes that are reached. All other replicas become spares, so nothing is copied and nothing is dropped.
 func (t *Table) CutOff(reached []NodeID) *Table {
 	cut := *t
 	cut.IsCutOff = true
@@ -317,15 +317,15 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 	}
 
 	for p := range cut.Assignments {
-		line := &cut.Assignments[p]
-		line.Replicas = slices.Clone(line.Replicas)
-		slices.SortStableFunc(line.Replicas, func(a, b Replica) int { return int(b.Role) - int(a.Role) })
-		first := slices.IndexFunc(line.Replicas, func(s Replica) bool { return s.IsHolder() && !s.Cold && cut.Member(s.Member).Presence == Up })
-		for i := range line.Replicas {
-			line.Replicas[i].Role = Spare
+		a := &cut.Assignments[p]
+		a.Replicas = slices.Clone(a.Replicas)
+		slices.SortStableFunc(a.Replicas, func(x, y Replica) int { return int(y.Role) - int(x.Role) })
+		first := slices.IndexFunc(a.Replicas, func(r Replica) bool { return r.IsHolder() && !r.Cold && cut.Member(r.Member).Presence == Up })
+		for i := range a.Replicas {
+			a.Replicas[i].Role = Spare
 		}
 		if first >= 0 {
-			line.Replicas[first].Role = Owner
+			a.Replicas[first].Role = Owner
 		}
 	}
 
@@ -344,15 +344,15 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 // TableOf returns a table in which the first node owns all partitions, and the others are their copies.
 func TableOf(term uint64, nodes ...NodeID) *Table {
 	t := &Table{Cluster: 1, Term: term, WantCopies: 1, Settled: true}
-	var seats []Replica
+	var replicas []Replica
 	for i, node := range nodes {
 		t.Members = append(t.Members, Member{ID: MemberID(i + 1), Node: node})
-		seats = append(seats, Replica{Member: MemberID(i + 1), Role: Copy})
+		replicas = append(replicas, Replica{Member: MemberID(i + 1), Role: Copy})
 	}
 
-	seats[0].Role = Owner
+	replicas[0].Role = Owner
 	for p := range t.Assignments {
-		t.Assignments[p] = Assignment{Term: term, OwnerTerm: term, Replicas: seats}
+		t.Assignments[p] = Assignment{Term: term, OwnerTerm: term, Replicas: replicas}
 	}
 	return t.Seal()
 }

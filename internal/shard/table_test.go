@@ -6,9 +6,9 @@ import (
 
 func TestNobodyOwnsWhatIsNotThere(t *testing.T) {
 	full := tableOf(1, id("a", 1))
-	for _, part := range []uint16{Partitions, Partitions + 1, None} {
-		if _, ok := full.OwnerOf(part); ok {
-			t.Errorf("somebody owns partition %d", part)
+	for _, partition := range []uint16{Partitions, Partitions + 1, None} {
+		if _, ok := full.OwnerOf(partition); ok {
+			t.Errorf("somebody owns partition %d", partition)
 		}
 	}
 	if n, ok := full.OwnerOf(Partitions - 1); !ok || n.Name != "a" {
@@ -23,13 +23,13 @@ func TestNobodyOwnsWhatIsNotThere(t *testing.T) {
 
 func TestDegraded(t *testing.T) {
 	two := func() *Table { return tableOf(1, id("a", 1), id("b", 2)) }
-	if two().Degraded() || tableOf(1, id("a", 1)).Degraded() {
+	if two().IsDegraded() || tableOf(1, id("a", 1)).IsDegraded() {
 		t.Error("a full table is degraded")
 	}
 	missing, bare := two(), two()
 	missing.Missing = []Missing{{ID: id("c", 3)}}
 	bare.WantCopies = 2
-	if !missing.Degraded() || !bare.Degraded() {
+	if !missing.IsDegraded() || !bare.IsDegraded() {
 		t.Error("a table with a node missing, or too few nodes for its copies, is not degraded")
 	}
 }

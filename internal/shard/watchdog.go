@@ -26,8 +26,8 @@ type Delay struct {
 	Was     actor.Level   // the level before
 	Key     string        // the entity; "" when no entity is running
 	What    string        // the message's kind, topic and event
-	For     time.Duration // the time so far, or the whole time once the message has ended; the true time may be watchEvery longer
-	Command uint64        // at actor.Poisoned: what Worker.Handling returned for the handler; 0: the worker is in no handler
+	For     time.Duration // the time so far, or the whole time once the message has ended; the true time may be watchInterval longer
+	Command uint64        // at actor.Poisoned: what Worker.BeginHandler returned for the handler; 0: the worker is in no handler
 	Stack   string        // stack of the worker when it became slow; "" if the last stack was taken less than a second before
 }
 
@@ -43,75 +43,75 @@ type WorkerStatus struct {
 	For       time.Duration // how long so far
 }
 
-// watchEvery is the time between two looks at a worker, with up to lookAt workers. With more workers the time is longer. stackEvery is the
-// least time between two stacks, because taking one costs some milliseconds.
+// watchInterval is the time between two checks of a worker, with up to workersPerInterval workers. With more workers the time is longer.
+// minStackInterval is the least time between two stacks, because taking one costs some milliseconds.
 const (
-	watchEvery = actor.LookEvery
-	lookAt     = 256
-	stackEvery = time.Second
+	watchInterval      = actor.CheckInterval
+	workersPerInterval = 256
+	minStackInterval   = time.Second
 )
 
-// watchdog looks at all workers from outside and finds those that are stuck. This costs the workers nothing beyond the claims that they
-// make anyway.
+// watchdog checks all workers from outside and finds those that are stuck. This costs the workers nothing beyond advancing their
+// batchCursor.
 //
 // It has its own clock. That clock does not advance while the process is stopped or gets no processor time, because no handler is to blame
 // for that.
 type watchdog struct {
-	clock time.Time
-	stack time.Time // when the last stack was taken
+	clock       time.Time
+	lastStackAt time.Time // when the last stack was taken
 }
 
-// sight is what the watchdog knows of a worker that is handling something.
-type sight struct {
+// observation is what the watchdog knows of a worker that is handling something.
+type observation struct {
 	actor.Watch
-	refused time.Time
+	lastRefusedAt time.Time
 }
 
-// watch runs until the workers are closed.
-func (d *watchdog) watch(ws *Workers) {
-	every := watchEvery
+// run checks the workers until they are closed.
+func (d *watchdog) run(ws *Workers) {
+	interval := watchInterval
 	last := time.Now()
 	d.clock = last
 
-	for timer := time.NewTimer(every); ; timer.Reset(wait.OnBeat(every)) {
+	for timer := time.NewTimer(interval); ; timer.Reset(wait.OnBeat(interval)) {
 		select {
 		case <-ws.stop:
 			return
 		case <-timer.C:
 		}
 		now := time.Now()
-		d.advance(now.Sub(last), every)
+		d.advanceClock(now.Sub(last), interval)
 		last = now
-		all := ws.all()
+		all := ws.allWorkers()
 		for _, w := range all {
-			d.look(d.clock, w)
+			d.checkWorker(d.clock, w)
 		}
-		every = watchEvery * time.Duration(1+len(all)/lookAt)
+		interval = watchInterval * time.Duration(1+len(all)/workersPerInterval)
 	}
 }
 
-// advance moves the watchdog's clock forward by the time since the last round of looks. every is the planned time between rounds. At most
+// advanceClock moves the watchdog's clock forward by the time since the last pass. interval is the planned time between passes. At most
 // four times that counts: if more has passed, the process was stopped.
-func (d *watchdog) advance(passed, every time.Duration) {
-	d.clock = d.clock.Add(min(passed, 4*every))
+func (d *watchdog) advanceClock(elapsed, interval time.Duration) {
+	d.clock = d.clock.Add(min(elapsed, 4*interval))
 }
 
-// all returns the workers that exist now.
-func (ws *Workers) all() []*Worker {
+// allWorkers returns the workers that exist now.
+func (ws *Workers) allWorkers() []*Worker {
 	ws.mu.RLock()
 	defer ws.mu.RUnlock()
-	return slices.AppendSeq(slices.Clone(ws.workers), maps.Values(ws.own))
+	return slices.AppendSeq(slices.Clone(ws.workers), maps.Values(ws.dedicated))
 }
 
-// look judges one worker. It reports a new level, and acts when the worker is stuck.
-func (d *watchdog) look(now time.Time, w *Worker) {
-	at, resting := w.claims.step()
-	lasted, was, level := w.sight.Look(now, at, resting)
+// checkWorker reports a new level of a worker, and acts when the worker is stuck.
+func (d *watchdog) checkWorker(now time.Time, w *Worker) {
+	position, isIdle := w.cursor.position()
+	lasted, was, level := w.observation.Observe(now, position, isIdle)
 	if level == actor.Fine && was == actor.Fine {
 		return
 	}
 
-	delay := *cmp.Or(w.delay.Load(), &Delay{Worker: w.all.nameOf(w)})
+	delay := *cmp.Or(w.delay.Load(), &Delay{Worker: w.pool.displayName(w)})
 	delay.Level = level
 	delay.Was = was
 	delay.For = lasted
@@ -119,75 +119,75 @@ func (d *watchdog) look(now time.Time, w *Worker) {
 	delay.Command = w.command.Load()
 
 	if level > was {
-		d.rise(now, w, at, &delay)
+		d.escalateSlowWorker(now, w, position, &delay)
 	} else if level < was && was >= actor.Stuck {
-		w.refusing.Store(false)
+		w.isRefusing.Store(false)
 	}
 
 	w.delay.Store(&delay)
-	if f := w.all.opt.Delayed; f != nil && level != was {
+	if f := w.pool.opt.Delayed; f != nil && level != was {
 		f(delay)
 	}
 	if level < actor.Stuck {
 		return
 	}
-	for s := range w.all.surveys.Range {
-		s.(*survey).stuck(w)
+	for s := range w.pool.broadcasts.Range {
+		s.(*broadcast).markStuck(w)
 	}
-	if now.Sub(w.sight.refused) >= sweepStuck {
-		w.sight.refused = now
-		w.refuseWaiting()
+	if now.Sub(w.observation.lastRefusedAt) >= refuseInterval {
+		w.observation.lastRefusedAt = now
+		w.refuseQueuedCalls()
 	}
 }
 
-// rise acts on a worker that has reached a higher level, and adds to delay what it finds.
-func (d *watchdog) rise(now time.Time, w *Worker, at uint64, delay *Delay) {
+// escalateSlowWorker acts on a worker that has reached a higher level, and adds to delay what it finds.
+func (d *watchdog) escalateSlowWorker(now time.Time, w *Worker, position uint64, delay *Delay) {
 	if delay.Level >= actor.Stuck {
-		w.refusing.Store(true)
+		w.isRefusing.Store(true)
 	}
 
-	found := w.interrupt(at, delay.Level)
+	found := w.inspectAndRemoveBlockedCalls(position, delay.Level)
 	delay.Key = found.key
-	delay.What = found.what
+	delay.What = found.activity
 	if h := w.handler.Load(); h != nil && delay.Level == actor.Poisoned {
 		delay.Key = h.key
 	}
-	if found.late != nil {
-		w.all.refuse(found.late, ErrNoOwner)
+	if found.timedOut != nil {
+		w.pool.notifyRefused(found.timedOut, ErrNoOwner)
 	}
-	for i := range found.behind {
-		w.refuse(&found.behind[i], actor.ErrFull)
+	for i := range found.removedCalls {
+		w.refuseAndFree(&found.removedCalls[i], actor.ErrFull)
 	}
-	if delay.Was == actor.Fine && now.Sub(d.stack) >= stackEvery {
-		d.stack, delay.Stack = now, stackOf(w.label())
+	if delay.Was == actor.Fine && now.Sub(d.lastStackAt) >= minStackInterval {
+		d.lastStackAt, delay.Stack = now, stackOf(w.profileLabel())
 	}
 }
 
-// interrupted is what a worker was doing when the watchdog stopped it.
-type interrupted struct {
-	key, what string
-	late      *envelope.Envelope // a copy of the running message, when its caller has waited for too long
-	behind    []item             // items taken out of the worker's batch whose callers wait for an answer
+// inspection is what a worker was doing when the watchdog stopped it.
+type inspection struct {
+	key, activity string
+	timedOut      *envelope.Envelope // a copy of the running message, when its caller has waited for too long
+	removedCalls  []mailboxItem      // items taken out of the worker's batch whose callers wait for an answer
 }
 
-// interrupt finds out what the worker is doing. From actor.Stuck on, it also takes the messages behind the running one out of the batch, if
-// their callers wait. At actor.Blocked the caller of the running message is to be told, too, so that it can ask again.
-func (w *Worker) interrupt(at uint64, level actor.Level) (found interrupted) {
-	w.claims.stop(at, func(running *item, rest []item) {
+// inspectAndRemoveBlockedCalls finds out what the worker is doing. From actor.Stuck on, it also takes the messages behind the running one
+// out of the batch, if their callers wait. At actor.Blocked the caller of the running message is to be told, too, so that it can ask again.
+func (w *Worker) inspectAndRemoveBlockedCalls(position uint64, level actor.Level) (found inspection) {
+	w.cursor.runWhileStopped(position, func(running *mailboxItem, rest []mailboxItem) {
 		switch s := w.waking.Load(); {
 		case running != nil && running.fn != nil:
-			found.what = "task"
+			found.activity = "task"
 		case running != nil:
 			e := running.env
 			e.Key = strings.Clone(e.Key)
 			e.Payload = slices.Clone(e.Payload)
-			found.key, found.what = e.Key, fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event)
-			if level == actor.Blocked && awaited(e.Kind) {
-				found.late = &e
+			found.key, found.activity = e.Key, fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event)
+			if level == actor.Blocked && expectsAnswer(e.Kind) {
+				found.timedOut = &e
 			}
 		case s != nil:
 			found.key = s.key
-			found.what = "wake"
+			found.activity = "wake"
 		}
 
 		if level < actor.Stuck {
@@ -195,9 +195,9 @@ func (w *Worker) interrupt(at uint64, level actor.Level) (found interrupted) {
 		}
 
 		for i := range rest {
-			if it := &rest[i]; it.buf != nil && awaited(it.env.Kind) {
-				found.behind = append(found.behind, *it)
-				*it = item{}
+			if it := &rest[i]; it.buf != nil && expectsAnswer(it.env.Kind) {
+				found.removedCalls = append(found.removedCalls, *it)
+				*it = mailboxItem{}
 			}
 		}
 	})
@@ -221,16 +221,16 @@ func stackOf(label string) string {
 	return ""
 }
 
-// maxOwn is the largest number of workers with a single entity that Status lists.
-const maxOwn = 100
+// maxDedicatedListed is the largest number of workers with a single entity that Status lists.
+const maxDedicatedListed = 100
 
 // Status describes the workers without waiting for any of them. Of workers with a single entity it lists only those that are slow, have
 // died or refuse messages.
 func (ws *Workers) Status() (list []WorkerStatus) {
-	own := 0
-	for i, w := range ws.all() {
-		st := WorkerStatus{Name: ws.nameOf(w), Entities: int(w.count.Load()), Waiting: w.box.Len(), Restarts: w.restarts.Load(),
-			Refusing: w.refusing.Load()}
+	dedicated := 0
+	for i, w := range ws.allWorkers() {
+		st := WorkerStatus{Name: ws.displayName(w), Entities: int(w.entityCount.Load()), Waiting: w.mailbox.Len(), Restarts: w.restarts.Load(),
+			Refusing: w.isRefusing.Load()}
 		if d := w.delay.Load(); d != nil && d.Level > actor.Fine {
 			st.Level = d.Level
 			st.Key = d.Key
@@ -238,22 +238,22 @@ func (ws *Workers) Status() (list []WorkerStatus) {
 			st.For = d.For
 		}
 		if i >= len(ws.workers) {
-			if st.Level == actor.Fine && st.Restarts == 0 && !st.Refusing || own >= maxOwn {
+			if st.Level == actor.Fine && st.Restarts == 0 && !st.Refusing || dedicated >= maxDedicatedListed {
 				continue
 			}
-			own++
+			dedicated++
 		}
 		list = append(list, st)
 	}
 	return list
 }
 
-// Handling notes that the running entity begins a handler, in case the handler never returns. It returns a number that identifies the work
-// on any node:
+// BeginHandler records that the running entity begins a handler, in case the handler never returns. It returns a number that identifies the
+// work on any node:
 //   - a client's call by its session and ref,
 //   - any other message by its content,
 //   - timers, notices and answers by their topic alone.
-func (w *Worker) Handling(f *part.Frame) (command uint64) {
+func (w *Worker) BeginHandler(f *part.Frame) (command uint64) {
 	switch m := f.Message; {
 	case m == nil:
 		command = xxhash.Sum64String(f.Me.Topic)
@@ -263,8 +263,8 @@ func (w *Worker) Handling(f *part.Frame) (command uint64) {
 		command = actor.Fingerprint(f.Me.Topic, m.Event, m.Payload) ^ f.Delivery
 	}
 
-	if w.handler.Load() != w.cur {
-		w.handler.Store(w.cur)
+	if w.handler.Load() != w.running {
+		w.handler.Store(w.running)
 	}
 
 	w.command.Store(command)

@@ -46,7 +46,7 @@ func TestABlockedHandlerIsToldOfAndItsCallersAreRefused(t *testing.T) {
 			_ = ws.Post(asks("player/ann", 2)) // into the mailbox
 			time.Sleep(time.Second)
 			if r := tr.refusals(); len(r) != 4 || r[0].ref != 1 || r[3].ref != 2 || !errors.Is(r[0].why, actor.ErrFull) ||
-				r[3].at.Sub(start) > actor.StuckAfter+4*watchEvery {
+				r[3].at.Sub(start) > actor.StuckAfter+4*watchInterval {
 				t.Fatalf("refused: %+v", r)
 			}
 			if err := ws.Post(asks("player/ann", 3)); !errors.Is(err, actor.ErrFull) {
@@ -93,10 +93,10 @@ func TestABlockedHandlerIsToldOfAndItsCallersAreRefused(t *testing.T) {
 				t.Fatalf("told %s", got)
 			}
 			first, last := tr.late()[0], tr.late()[3]
-			if !strings.Contains(first.Stack, "sleepy") || first.For < actor.SlowAfter-watchEvery || first.For > actor.SlowAfter {
+			if !strings.Contains(first.Stack, "sleepy") || first.For < actor.SlowAfter-watchInterval || first.For > actor.SlowAfter {
 				t.Errorf("told at %v, with the stack\n%s", first.For, first.Stack)
 			}
-			if last.For < 15*time.Second-watchEvery || last.For > 15*time.Second+watchEvery {
+			if last.For < 15*time.Second-watchInterval || last.For > 15*time.Second+watchInterval {
 				t.Errorf("it lasted %v", last.For)
 			}
 		})
@@ -112,7 +112,7 @@ func stuck(ws *Workers) *WorkerStatus {
 	return nil
 }
 
-// A handler that takes 100 ms is always reported, whatever its position between two looks. A handler that is one look shorter is never
+// A handler that takes 100 ms is always reported, whatever its position between two checks. A handler that is one interval shorter is never
 // reported.
 func TestNoSlowHandlerIsMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -123,8 +123,8 @@ func TestNoSlowHandlerIsMissed(t *testing.T) {
 		for _, c := range []struct {
 			lasts time.Duration
 			told  string
-		}{{actor.SlowAfter, "slow fine"}, {actor.SlowAfter - watchEvery - time.Millisecond, ""}} {
-			for phase := time.Duration(0); phase < watchEvery; phase += time.Millisecond {
+		}{{actor.SlowAfter, "slow fine"}, {actor.SlowAfter - watchInterval - time.Millisecond, ""}} {
+			for phase := time.Duration(0); phase < watchInterval; phase += time.Millisecond {
 				time.Sleep(time.Second + phase + time.Microsecond)
 				before := len(tr.late())
 				_ = ws.Post(asks("player/ann", uint64(c.lasts.Milliseconds())))
@@ -168,7 +168,7 @@ func TestBlockedTimersAndTasks(t *testing.T) {
 		defer ws.Close()
 		_ = ws.Post(message("player/ann"))
 		time.Sleep(time.Second)
-		_ = ws.Tell("player/bob", func(*Worker, Entity) { time.Sleep(200 * time.Millisecond) })
+		_ = ws.WithEntity("player/bob", func(*Worker, Entity) { time.Sleep(200 * time.Millisecond) })
 		time.Sleep(2 * time.Second)
 		l := tr.late()
 		if len(l) != 4 || l[0].Key != "player/ann" || l[0].What != "wake" || l[2].What != "task" || l[3].Level != actor.Fine {
@@ -186,13 +186,13 @@ func TestAStoppedProcessIsNoSlowHandler(t *testing.T) {
 		ws.Close() // its own watchdog is not needed
 		d := &watchdog{clock: time.Now()}
 		w := ws.workers[0]
-		w.claims.begin(nil)
-		w.claims.next()
-		for _, passed := range []time.Duration{watchEvery, 8 * time.Second, watchEvery} {
-			d.advance(passed, watchEvery)
-			d.look(d.clock, w)
+		w.cursor.beginBatch(nil)
+		w.cursor.advance()
+		for _, passed := range []time.Duration{watchInterval, 8 * time.Second, watchInterval} {
+			d.advanceClock(passed, watchInterval)
+			d.checkWorker(d.clock, w)
 		}
-		if l := tr.late(); len(l) != 1 || l[0].Level != actor.Slow || l[0].For != 4*watchEvery {
+		if l := tr.late(); len(l) != 1 || l[0].Level != actor.Slow || l[0].For != 4*watchInterval {
 			t.Fatalf("told %+v", l)
 		}
 	})

@@ -100,7 +100,7 @@ func TestPanicsOutsideOfEntitiesHarmNobody(t *testing.T) {
 		_ = ws.Post(message("player/ann"))
 		_ = ws.Post(message("chat/bad"))
 		_ = ws.Restore("chat/bad", state.Sections{})
-		_ = ws.Tell("player/nobody", func(*Worker, Entity) { panic("tell") })
+		_ = ws.WithEntity("player/nobody", func(*Worker, Entity) { panic("tell") })
 		done := make(chan struct{})
 		ws.Each(func(*Worker) { panic("each") }, func() { close(done) })
 		select {
@@ -233,7 +233,8 @@ func TestAPanicInWakeEnds(t *testing.T) {
 	})
 }
 
-// A function given to Tell acts for its entity. A wake-up that it asks for belongs to that entity, and not to the one that ran before.
+// A function given to WithEntity acts for its entity. A wake-up that it asks for belongs to that entity, and not to the one that ran
+// before.
 func TestTellWakesTheRightEntity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newTrace()
@@ -243,8 +244,8 @@ func TestTellWakesTheRightEntity(t *testing.T) {
 		defer ws.Close()
 		_ = ws.Post(message("player/ann"))
 		_ = ws.Post(message("player/bob"))
-		_ = ws.Tell("player/ann", func(w *Worker, _ Entity) { w.WakeAt(w.Now().Add(time.Second)) })
-		_ = ws.Tell("player/nobody", func(w *Worker, _ Entity) { w.WakeAt(w.Now().Add(time.Second)) })
+		_ = ws.WithEntity("player/ann", func(w *Worker, _ Entity) { w.WakeAt(w.Now().Add(time.Second)) })
+		_ = ws.WithEntity("player/nobody", func(w *Worker, _ Entity) { w.WakeAt(w.Now().Add(time.Second)) })
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if len(woken) != 1 || woken[0] != "player/ann" {

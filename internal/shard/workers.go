@@ -34,38 +34,38 @@ type Entity interface {
 	Handle(w *Worker, e *envelope.Envelope)
 	// Wake is called at the time that the entity asked for with Worker.WakeAt, or a little later.
 	Wake(w *Worker)
-	// Idle reports whether the entity could leave memory now without losing anything.
-	Idle(w *Worker) bool
-	// Left is called when the entity leaves memory because it was idle. It is not called when the node stops.
-	Left(w *Worker)
+	// CanEvict reports whether the entity could leave memory now without losing anything.
+	CanEvict(w *Worker) bool
+	// OnEvicted is called when the entity leaves memory because it was idle. It is not called when the node stops.
+	OnEvicted(w *Worker)
 
-	// Whole writes the entity's whole state to c. It returns false when the entity has no state.
-	Whole(c *state.Change) bool
-	// Committed is Whole for the copies. It leaves out what only a replacement on the same worker could use.
-	Committed(c *state.Change) bool
+	// Snapshot writes the entity's whole state to c. It returns false when the entity has no state.
+	Snapshot(c *state.Change) bool
+	// SnapshotCommitted is Snapshot for the copies. It leaves out what only a replacement on the same worker could use.
+	SnapshotCommitted(c *state.Change) bool
 	// Restore makes a new entity continue from a saved state.
 	Restore(w *Worker, s state.Sections)
-	// Rebase reports a new table. Owners may have changed, and nodes for which alive returns false are gone. An entity is at
+	// OnTableChanged reports a new table. Owners may have changed, and nodes for which alive returns false are gone. An entity is at
 	// rest if it waits for no other one, so that their owners do not matter to it.
-	Rebase(w *Worker, alive func(NodeID) bool) (isAtRest bool)
-	// Banned reports that the entity panicked too often and is in quarantine now. Afterwards the entity is replaced by a new one with
+	OnTableChanged(w *Worker, alive func(NodeID) bool) (isAtRest bool)
+	// OnQuarantined reports that the entity panicked too often and is in quarantine now. Afterwards the entity is replaced by a new one with
 	// the same state.
-	Banned(w *Worker)
-	// Moved reports that another entity continues from this one's state: on the new owner or, after a panic, on this node. This entity
-	// is dropped afterwards, and Left is not called.
-	Moved(w *Worker)
+	OnQuarantined(w *Worker)
+	// OnMoved reports that another entity continues from this one's state: on the new owner or, after a panic, on this node. This entity
+	// is dropped afterwards, and OnEvicted is not called.
+	OnMoved(w *Worker)
 }
 
 // Options of Workers.
 type Options struct {
-	Dispatch Dispatch
-	Workers  int  // for Sharded
-	Dozes    bool // a quiet worker waits at an actor.Bell, which needs a file descriptor and real time
+	Dispatch      Dispatch
+	Workers       int  // for Sharded
+	UsesPollWaker bool // a quiet worker waits on an actor.PollWaker, which needs a file descriptor and real time
 	// New creates the entity of a key when its first message arrives. It may keep key.
 	New func(w *Worker, key string) Entity
 	// Local creates the value that the entities of one worker share (Worker.Local).
 	Local func() any
-	// Panicked reports each panic that was caught: in an entity, in a function of Tell or Each, or in the worker itself.
+	// Panicked reports each panic that was caught: in an entity, in a function of WithEntity or Each, or in the worker itself.
 	Panicked func(l actor.DeadLetter)
 	// Delayed reports messages that occupy their worker for long. It is called on the watchdog's goroutine.
 	Delayed func(d Delay)
@@ -75,30 +75,30 @@ type Options struct {
 	// Exhausted reports that a worker of many entities died repeatedly and now pauses until the given time. It must not block.
 	Exhausted   func(worker string, until time.Time)
 	IdleTimeout time.Duration // an entity that is idle for longer leaves memory; default 10 minutes
-	// Mine reports whether this node owns a partition. Messages for other partitions go to Stray, and no entity is created for them.
-	// Stray must copy what it keeps. If Mine is nil, this node owns all partitions.
-	Mine  func(part uint16) bool
-	Stray func(e *envelope.Envelope)
+	// Owns reports whether this node owns a partition. Messages for other partitions go to Reroute, and no entity is created for them.
+	// Reroute must copy what it keeps. If Owns is nil, this node owns all partitions.
+	Owns    func(partition uint16) bool
+	Reroute func(e *envelope.Envelope)
 	// Load starts to read an entity from the store, if it is not in memory. It returns false when there is nothing to read. Then done
 	// is not called, and the entity is created immediately. A nil Load means that there is no store.
 	//
-	// done may be called on any goroutine. After it, Saved has the entity's state. Until then the entity's messages wait, so there is only
+	// done may be called on any goroutine. After it, TakeSaved has the entity's state. Until then the entity's messages wait, so there is only
 	// one load, however many messages arrive. After an error they are refused with ErrStore.
-	Load func(part uint16, key string, done func(err error)) bool
-	// Saved returns the committed state of an entity that is not in memory, or nil. From then on only the worker's entity has that
+	Load func(partition uint16, key string, done func(err error)) bool
+	// TakeSaved returns the committed state of an entity that is not in memory, or nil. From then on only the worker's entity has that
 	// state.
-	Saved func(key string, part uint16) (s state.Sections, idle time.Duration)
-	// Alive reports whether a node is in the table. It is passed to Rebase of entities that Saved restored.
-	Alive func(NodeID) bool
-	// Lease reports whether entities may act now: handle messages and timers, and let effects leave. While it returns false, messages
+	TakeSaved func(key string, partition uint16) (s state.Sections, idle time.Duration)
+	// IsAlive reports whether a node is in the table. It is passed to OnTableChanged of entities that TakeSaved restored.
+	IsAlive func(NodeID) bool
+	// HasLease reports whether entities may act now: handle messages and timers, and let effects leave. While it returns false, messages
 	// are parked in order, at most as many as fit into a mailbox. After some seconds they go to Refuse, which must copy what it keeps.
-	// If Lease is nil, entities may always act.
-	Lease  func(now time.Time) bool
-	Refuse func(e *envelope.Envelope, why error)
+	// If HasLease is nil, entities may always act.
+	HasLease func(now time.Time) bool
+	Refuse   func(e *envelope.Envelope, reason error)
 }
 
-// Workers run this node's entities. Methods may be called from any goroutine. Only Do and Close block. Messages that one goroutine posts to
-// one key are handled in that order.
+// Workers run this node's entities. Methods may be called from any goroutine. Only WithEntitySync and Close block. Messages that one
+// goroutine posts to one key are handled in that order.
 //
 // A panic costs only the message:
 //
@@ -114,14 +114,14 @@ type Workers struct {
 	wg   sync.WaitGroup // the workers' goroutines, and the watchdog's
 	stop chan struct{}  // closed by Close
 
-	surveys sync.Map // the keys are the *survey of each EachFree in progress
+	broadcasts sync.Map // the keys are the *broadcast of each EachUnlessStuck in progress
 
-	mu  sync.RWMutex // guards own, and is held to close stop
-	own map[string]*Worker
+	mu        sync.RWMutex       // guards dedicated, and is held to close stop
+	dedicated map[string]*Worker // PerPlayer: the worker of each entity, by key
 }
 
-// defaultIdle is the value of Options.IdleTimeout when it is not set.
-const defaultIdle = 10 * time.Minute
+// defaultIdleTimeout is the value of Options.IdleTimeout when it is not set.
+const defaultIdleTimeout = 10 * time.Minute
 
 // NewWorkers starts the workers. Close stops them.
 func NewWorkers(opt Options) *Workers {
@@ -130,26 +130,26 @@ func NewWorkers(opt Options) *Workers {
 		n = 1
 	}
 
-	opt.IdleTimeout = cmp.Or(opt.IdleTimeout, defaultIdle)
-	ws := &Workers{opt: opt, own: map[string]*Worker{}, stop: make(chan struct{})}
+	opt.IdleTimeout = cmp.Or(opt.IdleTimeout, defaultIdleTimeout)
+	ws := &Workers{opt: opt, dedicated: map[string]*Worker{}, stop: make(chan struct{})}
 	for range n {
-		ws.workers = append(ws.workers, ws.newWorker(actor.NewMailbox[item]()))
+		ws.workers = append(ws.workers, ws.newWorker(actor.NewMailbox[mailboxItem]()))
 	}
 	for _, w := range ws.workers {
 		ws.wg.Go(func() { ws.supervise(w) })
 	}
 
-	ws.wg.Go(func() { new(watchdog).watch(ws) })
+	ws.wg.Go(func() { new(watchdog).run(ws) })
 	return ws
 }
 
 // workerIDs counts the workers of this process.
 var workerIDs atomic.Uint64
 
-func (ws *Workers) newWorker(box *actor.Mailbox[item]) *Worker {
-	w := &Worker{all: ws, id: workerIDs.Add(1), box: box, slots: map[string]*slot{}, loads: map[string]*[]item{},
-		fallen: map[string]*actor.Quarantine{}}
-	w.claims.rest()
+func (ws *Workers) newWorker(mailbox *actor.Mailbox[mailboxItem]) *Worker {
+	w := &Worker{pool: ws, id: workerIDs.Add(1), mailbox: mailbox, slots: map[string]*entitySlot{}, loads: map[string]*[]mailboxItem{},
+		quarantines: map[string]*actor.Quarantine{}}
+	w.cursor.markIdle()
 	if ws.opt.Local != nil {
 		w.Local = ws.opt.Local()
 	}
@@ -164,59 +164,60 @@ func (ws *Workers) Close() {
 		close(ws.stop)
 	}
 	ws.mu.Unlock()
-	for _, w := range ws.all() {
-		w.box.Close()
+	for _, w := range ws.allWorkers() {
+		w.mailbox.Close()
 	}
 	ws.wg.Wait()
 }
 
-// Post copies e into the mailbox of its entity's worker. e.Part must be the partition of e.Key. The error is actor.ErrFull or
+// Post copies e into the mailbox of its entity's worker. e.Partition must be the partition of e.Key. The error is actor.ErrFull or
 // actor.ErrClosed.
 func (ws *Workers) Post(e *envelope.Envelope) error {
-	b := bufs.Get().(*buf)
+	b := bufferPool.Get().(*pooledBuffer)
 	b.bytes = append(append(slices.Grow(b.bytes[:0], len(e.Payload)+len(e.Key)), e.Payload...), e.Key...)
-	it := item{env: *e, buf: b}
-	Pause(&it.env)
+	it := mailboxItem{env: *e, buf: b}
+	TTLToDeadline(&it.env)
 	it.env.Payload = b.bytes[:len(e.Payload):len(e.Payload)]
 	it.env.Key = unsafe.String(unsafe.SliceData(b.bytes[len(e.Payload):]), len(e.Key))
 
-	err := ws.put(e.Key, e.Partition, func(w *Worker) error {
-		if w.refusing.Load() && awaited(e.Kind) {
+	err := ws.withWorkerForKey(e.Key, e.Partition, func(w *Worker) error {
+		if w.isRefusing.Load() && expectsAnswer(e.Kind) {
 			return actor.ErrFull
 		}
 		if e.Kind == envelope.Resume {
 			// All members of a dead gateway resume at once. Each counts for its player, so that they do not fill the room's share.
-			return w.box.Put(it, xxhash.Sum64String(e.From))
+			return w.mailbox.Put(it, xxhash.Sum64String(e.From))
 		}
-		return w.box.Put(it, xxhash.Sum64String(e.Key))
+		return w.mailbox.Put(it, xxhash.Sum64String(e.Key))
 	})
 	if err != nil {
-		putBuf(b)
+		recycleBuffer(b)
 	}
 	return err
 }
 
-// put calls give with the worker of a key. A PerPlayer worker may just have stopped because its entity was idle; then a new one is started.
-func (ws *Workers) put(key string, part uint16, give func(w *Worker) error) error {
+// withWorkerForKey calls enqueue with the worker of a key. A PerPlayer worker may just have stopped because its entity was idle; then a new
+// one is started.
+func (ws *Workers) withWorkerForKey(key string, partition uint16, enqueue func(w *Worker) error) error {
 	if ws.opt.Dispatch != PerPlayer {
-		return give(ws.workers[int(part)%len(ws.workers)])
+		return enqueue(ws.workers[int(partition)%len(ws.workers)])
 	}
 
 	for {
-		w := ws.ownWorker(key)
+		w := ws.getOrStartDedicatedWorker(key)
 		if w == nil {
 			return actor.ErrClosed
 		}
-		if err := give(w); !errors.Is(err, actor.ErrClosed) || wait.IsClosed(ws.stop) {
+		if err := enqueue(w); !errors.Is(err, actor.ErrClosed) || wait.IsClosed(ws.stop) {
 			return err
 		}
 	}
 }
 
-// ownWorker returns the worker of a key, and starts it if there is none. After Close it returns nil instead.
-func (ws *Workers) ownWorker(key string) *Worker {
+// getOrStartDedicatedWorker returns the worker of a key, and starts it if there is none. After Close it returns nil instead.
+func (ws *Workers) getOrStartDedicatedWorker(key string) *Worker {
 	ws.mu.RLock()
-	w := ws.own[key]
+	w := ws.dedicated[key]
 	ws.mu.RUnlock()
 
 	if w != nil {
@@ -226,24 +227,24 @@ func (ws *Workers) ownWorker(key string) *Worker {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 
-	w = ws.own[key]
+	w = ws.dedicated[key]
 	if w == nil && !wait.IsClosed(ws.stop) {
-		w = ws.newWorker(actor.NewPrivateMailbox[item]())
-		w.ownKey = strings.Clone(key)
-		ws.own[w.ownKey] = w
+		w = ws.newWorker(actor.NewPrivateMailbox[mailboxItem]())
+		w.dedicatedKey = strings.Clone(key)
+		ws.dedicated[w.dedicatedKey] = w
 		ws.wg.Go(func() { ws.supervise(w) })
 	}
 	return w
 }
 
-// retire stops a PerPlayer worker whose entity has left memory. It returns false when a message arrived in the meantime.
-func (ws *Workers) retire(w *Worker) bool {
+// stopDedicatedIfIdle stops a PerPlayer worker whose entity has left memory. It returns false when a message arrived in the meantime.
+func (ws *Workers) stopDedicatedIfIdle(w *Worker) (isStopped bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if wait.IsClosed(ws.stop) || !w.box.CloseEmpty() {
+	if wait.IsClosed(ws.stop) || !w.mailbox.CloseIfEmpty() {
 		return false
 	}
-	delete(ws.own, w.ownKey)
+	delete(ws.dedicated, w.dedicatedKey)
 	return true
 }
 
@@ -252,37 +253,37 @@ func (ws *Workers) Len() int { return len(ws.workers) }
 
 // Entities returns how many entities are in memory, and how many messages wait for them.
 func (ws *Workers) Entities() (entities, waiting int) {
-	for _, w := range ws.all() {
-		entities += int(w.count.Load())
-		waiting += w.box.Len()
+	for _, w := range ws.allWorkers() {
+		entities += int(w.entityCount.Load())
+		waiting += w.mailbox.Len()
 	}
 	return entities, waiting
 }
 
-// item is a message (which is paused, see Pause) or a function. An item that has neither is skipped.
-type item struct {
+// mailboxItem is a message (whose TTL is a deadline, see TTLToDeadline) or a function. An item that has neither is skipped.
+type mailboxItem struct {
 	env envelope.Envelope
-	buf *buf // memory of the message; nil: already freed
+	buf *pooledBuffer // memory of the message; nil: already freed
 	fn  func(w *Worker)
 }
 
-func (it *item) free() {
+func (it *mailboxItem) freeBuffer() {
 	if it.buf != nil {
-		putBuf(it.buf)
+		recycleBuffer(it.buf)
 		it.buf = nil
 	}
 }
 
-// buf is the pooled memory of one mailbox item.
-type buf struct{ bytes []byte }
+// pooledBuffer is the pooled memory of one mailbox item.
+type pooledBuffer struct{ bytes []byte }
 
-var bufs = sync.Pool{New: func() any { return &buf{bytes: make([]byte, 0, 512)} }}
+var bufferPool = sync.Pool{New: func() any { return &pooledBuffer{bytes: make([]byte, 0, 512)} }}
 
-// maxPooled is the largest buffer that returns to the pool, in bytes. A single large message must not stay in memory for ever.
-const maxPooled = 64 << 10
+// maxPooledBytes is the largest buffer that returns to the pool, in bytes. A single large message must not stay in memory for ever.
+const maxPooledBytes = 64 << 10
 
-func putBuf(b *buf) {
-	if cap(b.bytes) <= maxPooled {
-		bufs.Put(b)
+func recycleBuffer(b *pooledBuffer) {
+	if cap(b.bytes) <= maxPooledBytes {
+		bufferPool.Put(b)
 	}
 }

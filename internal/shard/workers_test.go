@@ -79,10 +79,10 @@ func TestAFullReceiverNeverBlocksTheSender(t *testing.T) {
 		if err := ws.Post(message("player/other")); err != nil {
 			t.Fatalf("another receiver: %v", err)
 		}
-		if err := ws.Tell("player/stuck", func(*Worker, Entity) {}); err != nil {
+		if err := ws.WithEntity("player/stuck", func(*Worker, Entity) {}); err != nil {
 			t.Fatalf("the node's own: %v", err)
 		}
-		if err := ws.Do("player/stuck", time.Millisecond, func(*Worker, Entity) {}); err == nil {
+		if err := ws.WithEntitySync("player/stuck", time.Millisecond, func(*Worker, Entity) {}); err == nil {
 			t.Fatal("Do came back from a stuck worker")
 		}
 		close(release)
@@ -151,10 +151,10 @@ func TestCloseDrainsAndRefuses(t *testing.T) {
 		if tr.all(tr.left) != 0 {
 			t.Fatal("the end of the node is no idleness: Left would drop the states on the copies")
 		}
-		if err := ws.Tell("player/x", func(*Worker, Entity) {}); !errors.Is(err, actor.ErrClosed) {
+		if err := ws.WithEntity("player/x", func(*Worker, Entity) {}); !errors.Is(err, actor.ErrClosed) {
 			t.Fatalf("Tell: %v", err)
 		}
-		if err := ws.Do("player/x", waitFor, func(*Worker, Entity) {}); !errors.Is(err, actor.ErrClosed) {
+		if err := ws.WithEntitySync("player/x", waitFor, func(*Worker, Entity) {}); !errors.Is(err, actor.ErrClosed) {
 			t.Fatalf("Do: %v", err)
 		}
 		if err := ws.Restore("player/x", state.Sections{}); !errors.Is(err, actor.ErrClosed) {
@@ -226,7 +226,7 @@ func TestTellDoRestore(t *testing.T) {
 		if n := count(t, ws, "player/ann"); n != 42 {
 			t.Fatalf("count %d, want 42", n)
 		}
-		if err := ws.Do("player/ann", waitFor, func(*Worker, Entity) { panic("look") }); !errors.Is(err, ErrPanic) {
+		if err := ws.WithEntitySync("player/ann", waitFor, func(*Worker, Entity) { panic("look") }); !errors.Is(err, ErrPanic) {
 			t.Fatalf("Do with a panic: %v", err)
 		}
 		if n := count(t, ws, "player/ann"); n != 42 {
@@ -254,11 +254,11 @@ func TestRebaseGivesAwayWhatMoved(t *testing.T) {
 		given := map[string]string{}
 		done := make(chan struct{})
 		ws.Each(func(w *Worker) {
-			w.Release(func(part uint16) bool { return part == 1 }, func(NodeID) bool { return true }, true,
-				func(key string, part uint16, whole *state.Change) {
+			w.Release(func(partition uint16) bool { return partition == 1 }, func(NodeID) bool { return true }, true,
+				func(key string, partition uint16, whole *state.Change) {
 					s := state.Sections{}
-					if err := s.Apply(whole.Append(nil)); err != nil || part != 2 {
-						t.Errorf("given %s of %d: %v", key, part, err)
+					if err := s.Apply(whole.Append(nil)); err != nil || partition != 2 {
+						t.Errorf("given %s of %d: %v", key, partition, err)
 					}
 					mu.Lock()
 					defer mu.Unlock()
@@ -284,8 +284,8 @@ func TestNoEntityIsMadeForWhatIsNotMine(t *testing.T) {
 		tr := newTrace()
 		o := tr.options(d)
 		var strays atomic.Int64
-		o.Mine = func(part uint16) bool { return part == 1 }
-		o.Stray = func(e *envelope.Envelope) {
+		o.Owns = func(partition uint16) bool { return partition == 1 }
+		o.Reroute = func(e *envelope.Envelope) {
 			if e.Partition != 2 || e.Ref != 9 {
 				t.Errorf("stray: %+v", e)
 			}

@@ -16,27 +16,27 @@ type Cutter struct {
 func (c *Change) Cut(size int) Cutter { return Cutter{rest: c.pairs, size: size} }
 
 // Next appends the next piece to dst. more says whether others follow.
-func (k *Cutter) Next(dst []byte) (piece []byte, more bool) {
-	k.piece.Reset()
-	k.piece.Grow(min(k.size, len(k.rest)))
-	for len(k.rest) > 0 && k.piece.Len() < k.size {
-		c := protocol.NewCursor(k.rest)
-		name, value, what, _ := pair(&c)
-		end := min(len(value), k.taken+k.size-k.piece.Len())
+func (cutter *Cutter) Next(dst []byte) (piece []byte, more bool) {
+	cutter.piece.Reset()
+	cutter.piece.Grow(min(cutter.size, len(cutter.rest)))
+	for len(cutter.rest) > 0 && cutter.piece.Len() < cutter.size {
+		c := protocol.NewCursor(cutter.rest)
+		name, value, action, _ := readEdit(&c)
+		end := min(len(value), cutter.taken+cutter.size-cutter.piece.Len())
 		switch {
-		case what == Deletes:
-			k.piece.Delete(string(name))
-		case k.taken == 0:
-			k.piece.Put(string(name), value[:end])
+		case action == Deletes:
+			cutter.piece.Delete(string(name))
+		case cutter.taken == 0:
+			cutter.piece.Put(string(name), value[:end])
 		default:
-			k.piece.Extend(string(name), value[k.taken:end])
+			cutter.piece.Extend(string(name), value[cutter.taken:end])
 		}
 
-		k.taken = end
+		cutter.taken = end
 		if end == len(value) {
-			k.rest = c.Rest()
-			k.taken = 0
+			cutter.rest = c.Rest()
+			cutter.taken = 0
 		}
 	}
-	return k.piece.Append(dst), len(k.rest) > 0
+	return cutter.piece.Append(dst), len(cutter.rest) > 0
 }

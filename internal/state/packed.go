@@ -40,7 +40,7 @@ func (p *Packed) Sections() Sections {
 	}
 	s := Sections{}
 	for c := protocol.NewCursor(bytes.Clone(p.pairs)); len(c.Rest()) > 0; {
-		name, value, _, _ := pair(&c)
+		name, value, _, _ := readEdit(&c)
 		s[string(name)] = value
 	}
 	return s
@@ -51,47 +51,47 @@ func (p *Packed) Get(name string) []byte {
 	if p.large != nil {
 		return p.large[name]
 	}
-	_, _, value := p.find(name)
+	_, _, value := p.findSection(name)
 	return value
 }
 
-// find returns where the pair of a section begins and ends. Without such a section, both are the end of the state.
-func (p *Packed) find(name string) (from, to int, value []byte) {
-	for c := protocol.NewCursor(p.pairs); from < len(p.pairs); from = to {
+// findSection returns where the pair of a section begins and ends. Without such a section, both are the end of the state.
+func (p *Packed) findSection(name string) (start, end int, value []byte) {
+	for c := protocol.NewCursor(p.pairs); start < len(p.pairs); start = end {
 		found, _ := c.Text()
 		value, _ = c.Text()
-		to = len(p.pairs) - len(c.Rest())
+		end = len(p.pairs) - len(c.Rest())
 		if string(found) == name {
-			return from, to, value
+			return start, end, value
 		}
 	}
-	return from, from, nil
+	return start, start, nil
 }
 
 // Apply applies an encoded change. If it returns an error, the state has not changed.
-func (p *Packed) Apply(b []byte) error {
+func (p *Packed) Apply(change []byte) error {
 	isPlain := true
-	if err := walk(b, func(_, _ []byte, what Action) { isPlain = isPlain && what <= Deletes }); err != nil {
+	if err := forEachEdit(change, func(_, _ []byte, action Action) { isPlain = isPlain && action <= Deletes }); err != nil {
 		return err
 	}
-	if p.large == nil && (!isPlain || len(p.pairs)+len(b) > maxPacked) {
+	if p.large == nil && (!isPlain || len(p.pairs)+len(change) > maxPacked) {
 		*p = Packed{large: p.Sections()}
 	}
 	if p.large != nil {
-		return p.large.Apply(b)
+		return p.large.Apply(change)
 	}
 
-	c := protocol.NewCursor(b)
+	c := protocol.NewCursor(change)
 	for c.Uint(); len(c.Rest()) > 0; {
 		rest := c.Rest()
-		name, _, what, _ := pair(&c)
+		name, _, action, _ := readEdit(&c)
 		encoded := rest[:len(rest)-len(c.Rest())]
-		if what == Deletes {
+		if action == Deletes {
 			encoded = nil
 		}
-		from, to, _ := p.find(string(name))
+		from, to, _ := p.findSection(string(name))
 		if size := len(p.pairs) - (to - from) + len(encoded); size > cap(p.pairs) { // append would leave up to half of the memory unused
-			p.pairs = append(slices.Grow([]byte(nil), max(size, len(b))), p.pairs...)
+			p.pairs = append(slices.Grow([]byte(nil), max(size, len(change))), p.pairs...)
 		}
 		p.pairs = slices.Replace(p.pairs, from, to, encoded...)
 	}

@@ -14,10 +14,10 @@ import (
 
 const (
 	minPatched = 512 // a shorter value is sent whole
-	block      = 16  // the shortest range that a step takes from the old value
+	blockSize  = 16  // the shortest range that a step takes from the old value
 )
 
-// Replace is Put for a section whose value is old on the followers. If the new value is similar, AppendShort has only a patch for it. The
+// Replace is Put for a section whose value is old on the followers. If the new value is similar, AppendPatched has only a patch for it. The
 // store always gets the whole value.
 func (c *Change) Replace(name string, old, value []byte) {
 	start := len(c.pairs)
@@ -32,30 +32,30 @@ func (c *Change) Replace(name string, old, value []byte) {
 	c.pairs = both[:len(c.pairs)]
 
 	if len(patch) < len(value)/2 {
-		c.short = append(c.short, c.pairs[c.shortOf:start]...)
-		c.short = protocol.AppendBin(protocol.AppendNil(protocol.AppendArray(protocol.AppendStr(c.short, name), 2)), patch)
-		c.shortOf = len(c.pairs)
+		c.patched = append(c.patched, c.pairs[c.patchedUpTo:start]...)
+		c.patched = protocol.AppendBin(protocol.AppendNil(protocol.AppendArray(protocol.AppendStr(c.patched, name), 2)), patch)
+		c.patchedUpTo = len(c.pairs)
 	}
 }
 
-// HasPatches reports whether AppendShort differs from Append.
-func (c *Change) HasPatches() bool { return c.shortOf > 0 }
+// HasPatches reports whether AppendPatched differs from Append.
+func (c *Change) HasPatches() bool { return c.patchedUpTo > 0 }
 
-// AppendShort encodes the change with patches. Its receiver needs [Sections.Resolve].
-func (c *Change) AppendShort(dst []byte) []byte {
-	return append(append(protocol.AppendUint(dst, uint64(c.count)), c.short...), c.pairs[c.shortOf:]...)
+// AppendPatched encodes the change with patches. Its receiver needs [Sections.Resolve].
+func (c *Change) AppendPatched(dst []byte) []byte {
+	return append(append(protocol.AppendUint(dst, uint64(c.count)), c.patched...), c.pairs[c.patchedUpTo:]...)
 }
 
 func appendPatch(dst, old, value []byte) []byte {
 	var index [1 << indexBits]int32 // by the hash of a block: where the old value has one
-	for at := 0; at+block <= len(old); at += block {
+	for at := 0; at+blockSize <= len(old); at += blockSize {
 		index[hashBlock(old[at:])] = int32(at) //nolint:gosec // a state has at most 1 GiB
 	}
 
 	dst = binary.BigEndian.AppendUint32(dst, crc32.ChecksumIEEE(value))
 	covered := 0
 	shift := 0
-	for i := 0; i+block <= len(value); {
+	for i := 0; i+blockSize <= len(value); {
 		// A range most likely continues the last one, behind a number that may have grown or shrunk. Or it ends where the value ends.
 		from := 0
 		n := 0
@@ -69,7 +69,7 @@ func appendPatch(dst, old, value []byte) []byte {
 			}
 		}
 
-		if n < block {
+		if n < blockSize {
 			i++
 			continue
 		}
@@ -112,27 +112,27 @@ var ErrPatches = errors.New("state: the change has patches")
 // maxResolved limits the bytes that the patches of one change make. A few bytes of a hostile patch could ask for terabytes.
 const maxResolved = 1 << 30
 
-// Resolve returns an encoded change with whole values in the place of its patches. It fails if a patch was made for another old value.
-func (s Sections) Resolve(b []byte) ([]byte, error) {
+// Resolve returns an encoded change with whole values instead of its patches. It fails if a patch was made for another old value.
+func (s Sections) Resolve(change []byte) ([]byte, error) {
 	var whole Change
 	// one message may change a section several times
 	changed := Sections{}
 	isGood := true
-	err := walk(b, func(name, value []byte, what Action) {
+	err := forEachEdit(change, func(name, value []byte, action Action) {
 		old, isChanged := changed[string(name)]
 		if !isChanged {
 			old = s[string(name)]
 		}
-		if what == patches && isGood {
+		if action == patches && isGood {
 			value, isGood = applyPatch(old, value, maxResolved-whole.Len())
 		}
 		changed[string(name)] = value
-		if what == Deletes {
+		if action == Deletes {
 			whole.Delete(string(name))
 		} else {
 			whole.Put(string(name), value)
 		}
-		isGood = isGood && what != Extends
+		isGood = isGood && action != Extends
 	})
 	if err != nil || !isGood {
 		return nil, ErrFormat

@@ -12,7 +12,7 @@ import (
 
 // follow applies a change as a follower does.
 func follow(s Sections, c *Change) error {
-	b := c.AppendShort(nil)
+	b := c.AppendPatched(nil)
 	err := s.Apply(b)
 	if errors.Is(err, ErrPatches) {
 		if b, err = s.Resolve(b); err == nil {
@@ -55,8 +55,8 @@ func things(moved int) (b []byte) {
 func TestAPatchCostsWhatChanged(t *testing.T) {
 	for moved, limit := range map[int]int{1: 50, 50: 800} {
 		var c Change
-		if c.Replace("g", things(0), things(moved)); len(c.AppendShort(nil)) > limit {
-			t.Errorf("%d of 500 things in %d bytes have moved: %d bytes", moved, len(things(0)), len(c.AppendShort(nil)))
+		if c.Replace("g", things(0), things(moved)); len(c.AppendPatched(nil)) > limit {
+			t.Errorf("%d of 500 things in %d bytes have moved: %d bytes", moved, len(things(0)), len(c.AppendPatched(nil)))
 		}
 	}
 }

@@ -36,19 +36,19 @@ type Change struct {
 	count int
 	pairs []byte // pairs of name and value; nil: delete, an array of one: extend
 
-	short   []byte // the first shortOf bytes of pairs, with patches in the place of values; see Replace
-	shortOf int
+	patched     []byte // the first patchedUpTo bytes of pairs, with patches instead of values; see Replace
+	patchedUpTo int
 }
 
 // Reset empties the change.
 func (c *Change) Reset() {
 	c.count = 0
-	c.shortOf = 0
+	c.patchedUpTo = 0
 	c.pairs = c.pairs[:0]
-	c.short = c.short[:0]
+	c.patched = c.patched[:0]
 	if cap(c.pairs) > 1<<20 {
 		c.pairs = nil
-		c.short = nil
+		c.patched = nil
 	}
 }
 
@@ -101,14 +101,14 @@ func (c *Change) Edits() []Edit {
 	edits := make([]Edit, c.count)
 	cur := protocol.NewCursor(c.pairs)
 	for i := range edits {
-		name, value, action, _ := pair(&cur)
+		name, value, action, _ := readEdit(&cur)
 		edits[i] = newEdit(name, value, action)
 	}
-	return net(edits)
+	return lastEditPerSection(edits)
 }
 
-// NetOf is Edits for encoded changes, the oldest first. Its error is ErrFormat.
-func NetOf(changes [][]byte) ([]Edit, error) {
+// NetEdits is Edits for encoded changes, the oldest first. Its error is ErrFormat.
+func NetEdits(changes [][]byte) ([]Edit, error) {
 	count := 0
 	for _, b := range changes {
 		c := protocol.NewCursor(b)
@@ -118,19 +118,19 @@ func NetOf(changes [][]byte) ([]Edit, error) {
 
 	edits := make([]Edit, 0, count)
 	for _, b := range changes {
-		if err := walk(b, func(name, value []byte, what Action) { edits = append(edits, newEdit(name, value, what)) }); err != nil {
+		if err := forEachEdit(b, func(name, value []byte, action Action) { edits = append(edits, newEdit(name, value, action)) }); err != nil {
 			return nil, err
 		}
 	}
-	return net(edits), nil
+	return lastEditPerSection(edits), nil
 }
 
-func newEdit(name, value []byte, what Action) Edit {
-	return Edit{Name: unsafe.String(unsafe.SliceData(name), len(name)), Action: what, Value: value}
+func newEdit(name, value []byte, action Action) Edit {
+	return Edit{Name: unsafe.String(unsafe.SliceData(name), len(name)), Action: action, Value: value}
 }
 
-// net keeps the last edit of each section. It is fastest for a few sorted runs.
-func net(edits []Edit) []Edit {
+// lastEditPerSection keeps the last edit of each section. It is fastest for a few sorted runs.
+func lastEditPerSection(edits []Edit) []Edit {
 	slices.SortStableFunc(edits, func(a, b Edit) int { return strings.Compare(a.Name, b.Name) })
 	slices.Reverse(edits) // CompactFunc keeps the first
 	edits = slices.CompactFunc(edits, func(a, b Edit) bool { return a.Name == b.Name })
@@ -140,9 +140,9 @@ func net(edits []Edit) []Edit {
 
 // AppendEdits encodes edits that set or delete as a change.
 func AppendEdits(dst []byte, edits []Edit) []byte {
-	size := longestHead
+	size := maxHeaderBytes
 	for _, e := range edits {
-		size += len(e.Name) + len(e.Value) + 2*longestHead
+		size += len(e.Name) + len(e.Value) + 2*maxHeaderBytes
 	}
 
 	c := Change{pairs: protocol.AppendUint(slices.Grow(dst, size), uint64(len(edits)))}
@@ -167,7 +167,7 @@ func (s Sections) Change() *Change {
 	size := 0
 	for name, value := range s {
 		names = append(names, name)
-		size += len(name) + len(value) + 2*longestHead
+		size += len(name) + len(value) + 2*maxHeaderBytes
 	}
 
 	slices.Sort(names)
@@ -178,15 +178,15 @@ func (s Sections) Change() *Change {
 	return c
 }
 
-// longestHead is the longest head of an encoded name or value, in bytes.
-const longestHead = 5
+// maxHeaderBytes is the longest head of an encoded name or value, in bytes.
+const maxHeaderBytes = 5
 
 // Sections returns the sections that a change sets. They alias the change, so it must not be reset while they are in use.
 func (c *Change) Sections() Sections {
 	s := make(Sections, c.count)
 	cur := protocol.NewCursor(c.pairs)
 	for range c.count {
-		if name, value, what, ok := pair(&cur); ok && what == Puts {
+		if name, value, action, ok := readEdit(&cur); ok && action == Puts {
 			s[string(name)] = value
 		}
 	}
@@ -197,17 +197,17 @@ func (c *Change) Sections() Sections {
 var ErrFormat = errors.New("state: malformed change")
 
 // Apply applies an encoded change. If it returns an error, s has not changed.
-func (s Sections) Apply(b []byte) error {
+func (s Sections) Apply(change []byte) error {
 	hasPatches := false
-	if err := walk(b, func(_, _ []byte, what Action) { hasPatches = hasPatches || what == patches }); err != nil {
+	if err := forEachEdit(change, func(_, _ []byte, action Action) { hasPatches = hasPatches || action == patches }); err != nil {
 		return err
 	}
 	if hasPatches {
 		return ErrPatches
 	}
 
-	return walk(b, func(name, value []byte, what Action) {
-		switch what {
+	return forEachEdit(change, func(name, value []byte, action Action) {
+		switch action {
 		case Deletes:
 			delete(s, string(name))
 		case Extends: // append may write behind the old value, but never changes it
@@ -229,19 +229,19 @@ const (
 	patches // only between an owner and its followers; see Change.Replace
 )
 
-func walk(b []byte, each func(name, value []byte, what Action)) error {
-	c := protocol.NewCursor(b)
+func forEachEdit(encoded []byte, each func(name, value []byte, action Action)) error {
+	c := protocol.NewCursor(encoded)
 	n, ok := c.Uint()
-	if !ok || n > uint64(len(b)) {
+	if !ok || n > uint64(len(encoded)) {
 		return ErrFormat
 	}
 
 	for range n {
-		name, value, what, ok := pair(&c)
+		name, value, action, ok := readEdit(&c)
 		if !ok {
 			return ErrFormat
 		}
-		each(name, value, what)
+		each(name, value, action)
 	}
 
 	if len(c.Rest()) > 0 {
@@ -250,8 +250,8 @@ func walk(b []byte, each func(name, value []byte, what Action)) error {
 	return nil
 }
 
-// pair reads one section of a change.
-func pair(c *protocol.Cursor) (name, value []byte, what Action, ok bool) {
+// readEdit reads one section of a change.
+func readEdit(c *protocol.Cursor) (name, value []byte, action Action, ok bool) {
 	if name, ok = c.Text(); !ok {
 		return nil, nil, 0, false
 	}
@@ -259,15 +259,15 @@ func pair(c *protocol.Cursor) (name, value []byte, what Action, ok bool) {
 		return name, nil, Deletes, true
 	}
 
-	if n, piece := c.Array(); piece {
-		what = Extends
+	if n, isArray := c.Array(); isArray {
+		action = Extends
 		if n == 2 && c.Nil() {
-			what = patches
+			action = patches
 		} else if n != 1 {
 			return nil, nil, 0, false
 		}
 	}
 
 	value, ok = c.Text()
-	return name, value, what, ok
+	return name, value, action, ok
 }

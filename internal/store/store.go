@@ -1,10 +1,10 @@
-// Package store is the interface to the places where entities are kept outside memory: a node's own files (package files), or a database
+// Package store is the interface to the storage that keeps entities outside memory: a node's own files (package files), or a database
 // that all nodes share (package postgres). Package replica decides what is written, and when.
 //
 // A store gets only the sections of an entity that have changed, so a change costs what it changed:
 //
 //	write := store.Write{Key: "player/ann", Version: v, Edits: change.Edits()}
-//	refused, err := s.Save(ctx, cluster, []store.Batch{{Part: 17, Term: 812, Serial: 1, Writes: []store.Write{write}}})
+//	refused, err := s.Save(ctx, cluster, []store.Batch{{Partition: 17, Term: 812, Serial: 1, Writes: []store.Write{write}}})
 //	r, err := s.Load(ctx, 17, "player/ann", 812)
 //
 // Files belong to one node, and take whatever it writes. A database has to defend itself: see [Database].
@@ -102,7 +102,7 @@ type Store interface {
 	Save(ctx context.Context, cluster uint64, batches []Batch) ([]Refusal, error)
 	// Load returns an entity, without sections if there is none. A database returns ErrEarly while its term of the partition is
 	// below term. A *DamagedError concerns only this entity.
-	Load(ctx context.Context, part uint16, key string, term uint64) (Record, error)
+	Load(ctx context.Context, partition uint16, key string, term uint64) (Record, error)
 	// Snapshot returns the present state of all entities. Later writes do not change it.
 	Snapshot(ctx context.Context) (Scanner, error)
 	Scanner
@@ -111,7 +111,7 @@ type Store interface {
 // Scanner is a store, or a snapshot of one. A snapshot belongs to one goroutine.
 type Scanner interface {
 	// Scan calls each for all entities of a partition, until it returns an error. damage is nil or a *DamagedError.
-	Scan(ctx context.Context, part uint16, each func(r Record, damage error) error) error
+	Scan(ctx context.Context, partition uint16, each func(r Record, damage error) error) error
 	Close() error
 }
 
@@ -119,7 +119,7 @@ type Scanner interface {
 type Files interface {
 	Store
 	// List returns the first entities of a partition whose keys sort after a key, at most limit, in order.
-	List(ctx context.Context, part uint16, after string, limit int) ([]Entry, error)
+	List(ctx context.Context, partition uint16, after string, limit int) ([]Entry, error)
 }
 
 // Database is a store that all nodes share. It takes a batch only if all of this is true:
@@ -149,8 +149,8 @@ type Claim struct {
 	HasDirs    bool   // its nodes have data directories, so it can come back
 }
 
-// StillFor is how long the counter of a claim must stand still before its cluster counts as gone.
-const StillFor = 15 * time.Second
+// ClaimTimeout is how long the counter of a claim must stand still before its cluster counts as gone.
+const ClaimTimeout = 15 * time.Second
 
 // Errors of stores.
 var (
@@ -165,7 +165,7 @@ var (
 // DamagedError says that the checksum of an entity does not match. Its bytes stay where they are.
 type DamagedError struct {
 	Key      string
-	IsMarked bool // these files are well: they have DamagedSection in the place of the entity
+	IsMarked bool // these files are intact: they have DamagedSection instead of the entity
 }
 
 // DamagedSection is the only section of an entity that was damaged when a node got its partition. Without it, that node would take the

@@ -22,7 +22,7 @@ import (
 type webSocket struct {
 	net.Conn
 	input   []byte // read from the socket, and not yet a whole WebSocket frame
-	message []byte // the parts of a message whose last part has not come
+	message []byte // the fragments of a message whose last fragment has not come
 	ready   bytes.Buffer
 }
 
@@ -33,15 +33,15 @@ const readSize = 2 << 10
 func Upgrade(ctx context.Context, conn net.Conn, u *url.URL) (net.Conn, error) {
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 
-	early, _, err := ws.Dialer{}.Upgrade(conn, u)
+	buffered, _, err := ws.Dialer{}.Upgrade(conn, u)
 	if err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("open a WebSocket: %w", errors.Join(ctx.Err(), err))
 	}
 
 	w := &webSocket{Conn: conn}
-	if early != nil {
-		w.input, _ = early.Peek(early.Buffered())
+	if buffered != nil {
+		w.input, _ = buffered.Peek(buffered.Buffered())
 	}
 	return w, nil
 }
@@ -66,7 +66,7 @@ func (w *webSocket) Write(frames []byte) (int, error) {
 
 func (w *webSocket) Read(b []byte) (int, error) {
 	for w.ready.Len() == 0 {
-		hasFrame, err := w.takeFrame()
+		hasFrame, err := w.consumeFrame()
 		if err != nil {
 			return 0, err
 		}
@@ -83,8 +83,8 @@ func (w *webSocket) Read(b []byte) (int, error) {
 	return w.ready.Read(b)
 }
 
-// takeFrame handles the first frame of the input. It returns false if that is not complete.
-func (w *webSocket) takeFrame() (bool, error) {
+// consumeFrame handles the first frame of the input. It returns false if that is not complete.
+func (w *webSocket) consumeFrame() (hasFrame bool, err error) {
 	r := bytes.NewReader(w.input)
 	head, err := ws.ReadHeader(r)
 	switch {

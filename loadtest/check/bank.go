@@ -33,19 +33,19 @@ type Deposit struct {
 	Node    string // the node of the player's connection when the answer came
 }
 
-// exactUntil helps to find an error. It names the last answer with the right balance, and the next answer.
-func (s *SaverRecord) exactUntil() string {
-	var due int64
+// describeLastCorrectBalance helps to find an error. It names the last answer with the right balance, and the next answer.
+func (s *SaverRecord) describeLastCorrectBalance() string {
+	var expected int64
 	text := "it never was exact"
 	for i, d := range s.Deposits {
-		due += d.Amount
-		if d.Balance != due {
+		expected += d.Amount
+		if d.Balance != expected {
 			continue
 		}
-		text = fmt.Sprintf("%s at %s was exact", d.ID, d.Done.Format(clock))
+		text = fmt.Sprintf("%s at %s was exact", d.ID, d.Done.Format(timeFormat))
 		if i+1 < len(s.Deposits) {
 			next := s.Deposits[i+1]
-			text += fmt.Sprintf(", then %s at %s was told %d", next.ID, next.Done.Format(clock), next.Balance)
+			text += fmt.Sprintf(", then %s at %s was told %d", next.ID, next.Done.Format(timeFormat), next.Balance)
 		}
 	}
 	return text
@@ -55,11 +55,11 @@ func (s *SaverRecord) exactUntil() string {
 func JudgeBank(r *BankRecord) []Violation {
 	var f Findings
 	for _, s := range r.Savers {
-		var due int64
+		var expected int64
 		for _, d := range s.Deposits {
-			due += d.Amount
-			if d.Balance != due {
-				f.Add(ReplyWrong, "%s, deposit %s of %d: told %d, want %d", s.Name, d.ID, d.Amount, d.Balance, due)
+			expected += d.Amount
+			if d.Balance != expected {
+				f.Add(ReplyWrong, "%s, deposit %s of %d: told %d, want %d", s.Name, d.ID, d.Amount, d.Balance, expected)
 			}
 		}
 
@@ -67,7 +67,7 @@ func JudgeBank(r *BankRecord) []Violation {
 			f.Add(SessionLost, "%s had %d sessions", s.Name, s.Sessions)
 		}
 
-		most := due
+		most := expected
 		switch {
 		case s.Refused != "":
 			f.Add(CallRefused, "%s, deposit %s", s.Name, s.Refused)
@@ -79,10 +79,12 @@ func JudgeBank(r *BankRecord) []Violation {
 		switch {
 		case s.Problem != "":
 			f.Add(CallUnanswered, "%s: balance: %s", s.Name, s.Problem)
-		case s.Balance < due:
-			f.Add(MoneyLost, "%s has %d, acknowledged are %d in %d deposits; %s", s.Name, s.Balance, due, len(s.Deposits), s.exactUntil())
+		case s.Balance < expected:
+			f.Add(MoneyLost, "%s has %d, acknowledged are %d in %d deposits; %s",
+				s.Name, s.Balance, expected, len(s.Deposits), s.describeLastCorrectBalance())
 		case s.Balance > most:
-			f.Add(MoneyExtra, "%s has %d, acknowledged are %d in %d deposits; %s", s.Name, s.Balance, due, len(s.Deposits), s.exactUntil())
+			f.Add(MoneyExtra, "%s has %d, acknowledged are %d in %d deposits; %s",
+				s.Name, s.Balance, expected, len(s.Deposits), s.describeLastCorrectBalance())
 		}
 	}
 	return f.List()

@@ -30,12 +30,12 @@ type TalkerRecord struct {
 	Ended      []string // why the server ended sessions
 }
 
-// Saying is one word of a player. Words are numbers that count up.
+// Saying is one message of a player. Messages are numbers that count up.
 type Saying struct {
 	N            int
 	Acknowledged bool
 	Offset       uint64 // the offset in the answer
-	Repeated     bool   // an earlier attempt had an unknown outcome, so the word may be in the stream twice
+	Repeated     bool   // an earlier attempt had an unknown outcome, so the message may be in the stream twice
 	Sent, Done   time.Time
 }
 
@@ -49,13 +49,13 @@ type Heard struct {
 	Missed bool // not a push: after a resume the server said that pushes are missing
 }
 
-// word identifies a word by its speaker and number.
-type word struct {
+// messageID identifies a message by its speaker and number.
+type messageID struct {
 	from   string
 	number int
 }
 
-// JudgeChat lists every promise that was broken in a chat scenario. It uses nothing but the record. Words that were said in a lossy time
+// JudgeChat lists every promise that was broken in a chat scenario. It uses nothing but the record. Messages that were said in a lossy time
 // may be missing, together with their offsets. Nothing else may be missing.
 func JudgeChat(r *ChatRecord) []Violation {
 	j := &chatJudge{ChatRecord: r}
@@ -66,12 +66,12 @@ func JudgeChat(r *ChatRecord) []Violation {
 			continue
 		}
 		rooms[t.Room] = append(rooms[t.Room], t)
-		j.session(t)
-		j.stream(t)
+		j.checkSession(t)
+		j.checkStreamOffsets(t)
 	}
 
 	for name, members := range rooms {
-		j.room(name, members)
+		j.checkRoomMessages(name, members)
 	}
 	return j.List()
 }
@@ -81,12 +81,12 @@ type chatJudge struct {
 	Findings
 }
 
-// isLossy reports whether changes may be lost at some time between from and to.
-func (j *chatJudge) isLossy(from, to time.Time) bool {
+// overlapsLossyPeriod reports whether changes may be lost at some time between from and to.
+func (j *chatJudge) overlapsLossyPeriod(from, to time.Time) bool {
 	return slices.ContainsFunc(j.Lossy, func(s Span) bool { return !from.After(s.To) && !to.Before(s.From) })
 }
 
-func (j *chatJudge) session(t *TalkerRecord) {
+func (j *chatJudge) checkSession(t *TalkerRecord) {
 	if len(j.Lossy) == 0 {
 		if t.Sessions > 1 {
 			j.Add(SessionLost, "%s had %d sessions", t.Name, t.Sessions)
@@ -97,7 +97,7 @@ func (j *chatJudge) session(t *TalkerRecord) {
 	}
 
 	if t.Duplicates > 0 && len(j.Lossy) == 0 {
-		j.addN(StreamDoubled, int64(t.Duplicates), "%s got %d pushes twice", t.Name, t.Duplicates)
+		j.addCases(StreamDoubled, int64(t.Duplicates), "%s got %d pushes twice", t.Name, t.Duplicates)
 	}
 
 	for _, s := range t.Said {
@@ -107,11 +107,11 @@ func (j *chatJudge) session(t *TalkerRecord) {
 	}
 }
 
-// stream checks the offsets that one player got.
-func (j *chatJudge) stream(t *TalkerRecord) {
+// checkStreamOffsets checks the offsets that one player got.
+func (j *chatJudge) checkStreamOffsets(t *TalkerRecord) {
 	for _, g := range t.Gaps {
 		if len(j.Lossy) == 0 {
-			j.addN(StreamGap, int64(g.To-g.From+1), "%s, %s: the client was not told %d to %d", t.Name, t.Room, g.From, g.To)
+			j.addCases(StreamGap, int64(g.To-g.From+1), "%s, %s: the client was not told %d to %d", t.Name, t.Room, g.From, g.To)
 		}
 	}
 
@@ -127,9 +127,9 @@ func (j *chatJudge) stream(t *TalkerRecord) {
 			known = false
 			continue
 		case !known:
-		case j.isLossy(t.Heard[max(i-1, 0)].At, h.At):
+		case j.overlapsLossyPeriod(t.Heard[max(i-1, 0)].At, h.At):
 		case h.Offset > next:
-			j.addN(StreamGap, int64(h.Offset-next), "%s, %s: %d to %d are missing", t.Name, t.Room, next, h.Offset-1)
+			j.addCases(StreamGap, int64(h.Offset-next), "%s, %s: %d to %d are missing", t.Name, t.Room, next, h.Offset-1)
 		case h.Offset < next:
 			j.Add(StreamDoubled, "%s, %s: %d after %d", t.Name, t.Room, h.Offset, next-1)
 		}
@@ -139,31 +139,31 @@ func (j *chatJudge) stream(t *TalkerRecord) {
 	}
 }
 
-// room checks what all members of a room heard.
-func (j *chatJudge) room(name string, members []*TalkerRecord) {
-	type place struct {
-		word
+// checkRoomMessages checks what all members of a room heard.
+func (j *chatJudge) checkRoomMessages(room string, members []*TalkerRecord) {
+	type firstHeard struct {
+		messageID
 		by string
 	}
-	at := map[uint64]place{}
-	heard := map[word][]uint64{}
-	heardLate := map[word]bool{} // said before a lossy time, perhaps, but heard in it
+	at := map[uint64]firstHeard{}
+	heard := map[messageID][]uint64{}
+	heardLate := map[messageID]bool{} // said before a lossy time, perhaps, but heard in it
 	for _, t := range members {
 		for _, h := range t.Heard {
 			if h.Start || h.Missed {
 				continue
 			}
 
-			w := word{h.From, h.N}
-			if j.isLossy(h.At, h.At) {
+			w := messageID{h.From, h.N}
+			if j.overlapsLossyPeriod(h.At, h.At) {
 				heardLate[w] = true
 				continue
 			}
 
 			if seen, known := at[h.Offset]; !known {
-				at[h.Offset] = place{w, t.Name}
-			} else if seen.word != w {
-				j.Add(StreamDiffers, "%s, offset %d: %s heard %v, %s heard %v", name, h.Offset, seen.by, seen.word, t.Name, w)
+				at[h.Offset] = firstHeard{w, t.Name}
+			} else if seen.messageID != w {
+				j.Add(StreamDiffers, "%s, offset %d: %s heard %v, %s heard %v", room, h.Offset, seen.by, seen.messageID, t.Name, w)
 			}
 
 			if !slices.Contains(heard[w], h.Offset) {
@@ -175,53 +175,53 @@ func (j *chatJudge) room(name string, members []*TalkerRecord) {
 	for _, t := range members {
 		last := uint64(0)
 		for i, s := range t.Said {
-			if j.isLossy(s.Sent, s.Done) || !s.Acknowledged && s.Done.IsZero() && j.isLossy(s.Sent, time.Now()) {
+			if j.overlapsLossyPeriod(s.Sent, s.Done) || !s.Acknowledged && s.Done.IsZero() && j.overlapsLossyPeriod(s.Sent, time.Now()) {
 				continue
 			}
 
-			offsets := heard[word{t.Name, s.N}]
+			offsets := heard[messageID{t.Name, s.N}]
 			switch {
-			case s.Acknowledged && len(offsets) == 0 && !heardLate[word{t.Name, s.N}]:
-				j.Add(SayLost, "%s, %s: %d was acknowledged at offset %d (%s) and heard by nobody", name,
-					t.Name, s.N, s.Offset, s.Done.Format(clock))
+			case s.Acknowledged && len(offsets) == 0 && !heardLate[messageID{t.Name, s.N}]:
+				j.Add(SayLost, "%s, %s: %d was acknowledged at offset %d (%s) and heard by nobody", room,
+					t.Name, s.N, s.Offset, s.Done.Format(timeFormat))
 				continue
 			case len(offsets) == 0:
 				continue
 			case len(offsets) > 1 && !s.Repeated:
-				j.Add(SayDoubled, "%s, %s: %d was heard at offsets %v", name, t.Name, s.N, offsets)
+				j.Add(SayDoubled, "%s, %s: %d was heard at offsets %v", room, t.Name, s.N, offsets)
 			}
 
 			if s.Acknowledged && !slices.Contains(offsets, s.Offset) {
-				j.Add(ReplyWrong, "%s, %s: %d was acknowledged at offset %d, heard at %v", name, t.Name, s.N, s.Offset, offsets)
+				j.Add(ReplyWrong, "%s, %s: %d was acknowledged at offset %d, heard at %v", room, t.Name, s.N, s.Offset, offsets)
 			}
 			if first := slices.Min(offsets); first <= last {
-				j.Add(SayReordered, "%s, %s: %d was heard at offset %d, %d before it at %d", name, t.Name, s.N, first, t.Said[i-1].N, last)
+				j.Add(SayReordered, "%s, %s: %d was heard at offset %d, %d before it at %d", room, t.Name, s.N, first, t.Said[i-1].N, last)
 			}
 			last = max(last, slices.Max(offsets))
 		}
-		j.end(name, t, members)
+		j.checkLastMessagesHeard(room, t, members)
 	}
 }
 
-// end checks that a member heard the last word of every other member. Then the room works again for all.
-func (j *chatJudge) end(room string, t *TalkerRecord, members []*TalkerRecord) {
+// checkLastMessagesHeard checks that a member heard the last message of every other member. Then the room works again for all.
+func (j *chatJudge) checkLastMessagesHeard(room string, t *TalkerRecord, members []*TalkerRecord) {
 	for _, other := range members {
 		n := len(other.Said)
 		if n == 0 || !other.Said[n-1].Acknowledged {
 			continue
 		}
-		if final := &other.Said[n-1]; !t.Knows(other.Name, final) {
+		if final := &other.Said[n-1]; !t.HasHeard(other.Name, final) {
 			j.Add(StreamGap, "%s: %s did not hear the last word of %s, %d", room, t.Name, other.Name, final.N)
 		}
 	}
 }
 
-// Knows reports whether a player heard a word, or got a state of the room that is later.
-func (t *TalkerRecord) Knows(from string, s *Saying) bool {
+// HasHeard reports whether a player heard a message, or got a state of the room that is later.
+func (t *TalkerRecord) HasHeard(from string, s *Saying) bool {
 	return slices.ContainsFunc(t.Heard, func(h Heard) bool {
 		return !h.Start && !h.Missed && h.From == from && h.N == s.N || h.Start && h.Offset >= s.Offset && h.At.After(s.Sent)
 	})
 }
 
-// clock is the format of times in reports.
-const clock = "15:04:05.000"
+// timeFormat is the format of times in reports.
+const timeFormat = "15:04:05.000"

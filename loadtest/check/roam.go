@@ -22,7 +22,7 @@ const (
 // JudgeRoam lists every promise that was broken in a roam scenario. It uses nothing but the record.
 func JudgeRoam(r *RoamRecord) []Violation {
 	var f Findings
-	f.Take(slices.Concat(JudgeBank(r.Bank), JudgeChat(r.Chat))...)
+	f.Merge(slices.Concat(JudgeBank(r.Bank), JudgeChat(r.Chat))...)
 	for _, t := range r.Chat.Talkers {
 		for _, s := range t.Said {
 			if s.Repeated {
@@ -32,13 +32,13 @@ func JudgeRoam(r *RoamRecord) []Violation {
 		for _, c := range t.Connections {
 			for topic, missed := range c.Missed {
 				if missed {
-					f.Add(StreamGap, "%s: the history of %q did not reach back at %s on %s", t.Name, topic, c.At.Format(clock), c.Node)
+					f.Add(StreamGap, "%s: the history of %q did not reach back at %s on %s", t.Name, topic, c.At.Format(timeFormat), c.Node)
 				}
 			}
 		}
 	}
 
-	if all := r.resumes(nil); len(all) > 0 {
+	if all := r.resumeDurations(nil); len(all) > 0 {
 		if p99, worst := all[len(all)*99/100], all[len(all)-1]; r.Troubled && worst > resumeWorst {
 			f.Add(SlowResume, "of %d resumes one took %v", len(all), worst)
 		} else if !r.Troubled && p99 > resumeP99 {
@@ -48,16 +48,16 @@ func JudgeRoam(r *RoamRecord) []Violation {
 	return f.List()
 }
 
-// resumes returns how long the resumes took, sorted. It adds those on another node than before to elsewhere.
-func (r *RoamRecord) resumes(elsewhere *int64) (all []time.Duration) {
+// resumeDurations returns how long the resumes took, sorted. It adds those on another node than before to onOtherNode.
+func (r *RoamRecord) resumeDurations(onOtherNode *int64) (all []time.Duration) {
 	for _, t := range r.Chat.Talkers {
 		for i, c := range t.Connections {
 			if i == 0 || !c.Resumed {
 				continue
 			}
 			all = append(all, c.Took)
-			if elsewhere != nil && c.Node != t.Connections[i-1].Node {
-				*elsewhere++
+			if onOtherNode != nil && c.Node != t.Connections[i-1].Node {
+				*onOtherNode++
 			}
 		}
 	}
@@ -66,14 +66,14 @@ func (r *RoamRecord) resumes(elsewhere *int64) (all []time.Duration) {
 	return all
 }
 
-// Summary counts the resumes on another node than before, and the words that a listener got in a replay.
+// Summary counts the resumes on another node than before, and the messages that a listener got in a replay.
 func (r *RoamRecord) Summary() (elsewhere, replayed int64) {
-	r.resumes(&elsewhere)
-	acknowledged := map[word]time.Time{}
+	r.resumeDurations(&elsewhere)
+	acknowledged := map[messageID]time.Time{}
 	for _, t := range r.Chat.Talkers {
 		for _, said := range t.Said {
 			if said.Acknowledged {
-				acknowledged[word{t.Name, said.N}] = said.Done
+				acknowledged[messageID{t.Name, said.N}] = said.Done
 			}
 		}
 	}
@@ -84,7 +84,7 @@ func (r *RoamRecord) Summary() (elsewhere, replayed int64) {
 			for at+1 < len(t.Connections) && !t.Connections[at+1].At.After(h.At) {
 				at++
 			}
-			if done, known := acknowledged[word{h.From, h.N}]; known && at < len(t.Connections) && done.Before(t.Connections[at].At) {
+			if done, known := acknowledged[messageID{h.From, h.N}]; known && at < len(t.Connections) && done.Before(t.Connections[at].At) {
 				replayed++
 			}
 		}

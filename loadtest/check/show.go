@@ -11,15 +11,15 @@ import (
 
 // Tolerances for clocks and busy machines, and the longest times that a player may wait after a kill.
 const (
-	earlySlack    = 500 * time.Millisecond // a bot may get a question a little later than the player's owner
-	recoveryP99   = 5 * time.Second
-	recoveryWorst = 10 * time.Second
-	overloaded    = 100 // ms; a generator that is so late (p99) cannot tell a slow cluster from its own delay
+	earlyTolerance       = 500 * time.Millisecond // a bot may get a question a little later than the player's owner
+	recoveryP99          = 5 * time.Second
+	recoveryWorst        = 10 * time.Second
+	overloadedLatenessMS = 100 // ms; a generator that is so late (p99) cannot tell a slow cluster from its own delay
 )
 
 // JudgeShow lists every promise that was broken in a show. It uses nothing but the record.
 func JudgeShow(r *ShowRecord) []Violation {
-	j := &showJudge{ShowRecord: r, ends: map[int]time.Time{}}
+	j := &showJudge{ShowRecord: r, closeTimes: map[int]time.Time{}}
 	if !r.Ended {
 		j.Add(Stalled, "the show did not come to its end for everybody")
 	}
@@ -29,22 +29,22 @@ func JudgeShow(r *ShowRecord) []Violation {
 			j.Add(LoginFailed, "%s: %s", b.Name, b.Problem)
 			continue
 		}
-		j.players = append(j.players, &player{BotRecord: b, in: true})
-		j.session(b)
-		j.findEnds(b)
+		j.players = append(j.players, &playerState{BotRecord: b, isAlive: true})
+		j.checkSession(b)
+		j.recordQuestionCloseTimes(b)
 	}
 
-	j.streams()
-	j.events()
+	j.checkAndMergeStreams()
+	j.checkEventSequence()
 	for _, p := range j.players {
-		j.book(p)
+		j.collectAnswersAndVerdicts(p)
 	}
 	for q := 1; q <= len(j.results); q++ {
-		j.question(q)
+		j.checkQuestion(q)
 	}
 
-	j.winners()
-	j.recovery()
+	j.checkWinnersAndBalances()
+	j.checkRecoveryTimes()
 	return j.List()
 }
 
@@ -52,26 +52,26 @@ func JudgeShow(r *ShowRecord) []Violation {
 type showJudge struct {
 	*ShowRecord
 	Findings
-	players []*player
-	stream  []*told           // pushes of the room's stream, in order
-	results []*told           // results by question
-	final   *told             // the push winners
-	ends    map[int]time.Time // when each question closes
+	players     []*playerState
+	stream      []*showPush       // pushes of the room's stream, in order
+	results     []*showPush       // results by question
+	winnersPush *showPush         // the push winners
+	closeTimes  map[int]time.Time // when each question closes
 }
 
-// player is a bot's record with what the judge has found out about it.
-type player struct {
+// playerState is a bot's record with what the judge has found out about it.
+type playerState struct {
 	*BotRecord
 	accepted []int64   // by question: the choice that counts, or none
 	inDoubt  [][]int64 // by question: choices of attempts whose outcome is unknown
 	verdicts [][]bool  // by question: what the verdicts said
-	in       bool      // the player was still in before the question that is judged now
+	isAlive  bool      // the player was still in before the question that is judged now
 }
 
-// none stands for a question without an accepted answer.
-const none = -1
+// noChoice stands for a question without an accepted answer.
+const noChoice = -1
 
-func (j *showJudge) session(b *BotRecord) {
+func (j *showJudge) checkSession(b *BotRecord) {
 	if b.Sessions > 1 {
 		j.Add(SessionLost, "%s had %d sessions", b.Name, b.Sessions)
 	}
@@ -79,14 +79,14 @@ func (j *showJudge) session(b *BotRecord) {
 		j.Add(SessionLost, "%s was ended: %s", b.Name, b.Ended)
 	}
 	if b.Duplicates > 0 {
-		j.addN(StreamDoubled, int64(b.Duplicates), "%s got %d pushes twice", b.Name, b.Duplicates)
+		j.addCases(StreamDoubled, int64(b.Duplicates), "%s got %d pushes twice", b.Name, b.Duplicates)
 	}
 }
 
-// book collects a player's accepted answers and verdicts.
-func (j *showJudge) book(p *player) {
+// collectAnswersAndVerdicts collects a player's accepted answers and verdicts.
+func (j *showJudge) collectAnswersAndVerdicts(p *playerState) {
 	n := len(j.Show.Questions)
-	p.accepted = slices.Repeat([]int64{none}, n+1)
+	p.accepted = slices.Repeat([]int64{noChoice}, n+1)
 	p.inDoubt = make([][]int64, n+1)
 	p.verdicts = make([][]bool, n+1)
 
@@ -99,9 +99,9 @@ func (j *showJudge) book(p *player) {
 		case a.GotQ != a.Q || a.Got < 0 || a.Got >= int64(len(j.Show.Questions[a.Q-1].Choices)):
 			j.Add(WrongAccept, "%s, question %d, choice %d: accepted as question %d, choice %d %s", p.Name,
 				a.Q, a.Choice, a.GotQ, a.Got, a.Err)
-		case p.accepted[a.Q] == none:
+		case p.accepted[a.Q] == noChoice:
 			p.accepted[a.Q] = a.Got
-			if !tried(p.Answers, a.Q, a.Got) {
+			if !wasChoiceSent(p.Answers, a.Q, a.Got) {
 				j.Add(WrongAccept, "%s, question %d: choice %d was accepted, but never sent", p.Name, a.Q, a.Got)
 			}
 		case p.accepted[a.Q] != a.Got:
@@ -125,45 +125,45 @@ func (j *showJudge) book(p *player) {
 	}
 }
 
-func tried(answers []Answer, q int, choice int64) bool {
-	return slices.ContainsFunc(answers, func(a Answer) bool { return a.Q == q && a.Choice == choice })
+func wasChoiceSent(answers []Answer, question int, choice int64) bool {
+	return slices.ContainsFunc(answers, func(a Answer) bool { return a.Q == question && a.Choice == choice })
 }
 
-// question judges one question: its counts, and each player's verdict and refusals.
-func (j *showJudge) question(q int) {
-	asked := j.Show.Questions[q-1]
-	result := j.results[q-1]
+// checkQuestion judges one question: its counts, and each player's verdict and refusals.
+func (j *showJudge) checkQuestion(question int) {
+	asked := j.Show.Questions[question-1]
+	result := j.results[question-1]
 	counts := make([]int64, len(asked.Choices))
 	doubts := make([]int64, len(asked.Choices))
-	var alive, perhaps int64
+	var alive, maybeAlive int64
 	for _, p := range j.players {
-		choice := p.accepted[q]
-		doubt := choice == none && p.inDoubt[q] != nil && p.in
-		if choice != none {
+		choice := p.accepted[question]
+		isInDoubt := choice == noChoice && p.inDoubt[question] != nil && p.isAlive
+		if choice != noChoice {
 			counts[choice]++
-			if !p.in {
-				j.Add(WrongAccept, "%s, question %d: accepted though the player is out", p.Name, q)
+			if !p.isAlive {
+				j.Add(WrongAccept, "%s, question %d: accepted though the player is out", p.Name, question)
 			}
 		}
 
 		for c := range doubts {
-			if doubt && slices.Contains(p.inDoubt[q], int64(c)) {
+			if isInDoubt && slices.Contains(p.inDoubt[question], int64(c)) {
 				doubts[c]++
 			}
 		}
 
-		in := p.in && choice == int64(asked.Answer)
-		j.refusals(p, q, in)
-		j.verdict(p, q, in, doubt)
+		survives := p.isAlive && choice == int64(asked.Answer)
+		j.checkRefusedAnswers(p, question, survives)
+		j.checkVerdict(p, question, survives, isInDoubt)
 
-		if doubt && len(p.verdicts[q]) > 0 {
-			in = p.verdicts[q][0]
-		} else if doubt {
-			perhaps++
+		if isInDoubt && len(p.verdicts[question]) > 0 {
+			survives = p.verdicts[question][0]
+		} else if isInDoubt {
+			maybeAlive++
 		}
 
-		p.in = in
-		if in {
+		p.isAlive = survives
+		if survives {
 			alive++
 		}
 	}
@@ -175,37 +175,38 @@ func (j *showJudge) question(q int) {
 	for c, got := range result.counts {
 		switch least, most := counts[c], counts[c]+doubts[c]; {
 		case got < least:
-			j.addN(CountLost, least-got, "question %d, choice %d: %d were accepted, the result says %d", q, c, least, got)
+			j.addCases(CountLost, least-got, "question %d, choice %d: %d were accepted, the result says %d", question, c, least, got)
 		case got > most:
-			j.addN(CountExtra, got-most, "question %d, choice %d: %d were accepted, the result says %d", q, c, most, got)
+			j.addCases(CountExtra, got-most, "question %d, choice %d: %d were accepted, the result says %d", question, c, most, got)
 		}
 	}
 
-	if result.alive < alive || result.alive > alive+perhaps {
-		j.Add(AliveWrong, "question %d: %d are in, the result says %d", q, alive, result.alive)
+	if result.alive < alive || result.alive > alive+maybeAlive {
+		j.Add(AliveWrong, "question %d: %d are in, the result says %d", question, alive, result.alive)
 	}
 }
 
-// verdict compares a player's verdict on a question with the accepted answer.
-func (j *showJudge) verdict(p *player, q int, correct, doubt bool) {
+// checkVerdict compares a player's verdict on a question with the accepted answer.
+func (j *showJudge) checkVerdict(p *playerState, q int, isCorrect, isInDoubt bool) {
 	got := p.verdicts[q]
 	switch {
-	case !p.in && len(got) > 0:
+	case !p.isAlive && len(got) > 0:
 		j.Add(VerdictStray, "%s, question %d: the player was out before", p.Name, q)
-	case !p.in:
+	case !p.isAlive:
 	case len(got) == 0:
 		j.Add(VerdictLost, "%s, question %d", p.Name, q)
 	case len(got) > 1:
 		j.Add(VerdictDoubled, "%s, question %d: %d verdicts", p.Name, q, len(got))
-	case got[0] != correct && !doubt:
+	case got[0] != isCorrect && !isInDoubt:
 		j.Add(VerdictWrong, "%s, question %d: accepted %d, right is %d, told correct=%v", p.Name, q,
 			p.accepted[q], j.Show.Questions[q-1].Answer, got[0])
 	}
 }
 
-// refusals checks the codes of a player's refused answers to a question. stays says that the player is still in after the question.
-func (j *showJudge) refusals(p *player, q int, stays bool) {
-	asked, end := j.Show.Questions[q-1], j.ends[q].Add(-time.Duration(j.Late.Max*float64(time.Millisecond)))
+// checkRefusedAnswers checks the codes of a player's refused answers to a question. survives says that the player is still in after the
+// question.
+func (j *showJudge) checkRefusedAnswers(p *playerState, q int, survives bool) {
+	asked, end := j.Show.Questions[q-1], j.closeTimes[q].Add(-time.Duration(j.Late.Max*float64(time.Millisecond)))
 	for _, a := range p.Answers {
 		if a.Q != q || a.isInDoubt() || a.Code == string(protocol.CodeOK) {
 			continue
@@ -214,13 +215,13 @@ func (j *showJudge) refusals(p *player, q int, stays bool) {
 		late := a.Code == string(protocol.CodeTooLate)
 		out := a.Code == string(protocol.CodeOut)
 		bad := a.Choice >= int64(len(asked.Choices)) && a.Code == string(protocol.CodeInvalid)
-		early := a.Done.Before(end.Add(-earlySlack))
-		if len(j.Stopped) > 0 && a.Sent.Before(end.Add(-earlySlack)) && !slices.Contains(j.Stopped, p.at(a.Sent)) {
+		early := a.Done.Before(end.Add(-earlyTolerance))
+		if len(j.Stopped) > 0 && a.Sent.Before(end.Add(-earlyTolerance)) && !slices.Contains(j.Stopped, p.connectedNodeAt(a.Sent)) {
 			early = true // a running node received it in time, so a paused owner is no excuse
 		}
 
 		switch {
-		case bad, !p.in && (late || out), out && !stays && !early:
+		case bad, !p.isAlive && (late || out), out && !survives && !early:
 		case !late:
 			j.Add(CallRefused, "%s, question %d, choice %d: %s", p.Name, q, a.Choice, a.Err)
 		case early:
@@ -229,9 +230,9 @@ func (j *showJudge) refusals(p *player, q int, stays bool) {
 	}
 }
 
-// findEnds notes when each question closes. It uses the first push of the question that any player got. Other players may have got it late
-// because the machine was busy, and that does not move the end.
-func (j *showJudge) findEnds(b *BotRecord) {
+// recordQuestionCloseTimes records when each question closes. It uses the first push of the question that any player got. Other players may
+// have got it late because the machine was busy, and that does not move the end.
+func (j *showJudge) recordQuestionCloseTimes(b *BotRecord) {
 	for _, p := range b.Pushes {
 		if p.Topic != j.Topic || p.Event != "question" {
 			continue
@@ -239,22 +240,22 @@ func (j *showJudge) findEnds(b *BotRecord) {
 		f := p.Payload.Fields()
 		q := int(f.Int("q"))
 		at := p.At.Add(time.Duration(f.Int("closes_in_ms")) * time.Millisecond)
-		if first, known := j.ends[q]; !known || at.Before(first) {
-			j.ends[q] = at
+		if first, known := j.closeTimes[q]; !known || at.Before(first) {
+			j.closeTimes[q] = at
 		}
 	}
 }
 
-// winners checks who won, and what the accounts contain.
-func (j *showJudge) winners() {
-	if j.final == nil {
+// checkWinnersAndBalances checks who won, and what the accounts contain.
+func (j *showJudge) checkWinnersAndBalances() {
+	if j.winnersPush == nil {
 		return
 	}
 
 	names := map[string]bool{}
 	count := int64(0)
 	for _, p := range j.players {
-		if p.in {
+		if p.isAlive {
 			names[p.Name] = true
 			count++
 		}
@@ -264,64 +265,64 @@ func (j *showJudge) winners() {
 	if count > 0 {
 		share = j.Show.Prize / count
 	}
-	if j.final.count != count || j.final.share != share {
-		j.Add(WinnersWrong, "%d are in and get %d each, winners says %d and %d", count, share, j.final.count, j.final.share)
+	if j.winnersPush.count != count || j.winnersPush.share != share {
+		j.Add(WinnersWrong, "%d are in and get %d each, winners says %d and %d", count, share, j.winnersPush.count, j.winnersPush.share)
 	}
 
-	told := map[string]bool{}
-	for _, name := range j.final.names {
-		if !names[name] || told[name] {
+	announced := map[string]bool{}
+	for _, name := range j.winnersPush.names {
+		if !names[name] || announced[name] {
 			j.Add(WinnersWrong, "%s is named, though no winner or named before", name)
 		}
-		told[name] = true
+		announced[name] = true
 	}
 
-	if want := min(count, 20); int64(len(told)) != want {
-		j.Add(WinnersWrong, "%d winners are named, want %d", len(told), want)
+	if want := min(count, 20); int64(len(announced)) != want {
+		j.Add(WinnersWrong, "%d winners are named, want %d", len(announced), want)
 	}
 
 	for _, p := range j.players {
-		due := int64(0)
-		if p.in {
-			due = share
+		expected := int64(0)
+		if p.isAlive {
+			expected = share
 		}
 		switch {
 		case !p.HasBalance:
 			j.Add(CallUnanswered, "%s: the balance could not be read", p.Name)
-		case p.Balance < due:
-			j.Add(MoneyLost, "%s has %d, due are %d", p.Name, p.Balance, due)
-		case p.Balance > due:
-			j.Add(MoneyExtra, "%s has %d, due are %d", p.Name, p.Balance, due)
+		case p.Balance < expected:
+			j.Add(MoneyLost, "%s has %d, due are %d", p.Name, p.Balance, expected)
+		case p.Balance > expected:
+			j.Add(MoneyExtra, "%s has %d, due are %d", p.Name, p.Balance, expected)
 		}
 	}
 }
 
-// recovery checks how soon all players could continue after the kill.
-func (j *showJudge) recovery() {
+// checkRecoveryTimes checks how soon all players could continue after the kill.
+func (j *showJudge) checkRecoveryTimes() {
 	if j.Kill == nil {
 		return
 	}
 
-	var took []*player
+	var probed []*playerState
 	for _, p := range j.players {
 		if p.Recovered == 0 && !p.Unprobed || p.OnKilled && p.Reconnected == 0 {
 			j.Add(SlowRecovery, "%s never recovered", p.Name)
 			continue
 		}
 		if !p.Unprobed {
-			took = append(took, p)
+			probed = append(probed, p)
 		}
 	}
 
-	if len(took) == 0 || j.Late.P99 > overloaded {
+	if len(probed) == 0 || j.Late.P99 > overloadedLatenessMS {
 		return
 	}
 
-	slices.SortFunc(took, func(a, b *player) int { return cmp.Compare(a.Recovered, b.Recovered) })
-	if p := took[len(took)*99/100]; p.Recovered > recoveryP99 {
+	slices.SortFunc(probed, func(a, b *playerState) int { return cmp.Compare(a.Recovered, b.Recovered) })
+	if p := probed[len(probed)*99/100]; p.Recovered > recoveryP99 {
 		j.Add(SlowRecovery, "the slowest hundredth took %v and more (%s)", p.Recovered, p.Name)
 	}
-	if p := took[len(took)-1]; p.Recovered > recoveryWorst {
+	if p := probed[len(probed)-1]; p.Recovered > recoveryWorst {
 		j.Add(SlowRecovery, "%s took %v", p.Name, p.Recovered)
 	}
 }

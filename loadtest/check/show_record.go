@@ -53,8 +53,8 @@ type BotRecord struct {
 	Recovered   time.Duration // from the kill until a call succeeded that was begun after it; 0: never, or there was no kill
 }
 
-// at returns the node that the bot was connected to at a time.
-func (b *BotRecord) at(then time.Time) (node string) {
+// connectedNodeAt returns the node that the bot was connected to at a time.
+func (b *BotRecord) connectedNodeAt(then time.Time) (node string) {
 	for _, c := range b.Connections {
 		if !c.At.After(then) {
 			node = c.Node
@@ -63,9 +63,9 @@ func (b *BotRecord) at(then time.Time) (node string) {
 	return node
 }
 
-// Struck adds how the kill of a node affected the player.
-func (b *BotRecord) Struck(k *Killed) {
-	b.OnKilled = b.at(k.At) == k.Node
+// RecordKillImpact adds how the kill of a node affected the player.
+func (b *BotRecord) RecordKillImpact(k *Killed) {
+	b.OnKilled = b.connectedNodeAt(k.At) == k.Node
 	for _, c := range b.Connections {
 		if b.OnKilled && b.Reconnected == 0 && c.Resumed && c.At.After(k.At) {
 			b.Reconnected = c.At.Sub(k.At)
@@ -112,7 +112,7 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 			if s == nil {
 				s = &Span{v.At, v.At}
 				spans[v.Offset] = s
-				switch t := decode(v.Event, v.Payload); v.Event {
+				switch t := decodeShowPush(v.Event, v.Payload); v.Event {
 				case "result":
 					questions = max(questions, int(t.question))
 				case "winners":

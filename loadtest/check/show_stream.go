@@ -8,8 +8,8 @@ import (
 	"gamed/internal/part"
 )
 
-// told is a decoded push of the room's stream.
-type told struct {
+// showPush is a decoded push of the room's stream.
+type showPush struct {
 	event    string
 	question int64
 	of       int64
@@ -24,9 +24,9 @@ type told struct {
 	err      error
 }
 
-func decode(event string, p part.Payload) *told {
+func decodeShowPush(event string, p part.Payload) *showPush {
 	f := p.Fields()
-	t := &told{event: event}
+	t := &showPush{event: event}
 	switch event {
 	case "question":
 		t.question = f.Int("q")
@@ -56,10 +56,11 @@ func decode(event string, p part.Payload) *told {
 	return t
 }
 
-// streams checks the offsets in each player's streams, and that all players got the same pushes. From that it builds the room's stream.
-func (j *showJudge) streams() {
+// checkAndMergeStreams checks the offsets in each player's streams, and that all players got the same pushes. From that it builds the
+// room's stream.
+func (j *showJudge) checkAndMergeStreams() {
 	type first struct {
-		*told
+		*showPush
 		key, by string
 		payload part.Payload
 	}
@@ -75,7 +76,7 @@ func (j *showJudge) streams() {
 
 			switch {
 			case v.Offset > want:
-				j.addN(StreamGap, int64(v.Offset-want), "%s, topic %q: %d to %d are missing", p.Name, v.Topic, want, v.Offset-1)
+				j.addCases(StreamGap, int64(v.Offset-want), "%s, topic %q: %d to %d are missing", p.Name, v.Topic, want, v.Offset-1)
 			case v.Offset < want:
 				j.Add(StreamDoubled, "%s, topic %q: %d after %d", p.Name, v.Topic, v.Offset, want-1)
 			}
@@ -88,10 +89,10 @@ func (j *showJudge) streams() {
 				continue // decoding a million equal pushes would take seconds
 			}
 
-			t := decode(v.Event, v.Payload)
+			t := decodeShowPush(v.Event, v.Payload)
 			key := fmt.Sprint(*t)
 			if seen, ok := room[v.Offset]; !ok {
-				room[v.Offset] = first{told: t, key: key, by: p.Name, payload: v.Payload}
+				room[v.Offset] = first{showPush: t, key: key, by: p.Name, payload: v.Payload}
 			} else if seen.key != key {
 				j.Add(StreamDiffers, "offset %d: %s got %s, %s got %s", v.Offset, seen.by, seen.key, p.Name, key)
 			}
@@ -100,7 +101,7 @@ func (j *showJudge) streams() {
 
 	offsets := slices.Sorted(maps.Keys(room))
 	for _, o := range offsets {
-		j.stream = append(j.stream, room[o].told)
+		j.stream = append(j.stream, room[o].showPush)
 	}
 
 	for _, p := range j.players {
@@ -111,8 +112,8 @@ func (j *showJudge) streams() {
 	}
 }
 
-// events checks the order and content of the room's stream: question and result in turn, then winners.
-func (j *showJudge) events() {
+// checkEventSequence checks the order and content of the room's stream: question and result in turn, then winners.
+func (j *showJudge) checkEventSequence() {
 	q := 0
 	open := false
 	for _, t := range j.stream {
@@ -120,7 +121,7 @@ func (j *showJudge) events() {
 		switch {
 		case t.err != nil:
 			j.Add(EventWrong, "%s: %v", t.event, t.err)
-		case j.final != nil:
+		case j.winnersPush != nil:
 			j.Add(EventWrong, "%s after winners", t.event)
 		case t.event == "question" && !open && int(t.question) == q+1 && t.question <= n && t.of == n:
 			q = q + 1
@@ -139,7 +140,7 @@ func (j *showJudge) events() {
 			}
 
 		case t.event == "winners" && !open:
-			j.final = t
+			j.winnersPush = t
 		default:
 			j.Add(EventWrong, "%s %d out of turn after question %d", t.event, t.question, q)
 		}
@@ -150,7 +151,7 @@ func (j *showJudge) events() {
 	}
 
 	switch {
-	case j.final == nil:
+	case j.winnersPush == nil:
 		j.Add(EventWrong, "there was no winners")
 	case q < len(j.Show.Questions) && (q == 0 || j.results[q-1] == nil || j.results[q-1].alive > 0):
 		j.Add(EventWrong, "the show ended after question %d of %d with players in", q, len(j.Show.Questions))

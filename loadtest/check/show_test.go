@@ -20,7 +20,7 @@ type forge struct {
 }
 
 // forged contains the players' answers to the two questions; none: no answer. The right choices are 1 and 0.
-var forged = [...][2]int64{{1, 0}, {1, 0}, {1, 1}, {0, none}, {none, none}}
+var forged = [...][2]int64{{1, 0}, {1, 0}, {1, 1}, {0, noChoice}, {noChoice, noChoice}}
 
 // perfectShow returns the record of a show without violations. ann and bob win 50 each. cid is out at the second question, dan and eve at
 // the first.
@@ -38,7 +38,7 @@ func perfectShow() *ShowRecord {
 		f.tell("question", part.NewMap().Int("q", int64(q)).Int("of", 2).Text("text", question.Text).Raw("choices",
 			part.PayloadOf(question.Choices)).Int("closes_in_ms", 2000))
 		for i, b := range f.r.Bots {
-			if c := forged[i][q-1]; c != none {
+			if c := forged[i][q-1]; c != noChoice {
 				b.Answers = append(b.Answers,
 					Answer{Q: q, Choice: c, Sent: f.now, Done: f.now.Add(time.Second), Code: "ok", Got: c, GotQ: q})
 				counts[c]++

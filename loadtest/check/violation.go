@@ -35,9 +35,9 @@ const (
 	StreamGap       Kind = "stream_gap"       // a push of a stream is missing
 	StreamDoubled   Kind = "stream_doubled"   // … came twice
 	StreamDiffers   Kind = "stream_differs"   // two players got different pushes with the same offset
-	SayLost         Kind = "say_lost"         // nobody heard a word that was acknowledged
+	SayLost         Kind = "say_lost"         // nobody heard a message that was acknowledged
 	SayDoubled      Kind = "say_doubled"      // … it is in the stream twice
-	SayReordered    Kind = "say_reordered"    // … it is in the stream before an earlier word of the same speaker
+	SayReordered    Kind = "say_reordered"    // … it is in the stream before an earlier message of the same speaker
 	SlowRecovery    Kind = "slow_recovery"    // a player had to wait too long after a kill
 	SlowResume      Kind = "slow_resume"      // a session took too long to resume on another connection
 	NotLinearizable Kind = "not_linearizable" // no order of the operations on an account fits their answers
@@ -79,25 +79,25 @@ type Violation struct {
 }
 
 // Findings collects violations. Only one goroutine may use it.
-type Findings struct{ found []Violation }
+type Findings struct{ violations []Violation }
 
 // Add adds one case.
-func (f *Findings) Add(k Kind, format string, args ...any) { f.addN(k, 1, format, args...) }
+func (f *Findings) Add(k Kind, format string, args ...any) { f.addCases(k, 1, format, args...) }
 
-// addN adds n cases with one example.
-func (f *Findings) addN(k Kind, n int64, format string, args ...any) {
-	f.Take(Violation{Kind: k, Count: n, Examples: []string{fmt.Sprintf(format, args...)}})
+// addCases adds count cases with one example.
+func (f *Findings) addCases(k Kind, count int64, format string, args ...any) {
+	f.Merge(Violation{Kind: k, Count: count, Examples: []string{fmt.Sprintf(format, args...)}})
 }
 
-// Take adds the findings of another judge.
-func (f *Findings) Take(list ...Violation) {
+// Merge adds the findings of another judge.
+func (f *Findings) Merge(list ...Violation) {
 	for _, found := range list {
-		i := slices.IndexFunc(f.found, func(v Violation) bool { return v.Kind == found.Kind })
+		i := slices.IndexFunc(f.violations, func(v Violation) bool { return v.Kind == found.Kind })
 		if i < 0 {
-			i = len(f.found)
-			f.found = append(f.found, Violation{Kind: found.Kind})
+			i = len(f.violations)
+			f.violations = append(f.violations, Violation{Kind: found.Kind})
 		}
-		v := &f.found[i]
+		v := &f.violations[i]
 		v.Count += found.Count
 		v.Examples = append(v.Examples, found.Examples[:min(len(found.Examples), maxExamples-len(v.Examples))]...)
 	}
@@ -106,7 +106,7 @@ func (f *Findings) Take(list ...Violation) {
 // List returns the violations. The most frequent kind comes last, because a rare cause often has many effects, and the cause should stand
 // first.
 func (f *Findings) List() []Violation {
-	out := append([]Violation{}, f.found...)
+	out := append([]Violation{}, f.violations...)
 	slices.SortFunc(out, func(a, b Violation) int { return cmp.Or(cmp.Compare(a.Count, b.Count), cmp.Compare(a.Kind, b.Kind)) })
 	return out
 }

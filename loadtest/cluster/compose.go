@@ -29,7 +29,7 @@ type Compose struct {
 
 // FindCompose finds the running nodes of a project: its containers that publish port 7300. Without any, the error is [ErrConnect].
 func FindCompose(ctx context.Context, project string) (*Compose, error) {
-	list, err := output(ctx, "docker", "ps", "--filter", "label=com.docker.compose.project="+project,
+	list, err := commandOutput(ctx, "docker", "ps", "--filter", "label=com.docker.compose.project="+project,
 		"--format", `{{.Label "com.docker.compose.service"}} {{.ID}} {{.Ports}}`)
 	if err != nil {
 		return nil, fmt.Errorf("%w to Docker: %w", ErrConnect, err)
@@ -50,9 +50,9 @@ func FindCompose(ctx context.Context, project string) (*Compose, error) {
 	return c, nil
 }
 
-// output runs a command and returns what it printed.
-func output(ctx context.Context, name string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, drainLimit)
+// commandOutput runs a command and returns what it printed.
+func commandOutput(ctx context.Context, name string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	text := strings.TrimSpace(string(out))
@@ -70,24 +70,24 @@ var dockerCommands = map[string][2]string{
 	"kill": {"kill", "start"}, "drain": {"stop", "start"}, "stop": {"pause", "unpause"}, "start": {"start"}, "continue": {"unpause"},
 }
 
-func (c *Compose) apply(ctx context.Context, s step) error {
+func (c *Compose) applyFault(ctx context.Context, s faultStep) error {
 	command, found := dockerCommands[s.action]
 	if !found {
-		return c.split(ctx, s.groups)
+		return c.splitNetwork(ctx, s.groups)
 	}
 	c.down[s.node] = command[1]
-	_, err := output(ctx, "docker", command[0], c.ids[s.node])
+	_, err := commandOutput(ctx, "docker", command[0], c.ids[s.node])
 	return err
 }
 
-// split makes each container drop the packets of the other groups; without groups it heals. `docker network disconnect` would cut the
-// players off too, and could not leave two nodes together.
-func (c *Compose) split(ctx context.Context, groups [][]string) error {
+// splitNetwork makes each container drop the packets of the other groups; without groups it heals. `docker network disconnect` would cut
+// the players off too, and could not leave two nodes together.
+func (c *Compose) splitNetwork(ctx context.Context, groups [][]string) error {
 	c.isSplit = c.isSplit || len(groups) > 0
 	pids := map[string]string{}
 	ips := map[string]string{}
 	for name, id := range c.ids {
-		text, err := output(ctx, "docker", "inspect", "--format",
+		text, err := commandOutput(ctx, "docker", "inspect", "--format",
 			"{{.State.Pid}} {{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}", id)
 		if err != nil {
 			return err
@@ -110,7 +110,7 @@ func (c *Compose) split(ctx context.Context, groups [][]string) error {
 		if rules[name] != "" {
 			script += "; add table ip gamedload; add chain ip gamedload input { type filter hook input priority 0; }" + rules[name]
 		}
-		if _, err := output(ctx, "nsenter", "--target", pid, "--net", "nft", script); err != nil {
+		if _, err := commandOutput(ctx, "nsenter", "--target", pid, "--net", "nft", script); err != nil {
 			return fmt.Errorf("a split of containers needs root, nsenter and nft: %w", err)
 		}
 	}
@@ -119,19 +119,19 @@ func (c *Compose) split(ctx context.Context, groups [][]string) error {
 	return nil
 }
 
-// Whole waits until every running node is healthy. If all nodes run, `gamed check` must have no finding either.
-func (c *Compose) Whole(ctx context.Context, limit time.Duration) error {
+// AwaitHealthy waits until every running node is healthy. If all nodes run, `gamed check` must have no finding either.
+func (c *Compose) AwaitHealthy(ctx context.Context, limit time.Duration) error {
 	running := slices.DeleteFunc(c.Names(), func(name string) bool { return c.down[name] != "" })
 	return wait.Poll(ctx, limit, func() error {
 		for _, name := range running {
-			if _, err := output(ctx, "docker", "exec", c.ids[name], "/gamed", "health"); err != nil {
+			if _, err := commandOutput(ctx, "docker", "exec", c.ids[name], "/gamed", "health"); err != nil {
 				return err
 			}
 		}
 		if len(running) < len(c.ids) {
 			return nil
 		}
-		_, err := output(ctx, "docker", "exec", c.ids[running[0]], "/gamed", "check")
+		_, err := commandOutput(ctx, "docker", "exec", c.ids[running[0]], "/gamed", "check")
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() != 1 {
 			return nil // a secured cluster wants an operator's token for this
 		}
@@ -142,11 +142,11 @@ func (c *Compose) Whole(ctx context.Context, limit time.Duration) error {
 // Close undoes the faults that are still in force, so that an interrupted test leaves a working cluster.
 func (c *Compose) Close() (err error) {
 	if c.isSplit {
-		err = c.split(context.Background(), nil)
+		err = c.splitNetwork(context.Background(), nil)
 	}
 	for name, command := range c.down {
 		if command != "" {
-			_, failed := output(context.Background(), "docker", command, c.ids[name])
+			_, failed := commandOutput(context.Background(), "docker", command, c.ids[name])
 			err = errors.Join(err, failed)
 		}
 	}

@@ -35,7 +35,7 @@ type demoState struct {
 // FindDemo asks the demo for its nodes. page is the address that the demo prints for browsers. The error is [ErrConnect].
 func FindDemo(ctx context.Context, page string) (*Demo, error) {
 	d := &Demo{url: strings.TrimSuffix(page, "/"), numbers: map[string]string{}}
-	state, err := d.command(ctx, "")
+	state, err := d.sendCommand(ctx, "")
 	if err != nil {
 		return nil, fmt.Errorf("%w to the demo at %s: %w", ErrConnect, page, err)
 	}
@@ -48,15 +48,15 @@ func FindDemo(ctx context.Context, page string) (*Demo, error) {
 	return d, nil
 }
 
-// command gives a line to the demo's prompt. It returns when the demo has begun with it. An empty line only waits for the one before.
-func (d *Demo) command(ctx context.Context, line string) (state demoState, err error) {
+// sendCommand gives a line to the demo's prompt. It returns when the demo has begun with it. An empty line only waits for the one before.
+func (d *Demo) sendCommand(ctx context.Context, line string) (state demoState, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, d.url+"/command?line="+url.QueryEscape(line), http.NoBody)
 	if err != nil {
 		return state, err
 	}
 
 	req.Close = true
-	resp, err := (&http.Client{Timeout: drainLimit}).Do(req)
+	resp, err := (&http.Client{Timeout: drainTimeout}).Do(req)
 	if err != nil {
 		return state, err
 	}
@@ -74,14 +74,14 @@ func (d *Demo) command(ctx context.Context, line string) (state demoState, err e
 // Names returns the nodes that ran when the demo was found.
 func (d *Demo) Names() []string { return slices.Clone(d.names) }
 
-func (d *Demo) apply(ctx context.Context, s step) error {
+func (d *Demo) applyFault(ctx context.Context, s faultStep) error {
 	line := s.action + " " + d.numbers[s.node]
 	switch s.action {
 	case "start":
-		if _, err := d.command(ctx, "add"); err != nil {
+		if _, err := d.sendCommand(ctx, "add"); err != nil {
 			return err
 		}
-		state, err := d.command(ctx, "")
+		state, err := d.sendCommand(ctx, "")
 		if n := len(state.Names); n > 0 {
 			d.numbers[s.node] = strings.TrimPrefix(state.Names[n-1], "demo-")
 		}
@@ -100,14 +100,14 @@ func (d *Demo) apply(ctx context.Context, s step) error {
 		d.isSplit = len(groups) > 0
 	}
 
-	_, err := d.command(ctx, line)
+	_, err := d.sendCommand(ctx, line)
 	return err
 }
 
-// Whole waits until the running nodes are ready and have the same table.
-func (d *Demo) Whole(ctx context.Context, limit time.Duration) error {
+// AwaitHealthy waits until the running nodes are ready and have the same table.
+func (d *Demo) AwaitHealthy(ctx context.Context, limit time.Duration) error {
 	return wait.Poll(ctx, limit, func() error {
-		state, err := d.command(ctx, "")
+		state, err := d.sendCommand(ctx, "")
 		if err == nil && !state.Whole {
 			return errors.New("the demo's nodes are not one cluster: type status at its prompt")
 		}
@@ -120,5 +120,5 @@ func (d *Demo) Close() error {
 	if !d.isSplit {
 		return nil
 	}
-	return d.apply(context.Background(), step{action: "heal"})
+	return d.applyFault(context.Background(), faultStep{action: "heal"})
 }

@@ -4,12 +4,12 @@
 //	nodes, err := cluster.StartNodes(ctx, cluster.NodesOptions{Binary: binary, Count: 3})
 //	defer nodes.Close()
 //	_, err = nodes.Kill("b")
-//	err = nodes.Whole(ctx, time.Minute)
+//	err = nodes.AwaitHealthy(ctx, time.Minute)
 //
 // [Nodes] is a cluster of processes (package child), on free loopback ports or in a network of its own (package netlab). It kills
 // each by its pid, in Close at the latest. On Linux the nodes also die when the process that started them dies.
 //
-// [Nodes.Look] asks each node how it sees the cluster. [Meshed], [Single] and [Full] check the answers.
+// [Nodes.FetchViews] asks each node how it sees the cluster. [CheckMeshed], [CheckSameTable] and [CheckHealthy] check the answers.
 //
 // [Faults] is a time line of kills, pauses and splits. It also reaches nodes that are running already: those of [Compose] and of a [Demo].
 package cluster

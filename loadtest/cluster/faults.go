@@ -15,17 +15,17 @@ import (
 // Target is a cluster that faults can be done to: [Nodes], [Compose] or [Demo].
 type Target interface {
 	Names() []string
-	// Whole waits until the running nodes are one cluster again.
-	Whole(ctx context.Context, limit time.Duration) error
+	// AwaitHealthy waits until the running nodes are one cluster again.
+	AwaitHealthy(ctx context.Context, limit time.Duration) error
 	Close() error
-	apply(ctx context.Context, s step) error
+	applyFault(ctx context.Context, s faultStep) error
 }
 
 const (
 	// MaxFaults is the greatest length of a time line.
-	MaxFaults  = 1000
-	drainLimit = 2 * time.Minute
-	wholeLimit = time.Minute // from the last fault until the cluster is whole again
+	MaxFaults       = 1000
+	drainTimeout    = 2 * time.Minute
+	recoveryTimeout = time.Minute // from the last fault until the cluster is whole again
 )
 
 // errDrain is a finding about the cluster, so it does not end the test.
@@ -33,20 +33,20 @@ var errDrain = errors.New("a drain failed")
 
 // Faults are things that are done to the nodes at given times, while players play.
 type Faults struct {
-	Nodes   Target
-	Note    func(text string) // called for each fault when it happens
-	Started func()            // called after a node was started
+	Nodes         Target
+	OnFault       func(text string) // called for each fault when it happens
+	OnNodeStarted func()            // called after a node was started
 
 	// Run sets the fields below.
-	Stuck   string    // why the nodes did not recover; "": they did
-	SplitAt time.Time // when the first split began; zero: there was none
-	WholeAt time.Time // when the nodes were one whole cluster again
+	Stuck       string    // why the nodes did not recover; "": they did
+	SplitAt     time.Time // when the first split began; zero: there was none
+	RecoveredAt time.Time // when the nodes were one whole cluster again
 
-	steps []step
+	steps []faultStep
 }
 
-// step is one fault.
-type step struct {
+// faultStep is one fault.
+type faultStep struct {
 	at     time.Duration
 	action string
 	node   string
@@ -60,18 +60,18 @@ const faultHelp = "want a list such as '10s:kill n2; 20s:start n2; 30s:split n1|
 // ParseFaults reads a list of TIME:ACTION, separated by semicolons. The actions are: kill NODE, start NODE, drain NODE (SIGTERM), stop NODE
 // TIME (the process stands still for so long), split NODE,…|NODE,… and heal.
 func ParseFaults(text string) (*Faults, error) {
-	f := &Faults{Note: func(string) {}, Started: func() {}}
-	for part := range strings.SplitSeq(text, ";") {
-		if strings.TrimSpace(part) == "" {
+	f := &Faults{OnFault: func(string) {}, OnNodeStarted: func() {}}
+	for item := range strings.SplitSeq(text, ";") {
+		if strings.TrimSpace(item) == "" {
 			continue
 		}
-		s, err := parseStep(part)
+		s, err := parseFaultStep(item)
 		if err != nil {
-			return nil, fmt.Errorf("fault %q: %w; %s", strings.TrimSpace(part), err, faultHelp)
+			return nil, fmt.Errorf("fault %q: %w; %s", strings.TrimSpace(item), err, faultHelp)
 		}
 		f.steps = append(f.steps, s)
 		if s.action == "stop" {
-			f.steps = append(f.steps, step{at: s.at + s.length, action: "continue", node: s.node})
+			f.steps = append(f.steps, faultStep{at: s.at + s.length, action: "continue", node: s.node})
 		}
 	}
 
@@ -79,17 +79,17 @@ func ParseFaults(text string) (*Faults, error) {
 		return nil, fmt.Errorf("%d faults: want at most %d", len(f.steps), MaxFaults)
 	}
 
-	slices.SortStableFunc(f.steps, func(a, b step) int { return int(a.at - b.at) })
+	slices.SortStableFunc(f.steps, func(a, b faultStep) int { return int(a.at - b.at) })
 	return f, nil
 }
 
-func parseStep(text string) (s step, err error) {
-	at, what, _ := strings.Cut(text, ":")
+func parseFaultStep(text string) (s faultStep, err error) {
+	at, command, _ := strings.Cut(text, ":")
 	if s.at, err = time.ParseDuration(strings.TrimSpace(at)); err != nil || s.at < 0 {
 		return s, errors.New("no time")
 	}
 
-	words := strings.Fields(what)
+	words := strings.Fields(command)
 	if len(words) == 0 {
 		return s, errors.New("no action")
 	}
@@ -114,8 +114,8 @@ func parseStep(text string) (s step, err error) {
 	return s, nil
 }
 
-// text returns the fault for people.
-func (s step) text() string {
+// describe returns the fault for people.
+func (s faultStep) describe() string {
 	switch s.action {
 	case "stop":
 		return fmt.Sprintf("stop %s %v", s.node, s.length)
@@ -131,12 +131,12 @@ func (s step) text() string {
 
 // Has reports whether one of the faults is this action.
 func (f *Faults) Has(action string) bool {
-	return slices.ContainsFunc(f.steps, func(s step) bool { return s.action == action })
+	return slices.ContainsFunc(f.steps, func(s faultStep) bool { return s.action == action })
 }
 
-// Check returns an error when a fault names a node that does not exist. A fault may also name a node by its place in the list: n2 or b is
-// the second one. Check replaces that by the name, so one time line fits every cluster.
-func (f *Faults) Check(nodes []string) error {
+// ResolveNodeNames replaces positions by the nodes' names: n2 or b is the second node in the list. So one time line fits every cluster.
+// It returns an error when a fault names a node that does not exist.
+func (f *Faults) ResolveNodeNames(nodes []string) error {
 	names := map[string]string{"": ""}
 	for i, letter := range HostNames(len(nodes)) {
 		names[letter], names[fmt.Sprint("n", i+1)] = nodes[i], nodes[i]
@@ -156,7 +156,7 @@ func (f *Faults) Check(nodes []string) error {
 		for _, n := range named {
 			name, known := names[*n]
 			if !known {
-				return fmt.Errorf("fault %q: the nodes are %s", s.text(), strings.Join(nodes, ", "))
+				return fmt.Errorf("fault %q: the nodes are %s", s.describe(), strings.Join(nodes, ", "))
 			}
 			*n = name
 		}
@@ -164,48 +164,48 @@ func (f *Faults) Check(nodes []string) error {
 	return nil
 }
 
-// Run does everything at its time. Then it waits until the running nodes are one whole cluster again. killed is called for each killed
+// Run does everything at its time. Then it waits until the running nodes are one whole cluster again. onKill is called for each killed
 // node.
-func (f *Faults) Run(ctx context.Context, killed func(node string, at time.Time)) error {
+func (f *Faults) Run(ctx context.Context, onKill func(node string, at time.Time)) error {
 	began := time.Now()
 	for _, s := range f.steps {
 		if !wait.Sleep(ctx, time.Until(began.Add(s.at))) {
 			return ctx.Err()
 		}
 
-		f.Note(s.text())
+		f.OnFault(s.describe())
 		at := time.Now()
-		switch err := f.Nodes.apply(ctx, s); {
+		switch err := f.Nodes.applyFault(ctx, s); {
 		case errors.Is(err, errDrain):
 			f.Stuck = err.Error()
 		case err != nil:
 			return err
 		case s.action == "kill":
-			killed(s.node, at)
+			onKill(s.node, at)
 		case s.action == "start":
-			f.Started()
+			f.OnNodeStarted()
 		case s.action == "split" && f.SplitAt.IsZero():
 			f.SplitAt = at
 		}
 	}
 
-	if err := f.Nodes.Whole(ctx, wholeLimit); err != nil && ctx.Err() == nil {
+	if err := f.Nodes.AwaitHealthy(ctx, recoveryTimeout); err != nil && ctx.Err() == nil {
 		f.Stuck = err.Error()
 	}
 
-	f.WholeAt = time.Now()
+	f.RecoveredAt = time.Now()
 	return nil
 }
 
-func (n *Nodes) apply(ctx context.Context, s step) error {
+func (n *Nodes) applyFault(ctx context.Context, s faultStep) error {
 	switch s.action {
 	case "kill":
 		_, err := n.Kill(s.node)
 		return err
 	case "start":
-		return n.Start(ctx, s.node, Extra{})
+		return n.Start(ctx, s.node, StartOptions{})
 	case "drain":
-		code, took, err := n.Terminate(s.node, drainLimit)
+		code, took, err := n.Terminate(s.node, drainTimeout)
 		if err == nil && code != 0 {
 			return fmt.Errorf("%w: node %s ended after %v with exit code %d", errDrain, s.node, took, code)
 		}

@@ -36,9 +36,9 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 
 // Bridge starts gamed bridge between these nodes and an island. It ends with ctx.
 func (n *Nodes) Bridge(ctx context.Context, island *Nodes, topic string, flags ...string) (*exec.Cmd, error) {
-	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(n.playersAddrs(), ","),
-		"--addr", strings.Join(island.playersAddrs(), ",")}, flags...)...)
-	child.DieWithUs(cmd)
+	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(n.playerPortAddrs(), ","),
+		"--addr", strings.Join(island.playerPortAddrs(), ",")}, flags...)...)
+	child.KillWithParent(cmd)
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a bridge: %w", err)
 	}

@@ -39,8 +39,8 @@ type NodesOptions struct {
 	AtOnce bool
 }
 
-// Extra changes one start of one node.
-type Extra struct {
+// StartOptions changes one start of one node.
+type StartOptions struct {
 	Args []string // more flags
 	Env  []string // more environment variables, NAME=VALUE
 	Host string   // host in the lab; default the node's name
@@ -63,8 +63,8 @@ type Nodes struct {
 // process is one run of a node, with what the test has done to it.
 type process struct {
 	*child.Process
-	isDoomed atomic.Bool // the test has ended it, or is about to
-	isFrozen atomic.Bool // it is paused with SIGSTOP
+	isExitExpected atomic.Bool // the test has ended it, or is about to
+	isFrozen       atomic.Bool // it is paused with SIGSTOP
 }
 
 // OnLoopback has the flags that give a node free ports on loopback.
@@ -113,14 +113,14 @@ func StartNodes(ctx context.Context, o NodesOptions) (*Nodes, error) {
 		err = n.StartAll(ctx, names...)
 	} else {
 		for _, name := range names {
-			if err = n.Start(ctx, name, Extra{}); err != nil {
+			if err = n.Start(ctx, name, StartOptions{}); err != nil {
 				break
 			}
 		}
 	}
 
 	if err == nil && o.Count > 0 {
-		err = n.Whole(ctx, 30*time.Second)
+		err = n.AwaitHealthy(ctx, 30*time.Second)
 	}
 	if err != nil {
 		text, _ := n.Logs(10)
@@ -134,31 +134,31 @@ func (n *Nodes) StartAll(ctx context.Context, names ...string) error {
 	errs := make([]error, len(names))
 	var all sync.WaitGroup
 	for i, name := range names {
-		all.Go(func() { errs[i] = n.Start(ctx, name, Extra{}) })
+		all.Go(func() { errs[i] = n.Start(ctx, name, StartOptions{}) })
 	}
 	all.Wait()
 	return errors.Join(errs...)
 }
 
 // Start starts a node that has never run or that has ended. It returns when the node's ports are bound.
-func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
+func (n *Nodes) Start(ctx context.Context, name string, extra StartOptions) error {
 	if p := n.Process(name); p != nil && p.IsAlive() {
 		return fmt.Errorf("start %s: it runs", name)
 	}
 
-	host := cmp.Or(with.Host, name)
+	host := cmp.Or(extra.Host, name)
 	lab := n.opt.Lab
 	if lab != nil && lab.Addr(host) == "" {
 		return fmt.Errorf("start %s: the lab has no host %s", name, host)
 	}
 
-	line := slices.Concat([]string{"serve", "--node", name}, n.addresses(host, with), n.opt.Args, with.Args)
-	for i := range line {
-		line[i] = strings.ReplaceAll(line[i], "{node}", name)
+	args := slices.Concat([]string{"serve", "--node", name}, n.addressFlags(host, extra), n.opt.Args, extra.Args)
+	for i := range args {
+		args[i] = strings.ReplaceAll(args[i], "{node}", name)
 	}
 
-	cmd := n.command(host, cmp.Or(with.Binary, n.opt.Binary), line)
-	cmd.Env = append(os.Environ(), with.Env...)
+	cmd := n.commandOnHost(host, cmp.Or(extra.Binary, n.opt.Binary), args)
+	cmd.Env = append(os.Environ(), extra.Env...)
 	if n.opt.LogDir != "" {
 		log := logFile(filepath.Join(n.opt.LogDir, name+".log"))
 		_ = os.MkdirAll(n.opt.LogDir, 0o755) // if that fails, Write does too
@@ -188,9 +188,9 @@ func (n *Nodes) Start(ctx context.Context, name string, with Extra) error {
 	return nil
 }
 
-// addresses returns the flags for a node's own addresses and for --join. On loopback it gets free ports, and joins the running nodes. In a
-// lab it gets the default ports of its host, and joins all other hosts.
-func (n *Nodes) addresses(host string, with Extra) []string {
+// addressFlags returns the flags for a node's own addresses and for --join. On loopback it gets free ports, and joins the running nodes. In
+// a lab it gets the default ports of its host, and joins all other hosts.
+func (n *Nodes) addressFlags(host string, extra StartOptions) []string {
 	own := OnLoopback
 	join := []string{}
 	if lab := n.opt.Lab; lab != nil {
@@ -203,20 +203,20 @@ func (n *Nodes) addresses(host string, with Extra) []string {
 			}
 		}
 	} else {
-		for _, p := range n.list() {
+		for _, p := range n.processes() {
 			if p.IsAlive() {
 				join = append(join, p.Gossip)
 			}
 		}
 	}
 
-	if len(join) == 0 || with.NoJoin {
+	if len(join) == 0 || extra.NoJoin {
 		return own
 	}
 	return append(slices.Clone(own), "--join", strings.Join(join, ","))
 }
 
-func (n *Nodes) command(host, binary string, args []string) *exec.Cmd {
+func (n *Nodes) commandOnHost(host, binary string, args []string) *exec.Cmd {
 	if n.opt.Lab != nil {
 		return n.opt.Lab.Command(host, binary, args...)
 	}
@@ -225,7 +225,7 @@ func (n *Nodes) command(host, binary string, args []string) *exec.Cmd {
 
 // Command returns a command of gamed that talks to a node's admin port, such as "check". The node must have been started.
 func (n *Nodes) Command(node string, args ...string) *exec.Cmd {
-	return n.command(node, n.opt.Binary, append(slices.Clone(args), "--admin", n.Process(node).Admin))
+	return n.commandOnHost(node, n.opt.Binary, append(slices.Clone(args), "--admin", n.Process(node).Admin))
 }
 
 // logFile appends to the file of this name. It keeps nothing open.
@@ -240,7 +240,7 @@ func (name logFile) Write(b []byte) (int, error) {
 	return f.Write(b)
 }
 
-func (n *Nodes) list() []*process {
+func (n *Nodes) processes() []*process {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.procs)
@@ -248,7 +248,7 @@ func (n *Nodes) list() []*process {
 
 // Process returns the last process of a node, also when it has ended. It returns nil if the node has never run.
 func (n *Nodes) Process(name string) *child.Process {
-	for _, p := range n.list() {
+	for _, p := range n.processes() {
 		if p.Node == name {
 			return p.Process
 		}
@@ -259,7 +259,7 @@ func (n *Nodes) Process(name string) *child.Process {
 // Names returns the names of all nodes in the order of their start, including dead ones.
 func (n *Nodes) Names() []string {
 	var names []string
-	for _, p := range n.list() {
+	for _, p := range n.processes() {
 		names = append(names, p.Node)
 	}
 	return names
@@ -271,11 +271,11 @@ func (n *Nodes) Addrs() []string {
 	if n.opt.Lab == nil {
 		return n.Names()
 	}
-	return n.playersAddrs()
+	return n.playerPortAddrs()
 }
 
-func (n *Nodes) playersAddrs() (addrs []string) {
-	for _, p := range n.list() {
+func (n *Nodes) playerPortAddrs() (addrs []string) {
+	for _, p := range n.processes() {
 		addrs = append(addrs, p.Players)
 	}
 	return addrs
@@ -285,7 +285,7 @@ func (n *Nodes) playersAddrs() (addrs []string) {
 func (n *Nodes) Ports() map[string]string {
 	ports := map[string]string{}
 	if n != nil {
-		for _, p := range n.list() {
+		for _, p := range n.processes() {
 			ports[p.Node] = p.Players
 		}
 		for _, island := range n.islands {
@@ -298,7 +298,7 @@ func (n *Nodes) Ports() map[string]string {
 // Alive returns the names of the nodes that are running and not paused.
 func (n *Nodes) Alive() []string {
 	var names []string
-	for _, p := range n.list() {
+	for _, p := range n.processes() {
 		if p.IsAlive() && !p.isFrozen.Load() {
 			names = append(names, p.Node)
 		}
@@ -317,7 +317,7 @@ func (n *Nodes) Dial(ctx context.Context, name string) (net.Conn, error) {
 
 // Kill ends a node with SIGKILL. It returns the time just before the signal.
 func (n *Nodes) Kill(name string) (time.Time, error) {
-	p, err := n.doom(name)
+	p, err := n.markExitExpected(name)
 	if err != nil {
 		return time.Time{}, fmt.Errorf("kill %w", err)
 	}
@@ -329,9 +329,9 @@ func (n *Nodes) Kill(name string) (time.Time, error) {
 	return at, nil
 }
 
-// Expect says that the node will end by itself, and that this is not a failure. The channel is closed when it has ended.
-func (n *Nodes) Expect(name string) (<-chan struct{}, error) {
-	p, err := n.doom(name)
+// ExpectExit says that the node will end by itself, and that this is not a failure. The channel is closed when it has ended.
+func (n *Nodes) ExpectExit(name string) (<-chan struct{}, error) {
+	p, err := n.markExitExpected(name)
 	if err != nil {
 		return nil, fmt.Errorf("expect the end of %w", err)
 	}
@@ -340,7 +340,7 @@ func (n *Nodes) Expect(name string) (<-chan struct{}, error) {
 
 // Terminate sends SIGTERM and waits until the node has ended. It returns the exit code.
 func (n *Nodes) Terminate(name string, limit time.Duration) (code int, took time.Duration, err error) {
-	p, err := n.doom(name)
+	p, err := n.markExitExpected(name)
 	if err != nil {
 		return 0, 0, fmt.Errorf("terminate %w", err)
 	}
@@ -352,8 +352,8 @@ func (n *Nodes) Terminate(name string, limit time.Duration) (code int, took time
 	return p.ExitCode(), time.Since(at), nil
 }
 
-func (n *Nodes) running(name string) (*process, error) {
-	for _, p := range n.list() {
+func (n *Nodes) findRunningProcess(name string) (*process, error) {
+	for _, p := range n.processes() {
 		if p.Node == name && p.IsAlive() {
 			return p, nil
 		}
@@ -361,24 +361,24 @@ func (n *Nodes) running(name string) (*process, error) {
 	return nil, fmt.Errorf("%s: no such node runs", name)
 }
 
-// doom returns a running node and records that its end is intended.
-func (n *Nodes) doom(name string) (*process, error) {
-	p, err := n.running(name)
+// markExitExpected returns a running node and records that its end is intended.
+func (n *Nodes) markExitExpected(name string) (*process, error) {
+	p, err := n.findRunningProcess(name)
 	if err == nil {
-		p.isDoomed.Store(true)
+		p.isExitExpected.Store(true)
 		p.isFrozen.Store(false)
 	}
 	return p, err
 }
 
 // Freeze pauses a node with SIGSTOP. Thaw lets it continue.
-func (n *Nodes) Freeze(name string) error { return n.pause(name, syscall.SIGSTOP) }
+func (n *Nodes) Freeze(name string) error { return n.sendStopOrContinue(name, syscall.SIGSTOP) }
 
 // Thaw continues a node after Freeze.
-func (n *Nodes) Thaw(name string) error { return n.pause(name, syscall.SIGCONT) }
+func (n *Nodes) Thaw(name string) error { return n.sendStopOrContinue(name, syscall.SIGCONT) }
 
-func (n *Nodes) pause(name string, signal syscall.Signal) error {
-	p, err := n.running(name)
+func (n *Nodes) sendStopOrContinue(name string, signal syscall.Signal) error {
+	p, err := n.findRunningProcess(name)
 	if err != nil {
 		return fmt.Errorf("pause %w", err)
 	}
@@ -387,11 +387,11 @@ func (n *Nodes) pause(name string, signal syscall.Signal) error {
 	return p.Signal(signal)
 }
 
-// Died returns the nodes that ended although the test did not end them, with the last lines of their logs.
-func (n *Nodes) Died() []string {
+// UnexpectedExits returns the nodes that ended although the test did not end them, with the last lines of their logs.
+func (n *Nodes) UnexpectedExits() []string {
 	var died []string
-	for _, p := range n.list() {
-		if !p.IsAlive() && !p.isDoomed.Load() {
+	for _, p := range n.processes() {
+		if !p.IsAlive() && !p.isExitExpected.Load() {
 			died = append(died, fmt.Sprintf("node %s ended by itself:\n%s", p.Node, p.LastLines(20)))
 		}
 	}
@@ -400,7 +400,7 @@ func (n *Nodes) Died() []string {
 
 // Logs returns the last lines of each node's log, and the total number of lines with errors.
 func (n *Nodes) Logs(lines int) (text string, errorLines int) {
-	for _, p := range n.list() {
+	for _, p := range n.processes() {
 		text += fmt.Sprintf("--- node %s\n%s\n", p.Node, p.LastLines(lines))
 		errorLines += p.ErrorLines()
 	}
@@ -414,7 +414,7 @@ func (n *Nodes) Close() error {
 		errs = append(errs, island.Close())
 	}
 
-	for _, p := range n.list() {
+	for _, p := range n.processes() {
 		if p.IsAlive() {
 			_, err := n.Kill(p.Node)
 			errs = append(errs, err)

@@ -25,12 +25,12 @@ func (l *Limits) SetErrors(text string) (err error) {
 	return nil
 }
 
-// Check compares the report with the limits. What is exceeded makes the report not OK.
-func (r *Report) Check(l Limits) {
+// CheckLimits compares the report with the limits. What is exceeded makes the report not OK.
+func (r *Report) CheckLimits(l Limits) {
 	r.Exceeded = nil
 	exceeded := func(format string, args ...any) { r.Exceeded = append(r.Exceeded, fmt.Sprintf(format, args...)) }
 	if p99 := time.Duration(r.Answer.P99 * float64(time.Millisecond)); l.P99 > 0 && p99 > l.P99 {
-		exceeded("99 of 100 calls took up to %s, the limit is %v", measure.Text(r.Answer.P99), l.P99)
+		exceeded("99 of 100 calls took up to %s, the limit is %v", measure.FormatMillis(r.Answer.P99), l.P99)
 	}
 	if failed := 100 * float64(r.Errors) / float64(max(r.Calls, 1)); l.Errors >= 0 && failed > l.Errors {
 		exceeded("%.3f%% of the calls failed, the limit is %v%%", failed, l.Errors)

@@ -108,8 +108,8 @@ type Outage struct {
 	Waited  measure.Latency `json:"unserved"` // the longest wait of each of them
 }
 
-// noticeable is how long a player waits before it counts as affected by a fault.
-const noticeable = 100 * time.Millisecond
+// noticeableWait is how long a player waits before it counts as affected by a fault.
+const noticeableWait = 100 * time.Millisecond
 
 // Row is one second of the timeline.
 type Row struct {
@@ -149,8 +149,8 @@ func NewRow(s *measure.Second) Row {
 	return r
 }
 
-// Measured adds the measurements. waits has the players' waiting times after each fault.
-func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
+// AddMeasurements adds the measurements. waits has the players' waiting times after each fault.
+func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	sum := t.Sum()
 	took := sum.Took.Histogram()
 	r.Answer = took.Latency()
@@ -167,7 +167,7 @@ func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
 	r.Calls = 0
 	r.Errors = 0
 
-	var full, answered int64 // seconds between the first and the last call, both left out, and their calls
+	var fullSeconds, callsInFullSeconds int64 // seconds between the first and the last call, both left out, and their calls
 	for i := range t.Seconds {
 		row := NewRow(&t.Seconds[i])
 		r.Timeline = append(r.Timeline, row)
@@ -175,14 +175,14 @@ func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
 		r.Errors = r.Errors + row.Errors
 
 		if row.Calls > 0 && r.Calls > row.Calls && i+1 < len(t.Seconds) {
-			full = full + 1
-			answered = answered + row.Calls
+			fullSeconds = fullSeconds + 1
+			callsInFullSeconds = callsInFullSeconds + row.Calls
 		}
 
 		for _, f := range row.Faults {
 			o := Outage{At: row.At, Fault: f}
 			if n := len(r.Faults); n < len(waits) {
-				o.Waited = waits[n].Over(noticeable).Histogram().Latency()
+				o.Waited = waits[n].Over(noticeableWait).Histogram().Latency()
 				o.Players = o.Waited.Count
 			}
 			r.Faults = append(r.Faults, o)
@@ -190,15 +190,15 @@ func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
 	}
 
 	r.PerSecond = float64(r.Calls)
-	if full > 0 {
-		r.PerSecond = float64(answered) / float64(full)
+	if fullSeconds > 0 {
+		r.PerSecond = float64(callsInFullSeconds) / float64(fullSeconds)
 	}
 }
 
-// Judged adds violations to those that the report has, and sets the verdict.
-func (r *Report) Judged(list ...check.Violation) {
+// AddViolations adds violations to those that the report has, and sets the verdict.
+func (r *Report) AddViolations(list ...check.Violation) {
 	var all check.Findings
-	all.Take(slices.Concat(r.Violations, list)...)
+	all.Merge(slices.Concat(r.Violations, list)...)
 	r.Violations = all.List()
 	r.OK = len(r.Violations) == 0
 	r.Lost = check.Sum(r.Violations, check.Lost)
@@ -209,7 +209,7 @@ func (r *Report) Judged(list ...check.Violation) {
 // JudgeShow judges the record of a show and computes the summary.
 func (r *Report) JudgeShow() {
 	r.Show.Late = r.Late
-	r.Judged(check.JudgeShow(r.Show)...)
+	r.AddViolations(check.JudgeShow(r.Show)...)
 	r.Spread = &measure.Latency{}
 	r.Questions, r.Winners, r.Share, *r.Spread = r.Show.Summary()
 
@@ -231,21 +231,21 @@ func (r *Report) JudgeShow() {
 }
 
 // Add adds the counters and violations of one generator's report.
-func (r *Report) Add(o *Report) {
-	r.Judged(o.Violations...)
-	r.Players += o.Players
-	r.LoginsPerSecond += o.LoginsPerSecond
-	if a, b := cmp.Or(r.Deposits, &Deposits{}), o.Deposits; b != nil {
+func (r *Report) Add(other *Report) {
+	r.AddViolations(other.Violations...)
+	r.Players += other.Players
+	r.LoginsPerSecond += other.LoginsPerSecond
+	if a, b := cmp.Or(r.Deposits, &Deposits{}), other.Deposits; b != nil {
 		r.Deposits = &Deposits{Acknowledged: a.Acknowledged + b.Acknowledged, Repeated: a.Repeated + b.Repeated, Broken: a.Broken + b.Broken,
 			Left: a.Left + b.Left, Connects: a.Connects + b.Connects, Sessions: a.Sessions + b.Sessions}
 	}
-	if r.Ticks == nil || o.Ticks != nil && o.Ticks.P99 > r.Ticks.P99 {
-		r.Ticks = o.Ticks
+	if r.Ticks == nil || other.Ticks != nil && other.Ticks.P99 > r.Ticks.P99 {
+		r.Ticks = other.Ticks
 	}
-	if a, b := cmp.Or(r.Words, &Words{}), o.Words; b != nil {
+	if a, b := cmp.Or(r.Words, &Words{}), other.Words; b != nil {
 		r.Words = &Words{Slow: a.Slow + b.Slow, Said: a.Said + b.Said, Heard: a.Heard + b.Heard}
 	}
-	if a, b := cmp.Or(r.Roamed, &Roamed{}), o.Roamed; b != nil {
+	if a, b := cmp.Or(r.Roamed, &Roamed{}), other.Roamed; b != nil {
 		r.Roamed = &Roamed{Closed: a.Closed + b.Closed, Reset: a.Reset + b.Reset, InCall: a.InCall + b.InCall, InAnswer: a.InAnswer + b.InAnswer,
 			Elsewhere: a.Elsewhere + b.Elsewhere, Resent: a.Resent + b.Resent, Replayed: a.Replayed + b.Replayed}
 	}

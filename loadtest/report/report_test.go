@@ -12,8 +12,8 @@ import (
 func TestReport(t *testing.T) {
 	r := &Report{Scenario: "show", Players: 5, Nodes: 3}
 	r.Codes, r.Calls, r.Errors = map[string]int64{"ok": 8, "busy": 1}, 9, 1
-	r.Judged(check.Violation{Kind: check.MoneyExtra, Count: 1, Examples: []string{"ann has 100, due are 50"}})
-	r.Judged(check.Violation{Kind: check.CountLost, Count: 1})
+	r.AddViolations(check.Violation{Kind: check.MoneyExtra, Count: 1, Examples: []string{"ann has 100, due are 50"}})
+	r.AddViolations(check.Violation{Kind: check.CountLost, Count: 1})
 	if r.OK || r.Lost != 1 || r.Doubled != 1 || r.Wrong != 0 {
 		t.Errorf("ok %v, lost %d, doubled %d, wrong %d", r.OK, r.Lost, r.Doubled, r.Wrong)
 	}
@@ -52,19 +52,28 @@ func TestLimits(t *testing.T) {
 		"fast enough":     {func(_ *Report, l *Limits) { l.P99 = 20 * time.Millisecond }, true},
 		"too many errors": {func(_ *Report, l *Limits) { l.Errors = 0.09 }, false},
 		"few errors":      {func(_ *Report, l *Limits) { l.Errors = 0.1 }, true},
-		"lost":            {func(r *Report, _ *Limits) { r.Judged(check.Violation{Kind: check.MoneyLost, Count: 2}) }, false},
-		"tolerated":       {func(r *Report, l *Limits) { r.Judged(check.Violation{Kind: check.MoneyLost, Count: 2}); l.Lost = 2 }, true},
-		"lost more":       {func(r *Report, l *Limits) { r.Judged(check.Violation{Kind: check.MoneyLost, Count: 3}); l.Lost = 2 }, false},
-		"wrong beside it": {func(r *Report, l *Limits) {
-			r.Judged(check.Violation{Kind: check.MoneyLost, Count: 1}, check.Violation{Kind: check.ReplyWrong, Count: 1})
+		"lost":            {func(r *Report, _ *Limits) { r.AddViolations(check.Violation{Kind: check.MoneyLost, Count: 2}) }, false},
+		"tolerated": {func(r *Report, l *Limits) {
+			r.AddViolations(check.Violation{Kind: check.MoneyLost, Count: 2})
+			l.Lost = 2
+		}, true},
+		"lost more": {func(r *Report, l *Limits) {
+			r.AddViolations(check.Violation{Kind: check.MoneyLost, Count: 3})
 			l.Lost = 2
 		}, false},
-		"a node has ended": {func(r *Report, l *Limits) { r.Judged(check.Violation{Kind: check.NodeDied, Count: 1}); l.Lost = 2 }, false},
+		"wrong beside it": {func(r *Report, l *Limits) {
+			r.AddViolations(check.Violation{Kind: check.MoneyLost, Count: 1}, check.Violation{Kind: check.ReplyWrong, Count: 1})
+			l.Lost = 2
+		}, false},
+		"a node has ended": {func(r *Report, l *Limits) {
+			r.AddViolations(check.Violation{Kind: check.NodeDied, Count: 1})
+			l.Lost = 2
+		}, false},
 	} {
 		r, l := &Report{Calls: 1000, Errors: 1}, Limits{Errors: -1}
 		r.Answer.P99 = 20
 		c.change(r, &l)
-		if r.Check(l); r.OK != c.ok {
+		if r.CheckLimits(l); r.OK != c.ok {
 			t.Errorf("%s: ok is %v: %s", name, r.OK, r.Verdict())
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"gamed/loadtest/report/measure"
 )
 
-// lateLimit is how late the generator may begin calls. Above it, the latencies say more about the generator than about the cluster.
-const lateLimit = 10 // ms, 99th percentile
+// maxLatenessMS is how late the generator may begin calls. Above it, the latencies say more about the generator than about the cluster.
+const maxLatenessMS = 10 // ms, 99th percentile
 
 // WriteText writes the report for people.
 func (r *Report) WriteText(w io.Writer) error {
@@ -19,23 +19,23 @@ func (r *Report) WriteText(w io.Writer) error {
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-10s %s\n", name, fmt.Sprintf(format, args...))
 	}
-	line(r.Scenario, "%s players, %d nodes, %.0f s, seed %d", number(int64(r.Players)), r.Nodes, r.Seconds, r.Seed)
+	line(r.Scenario, "%s players, %d nodes, %.0f s, seed %d", formatCount(int64(r.Players)), r.Nodes, r.Seconds, r.Seed)
 	if r.Generators > 0 {
 		line("generators", "%d processes", r.Generators)
 	}
 
-	line("calls", "%s, %s a second; %v", number(r.Calls), number(int64(r.PerSecond)), r.Answer)
+	line("calls", "%s, %s a second; %v", formatCount(r.Calls), formatCount(int64(r.PerSecond)), r.Answer)
 	if len(r.Codes) > 1 || r.Errors > 0 {
 		var codes []string
 		for _, code := range slices.Sorted(maps.Keys(r.Codes)) {
-			codes = append(codes, code+" "+number(r.Codes[code]))
+			codes = append(codes, code+" "+formatCount(r.Codes[code]))
 		}
 		line("", "%s", strings.Join(codes, ", "))
 	}
 
-	r.details(line)
+	r.writeScenarioDetails(line)
 	for _, f := range r.Faults {
-		line("fault", "%s at %d s: %s players waited longer than %v: %v", f.Fault, f.At, number(f.Players), noticeable, f.Waited)
+		line("fault", "%s at %d s: %s players waited longer than %v: %v", f.Fault, f.At, formatCount(f.Players), noticeableWait, f.Waited)
 	}
 	if r.Reconnect != nil {
 		line("reconnect", "%v", *r.Reconnect)
@@ -43,9 +43,9 @@ func (r *Report) WriteText(w io.Writer) error {
 	if r.Recovery != nil {
 		line("recovery", "%v", *r.Recovery)
 	}
-	if r.Late.P99 > lateLimit {
+	if r.Late.P99 > maxLatenessMS {
 		line("WARNING", "the generator itself was late (p99 %s): its machine is busy, so latencies look worse than they are. "+
-			"Use more machines (--agents)", measure.Text(r.Late.P99))
+			"Use more machines (--agents)", measure.FormatMillis(r.Late.P99))
 	}
 	if r.LogErrors > 0 {
 		line("WARNING", "%d lines of level error in the nodes' logs; --log-dir keeps them", r.LogErrors)
@@ -87,46 +87,46 @@ func (r *Report) Verdict() string {
 	return "exact: " + counts
 }
 
-// details writes what only some scenarios have.
-func (r *Report) details(line func(name, format string, args ...any)) {
+// writeScenarioDetails writes what only some scenarios have.
+func (r *Report) writeScenarioDetails(writeLine func(name, format string, args ...any)) {
 	if r.Login.Count > 0 {
 		perSecond := ""
 		if r.LoginsPerSecond > 0 {
-			perSecond = number(int64(r.LoginsPerSecond)) + " a second, "
+			perSecond = formatCount(int64(r.LoginsPerSecond)) + " a second, "
 		}
-		line("logins", "%s%v", perSecond, r.Login)
+		writeLine("logins", "%s%v", perSecond, r.Login)
 	}
 
 	if r.Questions > 0 {
-		line("show", "%d questions, %s winners, %s each; the last player got each push within %s of the first (p99)",
-			r.Questions, number(r.Winners), number(r.Share), measure.Text(r.Spread.P99))
+		writeLine("show", "%d questions, %s winners, %s each; the last player got each push within %s of the first (p99)",
+			r.Questions, formatCount(r.Winners), formatCount(r.Share), measure.FormatMillis(r.Spread.P99))
 	}
 	if r.Ticks != nil {
-		line("ticks", "%s reached players, %v", number(r.Ticks.Count), *r.Ticks)
+		writeLine("ticks", "%s reached players, %v", formatCount(r.Ticks.Count), *r.Ticks)
 	}
 	if d := r.Deposits; d != nil {
-		line("deposits", "%s acknowledged, %s sent again; %s connections broken, %s sessions left",
-			number(d.Acknowledged), number(d.Repeated), number(d.Broken), number(d.Left))
+		writeLine("deposits", "%s acknowledged, %s sent again; %s connections broken, %s sessions left",
+			formatCount(d.Acknowledged), formatCount(d.Repeated), formatCount(d.Broken), formatCount(d.Left))
 	}
 
 	if w := r.Words; w != nil {
-		line("words", "%s acknowledged, %s heard", number(w.Said), number(w.Heard))
+		writeLine("words", "%s acknowledged, %s heard", formatCount(w.Said), formatCount(w.Heard))
 		if w.Slow > 0 {
-			line("slow", "the server closed connections of members who did not read %s times", number(w.Slow))
+			writeLine("slow", "the server closed connections of members who did not read %s times", formatCount(w.Slow))
 		}
 	}
 
 	if m := r.Roamed; m != nil {
-		line("endings", "%d closed, %d reset, %d cut in a call, %d cut in an answer", m.Closed, m.Reset, m.InCall, m.InAnswer)
-		line("resumed", "%d on another node; %d calls sent again, %d words replayed", m.Elsewhere, m.Resent, m.Replayed)
+		writeLine("endings", "%d closed, %d reset, %d cut in a call, %d cut in an answer", m.Closed, m.Reset, m.InCall, m.InAnswer)
+		writeLine("resumed", "%d on another node; %d calls sent again, %d words replayed", m.Elsewhere, m.Resent, m.Replayed)
 	}
 	if r.Resume != nil {
-		line("resumes", "%s, %v", number(r.Resume.Count), *r.Resume)
+		writeLine("resumes", "%s, %v", formatCount(r.Resume.Count), *r.Resume)
 	}
 }
 
-// number writes 1234567 as 1,234,567.
-func number(n int64) string {
+// formatCount writes 1234567 as 1,234,567.
+func formatCount(n int64) string {
 	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
 		text = text[:i] + "," + text[i:]

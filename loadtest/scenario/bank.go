@@ -39,174 +39,175 @@ const depositPause = 40 * time.Millisecond
 // the mean time between two breaks of a player's connection, and players also abandon sessions. PlayBank returns an error when the scenario
 // could not be played. Broken promises are in the report.
 func PlayBank(ctx context.Context, site Site, breaks time.Duration) (*report.Report, error) {
-	c, err := gather(ctx, site, "saver")
+	c, err := newCrowdWithPlayers(ctx, site, "saver")
 	if err != nil {
 		return nil, fmt.Errorf("bank: %w", err)
 	}
 
-	var savers []*saver
-	var works []work
+	var depositors []*depositor
+	var tasks []playerTask
 	for _, v := range c.all {
-		s := &saver{Visitor: v, breaks: breaks}
-		savers = append(savers, s)
-		works = append(works, s.save)
+		d := &depositor{VirtualPlayer: v, meanBreakInterval: breaks}
+		depositors = append(depositors, d)
+		tasks = append(tasks, d.run)
 	}
 
-	each(c.all, func(v *Visitor) { _ = v.login(ctx, v.options()) }) // after an error the player tries again with its first deposit
-	if err := c.play(ctx, works, func(context.Context) {}); err != nil {
+	// After an error the player tries again with its first deposit.
+	forEachParallel(c.all, func(v *VirtualPlayer) { _ = v.login(ctx, v.clientOptions()) })
+	if err := c.runTasks(ctx, tasks, func(context.Context) {}); err != nil {
 		return nil, fmt.Errorf("bank: %w", err)
 	}
 
-	rec, sum := c.audit(ctx, savers)
+	rec, sum := c.readBalancesAndSummarize(ctx, depositors)
 	rec.Calm = breaks == 0 && len(c.Lossy()) == 0
-	r := c.report("bank", check.JudgeBank(rec)...)
+	r := c.buildReport("bank", check.JudgeBank(rec)...)
 	r.Deposits = sum
 	r.Savers = rec.Savers
 	return r, nil
 }
 
-// audit reads the balance of every account. It returns the record for the judge, and the summary for the report.
-func (c *crowd) audit(ctx context.Context, savers []*saver) (*check.BankRecord, *report.Deposits) {
-	ctx, stop := context.WithTimeout(ctx, settleLimit)
+// readBalancesAndSummarize reads the balance of every account. It returns the record for the judge, and the summary for the report.
+func (c *crowd) readBalancesAndSummarize(ctx context.Context, depositors []*depositor) (*check.BankRecord, *report.Deposits) {
+	ctx, stop := context.WithTimeout(ctx, finishTimeout)
 	defer stop()
 
-	each(savers, func(s *saver) { s.readBalance(ctx) })
+	forEachParallel(depositors, func(d *depositor) { d.recordFinalBalance(ctx) })
 	rec := &check.BankRecord{}
 	sum := &report.Deposits{}
-	for _, s := range savers {
-		s.rec.Name = s.Name
-		rec.Savers = append(rec.Savers, &s.rec)
-		sum.Acknowledged += int64(len(s.rec.Deposits))
-		sum.Repeated += s.repeated
-		sum.Broken += s.line.ended[endClosed].Load()
-		sum.Left += s.left
-		sum.Connects += s.rec.Connects
-		sum.Sessions += s.rec.Sessions
+	for _, d := range depositors {
+		d.rec.Name = d.Name
+		rec.Savers = append(rec.Savers, &d.rec)
+		sum.Acknowledged += int64(len(d.rec.Deposits))
+		sum.Repeated += d.repeated
+		sum.Broken += d.dialer.disconnects[disconnectClose].Load()
+		sum.Left += d.abandonedSessions
+		sum.Connects += d.rec.Connects
+		sum.Sessions += d.rec.Sessions
 	}
 	return rec, sum
 }
 
-// saver is one player of the bank scenario. One goroutine deposits. Others break the player's connection and abandon its sessions.
-type saver struct {
-	*Visitor
-	breaks    time.Duration  // mean time between two breaks of the connection; 0: none breaks, and no session is abandoned
-	withoutID bool           // only the call's ref prevents a second execution
-	side      sync.WaitGroup // the other goroutines
+// depositor is one player of the bank scenario. One goroutine deposits. Others break the player's connection and abandon its sessions.
+type depositor struct {
+	*VirtualPlayer
+	meanBreakInterval time.Duration  // mean time between two breaks of the connection; 0: none breaks, and no session is abandoned
+	withoutID         bool           // only the call's ref prevents a second execution
+	background        sync.WaitGroup // the other goroutines
 
 	// Only the depositing goroutine uses these fields.
-	repeated, left int64
-	rec            check.SaverRecord
+	repeated, abandonedSessions int64
+	rec                         check.SaverRecord
 }
 
-// leaving says how often a player abandons its session during a deposit, without BYE: at one deposit in 50.
-const leaving = 50
+// abandonSessionOneIn says how often a player abandons its session during a deposit, without BYE: at one deposit in 50.
+const abandonSessionOneIn = 50
 
-// save deposits until stop is closed. It then waits for the last deposit, as long as ctx lives.
-func (s *saver) save(ctx context.Context, stop <-chan struct{}) {
+// run deposits until stop is closed. It then waits for the last deposit, as long as ctx lives.
+func (d *depositor) run(ctx context.Context, stop <-chan struct{}) {
 	breaking, done := context.WithCancel(ctx)
-	if s.breaks > 0 {
-		s.side.Go(func() { s.breakConnections(breaking) })
+	if d.meanBreakInterval > 0 {
+		d.background.Go(func() { d.breakConnectionsRandomly(breaking) })
 	}
-	s.deposits(ctx, stop)
+	d.depositUntilStopped(ctx, stop)
 	done()
-	s.side.Wait()
-	s.count()
-	s.leave()
+	d.background.Wait()
+	d.recordClientStats()
+	d.logout()
 }
 
-// deposits makes one deposit after the other until stop is closed.
-func (s *saver) deposits(ctx context.Context, stop <-chan struct{}) {
-	s.turns = s.crowd.schedule(s.Number, s.crowd.Players, depositPause)
+// depositUntilStopped makes one deposit after the other until stop is closed.
+func (d *depositor) depositUntilStopped(ctx context.Context, stop <-chan struct{}) {
+	d.schedule = d.crowd.newCallSchedule(d.Number, d.crowd.Players, depositPause)
 	for n := 1; ; n++ {
-		due, ok := s.turns.Next(ctx, stop)
+		due, ok := d.schedule.Next(ctx, stop)
 		if !ok {
 			return
 		}
-		d := check.Deposit{ID: "d" + strconv.Itoa(n), Amount: 1 + s.Random.Int64N(9)}
-		if !s.deposit(ctx, &d, due) {
-			s.rec.InDoubt = &d
+		deposit := check.Deposit{ID: "d" + strconv.Itoa(n), Amount: 1 + d.Random.Int64N(9)}
+		if !d.depositUntilAcknowledged(ctx, &deposit, due) {
+			d.rec.InDoubt = &deposit
 			return
 		}
-		s.rec.Deposits = append(s.rec.Deposits, d)
+		d.rec.Deposits = append(d.rec.Deposits, deposit)
 	}
 }
 
-// count copies the client's own statistics.
-func (s *saver) count() {
-	if s.Client != nil {
-		sum := s.Stats()
-		s.rec.Connects += int64(sum.Connects)
-		s.rec.Sessions += int64(sum.Sessions)
+// recordClientStats copies the client's own statistics.
+func (d *depositor) recordClientStats() {
+	if d.Client != nil {
+		sum := d.Stats()
+		d.rec.Connects += int64(sum.Connects)
+		d.rec.Sessions += int64(sum.Sessions)
 	}
 }
 
-// deposit sends one deposit, which was due at a time, until it is acknowledged. It returns false when it was refused for good, or when ctx
-// ended.
-func (s *saver) deposit(ctx context.Context, d *check.Deposit, due time.Time) bool {
-	d.Sent = time.Now()
-	for ; ctx.Err() == nil; s.repeated++ {
-		if s.Client == nil && s.login(ctx, s.options()) != nil {
+// depositUntilAcknowledged sends one deposit, which was due at a time, until it is acknowledged. It returns false when it was refused for
+// good, or when ctx ended.
+func (d *depositor) depositUntilAcknowledged(ctx context.Context, deposit *check.Deposit, due time.Time) (isAcknowledged bool) {
+	deposit.Sent = time.Now()
+	for ; ctx.Err() == nil; d.repeated++ {
+		if d.Client == nil && d.login(ctx, d.clientOptions()) != nil {
 			continue // no extra pause: Dial has waited
 		}
 
 		// if the answer is lost with the session, only the id can prevent a second execution
-		if s.breaks > 0 && s.Random.IntN(leaving) == 0 {
-			s.left++
-			c, after := s.Client, rand64(s.Random, 3*time.Millisecond)
-			s.side.Go(func() { wait.Sleep(ctx, after); c.Abort() })
+		if d.meanBreakInterval > 0 && d.Random.IntN(abandonSessionOneIn) == 0 {
+			d.abandonedSessions++
+			c, after := d.Client, randomDuration(d.Random, 3*time.Millisecond)
+			d.background.Go(func() { wait.Sleep(ctx, after); c.Abort() })
 		}
 
-		what := part.NewMap().Int("amount", d.Amount)
-		if !s.withoutID {
-			what.Text("id", d.ID)
+		payload := part.NewMap().Int("amount", deposit.Amount)
+		if !d.withoutID {
+			payload.Text("id", deposit.ID)
 		}
 
-		p, err := s.Call(ctx, "bank:", "deposit", what)
-		code := outcome(err)
-		s.turns.Done(due, code, s.Node())
+		p, err := d.Call(ctx, "bank:", "deposit", payload)
+		code := outcomeCode(err)
+		d.schedule.Done(due, code, d.Node())
 
 		if err == nil {
 			f := p.Fields()
-			d.Balance = f.Int("balance")
-			d.Done = time.Now()
-			d.Node = s.Node()
+			deposit.Balance = f.Int("balance")
+			deposit.Done = time.Now()
+			deposit.Node = d.Node()
 			return true
 		}
 
-		if s.withoutID {
+		if d.withoutID {
 			return false
 		}
 		if class := protocol.Code(code).Class(); code != check.Unknown && class != protocol.ClassRetry {
-			s.rec.Refused = d.ID + ": " + err.Error()
+			d.rec.Refused = deposit.ID + ": " + err.Error()
 			return false
 		}
 
 		select {
-		case <-s.Done(): // the session was abandoned
-			s.count()
-			s.Client = nil
+		case <-d.Done(): // the session was abandoned
+			d.recordClientStats()
+			d.Client = nil
 		case <-time.After(20 * time.Millisecond): // a short pause is enough, because the client has waited or retried already
 		}
 	}
 	return false
 }
 
-// breakConnections closes the newest connection now and then. The client does not know that the test did it.
-func (s *saver) breakConnections(ctx context.Context) {
-	r := s.crowd.random(1<<32 | uint64(s.Number))
-	for wait.Sleep(ctx, time.Duration(r.ExpFloat64()*float64(s.breaks))) {
-		s.line.end(endClosed)
+// breakConnectionsRandomly closes the newest connection now and then. The client does not know that the test did it.
+func (d *depositor) breakConnectionsRandomly(ctx context.Context) {
+	r := d.crowd.newRandom(1<<32 | uint64(d.Number))
+	for wait.Sleep(ctx, time.Duration(r.ExpFloat64()*float64(d.meanBreakInterval))) {
+		d.dialer.breakConnection(disconnectClose)
 	}
 }
 
-// readBalance reads the account's balance in a new session.
-func (s *saver) readBalance(ctx context.Context) {
-	err := s.login(ctx, s.options())
+// recordFinalBalance reads the account's balance in a new session.
+func (d *depositor) recordFinalBalance(ctx context.Context) {
+	err := d.login(ctx, d.clientOptions())
 	if err == nil {
-		defer s.leave()
-		s.rec.Balance, err = s.balance(ctx)
+		defer d.logout()
+		d.rec.Balance, err = d.fetchBalance(ctx)
 	}
 	if err != nil {
-		s.rec.Problem = err.Error()
+		d.rec.Problem = err.Error()
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"gamed/protocol"
 )
 
-// Chat lets players say numbered words. Every member of a room must hear each word once, in the same order.
+// Chat lets players say numbered messages. Every member of a room must hear each message once, in the same order.
 func Chat() Scenario {
 	members := 10
 	return Scenario{
@@ -32,86 +32,88 @@ func Chat() Scenario {
 	}
 }
 
-// wordPause is the default mean pause between two words of a player. With a shorter one a room's history may be too short for a resume.
-const wordPause = 1500 * time.Millisecond
+// messagePause is the default mean pause between two messages of a player. With a shorter one a room's history may be too short for a
+// resume.
+const messagePause = 1500 * time.Millisecond
 
-// PlayChat lets players say numbered words in rooms with so many members. Players that do not fill a room stay away. Each room has slow
+// PlayChat lets players say numbered messages in rooms with so many members. Players that do not fill a room stay away. Each room has slow
 // further members who stop reading. PlayChat returns an error when the scenario could not be played. Broken promises are in the report.
 func PlayChat(ctx context.Context, site Site, members, slow int) (*report.Report, error) {
 	members = max(min(members, site.Players), 1)
 	rooms := site.Players / members
 	site.Players = rooms * members
-	c, err := gather(ctx, site, "talker")
+	c, err := newCrowdWithPlayers(ctx, site, "talker")
 	if err != nil {
 		return nil, fmt.Errorf("chat: %w", err)
 	}
 
-	p := newParty(c, rooms)
-	var works []work
-	for _, t := range p.talkers {
-		works = append(works, t.talk)
+	chat := newChatScenario(c, rooms)
+	var tasks []playerTask
+	for _, t := range chat.talkers {
+		tasks = append(tasks, t.sendMessagesUntilStopped)
 	}
 	for i := range rooms * slow {
-		works = append(works, p.drowse(i, p.talkers[i%rooms].rec.Room))
+		tasks = append(tasks, chat.newSlowReaderTask(i, chat.talkers[i%rooms].rec.Room))
 	}
-	if err := p.talk(ctx, works); err != nil {
+	if err := chat.joinAndRunTasks(ctx, tasks); err != nil {
 		return nil, fmt.Errorf("chat: %w", err)
 	}
 
-	rec, sum := p.record()
-	r := c.report("chat", check.JudgeChat(rec)...)
+	rec, sum := chat.buildRecord()
+	r := c.buildReport("chat", check.JudgeChat(rec)...)
 	r.Words = sum
 	return r, nil
 }
 
-// party is a crowd that talks.
-type party struct {
+// chatScenario is a crowd that talks.
+type chatScenario struct {
 	*crowd
 	talkers    []*talker
 	slowClosed atomic.Int64
 }
 
-// newParty spreads the players over rooms.
-func newParty(c *crowd, rooms int) *party {
-	p := &party{crowd: c}
+// newChatScenario spreads the players over rooms.
+func newChatScenario(c *crowd, rooms int) *chatScenario {
+	p := &chatScenario{crowd: c}
 	members := make([][]*talker, rooms)
 	for i, v := range c.all {
-		t := &talker{Visitor: v, fresh: make(chan struct{}, 1)}
-		t.rec = check.TalkerRecord{Name: v.Name, Room: "chat:party-" + c.run + "-" + strconv.Itoa(i%rooms)}
+		t := &talker{VirtualPlayer: v, mustRejoin: make(chan struct{}, 1)}
+		t.rec = check.TalkerRecord{Name: v.Name, Room: "chat:party-" + c.runID + "-" + strconv.Itoa(i%rooms)}
 		p.talkers = append(p.talkers, t)
 		members[i%rooms] = append(members[i%rooms], t)
 	}
 
 	for i, t := range p.talkers {
-		t.room = members[i%rooms]
+		t.roomMembers = members[i%rooms]
 	}
 	return p
 }
 
-// talk lets all players join, do their work, and leave. They leave when each has heard the last word of every other member in its room.
-func (p *party) talk(ctx context.Context, works []work) error {
-	entering, stop := context.WithTimeout(ctx, settleLimit)
+// joinAndRunTasks lets all players join, run their tasks, and leave. They leave when each has heard the last message of every other member
+// in its room.
+func (s *chatScenario) joinAndRunTasks(ctx context.Context, tasks []playerTask) error {
+	entering, stop := context.WithTimeout(ctx, finishTimeout)
 	defer stop()
-	each(p.talkers, func(t *talker) { t.enter(entering) })
-	defer each(p.talkers, (*talker).leave)
-	return p.play(ctx, works, func(ctx context.Context) {
-		end := time.Now().Add(settleLimit)
-		for _, t := range p.talkers {
-			wait.Within(ctx, time.Until(end), t.heardAll) // the judge reports what is missing
+	forEachParallel(s.talkers, func(t *talker) { t.loginAndJoin(entering) })
+	defer forEachParallel(s.talkers, (*talker).logoutAndRecordStats)
+	return s.runTasks(ctx, tasks, func(ctx context.Context) {
+		end := time.Now().Add(finishTimeout)
+		for _, t := range s.talkers {
+			wait.Within(ctx, time.Until(end), t.hasHeardAllLastMessages) // the judge reports what is missing
 		}
 	})
 }
 
-// record returns the record for the judge, and the summary for the report.
-func (p *party) record() (*check.ChatRecord, *report.Words) {
-	rec, sum := &check.ChatRecord{Lossy: p.Lossy()}, &report.Words{Slow: p.slowClosed.Load()}
-	for _, t := range p.talkers {
+// buildRecord returns the record for the judge, and the summary for the report.
+func (s *chatScenario) buildRecord() (*check.ChatRecord, *report.Words) {
+	rec, sum := &check.ChatRecord{Lossy: s.Lossy()}, &report.Words{Slow: s.slowClosed.Load()}
+	for _, t := range s.talkers {
 		t.mu.Lock()
 		one := t.rec
 		t.mu.Unlock()
 		rec.Talkers = append(rec.Talkers, &one)
-		for _, s := range one.Said {
-			if s.Acknowledged {
+		for _, said := range one.Said {
+			if said.Acknowledged {
 				sum.Said++
 			}
 		}
@@ -122,31 +124,31 @@ func (p *party) record() (*check.ChatRecord, *report.Words) {
 
 // talker is one player of the chat scenario. One goroutine talks; the client's callbacks run in another.
 type talker struct {
-	*Visitor
-	room  []*talker     // all members
-	back  time.Duration // the shortest pause before the client reconnects; 0: the client's default
-	fresh chan struct{} // signalled when there is a new session, which is not in the room yet
-	rec   check.TalkerRecord
+	*VirtualPlayer
+	roomMembers []*talker     // all members
+	minBackoff  time.Duration // the shortest pause before the client reconnects; 0: the client's default
+	mustRejoin  chan struct{} // signalled when there is a new session, which is not in the room yet
+	rec         check.TalkerRecord
 }
 
-// enter logs in and joins the room. If that fails, the record says why.
-func (t *talker) enter(ctx context.Context) {
-	o := t.options()
-	o.BackoffMin = t.back
-	o.OnPush = t.pushed
-	o.OnGap = t.gap
-	o.OnConnect = t.connected
+// loginAndJoin logs in and joins the room. If that fails, the record says why.
+func (t *talker) loginAndJoin(ctx context.Context) {
+	o := t.clientOptions()
+	o.BackoffMin = t.minBackoff
+	o.OnPush = t.recordPush
+	o.OnGap = t.recordGap
+	o.OnConnect = t.handleWelcome
 
 	for ctx.Err() == nil {
 		if t.login(ctx, o) == nil {
-			t.join(ctx)
+			t.joinRoom(ctx)
 			return
 		}
 	}
 }
 
-// join joins the room and stores the offset of its stream.
-func (t *talker) join(ctx context.Context) bool {
+// joinRoom joins the room and stores the offset of its stream.
+func (t *talker) joinRoom(ctx context.Context) (ok bool) {
 	p, err := t.Join(ctx, t.rec.Room)
 	if err != nil {
 		return false
@@ -158,21 +160,21 @@ func (t *talker) join(ctx context.Context) bool {
 	defer t.mu.Unlock()
 
 	t.rec.Joined = true
-	t.mark(check.Heard{Offset: offset, Start: true, At: time.Now()})
+	t.recordStreamStart(check.Heard{Offset: offset, Start: true, At: time.Now()})
 	return true
 }
 
-// mark records that the player's stream starts again at an offset. Pushes may have arrived before the answer that names the offset. The
-// caller holds the mutex.
-func (t *talker) mark(m check.Heard) {
+// recordStreamStart records that the player's stream starts again at an offset. Pushes may have arrived before the answer that names the
+// offset. The caller holds the mutex.
+func (t *talker) recordStreamStart(start check.Heard) {
 	i := len(t.rec.Heard)
-	for i > 0 && !t.rec.Heard[i-1].Start && t.rec.Heard[i-1].Offset > m.Offset {
+	for i > 0 && !t.rec.Heard[i-1].Start && t.rec.Heard[i-1].Offset > start.Offset {
 		i--
 	}
-	t.rec.Heard = slices.Insert(t.rec.Heard, i, m)
+	t.rec.Heard = slices.Insert(t.rec.Heard, i, start)
 }
 
-func (t *talker) pushed(p client.Push) {
+func (t *talker) recordPush(p client.Push) {
 	if p.Topic != t.rec.Room || p.Offset == 0 {
 		return
 	}
@@ -195,7 +197,7 @@ func (t *talker) pushed(p client.Push) {
 	t.rec.Heard = append(t.rec.Heard, check.Heard{Offset: p.Offset, From: from, N: n, At: time.Now()})
 }
 
-func (t *talker) gap(g client.Gap) {
+func (t *talker) recordGap(g client.Gap) {
 	if g.Topic != t.rec.Room {
 		return
 	}
@@ -204,52 +206,52 @@ func (t *talker) gap(g client.Gap) {
 	t.rec.Gaps = append(t.rec.Gaps, g)
 }
 
-func (t *talker) connected(w client.Connected) {
-	t.Visitor.connected(w)
+func (t *talker) handleWelcome(w client.Connected) {
+	t.VirtualPlayer.recordConnection(w)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if w.Resumed && w.Missed[t.rec.Room] {
 		t.rec.Heard = append(t.rec.Heard, check.Heard{Missed: true, At: time.Now()})
 	}
 	if !w.Resumed && len(t.connections) > 1 {
-		wait.Offer(t.fresh)
+		wait.Offer(t.mustRejoin)
 	}
 }
 
-// talk says one number after the other until stop is closed. It then waits for the last one, as long as ctx lives.
-func (t *talker) talk(ctx context.Context, stop <-chan struct{}) {
-	if t.turns == nil {
-		t.turns = t.crowd.schedule(t.Number, t.crowd.Players, wordPause)
+// sendMessagesUntilStopped says one number after the other until stop is closed. It then waits for the last one, as long as ctx lives.
+func (t *talker) sendMessagesUntilStopped(ctx context.Context, stop <-chan struct{}) {
+	if t.schedule == nil {
+		t.schedule = t.crowd.newCallSchedule(t.Number, t.crowd.Players, messagePause)
 	}
 
 	for n, last := 1, false; !last && ctx.Err() == nil; n++ {
-		due, ok := t.turns.Next(ctx, stop)
+		due, ok := t.schedule.Next(ctx, stop)
 		last = !ok
 		if last {
-			due = time.Now() // a last word after everything that was done to the nodes shows that the room works again
+			due = time.Now() // a last message after everything that was done to the nodes shows that the room works again
 		}
-		if !t.say(ctx, n, due) {
+		if !t.sendUntilAcknowledged(ctx, n, due) {
 			return
 		}
 	}
 }
 
-// say says a number until it is acknowledged. If the outcome of an attempt is unknown, it does not repeat the number, and the next number
-// follows.
-func (t *talker) say(ctx context.Context, n int, due time.Time) bool {
-	text := strconv.Itoa(n)
+// sendUntilAcknowledged says a number until it is acknowledged. If the outcome of an attempt is unknown, it does not repeat the number, and
+// the next number follows.
+func (t *talker) sendUntilAcknowledged(ctx context.Context, messageNumber int, due time.Time) (isAcknowledged bool) {
+	text := strconv.Itoa(messageNumber)
 	if more := t.crowd.Load.Payload - len(text) - 1; more > 0 {
 		text += " " + strings.Repeat("x", more)
 	}
 
-	s := check.Saying{N: n, Sent: time.Now()}
+	s := check.Saying{N: messageNumber, Sent: time.Now()}
 	for ctx.Err() == nil {
-		if !t.present(ctx) {
+		if !t.ensureInRoom(ctx) {
 			continue
 		}
 
 		p, err := t.Call(ctx, t.rec.Room, "say", part.NewMap().Text("text", text))
-		t.turns.Done(due, outcome(err), t.Node())
+		t.schedule.Done(due, outcomeCode(err), t.Node())
 		if err == nil {
 			f := p.Fields()
 			s.Acknowledged = true
@@ -258,8 +260,8 @@ func (t *talker) say(ctx context.Context, n int, due time.Time) bool {
 			break
 		}
 
-		if outcome(err) == string(protocol.CodeForbidden) { // the player is not in the room: this is a new session
-			wait.Offer(t.fresh)
+		if outcomeCode(err) == string(protocol.CodeForbidden) { // the player is not in the room: this is a new session
+			wait.Offer(t.mustRejoin)
 		}
 
 		wait.Sleep(ctx, 20*time.Millisecond) // a short pause is enough, because the client has waited or retried already
@@ -273,22 +275,22 @@ func (t *talker) say(ctx context.Context, n int, due time.Time) bool {
 	return s.Acknowledged
 }
 
-// present makes sure that the player has a session and is in the room.
-func (t *talker) present(ctx context.Context) bool {
+// ensureInRoom makes sure that the player has a session and is in the room.
+func (t *talker) ensureInRoom(ctx context.Context) (isInRoom bool) {
 	if t.Client == nil || wait.IsClosed(t.Done()) {
 		t.mu.Lock()
 		if t.Client != nil && t.Err() != nil {
 			t.rec.Ended = append(t.rec.Ended, t.Err().Error())
 		}
 		t.mu.Unlock()
-		t.enter(ctx)
+		t.loginAndJoin(ctx)
 		return t.Client != nil && !wait.IsClosed(t.Done())
 	}
 
 	select {
-	case <-t.fresh:
-		if !t.join(ctx) {
-			wait.Offer(t.fresh)
+	case <-t.mustRejoin:
+		if !t.joinRoom(ctx) {
+			wait.Offer(t.mustRejoin)
 			wait.Sleep(ctx, 50*time.Millisecond)
 			return false
 		}
@@ -297,10 +299,10 @@ func (t *talker) present(ctx context.Context) bool {
 	return true
 }
 
-// heardAll reports whether the player has heard the last acknowledged word of every member of the room.
-func (t *talker) heardAll() bool {
+// hasHeardAllLastMessages reports whether the player has heard the last acknowledged message of every member of the room.
+func (t *talker) hasHeardAllLastMessages() bool {
 	last := map[string]check.Saying{}
-	for _, other := range t.room {
+	for _, other := range t.roomMembers {
 		other.mu.Lock()
 		if n := len(other.rec.Said); n > 0 && other.rec.Said[n-1].Acknowledged {
 			last[other.rec.Name] = other.rec.Said[n-1]
@@ -311,17 +313,17 @@ func (t *talker) heardAll() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	maps.DeleteFunc(last, func(from string, s check.Saying) bool { return t.rec.Knows(from, &s) })
+	maps.DeleteFunc(last, func(from string, s check.Saying) bool { return t.rec.HasHeard(from, &s) })
 	return len(last) == 0
 }
 
-// leave ends the session and completes the record.
-func (t *talker) leave() {
+// logoutAndRecordStats ends the session and completes the record.
+func (t *talker) logoutAndRecordStats() {
 	if t.Client == nil {
 		return
 	}
 	s := t.Stats()
-	t.Visitor.leave()
+	t.VirtualPlayer.logout()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.rec.Connections = t.connections

@@ -31,8 +31,8 @@ func Churn() Scenario {
 	}
 }
 
-// awayMost is the longest pause of a player between two connections. Each player has its own pause.
-const awayMost = 200 * time.Millisecond
+// maxReconnectPause is the longest pause of a player between two connections. Each player has its own pause.
+const maxReconnectPause = 200 * time.Millisecond
 
 // PlayRoam lets players move from node to node while they deposit and talk in rooms of ten. It breaks each connection after the time every,
 // and the next one goes to another node. With inAnswer it breaks them in the middle of an answer; otherwise half are closed normally, and
@@ -44,52 +44,53 @@ func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool
 	}
 
 	site.Pause = cmp.Or(site.Pause, 100*time.Millisecond)
-	c, err := gather(ctx, site, "talker")
+	c, err := newCrowdWithPlayers(ctx, site, "talker")
 	if err != nil {
 		return nil, fmt.Errorf("roam: %w", err)
 	}
 
-	p := newParty(c, max(c.Players/10, 1))
-	var savers []*saver
-	var works []work
-	for _, t := range p.talkers {
-		t.back = time.Millisecond + rand64(t.Random, awayMost)
-		t.turns = c.meter.Player(measure.Pauses(500*time.Millisecond, c.random(1<<35|uint64(t.Number)))) // the stages are for the deposits
-		s := &saver{Visitor: c.newVisitor(t.Number, t.Name, ""), withoutID: true}
-		s.line = t.line
+	chatting := newChatScenario(c, max(c.Players/10, 1))
+	var depositors []*depositor
+	var tasks []playerTask
+	for _, t := range chatting.talkers {
+		t.minBackoff = time.Millisecond + randomDuration(t.Random, maxReconnectPause)
+		// The stages are for the deposits.
+		t.schedule = c.meter.NewPlayer(measure.PauseSchedule(500*time.Millisecond, c.newRandom(1<<35|uint64(t.Number))))
+		d := &depositor{VirtualPlayer: c.newPlayer(t.Number, t.Name, ""), withoutID: true}
+		d.dialer = t.dialer
 		deposit := func(ctx context.Context, stop <-chan struct{}) {
-			s.Client = t.Client
-			if s.Client != nil { // the saver uses the talker's session
-				s.deposits(ctx, stop)
+			d.Client = t.Client
+			if d.Client != nil { // the depositor uses the talker's session
+				d.depositUntilStopped(ctx, stop)
 			}
 		}
-		roam := func(_ context.Context, stop <-chan struct{}) { t.roam(stop, every, inAnswer) }
-		savers = append(savers, s)
-		works = append(works, deposit, t.talk, roam)
+		roam := func(_ context.Context, stop <-chan struct{}) { t.breakConnectionsPeriodically(stop, every, inAnswer) }
+		depositors = append(depositors, d)
+		tasks = append(tasks, deposit, t.sendMessagesUntilStopped, roam)
 	}
 
-	if err := p.talk(ctx, works); err != nil {
+	if err := chatting.joinAndRunTasks(ctx, tasks); err != nil {
 		return nil, fmt.Errorf("roam: %w", err)
 	}
 
 	roamed := &report.Roamed{}
-	for _, s := range savers {
-		s.count()
-		roamed.Closed += s.line.ended[endClosed].Load()
-		roamed.Reset += s.line.ended[endReset].Load()
-		roamed.InCall += s.line.ended[endInCall].Load()
-		roamed.InAnswer += s.line.ended[endInAnswer].Load()
-		if s.Client != nil {
-			roamed.Resent += int64(s.Stats().Resent)
+	for _, d := range depositors {
+		d.recordClientStats()
+		roamed.Closed += d.dialer.disconnects[disconnectClose].Load()
+		roamed.Reset += d.dialer.disconnects[disconnectReset].Load()
+		roamed.InCall += d.dialer.disconnects[disconnectInCall].Load()
+		roamed.InAnswer += d.dialer.disconnects[disconnectInAnswer].Load()
+		if d.Client != nil {
+			roamed.Resent += int64(d.Stats().Resent)
 		}
 	}
 
-	bank, deposits := c.audit(ctx, savers)
-	chat, words := p.record()
+	bank, deposits := c.readBalancesAndSummarize(ctx, depositors)
+	chat, words := chatting.buildRecord()
 	bank.Calm = len(c.Lossy()) == 0
-	rec := &check.RoamRecord{Bank: bank, Chat: chat, Troubled: c.Trouble != nil}
+	rec := &check.RoamRecord{Bank: bank, Chat: chat, Troubled: c.InjectFaults != nil}
 	roamed.Elsewhere, roamed.Replayed = rec.Summary()
-	r := c.report("roam", check.JudgeRoam(rec)...)
+	r := c.buildReport("roam", check.JudgeRoam(rec)...)
 	r.Deposits = deposits
 	r.Savers = bank.Savers
 	r.Words = words
@@ -97,19 +98,19 @@ func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool
 	return r, nil
 }
 
-// roam breaks one connection after the other.
-func (v *Visitor) roam(stop <-chan struct{}, every time.Duration, inAnswer bool) {
-	random := v.crowd.random(1<<33 | uint64(v.Number))
-	for pause := rand64(random, every); ; pause = every {
+// breakConnectionsPeriodically breaks one connection after the other.
+func (v *VirtualPlayer) breakConnectionsPeriodically(stop <-chan struct{}, every time.Duration, breakMidAnswer bool) {
+	random := v.crowd.newRandom(1<<33 | uint64(v.Number))
+	for pause := randomDuration(random, every); ; pause = every {
 		select {
 		case <-time.After(pause):
 		case <-stop:
 			return
 		}
-		how := endInAnswer
-		if !inAnswer {
-			how = []ending{endClosed, endClosed, endReset, endInCall}[random.IntN(4)]
+		mode := disconnectInAnswer
+		if !breakMidAnswer {
+			mode = []disconnectMode{disconnectClose, disconnectClose, disconnectReset, disconnectInCall}[random.IntN(4)]
 		}
-		v.line.end(how)
+		v.dialer.breakConnection(mode)
 	}
 }

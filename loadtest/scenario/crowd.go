@@ -22,8 +22,8 @@ import (
 
 // Times of a scenario: how long players act by default, and how long they may take afterwards to finish what they have begun.
 const (
-	playTime    = 15 * time.Second
-	settleLimit = 60 * time.Second
+	defaultDuration = 15 * time.Second
+	finishTimeout   = 60 * time.Second
 )
 
 // Site says where a scenario is played, by how many players, and with which load. It is what all scenarios have in common.
@@ -41,15 +41,16 @@ type Site struct {
 
 	// Faults is what is done to the nodes while the players play; nil: nothing.
 	Faults *cluster.Faults
-	// Trouble replaces Faults by a function. Players act until it returns. If it returns an error, the scenario ends.
-	Trouble func(context.Context) error
-	// Lossy returns the times in which the trouble may cost changes that are not durable: a node was cut off, or all holders died. It is
+	// InjectFaults replaces Faults by a function. Players act until it returns. If it returns an error, the scenario ends.
+	InjectFaults func(context.Context) error
+	// Lossy returns the times in which the faults may cost changes that are not durable: a node was cut off, or all holders died. It is
 	// called at the end. nil: there were none.
 	Lossy func() []check.Span
 }
 
-// First returns how many players the generators before this one have. Add it to a Visitor's number to get one that no other process has.
-func (s *Site) First() int {
+// FirstPlayer returns how many players the generators before this one have. Add it to a VirtualPlayer's number to get one that no other
+// process has.
+func (s *Site) FirstPlayer() int {
 	if s.Load.generator == nil {
 		return 0
 	}
@@ -59,13 +60,13 @@ func (s *Site) First() int {
 // crowd is the players of this process in a running scenario.
 type crowd struct {
 	Site
-	all []*Visitor
+	all []*VirtualPlayer
 
-	began   time.Time
-	playing time.Time // when the players began to act
-	run     string    // part of all names in this run, so that two runs do not meet
-	meter   *measure.Meter
-	splits  []check.Span // of Faults
+	began     time.Time
+	playStart time.Time // when the players began to act
+	runID     string    // part of all names in this run, so that two runs do not meet
+	meter     *measure.Meter
+	splits    []check.Span // of Faults
 }
 
 // newCrowd checks a site, and replaces what is missing by the defaults.
@@ -79,8 +80,8 @@ func newCrowd(s Site) (*crowd, error) {
 		return nil, errors.New("want nodes or addresses to play against")
 	}
 
-	c := &crowd{Site: s, began: time.Now(), run: strconv.FormatUint(rand.Uint64(), 36)}
-	c.Duration = cmp.Or(s.Load.Stages.Length(), s.Duration, playTime)
+	c := &crowd{Site: s, began: time.Now(), runID: strconv.FormatUint(rand.Uint64(), 36)}
+	c.Duration = cmp.Or(s.Load.Stages.Length(), s.Duration, defaultDuration)
 	c.Seed = cmp.Or(s.Seed, rand.Uint64())
 	c.Logger = cmp.Or(s.Logger, slog.New(slog.DiscardHandler))
 	c.meter = cmp.Or(s.Load.Meter, measure.NewMeter(nil))
@@ -89,7 +90,7 @@ func newCrowd(s Site) (*crowd, error) {
 		c.Addrs = s.Nodes.Addrs()
 	}
 	if s.Faults != nil {
-		c.Trouble = func(ctx context.Context) error { return c.runFaults(ctx, func(string, time.Time) {}) }
+		c.InjectFaults = func(ctx context.Context) error { return c.runFaults(ctx, func(string, time.Time) {}) }
 	}
 	if s.Lossy == nil || s.Faults != nil {
 		c.Lossy = func() []check.Span { return c.splits }
@@ -97,19 +98,19 @@ func newCrowd(s Site) (*crowd, error) {
 	return c, nil
 }
 
-// gather creates a crowd with its players, whose names begin with role. It checks that a player can log in at all. Otherwise a wrong
-// address would look like a cluster that loses everything.
-func gather(ctx context.Context, s Site, role string) (*crowd, error) {
+// newCrowdWithPlayers creates a crowd with its players, whose names begin with namePrefix. It checks that a player can log in at all.
+// Otherwise a wrong address would look like a cluster that loses everything.
+func newCrowdWithPlayers(ctx context.Context, s Site, namePrefix string) (*crowd, error) {
 	c, err := newCrowd(s)
 	if err != nil {
 		return nil, err
 	}
 	for i := range c.Players {
-		c.all = append(c.all, c.newVisitor(i, role+"-"+c.run+"-"+strconv.Itoa(c.First()+i), ""))
+		c.all = append(c.all, c.newPlayer(i, namePrefix+"-"+c.runID+"-"+strconv.Itoa(c.FirstPlayer()+i), ""))
 	}
 
-	first := c.newVisitor(0, "first-"+c.run, "")
-	o := first.options()
+	first := c.newPlayer(0, "first-"+c.runID, "")
+	o := first.clientOptions()
 	o.OnConnect = nil // this login is not measured
 	if c.Nodes == nil {
 		o.DialTimeout = 3 * time.Second // the user must not wait long to learn of a typing error
@@ -120,88 +121,89 @@ func gather(ctx context.Context, s Site, role string) (*crowd, error) {
 	return c, first.Close()
 }
 
-// runFaults runs the site's faults, or lets the leader run them. killed is called for each killed node.
-func (c *crowd) runFaults(ctx context.Context, killed func(node string, at time.Time)) (err error) {
+// runFaults runs the site's faults, or lets the leader run them. onKill is called for each killed node.
+func (c *crowd) runFaults(ctx context.Context, onKill func(node string, at time.Time)) (err error) {
 	if g := c.Load.generator; g != nil {
-		c.splits, err = g.awaitFaults(ctx, killed)
+		c.splits, err = g.awaitFaults(ctx, onKill)
 		return err
 	}
-	err = c.Faults.Run(ctx, killed)
+	err = c.Faults.Run(ctx, onKill)
 	if !c.Faults.SplitAt.IsZero() {
-		c.splits = []check.Span{{From: c.Faults.SplitAt, To: c.Faults.WholeAt}}
+		c.splits = []check.Span{{From: c.Faults.SplitAt, To: c.Faults.RecoveredAt}}
 	}
 	return err
 }
 
-// schedule returns the schedule and the measurements of one of several players. Call it after the players have begun to act. pause is the
-// scenario's default for Site.Pause.
-func (c *crowd) schedule(number, players int, pause time.Duration) *measure.Player {
-	random := c.random(1<<41 | uint64(number))
+// newCallSchedule returns the schedule and the measurements of one of several players. Call it after the players have begun to act.
+// defaultPause is the scenario's default for Site.Pause.
+func (c *crowd) newCallSchedule(playerNumber, players int, defaultPause time.Duration) *measure.Player {
+	random := c.newRandom(1<<41 | uint64(playerNumber))
 	if len(c.Load.Stages) == 0 {
-		return c.meter.Player(measure.Pauses(cmp.Or(c.Pause, pause), random))
+		return c.meter.NewPlayer(measure.PauseSchedule(cmp.Or(c.Pause, defaultPause), random))
 	}
-	return c.meter.Player(c.Load.Stages.Turns(c.playing, players, random))
+	return c.meter.NewPlayer(c.Load.Stages.Schedule(c.playStart, players, random))
 }
 
-// random returns a separate random generator for each number.
-func (c *crowd) random(number uint64) *rand.Rand {
-	return rand.New(rand.NewPCG(c.Seed+uint64(c.First()), number))
+// newRandom returns a separate random generator for each stream number.
+func (c *crowd) newRandom(stream uint64) *rand.Rand {
+	return rand.New(rand.NewPCG(c.Seed+uint64(c.FirstPlayer()), stream))
 }
 
-// work is what one player does. When stop is closed, the player begins nothing new. It may finish what it has begun as long as ctx lives.
-type work func(ctx context.Context, stop <-chan struct{})
+// playerTask is what one player does. When stop is closed, the player begins nothing new. It may finish what it has begun as long as ctx
+// lives.
+type playerTask func(ctx context.Context, stop <-chan struct{})
 
-// play runs all players until the time is over and the trouble has ended. Then the players have settleLimit to finish, and after
-// runs. The error is that of the trouble.
-func (c *crowd) play(ctx context.Context, players []work, after func(context.Context)) error {
-	seen, giveUp := context.WithCancel(ctx) // seen limits how long players may finish what they have begun
-	defer giveUp()
+// runTasks runs all players until the time is over and InjectFaults has returned. Then the players have finishTimeout to finish, and after
+// runs. The error is that of InjectFaults.
+func (c *crowd) runTasks(ctx context.Context, tasks []playerTask, after func(context.Context)) error {
+	finishing, abort := context.WithCancel(ctx) // finishing limits how long players may finish what they have begun
+	defer abort()
 
-	working, stop := wait.UntilClosed(seen, c.Load.Stop)
+	working, stop := wait.UntilClosed(finishing, c.Load.Stop)
 	defer stop()
 
-	c.Load.generator.barrier(ctx)
+	c.Load.generator.waitAtBarrier(ctx)
 	defer c.meter.Start()()
 
-	c.playing = time.Now()
+	c.playStart = time.Now()
 	var all sync.WaitGroup
-	for _, w := range players {
-		all.Go(func() { w(seen, working.Done()) })
+	for _, w := range tasks {
+		all.Go(func() { w(finishing, working.Done()) })
 	}
 
-	end := c.playing.Add(c.Duration)
+	end := c.playStart.Add(c.Duration)
 	var err error
-	if c.Trouble != nil {
-		err = c.Trouble(working)
+	if c.InjectFaults != nil {
+		err = c.InjectFaults(working)
 	}
 	if working.Err() != nil && ctx.Err() == nil {
-		err = nil // the test was ended early, and that ended the trouble
+		err = nil // the test was ended early, and that ended the faults
 	}
 
 	if err == nil {
 		wait.Sleep(working, time.Until(end))
 	} else {
-		giveUp()
+		abort()
 	}
 
 	stop()
-	defer time.AfterFunc(settleLimit, giveUp).Stop()
+	defer time.AfterFunc(finishTimeout, abort).Stop()
 
 	all.Wait()
 	if err == nil {
-		after(seen)
+		after(finishing)
 	}
 	return err
 }
 
-// loginsAtOnce is how many players of a process log in at the same time.
-const loginsAtOnce = 64
+// maxConcurrentLogins is how many players of a process log in at the same time.
+const maxConcurrentLogins = 64
 
-// each runs do for all values, a limited number in parallel.
-func each[T any](all []T, do func(T)) {
+// forEachParallel runs do for all values, a limited number in parallel.
+func forEachParallel[T any](all []T, do func(T)) {
 	var next atomic.Int64
 	var doing sync.WaitGroup
-	for range loginsAtOnce {
+	for range maxConcurrentLogins {
 		doing.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(all)); i = next.Add(1) - 1 {
 				do(all[i])
@@ -211,18 +213,18 @@ func each[T any](all []T, do func(T)) {
 	doing.Wait()
 }
 
-// report returns the report with the measurements, and with what the players and the scenario's judge have found.
-func (c *crowd) report(scenario string, judged ...check.Violation) *report.Report {
+// buildReport returns the report with the measurements, and with what the players and the scenario's judge have found.
+func (c *crowd) buildReport(scenario string, violations ...check.Violation) *report.Report {
 	var found check.Findings
-	found.Take(judged...)
+	found.Merge(violations...)
 	for _, v := range c.all {
-		found.Take(v.found.List()...)
+		found.Merge(v.findings.List()...)
 	}
 
 	r := &report.Report{Version: report.Version, Scenario: scenario, Seed: c.Seed, Nodes: len(c.Addrs), Players: len(c.all)}
 	if c.Nodes != nil {
 		_, r.LogErrors = c.Nodes.Logs(0)
-		for _, died := range c.Nodes.Died() {
+		for _, died := range c.Nodes.UnexpectedExits() {
 			found.Add(check.NodeDied, "%s", died)
 		}
 	}
@@ -231,8 +233,8 @@ func (c *crowd) report(scenario string, judged ...check.Violation) *report.Repor
 		found.Add(check.Stalled, "%s", c.Faults.Stuck)
 	}
 
-	r.Judged(found.List()...)
-	r.Measured(c.meter.Timeline(), c.meter.Waits())
+	r.AddViolations(found.List()...)
+	r.AddMeasurements(c.meter.Timeline(), c.meter.FaultWaits())
 	r.Seconds, r.Interrupted = time.Since(c.began).Seconds(), wait.IsClosed(c.Load.Stop)
 	return r
 }

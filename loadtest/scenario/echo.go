@@ -17,11 +17,11 @@ func Echo() Scenario {
 				// Your game: join a room here.
 				Enter: nil,
 				// Your game: make one move, and compare the answer with what it must be.
-				Turn: func(ctx context.Context, v *Visitor) error {
+				Turn: func(ctx context.Context, v *VirtualPlayer) error {
 					sent := v.Payload(16)
 					got, err := v.Call(ctx, "echo:", "say", sent)
 					if err == nil && !bytes.Equal(got, sent) {
-						v.Wrong(check.ReplyWrong, "sent %d bytes, got %d others", len(sent), len(got))
+						v.ReportViolation(check.ReplyWrong, "sent %d bytes, got %d others", len(sent), len(got))
 					}
 					return err
 				},

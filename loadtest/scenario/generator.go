@@ -21,49 +21,55 @@ import (
 // Generator is one of several processes that play a scenario together. Each has a share of the players. See [Lead].
 type Generator struct {
 	Job
-	wire   *wire
-	meter  *measure.Meter
-	ports  atomic.Pointer[map[string]string]
-	passed chan struct{} // gets a value for each barrier that is open
-	faults chan *faultNews
-	stop   chan struct{}
-	dials  chan struct{} // has a value for each connect to this machine that is running
+	control       *controlConn
+	meter         *measure.Meter
+	ports         atomic.Pointer[map[string]string]
+	barrierOpened chan struct{} // gets a value for each barrier that is open
+	faults        chan *faultUpdate
+	stop          chan struct{}
+	dials         chan struct{} // has a value for each connect to this machine that is running
 }
 
-// dialsAtOnce bounds the connects to this machine, which wait for nothing but the CPU. Real players have a CPU each. A generator that
-// began thousands at once would finish none in time, and its players would all try again.
-const dialsAtOnce = 256
+// maxConcurrentDials bounds the connects to this machine, which wait for nothing but the CPU. Real players have a CPU each. A generator
+// that began thousands at once would finish none in time, and its players would all try again.
+const maxConcurrentDials = 256
 
 // Follow takes one job from the leader at the other end of conn, and sends it what play returns. play calls [Generator.Share] and plays
 // the scenario. Follow returns as soon as the leader is gone, without waiting for play: end the process then, so that no load goes on
 // unattended. Follow closes conn. It returns an error only when no job came.
 func Follow(ctx context.Context, conn net.Conn, play func(context.Context, *Generator) (*report.Report, error)) error {
-	w := newWire(conn)
-	defer w.close()
+	control := newControlConn(conn)
+	defer control.close()
 
-	var first order
+	var first leaderMessage
 	for first.Job == nil {
-		if err := w.receive(&first); err != nil {
+		if err := control.receive(&first); err != nil {
 			return fmt.Errorf("wait for a job: %w", err)
 		}
 	}
 
-	w.send(status{Clock: time.Now()})
-	g := &Generator{Job: *first.Job, wire: w, passed: make(chan struct{}, 1), faults: make(chan *faultNews, cluster.MaxFaults+1),
-		stop: make(chan struct{}), dials: make(chan struct{}, dialsAtOnce)}
+	control.send(generatorMessage{Clock: time.Now()})
+	g := &Generator{
+		Job:           *first.Job,
+		control:       control,
+		barrierOpened: make(chan struct{}, 1),
+		faults:        make(chan *faultUpdate, cluster.MaxFaults+1),
+		stop:          make(chan struct{}),
+		dials:         make(chan struct{}, maxConcurrentDials),
+	}
 	g.ports.Store(&g.Ports)
-	g.meter = measure.NewMeter(func(s measure.Second) { w.send(status{Second: &s}) })
+	g.meter = measure.NewMeter(func(s measure.Second) { control.send(generatorMessage{Second: &s}) })
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	go g.answer(ctx, play)
-	g.listen() // the leader hangs up first; otherwise an unread heartbeat could reset the connection and destroy the result
+	go g.playAndSendResult(ctx, play)
+	g.handleLeaderMessages() // the leader hangs up first; otherwise an unread heartbeat could reset the connection and destroy the result
 	return nil
 }
 
-// answer plays the job and sends the result.
-func (g *Generator) answer(ctx context.Context, play func(context.Context, *Generator) (*report.Report, error)) {
-	var res result
+// playAndSendResult plays the job and sends the result.
+func (g *Generator) playAndSendResult(ctx context.Context, play func(context.Context, *Generator) (*report.Report, error)) {
+	var res generatorResult
 	var err error
 	if g.Version == report.Version {
 		res.Report, err = play(ctx, g)
@@ -72,30 +78,30 @@ func (g *Generator) answer(ctx context.Context, play func(context.Context, *Gene
 	}
 
 	if err != nil {
-		res = result{Err: err.Error(), Unreachable: errors.Is(err, cluster.ErrConnect)}
+		res = generatorResult{Err: err.Error(), Unreachable: errors.Is(err, cluster.ErrConnect)}
 	} else {
-		res.Waits = g.meter.Waits()
+		res.Waits = g.meter.FaultWaits()
 		if res.Report.Show != nil {
-			res.Show = pack(res.Report.Show)
+			res.Show = packShow(res.Report.Show)
 		}
 	}
-	g.wire.send(status{Result: &res})
+	g.control.send(generatorMessage{Result: &res})
 }
 
-// listen executes the leader's orders until the connection ends.
-func (g *Generator) listen() {
+// handleLeaderMessages handles the leader's messages until the connection ends.
+func (g *Generator) handleLeaderMessages() {
 	stop := sync.OnceFunc(func() { close(g.stop) })
 	for {
-		var o order
-		switch err := g.wire.receive(&o); {
+		var o leaderMessage
+		switch err := g.control.receive(&o); {
 		case err != nil:
 			return
 		case o.Go:
-			wait.Offer(g.passed) // an interrupted show has not waited for the last one
+			wait.Offer(g.barrierOpened) // an interrupted show has not waited for the last one
 		case o.Ports != nil:
 			g.ports.Store(&o.Ports)
 		case o.Fault != nil && o.Fault.Text != "":
-			g.meter.Fault(o.Fault.Text)
+			g.meter.RecordFault(o.Fault.Text)
 		case o.Fault != nil:
 			g.faults <- o.Fault
 		case o.Stop:
@@ -125,14 +131,14 @@ func (g *Generator) Share(s *Site) {
 	}
 }
 
-// barrier waits until all generators have come to the same point. A process that plays alone has no generator and does not wait.
-func (g *Generator) barrier(ctx context.Context) {
+// waitAtBarrier waits until all generators have come to the same point. A process that plays alone has no generator and does not wait.
+func (g *Generator) waitAtBarrier(ctx context.Context) {
 	if g == nil {
 		return
 	}
-	g.wire.send(status{Waiting: true})
+	g.control.send(generatorMessage{Waiting: true})
 	select {
-	case <-g.passed:
+	case <-g.barrierOpened:
 	case <-ctx.Done():
 	}
 }
@@ -140,7 +146,7 @@ func (g *Generator) barrier(ctx context.Context) {
 func (g *Generator) dial(ctx context.Context, addr string) (net.Conn, error) {
 	d, addr := &net.Dialer{KeepAlive: -1, Timeout: 3 * time.Second}, cmp.Or((*g.ports.Load())[addr], addr)
 	if strings.HasPrefix(addr, "127.0.0.1:") {
-		spreadSources(d)
+		randomizeSourceAddr(d)
 		select {
 		case g.dials <- struct{}{}:
 			defer func() { <-g.dials }()
@@ -152,17 +158,17 @@ func (g *Generator) dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // awaitFaults lets the leader run the faults. It returns when they are over, with the times of the splits.
-func (g *Generator) awaitFaults(ctx context.Context, killed func(node string, at time.Time)) ([]check.Span, error) {
-	g.wire.send(status{Disturb: true})
+func (g *Generator) awaitFaults(ctx context.Context, onKill func(node string, at time.Time)) ([]check.Span, error) {
+	g.control.send(generatorMessage{Disturb: true})
 	for {
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case news := <-g.faults:
-			if news.Over {
-				return news.Splits, nil
+		case update := <-g.faults:
+			if update.Over {
+				return update.Splits, nil
 			}
-			killed(news.Killed.Node, news.Killed.At)
+			onKill(update.Killed.Node, update.Killed.At)
 		}
 	}
 }

@@ -29,9 +29,9 @@ type Load struct {
 	generator *Generator // nil: this process has all players
 }
 
-// open connects to a node in the way that the load asks for. An address is a node's name, HOST:PORT, or a URL that a node sent to a
+// dialNode connects to a node in the way that the load asks for. An address is a node's name, HOST:PORT, or a URL that a node sent to a
 // WebSocket client.
-func (c *crowd) open(ctx context.Context, addr string) (net.Conn, error) {
+func (c *crowd) dialNode(ctx context.Context, addr string) (net.Conn, error) {
 	if _, rest, isURL := strings.Cut(addr, "://"); isURL {
 		addr, _, _ = strings.Cut(rest, "/")
 	}

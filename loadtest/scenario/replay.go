@@ -45,10 +45,10 @@ func Replay() Scenario {
 
 			s.Load.Stages = measure.Stages{{For: length + spread}}
 			return Crowd(ctx, "replay", s, Moves{
-				Script: func(ctx context.Context, v *Visitor) {
+				Script: func(ctx context.Context, v *VirtualPlayer) {
 					begin := time.Duration(v.Random.Int64N(int64(spread) + 1))
-					for _, c := range sessions[(s.First()+v.Number)%len(sessions)] {
-						if !v.At(ctx, begin+due(c), func() error { return repeat(ctx, v, c) }) {
+					for _, c := range sessions[(s.FirstPlayer()+v.Number)%len(sessions)] {
+						if !v.CallAt(ctx, begin+due(c), func() error { return replayCall(ctx, v, c) }) {
 							return
 						}
 					}
@@ -58,8 +58,8 @@ func Replay() Scenario {
 	}
 }
 
-// repeat makes a recorded call, and compares the status of the answer if the file names one.
-func repeat(ctx context.Context, v *Visitor, c recording.Call) error {
+// replayCall makes a recorded call, and compares the status of the answer if the file names one.
+func replayCall(ctx context.Context, v *VirtualPlayer, c recording.Call) error {
 	payload, err := protocol.AppendFromJSON(nil, []byte(strings.ReplaceAll(string(c.Payload), "$player", v.Name)))
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func repeat(ctx context.Context, v *Visitor, c recording.Call) error {
 		got, known = client.CodeOf(err)
 	}
 	if known && !report.IsError(string(got)) && c.Expect != "" && c.Expect != string(got) {
-		v.Wrong(check.ReplyWrong, "%s %s at %v ms: got %s, want %s", topic, c.Event, c.AtMS, got, c.Expect)
+		v.ReportViolation(check.ReplyWrong, "%s %s at %v ms: got %s, want %s", topic, c.Event, c.AtMS, got, c.Expect)
 	}
 	return err
 }

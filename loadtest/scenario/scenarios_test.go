@@ -22,30 +22,30 @@ import (
 func TestMain(m *testing.M) { testkit.Main(m, 6) } // scenarios mostly wait, and those that share a fault must run at the same time
 
 // holders returns the nodes of the show's room: "home" is its owner, "copy" has its copy, and "other" is neither.
-func (p *play) holders(ctx context.Context) (map[string]string, error) {
-	owner, copyNode, err := p.Nodes.Locate(ctx, strings.Replace(p.topic, ":", "/", 1))
-	others := slices.DeleteFunc(p.Nodes.Alive(), func(name string) bool { return name == owner || name == copyNode })
+func (s *showScenario) holders(ctx context.Context) (map[string]string, error) {
+	owner, copyNode, err := s.Nodes.Locate(ctx, strings.Replace(s.topic, ":", "/", 1))
+	others := slices.DeleteFunc(s.Nodes.Alive(), func(name string) bool { return name == owner || name == copyNode })
 	return map[string]string{"home": owner, "copy": copyNode, "other": others[0]}, err
 }
 
 // killInShow kills one of the holders during the first question, or when the first player gets its result.
-func killInShow(whom string, atResult bool) func(context.Context, *play) error {
-	return func(ctx context.Context, p *play) error {
+func killInShow(whom string, atResult bool) func(context.Context, *showScenario) error {
+	return func(ctx context.Context, p *showScenario) error {
 		nodes, err := p.holders(ctx)
 		if atResult {
-			err = errors.Join(err, p.await(ctx, moment{"result", 1}))
+			err = errors.Join(err, p.awaitFirstPush(ctx, showEvent{"result", 1}))
 		} else {
 			wait.Sleep(ctx, time.Duration(0.4*p.show.Questions[0].Seconds*float64(time.Second)))
 		}
 		at, failed := p.Nodes.Kill(nodes[whom])
-		p.killed(ctx, check.Killed{Node: nodes[whom], Question: 1, At: at, Home: whom == "home"})
+		p.startRecoveryProbes(ctx, check.Killed{Node: nodes[whom], Question: 1, At: at, Home: whom == "home"})
 		return errors.Join(err, failed)
 	}
 }
 
 // pauseInShow pauses holders for four seconds in the middle of the first question.
-func pauseInShow(whom []string) func(context.Context, *play) error {
-	return func(ctx context.Context, p *play) error {
+func pauseInShow(whom []string) func(context.Context, *showScenario) error {
+	return func(ctx context.Context, p *showScenario) error {
 		nodes, err := p.holders(ctx)
 		wait.Sleep(ctx, 3600*time.Millisecond)
 		for _, role := range whom {
@@ -90,7 +90,7 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 			}
 			t.Parallel()
 			site := Site{Nodes: startNodes(t, 3, c.args...), Players: 200}
-			o := ShowOptions{Questions: 2, Seconds: 3, trouble: killInShow(c.whom, c.atResult)}
+			o := ShowOptions{Questions: 2, Seconds: 3, injectFaults: killInShow(c.whom, c.atResult)}
 			if c.atResult {
 				o.Questions, o.Seconds = 1, 3
 			}
@@ -122,7 +122,7 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 	for _, stop := range [][]string{{"home"}, {"home", "copy"}} {
 		t.Run(strings.Join(stop, " and "), func(t *testing.T) {
 			r, err := PlayShow(t.Context(), Site{Nodes: startNodes(t, 4), Players: 4000},
-				ShowOptions{Questions: 2, Seconds: 9, trouble: pauseInShow(stop)})
+				ShowOptions{Questions: 2, Seconds: 9, injectFaults: pauseInShow(stop)})
 			testkit.Exact(t, r, err)
 		})
 	}
@@ -168,7 +168,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 	t.Run("players", func(t *testing.T) {
 		t.Run("bank", func(t *testing.T) {
 			t.Parallel()
-			r, err := PlayBank(t.Context(), Site{Nodes: nodes, Players: 60, Duration: length, Trouble: trouble}, 300*time.Millisecond)
+			r, err := PlayBank(t.Context(), Site{Nodes: nodes, Players: 60, Duration: length, InjectFaults: trouble}, 300*time.Millisecond)
 			testkit.Exact(t, r, err)
 			if d := r.Deposits; d.Acknowledged == 0 || *long && (d.Broken == 0 || d.Left == 0 || d.Repeated == 0) {
 				t.Errorf("too little happened: %+v", *d)
@@ -177,7 +177,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 		t.Run("chat", func(t *testing.T) {
 			t.Parallel()
 			r, err := PlayChat(t.Context(),
-				Site{Nodes: nodes, Players: 30, Duration: length, Pause: 200 * time.Millisecond, Trouble: trouble}, 5, 0)
+				Site{Nodes: nodes, Players: 30, Duration: length, Pause: 200 * time.Millisecond, InjectFaults: trouble}, 5, 0)
 			testkit.Exact(t, r, err)
 			if r.Words.Said == 0 || r.Words.Heard < 3*r.Words.Said {
 				t.Errorf("too little was said: %+v", *r.Words)
@@ -186,7 +186,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 		for name, inAnswer := range map[string]bool{"roam, closed, reset, cut in a call": false, "roam, cut in an answer": true} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				r, err := PlayRoam(t.Context(), Site{Nodes: nodes, Players: 30, Duration: length, Trouble: trouble},
+				r, err := PlayRoam(t.Context(), Site{Nodes: nodes, Players: 30, Duration: length, InjectFaults: trouble},
 					300*time.Millisecond, inAnswer)
 				testkit.Exact(t, r, err)
 				m := r.Roamed
@@ -227,7 +227,7 @@ func TestANodeThatEndsByItselfIsReported(t *testing.T) {
 	t.Parallel()
 	nodes := startNodes(t, 2)
 	site := Site{Nodes: nodes, At: []string{"a"}, Players: 1, Duration: time.Millisecond}
-	site.Trouble = func(context.Context) error { return nodes.Process("b").Kill() }
+	site.InjectFaults = func(context.Context) error { return nodes.Process("b").Kill() }
 	r, err := Crowd(t.Context(), "idle", site, Moves{})
 	if err != nil || len(r.Violations) != 1 || r.Violations[0].Kind != check.NodeDied {
 		t.Errorf("%+v, %v", r, err)
@@ -240,7 +240,7 @@ func seedWithLateAnswers(bots int, open time.Duration) (seed uint64) {
 	for late := 0; late < 7; {
 		seed, late = seed+1, 0
 		for bot := range uint64(bots) {
-			for _, a := range (plan{seed, bot}).attempts(1, 0, 4, open, false) {
+			for _, a := range (botPlan{seed, bot}).attemptsForQuestion(1, 0, 4, open, false) {
 				if a.after > open+20*time.Millisecond && a.after < open+150*time.Millisecond {
 					late++
 				}

@@ -64,19 +64,19 @@ type ShowOptions struct {
 	Branches  int     // default none, or 1 with islands
 	Islands   int     // the site must have them, see Scenario.Prepare
 
-	// trouble replaces the site's faults by a function that follows the show. Both begin with the first question.
-	trouble func(context.Context, *play) error
+	// injectFaults replaces the site's faults by a function that follows the show. Both begin with the first question.
+	injectFaults func(context.Context, *showScenario) error
 }
 
 // topic returns the show's topic. Bridges must know it before the run has a name.
-func (o ShowOptions) topic(run string) string {
+func (o ShowOptions) topic(runID string) string {
 	switch {
 	case o.Islands > 0:
 		return fmt.Sprint("trivia:load..", max(o.Branches, 1))
 	case o.Branches > 0:
-		return fmt.Sprint("trivia:load-", run, "..", o.Branches)
+		return fmt.Sprint("trivia:load-", runID, "..", o.Branches)
 	}
-	return "trivia:load-" + run
+	return "trivia:load-" + runID
 }
 
 func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error {
@@ -107,8 +107,8 @@ func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error
 	})
 }
 
-// questions returns the show that the host opens.
-func (o ShowOptions) questions() (trivia.Show, error) {
+// buildShow returns the show that the host opens.
+func (o ShowOptions) buildShow() (trivia.Show, error) {
 	show, err := quizzes.Named(cmp.Or(o.Set, "general"))
 	if err != nil {
 		return show, fmt.Errorf("questions: %w", err)
@@ -129,154 +129,165 @@ func (o ShowOptions) questions() (trivia.Show, error) {
 // PlayShow plays a quiz show and judges it. The questions decide when players answer, so the site's stages do not matter. PlayShow returns
 // an error when the show could not be played. Broken promises are in the report.
 func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, error) {
-	show, err := o.questions()
+	show, err := o.buildShow()
 	if err != nil {
 		return nil, fmt.Errorf("show: %w", err)
 	}
 
-	c, err := gather(ctx, site, "bot")
+	c, err := newCrowdWithPlayers(ctx, site, "bot")
 	if err != nil {
 		return nil, fmt.Errorf("show: %w", err)
 	}
 	if g := c.Load.generator; g != nil {
-		c.run = g.Run // all generators play in one room
+		c.runID = g.Run // all generators play in one room
 	}
 
-	p := &play{crowd: c, trouble: o.trouble, show: show, topic: o.topic(c.run), heard: map[moment]chan struct{}{}}
+	running := &showScenario{
+		crowd:        c,
+		injectFaults: o.injectFaults,
+		show:         show,
+		topic:        o.topic(c.runID),
+		firstPush:    map[showEvent]chan struct{}{},
+	}
 	for i := 0; o.Islands > 0 && i < len(c.all); i++ {
-		c.all[i].island = cluster.IslandName(1 + (c.First()+i)%o.Islands)
+		c.all[i].island = cluster.IslandName(1 + (c.FirstPlayer()+i)%o.Islands)
 	}
 	for q := range show.Questions {
-		p.heard[moment{"question", q + 1}], p.heard[moment{"result", q + 1}] = make(chan struct{}), make(chan struct{})
+		running.firstPush[showEvent{"question", q + 1}], running.firstPush[showEvent{"result", q + 1}] = make(chan struct{}), make(chan struct{})
 	}
 
-	ctx, stop := context.WithTimeout(ctx, 90*time.Second+5*p.slack()+2*length(show)) // for logins, a fail-over and leaving
+	// The extra time is for logins, a failover and leaving.
+	ctx, stop := context.WithTimeout(ctx, 90*time.Second+5*running.extraTimeout()+2*showDuration(show))
 	defer stop()
 
-	if err := p.play(ctx); err != nil && !wait.IsClosed(c.Load.Stop) {
+	if err := running.run(ctx); err != nil && !wait.IsClosed(c.Load.Stop) {
 		return nil, fmt.Errorf("show: %w", err)
 	}
-	return p.report(), nil
+	return running.buildShowReport(), nil
 }
 
-// length is how long a show takes when nothing goes wrong.
-func length(show trivia.Show) (d time.Duration) {
+// showDuration is how long a show takes when nothing goes wrong.
+func showDuration(show trivia.Show) (d time.Duration) {
 	for _, q := range show.Questions {
 		d += time.Duration((q.Seconds + show.Pause + 0.5) * float64(time.Second))
 	}
 	return d
 }
 
-// moment is a push of the room that the test waits for.
-type moment struct {
+// showEvent is a push of the room that the test waits for.
+type showEvent struct {
 	event    string
 	question int
 }
 
-// play is a running show: the host, the players of this process, and what is done to the nodes.
-type play struct {
+// showScenario is a running show: the host, the players of this process, and what is done to the nodes.
+type showScenario struct {
 	*crowd
-	trouble func(context.Context, *play) error
-	show    trivia.Show
-	topic   string
-	heard   map[moment]chan struct{} // closed when the first player gets the push; the map itself does not change
-	once    sync.Mutex               // guards the closing of the channels in heard
+	injectFaults func(context.Context, *showScenario) error
+	show         trivia.Show
+	topic        string
+	firstPush    map[showEvent]chan struct{} // closed when the first player gets the push; the map itself does not change
+	firstPushMu  sync.Mutex                  // guards the closing of the channels in firstPush
 
-	probing  sync.WaitGroup
-	loggedIn time.Duration
-	kill     *check.Killed
-	stopped  []string
-	bots     []*bot
-	joined   []*bot // those that got into the room
-	ended    bool
+	probing       sync.WaitGroup
+	loginDuration time.Duration
+	kill          *check.Killed
+	stopped       []string
+	bots          []*bot
+	joined        []*bot // those that got into the room
+	hasEnded      bool
 }
 
-// slack is the time that a large show gets on top of the limits for a small one: a millisecond for each player.
-func (p *play) slack() time.Duration { return time.Duration(p.total()) * time.Millisecond }
+// extraTimeout is the time that a large show gets on top of the limits for a small one: a millisecond for each player.
+func (s *showScenario) extraTimeout() time.Duration {
+	return time.Duration(s.totalPlayers()) * time.Millisecond
+}
 
-// total returns the number of players of all generators.
-func (p *play) total() int {
-	if g := p.Load.generator; g != nil {
+// totalPlayers returns the number of players of all generators.
+func (s *showScenario) totalPlayers() int {
+	if g := s.Load.generator; g != nil {
 		return g.Total
 	}
-	return p.Players
+	return s.Players
 }
 
-func (p *play) play(ctx context.Context) error {
-	ctx, stop := wait.UntilClosed(ctx, p.Load.Stop)
+func (s *showScenario) run(ctx context.Context) error {
+	ctx, stop := wait.UntilClosed(ctx, s.Load.Stop)
 	defer stop()
 
-	if err := p.host(ctx, "open", p.show.Payload()); err != nil {
+	if err := s.callAsHost(ctx, "open", s.show.Payload()); err != nil {
 		return err
 	}
 
-	p.Load.generator.barrier(ctx)
-	defer p.leave(ctx)
-	defer p.meter.Start()()
+	s.Load.generator.waitAtBarrier(ctx)
+	defer s.logoutBots(ctx)
+	defer s.meter.Start()()
 
 	began := time.Now()
-	p.enter(ctx)
-	p.Load.generator.barrier(ctx)
-	p.loggedIn = time.Since(began)
-	p.Logger.Info("players are in", "players", p.Players, "per_second", int(p.loginRate()), "topic", p.topic)
+	s.joinBots(ctx)
+	s.Load.generator.waitAtBarrier(ctx)
+	s.loginDuration = time.Since(began)
+	s.Logger.Info("players are in", "players", s.Players, "per_second", int(s.loginRate()), "topic", s.topic)
 
-	if err := p.host(ctx, "start", nil); err != nil {
+	if err := s.callAsHost(ctx, "start", nil); err != nil {
 		return err
 	}
 
-	trouble := make(chan error, 1)
-	go func() { trouble <- p.disturb(ctx) }()
-	p.ended = p.awaitWinners(ctx)
-	if err := <-trouble; err != nil {
+	faultsDone := make(chan error, 1)
+	go func() { faultsDone <- s.runFaultsFromFirstQuestion(ctx) }()
+	s.hasEnded = s.awaitWinners(ctx)
+	if err := <-faultsDone; err != nil {
 		return err
 	}
 
-	p.readBalances(ctx)
-	p.Load.generator.barrier(ctx) // players who leave are load, which must not fall into the show of another generator
+	s.recordFinalBalances(ctx)
+	s.Load.generator.waitAtBarrier(ctx) // players who leave are load, which must not fall into the show of another generator
 	return nil
 }
 
-func (p *play) loginRate() float64 { return float64(p.Players) / max(p.loggedIn.Seconds(), 1e-9) }
+func (s *showScenario) loginRate() float64 {
+	return float64(s.Players) / max(s.loginDuration.Seconds(), 1e-9)
+}
 
-// disturb does something to the nodes, from the first question on.
-func (p *play) disturb(ctx context.Context) error {
-	if p.trouble == nil && p.Faults == nil {
+// runFaultsFromFirstQuestion injects the faults, from the first question on.
+func (s *showScenario) runFaultsFromFirstQuestion(ctx context.Context) error {
+	if s.injectFaults == nil && s.Faults == nil {
 		return nil
 	}
-	if err := p.await(ctx, moment{"question", 1}); err != nil {
+	if err := s.awaitFirstPush(ctx, showEvent{"question", 1}); err != nil {
 		return err
 	}
-	defer p.probing.Wait()
+	defer s.probing.Wait()
 
-	if p.trouble != nil {
-		return p.trouble(ctx, p)
+	if s.injectFaults != nil {
+		return s.injectFaults(ctx, s)
 	}
-	return p.runFaults(ctx, func(node string, at time.Time) { p.killed(ctx, check.Killed{Node: node, At: at}) })
+	return s.runFaults(ctx, func(node string, at time.Time) { s.startRecoveryProbes(ctx, check.Killed{Node: node, At: at}) })
 }
 
-// await waits until the first player has got a push.
-func (p *play) await(ctx context.Context, m moment) error {
+// awaitFirstPush waits until the first player has got a push.
+func (s *showScenario) awaitFirstPush(ctx context.Context, event showEvent) error {
 	select {
-	case <-p.heard[m]:
+	case <-s.firstPush[event]:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%s %d never came", m.event, m.question)
+		return fmt.Errorf("%s %d never came", event.event, event.question)
 	}
 }
 
-// host makes a call as the show's host. Of several generators only the first does.
-func (p *play) host(ctx context.Context, event string, payload any) error {
-	if p.First() > 0 {
+// callAsHost makes a call as the show's host. Of several generators only the first does.
+func (s *showScenario) callAsHost(ctx context.Context, event string, payload any) error {
+	if s.FirstPlayer() > 0 {
 		return nil
 	}
 
-	host := p.newVisitor(p.Players, "host-"+p.run, "host")
-	o := host.options()
+	host := s.newPlayer(s.Players, "host-"+s.runID, "host")
+	o := host.clientOptions()
 	o.OnConnect = nil // this login is not measured
 	err := host.login(ctx, o)
 	if err == nil {
-		defer host.leave()
-		_, err = host.Call(ctx, p.topic, event, payload)
+		defer host.logout()
+		_, err = host.Call(ctx, s.topic, event, payload)
 	}
 	if err != nil {
 		return fmt.Errorf("host: %s: %w", event, err)
@@ -284,118 +295,120 @@ func (p *play) host(ctx context.Context, event string, payload any) error {
 	return nil
 }
 
-// hear is called by every player for every push of the room.
-func (p *play) hear(m moment) {
-	p.once.Lock()
-	defer p.once.Unlock()
-	c, known := p.heard[m]
+// signalFirstPush wakes the callers of awaitFirstPush. Every player calls it for every push of the room.
+func (s *showScenario) signalFirstPush(event showEvent) {
+	s.firstPushMu.Lock()
+	defer s.firstPushMu.Unlock()
+	c, known := s.firstPush[event]
 	if !known || wait.IsClosed(c) {
 		return // nobody waits for it. If its number is wrong, the judge will report that
 	}
 	close(c)
-	p.Logger.Info("heard", "event", m.event, "q", m.question)
+	s.Logger.Info("heard", "event", event.event, "q", event.question)
 }
 
-// record collects everything that the judge may see.
-func (p *play) record() *check.ShowRecord {
-	r := &check.ShowRecord{Topic: p.topic, Show: p.show, Ended: p.ended, Kill: p.kill, Stopped: p.stopped}
-	for _, b := range p.bots {
+// buildRecord collects everything that the judge may see.
+func (s *showScenario) buildRecord() *check.ShowRecord {
+	r := &check.ShowRecord{Topic: s.topic, Show: s.show, Ended: s.hasEnded, Kill: s.kill, Stopped: s.stopped}
+	for _, b := range s.bots {
 		b.mu.Lock()
 		rec := b.rec
 		rec.Name = b.Name
 		rec.Connections = b.connections
 		b.mu.Unlock()
-		if p.kill != nil {
-			rec.Struck(p.kill)
-			rec.Unprobed = !p.probes(b)
+		if s.kill != nil {
+			rec.RecordKillImpact(s.kill)
+			rec.Unprobed = !s.isRecoveryProber(b)
 		}
 		r.Bots = append(r.Bots, &rec)
 	}
 	return r
 }
 
-// report returns the report. A generator has only a part of the record, so it leaves the verdict to the leader.
-func (p *play) report() *report.Report {
-	r := p.crowd.report("show")
+// buildShowReport returns the report. A generator has only a part of the record, so it leaves the verdict to the leader.
+func (s *showScenario) buildShowReport() *report.Report {
+	r := s.crowd.buildReport("show")
 	if r.Interrupted {
 		return r // half a show has no winners, so there is nothing to judge
 	}
-	r.Show, r.LoginsPerSecond = p.record(), p.loginRate()
-	if p.Load.generator == nil {
+	r.Show, r.LoginsPerSecond = s.buildRecord(), s.loginRate()
+	if s.Load.generator == nil {
 		r.JudgeShow()
 	}
 	return r
 }
 
-// enter lets this process's players log in and join the show.
-func (p *play) enter(ctx context.Context) {
-	heard := func(event string, q int) { p.hear(moment{event, q}) }
-	for _, v := range p.all {
-		v.turns = p.meter.Player(nil)
-		p.bots = append(p.bots, &bot{Visitor: v, show: p.show, topic: p.topic, plan: plan{p.Seed, uint64(p.First() + v.Number)},
-			heard: heard, over: make(chan struct{})})
+// joinBots lets this process's players log in and join the show.
+func (s *showScenario) joinBots(ctx context.Context) {
+	onPush := func(event string, q int) { s.signalFirstPush(showEvent{event, q}) }
+	for _, v := range s.all {
+		v.schedule = s.meter.NewPlayer(nil)
+		s.bots = append(s.bots, &bot{VirtualPlayer: v, show: s.show, topic: s.topic, plan: botPlan{s.Seed, uint64(s.FirstPlayer() + v.Number)},
+			onPush: onPush, done: make(chan struct{})})
 	}
-	each(p.bots, func(b *bot) { b.join(ctx) })
-	p.joined = slices.DeleteFunc(slices.Clone(p.bots), func(b *bot) bool { return b.rec.Problem != "" })
+	forEachParallel(s.bots, func(b *bot) { b.loginAndJoin(ctx) })
+	s.joined = slices.DeleteFunc(slices.Clone(s.bots), func(b *bot) bool { return b.rec.Problem != "" })
 }
 
 // maxProbes is about how many players make an extra call after a kill. If 100,000 did so at once, they would mostly measure each other.
 const maxProbes = 2000
 
-// probes reports whether a player is one of them.
-func (p *play) probes(b *bot) bool { return p.random(1<<42|b.plan.bot).IntN(p.total()) < maxProbes }
+// isRecoveryProber reports whether a player is one of the about maxProbes that make an extra call.
+func (s *showScenario) isRecoveryProber(b *bot) bool {
+	return s.newRandom(1<<42|b.plan.bot).IntN(s.totalPlayers()) < maxProbes
+}
 
-// killed lets players measure how soon they are served after a kill. Of several kills the judge looks at the last one.
-func (p *play) killed(ctx context.Context, k check.Killed) {
-	p.kill = &k
-	for _, b := range p.joined {
-		if p.probes(b) {
-			p.probing.Go(func() { b.probe(ctx, k.At) })
+// startRecoveryProbes lets players measure how soon they are served after a kill. Of several kills the judge looks at the last one.
+func (s *showScenario) startRecoveryProbes(ctx context.Context, k check.Killed) {
+	s.kill = &k
+	for _, b := range s.joined {
+		if s.isRecoveryProber(b) {
+			s.probing.Go(func() { b.measureRecovery(ctx, k.At) })
 		}
 	}
 }
 
 // awaitWinners waits until all players have got the winners. It returns false when some did not.
-func (p *play) awaitWinners(ctx context.Context) bool {
-	limit, stop := context.WithTimeout(ctx, 30*time.Second+p.slack()+length(p.show)) // a fail-over takes some of the 30 s
+func (s *showScenario) awaitWinners(ctx context.Context) (allReceived bool) {
+	limit, stop := context.WithTimeout(ctx, 30*time.Second+s.extraTimeout()+showDuration(s.show)) // a failover takes some of the 30 s
 	defer stop()
 
 	ended := true
-	for _, b := range p.bots {
+	for _, b := range s.bots {
 		select {
-		case <-b.over:
+		case <-b.done:
 		case <-limit.Done():
 			ended = false
 		}
 		b.mu.Lock()
-		b.finish() // no more attempts
+		b.stopAnswering() // no more attempts
 		b.mu.Unlock()
 		b.calls.Wait()
 	}
 	return ended
 }
 
-// readBalances waits a while for the last verdicts, and reads all accounts.
-func (p *play) readBalances(ctx context.Context) {
+// recordFinalBalances waits a while for the last verdicts, and reads all accounts.
+func (s *showScenario) recordFinalBalances(ctx context.Context) {
 	end := time.Now().Add(5 * time.Second)
-	each(p.joined, func(b *bot) {
-		wait.Within(ctx, time.Until(end), b.hasVerdicts) // the judge reports what is missing
-		b.readBalance(ctx)
+	forEachParallel(s.joined, func(b *bot) {
+		wait.Within(ctx, time.Until(end), b.hasAllVerdicts) // the judge reports what is missing
+		b.recordFinalBalance(ctx)
 	})
 }
 
-// leave ends all sessions. After some seconds the rest just hang up: an overloaded cluster takes a second for each goodbye, and the report
-// must not wait for that.
-func (p *play) leave(ctx context.Context) {
+// logoutBots ends all sessions. After some seconds the rest just hang up: an overloaded cluster takes a second for each goodbye, and the
+// report must not wait for that.
+func (s *showScenario) logoutBots(ctx context.Context) {
 	ctx, stop := context.WithTimeout(ctx, 3*time.Second)
 	defer stop()
 
-	each(p.joined, (*bot).count)
-	each(p.bots, func(b *bot) {
+	forEachParallel(s.joined, (*bot).recordClientStats)
+	forEachParallel(s.bots, func(b *bot) {
 		switch {
 		case b.Client == nil:
 		case ctx.Err() == nil:
-			b.leave()
+			b.logout()
 		default:
 			b.Abort()
 		}

@@ -8,7 +8,7 @@ import (
 
 func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 	total := 0
-	for _, w := range weights {
+	for _, w := range behaviorWeights {
 		total += w
 	}
 	if total != 100 {
@@ -17,12 +17,12 @@ func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 	const open = 2 * time.Second
 	right, wrong, late, none, pairs, bad, watched := 0, 0, 0, 0, 0, 0, 0
 	for bot := range uint64(2000) {
-		p := plan{seed: 7, bot: bot}
-		a := p.attempts(3, 1, 4, open, false)
-		if !reflect.DeepEqual(a, p.attempts(3, 1, 4, open, false)) {
+		p := botPlan{seed: 7, bot: bot}
+		a := p.attemptsForQuestion(3, 1, 4, open, false)
+		if !reflect.DeepEqual(a, p.attemptsForQuestion(3, 1, 4, open, false)) {
 			t.Fatal("the same seed gives another plan")
 		}
-		if len(p.attempts(3, 1, 4, open, true)) > 0 {
+		if len(p.attemptsForQuestion(3, 1, 4, open, true)) > 0 {
 			watched++
 		}
 		switch {

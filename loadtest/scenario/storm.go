@@ -15,9 +15,9 @@ func ConnectStorm() Scenario {
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			return Crowd(ctx, "connect-storm", s, Moves{
 				Arrive: true,
-				After: func(_ context.Context, all []*Visitor) {
+				After: func(_ context.Context, all []*VirtualPlayer) {
 					for _, v := range all {
-						v.Break()
+						v.BreakConnection()
 					}
 				},
 			})

@@ -55,7 +55,7 @@ func follow(t *testing.T, d *Differ, m *Mirror, old, now *View) (parts [][]byte,
 
 func TestChanges(t *testing.T) {
 	things := func(first, last string) string {
-		return "[" + first + strings.Repeat(`,{"x":0,"y":0}`, many) + "," + last + "]"
+		return "[" + first + strings.Repeat(`,{"x":0,"y":0}`, manyEntries) + "," + last + "]"
 	}
 	for _, c := range []struct{ old, now, changes, paths string }{
 		{`{"a":1,"b":2}`, `{"a":1,"b":null}`, `[[["b"],null]]`, `[[b]]`},

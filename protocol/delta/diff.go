@@ -1,8 +1,8 @@
 // Package delta makes and reads the payloads of the push "sync", which keep a client's copy of a room's view up to date.
 // docs/PROTOCOL.md describes them.
 //
-//	parts, err := differ.Diff(old, view) // in the room; old is nil for a client that has nothing
-//	changed, err := mirror.Take(part)    // in the client, for each part
+//	chunks, err := differ.Diff(old, view) // in the room; old is nil for a client that has nothing
+//	changed, err := mirror.Take(chunk)    // in the client, for each chunk
 package delta
 
 import (
@@ -26,13 +26,13 @@ const (
 )
 
 const (
-	maxView    = 4 << 20                  // bytes
-	partBytes  = 16 << 10                 // of the changes in one push, unless one text is longer
-	partValues = protocol.MaxValues - 100 // the rest is for the frame and the payload's other keys
-	many       = 16                       // a list or map with more entries gets rows; see Differ.addRow
-	tableRows  = 128
-	rowBytes   = 128 // of the values in one row
-	rowValues  = 16
+	maxView        = 4 << 20                  // bytes
+	maxChunkBytes  = 16 << 10                 // of the changes in one push, unless one text is longer
+	maxChunkValues = protocol.MaxValues - 100 // the rest is for the frame and the payload's other keys
+	manyEntries    = 16                       // a list or map with more entries gets rows; see Differ.addRowToGroup
+	maxGroupRows   = 128
+	maxRowBytes    = 128 // of the values in one row
+	maxRowValues   = 16
 )
 
 // View is an encoded value. Its bytes never change.
@@ -60,14 +60,16 @@ type path struct {
 	count int
 }
 
-func (p path) to(e entry, index int) path {
+func (p path) child(e entry, index int) path {
 	if e.key == nil {
 		return path{protocol.AppendUint(p.steps, uint64(index)), p.count + 1}
 	}
 	return path{protocol.AppendStr(p.steps, e.key), p.count + 1}
 }
 
-func (p path) append(b []byte) []byte { return append(protocol.AppendArray(b, p.count), p.steps...) }
+func (p path) appendEncoded(b []byte) []byte {
+	return append(protocol.AppendArray(b, p.count), p.steps...)
+}
 
 // changeEnd says where a change ends in Differ.changes, and how many values it has.
 type changeEnd struct{ at, values int }
@@ -81,7 +83,7 @@ func compareKeys[T string | []byte](a, b T) int {
 }
 
 // Diff returns the payloads that turn the view old into now. If old is nil, they have the whole view.
-func (d *Differ) Diff(old, now *View) (parts [][]byte, err error) {
+func (d *Differ) Diff(old, now *View) (chunks [][]byte, err error) {
 	if len(now.Bytes) > maxView {
 		return nil, fmt.Errorf("the view has %d bytes, the limit is %d: show a member only what is near", len(now.Bytes), maxView)
 	}
@@ -89,31 +91,31 @@ func (d *Differ) Diff(old, now *View) (parts [][]byte, err error) {
 	d.changes = d.changes[:0]
 	d.ends = d.ends[:0]
 	if old == nil {
-		d.set(now.Bytes)
+		d.emitWholeValue(now.Bytes)
 	} else {
-		d.compare(old.Bytes, now.Bytes)
+		d.diffValues(old.Bytes, now.Bytes)
 	}
 
 	clear(d.entries[:cap(d.entries)]) // they would keep old views in memory
-	for start, ends := 0, d.ends; len(ends) > 0 || parts == nil; {
-		n, end := fitting(ends, start)
-		part := append(protocol.AppendArray(head(old, now, len(parts), n < len(ends)), n), d.changes[start:end]...)
-		if err := protocol.CheckPayload(part, protocol.MaxGame+1+protocol.MaxID+len(Event)); err != nil {
+	for start, ends := 0, d.ends; len(ends) > 0 || chunks == nil; {
+		n, end := changesThatFit(ends, start)
+		chunk := append(protocol.AppendArray(payloadHeader(old, now, len(chunks), n < len(ends)), n), d.changes[start:end]...)
+		if err := protocol.CheckPayload(chunk, protocol.MaxGame+1+protocol.MaxID+len(Event)); err != nil {
 			return nil, fmt.Errorf("the view may have 12 levels, and texts of 120 KiB: %w", err)
 		}
-		parts = append(parts, part)
+		chunks = append(chunks, chunk)
 		start = end
 		ends = ends[n:]
 	}
-	return parts, nil
+	return chunks, nil
 }
 
-// fitting returns how many changes go into the next push, and where they end.
-func fitting(ends []changeEnd, start int) (n, end int) {
+// changesThatFit returns how many changes go into the next push, and where they end.
+func changesThatFit(ends []changeEnd, start int) (n, end int) {
 	end = start
 	for values := 0; n < len(ends); n++ {
 		values += ends[n].values
-		if n > 0 && (values > partValues || ends[n].at-start > partBytes) {
+		if n > 0 && (values > maxChunkValues || ends[n].at-start > maxChunkBytes) {
 			break
 		}
 		end = ends[n].at
@@ -121,8 +123,8 @@ func fitting(ends []changeEnd, start int) (n, end int) {
 	return n, end
 }
 
-// head returns a payload up to the value of its last key, changes.
-func head(old, now *View, part int, hasMore bool) []byte {
+// payloadHeader returns a payload up to the value of its last key, changes.
+func payloadHeader(old, now *View, chunkIndex int, hasMore bool) []byte {
 	b := append(make([]byte, 0, 128), 0x82) // a short map has the number of its keys in its first byte
 	key := func(name string) []byte {
 		b[0]++
@@ -133,8 +135,8 @@ func head(old, now *View, part int, hasMore bool) []byte {
 	}
 
 	b = protocol.AppendUint(protocol.AppendStr(b, "to"), uint64(now.Version))
-	if part > 0 {
-		b = protocol.AppendUint(key("part"), uint64(part))
+	if chunkIndex > 0 {
+		b = protocol.AppendUint(key("part"), uint64(chunkIndex))
 	}
 	if hasMore {
 		b = protocol.AppendBool(key("more"), true)
@@ -142,17 +144,18 @@ func head(old, now *View, part int, hasMore bool) []byte {
 	return protocol.AppendStr(b, "changes")
 }
 
-// begin starts a change with so many elements, of which the first is the present path. end finishes it.
-func (d *Differ) begin(elements int) {
-	d.changes = d.path.append(protocol.AppendArray(d.changes, elements))
+// beginChange starts a change with so many elements, of which the first is the present path. finishChange finishes it.
+func (d *Differ) beginChange(elements int) {
+	d.changes = d.path.appendEncoded(protocol.AppendArray(d.changes, elements))
 }
 
-func (d *Differ) end(values int) {
-	d.ends = append(d.ends, changeEnd{len(d.changes), 2 + d.path.count + values})
+func (d *Differ) finishChange(valueCount int) {
+	d.ends = append(d.ends, changeEnd{len(d.changes), 2 + d.path.count + valueCount})
 }
 
-// open pushes the entries of a list or map on the stack. ok is false for other values, and for a map whose keys are not all texts.
-func (d *Differ) open(value []byte) (entries []entry, isMap, ok bool) {
+// pushContainerEntries pushes the entries of a list or map on the stack. ok is false for other values, and for a map whose keys are not all
+// texts.
+func (d *Differ) pushContainerEntries(value []byte) (entries []entry, isMap, ok bool) {
 	c := protocol.NewCursor(value)
 	first := len(d.entries)
 	n, isMap := c.Map()
@@ -177,54 +180,54 @@ func (d *Differ) open(value []byte) (entries []entry, isMap, ok bool) {
 	return entries, isMap, ok
 }
 
-// openBoth opens two values. ok is true if both are lists, or both are maps.
-func (d *Differ) openBoth(old, now []byte) (before, after []entry, isMap, ok bool) {
-	before, wasMap, wasOpened := d.open(old)
-	after, isMap, isOpened := d.open(now)
+// pushEntriesOfBoth pushes the entries of two values on the stack. isSameKind is true if both are lists, or both are maps.
+func (d *Differ) pushEntriesOfBoth(old, now []byte) (before, after []entry, isMap, isSameKind bool) {
+	before, wasMap, wasOpened := d.pushContainerEntries(old)
+	after, isMap, isOpened := d.pushContainerEntries(now)
 	return before, after, isMap, wasOpened && isOpened && wasMap == isMap
 }
 
-// restore returns to a path and a height of the stack.
-func (d *Differ) restore(at path, height int) {
+// restorePathAndStack returns to a path and a height of the stack.
+func (d *Differ) restorePathAndStack(at path, stackHeight int) {
 	d.path = at
-	d.entries = d.entries[:height]
+	d.entries = d.entries[:stackHeight]
 }
 
-// set sends a value as it is. A list or map that is too large for one push is sent empty, and then entry by entry.
-func (d *Differ) set(value []byte) {
+// emitWholeValue sends a value as it is. A list or map that is too large for one push is sent empty, and then entry by entry.
+func (d *Differ) emitWholeValue(value []byte) {
 	at := d.path
 	start := len(d.changes)
-	defer d.restore(at, len(d.entries))
+	defer d.restorePathAndStack(at, len(d.entries))
 
-	d.begin(2)
+	d.beginChange(2)
 	var values int
-	d.changes, values = appendShort(d.changes, value)
-	if values+at.count < partValues && len(value) <= partBytes {
-		d.end(values)
+	d.changes, values = appendCompacted(d.changes, value)
+	if values+at.count < maxChunkValues && len(value) <= maxChunkBytes {
+		d.finishChange(values)
 		return
 	}
 
-	entries, isMap, ok := d.open(value)
+	entries, isMap, ok := d.pushContainerEntries(value)
 	if !ok {
-		d.end(values)
+		d.finishChange(values)
 		return
 	}
 
 	d.changes = d.changes[:start]
 	if isMap {
-		d.set([]byte{0x80})
+		d.emitWholeValue([]byte{0x80})
 	} else {
-		d.set([]byte{0x90})
+		d.emitWholeValue([]byte{0x90})
 	}
 
 	for i, e := range entries {
-		d.path = at.to(e, i)
-		d.set(e.value)
+		d.path = at.child(e, i)
+		d.emitWholeValue(e.value)
 	}
 }
 
-// appendShort copies a value and counts the values in it. A float gets 32 bits if that is exact.
-func appendShort(b, value []byte) (_ []byte, values int) {
+// appendCompacted copies a value and counts the values in it. A float gets 32 bits if that is exact.
+func appendCompacted(b, value []byte) (_ []byte, values int) {
 	for c := protocol.NewCursor(value); len(c.Rest()) > 0; values++ {
 		rest := c.Rest()
 		f, isFloat := c.Float()
@@ -232,7 +235,7 @@ func appendShort(b, value []byte) (_ []byte, values int) {
 			b = binary.BigEndian.AppendUint32(append(b, 0xca), math.Float32bits(float32(f)))
 			continue
 		}
-		if !isFloat && !enter(&c) {
+		if !isFloat && !skipHeaderOrScalar(&c) {
 			return append(b, rest...), values // malformed: Diff's check reports it
 		}
 		b = append(b, rest[:len(rest)-len(c.Rest())]...)
@@ -240,8 +243,8 @@ func appendShort(b, value []byte) (_ []byte, values int) {
 	return b, values
 }
 
-// enter moves behind the head of a list or map, or behind any other value.
-func enter(c *protocol.Cursor) bool {
+// skipHeaderOrScalar moves behind the head of a list or map, or behind any other value.
+func skipHeaderOrScalar(c *protocol.Cursor) bool {
 	if _, ok := c.Map(); ok {
 		return true
 	}
@@ -249,8 +252,8 @@ func enter(c *protocol.Cursor) bool {
 	return ok || c.Skip()
 }
 
-// compare adds the changes between two values at the present path.
-func (d *Differ) compare(old, now []byte) {
+// diffValues adds the changes between two values at the present path.
+func (d *Differ) diffValues(old, now []byte) {
 	if bytes.Equal(old, now) {
 		return
 	}
@@ -258,41 +261,41 @@ func (d *Differ) compare(old, now []byte) {
 	at := d.path
 	start := len(d.changes)
 	count := len(d.ends)
-	defer d.restore(at, len(d.entries))
+	defer d.restorePathAndStack(at, len(d.entries))
 
-	before, after, isMap, ok := d.openBoth(old, now)
+	before, after, isMap, ok := d.pushEntriesOfBoth(old, now)
 	if ok {
-		d.compareEntries(d.align(before, after, isMap), after)
+		d.diffAlignedEntries(d.alignAndEmitDeletions(before, after, isMap), after)
 	}
 
-	if !ok || len(d.ends)-count > many && len(d.changes)-start > len(now) {
+	if !ok || len(d.ends)-count > manyEntries && len(d.changes)-start > len(now) {
 		d.path = at
 		d.changes = d.changes[:start]
 		d.ends = d.ends[:count]
-		d.set(now)
+		d.emitWholeValue(now)
 	}
 }
 
-// align deletes the entries that are gone. It returns the old entry for each one in after, with a nil value if that is new.
-func (d *Differ) align(before, after []entry, isMap bool) []entry {
+// alignAndEmitDeletions deletes the entries that are gone. It returns the old entry for each one in after, with a nil value if that is new.
+func (d *Differ) alignAndEmitDeletions(before, after []entry, isMap bool) []entry {
 	at := d.path
 	first := len(d.entries)
 	remove := func(e entry, index int) {
-		d.path = at.to(e, index)
-		d.begin(1)
-		d.end(0)
+		d.path = at.child(e, index)
+		d.beginChange(1)
+		d.finishChange(0)
 		d.path = at
 	}
 
-	if gone := len(before) - len(after); gone > 0 && !isMap { // an equal end moves up, so that it need not be sent
+	if removed := len(before) - len(after); removed > 0 && !isMap { // an equal end moves up, so that it need not be sent
 		end := len(after)
-		for end > 0 && bytes.Equal(before[end-1+gone].value, after[end-1].value) {
+		for end > 0 && bytes.Equal(before[end-1+removed].value, after[end-1].value) {
 			end--
 		}
-		for range gone {
+		for range removed {
 			remove(entry{}, end)
 		}
-		return slices.Delete(before, end, end+gone)
+		return slices.Delete(before, end, end+removed)
 	}
 
 	for _, e := range after { // in a list all keys are equal
@@ -314,33 +317,33 @@ func (d *Differ) align(before, after []entry, isMap bool) []entry {
 	return d.entries[first:]
 }
 
-// compareEntries compares aligned entries. The tables come last, because their rows count the new entries too.
-func (d *Differ) compareEntries(before, after []entry) {
+// diffAlignedEntries compares aligned entries. The row groups come last, because their rows count the new entries too.
+func (d *Differ) diffAlignedEntries(before, after []entry) {
 	at := d.path
 	// Languages sort other characters than ASCII in different ways.
-	hasRows := len(after) > many && !slices.ContainsFunc(after, func(e entry) bool {
+	hasRows := len(after) > manyEntries && !slices.ContainsFunc(after, func(e entry) bool {
 		return slices.ContainsFunc(e.key, func(c byte) bool { return c >= utf8.RuneSelf })
 	})
-	var tables []table
+	var groups []rowGroup
 	for i, e := range after {
 		if bytes.Equal(before[i].value, e.value) {
 			continue
 		}
 		d.row = row{fields: d.row.fields[:0], values: d.row.values[:0], path: d.row.path}
-		if hasRows && d.fillRow(before[i].value, e.value, path{d.row.path[:0], 0}) {
-			tables = d.addRow(tables, i)
+		if hasRows && d.tryDiffAsRow(before[i].value, e.value, path{d.row.path[:0], 0}) {
+			groups = d.addRowToGroup(groups, i)
 			continue
 		}
-		d.path = at.to(e, i)
-		d.compare(before[i].value, e.value)
+		d.path = at.child(e, i)
+		d.diffValues(before[i].value, e.value)
 	}
 
 	d.path = at
-	for _, t := range tables {
-		d.begin(3)
-		d.changes = append(protocol.AppendArray(d.changes, t.count), t.fields...)
-		d.changes = append(protocol.AppendArray(d.changes, t.rows*(1+t.count)), t.values...)
-		d.end(2 + len(t.fields) + t.rows*(1+t.count))
+	for _, group := range groups {
+		d.beginChange(3)
+		d.changes = append(protocol.AppendArray(d.changes, group.count), group.fields...)
+		d.changes = append(protocol.AppendArray(d.changes, group.rows*(1+group.count)), group.values...)
+		d.finishChange(2 + len(group.fields) + group.rows*(1+group.count))
 	}
 }
 
@@ -349,31 +352,31 @@ type row struct {
 	fields []byte // their paths from the entry
 	values []byte
 	count  int
-	path   []byte // memory for fillRow
+	path   []byte // memory for tryDiffAsRow
 }
 
-// table is rows with the same fields. It names the fields once, so an object that moves costs one byte more than its coordinates.
-type table struct {
+// rowGroup is rows with the same fields. It names the fields once, so an object that moves costs one byte more than its coordinates.
+type rowGroup struct {
 	row
-	rows, last int // last is the place of the last row's entry
+	rows, lastIndex int // lastIndex is the index of the last row's entry
 }
 
-// fillRow puts the differences into d.row. It returns false unless they are a few small values that have replaced others.
-func (d *Differ) fillRow(old, now []byte, at path) bool {
+// tryDiffAsRow puts the differences into d.row. It returns false unless they are a few small values that have replaced others.
+func (d *Differ) tryDiffAsRow(old, now []byte, at path) (fitsInRow bool) {
 	if bytes.Equal(old, now) {
 		return true
 	}
-	defer d.restore(d.path, len(d.entries))
+	defer d.restorePathAndStack(d.path, len(d.entries))
 
-	before, after, _, ok := d.openBoth(old, now)
+	before, after, _, ok := d.pushEntriesOfBoth(old, now)
 	if r := &d.row; !ok {
 		var values int
-		r.values, values = appendShort(r.values, now)
-		r.fields = at.append(r.fields)
+		r.values, values = appendCompacted(r.values, now)
+		r.fields = at.appendEncoded(r.fields)
 		r.path = at.steps
 		r.count++
-		isSmall := values == 1 && r.count <= rowValues && len(r.values) <= rowBytes
-		return old != nil && isSmall && len(r.fields) <= rowBytes
+		isSmall := values == 1 && r.count <= maxRowValues && len(r.values) <= maxRowBytes
+		return old != nil && isSmall && len(r.fields) <= maxRowBytes
 	}
 
 	if !slices.EqualFunc(before, after, func(a, b entry) bool { return bytes.Equal(a.key, b.key) }) {
@@ -381,25 +384,28 @@ func (d *Differ) fillRow(old, now []byte, at path) bool {
 	}
 
 	for i, e := range after {
-		if !d.fillRow(before[i].value, e.value, at.to(e, i)) {
+		if !d.tryDiffAsRow(before[i].value, e.value, at.child(e, i)) {
 			return false
 		}
 	}
 	return true
 }
 
-// addRow adds d.row to a table with its fields. It looks only at the last tables, or rows that all differ would take quadratic time.
-func (d *Differ) addRow(tables []table, place int) []table {
-	first := max(len(tables)-many, 0)
-	i := slices.IndexFunc(tables[first:], func(t table) bool { return t.rows < tableRows && bytes.Equal(t.fields, d.row.fields) })
+// addRowToGroup adds d.row to a group with the same fields. It looks only at the last groups, or rows that all differ would take quadratic
+// time.
+func (d *Differ) addRowToGroup(groups []rowGroup, entryIndex int) []rowGroup {
+	first := max(len(groups)-manyEntries, 0)
+	i := slices.IndexFunc(groups[first:], func(group rowGroup) bool {
+		return group.rows < maxGroupRows && bytes.Equal(group.fields, d.row.fields)
+	})
 	if i < 0 {
-		i = len(tables) - first
-		tables = append(tables, table{row: row{fields: bytes.Clone(d.row.fields), count: d.row.count}})
+		i = len(groups) - first
+		groups = append(groups, rowGroup{row: row{fields: bytes.Clone(d.row.fields), count: d.row.count}})
 	}
 
-	t := &tables[first+i]
-	t.values = append(protocol.AppendUint(t.values, uint64(place-t.last)), d.row.values...)
-	t.rows = t.rows + 1
-	t.last = place
-	return tables
+	group := &groups[first+i]
+	group.values = append(protocol.AppendUint(group.values, uint64(entryIndex-group.lastIndex)), d.row.values...)
+	group.rows = group.rows + 1
+	group.lastIndex = entryIndex
+	return groups
 }

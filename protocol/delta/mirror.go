@@ -17,10 +17,10 @@ type Path []any
 
 // Mirror is a client's copy of a view. The zero value has none yet.
 type Mirror struct {
-	root    any // map[string]any, []any, or []byte: any other value, encoded
-	version string
-	parts   [][]any // the changes of a sync whose last part has not come yet
-	coming  string  // the versions that they lead from and to
+	root            any // map[string]any, []any, or []byte: any other value, encoded
+	version         string
+	chunks          [][]any // the changes of a sync whose last chunk has not come yet
+	pendingVersions string  // the versions that they lead from and to
 }
 
 // HasView reports whether the whole view has come once.
@@ -30,7 +30,7 @@ func (m *Mirror) HasView() bool { return m.root != nil }
 func (m *Mirror) View() []byte { return encode(nil, m.root) }
 
 // Take reads the payload of a push, which must have passed protocol.Check. It returns the paths of the values that have changed. They are
-// nil if more parts have to come, and if the payload is that of a game's own event with the name "sync".
+// nil if more chunks have to come, and if the payload is that of a game's own event with the name "sync".
 func (m *Mirror) Take(payload []byte) (changed []Path, err error) {
 	p, _ := decode(new(protocol.NewCursor(bytes.Clone(payload)))).(map[string]any)
 	changes, isSync := p["changes"].([]any)
@@ -39,29 +39,29 @@ func (m *Mirror) Take(payload []byte) (changed []Path, err error) {
 		return nil, nil
 	}
 
-	part := max(number(p["part"]), 0)
+	chunkIndex := max(decodeIndex(p["part"]), 0)
 	from, isDifference := p["from"].([]byte)
-	coming := string(from) + string(to)
-	if part == 0 {
-		m.parts = nil
-		m.coming = coming
+	versions := string(from) + string(to)
+	if chunkIndex == 0 {
+		m.chunks = nil
+		m.pendingVersions = versions
 	}
-	if part != len(m.parts) || m.coming != coming || isDifference && string(from) != m.version {
+	if chunkIndex != len(m.chunks) || m.pendingVersions != versions || isDifference && string(from) != m.version {
 		return nil, ErrGap
 	}
 
-	m.parts = append(m.parts, changes)
+	m.chunks = append(m.chunks, changes)
 	if p["more"] != nil {
 		return nil, nil
 	}
 
-	changes = slices.Concat(m.parts...)
-	m.parts = nil
+	changes = slices.Concat(m.chunks...)
+	m.chunks = nil
 	m.version = ""
 
 	for _, change := range changes {
 		elements, _ := change.([]any)
-		if changed, err = m.apply(changed, elements); err != nil {
+		if changed, err = m.applyChange(changed, elements); err != nil {
 			return nil, err
 		}
 	}
@@ -73,13 +73,13 @@ func (m *Mirror) Take(payload []byte) (changed []Path, err error) {
 	return changed, nil
 }
 
-// apply executes one change, and adds its paths to changed.
-func (m *Mirror) apply(changed []Path, change []any) ([]Path, error) {
+// applyChange executes one change, and adds its paths to changed.
+func (m *Mirror) applyChange(changed []Path, change []any) ([]Path, error) {
 	if len(change) == 0 || len(change) > 3 {
 		return nil, ErrGap
 	}
 
-	at := pathOf(change[0])
+	at := decodePath(change[0])
 	if len(change) == 1 && len(at) == 0 { // the view itself cannot be deleted
 		return nil, ErrGap
 	}
@@ -89,7 +89,7 @@ func (m *Mirror) apply(changed []Path, change []any) ([]Path, error) {
 		if len(change) == 2 {
 			value = change[1]
 		}
-		return append(changed, at), put(&m.root, at, value)
+		return append(changed, at), setOrDelete(&m.root, at, value)
 	}
 
 	parent := m.root
@@ -101,15 +101,15 @@ func (m *Mirror) apply(changed []Path, change []any) ([]Path, error) {
 	keys := slices.SortedFunc(maps.Keys(entries), compareKeys)
 	fields, _ := change[1].([]any)
 	rows, _ := change[2].([]any)
-	for place := 0; len(rows) > len(fields); rows = rows[1+len(fields):] {
-		place += number(rows[0])
-		var step any = place
-		if place >= 0 && place < len(keys) {
-			step = keys[place]
+	for index := 0; len(rows) > len(fields); rows = rows[1+len(fields):] {
+		index += decodeIndex(rows[0])
+		var step any = index
+		if index >= 0 && index < len(keys) {
+			step = keys[index]
 		}
 		for i, field := range fields {
-			changed = append(changed, slices.Concat(at, Path{step}, pathOf(field)))
-			if err := put(&m.root, changed[len(changed)-1], rows[1+i]); err != nil {
+			changed = append(changed, slices.Concat(at, Path{step}, decodePath(field)))
+			if err := setOrDelete(&m.root, changed[len(changed)-1], rows[1+i]); err != nil {
 				return nil, err
 			}
 		}
@@ -129,15 +129,15 @@ func child(parent, step any) any {
 	return nil
 }
 
-// put sets the value at a path, or deletes it if value is nil.
-func put(target *any, at Path, value any) error {
+// setOrDelete sets the value at a path, or deletes it if value is nil.
+func setOrDelete(target *any, at Path, value any) error {
 	if len(at) == 0 {
 		*target = value
 		return nil
 	}
 
 	inner := child(*target, at[0])
-	if err := put(&inner, at[1:], value); err != nil {
+	if err := setOrDelete(&inner, at[1:], value); err != nil {
 		return err
 	}
 
@@ -163,7 +163,7 @@ func put(target *any, at Path, value any) error {
 	return nil
 }
 
-func pathOf(v any) Path {
+func decodePath(v any) Path {
 	steps, _ := v.([]any)
 	at := make(Path, len(steps))
 	for i, step := range steps {
@@ -171,14 +171,14 @@ func pathOf(v any) Path {
 		if key, isKey := new(protocol.NewCursor(raw)).Text(); isKey {
 			at[i] = string(key)
 		} else {
-			at[i] = number(step)
+			at[i] = decodeIndex(step)
 		}
 	}
 	return at
 }
 
-// number returns an index, or -1 if v is none.
-func number(v any) int {
+// decodeIndex returns an index, or -1 if v is none.
+func decodeIndex(v any) int {
 	raw, _ := v.([]byte)
 	if n, ok := new(protocol.NewCursor(raw)).Uint(); ok && n <= maxView {
 		return int(n)

@@ -155,11 +155,11 @@ func TestChaos(t *testing.T) {
 		r := newRelay(t, &bad, &cuts, func(ctx context.Context) (net.Conn, error) { return nodes.Dial(ctx, name) })
 		addresses = append(addresses, r.Addr().String())
 		// Players learn only the relays' addresses, so the test can cut every connection.
-		if err := nodes.Start(t.Context(), name, cluster.Extra{Args: []string{"--advertise-players", addresses[i]}}); err != nil {
+		if err := nodes.Start(t.Context(), name, cluster.StartOptions{Args: []string{"--advertise-players", addresses[i]}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := nodes.Whole(t.Context(), 30*time.Second); err != nil {
+	if err := nodes.AwaitHealthy(t.Context(), 30*time.Second); err != nil {
 		t.Fatal(err)
 	}
 

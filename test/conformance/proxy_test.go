@@ -46,7 +46,7 @@ func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 	addr, dir := fmt.Sprint("127.0.0.1:", port.Free(t)), t.TempDir()
 	ca, _, err := auth.NewCA("test", time.Hour)
 	testkit.Must(t, err)
-	cert, err := ca.Server(time.Hour, "127.0.0.1")
+	cert, err := ca.IssueServer(time.Hour, "127.0.0.1")
 	testkit.Must(t, err)
 	testkit.Must(t, cert.Write(filepath.Join(dir, "players")))
 	testkit.Must(t, os.WriteFile(filepath.Join(dir, "players-with-key.pem"), slices.Concat(cert.Cert, cert.Key), 0o600))
@@ -61,7 +61,7 @@ func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 
 	cmd := exec.CommandContext(t.Context(), need(t, p.program, p.aptPackage), p.args...)
 	cmd.Dir, cmd.Stderr = dir, t.Output()
-	child.DieWithUs(cmd)
+	child.KillWithParent(cmd)
 	testkit.Must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context has killed it
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
@@ -133,8 +133,8 @@ func TestProxies(t *testing.T) {
 			})
 			_, _, err = nodes.Terminate(drained, testkit.Patience)
 			testkit.Must(t, err)
-			testkit.Must(t, nodes.Start(t.Context(), drained, cluster.Extra{})) // so that a majority is left after the kill
-			testkit.Must(t, nodes.Whole(t.Context(), time.Minute))
+			testkit.Must(t, nodes.Start(t.Context(), drained, cluster.StartOptions{})) // so that a majority is left after the kill
+			testkit.Must(t, nodes.AwaitHealthy(t.Context(), time.Minute))
 			survive("kill", func(node string) error {
 				_, err := nodes.Kill(node)
 				return err

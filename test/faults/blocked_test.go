@@ -56,10 +56,10 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	q.ask()
 	q.answer()
 	q.result()
-	if err := w.nodes.Start(t.Context(), "d", cluster.Extra{}); err != nil {
+	if err := w.nodes.Start(t.Context(), "d", cluster.StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.nodes.Await(t.Context(), atMost(10*time.Second), func(s []cluster.Sight) error {
+	if _, err := w.nodes.Await(t.Context(), atMost(10*time.Second), func(s []cluster.NodeView) error {
 		for _, o := range s[0].Owner {
 			if o == "d" {
 				return nil
@@ -106,7 +106,7 @@ func TestPoisonousCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ann.Close()
-	ended, err := w.nodes.Expect("b")
+	ended, err := w.nodes.ExpectExit("b")
 	if _, e := ann.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 5)); e != nil || err != nil {
 		t.Fatal(e, err)
 	}

@@ -62,7 +62,7 @@ func TestCards(t *testing.T) {
 	for _, step := range []struct{ name, binary string }{{"upgrade", next}, {"rollback", ""}} {
 		for _, node := range s.nodes.Names() {
 			s.must(s.terminate(node))
-			s.must(errors.Join(s.nodes.Start(ctx, node, cluster.Extra{Binary: step.binary}), s.whole(ctx, time.Now())))
+			s.must(errors.Join(s.nodes.Start(ctx, node, cluster.StartOptions{Binary: step.binary}), s.whole(ctx, time.Now())))
 			playOn("the " + step.name + " of " + node)
 		}
 	}

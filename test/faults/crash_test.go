@@ -35,14 +35,14 @@ func killOften(t *testing.T, isLeader bool) {
 	}
 	type kill struct {
 		at     time.Time
-		before cluster.Sight
+		before cluster.NodeView
 		node   string
 	}
 	var killed []kill
 	r, err := scenario.PlayBank(t.Context(), w.site(players, slow, func(ctx context.Context) error {
 		for i := range kills {
 			wait.Sleep(ctx, time.Second)
-			k := kill{before: w.nodes.Look(ctx, "a")[0]}
+			k := kill{before: w.nodes.FetchViews(ctx, "a")[0]}
 			if k.node = k.before.Leader; !isLeader {
 				k.node = without(w.nodes.Names(), k.node)[i%4]
 			}
@@ -109,7 +109,7 @@ func TestRestartOfAll(t *testing.T) {
 	}
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
-	_, err := w.nodes.Await(ctx, fullLimit, cluster.Single, names...)
+	_, err := w.nodes.Await(ctx, fullLimit, cluster.CheckSameTable, names...)
 	took := time.Since(at)
 	if err != nil || took > atMost(5*time.Second) {
 		t.Errorf("one table %v after the start: %v", took, err)

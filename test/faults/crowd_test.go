@@ -45,11 +45,11 @@ func TestManyEntities(t *testing.T) {
 	var drained time.Duration
 	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: 300,
 		Pause: 100 * time.Millisecond, Seed: *seed,
-		Trouble: func(ctx context.Context) error {
+		InjectFaults: func(ctx context.Context) error {
 			wait.Sleep(ctx, 2*time.Second)
 			for _, do := range []func() error{
 				func() error { _, err := w.nodes.Kill("b"); return err },
-				func() error { return w.nodes.Start(ctx, "b", cluster.Extra{}) },
+				func() error { return w.nodes.Start(ctx, "b", cluster.StartOptions{}) },
 				func() (err error) { _, drained, err = w.nodes.Terminate("c", time.Minute); return err },
 			} {
 				at = append(at, time.Now())

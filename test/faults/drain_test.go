@@ -28,7 +28,7 @@ func TestDrain(t *testing.T) {
 	defer stop()
 	over := make(chan struct{})
 	idle := scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Duration: time.Second, Seed: *seed,
-		Trouble: func(ctx context.Context) error {
+		InjectFaults: func(ctx context.Context) error {
 			defer close(over)
 			wait.Sleep(ctx, time.Second) // all players have logged in; they begin to deposit
 			w.note("%d players are on a", crowd)
@@ -81,7 +81,7 @@ func restartInTurn(t *testing.T, w *world) {
 				return errors.Join(err, fmt.Errorf("restart %s: exit code %d", name, code))
 			}
 			at := time.Now()
-			if err := errors.Join(w.nodes.Start(ctx, name, cluster.Extra{}), w.whole(ctx, at)); err != nil {
+			if err := errors.Join(w.nodes.Start(ctx, name, cluster.StartOptions{}), w.whole(ctx, at)); err != nil {
 				return err
 			}
 		}
@@ -112,14 +112,14 @@ func TestMovesStallNobody(t *testing.T) {
 	var windows []window
 	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a", "b", "c"},
 		Players: 150, Pause: 50 * time.Millisecond, Duration: time.Second, Seed: *seed,
-		Trouble: func(ctx context.Context) error {
+		InjectFaults: func(ctx context.Context) error {
 			wait.Sleep(ctx, 2*time.Second) // all players log in at the same time, which takes longer than any move
 			for _, c := range []struct {
 				what string
 				do   func() error
 			}{
 				{"nothing", func() error { return nil }},
-				{"join", func() error { return w.nodes.Start(ctx, "e", cluster.Extra{}) }},
+				{"join", func() error { return w.nodes.Start(ctx, "e", cluster.StartOptions{}) }},
 				{"drain", func() error {
 					_, _, err := w.nodes.Terminate("d", time.Minute)
 					return err

@@ -42,7 +42,7 @@ func TestADiskOfAnotherCluster(t *testing.T) {
 			live := onLoopback(t, "--cluster", "live", "--data-dir", filepath.Join(t.TempDir(), "{node}"))
 			live.grow("a", "b")
 			live.must(live.wake())
-			live.refused(live.nodes, "c", cluster.Extra{Args: []string{"--data-dir", disk}}, "another cluster", 0)
+			live.refused(live.nodes, "c", cluster.StartOptions{Args: []string{"--data-dir", disk}}, "another cluster", 0)
 			live.must(live.whole(t.Context(), time.Now()))
 			live.must(live.wake())
 		})
@@ -67,7 +67,7 @@ func TestADiskFromBeforeARestore(t *testing.T) {
 	s.must(restore.Run())
 	s.balance = 1
 	s.grow("b", "c")
-	s.refused(s.nodes, "a", cluster.Extra{}, "another cluster", 0)
+	s.refused(s.nodes, "a", cluster.StartOptions{}, "another cluster", 0)
 	s.must(s.wake())
 }
 
@@ -83,14 +83,14 @@ func TestADatabaseHasOneCluster(t *testing.T) {
 	live.must(live.wake())
 
 	test := onLoopback(t, "--cluster", "test", "--store", ours)
-	test.refused(test.nodes, "x", cluster.Extra{}, "another cluster", 0)
+	test.refused(test.nodes, "x", cluster.StartOptions{}, "another cluster", 0)
 
 	namesake := onLoopback(t, "--cluster", "live", "--store", theirs)
 	namesake.grow("x")
-	live.refused(live.nodes, "c", cluster.Extra{Args: []string{"--store", theirs}}, "another cluster", 0)
-	live.refused(live.nodes, "d", cluster.Extra{Args: []string{"--store", db.URL(t)}}, "database", 0) // an empty one
+	live.refused(live.nodes, "c", cluster.StartOptions{Args: []string{"--store", theirs}}, "another cluster", 0)
+	live.refused(live.nodes, "d", cluster.StartOptions{Args: []string{"--store", db.URL(t)}}, "database", 0) // an empty one
 
-	namesake.must(namesake.nodes.Start(t.Context(), "y", cluster.Extra{NoJoin: true, Args: []string{"--store", ours}}))
+	namesake.must(namesake.nodes.Start(t.Context(), "y", cluster.StartOptions{NoJoin: true, Args: []string{"--store", ours}}))
 	namesake.must(namesake.servesNobody("y"))
 	live.must(live.wake())
 }
@@ -104,7 +104,7 @@ func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
 	old, next := onLoopback(t, "--store", url), onLoopback(t, "--store", url)
 	old.grow("a")
 	old.must(old.wake())
-	next.must(next.nodes.Start(t.Context(), "b", cluster.Extra{}))
+	next.must(next.nodes.Start(t.Context(), "b", cluster.StartOptions{}))
 	for range 2 { // longer than it takes to give a claim up
 		next.must(next.servesNobody("b"))
 	}

@@ -21,7 +21,7 @@ import (
 // teller is a player who deposits, withdraws and reads its balance, up to three calls at a time. Now and then it moves to another node. It
 // records every call, and the history must be linearizable.
 type teller struct {
-	*scenario.Visitor
+	*scenario.VirtualPlayer
 	durableOnly bool // a node that is cut off may answer reads and refusals from old state, so they are not recorded
 
 	mu      sync.Mutex // guards the fields below
@@ -36,12 +36,12 @@ func playLedger(ctx context.Context, site scenario.Site, durableOnly bool) (*rep
 	tellers := make([]teller, site.Players)
 	return scenario.Crowd(ctx, "ledger", site, scenario.Moves{
 		MayLoseSessions: true,
-		Enter: func(_ context.Context, v *scenario.Visitor) error {
-			tellers[v.Number].Visitor, tellers[v.Number].durableOnly = v, durableOnly
+		Enter: func(_ context.Context, v *scenario.VirtualPlayer) error {
+			tellers[v.Number].VirtualPlayer, tellers[v.Number].durableOnly = v, durableOnly
 			return nil
 		},
-		Turn: func(ctx context.Context, v *scenario.Visitor) error { return tellers[v.Number].turn(ctx) },
-		After: func(ctx context.Context, _ []*scenario.Visitor) {
+		Turn: func(ctx context.Context, v *scenario.VirtualPlayer) error { return tellers[v.Number].turn(ctx) },
+		After: func(ctx context.Context, _ []*scenario.VirtualPlayer) {
 			for i := range tellers {
 				tellers[i].judge(ctx)
 			}
@@ -51,7 +51,7 @@ func playLedger(ctx context.Context, site scenario.Site, durableOnly bool) (*rep
 
 func (t *teller) turn(ctx context.Context) error {
 	if closed(t.Done()) || t.Random.IntN(10) == 0 {
-		if err := t.Return(ctx); err != nil {
+		if err := t.RestartSession(ctx); err != nil {
 			return err
 		}
 	}
@@ -111,14 +111,14 @@ func (t *teller) record(o Operation, err error) {
 
 // judge reads the balance a last time, and reports if the history is not linearizable.
 func (t *teller) judge(ctx context.Context) {
-	if t.Visitor == nil {
+	if t.VirtualPlayer == nil {
 		return // the crowd reports that it could not log in
 	}
 	t.durableOnly = false
-	if err := errors.Join(t.Return(ctx), t.operate(ctx, 0, "")); err != nil {
-		t.Wrong(check.CallUnanswered, "the last balance: %v", err)
+	if err := errors.Join(t.RestartSession(ctx), t.operate(ctx, 0, "")); err != nil {
+		t.ReportViolation(check.CallUnanswered, "the last balance: %v", err)
 	}
 	for _, v := range JudgeAccount("account", t.history) {
-		t.Wrong(v.Kind, "%s", v.Examples[0])
+		t.ReportViolation(v.Kind, "%s", v.Examples[0])
 	}
 }

@@ -109,7 +109,7 @@ func TestDoubleLogin(t *testing.T) {
 	trouble := func() error {
 		wait.Sleep(ctx, time.Second)
 		at := time.Now()
-		if err := w.nodes.Start(ctx, "e", cluster.Extra{}); err != nil {
+		if err := w.nodes.Start(ctx, "e", cluster.StartOptions{}); err != nil {
 			return err
 		}
 		if err := w.whole(ctx, at); err != nil {

@@ -17,10 +17,10 @@ import (
 func TestTwoNodesOfOneName(t *testing.T) {
 	testkit.Long(t)
 	w := build(t, 3, 1, cluster.NodesOptions{})
-	before := w.nodes.Look(t.Context(), "a")[0]
+	before := w.nodes.FetchViews(t.Context(), "a")[0]
 	twin := testkit.StartNodes(t, cluster.NodesOptions{Count: -1, Lab: w.lab})
-	w.refused(twin, "b", cluster.Extra{Host: "d"}, "b", 2)
-	after := w.nodes.Look(t.Context(), "a")[0]
+	w.refused(twin, "b", cluster.StartOptions{Host: "d"}, "b", 2)
+	after := w.nodes.FetchViews(t.Context(), "a")[0]
 	if after.Hash != before.Hash || after.Ready != "" {
 		t.Errorf("the table was %s, is %s; ready: %s", before.Hash, after.Hash, after.Ready)
 	}
@@ -35,10 +35,10 @@ func TestARestartElsewhere(t *testing.T) {
 			return err
 		}
 		at := time.Now()
-		if err := w.nodes.Start(ctx, "b", cluster.Extra{Host: "d"}); err != nil {
+		if err := w.nodes.Start(ctx, "b", cluster.StartOptions{Host: "d"}); err != nil {
 			return err
 		}
-		if _, err := w.nodes.Await(ctx, 5*time.Second, cluster.Single, "a", "b", "c"); err != nil {
+		if _, err := w.nodes.Await(ctx, 5*time.Second, cluster.CheckSameTable, "a", "b", "c"); err != nil {
 			return err
 		}
 		w.note("in after %v", time.Since(at))
@@ -47,14 +47,14 @@ func TestARestartElsewhere(t *testing.T) {
 }
 
 // refused starts a node that must end by itself, with an exit code (0: any but 0) and a text in its log.
-func (w *world) refused(nodes *cluster.Nodes, name string, with cluster.Extra, text string, want int) {
+func (w *world) refused(nodes *cluster.Nodes, name string, with cluster.StartOptions, text string, want int) {
 	w.t.Helper()
 	err := nodes.Start(w.t.Context(), name, with)
 	exit, hasEnded := errors.AsType[*child.ExitError](err)
 	if !hasEnded {
 		w.must(err)
 		p := nodes.Process(name)
-		_, _ = nodes.Expect(name) // fails only when it has ended already
+		_, _ = nodes.ExpectExit(name) // fails only when it has ended already
 		testkit.Await(w.t, name+" ends", func() bool { return !p.IsAlive() })
 		exit = &child.ExitError{Code: p.ExitCode(), Log: p.Log()}
 	}

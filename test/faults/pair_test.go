@@ -71,7 +71,7 @@ func pairDies(t *testing.T, kind, end string) {
 	}
 	s.must(balances(true))
 	via := s.nodes.Alive()[0]
-	if !s.nodes.Look(t.Context(), via)[0].Degraded {
+	if !s.nodes.FetchViews(t.Context(), via)[0].Degraded {
 		t.Errorf("%s does not say that it is degraded", via)
 	}
 	if end == "replaced" {

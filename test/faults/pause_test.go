@@ -30,9 +30,9 @@ func TestPause(t *testing.T) {
 				inFull(t)
 			}
 			w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", c.policy, "--expect", "3"}})
-			var before, after []cluster.Sight
+			var before, after []cluster.NodeView
 			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
-				before = w.nodes.Look(ctx, "a")
+				before = w.nodes.FetchViews(ctx, "a")
 				if err := w.nodes.Freeze("b"); err != nil {
 					return err
 				}
@@ -44,7 +44,7 @@ func TestPause(t *testing.T) {
 				at := time.Now()
 				w.note("b goes on")
 				err := w.whole(ctx, at)
-				after = w.nodes.Look(ctx, "a")
+				after = w.nodes.FetchViews(ctx, "a")
 				return err
 			})
 			if same := before[0].Hash == after[0].Hash; same != (c.lasts <= time.Second) {

@@ -100,11 +100,11 @@ func TestClocksThatAreWrong(t *testing.T) {
 	queue(t)
 	w := run(t, -1, cluster.NodesOptions{})
 	for _, n := range []struct{ name, fault string }{{"a", ""}, {"b", "clock:-1h"}, {"c", "clock:5s"}} {
-		if err := w.nodes.Start(t.Context(), n.name, cluster.Extra{Env: []string{"GAMED_FAULT=" + n.fault}}); err != nil {
+		if err := w.nodes.Start(t.Context(), n.name, cluster.StartOptions{Env: []string{"GAMED_FAULT=" + n.fault}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := w.nodes.Whole(t.Context(), fullLimit); err != nil {
+	if err := w.nodes.AwaitHealthy(t.Context(), fullLimit); err != nil {
 		t.Fatal(err)
 	}
 	var shows []*quiz

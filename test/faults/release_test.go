@@ -81,7 +81,7 @@ func TestTwoVersionsOfAGame(t *testing.T) {
 	}
 	start := func(name, binary string) {
 		at := time.Now()
-		testkit.Must(t, w.nodes.Start(ctx, name, cluster.Extra{Binary: binary}))
+		testkit.Must(t, w.nodes.Start(ctx, name, cluster.StartOptions{Binary: binary}))
 		testkit.Must(t, w.whole(ctx, at))
 		earn()
 	}

@@ -54,7 +54,7 @@ func restartOne(t *testing.T, count int, kind, who string) {
 	if isOnlyVoter := count == 2 && who != "another"; isOnlyVoter && isDiskLost {
 		s.must(s.recover(others[0]))
 	}
-	var with cluster.Extra
+	var with cluster.StartOptions
 	if with.NoJoin = strings.HasSuffix(who, "--join"); with.NoJoin {
 		with.Args = []string{"--expect", "0"}
 	}
@@ -71,7 +71,7 @@ func (w *world) joinedOrEnded(name string) error {
 	if p := w.nodes.Process(name); !p.IsAlive() && strings.Contains(p.Log(), "another cluster") {
 		return nil
 	}
-	return cluster.Meshed(w.nodes.Look(w.t.Context(), w.nodes.Names()...))
+	return cluster.CheckMeshed(w.nodes.FetchViews(w.t.Context(), w.nodes.Names()...))
 }
 
 // TestPowerCut kills two of three nodes or all of them, while players deposit, withdraw and transfer. With all nodes the database dies
@@ -197,7 +197,7 @@ func TestANodeThatIsBehind(t *testing.T) {
 					s.must(s.cutPower(behind))
 					comeBack = func() error { return s.nodes.StartAll(t.Context(), behind) }
 				}
-				_, err := s.nodes.Await(t.Context(), fullLimit, cluster.Full, others...)
+				_, err := s.nodes.Await(t.Context(), fullLimit, cluster.CheckHealthy, others...)
 				s.must(err)
 				s.must(s.wake())
 				s.must(s.cutPower(others...))
@@ -243,7 +243,7 @@ func TestRecover(t *testing.T) {
 			s.must(s.servesNobody("a"))
 			s.must(s.recover("a"))
 			s.must(s.wake())
-			s.refused(s.nodes, "b", cluster.Extra{}, "another cluster", 0)
+			s.refused(s.nodes, "b", cluster.StartOptions{}, "another cluster", 0)
 			s.must(s.loseDisks("b", "c"))
 			s.must(s.powerOn("b", "c"))
 			s.must(s.wake())

@@ -140,7 +140,7 @@ func (s *soak) repair(ctx context.Context) error {
 		err = errors.Join(s.terminate("f"), s.loseDisks("f"), s.whole(ctx, time.Now()))
 	}
 	s.undegraded()
-	if died := s.nodes.Died(); len(died) > 0 {
+	if died := s.nodes.UnexpectedExits(); len(died) > 0 {
 		return fmt.Errorf("%v", died)
 	}
 	return err
@@ -175,7 +175,7 @@ func (s *soak) join(ctx context.Context, _ []string) error {
 		return nil
 	}
 	s.members = append(s.members, "f")
-	return s.nodes.Start(ctx, "f", cluster.Extra{})
+	return s.nodes.Start(ctx, "f", cluster.StartOptions{})
 }
 
 // splits cuts the cluster into two or three sides. Some splits are so short that the nodes do not notice them.

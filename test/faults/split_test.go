@@ -79,7 +79,7 @@ func splitOnce(t *testing.T, policy, how string, sizes []int) {
 // side checks one side of a split, after the time that the nodes may need to notice the split.
 func (w *world) side(ctx context.Context, names []string, isMajority bool) error {
 	serves, isCutOff := isMajority || w.isAvailable, !isMajority && w.isAvailable
-	took, err := w.nodes.Await(ctx, atMost(8*time.Second), func(sights []cluster.Sight) error {
+	took, err := w.nodes.Await(ctx, atMost(8*time.Second), func(sights []cluster.NodeView) error {
 		for _, s := range sights {
 			switch {
 			case s.Err != nil:
@@ -167,7 +167,7 @@ func (p *watcher) says(room, text string, listeners ...*watcher) {
 
 // undegraded waits until no node says that it is degraded.
 func (w *world) undegraded() {
-	_, err := w.nodes.Await(w.t.Context(), fullLimit, func(sights []cluster.Sight) error {
+	_, err := w.nodes.Await(w.t.Context(), fullLimit, func(sights []cluster.NodeView) error {
 		for _, s := range sights {
 			if s.Err != nil || s.Degraded {
 				return errors.Join(s.Err, fmt.Errorf("node %s still says that it is degraded", s.Node))

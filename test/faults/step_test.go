@@ -33,7 +33,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 			if !c.always {
 				inFull(t)
 			}
-			fault := func(name string) (x cluster.Extra) {
+			fault := func(name string) (x cluster.StartOptions) {
 				if name == "a" { // the others are not there yet
 					x.Args = []string{"--expect", "1"}
 				}
@@ -50,7 +50,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 			}
 			w.under(load{savers: 100}, func(ctx context.Context) error {
 				if c.who != "d" {
-					if _, err := w.nodes.Expect(c.who); err != nil {
+					if _, err := w.nodes.ExpectExit(c.who); err != nil {
 						return err
 					}
 				}
@@ -58,7 +58,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 				if err := w.nodes.Start(ctx, "d", fault("d")); err != nil {
 					return err
 				}
-				if ended, err := w.nodes.Expect(c.who); err == nil { // otherwise it has died already
+				if ended, err := w.nodes.ExpectExit(c.who); err == nil { // otherwise it has died already
 					select {
 					case <-ended:
 					case <-time.After(testkit.Patience):
@@ -72,7 +72,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 				}
 				wait.Sleep(ctx, time.Second)
 				at = time.Now()
-				return errors.Join(w.nodes.Start(ctx, c.who, cluster.Extra{}), w.whole(ctx, at))
+				return errors.Join(w.nodes.Start(ctx, c.who, cluster.StartOptions{}), w.whole(ctx, at))
 			})
 		})
 	}

@@ -89,7 +89,7 @@ func TestBackupNumbers(t *testing.T) {
 	for _, kind := range []string{"files", "postgres"} {
 		t.Run(kind, func(t *testing.T) {
 			w := run(t, 1, cluster.NodesOptions{Args: []string{importSleepers(t, kind, *accounts)}})
-			w.must(errors.Join(w.nodes.StartAll(t.Context(), "b", "c"), w.nodes.Whole(t.Context(), 10*time.Minute)))
+			w.must(errors.Join(w.nodes.StartAll(t.Context(), "b", "c"), w.nodes.AwaitHealthy(t.Context(), 10*time.Minute)))
 			w.note("filled")
 			players := w.logIn(100)
 			p99 := func(ctx context.Context, d time.Duration) time.Duration {

@@ -99,7 +99,7 @@ func itself(t *testing.T) string {
 // named returns a name whose key has this owner and this copy; "" means any. It skips names for which key returns "".
 func (w *world) named(prefix, owner, copyNode string, key func(name string) string) string {
 	w.t.Helper()
-	s := w.nodes.Look(w.t.Context(), owner)[0]
+	s := w.nodes.FetchViews(w.t.Context(), owner)[0]
 	if s.Err != nil {
 		w.t.Fatal(s.Err)
 	}

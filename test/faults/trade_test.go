@@ -32,16 +32,16 @@ func playTrade(ctx context.Context, site scenario.Site) (*report.Report, error) 
 	return scenario.Crowd(ctx, "trade", site, scenario.Moves{Enter: t.enter, Turn: t.transfer, After: t.audit, MayLoseSessions: true})
 }
 
-func (t *trade) enter(ctx context.Context, v *scenario.Visitor) error {
+func (t *trade) enter(ctx context.Context, v *scenario.VirtualPlayer) error {
 	t.names[v.Number] = v.Name
 	t.due[v.Number].Add(startMoney)
 	return t.insist(ctx, v, "deposit", part.NewMap().Int("amount", startMoney))
 }
 
-func (t *trade) transfer(ctx context.Context, v *scenario.Visitor) error {
+func (t *trade) transfer(ctx context.Context, v *scenario.VirtualPlayer) error {
 	to, amount := (v.Number+1+v.Random.IntN(len(t.names)-1))%len(t.names), 1+v.Random.Int64N(99)
 	if err := t.insist(ctx, v, "transfer", part.NewMap().Int("amount", amount).Text("to", t.names[to])); err != nil {
-		v.Wrong(check.CallRefused, "transfer of %d: %v", amount, err)
+		v.ReportViolation(check.CallRefused, "transfer of %d: %v", amount, err)
 		return err
 	}
 	t.due[v.Number].Add(-amount)
@@ -50,7 +50,7 @@ func (t *trade) transfer(ctx context.Context, v *scenario.Visitor) error {
 }
 
 // insist sends one operation with the same id until it is acknowledged, or refused for good.
-func (t *trade) insist(ctx context.Context, v *scenario.Visitor, event string, operation *part.Map) error {
+func (t *trade) insist(ctx context.Context, v *scenario.VirtualPlayer, event string, operation *part.Map) error {
 	payload := operation.Text("id", fmt.Sprint(t.ids.Add(1))).Payload()
 	for {
 		_, err := v.Call(ctx, "bank:", event, payload)
@@ -61,13 +61,13 @@ func (t *trade) insist(ctx context.Context, v *scenario.Visitor, event string, o
 			return err
 		}
 		if closed(v.Done()) {
-			_ = v.Return(ctx) // after an error the next call fails too
+			_ = v.RestartSession(ctx) // after an error the next call fails too
 		}
 	}
 }
 
 // audit compares all balances with the acknowledged operations.
-func (t *trade) audit(ctx context.Context, all []*scenario.Visitor) {
+func (t *trade) audit(ctx context.Context, all []*scenario.VirtualPlayer) {
 	end := time.Now().Add(arrivalLimit)
 	for _, v := range all {
 		if v.Client == nil {
@@ -85,7 +85,7 @@ func (t *trade) audit(ctx context.Context, all []*scenario.Visitor) {
 			return fmt.Errorf("has %d, acknowledged are %d (%+d)", has, due, has-due)
 		})
 		if err != nil {
-			v.Wrong(kind, "%v", err)
+			v.ReportViolation(kind, "%v", err)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestRollingUpgrade(t *testing.T) {
 			return fmt.Errorf("stop %s: exit code %d: %v", name, code, err)
 		}
 		at := time.Now()
-		if err := w.nodes.Start(ctx, name, cluster.Extra{Binary: binary}); err != nil {
+		if err := w.nodes.Start(ctx, name, cluster.StartOptions{Binary: binary}); err != nil {
 			return err
 		}
 		return w.whole(ctx, at)

@@ -21,7 +21,7 @@ func TestTwoVersions(t *testing.T) {
 	w := build(t, 2, 2, cluster.NodesOptions{})
 	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
 		at := time.Now()
-		if err := w.nodes.Start(ctx, "c", cluster.Extra{Binary: next}); err != nil {
+		if err := w.nodes.Start(ctx, "c", cluster.StartOptions{Binary: next}); err != nil {
 			return err
 		}
 		if err := w.whole(ctx, at); err != nil {
@@ -31,11 +31,11 @@ func TestTwoVersions(t *testing.T) {
 		return nil
 	})
 	names := w.nodes.Alive()
-	before := w.nodes.Look(t.Context(), "a")[0]
+	before := w.nodes.FetchViews(t.Context(), "a")[0]
 	if !slices.Contains(before.Owner, "c") {
 		t.Error("c owns nothing")
 	}
-	if err := w.nodes.Start(t.Context(), "d", cluster.Extra{Binary: after}); err != nil {
+	if err := w.nodes.Start(t.Context(), "d", cluster.StartOptions{Binary: after}); err != nil {
 		t.Fatal(err)
 	}
 	refusals := func(node string) (lines []string) {
@@ -49,7 +49,7 @@ func TestTwoVersions(t *testing.T) {
 		}
 		return lines
 	}
-	if _, err := w.nodes.Await(t.Context(), 10*time.Second, func([]cluster.Sight) error {
+	if _, err := w.nodes.Await(t.Context(), 10*time.Second, func([]cluster.NodeView) error {
 		for _, name := range []string{"a", "d"} {
 			if len(refusals(name)) == 0 {
 				return fmt.Errorf("%s does not say that the other speaks another version", name)
@@ -60,7 +60,7 @@ func TestTwoVersions(t *testing.T) {
 		t.Fatal(err)
 	}
 	wait.Sleep(t.Context(), 2*time.Second)
-	for _, s := range w.nodes.Look(t.Context(), names...) {
+	for _, s := range w.nodes.FetchViews(t.Context(), names...) {
 		if s.Err != nil || s.Hash != before.Hash || s.Ready != "" || slices.Contains(s.Linked, "d") {
 			t.Errorf("after one came that speaks none of theirs: %s, table %s, was %s, linked to %v: %v",
 				s.Ready, s.Hash, before.Hash, s.Linked, s.Err)

@@ -25,7 +25,7 @@ func (w *world) watch(ctx context.Context, node string) (stop func() []change) {
 	done.Go(func() {
 		var owner []string
 		for wait.Sleep(ctx, 100*time.Millisecond) {
-			s := w.nodes.Look(ctx, node)[0]
+			s := w.nodes.FetchViews(ctx, node)[0]
 			if s.Err != nil {
 				continue
 			}

@@ -103,7 +103,7 @@ func run(t *testing.T, count int, o cluster.NodesOptions) *world {
 
 // site returns the site of a scenario on this cluster.
 func (w *world) site(players int, pause time.Duration, trouble func(context.Context) error) scenario.Site {
-	return scenario.Site{Nodes: w.nodes, Players: players, Pause: pause, Duration: time.Second, Seed: *seed, Trouble: trouble}
+	return scenario.Site{Nodes: w.nodes, Players: players, Pause: pause, Duration: time.Second, Seed: *seed, InjectFaults: trouble}
 }
 
 // until returns a trouble that does nothing, and lasts until a channel is closed.
@@ -153,7 +153,7 @@ func (w *world) split(how string, groups ...[]string) error {
 func (w *world) leader() (leader string, others []string) {
 	w.t.Helper()
 	err := w.await(func() error {
-		s := w.nodes.Look(w.t.Context(), w.nodes.Alive()[0])[0]
+		s := w.nodes.FetchViews(w.t.Context(), w.nodes.Alive()[0])[0]
 		if leader = s.Leader; !slices.Contains(w.nodes.Alive(), leader) {
 			return errors.Join(s.Err, fmt.Errorf("node %s takes %q for the leader", s.Node, leader))
 		}
@@ -176,11 +176,11 @@ func (w *world) heal(ctx context.Context) error {
 	at := time.Now()
 	w.note("healed")
 	names := w.nodes.Alive()
-	if _, err := w.nodes.Await(ctx, atMost(meshLimit), cluster.Meshed, names...); err != nil {
+	if _, err := w.nodes.Await(ctx, atMost(meshLimit), cluster.CheckMeshed, names...); err != nil {
 		return fmt.Errorf("full mesh: %w", err)
 	}
 	w.note("full mesh %v after the heal", time.Since(at))
-	if _, err := w.nodes.Await(ctx, atMost(singleLimit)-time.Since(at), cluster.Single, names...); err != nil {
+	if _, err := w.nodes.Await(ctx, atMost(singleLimit)-time.Since(at), cluster.CheckSameTable, names...); err != nil {
 		return fmt.Errorf("one owner each: %w", err)
 	}
 	w.note("one owner each %v after the heal", time.Since(at))
@@ -189,7 +189,7 @@ func (w *world) heal(ctx context.Context) error {
 
 // whole waits until the cluster is complete again.
 func (w *world) whole(ctx context.Context, since time.Time) error {
-	if err := w.nodes.Whole(ctx, fullLimit); err != nil {
+	if err := w.nodes.AwaitHealthy(ctx, fullLimit); err != nil {
 		return err
 	}
 	w.note("whole again %v later", time.Since(since))
@@ -249,7 +249,7 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 		if l.calm {
 			breaks = 0
 		}
-		savers.Trouble = func(ctx context.Context) error {
+		savers.InjectFaults = func(ctx context.Context) error {
 			defer close(over)
 			wait.Sleep(ctx, time.Second)
 			err := trouble(ctx)

@@ -20,10 +20,10 @@ func TestAZoneFallsSilent(t *testing.T) {
 	zoneOf := map[string]string{}
 	for i, name := range cluster.HostNames(6) {
 		zoneOf[name] = fmt.Sprint("zone-", i/2)
-		s.must(s.nodes.Start(t.Context(), name, cluster.Extra{Args: []string{"--zone", zoneOf[name]}}))
+		s.must(s.nodes.Start(t.Context(), name, cluster.StartOptions{Args: []string{"--zone", zoneOf[name]}}))
 	}
-	_, err := s.nodes.Await(t.Context(), fullLimit, func(sights []cluster.Sight) error {
-		if err := cluster.Full(sights); err != nil {
+	_, err := s.nodes.Await(t.Context(), fullLimit, func(sights []cluster.NodeView) error {
+		if err := cluster.CheckHealthy(sights); err != nil {
 			return err
 		}
 		return spreadOverZones(sights[0], zoneOf)
@@ -51,7 +51,7 @@ func TestAZoneFallsSilent(t *testing.T) {
 	}
 }
 
-func spreadOverZones(s cluster.Sight, zoneOf map[string]string) error {
+func spreadOverZones(s cluster.NodeView, zoneOf map[string]string) error {
 	for p, owner := range s.Owner {
 		if zoneOf[owner] == zoneOf[s.Copy[p]] {
 			return fmt.Errorf("partition %d is on %s and %s, in one zone", p, owner, s.Copy[p])

@@ -155,7 +155,7 @@ func newStorm(t *testing.T, n *node) *raging {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), stormVariable+"="+n.Players)
 	cmd.Stderr = os.Stderr
-	child.DieWithUs(cmd)
+	child.KillWithParent(cmd)
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

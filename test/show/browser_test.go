@@ -163,7 +163,7 @@ func TestAShowInBrowsers(t *testing.T) {
 	}
 	ann, twin, anu := phone("ann", "Ann", "b"), phone("twin", "Ann", "c"), phone("anu", "अनुष्का", "c")
 	kill := func(node string) {
-		testkit.Must(t, nodes.Whole(t.Context(), testkit.Patience))
+		testkit.Must(t, nodes.AwaitHealthy(t.Context(), testkit.Patience))
 		_, err := nodes.Kill(node)
 		testkit.Must(t, err)
 	}
@@ -194,7 +194,7 @@ func TestAShowInBrowsers(t *testing.T) {
 	host.shows("Next question")
 	look("4-result", host, screen, ann, anu)
 
-	testkit.Must(t, nodes.Start(t.Context(), "d", cluster.Extra{}))
+	testkit.Must(t, nodes.Start(t.Context(), "d", cluster.StartOptions{}))
 	laptop := visit(browser, t, "hostwide", link("Host", "c"), 1920, 1080)
 	host.shows("another window")
 	laptop.press("#next")

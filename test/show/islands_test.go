@@ -323,7 +323,7 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 		return owner
 	}
 	for _, room := range []string{lead, lead + ".0"} {
-		testkit.Must(t, nodes.Whole(t.Context(), 2*time.Minute))
+		testkit.Must(t, nodes.AwaitHealthy(t.Context(), 2*time.Minute))
 		victim := ownerOf(room)
 		gateway := slices.DeleteFunc(nodes.Alive(), func(name string) bool { return name == victim })[0]
 		probes := map[string]member{} // by room. Their own entities and sockets are on other nodes
@@ -339,7 +339,7 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 		for topic := range probes {
 			owners[topic] = ownerOf(topic)
 		}
-		ended, err := nodes.Expect(victim)
+		ended, err := nodes.ExpectExit(victim)
 		testkit.Must(t, err)
 		killed := time.Now()
 		testkit.Must(t, nodes.Process(victim).Signal(os.Kill)) // nodes.Kill would wait for seconds, until the kernel has closed all sockets
@@ -384,7 +384,7 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 	host.await("approval")
 	node := island.Names()[0]
 	_, err = island.Kill(node)
-	testkit.Must(t, errors.Join(err, bridge.Process.Kill(), island.StartAll(t.Context(), node), island.Whole(t.Context(), time.Minute)))
+	testkit.Must(t, errors.Join(err, bridge.Process.Kill(), island.StartAll(t.Context(), node), island.AwaitHealthy(t.Context(), time.Minute)))
 	state := gamed(t, "", "state", "ann", "--admin", island.Process(node).Admin)
 	if !strings.Contains(state, `"role": 4`) {
 		t.Errorf("the hub has counted a player who is no finalist: %s", state)

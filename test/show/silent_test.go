@@ -112,7 +112,7 @@ func TestAShowBesideSilentMachines(t *testing.T) {
 	for _, name := range silent {
 		testkit.Must(t, nodes.Thaw(name))
 	}
-	testkit.Must(t, nodes.Whole(t.Context(), testkit.Patience))
+	testkit.Must(t, nodes.AwaitHealthy(t.Context(), testkit.Patience))
 	host.call("next", nil, nil)
 	answerAll(2)
 	host.call("close", nil, nil)

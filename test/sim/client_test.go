@@ -127,7 +127,7 @@ func (c *client) act() {
 	}
 	if k.closed.Load() || k.node.dead || w.now()-k.heard > 6*time.Second {
 		if k.Close(); !k.node.dead {
-			k.node.core.Closed(k)
+			k.node.core.ConnClosed(k)
 		}
 		c.conn, c.next = nil, w.now()+100*time.Millisecond
 		return
@@ -162,7 +162,7 @@ func (c *client) leave() {
 	if k := c.conn; len(c.open) == 0 {
 		k.node.core.Gateway.Bye(k)
 		k.Close()
-		k.node.core.Closed(k)
+		k.node.core.ConnClosed(k)
 		c.conn, c.session, c.next = nil, "", c.w.now()+time.Duration(c.rnd.Int64N(int64(6*time.Second)))
 	}
 }
@@ -252,7 +252,7 @@ func (c *client) judgeBalance(o *call, balance int64) {
 		least++
 		c.deposits++
 	}
-	mayBeStale := o.event == "balance" && (c.w.guesses || c.w.cfg.PlaysOn && c.w.forks)
+	mayBeStale := o.event == "balance" && (c.w.guesses || c.w.cfg.ServesWhenCutOff && c.w.forks)
 	if balance%transferred < least && !mayBeStale {
 		c.w.fail("%s: %s %d shows %d deposits, but %d were acknowledged", c.name, o.event, o.ref, balance%transferred, least)
 	}

@@ -74,7 +74,7 @@ var kinds = []string{"memory", "files", "database", "database+dirs"}
 // build starts a cluster, and clients that have money. Most of them stay in the lobby; the others come and go, so they leave memory.
 func (w *world) build(nodes, copies int, quorum bool, kind string) {
 	w.logf("%d nodes, %d copies, quorum %v, %s", nodes, copies, quorum, kind)
-	w.cfg = consensus.Config{Name: "sim", Search: true, Expect: nodes, Copies: copies, PlaysOn: !quorum, HasDir: strings.HasSuffix(kind, "s"),
+	w.cfg = consensus.Config{Name: "sim", HasSeeds: true, Expect: nodes, Copies: copies, ServesWhenCutOff: !quorum, HasDir: strings.HasSuffix(kind, "s"),
 		ImportedTerm: w.rnd.Uint64N(2) << 33} // such a cluster has had a table every few milliseconds for years
 	if kind == "files" {
 		w.cfg.Store = store.InFiles
@@ -118,8 +118,8 @@ func (w *world) unsettled() string {
 	t := w.slots[0].machine.Table()
 	for _, n := range w.slots {
 		isMember := n.machine.Table().Hash() == t.Hash() && len(t.Nodes) == len(w.slots) && t.Has(n.id)
-		if !isMember || n.core.Degraded() || n.draining {
-			return n.id.Name + " has another table, is degraded or drains: " + n.machine.Status().Waiting
+		if !isMember || n.core.IsDegraded() || n.draining {
+			return n.id.Name + " has another table, is degraded or drains: " + n.machine.Status().WhyNotServing
 		}
 	}
 	for _, c := range w.clients {
@@ -173,7 +173,7 @@ func (w *world) sparable(n *node) bool { return w.cfg.Store != store.InMemory ||
 func (w *world) isReplaceable(n *node) bool {
 	for _, o := range w.slots {
 		t := o.machine.Table()
-		self := t.Named(n.id.Name)
+		self := t.MemberByName(n.id.Name)
 		if self == nil || o.dead && !w.cfg.HasDir {
 			continue
 		}

@@ -165,7 +165,7 @@ func (w *world) start(slot int) {
 		SessionTTL: 10 * time.Minute, Heartbeat: time.Minute,
 		Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: time.Second,
-			Lease:    func(time.Time) bool { return !n.isPaused.Load() && int64(w.now()) < n.lease.Load() },
+			HasLease: func(time.Time) bool { return !n.isPaused.Load() && int64(w.now()) < n.lease.Load() },
 			Panicked: func(l actor.DeadLetter) { w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack) }}})
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -190,7 +190,7 @@ func (n *node) kill(dark bool) {
 
 func (n *node) Self() shard.NodeID                  { return n.id }
 func (n *node) Backlog(to shard.NodeID) (int, bool) { return 0, n.Link(to) != 0 }
-func (n *node) Tell(ev consensus.Event) {
+func (n *node) Submit(ev consensus.Event) {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	n.events = append(n.events, ev)
@@ -258,8 +258,8 @@ func (n *node) tell(to shard.NodeID, ev consensus.Event) {
 	_ = n.carry(to, func(o *node) { o.step(ev) })
 }
 
-func (n *node) report(answers time.Duration) consensus.Heard {
-	return consensus.Heard{From: n.id, Report: n.machine.Report(), Sent: answers}
+func (n *node) report(answers time.Duration) consensus.ReportReceived {
+	return consensus.ReportReceived{From: n.id, Report: n.machine.Report(), HeartbeatSentAt: answers}
 }
 
 func (n *node) beat() {
@@ -281,15 +281,15 @@ func (n *node) step(ev consensus.Event) {
 			n.w.forks = n.w.forks || a.Table.IsCutOff
 			n.core.Install(a.Table)
 		case consensus.Send:
-			n.tell(a.To, consensus.Received{From: n.id, Message: a.Message})
+			n.tell(a.To, consensus.MessageReceived{From: n.id, Message: a.Message})
 		case consensus.Lease:
 			n.lease.Store(int64(a.Until))
 		case consensus.Probe:
 			n.beat()
 		case consensus.Save:
 			n.save(a.Log)
-		case consensus.AskClaim:
-			n.later(func() { n.step(a.Do(context.Background(), n.w.database)) })
+		case consensus.QueryClaim:
+			n.later(func() { n.step(a.Execute(context.Background(), n.w.database)) })
 		case consensus.Notice:
 			n.w.logf("%s: %s", n.id.Name, a.Text)
 			n.w.forks = n.w.forks || a.Kind == consensus.FromStore || a.Kind == consensus.Founded && n.w.tables > 0
@@ -300,7 +300,7 @@ func (n *node) step(ev consensus.Event) {
 			n.leaves = n.w.now()
 		}
 	}
-	n.ticks = min(n.ticks, n.w.now()+n.machine.Wake())
+	n.ticks = min(n.ticks, n.w.now()+n.machine.NextTickIn())
 }
 
 // later does a job after a delay, unless the node dies first.
@@ -312,7 +312,7 @@ func (n *node) later(job func()) {
 func (n *node) save(log []byte) {
 	n.later(func() {
 		n.w.disks[n.slot].log = log
-		n.Tell(consensus.Saved{})
+		n.Submit(consensus.Saved{})
 	})
 }
 
@@ -360,7 +360,7 @@ func (w *world) dial(a, b *node) {
 		w.mu.Lock()
 		n.ends[o.id] = &l.ends[i]
 		w.mu.Unlock()
-		n.step(consensus.Seen{ID: o.id, IsAlive: true})
+		n.step(consensus.GossipUpdate{ID: o.id, IsAlive: true})
 		n.step(consensus.LinkUp{ID: o.id, IsDetour: l.via != nil})
 	}
 	for i, n := range nodes {
@@ -376,7 +376,7 @@ func (e *end) close(ev consensus.LinkDown) {
 	delete(n.ends, ev.ID)
 	n.w.mu.Unlock()
 	n.step(ev)
-	n.step(consensus.Seen{ID: ev.ID})
+	n.step(consensus.GossipUpdate{ID: ev.ID})
 }
 
 // receive hands the node the frames that have arrived, and notices when the link has ended.
@@ -402,10 +402,10 @@ func (e *end) receive() {
 		e.close(consensus.LinkDown{})
 	} else if w.resets && !passes && w.noise.IntN(50) == 0 {
 		e.close(consensus.LinkDown{Closed: true})
-		n.step(consensus.Refused{ID: o.id})
+		n.step(consensus.ConnRefused{ID: o.id})
 	} else if passes && e.other.closed && !(o.dead && o.draining && len(e.queue) > 0) {
 		if e.close(consensus.LinkDown{Closed: true}); o.dead && e.link.via == nil {
-			n.step(consensus.Refused{ID: o.id})
+			n.step(consensus.ConnRefused{ID: o.id})
 		}
 	}
 }
@@ -438,7 +438,7 @@ func (n *node) act() {
 	switch {
 	case n.leaves != 0 && w.now() > n.leaves:
 		n.kill(false)
-	case n.leaves == 0 && n.draining && n.machine.Status().IsRelieved && w.sparable(n):
+	case n.leaves == 0 && n.draining && n.machine.Status().IsDrainComplete && w.sparable(n):
 		n.leaves = w.now() + 100*time.Millisecond
 		n.step(consensus.Leave{})
 	}

@@ -20,16 +20,16 @@ import (
 	"gamed/internal/wait"
 )
 
-// topic returns the room in which the bots play. Islands need one with branches.
-func (d *demo) topic() string {
+// showTopic returns the room in which the bots play. Islands need one with branches.
+func (d *demo) showTopic() string {
 	if d.opt.islands > 0 {
 		return "trivia:demo..2"
 	}
 	return "trivia:demo"
 }
 
-// show returns the name that the pages need.
-func (d *demo) show() string { return strings.TrimPrefix(d.topic(), "trivia:") }
+// showName returns the name that the pages need.
+func (d *demo) showName() string { return strings.TrimPrefix(d.showTopic(), "trivia:") }
 
 func newDemo(e *cli.Env) *cobra.Command {
 	opt := demoOptions{}
@@ -56,13 +56,13 @@ Commands are read from standard input also when that is no terminal. At its end 
 	cmd.Flags().IntVar(&opt.islands, "islands", 0, "how many more clusters play in the same show")
 	cmd.Flags().IntVar(&opt.bots, "bots", 24, "how many bots play")
 	cmd.Flags().IntVar(&opt.questions, "questions", 5, "questions a show")
-	cmd.Flags().DurationVar(&opt.answering, "seconds", 8*time.Second, "time to answer a question")
+	cmd.Flags().DurationVar(&opt.answerTime, "seconds", 8*time.Second, "time to answer a question")
 	cmd.Flags().DurationVar(&opt.pause, "pause", 3*time.Second, "between a result and what follows")
 	cmd.Flags().StringVar(&opt.logLevel, "log-level", "off", "log of the nodes, on standard error: off, debug, info, warn or error")
 
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
-		if err := opt.check(); err != nil {
-			return cli.Usage(err)
+		if err := opt.validate(); err != nil {
+			return cli.UsageError(err)
 		}
 		return newDemoRun(e, opt).run(ctx)
 	})
@@ -71,11 +71,11 @@ Commands are read from standard input also when that is no terminal. At its end 
 
 type demoOptions struct {
 	nodes, islands, bots, questions int
-	answering, pause                time.Duration
+	answerTime, pause               time.Duration
 	logLevel                        string
 }
 
-func (o demoOptions) check() error {
+func (o demoOptions) validate() error {
 	for _, n := range []struct {
 		flag     string
 		value    int
@@ -86,8 +86,8 @@ func (o demoOptions) check() error {
 		}
 	}
 
-	if o.answering < 500*time.Millisecond || o.answering > 2*time.Minute {
-		return fmt.Errorf("--seconds %v: want 500ms to 2m", o.answering)
+	if o.answerTime < 500*time.Millisecond || o.answerTime > 2*time.Minute {
+		return fmt.Errorf("--seconds %v: want 500ms to 2m", o.answerTime)
 	}
 	if o.pause < 0 || o.pause > time.Minute {
 		return fmt.Errorf("--pause %v: want 0 to 1m", o.pause)
@@ -97,18 +97,18 @@ func (o demoOptions) check() error {
 
 // demo is a cluster in this process. Only the prompt's goroutine starts and stops nodes.
 type demo struct {
-	env     *cli.Env
-	opt     demoOptions
-	log     *slog.Logger
-	bots    []*bot    // of the hub
-	totals  botTotals // of these bots
-	islands []*island
-	right   map[string]int // index of the right answer, by the question's text
+	env            *cli.Env
+	opt            demoOptions
+	log            *slog.Logger
+	bots           []*bot    // of the hub
+	totals         botTotals // of these bots
+	islands        []*island
+	correctAnswers map[string]int // index of the right answer, by the question's text
 
 	sides [][]*demoNode // the groups of the present split; used by the prompt's goroutine alone
 
-	orders   chan string // commands from the quiz page, for the prompt's goroutine
-	commands chan string // commands from gamed-load, for the same goroutine
+	pageCommands     chan string // commands from the quiz page, for the prompt's goroutine
+	loadToolCommands chan string // commands from gamed-load, for the same goroutine
 
 	outMu sync.Mutex // guards env.Stdout
 
@@ -118,29 +118,29 @@ type demo struct {
 
 // demoNode is one node of a demo.
 type demoNode struct {
-	number int // its number at the prompt
-	addrs  node.Addrs
-	server *node.Node
-	cancel context.CancelFunc
-	done   chan struct{} // closed after Run has returned
-	err    error         // returned by Run; read it only after done is closed
-	gone   string        // how the node ended; "" while it runs
+	number    int // its number at the prompt
+	addrs     node.Addrs
+	server    *node.Node
+	cancel    context.CancelFunc
+	done      chan struct{} // closed after Run has returned
+	err       error         // returned by Run; read it only after done is closed
+	endReason string        // how the node ended; "" while it runs
 }
 
 // newDemoRun prepares a demo. run starts it.
 func newDemoRun(e *cli.Env, opt demoOptions) *demo {
-	d := &demo{env: e, opt: opt, log: slog.New(slog.DiscardHandler), right: map[string]int{}, orders: make(chan string),
-		commands: make(chan string)}
+	d := &demo{env: e, opt: opt, log: slog.New(slog.DiscardHandler), correctAnswers: map[string]int{}, pageCommands: make(chan string),
+		loadToolCommands: make(chan string)}
 	for _, q := range quizzes.General() {
-		d.right[q.Text] = q.Answer
+		d.correctAnswers[q.Text] = q.Answer
 	}
 	if opt.logLevel != "off" {
-		d.log = cli.NewLogger(e.Stderr, "text", cli.LogLevel(opt.logLevel))
+		d.log = cli.NewLogger(e.Stderr, "text", cli.ParseLogLevel(opt.logLevel))
 	}
 	return d
 }
 
-func (d *demo) say(format string, args ...any) {
+func (d *demo) printLine(format string, args ...any) {
 	d.outMu.Lock()
 	defer d.outMu.Unlock()
 	fmt.Fprintf(d.env.Stdout, format+"\n", args...)
@@ -152,46 +152,46 @@ const readyTimeout = 15 * time.Second
 // run starts the nodes and bots, then executes commands until the user quits or the last show is over.
 func (d *demo) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer d.stop()
+	defer d.killAllNodes()
 	defer cancel()
 
 	start := time.Now()
 	for range d.opt.nodes {
-		if _, err := d.add(d.opt.nodes); err != nil {
+		if _, err := d.addHubNode(d.opt.nodes); err != nil {
 			return err
 		}
 	}
 
-	if !wait.Within(ctx, readyTimeout, d.whole) {
-		return cli.Finding(fmt.Errorf("the nodes did not become one cluster within %v%s", readyTimeout, d.whyNot()))
+	if !wait.Within(ctx, readyTimeout, d.isClusterConverged) {
+		return cli.ProblemError(fmt.Errorf("the nodes did not become one cluster within %v%s", readyTimeout, d.notReadyReasons()))
 	}
 
-	d.say("%s ready in %s", admin.Plural(d.opt.nodes, "node"), secondsSince(start))
-	d.status()
+	d.printLine("%s ready in %s", admin.Plural(d.opt.nodes, "node"), secondsSince(start))
+	d.printStatus()
 	if err := d.startIslands(ctx); err != nil {
 		return err
 	}
 
-	url, err := d.servePage(ctx)
+	url, err := d.startPageServer(ctx)
 	if err != nil {
 		return err
 	}
 
-	d.say("\nplay along in your browser: %s", url)
-	d.say("watch on a big screen: %strivia/screen.html?show=%s", url, d.show())
+	d.printLine("\nplay along in your browser: %s", url)
+	d.printLine("watch on a big screen: %strivia/screen.html?show=%s", url, d.showName())
 	if len(d.islands) == 0 {
-		d.say("or here: gamed play --addr %s --as you --join %s", d.nodes[0].addrs.Players, d.topic())
+		d.printLine("or here: gamed play --addr %s --as you --join %s", d.nodes[0].addrs.Players, d.showTopic())
 	}
 	for i, it := range d.islands {
-		d.say("or on island %d: http://%s/trivia/?show=%s · cut %d · mend %d", i+1, it.addrs.Players, d.show(), i+1, i+1)
+		d.printLine("or on island %d: http://%s/trivia/?show=%s · cut %d · mend %d", i+1, it.addrs.Players, d.showName(), i+1, i+1)
 	}
 
 	for _, g := range d.env.Games {
 		if g.Page != nil && g.Name != "trivia" {
-			d.say("another game to try: %s%s/", url, g.Name)
+			d.printLine("another game to try: %s%s/", url, g.Name)
 		}
 	}
-	d.say("commands: kill 2 · split 1|23 · heal · add · drain 2 · status · quit · help\n")
+	d.printLine("commands: kill 2 · split 1|23 · heal · add · drain 2 · status · quit · help\n")
 
 	var playing sync.WaitGroup
 	defer playing.Wait()
@@ -210,11 +210,11 @@ func (d *demo) run(ctx context.Context) error {
 		}
 	}
 
-	more, endShows := context.WithCancel(ctx) // ends when no further show may start
+	allowNextShow, endShows := context.WithCancel(ctx) // ends when no further show may start
 	defer endShows()
 
 	playing.Go(func() {
-		d.shows(ctx, more)
+		d.hostShowsInLoop(ctx, allowNextShow)
 		cancel()
 	})
 	lines := cli.ReadLines(ctx, d.env.Stdin)
@@ -225,32 +225,32 @@ func (d *demo) run(ctx context.Context) error {
 		case line, ok := <-lines:
 			if !ok {
 				lines = nil
-				d.say("end of input: the last show goes on to its end")
+				d.printLine("end of input: the last show goes on to its end")
 				endShows()
 				continue
 			}
-			if quit := d.prompt(ctx, line); quit {
+			if quit := d.executeCommand(ctx, line); quit {
 				return nil
 			}
 
-		case line := <-d.commands:
-			d.prompt(ctx, line)
-		case line := <-d.orders:
-			d.say("the quiz page: %s", line)
-			d.prompt(ctx, line)
-			d.prompt(ctx, "add")
+		case line := <-d.loadToolCommands:
+			d.executeCommand(ctx, line)
+		case line := <-d.pageCommands:
+			d.printLine("the quiz page: %s", line)
+			d.executeCommand(ctx, line)
+			d.executeCommand(ctx, "add")
 		}
 	}
 }
 
-// add starts a node. expect is the number of nodes that a new cluster waits for.
-func (d *demo) add(expect int) (*demoNode, error) {
+// addHubNode starts a node. expectedNodes is the number of nodes that a new cluster waits for.
+func (d *demo) addHubNode(expectedNodes int) (*demoNode, error) {
 	var join []string
-	for _, other := range d.running() {
+	for _, other := range d.runningNodes() {
 		join = append(join, other.addrs.Gossip)
 	}
 
-	node, err := d.start("demo", fmt.Sprint("demo-", len(d.nodes)+1), expect, join)
+	node, err := d.startNode("demo", fmt.Sprint("demo-", len(d.nodes)+1), expectedNodes, join)
 	if err != nil {
 		return nil, err
 	}
@@ -262,18 +262,18 @@ func (d *demo) add(expect int) (*demoNode, error) {
 	return node, nil
 }
 
-func (d *demo) start(cluster, name string, expect int, join []string) (*demoNode, error) {
+func (d *demo) startNode(cluster, name string, expectedNodes int, joinAddrs []string) (*demoNode, error) {
 	cfg := config.Default()
 	cfg.Node = name
 	cfg.Cluster = cluster
-	cfg.Expect = expect
+	cfg.Expect = expectedNodes
 	cfg.DrainTimeout = 20 * time.Second
 	cfg.Listen = "127.0.0.1:0"
 	cfg.Mesh = "127.0.0.1:0"
 	cfg.Gossip = "127.0.0.1:0"
 	cfg.Admin = "127.0.0.1:0"
 	cfg.Guests = true
-	cfg.Join = join
+	cfg.Join = joinAddrs
 	cfg.IsIsland = d.opt.islands > 0
 
 	if d.opt.islands == 0 {
@@ -295,15 +295,15 @@ func (d *demo) start(cluster, name string, expect int, join []string) (*demoNode
 	return node, nil
 }
 
-// stop kills all nodes that still run. There is no node left to which players could move.
-func (d *demo) stop() {
+// killAllNodes kills all nodes that still run. There is no node left to which players could move.
+func (d *demo) killAllNodes() {
 	all := slices.Clone(d.nodes)
 	for _, it := range d.islands {
 		all = append(all, it.demoNode)
 	}
 
 	for _, n := range all {
-		if n.gone == "" {
+		if n.endReason == "" {
 			n.server.Kill()
 		}
 		n.cancel()
@@ -318,37 +318,38 @@ func (d *demo) stop() {
 	}
 }
 
-// running returns the nodes that have not ended.
-func (d *demo) running() []*demoNode {
+// runningNodes returns the nodes that have not ended.
+func (d *demo) runningNodes() []*demoNode {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(d.nodes), func(n *demoNode) bool { return n.gone != "" })
+	return slices.DeleteFunc(slices.Clone(d.nodes), func(n *demoNode) bool { return n.endReason != "" })
 }
 
-// addresses returns the player addresses of the running nodes. The first one depends on i, so that bots spread over the nodes.
-func (d *demo) addresses(i int) []string {
-	nodes := d.running()
+// playerAddrs returns the player addresses of the running nodes. The list is rotated, so that bots spread over the nodes.
+func (d *demo) playerAddrs(rotateBy int) []string {
+	nodes := d.runningNodes()
 	out := make([]string, len(nodes))
 	for j := range nodes {
-		out[j] = nodes[(i+j)%len(nodes)].addrs.Players
+		out[j] = nodes[(rotateBy+j)%len(nodes)].addrs.Players
 	}
 	return out
 }
 
-// shows plays one show after the other until more ends, but at least one.
-func (d *demo) shows(ctx, more context.Context) {
-	for i := 0; i == 0 || more.Err() == nil; i++ {
-		show := d.pick()
-		d.say("— show %d: %s, prize %d", i+1, admin.Plural(len(show.Questions), "question"), show.Prize)
+// hostShowsInLoop plays one show after the other until allowNextShow ends, but at least one.
+func (d *demo) hostShowsInLoop(ctx, allowNextShow context.Context) {
+	for i := 0; i == 0 || allowNextShow.Err() == nil; i++ {
+		show := d.randomShow()
+		d.printLine("— show %d: %s, prize %d", i+1, admin.Plural(len(show.Questions), "question"), show.Prize)
 		enough := min(d.opt.bots, 1) + d.opt.bots*d.opt.islands // then each island has one. An island that comes later would only watch
-		h := &host{addrs: d.addresses(i), topic: d.topic(), show: show, wait: enough, waitLimit: 10 * time.Second,
-			note: func(string, ...any) {}, tell: func(event string, p part.Payload) { d.say("%s", cli.Describe(d.topic(), event, p)) }}
+		h := &showHost{addrs: d.playerAddrs(i), topic: d.showTopic(), show: show, minPlayers: enough, waitTimeout: 10 * time.Second,
+			logf:    func(string, ...any) {},
+			onEvent: func(event string, p part.Payload) { d.printLine("%s", cli.DescribePush(d.showTopic(), event, p)) }}
 		h.opt.Name = "host"
-		h.opt.Dialer = d.dial
+		h.opt.Dialer = d.dialRunningNode
 		if err := h.run(ctx); err != nil && ctx.Err() == nil {
-			d.say("the show broke off: %v", err)
+			d.printLine("the show broke off: %v", err)
 		}
-		wait.Sleep(more, 2*d.opt.pause) // long enough to read who has won
+		wait.Sleep(allowNextShow, 2*d.opt.pause) // long enough to read who has won
 	}
 }
 

@@ -18,33 +18,33 @@ import (
 
 // bot is a player that thinks for a while and is sometimes wrong.
 type bot struct {
-	name  string
-	topic string // of the show
-	addrs []string
-	dial  func(ctx context.Context, addr string) (net.Conn, error)
-	skill float64        // probability that it knows the answer
-	right map[string]int // index of the right answer, by the question's text
+	name           string
+	topic          string // of the show
+	addrs          []string
+	dial           func(ctx context.Context, addr string) (net.Conn, error)
+	skill          float64        // probability that it knows the answer
+	correctAnswers map[string]int // index of the right answer, by the question's text
 
-	node   atomic.Value // string: see where
+	node   atomic.Value // string: see connectedNodeName
 	totals *botTotals
 }
 
 // botTotals count what has happened to several bots.
 type botTotals struct {
-	answers  atomic.Uint64 // answers that were accepted
-	refused  atomic.Uint64 // answers that were refused, for example because they came too late
-	failed   atomic.Uint64 // calls without an answer of the server
-	returned atomic.Uint64 // number of reconnects
-	lost     atomic.Uint64 // number of sessions lost
+	answers      atomic.Uint64 // answers that were accepted
+	refused      atomic.Uint64 // answers that were refused, for example because they came too late
+	failed       atomic.Uint64 // calls without an answer of the server
+	reconnects   atomic.Uint64 // number of reconnects
+	lostSessions atomic.Uint64 // number of sessions lost
 }
 
-func (d *demo) newBot(i int) *bot {
-	return &bot{name: fmt.Sprintf("bot-%02d", i+1), topic: d.topic(), addrs: d.addresses(i), dial: d.dial, right: d.right,
-		skill: 0.75 + rand.Float64()/4, totals: &d.totals}
+func (d *demo) newBot(index int) *bot {
+	return &bot{name: fmt.Sprintf("bot-%02d", index+1), topic: d.showTopic(), addrs: d.playerAddrs(index), dial: d.dialRunningNode,
+		correctAnswers: d.correctAnswers, skill: 0.75 + rand.Float64()/4, totals: &d.totals}
 }
 
-// where returns the node that the bot is connected to, or "".
-func (b *bot) where() string {
+// connectedNodeName returns the node that the bot is connected to, or "".
+func (b *bot) connectedNodeName() string {
 	node, _ := b.node.Load().(string)
 	return node
 }
@@ -52,7 +52,7 @@ func (b *bot) where() string {
 // run plays until ctx ends.
 func (b *bot) run(ctx context.Context) {
 	questions := make(chan part.Payload, 8) // if more questions wait, the bot is so far behind that they are closed anyway
-	fresh := make(chan struct{}, 1)         // there is a new session: join the room again
+	newSession := make(chan struct{}, 1)    // there is a new session: join the room again
 	offer := func(p part.Payload) {
 		select {
 		case questions <- p:
@@ -71,19 +71,19 @@ func (b *bot) run(ctx context.Context) {
 	opt.OnConnect = func(w client.Connected) {
 		b.node.Store(w.Node)
 		if !first {
-			b.totals.returned.Add(1)
+			b.totals.reconnects.Add(1)
 		}
 		if !w.Resumed {
 			if !first {
-				b.totals.lost.Add(1)
+				b.totals.lostSessions.Add(1)
 			}
-			wait.Offer(fresh)
+			wait.Offer(newSession)
 		}
 		first = false
 	}
 
 	opt.OnDisconnect = func(error) { b.node.Store("") }
-	c := b.login(ctx, opt)
+	c := b.dialWithRetry(ctx, opt)
 	if c == nil {
 		return
 	}
@@ -100,12 +100,12 @@ func (b *bot) run(ctx context.Context) {
 		case <-c.Done():
 			b.node.Store("")
 			return
-		case <-fresh:
+		case <-newSession:
 			p, err := c.Join(ctx, b.topic)
 			if err != nil {
 				b.totals.failed.Add(1)
 				wait.Sleep(ctx, 500*time.Millisecond)
-				wait.Offer(fresh)
+				wait.Offer(newSession)
 				continue
 			}
 			f := p.Fields()
@@ -114,12 +114,12 @@ func (b *bot) run(ctx context.Context) {
 			}
 
 		case q := <-questions:
-			b.answer(ctx, c, q)
+			b.answerQuestion(ctx, c, q)
 		}
 	}
 }
 
-func (b *bot) login(ctx context.Context, opt client.Options) *client.Client {
+func (b *bot) dialWithRetry(ctx context.Context, opt client.Options) *client.Client {
 	for ctx.Err() == nil {
 		if c, err := client.Dial(ctx, b.addrs, opt); err == nil {
 			return c
@@ -130,9 +130,9 @@ func (b *bot) login(ctx context.Context, opt client.Options) *client.Client {
 	return nil
 }
 
-// answer waits like a player who thinks, and answers a question.
-func (b *bot) answer(ctx context.Context, c *client.Client, q part.Payload) {
-	f := q.Fields()
+// answerQuestion waits like a player who thinks, and answers a question.
+func (b *bot) answerQuestion(ctx context.Context, c *client.Client, question part.Payload) {
+	f := question.Fields()
 	number := f.Int("q")
 	closes := f.IntOr("closes_in_ms", 0)
 	choices := int64(len(f.List("choices")))
@@ -141,7 +141,7 @@ func (b *bot) answer(ctx context.Context, c *client.Client, q part.Payload) {
 	}
 
 	choice := rand.Int64N(choices)
-	if right, ok := b.right[f.Text("text")]; ok && rand.Float64() < b.skill {
+	if right, ok := b.correctAnswers[f.Text("text")]; ok && rand.Float64() < b.skill {
 		choice = int64(right)
 	}
 
@@ -162,10 +162,10 @@ func (b *bot) answer(ctx context.Context, c *client.Client, q part.Payload) {
 	}
 }
 
-// dial connects to a node of the demo. If the node has ended, it connects to a running one instead. So a bot comes back even if all nodes
-// that it knows are gone.
-func (d *demo) dial(ctx context.Context, addr string) (net.Conn, error) {
-	alive := d.addresses(rand.IntN(100))
+// dialRunningNode connects to a node of the demo. If the node has ended, it connects to a running one instead. So a bot comes back even if
+// all nodes that it knows are gone.
+func (d *demo) dialRunningNode(ctx context.Context, addr string) (net.Conn, error) {
+	alive := d.playerAddrs(rand.IntN(100))
 	if !slices.Contains(alive, addr) && len(alive) > 0 {
 		addr = alive[0]
 	}
@@ -173,14 +173,14 @@ func (d *demo) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return dialer.DialContext(ctx, "tcp", addr)
 }
 
-// pick returns the next show, with random questions.
-func (d *demo) pick() trivia.Show {
+// randomShow returns the next show, with random questions.
+func (d *demo) randomShow() trivia.Show {
 	all := quizzes.General()
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	show := trivia.Show{Questions: all[:min(d.opt.questions, len(all))], Prize: 1000, Pause: d.opt.pause.Seconds()}
 	show.HasPages = true
 	for i := range show.Questions {
-		show.Questions[i].Seconds = d.opt.answering.Seconds()
+		show.Questions[i].Seconds = d.opt.answerTime.Seconds()
 	}
 	return show
 }

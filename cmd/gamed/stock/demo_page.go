@@ -11,21 +11,21 @@ import (
 	"gamed/internal/node"
 )
 
-// servePage serves the pages of the games on a free port of this machine until ctx ends, and returns its address. It has its own server,
-// because visitors kill the nodes.
-func (d *demo) servePage(ctx context.Context) (url string, err error) {
+// startPageServer serves the pages of the games on a free port of this machine until ctx ends, and returns its address. It has its own
+// server, because visitors kill the nodes.
+func (d *demo) startPageServer(ctx context.Context) (url string, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", fmt.Errorf("serve the quiz page: %w", err)
 	}
 
 	mux := http.NewServeMux()
-	mux.Handle("GET /{$}", http.RedirectHandler("/trivia/?show="+d.show(), http.StatusFound))
-	mux.HandleFunc("GET /qr.png", serveCode)
+	mux.Handle("GET /{$}", http.RedirectHandler("/trivia/?show="+d.showName(), http.StatusFound))
+	mux.HandleFunc("GET /qr.png", serveQRCode)
 	node.MountPages(mux, d.env.Games)
-	mux.HandleFunc("GET /config.json", d.pageConfig)
-	mux.HandleFunc("POST /kill", d.pageKill)
-	mux.HandleFunc("POST /command", d.pageCommand)
+	mux.HandleFunc("GET /config.json", d.handlePageConfig)
+	mux.HandleFunc("POST /kill", d.handleKillRequest)
+	mux.HandleFunc("POST /command", d.handleCommandRequest)
 
 	// Any web page can send a POST to this address. Without this protection, pages of other sites could kill nodes.
 	// The check of the host name stops pages that point a name of their own at this machine (DNS rebinding).
@@ -38,10 +38,10 @@ func (d *demo) servePage(ctx context.Context) (url string, err error) {
 	return "http://" + l.Addr().String() + "/", nil
 }
 
-// pageConfig tells the page where to connect, and to show the button that kills a node.
-func (d *demo) pageConfig(w http.ResponseWriter, _ *http.Request) {
+// handlePageConfig tells the page where to connect, and to show the button that kills a node.
+func (d *demo) handlePageConfig(w http.ResponseWriter, _ *http.Request) {
 	var nodes []string
-	for _, addr := range d.addresses(0) {
+	for _, addr := range d.playerAddrs(0) {
 		nodes = append(nodes, "ws://"+addr)
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -49,14 +49,14 @@ func (d *demo) pageConfig(w http.ResponseWriter, _ *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"nodes": nodes, "demo": true})
 }
 
-// pageKill does the same as the command "kill N". Then it starts another node, so that there is always one to connect to.
-func (d *demo) pageKill(w http.ResponseWriter, r *http.Request) {
-	for _, n := range d.running() {
+// handleKillRequest does the same as the command "kill N". Then it starts another node, so that there is always one to connect to.
+func (d *demo) handleKillRequest(w http.ResponseWriter, r *http.Request) {
+	for _, n := range d.runningNodes() {
 		if n.addrs.Node != r.FormValue("node") {
 			continue
 		}
 		select {
-		case d.orders <- fmt.Sprintf("kill %d", n.number):
+		case d.pageCommands <- fmt.Sprintf("kill %d", n.number):
 			w.WriteHeader(http.StatusAccepted)
 		default:
 			http.Error(w, "One node at a time: the last command is not finished.", http.StatusConflict)
@@ -66,12 +66,12 @@ func (d *demo) pageKill(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, "This node is gone already.", http.StatusNotFound)
 }
 
-// pageCommand gives a line to the prompt, for the faults of gamed-load. It answers when the prompt has taken the line, with the nodes that
-// run at that moment.
-func (d *demo) pageCommand(w http.ResponseWriter, r *http.Request) {
+// handleCommandRequest gives a line to the prompt, for the faults of gamed-load. It answers when the prompt has taken the line, with the
+// nodes that run at that moment.
+func (d *demo) handleCommandRequest(w http.ResponseWriter, r *http.Request) {
 	line := r.FormValue("line")
 	d.mu.Lock()
-	_, err := parseOrder(line, len(d.nodes))
+	_, err := parseDemoCommand(line, len(d.nodes))
 	d.mu.Unlock()
 
 	if err != nil {
@@ -80,17 +80,17 @@ func (d *demo) pageCommand(w http.ResponseWriter, r *http.Request) {
 	}
 
 	select {
-	case d.commands <- line:
+	case d.loadToolCommands <- line:
 	case <-r.Context().Done():
 		return
 	}
 
 	var names, addrs []string
-	for _, n := range d.running() {
+	for _, n := range d.runningNodes() {
 		names = append(names, n.addrs.Node)
 		addrs = append(addrs, n.addrs.Players)
 	}
 
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(map[string]any{"names": names, "addrs": addrs, "whole": d.whole()})
+	_ = json.NewEncoder(w).Encode(map[string]any{"names": names, "addrs": addrs, "whole": d.isClusterConverged()})
 }

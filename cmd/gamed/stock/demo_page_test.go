@@ -178,7 +178,7 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 }
 
 func TestQuizPageRefusesOtherHostNames(t *testing.T) {
-	url, err := (&demo{env: &cli.Env{Program: Program()}}).servePage(t.Context())
+	url, err := (&demo{env: &cli.Env{Program: Program()}}).startPageServer(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

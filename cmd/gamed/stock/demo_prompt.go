@@ -13,8 +13,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// order is one command at the demo's prompt.
-type order struct {
+// demoCommand is one command at the demo's prompt.
+type demoCommand struct {
 	verb   string
 	node   int     // for kill, drain and forget; for cut and mend: the island
 	groups [][]int // for split
@@ -30,10 +30,10 @@ cut N        with --islands: cut island N off; mend N undoes it
 status       nodes, partitions, bots
 quit         stop everything`
 
-// parseOrder parses a command. n is the number of nodes in the demo.
-func parseOrder(line string, n int) (order, error) {
+// parseDemoCommand parses a line that was typed at the prompt.
+func parseDemoCommand(line string, nodeCount int) (demoCommand, error) {
 	verb, args, _ := strings.Cut(strings.TrimSpace(line), " ")
-	o := order{verb: strings.ToLower(verb)}
+	o := demoCommand{verb: strings.ToLower(verb)}
 	args = strings.TrimSpace(args)
 	switch o.verb {
 	case "", "heal", "add", "status", "quit", "help":
@@ -46,17 +46,17 @@ func parseOrder(line string, n int) (order, error) {
 		o.node, _ = strconv.Atoi(args) // 0 is no island
 		return o, nil
 	case "exit", "bye":
-		return order{verb: "quit"}, nil
+		return demoCommand{verb: "quit"}, nil
 	case "kill", "drain", "forget":
 		node, err := strconv.Atoi(strings.TrimPrefix(args, "demo-"))
-		if err != nil || node < 1 || node > n {
-			return o, fmt.Errorf("%s which node? 1 to %d, for example: %s 2", o.verb, n, o.verb)
+		if err != nil || node < 1 || node > nodeCount {
+			return o, fmt.Errorf("%s which node? 1 to %d, for example: %s 2", o.verb, nodeCount, o.verb)
 		}
 		o.node = node
 		return o, nil
 
 	case "split":
-		groups, err := parseGroups(args, n)
+		groups, err := parseGroups(args, nodeCount)
 		o.groups = groups
 		return o, err
 	}
@@ -64,26 +64,26 @@ func parseOrder(line string, n int) (order, error) {
 }
 
 // parseGroups parses groups such as 1|23 or 1|2,3. Nodes that are not mentioned belong to the last group.
-func parseGroups(text string, n int) ([][]int, error) {
+func parseGroups(text string, nodeCount int) ([][]int, error) {
 	hint := errors.New("split how? for example: split 1|23")
-	parts := strings.Split(text, "|")
-	if len(parts) < 2 {
+	groupTexts := strings.Split(text, "|")
+	if len(groupTexts) < 2 {
 		return nil, hint
 	}
 
-	groups := make([][]int, len(parts))
+	groups := make([][]int, len(groupTexts))
 	seen := map[int]bool{}
-	for i, part := range parts {
-		words := strings.FieldsFunc(part, func(r rune) bool { return r == ',' || r == ' ' })
-		if !strings.Contains(part, ",") && n < 10 {
-			words = strings.Split(strings.ReplaceAll(part, " ", ""), "")
+	for i, groupText := range groupTexts {
+		words := strings.FieldsFunc(groupText, func(r rune) bool { return r == ',' || r == ' ' })
+		if !strings.Contains(groupText, ",") && nodeCount < 10 {
+			words = strings.Split(strings.ReplaceAll(groupText, " ", ""), "")
 		}
 
 		for _, w := range words {
 			node, err := strconv.Atoi(w)
 			switch {
-			case err != nil || node < 1 || node > n:
-				return nil, fmt.Errorf("%q is no node: want 1 to %d, for example: split 1|23", cli.Printable(w), n)
+			case err != nil || node < 1 || node > nodeCount:
+				return nil, fmt.Errorf("%q is no node: want 1 to %d, for example: split 1|23", cli.Printable(w), nodeCount)
 			case seen[node]:
 				return nil, fmt.Errorf("node %d stands in two groups", node)
 			}
@@ -96,7 +96,7 @@ func parseGroups(text string, n int) ([][]int, error) {
 		}
 	}
 
-	for node := 1; node <= n; node++ {
+	for node := 1; node <= nodeCount; node++ {
 		if !seen[node] {
 			groups[len(groups)-1] = append(groups[len(groups)-1], node)
 		}
@@ -104,11 +104,11 @@ func parseGroups(text string, n int) ([][]int, error) {
 	return groups, nil
 }
 
-// prompt executes one command. True: end the demo.
-func (d *demo) prompt(ctx context.Context, line string) (quit bool) {
-	o, err := parseOrder(line, len(d.nodes))
+// executeCommand executes one command of the prompt.
+func (d *demo) executeCommand(ctx context.Context, line string) (quit bool) {
+	o, err := parseDemoCommand(line, len(d.nodes))
 	if err != nil {
-		d.say("%v", err)
+		d.printLine("%v", err)
 		return false
 	}
 
@@ -116,52 +116,52 @@ func (d *demo) prompt(ctx context.Context, line string) (quit bool) {
 	case "quit":
 		return true
 	case "help":
-		d.say("%s", demoHelp)
+		d.printLine("%s", demoHelp)
 	case "status":
-		d.status()
+		d.printStatus()
 	case "cut", "mend":
-		d.cutIsland(ctx, o.node, o.verb == "cut")
+		d.setIslandCutOff(ctx, o.node, o.verb == "cut")
 	case "add":
-		d.grow(ctx)
+		d.addNodeAndReport(ctx)
 	case "forget":
-		d.forget(ctx, d.nodes[o.node-1])
+		d.forgetNode(ctx, d.nodes[o.node-1])
 
 	case "kill", "drain":
 		node := d.nodes[o.node-1]
 		switch {
-		case node.gone != "":
-			d.say("node %d is %s already", o.node, node.gone)
-		case len(d.running()) == 1:
-			d.say("node %d is the last one: quit ends the demo", o.node)
+		case node.endReason != "":
+			d.printLine("node %d is %s already", o.node, node.endReason)
+		case len(d.runningNodes()) == 1:
+			d.printLine("node %d is the last one: quit ends the demo", o.node)
 		case o.verb == "kill":
-			d.kill(ctx, node)
+			d.killNode(ctx, node)
 		default:
-			d.drain(ctx, node)
+			d.drainNode(ctx, node)
 		}
 
 	case "split":
-		d.split(ctx, o.groups)
+		d.splitNetwork(ctx, o.groups)
 	case "heal":
-		d.heal(ctx)
+		d.healNetwork(ctx)
 	}
 	return false
 }
 
-// settleTimeout is how long the demo waits for the effect of a command.
-const settleTimeout = 20 * time.Second
+// effectTimeout is how long the demo waits for the effect of a command.
+const effectTimeout = 20 * time.Second
 
-// whole reports whether all running nodes are ready and have the same table, which names exactly these nodes.
-func (d *demo) whole() bool {
-	return agree(d.running(), func(n *demoNode) bool {
+// isClusterConverged reports whether all running nodes are ready and have the same table, which names exactly these nodes.
+func (d *demo) isClusterConverged() bool {
+	return haveSameTable(d.runningNodes(), func(n *demoNode) bool {
 		isReady, _ := n.server.Ready()
-		return isReady && n.owned() > 0
+		return isReady && n.ownedPartitionCount() > 0
 	})
 }
 
-// whyNot says why nodes are not ready.
-func (d *demo) whyNot() string {
+// notReadyReasons says why nodes are not ready.
+func (d *demo) notReadyReasons() string {
 	var b strings.Builder
-	for _, n := range d.running() {
+	for _, n := range d.runningNodes() {
 		if ok, reasons := n.server.Ready(); !ok {
 			fmt.Fprintf(&b, "; node %d: %s", n.number, strings.Join(reasons, ", "))
 		}
@@ -169,25 +169,25 @@ func (d *demo) whyNot() string {
 	return b.String()
 }
 
-// botsBack reports whether every bot is connected to a running node.
-func (d *demo) botsBack() bool {
+// areAllBotsConnected reports whether every bot is connected to a running node.
+func (d *demo) areAllBotsConnected() bool {
 	names := map[string]bool{}
-	for _, n := range d.running() {
+	for _, n := range d.runningNodes() {
 		names[n.addrs.Node] = true
 	}
-	return !slices.ContainsFunc(d.bots, func(b *bot) bool { return !names[b.where()] })
+	return !slices.ContainsFunc(d.bots, func(b *bot) bool { return !names[b.connectedNodeName()] })
 }
 
-// expect waits until something is true, and prints how long after start that was.
-func (d *demo) expect(ctx context.Context, start time.Time, what string, isTrue func() bool) {
-	d.tell(start, what, wait.Within(ctx, settleTimeout, isTrue))
+// awaitAndPrintElapsed waits until condition is true, and prints how long after start that was.
+func (d *demo) awaitAndPrintElapsed(ctx context.Context, start time.Time, description string, condition func() bool) {
+	d.printElapsed(start, description, wait.Within(ctx, effectTimeout, condition))
 }
 
-// tell prints how long something took.
-func (d *demo) tell(start time.Time, what string, hasHappened bool) {
+// printElapsed prints how long something took.
+func (d *demo) printElapsed(start time.Time, description string, hasHappened bool) {
 	if hasHappened {
-		d.say("  %s after %s", what, secondsSince(start))
+		d.printLine("  %s after %s", description, secondsSince(start))
 	} else {
-		d.say("  NOT within %s: %s", secondsSince(start), what)
+		d.printLine("  NOT within %s: %s", secondsSince(start), description)
 	}
 }

@@ -139,7 +139,7 @@ func TestOrdersOfTheDemo(t *testing.T) {
 		"heal":        "{heal 0 []}", "add": "{add 0 []}", "status": "{status 0 []}", "help": "{help 0 []}", "": "{ 0 []}", "quit": "{quit 0 []}",
 		"exit": "{quit 0 []}",
 	} {
-		o, err := parseOrder(line, 3)
+		o, err := parseDemoCommand(line, 3)
 		if got := fmt.Sprint(o); err != nil || got != want {
 			t.Errorf("%q: %s, %v, want %s", line, got, err, want)
 		}
@@ -150,11 +150,11 @@ func TestOrdersOfTheDemo(t *testing.T) {
 		"split 1|12": "in two groups",
 		"heal 2":     "heal stands alone", "explode": `"explode"; help lists them`,
 	} {
-		if o, err := parseOrder(line, 3); err == nil || !strings.Contains(err.Error(), want) {
+		if o, err := parseDemoCommand(line, 3); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, %v, want %q", line, o, err, want)
 		}
 	}
-	if o, err := parseOrder("split 1,10|2", 11); err != nil || fmt.Sprint(o.groups) != "[[1 10] [2 3 4 5 6 7 8 9 11]]" {
+	if o, err := parseDemoCommand("split 1,10|2", 11); err != nil || fmt.Sprint(o.groups) != "[[1 10] [2 3 4 5 6 7 8 9 11]]" {
 		t.Errorf("of eleven: %v, %v", o.groups, err)
 	}
 }

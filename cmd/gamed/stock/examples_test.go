@@ -20,7 +20,7 @@ func TestExamplesInHelp(t *testing.T) {
 				t.Errorf("not a command: %s", line)
 				continue
 			}
-			cmd, args, err := cli.NewRoot(&newTerminal().Env).Find(cli.JoinWatch(strings.Fields(found[1])))
+			cmd, args, err := cli.NewRoot(&newTerminal().Env).Find(cli.JoinWatchArg(strings.Fields(found[1])))
 			if err == nil {
 				err = cmd.ParseFlags(args)
 			}

@@ -29,26 +29,27 @@ goes on when a node dies. The port itself has no authentication.`,
 
 	listen := cmd.Flags().String("listen", "127.0.0.1:7310", "`HOST:PORT` for the feed")
 	insecure := cmd.Flags().Bool("insecure", false, "listen beyond loopback, where a firewall must keep out all but the feed")
-	who := cli.AddLogin(cmd, "as", "feed")
+	login := cli.AddLogin(cmd, "as", "feed")
 	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
-		opt, err := who.Options()
+		opt, err := login.Options()
 		if err != nil {
 			return err
 		}
 
 		l, err := net.Listen("tcp", *listen)
 		if err != nil {
-			return cli.Usage(fmt.Errorf("%w: choose another port with --listen", err))
+			return cli.UsageError(fmt.Errorf("%w: choose another port with --listen", err))
 		}
 		defer l.Close()
 
 		if !l.Addr().(*net.TCPAddr).IP.IsLoopback() && !*insecure {
-			return cli.Usage(fmt.Errorf("--listen %s: anybody who reaches it can decide matches; use a tunnel to 127.0.0.1, or --insecure", *listen))
+			return cli.UsageError(
+				fmt.Errorf("--listen %s: anybody who reaches it can decide matches; use a tunnel to 127.0.0.1, or --insecure", *listen))
 		}
 
-		c, err := client.Dial(ctx, who.Addrs, opt)
+		c, err := client.Dial(ctx, login.Addrs, opt)
 		if err != nil {
-			return cli.LoginError(who.Addrs, err)
+			return cli.LoginError(login.Addrs, err)
 		}
 		defer c.Close()
 
@@ -57,10 +58,10 @@ goes on when a node dies. The port itself has no authentication.`,
 
 		fmt.Fprintf(e.Stdout, `{"ready":true,"ingest":%q}`+"\n", l.Addr())
 		if err := odds.Ingest(ctx, l, c); err != nil {
-			return cli.Finding(err)
+			return cli.ProblemError(err)
 		}
 		if context.Cause(ctx) != cli.ErrInterrupted {
-			return cli.Unreachable(fmt.Errorf("the cluster has ended the feed's session: %w", c.Err()))
+			return cli.UnreachableError(fmt.Errorf("the cluster has ended the feed's session: %w", c.Err()))
 		}
 		return nil
 	})

@@ -9,8 +9,8 @@ import (
 	"rsc.io/qr"
 )
 
-// printCode prints a QR code, black on white whatever the terminal's colours. A character is two modules high.
-func printCode(out io.Writer, text string) error {
+// printQRCode prints a QR code, black on white whatever the terminal's colours. A character is two modules high.
+func printQRCode(out io.Writer, text string) error {
 	code, err := qr.Encode(text, qr.L)
 	if err != nil {
 		return fmt.Errorf("the QR code of %s: %w", text, err)
@@ -31,8 +31,8 @@ func printCode(out io.Writer, text string) error {
 	return err
 }
 
-// serveCode draws the QR code for the big screen. Anybody may ask, so the text is short.
-func serveCode(w http.ResponseWriter, r *http.Request) {
+// serveQRCode draws the QR code for the big screen. Anybody may ask, so the text is short.
+func serveQRCode(w http.ResponseWriter, r *http.Request) {
 	text := r.URL.Query().Get("text")
 	if len(text) <= 300 {
 		if code, err := qr.Encode(text, qr.M); err == nil {

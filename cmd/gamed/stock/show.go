@@ -20,9 +20,9 @@ func newShow(e *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show",
 		Short: "Host a quiz show",
-		Args:  cli.NoSuchCommand,
+		Args:  cli.RejectUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Usage(fmt.Errorf("say what to do: gamed show start FILE (see %s --help)", cmd.CommandPath()))
+			return cli.UsageError(fmt.Errorf("say what to do: gamed show start FILE (see %s --help)", cmd.CommandPath()))
 		},
 	}
 	cmd.AddCommand(newShowStart(e), newShowExport(e), newShowRun(e))
@@ -31,11 +31,11 @@ func newShow(e *cli.Env) *cobra.Command {
 
 // addShowFlags adds the flags that replace what a file of questions says, and returns the function that reads such a file. A show that is
 // led on the pages has other defaults than one that runs by itself.
-func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) (trivia.Show, error) {
+func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path string) (trivia.Show, error) {
 	f := cmd.Flags()
 	kindHelp := trivia.Elimination
 	pauseHelp := "the file's, or 3s"
-	if isLed {
+	if isHostLed {
 		kindHelp = trivia.Points
 		pauseHelp = "when the host says so"
 	}
@@ -50,7 +50,7 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) 
 	return func(path string) (trivia.Show, error) {
 		s, err := showfile.Read(path, e.Stdin)
 		if err != nil {
-			return s, cli.Usage(err)
+			return s, cli.UsageError(err)
 		}
 
 		s.Title = cmp.Or(*title, s.Title)
@@ -65,7 +65,7 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) 
 			s.Pause = pause.Seconds()
 		}
 
-		if isLed {
+		if isHostLed {
 			s.HasPages = true
 			s.HasExport = true
 			s.NeedsApproval = true
@@ -74,7 +74,7 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) 
 		}
 
 		if err := showfile.Check(s); err != nil {
-			return s, cli.Usage(fmt.Errorf("--%w", err)) // the file was right, so it is a flag
+			return s, cli.UsageError(fmt.Errorf("--%w", err)) // the file was right, so it is a flag
 		}
 		return s, nil
 	}
@@ -93,7 +93,7 @@ or only the list of questions. answer is the index of the right choice, from 0; 
 results and winners as they come. It also reads the formats of "gamed show start".`,
 		Example: `  gamed show run friday questions.json --wait-players 2 --prize 1000
   gamed show run --addr 10.0.0.1:7300,10.0.0.2:7300 --token-file host.token friday questions.json -o json`,
-		Args: cli.Exactly,
+		Args: cli.ArgsFromUsage,
 	}
 
 	l := cli.AddLogin(cmd, "as", "host")
@@ -112,7 +112,7 @@ results and winners as they come. It also reads the formats of "gamed show start
 			topic = "trivia:" + topic
 		}
 		if !protocol.ValidTopic(topic) || *wait < 0 {
-			return cli.Usage(fmt.Errorf("topic %q: want a name of A-Z a-z 0-9 _ . - such as friday, and --wait-players from 0", args[0]))
+			return cli.UsageError(fmt.Errorf("topic %q: want a name of A-Z a-z 0-9 _ . - such as friday, and --wait-players from 0", args[0]))
 		}
 
 		show, err := readShow(args[1])
@@ -120,17 +120,17 @@ results and winners as they come. It also reads the formats of "gamed show start
 			return err
 		}
 
-		// nobody is there to do that
+		// There is no host to advance the show or to approve its results.
 		show.IsManual = false
 		show.NeedsApproval = false
-		h := &host{addrs: l.Addrs, opt: opt, topic: topic, show: show, wait: *wait, waitLimit: *timeout,
-			note: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
-		h.tell = func(event string, p part.Payload) {
+		h := &showHost{addrs: l.Addrs, opt: opt, topic: topic, show: show, minPlayers: *wait, waitTimeout: *timeout,
+			logf: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
+		h.onEvent = func(event string, p part.Payload) {
 			if o.Format == "json" {
 				_ = cli.PrintJSON(e.Stdout, showLine{Topic: topic, Event: event, Payload: cli.JSONOf(p)})
 				return
 			}
-			fmt.Fprintln(cli.PlainWriter{Writer: e.Stdout}, cli.Describe(topic, event, p))
+			fmt.Fprintln(cli.PlainWriter{Writer: e.Stdout}, cli.DescribePush(topic, event, p))
 		}
 		return h.run(ctx)
 	})

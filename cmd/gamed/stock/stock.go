@@ -1,4 +1,4 @@
-// Package stock is the program gamed: the games in the box, and the commands that belong to them (demo, show, ingest). A server with other
+// Package stock is the program gamed: the built-in games, and the commands that belong to them (demo, show, ingest). A server with other
 // games does not link it.
 package stock
 
@@ -11,9 +11,9 @@ import (
 	"gamed/internal/cli"
 )
 
-// Program returns the stock server.
+// Program returns the server with the built-in games.
 func Program() cli.Program {
-	return cli.Program{Games: games.All(), Extend: addCommands, Routes: map[string]http.Handler{"GET /qr.png": http.HandlerFunc(serveCode)}}
+	return cli.Program{Games: games.All(), Extend: addCommands, Routes: map[string]http.Handler{"GET /qr.png": http.HandlerFunc(serveQRCode)}}
 }
 
 func addCommands(root *cobra.Command, e *cli.Env) {

@@ -175,7 +175,7 @@ func (s *Service) beginShare(id string) error {
 		snapshot, parts, err := s.takeSnapshot(sh, id)
 		release()
 		if err == nil {
-			err = errors.Join(sh.write(snapshot, parts, s.restFactor(), s.core.StoreWriter.NoteDamage), snapshot.Close())
+			err = errors.Join(sh.write(snapshot, parts, s.restFactor(), s.core.StoreWriter.ReportDamage), snapshot.Close())
 		}
 		if err != nil {
 			sh.end(err)

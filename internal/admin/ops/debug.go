@@ -23,7 +23,7 @@ func (s *Service) Debug(ctx context.Context, node string) (files map[string][]by
 func (s *Service) debug() (map[string][]byte, error) {
 	var settings, stacks, metrics bytes.Buffer
 	for _, f := range config.Fields() {
-		fmt.Fprintf(&settings, "%s: %s\n", f.Key, f.Show(s.opt.Config))
+		fmt.Fprintf(&settings, "%s: %s\n", f.Key, f.RedactedText(s.opt.Config))
 	}
 	if err := pprof.Lookup("goroutine").WriteTo(&stacks, 1); err != nil {
 		return nil, fmt.Errorf("goroutines: %w", err)

@@ -175,8 +175,8 @@ func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcom
 func (s *Service) storedKey(roomKey, key string) (doorEntry, bool, error) {
 	var entry doorEntry
 	var isKnown bool
-	err := s.workers.Do(roomKey, queryTimeout/2, func(_ *shard.Worker, e shard.Entity) {
-		if h, ok := e.(*room.Entity); ok && !h.Outbox.Waits() {
+	err := s.workers.WithEntitySync(roomKey, queryTimeout/2, func(_ *shard.Worker, e shard.Entity) {
+		if h, ok := e.(*room.Entity); ok && !h.Outbox.MustHold() {
 			entry, isKnown = findKey(h.Tables(), key)
 		}
 	})

@@ -14,14 +14,14 @@ import (
 	"gamed/internal/shard"
 )
 
-func (s *Service) troubles() map[string]entity.Trouble {
-	return s.core.Troubles.Of(func(key string) bool { return s.core.Partitions.Owns(shard.PartitionOf(key)) })
+func (s *Service) troubles() map[string]entity.Problem {
+	return s.core.Troubles.Current(func(key string) bool { return s.core.Partitions.Owns(shard.PartitionOf(key)) })
 }
 
 // keptLetters returns the letters that this node's entities have in their states. The id of one is its sender's key, "@" and a number.
 func (s *Service) keptLetters() (list []admin.DeadLetter) {
 	for key, trouble := range s.troubles() {
-		for _, l := range trouble.Letters {
+		for _, l := range trouble.StuckMessages {
 			row := admin.DeadLetter{Time: l.Sent, Node: s.router.Self().Name, Key: key, Bytes: l.Size, Cause: l.Cause, IsWaiting: !l.IsDead,
 				ID: key + "@" + strconv.FormatUint(l.ID, 36), What: fmt.Sprintf("%.64s %.64s to %.64s", l.To.Topic, l.Event, envelope.KeyOf(l.To))}
 			list = append(list, row)
@@ -44,7 +44,7 @@ func (s *Service) gameFindings() (findings []admin.Finding) {
 		if trouble.Unreadable != "" {
 			unreadable, example = unreadable+1, max(example, fmt.Sprintf("%s, %.200s", key, trouble.Unreadable))
 		}
-		for _, l := range trouble.Letters {
+		for _, l := range trouble.StuckMessages {
 			if l.IsDead {
 				dead++
 			} else if time.Since(l.Sent) > longWait {
@@ -88,19 +88,19 @@ func (s *Service) endLetter(id string, isRetry bool) error {
 	}
 
 	type sender interface {
-		EndLetter(w *shard.Worker, id uint64, isRetry bool) error
+		RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) error
 	}
-	refusal := entity.ErrNoLetter
+	refusal := entity.ErrNoStuckMessage
 	err = s.onEntity(key, func(w *shard.Worker, e shard.Entity) {
 		if from, ok := e.(sender); ok {
-			refusal = from.EndLetter(w, number, isRetry)
+			refusal = from.RetryOrDropMessage(w, number, isRetry)
 		}
 	})
 
 	switch {
 	case err != nil:
 		return err
-	case errors.Is(refusal, entity.ErrNoLetter), errors.Is(refusal, entity.ErrNotDead):
+	case errors.Is(refusal, entity.ErrNoStuckMessage), errors.Is(refusal, entity.ErrNotDeadLetter):
 		return fmt.Errorf("%w: %w", admin.ErrNotFound, refusal)
 	}
 	return unavailable(refusal)

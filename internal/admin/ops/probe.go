@@ -59,7 +59,7 @@ func (s *Service) Run(ctx context.Context) {
 	beside.Go(func() {
 		s.probes.repeat(ctx, "worker", func() bool {
 			key := fmt.Sprintf("%s.probe-%d", envelope.PlayerPrefix, rand.Uint32()) // a random key, so that each worker is measured in turn
-			return s.workers.Do(key, probeLimit, func(*shard.Worker, shard.Entity) {}) == nil
+			return s.workers.WithEntitySync(key, probeLimit, func(*shard.Worker, shard.Entity) {}) == nil
 		})
 	})
 
@@ -135,7 +135,7 @@ func (s *Service) collect(ch chan<- prometheus.Metric) {
 	ready, _ := s.opt.Ready()
 	gauge(buildInfo, 1, self.Name, s.opt.Version, runtime.Version())
 	gauge(nodeReady, is(ready))
-	gauge(nodeDegraded, is(s.core.Degraded()))
+	gauge(nodeDegraded, is(s.core.IsDegraded()))
 	gauge(nodeDraining, is(s.opt.Draining()))
 
 	for _, m := range s.cluster.Members() {
@@ -144,7 +144,7 @@ func (s *Service) collect(ch chan<- prometheus.Metric) {
 
 	gauge(tableID, float64(t.Hash()>>16)) // the upper 48 bits: a float64 holds them exactly
 	without := 0
-	short := t.Short()
+	short := t.UnderReplicated()
 	owned := t.OwnedBy(self)
 	for p := range owned.All {
 		if t.Assignments[p].Count(shard.Copy) == 0 || short.Has(p) {

@@ -149,7 +149,7 @@ func copiesOf(t *shard.Table, p uint16) (copies, filling []string) {
 	for _, id := range t.CopiesOf(p) {
 		copies = append(copies, id.Name)
 	}
-	for _, id := range slices.Concat(t.With(shard.Filling, p), t.With(shard.Spare, p)) {
+	for _, id := range slices.Concat(t.NodesWithRole(shard.Filling, p), t.NodesWithRole(shard.Spare, p)) {
 		filling = append(filling, id.Name)
 	}
 	return copies, filling
@@ -255,7 +255,7 @@ func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) e
 // entity that has moved as not found.
 func (s *Service) onEntity(key string, f func(*shard.Worker, shard.Entity)) error {
 	isOwner := false
-	err := s.workers.Do(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
+	err := s.workers.WithEntitySync(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
 		isOwner = s.core.Partitions.Owns(shard.PartitionOf(key))
 		if isOwner {
 			f(w, e)
@@ -293,9 +293,9 @@ func (s *Service) Stats() admin.Stats {
 	st := s.stats()
 	t := s.router.Table()
 	members := s.cluster.Members()
-	out := admin.Stats{Time: time.Now(), Node: s.router.Self().Name, Term: t.Term, Degraded: s.core.Degraded(), Connections: st.Connections,
+	out := admin.Stats{Time: time.Now(), Node: s.router.Self().Name, Term: t.Term, Degraded: s.core.IsDegraded(), Connections: st.Connections,
 		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed,
-		Forwarded: s.core.Sent(), Pushes: s.core.Relays.Pushes()}
+		Forwarded: s.core.SentMessages(), Pushes: s.core.Relays.PushCount()}
 	owns := partitions(t)
 	for i, o := range s.askAll(s.ctx, members, "") {
 		m := members[i]
@@ -375,7 +375,7 @@ func (s *Service) stats() nodeStats {
 	entities, _ := s.workers.Entities()
 	links, detours := s.linkedTo()
 	return nodeStats{Connections: s.listener.Count(), Sessions: int(s.core.Players.Metrics.Live()), Entities: entities,
-		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.Pushes(),
+		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.PushCount(),
 		Memory:    s.opt.Memory.Used(),
 		LatencyMS: float64(s.probes.slowest().Microseconds()) / 1000, Links: links, Detours: detours}
 }
@@ -392,7 +392,7 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 	var mu sync.Mutex // guards rows
 	rows := []admin.PlayerRow{}
 	blocked := make(chan int, 1)
-	s.workers.EachFree(func(w *shard.Worker) {
+	s.workers.EachUnlessStuck(func(w *shard.Worker) {
 		var mine []admin.PlayerRow
 		w.EachEntity(func(_ string, e shard.Entity) bool {
 			p, ok := e.(*player.Entity)
@@ -442,7 +442,7 @@ func (s *Service) playerDetails(name string) (*admin.Player, error) {
 		st := p.Status()
 		out.Gateway = st.Gateway
 		out.Session = st.Session
-		out.Mailbox = w.Waiting()
+		out.Mailbox = w.MailboxLen()
 		out.Topics = append(out.Topics, st.Topics...)
 		out.Commands = st.Commands
 		out.Refs = append(out.Refs, st.Refs...)
@@ -459,9 +459,9 @@ func (s *Service) degradedWhy() (why []string) {
 	}
 
 	why = append(why, s.core.StoreWriter.Problems()...)
-	if len(why) == 0 && s.core.Degraded() {
+	if len(why) == 0 && s.core.IsDegraded() {
 		why = append(why, "the cluster has too few nodes for --copies")
-		if !t.Degraded() {
+		if !t.IsDegraded() {
 			why[0] = "some copies do not have everything yet"
 		}
 	}

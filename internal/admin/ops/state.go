@@ -142,7 +142,7 @@ func showRoom(snapshot []byte, tables *keyed.Set, key string) *admin.RoomState {
 
 func committed(e shard.Entity) state.Sections {
 	var whole state.Change
-	if !e.Committed(&whole) {
+	if !e.SnapshotCommitted(&whole) {
 		return nil
 	}
 	return whole.Sections()
@@ -169,7 +169,7 @@ func (s *Service) erase(ctx context.Context, key string) error {
 			p.Kick(w, "the account was erased")
 			sections = committed(p)
 		}
-		if deliver.Pending(sections) { // its receiver would never get it
+		if deliver.HasPending(sections) { // its receiver would never get it
 			refusal = fmt.Errorf("%w: a message of this player, such as a transfer, is on its way or a dead letter: "+
 				"try again, or see gamed deadletters", admin.ErrConflict)
 		} else if version, refusal = s.core.Partitions.Erase(key); refusal != nil {

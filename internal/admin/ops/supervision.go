@@ -52,7 +52,7 @@ func (s *Service) quarantined(now time.Time) (list []actor.Quarantined, total ui
 }
 
 // Banned records that a restored entity is in quarantine.
-func (s *Service) Banned(key string, until time.Time) { s.dead.Ban(key, time.Now(), until) }
+func (s *Service) Banned(key string, until time.Time) { s.dead.AddQuarantined(key, time.Now(), until) }
 
 // maxLetterBytes bounds one node's answer, in bytes. If the dead letters need more, first the stacks of older letters are left out, then
 // these letters.
@@ -79,8 +79,8 @@ func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
 	bytes := 0
 	for _, l := range slices.Backward(kept) {
 		row := admin.DeadLetter{Time: l.At, Node: s.router.Self().Name, Key: l.Key, What: l.What, Bytes: l.Size, Cause: l.Cause}
-		if !l.Banned.IsZero() {
-			row.Quarantined = &l.Banned
+		if !l.QuarantinedUntil.IsZero() {
+			row.Quarantined = &l.QuarantinedUntil
 		}
 		bytes += len(l.Key) + len(l.What) + len(l.Cause) + 200
 		if bytes > maxLetterBytes || len(page.DeadLetters) == limit {

@@ -19,9 +19,9 @@ import (
 // watched stores what the watchdog and the supervisor have reported about the workers.
 type watched struct {
 	slow      prometheus.Counter
-	exhausted atomic.Bool  // a worker has died too often, so the node drains itself
-	emptied   atomic.Bool  // that drain has finished
-	rare      logging.Rare // a bug in a game may cause a line with every message
+	exhausted atomic.Bool      // a worker has died too often, so the node drains itself
+	emptied   atomic.Bool      // that drain has finished
+	rare      logging.Throttle // a bug in a game may cause a line with every message
 
 	mu   sync.Mutex // guards the fields below
 	long map[string]long
@@ -70,8 +70,8 @@ func (s *Service) Died(l actor.DeadLetter) {
 	l = s.dead.Add(l)
 	args := []any{"key", l.Key, "what", l.What, "bytes", l.Size, "cause", l.Cause, "stack", l.Stack}
 	kind := "panic "
-	if !l.Banned.IsZero() { // it follows other panics, whose limit would hide it
-		kind, args = "quarantine ", append(args, "quarantined", l.Banned.Sub(l.At).Round(time.Second))
+	if !l.QuarantinedUntil.IsZero() { // it follows other panics, whose limit would hide it
+		kind, args = "quarantine ", append(args, "quarantined", l.QuarantinedUntil.Sub(l.At).Round(time.Second))
 	}
 	s.watched.rare.Log(slog.LevelError, kind+l.What, "a handler panicked", args...)
 }
@@ -104,7 +104,7 @@ func (s *Service) Delayed(d shard.Delay) {
 
 	case actor.Poisoned:
 		// without other nodes, ending would lose all state; without a known command, the next owner would block too
-		if d.Command == 0 || !s.cluster.Others() {
+		if d.Command == 0 || !s.cluster.HasOtherMembers() {
 			return
 		}
 		s.core.Partitions.Poison(d.Key, d.Command)

@@ -7,7 +7,7 @@
 // cluster).
 //
 //	c := clock.New()
-//	c.Follow(theirs, rtt, now, true) // a node that has just joined takes over the cluster's time
+//	c.Follow(reference, rtt, now, true) // a node that has just joined takes over the cluster's time
 //	at := c.Of(time.Now())           // this moment in cluster time; the nodes agree to a few milliseconds
 package clock
 
@@ -21,18 +21,18 @@ import (
 // Clock converts between the time of this process and the time of the cluster. Its methods may be called from any goroutine. A nil Clock
 // uses the machine's own time.
 type Clock struct {
-	began  time.Time
-	offset atomic.Int64 // nanoseconds that the cluster's time is ahead of began plus the time that has passed since
+	startedAt time.Time
+	offset    atomic.Int64 // nanoseconds that the cluster's time is ahead of startedAt plus the time that has passed since
 
-	mu   sync.Mutex // guards last, and changes of offset
-	last time.Time  // when Follow was last called
+	mu             sync.Mutex // guards lastFollowedAt, and changes of offset
+	lastFollowedAt time.Time  // when Follow was last called
 }
 
 // New returns a clock that shows the machine's time until Follow is called. The environment variable GAMED_FAULT=clock:DURATION sets it
 // ahead by DURATION. Tests use that to imitate a machine whose clock is wrong.
 func New() *Clock {
-	c := &Clock{began: time.Now()}
-	c.last = c.began
+	c := &Clock{startedAt: time.Now()}
+	c.lastFollowedAt = c.startedAt
 	if setting := os.Getenv("GAMED_FAULT"); len(setting) > 6 && setting[:6] == "clock:" {
 		ahead, _ := time.ParseDuration(setting[6:]) // a malformed duration counts as 0
 		c.offset.Store(int64(ahead))
@@ -42,37 +42,37 @@ func New() *Clock {
 
 // Of converts a moment of this process to cluster time. The moment must come from time.Now: then it has a monotonic reading, and the result
 // stays right when somebody sets the machine's clock.
-func (c *Clock) Of(here time.Time) time.Time {
+func (c *Clock) Of(local time.Time) time.Time {
 	if c == nil {
-		return here
+		return local
 	}
-	return c.began.Add(here.Sub(c.began) + time.Duration(c.offset.Load()))
+	return c.startedAt.Add(local.Sub(c.startedAt) + time.Duration(c.offset.Load()))
 }
 
 // slew limits how fast the clock is corrected backwards: by 1/slew of the time that has passed. So the clock runs slower for a while, but
 // never goes back.
 const slew = 20
 
-// Follow corrects the clock by the time of the node that the cluster follows. theirs is that node's time. It was read during a heartbeat
+// Follow corrects the clock by the time of the node that the cluster follows. reference is that node's time. It was read during a heartbeat
 // that took rtt and ended at now.
 //
 // It is unknown when within rtt the other node read its clock. So a difference of at most half of rtt is ignored, and of a larger one only
 // the rest is corrected. A clock that is behind is set forward at once. A clock that is ahead runs slower for a while, because time must
-// not go back for entities. With jump the clock is set back at once, too; use that only on a node without entities.
-func (c *Clock) Follow(theirs time.Time, rtt time.Duration, now time.Time, jump bool) {
+// not go back for entities. With mayJumpBack the clock is set back at once, too; use that only on a node without entities.
+func (c *Clock) Follow(reference time.Time, rtt time.Duration, now time.Time, mayJumpBack bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	behind := theirs.Add(rtt / 2).Sub(c.Of(now))
-	passed := max(now.Sub(c.last), 0)
-	c.last = c.last.Add(passed)
+	behind := reference.Add(rtt / 2).Sub(c.Of(now))
+	passed := max(now.Sub(c.lastFollowedAt), 0)
+	c.lastFollowedAt = c.lastFollowedAt.Add(passed)
 
-	switch spare := rtt / 2; {
-	case behind > spare:
-		behind -= spare
-	case behind < -spare:
-		behind += spare
-		if !jump {
+	switch tolerance := rtt / 2; {
+	case behind > tolerance:
+		behind -= tolerance
+	case behind < -tolerance:
+		behind += tolerance
+		if !mayJumpBack {
 			behind = max(behind, -passed/slew)
 		}
 	default:

@@ -20,7 +20,7 @@ func TestFollow(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			clock := New()
-			now := clock.began.Add(time.Second)
+			now := clock.startedAt.Add(time.Second)
 			before := clock.Of(now)
 			clock.Follow(before.Add(c.theirs-c.rtt/2), c.rtt, now, c.jump)
 			if got := clock.Of(now).Sub(before); got != c.want {

@@ -12,150 +12,150 @@ import (
 )
 
 const (
-	readClaimEvery = time.Second
-	waitClaimEvery = 100 * time.Millisecond // while a node waits for the claim to become its cluster's
-	renewEvery     = 5 * time.Second
-	mismatchFor    = 3 * time.Second // a read may be older than a founding, and a database that went back is repaired within this time
+	claimReadInterval     = time.Second
+	claimFastReadInterval = 100 * time.Millisecond // while a node waits for the claim to become its cluster's
+	claimRenewInterval    = 5 * time.Second
+	claimMismatchGrace    = 3 * time.Second // a read may be older than a founding, and a database that went back is repaired within this time
 )
 
 // claimState is what a node knows about its database's claim.
 type claimState struct {
-	last      store.Claim
-	isKnown   bool  // last is the result of the last question
-	err       error // of the last question
-	sameSince time.Duration
+	last           store.Claim
+	isKnown        bool  // last is the result of the last query
+	err            error // of the last query
+	unchangedSince time.Duration
 
-	isAsking  bool
-	asked     time.Duration
-	answered  time.Duration // when the last question was asked that has had a result or an error
-	renewed   time.Duration
-	taking    shard.ClusterID // the cluster for which this node has tried to take the claim
-	takenFrom uint64          // the cluster that had it before
+	isQuerying          bool
+	queriedAt           time.Duration
+	lastResultQueriedAt time.Duration // when the last query that has had a result or an error was sent
+	renewedAt           time.Duration
+	newCluster          shard.ClusterID // the cluster for which this node has tried to take the claim
+	previousCluster     uint64          // the cluster that had it before
 
-	isRenewalDue   bool          // a node has come, and must see a renewal
-	hasSeenRenewal bool          // so this node's database is the one of its cluster
-	lackingSince   time.Duration // see lacksRenewal; 0: it does not
+	isRenewalDue        bool          // a node has linked, and must see a renewal
+	hasSeenRenewal      bool          // so this node's database is the one of its cluster
+	missingRenewalSince time.Duration // see isMissingClaimRenewals; 0: none is missing
 
-	highest       uint64        // the highest counter that this node has seen in its own cluster's claim; 0: it has never seen that claim
-	mismatchSince time.Duration // since when the claim is another cluster's; 0: it is not
+	highestCounter uint64        // the highest counter that this node has seen in its own cluster's claim; 0: it has never seen that claim
+	mismatchSince  time.Duration // since when the claim is another cluster's; 0: it is not
 }
 
-func (m *Machine) ask(a AskClaim) {
-	m.claim.isAsking = true
-	m.claim.asked = m.now
-	m.out = append(m.out, a)
+func (m *Machine) queryClaim(query QueryClaim) {
+	m.claim.isQuerying = true
+	m.claim.queriedAt = m.now
+	m.actions = append(m.actions, query)
 }
 
-// swapTo asks to make the claim that of a cluster.
-func (m *Machine) swapTo(cluster, parent shard.ClusterID, isReleased bool) {
+// requestClaimSwap asks the database to give the claim to a cluster, by compare-and-swap.
+func (m *Machine) requestClaimSwap(cluster, parent shard.ClusterID, isReleased bool) {
 	c := &m.claim
-	next := store.Claim{Name: m.cfg.Name, Cluster: uint64(cluster), Parent: uint64(parent), Counter: max(c.last.Counter, c.highest) + 1,
+	next := store.Claim{Name: m.cfg.Name, Cluster: uint64(cluster), Parent: uint64(parent), Counter: max(c.last.Counter, c.highestCounter) + 1,
 		IsReleased: isReleased, HasDirs: m.cfg.HasDir}
-	m.ask(AskClaim{Old: c.last, Next: next, WithTerms: cluster == c.taking})
+	m.queryClaim(QueryClaim{Old: c.last, Next: next, WithTerms: cluster == c.newCluster})
 }
 
-// keepClaim reads the claim regularly. The leader renews it, and the last node releases it.
-func (m *Machine) keepClaim() {
+// maintainClaim reads the claim regularly. The leader renews it, and the last node releases it.
+func (m *Machine) maintainClaim() {
 	c := &m.claim
 	t := m.table
-	every := readClaimEvery
-	m.watchRenewals()
+	interval := claimReadInterval
+	m.stopIfClaimRenewalsMissing()
 
-	isStarting := m.log == nil && c.err == nil && m.now-m.started < searchTime
-	if isStarting || c.lackingSince != 0 {
-		every = waitClaimEvery
+	isStarting := m.log == nil && c.err == nil && m.now-m.startedAt < clusterSearchTime
+	if isStarting || c.missingRenewalSince != 0 {
+		interval = claimFastReadInterval
 	}
 
-	isLeading := m.leader() == m.member && !m.isLastToLeave()
-	renews := c.isKnown && isLeading && c.lackingSince == 0
-	isOld := m.now-c.renewed >= renewEvery || c.isRenewalDue
+	isLeading := m.leaderID() == m.member && !m.areAllMembersLeaving()
+	renews := c.isKnown && isLeading && c.missingRenewalSince == 0
+	isOld := m.now-c.renewedAt >= claimRenewInterval || c.isRenewalDue
 
-	isDue := m.hasClaim() && (isOld || c.last.IsReleased)
+	isDue := m.clusterHoldsClaim() && (isOld || c.last.IsReleased)
 	switch {
-	case c.isAsking:
-	case m.mustRelease():
-		m.swapTo(t.Cluster, t.Parent, true)
-	case m.leaving:
-	case renews && (isDue || m.wentBack()):
-		c.renewed = m.now
+	case c.isQuerying:
+	case m.mustReleaseClaim():
+		m.requestClaimSwap(t.Cluster, t.Parent, true)
+	case m.isLeaving:
+	case renews && (isDue || m.isDatabaseRolledBack()):
+		c.renewedAt = m.now
 		c.isRenewalDue = false
-		m.swapTo(t.Cluster, t.Parent, false)
-	case c.asked == 0 && !c.isKnown && c.err == nil, m.now-c.asked >= every:
-		m.ask(AskClaim{})
+		m.requestClaimSwap(t.Cluster, t.Parent, false)
+	case c.queriedAt == 0 && !c.isKnown && c.err == nil, m.now-c.queriedAt >= interval:
+		m.queryClaim(QueryClaim{})
 	}
 }
 
-func (m *Machine) hasClaim() bool {
+func (m *Machine) clusterHoldsClaim() bool {
 	return m.claim.isKnown && m.claim.last.Cluster == uint64(m.table.Cluster) && m.log != nil
 }
 
-// doubtsClaim reports whether another cluster may have taken the database, for example while this one was paused.
-func (m *Machine) doubtsClaim() bool {
-	isOld := m.now-max(m.claim.answered, m.started) > store.StillFor/2
-	isOther := m.claim.mismatchSince != 0 || m.lacksRenewal()
+// mayHaveLostClaim reports whether another cluster may have taken the database, for example while this one was paused.
+func (m *Machine) mayHaveLostClaim() bool {
+	isOld := m.now-max(m.claim.lastResultQueriedAt, m.startedAt) > store.ClaimTimeout/2
+	isOther := m.claim.mismatchSince != 0 || m.isMissingClaimRenewals()
 	return m.cfg.Store == store.InDatabase && (isOld || isOther)
 }
 
-// lacksRenewal reports whether another node of the cluster has read a later claim than this one, which has never seen a renewal.
+// isMissingClaimRenewals reports whether another node of the cluster has read a later claim than this one, which has never seen a renewal.
 //
 // Example: a node is started with the URL of a copy of the database. The copy has the right claim, and old accounts. But the leader renews
 // the claim when the node's link comes up, and the copy never shows that.
-func (m *Machine) lacksRenewal() bool {
+func (m *Machine) isMissingClaimRenewals() bool {
 	c := &m.claim
 	isAhead := func(p *peer) bool {
-		return uint64(p.report.Cluster) == c.last.Cluster && p.report.Counter > c.last.Counter
+		return uint64(p.report.Cluster) == c.last.Cluster && p.report.ClaimCounter > c.last.Counter
 	}
-	return c.isKnown && !c.hasSeenRenewal && slices.ContainsFunc(m.linked(), isAhead)
+	return c.isKnown && !c.hasSeenRenewal && slices.ContainsFunc(m.linkedPeers(), isAhead)
 }
 
-// watchRenewals ends a node whose database does not show the renewals of its cluster.
-func (m *Machine) watchRenewals() {
+// stopIfClaimRenewalsMissing ends a node whose database does not show the renewals of its cluster.
+func (m *Machine) stopIfClaimRenewalsMissing() {
 	switch c := &m.claim; {
-	case m.leaving || !m.lacksRenewal():
-		c.lackingSince = 0
-	case c.lackingSince == 0:
-		c.lackingSince = m.now + 1 // plus one, because 0 means never
-	case c.answered-c.lackingSince > mismatchFor:
-		m.stop(fmt.Errorf("the database: %w, or is a copy: it does not show what the other nodes write. Give all nodes the same --store",
+	case m.isLeaving || !m.isMissingClaimRenewals():
+		c.missingRenewalSince = 0
+	case c.missingRenewalSince == 0:
+		c.missingRenewalSince = m.now + 1 // plus one, because 0 means never
+	case c.lastResultQueriedAt-c.missingRenewalSince > claimMismatchGrace:
+		m.stopNode(fmt.Errorf("the database: %w, or is a copy: it does not show what the other nodes write. Give all nodes the same --store",
 			ErrOtherCluster))
 	}
 }
 
-// wentBack reports whether the database has an older claim than this node has seen, as after a failover to a standby that lags.
+// isDatabaseRolledBack reports whether the database has an older claim than this node has seen, as after a failover to a standby that lags.
 //
 // A database that was restored from a backup has a low counter too, but the claim of a cluster that came after this one.
-func (m *Machine) wentBack() bool {
+func (m *Machine) isDatabaseRolledBack() bool {
 	c := &m.claim
-	earlier := []uint64{0, c.takenFrom, uint64(m.table.Parent), uint64(m.table.Cluster)}
-	return c.last.Counter < c.highest && slices.Contains(earlier, c.last.Cluster)
+	earlier := []uint64{0, c.previousCluster, uint64(m.table.Parent), uint64(m.table.Cluster)}
+	return c.last.Counter < c.highestCounter && slices.Contains(earlier, c.last.Cluster)
 }
 
-// isLastToLeave reports whether all members stop.
-func (m *Machine) isLastToLeave() bool {
-	return m.draining && !slices.ContainsFunc(m.table.Members, func(member shard.Member) bool {
+// areAllMembersLeaving reports whether all members stop.
+func (m *Machine) areAllMembersLeaving() bool {
+	return m.isDraining && !slices.ContainsFunc(m.table.Members, func(member shard.Member) bool {
 		p := m.peers[member.Node]
 		drains := p != nil && p.report != nil && p.report.Draining
-		stops := drains || p != nil && p.state == left
+		stops := drains || p != nil && p.state == peerLeft
 		return member.ID != m.member && !member.Draining && !stops
 	})
 }
 
-func (m *Machine) mustRelease() bool {
-	isHeld := m.hasClaim() && !m.claim.last.IsReleased
-	return m.leaving && isHeld && m.isLastToLeave()
+func (m *Machine) mustReleaseClaim() bool {
+	isHeld := m.clusterHoldsClaim() && !m.claim.last.IsReleased
+	return m.isLeaving && isHeld && m.areAllMembersLeaving()
 }
 
 // mayTakeClaim reports whether a blank node may take the claim.
 func (m *Machine) mayTakeClaim() bool {
 	c := &m.claim
-	isGone := c.last.IsReleased || m.now-c.sameSince >= store.StillFor
-	mayComeBack := c.last.HasDirs && m.entry.recoverUntil <= m.now
+	isGone := c.last.IsReleased || m.now-c.unchangedSince >= store.ClaimTimeout
+	mayComeBack := c.last.HasDirs && m.join.recoverUntil <= m.now
 	isFree := c.last.Cluster == 0 || isGone && !mayComeBack
 	return c.isKnown && isFree
 }
 
-// whyNoClaim explains why a blank node may not take the claim, if it may not.
-func (m *Machine) whyNoClaim() string {
+// whyCannotTakeClaim explains why a blank node may not take the claim, if it may not.
+func (m *Machine) whyCannotTakeClaim() string {
 	switch c := &m.claim; {
 	case m.cfg.Store != store.InDatabase || m.mayTakeClaim():
 		return ""
@@ -170,37 +170,37 @@ func (m *Machine) whyNoClaim() string {
 
 	return fmt.Sprintf("the database belongs to another cluster of this name. Join that with --join, or stop it: "+
 		"after %v without a sign of life "+
-		"this node takes the database over", store.StillFor)
+		"this node takes the database over", store.ClaimTimeout)
 }
 
-// takeClaim tries to take the claim for a new cluster. A recovery takes it only from its own cluster.
-func (m *Machine) takeClaim() {
+// tryTakeClaim tries to take the claim for a new cluster. A recovery takes it only from its own cluster.
+func (m *Machine) tryTakeClaim() {
 	c := &m.claim
-	isForeign := m.log != nil && !m.hasClaim()
-	if c.isAsking || !c.isKnown || isForeign {
+	isForeign := m.log != nil && !m.clusterHoldsClaim()
+	if c.isQuerying || !c.isKnown || isForeign {
 		return
 	}
-	if c.taking == 0 { // it stays the same, because an attempt that seemed to fail may have worked
-		c.taking = shard.ClusterID(m.newID())
+	if c.newCluster == 0 { // it stays the same, because an attempt that seemed to fail may have worked
+		c.newCluster = shard.ClusterID(m.randomID())
 	}
-	if c.last.Cluster != uint64(c.taking) {
-		c.takenFrom = c.last.Cluster
+	if c.last.Cluster != uint64(c.newCluster) {
+		c.previousCluster = c.last.Cluster
 	}
-	m.swapTo(c.taking, m.table.Cluster, false)
+	m.requestClaimSwap(c.newCluster, m.table.Cluster, false)
 }
 
-// sharesDatabase reports whether a blank node may join a cluster. While the database is down it may: its writes are refused later if it was
-// the wrong one. A node that the database refuses would take partitions that it cannot serve.
-func (m *Machine) sharesDatabase(cluster shard.ClusterID) bool {
+// databaseAllowsJoining reports whether a blank node may join a cluster. While the database is down it may: its writes are refused later if
+// it was the wrong one. A node that the database refuses would take partitions that it cannot serve.
+func (m *Machine) databaseAllowsJoining(cluster shard.ClusterID) bool {
 	c := &m.claim
 	if m.cfg.Store != store.InDatabase || c.err != nil {
 		return !errors.Is(c.err, store.ErrRefused)
 	}
-	return c.isKnown && m.judgeClaim(cluster) && !m.lacksRenewal()
+	return c.isKnown && m.verifyClaimHolder(cluster) && !m.isMissingClaimRenewals()
 }
 
-// judgeClaim reports whether the claim is that of a cluster. If it stays another one's, this node ends.
-func (m *Machine) judgeClaim(cluster shard.ClusterID) bool {
+// verifyClaimHolder reports whether the claim is that of a cluster. If it stays another one's, this node ends.
+func (m *Machine) verifyClaimHolder(cluster shard.ClusterID) (isHolder bool) {
 	c := &m.claim
 	switch {
 	case c.last.Cluster == uint64(cluster):
@@ -208,8 +208,8 @@ func (m *Machine) judgeClaim(cluster shard.ClusterID) bool {
 		return true
 	case c.mismatchSince == 0:
 		c.mismatchSince = m.now + 1 // plus one, because 0 means never
-	case c.asked-c.mismatchSince > mismatchFor && !c.isAsking:
-		m.stop(fmt.Errorf("the database: %w (id %s) than this node (id %s). Give all nodes of a cluster the same --store, "+
+	case c.queriedAt-c.mismatchSince > claimMismatchGrace && !c.isQuerying:
+		m.stopNode(fmt.Errorf("the database: %w (id %s) than this node (id %s). Give all nodes of a cluster the same --store, "+
 			"and each cluster its own",
 			ErrOtherCluster, shard.ClusterID(c.last.Cluster), cluster))
 	}
@@ -218,65 +218,65 @@ func (m *Machine) judgeClaim(cluster shard.ClusterID) bool {
 
 func (ev ClaimResult) apply(m *Machine) {
 	c := &m.claim
-	c.isAsking = false
+	c.isQuerying = false
 	c.err = ev.Err
-	c.answered = c.asked
+	c.lastResultQueriedAt = c.queriedAt
 
 	if ev.Err != nil || !c.isKnown || ev.Claim != c.last {
-		c.sameSince = m.now
+		c.unchangedSince = m.now
 	}
 
 	c.isKnown = ev.Err == nil
 	if !c.isKnown {
 		if errors.Is(ev.Err, store.ErrFormat) {
-			m.stop(ev.Err)
+			m.stopNode(ev.Err)
 		}
 		return
 	}
 
 	isRenewed := c.last.Cluster != 0 && ev.Claim.Counter > c.last.Counter
-	c.hasSeenRenewal, m.mustProbe = c.hasSeenRenewal || isRenewed, m.mustProbe || isRenewed && m.leader() == m.member
+	c.hasSeenRenewal, m.mustProbe = c.hasSeenRenewal || isRenewed, m.mustProbe || isRenewed && m.leaderID() == m.member
 	c.last = ev.Claim
 
 	switch {
 	case c.last.Name != "" && c.last.Name != m.cfg.Name:
-		m.stop(fmt.Errorf("the database: %w, %q, and this node's is %q. Give each cluster its own database", ErrOtherCluster, c.last.Name,
+		m.stopNode(fmt.Errorf("the database: %w, %q, and this node's is %q. Give each cluster its own database", ErrOtherCluster, c.last.Name,
 			m.cfg.Name))
-	case c.taking != 0 && c.last.Cluster == uint64(c.taking):
-		m.tookClaim(ev.Terms)
-	case m.log != nil && !m.wentBack() && m.judgeClaim(m.table.Cluster):
-		c.highest = c.last.Counter
+	case c.newCluster != 0 && c.last.Cluster == uint64(c.newCluster):
+		m.foundClusterAfterClaim(ev.Terms)
+	case m.log != nil && !m.isDatabaseRolledBack() && m.verifyClaimHolder(m.table.Cluster):
+		c.highestCounter = c.last.Counter
 	}
 }
 
-func (m *Machine) tookClaim(terms []uint64) {
+func (m *Machine) foundClusterAfterClaim(databaseTerms []uint64) {
 	c := &m.claim
-	if terms == nil || m.saving != nil {
-		m.ask(AskClaim{WithTerms: true})
+	if databaseTerms == nil || m.saving != nil {
+		m.queryClaim(QueryClaim{WithTerms: true})
 		return
 	}
-	m.begin(c.taking, terms)
-	c.taking = 0
-	c.highest = c.last.Counter
-	c.renewed = m.now
+	m.startNewClusterLog(c.newCluster, databaseTerms)
+	c.newCluster = 0
+	c.highestCounter = c.last.Counter
+	c.renewedAt = m.now
 	c.mismatchSince = 0
 }
 
-// claimWait is how long one question to the database may take.
-const claimWait = 2 * time.Second
+// claimQueryTimeout is how long one query to the database may take.
+const claimQueryTimeout = 2 * time.Second
 
-// Do asks a database. It blocks, so the shell calls it on another goroutine.
-func (a AskClaim) Do(ctx context.Context, db store.Database) (r ClaimResult) {
-	ctx, cancel := context.WithTimeout(ctx, claimWait)
+// Execute runs the query. It blocks, so the shell calls it on another goroutine.
+func (q QueryClaim) Execute(ctx context.Context, db store.Database) (r ClaimResult) {
+	ctx, cancel := context.WithTimeout(ctx, claimQueryTimeout)
 	defer cancel()
 
-	if a.Next.Cluster == 0 {
+	if q.Next.Cluster == 0 {
 		r.Claim, r.Err = db.Claim(ctx)
 	} else {
-		r.Claim, r.Err = db.SwapClaim(ctx, a.Old, a.Next)
+		r.Claim, r.Err = db.SwapClaim(ctx, q.Old, q.Next)
 	}
 
-	if a.WithTerms && r.Err == nil {
+	if q.WithTerms && r.Err == nil {
 		var last []store.Version
 		last, r.Err = db.LastBatches(ctx)
 		for _, v := range last {

@@ -8,7 +8,7 @@
 //	for _, a := range m.Step(now, consensus.LinkUp{ID: other}) { // the mesh has a link to another node
 //		do(a) // Install: use this table. Send: talk to a node. Save: write the log. Lease: act as an owner until then
 //	}
-//	m.Step(later, consensus.Tick{}) // after m.Wake() at the latest
+//	m.Step(later, consensus.Tick{}) // after m.NextTickIn() at the latest
 //
 // # Where to find what
 //

@@ -10,30 +10,30 @@ import (
 
 // Report is what a node says about itself. It travels with the hello of a link, with each heartbeat, and with each answer to one.
 type Report struct {
-	Member      shard.MemberID  `msgpack:"member"`
-	Cluster     shard.ClusterID `msgpack:"cluster"` // 0: the node is blank
-	Parent      shard.ClusterID `msgpack:"parent"`
-	Wants       shard.ClusterID `msgpack:"wants"` // the cluster that a blank node asks to join
-	Table       uint64          `msgpack:"table"` // the number of its table, which is on its disk
-	Applied     uint64          `msgpack:"applied"`
-	Stage       shard.Stage     `msgpack:"stage"`
-	Members     int             `msgpack:"members"`  // how many its table lists
-	Imported    uint64          `msgpack:"imported"` // see shard.Table.Imported; of a blank node: that of its data directory
-	HasMajority bool            `msgpack:"majority"` // it is linked with most voters of its cluster
-	Zone        string          `msgpack:"zone"`
-	Draining    bool            `msgpack:"draining"`
-	Started     int64           `msgpack:"started"` // see Config.Started
-	Counter     uint64          `msgpack:"counter"` // of the claim in its database; 0: it does not know
+	Member        shard.MemberID  `msgpack:"member"`
+	Cluster       shard.ClusterID `msgpack:"cluster"` // 0: the node is blank
+	Parent        shard.ClusterID `msgpack:"parent"`
+	WantedCluster shard.ClusterID `msgpack:"wants"` // the cluster that a blank node asks to join
+	Table         uint64          `msgpack:"table"` // the number of its table, which is on its disk
+	Applied       uint64          `msgpack:"applied"`
+	Stage         shard.Stage     `msgpack:"stage"`
+	Members       int             `msgpack:"members"`  // how many its table lists
+	Imported      uint64          `msgpack:"imported"` // see shard.Table.Imported; of a blank node: that of its data directory
+	HasMajority   bool            `msgpack:"majority"` // it is linked with most voters of its cluster
+	Zone          string          `msgpack:"zone"`
+	Draining      bool            `msgpack:"draining"`
+	Started       int64           `msgpack:"started"` // see Config.Started
+	ClaimCounter  uint64          `msgpack:"counter"` // of the claim in its database; 0: it does not know
 
-	Links    []uint32 `msgpack:"links"`    // the processes to which it has direct links, see Short
-	Lapsed   []uint32 `msgpack:"lapsed"`   // members that it has not heard for as long as a lease lasts
-	Refusing []uint32 `msgpack:"refusing"` // members that have closed their link to it, and refuse connections
-	Filled   []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose filling node has everything
-	FilledBy uint64   `msgpack:"filled_by"`
+	Links      []uint32 `msgpack:"links"`    // the processes to which it has direct links, see ShortID
+	Lapsed     []uint32 `msgpack:"lapsed"`   // members that it has not heard for as long as a lease lasts
+	Refusing   []uint32 `msgpack:"refusing"` // members that have closed their link to it, and refuse connections
+	Filled     []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose filling node has everything
+	FilledTerm uint64   `msgpack:"filled_by"`
 }
 
-// Short returns the part of a boot id by which reports name a process.
-func Short(id shard.NodeID) uint32 { return uint32(id.Boot >> 32) }
+// ShortID returns the upper half of a boot id by which reports name a process.
+func ShortID(id shard.NodeID) uint32 { return uint32(id.Boot >> 32) }
 
 // Message goes from one machine to another. It may be lost.
 type Message struct {
@@ -58,8 +58,8 @@ type (
 	// Suspended reports that the process may have stood still for longer than MaxGap, although the monotonic clock shows no gap.
 	Suspended struct{}
 
-	// Seen reports what gossip says of a node. This alone does not change the table.
-	Seen struct {
+	// GossipUpdate reports what gossip says of a node. This alone does not change the table.
+	GossipUpdate struct {
 		ID      shard.NodeID
 		IsAlive bool
 	}
@@ -73,23 +73,23 @@ type (
 		ID     shard.NodeID
 		Closed bool // the connection was closed or reset; false: the other side fell silent
 	}
-	// Refused reports that a node's mesh port refused a connection, so no process listens there.
-	Refused struct{ ID shard.NodeID }
-	// Heard brings the report of a linked node.
-	Heard struct {
-		From   shard.NodeID
-		Report *Report
-		Sent   time.Duration // when we sent the heartbeat that it answers, on the clock of Step; 0: it is not an answer
+	// ConnRefused reports that a node's mesh port refused a connection, so no process listens there.
+	ConnRefused struct{ ID shard.NodeID }
+	// ReportReceived brings the report of a linked node.
+	ReportReceived struct {
+		From            shard.NodeID
+		Report          *Report
+		HeartbeatSentAt time.Duration // when we sent the heartbeat that it answers, on the clock of Step; 0: it is not an answer
 	}
-	// Received brings a message of another machine.
-	Received struct {
+	// MessageReceived brings a message of another machine.
+	MessageReceived struct {
 		From shard.NodeID
 		Message
 	}
 
 	// Saved reports that the last Save is on disk.
 	Saved struct{}
-	// ClaimResult answers AskClaim.
+	// ClaimResult answers QueryClaim.
 	ClaimResult struct {
 		Claim store.Claim
 		Terms []uint64 // of the partitions, if they were asked for
@@ -131,8 +131,8 @@ type (
 	Probe struct{}
 	// Save asks to replace the log in the data directory. The shell tries until it works, and answers with Saved.
 	Save struct{ Log []byte }
-	// AskClaim asks to read the database's claim, or to swap it if Next is set. The shell answers with ClaimResult.
-	AskClaim struct {
+	// QueryClaim asks to read the database's claim, or to swap it if Next is set. The shell answers with ClaimResult.
+	QueryClaim struct {
 		Old, Next store.Claim
 		WithTerms bool
 	}
@@ -153,7 +153,7 @@ type NoticeKind string
 const (
 	Founded   NoticeKind = "founded"
 	Recovered NoticeKind = "recovered"
-	GaveWay   NoticeKind = "gave_way"   // this node has dropped its state, to join another cluster
+	Yielded   NoticeKind = "gave_way"   // this node has dropped its state, to join another cluster
 	Forgotten NoticeKind = "forgotten"  // a member was given up
 	FromStore NoticeKind = "from_store" // partitions start from the store
 	Partial   NoticeKind = "partial"    // partitions go on from an older state, because all their holders were given up
@@ -161,11 +161,11 @@ const (
 	Malformed NoticeKind = "malformed"  // another node has sent something impossible, which was ignored
 )
 
-func (Install) action()  {}
-func (Lease) action()    {}
-func (Send) action()     {}
-func (Probe) action()    {}
-func (Save) action()     {}
-func (AskClaim) action() {}
-func (Notice) action()   {}
-func (Stop) action()     {}
+func (Install) action()    {}
+func (Lease) action()      {}
+func (Send) action()       {}
+func (Probe) action()      {}
+func (Save) action()       {}
+func (QueryClaim) action() {}
+func (Notice) action()     {}
+func (Stop) action()       {}

@@ -17,5 +17,5 @@ func TestFormats(t *testing.T) {
 		t.Fatal(err)
 	}
 	envelopetest.Golden(t, &Message{}, &Report{}, &storedTable{}, &savedLog{},
-		envelopetest.Bytes{Name: "the first two lines", Encoded: stored.Lines[:16]})
+		envelopetest.Bytes{Name: "the first two lines", Encoded: stored.Assignments[:16]})
 }

@@ -19,63 +19,63 @@ import (
 // A recovery is a founding too. It begins with the newest table of the nodes in reach, instead of an empty one.
 
 const (
-	settleDelay   = 250 * time.Millisecond // quiet time before a founding, if no number of nodes is expected
-	searchTime    = 3 * time.Second        // how long a node looks for its cluster before it goes on alone
-	strangerAfter = 3 * time.Second        // how long a node must have seen a larger cluster before it ends
-	recoverFor    = time.Minute            // how long an operator's order to recover is valid
+	foundingQuietTime = 250 * time.Millisecond // quiet time before a founding, if no number of nodes is expected
+	clusterSearchTime = 3 * time.Second        // how long a node looks for its cluster before it goes on alone
+	wrongClusterGrace = 3 * time.Second        // how long a node must have seen a larger cluster before it ends
+	recoverRequestTTL = time.Minute            // how long an operator's order to recover is valid
 )
 
-// entry is what a node needs on its way into a cluster.
-type entry struct {
-	changed       time.Duration   // when a link or a known node last changed
-	wants         shard.ClusterID // see Report.Wants
-	hasGivenWay   bool            // so it never founds a cluster alone again
-	strangerSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
-	recoverUntil  time.Duration   // an operator has ordered a recovery
+// joinState is what a node needs on its way into a cluster.
+type joinState struct {
+	peersChangedAt    time.Duration   // when a link or a known node last changed
+	wantedCluster     shard.ClusterID // see Report.WantedCluster
+	hasYielded        bool            // so it never founds a cluster alone again
+	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
+	recoverUntil      time.Duration   // an operator has ordered a recovery
 }
 
-// meetClusters joins, founds, recovers or leaves a cluster.
-func (m *Machine) meetClusters() {
+// joinFoundOrLeaveCluster joins, founds, recovers or leaves a cluster.
+func (m *Machine) joinFoundOrLeaveCluster() {
 	if m.saving != nil {
 		return
 	}
 	if m.log == nil {
-		m.seekCluster()
+		m.joinOrFoundCluster()
 		return
 	}
 
-	m.judgeTwins()
-	m.judgeForeign()
-	if m.log != nil && m.joining == nil && m.mayRecover() {
-		m.found()
+	m.stopIfDataDirCloned()
+	m.resolveClusterConflict()
+	if m.log != nil && m.joining == nil && m.shouldRecoverCluster() {
+		m.foundOrRecoverCluster()
 	}
 }
 
-// seekCluster lets a blank node ask to join the best cluster in sight, or found one.
-func (m *Machine) seekCluster() {
+// joinOrFoundCluster lets a blank node ask to join the best cluster in sight, or found one.
+func (m *Machine) joinOrFoundCluster() {
 	var best *Report
-	for _, p := range m.linked() {
+	for _, p := range m.linkedPeers() {
 		if r := p.report; r.Cluster != 0 && (best == nil || compareClusters(r, best) > 0) {
 			best = r
 		}
 	}
 
-	wants := shard.ClusterID(0)
+	wanted := shard.ClusterID(0)
 	switch {
 	case best == nil:
-		if m.mayFound() {
-			m.found()
+		if m.shouldFoundCluster() {
+			m.foundOrRecoverCluster()
 		}
 	case m.cfg.Imported != 0 && best.Imported != m.cfg.Imported:
-		m.stop(fmt.Errorf("data directory: %w. An import makes a new cluster, so stop all nodes of the one that runs, "+
+		m.stopNode(fmt.Errorf("data directory: %w. An import makes a new cluster, so stop all nodes of the one that runs, "+
 			"and empty their directories",
 			ErrOtherCluster))
-	case m.sharesDatabase(best.Cluster):
-		wants = best.Cluster
+	case m.databaseAllowsJoining(best.Cluster):
+		wanted = best.Cluster
 	}
 
-	if wants != m.entry.wants {
-		m.entry.wants = wants
+	if wanted != m.join.wantedCluster {
+		m.join.wantedCluster = wanted
 		m.joining = nil
 		m.mustProbe = true
 	}
@@ -84,16 +84,16 @@ func (m *Machine) seekCluster() {
 // compareClusters returns a positive number if a node should rather be in the cluster of a than in that of b.
 func compareClusters(a, b *Report) int {
 	return cmp.Or(
-		countOf(a.Stage == shard.Formed)-countOf(b.Stage == shard.Formed),
-		countOf(a.Stage == shard.Alone)-countOf(b.Stage == shard.Alone),
-		countOf(a.HasMajority)-countOf(b.HasMajority),
+		boolToInt(a.Stage == shard.Formed)-boolToInt(b.Stage == shard.Formed),
+		boolToInt(a.Stage == shard.Alone)-boolToInt(b.Stage == shard.Alone),
+		boolToInt(a.HasMajority)-boolToInt(b.HasMajority),
 		cmp.Compare(a.Members, b.Members),
 		cmp.Compare(a.Cluster, b.Cluster))
 }
 
-// logFor returns the log that a Raft message is for, or nil. A message of the cluster that this node wants to join begins a log. So does
-// one of a cluster that was recovered from this node's own.
-func (m *Machine) logFor(message *Message) *raftLog {
+// findOrStartLog returns the log that a Raft message is for, or nil. A message of the cluster that this node wants to join begins a log. So
+// does one of a cluster that was recovered from this node's own.
+func (m *Machine) findOrStartLog(message *Message) *raftLog {
 	switch {
 	case m.log != nil && m.log.cluster == message.Cluster:
 		return m.log
@@ -101,8 +101,8 @@ func (m *Machine) logFor(message *Message) *raftLog {
 		return m.joining
 	}
 
-	isWanted := m.log == nil && message.Cluster != 0 && message.Cluster == m.entry.wants
-	isRecovered := m.log != nil && message.Parent == m.log.cluster && !m.hasMajority()
+	isWanted := m.log == nil && message.Cluster != 0 && message.Cluster == m.join.wantedCluster
+	isRecovered := m.log != nil && message.Parent == m.log.cluster && !m.isLinkedToQuorum()
 	if !isWanted && !isRecovered {
 		return nil
 	}
@@ -113,65 +113,65 @@ func (m *Machine) logFor(message *Message) *raftLog {
 	return log
 }
 
-// mayFound reports whether this blank node, which sees no cluster, should found one.
-func (m *Machine) mayFound() bool {
-	met := len(m.linked()) + 1
-	hasSearched := m.now-m.started >= searchTime
+// shouldFoundCluster reports whether this blank node, which sees no cluster, should found one.
+func (m *Machine) shouldFoundCluster() bool {
+	met := len(m.linkedPeers()) + 1
+	hasSearched := m.now-m.startedAt >= clusterSearchTime
 	switch {
 	case m.cfg.Store == store.InDatabase && !m.mayTakeClaim():
 		return false
-	case m.entry.recoverUntil > m.now:
+	case m.join.recoverUntil > m.now:
 		return true
-	case m.entry.hasGivenWay && met == 1:
+	case m.join.hasYielded && met == 1:
 		return false
-	case !m.cfg.Search && m.cfg.Expect <= 1:
+	case !m.cfg.HasSeeds && m.cfg.Expect <= 1:
 		return true
-	case !m.isFirstBlank():
+	case !m.isPreferredFounder():
 		return false
 	case m.cfg.Expect > 0:
 		// With --expect 1 the node first looks for its cluster. Otherwise it would found a second one at each restart.
-		isAgreed := met > 1 && m.isSettled()
+		isAgreed := met > 1 && m.haveAllKnownPeersReported()
 		return met >= m.cfg.Expect && (isAgreed || hasSearched)
 	}
 
-	isCalm := met > 1 && m.now-m.entry.changed >= settleDelay
-	return isCalm && (m.isSettled() || hasSearched)
+	isCalm := met > 1 && m.now-m.join.peersChangedAt >= foundingQuietTime
+	return isCalm && (m.haveAllKnownPeersReported() || hasSearched)
 }
 
-// isSettled reports whether all nodes that gossip knows have reported. One of them may know a cluster.
-func (m *Machine) isSettled() bool {
+// haveAllKnownPeersReported reports whether all nodes that gossip knows have reported. One of them may know a cluster.
+func (m *Machine) haveAllKnownPeersReported() bool {
 	for _, p := range m.peers {
-		isNamesake := p.id.Name == m.cfg.Self.Name || slices.ContainsFunc(m.linked(), func(o *peer) bool { return o.id.Name == p.id.Name })
-		if p.isSeen && p.state != left && !isNamesake {
+		hasReported := p.id.Name == m.cfg.Self.Name || slices.ContainsFunc(m.linkedPeers(), func(o *peer) bool { return o.id.Name == p.id.Name })
+		if p.isAliveInGossip && p.state != peerLeft && !hasReported {
 			return false
 		}
 	}
 	return true
 }
 
-// isFirstBlank reports whether this node comes before all linked ones: nodes with imported entities first, then by name.
-func (m *Machine) isFirstBlank() bool {
-	return !slices.ContainsFunc(m.linked(), func(p *peer) bool {
-		return cmp.Or(countOf(m.cfg.Imported != 0)-countOf(p.report.Imported != 0), cmp.Compare(p.id.Name, m.cfg.Self.Name)) < 0
+// isPreferredFounder reports whether this node comes before all linked ones: nodes with imported entities first, then by name.
+func (m *Machine) isPreferredFounder() bool {
+	return !slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool {
+		return cmp.Or(boolToInt(m.cfg.Imported != 0)-boolToInt(p.report.Imported != 0), cmp.Compare(p.id.Name, m.cfg.Self.Name)) < 0
 	})
 }
 
-// looksForOthers reports whether a restarted node that is its own majority should wait a moment. Its --join may lead to a cluster in which
-// its data directory is a stranger.
-func (m *Machine) looksForOthers() bool {
-	if !m.cfg.Search || len(m.cfg.Log) == 0 || m.lease.hasServed {
+// isSearchingAfterRestart reports whether a restarted node that is its own majority should wait a moment. Its --join may lead to a cluster
+// to which its data directory does not belong.
+func (m *Machine) isSearchingAfterRestart() bool {
+	if !m.cfg.HasSeeds || len(m.cfg.Log) == 0 || m.lease.hasServed {
 		return false
 	}
-	return !m.hasKin() && m.now-m.started < searchTime
+	return !m.hasLinkedClusterPeer() && m.now-m.startedAt < clusterSearchTime
 }
 
-// whyBlank explains why this node is in no cluster.
-func (m *Machine) whyBlank() string {
-	met := len(m.linked()) + 1
-	switch why := m.whyNoClaim(); {
-	case m.entry.wants != 0:
+// whyNotInCluster explains why this node is in no cluster.
+func (m *Machine) whyNotInCluster() string {
+	met := len(m.linkedPeers()) + 1
+	switch why := m.whyCannotTakeClaim(); {
+	case m.join.wantedCluster != 0:
 		return fmt.Sprintf("waiting to be taken into cluster %s. That needs a majority of its voters; and if a partition in this node's "+
-			"last data directory has no owner, it needs that directory, another holder, or gamed forget %s", m.entry.wants, m.cfg.Self.Name)
+			"last data directory has no owner, it needs that directory, another holder, or gamed forget %s", m.join.wantedCluster, m.cfg.Self.Name)
 	case why != "":
 		return why
 	case m.cfg.Expect > 0:
@@ -182,39 +182,39 @@ func (m *Machine) whyBlank() string {
 	return "forming: no node named by --join was found yet, and this one founds no cluster alone"
 }
 
-// found founds a cluster, or recovers this node's own. With a database, it takes the claim first.
-func (m *Machine) found() {
+// foundOrRecoverCluster founds a cluster, or recovers this node's own. With a database, it takes the claim first.
+func (m *Machine) foundOrRecoverCluster() {
 	if m.cfg.Store == store.InDatabase {
-		m.takeClaim()
+		m.tryTakeClaim()
 	} else {
-		m.begin(shard.ClusterID(m.newID()), nil)
+		m.startNewClusterLog(shard.ClusterID(m.randomID()), nil)
 	}
 }
 
-// begin begins the log of a new cluster. terms are those of the partitions in the database, if there is one. The new cluster's terms are
-// higher than all that any store knows, so nothing has to be cleared there.
-func (m *Machine) begin(id shard.ClusterID, terms []uint64) {
+// startNewClusterLog begins the log of a new cluster. databaseTerms are the partitions' terms in the database, if there is one. The new
+// cluster's terms are higher than all that any store knows, so nothing has to be cleared there.
+func (m *Machine) startNewClusterLog(id shard.ClusterID, databaseTerms []uint64) {
 	old := m.table
-	d := m.newDraft()
+	d := m.newTableDraft()
 	d.Cluster, d.Parent = id, old.Cluster
-	d.Term = slices.Max(append([]uint64{old.Term, m.cfg.ImportedTerm}, terms...)) + 1
+	d.Term = slices.Max(append([]uint64{old.Term, m.cfg.ImportedTerm}, databaseTerms...)) + 1
 
 	if m.log == nil {
-		d.foundCluster()
-		m.notice(Founded, 0, "cluster %s is founded", id)
+		d.initFoundingTable()
+		m.emitNotice(Founded, 0, "cluster %s is founded", id)
 	} else {
-		d.recoverCluster(terms)
-		m.notice(Recovered, 0, "cluster %s goes on as %s with %d of %d members", old.Cluster, id, len(d.Members), len(old.Members))
+		d.initRecoveryTable(databaseTerms)
+		m.emitNotice(Recovered, 0, "cluster %s goes on as %s with %d of %d members", old.Cluster, id, len(d.Members), len(old.Members))
 	}
 
-	m.log = foundLog(d.Seal(), m.member)
+	m.log = bootstrapLog(d.Seal(), m.member)
 	m.joining = nil
-	m.entry.wants = 0
-	m.entry.recoverUntil = 0
-	m.save(nil, true)
+	m.join.wantedCluster = 0
+	m.join.recoverUntil = 0
+	m.saveLogThenSend(nil, true)
 }
 
-func (d *draft) foundCluster() {
+func (d *tableDraft) initFoundingTable() {
 	m := d.machine
 	d.Stage = shard.Forming
 	d.Imported = m.cfg.Imported
@@ -224,19 +224,19 @@ func (d *draft) foundCluster() {
 	}
 }
 
-// recoverCluster gives up all members that are not linked. The next table finds owners for their partitions (rule 3).
-func (d *draft) recoverCluster(terms []uint64) {
+// initRecoveryTable gives up all members that are not linked. The next table finds owners for their partitions (rule 3).
+func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
 	m := d.machine
 	for _, member := range slices.Clone(d.Members) {
-		if p := m.routeTo(member.ID); member.ID != m.member && (p == nil || p.report.Cluster != d.Parent) {
-			d.remove(member.ID)
+		if p := m.linkedPeerOf(member.ID); member.ID != m.member && (p == nil || p.report.Cluster != d.Parent) {
+			d.removeMember(member.ID)
 		}
 	}
 
-	d.take(m.cfg.Self, m.Report())
-	for _, p := range m.linked() {
+	d.admitMember(m.cfg.Self, m.Report())
+	for _, p := range m.linkedPeers() {
 		if p.report.Cluster == d.Parent {
-			d.take(p.id, p.report)
+			d.admitMember(p.id, p.report)
 		}
 	}
 
@@ -245,28 +245,28 @@ func (d *draft) recoverCluster(terms []uint64) {
 	}
 
 	for p := range d.Assignments {
-		line := &d.Assignments[p]
-		if p < len(terms) && terms[p] > line.Term { // an owner has gone on without these holders
-			line.Replicas = nil
+		assignment := &d.Assignments[p]
+		if p < len(databaseTerms) && databaseTerms[p] > assignment.Term { // an owner has gone on without these holders
+			assignment.Replicas = nil
 		}
-		line.Term, line.OwnerTerm = d.Term, d.Term
+		assignment.Term, assignment.OwnerTerm = d.Term, d.Term
 	}
 }
 
 // apply passes an operator's order to the node that has to recover.
 func (Recover) apply(m *Machine) {
-	if p := m.bestSurvivor(); p != nil && m.log != nil {
-		m.out = append(m.out, Send{p.id, Message{Recover: true}})
+	if p := m.peerWithNewestTable(); p != nil && m.log != nil {
+		m.actions = append(m.actions, Send{p.id, Message{Recover: true}})
 	} else {
-		m.entry.recoverUntil = m.now + recoverFor
+		m.join.recoverUntil = m.now + recoverRequestTTL
 	}
 }
 
-// bestSurvivor returns the linked node of this cluster with the newest table, or nil if that is this node.
-func (m *Machine) bestSurvivor() (best *peer) {
+// peerWithNewestTable returns the linked node of this cluster with the newest table, or nil if that is this node.
+func (m *Machine) peerWithNewestTable() (best *peer) {
 	table := m.table.Term
 	name := m.cfg.Self.Name
-	for _, p := range m.linked() {
+	for _, p := range m.linkedPeers() {
 		if r := p.report; r.Cluster == m.table.Cluster && cmp.Or(cmp.Compare(r.Table, table), cmp.Compare(name, p.id.Name)) > 0 {
 			best = p
 			table = r.Table
@@ -276,29 +276,29 @@ func (m *Machine) bestSurvivor() (best *peer) {
 	return best
 }
 
-// canGoOn reports whether the cluster has a majority, by the newest table in reach. A node that is behind may be linked with most voters of
-// its old table, but they will never elect it.
-func (m *Machine) canGoOn() bool {
-	if p := m.bestSurvivor(); p != nil && p.report.Table > m.table.Term {
+// hasQuorumByNewestTable reports whether the cluster has a majority, by the newest table in reach. A node that is behind may be linked with
+// most voters of its old table, but they will never elect it.
+func (m *Machine) hasQuorumByNewestTable() bool {
+	if p := m.peerWithNewestTable(); p != nil && p.report.Table > m.table.Term {
 		return p.report.HasMajority
 	}
-	return m.hasMajority()
+	return m.isLinkedToQuorum()
 }
 
-// mayRecover reports whether this node should found a cluster in place of its own. Without data directories that happens by itself, when
-// the majority is gone for good: every member is linked, or has been replaced by a blank process.
-func (m *Machine) mayRecover() bool {
-	goesOn := func(p *peer) bool {
-		return m.knows(p, m.table.Term) && p.report.HasMajority || p.report.Parent == m.table.Cluster
+// shouldRecoverCluster reports whether this node should found a cluster in place of its own. Without data directories that happens by
+// itself, when the majority is gone for good: every member is linked, or has been replaced by a blank process.
+func (m *Machine) shouldRecoverCluster() bool {
+	isInWorkingCluster := func(p *peer) bool {
+		return m.peerHasTable(p, m.table.Term) && p.report.HasMajority || p.report.Parent == m.table.Cluster
 	}
-	if m.canGoOn() || slices.ContainsFunc(m.linked(), goesOn) {
-		m.entry.recoverUntil = 0
+	if m.hasQuorumByNewestTable() || slices.ContainsFunc(m.linkedPeers(), isInWorkingCluster) {
+		m.join.recoverUntil = 0
 		return false
 	}
-	if m.entry.recoverUntil > m.now {
+	if m.join.recoverUntil > m.now {
 		return true
 	}
-	if m.cfg.HasDir || m.bestSurvivor() != nil || m.now-m.entry.changed < settleDelay {
+	if m.cfg.HasDir || m.peerWithNewestTable() != nil || m.now-m.join.peersChangedAt < foundingQuietTime {
 		return false
 	}
 
@@ -306,53 +306,53 @@ func (m *Machine) mayRecover() bool {
 		isAccounted := func(p *peer) bool {
 			return p.id.Name == member.Node.Name && (p.report.Cluster == 0 || p.report.Cluster == m.table.Cluster)
 		}
-		return member.Node.Name != m.cfg.Self.Name && !slices.ContainsFunc(m.linked(), isAccounted)
+		return member.Node.Name != m.cfg.Self.Name && !slices.ContainsFunc(m.linkedPeers(), isAccounted)
 	})
 }
 
-// isForeign reports whether a node is in another cluster than this one, and will stay there.
-func (m *Machine) isForeign(r *Report) bool {
+// isInOtherCluster reports whether a node is in another cluster than this one, and will stay there.
+func (m *Machine) isInOtherCluster(r *Report) bool {
 	isAdopting := m.joining != nil && m.joining.cluster == r.Cluster
 	areFormed := m.table.Cluster != 0 && r.Cluster != 0
-	return areFormed && !m.isKin(r) && !isAdopting
+	return areFormed && !m.isInOrJoiningCluster(r) && !isAdopting
 }
 
-// judgeForeign decides what happens when two clusters with one name meet. They never merge (rule 7). A node that has nothing to lose
-// becomes blank. One with a store ends if it is clearly the stranger. Otherwise both go on, and report each other.
-func (m *Machine) judgeForeign() {
+// resolveClusterConflict decides what happens when two clusters with one name meet. They never merge (rule 7). A node that has nothing to
+// lose becomes blank. One with a store ends if it is clearly in the wrong cluster. Otherwise both go on, and report each other.
+func (m *Machine) resolveClusterConflict() {
 	own := m.Report()
-	isStranger := false
-	for _, p := range m.linked() {
+	isMisplaced := false
+	for _, p := range m.linkedPeers() {
 		other := p.report
-		if !m.isForeign(other) {
+		if !m.isInOtherCluster(other) {
 			continue
 		}
-		if m.givesWay(own, other) {
-			m.becomeBlank(p)
+		if m.shouldYieldToOtherCluster(own, other) {
+			m.resetToBlankNode(p)
 			return
 		}
-		isStranger = isStranger || m.isStrangerTo(own, other)
-		if isStranger && m.entry.strangerSince != 0 && m.now-m.entry.strangerSince > strangerAfter {
-			m.stop(fmt.Errorf("this node's state: %w (id %s) than node %s (id %s). If that one has your players' state, "+
+		isMisplaced = isMisplaced || m.isInWrongCluster(own, other)
+		if isMisplaced && m.join.wrongClusterSince != 0 && m.now-m.join.wrongClusterSince > wrongClusterGrace {
+			m.stopNode(fmt.Errorf("this node's state: %w (id %s) than node %s (id %s). If that one has your players' state, "+
 				"start this node with an empty data directory", ErrOtherCluster, own.Cluster, p.id.Name, other.Cluster))
 			return
 		}
 	}
 
-	if !isStranger || m.cfg.Store == store.InMemory {
-		m.entry.strangerSince = 0
-	} else if m.entry.strangerSince == 0 {
-		m.entry.strangerSince = m.now + 1 // plus one, because 0 means never
+	if !isMisplaced || m.cfg.Store == store.InMemory {
+		m.join.wrongClusterSince = 0
+	} else if m.join.wrongClusterSince == 0 {
+		m.join.wrongClusterSince = m.now + 1 // plus one, because 0 means never
 	}
 }
 
-// isStrangerTo reports whether this node is clearly in the wrong one of two clusters.
-func (m *Machine) isStrangerTo(own, other *Report) bool {
+// isInWrongCluster reports whether this node is clearly in the wrong one of two clusters.
+func (m *Machine) isInWrongCluster(own, other *Report) bool {
 	switch {
 	case other.Cluster == own.Parent || !other.HasMajority:
 		return false
 	case other.Parent == own.Cluster: // a recovery has given this node up, even if it is the only voter of its old table
-		return !own.HasMajority || !m.lease.hasServed || !m.hasKin()
+		return !own.HasMajority || !m.lease.hasServed || !m.hasLinkedClusterPeer()
 	case own.HasMajority && (own.Members > 1 || own.Started < other.Started): // a disk that turns up must not end a node that was serving
 		return false
 	}
@@ -362,22 +362,22 @@ func (m *Machine) isStrangerTo(own, other *Report) bool {
 	return isLarger || isNewcomer
 }
 
-// judgeTwins ends a starting node whose data directory is a copy of a running node's, as after cloning a machine. Both would be the same
-// member, with the same vote.
-func (m *Machine) judgeTwins() {
-	for _, p := range m.linked() {
-		if m.isTwin(p) && !m.lease.hasServed {
-			m.stop(fmt.Errorf("the data directory is a copy of that of node %s, which runs: start a new node with an empty one", p.id.Name))
+// stopIfDataDirCloned ends a starting node whose data directory is a copy of a running node's, as after cloning a machine. Both would be
+// the same member, with the same vote.
+func (m *Machine) stopIfDataDirCloned() {
+	for _, p := range m.linkedPeers() {
+		if m.hasSameMemberID(p) && !m.lease.hasServed {
+			m.stopNode(fmt.Errorf("the data directory is a copy of that of node %s, which runs: start a new node with an empty one", p.id.Name))
 			return
 		}
 	}
 }
 
-func (m *Machine) isTwin(p *peer) bool {
+func (m *Machine) hasSameMemberID(p *peer) bool {
 	return p.report.Member == m.member && p.id.Name != m.cfg.Self.Name
 }
 
-func (m *Machine) givesWay(own, other *Report) bool {
+func (m *Machine) shouldYieldToOtherCluster(own, other *Report) bool {
 	switch {
 	case own.Stage == shard.Forming:
 		return other.Stage != shard.Forming || other.Cluster > own.Cluster
@@ -388,20 +388,20 @@ func (m *Machine) givesWay(own, other *Report) bool {
 	}
 
 	// After a recovery this node may be one of those that go on, and get the first message of their log in a moment.
-	mayBeAdopted := other.Parent == own.Cluster && m.now-m.entry.changed < strangerAfter
+	mayBeAdopted := other.Parent == own.Cluster && m.now-m.join.peersChangedAt < wrongClusterGrace
 	isOtherServing := other.HasMajority && other.Stage == shard.Formed
 	return !own.HasMajority && isOtherServing && !mayBeAdopted
 }
 
-func (m *Machine) becomeBlank(because *peer) {
-	m.notice(GaveWay, 0, "this node leaves cluster %s, drops its state, and joins the cluster of %s", m.table.Cluster, because.id.Name)
+func (m *Machine) resetToBlankNode(yieldTo *peer) {
+	m.emitNotice(Yielded, 0, "this node leaves cluster %s, drops its state, and joins the cluster of %s", m.table.Cluster, yieldTo.id.Name)
 	m.log = nil
 	m.joining = nil
 	m.table = shard.Initial()
 	m.applied = 0
-	m.member = shard.MemberID(m.newID())
+	m.member = shard.MemberID(m.randomID())
 	m.filled = Filled{}
 	m.mustProbe = true
-	m.entry = entry{changed: m.now, hasGivenWay: true}
-	m.dropBacking()
+	m.join = joinState{peersChangedAt: m.now, hasYielded: true}
+	m.clearHeartbeatAcks()
 }

@@ -16,14 +16,14 @@ import (
 
 // Config configures a Machine.
 type Config struct {
-	Self    shard.NodeID
-	Started int64  // when the process started, by the wall clock. It only decides which of two lone nodes gives way
-	Name    string // of the cluster
-	Zone    string
-	Copies  int  // of each partition, beside its owner; 0 means 1
-	Expect  int  // a cluster is founded when this many blank nodes have met; 0: no number is expected
-	Search  bool // there are other nodes to join: never found a cluster alone, unless Expect is 1
-	PlaysOn bool // without a majority the node is cut off, instead of serving nothing
+	Self             shard.NodeID
+	Started          int64  // when the process started, by the wall clock. It only decides which of two lone nodes gives way
+	Name             string // of the cluster
+	Zone             string
+	Copies           int  // of each partition, beside its owner; 0 means 1
+	Expect           int  // a cluster is founded when this many blank nodes have met; 0: no number is expected
+	HasSeeds         bool // there are other nodes to join: never found a cluster alone, unless Expect is 1
+	ServesWhenCutOff bool // without a majority the node is cut off, instead of serving nothing
 
 	Store        store.Kind
 	HasDir       bool   // the log is kept in a data directory
@@ -38,48 +38,48 @@ type Config struct {
 }
 
 const (
-	tickEvery = 100 * time.Millisecond // Raft's unit of time
-	fastWake  = 20 * time.Millisecond
-	stuckSave = time.Second // while a save takes longer, Raft gets nothing new, because its answers would pile up
+	raftTickInterval = 100 * time.Millisecond // Raft's unit of time
+	fastTickInterval = 20 * time.Millisecond
+	saveStuckAfter   = time.Second // while a save takes longer, Raft gets nothing new, because its answers would pile up
 
 	// MaxGap is the longest time for which a node may stand still and then trust what it knows of its peers.
 	MaxGap = 1200 * time.Millisecond
 )
 
-// Machine is one node's part in the agreement. See the package comment.
+// Machine is one node's share of the consensus. See the package comment.
 type Machine struct {
-	cfg Config
-	out []Action
+	cfg     Config
+	actions []Action
 
-	now, started time.Duration
-	ticked       time.Duration // when Raft last got a tick
-	isBegun      bool
-	hasNews      bool // something has changed that decide should look at
-	mustProbe    bool
+	now, startedAt time.Duration
+	tickedAt       time.Duration // when Raft last got a tick
+	hasStarted     bool
+	needsReconcile bool // something has changed that reconcileClusterState must handle
+	mustProbe      bool
 
-	member    shard.MemberID
-	log       *raftLog      // nil: the node is blank
-	joining   *raftLog      // the log of a cluster that has not sent its first table yet
-	saving    *pendingSave  // nil: the log is on disk
-	table     *shard.Table  // the last table that is on disk
-	applied   uint64        // the index of the log that is on disk
-	installed time.Duration // when table came
-	serving   *shard.Table  // the last table given to the shell
+	member      shard.MemberID
+	log         *raftLog      // nil: the node is blank
+	joining     *raftLog      // the log of a cluster that has not sent its first table yet
+	saving      *pendingSave  // nil: the log is on disk
+	table       *shard.Table  // the last table that is on disk
+	applied     uint64        // the index of the log that is on disk
+	installedAt time.Duration // when table came
+	serving     *shard.Table  // the last table given to the shell
 
-	peers map[shard.NodeID]*peer
-	links []*peer // the linked peers that have reported, by name; nil: must be computed again
+	peers       map[shard.NodeID]*peer
+	linkedCache []*peer // the linked peers that have reported, by name; nil: must be computed again
 
 	lapsed, refusing []uint32 // see Report
 
-	draining bool
-	leaving  bool
-	filled   Filled
-	entities int
+	isDraining           bool
+	isLeaving            bool
+	filled               Filled
+	entitiesPerPartition int
 
-	lease    lease
-	election election
-	leading  leading
-	entry    entry
+	lease    leaseState
+	election electionState
+	planner  plannerState
+	join     joinState
 	claim    claimState
 }
 
@@ -96,7 +96,7 @@ type pendingSave struct {
 func New(cfg Config) (*Machine, error) {
 	cfg.Copies = max(cfg.Copies, 1)
 	m := &Machine{cfg: cfg, table: shard.Initial(), serving: shard.Initial(), peers: map[shard.NodeID]*peer{}}
-	m.member = shard.MemberID(m.newID())
+	m.member = shard.MemberID(m.randomID())
 	if len(cfg.Log) == 0 {
 		return m, nil
 	}
@@ -122,8 +122,8 @@ func New(cfg Config) (*Machine, error) {
 // ErrOtherCluster is why a data directory or a database is refused (rule 7).
 var ErrOtherCluster = errors.New("it belongs to another cluster")
 
-// newID returns a number that Raft does not reserve.
-func (m *Machine) newID() uint64 { return m.cfg.Random()>>1 | 1 }
+// randomID returns a number that Raft does not reserve.
+func (m *Machine) randomID() uint64 { return m.cfg.Random()>>1 | 1 }
 
 // Table returns the last agreed table, or the empty table before the first one.
 func (m *Machine) Table() *shard.Table { return m.table }
@@ -131,180 +131,180 @@ func (m *Machine) Table() *shard.Table { return m.table }
 // Step handles one event and returns the actions that follow. now is a monotonic time and must not go back. The actions are valid until the
 // next call.
 func (m *Machine) Step(now time.Duration, ev Event) []Action {
-	m.out = m.out[:0]
-	m.advance(now)
+	m.actions = m.actions[:0]
+	m.advanceClock(now)
 	_, isTick := ev.(Tick)
-	if _, isReport := ev.(Heard); !isReport { // most reports say nothing new
-		m.hasNews = !isTick
+	if _, isReport := ev.(ReportReceived); !isReport { // most reports say nothing new
+		m.needsReconcile = !isTick
 	}
 
 	ev.apply(m)
-	if (m.hasNews || isTick) && !m.leaving {
-		m.hasNews = false
-		m.decide()
+	if (m.needsReconcile || isTick) && !m.isLeaving {
+		m.needsReconcile = false
+		m.reconcileClusterState()
 	}
 	if m.cfg.Store == store.InDatabase {
-		m.keepClaim()
+		m.maintainClaim()
 	}
 
-	m.tellLease()
+	m.publishLease()
 	if m.mustProbe {
 		m.mustProbe = false
-		m.out = append(m.out, Probe{})
+		m.actions = append(m.actions, Probe{})
 	}
-	return m.out
+	return m.actions
 }
 
-// advance moves the clock. A gap means that the process was paused.
-func (m *Machine) advance(now time.Duration) {
-	if !m.isBegun {
-		m.isBegun = true
-		m.started = now
+// advanceClock moves the clock. A gap means that the process was paused.
+func (m *Machine) advanceClock(now time.Duration) {
+	if !m.hasStarted {
+		m.hasStarted = true
+		m.startedAt = now
 		m.now = now
-		m.ticked = now
-		m.installed = now
-		m.entry.changed = now
+		m.tickedAt = now
+		m.installedAt = now
+		m.join.peersChangedAt = now
 	}
 
 	wasPaused := now-m.now > MaxGap
 	m.now = max(m.now, now)
 	if wasPaused {
-		m.wakeUp()
+		m.resetTimersAfterPause()
 	}
 }
 
 func (Tick) apply(*Machine) {}
 
 func (Suspended) apply(m *Machine) {
-	m.wakeUp()
-	m.dropBacking()
+	m.resetTimersAfterPause()
+	m.clearHeartbeatAcks()
 }
 
-func (ev Seen) apply(m *Machine) {
-	m.peer(ev.ID).isSeen = ev.IsAlive
-	m.entry.changed = m.now
+func (ev GossipUpdate) apply(m *Machine) {
+	m.getOrAddPeer(ev.ID).isAliveInGossip = ev.IsAlive
+	m.join.peersChangedAt = m.now
 }
 func (ev Filled) apply(m *Machine) { m.filled, m.mustProbe = ev, m.mustProbe || !ev.Partitions.Empty() }
-func (ev Load) apply(m *Machine)   { m.entities = ev.Entities }
+func (ev Load) apply(m *Machine)   { m.entitiesPerPartition = ev.Entities }
 func (ev Drain) apply(m *Machine) {
-	m.draining = ev.On
+	m.isDraining = ev.On
 	m.mustProbe = true
 }
 
-func (ev Refused) apply(m *Machine) {
-	if p := m.peers[ev.ID]; p != nil && p.state == closed {
-		p.state = refusing
+func (ev ConnRefused) apply(m *Machine) {
+	if p := m.peers[ev.ID]; p != nil && p.state == peerClosed {
+		p.state = peerRefusing
 	}
 }
 
 func (Leave) apply(m *Machine) {
-	m.leaving = true
+	m.isLeaving = true
 	m.broadcast(Message{Goodbye: true})
 }
 
 func (ev Forget) apply(m *Machine) {
-	m.leading.forget(ev.Name, m.now)
+	m.planner.recordForgetRequest(ev.Name, m.now)
 	m.broadcast(Message{Forget: ev.Name})
 }
 
 func (m *Machine) broadcast(message Message) {
-	for _, p := range m.linked() {
-		m.out = append(m.out, Send{p.id, message})
+	for _, p := range m.linkedPeers() {
+		m.actions = append(m.actions, Send{p.id, message})
 	}
 }
 
-func (m *Machine) notice(kind NoticeKind, partitions int, format string, args ...any) {
-	m.out = append(m.out, Notice{Kind: kind, Text: fmt.Sprintf(format, args...), Partitions: partitions})
+func (m *Machine) emitNotice(kind NoticeKind, partitions int, format string, args ...any) {
+	m.actions = append(m.actions, Notice{Kind: kind, Text: fmt.Sprintf(format, args...), Partitions: partitions})
 }
 
-func (m *Machine) stop(err error) {
-	m.leaving = true
-	m.out = append(m.out, Stop{err})
+func (m *Machine) stopNode(err error) {
+	m.isLeaving = true
+	m.actions = append(m.actions, Stop{err})
 }
 
-func (ev Received) apply(m *Machine) {
+func (ev MessageReceived) apply(m *Machine) {
 	p := m.peers[ev.From]
 	switch {
 	case p == nil:
 	case ev.Goodbye:
-		p.state = left
-		p.contact = m.now
-		m.links = nil
+		p.state = peerLeft
+		p.lastContact = m.now
+		m.linkedCache = nil
 		m.mustProbe = true
 	case p.report == nil:
 	case len(ev.Raft) > 0:
-		m.receivedRaft(p, &ev.Message)
+		m.handleRaftMessage(p, &ev.Message)
 	case p.report.Cluster != m.table.Cluster:
 	case ev.Forget != "":
-		m.leading.forget(ev.Forget, m.now)
+		m.planner.recordForgetRequest(ev.Forget, m.now)
 	case ev.Recover:
-		m.entry.recoverUntil = m.now + recoverFor
+		m.join.recoverUntil = m.now + recoverRequestTTL
 	}
 }
 
-func (m *Machine) receivedRaft(p *peer, message *Message) {
-	log := m.logFor(message)
+func (m *Machine) handleRaftMessage(p *peer, message *Message) {
+	log := m.findOrStartLog(message)
 	// The leader of a new cluster may be heard before its report. Of two processes with copies of one data directory, only one counts.
 	if log == nil || m.isSaveStuck() {
 		return
 	}
-	if log == m.log && m.routeTo(p.report.Member) != p {
+	if log == m.log && m.linkedPeerOf(p.report.Member) != p {
 		return
 	}
 
-	switch err := log.receive(p.report.Member, message.Raft); {
+	switch err := log.stepMessage(p.report.Member, message.Raft); {
 	case errors.Is(err, ErrRolledBack):
-		m.stop(err)
+		m.stopNode(err)
 	case err != nil:
-		m.notice(Malformed, 0, "%s: %v", p.id, err)
+		m.emitNotice(Malformed, 0, "%s: %v", p.id, err)
 	}
 }
 
-func (m *Machine) isSaveStuck() bool { return m.saving != nil && m.now-m.saving.since > stuckSave }
+func (m *Machine) isSaveStuck() bool { return m.saving != nil && m.now-m.saving.since > saveStuckAfter }
 
-// decide does what the present state requires.
-func (m *Machine) decide() {
-	m.watchPeers()
-	m.meetClusters()
-	if m.log != nil && m.now-m.ticked >= tickEvery && !m.isSaveStuck() {
-		m.ticked = max(m.ticked+tickEvery, m.now-tickEvery)
+// reconcileClusterState does what the present state requires: it joins or founds a cluster, runs Raft, and proposes and installs tables.
+func (m *Machine) reconcileClusterState() {
+	m.updatePeerLiveness()
+	m.joinFoundOrLeaveCluster()
+	if m.log != nil && m.now-m.tickedAt >= raftTickInterval && !m.isSaveStuck() {
+		m.tickedAt = max(m.tickedAt+raftTickInterval, m.now-raftTickInterval)
 		m.log.node.Tick()
 	}
 
-	m.runRaft()
-	if m.log != nil && m.saving == nil && !m.leaving {
-		m.elect()
-		m.runRaft()
-		m.lead()
-		m.runRaft()
+	m.processRaftReady()
+	if m.log != nil && m.saving == nil && !m.isLeaving {
+		m.campaignIfLeaderless()
+		m.processRaftReady()
+		m.proposeNextTable()
+		m.processRaftReady()
 	}
-	m.serve()
+	m.installServingTable()
 }
 
-// runRaft lets Raft work. Its messages and tables wait until the log is on disk.
-func (m *Machine) runRaft() {
+// processRaftReady handles Raft's pending output. Its messages and tables wait until the log is on disk.
+func (m *Machine) processRaftReady() {
 	if m.saving != nil {
 		return
 	}
 
 	if j := m.joining; j != nil {
 		// Until the first table nothing is saved. That is safe: after a crash, the node's id is gone too, or belongs to its old cluster.
-		messages, _ := j.advance()
+		messages, _ := j.drainReady()
 		if j.table.Term == 0 {
-			m.sendRaft(j, messages)
+			m.sendRaftMessages(j, messages)
 			return
 		}
 		m.log = j
 		m.joining = nil
-		m.save(messages, true)
+		m.saveLogThenSend(messages, true)
 	} else if m.log != nil {
-		m.save(m.log.advance())
+		m.saveLogThenSend(m.log.drainReady())
 	}
 }
 
-func (m *Machine) save(messages []*raftpb.Message, isChanged bool) {
-	if !isChanged {
-		m.sendRaft(m.log, messages)
+func (m *Machine) saveLogThenSend(messages []*raftpb.Message, isLogChanged bool) {
+	if !isLogChanged {
+		m.sendRaftMessages(m.log, messages)
 		return
 	}
 
@@ -314,10 +314,10 @@ func (m *Machine) save(messages []*raftpb.Message, isChanged bool) {
 		return
 	}
 
-	s := m.log.saved()
+	s := m.log.toSavedLog()
 	s.Name = m.cfg.Name
 	s.Store = m.cfg.Store
-	m.out = append(m.out, Save{s.encode()})
+	m.actions = append(m.actions, Save{s.encode()})
 }
 
 func (Saved) apply(m *Machine) {
@@ -330,27 +330,27 @@ func (Saved) apply(m *Machine) {
 	m.mustProbe = m.mustProbe || s.applied != m.applied
 	m.applied = s.applied
 	if s.table != m.table {
-		m.leading.noteReturns(m.table, s.table, m.now)
+		m.planner.trackRejoinsAndRemovals(m.table, s.table, m.now)
 		m.table = s.table
-		m.installed = m.now
+		m.installedAt = m.now
 		m.mustProbe = true
-		m.hasNews = true
+		m.needsReconcile = true
 	}
-	m.sendRaft(s.log, s.messages)
+	m.sendRaftMessages(s.log, s.messages)
 }
 
-func (m *Machine) sendRaft(log *raftLog, messages []*raftpb.Message) {
+func (m *Machine) sendRaftMessages(log *raftLog, messages []*raftpb.Message) {
 	for _, message := range messages {
-		if p := m.routeTo(shard.MemberID(message.GetTo())); p != nil {
-			m.out = append(m.out, Send{p.id, Message{Raft: marshal(message), Cluster: log.cluster, Parent: log.parent}})
+		if p := m.linkedPeerOf(shard.MemberID(message.GetTo())); p != nil {
+			m.actions = append(m.actions, Send{p.id, Message{Raft: marshal(message), Cluster: log.cluster, Parent: log.parent}})
 		} else {
 			log.node.ReportUnreachable(message.GetTo())
 		}
 	}
 }
 
-// election is what this node knows about a missing leader.
-type election struct {
+// electionState is what this node knows about a missing leader.
+type electionState struct {
 	since    time.Duration // when it last had a leader, campaigned, or saw a new election term
 	term     uint64
 	attempts int
@@ -358,43 +358,43 @@ type election struct {
 
 // Voters campaign one after the other, so that they do not split the votes.
 const (
-	campaignApart = 100 * time.Millisecond
-	campaignAgain = 150 * time.Millisecond
+	campaignStagger = 100 * time.Millisecond
+	campaignBackoff = 150 * time.Millisecond
 )
 
-// elect starts an election as soon as the link to the leader is gone. Raft alone would wait two seconds, and players with it. If the leader
-// lives, the other voters refuse, and nothing happens (PreVote).
-func (m *Machine) elect() {
+// campaignIfLeaderless starts an election as soon as the link to the leader is gone. Raft alone would wait two seconds, and players with
+// it. If the leader lives, the other voters refuse, and nothing happens (PreVote).
+func (m *Machine) campaignIfLeaderless() {
 	status := m.log.node.BasicStatus()
 	e := &m.election
 	lead := shard.MemberID(status.Lead)
-	if follows := lead != 0 && lead != m.member; follows && (!m.isLinked(lead) || !m.log.isVoter(lead)) {
+	if follows := lead != 0 && lead != m.member; follows && (!m.isMemberReachable(lead) || !m.log.isVoter(lead)) {
 		_ = m.log.node.ForgetLeader() // it has no error
-		*e = election{since: m.now, term: status.GetTerm()}
+		*e = electionState{since: m.now, term: status.GetTerm()}
 	} else if lead != 0 {
-		*e = election{since: m.now, term: status.GetTerm()}
+		*e = electionState{since: m.now, term: status.GetTerm()}
 		return
 	}
 
 	if status.GetTerm() != e.term { // an election is under way
-		*e = election{since: m.now, term: status.GetTerm(), attempts: e.attempts + 1}
+		*e = electionState{since: m.now, term: status.GetTerm(), attempts: e.attempts + 1}
 	}
 
-	if !m.log.isVoter(m.member) || !m.hasMajority() || m.looksForOthers() {
+	if !m.log.isVoter(m.member) || !m.isLinkedToQuorum() || m.isSearchingAfterRestart() {
 		e.since = m.now
 		e.attempts = 0
 		return
 	}
 
-	wait := campaignAgain * time.Duration(min(e.attempts, 10))
+	wait := campaignBackoff * time.Duration(min(e.attempts, 10))
 	for _, voter := range slices.Concat(m.log.voterSets()...) {
-		if id := shard.MemberID(voter); id < m.member && m.isLinked(id) {
-			wait += campaignApart
+		if id := shard.MemberID(voter); id < m.member && m.isMemberReachable(id) {
+			wait += campaignStagger
 		}
 	}
 
 	if status.RaftState == raft.StatePreCandidate && e.attempts == 1 {
-		wait = min(wait, fastWake) // the others may not have noticed the leader's end yet
+		wait = min(wait, fastTickInterval) // the others may not have noticed the leader's end yet
 	}
 
 	if m.now-e.since >= wait {
@@ -404,46 +404,46 @@ func (m *Machine) elect() {
 	}
 }
 
-// leader returns Raft's leader as far as this node knows, or 0.
-func (m *Machine) leader() shard.MemberID {
+// leaderID returns Raft's leader as far as this node knows, or 0.
+func (m *Machine) leaderID() shard.MemberID {
 	if m.log == nil {
 		return 0
 	}
 	return shard.MemberID(m.log.node.BasicStatus().Lead)
 }
 
-// Wake returns after what time the next Tick is due at the latest.
-func (m *Machine) Wake() time.Duration {
-	isUnsettled := m.leader() == m.member && !m.leading.isAtRest
-	if m.hasNews || isUnsettled || m.leader() == 0 {
-		return fastWake
+// NextTickIn returns after what time the next Tick is due at the latest.
+func (m *Machine) NextTickIn() time.Duration {
+	isUnsettled := m.leaderID() == m.member && !m.planner.isIdle
+	if m.needsReconcile || isUnsettled || m.leaderID() == 0 {
+		return fastTickInterval
 	}
-	return tickEvery
+	return raftTickInterval
 }
 
 // Report returns what this node tells the others about itself.
 func (m *Machine) Report() *Report {
 	t := m.table
-	r := &Report{Member: m.member, Cluster: t.Cluster, Parent: t.Parent, Wants: m.entry.wants, Table: t.Term, Applied: m.applied,
-		Stage:   t.Stage,
-		Members: len(t.Members), Imported: t.Imported, HasMajority: m.hasMajority(), Zone: m.cfg.Zone, Draining: m.draining,
+	r := &Report{Member: m.member, Cluster: t.Cluster, Parent: t.Parent, WantedCluster: m.join.wantedCluster, Table: t.Term,
+		Applied: m.applied, Stage: t.Stage,
+		Members: len(t.Members), Imported: t.Imported, HasMajority: m.isLinkedToQuorum(), Zone: m.cfg.Zone, Draining: m.isDraining,
 		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing}
 	if m.claim.isKnown {
-		r.Counter = m.claim.last.Counter
+		r.ClaimCounter = m.claim.last.Counter
 	}
 	if t.Term == 0 {
 		r.Imported = m.cfg.Imported
 	}
 
-	for _, p := range m.linked() {
+	for _, p := range m.linkedPeers() {
 		if !p.isDetour {
-			r.Links = append(r.Links, Short(p.id))
+			r.Links = append(r.Links, ShortID(p.id))
 		}
 	}
 
 	if !m.filled.Partitions.Empty() {
 		r.Filled = slices.Clone(m.filled.Partitions[:])
-		r.FilledBy = m.filled.Table
+		r.FilledTerm = m.filled.Table
 	}
 	return r
 }

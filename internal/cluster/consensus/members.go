@@ -11,37 +11,37 @@ import (
 
 // This file plans the members and voters of the next table.
 
-// planMembers takes in the nodes that are linked, marks those that are gone, and removes those that are given up.
-func (d *draft) planMembers() {
+// planMembers admits the nodes that are linked, marks those that are gone, and removes those that are given up.
+func (d *tableDraft) planMembers() {
 	m := d.machine
 	present := []*peer{{id: m.cfg.Self, report: m.Report()}}
-	for _, p := range m.linked() {
-		isItsMember := m.routeTo(p.report.Member) == p && p.report.Member != m.member
-		if m.isKin(p.report) && !m.isLagging(p) && isItsMember {
+	for _, p := range m.linkedPeers() {
+		isItsMember := m.linkedPeerOf(p.report.Member) == p && p.report.Member != m.member
+		if m.isInOrJoiningCluster(p.report) && !m.isLaggingBehindTable(p) && isItsMember {
 			present = append(present, p)
 		}
 	}
 
-	d.exchangeNames(present)
+	d.applySwappedNodeNames(present)
 	for _, p := range present {
-		d.take(p.id, p.report)
+		d.admitMember(p.id, p.report)
 	}
 
 	for _, member := range slices.Clone(d.Members) {
 		if d.reached[member.ID] != nil {
 			continue
 		}
-		p := m.peer(member.Node)
-		presence := d.presenceOf(&member)
+		p := m.getOrAddPeer(member.Node)
+		presence := d.presenceOfUnreached(&member)
 		d.Member(member.ID).Presence = presence
 		if presence != member.Presence {
 			d.isUrgent = true
 		}
-		if p.state == left {
-			d.cool(member.ID)
+		if p.state == peerLeft {
+			d.markReplicasCold(member.ID)
 		}
-		if presence != shard.Up && d.mayRemove(&member, p) {
-			d.remove(member.ID)
+		if presence != shard.Up && d.shouldRemoveMember(&member, p) {
+			d.removeMember(member.ID)
 		}
 	}
 
@@ -50,9 +50,9 @@ func (d *draft) planMembers() {
 	}
 }
 
-// exchangeNames renames the members that have come back under each other's names, for example because two volumes were mixed up. A member
-// is a data directory, whatever its name. So none of them replaces another.
-func (d *draft) exchangeNames(present []*peer) {
+// applySwappedNodeNames renames the members that have come back under each other's names, for example because two volumes were mixed up. A
+// member is a data directory, whatever its name. So none of them replaces another.
+func (d *tableDraft) applySwappedNodeNames(present []*peer) {
 	names := map[shard.MemberID]string{}
 	for _, p := range present {
 		if member := d.Member(p.report.Member); member != nil && member.Node.Name != p.id.Name {
@@ -77,16 +77,16 @@ func (d *draft) exchangeNames(present []*peer) {
 	d.Members = renamed
 }
 
-// take makes a linked process a member that is up. A blank process replaces the member with its name.
+// admitMember makes a linked process a member that is up. A blank process replaces the member with its name.
 //
 // With files, it waits until that member is no holder any more, which needs an owner for each of its partitions. Until then the member's
 // directory may be the last one that is left, and may only not be mounted. Only an operator gives that up (rule 3).
-func (d *draft) take(node shard.NodeID, r *Report) {
-	if old := d.Named(node.Name); old != nil && old.ID != r.Member {
-		if old.ID == d.machine.member || d.machine.cfg.Store == store.InFiles && holdsAny(d.Table, old.ID) {
+func (d *tableDraft) admitMember(node shard.NodeID, r *Report) {
+	if old := d.MemberByName(node.Name); old != nil && old.ID != r.Member {
+		if old.ID == d.machine.member || d.machine.cfg.Store == store.InFiles && holdsAnyPartition(d.Table, old.ID) {
 			return
 		}
-		d.remove(old.ID)
+		d.removeMember(old.ID)
 		d.isUrgent = true
 	}
 
@@ -98,7 +98,7 @@ func (d *draft) take(node shard.NodeID, r *Report) {
 		d.Members = append(d.Members, shard.Member{ID: r.Member})
 		member = &d.Members[len(d.Members)-1]
 	case member.Node != node:
-		d.cool(member.ID)
+		d.markReplicasCold(member.ID)
 		d.isUrgent = true
 	}
 
@@ -109,72 +109,72 @@ func (d *draft) take(node shard.NodeID, r *Report) {
 	d.reached[r.Member] = r
 }
 
-// presenceOf judges a member that is not reached. It stays up while there is doubt.
-func (d *draft) presenceOf(member *shard.Member) shard.Presence {
+// presenceOfUnreached returns the presence of a member that the leader does not reach. It stays up while there is doubt.
+func (d *tableDraft) presenceOfUnreached(member *shard.Member) shard.Presence {
 	m := d.machine
-	p := m.peer(member.Node)
-	isReplaced := slices.ContainsFunc(m.linked(), func(o *peer) bool { return o.id.Name == p.id.Name && o != p })
+	p := m.getOrAddPeer(member.Node)
+	isReplaced := slices.ContainsFunc(m.linkedPeers(), func(o *peer) bool { return o.id.Name == p.id.Name && o != p })
 	switch {
-	case p.state == left || isReplaced:
+	case p.state == peerLeft || isReplaced:
 		return shard.Ended
 	case member.Presence != shard.Up:
 		return member.Presence
-	case p.state == linked && p.report != nil: // it lags or is in another cluster, so no voter has backed its lease lately
-		if m.isKin(p.report) || m.now-m.installed > leaseTime {
+	case p.state == peerLinked && p.report != nil: // it lags or is in another cluster, so no voter has backed its lease lately
+		if m.isInOrJoiningCluster(p.report) || m.now-m.installedAt > leaseDuration {
 			return shard.Silent
 		}
-	case m.isVouchedFor(p.id):
-	case m.isRefusing(p):
+	case m.isLinkedToAnotherPeer(p.id):
+	case m.isRefusingConnections(p):
 		return shard.Ended
-	case m.log.hasMajority(func(id shard.MemberID) bool {
-		return d.reached[id] != nil && slices.Contains(d.reached[id].Lapsed, Short(p.id))
+	case m.log.hasQuorum(func(id shard.MemberID) bool {
+		return d.reached[id] != nil && slices.Contains(d.reached[id].Lapsed, ShortID(p.id))
 	}):
 		return shard.Silent
 	}
 	return shard.Up
 }
 
-// mayRemove reports whether a member that is not up leaves the table.
-func (d *draft) mayRemove(member *shard.Member, p *peer) bool {
+// shouldRemoveMember reports whether a member that is not up leaves the table.
+func (d *tableDraft) shouldRemoveMember(member *shard.Member, p *peer) bool {
 	m := d.machine
-	if m.leading.isForgotten(member.Node.Name, m.now) {
-		d.notice(Forgotten, "node "+member.Node.Name+" is no longer waited for")
+	if m.planner.hasForgetRequest(member.Node.Name, m.now) {
+		d.addNotice(Forgotten, "node "+member.Node.Name+" is no longer waited for")
 		return true
 	}
 	if member.Voter {
 		return false
 	}
 	if member.Draining || d.Stage == shard.Forming {
-		return !holdsAny(d.Table, member.ID)
+		return !holdsAnyPartition(d.Table, member.ID)
 	}
 
-	hasSeat := func(l shard.Assignment) bool { return slices.ContainsFunc(l.Replicas, of(member.ID)) }
-	return m.silence(p) > leaveFor && !slices.ContainsFunc(d.Assignments[:], hasSeat)
+	hasReplica := func(a shard.Assignment) bool { return slices.ContainsFunc(a.Replicas, isReplicaOf(member.ID)) }
+	return m.silenceDuration(p) > removeSilentAfter && !slices.ContainsFunc(d.Assignments[:], hasReplica)
 }
 
-// cool marks the seats of a member whose process has ended.
-func (d *draft) cool(id shard.MemberID) {
+// markReplicasCold marks the replicas of a member whose process has ended.
+func (d *tableDraft) markReplicasCold(id shard.MemberID) {
 	for p := range d.Assignments {
-		line := &d.Assignments[p]
-		if i := slices.IndexFunc(line.Replicas, of(id)); i >= 0 && !line.Replicas[i].Cold {
-			line.Replicas = slices.Clone(line.Replicas)
-			seat := &line.Replicas[i]
-			seat.Cold = true
-			if seat.IsHolder() {
-				seat.Role = shard.Copy
+		assignment := &d.Assignments[p]
+		if i := slices.IndexFunc(assignment.Replicas, isReplicaOf(id)); i >= 0 && !assignment.Replicas[i].Cold {
+			assignment.Replicas = slices.Clone(assignment.Replicas)
+			replica := &assignment.Replicas[i]
+			replica.Cold = true
+			if replica.IsHolder() {
+				replica.Role = shard.Copy
 			} else {
-				seat.Role = shard.Spare
+				replica.Role = shard.Spare
 			}
 		}
 	}
 }
 
-// remove gives a member up, with its seats.
-func (d *draft) remove(id shard.MemberID) {
+// removeMember gives a member up, with its replicas.
+func (d *tableDraft) removeMember(id shard.MemberID) {
 	d.Members = slices.DeleteFunc(d.Members, func(m shard.Member) bool { return m.ID == id })
 	for p := range d.Assignments {
-		if line := &d.Assignments[p]; slices.ContainsFunc(line.Replicas, of(id)) {
-			line.Replicas = slices.DeleteFunc(slices.Clone(line.Replicas), of(id))
+		if assignment := &d.Assignments[p]; slices.ContainsFunc(assignment.Replicas, isReplicaOf(id)) {
+			assignment.Replicas = slices.DeleteFunc(slices.Clone(assignment.Replicas), isReplicaOf(id))
 		}
 	}
 }
@@ -183,7 +183,7 @@ const maxVoters = 5
 
 // planVoters keeps 1, 3 or 5 voters. An even number would survive no more than the odd one below it. Silent members count, so the number
 // never falls because of silence.
-func (d *draft) planVoters() {
+func (d *tableDraft) planVoters() {
 	staying := slices.DeleteFunc(slices.Clone(d.Members), func(m shard.Member) bool { return m.Draining })
 	pool := slices.DeleteFunc(staying, func(m shard.Member) bool { return !m.Voter && d.reached[m.ID] == nil })
 	count := min(len(pool), maxVoters)
@@ -194,15 +194,15 @@ func (d *draft) planVoters() {
 	for range count {
 		best := slices.MinFunc(pool, func(a, b shard.Member) int {
 			return cmp.Or(
-				countOf(a.Presence != shard.Up)-countOf(b.Presence != shard.Up),
+				boolToInt(a.Presence != shard.Up)-boolToInt(b.Presence != shard.Up),
 				inZone[a.Zone]-inZone[b.Zone],
-				countOf(b.Voter)-countOf(a.Voter),
-				countOf(b.ID == d.machine.member)-countOf(a.ID == d.machine.member))
+				boolToInt(b.Voter)-boolToInt(a.Voter),
+				boolToInt(b.ID == d.machine.member)-boolToInt(a.ID == d.machine.member))
 		})
 		pool = slices.DeleteFunc(pool, func(m shard.Member) bool { return m.ID == best.ID })
 		chosen[best.ID] = true
 		inZone[best.Zone]++
-		informed += countOf(d.knows(best.ID, 1))
+		informed += boolToInt(d.memberHasTable(best.ID, 1))
 	}
 
 	if 2*informed <= len(chosen) { // they could not commit the change
@@ -213,57 +213,57 @@ func (d *draft) planVoters() {
 	}
 }
 
-// knows reports whether a member is reached, and has a table of this cluster or a later one.
-func (d *draft) knows(id shard.MemberID, table uint64) bool {
+// memberHasTable reports whether a member is reached, and has a table of this cluster or a later one.
+func (d *tableDraft) memberHasTable(id shard.MemberID, minTerm uint64) bool {
 	r := d.reached[id]
-	return r != nil && r.Cluster == d.Cluster && r.Table >= table
+	return r != nil && r.Cluster == d.Cluster && r.Table >= minTerm
 }
 
-// leading is what a node keeps in case it is the leader.
-type leading struct {
-	forgets  map[string]time.Duration // names that an operator has given up, and when
-	returned map[shard.NodeID]time.Duration
-	restless time.Duration // until then no partition is moved for balance
-	lastLoss time.Duration // when a link last went down
-	planned  time.Duration
-	isAtRest bool // the last plan changed nothing, and the table is settled
-	place    placed
+// plannerState is what a node keeps in case it is the leader.
+type plannerState struct {
+	forgetRequests   map[string]time.Duration // names that an operator has given up, and when
+	rejoinedAt       map[shard.NodeID]time.Duration
+	noRebalanceUntil time.Duration // until then no partition is moved for balance
+	linkLostAt       time.Duration // when a link last went down
+	plannedAt        time.Duration
+	isIdle           bool // the last plan changed nothing, and the table is settled
+	placement        memberPlacement
 }
 
 const (
-	forgetFor = 10 * time.Second // how long a Forget waits until it takes effect
-	flapFor   = time.Minute      // a process that comes back twice within this time flaps
-	flapHold  = 10 * time.Second // how long it must have stayed then, before partitions move to it
+	forgetRequestTTL = 10 * time.Second // how long a Forget stays valid while it has not taken effect
+	flapWindow       = time.Minute      // a process that comes back twice within this time flaps
+	flapCooldown     = 10 * time.Second // how long it must have stayed then, before partitions move to it
 )
 
-func (l *leading) forget(name string, now time.Duration) {
-	if l.forgets == nil || len(l.forgets) > MaxMembers {
-		l.forgets = map[string]time.Duration{}
+func (s *plannerState) recordForgetRequest(nodeName string, now time.Duration) {
+	if s.forgetRequests == nil || len(s.forgetRequests) > MaxMembers {
+		s.forgetRequests = map[string]time.Duration{}
 	}
-	l.forgets[name] = now
+	s.forgetRequests[nodeName] = now
 }
 
-func (l *leading) isForgotten(name string, now time.Duration) bool {
-	at, ok := l.forgets[name]
-	return ok && now-at < forgetFor
+func (s *plannerState) hasForgetRequest(nodeName string, now time.Duration) bool {
+	at, ok := s.forgetRequests[nodeName]
+	return ok && now-at < forgetRequestTTL
 }
 
-// noteReturns looks for processes that a table brings back, and for members that it has given up.
-func (l *leading) noteReturns(old, t *shard.Table, now time.Duration) {
-	if l.returned == nil || len(l.returned) > MaxMembers {
-		l.returned = map[shard.NodeID]time.Duration{}
+// trackRejoinsAndRemovals looks for processes that a table brings back, and for members that it has given up.
+func (s *plannerState) trackRejoinsAndRemovals(old, next *shard.Table, now time.Duration) {
+	if s.rejoinedAt == nil || len(s.rejoinedAt) > MaxMembers {
+		s.rejoinedAt = map[shard.NodeID]time.Duration{}
 	}
 
 	for _, missing := range old.Missing {
-		if t.MemberOf(missing.ID) == nil {
-			delete(l.forgets, missing.ID.Name) // the order is not meant for the next member of that name
+		if next.MemberOf(missing.ID) == nil {
+			delete(s.forgetRequests, missing.ID.Name) // the order is not meant for the next member of that name
 		}
-		if !t.Has(missing.ID) {
+		if !next.Has(missing.ID) {
 			continue
 		}
-		if last, ok := l.returned[missing.ID]; ok && now-last < flapFor {
-			l.restless = now + flapHold
+		if last, ok := s.rejoinedAt[missing.ID]; ok && now-last < flapWindow {
+			s.noRebalanceUntil = now + flapCooldown
 		}
-		l.returned[missing.ID] = now
+		s.rejoinedAt[missing.ID] = now
 	}
 }

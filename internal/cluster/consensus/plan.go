@@ -12,7 +12,7 @@ import (
 	"gamed/internal/store"
 )
 
-// This file plans the lines of the next table. A partition moves in four steps, each with a term of its own. Here c should become the
+// This file plans the assignments of the next table. A partition moves in four steps, each with a term of its own. Here c should become the
 // owner:
 //
 //	owner a · copies b
@@ -24,98 +24,101 @@ import (
 // After a crash the next table only turns copies into owners, so that players wait as briefly as possible.
 
 const (
-	stepEvery  = 150 * time.Millisecond // the least time between two tables, unless a member has gone
-	crashDelay = 10 * time.Millisecond  // nodes that die together should leave in one table
-	joinDelay  = 100 * time.Millisecond // and those that start together should join in one
-	formFor    = time.Second            // how long a cluster that is forming waits for more than the expected nodes
-	warmWait   = 30 * time.Second       // how long a partition waits for a silent warm holder before it starts from the store
+	minTableInterval = 150 * time.Millisecond // the least time between two tables, unless a member has gone
+	crashDelay       = 10 * time.Millisecond  // nodes that die together should leave in one table
+	joinDelay        = 100 * time.Millisecond // and those that start together should join in one
+	formingWait      = time.Second            // how long a cluster that is forming waits for more than the expected nodes
+	warmHolderWait   = 30 * time.Second       // how long a partition waits for a silent warm holder before it starts from the store
 
 	// Owners change in batches, because players wait while the old owner's workers release the entities.
-	entitiesAtOnce = 6000
-	minMoves       = 16
+	entitiesMovedPerTable = 6000
+	minMovesPerTable      = 16
 )
 
-// draft is the next table in the making.
-type draft struct {
+// tableDraft is the next table in the making.
+type tableDraft struct {
 	*shard.Table
-	machine  *Machine
-	reached  map[shard.MemberID]*Report // the members with a link to the leader, and the leader itself
-	members  map[shard.MemberID]*shard.Member
-	targets  *placed // nil: the placement is being computed
-	isUrgent bool    // a member has gone
-	moves    int     // how many more owners may change for balance
-	notices  map[Notice]int
+	machine   *Machine
+	reached   map[shard.MemberID]*Report // the members with a link to the leader, and the leader itself
+	members   map[shard.MemberID]*shard.Member
+	targets   *memberPlacement // nil: the placement is being computed
+	isUrgent  bool             // a member has gone
+	movesLeft int              // how many more owners may change for balance
+	notices   map[Notice]int
 }
 
-func (m *Machine) newDraft() *draft {
+func (m *Machine) newTableDraft() *tableDraft {
 	t := *m.table
 	t.Term = t.Term + 1
 	t.WantCopies = m.cfg.Copies
 	t.Members = slices.Clone(t.Members)
-	return &draft{Table: &t, machine: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
+	return &tableDraft{Table: &t, machine: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
 }
 
-func (d *draft) notice(kind NoticeKind, text string) { d.notices[Notice{Kind: kind, Text: text}]++ }
+func (d *tableDraft) addNotice(kind NoticeKind, text string) {
+	d.notices[Notice{Kind: kind, Text: text}]++
+}
 
-// lead proposes the next table, if this node is the leader and one is due.
-func (m *Machine) lead() {
-	l := &m.leading
-	if m.leader() != m.member || m.saving != nil || !m.log.isIdle() {
+// proposeNextTable proposes the next table, if this node is the leader and one is due.
+func (m *Machine) proposeNextTable() {
+	planner := &m.planner
+	if m.leaderID() != m.member || m.saving != nil || !m.log.isIdle() {
 		return
 	}
-	if m.now-l.lastLoss < crashDelay && l.lastLoss > 0 || m.entry.strangerSince != 0 {
-		l.isAtRest = false
+	if m.now-planner.linkLostAt < crashDelay && planner.linkLostAt > 0 || m.join.wrongClusterSince != 0 {
+		planner.isIdle = false
 		return
 	}
 
-	d := m.newDraft()
+	d := m.newTableDraft()
 	d.planMembers()
 	d.planVoters()
-	hasOtherMembers := !slices.Equal(d.Members, m.table.Members)
-	isPlanFresh := l.isAtRest && l.planned >= m.installed && m.now-l.planned < time.Second
-	if isPlanFresh && !hasOtherMembers && m.table.Settled {
+	haveMembersChanged := !slices.Equal(d.Members, m.table.Members)
+	isPlanFresh := planner.isIdle && planner.plannedAt >= m.installedAt && m.now-planner.plannedAt < time.Second
+	if isPlanFresh && !haveMembersChanged && m.table.Settled {
 		return
 	}
 
-	l.planned = m.now
-	l.isAtRest = false
-	isQuiet := m.now-m.installed >= stepEvery && (m.now-m.entry.changed >= joinDelay || m.now-m.installed >= formFor)
+	planner.plannedAt = m.now
+	planner.isIdle = false
+	isQuiet := m.now-m.installedAt >= minTableInterval && (m.now-m.join.peersChangedAt >= joinDelay || m.now-m.installedAt >= formingWait)
 	if d.Stage == shard.Forming {
-		d.form(hasOtherMembers)
-	} else if !d.planLines(isQuiet) {
+		d.assignInitialPartitions(haveMembersChanged)
+	} else if !d.planAssignments(isQuiet) {
 		return
 	}
 
-	if d.isSame() {
-		l.isAtRest = d.Settled
+	if d.isUnchanged() {
+		planner.isIdle = d.Settled
 		return
 	}
 
-	m.log.propose(d.Table)
+	m.log.proposeTable(d.Table)
 	for _, n := range slices.SortedFunc(maps.Keys(d.notices), func(a, b Notice) int { return cmp.Compare(a.Text, b.Text) }) {
 		n.Partitions = d.notices[n]
 		if n.Kind != Forgotten {
 			n.Text = fmt.Sprintf("%d partitions %s", n.Partitions, n.Text)
 		}
-		m.out = append(m.out, n)
+		m.actions = append(m.actions, n)
 	}
 }
 
-func (d *draft) isSame() bool {
+func (d *tableDraft) isUnchanged() bool {
 	old := d.machine.table
 	isSameHead := d.Stage == old.Stage && d.Settled == old.Settled && d.WantCopies == old.WantCopies
 	return isSameHead && slices.Equal(d.Members, old.Members) &&
-		!slices.ContainsFunc(d.Assignments[:], func(l shard.Assignment) bool { return l.Term == d.Term })
+		!slices.ContainsFunc(d.Assignments[:], func(a shard.Assignment) bool { return a.Term == d.Term })
 }
 
-// placed is a placement, with the member of each of its nodes.
-type placed struct {
+// memberPlacement is a placement, with the member of each of its nodes.
+type memberPlacement struct {
 	*placement.Assignment
 	members []shard.MemberID
 }
 
-// place finds out where partitions should be: on the members that are up and do not drain, or on all that are up if all of them drain.
-func (d *draft) place() {
+// computeTargetPlacement finds out where partitions should be: on the members that are up and do not drain, or on all that are up if all of
+// them drain.
+func (d *tableDraft) computeTargetPlacement() {
 	d.members = make(map[shard.MemberID]*shard.Member, len(d.Members))
 	var up, staying []placement.Node
 	for i, member := range d.Members {
@@ -133,7 +136,7 @@ func (d *draft) place() {
 	}
 
 	slices.SortFunc(staying, func(a, b placement.Node) int { return cmp.Compare(a.Name, b.Name) })
-	p := &d.machine.leading.place
+	p := &d.machine.planner.placement
 	if p.Assignment == nil || !slices.Equal(p.Nodes, staying) {
 		p.Assignment = d.machine.cfg.Place(staying, d.WantCopies)
 	}
@@ -142,35 +145,35 @@ func (d *draft) place() {
 		d.targets = p
 		p.members = p.members[:0]
 		for _, node := range p.Nodes {
-			p.members = append(p.members, d.Named(node.Name).ID)
+			p.members = append(p.members, d.MemberByName(node.Name).ID)
 		}
 	}
 }
 
-// targetsOf returns the members that should have a partition, the owner first. It is empty while the placement is being computed.
-func (d *draft) targetsOf(p int) (ids []shard.MemberID) {
+// targetHolders returns the members that should have a partition, the owner first. It is empty while the placement is being computed.
+func (d *tableDraft) targetHolders(partition int) (ids []shard.MemberID) {
 	if d.targets != nil {
-		for _, i := range d.targets.Holders[p] {
+		for _, i := range d.targets.Holders[partition] {
 			ids = append(ids, d.targets.members[i])
 		}
 	}
 	return ids
 }
 
-// form gives out the partitions of a new cluster, when the expected nodes have joined and the voters are chosen.
-func (d *draft) form(hasOtherMembers bool) {
+// assignInitialPartitions gives out the partitions of a new cluster, when the expected nodes have joined and the voters are chosen.
+func (d *tableDraft) assignInitialPartitions(haveMembersChanged bool) {
 	m := d.machine
 	joined := 0
 	for _, member := range d.Members {
-		joined += countOf(d.knows(member.ID, 1))
+		joined += boolToInt(d.memberHasTable(member.ID, 1))
 	}
 
-	isComplete := joined == len(d.Members) && joined > len(m.linked()) || m.now-m.installed >= formFor
-	if hasOtherMembers || joined < m.cfg.Expect || !isComplete {
+	isComplete := joined == len(d.Members) && joined > len(m.linkedPeers()) || m.now-m.installedAt >= formingWait
+	if haveMembersChanged || joined < m.cfg.Expect || !isComplete {
 		return
 	}
 
-	d.place()
+	d.computeTargetPlacement()
 	if d.targets == nil {
 		return
 	}
@@ -184,21 +187,22 @@ func (d *draft) form(hasOtherMembers bool) {
 	}
 
 	for p := range d.Assignments { // no node has state of its own yet, so every node has all of it
-		line := shard.Assignment{Term: d.Term, OwnerTerm: d.Term, StartTerm: d.Term}
-		for _, id := range d.targetsOf(p) {
-			line.Replicas = append(line.Replicas, shard.Replica{Member: id, Role: shard.Copy})
+		assignment := shard.Assignment{Term: d.Term, OwnerTerm: d.Term, StartTerm: d.Term}
+		for _, id := range d.targetHolders(p) {
+			assignment.Replicas = append(assignment.Replicas, shard.Replica{Member: id, Role: shard.Copy})
 		}
-		line.Replicas[0].Role = shard.Owner
-		d.Assignments[p] = line
+		assignment.Replicas[0].Role = shard.Owner
+		d.Assignments[p] = assignment
 	}
 	d.Settled = true
 }
 
-// planLines repairs the partitions or, if none needs that and isQuiet is set, moves them one step on. It reports whether the table is due.
-func (d *draft) planLines(isQuiet bool) (isDue bool) {
-	d.place()
-	d.moves = max(minMoves, entitiesAtOnce/max(d.machine.entities, 1))
-	if d.eachLine((*lineDraft).repair) || d.isUrgent {
+// planAssignments repairs the partitions or, if none needs that and isQuiet is set, moves them one step on. It reports whether the table is
+// due.
+func (d *tableDraft) planAssignments(isQuiet bool) (isDue bool) {
+	d.computeTargetPlacement()
+	d.movesLeft = max(minMovesPerTable, entitiesMovedPerTable/max(d.machine.entitiesPerPartition, 1))
+	if d.updateAssignments((*assignmentDraft).repairAfterFailures) || d.isUrgent {
 		d.Settled = false
 		return true
 	}
@@ -207,67 +211,69 @@ func (d *draft) planLines(isQuiet bool) (isDue bool) {
 	}
 
 	d.Settled = true
-	d.eachLine((*lineDraft).move)
+	d.updateAssignments((*assignmentDraft).stepTowardTargets)
 	return true
 }
 
-// lineDraft is one line of a draft.
-type lineDraft struct {
-	*draft
-	part    int
-	old     *shard.Assignment
-	seats   []shard.Replica
-	wanted  []shard.MemberID
-	isStart bool // the partition starts from the store
+// assignmentDraft is one partition's assignment in a tableDraft.
+type assignmentDraft struct {
+	*tableDraft
+	partition       int
+	old             *shard.Assignment
+	replicas        []shard.Replica
+	targetIDs       []shard.MemberID
+	startsFromStore bool // the partition starts from the store
 }
 
-// eachLine lets f change each line. A line that differs from the last table gets a new term. It reports whether there was one.
-func (d *draft) eachLine(f func(*lineDraft)) (isChanged bool) {
-	l := &lineDraft{draft: d}
+// updateAssignments lets update change each assignment. One that differs from the last table gets a new term. It reports whether there was
+// one.
+func (d *tableDraft) updateAssignments(update func(*assignmentDraft)) (isChanged bool) {
+	draft := &assignmentDraft{tableDraft: d}
 	for p := range d.Assignments {
-		line := &d.Assignments[p]
-		*l = lineDraft{draft: d, part: p, old: &d.machine.table.Assignments[p], seats: append(l.seats[:0], line.Replicas...), wanted: d.targetsOf(p)}
-		f(l)
-		if slices.Equal(l.seats, l.old.Replicas) && !l.isStart {
+		assignment := &d.Assignments[p]
+		*draft = assignmentDraft{tableDraft: d, partition: p, old: &d.machine.table.Assignments[p],
+			replicas: append(draft.replicas[:0], assignment.Replicas...), targetIDs: d.targetHolders(p)}
+		update(draft)
+		if slices.Equal(draft.replicas, draft.old.Replicas) && !draft.startsFromStore {
 			continue
 		}
 		isChanged = true
-		line.Term = d.Term
-		line.Replicas = slices.Clone(l.seats)
-		if ownerOf(l.seats) != ownerOf(l.old.Replicas) || l.isStart {
-			line.OwnerTerm = d.Term
+		assignment.Term = d.Term
+		assignment.Replicas = slices.Clone(draft.replicas)
+		if ownerOf(draft.replicas) != ownerOf(draft.old.Replicas) || draft.startsFromStore {
+			assignment.OwnerTerm = d.Term
 		}
-		if l.isStart {
-			line.StartTerm = d.Term
+		if draft.startsFromStore {
+			assignment.StartTerm = d.Term
 		}
 	}
 	return isChanged
 }
 
-func ownerOf(seats []shard.Replica) shard.MemberID {
-	if i := slices.IndexFunc(seats, is(shard.Owner)); i >= 0 {
-		return seats[i].Member
+func ownerOf(replicas []shard.Replica) shard.MemberID {
+	if i := slices.IndexFunc(replicas, hasRole(shard.Owner)); i >= 0 {
+		return replicas[i].Member
 	}
 	return 0
 }
 
-func is(role shard.Role) func(shard.Replica) bool {
+func hasRole(role shard.Role) func(shard.Replica) bool {
 	return func(s shard.Replica) bool { return s.Role == role }
 }
 
-func (l *lineDraft) seat(id shard.MemberID) *shard.Replica {
-	if i := slices.IndexFunc(l.seats, of(id)); i >= 0 {
-		return &l.seats[i]
+func (a *assignmentDraft) replicaOf(id shard.MemberID) *shard.Replica {
+	if i := slices.IndexFunc(a.replicas, isReplicaOf(id)); i >= 0 {
+		return &a.replicas[i]
 	}
 	return nil
 }
 
-// name gives the present process of a member a role.
-func (l *lineDraft) name(id shard.MemberID, role shard.Role) {
-	if l.seat(id) == nil {
-		l.seats = append(l.seats, shard.Replica{Member: id})
+// assignRole gives the present process of a member a role.
+func (a *assignmentDraft) assignRole(id shard.MemberID, role shard.Role) {
+	if a.replicaOf(id) == nil {
+		a.replicas = append(a.replicas, shard.Replica{Member: id})
 	}
-	s := l.seat(id)
+	s := a.replicaOf(id)
 	s.Role = role
 	s.Cold = false
 	if s.IsHolder() {
@@ -275,63 +281,64 @@ func (l *lineDraft) name(id shard.MemberID, role shard.Role) {
 	}
 }
 
-// setBack takes the seats out that pass a test. Unless there is a database they stay as spares, and so keep what they have (rule 6).
-func (l *lineDraft) setBack(passes func(shard.Replica) bool) {
-	if l.machine.cfg.Store == store.InDatabase {
-		l.seats = slices.DeleteFunc(l.seats, passes)
+// demoteOrRemoveReplicas takes the matching replicas out. Unless there is a database they stay as spares, and so keep what they have (rule
+// 6).
+func (a *assignmentDraft) demoteOrRemoveReplicas(matches func(shard.Replica) bool) {
+	if a.machine.cfg.Store == store.InDatabase {
+		a.replicas = slices.DeleteFunc(a.replicas, matches)
 		return
 	}
 
-	for i, s := range l.seats {
-		if !passes(s) {
+	for i, s := range a.replicas {
+		if !matches(s) {
 			continue
 		}
-		l.seats[i].Role = shard.Spare
+		a.replicas[i].Role = shard.Spare
 		if s.IsHolder() {
-			l.seats[i].HeldUntil = l.Term
+			a.replicas[i].HeldUntil = a.Term
 		}
 	}
 }
 
-func (l *lineDraft) isGone(s shard.Replica) bool {
-	return s.Cold || l.members[s.Member].Presence != shard.Up
+func (a *assignmentDraft) isColdOrDown(s shard.Replica) bool {
+	return s.Cold || a.members[s.Member].Presence != shard.Up
 }
 
-// repair keeps rule 3: the next owner is a warm holder, and a copy is taken out only while the owner is reached.
-func (l *lineDraft) repair() {
-	if s := l.seat(ownerOf(l.seats)); s != nil && l.isGone(*s) {
+// repairAfterFailures keeps rule 3: the next owner is a warm holder, and a copy is taken out only while the owner is reached.
+func (a *assignmentDraft) repairAfterFailures() {
+	if s := a.replicaOf(ownerOf(a.replicas)); s != nil && a.isColdOrDown(*s) {
 		s.Role = shard.Copy
 	}
-	if ownerOf(l.seats) == 0 {
-		l.setBack(is(shard.Filling))
-		l.findOwner()
+	if ownerOf(a.replicas) == 0 {
+		a.demoteOrRemoveReplicas(hasRole(shard.Filling))
+		a.chooseNewOwner()
 	}
 
-	isOwnerReached := l.reached[ownerOf(l.seats)] != nil
-	l.setBack(func(s shard.Replica) bool {
+	isOwnerReached := a.reached[ownerOf(a.replicas)] != nil
+	a.demoteOrRemoveReplicas(func(s shard.Replica) bool {
 		isDispensable := s.Role == shard.Filling || s.Role == shard.Copy && isOwnerReached
-		return l.isGone(s) && isDispensable
+		return a.isColdOrDown(s) && isDispensable
 	})
 }
 
-func (l *lineDraft) findOwner() {
-	kind := l.machine.cfg.Store
-	if !slices.ContainsFunc(l.seats, shard.Replica.IsHolder) {
-		l.fallBack()
+func (a *assignmentDraft) chooseNewOwner() {
+	kind := a.machine.cfg.Store
+	if !slices.ContainsFunc(a.replicas, shard.Replica.IsHolder) {
+		a.promoteLastHeldSpare()
 	}
-	if id := l.bestOf(func(s shard.Replica) bool { return s.IsHolder() && !s.Cold }); id != 0 {
-		l.name(id, shard.Owner)
+	if id := a.bestOwnerCandidate(func(s shard.Replica) bool { return s.IsHolder() && !s.Cold }); id != 0 {
+		a.assignRole(id, shard.Owner)
 		return
 	}
-	if slices.ContainsFunc(l.seats, l.mayComeBackWarm) {
+	if slices.ContainsFunc(a.replicas, a.mayReturnWarm) {
 		return
 	}
 
-	hasHolders := slices.ContainsFunc(l.seats, shard.Replica.IsHolder)
-	id := l.bestOf(shard.Replica.IsHolder)
+	hasHolders := slices.ContainsFunc(a.replicas, shard.Replica.IsHolder)
+	id := a.bestOwnerCandidate(shard.Replica.IsHolder)
 	if id == 0 && (kind == store.InDatabase || !hasHolders) {
-		if i := slices.IndexFunc(l.wanted, func(id shard.MemberID) bool { return l.reached[id] != nil }); i >= 0 {
-			id = l.wanted[i]
+		if i := slices.IndexFunc(a.targetIDs, func(id shard.MemberID) bool { return a.reached[id] != nil }); i >= 0 {
+			id = a.targetIDs[i]
 		}
 	}
 
@@ -339,201 +346,206 @@ func (l *lineDraft) findOwner() {
 		return
 	}
 
-	l.setBack(shard.Replica.IsHolder)
-	l.name(id, shard.Owner)
-	l.isStart = true
+	a.demoteOrRemoveReplicas(shard.Replica.IsHolder)
+	a.assignRole(id, shard.Owner)
+	a.startsFromStore = true
 
 	if hasHolders || kind == store.InDatabase {
-		l.notice(FromStore, "start from the store, because no node has them in memory")
+		a.addNotice(FromStore, "start from the store, because no node has them in memory")
 	} else {
-		l.notice(Lost, "begin empty, because all nodes that had them are given up")
+		a.addNotice(Lost, "begin empty, because all nodes that had them are given up")
 	}
 }
 
-// fallBack makes the spare that was a holder last one again.
-func (l *lineDraft) fallBack() {
-	if len(l.seats) == 0 {
+// promoteLastHeldSpare turns the spare that was a holder most recently back into a copy.
+func (a *assignmentDraft) promoteLastHeldSpare() {
+	if len(a.replicas) == 0 {
 		return
 	}
-	if last := slices.MaxFunc(l.seats, func(a, b shard.Replica) int { return cmp.Compare(a.HeldUntil, b.HeldUntil) }); last.HeldUntil > 0 {
-		s := l.seat(last.Member)
+	if last := slices.MaxFunc(a.replicas, func(a, b shard.Replica) int { return cmp.Compare(a.HeldUntil, b.HeldUntil) }); last.HeldUntil > 0 {
+		s := a.replicaOf(last.Member)
 		s.Role = shard.Copy
 		s.HeldUntil = 0
-		l.notice(Partial, "go on from an older state, because their owner and all copies are given up")
+		a.addNotice(Partial, "go on from an older state, because their owner and all copies are given up")
 	}
 }
 
-// mayComeBackWarm reports whether a partition should wait for a seat's memory.
-func (l *lineDraft) mayComeBackWarm(s shard.Replica) bool {
+// mayReturnWarm reports whether a partition should wait for a replica's memory.
+func (a *assignmentDraft) mayReturnWarm(s shard.Replica) bool {
 	if !s.IsHolder() || s.Cold {
 		return false
 	}
-	member := l.members[s.Member]
-	p := l.machine.peer(member.Node)
-	silence := l.machine.silence(p)
-	if p.state == linked { // it lags
-		silence = l.machine.now - p.owedSince
+	member := a.members[s.Member]
+	p := a.machine.getOrAddPeer(member.Node)
+	silence := a.machine.silenceDuration(p)
+	if p.state == peerLinked { // it lags
+		silence = a.machine.now - p.expectedSince
 	}
-	return member.Presence == shard.Up || silence < warmWait
+	return member.Presence == shard.Up || silence < warmHolderWait
 }
 
-// bestOf returns the reached member that should become the owner, of the seats that pass a test. 0: there is none.
-func (l *lineDraft) bestOf(passes func(shard.Replica) bool) shard.MemberID {
+// bestOwnerCandidate returns the reached member that should become the owner, of the matching replicas. 0: there is none.
+func (a *assignmentDraft) bestOwnerCandidate(matches func(shard.Replica) bool) shard.MemberID {
 	rank := func(id shard.MemberID) int {
-		at := slices.Index(l.wanted, id)
+		at := slices.Index(a.targetIDs, id)
 		if at < 0 {
-			at = len(l.wanted) + countOf(l.members[id].Draining)
+			at = len(a.targetIDs) + boolToInt(a.members[id].Draining)
 		}
 		return at
 	}
 
 	var best shard.MemberID
-	for _, s := range l.seats {
-		if isFit := passes(s) && l.reached[s.Member] != nil; isFit && (best == 0 || rank(s.Member) < rank(best)) {
+	for _, s := range a.replicas {
+		if isFit := matches(s) && a.reached[s.Member] != nil; isFit && (best == 0 || rank(s.Member) < rank(best)) {
 			best = s.Member
 		}
 	}
 	return best
 }
 
-// move takes a partition one step towards its targets (rule 4).
-func (l *lineDraft) move() {
-	owner := ownerOf(l.seats)
+// stepTowardTargets takes a partition one step towards its targets (rule 4).
+func (a *assignmentDraft) stepTowardTargets() {
+	owner := ownerOf(a.replicas)
 	if owner == 0 {
 		return
 	}
 
-	isPlaced := owner == l.wanted[0] && len(l.seats) == len(l.wanted) && l.holdsAll()
-	l.Settled = l.Settled && (isPlaced || l.hasOnlySparesLeft())
-	if isPlaced || l.reached[owner] == nil {
+	isPlaced := owner == a.targetIDs[0] && len(a.replicas) == len(a.targetIDs) && a.areAllTargetsHolders()
+	a.Settled = a.Settled && (isPlaced || a.isPlacedExceptForSpares())
+	if isPlaced || a.reached[owner] == nil {
 		return
 	}
-	if l.machine.now < l.machine.leading.restless && !l.members[owner].Draining {
-		l.wantPresentHolders()
+	if a.machine.now < a.machine.planner.noRebalanceUntil && !a.members[owner].Draining {
+		a.preferCurrentHoldersAsTargets()
 	}
 
-	switch filling := slices.IndexFunc(l.seats, is(shard.Filling)); {
-	case filling >= 0 && l.isFilled(owner):
-		l.name(l.seats[filling].Member, shard.Copy)
-	case l.swap(owner):
+	switch filling := slices.IndexFunc(a.replicas, hasRole(shard.Filling)); {
+	case filling >= 0 && a.hasOwnerReportedFilled(owner):
+		a.assignRole(a.replicas[filling].Member, shard.Copy)
+	case a.tryHandOverOwnership(owner):
 		return
 	default:
-		l.dropSurplus()
+		a.dropSurplusCopies()
 	}
 
-	l.fill()
-	if l.copies() >= l.WantCopies {
-		l.seats = slices.DeleteFunc(l.seats, is(shard.Spare))
+	a.chooseFillingNode()
+	if a.countNonDrainingCopies() >= a.WantCopies {
+		a.replicas = slices.DeleteFunc(a.replicas, hasRole(shard.Spare))
 	}
 }
 
-func (l *lineDraft) holds(id shard.MemberID) bool { s := l.seat(id); return s != nil && s.IsHolder() }
+func (a *assignmentDraft) isHolder(id shard.MemberID) bool {
 
-func (l *lineDraft) holdsAll() bool {
-	return !slices.ContainsFunc(l.wanted, func(id shard.MemberID) bool { return !l.holds(id) })
+	s := a.replicaOf(id)
+	return s != nil && s.IsHolder()
 }
 
-// hasOnlySparesLeft reports whether a partition is in its place, but keeps spares because there are too few nodes for its copies.
-func (l *lineDraft) hasOnlySparesLeft() bool {
-	active := len(l.seats) - (&shard.Assignment{Replicas: l.seats}).Count(shard.Spare)
-	isInPlace := ownerOf(l.seats) == l.wanted[0] && active == len(l.wanted) && l.holdsAll()
-	return isInPlace && len(l.wanted) <= l.WantCopies
+func (a *assignmentDraft) areAllTargetsHolders() bool {
+	return !slices.ContainsFunc(a.targetIDs, func(id shard.MemberID) bool { return !a.isHolder(id) })
 }
 
-// copies returns the number of copies that will stay for now.
-func (l *lineDraft) copies() (n int) {
-	for _, s := range l.seats {
-		n += countOf(s.Role == shard.Copy && !l.members[s.Member].Draining)
+// isPlacedExceptForSpares reports whether a partition is on its target nodes, but keeps spares because there are too few nodes for its
+// copies.
+func (a *assignmentDraft) isPlacedExceptForSpares() bool {
+	active := len(a.replicas) - (&shard.Assignment{Replicas: a.replicas}).Count(shard.Spare)
+	isInPlace := ownerOf(a.replicas) == a.targetIDs[0] && active == len(a.targetIDs) && a.areAllTargetsHolders()
+	return isInPlace && len(a.targetIDs) <= a.WantCopies
+}
+
+// countNonDrainingCopies returns the number of copies that will stay for now.
+func (a *assignmentDraft) countNonDrainingCopies() (n int) {
+	for _, s := range a.replicas {
+		n += boolToInt(s.Role == shard.Copy && !a.members[s.Member].Draining)
 	}
 	return n
 }
 
-// wantPresentHolders makes the holders the targets, and adds others only until there are enough.
-func (l *lineDraft) wantPresentHolders() {
-	wanted := []shard.MemberID{ownerOf(l.seats)}
-	for _, s := range l.seats {
-		if s.Role == shard.Copy && !l.members[s.Member].Draining {
-			wanted = append(wanted, s.Member)
+// preferCurrentHoldersAsTargets makes the holders the targets, and adds others only until there are enough.
+func (a *assignmentDraft) preferCurrentHoldersAsTargets() {
+	targets := []shard.MemberID{ownerOf(a.replicas)}
+	for _, s := range a.replicas {
+		if s.Role == shard.Copy && !a.members[s.Member].Draining {
+			targets = append(targets, s.Member)
 		}
 	}
 
-	for _, id := range l.wanted {
-		if len(wanted) <= l.WantCopies && !slices.Contains(wanted, id) {
-			wanted = append(wanted, id)
+	for _, id := range a.targetIDs {
+		if len(targets) <= a.WantCopies && !slices.Contains(targets, id) {
+			targets = append(targets, id)
 		}
 	}
-	l.wanted = wanted
+	a.targetIDs = targets
 }
 
-// isFilled reports whether the owner has reported the filling node in the present term.
-func (l *lineDraft) isFilled(owner shard.MemberID) bool {
-	r := l.reached[owner]
+// hasOwnerReportedFilled reports whether the owner has reported the filling node in the present term.
+func (a *assignmentDraft) hasOwnerReportedFilled(owner shard.MemberID) bool {
+	r := a.reached[owner]
 	var filled shard.PartitionSet
 	copy(filled[:], r.Filled)
-	return r.Cluster == l.Cluster && r.FilledBy >= l.old.Term && filled.Has(uint16(l.part))
+	return r.Cluster == a.Cluster && r.FilledTerm >= a.old.Term && filled.Has(uint16(a.partition))
 }
 
-// swap lets the owner and a copy change places, if they should. An owner that drains does not wait for the best heir: its worker may be
-// blocked, and could then fill no node.
-func (l *lineDraft) swap(owner shard.MemberID) bool {
-	mustGo := l.members[owner].Draining && !slices.Contains(l.wanted, owner)
-	heir := l.bestOf(func(s shard.Replica) bool {
-		isWanted := s.Member == l.wanted[0] || mustGo && !l.members[s.Member].Draining
+// tryHandOverOwnership lets the owner and a copy swap roles, if they should. An owner that drains does not wait for the best successor: its
+// worker may be blocked, and could then fill no node. isDue is true even if the handover has to wait for a later table.
+func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isDue bool) {
+	mustHandOver := a.members[owner].Draining && !slices.Contains(a.targetIDs, owner)
+	successor := a.bestOwnerCandidate(func(s shard.Replica) bool {
+		isWanted := s.Member == a.targetIDs[0] || mustHandOver && !a.members[s.Member].Draining
 		return s.Role == shard.Copy && isWanted
 	})
-	if heir == 0 {
+	if successor == 0 {
 		return false
 	}
 
-	if l.moves > 0 && l.knows(heir, l.old.Term) {
-		l.moves--
-		l.name(owner, shard.Copy)
-		l.name(heir, shard.Owner)
+	if a.movesLeft > 0 && a.memberHasTable(successor, a.old.Term) {
+		a.movesLeft--
+		a.assignRole(owner, shard.Copy)
+		a.assignRole(successor, shard.Owner)
 	}
 	return true
 }
 
-// dropSurplus takes out the copies that are not wanted, as soon as others can do without them. Those must know that they are holders: if
-// the cluster is recovered from their table, a node that takes itself for a filling one would not count.
-func (l *lineDraft) dropSurplus() {
+// dropSurplusCopies takes out the copies that are not wanted, as soon as others can do without them. Those must know that they are holders:
+// if the cluster is recovered from their table, a node that takes itself for a filling one would not count.
+func (a *assignmentDraft) dropSurplusCopies() {
 	isUnaware := func(s shard.Replica) bool {
-		return s.IsHolder() && !l.members[s.Member].Draining && !l.knows(s.Member, l.old.Term)
+		return s.IsHolder() && !a.members[s.Member].Draining && !a.memberHasTable(s.Member, a.old.Term)
 	}
-	if slices.ContainsFunc(l.seats, isUnaware) {
+	if slices.ContainsFunc(a.replicas, isUnaware) {
 		return
 	}
 
-	isComplete := l.holdsAll()
-	copies := l.copies()
-	l.setBack(func(s shard.Replica) bool {
+	isComplete := a.areAllTargetsHolders()
+	copies := a.countNonDrainingCopies()
+	a.demoteOrRemoveReplicas(func(s shard.Replica) bool {
 		switch {
-		case s.Role != shard.Copy || slices.Contains(l.wanted, s.Member):
+		case s.Role != shard.Copy || slices.Contains(a.targetIDs, s.Member):
 			return false
 		case isComplete:
 			return true
-		case l.members[s.Member].Draining:
-			return copies >= l.WantCopies
+		case a.members[s.Member].Draining:
+			return copies >= a.WantCopies
 		}
 		copies--
-		return copies > l.WantCopies // the targets have changed several times
+		return copies > a.WantCopies // the targets have changed several times
 	})
 }
 
-// fill names the next target as the filling node. One that is not wanted any more stops.
+// chooseFillingNode names the next target as the filling node. One that is not wanted any more stops.
 //
 // If the owner drains, former holders come first. The owner's files may be damaged, and a node that has the same state need not get it.
-func (l *lineDraft) fill() {
-	candidates := l.wanted
-	former := slices.IndexFunc(l.seats, func(s shard.Replica) bool {
-		return s.HeldUntil > 0 && slices.Contains(l.wanted, s.Member) && l.reached[s.Member] != nil
+func (a *assignmentDraft) chooseFillingNode() {
+	candidates := a.targetIDs
+	former := slices.IndexFunc(a.replicas, func(s shard.Replica) bool {
+		return s.HeldUntil > 0 && slices.Contains(a.targetIDs, s.Member) && a.reached[s.Member] != nil
 	})
-	if former >= 0 && l.members[ownerOf(l.seats)].Draining {
-		candidates = []shard.MemberID{l.seats[former].Member}
+	if former >= 0 && a.members[ownerOf(a.replicas)].Draining {
+		candidates = []shard.MemberID{a.replicas[former].Member}
 	}
 
-	l.setBack(func(s shard.Replica) bool { return s.Role == shard.Filling && !slices.Contains(candidates, s.Member) })
-	next := slices.IndexFunc(candidates, func(id shard.MemberID) bool { return !l.holds(id) && l.reached[id] != nil })
-	if next >= 0 && !slices.ContainsFunc(l.seats, is(shard.Filling)) {
-		l.name(candidates[next], shard.Filling)
+	a.demoteOrRemoveReplicas(func(s shard.Replica) bool { return s.Role == shard.Filling && !slices.Contains(candidates, s.Member) })
+	next := slices.IndexFunc(candidates, func(id shard.MemberID) bool { return !a.isHolder(id) && a.reached[id] != nil })
+	if next >= 0 && !slices.ContainsFunc(a.replicas, hasRole(shard.Filling)) {
+		a.assignRole(candidates[next], shard.Filling)
 	}
 }

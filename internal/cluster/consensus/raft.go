@@ -19,8 +19,8 @@ import (
 	"gamed/internal/store"
 )
 
-// raftLog is this node's part in one cluster's Raft group. Its storage is in memory; saved returns what has to be on disk before any of its
-// messages or tables may be used.
+// raftLog is this node's member of one cluster's Raft group. Its storage is in memory; toSavedLog returns what has to be on disk before any
+// of its messages or tables may be used.
 type raftLog struct {
 	cluster, parent shard.ClusterID
 	self            shard.MemberID
@@ -33,7 +33,8 @@ type raftLog struct {
 	applied uint64
 }
 
-// Raft's own timers, in calls of tick. They are a last resort: the mesh usually knows sooner that a leader is gone, see Machine.elect.
+// Raft's own timers, in ticks. They are a last resort: the mesh usually knows sooner that a leader is gone, see
+// Machine.campaignIfLeaderless.
 const (
 	heartbeatTicks = 3
 	electionTicks  = 20
@@ -43,7 +44,7 @@ const (
 func newRaftLog(cluster, parent shard.ClusterID, self shard.MemberID, storage *raft.MemoryStorage) (*raftLog, error) {
 	l := &raftLog{cluster: cluster, parent: parent, self: self, storage: storage, table: shard.Initial(), conf: new(raftpb.ConfState)}
 	if snapshot, _ := storage.Snapshot(); !raft.IsEmptySnap(snapshot) { // a MemoryStorage returns no error here
-		if err := l.adopt(snapshot); err != nil {
+		if err := l.restoreSnapshot(snapshot); err != nil {
 			return nil, err
 		}
 		l.cluster = l.table.Cluster
@@ -58,8 +59,8 @@ func newRaftLog(cluster, parent shard.ClusterID, self shard.MemberID, storage *r
 	return l, err
 }
 
-// foundLog begins a log with a table whose only voter is this node.
-func foundLog(t *shard.Table, self shard.MemberID) *raftLog {
+// bootstrapLog begins a log with a table whose only voter is this node.
+func bootstrapLog(t *shard.Table, self shard.MemberID) *raftLog {
 	conf := &raftpb.ConfState{Voters: []uint64{uint64(self)}}
 	for _, m := range t.Members {
 		if m.ID != self {
@@ -89,7 +90,7 @@ func marshal(m proto.Message) []byte {
 	return b
 }
 
-func (l *raftLog) adopt(s *raftpb.Snapshot) error {
+func (l *raftLog) restoreSnapshot(s *raftpb.Snapshot) error {
 	t, err := decodeTable(s.GetData())
 	if err == nil {
 		l.table = t
@@ -110,7 +111,7 @@ type savedLog struct {
 	Entries   [][]byte       `msgpack:"entries"` // after the snapshot
 }
 
-func (l *raftLog) saved() *savedLog {
+func (l *raftLog) toSavedLog() *savedLog {
 	hard, _, _ := l.storage.InitialState()
 	snapshot, _ := l.storage.Snapshot()
 	s := &savedLog{Member: l.self, HardState: marshal(hard), Snapshot: marshal(snapshot)}
@@ -182,16 +183,16 @@ func (l *raftLog) lastIndex() uint64 {
 	return last
 }
 
-func (l *raftLog) isJoint() bool { return len(l.conf.GetVotersOutgoing()) > 0 }
+func (l *raftLog) isJointConfig() bool { return len(l.conf.GetVotersOutgoing()) > 0 }
 
 // isIdle reports whether every entry is applied, and no change of voters is under way.
 func (l *raftLog) isIdle() bool {
-	return l.lastIndex() == l.applied && !l.isJoint() && !l.node.HasReady()
+	return l.lastIndex() == l.applied && !l.isJointConfig() && !l.node.HasReady()
 }
 
 // voterSets returns the sets of voters of which each needs a majority: one, or two during a change.
 func (l *raftLog) voterSets() [][]uint64 {
-	if l.isJoint() {
+	if l.isJointConfig() {
 		return [][]uint64{l.conf.GetVoters(), l.conf.GetVotersOutgoing()}
 	}
 	return [][]uint64{l.conf.GetVoters()}
@@ -201,12 +202,12 @@ func (l *raftLog) isVoter(id shard.MemberID) bool {
 	return slices.Contains(l.conf.GetVoters(), uint64(id)) || slices.Contains(l.conf.GetVotersOutgoing(), uint64(id))
 }
 
-// hasMajority reports whether most voters pass a test.
-func (l *raftLog) hasMajority(passes func(shard.MemberID) bool) bool {
+// hasQuorum reports whether most voters match.
+func (l *raftLog) hasQuorum(matches func(shard.MemberID) bool) bool {
 	for _, voters := range l.voterSets() {
 		count := 0
 		for _, id := range voters {
-			count += countOf(passes(shard.MemberID(id)))
+			count += boolToInt(matches(shard.MemberID(id)))
 		}
 		if 2*count <= len(voters) {
 			return false
@@ -215,9 +216,9 @@ func (l *raftLog) hasMajority(passes func(shard.MemberID) bool) bool {
 	return true
 }
 
-// propose appends a table to the log. If it has other members or voters than the last one, it travels inside a change of Raft's
+// proposeTable appends a table to the log. If it has other members or voters than the last one, it travels inside a change of Raft's
 // configuration. So the two can never differ.
-func (l *raftLog) propose(t *shard.Table) {
+func (l *raftLog) proposeTable(t *shard.Table) {
 	var changes []*raftpb.ConfChangeSingle
 	change := func(kind raftpb.ConfChangeType, id shard.MemberID) {
 		changes = append(changes, &raftpb.ConfChangeSingle{Type: kind.Enum(), NodeId: new(uint64(id))})
@@ -250,26 +251,26 @@ func (l *raftLog) propose(t *shard.Table) {
 var ErrRolledBack = errors.New("the data directory is older than what this node has confirmed: was it put back from a copy of the disk? " +
 	"Empty it, and the node is filled again")
 
-var errMessage = errors.New("malformed Raft message")
+var errMalformedMessage = errors.New("malformed Raft message")
 
-// receive gives Raft a message that a member has sent.
-func (l *raftLog) receive(from shard.MemberID, b []byte) error {
+// stepMessage gives Raft a message that a member has sent.
+func (l *raftLog) stepMessage(from shard.MemberID, encoded []byte) error {
 	m := new(raftpb.Message)
-	if proto.Unmarshal(b, m) != nil || m.GetFrom() != uint64(from) || m.GetType() == raftpb.MsgProp {
-		return errMessage
+	if proto.Unmarshal(encoded, m) != nil || m.GetFrom() != uint64(from) || m.GetType() == raftpb.MsgProp {
+		return errMalformedMessage
 	}
 	if m.GetTo() != uint64(l.self) {
 		return nil // it is for the member that this node was before it became blank
 	}
 
-	isPresent := m.GetTerm() >= l.node.BasicStatus().GetTerm()
-	if m.GetType() == raftpb.MsgHeartbeat && isPresent && m.GetCommit() > l.lastIndex() { // Raft would panic
+	isCurrentTerm := m.GetTerm() >= l.node.BasicStatus().GetTerm()
+	if m.GetType() == raftpb.MsgHeartbeat && isCurrentTerm && m.GetCommit() > l.lastIndex() { // Raft would panic
 		return ErrRolledBack
 	}
 
 	if m.GetType() == raftpb.MsgSnap {
 		if t, err := decodeTable(m.GetSnapshot().GetData()); err != nil || t.Cluster != l.cluster {
-			return errMessage
+			return errMalformedMessage
 		}
 	}
 
@@ -277,13 +278,13 @@ func (l *raftLog) receive(from shard.MemberID, b []byte) error {
 	return nil
 }
 
-// advance does all work that Raft has. isChanged says whether the log has to be saved again.
-func (l *raftLog) advance() (messages []*raftpb.Message, isChanged bool) {
+// drainReady does all work that Raft has. mustSave says whether the log has to be saved again.
+func (l *raftLog) drainReady() (messages []*raftpb.Message, mustSave bool) {
 	for l.node.HasReady() {
 		ready := l.node.Ready()
 		applied := l.applied
 		if !raft.IsEmptySnap(ready.Snapshot) {
-			must(errors.Join(l.storage.ApplySnapshot(ready.Snapshot), l.adopt(ready.Snapshot)))
+			must(errors.Join(l.storage.ApplySnapshot(ready.Snapshot), l.restoreSnapshot(ready.Snapshot)))
 		}
 		if !raft.IsEmptyHardState(ready.HardState) {
 			must(l.storage.SetHardState(ready.HardState))
@@ -291,7 +292,7 @@ func (l *raftLog) advance() (messages []*raftpb.Message, isChanged bool) {
 
 		must(l.storage.Append(ready.Entries))
 		for _, e := range ready.CommittedEntries {
-			l.apply(e)
+			l.applyEntry(e)
 		}
 
 		if len(ready.CommittedEntries) > 0 {
@@ -300,7 +301,7 @@ func (l *raftLog) advance() (messages []*raftpb.Message, isChanged bool) {
 			_ = l.storage.Compact(max(l.applied, keptEntries) - keptEntries) // the error says that it is compacted further already
 		}
 
-		isChanged = isChanged || ready.MustSync || l.applied != applied
+		mustSave = mustSave || ready.MustSync || l.applied != applied
 		messages = append(messages, ready.Messages...)
 		l.node.Advance(ready)
 	}
@@ -310,11 +311,12 @@ func (l *raftLog) advance() (messages []*raftpb.Message, isChanged bool) {
 			l.node.ReportSnapshot(m.GetTo(), raft.SnapshotFinish)
 		}
 	}
-	return messages, isChanged
+	return messages, mustSave
 }
 
-// apply applies a committed entry. A table that does not follow the last one was planned by a leader that did not know it, and is ignored.
-func (l *raftLog) apply(e *raftpb.Entry) {
+// applyEntry applies a committed entry. A table that does not follow the last one was planned by a leader that did not know it, and is
+// ignored.
+func (l *raftLog) applyEntry(e *raftpb.Entry) {
 	l.applied = e.GetIndex()
 	encoded := e.GetData()
 	change := new(raftpb.ConfChangeV2)
@@ -323,7 +325,7 @@ func (l *raftLog) apply(e *raftpb.Entry) {
 			return
 		}
 		encoded = change.GetContext()
-		if change.LeaveJoint() && l.isJoint() {
+		if change.LeaveJoint() && l.isJointConfig() {
 			l.conf = l.node.ApplyConfChange(change)
 		}
 	}

@@ -27,9 +27,9 @@ type storedTable struct {
 	Copies   int             `msgpack:"copies"`
 	Settled  bool            `msgpack:"settled"`
 	Members  []storedMember  `msgpack:"members"`
-	// Lines has unsigned varints. For each partition: its three terms as distances to Term, and the number of its seats. For each seat:
-	// the member's index, its role, 1 if it is cold, and HeldUntil.
-	Lines []byte `msgpack:"lines"`
+	// Assignments has unsigned varints. For each partition: its three terms as distances to Term, and the number of its replicas. For each
+	// replica: the member's index, its role, 1 if it is cold, and HeldUntil.
+	Assignments []byte `msgpack:"lines"`
 }
 
 type storedMember struct {
@@ -62,27 +62,27 @@ func encodeTable(t *shard.Table) []byte {
 
 	put := func(numbers ...uint64) {
 		for _, n := range numbers {
-			s.Lines = binary.AppendUvarint(s.Lines, n)
+			s.Assignments = binary.AppendUvarint(s.Assignments, n)
 		}
 	}
 
-	for _, line := range &t.Assignments {
-		put(t.Term-line.Term, t.Term-line.OwnerTerm, t.Term-line.StartTerm, uint64(len(line.Replicas)))
-		for _, seat := range line.Replicas {
-			put(index[seat.Member], uint64(seat.Role), uint64(countOf(seat.Cold)), seat.HeldUntil)
+	for _, assignment := range &t.Assignments {
+		put(t.Term-assignment.Term, t.Term-assignment.OwnerTerm, t.Term-assignment.StartTerm, uint64(len(assignment.Replicas)))
+		for _, replica := range assignment.Replicas {
+			put(index[replica.Member], uint64(replica.Role), uint64(boolToInt(replica.Cold)), replica.HeldUntil)
 		}
 	}
 	return envelope.Marshal(&s)
 }
 
-func countOf(on bool) int {
+func boolToInt(on bool) int {
 	if on {
 		return 1
 	}
 	return 0
 }
 
-var errTable = errors.New("malformed table")
+var errMalformedTable = errors.New("malformed table")
 
 // decodeTable decodes any bytes. The table that it returns keeps the invariants of shard.Table.
 func decodeTable(b []byte) (*shard.Table, error) {
@@ -94,42 +94,42 @@ func decodeTable(b []byte) (*shard.Table, error) {
 	isNumbered := s.Cluster != 0 && s.Term != 0 && s.Term <= maxTerm
 	isInRange := len(s.Members) <= MaxMembers && s.Copies >= 0 && s.Copies <= shard.MaxCopies
 	if !isNumbered || !isInRange {
-		return nil, errTable
+		return nil, errMalformedTable
 	}
 
 	t := &shard.Table{Cluster: s.Cluster, Parent: s.Parent, Imported: s.Imported, Term: s.Term, Stage: s.Stage, WantCopies: s.Copies,
 		Settled: s.Settled}
 	for _, m := range s.Members {
 		isValid := m.ID != 0 && m.Presence <= shard.Ended && protocol.ValidPlayer(m.Name)
-		if !isValid || t.Member(m.ID) != nil || t.Named(m.Name) != nil {
-			return nil, fmt.Errorf("%w: member %q", errTable, m.Name)
+		if !isValid || t.Member(m.ID) != nil || t.MemberByName(m.Name) != nil {
+			return nil, fmt.Errorf("%w: member %q", errMalformedTable, m.Name)
 		}
 		t.Members = append(t.Members, shard.Member{ID: m.ID, Node: shard.NodeID{Name: m.Name, Boot: m.Boot}, Zone: m.Zone, Presence: m.Presence,
 			Voter: m.Voter, Draining: m.Draining})
 	}
 
 	if len(t.Voters()) == 0 {
-		return nil, fmt.Errorf("%w: no voter", errTable)
+		return nil, fmt.Errorf("%w: no voter", errMalformedTable)
 	}
 
-	r := varints{rest: s.Lines}
+	r := varintReader{rest: s.Assignments}
 	for p := range t.Assignments {
-		if !r.line(t, &t.Assignments[p]) {
-			return nil, fmt.Errorf("%w: partition %d", errTable, p)
+		if !r.readAssignment(t, &t.Assignments[p]) {
+			return nil, fmt.Errorf("%w: partition %d", errMalformedTable, p)
 		}
 	}
 	return t.Seal(), nil
 }
 
-// varints reads numbers, and remembers whether one was missing or too large.
-type varints struct {
+// varintReader reads numbers, and remembers whether one was missing or too large.
+type varintReader struct {
 	rest  []byte
 	isBad bool
 }
 
-func (r *varints) next(most uint64) uint64 {
+func (r *varintReader) readUvarint(limit uint64) uint64 {
 	v, n := binary.Uvarint(r.rest)
-	if n <= 0 || v > most {
+	if n <= 0 || v > limit {
 		r.isBad = true
 		return 0
 	}
@@ -137,25 +137,30 @@ func (r *varints) next(most uint64) uint64 {
 	return v
 }
 
-func (r *varints) line(t *shard.Table, line *shard.Assignment) (ok bool) {
-	line.Term = t.Term - r.next(t.Term)
-	line.OwnerTerm = t.Term - r.next(t.Term)
-	line.StartTerm = t.Term - r.next(t.Term)
+func (r *varintReader) readAssignment(t *shard.Table, assignment *shard.Assignment) (ok bool) {
+	assignment.Term = t.Term - r.readUvarint(t.Term)
+	assignment.OwnerTerm = t.Term - r.readUvarint(t.Term)
+	assignment.StartTerm = t.Term - r.readUvarint(t.Term)
 
-	for range r.next(uint64(len(t.Members))) {
-		m := &t.Members[r.next(uint64(len(t.Members)-1))]
-		seat := shard.Replica{Member: m.ID, Role: shard.Role(r.next(uint64(shard.Owner))), Cold: r.next(1) == 1, HeldUntil: r.next(t.Term)}
-		isActive := seat.Role == shard.Owner || seat.Role == shard.Filling
-		isUnfit := seat.Cold || m.Presence != shard.Up
-		if isActive && isUnfit || slices.ContainsFunc(line.Replicas, of(m.ID)) {
+	for range r.readUvarint(uint64(len(t.Members))) {
+		m := &t.Members[r.readUvarint(uint64(len(t.Members)-1))]
+		replica := shard.Replica{
+			Member:    m.ID,
+			Role:      shard.Role(r.readUvarint(uint64(shard.Owner))),
+			Cold:      r.readUvarint(1) == 1,
+			HeldUntil: r.readUvarint(t.Term),
+		}
+		isActive := replica.Role == shard.Owner || replica.Role == shard.Filling
+		isUnfit := replica.Cold || m.Presence != shard.Up
+		if isActive && isUnfit || slices.ContainsFunc(assignment.Replicas, isReplicaOf(m.ID)) {
 			return false
 		}
-		line.Replicas = append(line.Replicas, seat)
+		assignment.Replicas = append(assignment.Replicas, replica)
 	}
-	return !r.isBad && line.Count(shard.Owner) <= 1 && line.Count(shard.Filling) <= 1
+	return !r.isBad && assignment.Count(shard.Owner) <= 1 && assignment.Count(shard.Filling) <= 1
 }
 
-// of returns a test for the seat of a member.
-func of(id shard.MemberID) func(shard.Replica) bool {
+// isReplicaOf returns a test for the replica of a member.
+func isReplicaOf(id shard.MemberID) func(shard.Replica) bool {
 	return func(s shard.Replica) bool { return s.Member == id }
 }

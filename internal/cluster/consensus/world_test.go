@@ -31,7 +31,7 @@ type node struct {
 }
 
 func newWorld(t *testing.T, cfg Config) *world {
-	cfg.Name, cfg.Search = "test", true
+	cfg.Name, cfg.HasSeeds = "test", true
 	return &world{t: t, cfg: cfg}
 }
 
@@ -62,7 +62,7 @@ func (w *world) form(zones ...string) []*node {
 	for i, zone := range zones {
 		w.start(fmt.Sprint("n", i+1), zone, nil)
 	}
-	w.within(time.Second+searchTime*time.Duration(countOf(len(zones) == 1)), "a cluster", w.serves)
+	w.within(time.Second+clusterSearchTime*time.Duration(boolToInt(len(zones) == 1)), "a cluster", w.serves)
 	return slices.Clone(w.nodes)
 }
 
@@ -72,7 +72,7 @@ func (w *world) kill(nodes ...*node) {
 	for _, other := range w.nodes {
 		for _, n := range nodes {
 			w.step(other, LinkDown{ID: n.cfg.Self, Closed: true})
-			w.step(other, Refused{n.cfg.Self})
+			w.step(other, ConnRefused{n.cfg.Self})
 		}
 	}
 }
@@ -92,15 +92,15 @@ func (w *world) do(n *node, a Action) {
 	switch a := a.(type) {
 	case Send:
 		if i := slices.IndexFunc(w.nodes, func(o *node) bool { return o.cfg.Self == a.To }); i >= 0 {
-			w.step(w.nodes[i], Received{n.cfg.Self, a.Message})
+			w.step(w.nodes[i], MessageReceived{n.cfg.Self, a.Message})
 		}
 	case Probe:
 		w.report(n)
 	case Save:
 		n.log = a.Log
 		w.step(n, Saved{})
-	case AskClaim:
-		w.step(n, a.Do(w.t.Context(), n.database))
+	case QueryClaim:
+		w.step(n, a.Execute(w.t.Context(), n.database))
 	case Install:
 		filled := Filled{Table: a.Table.Term}
 		for p := range uint16(shard.Partitions) {
@@ -118,7 +118,7 @@ func (w *world) report(n *node) {
 	r := n.Report()
 	for _, other := range w.nodes {
 		if other != n {
-			w.step(other, Heard{From: n.cfg.Self, Report: r, Sent: w.now})
+			w.step(other, ReportReceived{From: n.cfg.Self, Report: r, HeartbeatSentAt: w.now})
 		}
 	}
 }
@@ -126,9 +126,9 @@ func (w *world) report(n *node) {
 // run lets time pass until done is true, at most for limit.
 func (w *world) run(limit time.Duration, done func() bool) bool {
 	for end := w.now + limit; w.now < end; {
-		w.now += fastWake
+		w.now += fastTickInterval
 		for _, n := range w.nodes {
-			if w.step(n, Tick{}); w.now%(2*tickEvery) == 0 {
+			if w.step(n, Tick{}); w.now%(2*raftTickInterval) == 0 {
 				w.report(n)
 			}
 		}
@@ -163,10 +163,10 @@ func (w *world) never(limit time.Duration, what string, happens func() bool) {
 // serves reports whether all nodes serve by one table, which lists exactly them and has an owner for every partition.
 func (w *world) serves() bool {
 	t := w.nodes[0].table
-	waits := func(n *node) bool { return n.table.Hash() != t.Hash() || n.waiting() != "" }
+	waits := func(n *node) bool { return n.table.Hash() != t.Hash() || n.whyNotServing() != "" }
 	return len(t.Nodes) == len(w.nodes) && !slices.Contains(t.Owner[:], shard.None) && !slices.ContainsFunc(w.nodes, waits)
 }
 
 func (w *world) isSettled() bool { return w.serves() && w.nodes[0].table.Settled }
 
-func (n *node) serves() bool { return n.waiting() == "" }
+func (n *node) serves() bool { return n.whyNotServing() == "" }

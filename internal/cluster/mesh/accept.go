@@ -13,9 +13,9 @@ import (
 	"gamed/internal/wait"
 )
 
-// accept accepts connections until the mesh stops. It returns an error only if something else has closed the listener. After other errors,
-// such as too many open files, it pauses and tries again.
-func (m *Mesh) accept() error {
+// acceptLoop accepts connections until the mesh stops. It returns an error only if something else has closed the listener. After other
+// errors, such as too many open files, it pauses and tries again.
+func (m *Mesh) acceptLoop() error {
 	pause := 5 * time.Millisecond
 	for {
 		c, err := m.opt.Listen.Accept()
@@ -26,7 +26,7 @@ func (m *Mesh) accept() error {
 			if errors.Is(err, net.ErrClosed) {
 				return fmt.Errorf("mesh: accept: %w", err)
 			}
-			if m.told.first("", "accept") {
+			if m.logOnce.markLogged("", "accept") {
 				m.log.Error("mesh accept failed, trying again until it works", "err", err)
 			}
 			wait.Sleep(m.ctx, pause)
@@ -35,23 +35,23 @@ func (m *Mesh) accept() error {
 		}
 
 		pause = 5 * time.Millisecond
-		place := m.greets.Take(c)
+		slot := m.handshakeSlots.Take(c)
 		m.mu.Lock()
-		ok := m.spawn(func() {
-			defer place.Release()
-			m.greet(c, place)
+		ok := m.spawnUnlessStopped(func() {
+			defer slot.Release()
+			m.handleInboundConn(c, slot)
 		})
 		m.mu.Unlock()
 
 		if !ok {
 			_ = c.Close()
-			place.Release()
+			slot.Release()
 		}
 	}
 }
 
-// greet reads the hello of an accepted connection. It then makes the connection a lane of a link, or refuses it.
-func (m *Mesh) greet(raw net.Conn, place *limit.Slot) {
+// handleInboundConn reads the hello of an accepted connection. It then makes the connection a lane of a link, or refuses it.
+func (m *Mesh) handleInboundConn(raw net.Conn, slot *limit.Slot) {
 	release := context.AfterFunc(m.ctx, func() { _ = raw.Close() })
 	defer release()
 
@@ -63,11 +63,11 @@ func (m *Mesh) greet(raw net.Conn, place *limit.Slot) {
 		t := tls.Server(c, conf)
 		if err := t.Handshake(); err != nil {
 			_ = raw.Close()
-			if place.Evicted() {
+			if slot.WasEvicted() {
 				m.metrics.refused[refusedByUs][RefusedCrowded].Inc()
 				return
 			}
-			m.refused(nil, raw, RefusedCertificate, "TLS: "+err.Error())
+			m.recordRefusal(nil, raw, RefusedCertificate, "TLS: "+err.Error())
 			return
 		}
 		c = t
@@ -75,7 +75,7 @@ func (m *Mesh) greet(raw net.Conn, place *limit.Slot) {
 
 	body, err := readFrame(c)
 	if err != nil {
-		if place.Evicted() {
+		if slot.WasEvicted() {
 			m.metrics.refused[refusedByUs][RefusedCrowded].Inc()
 			return
 		}
@@ -83,90 +83,90 @@ func (m *Mesh) greet(raw net.Conn, place *limit.Slot) {
 			_ = raw.Close()
 			return
 		}
-		m.refuse(nil, c, raw, RefusedBadHello, "no hello: "+err.Error())
+		m.refuseAndClose(nil, c, raw, RefusedBadHello, "no hello: "+err.Error())
 		return
 	}
 
 	h, err := parseHello(body)
 	if err != nil {
-		m.refuse(nil, c, raw, RefusedBadHello, err.Error())
+		m.refuseAndClose(nil, c, raw, RefusedBadHello, err.Error())
 		return
 	}
 
 	if t, ok := c.(*tls.Conn); ok {
-		if err := certified(t, h.Node.Name, conf.RootCAs); err != nil {
-			m.refuse(h, c, raw, RefusedCertificate, err.Error())
+		if err := verifyNodeCertificate(t, h.Node.Name, conf.RootCAs); err != nil {
+			m.refuseAndClose(h, c, raw, RefusedCertificate, err.Error())
 			return
 		}
 	}
 
 	// If the other node has this node's own name, an operator may have made a mistake. That node must get the specific refusal: see
-	// Namesake.
-	if h.Node.Name != m.opt.Self.Name && !m.opt.Expected(h.Node) {
-		m.refuse(h, c, raw, RefusedStranger, "no such member is known here: a node joins by gossip first")
+	// ProbeDuplicate.
+	if h.Node.Name != m.opt.Self.Name && !m.opt.IsKnownMember(h.Node) {
+		m.refuseAndClose(h, c, raw, RefusedNotMember, "no such member is known here: a node joins by gossip first")
 		return
 	}
-	if reason, text, ok := m.opt.judge(h); !ok {
-		m.refuse(h, c, raw, reason, text)
+	if reason, text, ok := m.opt.validateHello(h); !ok {
+		m.refuseAndClose(h, c, raw, reason, text)
 		return
 	}
 
-	place.Keep(true) // it is a node, and may have to wait until its last link has ended
-	wire := min(h.WireMax, m.opt.WireMax)
+	slot.SetProtected(true) // it is a node, and may have to wait until its last link has ended
+	wireVersion := min(h.WireMax, m.opt.WireMax)
 	switch {
 	case h.Target.Name != "":
-		place.Release() // tunnels have their own limit
-		m.forward(h, c, raw, wire)
+		slot.Release() // tunnels have their own limit
+		m.serveTunnel(h, c, raw, wireVersion)
 	case h.Lane == Control:
-		m.takeControl(h, c, raw, wire)
+		m.acceptControlLane(h, c, raw, wireVersion)
 	default:
-		m.takeData(h, c, raw, wire)
+		m.acceptDataLane(h, c, raw, wireVersion)
 	}
 }
 
-func (m *Mesh) takeControl(h *hello, c, raw net.Conn, wire uint16) {
-	l, reason, text := m.claim(h, wire)
+func (m *Mesh) acceptControlLane(h *hello, c, raw net.Conn, wireVersion uint16) {
+	l, reason, text := m.registerInboundLink(h, wireVersion)
 	if l == nil {
-		m.refuse(h, c, raw, reason, text)
+		m.refuseAndClose(h, c, raw, reason, text)
 		return
 	}
-	if !l.own(raw) {
+	if !l.adoptConn(raw) {
 		return
 	}
-	if !l.await(m.opt.Handshake) {
+	if !l.waitForPreviousLink(m.opt.Handshake) {
 		l.close(ClosedHello, nil)
 		return
 	}
-	if err := m.welcome(c, wire); err != nil || !l.attach(Control, c) {
+	if err := m.sendWelcome(c, wireVersion); err != nil || !l.attachLane(Control, c) {
 		l.close(ClosedHello, err)
 	}
 }
 
-func (m *Mesh) takeData(h *hello, c, raw net.Conn, wire uint16) {
-	l, ok := m.join(h)
+func (m *Mesh) acceptDataLane(h *hello, c, raw net.Conn, wireVersion uint16) {
+	l, ok := m.findLinkForDataLane(h)
 	if !ok {
-		m.refuse(h, c, raw, RefusedNoLink, "the control lane of this link is gone")
+		m.refuseAndClose(h, c, raw, RefusedNoLink, "the control lane of this link is gone")
 		return
 	}
-	if !l.own(raw) {
+	if !l.adoptConn(raw) {
 		return
 	}
-	if err := m.welcome(c, wire); err != nil || !l.attach(Data, c) {
+	if err := m.sendWelcome(c, wireVersion); err != nil || !l.attachLane(Data, c) {
 		l.close(ClosedHello, err)
 	}
 }
 
-func (m *Mesh) welcome(c net.Conn, wire uint16) error {
-	w := welcome{Node: m.opt.Self, Wire: wire, State: m.state()}
-	if _, err := c.Write(w.append(nil)); err != nil {
+func (m *Mesh) sendWelcome(c net.Conn, wireVersion uint16) error {
+	w := welcome{Node: m.opt.Self, Wire: wireVersion, State: m.localHelloState()}
+	if _, err := c.Write(w.appendTo(nil)); err != nil {
 		return fmt.Errorf("write welcome: %w", err)
 	}
 	return c.SetDeadline(time.Time{})
 }
 
-// refuse sends a refusal with its reason, makes sure that the peer can read it, and closes the connection.
-func (m *Mesh) refuse(h *hello, c, raw net.Conn, reason Refusal, text string) {
-	m.refused(h, raw, reason, text)
+// refuseAndClose sends a refusal with its reason, makes sure that the peer can read it, and closes the connection.
+func (m *Mesh) refuseAndClose(h *hello, c, raw net.Conn, reason Refusal, text string) {
+	m.recordRefusal(h, raw, reason, text)
 	defer func() { _ = raw.Close() }()
 
 	if reason == RefusedCut {
@@ -182,8 +182,8 @@ func (m *Mesh) refuse(h *hello, c, raw net.Conn, reason Refusal, text string) {
 	}
 }
 
-// refused logs, counts and reports a refusal by this node.
-func (m *Mesh) refused(h *hello, raw net.Conn, reason Refusal, text string) {
+// recordRefusal logs, counts and reports a refusal by this node.
+func (m *Mesh) recordRefusal(h *hello, raw net.Conn, reason Refusal, text string) {
 	m.metrics.refused[refusedByUs][reason].Inc()
 	if m.ctx.Err() != nil {
 		return
@@ -191,16 +191,16 @@ func (m *Mesh) refused(h *hello, raw net.Conn, reason Refusal, text string) {
 
 	var id NodeID
 	addr := raw.RemoteAddr().String()
-	who, _, err := net.SplitHostPort(addr)
+	remote, _, err := net.SplitHostPort(addr)
 	if err != nil {
-		who = addr
+		remote = addr
 	}
 	if h != nil {
 		id = h.Node
-		who = h.Node.Name
+		remote = h.Node.Name
 	}
-	if m.told.first(who, "refused: "+reason.String()) {
-		m.log.Log(m.ctx, reason.level(), "mesh hello refused", "peer", id.String(), "addr", addr, "reason", reason.String(), "text", text)
+	if m.logOnce.markLogged(remote, "refused: "+reason.String()) {
+		m.log.Log(m.ctx, reason.logLevel(), "mesh hello refused", "peer", id.String(), "addr", addr, "reason", reason.String(), "text", text)
 	}
 	m.opt.OnRefused(id, false, reason)
 }

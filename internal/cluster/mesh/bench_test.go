@@ -17,7 +17,8 @@ func cpu() time.Duration {
 }
 
 func hot() *envelope.Envelope {
-	return &envelope.Envelope{Kind: envelope.Frames, Partition: 77, Term: 3, Conn: 12345, Key: "player/player-00001", Payload: make([]byte, 85)}
+	return &envelope.Envelope{Kind: envelope.Frames, Partition: 77, Term: 3, Conn: 12345, Key: "player/player-00001",
+		Payload: make([]byte, 85)}
 }
 
 // BenchmarkRoundTrip sends a batch of n envelopes over loopback, and the other side sends each of them back. Then the next batch follows.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// maxDescriptor bounds the kernel's table of descriptors, which takes 8 bytes for each number up to the highest.
+// maxDescriptor bounds the kernel's array of descriptors, which takes 8 bytes for each number up to the highest.
 const maxDescriptor = 1 << 18
 
 // closeFirst makes the kernel close a socket before those of the players when this process is killed. Until release is called, the socket

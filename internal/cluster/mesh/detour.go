@@ -15,14 +15,14 @@ import (
 const (
 	maxTunnels = 512 // connections that this node forwards for other nodes; a detour takes two
 
-	secondOpinion = 50 * time.Millisecond // the longest time by which a slow third node can delay the news of a killed peer
+	detourProbeTimeout = 50 * time.Millisecond // the longest time by which a slow third node can delay the news of a killed peer
 
-	// A detour ends after minChecks successful checks of the direct route in a row. Each further detour to the same peer doubles that
-	// number, up to maxChecks, until a direct link has lived for stableLife. So a link that flaps stays on its detour.
-	checkEvery = time.Second
-	minChecks  = 3
-	maxChecks  = 48
-	stableLife = time.Minute
+	// A detour ends after minDirectChecks successful checks of the direct route in a row. Each further detour to the same peer doubles that
+	// number, up to maxDirectChecks, until a direct link has lived for stableLinkAge. So a link that flaps stays on its detour.
+	directCheckInterval = time.Second
+	minDirectChecks     = 3
+	maxDirectChecks     = 48
+	stableLinkAge       = time.Minute
 )
 
 // route is a way to a peer's mesh port.
@@ -32,11 +32,11 @@ type route struct {
 	timeout time.Duration // for connecting
 }
 
-// neighbour returns the link to a node and the route to it. The link is nil unless it is direct and was heard a moment ago. Mesh.mu must be
-// held.
-func (m *Mesh) neighbour(id NodeID) (*link, route) {
+// liveDirectLink returns the link to a node and the route to it. The link is nil unless it is direct and was heard a moment ago. Mesh.mu
+// must be held.
+func (m *Mesh) liveDirectLink(id NodeID) (*link, route) {
 	l := (*m.links.Load())[id]
-	if isDirect := l != nil && l.via == "" && l.peer.id == id; !isDirect || !l.heardWithin(m.opt.Heartbeat*3/2) {
+	if isDirect := l != nil && l.via == "" && l.peer.id == id; !isDirect || !l.wasHeardWithin(m.opt.Heartbeat*3/2) {
 		return nil, route{}
 	}
 	return l, route{addr: l.peer.addr, timeout: m.opt.Handshake}
@@ -49,7 +49,7 @@ func (m *Mesh) findDetour(to NodeID) (detour route, ok bool) {
 
 	found := 0
 	for id := range *m.links.Load() {
-		if l, r := m.neighbour(id); l != nil && l.reaches(to) {
+		if l, r := m.liveDirectLink(id); l != nil && l.peerHasDirectLinkTo(to) {
 			found++
 			if rand.N(found) == 0 {
 				detour, detour.via = r, id
@@ -59,15 +59,15 @@ func (m *Mesh) findDetour(to NodeID) (detour route, ok bool) {
 	return detour, found > 0
 }
 
-// reaches reports whether the peer had a direct link to a node at its last heartbeat.
-func (l *link) reaches(to NodeID) bool {
+// peerHasDirectLinkTo reports whether the peer had a direct link to a node at its last heartbeat.
+func (l *link) peerHasDirectLinkTo(to NodeID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mesh.opt.Reaches(l.latest, to)
+	return l.mesh.opt.HasDirectLink(l.latestState, to)
 }
 
-// connect opens a connection to a node's mesh port.
-func (m *Mesh) connect(ctx context.Context, to NodeID, r route) (net.Conn, error) {
+// openConn opens a connection to a node's mesh port.
+func (m *Mesh) openConn(ctx context.Context, to NodeID, r route) (net.Conn, error) {
 	limited, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 
@@ -80,37 +80,37 @@ func (m *Mesh) connect(ctx context.Context, to NodeID, r route) (net.Conn, error
 	defer release()
 
 	// The TLS session with the third node only proves which node asks, and is dropped after the welcome. The two ends then start their own.
-	if _, _, err := m.hail(c, hello{To: r.via, Seq: m.seq.Add(1), Target: to}); err != nil {
+	if _, _, err := m.clientHandshake(c, hello{To: r.via, Seq: m.dialSeq.Add(1), Target: to}); err != nil {
 		_ = c.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-// isOpen reports whether connect succeeds within limit.
-func (m *Mesh) isOpen(ctx context.Context, to NodeID, r route, limit time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// canConnect reports whether openConn succeeds within timeout.
+func (m *Mesh) canConnect(ctx context.Context, to NodeID, r route, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	c, err := m.connect(ctx, to, r)
+	c, err := m.openConn(ctx, to, r)
 	if err == nil {
 		_ = c.Close()
 	}
 	return err == nil
 }
 
-// forward connects the sender of a hello to the hello's target, and copies bytes in both directions. Both nodes must be neighbours. The
+// serveTunnel connects the sender of a hello to the hello's target, and copies bytes in both directions. Both nodes must be neighbours. The
 // tunnel ends with this node's link to either of them, so it needs no heartbeats of its own.
-func (m *Mesh) forward(h *hello, c, raw net.Conn, wire uint16) {
+func (m *Mesh) serveTunnel(h *hello, c, raw net.Conn, wireVersion uint16) {
 	defer func() { _ = raw.Close() }()
 
-	if h.Target == m.opt.Self { // see awaitDirect
-		_ = m.welcome(c, wire)
+	if h.Target == m.opt.Self { // see closeDetourWhenDirectWorks
+		_ = m.sendWelcome(c, wireVersion)
 		return
 	}
 
 	m.mu.Lock()
-	from, _ := m.neighbour(h.Node)
-	to, r := m.neighbour(h.Target)
+	from, _ := m.liveDirectLink(h.Node)
+	to, r := m.liveDirectLink(h.Target)
 	m.mu.Unlock()
 	defer m.tunnels.Add(-1)
 
@@ -122,16 +122,16 @@ func (m *Mesh) forward(h *hello, c, raw net.Conn, wire uint16) {
 	case from == nil || to == nil:
 		err = errors.New("this node has no direct link to one of the two")
 	default:
-		far, err = m.connect(m.ctx, h.Target, r)
+		far, err = m.openConn(m.ctx, h.Target, r)
 	}
 
 	if err != nil {
-		m.refuse(h, c, raw, RefusedNoRoute, err.Error())
+		m.refuseAndClose(h, c, raw, RefusedNoRoute, err.Error())
 		return
 	}
 	defer func() { _ = far.Close() }()
 
-	if m.welcome(c, wire) != nil {
+	if m.sendWelcome(c, wireVersion) != nil {
 		return
 	}
 
@@ -144,20 +144,20 @@ func (m *Mesh) forward(h *hello, c, raw net.Conn, wire uint16) {
 
 	select {
 	case <-ended:
-	case <-from.gone:
-	case <-to.gone:
+	case <-from.closing:
+	case <-to.closing:
 	}
 }
 
-// awaitDirect checks the direct route while a link takes a detour, until the link ends. After the given number of successes in a row it
-// closes the link itself, and returns true.
-func (m *Mesh) awaitDirect(ctx context.Context, l *link, checks int) bool {
+// closeDetourWhenDirectWorks checks the direct route while a link takes a detour, until the link ends. After the given number of successes
+// in a row it closes the link itself, and returns true.
+func (m *Mesh) closeDetourWhenDirectWorks(ctx context.Context, l *link, requiredSuccesses int) (didClose bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	m.tasks.Go(func() { <-l.gone; cancel() }) // a check that hangs must not delay the next dial
-	for good := 0; good < checks; {
-		if !wait.Sleep(ctx, checkEvery) {
+	m.tasks.Go(func() { <-l.closing; cancel() }) // a check that hangs must not delay the next dial
+	for successes := 0; successes < requiredSuccesses; {
+		if !wait.Sleep(ctx, directCheckInterval) {
 			return false
 		}
 		m.mu.Lock()
@@ -165,10 +165,10 @@ func (m *Mesh) awaitDirect(ctx context.Context, l *link, checks int) bool {
 		m.mu.Unlock()
 		// An open port is no proof: a proxy may accept connections and pass nothing on. So the peer must answer a hello, which asks
 		// for a tunnel to the peer itself.
-		if m.isOpen(ctx, l.id, route{addr: addr, via: l.id, timeout: m.opt.Handshake}, 2*m.opt.Handshake) {
-			good++
+		if m.canConnect(ctx, l.id, route{addr: addr, via: l.id, timeout: m.opt.Handshake}, 2*m.opt.Handshake) {
+			successes++
 		} else {
-			good = 0
+			successes = 0
 		}
 	}
 

@@ -14,7 +14,7 @@ func triangle(t *testing.T, test func(t *testing.T, s *simNet, a, b, c *node)) {
 		s, ca := newSimNet(t), newAuthority(t)
 		set := func(o *Options) {
 			s.use(o)
-			o.TLS, o.Reaches = ca.config(o.Self.Name), func([]byte, NodeID) bool { return true }
+			o.TLS, o.HasDirectLink = ca.config(o.Self.Name), func([]byte, NodeID) bool { return true }
 		}
 		a, b, c := start(t, id("a", 1), set), start(t, id("b", 2), set), start(t, id("c", 3), set)
 		know(a, b, c)
@@ -73,7 +73,7 @@ func TestALinkThatFlapsStaysOnItsDetour(t *testing.T) {
 func TestTunnelsAreBoundedAndForNeighbours(t *testing.T) {
 	triangle(t, func(t *testing.T, _ *simNet, a, b, c *node) {
 		refused := func(what string, to NodeID) {
-			_, err := a.connect(t.Context(), to, route{c.addr, c.self(), time.Second})
+			_, err := a.openConn(t.Context(), to, route{c.addr, c.self(), time.Second})
 			if no := new(RefusedError); !errors.As(err, &no) || no.Reason != RefusedNoRoute {
 				t.Errorf("%s: %v", what, err)
 			}

@@ -42,8 +42,8 @@
 // # Goroutines
 //
 // Run starts and ends all goroutines: the accept loop, one dial loop for each wanted peer and, for each link, one goroutine for its
-// heartbeats and its life. Each lane also has a reader and a writer. Callbacks run on these goroutines and must not block. Receive
-// and OnHello (control lane) run on the reader of their lane, OnLink runs on the link's goroutine. A reader shares a large read with
+// heartbeats and its lifecycle. Each lane also has a reader and a writer. Callbacks run on these goroutines and must not block. Receive
+// and OnPeerState (control lane) run on the reader of their lane, OnLink runs on the link's goroutine. A reader shares a large read with
 // short-lived goroutines, and waits for them. While a reader is inside a callback, the silence of its peer does not count.
 //
 // # Debugging

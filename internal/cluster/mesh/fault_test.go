@@ -252,7 +252,7 @@ func TestHalfALink(t *testing.T) {
 			t.Fatal(err)
 		}
 		h := greeting(id("m", 9), z.self(), Control, 1)
-		if _, err := c.Write(h.append(nil)); err != nil {
+		if _, err := c.Write(h.appendTo(nil)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := readFrame(c); err != nil {
@@ -273,14 +273,14 @@ func TestHalfALink(t *testing.T) {
 func TestDeafPeer(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, net *simNet, a, z *node) {
 		began := time.Now()
-		var conns [lanes]io.Writer
+		var conns [laneCount]io.Writer
 		for _, lane := range []Lane{Control, Data} {
 			c, err := net.dial(t.Context(), "m", "z")
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer func() { _ = c.Close() }()
-			if _, err := c.Write(greeting(id("m", 9), z.self(), lane, 1).append(nil)); err != nil {
+			if _, err := c.Write(greeting(id("m", 9), z.self(), lane, 1).appendTo(nil)); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := readFrame(c); err != nil {

@@ -13,8 +13,8 @@ func TestFormats(t *testing.T) {
 		Via: "via", Target: c}
 	w := welcome{Node: b, Wire: 5, State: state}
 	envelopetest.Golden(t,
-		envelopetest.Bytes{Name: "hello", Encoded: h.append(nil)},
-		envelopetest.Bytes{Name: "welcome", Encoded: w.append(nil)},
+		envelopetest.Bytes{Name: "hello", Encoded: h.appendTo(nil)},
+		envelopetest.Bytes{Name: "welcome", Encoded: w.appendTo(nil)},
 		envelopetest.Bytes{Name: "refusal", Encoded: appendRefusal(nil, 1, "text")},
 		envelopetest.Bytes{Name: "ping", Encoded: appendPing(nil, 9, state)},
 		envelopetest.Bytes{Name: "pong", Encoded: appendPong(nil, 9, state)})

@@ -25,10 +25,10 @@ const (
 )
 
 const (
-	header   = 4
-	maxHello = MaxState + 1024 // largest frame before the welcome, in bytes
-	maxText  = 256             // longest name or reason in such a frame, in bytes
-	magic    = "gamed-mesh"
+	headerSize = 4
+	maxHello   = MaxState + 1024 // largest frame before the welcome, in bytes
+	maxText    = 256             // longest name or reason in such a frame, in bytes
+	magic      = "gamed-mesh"
 )
 
 var errFrame = errors.New("malformed frame")
@@ -40,12 +40,12 @@ func appendFrame(dst []byte, kind byte, elements ...any) []byte {
 			elements[i] = []byte{} // a reader refuses nil
 		}
 	}
-	return end(append(append(dst, 0, 0, 0, 0, kind), envelope.Marshal(elements)...), len(dst))
+	return finishFrame(append(append(dst, 0, 0, 0, 0, kind), envelope.Marshal(elements)...), len(dst))
 }
 
-// end completes the frame that starts at at.
-func end(buf []byte, at int) []byte {
-	binary.BigEndian.PutUint32(buf[at:], uint32(len(buf)-at-header))
+// finishFrame completes the frame that begins at index start.
+func finishFrame(buf []byte, start int) []byte {
+	binary.BigEndian.PutUint32(buf[start:], uint32(len(buf)-start-headerSize))
 	return buf
 }
 
@@ -60,7 +60,7 @@ func frameLen(h []byte, limit int) (int, error) {
 
 // readFrame reads exactly one frame during the hello. It must not read further, because the next bytes belong to the lane's reader.
 func readFrame(r io.Reader) ([]byte, error) {
-	var h [header]byte
+	var h [headerSize]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {
 		return nil, err
 	}
@@ -77,60 +77,60 @@ func readFrame(r io.Reader) ([]byte, error) {
 	return body, nil
 }
 
-// fields reads the elements of a link frame's array. bad becomes true when an element is missing, has the wrong type or is too long.
-type fields struct {
-	cursor protocol.Cursor
-	left   int
-	bad    bool
+// fieldReader reads the elements of a link frame's array. isBad becomes true when an element is missing, has the wrong type or is too long.
+type fieldReader struct {
+	cursor    protocol.Cursor
+	remaining int
+	isBad     bool
 }
 
-// openFrame starts to read a link frame. Its body must be one well-formed msgpack value.
-func openFrame(body []byte) fields {
+// newFieldReader starts to read a link frame. Its body must be one well-formed msgpack value.
+func newFieldReader(body []byte) fieldReader {
 	if protocol.Check(body[1:]) != nil {
-		return fields{bad: true}
+		return fieldReader{isBad: true}
 	}
-	f := fields{cursor: protocol.NewCursor(body[1:])}
+	f := fieldReader{cursor: protocol.NewCursor(body[1:])}
 	n, ok := f.cursor.Array()
-	f.left = n
-	f.bad = !ok
+	f.remaining = n
+	f.isBad = !ok
 	return f
 }
 
-func (f *fields) next() bool {
-	if f.bad || f.left == 0 {
-		f.bad = true
+func (f *fieldReader) consumeField() (ok bool) {
+	if f.isBad || f.remaining == 0 {
+		f.isBad = true
 		return false
 	}
-	f.left--
+	f.remaining--
 	return true
 }
 
-func (f *fields) uint(limit uint64) uint64 {
-	if !f.next() {
+func (f *fieldReader) readUint(limit uint64) uint64 {
+	if !f.consumeField() {
 		return 0
 	}
 	v, ok := f.cursor.Uint()
 	if !ok || v > limit {
-		f.bad = true
+		f.isBad = true
 		return 0
 	}
 	return v
 }
 
-// bytes returns a part of the frame, not a copy.
-func (f *fields) bytes(limit int) []byte {
-	if !f.next() {
+// readBytes returns a slice of the frame, not a copy.
+func (f *fieldReader) readBytes(maxLen int) []byte {
+	if !f.consumeField() {
 		return nil
 	}
 	v, ok := f.cursor.Text()
-	if !ok || len(v) > limit {
-		f.bad = true
+	if !ok || len(v) > maxLen {
+		f.isBad = true
 		return nil
 	}
 	return v
 }
 
-func (f *fields) text() string { return string(f.bytes(maxText)) }
+func (f *fieldReader) readString() string { return string(f.readBytes(maxText)) }
 
 func appendPing(dst []byte, seq uint64, state []byte) []byte {
 	return appendFrame(dst, framePing, seq, state)
@@ -144,8 +144,8 @@ func appendPong(dst []byte, seq uint64, state []byte) []byte {
 func appendEnvelope(dst []byte, e *envelope.Envelope) ([]byte, bool) {
 	at := len(dst)
 	out := e.Append(append(dst, 0, 0, 0, 0))
-	if len(out)-at-header > envelope.MaxSize {
+	if len(out)-at-headerSize > envelope.MaxSize {
 		return out[:at], false
 	}
-	return end(out, at), true
+	return finishFrame(out, at), true
 }

@@ -9,115 +9,115 @@ import (
 	"gamed/internal/wait"
 )
 
-// missed is the number of heartbeats that may stay without an answer.
-const missed = 3
+// maxMissedHeartbeats is the number of heartbeats that may stay without an answer.
+const maxMissedHeartbeats = 3
 
-// pulse contains what one lane knows about whether its peer is alive.
-type pulse struct {
-	heard atomic.Int64 // when the last bytes were read, on the clock of Mesh.now
-	busy  atomic.Bool  // the reader is inside a callback, so silence means nothing
-	rtt   atomic.Int64 // round trip of the last ping that was answered, in nanoseconds
+// liveness contains what one lane knows about whether its peer is alive.
+type liveness struct {
+	lastReadAt   atomic.Int64 // when the last bytes were read, on the clock of Mesh.sinceStart
+	isInCallback atomic.Bool  // the reader is inside a callback, so silence means nothing
+	rtt          atomic.Int64 // round trip of the last ping that was answered, in nanoseconds
 
-	resumed time.Duration // when the reader was last known not to read; only the goroutine of beat uses it
+	resumedAt time.Duration // when the reader was last known not to read; only the goroutine of heartbeatLoop uses it
 
-	mu       sync.Mutex // guards what follows
-	sent     uint64     // seq of the last ping
-	answered uint64     // seq of the last pong
-	at       [64]time.Duration
+	mu          sync.Mutex // guards what follows
+	lastPingSeq uint64     // seq of the last ping
+	lastPongSeq uint64     // seq of the last pong
+	pingTimes   [64]time.Duration
 }
 
-// ping records that a ping is sent now, and returns its number.
-func (p *pulse) ping(now time.Duration) uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.sent++
-	p.at[p.sent%uint64(len(p.at))] = now
-	return p.sent
+// recordPing records that a ping is sent now, and returns its number.
+func (l *liveness) recordPing(now time.Duration) (seq uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lastPingSeq++
+	l.pingTimes[l.lastPingSeq%uint64(len(l.pingTimes))] = now
+	return l.lastPingSeq
 }
 
-// pong records an answer and returns when its ping was sent. It returns false when the answer belongs to no open ping, or to one from long
-// ago.
-func (p *pulse) pong(seq uint64, now time.Duration) (sent time.Duration, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// recordPong records an answer and returns when its ping was sent. It returns false when the answer belongs to no open ping, or to one from
+// long ago.
+func (l *liveness) recordPong(seq uint64, now time.Duration) (pingSentAt time.Duration, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
-	if seq <= p.answered || seq > p.sent {
+	if seq <= l.lastPongSeq || seq > l.lastPingSeq {
 		return 0, false
 	}
 
-	p.answered = seq
-	if p.sent-seq >= uint64(len(p.at)) {
+	l.lastPongSeq = seq
+	if l.lastPingSeq-seq >= uint64(len(l.pingTimes)) {
 		return 0, false
 	}
 
-	sent = p.at[seq%uint64(len(p.at))]
-	p.rtt.Store(int64(now - sent))
-	return sent, true
+	pingSentAt = l.pingTimes[seq%uint64(len(l.pingTimes))]
+	l.rtt.Store(int64(now - pingSentAt))
+	return pingSentAt, true
 }
 
-// silent reports whether nothing was read for at least limit.
-func (p *pulse) silent(now, limit time.Duration) bool {
-	if p.busy.Load() {
-		p.resumed = now
+// isSilentFor reports whether nothing was read for at least limit.
+func (l *liveness) isSilentFor(now, limit time.Duration) bool {
+	if l.isInCallback.Load() {
+		l.resumedAt = now
 		return false
 	}
-	return now-max(time.Duration(p.heard.Load()), p.resumed) >= limit
+	return now-max(time.Duration(l.lastReadAt.Load()), l.resumedAt) >= limit
 }
 
-// unanswered reports whether a ping has had no answer for at least limit.
-func (p *pulse) unanswered(now, limit time.Duration) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.answered == p.sent {
+// hasOverduePing reports whether a ping has had no answer for at least limit.
+func (l *liveness) hasOverduePing(now, limit time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lastPongSeq == l.lastPingSeq {
 		return false
 	}
-	oldest := p.answered + 1
-	if p.sent-oldest >= uint64(len(p.at)) {
+	oldest := l.lastPongSeq + 1
+	if l.lastPingSeq-oldest >= uint64(len(l.pingTimes)) {
 		return true
 	}
-	return now-max(p.at[oldest%uint64(len(p.at))], p.resumed) >= limit
+	return now-max(l.pingTimes[oldest%uint64(len(l.pingTimes))], l.resumedAt) >= limit
 }
 
-// dying reports whether a lane must be considered dead. On the data lane an answer may have to wait behind megabytes of data, so only
+// hasTimedOut reports whether a lane must be considered dead. On the data lane an answer may have to wait behind megabytes of data, so only
 // complete silence counts there. That is enough: in whatever direction a connection is cut, one side reads nothing and closes it.
-func (a *lane) dying(now, limit time.Duration) bool {
-	return a.silent(now, limit) || a.which == Control && a.unanswered(now, limit)
+func (l *lane) hasTimedOut(now, limit time.Duration) bool {
+	return l.isSilentFor(now, limit) || l.kind == Control && l.hasOverduePing(now, limit)
 }
 
-// beat sends the heartbeats of a link and watches those of the peer, until the link ends.
-func (l *link) beat() {
+// heartbeatLoop sends the heartbeats of a link and watches those of the peer, until the link ends.
+func (l *link) heartbeatLoop() {
 	period := l.mesh.opt.Heartbeat
-	limit := missed*period + period/2
+	limit := maxMissedHeartbeats*period + period/2
 	tick := time.NewTimer(period / 2)
 	defer tick.Stop()
 
-	last := l.mesh.now()
+	last := l.mesh.sinceStart()
 	for n := 0; ; n++ {
-		now := l.mesh.now()
+		now := l.mesh.sinceStart()
 		if now-last > 2*period { // this process was paused, so it heard nothing; that says nothing about the peer
 			for _, a := range l.lanes {
-				a.pulse.resumed = now
+				a.liveness.resumedAt = now
 			}
 		}
 
 		last = now
 		for _, a := range l.lanes {
-			if a.dying(now, limit) {
+			if a.hasTimedOut(now, limit) {
 				why := ClosedSilent
-				if !l.lanes[Control].dying(now, limit) {
+				if !l.lanes[Control].hasTimedOut(now, limit) {
 					why = ClosedStalled
 				}
 				l.close(why, nil)
 				return
 			}
 			if n%2 == 0 {
-				a.ping(now)
+				a.sendPing(now)
 			}
-			a.gauge()
+			a.updateGauges()
 		}
 
 		select {
-		case <-l.gone:
+		case <-l.closing:
 			return
 		case <-tick.C:
 			tick.Reset(wait.OnBeat(period / 2))
@@ -127,17 +127,17 @@ func (l *link) beat() {
 
 // Probe sends a heartbeat to all peers now, to tell them a new state or to get theirs.
 func (m *Mesh) Probe() {
-	now := m.now()
+	now := m.sinceStart()
 	for _, l := range *m.links.Load() {
-		l.lanes[Control].ping(now)
+		l.lanes[Control].sendPing(now)
 	}
 }
 
-// heardWithin reports whether the peer was heard on either lane within d.
-func (l *link) heardWithin(d time.Duration) bool {
-	if !l.up() {
+// wasHeardWithin reports whether the peer was heard on either lane within d.
+func (l *link) wasHeardWithin(d time.Duration) bool {
+	if !l.isEstablished() {
 		return false
 	}
-	now := l.mesh.now()
-	return slices.ContainsFunc(l.lanes[:], func(a *lane) bool { return now-time.Duration(a.heard.Load()) <= d })
+	now := l.mesh.sinceStart()
+	return slices.ContainsFunc(l.lanes[:], func(a *lane) bool { return now-time.Duration(a.lastReadAt.Load()) <= d })
 }

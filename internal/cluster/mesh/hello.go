@@ -24,7 +24,7 @@ type hello struct {
 
 const maxUint = 1<<64 - 1
 
-func (h *hello) append(dst []byte) []byte {
+func (h *hello) appendTo(dst []byte) []byte {
 	return appendFrame(dst, frameHello, magic, h.WireMin, h.WireMax, h.Cluster, h.Config, h.Node.Name, h.Node.Boot, uint8(h.Lane),
 		h.To.Name, h.To.Boot, h.Seq, h.Seen, h.State, h.Via, h.Target.Name, h.Target.Boot)
 }
@@ -34,27 +34,27 @@ func parseHello(body []byte) (*hello, error) {
 		return nil, fmt.Errorf("%w: type %d where a hello is due", errFrame, body[0])
 	}
 
-	f := openFrame(body)
-	if f.text() != magic {
+	f := newFieldReader(body)
+	if f.readString() != magic {
 		return nil, fmt.Errorf("%w: not a gamed node", errFrame)
 	}
 
 	h := &hello{
-		WireMin: uint16(f.uint(1<<16 - 1)), WireMax: uint16(f.uint(1<<16 - 1)),
-		Cluster: f.text(), Config: f.uint(maxUint),
-		Node: NodeID{Name: f.text(), Boot: f.uint(maxUint)},
-		Lane: Lane(f.uint(uint64(lanes) - 1)),
-		To:   NodeID{Name: f.text(), Boot: f.uint(maxUint)},
-		Seq:  f.uint(maxUint), Seen: f.uint(maxUint), State: f.bytes(MaxState),
+		WireMin: uint16(f.readUint(1<<16 - 1)), WireMax: uint16(f.readUint(1<<16 - 1)),
+		Cluster: f.readString(), Config: f.readUint(maxUint),
+		Node: NodeID{Name: f.readString(), Boot: f.readUint(maxUint)},
+		Lane: Lane(f.readUint(uint64(laneCount) - 1)),
+		To:   NodeID{Name: f.readString(), Boot: f.readUint(maxUint)},
+		Seq:  f.readUint(maxUint), Seen: f.readUint(maxUint), State: f.readBytes(MaxState),
 	}
 
-	if f.left > 0 {
-		h.Via, h.Target = f.text(), NodeID{Name: f.text(), Boot: f.uint(maxUint)}
+	if f.remaining > 0 {
+		h.Via, h.Target = f.readString(), NodeID{Name: f.readString(), Boot: f.readUint(maxUint)}
 	}
 
 	hasNames := protocol.ValidPlayer(h.Node.Name) && (h.Via == "" || protocol.ValidPlayer(h.Via))
 	hasNumbers := h.Node.Boot != 0 && h.Seq != 0
-	if f.bad || !hasNames || !hasNumbers {
+	if f.isBad || !hasNames || !hasNumbers {
 		return nil, fmt.Errorf("%w: hello", errFrame)
 	}
 	return h, nil
@@ -67,7 +67,7 @@ type welcome struct {
 	State []byte
 }
 
-func (w *welcome) append(dst []byte) []byte {
+func (w *welcome) appendTo(dst []byte) []byte {
 	return appendFrame(dst, frameWelcome, w.Node.Name, w.Node.Boot, w.Wire, w.State)
 }
 
@@ -79,19 +79,23 @@ type RefusedError struct {
 
 func (e *RefusedError) Error() string { return fmt.Sprintf("refused (%s): %s", e.Reason, e.Text) }
 
-// parseAnswer decodes the answer to a hello: a welcome, or a *RefusedError.
-func parseAnswer(body []byte) (*welcome, error) {
-	f := openFrame(body)
+// parseHelloReply decodes the answer to a hello: a welcome, or a *RefusedError.
+func parseHelloReply(body []byte) (*welcome, error) {
+	f := newFieldReader(body)
 	switch body[0] {
 	case frameRefuse:
-		r := &RefusedError{Reason: refusalNamed(f.text()), Text: f.text()}
-		if f.bad {
+		r := &RefusedError{Reason: parseRefusal(f.readString()), Text: f.readString()}
+		if f.isBad {
 			return nil, fmt.Errorf("%w: refusal", errFrame)
 		}
 		return nil, r
 	case frameWelcome:
-		w := &welcome{Node: NodeID{Name: f.text(), Boot: f.uint(maxUint)}, Wire: uint16(f.uint(1<<16 - 1)), State: f.bytes(MaxState)}
-		if f.bad {
+		w := &welcome{
+			Node:  NodeID{Name: f.readString(), Boot: f.readUint(maxUint)},
+			Wire:  uint16(f.readUint(1<<16 - 1)),
+			State: f.readBytes(MaxState),
+		}
+		if f.isBad {
 			return nil, fmt.Errorf("%w: welcome", errFrame)
 		}
 		return w, nil
@@ -103,8 +107,8 @@ func appendRefusal(dst []byte, reason Refusal, text string) []byte {
 	return appendFrame(dst, frameRefuse, reason.String(), text[:min(len(text), maxText)])
 }
 
-// judge makes the part of the decision on a hello that depends only on the options. The text is for the operators of both nodes.
-func (o *Options) judge(h *hello) (reason Refusal, text string, ok bool) {
+// validateHello makes those checks of a hello that depend only on the options. The text is for the operators of both nodes.
+func (o *Options) validateHello(h *hello) (reason Refusal, text string, ok bool) {
 	switch {
 	case h.WireMin > o.WireMax || h.WireMax < o.WireMin:
 		return RefusedWire, fmt.Sprintf("wire versions %d to %d and %d to %d do not meet", h.WireMin, h.WireMax, o.WireMin, o.WireMax), false
@@ -123,4 +127,4 @@ func (o *Options) judge(h *hello) (reason Refusal, text string, ok bool) {
 	return 0, "", true
 }
 
-var errNotTaken = errors.New("another link took its place")
+var errSuperseded = errors.New("another link took its place")

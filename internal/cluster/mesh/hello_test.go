@@ -12,7 +12,7 @@ import (
 func TestHelloRoundTrip(t *testing.T) {
 	want := &hello{WireMin: 1, WireMax: 65535, Cluster: "c", Config: maxUint, Node: NodeID{Name: "a", Boot: maxUint}, Lane: Control,
 		To: NodeID{Name: "b", Boot: 1}, Seq: 9, Seen: 4, State: []byte("opaque")}
-	frame := want.append([]byte("before"))[len("before"):]
+	frame := want.appendTo([]byte("before"))[len("before"):]
 	body, err := readFrame(bytes.NewReader(frame))
 	if err != nil {
 		t.Fatal(err)
@@ -31,43 +31,43 @@ func TestHelloRoundTrip(t *testing.T) {
 }
 
 func TestAnswerRoundTrip(t *testing.T) {
-	frame := (&welcome{Node: id("a", 3), Wire: 2, State: []byte("s")}).append(nil)
-	got, err := parseAnswer(frame[header:])
+	frame := (&welcome{Node: id("a", 3), Wire: 2, State: []byte("s")}).appendTo(nil)
+	got, err := parseHelloReply(frame[headerSize:])
 	if err != nil || got.Node != id("a", 3) || got.Wire != 2 || string(got.State) != "s" {
 		t.Errorf("%+v, %v", got, err)
 	}
-	for r := Refusal(0); r < refusals; r++ {
+	for r := Refusal(0); r < refusalCount; r++ {
 		frame := appendRefusal(nil, r, string(make([]byte, 5000)))
-		_, err := parseAnswer(frame[header:])
+		_, err := parseHelloReply(frame[headerSize:])
 		if !isRefusal(err, r) || len(frame) > maxHello {
 			t.Errorf("%s: %v, %d bytes", r, err, len(frame))
 		}
 	}
-	if refusalNamed("from the future") != RefusedOther {
+	if parseRefusal("from the future") != RefusedOther {
 		t.Error("an unknown reason has a name")
 	}
 }
 
 // FuzzLinkFrames: no bytes before or after the welcome may make the parsers panic.
 func FuzzLinkFrames(f *testing.F) {
-	f.Add((&hello{Node: id("a", 1), Seq: 1}).append(nil)[header:])
-	f.Add((&welcome{Node: id("a", 1)}).append(nil)[header:])
-	f.Add(appendRefusal(nil, RefusedCluster, "x")[header:])
-	f.Add(appendPing(nil, 7, []byte("state"))[header:])
+	f.Add((&hello{Node: id("a", 1), Seq: 1}).appendTo(nil)[headerSize:])
+	f.Add((&welcome{Node: id("a", 1)}).appendTo(nil)[headerSize:])
+	f.Add(appendRefusal(nil, RefusedCluster, "x")[headerSize:])
+	f.Add(appendPing(nil, 7, []byte("state"))[headerSize:])
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if len(body) == 0 {
 			return
 		}
 		if h, err := parseHello(body); err == nil {
-			again, err := parseHello(h.append(nil)[header:])
+			again, err := parseHello(h.appendTo(nil)[headerSize:])
 			if err != nil || !reflect.DeepEqual(h, again) {
 				t.Errorf("%+v became %+v, %v", h, again, err)
 			}
 		}
-		_, _ = parseAnswer(body)
-		fs := openFrame(body)
-		fs.uint(maxUint)
-		fs.bytes(MaxState)
+		_, _ = parseHelloReply(body)
+		fs := newFieldReader(body)
+		fs.readUint(maxUint)
+		fs.readBytes(MaxState)
 	})
 }
 
@@ -88,19 +88,19 @@ func TestNamesAreComplete(t *testing.T) {
 // TestEveryReasonHasItsSeries: the metrics of all reasons exist with the value zero before the reasons first occur.
 func TestEveryReasonHasItsSeries(t *testing.T) {
 	n := start(t, id("a", 1), nil)
-	for c := Close(0); c < closes; c++ {
+	for c := CloseReason(0); c < closeReasonCount; c++ {
 		if _, ok := n.metric("links_closed_total", c.String()); !ok {
 			t.Errorf("no series for close %s", c)
 		}
 	}
-	for r := Refusal(0); r < refusals; r++ {
+	for r := Refusal(0); r < refusalCount; r++ {
 		for _, by := range refuserNames {
 			if _, ok := n.metric("refused_total", by, r.String()); !ok {
 				t.Errorf("no series for refusal %s by %s", r, by)
 			}
 		}
 	}
-	for d := Drop(0); d < drops; d++ {
+	for d := DropReason(0); d < dropReasonCount; d++ {
 		for _, lane := range laneNames {
 			if _, ok := n.metric("dropped_total", lane, d.String()); !ok {
 				t.Errorf("no series for drop %s", d)
@@ -118,16 +118,16 @@ func TestSettling(t *testing.T) {
 		cur       *link
 		want      bool
 	}{
-		"both dial, the peer is larger":    {id("z", 1), 1, 0, &link{dialed: true, seq: 5}, true},
-		"both dial, the peer is smaller":   {id("a", 1), 1, 0, &link{dialed: true, seq: 5}, false},
-		"it had taken ours and lost it":    {id("a", 1), 1, 5, &link{dialed: true, seq: 5}, true},
-		"the same, and ours was welcomed":  {id("a", 1), 1, 5, &link{dialed: true, seq: 5, welcomed: true}, true},
-		"sent before it took ours, larger": {id("z", 1), 1, 4, &link{dialed: true, seq: 5, welcomed: true}, false},
+		"both dial, the peer is larger":    {id("z", 1), 1, 0, &link{isOutbound: true, seq: 5}, true},
+		"both dial, the peer is smaller":   {id("a", 1), 1, 0, &link{isOutbound: true, seq: 5}, false},
+		"it had taken ours and lost it":    {id("a", 1), 1, 5, &link{isOutbound: true, seq: 5}, true},
+		"the same, and ours was welcomed":  {id("a", 1), 1, 5, &link{isOutbound: true, seq: 5, isWelcomed: true}, true},
+		"sent before it took ours, larger": {id("z", 1), 1, 4, &link{isOutbound: true, seq: 5, isWelcomed: true}, false},
 		"its next dial":                    {id("a", 1), 7, 0, &link{seq: 6}, true},
 		"its earlier dial, late":           {id("z", 1), 5, 0, &link{seq: 6}, false},
 	} {
 		c.cur.id, c.cur.mesh = c.peer, m
-		if _, _, ok := m.replaces(&hello{Node: c.peer, Seq: c.seq, Seen: c.seen}, p, c.cur); ok != c.want {
+		if _, _, ok := m.mayReplaceLink(&hello{Node: c.peer, Seq: c.seq, Seen: c.seen}, p, c.cur); ok != c.want {
 			t.Errorf("%s: %v", name, ok)
 		}
 	}

@@ -65,13 +65,13 @@ func start(t testing.TB, self NodeID, set func(*Options)) *node {
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		},
-		Expected:    func(NodeID) bool { return true },
-		Reaches:     func([]byte, NodeID) bool { return false },
-		Strand:      func(*envelope.Envelope) (uint64, bool) { return 0, false },
-		Hello:       func() []byte { return nil },
-		OnAnswer:    func(NodeID, []byte, time.Time) {},
-		OnDialError: func(NodeID, bool, error) {},
-		Log:         slog.New(slog.NewTextHandler(n, &slog.HandlerOptions{Level: slog.LevelInfo})),
+		IsKnownMember:  func(NodeID) bool { return true },
+		HasDirectLink:  func([]byte, NodeID) bool { return false },
+		Strand:         func(*envelope.Envelope) (uint64, bool) { return 0, false },
+		LocalState:     func() []byte { return nil },
+		OnHeartbeatAck: func(NodeID, []byte, time.Time) {},
+		OnDialError:    func(NodeID, bool, error) {},
+		Log:            slog.New(slog.NewTextHandler(n, &slog.HandlerOptions{Level: slog.LevelInfo})),
 		Receive: func(from NodeID, lane Lane, e *envelope.Envelope) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
@@ -86,7 +86,7 @@ func start(t testing.TB, self NodeID, set func(*Options)) *node {
 			n.events = append(n.events, strings.TrimSpace(fmt.Sprintf("%s %s %s", map[bool]string{true: "up", false: "down"}[up], peer, why)))
 			n.when = append(n.when, time.Now())
 		},
-		OnHello: func(peer NodeID, state []byte) {
+		OnPeerState: func(peer NodeID, state []byte) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			n.states[peer] = string(state)

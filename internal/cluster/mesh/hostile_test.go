@@ -37,7 +37,7 @@ func TestRefusals(t *testing.T) {
 			m.SetPeers([]Peer{z.peerOf()})
 			if c.self.Name == "z" { // SetPeers ignores a peer with the node's own name, so the test sends the hello itself
 				h := greeting(c.self, z.self(), Control, 1)
-				if _, err := ask(t, z, h.append(nil)); !isRefusal(err, c.want) {
+				if _, err := ask(t, z, h.appendTo(nil)); !isRefusal(err, c.want) {
 					t.Fatalf("answer %v, want %s", err, c.want)
 				}
 			} else {
@@ -87,7 +87,7 @@ func ask(t *testing.T, n *node, first []byte) (net.Conn, error) {
 	if err != nil {
 		return c, err
 	}
-	_, err = parseAnswer(body)
+	_, err = parseHelloReply(body)
 	return c, err
 }
 
@@ -97,7 +97,7 @@ func TestHelloByHand(t *testing.T) {
 	spoil := func(f func(*hello)) []byte {
 		h := greeting(m, z.self(), Control, 1)
 		f(h)
-		return h.append(nil)
+		return h.appendTo(nil)
 	}
 	for name, c := range map[string]struct {
 		first []byte
@@ -141,7 +141,7 @@ func framed(body []byte) []byte {
 func intruder(t *testing.T, n *node, self NodeID, seq uint64) (lanes [2]net.Conn) {
 	t.Helper()
 	for _, lane := range []Lane{Control, Data} {
-		c, err := ask(t, n, greeting(self, n.self(), lane, seq).append(nil))
+		c, err := ask(t, n, greeting(self, n.self(), lane, seq).appendTo(nil))
 		if err != nil {
 			t.Fatalf("hello on lane %s: %v", lane, err)
 		}
@@ -165,13 +165,13 @@ func TestBadFrames(t *testing.T) {
 		"length zero":    {0, 0, 0, 0},
 		"oversize":       binary.BigEndian.AppendUint32(nil, envelope.MaxSize+1),
 		"a huge length":  {0xff, 0xff, 0xff, 0xff},
-		"a hello again":  greeting(id("m", 9), z.self(), Data, 1).append(nil),
+		"a hello again":  greeting(id("m", 9), z.self(), Data, 1).appendTo(nil),
 		"a bad ping":     framed([]byte{framePing, 0xa1, 'x'}),
 		"an empty ping":  framed([]byte{framePing}),
 		"a bomb":         framed([]byte{0xdd, 0xff, 0xff, 0xff, 0xff}),
 		"a deep bomb":    framed(deep),
 		"no array":       framed([]byte{0xc0}),
-		"trailing bytes": framed(append(must(appendEnvelope(nil, text(1, "x")))[header:], 0)),
+		"trailing bytes": framed(append(must(appendEnvelope(nil, text(1, "x")))[headerSize:], 0)),
 	}
 	seq := uint64(0)
 	for name, frame := range bad {
@@ -256,7 +256,7 @@ func TestAnEndBehindWholeFramesShowsAtTheNextPing(t *testing.T) {
 	testkit.Must(t, errors.Join(err, data.Close()))
 	close(goOn)
 	<-got
-	lane.ping(z.now())
+	lane.sendPing(z.sinceStart())
 	testkit.Await(t, "end", func() bool { return z.counted("down "+m.String()) == 1 })
 }
 
@@ -301,21 +301,21 @@ func TestSplitFrames(t *testing.T) {
 	}
 }
 
-// More silent connections than a node has places, which never time out here, must not prevent a link, whichever side dials.
+// More silent connections than a node has slots, which never time out here, must not prevent a link, whichever side dials.
 func TestCrowd(t *testing.T) {
 	ca := newAuthority(t)
 	with := func(name string) func(*Options) {
 		return func(o *Options) { o.TLS, o.Handshake = ca.config(name), time.Hour }
 	}
 	a, z := start(t, id("a", 1), with("a")), start(t, id("z", 2), with("z"))
-	for range maxGreets + 20 {
+	for range maxHandshakes + 20 {
 		connect(t, a)
 		connect(t, z)
 	}
 	know(a, z)
 	awaitLinks(t, a, z)
 	for _, n := range []*node{a, z} {
-		testkit.Await(t, "the oldest make room", func() bool { return n.refusals("us", RefusedCrowded) >= maxGreets+20-maxGreetsPerAddr })
+		testkit.Await(t, "the oldest make room", func() bool { return n.refusals("us", RefusedCrowded) >= maxHandshakes+20-maxHandshakesPerAddr })
 	}
 }
 

@@ -16,46 +16,46 @@ import (
 // Senders append frames to buf under the lock. The lane's writer takes the whole buffer and writes it at once, while senders fill the other
 // buffer. So frames leave in the order in which they were appended, and under load many frames share one write.
 //
-// On a quiet node the sender writes by itself, because waking the writer costs more than the write. See load.
+// On a quiet node the sender writes by itself, because waking the writer costs more than the write. See loadMeter.
 type lane struct {
-	link  *link
-	which Lane
-	conn  net.Conn
-	hasty hastyConn // conn, or the connection below its TLS; nil: only the writer may write
-	pulse
+	link        *link
+	kind        Lane
+	conn        net.Conn
+	nonblocking nonblockingConn // conn, or the connection below its TLS; nil: only the writer may write
+	liveness
 	metrics   *laneMetrics
 	maxBytes  int
 	maxFrames int
 
-	mu      sync.Mutex // guards what follows
-	more    sync.Cond  // the writer waits for it while there is nothing to write
-	idle    bool       // the writer is waiting, and no sender writes in its place
-	hasRest bool       // the kernel has not taken all that a sender wrote
-	shutUp  bool       // the link has ended
-	buf     []byte     // frames that wait
-	frames  int        // number of envelopes in buf
-	spare   []byte     // the second buffer, while it is not being written
-	beats   []byte     // pings and pongs that wait; they are written first
-	out     []byte     // the buffer that is being written
-	count   int        // number of envelopes in out
-	beating bool       // out contains pings and pongs
-	lull    int        // number of batches in a row that did not need a large buffer
+	mu                  sync.Mutex // guards what follows
+	hasWork             sync.Cond  // the writer waits for it while there is nothing to write
+	isIdle              bool       // the writer is waiting, and no sender writes inline
+	hasUnsentTail       bool       // the kernel has not taken all that a sender wrote
+	isClosed            bool       // the link has ended
+	buf                 []byte     // frames that wait
+	frames              int        // number of envelopes in buf
+	spare               []byte     // the second buffer, while it is not being written
+	heartbeats          []byte     // pings and pongs that wait; they are written first
+	inFlight            []byte     // the buffer that is being written
+	inFlightFrames      int        // number of envelopes in inFlight
+	isWritingHeartbeats bool       // inFlight contains pings and pongs
+	smallBatches        int        // number of batches in a row that did not need a large buffer
 }
 
-// hastyConn is a connection that can be written and read without waiting.
-type hastyConn interface {
-	// whenReadable calls read each time that bytes have come. From then on Read returns syscall.EAGAIN instead of waiting. After a short
+// nonblockingConn is a connection that can be written and read without waiting.
+type nonblockingConn interface {
+	// readOnReadiness calls read each time that bytes have come. From then on Read returns syscall.EAGAIN instead of waiting. After a short
 	// read it does so without asking the kernel, unless the reader expects more. So an end that came with the last bytes may only show
 	// after the next Write. Close waits until read has returned.
-	whenReadable(read func() (isOver bool), expectsMore func() bool) error
-	// writeAtOnce writes through this connection, or through TLS on top of it. Its next Write sends what the kernel did not take.
-	writeAtOnce(through net.Conn, b []byte) (isWhole bool, err error)
+	readOnReadiness(read func() (isOver bool), expectsMore func() bool) error
+	// writeNonblocking writes through this connection, or through TLS on top of it. Its next Write sends what the kernel did not take.
+	writeNonblocking(through net.Conn, b []byte) (isWhole bool, err error)
 	io.Writer
 }
 
-// load tells whether a node is quiet. A busy one leaves all writing to the lanes' writers: a write for each frame would cost it five to
-// fifteen times as much. Each frame counts as frameTime of work, and the load is the time when that work ends.
-type load struct{ until atomic.Int64 }
+// loadMeter tells whether a node is quiet. A busy one leaves all writing to the lanes' writers: a write for each frame would cost it five
+// to fifteen times as much. Each frame counts as frameTime of work, and the load is the time when that work ends.
+type loadMeter struct{ busyUntil atomic.Int64 }
 
 const (
 	frameTime  = 100 * time.Microsecond // so a node is quiet below 10,000 frames a second
@@ -63,236 +63,239 @@ const (
 	maxLoad    = 5 * time.Millisecond // so soon after a burst the node is quiet again
 )
 
-// add counts frames. Two calls at the same moment may count as one, which does no harm.
-func (l *load) add(now time.Duration, frames int) {
-	until := max(time.Duration(l.until.Load()), now) + time.Duration(frames)*frameTime
-	l.until.Store(int64(min(until, now+maxLoad)))
+// addFrames counts frames. Two calls at the same moment may count as one, which does no harm.
+func (l *loadMeter) addFrames(now time.Duration, frames int) {
+	until := max(time.Duration(l.busyUntil.Load()), now) + time.Duration(frames)*frameTime
+	l.busyUntil.Store(int64(min(until, now+maxLoad)))
 }
 
-func (l *load) isQuiet(now time.Duration) bool { return time.Duration(l.until.Load()) < now+quietBurst }
+func (l *loadMeter) isQuiet(now time.Duration) bool {
+	return time.Duration(l.busyUntil.Load()) < now+quietBurst
+}
 
 const (
-	keepBuffer = 256 << 10 // a buffer that has grown beyond this many bytes is freed after maxLull small batches
-	maxLull    = 256
-	maxBeats   = 64 << 10 // largest total of waiting pings and pongs, in bytes; further ones are not sent
+	maxKeptBuffer     = 256 << 10 // a buffer that has grown beyond this many bytes is freed after shrinkAfter small batches
+	shrinkAfter       = 256
+	maxHeartbeatBytes = 64 << 10 // largest total of waiting pings and pongs, in bytes; further ones are not sent
 )
 
-func newLane(l *link, which Lane, c net.Conn) *lane {
+func newLane(l *link, kind Lane, c net.Conn) *lane {
 	o := &l.mesh.opt
-	a := &lane{link: l, which: which, conn: c, metrics: &l.peer.metrics.lanes[which], maxBytes: o.QueueBytes, maxFrames: o.QueueCount}
-	if which == Control {
+	a := &lane{link: l, kind: kind, conn: c, metrics: &l.peer.metrics.lanes[kind], maxBytes: o.QueueBytes, maxFrames: o.QueueCount}
+	if kind == Control {
 		a.maxBytes = o.ControlBytes
 		a.maxFrames = o.ControlCount
 	}
 
-	a.more.L = &a.mu
+	a.hasWork.L = &a.mu
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn()
 	}
 
-	a.hasty, _ = c.(hastyConn)
+	a.nonblocking, _ = c.(nonblockingConn)
 	return a
 }
 
-// send appends a frame.
-func (a *lane) send(e *envelope.Envelope) error {
-	a.mu.Lock()
-	if a.shutUp {
-		return a.drop(DropNoLink, ErrNoLink)
+// enqueueEnvelope appends a frame.
+func (l *lane) enqueueEnvelope(e *envelope.Envelope) error {
+	l.mu.Lock()
+	if l.isClosed {
+		return l.unlockAndCountDrop(DropNoLink, ErrNoLink)
 	}
 
-	was := len(a.buf)
-	waiting := was + len(a.out)
-	if waiting > 0 && waiting+len(e.Payload) > a.maxBytes || a.frames+a.count >= a.maxFrames {
-		return a.drop(DropBusy, ErrBusy)
+	was := len(l.buf)
+	waiting := was + len(l.inFlight)
+	if waiting > 0 && waiting+len(e.Payload) > l.maxBytes || l.frames+l.inFlightFrames >= l.maxFrames {
+		return l.unlockAndCountDrop(DropBusy, ErrBusy)
 	}
 
-	buf, ok := appendEnvelope(a.buf, e)
+	buf, ok := appendEnvelope(l.buf, e)
 	if !ok {
-		a.buf = buf
-		return a.drop(DropTooLarge, ErrTooLarge)
+		l.buf = buf
+		return l.unlockAndCountDrop(DropTooLarge, ErrTooLarge)
 	}
-	if waiting > 0 && len(buf)+len(a.out) > a.maxBytes {
-		a.buf = buf[:was]
-		return a.drop(DropBusy, ErrBusy)
+	if waiting > 0 && len(buf)+len(l.inFlight) > l.maxBytes {
+		l.buf = buf[:was]
+		return l.unlockAndCountDrop(DropBusy, ErrBusy)
 	}
 
-	a.buf = buf
-	a.frames++
-	a.wake()
+	l.buf = buf
+	l.frames++
+	l.unlockAndFlush()
 	return nil
 }
 
-// wake releases lane.mu, and makes sure that the waiting frames are written.
-func (a *lane) wake() {
-	wasIdle := a.idle
-	m := a.link.mesh
-	a.idle = false
-	if wasIdle && a.hasty != nil && m.load.isQuiet(m.now()) {
-		a.sendInPlace()
+// unlockAndFlush releases lane.mu, and makes sure that the waiting frames are written.
+func (l *lane) unlockAndFlush() {
+	wasIdle := l.isIdle
+	m := l.link.mesh
+	l.isIdle = false
+	if wasIdle && l.nonblocking != nil && m.load.isQuiet(m.sinceStart()) {
+		l.writeInline()
 	}
 
-	needsWriter := wasIdle && !a.idle
-	a.mu.Unlock()
+	needsWriter := wasIdle && !l.isIdle
+	l.mu.Unlock()
 	if needsWriter {
-		a.more.Signal()
+		l.hasWork.Signal()
 	}
 }
 
-// sendInPlace does one write in place of the writer, and leaves the lane idle if nothing remains. It releases lane.mu meanwhile.
-func (a *lane) sendInPlace() {
-	out := a.take()
+// writeInline does one write on the sender's goroutine, and leaves the lane idle if nothing remains. It releases lane.mu meanwhile.
+func (l *lane) writeInline() {
+	out := l.takeWriteBuffer()
 	if out == nil {
 		return
 	}
-	a.mu.Unlock()
+	l.mu.Unlock()
 
-	isWhole, err := a.hasty.writeAtOnce(a.conn, out)
-	a.wrote(err)
-	a.mu.Lock()
-	a.done()
-	a.hasRest = !isWhole
-	a.idle = isWhole && len(a.buf)+len(a.beats) == 0
+	isWhole, err := l.nonblocking.writeNonblocking(l.conn, out)
+	l.countWriteAndCloseOnError(err)
+	l.mu.Lock()
+	l.recycleWrittenBuffer()
+	l.hasUnsentTail = !isWhole
+	l.isIdle = isWhole && len(l.buf)+len(l.heartbeats) == 0
 }
 
-// drop counts an envelope that is not sent. It releases lane.mu.
-func (a *lane) drop(why Drop, err error) error {
-	a.mu.Unlock()
-	a.metrics.dropped[why].Inc()
+// unlockAndCountDrop counts an envelope that is not sent. It releases lane.mu.
+func (l *lane) unlockAndCountDrop(why DropReason, err error) error {
+	l.mu.Unlock()
+	l.metrics.dropped[why].Inc()
 	return err
 }
 
-// write is the lane's writing goroutine. It ends the link when the connection fails. It returns after shut.
-func (a *lane) write() {
+// writeLoop is the lane's writing goroutine. It ends the link when the connection fails. It returns after closeSendQueue.
+func (l *lane) writeLoop() {
 	for {
-		to, out := a.next()
+		to, out := l.waitForNextWrite()
 		if to == nil {
 			return
 		}
 		_, err := to.Write(out)
-		a.wrote(err)
+		l.countWriteAndCloseOnError(err)
 		if err != nil {
 			return
 		}
 	}
 }
 
-func (a *lane) wrote(err error) {
-	a.metrics.writes.Inc()
+func (l *lane) countWriteAndCloseOnError(err error) {
+	l.metrics.writes.Inc()
 	if err != nil {
-		a.link.close(closeOf(err), err)
+		l.link.close(closeReasonOf(err), err)
 	}
 }
 
-// next returns the buffer that was written and waits for the next write. It returns nil when the link has ended.
-func (a *lane) next() (to io.Writer, out []byte) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+// waitForNextWrite recycles the buffer that was written and waits for the next write. It returns nil when the link has ended.
+func (l *lane) waitForNextWrite() (to io.Writer, out []byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
-	a.done()
-	for !a.shutUp {
-		if a.hasRest {
-			a.hasRest = false
-			return a.hasty, nil
+	l.recycleWrittenBuffer()
+	for !l.isClosed {
+		if l.hasUnsentTail {
+			l.hasUnsentTail = false
+			return l.nonblocking, nil
 		}
-		out = a.take()
+		out = l.takeWriteBuffer()
 		if out != nil {
-			return a.conn, out
+			return l.conn, out
 		}
-		a.idle = true
-		a.more.Wait()
+		l.isIdle = true
+		l.hasWork.Wait()
 	}
 	return nil, nil
 }
 
-// take returns the next buffer to write, or nil. lane.mu must be held.
-func (a *lane) take() []byte {
+// takeWriteBuffer returns the next buffer to write, or nil. lane.mu must be held.
+func (l *lane) takeWriteBuffer() []byte {
 	switch {
-	case len(a.beats) > 0:
-		a.out = a.beats
-		a.count = 0
-		a.beating = true
-		a.beats = nil
-	case len(a.buf) > 0:
-		a.out = a.buf
-		a.count = a.frames
-		a.beating = false
-		a.buf = a.spare
-		a.frames = 0
-		a.spare = nil
-		a.link.mesh.load.add(a.link.mesh.now(), a.count)
+	case len(l.heartbeats) > 0:
+		l.inFlight = l.heartbeats
+		l.inFlightFrames = 0
+		l.isWritingHeartbeats = true
+		l.heartbeats = nil
+	case len(l.buf) > 0:
+		l.inFlight = l.buf
+		l.inFlightFrames = l.frames
+		l.isWritingHeartbeats = false
+		l.buf = l.spare
+		l.frames = 0
+		l.spare = nil
+		l.link.mesh.load.addFrames(l.link.mesh.sinceStart(), l.inFlightFrames)
 	}
-	return a.out
+	return l.inFlight
 }
 
-// done counts what was written and keeps its buffer for reuse. lane.mu must be held.
-func (a *lane) done() {
-	if len(a.out) == 0 {
+// recycleWrittenBuffer counts what was written and keeps its buffer for reuse. lane.mu must be held.
+func (l *lane) recycleWrittenBuffer() {
+	if len(l.inFlight) == 0 {
 		return
 	}
 
-	a.metrics.bytesOut.Add(float64(len(a.out)))
-	if !a.beating {
-		a.metrics.framesOut.Add(float64(a.count))
-		a.spare = a.out[:0]
-		if cap(a.out) <= keepBuffer || len(a.out) > keepBuffer {
-			a.lull = 0
-		} else if a.lull++; a.lull > maxLull {
-			a.lull = 0
-			a.spare = nil
+	l.metrics.bytesOut.Add(float64(len(l.inFlight)))
+	if !l.isWritingHeartbeats {
+		l.metrics.framesOut.Add(float64(l.inFlightFrames))
+		l.spare = l.inFlight[:0]
+		if cap(l.inFlight) <= maxKeptBuffer || len(l.inFlight) > maxKeptBuffer {
+			l.smallBatches = 0
+		} else if l.smallBatches++; l.smallBatches > shrinkAfter {
+			l.smallBatches = 0
+			l.spare = nil
 		}
 	}
 
-	a.out = nil
-	a.count = 0
+	l.inFlight = nil
+	l.inFlightFrames = 0
 }
 
-// shut ends the sending side. Frames that wait are lost. The connection must already be closed, because the writer may still be writing.
-func (a *lane) shut() {
-	a.mu.Lock()
-	lost := a.frames + a.count
-	a.shutUp = true
-	a.buf = nil
-	a.beats = nil
-	a.frames = 0
-	a.mu.Unlock()
-	a.more.Signal()
-	a.metrics.dropped[DropLost].Add(float64(lost))
+// closeSendQueue ends the sending side. Frames that wait are lost. The connection must already be closed, because the writer may still be
+// writing.
+func (l *lane) closeSendQueue() {
+	l.mu.Lock()
+	lost := l.frames + l.inFlightFrames
+	l.isClosed = true
+	l.buf = nil
+	l.heartbeats = nil
+	l.frames = 0
+	l.mu.Unlock()
+	l.hasWork.Signal()
+	l.metrics.dropped[DropLost].Add(float64(lost))
 }
 
-// ping queues a heartbeat.
-func (a *lane) ping(now time.Duration) {
+// sendPing queues a heartbeat.
+func (l *lane) sendPing(now time.Duration) {
 	var state []byte
-	if a.which == Control {
-		state = a.link.mesh.state()
+	if l.kind == Control {
+		state = l.link.mesh.localHelloState()
 	}
-	seq := a.pulse.ping(now)
-	a.beat(func(b []byte) []byte { return appendPing(b, seq, state) })
+	seq := l.liveness.recordPing(now)
+	l.enqueueHeartbeat(func(b []byte) []byte { return appendPing(b, seq, state) })
 }
 
-// beat queues a ping or pong in front of all waiting envelopes.
-func (a *lane) beat(add func([]byte) []byte) {
-	a.mu.Lock()
-	if !a.shutUp && len(a.beats) < maxBeats {
-		a.beats = add(a.beats)
+// enqueueHeartbeat queues a ping or pong in front of all waiting envelopes.
+func (l *lane) enqueueHeartbeat(appendHeartbeat func([]byte) []byte) {
+	l.mu.Lock()
+	if !l.isClosed && len(l.heartbeats) < maxHeartbeatBytes {
+		l.heartbeats = appendHeartbeat(l.heartbeats)
 	}
-	a.wake()
+	l.unlockAndFlush()
 }
 
-func (a *lane) queuedBytes() int {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return len(a.buf) + len(a.out)
+func (l *lane) queuedBytes() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.buf) + len(l.inFlight)
 }
 
-func (a *lane) gauge() {
-	a.metrics.queue.Set(float64(a.queuedBytes()))
-	a.metrics.rtt.Set(time.Duration(a.rtt.Load()).Seconds())
+func (l *lane) updateGauges() {
+	l.metrics.queue.Set(float64(l.queuedBytes()))
+	l.metrics.rtt.Set(time.Duration(l.rtt.Load()).Seconds())
 }
 
-// state returns the state that Options.Hello gives, or nil if it is too long.
-func (m *Mesh) state() []byte {
-	s := m.opt.Hello()
+// localHelloState returns the state that Options.LocalState gives, or nil if it is too long.
+func (m *Mesh) localHelloState() []byte {
+	s := m.opt.LocalState()
 	if len(s) > MaxState {
 		m.log.Error("mesh: the hello state is too long and not sent", "bytes", len(s), "limit", MaxState)
 		return nil

@@ -19,43 +19,44 @@ import (
 
 // Mesh holds the links of one node. Its methods may be called from any goroutine.
 type Mesh struct {
-	opt     Options
-	log     *slog.Logger
-	metrics *metrics
-	started time.Time
-	ctx     context.Context // ends with Run's context, or when Run returns
-	stop    context.CancelFunc
-	greets  *limit.Slots                     // bounds the connections that are still in their hello
-	links   atomic.Pointer[map[NodeID]*link] // the links that are up; the map is replaced, never changed
-	told    told
-	load    load
-	cores   int           // that one reader may use. Half of all: where there are only two, sharing a read costs a tenth and gains nothing
-	seq     atomic.Uint64 // counts the dials
-	lives   atomic.Uint64 // counts the links
-	tunnels atomic.Int32  // number of connections that this node forwards
-	tasks   sync.WaitGroup
+	opt            Options
+	log            *slog.Logger
+	metrics        *metrics
+	started        time.Time
+	ctx            context.Context // ends with Run's context, or when Run returns
+	stop           context.CancelFunc
+	handshakeSlots *limit.Slots                     // bounds the connections that are still in their hello
+	links          atomic.Pointer[map[NodeID]*link] // the links that are up; the map is replaced, never changed
+	logOnce        logDeduper
+	load           loadMeter
+	// cores that one reader may use. Half of all: where there are only two, sharing a read costs a tenth and gains nothing
+	cores     int
+	dialSeq   atomic.Uint64 // counts the dials
+	linkCount atomic.Uint64 // counts the links
+	tunnels   atomic.Int32  // number of connections that this node forwards
+	tasks     sync.WaitGroup
 
-	mu      sync.Mutex // guards what follows
-	running bool
-	stopped bool
-	peers   map[string]*peer // by name
-	cuts    map[string]bool  // by name
+	mu        sync.Mutex // guards what follows
+	isRunning bool
+	isStopped bool
+	peers     map[string]*peer // by name
+	cuts      map[string]bool  // by name
 }
 
 // peer is what the mesh knows about a node name. Mesh.mu guards it.
 type peer struct {
-	name     string
-	id       NodeID // the life to dial, if wanted
-	addr     string
-	wanted   bool
-	stopDial context.CancelFunc // ends the dial loop; nil: there is none
-	kick     chan struct{}      // wakes the dial loop
-	current  *link              // the link that is being dialed or is up; nil: none
-	tail     <-chan struct{}    // closed when the newest link has ended completely
-	seen     uint64             // the largest Seq of the dials of seenOf that was accepted
-	seenOf   NodeID
-	dialErr  string // error of the last attempt, "" after a success
-	metrics  *peerMetrics
+	name          string
+	id            NodeID // the process to dial, if wanted
+	addr          string
+	isWanted      bool
+	stopDial      context.CancelFunc // ends the dial loop; nil: there is none
+	wakeDial      chan struct{}      // wakes the dial loop
+	current       *link              // the link that is being dialed or is up; nil: none
+	lastLinkEnded <-chan struct{}    // closed when the newest link has ended completely
+	seenSeq       uint64             // the largest Seq of the dials of seenOf that was accepted
+	seenOf        NodeID
+	dialErr       string // error of the last attempt, "" after a success
+	metrics       *peerMetrics
 }
 
 // Peer is a node to which the mesh should keep a link.
@@ -69,7 +70,7 @@ type PeerState struct {
 	ID        NodeID
 	Up        bool
 	RTT       time.Duration // round trip of the last heartbeat on the control lane; 0 before the first one
-	Here      net.Addr      // this node's address on the link, while it is up
+	LocalAddr net.Addr      // this node's address on the link, while it is up
 	DialError string        // error of the last attempt, while the link is down
 	Via       string        // name of the third node, while the link takes a detour
 }
@@ -82,8 +83,8 @@ func New(opt Options) (*Mesh, error) {
 		}
 	}
 
-	opt.defaults()
-	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), greets: limit.NewSlots(maxGreets, maxGreetsPerAddr),
+	opt.applyDefaults()
+	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), handshakeSlots: limit.NewSlots(maxHandshakes, maxHandshakesPerAddr),
 		cores: runtime.GOMAXPROCS(0) / 2, peers: map[string]*peer{}, cuts: map[string]bool{}}
 	m.links.Store(&map[NodeID]*link{})
 	m.ctx, m.stop = context.WithCancel(context.Background())
@@ -112,17 +113,17 @@ func (m *Mesh) Run(ctx context.Context) error {
 	defer context.AfterFunc(m.ctx, closePort)()
 
 	m.mu.Lock()
-	m.running = true
+	m.isRunning = true
 	for _, p := range m.peers {
-		m.startDial(p)
+		m.startDialLoop(p)
 	}
 	m.mu.Unlock()
 
-	err := m.accept()
+	err := m.acceptLoop()
 	m.stop()
 	closePort()
 	m.mu.Lock()
-	m.stopped = true
+	m.isStopped = true
 
 	var open []*link
 	for _, p := range m.peers {
@@ -140,9 +141,9 @@ func (m *Mesh) Run(ctx context.Context) error {
 	return err
 }
 
-// spawn runs f in a goroutine that Run waits for. It returns false when the mesh is stopping. Mesh.mu must be held.
-func (m *Mesh) spawn(f func()) bool {
-	if m.stopped {
+// spawnUnlessStopped runs f in a goroutine that Run waits for. It returns false when the mesh is stopping. Mesh.mu must be held.
+func (m *Mesh) spawnUnlessStopped(f func()) (isStarted bool) {
+	if m.isStopped {
 		return false
 	}
 	m.tasks.Go(f)
@@ -150,7 +151,7 @@ func (m *Mesh) spawn(f func()) bool {
 }
 
 // SetPeers sets the complete list of nodes to which the mesh should keep links. Links to nodes that are no longer in the list are closed.
-// If a name has another boot id than before, the link to the old life is closed immediately. Links that other nodes opened stay, even if
+// If a name has another boot id than before, the link to the old process is closed immediately. Links that other nodes opened stay, even if
 // their nodes were never in the list.
 func (m *Mesh) SetPeers(want []Peer) {
 	var ended []*link
@@ -162,27 +163,27 @@ func (m *Mesh) SetPeers(want []Peer) {
 		}
 
 		named[w.ID.Name] = true
-		p := m.peer(w.ID.Name)
-		isReplaced := p.wanted && p.id != w.ID
+		p := m.getOrAddPeer(w.ID.Name)
+		isReplaced := p.isWanted && p.id != w.ID
 		if l := p.current; l != nil && isReplaced && l.id == p.id {
 			ended = append(ended, l)
 		}
 		if p.id != w.ID || p.addr != w.Addr {
-			p.wake()
+			p.wakeDialLoop()
 		}
 
 		p.id = w.ID
 		p.addr = w.Addr
-		p.wanted = true
-		m.startDial(p)
+		p.isWanted = true
+		m.startDialLoop(p)
 	}
 
 	var unwanted []*link
 	for _, p := range m.peers {
-		if !p.wanted || named[p.name] {
+		if !p.isWanted || named[p.name] {
 			continue
 		}
-		p.wanted = false
+		p.isWanted = false
 		if p.stopDial != nil {
 			p.stopDial()
 			p.stopDial = nil
@@ -190,7 +191,7 @@ func (m *Mesh) SetPeers(want []Peer) {
 		if p.current != nil {
 			unwanted = append(unwanted, p.current)
 		}
-		m.forget(p)
+		m.deletePeerIfUnused(p)
 	}
 	m.mu.Unlock()
 
@@ -203,18 +204,20 @@ func (m *Mesh) SetPeers(want []Peer) {
 }
 
 // Send queues a copy of e on the data lane to a peer. It does not block. After ErrBusy, ErrNoLink or ErrTooLarge e was not queued.
-func (m *Mesh) Send(to NodeID, e *envelope.Envelope) error { return m.send(to, Data, e) }
+func (m *Mesh) Send(to NodeID, e *envelope.Envelope) error { return m.sendOnLane(to, Data, e) }
 
 // SendControl is Send on the control lane.
-func (m *Mesh) SendControl(to NodeID, e *envelope.Envelope) error { return m.send(to, Control, e) }
+func (m *Mesh) SendControl(to NodeID, e *envelope.Envelope) error {
+	return m.sendOnLane(to, Control, e)
+}
 
-func (m *Mesh) send(to NodeID, which Lane, e *envelope.Envelope) error {
+func (m *Mesh) sendOnLane(to NodeID, kind Lane, e *envelope.Envelope) error {
 	l := (*m.links.Load())[to]
 	if l == nil {
-		m.metrics.dropped[which][DropNoLink].Inc()
+		m.metrics.dropped[kind][DropNoLink].Inc()
 		return ErrNoLink
 	}
-	return l.lanes[which].send(e)
+	return l.lanes[kind].enqueueEnvelope(e)
 }
 
 // Link returns the number of the current link to a peer, or 0 when there is none. Each link has a new number. So if the number has changed
@@ -243,13 +246,13 @@ func (m *Mesh) Peers() []PeerState {
 	out := make([]PeerState, 0, len(m.peers))
 	for _, p := range m.peers {
 		s := PeerState{ID: p.id, DialError: p.dialErr}
-		if l := p.current; l != nil && l.up() {
+		if l := p.current; l != nil && l.isEstablished() {
 			s.ID = l.id
 			s.Up = true
 			s.DialError = ""
 			s.Via = l.via
 			s.RTT = time.Duration(l.lanes[Control].rtt.Load())
-			s.Here = l.here()
+			s.LocalAddr = l.localAddr()
 		}
 		out = append(out, s)
 	}
@@ -266,7 +269,7 @@ func (m *Mesh) Cut(name string, on bool) {
 	m.cuts[name] = on
 
 	if p := m.peers[name]; p != nil {
-		p.wake()
+		p.wakeDialLoop()
 		if on {
 			l = p.current
 		}
@@ -277,31 +280,31 @@ func (m *Mesh) Cut(name string, on bool) {
 	}
 }
 
-// now returns the monotonic time since New.
-func (m *Mesh) now() time.Duration { return time.Since(m.started) }
+// sinceStart returns the monotonic time since New.
+func (m *Mesh) sinceStart() time.Duration { return time.Since(m.started) }
 
-// peer returns the peer of a name, and creates it if necessary. Mesh.mu must be held.
-func (m *Mesh) peer(name string) *peer {
+// getOrAddPeer returns the peer of a name, and creates it if necessary. Mesh.mu must be held.
+func (m *Mesh) getOrAddPeer(name string) *peer {
 	p := m.peers[name]
 	if p == nil {
-		p = &peer{name: name, kick: make(chan struct{}, 1), metrics: m.metrics.peer(name)}
+		p = &peer{name: name, wakeDial: make(chan struct{}, 1), metrics: m.metrics.newPeerMetrics(name)}
 		m.peers[name] = p
 	}
 	return p
 }
 
-// forget deletes a peer that is neither wanted nor linked, with its metrics. Mesh.mu must be held.
-func (m *Mesh) forget(p *peer) {
-	if p.wanted || p.current != nil || m.peers[p.name] != p {
+// deletePeerIfUnused deletes a peer that is neither wanted nor linked, with its metrics. Mesh.mu must be held.
+func (m *Mesh) deletePeerIfUnused(p *peer) {
+	if p.isWanted || p.current != nil || m.peers[p.name] != p {
 		return
 	}
-	if p.tail != nil && !wait.IsClosed(p.tail) {
-		return // its last link is still ending, and calls forget again then
+	if p.lastLinkEnded != nil && !wait.IsClosed(p.lastLinkEnded) {
+		return // its last link is still ending, and calls deletePeerIfUnused again then
 	}
 	delete(m.peers, p.name)
-	m.metrics.forget(p.name)
+	m.metrics.deletePeerMetrics(p.name)
 }
 
-func (p *peer) wake() {
-	wait.Offer(p.kick)
+func (p *peer) wakeDialLoop() {
+	wait.Offer(p.wakeDial)
 }

@@ -17,7 +17,7 @@ func greeting(self, to NodeID, lane Lane, seq uint64) *hello {
 }
 
 func TestTwo(t *testing.T) {
-	a := start(t, id("a", 1), func(o *Options) { o.Hello = func() []byte { return []byte("state of a") } })
+	a := start(t, id("a", 1), func(o *Options) { o.LocalState = func() []byte { return []byte("state of a") } })
 	z := start(t, id("z", 2), func(o *Options) { o.WireMin, o.WireMax = 1, 3 })
 	know(a, z)
 	awaitLinks(t, a, z)
@@ -40,10 +40,10 @@ func TestTwo(t *testing.T) {
 		t.Errorf("peer %+v", p)
 	}
 	a.Mesh.mu.Lock()
-	wire := a.peers["z"].current.wire
+	wireVersion := a.peers["z"].current.wireVersion
 	a.Mesh.mu.Unlock()
-	if wire != 1 {
-		t.Errorf("wire version %d, want 1", wire)
+	if wireVersion != 1 {
+		t.Errorf("wire version %d, want 1", wireVersion)
 	}
 	if err := a.Send(id("nobody", 5), text(1, "")); err != ErrNoLink {
 		t.Errorf("Send to a stranger: %v", err)

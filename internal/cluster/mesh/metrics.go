@@ -32,10 +32,10 @@ var refuserNames = [refusers]string{refusedByUs: "us", refusedByPeer: "peer"}
 type metrics struct {
 	opened  prometheus.Counter
 	tunnels prometheus.Gauge
-	closed  [closes]prometheus.Counter
+	closed  [closeReasonCount]prometheus.Counter
 	dials   [dialResults]prometheus.Counter
-	refused [refusers][refusals]prometheus.Counter
-	dropped [lanes][drops]prometheus.Counter
+	refused [refusers][refusalCount]prometheus.Counter
+	dropped [laneCount][dropReasonCount]prometheus.Counter
 
 	up, detour, rtt, queue       *prometheus.GaugeVec
 	frames, bytes, reads, writes *prometheus.CounterVec
@@ -44,13 +44,13 @@ type metrics struct {
 // peerMetrics are the metrics of one peer.
 type peerMetrics struct {
 	up, detour prometheus.Gauge
-	lanes      [lanes]laneMetrics
+	lanes      [laneCount]laneMetrics
 }
 
 type laneMetrics struct {
 	framesIn, framesOut, bytesIn, bytesOut, reads, writes prometheus.Counter
 	queue, rtt                                            prometheus.Gauge
-	dropped                                               *[drops]prometheus.Counter
+	dropped                                               *[dropReasonCount]prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -82,7 +82,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	reg.MustRegister(unknown("kind", &envelope.UnknownKinds), unknown("field", &envelope.UnknownFields),
 		unknown("payload", &envelope.UnknownPayloads))
 	for i := range m.closed {
-		m.closed[i] = closed.WithLabelValues(Close(i).String())
+		m.closed[i] = closed.WithLabelValues(CloseReason(i).String())
 	}
 	for i := range m.dials {
 		m.dials[i] = dials.WithLabelValues(dialNames[i])
@@ -96,14 +96,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 
 	for a := range m.dropped {
 		for i := range m.dropped[a] {
-			m.dropped[a][i] = dropped.WithLabelValues(Lane(a).String(), Drop(i).String())
+			m.dropped[a][i] = dropped.WithLabelValues(Lane(a).String(), DropReason(i).String())
 		}
 	}
 	return m
 }
 
-// peer creates the metrics of a peer.
-func (m *metrics) peer(name string) *peerMetrics {
+// newPeerMetrics creates the metrics of a peer.
+func (m *metrics) newPeerMetrics(name string) *peerMetrics {
 	p := &peerMetrics{up: m.up.WithLabelValues(name), detour: m.detour.WithLabelValues(name)}
 	for i := range p.lanes {
 		lane := Lane(i).String()
@@ -118,15 +118,15 @@ func (m *metrics) peer(name string) *peerMetrics {
 	return p
 }
 
-// forget deletes the metrics of a peer.
-func (m *metrics) forget(name string) {
+// deletePeerMetrics deletes the metrics of a peer.
+func (m *metrics) deletePeerMetrics(name string) {
 	for _, vec := range []*prometheus.MetricVec{m.up.MetricVec, m.detour.MetricVec, m.rtt.MetricVec, m.queue.MetricVec,
 		m.frames.MetricVec, m.bytes.MetricVec, m.reads.MetricVec, m.writes.MetricVec} {
 		vec.DeletePartialMatch(prometheus.Labels{"peer": name})
 	}
 }
 
-func (p *peerMetrics) down() {
+func (p *peerMetrics) resetGauges() {
 	p.up.Set(0)
 	p.detour.Set(0)
 	for i := range p.lanes {

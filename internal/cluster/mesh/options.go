@@ -13,7 +13,7 @@ import (
 	"gamed/internal/envelope"
 )
 
-// NodeID identifies one life of a node: its name and a boot id that is new at each start.
+// NodeID identifies one process of a node: its name and a boot id that is new at each start.
 type NodeID = envelope.NodeID
 
 // Options configures a Mesh. ConfigHash, TLS and Registerer are optional. A zero duration or queue limit means the default that its
@@ -41,29 +41,29 @@ type Options struct {
 	Log        *slog.Logger
 	Registerer prometheus.Registerer // default: a private registry that nobody reads
 
-	// Expected reports whether a node that sends a hello is a member. A certificate alone does not make a process a member.
-	Expected func(NodeID) bool
+	// IsKnownMember reports whether a node that sends a hello is a member. A certificate alone does not make a process a member.
+	IsKnownMember func(NodeID) bool
 	// Receive gets every envelope, in order for each peer and lane. It is called only between OnLink "up" and OnLink "down" of the
 	// link. The two lanes of a peer may call it at the same time. The envelope and its bytes are valid only during the call.
 	Receive func(from NodeID, lane Lane, e *envelope.Envelope)
 	// Strand relaxes that order: envelopes of different strands may be received at the same time, and overtake each other. An envelope
 	// without a strand (ok is false) neither overtakes nor is overtaken.
 	Strand func(e *envelope.Envelope) (strand uint64, ok bool)
-	// OnLink reports that a link came up or ended. why is the name of a Close, if it ended. If it came up, why is the name of
+	// OnLink reports that a link came up or ended. why is the name of a CloseReason, if it ended. If it came up, why is the name of
 	// the third node of its detour, or "". For each name, up and down alternate.
 	OnLink func(peer NodeID, up bool, why string)
-	// Hello returns this node's state, at most MaxState bytes that the mesh does not interpret. Hellos and control heartbeats carry it
+	// LocalState returns this node's state, at most MaxState bytes that the mesh does not interpret. Hellos and control heartbeats carry it
 	// to the peers. It may be called on any goroutine.
-	Hello func() []byte
-	// OnHello gets the peer's state: once when the link is up, and then with each heartbeat of the peer. The bytes are valid only
+	LocalState func() []byte
+	// OnPeerState gets the peer's state: once when the link is up, and then with each heartbeat of the peer. The bytes are valid only
 	// during the call.
-	OnHello func(peer NodeID, state []byte)
-	// OnAnswer gets the peer's state with its answer to one of our control heartbeats. sent is the time when we sent that heartbeat.
+	OnPeerState func(peer NodeID, state []byte)
+	// OnHeartbeatAck gets the peer's state with its answer to one of our control heartbeats. sent is the time when we sent that heartbeat.
 	// The bytes are valid only during the call.
-	OnAnswer func(peer NodeID, state []byte, sent time.Time)
-	// Reaches reports whether a peer with this state has a direct link to a node. Only such peers are asked for detours. It must not call
-	// the mesh.
-	Reaches func(state []byte, to NodeID) bool
+	OnHeartbeatAck func(peer NodeID, state []byte, sent time.Time)
+	// HasDirectLink reports whether a peer with this state has a direct link to a node. Only such peers are asked for detours. It must not
+	// call the mesh.
+	HasDirectLink func(state []byte, to NodeID) bool
 	// OnRefused reports that a hello was refused, by the peer or by this node. In the second case peer is what the other side claimed
 	// to be, or zero.
 	OnRefused func(peer NodeID, byPeer bool, reason Refusal)
@@ -81,11 +81,11 @@ const (
 
 	// Bounds for accepted connections that have not finished their hello. If one address opens many connections and sends nothing, it
 	// displaces its own connections first.
-	maxGreets        = 128
-	maxGreetsPerAddr = 64
+	maxHandshakes        = 128
+	maxHandshakesPerAddr = 64
 )
 
-func (o *Options) defaults() {
+func (o *Options) applyDefaults() {
 	o.Heartbeat = cmp.Or(o.Heartbeat, 500*time.Millisecond)
 	o.Handshake = cmp.Or(o.Handshake, 2*time.Second)
 	o.QueueBytes = cmp.Or(o.QueueBytes, 8<<20)

@@ -22,9 +22,9 @@ type rawConn struct {
 	in, out transfer
 	poll    func(step func(fd uintptr) bool) error // how Read waits
 
-	isHasty atomic.Bool // Write must not wait
-	mu      sync.Mutex  // guards out and backlog. TLS may write an alert on the reading goroutine
-	backlog []byte      // what the kernel did not take from a hasty Write
+	isNonblocking atomic.Bool // Write must not wait
+	mu            sync.Mutex  // guards out and backlog. TLS may write an alert on the reading goroutine
+	backlog       []byte      // what the kernel did not take from a nonblocking Write
 }
 
 // transfer is a Read or Write that is under way.
@@ -48,11 +48,11 @@ func WithRawCalls(c net.Conn) net.Conn {
 	}
 
 	r := &rawConn{TCPConn: tcp, socket: socket, poll: socket.Read}
-	r.in.step = func(fd uintptr) bool { return r.in.call(syscall.SYS_RECVFROM, fd) != syscall.EAGAIN }
+	r.in.step = func(fd uintptr) bool { return r.in.rawSyscall(syscall.SYS_RECVFROM, fd) != syscall.EAGAIN }
 	r.out.step = func(fd uintptr) bool {
-		for r.out.call(syscall.SYS_SENDTO, fd) == 0 && r.out.done < len(r.out.bytes) {
+		for r.out.rawSyscall(syscall.SYS_SENDTO, fd) == 0 && r.out.done < len(r.out.bytes) {
 		}
-		if r.out.errno == syscall.EAGAIN && r.isHasty.Load() {
+		if r.out.errno == syscall.EAGAIN && r.isNonblocking.Load() {
 			r.backlog = append(r.backlog, r.out.bytes[r.out.done:]...)
 			r.out.done = len(r.out.bytes)
 			r.out.errno = 0
@@ -62,7 +62,7 @@ func WithRawCalls(c net.Conn) net.Conn {
 	return r
 }
 
-func (t *transfer) call(trap, fd uintptr) syscall.Errno {
+func (t *transfer) rawSyscall(trap, fd uintptr) syscall.Errno {
 	rest := t.bytes[t.done:]
 	for t.errno = syscall.EINTR; t.errno == syscall.EINTR; {
 		var n uintptr
@@ -72,7 +72,7 @@ func (t *transfer) call(trap, fd uintptr) syscall.Errno {
 	return t.errno
 }
 
-func (t *transfer) run(name string, b []byte, poll func(func(uintptr) bool) error) (int, error) {
+func (t *transfer) transferBytes(syscallName string, b []byte, poll func(func(uintptr) bool) error) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
@@ -84,17 +84,18 @@ func (t *transfer) run(name string, b []byte, poll func(func(uintptr) bool) erro
 	t.bytes = nil
 
 	if err == nil && t.errno != 0 {
-		err = os.NewSyscallError(name, t.errno)
+		err = os.NewSyscallError(syscallName, t.errno)
 	} else if err == nil && t.done == 0 {
 		err = io.EOF
 	}
 	return t.done, err
 }
 
-func (r *rawConn) Read(b []byte) (int, error) { return r.in.run("read", b, r.poll) }
+func (r *rawConn) Read(b []byte) (int, error) { return r.in.transferBytes("read", b, r.poll) }
 
-// whenReadable implements hastyConn. It stays inside one call of the poller, which would otherwise forget the bytes that came meanwhile.
-func (r *rawConn) whenReadable(read func() (isOver bool), expectsMore func() bool) error {
+// readOnReadiness implements nonblockingConn. It stays inside one call of the poller, which would otherwise forget the bytes that came
+// meanwhile.
+func (r *rawConn) readOnReadiness(read func() (isOver bool), expectsMore func() bool) error {
 	socket := uintptr(0)
 	isDrained := false
 	r.poll = func(step func(uintptr) bool) error {
@@ -118,21 +119,21 @@ func (r *rawConn) Write(b []byte) (int, error) {
 
 	backlog := r.backlog
 	r.backlog = nil
-	if _, err := r.out.run("write", backlog, r.socket.Write); err != nil {
+	if _, err := r.out.transferBytes("write", backlog, r.socket.Write); err != nil {
 		return 0, err
 	}
 	if len(r.backlog) > 0 {
 		r.backlog = append(r.backlog, b...)
 		return len(b), nil
 	}
-	return r.out.run("write", b, r.socket.Write)
+	return r.out.transferBytes("write", b, r.socket.Write)
 }
 
-// writeAtOnce implements hastyConn.
-func (r *rawConn) writeAtOnce(through net.Conn, b []byte) (isWhole bool, err error) {
-	r.isHasty.Store(true)
+// writeNonblocking implements nonblockingConn.
+func (r *rawConn) writeNonblocking(through net.Conn, b []byte) (isWhole bool, err error) {
+	r.isNonblocking.Store(true)
 	_, err = through.Write(b)
-	r.isHasty.Store(false)
+	r.isNonblocking.Store(false)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.backlog) == 0, err

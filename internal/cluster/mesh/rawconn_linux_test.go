@@ -29,20 +29,20 @@ func TestASenderThatWritesDoesNotWait(t *testing.T) {
 		know(a, b)
 		awaitLinks(t, a, b)
 		lane := (*a.links.Load())[b.self()].lanes[Data]
-		if lane.hasty == nil {
+		if lane.nonblocking == nil {
 			t.Fatalf("TLS %v: the link does not use raw system calls", ca != nil)
 		}
-		testkit.Must(t, lane.hasty.(*rawConn).SetWriteBuffer(4096))
+		testkit.Must(t, lane.nonblocking.(*rawConn).SetWriteBuffer(4096))
 		large := []byte(strings.Repeat("x", 1<<20))
 		for i, payload := range [][]byte{nil, large, nil} {
 			testkit.Await(t, "a quiet lane", func() bool {
 				lane.mu.Lock()
 				defer lane.mu.Unlock()
-				return i == 2 || lane.idle && a.load.isQuiet(a.now())
+				return i == 2 || lane.isIdle && a.load.isQuiet(a.sinceStart())
 			})
 			testkit.Must(t, a.Send(b.self(), &envelope.Envelope{Kind: envelope.Cast, Ref: uint64(i), Payload: payload}))
 		}
-		testkit.Must(t, lane.hasty.(*rawConn).SetWriteBuffer(1<<20))
+		testkit.Must(t, lane.nonblocking.(*rawConn).SetWriteBuffer(1<<20))
 		close(reads)
 		if all := [...]int{<-got, <-got, <-got}; all != [...]int{0, 1 + len(large), 2} {
 			t.Errorf("TLS %v: got %v", ca != nil, all)

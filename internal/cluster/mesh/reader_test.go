@@ -8,7 +8,8 @@ import (
 	"gamed/internal/envelope"
 )
 
-// The envelopes of one read are received on several goroutines. Each strand keeps its order, and an envelope without one keeps its place.
+// The envelopes of one read are received on several goroutines. Each strand keeps its order, and an envelope without one keeps its
+// position.
 func TestStrandsOfALargeRead(t *testing.T) {
 	const count, barrier = 201, 100
 	var mu sync.Mutex
@@ -27,12 +28,12 @@ func TestStrandsOfALargeRead(t *testing.T) {
 			defer mu.Unlock()
 			got = append(got, e.Ref)
 		}}}
-	r := &reader{lane: &lane{link: &link{mesh: m}}}
+	r := &frameReader{lane: &lane{link: &link{mesh: m}}}
 	for ref := range uint64(count) {
 		r.message = envelope.Envelope{Ref: ref}
-		r.take(true)
+		r.deliverOrBatch(true)
 	}
-	r.deliverRun()
+	r.deliverBatch()
 	if len(got) != count || got[barrier] != barrier || slices.Max(got[:barrier]) > barrier {
 		t.Fatalf("received %v", got)
 	}

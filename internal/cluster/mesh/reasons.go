@@ -23,12 +23,12 @@ type Lane uint8
 const (
 	Data Lane = iota
 	Control
-	lanes
+	laneCount
 )
 
 func (l Lane) String() string { return laneNames[l] }
 
-var laneNames = [lanes]string{Data: "data", Control: "control"}
+var laneNames = [laneCount]string{Data: "data", Control: "control"}
 
 // Refusal says why a connection was refused.
 type Refusal uint8
@@ -41,7 +41,7 @@ const (
 	RefusedCluster                    // the node belongs to another cluster
 	RefusedConfig                     // the node has another configuration (partitions, hasher, policy, kind of store)
 	RefusedCertificate                // the certificate does not belong to the named node
-	RefusedWrongPeer                  // the dialer wanted to reach another node, or another life of this one
+	RefusedWrongPeer                  // the dialer wanted to reach another node, or another process of this one
 	RefusedSelf                       // the node reached itself
 	RefusedNameTaken                  // another live node has this name
 	RefusedSettled                    // both nodes dialed at the same time, and the other dial is kept
@@ -49,78 +49,78 @@ const (
 	RefusedCut                        // the nodes were separated with Cut
 	RefusedCrowded                    // too many connections are in their hello
 	RefusedStopping                   // this node is stopping
-	RefusedStranger                   // the node is not a member, or gossip has not reported it yet
+	RefusedNotMember                  // the node is not a member, or gossip has not reported it yet
 	RefusedNoRoute                    // this node cannot forward the connection to its target
-	refusals
+	refusalCount
 )
 
-var refusalNames = [refusals]string{RefusedOther: "other", RefusedBadHello: "bad_hello", RefusedWire: "wire", RefusedCluster: "cluster",
+var refusalNames = [refusalCount]string{RefusedOther: "other", RefusedBadHello: "bad_hello", RefusedWire: "wire", RefusedCluster: "cluster",
 	RefusedConfig: "config", RefusedCertificate: "certificate", RefusedWrongPeer: "wrong_peer", RefusedSelf: "self",
 	RefusedNameTaken: "name_taken", RefusedSettled: "settled", RefusedNoLink: "no_link",
-	RefusedCut: "cut", RefusedCrowded: "crowded", RefusedStopping: "stopping", RefusedStranger: "not_member", RefusedNoRoute: "no_route"}
+	RefusedCut: "cut", RefusedCrowded: "crowded", RefusedStopping: "stopping", RefusedNotMember: "not_member", RefusedNoRoute: "no_route"}
 
 func (r Refusal) String() string { return refusalNames[r] }
 
-// level is low for a refusal that is part of normal operation, so that operators need not see it.
-func (r Refusal) level() slog.Level {
+// logLevel is low for a refusal that is part of normal operation, so that operators need not see it.
+func (r Refusal) logLevel() slog.Level {
 	switch r {
-	case RefusedSettled, RefusedNoLink, RefusedCut, RefusedStopping, RefusedStranger, RefusedNoRoute:
+	case RefusedSettled, RefusedNoLink, RefusedCut, RefusedStopping, RefusedNotMember, RefusedNoRoute:
 		return slog.LevelDebug
 	default:
 		return slog.LevelWarn
 	}
 }
 
-func refusalNamed(s string) Refusal {
+func parseRefusal(s string) Refusal {
 	return Refusal(max(slices.Index(refusalNames[:], s), int(RefusedOther)))
 }
 
-// Close says why a link ended.
-type Close uint8
+// CloseReason says why a link ended.
+type CloseReason uint8
 
 // The reasons why a link ends.
 const (
-	ClosedByPeer      Close = iota // the peer closed the connection in the normal way
-	ClosedReset                    // the peer's process is gone, or it closed the connection while data was in flight
-	ClosedError                    // another error of the connection
-	ClosedSilent                   // the peer did not answer heartbeats
-	ClosedStalled                  // only the data lane did not answer heartbeats
-	ClosedBadFrame                 // the peer sent a malformed frame
-	ClosedReplaced                 // a newer link, or a newer life of the peer, replaced it
-	ClosedUnwanted                 // SetPeers no longer contains the peer
-	ClosedCut                      // the nodes were separated with Cut
-	ClosedStopped                  // this node is stopping
-	ClosedHello                    // the link never came up: the hello failed or timed out
-	ClosedCertificate              // Recheck: the CA of the peer's certificate is no longer trusted
-	ClosedDetour                   // a detour broke; the cause may be the third node, so this says nothing about the peer's process
-	closes
+	ClosedByPeer      CloseReason = iota // the peer closed the connection in the normal way
+	ClosedReset                          // the peer's process is gone, or it closed the connection while data was in flight
+	ClosedError                          // another error of the connection
+	ClosedSilent                         // the peer did not answer heartbeats
+	ClosedStalled                        // only the data lane did not answer heartbeats
+	ClosedBadFrame                       // the peer sent a malformed frame
+	ClosedReplaced                       // a newer link, or a newer process of the peer, replaced it
+	ClosedUnwanted                       // SetPeers no longer contains the peer
+	ClosedCut                            // the nodes were separated with Cut
+	ClosedStopped                        // this node is stopping
+	ClosedHello                          // the link never came up: the hello failed or timed out
+	ClosedCertificate                    // RecheckCertificates: the CA of the peer's certificate is no longer trusted
+	ClosedDetour                         // a detour broke; the cause may be the third node, so this says nothing about the peer's process
+	closeReasonCount
 )
 
-var closeNames = [closes]string{ClosedByPeer: "closed", ClosedReset: "reset", ClosedError: "error", ClosedSilent: "silent",
+var closeNames = [closeReasonCount]string{ClosedByPeer: "closed", ClosedReset: "reset", ClosedError: "error", ClosedSilent: "silent",
 	ClosedStalled:  "stalled",
 	ClosedBadFrame: "bad_frame", ClosedReplaced: "replaced", ClosedUnwanted: "unwanted", ClosedCut: "cut", ClosedStopped: "stopped",
 	ClosedHello: "hello", ClosedCertificate: "certificate", ClosedDetour: "detour"}
 
-func (c Close) String() string { return closeNames[c] }
+func (c CloseReason) String() string { return closeNames[c] }
 
-// Drop says why an envelope was not delivered.
-type Drop uint8
+// DropReason says why an envelope was not delivered.
+type DropReason uint8
 
 // The reasons why envelopes are dropped.
 const (
-	DropBusy     Drop = iota // ErrBusy
-	DropNoLink               // ErrNoLink
-	DropTooLarge             // ErrTooLarge
-	DropLost                 // the envelope was still queued when its link died
-	drops
+	DropBusy     DropReason = iota // ErrBusy
+	DropNoLink                     // ErrNoLink
+	DropTooLarge                   // ErrTooLarge
+	DropLost                       // the envelope was still queued when its link died
+	dropReasonCount
 )
 
-var dropNames = [drops]string{DropBusy: "busy", DropNoLink: "no_link", DropTooLarge: "too_large", DropLost: "link_lost"}
+var dropNames = [dropReasonCount]string{DropBusy: "busy", DropNoLink: "no_link", DropTooLarge: "too_large", DropLost: "link_lost"}
 
-func (d Drop) String() string { return dropNames[d] }
+func (d DropReason) String() string { return dropNames[d] }
 
-// closeOf returns the reason that belongs to an error of a connection.
-func closeOf(err error) Close {
+// closeReasonOf returns the reason that belongs to an error of a connection.
+func closeReasonOf(err error) CloseReason {
 	switch {
 	case errors.Is(err, errFrame):
 		return ClosedBadFrame

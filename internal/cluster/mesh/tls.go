@@ -42,14 +42,14 @@ func clientTLS(base *tls.Config, name string) *tls.Config {
 	return c
 }
 
-// certified checks that the peer's certificate belongs to a node and contains exactly its name. Upper and lower case differ, as in node
-// names, and wildcards do not count. roots are the CAs that the handshake used.
-func certified(c *tls.Conn, name string, roots *x509.CertPool) error {
+// verifyNodeCertificate checks that the peer's certificate belongs to a node and contains exactly its name. Upper and lower case differ, as
+// in node names, and wildcards do not count. roots are the CAs that the handshake used.
+func verifyNodeCertificate(c *tls.Conn, name string, roots *x509.CertPool) error {
 	certs := c.ConnectionState().PeerCertificates
 	if len(certs) == 0 {
 		return fmt.Errorf("no certificate for node %s", name)
 	}
-	if err := auth.Vouched(certs, roots); err != nil {
+	if err := auth.VerifyNodeChain(certs, roots); err != nil {
 		return fmt.Errorf("no certificate of a node: %w", err)
 	}
 	if !slices.Contains(certs[0].DNSNames, name) {
@@ -58,8 +58,9 @@ func certified(c *tls.Conn, name string, roots *x509.CertPool) error {
 	return nil
 }
 
-// serialOf returns the serial number of the peer's certificate, in the form that "gamed certs revoke" accepts. It returns "" without TLS.
-func serialOf(c net.Conn) string {
+// peerCertSerial returns the serial number of the peer's certificate, in the form that "gamed certs revoke" accepts. It returns "" without
+// TLS.
+func peerCertSerial(c net.Conn) string {
 	t, ok := c.(*tls.Conn)
 	if !ok || len(t.ConnectionState().PeerCertificates) == 0 {
 		return ""
@@ -67,35 +68,36 @@ func serialOf(c net.Conn) string {
 	return t.ConnectionState().PeerCertificates[0].SerialNumber.Text(16)
 }
 
-// Recheck closes the links to peers whose certificates would be refused on a new connection. Call it when the trusted CAs have changed.
-func (m *Mesh) Recheck() {
+// RecheckCertificates closes the links to peers whose certificates would be refused on a new connection. Call it when the trusted CAs have
+// changed.
+func (m *Mesh) RecheckCertificates() {
 	for _, l := range *m.links.Load() {
-		l.recheck()
+		l.closeIfCertUntrusted()
 	}
 }
 
-// recheck closes the link if the certificate of a lane is no longer trusted. A link calls it once when it comes up, because the CAs may
-// have changed since its handshakes.
-func (l *link) recheck() {
+// closeIfCertUntrusted closes the link if the certificate of a lane is no longer trusted. A link calls it once when it comes up, because
+// the CAs may have changed since its handshakes.
+func (l *link) closeIfCertUntrusted() {
 	if l.mesh.opt.TLS == nil {
 		return
 	}
-	now := l.mesh.opt.TLS()
+	current := l.mesh.opt.TLS()
 	for _, a := range l.lanes {
-		if err := vouched(a.conn, now); err != nil {
+		if err := verifyStillTrusted(a.conn, current); err != nil {
 			l.close(ClosedCertificate, err)
 			return
 		}
 	}
 }
 
-// vouched checks a peer's certificate against the present CAs and their revocations.
-func vouched(c net.Conn, now *tls.Config) error {
-	state := c.(*tls.Conn).ConnectionState() // with Options.TLS every lane has passed certified
-	if now.VerifyConnection != nil {
-		if err := now.VerifyConnection(state); err != nil {
+// verifyStillTrusted checks a peer's certificate against the present CAs and their revocations.
+func verifyStillTrusted(c net.Conn, current *tls.Config) error {
+	state := c.(*tls.Conn).ConnectionState() // with Options.TLS every lane has passed verifyNodeCertificate
+	if current.VerifyConnection != nil {
+		if err := current.VerifyConnection(state); err != nil {
 			return err
 		}
 	}
-	return auth.Vouched(state.PeerCertificates, now.RootCAs)
+	return auth.VerifyNodeChain(state.PeerCertificates, current.RootCAs)
 }

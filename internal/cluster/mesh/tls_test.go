@@ -163,7 +163,7 @@ func TestAnotherCA(t *testing.T) {
 	for _, step := range []func(i int){func(i int) { use(i, old, both) }, func(i int) { use(i, other, both) }} {
 		for i := range names[:2] { // the operator of z forgets to do it
 			step(i)
-			all[i].Recheck()
+			all[i].RecheckCertificates()
 		}
 	}
 	for i, n := range all {
@@ -173,7 +173,7 @@ func TestAnotherCA(t *testing.T) {
 	}
 	for i := range names[:2] {
 		use(i, other, other.pool)
-		all[i].Recheck()
+		all[i].RecheckCertificates()
 	}
 	a, m, z := all[0], all[1], all[2]
 	testkit.Await(t, "a and m have a new link, without z", func() bool {

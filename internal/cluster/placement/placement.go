@@ -25,9 +25,9 @@ import (
 
 // These settings decide the assignment, so all nodes must have the same ones. They are part of the configuration hash.
 const (
-	Hasher   = "xxhash64" // hashes partition numbers and virtual nodes
-	replicas = 100        // virtual nodes for each node
-	load     = 1.25       // the most that a node may own, as a multiple of its equal share
+	Hasher        = "xxhash64" // hashes partition numbers and virtual nodes
+	virtualNodes  = 100        // virtual nodes for each node
+	maxLoadFactor = 1.25       // the most that a node may own, as a multiple of its equal share
 )
 
 // Node is a node that may get partitions.
@@ -53,12 +53,12 @@ func Compute(nodes []Node, copies int) *Assignment {
 	members := make([]consistent.Member, len(nodes))
 	index := make(map[string]uint16, len(nodes))
 	for i, n := range a.Nodes {
-		members[i] = member(n.Name)
+		members[i] = ringMember(n.Name)
 		index[n.Name] = uint16(i)
 	}
 
 	ring := consistent.New(members, consistent.Config{
-		Hasher: hasher{}, PartitionCount: shard.Partitions, ReplicationFactor: replicas, Load: load,
+		Hasher: hasher{}, PartitionCount: shard.Partitions, ReplicationFactor: virtualNodes, Load: maxLoadFactor,
 	})
 	for p := range a.Holders {
 		a.Holders[p] = []uint16{index[ring.GetPartitionOwner(p).String()]}
@@ -79,41 +79,41 @@ func Compute(nodes []Node, copies int) *Assignment {
 	return a
 }
 
-// addCopies chooses the copies of a partition. heir is the node that would own it without its owner. The order of preference:
+// addCopies chooses the copies of a partition. successor is the node that would own it without its owner. The order of preference:
 //
 //  1. nodes in the zone that has the fewest holders so far;
-//  2. the heir;
+//  2. the successor;
 //  3. the highest weight, by rendezvous hashing (Thaler and Ravishankar, 1998).
-func (a *Assignment) addCopies(p int, heir uint16, copies int) {
+func (a *Assignment) addCopies(partition int, successor uint16, copies int) {
 	for range copies {
 		inZone := map[string]int{}
-		for _, i := range a.Holders[p] {
+		for _, i := range a.Holders[partition] {
 			inZone[a.Nodes[i].Zone]++
 		}
 
 		weight := func(i uint16) uint64 {
-			if i == heir {
+			if i == successor {
 				return math.MaxUint64
 			}
-			return xxhash.Sum64String(a.Nodes[i].Name + "/" + strconv.Itoa(p))
+			return xxhash.Sum64String(a.Nodes[i].Name + "/" + strconv.Itoa(partition))
 		}
 
 		var free []uint16
 		for i := range uint16(len(a.Nodes)) {
-			if !slices.Contains(a.Holders[p], i) {
+			if !slices.Contains(a.Holders[partition], i) {
 				free = append(free, i)
 			}
 		}
 
-		a.Holders[p] = append(a.Holders[p], slices.MinFunc(free, func(x, y uint16) int {
+		a.Holders[partition] = append(a.Holders[partition], slices.MinFunc(free, func(x, y uint16) int {
 			return cmp.Or(cmp.Compare(inZone[a.Nodes[x].Zone], inZone[a.Nodes[y].Zone]), cmp.Compare(weight(y), weight(x)))
 		}))
 	}
 }
 
-type member string
+type ringMember string
 
-func (m member) String() string { return string(m) }
+func (m ringMember) String() string { return string(m) }
 
 type hasher struct{}
 

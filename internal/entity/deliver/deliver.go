@@ -1,14 +1,14 @@
 // Package deliver sends messages between entities that are executed exactly once, whatever nodes or links fail. Games send them with
 // [part.Context.Deliver].
 //
-// Each entity has a [Post]. A transfer of 5 coins from Ann to Bob goes like this:
+// Each entity has an [Endpoint]. A transfer of 5 coins from Ann to Bob goes like this:
 //
-//	ann: Add        the message becomes part of Ann's state, in the same change that takes the coins from her
-//	ann: Flush      → deliver    sent when the change is safe, and again until Bob's outcome comes
-//	bob: Receive    the bank adds the coins. Bob's state notes in the same change that the message was executed
-//	                → delivered  the outcome. If the message comes a second time, Bob's entity sends the noted outcome
-//	ann: Answered   the bank hears the outcome. The message leaves Ann's state in the same change
-//	                → deliver    without messages: Bob's entity need not remember the outcome any more
+//	ann: Add             the message becomes part of Ann's state, in the same change that takes the coins from her
+//	ann: Flush           → deliver    sent when the change is safe, and again until Bob's outcome comes
+//	bob: Receive         the bank adds the coins. Bob's state records in the same change that the message was executed
+//	                     → delivered  the outcome. If the message comes a second time, Bob's entity sends the recorded outcome
+//	ann: HandleOutcomes  the bank gets the outcome. The message leaves Ann's state in the same change
+//	                     → deliver    without messages: Bob's entity need not remember the outcome any more
 //
 // # Order
 //
@@ -27,7 +27,7 @@
 //
 // # Dead letters
 //
-// A refusal that no handler takes stays in the sender's state, until an operator sends it again or drops it: see [Letter].
+// A refusal that no handler takes stays in the sender's state, until an operator sends it again or drops it: see [StuckMessage].
 //
 // # Forgetting
 //
@@ -49,85 +49,87 @@ import (
 	"gamed/internal/state"
 )
 
-// Post has the messages that one entity has sent and that have no outcome yet, and those that it has executed for others. The zero value
-// is empty. The methods that only read accept a nil Post, which is empty. A Post belongs to one goroutine.
-type Post struct {
-	queues  map[string]*queue // messages to each receiver, by its key
-	ready   []*queue          // queues that the next Flush sends
-	resend  time.Time         // the earliest time at which a queue is sent again
-	waiting int               // messages in all queues
-	bytes   int               // bytes of their payloads
-	last    uint64            // the largest number that a message got
+// Endpoint has the messages that one entity has sent and that have no outcome yet, and those that it has executed for others. The zero
+// value is empty. The methods that only read accept a nil Endpoint, which is empty. An Endpoint belongs to one goroutine.
+type Endpoint struct {
+	queues     map[string]*sendQueue // messages to each receiver, by its key
+	ready      []*sendQueue          // queues that the next Flush sends
+	nextResend time.Time             // the earliest time at which a queue is sent again
+	waiting    int                   // messages in all queues
+	bytes      int                   // bytes of their payloads
+	lastNumber uint64                // the largest number that a message got
 
-	letters map[uint64]*letter // by the id of their message. They count in waiting and bytes
-	hasNews bool               // the result of Letters has changed
+	parked          map[uint64]*parkedMessage // by the id of their message. They count in waiting and bytes
+	hasStuckChanged bool                      // the result of StuckMessages has changed
 
 	// IsClosing says that a part of the entity waits for outcomes, to be deleted then. Receivers learn it, see Incoming.IsFromClosing.
 	IsClosing bool
-	// TellAt is when the entity calls TellAgain; zero: it need not.
-	TellAt time.Time
+	// RetryPostponedAt is when the entity calls RetryPostponed; zero: it need not.
+	RetryPostponedAt time.Time
 
-	histories map[string]*history // what was executed for each sender, by its key
-	look      time.Time           // the earliest time at which a history has to be checked
-	forgot    uint64              // the largest number in the histories that were forgotten
+	histories    map[string]*senderHistory // what was executed for each sender, by its key
+	nextCheck    time.Time                 // the earliest time at which a history has to be checked
+	maxForgotten uint64                    // the largest number in the histories that were forgotten
 }
 
 // Bounds of one entity. They are checked before a handler's messages are added, so one handler may exceed them.
 const (
-	maxToOne      = part.MaxDeliveries
-	maxToOneBytes = 1 << 20  // bytes of their payloads
-	maxWaiting    = 16 << 10 // messages to all receivers together
-	maxBytes      = 16 << 20 // bytes of their payloads
-	maxHistories  = 64 << 10 // senders whose messages are remembered
+	maxPerReceiver      = part.MaxDeliveries
+	maxBytesPerReceiver = 1 << 20  // bytes of their payloads
+	maxWaiting          = 16 << 10 // messages to all receivers together
+	maxBytes            = 16 << 20 // bytes of their payloads
+	maxHistories        = 64 << 10 // senders whose messages are remembered
 )
 
 // Times.
 const (
-	resendFirst = time.Second            // an envelope without an answer is sent again after this time, then after twice as long
-	resendMost  = 8 * time.Second        // the longest time between two tries
-	pauseFirst  = 100 * time.Millisecond // the first pause when the receiver was busy; then twice as long
-	pauseMost   = 5 * time.Second
-	askAfter    = 5 * time.Second // after this time a receiver asks a sender that has not confirmed the outcomes
-	askMost     = time.Minute
-	fresh       = time.Minute     // a message that was numbered within this time and is not known was not executed before
-	remember    = 2 * time.Minute // how long a sender is remembered; longer than fresh, by more than the clocks of nodes differ
-	lookPause   = time.Second     // the pause between two checks of all histories, because there may be many
+	minResendDelay   = time.Second            // an envelope without an answer is sent again after this time, then after twice as long
+	maxResendDelay   = 8 * time.Second        // the longest time between two tries
+	minBusyDelay     = 100 * time.Millisecond // the first pause when the receiver was busy; then twice as long
+	maxBusyDelay     = 5 * time.Second
+	minAckWait       = 5 * time.Second // after this time a receiver asks a sender that has not confirmed the outcomes
+	maxAckWait       = time.Minute
+	freshWindow      = time.Minute     // a message that was numbered within this time and is not known was not executed before
+	historyTTL       = 2 * time.Minute // how long a sender is remembered; longer than freshWindow, by more than the clocks of nodes differ
+	minCheckInterval = time.Second     // the pause between two checks of all histories, because there may be many
 )
 
 // Outbox sends an envelope when the entity's state is safe.
 type Outbox interface{ Route(e *envelope.Envelope) }
 
-// Empty reports whether nothing would be lost if the entity left memory.
-func (p *Post) Empty() bool { return p == nil || len(p.queues)+len(p.histories)+len(p.letters) == 0 }
+// IsEmpty reports whether nothing would be lost if the entity left memory.
+func (p *Endpoint) IsEmpty() bool {
+	return p == nil || len(p.queues)+len(p.histories)+len(p.parked) == 0
+}
 
-// Full reports whether so many messages wait that the entity should accept no more commands.
-func (p *Post) Full() bool { return p != nil && (p.waiting >= maxWaiting || p.bytes >= maxBytes) }
+// IsFull reports whether so many messages wait that the entity should accept no more commands.
+func (p *Endpoint) IsFull() bool { return p != nil && (p.waiting >= maxWaiting || p.bytes >= maxBytes) }
 
 // Flush sends the messages that are due, and forgets old histories. next is when it has to be called again; ok is false if that depends on
-// new messages only. key is the entity's own key.
-func (p *Post) Flush(c *state.Change, now time.Time, key string, out Outbox) (next time.Time, ok bool) {
-	if p.Empty() {
+// new messages only. ownKey is the entity's key.
+func (p *Endpoint) Flush(c *state.Change, now time.Time, ownKey string, out Outbox) (next time.Time, ok bool) {
+	if p.IsEmpty() {
 		return next, false
 	}
 
-	p.sendReady(now, key, out)
-	if len(p.queues) > 0 && !p.resend.After(now) {
-		p.sendAgain(now, key, out)
+	p.sendReadyQueues(now, ownKey, out)
+	if len(p.queues) > 0 && !p.nextResend.After(now) {
+		p.resendOverdueQueues(now, ownKey, out)
 	}
-	if len(p.histories) > 0 && !p.look.After(now) {
-		p.lookBack(c, now, key, out)
+	if len(p.histories) > 0 && !p.nextCheck.After(now) {
+		p.checkDueHistories(c, now, ownKey, out)
 	}
-	if len(p.queues) > 0 && (len(p.histories) == 0 || p.resend.Before(p.look)) {
-		return p.resend, true
+	if len(p.queues) > 0 && (len(p.histories) == 0 || p.nextResend.Before(p.nextCheck)) {
+		return p.nextResend, true
 	}
-	return p.look, len(p.histories) > 0
+	return p.nextCheck, len(p.histories) > 0
 }
 
-// number returns the number for the next message.
-func (p *Post) number(now time.Time) uint64 {
-	p.last = max(p.last+1, clock(now))
-	return p.last
+// allocateMessageNumber returns the number for the next message.
+func (p *Endpoint) allocateMessageNumber(now time.Time) uint64 {
+	p.lastNumber = max(p.lastNumber+1, timeToNumber(now))
+	return p.lastNumber
 }
 
-// clock converts a time to a message number.
-func clock(t time.Time) uint64 { return uint64(max(t.UnixMicro(), 0)) }
+// timeToNumber converts a time to a message number.
+func timeToNumber(t time.Time) uint64 { return uint64(max(t.UnixMicro(), 0)) }

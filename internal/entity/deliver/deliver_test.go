@@ -32,7 +32,7 @@ type world struct {
 type entity struct {
 	w        *world
 	key      string
-	post     *Post
+	post     *Endpoint
 	sections state.Sections
 	skew     time.Duration
 	out      []envelope.Envelope
@@ -71,7 +71,7 @@ func (e *entity) move() {
 		e.w.t.Fatalf("%d sections are damaged", bad)
 	}
 	if e.post == nil {
-		e.post = &Post{}
+		e.post = &Endpoint{}
 	}
 }
 
@@ -101,9 +101,9 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 				return part.Answer{Set: true, Code: protocol.CodeOK}
 			})
 		case envelope.Delivered:
-			e.post.Answered(c, now, e.key, new(envelopetest.As[Outcomes](m)), e, func(d *Sent) Verdict {
+			e.post.HandleOutcomes(c, now, e.key, new(envelopetest.As[Outcomes](m)), e, func(d *Sent) Disposition {
 				if !w.calm && w.r.IntN(10) == 0 {
-					return NotNow
+					return RetrySoon
 				}
 				if refused := len(d.Payload)%3 == 0; d.Topic != "x:" || d.Event != "take" ||
 					refused != (d.Code == protocol.CodeInvalid && d.Text == "no") {
@@ -111,7 +111,7 @@ func (w *world) handle(e *entity, m *envelope.Envelope) {
 				}
 				way := e.key + "→" + envelope.KeyOf(d.To)
 				w.told[way] = append(w.told[way], string(d.Payload))
-				return Settled
+				return Handled
 			})
 		default:
 		}
@@ -158,7 +158,7 @@ func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 			sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
 		var list []*entity
 		for _, name := range []string{"ann", "bob", "cat"} {
-			e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Post{}, sections: state.Sections{}}
+			e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Endpoint{}, sections: state.Sections{}}
 			w.entities[e.key], list = e, append(list, e)
 		}
 		for range 1500 {
@@ -166,7 +166,7 @@ func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 		}
 		w.calm = true
 		rest := func() bool {
-			return len(w.wire) == 0 && !slices.ContainsFunc(list, func(e *entity) bool { return !e.post.Empty() })
+			return len(w.wire) == 0 && !slices.ContainsFunc(list, func(e *entity) bool { return !e.post.IsEmpty() })
 		}
 		for steps := 0; !rest(); steps++ {
 			if w.step(list); steps > 200_000 {
@@ -182,7 +182,7 @@ func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 			}
 		}
 		for _, e := range list {
-			if delete(e.sections, forgotSection); len(e.sections) > 0 {
+			if delete(e.sections, maxForgottenSection); len(e.sections) > 0 {
 				t.Fatalf("seed %d: %s keeps %d sections", seed, e.key, len(e.sections))
 			}
 		}
@@ -194,7 +194,7 @@ func TestALateCopyIsNotExecuted(t *testing.T) {
 	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1_700_000_000, 0), calm: true, entities: map[string]*entity{},
 		sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
 	for _, name := range []string{"ann", "bob"} {
-		e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Post{}, sections: state.Sections{}}
+		e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Endpoint{}, sections: state.Sections{}}
 		w.entities[e.key] = e
 	}
 	ann, bob := w.entities["player/ann"], w.entities["player/bob"]
@@ -209,10 +209,10 @@ func TestALateCopyIsNotExecuted(t *testing.T) {
 	late := w.wire[0]
 	carry()
 	for range 3 {
-		w.now = w.now.Add(remember)
+		w.now = w.now.Add(historyTTL)
 		bob.do(func(*state.Change, time.Time) {})
 	}
-	if !bob.post.Empty() {
+	if !bob.post.IsEmpty() {
 		t.Fatal("bob remembers ann for ever")
 	}
 	bob.move()
@@ -235,7 +235,7 @@ func TestALateCopyWithANewNumberIsNotExecuted(t *testing.T) {
 	w := &world{t: t, r: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1_700_000_000, 0), calm: true, entities: map[string]*entity{},
 		sent: map[string][]string{}, executed: map[string][]string{}, told: map[string][]string{}}
 	for _, name := range []string{"ann", "bob"} {
-		e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Post{}, sections: state.Sections{}}
+		e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Endpoint{}, sections: state.Sections{}}
 		w.entities[e.key] = e
 	}
 	ann, bob := w.entities["player/ann"], w.entities["player/bob"]
@@ -257,7 +257,7 @@ func TestALateCopyWithANewNumberIsNotExecuted(t *testing.T) {
 			m := take()
 			w.handle(w.entities[m.Key], m)
 		}
-		w.now = w.now.Add(remember)
+		w.now = w.now.Add(historyTTL)
 		ann.do(func(*state.Change, time.Time) {})
 		bob.do(func(*state.Change, time.Time) {})
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &Batch{}, &Outcomes{}, &message{}, &outcome{}, &letter{})
+	envelopetest.Golden(t, &Batch{}, &Outcomes{}, &message{}, &outcome{}, &parkedMessage{})
 }
 
 // The largest batch, and the answer to it, must pass the receiver's check of their size.

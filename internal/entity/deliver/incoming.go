@@ -9,25 +9,25 @@ import (
 	"gamed/protocol"
 )
 
-// history has the messages that were executed for one sender.
-type history struct {
-	key    string
-	top    uint64 // a message numbered up to here that is not in the history may have been executed long ago
-	low    uint64 // the sender has the outcomes of all messages numbered below
-	chunks []*chunk
-	look   time.Time // when to check this history again
-	keep   time.Time // the history is not forgotten before this time
-	asked  int       // how often the sender was asked for a confirmation of the outcomes
+// senderHistory has the messages that were executed for one sender.
+type senderHistory struct {
+	key         string
+	maxNumber   uint64 // a message numbered up to here that is not in the history may have been executed long ago
+	ackedBelow  uint64 // the sender has the outcomes of all messages numbered below
+	chunks      []*chunk
+	nextCheck   time.Time // when to check this history again
+	keepUntil   time.Time // the history is not forgotten before this time
+	ackRequests int       // how often the sender was asked for a confirmation of the outcomes
 }
 
-// chunk has a few executed messages. Each chunk is a section of its own in the entity's state. So noting one more message writes only a
+// chunk has a few executed messages. Each chunk is a section of its own in the entity's state. So recording one more message writes only a
 // few bytes.
 type chunk struct {
 	index uint64
 	list  []outcome // oldest first
 }
 
-// How much of a history is kept of messages whose outcomes the sender has: so many chunks of chunkSize messages.
+// Of the messages whose outcomes the sender has confirmed, a history keeps keptChunks chunks of chunkSize messages.
 const (
 	chunkSize  = 16
 	keptChunks = 2
@@ -41,18 +41,18 @@ type Incoming struct {
 	ID           uint64
 	Terms
 
-	// IsFromClosing says that the sender may wait for this outcome, to be deleted then. If the receiver is being deleted too, it must refuse
-	// the message. Otherwise two rooms that pay each other when they close would wait for each other for ever.
+	// IsFromClosing says that the sender may wait for this outcome, to be deleted then. If the receiver is being deleted too, it must
+	// refuse the message. Otherwise two rooms that pay each other when they close would wait for each other for ever.
 	IsFromClosing bool
 }
 
 // Receive executes the messages of a batch that were not executed before, and sends the outcomes to the sender. If execute returns
 // CodeUnknown or a code of class retry, except internal, it must have changed nothing: the sender sends the message again.
-func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out Outbox, execute func(m *Incoming) part.Answer) {
+func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Batch, out Outbox, execute func(m *Incoming) part.Answer) {
 	h := p.histories[b.Sender]
 	if len(b.Messages) == 0 { // without messages: the sender has all outcomes
 		if h != nil {
-			h.low = max(h.low, b.AckedBelow)
+			h.ackedBelow = max(h.ackedBelow, b.AckedBelow)
 		}
 		return
 	}
@@ -61,36 +61,37 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 		if len(p.histories) >= maxHistories {
 			return // the sender sends it again
 		}
-		h = &history{key: b.Sender, top: max(p.forgot, clock(now.Add(-fresh)))}
+		h = &senderHistory{key: b.Sender, maxNumber: max(p.maxForgotten, timeToNumber(now.Add(-freshWindow)))}
 	}
 
-	reply := Outcomes{Receiver: key}
+	reply := Outcomes{Receiver: ownKey}
 	for _, m := range b.Messages {
 		ok := true
-		k, o := h.find(m.ID)
+		k, o := h.findOutcome(m.ID)
 		switch {
 		case o != nil:
 			if o.Number < m.Number { // the sender has given it a new number
-				o.Number, h.top = m.Number, max(h.top, m.Number)
-				k.record(c, h.key)
+				o.Number = m.Number
+				h.maxNumber = max(h.maxNumber, m.Number)
+				k.writeSection(c, h.key)
 			}
 
-		case m.Number <= h.top:
+		case m.Number <= h.maxNumber:
 			if len(reply.List) == 0 {
-				reply.RenumberAbove = h.top
+				reply.RenumberAbove = h.maxNumber
 			}
 			ok = false
 
 		default:
 			a := recalled
 			if !m.IsRecalled {
-				a = execute(b.incoming(&m))
+				a = execute(b.toIncoming(&m))
 			}
 			o = &outcome{Number: m.Number, ID: m.ID, Code: a.Code, Text: a.Text[:min(len(a.Text), maxText)]}
 			ok = o.isFinal()
 			if ok {
 				p.addHistory(h)
-				h.add(*o).record(c, h.key)
+				h.appendOutcome(*o).writeSection(c, h.key)
 			}
 		}
 
@@ -102,19 +103,19 @@ func (p *Post) Receive(c *state.Change, now time.Time, key string, b *Batch, out
 		}
 	}
 
-	h.low = max(h.low, b.AckedBelow)
-	h.shorten(c)
+	h.ackedBelow = max(h.ackedBelow, b.AckedBelow)
+	h.dropAckedChunks(c)
 	if len(h.chunks) > 0 {
-		h.look = now.Add(askAfter)
-		h.asked = 0
-		p.expectLook(h)
+		h.nextCheck = now.Add(minAckWait)
+		h.ackRequests = 0
+		p.scheduleHistoryCheck(h)
 	}
 	out.Route(envelope.Pack(h.key, &reply))
 }
 
 var recalled = part.Failed(protocol.CodeNotFound, -1, "an operator has ended the wait for the receiver")
 
-func (b *Batch) incoming(m *message) *Incoming {
+func (b *Batch) toIncoming(m *message) *Incoming {
 	in := &Incoming{Topic: m.Topic, ID: m.ID, Terms: m.Terms, IsFromClosing: b.IsClosing}
 	in.Message = part.Message{Event: m.Event, Payload: m.Payload, From: part.Address{Topic: m.FromTopic}, Once: true}
 	if name, ok := envelope.PlayerOf(b.Sender); ok {
@@ -123,10 +124,10 @@ func (b *Batch) incoming(m *message) *Incoming {
 	return in
 }
 
-func (h *history) find(id uint64) (*chunk, *outcome) {
+func (h *senderHistory) findOutcome(messageID uint64) (*chunk, *outcome) {
 	for i := len(h.chunks) - 1; i >= 0; i-- {
 		for j := range h.chunks[i].list {
-			if o := &h.chunks[i].list[j]; o.ID == id {
+			if o := &h.chunks[i].list[j]; o.ID == messageID {
 				return h.chunks[i], o
 			}
 		}
@@ -134,23 +135,23 @@ func (h *history) find(id uint64) (*chunk, *outcome) {
 	return nil, nil
 }
 
-// last returns the largest number in the chunk.
-func (k *chunk) last() (n uint64) {
+// maxMessageNumber returns the largest number in the chunk.
+func (k *chunk) maxMessageNumber() (n uint64) {
 	for i := range k.list {
 		n = max(n, k.list[i].Number)
 	}
 	return n
 }
 
-// addHistory adds a history, unless the post has it.
-func (p *Post) addHistory(h *history) {
+// addHistory adds a history, unless the endpoint has it.
+func (p *Endpoint) addHistory(h *senderHistory) {
 	if p.histories == nil {
-		p.histories = map[string]*history{}
+		p.histories = map[string]*senderHistory{}
 	}
 	p.histories[h.key] = h
 }
 
-func (h *history) add(o outcome) *chunk {
+func (h *senderHistory) appendOutcome(o outcome) *chunk {
 	if n := len(h.chunks); n == 0 {
 		h.chunks = []*chunk{{}}
 	} else if last := h.chunks[n-1]; len(last.list) >= chunkSize {
@@ -158,73 +159,73 @@ func (h *history) add(o outcome) *chunk {
 	}
 	k := h.chunks[len(h.chunks)-1]
 	k.list = append(k.list, o)
-	h.top = max(h.top, o.Number)
+	h.maxNumber = max(h.maxNumber, o.Number)
 	return k
 }
 
-// shorten drops the oldest chunks, if the sender has their outcomes.
-func (h *history) shorten(c *state.Change) {
-	for len(h.chunks) > keptChunks && h.chunks[0].last() < h.low {
-		c.Delete(h.chunks[0].section(h.key))
+// dropAckedChunks drops the oldest chunks, if the sender has their outcomes.
+func (h *senderHistory) dropAckedChunks(c *state.Change) {
+	for len(h.chunks) > keptChunks && h.chunks[0].maxMessageNumber() < h.ackedBelow {
+		c.Delete(h.chunks[0].sectionName(h.key))
 		h.chunks[0] = nil
 		h.chunks = h.chunks[1:]
 	}
 }
 
-func (p *Post) expectLook(h *history) {
-	if p.look.IsZero() || h.look.Before(p.look) || len(p.histories) == 1 {
-		p.look = h.look
+func (p *Endpoint) scheduleHistoryCheck(h *senderHistory) {
+	if p.nextCheck.IsZero() || h.nextCheck.Before(p.nextCheck) || len(p.histories) == 1 {
+		p.nextCheck = h.nextCheck
 	}
 }
 
-// lookBack checks the histories. If a sender has not said whether it has the outcomes, lookBack sends them again. It forgets senders that
-// have been silent for long.
-func (p *Post) lookBack(c *state.Change, now time.Time, key string, out Outbox) {
-	p.look = now.Add(remember)
+// checkDueHistories checks the histories. If a sender has not said whether it has the outcomes, checkDueHistories sends them again. It
+// forgets senders that have been silent for long.
+func (p *Endpoint) checkDueHistories(c *state.Change, now time.Time, ownKey string, out Outbox) {
+	p.nextCheck = now.Add(historyTTL)
 	for _, h := range p.histories {
-		if !h.look.After(now) {
-			p.lookAt(c, h, now, key, out)
+		if !h.nextCheck.After(now) {
+			p.resendOutcomesOrExpireHistory(c, h, now, ownKey, out)
 		}
-		if h.look.Before(p.look) {
-			p.look = h.look
+		if h.nextCheck.Before(p.nextCheck) {
+			p.nextCheck = h.nextCheck
 		}
 	}
 
 	if len(p.histories) == 0 {
 		p.histories = nil
 	}
-	if soonest := now.Add(lookPause); p.look.Before(soonest) {
-		p.look = soonest
+	if soonest := now.Add(minCheckInterval); p.nextCheck.Before(soonest) {
+		p.nextCheck = soonest
 	}
 }
 
-func (p *Post) lookAt(c *state.Change, h *history, now time.Time, key string, out Outbox) {
+func (p *Endpoint) resendOutcomesOrExpireHistory(c *state.Change, h *senderHistory, now time.Time, ownKey string, out Outbox) {
 	switch {
-	case h.top >= h.low:
-		reply := Outcomes{Receiver: key}
+	case h.maxNumber >= h.ackedBelow:
+		reply := Outcomes{Receiver: ownKey}
 		for _, k := range h.chunks {
 			for i := range k.list {
-				if o := &k.list[i]; o.Number >= h.low {
+				if o := &k.list[i]; o.Number >= h.ackedBelow {
 					reply.List = append(reply.List, *o)
 				}
 			}
 		}
 		out.Route(envelope.Pack(h.key, &reply))
-		h.look = now.Add(min(askAfter<<min(h.asked, 8), askMost))
-		h.asked++
+		h.nextCheck = now.Add(min(minAckWait<<min(h.ackRequests, 8), maxAckWait))
+		h.ackRequests++
 
-	case h.keep.After(now):
-		h.look = now.Add(remember / 4)
-	case h.top >= clock(now.Add(-remember)):
-		h.look = time.UnixMicro(int64(h.top)).Add(remember + time.Millisecond) //nolint:gosec // microseconds since 1970
+	case h.keepUntil.After(now):
+		h.nextCheck = now.Add(historyTTL / 4)
+	case h.maxNumber >= timeToNumber(now.Add(-historyTTL)):
+		h.nextCheck = time.UnixMicro(int64(h.maxNumber)).Add(historyTTL + time.Millisecond) //nolint:gosec // microseconds since 1970
 	default:
 		for _, k := range h.chunks {
-			c.Delete(k.section(h.key))
+			c.Delete(k.sectionName(h.key))
 		}
 		delete(p.histories, h.key)
-		if h.top > p.forgot {
-			p.forgot = h.top
-			p.recordForgot(c)
+		if h.maxNumber > p.maxForgotten {
+			p.maxForgotten = h.maxNumber
+			p.recordMaxForgotten(c)
 		}
 	}
 }
@@ -234,5 +235,5 @@ func (b *Batch) First() *Incoming {
 	if len(b.Messages) == 0 {
 		return nil
 	}
-	return b.incoming(&b.Messages[0])
+	return b.toIncoming(&b.Messages[0])
 }

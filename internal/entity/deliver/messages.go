@@ -11,7 +11,7 @@ type Batch struct {
 	Sender     string    `msgpack:"sender"` // its key
 	Messages   []message `msgpack:"messages"`
 	AckedBelow uint64    `msgpack:"acked_below"`       // the receiver may forget outcomes with lower numbers
-	IsClosing  bool      `msgpack:"closing,omitempty"` // see Post.IsClosing
+	IsClosing  bool      `msgpack:"closing,omitempty"` // see Endpoint.IsClosing
 }
 
 // Kind implements envelope.Message.
@@ -38,28 +38,30 @@ type message struct {
 	Payload   []byte `msgpack:"payload"`
 	Terms
 
-	IsRecalled bool `msgpack:"recalled,omitempty"` // an operator has given it up: the receiver refuses it, unless it was executed already
+	IsRecalled bool `msgpack:"recalled,omitempty"` // an operator has canceled it: the receiver refuses it, unless it was executed already
 }
 
 // Terms say what the version of the game that sent a message expected of it. Another version may have to handle the message or its outcome.
 type Terms struct {
-	IsDurable bool `msgpack:"durable,omitempty"`  // the change that sent it was, so those that execute it and hear its outcome must be
-	MayWait   bool `msgpack:"may_wait,omitempty"` // that version has a handler that can read the message
-	IsUnheard bool `msgpack:"unheard,omitempty"`  // it has no handler for the outcome
+	IsDurable           bool `msgpack:"durable,omitempty"`  // sent in a durable change: it is executed and reported durably too
+	MayWait             bool `msgpack:"may_wait,omitempty"` // that version has a handler that can read the message
+	LacksOutcomeHandler bool `msgpack:"unheard,omitempty"`  // that version has none for the outcome. Also marks a dead letter
 
 	// The keys of the payload that these two handlers ignore. A version that ignores more of them would lose something.
 	ReceiverIgnores int `msgpack:"receiver_ignores,omitempty"`
 	SenderIgnores   int `msgpack:"sender_ignores,omitempty"`
 }
 
-// letter is a message whose outcome no handler has taken. It is a section of the sender's state.
-type letter struct {
+// parkedMessage is a message whose outcome no handler has taken. It is a section of the sender's state.
+type parkedMessage struct {
 	Message message       `msgpack:"message"`
 	Code    protocol.Code `msgpack:"code"`
 	Text    string        `msgpack:"text"`
 }
 
-func (m *message) to() part.Address { return part.Address{Player: m.Player, Topic: m.Topic} }
+func (m *message) receiverAddress() part.Address {
+	return part.Address{Player: m.Player, Topic: m.Topic}
+}
 
 // outcome says how a message has ended. The receiver's state has lists of them.
 type outcome struct {

@@ -9,17 +9,17 @@ import (
 	"gamed/internal/state"
 )
 
-// queue has the messages to one receiver, oldest first.
-type queue struct {
-	key   string
-	list  []message
-	bytes int
-	next  time.Time // when the queue is sent again
-	tries int       // tries since the last outcome
-	ready bool      // the queue is in Post.ready
-	asked bool      // an envelope is under way, and has no answer yet
+// sendQueue has the messages to one receiver, oldest first.
+type sendQueue struct {
+	key        string
+	list       []message
+	bytes      int
+	resendAt   time.Time // when the queue is sent again
+	tries      int       // tries since the last outcome
+	isReady    bool      // the queue is in Endpoint.ready
+	isInFlight bool      // an envelope is under way, and has no answer yet
 
-	unknown string // why the receiver's version cannot execute the first message; "": it has not said so
+	blockedReason string // why the receiver's version cannot execute the first message; "": it has not said so
 }
 
 // Limits of one batch. Only its last message may exceed batchBytes.
@@ -28,23 +28,23 @@ const (
 	batchMessages = 128      // so that a batch stays below protocol.MaxValues
 )
 
-// FullFor reports whether a handler's effects would add to a queue that is full. once is set for the handler of a delivered message, which
-// may add four times as much. Otherwise two entities that answer each other with Deliver could wait for each other for ever.
-func (p *Post) FullFor(effects []part.Effect, once bool) bool {
+// IsFullFor reports whether a handler's effects would add to a queue that is full. isDelivered is set for the handler of a delivered
+// message, which may add four times as much. Otherwise two entities that answer each other with Deliver could wait for each other for ever.
+func (p *Endpoint) IsFullFor(effects []part.Effect, isDelivered bool) bool {
 	if p == nil {
 		return false
 	}
 
-	most := maxToOne
-	mostBytes := maxToOneBytes
-	if once {
-		most = 4 * most
-		mostBytes = 4 * mostBytes
+	limit := maxPerReceiver
+	byteLimit := maxBytesPerReceiver
+	if isDelivered {
+		limit = 4 * limit
+		byteLimit = 4 * byteLimit
 	}
 
 	for i := range effects {
-		if e := &effects[i]; e.Kind == part.EffectDeliver {
-			if q := p.queues[envelope.KeyOf(e.Address)]; q != nil && (len(q.list) >= most || q.bytes >= mostBytes) {
+		if effect := &effects[i]; effect.Kind == part.EffectDeliver {
+			if q := p.queues[envelope.KeyOf(effect.Address)]; q != nil && (len(q.list) >= limit || q.bytes >= byteLimit) {
 				return true
 			}
 		}
@@ -52,92 +52,102 @@ func (p *Post) FullFor(effects []part.Effect, once bool) bool {
 	return false
 }
 
-// Add adds a message to the queue of its receiver. topic is that of the part that sends it. e is an EffectDeliver.
-func (p *Post) Add(c *state.Change, now time.Time, topic string, e *part.Effect, terms Terms) {
-	q := p.queue(envelope.KeyOf(e.Address))
-	m := message{Number: p.number(now), ID: rand.Uint64(), FromTopic: topic, Player: e.Address.Player, Topic: e.Address.Topic,
-		Event: e.Event, Payload: append([]byte{}, e.Payload...), Terms: terms}
-	p.push(q, m)
-	m.record(c)
-	if !q.asked {
-		p.send(q)
+// Add adds a message to the queue of its receiver. topic is that of the part that sends it. effect is an EffectDeliver.
+func (p *Endpoint) Add(c *state.Change, now time.Time, topic string, effect *part.Effect, terms Terms) {
+	q := p.ensureQueue(envelope.KeyOf(effect.Address))
+	m := message{
+		Number:    p.allocateMessageNumber(now),
+		ID:        rand.Uint64(),
+		FromTopic: topic,
+		Player:    effect.Address.Player,
+		Topic:     effect.Address.Topic,
+		Event:     effect.Event,
+		Payload:   append([]byte{}, effect.Payload...),
+		Terms:     terms,
+	}
+	p.appendToQueue(q, m)
+	m.writeSection(c)
+	if !q.isInFlight {
+		p.markQueueReady(q)
 	}
 }
 
-// queue returns the queue to a receiver, and makes it if there is none.
-func (p *Post) queue(to string) *queue {
+// ensureQueue returns the queue to a receiver, and makes it if there is none.
+func (p *Endpoint) ensureQueue(receiverKey string) *sendQueue {
 	if p.queues == nil {
-		p.queues = map[string]*queue{}
+		p.queues = map[string]*sendQueue{}
 	}
-	if p.queues[to] == nil {
-		p.queues[to] = &queue{key: to}
+	if p.queues[receiverKey] == nil {
+		p.queues[receiverKey] = &sendQueue{key: receiverKey}
 	}
-	return p.queues[to]
+	return p.queues[receiverKey]
 }
 
-func (p *Post) push(q *queue, m message) {
+func (p *Endpoint) appendToQueue(q *sendQueue, m message) {
 	q.list = append(q.list, m)
 	q.bytes += len(m.Payload)
 	p.waiting++
 	p.bytes += len(m.Payload)
 }
 
-// send adds a queue to those that the next Flush sends.
-func (p *Post) send(q *queue) {
-	if !q.ready {
-		q.ready = true
+// markQueueReady adds a queue to those that the next Flush sends.
+func (p *Endpoint) markQueueReady(q *sendQueue) {
+	if !q.isReady {
+		q.isReady = true
 		p.ready = append(p.ready, q)
 	}
 }
 
-func (p *Post) sendReady(now time.Time, key string, out Outbox) {
+func (p *Endpoint) sendReadyQueues(now time.Time, ownKey string, out Outbox) {
 	for i, q := range p.ready {
 		p.ready[i] = nil
-		q.ready = false
+		q.isReady = false
 		if len(q.list) > 0 {
-			p.dispatch(q, now, key, out)
+			p.sendBatch(q, now, ownKey, out)
 		}
 	}
 	p.ready = p.ready[:0]
 }
 
-// sendAgain sends the queues whose receivers have not answered, or were busy, for long enough.
-func (p *Post) sendAgain(now time.Time, key string, out Outbox) {
-	p.resend = now.Add(resendMost)
+// resendOverdueQueues sends the queues whose receivers have not answered, or were busy, for long enough.
+func (p *Endpoint) resendOverdueQueues(now time.Time, ownKey string, out Outbox) {
+	p.nextResend = now.Add(maxResendDelay)
 	for _, q := range p.queues {
-		if !q.next.After(now) {
-			p.dispatch(q, now, key, out)
+		if !q.resendAt.After(now) {
+			p.sendBatch(q, now, ownKey, out)
 		}
-		p.expect(q)
+		p.scheduleResend(q)
 	}
 }
 
-func (p *Post) expect(q *queue) {
-	if p.resend.IsZero() || q.next.Before(p.resend) {
-		p.resend = q.next
+func (p *Endpoint) scheduleResend(q *sendQueue) {
+	if p.nextResend.IsZero() || q.resendAt.Before(p.nextResend) {
+		p.nextResend = q.resendAt
 	}
 }
 
-// dispatch sends the oldest messages of a queue in one envelope.
-func (p *Post) dispatch(q *queue, now time.Time, key string, out Outbox) {
+// sendBatch sends the oldest messages of a queue in one envelope.
+func (p *Endpoint) sendBatch(q *sendQueue, now time.Time, ownKey string, out Outbox) {
 	n := 0
 	for size := 0; n < min(len(q.list), batchMessages) && size < batchBytes; n++ {
 		size += len(q.list[n].Payload)
 	}
-	out.Route(envelope.Pack(q.key, &Batch{Sender: key, Messages: q.list[:n], AckedBelow: q.list[0].Number, IsClosing: p.IsClosing}))
-	q.asked, q.next = true, now.Add(min(resendFirst<<min(q.tries, 8), resendMost))
+	out.Route(envelope.Pack(q.key, &Batch{Sender: ownKey, Messages: q.list[:n], AckedBelow: q.list[0].Number, IsClosing: p.IsClosing}))
+	q.isInFlight = true
+	q.resendAt = now.Add(min(minResendDelay<<min(q.tries, 8), maxResendDelay))
 	q.tries++
-	p.expect(q)
+	p.scheduleResend(q)
 }
 
-// Rebase sends all queues again. It is called when the table has changed: envelopes that were under way to the old owners may be lost.
-func (p *Post) Rebase() {
+// TableChanged sends all queues again. It is called when the table has changed: envelopes that were under way to the old owners may be
+// lost.
+func (p *Endpoint) TableChanged() {
 	if p == nil {
 		return
 	}
 	for _, q := range p.queues {
 		q.tries = 0
-		p.send(q)
+		p.markQueueReady(q)
 	}
 }
 
@@ -148,66 +158,69 @@ type Sent struct {
 	Terms
 }
 
-func (l *letter) sent() *Sent {
+func (l *parkedMessage) toSent() *Sent {
 	m := &l.Message
 	return &Sent{
-		Delivery: part.Delivery{To: m.to(), Event: m.Event, Payload: m.Payload, Code: l.Code, Text: l.Text},
+		Delivery: part.Delivery{To: m.receiverAddress(), Event: m.Event, Payload: m.Payload, Code: l.Code, Text: l.Text},
 		Topic:    m.FromTopic,
 		Terms:    m.Terms,
 	}
 }
 
-// Verdict says what the sender has done with an outcome.
-type Verdict uint8
+// Disposition says what the sending part has done with an outcome.
+type Disposition uint8
 
-// The verdicts.
+// The dispositions.
 const (
-	Settled   Verdict = iota // the message has ended
-	NotNow                   // the handler cannot run now, or has failed. It gets the outcome again soon
-	Postponed                // this version of the game cannot handle the outcome. The next one gets it, see Post.TellAgain
-	Dead                     // the message is a dead letter
+	Handled    Disposition = iota // the message has ended
+	RetrySoon                     // the handler cannot run now, or has failed. It gets the outcome again soon
+	Postponed                     // this version of the game cannot handle the outcome. The next one gets it, see Endpoint.RetryPostponed
+	DeadLetter                    // the message is a dead letter
 )
 
-// Answered handles the outcomes that a receiver sent. tell gives one outcome to the part that sent the message. key is the entity's.
-func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outcomes, out Outbox, tell func(*Sent) Verdict) {
-	q := p.queues[answer.Receiver]
-	if answer.RenumberAbove != 0 {
-		p.renumber(c, now, q, answer.RenumberAbove)
+// HandleOutcomes handles the outcomes that a receiver sent. report gives one outcome to the part that sent the message. ownKey is the
+// entity's key.
+func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string, outcomes *Outcomes, out Outbox,
+	report func(*Sent) Disposition) {
+	q := p.queues[outcomes.Receiver]
+	if outcomes.RenumberAbove != 0 {
+		p.renumberMessages(c, now, q, outcomes.RenumberAbove)
 		return
 	}
 
 	last := uint64(0)
-	took := false
-	for _, o := range answer.List {
+	hasProgress := false
+	for _, o := range outcomes.List {
 		last = max(last, o.Number)
 		if q == nil || len(q.list) == 0 || q.list[0].ID != o.ID {
 			continue // the outcome came before
 		}
 
-		// The receiver must first see the message's new number. Otherwise it may forget the message, and execute a late copy with that number.
+		// The receiver must first see the message's new number. Otherwise it may forget the message, and execute a late copy with that
+		// number.
 		if o.Number < q.list[0].Number {
 			continue
 		}
 
 		m := q.list[0]
-		verdict := NotNow
-		l := letter{Message: m, Code: o.Code, Text: o.Text}
-		p.noteUnknown(q, &o)
+		disposition := RetrySoon
+		parked := parkedMessage{Message: m, Code: o.Code, Text: o.Text}
+		p.updateBlockedReason(q, &o)
 
 		if o.isFinal() {
-			verdict = tell(l.sent())
+			disposition = report(parked.toSent())
 		}
 
-		took = true
-		if verdict == NotNow {
-			p.pause(q, now)
+		hasProgress = true
+		if disposition == RetrySoon {
+			p.backOffQueue(q, now)
 			return
 		}
-		if verdict != Settled {
-			p.keep(c, l, verdict)
+		if disposition != Handled {
+			p.parkMessage(c, parked, disposition)
 		}
 
-		c.Delete(m.section())
+		c.Delete(m.sectionName())
 		q.list[0] = message{}
 		q.list = q.list[1:]
 		q.bytes -= len(m.Payload)
@@ -218,41 +231,41 @@ func (p *Post) Answered(c *state.Change, now time.Time, key string, answer *Outc
 
 	switch {
 	case q != nil && len(q.list) > 0:
-		if took { // the next envelope also tells the receiver which outcomes have arrived
-			q.asked = false
-			p.send(q)
+		if hasProgress { // the next envelope also tells the receiver which outcomes have arrived
+			q.isInFlight = false
+			p.markQueueReady(q)
 		}
 	case last != 0:
-		delete(p.queues, answer.Receiver)
+		delete(p.queues, outcomes.Receiver)
 		if len(p.queues) == 0 {
 			// most entities send rarely, and should not hold memory for it
 			p.queues = nil
 			p.ready = nil
 		}
-		out.Route(envelope.Pack(answer.Receiver, &Batch{Sender: key, AckedBelow: last + 1}))
+		out.Route(envelope.Pack(outcomes.Receiver, &Batch{Sender: ownKey, AckedBelow: last + 1}))
 	}
 }
 
-// pause schedules a queue again after a short pause, because the receiver or the sending part was busy.
-func (p *Post) pause(q *queue, now time.Time) {
-	q.next = now.Add(min(pauseFirst<<min(q.tries, 8), pauseMost))
+// backOffQueue schedules a queue again after a short pause, because the receiver or the sending part was busy.
+func (p *Endpoint) backOffQueue(q *sendQueue, now time.Time) {
+	q.resendAt = now.Add(min(minBusyDelay<<min(q.tries, 8), maxBusyDelay))
 	q.tries++
-	p.expect(q)
+	p.scheduleResend(q)
 }
 
-// renumber gives the messages of a queue new numbers above floor. The receiver asked for it, because it could not tell whether it had
-// executed them long ago.
-func (p *Post) renumber(c *state.Change, now time.Time, q *queue, floor uint64) {
+// renumberMessages gives the messages of a queue new numbers above floor. The receiver asked for it, because it could not tell whether it
+// had executed them long ago.
+func (p *Endpoint) renumberMessages(c *state.Change, now time.Time, q *sendQueue, floor uint64) {
 	if q == nil || len(q.list) == 0 || q.list[0].Number > floor {
 		return
 	}
 
-	p.last = max(p.last, floor)
+	p.lastNumber = max(p.lastNumber, floor)
 	for i := range q.list {
 		m := &q.list[i]
-		c.Delete(m.section())
-		m.Number = p.number(now)
-		m.record(c)
+		c.Delete(m.sectionName())
+		m.Number = p.allocateMessageNumber(now)
+		m.writeSection(c)
 	}
-	p.send(q)
+	p.markQueueReady(q)
 }

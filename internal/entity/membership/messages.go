@@ -48,7 +48,7 @@ type Dropped struct {
 // Kind implements envelope.Message.
 func (*Dropped) Kind() envelope.Kind { return envelope.Dropped }
 
-// Stale tells a room which answers a member cannot ask for any more.
+// Stale tells a room which cached replies a member cannot ask for any more.
 type Stale struct {
 	Player        string   `msgpack:"player"` // the key
 	Session       string   `msgpack:"session"`

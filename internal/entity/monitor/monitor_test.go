@@ -30,25 +30,25 @@ func TestWatchersAreBoundedAndForgotten(t *testing.T) {
 	var s Set
 	now := time.Now()
 	ask := func(i int) part.DownReason {
-		a, ok := s.Watched(now, &Watch{Watcher: fmt.Sprint("player/p", i), Ref: 1}, 7, "")
+		a, ok := s.HandleWatch(now, &Watch{Watcher: fmt.Sprint("player/p", i), Ref: 1}, 7, "")
 		if !ok {
 			t.Fatal("no answer")
 		}
 		return a.Reason
 	}
 	for i := range maxWatchers {
-		if why := ask(i); why != "" {
-			t.Fatalf("watcher %d: %s", i, why)
+		if reason := ask(i); reason != "" {
+			t.Fatalf("watcher %d: %s", i, reason)
 		}
 	}
-	if why := ask(maxWatchers); why != part.DownBusy {
-		t.Errorf("one too many: %q", why)
+	if reason := ask(maxWatchers); reason != part.DownBusy {
+		t.Errorf("one too many: %q", reason)
 	}
-	now = now.Add(keepFor / 2)
+	now = now.Add(watcherTTL / 2)
 	ask(0) // asked a second time
-	now = now.Add(keepFor/2 + time.Second)
-	if why := ask(maxWatchers); why != "" || len(s.them) != 2 {
-		t.Errorf("after all but one were forgotten: %q, %d watchers", why, len(s.them))
+	now = now.Add(watcherTTL/2 + time.Second)
+	if reason := ask(maxWatchers); reason != "" || len(s.watchers) != 2 {
+		t.Errorf("after all but one were forgotten: %q, %d watchers", reason, len(s.watchers))
 	}
 }
 
@@ -89,33 +89,33 @@ func TestAWatchedWorker(t *testing.T) {
 	asked := func(s *Set, life uint64) {
 		t.Helper()
 		out = nil
-		s.Ask(&c, now, only{table}, "player/ann", &out)
+		s.SendDueProbes(&c, now, only{table}, "player/ann", &out)
 		want := WatchWorker{Watch{Watcher: "player/ann", Ref: 1, Life: life}, 2}
 		if len(out) != 1 || out[0].Node != node || envelopetest.As[WatchWorker](out[0]) != want {
 			t.Fatalf("asked %+v", out)
 		}
 	}
 	asked(&s, 0)
-	s.Heard(&c, now, only{table}, &Down{Ref: 1, Life: 4})
+	s.HandleDown(&c, now, only{table}, &Down{Ref: 1, Life: 4})
 	next, _ := Load(now, c.Sections())
-	next.Rebase(&c, table)
+	next.TableChanged(&c, table)
 	asked(next, 4)
-	next.Heard(&c, now, only{table}, &Down{Ref: 1, Life: 4, Reason: part.DownCrashed})
+	next.HandleDown(&c, now, only{table}, &Down{Ref: 1, Life: 4, Reason: part.DownCrashed})
 	want := part.Down{Ref: 1, Node: "n1", Worker: 2, Reason: part.DownCrashed}
-	scope, d, ok := next.Due(&c, now)
+	scope, d, ok := next.TakeDue(&c, now)
 	if !ok || d != want {
 		t.Fatalf("told %+v", d)
 	}
-	next.Again(&c, scope, d, now)
+	next.Requeue(&c, scope, d, now)
 	last, _ := Load(now, c.Sections())
-	if _, d, _ = last.Due(&c, now); d != want {
+	if _, d, _ = last.TakeDue(&c, now); d != want {
 		t.Errorf("told again %+v", d)
 	}
 	s.Unwatch(&c, "player/ann", "x:", 1, &out)
 	if stop := out[len(out)-1]; !envelopetest.As[WatchWorker](stop).Watch.IsOver || stop.Node != node {
 		t.Errorf("unwatched by %+v", stop)
 	}
-	if _, d, _ = last.Due(&c, now); d.Ref != 0 {
+	if _, d, _ = last.TakeDue(&c, now); d.Ref != 0 {
 		t.Errorf("told twice %+v", d)
 	}
 }

@@ -20,9 +20,11 @@ const (
 
 func sectionOf(ref uint64) string { return watchSection + strconv.FormatUint(ref, 36) }
 
-func (w *watch) record(c *state.Change) { c.Put(sectionOf(w.ref), envelope.Marshal(&w.storedWatch)) }
+func (w *watch) writeSection(c *state.Change) {
+	c.Put(sectionOf(w.ref), envelope.Marshal(&w.storedWatch))
+}
 
-func (s *Set) recordLife(c *state.Change) {
+func (s *Set) writeLifeSection(c *state.Change) {
 	c.Put(lifeSection, protocol.AppendUint(nil, s.life))
 }
 
@@ -31,29 +33,29 @@ func (s *Set) Record(c *state.Change) {
 	if s == nil {
 		return
 	}
-	for _, w := range s.mine {
-		w.record(c)
+	for _, w := range s.watches {
+		w.writeSection(c)
 	}
 	if s.life != 0 {
-		s.recordLife(c)
+		s.writeLifeSection(c)
 	}
 }
 
-// Move adds what a replacement on the same worker needs beyond Record: the watchers. It leaves out those that watch a life of another
-// side; they ask again by themselves.
-func (s *Set) Move(c *state.Change) {
-	if s == nil || len(s.them) == 0 {
+// RecordReplacement adds what a replacement on the same worker needs beyond Record: the watchers. It leaves out those that watch a life of
+// another side; they ask again by themselves.
+func (s *Set) RecordReplacement(c *state.Change) {
+	if s == nil || len(s.watchers) == 0 {
 		return
 	}
 	var b []byte
-	for _, w := range s.them {
+	for _, w := range s.watchers {
 		b = envelope.AppendItem(b, &w)
 	}
 	c.Put(watcherSection, b)
 }
 
-// Load makes the set from an entity's state; nil if the state has none. bad is the number of damaged watches, which are lost.
-func Load(now time.Time, sections state.Sections) (s *Set, bad int) {
+// Load makes the set from an entity's state; nil if the state has none. damaged is the number of damaged watches, which are lost.
+func Load(now time.Time, sections state.Sections) (s *Set, damaged int) {
 	loaded := Set{}
 	for name, b := range sections {
 		number, isWatch := strings.CutPrefix(name, watchSection)
@@ -63,25 +65,25 @@ func Load(now time.Time, sections state.Sections) (s *Set, bad int) {
 		ref, err := strconv.ParseUint(number, 36, 64)
 		w := &watch{ref: ref}
 		if err != nil || envelope.Unmarshal(b, &w.storedWatch) != nil {
-			bad++
+			damaged++
 			continue
 		}
-		loaded.mine = append(loaded.mine, w)
+		loaded.watches = append(loaded.watches, w)
 	}
 
-	slices.SortFunc(loaded.mine, func(a, b *watch) int { return strings.Compare(sectionOf(a.ref), sectionOf(b.ref)) })
+	slices.SortFunc(loaded.watches, func(a, b *watch) int { return strings.Compare(sectionOf(a.ref), sectionOf(b.ref)) })
 	life := protocol.NewCursor(sections[lifeSection])
 	loaded.life, _ = life.Uint()
-	loaded.them, _ = envelope.Items[watcher](sections[watcherSection]) // a lost watcher asks again
+	loaded.watchers, _ = envelope.Items[watcher](sections[watcherSection]) // a lost watcher asks again
 
-	for i := range loaded.them {
-		loaded.them[i].until = now.Add(keepFor)
+	for i := range loaded.watchers {
+		loaded.watchers[i].expiresAt = now.Add(watcherTTL)
 	}
-	if len(loaded.mine) == 0 && len(loaded.them) == 0 && loaded.life == 0 {
-		return nil, bad
+	if len(loaded.watches) == 0 && len(loaded.watchers) == 0 && loaded.life == 0 {
+		return nil, damaged
 	}
-	return &loaded, bad
+	return &loaded, damaged
 }
 
-// Watches reports whether an entity with this state watches something.
-func Watches(s state.Sections) bool { return s.HasPrefix(watchSection) }
+// HasWatches reports whether an entity with this state watches something.
+func HasWatches(s state.Sections) bool { return s.HasPrefix(watchSection) }

@@ -24,10 +24,10 @@ func (s *Stream) Push(c Change, frame []byte) {
 	first := s.First()
 	s.Append(frame)
 	if len(s.frames) > 0 {
-		c.Put(section(s.offset), frame)
+		c.Put(pushSectionName(s.offset), frame)
 	}
 	for ; first < s.First() && first < s.offset; first++ {
-		c.Delete(section(first))
+		c.Delete(pushSectionName(first))
 	}
 	c.Put(OffsetSection, protocol.AppendUint(nil, s.offset))
 }
@@ -39,14 +39,14 @@ func (s *Stream) Record(c Change) {
 	}
 	c.Put(OffsetSection, protocol.AppendUint(nil, s.offset))
 	for i, f := range s.frames {
-		c.Put(section(s.First()+uint64(i)), f)
+		c.Put(pushSectionName(s.First()+uint64(i)), f)
 	}
 }
 
-// Forget empties the history when no client can resume any more. The position stays.
-func (s *Stream) Forget(c Change) {
+// ClearHistory empties the history when no client can resume any more. The position stays.
+func (s *Stream) ClearHistory(c Change) {
 	for offset := s.First(); offset <= s.offset; offset++ {
-		c.Delete(section(offset))
+		c.Delete(pushSectionName(offset))
 	}
 	s.frames = nil
 	s.bytes = 0
@@ -54,7 +54,7 @@ func (s *Stream) Forget(c Change) {
 
 // Skip counts a push that nobody can get.
 func (s *Stream) Skip(c Change) {
-	s.Forget(c)
+	s.ClearHistory(c)
 	s.offset++
 	c.Put(OffsetSection, protocol.AppendUint(nil, s.offset))
 }
@@ -62,8 +62,8 @@ func (s *Stream) Skip(c Change) {
 // Trim drops the oldest pushes until the history has at most so many bytes.
 func (s *Stream) Trim(c Change, bytes int) {
 	for s.bytes > bytes {
-		c.Delete(section(s.First()))
-		s.dropOldest()
+		c.Delete(pushSectionName(s.First()))
+		s.dropOldestFrame()
 	}
 }
 
@@ -73,7 +73,7 @@ func (s *Stream) Load(sections map[string][]byte) {
 	offset, _ := c.Uint()
 	var frames [][]byte
 	for at := offset; at > 0 && len(frames) < MaxPushes; at-- {
-		f := sections[section(at)]
+		f := sections[pushSectionName(at)]
 		if f == nil {
 			break
 		}
@@ -84,17 +84,17 @@ func (s *Stream) Load(sections map[string][]byte) {
 	s.Restore(offset, frames)
 }
 
-func section(offset uint64) string { return PushSection + strconv.FormatUint(offset, 10) }
+func pushSectionName(offset uint64) string { return PushSection + strconv.FormatUint(offset, 10) }
 
-// Parting is where a stream stood when a reader's gateway was lost. A reader that comes back from further on has pushes that a power cut
-// undid, and newer pushes reuse their numbers. The zero value says that no gateway was lost.
-type Parting struct{ next, undone uint64 }
+// DetachPoint is where a stream stood when a reader's gateway was lost. A reader that comes back from further on has pushes that a power
+// cut undid, and newer pushes reuse their numbers. The zero value says that no gateway was lost.
+type DetachPoint struct{ next, undone uint64 }
 
-// Part returns the parting of a reader that gets no further push.
-func (s *Stream) Part() Parting { return Parting{next: s.offset + 1} }
+// DetachPoint returns the detach point of a reader that gets no further push.
+func (s *Stream) DetachPoint() DetachPoint { return DetachPoint{next: s.offset + 1} }
 
 // IsUndone reports whether a reader that resumes at seen has such pushes. WELCOME may be lost, so it says the same for the same seen.
-func (p *Parting) IsUndone(seen uint64) bool {
+func (p *DetachPoint) IsUndone(seen uint64) bool {
 	if p.next != 0 && seen >= p.next {
 		p.undone = seen
 	}

@@ -49,7 +49,7 @@ func TestAHistoryWithAGapBeginsAfterIt(t *testing.T) {
 	for i := range 10 {
 		s.Push(c, []byte{byte(i)})
 	}
-	delete(c, section(4))
+	delete(c, pushSectionName(4))
 	again.Load(c)
 	if again.Offset() != 10 || again.First() != 5 {
 		t.Fatalf("stands at %d from %d", again.Offset(), again.First())

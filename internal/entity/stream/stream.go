@@ -36,7 +36,7 @@ func (s *Stream) Restore(offset uint64, frames [][]byte) {
 		s.bytes += len(f)
 	}
 	for uint64(len(s.frames)) > min(offset, MaxPushes) || s.bytes > MaxBytes {
-		s.dropOldest()
+		s.dropOldestFrame()
 	}
 }
 
@@ -45,7 +45,7 @@ func (s *Stream) Restore(offset uint64, frames [][]byte) {
 func (s *Stream) Append(frame []byte) {
 	s.offset++
 	for len(s.frames) > 0 && (len(s.frames) == MaxPushes || s.bytes+len(frame) > MaxBytes) {
-		s.dropOldest()
+		s.dropOldestFrame()
 	}
 	if len(frame) > MaxBytes {
 		return
@@ -54,7 +54,7 @@ func (s *Stream) Append(frame []byte) {
 	s.frames = append(s.frames, frame)
 }
 
-func (s *Stream) dropOldest() {
+func (s *Stream) dropOldestFrame() {
 	s.bytes -= len(s.frames[0])
 	s.frames[0] = nil
 	s.frames = s.frames[1:]

@@ -14,19 +14,19 @@ import (
 // may add when the collector begins another attempt. The collector does that only while no attempt is complete. Afterwards all partitions
 // stay closed, wherever they go.
 type Gate struct {
-	mu     sync.RWMutex // guards what follows
-	rounds map[id]*closing
-	swept  time.Time
+	mu      sync.RWMutex // guards what follows
+	rounds  map[roundKey]*roundStatus
+	sweptAt time.Time
 }
 
-// closing is the state of a round that is being collected.
-type closing struct {
-	attempt uint64          // the newest attempt that has begun
-	closed  bool            // an attempt closed it
-	open    bool            // the attempt has begun and is not closed yet: partitions that came since the last Close may add
-	term    uint64          // the term of the table by which the round was closed
-	away    map[uint16]bool // partitions that were on their way to this node when the round was closed
-	used    time.Time
+// roundStatus is the state of a round that is being collected.
+type roundStatus struct {
+	attempt    uint64          // the newest attempt that has begun
+	isClosed   bool            // an attempt closed it
+	isReopened bool            // the attempt has begun and is not closed yet: partitions that came since the last Close may add
+	term       uint64          // the term of the table by which the round was closed
+	incoming   map[uint16]bool // partitions that were on their way to this node when the round was closed
+	usedAt     time.Time
 }
 
 // Origin is a partition with its fencing token, according to the table in force.
@@ -36,58 +36,58 @@ type Origin struct {
 }
 
 // NewGate makes a gate with every round open.
-func NewGate() *Gate { return &Gate{rounds: map[id]*closing{}} }
+func NewGate() *Gate { return &Gate{rounds: map[roundKey]*roundStatus{}} }
 
 // Begin announces another attempt to collect a round. Until the attempt closes the round, partitions that have come since the last Close
 // may add. Earlier attempts cannot close the round any more. An attempt that is older than a known one changes nothing.
 func (g *Gate) Begin(now time.Time, topic, name string, attempt uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if c := g.round(now, topic, name); attempt > c.attempt {
+	if c := g.ensureRound(now, topic, name); attempt > c.attempt {
 		c.attempt = attempt
-		c.open = true
-		c.used = now
+		c.isReopened = true
+		c.usedAt = now
 	}
 }
 
-// Close closes a round for all partitions of the node, according to the table of this term. away are the partitions that are on their way
-// to the node. Close returns false if a newer attempt has begun; then this one must not be answered.
-func (g *Gate) Close(now time.Time, topic, name string, attempt, term uint64, away map[uint16]bool) bool {
+// Close closes a round for all partitions of the node, according to the table of this term. incoming are the partitions that are on their
+// way to the node. Close returns false if a newer attempt has begun; then this one must not be answered.
+func (g *Gate) Close(now time.Time, topic, name string, attempt, term uint64, incoming map[uint16]bool) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	c := g.round(now, topic, name)
+	c := g.ensureRound(now, topic, name)
 	if attempt < c.attempt {
 		return false
 	}
-	*c = closing{attempt: attempt, closed: true, term: term, away: away, used: now}
+	*c = roundStatus{attempt: attempt, isClosed: true, term: term, incoming: incoming, usedAt: now}
 	return true
 }
 
-// Takes reports whether a player of a partition may add to a round.
-func (g *Gate) Takes(topic, name string, from Origin) bool {
+// Accepts reports whether a player of a partition may add to a round.
+func (g *Gate) Accepts(topic, name string, from Origin) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	c := g.rounds[id{topic, name}]
-	if c == nil || !c.closed {
+	c := g.rounds[roundKey{topic, name}]
+	if c == nil || !c.isClosed {
 		return true
 	}
-	return c.open && (from.Term > c.term || c.away[from.Partition])
+	return c.isReopened && (from.Term > c.term || c.incoming[from.Partition])
 }
 
-func (g *Gate) round(now time.Time, topic, name string) *closing {
-	c := g.rounds[id{topic, name}]
+func (g *Gate) ensureRound(now time.Time, topic, roundName string) *roundStatus {
+	c := g.rounds[roundKey{topic, roundName}]
 	if c == nil {
-		g.expire(now)
-		c = &closing{used: now}
-		g.rounds[id{strings.Clone(topic), strings.Clone(name)}] = c
+		g.expireIdleRounds(now)
+		c = &roundStatus{usedAt: now}
+		g.rounds[roundKey{strings.Clone(topic), strings.Clone(roundName)}] = c
 	}
 	return c
 }
 
-func (g *Gate) expire(now time.Time) {
-	if now.Sub(g.swept) < sweepEvery {
+func (g *Gate) expireIdleRounds(now time.Time) {
+	if now.Sub(g.sweptAt) < sweepEvery {
 		return
 	}
-	g.swept = now
-	maps.DeleteFunc(g.rounds, func(_ id, c *closing) bool { return now.Sub(c.used) > keep })
+	g.sweptAt = now
+	maps.DeleteFunc(g.rounds, func(_ roundKey, c *roundStatus) bool { return now.Sub(c.usedAt) > roundTTL })
 }

@@ -13,11 +13,11 @@ import (
 
 func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
 	g := NewGate()
-	old, moved, away := Origin{1, 3}, Origin{2, 6}, Origin{3, 5}
+	old, moved, incoming := Origin{1, 3}, Origin{2, 6}, Origin{3, 5}
 	takes := func(want ...bool) {
 		t.Helper()
-		for i, p := range []Origin{old, moved, away} {
-			if g.Takes("t", "1", p) != want[i] {
+		for i, p := range []Origin{old, moved, incoming} {
+			if g.Accepts("t", "1", p) != want[i] {
 				t.Fatalf("partition %d: takes %v", p.Partition, !want[i])
 			}
 		}
@@ -48,10 +48,10 @@ func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
 func TestALateAttemptDoesNotCloseTheNext(t *testing.T) {
 	g := NewGate()
 	g.Begin(start, "t", "1", 2)
-	if g.Close(start, "t", "1", 1, 5, nil) || !g.Takes("t", "1", here) {
+	if g.Close(start, "t", "1", 1, 5, nil) || !g.Accepts("t", "1", here) {
 		t.Fatal("closed by an attempt that is over")
 	}
-	if !g.Close(start, "t", "1", 2, 5, nil) || g.Takes("t", "1", here) {
+	if !g.Close(start, "t", "1", 2, 5, nil) || g.Accepts("t", "1", here) {
 		t.Fatal("not closed")
 	}
 }
@@ -63,10 +63,10 @@ func TestClosedRoundsAreForgottenInTheEnd(t *testing.T) {
 		now = now.Add(time.Second)
 		g.Close(now, "t", strconv.Itoa(i), 1, 5, nil)
 	}
-	if limit := int((keep + sweepEvery) / time.Second); len(g.rounds) > limit+1 {
+	if limit := int((roundTTL + sweepEvery) / time.Second); len(g.rounds) > limit+1 {
 		t.Fatalf("%d rounds are kept of one a second", len(g.rounds))
 	}
-	if g.Takes("t", strconv.Itoa(5000-int(keep/time.Second)), here) {
+	if g.Accepts("t", strconv.Itoa(5000-int(roundTTL/time.Second)), here) {
 		t.Fatal("a round was forgotten before its time")
 	}
 }
@@ -179,13 +179,13 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 				var sum part.Tally
 				complete := rapid.Bool().Draw(t, "heard")
 				for _, n := range living() {
-					away := map[uint16]bool{}
+					incoming := map[uint16]bool{}
 					for _, m := range members {
 						if m.to == n {
-							away[m.place.Partition], complete = true, false
+							incoming[m.place.Partition], complete = true, false
 						}
 					}
-					n.gate.Close(start, "t", "win", attempt, table, away)
+					n.gate.Close(start, "t", "win", attempt, table, incoming)
 					sum.Merge(n.set.Sum(start, "t", "win"))
 				}
 				if complete {

@@ -43,7 +43,7 @@ func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
 type Collect struct {
 	Attempt Attempt       `msgpack:"attempt"`
 	Wait    time.Duration `msgpack:"wait"`
-	Notice  uint64        `msgpack:"notice"` // the node's members must have heard the notice of this number first
+	Notice  uint64        `msgpack:"notice"` // the node's members must have handled the notice of this number first
 }
 
 // Kind implements envelope.Message.

@@ -1,7 +1,7 @@
 // Package tally counts exactly what many players add to a topic's round, for example the answers to a quiz question.
 //
-//	set.Add(now, place, "trivia:friday", "q1", 2, 1)          // Ann chose answer 2; false when the round is closed
-//	gate.Close(now, "trivia:friday", "q1", attempt, term, away) // nothing more counts on this node
+//	set.Add(now, origin, "trivia:friday", "q1", 2, 1)               // Ann chose answer 2; false when the round is closed
+//	gate.Close(now, "trivia:friday", "q1", attempt, term, incoming) // nothing more counts on this node
 //	sum := set.Sum(now, "trivia:friday", "q1")
 //
 // The promise: Sum has every Add that returned true, less what was undone or removed, and nothing else. After the [Gate] has closed a
@@ -22,25 +22,25 @@ import (
 
 // Set holds the counters of one worker's partitions.
 type Set struct {
-	gate   *Gate
-	keys   sync.Mutex // held while a round is added or removed, for Has
-	rounds map[id]*round
-	undo   []change
-	swept  time.Time // when old rounds were last removed
+	gate     *Gate
+	roundsMu sync.Mutex // held while a round is added or removed, for Has
+	rounds   map[roundKey]*round
+	undo     []undoRecord
+	sweptAt  time.Time // when old rounds were last removed
 }
 
-type id struct{ topic, round string }
+type roundKey struct{ topic, round string }
 
 type round struct {
 	sum     part.Tally
 	scores  map[string]part.Scored // by player
 	isStale bool                   // sum lacks the last changes of scores
-	used    time.Time
-	added   time.Time // time of the last Add. Unlike used, it does not change when a player moves
+	usedAt  time.Time
+	addedAt time.Time // time of the last Add. Unlike usedAt, it does not change when a player moves
 }
 
-// change is what Undo needs: an amount that was added to a slot, or the score that a player had before.
-type change struct {
+// undoRecord is what Undo needs: an amount that was added to a slot, or the score that a player had before.
+type undoRecord struct {
 	round  *round
 	slot   int
 	amount int64
@@ -56,15 +56,15 @@ type Contribution struct {
 // NoScore is the score that removes a player from the ranking.
 const NoScore = -1
 
-// keep is how long a round is remembered after its last use. No collector asks again after so long. Old rounds are removed at most once in
-// sweepEvery.
+// roundTTL is how long a round is remembered after its last use. No collector asks again after so long. Old rounds are removed at most once
+// in sweepEvery.
 const (
-	keep       = 10 * time.Minute
-	sweepEvery = keep / 20
+	roundTTL   = 10 * time.Minute
+	sweepEvery = roundTTL / 20
 )
 
 // NewSet makes the empty set of a worker. gate is that of the worker's node.
-func NewSet(gate *Gate) *Set { return &Set{gate: gate, rounds: map[id]*round{}} }
+func NewSet(gate *Gate) *Set { return &Set{gate: gate, rounds: map[roundKey]*round{}} }
 
 // Begin marks the point that Undo returns to.
 func (s *Set) Begin() { s.undo = s.undo[:0] }
@@ -83,24 +83,24 @@ func (s *Set) Undo() {
 // Add adds n to a slot of a round. It returns false if the round is closed for the player's partition, or the slot is out of range. Then
 // nothing was added.
 func (s *Set) Add(now time.Time, from Origin, topic, name string, slot int, n int64) bool {
-	if slot < 0 || slot >= part.TallySlots || !s.gate.Takes(topic, name, from) {
+	if slot < 0 || slot >= part.TallySlots || !s.gate.Accepts(topic, name, from) {
 		return false
 	}
-	r := s.round(now, topic, name)
-	r.added = now
+	r := s.ensureRound(now, topic, name)
+	r.addedAt = now
 	r.sum.Slots[slot] += n
-	s.undo = append(s.undo, change{round: r, slot: slot, amount: n})
+	s.undo = append(s.undo, undoRecord{round: r, slot: slot, amount: n})
 	return true
 }
 
 // Score replaces a player's score in a round. It returns false if the round is closed for the player's partition.
 func (s *Set) Score(now time.Time, from Origin, topic, name string, score part.Scored) bool {
-	if !s.gate.Takes(topic, name, from) {
+	if !s.gate.Accepts(topic, name, from) {
 		return false
 	}
-	r := s.round(now, topic, name)
-	r.added = now
-	s.undo = append(s.undo, change{round: r, before: r.setScore(score)})
+	r := s.ensureRound(now, topic, name)
+	r.addedAt = now
+	s.undo = append(s.undo, undoRecord{round: r, before: r.setScore(score)})
 	return true
 }
 
@@ -123,7 +123,7 @@ func (r *round) setScore(s part.Scored) (before part.Scored) {
 
 // Restore adds what a player had added to a round on the node that owned the player before. It does so even if the round is closed.
 func (s *Set) Restore(now time.Time, topic, name string, c Contribution) {
-	r := s.round(now, topic, name)
+	r := s.ensureRound(now, topic, name)
 	for i, n := range c.Slots[:min(len(c.Slots), part.TallySlots)] {
 		r.sum.Slots[i] += n
 	}
@@ -134,7 +134,7 @@ func (s *Set) Restore(now time.Time, topic, name string, c Contribution) {
 
 // Remove subtracts what a player added, because another node owns the player now.
 func (s *Set) Remove(now time.Time, topic, name string, c Contribution) {
-	r := s.round(now, topic, name)
+	r := s.ensureRound(now, topic, name)
 	for i, n := range c.Slots[:min(len(c.Slots), part.TallySlots)] {
 		r.sum.Slots[i] -= n
 	}
@@ -147,12 +147,12 @@ func (s *Set) Remove(now time.Time, topic, name string, c Contribution) {
 // The name may have part.PeekPrefix. The Gate takes such a name for another round, so the real one stays open.
 func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 	name, _ = part.Peeked(name)
-	r := s.rounds[id{topic, name}]
+	r := s.rounds[roundKey{topic, name}]
 	if r == nil {
 		return part.Tally{}
 	}
 
-	r.used = now
+	r.usedAt = now
 	if r.isStale {
 		r.sum.SetScores(slices.AppendSeq(make([]part.Scored, 0, len(r.scores)), maps.Values(r.scores)))
 		r.isStale = false
@@ -160,41 +160,41 @@ func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 	return r.sum
 }
 
-// IsOver reports whether no collector will ask for a round any more. It judges for a player that has been idle for the given time.
+// IsOver reports whether no collector will ask for a round any more. It decides that for a player that has been idle for the given time.
 func (s *Set) IsOver(now time.Time, topic, name string, idle time.Duration) bool {
-	r := s.rounds[id{topic, name}]
-	return r == nil || idle > keep && now.Sub(r.added) > keep
+	r := s.rounds[roundKey{topic, name}]
+	return r == nil || idle > roundTTL && now.Sub(r.addedAt) > roundTTL
 }
 
 // Has reports whether anything was added to a round. Any goroutine may call it, even while the worker is blocked.
 func (s *Set) Has(topic, name string) bool {
 	name, _ = part.Peeked(name)
-	s.keys.Lock()
-	defer s.keys.Unlock()
-	return s.rounds[id{topic, name}] != nil
+	s.roundsMu.Lock()
+	defer s.roundsMu.Unlock()
+	return s.rounds[roundKey{topic, name}] != nil
 }
 
-func (s *Set) round(now time.Time, topic, name string) *round {
-	k := id{topic, name}
+func (s *Set) ensureRound(now time.Time, topic, roundName string) *round {
+	k := roundKey{topic, roundName}
 	r := s.rounds[k]
 	if r == nil {
-		s.expire(now)
+		s.expireIdleRounds(now)
 		r = &round{}
-		s.keys.Lock()
+		s.roundsMu.Lock()
 		s.rounds[k] = r
-		s.keys.Unlock()
+		s.roundsMu.Unlock()
 	}
 
-	r.used = now
+	r.usedAt = now
 	return r
 }
 
-func (s *Set) expire(now time.Time) {
-	if now.Sub(s.swept) < sweepEvery {
+func (s *Set) expireIdleRounds(now time.Time) {
+	if now.Sub(s.sweptAt) < sweepEvery {
 		return
 	}
-	s.swept = now
-	s.keys.Lock()
-	defer s.keys.Unlock()
-	maps.DeleteFunc(s.rounds, func(_ id, r *round) bool { return now.Sub(r.used) > keep })
+	s.sweptAt = now
+	s.roundsMu.Lock()
+	defer s.roundsMu.Unlock()
+	maps.DeleteFunc(s.rounds, func(_ roundKey, r *round) bool { return now.Sub(r.usedAt) > roundTTL })
 }

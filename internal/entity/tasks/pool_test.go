@@ -32,7 +32,7 @@ func pool(t *testing.T, list map[string]*part.Task, f func(a *asker)) {
 		a := &asker{answers: map[uint64]protocol.Code{}}
 		g := &part.Game{Name: "x", Room: func(string) part.Room { return taskList{tasks: list} }}
 		a.Pool = New(Options{Games: map[string]*part.Game{"x": g}, Log: slog.New(slog.DiscardHandler),
-			Dead: func(actor.DeadLetter) { a.dead.Add(1) }, Answer: func(e *envelope.Envelope) error {
+			OnDeadLetter: func(actor.DeadLetter) { a.dead.Add(1) }, Answer: func(e *envelope.Envelope) error {
 				a.mu.Lock()
 				defer a.mu.Unlock()
 				a.answers[e.Ref] = protocol.Code(e.Event)
@@ -100,13 +100,13 @@ func TestARateLimitedQueueIsBoundedInTime(t *testing.T) {
 		if a.answer(a.begin("slow")) != protocol.CodeBusy {
 			t.Error("one more was taken")
 		}
-		if time.Sleep(a.Limit("x:", "slow")); begun.Load() != 31 {
+		if time.Sleep(a.MaxDuration("x:", "slow")); begun.Load() != 31 {
 			t.Errorf("%d begun", begun.Load())
 		}
 	})
 }
 
-// If tasks never return, their own part gets an error after their timeout. Other tasks are not affected, because they get the places.
+// If tasks never return, their own part gets an error after their timeout. Other tasks are not affected, because they get the slots.
 func TestTasksThatNeverReturn(t *testing.T) {
 	end := make(chan struct{})
 	deaf := func(context.Context, part.Payload) (part.Payload, error) { <-end; return nil, nil }
@@ -120,41 +120,41 @@ func TestTasksThatNeverReturn(t *testing.T) {
 		if a.answer(late) != "" {
 			t.Fatal("more run than may")
 		}
-		time.Sleep(time.Second + lateness)
+		time.Sleep(time.Second + abandonGrace)
 		if a.answer(1) != protocol.CodeUnavailable || a.answer(late) != protocol.CodeOK || a.dead.Load() != maxRunning {
 			t.Errorf("after their timeout: %q, of another %q, %d dead letters", a.answer(1), a.answer(late), a.dead.Load())
 		}
-		if l := a.load(); l.running != 0 || l.done != maxRunning+1 {
-			t.Errorf("%v run, %d have ended", l.running, l.done)
+		if l := a.stats(); l.running != 0 || l.ended != maxRunning+1 {
+			t.Errorf("%v run, %d have ended", l.running, l.ended)
 		}
 		close(end)
 		if synctest.Wait(); a.answer(1) != protocol.CodeUnavailable {
 			t.Error("answered twice")
 		}
-		if l := a.load(); l.running != 0 || l.done != maxRunning+1 {
-			t.Errorf("when they returned after all: %v run, %d have ended", l.running, l.done)
+		if l := a.stats(); l.running != 0 || l.ended != maxRunning+1 {
+			t.Errorf("when they returned after all: %v run, %d have ended", l.running, l.ended)
 		}
 	})
 }
 
-// The number of tasks that are left behind is bounded too.
+// The number of tasks that are abandoned is bounded too.
 func TestTasksLeftBehindAreBounded(t *testing.T) {
 	var end chan struct{}
 	deaf := func(context.Context, part.Payload) (part.Payload, error) { <-end; return nil, nil }
 	pool(t, map[string]*part.Task{"deaf": {Run: deaf, Timeout: time.Second}}, func(a *asker) {
 		end = make(chan struct{})
-		for range maxLeft/maxRunning + 5 {
+		for range maxAbandoned/maxRunning + 5 {
 			for range maxRunning {
 				a.begin("deaf")
 			}
-			time.Sleep(time.Second + lateness)
+			time.Sleep(time.Second + abandonGrace)
 		}
-		if running := a.load().running; running != maxRunning {
+		if running := a.stats().running; running != maxRunning {
 			t.Errorf("%v run", running)
 		}
 		close(end)
 		synctest.Wait()
-		if running := a.load().running; running != 0 {
+		if running := a.stats().running; running != 0 {
 			t.Errorf("%v run at the end", running)
 		}
 	})

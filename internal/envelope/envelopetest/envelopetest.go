@@ -47,9 +47,9 @@ func Golden(t *testing.T, formats ...any) {
 			v := reflect.ValueOf(f).Elem()
 			fill(v, "")
 			b := envelope.Marshal(f)
-			back := reflect.New(v.Type()).Interface()
-			if err := envelope.Unmarshal(b, back); err != nil || !reflect.DeepEqual(back, f) {
-				t.Errorf("%+v comes back as %+v: %v", f, back, err)
+			decoded := reflect.New(v.Type()).Interface()
+			if err := envelope.Unmarshal(b, decoded); err != nil || !reflect.DeepEqual(decoded, f) {
+				t.Errorf("%+v comes back as %+v: %v", f, decoded, err)
 			}
 			if m, ok := f.(envelope.Message); ok {
 				fmt.Fprintf(&got, "kind %d ", m.Kind())

@@ -12,48 +12,48 @@ import (
 )
 
 const (
-	fanLane  = 256 // a further core is worth waking for so many sockets: two milliseconds of work or so
-	fanChunk = 32  // sockets that a goroutine writes to before it lets others run. An answer waits for one chunk at each of its hops
+	socketsPerWriter = 256 // a further core is worth waking for so many sockets: two milliseconds of work or so
+	socketsPerYield  = 32  // sockets that a goroutine writes to before it lets others run. An answer waits for one chunk at each of its hops
 )
 
-// write sends a group to every member. All get the same bytes, except those who must not get some piece.
-func (r *writer) write(rl *relay, g *group) {
-	defer g.reset()
-	if len(g.bytes) == 0 {
+// flushBatch sends a batch to every member. All get the same bytes, except those who must not get some push.
+func (r *relayWorker) flushBatch(rl *topicRelay, batch *pushBatch) {
+	defer batch.reset()
+	if len(batch.bytes) == 0 {
 		return
 	}
-	r.all.pushes.Add(uint64(len(g.pieces) * len(rl.members)))
-	if lanes := min(r.all.cores, len(rl.members)/fanLane); lanes > 1 {
-		g.writeParallel(rl, lanes)
+	r.relays.pushes.Add(uint64(len(batch.pushes) * len(rl.members)))
+	if writers := min(r.relays.cores, len(rl.members)/socketsPerWriter); writers > 1 {
+		batch.writeParallel(rl, writers)
 	} else {
-		g.writeTo(rl.topic, rl.order)
+		batch.writeToMembers(rl.topic, rl.order)
 	}
 }
 
-func (g *group) writeTo(topic string, members []*attached) {
-	for _, a := range members {
-		if b, marks := g.of(topic, a.name, a.from); len(b) > 0 {
-			a.push(b, marks)
+func (batch *pushBatch) writeToMembers(topic string, members []*subscriber) {
+	for _, sub := range members {
+		if b, marks := batch.framesForMember(topic, sub.name, sub.hasUpTo); len(b) > 0 {
+			sub.sendOrHold(b, marks)
 		}
 	}
 }
 
 // writeParallel spreads the writes over several cores, because nearly all the time goes to the kernel. It returns when all are done. So
-// each socket gets its pushes in order, and the members need no lock. It begins at a random place, so that nobody is always last.
-func (g *group) writeParallel(rl *relay, lanes int) {
-	chunks := (len(rl.order) + fanChunk - 1) / fanChunk
+// each socket gets its pushes in order, and the members need no lock. It begins at a random position, so that nobody is always last.
+func (batch *pushBatch) writeParallel(rl *topicRelay, writers int) {
+	chunks := (len(rl.order) + socketsPerYield - 1) / socketsPerYield
 	first := rand.N(chunks)
 	var taken atomic.Int64
 	var all sync.WaitGroup
-	for range lanes {
+	for range writers {
 		all.Go(func() {
-			lane := *g
-			// group.of writes to these
-			lane.own = nil
-			lane.ownMark = nil
+			local := *batch
+			// pushBatch.framesForMember writes to these
+			local.filtered = nil
+			local.filteredMarks = nil
 			for n := int(taken.Add(1)); n <= chunks; n = int(taken.Add(1)) {
-				from := (first + n) % chunks * fanChunk
-				lane.writeTo(rl.topic, rl.order[from:min(from+fanChunk, len(rl.order))])
+				from := (first + n) % chunks * socketsPerYield
+				local.writeToMembers(rl.topic, rl.order[from:min(from+socketsPerYield, len(rl.order))])
 				runtime.Gosched() // all cores write, and the first members answer already
 			}
 		})
@@ -61,16 +61,16 @@ func (g *group) writeParallel(rl *relay, lanes int) {
 	all.Wait()
 }
 
-// pushToNamed writes a push to the sockets of the members that it names.
-func (r *writer) pushToNamed(rl *relay, e *envelope.Envelope) {
+// pushToNamedMembers writes a push to the sockets of the members that it names.
+func (r *relayWorker) pushToNamedMembers(rl *topicRelay, e *envelope.Envelope) {
 	marks := r.namedMark[:0]
 	if class, key := e.PushClass(); class != part.ClassKept {
 		marks = append(marks, envelope.Mark{End: len(e.Payload), Class: class, Topic: rl.topic, Key: key})
 	}
 	for name := range strings.SplitSeq(e.Receivers(), " ") {
-		if a := rl.members[name]; a != nil && name != e.Member() {
-			r.all.pushes.Add(1)
-			a.push(e.Payload, marks)
+		if sub := rl.members[name]; sub != nil && name != e.Member() {
+			r.relays.pushes.Add(1)
+			sub.sendOrHold(e.Payload, marks)
 		}
 	}
 }

@@ -11,15 +11,15 @@ import (
 )
 
 func TestACrowdGetsOneWrite(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
+	relayed(t, func(t *testing.T, batch *gate) {
 		var all []*socket
-		for i := range uint64(crowd) {
-			all = append(all, g.attach(fmt.Sprint("p", i), i+1, 0))
+		for i := range uint64(largeRoomMembers) {
+			all = append(all, batch.attach(fmt.Sprint("p", i), i+1, 0))
 		}
-		g.push(1)
-		time.Sleep(linger / 2)
-		g.push(2)
-		time.Sleep(linger)
+		batch.push(1)
+		time.Sleep(coalesceDelay / 2)
+		batch.push(2)
+		time.Sleep(coalesceDelay)
 		synctest.Wait()
 		if all[0].writes != 1 {
 			t.Errorf("%d writes to one socket, want 1", all[0].writes)
@@ -30,17 +30,17 @@ func TestACrowdGetsOneWrite(t *testing.T) {
 
 // While one socket's write takes long, other cores serve the rest of a large room. No push overtakes another.
 func TestALargeRoomIsWrittenBySeveralCores(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		g.relays.cores = 3
+	relayed(t, func(t *testing.T, batch *gate) {
+		batch.relays.cores = 3
 		var all []*socket
-		for i := range uint64(4*fanLane + 7) {
-			all = append(all, g.attach(fmt.Sprint("p", i), i+1, 0))
+		for i := range uint64(4*socketsPerWriter + 7) {
+			all = append(all, batch.attach(fmt.Sprint("p", i), i+1, 0))
 		}
 		slow := make(chan struct{})
 		for _, s := range all {
 			s.pause = slow
 		}
-		g.push(1)
+		batch.push(1)
 		writing := 0
 		for _, s := range all {
 			if s.paused.Load() {
@@ -50,9 +50,9 @@ func TestALargeRoomIsWrittenBySeveralCores(t *testing.T) {
 		if writing != 3 {
 			t.Errorf("%d writes at a time, want 3", writing)
 		}
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, From: "p0",
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, From: "p0",
 			Payload: protocol.AppendPush(nil, topic, 0, "joined", nil)})
-		g.push(2)
+		batch.push(2)
 		close(slow)
 		synctest.Wait()
 		all[0].want(1, 2)

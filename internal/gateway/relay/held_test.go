@@ -8,68 +8,68 @@ import (
 )
 
 // hold attaches Ann's socket with a stream that waits for the topic's state.
-func (g *gate) hold(ann *socket, offset uint64, replay []byte) {
-	g.mu.Lock()
-	g.sockets[1] = ann
-	g.mu.Unlock()
-	g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagHold | envelope.FlagMissed, Topic: topic, Conn: 1,
+func (batch *gate) hold(ann *socket, offset uint64, replay []byte) {
+	batch.mu.Lock()
+	batch.sockets[1] = ann
+	batch.mu.Unlock()
+	batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Flags: envelope.FlagHold | envelope.FlagMissed, Topic: topic, Conn: 1,
 		From: "ann", Offset: offset,
 		Payload: replay})
 }
 
 // News has no offset. If it comes behind the last push that the state contains, the state may lack it.
 func TestHeldNewsIsNotLost(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
+	relayed(t, func(t *testing.T, batch *gate) {
 		ann := &socket{t: t}
-		g.hold(ann, 4, nil)
+		batch.hold(ann, 4, nil)
 		for _, offset := range []uint64{0, 5, 0, 6} {
-			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: offset,
+			batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: offset,
 				Payload: protocol.AppendPush(nil, topic, offset, "joined", nil)})
 		}
 		ann.want()
-		g.relays.Opened(1, topic, 5)
+		batch.relays.ReleaseStream(1, topic, 5)
 		ann.want(0, 6)
 	})
 }
 
 // A roll call removes a member whose replay is still held back. The next Attach replays the same pushes.
 func TestAHeldReplayDoesNotCountAsSent(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
+	relayed(t, func(t *testing.T, batch *gate) {
 		ann, replay := &socket{t: t}, protocol.AppendPush(nil, topic, 5, "said", nil)
-		g.hold(ann, 5, replay)
-		g.roll(0, "", "", map[string]uint64{"bob": 2})
-		g.hold(ann, 5, replay)
-		g.relays.Opened(1, topic, 4)
-		g.push(6)
+		batch.hold(ann, 5, replay)
+		batch.roll(0, "", "", map[string]uint64{"bob": 2})
+		batch.hold(ann, 5, replay)
+		batch.relays.ReleaseStream(1, topic, 4)
+		batch.push(6)
 		ann.want(5, 6)
 	})
 }
 
-// The home has forgotten a socket that got the stream, and the repeated resume comes too late for the history.
+// The room has forgotten a socket that got the stream, and the repeated resume comes too late for the history.
 func TestASecondResumeOfASocketHoldsOnlyForItsFirstState(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
+	relayed(t, func(t *testing.T, batch *gate) {
 		ann := &socket{t: t}
-		g.mu.Lock()
-		g.sockets[1] = ann
-		g.mu.Unlock()
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 1, From: "ann", Offset: 4})
-		g.hold(ann, 5, nil)
-		g.push(5)
-		g.relays.Opened(1, topic, 5)
-		g.hold(ann, 5, nil)
-		g.push(6)
+		batch.mu.Lock()
+		batch.sockets[1] = ann
+		batch.mu.Unlock()
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 1, From: "ann", Offset: 4})
+		batch.hold(ann, 5, nil)
+		batch.push(5)
+		batch.relays.ReleaseStream(1, topic, 5)
+		batch.hold(ann, 5, nil)
+		batch.push(6)
 		ann.want(6)
 	})
 }
 
 func TestAStateThatEndsBeforeTheStreamMakesTheClientResume(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
+	relayed(t, func(t *testing.T, batch *gate) {
 		ann := &socket{t: t}
-		g.mu.Lock()
-		g.sockets[1] = ann
-		g.mu.Unlock()
-		g.relays.Opened(1, topic, 3)
-		g.hold(ann, 5, nil)
+		batch.mu.Lock()
+		batch.sockets[1] = ann
+		batch.mu.Unlock()
+		batch.relays.ReleaseStream(1, topic, 3)
+		batch.hold(ann, 5, nil)
 		if ann.want(); ann.away == nil {
 			t.Error("the client never gets pushes 4 and 5")
 		}

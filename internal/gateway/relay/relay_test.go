@@ -101,144 +101,144 @@ type gate struct {
 
 	mu      sync.Mutex // guards what follows
 	sockets map[uint64]*socket
-	asked   []uint64 // the offsets from which the relay asked the home for pushes
+	asked   []uint64 // the offsets from which the relay asked the room for pushes
 	absent  []string // the absent members that the relay asked for
 
-	hasLostNamed bool // so said the last question
+	hasLostNamed bool // so said the last request
 }
 
-func (g *gate) Self() envelope.NodeID { return far }
+func (batch *gate) Self() envelope.NodeID { return far }
 
-func (g *gate) Route(e *envelope.Envelope) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (batch *gate) Route(e *envelope.Envelope) error {
+	batch.mu.Lock()
+	defer batch.mu.Unlock()
 	var node envelope.NodeID
 	if e.Kind == envelope.AskAttach {
 		m := envelopetest.As[stream.AskAttach](e)
-		node, g.absent = m.Node, append(g.absent, envelope.PlayerPrefix+m.Member)
+		node, batch.absent = m.Node, append(batch.absent, envelope.PlayerPrefix+m.Member)
 	} else {
 		m := envelopetest.As[stream.Resend](e)
-		node, g.asked, g.hasLostNamed = m.Node, append(g.asked, m.After), m.HasLostNamed
+		node, batch.asked, batch.hasLostNamed = m.Node, append(batch.asked, m.After), m.HasLostNamed
 	}
 	if e.Key != key || node != far {
-		g.t.Errorf("routed %+v", e)
+		batch.t.Errorf("routed %+v", e)
 	}
 	return nil
 }
 
-func (g *gate) questions() []uint64 {
+func (batch *gate) questions() []uint64 {
 	synctest.Wait()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	out := g.asked
-	g.asked = nil
+	batch.mu.Lock()
+	defer batch.mu.Unlock()
+	out := batch.asked
+	batch.asked = nil
 	return out
 }
 
-func relayed(t *testing.T, f func(t *testing.T, g *gate)) {
+func relayed(t *testing.T, f func(t *testing.T, batch *gate)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		g := &gate{t: t, sockets: map[uint64]*socket{}, lost: prometheus.NewCounter(prometheus.CounterOpts{Name: "lost"})}
-		g.relays = New(2, func(conn uint64) Sink {
-			g.mu.Lock()
-			defer g.mu.Unlock()
-			if s := g.sockets[conn]; s != nil {
+		batch := &gate{t: t, sockets: map[uint64]*socket{}, lost: prometheus.NewCounter(prometheus.CounterOpts{Name: "lost"})}
+		batch.relays = New(2, func(conn uint64) Sink {
+			batch.mu.Lock()
+			defer batch.mu.Unlock()
+			if s := batch.sockets[conn]; s != nil {
 				return s
 			}
 			return nil
-		}, g, g.lost.Inc)
-		defer g.relays.Close()
-		f(t, g)
+		}, batch, batch.lost.Inc)
+		defer batch.relays.Close()
+		f(t, batch)
 	})
 }
 
 // attach gives a new socket the stream from an offset on, after the pushes in replay.
-func (g *gate) attach(name string, conn, from uint64, replay ...uint64) *socket {
-	s := &socket{t: g.t}
-	g.mu.Lock()
-	g.sockets[conn] = s
-	g.mu.Unlock()
+func (batch *gate) attach(name string, conn, from uint64, replay ...uint64) *socket {
+	s := &socket{t: batch.t}
+	batch.mu.Lock()
+	batch.sockets[conn] = s
+	batch.mu.Unlock()
 	var b []byte
 	for _, n := range replay {
 		b = protocol.AppendPush(b, topic, n, "said", nil)
 	}
-	g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: conn, From: name, Offset: from, Payload: b})
+	batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: conn, From: name, Offset: from, Payload: b})
 	synctest.Wait()
 	return s
 }
 
 // stall stops the relay's goroutine in a write, with an empty mailbox, until resume is called.
-func (g *gate) stall() (resume func()) {
-	s := &socket{t: g.t, pause: make(chan struct{})}
-	g.mu.Lock()
-	g.sockets[9] = s
-	g.mu.Unlock()
+func (batch *gate) stall() (resume func()) {
+	s := &socket{t: batch.t, pause: make(chan struct{})}
+	batch.mu.Lock()
+	batch.sockets[9] = s
+	batch.mu.Unlock()
 	replay := protocol.AppendPush(nil, topic, 0, "said", nil)
-	g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve", Payload: replay})
+	batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve", Payload: replay})
 	synctest.Wait()
 	if !s.paused.Load() {
-		g.t.Fatal("the relay is not writing")
+		batch.t.Fatal("the relay is not writing")
 	}
 	return func() { close(s.pause) }
 }
 
-func (g *gate) push(list ...uint64) {
+func (batch *gate) push(list ...uint64) {
 	for _, n := range list {
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n,
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n,
 			Payload: protocol.AppendPush(nil, topic, n, "said", nil)})
 	}
 	synctest.Wait()
 }
 
-func (g *gate) tell(kind envelope.Kind, offset uint64) {
-	g.relays.Handle(&envelope.Envelope{Kind: kind, Topic: topic, Offset: offset})
+func (batch *gate) tell(kind envelope.Kind, offset uint64) {
+	batch.relays.Handle(&envelope.Envelope{Kind: kind, Topic: topic, Offset: offset})
 	synctest.Wait()
 }
 
 func TestMembersGetTheStreamFromWhereTheyAre(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 4)
-		g.push(5, 6)
-		bob := g.attach("bob", 2, 6, 4, 5, 6)
-		g.push(7)
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 4)
+		batch.push(5, 6)
+		bob := batch.attach("bob", 2, 6, 4, 5, 6)
+		batch.push(7)
 		ann.want(5, 6, 7)
 		bob.want(4, 5, 6, 7)
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
-		g.push(8)
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
+		batch.push(8)
 		ann.want()
 		bob.want(8)
-		g.relays.Gone(2)
-		g.push(9)
+		batch.relays.RemoveConn(2)
+		batch.push(9)
 		bob.want()
-		if q := g.questions(); len(q) != 0 {
+		if q := batch.questions(); len(q) != 0 {
 			t.Fatalf("asked %v", q)
 		}
 	})
 }
 
 func TestAReplayThatComesTwiceIsWrittenOnce(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		g.attach("bob", 2, 4)
-		first := g.attach("ann", 1, 6, 4, 5, 6)
-		g.push(5, 6, 7)
+	relayed(t, func(t *testing.T, batch *gate) {
+		batch.attach("bob", 2, 4)
+		first := batch.attach("ann", 1, 6, 4, 5, 6)
+		batch.push(5, 6, 7)
 		first.want(4, 5, 6, 7)
-		again := g.attach("ann", 1, 8, 4, 5, 6, 7, 8) // the new home replays for the same connection
+		again := batch.attach("ann", 1, 8, 4, 5, 6, 7, 8) // the new owner replays for the same connection
 		again.want(8)
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
-		third := g.attach("ann", 1, 9, 4, 5, 6, 7, 8, 9)
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
+		third := batch.attach("ann", 1, 9, 4, 5, 6, 7, 8, 9)
 		third.want(9)
-		other := g.attach("ann", 3, 9, 8, 9)
+		other := batch.attach("ann", 3, 9, 8, 9)
 		other.want(8, 9)
 	})
 }
 
 func TestADetachOfAnOlderConnection(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		old := g.attach("ann", 1, 0)
-		now := g.attach("ann", 2, 0)
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
-		g.relays.Gone(1)
-		g.push(1)
+	relayed(t, func(t *testing.T, batch *gate) {
+		old := batch.attach("ann", 1, 0)
+		now := batch.attach("ann", 2, 0)
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
+		batch.relays.RemoveConn(1)
+		batch.push(1)
 		old.want()
 		now.want(1)
 	})
@@ -246,14 +246,14 @@ func TestADetachOfAnOlderConnection(t *testing.T) {
 
 // A member gets the marks of its pushes, with their positions in the written bytes.
 func TestMarksStandWhereThePushesDo(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann, bob := g.attach("ann", 1, 0), g.attach("bob", 2, 0)
-		resume := g.stall()
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann, bob := batch.attach("ann", 1, 0), batch.attach("bob", 2, 0)
+		resume := batch.stall()
 		frame := func(n uint64, event string) []byte { return protocol.AppendPush(nil, topic, n, event, nil) }
 		push := func(n uint64, except, event string, class part.Class, key string) {
 			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n, From: except, Payload: frame(n, event)}
 			e.SetClass(class, key)
-			g.relays.Handle(&e)
+			batch.relays.Handle(&e)
 		}
 		push(1, "", "said", part.ClassLatest, "k") // the push belongs to the stream, so it cannot be marked
 		push(0, "ann", "joined", part.ClassKept, "")
@@ -286,14 +286,14 @@ func TestMarksStandWhereThePushesDo(t *testing.T) {
 }
 
 func TestPushesThatComeTogetherAreOneWrite(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann, bob := g.attach("ann", 1, 0), g.attach("bob", 2, 0)
-		resume := g.stall()
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann, bob := batch.attach("ann", 1, 0), batch.attach("bob", 2, 0)
+		resume := batch.stall()
 		for n := range uint64(5) {
 			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1, Payload: protocol.AppendPush(nil, topic, n+1, "said", nil)}
-			g.relays.Handle(&e)
+			batch.relays.Handle(&e)
 			e.Offset, e.From, e.Payload = 0, "ann", protocol.AppendPush(nil, topic, 0, "joined", nil)
-			g.relays.Handle(&e)
+			batch.relays.Handle(&e)
 		}
 		resume()
 		got, writes := ann.take()
@@ -308,83 +308,83 @@ func TestPushesThatComeTogetherAreOneWrite(t *testing.T) {
 }
 
 func TestAGapIsFilled(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 0)
-		g.push(1, 3, 4)
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 0)
+		batch.push(1, 3, 4)
 		ann.want(1)
-		if q := g.questions(); !slices.Equal(q, []uint64{1}) {
+		if q := batch.questions(); !slices.Equal(q, []uint64{1}) {
 			t.Fatalf("asked from %v", q)
 		}
-		time.Sleep(3*askEvery + time.Millisecond) // the answer is lost
-		if q := g.questions(); len(q) != 3 {
+		time.Sleep(3*requestInterval + time.Millisecond) // the answer is lost
+		if q := batch.questions(); len(q) != 3 {
 			t.Fatalf("asked again %v", q)
 		}
-		g.tell(envelope.Skip, 1)
-		g.push(2, 3, 4, 5)
+		batch.tell(envelope.Skip, 1)
+		batch.push(2, 3, 4, 5)
 		ann.want(2, 3, 4, 5)
 		time.Sleep(time.Second)
-		if q := g.questions(); len(q) != 0 {
+		if q := batch.questions(); len(q) != 0 {
 			t.Fatalf("asked for nothing: %v", q)
 		}
 	})
 }
 
 func TestALastPushThatWasLost(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 0)
-		g.push(1)
-		g.tell(envelope.Position, 2)
-		if q := g.questions(); !slices.Equal(q, []uint64{1}) {
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 0)
+		batch.push(1)
+		batch.tell(envelope.Position, 2)
+		if q := batch.questions(); !slices.Equal(q, []uint64{1}) {
 			t.Fatalf("asked from %v", q)
 		}
-		g.tell(envelope.Skip, 1)
-		g.push(2)
+		batch.tell(envelope.Skip, 1)
+		batch.push(2)
 		ann.want(1, 2)
-		g.tell(envelope.Position, 2)
+		batch.tell(envelope.Position, 2)
 		time.Sleep(time.Second)
-		if q := g.questions(); len(q) != 0 {
+		if q := batch.questions(); len(q) != 0 {
 			t.Fatalf("asked for nothing: %v", q)
 		}
 	})
 }
 
 func TestWhoMissedWhatIsGoneIsSentAway(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 0)
-		g.push(1, 90)
-		bob := g.attach("bob", 2, 90)
-		g.tell(envelope.Skip, 90) // the history does not reach back
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 0)
+		batch.push(1, 90)
+		bob := batch.attach("bob", 2, 90)
+		batch.tell(envelope.Skip, 90) // the history does not reach back
 		if ann.away == nil || *ann.away != protocol.CodeUnavailable {
 			t.Fatal("ann goes on with a hole")
 		}
 		if bob.away != nil {
 			t.Fatal("bob has everything")
 		}
-		g.push(91)
+		batch.push(91)
 		bob.want(91)
 	})
 }
 
 func TestAStreamThatBeganAnew(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 0)
-		g.push(1, 2, 3)
-		bob := g.attach("bob", 2, 1)
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 0)
+		batch.push(1, 2, 3)
+		bob := batch.attach("bob", 2, 1)
 		if ann.away == nil {
 			t.Fatal("ann waits for a stream that is no more")
 		}
-		g.push(2)
+		batch.push(2)
 		bob.want(2)
 	})
 }
 
 func TestARelayThatIsFull(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 0)
-		resume := g.stall()
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 0)
+		resume := batch.stall()
 		const many = 5000
 		for n := range uint64(many) {
-			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1,
+			batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1,
 				Payload: protocol.AppendPush(nil, topic, n+1, "said", nil)})
 		}
 		resume()
@@ -392,35 +392,35 @@ func TestARelayThatIsFull(t *testing.T) {
 		if len(got) == 0 || len(got) == many {
 			t.Fatalf("%d pushes went through", len(got))
 		}
-		if q := g.questions(); !slices.Equal(q, []uint64{uint64(len(got))}) {
+		if q := batch.questions(); !slices.Equal(q, []uint64{uint64(len(got))}) {
 			t.Fatalf("asked from %v, after %d", q, len(got))
 		}
 	})
 }
 
 func TestAFullRelayReportsALostPushThatHasNoOffset(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		g.attach("ann", 1, 0)
+	relayed(t, func(t *testing.T, batch *gate) {
+		batch.attach("ann", 1, 0)
 		e := stream.Source{Topic: topic}.Announce(protocol.AppendPush(nil, topic, 0, "sync", nil), "")
 		e.SetReceivers("ann")
-		resume := g.stall()
+		resume := batch.stall()
 		for range 20_000 {
-			g.relays.Handle(&e)
+			batch.relays.Handle(&e)
 		}
 		resume()
-		if q := g.questions(); len(q) != 1 || !g.hasLostNamed {
-			t.Fatalf("asked from %v, for views: %t", q, g.hasLostNamed)
+		if q := batch.questions(); len(q) != 1 || !batch.hasLostNamed {
+			t.Fatalf("asked from %v, for views: %t", q, batch.hasLostNamed)
 		}
 	})
 }
 
 func TestAWriteToNobody(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		g.push(1, 2)
-		g.tell(envelope.Position, 9)
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 77, From: "gone", Offset: 3})
-		if q := g.questions(); len(q) != 0 {
+	relayed(t, func(t *testing.T, batch *gate) {
+		batch.push(1, 2)
+		batch.tell(envelope.Position, 9)
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 77, From: "gone", Offset: 3})
+		if q := batch.questions(); len(q) != 0 {
 			t.Fatalf("asked %v", q)
 		}
 	})
@@ -430,16 +430,17 @@ func TestAWriteToNobody(t *testing.T) {
 // them.
 func TestWhatAConnectionHadIsBounded(t *testing.T) {
 	rs := &Relays{lookup: func(uint64) Sink { return &socket{t: t} }}
-	r := &writer{all: rs, topics: map[string]*relay{}, conns: map[uint64][]seat{}, had: map[uint64]map[string]uint64{}}
+	r := &relayWorker{relays: rs, topics: map[string]*topicRelay{}, conns: map[uint64][]subscription{},
+		detachedOffsets: map[uint64]map[string]uint64{}}
 	for i := range 100_000 {
 		e := envelope.Envelope{Topic: fmt.Sprint("club:", i), From: "ann", Conn: 1, Offset: 7}
-		r.attach(&e)
-		r.detach(e.Topic, e.Member(), e.Conn)
-		if r.had[1][e.Topic] != 7 {
+		r.attachMember(&e)
+		r.detachMember(e.Topic, e.Member(), e.Conn)
+		if r.detachedOffsets[1][e.Topic] != 7 {
 			t.Fatalf("%s is forgotten at once", e.Topic)
 		}
 	}
-	if n := len(r.had[1]); n > maxHad || len(r.topics)+len(r.conns[1]) > 0 {
+	if n := len(r.detachedOffsets[1]); n > maxRememberedTopics || len(r.topics)+len(r.conns[1]) > 0 {
 		t.Errorf("%d topics of 100,000 are remembered", n)
 	}
 }

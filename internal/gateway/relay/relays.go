@@ -4,7 +4,7 @@
 //	Push    the relay writes the push to each member's socket
 //	Detach  the socket gets no more
 //
-// Pushes are numbered. A relay that misses one asks the room's home for it.
+// Pushes are numbered. A relay that misses one asks the room for it.
 package relay
 
 import (
@@ -22,7 +22,7 @@ import (
 	"gamed/protocol"
 )
 
-// Router delivers a relay's messages to the homes.
+// Router delivers a relay's messages to the rooms.
 type Router interface {
 	Self() envelope.NodeID
 	Route(e *envelope.Envelope) error
@@ -38,34 +38,35 @@ type Sink interface {
 // Relays send the rooms' streams to the sockets of this node. They have their own goroutines, so that a room with many members does not
 // delay the players of a worker. A topic always belongs to the same goroutine, which keeps its pushes in order.
 type Relays struct {
-	lookup func(conn uint64) Sink // returns nil if the connection has ended
-	router Router
-	lost   func()
-	cores  int // how many goroutines may write the pushes of one topic
-	pushes atomic.Uint64
-	boxes  []*actor.Mailbox[relayItem]
-	wg     sync.WaitGroup
+	lookup    func(conn uint64) Sink // returns nil if the connection has ended
+	router    Router
+	countLost func()
+	cores     int // how many goroutines may write the pushes of one topic
+	pushes    atomic.Uint64
+	mailboxes []*actor.Mailbox[relayItem]
+	wg        sync.WaitGroup
 
 	mu   sync.Mutex      // guards gaps
 	gaps map[string]bool // by topic; true: one of the lost pushes named its receivers
 }
 
 type relayItem struct {
-	env    envelope.Envelope
-	gone   uint64                  // not 0: the connection that ended
-	opened uint64                  // not 0: the connection for which the stream of env.Topic continues after env.Offset
-	ask    func(topic string) bool // not nil: selects the topics whose homes are asked for missing pushes
+	env          envelope.Envelope
+	closedConn   uint64                  // not 0: the connection that ended
+	releasedConn uint64                  // not 0: the connection for which the stream of env.Topic continues after env.Offset
+	resendFilter func(topic string) bool // not nil: selects the topics whose rooms are asked for missing pushes
 }
 
-// New starts n relay goroutines. Close ends them. lost counts the messages that could not be queued or sent.
-func New(n int, lookup func(conn uint64) Sink, router Router, lost func()) *Relays {
-	rs := &Relays{lookup: lookup, router: router, lost: lost, cores: runtime.GOMAXPROCS(0), gaps: map[string]bool{}}
+// New starts n relay goroutines. Close ends them. countLost counts the messages that could not be queued or sent.
+func New(n int, lookup func(conn uint64) Sink, router Router, countLost func()) *Relays {
+	rs := &Relays{lookup: lookup, router: router, countLost: countLost, cores: runtime.GOMAXPROCS(0), gaps: map[string]bool{}}
 	for range max(n, 1) {
 		box := actor.NewMailbox[relayItem]()
-		rs.boxes = append(rs.boxes, box)
-		r := &writer{all: rs, topics: map[string]*relay{}, conns: map[uint64][]seat{}, had: map[uint64]map[string]uint64{},
-			behind: map[*relay]bool{}, absent: map[absent]bool{},
-			holds: map[*attached]bool{}, early: map[uint64]map[string]uint64{}}
+		rs.mailboxes = append(rs.mailboxes, box)
+		r := &relayWorker{relays: rs, topics: map[string]*topicRelay{}, conns: map[uint64][]subscription{},
+			detachedOffsets: map[uint64]map[string]uint64{},
+			behind:          map[*topicRelay]bool{}, absent: map[absentMember]bool{},
+			holds: map[*subscriber]bool{}, earlyReleases: map[uint64]map[string]uint64{}}
 		rs.wg.Go(func() { r.run(box) })
 	}
 	return rs
@@ -73,7 +74,7 @@ func New(n int, lookup func(conn uint64) Sink, router Router, lost func()) *Rela
 
 // Close ends the relays.
 func (rs *Relays) Close() {
-	for _, b := range rs.boxes {
+	for _, b := range rs.mailboxes {
 		b.Close()
 	}
 	rs.wg.Wait()
@@ -86,72 +87,72 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 	it.env.Key = ""
 	it.env.Payload = append([]byte(nil), e.Payload...)
 
-	box := rs.boxes[hash%uint64(len(rs.boxes))]
+	box := rs.mailboxes[hash%uint64(len(rs.mailboxes))]
 	if e.Kind == envelope.Attach || e.Kind == envelope.Detach || e.Kind == envelope.RollCall {
 		_ = box.PutAlways(it) // there is at most one for each connection and topic; if the mailbox is closed, the connections are closed too
 		return
 	}
 
 	if err := box.Put(it, hash); err != nil {
-		rs.lost()
+		rs.countLost()
 		if isNamed := e.Kind == envelope.Push && e.Receivers() != "" && e.Class == part.ClassKept; isNamed || e.Offset != 0 {
-			rs.gap(box, strings.Clone(e.Topic), e.Offset, e.Term, isNamed)
+			rs.reportDroppedPush(box, strings.Clone(e.Topic), e.Offset, e.Term, isNamed)
 		}
 	}
 }
 
-// Opened continues the stream of a topic for a connection that was held back. The client knows the topic's state up to offset.
-func (rs *Relays) Opened(conn uint64, topic string, offset uint64) {
-	box := rs.boxes[xxhash.Sum64String(topic)%uint64(len(rs.boxes))]
-	it := relayItem{opened: conn}
+// ReleaseStream continues the stream of a topic for a connection that was held back. The client knows the topic's state up to offset.
+func (rs *Relays) ReleaseStream(conn uint64, topic string, offset uint64) {
+	box := rs.mailboxes[xxhash.Sum64String(topic)%uint64(len(rs.mailboxes))]
+	it := relayItem{releasedConn: conn}
 	it.env.OpenTopic(strings.Clone(topic), offset)
 	_ = box.PutAlways(it) // if the mailbox is closed, the connections are closed too
 }
 
-// gap tells the relay that a push was lost because its mailbox was full. The relay then asks the home for it, even if no later push shows
-// the gap. There is one such message for each topic until the relay has read it.
-func (rs *Relays) gap(box *actor.Mailbox[relayItem], topic string, offset, term uint64, isNamed bool) {
+// reportDroppedPush tells the relay that a push was lost because its mailbox was full. The relay then asks the room for it, even if no
+// later push shows the gap. There is one such message for each topic until the relay has read it.
+func (rs *Relays) reportDroppedPush(box *actor.Mailbox[relayItem], topic string, offset, term uint64, hasNamedReceivers bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	wasNamed, isQueued := rs.gaps[topic]
-	rs.gaps[topic] = wasNamed || isNamed
+	rs.gaps[topic] = wasNamed || hasNamedReceivers
 	if !isQueued {
 		e := stream.Source{Topic: topic, Term: term}.Position(offset)
 		_ = box.PutAlways(relayItem{env: e}) // if the mailbox is closed, nobody listens any more
 	}
 }
 
-// gapRead is called for each Position. The loss of a push that names its receivers shows in no offset, so the home is told.
-func (r *writer) gapRead(topic string) {
-	r.all.mu.Lock()
-	hasLostNamed := r.all.gaps[topic]
-	delete(r.all.gaps, topic)
-	r.all.mu.Unlock()
+// reportLostNamedPushes is called for each Position. The loss of a push that names its receivers shows in no offset, so the room is told.
+func (r *relayWorker) reportLostNamedPushes(topic string) {
+	r.relays.mu.Lock()
+	hasLostNamed := r.relays.gaps[topic]
+	delete(r.relays.gaps, topic)
+	r.relays.mu.Unlock()
 	if rl := r.topics[topic]; rl != nil && hasLostNamed {
-		r.all.askRoom(topic, &stream.Resend{Node: r.all.router.Self(), After: rl.last, HasLostNamed: true})
+		r.relays.sendToRoom(topic, &stream.Resend{Node: r.relays.router.Self(), After: rl.deliveredOffset, HasLostNamed: true})
 	}
 }
 
-// askRoom sends a question to a room. The relay repeats it until the answer has come.
-func (rs *Relays) askRoom(topic string, m envelope.Message) {
+// sendToRoom sends a request to a room. The relay repeats it until the answer has come.
+func (rs *Relays) sendToRoom(topic string, m envelope.Message) {
 	if err := rs.router.Route(envelope.Pack(envelope.RoomKey(topic), m)); err != nil {
-		rs.lost()
+		rs.countLost()
 	}
 }
 
-// Pushes returns the number of pushes that were given to sockets.
-func (rs *Relays) Pushes() uint64 { return rs.pushes.Load() }
+// PushCount returns the number of pushes that were given to sockets.
+func (rs *Relays) PushCount() uint64 { return rs.pushes.Load() }
 
-// Linked asks the homes of the chosen topics for pushes that may have been lost with a broken link.
-func (rs *Relays) Linked(these func(topic string) bool) {
-	for _, b := range rs.boxes {
-		_ = b.PutAlways(relayItem{ask: these}) // if the mailbox is closed, nobody listens any more
+// Linked asks the rooms of the chosen topics for pushes that may have been lost with a broken link.
+func (rs *Relays) Linked(matches func(topic string) bool) {
+	for _, b := range rs.mailboxes {
+		_ = b.PutAlways(relayItem{resendFilter: matches}) // if the mailbox is closed, nobody listens any more
 	}
 }
 
-// Gone removes a connection that ended.
-func (rs *Relays) Gone(conn uint64) {
-	for _, b := range rs.boxes {
-		_ = b.PutAlways(relayItem{gone: conn}) // if the mailbox is closed, there is nothing to forget
+// RemoveConn removes a connection that ended.
+func (rs *Relays) RemoveConn(conn uint64) {
+	for _, b := range rs.mailboxes {
+		_ = b.PutAlways(relayItem{closedConn: conn}) // if the mailbox is closed, there is nothing to forget
 	}
 }

@@ -8,61 +8,61 @@ import (
 	"gamed/internal/envelope"
 )
 
-// A home calls the roll when it and its relays may disagree on who is a member; see package relay.
+// A room sends a roll call, the list of its members' sockets, when it and its relays may disagree on who is a member.
 
-// absent is a socket that is a member's according to the home, and that the relay does not have.
-type absent struct {
+// absentMember is a socket that is a member's according to the room, and that the relay does not have.
+type absentMember struct {
 	topic, name string
 	conn        uint64
 }
 
-// roll compares a page of the roll call with the members that the relay has.
-func (r *writer) roll(home stream.Source, page *stream.RollCall) {
-	topic := home.Topic
-	rl := r.topics[home.Topic]
+// reconcileMembers compares a page of the roll call with the members that the relay has.
+func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCall) {
+	topic := source.Topic
+	rl := r.topics[source.Topic]
 	named := page.Conns
 	if page.AreNew {
 		for name, conn := range named {
-			r.attach(new(home.Attach(name, conn, page.Offset, nil, envelope.FlagHold)))
+			r.attachMember(new(source.Attach(name, conn, page.Offset, nil, envelope.FlagHold)))
 		}
 		return
 	}
 
-	// no socket here is a member's, and the home's stream is behind the one that the relay knows
-	if rl != nil && len(named) == 0 && page.Offset < rl.last && page.After == "" {
-		rl.beganAnew()
+	// no socket here is a member's, and the room's stream is behind the one that the relay knows
+	if rl != nil && len(named) == 0 && page.Offset < rl.deliveredOffset && page.After == "" {
+		rl.goawayAllAfterStreamReset()
 	}
 
 	if rl != nil {
-		for name, a := range rl.members {
-			if name <= page.After || page.UpTo != "" && name > page.UpTo || named[name] == a.conn {
+		for name, sub := range rl.members {
+			if name <= page.After || page.UpTo != "" && name > page.UpTo || named[name] == sub.conn {
 				continue
 			}
-			// the next home may attach it again, and must replay nothing twice
-			r.detach(topic, name, a.conn)
+			// the next owner may attach it again, and must replay nothing twice
+			r.detachMember(topic, name, sub.conn)
 		}
 	}
 
 	for name, conn := range named {
-		if r.all.lookup(conn) != nil && (rl == nil || rl.members[name] == nil) {
-			r.absent[absent{topic: strings.Clone(topic), name: name, conn: conn}] = true
+		if r.relays.lookup(conn) != nil && (rl == nil || rl.members[name] == nil) {
+			r.absent[absentMember{topic: strings.Clone(topic), name: name, conn: conn}] = true
 		}
 	}
-	r.askedRoll = time.Time{}
+	r.attachRequestedAt = time.Time{}
 }
 
-// askForAbsent asks the homes for absent members until they are attached, or the home says that they are no members.
-func (r *writer) askForAbsent() {
-	if len(r.absent) == 0 || time.Since(r.askedRoll) < askEvery {
+// requestAttachForAbsent asks the rooms for absent members until they are attached, or the room says that they are no members.
+func (r *relayWorker) requestAttachForAbsent() {
+	if len(r.absent) == 0 || time.Since(r.attachRequestedAt) < requestInterval {
 		return
 	}
 
-	r.askedRoll = time.Now()
-	for a := range r.absent {
-		if r.all.lookup(a.conn) == nil {
-			delete(r.absent, a)
+	r.attachRequestedAt = time.Now()
+	for sub := range r.absent {
+		if r.relays.lookup(sub.conn) == nil {
+			delete(r.absent, sub)
 			continue
 		}
-		r.all.askRoom(a.topic, &stream.AskAttach{Member: a.name, Node: r.all.router.Self(), Conn: a.conn})
+		r.relays.sendToRoom(sub.topic, &stream.AskAttach{Member: sub.name, Node: r.relays.router.Self(), Conn: sub.conn})
 	}
 }

@@ -12,48 +12,48 @@ import (
 )
 
 // roll sends the relay a page of a roll call.
-func (g *gate) roll(term uint64, after, upTo string, members map[string]uint64) {
-	g.relays.Handle(stream.Source{Topic: topic, Term: term}.RollCall(far, &stream.RollCall{After: after, UpTo: upTo, Conns: members}))
+func (batch *gate) roll(term uint64, after, upTo string, members map[string]uint64) {
+	batch.relays.Handle(stream.Source{Topic: topic, Term: term}.RollCall(far, &stream.RollCall{After: after, UpTo: upTo, Conns: members}))
 	synctest.Wait()
 }
 
-func (g *gate) askedFor() []string {
+func (batch *gate) askedFor() []string {
 	synctest.Wait()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	out := slices.Sorted(slices.Values(g.absent))
-	g.absent = nil
+	batch.mu.Lock()
+	defer batch.mu.Unlock()
+	out := slices.Sorted(slices.Values(batch.absent))
+	batch.absent = nil
 	return slices.Compact(out)
 }
 
 func TestARelayAsksForMembersItDoesNotHave(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 4)
-		bob, zoe := &socket{t: t}, g.attach("zoe", 9, 4)
-		g.mu.Lock()
-		g.sockets[2] = bob
-		g.mu.Unlock()
-		g.roll(1, "", "mia", map[string]uint64{"ann": 1, "bob": 2, "cyn": 3}) // cyn's socket is gone
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 4)
+		bob, zoe := &socket{t: t}, batch.attach("zoe", 9, 4)
+		batch.mu.Lock()
+		batch.sockets[2] = bob
+		batch.mu.Unlock()
+		batch.roll(1, "", "mia", map[string]uint64{"ann": 1, "bob": 2, "cyn": 3}) // cyn's socket is gone
 		for range 3 {
-			if got := g.askedFor(); !slices.Equal(got, []string{"player/bob"}) {
+			if got := batch.askedFor(); !slices.Equal(got, []string{"player/bob"}) {
 				t.Fatalf("asked for %v", got)
 			}
-			time.Sleep(askEvery)
+			time.Sleep(requestInterval)
 		}
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Term: 1, Topic: topic, Conn: 2, From: "bob", Offset: 4})
-		g.askedFor()
-		time.Sleep(3 * askEvery)
-		if got := g.askedFor(); len(got) > 0 {
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Term: 1, Topic: topic, Conn: 2, From: "bob", Offset: 4})
+		batch.askedFor()
+		time.Sleep(3 * requestInterval)
+		if got := batch.askedFor(); len(got) > 0 {
 			t.Fatalf("asked for %v, who is here", got)
 		}
-		g.roll(1, "", "mia", map[string]uint64{"bob": 2}) // ann has left, and the relay was not told; zoe is on another page
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 5,
+		batch.roll(1, "", "mia", map[string]uint64{"bob": 2}) // ann has left, and the relay was not told; zoe is on another page
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 5,
 			Payload: protocol.AppendPush(nil, topic, 5, "said", nil)})
 		ann.want()
 		bob.want(5)
 		zoe.want(5)
-		g.roll(1, "mia", "", nil)
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 6,
+		batch.roll(1, "mia", "", nil)
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 6,
 			Payload: protocol.AppendPush(nil, topic, 6, "said", nil)})
 		zoe.want()
 		bob.want(6)
@@ -61,54 +61,54 @@ func TestARelayAsksForMembersItDoesNotHave(t *testing.T) {
 }
 
 func TestARelayStopsAskingForWhoIsNoMember(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		g.mu.Lock()
-		g.sockets[2] = &socket{t: t}
-		g.mu.Unlock()
-		g.roll(1, "", "", map[string]uint64{"bob": 2})
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Term: 1, Topic: topic, Conn: 2, From: "bob"})
-		g.askedFor()
-		time.Sleep(3 * askEvery)
-		if got := g.askedFor(); len(got) > 0 {
+	relayed(t, func(t *testing.T, batch *gate) {
+		batch.mu.Lock()
+		batch.sockets[2] = &socket{t: t}
+		batch.mu.Unlock()
+		batch.roll(1, "", "", map[string]uint64{"bob": 2})
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Term: 1, Topic: topic, Conn: 2, From: "bob"})
+		batch.askedFor()
+		time.Sleep(3 * requestInterval)
+		if got := batch.askedFor(); len(got) > 0 {
 			t.Fatalf("asked for %v", got)
 		}
 	})
 }
 
-// Messages of a home that another has replaced are ignored, in whatever order they arrive.
+// Messages of a room's owner that another has replaced are ignored, in whatever order they arrive.
 func TestARelayHeedsTheNewestHome(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 4)
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 4)
 		push := func(term, offset uint64) {
-			g.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: term, Topic: topic, Offset: offset,
+			batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: term, Topic: topic, Offset: offset,
 				Payload: protocol.AppendPush(nil, topic, offset, "said", nil)})
 		}
 		push(2, 5)
 		push(1, 8)
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Term: 1, Topic: topic, Conn: 1, From: "ann"})
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Term: 1, Topic: topic, Conn: 3, From: "bob", Offset: 3})
-		g.relays.Handle(&envelope.Envelope{Kind: envelope.Position, Term: 1, Topic: topic, Offset: 9})
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Term: 1, Topic: topic, Conn: 1, From: "ann"})
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Term: 1, Topic: topic, Conn: 3, From: "bob", Offset: 3})
+		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Position, Term: 1, Topic: topic, Offset: 9})
 		push(2, 6)
 		ann.want(5, 6)
-		if ann.away != nil || len(g.questions()) > 0 {
+		if ann.away != nil || len(batch.questions()) > 0 {
 			t.Error("an old home was heeded")
 		}
 	})
 }
 
 func TestARelayAsksWhenALinkIsBack(t *testing.T) {
-	relayed(t, func(t *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 4)
-		g.push(5)
-		g.relays.Linked(func(of string) bool { return of != topic })
-		if got := g.questions(); len(got) > 0 {
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 4)
+		batch.push(5)
+		batch.relays.Linked(func(of string) bool { return of != topic })
+		if got := batch.questions(); len(got) > 0 {
 			t.Fatalf("asked for what comes after %v", got)
 		}
-		g.relays.Linked(func(of string) bool { return of == topic })
-		if got := g.questions(); !slices.Equal(got, []uint64{5}) {
+		batch.relays.Linked(func(of string) bool { return of == topic })
+		if got := batch.questions(); !slices.Equal(got, []uint64{5}) {
 			t.Fatalf("asked for what comes after %v", got)
 		}
-		g.tell(envelope.Skip, 5) // no push is missing
+		batch.tell(envelope.Skip, 5) // no push is missing
 		ann.want(5)
 		if ann.away != nil {
 			t.Error("sent away for nothing")
@@ -116,13 +116,13 @@ func TestARelayAsksWhenALinkIsBack(t *testing.T) {
 	})
 }
 
-// The home says that no socket here is a member's. If its stream is behind the one that the relay knows, the stream began again, and the
+// The room says that no socket here is a member's. If its stream is behind the one that the relay knows, the stream began again, and the
 // clients of the old stream are told.
 func TestMembersOfARoomThatBeganAnew(t *testing.T) {
 	for offset, away := range map[uint64]bool{4: false, 1: true} {
-		relayed(t, func(t *testing.T, g *gate) {
-			ann := g.attach("ann", 1, 4)
-			g.relays.Handle(stream.Source{Topic: topic, Term: 1}.RollCall(far, &stream.RollCall{Offset: offset}))
+		relayed(t, func(t *testing.T, batch *gate) {
+			ann := batch.attach("ann", 1, 4)
+			batch.relays.Handle(stream.Source{Topic: topic, Term: 1}.RollCall(far, &stream.RollCall{Offset: offset}))
 			synctest.Wait()
 			ann.mu.Lock()
 			defer ann.mu.Unlock()
@@ -133,37 +133,37 @@ func TestMembersOfARoomThatBeganAnew(t *testing.T) {
 	}
 }
 
-// One home believes that the gateway is gone. The next one has the member's socket still in its state.
+// One owner of the room believes that the gateway is gone. The next one has the member's socket still in its state.
 func TestAMemberThatARollCallRemovedGetsNothingTwice(t *testing.T) {
-	relayed(t, func(_ *testing.T, g *gate) {
-		ann := g.attach("ann", 1, 0)
-		g.push(1, 2)
-		g.roll(0, "", "", map[string]uint64{"bob": 2})
+	relayed(t, func(_ *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 0)
+		batch.push(1, 2)
+		batch.roll(0, "", "", map[string]uint64{"bob": 2})
 		ann.want(1, 2)
-		g.attach("ann", 1, 3, 1, 2, 3).want(3)
+		batch.attach("ann", 1, 3, 1, 2, 3).want(3)
 	})
 }
 
 func TestTheNewMembersOfARushAreAttachedTogether(t *testing.T) {
 	for _, isOlder := range []bool{false, true} { // a relay of an older version does not know the field AreNew
-		relayed(t, func(t *testing.T, g *gate) {
-			ann, bob := g.attach("ann", 1, 4), &socket{t: t}
-			g.mu.Lock()
-			g.sockets[2] = bob
-			g.mu.Unlock()
+		relayed(t, func(t *testing.T, batch *gate) {
+			ann, bob := batch.attach("ann", 1, 4), &socket{t: t}
+			batch.mu.Lock()
+			batch.sockets[2] = bob
+			batch.mu.Unlock()
 			home := stream.Source{Topic: topic, Term: 1}
 			e := home.AttachAll(far, map[string]uint64{"bob": 2, "cyn": 3}, 4)
 			envelope.Open(e, func(page *stream.RollCall) {
 				page.AreNew = !isOlder
-				g.relays.Handle(home.RollCall(far, page))
+				batch.relays.Handle(home.RollCall(far, page))
 			})
-			g.relays.Handle(new(home.Push(5, protocol.AppendPush(nil, topic, 5, "said", nil))))
+			batch.relays.Handle(new(home.Push(5, protocol.AppendPush(nil, topic, 5, "said", nil))))
 			ann.want(5)
 			bob.want() // the answer to join comes first
-			if asked := g.askedFor(); isOlder != (len(asked) == 1) {
+			if asked := batch.askedFor(); isOlder != (len(asked) == 1) {
 				t.Fatalf("older: %v; asked for %v", isOlder, asked)
 			}
-			if g.relays.Opened(2, topic, 4); !isOlder {
+			if batch.relays.ReleaseStream(2, topic, 4); !isOlder {
 				bob.want(5)
 			}
 		})

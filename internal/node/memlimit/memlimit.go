@@ -26,17 +26,17 @@ const (
 	memoryHigh = 85
 	memoryFull = 95
 	// Go's own limit, when only the control group sets one: the garbage collector then works harder before the kernel kills the process
-	collectAt  = 90
-	memoryLook = 250 * time.Millisecond
+	goLimitPercent  = 90
+	measureInterval = 250 * time.Millisecond
 )
 
 // Watcher compares how much memory the process uses with its limit: GOMEMLIMIT or the limit of its control group, whichever is smaller.
 // Without a limit there is never pressure.
 type Watcher struct {
-	limit uint64 // in bytes; 0: no limit
-	used  func() uint64
-	now   atomic.Uint64 // in bytes, at the last measurement
-	level atomic.Uint32
+	limit    uint64 // in bytes; 0: no limit
+	readUsed func() uint64
+	lastUsed atomic.Uint64 // in bytes, at the last measurement
+	level    atomic.Uint32
 }
 
 // gcPercent replaces Go's 100, unless GOGC is set. A node's heap is mostly players that stay, so it needs less room for garbage. That saves
@@ -50,36 +50,36 @@ func New(reg prometheus.Registerer) *Watcher {
 	}
 
 	limit, stat := memoryLimit(debug.SetMemoryLimit(-1), "/sys/fs/cgroup", "/proc/self/cgroup")
-	m := &Watcher{limit: limit, used: func() uint64 { return memoryUsed() + socketMemory(stat) }}
+	w := &Watcher{limit: limit, readUsed: func() uint64 { return memoryUsed() + socketMemory(stat) }}
 	// the group's limit is for the whole process, and Go does not read it by itself
-	if debug.SetMemoryLimit(-1) == math.MaxInt64 && m.limit > 0 {
-		debug.SetMemoryLimit(int64(m.limit / 100 * collectAt))
+	if debug.SetMemoryLimit(-1) == math.MaxInt64 && w.limit > 0 {
+		debug.SetMemoryLimit(int64(w.limit / 100 * goLimitPercent))
 	}
 
-	m.look()
+	w.measurePressure()
 	gauge := metric.Of(reg, "node").GaugeFunc
 	gauge("memory_limit_bytes", "What the process may use, by GOMEMLIMIT or its control group; 0: no limit.",
-		func() float64 { return float64(m.limit) })
+		func() float64 { return float64(w.limit) })
 	gauge("memory_used_bytes", "What the process uses of it, garbage apart, and what the kernel holds for its sockets.",
-		func() float64 { return float64(m.now.Load()) })
-	gauge("memory_pressure", "0: none; 1: no new sessions; 2: no logins.", func() float64 { return float64(m.level.Load()) })
-	return m
+		func() float64 { return float64(w.lastUsed.Load()) })
+	gauge("memory_pressure", "0: none; 1: no new sessions; 2: no logins.", func() float64 { return float64(w.level.Load()) })
+	return w
 }
 
 // Pressure returns the present level. The listener asks for it at each HELLO.
-func (m *Watcher) Pressure() listener.Pressure { return listener.Pressure(m.level.Load()) }
+func (w *Watcher) Pressure() listener.Pressure { return listener.Pressure(w.level.Load()) }
 
 // Limit returns the limit in bytes, or 0 if there is none.
-func (m *Watcher) Limit() uint64 { return m.limit }
+func (w *Watcher) Limit() uint64 { return w.limit }
 
 // Used measures how many bytes the process uses.
-func (m *Watcher) Used() uint64 { return m.used() }
+func (w *Watcher) Used() uint64 { return w.readUsed() }
 
-// look measures the memory in use.
-func (m *Watcher) look() {
-	used := m.used()
-	m.now.Store(used)
-	m.level.Store(uint32(pressureOf(used, m.limit)))
+// measurePressure measures the memory in use.
+func (w *Watcher) measurePressure() {
+	used := w.readUsed()
+	w.lastUsed.Store(used)
+	w.level.Store(uint32(pressureOf(used, w.limit)))
 }
 
 // pressureOf returns the level of pressure for these numbers of bytes.
@@ -96,12 +96,12 @@ func pressureOf(used, limit uint64) listener.Pressure {
 }
 
 // Watch measures every 250 ms until ctx ends.
-func (m *Watcher) Watch(ctx context.Context) {
-	if m.limit == 0 {
+func (w *Watcher) Watch(ctx context.Context) {
+	if w.limit == 0 {
 		return
 	}
-	for range wait.Ticks(ctx, memoryLook) {
-		m.look()
+	for range wait.Ticks(ctx, measureInterval) {
+		w.measurePressure()
 	}
 }
 
@@ -119,14 +119,14 @@ func memoryUsed() uint64 {
 	return used
 }
 
-// socketMemory returns the bytes that the kernel uses for the sockets of a control group. stat is the path of the group's memory.stat.
+// socketMemory returns the bytes that the kernel uses for the sockets of a control group. statPath is the path of the group's memory.stat.
 // These bytes count towards the group's limit, and they grow when players do not read.
-func socketMemory(stat string) uint64 {
-	if stat == "" {
+func socketMemory(statPath string) uint64 {
+	if statPath == "" {
 		return 0
 	}
 
-	b, _ := os.ReadFile(stat)
+	b, _ := os.ReadFile(statPath)
 	for line := range strings.Lines(string(b)) {
 		if value, ok := strings.CutPrefix(line, "sock "); ok {
 			n, _ := strconv.ParseUint(strings.TrimSpace(value), 10, 64)
@@ -137,18 +137,18 @@ func socketMemory(stat string) uint64 {
 }
 
 // memoryLimit returns the smaller of Go's limit and the control group's limit, in bytes; 0 means no limit. It knows control groups of
-// version 1 and 2. If the limit is that of a version 2 group, stat is the path of the group's memory.stat.
-func memoryLimit(goLimit int64, root, own string) (limit uint64, stat string) {
+// version 1 and 2. If the limit is that of a version 2 group, statPath is the path of the group's memory.stat.
+func memoryLimit(goLimit int64, cgroupRoot, ownCgroupFile string) (limit uint64, statPath string) {
 	limit = math.MaxInt64
 	if goLimit > 0 {
 		limit = uint64(goLimit)
 	}
 
-	files := []string{path.Join(root, "memory.max"), path.Join(root, "memory/memory.limit_in_bytes")}
-	if b, err := os.ReadFile(own); err == nil {
+	files := []string{path.Join(cgroupRoot, "memory.max"), path.Join(cgroupRoot, "memory/memory.limit_in_bytes")}
+	if b, err := os.ReadFile(ownCgroupFile); err == nil {
 		for line := range strings.Lines(string(b)) {
 			if group, ok := strings.CutPrefix(strings.TrimSpace(line), "0::"); ok {
-				files = append(files, path.Join(root, path.Clean("/"+group), "memory.max"))
+				files = append(files, path.Join(cgroupRoot, path.Clean("/"+group), "memory.max"))
 			}
 		}
 	}
@@ -160,9 +160,9 @@ func memoryLimit(goLimit int64, root, own string) (limit uint64, stat string) {
 		}
 		if n, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64); err == nil && n > 0 && n < limit {
 			limit = n
-			stat = ""
+			statPath = ""
 			if path.Base(f) == "memory.max" {
-				stat = path.Join(path.Dir(f), "memory.stat")
+				statPath = path.Join(path.Dir(f), "memory.stat")
 			}
 		}
 	}
@@ -170,5 +170,5 @@ func memoryLimit(goLimit int64, root, own string) (limit uint64, stat string) {
 	if limit >= 1<<60 { // version 1 writes a huge number instead of "no limit"
 		return 0, ""
 	}
-	return limit, stat
+	return limit, statPath
 }

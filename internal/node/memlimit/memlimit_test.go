@@ -54,20 +54,20 @@ func TestMemoryLimit(t *testing.T) {
 }
 
 func TestMemoryPressure(t *testing.T) {
-	m := New(prometheus.NewRegistry())
-	if m.now.Load() < 1<<20 {
-		t.Errorf("the process uses %d bytes", m.now.Load())
+	w := New(prometheus.NewRegistry())
+	if w.lastUsed.Load() < 1<<20 {
+		t.Errorf("the process uses %d bytes", w.lastUsed.Load())
 	}
-	m.limit = 1000 << 20
+	w.limit = 1000 << 20
 	for used, want := range map[uint64]listener.Pressure{0: listener.PressureNone, 840: listener.PressureNone, 851: listener.PressureHigh,
 		940: listener.PressureHigh, 951: listener.PressureFull, 2000: listener.PressureFull} {
-		m.used = func() uint64 { return used << 20 }
-		if m.look(); m.Pressure() != want {
-			t.Errorf("%d of 1000: %v, want %v", used, m.Pressure(), want)
+		w.readUsed = func() uint64 { return used << 20 }
+		if w.measurePressure(); w.Pressure() != want {
+			t.Errorf("%d of 1000: %v, want %v", used, w.Pressure(), want)
 		}
 	}
-	m.limit = 0
-	if m.look(); m.Pressure() != listener.PressureNone {
+	w.limit = 0
+	if w.measurePressure(); w.Pressure() != listener.PressureNone {
 		t.Error("pressure without a limit")
 	}
 }

@@ -28,11 +28,11 @@ import (
 // Set holds the keys, certificates and tokens of a node. They are read from files, and read again when a file changes or the operator
 // asks for it. They never leave this process: no setting, log line, metric or answer contains them.
 type Set struct {
-	Authenticate func(token string) (listener.Identity, protocol.Code, error) // checks a player's token; nil: no authentication
-	Who          func(token string) (admin.Bearer, bool)                      // finds the holder of an admin token; nil: there are none
-	PlayersTLS   *tls.Config                                                  // nil: no TLS for players
-	Mesh         func() *tls.Config                                           // gives the present settings; nil: no TLS in the mesh
-	GossipKeys   auth.GossipKeys                                              // those that were read at the start
+	Authenticate  func(token string) (listener.Identity, protocol.Code, error) // checks a player's token; nil: no authentication
+	IdentifyAdmin func(token string) (admin.Bearer, bool)                      // finds the holder of an admin token; nil: there are none
+	PlayersTLS    *tls.Config                                                  // nil: no TLS for players
+	Mesh          func() *tls.Config                                           // gives the present settings; nil: no TLS in the mesh
+	GossipKeys    auth.GossipKeys                                              // those that were read at the start
 
 	// Set both before Watch or Reload is called.
 	OnGossipKeys func(keys [][]byte) error // gives new gossip keys to the cluster
@@ -42,8 +42,8 @@ type Set struct {
 	tokens  *auth.Keyring // nil with --auth none, unless there are guests
 	keysURL string        // where a login service publishes its keys; "": there is none
 
-	reads *prometheus.CounterVec
-	until *prometheus.GaugeVec
+	reads             *prometheus.CounterVec
+	certificateExpiry *prometheus.GaugeVec
 
 	mu    sync.Mutex // held during a reading, so that there is one at a time; guards the stamps in files
 	files []*secretFile
@@ -51,14 +51,14 @@ type Set struct {
 
 // secretFile is a secret in one or more files that can be read again.
 type secretFile struct {
-	what  string
+	name  string
 	paths []string
 	read  func() error // after an error the old secret stays in use
 	stamp string       // size and time of the files at the last reading
 }
 
-// secretsEvery is how often the node checks whether a file has changed.
-const secretsEvery = 5 * time.Second
+// pollInterval is how often the node checks whether a file has changed.
+const pollInterval = 5 * time.Second
 
 // Load reads the files that the configuration names. It refuses a mesh certificate that is not for this node's name.
 func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set, error) {
@@ -67,69 +67,69 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 	s.reads = group.Counters("secret_reads_total",
 		"Times that keys, certificates and tokens were read again while the node ran, by what they are and whether they were good.",
 		"what", "result")
-	s.until = group.Gauges("certificate_not_after_seconds", "When the certificate in use is over, in seconds since 1970.", "what")
+	s.certificateExpiry = group.Gauges("certificate_not_after_seconds", "When the certificate in use is over, in seconds since 1970.", "what")
 
-	for _, part := range []struct {
+	for _, secret := range []struct {
 		key    string
 		wanted bool
 		load   func(*config.Config) error
 	}{
-		{"auth-key-file", cfg.Auth == "jwt", s.loadTokens},
-		{"guests", cfg.Guests, s.loadGuests},
-		{"tls-cert", cfg.TLSCert != "", s.loadPlayers},
-		{"mesh-cert", cfg.MeshCA != "", s.loadMesh},
-		{"gossip-key-file", cfg.GossipKeyFile != "", s.loadGossip},
-		{"admin-token-file", cfg.AdminTokenFile != "", s.loadOperators},
+		{"auth-key-file", cfg.Auth == "jwt", s.loadAuthKeys},
+		{"guests", cfg.Guests, s.prepareGuestTokens},
+		{"tls-cert", cfg.TLSCert != "", s.loadPlayerPortTLS},
+		{"mesh-cert", cfg.MeshCA != "", s.loadMeshTLS},
+		{"gossip-key-file", cfg.GossipKeyFile != "", s.loadGossipKeys},
+		{"admin-token-file", cfg.AdminTokenFile != "", s.loadAdminTokens},
 	} {
-		if !part.wanted {
+		if !secret.wanted {
 			continue
 		}
-		if err := part.load(cfg); err != nil {
-			return nil, fmt.Errorf("--%s: %w", part.key, err)
+		if err := secret.load(cfg); err != nil {
+			return nil, fmt.Errorf("--%s: %w", secret.key, err)
 		}
 	}
 
 	if s.tokens != nil {
-		s.Authenticate = s.checkToken
+		s.Authenticate = s.checkPlayerToken
 	}
 	return s, nil
 }
 
-// keep remembers a secret, so that read is called again when one of the files changes.
-func (s *Set) keep(what string, read func() error, paths ...string) {
+// watchFiles remembers a secret, so that reload is called again when one of the files changes.
+func (s *Set) watchFiles(name string, reload func() error, paths ...string) {
 	for _, result := range []string{"good", "bad"} {
-		s.reads.WithLabelValues(what, result)
+		s.reads.WithLabelValues(name, result)
 	}
-	s.files = append(s.files, &secretFile{what: what, paths: paths, read: read, stamp: stampOf(paths)})
+	s.files = append(s.files, &secretFile{name: name, paths: paths, read: reload, stamp: stampOf(paths)})
 }
 
-// keepCertificate is keep for a certificate. It also updates the metric that shows when the certificate expires.
-func (s *Set) keepCertificate(what string, read func() error, notAfter func() time.Time, paths ...string) {
-	until := s.until.WithLabelValues(what)
-	until.Set(float64(notAfter().Unix()))
-	s.keep(what, func() error {
-		err := read()
-		until.Set(float64(notAfter().Unix()))
+// watchCertificate is watchFiles for a certificate. It also updates the metric that shows when the certificate expires.
+func (s *Set) watchCertificate(name string, reload func() error, notAfter func() time.Time, paths ...string) {
+	expiry := s.certificateExpiry.WithLabelValues(name)
+	expiry.Set(float64(notAfter().Unix()))
+	s.watchFiles(name, func() error {
+		err := reload()
+		expiry.Set(float64(notAfter().Unix()))
 		return err
 	}, paths...)
 }
 
-func (s *Set) loadTokens(cfg *config.Config) (err error) {
+func (s *Set) loadAuthKeys(cfg *config.Config) (err error) {
 	s.keysURL = cfg.AuthJWKSURL
 	s.tokens, err = auth.LoadKeyring(auth.Trust{
 		Cluster: cfg.Cluster, KeyFile: cfg.AuthKeyFile, KeysURL: cfg.AuthJWKSURL, Issuer: cfg.AuthIssuer, Audience: cfg.AuthAudience,
-		Ignored: func(why error) {
-			s.log.Info("a key of another kind in the key file is not used", "file", cfg.AuthKeyFile, "err", why)
+		Ignored: func(reason error) {
+			s.log.Info("a key of another kind in the key file is not used", "file", cfg.AuthKeyFile, "err", reason)
 		},
 	})
 	if err == nil && cfg.AuthKeyFile != "" {
-		s.keep("auth_keys", s.tokens.Reload, cfg.AuthKeyFile)
+		s.watchFiles("auth_keys", s.tokens.Reload, cfg.AuthKeyFile)
 	}
 	return err
 }
 
-// loadGuests makes sure that the node can make tokens for guests.
-func (s *Set) loadGuests(cfg *config.Config) error {
+// prepareGuestTokens makes sure that the node can make tokens for guests.
+func (s *Set) prepareGuestTokens(cfg *config.Config) error {
 	if s.tokens == nil {
 		s.tokens = auth.OpenKeyring(cfg.Cluster)
 	}
@@ -143,12 +143,12 @@ func (s *Set) NewGuest() (listener.Guest, error) {
 	return listener.Guest{Player: player, Token: token}, err
 }
 
-// followService fetches the keys of the login service until ctx ends.
-func (s *Set) followService(ctx context.Context) {
+// pollLoginServiceKeys fetches the keys of the login service until ctx ends.
+func (s *Set) pollLoginServiceKeys(ctx context.Context) {
 	good := s.reads.WithLabelValues("auth_jwks", "good")
 	bad := s.reads.WithLabelValues("auth_jwks", "bad")
-	rare := logging.Rare{To: s.log}
-	s.tokens.Follow(ctx, func(err error) {
+	rare := logging.Throttle{To: s.log}
+	s.tokens.PollServiceKeys(ctx, func(err error) {
 		if err == nil {
 			good.Inc()
 			return
@@ -167,16 +167,16 @@ func (s *Set) Findings() []admin.Finding {
 		Todo: "Check --auth-jwks-url and the service; the node's log has the error. Tokens with a new key are refused meanwhile."}}
 }
 
-func (s *Set) loadPlayers(cfg *config.Config) error {
+func (s *Set) loadPlayerPortTLS(cfg *config.Config) error {
 	c, err := auth.LoadCertificate(cfg.TLSCert, cfg.TLSKey, "")
 	if err == nil {
-		s.PlayersTLS = c.Server()
-		s.keepCertificate("players_certificate", c.Reload, c.NotAfter, cfg.TLSCert, cfg.TLSKey)
+		s.PlayersTLS = c.ServerConfig()
+		s.watchCertificate("players_certificate", c.Reload, c.NotAfter, cfg.TLSCert, cfg.TLSKey)
 	}
 	return err
 }
 
-func (s *Set) loadMesh(cfg *config.Config) error {
+func (s *Set) loadMeshTLS(cfg *config.Config) error {
 	c, err := auth.LoadCertificate(cfg.MeshCert, cfg.MeshKey, cfg.Node)
 	if err != nil {
 		return err
@@ -186,11 +186,11 @@ func (s *Set) loadMesh(cfg *config.Config) error {
 	if err != nil {
 		return err
 	}
-	s.Mesh = func() *tls.Config { return c.Mutual(roots) }
+	s.Mesh = func() *tls.Config { return c.MutualConfig(roots) }
 
 	// This comes first: a new CA file must accept the new certificate.
-	s.keepCertificate("mesh_certificate", c.Reload, c.NotAfter, cfg.MeshCert, cfg.MeshKey)
-	s.keepCertificate("mesh_ca", func() error {
+	s.watchCertificate("mesh_certificate", c.Reload, c.NotAfter, cfg.MeshCert, cfg.MeshKey)
+	s.watchCertificate("mesh_ca", func() error {
 		err := roots.Reload()
 		if err == nil {
 			s.OnRoots()
@@ -200,10 +200,10 @@ func (s *Set) loadMesh(cfg *config.Config) error {
 	return nil
 }
 
-// loadGossip reads the gossip keys. When the file changes, the cluster gets the new keys while it runs.
-func (s *Set) loadGossip(cfg *config.Config) (err error) {
+// loadGossipKeys reads the gossip keys. When the file changes, the cluster gets the new keys while it runs.
+func (s *Set) loadGossipKeys(cfg *config.Config) (err error) {
 	s.GossipKeys, err = auth.ReadGossipKeys(cfg.GossipKeyFile)
-	s.keep("gossip_keys", func() error {
+	s.watchFiles("gossip_keys", func() error {
 		keys, err := auth.ReadGossipKeys(cfg.GossipKeyFile)
 		if err == nil {
 			err = s.OnGossipKeys(keys)
@@ -213,10 +213,10 @@ func (s *Set) loadGossip(cfg *config.Config) (err error) {
 	return err
 }
 
-func (s *Set) loadOperators(cfg *config.Config) error {
+func (s *Set) loadAdminTokens(cfg *config.Config) error {
 	var operators atomic.Pointer[[]auth.Operator]
-	s.Who = func(token string) (admin.Bearer, bool) {
-		o, ok := auth.WhoIs(*operators.Load(), token)
+	s.IdentifyAdmin = func(token string) (admin.Bearer, bool) {
+		o, ok := auth.FindOperator(*operators.Load(), token)
 		return admin.Bearer{Name: o.Name, Role: admin.Role(o.Role)}, ok
 	}
 	read := func() error {
@@ -231,30 +231,30 @@ func (s *Set) loadOperators(cfg *config.Config) error {
 		return err
 	}
 
-	s.keep("admin_tokens", read, cfg.AdminTokenFile)
+	s.watchFiles("admin_tokens", read, cfg.AdminTokenFile)
 	return read()
 }
 
-// reload reads secrets again: all of them, or only those whose files have changed. A broken file changes nothing; the error names it.
-func (s *Set) reload(all bool) error {
+// reloadFiles reads secrets again: all of them, or only those whose files have changed. A broken file changes nothing; the error names it.
+func (s *Set) reloadFiles(includeUnchanged bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	var errs []error
 	for _, f := range s.files {
 		stamp := stampOf(f.paths)
-		if stamp == f.stamp && !all {
+		if stamp == f.stamp && !includeUnchanged {
 			continue
 		}
 		f.stamp = stamp
 		if err := f.read(); err != nil {
-			s.reads.WithLabelValues(f.what, "bad").Inc()
-			s.log.Error("not read again, what was in force stays", "what", f.what, "err", err)
-			errs = append(errs, fmt.Errorf("%s: %w", f.what, err))
+			s.reads.WithLabelValues(f.name, "bad").Inc()
+			s.log.Error("not read again, what was in force stays", "what", f.name, "err", err)
+			errs = append(errs, fmt.Errorf("%s: %w", f.name, err))
 			continue
 		}
-		s.reads.WithLabelValues(f.what, "good").Inc()
-		s.log.Info("read again", "what", f.what)
+		s.reads.WithLabelValues(f.name, "good").Inc()
+		s.log.Info("read again", "what", f.name)
 	}
 	return errors.Join(errs...)
 }
@@ -264,14 +264,14 @@ func (s *Set) Watch(ctx context.Context) {
 	if s.keysURL != "" {
 		var following sync.WaitGroup
 		defer following.Wait()
-		following.Go(func() { s.followService(ctx) })
+		following.Go(func() { s.pollLoginServiceKeys(ctx) })
 	}
 
 	if len(s.files) == 0 {
 		return
 	}
-	for range wait.Ticks(ctx, secretsEvery) {
-		_ = s.reload(false) // the error has been logged and counted
+	for range wait.Ticks(ctx, pollInterval) {
+		_ = s.reloadFiles(false) // the error has been logged and counted
 	}
 }
 
@@ -289,10 +289,10 @@ func stampOf(paths []string) string {
 	return b.String()
 }
 
-func (s *Set) checkToken(token string) (listener.Identity, protocol.Code, error) {
+func (s *Set) checkPlayerToken(token string) (listener.Identity, protocol.Code, error) {
 	c, code, err := s.tokens.Check(token)
 	return listener.Identity{Player: c.Player, Role: c.Role}, code, err
 }
 
 // Reload reads keys, certificates and tokens again. If a file is broken, the old secret stays in use, and the error names it.
-func (s *Set) Reload() error { return s.reload(true) }
+func (s *Set) Reload() error { return s.reloadFiles(true) }

@@ -1,7 +1,7 @@
 // Package replicatest gives tests of an entity a real owner and a real copy, without a network between them.
 //
 //	pair := replicatest.NewPair(key, store.InMemory, leave, workers.Committed)
-//	policy := &replica.Policy{Router: router, Parts: pair.Owner}
+//	policy := &replica.Policy{Router: router, Partitions: pair.Owner}
 //	pair.Mute(true) // the copy confirms nothing, so the entity's answers wait
 package replicatest
 
@@ -30,16 +30,16 @@ type Pair struct {
 // For leave and whole see replica.PartitionsOptions.
 func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.NodeID), whole func(string, func(*state.Change))) *Pair {
 	p, t := &Pair{}, shard.TableOf(1, shard.NodeID{Name: "owner", Boot: 1}, shard.NodeID{Name: "copy", Boot: 2})
-	for part := range t.Assignments {
-		if line := &t.Assignments[part]; key == "" || part != int(shard.PartitionOf(key)) {
+	for partitionID := range t.Assignments {
+		if line := &t.Assignments[partitionID]; key == "" || partitionID != int(shard.PartitionOf(key)) {
 			line.Replicas = line.Replicas[:1]
 		}
 	}
 
 	node := func(self shard.NodeID, other **replica.Partitions) *replica.Partitions {
-		return replica.NewPartitions(replica.PartitionsOptions{Self: self, Store: kind, Leave: leave, Whole: whole,
-			Room: func(shard.NodeID) bool { return true },
-			Wake: func() { p.later(func() { p.Owner.Feed() }) },
+		return replica.NewPartitions(replica.PartitionsOptions{Self: self, Store: kind, SendCommitted: leave, ReadWholeState: whole,
+			HasSendCapacity: func(shard.NodeID) bool { return true },
+			Wake:            func() { p.queueStep(func() { p.Owner.SendSnapshots() }) },
 			Send: func(_ shard.NodeID, e *envelope.Envelope) error {
 				var sent envelope.Envelope
 				encoded := e.Append(nil)
@@ -47,7 +47,7 @@ func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.N
 				p.bytes += len(encoded)
 				p.mu.Unlock()
 				err := sent.Decode(encoded)
-				p.later(func() { (*other).Receive(self, &sent) })
+				p.queueStep(func() { (*other).Receive(self, &sent) })
 				return err
 			}})
 	}
@@ -55,7 +55,7 @@ func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.N
 	p.Owner, p.Copy = node(t.Nodes[0], &p.Copy), node(t.Nodes[1], &p.Owner)
 	p.Copy.Install(t)
 	p.Owner.Install(t)
-	p.run()
+	p.runQueuedSteps()
 	return p
 }
 
@@ -71,19 +71,19 @@ func (p *Pair) Mute(on bool) {
 	p.mu.Lock()
 	p.muted = on
 	p.mu.Unlock()
-	p.run()
+	p.runQueuedSteps()
 }
 
-func (p *Pair) later(step func()) {
+func (p *Pair) queueStep(step func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.steps = append(p.steps, step)
 	if len(p.steps) == 1 {
-		go p.run()
+		go p.runQueuedSteps()
 	}
 }
 
-func (p *Pair) run() {
+func (p *Pair) runQueuedSteps() {
 	p.running.Lock()
 	defer p.running.Unlock()
 	for {

@@ -1,4 +1,4 @@
-// Package keyed holds the tables and leaderboards of a room: entries that are saved one by one.
+// Package keyed holds the keyed tables and leaderboards of a room: entries that are saved one by one.
 //
 //	s.Put("wins", part.Entry{Key: "ann", Score: 7}) // by the room's handler
 //	s.Commit(change)                                // after the handler; or s.Undo() if it failed
@@ -17,8 +17,8 @@ import (
 	"gamed/protocol"
 )
 
-// section begins the name of an entry's section. The table's name, a NUL and the key follow.
-const section = "k/"
+// sectionPrefix begins the name of an entry's section. The table's name, a NUL and the key follow.
+const sectionPrefix = "k/"
 
 // Set has the tables of one room. It implements part.Entries. The zero value is empty. It belongs to one goroutine.
 type Set struct {
@@ -47,12 +47,12 @@ func (s *Set) Get(name, key string) (part.Entry, bool) {
 // Put implements part.Entries.
 func (s *Set) Put(name string, e part.Entry) {
 	e.Key = strings.Clone(e.Key) // a player's name may be part of a message's buffer
-	s.edits = append(s.edits, edit{table: name, key: e.Key, old: s.replace(name, e.Key, &e)})
+	s.edits = append(s.edits, edit{table: name, key: e.Key, old: s.setOrDeleteEntry(name, e.Key, &e)})
 }
 
 // Delete implements part.Entries.
 func (s *Set) Delete(name, key string) {
-	if old := s.replace(name, key, nil); old != nil {
+	if old := s.setOrDeleteEntry(name, key, nil); old != nil {
 		s.edits = append(s.edits, edit{table: name, key: old.Key, old: old})
 	}
 }
@@ -69,7 +69,7 @@ func (s *Set) Clear(name string) {
 // Range implements part.Entries.
 func (s *Set) Range(name string, rank, n int) []part.Entry {
 	if t := s.tables[name]; t != nil {
-		return t.slice(rank-1, n)
+		return t.entriesInRange(rank-1, n)
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (s *Set) Rank(name, key string) int {
 	if t == nil || t.byKey[key] == nil {
 		return 0
 	}
-	page, rank, _ := t.search(t.byKey[key])
+	page, rank, _ := t.findPosition(t.byKey[key])
 	for _, p := range t.pages[:page] {
 		rank += len(p)
 	}
@@ -103,15 +103,15 @@ func (s *Set) Rank(name, key string) int {
 
 // Each implements part.Entries. It searches for each next entry anew, so that f may change the table.
 func (s *Set) Each(name string, f func(part.Entry) bool) {
-	e := s.tables[name].after(nil)
+	e := s.tables[name].entryAfter(nil)
 	for e != nil && f(*e) {
-		e = s.tables[name].after(e)
+		e = s.tables[name].entryAfter(e)
 	}
 }
 
-// replace sets the entry of a key, or deletes it if e is nil. It returns the entry that was there.
-func (s *Set) replace(name, key string, e *part.Entry) (old *part.Entry) {
-	t := s.tables[name]
+// setOrDeleteEntry sets the entry of a key, or deletes it if e is nil. It returns the entry that was there.
+func (s *Set) setOrDeleteEntry(tableName, key string, e *part.Entry) (old *part.Entry) {
+	t := s.tables[tableName]
 	if t == nil {
 		if e == nil {
 			return nil
@@ -120,32 +120,32 @@ func (s *Set) replace(name, key string, e *part.Entry) (old *part.Entry) {
 			s.tables = map[string]*table{}
 		}
 		t = &table{byKey: map[string]*part.Entry{}}
-		s.tables[name] = t
+		s.tables[tableName] = t
 	}
 
 	s.bytes -= t.bytes
 	old = t.byKey[key]
 	if old != nil {
 		t.remove(old)
-		t.bytes -= size(name, old)
+		t.bytes -= entryBytes(tableName, old)
 	}
 	if e != nil {
 		t.insert(e)
-		t.bytes += size(name, e)
+		t.bytes += entryBytes(tableName, e)
 	}
 
 	s.bytes += t.bytes
 	if len(t.byKey) == 0 {
-		delete(s.tables, name)
+		delete(s.tables, tableName)
 	}
 	return old
 }
 
-// size is about the length of an entry's section with its name, in bytes.
-func size(name string, e *part.Entry) int { return len(name) + len(e.Key) + len(e.Value) + 16 }
+// entryBytes is about the length of an entry's section with its name, in bytes.
+func entryBytes(name string, e *part.Entry) int { return len(name) + len(e.Key) + len(e.Value) + 16 }
 
-// Edited reports whether there is something to commit or undo.
-func (s *Set) Edited() bool { return len(s.edits) > 0 }
+// HasEdits reports whether there is something to commit or undo.
+func (s *Set) HasEdits() bool { return len(s.edits) > 0 }
 
 // Undo returns to the entries of the last Commit.
 func (s *Set) Undo() {
@@ -154,7 +154,7 @@ func (s *Set) Undo() {
 			s.tables[e.table] = e.cleared
 			s.bytes = s.bytes + e.cleared.bytes
 		} else {
-			s.replace(e.table, e.key, e.old)
+			s.setOrDeleteEntry(e.table, e.key, e.old)
 		}
 	}
 	s.edits = nil
@@ -164,11 +164,11 @@ func (s *Set) Undo() {
 func (s *Set) Commit(c *state.Change) {
 	for _, edit := range s.edits {
 		if edit.cleared != nil { // what was put afterwards has an edit of its own
-			deleteAll(c, edit.table, edit.cleared)
+			deleteTableSections(c, edit.table, edit.cleared)
 		} else if e, ok := s.Get(edit.table, edit.key); ok {
-			record(c, edit.table, &e)
+			recordEntry(c, edit.table, &e)
 		} else {
-			c.Delete(sectionOf(edit.table, edit.key))
+			c.Delete(sectionName(edit.table, edit.key))
 		}
 	}
 	s.edits = nil
@@ -177,14 +177,14 @@ func (s *Set) Commit(c *state.Change) {
 // Reset deletes all tables, also on the copies.
 func (s *Set) Reset(c *state.Change) {
 	for name, t := range s.tables {
-		deleteAll(c, name, t)
+		deleteTableSections(c, name, t)
 	}
 	*s = Set{}
 }
 
-func deleteAll(c *state.Change, name string, t *table) {
+func deleteTableSections(c *state.Change, name string, t *table) {
 	for key := range t.byKey {
-		c.Delete(sectionOf(name, key))
+		c.Delete(sectionName(name, key))
 	}
 }
 
@@ -192,29 +192,29 @@ func deleteAll(c *state.Change, name string, t *table) {
 func (s *Set) Record(c *state.Change) {
 	for name, t := range s.tables {
 		for _, e := range t.byKey {
-			record(c, name, e)
+			recordEntry(c, name, e)
 		}
 	}
 }
 
-func sectionOf(name, key string) string { return section + name + "\x00" + key }
+func sectionName(name, key string) string { return sectionPrefix + name + "\x00" + key }
 
-func record(c *state.Change, name string, e *part.Entry) {
+func recordEntry(c *state.Change, name string, e *part.Entry) {
 	var buf [128]byte
-	c.Put(sectionOf(name, e.Key), append(protocol.AppendInt(buf[:0], e.Score), e.Value...))
+	c.Put(sectionName(name, e.Key), append(protocol.AppendInt(buf[:0], e.Score), e.Value...))
 }
 
 // Load reads the entries in a saved state, and keeps their bytes. It returns how many were damaged.
 func (s *Set) Load(sections state.Sections) (damaged int) {
 	for id, b := range sections {
-		id, isEntry := strings.CutPrefix(id, section)
+		id, isEntry := strings.CutPrefix(id, sectionPrefix)
 		if !isEntry {
 			continue
 		}
 		name, key, hasKey := strings.Cut(id, "\x00")
 		c := protocol.NewCursor(b)
 		if score, ok := c.Int(); ok && hasKey {
-			s.replace(name, key, &part.Entry{Key: key, Score: score, Value: c.Rest()})
+			s.setOrDeleteEntry(name, key, &part.Entry{Key: key, Score: score, Value: c.Rest()})
 		} else {
 			damaged++
 		}

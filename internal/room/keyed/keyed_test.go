@@ -41,18 +41,18 @@ func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 		if err := copied.Apply(c.Append(nil)); err != nil || loaded.Load(copied) != 0 || loaded.Bytes() != s.Bytes() {
 			t.Fatalf("round %d: the copy has %d bytes of %d: %v", round, loaded.Bytes(), s.Bytes(), err)
 		}
-		want := slices.SortedFunc(maps.Values(model), compare)
+		want := slices.SortedFunc(maps.Values(model), compareByRank)
 		for _, set := range []*Set{&s, &loaded} {
 			n := 0
 			set.Each("t", func(e part.Entry) bool {
-				if compare(&e, want[n]) != 0 || e.Value[0] != want[n].Value[0] || set.Rank("t", e.Key) != n+1 {
+				if compareByRank(&e, want[n]) != 0 || e.Value[0] != want[n].Value[0] || set.Rank("t", e.Key) != n+1 {
 					t.Fatalf("round %d: %v has rank %d; want %v, %d", round, e, set.Rank("t", e.Key), want[n], n+1)
 				}
 				n++
 				return true
 			})
 			rank, most := 1+random.IntN(n+9), 1+random.IntN(2*pageSize)
-			isSame := func(a part.Entry, b *part.Entry) bool { return compare(&a, b) == 0 }
+			isSame := func(a part.Entry, b *part.Entry) bool { return compareByRank(&a, b) == 0 }
 			if !slices.EqualFunc(set.Range("t", rank, most), want[min(rank-1, n):min(rank-1+most, n)], isSame) {
 				t.Fatalf("round %d: the %d entries from rank %d on are wrong", round, most, rank)
 			}

@@ -19,18 +19,20 @@ type table struct {
 // pageSize is the number of entries at which a page is split.
 const pageSize = 512
 
-func compare(a, b *part.Entry) int {
+func compareByRank(a, b *part.Entry) int {
 	if a.Score != b.Score {
 		return cmp.Compare(b.Score, a.Score)
 	}
 	return strings.Compare(a.Key, b.Key)
 }
 
-// search returns where e is, or where it belongs. The table must not be empty.
-func (t *table) search(e *part.Entry) (page, i int, found bool) {
-	page, _ = slices.BinarySearchFunc(t.pages[:len(t.pages)-1], e, func(p []*part.Entry, e *part.Entry) int { return compare(p[len(p)-1], e) })
-	i, found = slices.BinarySearchFunc(t.pages[page], e, compare)
-	return page, i, found
+// findPosition returns where e is, or where it belongs. The table must not be empty.
+func (t *table) findPosition(e *part.Entry) (page, index int, found bool) {
+	page, _ = slices.BinarySearchFunc(t.pages[:len(t.pages)-1], e, func(p []*part.Entry, e *part.Entry) int {
+		return compareByRank(p[len(p)-1], e)
+	})
+	index, found = slices.BinarySearchFunc(t.pages[page], e, compareByRank)
+	return page, index, found
 }
 
 func (t *table) insert(e *part.Entry) {
@@ -40,7 +42,7 @@ func (t *table) insert(e *part.Entry) {
 		return
 	}
 
-	page, i, _ := t.search(e)
+	page, i, _ := t.findPosition(e)
 	p := slices.Insert(t.pages[page], i, e)
 	t.pages[page] = p
 	if len(p) == pageSize {
@@ -50,7 +52,7 @@ func (t *table) insert(e *part.Entry) {
 
 func (t *table) remove(e *part.Entry) {
 	delete(t.byKey, e.Key)
-	page, i, _ := t.search(e)
+	page, i, _ := t.findPosition(e)
 	p := slices.Delete(t.pages[page], i, i+1)
 	t.pages[page] = p
 
@@ -63,9 +65,9 @@ func (t *table) remove(e *part.Entry) {
 	}
 }
 
-// slice returns at most n entries, without the first skip ones.
-func (t *table) slice(skip, n int) []part.Entry {
-	entries := make([]part.Entry, 0, max(min(n, len(t.byKey)-skip), 0))
+// entriesInRange returns at most limit entries, without the first skip ones.
+func (t *table) entriesInRange(skip, limit int) []part.Entry {
+	entries := make([]part.Entry, 0, max(min(limit, len(t.byKey)-skip), 0))
 	for _, p := range t.pages {
 		if len(entries) == cap(entries) {
 			break
@@ -80,8 +82,8 @@ func (t *table) slice(skip, n int) []part.Entry {
 	return entries
 }
 
-// after returns the entry that follows e, or the first one if e is nil. It returns nil at the end.
-func (t *table) after(e *part.Entry) *part.Entry {
+// entryAfter returns the entry that follows e, or the first one if e is nil. It returns nil at the end.
+func (t *table) entryAfter(e *part.Entry) *part.Entry {
 	if t == nil {
 		return nil
 	}
@@ -89,7 +91,7 @@ func (t *table) after(e *part.Entry) *part.Entry {
 		return t.pages[0][0]
 	}
 
-	page, i, found := t.search(e)
+	page, i, found := t.findPosition(e)
 	if found {
 		i++
 	}

@@ -8,16 +8,16 @@ import (
 
 // Calls has the calls whose answers an entity waits for. The zero value is empty. It belongs to one goroutine.
 //
-// References begin at a random number. The entity may have made calls in an earlier life, perhaps on another node. Their late answers must
-// not be taken for answers to new calls.
+// References begin at a random number. The entity may have made calls before it was restored, perhaps on another node. Their late answers
+// must not be taken for answers to new calls.
 type Calls[T any] struct {
-	next    uint64 // the last reference that Add returned; 0: none
-	open    map[uint64]call[T]
-	soonest time.Time // the earliest deadline of the open calls, or a time before it; zero: no call is open
+	lastRef          uint64 // the last reference that Add returned; 0: none
+	open             map[uint64]pendingCall[T]
+	earliestDeadline time.Time // the earliest deadline of the open calls, or a time before it; zero: no call is open
 }
 
-type call[T any] struct {
-	what     T
+type pendingCall[T any] struct {
+	value    T
 	deadline time.Time
 }
 
@@ -25,59 +25,59 @@ type call[T any] struct {
 const MaxCalls = 4096
 
 // Add registers a call and returns its reference, which is never 0. ok is false if too many calls are open.
-func (c *Calls[T]) Add(what T, deadline time.Time) (ref uint64, ok bool) {
-	if c.next == 0 {
-		c.next = rand.Uint64N(1 << 62)
+func (c *Calls[T]) Add(value T, deadline time.Time) (ref uint64, ok bool) {
+	if c.lastRef == 0 {
+		c.lastRef = rand.Uint64N(1 << 62)
 	}
-	for c.next++; !c.open[c.next].deadline.IsZero(); c.next++ { // Resume may have taken the reference
+	for c.lastRef++; !c.open[c.lastRef].deadline.IsZero(); c.lastRef++ { // Resume may have taken the reference
 	}
-	if !c.Resume(c.next, what, deadline) {
+	if !c.Resume(c.lastRef, value, deadline) {
 		return 0, false
 	}
-	return c.next, true
+	return c.lastRef, true
 }
 
 // Resume registers a call that the entity made before it was replaced on its worker, so that the answer is still accepted. It returns
 // false if too many calls are open, or the reference is in use.
-func (c *Calls[T]) Resume(ref uint64, what T, deadline time.Time) bool {
+func (c *Calls[T]) Resume(ref uint64, value T, deadline time.Time) bool {
 	if _, used := c.open[ref]; used || ref == 0 || len(c.open) >= MaxCalls {
 		return false
 	}
 	if c.open == nil {
-		c.open = make(map[uint64]call[T])
+		c.open = make(map[uint64]pendingCall[T])
 	}
-	c.open[ref] = call[T]{what, deadline}
-	c.expect(deadline)
+	c.open[ref] = pendingCall[T]{value, deadline}
+	c.updateEarliestDeadline(deadline)
 	return true
 }
 
 // Take ends a call and returns it. ok is false if the call is not open, for example because its deadline has passed.
-func (c *Calls[T]) Take(ref uint64) (what T, ok bool) {
+func (c *Calls[T]) Take(ref uint64) (value T, ok bool) {
 	o, ok := c.open[ref]
 	delete(c.open, ref)
 	if len(c.open) == 0 {
-		c.soonest = time.Time{}
+		c.earliestDeadline = time.Time{}
 	}
-	return o.what, ok
+	return o.value, ok
 }
 
-func (c *Calls[T]) expect(deadline time.Time) {
-	if c.soonest.IsZero() || deadline.Before(c.soonest) {
-		c.soonest = deadline
+func (c *Calls[T]) updateEarliestDeadline(deadline time.Time) {
+	if c.earliestDeadline.IsZero() || deadline.Before(c.earliestDeadline) {
+		c.earliestDeadline = deadline
 	}
 }
 
 // Expired returns the references of the calls whose deadline has passed, in the order in which they were made. The calls stay open until
 // Take ends them.
 func (c *Calls[T]) Expired(now time.Time) []uint64 {
-	if len(c.open) == 0 || c.soonest.After(now) {
+	if len(c.open) == 0 || c.earliestDeadline.After(now) {
 		return nil
 	}
 
 	var refs []uint64
-	c.soonest = time.Time{}
+	c.earliestDeadline = time.Time{}
 	for ref, o := range c.open {
-		c.expect(o.deadline)
+		c.updateEarliestDeadline(o.deadline)
 		if !o.deadline.After(now) {
 			refs = append(refs, ref)
 		}
@@ -89,12 +89,12 @@ func (c *Calls[T]) Expired(now time.Time) []uint64 {
 
 // Next returns when to call Expired: at the earliest deadline, or before it if that call was taken meanwhile. Expired then makes the time
 // exact. ok is false if no call is open. Next takes the same time for any number of calls.
-func (c *Calls[T]) Next() (at time.Time, ok bool) { return c.soonest, len(c.open) > 0 }
+func (c *Calls[T]) Next() (at time.Time, ok bool) { return c.earliestDeadline, len(c.open) > 0 }
 
 // Each calls f with every open call, in no order.
-func (c *Calls[T]) Each(f func(what T)) {
+func (c *Calls[T]) Each(f func(value T)) {
 	for _, o := range c.open {
-		f(o.what)
+		f(o.value)
 	}
 }
 

@@ -15,15 +15,15 @@ func TestAResumedCallIsAnsweredLikeOthers(t *testing.T) {
 	if !after.Resume(ref, "a", now.Add(time.Minute)) || after.Resume(ref, "again", now) || after.Resume(0, "none", now) {
 		t.Fatal("resumed wrongly")
 	}
-	after.next = ref - 1
+	after.lastRef = ref - 1
 	if next, ok := after.Add("b", now.Add(time.Second)); !ok || next == ref {
 		t.Fatalf("ref %d is given twice", next)
 	}
 	if got := after.Expired(now.Add(2 * time.Second)); len(got) != 1 || got[0] == ref {
 		t.Fatalf("expired %v", got)
 	}
-	if what, ok := after.Take(ref); !ok || what != "a" {
-		t.Fatalf("took %q", what)
+	if value, ok := after.Take(ref); !ok || value != "a" {
+		t.Fatalf("took %q", value)
 	}
 }
 
@@ -80,9 +80,9 @@ func TestCallsModel(t *testing.T) {
 					t.Skip()
 				}
 				i := rapid.IntRange(0, len(model)-1).Draw(t, "which")
-				what, ok := c.Take(model[i].ref)
-				if !ok || what != model[i].what {
-					t.Fatalf("took %v %v, want %v", what, ok, model[i].what)
+				value, ok := c.Take(model[i].ref)
+				if !ok || value != model[i].what {
+					t.Fatalf("took %v %v, want %v", value, ok, model[i].what)
 				}
 				if _, again := c.Take(model[i].ref); again {
 					t.Fatal("a call ended twice")

@@ -14,63 +14,64 @@ import (
 // Why: if a call comes again with its ref, the client gets the first answer. But a restarted client may use the ref for another call. Then
 // the first answer would be wrong, and only the fingerprint shows it.
 func Fingerprint[T, E ~string | ~[]byte](topic T, event E, payload []byte) uint64 {
-	var room [256]byte
+	var scratch [256]byte
 	if json, tagged := protocol.TaggedJSON(payload); tagged {
-		payload, _ = protocol.AppendFromJSON(room[:0], json) // the JSON was checked when the frame came
+		payload, _ = protocol.AppendFromJSON(scratch[:0], json) // the JSON was checked when the frame came
 	}
 	c := protocol.NewCursor(payload)
 	h := mix(xxhash.Sum64String(string(topic)), xxhash.Sum64String(string(event)))
 	if c.Nil() || len(c.Rest()) == 0 { // games treat no payload like an empty map
 		c = protocol.NewCursor([]byte{0x80})
 	}
-	return max(mix(h, fingerprint(&c, protocol.MaxDepth)), 1)
+	return max(mix(h, hashValue(&c, protocol.MaxDepth)), 1)
 }
 
 // The kinds of values. They are part of the hash, because values of different kinds can have the same bits.
 const (
-	isNil = iota
-	isText
-	isNegative
-	isNumber
-	isFloat
-	isBool
-	isArray
-	isMap
+	kindNil = iota
+	kindText
+	kindNegative
+	kindNumber
+	kindFloat
+	kindBool
+	kindArray
+	kindMap
 )
 
-// fingerprint hashes the next value. deep limits the recursion. Frames were checked for their depth when they came; other bytes were not.
-func fingerprint(c *protocol.Cursor, deep int) uint64 {
-	if deep == 0 {
+// hashValue hashes the next value. depthLeft limits the recursion. Frames were checked for their depth when they came; other bytes were
+// not.
+func hashValue(c *protocol.Cursor, depthLeft int) uint64 {
+	if depthLeft == 0 {
 		return 0
 	}
 	if b, ok := c.Text(); ok {
-		return mix(isText, xxhash.Sum64(b))
+		return mix(kindText, xxhash.Sum64(b))
 	}
 	if v, ok := c.Uint(); ok {
-		return mix(isNumber, v)
+		return mix(kindNumber, v)
 	}
 	if v, ok := c.Int(); ok {
-		return mix(isNegative, uint64(v))
+		return mix(kindNegative, uint64(v))
 	}
 	if v, ok := c.Float(); ok {
-		return mix(isFloat, math.Float64bits(v))
+		return mix(kindFloat, math.Float64bits(v))
 	}
 
 	if v, ok := c.Bool(); ok {
 		if v {
-			return mix(isBool, 1)
+			return mix(kindBool, 1)
 		}
-		return mix(isBool, 0)
+		return mix(kindBool, 0)
 	}
 
 	if c.Nil() {
-		return mix(isNil, 0)
+		return mix(kindNil, 0)
 	}
 
 	if n, ok := c.Array(); ok {
-		h := mix(isArray, uint64(n))
+		h := mix(kindArray, uint64(n))
 		for range n {
-			h = mix(h, fingerprint(c, deep-1))
+			h = mix(h, hashValue(c, depthLeft-1))
 		}
 		return h
 	}
@@ -80,10 +81,10 @@ func fingerprint(c *protocol.Cursor, deep int) uint64 {
 		return 0 // damaged
 	}
 
-	h := mix(isMap, uint64(n))
+	h := mix(kindMap, uint64(n))
 	for range n { // the entries are added up, so their order does not matter
-		key := fingerprint(c, deep-1)
-		h += mix(key, fingerprint(c, deep-1))
+		key := hashValue(c, depthLeft-1)
+		h += mix(key, hashValue(c, depthLeft-1))
 	}
 	return h
 }

@@ -3,9 +3,9 @@
 //
 //	box.Put(message, hash)                 // a sender; ErrFull at once when 1,024 messages wait for this receiver
 //	batch, ok := box.Take(batch, alarm)    // the worker: what waits, in order
-//	ref, ok := calls.Add(what, deadline)   // the entity calls another one; the answer carries ref
-//	what, ok := calls.Take(ref)            // the answer came
-//	if quarantine.Panicked(now) { ... }    // the fifth panic within 10 s: the entity pauses
+//	ref, ok := calls.Add(value, deadline)  // the entity calls another one; the answer carries ref
+//	value, ok := calls.Take(ref)           // the answer came
+//	if quarantine.RecordPanic(now) { ... } // the fifth panic within 10 s: the entity pauses
 //
 // A [Mailbox] and [DeadLetters] may be used from many goroutines. [Calls], [Timers] and a [Quarantine] belong to one entity, and thereby to
 // one goroutine. They have no clock; the caller gives them the time. Only Mailbox.Take blocks.
@@ -30,9 +30,9 @@ const (
 	PerMailbox  = 1 << 17 // items that wait for all receivers of one worker
 )
 
-// spread is the number of counters in a mailbox for many receivers. If the hashes of two receivers fall on the same counter, they share
-// one allowance of PerReceiver.
-const spread = 4096
+// sharedCounters is the number of counters in a mailbox for many receivers. If the hashes of two receivers fall on the same counter, they
+// share one quota of PerReceiver.
+const sharedCounters = 4096
 
 // uncounted marks an item of PutAlways, which does not count for any receiver.
 const uncounted = ^uint16(0)
@@ -40,20 +40,20 @@ const uncounted = ^uint16(0)
 // Mailbox is a queue from many goroutines to one. It keeps the order of each sender, and hands out a batch at a time. Use NewMailbox; the
 // zero value does not work.
 type Mailbox[T any] struct {
-	ready chan struct{}        // has one token while items wait
-	bell  atomic.Pointer[Bell] // set during Doze
+	ready chan struct{}             // has one token while items wait
+	waker atomic.Pointer[PollWaker] // set during WaitOnPoller
 
-	mu      sync.Mutex // guards what follows
-	items   []T
-	hashes  []uint16
-	closed  bool
-	lull    int      // the number of small batches in a row
-	waiting []uint16 // by counter: the number of items in items and in the batch that was handed out
-	taken   []uint16 // the hashes of the batch that was handed out
+	mu           sync.Mutex // guards what follows
+	items        []T
+	hashes       []uint16
+	closed       bool
+	smallBatches int      // the number of small batches in a row
+	waiting      []uint16 // by counter: the number of items in items and in the batch that was handed out
+	taken        []uint16 // the hashes of the batch that was handed out
 }
 
 // NewMailbox makes an empty mailbox for many receivers.
-func NewMailbox[T any]() *Mailbox[T] { return newMailbox[T](spread) }
+func NewMailbox[T any]() *Mailbox[T] { return newMailbox[T](sharedCounters) }
 
 // NewPrivateMailbox makes an empty mailbox for one receiver. It needs 8 KiB less than one for many.
 func NewPrivateMailbox[T any]() *Mailbox[T] { return newMailbox[T](1) }
@@ -65,41 +65,41 @@ func newMailbox[T any](counters int) *Mailbox[T] {
 // Put appends an item for the receiver with this hash. It returns ErrFull or ErrClosed if it did not. An item counts for its receiver
 // until the batch that it was handed out in is given back to Take.
 func (m *Mailbox[T]) Put(item T, hash uint64) error {
-	return m.put(&item, uint16(hash%uint64(len(m.waiting))))
+	return m.enqueue(&item, uint16(hash%uint64(len(m.waiting))))
 }
 
 // PutAlways appends an item even if the mailbox is full. It is for the few items that a node sends to itself. It can only return
 // ErrClosed.
-func (m *Mailbox[T]) PutAlways(item T) error { return m.put(&item, uncounted) }
+func (m *Mailbox[T]) PutAlways(item T) error { return m.enqueue(&item, uncounted) }
 
-func (m *Mailbox[T]) put(item *T, counter uint16) error {
+func (m *Mailbox[T]) enqueue(item *T, quotaIndex uint16) error {
 	m.mu.Lock()
 	switch {
 	case m.closed:
 		m.mu.Unlock()
 		return ErrClosed
-	case counter == uncounted:
-	case m.waiting[counter] >= PerReceiver || len(m.items) >= PerMailbox:
+	case quotaIndex == uncounted:
+	case m.waiting[quotaIndex] >= PerReceiver || len(m.items) >= PerMailbox:
 		m.mu.Unlock()
 		return ErrFull
 	default:
-		m.waiting[counter]++
+		m.waiting[quotaIndex]++
 	}
 
 	m.items = append(m.items, *item)
-	m.hashes = append(m.hashes, counter)
+	m.hashes = append(m.hashes, quotaIndex)
 	isFirst := len(m.items) == 1
 	m.mu.Unlock()
 
 	if isFirst {
-		m.wake()
+		m.wakeConsumer()
 	}
 	return nil
 }
 
-func (m *Mailbox[T]) wake() {
-	if b := m.bell.Load(); b != nil {
-		b.ring()
+func (m *Mailbox[T]) wakeConsumer() {
+	if waker := m.waker.Load(); waker != nil {
+		waker.wake()
 	}
 	select {
 	case m.ready <- struct{}{}:
@@ -107,24 +107,24 @@ func (m *Mailbox[T]) wake() {
 	}
 }
 
-// Doze waits at a bell until there are items, the mailbox is closed, or the bell's read deadline has passed. It may return earlier. Only
+// WaitOnPoller blocks until there are items, the mailbox is closed, or the waker's read deadline has passed. It may return earlier. Only
 // the goroutine that calls Take may call it.
-func (m *Mailbox[T]) Doze(b *Bell) {
-	m.bell.Store(b)
-	defer m.bell.Store(nil)
+func (m *Mailbox[T]) WaitOnPoller(waker *PollWaker) {
+	m.waker.Store(waker)
+	defer m.waker.Store(nil)
 	m.mu.Lock()
-	m.release()
+	m.releaseBatchQuota()
 	isEmpty := len(m.items) == 0 && !m.closed
 	m.mu.Unlock()
 	if isEmpty {
-		b.wait()
+		waker.wait()
 	}
 }
 
 const (
-	maxSpare   = 8192 // the longest batch, in items, whose memory is used again
-	smallBatch = 64   // after maxLull batches that were no longer, the memory of a burst is freed
-	maxLull    = 1024
+	maxSpare        = 8192 // the longest batch, in items, whose memory is used again
+	smallBatch      = 64   // after maxSmallBatches batches that were no longer, the memory of a burst is freed
+	maxSmallBatches = 1024
 )
 
 // Take waits until there are items, alarm fires, or the mailbox is closed. It returns all items that wait, which may be none. spare is the
@@ -132,7 +132,7 @@ const (
 // and empty. Only one goroutine may call Take.
 func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool) {
 	m.mu.Lock()
-	m.release()
+	m.releaseBatchQuota()
 	if len(m.items) == 0 && !m.closed {
 		m.mu.Unlock()
 		select {
@@ -143,11 +143,11 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 	}
 
 	clear(spare)
-	m.lull++
+	m.smallBatches++
 	if len(spare) > smallBatch {
-		m.lull = 0
+		m.smallBatches = 0
 	}
-	if cap(spare) > maxSpare || cap(spare) > 2*smallBatch && m.lull > maxLull {
+	if cap(spare) > maxSpare || cap(spare) > 2*smallBatch && m.smallBatches > maxSmallBatches {
 		spare = nil
 	}
 
@@ -159,8 +159,8 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 	return batch, ok
 }
 
-// release stops counting the last batch for its receivers. The caller holds the lock.
-func (m *Mailbox[T]) release() {
+// releaseBatchQuota stops counting the last batch for its receivers. The caller holds the lock.
+func (m *Mailbox[T]) releaseBatchQuota() {
 	for _, b := range m.taken {
 		if b != uncounted {
 			m.waiting[b]--
@@ -210,18 +210,18 @@ func (m *Mailbox[T]) Close() {
 	m.mu.Lock()
 	m.closed = true
 	m.mu.Unlock()
-	m.wake()
+	m.wakeConsumer()
 }
 
-// CloseEmpty closes the mailbox if nothing waits, and returns true. Otherwise it changes nothing and returns false. So no item that Put
+// CloseIfEmpty closes the mailbox if nothing waits, and returns true. Otherwise it changes nothing and returns false. So no item that Put
 // accepted is lost.
-func (m *Mailbox[T]) CloseEmpty() bool {
+func (m *Mailbox[T]) CloseIfEmpty() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.items) > 0 {
 		return false
 	}
 	m.closed = true
-	m.wake() // never blocks
+	m.wakeConsumer() // never blocks
 	return true
 }

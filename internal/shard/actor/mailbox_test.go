@@ -141,7 +141,7 @@ func TestTakeWaitsForItemAlarmOrClose(t *testing.T) {
 func TestCloseHandsOutWhatWaits(t *testing.T) {
 	m := NewMailbox[int]()
 	_ = m.Put(1, 1)
-	if m.CloseEmpty() {
+	if m.CloseIfEmpty() {
 		t.Fatal("CloseEmpty closed a mailbox with an item")
 	}
 	_ = m.Put(2, 1)
@@ -160,7 +160,7 @@ func TestCloseHandsOutWhatWaits(t *testing.T) {
 		t.Fatalf("after the last: %v, %v", b, ok)
 	}
 	empty := NewMailbox[int]()
-	if !empty.CloseEmpty() {
+	if !empty.CloseIfEmpty() {
 		t.Fatal("CloseEmpty refused an empty mailbox")
 	}
 	if err := empty.Put(1, 1); !errors.Is(err, ErrClosed) {
@@ -182,7 +182,7 @@ func TestCloseEmptyLosesNothing(t *testing.T) {
 		}()
 		taken := 0
 		var b []int
-		for !m.CloseEmpty() {
+		for !m.CloseIfEmpty() {
 			b, _ = m.Take(b, nil)
 			taken += len(b)
 		}

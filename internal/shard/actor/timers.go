@@ -25,12 +25,12 @@ type Timer struct {
 // The names of the runtime's own timers. Games cannot use them, because their names are valid text.
 const (
 	Expiry  = "\xff" // ends a part's state when the part has been idle for its period
-	Tick    = "\xfe" // rings once in each period
+	Tick    = "\xfe" // fires once in each period
 	Closing = "\xfd" // the part has been closed, and is deleted when it has the outcomes of its messages
-	Payout  = "\xfc" // never rings. It notes that only a version of the game with OnClose may let the part expire
+	Payout  = "\xfc" // never fires. It records that only a version of the game with OnClose may let the part expire
 )
 
-// SetPeriod sets a timer that rings after a period, and remembers the period. If that is 0 or less, it cancels the timer.
+// SetPeriod sets a timer that fires after a period, and remembers the period. If that is 0 or less, it cancels the timer.
 func (t *Timers) SetPeriod(scope, name string, now time.Time, period time.Duration) {
 	t.Cancel(scope, name)
 	if period > 0 {
@@ -40,17 +40,17 @@ func (t *Timers) SetPeriod(scope, name string, now time.Time, period time.Durati
 
 // Period returns the period of a timer; 0: it has none, or is not set.
 func (t *Timers) Period(scope, name string) time.Duration {
-	if i := t.find(scope, name); i >= 0 {
+	if i := t.indexOf(scope, name); i >= 0 {
 		return t.list[i].Period
 	}
 	return 0
 }
 
-func (t *Timers) find(scope, name string) int {
+func (t *Timers) indexOf(scope, name string) int {
 	return slices.IndexFunc(t.list, func(e Timer) bool { return e.Scope == scope && e.Name == name })
 }
 
-// Repeat sets a timer that Due returned to its next time after now. The timer keeps its rhythm, however late it was handled.
+// Repeat sets a timer that PopDue returned to its next time after now. The timer keeps its rhythm, however late it was handled.
 func (t *Timers) Repeat(due Timer, now time.Time) {
 	if due.Period > 0 {
 		due.At = now.Add(due.Period - now.Sub(due.At)%due.Period)
@@ -82,7 +82,7 @@ func (t *Timers) CancelAll(scope string) {
 
 // Set sets or replaces a timer.
 func (t *Timers) Set(scope, name string, at time.Time) {
-	if i := t.find(scope, name); i >= 0 {
+	if i := t.indexOf(scope, name); i >= 0 {
 		t.list[i].At = at
 		t.list[i].isHeld = false
 		return
@@ -90,7 +90,7 @@ func (t *Timers) Set(scope, name string, at time.Time) {
 	t.list = append(t.list, Timer{Scope: scope, Name: name, At: at})
 }
 
-// Hold puts back a timer that Due returned, because nobody can handle it now. It is saved like the others, but is not due again until
+// Hold puts back a timer that PopDue returned, because nobody can handle it now. It is saved like the others, but is not due again until
 // Release, or until the entity is restored. Another version of the game may know the timer then.
 func (t *Timers) Hold(due Timer) {
 	due.isHeld = true
@@ -105,18 +105,18 @@ func (t *Timers) Release(name string) {
 }
 
 // Has reports whether a timer is set.
-func (t *Timers) Has(scope, name string) bool { return t.find(scope, name) >= 0 }
+func (t *Timers) Has(scope, name string) bool { return t.indexOf(scope, name) >= 0 }
 
 // Cancel removes a timer.
 func (t *Timers) Cancel(scope, name string) {
-	if i := t.find(scope, name); i >= 0 {
+	if i := t.indexOf(scope, name); i >= 0 {
 		t.list = slices.Delete(t.list, i, i+1)
 	}
 }
 
-// Due removes and returns the earliest timer that is due.
-func (t *Timers) Due(now time.Time) (Timer, bool) {
-	i := t.first()
+// PopDue removes and returns the earliest timer that is due.
+func (t *Timers) PopDue(now time.Time) (Timer, bool) {
+	i := t.indexOfEarliest()
 	if i < 0 || t.list[i].At.After(now) {
 		return Timer{}, false
 	}
@@ -127,7 +127,7 @@ func (t *Timers) Due(now time.Time) (Timer, bool) {
 
 // Next returns when the earliest timer is due; false if there is none.
 func (t *Timers) Next() (time.Time, bool) {
-	i := t.first()
+	i := t.indexOfEarliest()
 	if i < 0 {
 		return time.Time{}, false
 	}
@@ -142,7 +142,7 @@ func (t *Timers) InScope(scope string) bool {
 	return slices.ContainsFunc(t.list, func(e Timer) bool { return e.Scope == scope })
 }
 
-func (t *Timers) first() int {
+func (t *Timers) indexOfEarliest() int {
 	best := -1
 	for i := range t.list {
 		if !t.list[i].isHeld && (best < 0 || t.list[i].At.Before(t.list[best].At)) {
@@ -153,7 +153,7 @@ func (t *Timers) first() int {
 }
 
 // Append encodes the timers for another node. It uses the cluster's clock, because the other machine's own clock may be wrong. Fractions
-// of a millisecond are rounded up: after a move a timer may ring late, but never early.
+// of a millisecond are rounded up: after a move a timer may fire late, but never early.
 func (t *Timers) Append(dst []byte, c *clock.Clock) []byte {
 	for _, e := range t.list {
 		dst = protocol.AppendStr(dst, e.Scope)
@@ -166,9 +166,9 @@ func (t *Timers) Append(dst []byte, c *clock.Clock) []byte {
 	return dst
 }
 
-// ParseTimers reads what Append wrote. now is the present time on this machine, by converts it to the cluster's time. If the bytes are
-// damaged, it returns the timers before the damage.
-func ParseTimers(b []byte, now time.Time, by *clock.Clock) (t Timers) {
+// ParseTimers reads what Append wrote. now is the present time on this machine; clusterClock converts it to the cluster's time. If the
+// bytes are damaged, it returns the timers before the damage.
+func ParseTimers(b []byte, now time.Time, clusterClock *clock.Clock) (t Timers) {
 	c := protocol.NewCursor(b)
 	for len(c.Rest()) > 0 {
 		scope, ok1 := c.Text()
@@ -177,8 +177,8 @@ func ParseTimers(b []byte, now time.Time, by *clock.Clock) (t Timers) {
 		if !ok1 || !ok2 || !ok3 {
 			return t
 		}
-		in := time.UnixMilli(at).Sub(by.Of(now).Round(0)) // the difference saturates at ±292 years
-		period, _ := c.Int()                              // most timers have none
+		in := time.UnixMilli(at).Sub(clusterClock.Of(now).Round(0)) // the difference saturates at ±292 years
+		period, _ := c.Int()                                        // most timers have none
 		t.list = append(t.list, Timer{Scope: string(scope), Name: string(name), At: now.Add(in), Period: time.Duration(period)})
 	}
 	return t

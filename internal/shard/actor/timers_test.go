@@ -34,7 +34,7 @@ func TestTimersModel(t *testing.T) {
 				now = now.Add(time.Duration(rapid.IntRange(0, 5).Draw(t, "later")) * time.Second)
 				var last time.Time
 				for {
-					got, ok := timers.Due(now)
+					got, ok := timers.PopDue(now)
 					if !ok {
 						break
 					}
@@ -116,10 +116,10 @@ func TestAbsurdTimesStayInOrder(t *testing.T) {
 	b := protocol.AppendInt(protocol.AppendStr(protocol.AppendStr(nil, ""), "far"), math.MaxInt64)
 	b = protocol.AppendInt(protocol.AppendStr(protocol.AppendStr(b, ""), "past"), math.MinInt64)
 	timers := ParseTimers(b, now, nil)
-	if got, ok := timers.Due(now); !ok || got.Name != "past" {
+	if got, ok := timers.PopDue(now); !ok || got.Name != "past" {
 		t.Fatalf("due: %v %v", got, ok)
 	}
-	if got, ok := timers.Due(now.Add(200 * 365 * 24 * time.Hour)); ok {
+	if got, ok := timers.PopDue(now.Add(200 * 365 * 24 * time.Hour)); ok {
 		t.Fatalf("due: %v", got)
 	}
 }
@@ -141,7 +141,7 @@ func FuzzParseTimers(f *testing.F) {
 			t.Fatalf("%x became %x", wire, again.Append(nil, nil))
 		}
 		for range first.Len() {
-			if _, ok := first.Due(now.Add(math.MaxInt64)); !ok {
+			if _, ok := first.PopDue(now.Add(math.MaxInt64)); !ok {
 				break
 			}
 		}

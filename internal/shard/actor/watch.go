@@ -8,7 +8,7 @@ type Level uint8
 // The levels, each reached after a longer time.
 const (
 	Fine     Level = iota
-	Slow           // after SlowAfter, or one look earlier: the node logs the worker's stack
+	Slow           // after SlowAfter, or one check earlier: the node logs the worker's stack
 	Stuck          // after StuckAfter: senders to this worker are told that it is busy
 	Blocked        // after BlockedAfter: the node reports that it is not ready
 	Poisoned       // after PoisonedAfter: the node gives its partitions to the copies, and ends
@@ -22,8 +22,8 @@ const (
 	PoisonedAfter = 30 * time.Second
 )
 
-// LookEvery is the time between two looks at a worker.
-const LookEvery = 25 * time.Millisecond
+// CheckInterval is the time between two checks of a worker.
+const CheckInterval = 25 * time.Millisecond
 
 var levelNames = [...]string{Fine: "fine", Slow: "slow", Stuck: "stuck", Blocked: "blocked", Poisoned: "blocked"}
 
@@ -37,31 +37,31 @@ func levelAfter(d time.Duration) Level {
 		return Blocked
 	case d >= StuckAfter:
 		return Stuck
-	case d >= SlowAfter-LookEvery: // the message may have begun one LookEvery before it was first seen
+	case d >= SlowAfter-CheckInterval: // the message may have begun one CheckInterval before it was first seen
 		return Slow
 	}
 	return Fine
 }
 
 // Watch finds out from outside how long a worker has been busy with one message. It is a pure step machine. The zero value has seen
-// nothing. The time counts from the first look that sees the message, so the true time may be longer.
+// nothing. The time counts from the first check that sees the message, so the true time may be longer.
 type Watch struct {
 	step  uint64
-	since time.Time // zero: nothing ran at the last look
+	since time.Time // zero: nothing ran at the last check
 	level Level
 }
 
-// Look takes one look at the worker. step changes whenever the worker begins something new; idle is set if it runs nothing. before and
-// after are the levels before and after this look. lasted is how long the present message has been seen, or the one that has just ended
+// Observe checks the worker once. step changes whenever the worker begins something new; isIdle is set if it runs nothing. before and
+// after are the levels before and after this check. lasted is how long the present message has been seen, or the one that has just ended
 // was.
-func (w *Watch) Look(now time.Time, step uint64, idle bool) (lasted time.Duration, before, after Level) {
+func (w *Watch) Observe(now time.Time, step uint64, isIdle bool) (lasted time.Duration, before, after Level) {
 	before = w.level
 	if !w.since.IsZero() {
 		lasted = now.Sub(w.since)
 	}
 
 	switch {
-	case idle:
+	case isIdle:
 		*w = Watch{}
 	case w.since.IsZero() || step != w.step:
 		*w = Watch{step: step, since: now}

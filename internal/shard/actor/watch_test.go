@@ -27,7 +27,7 @@ func TestWatchRisesWhileNothingMoves(t *testing.T) {
 		{time.Hour, 4, true, 0, Fine, Fine},
 		{2 * time.Hour, 5, false, 0, Fine, Fine}, // idleness does not count
 	} {
-		lasted, before, after := w.Look(start.Add(c.at), c.step, c.idle)
+		lasted, before, after := w.Observe(start.Add(c.at), c.step, c.idle)
 		if lasted != c.lasted || before != c.before || after != c.after {
 			t.Fatalf("at %v: %v %v %v, want %v %v %v", c.at, lasted, before, after, c.lasted, c.before, c.after)
 		}

@@ -50,8 +50,8 @@ func ParseLine(text []byte) (store.Write, error) {
 
 	sections := state.Sections{}
 	encoded, hasFormat := bytes.CutPrefix(l.State, []byte{stateFormat})
-	isPlaced := store.ValidKey(l.Key) && shard.PartitionOf(l.Key) == l.Partition && max(l.Term, l.Count) <= maxVersion
-	if !isPlaced || !hasFormat || sections.Apply(encoded) != nil {
+	isValid := store.ValidKey(l.Key) && shard.PartitionOf(l.Key) == l.Partition && max(l.Term, l.Count) <= maxVersion
+	if !isValid || !hasFormat || sections.Apply(encoded) != nil {
 		return store.Write{}, errors.New("key, partition, term, count or state is missing or wrong")
 	}
 

@@ -9,10 +9,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// counter notices lost commits. Pebble takes damage near the end of its log for a write that a crash has torn, and silently goes on from
-// the state before. So each commit contains its number, and afterwards the number is also written to a file of its own. That file is not
-// synced: it may be behind, but never ahead.
-type counter struct {
+// commitCounter notices lost commits. Pebble takes damage near the end of its log for a write that a crash has torn, and silently goes on
+// from the state before. So each commit contains its number, and afterwards the number is also written to a file of its own. That file is
+// not synced: it may be behind, but never ahead.
+type commitCounter struct {
 	file  vfs.File // nil: the store is read-only
 	count uint64
 }
@@ -23,7 +23,7 @@ var (
 		"Otherwise restore a backup, or save what is left with gamed store export")
 )
 
-func openCounter(db *pebble.DB, fs vfs.FS, name string) (c counter, err error) {
+func openCounter(db *pebble.DB, fs vfs.FS, name string) (c commitCounter, err error) {
 	if value, closer, err := db.Get(counterKey); err == nil {
 		c.count, _ = binary.Uvarint(value)
 		_ = closer.Close() // it only frees memory
@@ -32,11 +32,11 @@ func openCounter(db *pebble.DB, fs vfs.FS, name string) (c counter, err error) {
 		return c, err
 	}
 
-	var noted [8]byte
-	switch _, err = c.file.ReadAt(noted[:], 0); {
+	var recorded [8]byte
+	switch _, err = c.file.ReadAt(recorded[:], 0); {
 	case errors.Is(err, io.EOF):
 		return c, nil
-	case err == nil && binary.BigEndian.Uint64(noted[:]) > c.count:
+	case err == nil && binary.BigEndian.Uint64(recorded[:]) > c.count:
 		err = errDamaged
 	}
 
@@ -46,8 +46,8 @@ func openCounter(db *pebble.DB, fs vfs.FS, name string) (c counter, err error) {
 	return c, nil
 }
 
-// commit returns when a batch is on disk.
-func (c *counter) commit(b *pebble.Batch) error {
+// commitAndCount returns when a batch is on disk.
+func (c *commitCounter) commitAndCount(b *pebble.Batch) error {
 	if err := errors.Join(b.Set(counterKey, binary.AppendUvarint(nil, c.count+1), nil), b.Commit(pebble.Sync)); err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (c *counter) commit(b *pebble.Batch) error {
 	return nil
 }
 
-func (c *counter) close() error {
+func (c *commitCounter) close() error {
 	if c.file == nil {
 		return nil
 	}

@@ -31,19 +31,19 @@ import (
 
 // Store implements store.Files. Its keys are:
 //
-//	's' partition key  → the entity's state, as the state.Change that makes it; see changes
+//	's' partition key  → the entity's state, as the state.Change that makes it; see changeMerger
 //	'v' partition key  → its version. A list of entities reads only these, and they can name the entities of a damaged block
-//	'z'                → the number of commits, see counter
+//	'z'                → the number of commits, see commitCounter
 type Store struct {
 	db   *pebble.DB
-	disk *patientFS
+	disk *retryingFS
 
 	counterPath string
 	counterFile os.FileInfo // as it was opened; nil: it is not watched
-	lastCheck   atomic.Pointer[check]
+	lastCheck   atomic.Pointer[directoryCheck]
 
 	saving  sync.Mutex // guards what follows
-	commits counter
+	commits commitCounter
 }
 
 const (
@@ -68,9 +68,9 @@ func Open(dir string, opt Options) (*Store, error) {
 	}
 
 	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.Default), cmp.Or(opt.Log, slog.New(slog.DiscardHandler))
-	s := &Store{disk: newPatientFS(opt.FS), counterPath: filepath.Join(dir, "entities", "COMMITS")}
+	s := &Store{disk: newRetryingFS(opt.FS), counterPath: filepath.Join(dir, "entities", "COMMITS")}
 	options := &pebble.Options{FS: s.disk, ReadOnly: opt.ReadOnly, ErrorIfNotExists: opt.MustExist,
-		Logger: logger{opt.Log}, Merger: changes, FormatMajorVersion: pebble.FormatNewest,
+		Logger: logger{opt.Log}, Merger: changeMerger, FormatMajorVersion: pebble.FormatNewest,
 		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) { s.disk.isDamaged.Store(true) }}}
 	options.FlushDelayDeleteRange = time.Second // otherwise an idle node would keep the space of partitions that have moved away
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
@@ -101,16 +101,16 @@ func Open(dir string, opt Options) (*Store, error) {
 		s.counterFile, _ = os.Stat(s.counterPath) // a simulated disk does not have it
 	}
 
-	s.disk.isPatient.Store(true)
+	s.disk.shouldRetry.Store(true)
 	return s, nil
 }
 
 // Close implements store.Store. No other call may be running. If the disk fails, the files stay open until the process ends.
 func (s *Store) Close() error {
-	if err := s.disk.failure(); err != nil {
+	if err := s.disk.currentFailure(); err != nil {
 		return err
 	}
-	err := s.checkDirectory()
+	err := s.checkFilesExist()
 	if err == nil && s.commits.file != nil { // a bad page costs a few entities in a table, but everything behind it in Pebble's log
 		err = s.db.Flush()
 	}
@@ -118,16 +118,16 @@ func (s *Store) Close() error {
 }
 
 // Failure returns why writes wait or fail, or nil.
-func (s *Store) Failure() error { return cmp.Or(s.recentCheck(), s.disk.failure()) }
+func (s *Store) Failure() error { return cmp.Or(s.checkFilesExistCached(), s.disk.currentFailure()) }
 
-// check is a result of checkDirectory.
-type check struct {
+// directoryCheck is a result of checkFilesExist.
+type directoryCheck struct {
 	at  time.Time
 	err error
 }
 
-// checkDirectory notices that the files were deleted. Writes to them still succeed, and end with the process.
-func (s *Store) checkDirectory() (failure error) {
+// checkFilesExist notices that the files were deleted. Writes to them still succeed, and end with the process.
+func (s *Store) checkFilesExist() (failure error) {
 	if s.counterFile == nil {
 		return nil
 	}
@@ -135,17 +135,17 @@ func (s *Store) checkDirectory() (failure error) {
 		failure = fmt.Errorf("the files in %s were deleted or replaced. When other nodes have taken over, start this one with an empty directory",
 			filepath.Dir(s.counterPath))
 	}
-	s.lastCheck.Store(&check{time.Now(), failure})
+	s.lastCheck.Store(&directoryCheck{time.Now(), failure})
 	return failure
 }
 
-// recentCheck is checkDirectory, but its answer may be a second old. On a quiet node each system call makes Go's monitor thread poll
-// fifty times.
-func (s *Store) recentCheck() error {
+// checkFilesExistCached is checkFilesExist, but its answer may be a second old. On a quiet node each system call makes Go's monitor thread
+// poll fifty times.
+func (s *Store) checkFilesExistCached() error {
 	if last := s.lastCheck.Load(); last != nil && time.Since(last.at) < time.Second {
 		return last.err
 	}
-	return s.checkDirectory()
+	return s.checkFilesExist()
 }
 
 // IsDamaged reports whether a read or a compaction has found a damaged block since the last Clear.
@@ -161,22 +161,25 @@ func (s *Store) Clear(ctx context.Context) error {
 	s.disk.isDamaged.Store(false)
 	empty := s.db.NewBatch()
 	defer empty.Close()
-	return s.commits.commit(empty) // the counter was deleted too
+	return s.commits.commitAndCount(empty) // the counter was deleted too
 }
 
-func appendKey(dst []byte, kind byte, part uint16, entity string) []byte {
-	return append(binary.BigEndian.AppendUint16(append(dst, kind), part), entity...)
+func appendKey(dst []byte, kind byte, partition uint16, entity string) []byte {
+	return append(binary.BigEndian.AppendUint16(append(dst, kind), partition), entity...)
 }
 
-func keyOf(kind byte, part uint16, entity string) []byte {
-	return appendKey(make([]byte, 0, prefixSize+len(entity)+1), kind, part, entity)
+func keyOf(kind byte, partition uint16, entity string) []byte {
+	return appendKey(make([]byte, 0, prefixSize+len(entity)+1), kind, partition, entity)
 }
 
 const prefixSize = 3
 
-// each calls f for the keys of one kind and partition that sort after an entity, until it returns false.
-func each(from pebble.Reader, kind byte, part uint16, after string, f func(entity string, value []byte) bool) error {
-	it, err := from.NewIter(&pebble.IterOptions{LowerBound: append(keyOf(kind, part, after), 0), UpperBound: keyOf(kind, part+1, "")})
+// forEachKey calls f for the keys of one kind and partition that sort after an entity, until it returns false.
+func forEachKey(from pebble.Reader, kind byte, partition uint16, after string, f func(entity string, value []byte) bool) error {
+	it, err := from.NewIter(&pebble.IterOptions{
+		LowerBound: append(keyOf(kind, partition, after), 0),
+		UpperBound: keyOf(kind, partition+1, ""),
+	})
 	if err != nil {
 		return err
 	}
@@ -195,18 +198,18 @@ func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]stor
 	s.saving.Lock()
 	defer s.saving.Unlock()
 
-	if err := s.recentCheck(); err != nil {
+	if err := s.checkFilesExistCached(); err != nil {
 		return nil, err
 	}
 
-	shares := divide(batches)
-	errs := make([]error, len(shares))
+	chunks := splitBatches(batches)
+	errs := make([]error, len(chunks))
 	var wg sync.WaitGroup
-	for i := 1; i < len(shares); i++ {
-		wg.Go(func() { // the sync of the first share covers this one, because it comes later in the same log
+	for i := 1; i < len(chunks); i++ {
+		wg.Go(func() { // the sync of the first chunk covers this one, because it comes later in the same log
 			out := s.db.NewBatch()
 			defer out.Close()
-			s.fill(out, shares[i])
+			s.addWrites(out, chunks[i])
 			errs[i] = out.Commit(pebble.NoSync)
 		})
 	}
@@ -214,38 +217,38 @@ func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]stor
 	out := s.db.NewBatch()
 	defer out.Close()
 
-	s.fill(out, shares[0])
+	s.addWrites(out, chunks[0])
 	wg.Wait()
-	if err := errors.Join(errs...); err != nil || out.Empty() && len(shares) == 1 {
+	if err := errors.Join(errs...); err != nil || out.Empty() && len(chunks) == 1 {
 		return nil, err
 	}
-	return nil, errors.Join(s.commits.commit(out), s.checkDirectory())
+	return nil, errors.Join(s.commits.commitAndCount(out), s.checkFilesExist())
 }
 
-// shareWrites is the number of writes that are worth a goroutine.
-const shareWrites = 256
+// writesPerChunk is the number of writes that are worth a goroutine.
+const writesPerChunk = 256
 
-// divide cuts batches into at least one share. Pebble inserts keys on the goroutine that commits them, so one share uses one core.
-func divide(batches []store.Batch) (shares [][]store.Batch) {
+// splitBatches cuts batches into at least one chunk. Pebble inserts keys on the goroutine that commits them, so one chunk uses one core.
+func splitBatches(batches []store.Batch) (chunks [][]store.Batch) {
 	from := 0
 	writes := 0
 	for i, b := range batches {
-		if writes >= shareWrites {
-			shares = append(shares, batches[from:i])
+		if writes >= writesPerChunk {
+			chunks = append(chunks, batches[from:i])
 			from = i
 			writes = 0
 		}
 		writes += len(b.Writes)
 	}
-	return append(shares, batches[from:])
+	return append(chunks, batches[from:])
 }
 
-// fill adds batches to one of Pebble's. That has no index, so it takes everything without an error.
-func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
+// addWrites adds the writes of batches to a Pebble batch. That has no index, so it takes everything without an error.
+func (s *Store) addWrites(out *pebble.Batch, batches []store.Batch) {
 	var key, value []byte
 	for _, b := range batches {
 		if b.Erase {
-			s.erase(out, b.Partition)
+			s.erasePartition(out, b.Partition)
 		}
 		for _, w := range b.Writes {
 			key, value = appendKey(key[:0], stateKeys, b.Partition, w.Key), state.AppendEdits(value[:0], w.Edits)
@@ -260,7 +263,7 @@ func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
 		}
 	}
 
-	for _, b := range batches { // the versions come last, because Pebble finds the place of a key faster if it is near the one before
+	for _, b := range batches { // the versions come last, because Pebble finds the position of a key faster if it is near the one before
 		for _, w := range b.Writes {
 			key = appendKey(key[:0], versionKeys, b.Partition, w.Key)
 			if w.IsWhole && len(w.Edits) == 0 {
@@ -272,11 +275,11 @@ func (s *Store) fill(out *pebble.Batch, batches []store.Batch) {
 	}
 }
 
-// erase deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.
-func (s *Store) erase(out *pebble.Batch, part uint16) {
-	if first, err := s.List(context.Background(), part, "", 1); err != nil || len(first) > 0 {
-		_ = out.DeleteRange(keyOf(versionKeys, part, ""), keyOf(versionKeys, part+1, ""), nil)
-		_ = out.DeleteRange(keyOf(stateKeys, part, ""), keyOf(stateKeys, part+1, ""), nil)
+// erasePartition deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.
+func (s *Store) erasePartition(out *pebble.Batch, partition uint16) {
+	if first, err := s.List(context.Background(), partition, "", 1); err != nil || len(first) > 0 {
+		_ = out.DeleteRange(keyOf(versionKeys, partition, ""), keyOf(versionKeys, partition+1, ""), nil)
+		_ = out.DeleteRange(keyOf(stateKeys, partition, ""), keyOf(stateKeys, partition+1, ""), nil)
 	}
 }
 
@@ -289,14 +292,14 @@ func parseVersion(b []byte) (v store.Version) {
 }
 
 // Load implements store.Store.
-func (s *Store) Load(_ context.Context, part uint16, key string, _ uint64) (store.Record, error) {
+func (s *Store) Load(_ context.Context, partition uint16, key string, _ uint64) (store.Record, error) {
 	snapshot := s.db.NewSnapshot()
 	defer snapshot.Close()
-	return load(snapshot, part, key)
+	return loadRecord(snapshot, partition, key)
 }
 
-// get calls f with the value of a key. Pebble may report only at the end that it could not read the value.
-func get(from pebble.Reader, key []byte, f func(value []byte) error) error {
+// withValue calls f with the value of a key. Pebble may report only at the end that it could not read the value.
+func withValue(from pebble.Reader, key []byte, f func(value []byte) error) error {
 	value, closer, err := from.Get(key)
 	if err != nil {
 		return err
@@ -305,10 +308,10 @@ func get(from pebble.Reader, key []byte, f func(value []byte) error) error {
 	return cmp.Or(closer.Close(), err)
 }
 
-// load reads an entity. If only its version is damaged, it gets the zero version.
-func load(from pebble.Reader, part uint16, key string) (store.Record, error) {
+// loadRecord reads an entity. If only its version is damaged, it gets the zero version.
+func loadRecord(from pebble.Reader, partition uint16, key string) (store.Record, error) {
 	r := store.Record{Key: key}
-	versionErr := get(from, keyOf(versionKeys, part, key), func(version []byte) error {
+	versionErr := withValue(from, keyOf(versionKeys, partition, key), func(version []byte) error {
 		r.Version = parseVersion(version)
 		return nil
 	})
@@ -319,7 +322,7 @@ func load(from pebble.Reader, part uint16, key string) (store.Record, error) {
 	}
 
 	r.Sections = state.Sections{}
-	err := get(from, keyOf(stateKeys, part, key), r.Sections.Apply)
+	err := withValue(from, keyOf(stateKeys, partition, key), r.Sections.Apply)
 	isMissing := errors.Is(err, pebble.ErrNotFound)
 	if isMissing && versionErr != nil { // a new entity, whose version would be in a damaged block
 		return r, nil
@@ -333,10 +336,10 @@ func load(from pebble.Reader, part uint16, key string) (store.Record, error) {
 }
 
 // Scan implements store.Store.
-func (s *Store) Scan(ctx context.Context, part uint16, f func(store.Record, error) error) error {
+func (s *Store) Scan(ctx context.Context, partition uint16, f func(store.Record, error) error) error {
 	now := snapshot{s.db.NewSnapshot()}
 	defer now.Close()
-	return now.Scan(ctx, part, f)
+	return now.Scan(ctx, partition, f)
 }
 
 type snapshot struct{ *pebble.Snapshot }
@@ -347,40 +350,40 @@ func (s *Store) Snapshot(context.Context) (store.Scanner, error) {
 }
 
 // Scan implements store.Scanner.
-func (s snapshot) Scan(ctx context.Context, part uint16, f func(store.Record, error) error) (err error) {
+func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Record, error) error) (err error) {
 	last := ""
-	listErr := eachEntity(s, part, "", func(e store.Entry) bool {
+	listErr := forEachEntity(s, partition, "", func(e store.Entry) bool {
 		var r store.Record
-		if r, err = load(s, part, e.Key); err == nil || errors.As(err, new(*store.DamagedError)) {
+		if r, err = loadRecord(s, partition, e.Key); err == nil || errors.As(err, new(*store.DamagedError)) {
 			err = errors.Join(f(r, err), ctx.Err())
 		}
 		last = e.Key
 		return err == nil
 	})
 	if err == nil && pebble.IsCorruptionError(listErr) {
-		rest := fmt.Sprintf("partition %d behind %q", part, last)
+		rest := fmt.Sprintf("partition %d behind %q", partition, last)
 		return f(store.Record{Key: rest}, &store.DamagedError{Key: rest})
 	}
 	return errors.Join(err, listErr)
 }
 
-// eachEntity calls f for the entities behind a key, until it returns false. It finds them by their versions. Where those are damaged, it
+// forEachEntity calls f for the entities behind a key, until it returns false. It finds them by their versions. Where those are damaged, it
 // finds them by their states, and gives them the zero version.
-func eachEntity(from pebble.Reader, part uint16, after string, f func(store.Entry) bool) error {
+func forEachEntity(from pebble.Reader, partition uint16, after string, f func(store.Entry) bool) error {
 	wantsMore := true
-	err := each(from, versionKeys, part, after, func(key string, version []byte) bool {
+	err := forEachKey(from, versionKeys, partition, after, func(key string, version []byte) bool {
 		after, wantsMore = key, f(store.Entry{Key: key, Version: parseVersion(version)})
 		return wantsMore
 	})
 	if !wantsMore || !pebble.IsCorruptionError(err) {
 		return err
 	}
-	return each(from, stateKeys, part, after, func(key string, _ []byte) bool { return f(store.Entry{Key: key}) })
+	return forEachKey(from, stateKeys, partition, after, func(key string, _ []byte) bool { return f(store.Entry{Key: key}) })
 }
 
 // List implements store.Files.
-func (s *Store) List(_ context.Context, part uint16, after string, limit int) (entries []store.Entry, err error) {
-	err = eachEntity(s.db, part, after, func(e store.Entry) bool {
+func (s *Store) List(_ context.Context, partition uint16, after string, limit int) (entries []store.Entry, err error) {
+	err = forEachEntity(s.db, partition, after, func(e store.Entry) bool {
 		entries = append(entries, e)
 		return len(entries) < limit
 	})
@@ -406,5 +409,5 @@ func (l logger) Errorf(format string, args ...any) {
 	l.log.Warn("the storage engine reports a problem", "detail", string(bytes.TrimSpace(fmt.Appendf(nil, format, args...))))
 }
 
-// Fatalf must not return. Failures of the disk do not get here, see patientFS.
+// Fatalf must not return. Failures of the disk do not get here, see retryingFS.
 func (l logger) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }

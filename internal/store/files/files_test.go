@@ -56,10 +56,11 @@ func TestAPowerCutKeepsWhatWasSaved(t *testing.T) {
 
 func TestAPowerCutKeepsAllSharesOfALargeWrite(t *testing.T) {
 	disk, batches := vfs.NewCrashableMem(), make([]store.Batch, 8)
-	for part := range uint16(len(batches)) {
-		batches[part].Partition = part
-		for i := range shareWrites * int(part) { // the first share is the quickest
-			batches[part].Writes = append(batches[part].Writes, store.Write{Key: fmt.Sprint("player/", i), Edits: []state.Edit{{Name: "a"}}})
+	for partition := range uint16(len(batches)) {
+		batches[partition].Partition = partition
+		for i := range writesPerChunk * int(partition) { // the first chunk is the quickest
+			batches[partition].Writes = append(batches[partition].Writes,
+				store.Write{Key: fmt.Sprint("player/", i), Edits: []state.Edit{{Name: "a"}}})
 		}
 	}
 	if _, err := open(t, "/data", Options{FS: disk}).Save(t.Context(), 1, batches); err != nil {
@@ -148,10 +149,10 @@ func TestAnErasedPartitionFreesItsSpace(t *testing.T) {
 	s, value := open(t, t.TempDir(), Options{}), make([]byte, 1<<20)
 	_, _ = rand.Read(value) // it has no error
 	var kept, erased []store.Batch
-	for part := range uint16(16) {
+	for partition := range uint16(16) {
 		write := store.Write{Key: "player/ann", Edits: []state.Edit{{Name: "a", Value: value}}}
-		if kept = append(kept, store.Batch{Partition: part, Writes: []store.Write{write}}); part%4 > 0 {
-			erased = append(erased, store.Batch{Partition: part, Erase: true})
+		if kept = append(kept, store.Batch{Partition: partition, Writes: []store.Write{write}}); partition%4 > 0 {
+			erased = append(erased, store.Batch{Partition: partition, Erase: true})
 		}
 	}
 	_, err := s.Save(t.Context(), 1, kept)
@@ -262,7 +263,7 @@ func TestABadSectorIsDamageAndStopsNoWrite(t *testing.T) {
 func TestADiskThatHangsFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answer := make(chan struct{})
-		disk := newPatientFS(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		disk := newRetryingFS(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileSync {
 				<-answer
 			}
@@ -271,11 +272,11 @@ func TestADiskThatHangsFails(t *testing.T) {
 		file, err := disk.Create("log", vfs.WriteCategoryUnspecified)
 		testkit.Must(t, err)
 		go func() { _ = file.Sync() }()
-		if time.Sleep(hangsAfter + time.Millisecond); !errors.Is(disk.failure(), errHangs) {
-			t.Errorf("the failure is %v", disk.failure())
+		if time.Sleep(hangTimeout + time.Millisecond); !errors.Is(disk.currentFailure(), errHangs) {
+			t.Errorf("the failure is %v", disk.currentFailure())
 		}
 		close(answer)
 		synctest.Wait()
-		testkit.Must(t, disk.failure())
+		testkit.Must(t, disk.currentFailure())
 	})
 }

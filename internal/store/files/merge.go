@@ -10,11 +10,11 @@ import (
 	"gamed/internal/state"
 )
 
-// changes is the merge operator for the states of entities. A write adds an encoded state.Change to its key, and reads nothing. Pebble
+// changeMerger is the merge operator for the states of entities. A write adds an encoded state.Change to its key, and reads nothing. Pebble
 // joins the changes of a key when it reads or compacts them.
 //
 // Pebble notes the name in the directory, and refuses one with another name. So a new name keeps old and new formats apart.
-var changes = &pebble.Merger{Name: "gamed.changes.1", Merge: func(_, change []byte) (pebble.ValueMerger, error) {
+var changeMerger = &pebble.Merger{Name: "gamed.changes.1", Merge: func(_, change []byte) (pebble.ValueMerger, error) {
 	return &merger{bytes.Clone(change)}, nil
 }}
 
@@ -39,7 +39,7 @@ const malformed = 0xc1
 // Finish implements pebble.ValueMerger. It keeps the deletions as long as an older change may have their sections.
 func (m *merger) Finish(hasOldest bool) ([]byte, io.Closer, error) {
 	slices.Reverse(*m)
-	edits, err := state.NetOf(*m)
+	edits, err := state.NetEdits(*m)
 	if err != nil { // an error would stop all flushes. This way the bytes stay, and only this entity is damaged
 		return append([]byte{malformed}, slices.Concat(*m...)...), nil, nil
 	}

@@ -101,7 +101,7 @@ func TestAMergerCopiesItsChangesAndTakesThemInAnyOrder(t *testing.T) {
 	change := func(name, value string) []byte {
 		return state.AppendEdits(buffer, []state.Edit{{Name: name, Value: []byte(value)}})
 	}
-	m, err := changes.Merge(nil, change("a", "present"))
+	m, err := changeMerger.Merge(nil, change("a", "present"))
 	testkit.Must(t, errors.Join(err, m.MergeOlder(change("a", "older")), m.MergeOlder(change("b", "oldest"))))
 	testkit.Must(t, m.MergeNewer(change("b", "newer")))
 	joined, _, err := m.Finish(true)
@@ -125,7 +125,7 @@ func TestABadSectorNeverMakesAnEntityLost(t *testing.T) {
 	testkit.Must(t, err)
 	isBad.Store(true)
 	defer isBad.Store(false)
-	if r, err := load(before, 0, write.Key); !errors.Is(err, syscall.EIO) {
+	if r, err := loadRecord(before, 0, write.Key); !errors.Is(err, syscall.EIO) {
 		t.Errorf("it has %q: %v", r.Sections, err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // Claim implements store.Database.
 func (s *Store) Claim(ctx context.Context) (store.Claim, error) {
-	return s.claimAfter(ctx, new(pgx.Batch))
+	return s.execAndReadClaim(ctx, new(pgx.Batch))
 }
 
 // SwapClaim implements store.Database. Each partition's row names the cluster too, so a write need not lock the row of the claim.
@@ -25,16 +25,16 @@ func (s *Store) SwapClaim(ctx context.Context, old, next store.Claim) (store.Cla
 	if next.Cluster != old.Cluster {
 		statements.Queue(`UPDATE gamed_partitions SET cluster = (SELECT cluster FROM gamed_claim)`)
 	}
-	return s.claimAfter(ctx, &statements)
+	return s.execAndReadClaim(ctx, &statements)
 }
 
-// claimAfter runs statements, and reads the claim in the same transaction.
-func (s *Store) claimAfter(ctx context.Context, statements *pgx.Batch) (c store.Claim, err error) {
+// execAndReadClaim runs statements, and reads the claim in the same transaction.
+func (s *Store) execAndReadClaim(ctx context.Context, statements *pgx.Batch) (c store.Claim, err error) {
 	var cluster, parent int64
 	statements.Queue(`SELECT name, cluster, parent, counter, released, has_dirs FROM gamed_claim`).QueryRow(func(row pgx.Row) error {
 		return row.Scan(&c.Name, &cluster, &parent, &c.Counter, &c.IsReleased, &c.HasDirs)
 	})
-	err = s.send(ctx, statements)
+	err = s.execTransaction(ctx, statements)
 	c.Cluster = uint64(cluster)
 	c.Parent = uint64(parent)
 	return c, err
@@ -75,6 +75,6 @@ func (s *Store) LastBatches(ctx context.Context) (last []store.Version, err erro
 		return err
 	})
 
-	err = s.send(ctx, &statements)
+	err = s.execTransaction(ctx, &statements)
 	return last, err
 }

@@ -48,7 +48,7 @@ func Open(url string) (*Store, error) { return open(url, false) }
 func OpenReadOnly(url string) (*Store, error) { return open(url, true) }
 
 func open(url string, readOnly bool) (*Store, error) {
-	cfg, err := parse(url)
+	cfg, err := parseURL(url)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func open(url string, readOnly bool) (*Store, error) {
 	}
 
 	cfg.BeforeConnect = func(_ context.Context, next *pgx.ConnConfig) error { // password files and certificates may have been replaced
-		now, err := parse(url)
+		now, err := parseURL(url)
 		if err == nil {
 			next.Password = now.ConnConfig.Password
 			next.TLSConfig = now.ConnConfig.TLSConfig
@@ -83,7 +83,7 @@ func open(url string, readOnly bool) (*Store, error) {
 	return &Store{pool: pool, name: fmt.Sprintf("database %s on %s", conn.Database, conn.Host), readOnly: readOnly}, nil
 }
 
-func parse(url string) (*pgxpool.Config, error) {
+func parseURL(url string) (*pgxpool.Config, error) {
 	cfg, err := pgxpool.ParseConfig(url)
 	if err != nil { // the error may show the password
 		return nil, errors.New("the database's URL, or a file that it names, cannot be read: want postgres://USER:PASSWORD@HOST:PORT/DATABASE")
@@ -97,9 +97,9 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// send runs statements as one transaction.
-func (s *Store) send(ctx context.Context, statements *pgx.Batch) error {
-	return s.explain(s.pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
+// execTransaction runs statements as one transaction.
+func (s *Store) execTransaction(ctx context.Context, statements *pgx.Batch) error {
+	return s.wrapError(s.pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
 		err := s.ensureSchema(ctx, conn)
 		if err == nil {
 			err = conn.SendBatch(ctx, statements).Close()
@@ -111,8 +111,8 @@ func (s *Store) send(ctx context.Context, statements *pgx.Batch) error {
 	}))
 }
 
-// explain names the database in an error, and marks the errors that only an operator can end.
-func (s *Store) explain(err error) error {
+// wrapError names the database in an error, and marks the errors that only an operator can end.
+func (s *Store) wrapError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -122,7 +122,7 @@ func (s *Store) explain(err error) error {
 	return fmt.Errorf("%s: %w", s.name, err)
 }
 
-// checksum covers the key and the name too, so that a row in the place of another one is noticed.
+// checksum covers the key and the name too, so that a row that has replaced another one is noticed.
 func checksum(key, name string, value []byte) int64 {
 	var d xxhash.Digest
 	d.Reset()
@@ -133,14 +133,14 @@ func checksum(key, name string, value []byte) int64 {
 
 // sectionRows are rows of gamed_sections, by column.
 type sectionRows struct {
-	parts         []int32
+	partitions    []int32
 	keys          []string
 	names, values [][]byte
 	sums          []int64
 }
 
-func (r *sectionRows) add(part uint16, key string, edit state.Edit) {
-	r.parts = append(r.parts, int32(part))
+func (r *sectionRows) add(partition uint16, key string, edit state.Edit) {
+	r.partitions = append(r.partitions, int32(partition))
 	r.keys = append(r.keys, key)
 	// nil would be NULL
 	r.names = append(r.names, []byte(edit.Name))
@@ -150,7 +150,7 @@ func (r *sectionRows) add(part uint16, key string, edit state.Edit) {
 
 // Save implements store.Store. If a section is locked, it saves each half of the batches by itself, until it has found the partition.
 func (s *Store) Save(ctx context.Context, cluster uint64, batches []store.Batch) ([]store.Refusal, error) {
-	refused, err := s.save(ctx, cluster, batches)
+	refused, err := s.saveInOneTransaction(ctx, cluster, batches)
 	switch {
 	case !hasCode(err, lockTimeout):
 		return refused, err
@@ -170,44 +170,45 @@ func (s *Store) Save(ctx context.Context, cluster uint64, batches []store.Batch)
 
 const callSave = `SELECT * FROM gamed_save($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)`
 
-func (s *Store) save(ctx context.Context, cluster uint64, batches []store.Batch) (refused []store.Refusal, err error) {
-	var parts []int32
+func (s *Store) saveInOneTransaction(ctx context.Context, cluster uint64, batches []store.Batch) (refused []store.Refusal, err error) {
+	var partitions []int32
 	var terms, serials, afters []uint64
-	byPart := make(map[uint16]*store.Batch, len(batches))
+	byPartition := make(map[uint16]*store.Batch, len(batches))
 	for i, b := range batches {
-		parts = append(parts, int32(b.Partition))
+		partitions = append(partitions, int32(b.Partition))
 		terms = append(terms, b.Term)
 		serials = append(serials, b.Serial)
 		afters = append(afters, b.After)
-		byPart[b.Partition] = &batches[i]
+		byPartition[b.Partition] = &batches[i]
 	}
 
 	wholes, deletes, puts := rowsOf(batches)
 	var statements pgx.Batch
-	statements.Queue(callSave, int64(cluster), parts, terms, serials, afters, wholes.parts, wholes.keys,
-		deletes.parts, deletes.keys, deletes.names, puts.parts, puts.keys, puts.names, puts.values, puts.sums).Query(func(rows pgx.Rows) error {
-		var part uint16
+	statements.Queue(callSave, int64(cluster), partitions, terms, serials, afters, wholes.partitions, wholes.keys,
+		deletes.partitions, deletes.keys, deletes.names,
+		puts.partitions, puts.keys, puts.names, puts.values, puts.sums).Query(func(rows pgx.Rows) error {
+		var partition uint16
 		var claimedBy int64
 		var term, serial uint64
 		var isLocked bool
-		_, err := pgx.ForEachRow(rows, []any{&part, &claimedBy, &term, &serial, &isLocked}, func() error {
-			switch b := byPart[part]; {
+		_, err := pgx.ForEachRow(rows, []any{&partition, &claimedBy, &term, &serial, &isLocked}, func() error {
+			switch b := byPartition[partition]; {
 			case uint64(claimedBy) != cluster:
 				return store.ErrClaim
 			case term == b.Term && serial >= b.Serial:
 			case term > b.Term:
-				refused = append(refused, store.Refusal{Partition: part, Reason: store.Fenced})
+				refused = append(refused, store.Refusal{Partition: partition, Reason: store.Fenced})
 			case isLocked:
-				refused = append(refused, store.Refusal{Partition: part, Reason: store.Locked})
+				refused = append(refused, store.Refusal{Partition: partition, Reason: store.Locked})
 			default:
-				refused = append(refused, store.Refusal{Partition: part, Reason: store.WentBack})
+				refused = append(refused, store.Refusal{Partition: partition, Reason: store.WentBack})
 			}
 			return nil
 		})
 		return err
 	})
 
-	err = s.send(ctx, &statements)
+	err = s.execTransaction(ctx, &statements)
 	return refused, err
 }
 
@@ -231,25 +232,27 @@ func rowsOf(batches []store.Batch) (wholes, deletes, puts sectionRows) {
 }
 
 // Load implements store.Store.
-func (s *Store) Load(ctx context.Context, part uint16, key string, term uint64) (r store.Record, err error) {
-	var present uint64
+func (s *Store) Load(ctx context.Context, partition uint16, key string, term uint64) (r store.Record, err error) {
+	var storedTerm uint64
 	var damage error
 	var statements pgx.Batch
-	statements.Queue(`SELECT term FROM gamed_partitions WHERE part = $1`, part).QueryRow(func(row pgx.Row) error { return row.Scan(&present) })
+	statements.Queue(`SELECT term FROM gamed_partitions WHERE part = $1`, partition).QueryRow(func(row pgx.Row) error {
+		return row.Scan(&storedTerm)
+	})
 
-	statements.Queue(`SELECT key, name, value, sum FROM gamed_sections WHERE part = $1 AND key = $2`, part,
+	statements.Queue(`SELECT key, name, value, sum FROM gamed_sections WHERE part = $1 AND key = $2`, partition,
 		key).Query(func(rows pgx.Rows) error {
-		return eachRecord(rows, func(found store.Record, err error) error {
+		return forEachRecord(rows, func(found store.Record, err error) error {
 			r = found
 			damage = err
 			return nil
 		})
 	})
 
-	if err := s.send(ctx, &statements); err != nil {
+	if err := s.execTransaction(ctx, &statements); err != nil {
 		return store.Record{}, err
 	}
-	if present < term {
+	if storedTerm < term {
 		return store.Record{}, store.ErrEarly
 	}
 
@@ -258,14 +261,14 @@ func (s *Store) Load(ctx context.Context, part uint16, key string, term uint64) 
 }
 
 // Scan implements store.Store.
-func (s *Store) Scan(ctx context.Context, part uint16, each func(store.Record, error) error) error {
-	return s.send(ctx, scanning(part, each))
+func (s *Store) Scan(ctx context.Context, partition uint16, each func(store.Record, error) error) error {
+	return s.execTransaction(ctx, scanQuery(partition, each))
 }
 
-func scanning(part uint16, each func(store.Record, error) error) *pgx.Batch {
+func scanQuery(partition uint16, each func(store.Record, error) error) *pgx.Batch {
 	var statements pgx.Batch
-	statements.Queue(`SELECT key, name, value, sum FROM gamed_sections WHERE part = $1 ORDER BY key`, part).
-		Query(func(rows pgx.Rows) error { return eachRecord(rows, each) })
+	statements.Queue(`SELECT key, name, value, sum FROM gamed_sections WHERE part = $1 ORDER BY key`, partition).
+		Query(func(rows pgx.Rows) error { return forEachRecord(rows, each) })
 	return &statements
 }
 
@@ -284,13 +287,13 @@ func (s *Store) Snapshot(ctx context.Context) (store.Scanner, error) {
 	tx, err := s.pool.BeginTx(ctx, pgx.TxOptions{BeginQuery: `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
 		SELECT set_config('idle_in_transaction_session_timeout', '10min', true)`})
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.wrapError(err)
 	}
 	return snapshot{s, tx}, nil
 }
 
-func (s snapshot) Scan(ctx context.Context, part uint16, each func(store.Record, error) error) error {
-	return s.from.explain(s.tx.SendBatch(ctx, scanning(part, each)).Close())
+func (s snapshot) Scan(ctx context.Context, partition uint16, each func(store.Record, error) error) error {
+	return s.from.wrapError(s.tx.SendBatch(ctx, scanQuery(partition, each)).Close())
 }
 
 func (s snapshot) Close() error {
@@ -300,8 +303,8 @@ func (s snapshot) Close() error {
 	return nil
 }
 
-// eachRecord puts rows together into records. The rows of one entity must follow each other.
-func eachRecord(rows pgx.Rows, each func(store.Record, error) error) error {
+// forEachRecord puts rows together into records. The rows of one entity must follow each other.
+func forEachRecord(rows pgx.Rows, each func(store.Record, error) error) error {
 	var r store.Record
 	var damage error
 	finish := func() error {

@@ -72,7 +72,7 @@ func (s *Store) Migrate(ctx context.Context, roles []string) error {
 			GRANT SELECT, INSERT, UPDATE, DELETE ON gamed_sections TO %[1]s;
 			GRANT EXECUTE ON FUNCTION gamed_save TO %[1]s`, pgx.Identifier{role}.Sanitize()))
 		if err != nil {
-			return s.explain(err)
+			return s.wrapError(err)
 		}
 	}
 	return nil

@@ -20,11 +20,11 @@ type Memory struct {
 	isDatabase bool
 	Delay      time.Duration // set it before the first use
 
-	mu     sync.Mutex // guards what follows
-	isDown bool
-	late   []func() // writes that have failed for their caller, and still arrive
-	parts  [shard.Partitions]partition
-	claim  store.Claim
+	mu         sync.Mutex // guards what follows
+	isDown     bool
+	lateWrites []func() // writes that have failed for their caller, and still arrive
+	partitions [shard.Partitions]partition
+	claim      store.Claim
 }
 
 type partition struct {
@@ -45,10 +45,10 @@ func (m *Memory) SetDown(isDown bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.isDown = isDown
-	for _, arrive := range m.late {
+	for _, arrive := range m.lateWrites {
 		arrive()
 	}
-	m.late = nil
+	m.lateWrites = nil
 }
 
 // Backup returns a function that takes the store back to its present state.
@@ -56,21 +56,21 @@ func (m *Memory) Backup() (restore func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	parts := m.parts
+	partitions := m.partitions
 	claim := m.claim
-	for p := range parts {
-		parts[p].records = maps.Clone(parts[p].records)
+	for p := range partitions {
+		partitions[p].records = maps.Clone(partitions[p].records)
 	}
 
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.parts = parts
+		m.partitions = partitions
 		m.claim = claim
 	}
 }
 
-func (m *Memory) locked(f func() error) error {
+func (m *Memory) withLockUnlessDown(f func() error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.isDown {
@@ -89,21 +89,21 @@ func (m *Memory) Save(ctx context.Context, cluster uint64, batches []store.Batch
 	defer m.mu.Unlock()
 
 	if !m.isDown {
-		return m.save(cluster, batches)
+		return m.applyBatches(cluster, batches)
 	}
 	if m.isDatabase {
-		m.late = append(m.late, func() { _, _ = m.save(cluster, batches) })
+		m.lateWrites = append(m.lateWrites, func() { _, _ = m.applyBatches(cluster, batches) })
 	}
 	return nil, errDown
 }
 
-func (m *Memory) save(cluster uint64, batches []store.Batch) (refused []store.Refusal, err error) {
+func (m *Memory) applyBatches(cluster uint64, batches []store.Batch) (refused []store.Refusal, err error) {
 	if m.isDatabase && cluster != m.claim.Cluster {
 		return nil, store.ErrClaim
 	}
 
 	for _, b := range batches {
-		switch p := &m.parts[b.Partition]; {
+		switch p := &m.partitions[b.Partition]; {
 		case !m.isDatabase:
 			p.apply(&b, false)
 		case b.Term < p.term:
@@ -149,12 +149,12 @@ func (p *partition) apply(b *store.Batch, isDatabase bool) {
 }
 
 // Load implements store.Store.
-func (m *Memory) Load(_ context.Context, part uint16, key string, term uint64) (r store.Record, err error) {
-	err = m.locked(func() error {
-		if m.isDatabase && m.parts[part].term < term {
+func (m *Memory) Load(_ context.Context, partitionID uint16, key string, term uint64) (r store.Record, err error) {
+	err = m.withLockUnlessDown(func() error {
+		if m.isDatabase && m.partitions[partitionID].term < term {
 			return store.ErrEarly
 		}
-		r = m.parts[part].records[key]
+		r = m.partitions[partitionID].records[key]
 		r.Key, r.Sections = key, r.Sections.Change().Sections()
 		return nil
 	})
@@ -162,9 +162,9 @@ func (m *Memory) Load(_ context.Context, part uint16, key string, term uint64) (
 }
 
 // List implements store.Files.
-func (m *Memory) List(_ context.Context, part uint16, after string, limit int) (entries []store.Entry, err error) {
-	err = m.locked(func() error {
-		records := m.parts[part].records
+func (m *Memory) List(_ context.Context, partitionID uint16, after string, limit int) (entries []store.Entry, err error) {
+	err = m.withLockUnlessDown(func() error {
+		records := m.partitions[partitionID].records
 		for _, key := range slices.Sorted(maps.Keys(records)) {
 			if key > after && len(entries) < limit {
 				entries = append(entries, store.Entry{Key: key, Version: records[key].Version})
@@ -176,11 +176,11 @@ func (m *Memory) List(_ context.Context, part uint16, after string, limit int) (
 }
 
 // Scan implements store.Store.
-func (m *Memory) Scan(ctx context.Context, part uint16, each func(store.Record, error) error) error {
-	entries, err := m.List(ctx, part, "", 1<<30)
+func (m *Memory) Scan(ctx context.Context, partitionID uint16, each func(store.Record, error) error) error {
+	entries, err := m.List(ctx, partitionID, "", 1<<30)
 	for i := 0; err == nil && i < len(entries); i++ {
 		var r store.Record
-		if r, err = m.Load(ctx, part, entries[i].Key, 0); err == nil {
+		if r, err = m.Load(ctx, partitionID, entries[i].Key, 0); err == nil {
 			err = each(r, nil)
 		}
 	}
@@ -189,7 +189,7 @@ func (m *Memory) Scan(ctx context.Context, part uint16, each func(store.Record, 
 
 // Claim implements store.Database.
 func (m *Memory) Claim(context.Context) (c store.Claim, err error) {
-	err = m.locked(func() error {
+	err = m.withLockUnlessDown(func() error {
 		c = m.claim
 		return nil
 	})
@@ -198,7 +198,7 @@ func (m *Memory) Claim(context.Context) (c store.Claim, err error) {
 
 // SwapClaim implements store.Database.
 func (m *Memory) SwapClaim(_ context.Context, old, next store.Claim) (c store.Claim, err error) {
-	err = m.locked(func() error {
+	err = m.withLockUnlessDown(func() error {
 		if m.claim == old {
 			m.claim = next
 		}
@@ -210,10 +210,10 @@ func (m *Memory) SwapClaim(_ context.Context, old, next store.Claim) (c store.Cl
 
 // LastBatches implements store.Database.
 func (m *Memory) LastBatches(context.Context) ([]store.Version, error) {
-	last := make([]store.Version, len(m.parts))
-	return last, m.locked(func() error {
-		for p := range m.parts {
-			last[p] = store.Version{Term: m.parts[p].term, Count: m.parts[p].serial}
+	last := make([]store.Version, len(m.partitions))
+	return last, m.withLockUnlessDown(func() error {
+		for p := range m.partitions {
+			last[p] = store.Version{Term: m.partitions[p].term, Count: m.partitions[p].serial}
 		}
 		return nil
 	})
@@ -222,9 +222,9 @@ func (m *Memory) LastBatches(context.Context) ([]store.Version, error) {
 // Snapshot implements store.Store.
 func (m *Memory) Snapshot(context.Context) (store.Scanner, error) {
 	now := new(Memory)
-	return now, m.locked(func() error {
-		for p := range m.parts {
-			now.parts[p].records = maps.Clone(m.parts[p].records)
+	return now, m.withLockUnlessDown(func() error {
+		for p := range m.partitions {
+			now.partitions[p].records = maps.Clone(m.partitions[p].records)
 		}
 		return nil
 	})

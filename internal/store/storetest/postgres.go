@@ -38,7 +38,8 @@ type Postgres struct {
 func StartPostgres(t testing.TB) *Postgres {
 	t.Helper()
 	p := newServer(t)
-	p.run(t, "initdb", "--pgdata", p.data(), "--username", "gamed", "--auth", "trust", "--no-sync", "--encoding", "UTF8", "--locale", "C")
+	p.runProgram(t, "initdb", "--pgdata", p.dataDir(), "--username", "gamed", "--auth", "trust",
+		"--no-sync", "--encoding", "UTF8", "--locale", "C")
 	p.Start(t)
 	return p
 }
@@ -47,8 +48,8 @@ func StartPostgres(t testing.TB) *Postgres {
 func (p *Postgres) Standby(t testing.TB) *Postgres {
 	t.Helper()
 	s := newServer(t)
-	s.run(t, "pg_basebackup", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port), "-U", "gamed", "-D", s.data(), "--no-sync", "--checkpoint",
-		"fast")
+	s.runProgram(t, "pg_basebackup", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port), "-U", "gamed", "-D", s.dataDir(),
+		"--no-sync", "--checkpoint", "fast")
 	s.writeFile(t, "data/standby.signal", "")
 	s.Start(t)
 	return s
@@ -72,7 +73,7 @@ pool_mode = transaction
 server_reset_query_always = 1
 `, p.port, b.port)) // the last line makes every transaction begin as on another connection
 
-	b.serve(t, b.command(t, "pgbouncer", "pgbouncer.ini"))
+	b.startAndAwaitReady(t, b.newCommand(t, "pgbouncer", "pgbouncer.ini"))
 	return strings.Replace(url, p.Addr(), b.Addr(), 1)
 }
 
@@ -84,12 +85,12 @@ func newServer(t testing.TB) *Postgres {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "gamed-postgres-")
 	must(t, err)
-	p := &Postgres{dir: dir, cred: unprivileged(t), port: port.Free(t)}
+	p := &Postgres{dir: dir, cred: unprivilegedUser(t), port: port.Free(t)}
 	t.Cleanup(func() {
 		p.Kill(t)
 		_ = os.RemoveAll(dir)
 	})
-	p.own(t, dir)
+	p.chownToServerUser(t, dir)
 	return p
 }
 
@@ -100,8 +101,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// own gives a file to the server's user.
-func (p *Postgres) own(t testing.TB, path string) {
+// chownToServerUser gives a file to the server's user.
+func (p *Postgres) chownToServerUser(t testing.TB, path string) {
 	t.Helper()
 	if p.cred != nil {
 		must(t, os.Chown(path, int(p.cred.Uid), int(p.cred.Gid)))
@@ -111,20 +112,20 @@ func (p *Postgres) own(t testing.TB, path string) {
 func (p *Postgres) writeFile(t testing.TB, name, text string) {
 	t.Helper()
 	must(t, os.WriteFile(filepath.Join(p.dir, name), []byte(text+"\n"), 0o600))
-	p.own(t, filepath.Join(p.dir, name))
+	p.chownToServerUser(t, filepath.Join(p.dir, name))
 }
 
-func (p *Postgres) run(t testing.TB, name string, args ...string) {
+func (p *Postgres) runProgram(t testing.TB, name string, args ...string) {
 	t.Helper()
-	if out, err := p.command(t, name, args...).CombinedOutput(); err != nil {
+	if out, err := p.newCommand(t, name, args...).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", name, err, out)
 	}
 }
 
-func (p *Postgres) data() string { return filepath.Join(p.dir, "data") }
+func (p *Postgres) dataDir() string { return filepath.Join(p.dir, "data") }
 
-// unprivileged returns another user when this one is root, because PostgreSQL refuses to run as root.
-func unprivileged(t testing.TB) *syscall.Credential {
+// unprivilegedUser returns another user when this one is root, because PostgreSQL refuses to run as root.
+func unprivilegedUser(t testing.TB) *syscall.Credential {
 	if os.Geteuid() != 0 {
 		return nil
 	}
@@ -145,17 +146,17 @@ func unprivileged(t testing.TB) *syscall.Credential {
 	return nil
 }
 
-// command finds a program of PostgreSQL: on the path, or where Debian puts it.
-func (p *Postgres) command(t testing.TB, name string, args ...string) *exec.Cmd {
+// newCommand finds a program of PostgreSQL: on the path, or where Debian puts it.
+func (p *Postgres) newCommand(t testing.TB, program string, args ...string) *exec.Cmd {
 	t.Helper()
-	path, err := exec.LookPath(name)
+	path, err := exec.LookPath(program)
 	if err != nil {
-		found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + name) // the pattern is good
-		if _, err := os.Stat("/usr/sbin/" + name); err == nil {
-			found = append(found, "/usr/sbin/"+name)
+		found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + program) // the pattern is good
+		if _, err := os.Stat("/usr/sbin/" + program); err == nil {
+			found = append(found, "/usr/sbin/"+program)
 		}
 		if len(found) == 0 {
-			t.Fatalf("%s is not installed: apt-get install postgresql pgbouncer (.ci/run does it)", name)
+			t.Fatalf("%s is not installed: apt-get install postgresql pgbouncer (.ci/run does it)", program)
 		}
 		path = found[len(found)-1]
 	}
@@ -169,10 +170,11 @@ func (p *Postgres) command(t testing.TB, name string, args ...string) *exec.Cmd 
 // Start starts the server again after Stop or Kill, and returns when it takes connections.
 func (p *Postgres) Start(t testing.TB) {
 	t.Helper()
-	p.serve(t, p.command(t, "postgres", "-D", p.data(), "-p", strconv.Itoa(p.port), "-k", p.dir, "-h", "127.0.0.1", "-N", "200"))
+	cmd := p.newCommand(t, "postgres", "-D", p.dataDir(), "-p", strconv.Itoa(p.port), "-k", p.dir, "-h", "127.0.0.1", "-N", "200")
+	p.startAndAwaitReady(t, cmd)
 }
 
-func (p *Postgres) serve(t testing.TB, cmd *exec.Cmd) {
+func (p *Postgres) startAndAwaitReady(t testing.TB, cmd *exec.Cmd) {
 	t.Helper()
 	p.cmd = cmd
 	must(t, p.cmd.Start())
@@ -183,7 +185,7 @@ func (p *Postgres) serve(t testing.TB, cmd *exec.Cmd) {
 	}()
 
 	takesConnections := func() bool {
-		return p.command(t, "pg_isready", "-q", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port)).Run() == nil
+		return p.newCommand(t, "pg_isready", "-q", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port)).Run() == nil
 	}
 	if !wait.Within(context.Background(), 30*time.Second, func() bool { return wait.IsClosed(p.done) || takesConnections() }) {
 		t.Fatal("postgres takes no connections after 30 s")
@@ -204,7 +206,7 @@ func (p *Postgres) URL(t testing.TB) string {
 // MoveTo moves an unused database into an empty directory, for example on a small disk.
 func (p *Postgres) MoveTo(t testing.TB, database, dir string) {
 	t.Helper()
-	p.own(t, dir)
+	p.chownToServerUser(t, dir)
 	name := p.SQL(t, database, "SELECT current_database()")
 	p.SQL(t, "postgres", fmt.Sprintf("CREATE TABLESPACE %s LOCATION '%s'", name, dir))
 	p.SQL(t, "postgres", fmt.Sprintf("ALTER DATABASE %s SET TABLESPACE %[1]s", name))
@@ -215,7 +217,7 @@ func (p *Postgres) SQL(t testing.TB, database, statement string) string {
 	t.Helper()
 	database = database[strings.LastIndexByte(database, '/')+1:]
 	database, _, _ = strings.Cut(database, "?")
-	out, err := p.command(t, "psql", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port), "-U", "gamed", "-d", database, "-Atqc",
+	out, err := p.newCommand(t, "psql", "-h", "127.0.0.1", "-p", strconv.Itoa(p.port), "-U", "gamed", "-d", database, "-Atqc",
 		statement).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", statement, err, out)
@@ -223,8 +225,8 @@ func (p *Postgres) SQL(t testing.TB, database, statement string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// signal reaches the server and all processes that it started: one for each connection, which leads a process group of its own.
-func (p *Postgres) signal(t testing.TB, s syscall.Signal) {
+// signalAllProcesses reaches the server and all processes that it started: one for each connection, which leads a process group of its own.
+func (p *Postgres) signalAllProcesses(t testing.TB, s syscall.Signal) {
 	t.Helper()
 	if p.cmd == nil || p.cmd.Process == nil {
 		return
@@ -244,10 +246,10 @@ func (p *Postgres) signal(t testing.TB, s syscall.Signal) {
 }
 
 // Pause stops the server as if its machine hung: connections stay open and nothing answers.
-func (p *Postgres) Pause(t testing.TB) { p.signal(t, syscall.SIGSTOP) }
+func (p *Postgres) Pause(t testing.TB) { p.signalAllProcesses(t, syscall.SIGSTOP) }
 
 // Resume lets a paused server go on.
-func (p *Postgres) Resume(t testing.TB) { p.signal(t, syscall.SIGCONT) }
+func (p *Postgres) Resume(t testing.TB) { p.signalAllProcesses(t, syscall.SIGCONT) }
 
 // Stop ends the server in order.
 func (p *Postgres) Stop(t testing.TB) {
@@ -259,7 +261,7 @@ func (p *Postgres) Stop(t testing.TB) {
 
 // Kill ends the server and all its processes as a power cut would.
 func (p *Postgres) Kill(t testing.TB) {
-	p.signal(t, syscall.SIGKILL)
+	p.signalAllProcesses(t, syscall.SIGKILL)
 	if p.done != nil {
 		<-p.done
 	}

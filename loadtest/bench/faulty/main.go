@@ -25,12 +25,12 @@ import (
 )
 
 const (
-	players  = 200
-	every    = 50 * time.Millisecond
-	lasts    = 2500 * time.Millisecond
-	after    = 500 * time.Millisecond // the fault begins
-	blocksMS = 1000
-	noticed  = 100 * time.Millisecond
+	players         = 200
+	callInterval    = 50 * time.Millisecond
+	probeDuration   = 2500 * time.Millisecond
+	faultDelay      = 500 * time.Millisecond // the fault begins
+	blocksMS        = 1000
+	noticeableDelay = 100 * time.Millisecond
 )
 
 func main() {
@@ -60,7 +60,7 @@ func (faultyPart) Call(c *part.Context, m *part.Message) {
 
 // probe runs the players and prints what they saw.
 func probe(addr, event string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), lasts+10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), probeDuration+10*time.Second)
 	defer cancel()
 
 	var clients []*client.Client
@@ -74,44 +74,44 @@ func probe(addr, event string) error {
 	}
 
 	var wg sync.WaitGroup
-	all := seen{took: measure.NewHistogram()}
+	all := probeStats{took: measure.NewHistogram()}
 	for i := range players {
-		wg.Go(func() { all.play(ctx, clients[i], time.Duration(i)*every/players) })
+		wg.Go(func() { all.callAtSteadyRate(ctx, clients[i], time.Duration(i)*callInterval/players) })
 	}
 	if event != "none" {
-		wg.Go(func() { trouble(ctx, clients[players], event) })
+		wg.Go(func() { callFaultyGame(ctx, clients[players], event) })
 	}
 
 	wg.Wait()
 	took := all.took.Latency()
 	return json.NewEncoder(os.Stdout).Encode(map[string]any{"calls": took.Count, "failed": all.failed.Load(), "players": players,
-		"hit": all.hit.Load(), "p50_ms": took.P50, "p99_ms": took.P99, "max_ms": took.Max})
+		"hit": all.affected.Load(), "p50_ms": took.P50, "p99_ms": took.P99, "max_ms": took.Max})
 }
 
-// seen is what the players saw.
-type seen struct {
-	took        *measure.Histogram
-	failed, hit atomic.Int64 // calls, and players who noticed a delay
+// probeStats is what the players saw.
+type probeStats struct {
+	took             *measure.Histogram
+	failed, affected atomic.Int64 // calls, and players who noticed a delay
 }
 
-// play calls at a steady rate. The time of a call counts from when it was due, so a late call counts as slow.
-func (s *seen) play(ctx context.Context, c *client.Client, shift time.Duration) {
-	begin, hit := time.Now().Add(shift), sync.OnceFunc(func() { s.hit.Add(1) })
-	for due := begin; due.Before(begin.Add(lasts)); due = due.Add(every) {
+// callAtSteadyRate calls at a steady rate. The time of a call counts from when it was due, so a late call counts as slow.
+func (s *probeStats) callAtSteadyRate(ctx context.Context, c *client.Client, startDelay time.Duration) {
+	begin, markAffected := time.Now().Add(startDelay), sync.OnceFunc(func() { s.affected.Add(1) })
+	for due := begin; due.Before(begin.Add(probeDuration)); due = due.Add(callInterval) {
 		time.Sleep(time.Until(due))
 		if _, err := c.Call(ctx, echo.Topic, "e", part.EmptyMap); err != nil {
 			s.failed.Add(1)
 		}
 		s.took.Add(time.Since(due))
-		if time.Since(due) > noticed {
-			hit()
+		if time.Since(due) > noticeableDelay {
+			markAffected()
 		}
 	}
 }
 
-// trouble plays the other player, who calls the broken game.
-func trouble(ctx context.Context, c *client.Client, event string) {
-	time.Sleep(after)
+// callFaultyGame plays the other player, who calls the broken game.
+func callFaultyGame(ctx context.Context, c *client.Client, event string) {
+	time.Sleep(faultDelay)
 	call := func() {
 		ctx, cancel := context.WithTimeout(ctx, 3*blocksMS*time.Millisecond)
 		defer cancel()
@@ -119,7 +119,7 @@ func trouble(ctx context.Context, c *client.Client, event string) {
 	}
 
 	call()
-	for end := time.Now().Add(lasts - after); event == "panic" && time.Now().Before(end); {
+	for end := time.Now().Add(probeDuration - faultDelay); event == "panic" && time.Now().Before(end); {
 		time.Sleep(time.Second / 5)
 		call()
 	}

@@ -49,7 +49,7 @@ func Between(kind Kind, groups ...[]string) (cuts []Cut) {
 
 // Cut replaces all earlier cuts by these, in one step. Without arguments the network is whole again.
 func (l *Lab) Cut(cuts ...Cut) error {
-	script, err := l.script(cuts)
+	script, err := l.dropRulesScript(cuts)
 	if err != nil {
 		return fmt.Errorf("cut: %w", err)
 	}
@@ -58,15 +58,16 @@ func (l *Lab) Cut(cuts ...Cut) error {
 	if l.closed {
 		return fmt.Errorf("cut: the network is closed")
 	}
-	return errors.Join(l.nft(bridge, script), l.reset(cuts))
+	return errors.Join(l.runNftScript(bridgeHost, script), l.replaceTCPResetRules(cuts))
 }
 
-func (l *Lab) nft(host, script string) error {
-	return run(context.Background(), script, "ip", "netns", "exec", l.prefix+host, "nft", "-f", "-")
+func (l *Lab) runNftScript(host, script string) error {
+	return runTool(context.Background(), script, "ip", "netns", "exec", l.prefix+host, "nft", "-f", "-")
 }
 
-// reset replaces the rules that answer with a reset. They are on the sending hosts, because many kernels cannot reject in a bridge.
-func (l *Lab) reset(cuts []Cut) (err error) {
+// replaceTCPResetRules replaces the rules that answer with a reset. They are on the sending hosts, because many kernels cannot reject in a
+// bridge.
+func (l *Lab) replaceTCPResetRules(cuts []Cut) (err error) {
 	rules := map[string]string{}
 	for _, c := range cuts {
 		if c.IsReset {
@@ -75,18 +76,18 @@ func (l *Lab) reset(cuts []Cut) (err error) {
 	}
 
 	const head = "add table ip cut\ndelete table ip cut\ntable ip cut {\nchain output {\ntype filter hook output priority 0;\n"
-	for _, host := range l.order {
-		if rules[host] != l.resets[host] {
-			err = errors.Join(err, l.nft(host, head+rules[host]+"}\n}\n"))
+	for _, host := range l.hosts {
+		if rules[host] != l.resetRules[host] {
+			err = errors.Join(err, l.runNftScript(host, head+rules[host]+"}\n}\n"))
 		}
 	}
 
-	l.resets = rules
+	l.resetRules = rules
 	return err
 }
 
-// script returns the commands for nft. They replace the old table by the new one in one transaction.
-func (l *Lab) script(cuts []Cut) (string, error) {
+// dropRulesScript returns the commands for nft. They replace the old table by the new one in one transaction.
+func (l *Lab) dropRulesScript(cuts []Cut) (string, error) {
 	var b strings.Builder
 	b.WriteString("add table bridge cut\ndelete table bridge cut\ntable bridge cut {\n")
 	b.WriteString("chain forward {\ntype filter hook forward priority 0; policy accept;\n")

@@ -21,22 +21,22 @@ import (
 const Outside = "outside"
 
 const (
-	prefix    = "gamedlab" // of the namespaces' names: prefix-PID-NUMBER-HOST
-	runFolder = "/run/netns"
-	stepLimit = 10 * time.Second // for one run of ip or nft
+	prefix      = "gamedlab" // of the namespaces' names: prefix-PID-NUMBER-HOST
+	runFolder   = "/run/netns"
+	toolTimeout = 10 * time.Second // for one run of ip or nft
 )
 
-var labs atomic.Int64
+var labCount atomic.Int64
 
 // Lab is a private network with its hosts. Its methods may be called from any goroutine.
 type Lab struct {
 	prefix string
 	addrs  map[string]string // by host
-	order  []string
+	hosts  []string
 
-	mu     sync.Mutex // guards cutting and closing
-	closed bool
-	resets map[string]string // by host: its rules that reset connections
+	mu         sync.Mutex // guards cutting and closing
+	closed     bool
+	resetRules map[string]string // by host: its rules that reset connections
 }
 
 // Check returns an error that says what this machine lacks for a lab, or nil.
@@ -54,7 +54,7 @@ func Check() error {
 		}
 	}
 
-	ctx, stop := context.WithTimeout(context.Background(), stepLimit)
+	ctx, stop := context.WithTimeout(context.Background(), toolTimeout)
 	defer stop()
 
 	l, err := New(ctx, "probe")
@@ -68,40 +68,43 @@ func Check() error {
 
 // New creates a network with these hosts and Outside. After an error nothing of it is left.
 func New(ctx context.Context, hosts ...string) (*Lab, error) {
-	sweep(ctx)
-	l := &Lab{prefix: fmt.Sprintf("%s-%d-%d-", prefix, os.Getpid(), labs.Add(1)), addrs: map[string]string{}}
-	if err := l.build(ctx, hosts); err != nil {
+	removeOrphanedLabs(ctx)
+	l := &Lab{prefix: fmt.Sprintf("%s-%d-%d-", prefix, os.Getpid(), labCount.Add(1)), addrs: map[string]string{}}
+	if err := l.createNamespaces(ctx, hosts); err != nil {
 		return nil, errors.Join(fmt.Errorf("make a network: %w", err), l.Close())
 	}
 	return l, nil
 }
 
-const bridge = "bridge" // this namespace contains only the bridge
+const bridgeHost = "bridge" // this namespace contains only the bridge
 
-func (l *Lab) build(ctx context.Context, hosts []string) error {
+func (l *Lab) createNamespaces(ctx context.Context, hosts []string) error {
 	if len(hosts) > 200 {
 		return errors.New("want at most 200 hosts")
 	}
 
 	// One run of ip for each namespace. A run for each command would cost more CPU time than a short test.
 	var spaces, ports strings.Builder
-	fmt.Fprintln(&spaces, "netns add", l.prefix+bridge)
+	fmt.Fprintln(&spaces, "netns add", l.prefix+bridgeHost)
 	fmt.Fprintln(&ports, "link add br0 up type bridge mcast_snooping 0")
 
 	for i, h := range append(slices.Clone(hosts), Outside) {
-		if l.addrs[h] != "" || h == bridge || h == "" || strings.ContainsAny(h, "/ -") {
+		if l.addrs[h] != "" || h == bridgeHost || h == "" || strings.ContainsAny(h, "/ -") {
 			return fmt.Errorf("host %q: want different names without dash, slash or blank", h)
 		}
 		l.addrs[h] = fmt.Sprintf("10.77.0.%d", i+1)
-		l.order = append(l.order, h)
+		l.hosts = append(l.hosts, h)
 		fmt.Fprintln(&spaces, "netns add", l.prefix+h)
 		fmt.Fprintf(&ports, "link add p%d type veth peer name eth0 netns %s\nlink set p%[1]d master br0 up\n", i, l.prefix+h)
 	}
 
-	err := errors.Join(run(ctx, spaces.String(), "ip", "-batch", "-"), run(ctx, ports.String(), "ip", "-n", l.prefix+bridge, "-batch", "-"))
+	err := errors.Join(
+		runTool(ctx, spaces.String(), "ip", "-batch", "-"),
+		runTool(ctx, ports.String(), "ip", "-n", l.prefix+bridgeHost, "-batch", "-"),
+	)
 	for h, addr := range l.addrs {
 		commands := "link set lo up\naddress add " + addr + "/24 dev eth0\nlink set eth0 up\n"
-		err = errors.Join(err, run(ctx, commands, "ip", "-n", l.prefix+h, "-batch", "-"))
+		err = errors.Join(err, runTool(ctx, commands, "ip", "-n", l.prefix+h, "-batch", "-"))
 	}
 	return err
 }
@@ -110,7 +113,7 @@ func (l *Lab) build(ctx context.Context, hosts []string) error {
 func (l *Lab) Addr(host string) string { return l.addrs[host] }
 
 // Hosts returns the hosts given to New.
-func (l *Lab) Hosts() []string { return slices.Clone(l.order[:len(l.order)-1]) }
+func (l *Lab) Hosts() []string { return slices.Clone(l.hosts[:len(l.hosts)-1]) }
 
 // Command is exec.Command on a host. The new process has the pid of the command, so it can be killed by that.
 func (l *Lab) Command(host, file string, args ...string) *exec.Cmd {
@@ -122,7 +125,7 @@ func (l *Lab) Dial(ctx context.Context, from, address string) (net.Conn, error) 
 	if l.addrs[from] == "" {
 		return nil, fmt.Errorf("dial from %s: no such host", from)
 	}
-	conn, err := dialInside(ctx, filepath.Join(runFolder, l.prefix+from), address)
+	conn, err := dialInNamespace(ctx, filepath.Join(runFolder, l.prefix+from), address)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s from %s: %w", address, from, err)
 	}
@@ -138,14 +141,14 @@ func (l *Lab) Close() error {
 		return nil
 	}
 	l.closed = true
-	ctx, stop := context.WithTimeout(context.Background(), stepLimit)
+	ctx, stop := context.WithTimeout(context.Background(), toolTimeout)
 	defer stop()
-	return remove(ctx, func(name string) bool { return strings.HasPrefix(name, l.prefix) })
+	return removeNamespaces(ctx, func(name string) bool { return strings.HasPrefix(name, l.prefix) })
 }
 
-// sweep removes the labs of processes that are gone. If that fails, the next lab tries again.
-func sweep(ctx context.Context) {
-	_ = remove(ctx, func(name string) bool {
+// removeOrphanedLabs removes the labs of processes that are gone. If that fails, the next lab tries again.
+func removeOrphanedLabs(ctx context.Context) {
+	_ = removeNamespaces(ctx, func(name string) bool {
 		rest, ours := strings.CutPrefix(name, prefix+"-")
 		pid, _, _ := strings.Cut(rest, "-")
 		if _, err := strconv.Atoi(pid); err != nil || !ours {
@@ -156,7 +159,7 @@ func sweep(ctx context.Context) {
 	})
 }
 
-func remove(ctx context.Context, which func(name string) bool) error {
+func removeNamespaces(ctx context.Context, shouldRemove func(name string) bool) error {
 	entries, err := os.ReadDir(runFolder)
 	if os.IsNotExist(err) {
 		return nil
@@ -164,16 +167,16 @@ func remove(ctx context.Context, which func(name string) bool) error {
 
 	errs := []error{err}
 	for _, e := range entries {
-		if which(e.Name()) {
-			errs = append(errs, run(ctx, "", "ip", "netns", "delete", e.Name()))
+		if shouldRemove(e.Name()) {
+			errs = append(errs, runTool(ctx, "", "ip", "netns", "delete", e.Name()))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// run runs a tool and waits for its end.
-func run(ctx context.Context, stdin, tool string, args ...string) error {
-	ctx, stop := context.WithTimeout(ctx, stepLimit)
+// runTool runs a tool and waits for its end.
+func runTool(ctx context.Context, stdin, tool string, args ...string) error {
+	ctx, stop := context.WithTimeout(ctx, toolTimeout)
 	defer stop()
 	cmd := exec.CommandContext(ctx, tool, args...)
 	cmd.Stdin = strings.NewReader(stdin)

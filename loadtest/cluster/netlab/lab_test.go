@@ -161,7 +161,7 @@ func TestWrongCutsAreRefused(t *testing.T) {
 	l := &Lab{addrs: map[string]string{"a": "10.77.0.1", "b": "10.77.0.2"}}
 	for _, c := range []Cut{{}, {From: "a", To: "x"}, {From: "a", To: "a"}, {From: "a", To: "b", Kind: "icmp"},
 		{From: "a", To: "b", Percent: 101}} {
-		if s, err := l.script([]Cut{c}); err == nil {
+		if s, err := l.dropRulesScript([]Cut{c}); err == nil {
 			t.Errorf("%+v: %s", c, s)
 		}
 	}

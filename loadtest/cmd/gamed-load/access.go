@@ -15,8 +15,8 @@ import (
 	"gamed/loadtest/scenario"
 )
 
-// tokenTime is how long the players' tokens are valid: longer than any test.
-const tokenTime = 7 * 24 * time.Hour
+// tokenLifetime is how long the players' tokens are valid: longer than any test.
+const tokenLifetime = 7 * 24 * time.Hour
 
 // accessOptions say how players get into a secured cluster.
 type accessOptions struct {
@@ -25,7 +25,7 @@ type accessOptions struct {
 	caFile                      string
 }
 
-func (o *accessOptions) flags(f *pflag.FlagSet) {
+func (o *accessOptions) registerFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.keyFile, "auth-key-file", "", "make a token for each player with the signing key in this `FILE`, see gamed token")
 	f.StringVar(&o.cluster, "cluster", "gamed", "`NAME` of the cluster that these tokens are for")
 	f.StringVar(&o.tokenFile, "token-file", "",
@@ -36,8 +36,8 @@ func (o *accessOptions) flags(f *pflag.FlagSet) {
 	f.BoolVar(&o.webSocket, "websocket", false, "connect by WebSocket instead of plain TCP")
 }
 
-// apply adds the options to the load.
-func (o *accessOptions) apply(l *scenario.Load, players int) error {
+// applyToLoad adds the options to the load.
+func (o *accessOptions) applyToLoad(l *scenario.Load, players int) error {
 	l.WebSocket = o.webSocket
 	if o.tls || o.caFile != "" {
 		l.TLS = &tls.Config{}
@@ -55,35 +55,35 @@ func (o *accessOptions) apply(l *scenario.Load, players int) error {
 	case o.keyFile != "" && o.tokenFile != "":
 		return errors.New("--auth-key-file and --token-file exclude each other")
 	case o.keyFile != "":
-		return o.mint(l)
+		return o.useMintedTokens(l)
 	case o.tokenFile != "":
-		return o.read(l, players)
+		return o.useTokensFromFile(l, players)
 	}
 	return nil
 }
 
-// mint makes a token whenever a player needs one.
-func (o *accessOptions) mint(l *scenario.Load) error {
+// useMintedTokens makes a token whenever a player needs one.
+func (o *accessOptions) useMintedTokens(l *scenario.Load) error {
 	keys, err := auth.ReadKeys(o.keyFile)
 	if err != nil {
 		return fmt.Errorf("--auth-key-file: %w", err)
 	}
 
-	i := slices.IndexFunc(keys, (*auth.Key).Signs)
+	i := slices.IndexFunc(keys, (*auth.Key).CanSign)
 	if i < 0 {
 		return fmt.Errorf("--auth-key-file: %s has no key that signs; the half that only checks is for nodes", o.keyFile)
 	}
 
 	l.Identify = func(_ int, name, role string) (string, string) {
 		now := time.Now()
-		token, _ := auth.Mint(keys[i], o.cluster, auth.Claims{Player: name, Role: role}, now, now.Add(tokenTime)) // the key can sign
+		token, _ := auth.Mint(keys[i], o.cluster, auth.Claims{Player: name, Role: role}, now, now.Add(tokenLifetime)) // the key can sign
 		return name, token
 	}
 	return nil
 }
 
-// read takes the tokens from a file. A token contains the player's name.
-func (o *accessOptions) read(l *scenario.Load, players int) error {
+// useTokensFromFile takes the tokens from a file. A token contains the player's name.
+func (o *accessOptions) useTokensFromFile(l *scenario.Load, players int) error {
 	text, err := os.ReadFile(o.tokenFile)
 	if err != nil {
 		return fmt.Errorf("--token-file: %w", err)

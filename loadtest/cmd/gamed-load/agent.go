@@ -21,12 +21,12 @@ import (
 )
 
 const (
-	handshakeLimit = 10 * time.Second
-	maxGenerators  = 256 // of one agent at a time, including connections that have not proved the key yet
-	minKey         = 16  // bytes
+	handshakeTimeout = 10 * time.Second
+	maxGenerators    = 256 // of one agent at a time, including connections that have not proved the key yet
+	minKeyBytes      = 16  // bytes
 )
 
-func newAgent(stop <-chan struct{}, stdout, stderr io.Writer) *cobra.Command {
+func newAgentCommand(stop <-chan struct{}, stdout, stderr io.Writer) *cobra.Command {
 	cmd := &cobra.Command{Use: "agent", Short: "Lend this machine to a gamed-load that names it in --agents", Args: cobra.NoArgs,
 		Long: `Starts generators for a gamed-load on another machine. They read keys, tokens, certificates and recordings from this machine,
 at the paths of that command line. The connection is not encrypted: use a private network.`}
@@ -70,9 +70,9 @@ func readAgentKey(file string) ([]byte, error) {
 	}
 
 	key = bytes.TrimSpace(key)
-	if len(key) < minKey {
+	if len(key) < minKeyBytes {
 		return nil, fmt.Errorf("--agent-key-file: %s has %d bytes, want at least %d; make one with: openssl rand -hex 32",
-			file, len(key), minKey)
+			file, len(key), minKeyBytes)
 	}
 	return key, nil
 }
@@ -106,7 +106,7 @@ func serveAgent(ctx context.Context, l *net.TCPListener, key []byte, stderr io.W
 func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 	defer conn.Close()
 
-	_ = conn.SetDeadline(time.Now().Add(handshakeLimit)) // fails only when the write fails too
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // fails only when the write fails too
 	var challenge, answer [sha256.Size]byte
 	_, _ = rand.Read(challenge[:]) // never fails
 	if _, err := conn.Write(challenge[:]); err != nil {
@@ -115,7 +115,7 @@ func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 	if _, err := io.ReadFull(conn, answer[:]); err != nil {
 		return err
 	}
-	if !hmac.Equal(answer[:], sign(key, challenge[:])) {
+	if !hmac.Equal(answer[:], signChallenge(key, challenge[:])) {
 		return errors.New("refused: it has another --agent-key-file")
 	}
 	if _, err := conn.Write([]byte{1}); err != nil {
@@ -137,15 +137,15 @@ func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 
 // dialAgent returns the connection to a new generator on the agent's machine.
 func dialAgent(ctx context.Context, addr string, key []byte) (net.Conn, error) {
-	conn, err := (&net.Dialer{Timeout: handshakeLimit}).DialContext(ctx, "tcp", addr)
+	conn, err := (&net.Dialer{Timeout: handshakeTimeout}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("%w to agent %s: %w; start gamed-load agent there", cluster.ErrConnect, addr, err)
 	}
 
-	_ = conn.SetDeadline(time.Now().Add(handshakeLimit)) // fails only when the read fails too
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // fails only when the read fails too
 	var challenge [sha256.Size]byte
 	if _, err = io.ReadFull(conn, challenge[:]); err == nil {
-		_, err = conn.Write(sign(key, challenge[:]))
+		_, err = conn.Write(signChallenge(key, challenge[:]))
 	}
 	if err == nil {
 		_, err = io.ReadFull(conn, make([]byte, 1))
@@ -157,7 +157,7 @@ func dialAgent(ctx context.Context, addr string, key []byte) (net.Conn, error) {
 	return conn, nil
 }
 
-func sign(key, challenge []byte) []byte {
+func signChallenge(key, challenge []byte) []byte {
 	mac := hmac.New(sha256.New, key)
 	mac.Write(challenge)
 	return mac.Sum(nil)

@@ -13,7 +13,7 @@ import (
 	"gamed/loadtest/report/measure"
 )
 
-func newCompare(stdout io.Writer) *cobra.Command {
+func newCompareCommand(stdout io.Writer) *cobra.Command {
 	return &cobra.Command{
 		Use: "compare BEFORE.json AFTER.json", Short: "Compare two reports that were written with --json", Args: cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -25,7 +25,7 @@ func newCompare(stdout io.Writer) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return compare(stdout, before, after)
+			return printComparison(stdout, before, after)
 		},
 	}
 }
@@ -46,14 +46,16 @@ func readReport(file string) (*report.Report, error) {
 	return &r, nil
 }
 
-// compare prints both reports side by side.
-func compare(w io.Writer, a, b *report.Report) error {
+// printComparison prints both reports side by side.
+func printComparison(w io.Writer, a, b *report.Report) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	row := func(name, x, y, change string) { fmt.Fprintf(t, "%s\t%s\t%s\t%s\t\n", name, x, y, change) }
 	count := func(name string, x, y float64) {
-		row(name, fmt.Sprintf("%.0f", x), fmt.Sprintf("%.0f", y), change(x, y))
+		row(name, fmt.Sprintf("%.0f", x), fmt.Sprintf("%.0f", y), formatChange(x, y))
 	}
-	ms := func(name string, x, y float64) { row(name, measure.Text(x), measure.Text(y), change(x, y)) }
+	ms := func(name string, x, y float64) {
+		row(name, measure.FormatMillis(x), measure.FormatMillis(y), formatChange(x, y))
+	}
 	row("", "before", "after", "change")
 	row("scenario", a.Scenario, b.Scenario, "")
 	count("players", float64(a.Players), float64(b.Players))
@@ -70,8 +72,8 @@ func compare(w io.Writer, a, b *report.Report) error {
 	return t.Flush()
 }
 
-// change returns the difference in percent.
-func change(x, y float64) string {
+// formatChange returns the difference in percent.
+func formatChange(x, y float64) string {
 	switch x {
 	case y:
 		return ""

@@ -19,8 +19,8 @@ import (
 	"gamed/loadtest/scenario"
 )
 
-// fleet starts the processes that play a load which is too large for one.
-type fleet struct {
+// generatorFleet starts the processes that play a load which is too large for one.
+type generatorFleet struct {
 	count   int
 	agents  []string
 	keyFile string
@@ -29,21 +29,21 @@ type fleet struct {
 	children []*exec.Cmd
 }
 
-func (f *fleet) flags(set *pflag.FlagSet) {
+func (f *generatorFleet) registerFlags(set *pflag.FlagSet) {
 	set.IntVar(&f.count, "generators", 0, "how many processes share the players (default: as many as the limit of open files requires)")
 	set.StringSliceVar(&f.agents, "agents", nil, "run the generators on the machines where gamed-load agent listens at these `HOST:PORT`s")
 	set.StringVar(&f.keyFile, "agent-key-file", "", "`FILE` with the secret that the agents want")
 }
 
-// needed returns the number of generators. 0 means that this process plays alone.
-func (f *fleet) needed(players int) int {
+// generatorsNeeded returns the number of generators. 0 means that this process plays alone.
+func (f *generatorFleet) generatorsNeeded(players int) int {
 	n := f.count
 	if n <= 0 {
 		files := syscall.Rlimit{Cur: 1024}
-		_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) // if it fails, the usual limit stays
-		each := int(min(files.Cur, 20_000)) * 3 / 4          // the rest is for reconnects and for members who do not read
+		_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)     // if it fails, the usual limit stays
+		playersPerProcess := int(min(files.Cur, 20_000)) * 3 / 4 // the rest is for reconnects and for members who do not read
 		machines := max(len(f.agents), 1)
-		n = (players + each*machines - 1) / (each * machines) * machines
+		n = (players + playersPerProcess*machines - 1) / (playersPerProcess * machines) * machines
 	}
 
 	n = min(n, players)
@@ -53,15 +53,15 @@ func (f *fleet) needed(players int) int {
 	return n
 }
 
-// start starts n generators. lab is the nodes' network, or nil. Call close, also after an error.
-func (f *fleet) start(ctx context.Context, n int, lab *netlab.Lab) error {
+// startGenerators starts n generators. lab is the nodes' network, or nil. Call close, also after an error.
+func (f *generatorFleet) startGenerators(ctx context.Context, n int, lab *netlab.Lab) error {
 	key, err := readAgentKey(f.keyFile)
 	for i := 0; i < n && err == nil; i++ {
 		var conn net.Conn
 		if len(f.agents) > 0 {
 			conn, err = dialAgent(ctx, f.agents[i%len(f.agents)], key)
 		} else {
-			conn, err = f.startHere(lab)
+			conn, err = f.startLocalGenerator(lab)
 		}
 		if err == nil {
 			f.conns = append(f.conns, conn)
@@ -75,7 +75,7 @@ func (f *fleet) start(ctx context.Context, n int, lab *netlab.Lab) error {
 	return err
 }
 
-func (f *fleet) startHere(lab *netlab.Lab) (net.Conn, error) {
+func (f *generatorFleet) startLocalGenerator(lab *netlab.Lab) (net.Conn, error) {
 	syscall.ForkLock.RLock() // a process that inherited our end would hide from the generator that we are gone
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
@@ -125,7 +125,7 @@ func startGenerator(leader *os.File, lab *netlab.Lab) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-func (f *fleet) close() {
+func (f *generatorFleet) close() {
 	for _, conn := range f.conns {
 		conn.Close()
 	}
@@ -135,8 +135,9 @@ func (f *fleet) close() {
 	}
 }
 
-// newGenerator returns the command that a generator's process runs. It parses the leader's command line, so scenarios need no code for it.
-func newGenerator(stderr io.Writer) *cobra.Command {
+// newGeneratorCommand returns the command that a generator's process runs. It parses the leader's command line, so scenarios need no code
+// for it.
+func newGeneratorCommand(stderr io.Writer) *cobra.Command {
 	return &cobra.Command{Use: "generator", Hidden: true, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 		conn, err := net.FileConn(os.Stdin)
 		if err != nil {
@@ -144,8 +145,8 @@ func newGenerator(stderr io.Writer) *cobra.Command {
 		}
 
 		return scenario.Follow(cmd.Context(), conn, func(ctx context.Context, g *scenario.Generator) (r *report.Report, err error) {
-			root := newRoot(g.Args, io.Discard, stderr, func(ctx context.Context, o *options) error {
-				site, err := o.site()
+			root := newRootCommand(g.Args, io.Discard, stderr, func(ctx context.Context, o *options) error {
+				site, err := o.buildSite()
 				if err == nil {
 					g.Share(&site)
 					r, err = o.scenario.Play(ctx, site)

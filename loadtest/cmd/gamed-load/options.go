@@ -33,14 +33,14 @@ type options struct {
 	faults  string
 	nodes   nodeOptions
 	access  accessOptions
-	fleet   fleet
+	fleet   generatorFleet
 	limits  report.Limits
 	html    string
 	json    bool
 	verbose bool
 }
 
-func (o *options) flags(f *pflag.FlagSet) {
+func (o *options) registerFlags(f *pflag.FlagSet) {
 	f.IntVar(&o.players, "players", o.scenario.Players, "how many players")
 	if o.scenario.Stages != "" {
 		f.StringVar(&o.stages, "stages", o.scenario.Stages,
@@ -53,9 +53,9 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.Uint64Var(&o.seed, "seed", 0, "repeat the random choices of an earlier run (default: others each time)")
 	f.StringVar(&o.faults, "fault", "", "do this to the nodes, as `TIME:ACTION; …`: kill n2, start n2, drain n2, stop n2 "+
 		"8s, split n1|n2,n3, heal")
-	o.nodes.flags(f)
-	o.access.flags(f)
-	o.fleet.flags(f)
+	o.nodes.registerFlags(f)
+	o.access.registerFlags(f)
+	o.fleet.registerFlags(f)
 	o.limits.Errors = -1
 	f.DurationVar(&o.limits.P99, "max-p99", 0, "fail when more than one call in a hundred takes longer than this `TIME`")
 	f.Func("max-errors", "fail when more than this `PERCENTAGE` of the calls fails (default any)", o.limits.SetErrors)
@@ -65,8 +65,8 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.BoolVarP(&o.verbose, "verbose", "v", false, "log every connection of every player")
 }
 
-// site returns what the flags say about players, load and faults. It starts nothing.
-func (o *options) site() (site scenario.Site, err error) {
+// buildSite returns what the flags say about players, load and faults. It starts nothing.
+func (o *options) buildSite() (site scenario.Site, err error) {
 	if o.players < 1 || o.think < 0 || o.payload < 0 {
 		return site, errors.New("want at least 1 for --players, and no negative --think or --payload")
 	}
@@ -96,31 +96,31 @@ func (o *options) site() (site scenario.Site, err error) {
 		}
 	}
 
-	err = o.access.apply(&site.Load, o.players)
+	err = o.access.applyToLoad(&site.Load, o.players)
 	return site, err
 }
 
-// play plays the scenario, in this process or in as many as it needs.
-func (o *options) play(ctx context.Context, site scenario.Site, args []string) (*report.Report, error) {
-	show := &progress{out: o.stderr, on: logging.IsTerminal(o.stderr), seconds: int(site.Load.Stages.Length().Seconds())}
-	if n := o.fleet.needed(o.players); n > 0 {
+// playScenario plays the scenario, in this process or in as many as it needs.
+func (o *options) playScenario(ctx context.Context, site scenario.Site, commandLine []string) (*report.Report, error) {
+	display := &progressPrinter{out: o.stderr, isEnabled: logging.IsTerminal(o.stderr), seconds: int(site.Load.Stages.Length().Seconds())}
+	if n := o.fleet.generatorsNeeded(o.players); n > 0 {
 		defer o.fleet.close()
-		if err := o.fleet.start(ctx, n, o.nodes.lab); err != nil {
+		if err := o.fleet.startGenerators(ctx, n, o.nodes.lab); err != nil {
 			return nil, err
 		}
-		return scenario.Lead(ctx, site, o.fleet.conns, args, show.second)
+		return scenario.Lead(ctx, site, o.fleet.conns, commandLine, display.printSecond)
 	}
 
-	site.Load.Meter = measure.NewMeter(show.second)
+	site.Load.Meter = measure.NewMeter(display.printSecond)
 	if site.Faults != nil {
-		site.Faults.Note = site.Load.Meter.Fault
+		site.Faults.OnFault = site.Load.Meter.RecordFault
 	}
 	return o.scenario.Play(ctx, site)
 }
 
-// run plays the scenario and writes the reports. args is the command line, for generators.
-func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) (err error) {
-	site, err := o.site()
+// playAndReport plays the scenario and writes the reports. commandLine is for the generators.
+func (o *options) playAndReport(ctx context.Context, commandLine []string, stop <-chan struct{}) (err error) {
+	site, err := o.buildSite()
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) 
 	site.Load.Stop = stop
 	defer func() { err = errors.Join(err, o.nodes.close()) }()
 
-	if err := o.nodes.open(ctx, &site); err != nil {
+	if err := o.nodes.findOrStartNodes(ctx, &site); err != nil {
 		return err
 	}
 
@@ -138,7 +138,7 @@ func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) 
 		}
 	}
 
-	r, err := o.play(ctx, site, args)
+	r, err := o.playScenario(ctx, site, commandLine)
 	if err == nil && o.scenario.Done != nil {
 		err = o.scenario.Done(r)
 	}
@@ -147,8 +147,8 @@ func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) 
 	}
 
 	r.Scenario = o.scenario.Name
-	r.Check(o.limits)
-	if err := o.write(r); err != nil {
+	r.CheckLimits(o.limits)
+	if err := o.writeReport(r); err != nil {
 		return err
 	}
 
@@ -161,8 +161,8 @@ func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) 
 	return nil
 }
 
-// write writes the report: text for people, or JSON for programs and the text beside it.
-func (o *options) write(r *report.Report) error {
+// writeReport writes the report: text for people, or JSON for programs and the text beside it.
+func (o *options) writeReport(r *report.Report) error {
 	if o.html != "" {
 		if err := r.WritePageFile(o.html); err != nil {
 			return fmt.Errorf("--html: %w", err)
@@ -181,12 +181,12 @@ type nodeOptions struct {
 	compose, demo  string
 	count          int
 
-	target cluster.Target // nil: only addresses are known
-	built  string         // temporary folder with the binary; "": there is none
-	lab    *netlab.Lab
+	target   cluster.Target // nil: only addresses are known
+	buildDir string         // temporary folder with the binary; "": there is none
+	lab      *netlab.Lab
 }
 
-func (o *nodeOptions) flags(f *pflag.FlagSet) {
+func (o *nodeOptions) registerFlags(f *pflag.FlagSet) {
 	f.StringSliceVar(&o.addrs, "addr", nil, "players' `HOST:PORT` of nodes that are running; default: start some on free ports of loopback")
 	f.StringVar(&o.compose, "compose", "", "play on the containers of this docker-compose `PROJECT`; that of make up is deploy")
 	f.StringVar(&o.demo, "demo", "", "play on the gamed demo that has its quiz page at this `URL`")
@@ -196,8 +196,8 @@ func (o *nodeOptions) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.logDir, "log-dir", "", "keep the nodes' logs in this `FOLDER`")
 }
 
-// open finds or starts the nodes, and adds them to the site. Call close, also after an error.
-func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
+// findOrStartNodes finds or starts the nodes, and adds them to the site. Call close, also after an error.
+func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *scenario.Site) error {
 	switch {
 	case len(o.addrs) > 0 && site.Faults != nil:
 		return errors.New("--fault: an address is not enough to break a node; use --compose, --demo, or nodes that the tool " +
@@ -223,7 +223,7 @@ func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 		site.Addrs = d.Addrs
 
 	default:
-		nodes, err := o.start(ctx, site.Logger, site.Faults)
+		nodes, err := o.startLocalNodes(ctx, site.Logger, site.Faults)
 		if err != nil {
 			return err
 		}
@@ -236,14 +236,14 @@ func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 	}
 
 	site.Faults.Nodes = o.target
-	return site.Faults.Check(o.target.Names())
+	return site.Faults.ResolveNodeNames(o.target.Names())
 }
 
 // maxNodes protects the machine from a typing error.
 const maxNodes = 26
 
-// start starts nodes of its own. When a fault splits the network, the nodes run in a network of their own.
-func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *cluster.Faults) (nodes *cluster.Nodes, err error) {
+// startLocalNodes starts nodes of its own. When a fault splits the network, the nodes run in a network of their own.
+func (o *nodeOptions) startLocalNodes(ctx context.Context, log *slog.Logger, faults *cluster.Faults) (nodes *cluster.Nodes, err error) {
 	if o.count < 1 || o.count > maxNodes {
 		return nil, fmt.Errorf("--nodes %d: want 1 to %d", o.count, maxNodes)
 	}
@@ -259,13 +259,13 @@ func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *clust
 		if err != nil {
 			return nil, fmt.Errorf("build gamed: %w", err)
 		}
-		o.built = dir
+		o.buildDir = dir
 		if binary, err = cluster.Build(ctx, dir); err != nil {
 			return nil, fmt.Errorf("%w\nname a binary with --gamed, or running nodes with --addr", err)
 		}
 	}
 
-	with := cluster.NodesOptions{Binary: binary, Names: names, Args: o.args, LogDir: o.logDir, Logger: log}
+	nodesOptions := cluster.NodesOptions{Binary: binary, Names: names, Args: o.args, LogDir: o.logDir, Logger: log}
 	if faults != nil && faults.Has("split") {
 		if err := netlab.Check(); err != nil {
 			return nil, fmt.Errorf("--fault: a split needs a network of its own: %w", err)
@@ -273,9 +273,9 @@ func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *clust
 		if o.lab, err = netlab.New(ctx, names...); err != nil {
 			return nil, err
 		}
-		with.Lab = o.lab
+		nodesOptions.Lab = o.lab
 	}
-	return cluster.StartNodes(ctx, with)
+	return cluster.StartNodes(ctx, nodesOptions)
 }
 
 // close ends the nodes that the tool started, and undoes the faults of others.
@@ -286,8 +286,8 @@ func (o *nodeOptions) close() (err error) {
 	if o.lab != nil {
 		_ = o.lab.Close() // the next lab removes what is left
 	}
-	if o.built != "" {
-		_ = os.RemoveAll(o.built) // the system removes what is left
+	if o.buildDir != "" {
+		_ = os.RemoveAll(o.buildDir) // the system removes what is left
 	}
 	return err
 }

@@ -11,36 +11,36 @@ import (
 	"gamed/loadtest/report/measure"
 )
 
-// headEvery is the number of lines after which the head of the table is repeated.
-const headEvery = 20
+// headerEvery is the number of lines after which the header line is repeated.
+const headerEvery = 20
 
-// progress writes one line for each second, so that people see what happens, and can scroll back to a fault.
-type progress struct {
-	out     io.Writer
-	on      bool
-	seconds int // length of the stages; 0: unknown
-	lines   int
+// progressPrinter writes one line for each second, so that people see what happens, and can scroll back to a fault.
+type progressPrinter struct {
+	out       io.Writer
+	isEnabled bool
+	seconds   int // length of the stages; 0: unknown
+	lines     int
 }
 
-// second writes one line.
-func (p *progress) second(s measure.Second) {
-	if !p.on {
+// printSecond writes one line.
+func (p *progressPrinter) printSecond(s measure.Second) {
+	if !p.isEnabled {
 		return
 	}
-	if p.lines%headEvery == 0 {
+	if p.lines%headerEvery == 0 {
 		fmt.Fprintf(p.out, "%6s %4s %9s %9s %9s %9s   %-24s %s\n", "time", "done", "players", "calls/s", "p50", "p99", "nodes", "errors")
 	}
 
 	p.lines++
 	for _, f := range s.Faults {
-		fmt.Fprintf(p.out, "%6s ----- %s\n", clock(s.At), f)
+		fmt.Fprintf(p.out, "%6s ----- %s\n", formatElapsed(s.At), f)
 	}
 
 	r := report.NewRow(&s)
 	p50 := "-"
 	p99 := "-"
 	if len(s.Took) > 0 {
-		p50, p99 = measure.Text(r.P50), measure.Text(r.P99)
+		p50, p99 = measure.FormatMillis(r.P50), measure.FormatMillis(r.P99)
 	}
 
 	done := "-"
@@ -48,14 +48,14 @@ func (p *progress) second(s measure.Second) {
 		done = fmt.Sprint(min(100*(s.At+1)/p.seconds, 100), "%")
 	}
 
-	fmt.Fprintf(p.out, "%6s %4s %9d %9d %9s %9s   %-24s %s\n", clock(s.At), done, r.Players, r.Calls, p50,
-		p99, shares(r.Nodes), failures(s.Codes))
+	fmt.Fprintf(p.out, "%6s %4s %9d %9d %9s %9s   %-24s %s\n", formatElapsed(s.At), done, r.Players, r.Calls, p50,
+		p99, formatNodeShares(r.Nodes), formatFailures(s.Codes))
 }
 
-func clock(seconds int) string { return fmt.Sprintf("%d:%02d", seconds/60, seconds%60) }
+func formatElapsed(seconds int) string { return fmt.Sprintf("%d:%02d", seconds/60, seconds%60) }
 
-// shares returns each node's part of the calls.
-func shares(nodes map[string]int64) string {
+// formatNodeShares returns each node's share of the calls.
+func formatNodeShares(nodes map[string]int64) string {
 	var all int64
 	for _, n := range nodes {
 		all += n
@@ -67,8 +67,8 @@ func shares(nodes map[string]int64) string {
 	return strings.Join(parts, " ")
 }
 
-// failures returns how often each code of a failed call came.
-func failures(codes map[string]int64) string {
+// formatFailures returns how often each code of a failed call came.
+func formatFailures(codes map[string]int64) string {
 	var parts []string
 	for _, code := range slices.Sorted(maps.Keys(codes)) {
 		if report.IsError(code) {

@@ -14,7 +14,7 @@ import (
 	"gamed/loadtest/scenario/recording"
 )
 
-func newRecord(stop <-chan struct{}, stdout io.Writer) *cobra.Command {
+func newRecordCommand(stop <-chan struct{}, stdout io.Writer) *cobra.Command {
 	cmd := &cobra.Command{Use: "record FILE", Short: "Stand between clients and a node, and record their calls for replay (plain TCP)",
 		Args: cobra.ExactArgs(1)}
 	listen := cmd.Flags().String("listen", "127.0.0.1:7311", "`HOST:PORT` that the clients connect to")

@@ -30,8 +30,13 @@ var (
 // run executes the command line and returns the exit code. args does not contain the program's name. When stop is closed, the load ends
 // early and the results so far are reported.
 func run(ctx context.Context, args []string, stop <-chan struct{}, stdout, stderr io.Writer) int {
-	root := newRoot(args, stdout, stderr, func(ctx context.Context, o *options) error { return o.run(ctx, args, stop) })
-	root.AddCommand(newCompare(stdout), newRecord(stop, stdout), newAgent(stop, stdout, stderr), newGenerator(stderr))
+	root := newRootCommand(args, stdout, stderr, func(ctx context.Context, o *options) error { return o.playAndReport(ctx, args, stop) })
+	root.AddCommand(
+		newCompareCommand(stdout),
+		newRecordCommand(stop, stdout),
+		newAgentCommand(stop, stdout, stderr),
+		newGeneratorCommand(stderr),
+	)
 	err := root.ExecuteContext(ctx)
 	switch {
 	case err == nil:
@@ -49,8 +54,8 @@ func run(ctx context.Context, args []string, stop <-chan struct{}, stdout, stder
 	return exitUsage
 }
 
-// newRoot returns the command with all scenarios. It calls play with the options of the scenario that args name.
-func newRoot(args []string, stdout, stderr io.Writer, play func(context.Context, *options) error) *cobra.Command {
+// newRootCommand returns the command with all scenarios. It calls play with the options of the scenario that args name.
+func newRootCommand(args []string, stdout, stderr io.Writer, play func(context.Context, *options) error) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "gamed-load",
 		Short: "Load a cluster with players, and judge what they saw",
@@ -67,20 +72,20 @@ func newRoot(args []string, stdout, stderr io.Writer, play func(context.Context,
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	for _, s := range scenario.All() {
-		root.AddCommand(newScenario(&options{scenario: s, stdout: stdout, stderr: stderr}, play))
+		root.AddCommand(newScenarioCommand(&options{scenario: s, stdout: stdout, stderr: stderr}, play))
 	}
 	return root
 }
 
-// newScenario returns the command of a scenario.
-func newScenario(o *options, play func(context.Context, *options) error) *cobra.Command {
+// newScenarioCommand returns the command of a scenario.
+func newScenarioCommand(o *options, play func(context.Context, *options) error) *cobra.Command {
 	s := o.scenario
 	cmd := &cobra.Command{Use: s.Name, Short: s.Short, Args: cobra.NoArgs}
 	if s.Read != nil {
 		cmd.Use, cmd.Args = s.Name+" FILE", cobra.ExactArgs(1)
 	}
 
-	o.flags(cmd.Flags())
+	o.registerFlags(cmd.Flags())
 	cmd.MarkFlagsMutuallyExclusive("addr", "compose", "demo")
 	if s.Flags != nil {
 		s.Flags(cmd.Flags())

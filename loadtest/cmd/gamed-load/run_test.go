@@ -147,7 +147,7 @@ func TestCompare(t *testing.T) {
 	var b strings.Builder
 	before := &report.Report{Scenario: "bank", Players: 100, Answer: measure.Latency{P99: 20}}
 	after := &report.Report{Scenario: "bank", Players: 100, Answer: measure.Latency{P99: 30}, Lost: 2}
-	if err := compare(&b, before, after); err != nil {
+	if err := printComparison(&b, before, after); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"p99    20 ms    30 ms    +50%", "lost        0        2     new"} {
@@ -159,8 +159,8 @@ func TestCompare(t *testing.T) {
 
 func TestProgress(t *testing.T) {
 	var b strings.Builder
-	p := &progress{out: &b, on: true, seconds: 124}
-	p.second(measure.Second{At: 61, Players: 300, Codes: map[string]int64{"ok": 90, "busy": 8, "too_late": 2},
+	p := &progressPrinter{out: &b, isEnabled: true, seconds: 124}
+	p.printSecond(measure.Second{At: 61, Players: 300, Codes: map[string]int64{"ok": 90, "busy": 8, "too_late": 2},
 		Nodes:  map[string]int64{"a": 75, "b": 25},
 		Faults: []string{"kill c"}, Took: measure.Bins{{2000, 90}}})
 	for _, want := range []string{"calls/s", "1:01  50%", "1:01 ----- kill c",
@@ -169,5 +169,5 @@ func TestProgress(t *testing.T) {
 			t.Errorf("%q is missing in\n%s", want, b.String())
 		}
 	}
-	(&progress{out: io.Discard}).second(measure.Second{}) // not on a terminal
+	(&progressPrinter{out: io.Discard}).printSecond(measure.Second{}) // not on a terminal
 }

@@ -3,7 +3,7 @@
 //	stages, err := measure.ParseStages("30s:0-5000, 2m:5000") // calls per second of all players together
 //	meter := measure.NewMeter(nil)
 //	defer meter.Start()()
-//	p := meter.Player(stages.Turns(begin, players, random))
+//	p := meter.NewPlayer(stages.Schedule(begin, players, random))
 //	for due, ok := p.Next(ctx, stop); ok; due, ok = p.Next(ctx, stop) {
 //		err := call()
 //		p.Done(due, "ok", "gamed-1")

@@ -10,8 +10,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// longest is the longest duration that a histogram tells from longer ones.
-const longest = 10 * time.Minute
+// maxDuration is the longest duration that a histogram distinguishes from longer ones.
+const maxDuration = 10 * time.Minute
 
 // Histogram counts durations from 1 µs to 10 min, with an error of at most 1 %. It may be used from any goroutine.
 type Histogram struct {
@@ -21,38 +21,38 @@ type Histogram struct {
 
 // NewHistogram returns an empty histogram.
 func NewHistogram() *Histogram {
-	return &Histogram{values: hdrhistogram.New(1, longest.Microseconds(), 2)}
+	return &Histogram{values: hdrhistogram.New(1, maxDuration.Microseconds(), 2)}
 }
 
 // Add counts a duration.
-func (l *Histogram) Add(d time.Duration) {
-	l.add(Bin{min(max(d, time.Microsecond), longest).Microseconds(), 1})
+func (h *Histogram) Add(d time.Duration) {
+	h.addBins(Bin{min(max(d, time.Microsecond), maxDuration).Microseconds(), 1})
 }
 
-func (l *Histogram) add(bins ...Bin) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (h *Histogram) addBins(bins ...Bin) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	for _, b := range bins {
-		_ = l.values.RecordValues(b[0], b[1]) // cannot fail: the value is in range
+		_ = h.values.RecordValues(b[0], b[1]) // cannot fail: the value is in range
 	}
 }
 
 // Take returns the counts and begins anew.
-func (l *Histogram) Take() (bins Bins) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (h *Histogram) Take() (bins Bins) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 
-	if l.values.TotalCount() == 0 {
+	if h.values.TotalCount() == 0 {
 		return nil
 	}
 
-	for _, b := range l.values.Distribution() {
+	for _, b := range h.values.Distribution() {
 		if b.Count > 0 {
 			bins = append(bins, Bin{b.To, b.Count})
 		}
 	}
 
-	l.values.Reset()
+	h.values.Reset()
 	return bins
 }
 
@@ -65,7 +65,7 @@ type Bins []Bin
 // Histogram adds several counts.
 func (b Bins) Histogram() *Histogram {
 	h := NewHistogram()
-	h.add(b...)
+	h.addBins(b...)
 	return h
 }
 
@@ -83,31 +83,35 @@ type Latency struct {
 }
 
 // Latency returns the summary.
-func (l *Histogram) Latency() Latency {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return Latency{Count: l.values.TotalCount(), P50: ms(l.values.ValueAtQuantile(50)), P99: ms(l.values.ValueAtQuantile(99)),
-		Max: ms(l.values.Max())}
+func (h *Histogram) Latency() Latency {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return Latency{
+		Count: h.values.TotalCount(),
+		P50:   microsToMillis(h.values.ValueAtQuantile(50)),
+		P99:   microsToMillis(h.values.ValueAtQuantile(99)),
+		Max:   microsToMillis(h.values.Max()),
+	}
 }
 
-// ms converts microseconds to milliseconds with two decimals.
-func ms(us int64) float64 { return math.Round(float64(us)/10) / 100 }
+// microsToMillis converts microseconds to milliseconds with two decimals.
+func microsToMillis(us int64) float64 { return math.Round(float64(us)/10) / 100 }
 
-// Percentile is a point of a distribution: the part At (in percent) of all durations was at most MS.
+// Percentile is a point of a distribution: the share At (in percent) of all durations was at most MS.
 type Percentile struct {
 	At float64 `json:"at"`
 	MS float64 `json:"ms"`
 }
 
 // Percentiles returns the points of a percentile plot. They get denser towards 100 %, where the slow calls are.
-func (l *Histogram) Percentiles() (out []Percentile) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.values.TotalCount() == 0 {
+func (h *Histogram) Percentiles() (out []Percentile) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.values.TotalCount() == 0 {
 		return nil
 	}
-	for _, b := range l.values.CumulativeDistribution() {
-		out = append(out, Percentile{b.Quantile, ms(b.ValueAt)})
+	for _, b := range h.values.CumulativeDistribution() {
+		out = append(out, Percentile{b.Quantile, microsToMillis(b.ValueAt)})
 	}
 	return out
 }
@@ -117,11 +121,11 @@ func (l Latency) String() string {
 	if l.Count == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("p50 %s, p99 %s, max %s", Text(l.P50), Text(l.P99), Text(l.Max))
+	return fmt.Sprintf("p50 %s, p99 %s, max %s", FormatMillis(l.P50), FormatMillis(l.P99), FormatMillis(l.Max))
 }
 
-// Text formats milliseconds for people, with the precision that matters: 0.85 ms, 12 ms, 3.4 s.
-func Text(ms float64) string {
+// FormatMillis formats milliseconds for people, with the precision that matters: 0.85 ms, 12 ms, 3.4 s.
+func FormatMillis(ms float64) string {
 	switch {
 	case ms >= 10_000:
 		return fmt.Sprintf("%.0f s", ms/1000)
@@ -143,5 +147,5 @@ func (b Bins) Heat() (out []Bin) {
 	for _, one := range b {
 		out = append(out, Bin{int64(math.Log10(float64(one[0])) * heatPerDecade), one[1]})
 	}
-	return merge(out, nil)
+	return mergeBins(out, nil)
 }

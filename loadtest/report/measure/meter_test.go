@@ -16,7 +16,7 @@ func TestAStallCountsForEveryCall(t *testing.T) {
 		m := NewMeter(nil)
 		stop := m.Start()
 		begin := time.Now()
-		p := m.Player(Stages{{10 * time.Second, 100, 100}}.Turns(begin, 1, rand.New(rand.NewPCG(1, 1))))
+		p := m.NewPlayer(Stages{{10 * time.Second, 100, 100}}.Schedule(begin, 1, rand.New(rand.NewPCG(1, 1))))
 		for {
 			due, ok := p.Next(t.Context(), nil)
 			if !ok {
@@ -40,7 +40,7 @@ func TestBacklogAtTheEndIsUnsent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		end := m.Start()
-		p := m.Player(Stages{{time.Minute, 10, 10}}.Turns(time.Now(), 1, rand.New(rand.NewPCG(1, 1))))
+		p := m.NewPlayer(Stages{{time.Minute, 10, 10}}.Schedule(time.Now(), 1, rand.New(rand.NewPCG(1, 1))))
 		due, _ := p.Next(t.Context(), nil)
 		time.Sleep(21 * time.Second) // for so long the first call has no answer
 		p.Done(due, "ok", "a")
@@ -60,17 +60,17 @@ func TestWaitsAfterFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		defer m.Start()()
-		p, other := m.Player(nil), m.Player(nil)
+		p, other := m.NewPlayer(nil), m.NewPlayer(nil)
 		before := time.Now()
 		time.Sleep(time.Second)
-		m.Fault("stop a")
+		m.RecordFault("stop a")
 		time.Sleep(2 * time.Second)
-		m.Fault("continue a")
+		m.RecordFault("continue a")
 		time.Sleep(100 * time.Millisecond)
 		p.Done(before, "ok", "a")
 		other.Done(time.Now().Add(-5*time.Millisecond), "ok", "b")
 		for i, want := range [][]float64{{2100}, {100, 5}} {
-			got := m.Waits()[i].Histogram().Latency()
+			got := m.FaultWaits()[i].Histogram().Latency()
 			if got.Count != int64(len(want)) || got.Max < want[0] || got.Max > 1.02*want[0] {
 				t.Errorf("fault %d: %v, want %v ms", i, got, want)
 			}
@@ -87,8 +87,8 @@ func TestMerge(t *testing.T) {
 		for i := range 3000 {
 			time.Sleep(time.Millisecond)
 			due, node := time.Now().Add(-time.Duration(r.ExpFloat64()*float64(20*time.Millisecond))), string(rune('a'+i%3))
-			one.Player(nil).Done(due, "ok", node)
-			both[i%2].Player(nil).Done(due, "ok", node)
+			one.NewPlayer(nil).Done(due, "ok", node)
+			both[i%2].NewPlayer(nil).Done(due, "ok", node)
 		}
 		for _, stop := range stops {
 			stop()

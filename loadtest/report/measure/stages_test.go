@@ -30,11 +30,11 @@ func TestDue(t *testing.T) {
 		calls float64
 		want  float64 // seconds
 	}{{5, 1}, {125, 5}, {500, 10}, {600, 16}, {1500, 25}, {1500 + 375, 30}, {2000, 35}} {
-		if d, ok := s.due(c.calls); !ok || math.Abs(d.Seconds()-c.want) > 1e-6 {
+		if d, ok := s.timeToReachCalls(c.calls); !ok || math.Abs(d.Seconds()-c.want) > 1e-6 {
 			t.Errorf("%v calls are due after %v (%v), want %v s", c.calls, d, ok, c.want)
 		}
 	}
-	if d, ok := s.due(2001); ok {
+	if d, ok := s.timeToReachCalls(2001); ok {
 		t.Errorf("there is one more call, after %v", d)
 	}
 }
@@ -46,10 +46,10 @@ func TestTurnsKeepTheRate(t *testing.T) {
 	const players = 200
 	var first, second int
 	for i := range uint64(players) {
-		turns, again := s.Turns(begin, players, rand.New(rand.NewPCG(7, i))), s.Turns(begin, players, rand.New(rand.NewPCG(7, i)))
+		turns, again := s.Schedule(begin, players, rand.New(rand.NewPCG(7, i))), s.Schedule(begin, players, rand.New(rand.NewPCG(7, i)))
 		for {
-			due, ok := turns.next()
-			if same, _ := again.next(); !same.Equal(due) {
+			due, ok := turns.nextDueTime()
+			if same, _ := again.nextDueTime(); !same.Equal(due) {
 				t.Fatal("the same seed gives another schedule")
 			}
 			if !ok {

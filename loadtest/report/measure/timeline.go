@@ -15,7 +15,7 @@ type Second struct {
 	Resumes Bins             `json:"resumes,omitempty"`
 }
 
-func (s *Second) count(code, node string) {
+func (s *Second) countCall(code, node string) {
 	if s.Codes == nil {
 		s.Codes = map[string]int64{}
 		s.Nodes = map[string]int64{}
@@ -26,20 +26,20 @@ func (s *Second) count(code, node string) {
 	}
 }
 
-// add adds another second, such as the same one of another process.
-func (s *Second) add(o Second) {
-	s.Players += o.Players
-	s.Codes, s.Nodes = plus(s.Codes, o.Codes), plus(s.Nodes, o.Nodes)
-	s.Took, s.Late = merge(s.Took, o.Took), merge(s.Late, o.Late)
-	s.Logins, s.Resumes = merge(s.Logins, o.Logins), merge(s.Resumes, o.Resumes)
-	for _, f := range o.Faults {
+// merge adds another second, such as the same one of another process.
+func (s *Second) merge(other Second) {
+	s.Players += other.Players
+	s.Codes, s.Nodes = sumCounts(s.Codes, other.Codes), sumCounts(s.Nodes, other.Nodes)
+	s.Took, s.Late = mergeBins(s.Took, other.Took), mergeBins(s.Late, other.Late)
+	s.Logins, s.Resumes = mergeBins(s.Logins, other.Logins), mergeBins(s.Resumes, other.Resumes)
+	for _, f := range other.Faults {
 		if !slices.Contains(s.Faults, f) { // each process reports the same faults
 			s.Faults = append(s.Faults, f)
 		}
 	}
 }
 
-func plus(a, b map[string]int64) map[string]int64 {
+func sumCounts(a, b map[string]int64) map[string]int64 {
 	out := map[string]int64{}
 	for _, m := range []map[string]int64{a, b} {
 		for k, n := range m {
@@ -49,7 +49,7 @@ func plus(a, b map[string]int64) map[string]int64 {
 	return out
 }
 
-func merge(a, b Bins) Bins {
+func mergeBins(a, b Bins) Bins {
 	all := slices.Concat(a, b)
 	slices.SortFunc(all, func(x, y Bin) int { return int(x[0] - y[0]) })
 	out := all[:0]
@@ -70,7 +70,7 @@ type Timeline struct{ Seconds []Second }
 func (t *Timeline) Add(s Second) {
 	i, found := slices.BinarySearchFunc(t.Seconds, s.At, func(one Second, at int) int { return one.At - at })
 	if found {
-		t.Seconds[i].add(s)
+		t.Seconds[i].merge(s)
 	} else {
 		t.Seconds = slices.Insert(t.Seconds, i, s)
 	}
@@ -80,7 +80,7 @@ func (t *Timeline) Add(s Second) {
 func (t *Timeline) Sum() Second {
 	sum := Second{Codes: map[string]int64{}}
 	for _, s := range t.Seconds {
-		sum.add(s)
+		sum.merge(s)
 	}
 	return sum
 }

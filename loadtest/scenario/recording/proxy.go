@@ -47,18 +47,18 @@ func Record(ctx context.Context, l net.Listener, node string, out io.Writer) err
 			return context.Cause(running)
 		}
 		all.Go(func() {
-			if err := r.pass(running, conn, node, strconv.Itoa(n)); err != nil {
+			if err := r.proxyAndRecord(running, conn, node, strconv.Itoa(n)); err != nil {
 				fail(err)
 			}
 		})
 	}
 }
 
-// pass connects a client with the node until one of them hangs up. The node's timeouts end a silent connection.
-func (r *recorder) pass(ctx context.Context, client net.Conn, node, session string) error {
+// proxyAndRecord connects a client with the node until one of them hangs up. The node's timeouts end a silent connection.
+func (r *recorder) proxyAndRecord(ctx context.Context, client net.Conn, nodeAddr, session string) error {
 	defer client.Close()
 
-	server, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", node)
+	server, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", nodeAddr)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (r *recorder) pass(ctx context.Context, client net.Conn, node, session stri
 	}()
 	frames := bufio.NewScanner(io.TeeReader(client, server))
 	frames.Buffer(nil, maxFrame)
-	frames.Split(frameAsJSON)
+	frames.Split(splitFrameAsJSON)
 
 	for frames.Scan() {
 		var kind, ref float64
@@ -81,15 +81,15 @@ func (r *recorder) pass(ctx context.Context, client net.Conn, node, session stri
 			continue
 		}
 		c.Cast = ref == 0
-		if err := r.write(c); err != nil {
+		if err := r.writeCall(c); err != nil {
 			return fmt.Errorf("write the recording: %w", err)
 		}
 	}
 	return nil
 }
 
-// frameAsJSON is a bufio.SplitFunc for a client's frames in both dialects.
-func frameAsJSON(data []byte, atEOF bool) (int, []byte, error) {
+// splitFrameAsJSON is a bufio.SplitFunc for a client's frames in both dialects.
+func splitFrameAsJSON(data []byte, atEOF bool) (int, []byte, error) {
 	switch {
 	case len(data) < protocol.LengthSize:
 		return 0, nil, nil
@@ -108,7 +108,7 @@ func frameAsJSON(data []byte, atEOF bool) (int, []byte, error) {
 	return end, line, err
 }
 
-func (r *recorder) write(c Call) error {
+func (r *recorder) writeCall(c Call) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.began.IsZero() {

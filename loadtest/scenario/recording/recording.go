@@ -50,7 +50,7 @@ func ReadFile(name string) ([]Session, error) {
 		if len(bytes.TrimSpace(line)) == 0 {
 			continue
 		}
-		c, err := parse(line)
+		c, err := parseCall(line)
 		if err != nil {
 			const example = `{"session":"ann","at_ms":250,"topic":"bank:","event":"deposit","payload":{"amount":5}}`
 			return nil, fmt.Errorf("%s, line %d: %w; want a call such as %s", name, n+1, err, example)
@@ -73,7 +73,7 @@ func ReadFile(name string) ([]Session, error) {
 	return sessions, nil
 }
 
-func parse(line []byte) (Call, error) {
+func parseCall(line []byte) (Call, error) {
 	c := Call{Payload: json.RawMessage("{}")}
 	d := json.NewDecoder(bytes.NewReader(line))
 	d.DisallowUnknownFields()

@@ -42,8 +42,8 @@ func parseJSON(b []byte) (trivia.Show, error) {
 	if bytes.HasPrefix(bytes.TrimSpace(b), []byte("[")) {
 		v = &f.Questions
 	}
-	if offset, err := decode(b, v); err != nil {
-		return trivia.Show{}, fmt.Errorf("line %d: %w", lineAt(b, offset), err)
+	if offset, err := decodeStrict(b, v); err != nil {
+		return trivia.Show{}, fmt.Errorf("line %d: %w", lineNumberAt(b, offset), err)
 	}
 
 	s := trivia.Show{Prize: f.Prize, Pause: f.Pause, Title: f.Title, Rules: trivia.Rules{
@@ -51,10 +51,10 @@ func parseJSON(b []byte) (trivia.Show, error) {
 		IsManual: f.Manual, NeedsApproval: f.Approval, HasPages: f.Pages, HasExport: f.Export,
 	}}
 	list := f.Questions
-	parse := ownQuestion
+	parse := parseOwnQuestion
 	if len(f.Results) > 0 {
 		list = f.Results
-		parse = openTriviaQuestion
+		parse = parseOpenTriviaQuestion
 	}
 
 	at := 0
@@ -62,7 +62,7 @@ func parseJSON(b []byte) (trivia.Show, error) {
 		at += bytes.Index(b[at:], raw)
 		q, err := parse(raw)
 		if err != nil {
-			return s, fmt.Errorf("line %d: question %d: %w", lineAt(b, int64(at)), i+1, err)
+			return s, fmt.Errorf("line %d: question %d: %w", lineNumberAt(b, int64(at)), i+1, err)
 		}
 		s.Questions = append(s.Questions, q)
 		at = at + len(raw)
@@ -70,8 +70,8 @@ func parseJSON(b []byte) (trivia.Show, error) {
 	return s, nil
 }
 
-// decode also returns where an error is.
-func decode(b []byte, v any) (offset int64, err error) {
+// decodeStrict also returns where an error is.
+func decodeStrict(b []byte, v any) (offset int64, err error) {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields()
 	err = dec.Decode(v)
@@ -87,9 +87,9 @@ func decode(b []byte, v any) (offset int64, err error) {
 	return dec.InputOffset(), err
 }
 
-func ownQuestion(raw []byte) (trivia.Question, error) {
+func parseOwnQuestion(raw []byte) (trivia.Question, error) {
 	var f jsonQuestion
-	if _, err := decode(raw, &f); err != nil {
+	if _, err := decodeStrict(raw, &f); err != nil {
 		return trivia.Question{}, err
 	}
 
@@ -101,11 +101,11 @@ func ownQuestion(raw []byte) (trivia.Question, error) {
 	} else if len(f.Answers) == 0 && !f.Poll {
 		return q, errors.New("answer is missing: the index of the right choice, from 0")
 	}
-	return q, setRight(&q, f.Answers)
+	return q, setCorrectChoices(&q, f.Answers)
 }
 
-// openTriviaQuestion reads a question in the service's default encoding, which has HTML entities.
-func openTriviaQuestion(raw []byte) (trivia.Question, error) {
+// parseOpenTriviaQuestion reads a question in the service's default encoding, which has HTML entities.
+func parseOpenTriviaQuestion(raw []byte) (trivia.Question, error) {
 	var f struct {
 		Type, Question string
 		Right          string   `json:"correct_answer"`
@@ -116,14 +116,14 @@ func openTriviaQuestion(raw []byte) (trivia.Question, error) {
 		return trivia.Question{}, errors.New("want question, correct_answer and incorrect_answers")
 	}
 
-	place := rand.IntN(len(f.Wrong) + 1)
+	correctIndex := rand.IntN(len(f.Wrong) + 1)
 	if f.Type == "boolean" && len(f.Wrong) == 1 {
-		place = max(slices.Index([]string{"True", "False"}, f.Right), 0)
+		correctIndex = max(slices.Index([]string{"True", "False"}, f.Right), 0)
 	}
 
 	q := trivia.Question{Text: html.UnescapeString(f.Question), Seconds: defaultSeconds}
-	for _, choice := range slices.Insert(f.Wrong, place, f.Right) {
+	for _, choice := range slices.Insert(f.Wrong, correctIndex, f.Right) {
 		q.Choices = append(q.Choices, html.UnescapeString(choice))
 	}
-	return q, setRight(&q, []int{place})
+	return q, setCorrectChoices(&q, []int{correctIndex})
 }

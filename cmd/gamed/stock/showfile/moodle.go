@@ -28,7 +28,7 @@ func parseAiken(text string) (list []trivia.Question, _ error) {
 			if len(answer) != 1 || answer < "A" || answer >= next {
 				return nil, fmt.Errorf("line %d: ANSWER: %q is not the letter of a choice", i+1, answer)
 			}
-			if err := setRight(&q, []int{int(answer[0] - 'A')}); err != nil {
+			if err := setCorrectChoices(&q, []int{int(answer[0] - 'A')}); err != nil {
 				return nil, fmt.Errorf("line %d: %w", begin, err)
 			}
 			list = append(list, q)
@@ -55,7 +55,8 @@ func parseAiken(text string) (list []trivia.Question, _ error) {
 var (
 	hideEscapes = strings.NewReplacer(`\\`, "\ufdd0", `\~`, "\ufdd1", `\=`, "\ufdd2", `\#`, "\ufdd3", `\{`, "\ufdd4", `\}`, "\ufdd5",
 		`\:`, "\ufdd6", `\n`, " ")
-	showEscapes = strings.NewReplacer("\ufdd0", `\`, "\ufdd1", "~", "\ufdd2", "=", "\ufdd3", "#", "\ufdd4", "{", "\ufdd5", "}", "\ufdd6", ":")
+	restoreEscapes = strings.NewReplacer("\ufdd0", `\`, "\ufdd1", "~", "\ufdd2", "=", "\ufdd3", "#", "\ufdd4", "{",
+		"\ufdd5", "}", "\ufdd6", ":")
 
 	giftQuestion = regexp.MustCompile(`^\s*(?:::.*?::)?\s*(?:\[(html|moodle|plain|markdown)\])?([^{}]*)\{([^{}]*)\}([^{}]*)$`)
 	giftChoice   = regexp.MustCompile(`([=~])\s*(?:%(-?[\d.]+)%)?([^=~#]*)(?:#[^=~]*)?`)
@@ -70,7 +71,7 @@ func parseGIFT(text string) (list []trivia.Question, _ error) {
 		line = strings.TrimSpace(line)
 		switch {
 		case strings.HasPrefix(line, "//") || strings.HasPrefix(line, "$CATEGORY:"):
-		case len(block) > maxShow:
+		case len(block) > maxShowBytes:
 			return nil, fmt.Errorf("line %d: want an empty line after each question", begin)
 		case line != "":
 			if block == "" {
@@ -96,7 +97,7 @@ func parseGIFTQuestion(block string) (trivia.Question, error) {
 	}
 
 	plain := func(s string) string {
-		s = showEscapes.Replace(s)
+		s = restoreEscapes.Replace(s)
 		if m[1] == "html" {
 			s = html.UnescapeString(htmlTag.ReplaceAllString(s, ""))
 		}
@@ -127,5 +128,5 @@ func parseGIFTQuestion(block string) (trivia.Question, error) {
 		}
 		q.Choices = append(q.Choices, plain(c[3]))
 	}
-	return q, setRight(&q, right)
+	return q, setCorrectChoices(&q, right)
 }

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	maxFile = 16 << 20                  // a spreadsheet may have pictures
-	maxShow = protocol.MaxFrameIn - 512 // the payload of the call "open". The rest of the frame needs little more
+	maxFileBytes = 16 << 20                  // a spreadsheet may have pictures
+	maxShowBytes = protocol.MaxFrameIn - 512 // the payload of the call "open". The rest of the frame needs little more
 
 	defaultSeconds = 20 // in the formats of others. Our JSON has always had 10
 )
@@ -40,10 +40,10 @@ func Read(path string, stdin io.Reader) (trivia.Show, error) {
 		in = f
 	}
 
-	b, err := io.ReadAll(io.LimitReader(in, maxFile+1))
+	b, err := io.ReadAll(io.LimitReader(in, maxFileBytes+1))
 	if err != nil {
 		return trivia.Show{}, fmt.Errorf("read show: %w", err)
-	} else if len(b) > maxFile {
+	} else if len(b) > maxFileBytes {
 		return trivia.Show{}, fmt.Errorf("%s is larger than 16 MiB: take its pictures out", name)
 	}
 
@@ -64,14 +64,14 @@ func Parse(b []byte, ext string) (s trivia.Show, err error) {
 	s.Pause = trivia.DefaultPause
 	text := textfile.Decode(b)
 	trimmed := bytes.TrimSpace(text)
-	isTable := ext == ".csv" || ext == ".tsv"
+	isCSV := ext == ".csv" || ext == ".tsv"
 	switch {
 	case bytes.HasPrefix(b, []byte("PK\x03\x04")):
 		s.Questions, err = parseXLSX(b)
 	case !utf8.Valid(text):
 		valid := bytes.IndexRune(text, utf8.RuneError)
-		err = fmt.Errorf(`line %d: this is not UTF-8: save the file as "CSV UTF-8" or as XLSX`, lineAt(text, int64(valid)))
-	case isTable:
+		err = fmt.Errorf(`line %d: this is not UTF-8: save the file as "CSV UTF-8" or as XLSX`, lineNumberAt(text, int64(valid)))
+	case isCSV:
 		s.Questions, err = parseCSV(text)
 	case ext == ".gift" || giftMark.Match(text) && ext != ".json":
 		s.Questions, err = parseGIFT(string(text))
@@ -92,20 +92,20 @@ func Parse(b []byte, ext string) (s trivia.Show, err error) {
 // Check applies the server's rules to a show, and refuses one that is too large for one message.
 func Check(s trivia.Show) error {
 	p := s.Payload()
-	if len(p) > maxShow || protocol.Check(p) != nil {
+	if len(p) > maxShowBytes || protocol.Check(p) != nil {
 		return fmt.Errorf("%d questions in %d bytes are too many for one message: take fewer questions", len(s.Questions), len(p))
 	}
 	_, err := trivia.ReadShow(p)
 	return err
 }
 
-// setRight sets the right choices of a question, and checks it.
-func setRight(q *trivia.Question, right []int) error {
+// setCorrectChoices sets the right choices of a question, and checks it.
+func setCorrectChoices(q *trivia.Question, correct []int) error {
 	switch {
-	case len(right) == 1:
-		q.Answer = right[0]
-	case len(right) > 1:
-		q.Answers = right
+	case len(correct) == 1:
+		q.Answer = correct[0]
+	case len(correct) > 1:
+		q.Answers = correct
 	case !q.IsPoll:
 		return errors.New("no answer is marked as the right one")
 	}
@@ -116,6 +116,6 @@ func setRight(q *trivia.Question, right []int) error {
 	return trivia.CheckQuestion(game.Encode(*q))
 }
 
-func lineAt(b []byte, offset int64) int {
+func lineNumberAt(b []byte, offset int64) int {
 	return 1 + bytes.Count(b[:min(max(offset, 0), int64(len(b)))], []byte("\n"))
 }

@@ -1,0 +1,216 @@
+package stock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"gamed/client"
+	"gamed/games/trivia"
+	"gamed/internal/admin"
+	"gamed/internal/cli"
+	"gamed/internal/part"
+	"gamed/internal/wait"
+)
+
+// showHost runs one show, like a quizmaster.
+type showHost struct {
+	addrs      []string
+	opt        client.Options // with Name or Token set
+	topic      string
+	show       trivia.Show
+	onEvent    func(event string, p part.Payload) // called with each event of the show
+	logf       func(format string, args ...any)   // called with everything else that the user should know
+	minPlayers int                                // number of players to wait for before the start
+	// waitTimeout is how long to wait for these players; 0: until ctx ends.
+	waitTimeout time.Duration
+
+	lastQuestion int64 // the last question that was reported
+}
+
+// showEvent is a message from the client's callbacks to the host's goroutine.
+type showEvent struct {
+	event   string // "": the session was lost, and there is a new one
+	payload part.Payload
+}
+
+// run opens and starts the show and follows it to its end. The host does not play: it enters the room only after the first question has
+// opened. Every wait has a deadline.
+func (h *showHost) run(ctx context.Context) error {
+	if err := h.openShowAndAwaitPlayers(ctx); err != nil {
+		return err
+	}
+
+	pushes := make(chan showEvent, 256)
+	c, err := h.dial(ctx, pushes)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	if _, err := c.Call(ctx, h.topic, "start", nil); err != nil {
+		return fmt.Errorf("start %s: %w", h.topic, err)
+	}
+
+	err = h.joinAndReportQuestion(ctx, c)
+	for isSilent := false; err == nil; {
+		select {
+		case n := <-pushes:
+			isSilent = false
+			if n.event == "" {
+				err = h.joinAndReportQuestion(ctx, c)
+				continue
+			}
+			h.reportEvent(n)
+			if n.event == "winners" {
+				return nil
+			}
+
+		case <-time.After(maxEventGap(h.show)):
+			if isSilent {
+				return fmt.Errorf("nothing came from %s for %v: the show is stuck or its node is gone", h.topic, 2*maxEventGap(h.show))
+			}
+			isSilent, err = true, h.joinAndReportQuestion(ctx, c)
+
+		case <-c.Done():
+			return fmt.Errorf("the server ended the host's session: %w", c.Err())
+		case <-ctx.Done():
+			return fmt.Errorf("%w: the show in %s goes on without its host", context.Cause(ctx), h.topic)
+		}
+	}
+	return err
+}
+
+// reportEvent reports an event. A question is reported only once, although the host sees it again when it joins the room again.
+func (h *showHost) reportEvent(event showEvent) {
+	if event.event == "question" {
+		f := event.payload.Fields()
+		q := f.IntOr("q", 0)
+		if q <= h.lastQuestion {
+			return
+		}
+		h.lastQuestion = q
+	}
+	h.onEvent(event.event, event.payload)
+}
+
+// dial logs in. pushes gets the events of the show, and an empty showEvent for each new session after the first.
+func (h *showHost) dial(ctx context.Context, pushes chan showEvent) (*client.Client, error) {
+	opt := h.opt
+	first := true
+	send := func(n showEvent) {
+		select {
+		case pushes <- n:
+		case <-ctx.Done():
+		}
+	}
+
+	if pushes != nil {
+		opt.OnPush = func(p client.Push) {
+			if strings.HasPrefix(p.Topic, h.topic) && p.Offset > 0 && p.Event != "stage" {
+				send(showEvent{p.Event, p.Payload})
+			}
+		}
+		opt.OnConnect = func(w client.Connected) {
+			if !first {
+				h.logf("connected again, to %s", w.Node)
+				if !w.Resumed || slices.Contains(slices.Collect(maps.Values(w.Missed)), true) {
+					send(showEvent{})
+				}
+			}
+			first = false
+		}
+	}
+
+	opt.OnDisconnect = func(err error) { h.logf("connection lost: %v", err) }
+	c, err := client.Dial(ctx, h.addrs, opt)
+	if err != nil {
+		return nil, cli.LoginError(h.addrs, err)
+	}
+	return c, nil
+}
+
+// openShowAndAwaitPlayers opens the show and waits for players. The host has to join the room to see how many there are. Afterwards it
+// leaves with BYE, which takes effect before anything that the same player sends later.
+func (h *showHost) openShowAndAwaitPlayers(ctx context.Context) error {
+	c, err := h.dial(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	if _, err := c.Call(ctx, h.topic, "open", h.show.Payload()); err != nil {
+		return fmt.Errorf("open %s: %w", h.topic, err)
+	}
+
+	if h.waitTimeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, h.waitTimeout,
+			fmt.Errorf("fewer than %s came within %v", admin.Plural(h.minPlayers, "player"), h.waitTimeout))
+		defer cancel()
+	}
+
+	lastReported := int64(-1)
+	for h.minPlayers > 0 {
+		p, err := h.joinOwnBranch(ctx, c)
+		if err != nil {
+			return fmt.Errorf("look into the lobby of %s: %w", h.topic, cmp.Or(context.Cause(ctx), err))
+		}
+
+		f := p.Fields()
+		players := f.Int("players") - 1 // without the host itself
+		if f.Err() != nil {
+			return fmt.Errorf("look into the lobby of %s: %w", h.topic, f.Err())
+		}
+		if players != lastReported {
+			h.logf("%d of %s", players, admin.Plural(h.minPlayers, "player"))
+			lastReported = players
+		}
+		if players >= int64(h.minPlayers) {
+			return nil
+		}
+		if !wait.Sleep(ctx, 300*time.Millisecond) {
+			return fmt.Errorf("wait for players: %w", context.Cause(ctx))
+		}
+	}
+	return nil
+}
+
+func (h *showHost) joinOwnBranch(ctx context.Context, c *client.Client) (part.Payload, error) {
+	topic, err := c.Branch(ctx, h.topic)
+	if err != nil {
+		return nil, err
+	}
+	return c.Join(ctx, topic)
+}
+
+// joinAndReportQuestion enters the room and reports the question that is open now, if there is one.
+func (h *showHost) joinAndReportQuestion(ctx context.Context, c *client.Client) error {
+	p, err := h.joinOwnBranch(ctx, c)
+	if err != nil {
+		return fmt.Errorf("join %s: %w", h.topic, err)
+	}
+
+	f := p.Fields()
+	if f.Has("question") {
+		h.reportEvent(showEvent{"question", f.Raw("question")})
+	}
+	if f.Text("phase") == "over" {
+		return errors.New("the show went on to its end while the host was away; see the bank for the prizes")
+	}
+	return f.Err()
+}
+
+// maxEventGap returns the longest time without any event in a running show. If a node fails, it can be some seconds more.
+func maxEventGap(s trivia.Show) time.Duration {
+	var most float64
+	for _, q := range s.Questions {
+		most = max(most, q.Seconds)
+	}
+	return time.Duration((s.Pause+most+s.Delay)*float64(time.Second)) + 10*time.Second
+}

@@ -1,0 +1,306 @@
+package stock
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/client"
+	"gamed/games/trivia"
+	"gamed/internal/admin"
+	"gamed/internal/auth"
+	"gamed/internal/cli"
+	"gamed/internal/cluster"
+	"gamed/internal/node"
+	"gamed/internal/wait"
+	"gamed/protocol"
+)
+
+// showTarget is where the commands start and export find a show: on the node of "gamed show start", or with --addr on a cluster.
+type showTarget struct {
+	cmd           *cobra.Command
+	login         *cli.Login
+	name, dataDir string
+}
+
+const (
+	showCluster  = "show"
+	defaultShow  = "show" // the pages take it when their address names none
+	hostTokenTTL = 7 * 24 * time.Hour
+)
+
+func addShowTargetFlags(cmd *cobra.Command) *showTarget {
+	target := &showTarget{cmd: cmd, login: cli.AddLogin(cmd, "as", "host")}
+	cmd.Flags().StringVar(&target.name, "name", defaultShow,
+		"`NAME` of the show; its topic is trivia:NAME. friday..8 has 8 branches, for a crowd")
+	cmd.Flags().StringVar(&target.dataDir, "data-dir", "gamed-show", "`DIR` with the key and the state of a show on this machine")
+	return target
+}
+
+func (t *showTarget) showTopic() string { return "trivia:" + t.name }
+
+func (t *showTarget) keyFilePath() string { return filepath.Join(t.dataDir, "keys.json") }
+
+// mintHostToken makes a token of the role host for the node on this machine.
+func (t *showTarget) mintHostToken(player string) (string, error) {
+	keys, err := auth.ReadOwnKeys(t.keyFilePath())
+	if err != nil {
+		return "", err
+	}
+	return auth.Mint(keys[0], showCluster, auth.Claims{Player: player, Role: "host"}, time.Now(), time.Now().Add(hostTokenTTL))
+}
+
+// dialAsHost logs in as a host. With the key of a node on this machine it takes another name than the host's page, which a login would
+// replace.
+func (t *showTarget) dialAsHost(ctx context.Context) (*client.Client, client.Options, error) {
+	opt, err := t.login.Options()
+	if err != nil {
+		return nil, opt, err
+	}
+
+	isOwn := !t.cmd.Flags().Changed("addr") || t.cmd.Flags().Changed("data-dir")
+	if token, err := t.mintHostToken("host-terminal"); err == nil && isOwn && opt.Token == "" {
+		opt.Name = ""
+		opt.Token = token
+	}
+
+	c, err := client.Dial(ctx, t.login.Addrs, opt)
+	if err != nil {
+		return nil, opt, cli.LoginError(t.login.Addrs, err)
+	}
+	return c, opt, nil
+}
+
+func newShowStart(e *cli.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "start FILE",
+		Short: "Host a show: prints a QR code for the players and a link for you",
+		Long: `Opens a show with the questions of FILE, and serves three pages: for the players' phones, for a big screen, and for the host.
+You lead the show on the host's page. Players need no account.
+
+FILE is CSV or XLSX with Kahoot's columns, GIFT, Aiken, JSON of Open Trivia DB, or the JSON of "gamed show run". The shortest is:
+
+  Question,Answer 1,Answer 2,Answer 3,Answer 4,Time limit,Correct answer
+  Which is the largest ocean?,Atlantic,Pacific,Indian,Arctic,20,2
+
+Without --addr this starts a node for your local network, without TLS, and runs until Ctrl-C. After a crash the same command continues the
+show. With --addr it opens the show on that cluster, whose nodes serve the pages, and ends. The cluster needs --guests.`,
+		Example: `  gamed show start questions.csv
+  gamed show start questions.xlsx --kind elimination --lives 1 --prize 1000 --pause 5s
+  gamed show start questions.csv --name friday --addr play.example.com:443 --tls --token-file host.token`,
+		Args: cli.ArgsFromUsage,
+	}
+
+	target := addShowTargetFlags(cmd)
+	readShow := addShowFlags(cmd, e, true)
+	listen := cmd.Flags().String("listen", "0.0.0.0:7300", "`HOST:PORT` of the node on this machine")
+	site := cmd.Flags().String("url", "", "`URL` under which players reach the node, such as https://play.example.com (default: its address)")
+	cmd.MarkFlagsMutuallyExclusive("addr", "listen")
+
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
+		show, err := readShow(args[0])
+		if err != nil {
+			return err
+		} else if !protocol.ValidTopic(target.showTopic()) || target.name == "" {
+			return cli.UsageError(fmt.Errorf("--name %q: want a name of A-Z a-z 0-9 _ . - such as friday", target.name))
+		}
+
+		pictures, err := readPictures(&show, filepath.Dir(args[0]))
+		if err != nil {
+			return cli.UsageError(err)
+		}
+
+		if !cmd.Flags().Changed("addr") {
+			return target.runLocalNode(ctx, e, show, *listen, *site, pictures)
+		} else if len(pictures) > 0 {
+			return cli.UsageError(errors.New("a cluster does not serve files of this machine: give each picture as an https:// address"))
+		}
+
+		opt, err := target.openShow(ctx, e.Stdout, show)
+		if err != nil {
+			return err
+		}
+		if opt.TLS != nil {
+			return target.printPageLinks(e.Stdout, cmp.Or(*site, "https://"+strings.TrimSuffix(target.login.Addrs[0], ":443")), opt.Token)
+		}
+		return target.printPageLinks(e.Stdout, cmp.Or(*site, "http://"+target.login.Addrs[0]), opt.Token)
+	})
+	return cmd
+}
+
+// readPictures returns routes for the pictures that are files beside the questions, and puts their paths into the show. A path is the
+// hash of the picture, so nobody can look at one before its question.
+func readPictures(show *trivia.Show, dir string) (map[string]http.Handler, error) {
+	routes := map[string]http.Handler{}
+	for i, q := range show.Questions {
+		if q.Picture == "" || strings.Contains(q.Picture, "://") || strings.HasPrefix(q.Picture, "data:") {
+			continue
+		}
+		b, err := readFileWithin(dir, q.Picture)
+		if err != nil {
+			return nil, fmt.Errorf("the picture of question %d: %w", i+1, err)
+		}
+		kind := http.DetectContentType(b)
+		if !strings.HasPrefix(kind, "image/") {
+			return nil, fmt.Errorf("the picture of question %d: %s is %s: want PNG, JPEG, GIF or WebP", i+1, q.Picture, kind)
+		}
+		path := fmt.Sprintf("/pictures/%x", sha256.Sum256(b))
+		routes["GET "+path] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(b) })
+		show.Questions[i].Picture = ".." + path
+	}
+	return routes, nil
+}
+
+// readFileWithin refuses a path that leaves the folder: a quiz from somebody else must not publish the host's other files.
+func readFileWithin(dir, path string) ([]byte, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	return root.ReadFile(path)
+}
+
+// runLocalNode runs the show on a node of its own until ctx ends.
+func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.Show, listenAddr, siteURL string,
+	routes map[string]http.Handler) error {
+	if err := t.ensureKeyFile(); err != nil {
+		return fmt.Errorf("make a key in --data-dir: %w", err)
+	}
+
+	program := e.Program
+	maps.Copy(routes, program.Routes)
+	program.Routes = routes
+	settings, err := program.ParseFlags([]string{
+		"--node=show", "--cluster=" + showCluster, "--data-dir=" + filepath.Join(t.dataDir, "node"), "--listen=" + listenAddr, "--insecure",
+		"--auth=jwt", "--auth-key-file=" + t.keyFilePath(), "--guests", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0",
+	})
+	if err != nil {
+		return cli.UsageError(err)
+	}
+
+	log := cli.NewLogger(e.Stderr, "text", cli.ParseLogLevel("error"))
+	n, err := node.New(program.NodeOptions(settings, log))
+	if err != nil {
+		return err
+	}
+
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+
+	ended := make(chan error, 1)
+	go func() { ended <- n.Run(ctx); stop() }()
+	for isReady := false; !isReady; isReady, _ = n.Ready() {
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
+			return <-ended
+		}
+	}
+
+	if err = t.openShowOnLocalNode(ctx, e.Stdout, show, n.Addrs(), siteURL); err != nil {
+		stop()
+	}
+	return errors.Join(err, <-ended)
+}
+
+func (t *showTarget) ensureKeyFile() error {
+	if _, err := os.Stat(t.keyFilePath()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	key, err := auth.NewKey(auth.HS256, "")
+	if err = errors.Join(err, os.MkdirAll(t.dataDir, 0o700)); err != nil {
+		return err
+	}
+	return auth.WriteKeys(t.keyFilePath(), []*auth.Key{key})
+}
+
+func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, show trivia.Show, addrs node.Addrs, siteURL string) error {
+	host, port, _ := net.SplitHostPort(addrs.Players)
+	if net.ParseIP(host).IsUnspecified() {
+		host = cluster.GuessOutboundAddr(nil, true).String()
+	}
+
+	t.login.Addrs = []string{net.JoinHostPort(host, port)}
+	if _, err := t.openShow(ctx, out, show); err != nil {
+		return err
+	}
+
+	token, err := t.mintHostToken("host")
+	if err = errors.Join(err, t.printPageLinks(out, cmp.Or(siteURL, "http://"+t.login.Addrs[0]), token)); err == nil {
+		fmt.Fprintf(out, "The console is at http://%s. Ctrl-C stops the node; %s keeps the show.\n", addrs.Admin, t.dataDir)
+	}
+	return err
+}
+
+// openShow opens the show, unless one is running. A new show replaces the results of the last one, so those are saved first.
+func (t *showTarget) openShow(ctx context.Context, out io.Writer, show trivia.Show) (client.Options, error) {
+	c, opt, err := t.dialAsHost(ctx)
+	if err != nil {
+		return opt, err
+	}
+	defer c.Close()
+
+	var old struct {
+		Export bool
+		Stage  struct {
+			Phase    string
+			OpenedAt time.Time
+		}
+	}
+
+	status, err := c.Call(ctx, t.showTopic(), "status", nil)
+	if err = errors.Join(err, status.Decode(&old)); err != nil {
+		return opt, fmt.Errorf("%w; the token needs the role host (gamed token --role host)", err)
+	}
+	if old.Stage.Phase != "lobby" && old.Stage.Phase != "over" {
+		fmt.Fprintln(out, "A show is under way, and goes on with its own questions. To begin another one, abort it on the host's page.")
+		return opt, nil
+	}
+
+	if old.Stage.Phase == "over" && old.Export {
+		file := t.name + old.Stage.OpenedAt.Local().Format("-2006-01-02-150405") + ".csv"
+		if err := exportResultsToFile(ctx, c, t.showTopic(), file); err != nil {
+			return opt, fmt.Errorf("save the results of the last show: %w", err)
+		}
+		fmt.Fprintf(out, "The results of the last show are in %s.\n", file)
+	}
+
+	if _, err := c.Call(ctx, t.showTopic(), "open", show.Payload()); err != nil {
+		return opt, fmt.Errorf("open %s: %w", t.showTopic(), err)
+	}
+
+	fmt.Fprintf(out, "The show is open: %s, %s.\n", admin.Plural(len(show.Questions), "question"), show.Kind)
+	return opt, nil
+}
+
+// printPageLinks prints the addresses of the three pages.
+func (t *showTarget) printPageLinks(out io.Writer, siteURL, hostToken string) error {
+	pages := strings.TrimSuffix(siteURL, "/") + "/trivia/"
+	query := ""
+	if t.name != defaultShow {
+		query = "?show=" + t.name
+	}
+	if err := printQRCode(out, pages+query); err != nil {
+		return err
+	}
+
+	fmt.Fprintf(out, "  Players     %s\n  Big screen  %s\n", pages+query, pages+"screen.html"+query)
+	fmt.Fprintf(out, "  Host        %s\n\n", strings.TrimSuffix(pages+"host.html"+query+"#"+hostToken, "#"))
+	fmt.Fprintln(out, "Keep the host's link secret: it shows the solutions and leads the show.")
+	if !strings.HasPrefix(siteURL, "https:") {
+		fmt.Fprintln(out, "This is without TLS: others in the same network can read along, and could take the host's link.")
+	}
+	return nil
+}

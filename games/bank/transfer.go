@@ -1,0 +1,84 @@
+package bank
+
+import (
+	"time"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// MaxOpened is how many accounts one player's transfers may open for players who are not logged in. An account stays for ever. Without the
+// limit, a client that sends one coin to each name it can invent would occupy 6 GB a day. Further transfers to such names come back.
+const MaxOpened = 128
+
+// payment is a transfer whose amount has left the sender's balance.
+type payment struct {
+	To     string
+	Amount int64
+}
+
+func (p payment) receiverAddress() game.Address { return game.Address{Player: p.To, Topic: Topic} }
+
+func (p payment) deliverCredit(c *game.PlayerContext) {
+	creditMessage.Deliver(c, p.receiverAddress(), amount{Amount: p.Amount})
+}
+
+// sendPayment sends a payment. An account at the limit asks first, because a receiver would remember even a refused credit for minutes.
+func (a *account) sendPayment(c *game.PlayerContext, p payment) {
+	if a.Opened < MaxOpened {
+		p.deliverCredit(c)
+	} else {
+		existsRequest.Ask(c, p.receiverAddress(), p)
+	}
+}
+
+func (a account) hasHadMoneyOrIsOnline(c *game.PlayerContext) bool { return a.IsOpen || c.HasSession() }
+
+func (a account) reportExistence(c *game.PlayerContext, _ payment) (exists bool, _ error) {
+	return a.hasHadMoneyOrIsOnline(c), nil
+}
+
+// sendOrRefundPayment continues sendPayment. If the receiver's node did not answer, the payment is sent: a crash must not cancel an honest
+// transfer.
+func (a *account) sendOrRefundPayment(c *game.PlayerContext, p payment, receiverExists bool, err error) {
+	c.Durable()
+	if receiverExists || err != nil {
+		p.deliverCredit(c)
+	} else {
+		a.finishTransfer(p.Amount, true)
+	}
+}
+
+// countOpenedAccount is called when a transfer has opened an account.
+func (a *account) countOpenedAccount(*game.PlayerContext, game.None) error {
+	a.Opened++
+	return nil
+}
+
+// pendingTransfer is a transfer on an island. It is executed only if its receiver is known there. Otherwise the money would go to a
+// namesake of another island's player, who never logs in.
+type pendingTransfer struct {
+	Transfer operation
+	Caller   game.Caller
+	Asked    time.Time
+}
+
+// locateTimeout is less than the 10 s for which a deferred call is open. After those, its client may have sent it again.
+const locateTimeout = 8 * time.Second
+
+func (a account) reportExistenceOnIsland(c *game.PlayerContext, _ pendingTransfer) (exists bool, _ error) {
+	return a.hasHadMoneyOrIsOnline(c), nil
+}
+
+func (a *account) executeOrRefuseTransfer(c *game.PlayerContext, p pendingTransfer, isReceiverOnIsland bool, err error) {
+	switch {
+	case c.Now().Sub(p.Asked) > locateTimeout:
+	case err != nil:
+		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeUnavailable, "to: the player's account does not answer"))
+	case !isReceiverOnIsland && a.findOperation(p.Transfer.ID) == nil: // another attempt with this id may have been executed meanwhile
+		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeNotFound, "to: this island has no such player, and money cannot leave an island"))
+	default:
+		reply, err := a.executeOperation(c, p.Transfer)
+		c.Answer(p.Caller, reply, err)
+	}
+}

@@ -1,0 +1,110 @@
+package auth
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/golang-jwt/jwt/v5"
+
+	"gamed/protocol"
+)
+
+// follow returns a keyring that has fetched keys once. It also trusts the HS256 key own. Without keys the service is down.
+func follow(t *testing.T, own *Key, keys ...jose.JSONWebKey) *Keyring {
+	t.Helper()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: keys})
+	}))
+	r, err := LoadKeyring(Trust{Cluster: "show", KeysURL: server.URL, Issuer: "https://login.example/", Audience: "app"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.now = func() time.Time { return noon }
+	r.setFileKeys([]*Key{own})
+	ctx, cancel := context.WithCancel(t.Context())
+	var following sync.WaitGroup
+	following.Go(func() { r.PollServiceKeys(ctx, func(error) { cancel() }) })
+	following.Wait()
+	server.Close()
+	return r
+}
+
+func TestTokensOfALoginService(t *testing.T) {
+	rs, _ := rsa.GenerateKey(rand.Reader, 2048)
+	weak, _ := rsa.GenerateKey(rand.Reader, 1024)
+	es, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	own, published := mustKey(t, HS256, "own"), mustKey(t, HS256, "published")
+	r := follow(t, own, jose.JSONWebKey{KeyID: "rs", Key: &rs.PublicKey}, jose.JSONWebKey{KeyID: "es", Key: &es.PublicKey},
+		jose.JSONWebKey{KeyID: "weak", Key: &weak.PublicKey}, jose.JSONWebKey{KeyID: "published", Key: published.signer})
+	sign := func(m jwt.SigningMethod, key any, kid string, change map[string]any) string {
+		body := map[string]any{"sub": "ann", "iss": "https://login.example/", "aud": []string{"other", "app"}, "exp": noon.Unix() + 60}
+		maps.Copy(body, change)
+		return signed(t, m, key, map[string]any{"kid": kid}, body)
+	}
+	with := func(claim string, v any) string {
+		return sign(jwt.SigningMethodRS256, rs, "rs", map[string]any{claim: v})
+	}
+	const mapped = "id-4043445eadeeeb2a5d885af3c133f60e" // must never change: it names the player's state
+	public, _ := x509.MarshalPKIXPublicKey(&rs.PublicKey)
+	for name, c := range map[string]struct {
+		token string
+		want  Claims // empty: the token is refused
+	}{
+		"RS256":                     {with("role", "host"), Claims{"ann", "host"}},
+		"ES256":                     {sign(jwt.SigningMethodES256, es, "es", nil), Claims{Player: "ann"}},
+		"a subject that is no name": {with("sub", "auth0|123"), Claims{Player: mapped}},
+		"roles of the service":      {with("role", []string{"Admin"}), Claims{Player: "ann"}},
+		"the role for everything":   {with("role", "*"), Claims{Player: "ann"}},
+		"gamed's own":               {mustMint(t, own, "show", Claims{Player: mapped}, time.Hour), Claims{Player: mapped}},
+		"another issuer":            {token: with("iss", "https://evil.example/")},
+		"no issuer, like our own":   {token: sign(jwt.SigningMethodRS256, rs, "rs", map[string]any{"iss": "", "aud": "show"})},
+		"another audience":          {token: with("aud", "show")},
+		"expired":                   {token: with("exp", 1)},
+		"a weak key":                {token: sign(jwt.SigningMethodRS256, weak, "weak", nil)},
+		"a published secret":        {token: sign(jwt.SigningMethodHS256, published.signer, "published", nil)},
+		"public key as a secret":    {token: sign(jwt.SigningMethodHS256, public, "rs", nil)},
+		"another algorithm":         {token: sign(jwt.SigningMethodPS256, rs, "rs", nil)},
+	} {
+		if got, _, err := r.Check(c.token); got != c.want || (err == nil) != (c.want != Claims{}) {
+			t.Errorf("%s: %+v %v, want %+v", name, got, err, c.want)
+		}
+	}
+	for _, taken := range []string{mapped, "guest-abc"} {
+		if got, _, err := r.Check(with("sub", taken)); err != nil || got.Player == taken {
+			t.Errorf("a user who chose the subject %s is %q, %v", taken, got.Player, err)
+		}
+	}
+	for ring, want := range map[*Keyring]protocol.Code{r: protocol.CodeBadToken, follow(t, own): protocol.CodeUnavailable} {
+		_, code, err := ring.Check(sign(jwt.SigningMethodRS256, rs, "new", nil))
+		if unknown, _ := errors.AsType[*UnknownKeyError](err); unknown == nil || code != want {
+			t.Errorf("an unknown key: %s %v, want %s", code, err, want)
+		}
+	}
+}
+
+func TestGuestTokens(t *testing.T) {
+	key := mustKey(t, EdDSA, "k")
+	for maker, checker := range map[*Keyring]*Keyring{ring(key): ring(key.Public()), OpenKeyring("show"): OpenKeyring("show")} {
+		player, token, _ := maker.NewGuest()
+		other, _, _ := maker.NewGuest()
+		if got, _, err := checker.Check(token); err != nil || got != (Claims{player, "guest"}) || other == player {
+			t.Errorf("%s and %s: %+v %v", player, other, got, err)
+		}
+	}
+	if _, _, err := ring(key.Public()).NewGuest(); err == nil {
+		t.Error("a public key made a guest")
+	}
+}

@@ -1,0 +1,91 @@
+// Package branch spreads one room over many, so that no entity's work or state grows with the audience. docs/adr/0077 has the reasons.
+//
+//	hub       lead      quiz:friday..8    runs the game's room part, once. It has no members
+//	           ↕ bridge                   a client of both clusters, without state
+//	island    head      quiz:friday..8    forwards log entries, and adds up its branches
+//	          branches  quiz:friday..8.0  ordinary rooms with members, a stream and tallies
+//
+// The lead is also the head of its own cluster's branches, so one cluster needs no bridge. Heads and branches are followers.
+//
+// A log entry has the effects of one of the lead's handlers, and the state afterwards. A branch executes the effects for its own members,
+// and answers them from that state. Reports go the other way: sums, the number of members, messages for the lead. Both travel through
+// a chunk log, whose reader accepts a chunk only after the one before. So any call may be lost, doubled or delayed.
+//
+// [Room] and [Player] wrap a game's parts. Like those they only handle messages, on the worker of their entity.
+package branch
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+// Max is the largest number of branches in one cluster.
+const Max = protocol.MaxBranches
+
+// Location is where a topic is in a room with branches.
+type Location struct {
+	Lead     string // the topic of the lead, and of the heads
+	Branches int
+	Branch   int // from 0; -1: the topic is Lead
+}
+
+// ParseTopic reads a topic such as "quiz:friday..8" or "quiz:friday..8.3". ok is false for the topic of an ordinary room.
+func ParseTopic(topic string) (p Location, ok bool) {
+	p.Lead, p.Branches, p.Branch, ok = protocol.SplitBranch(topic)
+	return p, ok
+}
+
+func (p Location) isBranch() bool { return p.Branch >= 0 }
+
+func (p Location) branchTopic(branch int) string { return p.Lead + "." + strconv.Itoa(branch) }
+
+func (p Location) branchOfPlayer(player string) int {
+	return int(xxhash.Sum64String(player) % uint64(p.Branches))
+}
+
+// branchQueryEvent is the event with which a client asks for the topic of its branch.
+const branchQueryEvent = "branch"
+
+// PlayerPart is what a Player needs of the game's player part.
+type PlayerPart interface {
+	part.Player
+	part.Reader
+	part.Tasker
+	part.Joiner
+	part.Noticed
+	part.Answered
+	part.Timed
+	part.Deliverer
+	part.Downed
+	part.Leaver
+	part.Expirer
+	part.Describer
+}
+
+// Player runs the game's player part only in the player's own branch. Otherwise a player would have one try in each.
+type Player struct {
+	PlayerPart
+	Location Location
+}
+
+// Call implements part.Player.
+func (p *Player) Call(c *part.Context, m *part.Message) {
+	own := p.Location.branchOfPlayer(c.Me.Player)
+	isForLead := m.Client && !p.Location.isBranch() && m.Event != part.JoinEvent
+	switch {
+	case m.Client && m.Event == branchQueryEvent:
+		c.Reply(part.NewMap().Text("topic", p.Location.branchTopic(own)))
+	case own == p.Location.Branch:
+		p.PlayerPart.Call(c, m)
+	case isForLead && !strings.HasPrefix(m.Event, "."):
+		c.Forward()
+	default:
+		c.Fail(protocol.CodeForbidden, "this room has branches: your topic is %s, as the event %s tells",
+			p.Location.branchTopic(own), branchQueryEvent)
+	}
+}

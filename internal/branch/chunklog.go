@@ -1,0 +1,146 @@
+package branch
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"gamed/internal/part"
+)
+
+const (
+	chunkBytes      = 48 << 10 // a client's frame may have 64 KiB
+	maxChunks       = 128      // of entries: a follower that is further behind gets a snapshot. Of reports: durable messages wait
+	maxMessageBytes = 1 << 20
+)
+
+// chunkLog is a log of messages, cut into chunks. A reader's position is the id of the last chunk that it has received. Ids are random.
+// With numbers, a writer that a power cut has set back would use the same ones again for other messages, and nobody would notice.
+type chunkLog struct {
+	Start int64   // the position before the oldest chunk
+	IDs   []int64 `msgpack:",omitempty"`
+}
+
+type chunk struct {
+	Bytes  []byte
+	IsLast bool // of its message
+}
+
+// logPosition is where a reader is. A bridge does not look into it.
+type logPosition struct {
+	After int64
+	// These name the island, in all that a bridge carries.
+	Island string `msgpack:",omitempty"`
+	Origin int64  `msgpack:",omitempty"`
+}
+
+// chunkBatch is what follows a position. A reader that is elsewhere by now ignores it.
+type chunkBatch struct {
+	logPosition
+	Until     int64
+	Chunks    []chunk `msgpack:",omitempty"`
+	IsRestart bool    `msgpack:",omitempty"` // the log does not have the position, so messages are missing before these
+}
+
+func chunkKey(id int64) string { return strconv.FormatInt(id, 36) }
+
+func (f *chunkLog) endPosition() int64 {
+	if len(f.IDs) == 0 {
+		return f.Start
+	}
+	return f.IDs[len(f.IDs)-1]
+}
+
+// chunksUpTo returns the number of chunks up to a position.
+func (f *chunkLog) chunksUpTo(position int64) (n int, isKnown bool) {
+	n = slices.Index(f.IDs, position) + 1
+	return n, n > 0 || position == f.Start
+}
+
+func (f *chunkLog) appendMessage(c *part.Context, message []byte) {
+	if len(message) > maxMessageBytes {
+		panic(fmt.Sprintf("game: a cue has %d bytes, the limit is %d: keep large state in tables", len(message), maxMessageBytes))
+	}
+	for piece := range slices.Chunk(message, chunkBytes) {
+		message = message[len(piece):]
+		f.IDs = append(f.IDs, newID(c))
+		saveToTable(c, chunksTable, chunkKey(f.endPosition()), chunk{piece, len(message) == 0})
+	}
+}
+
+// dropOldestChunks forgets the n oldest chunks.
+func (f *chunkLog) dropOldestChunks(c *part.Context, n int) {
+	for ; n > 0; n-- {
+		f.Start = f.IDs[0]
+		f.IDs = f.IDs[1:]
+		c.Entries.Delete(chunksTable, chunkKey(f.Start))
+	}
+}
+
+// dropAckedChunks forgets what the only reader has received, but never half a message: a restart begins at the oldest chunk.
+func (f *chunkLog) dropAckedChunks(c *part.Context, ackedPosition int64) {
+	if last, _ := loadFromTable[chunk](c, chunksTable, chunkKey(ackedPosition)); last.IsLast {
+		n, _ := f.chunksUpTo(ackedPosition)
+		f.dropOldestChunks(c, n)
+	}
+}
+
+// readBatch returns the batch for a reader. If the log does not have its position, restartPosition says where it continues.
+func (f *chunkLog) readBatch(c *part.Context, at logPosition, restartPosition func() int64) chunkBatch {
+	b := chunkBatch{logPosition: at, Until: at.After}
+	first, isKnown := f.chunksUpTo(at.After)
+	if !isKnown {
+		b.Until = restartPosition()
+		b.IsRestart = true
+		first, _ = f.chunksUpTo(b.Until)
+	}
+
+	size := 0
+	for _, id := range f.IDs[first:] {
+		next, _ := loadFromTable[chunk](c, chunksTable, chunkKey(id))
+		size += len(next.Bytes)
+		if size > chunkBytes {
+			break
+		}
+		b.Until = id
+		b.Chunks = append(b.Chunks, next)
+	}
+	return b
+}
+
+// receiveChunks reads a batch of a peer's log, and calls handle for each message that is whole.
+func receiveChunks[T any](c *part.Context, peerName string, p *peer, b *chunkBatch, handle func(T) error) error {
+	if b.After != p.Received {
+		return nil
+	}
+
+	var message []byte
+	if begun, ok := c.Entries.Get(partialsTable, peerName); ok && !b.IsRestart {
+		message = slices.Clone(begun.Value)
+	}
+
+	for _, next := range b.Chunks {
+		message = append(message, next.Bytes...)
+		if len(message) > maxMessageBytes {
+			return errors.New("a message of the feed is too long")
+		} else if !next.IsLast {
+			continue
+		}
+		v, err := decode[T](message)
+		if err != nil {
+			return err
+		} else if err := handle(v); err != nil {
+			return err
+		}
+		message = nil
+	}
+
+	p.Received = b.Until
+	if len(message) > 0 {
+		c.Entries.Put(partialsTable, part.Entry{Key: peerName, Value: message})
+	} else {
+		c.Entries.Delete(partialsTable, peerName)
+	}
+	return nil
+}

@@ -1,0 +1,215 @@
+package branch
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+// replicateHandlerEffects makes a log entry of what the game's handler did. The effects from firstEffect on are the handler's.
+func (r *Room) replicateHandlerEffects(c *part.Context, firstEffect int) {
+	out := c.Outcome()
+	var entry logEntry
+	if out.Changed {
+		r.Game = r.RoomPart.Snapshot(nil)
+		entry.State = r.Game
+	}
+
+	own := slices.DeleteFunc(out.Effects[firstEffect:], func(e part.Effect) bool { return r.addEffectToEntry(c, &entry, &e) })
+	out.Effects = out.Effects[:firstEffect+len(own)]
+	if out.Changed || len(entry.Steps) > 0 {
+		r.appendLogEntry(c, entry)
+	}
+}
+
+// addEffectToEntry adds an effect to a log entry. It returns false if the lead carries the effect out itself.
+func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect) (isForFollowers bool) {
+	var s step
+	switch cluster, _ := c.Cluster.Island(); {
+	case e.Kind == part.EffectBroadcast || e.Kind == part.EffectAnnounce:
+		mustFitInFrame(r.location, e)
+		s.Push = &push{Event: e.Event, Payload: e.Payload}
+		if e.Kind == part.EffectAnnounce {
+			s.Push.Options = &pushOptions{Player: e.Address.Player, Group: e.Group, Except: e.Name, Class: e.Class, Key: e.Key}
+		}
+
+	case e.Kind == part.EffectNotify:
+		s.Notice = &push{Event: e.Event, Payload: e.Payload}
+		r.NoticeAt = c.At.UnixNano()
+	case e.Kind == part.EffectShare:
+		mustFitInFrame(r.location, e)
+		s.Share = e.Payload
+	case e.Kind == part.EffectCollect:
+		if _, isRunning := c.Entries.Get(countsTable, e.Name); isRunning {
+			return true
+		}
+		round, isPeek := part.Peeked(e.Name)
+		s.Count = &sumRequest{ID: newID(c), Round: round, IsPeek: isPeek}
+		r.beginCount(c, *s.Count)
+
+	case e.Island != "" && e.Island != cluster:
+		s.Call = &islandCall{ID: newID(c), Island: e.Island, To: e.Address, Event: e.Event, Payload: e.Payload}
+		r.PendingCalls[s.Call.ID] = pendingIslandCall{Tag: []byte(e.Name), Until: c.At.Add(part.CallTimeout)}
+	default:
+		return false
+	}
+
+	entry.Steps = append(entry.Steps, s)
+	return true
+}
+
+// mustFitInFrame fails the lead's handler if a branch could not send its push. Otherwise the log would stop there.
+func mustFitInFrame(location Location, e *part.Effect) {
+	if err := protocol.CheckPayload(e.Payload, len(location.branchTopic(Max))+len(e.Event)); err != nil {
+		panic(fmt.Sprintf("game: cannot send %q (%d bytes): %v", e.Event, len(e.Payload), err))
+	}
+}
+
+// appendLogEntry adds a log entry to the log of the lead or of a head.
+func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
+	if r.isLead() {
+		r.SentMembers = r.countSubtreeMembers(c)
+		r.TotalMembers = r.SentMembers
+	}
+
+	for _, s := range entry.Steps {
+		if len(s.Share) > 0 {
+			saveToTable(c, lastTable, "share", s.Share)
+		}
+	}
+
+	entry.NoticeAt = r.NoticeAt
+	entry.Members = r.TotalMembers
+	r.EntryLog.appendMessage(c, encode(&entry))
+	r.EntryLog.dropOldestChunks(c, len(r.EntryLog.IDs)-maxChunks)
+	c.Changed()
+}
+
+// ensureSnapshotEntry makes the log end with a snapshot. It returns the position before it, where a follower continues after a gap.
+func (r *Room) ensureSnapshotEntry(c *part.Context) (positionBefore int64) {
+	if r.SnapshotRange[1] != r.EntryLog.endPosition() || len(r.EntryLog.IDs) == 0 {
+		entry := logEntry{IsSnapshot: true, State: r.RoomPart.Snapshot(nil)}
+		if value, ok := loadFromTable[[]byte](c, lastTable, "share"); ok {
+			entry.Steps = []step{{Share: value}}
+		}
+		before := r.EntryLog.endPosition()
+		r.appendLogEntry(c, entry)
+		r.SnapshotRange = [2]int64{before, r.EntryLog.endPosition()}
+	}
+	return r.SnapshotRange[0]
+}
+
+// applyEntryFromParent applies a log entry on a follower.
+//
+// A follower's clock is set by the notices. An island that gets a question 5 s late is then 5 s behind the lead for the game. So a player
+// who joins there gets the same time for it as the others on that island, and no two clocks need to agree.
+func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
+	if entry.IsSnapshot && !r.HasGap {
+		return nil
+	}
+
+	if len(entry.State) > 0 {
+		if err := r.restoreGameState(entry.State); err != nil {
+			return codedError{protocol.CodeUnavailable, "this version of the game cannot read the lead's state: " + err.Error()}
+		}
+		r.Upgrade(c)
+	}
+
+	r.TotalMembers = entry.Members
+	if entry.NoticeAt != r.NoticeAt {
+		r.NoticeAt = entry.NoticeAt
+		r.Lag = c.At.Sub(time.Unix(0, entry.NoticeAt))
+	}
+	if r.NoticeAt == 0 {
+		r.Lag = 0
+	}
+
+	r.HasGap = false
+	if r.location.isBranch() {
+		r.executeEntrySteps(c, entry)
+	} else {
+		r.forwardEntryToBranches(c, entry)
+	}
+	return nil
+}
+
+// forwardEntryToBranches adds an entry to a head's log, and starts the calls and counts in it that are for this island.
+func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
+	cluster, _ := c.Cluster.Island()
+	hadSteps := len(entry.Steps) > 0
+	entry.Steps = slices.DeleteFunc(entry.Steps, func(s step) bool {
+		if call := s.Call; call != nil && call.Island == cluster {
+			c.Left = 0
+			c.Call(call.To, call.Event, part.Payload(call.Payload), islandCallTag+" "+strconv.FormatInt(call.ID, 10))
+		}
+		return s.Call != nil || s.Count != nil && !r.handleSumRequest(c, cluster, s.Count)
+	})
+
+	if hadSteps && len(entry.Steps)+len(entry.State) == 0 { // such as a page of an export
+		return
+	}
+
+	if entry.IsSnapshot { // the branches have the gap too. They notice it when the log does not have their position
+		r.EntryLog.dropOldestChunks(c, len(r.EntryLog.IDs))
+		r.EntryLog.Start = newID(c)
+		c.Entries.Delete(lastTable, "share")
+	}
+
+	r.appendLogEntry(c, entry)
+	if entry.IsSnapshot {
+		r.SnapshotRange = [2]int64{r.EntryLog.Start, r.EntryLog.endPosition()}
+	}
+}
+
+// executeEntrySteps does for a branch's members what the lead's handler asked for.
+func (r *Room) executeEntrySteps(c *part.Context, entry logEntry) {
+	c.ExpireAfter(followerExpiry)
+	for _, s := range entry.Steps {
+		switch {
+		case s.Push != nil && s.Push.Options != nil:
+			to := s.Push.Options
+			c.Outcome().Effects = append(c.Outcome().Effects, part.Effect{Kind: part.EffectAnnounce, Event: s.Push.Event, Payload: s.Push.Payload,
+				Address: part.Address{Player: to.Player}, Group: to.Group, Name: to.Except, Class: to.Class, Key: to.Key})
+		case s.Push != nil: // it may be late, like one that a reconnecting member gets
+			c.Broadcast(s.Push.Event, r.Replay(c, c.StreamOffset(), s.Push.Event, s.Push.Payload))
+		case s.Notice != nil:
+			c.Notify(s.Notice.Event, part.Payload(s.Notice.Payload))
+		case len(s.Share) > 0:
+			c.Share(part.Payload(s.Share))
+		case s.Count != nil:
+			r.handleSumRequest(c, c.Me.Topic, s.Count)
+		}
+	}
+
+	if entry.IsSnapshot {
+		r.Retell(c, "")
+		c.SkipPushes()
+	}
+}
+
+// rejectNonLocalChanges undoes a follower's handler that did more than concern its own members. The next log entry would overwrite what it
+// changed.
+func (r *Room) rejectNonLocalChanges(c *part.Context, firstEffect int) {
+	out := c.Outcome()
+	own := slices.DeleteFunc(out.Effects[firstEffect:], func(e part.Effect) bool { return e.Kind == part.EffectExpire })
+	out.Effects = out.Effects[:firstEffect+len(own)]
+	isLocal := !out.Changed && !c.Entries.HasEdits() && !slices.ContainsFunc(own, affectsWholeRoom)
+	if isLocal {
+		return
+	}
+
+	why := "only the lead can change a room with branches: call " + r.location.Lead + " on the hub"
+	if c.Message == nil {
+		panic("game: " + why)
+	}
+	refuseMessage(c, codedError{protocol.CodeForbidden, why})
+}
+
+func affectsWholeRoom(e part.Effect) bool {
+	isMembers := slices.Contains([]part.EffectKind{part.EffectJoined, part.EffectLeft, part.EffectGroup}, e.Kind)
+	return !isMembers && (e.Kind != part.EffectAnnounce || e.Address.Player == "")
+}

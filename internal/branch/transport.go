@@ -1,0 +1,232 @@
+package branch
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+// This file transports the chunk logs. In a cluster the writer calls the reader. Between clusters a bridge asks the writer, and calls the
+// reader.
+
+// sendBatchToPeer calls a room of this cluster with what it lacks. One call is open at a time.
+func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
+	if p.Acked == r.logReadBy(topic).endPosition() || p.NextCall.After(c.At) {
+		return
+	}
+	p.NextCall = c.At.Add(2 * part.CallTimeout)
+	c.Left = 0
+	c.Call(part.Address{Topic: topic}, batchEvent, encode(new(r.nextBatchFor(c, topic, logPosition{After: p.Acked}))), batchEvent+" "+topic)
+	c.Changed()
+}
+
+// logReadBy returns the log that a peer reads.
+func (r *Room) logReadBy(peerName string) *chunkLog {
+	if peerName == r.location.Lead {
+		return &r.ReportLog
+	}
+	return &r.EntryLog
+}
+
+func (r *Room) nextBatchFor(c *part.Context, peerName string, at logPosition) chunkBatch {
+	if peerName != r.location.Lead {
+		return r.EntryLog.readBatch(c, at, func() int64 { return r.ensureSnapshotEntry(c) })
+	}
+	r.ReportLog.dropAckedChunks(c, at.After)
+	return r.ReportLog.readBatch(c, at, func() int64 {
+		r.SentMembers = -1
+		return r.ReportLog.Start
+	})
+}
+
+// Answered implements part.Answered.
+func (r *Room) Answered(c *part.Context, tag string, status protocol.Code, p part.Payload) {
+	switch kind, name, _ := strings.Cut(tag, " "); kind {
+	case batchEvent:
+		r.handleBatchReply(c, name, status, p)
+	case islandCallTag:
+		id, _ := strconv.ParseInt(name, 10, 64) // this room has written it
+		r.queueReportToParent(c, report{Answer: &islandReply{ID: id, Code: status, Payload: p}})
+	default:
+		r.runGameHandler(c, func() { r.RoomPart.Answered(c, tag, status, p) })
+	}
+	r.flushToPeers(c)
+}
+
+func (r *Room) handleBatchReply(c *part.Context, peerTopic string, status protocol.Code, answer part.Payload) {
+	p := &r.Parent
+	if !r.location.isBranch() {
+		p = r.ensureFollower(peerTopic)
+	}
+
+	c.Changed()
+	at, err := decode[logPosition](answer)
+	if status != protocol.CodeOK || err != nil {
+		p.NextCall = c.At.Add(retryAfter)
+		c.After(retryTimer, retryAfter)
+		return
+	}
+
+	p.Acked = at.After
+	p.NextCall = c.At
+	if r.location.isBranch() {
+		r.ReportLog.dropAckedChunks(c, at.After)
+	}
+}
+
+// handleBatchFromPeer checks and applies a batch from a room of this cluster.
+func (r *Room) handleBatchFromPeer(c *part.Context, m *part.Message) error {
+	from, _ := ParseTopic(m.From.Topic)
+	if from.Lead != r.location.Lead || from.isBranch() == r.location.isBranch() {
+		return codedError{protocol.CodeForbidden, "only a head and its branches may do this"}
+	}
+	b, err := decode[chunkBatch](m.Payload)
+	if err != nil {
+		return err
+	}
+	return r.applyAndAckBatch(c, m.From.Topic, &b, logPosition{})
+}
+
+// applyAndAckBatch applies a batch, and answers with this room's position.
+func (r *Room) applyAndAckBatch(c *part.Context, peerName string, b *chunkBatch, at logPosition) (err error) {
+	c.Changed()
+	p := &r.Parent
+	if peerName == r.location.Lead {
+		r.HasGap = r.HasGap || b.IsRestart && b.After == p.Received
+		err = receiveChunks(c, peerName, p, b, func(entry logEntry) error { return r.applyEntryFromParent(c, entry) })
+	} else {
+		p = r.ensureFollower(peerName)
+		err = receiveChunks(c, peerName, p, b, func(m report) error { return r.handleFollowerReport(c, peerName, m) })
+	}
+
+	at.After = p.Received
+	c.ReplyPayload(encode(&at))
+	return err
+}
+
+// Role is the role that a bridge's tokens must have.
+const Role = "bridge"
+
+// The events of a bridge. It passes each answer on as the payload of the next call: a position to the writer, a batch to the reader. It
+// begins at the island, with an empty map.
+const (
+	bridgePrefix = "bridge_"
+	TakeEntries  = bridgePrefix + "take_cues"    // island
+	GetEntries   = bridgePrefix + "get_cues"     // hub
+	GetReports   = bridgePrefix + "get_reports"  // island
+	TakeReports  = bridgePrefix + "take_reports" // hub
+)
+
+// waitingBridge has asked for a batch when there was nothing new.
+type waitingBridge struct {
+	To part.ReplyTo
+	At logPosition
+}
+
+const maxIslands = 64
+
+func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
+	if !m.HasRole(Role) {
+		return codedError{protocol.CodeForbidden, "only a bridge may do this: make its token with gamed token --role " + Role}
+	}
+
+	b, err := decode[chunkBatch](m.Payload)
+	if err != nil {
+		return err
+	}
+
+	cluster, hasQuorum := c.Cluster.Island()
+	if !hasQuorum { // each side of a split would report a sum
+		return codedError{protocol.CodeConflict, "cluster " + cluster + " needs --policy quorum for a room with islands"}
+	}
+
+	c.Changed()
+	switch m.Event {
+	case TakeEntries, GetReports:
+		err = r.becomeHead(c)
+		b.Island = cluster
+		b.Origin = r.Origin
+	case GetEntries, TakeReports:
+		err = r.admitIsland(c, b.logPosition, cluster)
+	default:
+		err = codedError{protocol.CodeNotFound, "a bridge has no event " + m.Event}
+	}
+
+	switch {
+	case err != nil:
+		return err
+	case m.Event == TakeEntries:
+		return r.applyAndAckBatch(c, r.location.Lead, &b, b.logPosition)
+	case m.Event == TakeReports:
+		r.Followers[b.Island].Seen = c.At
+		return r.applyAndAckBatch(c, b.Island, &b, b.logPosition)
+	case len(r.Bridges) >= 4*maxIslands:
+		return codedError{protocol.CodeBusy, "too many bridges wait"}
+	}
+
+	r.Bridges = append(r.Bridges, waitingBridge{c.Defer(), b.logPosition})
+	return nil
+}
+
+func (r *Room) becomeHead(c *part.Context) error {
+	// Log entries prove nothing: a head that has lost its state takes itself for a lead.
+	if r.isLead() && len(r.Game)+len(r.listIslands()) > 0 {
+		return codedError{protocol.CodeConflict, "the island has a room of its own under this topic: take another, or swap hub and island"}
+	}
+	if r.Origin == 0 {
+		r.Origin = newID(c)
+		r.SentMembers = -1
+		c.ExpireAfter(followerExpiry)
+	}
+	return nil
+}
+
+// admitIsland registers an island at the lead. Players tell by their cluster's name whether they were counted. So of two clusters with one
+// name, the older one gets no log entry any more: its winners would take shares that nobody has set aside.
+func (r *Room) admitIsland(c *part.Context, from logPosition, hubName string) error {
+	conflict := func(format string) error { return codedError{protocol.CodeConflict, fmt.Sprintf(format, from.Island)} }
+	known := r.Followers[from.Island]
+	switch {
+	case !protocol.ValidPlayer(from.Island) || from.Origin <= 0:
+		return codedError{protocol.CodeInvalid, "the island is not named"}
+	case !r.isLead():
+		return conflict("the hub of %s is an island itself")
+	case from.Island == hubName:
+		return conflict("hub and island are both called %s: give each cluster its own --cluster")
+	case known != nil && known.Origin == from.Origin:
+		return nil
+	case slices.Contains(r.Retired, from.Origin):
+		return conflict("another cluster called %s has replaced this island")
+	case known != nil && describeIsland(from.Island, known).IsConnected(c.At):
+		return conflict("another island is called %s: give each cluster its own --cluster")
+	case len(r.listIslands())+len(r.Retired) >= maxIslands:
+		return conflict("the room has had too many islands to take %s: take another topic")
+	case known != nil:
+		r.Retired = append(r.Retired, known.Origin)
+	}
+
+	// An island that comes late is excluded, because it may have missed a question of the game.
+	r.Followers[from.Island] = &peer{Origin: from.Origin, Seen: c.At, IsExcluded: known != nil || r.HasCounted}
+	return nil
+}
+
+// answerWaitingBridges answers those that can get a batch. Once in a beat it answers all, so that the lead sees which islands are
+// connected.
+func (r *Room) answerWaitingBridges(c *part.Context, evenWithoutNews bool) {
+	r.Bridges = slices.DeleteFunc(r.Bridges, func(b waitingBridge) bool {
+		reader := r.location.Lead
+		if r.isLead() {
+			reader = b.At.Island
+		}
+		if !evenWithoutNews && b.At.After == r.logReadBy(reader).endPosition() {
+			return false
+		}
+		c.ReplyTo(b.To, encode(new(r.nextBatchFor(c, reader, b.At))))
+		c.Changed()
+		return true
+	})
+}

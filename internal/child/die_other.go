@@ -1,8 +1,0 @@
-//go:build !linux
-
-package child
-
-import "os/exec"
-
-// DieWithUs does nothing: only Linux can do this.
-func DieWithUs(*exec.Cmd) {}

@@ -1,0 +1,8 @@
+//go:build !linux
+
+package child
+
+import "os/exec"
+
+// KillWithParent does nothing: only Linux can do this.
+func KillWithParent(*exec.Cmd) {}

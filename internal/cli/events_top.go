@@ -1,0 +1,115 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/admin"
+	"gamed/internal/logging"
+)
+
+func newEvents(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "events",
+		Short: "What happened in the cluster",
+		Long:  "Shows the events a node remembers, oldest first; with --watch also each new one, as it happens.",
+		Args:  cobra.NoArgs,
+	}
+
+	a := addAdminClient(cmd, e)
+	o := AddOutput(cmd)
+	follow := cmd.Flags().BoolP("watch", "w", false, "go on with new events until interrupted")
+	after := cmd.Flags().Uint64("after", 0, "only events with a larger `NUMBER`")
+	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
+		if *follow {
+			return a.WatchEvents(ctx, *after, func(ev admin.Event) (bool, error) {
+				return true, o.printJSONOrText(e.Stdout, ev, func(out io.Writer) { printEvent(out, ev) })
+			})
+		}
+		list, err := a.Events(ctx, *after)
+		if err != nil {
+			return err
+		}
+		return o.printJSONOrText(e.Stdout, list, func(out io.Writer) {
+			for _, ev := range list {
+				printEvent(out, ev)
+			}
+		})
+	})
+	return cmd
+}
+
+func printEvent(out io.Writer, ev admin.Event) {
+	fmt.Fprintf(out, "%6d  %s  %-18s %-12s %s\n", ev.Seq, ev.Time.Local().Format("15:04:05.000"), Printable(ev.Kind), Printable(ev.Node),
+		Printable(ev.Text))
+}
+
+func newTop(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "top",
+		Short: "Load of the cluster, live",
+		Long: `Shows each second what one node does and what it knows of the others, with -o json one object a line: until it is interrupted on a
+terminal and with --watch, else once.`,
+		Args: cobra.NoArgs,
+	}
+
+	a := addAdminClient(cmd, e)
+	o := AddOutput(cmd)
+	count := cmd.Flags().Int("count", 0, "end after `N` times")
+	follow := cmd.Flags().BoolP("watch", "w", false, "go on until interrupted (on a terminal always)")
+	cmd.RunE = e.Interruptible(func(ctx context.Context, _ []string) error {
+		var before admin.Stats
+		seen := 0
+		last := *count
+		once := last == 0 && !*follow && !logging.IsTerminal(e.Stdout)
+		if once {
+			last = 1
+		}
+
+		return a.WatchStats(ctx, func(s admin.Stats) (bool, error) {
+			if once && o.Format == "text" && before.Time.IsZero() { // rates need two readings
+				before = s
+				return true, nil
+			}
+			if o.Format == "text" && logging.IsTerminal(e.Stdout) {
+				_, _ = io.WriteString(e.Stdout, clearScreen)
+			}
+			err := o.printJSONOrText(e.Stdout, s, func(out io.Writer) { printStats(out, before, s) })
+			before = s
+			seen = seen + 1
+			return err == nil && (last == 0 || seen < last), err
+		})
+	})
+	return cmd
+}
+
+func printStats(out io.Writer, before, s admin.Stats) {
+	state := ""
+	if s.Degraded {
+		state = "  DEGRADED"
+	}
+
+	rate := func(was, is uint64) string {
+		took := s.Time.Sub(before.Time)
+		if before.Time.IsZero() || took <= 0 || is < was {
+			return "-"
+		}
+		return fmt.Sprintf("%.0f/s", float64(is-was)*float64(time.Second)/float64(took))
+	}
+
+	fmt.Fprintf(out, "%s  %s  term %d%s\n", s.Time.Local().Format("15:04:05"), Printable(s.Node), s.Term, state)
+	fmt.Fprintf(out, "sockets %d  sessions %d  entities %d  calls %s  pushes %s  forwarded %s  failed %s\n\n", s.Connections, s.Sessions,
+		s.Entities,
+		rate(before.Calls, s.Calls), rate(before.Pushes, s.Pushes), rate(before.Forwarded, s.Forwarded), rate(before.Failed, s.Failed))
+	rows := make([]string, 0, len(s.Nodes))
+	for _, n := range s.Nodes {
+		rows = append(rows, FormatRow("%s\t%s\t%.2fms\t%d\t%d\t%d", n.Node, n.State, n.RTT, n.Partitions, n.Connections, n.Sessions))
+	}
+
+	PrintColumns(out, "NODE\tSTATE\tRTT\tPARTITIONS\tSOCKETS\tSESSIONS", rows)
+	fmt.Fprintln(out)
+}

@@ -1,0 +1,94 @@
+package cluster
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/test/testkit"
+)
+
+func key(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
+
+// TestKeysAreExchanged changes from any one or two keys to any others. The ring must never have more than two keys on the way.
+func TestKeysAreExchanged(t *testing.T) {
+	var states [][][]byte
+	for a := range byte(4) {
+		states = append(states, [][]byte{key(a)})
+		for b := range byte(4) {
+			if a != b {
+				states = append(states, [][]byte{key(a), key(b)})
+			}
+		}
+	}
+	for _, from := range states {
+		for _, to := range states {
+			ring, err := newKeyring(from)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := replaceKeys(ring, to); err != nil || !slices.EqualFunc(ring.GetKeys(), to, bytes.Equal) {
+				t.Fatalf("%x to %x: %x %v", from, to, ring.GetKeys(), err)
+			}
+		}
+	}
+}
+
+func TestNoFirstKeyWhileRunning(t *testing.T) {
+	a := start(t, "gamed-1", nil)
+	if err := a.SetGossipKeys([][]byte{key(1)}); err == nil {
+		t.Error("a cluster without a key got one")
+	}
+}
+
+// TestKeyRotation changes the gossip key step by step. No node may be lost. A node that has only the old key can no longer join afterwards,
+// and it is counted.
+func TestKeyRotation(t *testing.T) {
+	testkit.Long(t)
+	t.Parallel()
+	old, fresh := key(1), key(2)
+	reg := prometheus.NewRegistry()
+	a := start(t, "gamed-1", func(o *Options) { o.GossipKeys, o.Registerer = [][]byte{old}, reg })
+	b := start(t, "gamed-2", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
+	testkit.Await(t, "one table", func() bool { return agreed(a, b) })
+	for _, keys := range [][][]byte{{old, fresh}, {fresh, old}, {fresh}} {
+		for _, n := range []*node{a, b} {
+			if err := n.SetGossipKeys(keys); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	c := start(t, "gamed-3", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{fresh} })
+	testkit.Await(t, "the one with the new key is in", func() bool { return agreed(a, b, c) })
+	late := start(t, "gamed-4", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
+	keyless := start(t, "gamed-6", joining(a))
+	testkit.Await(t, "the one without a key stays outside", keyless.lost)
+	testkit.Await(t, "the one with the old key stays outside", late.lost)
+	testkit.Await(t, "it is counted", func() bool { return refused(t, reg, "key") > 0 })
+	other := start(t, "gamed-5", func(o *Options) { joining(a)(o); o.GossipKeys, o.Cluster = [][]byte{fresh}, "other" })
+	testkit.Await(t, "the one of another cluster stays outside", other.lost)
+	testkit.Await(t, "it is counted", func() bool { return refused(t, reg, "cluster") > 0 })
+	testkit.Await(t, "a table without strangers", func() bool { return agreed(a, b, c) })
+}
+
+func refused(t *testing.T, reg *prometheus.Registry, reason string) float64 {
+	families, err := reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range families {
+		if f.GetName() != "gamed_cluster_gossip_refused_total" {
+			continue
+		}
+		for _, m := range f.GetMetric() {
+			if strings.Contains(m.String(), `"`+reason+`"`) {
+				return m.GetCounter().GetValue()
+			}
+		}
+	}
+	t.Fatal("there is no such metric")
+	return 0
+}

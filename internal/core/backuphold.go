@@ -1,0 +1,60 @@
+package core
+
+import (
+	"bytes"
+	"strings"
+	"sync"
+
+	"gamed/internal/envelope"
+)
+
+// backupHold holds back the durable messages (Deliver) for the entities of this node while a backup takes its snapshot.
+type backupHold struct {
+	mu      sync.Mutex // guards what follows
+	backups int
+	held    []envelope.Envelope
+	bytes   int
+}
+
+// maxHeldBytes bounds the messages that wait. The rest are dropped, and their senders retry.
+const maxHeldBytes = 16 << 20
+
+// holdDuringBackup keeps a durable message or its outcome while a backup runs. Then the caller must not post it to its entity.
+func (h *backupHold) holdDuringBackup(e *envelope.Envelope) (isHeld bool) {
+	if e.Kind != envelope.Deliver && e.Kind != envelope.Delivered {
+		return false
+	}
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if h.backups > 0 && h.bytes < maxHeldBytes {
+		held := *e
+		held.Key = strings.Clone(e.Key)
+		held.From = strings.Clone(e.From)
+		held.Payload = bytes.Clone(e.Payload)
+		h.held = append(h.held, held)
+		h.bytes = h.bytes + len(e.Payload) + 512
+	}
+	return h.backups > 0
+}
+
+// HoldDelivers makes the messages of Deliver and their outcomes wait on this node, until release is called once.
+func (c *Core) HoldDelivers() (release func()) {
+	h := &c.backupHold
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	h.backups++
+	return func() {
+		h.mu.Lock()
+		held := h.held
+		h.backups = h.backups - 1
+		h.held = nil
+		h.bytes = 0
+		h.mu.Unlock()
+		for i := range held {
+			_ = localNode{c}.Post(&held[i]) // if it is lost, its sender retries
+		}
+	}
+}

@@ -1,0 +1,240 @@
+package entity
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"gamed/internal/entity/deliver"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+	"gamed/protocol"
+)
+
+// ensureDeliveries returns the entity's deliver.Endpoint, and makes it at the first use. Most entities never need one.
+func (r *Runtime) ensureDeliveries() *deliver.Endpoint {
+	if r.deliveries == nil {
+		r.deliveries = &deliver.Endpoint{}
+	}
+	return r.deliveries
+}
+
+// queueDurableMessage queues the message of an EffectDeliver, on the terms of this version of the game.
+func (r *Runtime) queueDurableMessage(w *shard.Worker, p *Part, e *part.Effect, isDurable bool) {
+	terms := r.deliveryTermsFor(e)
+	ignored, hasHandler := hasOutcomeHandler(p, e.Event, e.Payload)
+	terms.IsDurable = isDurable
+	terms.LacksOutcomeHandler = !hasHandler
+	terms.SenderIgnores = ignored
+	r.ensureDeliveries().Add(&r.local.Change, w.Now(), p.Topic, e, terms)
+}
+
+// deliveryTermsFor finds out whether the receiver could execute a message if it ran on this node.
+func (r *Runtime) deliveryTermsFor(e *part.Effect) deliver.Terms {
+	name, id, _ := protocol.SplitTopic(e.Address.Topic)
+	var receiver part.Stater
+	switch g := r.deps.Games[name]; {
+	case g == nil || g.HasTopic != nil && !g.HasTopic(id):
+	case e.Address.Player == "" && g.Room != nil:
+		receiver = g.Room(id)
+	case e.Address.Player != "" && g.Player != nil:
+		receiver = g.Player(id)
+	}
+
+	ignored, err := checkReceivable(receiver, e.Event, e.Payload, true)
+	if r.deps.ReportMistake != nil && errors.Is(err, part.ErrNoEvent) {
+		r.deps.ReportMistake(fmt.Sprintf("Deliver of %q to %v: %v: check the name, or add a game.Receive", e.Event, e.Address, err))
+	}
+	return deliver.Terms{MayWait: receiver != nil && err == nil, ReceiverIgnores: ignored}
+}
+
+func checkReceivable(impl part.Stater, event string, p part.Payload, isStrict bool) (ignored int, err error) {
+	if reader, ok := impl.(part.Reader); ok {
+		return reader.Receives(event, p, isStrict)
+	}
+	return 0, nil
+}
+
+func hasOutcomeHandler(p *Part, event string, sent part.Payload) (ignored int, ok bool) {
+	if reader, ok := p.Impl.(part.Reader); ok {
+		return reader.Hears(event, sent)
+	}
+	_, ok = p.Impl.(part.Deliverer)
+	return 0, ok
+}
+
+// flushDurableMessages sends the messages that are due, and shows the stuck messages to operators.
+func (r *Runtime) flushDurableMessages(w *shard.Worker) {
+	r.deliveries.IsClosing = false
+	r.Timers.Each(func(t actor.Timer) { r.deliveries.IsClosing = r.deliveries.IsClosing || t.Name == actor.Closing })
+	if at, ok := r.deliveries.Flush(&r.local.Change, w.Now(), r.Key, &r.Outbox); ok {
+		w.WakeAt(at)
+	}
+	if !r.deliveries.RetryPostponedAt.IsZero() {
+		w.WakeAt(r.deliveries.RetryPostponedAt)
+	}
+	if stuck, hasChanged := r.deliveries.StuckMessages(); hasChanged {
+		r.deps.Problems.updateProblemOf(r.Key, func(t *Problem) { t.StuckMessages = stuck })
+	}
+}
+
+// receiveDurableMessages lets the parts execute messages that other entities sent with Deliver.
+func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch) {
+	if r.IsBusy() {
+		return // the senders send them again
+	}
+	r.ensureDeliveries().Receive(&r.local.Change, w.Now(), r.Key, batch, &r.Outbox, func(m *deliver.Incoming) part.Answer {
+		a, isUnknown := r.executeIncomingMessage(w, m)
+		if isUnknown && m.MayWait {
+			a.Code = deliver.CodeUnknown
+		}
+		return a
+	})
+}
+
+// executeIncomingMessage executes one message. isUnknown says that another version of the game might not refuse it.
+func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming) (a part.Answer, isUnknown bool) {
+	if refusal := r.QuarantineRefusal(w); refusal != nil {
+		return *refusal, false
+	}
+
+	p, refusal := r.host.Part(m.Topic)
+	if p == nil {
+		return *refusal, refusal.Code == protocol.CodeNotFound
+	}
+
+	f := r.Begin(w, p)
+	ignored, err := checkReceivable(p.Impl, m.Event, m.Payload, !m.MayWait) // only an older version has a reason to leave out a key
+	switch {
+	case p.isUnreadable:
+		return cannotRead, true
+	case m.IsFromClosing && r.isClosing(p):
+		return part.Failed(protocol.CodeNotFound, -1, "the receiver was closed"), false
+	case m.MayWait && ignored > m.ReceiverIgnores:
+		return part.Failed(protocol.CodeInvalid, -1, "this version of the receiver does not know all keys of "+m.Event), true
+	case err != nil && !errors.Is(err, part.ErrNoEvent):
+		return part.Failed(protocol.CodeInvalid, -1, err.Error()), false
+	}
+
+	f.Message = &m.Message
+	f.Delivery = m.ID
+	if m.IsDurable { // otherwise the sender could forget what the receiver then loses
+		r.local.Context.Durable()
+	}
+
+	out := r.Call(w, p, false)
+	if out.Forward {
+		return part.Failed(protocol.CodeInvalid, -1, "a message of another entity was forwarded"), false
+	}
+
+	r.Execute(w, p, out)
+	return out.Answer, r.local.Context.Outcome().IsUnknown
+}
+
+// handleDeliveryOutcomes tells the parts the outcomes of the messages that they sent with Deliver.
+func (r *Runtime) handleDeliveryOutcomes(w *shard.Worker, outcomes *deliver.Outcomes) {
+	report := func(m *deliver.Sent) deliver.Disposition { return r.reportOutcomeToPart(w, m) }
+	r.ensureDeliveries().HandleOutcomes(&r.local.Change, w.Now(), r.Key, outcomes, &r.Outbox, report)
+	r.Timers.Release(actor.Closing)
+}
+
+// retryPostponedOutcomes tells the parts the outcomes that an earlier owner's version of the game could not handle.
+func (r *Runtime) retryPostponedOutcomes(w *shard.Worker) {
+	if r.deliveries == nil || r.deliveries.RetryPostponedAt.IsZero() || r.deliveries.RetryPostponedAt.After(w.Now()) {
+		return
+	}
+	r.deliveries.RetryPostponedAt = time.Time{}
+	if r.deliveries.RetryPostponed(&r.local.Change, func(m *deliver.Sent) deliver.Disposition { return r.reportOutcomeToPart(w, m) }) {
+		r.deliveries.RetryPostponedAt = r.nextRetryTime(w)
+	}
+	r.Timers.Release(actor.Closing)
+}
+
+// reportOutcomeToPart gives the part the outcome of one message. If the message was durable, so is this change: the receiver may forget the
+// outcome once the sender has it.
+func (r *Runtime) reportOutcomeToPart(w *shard.Worker, m *deliver.Sent) deliver.Disposition {
+	if m.IsDurable && r.deps.Replica.CheckStorable(r.Key) != nil {
+		return deliver.RetrySoon
+	}
+
+	disposition := deliver.Handled
+	switch {
+	case !m.LacksOutcomeHandler:
+		disposition = r.runOutcomeHandler(w, m)
+	case m.Code != protocol.CodeOK:
+		disposition = deliver.DeadLetter
+		if r.deps.ReportMistake != nil {
+			r.deps.ReportMistake(fmt.Sprintf("%v refused %q (%s), and %s has no game.Delivered for it", m.To, m.Event, m.Text, m.Topic))
+		}
+	}
+
+	if m.IsDurable && disposition != deliver.RetrySoon {
+		r.Outbox.MarkDurable()
+	}
+	if disposition == deliver.DeadLetter {
+		r.deps.Log.Warn("a refused message is a dead letter", "key", r.Key, "to", m.To, "event", m.Event, "code", m.Code, "text", m.Text)
+	}
+	return disposition
+}
+
+func (r *Runtime) runOutcomeHandler(w *shard.Worker, m *deliver.Sent) deliver.Disposition {
+	r.CloseIfAsked(w)
+	p := r.PartOf(m.Topic)
+	if p == nil {
+		return deliver.Postponed
+	}
+	if ignored, ok := hasOutcomeHandler(p, m.Event, m.Payload); !ok || ignored > m.SenderIgnores {
+		return deliver.Postponed
+	}
+
+	hasPaidOut := r.isClosing(p) && r.Timers.Period(p.Scope(), actor.Closing) == 0
+	result := invokeEvenIfClosing(r, w, p, func(h part.Deliverer, c *part.Context) {
+		if m.IsDurable {
+			c.Durable()
+		}
+		h.Delivered(c, &m.Delivery)
+	})
+
+	isTakenBack := m.Code != protocol.CodeOK && !r.local.Context.Outcome().HasDelivered
+	switch {
+	case result != resultDone:
+		return deliver.RetrySoon
+	case hasPaidOut && isTakenBack: // into a state that is about to be deleted
+		return deliver.DeadLetter
+	}
+	return deliver.Handled
+}
+
+// Errors of Runtime.RetryOrDropMessage.
+var (
+	ErrNoStuckMessage = errors.New("there is no such letter")
+	ErrNotDeadLetter  = errors.New("there is no such dead letter; a message that waits is sent again by itself")
+)
+
+// RetryOrDropMessage does what an operator asks for: it sends a dead letter again, or drops a stuck message. The host calls Start before
+// and Finish after.
+func (r *Runtime) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) error {
+	if err := r.deps.Replica.CheckStorable(r.Key); err != nil {
+		return err
+	}
+
+	deliveries := r.ensureDeliveries()
+	change := &r.local.Change
+	switch m := deliveries.TakeDeadLetter(change, id); {
+	case m != nil && isRetry: // under a new id, because the receiver remembers that it has refused the old one
+		e := &part.Effect{Address: m.To, Event: m.Event, Payload: m.Payload}
+		terms := r.deliveryTermsFor(e)
+		terms.IsDurable = true
+		terms.LacksOutcomeHandler = true
+		deliveries.Add(change, w.Now(), m.Topic, e, terms)
+	case isRetry:
+		return ErrNotDeadLetter
+	case m == nil && !deliveries.StopWaiting(change, id):
+		return ErrNoStuckMessage
+	}
+
+	r.Outbox.MarkDurable() // or a power cut would bring the message back, and it could be paid twice
+	r.Timers.Release(actor.Closing)
+	return nil
+}

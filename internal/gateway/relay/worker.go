@@ -1,0 +1,453 @@
+package relay
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"gamed/internal/entity/stream"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard/actor"
+	"gamed/protocol"
+)
+
+// relayWorker is one goroutine with its topics.
+type relayWorker struct {
+	relays          *Relays
+	topics          map[string]*topicRelay
+	conns           map[uint64][]subscription    // by connection. A map for each would take 300 bytes
+	detachedOffsets map[uint64]map[string]uint64 // by connection and topic: the offset that the connection had when it was detached
+	holds           map[*subscriber]bool         // members whose stream is held back, see heldPushes
+	earlyReleases   map[uint64]map[string]uint64 // by connection and topic: the offset in an answer that passed before the Attach came
+	behind          map[*topicRelay]bool         // topics that miss pushes
+	absent          map[absentMember]bool
+	batch           pushBatch
+
+	namedMark         [1]envelope.Mark // for pushToNamedMembers, so that it allocates nothing
+	attachRequestedAt time.Time        // when the rooms were last asked for absent members
+}
+
+// topicRelay has one topic's members on this node.
+type topicRelay struct {
+	topic             string
+	deliveredOffset   uint64 // the offset up to which the relay has all pushes
+	announcedOffset   uint64 // the largest offset that the room has mentioned
+	term              uint64 // the term of the room's newest owner. Messages of an older owner are ignored
+	resendRequestedAt time.Time
+	members           map[string]*subscriber // by player
+	// the same, roughly as they came. So their sockets lie in memory, and writing in this order is faster
+	order []*subscriber
+}
+
+type subscriber struct {
+	name            string
+	index           int // in relay.order
+	conn            uint64
+	sink            Sink
+	hasUpTo         uint64      // the client has the pushes up to this offset
+	held            *heldPushes // nil: the stream is not held back
+	startsWithState bool        // the stream begins with the topic's state, not with the answer to join or a replay
+}
+
+func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
+	var batch []relayItem
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+
+	var ok bool
+	for {
+		if batch, ok = box.Take(batch, timer.C); !ok {
+			return
+		}
+		if len(batch) > 0 && r.isLargeBroadcast(&batch[len(batch)-1].env) {
+			time.Sleep(coalesceDelay)
+			batch = append(batch, box.Remove(func(*relayItem) bool { return true })...)
+		}
+		for i := 0; i < len(batch); {
+			i += r.handleNextItems(batch[i:])
+		}
+		for rl := range r.behind { // asked again and again, because a request or its answer may be lost
+			r.requestResend(rl)
+		}
+
+		r.requestAttachForAbsent()
+		r.releaseOverdueHolds()
+		timer.Reset(time.Hour)
+		if len(r.behind)+len(r.absent)+len(r.holds) > 0 {
+			timer.Reset(requestInterval)
+		}
+	}
+}
+
+// A push to a large room waits a moment for the pushes that follow it, such as the other lines of a chat's window. Each of them would cost
+// another write to every socket, and writing to so many takes 50 ms or more.
+const (
+	largeRoomMembers = 4096                 // members on this node
+	coalesceDelay    = 2 * time.Millisecond // a longer one lets the caches go cold
+)
+
+func (r *relayWorker) isLargeBroadcast(e *envelope.Envelope) bool {
+	rl := r.topics[e.Topic]
+	isForAll := e.Kind == envelope.Push && e.Receivers() == ""
+	return isForAll && rl != nil && len(rl.members) >= largeRoomMembers
+}
+
+// handleNextItems handles the first item, together with the pushes of the same topic that follow it. It returns the number of items
+// handled.
+func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
+	it := &items[0]
+	n := 1
+	switch {
+	case it.closedConn != 0:
+		for _, s := range r.conns[it.closedConn] {
+			r.removeMemberAndEmptyTopic(r.topics[s.topic], s.name, it.closedConn)
+		}
+		delete(r.conns, it.closedConn)
+		delete(r.detachedOffsets, it.closedConn)
+		delete(r.earlyReleases, it.closedConn)
+
+	case it.releasedConn != 0:
+		r.releaseStreamOrRemember(it.releasedConn, it.env.Topic, it.env.Offset)
+	case it.resendFilter != nil:
+		for topic, rl := range r.topics {
+			if it.resendFilter(topic) {
+				r.requestResend(rl)
+			}
+		}
+
+	case r.checkAndUpdateTerm(&it.env):
+	case it.env.Kind == envelope.RollCall:
+		envelope.Open(&it.env, func(page *stream.RollCall) {
+			r.reconcileMembers(stream.Source{Topic: it.env.Topic, Term: it.env.Term}, page)
+		})
+	case it.env.Kind == envelope.Attach:
+		r.attachMember(&it.env)
+	case it.env.Kind == envelope.Detach:
+		r.detachMember(it.env.Topic, it.env.Member(), it.env.Conn)
+
+	case it.env.Kind == envelope.Position:
+		r.reportLostNamedPushes(it.env.Topic)
+		if rl := r.topics[it.env.Topic]; rl != nil {
+			r.requestMissingUpTo(rl, it.env.Offset)
+		}
+
+	case it.env.Kind == envelope.Skip:
+		if rl := r.topics[it.env.Topic]; rl != nil {
+			r.skipLostPushes(rl, it.env.Offset)
+		}
+	case it.env.Kind == envelope.Push:
+		for n < len(items) && items[n].env.Kind == envelope.Push && items[n].env.Topic == it.env.Topic {
+			n++
+		}
+		r.deliverPushes(items[:n])
+	}
+	return n
+}
+
+// checkAndUpdateTerm records the term of a message, and reports whether it comes from an old owner of the room. The old owner may be paused
+// and not know it. Its messages can be ignored: the new owner has announced the stream's position and the members.
+func (r *relayWorker) checkAndUpdateTerm(e *envelope.Envelope) (isStale bool) {
+	rl := r.topics[e.Topic]
+	if rl == nil {
+		return false
+	}
+
+	if e.Term < rl.term {
+		if e.Kind == envelope.Position {
+			r.reportLostNamedPushes(rl.topic)
+		}
+		return true
+	}
+
+	rl.term = e.Term
+	return false
+}
+
+func (r *relayWorker) attachMember(e *envelope.Envelope) {
+	delete(r.absent, absentMember{topic: e.Topic, name: e.Member(), conn: e.Conn})
+	sink := r.relays.lookup(e.Conn)
+	if sink == nil {
+		return
+	}
+
+	rl := r.topics[e.Topic]
+	if rl == nil {
+		rl = &topicRelay{topic: strings.Clone(e.Topic), deliveredOffset: e.Offset, announcedOffset: e.Offset, term: e.Term,
+			members: map[string]*subscriber{}}
+		r.topics[rl.topic] = rl
+	}
+
+	if e.Offset < rl.deliveredOffset {
+		rl.goawayAllAfterStreamReset()
+		rl.deliveredOffset = e.Offset
+		rl.announcedOffset = e.Offset
+	}
+
+	startsWithState := e.Flags.Has(envelope.FlagMissed)
+	if sub := rl.members[e.Member()]; sub != nil && sub.conn == e.Conn && sub.startsWithState && startsWithState {
+		return // the room has answered two requests for an absent member, and the state comes only once
+	}
+
+	name := strings.Clone(e.Member())
+	// a state that came before the Attach contains pushes too
+	replay := framesAfter(e.Payload, max(r.offsetAlreadySent(rl, name, e), r.earlyReleases[e.Conn][e.Topic]))
+	if old := rl.members[name]; old != nil {
+		r.removeSubscription(old.conn, rl.topic)
+		r.removeSubscriber(rl, old)
+	}
+
+	sub := &subscriber{name: name, index: len(rl.order), conn: e.Conn, sink: sink, hasUpTo: e.Offset, startsWithState: startsWithState}
+	rl.members[name] = sub
+	rl.order = append(rl.order, sub)
+	r.holdStreamIfFlagged(sub, e)
+	r.conns[e.Conn] = append(r.conns[e.Conn], subscription{rl.topic, name})
+
+	if len(replay) > 0 {
+		sub.sendOrHold(replay, nil)
+	}
+	r.requestMissingUpTo(rl, e.Offset)
+}
+
+// goawayAllAfterStreamReset closes the connections that know the stream which was there before. The room's owner and all copies were lost,
+// so the room's stream began again.
+func (rl *topicRelay) goawayAllAfterStreamReset() {
+	for _, sub := range rl.members {
+		sub.sink.Goaway(protocol.CodeUnavailable, rl.topic+" began anew: resume to be told so", 0)
+	}
+}
+
+// offsetAlreadySent returns the offset up to which a connection has the stream already when it is attached again. After a failover, the new
+// owner may replay pushes that the old owner had replayed.
+func (r *relayWorker) offsetAlreadySent(rl *topicRelay, member string, attach *envelope.Envelope) uint64 {
+	offset := r.detachedOffsets[attach.Conn][rl.topic]
+	if sub := rl.members[member]; sub != nil && sub.conn == attach.Conn {
+		offset = max(offset, sub.hasUpTo, rl.deliveredOffset)
+	}
+	if offset > attach.Offset { // the offset belongs to the stream that was there before this one
+		return 0
+	}
+	return offset
+}
+
+// framesAfter returns the frames after an offset, of frames of one stream. Pushes without an offset stay if they follow the last push that
+// is cut off. The room may have sent them after its answer to join.
+func framesAfter(frames []byte, offset uint64) []byte {
+	for frame, rest := envelope.CutFrame(frames); offset > 0 && frame != nil; frame, rest = envelope.CutFrame(rest) {
+		f, ok := protocol.ParsePush(frame[protocol.LengthSize:])
+		if !ok || f.Offset > offset {
+			break
+		}
+		if f.Offset > 0 {
+			frames = rest
+		}
+	}
+	return frames
+}
+
+// maxRememberedTopics is the number of detached topics, for each connection, whose offset is remembered.
+const maxRememberedTopics = 256
+
+func (r *relayWorker) detachMember(topic, member string, conn uint64) {
+	delete(r.absent, absentMember{topic: topic, name: member, conn: conn})
+	rl := r.topics[topic]
+	if rl == nil {
+		return
+	}
+
+	if sub := rl.members[member]; sub != nil && sub.conn == conn {
+		offsets := r.detachedOffsets[conn]
+		if offsets == nil {
+			offsets = map[string]uint64{}
+			r.detachedOffsets[conn] = offsets
+		}
+
+		for old := range offsets {
+			if len(offsets) < maxRememberedTopics {
+				break
+			}
+			delete(offsets, old)
+		}
+
+		if sub.held == nil { // otherwise the socket has not even got the replay
+			offsets[rl.topic] = max(sub.hasUpTo, rl.deliveredOffset)
+		}
+
+		r.removeSubscription(conn, topic)
+		r.removeMemberAndEmptyTopic(rl, member, conn)
+	}
+}
+
+// subscription says under which name a connection gets the stream of a topic.
+type subscription struct{ topic, name string }
+
+func (r *relayWorker) removeSubscription(conn uint64, topic string) {
+	r.conns[conn] = slices.DeleteFunc(r.conns[conn], func(s subscription) bool { return s.topic == topic })
+}
+
+func (r *relayWorker) removeMemberAndEmptyTopic(rl *topicRelay, member string, conn uint64) {
+	if sub := rl.members[member]; sub != nil && sub.conn == conn {
+		r.removeSubscriber(rl, sub)
+	}
+	if len(rl.members) == 0 {
+		delete(r.topics, rl.topic)
+		delete(r.behind, rl)
+	}
+}
+
+func (r *relayWorker) removeSubscriber(rl *topicRelay, sub *subscriber) {
+	last := len(rl.order) - 1
+	rl.order[sub.index], rl.order[last].index = rl.order[last], sub.index
+	rl.order = slices.Delete(rl.order, last, last+1)
+	delete(rl.members, sub.name)
+	delete(r.holds, sub)
+}
+
+// requestMissingUpTo records that the room's stream is at offset, and asks the room for the pushes that are not here.
+func (r *relayWorker) requestMissingUpTo(rl *topicRelay, offset uint64) {
+	rl.announcedOffset = max(rl.announcedOffset, offset)
+	if rl.announcedOffset > rl.deliveredOffset {
+		r.behind[rl] = true
+		r.requestResend(rl)
+	}
+}
+
+// markDeliveredUpTo records that the relay has all pushes up to offset.
+func (r *relayWorker) markDeliveredUpTo(rl *topicRelay, offset uint64) {
+	rl.deliveredOffset = offset
+	if rl.announcedOffset <= offset {
+		rl.announcedOffset = offset
+		delete(r.behind, rl)
+	}
+}
+
+// maxBatchBytes is the number of bytes after which collected pushes are written to the sockets.
+const maxBatchBytes = 32 << 10
+
+// deliverPushes handles pushes of one topic that came together. Each socket gets them in one write.
+func (r *relayWorker) deliverPushes(items []relayItem) {
+	rl := r.topics[items[0].env.Topic]
+	if rl == nil {
+		return
+	}
+
+	batch := &r.batch
+	batch.reset()
+	for i := range items {
+		e := &items[i].env
+		switch {
+		case i > 0 && r.checkAndUpdateTerm(e):
+			continue
+		case e.Receivers() != "":
+			r.flushBatch(rl, batch)
+			r.pushToNamedMembers(rl, e)
+			continue
+		case e.Offset == 0:
+		case e.Offset <= rl.deliveredOffset:
+			continue
+		case e.Offset > rl.deliveredOffset+1:
+			r.requestMissingUpTo(rl, e.Offset)
+			continue
+
+		default:
+			r.markDeliveredUpTo(rl, e.Offset)
+			if batch.firstOffset == 0 {
+				batch.firstOffset = e.Offset
+			}
+		}
+
+		p := batchedPush{offset: e.Offset, except: e.Member(), start: len(batch.bytes), end: len(batch.bytes) + len(e.Payload)}
+		p.class, p.key = e.PushClass()
+		if p.class != part.ClassKept {
+			batch.marks = append(batch.marks, p.markAt(rl.topic, p.start))
+		}
+
+		batch.pushes = append(batch.pushes, p)
+		batch.hasExceptions = batch.hasExceptions || e.Member() != ""
+		batch.bytes = append(batch.bytes, e.Payload...)
+		if len(batch.bytes) > maxBatchBytes {
+			r.flushBatch(rl, batch)
+		}
+	}
+	r.flushBatch(rl, batch)
+}
+
+// pushBatch collects the pushes that go to each socket in one write.
+type pushBatch struct {
+	bytes         []byte
+	pushes        []batchedPush
+	firstOffset   uint64 // the offset of the first numbered push; 0: there is none
+	hasExceptions bool   // some pushes are not for all members
+	marks         []envelope.Mark
+	filtered      []byte // the bytes for one member who does not get all pushes; filteredMarks are their marks
+	filteredMarks []envelope.Mark
+}
+
+// batchedPush is one push in a pushBatch.
+type batchedPush struct {
+	offset     uint64
+	except     string // the player who does not get it
+	start, end int
+	class      part.Class
+	key        string
+}
+
+// markAt returns the mark of a push that begins at start.
+func (p *batchedPush) markAt(topic string, start int) envelope.Mark {
+	return envelope.Mark{Start: start, End: start + p.end - p.start, Class: p.class, Topic: topic, Key: p.key}
+}
+
+func (batch *pushBatch) reset() {
+	clear(batch.pushes)
+	clear(batch.marks)
+	clear(batch.filteredMarks)
+	*batch = pushBatch{bytes: batch.bytes[:0], pushes: batch.pushes[:0], marks: batch.marks[:0],
+		filtered: batch.filtered[:0], filteredMarks: batch.filteredMarks[:0]}
+}
+
+// framesForMember returns the pushes for a member that already has everything up to afterOffset.
+func (batch *pushBatch) framesForMember(topic, member string, afterOffset uint64) ([]byte, []envelope.Mark) {
+	if !batch.hasExceptions && (batch.firstOffset == 0 || afterOffset < batch.firstOffset) {
+		return batch.bytes, batch.marks
+	}
+
+	batch.filtered = batch.filtered[:0]
+	batch.filteredMarks = batch.filteredMarks[:0]
+	for i := range batch.pushes {
+		p := &batch.pushes[i]
+		if p.offset > 0 && p.offset <= afterOffset || p.except != "" && p.except == member {
+			continue
+		}
+		if p.class != part.ClassKept {
+			batch.filteredMarks = append(batch.filteredMarks, p.markAt(topic, len(batch.filtered)))
+		}
+		batch.filtered = append(batch.filtered, batch.bytes[p.start:p.end]...)
+	}
+	return batch.filtered, batch.filteredMarks
+}
+
+// skipLostPushes continues the stream at upTo, although this node has lost pushes before it. It closes the connections that miss these
+// pushes: their clients resume, and learn that they missed something.
+func (r *relayWorker) skipLostPushes(rl *topicRelay, upTo uint64) {
+	if upTo <= rl.deliveredOffset {
+		return
+	}
+	r.markDeliveredUpTo(rl, upTo)
+	for _, sub := range rl.members {
+		if sub.hasUpTo < upTo {
+			sub.sink.Goaway(protocol.CodeUnavailable, "pushes of "+rl.topic+" were lost on the way: resume to be told what", 0)
+		}
+	}
+}
+
+// requestInterval is the time between two requests of a relay to the room about missing pushes. A relay asks until it has them.
+const requestInterval = 100 * time.Millisecond
+
+func (r *relayWorker) requestResend(rl *topicRelay) {
+	now := time.Now()
+	if now.Sub(rl.resendRequestedAt) < requestInterval {
+		return
+	}
+	rl.resendRequestedAt = now
+	r.relays.sendToRoom(rl.topic, &stream.Resend{Node: r.relays.router.Self(), After: rl.deliveredOffset})
+}

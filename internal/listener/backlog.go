@@ -1,0 +1,217 @@
+package listener
+
+import (
+	"slices"
+
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+)
+
+// backlog holds bytes that wait behind those in sendQueue.writing, because the client does not read fast enough. They are in the client's
+// dialect but not encrypted yet.
+//
+// A marked push is an entry of its own, so that it can be removed again. Everything else is joined into entries of about chunkSize bytes.
+type backlog struct {
+	// bytes without a topic. They leave first, because an answer to join among them must precede the topic's pushes
+	common    topicQueue
+	topics    []*topicQueue // one for each topic, in the order of their turns; only after Conn.Interleave
+	size      int           // number of bytes, plus markCost for each marked entry
+	droppable int           // number of droppable entries
+	latest    map[latestID]*queueEntry
+	// number of the current deadline, see Conn.resetWriteDeadline: entries with another number were waiting when it was set
+	deadlineEpoch uint32
+}
+
+// topicQueue is a list of entries that keep their order.
+type topicQueue struct {
+	topic      string
+	head, tail *queueEntry
+	size       int
+}
+
+// queueEntry is one marked push, or a run of unmarked bytes.
+type queueEntry struct {
+	queue         *topicQueue
+	prev, next    *queueEntry
+	bytes         []byte
+	id            latestID
+	deadlineEpoch uint32 // value of backlog.deadlineEpoch when the entry was added
+	class         part.Class
+}
+
+// latestID identifies the pushes of which only the newest waits.
+type latestID struct{ topic, key string }
+
+const (
+	chunkSize      = 8 << 10 // one turn of a topic queue: an eighth of a second at 512 kbit/s
+	maxTopicQueues = 256     // bounds the search in getOrCreateQueue; further topics use the common queue
+	markCost       = 256     // about how much memory an entry of its own costs, in bytes
+)
+
+func (e *queueEntry) accountedBytes() int {
+	if e.class == part.ClassKept {
+		return len(e.bytes)
+	}
+	return len(e.bytes) + markCost
+}
+
+// getOrCreateQueue returns the topic queue of a topic. A new topic queue has the next turn.
+func (q *backlog) getOrCreateQueue(topic string) *topicQueue {
+	if i := slices.IndexFunc(q.topics, func(tq *topicQueue) bool { return tq.topic == topic }); i >= 0 {
+		return q.topics[i]
+	}
+	if len(q.topics) == maxTopicQueues {
+		return &q.common
+	}
+	q.topics = slices.Insert(q.topics, 0, &topicQueue{topic: topic})
+	return q.topics[0]
+}
+
+// rotateToNextQueue returns the topic queue whose turn it is. An empty topic queue is removed only at its turn. Otherwise a topic that
+// sends exactly as fast as the client reads would always be new, and always first.
+func (q *backlog) rotateToNextQueue() *topicQueue {
+	for q.common.head == nil && len(q.topics) > 0 {
+		tq := q.topics[0]
+		q.topics = slices.Delete(q.topics, 0, 1)
+		if tq.head != nil {
+			q.topics = append(q.topics, tq)
+			return tq
+		}
+	}
+	return &q.common
+}
+
+// appendUnmarked appends bytes that are not replaced or dropped.
+func (q *backlog) appendUnmarked(tq *topicQueue, b []byte) {
+	if t := tq.tail; t != nil && t.class == part.ClassKept && len(t.bytes)+len(b) <= chunkSize {
+		t.bytes = append(t.bytes, b...)
+		tq.size = tq.size + len(b)
+		q.size = q.size + len(b)
+		return
+	}
+	q.linkAtTail(tq, &queueEntry{bytes: append([]byte(nil), b...), deadlineEpoch: q.deadlineEpoch})
+}
+
+// appendMarked appends a marked push. The queue must have no other push with the same topic and key. reuse is a removed entry, or nil.
+func (q *backlog) appendMarked(tq *topicQueue, reuse *queueEntry, b []byte, m *envelope.Mark) {
+	if reuse == nil {
+		reuse = &queueEntry{}
+	}
+
+	reuse.bytes = append(reuse.bytes[:0], b...)
+	reuse.class = m.Class
+	reuse.deadlineEpoch = q.deadlineEpoch
+
+	if m.Class == part.ClassDroppable {
+		q.droppable++
+	} else {
+		reuse.id = latestID{m.Topic, m.Key}
+		if q.latest == nil {
+			q.latest = map[latestID]*queueEntry{}
+		}
+		q.latest[reuse.id] = reuse
+	}
+	q.linkAtTail(tq, reuse)
+}
+
+func (q *backlog) linkAtTail(tq *topicQueue, entry *queueEntry) {
+	entry.queue = tq
+	entry.prev = tq.tail
+	if entry.prev == nil {
+		tq.head = entry
+	} else {
+		entry.prev.next = entry
+	}
+	tq.tail = entry
+	tq.size = tq.size + entry.accountedBytes()
+	q.size = q.size + entry.accountedBytes()
+}
+
+// removeEntry removes an entry and joins its neighbours if possible. dueBytes is its size if it was waiting when the current deadline was
+// set, otherwise 0.
+func (q *backlog) removeEntry(entry *queueEntry) (dueBytes int) {
+	tq := entry.queue
+	tq.size = tq.size - entry.accountedBytes()
+	q.size = q.size - entry.accountedBytes()
+	switch entry.class {
+	case part.ClassLatest:
+		delete(q.latest, entry.id)
+	case part.ClassDroppable:
+		q.droppable--
+	case part.ClassKept:
+	}
+
+	prev := entry.prev
+	next := entry.next
+	if prev == nil {
+		tq.head = next
+	} else {
+		prev.next = next
+	}
+
+	if next == nil {
+		tq.tail = prev
+	} else {
+		next.prev = prev
+	}
+
+	entry.prev = nil
+	entry.next = nil
+	if prev != nil && next != nil && prev.class == part.ClassKept && next.class == part.ClassKept &&
+		len(prev.bytes)+len(next.bytes) <= chunkSize {
+		prev.bytes = append(prev.bytes, next.bytes...)
+		prev.next = next.next
+		if prev.next == nil {
+			tq.tail = prev
+		} else {
+			prev.next.prev = prev
+		}
+	}
+
+	if entry.deadlineEpoch != q.deadlineEpoch {
+		dueBytes = entry.accountedBytes()
+	}
+	return dueBytes
+}
+
+// removeDroppable removes all droppable entries. It returns their number, and the size of those that were waiting when the current deadline
+// was set.
+func (q *backlog) removeDroppable() (removed, dueBytes int) {
+	for _, tq := range append([]*topicQueue{&q.common}, q.topics...) {
+		for entry := tq.head; entry != nil && q.droppable > 0; {
+			next := entry.next
+			if entry.class == part.ClassDroppable {
+				dueBytes += q.removeEntry(entry)
+				removed++
+			}
+			entry = next
+		}
+	}
+	return removed, dueBytes
+}
+
+// clearLongQueues empties the topic queues that need more than one turn. Nothing may be added afterwards: the client would see a gap.
+func (q *backlog) clearLongQueues() {
+	for _, tq := range q.topics {
+		for isLong := tq.size > chunkSize; isLong && tq.head != nil; {
+			q.removeEntry(tq.head)
+		}
+	}
+}
+
+// popChunk moves about chunkSize bytes from the front of the next topic queue to dst, or one longer entry. dueOverhead is the sum of
+// markCost for the marked entries among them that were waiting when the current deadline was set.
+func (q *backlog) popChunk(dst []byte) (chunk []byte, dueOverhead int) {
+	tq := q.rotateToNextQueue()
+	for entry := tq.head; entry != nil && (len(dst) == 0 || len(dst)+len(entry.bytes) <= chunkSize); entry = tq.head {
+		if len(dst) == 0 && len(entry.bytes) > chunkSize/2 {
+			dst = entry.bytes
+		} else {
+			dst = append(dst, entry.bytes...)
+		}
+		if dueBytes := q.removeEntry(entry); dueBytes > 0 {
+			dueOverhead += dueBytes - len(entry.bytes)
+		}
+	}
+	return dst, dueOverhead
+}

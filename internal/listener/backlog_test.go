@@ -1,0 +1,384 @@
+package listener
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"gamed/internal/envelope"
+	"gamed/internal/limit"
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+// valve is a transport whose kernel takes a given number of bytes.
+type valve struct {
+	tape
+	room int
+}
+
+func (v *valve) write(b []byte) (int, error) {
+	n := min(len(b), v.room)
+	v.room -= n
+	v.wrote = append(v.wrote, b[:n]...)
+	return n, nil
+}
+
+// stuck returns a connection whose client does not read. Only the rest of one push is on its way.
+func stuck(t testing.TB, outbox int) (*Conn, *valve) {
+	t.Helper()
+	s, err := newServer(Options{Listener: noListener{}, SendQueueBytes: outbox}, &mirror{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	v := &valve{room: 1 << 20}
+	c := &Conn{srv: s, transport: v}
+	if !c.dispatchInputByDialect(helloFrame("ann")) || phase(c.phase.Load()) != phaseLive {
+		t.Fatal("no WELCOME")
+	}
+	v.wrote, v.room = nil, 5
+	c.Send(numbered(1))
+	if c.queuedBytes() != len(numbered(1))-5 {
+		t.Fatalf("%d bytes wait", c.queuedBytes())
+	}
+	return c, v
+}
+
+// numbered returns a push of a stream, with this offset.
+func numbered(offset uint64) []byte {
+	return protocol.AppendPush(nil, "chat:x", offset, "said", part.EmptyMap)
+}
+
+// pushed sends a push that belongs to no stream and contains the number n.
+func (c *Conn) pushed(class part.Class, topic, key string, n int) {
+	f := protocol.AppendPush(nil, topic, 0, key, protocol.AppendInt(nil, int64(n)))
+	c.Push(f, []envelope.Mark{{End: len(f), Class: class, Topic: topic, Key: key}})
+}
+
+// open lets the whole send queue out and returns what the client gets: the offset of each push of the stream, and topic, event and number
+// of the others.
+func (v *valve) open(t testing.TB, c *Conn) (got []string) {
+	t.Helper()
+	v.room = 1 << 30
+	if !c.flushSendQueue() || c.blocked.Load() || c.sendQueue != nil {
+		t.Fatal("the outbox is not empty")
+	}
+	return heard(t, v.wrote)
+}
+
+func heard(t testing.TB, b []byte) (got []string) {
+	t.Helper()
+	for len(b) >= 4 {
+		n := 4 + int(binary.BigEndian.Uint32(b))
+		p, ok := protocol.ParsePush(b[4:n])
+		if !ok {
+			t.Fatalf("no push: % x", b[:n])
+		}
+		b = b[n:]
+		if p.Offset > 0 {
+			got = append(got, fmt.Sprint(p.Offset))
+			continue
+		}
+		cur := protocol.NewCursor(p.Payload)
+		number, _ := cur.Int()
+		got = append(got, fmt.Sprintf("%s/%s=%d", p.Topic, p.Event, number))
+	}
+	if len(b) > 0 {
+		t.Fatalf("half a frame is left: % x", b)
+	}
+	return got
+}
+
+func want(t testing.TB, got []string, what string) {
+	t.Helper()
+	if s := strings.Join(got, " "); s != what {
+		t.Fatalf("the client gets %s, want %s", s, what)
+	}
+}
+
+// Of ClassLatest pushes, only the newest of each topic and key waits, at the end of the queue. Everything else keeps its order.
+func TestOutboxConflates(t *testing.T) {
+	c, v := stuck(t, 1<<16)
+	c.pushed(part.ClassLatest, "a", "n", 1)
+	c.Send(numbered(2))
+	c.pushed(part.ClassLatest, "a", "m", 2)
+	c.pushed(part.ClassLatest, "b", "n", 3)
+	c.pushed(part.ClassLatest, "a", "n", 4)
+	c.Send(numbered(3))
+	c.pushed(part.ClassLatest, "b", "n", 5)
+	c.pushed(part.ClassKept, "a", "n", 6)
+	f := append(numbered(4), numbered(5)...) // these are before the marked push
+	f = append(protocol.AppendPush(f, "a", 0, "m", protocol.AppendInt(nil, 7)), numbered(6)...)
+	c.Push(f, []envelope.Mark{{Start: 2 * len(numbered(4)), End: len(f) - len(numbered(6)), Class: part.ClassLatest, Topic: "a", Key: "m"}})
+	want(t, v.open(t, c), "1 2 a/n=4 3 b/n=5 a/n=6 4 5 a/m=7 6")
+	if n := value(t, c.srv.metrics.dropped[dropConflated]); n != 3 {
+		t.Errorf("%v conflated", n)
+	}
+	c.pushed(part.ClassLatest, "a", "n", 8) // nothing waits, so this push is sent at once
+	if c.sendQueue != nil {
+		t.Error("a client that reads has an outbox")
+	}
+}
+
+// Droppable pushes may fill half of the send queue, to the byte. When more than that would wait, they are dropped, and only they.
+// Everything else may fill the whole send queue. One byte more closes the connection.
+func TestOutboxDropsFirst(t *testing.T) {
+	const bound = 8 << 10
+	size := len(protocol.AppendPush(nil, "a", 0, "n", protocol.AppendInt(nil, 1))) + markCost
+	for _, over := range []int{0, 1} {
+		c, v := stuck(t, bound)
+		filler := bound/2 - c.queuedBytes() - 2*size + over
+		c.Send(pushOf(filler))
+		c.pushed(part.ClassDroppable, "a", "n", 1)
+		c.pushed(part.ClassDroppable, "a", "n", 2)
+		dropped := value(t, c.srv.metrics.dropped[dropDroppable])
+		if dropped != float64(over) || c.queuedBytes() != bound/2+over-over*size {
+			t.Fatalf("%d bytes over half: %v dropped, %d wait", over, dropped, c.queuedBytes())
+		}
+		c.pushed(part.ClassLatest, "a", "n", 3)
+		if n := value(t, c.srv.metrics.dropped[dropDroppable]); n != 2 {
+			t.Fatalf("%v dropped for what may not be", n)
+		}
+		c.Send(pushOf(bound - c.queuedBytes()))
+		if c.isClosing() || c.queuedBytes() != bound {
+			t.Fatalf("%d bytes wait of %d: %+v", c.queuedBytes(), bound, c.closeInfo)
+		}
+		c.pushed(part.ClassDroppable, "a", "n", 4)
+		c.pushed(part.ClassLatest, "a", "n", 5) // as long as the one that it replaces
+		if c.isClosing() {
+			t.Fatalf("what takes no more room ended it: %+v", c.closeInfo)
+		}
+		if over == 0 {
+			want(t, v.open(t, c), "1 2 2 a/n=5")
+			continue
+		}
+		c.Send(numbered(9))
+		if !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
+			t.Fatal("the outbox has no bound")
+		}
+	}
+	c, _ := stuck(t, bound)
+	for i := range bound {
+		c.pushed(part.ClassLatest, "a", fmt.Sprint(i), i)
+	}
+	if !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
+		t.Fatal("keys have no bound")
+	}
+}
+
+// pushOf returns a push of the stream with n bytes.
+func pushOf(n int) []byte {
+	for text := n; ; text-- {
+		if f := protocol.AppendPush(nil, "chat:x", 2, "said", protocol.AppendBin(nil, make([]byte, text))); len(f) == n {
+			return f
+		}
+	}
+}
+
+// Random pushes are sent while the kernel sometimes takes bytes and sometimes does not. The client gets everything in order. No push of
+// the stream is missing, the last ClassLatest push is there, and all others were counted as dropped.
+func TestOutboxUnderRandomClients(t *testing.T) {
+	for seed := range uint64(200) {
+		r := rand.New(rand.NewPCG(seed, 3))
+		c, v := stuck(t, 1<<20)
+		order := map[string]int{"1": 0}
+		sent, last := []string{"1"}, map[string]string{}
+		for i := 2; i < 400; i++ {
+			what := fmt.Sprint(i)
+			topic, key := string(rune('a'+r.IntN(2))), string(rune('m'+r.IntN(3)))
+			switch r.IntN(5) {
+			case 0, 1:
+				c.Send(numbered(uint64(i)))
+			case 2, 3:
+				c.pushed(part.ClassLatest, topic, key, i)
+				what = fmt.Sprintf("%s/%s=%d", topic, key, i)
+				last[topic+key] = what
+			default:
+				c.pushed(part.ClassDroppable, "d", "d", i)
+				what = fmt.Sprintf("d/d=%d", i)
+			}
+			order[what] = i
+			sent = append(sent, what)
+			if r.IntN(10) == 0 {
+				v.room += r.IntN(300)
+				c.flushSendQueue()
+			}
+			if r.IntN(30) == 0 {
+				v.room += 1 << 20
+				c.flushSendQueue()
+				v.room = 0
+			}
+			if c.sendQueue != nil {
+				c.sendQueue.backlog.checkCounters(t)
+			}
+		}
+		got := v.open(t, c)
+		there, before := map[string]bool{}, -1
+		for _, what := range got {
+			at, ok := order[what]
+			if !ok || at <= before {
+				t.Fatalf("seed %d: %s is not in order, behind %d", seed, what, before)
+			}
+			there[what], before = true, at
+		}
+		for _, what := range sent {
+			if !strings.Contains(what, "/") && !there[what] {
+				t.Fatalf("seed %d: %s of the stream is missing", seed, what)
+			}
+		}
+		for _, what := range last {
+			if !there[what] {
+				t.Fatalf("seed %d: %s is missing, the newest", seed, what)
+			}
+		}
+		if n := value(t, c.srv.metrics.dropped[dropConflated]) + value(t, c.srv.metrics.dropped[dropDroppable]); int(n) != len(sent)-len(got) {
+			t.Fatalf("seed %d: %v counted, of %d sent %d came", seed, n, len(sent), len(got))
+		}
+	}
+}
+
+// The write deadline applies to the bytes that waited when it was set. Pushes that were replaced or dropped need not leave. Bytes that
+// came later have their own deadline.
+func TestOutboxDeadlineIsOfWhatWaited(t *testing.T) {
+	c, v := stuck(t, 1<<16)
+	c.pushed(part.ClassLatest, "a", "n", 1)
+	c.pushed(part.ClassLatest, "a", "m", 2)
+	c.pushed(part.ClassDroppable, "a", "d", 3)
+	c.Send(numbered(2))
+	c.mu.Lock()
+	c.resetWriteDeadline()
+	by := c.sendQueue.deadline
+	left := len(c.sendQueue.writing) - c.sendQueue.sent + size("a", "m") + len(numbered(2))
+	c.mu.Unlock()
+	c.pushed(part.ClassLatest, "a", "n", 4)
+	c.Send(pushOf(c.srv.opt.maxDroppableBytes())) // this drops the droppable push
+	c.srv.clock.skip(c.srv.opt.WriteTimeout / 2)
+	v.room = left - 1
+	if c.flushSendQueue() || c.sendQueue.deadline != by {
+		t.Fatal("a byte is missing, and there is a new deadline")
+	}
+	v.room = 1
+	if c.flushSendQueue() || c.sendQueue.deadline <= by {
+		t.Fatal("all has left, and there is no new deadline")
+	}
+	if at := c.srv.enforceDeadlines(c, by); at != c.sendQueue.deadline || c.isClosing() {
+		t.Fatalf("looked at again at %d, want %d", at, c.sendQueue.deadline)
+	}
+	if c.srv.enforceDeadlines(c, c.sendQueue.deadline); !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
+		t.Fatal("the second deadline does not hold")
+	}
+}
+
+// size returns the length of a push that pushed sends.
+func size(topic, key string) int {
+	return len(protocol.AppendPush(nil, topic, 0, key, protocol.AppendInt(nil, 1)))
+}
+
+// checkCounters checks that the queue's counters agree with its content.
+func (q *backlog) checkCounters(t testing.TB) {
+	t.Helper()
+	size, droppable, latest := 0, 0, 0
+	for _, l := range append([]*topicQueue{&q.common}, q.topics...) {
+		var prev *queueEntry
+		before := size
+		for p := l.head; p != nil; prev, p = p, p.next {
+			size += p.accountedBytes()
+			switch p.class {
+			case part.ClassDroppable:
+				droppable++
+			case part.ClassLatest:
+				latest++
+				if q.latest[p.id] != p {
+					t.Fatalf("%v is not the latest", p.id)
+				}
+			case part.ClassKept:
+			}
+			if p.prev != prev || p.queue != l {
+				t.Fatal("a link is wrong")
+			}
+		}
+		if l.tail != prev || l.size != size-before {
+			t.Fatalf("the lane %q has the size %d, want %d, or a wrong tail", l.topic, l.size, size-before)
+		}
+	}
+	if size != q.size || droppable != q.droppable || latest != len(q.latest) {
+		t.Fatalf("size %d droppable %d latest %d, want %d %d %d", q.size, q.droppable, len(q.latest), size, droppable, latest)
+	}
+}
+
+// Marked pushes allocate no memory, whether the client reads or not.
+func TestMarksDoNotAllocate(t *testing.T) {
+	f := protocol.AppendPush(nil, "a", 0, "n", part.EmptyMap)
+	marks := []envelope.Mark{{End: len(f), Class: part.ClassLatest, Topic: "a", Key: "n"}}
+	for _, reads := range []bool{true, false} {
+		c, v := stuck(t, 1<<16)
+		if reads {
+			v.open(t, c)
+			c.transport = &sinkhole{}
+		}
+		if n := testing.AllocsPerRun(1000, func() { c.Push(f, marks) }); n != 0 || reads != (c.sendQueue == nil) {
+			t.Fatalf("reads %v: %v allocations", reads, n)
+		}
+	}
+}
+
+// With a real socket, in each dialect and with TLS: a client that starts to read again gets the newest pushes and the whole stream.
+func TestSlowClientGetsTheLatest(t *testing.T) {
+	for _, text := range []bool{false, true} {
+		h := newEcho()
+		s := start(t, h, slowOptions)
+		p := dial(t, s)
+		_ = p.tcp.SetReadBuffer(64 << 10)
+		if text {
+			p.send([]byte(`[1,{"v":1,"name":"ann"}]` + "\n"))
+			p.line()
+		} else {
+			p.hello("ann")
+		}
+		c := h.only(t)
+		n := 0
+		for ; c.backlog() == 0; n++ {
+			c.Send(protocol.AppendPush(nil, "chat:x", uint64(n+1), "said", protocol.AppendStr(nil, strings.Repeat("x", 2000))))
+		}
+		many := 0
+		var outbox limit.Limit
+		for ; value(t, s.metrics.dropped[dropConflated]) < 1000 || outbox.By == "" && many < 1e6; many++ { // until the kernel takes no more
+			c.pushed(part.ClassLatest, "a", "count", many)
+			outbox = s.Limits()[7] // read here, because the kernel may empty the send queue at any later moment
+		}
+		c.Send(numbered(uint64(n + 1)))
+		if outbox.Name != "outbox_bytes" || outbox.By != "ann" || outbox.Used <= 0 || outbox.Used > 2*chunkSize {
+			t.Fatalf("%+v", outbox)
+		}
+		c.Goaway(protocol.CodeDraining, "", 0)
+		next := func() string { return heard(t, whole(p.frame()))[0] }
+		newest, end := fmt.Sprintf("a/count=%d", many-1), fmt.Sprint(n+1)
+		if text {
+			next = p.line
+			newest, end = fmt.Sprintf(`[5,"a",0,"count",%d]`, many-1), fmt.Sprintf(`[5,"chat:x",%d,"said",{}]`, n+1)
+		}
+		var got []string
+		for len(got) == 0 || got[len(got)-1] != end {
+			got = append(got, next())
+		}
+		if last := got[len(got)-2]; last != newest {
+			t.Fatalf("the last is %s, want %s", last, newest)
+		}
+		if dropped := value(t, s.metrics.dropped[dropConflated]); int(dropped)+len(got) != n+many+1 {
+			t.Fatalf("%v conflated, of %d sent %d came", dropped, n+many+1, len(got))
+		}
+		if text {
+			p.line()
+			p.expectEnd()
+		} else {
+			p.expectGoaway(protocol.CodeDraining)
+		}
+	}
+}
+
+// whole puts a frame's length in front of it again.
+func whole(body []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
+}

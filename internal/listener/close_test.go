@@ -1,0 +1,27 @@
+package listener
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+func TestClientsLearnSamplesOfALargeCluster(t *testing.T) {
+	var all []string
+	for i := range 20 {
+		all = append(all, fmt.Sprintf("node-%02d:7300", i))
+	}
+	c, named := &Conn{srv: &Server{opt: Options{Addrs: func() []string { return all }}}}, map[string]bool{}
+	for range 1000 {
+		addrs := c.sampleOtherNodeAddrs()
+		if len(addrs) != maxAddrs || !slices.IsSorted(addrs) {
+			t.Fatalf("a client is told %q", addrs)
+		}
+		for _, addr := range addrs {
+			named[addr] = true
+		}
+	}
+	if len(named) != len(all) {
+		t.Errorf("only %d of %d nodes were ever named", len(named), len(all))
+	}
+}

@@ -1,0 +1,97 @@
+package listener
+
+import (
+	"bytes"
+	"time"
+
+	"gamed/protocol"
+)
+
+// dispatchFrameByKind handles one checked frame of any dialect. It reports whether the frame is a call for the handler.
+func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler bool) {
+	kind, ok := protocol.FrameKind(body)
+	switch {
+	case !ok:
+		in.stopWithGoaway(protocol.CodeBadFrame, "the first element is no kind")
+	case !c.hasHello && kind != protocol.KindHello:
+		in.stopWithGoaway(protocol.CodeHelloRequired, "the first frame must be HELLO")
+	case !c.hasHello:
+		c.handleHello(in, body)
+
+	case kind == protocol.KindCall:
+		var call protocol.Call
+		if !call.Parse(body) {
+			in.stopWithGoaway(protocol.CodeBadFrame, "CALL: a wrongly typed element")
+			return false
+		}
+		return c.chargeRateLimit(in, kind, call.Ref)
+
+	case kind == protocol.KindPing:
+		t, ok := protocol.ParsePing(body)
+		if !ok {
+			in.stopWithGoaway(protocol.CodeBadFrame, "PING: a broken element")
+		} else if c.chargeRateLimit(in, kind, 0) {
+			own := in.replyBuffer()
+			own.bytes = protocol.AppendServerPong(own.bytes, t, time.Now().UnixMilli())
+		}
+
+	case kind == protocol.KindPong:
+		in.wastedFrames++
+	case kind == protocol.KindBye:
+		in.mustStop = true
+		in.gotBye = true
+		in.closeInfo = closeInfo{reason: ReasonBye}
+	case kind == protocol.KindHello:
+		in.stopWithGoaway(protocol.CodeBadFrame, "a second HELLO")
+	default:
+		in.stopWithGoaway(protocol.CodeBadFrame, "a kind that a client may not send")
+	}
+	return false
+}
+
+// chargeRateLimit counts a frame against the client's rate and reports whether it may pass. A call over the rate gets an answer. Other
+// frames over the rate are dropped and counted.
+func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (isAllowed bool) {
+	c.applyRateDebt(in.now)
+	ok, wait, sustained := c.bucket.tryTake(in.now, c.srv.rate)
+	if ok {
+		return true
+	}
+
+	in.wastedFrames++
+	switch {
+	case sustained:
+		in.stopWithGoaway(protocol.CodeRateLimited, "over the rate for ten seconds")
+	case kind != protocol.KindCall:
+		c.srv.metrics.dropped[dropPing].Inc()
+	case ref == 0:
+		c.srv.metrics.dropped[dropCast].Inc()
+
+	default:
+		c.srv.metrics.rateLimited.Inc()
+		own := in.replyBuffer()
+		ms := (wait + int64(time.Millisecond) - 1) / int64(time.Millisecond)
+		own.bytes = protocol.AppendReplyError(own.bytes, ref, protocol.CodeRateLimited, "too many frames a second", ms)
+		if o := c.bucket.overrun; len(o.refusedReplies) < maxRefusedBytes {
+			before := o.refusedReplies
+			o.refusedReplies = protocol.AppendReplyError(before, ref, protocol.CodeRateLimited, "", -1)
+			if bytes.HasSuffix(before, o.refusedReplies[len(before):]) { // the client repeats one call without a pause: one entry is enough
+				o.refusedReplies = before
+			}
+		}
+	}
+	return false
+}
+
+// maxRefusedBytes bounds the refusals that are kept, in bytes. That is enough for more than the 256 refs that a session remembers as open.
+const maxRefusedBytes = 16 << 10
+
+// reportRefusedCalls tells the handler which calls were refused because of the rate. It does so only together with the next calls that
+// pass, or at the end. So a flood of calls costs the handler nothing.
+func (c *Conn) reportRefusedCalls() {
+	if o := c.bucket.overrun; o != nil && len(o.refusedReplies) > 0 {
+		batch := o.refusedReplies
+		o.refusedReplies = nil
+		c.srv.handler.Frames(c, batch)
+	}
+}

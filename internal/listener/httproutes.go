@@ -1,0 +1,132 @@
+package listener
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+// Guest is the answer to POST /guest.
+type Guest struct {
+	Player string `json:"player"`
+	Token  string `json:"token"`
+}
+
+// guestBurst says how many guests an address gets at once, as a multiple of Options.GuestRate.
+const guestBurst = 10
+
+// newHTTPHandler returns the handler for all plain HTTP requests.
+func (s *Server) newHTTPHandler() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { s.serveHealth(w, "ok") })
+	mux.HandleFunc("GET /config.json", servePageConfig)
+	mux.HandleFunc("/guest", s.serveGuest)
+	mux.HandleFunc("/", s.serveCustomRoute)
+
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("Vary", "Origin")
+		if origin := r.Header.Get("Origin"); origin != "" && s.acceptsOrigin(origin, s.requestedHost(r)) {
+			w.Header().Set("Access-Control-Allow-Origin", origin)
+		}
+		mux.ServeHTTP(w, r)
+	})
+}
+
+// serveCustomRoute serves a request with Options.Routes. Requests without a route get answers that satisfy the default checks of load
+// balancers.
+func (s *Server) serveCustomRoute(w http.ResponseWriter, r *http.Request) {
+	_, pattern := s.opt.Routes.Handler(r)
+	switch {
+	case pattern != "":
+		s.opt.Routes.ServeHTTP(w, r)
+	case strings.HasSuffix(r.URL.Path, "/guest"): // a proxy may pass on only the path of the WebSocket, and what is below it
+		s.serveGuest(w, r)
+	case r.Method == http.MethodOptions:
+		servePreflight(w, r, "GET, HEAD, POST, OPTIONS")
+	case r.URL.Path == "/" && (r.Method == http.MethodGet || r.Method == http.MethodHead):
+		s.serveHealth(w, "This port is for players: connect with WebSocket or TCP. The console is on the admin port.")
+	default:
+		s.opt.Routes.ServeHTTP(w, r) // 404 or 405
+	}
+}
+
+// servePreflight answers OPTIONS. Browsers ask that way before a page of another origin may send JSON.
+func servePreflight(w http.ResponseWriter, r *http.Request, methods string) {
+	w.Header().Set("Allow", methods)
+	w.Header().Set("Access-Control-Allow-Methods", methods)
+	if headers := r.Header.Get("Access-Control-Request-Headers"); headers != "" {
+		w.Header().Set("Access-Control-Allow-Headers", headers)
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// serveHealth answers with text if the node takes players. It does not say why not: anybody can ask here.
+func (s *Server) serveHealth(w http.ResponseWriter, okText string) {
+	w.Header().Set("Cache-Control", "no-store")
+	if s.shutdownClose.Load() != nil || s.opt.Ready != nil && !s.opt.Ready() {
+		http.Error(w, "This node takes no players now.", http.StatusServiceUnavailable)
+		return
+	}
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	_, _ = fmt.Fprintln(w, okText)
+}
+
+// servePageConfig tells the page of a game where to connect: to the address from which it was loaded.
+func servePageConfig(w http.ResponseWriter, r *http.Request) {
+	scheme := "ws://"
+	if exchangeOf(r).isSecure {
+		scheme = "wss://"
+	}
+	writeJSON(w, map[string][]string{"nodes": {scheme + r.Host}})
+}
+
+// serveGuest answers /guest.
+func (s *Server) serveGuest(w http.ResponseWriter, r *http.Request) {
+	const methods = "POST, OPTIONS"
+	origin := r.Header.Get("Origin")
+	host := s.requestedHost(r)
+	switch {
+	case r.Method == http.MethodOptions:
+		servePreflight(w, r, methods)
+	case s.opt.NewGuest == nil:
+		http.Error(w, "This server takes no guests: start it with --guests.", http.StatusNotFound)
+	case r.Method != http.MethodPost:
+		w.Header().Set("Allow", methods)
+		http.Error(w, "Use POST to become a guest.", http.StatusMethodNotAllowed)
+	case !s.acceptsOrigin(origin, host):
+		http.Error(w, s.reportRefusedOrigin(origin, host), http.StatusForbidden)
+	default:
+		s.issueGuestToken(w, r)
+	}
+}
+
+func (s *Server) issueGuestToken(w http.ResponseWriter, r *http.Request) {
+	if from := exchangeOf(r).conn.RemoteAddr().Addr(); !s.guestLimiter.allowRequest(from, s.clock.now()) {
+		s.reportRefusal(from, refuseGuest)
+		w.Header().Set("Retry-After", "1")
+		http.Error(w, "Too many guests come from your address: try again in a second.", http.StatusTooManyRequests)
+		return
+	}
+
+	guest, err := s.opt.NewGuest()
+	if err != nil {
+		s.rareLog.Warn("guest", "cannot make a token for a guest", "err", err)
+		http.Error(w, "This node cannot take guests now.", http.StatusServiceUnavailable)
+		return
+	}
+	writeJSON(w, guest)
+}
+
+func writeJSON(w http.ResponseWriter, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	_ = json.NewEncoder(w).Encode(v) // an error means that the client is gone
+}
+
+func exchangeOf(r *http.Request) *httpExchange {
+	return r.Context().Value(exchangeKey{}).(*httpExchange)
+}
+
+func (s *Server) requestedHost(r *http.Request) string { return exchangeOf(r).conn.requestedHost(r) }

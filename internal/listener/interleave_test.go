@@ -1,0 +1,138 @@
+package listener
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+func pushTo(topic string, offset, bytes int) []byte {
+	return protocol.AppendPush(nil, topic, uint64(offset), "e", protocol.AppendStr(nil, strings.Repeat("x", bytes)))
+}
+
+// bodies splits what the client has got into frames.
+func bodies(b []byte) (all [][]byte) {
+	for len(b) > 0 {
+		n := 4 + frameLen(b)
+		all, b = append(all, b[4:n]), b[n:]
+	}
+	return all
+}
+
+// A chat sends twice as much as the client reads. Each question must overtake all but one turn of the chat. When the chat's topic queue is
+// full, the client must get the last question and GOAWAY just as soon, and the chat's lines up to there without a gap.
+func TestAFloodDoesNotDelayAnotherTopic(t *testing.T) {
+	c, v := stuck(t, 256<<10)
+	c.Interleave()
+	const perLine = 1000 // bytes that the client reads while a line of 2,000 is said
+	asked := map[int]int{}
+	for line := 2; !c.isClosing(); line++ {
+		if line > 1000 {
+			t.Fatal("the lane has no bound")
+		}
+		q := len(asked) + 1
+		if c.queuedBytes() > 250<<10 || line%10 == 0 {
+			asked[q] = len(v.wrote)
+			c.Send(pushTo("show:x", q, 300))
+		}
+		if c.Send(pushTo("chat:x", line, 2000)); !c.isClosing() {
+			v.room += perLine
+			c.flushSendQueue()
+		}
+	}
+	if c.closeInfo.reason != ReasonSlowConsumer || c.closeInfo.retryMS != 0 {
+		t.Fatalf("%+v", c.closeInfo)
+	}
+	endedAt := len(v.wrote)
+	c.writeFinalFrame(protocol.AppendGoaway(nil, c.buildGoaway(*c.closeInfo)))
+	v.room = 1 << 30
+	c.flushSendQueue()
+	for q, at := range asked {
+		if late := bytes.Index(v.wrote, pushTo("show:x", q, 300)) - at; late < 0 || late > 2*chunkSize {
+			t.Errorf("question %d came after %d bytes", q, late)
+		}
+	}
+	all, line := bodies(v.wrote), uint64(0)
+	if _, isGoaway := protocol.ParseGoaway(all[len(all)-1]); !isGoaway || len(v.wrote)-endedAt > 2*chunkSize {
+		t.Errorf("GOAWAY is the last frame: %v; it came after %d bytes", isGoaway, len(v.wrote)-endedAt)
+	}
+	for _, body := range all {
+		if p, _ := protocol.ParsePush(body); string(p.Topic) == "chat:x" {
+			if line++; p.Offset != line {
+				t.Fatalf("line %d instead of %d", p.Offset, line)
+			}
+		}
+	}
+}
+
+// Pushes, answers with a topic and marked pushes of random topics, also more topics than topic queues. All keep their order within a topic,
+// and no push overtakes an answer without a topic.
+func TestLanesKeepTheOrderOfATopic(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(20) {
+		r := rand.New(rand.NewPCG(seed, 4))
+		c, v := stuck(t, 1<<22)
+		c.Interleave()
+		topics, topicOf := []int{3, 2 * maxTopicQueues}[seed%2], map[uint64]string{1: "chat:x"}
+		for n := uint64(2); n < 1000; n++ {
+			topic := "t:" + strconv.Itoa(r.IntN(topics))
+			topicOf[n] = topic
+			push, reply := pushTo(topic, int(n), r.IntN(3000)), protocol.AppendReply(nil, n, part.EmptyMap)
+			switch r.IntN(8) {
+			case 0:
+				topicOf[n] = ""
+				c.Send(reply)
+			case 1:
+				c.Push(reply, []envelope.Mark{{End: len(reply), Topic: topic}})
+			case 2:
+				c.Push(push, []envelope.Mark{{End: len(push), Class: part.ClassLatest, Topic: topic, Key: fmt.Sprint(n)}})
+			default:
+				c.Send(push)
+			}
+			v.room += r.IntN(1000)
+			if !c.flushSendQueue() {
+				c.sendQueue.backlog.checkCounters(t)
+			}
+		}
+		v.room = 1 << 30
+		c.flushSendQueue()
+		all, last, highest := bodies(v.wrote), map[string]uint64{}, uint64(0)
+		for _, body := range all {
+			n, isReply := protocol.Ref(body, protocol.KindReply)
+			if p, _ := protocol.ParsePush(body); !isReply {
+				n = p.Offset
+			}
+			if topic := topicOf[n]; n <= last[topic] || topic == "" && n < highest {
+				t.Fatalf("seed %d: frame %d of topic %q came too late", seed, n, topic)
+			}
+			last[topicOf[n]], highest = n, max(highest, n)
+		}
+		if len(all) != len(topicOf) {
+			t.Fatalf("seed %d: %d of %d frames came", seed, len(all), len(topicOf))
+		}
+	}
+}
+
+// A client that resumes into many busy rooms may have a send queue's worth of each, but not without a bound.
+func TestLanesHaveABoundTogether(t *testing.T) {
+	const bound = 16 << 10
+	c, _ := stuck(t, bound)
+	c.Interleave()
+	for i := range backlogFactor {
+		c.Send(slices.Repeat(pushTo("t:"+strconv.Itoa(i), 1, 1000), 15))
+	}
+	if c.isClosing() {
+		t.Fatalf("%+v", c.closeInfo)
+	}
+	if c.Send(pushTo("t:more", 1, 4000)); !c.isClosing() {
+		t.Fatalf("%d bytes wait", c.queuedBytes())
+	}
+}

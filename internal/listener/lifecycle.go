@@ -1,0 +1,308 @@
+package listener
+
+import (
+	"io"
+
+	"gamed/protocol"
+)
+
+// serveOnce does all work that a connection has at this moment, and never blocks. The owner calls it when there is something to read and
+// when it was woken.
+//
+// If a read does not fill buf, serveOnce assumes that there is nothing more to read now; the kernel reports new input, and the end, again.
+// With readUntilEmpty set, it reads until the kernel has no more.
+func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
+	for c.stage == stageOpen {
+		if c.isClosing() {
+			return c.beginClose(nil, buf)
+		}
+		if login, ok := c.attachment.(*pendingLogin); ok && login.isDecided.Load() {
+			c.resumeLogin(login)
+			continue
+		}
+		if c.waitDeadline.Load() > 0 && c.isReadingPaused() {
+			return serveWait
+		}
+
+		// if the handshake has just ended, first handle the input that has been read already
+		isBusy, hasBufferedInput := c.tlsHandshakeState()
+		if isBusy {
+			return serveWait
+		}
+
+		n := 0
+		err := error(nil)
+		readBuf := buf
+		if c.wastedFrames >= maxWastedFrames {
+			readBuf = buf[:min(len(buf), throttledReadSize)]
+		}
+
+		c.wastedFrames = 0
+		if !hasBufferedInput {
+			n, err = c.transport.read(readBuf)
+		}
+		if err == nil {
+			err = c.handleRawInput(readBuf[:n])
+		}
+
+		switch {
+		case err == nil && c.wastedFrames >= maxWastedFrames && c.srv.rate.interval > 0:
+			c.setWaitDeadline(int64(tick))
+			return serveWait
+		case err == nil && n == len(readBuf):
+			return serveAgain
+		case err == nil && !readUntilEmpty && !hasBufferedInput, err == errAgain:
+			return serveWait
+		case err == nil:
+		case (err == io.EOF || c.gotBye) && c.beginAwaitingReplies():
+		default:
+			return c.beginClose(err, buf)
+		}
+	}
+
+	switch {
+	case c.stage != stageAwaitingReplies:
+		return c.flushAndLinger(buf)
+	case c.isDoneAwaitingReplies():
+		return c.beginClose(io.EOF, buf)
+	}
+	return serveWait
+}
+
+// Wasted frames (dropped, refused, or free of charge) cost time although the client stays within its rate, or is not over it long enough
+// to be closed. If one read has maxWastedFrames of them, the owner does not read from this client for one tick of the clock. After that,
+// one read takes at most throttledReadSize bytes.
+const (
+	maxWastedFrames   = 128
+	throttledReadSize = 16 << 10
+)
+
+func (c *Conn) countWastedFrames(n int) {
+	c.wastedFrames = uint16(min(int(c.wastedFrames)+n, maxWastedFrames))
+}
+
+// isReadingPaused reports whether the owner must not read from the client yet. The clock wakes the owner when the pause is over.
+func (c *Conn) isReadingPaused() bool {
+	if !c.waitDeadlinePassed() {
+		return true
+	}
+	c.waitDeadline.Store(0)
+	return false
+}
+
+func (c *Conn) isClosing() bool { return phase(c.phase.Load()) >= phaseClosing }
+
+// handleRawInput handles the bytes of a read, through TLS if the client uses it. After an error, nothing more is read.
+func (c *Conn) handleRawInput(b []byte) error {
+	if c.tls != nil {
+		return c.decryptAndHandle(b)
+	}
+	if !c.dispatchInputByDialect(b) {
+		return errStopped
+	}
+
+	if c.tls != nil { // the client starts TLS with these bytes
+		b = c.partial
+		c.partial = nil
+		return c.decryptAndHandle(b)
+	}
+	return nil
+}
+
+// setWaitDeadline makes the clock wake the owner after afterNanos.
+func (c *Conn) setWaitDeadline(afterNanos int64) {
+	by := c.srv.clock.now() + afterNanos
+	c.waitDeadline.Store(by)
+	c.srv.clock.scheduleCheck(c, by)
+}
+
+func (c *Conn) waitDeadlinePassed() bool { return c.srv.clock.now() >= c.waitDeadline.Load() }
+
+// beginAwaitingReplies is called when the client has sent its last frame. It reports whether the client still waits for answers, for at
+// most WriteTimeout:
+//   - A script in word mode closes its sending side and reads the answers to its commands.
+//   - The same holds for a script that sends an HTTP request.
+//   - After BYE, the handler first answers the earlier calls and then closes.
+func (c *Conn) beginAwaitingReplies() (isAwaiting bool) {
+	if c.isLoginDeferred() {
+		return false
+	}
+	if c.gotBye && !c.hasPendingCommands() && !c.isClosing() {
+		c.isByeReported = true
+		c.srv.handler.Bye(c)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	switch {
+	case c.isClosing():
+		return false
+	case c.isByeReported, phase(c.phase.Load()) == phaseHTTP:
+	case c.words != nil && len(c.words.pending) > 0:
+		c.words.onAllAnswered = c.transport.wakeOwner
+	default:
+		return false
+	}
+
+	c.stage = stageAwaitingReplies
+	c.setWaitDeadline(int64(c.srv.opt.WriteTimeout))
+	return true
+}
+
+func (c *Conn) isDoneAwaitingReplies() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	wordsAreAnswered := !c.isByeReported && c.words != nil && len(c.words.pending) == 0
+	return c.isClosing() || c.waitDeadlinePassed() || wordsAreAnswered
+}
+
+// beginClose starts to end the connection: it tells the handler and sends GOAWAY. readErr says why reading stopped, if the end was not
+// requested.
+func (c *Conn) beginClose(readErr error, buf []byte) serveResult {
+	switch attachment := c.attachment.(type) {
+	case *pendingLogin: // the handler has not heard of this connection
+		c.hasHello = false
+		c.gotBye = false
+	case *httpExchange:
+		attachment.releaseResources()
+	}
+
+	if c.gotBye {
+		if !c.isByeReported {
+			c.srv.handler.Bye(c)
+		}
+		c.requestClose(closeInfo{reason: ReasonBye})
+	}
+
+	c.mu.Lock()
+	if !c.isClosing() {
+		e := closeInfo{reason: ReasonReset}
+		if readErr == io.EOF {
+			e.reason = ReasonPeer
+		}
+		if c.tls != nil && !c.tls.isEstablished {
+			e.reason = ReasonTLS
+		}
+		c.markClosing(e)
+	}
+
+	if c.gotBye && c.closeInfo.reason == ReasonClosed {
+		c.closeInfo.reason = ReasonBye
+	}
+
+	e := *c.closeInfo
+	c.mu.Unlock()
+
+	c.srv.removeFromPreHelloList(c)
+	if c.hasHello {
+		if c.srv.rate.interval > 0 {
+			c.srv.rateDebts.transferDebtFrom(c, c.srv.clock.now())
+		}
+		c.reportRefusedCalls()
+		c.srv.handler.Closed(c, e.reason)
+	}
+
+	c.partial = nil
+	if c.tls != nil && !c.tls.isEstablished {
+		c.tls.cancelHandshake()
+	}
+
+	var last []byte
+	if e.code != "" && c.dialect != dialectNone {
+		last = protocol.AppendGoaway(nil, c.buildGoaway(e))
+	}
+
+	c.mu.Lock()
+	if len(last) > 0 && !c.closeInfo.isAborted {
+		c.writeFinalFrame(last)
+	}
+
+	if c.web != nil && !c.closeInfo.isAborted {
+		if b := appendCloseFrame(nil, c.closeInfo); len(b) > 0 {
+			c.writeOrEnqueue(b, true)
+		}
+	}
+
+	switch {
+	case c.tls == nil || !c.tls.isEstablished || c.closeInfo.isAborted:
+	case c.blocked.Load():
+		c.sendQueue.needsCloseNotify = true
+	default:
+		if b := c.tls.buildCloseNotify(); len(b) > 0 {
+			c.writeRaw(b)
+		}
+	}
+	c.mu.Unlock()
+
+	c.stage = stageFlushing
+	limit := c.srv.opt.WriteTimeout
+	if e.reason == ReasonSlowConsumer {
+		limit = min(limit, lingerTime)
+	}
+
+	c.setWaitDeadline(int64(limit))
+	return c.flushAndLinger(buf)
+}
+
+// flushAndLinger continues to end the connection until the socket is closed. If a socket is closed with unread input, the kernel resets the
+// connection, and the client loses what it has not read yet. So the server closes only its sending side first. Then it reads and ignores
+// the client's input until the client closes too, for a moment.
+func (c *Conn) flushAndLinger(buf []byte) serveResult {
+	for c.stage == stageFlushing {
+		c.mu.Lock()
+		blocked := c.blocked.Load()
+		e := *c.closeInfo
+		c.mu.Unlock()
+
+		switch {
+		case e.isAborted:
+			return c.closeSocket()
+		case blocked && !c.waitDeadlinePassed():
+			return serveWait
+		case blocked, !e.reason.shouldLinger():
+			return c.closeSocket()
+		}
+
+		c.transport.closeWrite()
+		c.stage = stageLingering
+		c.closeInfo.lingerBytesLeft = lingerBytes
+		c.setWaitDeadline(int64(lingerTime))
+	}
+
+	for c.closeInfo.lingerBytesLeft > 0 && !c.waitDeadlinePassed() && !c.isAborted() {
+		n, err := c.transport.read(buf)
+		if err == errAgain {
+			return serveWait
+		}
+		if err != nil {
+			break
+		}
+		c.closeInfo.lingerBytesLeft -= int32(n)
+	}
+	return c.closeSocket()
+}
+
+func (c *Conn) isAborted() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.closeInfo.isAborted
+}
+
+// closeSocket closes the socket. Nothing writes to it afterwards.
+func (c *Conn) closeSocket() serveResult {
+	c.mu.Lock()
+	c.phase.Store(uint32(phaseClosed))
+	e := *c.closeInfo
+	c.leaveWriteBlocked()
+	c.sendQueue = nil
+	c.words = nil
+	c.mu.Unlock()
+
+	c.stage = stageClosed
+	c.srv.clock.cancelCheck(c)
+	c.transport.close()
+	c.srv.metrics.closed[e.reason].Inc()
+	c.srv.log.Debug("connection closed", "conn", c.id, "player", c.player, "reason", e.reason, "text", e.text)
+	return serveClosed
+}

@@ -1,0 +1,311 @@
+package listener
+
+import (
+	"bytes"
+	"compress/flate"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/gobwas/ws"
+
+	"gamed/protocol"
+)
+
+// webRequest returns the request with which a browser starts a WebSocket. more are additional header lines.
+func webRequest(more ...string) []byte {
+	lines := append([]string{"GET /anything HTTP/1.1", "Host: play.example.com:7300", "Upgrade: websocket", "Connection: keep-alive, Upgrade",
+		"Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=="}, more...)
+	return []byte(strings.Join(lines, "\r\n") + "\r\n\r\n")
+}
+
+const deflateOffer = "Sec-WebSocket-Extensions: permessage-deflate; client_max_window_bits"
+
+// handleWebSocketFrame returns a frame as clients send it.
+func webFrame(first byte, payload string) []byte {
+	mask, b := [4]byte{1, 2, 0xfe, 0x80}, []byte(payload)
+	ws.Cipher(b, mask, 0)
+	head := appendWebSocketFrame(nil, 0, false, b)
+	head = head[:len(head)-len(b)]
+	head[0], head[1] = first, head[1]|0x80
+	return append(append(head, mask[:]...), b...)
+}
+
+const (
+	webText, webBinary, webClose, webPing, webPong = 0x81, 0x82, 0x88, 0x89, 0x8a // first bytes of frames that are the last of their message
+	webMore, webFin, webRsv1                       = 0x00, 0x80, 0x40
+)
+
+// browse connects by WebSocket.
+func browse(t testing.TB, s *Server, more ...string) *peer {
+	t.Helper()
+	p := dial(t, s)
+	p.send(webRequest(more...))
+	r, err := http.ReadResponse(p.r, nil)
+	if err != nil || r.StatusCode != http.StatusSwitchingProtocols || r.Header.Get("Sec-WebSocket-Accept") != "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" {
+		t.Fatalf("%+v %v", r, err)
+	}
+	if got, want := r.Header.Get("Sec-WebSocket-Extensions") != "", len(more) > 0 && strings.HasPrefix(more[0], deflateOffer); got != want {
+		t.Fatalf("compression agreed: %v, want %v", got, want)
+	}
+	return p
+}
+
+// message reads the next message, which must be a single frame.
+func (p *peer) message(first byte) string {
+	p.t.Helper()
+	f, err := ws.ReadFrame(p.r)
+	if err != nil {
+		p.t.Fatalf("read WebSocket frame: %v", err)
+	}
+	if got := 0x80 | f.Header.Rsv<<4 | byte(f.Header.OpCode); !f.Header.Fin || f.Header.Masked || got != first {
+		p.t.Fatalf("got a frame %+v %.100q, want %#x", f.Header, f.Payload, first)
+	}
+	return string(f.Payload)
+}
+
+func (p *peer) expectMessage(first byte, want string) {
+	p.t.Helper()
+	if got := p.message(first); got != want {
+		p.t.Fatalf("message\n got %q\nwant %q", got, want)
+	}
+}
+
+// expectClose fails the test unless a Close frame comes, and then the end.
+func (p *peer) expectClose(status ws.StatusCode, reason string) {
+	p.t.Helper()
+	b := p.message(webClose)
+	if got, why := ws.ParseCloseFrameData([]byte(b)); got != status || why != reason {
+		p.t.Fatalf("closed with %d %q, want %d %q", got, why, status, reason)
+	}
+	p.expectEnd()
+}
+
+const (
+	webHello   = `[1,{"v":1,"name":"ann"}]`
+	webWelcome = `[2,{"player":"ann",`
+)
+
+func (p *peer) webHello() {
+	p.t.Helper()
+	p.send(webFrame(webText, webHello))
+	if w := p.message(webText); !strings.HasPrefix(w, webWelcome) {
+		p.t.Fatalf("welcome: %s", w)
+	}
+}
+
+// small compresses a message as browsers do.
+func small(text string) string {
+	var b bytes.Buffer
+	w, _ := flate.NewWriter(&b, 9)
+	_, _ = io.WriteString(w, text)
+	_ = w.Flush()
+	return strings.TrimSuffix(b.String(), "\x00\x00\xff\xff")
+}
+
+func body(frame []byte) string { return string(frame[protocol.LengthSize:]) }
+
+func TestWebSocket(t *testing.T) {
+	t.Run("JSON", func(t *testing.T) {
+		s := start(t, newEcho(), nil)
+		p := browse(t, s)
+		p.webHello()
+		p.send(webFrame(webText, "[3,1,\"echo:\",\"e\",{\"a\":\n1}]"), webFrame(webText, `[3,2,"echo:","e",2.0]`),
+			webFrame(webPing, "are you there"))
+		p.send(append(webFrame(webPing, "1"), webFrame(webPing, "2")...))
+		p.expectMessage(webText, `[4,1,"ok",{"a": 1}]`)
+		p.expectMessage(webText, `[4,2,"ok",2.0]`)
+		for _, ping := range []string{"are you there", "1", "2"} {
+			p.expectMessage(webPong, ping)
+		}
+		p.send(webFrame(webPong, ""), webFrame(webText, `[9]`))
+		p.expectClose(ws.StatusNormalClosure, "")
+	})
+	t.Run("msgpack", func(t *testing.T) {
+		h := newEcho()
+		p := browse(t, start(t, h, nil))
+		p.send(webFrame(webBinary, body(helloFrame("ann"))))
+		if w, ok := protocol.ParseWelcome([]byte(p.message(webBinary))); !ok || w.Player != "ann" {
+			t.Fatalf("%+v %v", w, ok)
+		}
+		long := strings.Repeat("x", 60_000)
+		for i, text := range []string{"", "short", strings.Repeat("y", 200), long} {
+			p.send(webFrame(webBinary, body(call(uint64(i+1), text))))
+			p.expectMessage(webBinary, body(protocol.AppendReply(nil, uint64(i+1), protocol.AppendStr(nil, text))))
+		}
+		p.send(webFrame(webClose, "\x03\xe9bye"))
+		p.expectClose(ws.StatusGoingAway, "")
+		if r := h.reason(t); r != ReasonPeer {
+			t.Fatal(r)
+		}
+	})
+	t.Run("compressed", func(t *testing.T) {
+		p := browse(t, start(t, newEcho(), nil), deflateOffer)
+		p.send(webFrame(webText|webRsv1, small(webHello)))
+		p.message(webText)
+		long := strings.Repeat("round and ", 5000)
+		for range 2 {
+			packed := small(`[3,1,"echo:","e","` + long + `"]`)
+			p.send(webFrame(webRsv1|1, packed[:50]), webFrame(webFin, packed[50:]))
+			got, err := io.ReadAll(flate.NewReader(strings.NewReader(p.message(webText|webRsv1) + "\x00\x00\xff\xff\x01\x00\x00\xff\xff")))
+			if want := `[4,1,"ok","` + long + `"]`; err != nil || string(got) != want {
+				t.Fatalf("%d bytes, want %d, %v", len(got), len(want), err)
+			}
+		}
+		p.send(webFrame(webText|webRsv1, small(`[3,1,"echo:","e","`+strings.Repeat(" ", 10<<20)+`"]`)))
+		p.message(webText)
+		p.expectClose(ws.StatusMessageTooBig, "frame_too_large")
+	})
+}
+
+// A client with little memory limits how far a compressed message may refer back.
+func TestASmallWindow(t *testing.T) {
+	p := browse(t, start(t, newEcho(), nil), deflateOffer+"; server_max_window_bits=9")
+	p.webHello()
+	var far strings.Builder // repeats itself only after more than 512 bytes
+	for i := range 600 {
+		fmt.Fprint(&far, i*i)
+	}
+	text := strings.Repeat(far.String(), 4)
+	p.send(webFrame(webText, `[3,1,"echo:","e","`+text+`"]`))
+	packed := p.message(webText | webRsv1)
+	got, err := io.ReadAll(flate.NewReader(strings.NewReader(packed + "\x00\x00\xff\xff\x01\x00\x00\xff\xff")))
+	if err != nil || string(got) != `[4,1,"ok","`+text+`"]` {
+		t.Fatalf("%d bytes, %v", len(got), err)
+	}
+	if len(packed) < far.Len() {
+		t.Errorf("%d bytes: the repetitions were used, although they are outside the window", len(packed))
+	}
+}
+
+// TestWebSocketInPieces sends everything one byte at a time. One message has several frames, with a ping between them.
+func TestWebSocketInPieces(t *testing.T) {
+	p := browse(t, start(t, newEcho(), nil))
+	all := webFrame(webText&^webFin, "")
+	for _, b := range []byte(webHello) {
+		all = append(all, webFrame(webMore, string(b))...)
+	}
+	all = append(append(all, webFrame(webPing, "x")...), webFrame(webFin, "")...)
+	all = append(append(all, webFrame(webText&^webFin, `[3,1,"ec`)...), webFrame(webFin, `ho:","e","x"]`)...)
+	for i := range all {
+		p.send(all[i : i+1])
+	}
+	var texts, pongs []string
+	for range 3 {
+		f, err := ws.ReadFrame(p.r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if f.Header.OpCode == ws.OpPong { // its position among the other frames is not fixed
+			pongs = append(pongs, string(f.Payload))
+		} else {
+			texts = append(texts, string(f.Payload))
+		}
+	}
+	if len(pongs) != 1 || pongs[0] != "x" || !strings.HasPrefix(texts[0], webWelcome) || texts[1] != `[4,1,"ok","x"]` {
+		t.Fatalf("%q %q", texts, pongs)
+	}
+}
+
+func TestWebSocketHostileFrames(t *testing.T) {
+	unmasked := appendWebSocketFrame(nil, ws.OpText, false, []byte("[6]"))
+	huge := append([]byte{webText, 0xff}, bytes.Repeat([]byte{0xff}, 8+4)...)
+	for name, c := range map[string]struct {
+		sent   []byte
+		status ws.StatusCode
+		code   protocol.Code
+	}{
+		"not masked":               {unmasked, ws.StatusProtocolError, protocol.CodeBadFrame},
+		"reserved kind":            {webFrame(0x83, "x"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"reserved bit":             {webFrame(webText|0x20, "[6]"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"compressed, not agreed":   {webFrame(webText|webRsv1, "[6]"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"ping in parts":            {webFrame(webPing&^webFin, "x"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"long ping":                {webFrame(webPing, strings.Repeat("x", 126)), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"continues nothing":        {webFrame(webFin, "x"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"a message inside another": {append(webFrame(1, "["), webFrame(webText, "[6]")...), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"half a status":            {webFrame(webClose, "\x03"), ws.StatusProtocolError, protocol.CodeBadFrame},
+		"2^64 bytes":               {huge, ws.StatusMessageTooBig, protocol.CodeFrameTooLarge},
+		"one byte too long": {webFrame(webBinary, strings.Repeat("x", protocol.MaxFrameIn+1)), ws.StatusMessageTooBig,
+			protocol.CodeFrameTooLarge},
+		"too long in parts": {append(webFrame(2, strings.Repeat("x", 40_000)), webFrame(0, strings.Repeat("x", 40_000))...),
+			ws.StatusMessageTooBig, protocol.CodeFrameTooLarge},
+		"no frame of the protocol":  {webFrame(webText, "hi"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
+		"text that is not UTF-8":    {webFrame(webText, "[6,\"\xff\"]"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
+		"two frames in one message": {webFrame(webText, "[6]\n[6]"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
+		"a line break in a string":  {webFrame(webText, "[6,\"a\\\"\nb\"]"), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
+		"binary after text":         {webFrame(webBinary, body(call(1, "x"))), ws.StatusUnsupportedData, protocol.CodeBadFrame},
+		"an empty message":          {webFrame(webText, ""), ws.StatusInvalidFramePayloadData, protocol.CodeBadFrame},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := browse(t, start(t, newEcho(), nil))
+			p.webHello()
+			_, _ = p.Write(c.sent)
+			if g := p.message(webText); !strings.HasPrefix(g, fmt.Sprintf(`[8,{"code":%q`, c.code)) {
+				t.Fatal(g)
+			}
+			p.expectClose(c.status, string(c.code))
+		})
+	}
+}
+
+// TestWebRequests: what the HTTP request decides. Browsers send the address of the page. A page of somebody else must not play in the
+// visitor's name.
+func TestWebRequests(t *testing.T) {
+	const own, other = "Origin: http://play.example.com:8080", "Origin: https://evil.example.com"
+	for name, c := range map[string]struct {
+		allowed []string
+		request []byte
+		status  int
+	}{
+		"no browser":            {nil, webRequest(), 101},
+		"same host, any port":   {nil, webRequest(own), 101},
+		"another host":          {nil, webRequest(other), 403},
+		"a file":                {nil, webRequest("Origin: null"), 403},
+		"listed":                {[]string{"https://x.example", "https://evil.example.com"}, webRequest(other), 101},
+		"not listed":            {[]string{"https://evil.example.com"}, webRequest(own), 403},
+		"listed, no browser":    {[]string{"https://x.example"}, webRequest(), 101},
+		"any":                   {[]string{"*"}, webRequest("Origin: null"), 101},
+		"a proxy drops Upgrade": {nil, bytes.Replace(webRequest(), []byte("Upgrade:"), []byte("X:"), 1), 426},
+		"another version":       {nil, bytes.Replace(webRequest(), []byte(": 13"), []byte(": 8"), 1), 426},
+		"no HTTP":               {nil, []byte("GET me out of here\r\n\r\n"), 400},
+		"no key":                {nil, bytes.Replace(webRequest(), []byte("-Key"), []byte("-Kex"), 1), 400},
+		"too long":              {nil, webRequest("Cookie: " + strings.Repeat("x", maxRequest)), 431},
+		"an offer out of reach": {nil, webRequest("Sec-WebSocket-Extensions: permessage-deflate; server_max_window_bits=99, x-other"), 101},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := dial(t, start(t, newEcho(), func(o *Options) { o.WebOrigins = c.allowed }))
+			for b := c.request; len(b) > 0; b = b[min(len(b), 61):] {
+				p.send(b[:min(len(b), 61)])
+			}
+			r, err := http.ReadResponse(p.r, nil)
+			if err != nil || r.StatusCode != c.status {
+				t.Fatalf("%+v %v, want %d", r, err, c.status)
+			}
+			if c.status == 101 {
+				p.webHello()
+				return
+			}
+			if text, err := io.ReadAll(r.Body); len(text) < 10 || err != nil {
+				t.Fatalf("no reason: %q %v", text, err)
+			}
+			p.expectEnd()
+		})
+	}
+}
+
+// TestWebGoaway: the addresses in GOAWAY have a form that a browser can connect to.
+func TestWebGoaway(t *testing.T) {
+	h := newEcho()
+	s := start(t, h, func(o *Options) { o.Addrs = func() []string { return []string{"10.0.0.2:7300"} } })
+	p := browse(t, s)
+	p.webHello()
+	h.only(t).Goaway(protocol.CodeDraining, "go", 5)
+	scheme := "ws"
+	if underTest != nil {
+		scheme = "wss"
+	}
+	p.expectMessage(webText, `[8,{"code":"draining","reason":"go","retry_ms":5,"addrs":["`+scheme+`://10.0.0.2:7300"]}]`)
+	p.expectClose(ws.StatusGoingAway, "draining")
+}

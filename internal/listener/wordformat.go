@@ -1,0 +1,57 @@
+package listener
+
+import (
+	"bytes"
+	"cmp"
+	"strings"
+	"unicode"
+
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+// formatOK returns the line for an ok answer.
+func formatOK(payload []byte) (string, error) {
+	b, err := protocol.AppendJSON([]byte("+ok "), payload)
+	if err != nil {
+		return "", err
+	}
+	if bytes.Equal(bytes.TrimSpace(b[len("+ok "):]), []byte("{}")) {
+		return "+ok", nil
+	}
+	return oneLine(string(b)), nil
+}
+
+// formatWelcome returns the answer to hello: the parts of WELCOME that interest a person.
+func formatWelcome(w protocol.Welcome) (string, error) {
+	m := part.NewMap().Text("player", w.Player).Text("node", w.Node)
+	if w.Degraded {
+		m.Bool("degraded", true)
+	}
+	return formatOK(m.Payload())
+}
+
+// appendPushAsText appends the line for a push.
+func appendPushAsText(dst []byte, p protocol.Push) ([]byte, error) {
+	topic := cmp.Or(string(p.Topic), emptyTopic)
+	text, err := protocol.AppendJSON([]byte("< "+topic+" "+string(p.Event)+" "), p.Payload)
+	if err != nil {
+		return dst, err
+	}
+	return append(append(dst, oneLine(string(text))...), '\n'), nil
+}
+
+// formatFailure returns the line for a refusal.
+func formatFailure(code protocol.Code, text string) string {
+	return oneLine(strings.TrimSpace("-" + string(code) + " " + text))
+}
+
+// oneLine replaces characters that would end the line or control the terminal.
+func oneLine(s string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, s)
+}

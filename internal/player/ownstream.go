@@ -1,0 +1,103 @@
+package player
+
+import (
+	"bytes"
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// The player's own stream carries the pushes of the game's player parts. The gateway knows by the offsets which pushes its socket has. It
+// drops duplicates and asks for missing ones.
+//
+// A new owner first asks the gateway which pushes the socket has. The old owner may have died with pushes on their way, and nothing else
+// would show that they are missing.
+
+// offsetQueryInterval is the time between two questions to a gateway about what its socket has of the own stream.
+const offsetQueryInterval = 500 * time.Millisecond
+
+// pushToOwnStream appends a push to the player's own stream.
+func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
+	p.local.Scratch = protocol.AppendPush(p.local.Scratch[:0], "", p.ownStream.Offset()+1, event, entity.ToMsgpack(payload))
+	frame := bytes.Clone(p.local.Scratch) // the history keeps it, so it must have no spare room
+	p.ownStream.Push(&p.local.Change, frame)
+	if s := p.session; s != nil && s.conn != 0 && s.resume == nil && s.offsetQueryAt.IsZero() {
+		p.writeOwnPushes([][]byte{frame})
+	}
+}
+
+// writeOwnPushes sends the newest pushes of the own stream to the connection.
+func (p *Entity) writeOwnPushes(frames [][]byte) {
+	for _, f := range frames {
+		p.local.out = append(p.local.out, f...)
+		p.local.lastPushOffset = p.ownStream.Offset()
+	}
+}
+
+// queryGatewayOffset asks the gateway whether the socket is still open, and what it has of the own stream. New pushes wait for the answer.
+func (p *Entity) queryGatewayOffset(now time.Time) {
+	s := p.session
+	s.offsetQueryAt = now.Add(offsetQueryInterval)
+	p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
+}
+
+// handleGatewayOffset handles the gateway's report of how far the socket has received the own stream, and sends the rest. If the history
+// does not have the rest, the client has to resume, and learns from WELCOME that it missed something.
+func (p *Entity) handleGatewayOffset(w *shard.Worker, e *envelope.Envelope) {
+	s := p.session
+	switch {
+	case s == nil || s.conn == 0: // without a socket: the gateway's node was believed to be gone, and is back
+		p.sendSessionUnknown(e)
+		return
+	case !p.isFromSessionConn(e) && w.Now().Sub(s.socketOpenedAt) > e.Age:
+		p.sendSessionUnknown(e) // an older socket has not replaced this one: a node that was cut off has welcomed it. The client may come back
+		return
+	case !p.isFromSessionConn(e): // the player has connected elsewhere meanwhile
+		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection",
+			RetryMS: -1})
+		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, f)
+		return
+	case s.resume != nil:
+		return
+	}
+
+	frames, missed := p.ownStream.Since(e.Offset)
+	if missed { // the gateway is asked again, in case this message is lost
+		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
+			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost on the way: resume to be told so", RetryMS: 0}))
+		s.offsetQueryAt = w.Now().Add(offsetQueryInterval)
+		return
+	}
+
+	s.offsetQueryAt = time.Time{}
+	p.writeOwnPushes(frames)
+}
+
+// HandleUnsentPushes handles pushes that could not be sent to the gateway of this connection. The gateway is asked what its socket has, and
+// gets the rest then.
+func (p *Entity) HandleUnsentPushes(w *shard.Worker, conn uint64) {
+	if s := p.session; s != nil && s.conn == conn && s.resume == nil && s.offsetQueryAt.IsZero() {
+		s.offsetQueryAt = w.Now().Add(offsetQueryInterval)
+		w.WakeAt(s.offsetQueryAt)
+	}
+}
+
+// IsConnectedVia reports whether the session's socket is on the node of this name.
+func (p *Entity) IsConnectedVia(nodeName string) bool {
+	return p.session != nil && p.session.conn != 0 && p.session.node.Name == nodeName
+}
+
+// HandleLinkUp is called when there is a link again to the node of the socket's gateway. It asks whether the socket is still open, because
+// the message that it ended may have been lost with the old link.
+func (p *Entity) HandleLinkUp(w *shard.Worker) {
+	if p.session == nil || p.session.conn == 0 || p.session.resume != nil { // the gateway repeats HELLO until it gets the answer
+		return
+	}
+	p.beginMessage()
+	p.queryGatewayOffset(w.Now())
+	p.finishMessage(w)
+}

@@ -1,0 +1,141 @@
+package player
+
+import (
+	"slices"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// pendingHello is a HELLO that would replace a live connection. It takes over only when its gateway has confirmed that its socket is still
+// open.
+//
+// Example: a phone changes from wifi to mobile data. The HELLO of the wifi socket was delayed on its way, and comes after that of the new
+// socket. Without the probe, the dead socket would push out the live one.
+type pendingHello struct {
+	node       envelope.NodeID
+	conn       uint64
+	firstProbe uint64 // the number of the first probe of its socket
+	frames     []byte // the client's calls that came after the HELLO
+
+	hello *envelope.Envelope // with a payload of its own
+}
+
+const (
+	// while the session's connection is newer than this, a HELLO from before it may still be on its way
+	youngConnAge          = 10 * time.Second
+	probeDelay            = 100 * time.Millisecond // in that time a gateway has to confirm that the new socket is still open after this delay
+	olderSocketProbeDelay = 2 * time.Second        // the same, if the socket of the HELLO was opened before that of the session
+	maxPendingHellos      = 8                      // HELLOs of one player that wait; gateways repeat the HELLOs of those that are dropped
+	maxPendingFrameBytes  = 64 << 10               // bytes of calls that are kept for each
+)
+
+// rejectIfOutdatedHello refuses a HELLO that was overtaken by a later HELLO of the same client. Both name the session, and the client
+// counts its attempts, so their order is known. The client may try again: a restarted app counts from 1.
+func (p *Entity) rejectIfOutdatedHello(e *envelope.Envelope, h *protocol.Hello) bool {
+	s := p.session
+	if s == nil || s.conn == 0 || p.isFromSessionConn(e) || e.Session != s.id || h.Attempt == 0 || h.Attempt >= s.attempt {
+		return false
+	}
+	p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
+		Reason: "a later attempt of this client has the session", RetryMS: 1000}))
+	return true
+}
+
+// deferHelloIfUnconfirmed reports whether a HELLO has to wait until its gateway confirms its socket, and sends the gateway a probe. Only an
+// answer to such a probe counts: what a gateway said before may be outdated.
+func (p *Entity) deferHelloIfUnconfirmed(w *shard.Worker, e *envelope.Envelope, h *protocol.Hello) (isDeferred bool) {
+	s := p.session
+	if s == nil || s.conn == 0 || p.isFromSessionConn(e) || e.Session == s.id && s.attempt > 0 && h.Attempt > s.attempt {
+		return false
+	}
+
+	switch i := p.pendingHelloIndex(e); {
+	case i >= 0 && e.Flags.Has(envelope.FlagConfirm) && e.Ref >= p.pendingHellos[i].firstProbe:
+		return false
+	case i < 0: // otherwise the HELLO waits already, and is a repeat: the probe or its answer may be lost, so it is sent again below
+		if len(p.pendingHellos) == maxPendingHellos {
+			p.pendingHellos = slices.Delete(p.pendingHellos, 0, 1)
+		}
+		hello := *e
+		hello.Key = p.Key
+		hello.Payload = slices.Clone(e.Payload)
+		p.pendingHellos = append(p.pendingHellos, pendingHello{node: p.gatewayOf(e), conn: e.Conn, firstProbe: probeNumber(w), hello: &hello})
+	}
+
+	var delay time.Duration
+	switch now := w.Now(); {
+	case now.Sub(s.helloAt) >= youngConnAge:
+	case socketOpenedAt(now, e).Before(s.socketOpenedAt):
+		// its HELLO may be a delayed packet. olderSocketProbeDelay covers two retransmissions
+		delay = olderSocketProbeDelay
+	default:
+		delay = probeDelay
+	}
+
+	p.probeSocket(w, p.gatewayOf(e), e.Conn, delay)
+	return true
+}
+
+// socketOpenedAt returns when the socket of a HELLO was opened, or a little later.
+func socketOpenedAt(now time.Time, e *envelope.Envelope) time.Time {
+	return now.Add(-min(e.Age, youngConnAge))
+}
+
+// probeSocket asks a gateway whether a socket will still be open after a time.
+func (p *Entity) probeSocket(w *shard.Worker, gateway envelope.NodeID, conn uint64, delay time.Duration) {
+	p.Outbox.ToNode(gateway, new(envelope.NewAskOpen(p.Key, conn, probeNumber(w), delay)))
+}
+
+// probeNumber returns the number of a probe that is sent now. Later probes have larger numbers.
+func probeNumber(w *shard.Worker) uint64 { return uint64(w.Now().UnixMicro()) }
+
+// pendingHelloIndex returns the index in p.pendingHellos of the connection that e comes from; -1: its HELLO does not wait.
+func (p *Entity) pendingHelloIndex(e *envelope.Envelope) int {
+	if len(p.pendingHellos) == 0 {
+		return -1
+	}
+	node := p.gatewayOf(e)
+	return slices.IndexFunc(p.pendingHellos, func(a pendingHello) bool { return a.conn == e.Conn && a.node == node })
+}
+
+// bufferCallsBehindHello keeps the calls of a connection whose HELLO waits, up to maxPendingFrameBytes. It refuses calls beyond that.
+func (p *Entity) bufferCallsBehindHello(pending *pendingHello, e *envelope.Envelope) {
+	if len(pending.frames)+len(e.Payload) > maxPendingFrameBytes {
+		if refusal, _, ok := shard.Refuse(e, shard.ErrBusy); ok {
+			p.Outbox.ToNode(pending.node, &refusal)
+		}
+		return
+	}
+	pending.frames = append(pending.frames, e.Payload...)
+}
+
+// resolvePendingHellos runs after a HELLO has got the session. It closes the connections whose HELLO came earlier and still waits, and runs
+// the calls that were kept for the new connection. HELLOs may arrive in another order than their sockets were opened. So the closed
+// connections are told to say hello again: the client does so on the socket that is still open.
+func (p *Entity) resolvePendingHellos(w *shard.Worker, acceptedHello *envelope.Envelope) {
+	index := p.pendingHelloIndex(acceptedHello)
+	earlier := p.pendingHellos
+	var frames []byte
+	if index >= 0 {
+		earlier = p.pendingHellos[:index]
+		frames = p.pendingHellos[index].frames
+	}
+	for _, a := range earlier {
+		p.sendToConn(a.node, a.conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
+			Reason: "another connection of the player came at the same moment: say hello again", RetryMS: 100}))
+	}
+
+	p.pendingHellos = p.pendingHellos[max(len(earlier), index+1):]
+	if len(p.pendingHellos) == 0 {
+		p.pendingHellos = nil
+	}
+
+	if len(frames) > 0 {
+		buffered := envelope.NewFrames(p.Key, acceptedHello.Conn, frames)
+		buffered.Node = acceptedHello.Node
+		p.handleFrames(w, &buffered)
+	}
+}

@@ -1,0 +1,79 @@
+package player
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// TestAnswersAreTheLast compares the cached replies with a list that drops from its front.
+func TestAnswersAreTheLast(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		r := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
+		frame := func() []byte {
+			n := 10 + r.IntN(100)
+			switch r.IntN(50) {
+			case 0:
+				n = r.IntN(20_000)
+			case 1:
+				n = r.IntN(2)
+			}
+			return bytes.Repeat([]byte{byte(r.Uint32())}, n)
+		}
+		var a replyCache
+		var model []cachedReply
+		var dropped []uint64
+		for ref := range uint64(rapid.IntRange(1, 600).Draw(t, "calls")) {
+			k := cachedReply{ref: ref + 1, seq: ref + 1, fingerprint: r.Uint64(), frame: frame()}
+			a.add(k.ref, k.fingerprint, k.frame)
+			if model = append(model, k); len(model) > maxCachedReplies {
+				dropped = append(dropped, model[0].ref)
+				model = model[1:]
+			}
+			if r.IntN(100) == 0 {
+				var list []cachedReply
+				for _, k := range a.all() {
+					k.frame = bytes.Clone(k.frame)
+					list = append(list, k)
+				}
+				r.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+				a.replaceAll(list)
+			}
+		}
+		i := 0
+		used := 0
+		for at, k := range a.all() {
+			if m := model[i]; k.ref != m.ref || k.seq != m.seq || k.fingerprint != m.fingerprint || !bytes.Equal(k.frame, m.frame) {
+				t.Fatalf("answer %d of %d at %d is ref %d, order %d, %d bytes, should be ref %d, order %d, %d bytes",
+					i, len(model), at, k.ref, k.seq, len(k.frame), m.ref, m.seq, len(m.frame))
+			}
+			used += recordHeaderSize + len(k.frame)
+			i++
+		}
+		if i != len(model) || len(a.pendingDeletes) != len(dropped) || len(dropped) > 0 && a.highestEvicted != dropped[len(dropped)-1] {
+			t.Fatalf("%d kept, %d to forget, dropped up to %d; should be %d, %d, %v",
+				i, len(a.pendingDeletes), a.highestEvicted, len(model), len(dropped), dropped)
+		}
+		if limit := max(minShrinkBytes, 4*used); len(a.ring) > limit+limit/2 {
+			t.Fatalf("%d bytes for %d answers of %d", len(a.ring), i, used)
+		}
+	})
+}
+
+// TestAnswersTakeNoNewMemory: answers of similar length fit into the memory that the first ones allocated.
+func TestAnswersTakeNoNewMemory(t *testing.T) {
+	var a replyCache
+	frame, ref := make([]byte, 85), uint64(0)
+	keep := func() { ref++; a.add(ref, 1, frame) }
+	for range 4 * maxCachedReplies {
+		keep()
+	}
+	if n := testing.AllocsPerRun(1000, keep); n > 0 {
+		t.Errorf("%v allocations an answer", n)
+	}
+	if len(a.ring) > 2*maxCachedReplies*(recordHeaderSize+len(frame)) {
+		t.Errorf("%d bytes for %d answers of %d", len(a.ring), a.count, len(frame))
+	}
+}

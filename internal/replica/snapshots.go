@@ -1,0 +1,252 @@
+package replica
+
+import (
+	"bytes"
+	"time"
+
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+)
+
+// SnapshotInterval is how often SendSnapshots must be called while it returns true.
+const SnapshotInterval = 20 * time.Millisecond
+
+const (
+	pieceSize                = 64 << 10  // bytes in one piece of a whole state; a state that is not longer goes in one message
+	maxChange                = 1 << 20   // bytes; instead of a longer change the whole state is sent, in pieces
+	maxRequestedSnapshots    = 16        // states requested from workers or the store at one time, per follower
+	snapshotBytesPerInterval = 512 << 10 // bytes of whole states sent per SnapshotInterval, to all filling nodes together
+	maxTransfer              = 4 << 20   // bytes of changes that may wait behind a large state; with more, the state is sent again instead
+)
+
+// transfer is a large state that is being sent in pieces. Changes made in the meantime follow it.
+type transfer struct {
+	next   update // the next piece, without its body
+	cutter state.Cutter
+	queued []update
+	bytes  int // of their bodies
+}
+
+// sendToFollowers sends an update of an entity to all followers. One that still waits for the entity's whole state gets the update as part
+// of it.
+func (p *partition) sendToFollowers(u *update) {
+	isTooLong := len(u.body) > maxChange
+	for _, f := range p.owner.followers {
+		_, isMissing := f.missing[u.key]
+		switch t := f.transfer; {
+		case isMissing:
+		case isTooLong:
+			p.queueSnapshot(f, u.key)
+		case t != nil && t.next.key == u.key:
+			t.queued = append(t.queued, *u)
+			t.queued[len(t.queued)-1].body = bytes.Clone(u.body)
+			t.bytes += len(u.body)
+			if t.bytes > maxTransfer {
+				f.phase = streamBroken
+			}
+		default:
+			p.sendUpdate(f, u)
+		}
+	}
+}
+
+// sendLoadedStateToFollowers gives the followers an entity that was read from the store, so that its changes can follow.
+func (p *partition) sendLoadedStateToFollowers(r *Record, all *state.Change) {
+	r.base = shared
+	if len(p.owner.followers) > 0 {
+		u := p.newSnapshotUpdate(r)
+		u.body = all.Append(nil)
+		p.sendToFollowers(&u)
+	}
+}
+
+func (p *partition) newSnapshotUpdate(r *Record) update {
+	return update{action: whole, key: r.key, version: r.version, isDurable: p.stored.Before(r.durable),
+		idle: time.Duration(p.parent.now.Load() - r.changedAt)}
+}
+
+// queueSnapshot records that a follower needs the whole state of an entity.
+func (p *partition) queueSnapshot(f *follower, key string) {
+	if f.missing == nil {
+		f.missing = map[string]struct{}{}
+	}
+	f.missing[key] = struct{}{}
+	f.unrequested = append(f.unrequested, key)
+	if f.phase == streamLive {
+		f.phase = streamCatchingUp
+		p.scheduleSnapshots()
+	}
+}
+
+// scheduleSnapshots makes SendSnapshots look at the partition.
+func (p *partition) scheduleSnapshots() {
+	p.parent.mu.Lock()
+	defer p.parent.mu.Unlock()
+	p.parent.needSnapshots.Add(p.number)
+	p.parent.opt.Wake()
+}
+
+// SendSnapshots sends whole states to the nodes that need them, and reports the nodes that have received everything. It sends only as much
+// as the links can carry without delaying players' messages, and returns true if more is left. One goroutine at a time may call it.
+func (ps *Partitions) SendSnapshots() (more bool) {
+	ps.mu.Lock()
+	pending := ps.needSnapshots
+	filled := ps.filled
+	table := ps.filledTable
+	isReported := ps.isReported
+	ps.needSnapshots = shard.PartitionSet{}
+	ps.isReported = true
+	ps.mu.Unlock()
+
+	if !isReported && table != 0 && ps.opt.Filled != nil {
+		ps.opt.Filled(table, filled)
+	}
+	if now := ps.opt.Now(); now.Sub(ps.budgetRenewedAt) >= SnapshotInterval {
+		ps.budgetRenewedAt = now
+		ps.snapshotBudget = snapshotBytesPerInterval
+	}
+	if ps.opt.IsBusy != nil && ps.opt.IsBusy() {
+		ps.snapshotBudget = 0
+	}
+
+	var left shard.PartitionSet
+	for partitionID := range pending.All {
+		p := ps.lockPartition(partitionID)
+		for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {
+			if p.sendPendingSnapshots(p.owner.followers[i]) {
+				left.Add(partitionID)
+			}
+		}
+		p.mu.Unlock()
+	}
+
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+
+	ps.needSnapshots.AddAll(&left)
+	return !left.Empty()
+}
+
+// sendPendingSnapshots sends a follower the states that it needs next. It returns true when the follower needs more.
+func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
+	ps := p.parent
+	for f.phase == streamCatchingUp && (f.transfer != nil || len(f.unrequested) > 0) {
+		isPaced := ps.snapshotBudget <= 0 && f.status == filling // players wait for a copy, so only its link limits it
+		if isPaced || f.requested >= maxRequestedSnapshots || !ps.opt.HasSendCapacity(f.node) {
+			return true
+		}
+		if f.transfer != nil {
+			ps.snapshotBudget -= p.sendSnapshotPiece(f)
+			continue
+		}
+		key := f.unrequested[len(f.unrequested)-1]
+		f.unrequested = f.unrequested[:len(f.unrequested)-1]
+		if _, isMissing := f.missing[key]; isMissing {
+			ps.snapshotBudget -= p.sendOrFetchSnapshot(f, key)
+		}
+	}
+
+	if f.phase == streamCatchingUp && f.listedUntil != lastKey && f.page == noPage {
+		p.sendListingPage(f)
+	}
+
+	p.finishCatchUpIfDone(f)
+	return f.phase == streamCatchingUp
+}
+
+// sendOrFetchSnapshot sends the state of an entity, or requests it from where it is. It returns about how many bytes that costs.
+func (p *partition) sendOrFetchSnapshot(f *follower, key string) (estimatedBytes int) {
+	const guess = 512
+	r := p.records[key]
+	switch {
+	case r == nil && p.parent.opt.Store == store.InFiles:
+		onFetched := p.beginSnapshotFetch(f, key)
+		p.loadFromStore(key, func(err error) { onFetched(nil, err) })
+	case r == nil:
+		delete(f.missing, key)
+		p.sendUpdate(f, &update{action: evict, key: key})
+	case r.phase == running:
+		onFetched := p.beginSnapshotFetch(f, key)
+		p.requestStateFromWorker(r, func(all *state.Change) { onFetched(all, nil) })
+	default:
+		all := r.wholeState()
+		p.startSnapshotTransfer(f, r, all)
+		return all.Len() + 64
+	}
+	return guess
+}
+
+// beginSnapshotFetch counts a state as requested. It returns the function to call when the state has come: from its worker, or into its
+// record.
+func (p *partition) beginSnapshotFetch(f *follower, key string) (onFetched func(all *state.Change, err error)) {
+	id := f.id
+	f.requested++
+	return func(all *state.Change, err error) {
+		if p.findFollower(f.node, id) != f {
+			return
+		}
+
+		f.requested--
+		_, isMissing := f.missing[key]
+		switch {
+		case !isMissing:
+		case all != nil && f.transfer == nil:
+			p.startSnapshotTransfer(f, p.records[key], all)
+		case p.maySendDamageMark(err) && f.transfer == nil && p.records[key] == nil:
+			p.sendDamageMark(f, key)
+		case err == nil || p.maySendDamageMark(err):
+			f.unrequested = append(f.unrequested, key)
+		default:
+			f.phase = streamBroken // the store does not work, so the next stream can wait for a tick
+		}
+		p.scheduleSnapshots()
+	}
+}
+
+// requestStateFromWorker calls f with the whole state of a running entity, under the partition's lock. It gets nil if the record does not
+// run any more.
+func (p *partition) requestStateFromWorker(r *Record, onState func(all *state.Change)) {
+	p.parent.opt.ReadWholeState(r.key, func(all *state.Change) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		switch {
+		case r.phase != running:
+			all = nil
+		case all == nil: // the entity ended in a panic
+			p.evictCrashedEntity(r)
+		}
+		onState(all)
+	})
+}
+
+// startSnapshotTransfer sends a whole state in one message, or starts to send it in pieces.
+func (p *partition) startSnapshotTransfer(f *follower, r *Record, all *state.Change) {
+	delete(f.missing, r.key)
+	f.transfer = &transfer{next: p.newSnapshotUpdate(r), cutter: all.Cut(pieceSize)}
+	if all.Len() <= pieceSize {
+		p.sendSnapshotPiece(f)
+	}
+	if r.base != shared && r.phase == inactive { // it was read from the files only for this
+		p.evictRecord(r)
+	}
+}
+
+// sendSnapshotPiece sends the next piece of a state. After the last piece it sends the updates made since the first one. It returns the
+// number of bytes sent.
+func (p *partition) sendSnapshotPiece(f *follower) (sentBytes int) {
+	t := f.transfer
+	t.next.body, t.next.hasMore = t.cutter.Next(t.next.body[:0])
+	p.sendUpdate(f, &t.next)
+	t.next.action = piece
+
+	if t.next.hasMore {
+		return len(t.next.body)
+	}
+
+	f.transfer = nil
+	for i := range t.queued {
+		p.sendUpdate(f, &t.queued[i])
+	}
+	return len(t.next.body) + t.bytes
+}

@@ -1,0 +1,394 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+	"gamed/internal/wait"
+)
+
+// StoreWriter does the reads and writes that Partitions asks for, so that a slow store never slows a game down. While the store fails,
+// loads and durable commands are refused at once. Everything else waits in memory. Any goroutine may call its methods.
+type StoreWriter struct {
+	partitions *Partitions
+	opt        StoreWriterOptions
+	metrics    *storeMetrics
+
+	writingSince atomic.Pointer[time.Time] // when the first attempt of the current write began; nil: there is none
+	watching     sync.Mutex                // held by checkDatabaseForLostWrites, so that it counts each loss once
+
+	mu          sync.Mutex // guards what follows
+	writeError  error
+	readError   error
+	rightsError error
+	hasWorked   bool                            // the database has accepted this process once
+	isBehind    bool                            // it has refused a batch because it lacks the one before
+	locked      []*sealedBatch                  // that wait for a locked row
+	lastBatches [shard.Partitions]store.Version // the newest that the database is known to have had
+	damaged     []string                        // the keys of entities that could not be read, at most maxDamaged
+	wentBack    time.Time                       // when the database was last found to lack a write that it had taken
+}
+
+// StoreWriterOptions configures a StoreWriter.
+type StoreWriterOptions struct {
+	Store store.Store
+	// IsNeeded reports whether an entity must be in memory after a start from the store, although no message has come for it.
+	IsNeeded func(key string, s state.Sections) bool
+	// Build builds such an entity from its record. It must not block.
+	Build      func(key string)
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+const (
+	writeInterval    = 600 * time.Millisecond // so that a change is on disk within a second
+	maxGather        = 5 * time.Millisecond   // see Run
+	probeInterval    = 250 * time.Millisecond
+	slowWrite        = time.Second     // durable commands are refused while a write takes longer
+	writeTimeout     = 5 * time.Second // for one attempt, and a second more for each MiB
+	scanTimeout      = 5 * time.Minute // for one partition
+	largeReadTimeout = time.Minute     // for one entity that has taken longer than readTimeout
+	readers          = 8
+	restoreRate      = 20_000 // entities that one node builds per second, so that players who are back already are served meanwhile
+	reportFor        = 10 * time.Minute
+)
+
+// NewStoreWriter returns the store writer of partitions that have a store.
+func NewStoreWriter(partitions *Partitions, opt StoreWriterOptions) *StoreWriter {
+	sw := &StoreWriter{partitions: partitions, opt: opt}
+	sw.metrics = newStoreMetrics(sw)
+	return sw
+}
+
+// Run reads and writes until ctx ends. It may return later, because a disk that hangs cannot be interrupted.
+//
+// A sync costs as much CPU as dozens of changes. So under load, writes begin up to maxGather apart, and more changes share one. A lone
+// client never waits for that.
+func (sw *StoreWriter) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+
+	for range readers {
+		wg.Go(func() { sw.serveReads(ctx) })
+	}
+
+	wg.Go(func() { runEvery(ctx, probeInterval, func(ctx context.Context) { sw.probeStore(ctx) }) })
+	wg.Go(func() { runEvery(ctx, probeInterval, func(context.Context) { sw.updateStoreHealth() }) })
+	wg.Go(func() { runEvery(ctx, 100*time.Millisecond, sw.restorePartitions) })
+
+	if sw.partitions.opt.Store == store.InDatabase {
+		wg.Go(func() { runEvery(ctx, probeInterval, sw.retryLockedBatches) })
+		wg.Go(func() {
+			watch := func(ctx context.Context) { _ = sw.checkDatabaseForLostWrites(ctx) } // Problems reports what it finds
+			watch(ctx)
+			runEvery(ctx, lostWritesInterval, watch)
+		})
+	}
+
+	tick := time.NewTimer(writeInterval)
+	defer tick.Stop()
+
+	serial := uint64(0)
+	last := uint16(0)
+	for ctx.Err() == nil {
+		all := false
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+			all = true
+			tick.Reset(wait.OnBeat(writeInterval))
+		case <-sw.partitions.storeQueues.wake:
+		}
+
+		if batches := sw.partitions.takeBatchesToWrite(all, last); len(batches) > 0 {
+			serial = serial + 1
+			last = batches[len(batches)-1].partitionID
+			now := time.Now()
+			for _, b := range batches {
+				b.serial = serial
+				b.takenAt = now
+			}
+			sw.writeWithRetries(ctx, batches)
+			if pause := min(time.Duration(len(batches)-1)*time.Millisecond, maxGather) - time.Since(now); pause > 0 {
+				wait.Sleep(ctx, pause)
+			}
+		}
+	}
+}
+
+func runEvery(ctx context.Context, d time.Duration, f func(context.Context)) {
+	for range wait.Ticks(ctx, d) {
+		f(ctx)
+	}
+}
+
+// writeWithRetries tries the same batches until the store answers.
+func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBatch) {
+	sw.writingSince.Store(&sealed[0].takenAt)
+	_, err := backoff.Retry(ctx, func() (struct{}, error) {
+		err := sw.writeOnce(ctx, sealed)
+		if err != nil && ctx.Err() == nil {
+			sw.setError(&sw.writeError, err)
+		}
+		return struct{}{}, err
+	}, backoff.WithMaxElapsedTime(0), backoff.WithBackOff(&backoff.ExponentialBackOff{
+		InitialInterval: 50 * time.Millisecond, RandomizationFactor: 0.5, Multiplier: 2, MaxInterval: time.Second}))
+	if err == nil {
+		sw.writingSince.Store(nil)
+		sw.setError(&sw.writeError, nil)
+	}
+}
+
+// writeOnce gives batches to the store once. Unless it returns an error, it passes the answers on to the partitions.
+func (sw *StoreWriter) writeOnce(ctx context.Context, sealed []*sealedBatch) error {
+	batches := make([]store.Batch, len(sealed))
+	wait := writeTimeout
+	for i, b := range sealed {
+		batches[i] = b.toStoreBatch()
+		wait += time.Duration(b.byteSize()) * time.Second >> 20
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+
+	began := time.Now()
+	refused, err := sw.opt.Store.Save(ctx, uint64(sw.partitions.table.Load().Cluster), batches)
+	sw.metrics.recordOperation("write", began, err)
+	if err != nil {
+		return err
+	}
+
+	for _, b := range sealed {
+		var refusal *store.Refusal
+		if i := slices.IndexFunc(refused, func(r store.Refusal) bool { return r.Partition == b.partitionID }); i >= 0 {
+			refusal = &refused[i]
+		}
+		sw.partitions.handleWriteResult(b, refusal)
+		sw.recordWriteResult(b, refusal)
+	}
+
+	sw.reportDamageMarks(batches)
+	return nil
+}
+
+func (sw *StoreWriter) serveReads(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case r := <-sw.partitions.storeQueues.reads:
+			err := sw.runRead(ctx, &r)
+			r.partition.mu.Lock()
+			r.done(err)
+			r.partition.mu.Unlock()
+		}
+	}
+}
+
+func (sw *StoreWriter) readFailure() error {
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	return sw.readError
+}
+
+func (sw *StoreWriter) runRead(ctx context.Context, r *readJob) error {
+	err := sw.readFailure()
+	if err != nil {
+		return err
+	}
+
+	try := func(wait time.Duration) error {
+		ctx, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		return r.run(ctx, sw.opt.Store)
+	}
+
+	began := time.Now()
+	if err = try(readTimeout); errors.Is(err, context.DeadlineExceeded) && sw.probeStore(ctx) {
+		err = try(largeReadTimeout) // the store works, so the entity is large. Example: a room with a board of a million rows
+	}
+
+	sw.metrics.recordOperation("load", began, err)
+	sw.ReportDamage(err)
+	return err
+}
+
+// probeStore reads from the store, so that an outage is known before a durable command runs into it. It reads one of the damaged entities,
+// if there are any, to notice its repair.
+func (sw *StoreWriter) probeStore(outer context.Context) (works bool) {
+	key := cmp.Or(sw.nextDamagedKey(), "probe")
+	ctx, cancel := context.WithTimeout(outer, readTimeout)
+	defer cancel()
+
+	_, err := sw.opt.Store.Load(ctx, shard.PartitionOf(key), key, 0)
+	if err == nil {
+		sw.removeDamagedKey(key)
+	} else if errors.As(err, new(*store.DamagedError)) {
+		err = nil
+	}
+
+	if outer.Err() == nil {
+		sw.setError(&sw.readError, err)
+	}
+	return err == nil
+}
+
+// setError sets one of the errors.
+func (sw *StoreWriter) setError(field *error, err error) {
+	sw.mu.Lock()
+	*field = err
+	sw.mu.Unlock()
+	sw.updateStoreHealth()
+}
+
+// updateStoreHealth decides whether the store works, and logs when that changes.
+func (sw *StoreWriter) updateStoreHealth() {
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+
+	err := cmp.Or(sw.writeError, sw.readError, sw.rightsError)
+	if disk, ok := sw.opt.Store.(interface{ Failure() error }); ok && err == nil {
+		err = disk.Failure()
+	}
+	if err == nil && sw.currentWriteAge() > slowWrite {
+		err = fmt.Errorf("a write takes longer than %v", slowWrite)
+	}
+
+	switch before := sw.partitions.StoreFailure(); {
+	case before == nil && err != nil:
+		sw.opt.Log.Error("the store does not work: games go on, changes wait in memory, durable commands are refused", "err", err)
+	case before != nil && err == nil:
+		sw.opt.Log.Info("the store works again", "unsaved", sw.partitions.storeQueues.records.Load())
+	case err == nil:
+		return
+	}
+	sw.partitions.SetStoreFailure(err)
+}
+
+func (sw *StoreWriter) currentWriteAge() time.Duration {
+	if since := sw.writingSince.Load(); since != nil {
+		return time.Since(*since)
+	}
+	return 0
+}
+
+// restorePartitions reads the partitions that have started from the store, and builds the entities that are needed. Example: a transfer
+// that a power cut has interrupted must not wait until its sender logs in again.
+func (sw *StoreWriter) restorePartitions(ctx context.Context) {
+	limit := rate.NewLimiter(restoreRate, 256)
+	began := time.Now()
+	loggedAt := time.Now()
+	entities := 0
+	for partitionID := range uint16(shard.Partitions) {
+		owner := sw.partitions.ownerStateIfUnrestored(partitionID)
+		if owner == nil || sw.readFailure() != nil { // a full disk can still be read
+			continue
+		}
+
+		scan, cancel := context.WithTimeout(ctx, scanTimeout)
+		err := sw.opt.Store.Scan(scan, partitionID, func(r store.Record, damage error) error {
+			sw.ReportDamage(damage)
+			if damage != nil || !sw.opt.IsNeeded(r.Key, r.Sections) {
+				return nil
+			}
+			entities++
+			sw.partitions.addRestoredRecord(partitionID, owner, &r)
+			sw.opt.Build(r.Key)
+			return limit.Wait(scan)
+		})
+
+		cancel()
+		if err != nil {
+			sw.opt.Log.Debug("a partition is not restored yet", "partition", partitionID, "err", err)
+			continue
+		}
+
+		sw.partitions.addRestoredRecord(partitionID, owner, nil)
+		if entities > 0 && time.Since(loggedAt) >= time.Second {
+			loggedAt = time.Now()
+			sw.opt.Log.Info("restoring entities from the store", "entities", entities, "percent", 100*int(partitionID)/shard.Partitions)
+		}
+	}
+
+	if entities > 0 {
+		sw.opt.Log.Info("entities are restored from the store", "entities", entities, "took", time.Since(began).Round(time.Millisecond))
+	}
+}
+
+// Problems returns what is wrong with the store, for operators. A nil StoreWriter has none.
+func (sw *StoreWriter) Problems() (why []string) {
+	if sw == nil {
+		return nil
+	}
+	if err := sw.partitions.StoreFailure(); err != nil {
+		unsaved := sw.partitions.storeQueues.records.Load()
+		why = append(why, fmt.Sprintf("the store does not work, %d changed entities wait in memory: %v", unsaved, err))
+	}
+
+	fenced := 0
+	locked := 0
+	for p := range sw.partitions.allLocked {
+		if p.owner != nil && p.writes.isFenced {
+			fenced++
+		}
+		if p.writes.isLocked {
+			locked++
+		}
+	}
+
+	if locked > 0 {
+		why = append(why, fmt.Sprintf("the changes of %d partitions wait for rows that another transaction has locked: see pg_locks", locked))
+	}
+	if fenced > 0 {
+		why = append(why, fmt.Sprintf("the database knows a newer owner of %d partitions: their changes wait in memory", fenced))
+	}
+
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+
+	if len(sw.damaged) > 0 {
+		why = append(why, fmt.Sprintf("the stored state of at least %d entities is damaged, and they are refused; one is %s. "+
+			"gamed backup names them all", len(sw.damaged), slices.Min(sw.damaged)))
+	} else if files, ok := sw.opt.Store.(interface{ IsDamaged() bool }); ok && files.IsDamaged() {
+		why = append(why, "a block of the store's files is damaged: see gamed store check")
+	}
+
+	if !sw.wentBack.IsZero() && time.Since(sw.wentBack) < reportFor {
+		why = append(why, "the database went back and lost committed writes: entities in memory were written again, others may be old")
+	}
+	return why
+}
+
+// WriteWithoutDelay makes every change go to the store at once, from now on. Call it when the node begins to stop.
+func (sw *StoreWriter) WriteWithoutDelay() {
+	sw.partitions.storeQueues.isStopping.Store(true)
+	for p := range sw.partitions.allLocked {
+		p.scheduleWrite(p.writes.urgency)
+	}
+}
+
+// Flush waits until the store has everything. Run must still be running. The error says how much was left when ctx ended.
+func (sw *StoreWriter) Flush(ctx context.Context) error {
+	sw.WriteWithoutDelay()
+	for sw.partitions.storeQueues.records.Load() > 0 {
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
+			why := cmp.Or(sw.partitions.StoreFailure(), errors.New("a copy or a worker does not answer"))
+			return fmt.Errorf("%d changed entities are not in the store: %w", sw.partitions.storeQueues.records.Load(), why)
+		}
+	}
+	return nil
+}

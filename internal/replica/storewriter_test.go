@@ -1,0 +1,165 @@
+package replica
+
+import (
+	"errors"
+	"log/slog"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+	"gamed/internal/store/storetest"
+)
+
+var firstOwner, heir = envelope.NodeID{Name: "owner", Boot: 1}, envelope.NodeID{Name: "heir", Boot: 2}
+
+func claimedDatabase(t *testing.T) *storetest.Memory {
+	db := storetest.NewDatabase()
+	db.Delay = 10 * time.Millisecond
+	if _, err := db.SwapClaim(t.Context(), store.Claim{}, store.Claim{Cluster: 1}); err != nil {
+		t.Fatal(err)
+	}
+	return db
+}
+
+// runKeeper runs the store writer of a node that hears no other node. Call it in a bubble of synctest.
+func runKeeper(t *testing.T, db store.Store, self envelope.NodeID, table *shard.Table) *StoreWriter {
+	return runKeeperWith(t, db, table, PartitionsOptions{Self: self, Store: store.InDatabase,
+		Send: func(envelope.NodeID, *envelope.Envelope) error { return nil }})
+}
+
+func runKeeperWith(t *testing.T, db store.Store, table *shard.Table, opt PartitionsOptions) *StoreWriter {
+	opt.Wake = func() {}
+	parts := NewPartitions(opt)
+	parts.Install(table)
+	sw := NewStoreWriter(parts, StoreWriterOptions{Store: db, Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		IsNeeded: func(string, state.Sections) bool { return true }, Build: func(string) {}})
+	done := make(chan struct{})
+	go func() { defer close(done); sw.Run(t.Context()) }()
+	t.Cleanup(func() { <-done })
+	return sw
+}
+
+// deposit gives simKeys[0] a state, as a durable change.
+func (sw *StoreWriter) deposit() {
+	p := sw.partitions.lockPartition(simPart)
+	defer p.mu.Unlock()
+	r := p.addRecord(simKeys[0])
+	r.sections = state.Pack(state.Sections{"coins": {5}})
+	p.commitChange(r, r.wholeState(), whole, true)
+}
+
+func hasDeposit(t *testing.T, s store.Scanner) (isFound bool) {
+	if err := s.Scan(t.Context(), simPart, func(store.Record, error) error { isFound = true; return nil }); err != nil {
+		t.Fatal(err)
+	}
+	return isFound
+}
+
+func TestNoSnapshotLacksWhatTheDatabaseHasLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := claimedDatabase(t)
+		sw, goBack := runKeeper(t, db, firstOwner, shard.TableOf(1, firstOwner)), db.Backup()
+		sw.deposit()
+		time.Sleep(lostWritesInterval / 3)
+		goBack()
+		var parts shard.PartitionSet
+		parts.Add(simPart)
+		s, err := sw.Snapshot(t.Context(), parts)
+		for try := 0; errors.Is(err, errWentBack) && try < 5; try++ { // as gamed backup does
+			s, err = sw.Snapshot(t.Context(), parts)
+		}
+		if err != nil || !hasDeposit(t, s) {
+			t.Errorf("the snapshot lacks the deposit: %v", err)
+		}
+	})
+}
+
+// The database and an owner fail together. The standby is there before the copy takes over.
+func TestAnHeirWritesWhatTheDatabaseHasLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, version := claimedDatabase(t), store.Version{Term: 1, Count: 2}
+		sw, goBack := runKeeper(t, db, heir, shard.TableOf(1, firstOwner, heir)), db.Backup()
+		if _, err := db.Save(t.Context(), 1, []store.Batch{{Partition: simPart, Term: 1, Serial: 1}}); err != nil {
+			t.Fatal(err)
+		}
+		p := sw.partitions.lockPartition(simPart)
+		r := p.addRecord(simKeys[0])
+		r.sections, r.version, p.stored = state.Pack(state.Sections{"coins": {5}}), version, version
+		p.mu.Unlock()
+		time.Sleep(2 * lostWritesInterval)
+		goBack()
+		time.Sleep(2 * lostWritesInterval)
+		sw.partitions.Install(shard.TableOf(2, heir))
+		if time.Sleep(time.Second); !hasDeposit(t, db) {
+			t.Error("the heir takes the deposit for stored")
+		}
+	})
+}
+
+// An erasure looks for unsent transfers in memory. After a restart they are only in the store at first.
+func TestAwaitRestored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, write := claimedDatabase(t), store.Write{Key: simKeys[0], Edits: []state.Edit{{Name: "d/1", Value: []byte{1}}}}
+		_, saveErr := db.Save(t.Context(), 1, []store.Batch{{Partition: simPart, Term: 1, Serial: 1, Writes: []store.Write{write}}})
+		sw := runKeeper(t, db, firstOwner, shard.TableOf(2, firstOwner))
+		err := errors.Join(saveErr, sw.partitions.AwaitRestored(t.Context(), simPart))
+		if s, _ := sw.partitions.Peek(simKeys[0]); err != nil || len(s) == 0 {
+			t.Errorf("the entity is not in memory: %v", err)
+		}
+	})
+}
+
+func TestACopyReportsItsDiskOnlyWhenThatMatters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		keepers, sent := map[envelope.NodeID]*StoreWriter{}, make(chan func(), 1<<16)
+		for _, self := range []envelope.NodeID{firstOwner, heir} {
+			keepers[self] = runKeeperWith(t, storetest.NewFiles(), shard.TableOf(1, firstOwner, heir), PartitionsOptions{Self: self,
+				Store: store.InFiles, HasSendCapacity: func(envelope.NodeID) bool { return true },
+				Send: func(to envelope.NodeID, e *envelope.Envelope) error {
+					m := envelope.Envelope{Kind: e.Kind, Partition: e.Partition, Key: e.Key, Payload: slices.Clone(e.Payload)}
+					sent <- func() { keepers[to].partitions.Receive(self, &m) }
+					return nil
+				}})
+		}
+		owner := keepers[firstOwner].partitions
+		messagesIn := func(d time.Duration) (n int) {
+			for range d / (100 * time.Millisecond) {
+				for owner.SendSnapshots(); len(sent) > 0; n++ {
+					(<-sent)()
+				}
+				time.Sleep(100 * time.Millisecond)
+				owner.Tick(time.Now())
+			}
+			return n
+		}
+		messagesIn(5 * time.Second)
+		var o Outbox
+		policy, change := &Policy{Partitions: owner}, state.Sections{"coins": {5}}.Change()
+		p := owner.lockPartition(simPart)
+		r := p.addRecord(simKeys[0]) // as after a load that has found nothing
+		r.phase, r.base = building, nowhere
+		p.mu.Unlock()
+		o.Finish(policy, simKeys[0], change)
+		if n := messagesIn(5 * time.Second); n != 2 {
+			t.Errorf("a change took %d messages, want the update and its confirmation", n)
+		}
+		o.IsStored() // the entity wants to leave memory
+		if messagesIn(300 * time.Millisecond); !o.IsStored() {
+			t.Error("the owner has not asked for the copy's disk")
+		}
+
+		o.Finish(policy, simKeys[0], change)
+		o.MarkDurable()
+		o.Finish(policy, simKeys[0], new(state.Change))
+		if messagesIn(300 * time.Millisecond); o.MustHold() {
+			t.Error("a durable call without a change still waits for the change before it")
+		}
+	})
+}

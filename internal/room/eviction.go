@@ -1,0 +1,45 @@
+package room
+
+import (
+	"time"
+
+	"gamed/internal/shard"
+)
+
+// vacantRoomTTL is how long a room without members and state stays in memory. It still has the answer to the last leave. The player's owner
+// may ask for that again while the call is open, which is 10 s at most.
+const vacantRoomTTL = 10 * time.Second
+
+// evictIfVacant lets a room leave memory early if it has no members and no state. A client can name 60 rooms a second. If each stayed for
+// the usual ten minutes, one client would occupy 47 MiB.
+func (r *Entity) evictIfVacant(w *shard.Worker) {
+	switch {
+	case r.members.Len() > 0 || r.hasCommittedState():
+	case r.Quarantine.HasPanicked():
+	case r.changedAt.IsZero() && r.hasNothingToReplicate():
+		w.Evict()
+	case w.Now().Before(r.changedAt.Add(vacantRoomTTL)):
+		r.members.releaseMemory()
+		if len(r.socketsByGateway) == 0 {
+			r.socketsByGateway = nil
+		}
+		w.WakeAt(r.changedAt.Add(vacantRoomTTL))
+	case r.hasNothingToReplicate() && len(r.relayRetries) == 0:
+		w.Evict()
+	default:
+		w.WakeAt(w.Now().Add(vacantRoomTTL))
+	}
+}
+
+// evictOldRepliesIfVacant lets a room without members and state forget the answers that are older than vacantRoomTTL. A client that returns
+// every 9 s keeps such a room in memory, and would fill hundreds of them with answers.
+func (r *Entity) evictOldRepliesIfVacant(now time.Time) {
+	if r.members.Len() == 0 && !r.hasCommittedState() {
+		r.deleteReplySections(r.members.nonMemberReplies.evictOlderThan(now.Add(-vacantRoomTTL), 0))
+	}
+}
+
+// releaseMemory frees the memory of an empty roster.
+func (r *roster) releaseMemory() {
+	*r = roster{nonMemberReplies: r.nonMemberReplies, lastSeq: r.lastSeq, nodes: r.nodes}
+}

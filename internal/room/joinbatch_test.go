@@ -1,0 +1,74 @@
+package room
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"gamed/internal/entity/stream"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		const wait = 100 * time.Millisecond
+		players := 0
+		join := func(n, answers int, why string) {
+			t.Helper()
+			for range n {
+				players++
+				r.post(call(fmt.Sprint("p", players), 1, "join", nil))
+			}
+			if got := len(r.of(envelope.Reply)); got != answers {
+				t.Fatalf("%s: %d answers, want %d", why, got, answers)
+			}
+		}
+		join(1, 1, "the first member")
+		r.home(func(_ *shard.Worker, h *Entity) { h.deps.JoinBatchWait = wait })
+		join(minMembersForBatching-1, minMembersForBatching-1, "a small room")
+		join(joinBatchSize-1, 0, "a rush")
+		join(1, joinBatchSize, "enough for one change")
+		if r.copy()[memberSection+fmt.Sprint("p", players-1)] == nil {
+			t.Error("the copy lacks a member")
+		}
+
+		r.post(call("ann", 1, "join", nil))
+		r.post(leave("ann", 2))
+		if got := r.of(envelope.Reply); len(got) != 2 || got[0].Ref != 1 || r.copy()[memberSection+"ann"] != nil {
+			t.Fatalf("the next call has overtaken the join: %+v", got)
+		}
+
+		join(1, 0, "the last of a rush")
+		time.Sleep(wait)
+		synctest.Wait()
+		join(0, 1, "nobody else came")
+		join(1, 1, "a client that joins one player after the other")
+	})
+}
+
+// In this game each join is announced to the others. So each new member must be attached before the next push.
+func TestNoPushOvertakesTheMembersOfARush(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		for i := range minMembersForBatching + joinBatchSize {
+			if i == minMembersForBatching {
+				r.home(func(_ *shard.Worker, h *Entity) { h.deps.JoinBatchWait = time.Minute })
+				r.drain()
+			}
+			r.post(call(fmt.Sprint("p", i), 1, "join", nil))
+		}
+		attached := 0
+		for _, s := range r.drain() {
+			if s.Kind == envelope.RollCall {
+				envelope.Open(&s.Envelope, func(page *stream.RollCall) { attached += len(page.Conns) })
+			}
+			if s.Kind == envelope.Push && s.Member() != fmt.Sprint("p", minMembersForBatching+attached-1) {
+				t.Fatalf("the join of %s is announced after %d were attached", s.Member(), attached)
+			}
+		}
+		if attached != joinBatchSize {
+			t.Errorf("%d were attached", attached)
+		}
+	})
+}

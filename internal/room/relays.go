@@ -1,0 +1,264 @@
+package room
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stream"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// positionDelay is the time between a push and the message that tells the relays the stream's position. If the last push was lost, no later
+// push shows the gap; this message does.
+const positionDelay = time.Second
+
+func (r *Entity) schedulePositionBroadcast(at time.Time) {
+	if r.positionAt.IsZero() || at.Before(r.positionAt) {
+		r.positionAt = at
+	}
+}
+
+// sendToRelays sends to every node that has members' sockets.
+func (r *Entity) sendToRelays(e *envelope.Envelope) {
+	for n := range r.socketsByGateway {
+		r.Outbox.ToNode(n, e)
+	}
+}
+
+// attachSocket tells the relay on the member's gateway to give the stream from here on to the member's socket, after the frames in replay.
+// hold is 0 or envelope.FlagHold.
+func (r *Entity) attachSocket(player string, replay [][]byte, hold envelope.Flags) {
+	m := r.members.byName[player]
+	if m == nil || m.conn == 0 {
+		return
+	}
+
+	if replay == nil {
+		m.joinOffset = r.stream.Offset()
+		m.attachOffset = r.stream.Offset()
+		m.hasMissed = false
+	}
+
+	if m.hasMissed {
+		hold = envelope.FlagHold | envelope.FlagMissed
+	}
+	if !m.isAttached {
+		r.markAttached(m)
+	}
+
+	r.scheduleFullView(m)
+	if replay != nil && m.gotTargetedPush && !m.hasMissed {
+		r.views.resumed = append(r.views.resumed, m)
+	}
+	if r.joinBatch.unattached != nil && replay == nil && hold == envelope.FlagHold {
+		r.joinBatch.queueAttach(m)
+		return
+	}
+
+	var b []byte
+	for _, f := range replay {
+		b = append(b, f...)
+	}
+	r.Outbox.ToNode(m.node, new(r.flushAttachesAndGetSource().Attach(m.name, m.conn, r.stream.Offset(), b, hold)))
+}
+
+// markAttached records that a member's socket gets the stream.
+func (r *Entity) markAttached(m *member) {
+	if r.socketsByGateway == nil {
+		r.socketsByGateway = map[envelope.NodeID]int{}
+	}
+	m.isAttached = true
+	r.socketsByGateway[m.node]++
+	delete(r.members.audiences, m.group)
+}
+
+// HandleUnsent handles an envelope that could not be sent. An Attach or Detach is sent again soon. A relay that did not get a push is soon
+// told the stream's position, and asks for the push.
+func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
+	r.deps.Metrics.Lost.Inc()
+	switch e.Kind {
+	case envelope.Push, envelope.Position, envelope.Skip:
+		if e.Offset != 0 {
+			r.schedulePositionBroadcast(w.Now().Add(relayRetryDelay))
+		} else if e.Class == part.ClassKept {
+			r.scheduleFullViewsAfterPause(w.Now(), e.Receivers())
+		}
+
+	case envelope.RollCall:
+		envelope.Open(e, func(page *stream.RollCall) { r.scheduleRollCallRetry(e.Node, page) })
+	case envelope.Attach:
+		replayed := uint64(0)
+		for b := e.Payload; len(b) >= protocol.LengthSize; replayed++ {
+			b = b[min(len(b), protocol.LengthSize+int(binary.BigEndian.Uint32(b))):]
+		}
+		r.relayRetries = append(r.relayRetries, relayRetry{name: e.Member(), conn: e.Conn, fromOffset: e.Offset - min(e.Offset, replayed)})
+
+	case envelope.Detach:
+		if l := (relayRetry{name: e.Member(), conn: e.Conn, detachNode: e.Node}); !slices.Contains(r.relayRetries, l) {
+			r.relayRetries = append(r.relayRetries, l)
+		}
+	default:
+	}
+	r.scheduleWakeUps(w)
+}
+
+// relayRetry is a message to a relay that could not be sent, and has to be sent again. Either a member's socket gets the stream from an
+// offset on, or it gets the stream no more.
+type relayRetry struct {
+	name         string
+	conn         uint64
+	fromOffset   uint64
+	detachNode   envelope.NodeID // the gateway of a socket that gets the stream no more; zero: the socket is to get it
+	rollCallNode envelope.NodeID // not zero: no member, but a gateway whose roll call met a full queue
+}
+
+// relayRetryDelay is the pause between two runs of runRelayRetries.
+const relayRetryDelay = 200 * time.Millisecond
+
+func (r *Entity) runRelayRetries(w *shard.Worker) {
+	list := r.relayRetries
+	r.relayRetries = nil
+	for _, retry := range list {
+		if !retry.rollCallNode.IsZero() {
+			r.sendMemberListsToRelays(func(n envelope.NodeID) bool { return n == retry.rollCallNode })
+			continue
+		}
+
+		m := r.members.byName[retry.name]
+		hasSameConn := m != nil && m.conn == retry.conn
+		if !retry.detachNode.IsZero() && !hasSameConn && r.deps.Replica.Router.Table().Has(retry.detachNode) {
+			r.sendDetach(retry.detachNode, retry.name, retry.conn)
+		}
+		if !retry.detachNode.IsZero() || !hasSameConn {
+			continue
+		}
+
+		frames, missed := r.stream.Since(retry.fromOffset)
+		if missed { // the history does not reach so far: the client has to resume, and learns that it missed something
+			goaway := protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes of " + r.topic + " were lost on the way"}
+			r.Outbox.ToNode(m.node, new(envelope.NewOut(m.conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))))
+			continue
+		}
+		r.attachSocket(retry.name, append([][]byte{}, r.rewritePushesForReplay(w, frames, retry.fromOffset)...), 0)
+	}
+}
+
+func (r *Entity) detachSocket(m *member) {
+	if !m.isAttached {
+		return
+	}
+	m.isAttached = false
+	r.socketsByGateway[m.node]--
+	if r.socketsByGateway[m.node] == 0 {
+		delete(r.socketsByGateway, m.node)
+	}
+	r.sendDetach(m.node, m.name, m.conn)
+}
+
+func (r *Entity) sendDetach(gateway envelope.NodeID, player string, conn uint64) {
+	r.Outbox.ToNode(gateway, new(r.flushAttachesAndGetSource().Detach(player, gateway, conn)))
+}
+
+// handleResume continues a member's stream at another connection.
+func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *membership.Resume) {
+	m := r.findMember(e.From, request.Session)
+	if m == nil {
+		r.Outbox.Route(new(e.Reply(part.Failed(protocol.CodeNotFound, -1, "no member"))))
+		return
+	}
+	reply := e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})
+
+	// the player may have another socket by now
+	reply.Conn = request.Conn
+	reply.Node = request.Node
+
+	// A gateway repeats HELLO until WELCOME comes. The socket keeps its stream then, and the answer stays the same. Otherwise a state
+	// could overtake pushes that are on their way. If the first Attach was lost, the roll call repairs that.
+	if m.isAttached && m.conn == request.Conn && m.node == request.Node {
+		if m.hasMissed {
+			reply.Flags = envelope.FlagMissed
+		}
+		r.Outbox.Route(&reply)
+		return
+	}
+
+	r.detachSocket(m)
+	wasAway := m.isAway
+	m.node = request.Node
+	m.conn = request.Conn
+	m.attachOffset = r.stream.Offset()
+	m.isAway = false
+
+	replay := [][]byte{} // not nil, because attachSocket takes nil for a join
+	missed := request.Seen == nil || m.detachPoint.IsUndone(*request.Seen) || m.gotTargetedPush && r.isViewFilteredByPlayerPart()
+	if !missed {
+		from := max(*request.Seen, m.joinOffset)
+		var frames [][]byte
+		if frames, missed = r.stream.Since(from); request.MaxReplay > 0 && totalBytes(frames) > request.MaxReplay {
+			frames = nil
+			missed = true
+		}
+		if !missed {
+			m.attachOffset = from
+		}
+		replay = append(replay, r.rewritePushesForReplay(w, frames, from)...)
+	}
+
+	m.hasMissed = missed
+	if missed { // the player's entity requests the topic's state and sends it
+		reply.Flags = envelope.FlagMissed
+	}
+
+	r.recordMember(m)
+	r.attachSocket(m.name, replay, 0)
+	r.Outbox.Route(&reply)
+	if wasAway {
+		entity.Invoke(&r.Runtime, w, r.game, func(reply part.Connected, c *part.Context) { reply.Connected(c, m.name, true) })
+	}
+}
+
+// isViewFilteredByPlayerPart reports whether the game's player part may change the answer to join. Then the room cannot push "state" by
+// itself.
+func (r *Entity) isViewFilteredByPlayerPart() bool {
+	_, id, _ := protocol.SplitTopic(r.topic)
+	if create := r.game.Game().Player; create != nil {
+		joiner, ok := create(id).(part.Joiner)
+		return ok && joiner.SeesView()
+	}
+	return false
+}
+
+func totalBytes(frames [][]byte) (size int) {
+	for _, f := range frames {
+		size += len(f)
+	}
+	return size
+}
+
+// resendPushesToRelay sends a relay the pushes after an offset, as far as the history reaches. If the node has no members' sockets any
+// more, its relay has missed that. It is told to forget those that it has.
+func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afterOffset uint64) {
+	if r.socketsByGateway[node] == 0 {
+		r.Outbox.ToNode(node, r.flushAttachesAndGetSource().RollCall(node, &stream.RollCall{Offset: r.stream.Offset()}))
+		return
+	}
+
+	frames, missed := r.stream.Since(afterOffset)
+	from := r.stream.Offset() - uint64(len(frames))
+	if missed {
+		frames = nil
+		from = r.stream.Offset()
+	}
+
+	frames = r.rewritePushesForReplay(w, frames, from)
+	r.Outbox.ToNode(node, new(r.flushAttachesAndGetSource().Skip(from)))
+	for i, f := range frames {
+		r.Outbox.ToNode(node, new(r.flushAttachesAndGetSource().Push(from+uint64(i)+1, f)))
+	}
+}

@@ -1,0 +1,44 @@
+package room
+
+import (
+	"gamed/internal/entity"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// rewritePushesForReplay lets the game rewrite pushes that are sent again. frames are those after afterOffset. Example: a quiz sends an old
+// question again with the time that is left now. The history keeps the pushes as they were.
+func (r *Entity) rewritePushesForReplay(w *shard.Worker, frames [][]byte, afterOffset uint64) [][]byte {
+	if len(frames) == 0 || r.QuarantineRefusal(w) != nil {
+		return frames
+	}
+
+	r.Begin(w, r.game)
+	replayer, ok := r.game.Impl.(part.Replayer)
+	if !ok {
+		return frames
+	}
+
+	out := make([][]byte, 0, len(frames))
+	if r.Run(w, r.game, func(c *part.Context) {
+		for i, f := range frames {
+			p, ok := protocol.ParsePush(f[protocol.LengthSize:])
+			if !ok {
+				out = append(out, f)
+				continue
+			}
+			offset := afterOffset + uint64(i) + 1
+			payload := replayer.Replay(c, offset, string(p.Event), part.Payload(p.Payload))
+			if protocol.CheckPayload(payload, len(r.topic)+len(p.Event)) != nil {
+				payload = p.Payload
+			}
+			out = append(out, protocol.AppendPush(nil, r.topic, offset, string(p.Event), entity.ToMsgpack(payload)))
+		}
+	}) != nil {
+		return frames
+	}
+
+	r.entries.Undo() // Replay changes nothing
+	return out
+}

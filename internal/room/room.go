@@ -1,0 +1,288 @@
+// Package room runs the rooms of games: who is a member, what the room's game does, and how its pushes reach the members' sockets.
+//
+// A room's [Entity] is an entity on the node that owns the room's key; it has the members and the game's state. On every node with
+// members' sockets, a relay (package gateway/relay) gives the room's stream to these sockets. A typical sequence:
+//
+//	room:  Handle(Call)    Ann calls join. The game takes her in, so the room sends Attach to the node of her socket
+//	relay: Handle(Attach)  her socket gets the room's stream from here on
+//	room:  Handle(Call)    Bob says something, and the game broadcasts it. The room encodes the push once, and sends it to each node once
+//	relay: Handle(Push)    the relay writes the push to each member's socket
+//
+// Pushes are numbered. A relay that misses one asks the room for it.
+package room
+
+import (
+	"slices"
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stream"
+	"gamed/internal/entity/tally"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/room/keyed"
+	"gamed/internal/shard"
+	"gamed/protocol"
+	"gamed/protocol/delta"
+)
+
+// Deps is shared by all rooms of a node. It is immutable.
+type Deps struct {
+	entity.Deps
+	Metrics       *Metrics
+	SessionTTL    time.Duration // 0: a room does not look for members whose sessions were lost
+	JoinBatchWait time.Duration // the longest time that a join waits for others, see joinBatch; 0: none waits
+	Watchlist     *Watchlist
+}
+
+// Local is shared by the rooms of one worker. Only that worker uses it.
+type Local struct {
+	entity.Local
+	frames []byte // the pushes outside the stream that the current message sends
+	view   []byte // the view that was computed last
+	differ delta.Differ
+}
+
+// Entity is the entity of one room.
+type Entity struct {
+	entity.Runtime
+
+	deps       *Deps
+	local      *Local
+	topic      string
+	game       *entity.Part // nil: there is no such game, or the game does not have this topic
+	entries    keyed.Set
+	sharedWith sharedValueRecipients
+	commitAt   time.Time // when the copies get the snapshot; zero: they have it
+	changedAt  time.Time // when the room last changed or was restored; zero: never
+
+	replicatedSnapshot []byte // while commitAt is set: the snapshot that the copies have; nil: it is not known
+
+	members          roster
+	joinBatch        joinBatch
+	stream           stream.Stream
+	views            viewSync
+	socketsByGateway map[envelope.NodeID]int // the number of members' sockets on each gateway
+	collections      map[string]*collection
+	ownerlessSince   time.Time // since when sums lack partitions without an owner. It spans rounds, so nobody waits for them twice
+	lastAttempt      uint64
+	notices          noticeLog
+	lastReplySeq     uint64 // the number of replies that the room has cached so far
+	relayRetries     []relayRetry
+	relayRetryAt     time.Time
+	positionAt       time.Time // when to tell the relays the stream's position; zero: they know it
+	memberQuery      querySchedule
+	absentQueryAt    time.Time // when to ask for the members whose gateway is gone; zero: there are none
+	restorePoint     restorePoint
+	listedStatus     *Status           // what Deps.Watchlist has; nil: nothing
+	callChanges      membershipChanges // of the call being handled
+	dirty            dirtyFlags
+	// the client's call that is being handled gets its answer at once. If the player joins with it, the stream waits for the answer (FlagHold)
+	repliesAtOnce bool
+}
+
+// New makes the entity of a room's key.
+func New(d *Deps, l *Local, key string) *Entity {
+	r := &Entity{deps: d, local: l, topic: envelope.TopicOf(key)}
+	r.Init(&d.Deps, &l.Local, key, host{r})
+	name, id, _ := protocol.SplitTopic(r.topic)
+	g := d.Games[name]
+	if g == nil || g.Room == nil {
+		return r
+	}
+
+	if g.HasTopic == nil || g.HasTopic(id) {
+		r.game = entity.NewRoomPart(g, r.topic)
+		viewer, ok := r.game.Impl.(part.Viewer)
+		r.views.isSynced = ok && viewer.IsSynced()
+	}
+	return r
+}
+
+// Handle implements shard.Entity.
+func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
+	if r.tryBatchJoin(w, e) {
+		return
+	}
+
+	r.executeBatchedJoins(w)
+	r.beginMessage()
+	switch e.Kind {
+	case envelope.Call, envelope.Cast:
+		r.handleCall(w, e)
+	case envelope.AskAttach:
+		envelope.Open(e, func(m *stream.AskAttach) { r.handleAttachRequest(w, m) })
+	case envelope.Resend:
+		envelope.Open(e, func(m *stream.Resend) {
+			r.resendPushesToRelay(w, m.Node, m.After)
+			if m.HasLostNamed {
+				r.scheduleFullViewsOnNodes(func(n envelope.NodeID) bool { return n == m.Node })
+			}
+		})
+
+	case envelope.Resume:
+		envelope.Open(e, func(m *membership.Resume) { r.handleResume(w, e, m) })
+	case envelope.Leave:
+		envelope.Open(e, func(m *membership.Leave) {
+			r.removeMemberOfEndedSession(w, e.From, m.Session)
+			r.Outbox.Route(new(e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})))
+		})
+
+	case envelope.NoMember:
+		envelope.Open(e, func(m *membership.NoMember) { r.removeMemberOfEndedSession(w, m.Player, m.Session) })
+	case envelope.Stale:
+		envelope.Open(e, r.evictStaleReplies)
+	case envelope.Dropped:
+		envelope.Open(e, func(m *membership.Dropped) { r.handleSocketClosed(w, m) })
+	case envelope.Settled:
+		envelope.Open(e, func(m *tally.Settled) { r.handleNodeSettled(w, m) })
+	case envelope.Tallied:
+		envelope.Open(e, func(m *tally.Tallied) { r.handleNodeSum(w, m) })
+	default:
+		r.HandleCommon(w, e)
+	}
+
+	r.finishMessage(w)
+	r.evictIfVacant(w)
+}
+
+// beginMessage prepares for one message. finishMessage records what the message changed, sends what it produced, and asks for the next
+// wake-up.
+func (r *Entity) beginMessage() {
+	r.Start()
+	r.local.frames = r.local.frames[:0]
+	r.dirty = 0
+}
+
+func (r *Entity) finishMessage(w *shard.Worker) {
+	r.CloseIfAsked(w)
+	r.sendDueViews(w)
+	r.resendHistoryIfBusyAfterRestore(w)
+	if r.dirty != 0 {
+		r.recordDirtySections(&r.local.Change, r.dirty)
+	}
+	if r.HasChanged() {
+		r.changedAt = w.Now()
+		r.evictOldRepliesIfVacant(w.Now())
+	}
+	if r.Monitors.HasLife() && !r.existsForWatchers() {
+		r.ReportEnd(part.DownEnded)
+	}
+	if r.members.Len() == 0 && len(r.stream.Frames()) > 0 {
+		r.stream.ClearHistory(&r.local.Change)
+	}
+
+	r.Finish(w)
+	r.updateWatchlist(r.currentStatus())
+	r.scheduleWakeUps(w)
+}
+
+// Wake implements shard.Entity: it does everything whose time has come.
+func (r *Entity) Wake(w *shard.Worker) {
+	r.executeBatchedJoins(w)
+	r.beginMessage()
+	r.RunDue(w)
+	if !r.commitAt.IsZero() && !r.commitAt.After(w.Now()) {
+		r.commitDeferredSnapshot()
+	}
+	if !r.sharedWith.resendAt.IsZero() && !r.sharedWith.resendAt.After(w.Now()) {
+		r.sendSharedValueToAll(w.Now())
+	}
+
+	r.retryCollections(w, false)
+	if len(r.relayRetries) > 0 && !r.relayRetryAt.After(w.Now()) {
+		r.runRelayRetries(w)
+		r.relayRetryAt = w.Now().Add(relayRetryDelay)
+	}
+	if !r.positionAt.IsZero() && !r.positionAt.After(w.Now()) {
+		r.positionAt = time.Time{}
+		r.sendToRelays(new(r.flushAttachesAndGetSource().Position(r.stream.Offset())))
+	}
+	if !r.memberQuery.at.IsZero() && !r.memberQuery.at.After(w.Now()) {
+		r.verifySocketlessMembers(w.Now(), r.deps.Replica.Router.Table().Has, r.memberQuery.delay)
+	}
+	if !r.absentQueryAt.IsZero() && !r.absentQueryAt.After(w.Now()) {
+		r.verifyAbsentMembers(w.Now())
+	}
+
+	r.finishMessage(w)
+	r.evictIfVacant(w)
+}
+
+func (r *Entity) scheduleWakeUps(w *shard.Worker) {
+	for _, c := range r.collections {
+		w.WakeAt(c.retryAt)
+	}
+	for _, t := range r.views.transfers {
+		w.WakeAt(t.nextAt)
+	}
+
+	for _, at := range [...]time.Time{r.positionAt, r.memberQuery.at, r.absentQueryAt, r.commitAt, r.sharedWith.resendAt} {
+		if !at.IsZero() {
+			w.WakeAt(at)
+		}
+	}
+
+	if len(r.relayRetries) > 0 {
+		if !r.relayRetryAt.After(w.Now()) {
+			r.relayRetryAt = w.Now().Add(relayRetryDelay)
+		}
+		w.WakeAt(r.relayRetryAt)
+	}
+}
+
+// CanEvict implements shard.Entity: it reports whether the room can leave memory without losing anything.
+func (r *Entity) CanEvict(w *shard.Worker) bool {
+	if r.hasCommittedState() {
+		return !r.hasMembersOrWork() && r.Outbox.IsStored()
+	}
+	return !r.hasMembersOrWork()
+}
+
+// hasMembersOrWork reports whether the room has members, or something still has to happen in it.
+func (r *Entity) hasMembersOrWork() bool {
+	return r.members.Len() > 0 || len(r.collections) > 0 || r.HasWork()
+}
+
+// hasNothingToReplicate reports whether the room has no state that the copy should have.
+func (r *Entity) hasNothingToReplicate() bool { return !r.hasMembersOrWork() && !r.hasCommittedState() }
+
+// OnEvicted implements shard.Entity.
+func (r *Entity) OnEvicted(*shard.Worker) {
+	r.Outbox.Drop(r.deps.Replica, r.Key, r.hasCommittedState())
+}
+
+// OnMoved implements shard.Entity.
+func (r *Entity) OnMoved(w *shard.Worker) {
+	r.updateWatchlist(Status{})
+	r.Runtime.Moved(w)
+}
+
+// hasCommittedState reports whether the game has committed state.
+func (r *Entity) hasCommittedState() bool { return r.game != nil && r.game.HasSnapshot }
+
+// existsForWatchers reports whether the room exists for its watchers: it has members, state, timers or rounds.
+func (r *Entity) existsForWatchers() bool {
+	return r.hasCommittedState() || r.members.Len()+r.Timers.Len()+len(r.collections) > 0
+}
+
+// OnQuarantined implements shard.Entity.
+func (r *Entity) OnQuarantined(w *shard.Worker) {
+	r.beginMessage()
+	r.ReportQuarantine()
+	r.finishMessage(w)
+}
+
+// Members returns the members in the order in which they joined.
+func (r *Entity) Members() []string { return slices.Collect(r.members.Each) }
+
+// RetryOrDropMessage is entity.Runtime.RetryOrDropMessage as a message of its own.
+func (r *Entity) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) error {
+	r.beginMessage()
+	defer r.finishMessage(w)
+	return r.Runtime.RetryOrDropMessage(w, id, isRetry)
+}
+
+// Tables returns the room's tables and boards. The caller must not change them.
+func (r *Entity) Tables() *keyed.Set { return &r.entries }

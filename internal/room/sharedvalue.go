@@ -1,0 +1,51 @@
+package room
+
+import (
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+)
+
+// sharedTable is the table whose only entry is the value of part.Context.Share.
+const sharedTable = ".shared"
+
+// sharedValueRecipients remembers which nodes were sent the room's shared value.
+type sharedValueRecipients struct {
+	nodes    map[envelope.NodeID]bool
+	resendAt time.Time // when to send it again; zero: there is no value, or there are no members
+}
+
+func (r *Entity) setSharedValue(now time.Time, value part.Payload) {
+	r.entries.Put(sharedTable, part.Entry{Value: entity.ToMsgpack(value).Clone()})
+	r.entries.Commit(&r.local.Change)
+	r.sendSharedValueToAll(now)
+}
+
+// sendSharedValueToAll sends the shared value to the owners of all members. The room repeats that, which replaces a lost message and tells
+// the nodes that the value is still needed.
+func (r *Entity) sendSharedValueToAll(now time.Time) {
+	r.sharedWith = sharedValueRecipients{}
+	if r.entries.Len(sharedTable) == 0 {
+		return
+	}
+	for partition := range r.members.countByPartition {
+		r.sendSharedValueToOwner(now, partition)
+	}
+}
+
+// sendSharedValueToOwner sends the shared value to the owner of a partition, unless that node has it.
+func (r *Entity) sendSharedValueToOwner(now time.Time, partition uint16) {
+	node, isOwned := r.deps.Replica.Router.Table().OwnerOf(partition)
+	value, ok := r.entries.Get(sharedTable, "")
+	if !ok || !isOwned || r.sharedWith.nodes[node] {
+		return
+	}
+	if r.sharedWith.nodes == nil {
+		r.sharedWith = sharedValueRecipients{map[envelope.NodeID]bool{}, now.Add(membership.ShareEvery)}
+	}
+	r.sharedWith.nodes[node] = true
+	r.Outbox.ToNode(node, envelope.Pack("", &membership.Share{Topic: r.topic, Term: r.ownerTerm(), Value: value.Value}))
+}

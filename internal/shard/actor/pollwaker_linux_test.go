@@ -1,0 +1,35 @@
+//go:build !race
+
+package actor
+
+import (
+	"testing"
+	"time"
+
+	"gamed/test/testkit"
+)
+
+// No item is missed, whether it comes before WaitOnPoller, at its beginning, or later.
+func TestDozeEnds(t *testing.T) {
+	m, waker, took := NewMailbox[int](), NewPollWaker(), make(chan int)
+	defer waker.Close()
+	go func() {
+		defer close(took)
+		var batch []int
+		for ok := true; ok; {
+			m.WaitOnPoller(waker)
+			if batch, ok = m.Take(batch, nil); len(batch) > 0 {
+				took <- batch[0]
+			}
+		}
+	}()
+	for i := range 2000 {
+		if testkit.Must(t, m.PutAlways(i)); <-took != i {
+			t.Fatal("another item came")
+		}
+	}
+	m.Close()
+	<-took
+	testkit.Must(t, waker.SetReadDeadline(time.Now().Add(time.Millisecond)))
+	NewMailbox[int]().WaitOnPoller(waker)
+}

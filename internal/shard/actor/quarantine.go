@@ -1,0 +1,104 @@
+package actor
+
+import (
+	"slices"
+	"time"
+
+	"gamed/protocol"
+)
+
+// An entity that panics MaxPanics times within PanicWindow goes into quarantine. The first quarantine lasts firstQuarantine, and each one
+// is twice as long as the one before, up to longestQuarantine.
+const (
+	MaxPanics         = 5
+	PanicWindow       = 10 * time.Second
+	firstQuarantine   = time.Second
+	longestQuarantine = 5 * time.Minute
+)
+
+// Quarantine decides whether an entity that panics may go on. The zero value is a healthy entity. After five minutes without quarantine
+// the next one is as short as the first. It is a pure step machine.
+type Quarantine struct {
+	panics   []time.Time // the last MaxPanics since the last quarantine, oldest first
+	duration time.Duration
+	until    time.Time
+}
+
+// RecordPanic records a panic. It reports whether the entity goes into quarantine for it.
+func (q *Quarantine) RecordPanic(now time.Time) bool {
+	q.panics = append(q.panics[max(0, len(q.panics)+1-MaxPanics):], now)
+	if len(q.panics) < MaxPanics || now.Sub(q.panics[0]) > PanicWindow {
+		return false
+	}
+	if now.Sub(q.until) > longestQuarantine {
+		q.duration = 0
+	}
+
+	q.duration = min(max(2*q.duration, firstQuarantine), longestQuarantine)
+	q.until = now.Add(q.duration)
+	q.panics = nil
+	return true
+}
+
+// Until returns when the last quarantine ends or ended; zero if there was none.
+func (q *Quarantine) Until() time.Time { return q.until }
+
+// CanForget reports whether the Quarantine can be forgotten: no panic counts any more, and the next quarantine would be as short as the
+// first.
+func (q *Quarantine) CanForget(now time.Time) bool {
+	counts := func(at time.Time) bool { return now.Sub(at) <= PanicWindow }
+	return !slices.ContainsFunc(q.panics, counts) && now.Sub(q.until) > longestQuarantine
+}
+
+// Remaining returns how long the entity stays in quarantine; 0 if it is not.
+func (q *Quarantine) Remaining(now time.Time) time.Duration {
+	if q.until.IsZero() {
+		return 0
+	}
+	return max(0, q.until.Sub(now))
+}
+
+// HasPanicked reports whether any panic is remembered. Then the entity must stay in memory, or it would never reach its quarantine.
+func (q *Quarantine) HasPanicked() bool { return len(q.panics) > 0 || !q.until.IsZero() }
+
+// QuarantineSection is the section of an entity's state with its Quarantine. The state has it only while the entity is replaced on its
+// worker; the copies do not get it.
+const QuarantineSection = "qq"
+
+// Append encodes the quarantine, with times relative to now. It appends nothing if there is nothing to remember.
+func (q *Quarantine) Append(b []byte, now time.Time) []byte {
+	if q.CanForget(now) {
+		return b
+	}
+	b = protocol.AppendInt(protocol.AppendInt(b, q.duration.Milliseconds()), q.until.Sub(now).Milliseconds())
+	for _, at := range q.panics {
+		b = protocol.AppendInt(b, now.Sub(at).Milliseconds())
+	}
+	return b
+}
+
+// ParseQuarantine reads what Append wrote, up to the first damage.
+func ParseQuarantine(b []byte, now time.Time) (q Quarantine) {
+	c := protocol.NewCursor(b)
+	next := func() (d time.Duration, ok bool) {
+		ms, ok := c.Int()
+		return time.Duration(ms) * time.Millisecond, ok
+	}
+	duration, ok1 := next()
+	until, ok2 := next()
+	if !ok1 || !ok2 {
+		return q
+	}
+	if duration > 0 {
+		q.duration, q.until = min(duration, longestQuarantine), now.Add(min(until, longestQuarantine))
+	}
+
+	for range MaxPanics {
+		ago, ok := next()
+		if !ok {
+			break
+		}
+		q.panics = append(q.panics, now.Add(-ago))
+	}
+	return q
+}

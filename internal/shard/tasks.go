@@ -1,0 +1,190 @@
+package shard
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gamed/internal/state"
+)
+
+// Each runs f once on every worker, after everything that this goroutine posted to that worker before. If done is not nil, the worker that
+// runs the last f calls it, so it must not block. Workers that have ended are skipped. After Close that is all of them.
+func (ws *Workers) Each(f func(w *Worker), done func()) {
+	targets := ws.allWorkers()
+	finish := countDown(len(targets), done)
+	for _, w := range targets {
+		w.enqueueTask(f, finish)
+	}
+}
+
+// countDown returns a function whose nth call calls done, unless that is nil.
+func countDown(n int, done func()) func() {
+	var calls atomic.Int64
+	return func() {
+		if calls.Add(1) == int64(n) && done != nil {
+			done()
+		}
+	}
+}
+
+// enqueueTask runs task on the worker, and then done. If the worker has ended, with all its entities, it only calls done.
+func (w *Worker) enqueueTask(task func(w *Worker), done func()) {
+	err := w.mailbox.PutAlways(mailboxItem{fn: func(w *Worker) {
+		defer done()
+		task(w)
+	}})
+	if err != nil {
+		done()
+	}
+}
+
+// EachUnlessStuck is Each for callers that cannot wait for a blocked worker. It calls done as soon as every worker has run f or is stuck in
+// one message (actor.Stuck). done gets the stuck workers. They run f when that message ends, and done is called again each time, until none
+// is left.
+//
+// Calls of done never overlap. They come from a worker's goroutine or from the watchdog's, so done must not block.
+func (ws *Workers) EachUnlessStuck(f func(w *Worker), done func(stuck []*Worker)) {
+	b := &broadcast{pending: map[*Worker]bool{}, done: done}
+	all := ws.allWorkers()
+	for _, w := range all {
+		b.pending[w] = false
+	}
+
+	ws.broadcasts.Store(b, nil)
+	finish := countDown(len(all), func() { ws.broadcasts.Delete(b) })
+	for _, w := range all {
+		w.enqueueTask(f, func() {
+			finish()
+			b.markFinished(w)
+		})
+	}
+}
+
+// broadcast is one call of EachUnlessStuck that is still in progress.
+type broadcast struct {
+	done func(stuck []*Worker)
+
+	mu      sync.Mutex       // guards what follows, and is held while done runs
+	pending map[*Worker]bool // workers that have not run the function yet; true: the worker is stuck
+}
+
+// markFinished records that a worker has run the function, or never will.
+func (b *broadcast) markFinished(w *Worker) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.pending, w)
+	b.callDoneIfOnlyStuckRemain()
+}
+
+// markStuck records that the broadcast should not wait for a worker.
+func (b *broadcast) markStuck(w *Worker) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if wasStuck, isPending := b.pending[w]; isPending && !wasStuck {
+		b.pending[w] = true
+		b.callDoneIfOnlyStuckRemain()
+	}
+}
+
+func (b *broadcast) callDoneIfOnlyStuckRemain() {
+	var stuck []*Worker
+	for w, isStuck := range b.pending {
+		if !isStuck {
+			return
+		}
+		stuck = append(stuck, w)
+	}
+	b.done(stuck)
+}
+
+// Later runs f on this worker after the messages that wait now. Use it to do long work in slices. A worker that is closed does not run f.
+func (w *Worker) Later(f func(w *Worker)) { _ = w.mailbox.PutAlways(mailboxItem{fn: f}) }
+
+// WithEntity runs f on the worker of a key, after everything that was posted before. e is the entity, or nil when it is not in memory. The
+// only error is actor.ErrClosed.
+func (ws *Workers) WithEntity(key string, f func(w *Worker, e Entity)) error {
+	return ws.enqueueTaskForKey(key, func(w *Worker) {
+		if s := w.slots[key]; s != nil {
+			w.runAndRestartOnPanic(s, "notice", func() { f(w, s.entity) })
+		} else {
+			f(w, nil)
+		}
+	})
+}
+
+// enqueueTaskForKey runs task on the worker of a key.
+func (ws *Workers) enqueueTaskForKey(key string, task func(w *Worker)) error {
+	return ws.withWorkerForKey(key, PartitionOf(key), func(w *Worker) error { return w.mailbox.PutAlways(mailboxItem{fn: task}) })
+}
+
+// WithEntitySync is WithEntity, but waits until f has returned. Do not call it from a worker: it would wait for itself.
+func (ws *Workers) WithEntitySync(key string, timeout time.Duration, f func(w *Worker, e Entity)) error {
+	done := make(chan bool, 1)
+	err := ws.WithEntity(key, func(w *Worker, e Entity) {
+		ok := false
+		defer func() { done <- ok }()
+		f(w, e)
+		ok = true
+	})
+	if err != nil {
+		return err
+	}
+
+	select {
+	case ok := <-done:
+		if !ok {
+			return fmt.Errorf("worker of %s: %w", key, ErrPanic)
+		}
+		return nil
+	case <-time.After(timeout):
+		return fmt.Errorf("worker of %s did not answer within %v", key, timeout)
+	}
+}
+
+// ErrPanic reports that the function given to WithEntitySync panicked.
+var ErrPanic = errors.New("the function panicked")
+
+// Restore creates the entity of a key from a state. It does nothing when the entity is already in memory.
+func (ws *Workers) Restore(key string, s state.Sections) error {
+	return ws.WithEntity(key, func(w *Worker, e Entity) {
+		if e == nil && w.restoreSavedEntity(key, PartitionOf(key)) == nil {
+			w.restoreEntity(key, s)
+		}
+	})
+}
+
+// Activate creates entities from their saved states, as their first message would do. It calls done after the last one.
+func (ws *Workers) Activate(keys []string, done func()) {
+	if len(keys) == 0 {
+		done()
+		return
+	}
+
+	finish := countDown(len(keys), done)
+	for _, key := range keys {
+		err := ws.enqueueTaskForKey(key, func(w *Worker) {
+			defer finish()
+			if partition := PartitionOf(key); w.slots[key] == nil && w.ownsPartition(partition) {
+				w.restoreSavedEntity(key, partition)
+			}
+		})
+		if err != nil {
+			finish()
+		}
+	}
+}
+
+// WithCommittedState calls f on the worker of a key, with the entity's committed state, or with nil if it is not in memory. After Close it
+// does nothing.
+func (ws *Workers) WithCommittedState(key string, f func(whole *state.Change)) {
+	_ = ws.WithEntity(key, func(_ *Worker, e Entity) {
+		if c := new(state.Change); e != nil && e.SnapshotCommitted(c) {
+			f(c)
+		} else {
+			f(nil)
+		}
+	})
+}

@@ -1,0 +1,123 @@
+package files
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"time"
+
+	bolt "go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
+)
+
+// Log is the file that keeps a node's Raft log, or says that the directory was imported. The log is a few tables long, so it is one value.
+type Log struct{ db *bolt.DB }
+
+// Import describes the entities that gamed store import has put into a directory. A new cluster begins with them.
+type Import struct {
+	Digest uint64 // of all keys and states; 0: nothing was imported
+	Term   uint64 // the highest term in their versions
+}
+
+var (
+	bucket     = []byte("gamed")
+	logKey     = []byte("log")
+	importKey  = []byte("import")
+	reserveKey = []byte("reserve")
+)
+
+// reservedBytes is the space that a new file takes at once, in bytes. bbolt never gives space back, so a full disk does not stop the
+// tables.
+const reservedBytes = 1 << 20
+
+// OpenLog opens the log of a data directory, and creates both if needed.
+func OpenLog(dir string, readOnly bool) (l *Log, err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() { // bbolt panics when it meets a damaged page
+		if r := recover(); r != nil {
+			l, err = nil, fmt.Errorf("data directory %s: raft.db is damaged (%v). If other nodes run, start this one with an empty directory. "+
+				"Otherwise move raft.db away, and save the entities with gamed store export", dir, r)
+		}
+	}()
+
+	if !readOnly {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			return nil, fmt.Errorf("data directory: %w", err)
+		}
+	}
+
+	db, err := bolt.Open(filepath.Join(dir, "raft.db"), 0o600, &bolt.Options{Timeout: time.Second, ReadOnly: readOnly})
+	switch {
+	case errors.Is(err, bolterrors.ErrTimeout):
+		return nil, fmt.Errorf("data directory %s is in use by another process: give each node its own, or stop that node first", dir)
+	case err != nil:
+		return nil, fmt.Errorf("data directory %s: %w", dir, err)
+	}
+
+	l = &Log{db}
+	if len(l.Read()) > 0 || readOnly {
+		return l, nil
+	}
+	if err := errors.Join(l.put(reserveKey, make([]byte, reservedBytes)), l.put(reserveKey, nil), syncDir(dir)); err != nil {
+		return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), db.Close())
+	}
+	return l, nil
+}
+
+func syncDir(dir string) error {
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	_ = d.Sync() // Windows cannot, and need not
+	return d.Close()
+}
+
+func (l *Log) get(key []byte) (value []byte) {
+	_ = l.db.View(func(tx *bolt.Tx) error { // its only error is a closed file
+		if b := tx.Bucket(bucket); b != nil {
+			value = bytes.Clone(b.Get(key))
+		}
+		return nil
+	})
+	return value
+}
+
+func (l *Log) put(key, value []byte) error {
+	return l.db.Update(func(tx *bolt.Tx) error {
+		b, err := tx.CreateBucketIfNotExists(bucket)
+		if err != nil {
+			return err
+		}
+		return b.Put(key, value)
+	})
+}
+
+// Read returns what Write has written last; empty if the directory is blank.
+func (l *Log) Read() []byte { return l.get(logKey) }
+
+// Write replaces the log, and returns when it is on disk.
+func (l *Log) Write(log []byte) error { return l.put(logKey, log) }
+
+// Import returns what MarkImported has written.
+func (l *Log) Import() Import {
+	if b := l.get(importKey); len(b) == 16 {
+		return Import{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}
+	}
+	return Import{}
+}
+
+// MarkImported records an import, and makes the directory blank.
+func (l *Log) MarkImported(i Import) error {
+	if err := l.put(importKey, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, i.Digest), i.Term)); err != nil {
+		return err
+	}
+	return l.Write(nil)
+}
+
+// Close closes the file.
+func (l *Log) Close() error { return l.db.Close() }
