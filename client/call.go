@@ -261,8 +261,8 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 	}
 
 	call.isSent = true
-	l.openCalls = l.openCalls + 1
-	l.openBytes = l.openBytes + len(call.payload)
+	l.openCalls++
+	l.openBytes += len(call.payload)
 	if l.openCalls == 1 { // let the reader expect an answer soon, not only the next heartbeat
 		_ = l.conn.SetReadDeadline(now.Add(l.readTimeout()))
 	}
@@ -280,8 +280,8 @@ func (c *Client) handleReply(l *link, ref uint64, status protocol.Code, payload 
 
 	call := c.calls[i]
 	call.isSent = false
-	l.openCalls = l.openCalls - 1
-	l.openBytes = l.openBytes - len(call.payload)
+	l.openCalls--
+	l.openBytes -= len(call.payload)
 	l.isSlow = false
 
 	if status == protocol.CodeOK {

@@ -187,13 +187,11 @@ func (c *Client) handleFrame(l *link, body []byte) error {
 		if f, ok = protocol.ParseReply(body); ok {
 			c.handleReply(l, f.Ref, f.Status, f.Payload)
 		}
-
 	case protocol.KindPush:
 		var f protocol.Push
 		if f, ok = protocol.ParsePush(body); ok {
 			c.handlePush(&f)
 		}
-
 	case protocol.KindPing:
 		var t []byte
 		if t, ok = protocol.ParsePing(body); ok {
@@ -201,7 +199,6 @@ func (c *Client) handleFrame(l *link, body []byte) error {
 			c.queueFrame(l, func(dst []byte) []byte { return protocol.AppendPong(dst, t) })
 			c.mu.Unlock()
 		}
-
 	case protocol.KindPong:
 		var t []byte
 		if t, ok = protocol.ParsePong(body); ok {
@@ -213,7 +210,6 @@ func (c *Client) handleFrame(l *link, body []byte) error {
 			}
 			c.mu.Unlock()
 		}
-
 	case protocol.KindGoaway:
 		var f protocol.Goaway
 		if f, ok = protocol.ParseGoaway(body); ok {

@@ -43,7 +43,6 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 		refuse(c, errJoinFirst, false)
 	case h != nil:
 		p.call(ctx, m.Payload, h)
-
 	case p.other != nil:
 		p.ensure(ctx)
 		answer, err := p.other(&p.state, ctx, m.Event, m.Payload)
@@ -53,7 +52,6 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 		}
 		c.ReplyPayload(answer)
 		p.commit(c)
-
 	case strings.HasPrefix(m.Event, "."): // otherwise a client could ask for the room's Brief
 		c.Fail(protocol.CodeNotFound, "%s has no event %q", c.Me.Topic, m.Event)
 	default:

@@ -59,14 +59,12 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 			refuse(c, err, true)
 		}
 		r.commit(c)
-
 	case m.Once && m.Event == matchEvent && r.matchmaker != nil:
 		r.ensure(ctx)
 		if err := r.beginMatch(ctx, readMatch(m.Payload)); err != nil {
 			refuse(c, err, true)
 		}
 		r.commit(c)
-
 	case m.Once:
 		r.receive(ctx, m)
 	case !m.Client && r.questions[m.Event] != nil:

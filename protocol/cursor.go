@@ -282,7 +282,6 @@ func skipValue(b []byte, i int) (end int, ok bool) {
 			continue
 		case v < 0xc0:
 			n = uint64(v & 0x1f)
-
 		default:
 			h := typeHeaders[v-0xc0]
 			n = uint64(h.size)
@@ -299,7 +298,6 @@ func skipValue(b []byte, i int) (end int, ok bool) {
 				} else {
 					n += 1 + readLength(b[i:], h.size)
 				}
-
 			case shapeText:
 				n += readLength(b[i:], h.size)
 			case shapeArray, shapeMap:

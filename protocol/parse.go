@@ -303,21 +303,18 @@ func readInto(c *Cursor, into any) (ok bool) {
 		*v, ok = c.Uint()
 	case *bool:
 		*v, ok = c.Bool()
-
 	case *[]string:
 		n, ok = c.Array()
 		*v = append([]string(nil), make([]string, n)...)
 		for i := range *v {
 			ok = ok && readText(c, &(*v)[i])
 		}
-
 	case *[]Missed:
 		n, ok = c.Map()
 		*v = append([]Missed(nil), make([]Missed, n)...)
 		for i := range *v {
 			ok = ok && readText(c, &(*v)[i].Topic) && readInto(c, &(*v)[i].Missed)
 		}
-
 	case *[]Seen:
 		*v = nil
 		for n, ok = c.Map(); ok && n > 0; n-- {
@@ -325,7 +322,6 @@ func readInto(c *Cursor, into any) (ok bool) {
 			ok = readText(c, &s.Topic) && readInto(c, &s.Offset)
 			*v = append(*v, s)
 		}
-
 	default:
 		return c.Skip()
 	}

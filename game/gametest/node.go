@@ -88,13 +88,11 @@ func (w *World) toNode(to envelope.NodeID, e *envelope.Envelope) {
 			p.read(e.Payload)
 			p.seen[e.Topic] = e.Offset
 		}
-
 	case envelope.Detach:
 		delete(w.streams[e.Topic], e.Conn)
 		if len(w.streams[e.Topic]) == 0 {
 			delete(w.streams, e.Topic)
 		}
-
 	case envelope.Push:
 		only := strings.Fields(e.Receivers())
 		for conn, p := range w.streams[e.Topic] {
@@ -102,14 +100,12 @@ func (w *World) toNode(to envelope.NodeID, e *envelope.Envelope) {
 				p.read(e.Payload)
 			}
 		}
-
 	case envelope.Skip:
 		for _, p := range w.streams[e.Topic] {
 			if p.seen[e.Topic] < e.Offset {
 				w.after(0, func() { p.Drop(); p.Resume() })
 			}
 		}
-
 	case envelope.Notice:
 		envelope.Open(e, w.notify)
 	case envelope.Share:

@@ -79,7 +79,7 @@ func (a *account) addToBalance(amount int64) error {
 	if amount > Max-a.Balance-a.Sent {
 		return errLimit
 	}
-	a.Balance = a.Balance + amount
+	a.Balance += amount
 	a.IsOpen = true
 	return nil
 }

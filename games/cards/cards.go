@@ -89,8 +89,8 @@ func (w *Wallet) deductStake(c *game.PlayerContext, p payment) error {
 }
 
 func (w *Wallet) receivePayout(c *game.PlayerContext, p payment) error {
-	w.Coins = w.Coins + p.Coins
-	w.Rating = w.Rating + p.Points
+	w.Coins += p.Coins
+	w.Rating += p.Points
 	if w.Table == c.From().Topic {
 		w.Table = ""
 	}

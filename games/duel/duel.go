@@ -240,7 +240,7 @@ func (m *match) announceWinAndResetScore(c *game.RoomContext, team int) {
 	}
 	wonEvent.Broadcast(c, v)
 	wonEvent.Deliver(c, game.Address{Topic: Ranks}, v)
-	m.Round = m.Round + 1
+	m.Round++
 	m.Score = [2]int{}
 }
 

@@ -63,7 +63,7 @@ func (m *match) applyFeedEvent(c *game.RoomContext, e Event) (game.None, error) 
 	m.Seq = e.Seq
 	m.Minute = max(m.Minute, e.Minute)
 	if odds := computeOdds(m.Goals, m.Minute); odds != m.Odds || e.Kind != "clock" {
-		m.Version = m.Version + 1
+		m.Version++
 		m.SinceMS = c.Now().UnixMilli()
 		m.Odds = odds
 		quotes(c).Put(strconv.Itoa(m.Version), m.Quote)

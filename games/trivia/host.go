@@ -136,7 +136,7 @@ func (r *room) skipQuestion(c *game.RoomContext, in struct{ Q int }) (none game.
 		return none, game.Refuse(protocol.CodeConflict, "question %d is neither open nor the next", in.Q)
 	}
 
-	r.Q = r.Q + 1
+	r.Q++
 	r.Keys = append(r.Keys, 0)
 	r.enterPhase(c, showing)
 	return none, nil

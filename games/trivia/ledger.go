@@ -148,7 +148,7 @@ func (ledger) readCSVPage(c *game.RoomContext, in rowsQuery) (csvPage, error) {
 	}
 
 	if next.Row >= rows.Len() {
-		next.Ledger = next.Ledger + 1
+		next.Ledger++
 		next.Row = 0
 	}
 	return csvPage{text.String(), &next}, nil

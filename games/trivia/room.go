@@ -163,7 +163,6 @@ func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 		r.Islands, r.HasHoles = t.Uncounted.Islands, r.HasHoles || t.Uncounted.HasHoles()
 		r.broadcastResult(c)
 		r.broadcastStage(c) // the parts know all of it already
-
 	case is(judging, r.tallyRoundName("win")):
 		r.saveLeaderboard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
 		r.Islands = t.Uncounted.Islands

@@ -184,7 +184,6 @@ func keyFromMaterial(id string, material any) (*Key, error) {
 			return nil, errBadSecret
 		}
 		return &Key{ID: id, Alg: HS256, signer: m, verifier: m}, nil
-
 	case ed25519.PrivateKey:
 		return &Key{ID: id, Alg: EdDSA, signer: m, verifier: m.Public()}, nil
 	case ed25519.PublicKey:
@@ -194,7 +193,6 @@ func keyFromMaterial(id string, material any) (*Key, error) {
 			return nil, fmt.Errorf("an RSA key of %d bits: want %d to %d", bits, minRSABits, maxRSABits)
 		}
 		return &Key{ID: id, Alg: RS256, verifier: m}, nil
-
 	case *ecdsa.PublicKey:
 		if m.Curve == elliptic.P256() {
 			return &Key{ID: id, Alg: ES256, verifier: m}, nil

@@ -83,7 +83,6 @@ func parseRoots(text []byte) (*rootSet, error) {
 			if cert.NotAfter.After(set.notAfter) {
 				set.notAfter = cert.NotAfter
 			}
-
 		case revocationList:
 			list, err := x509.ParseRevocationList(block.Bytes)
 			if err != nil {

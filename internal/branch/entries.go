@@ -36,7 +36,6 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 		if e.Kind == part.EffectAnnounce {
 			s.Push.Options = &pushOptions{Player: e.Address.Player, Group: e.Group, Except: e.Name, Class: e.Class, Key: e.Key}
 		}
-
 	case e.Kind == part.EffectNotify:
 		s.Notice = &push{Event: e.Event, Payload: e.Payload}
 		r.NoticeAt = c.At.UnixNano()
@@ -50,7 +49,6 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 		round, isPeek := part.Peeked(e.Name)
 		s.Count = &sumRequest{ID: newID(c), Round: round, IsPeek: isPeek}
 		r.beginCount(c, *s.Count)
-
 	case e.Island != "" && e.Island != cluster:
 		s.Call = &islandCall{ID: newID(c), Island: e.Island, To: e.Address, Event: e.Event, Payload: e.Payload}
 		r.PendingCalls[s.Call.ID] = pendingIslandCall{Tag: []byte(e.Name), Until: c.At.Add(part.CallTimeout)}

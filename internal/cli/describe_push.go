@@ -42,7 +42,6 @@ func DescribePush(topic, event string, p part.Payload) string {
 		text = fmt.Sprintf("[%s] %s %s", topic, Printable(f.Text("player")), event)
 	case "count":
 		text = fmt.Sprintf("[%s] %d are here", topic, f.Int("count"))
-
 	case "degraded":
 		if f.Bool("on") {
 			text = "! the cluster is degraded: some of what happens now may not count later"

@@ -80,7 +80,7 @@ terminal and with --watch, else once.`,
 			}
 			err := o.printJSONOrText(e.Stdout, s, func(out io.Writer) { printStats(out, before, s) })
 			before = s
-			seen = seen + 1
+			seen++
 			return err == nil && (last == 0 || seen < last), err
 		})
 	})

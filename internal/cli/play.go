@@ -177,7 +177,6 @@ func (p *terminalPlayer) executeLine(ctx context.Context, line string) (keepRunn
 		return false
 	case "help":
 		p.printHelp()
-
 	case "join":
 		if !protocol.ValidTopic(args) || args == "" {
 			p.printLine("join what? for example: join chat:lobby")
@@ -188,7 +187,6 @@ func (p *terminalPlayer) executeLine(ctx context.Context, line string) (keepRunn
 		} else {
 			p.callAndPrintReply(ctx, own, "join", nil)
 		}
-
 	case "call":
 		p.executeRawCall(ctx, args)
 	default:

@@ -122,7 +122,6 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 				return UsageError(err)
 			}
 			return ProblemError(err)
-
 		case s := <-e.Signals:
 			switch {
 			case s == syscall.SIGHUP && !isClosedTerminal(e.Stdout):

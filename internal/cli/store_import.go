@@ -161,7 +161,7 @@ func (im *importer) queueRecord(ctx context.Context, w store.Write, sizeBytes in
 	case !w.Version.Before(im.imported[w.Key]):
 		im.imported[w.Key] = w.Version
 		im.pending[w.Key] = w
-		im.pendingBytes = im.pendingBytes + sizeBytes
+		im.pendingBytes += sizeBytes
 	}
 
 	im.progress.incrementAndReport()
@@ -193,7 +193,7 @@ func (im *importer) savePendingRecords(ctx context.Context) error {
 func (im *importer) finishImport(ctx context.Context) error {
 	if db, ok := im.store.(store.Database); ok {
 		free := im.claim
-		free.Counter = free.Counter + 1
+		free.Counter++
 		free.HasDirs = false
 		_, err := db.SwapClaim(ctx, im.claim, free)
 		return err

@@ -144,14 +144,12 @@ func (gen *typeGenerator) csharpTypeAndDecoder(t reflect.Type, fallbackName, sou
 	case reflect.Map:
 		typeName, decodeExpr = gen.csharpTypeAndDecoder(t.Elem(), fallbackName, item, depth+1)
 		return "Dictionary<string, " + typeName + ">", fmt.Sprintf("Wire.Dictionary(%s, %s => %s)", sourceExpr, item, decodeExpr)
-
 	case reflect.Pointer:
 		typeName, decodeExpr = gen.csharpTypeAndDecoder(t.Elem(), fallbackName, sourceExpr, depth)
 		if slices.Contains([]string{"bool", "long", "double"}, typeName) {
 			typeName += "?"
 		}
 		return typeName, fmt.Sprintf("((%s) == null ? default(%s) : %s)", sourceExpr, typeName, decodeExpr)
-
 	case reflect.Struct:
 		return gen.registerStruct(t, fallbackName), gen.registerStruct(t, fallbackName) + ".FromWire(" + sourceExpr + ")"
 	}

@@ -132,7 +132,6 @@ func (l *eventLoop) handleConsensusEvent(ev consensus.Event, now time.Time) {
 	case consensus.Forget:
 		l.removeDeadMember(ev.Name)
 		l.mustPublish = true
-
 	case consensus.MessageReceived:
 		if ev.Forget != "" {
 			l.removeDeadMember(ev.Forget)

@@ -34,7 +34,6 @@ func parseLimit(tag string, t reflect.Type) (limitCheck, error) {
 			}
 			return *(*float64)(p)
 		})
-
 	case reflect.String:
 		return newRangeCheck(tag, " bytes", 0, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return int64(len(*(*string)(p))) })
 	case reflect.Slice:
@@ -43,7 +42,6 @@ func parseLimit(tag string, t reflect.Type) (limitCheck, error) {
 			unit = " bytes"
 		}
 		return newRangeCheck(tag, unit, 0, math.MaxInt64, parseInt, func(p unsafe.Pointer) int64 { return int64((*sliceHeader)(p).len) })
-
 	case reflect.Map:
 		return newRangeCheck(tag, " values", 0, math.MaxInt64, parseInt,
 			func(p unsafe.Pointer) int64 { return int64(reflect.NewAt(t, p).Elem().Len()) })

@@ -121,7 +121,6 @@ func (f Field) parseAndSet(c *Config, values []string) error {
 			last = withDefaultPort(last, f.port)
 		}
 		v.SetString(last)
-
 	case int:
 		if f.off != "" && last == "off" {
 			last = f.off
@@ -134,21 +133,18 @@ func (f Field) parseAndSet(c *Config, values []string) error {
 			return fmt.Errorf("want a whole number, not %q", last)
 		}
 		v.SetInt(int64(n))
-
 	case bool:
 		b, err := strconv.ParseBool(last)
 		if err != nil {
 			return fmt.Errorf("want true or false, not %q", last)
 		}
 		v.SetBool(b)
-
 	case time.Duration:
 		d, err := time.ParseDuration(last)
 		if err != nil {
 			return fmt.Errorf("want a time such as 500ms, 15s or 2m, not %q", last)
 		}
 		v.SetInt(int64(d))
-
 	case []string:
 		list := []string{}
 		for _, s := range values {

@@ -98,7 +98,6 @@ func scalarTexts(n ast.Node, allowList bool) ([]string, error) {
 			out = append(out, s)
 		}
 		return out, nil
-
 	default:
 		s, err := scalarText(n)
 		return []string{s}, err

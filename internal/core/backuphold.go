@@ -49,7 +49,7 @@ func (c *Core) HoldDelivers() (release func()) {
 	return func() {
 		h.mu.Lock()
 		held := h.held
-		h.backups = h.backups - 1
+		h.backups--
 		h.held = nil
 		h.bytes = 0
 		h.mu.Unlock()

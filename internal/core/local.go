@@ -108,7 +108,6 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		if e.Topic != "" { // the room's stream was waiting for this answer
 			l.Relays.ReleaseStream(e.Conn, e.Topic, e.Offset)
 		}
-
 	case envelope.AskSeen, envelope.AskOpen:
 		l.Gateway.Write(e)
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach, envelope.RollCall:
@@ -144,7 +143,6 @@ func (l localNode) HandleRefused(from envelope.NodeID, e *envelope.Envelope, rea
 				}
 			})
 		}
-
 	case envelope.RollCall:
 		if errors.Is(reason, shard.ErrBusy) { // otherwise the next link begins with a roll call
 			l.notifyRoomOfFailedSend(*e)

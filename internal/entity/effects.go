@@ -20,13 +20,11 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 		case part.EffectExpire:
 			r.Timers.SetPeriod(p.Scope(), actor.Expiry, w.Now(), e.After)
 			r.dirty |= dirtyTimers
-
 		case part.EffectEvery:
 			if r.Timers.Period(p.Scope(), actor.Tick) != e.After { // otherwise the ticks keep their rhythm
 				r.Timers.SetPeriod(p.Scope(), actor.Tick, w.Now(), e.After)
 				r.dirty |= dirtyTimers
 			}
-
 		case part.EffectClose:
 			r.closing = p
 		case part.EffectCall:

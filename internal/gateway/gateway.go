@@ -223,7 +223,6 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		} else {
 			g.confirmSocketOpen(sock, e.Ref)
 		}
-
 	case e.Flags.Has(envelope.FlagWelcome):
 		sock.mu.Lock()
 		first := sock.hello != nil
@@ -238,7 +237,6 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		if e.Flags.Has(envelope.FlagInterleave) { // after the replay, which would otherwise fill the outbox
 			sock.conn.Interleave()
 		}
-
 	case e.Flags.Has(envelope.FlagClose):
 		sock.mu.Lock()
 		sock.hello = nil // this answers HELLO too: a client that was sent away must not take over the session again
@@ -250,7 +248,6 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			}
 		}
 		sock.conn.Close()
-
 	default:
 		sock.mu.Lock()
 		defer sock.mu.Unlock()

@@ -85,8 +85,8 @@ func (q *backlog) rotateToNextQueue() *topicQueue {
 func (q *backlog) appendUnmarked(tq *topicQueue, b []byte) {
 	if t := tq.tail; t != nil && t.class == part.ClassKept && len(t.bytes)+len(b) <= chunkSize {
 		t.bytes = append(t.bytes, b...)
-		tq.size = tq.size + len(b)
-		q.size = q.size + len(b)
+		tq.size += len(b)
+		q.size += len(b)
 		return
 	}
 	q.linkAtTail(tq, &queueEntry{bytes: append([]byte(nil), b...), deadlineEpoch: q.deadlineEpoch})
@@ -123,16 +123,16 @@ func (q *backlog) linkAtTail(tq *topicQueue, entry *queueEntry) {
 		entry.prev.next = entry
 	}
 	tq.tail = entry
-	tq.size = tq.size + entry.accountedBytes()
-	q.size = q.size + entry.accountedBytes()
+	tq.size += entry.accountedBytes()
+	q.size += entry.accountedBytes()
 }
 
 // removeEntry removes an entry and joins its neighbours if possible. dueBytes is its size if it was waiting when the current deadline was
 // set, otherwise 0.
 func (q *backlog) removeEntry(entry *queueEntry) (dueBytes int) {
 	tq := entry.queue
-	tq.size = tq.size - entry.accountedBytes()
-	q.size = q.size - entry.accountedBytes()
+	tq.size -= entry.accountedBytes()
+	q.size -= entry.accountedBytes()
 	switch entry.class {
 	case part.ClassLatest:
 		delete(q.latest, entry.id)

@@ -147,7 +147,6 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 		default:
 			c.translateAndWrite(frames)
 		}
-
 	case phaseHello, phaseLogin:
 		if c.sendQueue == nil {
 			c.sendQueue = &sendQueue{}

@@ -17,7 +17,6 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 		in.stopWithGoaway(protocol.CodeHelloRequired, "the first frame must be HELLO")
 	case !c.hasHello:
 		c.handleHello(in, body)
-
 	case kind == protocol.KindCall:
 		var call protocol.Call
 		if !call.Parse(body) {
@@ -25,7 +24,6 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 			return false
 		}
 		return c.chargeRateLimit(in, kind, call.Ref)
-
 	case kind == protocol.KindPing:
 		t, ok := protocol.ParsePing(body)
 		if !ok {
@@ -34,7 +32,6 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 			own := in.replyBuffer()
 			own.bytes = protocol.AppendServerPong(own.bytes, t, time.Now().UnixMilli())
 		}
-
 	case kind == protocol.KindPong:
 		in.wastedFrames++
 	case kind == protocol.KindBye:
@@ -66,7 +63,6 @@ func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (i
 		c.srv.metrics.dropped[dropPing].Inc()
 	case ref == 0:
 		c.srv.metrics.dropped[dropCast].Inc()
-
 	default:
 		c.srv.metrics.rateLimited.Inc()
 		own := in.replyBuffer()

@@ -160,20 +160,17 @@ func (c *Conn) detectDialect(firstBytes []byte) (keepReading bool) {
 		c.mu.Lock()
 		c.tls = &tlsLayer{}
 		c.mu.Unlock()
-
 	case firstBytes[0] == '[':
 		c.dialect = dialectJSON
 	case isRequest:
 		c.dialect = dialectHTTP
 	case mayBeRequest: // too short to tell: wait for more
 		c.partial = bytes.Clone(firstBytes)
-
 	case firstBytes[0] >= ' ' && firstBytes[0] <= '~':
 		c.dialect = dialectWords
 		c.mu.Lock()
 		c.words = &wordState{}
 		c.mu.Unlock()
-
 	default:
 		c.requestClose(closeInfo{reason: ReasonGarbage})
 		return false

@@ -152,14 +152,12 @@ func (c *Conn) enqueueByClass(tq *topicQueue, b []byte, mark *envelope.Mark) {
 		if !c.makeRoomOrClose(tq, n) {
 			return
 		}
-
 	case part.ClassDroppable:
 		c.evictDroppableToFit(n)
 		if c.queuedBytes()+n > c.srv.opt.maxDroppableBytes() {
 			c.srv.metrics.dropped[dropDroppable].Inc()
 			return
 		}
-
 	default:
 		if c.makeRoomOrClose(tq, len(b)) {
 			o.backlog.appendUnmarked(tq, b)

@@ -249,13 +249,11 @@ func (c *Conn) decryptAndHandle(ciphertext []byte) error {
 				c.requestClose(closeInfo{reason: ReasonTLS})
 				return errEmptyRecords
 			}
-
 		case errors.Is(err, errNoInput):
 			l.in = bytes.Clone(l.in) // the caller reuses ciphertext
 			freeTLSBuffers(l.conn, !l.hasFreedBuffers)
 			l.hasFreedBuffers = true
 			return nil
-
 		case errors.Is(err, io.EOF):
 			return io.EOF
 		default:

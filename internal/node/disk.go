@@ -43,7 +43,6 @@ func (n *Node) drainWhileDiskFails(ctx context.Context, disk *files.Store) {
 			if n.draining.Load() { // checked afterwards, because a drain may begin at any moment
 				n.cluster.SetDraining(true)
 			}
-
 		case n.cluster.HasOtherMembers():
 			isDrained = true
 			ticks = 0

@@ -121,10 +121,10 @@ func (t *Tally) Merge(o Tally) {
 		var score int32
 		if j == b.stepCount() || i < a.stepCount() && a.scoreAtStep(i) >= b.scoreAtStep(j) {
 			score = a.scoreAtStep(i)
-			i = i + 1
+			i++
 		} else {
 			score = b.scoreAtStep(j)
-			j = j + 1
+			j++
 		}
 		t.Ranking = t.Ranking.appendStep(score, a.playersInFirstSteps(i)+b.playersInFirstSteps(j))
 	}

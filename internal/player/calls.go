@@ -164,7 +164,6 @@ func (p *Entity) handleUsedRef(c *protocol.Call) (isHandled bool) {
 		p.refuseWithoutCaching(ref, usedRef)
 	case s.canReexecuteJoin(c, cached):
 		return false
-
 	default:
 		if a := p.Refusal(); a != nil && a.Code == protocol.CodeUnavailable { // its answer waits for a store that does not work
 			p.refuseBypassingOutbox(ref, a)

@@ -131,7 +131,6 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, ha
 		if a.Code.Class() == protocol.ClassRetry { // the client retries soon, and the part must not validate that call by what it knew before
 			pt.CaughtUpAt = 0
 		}
-
 	case o.forwarded.event == joinEvent && a.Code == protocol.CodeOK:
 		a = p.letPartAmendJoinAnswer(w, pt, a)
 	}

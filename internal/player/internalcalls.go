@@ -107,7 +107,6 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 		if !p.session.isMemberOf(e.FromTopic) {
 			a = tooManyTopics
 		}
-
 	case e.Flags.Has(envelope.FlagLeft) && p.session.isMemberOf(e.FromTopic):
 		p.removeMembership(w.Now(), e.FromTopic)
 		p.notifyPartOfLeave(w, e.FromTopic)

@@ -208,7 +208,6 @@ func (p *Entity) handleResumeAnswer(w *shard.Worker, call *entity.Call, a part.A
 		}
 		p.ScheduleRetry(w.Now().Add(min(max(resumeRetryDelay, pause), remaining)), call)
 		return
-
 	default:
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
 			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + call.Topic + " cannot be reached", RetryMS: 1000}))

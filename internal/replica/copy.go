@@ -235,7 +235,6 @@ func (p *partition) applyUpdate(u *update) bool {
 			r.isEvicted = true
 		}
 		return true
-
 	case edit:
 		return isAwaited || r != nil && p.applyEdit(r, u)
 	default:

@@ -198,7 +198,7 @@ func (o *Outbox) markUnreplicated(change *state.Change, isDurable bool) {
 		o.record = &Record{phase: removed}
 		o.record.mustHold.Store(true)
 	case r.phase == running && !change.Empty():
-		r.version = (store.Version{})
+		r.version = store.Version{}
 		r.base = shared
 		if isDurable {
 			o.partition.markDurable(r)

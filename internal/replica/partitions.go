@@ -278,8 +278,8 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 	ps.now.Store(int64(now.Sub(ps.epoch)))
 	used := 0
 	for p := range ps.allLocked {
-		entities = entities + len(p.records)
-		used = used + min(len(p.records), 1)
+		entities += len(p.records)
+		used += min(len(p.records), 1)
 		p.expireBlockedReads(now)
 		if p.owner != nil {
 			p.tickFollowers(now)

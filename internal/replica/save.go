@@ -324,8 +324,8 @@ func (ps *Partitions) takeBatchesToWrite(includeNonUrgent bool, afterPartition u
 			ps.wakeStoreWriter(partitionID, atOnce)
 		} else if b := ps.takeBatchToWrite(partitionID); b != nil {
 			batches = append(batches, b)
-			records = records + len(b.records)
-			bytes = bytes + b.byteSize()
+			records += len(b.records)
+			bytes += b.byteSize()
 		}
 	}
 	return batches

@@ -115,7 +115,7 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 		}
 
 		if batches := sw.partitions.takeBatchesToWrite(all, last); len(batches) > 0 {
-			serial = serial + 1
+			serial++
 			last = batches[len(batches)-1].partitionID
 			now := time.Now()
 			for _, b := range batches {

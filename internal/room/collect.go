@@ -79,9 +79,15 @@ func (r *Entity) handleNodeSettled(w *shard.Worker, m *tally.Settled) {
 	if c == nil || c.attempt != m.Number || c.settleDeadline.IsZero() {
 		return
 	}
-	if t := r.deps.Replica.Router.Table(); t.OwnerTerm != c.term {
+
+	t := r.deps.Replica.Router.Table()
+	if t.OwnerTerm != c.term {
 		c.retryAt = earlier(c.retryAt, w.Now()) // a node has left or joined, so all are asked again
-	} else if c.replies++; c.replies == len(t.Nodes) {
+		return
+	}
+
+	c.replies++
+	if c.replies == len(t.Nodes) {
 		r.requestSums(w, m.Round, collectTimeout)
 	}
 }

@@ -134,7 +134,6 @@ func (r *Entity) sendUnnumberedPush(f *part.Effect) {
 			e.SetReceivers(m.name)
 			r.Outbox.ToNode(m.node, &e)
 		}
-
 	case f.Group != "":
 		for _, a := range r.members.groupAudiences(f.Group) {
 			for _, m := range a.members {
@@ -145,7 +144,6 @@ func (r *Entity) sendUnnumberedPush(f *part.Effect) {
 				r.Outbox.ToNode(a.node, &e)
 			}
 		}
-
 	default:
 		r.sendToRelays(&e)
 	}

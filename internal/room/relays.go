@@ -89,7 +89,6 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 		} else if e.Class == part.ClassKept {
 			r.scheduleFullViewsAfterPause(w.Now(), e.Receivers())
 		}
-
 	case envelope.RollCall:
 		envelope.Open(e, func(page *stream.RollCall) { r.scheduleRollCallRetry(e.Node, page) })
 	case envelope.Attach:
@@ -98,7 +97,6 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 			b = b[min(len(b), protocol.LengthSize+int(binary.BigEndian.Uint32(b))):]
 		}
 		r.relayRetries = append(r.relayRetries, relayRetry{name: e.Member(), conn: e.Conn, fromOffset: e.Offset - min(e.Offset, replayed)})
-
 	case envelope.Detach:
 		if l := (relayRetry{name: e.Member(), conn: e.Conn, detachNode: e.Node}); !slices.Contains(r.relayRetries, l) {
 			r.relayRetries = append(r.relayRetries, l)

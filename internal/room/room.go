@@ -120,7 +120,6 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 				r.scheduleFullViewsOnNodes(func(n envelope.NodeID) bool { return n == m.Node })
 			}
 		})
-
 	case envelope.Resume:
 		envelope.Open(e, func(m *membership.Resume) { r.handleResume(w, e, m) })
 	case envelope.Leave:
@@ -128,7 +127,6 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 			r.removeMemberOfEndedSession(w, e.From, m.Session)
 			r.Outbox.Route(new(e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})))
 		})
-
 	case envelope.NoMember:
 		envelope.Open(e, func(m *membership.NoMember) { r.removeMemberOfEndedSession(w, m.Player, m.Session) })
 	case envelope.Stale:

@@ -75,15 +75,15 @@ func appendPatch(dst, old, value []byte) []byte {
 		}
 
 		for i > covered && from > 0 && value[i-1] == old[from-1] { // the index finds a range only at its first whole block
-			i = i - 1
-			from = from - 1
-			n = n + 1
+			i--
+			from--
+			n++
 		}
 
 		dst = protocol.AppendInt(protocol.AppendInt(protocol.AppendBin(dst, value[covered:i]), int64(from)), int64(n))
 		shift = from - i
 		covered = i + n
-		i = i + n
+		i += n
 	}
 	return protocol.AppendInt(protocol.AppendInt(protocol.AppendBin(dst, value[covered:]), 0), 0)
 }

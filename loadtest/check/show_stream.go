@@ -36,13 +36,11 @@ func decodeShowPush(event string, p part.Payload) *showPush {
 		if ms := f.Int("closes_in_ms"); ms < 0 {
 			t.err = fmt.Errorf("closes_in_ms is %d", ms)
 		}
-
 	case "result":
 		t.question = f.Int("q")
 		t.answer = f.Int("answer")
 		t.alive = f.Int("alive")
 		t.err = f.Raw("counts").Decode(&t.counts)
-
 	case "winners":
 		t.count, t.share = f.Int("count"), f.Int("share")
 		t.err = f.Raw("names").Decode(&t.names)
@@ -124,13 +122,12 @@ func (j *showJudge) checkEventSequence() {
 		case j.winnersPush != nil:
 			j.Add(EventWrong, "%s after winners", t.event)
 		case t.event == "question" && !open && int(t.question) == q+1 && t.question <= n && t.of == n:
-			q = q + 1
+			q++
 			open = true
 			j.results = append(j.results, nil)
 			if s := j.Show.Questions[q-1]; s.Text != t.text || !slices.Equal(s.Choices, t.choices) {
 				j.Add(EventWrong, "question %d is %q with %q", q, t.text, t.choices)
 			}
-
 		case t.event == "result" && open && int(t.question) == q:
 			open = false
 			j.results[q-1] = t
@@ -138,7 +135,6 @@ func (j *showJudge) checkEventSequence() {
 				j.Add(EventWrong, "result of question %d: answer %d, %d counts", q, t.answer, len(t.counts))
 				j.results[q-1] = nil
 			}
-
 		case t.event == "winners" && !open:
 			j.winnersPush = t
 		default:

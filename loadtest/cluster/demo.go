@@ -86,7 +86,6 @@ func (d *Demo) applyFault(ctx context.Context, s faultStep) error {
 			d.numbers[s.node] = strings.TrimPrefix(state.Names[n-1], "demo-")
 		}
 		return err
-
 	case "split", "heal":
 		var groups []string
 		for _, g := range s.groups {

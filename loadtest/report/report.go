@@ -171,12 +171,12 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	for i := range t.Seconds {
 		row := NewRow(&t.Seconds[i])
 		r.Timeline = append(r.Timeline, row)
-		r.Calls = r.Calls + row.Calls
-		r.Errors = r.Errors + row.Errors
+		r.Calls += row.Calls
+		r.Errors += row.Errors
 
 		if row.Calls > 0 && r.Calls > row.Calls && i+1 < len(t.Seconds) {
-			fullSeconds = fullSeconds + 1
-			callsInFullSeconds = callsInFullSeconds + row.Calls
+			fullSeconds++
+			callsInFullSeconds += row.Calls
 		}
 
 		for _, f := range row.Faults {

@@ -236,8 +236,8 @@ func (t *talker) sendMessagesUntilStopped(ctx context.Context, stop <-chan struc
 	}
 }
 
-// sendUntilAcknowledged says a number until it is acknowledged. If the outcome of an attempt is unknown, it does not repeat the number, and
-// the next number follows.
+// sendUntilAcknowledged says a number until it is acknowledged. After a failed attempt it marks the number as repeated,
+// because listeners may then hear it twice.
 func (t *talker) sendUntilAcknowledged(ctx context.Context, messageNumber int, due time.Time) (isAcknowledged bool) {
 	text := strconv.Itoa(messageNumber)
 	if more := t.crowd.Load.Payload - len(text) - 1; more > 0 {

@@ -405,7 +405,7 @@ func (d *Differ) addRowToGroup(groups []rowGroup, entryIndex int) []rowGroup {
 
 	group := &groups[first+i]
 	group.values = append(protocol.AppendUint(group.values, uint64(entryIndex-group.lastIndex)), d.row.values...)
-	group.rows = group.rows + 1
+	group.rows++
 	group.lastIndex = entryIndex
 	return groups
 }

@@ -27,8 +27,8 @@ func TestCards(t *testing.T) {
 	next := buildEdited(t, []edit{
 		{source, "type Wallet struct {", "type Wallet struct {\nPayouts int"},
 		{source, "type Table struct {", "type Table struct {\nPlayed []int"},
-		{source, "\tif w.Coins, w.Rating = w.Coins+p.Coins", "w.Payouts++\nif w.Coins, w.Rating = w.Coins+p.Coins"},
-		{source, "\tseat, next := ", "t.Played = append(t.Played, card)\nseat, next := "},
+		{source, "\tw.Coins += p.Coins", "w.Payouts++\nw.Coins += p.Coins"},
+		{source, "\tseat := &t.Seats[t.Turn]", "t.Played = append(t.Played, card)\nseat := &t.Seats[t.Turn]"},
 	})
 	s := withStore(t, "files", 3, 0)
 	club := &cardClub{t: t}

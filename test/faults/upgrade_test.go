@@ -24,8 +24,8 @@ func TestRollingUpgrade(t *testing.T) {
 		{"internal/envelope/envelope.go", "textFields   = ", "textFields = 1 + "},
 		{"internal/envelope/envelope.go", "e.Node.Name, e.Role}", "e.Node.Name, e.Role, `novelty`}"},
 		{"internal/cluster/consensus/event.go", "type Message struct {", "type Message struct {\nNovelty [1]bool `msgpack:\"novelty\"`"},
-		{"internal/cluster/mesh/frame.go", "return end(out, at), true", // the new kind follows every envelope
-			"return end((&envelope.Envelope{Kind: envelope.Novelty}).Append(append(end(out, at), 0, 0, 0, 0)), len(out)), true"},
+		{"internal/cluster/mesh/frame.go", "return finishFrame(out, at), true", // the new kind follows every envelope
+			"return finishFrame((&envelope.Envelope{Kind: envelope.Novelty}).Append(append(finishFrame(out, at), 0, 0, 0, 0)), len(out)), true"},
 	})
 	w := build(t, 3, 0, cluster.NodesOptions{})
 	replace := func(ctx context.Context, name, binary string) error { // binary "": the old build

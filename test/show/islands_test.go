@@ -354,7 +354,7 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 			})
 		}
 		all.Wait()
-		<-ended // until then Whole would wait for that node too
+		<-ended // until then AwaitHealthy would wait for that node too
 	}
 }
 

@@ -232,7 +232,6 @@ func (d *demo) run(ctx context.Context) error {
 			if quit := d.executeCommand(ctx, line); quit {
 				return nil
 			}
-
 		case line := <-d.loadToolCommands:
 			d.executeCommand(ctx, line)
 		case line := <-d.pageCommands:

@@ -112,7 +112,6 @@ func (b *bot) run(ctx context.Context) {
 			if f.Has("question") {
 				offer(f.Raw("question").Clone())
 			}
-
 		case q := <-questions:
 			b.answerQuestion(ctx, c, q)
 		}

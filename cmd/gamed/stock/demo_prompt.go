@@ -41,7 +41,6 @@ func parseDemoCommand(line string, nodeCount int) (demoCommand, error) {
 			return o, fmt.Errorf("%s stands alone", o.verb)
 		}
 		return o, nil
-
 	case "cut", "mend":
 		o.node, _ = strconv.Atoi(args) // 0 is no island
 		return o, nil
@@ -54,7 +53,6 @@ func parseDemoCommand(line string, nodeCount int) (demoCommand, error) {
 		}
 		o.node = node
 		return o, nil
-
 	case "split":
 		groups, err := parseGroups(args, nodeCount)
 		o.groups = groups
@@ -125,7 +123,6 @@ func (d *demo) executeCommand(ctx context.Context, line string) (quit bool) {
 		d.addNodeAndReport(ctx)
 	case "forget":
 		d.forgetNode(ctx, d.nodes[o.node-1])
-
 	case "kill", "drain":
 		node := d.nodes[o.node-1]
 		switch {
@@ -138,7 +135,6 @@ func (d *demo) executeCommand(ctx context.Context, line string) (quit bool) {
 		default:
 			d.drainNode(ctx, node)
 		}
-
 	case "split":
 		d.splitNetwork(ctx, o.groups)
 	case "heal":

@@ -320,7 +320,6 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 			st.Findings, st.Rooms = s.findings(), s.rooms()
 		}
 		return st, nil
-
 	case "players":
 		return s.playersPage(arg)
 	case "player":
@@ -348,7 +347,6 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 		return nil, onRunning(s, envelope.PlayerPrefix+arg, arg+" has no session", func(w *shard.Worker, p *player.Entity) bool {
 			return p.Kick(w, "kicked by an operator")
 		})
-
 	case "close":
 		return nil, onRunning(s, envelope.RoomKey(arg), "room "+arg+" is not open", func(w *shard.Worker, h *room.Entity) bool {
 			h.CloseRoom(w)

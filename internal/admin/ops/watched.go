@@ -101,7 +101,6 @@ func (s *Service) Delayed(d shard.Delay) {
 		wd.rare.Warn("slow "+d.Key+" "+d.What, "a handler is slow", append(args, "stack", d.Stack)...)
 	case actor.Stuck:
 		s.opt.Log.Warn("a worker is stuck: its callers are told that it is busy", args...)
-
 	case actor.Poisoned:
 		// without other nodes, ending would lose all state; without a known command, the next owner would block too
 		if d.Command == 0 || !s.cluster.HasOtherMembers() {
@@ -113,7 +112,6 @@ func (s *Service) Delayed(d shard.Delay) {
 			d.Key, actor.PoisonedAfter):
 		default:
 		}
-
 	case actor.Blocked:
 		s.opt.Log.Error("a worker is blocked: the node is not ready", args...)
 		s.Record("worker_blocked", s.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))

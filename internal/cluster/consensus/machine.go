@@ -400,7 +400,7 @@ func (m *Machine) campaignIfLeaderless() {
 	if m.now-e.since >= wait {
 		_ = m.log.node.Campaign() // it has no error
 		e.since = m.now
-		e.attempts = e.attempts + 1
+		e.attempts++
 	}
 }
 

@@ -49,7 +49,7 @@ type tableDraft struct {
 
 func (m *Machine) newTableDraft() *tableDraft {
 	t := *m.table
-	t.Term = t.Term + 1
+	t.Term++
 	t.WantCopies = m.cfg.Copies
 	t.Members = slices.Clone(t.Members)
 	return &tableDraft{Table: &t, machine: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}

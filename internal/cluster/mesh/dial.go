@@ -67,14 +67,12 @@ func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
 				backoff = backoffMin
 				continue
 			}
-
 		case cut:
 			select {
 			case <-p.wakeDial:
 			case <-ctx.Done():
 			}
 			continue
-
 		default:
 			attempt++
 			if m.dialDirectOrDetour(ctx, p, id, addr, attempt%fullTimeoutEvery == 0) {

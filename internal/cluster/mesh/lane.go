@@ -237,9 +237,10 @@ func (l *lane) recycleWrittenBuffer() {
 	if !l.isWritingHeartbeats {
 		l.metrics.framesOut.Add(float64(l.inFlightFrames))
 		l.spare = l.inFlight[:0]
+		l.smallBatches++
 		if cap(l.inFlight) <= maxKeptBuffer || len(l.inFlight) > maxKeptBuffer {
 			l.smallBatches = 0
-		} else if l.smallBatches++; l.smallBatches > shrinkAfter {
+		} else if l.smallBatches > shrinkAfter {
 			l.smallBatches = 0
 			l.spare = nil
 		}

@@ -181,9 +181,10 @@ func (r *frameReader) resizeBuffer(frameSize int) {
 	}
 
 	if len(r.buf) > readBuffer {
+		r.smallReads++
 		if frameSize > readBuffer {
 			r.smallReads = 0
-		} else if r.smallReads++; r.smallReads > shrinkAfter && r.to < readBuffer {
+		} else if r.smallReads > shrinkAfter && r.to < readBuffer {
 			r.smallReads = 0
 			copy(*r.pooled, r.buf[:r.to])
 			r.buf = *r.pooled
@@ -222,7 +223,6 @@ func (l *lane) handleHeartbeatFrame(body []byte) error {
 			m.opt.OnPeerState(l.link.id, state)
 		}
 		return nil
-
 	case framePong:
 		seq := f.readUint(maxUint)
 		var state []byte

@@ -75,13 +75,11 @@ func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Bat
 				h.maxNumber = max(h.maxNumber, m.Number)
 				k.writeSection(c, h.key)
 			}
-
 		case m.Number <= h.maxNumber:
 			if len(reply.List) == 0 {
 				reply.RenumberAbove = h.maxNumber
 			}
 			ok = false
-
 		default:
 			a := recalled
 			if !m.IsRecalled {
@@ -213,7 +211,6 @@ func (p *Endpoint) resendOutcomesOrExpireHistory(c *state.Change, h *senderHisto
 		out.Route(envelope.Pack(h.key, &reply))
 		h.nextCheck = now.Add(min(minAckWait<<min(h.ackRequests, 8), maxAckWait))
 		h.ackRequests++
-
 	case h.keepUntil.After(now):
 		h.nextCheck = now.Add(historyTTL / 4)
 	case h.maxNumber >= timeToNumber(now.Add(-historyTTL)):

@@ -226,7 +226,6 @@ func (s *Set) HandleDown(c *state.Change, now time.Time, tables TableSource, m *
 		}
 		w.markTargetDown(c, reason)
 		s.nextDue = time.Time{}
-
 	default:
 		w.unanswered = 0
 		w.dueAt = now.Add(renewEvery)
@@ -324,7 +323,6 @@ func (s *Set) HandleWatch(now time.Time, m *Watch, life uint64, down part.DownRe
 	case i >= 0:
 		s.watchers[i].expiresAt = now.Add(watcherTTL)
 		answer.Life = life
-
 	default:
 		if len(s.watchers) >= maxWatchers {
 			s.watchers = slices.DeleteFunc(s.watchers, func(w watcher) bool { return w.expiresAt.Before(now) })

@@ -2,6 +2,7 @@
 package envelopetest
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -71,16 +72,16 @@ func Golden(t *testing.T, formats ...any) {
 	}
 }
 
-// fill gives v a value that is not zero. The value depends only on the name of its field.
+// fill gives v a value that is not zero. The value depends only on the key of its field, so a field can be renamed.
 func fill(v reflect.Value, name string) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if field := v.Type().Field(i); field.IsExported() {
-				fill(v.Field(i), field.Name)
+				key, _, _ := strings.Cut(field.Tag.Get("msgpack"), ",")
+				fill(v.Field(i), cmp.Or(key, field.Name))
 			}
 		}
-
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		fill(v.Elem(), name)
@@ -89,7 +90,6 @@ func fill(v reflect.Value, name string) {
 		fill(v.Index(0), name)
 	case reflect.Array:
 		fill(v.Index(0), name)
-
 	case reflect.Map:
 		key := reflect.New(v.Type().Key()).Elem()
 		value := reflect.New(v.Type().Elem()).Elem()
@@ -97,7 +97,6 @@ func fill(v reflect.Value, name string) {
 		fill(value, name)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
-
 	case reflect.String:
 		v.SetString(strings.ToUpper(name))
 	case reflect.Bool:

@@ -106,7 +106,6 @@ func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
 		delete(r.conns, it.closedConn)
 		delete(r.detachedOffsets, it.closedConn)
 		delete(r.earlyReleases, it.closedConn)
-
 	case it.releasedConn != 0:
 		r.releaseStreamOrRemember(it.releasedConn, it.env.Topic, it.env.Offset)
 	case it.resendFilter != nil:
@@ -115,7 +114,6 @@ func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
 				r.requestResend(rl)
 			}
 		}
-
 	case r.checkAndUpdateTerm(&it.env):
 	case it.env.Kind == envelope.RollCall:
 		envelope.Open(&it.env, func(page *stream.RollCall) {
@@ -125,13 +123,11 @@ func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
 		r.attachMember(&it.env)
 	case it.env.Kind == envelope.Detach:
 		r.detachMember(it.env.Topic, it.env.Member(), it.env.Conn)
-
 	case it.env.Kind == envelope.Position:
 		r.reportLostNamedPushes(it.env.Topic)
 		if rl := r.topics[it.env.Topic]; rl != nil {
 			r.requestMissingUpTo(rl, it.env.Offset)
 		}
-
 	case it.env.Kind == envelope.Skip:
 		if rl := r.topics[it.env.Topic]; rl != nil {
 			r.skipLostPushes(rl, it.env.Offset)
@@ -348,7 +344,6 @@ func (r *relayWorker) deliverPushes(items []relayItem) {
 		case e.Offset > rl.deliveredOffset+1:
 			r.requestMissingUpTo(rl, e.Offset)
 			continue
-
 		default:
 			r.markDeliveredUpTo(rl, e.Offset)
 			if batch.firstOffset == 0 {

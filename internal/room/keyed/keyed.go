@@ -62,7 +62,7 @@ func (s *Set) Clear(name string) {
 	if t := s.tables[name]; t != nil {
 		delete(s.tables, name)
 		s.edits = append(s.edits, edit{table: name, cleared: t})
-		s.bytes = s.bytes - t.bytes
+		s.bytes -= t.bytes
 	}
 }
 
@@ -152,7 +152,7 @@ func (s *Set) Undo() {
 	for _, e := range slices.Backward(s.edits) {
 		if e.cleared != nil { // the later edits are undone, so the table is empty again
 			s.tables[e.table] = e.cleared
-			s.bytes = s.bytes + e.cleared.bytes
+			s.bytes += e.cleared.bytes
 		} else {
 			s.setOrDeleteEntry(e.table, e.key, e.old)
 		}

@@ -211,7 +211,6 @@ func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *scenario.Site)
 		}
 		o.target = c
 		site.Addrs = c.Addrs
-
 	case o.demo != "" && site.Faults != nil && site.Faults.Has("stop"):
 		return errors.New("--fault: the nodes of a demo share one process, so none can be stopped alone; use split")
 	case o.demo != "":
@@ -221,7 +220,6 @@ func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *scenario.Site)
 		}
 		o.target = d
 		site.Addrs = d.Addrs
-
 	default:
 		nodes, err := o.startLocalNodes(ctx, site.Logger, site.Faults)
 		if err != nil {

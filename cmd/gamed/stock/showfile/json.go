@@ -65,7 +65,7 @@ func parseJSON(b []byte) (trivia.Show, error) {
 			return s, fmt.Errorf("line %d: question %d: %w", lineNumberAt(b, int64(at)), i+1, err)
 		}
 		s.Questions = append(s.Questions, q)
-		at = at + len(raw)
+		at += len(raw)
 	}
 	return s, nil
 }

@@ -33,7 +33,6 @@ func parseAiken(text string) (list []trivia.Question, _ error) {
 			}
 			list = append(list, q)
 			q = trivia.Question{}
-
 		case q.Text == "":
 			q = trivia.Question{Text: line, Seconds: defaultSeconds}
 			begin = i + 1
