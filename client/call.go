@@ -245,7 +245,8 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 	case call.origin == byCast:
 	case call.ref == 0:
 		c.ref++
-		call.ref, call.offsetAtSend = c.ref, c.seen.lastOffset(call.topic)
+		call.ref = c.ref
+		call.offsetAtSend = c.seen.lastOffset(call.topic)
 	case call.refusal != nil:
 		c.stats.Retries++
 	default:
@@ -307,7 +308,8 @@ func (c *Client) retryOrFailCall(call *Pending, refusal *Error) {
 	if refusal.Code == protocol.CodeRateLimited {
 		c.limiter.exhaustBurst(now)
 	}
-	call.refusal, call.retryAt = refusal, now.Add(refusal.Retry+rand.N(refusal.Retry/4+time.Millisecond))
+	call.refusal = refusal
+	call.retryAt = now.Add(refusal.Retry + rand.N(refusal.Retry/4+time.Millisecond))
 	mayRetry := refusal.HasRetry && refusal.Code != protocol.CodeInternal && !c.opts.NoRetry
 	if !mayRetry || call.isDone || !call.retryAt.Before(call.deadline) {
 		c.dequeueAndCompleteCall(call, nil, refusal)

@@ -151,7 +151,8 @@ func (c *Client) readLoop(l *link) error {
 		c.mu.Unlock()
 		body, err := l.readFrame()
 		if err == nil {
-			pinged, err = false, c.handleFrame(l, body)
+			pinged = false
+			err = c.handleFrame(l, body)
 		} else if errors.Is(err, os.ErrDeadlineExceeded) {
 			pinged, err = true, c.handleReadTimeout(l, pinged)
 		}

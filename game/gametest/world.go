@@ -73,8 +73,9 @@ func New(t testing.TB, games ...game.Game) *World {
 	log := slog.New(slog.DiscardHandler)
 	metrics := prometheus.NewRegistry()
 	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
-	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, OnDeadLetter: w.died, OnQuarantined: func(string, time.Time) {},
-		Log: log, Audit: w.audit, WatchHandler: newWatchdog(t).watch, ReportMistake: func(text string) { t.Errorf("gametest: %s", text) }}
+	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, OnDeadLetter: w.died,
+		OnQuarantined: func(string, time.Time) {},
+		Log:           log, Audit: w.audit, WatchHandler: newWatchdog(t).watch, ReportMistake: func(text string) { t.Errorf("gametest: %s", text) }}
 	w.deps = &player.Deps{Deps: common, SessionTTL: time.Minute, Metrics: player.NewMetrics(metrics),
 		Degraded: func() bool { return false }, Link: func(envelope.NodeID) uint64 { return 0 }}
 	w.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics), SessionTTL: w.deps.SessionTTL, Watchlist: &room.Watchlist{}}

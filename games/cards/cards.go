@@ -84,7 +84,8 @@ func (w Wallet) checkCanAfford(stake int) error {
 
 func (w *Wallet) deductStake(c *game.PlayerContext, p payment) error {
 	err := w.checkCanAfford(p.Coins) // an error undoes the change
-	w.Coins, w.Table = w.Coins-p.Coins, c.From().Topic
+	w.Coins = w.Coins - p.Coins
+	w.Table = c.From().Topic
 	return err
 }
 
@@ -144,7 +145,8 @@ func (t Table) viewForMember(c *game.RoomContext) Sight {
 	s := Sight{Table: t}
 	for i, seat := range t.Seats {
 		if c.OwnGroup() != game.Spectators && seat.Name == c.Player() {
-			s.Hand, s.Playable = seat.Hand, t.playableCards(i)
+			s.Hand = seat.Hand
+			s.Playable = t.playableCards(i)
 		}
 	}
 	return s
@@ -154,7 +156,8 @@ func (t *Table) playableCards(seat int) []int {
 	if t.Phase != "playing" || t.Turn != seat {
 		return nil
 	}
-	hand, isOffSuit := t.Seats[seat].Hand, func(card int) bool { return t.Move%2 == 0 || card/8 != t.Trick[0]/8 }
+	hand := t.Seats[seat].Hand
+	isOffSuit := func(card int) bool { return t.Move%2 == 0 || card/8 != t.Trick[0]/8 }
 	if following := slices.DeleteFunc(slices.Clone(hand), isOffSuit); len(following) > 0 {
 		return following
 	}
@@ -200,7 +203,8 @@ func (t *Table) onStakeDelivered(c *game.RoomContext, p payment, refused error) 
 }
 
 func (t *Table) beginTurn(c *game.RoomContext, seat int) {
-	t.Turn, t.Until = seat, c.Now().Add(turnDuration)
+	t.Turn = seat
+	t.Until = c.Now().Add(turnDuration)
 	c.After("turn", turnDuration)
 }
 

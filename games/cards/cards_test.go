@@ -1,6 +1,7 @@
 package cards
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"

@@ -116,7 +116,8 @@ func (m *match) addFighter(c *game.RoomContext, _ game.None) error {
 	}
 
 	c.SetGroup(f.Name, teams[f.Team])
-	f.X, f.Y = f.spawnX(), c.GroupLen(teams[f.Team])*arenaSize/6
+	f.X = f.spawnX()
+	f.Y = c.GroupLen(teams[f.Team]) * arenaSize / 6
 	m.Fighters = append(m.Fighters, f)
 	c.Every(tickEvery)
 	return nil

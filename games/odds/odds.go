@@ -121,7 +121,8 @@ func (s *slip) placeBet(c *game.PlayerContext, in Bet) (receipt, error) {
 func (s *slip) onBetAcceptedOrRefused(c *game.PlayerContext, bet placedBet, refused error) {
 	why := ""
 	if refused != nil {
-		s.Gain, why = s.Gain+bet.Stake, refused.Error()
+		s.Gain = s.Gain + bet.Stake
+		why = refused.Error()
 	}
 	verdictPush.Push(c, Verdict{Topic: c.Topic(), Bet: bet.Number, Refused: why, Chips: Chips + s.Gain})
 }

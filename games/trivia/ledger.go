@@ -174,7 +174,8 @@ func (r *room) requestExportPage(c *game.RoomContext, in cursor) (csvPage, error
 	isLost := func(i game.Island) bool { return i.Name == in.Island && !i.IsCounted && !i.IsConnected(c.Now()) }
 	if slices.ContainsFunc(c.Islands(), isLost) {
 		cells := make([]string, 5+4*r.Of)
-		cells[0], cells[2] = "(island "+in.Island+")", "unreachable"
+		cells[0] = "(island " + in.Island + ")"
+		cells[2] = "unreachable"
 		return csvPage{csvLine(cells), nextIslandCursor(c, in)}, nil
 	}
 

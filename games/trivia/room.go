@@ -89,7 +89,8 @@ func (r room) questionRoundName() string { return r.tallyRoundName(strconv.Itoa(
 // back, so after a power cut the room must not decide again.
 func (r *room) enterPhase(c *game.RoomContext, p phase) {
 	r.Phase = p
-	isFinal, isCorrection := p >= judging && p != over, p >= ranking && c.Player() != ""
+	isFinal := p >= judging && p != over
+	isCorrection := p >= ranking && c.Player() != ""
 	if r.isPrizeAtStake() && (isFinal || isCorrection) {
 		c.Durable()
 	}
@@ -160,7 +161,8 @@ func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 		r.saveLeaderboard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
 		r.Result.Alive = int64(t.Ranking.Len())
 		r.Result.Uncounted = max(r.Result.Uncounted, t.Uncounted.Players)
-		r.Islands, r.HasHoles = t.Uncounted.Islands, r.HasHoles || t.Uncounted.HasHoles()
+		r.Islands = t.Uncounted.Islands
+		r.HasHoles = r.HasHoles || t.Uncounted.HasHoles()
 		r.broadcastResult(c)
 		r.broadcastStage(c) // the parts know all of it already
 	case is(judging, r.tallyRoundName("win")):
@@ -192,7 +194,8 @@ func (r *room) handleInterimAnswerCount(c *game.RoomContext, t game.Tally) {
 
 func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
-	r.Keys, r.Answered = append(r.Keys, r.Key), sumCounts(t.Slots[:MaxChoices])
+	r.Keys = append(r.Keys, r.Key)
+	r.Answered = sumCounts(t.Slots[:MaxChoices])
 	r.Result = result{Q: r.Q, Counts: t.Slots[:len(q.Choices)], Explanation: q.Explanation, Uncounted: t.Uncounted.Players}
 	r.Islands = t.Uncounted.Islands
 	r.Result.Islands = r.countedIslands(c)
@@ -244,7 +247,8 @@ func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
 
 // broadcastResult pushes the result of the question asked last.
 func (r *room) broadcastResult(c *game.RoomContext) {
-	r.Phase, r.Result.At = showing, r.pushTimestamp(c)
+	r.Phase = showing
+	r.Result.At = r.pushTimestamp(c)
 	resultPush.Broadcast(c, r.lastQuestionResult())
 	r.scheduleNextQuestion(c)
 }

@@ -134,7 +134,8 @@ func (b board) rankedEntries() (list []entry) {
 
 // rankOfScore returns the rank of a score, and the number of ranked players.
 func (b board) rankOfScore(score int32) (rank, of int) {
-	rank, of = b.Ranking.Above(score)+1, b.Ranking.Len()
+	rank = b.Ranking.Above(score) + 1
+	of = b.Ranking.Len()
 	for _, s := range b.Best {
 		if b.Banned.contains(s.Player) {
 			of--
@@ -155,7 +156,8 @@ func (r room) buildStage(c *game.RoomContext) stage {
 
 	switch r.Phase {
 	case asking, counting, ranking:
-		s.Question, s.ClosesAt = new(r.questionWithTimeLeft(c)), r.Closes.UnixMilli()
+		s.Question = new(r.questionWithTimeLeft(c))
+		s.ClosesAt = r.Closes.UnixMilli()
 	case showing:
 		s.Question = new(r.questionWithTimeLeft(c))
 		s.Result = new(r.lastQuestionResult())

@@ -179,7 +179,8 @@ func (a *CA) issueCertificate(tmpl *x509.Certificate, validFor time.Duration) (P
 	}
 
 	now := time.Now()
-	tmpl.NotBefore, tmpl.NotAfter = now.Add(-clockSlack), now.Add(validFor)
+	tmpl.NotBefore = now.Add(-clockSlack)
+	tmpl.NotAfter = now.Add(validFor)
 	parent := a.cert
 	signer := a.key
 	if parent == nil {

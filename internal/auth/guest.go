@@ -23,7 +23,8 @@ func (r *Keyring) NewGuest() (player, token string, err error) {
 	if i < 0 {
 		return "", "", errors.New("no key can sign the tokens of guests: add one to --auth-key-file with gamed token --new-key")
 	}
-	player, now := guestPrefix+strings.ToLower(rand.Text()[:20]), r.now()
+	player = guestPrefix + strings.ToLower(rand.Text()[:20])
+	now := r.now()
 	token, err = Mint(keys[i], r.trust.Cluster, Claims{Player: player, Role: guestRole}, now, now.Add(guestTokenTTL))
 	return player, token, err
 }

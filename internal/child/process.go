@@ -66,7 +66,8 @@ func Serve(ctx context.Context, cmd *exec.Cmd) (*Process, error) {
 
 	go readOutput(bufio.NewReader(out), first, rest)
 	go func() {
-		_, _ = cmd.Wait(), in.Close() // ExitCode and the log say how it ended
+		_ = cmd.Wait() // ExitCode and the log say how it ended
+		_ = in.Close()
 		close(p.done)
 	}()
 	ctx, stop := context.WithTimeout(ctx, startTimeout)

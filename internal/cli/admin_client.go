@@ -76,7 +76,8 @@ func adminURL(addr string) (string, error) {
 	addr = cmp.Or(addr, "127.0.0.1:7303")
 	scheme := "http"
 	if s, rest, ok := strings.Cut(addr, "://"); ok {
-		scheme, addr = s, strings.TrimSuffix(rest, "/")
+		scheme = s
+		addr = strings.TrimSuffix(rest, "/")
 	}
 	if !strings.Contains(addr, ":") {
 		addr += ":7303"

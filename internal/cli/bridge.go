@@ -44,7 +44,8 @@ the island, of a player that nobody else uses, not even the other bridge. A toke
 	name := fmt.Sprintf("bridge-%x", part.NewRand().Uint32())
 	hub := addLoginFlags(cmd, "hub-")
 	island := addLoginFlags(cmd, "")
-	hub.name, island.name = name, name
+	hub.name = name
+	island.name = name
 
 	listen := cmd.Flags().String("admin", "", "serve /healthz and /metrics at `HOST:PORT`")
 	_ = cmd.MarkFlagRequired("hub-addr") // the flag exists
@@ -96,7 +97,8 @@ type Endpoint struct {
 func endpointFromLogin(l *Login) (Endpoint, error) {
 	opt, err := l.Options()
 	if l.tokenFile != "" {
-		opt.Token, opt.Tokens = "", func(context.Context) (string, error) { return config.ReadSecret(l.tokenFile) }
+		opt.Token = ""
+		opt.Tokens = func(context.Context) (string, error) { return config.ReadSecret(l.tokenFile) }
 	}
 	return Endpoint{l.Addrs, opt}, err
 }

@@ -166,7 +166,8 @@ The holder of a certificate may know the gossip key too: change it with gamed ce
 			if err != nil {
 				return UsageError(err)
 			}
-			serials, rows = append(serials, serial), append(rows, serial.Text(16))
+			serials = append(serials, serial)
+			rows = append(rows, serial.Text(16))
 		}
 
 		file := filepath.Join(args[0], "ca.pem")

@@ -56,7 +56,8 @@ func (d *devServer) nodeArgs() []string {
 		flags["advertise-players"] = []string{d.playersAddr}
 	}
 	if old := d.node.Load(); old != nil {
-		flags["join"], flags["expect"] = []string{old.Gossip}, []string{"0"}
+		flags["join"] = []string{old.Gossip}
+		flags["expect"] = []string{"0"}
 	}
 	if d.settings.File != "" {
 		flags["config"] = []string{d.settings.File}

@@ -34,7 +34,8 @@ func AddLogin(cmd *cobra.Command, flag, name string) *Login {
 
 // addLoginFlags adds all flags but that for the name. The prefix tells those of a second cluster apart.
 func addLoginFlags(cmd *cobra.Command, prefix string) *Login {
-	l, f := &Login{prefix: prefix}, cmd.Flags()
+	l := &Login{prefix: prefix}
+	f := cmd.Flags()
 	f.StringSliceVar(&l.Addrs, prefix+"addr", []string{"127.0.0.1:7300"}, "players' `HOST:PORT` of any node; several help when one is down")
 	f.StringVar(&l.token, prefix+"token", "",
 		"`TOKEN` where the server asks for one (seen by others in the list of processes: prefer --"+prefix+"token-file)")

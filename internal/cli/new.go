@@ -32,7 +32,8 @@ To update gamed, replace that directory.`,
 
 	source := cmd.Flags().String("source", ".", "`DIR` with a checkout of gamed")
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
-		dir, name := args[0], filepath.Base(args[0])
+		dir := args[0]
+		name := filepath.Base(args[0])
 		if !protocol.ValidGame(name) || name == "player" || name[0] == '-' {
 			return UsageError(fmt.Errorf("name %q: want 1 to 32 of a-z, 0-9 and -, and not player", name))
 		}

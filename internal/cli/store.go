@@ -90,7 +90,8 @@ const (
 // withOpenStore opens the store, calls run and closes the store.
 func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Context) error, access storeAccess) (err error) {
 	if c.url == "" && c.dataDir == "" {
-		c.url, c.dataDir = c.env.getenv("GAMED_STORE"), c.env.getenv("GAMED_DATA_DIR")
+		c.url = c.env.getenv("GAMED_STORE")
+		c.dataDir = c.env.getenv("GAMED_DATA_DIR")
 	}
 	for p := range uint16(shard.Partitions) {
 		c.heldPartitions.Add(p)

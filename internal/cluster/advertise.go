@@ -146,7 +146,8 @@ func newAdvertisedAddrs(o *Options, gossip, mesh *net.TCPAddr) *advertisedAddrs 
 
 // writeToMeta writes the addresses into m.
 func (p *advertisedAddrs) writeToMeta(m *nodeMeta) {
-	m.Mesh, m.Admin = net.JoinHostPort(p.host, strconv.Itoa(p.meshPort)), replaceWildcardHost(p.admin, p.host)
+	m.Mesh = net.JoinHostPort(p.host, strconv.Itoa(p.meshPort))
+	m.Admin = replaceWildcardHost(p.admin, p.host)
 	m.Players = replaceWildcardHost(p.players, p.playersHost())
 	m.Gossip = ""
 	if p.isGuess && p.host != p.gossip.IP.String() {

@@ -46,7 +46,8 @@ func newMetrics(reg prometheus.Registerer, malformedMeta func() uint64) *metrics
 	}
 
 	tries := group.Counters("contacts_total", "Attempts to contact nodes that are not members now.", "result")
-	m.contactsMade, m.contactsFailed = tries.WithLabelValues("ok"), tries.WithLabelValues("failed")
+	m.contactsMade = tries.WithLabelValues("ok")
+	m.contactsFailed = tries.WithLabelValues("failed")
 	members := group.Gauges("members", "Members known, by state.", "state")
 	for s := range stateCount {
 		m.members[s] = members.WithLabelValues(s.String())

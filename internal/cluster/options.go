@@ -122,7 +122,8 @@ func (o *Options) validate() error {
 }
 
 func (o *Options) applyDefaults() {
-	o.Policy, o.Log = cmp.Or(o.Policy, Quorum), cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.Policy = cmp.Or(o.Policy, Quorum)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.network == nil {
 		o.network = systemNetwork{}
 	}

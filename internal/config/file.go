@@ -53,7 +53,8 @@ func (l *Loaded) applyYAMLMapping(path string, body ast.Node) error {
 	}
 
 	for _, p := range pairs {
-		key, line := p.Key.GetToken().Value, p.Key.GetToken().Position.Line
+		key := p.Key.GetToken().Value
+		line := p.Key.GetToken().Position.Line
 		where := fmt.Sprintf("%s:%d", path, line)
 		f, ok := Lookup(key)
 		if !ok && strings.ContainsFunc(key, isInvalidKeyChar) { // a line that is not a key may be a secret value, so do not show it

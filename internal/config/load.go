@@ -57,7 +57,8 @@ func Load(in Input) (*Loaded, error) {
 		l.Store = "files"
 	}
 	if l.DataDir != "" && l.origin["store"] == "" {
-		l.Store, l.origin["store"] = "files", l.Origin("data-dir")
+		l.Store = "files"
+		l.origin["store"] = l.Origin("data-dir")
 	}
 
 	if err := l.Validate(); err != nil {

@@ -62,7 +62,8 @@ func (c *tallyCollection) closeRoundAfterNotices() {
 		return
 	}
 
-	c.table, c.unbuilt = c.ownersTable.Load(), c.Building()
+	c.table = c.ownersTable.Load()
+	c.unbuilt = c.Building()
 	if c.table == nil { // a table is just being installed
 		time.AfterFunc(collectInterval, c.closeRoundAfterNotices)
 		return

@@ -79,7 +79,7 @@ type Core struct {
 	Gateway     *gateway.Gateway
 	Relays      *relay.Relays
 	Players     *player.Deps
-	Troubles    entity.ProblemRegistry
+	Problems    entity.ProblemRegistry
 	Watchlist   room.Watchlist
 
 	opt             Options
@@ -120,7 +120,7 @@ func New(opt Options) *Core {
 	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, OnDeadLetter: reportPanic, Log: opt.Log, Registerer: reg})
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: clusterInfo{c.Router, &c.opt},
-		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Troubles}
+		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Problems}
 	c.Players = &player.Deps{Deps: common, Link: opt.Cluster.Link, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,
 		PlaysCutOff: opt.PlaysCutOff}

@@ -108,7 +108,8 @@ func (e *Envelope) Append(dst []byte) []byte {
 	numbers := [numberFields]uint64{uint64(e.Flags), e.Received, e.Offset, uint64(e.Hops), e.Ref, wireTTL(e.TTL),
 		min(uint64(max(e.Age.Milliseconds(), 0)), maxTTL), uint64(e.Attempt), e.Notice, uint64(e.Class), e.Node.Boot}
 	texts := [textFields]string{e.Topic, e.Event, e.From, e.FromTopic, e.Session, e.Node.Name, e.Role}
-	usedNumbers, usedTexts := numbers[:], trimZeros(texts[:])
+	usedNumbers := numbers[:]
+	usedTexts := trimZeros(texts[:])
 	if len(usedTexts) == 0 {
 		usedNumbers = trimZeros(usedNumbers)
 	}
@@ -196,14 +197,18 @@ func (e *Envelope) Decode(b []byte) error {
 	}
 
 	e.Payload = d.readBytes()
-	e.Flags, e.Received = Flags(d.readUint(math.MaxUint32)), d.readUint(math.MaxUint64)
+	e.Flags = Flags(d.readUint(math.MaxUint32))
+	e.Received = d.readUint(math.MaxUint64)
 	if d.remaining > 0 { // Frames and Out end here
 		e.Offset = d.readUint(math.MaxUint64)
 		e.Hops = uint8(d.readUint(math.MaxUint8))
 		e.Ref = d.readUint(math.MaxUint64)
-		e.TTL, e.Age = time.Duration(d.readUint(maxTTL))*time.Millisecond, time.Duration(d.readUint(maxTTL))*time.Millisecond
-		e.Attempt, e.Notice = uint8(d.readUint(math.MaxUint8)), d.readUint(math.MaxUint64)
-		e.Class, e.Node.Boot = part.Class(d.readUint(math.MaxUint8)), d.readUint(math.MaxUint64)
+		e.TTL = time.Duration(d.readUint(maxTTL)) * time.Millisecond
+		e.Age = time.Duration(d.readUint(maxTTL)) * time.Millisecond
+		e.Attempt = uint8(d.readUint(math.MaxUint8))
+		e.Notice = d.readUint(math.MaxUint64)
+		e.Class = part.Class(d.readUint(math.MaxUint8))
+		e.Node.Boot = d.readUint(math.MaxUint64)
 		e.Topic = d.readString()
 		e.Event = d.readString()
 		e.From = d.readString()

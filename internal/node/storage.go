@@ -82,7 +82,8 @@ func (s *storage) fillClusterOptions(o *cluster.Options) {
 		o.Dir = s.raftLog
 	}
 	if s.kind == store.InFiles {
-		o.Imported, o.ImportedTerm = s.raftLog.Import().Digest, s.raftLog.Import().Term
+		o.Imported = s.raftLog.Import().Digest
+		o.ImportedTerm = s.raftLog.Import().Term
 	}
 }
 

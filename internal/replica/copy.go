@@ -206,7 +206,8 @@ func (p *partition) sendConfirmation() {
 	c.isDiskFailing = p.isDiskFailing()
 	p.copy.hasReportedDiskFailure = c.isDiskFailing
 	e := envelopePool.Get().(*envelope.Envelope)
-	e.Kind, e.Payload = envelope.Confirm, c.appendEncoded(e.Payload)
+	e.Kind = envelope.Confirm
+	e.Payload = c.appendEncoded(e.Payload)
 	_ = p.sendPooledEnvelope(p.ownerNode, e) // if it is lost, the owner asks again
 }
 
@@ -293,7 +294,8 @@ func (p *partition) applySnapshotPiece(g *partialSnapshot, u *update) bool {
 }
 
 func (p *partition) setVersionFromUpdate(r *Record, u *update) {
-	r.version, r.changedAt = u.version, p.parent.now.Load()-int64(u.idle)
+	r.version = u.version
+	r.changedAt = p.parent.now.Load() - int64(u.idle)
 	if u.isDurable {
 		r.durable = u.version
 	}

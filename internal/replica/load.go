@@ -255,7 +255,8 @@ func (p *partition) sendListingPage(f *follower) {
 		for _, e := range page {
 			l.Entries = appendEntry(l.Entries, e.Key, e.Version)
 		}
-		f.page, f.waitingSince = pageSent, p.parent.opt.Now()
+		f.page = pageSent
+		f.waitingSince = p.parent.opt.Now()
 		if err == nil { // otherwise the stream ends by its timeout
 			_ = p.sendSyncMessage(f.node, &syncMessage{Round: id, Listing: &l})
 		}

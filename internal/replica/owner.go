@@ -323,7 +323,8 @@ func (p *partition) handleConfirmation(f *follower, c *confirmation) {
 		return
 	}
 	if c.number > f.acked {
-		f.acked, f.waitingSince = c.number, p.parent.opt.Now()
+		f.acked = c.number
+		f.waitingSince = p.parent.opt.Now()
 	}
 
 	f.confirmed = confirmation{

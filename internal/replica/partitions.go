@@ -97,7 +97,8 @@ func NewPartitions(opt PartitionsOptions) *Partitions {
 	}
 
 	ps := &Partitions{opt: opt, epoch: opt.Now()}
-	ps.storeQueues.wake, ps.storeQueues.reads = make(chan struct{}, 1), make(chan readJob, readQueueSize(opt.Store))
+	ps.storeQueues.wake = make(chan struct{}, 1)
+	ps.storeQueues.reads = make(chan readJob, readQueueSize(opt.Store))
 	ps.table.Store(shard.Initial())
 	for i := range ps.partitions {
 		ps.partitions[i].parent = ps
@@ -226,7 +227,8 @@ func (ps *Partitions) Put(key string, partitionID uint16, s state.Sections) {
 	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
 	if r := p.records[key]; r != nil && r.phase == running {
-		r.phase, r.sections = inactive, state.Pack(s)
+		r.phase = inactive
+		r.sections = state.Pack(s)
 	}
 }
 

@@ -34,7 +34,8 @@ func (ps *Partitions) Poison(key string, command uint64) {
 	}
 
 	var c state.Change
-	r.phase, r.poisonCommands = running, binary.BigEndian.AppendUint64(slices.Clip(r.poisonCommands), command)
+	r.phase = running
+	r.poisonCommands = binary.BigEndian.AppendUint64(slices.Clip(r.poisonCommands), command)
 	c.Put(poisonSection, r.poisonCommands)
 	p.commitChange(r, &c, edit, false)
 }

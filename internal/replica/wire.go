@@ -64,8 +64,10 @@ func parseUpdate(e *envelope.Envelope) (u update, ok bool) {
 	u.stream = streamID{r.readUint(), r.readUint()}
 	u.number = r.readUint()
 	u.action = action(min(r.readUint(), uint64(actions)))
-	u.version, u.idle = r.readVersion(), time.Duration(min(r.readUint(), uint64(maxIdle.Milliseconds())))*time.Millisecond
-	u.position, u.stored = r.readUint(), r.readVersion()
+	u.version = r.readVersion()
+	u.idle = time.Duration(min(r.readUint(), uint64(maxIdle.Milliseconds()))) * time.Millisecond
+	u.position = r.readUint()
+	u.stored = r.readVersion()
 	u.isDurable = r.readBool()
 	u.hasMore = r.readBool()
 	u.isRestored = r.readBool()

@@ -39,7 +39,8 @@ func (h wakeHeap) Len() int           { return len(h) }
 func (h wakeHeap) Less(i, j int) bool { return h[i].wakeAt.Before(h[j].wakeAt) }
 func (h wakeHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].heapIndex, h[j].heapIndex = i+1, j+1
+	h[i].heapIndex = i + 1
+	h[j].heapIndex = j + 1
 }
 func (h *wakeHeap) Push(x any) {
 	s := x.(*entitySlot)

@@ -159,7 +159,8 @@ func (d *watchdog) escalateSlowWorker(now time.Time, w *Worker, position uint64,
 		w.refuseAndFree(&found.removedCalls[i], actor.ErrFull)
 	}
 	if delay.Was == actor.Fine && now.Sub(d.lastStackAt) >= minStackInterval {
-		d.lastStackAt, delay.Stack = now, stackOf(w.profileLabel())
+		d.lastStackAt = now
+		delay.Stack = stackOf(w.profileLabel())
 	}
 }
 
@@ -181,7 +182,8 @@ func (w *Worker) inspectAndRemoveBlockedCalls(position uint64, level actor.Level
 			e := running.env
 			e.Key = strings.Clone(e.Key)
 			e.Payload = slices.Clone(e.Payload)
-			found.key, found.activity = e.Key, fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event)
+			found.key = e.Key
+			found.activity = fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event)
 			if level == actor.Blocked && expectsAnswer(e.Kind) {
 				found.timedOut = &e
 			}

@@ -432,7 +432,8 @@ func (w *Worker) runTaskCatchingPanic(f func(*Worker)) {
 // reportPanic reports a panic as a dead letter, with its cause and stack. It must run on the goroutine that panicked.
 func (ws *Workers) reportPanic(l actor.DeadLetter, cause any) {
 	if ws.opt.Panicked != nil {
-		l.Cause, l.Stack = fmt.Sprint(cause), string(debug.Stack())
+		l.Cause = fmt.Sprint(cause)
+		l.Stack = string(debug.Stack())
 		ws.opt.Panicked(l)
 	}
 }

@@ -83,7 +83,8 @@ func (c *Change) Len() int { return len(c.pairs) }
 func (c *Change) AddEncoded(b []byte) {
 	cur := protocol.NewCursor(b)
 	n, _ := cur.Uint()
-	c.count, c.pairs = c.count+int(n), append(c.pairs, cur.Rest()...)
+	c.count = c.count + int(n)
+	c.pairs = append(c.pairs, cur.Rest()...)
 }
 
 // Edit is what a change does to one section. Its name and value alias the change.

@@ -206,7 +206,8 @@ func (j *showJudge) checkVerdict(p *playerState, q int, isCorrect, isInDoubt boo
 // checkRefusedAnswers checks the codes of a player's refused answers to a question. survives says that the player is still in after the
 // question.
 func (j *showJudge) checkRefusedAnswers(p *playerState, q int, survives bool) {
-	asked, end := j.Show.Questions[q-1], j.closeTimes[q].Add(-time.Duration(j.Late.Max*float64(time.Millisecond)))
+	asked := j.Show.Questions[q-1]
+	end := j.closeTimes[q].Add(-time.Duration(j.Late.Max * float64(time.Millisecond)))
 	for _, a := range p.Answers {
 		if a.Q != q || a.isInDoubt() || a.Code == string(protocol.CodeOK) {
 			continue

@@ -42,7 +42,8 @@ func decodeShowPush(event string, p part.Payload) *showPush {
 		t.alive = f.Int("alive")
 		t.err = f.Raw("counts").Decode(&t.counts)
 	case "winners":
-		t.count, t.share = f.Int("count"), f.Int("share")
+		t.count = f.Int("count")
+		t.share = f.Int("share")
 		t.err = f.Raw("names").Decode(&t.names)
 	default:
 		t.err = fmt.Errorf("unknown event %q", event)

@@ -20,7 +20,8 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 		return nil, errors.New("islands run on loopback, where no fault can split them")
 	}
 
-	o, name := n.opt, IslandName(len(n.islands)+1)
+	o := n.opt
+	name := IslandName(len(n.islands) + 1)
 	o.Names = n.Names()
 	o.Args = append(slices.Clone(o.Args), "--cluster="+name, "--island")
 	for i := range o.Names {

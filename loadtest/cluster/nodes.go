@@ -97,7 +97,8 @@ func HostNames(count int) []string {
 // StartNodes starts the processes. It waits until they are one cluster and every partition has its copy. After an error no process is
 // left.
 func StartNodes(ctx context.Context, o NodesOptions) (*Nodes, error) {
-	o.Count, o.Logger = max(cmp.Or(o.Count, 3), 0), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.Count = max(cmp.Or(o.Count, 3), 0)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Binary == "" || o.Count > 26 || o.AtOnce && o.Lab == nil {
 		return nil, errors.New("start nodes: want a binary and at most 26 nodes; all at once needs a lab")
 	}

@@ -156,7 +156,8 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	r.Answer = took.Latency()
 	r.Percentiles = took.Percentiles()
 	r.Codes = sum.Codes
-	r.Late, r.Login = sum.Late.Histogram().Latency(), sum.Logins.Histogram().Latency()
+	r.Late = sum.Late.Histogram().Latency()
+	r.Login = sum.Logins.Histogram().Latency()
 
 	if resumes := sum.Resumes.Histogram().Latency(); resumes.Count > 0 {
 		r.Resume = &resumes

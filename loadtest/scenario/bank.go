@@ -153,7 +153,8 @@ func (d *depositor) depositUntilAcknowledged(ctx context.Context, deposit *check
 		// if the answer is lost with the session, only the id can prevent a second execution
 		if d.meanBreakInterval > 0 && d.Random.IntN(abandonSessionOneIn) == 0 {
 			d.abandonedSessions++
-			c, after := d.Client, randomDuration(d.Random, 3*time.Millisecond)
+			c := d.Client
+			after := randomDuration(d.Random, 3*time.Millisecond)
 			d.background.Go(func() { wait.Sleep(ctx, after); c.Abort() })
 		}
 

@@ -106,7 +106,8 @@ func (s *chatScenario) joinAndRunTasks(ctx context.Context, tasks []playerTask) 
 
 // buildRecord returns the record for the judge, and the summary for the report.
 func (s *chatScenario) buildRecord() (*check.ChatRecord, *report.Words) {
-	rec, sum := &check.ChatRecord{Lossy: s.Lossy()}, &report.Words{Slow: s.slowClosed.Load()}
+	rec := &check.ChatRecord{Lossy: s.Lossy()}
+	sum := &report.Words{Slow: s.slowClosed.Load()}
 	for _, t := range s.talkers {
 		t.mu.Lock()
 		one := t.rec

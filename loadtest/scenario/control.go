@@ -138,7 +138,8 @@ func (p *packedShow) unpackRecord(clockOffset time.Duration) *check.ShowRecord {
 			b.Pushes = append(b.Pushes, check.Received{Push: p.Pushes[h[0]], At: time.UnixMicro(h[1]).Add(-clockOffset)})
 		}
 		for n, a := range b.Answers {
-			b.Answers[n].Sent, b.Answers[n].Done = a.Sent.Add(-clockOffset), a.Done.Add(-clockOffset)
+			b.Answers[n].Sent = a.Sent.Add(-clockOffset)
+			b.Answers[n].Done = a.Done.Add(-clockOffset)
 		}
 		for n, c := range b.Connections {
 			b.Connections[n].At = c.At.Add(-clockOffset)

@@ -235,6 +235,7 @@ func (c *crowd) buildReport(scenario string, violations ...check.Violation) *rep
 
 	r.AddViolations(found.List()...)
 	r.AddMeasurements(c.meter.Timeline(), c.meter.FaultWaits())
-	r.Seconds, r.Interrupted = time.Since(c.began).Seconds(), wait.IsClosed(c.Load.Stop)
+	r.Seconds = time.Since(c.began).Seconds()
+	r.Interrupted = wait.IsClosed(c.Load.Stop)
 	return r
 }

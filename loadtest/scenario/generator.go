@@ -144,7 +144,8 @@ func (g *Generator) waitAtBarrier(ctx context.Context) {
 }
 
 func (g *Generator) dial(ctx context.Context, addr string) (net.Conn, error) {
-	d, addr := &net.Dialer{KeepAlive: -1, Timeout: 3 * time.Second}, cmp.Or((*g.ports.Load())[addr], addr)
+	d := &net.Dialer{KeepAlive: -1, Timeout: 3 * time.Second}
+	addr = cmp.Or((*g.ports.Load())[addr], addr)
 	if strings.HasPrefix(addr, "127.0.0.1:") {
 		randomizeSourceAddr(d)
 		select {

@@ -331,7 +331,8 @@ func (s *showScenario) buildShowReport() *report.Report {
 	if r.Interrupted {
 		return r // half a show has no winners, so there is nothing to judge
 	}
-	r.Show, r.LoginsPerSecond = s.buildRecord(), s.loginRate()
+	r.Show = s.buildRecord()
+	r.LoginsPerSecond = s.loginRate()
 	if s.Load.generator == nil {
 		r.JudgeShow()
 	}

@@ -156,13 +156,16 @@ func (b *bot) sendAndRecordAnswer(ctx context.Context, question int, choice int6
 		return // the test was interrupted, which is no error of the cluster
 	}
 
-	a.Done, a.Code = time.Now(), outcomeCode(err)
+	a.Done = time.Now()
+	a.Code = outcomeCode(err)
 	b.schedule.Done(due, a.Code, b.Node())
 	f := p.Fields()
-	a.GotQ, a.Got = int(f.Int("q")), f.Int("choice")
+	a.GotQ = int(f.Int("q"))
+	a.Got = f.Int("choice")
 
 	if err = cmp.Or(err, f.Err()); err != nil {
-		a.GotQ, a.Err = 0, err.Error()
+		a.GotQ = 0
+		a.Err = err.Error()
 	}
 
 	b.mu.Lock()

@@ -20,7 +20,7 @@ import (
 func TestRollingUpgrade(t *testing.T) {
 	inFull(t) // builds gamed again
 	next := buildEdited(t, []edit{
-		{"internal/envelope/kind.go", "\tsentinel //", "\tNovelty\n\tsentinel //"},
+		{"internal/envelope/kind.go", "\tkindCount //", "\tNovelty\n\tkindCount //"},
 		{"internal/envelope/envelope.go", "textFields   = ", "textFields = 1 + "},
 		{"internal/envelope/envelope.go", "e.Node.Name, e.Role}", "e.Node.Name, e.Role, `novelty`}"},
 		{"internal/cluster/consensus/event.go", "type Message struct {", "type Message struct {\nNovelty [1]bool `msgpack:\"novelty\"`"},

@@ -74,7 +74,8 @@ var kinds = []string{"memory", "files", "database", "database+dirs"}
 // build starts a cluster, and clients that have money. Most of them stay in the lobby; the others come and go, so they leave memory.
 func (w *world) build(nodes, copies int, quorum bool, kind string) {
 	w.logf("%d nodes, %d copies, quorum %v, %s", nodes, copies, quorum, kind)
-	w.cfg = consensus.Config{Name: "sim", HasSeeds: true, Expect: nodes, Copies: copies, ServesWhenCutOff: !quorum, HasDir: strings.HasSuffix(kind, "s"),
+	w.cfg = consensus.Config{Name: "sim", HasSeeds: true, Expect: nodes, Copies: copies, ServesWhenCutOff: !quorum,
+		HasDir:       strings.HasSuffix(kind, "s"),
 		ImportedTerm: w.rnd.Uint64N(2) << 33} // such a cluster has had a table every few milliseconds for years
 	if kind == "files" {
 		w.cfg.Store = store.InFiles

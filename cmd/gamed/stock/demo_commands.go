@@ -185,7 +185,8 @@ func (d *demo) printWhatSideServes(side []*demoNode, before clusterSnapshot) {
 		here += countOccurrences(snapshot.sockets, n.addrs.Node)
 	}
 
-	served, bots := len(snapshot.owners)-countOccurrences(snapshot.owners, ""), len(d.bots)-countOccurrences(snapshot.sessions, "")
+	served := len(snapshot.owners) - countOccurrences(snapshot.owners, "")
+	bots := len(d.bots) - countOccurrences(snapshot.sessions, "")
 	state := ""
 	if side[0].partitionTable().IsDegraded() {
 		state = "; it says that it is degraded"

@@ -56,7 +56,8 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 		s.Title = cmp.Or(*title, s.Title)
 		s.Kind = cmp.Or(*kind, s.Kind)
 		s.Delay = cmp.Or(delay.Seconds(), s.Delay)
-		s.Lives, s.Places = cmp.Or(*lives, s.Lives), cmp.Or(*places, s.Places)
+		s.Lives = cmp.Or(*lives, s.Lives)
+		s.Places = cmp.Or(*places, s.Places)
 
 		if f.Changed("prize") {
 			s.Prize = *prize

@@ -74,7 +74,8 @@ func (h *showHost) run(ctx context.Context) error {
 			if isSilent {
 				return fmt.Errorf("nothing came from %s for %v: the show is stuck or its node is gone", h.topic, 2*maxEventGap(h.show))
 			}
-			isSilent, err = true, h.joinAndReportQuestion(ctx, c)
+			isSilent = true
+			err = h.joinAndReportQuestion(ctx, c)
 		case <-c.Done():
 			return fmt.Errorf("the server ended the host's session: %w", c.Err())
 		case <-ctx.Done():

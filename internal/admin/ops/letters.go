@@ -15,7 +15,7 @@ import (
 )
 
 func (s *Service) troubles() map[string]entity.Problem {
-	return s.core.Troubles.Current(func(key string) bool { return s.core.Partitions.Owns(shard.PartitionOf(key)) })
+	return s.core.Problems.Current(func(key string) bool { return s.core.Partitions.Owns(shard.PartitionOf(key)) })
 }
 
 // keptLetters returns the letters that this node's entities have in their states. The id of one is its sender's key, "@" and a number.

@@ -235,7 +235,8 @@ func (ev ClaimResult) apply(m *Machine) {
 	}
 
 	isRenewed := c.last.Cluster != 0 && ev.Claim.Counter > c.last.Counter
-	c.hasSeenRenewal, m.mustProbe = c.hasSeenRenewal || isRenewed, m.mustProbe || isRenewed && m.leaderID() == m.member
+	c.hasSeenRenewal = c.hasSeenRenewal || isRenewed
+	m.mustProbe = m.mustProbe || isRenewed && m.leaderID() == m.member
 	c.last = ev.Claim
 
 	switch {

@@ -196,7 +196,8 @@ func (m *Machine) foundOrRecoverCluster() {
 func (m *Machine) startNewClusterLog(id shard.ClusterID, databaseTerms []uint64) {
 	old := m.table
 	d := m.newTableDraft()
-	d.Cluster, d.Parent = id, old.Cluster
+	d.Cluster = id
+	d.Parent = old.Cluster
 	d.Term = slices.Max(append([]uint64{old.Term, m.cfg.ImportedTerm}, databaseTerms...)) + 1
 
 	if m.log == nil {
@@ -249,7 +250,8 @@ func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
 		if p < len(databaseTerms) && databaseTerms[p] > assignment.Term { // an owner has gone on without these holders
 			assignment.Replicas = nil
 		}
-		assignment.Term, assignment.OwnerTerm = d.Term, d.Term
+		assignment.Term = d.Term
+		assignment.OwnerTerm = d.Term
 	}
 }
 

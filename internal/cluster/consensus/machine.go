@@ -184,8 +184,11 @@ func (ev GossipUpdate) apply(m *Machine) {
 	m.getOrAddPeer(ev.ID).isAliveInGossip = ev.IsAlive
 	m.join.peersChangedAt = m.now
 }
-func (ev Filled) apply(m *Machine) { m.filled, m.mustProbe = ev, m.mustProbe || !ev.Partitions.Empty() }
-func (ev Load) apply(m *Machine)   { m.entitiesPerPartition = ev.Entities }
+func (ev Filled) apply(m *Machine) {
+	m.filled = ev
+	m.mustProbe = m.mustProbe || !ev.Partitions.Empty()
+}
+func (ev Load) apply(m *Machine) { m.entitiesPerPartition = ev.Entities }
 func (ev Drain) apply(m *Machine) {
 	m.isDraining = ev.On
 	m.mustProbe = true

@@ -231,7 +231,8 @@ func (m *Mesh) clientHandshake(c net.Conn, h hello) (net.Conn, *welcome, error) 
 	h.WireMax = m.opt.WireMax
 	h.Cluster = m.opt.Cluster
 	h.Config = m.opt.ConfigHash
-	h.Node, h.State = m.opt.Self, m.localHelloState()
+	h.Node = m.opt.Self
+	h.State = m.localHelloState()
 
 	if _, err := c.Write(h.appendTo(nil)); err != nil {
 		return nil, nil, fmt.Errorf("write hello: %w", err)

@@ -49,7 +49,8 @@ func parseHello(body []byte) (*hello, error) {
 	}
 
 	if f.remaining > 0 {
-		h.Via, h.Target = f.readString(), NodeID{Name: f.readString(), Boot: f.readUint(maxUint)}
+		h.Via = f.readString()
+		h.Target = NodeID{Name: f.readString(), Boot: f.readUint(maxUint)}
 	}
 
 	hasNames := protocol.ValidPlayer(h.Node.Name) && (h.Via == "" || protocol.ValidPlayer(h.Via))

@@ -29,7 +29,8 @@ type Pair struct {
 // NewPair returns a pair. With the key "", no partition has a copy. With a store, the caller runs a replica.StoreWriter.
 // For leave and whole see replica.PartitionsOptions.
 func NewPair(key string, kind store.Kind, leave func(*envelope.Envelope, shard.NodeID), whole func(string, func(*state.Change))) *Pair {
-	p, t := &Pair{}, shard.TableOf(1, shard.NodeID{Name: "owner", Boot: 1}, shard.NodeID{Name: "copy", Boot: 2})
+	p := &Pair{}
+	t := shard.TableOf(1, shard.NodeID{Name: "owner", Boot: 1}, shard.NodeID{Name: "copy", Boot: 2})
 	for partitionID := range t.Assignments {
 		if line := &t.Assignments[partitionID]; key == "" || partitionID != int(shard.PartitionOf(key)) {
 			line.Replicas = line.Replicas[:1]

@@ -90,7 +90,8 @@ func ParseQuarantine(b []byte, now time.Time) (q Quarantine) {
 		return q
 	}
 	if duration > 0 {
-		q.duration, q.until = min(duration, longestQuarantine), now.Add(min(until, longestQuarantine))
+		q.duration = min(duration, longestQuarantine)
+		q.until = now.Add(min(until, longestQuarantine))
 	}
 
 	for range MaxPanics {

@@ -88,7 +88,8 @@ func Decode(stored []byte) (text json.RawMessage) {
 			text, _ = json.Marshal(map[string][]byte{"base64": stored})
 			return text
 		}
-		list, b = append(list, text), c.Rest()
+		list = append(list, text)
+		b = c.Rest()
 	}
 
 	switch {

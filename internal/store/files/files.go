@@ -67,7 +67,8 @@ func Open(dir string, opt Options) (*Store, error) {
 		return nil, fmt.Errorf("data directory %s: %w", dir, errFormat)
 	}
 
-	opt.FS, opt.Log = cmp.Or(opt.FS, vfs.Default), cmp.Or(opt.Log, slog.New(slog.DiscardHandler))
+	opt.FS = cmp.Or(opt.FS, vfs.Default)
+	opt.Log = cmp.Or(opt.Log, slog.New(slog.DiscardHandler))
 	s := &Store{disk: newRetryingFS(opt.FS), counterPath: filepath.Join(dir, "entities", "COMMITS")}
 	options := &pebble.Options{FS: s.disk, ReadOnly: opt.ReadOnly, ErrorIfNotExists: opt.MustExist,
 		Logger: logger{opt.Log}, Merger: changeMerger, FormatMajorVersion: pebble.FormatNewest,
@@ -251,7 +252,8 @@ func (s *Store) addWrites(out *pebble.Batch, batches []store.Batch) {
 			s.erasePartition(out, b.Partition)
 		}
 		for _, w := range b.Writes {
-			key, value = appendKey(key[:0], stateKeys, b.Partition, w.Key), state.AppendEdits(value[:0], w.Edits)
+			key = appendKey(key[:0], stateKeys, b.Partition, w.Key)
+			value = state.AppendEdits(value[:0], w.Edits)
 			switch {
 			case !w.IsWhole:
 				_ = out.Merge(key, value, nil)
@@ -372,7 +374,8 @@ func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Recor
 func forEachEntity(from pebble.Reader, partition uint16, after string, f func(store.Entry) bool) error {
 	wantsMore := true
 	err := forEachKey(from, versionKeys, partition, after, func(key string, version []byte) bool {
-		after, wantsMore = key, f(store.Entry{Key: key, Version: parseVersion(version)})
+		after = key
+		wantsMore = f(store.Entry{Key: key, Version: parseVersion(version)})
 		return wantsMore
 	})
 	if !wantsMore || !pebble.IsCorruptionError(err) {

@@ -39,7 +39,8 @@ func OpenLog(dir string, readOnly bool) (l *Log, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() { // bbolt panics when it meets a damaged page
 		if r := recover(); r != nil {
-			l, err = nil, fmt.Errorf("data directory %s: raft.db is damaged (%v). If other nodes run, start this one with an empty directory. "+
+			l = nil
+			err = fmt.Errorf("data directory %s: raft.db is damaged (%v). If other nodes run, start this one with an empty directory. "+
 				"Otherwise move raft.db away, and save the entities with gamed store export", dir, r)
 		}
 	}()

@@ -155,7 +155,8 @@ func (m *Memory) Load(_ context.Context, partitionID uint16, key string, term ui
 			return store.ErrEarly
 		}
 		r = m.partitions[partitionID].records[key]
-		r.Key, r.Sections = key, r.Sections.Change().Sections()
+		r.Key = key
+		r.Sections = r.Sections.Change().Sections()
 		return nil
 	})
 	return r, err

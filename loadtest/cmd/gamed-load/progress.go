@@ -40,7 +40,8 @@ func (p *progressPrinter) printSecond(s measure.Second) {
 	p50 := "-"
 	p99 := "-"
 	if len(s.Took) > 0 {
-		p50, p99 = measure.FormatMillis(r.P50), measure.FormatMillis(r.P99)
+		p50 = measure.FormatMillis(r.P50)
+		p99 = measure.FormatMillis(r.P99)
 	}
 
 	done := "-"

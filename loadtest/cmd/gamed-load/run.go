@@ -82,7 +82,8 @@ func newScenarioCommand(o *options, play func(context.Context, *options) error) 
 	s := o.scenario
 	cmd := &cobra.Command{Use: s.Name, Short: s.Short, Args: cobra.NoArgs}
 	if s.Read != nil {
-		cmd.Use, cmd.Args = s.Name+" FILE", cobra.ExactArgs(1)
+		cmd.Use = s.Name + " FILE"
+		cmd.Args = cobra.ExactArgs(1)
 	}
 
 	o.registerFlags(cmd.Flags())

@@ -29,9 +29,12 @@ func (s *Second) countCall(code, node string) {
 // merge adds another second, such as the same one of another process.
 func (s *Second) merge(other Second) {
 	s.Players += other.Players
-	s.Codes, s.Nodes = sumCounts(s.Codes, other.Codes), sumCounts(s.Nodes, other.Nodes)
-	s.Took, s.Late = mergeBins(s.Took, other.Took), mergeBins(s.Late, other.Late)
-	s.Logins, s.Resumes = mergeBins(s.Logins, other.Logins), mergeBins(s.Resumes, other.Resumes)
+	s.Codes = sumCounts(s.Codes, other.Codes)
+	s.Nodes = sumCounts(s.Nodes, other.Nodes)
+	s.Took = mergeBins(s.Took, other.Took)
+	s.Late = mergeBins(s.Late, other.Late)
+	s.Logins = mergeBins(s.Logins, other.Logins)
+	s.Resumes = mergeBins(s.Resumes, other.Resumes)
 	for _, f := range other.Faults {
 		if !slices.Contains(s.Faults, f) { // each process reports the same faults
 			s.Faults = append(s.Faults, f)

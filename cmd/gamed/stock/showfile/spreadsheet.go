@@ -24,7 +24,8 @@ type sheetRow struct {
 
 func parseCSV(b []byte) ([]trivia.Question, error) {
 	r := csv.NewReader(bytes.NewReader(b))
-	r.FieldsPerRecord, r.Comma = -1, detectSeparator(b)
+	r.FieldsPerRecord = -1
+	r.Comma = detectSeparator(b)
 	var records []sheetRow
 	for {
 		cells, err := r.Read()
@@ -125,7 +126,8 @@ func parseSheet(rows []sheetRow) (list []trivia.Question, _ error) {
 
 func parseRowQuestion(cell func(name string) string) (q trivia.Question, err error) {
 	q = trivia.Question{Text: cell("question"), Seconds: defaultSeconds, Picture: cell("picture") + cell("image")}
-	q.Explanation, q.IsPoll = cell("explanation"), strings.EqualFold(cell("correct"), "poll")
+	q.Explanation = cell("explanation")
+	q.IsPoll = strings.EqualFold(cell("correct"), "poll")
 	if limit := cell("time"); limit != "" {
 		if q.Seconds, err = strconv.ParseFloat(strings.Replace(limit, ",", ".", 1), 64); err != nil {
 			return q, fmt.Errorf("time limit %q: want a number of seconds", limit)
