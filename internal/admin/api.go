@@ -13,81 +13,81 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// routes connects the paths with their handlers. guard is in front of all of them. docs/openapi.yaml describes them.
-func (s *Server) routes() http.Handler {
+// newHandler connects the paths with their handlers. guard is in front of all of them. docs/openapi.yaml describes them.
+func (s *Server) newHandler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /livez", s.live)
-	mux.HandleFunc("GET /readyz", s.ready)
+	mux.HandleFunc("GET /livez", s.serveLiveness)
+	mux.HandleFunc("GET /readyz", s.serveReadiness)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(s.opt.Gatherer,
-		promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: 4, Timeout: answerTimeout - time.Second}))
-	mux.HandleFunc("GET /debug/pprof/", slow(pprof.Index)) // without cmdline, which may contain the password of --store
-	mux.HandleFunc("GET /debug/pprof/profile", slow(pprof.Profile))
+		promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: 4, Timeout: responseTimeout - time.Second}))
+	mux.HandleFunc("GET /debug/pprof/", withProfileTimeout(pprof.Index)) // without cmdline, which may contain the password of --store
+	mux.HandleFunc("GET /debug/pprof/profile", withProfileTimeout(pprof.Profile))
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("GET /debug/pprof/trace", slow(pprof.Trace))
-	mux.HandleFunc("GET /debug/bundle/{id}", s.read(func(ctx context.Context, r *http.Request) (any, error) {
+	mux.HandleFunc("GET /debug/pprof/trace", withProfileTimeout(pprof.Trace))
+	mux.HandleFunc("GET /debug/bundle/{id}", s.jsonHandler(func(ctx context.Context, r *http.Request) (any, error) {
 		return s.opt.Source.Debug(ctx, r.PathValue("id"))
 	}))
-	mux.HandleFunc("GET /{$}", console)
-	mux.HandleFunc("GET /console/", console)
+	mux.HandleFunc("GET /{$}", serveConsole)
+	mux.HandleFunc("GET /console/", serveConsole)
 
-	mux.HandleFunc("GET /api/v1/members", s.read(func(ctx context.Context, r *http.Request) (any, error) {
-		return list(s.opt.Source.Members(ctx)), nil
+	mux.HandleFunc("GET /api/v1/members", s.jsonHandler(func(ctx context.Context, r *http.Request) (any, error) {
+		return emptyIfNil(s.opt.Source.Members(ctx)), nil
 	}))
-	mux.HandleFunc("GET /api/v1/table", s.read(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Table(), nil }))
-	mux.HandleFunc("GET /api/v1/locate", s.read(s.locate))
-	mux.HandleFunc("GET /api/v1/players", s.read(s.players))
-	mux.HandleFunc("GET /api/v1/players/{id}", s.read(func(ctx context.Context, r *http.Request) (any, error) {
+	mux.HandleFunc("GET /api/v1/table", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Table(), nil }))
+	mux.HandleFunc("GET /api/v1/locate", s.jsonHandler(s.locateKey))
+	mux.HandleFunc("GET /api/v1/players", s.jsonHandler(s.listPlayers))
+	mux.HandleFunc("GET /api/v1/players/{id}", s.jsonHandler(func(ctx context.Context, r *http.Request) (any, error) {
 		return s.opt.Source.Player(ctx, r.PathValue("id"))
 	}))
-	mux.HandleFunc("GET /api/v1/supervision", s.read(func(ctx context.Context, _ *http.Request) (any, error) {
+	mux.HandleFunc("GET /api/v1/supervision", s.jsonHandler(func(ctx context.Context, _ *http.Request) (any, error) {
 		return s.opt.Source.Supervision(ctx), nil
 	}))
-	mux.HandleFunc("GET /api/v1/deadletters", s.read(s.deadLetters))
-	mux.HandleFunc("POST /api/v1/deadletters/{id}/retry", s.change("retry", http.StatusOK, s.opt.Source.RetryLetter))
-	mux.HandleFunc("POST /api/v1/deadletters/{id}/drop", s.change("drop", http.StatusOK, s.opt.Source.DropLetter))
-	mux.HandleFunc("GET /api/v1/events", s.read(func(_ context.Context, r *http.Request) (any, error) {
-		after, err := number(r, "after", 0, 1<<63)
-		return list(s.opt.Source.Events(after)), err
+	mux.HandleFunc("GET /api/v1/deadletters", s.jsonHandler(s.listDeadLetters))
+	mux.HandleFunc("POST /api/v1/deadletters/{id}/retry", s.changeHandler("retry", http.StatusOK, s.opt.Source.RetryLetter))
+	mux.HandleFunc("POST /api/v1/deadletters/{id}/drop", s.changeHandler("drop", http.StatusOK, s.opt.Source.DropLetter))
+	mux.HandleFunc("GET /api/v1/events", s.jsonHandler(func(_ context.Context, r *http.Request) (any, error) {
+		after, err := uintParam(r, "after", 0, 1<<63)
+		return emptyIfNil(s.opt.Source.Events(after)), err
 	}))
-	mux.HandleFunc("GET /api/v1/stats", s.read(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Stats(), nil }))
-	mux.HandleFunc("GET /api/v1/verdict", s.read(s.verdict))
-	mux.HandleFunc("GET /api/v1/history", s.read(func(context.Context, *http.Request) (any, error) { return s.history.Load(), nil }))
-	mux.HandleFunc("GET /api/v1/limits", s.read(func(context.Context, *http.Request) (any, error) { return list(s.opt.Source.Limits()), nil }))
+	mux.HandleFunc("GET /api/v1/stats", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Stats(), nil }))
+	mux.HandleFunc("GET /api/v1/verdict", s.jsonHandler(s.computeVerdict))
+	mux.HandleFunc("GET /api/v1/history", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.history.Load(), nil }))
+	mux.HandleFunc("GET /api/v1/limits", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return emptyIfNil(s.opt.Source.Limits()), nil }))
 	mux.HandleFunc("GET /api/v1/events/stream", s.streamEvents)
 	mux.HandleFunc("GET /api/v1/stats/stream", s.streamStats)
-	mux.HandleFunc("POST /api/v1/nodes/{id}/drain", s.change("drain", http.StatusAccepted, s.opt.Source.Drain))
-	mux.HandleFunc("GET /api/v1/recovery", s.read(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Recovery() }))
-	mux.HandleFunc("POST /api/v1/recovery", s.change("recover", http.StatusAccepted, s.opt.Source.Recover))
-	mux.HandleFunc("POST /api/v1/nodes/{id}/forget", s.change("forget", http.StatusOK, s.opt.Source.Forget))
-	mux.HandleFunc("POST /api/v1/players/{id}/kick", s.change("kick", http.StatusOK, s.opt.Source.Kick))
-	mux.HandleFunc("POST /api/v1/players/{id}/erase", s.change("erase", http.StatusOK, s.opt.Source.Erase))
-	mux.HandleFunc("GET /api/v1/players/{id}/state", s.read(s.playerState))
-	mux.HandleFunc("GET /api/v1/rooms/{id}/state", s.read(s.roomState))
-	mux.HandleFunc("GET /api/v1/backup", s.backup)
-	mux.HandleFunc("POST /api/v1/deliver", s.deliver)
-	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.change("close", http.StatusOK, s.opt.Source.CloseRoom))
+	mux.HandleFunc("POST /api/v1/nodes/{id}/drain", s.changeHandler("drain", http.StatusAccepted, s.opt.Source.Drain))
+	mux.HandleFunc("GET /api/v1/recovery", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Recovery() }))
+	mux.HandleFunc("POST /api/v1/recovery", s.changeHandler("recover", http.StatusAccepted, s.opt.Source.Recover))
+	mux.HandleFunc("POST /api/v1/nodes/{id}/forget", s.changeHandler("forget", http.StatusOK, s.opt.Source.Forget))
+	mux.HandleFunc("POST /api/v1/players/{id}/kick", s.changeHandler("kick", http.StatusOK, s.opt.Source.Kick))
+	mux.HandleFunc("POST /api/v1/players/{id}/erase", s.changeHandler("erase", http.StatusOK, s.opt.Source.Erase))
+	mux.HandleFunc("GET /api/v1/players/{id}/state", s.jsonHandler(s.readPlayerState))
+	mux.HandleFunc("GET /api/v1/rooms/{id}/state", s.jsonHandler(s.readRoomState))
+	mux.HandleFunc("GET /api/v1/backup", s.serveBackup)
+	mux.HandleFunc("POST /api/v1/deliver", s.serveDeliver)
+	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.changeHandler("close", http.StatusOK, s.opt.Source.CloseRoom))
 	mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
-		fail(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: "+
+		writeFailure(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: "+
 			"members, table, locate, players, supervision, deadletters, events, stats, limits, verdict, history, recovery")
 	})
-	return s.guard(mux)
+	return s.withAccessControl(mux)
 }
 
-// read returns the handler for a GET request. f returns the answer.
-func (s *Server) read(f func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
-	return respond(http.StatusOK, f)
+// jsonHandler returns the handler for a GET request. f returns the answer.
+func (s *Server) jsonHandler(getResponse func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
+	return jsonHandlerWithStatus(http.StatusOK, getResponse)
 }
 
-func respond(status int, f func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
+func jsonHandlerWithStatus(status int, getResponse func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), answerTimeout-time.Second)
+		ctx, cancel := context.WithTimeout(r.Context(), responseTimeout-time.Second)
 		defer cancel()
-		v, err := f(ctx, r)
+		v, err := getResponse(ctx, r)
 		if err != nil {
-			failWith(w, err)
+			writeError(w, err)
 			return
 		}
-		answer(w, status, v)
+		writeJSON(w, status, v)
 	}
 }
 
@@ -97,40 +97,40 @@ type Done struct {
 	Target string `json:"target"` // the node, player or topic
 }
 
-// change returns the handler for a POST request that changes something. The log then says who did it.
-func (s *Server) change(what string, status int, f func(context.Context, string) error) http.HandlerFunc {
-	return respond(status, func(ctx context.Context, r *http.Request) (any, error) {
-		err := f(ctx, r.PathValue("id"))
-		s.logAccess(r, "admin change", what, err)
-		return Done{Action: what, Target: r.PathValue("id")}, err
+// changeHandler returns the handler for a POST request that changes something. The log then says who did it.
+func (s *Server) changeHandler(action string, status int, apply func(context.Context, string) error) http.HandlerFunc {
+	return jsonHandlerWithStatus(status, func(ctx context.Context, r *http.Request) (any, error) {
+		err := apply(ctx, r.PathValue("id"))
+		s.logAccess(r, "admin change", action, err)
+		return Done{Action: action, Target: r.PathValue("id")}, err
 	})
 }
 
-func (s *Server) locate(_ context.Context, r *http.Request) (any, error) {
+func (s *Server) locateKey(_ context.Context, r *http.Request) (any, error) {
 	key := r.URL.Query().Get("key")
 	if key == "" {
-		return nil, hinted{ErrInvalid, "the key is missing: locate?key=player/ann"}
+		return nil, hintedError{ErrInvalid, "the key is missing: locate?key=player/ann"}
 	}
 	return s.opt.Source.Locate(key)
 }
 
-// players returns one page of the list of players: ?cursor= and ?limit= choose it.
-func (s *Server) players(ctx context.Context, r *http.Request) (any, error) {
-	limit, err := number(r, "limit", 100, 1000)
+// listPlayers returns one page of the list of players: ?cursor= and ?limit= choose it.
+func (s *Server) listPlayers(ctx context.Context, r *http.Request) (any, error) {
+	limit, err := uintParam(r, "limit", 100, 1000)
 	if err != nil {
 		return nil, err
 	}
 	page, err := s.opt.Source.Players(ctx, r.URL.Query().Get("cursor"), int(max(limit, 1)))
-	page.Players = list(page.Players)
+	page.Players = emptyIfNil(page.Players)
 	return page, err
 }
 
-func (s *Server) live(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) serveLiveness(w http.ResponseWriter, _ *http.Request) {
 	if !s.opt.Source.Live() {
-		answer(w, http.StatusServiceUnavailable, map[string]bool{"live": false})
+		writeJSON(w, http.StatusServiceUnavailable, map[string]bool{"live": false})
 		return
 	}
-	answer(w, http.StatusOK, map[string]bool{"live": true})
+	writeJSON(w, http.StatusOK, map[string]bool{"live": true})
 }
 
 // Readiness is the body of /readyz.
@@ -140,8 +140,8 @@ type Readiness struct {
 	Degraded []string `json:"degraded"` // what is wrong although the node is ready
 }
 
-// ready answers /readyz. Kubernetes and load balancers use its status; the body says why.
-func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
+// serveReadiness answers /readyz. Kubernetes and load balancers use its status; the body says why.
+func (s *Server) serveReadiness(w http.ResponseWriter, r *http.Request) {
 	ok, reasons, degraded := s.opt.Source.Ready()
 	status := http.StatusOK
 	text := "ready\n"
@@ -162,48 +162,48 @@ func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write([]byte(text))
 		return
 	}
-	answer(w, status, Readiness{Ready: ok, Reasons: list(reasons), Degraded: list(degraded)})
+	writeJSON(w, status, Readiness{Ready: ok, Reasons: emptyIfNil(reasons), Degraded: emptyIfNil(degraded)})
 }
 
-// slow gives a handler more time than answerTimeout.
-func slow(h http.HandlerFunc) http.HandlerFunc {
+// withProfileTimeout gives a handler more time than responseTimeout.
+func withProfileTimeout(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(pprofTimeout))
 		h(w, r)
 	}
 }
 
-// list returns an empty slice instead of nil, so that the JSON is [] and not null.
-func list[T any](v []T) []T {
+// emptyIfNil returns an empty slice instead of nil, so that the JSON is [] and not null.
+func emptyIfNil[T any](v []T) []T {
 	if v == nil {
 		return []T{}
 	}
 	return v
 }
 
-// number returns a number from the query, or absent if it is missing. A number above most is an error.
-func number(r *http.Request, name string, absent, most uint64) (uint64, error) {
+// uintParam returns a number from the query, or absent if it is missing. A number above most is an error.
+func uintParam(r *http.Request, name string, fallback, maximum uint64) (uint64, error) {
 	text := r.URL.Query().Get(name)
 	if text == "" {
-		return absent, nil
+		return fallback, nil
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil || n > most {
-		return 0, hinted{ErrInvalid, name + ": want a whole number up to " + strconv.FormatUint(most, 10)}
+	if err != nil || n > maximum {
+		return 0, hintedError{ErrInvalid, name + ": want a whole number up to " + strconv.FormatUint(maximum, 10)}
 	}
 	return n, nil
 }
 
-// hinted is an error with a hint what to do about it.
-type hinted struct {
+// hintedError is an error with a hint what to do about it.
+type hintedError struct {
 	error
 	hint string
 }
 
-func (h hinted) Unwrap() error { return h.error }
+func (h hintedError) Unwrap() error { return h.error }
 
-// failWith answers with an error. Package errors such as ErrNotFound decide the HTTP status.
-func failWith(w http.ResponseWriter, err error) {
+// writeError answers with an error. Package errors such as ErrNotFound decide the HTTP status.
+func writeError(w http.ResponseWriter, err error) {
 	status := http.StatusInternalServerError
 	hint := "see the log of the node"
 	switch {
@@ -221,10 +221,10 @@ func failWith(w http.ResponseWriter, err error) {
 		hint = "try again, or ask another node"
 	}
 
-	if h, ok := errors.AsType[hinted](err); ok {
+	if h, ok := errors.AsType[hintedError](err); ok {
 		hint = h.hint
 	}
-	fail(w, status, err.Error(), hint)
+	writeFailure(w, status, err.Error(), hint)
 }
 
 // Failure is the body of every response that is an error.
@@ -233,11 +233,11 @@ type Failure struct {
 	Hint  string `json:"hint"`
 }
 
-func fail(w http.ResponseWriter, status int, text, hint string) {
-	answer(w, status, Failure{Error: text, Hint: hint})
+func writeFailure(w http.ResponseWriter, status int, text, hint string) {
+	writeJSON(w, status, Failure{Error: text, Hint: hint})
 }
 
-func answer(w http.ResponseWriter, status int, v any) {
+func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)

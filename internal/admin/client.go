@@ -23,8 +23,8 @@ type Client struct {
 }
 
 const (
-	clientTimeout = 12 * time.Second // for one request. It is longer than the server's own deadline, so that the server's error arrives
-	maxAnswer     = 64 << 20         // bytes
+	clientTimeout    = 12 * time.Second // for one request. It is longer than the server's own deadline, so that the server's error arrives
+	maxResponseBytes = 64 << 20         // bytes
 )
 
 // ErrUnreachable means that no whole answer has come.
@@ -46,91 +46,91 @@ func (e *StatusError) Error() string {
 
 // Ready says whether the node accepts players. It is no error if it does not.
 func (c *Client) Ready(ctx context.Context) (Readiness, error) {
-	r, err := get[Readiness](ctx, c, "/readyz")
+	r, err := getJSON[Readiness](ctx, c, "/readyz")
 	if refusal, ok := errors.AsType[*StatusError](err); ok && refusal.Status == http.StatusServiceUnavailable {
-		err = c.unreachable(json.Unmarshal(refusal.Body, &r))
+		err = c.wrapUnreachable(json.Unmarshal(refusal.Body, &r))
 	}
 	return r, err
 }
 
 // Members returns all known nodes.
 func (c *Client) Members(ctx context.Context) ([]Member, error) {
-	return get[[]Member](ctx, c, "/api/v1/members")
+	return getJSON[[]Member](ctx, c, "/api/v1/members")
 }
 
 // Table returns the node's table.
 func (c *Client) Table(ctx context.Context) (Table, error) {
-	return get[Table](ctx, c, "/api/v1/table")
+	return getJSON[Table](ctx, c, "/api/v1/table")
 }
 
 // Locate returns where a key belongs.
 func (c *Client) Locate(ctx context.Context, key string) (Location, error) {
-	return get[Location](ctx, c, "/api/v1/locate?key="+url.QueryEscape(key))
+	return getJSON[Location](ctx, c, "/api/v1/locate?key="+url.QueryEscape(key))
 }
 
 // Players returns a page of the list of players. The first has the cursor "".
 func (c *Client) Players(ctx context.Context, cursor string, limit int) (PlayersPage, error) {
-	return get[PlayersPage](ctx, c, fmt.Sprintf("/api/v1/players?limit=%d&cursor=%s", limit, url.QueryEscape(cursor)))
+	return getJSON[PlayersPage](ctx, c, fmt.Sprintf("/api/v1/players?limit=%d&cursor=%s", limit, url.QueryEscape(cursor)))
 }
 
 // Player describes one player.
 func (c *Client) Player(ctx context.Context, name string) (Player, error) {
-	return get[Player](ctx, c, "/api/v1/players/"+url.PathEscape(name))
+	return getJSON[Player](ctx, c, "/api/v1/players/"+url.PathEscape(name))
 }
 
 // Supervision returns the workers of all nodes.
 func (c *Client) Supervision(ctx context.Context) (Supervision, error) {
-	return get[Supervision](ctx, c, "/api/v1/supervision")
+	return getJSON[Supervision](ctx, c, "/api/v1/supervision")
 }
 
 // DeadLetters returns the newest dead letters of a node; "": of all nodes.
 func (c *Client) DeadLetters(ctx context.Context, node string, limit int) (DeadLettersPage, error) {
-	return get[DeadLettersPage](ctx, c, fmt.Sprintf("/api/v1/deadletters?limit=%d&node=%s", limit, url.QueryEscape(node)))
+	return getJSON[DeadLettersPage](ctx, c, fmt.Sprintf("/api/v1/deadletters?limit=%d&node=%s", limit, url.QueryEscape(node)))
 }
 
 // Events returns the events with a larger number than after, oldest first.
 func (c *Client) Events(ctx context.Context, after uint64) ([]Event, error) {
-	return get[[]Event](ctx, c, fmt.Sprintf("/api/v1/events?after=%d", after))
+	return getJSON[[]Event](ctx, c, fmt.Sprintf("/api/v1/events?after=%d", after))
 }
 
 // Stats returns the present numbers.
 func (c *Client) Stats(ctx context.Context) (Stats, error) {
-	return get[Stats](ctx, c, "/api/v1/stats")
+	return getJSON[Stats](ctx, c, "/api/v1/stats")
 }
 
 // History returns the numbers of the last hour.
 func (c *Client) History(ctx context.Context) ([]Sample, error) {
-	return get[[]Sample](ctx, c, "/api/v1/history")
+	return getJSON[[]Sample](ctx, c, "/api/v1/history")
 }
 
 // Verdict says whether everything is well.
 func (c *Client) Verdict(ctx context.Context) (Verdict, error) {
-	return get[Verdict](ctx, c, "/api/v1/verdict")
+	return getJSON[Verdict](ctx, c, "/api/v1/verdict")
 }
 
 // Limits returns the node's limits.
 func (c *Client) Limits(ctx context.Context) ([]Limit, error) {
-	return get[[]Limit](ctx, c, "/api/v1/limits")
+	return getJSON[[]Limit](ctx, c, "/api/v1/limits")
 }
 
 // Recovery says what Recover would do.
 func (c *Client) Recovery(ctx context.Context) (Recovery, error) {
-	return get[Recovery](ctx, c, "/api/v1/recovery")
+	return getJSON[Recovery](ctx, c, "/api/v1/recovery")
 }
 
 // Debug returns a node's files for a bug report.
 func (c *Client) Debug(ctx context.Context, node string) (map[string][]byte, error) {
-	return get[map[string][]byte](ctx, c, "/debug/bundle/"+url.PathEscape(node))
+	return getJSON[map[string][]byte](ctx, c, "/debug/bundle/"+url.PathEscape(node))
 }
 
 // PlayerState returns what the games have stored for a player, by topic. With a topic it returns that part alone.
 func (c *Client) PlayerState(ctx context.Context, name, topic string) (json.RawMessage, error) {
-	return get[json.RawMessage](ctx, c, "/api/v1/players/"+url.PathEscape(name)+"/state?topic="+url.QueryEscape(topic))
+	return getJSON[json.RawMessage](ctx, c, "/api/v1/players/"+url.PathEscape(name)+"/state?topic="+url.QueryEscape(topic))
 }
 
 // RoomState returns what a game has stored for a room. With a key it returns only those rows of the tables.
 func (c *Client) RoomState(ctx context.Context, topic, key string) (RoomState, error) {
-	return get[RoomState](ctx, c, "/api/v1/rooms/"+url.PathEscape(topic)+"/state?key="+url.QueryEscape(key))
+	return getJSON[RoomState](ctx, c, "/api/v1/rooms/"+url.PathEscape(topic)+"/state?key="+url.QueryEscape(key))
 }
 
 // Erase deletes a player for good.
@@ -145,9 +145,9 @@ func (c *Client) Deliver(ctx context.Context, key string, m Message) (out Outcom
 	if err != nil {
 		return out, err
 	}
-	err = c.send(ctx, request{method: http.MethodPost, path: deliverPath, key: key, body: body}, &out)
+	err = c.sendAndDecode(ctx, request{method: http.MethodPost, path: deliverPath, key: key, body: body}, &out)
 	if refusal, ok := errors.AsType[*StatusError](err); ok && refusal.Status == http.StatusUnprocessableEntity {
-		err = c.unreachable(json.Unmarshal(refusal.Body, &out))
+		err = c.wrapUnreachable(json.Unmarshal(refusal.Body, &out))
 	}
 	return out, err
 }
@@ -189,22 +189,22 @@ func (c *Client) CloseRoom(ctx context.Context, topic string) error {
 
 // Backup begins to download a backup of the cluster. It has no time limit but ctx. The caller must close the result.
 func (c *Client) Backup(ctx context.Context) (io.ReadCloser, error) {
-	return c.open(ctx, request{method: http.MethodGet, path: "/api/v1/backup"})
+	return c.openResponse(ctx, request{method: http.MethodGet, path: "/api/v1/backup"})
 }
 
 // WatchEvents is Events, and goes on with new ones. It returns nil when ctx ends or each returns false, or the error of each.
 func (c *Client) WatchEvents(ctx context.Context, after uint64, each func(Event) (more bool, err error)) error {
-	return watch(ctx, c, fmt.Sprintf("/api/v1/events/stream?after=%d", after), each)
+	return watchStream(ctx, c, fmt.Sprintf("/api/v1/events/stream?after=%d", after), each)
 }
 
 // WatchStats gives the numbers to each once a second. It ends like WatchEvents.
 func (c *Client) WatchStats(ctx context.Context, each func(Stats) (more bool, err error)) error {
-	return watch(ctx, c, "/api/v1/stats/stream", each)
+	return watchStream(ctx, c, "/api/v1/stats/stream", each)
 }
 
 // Do sends any request. A *string gets the text of the answer, nil gets nothing, and other values get its JSON.
 func (c *Client) Do(ctx context.Context, method, path string, into any) error {
-	return c.send(ctx, request{method: method, path: path}, into)
+	return c.sendAndDecode(ctx, request{method: method, path: path}, into)
 }
 
 type request struct {
@@ -213,38 +213,38 @@ type request struct {
 	body         []byte
 }
 
-func (c *Client) send(ctx context.Context, r request, into any) error {
+func (c *Client) sendAndDecode(ctx context.Context, r request, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, clientTimeout)
 	defer cancel()
 
-	body, err := c.open(ctx, r)
+	body, err := c.openResponse(ctx, r)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
 
-	b, err := io.ReadAll(io.LimitReader(body, maxAnswer))
+	b, err := io.ReadAll(io.LimitReader(body, maxResponseBytes))
 	if text, isText := into.(*string); isText {
 		*text = string(b)
 	} else if err == nil && into != nil {
 		err = json.Unmarshal(b, into)
 	}
-	return c.unreachable(err)
+	return c.wrapUnreachable(err)
 }
 
-func get[T any](ctx context.Context, c *Client, path string) (v T, err error) {
+func getJSON[T any](ctx context.Context, c *Client, path string) (v T, err error) {
 	err = c.Do(ctx, http.MethodGet, path, &v)
 	return v, err
 }
 
-func watch[T any](ctx context.Context, c *Client, path string, each func(T) (bool, error)) (err error) {
+func watchStream[T any](ctx context.Context, c *Client, path string, each func(T) (bool, error)) (err error) {
 	defer func() {
 		if ctx.Err() != nil {
 			err = nil
 		}
 	}()
 
-	body, err := c.open(ctx, request{method: http.MethodGet, path: path})
+	body, err := c.openResponse(ctx, request{method: http.MethodGet, path: path})
 	if err != nil {
 		return err
 	}
@@ -259,20 +259,20 @@ func watch[T any](ctx context.Context, c *Client, path string, each func(T) (boo
 		}
 		var v T
 		if err := json.Unmarshal(data, &v); err != nil {
-			return c.unreachable(err)
+			return c.wrapUnreachable(err)
 		}
 		if more, err := each(v); err != nil || !more {
 			return err
 		}
 	}
-	return c.unreachable(cmp.Or(lines.Err(), errors.New("the stream ended: the node has stopped, or the token was withdrawn")))
+	return c.wrapUnreachable(cmp.Or(lines.Err(), errors.New("the stream ended: the node has stopped, or the token was withdrawn")))
 }
 
-// open sends a request. Without an error, the caller must close the body.
-func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
+// openResponse sends a request. Without an error, the caller must close the body.
+func (c *Client) openResponse(ctx context.Context, r request) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, r.method, c.URL+r.path, bytes.NewReader(r.body))
 	if err != nil {
-		return nil, c.unreachable(err)
+		return nil, c.wrapUnreachable(err)
 	}
 	if r.body != nil {
 		req.Header.Set("Content-Type", "application/json")
@@ -284,7 +284,7 @@ func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 
 	res, err := cmp.Or(c.HTTP, http.DefaultClient).Do(req)
 	if err != nil {
-		return nil, c.unreachable(cmp.Or(errors.Unwrap(err), err)) // the outer error only repeats the URL
+		return nil, c.wrapUnreachable(cmp.Or(errors.Unwrap(err), err)) // the outer error only repeats the URL
 	}
 	if res.StatusCode < http.StatusBadRequest {
 		return res.Body, nil
@@ -295,7 +295,7 @@ func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 	return nil, &StatusError{res.StatusCode, b}
 }
 
-func (c *Client) unreachable(err error) error {
+func (c *Client) wrapUnreachable(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -16,12 +16,12 @@ var consoleFiles embed.FS
 
 var started = time.Now()
 
-// console serves the files of the console.
-func console(w http.ResponseWriter, r *http.Request) {
+// serveConsole serves the files of the console.
+func serveConsole(w http.ResponseWriter, r *http.Request) {
 	name := cmp.Or(strings.TrimPrefix(path.Clean(r.URL.Path), "/"), "console/index.html")
 	b, err := consoleFiles.ReadFile(name)
 	if err != nil {
-		fail(w, http.StatusNotFound, "no such file: "+r.URL.Path, "the console is at /")
+		writeFailure(w, http.StatusNotFound, "no such file: "+r.URL.Path, "the console is at /")
 		return
 	}
 	w.Header().Set("Cache-Control", "no-cache")

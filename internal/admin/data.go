@@ -14,8 +14,8 @@ func (s *Server) logAccess(r *http.Request, message, action string, err error, d
 		"by", who.Name, "role", who.Role.String(), "remote", r.RemoteAddr, "err", err)
 }
 
-// playerState returns all parts of a player, or the one that ?topic= names.
-func (s *Server) playerState(ctx context.Context, r *http.Request) (any, error) {
+// readPlayerState returns all parts of a player, or the one that ?topic= names.
+func (s *Server) readPlayerState(ctx context.Context, r *http.Request) (any, error) {
 	parts, err := s.opt.Source.PlayerState(ctx, r.PathValue("id"))
 	s.logAccess(r, "admin read", "state", err)
 	topic := r.URL.Query().Get("topic")
@@ -23,36 +23,36 @@ func (s *Server) playerState(ctx context.Context, r *http.Request) (any, error) 
 	case err != nil || topic == "":
 		return parts, err
 	case parts[topic] == nil:
-		return nil, hinted{fmt.Errorf("%w: the player has no state for %q", ErrNotFound, topic), "leave the topic out to see all"}
+		return nil, hintedError{fmt.Errorf("%w: the player has no state for %q", ErrNotFound, topic), "leave the topic out to see all"}
 	}
 	return parts[topic], nil
 }
 
-func (s *Server) roomState(ctx context.Context, r *http.Request) (any, error) {
+func (s *Server) readRoomState(ctx context.Context, r *http.Request) (any, error) {
 	state, err := s.opt.Source.RoomState(ctx, r.PathValue("id"), r.URL.Query().Get("key"))
 	s.logAccess(r, "admin read", "state", err)
 	return state, err
 }
 
-func (s *Server) backup(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveBackup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/jsonl")
 	w.Header().Set("Cache-Control", "no-store")
-	out := &download{to: w}
+	out := &downloadWriter{to: w}
 	err := s.opt.Source.Backup(r.Context(), out)
 	s.logAccess(r, "admin read", "backup", err)
 	if err != nil && !out.hasBegun {
-		failWith(w, err)
+		writeError(w, err)
 	}
 }
 
-// download is a response that may take any time, as long as the client goes on reading.
-type download struct {
+// downloadWriter is a response that may take any time, as long as the client goes on reading.
+type downloadWriter struct {
 	to       http.ResponseWriter
 	hasBegun bool
 }
 
-func (d *download) Write(b []byte) (int, error) {
+func (d *downloadWriter) Write(b []byte) (int, error) {
 	d.hasBegun = true
-	_ = http.NewResponseController(d.to).SetWriteDeadline(time.Now().Add(answerTimeout)) // if this fails, so does the write
+	_ = http.NewResponseController(d.to).SetWriteDeadline(time.Now().Add(responseTimeout)) // if this fails, so does the write
 	return d.to.Write(b)
 }

@@ -29,21 +29,21 @@ type Outcome struct {
 }
 
 const (
-	deliverPath = "/api/v1/deliver"
-	keyHeader   = "Idempotency-Key"
-	maxName     = 255 // bytes of an idempotency key, and of an event
+	deliverPath  = "/api/v1/deliver"
+	keyHeader    = "Idempotency-Key"
+	maxNameBytes = 255 // bytes of an idempotency key, and of an event
 )
 
-// deliver answers a refusal with 422, so that a backend which only looks at the status does not take it for a success.
-func (s *Server) deliver(w http.ResponseWriter, r *http.Request) {
+// serveDeliver answers a refusal with 422, so that a backend which only looks at the status does not take it for a success.
+func (s *Server) serveDeliver(w http.ResponseWriter, r *http.Request) {
 	key := strings.Trim(r.Header.Get(keyHeader), `"`)
 	m, err := readMessage(r, key)
 	if err != nil {
-		failWith(w, hinted{fmt.Errorf("%w: %w", ErrInvalid, err), `send the header Idempotency-Key, and {"player", "topic", "event", "payload"}`})
+		writeError(w, hintedError{fmt.Errorf("%w: %w", ErrInvalid, err), `send the header Idempotency-Key, and {"player", "topic", "event", "payload"}`})
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(r.Context(), answerTimeout-time.Second)
+	ctx, cancel := context.WithTimeout(r.Context(), responseTimeout-time.Second)
 	defer cancel()
 
 	out, err := s.opt.Source.Deliver(ctx, key, m)
@@ -52,15 +52,15 @@ func (s *Server) deliver(w http.ResponseWriter, r *http.Request) {
 
 	switch {
 	case errors.Is(err, ErrConflict):
-		failWith(w, hinted{err, "give each message a key of its own"})
+		writeError(w, hintedError{err, "give each message a key of its own"})
 	case errors.Is(err, ErrUnavailable):
-		failWith(w, hinted{err, "send the same request again, with the same key, to any node"})
+		writeError(w, hintedError{err, "send the same request again, with the same key, to any node"})
 	case err != nil:
-		failWith(w, err)
+		writeError(w, err)
 	case out.Status == string(protocol.CodeOK):
-		answer(w, http.StatusOK, out)
+		writeJSON(w, http.StatusOK, out)
 	default:
-		answer(w, http.StatusUnprocessableEntity, out)
+		writeJSON(w, http.StatusUnprocessableEntity, out)
 	}
 }
 
@@ -69,15 +69,15 @@ func readMessage(r *http.Request, key string) (m Message, err error) {
 	in.DisallowUnknownFields() // with a misspelt "player", the message would go to the room
 	err = in.Decode(&m)
 	switch {
-	case key == "" || len(key) > maxName || !utf8.ValidString(key): // as JSON, two keys that are not UTF-8 would become one
-		return m, fmt.Errorf("the header %s must have 1 to %d bytes of UTF-8", keyHeader, maxName)
+	case key == "" || len(key) > maxNameBytes || !utf8.ValidString(key): // as JSON, two keys that are not UTF-8 would become one
+		return m, fmt.Errorf("the header %s must have 1 to %d bytes of UTF-8", keyHeader, maxNameBytes)
 	case err != nil:
 		return m, fmt.Errorf("the body: %w", err)
 	case m.Player != "" && !protocol.ValidPlayer(m.Player):
 		return m, fmt.Errorf("player %.80q is not a player's name", m.Player)
 	case m.Topic == "" || !protocol.ValidTopic(m.Topic):
 		return m, fmt.Errorf("topic %.80q: want GAME:ID, such as shop:main", m.Topic)
-	case m.Event == "" || len(m.Event) > maxName || m.Event[0] == '.': // those with a dot are the server's own
+	case m.Event == "" || len(m.Event) > maxNameBytes || m.Event[0] == '.': // those with a dot are the server's own
 		return m, fmt.Errorf("event %.80q: want the name of a game.Receive", m.Event)
 	case len(m.Payload) > 0:
 		m.Payload, err = sortKeys(m.Payload)

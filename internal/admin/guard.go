@@ -12,35 +12,35 @@ import (
 	"gamed/internal/limit"
 )
 
-// guard is in front of all handlers. It checks access, sets the deadline of the response and counts the request.
-func (s *Server) guard(next http.Handler) http.Handler {
+// withAccessControl is in front of all handlers. It checks access, sets the deadline of the response and counts the request.
+func (s *Server) withAccessControl(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rec := &recorder{ResponseWriter: w}
+		rec := &statusRecorder{ResponseWriter: w}
 		defer func() { s.requests.WithLabelValues(outcomeOf(rec.code)).Inc() }()
 
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Content-Security-Policy", "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'")
 		w.Header().Set("Referrer-Policy", "no-referrer")
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTimeout))
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout))
 
-		who, status, hint := s.judge(r)
+		who, status, hint := s.authorize(r)
 		if status != 0 {
-			if !reads(r) && s.refusals.Allow() {
+			if !isReadOnly(r) && s.refusalLogLimit.Allow() {
 				s.audit.Warn("admin change refused", "path", r.URL.Path[:min(len(r.URL.Path), 200)], "by", who.Name, "role", who.Role.String(),
 					"remote", r.RemoteAddr, "status", status)
 			}
 			if status == http.StatusUnauthorized {
 				rec.Header().Set("WWW-Authenticate", `Bearer realm="gamed"`)
 			}
-			fail(rec, status, strings.ToLower(http.StatusText(status)), hint)
+			writeFailure(rec, status, strings.ToLower(http.StatusText(status)), hint)
 			return
 		}
 
-		if place, ok := r.Context().Value(placeKey{}).(*limit.Slot); ok && !open(r) {
+		if slot, ok := r.Context().Value(connSlotKey{}).(*limit.Slot); ok && !isPublic(r) {
 			defer s.serving.Add(-1)
-			if s.serving.Add(1) <= maxKept {
-				place.SetProtected(true)
-				defer place.SetProtected(false)
+			if s.serving.Add(1) <= maxProtectedConns {
+				slot.SetProtected(true)
+				defer slot.SetProtected(false)
 			}
 		}
 
@@ -49,29 +49,29 @@ func (s *Server) guard(next http.Handler) http.Handler {
 	})
 }
 
-// judge returns the holder of the token and whether the request is allowed. status is 0 if it is. Otherwise status is the HTTP status, and
+// authorize returns the holder of the token and whether the request is allowed. status is 0 if it is. Otherwise status is the HTTP status, and
 // hint says what to do.
-func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
-	if (s.opt.Who == nil || s.loopback) && !plainName(r.Host) {
+func (s *Server) authorize(r *http.Request) (who Bearer, status int, hint string) {
+	if (s.opt.Who == nil || s.isLoopback) && !isPlainHost(r.Host) {
 		return who, http.StatusMisdirectedRequest,
 			"on loopback, and without admin tokens, this port answers only to an IP address, localhost or a name without dots: use one of them"
 	}
-	if err := s.cross.Check(r); err != nil {
+	if err := s.crossOrigin.Check(r); err != nil {
 		return who, http.StatusForbidden, "another web page may not do this"
 	}
 
-	given, sent := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	known := false
-	if sent && s.opt.Who != nil {
-		who, known = s.opt.Who(given)
+	token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	isKnown := false
+	if hasToken && s.opt.Who != nil {
+		who, isKnown = s.opt.Who(token)
 	}
 
-	need := needs(r)
+	need := requiredRole(r)
 	switch {
-	case known && who.Role.includes(need), open(r), s.opt.Who == nil, s.loopback && need == Viewer && !sent:
+	case isKnown && who.Role.includes(need), isPublic(r), s.opt.Who == nil, s.isLoopback && need == Viewer && !hasToken:
 		// a withdrawn token is refused everywhere
 		return who, 0, ""
-	case known:
+	case isKnown:
 		return who, http.StatusForbidden, "the token's role is " + who.Role.String() + ", this needs " + need.String()
 	}
 
@@ -79,51 +79,53 @@ func (s *Server) judge(r *http.Request) (who Bearer, status int, hint string) {
 		"send the header Authorization: Bearer TOKEN; commands take it from the file named by GAMED_ADMIN_TOKEN_FILE"
 }
 
-// needs returns the role that a request needs.
-func needs(r *http.Request) Role {
+// requiredRole returns the role that a request needs.
+func requiredRole(r *http.Request) Role {
 	deletes := strings.HasSuffix(r.URL.Path, "/erase") || strings.HasSuffix(r.URL.Path, "/drop")
 	switch path := r.URL.Path; {
-	case strings.HasPrefix(path, "/debug/"), path == "/api/v1/backup", !reads(r) && deletes:
+	case strings.HasPrefix(path, "/debug/"), path == "/api/v1/backup", !isReadOnly(r) && deletes:
 		return Admin
 	case path == deliverPath:
 		return Backend
-	case reads(r) && !strings.HasSuffix(path, "/state"):
+	case isReadOnly(r) && !strings.HasSuffix(path, "/state"):
 		return Viewer
 	}
 	return Operator
 }
 
-func reads(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
+func isReadOnly(r *http.Request) bool {
+	return r.Method == http.MethodGet || r.Method == http.MethodHead
+}
 
-// open reports whether a request needs no token: health checks, and the console's files, which contain no data.
-func open(r *http.Request) bool {
-	if !reads(r) {
+// isPublic reports whether a request needs no token: health checks, and the console's files, which contain no data.
+func isPublic(r *http.Request) bool {
+	if !isReadOnly(r) {
 		return false
 	}
 	p := r.URL.Path
 	return p == "/livez" || p == "/readyz" || p == "/" || strings.HasPrefix(p, "/console/")
 }
 
-// plainName reports whether a Host header is an IP address or a name without dots, such as localhost or the name of a container.
+// isPlainHost reports whether a Host header is an IP address or a name without dots, such as localhost or the name of a container.
 // Strangers cannot own such a name.
 //
 // They can own evil.example. If an operator opens a page there, its owner can change the DNS so that evil.example leads to this port (DNS
 // rebinding). The browser then takes the page and this port for one site. Only the Host header tells such a request from an operator's.
-func plainName(host string) bool {
+func isPlainHost(host string) bool {
 	host = (&url.URL{Host: host}).Hostname()
 	return net.ParseIP(host) != nil || !strings.Contains(host, ".")
 }
 
-// recorder remembers the status of a response for the metric.
-type recorder struct {
+// statusRecorder remembers the status of a response for the metric.
+type statusRecorder struct {
 	http.ResponseWriter
 	code int
 }
 
-func (r *recorder) WriteHeader(code int) {
+func (r *statusRecorder) WriteHeader(code int) {
 	r.code = cmp.Or(r.code, code)
 	r.ResponseWriter.WriteHeader(code)
 }
 
 // Unwrap returns the original writer. http.ResponseController needs it to set deadlines.
-func (r *recorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
+func (r *statusRecorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }

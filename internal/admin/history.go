@@ -11,7 +11,7 @@ import (
 // samples of 20 nodes take 1 MiB.
 const (
 	historyEvery = 5 * time.Second
-	historyKept  = 720
+	maxSamples   = 720
 )
 
 // Sample contains the numbers of all nodes at one moment.
@@ -35,19 +35,19 @@ func (s *Server) recordHistory(ctx context.Context) {
 	for range wait.Ticks(ctx, historyEvery) {
 		now := s.opt.Source.Stats()
 		kept := *s.history.Load()
-		kept = append(kept[max(len(kept)+1-historyKept, 0):], between(before, now)) // this changes no sample that a reader has
+		kept = append(kept[max(len(kept)+1-maxSamples, 0):], sampleBetween(before, now)) // this changes no sample that a reader has
 		s.history.Store(&kept)
 		before = now
 	}
 }
 
-// between makes a sample from two readings. If a counter has become smaller, the node was restarted in between.
-func between(before, now Stats) Sample {
+// sampleBetween makes a sample from two readings. If a counter has become smaller, the node was restarted in between.
+func sampleBetween(before, now Stats) Sample {
 	out := Sample{Time: now.Time, Nodes: []SampleNode{}}
 	seconds := now.Time.Sub(before.Time).Seconds()
-	was := map[string]NodeStats{}
+	previous := map[string]NodeStats{}
 	for _, n := range before.Nodes {
-		was[n.Node] = n
+		previous[n.Node] = n
 	}
 
 	for _, n := range now.Nodes {
@@ -55,7 +55,7 @@ func between(before, now Stats) Sample {
 			continue
 		}
 		x := SampleNode{Node: n.Node, Sessions: n.Sessions, Latency: n.LatencyMS}
-		if b, ok := was[n.Node]; ok && seconds > 0 && n.Calls >= b.Calls && n.Pushes >= b.Pushes && n.Failed >= b.Failed && b.Error == "" {
+		if b, ok := previous[n.Node]; ok && seconds > 0 && n.Calls >= b.Calls && n.Pushes >= b.Pushes && n.Failed >= b.Failed && b.Error == "" {
 			x.Messages = float64(n.Calls-b.Calls+n.Pushes-b.Pushes) / seconds
 			x.Failing = float64(n.Failed-b.Failed) / seconds
 		}

@@ -57,7 +57,7 @@ func TestIdleCrowd(t *testing.T) {
 	await(t, "exactly as many connections as one address may have", func() bool {
 		dial() // the server may have given back the place of the last request only now
 		_, body := do(t, "GET", url+"/metrics", "Authorization", "Bearer watch")
-		return strings.Contains(body, fmt.Sprintf("gamed_admin_connections %d\n", maxConnsAddr))
+		return strings.Contains(body, fmt.Sprintf("gamed_admin_connections %d\n", maxConnsPerAddr))
 	})
 	f.add("node_joined")
 	for {
@@ -137,7 +137,7 @@ func withdrawToken(t *testing.T, wrap func(net.Listener) net.Listener) {
 func TestSlowRequests(t *testing.T) {
 	f := &stalled{fake: &fake{ready: true}, entered: make(chan struct{})}
 	url := start(t, f.fake, func(o *Options) { o.Source = f })
-	for range maxConnsAddr {
+	for range maxConnsPerAddr {
 		c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 		if err != nil {
 			t.Fatal(err)

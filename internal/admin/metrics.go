@@ -21,8 +21,8 @@ func (s *Server) registerMetrics() {
 	for _, outcome := range []string{"ok", "refused", "request", "failed"} {
 		s.requests.WithLabelValues(outcome)
 	}
-	group.GaugeFunc("connections", "Connections open on the admin port.", func() float64 { return float64(s.places.InUse()) })
+	group.GaugeFunc("connections", "Connections open on the admin port.", func() float64 { return float64(s.connSlots.InUse()) })
 	group.CounterFunc("connections_displaced_total", "Idle connections to the admin port closed because there were too many.",
-		s.places.EvictedCount)
+		s.connSlots.EvictedCount)
 	group.GaugeFunc("streams", "Event streams open on the admin port.", func() float64 { return float64(len(s.streams)) })
 }

@@ -37,32 +37,32 @@ type Options struct {
 
 // Limits of the admin port.
 const (
-	maxConns     = 128 // open connections; one more closes an idle one
-	maxConnsAddr = 96  // open connections from one address
+	maxConns        = 128 // open connections; one more closes an idle one
+	maxConnsPerAddr = 96  // open connections from one address
 	// connections that are never closed for others while their request is served; the rest is left for health checks
-	maxKept       = 80
-	maxStreams    = 64               // open event streams
-	answerTimeout = 10 * time.Second // for the Source to answer and for writing the response
-	pprofTimeout  = 2 * time.Minute
-	stopTimeout   = 2 * time.Second
-	maxBody       = 64 << 10
+	maxProtectedConns = 80
+	maxStreams        = 64               // open event streams
+	responseTimeout   = 10 * time.Second // for the Source to answer and for writing the response
+	pprofTimeout      = 2 * time.Minute
+	stopTimeout       = 2 * time.Second
+	maxBody           = 64 << 10
 )
 
 // Server is the admin port of one node. New creates it, Run serves.
 type Server struct {
-	opt      Options
-	ln       net.Listener
-	http     *http.Server
-	loopback bool
-	requests *prometheus.CounterVec
-	streams  chan struct{} // contains one element for each open stream
-	places   *limit.Slots  // limits the connections
-	serving  atomic.Int32  // requests in progress, without those that are open to everybody
-	conns    sync.Map      // *limit.Slot by net.Conn
-	cross    *http.CrossOriginProtection
-	history  atomic.Pointer[[]Sample]
-	audit    *slog.Logger
-	refusals *rate.Limiter // limits the log lines about refused changes, so that nobody can fill the disk with them; the metric counts all
+	opt             Options
+	ln              net.Listener
+	http            *http.Server
+	isLoopback      bool
+	requests        *prometheus.CounterVec
+	streams         chan struct{} // contains one element for each open stream
+	connSlots       *limit.Slots  // limits the connections
+	serving         atomic.Int32  // requests in progress, without those that are open to everybody
+	conns           sync.Map      // *limit.Slot by net.Conn
+	crossOrigin     *http.CrossOriginProtection
+	history         atomic.Pointer[[]Sample]
+	audit           *slog.Logger
+	refusalLogLimit *rate.Limiter // limits the log lines about refused changes, so that nobody can fill the disk with them; the metric counts all
 
 	stop context.CancelFunc
 	base context.Context
@@ -80,52 +80,52 @@ func New(opt Options) (*Server, error) {
 		}
 	}
 
-	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), loopback: config.IsLoopback(ln.Addr().String()),
+	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), isLoopback: config.IsLoopback(ln.Addr().String()),
 		audit: opt.Log.With("audit", true)}
-	if !s.loopback && opt.Who == nil && !opt.Insecure {
+	if !s.isLoopback && opt.Who == nil && !opt.Insecure {
 		_ = ln.Close()
 		return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure",
 			ln.Addr())
 	}
 
 	s.history.Store(&[]Sample{})
-	s.cross = http.NewCrossOriginProtection()
-	s.refusals = rate.NewLimiter(10, 100)
-	s.places = limit.NewSlots(maxConns, maxConnsAddr)
+	s.crossOrigin = http.NewCrossOriginProtection()
+	s.refusalLogLimit = rate.NewLimiter(10, 100)
+	s.connSlots = limit.NewSlots(maxConns, maxConnsPerAddr)
 	s.registerMetrics()
 	s.base, s.stop = context.WithCancel(context.Background())
 
 	s.http = &http.Server{
-		Handler:           s.routes(),
+		Handler:           s.newHandler(),
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       10 * time.Second,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    32 << 10,
 		ErrorLog:          slog.NewLogLogger(opt.Log.Handler(), slog.LevelWarn),
 		BaseContext:       func(net.Listener) context.Context { return s.base },
-		ConnContext:       s.enter,
-		ConnState:         s.leave,
+		ConnContext:       s.acquireConnSlot,
+		ConnState:         s.releaseConnSlot,
 	}
 	return s, nil
 }
 
-type placeKey struct{}
+type connSlotKey struct{}
 
-// enter gives a new connection a place. If there is none left, that closes an idle connection. So many silent connections cannot use up
+// acquireConnSlot gives a new connection a place. If there is none left, that closes an idle connection. So many silent connections cannot use up
 // the file descriptors, which players need too, and they cannot keep out a health check.
-func (s *Server) enter(ctx context.Context, c net.Conn) context.Context {
-	place := s.places.Take(c)
-	s.conns.Store(c, place)
-	return context.WithValue(ctx, placeKey{}, place)
+func (s *Server) acquireConnSlot(ctx context.Context, c net.Conn) context.Context {
+	slot := s.connSlots.Take(c)
+	s.conns.Store(c, slot)
+	return context.WithValue(ctx, connSlotKey{}, slot)
 }
 
-// leave gives back the place of a connection that has been closed.
-func (s *Server) leave(c net.Conn, state http.ConnState) {
+// releaseConnSlot gives back the place of a connection that has been closed.
+func (s *Server) releaseConnSlot(c net.Conn, state http.ConnState) {
 	if state != http.StateClosed && state != http.StateHijacked {
 		return
 	}
-	if place, ok := s.conns.LoadAndDelete(c); ok {
-		place.(*limit.Slot).Release()
+	if slot, ok := s.conns.LoadAndDelete(c); ok {
+		slot.(*limit.Slot).Release()
 	}
 }
 
@@ -135,14 +135,14 @@ func (s *Server) Addr() net.Addr { return s.ln.Addr() }
 // Run serves until ctx ends. Then it ends the streams, waits up to two seconds for other requests and returns nil. An error means that
 // the port has failed. Run may be called once.
 func (s *Server) Run(ctx context.Context) error {
-	var side sync.WaitGroup
-	defer side.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	side.Go(func() { s.recordHistory(s.base) })
-	side.Go(func() {
+	background.Go(func() { s.recordHistory(s.base) })
+	background.Go(func() {
 		<-ctx.Done()
 		s.Close()
 	})

@@ -105,7 +105,7 @@ type Member struct {
 	Detours    []string `json:"detours,omitempty"` // its links that take a detour, each as "PEER via NODE"
 	Error      string   `json:"error,omitempty"`   // the node did not answer, so its numbers are not known
 
-	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see; see JudgeNode
+	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see; see NodeFindings
 	Rooms    []Room    `json:"rooms,omitempty"`    // those that it owns, as NotableRooms chooses them
 }
 

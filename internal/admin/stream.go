@@ -11,11 +11,11 @@ import (
 	"gamed/internal/wait"
 )
 
-// stream answers with server-sent events. It calls news at once and then after every pause, and sends what news has written. It ends when
+// serveEventStream answers with server-sent events. It calls news at once and then after every pause, and sends what news has written. It ends when
 // the client is gone or too slow.
-func (s *Server) stream(w http.ResponseWriter, r *http.Request, pause time.Duration, news func(*bytes.Buffer)) {
+func (s *Server) serveEventStream(w http.ResponseWriter, r *http.Request, interval time.Duration, writeEvents func(*bytes.Buffer)) {
 	if !wait.Offer(s.streams) {
-		fail(w, http.StatusServiceUnavailable, "too many streams are open",
+		writeFailure(w, http.StatusServiceUnavailable, "too many streams are open",
 			fmt.Sprintf("at most %d: close some, or ask another node", maxStreams))
 		return
 	}
@@ -25,13 +25,13 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request, pause time.Durat
 	w.Header().Set("Cache-Control", "no-store")
 	control := http.NewResponseController(w)
 	var sent time.Time
-	for isOpen := true; isOpen; isOpen = wait.Sleep(r.Context(), pause) {
-		if _, refusal, _ := s.judge(r); refusal != 0 { // a stream has no end, but its token may have been removed since it began
+	for isOpen := true; isOpen; isOpen = wait.Sleep(r.Context(), interval) {
+		if _, refusal, _ := s.authorize(r); refusal != 0 { // a stream has no end, but its token may have been removed since it began
 			return
 		}
 
 		var text bytes.Buffer
-		news(&text)
+		writeEvents(&text)
 		if text.Len() == 0 {
 			if time.Since(sent) <= 10*time.Second {
 				continue
@@ -40,33 +40,33 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request, pause time.Durat
 		}
 
 		sent = time.Now()
-		_ = control.SetWriteDeadline(sent.Add(answerTimeout))
+		_ = control.SetWriteDeadline(sent.Add(responseTimeout))
 		if _, err := text.WriteTo(w); err != nil || control.Flush() != nil {
 			return
 		}
 	}
 }
 
-func writeData(to *bytes.Buffer, v any) {
+func writeEventData(to *bytes.Buffer, v any) {
 	b, _ := json.Marshal(v) // events and numbers can always be encoded
 	fmt.Fprintf(to, "data: %s\n\n", b)
 }
 
 // streamEvents sends the stored events that come after ?after= or Last-Event-ID, then each new one.
 func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
-	after, err := number(r, "after", 0, 1<<63)
+	after, err := uintParam(r, "after", 0, 1<<63)
 	if err != nil {
-		failWith(w, err)
+		writeError(w, err)
 		return
 	}
 	if id, err := strconv.ParseUint(r.Header.Get("Last-Event-ID"), 10, 64); err == nil {
 		after = id
 	}
 
-	s.stream(w, r, s.opt.EventPoll, func(to *bytes.Buffer) {
+	s.serveEventStream(w, r, s.opt.EventPoll, func(to *bytes.Buffer) {
 		for _, e := range s.opt.Source.Events(after) {
 			fmt.Fprintf(to, "id: %d\n", e.Seq)
-			writeData(to, e)
+			writeEventData(to, e)
 			after = e.Seq
 		}
 	})
@@ -74,5 +74,5 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request) {
 
 // streamStats sends the present numbers, at once and then every second.
 func (s *Server) streamStats(w http.ResponseWriter, r *http.Request) {
-	s.stream(w, r, s.opt.StatsEvery, func(to *bytes.Buffer) { writeData(to, s.opt.Source.Stats()) })
+	s.serveEventStream(w, r, s.opt.StatsEvery, func(to *bytes.Buffer) { writeEventData(to, s.opt.Source.Stats()) })
 }

@@ -64,12 +64,12 @@ type DeadLetter struct {
 	Quarantined *time.Time `json:"quarantined,omitempty"` // end of the quarantine that the entity got for this panic
 }
 
-func (s *Server) deadLetters(ctx context.Context, r *http.Request) (any, error) {
-	limit, err := number(r, "limit", 100, 1000)
+func (s *Server) listDeadLetters(ctx context.Context, r *http.Request) (any, error) {
+	limit, err := uintParam(r, "limit", 100, 1000)
 	if err != nil {
 		return nil, err
 	}
 	page, err := s.opt.Source.DeadLetters(ctx, r.URL.Query().Get("node"), int(max(limit, 1)))
-	page.DeadLetters = list(page.DeadLetters)
+	page.DeadLetters = emptyIfNil(page.DeadLetters)
 	return page, err
 }

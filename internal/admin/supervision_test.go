@@ -43,11 +43,11 @@ func TestSupervisionAndDeadLetters(t *testing.T) {
 
 // The verdict of any node includes the problems that only another node can see.
 func TestVerdictCoversOtherNodes(t *testing.T) {
-	theirs := JudgeNode([]string{"a worker is blocked"}, []string{"the disk is full"},
+	theirs := NodeFindings([]string{"a worker is blocked"}, []string{"the disk is full"},
 		[]Limit{{Name: "connections", Limit: 10, Used: 9}, {Name: "connections_per_address", Limit: 5, Refusing: "raise it"},
 			{Name: "idle", Limit: 5, Used: -1}})
 	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive", Findings: theirs}}
-	v := Judge(Readiness{Ready: true}, members, Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}, nil)
+	v := NewVerdict(Readiness{Ready: true}, members, Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}, nil)
 	if v.Level != Warning || len(v.Findings) != 4 || v.Findings[3].Text != "node b: the disk is full" {
 		t.Errorf("%+v", v)
 	}
@@ -57,12 +57,12 @@ func TestVerdictCoversOtherNodes(t *testing.T) {
 func TestVerdictNamesRooms(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
 	members := []Member{{Node: "a", State: "alive", Rooms: []Room{{Topic: "chat:x", Members: 40000}}},
-		{Node: "b", State: "alive", Rooms: []Room{{Topic: "trivia:x", Members: 3, WaitingSeconds: longCount - 1, WaitsFor: "node a"}}}}
-	if v := Judge(Readiness{Ready: true}, members, table, nil); v.Level != Well || len(v.Rooms) != 2 || v.Rooms[0].Topic != "trivia:x" {
+		{Node: "b", State: "alive", Rooms: []Room{{Topic: "trivia:x", Members: 3, WaitingSeconds: longCountSeconds - 1, WaitsFor: "node a"}}}}
+	if v := NewVerdict(Readiness{Ready: true}, members, table, nil); v.Level != Well || len(v.Rooms) != 2 || v.Rooms[0].Topic != "trivia:x" {
 		t.Errorf("%+v", v)
 	}
 	members[1].Rooms[0].WaitingSeconds++
-	v := Judge(Readiness{Ready: true}, members, table, nil)
+	v := NewVerdict(Readiness{Ready: true}, members, table, nil)
 	if v.Level != Warning || v.Findings[0].Text != "the count of trivia:x (3 members) has waited 10 s for node a" {
 		t.Errorf("%+v", v)
 	}

@@ -37,12 +37,12 @@ type Finding struct {
 	Todo  string `json:"todo,omitempty"`
 }
 
-// nearlyFull is the part of a limit, in percent, that may be used before it becomes a finding. At this level of memory the node starts to
+// nearlyFullPercent is the part of a limit, in percent, that may be used before it becomes a finding. At this level of memory the node starts to
 // refuse new sessions.
-const nearlyFull = 85
+const nearlyFullPercent = 85
 
-// longCount is how many seconds a room's count may wait before it becomes a finding. A silent node is replaced sooner.
-const longCount = 10
+// longCountSeconds is how many seconds a room's count may wait before it becomes a finding. A silent node is replaced sooner.
+const longCountSeconds = 10
 
 // NotableRooms sorts rooms, and returns the five that have waited longest or are largest.
 func NotableRooms(rooms []Room) []Room {
@@ -52,51 +52,51 @@ func NotableRooms(rooms []Room) []Room {
 	return rooms[:min(len(rooms), 5)]
 }
 
-func (s *Server) verdict(ctx context.Context, _ *http.Request) (any, error) {
+func (s *Server) computeVerdict(ctx context.Context, _ *http.Request) (any, error) {
 	ok, reasons, degraded := s.opt.Source.Ready()
-	return Judge(Readiness{Ready: ok, Reasons: reasons, Degraded: degraded}, s.opt.Source.Members(ctx), s.opt.Source.Table(),
+	return NewVerdict(Readiness{Ready: ok, Reasons: reasons, Degraded: degraded}, s.opt.Source.Members(ctx), s.opt.Source.Table(),
 		s.opt.Source.Limits()), nil
 }
 
-// Judge checks everything that an operator should know about.
-func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdict {
+// NewVerdict checks everything that an operator should know about.
+func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) Verdict {
 	v := Verdict{Level: Well, Findings: []Finding{}}
-	say := func(l Level, todo, format string, args ...any) {
+	addFinding := func(l Level, todo, format string, args ...any) {
 		v.Findings = append(v.Findings, Finding{Level: l, Text: fmt.Sprintf(format, args...), Todo: todo})
 	}
 	if !ready.Ready {
-		say(Critical, "The log of this node says what it waits for.", "the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
+		addFinding(Critical, "The log of this node says what it waits for.", "the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
 	}
 
-	alive, dead := judgeMembers(members, say)
-	gone := len(members) - alive
-	v.Nodes, v.Survives = alive, survives(members, table)
+	alive, dead := addMemberFindings(members, addFinding)
+	unreachable := len(members) - alive
+	v.Nodes, v.Survives = alive, describeFaultTolerance(members, table)
 
-	if gone > 0 && gone >= alive {
-		say(Critical, "Open the console of a missing node. If it shows the opposite, the network is split: repair it. "+
+	if unreachable > 0 && unreachable >= alive {
+		addFinding(Critical, "Open the console of a missing node. If it shows the opposite, the network is split: repair it. "+
 			"If it does not open, start the node.",
-			"%d of %d nodes cannot be reached from here", gone, alive+gone)
+			"%d of %d nodes cannot be reached from here", unreachable, alive+unreachable)
 	}
 
-	judgeMissing(dead, say)
-	judgeTable(members, table, alive, say)
+	addDeadNodesFinding(dead, addFinding)
+	addTableFindings(members, table, alive, addFinding)
 	if len(v.Findings) == 0 { // otherwise another finding has said it already
 		for _, d := range ready.Degraded {
-			say(Warning, "", "degraded: %s", d)
+			addFinding(Warning, "", "degraded: %s", d)
 		}
 	}
 
-	v.Findings = append(v.Findings, judgeLimits(limits)...)
+	v.Findings = append(v.Findings, limitFindings(limits)...)
 	for _, m := range members {
 		for _, f := range m.Findings {
-			say(f.Level, f.Todo, "node %s: %s", m.Node, f.Text)
+			addFinding(f.Level, f.Todo, "node %s: %s", m.Node, f.Text)
 		}
 		v.Rooms = NotableRooms(append(v.Rooms, m.Rooms...))
 	}
 
 	for _, r := range v.Rooms {
-		if r.WaitingSeconds >= longCount {
-			say(Warning, "Its players wait for a result. Start the missing nodes or bridges; for a slow one see gamed supervision.",
+		if r.WaitingSeconds >= longCountSeconds {
+			addFinding(Warning, "Its players wait for a result. Start the missing nodes or bridges; for a slow one see gamed supervision.",
 				"the count of %s (%s) has waited %d s for %s", r.Topic, Plural(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
 		}
 	}
@@ -108,14 +108,14 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 	if len(v.Findings) > 0 {
 		v.Level = v.Findings[0].Level
 		switch {
-		case gone > 0 && gone >= alive:
-			v.Title = fmt.Sprintf("Only %d of %d nodes left", alive, alive+gone)
+		case unreachable > 0 && unreachable >= alive:
+			v.Title = fmt.Sprintf("Only %d of %d nodes left", alive, alive+unreachable)
 		case v.Level == Critical:
 			v.Title = "Players are affected"
-		case gone == 1:
+		case unreachable == 1:
 			v.Title = "One node is missing"
-		case gone > 1:
-			v.Title = fmt.Sprintf("%d nodes are missing", gone)
+		case unreachable > 1:
+			v.Title = fmt.Sprintf("%d nodes are missing", unreachable)
 		default:
 			v.Title = "Players are served, but look at this"
 		}
@@ -123,8 +123,8 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 	return v
 }
 
-// survives says in one sentence how many more nodes may fail at once.
-func survives(members []Member, table Table) string {
+// describeFaultTolerance says in one sentence how many more nodes may fail at once.
+func describeFaultTolerance(members []Member, table Table) string {
 	var voters, up []string
 	leader := "nobody"
 	copies := len(members)
@@ -166,10 +166,10 @@ func survives(members []Member, table Table) string {
 	return head + "it survives the loss of any " + Plural(min(spare, copies), "node") + roles
 }
 
-// JudgeNode returns the problems that other nodes cannot see from outside: why the node takes no players, why its store fails, and limits
+// NodeFindings returns the problems that other nodes cannot see from outside: why the node takes no players, why its store fails, and limits
 // that are nearly reached. A node sends them to the node that an operator asks, so that every console gives the same verdict.
-func JudgeNode(notReady, storeFailures []string, limits []Limit) []Finding {
-	findings := judgeLimits(limits)
+func NodeFindings(notReady, storeFailures []string, limits []Limit) []Finding {
+	findings := limitFindings(limits)
 	if len(notReady) > 0 {
 		findings = append(findings, Finding{
 			Level: Warning,
@@ -184,7 +184,7 @@ func JudgeNode(notReady, storeFailures []string, limits []Limit) []Finding {
 	return findings
 }
 
-func judgeLimits(limits []Limit) (findings []Finding) {
+func limitFindings(limits []Limit) (findings []Finding) {
 	for _, l := range limits {
 		switch {
 		case l.Refusing != "" && l.Limit == 0:
@@ -195,7 +195,7 @@ func judgeLimits(limits []Limit) (findings []Finding) {
 				Text:  fmt.Sprintf("%s (%d) refused players in the last minute", l.Name, l.Limit),
 				Todo:  l.Refusing,
 			})
-		case l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFull:
+		case l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFullPercent:
 			findings = append(findings,
 				Finding{Level: Warning, Text: fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), Todo: "Raise the limit or add a node."})
 		}
@@ -205,8 +205,8 @@ func judgeLimits(limits []Limit) (findings []Finding) {
 
 func (m *Member) isUp() bool { return m.State == "alive" || m.State == "draining" }
 
-// judgeMembers adds a finding for each node that needs attention. It returns how many nodes can be reached, and the names of the dead.
-func judgeMembers(members []Member, say func(Level, string, string, ...any)) (alive int, dead []string) {
+// addMemberFindings adds a finding for each node that needs attention. It returns how many nodes can be reached, and the names of the dead.
+func addMemberFindings(members []Member, addFinding func(Level, string, string, ...any)) (alive int, dead []string) {
 	for _, m := range members {
 		if m.isUp() {
 			alive++
@@ -214,79 +214,79 @@ func judgeMembers(members []Member, say func(Level, string, string, ...any)) (al
 
 		switch {
 		case m.State == "draining":
-			say(Warning, "It can be stopped when it has no partitions left.", "node %s is draining", m.Node)
-		case m.State == "dead": // judgeMissing handles it
+			addFinding(Warning, "It can be stopped when it has no partitions left.", "node %s is draining", m.Node)
+		case m.State == "dead": // addDeadNodesFinding handles it
 			dead = append(dead, m.Node)
 		case m.State == "suspect":
-			say(Warning, "Check that it runs, and that its mesh port can be reached.", "node %s is suspect: its link is down", m.Node)
+			addFinding(Warning, "Check that it runs, and that its mesh port can be reached.", "node %s is suspect: its link is down", m.Node)
 		case m.Error != "":
-			say(Warning, "", "node %s (%s): %s", m.Node, m.State, m.Error)
+			addFinding(Warning, "", "node %s (%s): %s", m.Node, m.State, m.Error)
 		case len(m.Detours) > 0:
-			say(Warning, "Check the network and the firewall between these nodes.", "node %s needs a detour: it reaches %s", m.Node,
+			addFinding(Warning, "Check the network and the firewall between these nodes.", "node %s needs a detour: it reaches %s", m.Node,
 				strings.Join(m.Detours, ", "))
 		}
 	}
 	return alive, dead
 }
 
-// judgeMissing adds one finding for all dead nodes, because after a split there may be many.
-func judgeMissing(dead []string, say func(Level, string, string, ...any)) {
+// addDeadNodesFinding adds one finding for all dead nodes, because after a split there may be many.
+func addDeadNodesFinding(dead []string, addFinding func(Level, string, string, ...any)) {
 	switch len(dead) {
 	case 0:
 	case 1:
-		say(Warning, "Start it again; it joins by itself. If it will never come back: gamed forget "+dead[0], "node %s is dead", dead[0])
+		addFinding(Warning, "Start it again; it joins by itself. If it will never come back: gamed forget "+dead[0], "node %s is dead", dead[0])
 	default:
-		say(Warning, "Start them again; they join by themselves. Give up one that will never come back with gamed forget NODE.",
+		addFinding(Warning, "Start them again; they join by themselves. Give up one that will never come back with gamed forget NODE.",
 			"nodes %s are dead", strings.Join(dead, ", "))
 	}
 }
 
-// judgeTable looks for partitions without an owner, with an owner that is not alive, and without a living copy.
-func judgeTable(members []Member, table Table, alive int, say func(Level, string, string, ...any)) {
+// addTableFindings looks for partitions without an owner, with an owner that is not alive, and without a living copy.
+func addTableFindings(members []Member, table Table, alive int, addFinding func(Level, string, string, ...any)) {
 	living := map[string]bool{}
 	for _, m := range members {
 		living[m.Node] = living[m.Node] || m.isUp()
 	}
 	if len(table.Partitions) == 0 {
-		say(Critical, "", "the node asked knows no table")
+		addFinding(Critical, "", "the node asked knows no table")
 	}
 
-	nobody := 0
-	alone := 0
-	strange := map[string]int{}
+	unowned := 0
+	withoutCopy := 0
+	byDeadOwner := map[string]int{}
 	for _, p := range table.Partitions {
 		switch {
 		case p.Owner == "":
-			nobody++
+			unowned++
 		case !living[p.Owner]:
-			strange[p.Owner]++
+			byDeadOwner[p.Owner]++
 		}
 		if p.Owner != "" && !slices.ContainsFunc(p.Copies, func(node string) bool { return living[node] }) {
-			alone++
+			withoutCopy++
 		}
 	}
 
-	if nobody > 0 {
-		say(Critical, "They are served again when a node that has their state is back. If its disk is lost: gamed forget NODE.",
-			"%s without an owner", Plural(nobody, "partition"))
+	if unowned > 0 {
+		addFinding(Critical, "They are served again when a node that has their state is back. If its disk is lost: gamed forget NODE.",
+			"%s without an owner", Plural(unowned, "partition"))
 	}
-	for _, node := range slices.Sorted(maps.Keys(strange)) {
-		say(Critical, "Another node takes over within seconds.", "%s owned by %s, which is not alive",
-			Plural(strange[node], "partition"), node)
+	for _, node := range slices.Sorted(maps.Keys(byDeadOwner)) {
+		addFinding(Critical, "Another node takes over within seconds.", "%s owned by %s, which is not alive",
+			Plural(byDeadOwner[node], "partition"), node)
 	}
 
-	if alone > 0 && alive > 1 {
-		say(Warning, "Copies are being filled. Do not stop a node until this has gone.", "%s without a living copy",
-			Plural(alone, "partition"))
-	} else if alone > 0 && len(members) > 1 {
-		say(Critical, "Start another node: until then the next crash loses what is only in memory.", "this node is alone: there are no copies")
+	if withoutCopy > 0 && alive > 1 {
+		addFinding(Warning, "Copies are being filled. Do not stop a node until this has gone.", "%s without a living copy",
+			Plural(withoutCopy, "partition"))
+	} else if withoutCopy > 0 && len(members) > 1 {
+		addFinding(Critical, "Start another node: until then the next crash loses what is only in memory.", "this node is alone: there are no copies")
 	}
 }
 
 // Plural returns a number with its noun, such as "1 node" or "3 nodes".
-func Plural[N int | int64 | uint64](n N, what string) string {
+func Plural[N int | int64 | uint64](n N, noun string) string {
 	if n != 1 {
-		what += "s"
+		noun += "s"
 	}
-	return fmt.Sprintf("%d %s", n, what)
+	return fmt.Sprintf("%d %s", n, noun)
 }

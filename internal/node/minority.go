@@ -40,7 +40,7 @@ func (n *Node) disconnectPlayersInMinority(ctx context.Context) {
 		isWatching := n.opt.Config.Policy == cluster.Quorum && n.router.Table().Term != 0 && !n.draining.Load()
 		if isWatching && m.shouldDisconnectPlayers(now, !n.cluster.Status().IsMinority) {
 			n.log.Warn("no majority of the voters is in reach: players are sent away until it is")
-			n.ops.Record("minority", n.router.Self().Name, "no majority is in reach")
+			n.ops.RecordEvent("minority", n.router.Self().Name, "no majority is in reach")
 			n.core.Gateway.GoawayAll(protocol.CodeUnavailable, "no majority of the cluster is in reach here", 500)
 		}
 	}

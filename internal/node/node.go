@@ -181,16 +181,16 @@ func New(opt Options) (_ *Node, err error) {
 func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer) {
 	cfg := n.opt.Config
 	games = maps.Clone(games)
-	games[ops.Door.Name] = &ops.Door
+	games[ops.BackendAPIGame.Name] = &ops.BackendAPIGame
 
 	o := core.Options{Cluster: n.cluster, Games: games, Clock: n.clock, Store: n.storage.store, StoreKind: n.storage.kind,
 		Name: cfg.Cluster, Eager: cfg.Restore == "eager", PlaysCutOff: cfg.Policy != cluster.Quorum, IsIsland: cfg.IsIsland,
 		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
 		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
 			Outstanding: player.MaxOpenCalls},
-		Banned: n.ops.Banned, Log: n.log, Registerer: reg,
+		Banned: n.ops.RecordQuarantine, Log: n.log, Registerer: reg,
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, runtime.GOMAXPROCS(0)), IdleTimeout: cfg.Idle,
-			HasLease: n.cluster.Lease().HeldAt, Panicked: n.ops.Died, Delayed: n.ops.Delayed, Exhausted: n.ops.Exhausted}}
+			HasLease: n.cluster.Lease().HeldAt, Panicked: n.ops.RecordPanic, Delayed: n.ops.HandleDelay, Exhausted: n.ops.HandleExhaustedWorker}}
 
 	o.Workers.UsesPollWaker = o.Workers.Workers <= 128 // more would need the file descriptors that are meant for links and stores
 	n.core = core.New(o)
@@ -304,7 +304,7 @@ func (n *Node) waitForShutdown(timeout time.Duration) {
 			return
 		case <-time.After(minCloseWait):
 		}
-		if blocked := n.ops.Blocked(); len(blocked) > 0 || waited >= min(timeout, maxCloseWait) {
+		if blocked := n.ops.NotReadyReasons(); len(blocked) > 0 || waited >= min(timeout, maxCloseWait) {
 			n.log.Error("a handler does not return: it ends with the process", "blocked", blocked)
 			return
 		}
@@ -356,7 +356,7 @@ func (n *Node) drain(ctx context.Context) error {
 	}
 	defer close(n.drained)
 
-	n.ops.Record("draining", n.router.Self().Name, "drain begun")
+	n.ops.RecordEvent("draining", n.router.Self().Name, "drain begun")
 	n.cluster.SetDraining(true)
 	if n.core.StoreWriter != nil {
 		n.core.StoreWriter.WriteWithoutDelay()
@@ -425,7 +425,7 @@ func (n *Node) Ready() (bool, []string) {
 	if err := n.core.StoreWriter.Refusal(); err != nil {
 		return false, append(reasons, err.Error())
 	}
-	if blocked := n.ops.Blocked(); len(blocked) > 0 {
+	if blocked := n.ops.NotReadyReasons(); len(blocked) > 0 {
 		return false, append(reasons, blocked...)
 	}
 	return ok, reasons
@@ -439,7 +439,7 @@ func (n *Node) handleClusterEvent(e cluster.Event) {
 	if e.Kind == cluster.EventLinkUp {
 		n.core.Linked(e.Node)
 	}
-	n.ops.Record(e.Kind, e.Node, e.Text)
+	n.ops.RecordEvent(e.Kind, e.Node, e.Text)
 }
 
 // Reload reads keys, certificates and tokens again. If a file is broken, the old secret stays in use, and the error names it.

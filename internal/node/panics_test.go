@@ -88,7 +88,7 @@ func TestAStormOfPanicsIsToldInShort(t *testing.T) {
 	for range 4 {
 		wg.Go(func() {
 			for range 250 {
-				n.ops.Died(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("long ", 1000), Stack: "stack"})
+				n.ops.RecordPanic(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("long ", 1000), Stack: "stack"})
 			}
 		})
 	}

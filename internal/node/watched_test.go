@@ -59,12 +59,12 @@ func TestBlockedWorkersTakeTheNodeOutOfReadiness(t *testing.T) {
 	n := start(t, "a", nil)
 	testkit.Await(t, "ready", func() bool { ok, _ := n.Ready(); return ok })
 	d := shard.Delay{Worker: "1", Level: actor.Blocked, Was: actor.Stuck, Key: "player/ann", For: 10 * time.Second}
-	n.ops.Delayed(d)
+	n.ops.HandleDelay(d)
 	if ok, why := n.Ready(); ok || len(why) != 1 || why[0] != "worker 1 has been blocked by player/ann for 10s" {
 		t.Errorf("%v %q", ok, why)
 	}
 	d.Level, d.Was = actor.Fine, actor.Blocked
-	n.ops.Delayed(d)
+	n.ops.HandleDelay(d)
 	if ok, why := n.Ready(); !ok {
 		t.Errorf("not ready again: %q", why)
 	}
@@ -85,7 +85,7 @@ func TestASilentNodeIsInTheTreeOfSupervision(t *testing.T) {
 func TestDeadLettersAnswerIsBounded(t *testing.T) {
 	n := startTelling(t, "a", slog.DiscardHandler, nil)
 	for range 2000 {
-		n.ops.Died(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("c", 2<<10), Stack: strings.Repeat("s", 20<<10)})
+		n.ops.RecordPanic(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("c", 2<<10), Stack: strings.Repeat("s", 20<<10)})
 	}
 	testkit.Await(t, "the node to answer", func() bool { return n.deadLetters() > 0 })
 	page, err := n.ops.DeadLetters(t.Context(), "a", 1000)

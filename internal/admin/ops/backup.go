@@ -32,16 +32,16 @@ import (
 // same is true for the outcome on its way back. So a transfer is with Ann, or with Bob, or with both and noted as executed.
 
 const (
-	holdFor    = 5 * time.Second  // the longest time for which an owner holds messages back
-	shareIdle  = 30 * time.Second // a share that nobody reads for so long is given up
-	maxShares  = 3                // each may use one connection to the database
-	backupPage = 128 << 10        // bytes; players' messages wait behind a page
+	maxHoldTime       = 5 * time.Second  // the longest time for which an owner holds messages back
+	backupIdleTimeout = 30 * time.Second // a share that nobody reads for so long is given up
+	maxLocalBackups   = 3                // each may use one connection to the database
+	backupPageBytes   = 128 << 10        // bytes; players' messages wait behind a page
 )
 
 // Backup implements admin.Source.
 func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	t := s.router.Table()
-	owned := partitions(t)
+	owned := countOwnedPartitions(t)
 	total := 0
 	for _, count := range owned {
 		total += count
@@ -55,7 +55,7 @@ func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	}
 
 	owners := slices.Collect(maps.Keys(owned))
-	id := ownership(t) + " " + rand.Text()
+	id := ownershipVersion(t) + " " + rand.Text()
 	defer s.askOwners(s.ctx, owners, "backup-end", id) //nolint:errcheck // a node that does not hear it gives its share up later
 
 	for _, step := range []string{"backup-hold", "backup-start"} {
@@ -67,15 +67,15 @@ func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	out, err := archive.NewWriter(to, archive.Header{Cluster: s.opt.Config.Cluster, Time: time.Now().UTC(), Version: s.opt.Version})
 	for queue := slices.Clone(owners); err == nil && len(queue) > 0; queue = queue[1:] { // in turns, so that no share is idle
 		var isDone bool
-		if isDone, err = s.copyLines(ctx, queue[0], id, out); !isDone {
+		if isDone, err = s.copyBackupLines(ctx, queue[0], id, out); !isDone {
 			queue = append(queue, queue[0])
 		}
 	}
 	return out.Finish(err)
 }
 
-// ownership names who owns what. All shares of a backup must agree in it.
-func ownership(t *shard.Table) string {
+// ownershipVersion names who owns what. All shares of a backup must agree in it.
+func ownershipVersion(t *shard.Table) string {
 	return fmt.Sprint(t.Cluster, "/", t.OwnerTerm, "/", t.IsCutOff)
 }
 
@@ -83,16 +83,16 @@ func (s *Service) askOwners(ctx context.Context, owners []shard.NodeID, step, id
 	return errors.Join(askEach(ctx, s, owners, step, id, func(_ string, err error) error { return err })...)
 }
 
-// page is the answer to backup-read. It is empty if no line is ready yet.
-type page struct {
+// backupPage is the answer to backup-read. It is empty if no line is ready yet.
+type backupPage struct {
 	Lines  []byte
 	IsLast bool
 }
 
-// copyLines copies pages of a share, up to the end of a line.
-func (s *Service) copyLines(ctx context.Context, owner shard.NodeID, id string, to io.Writer) (isDone bool, err error) {
+// copyBackupLines copies pages of a share, up to the end of a line.
+func (s *Service) copyBackupLines(ctx context.Context, owner shard.NodeID, id string, to io.Writer) (isDone bool, err error) {
 	for isInLine := false; ; {
-		var p page
+		var p backupPage
 		asking, cancel := context.WithTimeout(ctx, 2*queryTimeout)
 		err := errors.Join(s.peers.ask(asking, owner, "backup-read", id, &p), ctx.Err())
 		cancel()
@@ -108,141 +108,141 @@ func (s *Service) copyLines(ctx context.Context, owner shard.NodeID, id string, 
 	}
 }
 
-// shares are this node's parts of the backups that are being taken.
-type shares struct {
+// localBackups are this node's parts of the backups that are being taken.
+type localBackups struct {
 	mu   sync.Mutex // guards byID
-	byID map[string]*share
+	byID map[string]*localBackup
 }
 
-type share struct {
-	ctx   context.Context // its cause says why the share has failed
-	end   context.CancelCauseFunc
-	idle  *time.Timer
-	start chan struct{} // capacity 1
-	pages chan page
+type localBackup struct {
+	ctx       context.Context // its cause says why the share has failed
+	cancel    context.CancelCauseFunc
+	idleTimer *time.Timer
+	start     chan struct{} // capacity 1
+	pages     chan backupPage
 }
 
 // backupStep answers a question of the node that takes a backup.
 func (s *Service) backupStep(ctx context.Context, step, id string) (any, error) {
 	if step == "backup-hold" {
-		return nil, s.beginShare(id)
+		return nil, s.beginLocalBackup(id)
 	}
 
-	s.shares.mu.Lock()
-	sh := s.shares.byID[id]
-	s.shares.mu.Unlock()
+	s.backups.mu.Lock()
+	backup := s.backups.byID[id]
+	s.backups.mu.Unlock()
 
 	switch {
-	case sh == nil:
+	case backup == nil:
 		return nil, fmt.Errorf("%w: node %s has given the backup up", admin.ErrUnavailable, s.router.Self().Name)
 	case step == "backup-end":
-		s.endShare(id)
+		s.endLocalBackup(id)
 		return nil, nil
 	case step == "backup-start":
-		wait.Offer(sh.start)
+		wait.Offer(backup.start)
 		return nil, nil
 	}
 
-	sh.idle.Reset(shareIdle)
+	backup.idleTimer.Reset(backupIdleTimeout)
 	select {
-	case p := <-sh.pages:
+	case p := <-backup.pages:
 		return p, nil
-	case <-sh.ctx.Done():
-		return nil, fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, s.router.Self().Name, context.Cause(sh.ctx))
+	case <-backup.ctx.Done():
+		return nil, fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, s.router.Self().Name, context.Cause(backup.ctx))
 	case <-ctx.Done():
 	case <-time.After(queryTimeout / 2):
 	}
-	return page{}, nil
+	return backupPage{}, nil
 }
 
-func (s *Service) beginShare(id string) error {
-	s.shares.mu.Lock()
-	defer s.shares.mu.Unlock()
+func (s *Service) beginLocalBackup(id string) error {
+	s.backups.mu.Lock()
+	defer s.backups.mu.Unlock()
 
-	if len(s.shares.byID) >= maxShares || s.core.StoreWriter == nil {
-		return fmt.Errorf("%w: node %s is busy with %d backups", admin.ErrUnavailable, s.router.Self().Name, len(s.shares.byID))
+	if len(s.backups.byID) >= maxLocalBackups || s.core.StoreWriter == nil {
+		return fmt.Errorf("%w: node %s is busy with %d backups", admin.ErrUnavailable, s.router.Self().Name, len(s.backups.byID))
 	}
-	if s.shares.byID == nil {
-		s.shares.byID = map[string]*share{}
+	if s.backups.byID == nil {
+		s.backups.byID = map[string]*localBackup{}
 	}
 
-	sh := &share{start: make(chan struct{}, 1), pages: make(chan page, 1), idle: time.AfterFunc(shareIdle, func() { s.endShare(id) })}
-	sh.ctx, sh.end = context.WithCancelCause(s.ctx)
-	s.shares.byID[id] = sh
+	backup := &localBackup{start: make(chan struct{}, 1), pages: make(chan backupPage, 1), idleTimer: time.AfterFunc(backupIdleTimeout, func() { s.endLocalBackup(id) })}
+	backup.ctx, backup.cancel = context.WithCancelCause(s.ctx)
+	s.backups.byID[id] = backup
 
 	release := s.core.HoldDelivers()
 	s.opt.Go(func() {
-		snapshot, parts, err := s.takeSnapshot(sh, id)
+		snapshot, owned, err := s.takeBackupSnapshot(backup, id)
 		release()
 		if err == nil {
-			err = errors.Join(sh.write(snapshot, parts, s.restFactor(), s.core.StoreWriter.ReportDamage), snapshot.Close())
+			err = errors.Join(backup.writePages(snapshot, owned, s.backupPauseFactor(), s.core.StoreWriter.ReportDamage), snapshot.Close())
 		}
 		if err != nil {
-			sh.end(err)
+			backup.cancel(err)
 		}
 	})
 	return nil
 }
 
-func (s *Service) endShare(id string) {
-	s.shares.mu.Lock()
-	defer s.shares.mu.Unlock()
-	if sh := s.shares.byID[id]; sh != nil {
-		sh.idle.Stop()
-		sh.end(nil)
-		delete(s.shares.byID, id)
+func (s *Service) endLocalBackup(id string) {
+	s.backups.mu.Lock()
+	defer s.backups.mu.Unlock()
+	if backup := s.backups.byID[id]; backup != nil {
+		backup.idleTimer.Stop()
+		backup.cancel(nil)
+		delete(s.backups.byID, id)
 	}
 }
 
 var errMoved = errors.New("partitions have changed their owner")
 
-// takeSnapshot waits for backup-start, and returns a snapshot with the partitions that this node owns.
-func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, parts shard.PartitionSet, err error) {
-	ctx, cancel := context.WithTimeout(sh.ctx, holdFor)
+// takeBackupSnapshot waits for backup-start, and returns a snapshot with the partitions that this node owns.
+func (s *Service) takeBackupSnapshot(backup *localBackup, id string) (snapshot store.Scanner, owned shard.PartitionSet, err error) {
+	ctx, cancel := context.WithTimeout(backup.ctx, maxHoldTime)
 	defer cancel()
 
 	select {
-	case <-sh.start:
+	case <-backup.start:
 	case <-ctx.Done():
-		return nil, parts, errors.New("the backup was not started in time")
+		return nil, owned, errors.New("the backup was not started in time")
 	}
 
 	t := s.router.Table()
-	parts = t.OwnedBy(s.router.Self())
-	if snapshot, err = s.core.StoreWriter.Snapshot(ctx, parts); err != nil {
-		return nil, parts, err
+	owned = t.OwnedBy(s.router.Self())
+	if snapshot, err = s.core.StoreWriter.Snapshot(ctx, owned); err != nil {
+		return nil, owned, err
 	}
-	if now := ownership(s.core.Partitions.Table()); now != ownership(t) || !strings.HasPrefix(id, now+" ") {
-		return nil, parts, errors.Join(errMoved, snapshot.Close())
+	if now := ownershipVersion(s.core.Partitions.Table()); now != ownershipVersion(t) || !strings.HasPrefix(id, now+" ") {
+		return nil, owned, errors.Join(errMoved, snapshot.Close())
 	}
-	return snapshot, parts, nil
+	return snapshot, owned, nil
 }
 
-// restFactor is the rest after a page, as a multiple of its time. All nodes together use one processor at most, or half of a database.
-func (s *Service) restFactor() int {
+// backupPauseFactor is the rest after a page, as a multiple of its time. All nodes together use one processor at most, or half of a database.
+func (s *Service) backupPauseFactor() int {
 	if s.core.StoreWriter.IsShared() {
 		return 2*len(s.router.Table().Nodes) - 1
 	}
 	return len(s.router.Table().Nodes)
 }
 
-// write turns a snapshot into pages. After each it rests for a multiple of the time that the page took.
-func (sh *share) write(snapshot store.Scanner, parts shard.PartitionSet, rest int, noteDamage func(error)) error {
+// writePages turns a snapshot into pages. After each it rests for a multiple of the time that the page took.
+func (backup *localBackup) writePages(snapshot store.Scanner, owned shard.PartitionSet, pauseFactor int, reportDamage func(error)) error {
 	var lines bytes.Buffer
 	encoder := json.NewEncoder(&lines)
 	began := time.Now()
-	for part := range parts.All {
-		err := snapshot.Scan(sh.ctx, part, func(r store.Record, damage error) error {
+	for partition := range owned.All {
+		err := snapshot.Scan(backup.ctx, partition, func(r store.Record, damage error) error {
 			var line any = archive.Note{Damaged: r.Key}
-			noteDamage(damage)
+			reportDamage(damage)
 			if damage == nil {
 				line = archive.LineOf(r)
 			}
-			if err := encoder.Encode(line); err != nil || lines.Len() < backupPage/2 {
+			if err := encoder.Encode(line); err != nil || lines.Len() < backupPageBytes/2 {
 				return err
 			}
-			wait.Sleep(sh.ctx, min(time.Since(began)*time.Duration(rest), time.Second))
-			err := sh.send(&lines)
+			wait.Sleep(backup.ctx, min(time.Since(began)*time.Duration(pauseFactor), time.Second))
+			err := backup.splitIntoPages(&lines)
 			began = time.Now()
 			return err
 		})
@@ -251,24 +251,24 @@ func (sh *share) write(snapshot store.Scanner, parts shard.PartitionSet, rest in
 		}
 	}
 
-	if err := sh.send(&lines); err != nil {
+	if err := backup.splitIntoPages(&lines); err != nil {
 		return err
 	}
-	return sh.put(page{IsLast: true})
+	return backup.enqueuePage(backupPage{IsLast: true})
 }
 
-func (sh *share) send(lines *bytes.Buffer) (err error) {
+func (backup *localBackup) splitIntoPages(lines *bytes.Buffer) (err error) {
 	for err == nil && lines.Len() > 0 {
-		err = sh.put(page{Lines: bytes.Clone(lines.Next(backupPage))})
+		err = backup.enqueuePage(backupPage{Lines: bytes.Clone(lines.Next(backupPageBytes))})
 	}
 	return err
 }
 
-func (sh *share) put(p page) error {
+func (backup *localBackup) enqueuePage(p backupPage) error {
 	select {
-	case sh.pages <- p:
+	case backup.pages <- p:
 		return nil
-	case <-sh.ctx.Done():
-		return sh.ctx.Err()
+	case <-backup.ctx.Done():
+		return backup.ctx.Err()
 	}
 }

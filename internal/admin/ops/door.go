@@ -28,46 +28,46 @@ import (
 //
 // The keys are not with the receivers, because a receiver may be deleted, and would then execute a message again.
 
-// Door is the game of the door. Clients and other games cannot call it.
-var Door = part.Game{Name: "gamed-door", Room: func(string) part.Room { return doorRoom{} }}
+// BackendAPIGame is the game of the door. Clients and other games cannot call it.
+var BackendAPIGame = part.Game{Name: "gamed-door", Room: func(string) part.Room { return backendRoom{} }}
 
 const (
-	doorRooms = 256                 // it must never change, or a key would be looked for in another room
-	keysFor   = 14 * 24 * time.Hour // payment services repeat a webhook for up to a week
-	doorWait  = 5 * time.Second     // for an outcome
+	backendRoomCount = 256                 // it must never change, or a key would be looked for in another room
+	keyRetention     = 14 * 24 * time.Hour // payment services repeat a webhook for up to a week
+	outcomeTimeout   = 5 * time.Second     // for an outcome
 )
 
 // The tables of a room of the door. An entry's score is its negative time in microseconds, so the oldest comes first.
 const (
-	openKeys = "open" // of messages without an outcome
-	doneKeys = "done"
+	pendingKeysTable = "open" // of messages without an outcome
+	doneKeysTable    = "done"
 )
 
-// doorRequest is a request on its way to its room.
-type doorRequest struct {
+// backendRequest is a request on its way to its room.
+type backendRequest struct {
 	Key     string
 	To      part.Address
 	Event   string
 	Payload []byte
 }
 
-// doorEntry is what a room knows of a key.
-type doorEntry struct {
+// idempotencyEntry is what a room knows of a key.
+type idempotencyEntry struct {
 	Digest uint64        `msgpack:"digest"` // of the message
 	Status protocol.Code `msgpack:"status"` // "": there is no outcome yet
 	Reason string        `msgpack:"reason"`
 }
 
-func digest(to part.Address, event string, payload []byte) uint64 {
+func messageDigest(to part.Address, event string, payload []byte) uint64 {
 	return xxhash.Sum64(fmt.Appendf(nil, "%s %s %q %s", to.Player, to.Topic, event, payload))
 }
 
-func (r *doorRequest) topic() string {
-	return fmt.Sprint(Door.Name, ":", xxhash.Sum64String(r.Key)%doorRooms)
+func (r *backendRequest) roomTopic() string {
+	return fmt.Sprint(BackendAPIGame.Name, ":", xxhash.Sum64String(r.Key)%backendRoomCount)
 }
 
-func findKey(tables part.Entries, key string) (entry doorEntry, isKnown bool) {
-	for _, table := range [...]string{doneKeys, openKeys} {
+func findIdempotencyEntry(tables part.Entries, key string) (entry idempotencyEntry, isKnown bool) {
+	for _, table := range [...]string{doneKeysTable, pendingKeysTable} {
 		if e, ok := tables.Get(table, key); ok {
 			_ = envelope.Unmarshal(e.Value, &entry) // a damaged entry matches no message, so its key is refused
 			return entry, true
@@ -76,46 +76,46 @@ func findKey(tables part.Entries, key string) (entry doorEntry, isKnown bool) {
 	return entry, false
 }
 
-type doorRoom struct{ part.Stateless }
+type backendRoom struct{ part.Stateless }
 
 // Call implements part.Room.
-func (doorRoom) Call(c *part.Context, m *part.Message) {
-	var r doorRequest
+func (backendRoom) Call(c *part.Context, m *part.Message) {
+	var r backendRequest
 	if m.Client || m.From != (part.Address{}) || json.Unmarshal(m.Payload, &r) != nil {
 		c.Fail(protocol.CodeNotFound, "no such topic")
 		return
 	}
-	if _, isKnown := findKey(c.Entries, r.Key); isKnown {
+	if _, isKnown := findIdempotencyEntry(c.Entries, r.Key); isKnown {
 		return
 	}
 
 	now := c.Now().UnixMicro()
-	for _, old := range c.Entries.Range(doneKeys, 1, 16) {
-		if now+old.Score > keysFor.Microseconds() {
-			c.Entries.Delete(doneKeys, old.Key)
+	for _, old := range c.Entries.Range(doneKeysTable, 1, 16) {
+		if now+old.Score > keyRetention.Microseconds() {
+			c.Entries.Delete(doneKeysTable, old.Key)
 		}
 	}
 
 	newest := int64(math.MinInt64)
-	for _, last := range c.Entries.Range(openKeys, max(c.Entries.Len(openKeys), 1), 1) {
+	for _, last := range c.Entries.Range(pendingKeysTable, max(c.Entries.Len(pendingKeysTable), 1), 1) {
 		newest = -last.Score
 	}
 
-	entry := doorEntry{Digest: digest(r.To, r.Event, r.Payload)}
-	c.Entries.Put(openKeys, part.Entry{Key: r.Key, Score: -max(now, newest+1), Value: envelope.Marshal(&entry)})
+	entry := idempotencyEntry{Digest: messageDigest(r.To, r.Event, r.Payload)}
+	c.Entries.Put(pendingKeysTable, part.Entry{Key: r.Key, Score: -max(now, newest+1), Value: envelope.Marshal(&entry)})
 	c.Deliver(r.To, r.Event, part.Payload(r.Payload))
 	c.Durable()
 }
 
 // Delivered implements part.Deliverer. Equal messages get their outcomes in order, so this one belongs to the oldest of their keys.
-func (doorRoom) Delivered(c *part.Context, d *part.Delivery) {
-	done := doorEntry{Digest: digest(d.To, d.Event, d.Payload), Status: d.Code, Reason: d.Text}
-	c.Entries.Each(openKeys, func(e part.Entry) bool {
-		if open, _ := findKey(c.Entries, e.Key); open.Digest != done.Digest {
+func (backendRoom) Delivered(c *part.Context, d *part.Delivery) {
+	done := idempotencyEntry{Digest: messageDigest(d.To, d.Event, d.Payload), Status: d.Code, Reason: d.Text}
+	c.Entries.Each(pendingKeysTable, func(e part.Entry) bool {
+		if open, _ := findIdempotencyEntry(c.Entries, e.Key); open.Digest != done.Digest {
 			return true
 		}
-		c.Entries.Delete(openKeys, e.Key)
-		c.Entries.Put(doneKeys, part.Entry{Key: e.Key, Score: -c.Now().UnixMicro(), Value: envelope.Marshal(&done)})
+		c.Entries.Delete(pendingKeysTable, e.Key)
+		c.Entries.Put(doneKeysTable, part.Entry{Key: e.Key, Score: -c.Now().UnixMicro(), Value: envelope.Marshal(&done)})
 		c.Durable()
 		return false
 	})
@@ -123,7 +123,7 @@ func (doorRoom) Delivered(c *part.Context, d *part.Delivery) {
 
 // Deliver implements admin.Source.
 func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out admin.Outcome, err error) {
-	r := doorRequest{Key: key, To: part.Address{Player: m.Player, Topic: m.Topic}, Event: m.Event, Payload: part.EmptyMap}
+	r := backendRequest{Key: key, To: part.Address{Player: m.Player, Topic: m.Topic}, Event: m.Event, Payload: part.EmptyMap}
 	if len(m.Payload) > 0 {
 		r.Payload, err = protocol.AppendFromJSON(nil, m.Payload)
 	}
@@ -135,32 +135,32 @@ func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out
 	}
 
 	request, _ := json.Marshal(&r) // it has only strings and bytes
-	ctx, cancel := context.WithTimeout(ctx, doorWait)
+	ctx, cancel := context.WithTimeout(ctx, outcomeTimeout)
 	defer cancel()
 
-	err = s.onOwner(ctx, envelope.RoomKey(r.topic()), "deliver", string(request), &out)
+	err = s.onOwner(ctx, envelope.RoomKey(r.roomTopic()), "deliver", string(request), &out)
 	return out, err
 }
 
 // deliver answers the query "deliver". The room does not reply, because replies go to entities. So deliver looks at its tables.
 func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcome, err error) {
-	var r doorRequest
+	var r backendRequest
 	if err := json.Unmarshal([]byte(request), &r); err != nil {
 		return out, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}
 
-	key := envelope.RoomKey(r.topic())
+	key := envelope.RoomKey(r.roomTopic())
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
 	defer cancel()
 
-	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.topic()}, "", []byte(request))))
+	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.roomTopic()}, "", []byte(request))))
 	for pause := time.Millisecond; err == nil && ctx.Err() == nil; pause = min(2*pause, 20*time.Millisecond) {
 		time.Sleep(pause)
-		entry, isKnown, lookErr := s.storedKey(key, r.Key)
+		entry, isKnown, lookErr := s.storedIdempotencyEntry(key, r.Key)
 		err = lookErr
 		switch {
 		case !isKnown:
-		case entry.Digest != digest(r.To, r.Event, r.Payload):
+		case entry.Digest != messageDigest(r.To, r.Event, r.Payload):
 			return out, fmt.Errorf("%w: this Idempotency-Key was used for another message", admin.ErrConflict)
 		case entry.Status != "":
 			return admin.Outcome{Status: string(entry.Status), Reason: entry.Reason}, nil
@@ -171,17 +171,17 @@ func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcom
 	return out, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
 }
 
-// storedKey returns what a room of the door knows of a key. It knows nothing while the store lacks one of its changes.
-func (s *Service) storedKey(roomKey, key string) (doorEntry, bool, error) {
-	var entry doorEntry
+// storedIdempotencyEntry returns what a room of the door knows of a key. It knows nothing while the store lacks one of its changes.
+func (s *Service) storedIdempotencyEntry(roomKey, idempotencyKey string) (idempotencyEntry, bool, error) {
+	var entry idempotencyEntry
 	var isKnown bool
 	err := s.workers.WithEntitySync(roomKey, queryTimeout/2, func(_ *shard.Worker, e shard.Entity) {
 		if h, ok := e.(*room.Entity); ok && !h.Outbox.MustHold() {
-			entry, isKnown = findKey(h.Tables(), key)
+			entry, isKnown = findIdempotencyEntry(h.Tables(), idempotencyKey)
 		}
 	})
 	if err != nil { // the worker may still write both
-		return doorEntry{}, false, err
+		return idempotencyEntry{}, false, err
 	}
 	return entry, isKnown, nil
 }

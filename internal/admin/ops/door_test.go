@@ -12,7 +12,7 @@ import (
 
 // If a power cut took back the key but not the purchase, the backend's next request would grant the item again.
 func TestTheDoorNotesAKeyAndItsOutcomeDurably(t *testing.T) {
-	r := doorRequest{Key: "order-1", To: part.Address{Player: "ann", Topic: "shop:"}, Event: "grant", Payload: part.EmptyMap}
+	r := backendRequest{Key: "order-1", To: part.Address{Player: "ann", Topic: "shop:"}, Event: "grant", Payload: part.EmptyMap}
 	request, _ := json.Marshal(&r)
 	var c part.Context
 	var tables keyed.Set
@@ -21,12 +21,12 @@ func TestTheDoorNotesAKeyAndItsOutcomeDurably(t *testing.T) {
 		frame.At, frame.Entries = time.Unix(1, 0), &tables
 		return &c
 	}
-	doorRoom{}.Call(begin(), &part.Message{Payload: request})
+	backendRoom{}.Call(begin(), &part.Message{Payload: request})
 	if out := c.Outcome(); !out.Durable || !out.HasDelivered {
 		t.Errorf("the request: %+v", out)
 	}
-	doorRoom{}.Delivered(begin(), &part.Delivery{To: r.To, Event: r.Event, Payload: r.Payload, Code: protocol.CodeOK})
-	if entry, _ := findKey(&tables, r.Key); !c.Outcome().Durable || entry.Status != protocol.CodeOK {
+	backendRoom{}.Delivered(begin(), &part.Delivery{To: r.To, Event: r.Event, Payload: r.Payload, Code: protocol.CodeOK})
+	if entry, _ := findIdempotencyEntry(&tables, r.Key); !c.Outcome().Durable || entry.Status != protocol.CodeOK {
 		t.Errorf("the outcome: %+v, %+v", c.Outcome(), entry)
 	}
 }

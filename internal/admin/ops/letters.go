@@ -14,13 +14,13 @@ import (
 	"gamed/internal/shard"
 )
 
-func (s *Service) troubles() map[string]entity.Problem {
+func (s *Service) ownedEntityTroubles() map[string]entity.Problem {
 	return s.core.Problems.Current(func(key string) bool { return s.core.Partitions.Owns(shard.PartitionOf(key)) })
 }
 
-// keptLetters returns the letters that this node's entities have in their states. The id of one is its sender's key, "@" and a number.
-func (s *Service) keptLetters() (list []admin.DeadLetter) {
-	for key, trouble := range s.troubles() {
+// listUndeliveredMessages returns the letters that this node's entities have in their states. The id of one is its sender's key, "@" and a number.
+func (s *Service) listUndeliveredMessages() (list []admin.DeadLetter) {
+	for key, trouble := range s.ownedEntityTroubles() {
 		for _, l := range trouble.StuckMessages {
 			row := admin.DeadLetter{Time: l.Sent, Node: s.router.Self().Name, Key: key, Bytes: l.Size, Cause: l.Cause, IsWaiting: !l.IsDead,
 				ID: key + "@" + strconv.FormatUint(l.ID, 36), What: fmt.Sprintf("%.64s %.64s to %.64s", l.To.Topic, l.Event, envelope.KeyOf(l.To))}
@@ -30,9 +30,9 @@ func (s *Service) keptLetters() (list []admin.DeadLetter) {
 	return list
 }
 
-// longWait is the age from which a message that waits for another version is a finding. An upgrade goes by `gamed check`, and could never
+// longUpgradeWait is the age from which a message that waits for another version is a finding. An upgrade goes by `gamed check`, and could never
 // end if each such message stopped it.
-const longWait = time.Hour
+const longUpgradeWait = time.Hour
 
 // gameFindings returns the troubles of this node's entities.
 func (s *Service) gameFindings() (findings []admin.Finding) {
@@ -40,14 +40,14 @@ func (s *Service) gameFindings() (findings []admin.Finding) {
 	dead := 0
 	waiting := 0
 	example := ""
-	for key, trouble := range s.troubles() {
+	for key, trouble := range s.ownedEntityTroubles() {
 		if trouble.Unreadable != "" {
 			unreadable, example = unreadable+1, max(example, fmt.Sprintf("%s, %.200s", key, trouble.Unreadable))
 		}
 		for _, l := range trouble.StuckMessages {
 			if l.IsDead {
 				dead++
-			} else if time.Since(l.Sent) > longWait {
+			} else if time.Since(l.Sent) > longUpgradeWait {
 				waiting++
 			}
 		}
@@ -79,8 +79,8 @@ func (s *Service) DropLetter(ctx context.Context, id string) error {
 	return s.onOwner(ctx, key, "letter-drop", id, nil)
 }
 
-// endLetter answers the queries "letter-retry" and "letter-drop". An entity with letters is always in memory.
-func (s *Service) endLetter(id string, isRetry bool) error {
+// retryOrDropLetter answers the queries "letter-retry" and "letter-drop". An entity with letters is always in memory.
+func (s *Service) retryOrDropLetter(id string, isRetry bool) error {
 	key, digits, _ := strings.Cut(id, "@")
 	number, err := strconv.ParseUint(digits, 36, 64)
 	if err != nil {
@@ -91,7 +91,7 @@ func (s *Service) endLetter(id string, isRetry bool) error {
 		RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) error
 	}
 	refusal := entity.ErrNoStuckMessage
-	err = s.onEntity(key, func(w *shard.Worker, e shard.Entity) {
+	err = s.withOwnedEntity(key, func(w *shard.Worker, e shard.Entity) {
 		if from, ok := e.(sender); ok {
 			refusal = from.RetryOrDropMessage(w, number, isRetry)
 		}
@@ -103,5 +103,5 @@ func (s *Service) endLetter(id string, isRetry bool) error {
 	case errors.Is(refusal, entity.ErrNoStuckMessage), errors.Is(refusal, entity.ErrNotDeadLetter):
 		return fmt.Errorf("%w: %w", admin.ErrNotFound, refusal)
 	}
-	return unavailable(refusal)
+	return wrapUnavailable(refusal)
 }

@@ -8,17 +8,17 @@ func (s *Service) Limits() []admin.Limit {
 	return append([]admin.Limit{memory}, s.listener.Limits()...)
 }
 
-// findings returns the problems of this node that other nodes cannot see.
-func (s *Service) findings() []admin.Finding {
+// nodeFindings returns the problems of this node that other nodes cannot see.
+func (s *Service) nodeFindings() []admin.Finding {
 	var notReady []string
 	if !s.opt.Draining() { // the others see a drain themselves
 		_, notReady = s.opt.Ready()
 	}
-	return append(admin.JudgeNode(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.ownFindings()...)
+	return append(admin.NodeFindings(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.componentFindings()...)
 }
 
-// ownFindings returns the findings of the node's other parts.
-func (s *Service) ownFindings() []admin.Finding {
+// componentFindings returns the findings of the node's other parts.
+func (s *Service) componentFindings() []admin.Finding {
 	findings := append(s.opt.Findings(), s.gameFindings()...)
 	for _, problem := range s.cluster.Status().Problems {
 		findings = append(findings, admin.Finding{Level: admin.Critical, Text: problem})

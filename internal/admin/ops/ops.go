@@ -46,11 +46,11 @@ type Service struct {
 	listener *listener.Server
 
 	peers    *peers
-	events   events
+	events   eventLog
 	probes   *probes
 	dead     actor.DeadLetters
-	watched  watched
-	shares   shares
+	health   workerHealth
+	backups  localBackups
 	poisoned chan error // capacity 1
 }
 
@@ -59,7 +59,7 @@ func New(ctx context.Context, opt Options) *Service {
 	reg := opt.Registry
 	s := &Service{opt: opt, ctx: ctx, poisoned: make(chan error, 1)}
 	s.peers, s.probes = newPeers(s), newProbes(reg)
-	s.watched.init(reg, s)
+	s.health.registerMetrics(reg, s)
 	return s
 }
 
@@ -70,7 +70,7 @@ func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server) 
 	s.router = c.Router
 	s.workers = c.Workers
 	s.listener = l
-	s.opt.Registry.MustRegister(prometheus.CollectorFunc(s.collect))
+	s.opt.Registry.MustRegister(prometheus.CollectorFunc(s.collectMetrics))
 }
 
 // Receive handles a Query or an Answer of another node. It does not block. e is valid only during the call.
@@ -85,14 +85,14 @@ func (s *Service) Receive(from shard.NodeID, e *envelope.Envelope) {
 // Poisoned yields an error when a handler has blocked its worker for good. The node must then end.
 func (s *Service) Poisoned() <-chan error { return s.poisoned }
 
-// drain empties the node in the background, and then calls done.
-func (s *Service) drain(done func()) {
+// startDrain empties the node in the background, and then calls done.
+func (s *Service) startDrain(onDone func()) {
 	s.opt.Go(func() {
 		ctx, cancel := context.WithTimeout(s.ctx, s.opt.Config.DrainTimeout)
 		defer cancel()
 		if err := s.opt.Drain(ctx); err != nil {
 			s.opt.Log.Warn("drain", "err", err)
 		}
-		done()
+		onDone()
 	})
 }

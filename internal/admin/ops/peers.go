@@ -17,17 +17,17 @@ import (
 
 // peers asks other nodes for what the admin port shows, and answers their questions. It is not on any hot path.
 type peers struct {
-	service         *Service
-	asking, serving chan struct{} // one element for each open question of this node, and of other nodes
-	lastRef         atomic.Uint64
-	open            sync.Map // chan answer by ref
+	service                      *Service
+	outgoingSlots, incomingSlots chan struct{} // one element for each open question of this node, and of other nodes
+	lastRef                      atomic.Uint64
+	pending                      sync.Map // chan answer by ref
 }
 
 // maxQueries is how many questions of other nodes this node works on at a time. It is also how many of its own questions may be open.
 const maxQueries = 256
 
 func newPeers(s *Service) *peers {
-	return &peers{service: s, asking: make(chan struct{}, maxQueries), serving: make(chan struct{}, maxQueries)}
+	return &peers{service: s, outgoingSlots: make(chan struct{}, maxQueries), incomingSlots: make(chan struct{}, maxQueries)}
 }
 
 // ask sends a question to a node, which may be this one, and decodes the answer into out.
@@ -35,15 +35,15 @@ func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg strin
 	if to == p.service.router.Self() {
 		return p.result(p.answer(ctx, what, arg), out)
 	}
-	if !wait.Offer(p.asking) {
+	if !wait.Offer(p.outgoingSlots) {
 		return fmt.Errorf("%w: too many questions are open", admin.ErrUnavailable)
 	}
-	defer func() { <-p.asking }()
+	defer func() { <-p.outgoingSlots }()
 
 	ref := p.lastRef.Add(1)
 	ch := make(chan answer, 1)
-	p.open.Store(ref, ch)
-	defer p.open.Delete(ref)
+	p.pending.Store(ref, ch)
+	defer p.pending.Delete(ref)
 
 	if err := p.service.router.ToNode(to, envelope.Pack("", &query{Ref: ref, What: what, Arg: arg})); err != nil {
 		return fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, to.Name, err)
@@ -101,12 +101,12 @@ func (p *peers) answer(ctx context.Context, what, arg string) answer {
 
 // serve answers a question of another node. It is called on the link's goroutine, so it does the work on another one.
 func (p *peers) serve(from envelope.NodeID, q *query) {
-	if !wait.Offer(p.serving) {
+	if !wait.Offer(p.incomingSlots) {
 		return // too many questions: the node that asks runs into its timeout
 	}
 
 	p.service.opt.Go(func() {
-		defer func() { <-p.serving }()
+		defer func() { <-p.incomingSlots }()
 		ctx, cancel := context.WithTimeout(p.service.ctx, queryTimeout)
 		defer cancel()
 		a := p.answer(ctx, q.What, q.Arg)
@@ -117,7 +117,7 @@ func (p *peers) serve(from envelope.NodeID, q *query) {
 
 // answered gives an answer to the goroutine that waits for it. If it came too late, nobody waits, and it is dropped.
 func (p *peers) answered(a *answer) {
-	if ch, ok := p.open.LoadAndDelete(a.Ref); ok {
+	if ch, ok := p.pending.LoadAndDelete(a.Ref); ok {
 		ch.(chan answer) <- *a
 	}
 }

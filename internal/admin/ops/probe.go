@@ -22,16 +22,16 @@ import (
 type probes struct {
 	seconds *prometheus.HistogramVec
 
-	mu     sync.Mutex // guards the fields below
-	worker [probesKept]time.Duration
-	count  int
+	mu              sync.Mutex // guards the fields below
+	workerLatencies [maxProbeResults]time.Duration
+	count           int
 }
 
 // How often a probe is sent, how long it may take, and how many results are kept.
 const (
-	probeEvery = 250 * time.Millisecond
-	probeLimit = 5 * time.Second
-	probesKept = 240 // measurements of one minute
+	probeEvery      = 250 * time.Millisecond
+	probeTimeout    = 5 * time.Second
+	maxProbeResults = 240 // measurements of one minute
 )
 
 func newProbes(reg prometheus.Registerer) *probes {
@@ -53,47 +53,47 @@ func newProbes(reg prometheus.Registerer) *probes {
 // Run measures latency until ctx ends. At most one message of each kind is under way, so that a blocked worker does not collect a queue of
 // them.
 func (s *Service) Run(ctx context.Context) {
-	var beside sync.WaitGroup
-	defer beside.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
 
-	beside.Go(func() {
-		s.probes.repeat(ctx, "worker", func() bool {
+	background.Go(func() {
+		s.probes.measurePeriodically(ctx, "worker", func() bool {
 			key := fmt.Sprintf("%s.probe-%d", envelope.PlayerPrefix, rand.Uint32()) // a random key, so that each worker is measured in turn
-			return s.workers.WithEntitySync(key, probeLimit, func(*shard.Worker, shard.Entity) {}) == nil
+			return s.workers.WithEntitySync(key, probeTimeout, func(*shard.Worker, shard.Entity) {}) == nil
 		})
 	})
 
-	s.probes.repeat(ctx, "node", func() bool {
+	s.probes.measurePeriodically(ctx, "node", func() bool {
 		others := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool { return m.State != "alive" || m.Node == s.router.Self() })
-		limited, cancel := context.WithTimeout(ctx, probeLimit)
+		limited, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
 		return len(others) > 0 && s.peers.ask(limited, others[rand.IntN(len(others))].Node, "ping", "", nil) == nil
 	})
 }
 
-// repeat sends a probe every 250 ms and records how long it took.
-func (p *probes) repeat(ctx context.Context, path string, probe func() bool) {
+// measurePeriodically sends a probe every 250 ms and records how long it took.
+func (p *probes) measurePeriodically(ctx context.Context, path string, probe func() bool) {
 	for range wait.Ticks(ctx, probeEvery) {
 		begun := time.Now()
 		ok := probe()
 		took := time.Since(begun)
-		if !ok && took < probeLimit { // there is no other node, or this node is stopping
+		if !ok && took < probeTimeout { // there is no other node, or this node is stopping
 			continue
 		}
 		p.seconds.WithLabelValues(path).Observe(took.Seconds())
 		if path == "worker" {
 			p.mu.Lock()
-			p.worker[p.count%probesKept] = took
+			p.workerLatencies[p.count%maxProbeResults] = took
 			p.count++
 			p.mu.Unlock()
 		}
 	}
 }
 
-// slowest returns the 99th percentile of the last minute's worker latencies.
-func (p *probes) slowest() time.Duration {
+// workerLatencyP99 returns the 99th percentile of the last minute's worker latencies.
+func (p *probes) workerLatencyP99() time.Duration {
 	p.mu.Lock()
-	kept := slices.Clone(p.worker[:min(p.count, probesKept)])
+	kept := slices.Clone(p.workerLatencies[:min(p.count, maxProbeResults)])
 	p.mu.Unlock()
 	if len(kept) == 0 {
 		return 0
@@ -104,22 +104,22 @@ func (p *probes) slowest() time.Duration {
 
 // The metrics that alerts need: the state of the cluster, as this node sees it.
 var (
-	buildInfo    = describe("build_info", "1. Joins the name of the node and its version to other series.", "node", "version", "goversion")
-	nodeReady    = describe("node_ready", "1 while this node takes players.")
-	nodeDegraded = describe("node_degraded", "1 while this node says that it is degraded: a node is missing, or copies are.")
-	nodeDraining = describe("node_draining", "1 while this node gives everything away, or has.")
-	memberUp     = describe("cluster_member_up",
+	buildInfo    = newMetricDesc("build_info", "1. Joins the name of the node and its version to other series.", "node", "version", "goversion")
+	nodeReady    = newMetricDesc("node_ready", "1 while this node takes players.")
+	nodeDegraded = newMetricDesc("node_degraded", "1 while this node says that it is degraded: a node is missing, or copies are.")
+	nodeDraining = newMetricDesc("node_draining", "1 while this node gives everything away, or has.")
+	memberUp     = newMetricDesc("cluster_member_up",
 		"1 while this node has a link to the member, 0 while it has none. Members that left in order are not listed.", "member")
-	tableID     = describe("cluster_table_id", "Differs when the tables of two nodes differ: they are on two sides of a split.")
-	withoutCopy = describe("cluster_partitions_without_copy", "Partitions of this node of which no other node has all acknowledged changes.")
+	tableID     = newMetricDesc("cluster_table_id", "Differs when the tables of two nodes differ: they are on two sides of a split.")
+	withoutCopy = newMetricDesc("cluster_partitions_without_copy", "Partitions of this node of which no other node has all acknowledged changes.")
 )
 
-func describe(name, help string, labels ...string) *prometheus.Desc {
+func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("gamed_"+name, help, labels, nil)
 }
 
-// collect computes them when Prometheus asks.
-func (s *Service) collect(ch chan<- prometheus.Metric) {
+// collectMetrics computes them when Prometheus asks.
+func (s *Service) collectMetrics(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}

@@ -26,12 +26,12 @@ import (
 const queryTimeout = 2 * time.Second
 
 // Live implements admin.Source.
-func (s *Service) Live() bool { return !s.watched.exhausted.Load() || !s.watched.emptied.Load() }
+func (s *Service) Live() bool { return !s.health.isExhausted.Load() || !s.health.isDrained.Load() }
 
 // Ready implements admin.Source.
 func (s *Service) Ready() (ok bool, reasons, degraded []string) {
 	ok, reasons = s.opt.Ready()
-	return ok, reasons, s.degradedWhy()
+	return ok, reasons, s.degradedReasons()
 }
 
 // nodeStats are the numbers that a node reports about itself.
@@ -68,8 +68,8 @@ func askEach[T any](ctx context.Context, s *Service, nodes []shard.NodeID, what,
 	return out
 }
 
-// askAll asks all nodes that are not dead for their numbers, at the same time.
-func (s *Service) askAll(ctx context.Context, members []cluster.Member, detail string) []nodeStats {
+// collectMemberStats asks all nodes that are not dead for their numbers, at the same time.
+func (s *Service) collectMemberStats(ctx context.Context, members []cluster.Member, detail string) []nodeStats {
 	nodes := make([]shard.NodeID, len(members))
 	for i, m := range members {
 		if m.State != "dead" {
@@ -79,8 +79,8 @@ func (s *Service) askAll(ctx context.Context, members []cluster.Member, detail s
 	return askEach(ctx, s, nodes, "stats", detail, func(_ string, err error) nodeStats { return nodeStats{failure: err.Error()} })
 }
 
-// partitions returns how many partitions each node owns.
-func partitions(t *shard.Table) map[shard.NodeID]int {
+// countOwnedPartitions returns how many partitions each node owns.
+func countOwnedPartitions(t *shard.Table) map[shard.NodeID]int {
 	count := map[shard.NodeID]int{}
 	for _, node := range t.Nodes {
 		if n := t.OwnedBy(node).Len(); n > 0 {
@@ -93,9 +93,9 @@ func partitions(t *shard.Table) map[shard.NodeID]int {
 // Members implements admin.Source.
 func (s *Service) Members(ctx context.Context) []admin.Member {
 	members := s.cluster.Members()
-	owns := partitions(s.router.Table())
+	owns := countOwnedPartitions(s.router.Table())
 	out := make([]admin.Member, len(members))
-	for i, st := range s.askAll(ctx, members, "health") {
+	for i, st := range s.collectMemberStats(ctx, members, "health") {
 		m := members[i]
 		out[i] = admin.Member{Node: m.Node.Name, Boot: strconv.FormatUint(m.Node.Boot, 16), State: m.State, Addr: m.Addr,
 			Role: m.Role, Zone: m.Zone,
@@ -103,7 +103,7 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 			Rooms: st.Rooms, Error: st.failure}
 		out[i].Findings = st.Findings
 		if m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
-			out[i].Findings = append(admin.JudgeNode(nil, s.core.StoreWriter.Problems(), nil), s.ownFindings()...)
+			out[i].Findings = append(admin.NodeFindings(nil, s.core.StoreWriter.Problems(), nil), s.componentFindings()...)
 		}
 	}
 
@@ -113,8 +113,8 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 	return out
 }
 
-// rooms returns the notable rooms of this node.
-func (s *Service) rooms() (rooms []admin.Room) {
+// notableRooms returns the notable rooms of this node.
+func (s *Service) notableRooms() (rooms []admin.Room) {
 	for topic, status := range s.core.Watchlist.All {
 		r := admin.Room{Topic: topic, Node: s.router.Self().Name, Members: status.Members, WaitsFor: status.WaitsFor}
 		if !status.WaitingSince.IsZero() {
@@ -218,7 +218,7 @@ func (s *Service) Drain(ctx context.Context, node string) error {
 
 // askNamed sends a question to the live node of this name.
 func (s *Service) askNamed(ctx context.Context, node, what string, out any) error {
-	nodes, err := s.living(node)
+	nodes, err := s.liveNodes(node)
 	if err != nil {
 		return err
 	}
@@ -251,9 +251,9 @@ func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) e
 	}
 }
 
-// onEntity calls f on the worker of key, with the entity or nil. It fails unless this node is the owner: another node would report an
+// withOwnedEntity calls f on the worker of key, with the entity or nil. It fails unless this node is the owner: another node would report an
 // entity that has moved as not found.
-func (s *Service) onEntity(key string, f func(*shard.Worker, shard.Entity)) error {
+func (s *Service) withOwnedEntity(key string, f func(*shard.Worker, shard.Entity)) error {
 	isOwner := false
 	err := s.workers.WithEntitySync(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
 		isOwner = s.core.Partitions.Owns(shard.PartitionOf(key))
@@ -264,24 +264,24 @@ func (s *Service) onEntity(key string, f func(*shard.Worker, shard.Entity)) erro
 	if err == nil && !isOwner {
 		err = errMoved
 	}
-	return unavailable(err)
+	return wrapUnavailable(err)
 }
 
-// onRunning is onEntity for an entity that must be running. If it is not, or f returns false, the error has the text missing.
-func onRunning[E any](s *Service, key, missing string, f func(*shard.Worker, E) bool) error {
+// withRunningEntity is withOwnedEntity for an entity that must be running. If it is not, or f returns false, the error has the text missing.
+func withRunningEntity[E any](s *Service, key, notFoundText string, f func(*shard.Worker, E) bool) error {
 	isFound := false
-	err := s.onEntity(key, func(w *shard.Worker, e shard.Entity) {
+	err := s.withOwnedEntity(key, func(w *shard.Worker, e shard.Entity) {
 		running, ok := e.(E)
 		isFound = ok && f(w, running)
 	})
 	if err == nil && !isFound {
-		return fmt.Errorf("%w: %s", admin.ErrNotFound, missing)
+		return fmt.Errorf("%w: %s", admin.ErrNotFound, notFoundText)
 	}
 	return err
 }
 
-// unavailable marks an error, which may be nil, as one that can pass.
-func unavailable(err error) error {
+// wrapUnavailable marks an error, which may be nil, as one that can pass.
+func wrapUnavailable(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -290,14 +290,14 @@ func unavailable(err error) error {
 
 // Stats implements admin.Source.
 func (s *Service) Stats() admin.Stats {
-	st := s.stats()
+	st := s.localStats()
 	t := s.router.Table()
 	members := s.cluster.Members()
 	out := admin.Stats{Time: time.Now(), Node: s.router.Self().Name, Term: t.Term, Degraded: s.core.IsDegraded(), Connections: st.Connections,
 		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed,
 		Forwarded: s.core.SentMessages(), Pushes: s.core.Relays.PushCount()}
-	owns := partitions(t)
-	for i, o := range s.askAll(s.ctx, members, "") {
+	owns := countOwnedPartitions(t)
+	for i, o := range s.collectMemberStats(s.ctx, members, "") {
 		m := members[i]
 		out.Nodes = append(out.Nodes, admin.NodeStats{Node: m.Node.Name, State: m.State, Version: m.Version,
 			RTT: float64(m.RTT.Microseconds()) / 1000, Partitions: owns[m.Node],
@@ -315,9 +315,9 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 	case "debug":
 		return s.debug()
 	case "stats":
-		st := s.stats()
+		st := s.localStats()
 		if arg == "health" {
-			st.Findings, st.Rooms = s.findings(), s.rooms()
+			st.Findings, st.Rooms = s.nodeFindings(), s.notableRooms()
 		}
 		return st, nil
 	case "players":
@@ -329,9 +329,9 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 	case "deadletters":
 		return s.deadLetters(arg)
 	case "letter-retry", "letter-drop":
-		return nil, s.endLetter(arg, what == "letter-retry")
+		return nil, s.retryOrDropLetter(arg, what == "letter-retry")
 	case "drain":
-		s.drain(func() {})
+		s.startDrain(func() {})
 		return nil, nil
 	case "backup-hold", "backup-start", "backup-read", "backup-end":
 		return s.backupStep(ctx, what, arg)
@@ -342,13 +342,13 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 	case "deliver":
 		return s.deliver(ctx, arg)
 	case "erase":
-		return nil, s.erase(ctx, arg)
+		return nil, s.erasePlayer(ctx, arg)
 	case "kick":
-		return nil, onRunning(s, envelope.PlayerPrefix+arg, arg+" has no session", func(w *shard.Worker, p *player.Entity) bool {
+		return nil, withRunningEntity(s, envelope.PlayerPrefix+arg, arg+" has no session", func(w *shard.Worker, p *player.Entity) bool {
 			return p.Kick(w, "kicked by an operator")
 		})
 	case "close":
-		return nil, onRunning(s, envelope.RoomKey(arg), "room "+arg+" is not open", func(w *shard.Worker, h *room.Entity) bool {
+		return nil, withRunningEntity(s, envelope.RoomKey(arg), "room "+arg+" is not open", func(w *shard.Worker, h *room.Entity) bool {
 			h.CloseRoom(w)
 			return true
 		})
@@ -356,8 +356,8 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 	return nil, fmt.Errorf("%w: this node does not know the question %q", admin.ErrInvalid, what)
 }
 
-// linkedTo returns the names of the nodes that this node has a link to, and describes the links that take a detour.
-func (s *Service) linkedTo() (links, detours []string) {
+// listLinks returns the names of the nodes that this node has a link to, and describes the links that take a detour.
+func (s *Service) listLinks() (links, detours []string) {
 	for _, m := range s.cluster.Members() {
 		if m.Node != s.router.Self() && (m.State == "alive" || m.State == "draining") {
 			links = append(links, m.Node.Name)
@@ -369,13 +369,13 @@ func (s *Service) linkedTo() (links, detours []string) {
 	return links, detours
 }
 
-func (s *Service) stats() nodeStats {
+func (s *Service) localStats() nodeStats {
 	entities, _ := s.workers.Entities()
-	links, detours := s.linkedTo()
+	links, detours := s.listLinks()
 	return nodeStats{Connections: s.listener.Count(), Sessions: int(s.core.Players.Metrics.Live()), Entities: entities,
 		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.PushCount(),
 		Memory:    s.opt.Memory.Used(),
-		LatencyMS: float64(s.probes.slowest().Microseconds()) / 1000, Links: links, Detours: detours}
+		LatencyMS: float64(s.probes.workerLatencyP99().Microseconds()) / 1000, Links: links, Detours: detours}
 }
 
 // playersPage answers the query "players". arg is the limit and, after a space, the cursor. A blocked worker does not answer, so its
@@ -436,7 +436,7 @@ func (s *Service) playerDetails(name string) (*admin.Player, error) {
 	t := s.router.Table()
 	out.Copies, _ = copiesOf(t, shard.PartitionOf(envelope.PlayerPrefix+name))
 
-	err := onRunning(s, envelope.PlayerPrefix+name, "player "+name+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
+	err := withRunningEntity(s, envelope.PlayerPrefix+name, "player "+name+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
 		st := p.Status()
 		out.Gateway = st.Gateway
 		out.Session = st.Session
@@ -449,8 +449,8 @@ func (s *Service) playerDetails(name string) (*admin.Player, error) {
 	return &out, err
 }
 
-// degradedWhy returns the reasons why the node is degraded, for operators.
-func (s *Service) degradedWhy() (why []string) {
+// degradedReasons returns the reasons why the node is degraded, for operators.
+func (s *Service) degradedReasons() (why []string) {
 	t := s.router.Table()
 	for _, m := range t.Missing {
 		why = append(why, "node "+m.ID.Name+" is missing")
@@ -475,7 +475,7 @@ func (s *Service) Forget(ctx context.Context, node string) error {
 	case errors.Is(err, cluster.ErrLive):
 		return fmt.Errorf("%w: %w", admin.ErrConflict, err)
 	}
-	return unavailable(err)
+	return wrapUnavailable(err)
 }
 
 // Recovery implements admin.Source.

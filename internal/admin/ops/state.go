@@ -38,12 +38,12 @@ func (s *Service) RoomState(ctx context.Context, topic, row string) (out admin.R
 	return out, err
 }
 
-// look calls ifRunning on the worker of an entity that runs. For another one it returns the state. It does not build the entity, because
+// inspectEntity calls ifRunning on the worker of an entity that runs. For another one it returns the state. It does not build the entity, because
 // that would run its timers.
-func (s *Service) look(ctx context.Context, key string, ifRunning func(shard.Entity)) (state.Sections, error) {
+func (s *Service) inspectEntity(ctx context.Context, key string, ifRunning func(shard.Entity)) (state.Sections, error) {
 	var sections state.Sections
 	isInMemory := true
-	err := s.onEntity(key, func(_ *shard.Worker, e shard.Entity) {
+	err := s.withOwnedEntity(key, func(_ *shard.Worker, e shard.Entity) {
 		if e == nil {
 			sections, isInMemory = s.core.Partitions.Peek(key)
 		} else {
@@ -59,17 +59,17 @@ func (s *Service) look(ctx context.Context, key string, ifRunning func(shard.Ent
 	if errors.As(err, new(*store.DamagedError)) {
 		return nil, fmt.Errorf("%w: %w", admin.ErrConflict, err)
 	}
-	return sections, unavailable(err)
+	return sections, wrapUnavailable(err)
 }
 
-func nothingStored(key string) error {
+func newNothingStoredError(key string) error {
 	return fmt.Errorf("%w: no game has stored anything for %s", admin.ErrNotFound, key)
 }
 
 // readPlayer answers the query "state".
 func (s *Service) readPlayer(ctx context.Context, key string) (map[string]json.RawMessage, error) {
 	var running state.Sections
-	sections, err := s.look(ctx, key, func(e shard.Entity) { running = committed(e) })
+	sections, err := s.inspectEntity(ctx, key, func(e shard.Entity) { running = committedSections(e) })
 	if err != nil {
 		return nil, err
 	}
@@ -79,17 +79,17 @@ func (s *Service) readPlayer(ctx context.Context, key string) (map[string]json.R
 	if parts := archive.Readable(sections); len(parts) > 0 {
 		return parts, nil
 	}
-	return nil, nothingStored(key)
+	return nil, newNothingStoredError(key)
 }
 
 // readRoom answers the query "room-state". arg is the room's key and, after a space, the key of the rows to show.
 func (s *Service) readRoom(ctx context.Context, arg string) (*admin.RoomState, error) {
 	key, row, _ := strings.Cut(arg, " ")
 	var out *admin.RoomState
-	sections, err := s.look(ctx, key, func(e shard.Entity) {
+	sections, err := s.inspectEntity(ctx, key, func(e shard.Entity) {
 		if h, ok := e.(*room.Entity); ok {
 			snapshot, _ := h.Inspect("")
-			out = showRoom(snapshot, h.Tables(), row)
+			out = buildRoomState(snapshot, h.Tables(), row)
 		}
 	})
 	if err != nil {
@@ -99,38 +99,38 @@ func (s *Service) readRoom(ctx context.Context, arg string) (*admin.RoomState, e
 	if out == nil {
 		var tables keyed.Set
 		tables.Load(sections)
-		out = showRoom(sections[archive.RoomPart], &tables, row)
+		out = buildRoomState(sections[archive.RoomPart], &tables, row)
 	}
 
 	if out.State == nil && len(out.Tables) == 0 {
-		return nil, nothingStored(key)
+		return nil, newNothingStoredError(key)
 	}
 	return out, nil
 }
 
 // The rows that are shown of a room must fit into one message between nodes.
 const (
-	shownRows  = 100     // of each table
-	shownBytes = 1 << 18 // of all rows
+	maxShownRows  = 100     // of each table
+	maxShownBytes = 1 << 18 // of all rows
 )
 
-// showRoom shows the first rows of each table. If key is not "", it shows the rows with that key instead.
-func showRoom(snapshot []byte, tables *keyed.Set, key string) *admin.RoomState {
+// buildRoomState shows the first rows of each table. If key is not "", it shows the rows with that key instead.
+func buildRoomState(snapshot []byte, tables *keyed.Set, rowKey string) *admin.RoomState {
 	out := &admin.RoomState{State: archive.Decode(snapshot), Tables: map[string]admin.StoredTable{}}
 	bytes := 0
 	for _, name := range slices.Sorted(tables.Names()) {
 		table := admin.StoredTable{Len: tables.Len(name), Rows: []admin.Row{}}
 		rank := 1
-		n := shownRows
-		if key != "" {
-			rank = tables.Rank(name, key)
+		n := maxShownRows
+		if rowKey != "" {
+			rank = tables.Rank(name, rowKey)
 			n = 1
 		}
 
-		if rank > 0 && bytes < shownBytes {
+		if rank > 0 && bytes < maxShownBytes {
 			for i, e := range tables.Range(name, rank, n) {
 				bytes += len(e.Key) + len(e.Value) + 32
-				if bytes < shownBytes {
+				if bytes < maxShownBytes {
 					table.Rows = append(table.Rows, admin.Row{Rank: rank + i, Key: e.Key, Score: e.Score, Value: archive.Decode(e.Value)})
 				}
 			}
@@ -140,7 +140,7 @@ func showRoom(snapshot []byte, tables *keyed.Set, key string) *admin.RoomState {
 	return out
 }
 
-func committed(e shard.Entity) state.Sections {
+func committedSections(e shard.Entity) state.Sections {
 	var whole state.Change
 	if !e.SnapshotCommitted(&whole) {
 		return nil
@@ -154,8 +154,8 @@ func (s *Service) Erase(ctx context.Context, name string) error {
 	return s.onOwner(ctx, key, "erase", key, nil)
 }
 
-// erase answers the query "erase".
-func (s *Service) erase(ctx context.Context, key string) error {
+// erasePlayer answers the query "erase".
+func (s *Service) erasePlayer(ctx context.Context, key string) error {
 	// After a restart, a transfer that is on its way is only in the store at first.
 	if err := s.core.Partitions.AwaitRestored(ctx, shard.PartitionOf(key)); err != nil {
 		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
@@ -163,17 +163,17 @@ func (s *Service) erase(ctx context.Context, key string) error {
 
 	var version store.Version
 	var refusal error
-	err := s.onEntity(key, func(w *shard.Worker, e shard.Entity) {
+	err := s.withOwnedEntity(key, func(w *shard.Worker, e shard.Entity) {
 		sections, _ := s.core.Partitions.Peek(key)
 		if p, ok := e.(*player.Entity); ok {
 			p.Kick(w, "the account was erased")
-			sections = committed(p)
+			sections = committedSections(p)
 		}
 		if deliver.HasPending(sections) { // its receiver would never get it
 			refusal = fmt.Errorf("%w: a message of this player, such as a transfer, is on its way or a dead letter: "+
 				"try again, or see gamed deadletters", admin.ErrConflict)
 		} else if version, refusal = s.core.Partitions.Erase(key); refusal != nil {
-			refusal = unavailable(refusal)
+			refusal = wrapUnavailable(refusal)
 		} else {
 			w.Discard(key)
 		}

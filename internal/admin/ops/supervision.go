@@ -31,7 +31,7 @@ func (s *Service) supervision() admin.SupervisedNode {
 				Key: w.Key, What: w.What, RunningMS: w.For.Milliseconds()})
 	}
 
-	banned, total := s.quarantined(now)
+	banned, total := s.listQuarantined(now)
 	out.Quarantines = total
 	for _, q := range banned {
 		out.Quarantined = append(out.Quarantined, admin.QuarantinedEntity{Key: q.Key, LeftMS: q.Left.Milliseconds()})
@@ -39,9 +39,9 @@ func (s *Service) supervision() admin.SupervisedNode {
 	return out
 }
 
-// quarantined returns the entities in quarantine on this node, and how often an entity was quarantined here. Entities that have moved to
+// listQuarantined returns the entities in quarantine on this node, and how often an entity was quarantined here. Entities that have moved to
 // another node are left out of the list.
-func (s *Service) quarantined(now time.Time) (list []actor.Quarantined, total uint64) {
+func (s *Service) listQuarantined(now time.Time) (list []actor.Quarantined, total uint64) {
 	list, total = s.dead.Quarantined(now)
 	table := s.router.Table()
 	self := s.router.Self()
@@ -51,18 +51,20 @@ func (s *Service) quarantined(now time.Time) (list []actor.Quarantined, total ui
 	}), total
 }
 
-// Banned records that a restored entity is in quarantine.
-func (s *Service) Banned(key string, until time.Time) { s.dead.AddQuarantined(key, time.Now(), until) }
+// RecordQuarantine records that a restored entity is in quarantine.
+func (s *Service) RecordQuarantine(key string, until time.Time) {
+	s.dead.AddQuarantined(key, time.Now(), until)
+}
 
 // maxLetterBytes bounds one node's answer, in bytes. If the dead letters need more, first the stacks of older letters are left out, then
 // these letters.
 const maxLetterBytes = 256 << 10
 
-// maxKeptListed bounds the letters of Deliver in one node's answer. Each has at most 900 bytes.
-const maxKeptListed = 250
+// maxUndeliveredListed bounds the letters of Deliver in one node's answer. Each has at most 900 bytes.
+const maxUndeliveredListed = 250
 
-// byUrgency sorts the letters of Deliver before the panics, and the newest first.
-func byUrgency(a, b admin.DeadLetter) int {
+// compareByUrgency sorts the letters of Deliver before the panics, and the newest first.
+func compareByUrgency(a, b admin.DeadLetter) int {
 	return cmp.Or(min(len(b.ID), 1)-min(len(a.ID), 1), b.Time.Compare(a.Time), strings.Compare(a.Node, b.Node))
 }
 
@@ -74,8 +76,8 @@ func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
 	}
 
 	kept, total := s.dead.List()
-	letters := slices.SortedFunc(slices.Values(s.keptLetters()), byUrgency)
-	page := admin.DeadLettersPage{DeadLetters: letters[:min(len(letters), limit, maxKeptListed)], Total: total + uint64(len(letters))}
+	letters := slices.SortedFunc(slices.Values(s.listUndeliveredMessages()), compareByUrgency)
+	page := admin.DeadLettersPage{DeadLetters: letters[:min(len(letters), limit, maxUndeliveredListed)], Total: total + uint64(len(letters))}
 	bytes := 0
 	for _, l := range slices.Backward(kept) {
 		row := admin.DeadLetter{Time: l.At, Node: s.router.Self().Name, Key: l.Key, What: l.What, Bytes: l.Size, Cause: l.Cause}
@@ -95,8 +97,8 @@ func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
 	return page, nil
 }
 
-// living returns the nodes that can be asked: those of this name, or all if it is "".
-func (s *Service) living(name string) (nodes []shard.NodeID, err error) {
+// liveNodes returns the nodes that can be asked: those of this name, or all if it is "".
+func (s *Service) liveNodes(name string) (nodes []shard.NodeID, err error) {
 	for _, m := range s.cluster.Members() {
 		if m.State != "dead" && (name == "" || m.Node.Name == name) {
 			nodes = append(nodes, m.Node)
@@ -110,7 +112,7 @@ func (s *Service) living(name string) (nodes []shard.NodeID, err error) {
 
 // Supervision implements admin.Source.
 func (s *Service) Supervision(ctx context.Context) (out admin.Supervision) {
-	nodes, _ := s.living("") // this node is one of them
+	nodes, _ := s.liveNodes("") // this node is one of them
 	out.Nodes = askEach(ctx, s, nodes, "supervision", "", func(node string, err error) admin.SupervisedNode {
 		return admin.SupervisedNode{Node: node, Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{}, Error: err.Error()}
 	})
@@ -120,7 +122,7 @@ func (s *Service) Supervision(ctx context.Context) (out admin.Supervision) {
 
 // DeadLetters implements admin.Source.
 func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admin.DeadLettersPage, error) {
-	nodes, err := s.living(node)
+	nodes, err := s.liveNodes(node)
 	if err != nil {
 		return admin.DeadLettersPage{}, err
 	}
@@ -135,7 +137,7 @@ func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admi
 		out.Errors = append(out.Errors, p.Errors...)
 	}
 
-	slices.SortStableFunc(out.DeadLetters, byUrgency)
+	slices.SortStableFunc(out.DeadLetters, compareByUrgency)
 	out.DeadLetters = out.DeadLetters[:min(len(out.DeadLetters), limit)]
 	return out, nil
 }
