@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/game"
+	"gamed/internal/catalog"
 	"gamed/internal/cli"
 	"gamed/internal/listener"
 	"gamed/internal/node"
@@ -74,7 +75,7 @@ func Main(games ...game.Game) { MainWith(Options{Games: games}) }
 func MainWith(opt Options) { os.Exit(opt.program().Main(os.Args[1:])) }
 
 func (o Options) program() cli.Program {
-	p := cli.Program{Name: o.Name, Games: o.Games, Routes: o.Routes, Metrics: o.Metrics, Extend: o.addCommands}
+	p := cli.Program{Name: o.Name, Games: catalog.Of(o.Games...), Routes: o.Routes, Metrics: o.Metrics, Extend: o.addCommands}
 	if o.CheckToken != nil {
 		p.CheckToken = o.checkToken
 	}

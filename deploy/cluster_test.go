@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/game"
 	"gamed/internal/part"
 	"gamed/test/testkit"
 )
@@ -191,7 +192,7 @@ func (s *stack) player(t *testing.T, name string, at int, pushes chan client.Pus
 }
 
 // call calls an event and fails the test when the answer is not ok.
-func call(t *testing.T, c *client.Client, topic, event string, payload any) part.Fields {
+func call(t *testing.T, c *client.Client, topic, event string, payload any) game.Fields {
 	t.Helper()
 	p, err := c.Call(t.Context(), topic, event, payload)
 	if err != nil {

@@ -24,7 +24,7 @@ func Branched(g Game) Game {
 		return room(id)
 	}
 
-	g.Player = func(id string) part.Player {
+	g.Player = func(id string) Player {
 		if place, ok := branch.ParseTopic(g.Name + ":" + id); ok {
 			return &branch.Player{PlayerPart: player(id).(branch.PlayerPart), Location: place}
 		}
@@ -36,13 +36,22 @@ func Branched(g Game) Game {
 // IsIsland reports whether the server runs with --island.
 func (c *Context) IsIsland() bool { return c.raw.Cluster.IsIsland() }
 
-// Island is a cluster that plays in a room: {Name, Players, Delay, Seen, IsCounted}.
-type Island = part.Island
+// Island is a cluster that plays in a room with branches. docs/islands.md explains islands and their bridges.
+type Island struct {
+	Name      string        // of the cluster
+	Players   int           // the room's members there
+	Delay     time.Duration // from the last request for a sum until its answer
+	Seen      time.Time     // when a bridge last came from there
+	IsCounted bool          // tallies include it; see [RoomContext.CountIsland]
+}
+
+// IsConnected reports whether a bridge has come within the 3 s before now. One that works comes every second.
+func (i Island) IsConnected(now time.Time) bool { return part.Island(i).IsConnected(now) }
 
 // Islands returns the room's own cluster, and then those with a bridge. A room without branches has none.
 func (c *RoomContext) Islands() []Island {
 	if all, ok := c.raw.Roster.(*branch.Audience); ok {
-		return all.Islands(c.Now())
+		return convertEach(all.Islands(c.Now()), func(i part.Island) Island { return Island(i) })
 	}
 	return nil
 }

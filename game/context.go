@@ -69,7 +69,7 @@ func (c *Context) From() Address {
 	if c.raw.Message == nil {
 		return Address{}
 	}
-	return c.raw.Message.From
+	return Address(c.raw.Message.From)
 }
 
 // HasRole checks the caller's token. Without authentication everybody has every role.
@@ -86,7 +86,8 @@ func (c *Context) ID() string {
 	return id
 }
 
-// Now is the cluster's time. Use it instead of time.Now.
+// Now is the time on the cluster's clock. Use it instead of time.Now. The clocks of two machines may differ by seconds, so a deadline
+// taken from time.Now would be wrong after a move to another node. In gametest the clock is a fake one.
 func (c *Context) Now() time.Time { return c.raw.At }
 
 // Age is how long ago the client's call reached a node, or a repeated notice was first sent. Judge deadlines by Now minus Age.
@@ -95,13 +96,14 @@ func (c *Context) Age() time.Duration { return c.raw.Age }
 // Rand returns a generator that players cannot predict. In gametest it has a fixed seed.
 func (c *Context) Rand() *rand.Rand { return c.raw.Rand }
 
-// After sets or replaces the timer of an [OnTimer]. Timers survive crashes.
+// After runs the [OnTimer] of this name once, after d. If the timer is set already, the new time replaces the old one. Timers survive
+// crashes and moves. After panics if the part has no such OnTimer.
 func (c *Context) After(name string, d time.Duration) {
 	c.need("OnTimer", name)
 	c.raw.After(name, d)
 }
 
-// Cancel stops a timer.
+// Cancel stops the timer of this name, if it is set.
 func (c *Context) Cancel(name string) { c.raw.Cancel(name) }
 
 // Durable makes the answer wait until the change is in the store, if there is one. What this handler Delivers is durable too.
@@ -110,7 +112,8 @@ func (c *Context) Durable() { c.raw.Durable() }
 // Close deletes the part after this handler, with its timers, tables and memberships. It first waits for each [Delivered] that is due.
 func (c *Context) Close() { c.raw.Close() }
 
-// ExpireAfter closes the part when no message has come for d. With 0, the default, it stays for ever.
+// ExpireAfter closes the part when it has been idle for d; see [Context.Close]. Each call, cast or delivered message starts the time anew,
+// and may add a sixteenth to it. Timers and ticks do not. With 0, the default, the part stays for ever.
 func (c *Context) ExpireAfter(d time.Duration) { c.raw.ExpireAfter(d) }
 
 // Caller is a call that waits for [Context.Answer]. Keep it in the state, or in the argument of a task.
@@ -139,35 +142,57 @@ func (c *Context) Answer(caller Caller, v any, err error) {
 	c.raw.ReplyTo(to, v)
 }
 
-// Option takes a push out of the stream: a member whose connection is broken misses it.
-type Option = part.Option
+// Option changes who gets a push, or what happens to it when a client reads slowly. [Latest], [Droppable], [To] and [Except] make one.
+// A push with an option is outside the room's stream and has the offset 0: a member whose connection is broken misses it.
+type Option struct{ raw part.Option }
 
-// Latest lets a slow client get only the newest push of each key (64 bytes at most).
-func Latest(key string) Option { return part.Latest(key) }
+// Latest is for values of which only the newest matters, such as a position. While a client does not read, only the newest push of each
+// key in the topic waits for it. With a key of more than 64 bytes, all pushes wait.
+func Latest(key string) Option { return Option{raw: part.Latest(key)} }
 
-// Droppable lets a slow client miss the push.
-func Droppable() Option { return part.Droppable() }
+// Droppable is for events that are worthless later, such as a countdown. The server drops them when a client's queue is half full.
+func Droppable() Option { return Option{raw: part.Droppable()} }
 
-// To sends only to one group.
-func To(group string) Option { return part.To(group) }
+// To sends only to the members who are in a group when the handler returns; see [RoomContext.SetGroup]. To("") sends to nobody.
+func To(group string) Option { return Option{raw: part.To(group)} }
 
-// Except leaves one member out.
-func Except(player string) Option { return part.Except(player) }
+// Except leaves one member out, usually the one who caused the push.
+func Except(player string) Option { return Option{raw: part.Except(player)} }
 
-// Broadcast pushes to all members, in order; those who reconnect get what they missed. A push or answer may have 128 KiB.
-func (c *RoomContext) Broadcast(event string, v any, options ...Option) {
-	c.raw.Broadcast(event, v, options...)
+// optionBuffer has room for one option of each kind. It stays on the stack, so that a push allocates nothing for its options.
+type optionBuffer [4]part.Option
+
+func (b *optionBuffer) convert(options []Option) []part.Option {
+	converted := b[:0]
+	for _, o := range options {
+		converted = append(converted, o.raw)
+	}
+	return converted
 }
 
-// Send pushes to one member, outside the stream. A member who may have missed it gets the [View] after reconnecting.
+// Broadcast pushes an event to all members, in order. Members who reconnect get what they missed, unless the push has an [Option].
+//
+// A push or an answer may have 128 KiB, 4,090 values and 15 levels. A handler that sends more is undone, and its caller gets invalid.
+func (c *RoomContext) Broadcast(event string, v any, options ...Option) {
+	var buffer optionBuffer
+	c.raw.Broadcast(event, v, buffer.convert(options)...)
+}
+
+// Send pushes an event to one member, in order with the room's other pushes. For a player who is not a member it does nothing. The push
+// is outside the stream: a member who may have missed it gets the [View] after reconnecting. It has the limits of Broadcast.
 func (c *RoomContext) Send(player, event string, v any, options ...Option) {
-	c.raw.Send(player, event, v, options...)
+	var buffer optionBuffer
+	c.raw.Send(player, event, v, buffer.convert(options)...)
 }
 
 // Offset is the number of the last push in the stream.
 func (c *RoomContext) Offset() uint64 { return c.raw.StreamOffset() }
 
-// Every sets the period of [OnTick]: 5 ms at least, 0 stops it. A crash may take back a second of ticks and casts, but no call or Deliver.
+// Every makes the room run [OnTick] every d, at most every 5 ms. 0 stops the ticks. They continue after a crash or a move. Every panics
+// if the room has no OnTick.
+//
+// While a room ticks, the changes of ticks and of clients' casts reach the copies only once a second. So a crash may take back a second
+// of them. It never takes back the change of a call, a Broadcast without options, or a Deliver.
 func (c *RoomContext) Every(d time.Duration) {
 	c.need("OnTick", "")
 	c.raw.Every(d)
@@ -182,10 +207,11 @@ func (c *RoomContext) Len() int { return c.raw.Roster.Len() }
 // Has reports whether a player is a member.
 func (c *RoomContext) Has(player string) bool { return c.raw.Roster.Has(player) }
 
-// Remove ends a membership, if there is one. The room's OnLeave does not run.
+// Remove ends a membership. It returns false if the player was not a member. The room's OnLeave does not run.
 func (c *RoomContext) Remove(player string) bool { return c.raw.Leave(player) }
 
-// SetGroup moves a member into one group, such as a team; "" is none.
+// SetGroup puts a member into a group, such as a team. A member is in one group at most; "" is none. For a player who is not a member
+// it does nothing.
 func (c *RoomContext) SetGroup(player, group string) { c.raw.SetGroup(player, group) }
 
 // Group returns a member's group, also in OnLeave.

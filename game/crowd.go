@@ -60,29 +60,75 @@ func Shared[T any](c *PlayerContext) (v T, ok bool) {
 		}
 	}
 
-	fresh := ownReader[T]("the shared value of " + c.Topic())(s.Payload)
+	fresh := ownReader[T]("the shared value of " + c.Topic())(Payload(s.Payload))
 	s.Decoded.Store(new(any(fresh)))
 	return fresh, true
 }
 
 // Tally is the exact sum of what player parts added to a round.
 type Tally struct {
-	Round     string
-	Slots     [32]int64
-	Best      []Scored // the highest 100 of TallyScore; equal ones by player
-	Ranking   Ranking
-	Uncounted Uncounted // see OnPartialTally
-	IsFinal   bool      // from Collect, not from Peek
+	Round     string    // the name that Collect or Peek got
+	Slots     [32]int64 // the sums of [PlayerContext.Tally], by slot
+	Best      []Scored  // the highest 100 of [PlayerContext.TallyScore], the highest first; equal scores by player
+	Ranking   Ranking   // of all scores
+	Uncounted Uncounted // the members that the sum lacks; see [OnPartialTally]
+	IsFinal   bool      // it comes from Collect, not from Peek
 }
 
-type (
-	// Scored is {Player, Label string; Score int32}.
-	Scored = part.Scored
-	// Ranking has Len(), the players with a score, and Above(score). That is exact for the highest 12,000 different scores.
-	Ranking = part.Ranking
-	// Uncounted has Players, the number of members that a sum lacks, and Islands, the names of those that it has.
-	Uncounted = part.Uncounted
-)
+func newTally(name string, sum *part.Tally, missing part.Uncounted) Tally {
+	round, isPeek := part.Peeked(name)
+	best := convertEach(sum.Best, func(s part.Scored) Scored { return Scored(s) })
+	holes := convertEach(missing.Holes, func(h part.Hole) Hole { return Hole(h) })
+	uncounted := Uncounted{Players: missing.Players, Partitions: missing.Partitions, Islands: missing.Islands, Holes: holes}
+	return Tally{Round: round, Slots: sum.Slots, Best: best, Ranking: Ranking(sum.Ranking), Uncounted: uncounted, IsFinal: !isPeek}
+}
+
+// Scored is a player's score in a round, as [PlayerContext.TallyScore] has set it.
+type Scored struct {
+	Player string
+	Label  string // such as a nickname; at most 128 bytes
+	Score  int32  // 0 or more
+}
+
+// Ranking says how many players have which score in a round. Read it with its methods. It takes 8 bytes for each different score, and
+// at most 96,000 bytes, so it fits into the value of [RoomContext.Share]. The zero value has no players.
+type Ranking []byte
+
+// Len returns the number of players with a score.
+func (r Ranking) Len() int { return part.Ranking(r).Len() }
+
+// Above returns the number of players with a higher score, so a player's rank is Above(score)+1. It is exact for the highest 12,000
+// different scores. All lower scores share the last rank.
+func (r Ranking) Above(score int32) int { return part.Ranking(r).Above(score) }
+
+// Uncounted describes the members that a [Tally] lacks, because their nodes or their island did not answer in time. The zero value lacks
+// nobody. Send it to the player parts as it is: each can ask [PlayerContext.IsAmong] whether its player is one of them.
+type Uncounted struct {
+	// Players is the number of members that the sum lacks.
+	Players int
+	// Partitions has a bit for each partition that had no owner, in a room without branches; nil: there was none.
+	Partitions []byte
+	// Islands names the clusters that were counted, with spaces between them; "": the room has no branches.
+	Islands string `msgpack:",omitempty"`
+	// Holes says what the sum lacks of the clusters that were counted, in a room with branches.
+	Holes []Hole `msgpack:",omitempty"`
+}
+
+// HasHoles reports whether the sum lacks players of a cluster that was counted. A whole island that was not counted is no hole.
+func (u Uncounted) HasHoles() bool { return len(u.Partitions)+len(u.Holes) > 0 }
+
+// toRuntime allocates only if there are Holes, which takes a failure.
+func (u Uncounted) toRuntime() part.Uncounted {
+	holes := convertEach(u.Holes, func(h Hole) part.Hole { return part.Hole(h) })
+	return part.Uncounted{Players: u.Players, Partitions: u.Partitions, Islands: u.Islands, Holes: holes}
+}
+
+// Hole is what a sum over branches lacks of one cluster.
+type Hole struct {
+	Island     string // the name of the cluster
+	Branches   []int  // the numbers of the branches that are missing as a whole
+	Partitions []byte // a bit for each partition that had no owner
+}
 
 // Tally adds n to a slot (0 to 31) of a round. It returns false if the round is closed. Rounds last 10 min after their last use.
 func (c *PlayerContext) Tally(round string, slot int, n int64) bool {
@@ -94,12 +140,13 @@ func (c *PlayerContext) TallyScore(round string, score int32, label string) bool
 	if len(label) > part.MaxTallyLabel {
 		panic(fmt.Sprintf("game: the label of a score has %d bytes: want at most %d", len(label), part.MaxTallyLabel))
 	}
-	return c.raw.Tallies.Score(c.Topic(), checkRound(round), Scored{Player: c.Player(), Label: label, Score: score})
+	return c.raw.Tallies.Score(c.Topic(), checkRound(round), part.Scored{Player: c.Player(), Label: label, Score: score})
 }
 
 // IsAmong reports whether a sum lacks this player.
 func (c *PlayerContext) IsAmong(u Uncounted) bool {
-	return c.raw.Tallies.IsAmong(u) || branch.IsLeftOutOfSum(c.raw, u)
+	missing := u.toRuntime()
+	return c.raw.Tallies.IsAmong(missing) || branch.IsLeftOutOfSum(c.raw, missing)
 }
 
 // Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash.

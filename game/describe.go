@@ -6,10 +6,16 @@ import (
 	"gamed/internal/part"
 )
 
-// Pushes lists a room's events, such as Pushes{pressed, won}, for the command types.
-type Pushes = []part.Push
+// Pushes lists the events that a game pushes to clients, such as Pushes{pressed, won}. The command types generates typed clients from it.
+type Pushes []AnyEvent
 
-// Declared returns the name and the type.
+// AnyEvent is an [Event] with any type of payload.
+type AnyEvent interface {
+	// Declared returns the event's name, and the type of its payload.
+	Declared() (string, reflect.Type)
+}
+
+// Declared implements [AnyEvent].
 func (e Event[T]) Declared() (string, reflect.Type) { return string(e), reflect.TypeFor[T]() }
 
 // Describe implements part.Describer.

@@ -3,52 +3,82 @@ package game
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"time"
 
 	"gamed/internal/part"
 	"gamed/protocol"
 )
 
-// Game describes a game to the server. It needs a name and one of the two parts.
-//
-//	Name     string               // a topic is "name:id"; 1 to 32 of a-z, 0-9 and -
-//	HasTopic func(id string) bool // nil: clients may choose any id
-//	Room     func(id string) Room // from RoomOf
-//	Player                        // from PlayerOf
-//	Words    []Word               // commands for people who play with nc
-//	Page     fs.FS                // a web page, with page/index.html
-//	Pushes   Pushes               // for typed clients
-type Game = part.Game
+// Game describes a game to the server. It needs a name and at least one of the two parts. Give it to gamed.Main, or to gametest.New.
+type Game struct {
+	// Name is the part of a topic before the colon: "button" in "button:red". It has 1 to 32 of a-z, 0-9 and "-", and is not "player".
+	// No two games of a server may have the same name.
+	Name string
 
-// Room is one room. To have rooms of several kinds, choose among the results of [RoomOf] by the id.
-type Room = part.Room
+	// HasTopic reports whether a topic with this id exists. The id is what follows the colon. Calls to other topics are answered
+	// not_found. nil: clients may choose any well-formed id.
+	HasTopic func(id string) bool
 
-// Address names a part: Address{Topic: t} is a room, Address{Player: p, Topic: t} a player part.
-type Address = part.Address
+	// Player creates the part that each player has for a topic. Make it with [PlayerOf]. nil: the game has no player part.
+	Player func(id string) Player
 
-// Word turns a line such as "deposit 5" into a call.
-//
-//	Name, Usage, Help string // "deposit", "<amount>", one line
-//	Topic, Event      string // Topic "": the one joined last
-//	Parse             func(args string, mem Memory) (Payload, error) // nil: no arguments
-type Word = part.Word
+	// Room creates the part that all players of a topic share. Make it with [RoomOf]. nil: the game has no rooms.
+	Room func(id string) Room
 
-// Memory gives a [Word] the topic's last push and answer of an event: Pushed(event), Replied(event).
-type Memory = part.Memory
+	// Words are the commands that the game adds to word mode, in which people play with nc and plain text.
+	Words []Word
 
-// Payload is a value that is still encoded. Its method Decode(&v) reads it.
-type Payload = part.Payload
+	// Page has the files of a web page that plays the game, with index.html in a directory named page. The player port serves it
+	// under /NAME/. nil: the game has no page.
+	Page fs.FS
 
-// Encode makes a payload of a value. It panics if clients cannot get the value, such as a channel.
-func Encode(v any) Payload { return part.PayloadOf(v) }
+	// Pushes are the events that the game pushes to clients. Only the command types reads them, to generate typed clients.
+	Pushes Pushes
+}
+
+// Room is one room, as the function from [RoomOf] creates it. Only the server calls its methods. To have rooms of several kinds, choose
+// among several such functions by the id.
+type Room interface{ part.Room }
+
+// Player is one player's part for one topic, as the function from [PlayerOf] creates it. Only the server calls its methods. To have parts
+// of several kinds, choose among several such functions by the id.
+type Player interface{ part.Player }
+
+// Address names a part: Address{Topic: t} is a room, and Address{Player: p, Topic: t} is a player part.
+type Address struct {
+	Player string // a player's name; "": the address is that of the topic's room
+	Topic  string // "game:id", such as "button:red"; the id may be empty
+}
+
+// Word is a command of word mode. It turns a line such as "deposit 5" into a call.
+type Word struct {
+	Name  string // the first word of the line, such as "deposit"
+	Usage string // its arguments, for the help, such as "<amount>"
+	Help  string // one line that says what it does
+	Topic string // the topic to call; "": the topic that was joined last
+	Event string // the event to call
+
+	// Parse builds the call's payload from the rest of the line, usually with [Encode]. The person sees the text of its error.
+	// nil: the command takes no arguments, and its payload is empty.
+	Parse func(args string, mem Memory) (Payload, error)
+}
+
+// Memory lets a [Word] use what the connection has seen before in the word's topic, such as the number of the open question.
+type Memory interface {
+	// Pushed returns the payload of the topic's last push with this event, or nil if there was none.
+	Pushed(event string) Payload
+	// Replied returns the payload of the topic's last ok answer to this event, or nil if there was none.
+	Replied(event string) Payload
+}
 
 // None is the payload of an event that needs none, and an empty answer.
 type None = struct{}
 
 // Refusal is an error with a code for the client.
 type Refusal struct {
-	Code protocol.Code
-	Text string
+	Code protocol.Code // for programs, such as protocol.CodeForbidden
+	Text string        // for people; the client gets it, so it must contain no secret
 }
 
 // Refuse makes a [*Refusal]. After busy or unavailable the client sends the same call again. Other errors of a handler count as invalid.
@@ -56,6 +86,7 @@ func Refuse(code protocol.Code, format string, args ...any) error {
 	return &Refusal{code, fmt.Sprintf(format, args...)}
 }
 
+// Error returns Text.
 func (r *Refusal) Error() string { return r.Text }
 
 var errJoinFirst = Refuse(protocol.CodeForbidden, "join first")

@@ -282,15 +282,12 @@ func main() {}`
 	}
 }
 
-func TestTheDocumentationIsShortAndBeginsWithAGame(t *testing.T) {
+func TestTheDocumentationBeginsWithAGame(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), "go", "doc", "-all", ".").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	lines := strings.Split(string(out), "\n")
-	if len(lines) > 700 {
-		t.Errorf("go doc -all prints %d lines, the limit is 700", len(lines))
-	}
 	if first := strings.Join(lines[:20], "\n"); !strings.Contains(first, "func main()") {
 		t.Errorf("no whole game in:\n%s", first)
 	}

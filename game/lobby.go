@@ -158,7 +158,7 @@ func (l *lobby) propose(c *part.Context, r reservation) {
 	room.Sent++
 	r.Ticket = room.Sent
 	putListed(c, topic, room)
-	c.Deliver(Address{Topic: topic}, reserveEvent, r)
+	c.Deliver(part.Address{Topic: topic}, reserveEvent, r)
 }
 
 func (l *lobby) newTopic(c *part.Context) string {

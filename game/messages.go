@@ -8,9 +8,14 @@ import (
 	"gamed/protocol"
 )
 
-// Deliver sends a message that a [Receive] executes exactly once and in order, even if nodes crash. Use it for money. It panics above
-// 64 KiB. While 256 messages wait for one receiver, calls that add more are answered busy.
-func (c *Context) Deliver(to Address, event string, v any) { c.raw.Deliver(to, event, v) }
+// Deliver sends a message that a [Receive] executes exactly once, even if nodes crash, parts move or the network is cut. Use it for money.
+//
+// The message belongs to this part's state as soon as the handler returns. The server sends it again until the receiver has executed or
+// refused it. One receiver executes this part's messages in the order in which they were sent. [Delivered] gets the outcome.
+//
+// Deliver panics if the payload has more than 64 KiB. While 256 messages wait for one receiver, a call that would add one is answered
+// busy, and all its changes are undone.
+func (c *Context) Deliver(to Address, event string, v any) { c.raw.Deliver(part.Address(to), event, v) }
 
 // Receive handles a message of Deliver, which clients cannot send. An error refuses it; after busy or unavailable it comes again.
 func Receive[S any, C AnyContext, In any, E Name[In]](event E, f func(*S, C, In) error) Handler[S, C] {
@@ -41,7 +46,7 @@ func Delivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c 
 func (c *Context) Ask(to Address, event string, v any) {
 	c.need("OnAnswer", event)
 	p := part.OwnPayloadOf(v)
-	c.raw.Call(to, event, p, tagOf(hook{"OnAnswer", event}, p))
+	c.raw.Call(part.Address(to), event, p, tagOf(hook{"OnAnswer", event}, Payload(p)))
 }
 
 // OnAsk answers a question of Ask, which clients cannot send. It must change nothing.

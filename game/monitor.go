@@ -1,15 +1,27 @@
 package game
 
-import "gamed/internal/codec"
+import (
+	"gamed/internal/codec"
+	"gamed/internal/part"
+)
 
-// Down tells that something has ended. Reason is ended, closed (by an operator), quarantined, noproc (it did not exist), noconnection
-// (its nodes are dead), busy (it has too many monitors) or crashed (a worker).
+// Down tells a part that something it monitored has ended. The monitor is removed with it.
 type Down struct {
-	Monitor uint64
-	Of      Address
-	Node    string
-	Worker  int
-	Reason  string
+	Monitor uint64  // the value that Monitor, MonitorNode or MonitorWorker returned
+	Of      Address // set by Monitor
+	Node    string  // set by MonitorNode and MonitorWorker
+	Worker  int     // set by MonitorWorker
+
+	// Reason is one of these:
+	//
+	//   - "ended": the session ended, the room has no members and no state any more, or the node was drained.
+	//   - "closed": an operator ended it.
+	//   - "quarantined": it panicked too often, and the server refuses its messages for a while.
+	//   - "noproc": it did not exist when the monitor was set.
+	//   - "noconnection": the nodes that had its state are dead or unreachable, or the monitored node is.
+	//   - "busy": it has too many monitors already.
+	//   - "crashed": the worker died and was restarted.
+	Reason string
 }
 
 // OnDown runs once for each monitor.
@@ -21,27 +33,29 @@ func OnDown[S any, C AnyContext](f func(*S, C, Down)) Handler[S, C] {
 // It fails beyond 1,024 monitors.
 func (c *Context) Monitor(a Address) (monitor uint64, err error) {
 	c.need("OnDown", "")
-	return c.raw.Monitor(a)
+	return c.raw.Monitor(part.Address(a))
 }
 
-// MonitorNode is Monitor for a node that dies or is drained.
+// MonitorNode is Monitor for a node. The node is down when the cluster continues without it: it was killed, fell silent or was drained. A
+// restarted node with the same name counts as another node.
 func (c *Context) MonitorNode(name string) (monitor uint64, err error) {
 	c.need("OnDown", "")
 	return c.raw.MonitorNode(name)
 }
 
-// MonitorWorker is Monitor for a node's worker, counted from 0.
+// MonitorWorker is Monitor for one worker of a node, counted from 0. The worker is down when its node is, and when it has died outside a
+// handler. The node has then restarted it with its entities, and those are not down. A worker that does not exist is down at once.
 func (c *Context) MonitorWorker(node string, worker int) (monitor uint64, err error) {
 	c.need("OnDown", "")
 	return c.raw.MonitorWorker(node, worker)
 }
 
-// Demonitor removes a monitor.
+// Demonitor removes a monitor of this part. [OnDown] does not run for it any more.
 func (c *Context) Demonitor(monitor uint64) { c.raw.Demonitor(monitor) }
 
 // Where names the node that runs a part now; "" during a take-over.
 func (c *Context) Where(a Address) string {
-	node, _ := c.raw.Cluster.Where(a)
+	node, _ := c.raw.Cluster.Where(part.Address(a))
 	return node
 }
 

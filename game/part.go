@@ -99,7 +99,7 @@ func (p *typedPart[S, C]) run(ctx C, f func(*S, C)) {
 }
 
 // call runs the handler of an event and answers. It returns false if the event was refused.
-func (p *typedPart[S, C]) call(ctx C, payload Payload, h *callee[S, C]) bool {
+func (p *typedPart[S, C]) call(ctx C, payload part.Payload, h *callee[S, C]) bool {
 	c := ctx.common().raw
 	if role, ok := strings.CutPrefix(string(h.rule), rolePrefix); ok && !c.Message.HasRole(role) {
 		c.Fail(protocol.CodeForbidden, "only a %s may do this", role)
@@ -107,13 +107,13 @@ func (p *typedPart[S, C]) call(ctx C, payload Payload, h *callee[S, C]) bool {
 	}
 
 	p.ensure(ctx)
-	answer, invalid, refused := h.call(&p.state, ctx, payload)
+	answer, invalid, refused := h.call(&p.state, ctx, Payload(payload))
 	if why := cmp.Or(invalid, refused); why != nil {
 		refuse(c, why, refused != nil)
 		return false
 	}
 
-	c.ReplyPayload(answer)
+	c.ReplyPayload(part.Payload(answer))
 	if !h.isReader || c.Outcome().Changed {
 		p.commit(c)
 	}
@@ -140,12 +140,12 @@ func (p *typedPart[S, C]) receive(ctx C, m *part.Message) {
 }
 
 // Receives implements part.Reader.
-func (p *typedPart[S, C]) Receives(event string, payload Payload, isStrict bool) (ignored int, err error) {
+func (p *typedPart[S, C]) Receives(event string, payload part.Payload, isStrict bool) (ignored int, err error) {
 	switch read := p.readers[hook{"Receive", event}]; {
 	case read != nil && isStrict:
-		return read(payload, codec.Strict)
+		return read(Payload(payload), codec.Strict)
 	case read != nil:
-		return read(payload, codec.Lenient)
+		return read(Payload(payload), codec.Lenient)
 	case strings.HasPrefix(event, "."): // the server's own
 		return 0, nil
 	}
@@ -153,12 +153,12 @@ func (p *typedPart[S, C]) Receives(event string, payload Payload, isStrict bool)
 }
 
 // Hears implements part.Reader.
-func (p *typedPart[S, C]) Hears(event string, sent Payload) (ignored int, ok bool) {
+func (p *typedPart[S, C]) Hears(event string, sent part.Payload) (ignored int, ok bool) {
 	read := p.readers[hook{"Delivered", event}]
 	if read == nil {
 		return 0, false
 	}
-	ignored, err := read(sent, codec.Unchecked)
+	ignored, err := read(Payload(sent), codec.Unchecked)
 	if err != nil { // all is lost. In the version that sent it, the handler runs and panics with the error
 		ignored = math.MaxInt32
 	}
@@ -175,10 +175,10 @@ func (p *typedPart[S, C]) runKnown(ctx C, f func(*S, C)) {
 }
 
 func (p *typedPart[S, C]) onDelivered(ctx C, d *part.Delivery) {
-	p.onOutcome(ctx, hook{"Delivered", d.Event}, d.Payload, part.Answer{Code: d.Code, Text: d.Text})
+	p.onOutcome(ctx, hook{"Delivered", d.Event}, Payload(d.Payload), part.Answer{Code: d.Code, Text: d.Text})
 }
 
-func (p *typedPart[S, C]) onAnswer(ctx C, tag string, status protocol.Code, answer Payload) {
+func (p *typedPart[S, C]) onAnswer(ctx C, tag string, status protocol.Code, answer part.Payload) {
 	a := part.Answer{Code: status, Payload: answer}
 	if status != protocol.CodeOK {
 		failure, _ := protocol.ParseFailure(answer)
@@ -195,7 +195,7 @@ func (p *typedPart[S, C]) onOutcome(ctx C, handler hook, sent Payload, a part.An
 	}
 	var handle func(*S, C)
 	if f := p.outcomes[handler]; f != nil {
-		handle = func(s *S, c C) { f(s, c, sent, a.Payload, err) }
+		handle = func(s *S, c C) { f(s, c, sent, Payload(a.Payload), err) }
 	}
 	p.runKnown(ctx, handle)
 }
@@ -204,7 +204,7 @@ func (p *typedPart[S, C]) onDown(ctx C, d part.Down) {
 	var handle func(*S, C)
 	if p.down != nil {
 		handle = func(s *S, c C) {
-			p.down(s, c, Down{Monitor: d.Ref, Of: d.Of, Node: d.Node, Worker: d.Worker, Reason: string(d.Reason)})
+			p.down(s, c, Down{Monitor: d.Ref, Of: Address(d.Of), Node: d.Node, Worker: d.Worker, Reason: string(d.Reason)})
 		}
 	}
 	p.runKnown(ctx, handle)

@@ -3,15 +3,16 @@ package game
 import (
 	"strings"
 
+	"gamed/internal/branch"
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )
 
 // PlayerOf makes the player part, whose state is S. A client's events that it has no handler for go to the room. It panics like [RoomOf].
-func PlayerOf[S any](list ...Handler[S, *PlayerContext]) func(id string) part.Player {
+func PlayerOf[S any](list ...Handler[S, *PlayerContext]) func(id string) Player {
 	l := newHandlers(list)
-	return func(string) part.Player {
+	return func(string) Player {
 		p := &typedPlayer[S]{newPart(l)}
 		if l.session != nil {
 			return sessionPlayer[S]{p}
@@ -24,6 +25,8 @@ func PlayerOf[S any](list ...Handler[S, *PlayerContext]) func(id string) part.Pl
 type typedPlayer[S any] struct {
 	typedPart[S, *PlayerContext]
 }
+
+var _ branch.PlayerPart = (*typedPlayer[None])(nil)
 
 func (p *typedPlayer[S]) context(c *part.Context) *PlayerContext {
 	ctx := &contextsOf(c).player
@@ -45,12 +48,12 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 		p.call(ctx, m.Payload, h)
 	case p.other != nil:
 		p.ensure(ctx)
-		answer, err := p.other(&p.state, ctx, m.Event, m.Payload)
+		answer, err := p.other(&p.state, ctx, m.Event, Payload(m.Payload))
 		if err != nil {
 			refuse(c, err, true)
 			return
 		}
-		c.ReplyPayload(answer)
+		c.ReplyPayload(part.Payload(answer))
 		p.commit(c)
 	case strings.HasPrefix(m.Event, "."): // otherwise a client could ask for the room's Brief
 		c.Fail(protocol.CodeNotFound, "%s has no event %q", c.Me.Topic, m.Event)
@@ -77,7 +80,7 @@ func (p *typedPlayer[S]) callOfPart(ctx *PlayerContext, m *part.Message) {
 func (p *typedPlayer[S]) SeesView() bool { return p.view != nil }
 
 // Joined implements part.Joiner.
-func (p *typedPlayer[S]) Joined(c *part.Context, view Payload) {
+func (p *typedPlayer[S]) Joined(c *part.Context, view part.Payload) {
 	if p.view == nil {
 		return
 	}
@@ -89,22 +92,22 @@ func (p *typedPlayer[S]) Joined(c *part.Context, view Payload) {
 }
 
 // Notice implements part.Noticed.
-func (p *typedPlayer[S]) Notice(c *part.Context, event string, payload Payload) {
+func (p *typedPlayer[S]) Notice(c *part.Context, event string, payload part.Payload) {
 	if f := p.notices[event]; f != nil {
-		p.run(p.context(c), func(s *S, ctx *PlayerContext) { f(s, ctx, payload) })
+		p.run(p.context(c), func(s *S, ctx *PlayerContext) { f(s, ctx, Payload(payload)) })
 	}
 }
 
 var readBrief = ownReader[notice]("Brief")
 
 // Answered implements part.Answered.
-func (p *typedPlayer[S]) Answered(c *part.Context, tag string, status protocol.Code, answer Payload) {
+func (p *typedPlayer[S]) Answered(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
 	switch {
 	case tag != part.BriefEvent:
 		p.onAnswer(p.context(c), tag, status, answer)
 	case status == protocol.CodeOK:
-		brief := readBrief(answer)
-		p.Notice(c, brief.Event, brief.Value)
+		brief := readBrief(Payload(answer))
+		p.Notice(c, brief.Event, part.Payload(brief.Value))
 	case status == protocol.CodeNotFound:
 		panic("game: CatchUp needs game.Brief in the room part")
 	}

@@ -3,6 +3,7 @@ package game
 import (
 	"time"
 
+	"gamed/internal/branch"
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -36,6 +37,9 @@ type typedRoom[S any] struct {
 	typedPart[S, *RoomContext]
 }
 
+// The runtime finds a part's optional methods by type assertions, and would silently skip one with a wrong signature.
+var _ branch.RoomPart = (*typedRoom[None])(nil)
+
 func (r *typedRoom[S]) context(c *part.Context, player string) *RoomContext {
 	ctx := &contextsOf(c).room
 	*ctx = RoomContext{Context{raw: c, declared: r.declared, player: player}, r}
@@ -55,13 +59,13 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 	switch {
 	case m.Once && m.Event == reserveEvent && r.open != nil:
 		r.ensure(ctx)
-		if err := r.reserve(ctx, m.Payload); err != nil {
+		if err := r.reserve(ctx, Payload(m.Payload)); err != nil {
 			refuse(c, err, true)
 		}
 		r.commit(c)
 	case m.Once && m.Event == matchEvent && r.matchmaker != nil:
 		r.ensure(ctx)
-		if err := r.beginMatch(ctx, readMatch(m.Payload)); err != nil {
+		if err := r.beginMatch(ctx, readMatch(Payload(m.Payload))); err != nil {
 			refuse(c, err, true)
 		}
 		r.commit(c)
@@ -103,7 +107,7 @@ func (r *typedRoom[S]) callOfPlayer(ctx *RoomContext, m *part.Message) {
 
 // admit adds the player to the room and answers with the room's view. A player who is a member already only gets the view: the client has
 // missed something and needs it.
-func (r *typedRoom[S]) admit(ctx *RoomContext, payload Payload) {
+func (r *typedRoom[S]) admit(ctx *RoomContext, payload part.Payload) {
 	c, fields := ctx.raw, payload.Fields()
 	if err := fields.Err(); err != nil {
 		refuse(c, err, false)
@@ -132,7 +136,7 @@ func (r *typedRoom[S]) admit(ctx *RoomContext, payload Payload) {
 }
 
 // dismiss handles the event leave.
-func (r *typedRoom[S]) dismiss(ctx *RoomContext, payload Payload) {
+func (r *typedRoom[S]) dismiss(ctx *RoomContext, payload part.Payload) {
 	switch fields := payload.Fields(); {
 	case !ctx.Has(ctx.player):
 		refuse(ctx.raw, errJoinFirst, false)
@@ -183,7 +187,7 @@ func (r *typedRoom[S]) Delivered(c *part.Context, d *part.Delivery) {
 }
 
 // Answered implements part.Answered.
-func (r *typedRoom[S]) Answered(c *part.Context, tag string, status protocol.Code, answer Payload) {
+func (r *typedRoom[S]) Answered(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
 	ctx := r.context(c, "")
 	r.onAnswer(ctx, tag, status, answer)
 	ctx.report()
@@ -197,15 +201,12 @@ func (r *typedRoom[S]) Down(c *part.Context, d part.Down) {
 }
 
 // Collected implements part.Collected.
-func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, missing Uncounted) {
+func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, missing part.Uncounted) {
 	if r.tally == nil { // the code has changed since the round was collected
 		return
 	}
 	ctx := r.context(c, "")
-	round, isPeek := part.Peeked(name)
-	r.run(ctx, func(s *S, ctx *RoomContext) {
-		r.tally(s, ctx, Tally{Round: round, Slots: t.Slots, Best: t.Best, Ranking: t.Ranking, Uncounted: missing, IsFinal: !isPeek})
-	})
+	r.run(ctx, func(s *S, ctx *RoomContext) { r.tally(s, ctx, newTally(name, &t, missing)) })
 	ctx.report()
 }
 
@@ -222,9 +223,9 @@ func (r *typedRoom[S]) Retell(c *part.Context, round string) {
 }
 
 // Replay implements part.Replayer.
-func (r *typedRoom[S]) Replay(c *part.Context, offset uint64, event string, old Payload) Payload {
+func (r *typedRoom[S]) Replay(c *part.Context, offset uint64, event string, old part.Payload) part.Payload {
 	if f := r.replays[event]; f != nil {
-		return f(&r.state, r.context(c, ""), old, offset == c.StreamOffset())
+		return part.Payload(f(&r.state, r.context(c, ""), Payload(old), offset == c.StreamOffset()))
 	}
 	return old
 }

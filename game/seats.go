@@ -45,7 +45,8 @@ func (c *RoomContext) Invite(player string, within time.Duration) error {
 		return err
 	}
 
-	c.raw.Cast(Address{Player: player, Topic: c.Topic()}, part.InviteEvent, part.NewMap().Text("topic", c.Topic()).Text("by", c.Player()))
+	invited := part.Address{Player: player, Topic: c.Topic()}
+	c.raw.Cast(invited, part.InviteEvent, part.NewMap().Text("topic", c.Topic()).Text("by", c.Player()))
 	return nil
 }
 

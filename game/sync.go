@@ -39,18 +39,18 @@ func (r *typedRoom[S]) AppendSync(dst []byte, c *part.Context, player string) ([
 }
 
 // View implements part.Viewer.
-func (r *typedRoom[S]) View(c *part.Context, player string) Payload {
+func (r *typedRoom[S]) View(c *part.Context, player string) part.Payload {
 	var view Payload
 	if r.view != nil {
 		view, _, _ = r.view.call(&r.state, r.context(c, player), nil) // View has no error
 	}
-	return completeView(view, c.StreamOffset(), r.sync != nil)
+	return completeView(part.Payload(view), c.StreamOffset(), r.sync != nil)
 }
 
 // completeView adds the server's keys to the answer to join.
-func completeView(view Payload, offset uint64, isSynced bool) Payload {
+func completeView(view part.Payload, offset uint64, isSynced bool) part.Payload {
 	if isSynced {
-		view = view.With(delta.Marker, Encode(true))
+		view = view.With(delta.Marker, part.PayloadOf(true))
 	}
 	return view.WithOffset(offset)
 }

@@ -11,13 +11,23 @@ import (
 
 // Task is slow work, such as an HTTP call, that runs outside the handlers. A node runs 64 at a time and queues 1,024.
 type Task[In, Out any] struct {
-	Name      string
-	Run       func(ctx context.Context, in In) (Out, error) // must return when ctx ends
-	Timeout   time.Duration                                 // of one try: 10 s, at most 1 min
-	Tries     int                                           // until one succeeds: 1, at most 10
-	Pause     time.Duration                                 // between tries: 200 ms, doubling
-	PerSecond float64                                       // tries per node and kind of part; 0: no limit
-	Again     bool                                          // after a crash: run again, instead of failing
+	// Name tells the tasks of one part apart.
+	Name string
+	// Run does the work. It must return when ctx ends: after Timeout, when the node stops, when the part leaves the node, and by Stop.
+	// It must not touch the part's state, because the part's handlers run at the same time. [OnResult] gets its result.
+	Run func(ctx context.Context, in In) (Out, error)
+	// Timeout limits one try: default 10 s, at most 1 min. A try that takes longer fails with unavailable.
+	Timeout time.Duration
+	// Tries is how often the server runs the task until it returns no error: default 1, at most 10.
+	Tries int
+	// Pause is the time between the first two tries: default 200 ms. It doubles with each further try, up to 10 s.
+	Pause time.Duration
+	// PerSecond limits how many tries a node starts per second for one kind of part; 0: no limit. When more than 30 seconds' worth of
+	// tries wait, Start fails with busy.
+	PerSecond float64
+	// Again restarts the task when the part moves or its node dies. The task may then run twice. Without Again, OnResult gets unavailable
+	// instead, and does not know whether the work was done.
+	Again bool
 }
 
 // Start runs the task when the handler's change is safe. It fails with busy if the queue is full, and with invalid above 16 KiB.
@@ -46,12 +56,12 @@ func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c
 	decode := ownReader[In](t.Name)
 	out := codecOf[Out](t.Name, codec.Own)
 	raw := &part.Task{Timeout: t.Timeout, Tries: t.Tries, Pause: t.Pause, PerSecond: t.PerSecond, Again: t.Again}
-	raw.Run = func(ctx context.Context, arg Payload) (Payload, error) {
-		result, err := t.Run(ctx, decode(arg))
+	raw.Run = func(ctx context.Context, arg part.Payload) (part.Payload, error) {
+		result, err := t.Run(ctx, decode(Payload(arg)))
 		if err != nil {
 			return nil, err
 		}
-		return encode(out, &result), nil
+		return part.Payload(encode(out, &result)), nil
 	}
 
 	h := answerHandler(hook{"OnResult", t.Name}, codec.Unchecked, f)

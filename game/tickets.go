@@ -47,9 +47,9 @@ func OnQueue[S, In, T any](f func(S, *PlayerContext, In) (T, error)) Handler[S, 
 		}
 		payload := encode(wish, &v)
 		if fields := c.raw.Message.Payload.Fields(); fields.Has("party") {
-			payload = payload.With("party", fields.Raw("party"))
+			payload = payload.With("party", Payload(fields.Raw("party")))
 		}
-		c.raw.ForwardAs(wishEvent, payload)
+		c.raw.ForwardAs(wishEvent, part.Payload(payload))
 		return None{}, nil
 	})
 }
@@ -159,7 +159,7 @@ func matchesOf[T any](result [][]Ticket[T], waiting []ticket) []match {
 // queue gives a player a ticket. A player who has one changes it, and keeps the place in the queue.
 func (l *lobby) queue(c *part.Context, m *part.Message) error {
 	var in struct{ Party []string }
-	wish, err := l.matchmaker.readWish[m.Event](m.Payload)
+	wish, err := l.matchmaker.readWish[m.Event](Payload(m.Payload))
 	if err = cmp.Or(err, m.Payload.Decode(&in)); err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func dismissSeeker(c *part.Context, player string) {
 
 // pushTo pushes to a player's own stream, exactly once.
 func pushTo(c *part.Context, player, event string, payload *part.Map) {
-	c.Deliver(Address{Player: player, Topic: part.PushTopic}, event, payload)
+	c.Deliver(part.Address{Player: player, Topic: part.PushTopic}, event, payload)
 }
 
 // Left implements part.Leaver.
@@ -239,7 +239,7 @@ func (l *lobby) makeMatches(c *part.Context) {
 		for _, player := range m.players() {
 			dismissSeeker(c, player)
 		}
-		c.Deliver(Address{Topic: l.newTopic(c)}, matchEvent, m)
+		c.Deliver(part.Address{Topic: l.newTopic(c)}, matchEvent, m)
 	}
 	if seekers(c).Len() > 0 {
 		c.After(seekersTable, matchEvery)
@@ -250,7 +250,7 @@ var readMatch = ownReader[match](matchEvent)
 
 // matchRefused tells the players of a match that its room has not taken them.
 func matchRefused(c *part.Context, d *part.Delivery) {
-	for _, player := range readMatch(d.Payload).players() {
+	for _, player := range readMatch(Payload(d.Payload)).players() {
 		pushTo(c, player, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", d.Text))
 	}
 }

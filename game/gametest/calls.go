@@ -43,7 +43,7 @@ func (w *World) Call(from, to game.Address, event string, payload any) (protocol
 func (w *World) Start(from, to game.Address, event string, payload any) *Pending {
 	w.last++
 	p := &Pending{world: w, deadline: w.Now().Add(part.CallTimeout)}
-	e := envelope.NewCall(envelope.Call, envelope.KeyOf(from), from.Topic, to, event, w.encode(payload))
+	e := envelope.NewCall(envelope.Call, envelope.KeyOf(part.Address(from)), from.Topic, part.Address(to), event, w.encode(payload))
 	e.Ref = 1<<63 + w.last
 	e.TTL = part.CallTimeout
 	w.catch[answerID{key: e.From, ref: e.Ref}] = func(a *envelope.Envelope) {
@@ -62,7 +62,7 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 	var post deliver.Endpoint
 	var change state.Change
 	var out sender
-	key := envelope.KeyOf(from)
+	key := envelope.KeyOf(part.Address(from))
 	code := protocol.CodeUnavailable
 
 	answered := func(m *deliver.Outcomes) {
@@ -78,7 +78,8 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 		w.handle(*e)
 	}
 
-	post.Add(&change, w.Now(), from.Topic, &part.Effect{Address: to, Event: event, Payload: w.encode(payload)}, deliver.Terms{})
+	effect := part.Effect{Address: part.Address(to), Event: event, Payload: part.Payload(w.encode(payload))}
+	post.Add(&change, w.Now(), from.Topic, &effect, deliver.Terms{})
 	post.Flush(&change, w.Now(), key, out)
 	w.settle()
 	return code

@@ -12,7 +12,7 @@ import (
 
 // gifts is a game in which players and rooms give each other coins. Each part counts its own coins.
 func gifts() game.Game {
-	return game.Game{Name: "gifts", Player: func(string) part.Player { return &purse{} }, Room: func(string) game.Room { return &purse{} }}
+	return game.Game{Name: "gifts", Player: func(string) game.Player { return &purse{} }, Room: func(string) game.Room { return &purse{} }}
 }
 
 type purse struct{ coins int64 }
@@ -30,7 +30,7 @@ func (p *purse) Call(c *part.Context, m *part.Message) {
 	case "give": // to a player or to the room
 		p.coins -= n
 		c.Changed()
-		c.Deliver(game.Address{Player: f.Text("to"), Topic: "gifts:x"}, "take", part.NewMap().Int("n", n))
+		c.Deliver(part.Address{Player: f.Text("to"), Topic: "gifts:x"}, "take", part.NewMap().Int("n", n))
 	case "later":
 		c.After("prize", time.Second)
 	case "take":
@@ -46,7 +46,7 @@ func (p *purse) Call(c *part.Context, m *part.Message) {
 }
 
 func (p *purse) Timer(c *part.Context, _ string) {
-	c.Deliver(game.Address{Player: "bob", Topic: "gifts:x"}, "take", nil)
+	c.Deliver(part.Address{Player: "bob", Topic: "gifts:x"}, "take", nil)
 	c.Durable()
 }
 

@@ -59,7 +59,7 @@ func (w *World) StoreDown(down bool) {
 // memberships. Its open calls and tasks fail. Unlike on a real node, the last ticks are not lost.
 func (w *World) Crash(who game.Address) {
 	w.settle()
-	key := envelope.KeyOf(who)
+	key := envelope.KeyOf(part.Address(who))
 	maps.DeleteFunc(w.jobs, func(id answerID, _ *job) bool { return id.key == key })
 	w.worker.Restart(key)
 	w.settle()
@@ -149,7 +149,7 @@ func (w *World) fateOf(e *envelope.Envelope) (fate Fate) {
 	case e.Kind == envelope.Deliver:
 		envelope.Open(e, func(b *deliver.Batch) {
 			if m := b.First(); m != nil {
-				fate = w.fate(Delivery{From: m.From, To: address(e.Key, m.Topic), Event: m.Event})
+				fate = w.fate(Delivery{From: game.Address(m.From), To: address(e.Key, m.Topic), Event: m.Event})
 			}
 		})
 	}

@@ -35,17 +35,17 @@ type hearing struct {
 	heard func(c *part.Context, what string)
 }
 
-func (h hearing) Answered(c *part.Context, tag string, code protocol.Code, p game.Payload) {
-	h.heard(c, fmt.Sprintf("answered %s %s %s", tag, code, Value{nil, p}))
+func (h hearing) Answered(c *part.Context, tag string, code protocol.Code, p part.Payload) {
+	h.heard(c, fmt.Sprintf("answered %s %s %s", tag, code, Value{nil, game.Payload(p)}))
 }
 func (h hearing) Timer(c *part.Context, name string) { h.heard(c, "timer "+name) }
-func (h hearing) Notice(c *part.Context, event string, p game.Payload) {
+func (h hearing) Notice(c *part.Context, event string, p part.Payload) {
 	h.heard(c, "notice "+event)
 }
 func (h hearing) Left(c *part.Context, player string) { h.heard(c, "left "+player) }
 
 func players(call func(p *probe, c *part.Context, m *part.Message)) game.Game {
-	return game.Game{Name: "probe", Player: func(string) part.Player { return &probe{call: call} }}
+	return game.Game{Name: "probe", Player: func(string) game.Player { return &probe{call: call} }}
 }
 
 // tb is a testing.TB that records failures instead of failing.
@@ -105,7 +105,7 @@ func TestWhatIsNotInTheSnapshotIsLost(t *testing.T) {
 func TestPayloadsAreSpoiltAfterTheHandler(t *testing.T) {
 	var kept game.Payload
 	ann := New(t, players(func(_ *probe, c *part.Context, m *part.Message) {
-		kept = m.Payload
+		kept = game.Payload(m.Payload)
 		c.ReplyPayload(m.Payload)
 	})).Player("ann")
 	sent := part.NewMap().Int("a", 1).Payload()
@@ -168,7 +168,7 @@ func TestAPanicUndoesMembership(t *testing.T) {
 func TestCallsEndByTheirDeadline(t *testing.T) {
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) part.Player {
+	g.Player = func(string) game.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			switch m.Event {
 			case "never":
@@ -177,7 +177,7 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 				c.ReplyTo(c.Defer(), part.NewMap().Int("a", 1))
 				c.ReplyTo(c.To, part.NewMap().Int("a", 2))
 			default:
-				c.Call(game.Address{Player: "bob", Topic: "probe:x"}, m.Event[5:], nil, "tag")
+				c.Call(part.Address{Player: "bob", Topic: "probe:x"}, m.Event[5:], nil, "tag")
 			}
 		}}, func(_ *part.Context, what string) { heard = append(heard, what) }}
 	}
@@ -204,7 +204,7 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 func TestTimersFireInOrder(t *testing.T) {
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) part.Player {
+	g.Player = func(string) game.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, _ *part.Message) {
 			c.After("b", 2*time.Second)
 			c.After("a", time.Second)
@@ -238,13 +238,13 @@ func (g *guard) Down(c *part.Context, d part.Down) {
 
 func TestMonitors(t *testing.T) {
 	var kept uint64
-	g := game.Game{Name: "probe", Player: func(string) part.Player {
+	g := game.Game{Name: "probe", Player: func(string) game.Player {
 		return &guard{probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			switch m.Event {
 			case "watch":
-				_, _ = c.Monitor(game.Address{Player: "bob"})
-				kept, _ = c.Monitor(game.Address{Player: "bob"})
-				_, _ = c.Monitor(game.Address{Player: "nobody"})
+				_, _ = c.Monitor(part.Address{Player: "bob"})
+				kept, _ = c.Monitor(part.Address{Player: "bob"})
+				_, _ = c.Monitor(part.Address{Player: "nobody"})
 				_, _ = c.MonitorNode("n1")
 				_, _ = c.MonitorWorker("n1", 1)
 				_, _ = c.MonitorWorker("n1", 2)
@@ -275,7 +275,7 @@ func TestTasks(t *testing.T) {
 	tries := 0
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) part.Player {
+	g.Player = func(string) game.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			if m.Event == "stop" {
 				c.StopTask("flaky")
@@ -287,15 +287,15 @@ func TestTasks(t *testing.T) {
 		}}, func(_ *part.Context, what string) { heard = append(heard, what) }}
 	}
 	tasks := map[string]*part.Task{
-		"flaky": {Tries: 3, Pause: time.Second, Run: func(_ context.Context, arg game.Payload) (game.Payload, error) {
+		"flaky": {Tries: 3, Pause: time.Second, Run: func(_ context.Context, arg part.Payload) (part.Payload, error) {
 			if tries++; tries < 3 {
 				return nil, errors.New("not yet")
 			}
 			return arg, nil
 		}},
-		"broken": {Run: func(context.Context, game.Payload) (game.Payload, error) { panic("on purpose") }},
+		"broken": {Run: func(context.Context, part.Payload) (part.Payload, error) { panic("on purpose") }},
 	}
-	g.Room = func(string) part.Room { return taskList{tasks: tasks} }
+	g.Room = func(string) game.Room { return taskList{tasks: tasks} }
 	w := New(t, g)
 	ann := w.Player("ann")
 	ann.Refused(protocol.CodeNotFound, "probe:x", "nothing", nil)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/games"
+	"gamed/internal/catalog"
 	"gamed/protocol"
 )
 
@@ -106,7 +107,7 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := New(t, games.All()...)
 			for _, g := range games.All() {
-				w.games[g.Name] = &g
+				w.games[g.Name] = &catalog.Of(g)[0]
 			}
 			bad := w.Player("bad")
 			bad.OK("bank:", "deposit", object{"amount": 1_000_000})

@@ -4,12 +4,12 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/game"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/monitor"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 )
@@ -33,7 +33,7 @@ func (w *World) newPolicy() *replica.Policy {
 
 func (n node) Self() envelope.NodeID             { return here }
 func (n node) Table() *shard.Table               { return n.world.table }
-func (n node) Where(game.Address) (string, bool) { return here.Name, true }
+func (n node) Where(part.Address) (string, bool) { return here.Name, true }
 func (n node) Island() (string, bool)            { return n.world.cluster, true }
 func (n node) IsIsland() bool                    { return n.world.cluster != "gamed" }
 func (n node) Route(e *envelope.Envelope) error  { return n.ToNode(envelope.NodeID{}, e) }

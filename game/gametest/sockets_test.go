@@ -39,7 +39,7 @@ func TestSockets(t *testing.T) {
 func TestFind(t *testing.T) {
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) part.Player {
+	g.Player = func(string) game.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) { c.Find(m.Event, m.Event) }},
 			func(_ *part.Context, what string) { heard = append(heard, what) }}
 	}

@@ -3,7 +3,6 @@ package gametest
 import (
 	"context"
 
-	"gamed/game"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -13,7 +12,7 @@ import (
 // job is a running task. Its part has not stopped it.
 type job struct {
 	task  *part.Task
-	arg   game.Payload
+	arg   part.Payload
 	tries int
 }
 

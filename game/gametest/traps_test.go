@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 
@@ -133,7 +134,7 @@ func TestTimersAndOutcomesWaitForAVersionThatCanReadTheState(t *testing.T) {
 	w.Player("ann").OK("r:", "begin", nil)
 	w.Faults(nil)
 	for _, version := range []func(string) game.Room{game.RoomOf[string](), good} {
-		w.games["r"].Room = version
+		w.games["r"].Room = func(id string) part.Room { return version(id) }
 		w.Crash(game.Address{Topic: "r:"})
 		w.Advance(time.Minute)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"gamed/game"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 
@@ -26,7 +27,7 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 				continue
 			}
 			topic := cmp.Or(wd.Topic, p.joined)
-			var payload game.Payload
+			var payload part.Payload
 			if wd.Parse != nil {
 				var err error
 				if payload, err = wd.Parse(args, memory{p, topic}); err != nil {
@@ -47,8 +48,12 @@ type memory struct {
 	topic  string
 }
 
-// Pushed implements game.Memory.
-func (m memory) Pushed(event string) game.Payload { return m.player.last[m.topic+" "+event] }
+// Pushed implements part.Memory.
+func (m memory) Pushed(event string) part.Payload {
+	return part.Payload(m.player.last[m.topic+" "+event])
+}
 
-// Replied implements game.Memory.
-func (m memory) Replied(event string) game.Payload { return m.player.replies[m.topic+" "+event] }
+// Replied implements part.Memory.
+func (m memory) Replied(event string) part.Payload {
+	return part.Payload(m.player.replies[m.topic+" "+event])
+}

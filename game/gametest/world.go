@@ -10,10 +10,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/game"
+	"gamed/internal/catalog"
 	"gamed/internal/entity"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/player"
 	"gamed/internal/replica"
 	"gamed/internal/room"
@@ -27,7 +29,7 @@ import (
 type World struct {
 	tb      testing.TB
 	cluster string
-	games   map[string]*game.Game
+	games   map[string]*part.Game
 	worker  shard.Stepper
 	table   *shard.Table
 	deps    *player.Deps
@@ -65,7 +67,7 @@ const maxSteps = 5_000_000
 // New creates a world with these games. The test fails when two games have the same name, or one has a name that the server refuses.
 func New(t testing.TB, games ...game.Game) *World {
 	t.Helper()
-	w := &World{tb: t, cluster: "gamed", games: map[string]*game.Game{}, gate: tally.NewGate(), players: map[string]*Player{},
+	w := &World{tb: t, cluster: "gamed", games: map[string]*part.Game{}, gate: tally.NewGate(), players: map[string]*Player{},
 		sockets: map[uint64]*Player{}, streams: map[string]map[uint64]*Player{}, catch: map[answerID]func(*envelope.Envelope){},
 		jobs: map[answerID]*job{}, watched: map[workerID]*watchedWorker{}}
 	w.setGames(games)
@@ -101,7 +103,7 @@ func New(t testing.TB, games ...game.Game) *World {
 func (w *World) setGames(games []game.Game) {
 	w.tb.Helper()
 	clear(w.games)
-	for _, g := range games {
+	for _, g := range catalog.Of(games...) {
 		if !protocol.ValidGame(g.Name) || g.Name == "player" || w.games[g.Name] != nil {
 			w.tb.Fatalf("gametest: game %q needs a name of its own: 1–32 of a-z, 0-9 and -, and not player", g.Name)
 		}
@@ -200,6 +202,6 @@ func (w *World) inspect(who game.Address) (state []byte, timers []string) {
 	type inspector interface {
 		Inspect(topic string) ([]byte, []string)
 	}
-	w.worker.WithEntity(envelope.KeyOf(who), func(e shard.Entity) { state, timers = e.(inspector).Inspect(who.Topic) })
+	w.worker.WithEntity(envelope.KeyOf(part.Address(who)), func(e shard.Entity) { state, timers = e.(inspector).Inspect(who.Topic) })
 	return state, timers
 }

@@ -14,7 +14,7 @@ import (
 func TestAnswersWithTheSameBytes(t *testing.T) {
 	ann := gametest.New(t, Game()).Player("ann")
 	payloads := map[string]game.Payload{
-		"map":  part.NewMap().Int("a", 1).Text("b", "<&>").Payload(),
+		"map":  game.Payload(part.NewMap().Int("a", 1).Text("b", "<&>").Payload()),
 		"list": game.Encode([]any{1, "two", nil, 3.5, true}),
 		"bin":  protocol.AppendBin(nil, []byte{0, 255}),
 		"int":  protocol.AppendUint(nil, 1<<63+1),
@@ -40,7 +40,7 @@ func TestHasAllItsTopics(t *testing.T) {
 
 func TestAllocatesNothing(t *testing.T) {
 	g, c := Game(), new(part.Context)
-	m := &part.Message{Event: "x", Payload: part.NewMap().Int("a", 1).Payload(), From: game.Address{Player: "ann", Topic: Topic}, Client: true}
+	m := &part.Message{Event: "x", Payload: part.NewMap().Int("a", 1).Payload(), From: part.Address{Player: "ann", Topic: Topic}, Client: true}
 	var n int
 	echo := g.Player("")
 	got := testing.AllocsPerRun(1000, func() {

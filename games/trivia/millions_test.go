@@ -62,7 +62,7 @@ func withStands() game.Game {
 	g := Game()
 	stands := game.Branched(game.Game{Name: g.Name, Room: g.Room, Player: game.PlayerOf(game.On("roar", (*stand).roar))})
 	contestants := g.Player
-	g.Player = func(id string) part.Player { return &either{contestants(id).(branch.PlayerPart), stands.Player(id)} }
+	g.Player = func(id string) game.Player { return &either{contestants(id).(branch.PlayerPart), stands.Player(id)} }
 	return g
 }
 

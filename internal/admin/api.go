@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// newHandler connects the paths with their handlers. guard is in front of all of them. docs/openapi.yaml describes them.
+// newHandler connects the paths with their handlers. withAccessControl is in front of all of them. docs/openapi.yaml describes them.
 func (s *Server) newHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", s.serveLiveness)
@@ -52,7 +52,9 @@ func (s *Server) newHandler() http.Handler {
 	mux.HandleFunc("GET /api/v1/stats", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Stats(), nil }))
 	mux.HandleFunc("GET /api/v1/verdict", s.jsonHandler(s.computeVerdict))
 	mux.HandleFunc("GET /api/v1/history", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.history.Load(), nil }))
-	mux.HandleFunc("GET /api/v1/limits", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return emptyIfNil(s.opt.Source.Limits()), nil }))
+	mux.HandleFunc("GET /api/v1/limits", s.jsonHandler(func(context.Context, *http.Request) (any, error) {
+		return emptyIfNil(s.opt.Source.Limits()), nil
+	}))
 	mux.HandleFunc("GET /api/v1/events/stream", s.streamEvents)
 	mux.HandleFunc("GET /api/v1/stats/stream", s.streamStats)
 	mux.HandleFunc("POST /api/v1/nodes/{id}/drain", s.changeHandler("drain", http.StatusAccepted, s.opt.Source.Drain))
@@ -73,7 +75,7 @@ func (s *Server) newHandler() http.Handler {
 	return s.withAccessControl(mux)
 }
 
-// jsonHandler returns the handler for a GET request. f returns the answer.
+// jsonHandler returns the handler for a GET request. getResponse returns the body.
 func (s *Server) jsonHandler(getResponse func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
 	return jsonHandlerWithStatus(http.StatusOK, getResponse)
 }
@@ -181,7 +183,7 @@ func emptyIfNil[T any](v []T) []T {
 	return v
 }
 
-// uintParam returns a number from the query, or absent if it is missing. A number above most is an error.
+// uintParam returns a number from the query, or fallback if it is missing. A number above maximum is an error.
 func uintParam(r *http.Request, name string, fallback, maximum uint64) (uint64, error) {
 	text := r.URL.Query().Get(name)
 	if text == "" {

@@ -177,7 +177,7 @@ func (c *Client) RetryLetter(ctx context.Context, id string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/deadletters/"+url.PathEscape(id)+"/retry", nil)
 }
 
-// DropLetter gives up a letter.
+// DropLetter deletes a dead letter.
 func (c *Client) DropLetter(ctx context.Context, id string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/deadletters/"+url.PathEscape(id)+"/drop", nil)
 }

@@ -39,7 +39,8 @@ func (s *Server) serveDeliver(w http.ResponseWriter, r *http.Request) {
 	key := strings.Trim(r.Header.Get(keyHeader), `"`)
 	m, err := readMessage(r, key)
 	if err != nil {
-		writeError(w, hintedError{fmt.Errorf("%w: %w", ErrInvalid, err), `send the header Idempotency-Key, and {"player", "topic", "event", "payload"}`})
+		const hint = `send the header Idempotency-Key, and {"player", "topic", "event", "payload"}`
+		writeError(w, hintedError{error: fmt.Errorf("%w: %w", ErrInvalid, err), hint: hint})
 		return
 	}
 

@@ -55,7 +55,7 @@ func TestIdleCrowd(t *testing.T) {
 		}
 	}
 	await(t, "exactly as many connections as one address may have", func() bool {
-		dial() // the server may have given back the place of the last request only now
+		dial() // the server may have given back the slot of the last request only now
 		_, body := do(t, "GET", url+"/metrics", "Authorization", "Bearer watch")
 		return strings.Contains(body, fmt.Sprintf("gamed_admin_connections %d\n", maxConnsPerAddr))
 	})
@@ -133,7 +133,7 @@ func withdrawToken(t *testing.T, wrap func(net.Listener) net.Listener) {
 	}
 }
 
-// TestSlowRequests: requests that are allowed but never end cannot take the places of health checks.
+// TestSlowRequests: requests that are allowed but never end cannot take the slots of health checks.
 func TestSlowRequests(t *testing.T) {
 	f := &stalled{fake: &fake{ready: true}, entered: make(chan struct{})}
 	url := start(t, f.fake, func(o *Options) { o.Source = f })

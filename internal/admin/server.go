@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,22 +17,6 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/limit"
 )
-
-// Options are the settings of a Server. Source, Gatherer, Registerer and Log must be set.
-type Options struct {
-	Addr     string       // HOST:PORT to listen on; port 0 picks a free one
-	Listener net.Listener // used instead of Addr if set
-	// Who returns the holder of a token; nil: there are no tokens. It must take the same time for all tokens. Otherwise an attacker could
-	// guess a token letter by letter.
-	Who        func(token string) (Bearer, bool)
-	Insecure   bool // allow an address beyond loopback although there are no tokens
-	Source     Source
-	Gatherer   prometheus.Gatherer   // for /metrics
-	Registerer prometheus.Registerer // for the admin port's own metrics
-	Log        *slog.Logger
-	// EventPoll is how often event streams look for new events; 0: 250 ms. StatsEvery is the period of stats/stream; 0: 1 s.
-	EventPoll, StatsEvery time.Duration
-}
 
 // Limits of the admin port.
 const (
@@ -62,7 +45,7 @@ type Server struct {
 	crossOrigin     *http.CrossOriginProtection
 	history         atomic.Pointer[[]Sample]
 	audit           *slog.Logger
-	refusalLogLimit *rate.Limiter // limits the log lines about refused changes, so that nobody can fill the disk with them; the metric counts all
+	refusalLogLimit *rate.Limiter // so that nobody can fill the disk with log lines about refused changes; the metric counts all
 
 	stop context.CancelFunc
 	base context.Context
@@ -70,8 +53,11 @@ type Server struct {
 
 // New checks the options and binds the port. Its errors say what to do.
 func New(opt Options) (*Server, error) {
-	opt.EventPoll = cmp.Or(opt.EventPoll, 250*time.Millisecond)
-	opt.StatsEvery = cmp.Or(opt.StatsEvery, time.Second)
+	opt.defaults()
+	if err := opt.validate(); err != nil {
+		return nil, err
+	}
+
 	ln := opt.Listener
 	if ln == nil {
 		var err error
@@ -111,15 +97,15 @@ func New(opt Options) (*Server, error) {
 
 type connSlotKey struct{}
 
-// acquireConnSlot gives a new connection a place. If there is none left, that closes an idle connection. So many silent connections cannot use up
-// the file descriptors, which players need too, and they cannot keep out a health check.
+// acquireConnSlot gives a new connection a slot. If there is none left, that closes an idle connection. So many silent connections cannot
+// use up the file descriptors, which players need too, and they cannot keep out a health check.
 func (s *Server) acquireConnSlot(ctx context.Context, c net.Conn) context.Context {
 	slot := s.connSlots.Take(c)
 	s.conns.Store(c, slot)
 	return context.WithValue(ctx, connSlotKey{}, slot)
 }
 
-// releaseConnSlot gives back the place of a connection that has been closed.
+// releaseConnSlot frees the slot of a connection that has been closed.
 func (s *Server) releaseConnSlot(c net.Conn, state http.ConnState) {
 	if state != http.StateClosed && state != http.StateHijacked {
 		return

@@ -11,8 +11,8 @@ import (
 	"gamed/internal/wait"
 )
 
-// serveEventStream answers with server-sent events. It calls news at once and then after every pause, and sends what news has written. It ends when
-// the client is gone or too slow.
+// serveEventStream answers with server-sent events. It calls writeEvents at once and then after every interval, and sends what that has
+// written. It ends when the client is gone or too slow.
 func (s *Server) serveEventStream(w http.ResponseWriter, r *http.Request, interval time.Duration, writeEvents func(*bytes.Buffer)) {
 	if !wait.Offer(s.streams) {
 		writeFailure(w, http.StatusServiceUnavailable, "too many streams are open",

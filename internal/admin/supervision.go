@@ -42,7 +42,7 @@ type QuarantinedEntity struct {
 	LeftMS int64  `json:"left_ms"`
 }
 
-// DeadLettersPage contains the letters of Deliver and then the panics, newest first.
+// DeadLettersPage contains the undelivered durable messages and then the panics, newest first.
 type DeadLettersPage struct {
 	DeadLetters []DeadLetter `json:"dead_letters"`
 	Total       uint64       `json:"total"` // of all nodes that answered, since their processes started
@@ -53,7 +53,7 @@ type DeadLettersPage struct {
 // kept with its payload in the state of its sender.
 type DeadLetter struct {
 	ID          string     `json:"id,omitempty"`
-	IsWaiting   bool       `json:"waiting,omitempty"` // for another version of a game. Otherwise a letter with an id was refused
+	IsWaiting   bool       `json:"waiting,omitempty"` // for another version of a game. Otherwise a message with an id was refused
 	Time        time.Time  `json:"time"`
 	Node        string     `json:"node"`
 	Key         string     `json:"key"`

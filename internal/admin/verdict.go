@@ -37,8 +37,8 @@ type Finding struct {
 	Todo  string `json:"todo,omitempty"`
 }
 
-// nearlyFullPercent is the part of a limit, in percent, that may be used before it becomes a finding. At this level of memory the node starts to
-// refuse new sessions.
+// nearlyFullPercent is the part of a limit, in percent, that may be used before it becomes a finding. At this level of memory the node
+// starts to refuse new sessions.
 const nearlyFullPercent = 85
 
 // longCountSeconds is how many seconds a room's count may wait before it becomes a finding. A silent node is replaced sooner.
@@ -166,8 +166,8 @@ func describeFaultTolerance(members []Member, table Table) string {
 	return head + "it survives the loss of any " + Plural(min(spare, copies), "node") + roles
 }
 
-// NodeFindings returns the problems that other nodes cannot see from outside: why the node takes no players, why its store fails, and limits
-// that are nearly reached. A node sends them to the node that an operator asks, so that every console gives the same verdict.
+// NodeFindings returns the problems that other nodes cannot see from outside: why the node takes no players, why its store fails, and
+// limits that are nearly reached. A node sends them to the node that an operator asks, so that every console gives the same verdict.
 func NodeFindings(notReady, storeFailures []string, limits []Limit) []Finding {
 	findings := limitFindings(limits)
 	if len(notReady) > 0 {
@@ -279,7 +279,8 @@ func addTableFindings(members []Member, table Table, alive int, addFinding func(
 		addFinding(Warning, "Copies are being filled. Do not stop a node until this has gone.", "%s without a living copy",
 			Plural(withoutCopy, "partition"))
 	} else if withoutCopy > 0 && len(members) > 1 {
-		addFinding(Critical, "Start another node: until then the next crash loses what is only in memory.", "this node is alone: there are no copies")
+		addFinding(Critical, "Start another node: until then the next crash loses what is only in memory.",
+			"this node is alone: there are no copies")
 	}
 }
 

@@ -17,7 +17,9 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/game"
 	"gamed/games"
+	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/part"
@@ -39,7 +41,7 @@ type testNode struct {
 
 func runNode(t *testing.T, cfg config.Config) *testNode {
 	t.Helper()
-	s, err := node.New(Program{Games: append(games.All(), shop, league)}.NodeOptions(cfg, slog.New(slog.DiscardHandler)))
+	s, err := node.New(Program{Games: catalog.Of(append(games.All(), shop, league)...)}.NodeOptions(cfg, slog.New(slog.DiscardHandler)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +109,7 @@ func (a account) bank(event, to string, amount int64) int64 {
 	if err != nil {
 		a.t.Errorf("%s: %v", event, err)
 	}
-	fields := part.Payload(answer).Fields()
+	fields := game.Payload(answer).Fields()
 	return fields.IntOr("balance", 0)
 }
 
@@ -223,7 +225,7 @@ func TestNoNodeStartsFromHalfARestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = node.New(Program{Games: games.All()}.NodeOptions(n.cfg, slog.New(slog.DiscardHandler)))
+	_, err = node.New(Program{Games: catalog.Of(games.All()...)}.NodeOptions(n.cfg, slog.New(slog.DiscardHandler)))
 	if err == nil || !strings.Contains(err.Error(), "finished import") {
 		t.Errorf("the start: %v", err)
 	}

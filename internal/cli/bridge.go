@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"gamed/client"
+	"gamed/game"
 	"gamed/internal/admin"
 	"gamed/internal/branch"
 	"gamed/internal/config"
@@ -131,7 +132,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 	for i, events := range [][2]string{{branch.TakeEntries, branch.GetEntries}, {branch.GetReports, branch.TakeReports}} {
 		direction := [...]string{"down", "up"}[i]
 		both.Go(func() error {
-			var message part.Payload
+			var message game.Payload
 			for last := errors.New("not begun"); ctx.Err() == nil; {
 				var err error
 				if message, err = island.Call(ctx, b.Topic, events[0], message); err == nil {

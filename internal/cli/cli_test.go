@@ -23,6 +23,7 @@ import (
 
 	"gamed/games"
 	"gamed/internal/admin"
+	"gamed/internal/catalog"
 	"gamed/internal/node"
 	"gamed/test/testkit"
 )
@@ -32,7 +33,7 @@ var update = flag.Bool("update", false, "write the golden files anew")
 // TestMain makes this test binary behave like gamed when it is called by that name. So tests can start real processes.
 func TestMain(m *testing.M) {
 	testscript.Main(leakChecked{m}, map[string]func(){
-		"gamed": func() { os.Exit(Program{Games: games.All()}.Main(os.Args[1:])) },
+		"gamed": func() { os.Exit(Program{Games: catalog.Of(games.All()...)}.Main(os.Args[1:])) },
 	})
 }
 
@@ -70,7 +71,8 @@ type terminal struct {
 
 func newTerminal(environ ...string) *terminal {
 	t := &terminal{signals: make(chan os.Signal, 4)}
-	t.Env = Env{Program: Program{Games: games.All()}, Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err, Environ: environ,
+	t.Env = Env{Program: Program{Games: catalog.Of(games.All()...)}, Stdin: strings.NewReader(""), Stdout: &t.out, Stderr: &t.err,
+		Environ: environ,
 		Signals: t.signals, newServer: noNode}
 	return t
 }

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"strings"
 
+	"gamed/game"
 	"gamed/internal/admin"
-	"gamed/internal/part"
 	"gamed/protocol"
 )
 
 // JSONOf returns a payload as JSON.
-func JSONOf(p part.Payload) json.RawMessage {
+func JSONOf(p game.Payload) json.RawMessage {
 	if len(p) == 0 {
 		return json.RawMessage("null")
 	}
@@ -24,7 +24,7 @@ func JSONOf(p part.Payload) json.RawMessage {
 }
 
 // DescribePush returns a push as a sentence for people. Events that it does not know look as in word mode.
-func DescribePush(topic, event string, p part.Payload) string {
+func DescribePush(topic, event string, p game.Payload) string {
 	f := p.Fields()
 	var text string
 	switch event {
@@ -56,7 +56,7 @@ func DescribePush(topic, event string, p part.Payload) string {
 	return text
 }
 
-func describeQuestion(f *part.Fields) string {
+func describeQuestion(f *game.Fields) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Question %d of %d (%.1f s): %s", f.Int("q"), f.Int("of"), float64(f.IntOr("closes_in_ms", 0))/1000,
 		Printable(f.Text("text")))
@@ -66,7 +66,7 @@ func describeQuestion(f *part.Fields) string {
 	return b.String()
 }
 
-func describeResult(f *part.Fields) string {
+func describeResult(f *game.Fields) string {
 	var counts []string
 	for i, n := range decodeList[int64](f, "counts") {
 		counts = append(counts, fmt.Sprintf("%d) %d", i+1, n))
@@ -84,7 +84,7 @@ func describeResult(f *part.Fields) string {
 	return text
 }
 
-func describeWinners(f *part.Fields) string {
+func describeWinners(f *game.Fields) string {
 	count := f.Int("count")
 	share := f.Int("share")
 	names := decodeList[string](f, "names")
@@ -97,7 +97,7 @@ func describeWinners(f *part.Fields) string {
 	return fmt.Sprintf("The show is over: %s, %d each: %s", admin.Plural(count, "winner"), share, Printable(strings.Join(names, ", ")))
 }
 
-func describeVerdict(f *part.Fields) string {
+func describeVerdict(f *game.Fields) string {
 	switch {
 	case f.Bool("correct"):
 		return fmt.Sprintf("Right! You are still in %s", Printable(f.Text("topic")))
@@ -107,7 +107,7 @@ func describeVerdict(f *part.Fields) string {
 	return "You are out of " + Printable(f.Text("topic"))
 }
 
-func decodeList[T any](f *part.Fields, key string) (list []T) {
+func decodeList[T any](f *game.Fields, key string) (list []T) {
 	_ = f.Raw(key).Decode(&list) // the other keys show whether the push is the one that its name suggests
 	return list
 }

@@ -77,7 +77,7 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 
 	first := true
 	opt.OnPush = func(n client.Push) {
-		p.recordLastPayload("push", n.Topic, n.Event, n.Payload)
+		p.recordLastPayload("push", n.Topic, n.Event, part.Payload(n.Payload))
 		p.printLine("%s", DescribePush(n.Topic, n.Event, n.Payload))
 	}
 	opt.OnDisconnect = func(err error) { p.printLine("* connection lost (%v); looking for another node …", err) }
@@ -245,7 +245,7 @@ func (p *terminalPlayer) callAndPrintReply(ctx context.Context, topic, event str
 		p.printLine("- %v", err)
 		return
 	}
-	p.recordLastPayload("reply", topic, event, answer)
+	p.recordLastPayload("reply", topic, event, part.Payload(answer))
 	if event == "join" {
 		p.topic = topic
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"gamed/games"
+	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/test/testkit"
@@ -23,7 +24,7 @@ func oneNode(t *testing.T) node.Addrs {
 	cfg := config.Default()
 	cfg.Node = "a"
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	s, err := node.New(Program{Games: games.All()}.NodeOptions(cfg, slog.New(slog.DiscardHandler)))
+	s, err := node.New(Program{Games: catalog.Of(games.All()...)}.NodeOptions(cfg, slog.New(slog.DiscardHandler)))
 	if err != nil {
 		t.Fatal(err)
 	}

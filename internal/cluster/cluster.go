@@ -124,7 +124,7 @@ func (c *Cluster) machineConfig() consensus.Config {
 	o := &c.opt
 	cfg := consensus.Config{Self: c.self, Started: c.startedAt.UnixMilli(), Name: o.Cluster, Zone: o.Zone, Copies: o.Copies, Expect: o.Expect,
 		HasSeeds: len(o.Join) > 0, ServesWhenCutOff: o.Policy == Available, Store: o.Store, HasDir: o.Dir != nil,
-		Imported: o.Imported, ImportedTerm: o.ImportedTerm, Place: (&placer{cluster: c}).getOrStartPlacement, Random: rand.Uint64}
+		Imported: o.Imported, ImportedTerm: o.ImportedTerm, Place: (&placer{cluster: c}).getOrStartPlacement}
 	if o.Dir != nil {
 		cfg.Log = o.Dir.Read()
 	}

@@ -26,6 +26,10 @@ func (c *Cluster) SetGossipKeys(keys [][]byte) error {
 	if ring == nil || len(keys) == 0 {
 		return errors.New("gossip begins and ends with a key at a restart only")
 	}
+	if err := validateGossipKeys(keys); err != nil {
+		return err
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return replaceKeys(ring, keys)
@@ -35,7 +39,7 @@ func (c *Cluster) SetGossipKeys(keys [][]byte) error {
 func (c *Cluster) RecheckCertificates() { c.mesh.RecheckCertificates() }
 
 // replaceKeys puts one or two keys into the ring, in their order. memberlist can remove a key without a race only if it is the last one in
-// the ring. So the ring never has more than two, which auth.ParseGossipKeys ensures.
+// the ring. So the ring never has more than two, which validateGossipKeys ensures.
 func replaceKeys(ring *memberlist.Keyring, keys [][]byte) error {
 	drop := func(keep func([]byte) bool) error {
 		for _, k := range ring.GetKeys()[1:] {

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
+	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/cluster/clock"
@@ -16,6 +19,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store"
+	"gamed/protocol"
 )
 
 // The versions of the protocol between nodes that this build supports.
@@ -30,7 +34,7 @@ const (
 	Quorum    = "quorum"    // it serves nothing
 )
 
-// Options configures a Cluster. Name, Cluster, MeshAddr, GossipAddr, Receive, OnTable and OnEvent are required.
+// Options configures a Cluster. Name, Cluster, MeshAddr, GossipAddr and Receive are required.
 type Options struct {
 	Name    string // of this node: 1 to 64 of A-Z a-z 0-9 _ . -
 	Cluster string // name of the cluster; nodes of other clusters are refused
@@ -58,14 +62,14 @@ type Options struct {
 	TLS        func() *tls.Config // returns the mesh's TLS configuration for each new connection; nil: no TLS
 	GossipKeys [][]byte           // one or two keys of 16, 24 or 32 bytes: the first one encrypts, all decrypt; none: gossip is not encrypted
 
-	Clock      *clock.Clock // it follows the clock of the table's first node; nil: a new one
-	Log        *slog.Logger
+	Clock      *clock.Clock          // it follows the clock of the table's first node; nil: a new one
+	Log        *slog.Logger          // nil: no log
 	Registerer prometheus.Registerer // nil: the metrics are not registered
 
 	// gets all envelopes, in order for each peer and lane; e is valid only during the call
 	Receive func(from shard.NodeID, e *envelope.Envelope)
-	OnTable func(*shard.Table) // gets every new table, in order, on one goroutine
-	OnEvent func(Event)        // is called on the same goroutine as OnTable
+	OnTable func(*shard.Table) // gets every new table, in order, on one goroutine; may be nil
+	OnEvent func(Event)        // is called on the same goroutine as OnTable; may be nil
 
 	network network // nil: the real network of this machine
 }
@@ -110,20 +114,68 @@ func ConfigHash(cluster, policy string, kind store.Kind) uint64 {
 		policy, kind))
 }
 
-// validate checks what package config does not.
+// Limits of the options.
+const (
+	maxLabelBytes = 64 // of Cluster, Zone and Version
+	maxGossipKeys = 2  // memberlist can remove a key without a race only if it is the last one in its ring
+)
+
+// validate returns an error that names the first wrong field. Call it after defaults.
 func (o *Options) validate() error {
 	switch {
-	case len(o.Zone) > 64:
-		return errors.New("zone: want at most 64 bytes")
-	case len(o.Version) > 64:
-		return errors.New("version: want at most 64 bytes")
+	case !protocol.ValidPlayer(o.Name):
+		return fmt.Errorf("cluster: Name is %q: want 1 to 64 of A-Z a-z 0-9 _ . -", o.Name)
+	case o.Cluster == "" || len(o.Cluster) > maxLabelBytes:
+		return fmt.Errorf("cluster: Cluster is %q: want 1 to %d bytes", o.Cluster, maxLabelBytes)
+	case len(o.Zone) > maxLabelBytes:
+		return fmt.Errorf("cluster: Zone is %q: want at most %d bytes", o.Zone, maxLabelBytes)
+	case len(o.Version) > maxLabelBytes:
+		return fmt.Errorf("cluster: Version is %q: want at most %d bytes", o.Version, maxLabelBytes)
+	case o.Copies < 0 || o.Copies > shard.MaxCopies:
+		return fmt.Errorf("cluster: Copies is %d: want 1 to %d, or 0 for the default", o.Copies, shard.MaxCopies)
+	case o.Expect < 0:
+		return fmt.Errorf("cluster: Expect is %d: want 0 or more", o.Expect)
+	case o.Policy != Available && o.Policy != Quorum:
+		return fmt.Errorf("cluster: Policy is %q: want %s or %s", o.Policy, Available, Quorum)
+	case o.Receive == nil:
+		return errors.New("cluster: Receive is nil: it is required")
+	}
+	return cmp.Or(validateJoin(o.Join), validateGossipKeys(o.GossipKeys))
+}
+
+func validateJoin(addrs []string) error {
+	for _, addr := range addrs {
+		host, port, err := net.SplitHostPort(strings.TrimPrefix(addr, dnsPrefix))
+		hasPort := port != "" && port != "0"
+		if err != nil || host == "" || !hasPort {
+			return fmt.Errorf("cluster: Join has %q: want HOST:PORT of another node's gossip, or dns+NAME:PORT", addr)
+		}
+	}
+	return nil
+}
+
+// validateGossipKeys never puts a key into its error, because keys are secret.
+func validateGossipKeys(keys [][]byte) error {
+	if len(keys) > maxGossipKeys {
+		return fmt.Errorf("cluster: GossipKeys has %d keys: want at most %d", len(keys), maxGossipKeys)
+	}
+
+	for _, key := range keys {
+		if memberlist.ValidateKey(key) != nil {
+			return fmt.Errorf("cluster: GossipKeys has a key of %d bytes: want 16, 24 or 32", len(key))
+		}
 	}
 	return nil
 }
 
 func (o *Options) applyDefaults() {
-	o.Policy = cmp.Or(o.Policy, Quorum)
-	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.Policy, o.Log = cmp.Or(o.Policy, Quorum), cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	if o.OnTable == nil {
+		o.OnTable = func(*shard.Table) {}
+	}
+	if o.OnEvent == nil {
+		o.OnEvent = func(Event) {}
+	}
 	if o.network == nil {
 		o.network = systemNetwork{}
 	}

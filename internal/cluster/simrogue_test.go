@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"log/slog"
 	"net"
 	"net/netip"
 	"path/filepath"
@@ -208,16 +207,8 @@ func TestSimCertificateAlone(t *testing.T) {
 		rogue, err := mesh.New(mesh.Options{Self: shard.NodeID{Name: "gamed-9", Boot: 9}, Cluster: "sim",
 			ConfigHash: ConfigHash("sim", Available, ""), WireMin: WireMin,
 			WireMax: WireMax, Listen: listen, Dial: host.dial, TLS: ca.node("gamed-9"), Receive: func(mesh.NodeID, mesh.Lane, *envelope.Envelope) {},
-			Log:            slog.New(slog.DiscardHandler),
-			IsKnownMember:  func(mesh.NodeID) bool { return true },
-			HasDirectLink:  func([]byte, mesh.NodeID) bool { return false },
-			Strand:         strandOf,
-			LocalState:     func() []byte { return nil },
-			OnPeerState:    func(mesh.NodeID, []byte) {},
-			OnHeartbeatAck: func(mesh.NodeID, []byte, time.Time) {},
-			OnDialError:    func(mesh.NodeID, bool, error) {},
-			OnLink:         func(id mesh.NodeID, _ bool, _ string) { t.Errorf("a link to %s", id) },
-			OnRefused:      func(_ mesh.NodeID, _ bool, why mesh.Refusal) { refused[why]++ }})
+			OnLink:    func(id mesh.NodeID, _ bool, _ string) { t.Errorf("a link to %s", id) },
+			OnRefused: func(_ mesh.NodeID, _ bool, why mesh.Refusal) { refused[why]++ }})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -30,7 +30,7 @@ func TestPortTaken(t *testing.T) {
 
 func TestKillBeforeRun(t *testing.T) {
 	c, err := New(Options{Name: "a", Cluster: "test", MeshAddr: fmt.Sprint("127.0.0.1:", port.Free(t)), GossipAddr: "127.0.0.1:0",
-		Receive: func(shard.NodeID, *envelope.Envelope) {}, OnTable: func(*shard.Table) {}, OnEvent: func(Event) {}})
+		Receive: func(shard.NodeID, *envelope.Envelope) {}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,23 +46,6 @@ func TestKillBeforeRun(t *testing.T) {
 		t.Fatalf("the mesh port is still taken: %v", err)
 	}
 	_ = l.Close()
-}
-
-func TestOptions(t *testing.T) {
-	good := Options{Name: "a", Cluster: "c", Policy: Available, Receive: func(shard.NodeID, *envelope.Envelope) {}}
-	if err := good.validate(); err != nil {
-		t.Fatal(err)
-	}
-	for name, change := range map[string]func(*Options){
-		"zone":    func(o *Options) { o.Zone = strings.Repeat("z", 65) },
-		"version": func(o *Options) { o.Version = strings.Repeat("v", 65) },
-	} {
-		bad := good
-		change(&bad)
-		if err := bad.validate(); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
 }
 
 func TestMetrics(t *testing.T) {

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -29,7 +28,7 @@ func TestListedMembers(t *testing.T) {
 		{"an invented later life", []member{alive, suspect}, "1 alive"},
 	} {
 		l := &eventLoop{self: shard.NodeID{Name: "a"}, cluster: &Cluster{addrs: &advertisedAddrs{}}, members: map[shard.NodeID]*member{}}
-		l.machine, _ = consensus.New(consensus.Config{Random: rand.Uint64}) // only a log can be refused
+		l.machine, _ = consensus.New(consensus.Config{}) // only a log can be refused
 		for i, m := range tc.lives {
 			m.id, m.meta.Started = shard.NodeID{Name: "b", Boot: uint64(i + 1)}, uint64(i)
 			l.members[m.id] = &m

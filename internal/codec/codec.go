@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"strings"
 	"sync"
 	"unsafe"
 
@@ -194,7 +193,7 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 	m.codecs[t] = c
 	var err error
 	switch {
-	case strings.HasSuffix(t.PkgPath(), "/internal/part") && t.Name() == "Payload":
+	case IsPayload(t):
 		c.compileRawPayload()
 	case t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
 		c.compileBytes()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"strings"
 	"time"
 	"unicode/utf8"
 	"unsafe"
@@ -156,6 +157,19 @@ func AppendRaw(b, value []byte) []byte {
 		return append(b, v...)
 	}
 	return protocol.AppendNil(b)
+}
+
+// module is the path of this module, with a slash at its end.
+var module = strings.TrimSuffix(reflect.TypeFor[Codec]().PkgPath(), "internal/codec")
+
+// IsPayload reports whether t is game.Payload or part.Payload. It goes by their names, because both packages import this one.
+func IsPayload(t reflect.Type) bool {
+	if t.Kind() != reflect.Slice || t.Name() != "Payload" {
+		return false
+	}
+
+	folder, isOurs := strings.CutPrefix(t.PkgPath(), module)
+	return isOurs && (folder == "game" || folder == "internal/part")
 }
 
 // compileRawPayload compiles a game.Payload: a value that stays encoded.

@@ -74,7 +74,7 @@ func BenchmarkEcho(b *testing.B) {
 
 // BenchmarkInput measures the listener's work on one read without the socket: 16 calls are checked and given to the handler.
 func BenchmarkInput(b *testing.B) {
-	s, err := newServer(Options{Listener: noListener{}, Rate: 1 << 30}, &mirror{})
+	s, err := New(Options{Listener: noListener{}, Rate: 1 << 30}, &mirror{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func BenchmarkInput(b *testing.B) {
 
 // BenchmarkPush measures a room's push to one member who reads.
 func BenchmarkPush(b *testing.B) {
-	s, err := newServer(Options{Listener: noListener{}}, &mirror{})
+	s, err := New(Options{Listener: noListener{}}, &mirror{})
 	if err != nil {
 		b.Fatal(err)
 	}

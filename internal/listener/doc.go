@@ -2,7 +2,7 @@
 // other package touches a player's socket. The usual sequence of calls:
 //
 //	o := listener.DefaultOptions()
-//	o.Addr, o.Pressure, o.Addrs, o.Owner = ":7300", pressure, otherAddrs, ownerAddr
+//	o.Addr = ":7300"
 //	s, err := listener.New(o, handler)                       // binds the port
 //	go s.Run(ctx)                                            // accepts until ctx ends
 //	…                                                        // handler.Hello(c, h) is called; it answers with c.Welcome(frame)

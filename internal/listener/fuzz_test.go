@@ -113,7 +113,7 @@ func FuzzBytes(f *testing.F) {
 	f.Add(uint64(7), append(append(web, webFrame(webText|webRsv1, small(`[3,2,"echo:","e",[]]`))...), webFrame(webText, "[9]")...))
 	f.Add(uint64(6), []byte{0x16, 3, 1})
 	f.Fuzz(func(t *testing.T, seed uint64, b []byte) {
-		s, err := newServer(Options{Listener: noListener{}, Words: testWords}, &strict{})
+		s, err := New(Options{Listener: noListener{}, Words: testWords}, &strict{})
 		if err != nil {
 			t.Fatal(err)
 		}

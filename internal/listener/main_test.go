@@ -182,20 +182,6 @@ func (e *echo) reason(t testing.TB) (r Reason) {
 	return r
 }
 
-// newServer is New for a lone node that has enough memory, unless the options say otherwise.
-func newServer(o Options, h Handler) (*Server, error) {
-	if o.Pressure == nil {
-		o.Pressure = func() Pressure { return PressureNone }
-	}
-	if o.Addrs == nil {
-		o.Addrs = func() []string { return nil }
-	}
-	if o.Owner == nil {
-		o.Owner = func(string) string { return "" }
-	}
-	return New(o, h)
-}
-
 // start runs a server until the test ends.
 func start(t testing.TB, h Handler, change func(*Options)) *Server {
 	t.Helper()
@@ -204,7 +190,7 @@ func start(t testing.TB, h Handler, change func(*Options)) *Server {
 	if change != nil {
 		change(&o)
 	}
-	s, err := newServer(o, h)
+	s, err := New(o, h)
 	if err != nil {
 		t.Fatal(err)
 	}

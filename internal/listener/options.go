@@ -3,6 +3,8 @@ package listener
 import (
 	"cmp"
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"net"
@@ -53,7 +55,7 @@ type Options struct {
 	// origin and may always connect.
 	WebOrigins []string
 
-	// Pressure returns how short of memory the process is. It is asked at each HELLO. It is required.
+	// Pressure returns how short of memory the process is. It is asked at each HELLO. nil: it is never short.
 	Pressure func() Pressure
 
 	// Authenticate checks a token. nil: players may choose any name, and everybody has part.AnyRole. If it refuses a token, the client
@@ -93,8 +95,8 @@ type Options struct {
 	Loops int
 
 	Words []part.Word                // a game's commands for word mode, besides the built-in ones
-	Addrs func() []string            // returns the player addresses of other nodes, for WELCOME and GOAWAY; required
-	Owner func(player string) string // returns the address of a player's owner, for WELCOME; "": none; required
+	Addrs func() []string            // returns the player addresses of other nodes, for WELCOME and GOAWAY; nil: none
+	Owner func(player string) string // returns the address of a player's owner, for WELCOME; "" or nil: none
 
 	Logger     *slog.Logger          // nil: no log
 	Registerer prometheus.Registerer // nil: metrics are counted but not registered
@@ -129,7 +131,39 @@ func defaultMaxConns() int {
 	return max(n-min(n/3, reservedFiles), 1)
 }
 
-// applyDefaults fills in the defaults. Package config has checked the numbers.
+// validate returns an error that names the first wrong field.
+func (o *Options) validate() error {
+	if o.Addr == "" && o.Listener == nil {
+		return errors.New("listener: Addr is empty and Listener is nil: set one of them")
+	}
+
+	return cmp.Or(
+		checkNotNegative("HelloTimeout", o.HelloTimeout),
+		checkNotNegative("WelcomeTimeout", o.WelcomeTimeout),
+		checkNotNegative("Heartbeat", o.Heartbeat),
+		checkNotNegative("WriteTimeout", o.WriteTimeout),
+		checkNotNegative("IdleWord", o.IdleWord),
+		checkNotNegative("FrameTimeout", o.FrameTimeout),
+		checkNotNegative("OutboxBytes", o.SendQueueBytes),
+		checkNotNegative("Rate", o.Rate),
+		checkNotNegative("Burst", o.Burst),
+		checkNotNegative("GuestRate", o.GuestRate),
+		checkNotNegative("MaxConns", o.MaxConns),
+		checkNotNegative("MaxEarly", o.MaxPreHello),
+		checkNotNegative("PerAddrConns", o.PerAddrConns),
+		checkNotNegative("PerAddrRate", o.PerAddrRate),
+		checkNotNegative("AcceptRate", o.AcceptRate),
+	)
+}
+
+func checkNotNegative[T int | time.Duration](field string, value T) error {
+	if value < 0 {
+		return fmt.Errorf("listener: %s is %v: want 0 or more", field, value)
+	}
+	return nil
+}
+
+// applyDefaults fills in the defaults.
 func (o *Options) applyDefaults() {
 	d := DefaultOptions()
 	o.HelloTimeout = cmp.Or(o.HelloTimeout, d.HelloTimeout)
@@ -151,6 +185,16 @@ func (o *Options) applyDefaults() {
 	o.MaxPreHello = min(o.MaxPreHello, max(o.MaxConns/2, 1)) // so that silent sockets never take more than half of all slots
 	o.Routes = cmp.Or(o.Routes, http.NewServeMux())
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+
+	if o.Pressure == nil {
+		o.Pressure = func() Pressure { return PressureNone }
+	}
+	if o.Addrs == nil {
+		o.Addrs = func() []string { return nil }
+	}
+	if o.Owner == nil {
+		o.Owner = func(string) string { return "" }
+	}
 
 	if o.TLS != nil {
 		o.TLS = o.TLS.Clone()

@@ -80,6 +80,10 @@ var lastConnID atomic.Uint64
 
 // New checks the options and binds the port. Call Run to serve, or Close to release the port.
 func New(o Options, h Handler) (*Server, error) {
+	if err := o.validate(); err != nil {
+		return nil, err
+	}
+
 	o.applyDefaults()
 	words, err := buildCommands(o.Words)
 	if err != nil {

@@ -48,7 +48,7 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 }
 
 func TestRunEndsWithError(t *testing.T) {
-	s, err := newServer(Options{Addr: "127.0.0.1:0"}, newEcho())
+	s, err := New(Options{Addr: "127.0.0.1:0"}, newEcho())
 	if err != nil {
 		t.Fatal(err)
 	}

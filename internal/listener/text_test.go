@@ -346,7 +346,7 @@ func TestWordMemoryIsBounded(t *testing.T) {
 
 func TestWordsAreChecked(t *testing.T) {
 	for _, w := range [][]part.Word{{{Name: "join"}}, {{}}, {{Name: "x"}, {Name: "x"}}} {
-		if _, err := newServer(Options{Addr: "127.0.0.1:0", Words: w}, newEcho()); err == nil {
+		if _, err := New(Options{Addr: "127.0.0.1:0", Words: w}, newEcho()); err == nil {
 			t.Errorf("%v was accepted", w)
 		}
 	}
@@ -386,7 +386,7 @@ func (*deaf) Frames(*Conn, []byte) {}
 
 // Answers wait until earlier commands have theirs. A client that sends many commands meanwhile must not fill the memory.
 func TestWordsThatWaitAreBounded(t *testing.T) {
-	s, err := newServer(Options{Listener: noListener{}}, &deaf{})
+	s, err := New(Options{Listener: noListener{}}, &deaf{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -224,7 +224,7 @@ func TestOptions(t *testing.T) {
 	for name, o := range map[string]Options{
 		"player port 127.0.0.1:99999 cannot be opened (choose another with --listen": {Addr: "127.0.0.1:99999"},
 	} {
-		if _, err := newServer(o, newEcho()); err == nil || !strings.Contains(err.Error(), name) {
+		if _, err := New(o, newEcho()); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

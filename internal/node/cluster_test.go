@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"gamed/client"
+	"gamed/game"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -108,7 +109,7 @@ func (p *gambler) wellTreated() {
 }
 
 // try makes a call and repeats it after errors that allow that.
-func (p *gambler) try(topic, event string, payload any) (part.Fields, error) {
+func (p *gambler) try(topic, event string, payload any) (game.Fields, error) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), testkit.Patience)
 	defer cancel()
 	b, err := p.Call(ctx, topic, event, payload)
@@ -116,7 +117,7 @@ func (p *gambler) try(topic, event string, payload any) (part.Fields, error) {
 }
 
 // call makes a call and fails the test if it is refused.
-func (p *gambler) call(topic, event string, payload any) part.Fields {
+func (p *gambler) call(topic, event string, payload any) game.Fields {
 	p.t.Helper()
 	f, err := p.try(topic, event, payload)
 	if err != nil {

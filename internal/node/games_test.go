@@ -11,6 +11,7 @@ import (
 	"gamed/game"
 	"gamed/games"
 	"gamed/games/bank"
+	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -23,7 +24,8 @@ func startWith(t *testing.T, extra ...part.Game) *running {
 	cfg := config.Default()
 	cfg.Node, cfg.RateLimit = "n1", 0
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	n, err := New(Options{Config: cfg, Games: append(games.All(), extra...), Version: "test", Log: slog.New(slog.DiscardHandler)})
+	n, err := New(Options{Config: cfg, Games: append(catalog.Of(games.All()...), extra...), Version: "test",
+		Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +119,7 @@ func TestTheMistakesOfAGameDoNotReachItsClients(t *testing.T) {
 
 func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 	type team struct{ Team string }
-	n := startWith(t, part.Game{Name: "teams",
+	teams := game.Game{Name: "teams",
 		Player: game.PlayerOf(game.Read("shared", func(_ game.None, c *game.PlayerContext, _ game.None) (team, error) {
 			v, _ := game.Shared[team](c)
 			return v, nil
@@ -133,7 +135,8 @@ func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 				c.Send("cat", "whisper", nil)
 				c.Broadcast("last", nil)
 				return game.None{}, nil
-			}))})
+			}))}
+	n := startWith(t, catalog.Of(teams)...)
 	players := map[string]*caller{}
 	for name, colour := range map[string]string{"ann": "red", "bob": "red", "cat": "blue"} {
 		players[name] = &caller{raw: rawDial(t, n, protocol.Hello{Name: name})}

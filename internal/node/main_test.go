@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"gamed/games"
+	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/shard"
 	"gamed/test/testkit"
@@ -65,7 +66,7 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 	if change != nil {
 		change(&cfg)
 	}
-	n, err := New(Options{Config: cfg, Games: append(games.All(), tower(), vigil(), gifts()), Version: "test",
+	n, err := New(Options{Config: cfg, Games: append(catalog.Of(games.All()...), tower(), vigil(), gifts()), Version: "test",
 		Log: slog.New(log).With("node", name)})
 	if err != nil {
 		t.Fatal(err)

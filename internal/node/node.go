@@ -16,7 +16,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -189,8 +188,9 @@ func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer
 		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
 			Outstanding: player.MaxOpenCalls},
 		Banned: n.ops.RecordQuarantine, Log: n.log, Registerer: reg,
-		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, runtime.GOMAXPROCS(0)), IdleTimeout: cfg.Idle,
-			HasLease: n.cluster.Lease().HeldAt, Panicked: n.ops.RecordPanic, Delayed: n.ops.HandleDelay, Exhausted: n.ops.HandleExhaustedWorker}}
+		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, shard.DefaultOptions().Workers),
+			IdleTimeout: cfg.Idle, HasLease: n.cluster.Lease().HeldAt, Panicked: n.ops.RecordPanic, Delayed: n.ops.HandleDelay,
+			Exhausted: n.ops.HandleExhaustedWorker}}
 
 	o.Workers.UsesPollWaker = o.Workers.Workers <= 128 // more would need the file descriptors that are meant for links and stores
 	n.core = core.New(o)

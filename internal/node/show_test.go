@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -76,7 +77,7 @@ func answering(t *testing.T, players []*gambler) {
 }
 
 // last returns the last push of an event, or an empty one.
-func (p *gambler) last(event string) (f part.Fields) {
+func (p *gambler) last(event string) (f game.Fields) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, x := range p.pushes {

@@ -85,7 +85,8 @@ func TestASilentNodeIsInTheTreeOfSupervision(t *testing.T) {
 func TestDeadLettersAnswerIsBounded(t *testing.T) {
 	n := startTelling(t, "a", slog.DiscardHandler, nil)
 	for range 2000 {
-		n.ops.RecordPanic(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("c", 2<<10), Stack: strings.Repeat("s", 20<<10)})
+		n.ops.RecordPanic(actor.DeadLetter{At: time.Now(), Key: "player/ann", Cause: strings.Repeat("c", 2<<10),
+			Stack: strings.Repeat("s", 20<<10)})
 	}
 	testkit.Await(t, "the node to answer", func() bool { return n.deadLetters() > 0 })
 	page, err := n.ops.DeadLetters(t.Context(), "a", 1000)

@@ -218,9 +218,9 @@ func (p Payload) With(key string, value Payload) Payload {
 // EmptyMap is the payload {}.
 var EmptyMap = Payload{0x80}
 
-// PayloadOf makes a payload for a client. It takes a Payload or a *Map as it is, and makes an empty map of nil. A struct becomes a map
-// with the names of its fields in snake case. PayloadOf panics on values that cannot be encoded, such as a channel or a function. That
-// is a bug in the game, and the message that is being handled fails.
+// PayloadOf makes a payload for a client. It takes a Payload, a game.Payload or a *Map as it is, and makes an empty map of nil. A struct
+// becomes a map with the names of its fields in snake case. PayloadOf panics on values that cannot be encoded, such as a channel or a
+// function. That is a bug in the game, and the message that is being handled fails.
 func PayloadOf(v any) Payload { return payloadOf(v, codec.Message) }
 
 // OwnPayloadOf is PayloadOf for another part, which also gets the fields that are hidden from clients.
@@ -234,6 +234,10 @@ func payloadOf(v any, use codec.Use) Payload {
 		return v.Payload()
 	case nil:
 		return EmptyMap
+	}
+
+	if codec.IsPayload(reflect.TypeOf(v)) { // a game.Payload
+		return reflect.ValueOf(v).Bytes()
 	}
 
 	c, err := codec.For(reflect.TypeOf(v), use)

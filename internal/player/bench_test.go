@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/games/echo"
+	"gamed/internal/catalog"
 	"gamed/internal/entity"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
@@ -47,7 +48,8 @@ type reader struct {
 }
 
 func newReader(t testing.TB, n, depth int) *reader {
-	return newReaderOf(t, n, depth, echo.Game(), protocol.Call{Topic: []byte(echo.Topic), Event: []byte("e"), Payload: payload64})
+	call := protocol.Call{Topic: []byte(echo.Topic), Event: []byte("e"), Payload: payload64}
+	return newReaderOf(t, n, depth, catalog.Of(echo.Game())[0], call)
 }
 
 func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *reader {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/games/bank"
+	"gamed/internal/catalog"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -156,7 +157,7 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		g := bank.Game()
 		r.hello(1, "")
-		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &g })
+		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &catalog.Of(g)[0] })
 		amount := part.NewMap().Int("amount", 100).Payload()
 		calls := frames{}.call(1, "bank:", "withdraw", amount).call(2, "bank:", "deposit", amount)
 		givenUp := protocol.AppendReplyError(nil, 1, protocol.CodeUnavailable, "", 500)
@@ -182,7 +183,7 @@ func TestALongRefusalIsKeptWithoutItsText(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		g := bank.Game()
 		r.hello(1, "")
-		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &g })
+		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &catalog.Of(g)[0] })
 		event := string(bytes.Repeat([]byte{'.'}, 30_000)) // the refusal of such an event quotes it
 		first, again := r.call(1, 1, "bank:", event, nil), r.call(1, 1, "bank:", event, nil)
 		if first.Status != protocol.CodeNotFound || again.Status != first.Status || len(again.Payload) > maxCachedRefusalBytes {

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/game"
+	"gamed/internal/catalog"
 	"gamed/internal/entity"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
@@ -104,12 +105,12 @@ func (o outbox) Route(e *envelope.Envelope) { o(e) }
 // The receiver forgets an outcome that the sender confirms. If a power cut then brought the message back, it would be executed again.
 func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
 	runStored(t, state.Sections{}, func(t *testing.T, r *rig, db store.Database) {
-		r.deps.Games["gift"] = &part.Game{Name: "gift", Player: game.PlayerOf(
+		r.deps.Games["gift"] = &catalog.Of(game.Game{Name: "gift", Player: game.PlayerOf(
 			game.On("give", func(_ *game.None, c *game.PlayerContext, _ game.None) (game.None, error) {
 				c.Deliver(game.Address{Player: "bob", Topic: "gift:"}, "take", nil)
 				c.Durable()
 				return game.None{}, nil
-			}))}
+			}))})[0]
 		nextBatch := func() deliver.Batch {
 			for range 1000 {
 				for _, s := range r.drain() {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/catalog"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
@@ -63,7 +64,7 @@ func (a *typedAccount) deposit(_ *game.PlayerContext, in deposit) (typedAccount,
 
 var (
 	rawGame   = part.Game{Name: "raw", Player: func(string) part.Player { return &rawAccount{} }}
-	typedGame = part.Game{Name: "typed", Player: game.PlayerOf(game.On("deposit", (*typedAccount).deposit))}
+	typedGame = catalog.Of(game.Game{Name: "typed", Player: game.PlayerOf(game.On("deposit", (*typedAccount).deposit))})[0]
 )
 
 func depositor(t testing.TB, g part.Game) *reader {

@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/catalog"
 	"gamed/internal/entity"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -69,7 +71,7 @@ func worldOf(count int, isMap bool) func(string) game.Room {
 func tickCosts(t *testing.T, count int, isMap bool) (client, gateway, copied int) {
 	const ticks = 40
 	run(t, func(t *testing.T, r *rig) {
-		r.games["club"].Room = worldOf(count, isMap)
+		r.games["club"].Room = forRuntime(worldOf(count, isMap))
 		r.ok("ann", "join", nil)
 		r.ok("ann", "start", nil)
 		time.Sleep(time.Second + time.Millisecond)
@@ -121,7 +123,7 @@ func TestAfterALossTheWholeViewComes(t *testing.T) {
 		},
 	} {
 		run(t, func(t *testing.T, r *rig) {
-			r.games["club"].Room = worldOf(50, false)
+			r.games["club"].Room = forRuntime(worldOf(50, false))
 			r.ok("ann", "join", nil)
 			lose(r)
 			time.Sleep(time.Second)
@@ -142,16 +144,20 @@ func TestAfterALossTheWholeViewComes(t *testing.T) {
 // gametest cannot show this, because it builds a part anew after each handler.
 func TestAChangeBackToTheZeroStateIsSaved(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		r.games["club"].Room = game.RoomOf(
+		r.games["club"].Room = forRuntime(game.RoomOf(
 			game.OnCreate(func(lives *int, _ *game.RoomContext) { *lives = 1 }),
 			game.On("hit", func(lives *int, _ *game.RoomContext, _ game.None) (game.None, error) {
 				*lives--
 				return game.None{}, nil
-			}))
+			})))
 		r.ok("ann", "join", nil)
 		r.ok("ann", "hit", nil)
 		if saved := r.copy()[entity.RoomSection]; string(saved) != "\x00" {
 			t.Errorf("the copy has %x lives", saved)
 		}
 	})
+}
+
+func forRuntime(create func(string) game.Room) func(string) part.Room {
+	return catalog.Of(game.Game{Room: create})[0].Room
 }

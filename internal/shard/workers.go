@@ -3,6 +3,8 @@ package shard
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -56,7 +58,7 @@ type Entity interface {
 	OnMoved(w *Worker)
 }
 
-// Options of Workers.
+// Options of Workers. New is required. A zero Dispatch, Workers or IdleTimeout means the value in DefaultOptions.
 type Options struct {
 	Dispatch      Dispatch
 	Workers       int  // for Sharded
@@ -123,14 +125,46 @@ type Workers struct {
 // defaultIdleTimeout is the value of Options.IdleTimeout when it is not set.
 const defaultIdleTimeout = 10 * time.Minute
 
-// NewWorkers starts the workers. Close stops them.
+// DefaultOptions returns the defaults: one worker for each processor, and an idle timeout of 10 minutes.
+func DefaultOptions() Options {
+	return Options{Dispatch: Sharded, Workers: runtime.GOMAXPROCS(0), IdleTimeout: defaultIdleTimeout}
+}
+
+func (o *Options) defaults() {
+	d := DefaultOptions()
+	o.Dispatch = cmp.Or(o.Dispatch, d.Dispatch)
+	o.Workers = cmp.Or(o.Workers, d.Workers)
+	o.IdleTimeout = cmp.Or(o.IdleTimeout, d.IdleTimeout)
+}
+
+// validate returns an error that names the first wrong field. Call it after defaults.
+func (o *Options) validate() error {
+	switch {
+	case o.Dispatch != Sharded && o.Dispatch != Single && o.Dispatch != PerPlayer:
+		return fmt.Errorf("shard: Dispatch is %q: want %s, %s or %s", o.Dispatch, Sharded, Single, PerPlayer)
+	case o.Workers < 0:
+		return fmt.Errorf("shard: Workers is %d: want 0 or more", o.Workers)
+	case o.IdleTimeout < 0:
+		return fmt.Errorf("shard: IdleTimeout is %v: want 0 or more", o.IdleTimeout)
+	case o.New == nil:
+		return errors.New("shard: New is nil: it is required")
+	}
+	return nil
+}
+
+// NewWorkers starts the workers. Close stops them. It panics if an option is wrong: that is a bug in the caller, because package config
+// refuses an operator's wrong settings.
 func NewWorkers(opt Options) *Workers {
-	n := max(opt.Workers, 1)
+	opt.defaults()
+	if err := opt.validate(); err != nil {
+		panic(err)
+	}
+
+	n := opt.Workers
 	if opt.Dispatch != Sharded {
 		n = 1
 	}
 
-	opt.IdleTimeout = cmp.Or(opt.IdleTimeout, defaultIdleTimeout)
 	ws := &Workers{opt: opt, dedicated: map[string]*Worker{}, stop: make(chan struct{})}
 	for range n {
 		ws.workers = append(ws.workers, ws.newWorker(actor.NewMailbox[mailboxItem]()))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/game"
 	"gamed/internal/part"
 	"gamed/loadtest/check"
 	"gamed/loadtest/report"
@@ -149,8 +150,8 @@ func (v *VirtualPlayer) fetchBalance(ctx context.Context) (int64, error) {
 }
 
 // Payload returns a payload of about the size that the user asked for, and at least minBytes.
-func (v *VirtualPlayer) Payload(minBytes int) part.Payload {
-	return part.NewMap().Text("data", strings.Repeat("x", max(v.crowd.Load.Payload, minBytes))).Payload()
+func (v *VirtualPlayer) Payload(minBytes int) game.Payload {
+	return game.Payload(part.NewMap().Text("data", strings.Repeat("x", max(v.crowd.Load.Payload, minBytes))).Payload())
 }
 
 // Crowd lets players log in, make their moves at the rate of the load's stages, and leave. It returns an error when nothing could be

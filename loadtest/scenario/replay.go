@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/client"
-	"gamed/internal/part"
+	"gamed/game"
 	"gamed/loadtest/check"
 	"gamed/loadtest/report"
 	"gamed/loadtest/report/measure"
@@ -67,10 +67,10 @@ func replayCall(ctx context.Context, v *VirtualPlayer, c recording.Call) error {
 
 	topic := strings.ReplaceAll(c.Topic, "$player", v.Name)
 	if c.Cast {
-		return v.Cast(topic, c.Event, part.Payload(payload))
+		return v.Cast(topic, c.Event, game.Payload(payload))
 	}
 
-	_, err = v.Call(ctx, topic, c.Event, part.Payload(payload))
+	_, err = v.Call(ctx, topic, c.Event, game.Payload(payload))
 	got := protocol.CodeOK
 	known := true
 	if err != nil {

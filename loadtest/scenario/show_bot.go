@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/part"
 	"gamed/loadtest/check"
@@ -44,7 +45,7 @@ func (b *bot) loginAndJoin(ctx context.Context) {
 		return
 	}
 
-	var p part.Payload
+	var p game.Payload
 	var err error
 	if b.branchTopic, err = b.Branch(ctx, b.topic); err == nil {
 		p, err = b.Join(ctx, b.branchTopic)

@@ -24,6 +24,7 @@ var families = map[string]int{
 	"game":                       4,
 	"game/gametest":              12,
 	"games":                      5,
+	"internal/catalog":           5,
 	"client":                     5,
 	"internal/auth":              6,
 	"internal/cluster/clock":     6,

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/game"
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -87,14 +88,14 @@ func (c command) payload(i int) any {
 		_ = json.Unmarshal(c[i], &floats)
 		return floats
 	}
-	return part.Payload(b)
+	return game.Payload(b)
 }
 
 func (d *goClients) report(what ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i := range what {
-		if p, ok := what[i].(part.Payload); ok {
+		if p, ok := what[i].(game.Payload); ok {
 			text, err := protocol.AppendJSON(nil, p)
 			if err != nil {
 				text = fmt.Appendf(nil, "%q", err)
@@ -239,7 +240,8 @@ func (g *goClient) synced(s client.Sync) {
 	if len(s.Changes[0]) == 0 {
 		g.see("state", s.Topic, s.State)
 	}
-	g.see("push", s.Topic, "sync", part.NewMap().Raw("state", s.State).Raw("changes", part.PayloadOf(s.Changes)).Payload())
+	push := part.NewMap().Raw("state", part.Payload(s.State)).Raw("changes", part.PayloadOf(s.Changes))
+	g.see("push", s.Topic, "sync", game.Encode(push))
 }
 
 // answer starts a call, and reports its outcome in the background.

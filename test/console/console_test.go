@@ -17,6 +17,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"gamed/games"
+	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/wait"
@@ -33,7 +34,7 @@ func start(t *testing.T, name string, join ...string) *node.Node {
 	cfg := config.Default()
 	cfg.Node, cfg.Join, cfg.Heartbeat = name, join, time.Second
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	n, err := node.New(node.Options{Config: cfg, Games: games.All(), Version: "v1.0.0", Log: slog.New(slog.DiscardHandler)})
+	n, err := node.New(node.Options{Config: cfg, Games: catalog.Of(games.All()...), Version: "v1.0.0", Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

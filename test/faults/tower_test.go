@@ -14,6 +14,7 @@ import (
 	"gamed/client"
 	"gamed/games"
 	"gamed/internal/admin"
+	"gamed/internal/catalog"
 	"gamed/internal/cli"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -27,7 +28,7 @@ import (
 func serveTower() {
 	if len(os.Args) > 1 && slices.Contains([]string{"serve", "supervision", "deadletters"}, os.Args[1]) {
 		towerPart := func(string) *lookout { return &lookout{} }
-		all := append(games.All(), part.Game{Name: "tower",
+		all := append(catalog.Of(games.All()...), part.Game{Name: "tower",
 			Player: func(id string) part.Player { return towerPart(id) }, Room: func(id string) part.Room { return towerPart(id) }})
 		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/game"
 	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
@@ -91,7 +92,7 @@ func (t *trade) audit(ctx context.Context, all []*scenario.VirtualPlayer) {
 }
 
 // balanceOf reads the answer to a call of the bank.
-func balanceOf(answer part.Payload, err error) (int64, error) {
+func balanceOf(answer game.Payload, err error) (int64, error) {
 	if err != nil {
 		return 0, err
 	}

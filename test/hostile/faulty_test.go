@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/games"
+	"gamed/internal/catalog"
 	"gamed/internal/cli"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -19,7 +20,7 @@ const faultyVariable = "HOSTILE_FAULTY"
 // serveFaulty runs gamed if the variable is set.
 func serveFaulty() {
 	if os.Getenv(faultyVariable) != "" {
-		all := append(games.All(), part.Game{Name: "faulty", Player: func(string) part.Player { return &faulty{} }},
+		all := append(catalog.Of(games.All()...), part.Game{Name: "faulty", Player: func(string) part.Player { return &faulty{} }},
 			part.Game{Name: "pulse", Room: func(string) part.Room { return &pulse{} }})
 		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/games"
+	"gamed/internal/catalog"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/mesh"
@@ -153,7 +154,7 @@ func (w *world) start(slot int) {
 		return a
 	}
 	all := map[string]*part.Game{}
-	for _, g := range games.All() {
+	for _, g := range catalog.Of(games.All()...) {
 		all[g.Name] = &g
 	}
 	var err error

@@ -11,12 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/game"
 	"gamed/games/quizzes"
 	"gamed/internal/admin"
 	"gamed/internal/cli"
 	"gamed/internal/config"
 	"gamed/internal/node"
-	"gamed/internal/part"
 	"gamed/internal/wait"
 )
 
@@ -342,7 +342,7 @@ func (d *demo) hostShowsInLoop(ctx, allowNextShow context.Context) {
 		enough := min(d.opt.bots, 1) + d.opt.bots*d.opt.islands // then each island has one. An island that comes later would only watch
 		h := &showHost{addrs: d.playerAddrs(i), topic: d.showTopic(), show: show, minPlayers: enough, waitTimeout: 10 * time.Second,
 			logf:    func(string, ...any) {},
-			onEvent: func(event string, p part.Payload) { d.printLine("%s", cli.DescribePush(d.showTopic(), event, p)) }}
+			onEvent: func(event string, p game.Payload) { d.printLine("%s", cli.DescribePush(d.showTopic(), event, p)) }}
 		h.opt.Name = "host"
 		h.opt.Dialer = d.dialRunningNode
 		if err := h.run(ctx); err != nil && ctx.Err() == nil {

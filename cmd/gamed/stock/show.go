@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/cmd/gamed/stock/showfile"
+	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/cli"
-	"gamed/internal/part"
 	"gamed/protocol"
 )
 
@@ -126,7 +126,7 @@ results and winners as they come. It also reads the formats of "gamed show start
 		show.NeedsApproval = false
 		h := &showHost{addrs: l.Addrs, opt: opt, topic: topic, show: show, minPlayers: *wait, waitTimeout: *timeout,
 			logf: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
-		h.onEvent = func(event string, p part.Payload) {
+		h.onEvent = func(event string, p game.Payload) {
 			if o.Format == "json" {
 				_ = cli.PrintJSON(e.Stdout, showLine{Topic: topic, Event: event, Payload: cli.JSONOf(p)})
 				return

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/admin"
 	"gamed/internal/cli"
-	"gamed/internal/part"
 	"gamed/internal/wait"
 )
 
@@ -24,7 +24,7 @@ type showHost struct {
 	opt        client.Options // with Name or Token set
 	topic      string
 	show       trivia.Show
-	onEvent    func(event string, p part.Payload) // called with each event of the show
+	onEvent    func(event string, p game.Payload) // called with each event of the show
 	logf       func(format string, args ...any)   // called with everything else that the user should know
 	minPlayers int                                // number of players to wait for before the start
 	// waitTimeout is how long to wait for these players; 0: until ctx ends.
@@ -36,7 +36,7 @@ type showHost struct {
 // showEvent is a message from the client's callbacks to the host's goroutine.
 type showEvent struct {
 	event   string // "": the session was lost, and there is a new one
-	payload part.Payload
+	payload game.Payload
 }
 
 // run opens and starts the show and follows it to its end. The host does not play: it enters the room only after the first question has
@@ -180,7 +180,7 @@ func (h *showHost) openShowAndAwaitPlayers(ctx context.Context) error {
 	return nil
 }
 
-func (h *showHost) joinOwnBranch(ctx context.Context, c *client.Client) (part.Payload, error) {
+func (h *showHost) joinOwnBranch(ctx context.Context, c *client.Client) (game.Payload, error) {
 	topic, err := c.Branch(ctx, h.topic)
 	if err != nil {
 		return nil, err

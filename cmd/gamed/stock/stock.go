@@ -8,12 +8,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/games"
+	"gamed/internal/catalog"
 	"gamed/internal/cli"
 )
 
 // Program returns the server with the built-in games.
 func Program() cli.Program {
-	return cli.Program{Games: games.All(), Extend: addCommands, Routes: map[string]http.Handler{"GET /qr.png": http.HandlerFunc(serveQRCode)}}
+	routes := map[string]http.Handler{"GET /qr.png": http.HandlerFunc(serveQRCode)}
+	return cli.Program{Games: catalog.Of(games.All()...), Extend: addCommands, Routes: routes}
 }
 
 func addCommands(root *cobra.Command, e *cli.Env) {

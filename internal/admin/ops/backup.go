@@ -10,7 +10,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,19 +20,20 @@ import (
 	"gamed/internal/wait"
 )
 
-// A backup is made of one share from each owner. The node that an operator asks takes all owners through these steps:
+// A backup is made of one local backup from each owner. The node that an operator asks takes all owners through these steps:
 //
 //	backup-hold   the owner holds back the messages of Deliver that come for its entities
 //	backup-start  when all do: it writes its changes to the store, takes a snapshot, and lets the messages go on
 //	backup-read   it returns the next lines of its partitions
 //	backup-end
 //
-// Suppose that Bob's share has a transfer from Ann. Then the transfer was sent before any owner started, so Ann's share has it too. The
-// same is true for the outcome on its way back. So a transfer is with Ann, or with Bob, or with both and noted as executed.
+// Suppose that the local backup with Bob has a transfer from Ann. Then the transfer was sent before any owner started, so the one with Ann
+// has it too. The same is true for the outcome on its way back. So a transfer is with Ann, or with Bob, or with both and recorded as
+// executed.
 
 const (
 	maxHoldTime       = 5 * time.Second  // the longest time for which an owner holds messages back
-	backupIdleTimeout = 30 * time.Second // a share that nobody reads for so long is given up
+	backupIdleTimeout = 30 * time.Second // a local backup that nobody reads for so long is cancelled
 	maxLocalBackups   = 3                // each may use one connection to the database
 	backupPageBytes   = 128 << 10        // bytes; players' messages wait behind a page
 )
@@ -55,17 +55,18 @@ func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	}
 
 	owners := slices.Collect(maps.Keys(owned))
-	id := ownershipVersion(t) + " " + rand.Text()
-	defer s.askOwners(s.ctx, owners, "backup-end", id) //nolint:errcheck // a node that does not hear it gives its share up later
+	id := backupRequest{ID: rand.Text(), Ownership: ownershipVersion(t)}
+	defer backupEndQuery.askEach(s.ctx, s, owners, id) // a node that does not get this cancels its local backup later
 
-	for _, step := range []string{"backup-hold", "backup-start"} {
-		if err := s.askOwners(ctx, owners, step, id); err != nil {
+	for _, step := range []query[backupRequest, none]{backupHoldQuery, backupStartQuery} {
+		_, errs := step.askEach(ctx, s, owners, id)
+		if err := errors.Join(errs...); err != nil {
 			return err
 		}
 	}
 
 	out, err := archive.NewWriter(to, archive.Header{Cluster: s.opt.Config.Cluster, Time: time.Now().UTC(), Version: s.opt.Version})
-	for queue := slices.Clone(owners); err == nil && len(queue) > 0; queue = queue[1:] { // in turns, so that no share is idle
+	for queue := slices.Clone(owners); err == nil && len(queue) > 0; queue = queue[1:] { // in turns, so that no local backup is idle
 		var isDone bool
 		if isDone, err = s.copyBackupLines(ctx, queue[0], id, out); !isDone {
 			queue = append(queue, queue[0])
@@ -74,13 +75,9 @@ func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	return out.Finish(err)
 }
 
-// ownershipVersion names who owns what. All shares of a backup must agree in it.
+// ownershipVersion changes whenever a partition gets another owner. All local backups of one backup must agree in it.
 func ownershipVersion(t *shard.Table) string {
 	return fmt.Sprint(t.Cluster, "/", t.OwnerTerm, "/", t.IsCutOff)
-}
-
-func (s *Service) askOwners(ctx context.Context, owners []shard.NodeID, step, id string) error {
-	return errors.Join(askEach(ctx, s, owners, step, id, func(_ string, err error) error { return err })...)
 }
 
 // backupPage is the answer to backup-read. It is empty if no line is ready yet.
@@ -89,13 +86,13 @@ type backupPage struct {
 	IsLast bool
 }
 
-// copyBackupLines copies pages of a share, up to the end of a line.
-func (s *Service) copyBackupLines(ctx context.Context, owner shard.NodeID, id string, to io.Writer) (isDone bool, err error) {
+// copyBackupLines copies pages of an owner's local backup, up to the end of a line.
+func (s *Service) copyBackupLines(ctx context.Context, owner shard.NodeID, id backupRequest, to io.Writer) (isDone bool, err error) {
 	for isInLine := false; ; {
-		var p backupPage
 		asking, cancel := context.WithTimeout(ctx, 2*queryTimeout)
-		err := errors.Join(s.peers.ask(asking, owner, "backup-read", id, &p), ctx.Err())
+		p, err := backupReadQuery.ask(asking, s, owner, id)
 		cancel()
+		err = errors.Join(err, ctx.Err())
 		if err != nil {
 			return false, err
 		}
@@ -108,39 +105,42 @@ func (s *Service) copyBackupLines(ctx context.Context, owner shard.NodeID, id st
 	}
 }
 
-// localBackups are this node's parts of the backups that are being taken.
+// localBackups are this node's contributions to the backups that are in progress.
 type localBackups struct {
 	mu   sync.Mutex // guards byID
-	byID map[string]*localBackup
+	byID map[backupRequest]*localBackup
 }
 
+// localBackup streams the partitions that this node owns, page by page.
 type localBackup struct {
-	ctx       context.Context // its cause says why the share has failed
+	ctx       context.Context // its cause says why the local backup has failed
 	cancel    context.CancelCauseFunc
 	idleTimer *time.Timer
 	start     chan struct{} // capacity 1
 	pages     chan backupPage
 }
 
-// backupStep answers a question of the node that takes a backup.
-func (s *Service) backupStep(ctx context.Context, step, id string) (any, error) {
-	if step == "backup-hold" {
-		return nil, s.beginLocalBackup(id)
-	}
+func (s *Service) handleBackupHold(_ context.Context, id backupRequest) (none, error) {
+	return none{}, s.beginLocalBackup(id)
+}
 
-	s.backups.mu.Lock()
-	backup := s.backups.byID[id]
-	s.backups.mu.Unlock()
-
-	switch {
-	case backup == nil:
-		return nil, fmt.Errorf("%w: node %s has given the backup up", admin.ErrUnavailable, s.router.Self().Name)
-	case step == "backup-end":
-		s.endLocalBackup(id)
-		return nil, nil
-	case step == "backup-start":
+func (s *Service) handleBackupStart(_ context.Context, id backupRequest) (none, error) {
+	backup, err := s.findLocalBackup(id)
+	if err == nil {
 		wait.Offer(backup.start)
-		return nil, nil
+	}
+	return none{}, err
+}
+
+func (s *Service) handleBackupEnd(_ context.Context, id backupRequest) (none, error) {
+	s.endLocalBackup(id)
+	return none{}, nil
+}
+
+func (s *Service) handleBackupRead(ctx context.Context, id backupRequest) (backupPage, error) {
+	backup, err := s.findLocalBackup(id)
+	if err != nil {
+		return backupPage{}, err
 	}
 
 	backup.idleTimer.Reset(backupIdleTimeout)
@@ -148,14 +148,25 @@ func (s *Service) backupStep(ctx context.Context, step, id string) (any, error) 
 	case p := <-backup.pages:
 		return p, nil
 	case <-backup.ctx.Done():
-		return nil, fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, s.router.Self().Name, context.Cause(backup.ctx))
+		return backupPage{}, fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, s.router.Self().Name, context.Cause(backup.ctx))
 	case <-ctx.Done():
 	case <-time.After(queryTimeout / 2):
 	}
 	return backupPage{}, nil
 }
 
-func (s *Service) beginLocalBackup(id string) error {
+func (s *Service) findLocalBackup(id backupRequest) (*localBackup, error) {
+	s.backups.mu.Lock()
+	defer s.backups.mu.Unlock()
+
+	backup := s.backups.byID[id]
+	if backup == nil {
+		return nil, fmt.Errorf("%w: node %s has given the backup up", admin.ErrUnavailable, s.router.Self().Name)
+	}
+	return backup, nil
+}
+
+func (s *Service) beginLocalBackup(id backupRequest) error {
 	s.backups.mu.Lock()
 	defer s.backups.mu.Unlock()
 
@@ -163,10 +174,11 @@ func (s *Service) beginLocalBackup(id string) error {
 		return fmt.Errorf("%w: node %s is busy with %d backups", admin.ErrUnavailable, s.router.Self().Name, len(s.backups.byID))
 	}
 	if s.backups.byID == nil {
-		s.backups.byID = map[string]*localBackup{}
+		s.backups.byID = map[backupRequest]*localBackup{}
 	}
 
-	backup := &localBackup{start: make(chan struct{}, 1), pages: make(chan backupPage, 1), idleTimer: time.AfterFunc(backupIdleTimeout, func() { s.endLocalBackup(id) })}
+	backup := &localBackup{start: make(chan struct{}, 1), pages: make(chan backupPage, 1)}
+	backup.idleTimer = time.AfterFunc(backupIdleTimeout, func() { s.endLocalBackup(id) })
 	backup.ctx, backup.cancel = context.WithCancelCause(s.ctx)
 	s.backups.byID[id] = backup
 
@@ -175,7 +187,8 @@ func (s *Service) beginLocalBackup(id string) error {
 		snapshot, owned, err := s.takeBackupSnapshot(backup, id)
 		release()
 		if err == nil {
-			err = errors.Join(backup.writePages(snapshot, owned, s.backupPauseFactor(), s.core.StoreWriter.ReportDamage), snapshot.Close())
+			err = backup.writePages(snapshot, owned, s.backupPauseFactor(), s.core.StoreWriter.ReportDamage)
+			err = errors.Join(err, snapshot.Close())
 		}
 		if err != nil {
 			backup.cancel(err)
@@ -184,7 +197,7 @@ func (s *Service) beginLocalBackup(id string) error {
 	return nil
 }
 
-func (s *Service) endLocalBackup(id string) {
+func (s *Service) endLocalBackup(id backupRequest) {
 	s.backups.mu.Lock()
 	defer s.backups.mu.Unlock()
 	if backup := s.backups.byID[id]; backup != nil {
@@ -197,7 +210,7 @@ func (s *Service) endLocalBackup(id string) {
 var errMoved = errors.New("partitions have changed their owner")
 
 // takeBackupSnapshot waits for backup-start, and returns a snapshot with the partitions that this node owns.
-func (s *Service) takeBackupSnapshot(backup *localBackup, id string) (snapshot store.Scanner, owned shard.PartitionSet, err error) {
+func (s *Service) takeBackupSnapshot(backup *localBackup, id backupRequest) (snapshot store.Scanner, owned shard.PartitionSet, err error) {
 	ctx, cancel := context.WithTimeout(backup.ctx, maxHoldTime)
 	defer cancel()
 
@@ -212,13 +225,14 @@ func (s *Service) takeBackupSnapshot(backup *localBackup, id string) (snapshot s
 	if snapshot, err = s.core.StoreWriter.Snapshot(ctx, owned); err != nil {
 		return nil, owned, err
 	}
-	if now := ownershipVersion(s.core.Partitions.Table()); now != ownershipVersion(t) || !strings.HasPrefix(id, now+" ") {
+	if now := ownershipVersion(s.core.Partitions.Table()); now != ownershipVersion(t) || now != id.Ownership {
 		return nil, owned, errors.Join(errMoved, snapshot.Close())
 	}
 	return snapshot, owned, nil
 }
 
-// backupPauseFactor is the rest after a page, as a multiple of its time. All nodes together use one processor at most, or half of a database.
+// backupPauseFactor is the pause after a page, as a multiple of the time that the page took. All nodes together use one processor at most,
+// or half of a database.
 func (s *Service) backupPauseFactor() int {
 	if s.core.StoreWriter.IsShared() {
 		return 2*len(s.router.Table().Nodes) - 1
@@ -226,7 +240,7 @@ func (s *Service) backupPauseFactor() int {
 	return len(s.router.Table().Nodes)
 }
 
-// writePages turns a snapshot into pages. After each it rests for a multiple of the time that the page took.
+// writePages turns a snapshot into pages. After each it pauses for a multiple of the time that the page took.
 func (backup *localBackup) writePages(snapshot store.Scanner, owned shard.PartitionSet, pauseFactor int, reportDamage func(error)) error {
 	var lines bytes.Buffer
 	encoder := json.NewEncoder(&lines)

@@ -14,13 +14,12 @@ import (
 
 // Debug implements admin.Source.
 func (s *Service) Debug(ctx context.Context, node string) (files map[string][]byte, err error) {
-	err = s.askNamed(ctx, node, "debug", &files)
-	return files, err
+	return debugQuery.askByName(ctx, s, node, none{})
 }
 
-// debug collects what a bug report needs to know of this node, by file name. Only the settings hide their secrets; the other files
-// contain none.
-func (s *Service) debug() (map[string][]byte, error) {
+// handleDebug collects what a bug report needs to know of this node, by file name. Only the settings hide their secrets; the other
+// files contain none.
+func (s *Service) handleDebug(context.Context, none) (map[string][]byte, error) {
 	var settings, stacks, metrics bytes.Buffer
 	for _, f := range config.Fields() {
 		fmt.Fprintf(&settings, "%s: %s\n", f.Key, f.RedactedText(s.opt.Config))

@@ -7,5 +7,5 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &query{}, &answer{}, &idempotencyEntry{})
+	envelopetest.Golden(t, &queryMessage{}, &answerMessage{}, &idempotencyEntry{})
 }

@@ -2,21 +2,24 @@ package ops
 
 import "gamed/internal/envelope"
 
-// query is a question of the admin API to another node.
-type query struct {
-	Ref  uint64 `msgpack:"ref"`
-	What string `msgpack:"what"`
-	Arg  string `msgpack:"arg"`
+// queryMessage carries the request of a query to another node.
+//
+// The keys "what" and "arg" must not be used again. Older nodes read an untyped query from them. Without them, such a node answers that
+// it does not know the query.
+type queryMessage struct {
+	Ref     uint64 `msgpack:"ref"`
+	Name    string `msgpack:"name"`
+	Request []byte `msgpack:"request"` // JSON
 }
 
-func (*query) Kind() envelope.Kind { return envelope.Query }
+func (*queryMessage) Kind() envelope.Kind { return envelope.Query }
 
-// answer answers the query with the same Ref.
-type answer struct {
+// answerMessage answers the queryMessage with the same Ref.
+type answerMessage struct {
 	Ref   uint64 `msgpack:"ref"`
-	Body  []byte `msgpack:"body"` // JSON, as the admin API shows it
+	Body  []byte `msgpack:"body"` // the response, as JSON
 	Error string `msgpack:"error"`
-	Class string `msgpack:"class"` // the text of one of package admin's errors
+	Class string `msgpack:"class"` // the text of one of errorClasses
 }
 
-func (*answer) Kind() envelope.Kind { return envelope.Answer }
+func (*answerMessage) Kind() envelope.Kind { return envelope.Answer }

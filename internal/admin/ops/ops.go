@@ -1,5 +1,5 @@
 // Package ops does what a node does for its operators. It watches the workers, measures latency, keeps events and dead letters,
-// and answers the questions of the admin port. For that it also asks the other nodes.
+// and answers the requests of the admin port. For that it also asks the other nodes.
 package ops
 
 import (
@@ -45,13 +45,13 @@ type Service struct {
 	workers  *shard.Workers
 	listener *listener.Server
 
-	peers    *peers
-	events   eventLog
-	probes   *probes
-	dead     actor.DeadLetters
-	health   workerHealth
-	backups  localBackups
-	poisoned chan error // capacity 1
+	peers       *peers
+	events      eventLog
+	probes      *probes
+	deadLetters actor.DeadLetters
+	health      workerHealth
+	backups     localBackups
+	poisoned    chan error // capacity 1
 }
 
 // New creates the service and registers its metrics. ctx ends when the node stops.
@@ -63,7 +63,7 @@ func New(ctx context.Context, opt Options) *Service {
 	return s
 }
 
-// Attach gives the service the parts of its node. They are created later, because they report to it.
+// Attach gives the service the components of its node. They are created later, because they report to it.
 func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server) {
 	s.cluster = cl
 	s.core = c
@@ -76,9 +76,9 @@ func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server) 
 // Receive handles a Query or an Answer of another node. It does not block. e is valid only during the call.
 func (s *Service) Receive(from shard.NodeID, e *envelope.Envelope) {
 	if e.Kind == envelope.Query {
-		envelope.Open(e, func(q *query) { s.peers.serve(from, q) })
+		s.peers.serveQuery(from, e.Payload)
 	} else {
-		envelope.Open(e, s.peers.answered)
+		envelope.Open(e, s.peers.dispatchAnswer)
 	}
 }
 

@@ -15,109 +15,134 @@ import (
 	"gamed/internal/wait"
 )
 
-// peers asks other nodes for what the admin port shows, and answers their questions. It is not on any hot path.
+// peers carries encoded queries to other nodes, and answers theirs. It is not on any hot path.
 type peers struct {
 	service                      *Service
-	outgoingSlots, incomingSlots chan struct{} // one element for each open question of this node, and of other nodes
+	outgoingSlots, incomingSlots chan struct{} // one element for each open query of this node, and of other nodes
 	lastRef                      atomic.Uint64
-	pending                      sync.Map // chan answer by ref
+	pending                      sync.Map // chan *answerMessage by ref
 }
 
-// maxQueries is how many questions of other nodes this node works on at a time. It is also how many of its own questions may be open.
+// maxQueries is how many queries of other nodes this node works on at a time. It is also how many of its own queries may be open.
 const maxQueries = 256
 
 func newPeers(s *Service) *peers {
 	return &peers{service: s, outgoingSlots: make(chan struct{}, maxQueries), incomingSlots: make(chan struct{}, maxQueries)}
 }
 
-// ask sends a question to a node, which may be this one, and decodes the answer into out.
-func (p *peers) ask(ctx context.Context, to shard.NodeID, what string, arg string, out any) error {
+// roundTrip sends an encoded request to a node, which may be this one, and returns the encoded response.
+func (p *peers) roundTrip(ctx context.Context, to shard.NodeID, name string, request []byte) (response []byte, err error) {
+	q := queryMessage{Name: name, Request: request}
 	if to == p.service.router.Self() {
-		return p.result(p.answer(ctx, what, arg), out)
+		return p.runHandler(ctx, &q).unpack()
 	}
 	if !wait.Offer(p.outgoingSlots) {
-		return fmt.Errorf("%w: too many questions are open", admin.ErrUnavailable)
+		return nil, fmt.Errorf("%w: too many questions are open", admin.ErrUnavailable)
 	}
 	defer func() { <-p.outgoingSlots }()
 
-	ref := p.lastRef.Add(1)
-	ch := make(chan answer, 1)
-	p.pending.Store(ref, ch)
-	defer p.pending.Delete(ref)
+	q.Ref = p.lastRef.Add(1)
+	answered := make(chan *answerMessage, 1)
+	p.pending.Store(q.Ref, answered)
+	defer p.pending.Delete(q.Ref)
 
-	if err := p.service.router.ToNode(to, envelope.Pack("", &query{Ref: ref, What: what, Arg: arg})); err != nil {
-		return fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, to.Name, err)
+	if err := p.service.router.ToNode(to, envelope.Pack("", &q)); err != nil {
+		return nil, fmt.Errorf("%w: node %s: %w", admin.ErrUnavailable, to.Name, err)
 	}
 
 	select {
-	case a := <-ch:
-		return p.result(a, out)
+	case a := <-answered:
+		return a.unpack()
 	case <-ctx.Done():
-		return fmt.Errorf("%w: node %s did not answer", admin.ErrUnavailable, to.Name)
+		return nil, fmt.Errorf("%w: node %s did not answer", admin.ErrUnavailable, to.Name)
 	}
 }
 
-// result decodes an answer into out, or returns the error in it.
-func (p *peers) result(a answer, out any) error {
-	if a.Error != "" {
-		for _, k := range kinds {
-			if k.Error() == a.Class {
-				return fmt.Errorf("%w: %s", k, strings.TrimPrefix(a.Error, a.Class+": "))
-			}
-		}
-		return errors.New(a.Error)
-	}
+// errorClasses are the errors that keep their meaning on the way between nodes.
+var errorClasses = []error{admin.ErrNotFound, admin.ErrInvalid, admin.ErrConflict, admin.ErrUnavailable}
 
-	if out == nil {
-		return nil
-	}
-	if err := json.Unmarshal(a.Body, out); err != nil {
-		return fmt.Errorf("answer of a node: %w", err)
-	}
-	return nil
-}
-
-// kinds are the errors that keep their meaning on the way between nodes.
-var kinds = []error{admin.ErrNotFound, admin.ErrInvalid, admin.ErrConflict, admin.ErrUnavailable}
-
-// answer answers a question about this node.
-func (p *peers) answer(ctx context.Context, what, arg string) answer {
-	v, err := p.service.query(ctx, what, arg)
-	if err == nil {
-		var body []byte
-		if body, err = json.Marshal(v); err == nil {
-			return answer{Body: body}
-		}
-	}
-
-	a := answer{Error: err.Error()}
-	for _, k := range kinds {
-		if errors.Is(err, k) {
-			a.Class = k.Error()
+func newErrorAnswer(ref uint64, err error) *answerMessage {
+	a := &answerMessage{Ref: ref, Error: err.Error()}
+	for _, class := range errorClasses {
+		if errors.Is(err, class) {
+			a.Class = class.Error()
 		}
 	}
 	return a
 }
 
-// serve answers a question of another node. It is called on the link's goroutine, so it does the work on another one.
-func (p *peers) serve(from envelope.NodeID, q *query) {
-	if !wait.Offer(p.incomingSlots) {
-		return // too many questions: the node that asks runs into its timeout
+// unpack returns the encoded response in an answer, or the error in it.
+func (a *answerMessage) unpack() (response []byte, err error) {
+	if a.Error == "" {
+		return a.Body, nil
+	}
+
+	for _, class := range errorClasses {
+		if class.Error() == a.Class {
+			return nil, fmt.Errorf("%w: %s", class, strings.TrimPrefix(a.Error, a.Class+": "))
+		}
+	}
+	return nil, errors.New(a.Error)
+}
+
+// runHandler answers a query about this node.
+func (p *peers) runHandler(ctx context.Context, q *queryMessage) *answerMessage {
+	handle := queryHandlers[q.Name]
+	if handle == nil {
+		err := fmt.Errorf("%w: this node does not know the query %.80q: do the nodes have different versions?", admin.ErrInvalid, q.Name)
+		return newErrorAnswer(q.Ref, err)
+	}
+
+	response, err := handle(p.service, ctx, q.Request)
+	if err != nil {
+		return newErrorAnswer(q.Ref, err)
+	}
+
+	body, err := json.Marshal(response)
+	if err != nil {
+		return newErrorAnswer(q.Ref, err)
+	}
+	return &answerMessage{Ref: q.Ref, Body: body}
+}
+
+// decodeQuery returns nil if not even the ref can be read, because no answer could reach the one who waits. If only the rest is
+// malformed, the query has no name, and gets an error as its answer.
+func decodeQuery(payload []byte) *queryMessage {
+	var q queryMessage
+	if envelope.Unmarshal(payload, &q) == nil {
+		return &q
+	}
+	envelope.UnknownPayloads.Add(1)
+
+	var header struct {
+		Ref uint64 `msgpack:"ref"`
+	}
+	if envelope.Unmarshal(payload, &header) != nil {
+		return nil
+	}
+	return &queryMessage{Ref: header.Ref}
+}
+
+// serveQuery answers a query of another node. It is called on the link's goroutine, so it does the work on another one.
+func (p *peers) serveQuery(from envelope.NodeID, payload []byte) {
+	q := decodeQuery(payload)
+	if q == nil || !wait.Offer(p.incomingSlots) {
+		return // the node that asks runs into its timeout
 	}
 
 	p.service.opt.Go(func() {
 		defer func() { <-p.incomingSlots }()
 		ctx, cancel := context.WithTimeout(p.service.ctx, queryTimeout)
 		defer cancel()
-		a := p.answer(ctx, q.What, q.Arg)
-		a.Ref = q.Ref
-		_ = p.service.router.ToNode(from, envelope.Pack("", &a)) // if this fails, the node that asks runs into its timeout
+
+		answer := p.runHandler(ctx, q)
+		_ = p.service.router.ToNode(from, envelope.Pack("", answer)) // if this fails, the node that asks runs into its timeout
 	})
 }
 
-// answered gives an answer to the goroutine that waits for it. If it came too late, nobody waits, and it is dropped.
-func (p *peers) answered(a *answer) {
-	if ch, ok := p.pending.LoadAndDelete(a.Ref); ok {
-		ch.(chan answer) <- *a
+// dispatchAnswer gives an answer to the goroutine that waits for it. If it came too late, nobody waits, and it is dropped.
+func (p *peers) dispatchAnswer(a *answerMessage) {
+	if answered, ok := p.pending.LoadAndDelete(a.Ref); ok {
+		answered.(chan *answerMessage) <- a
 	}
 }

@@ -65,11 +65,19 @@ func (s *Service) Run(ctx context.Context) {
 
 	s.probes.measurePeriodically(ctx, "node", func() bool {
 		others := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool { return m.State != "alive" || m.Node == s.router.Self() })
+		if len(others) == 0 {
+			return false
+		}
+
 		limited, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
-		return len(others) > 0 && s.peers.ask(limited, others[rand.IntN(len(others))].Node, "ping", "", nil) == nil
+
+		_, err := pingQuery.ask(limited, s, others[rand.IntN(len(others))].Node, none{})
+		return err == nil
 	})
 }
+
+func (*Service) handlePing(context.Context, none) (none, error) { return none{}, nil }
 
 // measurePeriodically sends a probe every 250 ms and records how long it took.
 func (p *probes) measurePeriodically(ctx context.Context, path string, probe func() bool) {
@@ -104,14 +112,16 @@ func (p *probes) workerLatencyP99() time.Duration {
 
 // The metrics that alerts need: the state of the cluster, as this node sees it.
 var (
-	buildInfo    = newMetricDesc("build_info", "1. Joins the name of the node and its version to other series.", "node", "version", "goversion")
+	buildInfo = newMetricDesc("build_info",
+		"1. Joins the name of the node and its version to other series.", "node", "version", "goversion")
 	nodeReady    = newMetricDesc("node_ready", "1 while this node takes players.")
 	nodeDegraded = newMetricDesc("node_degraded", "1 while this node says that it is degraded: a node is missing, or copies are.")
 	nodeDraining = newMetricDesc("node_draining", "1 while this node gives everything away, or has.")
 	memberUp     = newMetricDesc("cluster_member_up",
 		"1 while this node has a link to the member, 0 while it has none. Members that left in order are not listed.", "member")
 	tableID     = newMetricDesc("cluster_table_id", "Differs when the tables of two nodes differ: they are on two sides of a split.")
-	withoutCopy = newMetricDesc("cluster_partitions_without_copy", "Partitions of this node of which no other node has all acknowledged changes.")
+	withoutCopy = newMetricDesc("cluster_partitions_without_copy",
+		"Partitions of this node of which no other node has all acknowledged changes.")
 )
 
 func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {

@@ -13,17 +13,12 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/cluster"
-	"gamed/internal/envelope"
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/store"
-	"gamed/internal/wait"
 	"gamed/protocol"
 )
-
-// queryTimeout is how long a node may take to answer a question.
-const queryTimeout = 2 * time.Second
 
 // Live implements admin.Source.
 func (s *Service) Live() bool { return !s.health.isExhausted.Load() || !s.health.isDrained.Load() }
@@ -40,43 +35,27 @@ type nodeStats struct {
 	Calls, Failed, Pushes, Memory   uint64
 	LatencyMS                       float64
 	Links, Detours                  []string
-	Findings                        []admin.Finding // only if the detail "health" was asked for
+	Findings                        []admin.Finding // only if statsRequest.WithHealth is set
 	Rooms                           []admin.Room    // the same
 	failure                         string          // why the node did not answer
 }
 
-// askEach asks the nodes at the same time, and returns their answers in the same order. failed makes the answer of one that gave none.
-// A node without a name is left out.
-func askEach[T any](ctx context.Context, s *Service, nodes []shard.NodeID, what, arg string, failed func(node string, err error) T) []T {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-
-	out := make([]T, len(nodes))
-	var wg sync.WaitGroup
-	for i, node := range nodes {
-		if node.Name == "" {
-			continue
-		}
-		wg.Go(func() {
-			if err := s.peers.ask(ctx, node, what, arg, &out[i]); err != nil {
-				out[i] = failed(node.Name, err)
-			}
-		})
-	}
-
-	wg.Wait()
-	return out
-}
-
 // collectMemberStats asks all nodes that are not dead for their numbers, at the same time.
-func (s *Service) collectMemberStats(ctx context.Context, members []cluster.Member, detail string) []nodeStats {
+func (s *Service) collectMemberStats(ctx context.Context, members []cluster.Member, request statsRequest) []nodeStats {
 	nodes := make([]shard.NodeID, len(members))
 	for i, m := range members {
 		if m.State != "dead" {
 			nodes[i] = m.Node
 		}
 	}
-	return askEach(ctx, s, nodes, "stats", detail, func(_ string, err error) nodeStats { return nodeStats{failure: err.Error()} })
+
+	stats, errs := statsQuery.askEach(ctx, s, nodes, request)
+	for i, err := range errs {
+		if err != nil {
+			stats[i].failure = err.Error()
+		}
+	}
+	return stats
 }
 
 // countOwnedPartitions returns how many partitions each node owns.
@@ -95,7 +74,7 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 	members := s.cluster.Members()
 	owns := countOwnedPartitions(s.router.Table())
 	out := make([]admin.Member, len(members))
-	for i, st := range s.collectMemberStats(ctx, members, "health") {
+	for i, st := range s.collectMemberStats(ctx, members, statsRequest{WithHealth: true}) {
 		m := members[i]
 		out[i] = admin.Member{Node: m.Node.Name, Boot: strconv.FormatUint(m.Node.Boot, 16), State: m.State, Addr: m.Addr,
 			Role: m.Role, Zone: m.Zone,
@@ -157,10 +136,10 @@ func copiesOf(t *shard.Table, p uint16) (copies, filling []string) {
 
 // Locate implements admin.Source.
 func (s *Service) Locate(key string) (admin.Location, error) {
-	kind, id, ok := strings.Cut(key, "/")
-	if !ok || (kind == "player" && !protocol.ValidPlayer(id)) || (kind != "player" && !protocol.ValidTopic(kind+":"+id)) {
-		return admin.Location{}, fmt.Errorf("%w: key %q: want player/NAME or GAME/ID", admin.ErrInvalid, key)
+	if err := validateKey(key); err != nil {
+		return admin.Location{}, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}
+
 	t := s.router.Table()
 	p := shard.PartitionOf(key)
 	owner, _ := t.OwnerOf(p)
@@ -174,12 +153,13 @@ func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.
 		return admin.PlayersPage{}, fmt.Errorf("%w: cursor", admin.ErrInvalid)
 	}
 
-	arg := strconv.Itoa(limit) + " " + cursor
-	pages := askEach(ctx, s, s.router.Table().Nodes, "players", arg, func(node string, err error) admin.PlayersPage {
-		return admin.PlayersPage{Errors: []string{node + ": " + err.Error()}}
-	})
+	nodes := s.router.Table().Nodes
+	pages, errs := playersQuery.askEach(ctx, s, nodes, playersRequest{Limit: limit, Cursor: cursor})
 	out := admin.PlayersPage{Players: []admin.PlayerRow{}}
-	for _, p := range pages {
+	for i, p := range pages {
+		if errs[i] != nil {
+			out.Errors = append(out.Errors, nodes[i].Name+": "+errs[i].Error())
+		}
 		out.Players = append(out.Players, p.Players...)
 		out.Errors = append(out.Errors, p.Errors...)
 	}
@@ -193,66 +173,56 @@ func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.
 }
 
 // Player implements admin.Source.
-func (s *Service) Player(ctx context.Context, id string) (out admin.Player, err error) {
-	err = s.onOwner(ctx, envelope.PlayerPrefix+id, "player", id, &out)
-	return out, err
+func (s *Service) Player(ctx context.Context, id string) (admin.Player, error) {
+	request := playerRequest{Player: id}
+	return playerQuery.askOwner(ctx, s, request.key(), request)
 }
 
 // Kick implements admin.Source.
 func (s *Service) Kick(ctx context.Context, id string) error {
-	return s.onOwner(ctx, envelope.PlayerPrefix+id, "kick", id, nil)
+	request := playerRequest{Player: id}
+	_, err := kickQuery.askOwner(ctx, s, request.key(), request)
+	return err
+}
+
+func (s *Service) handleKick(_ context.Context, r playerRequest) (none, error) {
+	return none{}, withRunningEntity(s, r.key(), r.Player+" has no session", func(w *shard.Worker, p *player.Entity) bool {
+		return p.Kick(w, "kicked by an operator")
+	})
 }
 
 // CloseRoom implements admin.Source.
 func (s *Service) CloseRoom(ctx context.Context, topic string) error {
-	if !protocol.ValidTopic(topic) {
-		return fmt.Errorf("%w: topic %q", admin.ErrInvalid, topic)
+	request := roomRequest{Topic: topic}
+	if err := request.validate(); err != nil {
+		return fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}
-	return s.onOwner(ctx, envelope.RoomKey(topic), "close", topic, nil)
+
+	_, err := closeRoomQuery.askOwner(ctx, s, request.key(), request)
+	return err
+}
+
+func (s *Service) handleCloseRoom(_ context.Context, r roomRequest) (none, error) {
+	return none{}, withRunningEntity(s, r.key(), "room "+r.Topic+" is not open", func(w *shard.Worker, e *room.Entity) bool {
+		e.CloseRoom(w)
+		return true
+	})
 }
 
 // Drain implements admin.Source.
 func (s *Service) Drain(ctx context.Context, node string) error {
-	return s.askNamed(ctx, node, "drain", nil)
+	_, err := drainQuery.askByName(ctx, s, node, none{})
+	return err
 }
 
-// askNamed sends a question to the live node of this name.
-func (s *Service) askNamed(ctx context.Context, node, what string, out any) error {
-	nodes, err := s.liveNodes(node)
-	if err != nil {
-		return err
-	}
-	return s.peers.ask(ctx, nodes[0], what, "", out)
+// handleDrain only starts the drain.
+func (s *Service) handleDrain(context.Context, none) (none, error) {
+	s.startDrain(func() {})
+	return none{}, nil
 }
 
-// onOwner sends a question to the node that owns key. While the answer is "unavailable", it asks again until ctx ends, because the
-// partition may be getting a new owner. So it must do no harm to ask a question twice.
-func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) error {
-	if _, err := s.Locate(key); err != nil {
-		return err
-	}
-
-	for reason := error(nil); ; {
-		err := fmt.Errorf("%w: nobody owns the partition", admin.ErrUnavailable)
-		if owner, ok := s.router.Table().OwnerOf(shard.PartitionOf(key)); ok {
-			asking, stop := context.WithTimeout(ctx, queryTimeout+queryTimeout/8) // the owner's reason for a timeout must still arrive
-			err = s.peers.ask(asking, owner, what, arg, out)
-			stop()
-		}
-		if !errors.Is(err, admin.ErrUnavailable) {
-			return err
-		}
-		if ctx.Err() == nil || reason == nil {
-			reason = err
-		}
-		if !wait.Sleep(ctx, 50*time.Millisecond) {
-			return reason
-		}
-	}
-}
-
-// withOwnedEntity calls f on the worker of key, with the entity or nil. It fails unless this node is the owner: another node would report an
-// entity that has moved as not found.
+// withOwnedEntity calls f on the worker of key, with the entity or nil. It fails unless this node is the owner: another node would report
+// an entity that has moved as not found.
 func (s *Service) withOwnedEntity(key string, f func(*shard.Worker, shard.Entity)) error {
 	isOwner := false
 	err := s.workers.WithEntitySync(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
@@ -267,7 +237,7 @@ func (s *Service) withOwnedEntity(key string, f func(*shard.Worker, shard.Entity
 	return wrapUnavailable(err)
 }
 
-// withRunningEntity is withOwnedEntity for an entity that must be running. If it is not, or f returns false, the error has the text missing.
+// withRunningEntity is withOwnedEntity for an entity that must be running. If it is not, or f returns false, the error has notFoundText.
 func withRunningEntity[E any](s *Service, key, notFoundText string, f func(*shard.Worker, E) bool) error {
 	isFound := false
 	err := s.withOwnedEntity(key, func(w *shard.Worker, e shard.Entity) {
@@ -280,7 +250,7 @@ func withRunningEntity[E any](s *Service, key, notFoundText string, f func(*shar
 	return err
 }
 
-// wrapUnavailable marks an error, which may be nil, as one that can pass.
+// wrapUnavailable marks an error, which may be nil, as temporary.
 func wrapUnavailable(err error) error {
 	if err == nil {
 		return nil
@@ -297,7 +267,7 @@ func (s *Service) Stats() admin.Stats {
 		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed,
 		Forwarded: s.core.SentMessages(), Pushes: s.core.Relays.PushCount()}
 	owns := countOwnedPartitions(t)
-	for i, o := range s.collectMemberStats(s.ctx, members, "") {
+	for i, o := range s.collectMemberStats(s.ctx, members, statsRequest{}) {
 		m := members[i]
 		out.Nodes = append(out.Nodes, admin.NodeStats{Node: m.Node.Name, State: m.State, Version: m.Version,
 			RTT: float64(m.RTT.Microseconds()) / 1000, Partitions: owns[m.Node],
@@ -307,53 +277,13 @@ func (s *Service) Stats() admin.Stats {
 	return out
 }
 
-// query answers a question about this node. It may come from this node itself or from another one.
-func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
-	switch what {
-	case "ping":
-		return nil, nil
-	case "debug":
-		return s.debug()
-	case "stats":
-		st := s.localStats()
-		if arg == "health" {
-			st.Findings, st.Rooms = s.nodeFindings(), s.notableRooms()
-		}
-		return st, nil
-	case "players":
-		return s.playersPage(arg)
-	case "player":
-		return s.playerDetails(arg)
-	case "supervision":
-		return s.supervision(), nil
-	case "deadletters":
-		return s.deadLetters(arg)
-	case "letter-retry", "letter-drop":
-		return nil, s.retryOrDropLetter(arg, what == "letter-retry")
-	case "drain":
-		s.startDrain(func() {})
-		return nil, nil
-	case "backup-hold", "backup-start", "backup-read", "backup-end":
-		return s.backupStep(ctx, what, arg)
-	case "state":
-		return s.readPlayer(ctx, arg)
-	case "room-state":
-		return s.readRoom(ctx, arg)
-	case "deliver":
-		return s.deliver(ctx, arg)
-	case "erase":
-		return nil, s.erasePlayer(ctx, arg)
-	case "kick":
-		return nil, withRunningEntity(s, envelope.PlayerPrefix+arg, arg+" has no session", func(w *shard.Worker, p *player.Entity) bool {
-			return p.Kick(w, "kicked by an operator")
-		})
-	case "close":
-		return nil, withRunningEntity(s, envelope.RoomKey(arg), "room "+arg+" is not open", func(w *shard.Worker, h *room.Entity) bool {
-			h.CloseRoom(w)
-			return true
-		})
+func (s *Service) handleStats(_ context.Context, r statsRequest) (nodeStats, error) {
+	stats := s.localStats()
+	if r.WithHealth {
+		stats.Findings = s.nodeFindings()
+		stats.Rooms = s.notableRooms()
 	}
-	return nil, fmt.Errorf("%w: this node does not know the question %q", admin.ErrInvalid, what)
+	return stats, nil
 }
 
 // listLinks returns the names of the nodes that this node has a link to, and describes the links that take a detour.
@@ -378,15 +308,9 @@ func (s *Service) localStats() nodeStats {
 		LatencyMS: float64(s.probes.workerLatencyP99().Microseconds()) / 1000, Links: links, Detours: detours}
 }
 
-// playersPage answers the query "players". arg is the limit and, after a space, the cursor. A blocked worker does not answer, so its
-// players are missing in the list.
-func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
-	first, cursor, _ := strings.Cut(arg, " ")
-	limit, err := strconv.Atoi(first)
-	if err != nil || limit < 1 {
-		return admin.PlayersPage{}, fmt.Errorf("%w: limit", admin.ErrInvalid)
-	}
-
+// handlePlayers returns one player more than the limit, which tells the node that asks that there is another page. A blocked worker does
+// not answer, so its players are missing in the list.
+func (s *Service) handlePlayers(_ context.Context, r playersRequest) (admin.PlayersPage, error) {
 	var mu sync.Mutex // guards rows
 	rows := []admin.PlayerRow{}
 	blocked := make(chan int, 1)
@@ -394,7 +318,7 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 		var mine []admin.PlayerRow
 		w.EachEntity(func(_ string, e shard.Entity) bool {
 			p, ok := e.(*player.Entity)
-			if !ok || p.Name() <= cursor {
+			if !ok || p.Name() <= r.Cursor {
 				return true
 			}
 			if st := p.Status(); st.Live {
@@ -427,16 +351,15 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 
 	rows = slices.Clone(rows)
 	slices.SortFunc(rows, func(a, b admin.PlayerRow) int { return strings.Compare(a.Player, b.Player) })
-	return admin.PlayersPage{Players: rows[:min(len(rows), limit+1)], Errors: missing}, nil
+	return admin.PlayersPage{Players: rows[:min(len(rows), r.Limit+1)], Errors: missing}, nil
 }
 
-// playerDetails answers the query "player".
-func (s *Service) playerDetails(name string) (*admin.Player, error) {
-	out := admin.Player{Player: name, Owner: s.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
+func (s *Service) handlePlayer(_ context.Context, r playerRequest) (admin.Player, error) {
+	out := admin.Player{Player: r.Player, Owner: s.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
 	t := s.router.Table()
-	out.Copies, _ = copiesOf(t, shard.PartitionOf(envelope.PlayerPrefix+name))
+	out.Copies, _ = copiesOf(t, shard.PartitionOf(r.key()))
 
-	err := withRunningEntity(s, envelope.PlayerPrefix+name, "player "+name+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
+	err := withRunningEntity(s, r.key(), "player "+r.Player+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
 		st := p.Status()
 		out.Gateway = st.Gateway
 		out.Session = st.Session
@@ -446,7 +369,10 @@ func (s *Service) playerDetails(name string) (*admin.Player, error) {
 		out.Refs = append(out.Refs, st.Refs...)
 		return true
 	})
-	return &out, err
+	if err != nil { // the worker may still write out
+		return admin.Player{}, err
+	}
+	return out, nil
 }
 
 // degradedReasons returns the reasons why the node is degraded, for operators.

@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"gamed/internal/admin"
 	"gamed/internal/entity/deliver"
-	"gamed/internal/envelope"
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/room/keyed"
@@ -18,28 +16,25 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/archive"
-	"gamed/protocol"
 )
 
 // PlayerState implements admin.Source.
 func (s *Service) PlayerState(ctx context.Context, name string) (parts map[string]json.RawMessage, err error) {
-	key := envelope.PlayerPrefix + name
-	err = s.onOwner(ctx, key, "state", key, &parts)
-	return parts, err
+	request := playerRequest{Player: name}
+	return playerStateQuery.askOwner(ctx, s, request.key(), request)
 }
 
 // RoomState implements admin.Source.
 func (s *Service) RoomState(ctx context.Context, topic, row string) (out admin.RoomState, err error) {
-	if !protocol.ValidTopic(topic) {
-		return out, fmt.Errorf("%w: topic %q", admin.ErrInvalid, topic)
+	request := roomStateRequest{Room: roomRequest{Topic: topic}, RowKey: []byte(row)}
+	if err := request.validate(); err != nil {
+		return out, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}
-	key := envelope.RoomKey(topic)
-	err = s.onOwner(ctx, key, "room-state", key+" "+row, &out)
-	return out, err
+	return roomStateQuery.askOwner(ctx, s, request.Room.key(), request)
 }
 
-// inspectEntity calls ifRunning on the worker of an entity that runs. For another one it returns the state. It does not build the entity, because
-// that would run its timers.
+// inspectEntity calls ifRunning on the worker of an entity that runs. For another one it returns the state. It does not build the entity,
+// because that would run its timers.
 func (s *Service) inspectEntity(ctx context.Context, key string, ifRunning func(shard.Entity)) (state.Sections, error) {
 	var sections state.Sections
 	isInMemory := true
@@ -66,8 +61,8 @@ func newNothingStoredError(key string) error {
 	return fmt.Errorf("%w: no game has stored anything for %s", admin.ErrNotFound, key)
 }
 
-// readPlayer answers the query "state".
-func (s *Service) readPlayer(ctx context.Context, key string) (map[string]json.RawMessage, error) {
+func (s *Service) handlePlayerState(ctx context.Context, r playerRequest) (map[string]json.RawMessage, error) {
+	key := r.key()
 	var running state.Sections
 	sections, err := s.inspectEntity(ctx, key, func(e shard.Entity) { running = committedSections(e) })
 	if err != nil {
@@ -82,9 +77,9 @@ func (s *Service) readPlayer(ctx context.Context, key string) (map[string]json.R
 	return nil, newNothingStoredError(key)
 }
 
-// readRoom answers the query "room-state". arg is the room's key and, after a space, the key of the rows to show.
-func (s *Service) readRoom(ctx context.Context, arg string) (*admin.RoomState, error) {
-	key, row, _ := strings.Cut(arg, " ")
+func (s *Service) handleRoomState(ctx context.Context, r roomStateRequest) (admin.RoomState, error) {
+	key := r.Room.key()
+	row := string(r.RowKey)
 	var out *admin.RoomState
 	sections, err := s.inspectEntity(ctx, key, func(e shard.Entity) {
 		if h, ok := e.(*room.Entity); ok {
@@ -93,7 +88,7 @@ func (s *Service) readRoom(ctx context.Context, arg string) (*admin.RoomState, e
 		}
 	})
 	if err != nil {
-		return nil, err
+		return admin.RoomState{}, err
 	}
 
 	if out == nil {
@@ -103,9 +98,9 @@ func (s *Service) readRoom(ctx context.Context, arg string) (*admin.RoomState, e
 	}
 
 	if out.State == nil && len(out.Tables) == 0 {
-		return nil, newNothingStoredError(key)
+		return admin.RoomState{}, newNothingStoredError(key)
 	}
-	return out, nil
+	return *out, nil
 }
 
 // The rows that are shown of a room must fit into one message between nodes.
@@ -150,11 +145,16 @@ func committedSections(e shard.Entity) state.Sections {
 
 // Erase implements admin.Source.
 func (s *Service) Erase(ctx context.Context, name string) error {
-	key := envelope.PlayerPrefix + name
-	return s.onOwner(ctx, key, "erase", key, nil)
+	request := playerRequest{Player: name}
+	_, err := eraseQuery.askOwner(ctx, s, request.key(), request)
+	return err
 }
 
-// erasePlayer answers the query "erase".
+func (s *Service) handleErase(ctx context.Context, r playerRequest) (none, error) {
+	return none{}, s.erasePlayer(ctx, r.key())
+}
+
+// erasePlayer deletes a player that this node owns, and waits until the store has that.
 func (s *Service) erasePlayer(ctx context.Context, key string) error {
 	// After a restart, a transfer that is on its way is only in the store at first.
 	if err := s.core.Partitions.AwaitRestored(ctx, shard.PartitionOf(key)); err != nil {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -14,11 +13,10 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// supervision answers the question "supervision". It does not ask the workers: it has to show those that are blocked and would not
-// answer.
-func (s *Service) supervision() admin.SupervisedNode {
+// handleSupervision does not ask the workers: it has to show those that are blocked and would not answer.
+func (s *Service) handleSupervision(context.Context, none) (admin.SupervisedNode, error) {
 	now := time.Now()
-	out := admin.SupervisedNode{Node: s.router.Self().Name, Dispatch: s.opt.Config.Dispatch, DeadLetters: s.dead.Total(),
+	out := admin.SupervisedNode{Node: s.router.Self().Name, Dispatch: s.opt.Config.Dispatch, DeadLetters: s.deadLetters.Total(),
 		Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{}}
 	out.Entities, _ = s.workers.Entities()
 	for _, w := range s.workers.Status() {
@@ -36,13 +34,13 @@ func (s *Service) supervision() admin.SupervisedNode {
 	for _, q := range banned {
 		out.Quarantined = append(out.Quarantined, admin.QuarantinedEntity{Key: q.Key, LeftMS: q.Left.Milliseconds()})
 	}
-	return out
+	return out, nil
 }
 
-// listQuarantined returns the entities in quarantine on this node, and how often an entity was quarantined here. Entities that have moved to
-// another node are left out of the list.
+// listQuarantined returns the entities in quarantine on this node, and how often an entity was quarantined here. Entities that have moved
+// to another node are left out of the list.
 func (s *Service) listQuarantined(now time.Time) (list []actor.Quarantined, total uint64) {
-	list, total = s.dead.Quarantined(now)
+	list, total = s.deadLetters.Quarantined(now)
 	table := s.router.Table()
 	self := s.router.Self()
 	return slices.DeleteFunc(list, func(q actor.Quarantined) bool {
@@ -53,31 +51,25 @@ func (s *Service) listQuarantined(now time.Time) (list []actor.Quarantined, tota
 
 // RecordQuarantine records that a restored entity is in quarantine.
 func (s *Service) RecordQuarantine(key string, until time.Time) {
-	s.dead.AddQuarantined(key, time.Now(), until)
+	s.deadLetters.AddQuarantined(key, time.Now(), until)
 }
 
 // maxLetterBytes bounds one node's answer, in bytes. If the dead letters need more, first the stacks of older letters are left out, then
 // these letters.
 const maxLetterBytes = 256 << 10
 
-// maxUndeliveredListed bounds the letters of Deliver in one node's answer. Each has at most 900 bytes.
+// maxUndeliveredListed bounds the undelivered durable messages in one node's answer. Each has at most 900 bytes.
 const maxUndeliveredListed = 250
 
-// compareByUrgency sorts the letters of Deliver before the panics, and the newest first.
+// compareByUrgency sorts the undelivered durable messages before the panics, and the newest first.
 func compareByUrgency(a, b admin.DeadLetter) int {
 	return cmp.Or(min(len(b.ID), 1)-min(len(a.ID), 1), b.Time.Compare(a.Time), strings.Compare(a.Node, b.Node))
 }
 
-// deadLetters answers the question "deadletters". arg is the largest number of letters.
-func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
-	limit, err := strconv.Atoi(arg)
-	if err != nil || limit < 1 {
-		return admin.DeadLettersPage{}, fmt.Errorf("%w: limit", admin.ErrInvalid)
-	}
-
-	kept, total := s.dead.List()
+func (s *Service) handleDeadLetters(_ context.Context, r deadLettersRequest) (admin.DeadLettersPage, error) {
+	kept, total := s.deadLetters.List()
 	letters := slices.SortedFunc(slices.Values(s.listUndeliveredMessages()), compareByUrgency)
-	page := admin.DeadLettersPage{DeadLetters: letters[:min(len(letters), limit, maxUndeliveredListed)], Total: total + uint64(len(letters))}
+	page := admin.DeadLettersPage{DeadLetters: letters[:min(len(letters), r.Limit, maxUndeliveredListed)], Total: total + uint64(len(letters))}
 	bytes := 0
 	for _, l := range slices.Backward(kept) {
 		row := admin.DeadLetter{Time: l.At, Node: s.router.Self().Name, Key: l.Key, What: l.What, Bytes: l.Size, Cause: l.Cause}
@@ -85,7 +77,7 @@ func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
 			row.Quarantined = &l.QuarantinedUntil
 		}
 		bytes += len(l.Key) + len(l.What) + len(l.Cause) + 200
-		if bytes > maxLetterBytes || len(page.DeadLetters) == limit {
+		if bytes > maxLetterBytes || len(page.DeadLetters) == r.Limit {
 			break
 		}
 		if bytes+len(l.Stack) <= maxLetterBytes/2 {
@@ -113,9 +105,15 @@ func (s *Service) liveNodes(name string) (nodes []shard.NodeID, err error) {
 // Supervision implements admin.Source.
 func (s *Service) Supervision(ctx context.Context) (out admin.Supervision) {
 	nodes, _ := s.liveNodes("") // this node is one of them
-	out.Nodes = askEach(ctx, s, nodes, "supervision", "", func(node string, err error) admin.SupervisedNode {
-		return admin.SupervisedNode{Node: node, Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{}, Error: err.Error()}
-	})
+	var errs []error
+	out.Nodes, errs = supervisionQuery.askEach(ctx, s, nodes, none{})
+	for i, err := range errs {
+		if err != nil {
+			out.Nodes[i] = admin.SupervisedNode{Node: nodes[i].Name, Workers: []admin.SupervisedWorker{},
+				Quarantined: []admin.QuarantinedEntity{}, Error: err.Error()}
+		}
+	}
+
 	slices.SortFunc(out.Nodes, func(a, b admin.SupervisedNode) int { return strings.Compare(a.Node, b.Node) })
 	return out
 }
@@ -127,11 +125,12 @@ func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admi
 		return admin.DeadLettersPage{}, err
 	}
 
-	pages := askEach(ctx, s, nodes, "deadletters", strconv.Itoa(limit), func(node string, err error) admin.DeadLettersPage {
-		return admin.DeadLettersPage{Errors: []string{node + ": " + err.Error()}}
-	})
+	pages, errs := deadLettersQuery.askEach(ctx, s, nodes, deadLettersRequest{Limit: limit})
 	var out admin.DeadLettersPage
-	for _, p := range pages {
+	for i, p := range pages {
+		if errs[i] != nil {
+			out.Errors = append(out.Errors, nodes[i].Name+": "+errs[i].Error())
+		}
 		out.DeadLetters = append(out.DeadLetters, p.DeadLetters...)
 		out.Total += p.Total
 		out.Errors = append(out.Errors, p.Errors...)

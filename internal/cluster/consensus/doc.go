@@ -4,7 +4,7 @@
 // The package is a step machine: events go in, actions come out. It has no goroutine, no clock and no I/O, so the simulator runs it too.
 // Only one goroutine at a time may use a Machine.
 //
-//	m, err := consensus.New(consensus.Config{Self: self, Name: "live", Place: placement.Compute, Random: rand.Uint64, Log: savedLog})
+//	m, err := consensus.New(consensus.Config{Self: self, Name: "live", Log: savedLog})
 //	for _, a := range m.Step(now, consensus.LinkUp{ID: other}) { // the mesh has a link to another node
 //		do(a) // Install: use this table. Send: talk to a node. Save: write the log. Lease: act as an owner until then
 //	}

@@ -3,6 +3,7 @@ package consensus
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -31,9 +32,9 @@ type Config struct {
 	Imported     uint64 // identifies what was imported into the data directory; 0: nothing
 	ImportedTerm uint64 // the highest term in that
 
-	// Place computes where partitions should be, like placement.Compute. It is required. It may return nil for "not computed yet".
+	// Place computes where partitions should be. nil means placement.Compute. It may return nil for "not computed yet".
 	Place func(nodes []placement.Node, copies int) *placement.Assignment
-	// Random returns the ids of clusters and members, like rand.Uint64. It is required.
+	// Random returns the ids of clusters and members. nil means rand.Uint64.
 	Random func() uint64
 }
 
@@ -95,6 +96,13 @@ type pendingSave struct {
 // New returns the machine of a node. The error says why its data directory cannot be used.
 func New(cfg Config) (*Machine, error) {
 	cfg.Copies = max(cfg.Copies, 1)
+	if cfg.Place == nil {
+		cfg.Place = placement.Compute
+	}
+	if cfg.Random == nil {
+		cfg.Random = rand.Uint64
+	}
+
 	m := &Machine{cfg: cfg, table: shard.Initial(), serving: shard.Initial(), peers: map[shard.NodeID]*peer{}}
 	m.member = shard.MemberID(m.randomID())
 	if len(cfg.Log) == 0 {

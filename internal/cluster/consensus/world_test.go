@@ -2,12 +2,10 @@ package consensus
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
-	"gamed/internal/cluster/placement"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 )
@@ -41,7 +39,7 @@ func (w *world) start(name, zone string, log []byte) *node {
 	w.boots++
 	cfg := w.cfg
 	cfg.Self, cfg.Zone, cfg.Log = shard.NodeID{Name: name, Boot: w.boots << 32}, zone, log
-	cfg.Started, cfg.Place, cfg.Random = int64(w.now), placement.Compute, rand.Uint64
+	cfg.Started = int64(w.now)
 	m, err := New(cfg)
 	if err != nil {
 		w.t.Fatal(err)

@@ -1,6 +1,6 @@
 // Package mesh keeps a link from this node to every other node of the cluster, and sends messages over these links.
 //
-//	m, err := mesh.New(options) // with the id of this node, its listener and dialer, and the callbacks
+//	m, err := mesh.New(mesh.Options{Self: self, Cluster: "prod", Listen: listener, Receive: receive})
 //	go m.Run(ctx)
 //	m.SetPeers([]mesh.Peer{{ID: other, Addr: addr}}) // connect to this node, and reconnect when the link breaks
 //	err = m.Send(other, &e)                          // other's Receive gets a copy of e; ErrNoLink while there is no link

@@ -61,17 +61,8 @@ func id(name string, boot uint64) NodeID { return NodeID{Name: name, Boot: boot 
 func start(t testing.TB, self NodeID, set func(*Options)) *node {
 	t.Helper()
 	n := &node{t: t, reg: prometheus.NewRegistry(), ups: map[NodeID]int{}, states: map[NodeID]string{}, ran: make(chan error, 1)}
-	o := Options{Self: self, Cluster: "test", ConfigHash: 7, WireMin: 1, WireMax: 1, Registerer: n.reg,
-		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", addr)
-		},
-		IsKnownMember:  func(NodeID) bool { return true },
-		HasDirectLink:  func([]byte, NodeID) bool { return false },
-		Strand:         func(*envelope.Envelope) (uint64, bool) { return 0, false },
-		LocalState:     func() []byte { return nil },
-		OnHeartbeatAck: func(NodeID, []byte, time.Time) {},
-		OnDialError:    func(NodeID, bool, error) {},
-		Log:            slog.New(slog.NewTextHandler(n, &slog.HandlerOptions{Level: slog.LevelInfo})),
+	o := Options{Self: self, Cluster: "test", ConfigHash: 7, Registerer: n.reg,
+		Log: slog.New(slog.NewTextHandler(n, &slog.HandlerOptions{Level: slog.LevelInfo})),
 		Receive: func(from NodeID, lane Lane, e *envelope.Envelope) {
 			n.mu.Lock()
 			defer n.mu.Unlock()

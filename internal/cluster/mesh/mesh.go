@@ -77,13 +77,11 @@ type PeerState struct {
 
 // New returns a mesh. It accepts no connections before Run.
 func New(opt Options) (*Mesh, error) {
-	if opt.TLS != nil {
-		if err := checkTLS(opt.TLS()); err != nil {
-			return nil, err
-		}
+	opt.applyDefaults()
+	if err := opt.validate(); err != nil {
+		return nil, err
 	}
 
-	opt.applyDefaults()
 	m := &Mesh{opt: opt, log: opt.Log, started: time.Now(), handshakeSlots: limit.NewSlots(maxHandshakes, maxHandshakesPerAddr),
 		cores: runtime.GOMAXPROCS(0) / 2, peers: map[string]*peer{}, cuts: map[string]bool{}}
 	m.links.Store(&map[NodeID]*link{})

@@ -19,6 +19,7 @@ import (
 	"gamed/client"
 	"gamed/games"
 	"gamed/games/echo"
+	"gamed/internal/catalog"
 	"gamed/internal/cli"
 	"gamed/internal/part"
 	"gamed/loadtest/report/measure"
@@ -42,7 +43,7 @@ func main() {
 		return
 	}
 	faulty := part.Game{Name: "faulty", Player: func(string) part.Player { return faultyPart{} }}
-	os.Exit(cli.Program{Games: append(games.All(), faulty)}.Main(os.Args[1:]))
+	os.Exit(cli.Program{Games: append(catalog.Of(games.All()...), faulty)}.Main(os.Args[1:]))
 }
 
 type faultyPart struct{ part.Stateless }

@@ -16,6 +16,7 @@ import (
 
 	"gamed/cmd/gamed/stock"
 	"gamed/games"
+	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/loadtest/check"
@@ -46,7 +47,7 @@ func start(t *testing.T, change func(*config.Config)) string {
 	if change != nil {
 		change(&cfg)
 	}
-	n, err := node.New(node.Options{Config: cfg, Games: games.All(), Version: "v1.0.0", Log: slog.New(slog.DiscardHandler)})
+	n, err := node.New(node.Options{Config: cfg, Games: catalog.Of(games.All()...), Version: "v1.0.0", Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

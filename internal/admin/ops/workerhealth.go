@@ -37,10 +37,11 @@ func (health *workerHealth) registerMetrics(reg prometheus.Registerer, s *Servic
 	health.blocked = map[string]blockedWorker{}
 	health.rare.To = s.opt.Log
 	group := metric.Of(reg, "actor")
-	health.slowHandlers = group.Counter("slow_handlers_total", "Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less.")
-	group.CounterFunc("dead_letters_total", "Messages whose handler panicked.", s.dead.Total)
+	health.slowHandlers = group.Counter("slow_handlers_total",
+		"Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less.")
+	group.CounterFunc("dead_letters_total", "Messages whose handler panicked.", s.deadLetters.Total)
 	group.CounterFunc("quarantines_total", "How often an entity was put into quarantine because it kept panicking.", func() uint64 {
-		_, total := s.dead.Quarantined(time.Now())
+		_, total := s.deadLetters.Quarantined(time.Now())
 		return total
 	})
 
@@ -67,7 +68,7 @@ func (health *workerHealth) registerMetrics(reg prometheus.Registerer, s *Servic
 
 // RecordPanic stores a dead letter and logs it.
 func (s *Service) RecordPanic(l actor.DeadLetter) {
-	l = s.dead.Add(l)
+	l = s.deadLetters.Add(l)
 	args := []any{"key", l.Key, "what", l.What, "bytes", l.Size, "cause", l.Cause, "stack", l.Stack}
 	kind := "panic "
 	if !l.QuarantinedUntil.IsZero() { // it follows other panics, whose limit would hide it

@@ -49,8 +49,8 @@ func (s *Server) withAccessControl(next http.Handler) http.Handler {
 	})
 }
 
-// authorize returns the holder of the token and whether the request is allowed. status is 0 if it is. Otherwise status is the HTTP status, and
-// hint says what to do.
+// authorize returns the holder of the token and whether the request is allowed. status is 0 if it is. Otherwise status is the HTTP status,
+// and hint says what to do.
 func (s *Server) authorize(r *http.Request) (who Bearer, status int, hint string) {
 	if (s.opt.Who == nil || s.isLoopback) && !isPlainHost(r.Host) {
 		return who, http.StatusMisdirectedRequest,

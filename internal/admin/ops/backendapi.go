@@ -18,17 +18,17 @@ import (
 	"gamed/protocol"
 )
 
-// The door lets a studio's backend send a message of Deliver. It is a game whose rooms are the senders, and the idempotency key chooses
-// the room. A request takes these steps:
+// The backend API lets a studio's backend send a message of Deliver. It is a game whose rooms are the senders, and the idempotency key
+// chooses the room. A request takes these steps:
 //
 //	any node    asks the room's owner, until the outcome is known or the time is over
-//	the room    notes the key, and sends the message in the same durable change. A key that it knows changes nothing
-//	the room    notes the outcome under the key
-//	its owner   answers with what the room has noted, when the store has that
+//	the room    records the key, and sends the message in the same durable change. A key that it knows changes nothing
+//	the room    records the outcome under the key
+//	its owner   answers with what the room has recorded, when the store has that
 //
 // The keys are not with the receivers, because a receiver may be deleted, and would then execute a message again.
 
-// BackendAPIGame is the game of the door. Clients and other games cannot call it.
+// BackendAPIGame is the built-in game behind the backend API. Clients and other games cannot call it.
 var BackendAPIGame = part.Game{Name: "gamed-door", Room: func(string) part.Room { return backendRoom{} }}
 
 const (
@@ -37,7 +37,7 @@ const (
 	outcomeTimeout   = 5 * time.Second     // for an outcome
 )
 
-// The tables of a room of the door. An entry's score is its negative time in microseconds, so the oldest comes first.
+// The tables of a backendRoom. An entry's score is its negative time in microseconds, so the oldest comes first.
 const (
 	pendingKeysTable = "open" // of messages without an outcome
 	doneKeysTable    = "done"
@@ -62,7 +62,21 @@ func messageDigest(to part.Address, event string, payload []byte) uint64 {
 	return xxhash.Sum64(fmt.Appendf(nil, "%s %s %q %s", to.Player, to.Topic, event, payload))
 }
 
-func (r *backendRequest) roomTopic() string {
+func (r backendRequest) validate() error {
+	switch {
+	case r.Key == "" || r.Event == "":
+		return errors.New("a message needs a Key and an Event")
+	case r.To.Player != "" && !protocol.ValidPlayer(r.To.Player):
+		return fmt.Errorf("player %.80q is not a player's name", r.To.Player)
+	case r.To.Topic == "" || !protocol.ValidTopic(r.To.Topic):
+		return fmt.Errorf("topic %.80q: want GAME:ID", r.To.Topic)
+	case len(r.Payload) > part.MaxDelivery:
+		return fmt.Errorf("the payload has %d bytes, the limit is %d", len(r.Payload), part.MaxDelivery)
+	}
+	return nil
+}
+
+func (r backendRequest) roomTopic() string {
 	return fmt.Sprint(BackendAPIGame.Name, ":", xxhash.Sum64String(r.Key)%backendRoomCount)
 }
 
@@ -134,26 +148,20 @@ func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out
 		return out, fmt.Errorf("%w: payload: %w", admin.ErrInvalid, err)
 	}
 
-	request, _ := json.Marshal(&r) // it has only strings and bytes
 	ctx, cancel := context.WithTimeout(ctx, outcomeTimeout)
 	defer cancel()
 
-	err = s.onOwner(ctx, envelope.RoomKey(r.roomTopic()), "deliver", string(request), &out)
-	return out, err
+	return deliverQuery.askOwner(ctx, s, envelope.RoomKey(r.roomTopic()), r)
 }
 
-// deliver answers the query "deliver". The room does not reply, because replies go to entities. So deliver looks at its tables.
-func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcome, err error) {
-	var r backendRequest
-	if err := json.Unmarshal([]byte(request), &r); err != nil {
-		return out, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
-	}
-
+// handleDeliver polls the room's tables for the outcome. The room cannot reply, because replies go to entities.
+func (s *Service) handleDeliver(ctx context.Context, r backendRequest) (out admin.Outcome, err error) {
+	request, _ := json.Marshal(&r) // it has only strings and bytes
 	key := envelope.RoomKey(r.roomTopic())
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
 	defer cancel()
 
-	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.roomTopic()}, "", []byte(request))))
+	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.roomTopic()}, "", request)))
 	for pause := time.Millisecond; err == nil && ctx.Err() == nil; pause = min(2*pause, 20*time.Millisecond) {
 		time.Sleep(pause)
 		entry, isKnown, lookErr := s.storedIdempotencyEntry(key, r.Key)
@@ -171,7 +179,7 @@ func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcom
 	return out, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
 }
 
-// storedIdempotencyEntry returns what a room of the door knows of a key. It knows nothing while the store lacks one of its changes.
+// storedIdempotencyEntry returns what a backendRoom knows of a key. It knows nothing while the store lacks one of its changes.
 func (s *Service) storedIdempotencyEntry(roomKey, idempotencyKey string) (idempotencyEntry, bool, error) {
 	var entry idempotencyEntry
 	var isKnown bool

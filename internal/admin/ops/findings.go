@@ -17,7 +17,7 @@ func (s *Service) nodeFindings() []admin.Finding {
 	return append(admin.NodeFindings(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.componentFindings()...)
 }
 
-// componentFindings returns the findings of the node's other parts.
+// componentFindings returns the findings of the node's other components: its secrets, its games and its cluster.
 func (s *Service) componentFindings() []admin.Finding {
 	findings := append(s.opt.Findings(), s.gameFindings()...)
 	for _, problem := range s.cluster.Status().Problems {

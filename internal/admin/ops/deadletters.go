@@ -18,7 +18,8 @@ func (s *Service) ownedEntityTroubles() map[string]entity.Problem {
 	return s.core.Problems.Current(func(key string) bool { return s.core.Partitions.Owns(shard.PartitionOf(key)) })
 }
 
-// listUndeliveredMessages returns the letters that this node's entities have in their states. The id of one is its sender's key, "@" and a number.
+// listUndeliveredMessages returns the dead letters and the waiting durable messages in the states of this node's entities. The id of one is
+// its sender's key, "@" and a number.
 func (s *Service) listUndeliveredMessages() (list []admin.DeadLetter) {
 	for key, trouble := range s.ownedEntityTroubles() {
 		for _, l := range trouble.StuckMessages {
@@ -30,11 +31,11 @@ func (s *Service) listUndeliveredMessages() (list []admin.DeadLetter) {
 	return list
 }
 
-// longUpgradeWait is the age from which a message that waits for another version is a finding. An upgrade goes by `gamed check`, and could never
-// end if each such message stopped it.
+// longUpgradeWait is the age from which a message that waits for another version is a finding. An upgrade goes by `gamed check`, and could
+// never end if each such message stopped it.
 const longUpgradeWait = time.Hour
 
-// gameFindings returns the troubles of this node's entities.
+// gameFindings returns findings about the unreadable states and undelivered messages of this node's entities.
 func (s *Service) gameFindings() (findings []admin.Finding) {
 	unreadable := 0
 	dead := 0
@@ -69,31 +70,43 @@ func (s *Service) gameFindings() (findings []admin.Finding) {
 
 // RetryLetter implements admin.Source.
 func (s *Service) RetryLetter(ctx context.Context, id string) error {
-	key, _, _ := strings.Cut(id, "@")
-	return s.onOwner(ctx, key, "letter-retry", id, nil)
+	return s.askOwnerOfSender(ctx, retryLetterQuery, id)
 }
 
 // DropLetter implements admin.Source.
 func (s *Service) DropLetter(ctx context.Context, id string) error {
-	key, _, _ := strings.Cut(id, "@")
-	return s.onOwner(ctx, key, "letter-drop", id, nil)
+	return s.askOwnerOfSender(ctx, dropLetterQuery, id)
 }
 
-// retryOrDropLetter answers the queries "letter-retry" and "letter-drop". An entity with letters is always in memory.
-func (s *Service) retryOrDropLetter(id string, isRetry bool) error {
-	key, digits, _ := strings.Cut(id, "@")
+// askOwnerOfSender sends a query about a dead letter to the owner of its sender. letterID is the id that operators see.
+func (s *Service) askOwnerOfSender(ctx context.Context, q query[letterRequest, none], letterID string) error {
+	key, digits, _ := strings.Cut(letterID, "@")
 	number, err := strconv.ParseUint(digits, 36, 64)
 	if err != nil {
-		return fmt.Errorf("%w: letter %q: want an id that gamed deadletters shows", admin.ErrInvalid, id)
+		return fmt.Errorf("%w: letter %q: want an id that gamed deadletters shows", admin.ErrInvalid, letterID)
 	}
 
+	_, err = q.askOwner(ctx, s, key, letterRequest{SenderKey: key, Number: number})
+	return err
+}
+
+func (s *Service) handleRetryLetter(_ context.Context, r letterRequest) (none, error) {
+	return none{}, s.retryOrDropLetter(r, true)
+}
+
+func (s *Service) handleDropLetter(_ context.Context, r letterRequest) (none, error) {
+	return none{}, s.retryOrDropLetter(r, false)
+}
+
+// retryOrDropLetter needs no load from the store: an entity with dead letters is always in memory.
+func (s *Service) retryOrDropLetter(r letterRequest, isRetry bool) error {
 	type sender interface {
 		RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) error
 	}
 	refusal := entity.ErrNoStuckMessage
-	err = s.withOwnedEntity(key, func(w *shard.Worker, e shard.Entity) {
+	err := s.withOwnedEntity(r.SenderKey, func(w *shard.Worker, e shard.Entity) {
 		if from, ok := e.(sender); ok {
-			refusal = from.RetryOrDropMessage(w, number, isRetry)
+			refusal = from.RetryOrDropMessage(w, r.Number, isRetry)
 		}
 	})
 

@@ -1,0 +1,137 @@
+package ops
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"gamed/internal/envelope"
+	"gamed/protocol"
+)
+
+// The queries between nodes. The signature of a handler gives the types of the request and the response.
+//
+// The names of the queries, and of the fields of requests and responses, are on the wire. A node refuses a request with a field that it
+// does not know. So tag a new field with omitzero, or older nodes refuse the whole query during an upgrade.
+var (
+	pingQuery        = newQuery("ping", (*Service).handlePing)
+	debugQuery       = newQuery("debug", (*Service).handleDebug)
+	statsQuery       = newQuery("stats", (*Service).handleStats)
+	supervisionQuery = newQuery("supervision", (*Service).handleSupervision)
+	drainQuery       = newQuery("drain", (*Service).handleDrain)
+
+	playersQuery     = newQuery("players", (*Service).handlePlayers)
+	playerQuery      = newQuery("player", (*Service).handlePlayer)
+	playerStateQuery = newQuery("state", (*Service).handlePlayerState)
+	kickQuery        = newQuery("kick", (*Service).handleKick)
+	eraseQuery       = newQuery("erase", (*Service).handleErase)
+	roomStateQuery   = newQuery("room-state", (*Service).handleRoomState)
+	closeRoomQuery   = newQuery("close", (*Service).handleCloseRoom)
+
+	deliverQuery     = newQuery("deliver", (*Service).handleDeliver)
+	deadLettersQuery = newQuery("deadletters", (*Service).handleDeadLetters)
+	retryLetterQuery = newQuery("letter-retry", (*Service).handleRetryLetter)
+	dropLetterQuery  = newQuery("letter-drop", (*Service).handleDropLetter)
+
+	backupHoldQuery  = newQuery("backup-hold", (*Service).handleBackupHold)
+	backupStartQuery = newQuery("backup-start", (*Service).handleBackupStart)
+	backupReadQuery  = newQuery("backup-read", (*Service).handleBackupRead)
+	backupEndQuery   = newQuery("backup-end", (*Service).handleBackupEnd)
+)
+
+// none is the request or the response of a query that needs none.
+type none struct{}
+
+func (none) validate() error { return nil }
+
+// statsRequest asks for a node's numbers.
+type statsRequest struct {
+	WithHealth bool // also for its findings and its notable rooms
+}
+
+func (statsRequest) validate() error { return nil }
+
+// playersRequest asks for a page of a node's players.
+type playersRequest struct {
+	Limit  int
+	Cursor string // the name of the last player of the page before; "": the first page
+}
+
+func (r playersRequest) validate() error {
+	if r.Cursor != "" && !protocol.ValidPlayer(r.Cursor) {
+		return fmt.Errorf("cursor %.80q is not a player's name", r.Cursor)
+	}
+	return validateLimit(r.Limit)
+}
+
+// deadLettersRequest asks for a node's most urgent dead letters.
+type deadLettersRequest struct{ Limit int }
+
+func (r deadLettersRequest) validate() error { return validateLimit(r.Limit) }
+
+// playerRequest names the player that a query is about.
+type playerRequest struct{ Player string }
+
+func (r playerRequest) key() string { return envelope.PlayerPrefix + r.Player }
+
+func (r playerRequest) validate() error { return validateKey(r.key()) }
+
+// roomRequest names the room that a query is about.
+type roomRequest struct{ Topic string }
+
+func (r roomRequest) key() string { return envelope.RoomKey(r.Topic) }
+
+func (r roomRequest) validate() error {
+	if !protocol.ValidTopic(r.Topic) {
+		return fmt.Errorf("topic %q", r.Topic)
+	}
+	return validateKey(r.key())
+}
+
+// roomStateRequest asks for what a room has stored.
+type roomStateRequest struct {
+	Room   roomRequest
+	RowKey []byte // only the rows with this key; empty: the first rows. JSON would damage a string that is not UTF-8
+}
+
+func (r roomStateRequest) validate() error { return r.Room.validate() }
+
+// letterRequest names a dead letter, or a durable message that waits.
+type letterRequest struct {
+	SenderKey string
+	Number    uint64
+}
+
+func (r letterRequest) validate() error { return validateKey(r.SenderKey) }
+
+// backupRequest names one backup.
+type backupRequest struct {
+	ID        string // random
+	Ownership string // who owned what when the backup began; it is only compared
+}
+
+func (r backupRequest) validate() error {
+	if r.ID == "" || r.Ownership == "" {
+		return errors.New("a backup needs an ID and an Ownership")
+	}
+	return nil
+}
+
+// maxLimit is far above the size of any page. It keeps the arithmetic with a limit from overflowing.
+const maxLimit = 1 << 30
+
+func validateLimit(limit int) error {
+	if limit < 1 || limit > maxLimit {
+		return fmt.Errorf("limit %d: want 1 to %d", limit, maxLimit)
+	}
+	return nil
+}
+
+// validateKey checks the key of an entity.
+func validateKey(key string) error {
+	kind, id, ok := strings.Cut(key, "/")
+	if !ok || (kind == "player" && !protocol.ValidPlayer(id)) || (kind != "player" && !protocol.ValidTopic(kind+":"+id)) {
+		return fmt.Errorf("key %q: want player/NAME or GAME/ID", key)
+	}
+	return nil
+}

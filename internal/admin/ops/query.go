@@ -1,0 +1,133 @@
+package ops
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"gamed/internal/admin"
+	"gamed/internal/shard"
+	"gamed/internal/wait"
+)
+
+// queryTimeout is how long a node may take to answer a query.
+const queryTimeout = 2 * time.Second
+
+// query is something that one node can ask another one, or itself. queries.go declares all of them.
+type query[Request validator, Response any] struct{ name string }
+
+// validator is the request of a query. The node that answers validates it, so a handler never sees a wrong one.
+type validator interface{ validate() error }
+
+// queryHandlers has the handler of each query, by the query's name. Only newQuery writes it, when the program starts.
+var queryHandlers = map[string]func(s *Service, ctx context.Context, request []byte) (response any, err error){}
+
+// newQuery declares a query, and registers its handler.
+func newQuery[Request validator, Response any](
+	name string, handle func(*Service, context.Context, Request) (Response, error),
+) query[Request, Response] {
+	if queryHandlers[name] != nil {
+		panic("ops: two queries are called " + name)
+	}
+
+	queryHandlers[name] = func(s *Service, ctx context.Context, encoded []byte) (any, error) {
+		request, err := decodeRequest[Request](encoded)
+		if err != nil {
+			return nil, fmt.Errorf("%w: query %s: %w", admin.ErrInvalid, name, err)
+		}
+		return handle(s, ctx, request)
+	}
+	return query[Request, Response]{name: name}
+}
+
+// decodeRequest refuses unknown fields. A newer node may have added one that changes what the request means.
+func decodeRequest[Request validator](encoded []byte) (request Request, err error) {
+	if !json.Valid(encoded) || encoded[0] != '{' {
+		return request, errors.New("the request is not a JSON object")
+	}
+
+	decoder := json.NewDecoder(bytes.NewReader(encoded))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&request); err != nil {
+		return request, err
+	}
+	return request, request.validate()
+}
+
+// ask sends the query to a node, which may be this one, and waits for the response until ctx ends.
+func (q query[Request, Response]) ask(ctx context.Context, s *Service, node shard.NodeID, request Request) (Response, error) {
+	var response, zero Response
+	encoded, err := json.Marshal(request)
+	if err != nil {
+		return zero, fmt.Errorf("encode the query %s: %w", q.name, err)
+	}
+
+	body, err := s.peers.roundTrip(ctx, node, q.name, encoded)
+	if err != nil {
+		return zero, err
+	}
+
+	if err := json.Unmarshal(body, &response); err != nil {
+		return zero, fmt.Errorf("answer of a node: %w", err)
+	}
+	return response, nil
+}
+
+// askEach asks the nodes at the same time. It returns their responses and errors in the order of the nodes. A node without a name is not
+// asked, and has neither.
+func (q query[Request, Response]) askEach(ctx context.Context, s *Service, nodes []shard.NodeID, request Request) ([]Response, []error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+
+	responses := make([]Response, len(nodes))
+	errs := make([]error, len(nodes))
+	var wg sync.WaitGroup
+	for i, node := range nodes {
+		if node.Name != "" {
+			wg.Go(func() { responses[i], errs[i] = q.ask(ctx, s, node, request) })
+		}
+	}
+
+	wg.Wait()
+	return responses, errs
+}
+
+// askByName asks the live node of this name.
+func (q query[Request, Response]) askByName(ctx context.Context, s *Service, node string, request Request) (response Response, err error) {
+	nodes, err := s.liveNodes(node)
+	if err != nil {
+		return response, err
+	}
+	return q.ask(ctx, s, nodes[0], request)
+}
+
+// askOwner asks the node that owns key. While the answer is "unavailable", it retries until ctx ends, because the partition may be
+// getting a new owner. So it must do no harm to send the request twice.
+func (q query[Request, Response]) askOwner(ctx context.Context, s *Service, key string, request Request) (response Response, err error) {
+	if err := validateKey(key); err != nil {
+		return response, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
+	}
+
+	for reason := error(nil); ; {
+		err = fmt.Errorf("%w: nobody owns the partition", admin.ErrUnavailable)
+		if owner, ok := s.router.Table().OwnerOf(shard.PartitionOf(key)); ok {
+			asking, stop := context.WithTimeout(ctx, queryTimeout+queryTimeout/8) // the owner's reason for a timeout must still arrive
+			response, err = q.ask(asking, s, owner, request)
+			stop()
+		}
+		if !errors.Is(err, admin.ErrUnavailable) {
+			return response, err
+		}
+
+		if ctx.Err() == nil || reason == nil {
+			reason = err
+		}
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
+			return response, reason
+		}
+	}
+}

@@ -1,0 +1,54 @@
+// Package catalog converts the games that authors describe with package game into the runtime's types of package part. It runs once, when
+// a program or a test starts. The conversion is not in package game, because authors would see it there.
+package catalog
+
+import (
+	"gamed/game"
+	"gamed/internal/part"
+)
+
+// Of returns the games in the runtime's form, in the same order.
+func Of(games ...game.Game) []part.Game {
+	converted := make([]part.Game, len(games))
+	for i, g := range games {
+		converted[i] = convertGame(g)
+	}
+	return converted
+}
+
+// convertGame leaves a function nil that is nil in g, because nil tells the runtime that the game lacks this part.
+func convertGame(g game.Game) part.Game {
+	converted := part.Game{Name: g.Name, HasTopic: g.HasTopic, Page: g.Page}
+	if g.Player != nil {
+		converted.Player = func(id string) part.Player { return g.Player(id) }
+	}
+	if g.Room != nil {
+		converted.Room = func(id string) part.Room { return g.Room(id) }
+	}
+
+	for _, w := range g.Words {
+		converted.Words = append(converted.Words, convertWord(w))
+	}
+	for _, push := range g.Pushes {
+		converted.Pushes = append(converted.Pushes, push)
+	}
+	return converted
+}
+
+func convertWord(w game.Word) part.Word {
+	converted := part.Word{Name: w.Name, Usage: w.Usage, Help: w.Help, Topic: w.Topic, Event: w.Event}
+	if w.Parse != nil {
+		converted.Parse = func(args string, mem part.Memory) (part.Payload, error) {
+			payload, err := w.Parse(args, memory{raw: mem})
+			return part.Payload(payload), err
+		}
+	}
+	return converted
+}
+
+// memory implements game.Memory.
+type memory struct{ raw part.Memory }
+
+func (m memory) Pushed(event string) game.Payload { return game.Payload(m.raw.Pushed(event)) }
+
+func (m memory) Replied(event string) game.Payload { return game.Payload(m.raw.Replied(event)) }

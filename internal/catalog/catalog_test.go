@@ -1,0 +1,51 @@
+package catalog
+
+import (
+	"reflect"
+	"testing"
+	"testing/fstest"
+
+	"gamed/game"
+	"gamed/internal/part"
+)
+
+// A field that is added to one of two twin types must not be forgotten in the other, or in the conversion.
+func TestEveryFieldIsConverted(t *testing.T) {
+	parse := func(string, game.Memory) (game.Payload, error) { return nil, nil }
+	word := game.Word{Name: "n", Usage: "u", Help: "h", Topic: "t", Event: "e", Parse: parse}
+	g := game.Game{Name: "g", HasTopic: func(string) bool { return true }, Player: game.PlayerOf[game.None](),
+		Room: game.RoomOf[game.None](), Words: []game.Word{word}, Page: fstest.MapFS{}, Pushes: game.Pushes{game.Event[int]("e")}}
+	converted := Of(g)[0]
+
+	for _, twins := range [][2]any{{g, converted}, {word, converted.Words[0]}} {
+		from := reflect.ValueOf(twins[0])
+		to := reflect.ValueOf(twins[1])
+		if from.NumField() != to.NumField() {
+			t.Errorf("%v has %d fields, and %v has %d", from.Type(), from.NumField(), to.Type(), to.NumField())
+		}
+
+		for i := range to.NumField() {
+			if to.Field(i).IsZero() {
+				t.Errorf("%v lacks %s", to.Type(), to.Type().Field(i).Name)
+			}
+		}
+	}
+}
+
+func TestWhatIsNilStaysNil(t *testing.T) {
+	g := Of(game.Game{Words: []game.Word{{}}})[0]
+	if g.Player != nil || g.Room != nil || g.Words[0].Parse != nil {
+		t.Errorf("converted to %+v", g)
+	}
+}
+
+func TestTheRuntimeTakesAnAuthorsPayloadWithoutACopy(t *testing.T) {
+	payload := game.Encode(struct{ Count int }{Count: 1})
+	var boxed any = payload
+	var got part.Payload
+
+	allocations := testing.AllocsPerRun(10, func() { got = part.PayloadOf(boxed) })
+	if allocations != 0 || &got[0] != &payload[0] {
+		t.Errorf("%v allocations, payload %x", allocations, got)
+	}
+}

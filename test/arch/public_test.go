@@ -1,0 +1,121 @@
+package arch
+
+import (
+	"fmt"
+	"go/ast"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// judgePublicTypes finds internal types in the API of a public package: behind an alias or a defined type, in an exported field, and in the
+// signature of an exported function. go doc shows neither the fields nor the methods of such a type. An interface may embed an internal
+// one: authors only pass such a value on.
+func judgePublicTypes(pkgs map[string]*pkg) (findings []string) {
+	for _, p := range pkgs {
+		top, _, _ := strings.Cut(p.path, "/")
+		if slices.Contains([]string{"internal", "cmd", "test", "loadtest"}, top) {
+			continue
+		}
+
+		for name, file := range p.files {
+			internal := internalImports(file)
+			for symbol, typ := range exportedTypes(file) {
+				for _, found := range typesFrom(internal, typ) {
+					findings = append(findings,
+						fmt.Sprintf("%s: %s exposes the internal type %s: declare a type here, so that go doc shows it", name, symbol, found))
+				}
+			}
+		}
+	}
+	return findings
+}
+
+// internalImports returns the names under which a file knows internal packages.
+func internalImports(file *ast.File) (names []string) {
+	for _, spec := range file.Imports {
+		imported := strings.Trim(spec.Path.Value, `"`)
+		switch {
+		case !strings.Contains(imported, "/internal/"):
+		case spec.Name != nil:
+			names = append(names, spec.Name.Name)
+		default:
+			names = append(names, path.Base(imported))
+		}
+	}
+	return names
+}
+
+// exportedTypes returns the definitions of a file's exported types, and the signatures of its exported functions and methods.
+func exportedTypes(file *ast.File) map[string]ast.Expr {
+	types := map[string]ast.Expr{}
+	ast.Inspect(file, func(node ast.Node) bool {
+		switch node := node.(type) {
+		case *ast.TypeSpec:
+			if node.Name.IsExported() {
+				types[node.Name.Name] = node.Type
+			}
+
+		case *ast.FuncDecl:
+			symbol := node.Name.Name
+			if node.Recv != nil {
+				symbol = receiver(node.Recv.List[0].Type) + "." + symbol
+			}
+			if node.Name.IsExported() && ast.IsExported(symbol) {
+				types[symbol] = node.Type
+			}
+			return false
+		}
+		return true
+	})
+	return types
+}
+
+// typesFrom returns the types of these packages that the users of typ can see.
+func typesFrom(packages []string, typ ast.Expr) (found []string) {
+	ast.Inspect(typ, func(node ast.Node) bool {
+		var fields []*ast.Field
+		switch node := node.(type) {
+		case *ast.SelectorExpr:
+			if from, ok := node.X.(*ast.Ident); ok && slices.Contains(packages, from.Name) {
+				found = append(found, from.Name+"."+node.Sel.Name)
+			}
+		case *ast.StructType:
+			fields = node.Fields.List
+		case *ast.InterfaceType:
+			fields = slices.DeleteFunc(slices.Clone(node.Methods.List), func(f *ast.Field) bool { return f.Names == nil })
+		default:
+			return true
+		}
+
+		for _, field := range fields {
+			if field.Names == nil || slices.ContainsFunc(field.Names, (*ast.Ident).IsExported) {
+				found = append(found, typesFrom(packages, field.Type)...)
+			}
+		}
+		return false
+	})
+	return found
+}
+
+func TestPublicPackagesExposeNoInternalTypes(t *testing.T) {
+	report(t, judgePublicTypes(parse(t, root)))
+}
+
+func TestExposedInternalTypesAreFound(t *testing.T) {
+	const source = `package p
+import ("time"; "gamed/internal/part"; other "gamed/internal/codec")
+type A = part.Game
+type B = []other.Mode
+type C struct { Shown part.Word; hidden part.Word; Time time.Time }
+func (C) D() func() part.Player
+type E interface{ part.Room }
+type F = time.Duration
+type private = part.Game
+func (private) G(part.Game)
+`
+	dir := write(t, map[string]string{"game/a.go": source, "game/a_test.go": source, "internal/room/a.go": source})
+	want(t, judgePublicTypes(parse(t, dir)), "game/a.go: A exposes the internal type part.Game", "B exposes the internal type other.Mode",
+		"C exposes the internal type part.Word", "C.D exposes the internal type part.Player")
+}
