@@ -6,13 +6,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"gamed/test/testkit/tier"
 )
 
 // TestAlerts checks that Prometheus accepts the rules, and that each alert fires in its own case and in no other. The runbook must have
 // an entry for each alert that says what players notice.
 func TestAlerts(t *testing.T) {
 	t.Parallel()
-	promtool := needPrometheus(t, "promtool")
+	promtool := tier.RequireProgram(t, "promtool", "prometheus")
 	for _, args := range [][]string{{"check", "rules", "alerts.yml"}, {"test", "rules", "alerts_test.yml"}} {
 		cmd := exec.CommandContext(t.Context(), promtool, args...)
 		cmd.Dir = "prometheus"

@@ -17,6 +17,7 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m, 5) } // the tests mostly wait
@@ -35,7 +36,7 @@ type table struct {
 // TestComposeCluster tests the first hour of an operator. Three nodes start and form one cluster. Players on different nodes play
 // together, up to the end of a show. Then a node is killed, and its players continue on the others.
 func TestComposeCluster(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	s := startStack(t)
 	for _, step := range []struct {
@@ -131,7 +132,7 @@ func (s *stack) testMetrics(t *testing.T) {
 			t.Errorf("%s: %v", f, err)
 		}
 	}
-	ctx, stop := context.WithTimeout(t.Context(), testkit.Patience)
+	ctx, stop := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.admin[0]+"/metrics", http.NoBody)
 	if err != nil {

@@ -18,26 +18,18 @@ import (
 
 	"gamed/internal/wait"
 	"gamed/test/testkit/port"
+	"gamed/test/testkit/tier"
 )
 
 // maxImage is the largest allowed size of the container image, in bytes. The binary has about 36 MB since it contains Pebble and Raft.
 const maxImage = 40 << 20
 
-// needDocker skips the test where Docker is missing. With GAMED_REQUIRE_DOCKER=1 the test fails instead.
+// needDocker skips the test in the quick tier. In the others it fails the test if Docker does not work.
 func needDocker(t *testing.T) {
 	t.Helper()
-	missing := ""
+	tier.RequireProgram(t, "docker-compose", "docker-compose")
 	if out, err := exec.CommandContext(t.Context(), "docker", "info", "--format", "{{.ServerVersion}}").CombinedOutput(); err != nil {
-		missing = fmt.Sprintf("docker info: %v: %s", err, out)
-	} else if out, err := exec.CommandContext(t.Context(), "docker-compose", "version", "--short").CombinedOutput(); err != nil {
-		missing = fmt.Sprintf("docker-compose: %v: %s", err, out)
-	}
-	switch {
-	case missing == "":
-	case os.Getenv("GAMED_REQUIRE_DOCKER") == "1":
-		t.Fatalf("GAMED_REQUIRE_DOCKER=1, but %s", missing)
-	default:
-		t.Skipf("needs Docker: %s", missing)
+		t.Fatalf("docker info: %v: %s", err, out)
 	}
 }
 

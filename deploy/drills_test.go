@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -19,17 +18,13 @@ import (
 
 	"gamed/internal/config"
 	"gamed/internal/node"
-	"gamed/test/testkit"
 	"gamed/test/testkit/port"
+	"gamed/test/testkit/tier"
 )
-
-var drills = flag.Bool("drills", false, "run the drills in containers: a minute and a half")
 
 // TestDrills runs the operators' own script, with fewer players and shorter faults. The upgrade includes a node of --scale.
 func TestDrills(t *testing.T) {
-	if !*drills {
-		t.Skip("takes a minute and a half: make alerts")
-	}
+	tier.Require(t, tier.Full) // .ci/run has a step for it, beside the steps that only compute
 	s := startStack(t, "PLAYERS=200", "HOLD=9")
 	s.env = append(s.env, "PROMETHEUS="+prometheus(t, "4s", s.admin[:]))
 	for _, drill := range []string{"crash", "silent", "split", "drain", "outage", "powercut"} {
@@ -41,7 +36,7 @@ func TestDrills(t *testing.T) {
 
 // TestAlertsInARealPrometheus covers the failures that the drills leave out. Exactly the expected alerts must fire.
 func TestAlertsInARealPrometheus(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	var nodes []*node.Node
 	var targets, join []string
@@ -156,21 +151,10 @@ func query(page, expr string) (names []string, err error) {
 	return names, nil
 }
 
-// needPrometheus finds a program of that package. Without it the test is skipped, and fails in CI.
-func needPrometheus(t *testing.T, program string) string {
-	t.Helper()
-	path, err := exec.LookPath(program)
-	if err != nil && os.Getenv("CI") != "" {
-		t.Fatalf("%s is not installed: apt install prometheus", program)
-	} else if err != nil {
-		t.Skipf("NOT TESTED: %s is not installed (apt install prometheus)", program)
-	}
-	return path
-}
-
 // prometheus starts a Prometheus and returns its URL. It has the real rules, but each fires after delay. TestAlerts covers the real delays.
 func prometheus(t *testing.T, delay string, targets []string) string {
 	t.Helper()
+	path := tier.RequireProgram(t, "prometheus", "prometheus")
 	dir, addr := t.TempDir(), fmt.Sprint("127.0.0.1:", port.Free(t))
 	rules, err := os.ReadFile("prometheus/alerts.yml")
 	rules = regexp.MustCompile(`for: \w+`).ReplaceAll(rules, []byte("for: "+delay))
@@ -180,7 +164,7 @@ func prometheus(t *testing.T, delay string, targets []string) string {
 		os.WriteFile(dir+"/prometheus.yml", []byte(settings), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), needPrometheus(t, "prometheus"), "--config.file="+dir+"/prometheus.yml",
+	cmd := exec.CommandContext(t.Context(), path, "--config.file="+dir+"/prometheus.yml",
 		"--storage.tsdb.path="+dir+"/data",
 		"--web.listen-address="+addr, "--log.level=error")
 	cmd.Stderr = os.Stderr

@@ -10,11 +10,12 @@ import (
 
 	"gamed/client"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // The commands at the top of docker-compose.islands.yml work: a player on each island wins half of the prize.
 func TestComposeIslands(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	s := newStack(t, "COMPOSE_FILE=docker-compose.islands.yml")
 	s.makeImage()

@@ -18,7 +18,7 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/protocol"
-	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // secureStack is a cluster with all security features.
@@ -29,7 +29,7 @@ type secureStack struct {
 
 // TestComposeSecure checks that make up SECURE=1 starts a cluster with all security features, on a machine that has only this tree.
 func TestComposeSecure(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	dir := t.TempDir()
 	env := []string{"SECURE=1", "GAMED_SECRETS=" + dir, "COMPOSE_FILE=docker-compose.secure.yml"}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 // nested returns n arrays inside each other. The innermost is empty.
@@ -149,6 +151,7 @@ func TestBombsAreRefusedWithoutMemory(t *testing.T) {
 }
 
 func TestCheckAcceptsWhatIsDrawn(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		b := encode(nil, genValue(t, 0, false))
 		_, want := modelCheck(b)
@@ -196,6 +199,7 @@ func TestCallCheckIsCheckAndParse(t *testing.T) {
 			t.Errorf("%s is accepted", name)
 		}
 	}
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		body := AppendCall(nil, rapid.Uint64().Draw(t, "ref"), "a:"+rapid.StringN(0, 60, 60).Draw(t, "topic"), "e",
 			encode(nil, genValue(t, 1, false)))[LengthSize:]

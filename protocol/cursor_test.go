@@ -9,6 +9,8 @@ import (
 
 	"github.com/vmihailenco/msgpack/v5"
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 // foreign encodes a random value with another msgpack library.
@@ -49,6 +51,7 @@ func foreign(t *rapid.T, e *msgpack.Encoder, v any) {
 }
 
 func TestAppendersAgreeWithMsgpack(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		v := genValue(t, 0, false)
 		var want bytes.Buffer
@@ -97,6 +100,7 @@ func TestAppendersAtTheirEdges(t *testing.T) {
 }
 
 func TestCursorReadsWhatWasWritten(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		b := encode(nil, genValue(t, 0, false))
 		want, ok := modelCheck(b)

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 func TestJSONToMsgpack(t *testing.T) {
@@ -179,6 +181,7 @@ func TestMsgpackToJSON(t *testing.T) {
 }
 
 func TestValuesSurviveBothDialects(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		b := encode(nil, genValue(t, 0, true))
 		if Check(b) != nil {
@@ -209,6 +212,7 @@ func TestValuesSurviveBothDialects(t *testing.T) {
 }
 
 func TestAnyMsgpackBecomesJSONOrAnError(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		b := encode(nil, genValue(t, 0, false))
 		text, err := AppendJSON(nil, b)

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 // parsers contains the Parse function of each kind. The values are only compared.
@@ -169,6 +171,7 @@ func TestStatusesOfTheFutureAreKept(t *testing.T) {
 
 func TestFramesReadBackAsWritten(t *testing.T) {
 	text := rapid.StringN(0, 50, 300)
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		ref := rapid.Uint64().Draw(t, "ref")
 		topic, event := text.Draw(t, "topic"), text.Draw(t, "event")

@@ -8,6 +8,7 @@ import (
 	"gamed/game"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/test/testkit/tier"
 )
 
 // lenient returns a world that runs a game exactly as a server does, without the audit.
@@ -49,7 +50,7 @@ func TestATickAllocatesNothing(t *testing.T) {
 			w.worker.WakeNext(w.Now().Add(time.Second))
 		}
 	})
-	if pushes != 600 || allocs > 0 && !testing.Short() { // -short is for the race detector, under which sync.Pool drops values
+	if pushes != 600 || allocs > 0 && !tier.IsRace { // under the race detector sync.Pool drops values
 		t.Errorf("200 ticks made %d pushes, and %v allocations each", pushes, allocs)
 	}
 }

@@ -1,7 +1,6 @@
 package gametest
 
 import (
-	"flag"
 	"fmt"
 	"runtime"
 	"strconv"
@@ -11,9 +10,8 @@ import (
 
 	"gamed/games"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
-
-var abuseFor = flag.Duration("abuse", 15*time.Second, "how long the client of the memory test goes on, in fake time")
 
 func heap() int {
 	var m runtime.MemStats
@@ -23,8 +21,9 @@ func heap() int {
 	return int(m.HeapAlloc)
 }
 
-// One client sends the 60 calls a second that it may. `make memory-test` lets it do so for ten minutes.
+// One client sends the 60 calls a second that it may. In the full tier it does so for ten minutes of fake time.
 func TestOneClientOccupiesLittleMemory(t *testing.T) {
+	abuseFor := tier.Pick(15*time.Second, 15*time.Second, 10*time.Minute)
 	type caller func(topic, event string, payload any) (foundTopic string)
 	text := object{"text": strings.Repeat("x", 2000)}
 	turn := 0
@@ -96,7 +95,7 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 		}
 	}
 	mix("joins rooms", "joins and leaves")
-	if *abuseFor >= 5*time.Minute { // these take four minutes to fill the topics
+	if abuseFor >= 5*time.Minute { // these take four minutes to fill the topics
 		mix("plays matches", "joins and leaves")
 		mix("plays matches", "returns to empty rooms")
 		mix("plays matches", "pays strangers")
@@ -110,7 +109,7 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 			}
 			bad := w.Player("bad")
 			bad.OK("bank:", "deposit", object{"amount": 1_000_000})
-			before, end := heap(), w.Now().Add(*abuseFor)
+			before, end := heap(), w.Now().Add(abuseFor)
 			for i := 0; w.Now().Before(end); i++ {
 				abuse(func(topic, event string, payload any) string {
 					f := bad.Start(topic, event, payload).payload.Fields()

@@ -10,11 +10,13 @@ import (
 	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // Calls are lost, repeated or late, parts crash, and the database fails at times. At the end every account must hold what a simple model
 // computes, and no transfer may be open.
 func TestMoneyIsConserved(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		w := gametest.New(t, Game())
 		names := []string{"ann", "bob", "cat", "dan"}

@@ -11,11 +11,13 @@ import (
 	"gamed/game/gametest"
 	"gamed/internal/part"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // Random players answer, guess, repeat, leave, come late and crash, and calls between parts get lost. The results must match a model that
 // knows only the accepted answers.
 func TestCountsAreExact(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		show := Show{Prize: rapid.Int64Range(0, 1000).Draw(rt, "prize"), Pause: float64(rapid.IntRange(0, 3).Draw(rt, "pause"))}
 		for range rapid.IntRange(1, 4).Draw(rt, "questions") {

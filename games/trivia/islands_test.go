@@ -11,6 +11,7 @@ import (
 	"gamed/game/gametest"
 	"gamed/games/bank"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // archipelago is a hub and its islands, each a World, with the bridges between them.
@@ -638,7 +639,7 @@ func TestTheLeadDoesNothingForAPlayer(t *testing.T) {
 		return n
 	}
 	small, large := 40, 400
-	if *isFull {
+	if tier.IsFull() {
 		small, large = 300, 30_000
 	}
 	few, many := messages(small), messages(large)

@@ -1,7 +1,6 @@
 package trivia
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -14,12 +13,7 @@ import (
 	"gamed/internal/branch"
 	"gamed/internal/part"
 	"gamed/protocol"
-)
-
-var (
-	isFull  = flag.Bool("islands.all", false, "play with 25 million answers, and with 30,000 players")
-	simSeed = flag.Uint64("islands.seed", 1, "the first seed of TestSimIslands")
-	simRuns = flag.Int("islands.runs", 1, "how many seeds it plays")
+	"gamed/test/testkit/tier"
 )
 
 // stand is the player part of one member who answers for a whole stand of a stadium. Each answer is one addition to a real tally.
@@ -46,9 +40,9 @@ func (*stand) roar(c *game.PlayerContext, in roar) (out struct{ Counts [2]int64 
 // Ten islands play while their bridges lose, double and delay cues and sums, rooms crash, and islands are cut off. The lead, the heads, the
 // branches and the tallies are the real ones. Most answers come from stands; a few real contestants on each island play for the prize.
 func TestSimIslands(t *testing.T) {
-	for seed := *simSeed; seed < *simSeed+uint64(*simRuns); seed++ {
-		t.Run(fmt.Sprint("-islands.seed=", seed), func(t *testing.T) {
-			if *isFull {
+	for seed := range tier.Seeds(t, 1, tier.SoakTime()) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			if tier.IsFull() {
 				simulate(t, seed, 50, 50_000)
 			} else {
 				simulate(t, seed, 2, 100)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -26,9 +25,8 @@ import (
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
-
-var backups = flag.Int("backups", 1, "how many backups TestABackupCountsMoneyOnce takes and restores with each store")
 
 // testNode is a real node in the test's process.
 type testNode struct {
@@ -141,7 +139,7 @@ func TestABackupCountsMoneyOnce(t *testing.T) {
 				})
 			}
 			var files []string
-			for i := range *backups {
+			for i := range tier.Pick(1, 1, 3) {
 				victim, file := nodes[1+i%2], filepath.Join(t.TempDir(), "backup")
 				time.AfterFunc(rand.N(30*time.Millisecond), victim.kill)
 				nodes[0].ask(t, exitOK, "backup", file)
@@ -275,7 +273,7 @@ func TestOperatorsFollowAPartitionThatMoves(t *testing.T) {
 }
 
 func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"flag"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,9 +9,8 @@ import (
 	"gamed/game"
 	"gamed/internal/admin"
 	"gamed/internal/store/storetest"
+	"gamed/test/testkit/tier"
 )
-
-var boardSize = flag.Int("board", 300, "how many names TestABoardInTheStore puts on its board")
 
 type names struct{ From, To int }
 
@@ -38,7 +36,7 @@ func TestABoardInTheStore(t *testing.T) {
 	db := storetest.StartPostgres(t)
 	for kind, url := range map[string]string{"files": "", "database": db.URL(t)} {
 		t.Run(kind, func(t *testing.T) {
-			n, size, sent, began := runCluster(t, 1, t.TempDir(), url)[0], *boardSize, 0, time.Now()
+			n, size, sent, began := runCluster(t, 1, t.TempDir(), url)[0], tier.Pick(300, 300, 3000), 0, time.Now()
 			took := func(what string) {
 				t.Logf("%s: %v", what, time.Since(began).Round(time.Millisecond))
 				began = time.Now()

@@ -12,13 +12,12 @@ import (
 
 	"gamed/test/testkit"
 	"gamed/test/testkit/port"
+	"gamed/test/testkit/tier"
 )
 
 // Whatever happens to the programs that read its output, a node continues, accepts players and ends with exit code 0.
 func TestANodeNeedsNoReaders(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	tier.SkipUnderRace(t, "it starts processes")
 	gone := func() *os.File { // a pipe whose reader has ended
 		r, w, err := os.Pipe()
 		if err != nil {
@@ -60,7 +59,7 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 					return false
 				}
 				defer c.Close()
-				_ = c.SetDeadline(time.Now().Add(testkit.Patience))
+				_ = c.SetDeadline(time.Now().Add(testkit.Timeout))
 				if _, err := c.Write([]byte(`[1,{"v":1,"name":"ann"}]` + "\n")); err != nil {
 					return false
 				}

@@ -12,14 +12,13 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // oneNode runs a node in this process until the test ends.
 func oneNode(t *testing.T) node.Addrs {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("runs a node in real time")
-	}
+	tier.SkipUnderRace(t, "it runs a node in real time")
 	cfg := config.Default()
 	cfg.Node = "a"
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
@@ -79,9 +78,7 @@ func TestPlayFromAScriptSeesItsPushes(t *testing.T) {
 
 func TestPlayCannotConnect(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("waits for a time-out")
-	}
+	tier.SkipUnderRace(t, "it waits for a time-out")
 	tm := newTerminal()
 	if code := tm.run("play", "--addr", "127.0.0.1:1", "--as", "ann"); code != exitUnreachable || strings.Count(tm.err.String(), "\n") != 1 {
 		t.Errorf("exit code %d: %s", code, tm.err.String())

@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/child"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // serveProcess starts `gamed serve` on free ports and returns when it has printed its addresses.
@@ -36,9 +37,7 @@ func gamed(t *testing.T, args ...string) (code int, out, errs string) {
 
 func TestProcessesFormAClusterAndEnd(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	tier.SkipUnderRace(t, "it starts processes")
 	a := serveProcess(t, "--node", "a")
 	testkit.Await(t, "the first node to be ready", func() bool { code, _, _ := gamed(t, "health", "--admin", a.Admin); return code == 0 })
 	b := serveProcess(t, "--node", "b", "--join", a.Gossip)

@@ -79,7 +79,7 @@ func TestDrainAndLeave(t *testing.T) {
 	nodes[0].SetDraining(true)
 	testkit.Await(t, "partitions off the draining node", func() bool { return agreed(nodes...) && placedOn(nodes[1].Table(), 2) })
 	testkit.Await(t, "state", func() bool { return nodes[2].stateOf("gamed-1") == "draining" })
-	ctx, cancel := context.WithTimeout(context.Background(), testkit.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
 	if err := nodes[0].Leave(ctx); err != nil {
 		t.Error(err)

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/shard"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 func (n *node) happened(kind string) bool {
@@ -42,7 +43,7 @@ func cutOff(alone *node, others []*node, on bool) {
 
 // A dead node is given up by the majority. Without a majority that is refused, and only a recovery lets the last node go on.
 func TestForgetAndRecover(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	nodes := startN(t, 4, nil)
 	first, ctx := nodes[0], context.Background()

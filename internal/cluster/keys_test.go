@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
@@ -47,7 +48,7 @@ func TestNoFirstKeyWhileRunning(t *testing.T) {
 // TestKeyRotation changes the gossip key step by step. No node may be lost. A node that has only the old key can no longer join afterwards,
 // and it is counted.
 func TestKeyRotation(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	old, fresh := key(1), key(2)
 	reg := prometheus.NewRegistry()

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"gamed/test/testkit/tier"
 )
 
 // chaos injects random faults: cuts of all kinds, deaths, restarts and packet loss.
@@ -79,12 +81,12 @@ func (c *chaos) calm() {
 // Soon after the last fault there must be one table that contains all running nodes. Terms may only have grown. Under quorum, two nodes
 // must never have acted as owners of the same partition.
 func TestSimChaos(t *testing.T) {
-	seeds := uint64(1)
+	seeds := tier.Pick[uint64](1, 1, 3)
 	if h := simHours(); h > 0 {
 		seeds = uint64(50 * h)
 	}
 	for _, policy := range []string{Available, Quorum} {
-		for seed := *simSeed; seed < *simSeed+seeds; seed++ {
+		for seed := tier.FirstSeed(); seed < tier.FirstSeed()+seeds; seed++ {
 			t.Run(fmt.Sprintf("%s %d", policy, seed), func(t *testing.T) {
 				simulate(t, func(w *world) {
 					w.net.seed = seed

@@ -3,14 +3,13 @@
 package cluster
 
 import (
-	"flag"
 	"slices"
 	"syscall"
 	"testing"
 	"time"
-)
 
-var simNodes = flag.Int("sim.nodes", 12, "number of nodes in TestSimLarge; make sim-large runs 100")
+	"gamed/test/testkit/tier"
+)
 
 func cpuTime(t *testing.T) time.Duration {
 	var u syscall.Rusage
@@ -23,7 +22,7 @@ func cpuTime(t *testing.T) time.Duration {
 // A large cluster forms, idles cheaply, survives a dead link, loses its leader and heals.
 func TestSimLarge(t *testing.T) {
 	simulate(t, func(w *world) {
-		count := *simNodes
+		count := tier.Pick(12, 12, 100)
 		expect := func(o *Options) { o.Expect = count }
 		for i := range count {
 			w.start(i, 3, expect)

@@ -10,7 +10,7 @@ import (
 	"gamed/internal/envelope"
 )
 
-// quietTime returns how long nothing may happen. With GAMED_SIM_HOURS=24 that is 24 hours.
+// quietTime returns how long nothing may happen. With GAMED_MINUTES=24 that is 24 hours.
 func quietTime(short time.Duration) time.Duration {
 	if h := simHours(); h > 0 {
 		return time.Duration(h * float64(time.Hour))

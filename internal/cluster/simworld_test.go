@@ -3,15 +3,12 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"os"
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -23,26 +20,20 @@ import (
 	"gamed/internal/cluster/agreement"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/test/testkit/tier"
 )
 
-var (
-	simSeed = flag.Uint64("sim.seed", 1, "seed of the simulated network")
-	simAll  = flag.Bool("sim.all", false, "run the simulations on all processors, and watch a broken link for longer")
-)
-
-// watched returns how long a test watches a cluster in which nothing may change: the first time, or the second with -sim.all.
+// watched returns how long a test watches a cluster in which nothing may change: the first time, or the second in the full tier.
 func watched(short, long time.Duration) time.Duration {
-	if *simAll || simHours() > 0 {
+	if tier.IsFull() || simHours() > 0 {
 		return long
 	}
 	return short
 }
 
-// simHours returns how long the quiet simulations last, in hours of simulated time. 0 means as long as a normal go test can afford.
-func simHours() float64 {
-	h, _ := strconv.ParseFloat(os.Getenv("GAMED_SIM_HOURS"), 64)
-	return h
-}
+// simHours returns how long the quiet simulations last, in hours of simulated time: one for each minute of GAMED_MINUTES, which is about
+// what they cost. 0 means as long as a normal go test can afford.
+func simHours() float64 { return tier.SoakTime().Minutes() }
 
 // world is a cluster over a simulated network in a bubble. memberlist, the mesh and the loop are real. A seed does not repeat a run
 // exactly, because memberlist and the scheduler make random choices of their own. So tests check bounds, not exact values.
@@ -84,12 +75,12 @@ const logsKept = 400
 func simulate(t *testing.T, test func(*world)) {
 	t.Helper()
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
-	if simHours() == 0 && !*simAll { // waking a second thread for each packet costs a third of the time
+	if simHours() == 0 && !tier.IsFull() { // waking a second thread for each packet costs a third of the time
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	}
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2026, time.July, 1, 0, 0, 0, 0, time.UTC))) // bubbles begin in the year 2000
-		w := &world{t: t, net: newSimNet(*simSeed), began: time.Now()}
+		w := &world{t: t, net: newSimNet(tier.FirstSeed()), began: time.Now()}
 		defer w.close()
 		test(w)
 	})
@@ -107,8 +98,7 @@ func (w *world) close() {
 	if !w.t.Failed() {
 		return
 	}
-	w.t.Logf("seed %d: go test ./internal/cluster -run '^%s$' -sim.seed %d (chances of the scheduler are not replayed)", w.net.seed,
-		w.t.Name(), w.net.seed)
+	w.t.Logf("%s (chances of the scheduler are not replayed)", tier.Replay(w.t, w.net.seed))
 	for _, s := range w.story {
 		w.t.Log(s)
 	}

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 type color string
@@ -86,6 +87,7 @@ func draw(t *rapid.T, deep int) all {
 
 func TestStateComesBackAsItWas(t *testing.T) {
 	c := forType[all](t, State)
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		v := draw(t, 2)
 		b := Append(c, nil, &v)

@@ -13,6 +13,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -59,6 +60,7 @@ func same(a, b Envelope) bool {
 }
 
 func TestWhatIsAppendedIsDecoded(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		e := drawn().Draw(t, "envelope")
 		before := []byte("before")
@@ -77,6 +79,7 @@ func TestWhatIsAppendedIsDecoded(t *testing.T) {
 }
 
 func TestEveryCutIsRefused(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		e := drawn().Draw(t, "envelope")
 		b := e.Append(nil)

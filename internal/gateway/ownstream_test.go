@@ -7,10 +7,12 @@ import (
 
 	"gamed/internal/part"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // Pushes come twice, late or not at all. The client gets the stream without gaps, and each gap is reported.
 func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var o ownStream
 		if out, gap := o.take(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap)); len(out) > 0 || !gap {

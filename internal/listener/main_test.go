@@ -70,6 +70,14 @@ func serverTLS() (*tls.Config, error) {
 	return &tls.Config{Certificates: []tls.Certificate{cert}}, err
 }
 
+// firstTransportOnly skips a test when the tests run again with another transport.
+func firstTransportOnly(t testing.TB) {
+	t.Helper()
+	if loops > 0 {
+		t.Skip("once is enough")
+	}
+}
+
 // plainOnly skips a test that only makes sense without TLS.
 func plainOnly(t testing.TB) {
 	t.Helper()
@@ -78,7 +86,7 @@ func plainOnly(t testing.TB) {
 	}
 }
 
-const patience = testkit.Patience
+const patience = testkit.Timeout
 
 var noDeadline time.Time
 

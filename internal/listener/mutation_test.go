@@ -3,7 +3,6 @@ package listener
 import (
 	"bytes"
 	"encoding/binary"
-	"flag"
 	"math/rand/v2"
 	"net/netip"
 	"runtime"
@@ -14,12 +13,7 @@ import (
 	"time"
 
 	"gamed/protocol"
-)
-
-// mutations is how many damaged frames TestMutations feeds. `make mutations` feeds ten million, `make mutations N=1000000000` more.
-var (
-	mutations    = flag.Int64("mutations", 100_000, "mutated frames to feed")
-	mutationSeed = flag.Uint64("mutations.seed", 1, "seed of the mutations; 0: by the clock")
+	"gamed/test/testkit/tier"
 )
 
 // species returns good frames of each dialect, to be damaged.
@@ -161,16 +155,12 @@ func breed(seed, lane uint64, fed *atomic.Int64, enough int64, known [4][][]byte
 	return ""
 }
 
-// TestMutations feeds damaged frames in all dialects, as many as -mutations says. Nothing panics, the handler gets only well-formed
+// TestMutations feeds damaged frames in all dialects, ten million in the full tier. Nothing panics, the handler gets only well-formed
 // frames, every connection ends, and memory does not grow.
 func TestMutations(t *testing.T) {
-	if loops > 0 || testing.Short() {
-		t.Skip("it has a transport of its own: once is enough, without the race detector")
-	}
-	seed := *mutationSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
+	tier.SkipUnderRace(t, "it takes too long")
+	firstTransportOnly(t) // it has a transport of its own
+	seed, mutations := tier.Seed(t), tier.Pick[int64](100_000, 100_000, 10_000_000)
 	known := species()
 	var fed atomic.Int64
 	var before, after runtime.MemStats
@@ -182,11 +172,11 @@ func TestMutations(t *testing.T) {
 		wg.Go(func() {
 			defer func() {
 				if e := recover(); e != nil {
-					t.Errorf("-mutations.seed=%d, lane %d: %v", seed, lane, e)
+					t.Errorf("seed %d, lane %d: %v", seed, lane, e)
 				}
 			}()
-			if wrong := breed(seed, lane, &fed, *mutations, known); wrong != "" {
-				t.Errorf("-mutations.seed=%d, lane %d: %s", seed, lane, wrong)
+			if wrong := breed(seed, lane, &fed, mutations, known); wrong != "" {
+				t.Errorf("seed %d, lane %d: %s", seed, lane, wrong)
 			}
 		})
 	}
@@ -199,7 +189,7 @@ func TestMutations(t *testing.T) {
 			case <-stop:
 				return
 			case <-tick.C:
-				t.Logf("%d of %d frames after %v", fed.Load(), *mutations, time.Since(begun).Round(time.Second))
+				t.Logf("%d of %d frames after %v", fed.Load(), mutations, time.Since(begun).Round(time.Second))
 			}
 		}
 	}()

@@ -38,7 +38,7 @@ func dial(t testing.TB, name string, nodes ...*running) *gambler {
 	for _, n := range nodes {
 		addrs = append(addrs, n.Addrs().Players)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
 	first := true
 	c, err := client.Dial(ctx, addrs, client.Options{Name: name,
@@ -109,7 +109,7 @@ func (p *gambler) wellTreated() {
 
 // try makes a call and repeats it after errors that allow that.
 func (p *gambler) try(topic, event string, payload any) (part.Fields, error) {
-	ctx, cancel := context.WithTimeout(p.t.Context(), testkit.Patience)
+	ctx, cancel := context.WithTimeout(p.t.Context(), testkit.Timeout)
 	defer cancel()
 	b, err := p.Call(ctx, topic, event, payload)
 	return b.Fields(), err

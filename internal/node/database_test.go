@@ -15,6 +15,7 @@ import (
 	"gamed/internal/store/storetest"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // stored returns the checksum of everything that a database has of a player.
@@ -71,7 +72,7 @@ func TestAFailoverToAStandbyThatLags(t *testing.T) {
 }
 
 func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
@@ -97,7 +98,7 @@ func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
 
 // A node with an old password is not ready, and takes no partition. It joins when its password file is replaced.
 func TestTheLeastRightsAndANewPassword(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	owner := db.URL(t)

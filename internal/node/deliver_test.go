@@ -1,7 +1,6 @@
 package node
 
 import (
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -15,9 +14,8 @@ import (
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
-
-var giftsFor = flag.Duration("gifts", 0, "how long TestGiftsArriveOnce kills, drains and starts nodes at random; 0: once each")
 
 // gifts is a game in which every player and every room has coins and gives them to others.
 func gifts() part.Game {
@@ -189,7 +187,7 @@ func TestGiftsArriveOnce(t *testing.T) {
 	f.more(300)
 	leave(1, func(n *running) { n.stop() })
 	f.more(300)
-	for i, end := 6, time.Now().Add(*giftsFor); time.Now().Before(end) && !t.Failed(); i++ {
+	for i, end := 6, time.Now().Add(tier.SoakTime()); time.Now().Before(end) && !t.Failed(); i++ {
 		leftWith(t, nodes)
 		filled(t, nodes)
 		if len(nodes) < 3 || len(nodes) < 5 && rand.IntN(2) == 0 {

@@ -247,7 +247,7 @@ func TestANodeLeavesUnderLoad(t *testing.T) {
 		if err != nil {
 			t.Fatalf("it ended with %v", err)
 		}
-	case <-time.After(testkit.Patience):
+	case <-time.After(testkit.Timeout):
 		t.Fatal("it does not end")
 	}
 	leftWith(t, []*running{nodes[0], nodes[2]})

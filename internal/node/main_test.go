@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"hash/crc32"
 	"log/slog"
@@ -16,20 +15,11 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/shard"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
-var isStrict = flag.Bool("node.all", false, "enforce the promised times; needs an idle machine")
-
-// atMost returns the limit for a promised time. Only a run with -node.all enforces the promise itself.
-func atMost(promised time.Duration) time.Duration { return testkit.Limit(*isStrict, promised) }
-
-// size returns the first number, or the second with -node.all.
-func size(usual, full int) int {
-	if *isStrict {
-		return full
-	}
-	return usual
-}
+// size returns the first number, or the second in the full tier.
+func size(usual, full int) int { return tier.Pick(usual, usual, full) }
 
 func TestMain(m *testing.M) { testkit.Main(m, 8) } // the parallel tests mostly wait
 
@@ -61,7 +51,7 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 	cfg.Cluster = fmt.Sprintf("test-%x", crc32.ChecksumIEEE([]byte(test)))
 	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.RateLimit = 0
-	cfg.DrainTimeout = testkit.Patience / 2
+	cfg.DrainTimeout = testkit.Timeout / 2
 	if change != nil {
 		change(&cfg)
 	}
@@ -78,7 +68,7 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 		cancel()
 		select {
 		case <-r.done:
-		case <-time.After(testkit.Patience):
+		case <-time.After(testkit.Timeout):
 			t.Errorf("node %s did not end", name)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/config"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 func TestPlayersAreSentAwayOnce(t *testing.T) {
@@ -40,7 +41,7 @@ func TestUnderQuorumTheMajorityKeepsItsPlayers(t *testing.T) {
 	mouth.call(1, room, "join", nil)
 	done := make(chan error, 1)
 	var allowed []protocol.Code
-	if !*isStrict { // the lease lasts 3 s and a call waits for 4 s, so a busy machine may take over too late
+	if !tier.IsFull() { // the lease lasts 3 s and a call waits for 4 s, so a busy machine may take over too late
 		allowed = append(allowed, protocol.CodeUnavailable)
 	}
 	go func() { done <- mouth.speak(room, 1200, allowed...) }()

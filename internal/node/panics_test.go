@@ -17,6 +17,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // panics makes handlers panic on a node's only worker. It returns for how long each one delayed the next message, sorted.
@@ -56,9 +57,7 @@ func oneWorker(t testing.TB) *running {
 // TestAPanicCostsOthersLittle: a handler panics. The next message waits less than a millisecond for it, although a dead letter is stored
 // and logged.
 func TestAPanicCostsOthersLittle(t *testing.T) {
-	if !*isStrict {
-		t.Skip("only with -node.all")
-	}
+	tier.Require(t, tier.Full)
 	n := oneWorker(t)
 	median := time.Hour
 	for range 10 { // at least one of them should run undisturbed

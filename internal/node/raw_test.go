@@ -24,7 +24,7 @@ func rawDial(t testing.TB, n *running, h protocol.Hello) (r *raw) {
 	t.Helper()
 	h.V, h.HasName = protocol.Version, true
 	testkit.Await(t, "a welcome", func() bool {
-		c, err := net.DialTimeout("tcp", n.Addrs().Players, testkit.Patience)
+		c, err := net.DialTimeout("tcp", n.Addrs().Players, testkit.Timeout)
 		testkit.Must(t, err)
 		t.Cleanup(func() { _ = c.Close() })
 		r = &raw{t: t, c: c}
@@ -52,7 +52,7 @@ func (r *raw) write(b []byte) {
 
 // read returns the body of the next frame.
 func (r *raw) read() ([]byte, error) {
-	_ = r.c.SetReadDeadline(time.Now().Add(testkit.Patience))
+	_ = r.c.SetReadDeadline(time.Now().Add(testkit.Timeout))
 	var head [protocol.LengthSize]byte
 	if _, err := io.ReadFull(r.c, head[:]); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // TestHelloWhoseLinkBreaks: the link between two nodes breaks while HELLOs and WELCOMEs are on it. None of them is lost for good, and the
@@ -85,9 +86,7 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 			}
 			welcome(m)
 		}
-		if took := time.Since(at); took > atMost(5*time.Second) {
-			t.Fatalf("round %d: the last welcome after %v", round, took)
-		}
+		tier.CheckTime(t, "the last welcome", time.Since(at), 5*time.Second)
 		speaker.say(topic, "heard")
 		for _, m := range members {
 			for want := m.at + 2; m.at < want; {

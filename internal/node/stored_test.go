@@ -17,6 +17,7 @@ import (
 	"gamed/internal/store/storetest"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // end waits until a node has ended.
@@ -24,7 +25,7 @@ func (r *running) end(t *testing.T) {
 	t.Helper()
 	select {
 	case <-r.done: // when nodes stop together, some miss the others' goodbye and report that
-	case <-time.After(testkit.Patience):
+	case <-time.After(testkit.Timeout):
 		t.Fatalf("node %s did not end", r.name)
 	}
 }
@@ -32,7 +33,7 @@ func (r *running) end(t *testing.T) {
 // The database hangs and later answers again. Durable commands are refused, or their outcome is unknown at first; in the end each counts
 // once. Everything else continues.
 func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
@@ -55,24 +56,24 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 
 	db.Pause(t)
 	began := time.Now()
-	if code, _ := deposit(2); code != protocol.CodeUnavailable || time.Since(began) > atMost(8*time.Second) {
+	if code, _ := deposit(2); code != protocol.CodeUnavailable {
 		t.Errorf("a deposit in doubt is answered %s after %v", code, time.Since(began))
 	}
+	tier.CheckTime(t, "the answer to a deposit in doubt", time.Since(began), 8*time.Second)
 	if code, _ := deposit(2); code != protocol.CodeUnavailable {
 		t.Errorf("sent again it is answered %s, and the database does not have it", code)
 	}
 	began = time.Now()
-	if code, _ := deposit(3); code != protocol.CodeUnavailable || time.Since(began) > atMost(time.Second) {
+	if code, _ := deposit(3); code != protocol.CodeUnavailable {
 		t.Errorf("a deposit while the database hangs is answered %s after %v", code, time.Since(began))
 	}
+	tier.CheckTime(t, "the answer to a deposit while the database hangs", time.Since(began), time.Second)
 	for ref := range uint64(100) {
 		if r, _ := bob.call(ref+2, "echo:", "echo", nil); r.Status != protocol.CodeOK {
 			t.Fatalf("echo: %s", r.Status)
 		}
 	}
-	if took := time.Since(began); took > atMost(2*time.Second) {
-		t.Errorf("100 echoes took %v while the database hangs", took)
-	}
+	tier.CheckTime(t, "100 echoes while the database hangs", time.Since(began), 2*time.Second)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
 	if c, err := client.Dial(ctx, []string{n.Addrs().Players}, client.Options{Name: "cyd"}); err == nil {
@@ -98,7 +99,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	// An idle player leaves memory. When the player comes back, the account is there.
 	testkit.Await(t, "an idle player to leave memory", func() bool {
 		there := true
-		if err := n.core.Workers.Do(playerKey("dan"), testkit.Patience, func(_ *shard.Worker, e shard.Entity) { there = e != nil }); err != nil {
+		if err := n.core.Workers.Do(playerKey("dan"), testkit.Timeout, func(_ *shard.Worker, e shard.Entity) { there = e != nil }); err != nil {
 			t.Fatal(err)
 		}
 		return !there
@@ -110,7 +111,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 
 // The owner dies while the database hangs. The next owner has the deposit and its answer, and must not give that answer yet.
 func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)

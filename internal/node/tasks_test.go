@@ -11,6 +11,7 @@ import (
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // waiting counts the tasks that a test has started on all nodes and that wait, and lets them end.
@@ -86,7 +87,7 @@ func TestTasksWhenTheirNodeIsKilled(t *testing.T) {
 
 // TestTasksAcrossASplit: a task that both sides of a split have run has a single outcome after the split has healed.
 func TestTasksAcrossASplit(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	w := newWaiting()
 	nodes := startCluster(t, 3, playsOn)

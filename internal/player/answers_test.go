@@ -6,10 +6,13 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 // TestAnswersAreTheLast compares the kept answers with a list that drops from its front.
 func TestAnswersAreTheLast(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		r := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
 		frame := func() []byte {

@@ -17,6 +17,7 @@ import (
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // wholeState returns the state for the entity that replaces ann's after a panic or a split. A copy has less: no open calls.
@@ -219,6 +220,7 @@ func (r *rig) leaks() (found []string) {
 }
 
 func TestStateGoesRound(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		ops := drawOps(rt)
 		crash := rapid.Bool().Draw(rt, "crash")

@@ -1,13 +1,13 @@
 package player
 
 import (
-	"flag"
 	"testing"
 	"time"
 
 	"gamed/game"
 	"gamed/internal/part"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // The same game twice: with the raw API as its author would write it, and with the typed one.
@@ -83,14 +83,10 @@ func BenchmarkAPI(b *testing.B) {
 	}
 }
 
-var isStrict = flag.Bool("player.all", false, "enforce the promised times; needs an idle machine")
-
 // TestATypedCallCostsLittle: a call of the typed API takes at most 30 % longer than one of the raw API. Other programs disturb the clock,
 // so the fastest of many short rounds count, and the test ends as soon as they are close enough.
 func TestATypedCallCostsLittle(t *testing.T) {
-	if !*isStrict {
-		t.Skip("only with -player.all")
-	}
+	tier.Require(t, tier.Full)
 	raw, typed := depositor(t, rawGame), depositor(t, typedGame)
 	fastest := func(r *reader, before time.Duration) time.Duration {
 		begun := time.Now()

@@ -3,7 +3,6 @@ package replica
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // A simulation of one partition on a few nodes under one seed. Tables come from a leader that keeps the rules; they reach nodes late and
@@ -23,19 +23,10 @@ import (
 // commands again until they are answered. In the end every acknowledged command took effect exactly once, and every copy has the same
 // state.
 func TestSimPartitions(t *testing.T) {
-	seeds := 30
-	if n, err := strconv.Atoi(os.Getenv("GAMED_SIM_SEEDS")); err == nil {
-		seeds = n
-	}
-	first := 1
-	if n, err := strconv.Atoi(os.Getenv("GAMED_SIM_SEED")); err == nil {
-		first, seeds = n, n
-	}
-	for seed := first; seed <= seeds; seed++ {
-		w := newPartWorld(uint64(seed))
+	for seed := range tier.Seeds(t, tier.Pick(30, 30, 100), tier.SoakTime()) {
+		w := newPartWorld(seed)
 		if why := w.play(); why != "" {
-			t.Fatalf("seed %d (GAMED_SIM_SEED=%d go test -run SimPartitions ./internal/replica): %s\n%s", seed, seed, why,
-				strings.Join(w.trace, "\n"))
+			t.Fatalf("seed %d: %s\n%s", seed, why, strings.Join(w.trace, "\n"))
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package room
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -12,9 +11,8 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
+	"gamed/test/testkit/tier"
 )
-
-var tallySeeds = flag.Uint64("tally.seeds", 3, "how many tallies of a million players to simulate")
 
 const (
 	simPlayers = 1_000_000
@@ -43,7 +41,7 @@ type tallyWorld struct {
 // collects. Sums are lost, delayed and doubled. The result must contain exactly the accepted answers, and the home's work must depend on
 // the number of nodes only.
 func TestSimTallyOfAMillion(t *testing.T) {
-	for seed := range *tallySeeds {
+	for seed := range tier.Seeds(t, 3, tier.SoakTime()) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			run(t, func(t *testing.T, r *rig) {
 				w := newTallyWorld(r, seed)

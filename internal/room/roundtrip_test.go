@@ -14,6 +14,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
+	"gamed/test/testkit/tier"
 )
 
 type op struct {
@@ -60,6 +61,7 @@ func TestStateGoesRound(t *testing.T) {
 			ref: rapid.Uint64Range(1, 30).Draw(t, "ref"),
 		}
 	})
+	tier.SeedRapid(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		ops := rapid.SliceOfN(one, 1, 60).Draw(rt, "ops")
 		move := rapid.Bool().Draw(rt, "move")

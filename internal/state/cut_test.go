@@ -7,10 +7,13 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 // Sections and pieces have any length. The pieces applied in order make the same state. None is much longer than requested.
 func TestPiecesMakeTheState(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var c Change
 		want := Sections{}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 // follow applies a change as a follower does.
@@ -23,6 +25,7 @@ func follow(s Sections, c *Change) error {
 }
 
 func TestPatchesGiveTheFollowerTheSameState(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		value := bytes.Repeat(rapid.SliceOfN(rapid.Byte(), 8, 100).Draw(t, "pattern"), 100)
 		s := Sections{"g": value, "gone": {1}}

@@ -10,12 +10,14 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // Changes are applied one after the other, and the whole state is copied at any point between them. The result is that of a map.
 func TestChangesModel(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		got, want := Sections{}, Sections{}
 		var c Change

@@ -28,11 +28,14 @@ type subject struct {
 
 // TestStores holds the real stores and the simulated ones to the same rules.
 func TestStores(t *testing.T) {
-	server := storetest.StartPostgres(t)
+	pooled := func(t *testing.T) (store.Store, error) {
+		server := storetest.StartPostgres(t)
+		return postgres.Open(server.Pooled(t, server.URL(t)))
+	}
 	for name, open := range map[string]func(*testing.T) (store.Store, error){
 		"files":              func(t *testing.T) (store.Store, error) { return files.Open(t.TempDir(), files.Options{}) },
-		"database":           func(t *testing.T) (store.Store, error) { return postgres.Open(server.URL(t)) },
-		"behind a pooler":    func(t *testing.T) (store.Store, error) { return postgres.Open(server.Pooled(t, server.URL(t))) },
+		"database":           func(t *testing.T) (store.Store, error) { return postgres.Open(storetest.StartPostgres(t).URL(t)) },
+		"behind a pooler":    pooled,
 		"simulated files":    func(*testing.T) (store.Store, error) { return storetest.NewFiles(), nil },
 		"simulated database": func(*testing.T) (store.Store, error) { return storetest.NewDatabase(), nil },
 	} {

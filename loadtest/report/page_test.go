@@ -12,6 +12,7 @@ import (
 
 	"gamed/loadtest/check"
 	"gamed/loadtest/report/measure"
+	"gamed/test/testkit/tier"
 )
 
 // example returns the report of twenty seconds with a fault in the middle.
@@ -53,12 +54,7 @@ func TestPageNeedsNothingElse(t *testing.T) {
 
 // TestPageDraws opens the page in a browser.
 func TestPageDraws(t *testing.T) {
-	if _, err := exec.LookPath("chromium"); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal("chromium is not installed: apt install chromium")
-		}
-		t.Skip("NOT TESTED: chromium is not installed (apt install chromium)")
-	}
+	tier.RequireProgram(t, "chromium", "chromium")
 	file := filepath.Join(t.TempDir(), "report.html")
 	if err := example().WritePageFile(file); err != nil {
 		t.Fatal(err)

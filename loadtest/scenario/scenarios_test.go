@@ -3,7 +3,6 @@ package scenario
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m, 6) } // scenarios mostly wait, and those that share a fault must run at the same time
@@ -64,8 +64,6 @@ func startNodes(t *testing.T, count int, args ...string) *cluster.Nodes {
 	return testkit.StartNodes(t, cluster.NodesOptions{Count: count, Args: args})
 }
 
-var long = flag.Bool("loadtest.long", false, "play every kind of kill, with more players and for longer; five minutes")
-
 // TestShowIsExactThroughAKill kills a node during a show: in the middle of a question, or when the first player gets the last result. At
 // that moment other players' verdicts are still on their way, and the winners have not been counted yet. Every count, verdict, winner and
 // account must be exact.
@@ -85,8 +83,8 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 			name += " at the result"
 		}
 		t.Run(name, func(t *testing.T) {
-			if c.long && !*long {
-				t.Skip("only with -loadtest.long")
+			if c.long {
+				tier.Require(t, tier.Full)
 			}
 			t.Parallel()
 			site := Site{Nodes: startNodes(t, 3, c.args...), Players: 200}
@@ -94,7 +92,7 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 			if c.atResult {
 				o.Questions, o.Seconds = 1, 3
 			}
-			if *long {
+			if tier.IsFull() {
 				site.Players, o.Questions, o.Seconds = 1000, 8, 4
 			}
 			site.Seed = seedWithLateAnswers(site.Players, time.Duration(o.Seconds*float64(time.Second)))
@@ -116,9 +114,7 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 // TestShowGoesOnWhileNodesStandStill pauses nodes for four seconds in the middle of a question: first one node of four, then two at once.
 // Every answer that a running node received in time must count. No push may come twice, and no session may be lost.
 func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
-	if !*long {
-		t.Skip("only with -loadtest.long")
-	}
+	tier.Require(t, tier.Full)
 	for _, stop := range [][]string{{"home"}, {"home", "copy"}} {
 		t.Run(strings.Join(stop, " and "), func(t *testing.T) {
 			r, err := PlayShow(t.Context(), Site{Nodes: startNodes(t, 4), Players: 4000},
@@ -150,7 +146,7 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 func TestAccountsAreExactThroughKills(t *testing.T) {
 	nodes := startNodes(t, 4)
 	plan, length := "500ms:kill b; 1500ms:start b", time.Second
-	if *long {
+	if tier.IsFull() {
 		plan, length = "1s:kill b; 6s:start b; 15s:drain a; 20s:start a; 30s:stop c 4s", 40*time.Second
 	}
 	f, err := cluster.ParseFaults(plan)
@@ -170,7 +166,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 			t.Parallel()
 			r, err := PlayBank(t.Context(), Site{Nodes: nodes, Players: 60, Duration: length, Trouble: trouble}, 300*time.Millisecond)
 			testkit.Exact(t, r, err)
-			if d := r.Deposits; d.Acknowledged == 0 || *long && (d.Broken == 0 || d.Left == 0 || d.Repeated == 0) {
+			if d := r.Deposits; d.Acknowledged == 0 || tier.IsFull() && (d.Broken == 0 || d.Left == 0 || d.Repeated == 0) {
 				t.Errorf("too little happened: %+v", *d)
 			}
 		})
@@ -191,7 +187,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 				testkit.Exact(t, r, err)
 				m := r.Roamed
 				isLucky := m.Resent > 0 && m.Replayed > 0 && inAnswer == (m.InAnswer > 0) && inAnswer == (m.Closed == 0)
-				if m.Elsewhere == 0 || r.Deposits.Acknowledged == 0 || *long && !isLucky {
+				if m.Elsewhere == 0 || r.Deposits.Acknowledged == 0 || tier.IsFull() && !isLucky {
 					t.Errorf("too little happened: %+v %+v", *m, *r.Deposits)
 				}
 			})

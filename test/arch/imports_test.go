@@ -12,6 +12,7 @@ import (
 var families = map[string]int{
 	"internal/config/textfile":   -1,
 	"test/testkit/port":          -1,
+	"test/testkit/tier":          -1,
 	"internal/wait":              -2,
 	"internal/logging":           -1,
 	"protocol":                   0,

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestReadmeCommands runs the blocks of README.md that are marked "sh run", each in one bash. They run in the tree, whose packages are
@@ -148,7 +148,7 @@ func newWorkspace(t *testing.T) string {
 }
 
 func TestReadmeCommands(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	readme := read(t, "README.md")
 	report(t, judgeTargets(readme, read(t, "Makefile")))
@@ -217,7 +217,7 @@ func TestReadmeRulesBite(t *testing.T) {
 
 // The go command must find every import after the renaming, and nothing may still name a package by the old path.
 func TestRenameTheModule(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	const script = `git init -q && git add -A && make -s rename MODULE=example.com/studio/arena
 		test "$(go list -m)" = example.com/studio/arena

@@ -13,7 +13,7 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // listed is a package as `go list` shows it.
@@ -36,7 +36,7 @@ func (p *listed) Import(path string) (*types.Package, error) {
 
 // gamed has files for single systems. Checking their types takes seconds. Building all libraries for each system would take minutes.
 func TestOtherSystemsCompile(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // nearly all that the test allocates stays in use
 	parsed := sources{token.NewFileSet(), map[string]*ast.File{}}

@@ -13,6 +13,7 @@ import (
 	"github.com/gobwas/ws/wsutil"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // browserPage runs the JavaScript driver in a web page. A WebSocket carries commands and reports between the page and the test.
@@ -26,7 +27,7 @@ control.onmessage = (message) => command(JSON.parse(message.data));
 // browser starts a headless Chromium with the driver in it.
 func browser(t *testing.T) *Driver {
 	t.Helper()
-	chromium := need(t, "chromium", "chromium")
+	chromium := tier.RequireProgram(t, "chromium", "chromium")
 	connected := make(chan net.Conn, 1)
 	files := http.NewServeMux()
 	files.Handle("/", http.FileServer(http.Dir("../../clients/js")))
@@ -43,7 +44,7 @@ func browser(t *testing.T) *Driver {
 	t.Cleanup(server.Close)
 	ctx, cancel := chromedp.NewContext(t.Context(),
 		chromedp.WithAllocatorOptions(chromedp.ExecPath(chromium), chromedp.NoSandbox, chromedp.DisableGPU,
-			chromedp.WSURLReadTimeout(testkit.Patience)))
+			chromedp.WSURLReadTimeout(testkit.Timeout)))
 	t.Cleanup(cancel)
 	if err := chromedp.Do(ctx, chromedp.Navigate(server.URL+"/page")); err != nil {
 		t.Fatal(err)
@@ -64,7 +65,7 @@ func browser(t *testing.T) *Driver {
 		d := NewDriver(pageInput{conn}, out, func() error { return nil })
 		t.Cleanup(func() { d.Close() })
 		return d
-	case <-time.After(testkit.Patience):
+	case <-time.After(testkit.Timeout):
 		t.Fatal("the page does not load in Chromium")
 		return nil
 	}

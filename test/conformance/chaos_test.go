@@ -16,6 +16,7 @@ import (
 	"gamed/internal/part"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 const (
@@ -142,10 +143,8 @@ func (g *guest) heardAtLeast(n int) {
 // TestChaos lets all client libraries play together on three real nodes: one chat room, one bank, one show. Connections break all the
 // time, often with an answer on them, and one node is killed. Nothing may be lost, come twice or in another order.
 func TestChaos(t *testing.T) {
-	testkit.Long(t)
-	if testing.Short() {
-		t.Skip("starts three nodes")
-	}
+	tier.Require(t, tier.CI)
+	tier.SkipUnderRace(t, "it starts three nodes")
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: -1})
 	var bad atomic.Bool
 	var cuts atomic.Int64
@@ -195,7 +194,7 @@ func TestChaos(t *testing.T) {
 	for _, g := range guests {
 		select {
 		case <-g.told:
-		case <-time.After(testkit.Patience):
+		case <-time.After(testkit.Timeout):
 			t.Errorf("%s did not hear who won", g.name)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m, 4) }
@@ -26,14 +27,14 @@ func libraries() []library {
 	all := []library{
 		{name: "go", hasBoth: true, start: goDriver},
 		{name: "python", hasBoth: true, start: func(t *testing.T) *Driver {
-			return program(t, need(t, "python3", "python3"), "-B", "../../clients/python/driver.py")
+			return program(t, tier.RequireProgram(t, "python3", "python3"), "-B", "../../clients/python/driver.py")
 		}},
 		{name: "js", start: func(t *testing.T) *Driver {
-			return program(t, need(t, "node", "nodejs"), "../../clients/js/driver.js")
+			return program(t, tier.RequireProgram(t, "node", "nodejs"), "../../clients/js/driver.js")
 		}},
 		{name: "browser", prefix: "ws://", start: browser},
 		{name: "csharp", hasBoth: true, start: func(t *testing.T) *Driver {
-			mcs, mono := need(t, "mcs", "mono-mcs"), need(t, "mono", "mono-runtime")
+			mcs, mono := tier.RequireProgram(t, "mcs", "mono-mcs"), tier.RequireProgram(t, "mono", "mono-runtime")
 			exe := filepath.Join(t.TempDir(), "driver.exe")
 			out, err := exec.CommandContext(t.Context(), mcs, "-langversion:7", "-warnaserror", "-main:Driver", "-out:"+exe,
 				"../../clients/csharp/Driver.cs", "../../clients/csharp/Example.cs",
@@ -121,25 +122,6 @@ func together(t *testing.T, group *sync.WaitGroup, name string, test func(*testi
 	group.Go(func() { t.Run(name, test) })
 }
 
-// need finds a program that is installed with apt. If it is missing, the test is skipped with a message that names it. In CI, which
-// installs it, the test fails.
-func need(t *testing.T, program, aptPackage string) string {
-	t.Helper()
-	path, err := exec.LookPath(program)
-	if err != nil {
-		path, err = exec.LookPath("/usr/sbin/" + program) // only root has it in the path
-	}
-	switch {
-	case err == nil:
-		return path
-	case os.Getenv("CI") == "true":
-		t.Fatalf("%s is missing: apt-get install %s", program, aptPackage)
-	default:
-		t.Skipf("%s is missing: apt-get install %s", program, aptPackage)
-	}
-	return ""
-}
-
 // program starts a driver and ends it after the test.
 func program(t *testing.T, name string, args ...string) *Driver {
 	t.Helper()
@@ -154,7 +136,8 @@ func program(t *testing.T, name string, args ...string) *Driver {
 // TestTypes compiles a program against gamed.d.ts. The program contains mistakes that the types must find.
 func TestTypes(t *testing.T) {
 	t.Parallel()
-	out, err := exec.CommandContext(t.Context(), need(t, "tsc", "node-typescript"), "--noEmit", "--strict", "--target", "es2018",
+	tsc := tier.RequireProgram(t, "tsc", "node-typescript")
+	out, err := exec.CommandContext(t.Context(), tsc, "--noEmit", "--strict", "--target", "es2018",
 		"--moduleResolution", "node", "--lib", "es2018,dom", "testdata/types.ts").CombinedOutput()
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestBurstOnARealNode: in every library and dialect a guest makes more calls at once than the rate allows. All are executed in order. A
@@ -56,7 +57,7 @@ func TestBurstOnARealNode(t *testing.T) {
 
 // TestReadmes runs the lines with which each library's README begins. JavaScript finds the library through its package.json.
 func TestReadmes(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	node := testkit.Serve(t, exec.Command(testkit.Gamed(t)))
 	for _, c := range []struct{ folder, file, program, aptPackage, script string }{
@@ -65,7 +66,7 @@ func TestReadmes(t *testing.T) {
 		{"csharp", "Main.cs", "mcs", "mono-mcs", `mcs Main.cs "$0/Gamed.cs" && mono Main.exe`},
 	} {
 		t.Run(c.folder, func(t *testing.T) {
-			need(t, c.program, c.aptPackage)
+			tier.RequireProgram(t, c.program, c.aptPackage)
 			folder, err := filepath.Abs("../../clients/" + c.folder)
 			testkit.Must(t, err)
 			readme, err := os.ReadFile(filepath.Join(folder, "README.md"))

@@ -3,7 +3,6 @@ package conformance
 import (
 	"context"
 	"crypto/tls"
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -22,9 +21,8 @@ import (
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
 	"gamed/test/testkit/port"
+	"gamed/test/testkit/tier"
 )
-
-var isStrict = flag.Bool("proxies.all", false, "enforce the promised times; needs an idle machine")
 
 // proxy is a web proxy for which deploy/proxy has a file.
 type proxy struct {
@@ -59,7 +57,7 @@ func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 	conf := fmt.Sprintf(p.frame, strings.NewReplacer(changes...).Replace(string(shipped)))
 	testkit.Must(t, os.WriteFile(filepath.Join(dir, "conf"), []byte(conf), 0o600))
 
-	cmd := exec.CommandContext(t.Context(), need(t, p.program, p.aptPackage), p.args...)
+	cmd := exec.CommandContext(t.Context(), tier.RequireProgram(t, p.program, p.aptPackage), p.args...)
 	cmd.Dir, cmd.Stderr = dir, t.Output()
 	child.DieWithUs(cmd)
 	testkit.Must(t, cmd.Start())
@@ -91,7 +89,7 @@ const visit = `(async () => {
 // TestProxies runs the files of deploy/proxy with a browser. One node is drained, and another one is killed. The players are back within
 // 2 s, in their old sessions.
 func TestProxies(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	for _, p := range proxies {
 		t.Run(p.program, func(t *testing.T) {
@@ -99,8 +97,8 @@ func TestProxies(t *testing.T) {
 			nodes := testkit.StartNodes(t, cluster.NodesOptions{Args: args})
 			addr := p.start(t, nodes)
 			page, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(
-				chromedp.ExecPath(need(t, "chromium", "chromium")), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors,
-				chromedp.WSURLReadTimeout(testkit.Patience)))
+				chromedp.ExecPath(tier.RequireProgram(t, "chromium", "chromium")), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors,
+				chromedp.WSURLReadTimeout(testkit.Timeout)))
 			defer cancel()
 			testkit.Must(t, chromedp.Do(page, chromedp.Navigate("https://"+addr+"/")))
 			evaluate[bool](page, t, visit)
@@ -122,16 +120,14 @@ func TestProxies(t *testing.T) {
 					return evaluate[bool](page, t, fmt.Sprintf(`guests.every((g) => g.heard.at(-1) == %q && g.sessions == 1)`, fault))
 				})
 				away := time.Duration(evaluate[float64](page, t, "Math.max(...guests.map((g) => g.away))")) * time.Millisecond
-				if t.Logf("up to the %s, the longest absence is %v", fault, away); away > testkit.Limit(*isStrict, 2*time.Second) {
-					t.Errorf("a player was away for %v", away)
-				}
+				tier.CheckTime(t, "the longest absence up to the "+fault, away, 2*time.Second)
 			}
 			var drained string
 			survive("drain", func(node string) error { // the node keeps running, so the proxy can still reach it
 				drained = node
 				return nodes.Admin(node).Drain(t.Context(), node)
 			})
-			_, _, err = nodes.Terminate(drained, testkit.Patience)
+			_, _, err = nodes.Terminate(drained, testkit.Timeout)
 			testkit.Must(t, err)
 			testkit.Must(t, nodes.Start(t.Context(), drained, cluster.Extra{})) // so that a majority is left after the kill
 			testkit.Must(t, nodes.Whole(t.Context(), time.Minute))

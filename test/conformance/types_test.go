@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // generate writes the types of the games in the box, and a program that uses them, into a new directory.
@@ -34,9 +35,9 @@ func runIn(t *testing.T, dir, program string, args ...string) string {
 
 // The program contains mistakes that the generated types must find.
 func TestGeneratedTypeScript(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
-	tsc := need(t, "tsc", "node-typescript")
+	tsc := tier.RequireProgram(t, "tsc", "node-typescript")
 	library, err := os.ReadFile("../../clients/js/gamed.d.ts")
 	testkit.Must(t, err)
 	dir := generate(t, "games.d.ts", "typed.ts", "--ts", "--import", "./gamed")
@@ -45,9 +46,9 @@ func TestGeneratedTypeScript(t *testing.T) {
 }
 
 func TestGeneratedCSharp(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
-	mcs, mono := need(t, "mcs", "mono-mcs"), need(t, "mono", "mono-runtime")
+	mcs, mono := tier.RequireProgram(t, "mcs", "mono-mcs"), tier.RequireProgram(t, "mono", "mono-runtime")
 	library, err := filepath.Abs("../../clients/csharp/Gamed.cs")
 	testkit.Must(t, err)
 	dir := generate(t, "Games.cs", "Typed.cs", "--csharp")

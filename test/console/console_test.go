@@ -4,12 +4,10 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -21,11 +19,8 @@ import (
 	"gamed/internal/node"
 	"gamed/internal/wait"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
-
-var isStrict = flag.Bool("console.all", false, "enforce the promised times; needs an idle machine")
-
-var screenshots = flag.String("screenshots", "", "write pictures of every state to this `FOLDER`")
 
 // start runs a node on free loopback ports until the test ends.
 func start(t *testing.T, name string, join ...string) *node.Node {
@@ -72,15 +67,10 @@ func play(t *testing.T, addr, name string, pause time.Duration) {
 // browser opens the console of a node in a browser.
 func browser(t *testing.T, admin string) context.Context {
 	t.Helper()
-	if _, err := exec.LookPath("chromium"); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal("chromium is not installed: apt install chromium")
-		}
-		t.Skip("NOT TESTED: chromium is not installed (apt install chromium)")
-	}
+	tier.RequireProgram(t, "chromium", "chromium")
 	ctx, cancel := chromedp.NewExecAllocator(t.Context(),
 		append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.NoSandbox,
-			chromedp.WSURLReadTimeout(testkit.Patience))...)
+			chromedp.WSURLReadTimeout(testkit.Timeout))...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
@@ -99,7 +89,7 @@ func run(ctx context.Context, t *testing.T, steps ...chromedp.Action[chromedp.Vo
 func await(ctx context.Context, t *testing.T, limit time.Duration, what, expression string) time.Duration {
 	t.Helper()
 	begun := time.Now()
-	err := wait.Poll(ctx, testkit.Limit(*isStrict, limit), func() error {
+	err := wait.Poll(ctx, testkit.Deadline(limit), func() error {
 		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
 		if err == nil && !ok {
 			return errors.New("it is false")
@@ -122,7 +112,7 @@ func look(ctx context.Context, t *testing.T, name string) {
 		await(ctx, t, 5*time.Second, fmt.Sprintf("a page without sideways scrolling at %d px", width),
 			"document.documentElement.scrollWidth <= innerWidth")
 		for _, theme := range []string{"light", "dark"} {
-			if *screenshots == "" {
+			if tier.ArtifactDir(t) == "" {
 				continue
 			}
 			if _, err := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf("theme(%q), %q", theme, theme))); err != nil {
@@ -131,7 +121,7 @@ func look(ctx context.Context, t *testing.T, name string) {
 			time.Sleep(600 * time.Millisecond) // the change of colours is animated
 			png, err := chromedp.Run(ctx, chromedp.FullScreenshot(100))
 			if err == nil {
-				err = os.WriteFile(filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, theme)), png, 0o644)
+				err = os.WriteFile(filepath.Join(tier.ArtifactDir(t), fmt.Sprintf("%s-%d-%s.png", name, width, theme)), png, 0o644)
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -142,7 +132,7 @@ func look(ctx context.Context, t *testing.T, name string) {
 
 // The page must show the state of the whole cluster: when all is well, after a kill, and in a split.
 func TestConsoleShowsTheCluster(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	first := start(t, "gamed-1")
 	nodes := []*node.Node{first}
 	for _, name := range []string{"gamed-2", "gamed-3", "gamed-4", "gamed-5"} {
@@ -160,7 +150,7 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	}
 	await(ctx, t, 10*time.Second, "40 players in the sums",
 		"document.getElementById('sums').textContent.includes('40players') || document.getElementById('sums').textContent.includes('players40')")
-	if *screenshots != "" {
+	if tier.ArtifactDir(t) != "" {
 		time.Sleep(25 * time.Second) // time for the charts to get some data
 	}
 	run(ctx, t, chromedp.SendKeys("#key", "player-1\r"))
@@ -175,10 +165,8 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	await(ctx, t, 10*time.Second, "the focus after new numbers", "!numbers.isConnected && document.activeElement.textContent === 'Drain'")
 
 	nodes[4].Kill()
-	if took := await(ctx, t, 10*time.Second, "the killed node", "!"+state("gamed-5", "alive")); took > testkit.Limit(*isStrict,
-		3*time.Second) {
-		t.Errorf("a killed node was shown after %v, want 3 s", took)
-	}
+	took := await(ctx, t, 10*time.Second, "the killed node", "!"+state("gamed-5", "alive"))
+	tier.CheckTime(t, "a killed node is shown", took, 3*time.Second)
 	await(ctx, t, 10*time.Second, "a warning", level("warning"))
 	look(ctx, t, "killed")
 

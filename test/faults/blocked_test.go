@@ -12,6 +12,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestBlockedHandlerHoldsUpItsWorkerOnly blocks a handler on node b, which has two workers. Everything else must continue:
@@ -22,7 +23,7 @@ import (
 //   - the list of players works,
 //   - b stops within its drain timeout.
 func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	const drain = 10 * time.Second
 	w := towerOnLoopback(t, 3, "--workers", "2", "--drain-timeout", drain.String())
@@ -46,9 +47,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 		t.Helper()
 		at := time.Now()
 		p.call("bank:", "deposit", part.NewMap().Int("amount", 1))
-		if took := time.Since(at); took > atMost(2*time.Second) {
-			t.Errorf("%s waited %v", p.Player(), took)
-		}
+		tier.CheckTime(t, "a deposit beside the blocked worker", time.Since(at), 2*time.Second)
 	}
 	serves(free)
 	friday := w.named("friday", "a", "", func(name string) string { return "trivia/" + name })
@@ -59,7 +58,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	if err := w.nodes.Start(t.Context(), "d", cluster.Extra{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.nodes.Await(t.Context(), atMost(10*time.Second), func(s []cluster.Sight) error {
+	if _, err := w.nodes.Await(t.Context(), testkit.Deadline(10*time.Second), func(s []cluster.Sight) error {
 		for _, o := range s[0].Owner {
 			if o == "d" {
 				return nil
@@ -81,9 +80,10 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	}
 	_, took, err := w.nodes.Terminate("b", time.Minute)
 	w.note("b ended after %v", took)
-	if err != nil || took > atMost(drain) {
+	if err != nil {
 		t.Errorf("b ended after %v: %v", took, err)
 	}
+	tier.CheckTime(t, "the drain", took, drain)
 	serves(free)
 }
 
@@ -97,7 +97,7 @@ func towerOnLoopback(t *testing.T, count int, args ...string) *world {
 // TestPoisonousCommand blocks a handler for good. After 30 s the node must end with exit code 1, and the copy must serve the player
 // without executing that command.
 func TestPoisonousCommand(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	w := towerOnLoopback(t, 3)
 	ann, err := client.Dial(t.Context(), []string{"a"},
@@ -120,7 +120,7 @@ func TestPoisonousCommand(t *testing.T) {
 	}
 	select {
 	case <-ended:
-	case <-time.After(testkit.Patience):
+	case <-time.After(testkit.Timeout):
 		t.Error("b has not ended")
 	}
 }

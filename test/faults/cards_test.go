@@ -16,13 +16,14 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // TestCards lets 60 bots play cards for coins. Meanwhile each node is killed, all lose their power, and all are upgraded to a version of
 // the game with more fields, and rolled back. A bot knows only room.state. It must never be refused for a card that this showed it, and
 // in the end every coin must be in a wallet.
 func TestCards(t *testing.T) {
-	inFull(t) // builds gamed again
+	tier.Require(t, tier.Full) // builds gamed again
 	const source = "games/cards/cards.go"
 	next := buildEdited(t, []edit{
 		{source, "type Wallet struct {", "type Wallet struct {\nPayouts int"},

@@ -14,6 +14,7 @@ import (
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/scenario"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestKill kills one of five nodes with 500 players, five times: Raft's leader, or another node. Its players must be served again within
@@ -22,7 +23,7 @@ func TestKill(t *testing.T) {
 	timed(t)
 	t.Run("the leader", func(t *testing.T) { killOften(t, true) })
 	t.Run("another node", func(t *testing.T) {
-		inFull(t)
+		tier.Require(t, tier.Full)
 		killOften(t, false)
 	})
 }
@@ -30,7 +31,7 @@ func TestKill(t *testing.T) {
 func killOften(t *testing.T, isLeader bool) {
 	w := alone(t, size(3, 5), 0, cluster.NodesOptions{})
 	players, kills := 100, 1
-	if *full {
+	if tier.IsFull() {
 		players, kills = 500, 5
 	}
 	type kill struct {
@@ -68,15 +69,13 @@ func killOften(t *testing.T, isLeader bool) {
 	slices.Sort(waits)
 	p99 := waits[len(waits)*99/100]
 	t.Logf("the longest call of %d players after a kill: p99 %v, max %v", len(waits), p99, slices.Max(waits))
-	if limit := atMost(300 * time.Millisecond); p99 > limit {
-		t.Errorf("want at most %v at p99", limit)
-	}
+	tier.CheckTime(t, "p99 of the longest call after a kill", p99, 300*time.Millisecond)
 }
 
 // TestTwoCopiesSurviveTwoKills kills two of five nodes at the same moment, under load. They are the owner and one copy of many
 // accounts. With --copies 2 every account must stay exact.
 func TestTwoCopiesSurviveTwoKills(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	w := run(t, 5, cluster.NodesOptions{Args: []string{"--copies", "2"}})
 	w.under(load{savers: 60, pause: 100 * time.Millisecond, silent: true}, func(ctx context.Context) error {
@@ -109,12 +108,12 @@ func TestRestartOfAll(t *testing.T) {
 	}
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
-	_, err := w.nodes.Await(ctx, fullLimit, cluster.Single, names...)
+	_, err := w.nodes.Await(ctx, testkit.Deadline(fullLimit), cluster.Single, names...)
 	took := time.Since(at)
-	if err != nil || took > atMost(5*time.Second) {
+	if err != nil {
 		t.Errorf("one table %v after the start: %v", took, err)
 	}
-	w.note("one table %v after the start", took)
+	tier.CheckTime(t, "one table after the start", took, 5*time.Second)
 	if err := w.whole(ctx, at); err != nil {
 		t.Error(err)
 	}

@@ -17,12 +17,13 @@ import (
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestManyEntities fills the memory of three nodes with 150,000 accounts. Then one node is killed and another one is drained, while 300
 // players are at work. The limits are those for a machine that does nothing else.
 func TestManyEntities(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
 	w := run(t, 3, cluster.NodesOptions{})
 	var logins errgroup.Group
 	logins.SetLimit(64)
@@ -44,7 +45,7 @@ func TestManyEntities(t *testing.T) {
 	var at []time.Time
 	var drained time.Duration
 	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: 300,
-		Pause: 100 * time.Millisecond, Seed: *seed,
+		Pause: 100 * time.Millisecond, Seed: tier.Seed(t),
 		Trouble: func(ctx context.Context) error {
 			wait.Sleep(ctx, 2*time.Second)
 			for _, do := range []func() error{
@@ -63,13 +64,10 @@ func TestManyEntities(t *testing.T) {
 	testkit.Exact(t, r, err)
 	for i, what := range []string{"kill", "join", "drain"} {
 		p99, longest := longestCalls(r, at[i], at[i+1])
-		if t.Logf("%s: the longest call of each player: p99 %v, max %v", what, p99, longest); p99 > time.Second || longest > 5*time.Second {
-			t.Error("want at most 1 s and 5 s")
-		}
+		tier.CheckTime(t, what+": p99 of each player's longest call", p99, time.Second)
+		tier.CheckTime(t, what+": the longest call", longest, 5*time.Second)
 	}
-	if t.Logf("the drain took %v", drained); drained > 5*time.Second {
-		t.Error("want at most 5 s")
-	}
+	tier.CheckTime(t, "the drain", drained, 5*time.Second)
 }
 
 // longestCalls takes each player's longest call within a time, and returns the 99th percentile and the maximum.

@@ -15,7 +15,7 @@ import (
 
 // servedOverDetour checks, right after the link between b and c was cut, that the players on both nodes are served.
 func (w *world) servedOverDetour(ctx context.Context) error {
-	limited, cancel := context.WithTimeout(ctx, testkit.Limit(*full, 15*time.Second))
+	limited, cancel := context.WithTimeout(ctx, testkit.Deadline(15*time.Second))
 	defer cancel()
 	for i := range 40 {
 		at := []string{"b", "c"}[i%2]

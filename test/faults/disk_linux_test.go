@@ -15,18 +15,20 @@ import (
 	"gamed/client"
 	"gamed/internal/store/storetest"
 	"gamed/loadtest/cluster"
+	"gamed/test/testkit/tier"
 )
 
 // smallDisk mounts a file system of 24 MiB until the test ends, as directory b of the directory that it returns.
 func smallDisk(t *testing.T) string {
 	t.Helper()
+	tier.Require(t, tier.CI)
 	dir := t.TempDir()
 	disk := filepath.Join(dir, "b")
 	if err := errors.Join(os.Mkdir(disk, 0o700), os.Chmod(filepath.Dir(dir), 0o755)); err != nil { // PostgreSQL runs as another user
 		t.Fatal(err)
 	}
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=24m"); err != nil {
-		t.Skipf("needs the right to mount a file system: %v", err)
+		t.Fatalf("needs the right to mount a file system: %v", err)
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
 	return dir
@@ -38,7 +40,7 @@ func TestStoreOutage(t *testing.T) {
 	for _, fault := range []string{"full file", "read-only file", "full database", "stopped database", "hung database"} {
 		t.Run(fault, func(t *testing.T) {
 			if !strings.HasPrefix(fault, "full") { // a short run has one fault for each kind of store
-				inFull(t)
+				tier.Require(t, tier.Full)
 			}
 			queue(t)
 			s := &stored{dir: smallDisk(t)}

@@ -14,15 +14,13 @@
 //
 // # Running
 //
-//	go test ./test/faults   # short forms of the most important cases
-//	make faults                 # all cases in full (-faults.all)
-//	make soak                   # TestSoak for a number of minutes (-minutes N)
+//	GAMED_TIER=ci go test ./test/faults   # short forms of the most important cases
+//	make test-full ONLY=test/faults       # all cases in full, with the times of docs/MEASUREMENTS.md; needs an idle machine
+//	make soak MINUTES=30                  # TestSoak for so long
 //
-// With -faults.all the tests enforce the times of docs/MEASUREMENTS.md, so the machine must be idle. The short forms allow for a busy one.
-//
-// The tests need Linux, root, iproute2 and nftables. Where one of these is missing they are skipped with a message that names it.
+// Most tests need Linux, root, iproute2 and nftables, so the quick tier skips them.
 //
 //   - GAMED_BINARY is the path of a binary to test. Without it the tests build one from the tree.
-//   - -faults.seed repeats the random choices of a run. A failed test prints its seed.
-//   - -faults.logs keeps the nodes' logs, and the history of every player whose account is wrong.
+//   - GAMED_SEED repeats the random choices of a run. A failed test prints its seed.
+//   - -artifacts keeps the nodes' logs, and the history of every player whose account is wrong.
 package faults

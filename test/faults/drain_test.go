@@ -15,6 +15,7 @@ import (
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
+	"gamed/test/testkit/tier"
 )
 
 // TestDrain stops a node with 5,000 players. The node must end within 2 s with exit code 0. Its players must continue on other nodes in
@@ -22,20 +23,20 @@ import (
 func TestDrain(t *testing.T) {
 	crowd := size(200, 5000)
 	timed(t)
-	limit := atMost(2 * time.Second)
 	w := run(t, size(3, 5), cluster.NodesOptions{})
 	ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer stop()
 	over := make(chan struct{})
-	idle := scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Duration: time.Second, Seed: *seed,
+	idle := scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Duration: time.Second, Seed: tier.Seed(t),
 		Trouble: func(ctx context.Context) error {
 			defer close(over)
 			wait.Sleep(ctx, time.Second) // all players have logged in; they begin to deposit
 			w.note("%d players are on a", crowd)
 			code, took, err := w.nodes.Terminate("a", time.Minute)
 			w.note("a has ended with code %d after %v", code, took)
-			if err == nil && (code != 0 || took > limit) {
-				err = fmt.Errorf("drain: exit code %d after %v, want 0 within %v", code, took, limit)
+			tier.CheckTime(t, "the drain", took, 2*time.Second)
+			if err == nil && code != 0 {
+				err = fmt.Errorf("drain: exit code %d after %v, want 0", code, took)
 			}
 			return errors.Join(err, w.whole(ctx, time.Now()))
 		}}
@@ -65,7 +66,8 @@ func TestDrain(t *testing.T) {
 // Clients prefer the newer half of the nodes. So they are moved at most twice if the oldest node is restarted first, and otherwise up to
 // three times. Nodes that start at once have no known order, so these start one by one.
 func TestRollingRestart(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.CI)
+	t.Parallel()
 	for kind, args := range map[string][]string{"memory": nil, "files": {"--idle", "1s", "--data-dir", filepath.Join(t.TempDir(), "{node}")}} {
 		o := cluster.NodesOptions{Args: append(args, "--new-connections-per-address", "off")}
 		t.Run(kind, func(t *testing.T) { restartInTurn(t, build(t, 5, 0, o)) })
@@ -73,7 +75,7 @@ func TestRollingRestart(t *testing.T) {
 }
 
 func restartInTurn(t *testing.T, w *world) {
-	bank := w.under(load{savers: 200, pause: 200 * time.Millisecond, calm: true}, func(ctx context.Context) error {
+	bank := w.under(load{savers: size(80, 200), pause: 200 * time.Millisecond, calm: true}, func(ctx context.Context) error {
 		for _, name := range w.nodes.Names() {
 			code, took, err := w.nodes.Terminate(name, time.Minute)
 			w.note("%s has ended with code %d after %v", name, code, took)
@@ -103,7 +105,7 @@ func restartInTurn(t *testing.T, w *world) {
 // TestMovesStallNobody moves partitions: a node joins, and another one is drained. Players whose connections stay must not wait for any
 // call longer than 100 ms.
 func TestMovesStallNobody(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
 	w := alone(t, 4, 1, cluster.NodesOptions{})
 	type window struct {
 		what     string
@@ -111,7 +113,7 @@ func TestMovesStallNobody(t *testing.T) {
 	}
 	var windows []window
 	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a", "b", "c"},
-		Players: 150, Pause: 50 * time.Millisecond, Duration: time.Second, Seed: *seed,
+		Players: 150, Pause: 50 * time.Millisecond, Duration: time.Second, Seed: tier.Seed(t),
 		Trouble: func(ctx context.Context) error {
 			wait.Sleep(ctx, 2*time.Second) // all players log in at the same time, which takes longer than any move
 			for _, c := range []struct {
@@ -146,8 +148,8 @@ func TestMovesStallNobody(t *testing.T) {
 	for _, win := range windows {
 		p99, longest := longestCalls(r, win.from, win.to)
 		t.Logf("%s: the longest call of each player: p99 %v, max %v", win.what, p99, longest)
-		if limit := atMost(100 * time.Millisecond); longest > limit && win.what != "nothing" {
-			t.Errorf("%s: a call took %v, want at most %v", win.what, longest, limit)
+		if win.what != "nothing" {
+			tier.CheckTime(t, win.what+": the longest call", longest, 100*time.Millisecond)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"gamed/internal/store/storetest"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // onLoopback returns a cluster without nodes yet. A node joins only the nodes of its own cluster that are running.
@@ -51,7 +52,7 @@ func TestADiskOfAnotherCluster(t *testing.T) {
 
 // TestADiskFromBeforeARestore restores a cluster from an export. That makes a new cluster, so the old disk must be refused.
 func TestADiskFromBeforeARestore(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	dir := t.TempDir()
 	s := onLoopback(t, "--data-dir", filepath.Join(dir, "{node}"))
@@ -74,7 +75,7 @@ func TestADiskFromBeforeARestore(t *testing.T) {
 // TestADatabaseHasOneCluster: a second cluster must not use the database of a running one, and a node must not bring another database into
 // a cluster.
 func TestADatabaseHasOneCluster(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	db := storetest.StartPostgres(t)
 	ours, theirs := db.URL(t), db.URL(t)
@@ -98,7 +99,7 @@ func TestADatabaseHasOneCluster(t *testing.T) {
 // TestTakingTheClaimEndsTheOldCluster pauses a whole cluster. After 15 s a new one of the same name may take its database. When the old one
 // wakes up, it must acknowledge nothing, end, and say why.
 func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	url := storetest.StartPostgres(t).URL(t)
 	old, next := onLoopback(t, "--store", url), onLoopback(t, "--store", url)

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
+	"gamed/test/testkit/tier"
 )
 
 // TestLoss loses packets in all directions. At up to 10 % no node may be declared dead, and no partition may move. At any rate accounts
@@ -18,7 +19,7 @@ func TestLoss(t *testing.T) {
 	for _, percent := range []int{10, 30} {
 		t.Run(fmt.Sprintf("%d percent", percent), func(t *testing.T) {
 			if percent != 10 {
-				inFull(t)
+				tier.Require(t, tier.Full)
 			}
 			w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 			var changes []change
@@ -42,7 +43,7 @@ func TestLoss(t *testing.T) {
 			})
 			often := most(changes, 10*time.Second)
 			w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
-			mustStay := percent <= 10 && *full // on a busy machine the delays add to those of TCP
+			mustStay := percent <= 10 && tier.IsFull() // on a busy machine the delays add to those of TCP
 			if mustStay && len(often) > 0 || len(often) > 2 {
 				t.Errorf("owners flap: %v", often)
 			}

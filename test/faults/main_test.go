@@ -1,20 +1,13 @@
 package faults
 
 import (
-	"flag"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
 	"gamed/test/testkit"
-)
-
-var (
-	seed = flag.Uint64("faults.seed", 1, "of what the players do and what is broken; make faults and make soak draw a new one")
-	full = flag.Bool("faults.all", false, "run all cases, in full")
-	logs = flag.String("faults.logs", "",
-		"folder that gets the logs of the nodes, and what the players of wrong accounts did, a folder for each case")
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -33,45 +26,29 @@ var waiters = []string{"TestPoisonousCommand", "TestDamagedFiles", "TestADatabas
 // queue is t.Parallel for a test that starts a cluster. It waits for a place. In a short run the waiters begin at once.
 func queue(t *testing.T) {
 	t.Parallel()
-	if *full || !slices.Contains(waiters, t.Name()) {
+	if tier.IsFull() || !slices.Contains(waiters, t.Name()) {
 		places <- struct{}{}
 		t.Cleanup(func() { <-places })
 	}
 }
 
-// inFull skips a case that only runs with -faults.all.
-func inFull(t *testing.T) {
-	t.Helper()
-	if !*full {
-		t.Skip("only with -faults.all")
-	}
-}
-
-// alwaysOnly skips a case unless it is one of those that always run, or -faults.all is set.
+// alwaysOnly skips a case below the full tier, unless it is one of those that always run.
 func alwaysOnly(t *testing.T, name string, always ...string) {
 	t.Helper()
 	if !slices.Contains(always, name) {
-		inFull(t)
+		tier.Require(t, tier.Full)
 	}
 }
 
-// timed begins a test of a promised time. With -faults.all the limit is that for an idle machine, so no other test may run beside it.
+// timed begins a test of a promised time. The full tier judges the time, so there no other test may run beside it.
 func timed(t *testing.T) {
-	if !*full {
+	if !tier.IsFull() {
 		queue(t)
 	}
 }
 
-// atMost returns the limit for a promised time. Only a run with -faults.all enforces the promise itself.
-func atMost(promised time.Duration) time.Duration { return testkit.Limit(*full, promised) }
-
-// size returns the first number in a short run and the second one with -faults.all.
-func size[T int | time.Duration](short, long T) T {
-	if *full {
-		return long
-	}
-	return short
-}
+// size returns the first number in a short run and the second one in the full tier.
+func size[T int | time.Duration](short, long T) T { return tier.Pick(short, short, long) }
 
 // random returns one of the test's random generators.
 func random(t *testing.T, stream uint64) *rand.Rand {
@@ -79,5 +56,5 @@ func random(t *testing.T, stream uint64) *rand.Rand {
 	for _, c := range t.Name() {
 		h = h*31 + uint64(c)
 	}
-	return rand.New(rand.NewPCG(*seed, h))
+	return rand.New(rand.NewPCG(tier.Seed(t), h))
 }

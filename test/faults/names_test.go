@@ -10,12 +10,13 @@ import (
 	"gamed/internal/child"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestTwoNodesOfOneName starts a second node with the name of a running one. The new node must end with a clear message, and the cluster
 // must not notice it.
 func TestTwoNodesOfOneName(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	w := build(t, 3, 1, cluster.NodesOptions{})
 	before := w.nodes.Look(t.Context(), "a")[0]
 	twin := testkit.StartNodes(t, cluster.NodesOptions{Count: -1, Lab: w.lab})
@@ -28,7 +29,7 @@ func TestTwoNodesOfOneName(t *testing.T) {
 
 // TestARestartElsewhere kills a node and starts it under the same name on another machine. It must be in the cluster within 5 s.
 func TestARestartElsewhere(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
 	w := build(t, 3, 1, cluster.NodesOptions{})
 	w.under(load{savers: 40}, func(ctx context.Context) error {
 		if _, err := w.nodes.Kill("b"); err != nil {

@@ -14,6 +14,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/cluster/agreement"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // TestOwnerAndCopyDieTogether kills two of five nodes at the same moment. All other players lose nothing. The accounts that only these two
@@ -78,7 +79,7 @@ func pairDies(t *testing.T, kind, end string) {
 		s.must(s.nodes.StartAll(t.Context(), dead...))
 	} else {
 		s.must(s.forget(via, dead[0]))
-		if *full {
+		if tier.IsFull() {
 			s.must(balances(true)) // the other one may still come back
 		}
 		s.must(s.forget(via, dead[1]))

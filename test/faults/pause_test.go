@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
+	"gamed/test/testkit/tier"
 )
 
 // TestPause pauses a process. After a second it continues as if nothing had happened. After a longer pause other nodes have replaced it,
@@ -27,7 +28,7 @@ func TestPause(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if !c.always {
-				inFull(t)
+				tier.Require(t, tier.Full)
 			}
 			w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", c.policy, "--expect", "3"}})
 			var before, after []cluster.Sight

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // quiz is a show with one question. All players know the answer.
@@ -79,16 +80,17 @@ func (q *quiz) answer() {
 // result waits for the result. It must contain all answers, and come soon after the question has closed.
 func (q *quiz) result() {
 	q.t.Helper()
-	later := atMost(3 * time.Second)
 	select {
 	case at := <-q.results:
-		if took := at.Sub(q.asked); took < q.open || took > q.open+later {
+		took := at.Sub(q.asked)
+		tier.CheckTime(q.t, "the result after the question's end", took-q.open, 3*time.Second)
+		if took < q.open {
 			q.t.Errorf("the result came %v after the question, which was open for %v", took, q.open)
 		}
 		if q.alive != int64(len(q.players)) {
 			q.t.Errorf("%d answers count, want %d", q.alive, len(q.players))
 		}
-	case <-time.After(time.Until(q.asked.Add(q.open + 2*later))):
+	case <-time.After(time.Until(q.asked.Add(q.open + testkit.Timeout))):
 		q.t.Errorf("no result %v after the question", time.Since(q.asked))
 	}
 }
@@ -96,7 +98,7 @@ func (q *quiz) result() {
 // TestClocksThatAreWrong kills the node that asked a question. The nodes that take over have clocks that are an hour slow and five
 // seconds fast. The question must still be open for exactly the announced time.
 func TestClocksThatAreWrong(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	w := run(t, -1, cluster.NodesOptions{})
 	for _, n := range []struct{ name, fault string }{{"a", ""}, {"b", "clock:-1h"}, {"c", "clock:5s"}} {
@@ -104,7 +106,7 @@ func TestClocksThatAreWrong(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := w.nodes.Whole(t.Context(), fullLimit); err != nil {
+	if err := w.nodes.Whole(t.Context(), testkit.Deadline(fullLimit)); err != nil {
 		t.Fatal(err)
 	}
 	var shows []*quiz

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // The second version of the game "shop" renames a field, and adds a field, a timer and a message.
@@ -53,7 +54,7 @@ func buildShop(t *testing.T, source string) string {
 // TestTwoVersionsOfAGame upgrades one node of three. Its players use what is new, and it crashes. It comes back with the old version, and
 // later all nodes are upgraded. No field, timer or message may be lost.
 func TestTwoVersionsOfAGame(t *testing.T) {
-	inFull(t) // builds gamed twice
+	tier.Require(t, tier.CI) // builds gamed twice
 	const players = 40
 	one, two := buildShop(t, shopOne), buildShop(t, shopTwo)
 	w, ctx := run(t, 3, cluster.NodesOptions{Binary: one}), t.Context()

@@ -13,6 +13,7 @@ import (
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestOneNodeRestarts kills one node of a cluster of 1, 2, 3 or 5 and starts it again: Raft's leader or another, with or without its disk,
@@ -100,7 +101,7 @@ func powerCut(t *testing.T, kind, whom string) {
 	s.under(load{savers: 40, calm: true}, func(ctx context.Context) error {
 		err := s.wake()
 		s.mayLose()
-		if err = errors.Join(err, s.cutPower(victims...)); whom == "all" && *full { // a lost disk costs 30 s of waiting
+		if err = errors.Join(err, s.cutPower(victims...)); whom == "all" && tier.IsFull() { // a lost disk costs 30 s of waiting
 			err = errors.Join(err, s.loseDisks(leader))
 		}
 		if s.db != nil && whom == "all" {
@@ -118,7 +119,7 @@ func powerCut(t *testing.T, kind, whom string) {
 // TestPlayersDoNotComeBack cuts the power of all nodes, and one machine stays silent. The players of a chat and of a match never return.
 // Their sessions must end, and the rooms must learn it.
 func TestPlayersDoNotComeBack(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.CI)
 	bothStores(t, func(t *testing.T, kind string) {
 		s := withStore(t, strings.Replace(kind, "postgres", "both", 1), 3, 0, "--session-ttl", "2s")
 		call := func(c *client.Client, topic, event string) string {
@@ -155,7 +156,7 @@ func TestPlayersDoNotComeBack(t *testing.T) {
 // TestOnlyAMajorityComesBack cuts the power of three nodes. One alone serves nobody. Two serve everybody, without an operator. The third
 // comes much later, and its files undo nothing.
 func TestOnlyAMajorityComesBack(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	for _, kind := range []string{"files", "both"} {
 		t.Run(kind, func(t *testing.T) {
@@ -197,7 +198,7 @@ func TestANodeThatIsBehind(t *testing.T) {
 					s.must(s.cutPower(behind))
 					comeBack = func() error { return s.nodes.StartAll(t.Context(), behind) }
 				}
-				_, err := s.nodes.Await(t.Context(), fullLimit, cluster.Full, others...)
+				_, err := s.nodes.Await(t.Context(), testkit.Deadline(fullLimit), cluster.Full, others...)
 				s.must(err)
 				s.must(s.wake())
 				s.must(s.cutPower(others...))
@@ -225,7 +226,7 @@ func (w *world) recover(node string) error {
 // TestRecover loses two of three machines for good. The third serves nobody until an operator recovers it. Then it has every account,
 // because it held a copy of each. The old cluster is over: its disks are refused, and empty nodes join.
 func TestRecover(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	for _, kind := range []string{"files", "both"} {
 		t.Run(kind, func(t *testing.T) {

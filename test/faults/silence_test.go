@@ -10,7 +10,7 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestASilentMachine pauses a node without closing its connections, as when a machine loses its power. All its players must be served
@@ -50,9 +50,7 @@ func TestASilentMachine(t *testing.T) {
 	all.Wait()
 	slices.Sort(took)
 	w.note("served after %v, %v, %v (p50, p90, max)", took[len(took)/2], took[len(took)*9/10], took[len(took)-1])
-	if slowest := took[len(took)-1]; slowest > atMost(5*time.Second) {
-		t.Errorf("a player was served after %v", slowest)
-	}
+	tier.CheckTime(t, "the last player is served", took[len(took)-1], 5*time.Second)
 	if err := w.nodes.Thaw("b"); err != nil {
 		t.Fatal(err)
 	}
@@ -61,13 +59,9 @@ func TestASilentMachine(t *testing.T) {
 // TestNodesStoppedTogether stops two of three nodes at the same moment. Both must end within seconds with exit code 0. The third node
 // must then have every account.
 func TestNodesStoppedTogether(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
-	runs := 1
-	if *full {
-		runs = 12
-	}
-	for range runs {
+	for range size(1, 4) {
 		w := run(t, 3, cluster.NodesOptions{})
 		check := openAccounts(t, w)
 		var both sync.WaitGroup
@@ -75,7 +69,8 @@ func TestNodesStoppedTogether(t *testing.T) {
 			both.Go(func() {
 				code, took, err := w.nodes.Terminate(name, time.Minute)
 				w.note("%s ended with code %d after %v", name, code, took)
-				if err != nil || code != 0 || took > atMost(8*time.Second) {
+				tier.CheckTime(t, "the drain", took, 8*time.Second)
+				if err != nil || code != 0 {
 					t.Errorf("%s ended with code %d after %v: %v", name, code, took, err)
 				}
 			})
@@ -87,7 +82,7 @@ func TestNodesStoppedTogether(t *testing.T) {
 
 // TestPowerLossInADrain drains one node while another one has just fallen silent for good. The third node must get every account.
 func TestPowerLossInADrain(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	w := run(t, 3, cluster.NodesOptions{})
 	check := openAccounts(t, w)

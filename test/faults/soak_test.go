@@ -3,7 +3,6 @@ package faults
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -16,32 +15,34 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
-)
-
-var (
-	minutes = flag.Float64("minutes", 0, "how long TestSoak runs; 0: not at all, but with -faults.all for one minute")
-	policy  = flag.String("policy", "quorum", "of TestSoak's nodes: quorum or available")
-	stores  = flag.String("stores", "files,postgres",
-		"TestSoak runs a cluster for each of these at the same time: memory, files, postgres, both")
+	"gamed/test/testkit/tier"
 )
 
 // TestSoak breaks a cluster of five nodes again and again, two faults at a time, while players deposit, withdraw, transfer and talk. Under
 // quorum the accounts must be linearizable. Under available every durable command must count once. After each pair of faults the cluster
 // must be whole again in time, without an operator. The test prints a timeline while it runs.
+//
+// With GAMED_MINUTES it runs for so long, and has a case for every store. make soak selects some of them.
 func TestSoak(t *testing.T) {
-	if *minutes == 0 && *full {
-		*minutes = 1
+	tier.Require(t, tier.CI)
+	t.Parallel()
+
+	kinds, length := []string{"files", "postgres"}, size(20*time.Second, time.Minute)
+	if tier.SoakTime() > 0 {
+		kinds, length = append(kinds, "memory", "both"), tier.SoakTime()
 	}
-	if *minutes == 0 {
-		t.Skip("only with -minutes N or -faults.all")
-	}
-	for kind := range strings.SplitSeq(*stores, ",") {
-		t.Run(kind, func(t *testing.T) {
-			s := &soak{stored: withStore(t, kind, 5, 1, "--policy", *policy), kind: kind, random: random(t, 0), done: map[string]int{}}
-			s.note("seed: -faults.seed=%d -policy=%s -stores=%s", *seed, *policy, kind)
-			s.under(load{savers: 40, pause: slow}, s.run)
-			s.note("done: %v", s.done)
-		})
+
+	for _, policy := range []string{"quorum", "available"} {
+		for _, kind := range kinds {
+			t.Run(policy+" "+kind, func(t *testing.T) {
+				alwaysOnly(t, policy+" "+kind, "quorum files", "available postgres")
+				s := &soak{stored: withStore(t, kind, 5, 1, "--policy", policy), kind: kind, length: length, random: random(t, 0),
+					done: map[string]int{}}
+				s.note("seed %d", tier.Seed(t))
+				s.under(load{savers: 40, pause: slow}, s.run)
+				s.note("done: %v", s.done)
+			})
+		}
 	}
 }
 
@@ -49,6 +50,7 @@ func TestSoak(t *testing.T) {
 type soak struct {
 	*stored
 	kind   string
+	length time.Duration
 	random *rand.Rand
 	done   map[string]int
 
@@ -88,7 +90,7 @@ func (s *soak) some(from, to time.Duration) time.Duration {
 }
 
 func (s *soak) run(ctx context.Context) error {
-	for end := time.Now().Add(time.Duration(*minutes * float64(time.Minute))); time.Now().Before(end); {
+	for end := time.Now().Add(s.length); time.Now().Before(end); {
 		if err := errors.Join(s.breakTwice(ctx), s.repair(ctx)); err != nil {
 			return err
 		}

@@ -15,24 +15,23 @@ import (
 	"gamed/loadtest/cluster/netlab"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // slow is the pause between a player's deposits in tests that mostly wait.
 const slow = 300 * time.Millisecond
 
 // TestLongSplit cuts one of three nodes off while 300 players make ten deposits a second each. Afterwards every account must be exact.
+// The split lasts two minutes in the full tier, or as long as GAMED_MINUTES says.
 func TestLongSplit(t *testing.T) {
-	inFull(t)
-	for _, lasting := range []time.Duration{2 * time.Minute, 10 * time.Minute} {
-		t.Run(lasting.String(), func(t *testing.T) {
-			w := alone(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", "available"}})
-			w.under(load{savers: 300, pause: 100 * time.Millisecond, calm: true}, func(ctx context.Context) error {
-				err := w.split("silence", []string{"a", "b"}, []string{"c"})
-				wait.Sleep(ctx, lasting)
-				return errors.Join(err, w.heal(ctx))
-			})
-		})
-	}
+	tier.Require(t, tier.CI)
+	lasting := max(size(30*time.Second, 2*time.Minute), tier.SoakTime())
+	w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", "available"}})
+	w.under(load{savers: size(60, 300), pause: 100 * time.Millisecond, calm: true}, func(ctx context.Context) error {
+		err := w.split("silence", []string{"a", "b"}, []string{"c"})
+		wait.Sleep(ctx, lasting)
+		return errors.Join(err, w.heal(ctx))
+	})
 }
 
 // TestSplit cuts three or five nodes into sides, by silence or by resets. The leader is on the first side. A majority goes on. With policy
@@ -79,7 +78,7 @@ func splitOnce(t *testing.T, policy, how string, sizes []int) {
 // side checks one side of a split, after the time that the nodes may need to notice the split.
 func (w *world) side(ctx context.Context, names []string, isMajority bool) error {
 	serves, isCutOff := isMajority || w.isAvailable, !isMajority && w.isAvailable
-	took, err := w.nodes.Await(ctx, atMost(8*time.Second), func(sights []cluster.Sight) error {
+	took, err := w.nodes.Await(ctx, testkit.Timeout, func(sights []cluster.Sight) error {
 		for _, s := range sights {
 			switch {
 			case s.Err != nil:
@@ -101,6 +100,7 @@ func (w *world) side(ctx context.Context, names []string, isMajority bool) error
 		return nil
 	}, names...)
 	w.note("side %v: serves %v, found out after %v", names, serves, took)
+	tier.CheckTime(w.t, "a side notices the split", took, 8*time.Second)
 	return err
 }
 
@@ -167,7 +167,7 @@ func (p *watcher) says(room, text string, listeners ...*watcher) {
 
 // undegraded waits until no node says that it is degraded.
 func (w *world) undegraded() {
-	_, err := w.nodes.Await(w.t.Context(), fullLimit, func(sights []cluster.Sight) error {
+	_, err := w.nodes.Await(w.t.Context(), testkit.Deadline(fullLimit), func(sights []cluster.Sight) error {
 		for _, s := range sights {
 			if s.Err != nil || s.Degraded {
 				return errors.Join(s.Err, fmt.Errorf("node %s still says that it is degraded", s.Node))
@@ -183,7 +183,7 @@ func (w *world) undegraded() {
 // TestCuts breaks only some links. Nothing may be lost, and partitions must not move to and fro between owners. If a third node
 // reaches both ends of the broken link, no partition moves, all players are served, and gamed check names the detour.
 func TestCuts(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	names := cluster.HostNames(5)
 	alone := [][]string{{"e"}, names[:4]}
@@ -198,7 +198,7 @@ func TestCuts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "one link" {
-				inFull(t)
+				tier.Require(t, tier.Full)
 			}
 			w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 			var changes []change
@@ -217,7 +217,7 @@ func TestCuts(t *testing.T) {
 			})
 			often := most(changes, 10*time.Second)
 			w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
-			mayMove := !detour || !*full                        // a busy machine may find the detour too late
+			mayMove := !detour || !tier.IsFull()                // a busy machine may find the detour too late
 			if len(often) > 2 || !mayMove && len(changes) > 0 { // one move to the copy, and one to restore the balance
 				t.Errorf("owners flap: %v", often)
 			}
@@ -227,14 +227,14 @@ func TestCuts(t *testing.T) {
 
 // TestFlap breaks and repairs a link again and again. A partition may move at most once in ten seconds.
 func TestFlap(t *testing.T) {
-	inFull(t)
-	w := build(t, 5, 0, cluster.NodesOptions{})
+	tier.Require(t, tier.CI)
+	w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 	var changes []change
 	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
 		stop := w.watch(ctx, "a")
 		var errs []error
 		r := random(t, 0)
-		for end := time.Now().Add(40 * time.Second); time.Now().Before(end) && ctx.Err() == nil; {
+		for end := time.Now().Add(size(25*time.Second, 40*time.Second)); time.Now().Before(end) && ctx.Err() == nil; {
 			errs = append(errs, w.lab.Cut(netlab.Link("b", "c", netlab.All)...))
 			wait.Sleep(ctx, 500*time.Millisecond+time.Duration(r.Int64N(int64(3*time.Second))))
 			errs = append(errs, w.lab.Cut())

@@ -10,12 +10,13 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestKillAtEachStepOfAMove lets a node join, so that partitions move. One process dies at a chosen step of these moves: a node that
 // gives partitions away, or the new node. At the end live nodes must own everything, and nothing may be lost or doubled.
 func TestKillAtEachStepOfAMove(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	for _, c := range []struct {
 		who    string // c gives partitions to the new node; d is the new node
@@ -31,7 +32,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%s at %s %d", c.who, c.point, c.times), func(t *testing.T) {
 			if !c.always {
-				inFull(t)
+				tier.Require(t, tier.Full)
 			}
 			fault := func(name string) (x cluster.Extra) {
 				if name == "a" { // the others are not there yet
@@ -61,7 +62,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 				if ended, err := w.nodes.Expect(c.who); err == nil { // otherwise it has died already
 					select {
 					case <-ended:
-					case <-time.After(testkit.Patience):
+					case <-time.After(testkit.Timeout):
 						return fmt.Errorf("%s did not come to %s %d", c.who, c.point, c.times)
 					}
 				}

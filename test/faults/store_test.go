@@ -21,6 +21,7 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // stored is a cluster with a store.
@@ -190,7 +191,7 @@ func (s *stored) wake() error {
 // TestIdleAccountsMoveWithTheirPartition replaces all nodes while no account is in memory. After a power cut the old nodes start first,
 // with their old files.
 func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 2, 2)
 	s.must(s.wake())
 	s.must(s.inMemory(0))
@@ -207,7 +208,7 @@ func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
 // TestDamagedFiles changes a byte in the middle of each file with entities on one node. The node may refuse to start, with a sentence and
 // no stack trace. No account may go back, because the copies have them all.
 func TestDamagedFiles(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
 	s.must(errors.Join(s.wake(), s.wake(), s.cutPower("a", "b", "c")))
 	files, err := filepath.Glob(filepath.Join(s.dir, "a", "entities", "0*"))

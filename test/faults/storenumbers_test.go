@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/url"
@@ -27,6 +26,7 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // socketURL makes a database for nodes in networks of their own: the URL leads to the server's Unix socket.
@@ -39,7 +39,7 @@ func importSleepers(t *testing.T, kind string, players int) (arg string) {
 	dir := t.TempDir()
 	into, arg := "--data-dir="+filepath.Join(dir, "a"), "--data-dir="+filepath.Join(dir, "{node}")
 	if kind == "postgres" {
-		inFull(t)
+		tier.Require(t, tier.Full)
 		into = "--store=" + socketURL(t, storetest.StartPostgres(t))
 		arg = into
 	}
@@ -67,10 +67,10 @@ func importSleepers(t *testing.T, kind string, players int) (arg string) {
 
 // TestEagerRestore starts from a store with many accounts. All must come into memory without a message.
 func TestEagerRestore(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	bothStores(t, func(t *testing.T, kind string) {
 		players := 500
-		if *full {
+		if tier.IsFull() {
 			players = 100_000
 		}
 		s := &stored{balance: 1, world: alone(t, 3, 0,
@@ -81,14 +81,18 @@ func TestEagerRestore(t *testing.T) {
 	})
 }
 
-var accounts = flag.Int("faults.accounts", 1_000_000, "in the backup of TestBackupNumbers")
-
-// TestBackupNumbers takes a backup of three nodes, while 100 players make 500 deposits a second.
+// TestBackupNumbers takes a backup of three nodes, while 100 players make 500 deposits a second. It has a million accounts with
+// GAMED_MINUTES, because filling the stores takes minutes.
 func TestBackupNumbers(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
+	accounts := 100_000
+	if tier.SoakTime() > 0 {
+		accounts = 1_000_000
+	}
+
 	for _, kind := range []string{"files", "postgres"} {
 		t.Run(kind, func(t *testing.T) {
-			w := run(t, 1, cluster.NodesOptions{Args: []string{importSleepers(t, kind, *accounts)}})
+			w := run(t, 1, cluster.NodesOptions{Args: []string{importSleepers(t, kind, accounts)}})
 			w.must(errors.Join(w.nodes.StartAll(t.Context(), "b", "c"), w.nodes.Whole(t.Context(), 10*time.Minute)))
 			w.note("filled")
 			players := w.logIn(100)
@@ -114,8 +118,10 @@ func TestBackupNumbers(t *testing.T) {
 			watchers.Wait()
 			w.must(err)
 			w.note("%s%v; the nodes grew by %d MB; p99 of deposits %v, before %v", out, took, grown, during, before)
-			if took > time.Minute || slices.Max(grown) > 100 || during > 2*before {
-				t.Error("want at most 60 s, 100 MB, and twice the p99")
+			tier.CheckTime(t, fmt.Sprintf("a backup of %d accounts", accounts), took, time.Minute)
+			tier.CheckTime(t, "p99 of deposits during the backup", during, 2*before)
+			if slices.Max(grown) > 100 {
+				t.Error("a node may grow by at most 100 MB")
 			}
 		})
 	}
@@ -137,7 +143,7 @@ func growth(ctx context.Context, pid int) int {
 
 // TestDurableCallsAreBackInTime measures how long 60 players need for a deposit after a fault, while 30 others keep the nodes writing.
 func TestDurableCallsAreBackInTime(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
 	primary := storetest.StartPostgres(t)
 	url := primary.URL(t)
 	testkit.Must(t, exec.CommandContext(t.Context(), testkit.Gamed(t), "store", "migrate", "--store", url).Run())
@@ -155,9 +161,7 @@ func TestDurableCallsAreBackInTime(t *testing.T) {
 		began := time.Now()
 		fault()
 		s.must(s.wake())
-		if s.note("%s: all have deposited after %v", what, time.Since(began)); time.Since(began) > 10*time.Second {
-			t.Error("want at most 10 s")
-		}
+		tier.CheckTime(t, "all have deposited after "+what, time.Since(began), 10*time.Second)
 	}
 	measure("a demotion", func() {
 		primary.SQL(t, url, "ALTER SYSTEM SET default_transaction_read_only = on")
@@ -203,7 +207,11 @@ func (w *world) logIn(count int) (players []*client.Client) {
 
 // TestStoreNumbers measures what docs/operating/state.md says. It only prints, because the figures depend on the machine.
 func TestStoreNumbers(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
+	if tier.SoakTime() == 0 {
+		t.Skip("it judges nothing, and takes three minutes: set GAMED_MINUTES=3")
+	}
+
 	db := storetest.StartPostgres(t)
 	for kind, arg := range map[string]string{"files": "--data-dir=" + filepath.Join(t.TempDir(), "{node}"),
 		"postgres": "--store=" + db.URL(t)} {
@@ -257,7 +265,7 @@ func TestStoreNumbers(t *testing.T) {
 // TestADayOfPlayers lets waves of new players deposit, and kills a node after each wave. No player may stay in memory, and the
 // heap of a node that runs all the time must not grow with the number of players that it has seen.
 func TestADayOfPlayers(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
 	s := withStore(t, "files", 3, 0)
 	ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer stop()

@@ -20,7 +20,7 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
-	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // serveTower makes this test binary a gamed with the game tower. Players of that game monitor others and report what they are told.
@@ -190,7 +190,7 @@ func (p *watcher) told(want ...string) {
 // TestMonitors checks that a part is told once that a monitored entity has ended, even if a node is paused or killed: the node of the
 // part, or that of the monitored entity.
 func TestMonitors(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	w := tower(t, 3, cluster.NodesOptions{})
 	roomKey := func(name string) string { return "tower/" + name }
 	ann := w.watcher(w.named("ann", "b", "c", playerKey), "c")
@@ -208,7 +208,7 @@ func TestMonitors(t *testing.T) {
 	zoe.told(want...)
 
 	stops := []time.Duration{8 * time.Second}
-	if *full { // on a busy machine a pause of one second may become three
+	if tier.IsFull() { // on a busy machine a pause of one second may become three
 		stops = append([]time.Duration{time.Second}, stops...)
 	}
 	for _, stop := range stops {
@@ -257,7 +257,7 @@ func TestMonitors(t *testing.T) {
 // TestMonitorsInASplit checks monitors in a split. The part on the side of the player's client is told once, and nothing more comes after
 // the heal.
 func TestMonitorsInASplit(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
 	for _, policy := range []string{"available", "quorum"} {
 		t.Run(policy, func(t *testing.T) {
 			w := tower(t, 3, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", "3"}})

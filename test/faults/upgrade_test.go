@@ -13,12 +13,13 @@ import (
 	"time"
 
 	"gamed/loadtest/cluster"
+	"gamed/test/testkit/tier"
 )
 
 // TestRollingUpgrade replaces the nodes one after the other, under load, with a build that has a new kind of message and new fields.
 // Then it rolls one node back. Old nodes must skip and count what they do not know, and keep their links.
 func TestRollingUpgrade(t *testing.T) {
-	inFull(t) // builds gamed again
+	tier.Require(t, tier.Full) // builds gamed again
 	next := buildEdited(t, []edit{
 		{"internal/envelope/kind.go", "\tsentinel //", "\tNovelty\n\tsentinel //"},
 		{"internal/envelope/envelope.go", "textFields   = ", "textFields = 1 + "},

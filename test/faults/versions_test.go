@@ -11,12 +11,13 @@ import (
 	internal "gamed/internal/cluster"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
+	"gamed/test/testkit/tier"
 )
 
 // TestTwoVersions runs nodes of different versions in one cluster, under load. They work together if both support a common version of the
 // wire protocol. A node that supports none of the others' versions must stay out, and both sides must say why.
 func TestTwoVersions(t *testing.T) {
-	inFull(t) // builds gamed twice
+	tier.Require(t, tier.Full) // builds gamed twice
 	next, after := speaking(t, internal.WireMin, internal.WireMax+1), speaking(t, internal.WireMax+2, internal.WireMax+2)
 	w := build(t, 2, 2, cluster.NodesOptions{})
 	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {

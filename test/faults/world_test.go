@@ -22,6 +22,7 @@ import (
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // Promised time limits of the whole cluster.
@@ -66,11 +67,12 @@ func alone(t *testing.T, count, spare int, o cluster.NodesOptions) *world {
 
 var checkLab = sync.OnceValue(netlab.Check)
 
-// newLab creates a private network that lasts until the test ends. On a machine that cannot do this, it skips the test and says why.
+// newLab creates a private network that lasts until the test ends. That needs root, so the quick tier skips the test.
 func newLab(t testing.TB, hosts ...string) *netlab.Lab {
 	t.Helper()
+	tier.Require(t, tier.CI)
 	if missing := checkLab(); missing != nil {
-		t.Skip("NOT TESTED: ", missing)
+		t.Fatal(missing)
 	}
 	lab, err := netlab.New(t.Context(), hosts...)
 	testkit.Must(t, err)
@@ -88,22 +90,17 @@ func run(t *testing.T, count int, o cluster.NodesOptions) *world {
 	w := &world{t: t, began: time.Now(), lab: o.Lab}
 	o.Count = count
 	w.isAvailable = slices.Contains(o.Args, "available")
-	if *logs != "" {
-		o.LogDir = filepath.Join(*logs, strings.ReplaceAll(t.Name(), "/", "-"))
+	if dir := tier.ArtifactDir(t); dir != "" {
+		o.LogDir = dir
 		w.logs = o.LogDir
 	}
 	w.nodes = testkit.StartNodes(t, o)
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("seed: -faults.seed=%d", *seed)
-		}
-	})
 	return w
 }
 
 // site returns the site of a scenario on this cluster.
 func (w *world) site(players int, pause time.Duration, trouble func(context.Context) error) scenario.Site {
-	return scenario.Site{Nodes: w.nodes, Players: players, Pause: pause, Duration: time.Second, Seed: *seed, Trouble: trouble}
+	return scenario.Site{Nodes: w.nodes, Players: players, Pause: pause, Duration: time.Second, Seed: tier.Seed(w.t), Trouble: trouble}
 }
 
 // until returns a trouble that does nothing, and lasts until a channel is closed.
@@ -176,20 +173,20 @@ func (w *world) heal(ctx context.Context) error {
 	at := time.Now()
 	w.note("healed")
 	names := w.nodes.Alive()
-	if _, err := w.nodes.Await(ctx, atMost(meshLimit), cluster.Meshed, names...); err != nil {
+	if _, err := w.nodes.Await(ctx, testkit.Timeout, cluster.Meshed, names...); err != nil {
 		return fmt.Errorf("full mesh: %w", err)
 	}
-	w.note("full mesh %v after the heal", time.Since(at))
-	if _, err := w.nodes.Await(ctx, atMost(singleLimit)-time.Since(at), cluster.Single, names...); err != nil {
+	tier.CheckTime(w.t, "full mesh after the heal", time.Since(at), meshLimit)
+	if _, err := w.nodes.Await(ctx, testkit.Timeout, cluster.Single, names...); err != nil {
 		return fmt.Errorf("one owner each: %w", err)
 	}
-	w.note("one owner each %v after the heal", time.Since(at))
+	tier.CheckTime(w.t, "one owner each after the heal", time.Since(at), singleLimit)
 	return w.whole(ctx, at)
 }
 
 // whole waits until the cluster is complete again.
 func (w *world) whole(ctx context.Context, since time.Time) error {
-	if err := w.nodes.Whole(ctx, fullLimit); err != nil {
+	if err := w.nodes.Whole(ctx, testkit.Deadline(fullLimit)); err != nil {
 		return err
 	}
 	w.note("whole again %v later", time.Since(since))
@@ -220,7 +217,7 @@ type load struct {
 // under runs trouble while players play. Then it judges their records. Every broken promise fails the test.
 func (w *world) under(l load, trouble func(context.Context) error) (bank *report.Report) {
 	w.t.Helper()
-	limited, stop := context.WithTimeout(w.t.Context(), 30*time.Minute+time.Duration(*minutes)*time.Minute)
+	limited, stop := context.WithTimeout(w.t.Context(), 30*time.Minute+tier.SoakTime())
 	defer stop()
 	all, ctx := errgroup.WithContext(limited)
 	over := make(chan struct{})

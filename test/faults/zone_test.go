@@ -9,12 +9,13 @@ import (
 
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestAZoneFallsSilent runs six nodes in three zones. No zone may have all holders of a partition, or a majority of the voters. So when the
 // leader's zone falls silent, every player is served within 5 s.
 func TestAZoneFallsSilent(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	s := &stored{world: run(t, -1, cluster.NodesOptions{})}
 	zoneOf := map[string]string{}
@@ -22,7 +23,7 @@ func TestAZoneFallsSilent(t *testing.T) {
 		zoneOf[name] = fmt.Sprint("zone-", i/2)
 		s.must(s.nodes.Start(t.Context(), name, cluster.Extra{Args: []string{"--zone", zoneOf[name]}}))
 	}
-	_, err := s.nodes.Await(t.Context(), fullLimit, func(sights []cluster.Sight) error {
+	_, err := s.nodes.Await(t.Context(), testkit.Deadline(fullLimit), func(sights []cluster.Sight) error {
 		if err := cluster.Full(sights); err != nil {
 			return err
 		}
@@ -46,9 +47,7 @@ func TestAZoneFallsSilent(t *testing.T) {
 	}
 	began := time.Now()
 	s.must(s.wake())
-	if took := time.Since(began); took > atMost(5*time.Second) {
-		t.Errorf("the last player was served after %v", took)
-	}
+	tier.CheckTime(t, "the last player is served", time.Since(began), 5*time.Second)
 }
 
 func spreadOverZones(s cluster.Sight, zoneOf map[string]string) error {

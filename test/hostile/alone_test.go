@@ -12,7 +12,7 @@ import (
 
 	"gamed/internal/part"
 	"gamed/protocol"
-	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // nuisance is a player who does one harmful thing as often as possible, with one connection at a time.
@@ -153,9 +153,9 @@ const sharing = 250 * time.Microsecond
 // time. The p99 is compared between windows with and without the attack. Windows without the attack also differ among themselves. This
 // difference is allowed in addition, or the constant sharing if that is larger: on shared processors the test cannot see smaller effects.
 func TestOneBadClient(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	rounds, length, list := 4, 500*time.Millisecond, nuisances
-	if !*full {
+	if !tier.IsFull() {
 		rounds, length = 1, 250*time.Millisecond
 	}
 	var n *node
@@ -175,12 +175,14 @@ func TestOneBadClient(t *testing.T) {
 			v.annoy(t, n, name)() // warm up: some memory is needed only once
 			before := n.live()
 			most, quiet, bad := 0, []time.Duration{window()}, []time.Duration{}
+			var took, limit time.Duration
 			moves := func() bool {
 				usual, worse := slices.Sorted(slices.Values(quiet)), slices.Sorted(slices.Values(bad))
-				noise := max(usual[len(usual)-1]-usual[0], tolerance(sharing))
-				return worse[len(worse)/2] > usual[len(usual)/2]*11/10+noise
+				noise := max(usual[len(usual)-1]-usual[0], sharing)
+				took, limit = worse[len(worse)/2], usual[len(usual)/2]*11/10+noise
+				return took > limit
 			}
-			for tries := 0; tries == 0 || tries < 3 && moves(); tries++ {
+			for tries := 0; tries == 0 || moves() && tries < 3 && tier.IsFull(); tries++ {
 				for range rounds {
 					stop := v.annoy(t, n, name)
 					bad = append(bad, window())
@@ -190,9 +192,7 @@ func TestOneBadClient(t *testing.T) {
 				}
 			}
 			t.Logf("%d KiB; the others' p99 without the attack %v, with it %v", most>>10, quiet, bad)
-			if moves() {
-				t.Error("the others wait for the attacker")
-			}
+			tier.CheckTime(t, "the others' p99 during the attack", took, limit)
 			if most > 1<<20 {
 				t.Errorf("the attacker holds %d KiB", most>>10)
 			}

@@ -11,13 +11,14 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestTheCAIsReplaced replaces the mesh's certificate authority step by step, while the nodes run and a player deposits. A node that
 // missed the steps loses its links at the last step, however long it has been linked. It can join again when it has the new files. So can
 // a new node.
 func TestTheCAIsReplaced(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	v := newVault(t, "a", "b", "late")
 	next := filepath.Join(v.dir, "next")

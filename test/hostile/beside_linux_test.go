@@ -15,6 +15,7 @@ import (
 	"gamed/game"
 	"gamed/internal/part"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // throttled is a connection that reads 512 kbit/s.
@@ -46,8 +47,9 @@ func dialThrottled(ctx context.Context, addr string) (net.Conn, error) {
 // TestAFloodedChatBesideAShow: one member says as much as the limits allow, which is twice what a player with 512 kbit/s can read. That
 // player must get each question at most a second after a fast one, and must win.
 func TestAFloodedChatBesideAShow(t *testing.T) {
-	inFull(t)
-	const chat, show, questions = "chat:hall", "trivia:hall", 15
+	tier.Require(t, tier.CI)
+	const chat, show = "chat:hall", "trivia:hall"
+	questions := tier.Pick(6, 6, 15)
 	n, ctx := start(t), t.Context()
 	var (
 		mu      sync.Mutex
@@ -96,7 +98,7 @@ func TestAFloodedChatBesideAShow(t *testing.T) {
 	testkit.Must(t, err)
 	_, err = fast.Call(ctx, show, "start", nil)
 	testkit.Must(t, err)
-	if !testkit.Within(questions*4*time.Second, func() bool { return winners.Load() > 0 }) {
+	if !testkit.Within(testkit.Timeout, func() bool { return winners.Load() > 0 }) {
 		t.Error("the show does not end")
 	}
 	stop()
@@ -111,7 +113,5 @@ func TestAFloodedChatBesideAShow(t *testing.T) {
 		late = append(late, at.Sub(came["fast"][i]).Round(time.Millisecond))
 	}
 	t.Logf("%d connections; the questions came later by %v", slow.Stats().Connects, late)
-	if slices.Max(late) > time.Second {
-		t.Errorf("a question came %v later", slices.Max(late))
-	}
+	tier.CheckTime(t, "the delay of the slow player's questions", slices.Max(late), time.Second)
 }

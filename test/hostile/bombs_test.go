@@ -14,6 +14,7 @@ import (
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // bombs are bytes that crash decoders that trust them. None is one well-formed value within the limits.
@@ -64,6 +65,7 @@ func TestBombs(t *testing.T) {
 	t.Parallel()
 	n := startAs(t, exec.Command("sh", "-c", `ulimit -v 3145728 && exec "$0" "$@"`, testkit.Gamed(t)))
 	before, logins := n.memory(), 0
+	var worst time.Duration
 	for name, bomb := range bombs() {
 		for place, frame := range places(bomb) {
 			for _, logged := range []bool{false, true} {
@@ -79,8 +81,8 @@ func TestBombs(t *testing.T) {
 				}
 				if logged && place == "payload" { // the frame is sound: only this call fails, or the connection does
 					if b, err := p.frame(); err == nil {
-						if r, ok := protocol.ParseReply(b); ok && r.Ref == 1 && r.Status == protocol.CodeInvalid &&
-							time.Since(began) < atMost(quick) {
+						if r, ok := protocol.ParseReply(b); ok && r.Ref == 1 && r.Status == protocol.CodeInvalid {
+							worst = max(worst, time.Since(began))
 							_ = p.Close()
 							continue
 						}
@@ -93,14 +95,16 @@ func TestBombs(t *testing.T) {
 				}
 				g, ok, err := p.last()
 				took := time.Since(began)
+				worst = max(worst, took)
 				known := ok && (g.Code == protocol.CodeBadFrame || g.Code == protocol.CodeFrameTooLarge && !logged)
-				if err != nil || !known || g.RetryMS != -1 || took > atMost(quick) {
+				if err != nil || !known || g.RetryMS != -1 {
 					t.Errorf("%s as %s, logged in %v: %+v %v after %v", name, place, logged, g, err, took)
 				}
 				_ = p.Close()
 			}
 		}
 	}
+	tier.CheckTime(t, "the slowest refusal", worst, quick)
 	if after := n.memory(); after > before+flat {
 		t.Errorf("memory went from %d to %d MiB", before, after)
 	}
@@ -183,7 +187,7 @@ func nasty() map[string]part.Payload {
 
 // TestNastyPayloads calls every event of every game with strange payloads. Each call must be answered at once, and no handler may panic.
 func TestNastyPayloads(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
 	t.Parallel()
 	n := start(t, "--rate-limit", "off")
 	payloads := nasty()
@@ -205,7 +209,7 @@ func TestNastyPayloads(t *testing.T) {
 				switch {
 				case err != nil:
 					t.Fatalf("%q %s %s: %v", topic, event, name, err)
-				case r.Status == protocol.CodeInternal || r.Status == protocol.CodeUnavailable || took > atMost(quick):
+				case r.Status == protocol.CodeInternal || r.Status == protocol.CodeUnavailable:
 					t.Errorf("%q %s %s: %s %q after %v", topic, event, name, r.Status, r.Payload, took)
 				case r.Status == protocol.CodeOK && slices.Contains(internal, event):
 					t.Errorf("%q %s %s: taken from a client", topic, event, name)
@@ -213,6 +217,7 @@ func TestNastyPayloads(t *testing.T) {
 			}
 		}
 	}
+	tier.CheckTime(t, "the slowest answer", worst, quick)
 	shows := 0
 	for name, payload := range payloads { // an accepted "open" changes the show, so each payload gets its own
 		topic := fmt.Sprintf("trivia:show-%d", ref)

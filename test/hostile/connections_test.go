@@ -11,6 +11,7 @@ import (
 
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestConnectionFlood opens connections as fast as possible, more than the node may have open files, and leaves some open and silent. An
@@ -19,7 +20,7 @@ import (
 func TestConnectionFlood(t *testing.T) {
 	t.Parallel()
 	length := 4 * time.Second
-	if !*full {
+	if !tier.IsFull() {
 		length = 1500 * time.Millisecond
 	}
 	n := startAs(t, exec.Command("sh", "-c", `ulimit -n 400 && exec "$0" "$@"`, testkit.Gamed(t)))
@@ -113,9 +114,10 @@ func TestNoFilesLeft(t *testing.T) {
 	began := time.Now()
 	_ = last.SetReadDeadline(time.Now().Add(patience))
 	b, err := last.next(protocol.KindWelcome)
-	if d := time.Since(began); err != nil || d > atMost(3*time.Second) {
-		t.Errorf("WELCOME after %v: % x %v", d, b, err)
+	if err != nil {
+		t.Errorf("no WELCOME: % x %v", b, err)
 	}
+	tier.CheckTime(t, "WELCOME when files are free again", time.Since(began), 3*time.Second)
 	if got := n.metric("gamed_listener_accept_errors_total"); got == 0 || got > 1000 {
 		t.Errorf("%v failed accepts: none, or no pause between them", got)
 	}

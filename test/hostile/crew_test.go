@@ -13,6 +13,7 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // crew is a group of honest players in one chat room.
@@ -152,7 +153,7 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 	for _, b := range w.bad {
 		w.t.Error(b)
 	}
-	if len(w.late) == 0 || *full && len(w.late) < 100 {
+	if len(w.late) == 0 || tier.IsFull() && len(w.late) < 100 {
 		w.t.Fatalf("only %d samples of latency", len(w.late))
 	}
 	return percentile(w.late, 99)
@@ -167,15 +168,6 @@ func percentile(d []time.Duration, p int) time.Duration {
 // moved is how much the p99 of a window may grow in addition to doubling. It allows for other work on the machine.
 const moved = 10 * time.Millisecond
 
-// tolerance returns by how much a p99 may grow. The quick run shares the machine with other tests, so it only finds players who are
-// stalled.
-func tolerance(inFull time.Duration) time.Duration {
-	if *full {
-		return inFull
-	}
-	return 2 * time.Second
-}
-
 // unmoved compares windows with and without an attack, up to three times. pair measures the p99 of one window of each kind.
 func unmoved(t *testing.T, rounds int, pair func() (quiet, attacked time.Duration)) {
 	t.Helper()
@@ -185,7 +177,7 @@ func unmoved(t *testing.T, rounds int, pair func() (quiet, attacked time.Duratio
 // unmovedBy is unmoved with another value for moved.
 func unmovedBy(t *testing.T, slack time.Duration, rounds int, pair func() (quiet, attacked time.Duration)) {
 	t.Helper()
-	var story []string
+	var took, limit time.Duration
 	for range 3 {
 		var a, b []time.Duration
 		for range rounds {
@@ -195,13 +187,13 @@ func unmovedBy(t *testing.T, slack time.Duration, rounds int, pair func() (quiet
 				return
 			}
 		}
-		story = append(story, fmt.Sprintf("p99 without %v, with %v", a, b))
-		if percentile(b, 50) <= 2*percentile(a, 50)+tolerance(slack) {
-			t.Log(strings.Join(story, "; "))
-			return
+		t.Logf("p99 without %v, with %v", a, b)
+		took, limit = percentile(b, 50), 2*percentile(a, 50)+slack
+		if took <= limit || !tier.IsFull() {
+			break
 		}
 	}
-	t.Errorf("the others' latency moved: %s", strings.Join(story, "; "))
+	tier.CheckTime(t, "the others' p99 during the attack", took, limit)
 }
 
 // every calls f once per period, until f returns false, the test ends or the returned function is called.

@@ -28,7 +28,7 @@
 // # Running
 //
 //   - GAMED_BINARY is the path of a binary to test. Without it the tests build one from the tree, once per run.
-//   - -hostile.all runs all tests, with full crowds and the limits for latency above. It needs a quiet machine; `make faults` uses it.
-//     Without it an attack may add 2 s to the p99, and other limits on time find only what hangs.
-//   - -hostile.seed repeats the random choices of a run. A failed test prints its seed.
+//   - GAMED_TIER=full runs all tests, with full crowds and the limits for latency above. It needs an idle machine. The other tiers check
+//     what the players receive, and only log the latencies.
+//   - GAMED_SEED repeats the random choices of a run. A failed test prints its seed.
 package hostile

@@ -8,6 +8,7 @@ import (
 
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // flooder sends 2,000 calls, 2,000 casts and 2,000 pings per second over one connection, and reads the answers.
@@ -77,11 +78,11 @@ func (f *flooder) read(p *peer) {
 // TestFlood sends a hundred times as many frames as allowed. The server must answer rate_limited with a time for the retry, and close the
 // connection with GOAWAY after ten seconds. The other players must notice nothing.
 func TestFlood(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.CI)
 	n := start(t)
 	w := hire(t, n, 6, "chat:calm")
 	talk := func() time.Duration { return w.talk(1300*time.Millisecond, time.Second/30, 100, nil) }
-	rounds, number := 3, 0
+	rounds, number := tier.Pick(1, 1, 3), 0
 	unmoved(t, rounds, func() (quiet, attacked time.Duration) {
 		quiet = talk()
 		number++
@@ -105,7 +106,9 @@ func TestFlood(t *testing.T) {
 		t.Errorf("it got %+v, %v", f.goaway, f.err)
 	}
 	// The ten seconds begin with the first refusal. The client may read the last frame a moment after it was sent.
-	if d := f.ended.Sub(f.first); d < 10*time.Second-time.Second/2 || d > 10*time.Second+slack {
+	d := f.ended.Sub(f.first)
+	tier.CheckTime(t, "the flooder is closed", d, 10*time.Second+slack)
+	if d < 10*time.Second-time.Second/2 {
 		t.Errorf("closed %v after the first refusal", d)
 	}
 	// The limit is 60 frames per second with a burst of twice that. A third of the frames are calls, so at least a sixth of the limit

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // flat is how much the process may grow, in MiB, however much garbage it gets. If the server believed a single false length, it would
@@ -194,7 +195,7 @@ func TestGarbage(t *testing.T) {
 	t.Parallel()
 	n := start(t)
 	length := 4 * time.Second
-	if !*full {
+	if !tier.IsFull() {
 		length = 1500 * time.Millisecond
 	}
 	throw := func(length time.Duration, stream uint64) (count int64) {
@@ -231,7 +232,7 @@ func TestGarbage(t *testing.T) {
 	} else {
 		t.Logf("%d attacks, memory from %d to %d MiB", count, before, after)
 	}
-	if *full && count < 200 {
+	if tier.IsFull() && count < 200 {
 		t.Errorf("only %d attacks", count)
 	}
 	n.calm(t)

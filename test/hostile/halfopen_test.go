@@ -10,6 +10,7 @@ import (
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestHalfOpenClient: a client disappears without closing its connection. The server must close it two heartbeats after its last frame.
@@ -40,7 +41,9 @@ func TestHalfOpenClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	check := func(who string) {
-		if d := time.Since(last); d < 2*heartbeat-200*time.Millisecond || d > atMost(2*heartbeat+2*time.Second) {
+		d := time.Since(last)
+		tier.CheckTime(t, who+" is closed", d, 2*heartbeat+2*time.Second)
+		if d < 2*heartbeat-200*time.Millisecond {
 			t.Errorf("%s: closed after %v", who, d)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // must calls an event and fails the test when the answer has another status.
@@ -95,22 +96,22 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 		}
 		return percentile(took, 50)
 	}
-	var story []string
+	var cost time.Duration
 	for range 5 {
 		quiet, beside := behind("count"), behind("panic")
-		story = append(story, fmt.Sprintf("behind a call %v, behind a panic %v", quiet, beside))
-		if beside-quiet < tolerance(time.Millisecond) {
-			t.Log(strings.Join(story, "; "))
-			return
+		t.Logf("behind a call %v, behind a panic %v", quiet, beside)
+		cost = beside - quiet
+		if cost < time.Millisecond || !tier.IsFull() {
+			break
 		}
 	}
-	t.Errorf("a panic costs others more than a millisecond: %s", strings.Join(story, "; "))
+	tier.CheckTime(t, "what a panic costs others", cost, time.Millisecond)
 }
 
 // TestPanicLoop: an entity panics at every message. It must get into quarantine, and each quarantine must last twice as long as the one
 // before. The answer must say how long. A timer that panics for ever must cost almost no processor time, and others must play on.
 func TestPanicLoop(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	n := startFaulty(t)
 	bad, _ := mustLogin(t, n.Players, "bad", "")
@@ -196,7 +197,7 @@ func onWorker(worker uint16, name string) string {
 //   - After ten seconds the node must say that it is not ready, until the handler returns.
 //   - The players of the other worker must notice nothing.
 func TestBlockedHandler(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	n := startFaulty(t, "--workers", "2")
 	blocks, _ := mustLogin(t, n.Players, onWorker(0, "blocks-"), "")
@@ -225,16 +226,12 @@ func TestBlockedHandler(t *testing.T) {
 		return strings.Contains(l, "a handler is slow") && strings.Contains(l, "blockHere")
 	})
 	same.must(t, 1, "count", nil, protocol.CodeBusy)
-	if d := time.Since(began); d > atMost(3*time.Second) {
-		t.Errorf("its worker's callers were told busy after %v", d)
-	}
+	tier.CheckTime(t, "the worker's callers are told busy", time.Since(began), 3*time.Second)
 	at := time.Now()
 	same.must(t, 2, "count", nil, protocol.CodeBusy)
 	t.Logf("busy at first after %v, then within %v", at.Sub(began), time.Since(at))
 	beside := window()
-	if beside > 2*quiet+tolerance(moved) {
-		t.Errorf("the other worker's p99 went from %v to %v", quiet, beside)
-	}
+	tier.CheckTime(t, "the other worker's p99", beside, 2*quiet+moved)
 	s := page[admin.Supervision](t, n, "/api/v1/supervision")
 	if w := s.Nodes[0].Workers; len(w) != 2 || w[0].State != "stuck" || !strings.HasPrefix(w[0].Key, "player/blocks-") ||
 		w[0].RunningMS < 1000 || w[1].State != "fine" {
@@ -247,7 +244,8 @@ func TestBlockedHandler(t *testing.T) {
 		r, _ := n.Client("").Ready(t.Context())
 		return !r.Ready && strings.Contains(strings.Join(r.Reasons, " "), "worker 0 has been blocked by player/blocks-")
 	})
-	if d := time.Since(began); d < 10*time.Second || d > atMost(12*time.Second) {
+	tier.CheckTime(t, "the node is not ready", time.Since(began), 12*time.Second)
+	if d := time.Since(began); d < 10*time.Second {
 		t.Errorf("not ready after %v", d)
 	}
 	if b, err := blocks.next(protocol.KindReply); err != nil {

@@ -14,6 +14,7 @@ import (
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // pulse is a room that sends, for each word said, two values of which only the newest counts, and one tick that may be dropped.
@@ -107,7 +108,7 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 	w := hire(t, n, 8, "pulse:busy")
 	const period, crowd = time.Second / 30, 16
 	rounds := 3
-	if !*full {
+	if !tier.IsFull() {
 		rounds = 1
 	}
 	round, grown := 0, 0

@@ -10,6 +10,7 @@ import (
 	"gamed/client"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // loginLimit is how long an honest login may take during an attack.
@@ -58,7 +59,7 @@ func (l *logins) collect() {
 		switch {
 		case r.err != nil:
 			l.bad = append(l.bad, r.err.Error())
-		case r.took <= atMost(loginLimit):
+		case r.took <= testkit.Deadline(loginLimit):
 			l.good++
 		}
 	}
@@ -82,7 +83,7 @@ func (l *logins) judge(atLeast int) {
 	l.t.Helper()
 	testkit.Await(l.t, "a login", l.begun.Load)
 	l.stop()
-	if *full && len(l.took) < atLeast {
+	if tier.IsFull() && len(l.took) < atLeast {
 		l.t.Fatalf("only %d logins, want %d: %q", len(l.took), atLeast, l.bad)
 	}
 	if l.good*100 < len(l.took)*99 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // resident is the process's present memory in bytes.
@@ -38,7 +39,7 @@ func (n *node) resident() int {
 //   - A connection that sends the longest HELLO without its end costs at most 1.5 times what it has sent.
 //   - A TLS handshake that does not continue costs more. So the server keeps only a few of them, at most 12 MiB in all.
 func TestMemoryBeforeWelcome(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	cert, key := certificate(t)
 	begins := clientHello(t)
 	for _, tc := range []struct {
@@ -75,7 +76,7 @@ func TestMemoryBeforeWelcome(t *testing.T) {
 // server keeps; 0: all.
 func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) int {
 	count := 5000
-	if !*full {
+	if !tier.IsFull() {
 		count = 2000
 	}
 	if inTLS || kept > 0 {

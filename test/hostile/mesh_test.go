@@ -17,6 +17,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // The frames of a mesh link; see internal/cluster/mesh.
@@ -44,7 +45,7 @@ func mustEnd(t *testing.T, c net.Conn, limit time.Duration, what string) {
 // TestMeshGarbage sends garbage, bombs and half frames instead of a hello to the ports of mesh and gossip. The node must close each
 // connection and continue.
 func TestMeshGarbage(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	n := start(t)
 	before := n.memory()
@@ -196,7 +197,7 @@ func greet(addr string, hello []byte) (net.Conn, error) {
 // with a key that belongs to nobody, must harm at most its own key. The honest players must notice nothing. The intruder does not send
 // messages in their names, because a real node may do that.
 func TestMeshIntruder(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	n := start(t)
 	w := hire(t, n, 2, "chat:calm")

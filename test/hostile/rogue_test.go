@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // TestRogueNodes starts nodes that do not belong to the cluster. Each lacks something:
@@ -18,7 +19,7 @@ import (
 //
 // None may ever be linked to the honest nodes or appear in their table. The metrics must count each.
 func TestRogueNodes(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	v, foreign := newVault(t, "a", "b", "r1"), newVault(t, "r2", "r3")
 	a := start(t, v.cluster("a")...)
@@ -61,7 +62,7 @@ func TestRogueNodes(t *testing.T) {
 		out()
 	}
 	looks := 5
-	if *full {
+	if tier.IsFull() {
 		looks = 50
 	}
 	for range looks { // watch for a while after they have started to serve alone: nothing may happen

@@ -15,6 +15,7 @@ import (
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // enter sends HELLO with a token on a new connection and returns the answer: WELCOME or GOAWAY.
@@ -129,7 +130,7 @@ func TestStolenSession(t *testing.T) {
 // TestKeysChangeWhileServing changes the token keys, the players' certificate and the operators' tokens of a running server. The server
 // must read the new files at SIGHUP or by itself. Connected players must stay connected.
 func TestKeysChangeWhileServing(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
 	t.Parallel()
 	v := newVault(t, "a")
 	n := start(t, v.players()...)
@@ -310,7 +311,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 // TestEverythingOn tests a cluster with all security features. The nodes are linked by TLS. A player moves from one node to the other and
 // back. The gossip key is replaced, and no node may lose the others.
 func TestEverythingOn(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	v := newVault(t, "a", "b")
 	a := start(t, append(v.cluster("a"), v.players()...)...)
@@ -421,7 +422,7 @@ func TestPlayersBehindALoadBalancer(t *testing.T) {
 // TestSheddingUnderAMemoryLimit: a server with little memory must refuse new players before the kernel kills it, and send them to other
 // nodes. Connected players must play on.
 func TestSheddingUnderAMemoryLimit(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
 	t.Parallel()
 	cmd := exec.Command(testkit.Gamed(t))
 	cmd.Env = append(os.Environ(), "GOMEMLIMIT=16MiB") // an empty node uses most of it

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // The protocol's time limits, and how much later a busy machine may apply them.
@@ -42,7 +43,7 @@ func TestSilenceAndDrips(t *testing.T) {
 		{name: "words, but no hello", first: "help\n", drip: "\n", says: "hello_timeout"},
 		{name: "a request byte by byte", first: "G", drip: "E"},
 	}
-	if *full {
+	if tier.IsFull() {
 		cases = append(cases,
 			silent{name: "half a frame after WELCOME", first: string(hello("half", "")) + "\x00\x00\x01\x00\x95",
 				drip: "\x03", limit: frameLimit, says: "idle"},
@@ -105,7 +106,8 @@ func (c *silent) play(t *testing.T, n *node) {
 	if e, ok := err.(net.Error); ok && e.Timeout() {
 		t.Fatalf("never closed, got %q", got)
 	}
-	if d := time.Since(began); d < limit-100*time.Millisecond || d > atMost(limit+slack) {
+	tier.CheckTime(t, "the socket is closed", time.Since(began), limit+slack)
+	if d := time.Since(began); d < limit-100*time.Millisecond {
 		t.Errorf("closed after %v, want %v", d, limit)
 	}
 	if !strings.Contains(string(got), c.says) {
@@ -126,15 +128,15 @@ func dialTLS(t *testing.T, addr string) net.Conn {
 // TestSilentCrowd: thousands of connections send nothing, or one byte per second. An honest login must still work, and after five seconds
 // all of them must be closed.
 func TestSilentCrowd(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	size := 5000
-	if !*full {
+	if !tier.IsFull() {
 		size = 500
 		t.Parallel()
 	}
 	n := start(t)
 	if got := openFiles(); got < size+1000 {
-		t.Skipf("only %d files may be open", got)
+		t.Fatalf("only %d files may be open", got)
 	}
 	logins := newLogins(t, n, visit)
 	defer logins.stop()
@@ -155,7 +157,7 @@ func TestSilentCrowd(t *testing.T) {
 		}
 	}
 	complete := time.Now()
-	if *full { // on a busy machine the first ones time out before the last ones connect
+	if tier.IsFull() { // on a busy machine the first ones time out before the last ones connect
 		testkit.Await(t, "half of the crowd is open at the same time", func() bool {
 			return n.metric("gamed_listener_connections_before_hello") >= float64(size)/2
 		})
@@ -173,8 +175,6 @@ func TestSilentCrowd(t *testing.T) {
 		m = n.metrics()
 		return m[closedBy("hello_timeout")]+m[closedBy("crowded")] >= float64(size)
 	})
-	if d := time.Since(complete); d > atMost(helloLimit+slack) {
-		t.Errorf("the last one was closed %v after it connected", d)
-	}
+	tier.CheckTime(t, "the last socket is closed", time.Since(complete), helloLimit+slack)
 	logins.judge(20)
 }

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 const blocked = "gamed_listener_connections_blocked"
@@ -31,7 +32,7 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 	w := hire(t, n, 8, "chat:busy")
 	const period, size = time.Second / 30, 1900
 	rounds, number, session := 3, 0, ""
-	if !*full {
+	if !tier.IsFull() {
 		rounds = 1
 	}
 	unmoved(t, rounds, func() (quiet, attacked time.Duration) {
@@ -80,7 +81,7 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 // TestSlowClientIsClosedByTime: only little waits for the client, but it never reads. The server must close it after the time limit, in
 // each dialect.
 func TestSlowClientIsClosedByTime(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.Full)
 	t.Parallel()
 	n := start(t)
 	text := strings.Repeat("x", 30_000)
@@ -116,7 +117,8 @@ func TestSlowClientIsClosedByTime(t *testing.T) {
 	}
 	for i, at := range since {
 		testkit.Await(t, "one more is closed", func() bool { return n.metric(closedBy("slow_consumer")) >= float64(i+1) })
-		if d, late := time.Since(at), time.Since(since[len(since)-1]); d < 4*time.Second || min(d, late) > atMost(10*time.Second) {
+		tier.CheckTime(t, "a blocked socket is closed", time.Since(since[len(since)-1]), 10*time.Second)
+		if d := time.Since(at); d < 4*time.Second {
 			t.Errorf("the socket %d was closed about %v after it was blocked", i+1, d)
 		}
 	}

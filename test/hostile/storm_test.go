@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // echoes lets connected players call echo at regular times, and returns all response times.
@@ -33,7 +34,7 @@ func echoes(t *testing.T, players []*probe, length, period time.Duration) []time
 		})
 	}
 	all.Wait()
-	if len(took) == 0 || *full && len(took) < 100 {
+	if len(took) == 0 || tier.IsFull() && len(took) < 100 {
 		t.Fatalf("only %d answers", len(took))
 	}
 	return took
@@ -45,10 +46,10 @@ func echoes(t *testing.T, players []*probe, length, period time.Duration) []time
 // Real attackers have processors of their own. Here they share the server's. So the server gets priority where that is permitted. Its
 // players then wait mostly for the server itself, whatever else runs on the machine.
 func TestStorm(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.CI)
 	const length = 5 * time.Second
 	if got := openFiles(); got < stormDrips+1000 {
-		t.Skipf("only %d files may be open", got)
+		t.Fatalf("only %d files may be open", got)
 	}
 	var n *node
 	slack := 5 * time.Millisecond
@@ -94,8 +95,8 @@ func TestStorm(t *testing.T) {
 			rate, drips, early, percentile(took, 50), attacked, took[len(took)*999/1000], quiet)
 		if rate < stormRate/10 || early < stormDrips*3/4 {
 			t.Errorf("%.0f connections a second and %.0f sockets before HELLO are no storm", rate, early)
-		} else if rate < stormRate/2 && !t.Failed() {
-			t.Skipf("this machine is too busy to make a storm: %.0f connections a second", rate)
+		} else if rate < stormRate/2 && tier.IsFull() {
+			t.Errorf("this machine is too busy to make a storm: %.0f connections a second", rate)
 		}
 		return quiet, attacked
 	})

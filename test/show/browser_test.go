@@ -18,6 +18,7 @@ import (
 
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // device is a browser window with storage of its own.
@@ -29,10 +30,7 @@ type device struct {
 
 func startBrowser(t *testing.T) context.Context {
 	t.Helper()
-	path, err := exec.LookPath("chromium")
-	if err != nil {
-		t.Fatal("chromium is missing: apt-get install chromium")
-	}
+	path := tier.RequireProgram(t, "chromium", "chromium")
 	ctx, cancel := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path),
 		chromedp.NoSandbox, chromedp.IgnoreCertErrors, chromedp.Flag("force-prefers-reduced-motion", true))...)
 	t.Cleanup(cancel)
@@ -61,7 +59,7 @@ func visit(browser context.Context, t *testing.T, name, url string, width, heigh
 
 func (d *device) do(steps ...chromedp.Action[chromedp.Void]) {
 	d.t.Helper()
-	ctx, cancel := context.WithTimeout(d.ctx, testkit.Patience)
+	ctx, cancel := context.WithTimeout(d.ctx, testkit.Timeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		d.t.Fatalf("%s: %v; it shows:\n%s", d.name, err, d.text("document.body.innerText"))
@@ -87,7 +85,7 @@ func (d *device) choose(n int) {
 func (d *device) shows(texts ...string) {
 	d.t.Helper()
 	var page string
-	if !testkit.Within(testkit.Patience, func() bool {
+	if !testkit.Within(testkit.Timeout, func() bool {
 		page = d.text("document.body.innerText")
 		return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(page, text) })
 	}) {
@@ -103,10 +101,10 @@ func look(phase string, devices ...*device) {
 		if hidden != "0" && !strings.HasPrefix(d.name, "host") {
 			d.t.Errorf("%s, %s: %s pixels are out of sight", d.name, phase, hidden)
 		}
-		if *screenshots != "" {
+		if dir := tier.ArtifactDir(d.t); dir != "" {
 			png, err := chromedp.Run(d.ctx, chromedp.CaptureScreenshot())
 			testkit.Must(d.t, err)
-			testkit.Must(d.t, os.WriteFile(filepath.Join(*screenshots, d.name+"-"+phase+".png"), png, 0o644))
+			testkit.Must(d.t, os.WriteFile(filepath.Join(dir, d.name+"-"+phase+".png"), png, 0o644))
 		}
 	}
 }
@@ -163,7 +161,7 @@ func TestAShowInBrowsers(t *testing.T) {
 	}
 	ann, twin, anu := phone("ann", "Ann", "b"), phone("twin", "Ann", "c"), phone("anu", "अनुष्का", "c")
 	kill := func(node string) {
-		testkit.Must(t, nodes.Whole(t.Context(), testkit.Patience))
+		testkit.Must(t, nodes.Whole(t.Context(), testkit.Timeout))
 		_, err := nodes.Kill(node)
 		testkit.Must(t, err)
 	}
@@ -261,7 +259,7 @@ func checkExport(t *testing.T, file string) {
 
 // The host leads from the hub, and sees both islands. One is cut off, which is half of them, so the show waits until the host gives it up.
 func TestIslandsInBrowsers(t *testing.T) {
-	long(t)
+	tier.Require(t, tier.Full)
 	dir, browser := t.TempDir(), startBrowser(t)
 	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1, Args: []string{"--guests"}})
 	write(t, dir, "questions.csv", questions)

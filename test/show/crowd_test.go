@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"encoding/csv"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -27,9 +26,8 @@ import (
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
-
-var crowdSize = flag.Int("players", 40_000, "the size of the crowd in TestACrowd")
 
 const (
 	crowdQuestions = 3
@@ -48,6 +46,7 @@ type card struct {
 // players have seen. The players are in four processes, because one may not have so many sockets.
 func TestACrowd(t *testing.T) {
 	long(t)
+	crowdSize := tier.Pick(1000, 1000, 40_000)
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 4,
 		Args: []string{"--connections-per-address=off", "--new-connections-per-address=off", "--heartbeat=60s"}})
 	host := dial(t, nodes.Process("a").Players, "host")
@@ -56,9 +55,10 @@ func TestACrowd(t *testing.T) {
 		Rules: trivia.Rules{Kind: trivia.Points, Places: 3, IsManual: true, HasPages: true, HasExport: true}}.Payload(), nil)
 	var blocks []*bufio.Scanner
 	for i, node := range nodes.Names() {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestABlockOfTheCrowd$", fmt.Sprint("-players=", *crowdSize/4))
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestABlockOfTheCrowd$")
 		cmd.Stderr = os.Stderr
-		cmd.Env = append(os.Environ(), fmt.Sprint("GAMED_BLOCK=", i, " ", nodes.Process(node).Players))
+		cmd.Env = append(os.Environ(), fmt.Sprint("GAMED_BLOCK=", i, " ", nodes.Process(node).Players),
+			fmt.Sprint("GAMED_BLOCK_SIZE=", crowdSize/4))
 		out, err := cmd.StdoutPipe()
 		testkit.Must(t, err)
 		testkit.Must(t, cmd.Start())
@@ -85,7 +85,7 @@ func TestACrowd(t *testing.T) {
 	t.Logf("the winners came after %v", time.Since(begun))
 	cards := map[string]card{}
 	for _, b := range blocks {
-		for range *crowdSize / 4 {
+		for range crowdSize / 4 {
 			var c card
 			if b.Scan(); json.Unmarshal(b.Bytes(), &c) != nil {
 				t.Fatalf("a block of players says: %s", b.Text())
@@ -95,9 +95,7 @@ func TestACrowd(t *testing.T) {
 	}
 	begun = time.Now()
 	file := gamed(t, "", "show", "export", "--addr", nodes.Process("b").Players, "--as", "producer")
-	if t.Logf("the export of %d bytes took %v", len(file), time.Since(begun)); time.Since(begun) > 10*time.Second {
-		t.Error("the export may take 10 s")
-	}
+	tier.CheckTime(t, "the export", time.Since(begun), 10*time.Second)
 	judge(t, cards, results, end, file)
 }
 
@@ -141,8 +139,9 @@ func judge(t *testing.T, cards map[string]card, results []result, end status, fi
 	}
 	p99 := took[len(took)*99/100]
 	t.Logf("%d of %d answers were in time; median %v, p99 %v", len(took), crowdQuestions*len(cards), took[len(took)/2], p99)
-	if p99 > 500*time.Millisecond || len(took) < crowdQuestions*len(cards) {
-		t.Error("all answers should be in time, with a p99 of at most 500 ms")
+	tier.CheckTime(t, "p99 of the answers", p99, 500*time.Millisecond)
+	if len(took) < crowdQuestions*len(cards) {
+		t.Error("all answers should be in time")
 	}
 }
 
@@ -155,7 +154,7 @@ func TestABlockOfTheCrowd(t *testing.T) {
 	var logins errgroup.Group
 	logins.SetLimit(50)
 	var printing sync.Mutex
-	for i := range *crowdSize {
+	for i := range blockSize(t) {
 		logins.Go(func() error {
 			pushes := make(chan client.Push, 2*crowdQuestions+1)
 			mine := card{Name: fmt.Sprint("p", block, "-", i)}

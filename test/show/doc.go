@@ -1,3 +1,3 @@
-// Package show tests whole shows on real processes: in browsers, with a large crowd, and beside silent machines. The tests are long and
-// need an idle machine, so they run only with -show.all, as in `make faults`.
+// Package show tests whole shows on real processes: in browsers, with a large crowd, and beside silent machines. The quick tier has
+// only the short tests. The ci tier plays the shows with few players. The full tier has the crowds, and needs an idle machine.
 package show

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -27,11 +26,7 @@ import (
 	"gamed/protocol"
 	"gamed/test/testkit"
 	"gamed/test/testkit/port"
-)
-
-var (
-	islanders = flag.Int("islanders", 30_000, "the number of players in TestIslands")
-	isBig     = flag.Bool("show.big", false, "run TestEveryRoomIsServedAgain")
+	"gamed/test/testkit/tier"
 )
 
 const (
@@ -64,6 +59,7 @@ func players(of *cluster.Nodes) (addrs []string) {
 // FAULTS row 41. A hub and three islands of three nodes play an elimination, with a fault in each question and one at the payout.
 func TestIslands(t *testing.T) {
 	long(t)
+	islanders := tier.Pick(600, 600, 30_000)
 	hub := testkit.StartNodes(t, cluster.NodesOptions{
 		Args: []string{"--connections-per-address=off", "--new-connections-per-address=off", "--heartbeat=60s"}})
 	var islands [3]*cluster.Nodes
@@ -99,7 +95,7 @@ func TestIslands(t *testing.T) {
 	const prize = 100_000_007
 	host.call("open", trivia.Show{Questions: slices.Repeat([]trivia.Question{question}, islandQuestions), Prize: prize,
 		Rules: trivia.Rules{IsManual: true, HasPages: true, NeedsApproval: true, HasExport: true}}.Payload(), nil)
-	finish := startIslanders(t, islands[:], *islanders/3, 0)
+	finish := startIslanders(t, islands[:], islanders/3, 0)
 
 	// The sleeps are the lengths of the faults, and their places in a question.
 	after := func(d time.Duration, fault func()) { time.Sleep(d); fault() }
@@ -149,7 +145,7 @@ func TestIslands(t *testing.T) {
 	var file string
 	if !testkit.Within(time.Minute, func() bool {
 		file = gamed(t, "", "show", "export", "--name", "show..8", "--addr", strings.Join(players(hub), ","), "--as", "producer")
-		return strings.Count(file, ",winner,") == int(won.Count) && strings.Count(file, "\n") == *islanders+1
+		return strings.Count(file, ",winner,") == int(won.Count) && strings.Count(file, "\n") == islanders+1
 	}) {
 		t.Errorf("the export has %d lines and %d winners: %+v", strings.Count(file, "\n"), strings.Count(file, ",winner,"), won)
 	}
@@ -205,10 +201,9 @@ func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) 
 	var blocks []*bufio.Scanner
 	var orders []io.Closer
 	for i, island := range islands {
-		cmd := exec.CommandContext(t.Context(), "nice", "-n", fmt.Sprint(niceness), os.Args[0], "-test.run=^TestThePlayersOfAnIsland$",
-			fmt.Sprint("-islanders=", each))
+		cmd := exec.CommandContext(t.Context(), "nice", "-n", fmt.Sprint(niceness), os.Args[0], "-test.run=^TestThePlayersOfAnIsland$")
 		cmd.Stderr, cmd.Env = os.Stderr, append(os.Environ(), "GAMED_ISLAND_ADDRS="+strings.Join(players(island), ","),
-			fmt.Sprint("GAMED_BLOCK=", i))
+			fmt.Sprint("GAMED_BLOCK=", i), fmt.Sprint("GAMED_BLOCK_SIZE=", each))
 		in, err := cmd.StdinPipe()
 		testkit.Must(t, err)
 		out, err := cmd.StdoutPipe()
@@ -245,7 +240,8 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 		return
 	}
 	var mu sync.Mutex
-	tickets, clients, topics := make([]ticket, *islanders), make([]*client.Client, *islanders), make([]string, *islanders)
+	size := blockSize(t)
+	tickets, clients, topics := make([]ticket, size), make([]*client.Client, size), make([]string, size)
 	ctx := t.Context()
 	forAll := func(f func(i int) error) {
 		var all errgroup.Group
@@ -308,9 +304,7 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 // 100,000 players are in the branches of one cluster. The node of the lead is killed, and then that of a branch. Each room must be served
 // again within a second, while the killed node's players come back.
 func TestEveryRoomIsServedAgain(t *testing.T) {
-	if !*isBig {
-		t.Skip("NOT TESTED: needs more than two idle cores and -show.big")
-	}
+	tier.Require(t, tier.Full)
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 8,
 		Args: []string{"--connections-per-address=off", "--new-connections-per-address=off", "--heartbeat=60s"}})
 	host := dial(t, players(nodes)[0], "host")
@@ -348,8 +342,10 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 			all.Go(func() {
 				_, err := probe.Call(t.Context(), topic, "stage", nil)
 				took := time.Since(killed)
-				if t.Logf("%s was killed: %s, on %s, answered after %v", victim, topic, owners[topic], took); err != nil || took > time.Second {
-					t.Errorf("%s should answer within a second: %v", topic, err)
+				t.Logf("%s was killed: %s, on %s, answered after %v", victim, topic, owners[topic], took)
+				tier.CheckTime(t, "a room answers after a kill", took, time.Second)
+				if err != nil {
+					t.Errorf("%s: %v", topic, err)
 				}
 			})
 		}
@@ -406,7 +402,7 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 
 // FAULTS row 41. An island is destroyed during the first question, and the hub during the second.
 func TestAnIslandAndThenTheHubAreDestroyed(t *testing.T) {
-	long(t)
+	tier.Require(t, tier.Full)
 	const lead = "trivia:show..1"
 	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1})
 	var islands []*cluster.Nodes
@@ -519,7 +515,7 @@ func TestASecuredBridge(t *testing.T) {
 	}
 	shows := func(page func(string) string, path, want string) {
 		t.Helper()
-		if !testkit.Within(testkit.Patience, func() bool { return strings.Contains(page(path), want) }) {
+		if !testkit.Within(testkit.Timeout, func() bool { return strings.Contains(page(path), want) }) {
 			t.Fatalf("%s lacks %q: %s", path, want, page(path))
 		}
 	}

@@ -1,28 +1,33 @@
 package show
 
 import (
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
-var (
-	isWanted    = flag.Bool("show.all", false, "run the tests of this package")
-	screenshots = flag.String("screenshots", "", "write pictures of every phase to this `FOLDER`")
-)
+func TestMain(m *testing.M) { testkit.Main(m, 3) } // with few players the shows mostly wait
 
-func TestMain(m *testing.M) { testkit.Main(m, 1) }
-
+// long begins a test that plays a whole show in real time. In the full tier it has the machine to itself.
 func long(t *testing.T) {
 	t.Helper()
-	if !*isWanted {
-		t.Skip("NOT TESTED: needs an idle machine and -show.all")
+	tier.Require(t, tier.CI)
+	if !tier.IsFull() {
+		t.Parallel()
 	}
+}
+
+// blockSize returns the number of players in this process, which a test has started.
+func blockSize(t *testing.T) int {
+	size, err := strconv.Atoi(os.Getenv("GAMED_BLOCK_SIZE"))
+	testkit.Must(t, err)
+	return size
 }
 
 // gamed runs a command in a folder and returns its output.

@@ -11,6 +11,7 @@ import (
 	"gamed/games/trivia"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 const topic = "trivia:show"
@@ -105,14 +106,16 @@ func TestAShowBesideSilentMachines(t *testing.T) {
 	begun := time.Now()
 	host.call("close", nil, nil)
 	got := host.await("result").Stage.Result
-	if took := time.Since(begun); got.Counts[0] != all-lost || got.Uncounted != lost || took > 30*time.Second {
+	took := time.Since(begun)
+	tier.CheckTime(t, "the result beside silent machines", took, 30*time.Second)
+	if got.Counts[0] != all-lost || got.Uncounted != lost {
 		t.Errorf("%d players, %d of them silent: after %v the result is %+v", all, lost, took, got)
 	}
 	t.Logf("%d of %d players were not counted; the result came after %v", lost, all, time.Since(begun))
 	for _, name := range silent {
 		testkit.Must(t, nodes.Thaw(name))
 	}
-	testkit.Must(t, nodes.Whole(t.Context(), testkit.Patience))
+	testkit.Must(t, nodes.Whole(t.Context(), testkit.Timeout))
 	host.call("next", nil, nil)
 	answerAll(2)
 	host.call("close", nil, nil)

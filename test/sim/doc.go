@@ -4,8 +4,8 @@
 // gateway, players, rooms and games. Only links, processes, stores and clients are models. A run builds a cluster, lets clients play, makes
 // faults, and ends them. Then it checks the promises, using only what the clients sent and received.
 //
-//	go test ./test/sim -run 'TestSim$' -seed 4711 -v   one seed, with its trace
-//	GAMED_SIM_SEEDS=2000 go test ./test/sim            many
+//	GAMED_SEED=4711 go test ./test/sim -run 'TestSim$' -v -follow player/p3   one seed, with its trace and the messages of one key
+//	GAMED_MINUTES=30 go test ./test/sim -timeout 0                            many seeds
 //
 // A seed fixes the faults, the delays and what clients do. It does not fix the order of goroutines within a step of 5 ms, so a rare failure
 // may need -count to come again.

@@ -23,33 +23,24 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
+	"gamed/test/testkit/tier"
 )
 
-var (
-	oneSeed = flag.Uint64("seed", 0, "run this seed only, and print its trace")
-	from    = flag.Uint64("from", 1, "the first seed")
-	follow  = flag.String("follow", "", "also trace the messages and holders of this key, for example player/p3")
-)
+var follow = flag.String("follow", "", "run one seed, and print its trace with the messages and holders of this key, for example player/p3")
 
 func TestMain(m *testing.M) {
-	if flag.Parse(); os.Getenv("GAMED_SIM_SEEDS") == "" && *oneSeed == 0 {
+	if !tier.IsFull() {
 		runtime.GOMAXPROCS(1) // a short run saves the time for waking a second thread in each step
 	}
 	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m)
 }
 
-// seeds runs f for the usual number of seeds, or for GAMED_SIM_SEEDS divided by share.
-func seeds(t *testing.T, usual, share uint64, f func(w *world)) {
+// seeds runs f for the usual number of seeds. The full tier has 60 seeds; these and GAMED_MINUTES are divided by share.
+func seeds(t *testing.T, usual, share int, f func(w *world)) {
 	t.Helper()
-	first, count := *from, usual
-	if n, err := strconv.ParseUint(os.Getenv("GAMED_SIM_SEEDS"), 10, 64); err == nil {
-		count = max(n/share, 1)
-	}
-	if *oneSeed != 0 {
-		first, count = *oneSeed, 1
-	}
-	for seed := first; seed < first+count; seed++ {
+	count := tier.Pick(usual, usual, max(usual, 60/share))
+	for seed := range tier.Seeds(t, count, tier.SoakTime()/time.Duration(share)) {
 		w := &world{rnd: rand.New(rand.NewPCG(seed, 1)), noise: rand.New(rand.NewPCG(seed, 2)), slow: 2 * step, cuts: map[[2]int]bool{}}
 		synctest.Test(t, func(*testing.T) {
 			w.began = time.Now()
@@ -59,11 +50,12 @@ func seeds(t *testing.T, usual, share uint64, f func(w *world)) {
 				n.stop()
 			}
 		})
-		if *oneSeed != 0 {
-			t.Log("\n" + strings.Join(w.trace, "\n"))
-		}
 		if i := slices.IndexFunc(w.trace, func(l string) bool { return strings.Contains(l, "FAILED") }); i >= 0 {
-			t.Errorf("-run '%s$' -seed %d: %s", t.Name(), seed, w.trace[i])
+			t.Errorf("seed %d: %s", seed, w.trace[i])
+		}
+		if t.Failed() || *follow != "" {
+			t.Log("\n" + strings.Join(w.trace, "\n"))
+			return
 		}
 	}
 }

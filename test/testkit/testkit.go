@@ -34,19 +34,15 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
+	"gamed/test/testkit/tier"
 )
 
-// Patience limits every wait that has no limit of its own. Only a test that fails waits so long.
-const Patience = time.Minute
+// Timeout ends a wait for something that hangs. Only a test that fails waits so long.
+const Timeout = time.Minute
 
-// Limit returns the limit for a time that gamed promises. isStrict says that the machine is idle, as for `make faults`. Otherwise other
-// work may delay any process, so the limit is wider by 15 s. It then finds only what hangs.
-func Limit(isStrict bool, promised time.Duration) time.Duration {
-	if isStrict {
-		return promised
-	}
-	return promised + 15*time.Second
-}
+// Deadline returns how long to wait for something that is promised within a time. Only the full tier judges that time. The others wait
+// until Timeout. Prefer tier.CheckTime, which also reports how long it took.
+func Deadline(promised time.Duration) time.Duration { return tier.Pick(Timeout, Timeout, promised) }
 
 // folder has the binary that all tests of this process use. Only Main sets it.
 var folder string
@@ -73,7 +69,7 @@ func Run(m *testing.M) (exitCode int) {
 	if code := m.Run(); code != 0 {
 		return code
 	}
-	if err := wait.Poll(context.Background(), Patience, func() error { return goleak.Find() }); err != nil {
+	if err := wait.Poll(context.Background(), Timeout, func() error { return goleak.Find() }); err != nil {
 		log.Print(err)
 		return 1
 	}
@@ -127,11 +123,11 @@ func Within(limit time.Duration, isTrue func() bool) bool {
 	}
 }
 
-// Await polls until a condition holds. It ends the test after Patience.
+// Await polls until a condition holds. It ends the test after Timeout.
 func Await(t testing.TB, what string, isTrue func() bool) {
 	t.Helper()
-	if !Within(Patience, isTrue) {
-		t.Fatalf("still not after %v: %s", Patience, what)
+	if !Within(Timeout, isTrue) {
+		t.Fatalf("still not after %v: %s", Timeout, what)
 	}
 }
 
@@ -172,15 +168,6 @@ func StartNodes(t testing.TB, o cluster.NodesOptions) *cluster.Nodes {
 		}
 	})
 	return nodes
-}
-
-// Long skips a test unless -run selects it, or GAMED_LONG is set, as it is by make and in CI. Use it for a test that needs containers or
-// a browser, or waits for real timeouts. Plain go test ./... must end within five minutes on two cores.
-func Long(t testing.TB) {
-	t.Helper()
-	if os.Getenv("GAMED_LONG") == "" && flag.Lookup("test.run").Value.String() == "" {
-		t.Skip("NOT TESTED: takes long; set GAMED_LONG=1, or run make test")
-	}
 }
 
 // Exact prints the report of a scenario, and fails the test if a promise was broken. err is the scenario's error.

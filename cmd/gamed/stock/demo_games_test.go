@@ -9,11 +9,11 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 func TestThePagesOfDuelAndOdds(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
 	pages, players := printed(t, out, `(http\S+/)duel/`), printed(t, out, `"players":"(.*?)"`)
@@ -61,7 +61,7 @@ func TestThePagesOfDuelAndOdds(t *testing.T) {
 }
 
 func TestThePageOfCards(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
 	pages, players := printed(t, out, `(http\S+/)cards/`), printed(t, out, `"players":"(.*?)"`)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // visitor is a person at the quiz page: a headless Chromium with the size of a phone.
@@ -31,29 +31,22 @@ type visitor struct {
 
 func visit(t *testing.T, url string, width, height int64) *visitor {
 	t.Helper()
-	path, err := exec.LookPath("chromium")
-	switch {
-	case testing.Short():
-		t.Skip("runs a browser")
-	case err != nil && os.Getenv("CI") == "true":
-		t.Fatal("chromium is missing: apt-get install chromium")
-	case err != nil:
-		t.Skip("chromium is missing: apt-get install chromium")
-	}
+	tier.SkipUnderRace(t, "it runs a browser")
+	path := tier.RequireProgram(t, "chromium", "chromium")
 	ctx, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox,
-		chromedp.DisableGPU, chromedp.WSURLReadTimeout(testkit.Patience)))
+		chromedp.DisableGPU, chromedp.WSURLReadTimeout(testkit.Timeout)))
 	t.Cleanup(cancel)
 	if err := chromedp.Do(ctx); err != nil { // starts the browser, which lives as long as the context of this first call
 		t.Fatal(err)
 	}
-	v := &visitor{t: t, ctx: ctx, shots: os.Getenv("GAMED_SCREENSHOTS")}
+	v := &visitor{t: t, ctx: ctx, shots: tier.ArtifactDir(t)}
 	v.do(chromedp.EmulateViewport(width, height, chromedp.EmulateScale(2)), chromedp.Navigate(url))
 	return v
 }
 
 func (v *visitor) do(steps ...chromedp.Action[chromedp.Void]) {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, testkit.Patience)
+	ctx, cancel := context.WithTimeout(v.ctx, testkit.Timeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		v.shot("failed")
@@ -64,9 +57,9 @@ func (v *visitor) do(steps ...chromedp.Action[chromedp.Void]) {
 // until waits until a condition holds in the page.
 func (v *visitor) until(condition string) {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, testkit.Patience)
+	ctx, cancel := context.WithTimeout(v.ctx, testkit.Timeout)
 	defer cancel()
-	poll := chromedp.Poll[bool](condition, chromedp.WithPollingInterval(20*time.Millisecond), chromedp.WithPollingTimeout(testkit.Patience))
+	poll := chromedp.Poll[bool](condition, chromedp.WithPollingInterval(20*time.Millisecond), chromedp.WithPollingTimeout(testkit.Timeout))
 	if _, err := chromedp.Run(ctx, poll); err != nil {
 		v.shot("failed")
 		v.t.Fatalf("%s: %v; the page shows: %s", condition, err, v.text("body"))
@@ -75,7 +68,7 @@ func (v *visitor) until(condition string) {
 
 func (v *visitor) text(selector string) string {
 	v.t.Helper()
-	ctx, cancel := context.WithTimeout(v.ctx, testkit.Patience)
+	ctx, cancel := context.WithTimeout(v.ctx, testkit.Timeout)
 	defer cancel()
 	s, err := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf("document.querySelector(%q).innerText", selector)))
 	if err != nil {
@@ -84,7 +77,7 @@ func (v *visitor) text(selector string) string {
 	return s
 }
 
-// shot takes a screenshot if GAMED_SCREENSHOTS names a directory.
+// shot takes a screenshot if go test has -artifacts.
 func (v *visitor) shot(name string) {
 	if v.shots == "" {
 		return
@@ -126,7 +119,7 @@ func (v *visitor) hears(text string) {
 // A visitor plays a whole show in a browser and reloads the page in the middle. While the second question is open, the visitor kills the
 // node to which the page is connected, and then answers. The answer counts, and the visitor wins.
 func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
 	tm, in, code := demoing(t, "--questions", "2", "--seconds", "2m", "--pause", "1m") // the test moves the show on, not the clock
 	t.Cleanup(func() {

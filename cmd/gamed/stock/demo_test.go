@@ -9,14 +9,13 @@ import (
 	"time"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // demoing runs `gamed demo`. Lines that are written to in are commands at its prompt.
 func demoing(t *testing.T, args ...string) (tm *terminal, in *io.PipeWriter, code chan int) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("runs clusters in real time")
-	}
+	tier.SkipUnderRace(t, "it runs clusters in real time")
 	tm = newTerminal()
 	r, in := io.Pipe()
 	tm.Stdin = r
@@ -126,7 +125,7 @@ func TestDemoWithoutInputShowsOneShow(t *testing.T) {
 		if c != exitOK || strings.Count(tm.out.String(), "The show is over") != 1 {
 			t.Errorf("exit code %d:\n%s\n%s", c, tm.out.String(), tm.err.String())
 		}
-	case <-time.After(testkit.Patience):
+	case <-time.After(testkit.Timeout):
 		t.Fatalf("does not end:\n%s", tm.out.String())
 	}
 }

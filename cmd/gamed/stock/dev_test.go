@@ -2,7 +2,6 @@ package stock
 
 import (
 	"bytes"
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,9 +13,8 @@ import (
 
 	"gamed/client"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
-
-var isStrict = flag.Bool("stock.all", false, "enforce the promised times; needs an idle machine")
 
 // background runs a program until the test ends, and returns its output.
 func background(t *testing.T, dir, program string, args ...string) *buffer {
@@ -45,11 +43,9 @@ func printed(t *testing.T, out *buffer, pattern string) string {
 }
 
 func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it only watches other processes")
-	}
+	tier.SkipUnderRace(t, "it only watches other processes")
 	dir := filepath.Join(t.TempDir(), "duel")
 	for _, want := range []int{exitOK, exitUsage} { // the second time it must not overwrite
 		if code, _, errs := gamed(t, "new", dir, "--source", "../../.."); code != want {
@@ -109,8 +105,7 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 	if got := pressUntil("the new code runs"); got != "new code" || ann.Stats().Sessions != 1 {
 		t.Errorf("answered %q in session %d", got, ann.Stats().Sessions)
 	}
-	if longest > testkit.Limit(*isStrict, 2500*time.Millisecond) { // the compiler runs meanwhile. A lost call is sent again after 3 s
-		t.Errorf("a press waited %v: players should resume within a second", longest)
-	}
+	// The compiler runs meanwhile. A lost call would be sent again after 3 s.
+	tier.CheckTime(t, "the longest press", longest, 2500*time.Millisecond)
 	t.Logf("the longest of %d presses took %v\n%s", presses, longest, out)
 }

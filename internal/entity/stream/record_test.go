@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 // sections is a copy that applies changes.
@@ -15,6 +17,7 @@ func (s sections) Delete(name string)            { delete(s, name) }
 
 // After any pushes a copy equals the stream, whether it got them one by one or as a whole. It has no more than the stream's history.
 func TestACopyOfAStreamIsTheStream(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var s Stream
 		copied := sections{}

@@ -7,12 +7,15 @@ import (
 
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // The stream behaves like a list of all pushes.
 func TestStreamModel(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var s Stream
 		var all [][]byte

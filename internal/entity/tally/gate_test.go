@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/part"
+	"gamed/test/testkit/tier"
 )
 
 func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
@@ -89,6 +90,7 @@ type clusterNode struct {
 // A round is collected while partitions move and nodes crash. All players add once when they are told before each attempt; others also add
 // at any time. The sum of the complete attempt is what was accepted. Nothing is accepted after it, and all players were asked.
 func TestARoundIsCollectedOnce(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var nodes []*clusterNode
 		for range 4 {

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/part"
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -148,6 +149,7 @@ func TestSumsAreExact(t *testing.T) {
 		given map[string][]int64
 		score map[string]*part.Scored
 	}
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := []*Set{newSet(), newSet()}
 		closed := []map[string]bool{{}, {}}

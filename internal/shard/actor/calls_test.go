@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 func TestAResumedCallIsAnsweredLikeOthers(t *testing.T) {
@@ -55,6 +57,7 @@ func TestReferencesOfTwoLivesDiffer(t *testing.T) {
 }
 
 func TestCallsModel(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var c Calls[int]
 		type open struct {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"gamed/test/testkit/tier"
 )
 
 func TestOneReceiverMayHave1024Waiting(t *testing.T) {
@@ -232,6 +234,7 @@ func TestOrderPerSenderAndNothingLost(t *testing.T) {
 
 // The mailbox behaves like a plain list.
 func TestMailboxModel(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		m := NewMailbox[int]()
 		var want, out []int

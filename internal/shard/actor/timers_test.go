@@ -9,11 +9,13 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 type timerKey struct{ scope, name string }
 
 func TestTimersModel(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var timers Timers
 		model := map[timerKey]time.Time{}
@@ -78,6 +80,7 @@ func TestTimersModel(t *testing.T) {
 
 // A timer that moves to another node may be late by less than a millisecond, and never early.
 func TestTimersTravel(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		now := time.Unix(1_700_000_000, rapid.Int64Range(0, 1e9-1).Draw(t, "ns"))
 		var timers Timers

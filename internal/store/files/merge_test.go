@@ -20,6 +20,7 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 func compactAll(t testing.TB, s *Store) {
@@ -35,6 +36,7 @@ func saveOne(t testing.TB, s *Store, w store.Write) {
 
 // Flushes and snapshots make Pebble join only some changes of a key. A deletion among them must still hide the section in an older one.
 func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
+	tier.SeedRapid(t)
 	rapid.Check(t, func(r *rapid.T) {
 		s, err := Open("/data", Options{FS: vfs.NewMem()})
 		testkit.Must(t, err)

@@ -1,19 +1,18 @@
 package files
 
 import (
-	"os"
 	"syscall"
 	"testing"
+
+	"gamed/test/testkit/tier"
 )
 
 // mountSmall mounts a file system of 3 MiB at dir until the test ends.
 func mountSmall(t *testing.T, dir string) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, to mount a small file system")
-	}
+	tier.Require(t, tier.CI) // it needs root
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=3m"); err != nil {
-		t.Skipf("needs the right to mount a small file system: %v", err)
+		t.Fatalf("needs the right to mount a small file system: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 0); err != nil {

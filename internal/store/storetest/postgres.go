@@ -22,6 +22,7 @@ import (
 
 	"gamed/internal/wait"
 	"gamed/test/testkit/port"
+	"gamed/test/testkit/tier"
 )
 
 // Postgres is a server of its own, in a temporary directory, on a loopback port.
@@ -34,9 +35,10 @@ type Postgres struct {
 	dbs  atomic.Int32
 }
 
-// StartPostgres starts a server that ends with the test. It fails the test when PostgreSQL is not installed.
+// StartPostgres starts a server that ends with the test. The quick tier skips the test. The others fail it without PostgreSQL.
 func StartPostgres(t testing.TB) *Postgres {
 	t.Helper()
+	tier.Require(t, tier.CI)
 	p := newServer(t)
 	p.run(t, "initdb", "--pgdata", p.data(), "--username", "gamed", "--auth", "trust", "--no-sync", "--encoding", "UTF8", "--locale", "C")
 	p.Start(t)

@@ -12,15 +12,18 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// lab creates a network for the test. It skips the test where that is impossible.
+// lab creates a network for the test. That needs root, so the quick tier skips the test.
 func lab(t *testing.T, hosts ...string) *Lab {
 	t.Helper()
+	tier.Require(t, tier.CI)
 	if err := Check(); err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	l, err := New(t.Context(), hosts...)
 	if err != nil {

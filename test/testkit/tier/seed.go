@@ -1,0 +1,97 @@
+package tier
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"iter"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// ParseSeed returns the seed for a value of GAMED_SEED. The empty value is 1.
+func ParseSeed(text string) (uint64, error) {
+	seed, err := strconv.ParseUint(cmp.Or(text, "1"), 10, 63)
+	if err != nil || seed == 0 {
+		return 0, fmt.Errorf("GAMED_SEED is %q: use a whole number from 1 on", text)
+	}
+	return seed, nil
+}
+
+// FirstSeed returns the seed of this run, for a test that prints Replay itself.
+func FirstSeed() uint64 {
+	seed, err := ParseSeed(os.Getenv("GAMED_SEED"))
+	exitOn(err)
+	return seed
+}
+
+// seeded has the running tests that have called Seed, so that each prints its command only once.
+var seeded sync.Map
+
+// Seed returns the seed of this run. If the test fails, it prints how to replay it.
+func Seed(t testing.TB) uint64 {
+	seed := FirstSeed()
+	if _, isKnown := seeded.LoadOrStore(t, true); isKnown {
+		return seed
+	}
+
+	t.Cleanup(func() {
+		seeded.Delete(t)
+		if t.Failed() {
+			t.Log(Replay(t, seed))
+		}
+	})
+	return seed
+}
+
+// Seeds yields count seeds, beginning with that of this run. It yields more until the time atLeast has passed. It stops at the first
+// seed that fails the test, and prints how to replay that one. Do not call it in fake time.
+func Seeds(t testing.TB, count int, atLeast time.Duration) iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		seed, end := FirstSeed(), time.Now().Add(atLeast)
+		defer func() { // also after t.Fatal
+			if t.Failed() {
+				t.Log(Replay(t, seed))
+			}
+		}()
+
+		for done := 0; done < count || time.Now().Before(end); done++ {
+			if !yield(seed) || t.Failed() {
+				return
+			}
+			seed++
+		}
+	}
+}
+
+// Replay returns a sentence with the command that runs a test again with a seed.
+func Replay(t testing.TB, seed uint64) string {
+	name, _, _ := strings.Cut(t.Name(), "/")
+	return fmt.Sprintf("to replay, run in this package: GAMED_TIER=%s GAMED_SEED=%d go test -count=1 -run '^%s$'", Current(), seed, name)
+}
+
+var rapidOnce sync.Once
+
+// SeedRapid gives the seed of this run to the library rapid. Call it before rapid.Check. The flag -rapid.seed still wins.
+func SeedRapid(t testing.TB) {
+	seed := Seed(t)
+	rapidOnce.Do(func() {
+		if setting := flag.Lookup("rapid.seed").Value; setting.String() == "0" {
+			exitOn(setting.Set(strconv.FormatUint(seed, 10)))
+		}
+	})
+}
+
+// SoakTime returns how long the soak and the simulations are asked to run by GAMED_MINUTES. Without that it is 0.
+func SoakTime() time.Duration {
+	text := os.Getenv("GAMED_MINUTES")
+	length, err := time.ParseDuration(cmp.Or(text, "0") + "m")
+	if err != nil || length < 0 {
+		exitOn(fmt.Errorf("GAMED_MINUTES is %q: use a number of minutes, such as 30", text))
+	}
+	return length
+}

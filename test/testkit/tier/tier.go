@@ -1,0 +1,134 @@
+// Package tier tells a test how much to do. It imports only the standard library, so the tests of every package can use it.
+//
+// GAMED_TIER selects the tier:
+//
+//   - quick, the default, needs only Go.
+//   - ci also needs root, Docker, a browser, PostgreSQL and other tools. It runs every test that a promise names.
+//   - full has the large sizes. It is the only tier that judges real time, so it needs an idle machine.
+//
+// GAMED_SEED is the seed of all random choices; the default is 1. GAMED_MINUTES makes the soak and the simulations run for so long.
+//
+// Call the functions from within a test, not for the value of a package variable. Otherwise go test does not see that the result depends
+// on the environment, and takes it from its cache.
+package tier
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Tier is a level of testing. A higher tier runs all tests of the lower ones.
+type Tier int
+
+// The tiers, from the lowest to the highest.
+const (
+	Quick Tier = iota
+	CI
+	Full
+)
+
+// The keys of the attributes that this package adds to a test's output. The runner in test/tiers reads them.
+const (
+	NeedsKey = "needs-tier" // the test was skipped; the value is the tier that runs it
+	TimeKey  = "time"       // a time was judged; the value is "TOOK PROMISED WHAT"
+)
+
+var names = []string{"quick", "ci", "full"}
+
+// String returns the tier's name in GAMED_TIER.
+func (t Tier) String() string { return names[t] }
+
+// Parse returns the tier of a name. The empty name is Quick.
+func Parse(name string) (Tier, error) {
+	if name == "" {
+		return Quick, nil
+	}
+
+	index := slices.Index(names, name)
+	if index < 0 {
+		return Quick, fmt.Errorf("GAMED_TIER is %q: use quick, ci or full", name)
+	}
+	return Tier(index), nil
+}
+
+// Current returns the tier of this run.
+func Current() Tier {
+	current, err := Parse(os.Getenv("GAMED_TIER"))
+	exitOn(err)
+	return current
+}
+
+// exitOn ends the process if a setting is wrong. No test can give a true result then.
+func exitOn(err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(2)
+	}
+}
+
+// IsFull reports whether this run is of the full tier.
+func IsFull() bool { return Current() == Full }
+
+// Pick returns the value for the tier of this run.
+func Pick[T any](quick, ci, full T) T { return []T{quick, ci, full}[Current()] }
+
+// Require skips a test in the tiers below lowest. A test that a promise names may leave some of its cases to Full, but not all.
+func Require(t testing.TB, lowest Tier) {
+	t.Helper()
+	if Current() < lowest {
+		t.Attr(NeedsKey, lowest.String())
+		t.Skipf("NOT TESTED in the %s tier: set GAMED_TIER=%s, or run make test-%[2]s", Current(), lowest)
+	}
+}
+
+// RequireProgram returns the path of a program that Go does not bring. The quick tier skips the test. In the others a missing program
+// fails it.
+func RequireProgram(t testing.TB, program, aptPackage string) string {
+	t.Helper()
+	Require(t, CI)
+
+	for _, name := range []string{program, "/usr/sbin/" + program} { // only root has /usr/sbin in its path
+		if path, err := exec.LookPath(name); err == nil {
+			return path
+		}
+	}
+	t.Fatalf("%s is missing: apt-get install %s", program, aptPackage)
+	return ""
+}
+
+// SkipUnderRace skips a test if the race detector is on.
+func SkipUnderRace(t testing.TB, why string) {
+	t.Helper()
+	if IsRace {
+		t.Skip("not under the race detector: " + why)
+	}
+}
+
+// CheckTime fails a test of the full tier if something took longer than promised. In the other tiers any process may be delayed by other
+// tests, so they only log the time.
+func CheckTime(t testing.TB, what string, took, promised time.Duration) {
+	t.Helper()
+	if !IsFull() {
+		t.Logf("%s: %v (not judged; the full tier allows %v)", what, took, promised)
+		return
+	}
+
+	t.Attr(TimeKey, fmt.Sprint(took, " ", promised, " ", strings.Join(strings.Fields(what), " ")))
+	if took > promised {
+		t.Errorf("%s: %v, want at most %v", what, took, promised)
+	}
+}
+
+// ArtifactDir returns the folder for a test's screenshots and logs. It returns "" unless go test -artifacts keeps them.
+func ArtifactDir(t testing.TB) string {
+	if flag.Lookup("test.artifacts").Value.String() != "true" {
+		return ""
+	}
+	return t.ArtifactDir()
+}
