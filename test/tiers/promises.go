@@ -1,0 +1,59 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"gamed/test/testkit/tier"
+)
+
+// promisePages name the tests that must run.
+var promisePages = []string{"docs/PROMISES.md", "SECURITY.md"}
+
+var quotedTest = regexp.MustCompile("`((?:Test|Fuzz)[A-Z]\\w*)`")
+
+// readPromises returns the names of the promised tests. A name stands for the tests of that name in all packages.
+func readPromises(root string, packages []testPackage) (map[string]bool, error) {
+	promised := map[string]bool{}
+	for _, page := range promisePages {
+		text, err := os.ReadFile(filepath.Join(root, page))
+		if err != nil {
+			return nil, err
+		}
+
+		for _, match := range quotedTest.FindAllStringSubmatch(string(text), -1) {
+			name := match[1]
+			if !slices.ContainsFunc(packages, func(p testPackage) bool { return slices.Contains(p.tests, name) }) {
+				return nil, fmt.Errorf("%s names %s, but no package has that test on this system", page, name)
+			}
+			promised[name] = true
+		}
+	}
+	return promised, nil
+}
+
+// findBrokenPromise returns why a promised test that did not fail still proves nothing, or "".
+//
+// A case may be left to the full tier by tier.Require, if another case of the same test has passed. Every other skip breaks the promise.
+func (l *testLog) findBrokenPromise(name string) string {
+	for _, record := range l.family(name) {
+		if record.status() != skipped {
+			continue
+		}
+
+		slash := strings.LastIndexByte(record.name, '/')
+		if slash < 0 || record.needs != tier.Full.String() {
+			return fmt.Sprintf("a promise names it, but %s was skipped: %s", record.name, record.lastMessage())
+		}
+
+		cases := l.family(record.name[:slash])[1:]
+		if !slices.ContainsFunc(cases, func(c *testRecord) bool { return c.status() == passed }) {
+			return "a promise names it, but all its cases are left to the full tier"
+		}
+	}
+	return ""
+}
