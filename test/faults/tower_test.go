@@ -257,7 +257,8 @@ func TestMonitors(t *testing.T) {
 // TestMonitorsInASplit checks monitors in a split. The part on the side of the player's client is told once, and nothing more comes after
 // the heal.
 func TestMonitorsInASplit(t *testing.T) {
-	tier.Require(t, tier.Full)
+	tier.Require(t, tier.CI)
+	t.Parallel()
 	for _, policy := range []string{"available", "quorum"} {
 		t.Run(policy, func(t *testing.T) {
 			w := tower(t, 3, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", "3"}})

@@ -78,7 +78,7 @@ func (l *logins) stop() {
 	<-l.done
 }
 
-// judge ends the logins. In the long run there must be atLeast of them. 99 of 100 must have worked within two seconds.
+// judge ends the logins. In the full tier there must be atLeast of them. 99 of 100 must have worked within two seconds.
 func (l *logins) judge(atLeast int) {
 	l.t.Helper()
 	testkit.Await(l.t, "a login", l.begun.Load)
