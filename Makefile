@@ -78,7 +78,7 @@ race-build:
 # Without the simulations: most use a single goroutine, so they have no races. Those of whole clusters in one synctest bubble crashed the
 # race detector's runtime (Go 1.26.8). The games, agreement, placement and deliver start no goroutine.
 # A node needs several times the CPU time here. If many run at once, they miss their heartbeats.
-NO_RACE := %/deploy %/scenario %/gamed-load %/faults %/hostile %/show %/console %/arch %/tiers %/conformance %/agreement %/placement %/deliver
+NO_RACE := %/deploy %/scenario %/gamed-load %/faults %/hostile %/show %/console %/arch %/tiers %/conformance %/consensus %/placement %/deliver
 race:
 	GAMED_TIER=$${GAMED_TIER:-ci} CGO_ENABLED=1 go test -p 2 -parallel 2 $(RACE) -vet=off -skip '^TestSim' \
 		$(filter-out $(NO_RACE) $(shell go list -m)/games/%,$(shell go list ./...))

@@ -85,20 +85,22 @@ type Gap struct {
 }
 
 func (o Options) withDefaults() (Options, error) {
-	given := 0
+	identities := 0
 	for _, is := range []bool{o.Name != "", o.Token != "", o.Tokens != nil, o.Guest} {
 		if is {
-			given++
+			identities++
 		}
 	}
+
 	switch {
-	case given == 0:
+	case identities == 0:
 		return o, errors.New("client: one of Name, Token, Tokens and Guest is needed")
-	case given > 1:
+	case identities > 1:
 		return o, errors.New("client: Name, Token, Tokens and Guest exclude each other")
 	case o.Name != "" && !protocol.ValidPlayer(o.Name):
 		return o, errors.New("client: Name: want 1-64 of A-Za-z0-9_.-")
 	}
+
 	orDefault(&o.DialTimeout, 15*time.Second)
 	orDefault(&o.ConnectTimeout, 3*time.Second)
 	orDefault(&o.HelloTimeout, 10*time.Second)
@@ -108,10 +110,12 @@ func (o Options) withDefaults() (Options, error) {
 	orDefault(&o.BackoffMax, 5*time.Second)
 	orDefault(&o.PushQueue, 1024)
 	o.BackoffMax = max(o.BackoffMax, o.BackoffMin)
+
 	if o.Dialer == nil {
 		d := &net.Dialer{KeepAlive: -1} // no TCP keep-alive: the protocol has its own heartbeat
 		o.Dialer = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
+
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return o, nil
 }

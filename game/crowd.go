@@ -53,11 +53,13 @@ func Shared[T any](c *PlayerContext) (v T, ok bool) {
 	if s == nil {
 		return v, false
 	}
+
 	if cached := s.Decoded.Load(); cached != nil {
 		if v, ok = (*cached).(T); ok {
 			return v, true
 		}
 	}
+
 	fresh := ownReader[T]("the shared value of " + c.Topic())(s.Payload)
 	s.Decoded.Store(new(any(fresh)))
 	return fresh, true
@@ -97,7 +99,7 @@ func (c *PlayerContext) TallyScore(round string, score int32, label string) bool
 
 // IsAmong reports whether a sum lacks this player.
 func (c *PlayerContext) IsAmong(u Uncounted) bool {
-	return c.raw.Tallies.IsAmong(u) || branch.Lacks(c.raw, u)
+	return c.raw.Tallies.IsAmong(u) || branch.IsLeftOutOfSum(c.raw, u)
 }
 
 // Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash.
@@ -119,7 +121,10 @@ func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 
 // OnPartialTally is OnTally that waits only so long for players whose owner and copies are all down.
 func OnPartialTally[S any](wait time.Duration, f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{hook{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) { l.tally, l.patience = f, wait }}
+	return Handler[S, *RoomContext]{hook{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) {
+		l.tally = f
+		l.patience = wait
+	}}
 }
 
 func checkRound(round string) string {

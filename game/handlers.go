@@ -187,6 +187,7 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 		timers:      map[string]func(*S, C){},
 		tasks:       map[string]*part.Task{},
 	}
+
 	for _, h := range list {
 		if l.declared[h.hook] {
 			panic(fmt.Sprintf("game: two handlers for %v", h.hook))
@@ -194,6 +195,7 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 		l.declared[h.hook] = true
 		h.add(l)
 	}
+
 	blank := newPart(l)
 	l.blank = sum(blank.appendState(nil))
 	return l
@@ -223,7 +225,8 @@ var (
 )
 
 func newCallee[S any, C AnyContext, In, Out any](event string, from source, f func(*S, C, In) (Out, error)) *callee[S, C] {
-	in, out := codecOf[In](event, from.use), encoderOf[Out](event, from.use)
+	in := codecOf[In](event, from.use)
+	out := encoderOf[Out](event, from.use)
 	signature := part.Signature{In: reflect.TypeFor[In](), Out: reflect.TypeFor[Out]()}
 	return &callee[S, C]{event: event, signature: signature, call: func(s *S, c C, p Payload) (answer Payload, invalid, refused error) {
 		var v In
@@ -279,7 +282,7 @@ func encoderOf[T any](event string, use codec.Use) *codec.Codec {
 // codecOf is encoderOf for a type that is also decoded.
 func codecOf[T any](event string, use codec.Use) *codec.Codec {
 	c := encoderOf[T](event, use)
-	if !c.Reads() {
+	if !c.CanRead() {
 		panic(fmt.Sprintf("game: %s: %s has a field of type any, and the server cannot know what to read there: use a struct or game.Payload",
 			event, reflect.TypeFor[T]()))
 	}

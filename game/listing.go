@@ -86,15 +86,19 @@ func (c *RoomContext) List(labels Labels) {
 	if err := labels.check(); err != nil {
 		panic("game: List: " + err.Error())
 	}
+
 	own, _ := c.listings().Get("")
-	own.Labels, own.IsListed, own.IsSent = labels, true, false
+	own.Labels = labels
+	own.IsListed = true
+	own.IsSent = false
 	c.listings().Put("", own)
 }
 
 // Unlist takes the room out of the lobby.
 func (c *RoomContext) Unlist() {
 	if own, _ := c.listings().Get(""); own.IsListed {
-		own.IsListed, own.IsSent = false, false
+		own.IsListed = false
+		own.IsSent = false
 		c.listings().Put("", own)
 	}
 }
@@ -105,17 +109,23 @@ func (r *typedRoom[S]) reserve(c *RoomContext, p Payload) error {
 	if err := p.Decode(&in); err != nil {
 		return err
 	}
+
 	own, _ := c.listings().Get("")
 	switch {
 	case in.IsNew:
-		own.Labels, own.IsListed, own.ByLobby = in.Labels, true, true
+		own.Labels = in.Labels
+		own.IsListed = true
+		own.ByLobby = true
 	case !own.IsListed:
 		return Refuse(protocol.CodeNotFound, "the room is not listed")
 	case r.seats().InviteOnly:
 		return errNoSeat
 	}
-	own.Ticket, own.IsSent = in.Ticket, false
+
+	own.Ticket = in.Ticket
+	own.IsSent = false
 	c.listings().Put("", own)
+
 	if in.IsNew {
 		c.player = in.Player
 		if err := r.open(&r.state, c, in.Labels); err != nil {
@@ -131,27 +141,36 @@ func (c *RoomContext) report() {
 	if out := c.raw.Outcome(); !ok || out.Undo || out.IsUnknown {
 		return
 	}
+
 	mayHoldMoney := c.noteMoney()
-	players, free := c.seated(), max(c.freeSeats(), 0)
+	players := c.seated()
+	free := max(c.freeSeats(), 0)
 	if c.room.seats().InviteOnly {
 		free = 0
 	}
 	isEmpty := players+c.raw.Entries.Len(invitations) == 0
+
 	// The entry's score has the numbers that were sent last, and Put resets it. So a tick need not decode the entry.
 	sent := int64(players+1)<<32 | int64(free)
 	if e.Score == sent && !isEmpty {
 		return
 	}
+
 	own := c.listings().decode(e)
 	if own.IsListed || !own.IsSent {
-		own.Players, own.Free, own.IsListed, own.IsSent = players, free, own.IsListed && !isEmpty, true
+		own.Players = players
+		own.Free = free
+		own.IsListed = own.IsListed && !isEmpty
+		own.IsSent = true
 		name, _, _ := protocol.SplitTopic(c.Topic())
 		c.Deliver(Address{Topic: name + ":"}, listingEvent, own.listing)
 	}
+
 	if !isEmpty {
 		c.listings().put("", sent, own)
 		return
 	}
+
 	c.listings().Delete("")
 	if own.ByLobby && (!mayHoldMoney || c.declared[hook{kind: "OnClose"}]) {
 		c.Close()

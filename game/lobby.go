@@ -60,6 +60,7 @@ func (l *lobby) Call(c *part.Context, m *part.Message) {
 	default:
 		err = Refuse(protocol.CodeNotFound, "%s is a matchmaker: call queue or cancel", c.Me.Topic)
 	}
+
 	if err != nil {
 		c.Outcome().Answer = refusal(err)
 	}
@@ -71,6 +72,7 @@ func (l *lobby) callOfListings(c *part.Context, m *part.Message) error {
 	if err == nil {
 		err = in.Labels.check()
 	}
+
 	switch {
 	case err != nil:
 	case m.Once && m.Event == listingEvent:
@@ -94,6 +96,7 @@ func (l *lobby) update(c *part.Context, m *part.Message) error {
 		listedRooms(c).Delete(m.From.Topic)
 		return nil
 	}
+
 	old, _ := listedRooms(c).Get(m.From.Topic)
 	in.Ticket = max(in.Ticket, old.Ticket) // the room does not count the reservations that it refused
 	putListed(c, m.From.Topic, listed{in, max(old.Sent, in.Ticket)})
@@ -111,7 +114,7 @@ func (l *lobby) list(c *part.Context, wanted Labels) {
 	var out struct{ Rooms []listedRoom }
 	for topic, room := range listedRooms(c).All() {
 		if room.Labels.has(wanted) {
-			out.Rooms = append(out.Rooms, listedRoom{topic, room.Labels, room.Players, room.free()})
+			out.Rooms = append(out.Rooms, listedRoom{Topic: topic, Labels: room.Labels, Players: room.Players, Free: room.free()})
 		}
 		if len(out.Rooms) == maxListed {
 			break
@@ -134,19 +137,24 @@ func (l *lobby) find(c *part.Context, player string, wanted Labels) error {
 
 // propose sends a reservation to the best room, or to a new one.
 func (l *lobby) propose(c *part.Context, r reservation) {
-	topic, room := "", listed{listing: listing{Labels: r.Labels, Free: l.seats}}
+	topic := ""
+	room := listed{listing: listing{Labels: r.Labels, Free: l.seats}}
 	for t, candidate := range listedRooms(c).All() {
 		if candidate.free() == 0 {
 			break
 		}
 		if candidate.Labels.has(r.Labels) {
-			topic, room = t, candidate
+			topic = t
+			room = candidate
 			break
 		}
 	}
-	if r.IsNew = topic == ""; r.IsNew {
+
+	r.IsNew = topic == ""
+	if r.IsNew {
 		topic = l.newTopic(c)
 	}
+
 	room.Sent++
 	r.Ticket = room.Sent
 	putListed(c, topic, room)
@@ -167,6 +175,7 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 	if d.Event != reserveEvent {
 		return
 	}
+
 	var r reservation
 	if err := d.Payload.Decode(&r); err != nil {
 		return // never: the lobby has encoded it
@@ -175,12 +184,15 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 		c.ReplyTo(r.Caller, part.NewMap().Text("topic", d.To.Topic))
 		return
 	}
+
 	if room, ok := listedRooms(c).Get(d.To.Topic); ok && d.Code == protocol.CodeForbidden && !r.IsNew {
-		room.Free, room.Ticket = 0, max(room.Ticket, r.Ticket)
+		room.Free = 0
+		room.Ticket = max(room.Ticket, r.Ticket)
 		putListed(c, d.To.Topic, room)
 	} else {
 		listedRooms(c).Delete(d.To.Topic)
 	}
+
 	if r.IsNew { // another new room would refuse the labels too
 		c.FailTo(r.Caller, d.Code, d.Text)
 		return

@@ -27,7 +27,9 @@ type typedPlayer[S any] struct {
 
 func (p *typedPlayer[S]) context(c *part.Context) *PlayerContext {
 	ctx := &contextsOf(c).player
-	ctx.raw, ctx.declared, ctx.player = c, p.declared, c.Me.Player
+	ctx.raw = c
+	ctx.declared = p.declared
+	ctx.player = c.Me.Player
 	return ctx
 }
 
@@ -41,6 +43,7 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 		refuse(c, errJoinFirst, false)
 	case h != nil:
 		p.call(ctx, m.Payload, h)
+
 	case p.other != nil:
 		p.ensure(ctx)
 		answer, err := p.other(&p.state, ctx, m.Event, m.Payload)
@@ -50,6 +53,7 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 		}
 		c.ReplyPayload(answer)
 		p.commit(c)
+
 	case strings.HasPrefix(m.Event, "."): // otherwise a client could ask for the room's Brief
 		c.Fail(protocol.CodeNotFound, "%s has no event %q", c.Me.Topic, m.Event)
 	default:
@@ -80,7 +84,8 @@ func (p *typedPlayer[S]) Joined(c *part.Context, view Payload) {
 		return
 	}
 	if p.call(p.context(c), view, p.view) {
-		fields, answer := view.Fields(), &c.Outcome().Answer
+		fields := view.Fields()
+		answer := &c.Outcome().Answer
 		answer.Payload = completeView(answer.Payload, uint64(fields.Int("offset")), fields.Has(delta.Marker)) // the room wrote it
 	}
 }

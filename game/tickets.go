@@ -26,9 +26,11 @@ func Matchmaker[S, T any](
 	rule func(waiting []Ticket[T]) [][]Ticket[T], begin func(*S, *RoomContext, []Ticket[T]) error,
 ) Handler[S, *RoomContext] {
 	mustBeWish[T]()
-	m, decode := newMatchmaker(rule), ownReader[T](queueEvent)
+	m := newMatchmaker(rule)
+	decode := ownReader[T](queueEvent)
 	return Handler[S, *RoomContext]{hook{kind: "Matchmaker"}, func(l *handlers[S, *RoomContext]) {
-		if l.matchmaker = m; begin != nil {
+		l.matchmaker = m
+		if begin != nil {
 			l.begin = func(s *S, c *RoomContext, match []ticket) error { return begin(s, c, typedTickets(match, decode)) }
 		}
 	}}
@@ -106,7 +108,8 @@ type matchmaker struct {
 }
 
 func newMatchmaker[T any](rule func([]Ticket[T]) [][]Ticket[T]) *matchmaker {
-	own, decode := codecOf[T](queueEvent, codec.Own), ownReader[T](queueEvent)
+	own := codecOf[T](queueEvent, codec.Own)
+	decode := ownReader[T](queueEvent)
 	reader := func(from source) func(Payload) (Payload, error) {
 		in := codecOf[T](queueEvent, from.use)
 		return func(p Payload) (Payload, error) {
@@ -115,6 +118,7 @@ func newMatchmaker[T any](rule func([]Ticket[T]) [][]Ticket[T]) *matchmaker {
 			return encode(own, &wish), err
 		}
 	}
+
 	return &matchmaker{
 		readWish: map[string]func(Payload) (Payload, error){queueEvent: reader(fromClients), wishEvent: reader(fromParts)},
 		rule:     func(waiting []ticket) []match { return matchesOf(rule(typedTickets(waiting, decode)), waiting) },
@@ -138,6 +142,7 @@ func matchesOf[T any](result [][]Ticket[T], waiting []ticket) []match {
 	for _, t := range waiting {
 		free[t.Players[0]] = t
 	}
+
 	matches := make([]match, min(len(result), maxMatches))
 	for i := range matches {
 		for _, t := range result[i] {
@@ -158,6 +163,7 @@ func (l *lobby) queue(c *part.Context, m *part.Message) error {
 	if err = cmp.Or(err, m.Payload.Decode(&in)); err != nil {
 		return err
 	}
+
 	party := append(in.Party, m.From.Player)
 	slices.Sort(party)
 	party = slices.Compact(party)
@@ -172,10 +178,12 @@ func (l *lobby) queue(c *part.Context, m *part.Message) error {
 	case c.Join() || !isWaiting:
 		old.Since = c.Now()
 	}
+
 	if seekers(c).Len() == 0 {
 		c.After(seekersTable, matchEvery)
 	}
-	seekers(c).put(m.From.Player, -old.Since.UnixMilli(), seeker{party, wish, old.Since})
+
+	seekers(c).put(m.From.Player, -old.Since.UnixMilli(), seeker{Party: party, Wish: wish, Since: old.Since})
 	return nil
 }
 
@@ -186,7 +194,8 @@ func (l *lobby) cancel(c *part.Context, player string) bool {
 		if other, _ := seekers(c).Get(name); !slices.Equal(other.Party, own.Party) {
 			continue
 		}
-		if dismissSeeker(c, name); name != player {
+		dismissSeeker(c, name)
+		if name != player {
 			pushTo(c, name, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", player+" has left the party"))
 		}
 	}
@@ -254,6 +263,7 @@ func (r *typedRoom[S]) beginMatch(c *RoomContext, m match) error {
 			return err
 		}
 	}
+
 	for _, player := range m.players() {
 		if err := c.reserve(player, matchSeatFor); err != nil {
 			return err

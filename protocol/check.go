@@ -26,7 +26,7 @@ var (
 //
 // Check does not check whether text is UTF-8. It neither recurses nor allocates. Its time depends on the values that are really there,
 // never on the lengths that they claim. So a short frame that claims a billion values costs nothing.
-func Check(b []byte) error { return check(b, 0, 1, MaxDepth) }
+func Check(b []byte) error { return checkValue(b, 0, 1, MaxDepth) }
 
 // CheckPayload checks that a client can read a REPLY or PUSH with this payload. names is the length of the push's topic and event, in
 // bytes. The error is ErrLength or one of Check.
@@ -41,14 +41,15 @@ func CheckPayload(p []byte, names int) error {
 	case len(p) == 0:
 		return nil
 	}
-	return check(p, 0, headValues, MaxDepth-1)
+	return checkValue(p, 0, headValues, MaxDepth-1)
 }
 
-// check is Check for the value that begins at i and must fill the rest of b. It may be at most deep levels deep. values is the number of
-// values seen so far, this one included.
-func check(b []byte, i, values, deep int) error {
+// checkValue is Check for the value that begins at i and must fill the rest of b. It may be at most maxDepth levels deep. values is the
+// number of values seen so far, this one included.
+func checkValue(b []byte, i, values, maxDepth int) error {
 	var open [MaxDepth]uint16 // values still to come in each array and map that is open
-	depth, left := 0, 1
+	depth := 0
+	left := 1
 	for {
 		for left == 0 {
 			if depth == 0 {
@@ -60,35 +61,42 @@ func check(b []byte, i, values, deep int) error {
 			depth--
 			left = int(open[depth&(MaxDepth-1)])
 		}
+
 		left--
 		if i >= len(b) {
 			return ErrTruncated
 		}
+
 		c := b[i]
 		i++
 		if c < 0x80 || c >= 0xe0 {
 			continue
 		}
+
 		var n int
 		if c >= 0xa0 && c < 0xc0 {
-			if n = int(c & 0x1f); n > len(b)-i {
+			n = int(c & 0x1f)
+			if n > len(b)-i {
 				return ErrTruncated
 			}
 			i += n
 			continue
 		}
+
 		if c < 0xa0 {
-			if n = int(c & 0x0f); c < 0x90 {
+			n = int(c & 0x0f)
+			if c < 0x90 {
 				n *= 2
 			}
 		} else {
-			h := &heads[c-0xc0]
+			h := &typeHeaders[c-0xc0]
 			if h.shape >= shapeBad {
 				if h.shape == shapeExt {
 					return ErrExt
 				}
 				return ErrCode
 			}
+
 			if int(h.size) > len(b)-i {
 				return ErrTruncated
 			}
@@ -96,12 +104,14 @@ func check(b []byte, i, values, deep int) error {
 				i += int(h.size)
 				continue
 			}
-			long := readLength(b[i:], h.size)
+
+			length := readLength(b[i:], h.size)
 			i += int(h.size)
-			if long > uint64(len(b)-i) {
+			if length > uint64(len(b)-i) {
 				return ErrTruncated
 			}
-			n = int(long)
+
+			n = int(length)
 			if h.shape == shapeText {
 				i += n
 				continue
@@ -110,15 +120,19 @@ func check(b []byte, i, values, deep int) error {
 				n *= 2
 			}
 		}
-		if depth == deep {
+
+		if depth == maxDepth {
 			return ErrDepth
 		}
-		if values += n; values > MaxValues {
+
+		values += n
+		if values > MaxValues {
 			return ErrValues
 		}
 		if n > len(b)-i {
 			return ErrTruncated
 		}
+
 		open[depth&(MaxDepth-1)] = uint16(left)
 		depth++
 		left = n
@@ -142,20 +156,23 @@ func (f *Call) Check(body []byte) bool {
 	if len(body) < 2 || body[0] != 0x94 && body[0] != 0x95 || body[1] != byte(KindCall) {
 		return false
 	}
-	i := f.head(body)
+
+	i := f.readHeadFast(body)
 	if i == 0 {
-		c := Cursor{data: body, at: 2}
-		if !f.readHead(&c) {
+		c := Cursor{data: body, pos: 2}
+		if !f.readRefTopicEvent(&c) {
 			return false
 		}
-		i = c.at
+		i = c.pos
 	}
+
 	if body[0] == 0x94 {
 		f.Payload = nilValue
 		return i == len(body)
 	}
+
 	f.Payload = body[i:len(body):len(body)]
-	return check(body, i, 1+5, MaxDepth-1) == nil
+	return checkValue(body, i, 1+5, MaxDepth-1) == nil
 }
 
 // What follows the first byte of a value, for first bytes from 0xc0 to 0xdf.
@@ -168,9 +185,9 @@ const (
 	shapeExt          // a length of size bytes (0: the length is fixed), a type, the data
 )
 
-type head struct{ shape, size uint8 }
+type typeHeader struct{ shape, size uint8 }
 
-var heads = [32]head{
+var typeHeaders = [32]typeHeader{
 	0xc0 - 0xc0: {shapeFixed, 0}, // nil
 	0xc1 - 0xc0: {shapeBad, 0},
 	0xc2 - 0xc0: {shapeFixed, 0}, // false

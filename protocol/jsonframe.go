@@ -15,27 +15,30 @@ func FrameFromJSON(dst, line []byte) ([]byte, error) {
 	if bytes.IndexByte(line, '\n') >= 0 {
 		return dst, ErrJSON // a newline counts as white space in JSON, but the echo of such a payload would be two lines
 	}
+
 	var r jsonReader
-	out, at := begin(dst)
-	out, err := r.convert(out, line)
+	out, at := beginFrame(dst)
+	out, err := r.appendAsMsgpack(out, line)
 	if err != nil {
 		return dst, err
 	}
+
 	body := out[at+LengthSize:]
 	if _, ok := FrameKind(body); !ok {
 		return dst, ErrFrame
 	}
-	if c, n, isCall := enter(body, KindCall, 4); isCall {
-		from := c.at
+
+	if c, n, isCall := openFrame(body, KindCall, 4); isCall {
+		from := c.pos
 		for range 3 { // ref, topic and event
 			c.Skip()
 		}
-		out = append(append(out[:at+LengthSize], 0x90|byte(min(n, 5)), byte(KindCall)), body[from:c.at]...)
+		out = append(append(out[:at+LengthSize], 0x90|byte(min(n, 5)), byte(KindCall)), body[from:c.pos]...)
 		if n > 4 {
 			out = AppendTaggedJSON(out, r.payload)
 		}
 	}
-	return end(out, at), nil
+	return finishFrame(out, at), nil
 }
 
 // CallRefFromJSON is CallRef for a JSON line.
@@ -44,6 +47,7 @@ func CallRefFromJSON(line []byte) (ref uint64, ok bool) {
 	if first, _ := tokens.Token(); first != json.Delim('[') {
 		return 0, false
 	}
+
 	head := AppendArray(nil, 5)
 	for range 4 {
 		var element json.RawMessage
@@ -61,6 +65,7 @@ func FrameToJSON(dst, body []byte) ([]byte, error) {
 	if err == nil {
 		return append(out, '\n'), nil
 	}
+
 	if reply, ok := ParseReply(body); ok {
 		frame := AppendReplyError(nil, reply.Ref, CodeInternal, "the answer has no JSON form", -1)
 		out, err = AppendJSON(dst, frame[LengthSize:])
@@ -68,6 +73,7 @@ func FrameToJSON(dst, body []byte) ([]byte, error) {
 		frame := AppendPush(nil, push.Topic, push.Offset, push.Event, nil)
 		out, err = AppendJSON(dst, frame[LengthSize:])
 	}
+
 	if err != nil {
 		return dst, err
 	}

@@ -29,7 +29,7 @@ func AppendJSON(dst, msgpack []byte) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	if c.at != len(msgpack) {
+	if c.pos != len(msgpack) {
 		return dst, ErrTrailing
 	}
 	return out, nil
@@ -44,14 +44,17 @@ func appendJSON(dst []byte, c *Cursor, depth int, isKey bool) (_ []byte, err err
 		if !isMap {
 			return appendScalar(dst, c, isKey)
 		}
-		n, brackets = pairs, "{}"
+		n = pairs
+		brackets = "{}"
 	}
+
 	switch {
 	case isKey:
 		return dst, ErrKey
 	case depth == MaxDepth:
 		return dst, ErrDepth
 	}
+
 	dst = append(dst, brackets[0])
 	for i := range n {
 		if i > 0 {
@@ -76,8 +79,9 @@ func appendScalar(dst []byte, c *Cursor, isKey bool) ([]byte, error) {
 			dst = base64.StdEncoding.AppendEncode(dst, text)
 			return append(dst, '"'), nil
 		}
-		return appendString(dst, text), nil
+		return appendJSONString(dst, text), nil
 	}
+
 	if first >= 0xc7 && first <= 0xc9 && !isKey {
 		if raw, ok := c.Raw(); ok {
 			if json, ok := TaggedJSON(raw); ok {
@@ -87,9 +91,11 @@ func appendScalar(dst []byte, c *Cursor, isKey bool) ([]byte, error) {
 		}
 		return dst, ErrTruncated
 	}
+
 	if isKey {
 		dst = append(dst, '"')
 	}
+
 	if v, ok := c.Float(); ok { // before the integers, because Int and Uint also accept whole floats
 		dst = appendFloatText(dst, v)
 	} else if v, ok := c.Uint(); ok {
@@ -101,18 +107,19 @@ func appendScalar(dst []byte, c *Cursor, isKey bool) ([]byte, error) {
 	} else if c.Nil() {
 		dst = append(dst, "null"...)
 	} else {
-		return dst, notScalar(c, isKey)
+		return dst, nonScalarError(c, isKey)
 	}
+
 	if isKey {
 		dst = append(dst, '"')
 	}
 	return dst, nil
 }
 
-// notScalar returns the error for a next value that JSON cannot represent.
-func notScalar(c *Cursor, isKey bool) error {
+// nonScalarError returns the error for a next value that JSON cannot represent.
+func nonScalarError(c *Cursor, isKey bool) error {
 	first := c.Peek()
-	switch isExt := first >= 0xc0 && first < 0xe0 && heads[first-0xc0].shape == shapeExt; {
+	switch isExt := first >= 0xc0 && first < 0xe0 && typeHeaders[first-0xc0].shape == shapeExt; {
 	case len(c.Rest()) == 0:
 		return ErrTruncated
 	case isExt && isKey:
@@ -133,6 +140,7 @@ func appendFloatText(dst []byte, v float64) []byte {
 	if abs := math.Abs(v); abs != 0 && (abs < 1e-6 || abs >= 1e21) {
 		return strconv.AppendFloat(dst, v, 'e', -1, 64)
 	}
+
 	dst = strconv.AppendFloat(dst, v, 'f', -1, 64)
 	if v == math.Trunc(v) {
 		dst = append(dst, ".0"...)
@@ -142,8 +150,8 @@ func appendFloatText(dst []byte, v float64) []byte {
 
 const hexDigits = "0123456789abcdef"
 
-// appendString writes text as a JSON string.
-func appendString(dst, text []byte) []byte {
+// appendJSONString writes text as a JSON string.
+func appendJSONString(dst, text []byte) []byte {
 	dst = append(dst, '"')
 	plain := 0 // start of the bytes that need no escape
 	for i := 0; i < len(text); {
@@ -152,6 +160,7 @@ func appendString(dst, text []byte) []byte {
 			i++
 			continue
 		}
+
 		if c >= utf8.RuneSelf {
 			r, size := utf8.DecodeRune(text[i:])
 			if r == utf8.RuneError && size == 1 {
@@ -162,15 +171,18 @@ func appendString(dst, text []byte) []byte {
 			i += size
 			continue
 		}
+
 		dst = append(dst, text[plain:i]...)
 		if short := strings.IndexByte(escapedChars, c); short >= 0 {
 			dst = append(dst, '\\', escapeLetters[short])
 		} else {
 			dst = append(dst, '\\', 'u', '0', '0', hexDigits[c>>4], hexDigits[c&15])
 		}
+
 		i++
 		plain = i
 	}
+
 	dst = append(dst, text[plain:]...)
 	return append(dst, '"')
 }

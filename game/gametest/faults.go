@@ -69,14 +69,17 @@ func (w *World) Crash(who game.Address) {
 // code continues from their states. Clients stay connected. Without games the code stays the same.
 func (w *World) Restart(games ...game.Game) {
 	w.tb.Helper()
-	if w.settle(); len(games) > 0 {
+	w.settle()
+	if len(games) > 0 {
 		w.setGames(games)
 		w.local.GamesChanged()
 	}
+
 	var keys []string
 	w.worker.EachEntity(func(key string, _ shard.Entity) bool { keys = append(keys, key); return true })
 	slices.Sort(keys)
 	clear(w.jobs)
+
 	for _, key := range keys {
 		w.worker.Restart(key)
 	}
@@ -115,6 +118,7 @@ func (w *World) pass(e envelope.Envelope) {
 			return
 		}
 	}
+
 	switch w.fateOf(&e) {
 	case Lose:
 		return
@@ -137,14 +141,15 @@ func (w *World) fateOf(e *envelope.Envelope) (fate Fate) {
 		}
 		return game.Address{Topic: topic}
 	}
+
 	switch {
 	case w.fate == nil:
 	case (e.Kind == envelope.Call || e.Kind == envelope.Cast) && e.Flags == 0:
-		return w.fate(Delivery{address(e.From, e.FromTopic), address(e.Key, e.Topic), e.Event})
+		return w.fate(Delivery{From: address(e.From, e.FromTopic), To: address(e.Key, e.Topic), Event: e.Event})
 	case e.Kind == envelope.Deliver:
 		envelope.Open(e, func(b *deliver.Batch) {
 			if m := b.First(); m != nil {
-				fate = w.fate(Delivery{m.From, address(e.Key, m.Topic), m.Event})
+				fate = w.fate(Delivery{From: m.From, To: address(e.Key, m.Topic), Event: m.Event})
 			}
 		})
 	}

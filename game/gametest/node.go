@@ -25,10 +25,10 @@ func (w *World) newPolicy() *replica.Policy {
 	w.table = shard.TableOf(1, here)
 	w.leave = w.send
 	parts := replica.NewPartitions(replica.PartitionsOptions{Self: here,
-		Leave: func(e *envelope.Envelope, to envelope.NodeID) { w.leave(e, to) }})
+		SendCommitted: func(e *envelope.Envelope, to envelope.NodeID) { w.leave(e, to) }})
 	parts.Install(w.table)
 	w.parts = parts
-	return &replica.Policy{Router: node{w}, Parts: parts}
+	return &replica.Policy{Router: node{w}, Partitions: parts}
 }
 
 func (n node) Self() envelope.NodeID             { return here }
@@ -60,7 +60,8 @@ func (w *World) route(e *envelope.Envelope) { w.send(e, envelope.NodeID{}) }
 
 // handle gives a message to its entity. Afterwards it overwrites the payload, as a server that reuses its buffers does.
 func (w *World) handle(e envelope.Envelope) {
-	e.Part, e.Payload = shard.PartitionOf(e.Key), slices.Clone(e.Payload)
+	e.Partition = shard.PartitionOf(e.Key)
+	e.Payload = slices.Clone(e.Payload)
 	w.worker.Handle(&e)
 	spoil(e.Payload)
 }
@@ -87,10 +88,13 @@ func (w *World) toNode(to envelope.NodeID, e *envelope.Envelope) {
 			p.read(e.Payload)
 			p.seen[e.Topic] = e.Offset
 		}
+
 	case envelope.Detach:
-		if delete(w.streams[e.Topic], e.Conn); len(w.streams[e.Topic]) == 0 {
+		delete(w.streams[e.Topic], e.Conn)
+		if len(w.streams[e.Topic]) == 0 {
 			delete(w.streams, e.Topic)
 		}
+
 	case envelope.Push:
 		only := strings.Fields(e.Receivers())
 		for conn, p := range w.streams[e.Topic] {
@@ -98,12 +102,14 @@ func (w *World) toNode(to envelope.NodeID, e *envelope.Envelope) {
 				p.read(e.Payload)
 			}
 		}
+
 	case envelope.Skip:
 		for _, p := range w.streams[e.Topic] {
 			if p.seen[e.Topic] < e.Offset {
 				w.after(0, func() { p.Drop(); p.Resume() })
 			}
 		}
+
 	case envelope.Notice:
 		envelope.Open(e, w.notify)
 	case envelope.Share:

@@ -31,15 +31,17 @@ func (w *World) run(id answerID) {
 	if j == nil {
 		return
 	}
+
 	a, mayRetry := tasks.Try(context.Background(), j.task, j.arg.Clone(), func(cause, stack string) {
 		w.panics++
 		w.tb.Logf("gametest: a task panicked: %s\n%s", cause, stack)
 	})
 	j.tries++
-	if pause, again := tasks.Retry(j.task, j.tries); mayRetry && again {
+	if pause, again := tasks.ShouldRetry(j.task, j.tries); mayRetry && again {
 		w.after(pause, func() { w.run(id) })
 		return
 	}
+
 	delete(w.jobs, id)
 	w.route(new(envelope.NewReply(id.key, id.ref, a)))
 }

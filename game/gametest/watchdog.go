@@ -43,15 +43,20 @@ func newWatchdog(t testing.TB) *watchdog {
 func (d *watchdog) watch(isRunning bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if isRunning {
 		d.looks = 0
 		d.timer.Reset(firstLook)
 		return
 	}
-	if d.timer.Stop(); d.blocked != "" {
+
+	d.timer.Stop()
+	if d.blocked != "" {
 		d.tb.Errorf("gametest: %s", d.blocked)
 	}
-	d.looks, d.blocked = -1, ""
+
+	d.looks = -1
+	d.blocked = ""
 }
 
 var waiting = regexp.MustCompile(`^goroutine \d+ \[(sleep|chan |select|IO wait|sync\.)[^\]]*\]`)
@@ -61,9 +66,11 @@ func (d *watchdog) look() {
 	all = all[:runtime.Stack(all, true)]
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.looks < 0 {
 		return
 	}
+
 	d.looks++
 	d.timer.Reset(lookEvery)
 	for stack := range strings.SplitSeq(string(all), "\n\n") {

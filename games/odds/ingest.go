@@ -36,10 +36,12 @@ const (
 func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 	var feeds sync.WaitGroup
 	defer feeds.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	context.AfterFunc(ctx, func() { l.Close() })
-	places := make(chan struct{}, maxFeeds)
+	slots := make(chan struct{}, maxFeeds)
 	for {
 		conn, err := l.Accept()
 		if err != nil && ctx.Err() != nil {
@@ -47,12 +49,13 @@ func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 		} else if err != nil {
 			return fmt.Errorf("ingest port: %w", err)
 		}
+
 		select {
-		case places <- struct{}{}:
+		case slots <- struct{}{}:
 			feeds.Go(func() {
-				defer func() { conn.Close(); <-places }()
+				defer func() { conn.Close(); <-slots }()
 				defer context.AfterFunc(ctx, func() { conn.Close() })()
-				if err := follow(ctx, conn, cluster); err != nil {
+				if err := forwardFeedEvents(ctx, conn, cluster); err != nil {
 					fmt.Fprintln(conn, "error", err)
 				}
 			})
@@ -62,7 +65,7 @@ func Ingest(ctx context.Context, l net.Listener, cluster Caller) error {
 	}
 }
 
-func follow(ctx context.Context, conn net.Conn, cluster Caller) error {
+func forwardFeedEvents(ctx context.Context, conn net.Conn, cluster Caller) error {
 	lines := bufio.NewScanner(conn)
 	lines.Buffer(nil, maxLine)
 	for conn.SetDeadline(time.Now().Add(maxSilence)) == nil && lines.Scan() {

@@ -56,9 +56,9 @@ type Server struct {
 	loopback bool
 	requests *prometheus.CounterVec
 	streams  chan struct{} // contains one element for each open stream
-	places   *limit.Places // limits the connections
+	places   *limit.Slots  // limits the connections
 	serving  atomic.Int32  // requests in progress, without those that are open to everybody
-	conns    sync.Map      // *limit.Place by net.Conn
+	conns    sync.Map      // *limit.Slot by net.Conn
 	cross    *http.CrossOriginProtection
 	history  atomic.Pointer[[]Sample]
 	audit    *slog.Logger
@@ -70,7 +70,8 @@ type Server struct {
 
 // New checks the options and binds the port. Its errors say what to do.
 func New(opt Options) (*Server, error) {
-	opt.EventPoll, opt.StatsEvery = cmp.Or(opt.EventPoll, 250*time.Millisecond), cmp.Or(opt.StatsEvery, time.Second)
+	opt.EventPoll = cmp.Or(opt.EventPoll, 250*time.Millisecond)
+	opt.StatsEvery = cmp.Or(opt.StatsEvery, time.Second)
 	ln := opt.Listener
 	if ln == nil {
 		var err error
@@ -78,19 +79,22 @@ func New(opt Options) (*Server, error) {
 			return nil, fmt.Errorf("admin port %s cannot be opened (choose another with --admin, or port 0): %w", opt.Addr, err)
 		}
 	}
-	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), loopback: config.Loopback(ln.Addr().String()),
+
+	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), loopback: config.IsLoopback(ln.Addr().String()),
 		audit: opt.Log.With("audit", true)}
 	if !s.loopback && opt.Who == nil && !opt.Insecure {
 		_ = ln.Close()
 		return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure",
 			ln.Addr())
 	}
+
 	s.history.Store(&[]Sample{})
 	s.cross = http.NewCrossOriginProtection()
 	s.refusals = rate.NewLimiter(10, 100)
-	s.places = limit.NewPlaces(maxConns, maxConnsAddr)
+	s.places = limit.NewSlots(maxConns, maxConnsAddr)
 	s.registerMetrics()
 	s.base, s.stop = context.WithCancel(context.Background())
+
 	s.http = &http.Server{
 		Handler:           s.routes(),
 		ReadHeaderTimeout: 5 * time.Second,
@@ -121,7 +125,7 @@ func (s *Server) leave(c net.Conn, state http.ConnState) {
 		return
 	}
 	if place, ok := s.conns.LoadAndDelete(c); ok {
-		place.(*limit.Place).Release()
+		place.(*limit.Slot).Release()
 	}
 }
 
@@ -133,8 +137,10 @@ func (s *Server) Addr() net.Addr { return s.ln.Addr() }
 func (s *Server) Run(ctx context.Context) error {
 	var side sync.WaitGroup
 	defer side.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	side.Go(func() { s.recordHistory(s.base) })
 	side.Go(func() {
 		<-ctx.Done()

@@ -67,14 +67,17 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 	if !ready.Ready {
 		say(Critical, "The log of this node says what it waits for.", "the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
 	}
+
 	alive, dead := judgeMembers(members, say)
 	gone := len(members) - alive
 	v.Nodes, v.Survives = alive, survives(members, table)
+
 	if gone > 0 && gone >= alive {
 		say(Critical, "Open the console of a missing node. If it shows the opposite, the network is split: repair it. "+
 			"If it does not open, start the node.",
 			"%d of %d nodes cannot be reached from here", gone, alive+gone)
 	}
+
 	judgeMissing(dead, say)
 	judgeTable(members, table, alive, say)
 	if len(v.Findings) == 0 { // otherwise another finding has said it already
@@ -82,6 +85,7 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 			say(Warning, "", "degraded: %s", d)
 		}
 	}
+
 	v.Findings = append(v.Findings, judgeLimits(limits)...)
 	for _, m := range members {
 		for _, f := range m.Findings {
@@ -89,15 +93,18 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 		}
 		v.Rooms = NotableRooms(append(v.Rooms, m.Rooms...))
 	}
+
 	for _, r := range v.Rooms {
 		if r.WaitingSeconds >= longCount {
 			say(Warning, "Its players wait for a result. Start the missing nodes or bridges; for a slow one see gamed supervision.",
 				"the count of %s (%s) has waited %d s for %s", r.Topic, Plural(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
 		}
 	}
+
 	rank := map[Level]int{Critical: 0, Warning: 1}
 	slices.SortStableFunc(v.Findings, func(a, b Finding) int { return cmp.Compare(rank[a.Level], rank[b.Level]) })
 	v.Title = "All is well"
+
 	if len(v.Findings) > 0 {
 		v.Level = v.Findings[0].Level
 		switch {
@@ -119,7 +126,9 @@ func Judge(ready Readiness, members []Member, table Table, limits []Limit) Verdi
 // survives says in one sentence how many more nodes may fail at once.
 func survives(members []Member, table Table) string {
 	var voters, up []string
-	leader, copies := "nobody", len(members)
+	leader := "nobody"
+	copies := len(members)
+
 	for _, m := range members {
 		if m.Role == "leader" {
 			leader = m.Node
@@ -127,14 +136,18 @@ func survives(members []Member, table Table) string {
 		if m.Role != "leader" && m.Role != "voter" {
 			continue
 		}
-		if voters = append(voters, m.Node); m.isUp() {
+		voters = append(voters, m.Node)
+		if m.isUp() {
 			up = append(up, m.Node)
 		}
 	}
+
 	for _, p := range table.Partitions {
 		copies = min(copies, len(p.Copies))
 	}
-	head, spare := Plural(len(members), "node")+": ", len(up)-len(voters)/2-1
+
+	head := Plural(len(members), "node") + ": "
+	spare := len(up) - len(voters)/2 - 1
 	switch {
 	case spare < 0:
 		return head + "no majority of the voters is in reach"
@@ -145,6 +158,7 @@ func survives(members []Member, table Table) string {
 	case spare == 0:
 		return head + "it stops if " + strings.Join(up, " or ") + " dies"
 	}
+
 	roles := fmt.Sprintf("; %s leads, %s vote", leader, strings.Join(voters, " "))
 	if copies == 0 {
 		return head + "some partitions have no copy at the moment" + roles
@@ -157,10 +171,15 @@ func survives(members []Member, table Table) string {
 func JudgeNode(notReady, storeFailures []string, limits []Limit) []Finding {
 	findings := judgeLimits(limits)
 	if len(notReady) > 0 {
-		findings = append(findings, Finding{Warning, "not ready: " + strings.Join(notReady, "; "), "Its log says what it waits for."})
+		findings = append(findings, Finding{
+			Level: Warning,
+			Text:  "not ready: " + strings.Join(notReady, "; "),
+			Todo:  "Its log says what it waits for.",
+		})
 	}
+
 	for _, text := range storeFailures {
-		findings = append(findings, Finding{Warning, text, "Check its disk or the database."})
+		findings = append(findings, Finding{Level: Warning, Text: text, Todo: "Check its disk or the database."})
 	}
 	return findings
 }
@@ -169,12 +188,16 @@ func judgeLimits(limits []Limit) (findings []Finding) {
 	for _, l := range limits {
 		switch {
 		case l.Refusing != "" && l.Limit == 0:
-			findings = append(findings, Finding{Warning, l.Name + " refused players in the last minute", l.Refusing})
+			findings = append(findings, Finding{Level: Warning, Text: l.Name + " refused players in the last minute", Todo: l.Refusing})
 		case l.Refusing != "":
-			findings = append(findings, Finding{Warning, fmt.Sprintf("%s (%d) refused players in the last minute", l.Name, l.Limit), l.Refusing})
+			findings = append(findings, Finding{
+				Level: Warning,
+				Text:  fmt.Sprintf("%s (%d) refused players in the last minute", l.Name, l.Limit),
+				Todo:  l.Refusing,
+			})
 		case l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFull:
 			findings = append(findings,
-				Finding{Warning, fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), "Raise the limit or add a node."})
+				Finding{Level: Warning, Text: fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), Todo: "Raise the limit or add a node."})
 		}
 	}
 	return findings
@@ -188,6 +211,7 @@ func judgeMembers(members []Member, say func(Level, string, string, ...any)) (al
 		if m.isUp() {
 			alive++
 		}
+
 		switch {
 		case m.State == "draining":
 			say(Warning, "It can be stopped when it has no partitions left.", "node %s is draining", m.Node)
@@ -226,7 +250,10 @@ func judgeTable(members []Member, table Table, alive int, say func(Level, string
 	if len(table.Partitions) == 0 {
 		say(Critical, "", "the node asked knows no table")
 	}
-	nobody, alone, strange := 0, 0, map[string]int{}
+
+	nobody := 0
+	alone := 0
+	strange := map[string]int{}
 	for _, p := range table.Partitions {
 		switch {
 		case p.Owner == "":
@@ -238,6 +265,7 @@ func judgeTable(members []Member, table Table, alive int, say func(Level, string
 			alone++
 		}
 	}
+
 	if nobody > 0 {
 		say(Critical, "They are served again when a node that has their state is back. If its disk is lost: gamed forget NODE.",
 			"%s without an owner", Plural(nobody, "partition"))
@@ -246,6 +274,7 @@ func judgeTable(members []Member, table Table, alive int, say func(Level, string
 		say(Critical, "Another node takes over within seconds.", "%s owned by %s, which is not alive",
 			Plural(strange[node], "partition"), node)
 	}
+
 	if alone > 0 && alive > 1 {
 		say(Warning, "Copies are being filled. Do not stop a node until this has gone.", "%s without a living copy",
 			Plural(alone, "partition"))

@@ -32,6 +32,7 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
   gamed config -o yaml > gamed.yaml`,
 		Args: cobra.NoArgs,
 	}
+
 	addConfigFlags(cmd)
 	o := AddOutput(cmd, "yaml")
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
@@ -39,20 +40,22 @@ hidden. With -o yaml the answer can be used as --config FILE. Later sources win:
 		if err != nil {
 			return err
 		}
+
 		var list []setting
 		for _, f := range config.Fields() {
-			list = append(list, setting{f.Key, f.Value(&l.Config), l.Origin(f.Key)})
+			list = append(list, setting{Key: f.Key, Value: f.Value(&l.Config), Origin: l.Origin(f.Key)})
 		}
 		if o.Format == "yaml" {
 			return printYAML(e.Stdout, list)
 		}
-		return o.print(e.Stdout, list, func(out io.Writer) {
+
+		return o.printJSONOrText(e.Stdout, list, func(out io.Writer) {
 			rows := make([]string, len(list))
 			for i, s := range list {
 				f, _ := config.Lookup(s.Key)
-				rows[i] = fmt.Sprintf("%s\t%s\t%s", s.Key, f.Show(&l.Config), s.Origin)
+				rows[i] = fmt.Sprintf("%s\t%s\t%s", s.Key, f.RedactedText(&l.Config), s.Origin)
 			}
-			Columns(out, "SETTING\tVALUE\tFROM", rows)
+			PrintColumns(out, "SETTING\tVALUE\tFROM", rows)
 		})
 	})
 	return cmd
@@ -76,14 +79,16 @@ func printYAML(out io.Writer, list []setting) error {
 
 func newVersion(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "version", Short: "What this program is", Args: cobra.NoArgs}
-	a, o := addClosedAPI(cmd, e), AddOutput(cmd)
+	a := addLazyAdminClient(cmd, e)
+	o := AddOutput(cmd)
 	cmd.Flags().Lookup("admin").Usage = "also what the nodes of a cluster are: admin `HOST:PORT` of any"
+
 	cmd.RunE = Action(func(cmd *cobra.Command, _ []string) error {
 		v := map[string]any{"version": version(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
 			"protocol": protocol.Version, "wire_min": cluster.WireMin, "wire_max": cluster.WireMax}
 		var nodes []admin.Member
 		if cmd.Flags().Changed("admin") {
-			if err := a.open(); err != nil {
+			if err := a.resolveURLAndToken(); err != nil {
 				return err
 			}
 			var err error
@@ -96,7 +101,8 @@ func newVersion(e *Env) *cobra.Command {
 			}
 			v["nodes"] = versions
 		}
-		return o.print(e.Stdout, v, func(out io.Writer) {
+
+		return o.printJSONOrText(e.Stdout, v, func(out io.Writer) {
 			fmt.Fprintf(out, "%s\nspeaks player protocol %d, and with other nodes wire versions %d to %d\n", versionLine(), protocol.Version,
 				cluster.WireMin, cluster.WireMax) // in a single write: a reader that needs only the first line closes the pipe after it
 			for _, m := range nodes {

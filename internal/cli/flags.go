@@ -10,16 +10,16 @@ import (
 	"gamed/internal/config"
 )
 
-// given collects the values of a flag as text. config.Load parses them, so that values from all sources are checked in the same way.
-type given struct {
+// rawFlagValue collects the values of a flag as text. config.Load parses them, so that values from all sources are checked in the same way.
+type rawFlagValue struct {
 	values []string
 	field  config.Field
 }
 
-func (g *given) String() string { return g.field.Default }
-func (g *given) Type() string   { return g.field.Arg }
-func (g *given) Set(v string) error {
-	g.values = append(g.values, v)
+func (v *rawFlagValue) String() string { return v.field.Default }
+func (v *rawFlagValue) Type() string   { return v.field.Arg }
+func (v *rawFlagValue) Set(text string) error {
+	v.values = append(v.values, text)
 	return nil
 }
 
@@ -28,8 +28,9 @@ func addConfigFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.String("config", "", "YAML `FILE` with settings (environment GAMED_CONFIG)")
+
 	for _, f := range config.Fields() {
-		flag := flags.VarPF(&given{field: f}, f.Key, "", f.Doc)
+		flag := flags.VarPF(&rawFlagValue{field: f}, f.Key, "", f.Doc)
 		if f.Switch {
 			flag.NoOptDefVal = "true"
 		}
@@ -46,14 +47,16 @@ func loadConfig(cmd *cobra.Command, e *Env) (config.Input, *config.Loaded, error
 	if f := cmd.Flags().Lookup("config"); f.Changed {
 		in.File = f.Value.String()
 	}
+
 	for _, f := range config.Fields() {
 		if flag := cmd.Flags().Lookup(f.Key); flag.Changed {
-			in.Flags[f.Key] = slices.Clone(flag.Value.(*given).values)
+			in.Flags[f.Key] = slices.Clone(flag.Value.(*rawFlagValue).values)
 		}
 	}
+
 	l, err := config.Load(in)
 	if err != nil {
-		return in, nil, Usage(err)
+		return in, nil, UsageError(err)
 	}
 	return in, l, nil
 }
@@ -68,10 +71,12 @@ func (p Program) ParseFlags(flags []string) (config.Config, error) {
 	if rest := cmd.Flags().Args(); len(rest) > 0 {
 		return config.Config{}, fmt.Errorf("%q is no flag: want flags of serve, such as --listen", rest[0])
 	}
+
 	_, loaded, err := loadConfig(cmd, &Env{Program: p})
 	if err != nil {
 		return config.Config{}, err
 	}
+
 	loaded.Node = loaded.NodeName()
 	return loaded.Config, nil
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
 	"gamed/test/testkit"
 	"gamed/test/testkit/tier"
@@ -58,7 +58,7 @@ func TestForgetAndRecover(t *testing.T) {
 	if err := nodes[1].Forget(ctx, "gamed-4"); err != nil {
 		t.Error(err)
 	}
-	testkit.Await(t, "all copies", func() bool { return !first.Table().Degraded() && first.Table().Settled })
+	testkit.Await(t, "all copies", func() bool { return !first.Table().IsDegraded() && first.Table().Settled })
 	if err := first.Recover(); !errors.Is(err, ErrMajority) {
 		t.Errorf("a recovery with a majority: %v", err)
 	}
@@ -71,7 +71,7 @@ func TestForgetAndRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Await(t, "owners", func() bool { return agreed(first) && unowned(first.Table()) == 0 })
-	if !first.happened(string(agreement.Lost)) || !strings.Contains(first.logs.String(), "level=ERROR") {
+	if !first.happened(string(consensus.Lost)) || !strings.Contains(first.logs.String(), "level=ERROR") {
 		t.Error("nothing says what is lost")
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// meta is what a node publishes about itself in gossip (memberlist's NodeMeta).
-type meta struct {
+// nodeMeta is what a node publishes about itself in gossip (memberlist's NodeMeta).
+type nodeMeta struct {
 	Node      shard.NodeID
 	Mesh      string // addresses
 	Players   string
@@ -27,12 +27,12 @@ type meta struct {
 	Started   uint64 // wall clock at its start, in ms. It only decides which of two nodes with the same name started second
 }
 
-// metaMax is memberlist's limit for metadata, in bytes. memberlist panics above it.
-const metaMax = 512
+// maxMetaSize is memberlist's limit for metadata, in bytes. memberlist panics above it.
+const maxMetaSize = 512
 
 const metaFormat = 2
 
-// storedMeta is the encoded form of meta. Its keys are short, because all of it must fit into metaMax.
+// storedMeta is the encoded form of nodeMeta. Its keys are short, because all of it must fit into maxMetaSize.
 type storedMeta struct {
 	Format    int    `msgpack:"f"`
 	Name      string `msgpack:"n"`
@@ -50,16 +50,31 @@ type storedMeta struct {
 	Started   uint64 `msgpack:"t"`
 }
 
-func (m *meta) encode() []byte {
-	return envelope.Marshal(&storedMeta{metaFormat, m.Node.Name, m.Node.Boot, m.Mesh, m.Players, m.Admin, m.Version, m.WireMin, m.WireMax,
-		m.Config, m.HasServed, m.Draining, m.Gossip, m.Started})
+func (m *nodeMeta) encode() []byte {
+	return envelope.Marshal(&storedMeta{
+		Format:    metaFormat,
+		Name:      m.Node.Name,
+		Boot:      m.Node.Boot,
+		Mesh:      m.Mesh,
+		Players:   m.Players,
+		Admin:     m.Admin,
+		Version:   m.Version,
+		WireMin:   m.WireMin,
+		WireMax:   m.WireMax,
+		Config:    m.Config,
+		HasServed: m.HasServed,
+		Draining:  m.Draining,
+		Gossip:    m.Gossip,
+		Started:   m.Started,
+	})
 }
 
-// check reports an error if the metadata is too long.
-func (m meta) check() error {
-	m.HasServed, m.Draining = true, true
-	if n := len(m.encode()); n > metaMax {
-		return fmt.Errorf("name, version and addresses make %d bytes of gossip metadata, at most %d fit: shorten the addresses", n, metaMax)
+// validateSize reports an error if the metadata is too long.
+func (m nodeMeta) validateSize() error {
+	m.HasServed = true
+	m.Draining = true
+	if n := len(m.encode()); n > maxMetaSize {
+		return fmt.Errorf("name, version and addresses make %d bytes of gossip metadata, at most %d fit: shorten the addresses", n, maxMetaSize)
 	}
 	return nil
 }
@@ -67,25 +82,39 @@ func (m meta) check() error {
 var errMeta = errors.New("malformed node metadata")
 
 // parseMeta decodes the metadata of another node. Any process with the gossip key can send anything, so every field is checked.
-func parseMeta(b []byte) (meta, error) {
+func parseMeta(b []byte) (nodeMeta, error) {
 	var s storedMeta
-	if len(b) > metaMax || envelope.Unmarshal(b, &s) != nil || s.Format != metaFormat {
-		return meta{}, errMeta
+	if len(b) > maxMetaSize || envelope.Unmarshal(b, &s) != nil || s.Format != metaFormat {
+		return nodeMeta{}, errMeta
 	}
+
 	texts := s.Mesh + s.Players + s.Admin + s.Version + s.Gossip // operators see these texts in their terminals
 	isPrintable := !strings.ContainsFunc(texts, func(r rune) bool { return !unicode.IsPrint(r) })
 	if !isPrintable || s.Boot == 0 || !protocol.ValidPlayer(s.Name) {
-		return meta{}, errMeta
+		return nodeMeta{}, errMeta
 	}
-	return meta{shard.NodeID{Name: s.Name, Boot: s.Boot}, s.Mesh, s.Players, s.Admin, s.Version, s.WireMin, s.WireMax, s.Config,
-		s.HasServed, s.Draining, s.Gossip, s.Started}, nil
+
+	return nodeMeta{
+		Node:      shard.NodeID{Name: s.Name, Boot: s.Boot},
+		Mesh:      s.Mesh,
+		Players:   s.Players,
+		Admin:     s.Admin,
+		Version:   s.Version,
+		WireMin:   s.WireMin,
+		WireMax:   s.WireMax,
+		Config:    s.Config,
+		HasServed: s.HasServed,
+		Draining:  s.Draining,
+		Gossip:    s.Gossip,
+		Started:   s.Started,
+	}, nil
 }
 
-// gossipName returns a name that is unique for each life of a node.
+// gossipName returns a name that is unique for each process of a node.
 func gossipName(id shard.NodeID) string { return fmt.Sprintf("%s#%016x", id.Name, id.Boot) }
 
-// unfit explains why a node can never be a member of this cluster. It returns "" when it can.
-func (m *meta) unfit(self *meta) string {
+// whyIncompatible explains why a node can never be a member of this cluster. It returns "" when it can.
+func (m *nodeMeta) whyIncompatible(self *nodeMeta) string {
 	switch {
 	case m.WireMin > self.WireMax || m.WireMax < self.WireMin:
 		return fmt.Sprintf("it speaks wire versions %d to %d, this node %d to %d", m.WireMin, m.WireMax, self.WireMin, self.WireMax)

@@ -4,10 +4,12 @@ import "fmt"
 
 // Suggest returns the candidate that is most similar to word, or "" if none is similar enough.
 func Suggest(word string, candidates []string) string {
-	best, bestDistance := "", max(2, len(word)/3)+1
+	best := ""
+	bestDistance := max(2, len(word)/3) + 1
 	for _, c := range candidates {
-		if d := distance(word, c); d < bestDistance {
-			best, bestDistance = c, d
+		if d := editDistance(word, c); d < bestDistance {
+			best = c
+			bestDistance = d
 		}
 	}
 	return best
@@ -20,11 +22,12 @@ func didYouMean(word string, candidates []string) string {
 	return ""
 }
 
-// distance returns how many letters must be inserted, deleted, replaced or swapped with their neighbour to change a into b.
-func distance(a, b string) int {
+// editDistance returns how many letters must be inserted, deleted, replaced or swapped with their neighbour to change a into b.
+func editDistance(a, b string) int {
 	if len(a) > 64 || len(b) > 64 {
 		return 64
 	}
+
 	var d [65][65]int
 	for i := range len(a) + 1 {
 		d[i][0] = i
@@ -32,6 +35,7 @@ func distance(a, b string) int {
 	for j := range len(b) + 1 {
 		d[0][j] = j
 	}
+
 	for i := 1; i <= len(a); i++ {
 		for j := 1; j <= len(b); j++ {
 			cost := 1

@@ -21,8 +21,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/cluster/agreement"
 	"gamed/internal/cluster/clock"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/entity"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
@@ -41,13 +41,13 @@ import (
 	"gamed/protocol"
 )
 
-// Cluster is the way to the other nodes; cluster.Cluster describes the methods. None of them may block.
+// Cluster is the connection to the other nodes; cluster.Cluster describes the methods. None of them may block.
 type Cluster interface {
 	Self() shard.NodeID
 	Send(to shard.NodeID, e *envelope.Envelope) error
 	Link(to shard.NodeID) uint64
 	Backlog(to shard.NodeID) (bytes int, up bool)
-	Tell(ev agreement.Event)
+	Submit(ev consensus.Event)
 }
 
 // Options are what New needs. Only Store may be nil, if StoreKind is store.InMemory.
@@ -72,36 +72,36 @@ type Options struct {
 
 // Core is the running shell. Any goroutine may call its methods, unless their comments say otherwise.
 type Core struct {
-	Router    *shard.Router
-	Workers   *shard.Workers
-	Parts     *replica.Partitions
-	Keeper    *replica.Keeper // nil without a store. The caller runs it, and stops it last
-	Gateway   *gateway.Gateway
-	Relays    *relay.Relays
-	Players   *player.Deps
-	Troubles  entity.Troubles
-	Watchlist room.Watchlist
+	Router      *shard.Router
+	Workers     *shard.Workers
+	Partitions  *replica.Partitions
+	StoreWriter *replica.StoreWriter // nil without a store. The caller runs it, and stops it last
+	Gateway     *gateway.Gateway
+	Relays      *relay.Relays
+	Players     *player.Deps
+	Troubles    entity.ProblemRegistry
+	Watchlist   room.Watchlist
 
-	opt      Options
-	rooms    *room.Deps
-	tasks    *tasks.Pool
-	gate     *tally.Gate
-	crashes  crashes
-	ahead    ahead
-	hold     hold
-	feed     chan struct{} // capacity 1: Parts.Feed has work
-	news     chan struct{} // capacity 1: degraded has changed
-	closed   atomic.Bool
-	degraded atomic.Bool
-	isCutOff atomic.Bool
-	sent     atomic.Uint64
-	owners   atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
-	takeOver atomic.Pointer[time.Time]   // when the last take-over ends, see beginTakeOver; nil: there was none
+	opt             Options
+	rooms           *room.Deps
+	tasks           *tasks.Pool
+	gate            *tally.Gate
+	workerMonitors  workerMonitors
+	early           earlyMessages
+	backupHold      backupHold
+	snapshotsDue    chan struct{} // capacity 1: there are snapshots to send
+	degradedChanged chan struct{} // capacity 1: degraded has changed
+	closed          atomic.Bool
+	degraded        atomic.Bool
+	isCutOff        atomic.Bool
+	sent            atomic.Uint64
+	ownersTable     atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
+	failoverEnd     atomic.Pointer[time.Time]   // when the last failover ends, see beginFailover; nil: there was none
 
-	taken, given prometheus.Counter
+	partitionsGained, partitionsLost prometheus.Counter
 
-	installing sync.Mutex // held by Install and by tick
-	entities   int        // the last value of agreement.Load; guarded by installing
+	installing sync.Mutex // held by Install and by runPeriodicChecks
+	entities   int        // the last value of consensus.Load; guarded by installing
 
 	mu       sync.Mutex        // guards building
 	building map[uint16]uint64 // partitions of this node whose entities are not all built yet, with the term in which it got them
@@ -109,32 +109,41 @@ type Core struct {
 
 // New starts the workers of a node that has no table yet.
 func New(opt Options) *Core {
-	c := &Core{opt: opt, gate: tally.NewGate(), feed: make(chan struct{}, 1), news: make(chan struct{}, 1), building: map[uint16]uint64{}}
-	reg, dead := opt.Registerer, opt.Workers.Panicked
-	c.register(reg)
-	c.Router = shard.NewRouter(opt.Cluster.Self(), local{c}, local{c})
+	c := &Core{opt: opt, gate: tally.NewGate(), snapshotsDue: make(chan struct{}, 1), degradedChanged: make(chan struct{}, 1),
+		building: map[uint16]uint64{}}
+	reg := opt.Registerer
+	reportPanic := opt.Workers.Panicked
+	c.registerMetrics(reg)
+	c.Router = shard.NewRouter(opt.Cluster.Self(), localNode{c}, localNode{c})
 	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link)
-	c.Parts = replica.NewPartitions(c.partitionsOptions())
-	policy := &replica.Policy{Router: c.Router, Parts: c.Parts}
-	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, Dead: dead, Log: opt.Log, Registerer: reg})
-	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: places{c.Router, &c.opt},
-		Dead: dead, Banned: opt.Banned, Log: opt.Log, Troubles: &c.Troubles}
+	c.Partitions = replica.NewPartitions(c.partitionsOptions())
+	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
+	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, OnDeadLetter: reportPanic, Log: opt.Log, Registerer: reg})
+	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: clusterInfo{c.Router, &c.opt},
+		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Troubles}
 	c.Players = &player.Deps{Deps: common, Link: opt.Cluster.Link, Metrics: player.NewMetrics(reg),
-		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.Degraded,
+		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,
 		PlaysCutOff: opt.PlaysCutOff}
 	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg), SessionTTL: opt.SessionTTL, Watchlist: &c.Watchlist,
-		RushWait: 100 * time.Millisecond}
+		JoinBatchWait: 100 * time.Millisecond}
 	o := opt.Workers
 	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
-	o.New, o.Local, o.Mine, o.Saved = c.newEntity, c.newWorker, c.Parts.Owns, c.Parts.Take
-	o.Stray, o.Refuse, o.Died = c.Router.Stray, c.refuse, c.workerDied
-	o.Alive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
+	o.New = c.newEntity
+	o.Local = c.newWorkerState
+	o.Owns = c.Partitions.Owns
+	o.TakeSaved = c.Partitions.Take
+	o.Reroute = c.Router.Reroute
+	o.Refuse = c.handleUndeliverable
+	o.Died = c.notifyMonitorsOfCrash
+	o.IsAlive = func(id shard.NodeID) bool { return c.Router.Table().Has(id) }
+
 	if opt.Store != nil {
-		o.Load = c.Parts.Load
-		c.Keeper = replica.NewKeeper(c.Parts, replica.KeeperOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
+		o.Load = c.Partitions.Load
+		c.StoreWriter = replica.NewStoreWriter(c.Partitions, replica.StoreWriterOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
 			IsNeeded: func(key string, s state.Sections) bool { return opt.Eager || hasDeadline(key, s) },
-			Build:    func(key string) { c.Workers.Awaken([]string{key}, func() {}) }})
+			Build:    func(key string) { c.Workers.Activate([]string{key}, func() {}) }})
 	}
+
 	c.Workers = shard.NewWorkers(o)
 	return c
 }
@@ -147,10 +156,10 @@ func hasDeadline(key string, s state.Sections) bool {
 	return room.IsActive(s) || entity.HasWork(s)
 }
 
-func (c *Core) register(reg prometheus.Registerer) {
+func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	group := metric.Of(reg, "ownership")
-	c.taken = group.Counter("partitions_taken_total", "Partitions of which this node became the owner.")
-	c.given = group.Counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
+	c.partitionsGained = group.Counter("partitions_taken_total", "Partitions of which this node became the owner.")
+	c.partitionsLost = group.Counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
 }
 
 // fillWindow is how many bytes may wait for a node before the next states are sent to it. Players' messages queue up behind these states.
@@ -162,44 +171,49 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 		Help:    "Time until all copies had confirmed a change. Each partition measures one change a second.",
 		Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
-	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, Leave: c.leave,
-		Filled:    func(table uint64, parts shard.PartSet) { cluster.Tell(agreement.Filled{Table: table, Parts: parts}) },
-		Whole:     func(key string, f func(*state.Change)) { c.Workers.Committed(key, f) },
-		Committed: commits.Observe,
-		IsBusy:    c.isTakingOver,
-		Room: func(to shard.NodeID) bool {
-			waits, up := cluster.Backlog(to)
-			return up && waits < fillWindow
+
+	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, SendCommitted: c.sendFromEntity,
+		Filled: func(table uint64, partitions shard.PartitionSet) {
+			cluster.Submit(consensus.Filled{Table: table, Partitions: partitions})
 		},
-		Wake: func() { wait.Offer(c.feed) },
+		ReadWholeState: func(key string, f func(*state.Change)) { c.Workers.WithCommittedState(key, f) },
+		Committed:      commits.Observe,
+		IsBusy:         c.isFailingOver,
+		HasSendCapacity: func(to shard.NodeID) bool {
+			queuedBytes, up := cluster.Backlog(to)
+			return up && queuedBytes < fillWindow
+		},
+		Wake: func() { wait.Offer(c.snapshotsDue) },
 	}
 }
 
-// tickEvery is how often the core looks for answers that are late.
-const tickEvery = 100 * time.Millisecond
+// tickInterval is how often the core looks for answers that are late.
+const tickInterval = 100 * time.Millisecond
 
 // Run does the regular work until ctx ends.
 func (c *Core) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { c.announce(ctx) })
-	tick := time.NewTimer(tickEvery)
+
+	wg.Go(func() { c.pushDegradedChanges(ctx) })
+	tick := time.NewTimer(tickInterval)
 	defer tick.Stop()
+
 	var more <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			tick.Reset(wait.OnBeat(tickEvery))
-			c.tick(time.Now())
+			tick.Reset(wait.OnBeat(tickInterval))
+			c.runPeriodicChecks(time.Now())
 			continue
-		case <-c.feed:
+		case <-c.snapshotsDue:
 		case <-more:
 			more = nil
 		}
-		if c.Parts.Feed() && more == nil {
-			more = time.After(replica.FeedEvery)
+		if c.Partitions.SendSnapshots() && more == nil {
+			more = time.After(replica.SnapshotInterval)
 		}
 	}
 }
@@ -213,15 +227,15 @@ func (c *Core) Close() {
 	c.Relays.Close()
 }
 
-// Closed reports the end of a player's connection.
-func (c *Core) Closed(conn gateway.Conn) {
+// ConnClosed reports the end of a player's connection.
+func (c *Core) ConnClosed(conn gateway.Conn) {
 	c.Gateway.Closed(conn)
-	c.Relays.Gone(conn.ID())
+	c.Relays.RemoveConn(conn.ID())
 }
 
-// Degraded reports whether this node is degraded. It becomes so when a table is, or the store fails. It stays so until all copies are back.
-// A join or a drain alone does not make it degraded.
-func (c *Core) Degraded() bool { return c.degraded.Load() }
+// IsDegraded reports whether this node is degraded. It becomes so when a table is, or the store fails. It stays so until all copies are
+// back. A join or a drain alone does not make it degraded.
+func (c *Core) IsDegraded() bool { return c.degraded.Load() }
 
-// Sent returns the number of messages that entities and sockets have sent to other nodes.
-func (c *Core) Sent() uint64 { return c.sent.Load() }
+// SentMessages returns the number of messages that entities and sockets have sent to other nodes.
+func (c *Core) SentMessages() uint64 { return c.sent.Load() }

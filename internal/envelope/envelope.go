@@ -40,7 +40,7 @@ const (
 	FlagText       Flags = 1 << iota // Hello: the client speaks JSON or plain words
 	FlagConfirm                      // Hello: it answers the AskOpen with this Ref
 	FlagBye                          // Gone: the client said BYE
-	FlagAgain                        // Frames: the gateway may have sent these calls before
+	FlagResent                       // Frames: the gateway may have sent these calls before
 	FlagWelcome                      // Out: the payload is the WELCOME frame. The player's own stream continues after Offset
 	FlagClose                        // Out: close the connection after the payload, which is GOAWAY or empty
 	FlagOwnPushes                    // Out: the payload has pushes of the player's own stream
@@ -58,20 +58,20 @@ const (
 )
 
 // Has reports whether any of these flags is set.
-func (f Flags) Has(these Flags) bool { return f&these != 0 }
+func (f Flags) Has(flags Flags) bool { return f&flags != 0 }
 
 // Envelope is one message. A zero field is absent.
 type Envelope struct {
-	Kind    Kind
-	Hops    uint8      // how often the message was sent again after it had missed its owner
-	Attempt uint8      // tells the attempts to send a client's Call to a room apart. The Reply repeats it; 0: not known
-	Class   part.Class // see SetClass
-	Flags   Flags
-	Part    uint16 // the partition of Key
-	Link    uint32 // not encoded. If not 0, the envelope may leave only over the link of this number
-	Term    uint64 // the term of the receiving entity's partition, or of the sending room's, by the sender's table
-	Key     string // the entity that the message is for or about. It aliases the decoded bytes
-	Payload []byte // aliases the decoded bytes
+	Kind      Kind
+	Hops      uint8      // how often the message was sent again after it had missed its owner
+	Attempt   uint8      // tells the attempts to send a client's Call to a room apart. The Reply repeats it; 0: not known
+	Class     part.Class // see SetClass
+	Flags     Flags
+	Partition uint16 // the partition of Key
+	Link      uint32 // not encoded. If not 0, the envelope may leave only over the link of this number
+	Term      uint64 // the term of the receiving entity's partition, or of the sending room's, by the sender's table
+	Key       string // the entity that the message is for or about. It aliases the decoded bytes
+	Payload   []byte // aliases the decoded bytes
 
 	Ref      uint64        // the number of a call or question. Its answer repeats it
 	TTL      time.Duration // the time left for the call. It is relative, so clocks need not agree. Encoded in milliseconds, rounded up
@@ -112,9 +112,10 @@ func (e *Envelope) Append(dst []byte) []byte {
 	if len(usedTexts) == 0 {
 		usedNumbers = trimZeros(usedNumbers)
 	}
+
 	dst = protocol.AppendArray(dst, headFields+len(usedNumbers)+len(usedTexts))
 	dst = protocol.AppendUint(dst, uint64(e.Kind))
-	dst = protocol.AppendUint(dst, uint64(e.Part))
+	dst = protocol.AppendUint(dst, uint64(e.Partition))
 	dst = protocol.AppendUint(dst, e.Term)
 	dst = protocol.AppendUint(dst, e.Conn)
 	dst = protocol.AppendStr(dst, e.Key)
@@ -170,14 +171,16 @@ func (e *Envelope) Decode(b []byte) error {
 	if err := protocol.Check(b); err != nil {
 		return fmt.Errorf("envelope: %w", err)
 	}
+
 	d := decoder{Cursor: protocol.NewCursor(b)}
 	n, _ := d.Array() // 0 for anything else
-	d.left = n
-	kind := d.uint(math.MaxUint64)
+	d.remaining = n
+
+	kind := d.readUint(math.MaxUint64)
 	switch {
-	case kind == 0 || d.isBad:
+	case kind == 0 || d.isMalformed:
 		return ErrFormat
-	case kind >= uint64(sentinel): // its other elements may have any shape
+	case kind >= uint64(kindCount): // its other elements may have any shape
 		UnknownKinds.Add(1)
 		return ErrKind
 	case n < headFields:
@@ -185,21 +188,32 @@ func (e *Envelope) Decode(b []byte) error {
 	case n > fields:
 		UnknownFields.Add(1)
 	}
-	*e = Envelope{Kind: Kind(kind), Part: uint16(d.uint(math.MaxUint16)), Term: d.uint(math.MaxUint64), Conn: d.uint(math.MaxUint64)}
-	if key := d.bytes(); len(key) > 0 {
+
+	*e = Envelope{Kind: Kind(kind), Partition: uint16(d.readUint(math.MaxUint16)), Term: d.readUint(math.MaxUint64),
+		Conn: d.readUint(math.MaxUint64)}
+	if key := d.readBytes(); len(key) > 0 {
 		e.Key = unsafe.String(&key[0], len(key))
 	}
-	e.Payload = d.bytes()
-	e.Flags, e.Received = Flags(d.uint(math.MaxUint32)), d.uint(math.MaxUint64)
-	if d.left > 0 { // Frames and Out end here
-		e.Offset, e.Hops, e.Ref = d.uint(math.MaxUint64), uint8(d.uint(math.MaxUint8)), d.uint(math.MaxUint64)
-		e.TTL, e.Age = time.Duration(d.uint(maxTTL))*time.Millisecond, time.Duration(d.uint(maxTTL))*time.Millisecond
-		e.Attempt, e.Notice = uint8(d.uint(math.MaxUint8)), d.uint(math.MaxUint64)
-		e.Class, e.Node.Boot = part.Class(d.uint(math.MaxUint8)), d.uint(math.MaxUint64)
-		e.Topic, e.Event, e.From, e.FromTopic = d.text(), d.text(), d.text(), d.text()
-		e.Session, e.Node.Name, e.Role = d.text(), d.text(), d.text()
+
+	e.Payload = d.readBytes()
+	e.Flags, e.Received = Flags(d.readUint(math.MaxUint32)), d.readUint(math.MaxUint64)
+	if d.remaining > 0 { // Frames and Out end here
+		e.Offset = d.readUint(math.MaxUint64)
+		e.Hops = uint8(d.readUint(math.MaxUint8))
+		e.Ref = d.readUint(math.MaxUint64)
+		e.TTL, e.Age = time.Duration(d.readUint(maxTTL))*time.Millisecond, time.Duration(d.readUint(maxTTL))*time.Millisecond
+		e.Attempt, e.Notice = uint8(d.readUint(math.MaxUint8)), d.readUint(math.MaxUint64)
+		e.Class, e.Node.Boot = part.Class(d.readUint(math.MaxUint8)), d.readUint(math.MaxUint64)
+		e.Topic = d.readString()
+		e.Event = d.readString()
+		e.From = d.readString()
+		e.FromTopic = d.readString()
+		e.Session = d.readString()
+		e.Node.Name = d.readString()
+		e.Role = d.readString()
 	}
-	if d.isBad {
+
+	if d.isMalformed {
 		return ErrFormat
 	}
 	return nil
@@ -208,26 +222,28 @@ func (e *Envelope) Decode(b []byte) error {
 // decoder reads the elements of an array. Behind its end it returns zero values.
 type decoder struct {
 	protocol.Cursor
-	left  int
-	isBad bool
+	remaining   int
+	isMalformed bool
 }
 
-func (d *decoder) uint(limit uint64) uint64 {
-	if d.left--; d.left < 0 {
+func (d *decoder) readUint(maxValue uint64) uint64 {
+	d.remaining--
+	if d.remaining < 0 {
 		return 0
 	}
 	v, ok := d.Uint()
-	d.isBad = d.isBad || !ok || v > limit
+	d.isMalformed = d.isMalformed || !ok || v > maxValue
 	return v
 }
 
-func (d *decoder) bytes() []byte {
-	if d.left--; d.left < 0 {
+func (d *decoder) readBytes() []byte {
+	d.remaining--
+	if d.remaining < 0 {
 		return nil
 	}
 	v, ok := d.Text()
-	d.isBad = d.isBad || !ok
+	d.isMalformed = d.isMalformed || !ok
 	return v
 }
 
-func (d *decoder) text() string { return string(d.bytes()) }
+func (d *decoder) readString() string { return string(d.readBytes()) }

@@ -28,13 +28,13 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 	for len(kept) < times {
 		before := n.deadLetters()
 		key := playerKey("p" + strconv.FormatUint(before, 10)) // a new player each time, because one that panics repeatedly is quarantined
-		boom := envelope.Envelope{Kind: envelope.Call, Key: key, Part: shard.PartitionOf(key), From: bob, Ref: 1, TTL: time.Minute,
+		boom := envelope.Envelope{Kind: envelope.Call, Key: key, Partition: shard.PartitionOf(key), From: bob, Ref: 1, TTL: time.Minute,
 			Topic: "tower:", Event: "boom"}
 		began := time.Now()
 		if err := n.core.Workers.Post(&boom); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.core.Workers.Tell(bob, func(*shard.Worker, shard.Entity) { next <- time.Now() }); err != nil {
+		if err := n.core.Workers.WithEntity(bob, func(*shard.Worker, shard.Entity) { next <- time.Now() }); err != nil {
 			t.Fatal(err)
 		}
 		if took := (<-next).Sub(began); n.deadLetters() > before {
@@ -50,7 +50,7 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 func oneWorker(t testing.TB) *running {
 	t.Helper()
 	n := startTelling(t, "a", slog.NewTextHandler(io.Discard, nil), func(c *config.Config) { c.Workers = 1 })
-	testkit.Await(t, "a table", func() bool { return n.owned() == shard.Partitions })
+	testkit.Await(t, "a table", func() bool { return n.ownedPartitionCount() == shard.Partitions })
 	return n
 }
 

@@ -17,29 +17,45 @@ import (
 	"gamed/internal/shard"
 )
 
-// listen opens the player port.
-func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.Server, error) {
+// openPlayerPort opens the player port.
+func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*listener.Server, error) {
 	cfg := n.opt.Config
 	o := listener.DefaultOptions()
-	o.Addr, o.Rate, o.Burst, o.Heartbeat = cfg.Listen, cfg.RateLimit, 2*cfg.RateLimit, cfg.Heartbeat
-	o.PerAddrConns, o.PerAddrRate = cmp.Or(cfg.AddressConns, listener.NoLimit), cmp.Or(cfg.AddressRate, listener.NoLimit)
-	o.Words, o.Logger, o.Registerer, o.Addrs, o.Owner = words, n.log, reg, n.otherPlayersAddrs, n.ownersAddr
+	o.Addr = cfg.Listen
+	o.Rate = cfg.RateLimit
+	o.Burst = 2 * cfg.RateLimit
+	o.Heartbeat = cfg.Heartbeat
+	o.PerAddrConns = cmp.Or(cfg.AddressConns, listener.NoLimit)
+	o.PerAddrRate = cmp.Or(cfg.AddressRate, listener.NoLimit)
+	o.Words = words
+	o.Logger = n.log
+	o.Registerer = reg
+	o.Addrs = n.playerPortAddrsOfPeers
+	o.Owner = n.ownerAddrForPlayer
 	o.AcceptRate = cfg.AcceptRate
-	o.TLS, o.Authenticate = n.secrets.PlayersTLS, n.secrets.Authenticate
+	o.TLS = n.secrets.PlayersTLS
+	o.Authenticate = n.secrets.Authenticate
+
 	if n.opt.CheckToken != nil {
 		o.Authenticate = newTokenChecker(n, o.Authenticate).authenticate
 	}
+
 	o.WebOrigins = cfg.WebOrigins
-	o.TLSOnly, o.Pressure = o.TLS != nil && !cfg.Insecure, n.memory.Pressure
+	o.TLSOnly = o.TLS != nil && !cfg.Insecure
+	o.Pressure = n.memory.Pressure
+
 	for _, network := range cfg.ProxyNetworks {
 		if p, err := netip.ParsePrefix(network); err == nil { // package config has checked it
 			o.ProxyNetworks = append(o.ProxyNetworks, p.Masked())
 		}
 	}
-	o.AnyName, o.GuestRate = cfg.Auth == "none" && cfg.Guests, cmp.Or(cfg.GuestRate, listener.NoLimit)
+
+	o.AnyName = cfg.Auth == "none" && cfg.Guests
+	o.GuestRate = cmp.Or(cfg.GuestRate, listener.NoLimit)
 	if cfg.Guests {
 		o.NewGuest = n.secrets.NewGuest
 	}
+
 	o.Ready = func() bool {
 		isReady, _ := n.Ready()
 		return isReady
@@ -49,7 +65,7 @@ func (n *Node) listen(words []part.Word, reg prometheus.Registerer) (*listener.S
 	if err := mountRoutes(o.Routes, n.opt.Routes); err != nil {
 		return nil, err
 	}
-	return listener.New(o, sockets{n})
+	return listener.New(o, socketHandler{n})
 }
 
 // mountRoutes adds the routes of a server's author. http.ServeMux reports a wrong or conflicting pattern only by a panic.
@@ -73,6 +89,7 @@ func MountPages(mux *http.ServeMux, games []part.Game) (paths []string) {
 		w.Header().Set("Access-Control-Allow-Origin", "*") // browsers ask before a page of another origin imports a module
 		_, _ = w.Write(js.Client)
 	})
+
 	for _, g := range games {
 		if g.Page != nil {
 			files, _ := fs.Sub(g.Page, "page") // fails only for a malformed name
@@ -83,22 +100,22 @@ func MountPages(mux *http.ServeMux, games []part.Game) (paths []string) {
 	return paths
 }
 
-// otherPlayersAddrs returns the player addresses of the other nodes, for GOAWAY and WELCOME.
-func (n *Node) otherPlayersAddrs() []string {
+// playerPortAddrsOfPeers returns the player addresses of the other nodes, for GOAWAY and WELCOME.
+func (n *Node) playerPortAddrsOfPeers() []string {
 	if n.cluster == nil {
 		return nil
 	}
 	return n.cluster.PlayersAddrs()
 }
 
-// ownersAddr returns the player address of a player's owner, if that is another node.
-func (n *Node) ownersAddr(player string) string {
+// ownerAddrForPlayer returns the player address of a player's owner, if that is another node.
+func (n *Node) ownerAddrForPlayer(player string) string {
 	owner, _ := n.router.Table().OwnerOf(shard.PartitionOf(envelope.PlayerPrefix + player))
 	return n.cluster.PlayersAddr(owner)
 }
 
-// playersAddr returns the address that other nodes tell their players; "": none.
-func (n *Node) playersAddr() string {
+// advertisedPlayersAddr returns the address that other nodes tell their players; "": none.
+func (n *Node) advertisedPlayersAddr() string {
 	if n.opt.Config.AdvertisePlayers == config.Off {
 		return ""
 	}

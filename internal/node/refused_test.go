@@ -24,10 +24,13 @@ func TestACallRefusedAtTheGatewayIsNeverStale(t *testing.T) {
 	for story, refuse := range map[string]func(t *testing.T, n *running, r *raw){
 		"its player's worker is busy": func(t *testing.T, n *running, r *raw) {
 			release, isWaiting := make(chan struct{}), new(atomic.Bool)
-			if err := n.core.Workers.Tell(playerKey("ann"), func(*shard.Worker, shard.Entity) { isWaiting.Store(true); <-release }); err != nil {
+			if err := n.core.Workers.WithEntity(playerKey("ann"), func(*shard.Worker, shard.Entity) {
+				isWaiting.Store(true)
+				<-release
+			}); err != nil {
 				t.Fatal(err)
 			}
-			fill := envelope.Envelope{Kind: envelope.Cast, Key: playerKey("ann"), Part: shard.PartitionOf(playerKey("ann")), Topic: "echo:"}
+			fill := envelope.Envelope{Kind: envelope.Cast, Key: playerKey("ann"), Partition: shard.PartitionOf(playerKey("ann")), Topic: "echo:"}
 			testkit.Await(t, "the worker to wait", isWaiting.Load)
 			for n.core.Workers.Post(&fill) == nil { // until the mailbox is full
 			}

@@ -14,9 +14,9 @@ import (
 // of them happens.
 type Context struct {
 	Frame
-	out         Outcome
-	broadcasted uint64
-	Typed       any // belongs to package game, which keeps its own contexts here between messages
+	out          Outcome
+	streamPushes uint64
+	Typed        any // belongs to package game, which keeps its own contexts here between messages
 }
 
 // Frame is the runtime's part of a Context: what the server knows about the message that is being handled.
@@ -119,8 +119,10 @@ func (c *Context) Reply(v any) {
 
 // ReplyPayload answers with p as it is, without allocating. p may be the message's own payload.
 func (c *Context) ReplyPayload(p Payload) {
-	if a := c.unanswered(); a != nil {
-		a.Set, a.Code, a.Payload = true, protocol.CodeOK, p
+	if a := c.answerSlotIfUnanswered(); a != nil {
+		a.Set = true
+		a.Code = protocol.CodeOK
+		a.Payload = p
 	}
 }
 
@@ -131,14 +133,14 @@ func (c *Context) Fail(code protocol.Code, format string, args ...any) {
 	if len(args) > 0 {
 		text = fmt.Sprintf(format, args...)
 	}
-	if a := c.unanswered(); a != nil {
+	if a := c.answerSlotIfUnanswered(); a != nil {
 		*a = Failed(code, -1, text)
 	}
 }
 
-// unanswered returns the place for the answer. It returns nil when the message is answered already, or when the answer was deferred or
-// forwarded.
-func (c *Context) unanswered() *Answer {
+// answerSlotIfUnanswered returns where to store the answer. It returns nil when the message is answered already, or when the answer was
+// deferred or forwarded.
+func (c *Context) answerSlotIfUnanswered() *Answer {
 	if c.out.Answer.Set || c.out.Deferred || c.out.Forward {
 		return nil
 	}
@@ -154,12 +156,12 @@ func (c *Context) Defer() ReplyTo {
 
 // ReplyTo answers a deferred message.
 func (c *Context) ReplyTo(to ReplyTo, v any) {
-	c.add(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
+	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: protocol.CodeOK, Payload: PayloadOf(v)}})
 }
 
 // FailTo fails a deferred message.
 func (c *Context) FailTo(to ReplyTo, code protocol.Code, text string) {
-	c.add(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: code, Text: text, Retry: -1}})
+	c.addEffect(Effect{Kind: EffectAnswer, To: to, Answer: Answer{Set: true, Code: code, Text: text, Retry: -1}})
 }
 
 // Forward (player part) passes the message on to the topic's room. The room then answers the client. The room executes
@@ -168,7 +170,8 @@ func (c *Context) Forward() { c.out.Forward = true }
 
 // ForwardAs is Forward with another event and payload.
 func (c *Context) ForwardAs(event string, p Payload) {
-	c.out.Forward, c.out.Rewritten = true, &Message{Event: event, Payload: p}
+	c.out.Forward = true
+	c.out.Rewritten = &Message{Event: event, Payload: p}
 }
 
 // BriefEvent is the event with which CatchUp asks the room, and the tag with which Answered gets the answer.
@@ -181,8 +184,10 @@ func (c *Context) CatchUp() bool {
 	if isClients && !c.Wants || !c.Membership.MayCatchUp(c.Me.Topic) { // a cast cannot wait
 		return false
 	}
+
 	if isClients {
-		c.out.Forward, c.out.CatchUp = true, true
+		c.out.Forward = true
+		c.out.CatchUp = true
 	} else {
 		c.Call(Address{Topic: c.Me.Topic}, BriefEvent, nil, BriefEvent)
 	}
@@ -193,7 +198,10 @@ func (c *Context) CatchUp() bool {
 func (c *Context) Changed() { c.out.Changed = true }
 
 // Durable makes the answer wait until the change is in the database, if the server has one. It implies Changed.
-func (c *Context) Durable() { c.out.Changed, c.out.Durable = true, true }
+func (c *Context) Durable() {
+	c.out.Changed = true
+	c.out.Durable = true
+}
 
 // Begin resets the context for one message and returns its frame, which the runtime fills in.
 func (c *Context) Begin() *Frame {
@@ -209,9 +217,19 @@ func (c *Context) Again() *Frame {
 		clear(o.Effects)
 		o.Effects = o.Effects[:0]
 	}
-	o.Answer, o.IsUnknown, o.IsLazy, o.Rewritten = Answer{}, false, false, nil
-	o.Deferred, o.Forward, o.CatchUp, o.Changed, o.Durable, o.Undo, o.HasDelivered = false, false, false, false, false, false, false
-	c.broadcasted = 0
+
+	o.Answer = Answer{}
+	o.IsUnknown = false
+	o.IsLazy = false
+	o.Rewritten = nil
+	o.Deferred = false
+	o.Forward = false
+	o.CatchUp = false
+	o.Changed = false
+	o.Durable = false
+	o.Undo = false
+	o.HasDelivered = false
+	c.streamPushes = 0
 	return &c.Frame
 }
 

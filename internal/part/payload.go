@@ -28,16 +28,19 @@ func (p Payload) Decode(v any) error {
 	if len(b) == 0 {
 		b = protocol.AppendNil(nil)
 	}
+
 	malformed := protocol.Check(b)
 	if malformed != nil && !errors.Is(malformed, protocol.ErrValues) { // a synchronized state may have more values than a frame
 		return fmt.Errorf("payload: %w", malformed)
 	}
+
 	if to := reflect.ValueOf(v); to.Kind() == reflect.Pointer && !to.IsNil() {
-		if c, err := codec.For(to.Type().Elem(), codec.Own); err == nil && c.Reads() {
+		if c, err := codec.For(to.Type().Elem(), codec.Own); err == nil && c.CanRead() {
 			_, err = codec.ReadAny(c, b, to, codec.Public)
 			return err
 		}
 	}
+
 	if malformed != nil {
 		return fmt.Errorf("payload: %w: decode it into a struct", malformed)
 	}
@@ -56,6 +59,7 @@ func (p Payload) Fields() Fields {
 	if len(b) == 0 || (len(b) == 1 && b[0] == 0xc0) {
 		return Fields{}
 	}
+
 	cur := protocol.NewCursor(b)
 	if _, ok := cur.Map(); !ok {
 		return Fields{err: errors.New("payload: want a map")}
@@ -94,9 +98,11 @@ func (f *Fields) Raw(key string) (value Payload) {
 }
 
 // Int reads a whole number. It also accepts a float without a fraction, up to 2⁵³, because some engines write all numbers as floats.
-func (f *Fields) Int(key string) int64 { return read(f, key, "a whole number", (*protocol.Cursor).Int) }
+func (f *Fields) Int(key string) int64 {
+	return readField(f, key, "a whole number", (*protocol.Cursor).Int)
+}
 
-func read[T any](f *Fields, key, want string, next func(*protocol.Cursor) (T, bool)) T {
+func readField[T any](f *Fields, key, want string, next func(*protocol.Cursor) (T, bool)) T {
 	v, ok := next(new(protocol.NewCursor(f.Raw(key))))
 	if !ok && f.err == nil {
 		f.err = fmt.Errorf("%s: want %s", key, want)
@@ -114,15 +120,17 @@ func (f *Fields) IntOr(key string, absent int64) int64 {
 
 // Text reads a msgpack str or bin.
 func (f *Fields) Text(key string) string {
-	return string(read(f, key, "text", (*protocol.Cursor).Text))
+	return string(readField(f, key, "text", (*protocol.Cursor).Text))
 }
 
 // Bool reads true or false.
-func (f *Fields) Bool(key string) bool { return read(f, key, "true or false", (*protocol.Cursor).Bool) }
+func (f *Fields) Bool(key string) bool {
+	return readField(f, key, "true or false", (*protocol.Cursor).Bool)
+}
 
 // List returns the values of an array as they are encoded.
 func (f *Fields) List(key string) []Payload {
-	return read(f, key, "a list", func(*protocol.Cursor) (list []Payload, ok bool) {
+	return readField(f, key, "a list", func(*protocol.Cursor) (list []Payload, ok bool) {
 		err := f.Raw(key).Decode(&list)
 		return list, err == nil && f.Has(key)
 	})
@@ -140,9 +148,10 @@ type Map struct {
 // NewMap starts an empty map.
 func NewMap() *Map { return &Map{encoded: make([]byte, 3, 64)} }
 
-func (m *Map) key(k string) {
+func (m *Map) appendKey(k string) {
 	if m.isSent { // the number of keys stands in the first bytes, and must not change in the payload
-		m.encoded, m.isSent = Payload(m.encoded).Clone(), false
+		m.encoded = Payload(m.encoded).Clone()
+		m.isSent = false
 	}
 	m.keys++
 	m.encoded = protocol.AppendStr(m.encoded, k)
@@ -150,28 +159,28 @@ func (m *Map) key(k string) {
 
 // Int adds a whole number.
 func (m *Map) Int(k string, v int64) *Map {
-	m.key(k)
+	m.appendKey(k)
 	m.encoded = protocol.AppendInt(m.encoded, v)
 	return m
 }
 
 // Text adds a str.
 func (m *Map) Text(k, v string) *Map {
-	m.key(k)
+	m.appendKey(k)
 	m.encoded = protocol.AppendStr(m.encoded, v)
 	return m
 }
 
 // Bool adds true or false.
 func (m *Map) Bool(k string, v bool) *Map {
-	m.key(k)
+	m.appendKey(k)
 	m.encoded = protocol.AppendBool(m.encoded, v)
 	return m
 }
 
 // Raw adds a value that is encoded already. An empty or malformed value is added as nil.
 func (m *Map) Raw(k string, p Payload) *Map {
-	m.key(k)
+	m.appendKey(k)
 	m.encoded = codec.AppendRaw(m.encoded, p)
 	return m
 }
@@ -183,7 +192,9 @@ func (m *Map) Payload() Payload {
 		m.encoded[2] = 0x80 | byte(m.keys)
 		return m.encoded[2:]
 	}
-	m.encoded[0], m.encoded[1], m.encoded[2] = 0xde, byte(m.keys>>8), byte(m.keys)
+	m.encoded[0] = 0xde
+	m.encoded[1] = byte(m.keys >> 8)
+	m.encoded[2] = byte(m.keys)
 	return m.encoded
 }
 
@@ -224,6 +235,7 @@ func payloadOf(v any, use codec.Use) Payload {
 	case nil:
 		return EmptyMap
 	}
+
 	c, err := codec.For(reflect.TypeOf(v), use)
 	if err != nil {
 		panic(fmt.Sprintf("game: encode %T: %v", v, err))

@@ -55,7 +55,7 @@ func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *r
 	d := &Deps{SessionTTL: time.Minute, Link: func(envelope.NodeID) uint64 { return 0 }, Metrics: NewMetrics(prometheus.NewRegistry()),
 		Degraded: func() bool { return false }}
 	d.Deps = entity.Deps{Games: map[string]*part.Game{g.Name: &g}, Log: slog.New(slog.DiscardHandler),
-		Replica: &replica.Policy{Router: &r.out, Parts: replicatest.NewPair("", store.InMemory,
+		Replica: &replica.Policy{Router: &r.out, Partitions: replicatest.NewPair("", store.InMemory,
 			func(e *envelope.Envelope, n envelope.NodeID) { _ = r.out.ToNode(n, e) }, nil).Owner}}
 	l := NewLocal(tally.NewSet(tally.NewGate()))
 	for i := range n {
@@ -63,7 +63,7 @@ func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *r
 		p.Handle(&r.w, &envelope.Envelope{Kind: envelope.Hello, Key: p.Key, Conn: uint64(i + 1), Node: here})
 		r.players = append(r.players, p)
 	}
-	for range 2 * n * (keptAnswers/depth + 1) {
+	for range 2 * n * (maxCachedReplies/depth + 1) {
 		r.next()
 	}
 	return r

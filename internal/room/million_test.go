@@ -19,14 +19,14 @@ const (
 	simNodes   = 100
 )
 
-// simNode is a node with the real gate and counters. It learns of a new table later than the home does.
+// simNode is a node with the real gate and counters. It learns of a new table later than the room does.
 type simNode struct {
 	gate  *tally.Gate
 	set   *tally.Set
 	table *shard.Table
 }
 
-// tallyWorld is a real home, and simulated nodes and links around it. Player n is in partition n mod 1,021.
+// tallyWorld is a real room, and simulated nodes and links around it. Player n is in partition n mod 1,021.
 type tallyWorld struct {
 	*rig
 	random   *rand.Rand
@@ -34,11 +34,11 @@ type tallyWorld struct {
 	accepted []int64 // by player: what it added; the copies have it, so it outlives a crash
 	want     int64
 	refused  int
-	toHome   int // messages that the home got
+	toHome   int // messages that the room got
 }
 
-// TestSimTallyOfAMillion counts the answers of a million players on 100 nodes. Nodes crash while players answer and while the home
-// collects. Sums are lost, delayed and doubled. The result must contain exactly the accepted answers, and the home's work must depend on
+// TestSimTallyOfAMillion counts the answers of a million players on 100 nodes. Nodes crash while players answer and while the room
+// collects. Sums are lost, delayed and doubled. The result must contain exactly the accepted answers, and the room's work must depend on
 // the number of nodes only.
 func TestSimTallyOfAMillion(t *testing.T) {
 	for seed := range tier.Seeds(t, 3, tier.SoakTime()) {
@@ -97,7 +97,7 @@ func (w *tallyWorld) answer(player int) {
 	part, value := uint16(player%shard.Partitions), 1+w.random.Int64N(1<<30)
 	id, _ := w.table.OwnerOf(part)
 	n := w.install(id)
-	if n.set.Begin(); !n.set.Add(time.Now(), tally.Place{Part: part, Term: n.table.PartTerm[part]}, topic, "r", 0, value) {
+	if n.set.Begin(); !n.set.Add(time.Now(), tally.Origin{Partition: part, Term: n.table.PartitionTerm[part]}, topic, "r", 0, value) {
 		w.refused++
 		return
 	}
@@ -112,9 +112,9 @@ func (w *tallyWorld) crash() {
 	delete(w.nodes, old.Nodes[dead])
 	t := tableOf(old.Term+1, slices.Delete(slices.Clone(old.Nodes), dead, dead+1)...)
 	for p, owner := range old.Owner {
-		switch t.Owner[p], t.PartTerm[p] = owner, old.PartTerm[p]; {
+		switch t.Owner[p], t.PartitionTerm[p] = owner, old.PartitionTerm[p]; {
 		case int(owner) == dead:
-			t.Owner[p], t.PartTerm[p] = uint16(w.random.IntN(len(t.Nodes))), t.Term
+			t.Owner[p], t.PartitionTerm[p] = uint16(w.random.IntN(len(t.Nodes))), t.Term
 		case int(owner) > dead:
 			t.Owner[p]--
 		}
@@ -126,7 +126,7 @@ func (w *tallyWorld) crash() {
 func (w *tallyWorld) install(id envelope.NodeID) *simNode {
 	n := w.nodes[id]
 	for p := 0; p < shard.Partitions && n.table != w.table; p++ {
-		if owner, _ := w.table.OwnerOf(uint16(p)); owner != id || w.table.PartTerm[p] <= n.table.Term {
+		if owner, _ := w.table.OwnerOf(uint16(p)); owner != id || w.table.PartitionTerm[p] <= n.table.Term {
 			continue
 		}
 		for player := p; player < simPlayers; player += shard.Partitions {
@@ -137,7 +137,7 @@ func (w *tallyWorld) install(id envelope.NodeID) *simNode {
 	return n
 }
 
-// collect plays the network until the home has the sum. The faults end after some rounds of messages.
+// collect plays the network until the room has the sum. The faults end after some rounds of messages.
 func (w *tallyWorld) collect() int64 {
 	w.ref++
 	w.post(call("ann", w.ref, "collect", nil))
@@ -172,7 +172,7 @@ func (w *tallyWorld) collect() int64 {
 	return 0
 }
 
-// handle returns a node's answers to a message of the home.
+// handle returns a node's answers to a message of the room.
 func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 	n := w.nodes[s.node]
 	if n == nil || !slices.Contains([]envelope.Kind{envelope.Settle, envelope.Reopen, envelope.Collect}, s.Kind) {
@@ -193,7 +193,7 @@ func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 	if !n.gate.Close(time.Now(), topic, a.Round, a.Number, n.table.Term, nil) {
 		return nil
 	}
-	var have shard.PartSet
+	var have shard.PartitionSet
 	for p := range uint16(shard.Partitions) {
 		if owner, _ := n.table.OwnerOf(p); owner == s.node {
 			have.Add(p)

@@ -1,7 +1,7 @@
 // Package shard finds the node that runs an entity, and runs this node's entities on a few goroutines.
 //
-// It has three parts. The Table names the owner of each partition. The Router delivers a message here when this node owns the entity, and
-// otherwise sends it over one hop to the owner. The Workers are n goroutines that run the m entities of this node.
+// It has three components. The Table names the owner of each partition. The Router delivers a message here when this node owns the entity,
+// and otherwise sends it over one hop to the owner. The Workers are n goroutines that run the m entities of this node.
 //
 //	ws := shard.NewWorkers(shard.Options{Dispatch: shard.Sharded, Workers: 8, New: newEntity})
 //	r := shard.NewRouter(self, local, mesh) // local.Post calls ws.Post
@@ -42,22 +42,22 @@ type MemberID uint64
 
 // Table lists the members of a cluster and says which of them have each partition. It is immutable once published.
 type Table struct {
-	Cluster    ClusterID
-	Parent     ClusterID // the cluster from which this one was recovered; 0: it was founded
-	Imported   uint64    // identifies the import with which the cluster began; 0: there was none
-	Term       uint64    // the number of the table in the cluster's history; 0 only in the empty table
-	Stage      Stage
-	WantCopies int      // the leader's --copies
-	Settled    bool     // every partition with an owner is on the nodes that should have it, so no move follows
-	Members    []Member // the longest-standing one first
-	Lines      [Partitions]Line
+	Cluster     ClusterID
+	Parent      ClusterID // the cluster from which this one was recovered; 0: it was founded
+	Imported    uint64    // identifies the import with which the cluster began; 0: there was none
+	Term        uint64    // the number of the table in the cluster's history; 0 only in the empty table
+	Stage       Stage
+	WantCopies  int      // the leader's --copies
+	Settled     bool     // every partition with an owner is on the nodes that should have it, so no move follows
+	Members     []Member // the longest-standing one first
+	Assignments [Partitions]Assignment
 
 	// Seal derives the fields below. They are all that the routing of messages needs.
-	Nodes     []NodeID           // the processes of the members that are up
-	Missing   []Missing          // those of the other members
-	Owner     [Partitions]uint16 // index into Nodes, or None: the partition is unavailable
-	PartTerm  [Partitions]uint64 // Line.OwnerTerm. Callers send their open calls again when it changes
-	OwnerTerm uint64             // the last Term in which an owner changed. A running count of a show survives all other tables
+	Nodes         []NodeID           // the processes of the members that are up
+	Missing       []Missing          // those of the other members
+	Owner         [Partitions]uint16 // index into Nodes, or None: the partition is unavailable
+	PartitionTerm [Partitions]uint64 // Assignment.OwnerTerm. Callers send their open calls again when it changes
+	OwnerTerm     uint64             // the last Term in which an owner changed. A running tally of a show survives all other tables
 
 	IsCutOff bool // the table is not agreed: see CutOff
 }
@@ -98,19 +98,19 @@ type Missing struct {
 	Dead bool // its presence is Ended
 }
 
-// Line says which members have one partition. Tables share the seats of lines that did not change.
-type Line struct {
-	Term      uint64 // the table that last changed this line: the fencing token
-	OwnerTerm uint64 // the table that named the present owner
-	StartTerm uint64 // the table that last started the partition from the store. Older memory of it must be dropped
-	Seats     []Seat // at most one owner and one filling node. Both are up and warm
+// Assignment says which members have one partition. Tables share the replicas of assignments that did not change.
+type Assignment struct {
+	Term      uint64    // the table that last changed this assignment: the fencing token
+	OwnerTerm uint64    // the table that named the present owner
+	StartTerm uint64    // the table that last started the partition from the store. Older memory of it must be dropped
+	Replicas  []Replica // at most one owner and one filling node. Both are up and warm
 }
 
-// Seat is what one member has of a partition.
-type Seat struct {
+// Replica is what one member has of a partition.
+type Replica struct {
 	Member    MemberID
 	Role      Role
-	Cold      bool   // the member has restarted since it got the seat, so only its files are left
+	Cold      bool   // the member has restarted since it got the replica, so only its files are left
 	HeldUntil uint64 // the table that took it out as a holder; 0: it is a holder, or never was one
 }
 
@@ -130,28 +130,28 @@ var roleNames = [...]string{Nothing: "nothing", Spare: "spare", Filling: "fillin
 
 func (r Role) String() string { return roleNames[r] }
 
-// IsHolder reports whether the seat is that of the owner or of a copy.
-func (s Seat) IsHolder() bool { return s.Role >= Copy }
+// IsHolder reports whether the replica is the owner or a copy.
+func (r Replica) IsHolder() bool { return r.Role >= Copy }
 
 // PartitionOf returns the partition of a key such as "player/ann" or "chat/lobby".
 func PartitionOf(key string) uint16 { return uint16(xxhash.Sum64String(key) % Partitions) }
 
 // OwnerOf returns the owner of a partition. It returns false when the partition has no owner or does not exist.
-func (t *Table) OwnerOf(part uint16) (NodeID, bool) {
-	if part >= Partitions || int(t.Owner[part]) >= len(t.Nodes) {
+func (t *Table) OwnerOf(partition uint16) (NodeID, bool) {
+	if partition >= Partitions || int(t.Owner[partition]) >= len(t.Nodes) {
 		return NodeID{}, false
 	}
-	return t.Nodes[t.Owner[part]], true
+	return t.Nodes[t.Owner[partition]], true
 }
 
 // OwnedBy returns the partitions that a process owns.
-func (t *Table) OwnedBy(node NodeID) (parts PartSet) {
+func (t *Table) OwnedBy(node NodeID) (partitions PartitionSet) {
 	for p := range uint16(Partitions) {
 		if owner, ok := t.OwnerOf(p); ok && owner == node {
-			parts.Add(p)
+			partitions.Add(p)
 		}
 	}
-	return parts
+	return partitions
 }
 
 // Has reports whether a process is a member and up. Another process of the same node does not count.
@@ -159,20 +159,20 @@ func (t *Table) Has(id NodeID) bool { return slices.Contains(t.Nodes, id) }
 
 // Member returns the member with an id, or nil.
 func (t *Table) Member(id MemberID) *Member {
-	return t.find(func(m *Member) bool { return m.ID == id })
+	return t.findMember(func(m *Member) bool { return m.ID == id })
 }
 
 // MemberOf returns the member whose latest process is node, or nil.
 func (t *Table) MemberOf(node NodeID) *Member {
-	return t.find(func(m *Member) bool { return m.Node == node })
+	return t.findMember(func(m *Member) bool { return m.Node == node })
 }
 
-// Named returns the member with a name, or nil.
-func (t *Table) Named(name string) *Member {
-	return t.find(func(m *Member) bool { return m.Node.Name == name })
+// MemberByName returns the member with a name, or nil.
+func (t *Table) MemberByName(name string) *Member {
+	return t.findMember(func(m *Member) bool { return m.Node.Name == name })
 }
 
-func (t *Table) find(matches func(*Member) bool) *Member {
+func (t *Table) findMember(matches func(*Member) bool) *Member {
 	for i := range t.Members {
 		if matches(&t.Members[i]) {
 			return &t.Members[i]
@@ -192,70 +192,73 @@ func (t *Table) Roles(node NodeID) (roles [Partitions]Role) {
 	if m == nil {
 		return roles
 	}
-	for part := range t.Lines {
-		for _, s := range t.Lines[part].Seats {
-			if s.Member == m.ID && s.Cold {
-				roles[part] = Spare
-			} else if s.Member == m.ID {
-				roles[part] = s.Role
+
+	for partition := range t.Assignments {
+		for _, r := range t.Assignments[partition].Replicas {
+			if r.Member == m.ID && r.Cold {
+				roles[partition] = Spare
+			} else if r.Member == m.ID {
+				roles[partition] = r.Role
 			}
 		}
 	}
 	return roles
 }
 
-// With returns the latest processes of the members that have a role for a partition, cold or warm.
-func (t *Table) With(role Role, part uint16) (nodes []NodeID) {
-	for _, s := range t.Lines[part].Seats {
-		if s.Role == role {
-			nodes = append(nodes, t.Member(s.Member).Node)
+// NodesWithRole returns the latest processes of the members that have a role for a partition, cold or warm.
+func (t *Table) NodesWithRole(role Role, partition uint16) (nodes []NodeID) {
+	for _, r := range t.Assignments[partition].Replicas {
+		if r.Role == role {
+			nodes = append(nodes, t.Member(r.Member).Node)
 		}
 	}
 	return nodes
 }
 
 // CopiesOf returns the nodes that have all acknowledged state of a partition, without its owner.
-func (t *Table) CopiesOf(part uint16) []NodeID { return t.With(Copy, part) }
+func (t *Table) CopiesOf(partition uint16) []NodeID { return t.NodesWithRole(Copy, partition) }
 
-// Count returns how many seats have a role.
-func (l *Line) Count(role Role) (n int) {
-	for _, s := range l.Seats {
-		if s.Role == role {
+// Count returns how many replicas have a role.
+func (a *Assignment) Count(role Role) (n int) {
+	for _, r := range a.Replicas {
+		if r.Role == role {
 			n++
 		}
 	}
 	return n
 }
 
-// Short returns the partitions that have fewer copies than they should and could have.
-func (t *Table) Short() (short PartSet) {
+// UnderReplicated returns the partitions that have fewer copies than they should and could have.
+func (t *Table) UnderReplicated() (short PartitionSet) {
 	staying := 0
 	for _, m := range t.Members {
 		if m.Presence == Up && !m.Draining {
 			staying++
 		}
 	}
+
 	for p := range uint16(Partitions) {
-		if t.Owner[p] != None && t.Lines[p].Count(Copy) < min(t.WantCopies, staying-1) {
+		if t.Owner[p] != None && t.Assignments[p].Count(Copy) < min(t.WantCopies, staying-1) {
 			short.Add(p)
 		}
 	}
 	return short
 }
 
-// Full reports whether no partition is short of copies.
-func (t *Table) Full() bool { return t.Short() == PartSet{} }
+// IsFullyReplicated reports whether no partition is short of copies.
+func (t *Table) IsFullyReplicated() bool { return t.UnderReplicated() == PartitionSet{} }
 
-// Degraded reports whether a member is missing, the cluster has too few nodes for its copies, or a holder that was taken out is not
+// IsDegraded reports whether a member is missing, the cluster has too few nodes for its copies, or a holder that was taken out is not
 // replaced yet. A single node is no cluster yet, and a join alone degrades nothing.
-func (t *Table) Degraded() bool {
+func (t *Table) IsDegraded() bool {
 	hasTooFewNodes := len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies
 	if len(t.Missing) > 0 || hasTooFewNodes {
 		return true
 	}
-	short := t.Short()
+
+	short := t.UnderReplicated()
 	for p := range short.All {
-		if slices.ContainsFunc(t.Lines[p].Seats, func(s Seat) bool { return s.HeldUntil > 0 }) {
+		if slices.ContainsFunc(t.Assignments[p].Replicas, func(r Replica) bool { return r.HeldUntil > 0 }) {
 			return true
 		}
 	}
@@ -270,9 +273,12 @@ func (t *Table) Follows(old *Table) bool {
 	return old.Term == 0 || t.Cluster == old.Cluster || t.Parent == old.Cluster
 }
 
-// Seal derives the fields for routing from Members and Lines, and returns t. Call it once, before the table is published.
+// Seal derives the fields for routing from Members and Assignments, and returns t. Call it once, before the table is published.
 func (t *Table) Seal() *Table {
-	t.Nodes, t.Missing, t.OwnerTerm = nil, nil, 0
+	t.Nodes = nil
+	t.Missing = nil
+	t.OwnerTerm = 0
+
 	index := make(map[MemberID]uint16, len(t.Members))
 	for _, m := range t.Members {
 		if m.Presence == Up {
@@ -282,13 +288,15 @@ func (t *Table) Seal() *Table {
 			t.Missing = append(t.Missing, Missing{m.Node, m.Presence == Ended})
 		}
 	}
-	for p := range t.Lines {
-		line := &t.Lines[p]
-		t.Owner[p], t.PartTerm[p] = None, line.OwnerTerm
-		t.OwnerTerm = max(t.OwnerTerm, line.OwnerTerm)
-		for _, s := range line.Seats {
-			if s.Role == Owner {
-				t.Owner[p] = index[s.Member]
+
+	for p := range t.Assignments {
+		assignment := &t.Assignments[p]
+		t.Owner[p] = None
+		t.PartitionTerm[p] = assignment.OwnerTerm
+		t.OwnerTerm = max(t.OwnerTerm, assignment.OwnerTerm)
+		for _, r := range assignment.Replicas {
+			if r.Role == Owner {
+				t.Owner[p] = index[r.Member]
 			}
 		}
 	}
@@ -296,32 +304,38 @@ func (t *Table) Seal() *Table {
 }
 
 // CutOff returns the table by which nodes without a majority play on in memory. Each partition runs on its first warm holder among the
-// nodes that are reached. All other seats become spares, so nothing is copied and nothing is dropped.
+// nodes that are reached. All other replicas become spares, so nothing is copied and nothing is dropped.
 func (t *Table) CutOff(reached []NodeID) *Table {
 	cut := *t
-	cut.IsCutOff, cut.Members = true, slices.Clone(t.Members)
+	cut.IsCutOff = true
+	cut.Members = slices.Clone(t.Members)
+
 	for i := range cut.Members {
 		if m := &cut.Members[i]; m.Presence == Up && !slices.Contains(reached, m.Node) {
 			m.Presence = Silent
 		}
 	}
-	for p := range cut.Lines {
-		line := &cut.Lines[p]
-		line.Seats = slices.Clone(line.Seats)
-		slices.SortStableFunc(line.Seats, func(a, b Seat) int { return int(b.Role) - int(a.Role) })
-		first := slices.IndexFunc(line.Seats, func(s Seat) bool { return s.IsHolder() && !s.Cold && cut.Member(s.Member).Presence == Up })
-		for i := range line.Seats {
-			line.Seats[i].Role = Spare
+
+	for p := range cut.Assignments {
+		a := &cut.Assignments[p]
+		a.Replicas = slices.Clone(a.Replicas)
+		slices.SortStableFunc(a.Replicas, func(x, y Replica) int { return int(y.Role) - int(x.Role) })
+		first := slices.IndexFunc(a.Replicas, func(r Replica) bool { return r.IsHolder() && !r.Cold && cut.Member(r.Member).Presence == Up })
+		for i := range a.Replicas {
+			a.Replicas[i].Role = Spare
 		}
 		if first >= 0 {
-			line.Seats[first].Role = Owner
+			a.Replicas[first].Role = Owner
 		}
 	}
+
 	cut.Seal()
 	for p := range uint16(Partitions) {
 		agreed, _ := t.OwnerOf(p)
 		if owner, _ := cut.OwnerOf(p); owner != agreed {
-			cut.PartTerm[p], cut.OwnerTerm = t.Term, t.Term // so that callers send their open calls again
+			// so that callers send their open calls again
+			cut.PartitionTerm[p] = t.Term
+			cut.OwnerTerm = t.Term
 		}
 	}
 	return &cut
@@ -330,14 +344,15 @@ func (t *Table) CutOff(reached []NodeID) *Table {
 // TableOf returns a table in which the first node owns all partitions, and the others are their copies.
 func TableOf(term uint64, nodes ...NodeID) *Table {
 	t := &Table{Cluster: 1, Term: term, WantCopies: 1, Settled: true}
-	var seats []Seat
+	var replicas []Replica
 	for i, node := range nodes {
 		t.Members = append(t.Members, Member{ID: MemberID(i + 1), Node: node})
-		seats = append(seats, Seat{Member: MemberID(i + 1), Role: Copy})
+		replicas = append(replicas, Replica{Member: MemberID(i + 1), Role: Copy})
 	}
-	seats[0].Role = Owner
-	for p := range t.Lines {
-		t.Lines[p] = Line{Term: term, OwnerTerm: term, Seats: seats}
+
+	replicas[0].Role = Owner
+	for p := range t.Assignments {
+		t.Assignments[p] = Assignment{Term: term, OwnerTerm: term, Replicas: replicas}
 	}
 	return t.Seal()
 }

@@ -22,7 +22,7 @@ import (
 type webSocket struct {
 	net.Conn
 	input   []byte // read from the socket, and not yet a whole WebSocket frame
-	message []byte // the parts of a message whose last part has not come
+	message []byte // the fragments of a message whose last fragment has not come
 	ready   bytes.Buffer
 }
 
@@ -32,14 +32,16 @@ const readSize = 2 << 10
 // Upgrade makes a WebSocket of conn. After an error conn is closed.
 func Upgrade(ctx context.Context, conn net.Conn, u *url.URL) (net.Conn, error) {
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	early, _, err := ws.Dialer{}.Upgrade(conn, u)
+
+	buffered, _, err := ws.Dialer{}.Upgrade(conn, u)
 	if err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("open a WebSocket: %w", errors.Join(ctx.Err(), err))
 	}
+
 	w := &webSocket{Conn: conn}
-	if early != nil {
-		w.input, _ = early.Peek(early.Buffered())
+	if buffered != nil {
+		w.input, _ = buffered.Peek(buffered.Buffered())
 	}
 	return w, nil
 }
@@ -55,6 +57,7 @@ func (w *webSocket) Write(frames []byte) (int, error) {
 		_ = ws.WriteFrame(&out, ws.MaskFrame(ws.NewBinaryFrame(rest[protocol.LengthSize:end]))) // a bytes.Buffer does not fail
 		rest = rest[end:]
 	}
+
 	if _, err := w.Conn.Write(out.Bytes()); err != nil {
 		return 0, err
 	}
@@ -63,7 +66,7 @@ func (w *webSocket) Write(frames []byte) (int, error) {
 
 func (w *webSocket) Read(b []byte) (int, error) {
 	for w.ready.Len() == 0 {
-		hasFrame, err := w.takeFrame()
+		hasFrame, err := w.consumeFrame()
 		if err != nil {
 			return 0, err
 		}
@@ -72,15 +75,16 @@ func (w *webSocket) Read(b []byte) (int, error) {
 		}
 		w.input = slices.Grow(w.input, readSize)
 		n, err := w.Conn.Read(w.input[len(w.input):cap(w.input)])
-		if w.input = w.input[:len(w.input)+n]; n == 0 {
+		w.input = w.input[:len(w.input)+n]
+		if n == 0 {
 			return 0, err
 		}
 	}
 	return w.ready.Read(b)
 }
 
-// takeFrame handles the first frame of the input. It returns false if that is not complete.
-func (w *webSocket) takeFrame() (bool, error) {
+// consumeFrame handles the first frame of the input. It returns false if that is not complete.
+func (w *webSocket) consumeFrame() (hasFrame bool, err error) {
 	r := bytes.NewReader(w.input)
 	head, err := ws.ReadHeader(r)
 	switch {
@@ -93,9 +97,11 @@ func (w *webSocket) takeFrame() (bool, error) {
 	case head.Length > int64(r.Len()):
 		return false, nil
 	}
+
 	rest := w.input[len(w.input)-r.Len():]
 	payload := rest[:head.Length]
 	w.input = rest[head.Length:]
+
 	switch head.OpCode {
 	case ws.OpClose:
 		return false, io.EOF
@@ -103,7 +109,8 @@ func (w *webSocket) takeFrame() (bool, error) {
 		_, err = w.Conn.Write(ws.MustCompileFrame(ws.MaskFrame(ws.NewPongFrame(payload))))
 	case ws.OpPong:
 	default:
-		if w.message = append(w.message, payload...); head.Fin {
+		w.message = append(w.message, payload...)
+		if head.Fin {
 			w.ready.Write(binary.BigEndian.AppendUint32(nil, uint32(len(w.message))))
 			w.ready.Write(w.message)
 			w.message = nil

@@ -8,8 +8,8 @@ import (
 	"gamed/internal/part"
 )
 
-// told is a decoded push of the room's stream.
-type told struct {
+// showPush is a decoded push of the room's stream.
+type showPush struct {
 	event    string
 	question int64
 	of       int64
@@ -24,38 +24,47 @@ type told struct {
 	err      error
 }
 
-func decode(event string, p part.Payload) *told {
+func decodeShowPush(event string, p part.Payload) *showPush {
 	f := p.Fields()
-	t := &told{event: event}
+	t := &showPush{event: event}
 	switch event {
 	case "question":
-		t.question, t.of, t.text = f.Int("q"), f.Int("of"), f.Text("text")
+		t.question = f.Int("q")
+		t.of = f.Int("of")
+		t.text = f.Text("text")
 		t.err = f.Raw("choices").Decode(&t.choices)
 		if ms := f.Int("closes_in_ms"); ms < 0 {
 			t.err = fmt.Errorf("closes_in_ms is %d", ms)
 		}
+
 	case "result":
-		t.question, t.answer, t.alive = f.Int("q"), f.Int("answer"), f.Int("alive")
+		t.question = f.Int("q")
+		t.answer = f.Int("answer")
+		t.alive = f.Int("alive")
 		t.err = f.Raw("counts").Decode(&t.counts)
+
 	case "winners":
 		t.count, t.share = f.Int("count"), f.Int("share")
 		t.err = f.Raw("names").Decode(&t.names)
 	default:
 		t.err = fmt.Errorf("unknown event %q", event)
 	}
+
 	if t.err == nil {
 		t.err = f.Err()
 	}
 	return t
 }
 
-// streams checks the offsets in each player's streams, and that all players got the same pushes. From that it builds the room's stream.
-func (j *showJudge) streams() {
+// checkAndMergeStreams checks the offsets in each player's streams, and that all players got the same pushes. From that it builds the
+// room's stream.
+func (j *showJudge) checkAndMergeStreams() {
 	type first struct {
-		*told
+		*showPush
 		key, by string
 		payload part.Payload
 	}
+
 	room := map[uint64]first{}
 	for _, p := range j.players {
 		next := map[string]uint64{"": 1, j.Topic: p.Joined + 1}
@@ -64,12 +73,14 @@ func (j *showJudge) streams() {
 			if v.Offset == 0 || !known {
 				continue
 			}
+
 			switch {
 			case v.Offset > want:
-				j.addN(StreamGap, int64(v.Offset-want), "%s, topic %q: %d to %d are missing", p.Name, v.Topic, want, v.Offset-1)
+				j.addCases(StreamGap, int64(v.Offset-want), "%s, topic %q: %d to %d are missing", p.Name, v.Topic, want, v.Offset-1)
 			case v.Offset < want:
 				j.Add(StreamDoubled, "%s, topic %q: %d after %d", p.Name, v.Topic, v.Offset, want-1)
 			}
+
 			next[v.Topic] = max(want, v.Offset+1)
 			if v.Topic != j.Topic {
 				continue
@@ -77,19 +88,22 @@ func (j *showJudge) streams() {
 			if seen, ok := room[v.Offset]; ok && seen.event == v.Event && slices.Equal(seen.payload, v.Payload) {
 				continue // decoding a million equal pushes would take seconds
 			}
-			t := decode(v.Event, v.Payload)
+
+			t := decodeShowPush(v.Event, v.Payload)
 			key := fmt.Sprint(*t)
 			if seen, ok := room[v.Offset]; !ok {
-				room[v.Offset] = first{t, key, p.Name, v.Payload}
+				room[v.Offset] = first{showPush: t, key: key, by: p.Name, payload: v.Payload}
 			} else if seen.key != key {
 				j.Add(StreamDiffers, "offset %d: %s got %s, %s got %s", v.Offset, seen.by, seen.key, p.Name, key)
 			}
 		}
 	}
+
 	offsets := slices.Sorted(maps.Keys(room))
 	for _, o := range offsets {
-		j.stream = append(j.stream, room[o].told)
+		j.stream = append(j.stream, room[o].showPush)
 	}
+
 	for _, p := range j.players {
 		if n := len(offsets); n > 0 && !slices.ContainsFunc(p.Pushes,
 			func(v Received) bool { return v.Topic == j.Topic && v.Offset == offsets[n-1] }) {
@@ -98,22 +112,25 @@ func (j *showJudge) streams() {
 	}
 }
 
-// events checks the order and content of the room's stream: question and result in turn, then winners.
-func (j *showJudge) events() {
-	q, open := 0, false
+// checkEventSequence checks the order and content of the room's stream: question and result in turn, then winners.
+func (j *showJudge) checkEventSequence() {
+	q := 0
+	open := false
 	for _, t := range j.stream {
 		n := int64(len(j.Show.Questions))
 		switch {
 		case t.err != nil:
 			j.Add(EventWrong, "%s: %v", t.event, t.err)
-		case j.final != nil:
+		case j.winnersPush != nil:
 			j.Add(EventWrong, "%s after winners", t.event)
 		case t.event == "question" && !open && int(t.question) == q+1 && t.question <= n && t.of == n:
-			q, open = q+1, true
+			q = q + 1
+			open = true
 			j.results = append(j.results, nil)
 			if s := j.Show.Questions[q-1]; s.Text != t.text || !slices.Equal(s.Choices, t.choices) {
 				j.Add(EventWrong, "question %d is %q with %q", q, t.text, t.choices)
 			}
+
 		case t.event == "result" && open && int(t.question) == q:
 			open = false
 			j.results[q-1] = t
@@ -121,17 +138,20 @@ func (j *showJudge) events() {
 				j.Add(EventWrong, "result of question %d: answer %d, %d counts", q, t.answer, len(t.counts))
 				j.results[q-1] = nil
 			}
+
 		case t.event == "winners" && !open:
-			j.final = t
+			j.winnersPush = t
 		default:
 			j.Add(EventWrong, "%s %d out of turn after question %d", t.event, t.question, q)
 		}
 	}
+
 	if open {
 		j.Add(EventWrong, "question %d has no result", q)
 	}
+
 	switch {
-	case j.final == nil:
+	case j.winnersPush == nil:
 		j.Add(EventWrong, "there was no winners")
 	case q < len(j.Show.Questions) && (q == 0 || j.results[q-1] == nil || j.results[q-1].alive > 0):
 		j.Add(EventWrong, "the show ended after question %d of %d with players in", q, len(j.Show.Questions))

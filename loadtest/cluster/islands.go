@@ -19,11 +19,14 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 	if n.opt.Lab != nil {
 		return nil, errors.New("islands run on loopback, where no fault can split them")
 	}
+
 	o, name := n.opt, IslandName(len(n.islands)+1)
-	o.Names, o.Args = n.Names(), append(slices.Clone(o.Args), "--cluster="+name, "--island")
+	o.Names = n.Names()
+	o.Args = append(slices.Clone(o.Args), "--cluster="+name, "--island")
 	for i := range o.Names {
 		o.Names[i] = name + o.Names[i]
 	}
+
 	island, err := StartNodes(ctx, o)
 	if err == nil {
 		n.islands = append(n.islands, island)
@@ -33,9 +36,9 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 
 // Bridge starts gamed bridge between these nodes and an island. It ends with ctx.
 func (n *Nodes) Bridge(ctx context.Context, island *Nodes, topic string, flags ...string) (*exec.Cmd, error) {
-	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(n.playersAddrs(), ","),
-		"--addr", strings.Join(island.playersAddrs(), ",")}, flags...)...)
-	child.DieWithUs(cmd)
+	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(n.playerPortAddrs(), ","),
+		"--addr", strings.Join(island.playerPortAddrs(), ",")}, flags...)...)
+	child.KillWithParent(cmd)
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a bridge: %w", err)
 	}

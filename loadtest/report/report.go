@@ -108,8 +108,8 @@ type Outage struct {
 	Waited  measure.Latency `json:"unserved"` // the longest wait of each of them
 }
 
-// noticeable is how long a player waits before it counts as affected by a fault.
-const noticeable = 100 * time.Millisecond
+// noticeableWait is how long a player waits before it counts as affected by a fault.
+const noticeableWait = 100 * time.Millisecond
 
 // Row is one second of the timeline.
 type Row struct {
@@ -141,63 +141,81 @@ func NewRow(s *measure.Second) Row {
 	r := Row{At: s.At, Players: s.Players, P50: took.P50, P99: took.P99, Max: took.Max,
 		Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat()}
 	for code, n := range s.Codes {
-		if r.Calls += n; IsError(code) {
+		r.Calls += n
+		if IsError(code) {
 			r.Errors += n
 		}
 	}
 	return r
 }
 
-// Measured adds the measurements. waits has the players' waiting times after each fault.
-func (r *Report) Measured(t *measure.Timeline, waits []measure.Bins) {
+// AddMeasurements adds the measurements. waits has the players' waiting times after each fault.
+func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	sum := t.Sum()
 	took := sum.Took.Histogram()
-	r.Answer, r.Percentiles, r.Codes = took.Latency(), took.Percentiles(), sum.Codes
+	r.Answer = took.Latency()
+	r.Percentiles = took.Percentiles()
+	r.Codes = sum.Codes
 	r.Late, r.Login = sum.Late.Histogram().Latency(), sum.Logins.Histogram().Latency()
+
 	if resumes := sum.Resumes.Histogram().Latency(); resumes.Count > 0 {
 		r.Resume = &resumes
 	}
-	r.Timeline, r.Faults, r.Calls, r.Errors = nil, nil, 0, 0
-	var full, answered int64 // seconds between the first and the last call, both left out, and their calls
+
+	r.Timeline = nil
+	r.Faults = nil
+	r.Calls = 0
+	r.Errors = 0
+
+	var fullSeconds, callsInFullSeconds int64 // seconds between the first and the last call, both left out, and their calls
 	for i := range t.Seconds {
 		row := NewRow(&t.Seconds[i])
 		r.Timeline = append(r.Timeline, row)
-		r.Calls, r.Errors = r.Calls+row.Calls, r.Errors+row.Errors
+		r.Calls = r.Calls + row.Calls
+		r.Errors = r.Errors + row.Errors
+
 		if row.Calls > 0 && r.Calls > row.Calls && i+1 < len(t.Seconds) {
-			full, answered = full+1, answered+row.Calls
+			fullSeconds = fullSeconds + 1
+			callsInFullSeconds = callsInFullSeconds + row.Calls
 		}
+
 		for _, f := range row.Faults {
 			o := Outage{At: row.At, Fault: f}
 			if n := len(r.Faults); n < len(waits) {
-				o.Waited = waits[n].Over(noticeable).Histogram().Latency()
+				o.Waited = waits[n].Over(noticeableWait).Histogram().Latency()
 				o.Players = o.Waited.Count
 			}
 			r.Faults = append(r.Faults, o)
 		}
 	}
-	if r.PerSecond = float64(r.Calls); full > 0 {
-		r.PerSecond = float64(answered) / float64(full)
+
+	r.PerSecond = float64(r.Calls)
+	if fullSeconds > 0 {
+		r.PerSecond = float64(callsInFullSeconds) / float64(fullSeconds)
 	}
 }
 
-// Judged adds violations to those that the report has, and sets the verdict.
-func (r *Report) Judged(list ...check.Violation) {
+// AddViolations adds violations to those that the report has, and sets the verdict.
+func (r *Report) AddViolations(list ...check.Violation) {
 	var all check.Findings
-	all.Take(slices.Concat(r.Violations, list)...)
+	all.Merge(slices.Concat(r.Violations, list)...)
 	r.Violations = all.List()
 	r.OK = len(r.Violations) == 0
-	r.Lost, r.Doubled, r.Wrong = check.Sum(r.Violations, check.Lost), check.Sum(r.Violations, check.Doubled),
-		check.Sum(r.Violations, check.Wrong)
+	r.Lost = check.Sum(r.Violations, check.Lost)
+	r.Doubled = check.Sum(r.Violations, check.Doubled)
+	r.Wrong = check.Sum(r.Violations, check.Wrong)
 }
 
 // JudgeShow judges the record of a show and computes the summary.
 func (r *Report) JudgeShow() {
 	r.Show.Late = r.Late
-	r.Judged(check.JudgeShow(r.Show)...)
+	r.AddViolations(check.JudgeShow(r.Show)...)
 	r.Spread = &measure.Latency{}
 	r.Questions, r.Winners, r.Share, *r.Spread = r.Show.Summary()
+
 	if kill := r.Show.Kill; kill != nil {
-		reconnect, recovery := measure.NewHistogram(), measure.NewHistogram()
+		reconnect := measure.NewHistogram()
+		recovery := measure.NewHistogram()
 		for _, b := range r.Show.Bots {
 			if b.Reconnected > 0 {
 				reconnect.Add(b.Reconnected)
@@ -206,28 +224,30 @@ func (r *Report) JudgeShow() {
 				recovery.Add(b.Recovered)
 			}
 		}
-		r.Killed, r.Reconnect, r.Recovery = []check.Killed{*kill}, new(reconnect.Latency()), new(recovery.Latency())
+		r.Killed = []check.Killed{*kill}
+		r.Reconnect = new(reconnect.Latency())
+		r.Recovery = new(recovery.Latency())
 	}
 }
 
 // Add adds the counters and violations of one generator's report.
-func (r *Report) Add(o *Report) {
-	r.Judged(o.Violations...)
-	r.Players += o.Players
-	r.LoginsPerSecond += o.LoginsPerSecond
-	if a, b := cmp.Or(r.Deposits, &Deposits{}), o.Deposits; b != nil {
-		r.Deposits = &Deposits{a.Acknowledged + b.Acknowledged, a.Repeated + b.Repeated, a.Broken + b.Broken,
-			a.Left + b.Left, a.Connects + b.Connects, a.Sessions + b.Sessions}
+func (r *Report) Add(other *Report) {
+	r.AddViolations(other.Violations...)
+	r.Players += other.Players
+	r.LoginsPerSecond += other.LoginsPerSecond
+	if a, b := cmp.Or(r.Deposits, &Deposits{}), other.Deposits; b != nil {
+		r.Deposits = &Deposits{Acknowledged: a.Acknowledged + b.Acknowledged, Repeated: a.Repeated + b.Repeated, Broken: a.Broken + b.Broken,
+			Left: a.Left + b.Left, Connects: a.Connects + b.Connects, Sessions: a.Sessions + b.Sessions}
 	}
-	if r.Ticks == nil || o.Ticks != nil && o.Ticks.P99 > r.Ticks.P99 {
-		r.Ticks = o.Ticks
+	if r.Ticks == nil || other.Ticks != nil && other.Ticks.P99 > r.Ticks.P99 {
+		r.Ticks = other.Ticks
 	}
-	if a, b := cmp.Or(r.Words, &Words{}), o.Words; b != nil {
-		r.Words = &Words{a.Slow + b.Slow, a.Said + b.Said, a.Heard + b.Heard}
+	if a, b := cmp.Or(r.Words, &Words{}), other.Words; b != nil {
+		r.Words = &Words{Slow: a.Slow + b.Slow, Said: a.Said + b.Said, Heard: a.Heard + b.Heard}
 	}
-	if a, b := cmp.Or(r.Roamed, &Roamed{}), o.Roamed; b != nil {
-		r.Roamed = &Roamed{a.Closed + b.Closed, a.Reset + b.Reset, a.InCall + b.InCall, a.InAnswer + b.InAnswer,
-			a.Elsewhere + b.Elsewhere, a.Resent + b.Resent, a.Replayed + b.Replayed}
+	if a, b := cmp.Or(r.Roamed, &Roamed{}), other.Roamed; b != nil {
+		r.Roamed = &Roamed{Closed: a.Closed + b.Closed, Reset: a.Reset + b.Reset, InCall: a.InCall + b.InCall, InAnswer: a.InAnswer + b.InAnswer,
+			Elsewhere: a.Elsewhere + b.Elsewhere, Resent: a.Resent + b.Resent, Replayed: a.Replayed + b.Replayed}
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
-	"gamed/internal/cluster/agreement"
+	"gamed/internal/cluster/consensus"
 	"gamed/protocol"
 	"gamed/test/testkit/tier"
 )
@@ -72,7 +72,7 @@ func pairDies(t *testing.T, kind, end string) {
 	}
 	s.must(balances(true))
 	via := s.nodes.Alive()[0]
-	if !s.nodes.Look(t.Context(), via)[0].Degraded {
+	if !s.nodes.FetchViews(t.Context(), via)[0].Degraded {
 		t.Errorf("%s does not say that it is degraded", via)
 	}
 	if end == "replaced" {
@@ -93,7 +93,7 @@ func pairDies(t *testing.T, kind, end string) {
 		s.must(err)
 		events = append(events, some...)
 	}
-	if !slices.ContainsFunc(events, func(e admin.Event) bool { return e.Kind == string(agreement.Lost) }) {
+	if !slices.ContainsFunc(events, func(e admin.Event) bool { return e.Kind == string(consensus.Lost) }) {
 		t.Errorf("no event tells of what is lost: %v", events)
 	}
 }

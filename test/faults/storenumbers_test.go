@@ -56,7 +56,7 @@ func importSleepers(t *testing.T, kind string, players int) (arg string) {
 	var lines bytes.Buffer
 	for i := range players {
 		line.Key, line.Parts = "player/"+sleeper(i), nil
-		line.Part = shard.PartitionOf(line.Key)
+		line.Partition = shard.PartitionOf(line.Key)
 		w.must(json.NewEncoder(&lines).Encode(line))
 	}
 	imports := exec.CommandContext(ctx, binary, "store", "import", into)
@@ -93,7 +93,7 @@ func TestBackupNumbers(t *testing.T) {
 	for _, kind := range []string{"files", "postgres"} {
 		t.Run(kind, func(t *testing.T) {
 			w := run(t, 1, cluster.NodesOptions{Args: []string{importSleepers(t, kind, accounts)}})
-			w.must(errors.Join(w.nodes.StartAll(t.Context(), "b", "c"), w.nodes.Whole(t.Context(), 10*time.Minute)))
+			w.must(errors.Join(w.nodes.StartAll(t.Context(), "b", "c"), w.nodes.AwaitHealthy(t.Context(), 10*time.Minute)))
 			w.note("filled")
 			players := w.logIn(100)
 			p99 := func(ctx context.Context, d time.Duration) time.Duration {

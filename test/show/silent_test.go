@@ -115,7 +115,7 @@ func TestAShowBesideSilentMachines(t *testing.T) {
 	for _, name := range silent {
 		testkit.Must(t, nodes.Thaw(name))
 	}
-	testkit.Must(t, nodes.Whole(t.Context(), testkit.Timeout))
+	testkit.Must(t, nodes.AwaitHealthy(t.Context(), testkit.Timeout))
 	host.call("next", nil, nil)
 	answerAll(2)
 	host.call("close", nil, nil)

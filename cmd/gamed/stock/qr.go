@@ -9,12 +9,13 @@ import (
 	"rsc.io/qr"
 )
 
-// printCode prints a QR code, black on white whatever the terminal's colours. A character is two modules high.
-func printCode(out io.Writer, text string) error {
+// printQRCode prints a QR code, black on white whatever the terminal's colours. A character is two modules high.
+func printQRCode(out io.Writer, text string) error {
 	code, err := qr.Encode(text, qr.L)
 	if err != nil {
 		return fmt.Errorf("the QR code of %s: %w", text, err)
 	}
+
 	const margin = 3
 	bit := map[bool]int{true: 1}
 	var b strings.Builder
@@ -25,12 +26,13 @@ func printCode(out io.Writer, text string) error {
 		}
 		b.WriteString("\x1b[0m")
 	}
+
 	_, err = fmt.Fprint(out, b.String(), "\n\n")
 	return err
 }
 
-// serveCode draws the QR code for the big screen. Anybody may ask, so the text is short.
-func serveCode(w http.ResponseWriter, r *http.Request) {
+// serveQRCode draws the QR code for the big screen. Anybody may ask, so the text is short.
+func serveQRCode(w http.ResponseWriter, r *http.Request) {
 	text := r.URL.Query().Get("text")
 	if len(text) <= 300 {
 		if code, err := qr.Encode(text, qr.M); err == nil {

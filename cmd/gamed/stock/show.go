@@ -20,9 +20,9 @@ func newShow(e *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show",
 		Short: "Host a quiz show",
-		Args:  cli.NoSuchCommand,
+		Args:  cli.RejectUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Usage(fmt.Errorf("say what to do: gamed show start FILE (see %s --help)", cmd.CommandPath()))
+			return cli.UsageError(fmt.Errorf("say what to do: gamed show start FILE (see %s --help)", cmd.CommandPath()))
 		},
 	}
 	cmd.AddCommand(newShowStart(e), newShowExport(e), newShowRun(e))
@@ -31,11 +31,15 @@ func newShow(e *cli.Env) *cobra.Command {
 
 // addShowFlags adds the flags that replace what a file of questions says, and returns the function that reads such a file. A show that is
 // led on the pages has other defaults than one that runs by itself.
-func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) (trivia.Show, error) {
-	f, kindHelp, pauseHelp := cmd.Flags(), trivia.Elimination, "the file's, or 3s"
-	if isLed {
-		kindHelp, pauseHelp = trivia.Points, "when the host says so"
+func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path string) (trivia.Show, error) {
+	f := cmd.Flags()
+	kindHelp := trivia.Elimination
+	pauseHelp := "the file's, or 3s"
+	if isHostLed {
+		kindHelp = trivia.Points
+		pauseHelp = "when the host says so"
 	}
+
 	title := f.String("title", "", "`TEXT` at the top of the pages")
 	kind := f.String("kind", "", "points or elimination (default: the file's, or "+kindHelp+")")
 	lives := f.Int("lives", 0, "forgive `N` mistakes; implies --kind elimination")
@@ -46,22 +50,31 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isLed bool) func(path string) 
 	return func(path string) (trivia.Show, error) {
 		s, err := showfile.Read(path, e.Stdin)
 		if err != nil {
-			return s, cli.Usage(err)
+			return s, cli.UsageError(err)
 		}
-		s.Title, s.Kind, s.Delay = cmp.Or(*title, s.Title), cmp.Or(*kind, s.Kind), cmp.Or(delay.Seconds(), s.Delay)
+
+		s.Title = cmp.Or(*title, s.Title)
+		s.Kind = cmp.Or(*kind, s.Kind)
+		s.Delay = cmp.Or(delay.Seconds(), s.Delay)
 		s.Lives, s.Places = cmp.Or(*lives, s.Lives), cmp.Or(*places, s.Places)
+
 		if f.Changed("prize") {
 			s.Prize = *prize
 		}
 		if f.Changed("pause") {
 			s.Pause = pause.Seconds()
 		}
-		if isLed {
-			s.HasPages, s.HasExport, s.NeedsApproval, s.IsManual = true, true, true, !f.Changed("pause")
+
+		if isHostLed {
+			s.HasPages = true
+			s.HasExport = true
+			s.NeedsApproval = true
+			s.IsManual = !f.Changed("pause")
 			s.Kind = cmp.Or(s.Kind, map[bool]string{false: trivia.Points, true: trivia.Elimination}[s.Lives > 0])
 		}
+
 		if err := showfile.Check(s); err != nil {
-			return s, cli.Usage(fmt.Errorf("--%w", err)) // the file was right, so it is a flag
+			return s, cli.UsageError(fmt.Errorf("--%w", err)) // the file was right, so it is a flag
 		}
 		return s, nil
 	}
@@ -80,9 +93,11 @@ or only the list of questions. answer is the index of the right choice, from 0; 
 results and winners as they come. It also reads the formats of "gamed show start".`,
 		Example: `  gamed show run friday questions.json --wait-players 2 --prize 1000
   gamed show run --addr 10.0.0.1:7300,10.0.0.2:7300 --token-file host.token friday questions.json -o json`,
-		Args: cli.Exactly,
+		Args: cli.ArgsFromUsage,
 	}
-	l, o := cli.AddLogin(cmd, "as", "host"), cli.AddOutput(cmd)
+
+	l := cli.AddLogin(cmd, "as", "host")
+	o := cli.AddOutput(cmd)
 	readShow := addShowFlags(cmd, e, false)
 	wait := cmd.Flags().Int("wait-players", 0, "start when `N` players have joined")
 	timeout := cmd.Flags().Duration("wait-timeout", 0, "give up waiting for players after this (0: never)")
@@ -91,26 +106,31 @@ results and winners as they come. It also reads the formats of "gamed show start
 		if err != nil {
 			return err
 		}
+
 		topic := args[0]
 		if !strings.Contains(topic, ":") {
 			topic = "trivia:" + topic
 		}
 		if !protocol.ValidTopic(topic) || *wait < 0 {
-			return cli.Usage(fmt.Errorf("topic %q: want a name of A-Z a-z 0-9 _ . - such as friday, and --wait-players from 0", args[0]))
+			return cli.UsageError(fmt.Errorf("topic %q: want a name of A-Z a-z 0-9 _ . - such as friday, and --wait-players from 0", args[0]))
 		}
+
 		show, err := readShow(args[1])
 		if err != nil {
 			return err
 		}
-		show.IsManual, show.NeedsApproval = false, false // nobody is there to do that
-		h := &host{addrs: l.Addrs, opt: opt, topic: topic, show: show, wait: *wait, waitLimit: *timeout,
-			note: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
-		h.tell = func(event string, p part.Payload) {
+
+		// There is no host to advance the show or to approve its results.
+		show.IsManual = false
+		show.NeedsApproval = false
+		h := &showHost{addrs: l.Addrs, opt: opt, topic: topic, show: show, minPlayers: *wait, waitTimeout: *timeout,
+			logf: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
+		h.onEvent = func(event string, p part.Payload) {
 			if o.Format == "json" {
-				_ = cli.PrintJSON(e.Stdout, showLine{topic, event, cli.JSONOf(p)})
+				_ = cli.PrintJSON(e.Stdout, showLine{Topic: topic, Event: event, Payload: cli.JSONOf(p)})
 				return
 			}
-			fmt.Fprintln(cli.PlainWriter{Writer: e.Stdout}, cli.Describe(topic, event, p))
+			fmt.Fprintln(cli.PlainWriter{Writer: e.Stdout}, cli.DescribePush(topic, event, p))
 		}
 		return h.run(ctx)
 	})

@@ -41,23 +41,29 @@ const (
 // Backup implements admin.Source.
 func (s *Service) Backup(ctx context.Context, to io.Writer) error {
 	t := s.router.Table()
-	owned, total := partitions(t), 0
+	owned := partitions(t)
+	total := 0
 	for _, count := range owned {
 		total += count
 	}
+
 	switch {
-	case s.core.Keeper == nil:
+	case s.core.StoreWriter == nil:
 		return fmt.Errorf("%w: a backup needs a cluster with --data-dir or --store", admin.ErrConflict)
 	case total < shard.Partitions:
 		return fmt.Errorf("%w: %d partitions have no owner: see gamed check", admin.ErrUnavailable, shard.Partitions-total)
 	}
-	owners, id := slices.Collect(maps.Keys(owned)), ownership(t)+" "+rand.Text()
+
+	owners := slices.Collect(maps.Keys(owned))
+	id := ownership(t) + " " + rand.Text()
 	defer s.askOwners(s.ctx, owners, "backup-end", id) //nolint:errcheck // a node that does not hear it gives its share up later
+
 	for _, step := range []string{"backup-hold", "backup-start"} {
 		if err := s.askOwners(ctx, owners, step, id); err != nil {
 			return err
 		}
 	}
+
 	out, err := archive.NewWriter(to, archive.Header{Cluster: s.opt.Config.Cluster, Time: time.Now().UTC(), Version: s.opt.Version})
 	for queue := slices.Clone(owners); err == nil && len(queue) > 0; queue = queue[1:] { // in turns, so that no share is idle
 		var isDone bool
@@ -89,7 +95,8 @@ func (s *Service) copyLines(ctx context.Context, owner shard.NodeID, id string, 
 		var p page
 		asking, cancel := context.WithTimeout(ctx, 2*queryTimeout)
 		err := errors.Join(s.peers.ask(asking, owner, "backup-read", id, &p), ctx.Err())
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return false, err
 		}
 		if len(p.Lines) > 0 {
@@ -120,9 +127,11 @@ func (s *Service) backupStep(ctx context.Context, step, id string) (any, error) 
 	if step == "backup-hold" {
 		return nil, s.beginShare(id)
 	}
+
 	s.shares.mu.Lock()
 	sh := s.shares.byID[id]
 	s.shares.mu.Unlock()
+
 	switch {
 	case sh == nil:
 		return nil, fmt.Errorf("%w: node %s has given the backup up", admin.ErrUnavailable, s.router.Self().Name)
@@ -133,6 +142,7 @@ func (s *Service) backupStep(ctx context.Context, step, id string) (any, error) 
 		wait.Offer(sh.start)
 		return nil, nil
 	}
+
 	sh.idle.Reset(shareIdle)
 	select {
 	case p := <-sh.pages:
@@ -148,20 +158,24 @@ func (s *Service) backupStep(ctx context.Context, step, id string) (any, error) 
 func (s *Service) beginShare(id string) error {
 	s.shares.mu.Lock()
 	defer s.shares.mu.Unlock()
-	if len(s.shares.byID) >= maxShares || s.core.Keeper == nil {
+
+	if len(s.shares.byID) >= maxShares || s.core.StoreWriter == nil {
 		return fmt.Errorf("%w: node %s is busy with %d backups", admin.ErrUnavailable, s.router.Self().Name, len(s.shares.byID))
 	}
 	if s.shares.byID == nil {
 		s.shares.byID = map[string]*share{}
 	}
+
 	sh := &share{start: make(chan struct{}, 1), pages: make(chan page, 1), idle: time.AfterFunc(shareIdle, func() { s.endShare(id) })}
 	sh.ctx, sh.end = context.WithCancelCause(s.ctx)
 	s.shares.byID[id] = sh
+
 	release := s.core.HoldDelivers()
 	s.opt.Go(func() {
 		snapshot, parts, err := s.takeSnapshot(sh, id)
-		if release(); err == nil {
-			err = errors.Join(sh.write(snapshot, parts, s.restFactor(), s.core.Keeper.NoteDamage), snapshot.Close())
+		release()
+		if err == nil {
+			err = errors.Join(sh.write(snapshot, parts, s.restFactor(), s.core.StoreWriter.ReportDamage), snapshot.Close())
 		}
 		if err != nil {
 			sh.end(err)
@@ -183,20 +197,22 @@ func (s *Service) endShare(id string) {
 var errMoved = errors.New("partitions have changed their owner")
 
 // takeSnapshot waits for backup-start, and returns a snapshot with the partitions that this node owns.
-func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, parts shard.PartSet, err error) {
+func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, parts shard.PartitionSet, err error) {
 	ctx, cancel := context.WithTimeout(sh.ctx, holdFor)
 	defer cancel()
+
 	select {
 	case <-sh.start:
 	case <-ctx.Done():
 		return nil, parts, errors.New("the backup was not started in time")
 	}
+
 	t := s.router.Table()
 	parts = t.OwnedBy(s.router.Self())
-	if snapshot, err = s.core.Keeper.Snapshot(ctx, parts); err != nil {
+	if snapshot, err = s.core.StoreWriter.Snapshot(ctx, parts); err != nil {
 		return nil, parts, err
 	}
-	if now := ownership(s.core.Parts.Table()); now != ownership(t) || !strings.HasPrefix(id, now+" ") {
+	if now := ownership(s.core.Partitions.Table()); now != ownership(t) || !strings.HasPrefix(id, now+" ") {
 		return nil, parts, errors.Join(errMoved, snapshot.Close())
 	}
 	return snapshot, parts, nil
@@ -204,20 +220,22 @@ func (s *Service) takeSnapshot(sh *share, id string) (snapshot store.Scanner, pa
 
 // restFactor is the rest after a page, as a multiple of its time. All nodes together use one processor at most, or half of a database.
 func (s *Service) restFactor() int {
-	if s.core.Keeper.IsShared() {
+	if s.core.StoreWriter.IsShared() {
 		return 2*len(s.router.Table().Nodes) - 1
 	}
 	return len(s.router.Table().Nodes)
 }
 
 // write turns a snapshot into pages. After each it rests for a multiple of the time that the page took.
-func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, rest int, noteDamage func(error)) error {
+func (sh *share) write(snapshot store.Scanner, parts shard.PartitionSet, rest int, noteDamage func(error)) error {
 	var lines bytes.Buffer
-	encoder, began := json.NewEncoder(&lines), time.Now()
+	encoder := json.NewEncoder(&lines)
+	began := time.Now()
 	for part := range parts.All {
 		err := snapshot.Scan(sh.ctx, part, func(r store.Record, damage error) error {
 			var line any = archive.Note{Damaged: r.Key}
-			if noteDamage(damage); damage == nil {
+			noteDamage(damage)
+			if damage == nil {
 				line = archive.LineOf(r)
 			}
 			if err := encoder.Encode(line); err != nil || lines.Len() < backupPage/2 {
@@ -232,6 +250,7 @@ func (sh *share) write(snapshot store.Scanner, parts shard.PartSet, rest int, no
 			return err
 		}
 	}
+
 	if err := sh.send(&lines); err != nil {
 		return err
 	}

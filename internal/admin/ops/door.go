@@ -88,16 +88,19 @@ func (doorRoom) Call(c *part.Context, m *part.Message) {
 	if _, isKnown := findKey(c.Entries, r.Key); isKnown {
 		return
 	}
+
 	now := c.Now().UnixMicro()
 	for _, old := range c.Entries.Range(doneKeys, 1, 16) {
 		if now+old.Score > keysFor.Microseconds() {
 			c.Entries.Delete(doneKeys, old.Key)
 		}
 	}
+
 	newest := int64(math.MinInt64)
 	for _, last := range c.Entries.Range(openKeys, max(c.Entries.Len(openKeys), 1), 1) {
 		newest = -last.Score
 	}
+
 	entry := doorEntry{Digest: digest(r.To, r.Event, r.Payload)}
 	c.Entries.Put(openKeys, part.Entry{Key: r.Key, Score: -max(now, newest+1), Value: envelope.Marshal(&entry)})
 	c.Deliver(r.To, r.Event, part.Payload(r.Payload))
@@ -106,7 +109,7 @@ func (doorRoom) Call(c *part.Context, m *part.Message) {
 
 // Delivered implements part.Deliverer. Equal messages get their outcomes in order, so this one belongs to the oldest of their keys.
 func (doorRoom) Delivered(c *part.Context, d *part.Delivery) {
-	done := doorEntry{digest(d.To, d.Event, d.Payload), d.Code, d.Text}
+	done := doorEntry{Digest: digest(d.To, d.Event, d.Payload), Status: d.Code, Reason: d.Text}
 	c.Entries.Each(openKeys, func(e part.Entry) bool {
 		if open, _ := findKey(c.Entries, e.Key); open.Digest != done.Digest {
 			return true
@@ -130,9 +133,11 @@ func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out
 	if err != nil {
 		return out, fmt.Errorf("%w: payload: %w", admin.ErrInvalid, err)
 	}
+
 	request, _ := json.Marshal(&r) // it has only strings and bytes
 	ctx, cancel := context.WithTimeout(ctx, doorWait)
 	defer cancel()
+
 	err = s.onOwner(ctx, envelope.RoomKey(r.topic()), "deliver", string(request), &out)
 	return out, err
 }
@@ -143,14 +148,17 @@ func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcom
 	if err := json.Unmarshal([]byte(request), &r); err != nil {
 		return out, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}
+
 	key := envelope.RoomKey(r.topic())
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
 	defer cancel()
+
 	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.topic()}, "", []byte(request))))
 	for pause := time.Millisecond; err == nil && ctx.Err() == nil; pause = min(2*pause, 20*time.Millisecond) {
 		time.Sleep(pause)
 		entry, isKnown, lookErr := s.storedKey(key, r.Key)
-		switch err = lookErr; {
+		err = lookErr
+		switch {
 		case !isKnown:
 		case entry.Digest != digest(r.To, r.Event, r.Payload):
 			return out, fmt.Errorf("%w: this Idempotency-Key was used for another message", admin.ErrConflict)
@@ -158,16 +166,17 @@ func (s *Service) deliver(ctx context.Context, request string) (out admin.Outcom
 			return admin.Outcome{Status: string(entry.Status), Reason: entry.Reason}, nil
 		}
 	}
+
 	unknown := errors.New("the outcome is not known yet")
-	return out, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Parts.StoreFailure()))
+	return out, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
 }
 
 // storedKey returns what a room of the door knows of a key. It knows nothing while the store lacks one of its changes.
 func (s *Service) storedKey(roomKey, key string) (doorEntry, bool, error) {
 	var entry doorEntry
 	var isKnown bool
-	err := s.workers.Do(roomKey, queryTimeout/2, func(_ *shard.Worker, e shard.Entity) {
-		if h, ok := e.(*room.Home); ok && !h.Outbox.Waits() {
+	err := s.workers.WithEntitySync(roomKey, queryTimeout/2, func(_ *shard.Worker, e shard.Entity) {
+		if h, ok := e.(*room.Entity); ok && !h.Outbox.MustHold() {
 			entry, isKnown = findKey(h.Tables(), key)
 		}
 	})

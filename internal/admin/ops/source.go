@@ -50,6 +50,7 @@ type nodeStats struct {
 func askEach[T any](ctx context.Context, s *Service, nodes []shard.NodeID, what, arg string, failed func(node string, err error) T) []T {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	out := make([]T, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
@@ -62,6 +63,7 @@ func askEach[T any](ctx context.Context, s *Service, nodes []shard.NodeID, what,
 			}
 		})
 	}
+
 	wg.Wait()
 	return out
 }
@@ -90,7 +92,8 @@ func partitions(t *shard.Table) map[shard.NodeID]int {
 
 // Members implements admin.Source.
 func (s *Service) Members(ctx context.Context) []admin.Member {
-	members, owns := s.cluster.Members(), partitions(s.router.Table())
+	members := s.cluster.Members()
+	owns := partitions(s.router.Table())
 	out := make([]admin.Member, len(members))
 	for i, st := range s.askAll(ctx, members, "health") {
 		m := members[i]
@@ -98,10 +101,12 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 			Role: m.Role, Zone: m.Zone,
 			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours,
 			Rooms: st.Rooms, Error: st.failure}
-		if out[i].Findings = st.Findings; m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
-			out[i].Findings = append(admin.JudgeNode(nil, s.core.Keeper.Problems(), nil), s.ownFindings()...)
+		out[i].Findings = st.Findings
+		if m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
+			out[i].Findings = append(admin.JudgeNode(nil, s.core.StoreWriter.Problems(), nil), s.ownFindings()...)
 		}
 	}
+
 	slices.SortFunc(out, func(a, b admin.Member) int {
 		return cmp.Or(strings.Compare(a.Node, b.Node), strings.Compare(a.Boot, b.Boot))
 	})
@@ -132,18 +137,19 @@ func (s *Service) Table() admin.Table {
 	for p := range out.Partitions {
 		owner, _ := t.OwnerOf(uint16(p))
 		copies, filling := copiesOf(t, uint16(p))
-		out.Partitions[p] = admin.Partition{Owner: owner.Name, Copies: copies, Filling: filling, Term: t.Lines[p].Term}
+		out.Partitions[p] = admin.Partition{Owner: owner.Name, Copies: copies, Filling: filling, Term: t.Assignments[p].Term}
 	}
 	return out
 }
 
 // copiesOf returns the nodes beside the owner that have a partition's state, and those that are receiving it. Neither slice is nil.
 func copiesOf(t *shard.Table, p uint16) (copies, filling []string) {
-	copies, filling = []string{}, []string{}
+	copies = []string{}
+	filling = []string{}
 	for _, id := range t.CopiesOf(p) {
 		copies = append(copies, id.Name)
 	}
-	for _, id := range slices.Concat(t.With(shard.Filling, p), t.With(shard.Spare, p)) {
+	for _, id := range slices.Concat(t.NodesWithRole(shard.Filling, p), t.NodesWithRole(shard.Spare, p)) {
 		filling = append(filling, id.Name)
 	}
 	return copies, filling
@@ -159,7 +165,7 @@ func (s *Service) Locate(key string) (admin.Location, error) {
 	p := shard.PartitionOf(key)
 	owner, _ := t.OwnerOf(p)
 	copies, _ := copiesOf(t, p)
-	return admin.Location{Partition: int(p), Owner: owner.Name, Copies: copies, Term: t.Lines[p].Term}, nil
+	return admin.Location{Partition: int(p), Owner: owner.Name, Copies: copies, Term: t.Assignments[p].Term}, nil
 }
 
 // Players implements admin.Source. The cursor is the name of the last player shown.
@@ -167,6 +173,7 @@ func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.
 	if cursor != "" && !protocol.ValidPlayer(cursor) {
 		return admin.PlayersPage{}, fmt.Errorf("%w: cursor", admin.ErrInvalid)
 	}
+
 	arg := strconv.Itoa(limit) + " " + cursor
 	pages := askEach(ctx, s, s.router.Table().Nodes, "players", arg, func(node string, err error) admin.PlayersPage {
 		return admin.PlayersPage{Errors: []string{node + ": " + err.Error()}}
@@ -176,6 +183,7 @@ func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.
 		out.Players = append(out.Players, p.Players...)
 		out.Errors = append(out.Errors, p.Errors...)
 	}
+
 	slices.SortFunc(out.Players, func(a, b admin.PlayerRow) int { return strings.Compare(a.Player, b.Player) })
 	if len(out.Players) > limit {
 		out.Players = out.Players[:limit]
@@ -223,6 +231,7 @@ func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) e
 	if _, err := s.Locate(key); err != nil {
 		return err
 	}
+
 	for reason := error(nil); ; {
 		err := fmt.Errorf("%w: nobody owns the partition", admin.ErrUnavailable)
 		if owner, ok := s.router.Table().OwnerOf(shard.PartitionOf(key)); ok {
@@ -246,8 +255,9 @@ func (s *Service) onOwner(ctx context.Context, key, what, arg string, out any) e
 // entity that has moved as not found.
 func (s *Service) onEntity(key string, f func(*shard.Worker, shard.Entity)) error {
 	isOwner := false
-	err := s.workers.Do(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
-		if isOwner = s.core.Parts.Owns(shard.PartitionOf(key)); isOwner {
+	err := s.workers.WithEntitySync(key, queryTimeout, func(w *shard.Worker, e shard.Entity) {
+		isOwner = s.core.Partitions.Owns(shard.PartitionOf(key))
+		if isOwner {
 			f(w, e)
 		}
 	})
@@ -280,10 +290,12 @@ func unavailable(err error) error {
 
 // Stats implements admin.Source.
 func (s *Service) Stats() admin.Stats {
-	st, t, members := s.stats(), s.router.Table(), s.cluster.Members()
-	out := admin.Stats{Time: time.Now(), Node: s.router.Self().Name, Term: t.Term, Degraded: s.core.Degraded(), Connections: st.Connections,
+	st := s.stats()
+	t := s.router.Table()
+	members := s.cluster.Members()
+	out := admin.Stats{Time: time.Now(), Node: s.router.Self().Name, Term: t.Term, Degraded: s.core.IsDegraded(), Connections: st.Connections,
 		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed,
-		Forwarded: s.core.Sent(), Pushes: s.core.Relays.Pushes()}
+		Forwarded: s.core.SentMessages(), Pushes: s.core.Relays.PushCount()}
 	owns := partitions(t)
 	for i, o := range s.askAll(s.ctx, members, "") {
 		m := members[i]
@@ -308,6 +320,7 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 			st.Findings, st.Rooms = s.findings(), s.rooms()
 		}
 		return st, nil
+
 	case "players":
 		return s.playersPage(arg)
 	case "player":
@@ -335,8 +348,9 @@ func (s *Service) query(ctx context.Context, what, arg string) (any, error) {
 		return nil, onRunning(s, envelope.PlayerPrefix+arg, arg+" has no session", func(w *shard.Worker, p *player.Entity) bool {
 			return p.Kick(w, "kicked by an operator")
 		})
+
 	case "close":
-		return nil, onRunning(s, envelope.RoomKey(arg), "room "+arg+" is not open", func(w *shard.Worker, h *room.Home) bool {
+		return nil, onRunning(s, envelope.RoomKey(arg), "room "+arg+" is not open", func(w *shard.Worker, h *room.Entity) bool {
 			h.CloseRoom(w)
 			return true
 		})
@@ -361,7 +375,7 @@ func (s *Service) stats() nodeStats {
 	entities, _ := s.workers.Entities()
 	links, detours := s.linkedTo()
 	return nodeStats{Connections: s.listener.Count(), Sessions: int(s.core.Players.Metrics.Live()), Entities: entities,
-		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.Pushes(),
+		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.PushCount(),
 		Memory:    s.opt.Memory.Used(),
 		LatencyMS: float64(s.probes.slowest().Microseconds()) / 1000, Links: links, Detours: detours}
 }
@@ -374,10 +388,11 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 	if err != nil || limit < 1 {
 		return admin.PlayersPage{}, fmt.Errorf("%w: limit", admin.ErrInvalid)
 	}
+
 	var mu sync.Mutex // guards rows
 	rows := []admin.PlayerRow{}
 	blocked := make(chan int, 1)
-	s.workers.EachFree(func(w *shard.Worker) {
+	s.workers.EachUnlessStuck(func(w *shard.Worker) {
 		var mine []admin.PlayerRow
 		w.EachEntity(func(_ string, e shard.Entity) bool {
 			p, ok := e.(*player.Entity)
@@ -398,6 +413,7 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 		default: // it is called again for each worker that goes on
 		}
 	})
+
 	var missing []string
 	select {
 	case n := <-blocked:
@@ -407,8 +423,10 @@ func (s *Service) playersPage(arg string) (admin.PlayersPage, error) {
 	case <-time.After(queryTimeout):
 		return admin.PlayersPage{}, fmt.Errorf("%w: a worker does not answer", admin.ErrUnavailable)
 	}
+
 	mu.Lock() // a worker that was blocked may continue and write rows at any moment
 	defer mu.Unlock()
+
 	rows = slices.Clone(rows)
 	slices.SortFunc(rows, func(a, b admin.PlayerRow) int { return strings.Compare(a.Player, b.Player) })
 	return admin.PlayersPage{Players: rows[:min(len(rows), limit+1)], Errors: missing}, nil
@@ -419,9 +437,12 @@ func (s *Service) playerDetails(name string) (*admin.Player, error) {
 	out := admin.Player{Player: name, Owner: s.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
 	t := s.router.Table()
 	out.Copies, _ = copiesOf(t, shard.PartitionOf(envelope.PlayerPrefix+name))
+
 	err := onRunning(s, envelope.PlayerPrefix+name, "player "+name+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
 		st := p.Status()
-		out.Gateway, out.Session, out.Mailbox = st.Gateway, st.Session, w.Waiting()
+		out.Gateway = st.Gateway
+		out.Session = st.Session
+		out.Mailbox = w.MailboxLen()
 		out.Topics = append(out.Topics, st.Topics...)
 		out.Commands = st.Commands
 		out.Refs = append(out.Refs, st.Refs...)
@@ -436,9 +457,11 @@ func (s *Service) degradedWhy() (why []string) {
 	for _, m := range t.Missing {
 		why = append(why, "node "+m.ID.Name+" is missing")
 	}
-	why = append(why, s.core.Keeper.Problems()...)
-	if len(why) == 0 && s.core.Degraded() {
-		if why = append(why, "the cluster has too few nodes for --copies"); !t.Degraded() {
+
+	why = append(why, s.core.StoreWriter.Problems()...)
+	if len(why) == 0 && s.core.IsDegraded() {
+		why = append(why, "the cluster has too few nodes for --copies")
+		if !t.IsDegraded() {
 			why[0] = "some copies do not have everything yet"
 		}
 	}
@@ -463,6 +486,7 @@ func (s *Service) Recovery() (admin.Recovery, error) {
 	if err != nil {
 		return admin.Recovery{}, fmt.Errorf("%w: %w", admin.ErrConflict, err)
 	}
+
 	loss := "changes that only the nodes which are given up have acknowledged"
 	switch {
 	case r.Store == store.InDatabase:

@@ -45,7 +45,7 @@ func (s *Service) look(ctx context.Context, key string, ifRunning func(shard.Ent
 	isInMemory := true
 	err := s.onEntity(key, func(_ *shard.Worker, e shard.Entity) {
 		if e == nil {
-			sections, isInMemory = s.core.Parts.Peek(key)
+			sections, isInMemory = s.core.Partitions.Peek(key)
 		} else {
 			ifRunning(e)
 		}
@@ -53,8 +53,8 @@ func (s *Service) look(ctx context.Context, key string, ifRunning func(shard.Ent
 	if err != nil {
 		return nil, err
 	}
-	if !isInMemory && s.core.Keeper != nil {
-		sections, err = s.core.Keeper.Read(ctx, key)
+	if !isInMemory && s.core.StoreWriter != nil {
+		sections, err = s.core.StoreWriter.Read(ctx, key)
 	}
 	if errors.As(err, new(*store.DamagedError)) {
 		return nil, fmt.Errorf("%w: %w", admin.ErrConflict, err)
@@ -87,7 +87,7 @@ func (s *Service) readRoom(ctx context.Context, arg string) (*admin.RoomState, e
 	key, row, _ := strings.Cut(arg, " ")
 	var out *admin.RoomState
 	sections, err := s.look(ctx, key, func(e shard.Entity) {
-		if h, ok := e.(*room.Home); ok {
+		if h, ok := e.(*room.Entity); ok {
 			snapshot, _ := h.Inspect("")
 			out = showRoom(snapshot, h.Tables(), row)
 		}
@@ -95,11 +95,13 @@ func (s *Service) readRoom(ctx context.Context, arg string) (*admin.RoomState, e
 	if err != nil {
 		return nil, err
 	}
+
 	if out == nil {
 		var tables keyed.Set
 		tables.Load(sections)
 		out = showRoom(sections[archive.RoomPart], &tables, row)
 	}
+
 	if out.State == nil && len(out.Tables) == 0 {
 		return nil, nothingStored(key)
 	}
@@ -114,15 +116,21 @@ const (
 
 // showRoom shows the first rows of each table. If key is not "", it shows the rows with that key instead.
 func showRoom(snapshot []byte, tables *keyed.Set, key string) *admin.RoomState {
-	out, bytes := &admin.RoomState{State: archive.Decode(snapshot), Tables: map[string]admin.StoredTable{}}, 0
+	out := &admin.RoomState{State: archive.Decode(snapshot), Tables: map[string]admin.StoredTable{}}
+	bytes := 0
 	for _, name := range slices.Sorted(tables.Names()) {
-		table, rank, n := admin.StoredTable{Len: tables.Len(name), Rows: []admin.Row{}}, 1, shownRows
+		table := admin.StoredTable{Len: tables.Len(name), Rows: []admin.Row{}}
+		rank := 1
+		n := shownRows
 		if key != "" {
-			rank, n = tables.Rank(name, key), 1
+			rank = tables.Rank(name, key)
+			n = 1
 		}
+
 		if rank > 0 && bytes < shownBytes {
 			for i, e := range tables.Range(name, rank, n) {
-				if bytes += len(e.Key) + len(e.Value) + 32; bytes < shownBytes {
+				bytes += len(e.Key) + len(e.Value) + 32
+				if bytes < shownBytes {
 					table.Rows = append(table.Rows, admin.Row{Rank: rank + i, Key: e.Key, Score: e.Score, Value: archive.Decode(e.Value)})
 				}
 			}
@@ -134,7 +142,7 @@ func showRoom(snapshot []byte, tables *keyed.Set, key string) *admin.RoomState {
 
 func committed(e shard.Entity) state.Sections {
 	var whole state.Change
-	if !e.Committed(&whole) {
+	if !e.SnapshotCommitted(&whole) {
 		return nil
 	}
 	return whole.Sections()
@@ -149,21 +157,22 @@ func (s *Service) Erase(ctx context.Context, name string) error {
 // erase answers the query "erase".
 func (s *Service) erase(ctx context.Context, key string) error {
 	// After a restart, a transfer that is on its way is only in the store at first.
-	if err := s.core.Parts.AwaitRestored(ctx, shard.PartitionOf(key)); err != nil {
+	if err := s.core.Partitions.AwaitRestored(ctx, shard.PartitionOf(key)); err != nil {
 		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
 	}
+
 	var version store.Version
 	var refusal error
 	err := s.onEntity(key, func(w *shard.Worker, e shard.Entity) {
-		sections, _ := s.core.Parts.Peek(key)
+		sections, _ := s.core.Partitions.Peek(key)
 		if p, ok := e.(*player.Entity); ok {
 			p.Kick(w, "the account was erased")
 			sections = committed(p)
 		}
-		if deliver.Pending(sections) { // its receiver would never get it
+		if deliver.HasPending(sections) { // its receiver would never get it
 			refusal = fmt.Errorf("%w: a message of this player, such as a transfer, is on its way or a dead letter: "+
 				"try again, or see gamed deadletters", admin.ErrConflict)
-		} else if version, refusal = s.core.Parts.Erase(key); refusal != nil {
+		} else if version, refusal = s.core.Partitions.Erase(key); refusal != nil {
 			refusal = unavailable(refusal)
 		} else {
 			w.Discard(key)
@@ -175,7 +184,7 @@ func (s *Service) erase(ctx context.Context, key string) error {
 	if refusal != nil {
 		return refusal
 	}
-	if err := s.core.Parts.AwaitStored(ctx, shard.PartitionOf(key), version); err != nil {
+	if err := s.core.Partitions.AwaitStored(ctx, shard.PartitionOf(key), version); err != nil {
 		return fmt.Errorf("%w: the player may not be erased everywhere: %w", admin.ErrUnavailable, err)
 	}
 	return nil

@@ -30,6 +30,7 @@ func (s *Service) supervision() admin.SupervisedNode {
 			admin.SupervisedWorker{Worker: w.Name, State: state, Entities: w.Entities, Mailbox: w.Waiting, Restarts: w.Restarts,
 				Key: w.Key, What: w.What, RunningMS: w.For.Milliseconds()})
 	}
+
 	banned, total := s.quarantined(now)
 	out.Quarantines = total
 	for _, q := range banned {
@@ -42,7 +43,8 @@ func (s *Service) supervision() admin.SupervisedNode {
 // another node are left out of the list.
 func (s *Service) quarantined(now time.Time) (list []actor.Quarantined, total uint64) {
 	list, total = s.dead.Quarantined(now)
-	table, self := s.router.Table(), s.router.Self()
+	table := s.router.Table()
+	self := s.router.Self()
 	return slices.DeleteFunc(list, func(q actor.Quarantined) bool {
 		owner, ok := table.OwnerOf(shard.PartitionOf(q.Key))
 		return ok && owner != self
@@ -50,7 +52,7 @@ func (s *Service) quarantined(now time.Time) (list []actor.Quarantined, total ui
 }
 
 // Banned records that a restored entity is in quarantine.
-func (s *Service) Banned(key string, until time.Time) { s.dead.Ban(key, time.Now(), until) }
+func (s *Service) Banned(key string, until time.Time) { s.dead.AddQuarantined(key, time.Now(), until) }
 
 // maxLetterBytes bounds one node's answer, in bytes. If the dead letters need more, first the stacks of older letters are left out, then
 // these letters.
@@ -70,16 +72,18 @@ func (s *Service) deadLetters(arg string) (admin.DeadLettersPage, error) {
 	if err != nil || limit < 1 {
 		return admin.DeadLettersPage{}, fmt.Errorf("%w: limit", admin.ErrInvalid)
 	}
+
 	kept, total := s.dead.List()
 	letters := slices.SortedFunc(slices.Values(s.keptLetters()), byUrgency)
 	page := admin.DeadLettersPage{DeadLetters: letters[:min(len(letters), limit, maxKeptListed)], Total: total + uint64(len(letters))}
 	bytes := 0
 	for _, l := range slices.Backward(kept) {
 		row := admin.DeadLetter{Time: l.At, Node: s.router.Self().Name, Key: l.Key, What: l.What, Bytes: l.Size, Cause: l.Cause}
-		if !l.Banned.IsZero() {
-			row.Quarantined = &l.Banned
+		if !l.QuarantinedUntil.IsZero() {
+			row.Quarantined = &l.QuarantinedUntil
 		}
-		if bytes += len(l.Key) + len(l.What) + len(l.Cause) + 200; bytes > maxLetterBytes || len(page.DeadLetters) == limit {
+		bytes += len(l.Key) + len(l.What) + len(l.Cause) + 200
+		if bytes > maxLetterBytes || len(page.DeadLetters) == limit {
 			break
 		}
 		if bytes+len(l.Stack) <= maxLetterBytes/2 {
@@ -120,6 +124,7 @@ func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admi
 	if err != nil {
 		return admin.DeadLettersPage{}, err
 	}
+
 	pages := askEach(ctx, s, nodes, "deadletters", strconv.Itoa(limit), func(node string, err error) admin.DeadLettersPage {
 		return admin.DeadLettersPage{Errors: []string{node + ": " + err.Error()}}
 	})
@@ -129,6 +134,7 @@ func (s *Service) DeadLetters(ctx context.Context, node string, limit int) (admi
 		out.Total += p.Total
 		out.Errors = append(out.Errors, p.Errors...)
 	}
+
 	slices.SortStableFunc(out.DeadLetters, byUrgency)
 	out.DeadLetters = out.DeadLetters[:min(len(out.DeadLetters), limit)]
 	return out, nil

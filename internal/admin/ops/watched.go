@@ -19,9 +19,9 @@ import (
 // watched stores what the watchdog and the supervisor have reported about the workers.
 type watched struct {
 	slow      prometheus.Counter
-	exhausted atomic.Bool  // a worker has died too often, so the node drains itself
-	emptied   atomic.Bool  // that drain has finished
-	rare      logging.Rare // a bug in a game may cause a line with every message
+	exhausted atomic.Bool      // a worker has died too often, so the node drains itself
+	emptied   atomic.Bool      // that drain has finished
+	rare      logging.Throttle // a bug in a game may cause a line with every message
 
 	mu   sync.Mutex // guards the fields below
 	long map[string]long
@@ -34,7 +34,8 @@ type long struct {
 }
 
 func (wd *watched) init(reg prometheus.Registerer, s *Service) {
-	wd.long, wd.rare.To = map[string]long{}, s.opt.Log
+	wd.long = map[string]long{}
+	wd.rare.To = s.opt.Log
 	group := metric.Of(reg, "actor")
 	wd.slow = group.Counter("slow_handlers_total", "Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less.")
 	group.CounterFunc("dead_letters_total", "Messages whose handler panicked.", s.dead.Total)
@@ -42,12 +43,14 @@ func (wd *watched) init(reg prometheus.Registerer, s *Service) {
 		_, total := s.dead.Quarantined(time.Now())
 		return total
 	})
+
 	group.CounterFunc("worker_restarts_total", "Workers that died outside of a handler and went on with their entities.", func() (sum uint64) {
 		for _, w := range s.workers.Status() {
 			sum += w.Restarts
 		}
 		return sum
 	})
+
 	group.GaugeFunc("quarantined", "Entities in quarantine.", func() float64 {
 		list, _ := s.quarantined(time.Now())
 		return float64(len(list))
@@ -67,8 +70,8 @@ func (s *Service) Died(l actor.DeadLetter) {
 	l = s.dead.Add(l)
 	args := []any{"key", l.Key, "what", l.What, "bytes", l.Size, "cause", l.Cause, "stack", l.Stack}
 	kind := "panic "
-	if !l.Banned.IsZero() { // it follows other panics, whose limit would hide it
-		kind, args = "quarantine ", append(args, "quarantined", l.Banned.Sub(l.At).Round(time.Second))
+	if !l.QuarantinedUntil.IsZero() { // it follows other panics, whose limit would hide it
+		kind, args = "quarantine ", append(args, "quarantined", l.QuarantinedUntil.Sub(l.At).Round(time.Second))
 	}
 	s.watched.rare.Log(slog.LevelError, kind+l.What, "a handler panicked", args...)
 }
@@ -79,6 +82,7 @@ func (s *Service) Delayed(d shard.Delay) {
 	if d.Level == actor.Slow || d.Was == actor.Fine {
 		wd.slow.Inc()
 	}
+
 	wd.mu.Lock()
 	if d.Level >= actor.Blocked {
 		wd.long[d.Worker] = long{d.Key, time.Now().Add(-d.For)}
@@ -86,6 +90,7 @@ func (s *Service) Delayed(d shard.Delay) {
 		delete(wd.long, d.Worker)
 	}
 	wd.mu.Unlock()
+
 	args := []any{"worker", d.Worker, "key", d.Key, "what", d.What, "for", d.For.Round(time.Millisecond)}
 	switch d.Level {
 	case actor.Fine:
@@ -96,17 +101,19 @@ func (s *Service) Delayed(d shard.Delay) {
 		wd.rare.Warn("slow "+d.Key+" "+d.What, "a handler is slow", append(args, "stack", d.Stack)...)
 	case actor.Stuck:
 		s.opt.Log.Warn("a worker is stuck: its callers are told that it is busy", args...)
+
 	case actor.Poisoned:
 		// without other nodes, ending would lose all state; without a known command, the next owner would block too
-		if d.Command == 0 || !s.cluster.Others() {
+		if d.Command == 0 || !s.cluster.HasOtherMembers() {
 			return
 		}
-		s.core.Parts.Poison(d.Key, d.Command)
+		s.core.Partitions.Poison(d.Key, d.Command)
 		select {
 		case s.poisoned <- fmt.Errorf("a handler of %s has not returned for %v: its stack is in the log; fix the game and start the node again",
 			d.Key, actor.PoisonedAfter):
 		default:
 		}
+
 	case actor.Blocked:
 		s.opt.Log.Error("a worker is blocked: the node is not ready", args...)
 		s.Record("worker_blocked", s.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))
@@ -118,9 +125,11 @@ func (s *Service) Blocked() (why []string) {
 	wd := &s.watched
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
+
 	for w, l := range wd.long {
 		why = append(why, fmt.Sprintf("worker %s has been blocked by %s for %v", w, l.key, time.Since(l.since).Round(time.Second)))
 	}
+
 	slices.Sort(why)
 	if wd.exhausted.Load() {
 		why = append(why, "a worker died too often: the node drains itself")

@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// maxDescriptor bounds the kernel's table of descriptors, which takes 8 bytes for each number up to the highest.
+// maxDescriptor bounds the kernel's array of descriptors, which takes 8 bytes for each number up to the highest.
 const maxDescriptor = 1 << 18
 
 // closeFirst makes the kernel close a socket before those of the players when this process is killed. Until release is called, the socket
@@ -18,11 +18,13 @@ func closeFirst(socket any, rank uint64) (release func()) {
 	if secure, ok := socket.(*tls.Conn); ok {
 		socket = secure.NetConn()
 	}
+
 	var files syscall.Rlimit
 	system, ok := socket.(syscall.Conn)
 	if !ok || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil || files.Cur <= rank {
 		return func() {}
 	}
+
 	duplicate := -1 // after an error the peers notice a crash later, at the latest by its silence
 	if raw, err := system.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {

@@ -22,9 +22,9 @@ type rawConn struct {
 	in, out transfer
 	poll    func(step func(fd uintptr) bool) error // how Read waits
 
-	isHasty atomic.Bool // Write must not wait
-	mu      sync.Mutex  // guards out and backlog. TLS may write an alert on the reading goroutine
-	backlog []byte      // what the kernel did not take from a hasty Write
+	isNonblocking atomic.Bool // Write must not wait
+	mu            sync.Mutex  // guards out and backlog. TLS may write an alert on the reading goroutine
+	backlog       []byte      // what the kernel did not take from a nonblocking Write
 }
 
 // transfer is a Read or Write that is under way.
@@ -41,25 +41,28 @@ func WithRawCalls(c net.Conn) net.Conn {
 	if !ok {
 		return c
 	}
+
 	socket, err := tcp.SyscallConn()
 	if err != nil {
 		return c
 	}
+
 	r := &rawConn{TCPConn: tcp, socket: socket, poll: socket.Read}
-	r.in.step = func(fd uintptr) bool { return r.in.call(syscall.SYS_RECVFROM, fd) != syscall.EAGAIN }
+	r.in.step = func(fd uintptr) bool { return r.in.rawSyscall(syscall.SYS_RECVFROM, fd) != syscall.EAGAIN }
 	r.out.step = func(fd uintptr) bool {
-		for r.out.call(syscall.SYS_SENDTO, fd) == 0 && r.out.done < len(r.out.bytes) {
+		for r.out.rawSyscall(syscall.SYS_SENDTO, fd) == 0 && r.out.done < len(r.out.bytes) {
 		}
-		if r.out.errno == syscall.EAGAIN && r.isHasty.Load() {
+		if r.out.errno == syscall.EAGAIN && r.isNonblocking.Load() {
 			r.backlog = append(r.backlog, r.out.bytes[r.out.done:]...)
-			r.out.done, r.out.errno = len(r.out.bytes), 0
+			r.out.done = len(r.out.bytes)
+			r.out.errno = 0
 		}
 		return r.out.errno != syscall.EAGAIN
 	}
 	return r
 }
 
-func (t *transfer) call(trap, fd uintptr) syscall.Errno {
+func (t *transfer) rawSyscall(trap, fd uintptr) syscall.Errno {
 	rest := t.bytes[t.done:]
 	for t.errno = syscall.EINTR; t.errno == syscall.EINTR; {
 		var n uintptr
@@ -69,25 +72,32 @@ func (t *transfer) call(trap, fd uintptr) syscall.Errno {
 	return t.errno
 }
 
-func (t *transfer) run(name string, b []byte, poll func(func(uintptr) bool) error) (int, error) {
+func (t *transfer) transferBytes(syscallName string, b []byte, poll func(func(uintptr) bool) error) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
-	t.bytes, t.done, t.errno = b, 0, 0
+
+	t.bytes = b
+	t.done = 0
+	t.errno = 0
 	err := poll(t.step)
-	if t.bytes = nil; err == nil && t.errno != 0 {
-		err = os.NewSyscallError(name, t.errno)
+	t.bytes = nil
+
+	if err == nil && t.errno != 0 {
+		err = os.NewSyscallError(syscallName, t.errno)
 	} else if err == nil && t.done == 0 {
 		err = io.EOF
 	}
 	return t.done, err
 }
 
-func (r *rawConn) Read(b []byte) (int, error) { return r.in.run("read", b, r.poll) }
+func (r *rawConn) Read(b []byte) (int, error) { return r.in.transferBytes("read", b, r.poll) }
 
-// whenReadable implements hastyConn. It stays inside one call of the poller, which would otherwise forget the bytes that came meanwhile.
-func (r *rawConn) whenReadable(read func() (isOver bool), expectsMore func() bool) error {
-	socket, isDrained := uintptr(0), false
+// readOnReadiness implements nonblockingConn. It stays inside one call of the poller, which would otherwise forget the bytes that came
+// meanwhile.
+func (r *rawConn) readOnReadiness(read func() (isOver bool), expectsMore func() bool) error {
+	socket := uintptr(0)
+	isDrained := false
 	r.poll = func(step func(uintptr) bool) error {
 		if isDrained && !expectsMore() || !step(socket) {
 			return syscall.EAGAIN // TLS goes on after this error
@@ -95,8 +105,10 @@ func (r *rawConn) whenReadable(read func() (isOver bool), expectsMore func() boo
 		isDrained = r.in.done < len(r.in.bytes)
 		return nil
 	}
+
 	return r.socket.Read(func(fd uintptr) bool {
-		socket, isDrained = fd, false
+		socket = fd
+		isDrained = false
 		return read()
 	})
 }
@@ -104,23 +116,24 @@ func (r *rawConn) whenReadable(read func() (isOver bool), expectsMore func() boo
 func (r *rawConn) Write(b []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	backlog := r.backlog
 	r.backlog = nil
-	if _, err := r.out.run("write", backlog, r.socket.Write); err != nil {
+	if _, err := r.out.transferBytes("write", backlog, r.socket.Write); err != nil {
 		return 0, err
 	}
 	if len(r.backlog) > 0 {
 		r.backlog = append(r.backlog, b...)
 		return len(b), nil
 	}
-	return r.out.run("write", b, r.socket.Write)
+	return r.out.transferBytes("write", b, r.socket.Write)
 }
 
-// writeAtOnce implements hastyConn.
-func (r *rawConn) writeAtOnce(through net.Conn, b []byte) (isWhole bool, err error) {
-	r.isHasty.Store(true)
+// writeNonblocking implements nonblockingConn.
+func (r *rawConn) writeNonblocking(through net.Conn, b []byte) (isWhole bool, err error) {
+	r.isNonblocking.Store(true)
 	_, err = through.Write(b)
-	r.isHasty.Store(false)
+	r.isNonblocking.Store(false)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.backlog) == 0, err

@@ -11,7 +11,9 @@ import (
 // NewCall makes the envelope of a Resume or a Leave, which the room answers with a Reply. The caller sets Ref.
 func NewCall(player, topic string, m envelope.Message, ttl time.Duration) *envelope.Envelope {
 	e := envelope.Pack(envelope.RoomKey(topic), m)
-	e.From, e.Topic, e.TTL = player, topic, ttl
+	e.From = player
+	e.Topic = topic
+	e.TTL = ttl
 	return e
 }
 
@@ -46,7 +48,7 @@ type Dropped struct {
 // Kind implements envelope.Message.
 func (*Dropped) Kind() envelope.Kind { return envelope.Dropped }
 
-// Stale tells a room which answers a member cannot ask for any more.
+// Stale tells a room which cached replies a member cannot ask for any more.
 type Stale struct {
 	Player        string   `msgpack:"player"` // the key
 	Session       string   `msgpack:"session"`

@@ -14,12 +14,12 @@ import (
 
 func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
 	g := NewGate()
-	old, moved, away := Place{1, 3}, Place{2, 6}, Place{3, 5}
+	old, moved, incoming := Origin{1, 3}, Origin{2, 6}, Origin{3, 5}
 	takes := func(want ...bool) {
 		t.Helper()
-		for i, p := range []Place{old, moved, away} {
-			if g.Takes("t", "1", p) != want[i] {
-				t.Fatalf("partition %d: takes %v", p.Part, !want[i])
+		for i, p := range []Origin{old, moved, incoming} {
+			if g.Accepts("t", "1", p) != want[i] {
+				t.Fatalf("partition %d: takes %v", p.Partition, !want[i])
 			}
 		}
 	}
@@ -49,10 +49,10 @@ func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
 func TestALateAttemptDoesNotCloseTheNext(t *testing.T) {
 	g := NewGate()
 	g.Begin(start, "t", "1", 2)
-	if g.Close(start, "t", "1", 1, 5, nil) || !g.Takes("t", "1", here) {
+	if g.Close(start, "t", "1", 1, 5, nil) || !g.Accepts("t", "1", here) {
 		t.Fatal("closed by an attempt that is over")
 	}
-	if !g.Close(start, "t", "1", 2, 5, nil) || g.Takes("t", "1", here) {
+	if !g.Close(start, "t", "1", 2, 5, nil) || g.Accepts("t", "1", here) {
 		t.Fatal("not closed")
 	}
 }
@@ -64,10 +64,10 @@ func TestClosedRoundsAreForgottenInTheEnd(t *testing.T) {
 		now = now.Add(time.Second)
 		g.Close(now, "t", strconv.Itoa(i), 1, 5, nil)
 	}
-	if limit := int((keep + sweepEvery) / time.Second); len(g.rounds) > limit+1 {
+	if limit := int((roundTTL + sweepEvery) / time.Second); len(g.rounds) > limit+1 {
 		t.Fatalf("%d rounds are kept of one a second", len(g.rounds))
 	}
-	if g.Takes("t", strconv.Itoa(5000-int(keep/time.Second)), here) {
+	if g.Accepts("t", strconv.Itoa(5000-int(roundTTL/time.Second)), here) {
 		t.Fatal("a round was forgotten before its time")
 	}
 }
@@ -77,7 +77,7 @@ type member struct {
 	name  string
 	node  *clusterNode // nil: the partition is being moved
 	to    *clusterNode
-	place Place
+	place Origin
 	gave  bool // the player's state says that the player has added; the copy has this state
 }
 
@@ -100,7 +100,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 		table, attempt := uint64(1), uint64(0)
 		var members []*member
 		for i := range 6 {
-			members = append(members, &member{name: "p" + strconv.Itoa(i), node: nodes[i%4], place: Place{uint16(i), 1}})
+			members = append(members, &member{name: "p" + strconv.Itoa(i), node: nodes[i%4], place: Origin{uint16(i), 1}})
 		}
 		living := func() (list []*clusterNode) {
 			for _, n := range nodes {
@@ -181,13 +181,13 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 				var sum part.Tally
 				complete := rapid.Bool().Draw(t, "heard")
 				for _, n := range living() {
-					away := map[uint16]bool{}
+					incoming := map[uint16]bool{}
 					for _, m := range members {
 						if m.to == n {
-							away[m.place.Part], complete = true, false
+							incoming[m.place.Partition], complete = true, false
 						}
 					}
-					n.gate.Close(start, "t", "win", attempt, table, away)
+					n.gate.Close(start, "t", "win", attempt, table, incoming)
 					sum.Merge(n.set.Sum(start, "t", "win"))
 				}
 				if complete {

@@ -43,7 +43,7 @@ func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
 type Collect struct {
 	Attempt Attempt       `msgpack:"attempt"`
 	Wait    time.Duration `msgpack:"wait"`
-	Notice  uint64        `msgpack:"notice"` // the node's members must have heard the notice of this number first
+	Notice  uint64        `msgpack:"notice"` // the node's members must have handled the notice of this number first
 }
 
 // Kind implements envelope.Message.
@@ -51,10 +51,10 @@ func (*Collect) Kind() envelope.Kind { return envelope.Collect }
 
 // Tallied answers Collect.
 type Tallied struct {
-	Attempt   Attempt       `msgpack:"attempt"`
-	OwnerTerm uint64        `msgpack:"owner_term"` // of the table by which the node knew what it owns
-	Covers    shard.PartSet `msgpack:"covers"`     // the partitions whose players are in the sum
-	Sum       part.Tally    `msgpack:"sum"`
+	Attempt   Attempt            `msgpack:"attempt"`
+	OwnerTerm uint64             `msgpack:"owner_term"` // of the table by which the node knew what it owns
+	Covers    shard.PartitionSet `msgpack:"covers"`     // the partitions whose players are in the sum
+	Sum       part.Tally         `msgpack:"sum"`
 }
 
 // Kind implements envelope.Message.

@@ -19,7 +19,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 var start = time.Unix(1000, 0)
 
 // here is a partition that the node had before any table in these tests.
-var here = Place{Part: 7, Term: 1}
+var here = Origin{Partition: 7, Term: 1}
 
 func newSet() *Set { return NewSet(NewGate()) }
 
@@ -76,10 +76,10 @@ func TestOldRoundsAreForgotten(t *testing.T) {
 			t.Fatal("refused")
 		}
 	}
-	if limit := int((keep + sweepEvery) / time.Second); len(s.rounds) > limit+1 {
+	if limit := int((roundTTL + sweepEvery) / time.Second); len(s.rounds) > limit+1 {
 		t.Fatalf("%d rounds are kept of one a second", len(s.rounds))
 	}
-	if sum := s.collect(now, "t", strconv.Itoa(10000-int(keep/time.Second))); sum.Slots[0] != 1 {
+	if sum := s.collect(now, "t", strconv.Itoa(10000-int(roundTTL/time.Second))); sum.Slots[0] != 1 {
 		t.Fatal("a round was forgotten before its time")
 	}
 }
@@ -91,7 +91,7 @@ func TestARoundInUseIsKept(t *testing.T) {
 		if !s.Add(now, here, "t", "long", 0, 1) {
 			t.Fatal("refused")
 		}
-		now = now.Add(keep - time.Second)
+		now = now.Add(roundTTL - time.Second)
 		s.Add(now, here, "t", now.String(), 0, 1)
 	}
 	if sum := s.collect(now, "t", "long"); sum.Slots[0] != 100 {

@@ -46,9 +46,10 @@ func Golden(t *testing.T, formats ...any) {
 		default:
 			v := reflect.ValueOf(f).Elem()
 			fill(v, "")
-			b, back := envelope.Marshal(f), reflect.New(v.Type()).Interface()
-			if err := envelope.Unmarshal(b, back); err != nil || !reflect.DeepEqual(back, f) {
-				t.Errorf("%+v comes back as %+v: %v", f, back, err)
+			b := envelope.Marshal(f)
+			decoded := reflect.New(v.Type()).Interface()
+			if err := envelope.Unmarshal(b, decoded); err != nil || !reflect.DeepEqual(decoded, f) {
+				t.Errorf("%+v comes back as %+v: %v", f, decoded, err)
 			}
 			if m, ok := f.(envelope.Message); ok {
 				fmt.Fprintf(&got, "kind %d ", m.Kind())
@@ -56,12 +57,14 @@ func Golden(t *testing.T, formats ...any) {
 			fmt.Fprintf(&got, "%s %+q\n", v.Type().Name(), b)
 		}
 	}
+
 	const file = "testdata/formats.golden"
 	if *update {
 		if err := errors.Join(os.MkdirAll("testdata", 0o755), os.WriteFile(file, []byte(got.String()), 0o644)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if want, err := os.ReadFile(file); err != nil || string(want) != got.String() {
 		t.Errorf("a format has changed (%v). Other nodes and stores have the old one, so only additions are safe. "+
 			"Accept one with -update-formats.\ngot:\n%swant:\n%s", err, &got, want)
@@ -77,6 +80,7 @@ func fill(v reflect.Value, name string) {
 				fill(v.Field(i), field.Name)
 			}
 		}
+
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		fill(v.Elem(), name)
@@ -85,12 +89,15 @@ func fill(v reflect.Value, name string) {
 		fill(v.Index(0), name)
 	case reflect.Array:
 		fill(v.Index(0), name)
+
 	case reflect.Map:
-		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		key := reflect.New(v.Type().Key()).Elem()
+		value := reflect.New(v.Type().Elem()).Elem()
 		fill(key, name)
 		fill(value, name)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
+
 	case reflect.String:
 		v.SetString(strings.ToUpper(name))
 	case reflect.Bool:

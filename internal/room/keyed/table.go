@@ -19,18 +19,20 @@ type table struct {
 // pageSize is the number of entries at which a page is split.
 const pageSize = 512
 
-func compare(a, b *part.Entry) int {
+func compareByRank(a, b *part.Entry) int {
 	if a.Score != b.Score {
 		return cmp.Compare(b.Score, a.Score)
 	}
 	return strings.Compare(a.Key, b.Key)
 }
 
-// search returns where e is, or where it belongs. The table must not be empty.
-func (t *table) search(e *part.Entry) (page, i int, found bool) {
-	page, _ = slices.BinarySearchFunc(t.pages[:len(t.pages)-1], e, func(p []*part.Entry, e *part.Entry) int { return compare(p[len(p)-1], e) })
-	i, found = slices.BinarySearchFunc(t.pages[page], e, compare)
-	return page, i, found
+// findPosition returns where e is, or where it belongs. The table must not be empty.
+func (t *table) findPosition(e *part.Entry) (page, index int, found bool) {
+	page, _ = slices.BinarySearchFunc(t.pages[:len(t.pages)-1], e, func(p []*part.Entry, e *part.Entry) int {
+		return compareByRank(p[len(p)-1], e)
+	})
+	index, found = slices.BinarySearchFunc(t.pages[page], e, compareByRank)
+	return page, index, found
 }
 
 func (t *table) insert(e *part.Entry) {
@@ -39,29 +41,33 @@ func (t *table) insert(e *part.Entry) {
 		t.pages = append(t.pages, []*part.Entry{e})
 		return
 	}
-	page, i, _ := t.search(e)
+
+	page, i, _ := t.findPosition(e)
 	p := slices.Insert(t.pages[page], i, e)
-	if t.pages[page] = p; len(p) == pageSize {
+	t.pages[page] = p
+	if len(p) == pageSize {
 		t.pages = slices.Replace(t.pages, page, page+1, slices.Clone(p[:pageSize/2]), slices.Clone(p[pageSize/2:]))
 	}
 }
 
 func (t *table) remove(e *part.Entry) {
 	delete(t.byKey, e.Key)
-	page, i, _ := t.search(e)
+	page, i, _ := t.findPosition(e)
 	p := slices.Delete(t.pages[page], i, i+1)
 	t.pages[page] = p
+
 	if page > 0 && len(t.pages[page-1])+len(p) < pageSize/2 { // rising scores would leave a trail of nearly empty pages
-		t.pages[page-1], p = append(t.pages[page-1], p...), nil
+		t.pages[page-1] = append(t.pages[page-1], p...)
+		p = nil
 	}
 	if len(p) == 0 {
 		t.pages = slices.Delete(t.pages, page, page+1)
 	}
 }
 
-// slice returns at most n entries, without the first skip ones.
-func (t *table) slice(skip, n int) []part.Entry {
-	entries := make([]part.Entry, 0, max(min(n, len(t.byKey)-skip), 0))
+// entriesInRange returns at most limit entries, without the first skip ones.
+func (t *table) entriesInRange(skip, limit int) []part.Entry {
+	entries := make([]part.Entry, 0, max(min(limit, len(t.byKey)-skip), 0))
 	for _, p := range t.pages {
 		if len(entries) == cap(entries) {
 			break
@@ -76,18 +82,20 @@ func (t *table) slice(skip, n int) []part.Entry {
 	return entries
 }
 
-// after returns the entry that follows e, or the first one if e is nil. It returns nil at the end.
-func (t *table) after(e *part.Entry) *part.Entry {
+// entryAfter returns the entry that follows e, or the first one if e is nil. It returns nil at the end.
+func (t *table) entryAfter(e *part.Entry) *part.Entry {
 	if t == nil {
 		return nil
 	}
 	if e == nil {
 		return t.pages[0][0]
 	}
-	page, i, found := t.search(e)
+
+	page, i, found := t.findPosition(e)
 	if found {
 		i++
 	}
+
 	switch {
 	case i < len(t.pages[page]):
 		return t.pages[page][i]

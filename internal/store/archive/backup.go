@@ -65,11 +65,14 @@ type Summary struct {
 
 // Read reads a backup, and calls each for the line of every entity. Only an end without an error shows that the lines were right.
 func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
-	s, sum, in := Summary{Entities: map[string]int{}}, sha256.New(), bufio.NewReaderSize(from, 1<<16)
+	s := Summary{Entities: map[string]int{}}
+	sum := sha256.New()
+	in := bufio.NewReaderSize(from, 1<<16)
 	line, _ := in.ReadSlice('\n') // after an error it is no header
 	if json.Unmarshal(line, &s.Header) != nil || s.Format != format {
 		return s, errors.New("it does not begin like a backup of this gamed (gamed store import reads exports)")
 	}
+
 	for number := 2; s.SHA256 == ""; number++ {
 		sum.Write(line)
 		var err error
@@ -87,6 +90,7 @@ func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
 			return s, fmt.Errorf("line %d: %w", number, err)
 		}
 	}
+
 	if _, err := in.ReadByte(); err == nil || !bytes.Equal(line, lastLine(sum)) {
 		return s, errors.New("it is damaged: its checksum does not match")
 	}
@@ -104,6 +108,7 @@ func (s *Summary) addNote(line []byte) error {
 	case n.Damaged != "":
 		s.Damaged = append(s.Damaged, n.Damaged)
 	}
+
 	s.SHA256 = n.SHA256
 	return nil
 }

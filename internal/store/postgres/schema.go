@@ -65,13 +65,14 @@ func (s *Store) Migrate(ctx context.Context, roles []string) error {
 	if _, err := s.Claim(ctx); err != nil {
 		return err
 	}
+
 	for _, role := range roles {
 		_, err := s.pool.Exec(ctx, fmt.Sprintf(`GRANT SELECT ON gamed_schema TO %s;
 			GRANT SELECT, UPDATE ON gamed_claim, gamed_partitions TO %[1]s;
 			GRANT SELECT, INSERT, UPDATE, DELETE ON gamed_sections TO %[1]s;
 			GRANT EXECUTE ON FUNCTION gamed_save TO %[1]s`, pgx.Identifier{role}.Sanitize()))
 		if err != nil {
-			return s.explain(err)
+			return s.wrapError(err)
 		}
 	}
 	return nil

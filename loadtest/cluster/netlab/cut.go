@@ -49,7 +49,7 @@ func Between(kind Kind, groups ...[]string) (cuts []Cut) {
 
 // Cut replaces all earlier cuts by these, in one step. Without arguments the network is whole again.
 func (l *Lab) Cut(cuts ...Cut) error {
-	script, err := l.script(cuts)
+	script, err := l.dropRulesScript(cuts)
 	if err != nil {
 		return fmt.Errorf("cut: %w", err)
 	}
@@ -58,41 +58,47 @@ func (l *Lab) Cut(cuts ...Cut) error {
 	if l.closed {
 		return fmt.Errorf("cut: the network is closed")
 	}
-	return errors.Join(l.nft(bridge, script), l.reset(cuts))
+	return errors.Join(l.runNftScript(bridgeHost, script), l.replaceTCPResetRules(cuts))
 }
 
-func (l *Lab) nft(host, script string) error {
-	return run(context.Background(), script, "ip", "netns", "exec", l.prefix+host, "nft", "-f", "-")
+func (l *Lab) runNftScript(host, script string) error {
+	return runTool(context.Background(), script, "ip", "netns", "exec", l.prefix+host, "nft", "-f", "-")
 }
 
-// reset replaces the rules that answer with a reset. They are on the sending hosts, because many kernels cannot reject in a bridge.
-func (l *Lab) reset(cuts []Cut) (err error) {
+// replaceTCPResetRules replaces the rules that answer with a reset. They are on the sending hosts, because many kernels cannot reject in a
+// bridge.
+func (l *Lab) replaceTCPResetRules(cuts []Cut) (err error) {
 	rules := map[string]string{}
 	for _, c := range cuts {
 		if c.IsReset {
 			rules[c.From] += "ip daddr " + l.addrs[c.To] + " ip protocol tcp reject with tcp reset\n"
 		}
 	}
+
 	const head = "add table ip cut\ndelete table ip cut\ntable ip cut {\nchain output {\ntype filter hook output priority 0;\n"
-	for _, host := range l.order {
-		if rules[host] != l.resets[host] {
-			err = errors.Join(err, l.nft(host, head+rules[host]+"}\n}\n"))
+	for _, host := range l.hosts {
+		if rules[host] != l.resetRules[host] {
+			err = errors.Join(err, l.runNftScript(host, head+rules[host]+"}\n}\n"))
 		}
 	}
-	l.resets = rules
+
+	l.resetRules = rules
 	return err
 }
 
-// script returns the commands for nft. They replace the old table by the new one in one transaction.
-func (l *Lab) script(cuts []Cut) (string, error) {
+// dropRulesScript returns the commands for nft. They replace the old table by the new one in one transaction.
+func (l *Lab) dropRulesScript(cuts []Cut) (string, error) {
 	var b strings.Builder
 	b.WriteString("add table bridge cut\ndelete table bridge cut\ntable bridge cut {\n")
 	b.WriteString("chain forward {\ntype filter hook forward priority 0; policy accept;\n")
+
 	for _, c := range cuts {
-		from, to := l.addrs[c.From], l.addrs[c.To]
+		from := l.addrs[c.From]
+		to := l.addrs[c.To]
 		if from == "" || to == "" || c.From == c.To {
 			return "", fmt.Errorf("from %q to %q: want two hosts", c.From, c.To)
 		}
+
 		fmt.Fprintf(&b, "ip saddr %s ip daddr %s", from, to)
 		switch c.Kind {
 		case All:
@@ -101,6 +107,7 @@ func (l *Lab) script(cuts []Cut) (string, error) {
 		default:
 			return "", fmt.Errorf("kind %q: want tcp or udp", c.Kind)
 		}
+
 		if c.Percent < 0 || c.Percent > 100 {
 			return "", fmt.Errorf("%d percent", c.Percent)
 		}
@@ -109,6 +116,7 @@ func (l *Lab) script(cuts []Cut) (string, error) {
 		}
 		b.WriteString(" drop\n")
 	}
+
 	b.WriteString("}\n}\n")
 	return b.String(), nil
 }

@@ -21,12 +21,12 @@ import (
 )
 
 const (
-	handshakeLimit = 10 * time.Second
-	maxGenerators  = 256 // of one agent at a time, including connections that have not proved the key yet
-	minKey         = 16  // bytes
+	handshakeTimeout = 10 * time.Second
+	maxGenerators    = 256 // of one agent at a time, including connections that have not proved the key yet
+	minKeyBytes      = 16  // bytes
 )
 
-func newAgent(stop <-chan struct{}, stdout, stderr io.Writer) *cobra.Command {
+func newAgentCommand(stop <-chan struct{}, stdout, stderr io.Writer) *cobra.Command {
 	cmd := &cobra.Command{Use: "agent", Short: "Lend this machine to a gamed-load that names it in --agents", Args: cobra.NoArgs,
 		Long: `Starts generators for a gamed-load on another machine. They read keys, tokens, certificates and recordings from this machine,
 at the paths of that command line. The connection is not encrypted: use a private network.`}
@@ -37,6 +37,7 @@ at the paths of that command line. The connection is not encrypted: use a privat
 		if err != nil {
 			return err
 		}
+
 		addr, err := net.ResolveTCPAddr("tcp", *listen)
 		if err != nil {
 			return fmt.Errorf("--listen: %w", err)
@@ -44,10 +45,12 @@ at the paths of that command line. The connection is not encrypted: use a privat
 		if key == nil && !addr.IP.IsLoopback() {
 			return fmt.Errorf("--listen %s: anybody could send load from this machine; add --agent-key-file", *listen)
 		}
+
 		l, err := net.ListenTCP("tcp", addr)
 		if err != nil {
 			return fmt.Errorf("--listen: %w", err)
 		}
+
 		fmt.Fprintln(stdout, "agent listens at", l.Addr())
 		ctx, cancel := wait.UntilClosed(cmd.Context(), stop)
 		defer cancel()
@@ -60,13 +63,16 @@ func readAgentKey(file string) ([]byte, error) {
 	if file == "" {
 		return nil, nil
 	}
+
 	key, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("--agent-key-file: %w", err)
 	}
-	if key = bytes.TrimSpace(key); len(key) < minKey {
+
+	key = bytes.TrimSpace(key)
+	if len(key) < minKeyBytes {
 		return nil, fmt.Errorf("--agent-key-file: %s has %d bytes, want at least %d; make one with: openssl rand -hex 32",
-			file, len(key), minKey)
+			file, len(key), minKeyBytes)
 	}
 	return key, nil
 }
@@ -76,6 +82,7 @@ func serveAgent(ctx context.Context, l *net.TCPListener, key []byte, stderr io.W
 	context.AfterFunc(ctx, func() { l.Close() })
 	var all sync.WaitGroup
 	defer all.Wait()
+
 	slots := make(chan struct{}, maxGenerators)
 	for {
 		slots <- struct{}{} // every holder ends with ctx
@@ -98,7 +105,8 @@ func serveAgent(ctx context.Context, l *net.TCPListener, key []byte, stderr io.W
 // serveLeader checks that the leader has the key, and hands the connection to a new generator.
 func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(handshakeLimit)) // fails only when the write fails too
+
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // fails only when the write fails too
 	var challenge, answer [sha256.Size]byte
 	_, _ = rand.Read(challenge[:]) // never fails
 	if _, err := conn.Write(challenge[:]); err != nil {
@@ -107,16 +115,18 @@ func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 	if _, err := io.ReadFull(conn, answer[:]); err != nil {
 		return err
 	}
-	if !hmac.Equal(answer[:], sign(key, challenge[:])) {
+	if !hmac.Equal(answer[:], signChallenge(key, challenge[:])) {
 		return errors.New("refused: it has another --agent-key-file")
 	}
 	if _, err := conn.Write([]byte{1}); err != nil {
 		return err
 	}
+
 	file, err := conn.File()
 	if err != nil {
 		return err
 	}
+
 	child, err := startGenerator(file, nil)
 	if err != nil {
 		return err
@@ -127,14 +137,15 @@ func serveLeader(ctx context.Context, conn *net.TCPConn, key []byte) error {
 
 // dialAgent returns the connection to a new generator on the agent's machine.
 func dialAgent(ctx context.Context, addr string, key []byte) (net.Conn, error) {
-	conn, err := (&net.Dialer{Timeout: handshakeLimit}).DialContext(ctx, "tcp", addr)
+	conn, err := (&net.Dialer{Timeout: handshakeTimeout}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("%w to agent %s: %w; start gamed-load agent there", cluster.ErrConnect, addr, err)
 	}
-	_ = conn.SetDeadline(time.Now().Add(handshakeLimit)) // fails only when the read fails too
+
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // fails only when the read fails too
 	var challenge [sha256.Size]byte
 	if _, err = io.ReadFull(conn, challenge[:]); err == nil {
-		_, err = conn.Write(sign(key, challenge[:]))
+		_, err = conn.Write(signChallenge(key, challenge[:]))
 	}
 	if err == nil {
 		_, err = io.ReadFull(conn, make([]byte, 1))
@@ -146,7 +157,7 @@ func dialAgent(ctx context.Context, addr string, key []byte) (net.Conn, error) {
 	return conn, nil
 }
 
-func sign(key, challenge []byte) []byte {
+func signChallenge(key, challenge []byte) []byte {
 	mac := hmac.New(sha256.New, key)
 	mac.Write(challenge)
 	return mac.Sum(nil)

@@ -33,14 +33,14 @@ type options struct {
 	faults  string
 	nodes   nodeOptions
 	access  accessOptions
-	fleet   fleet
+	fleet   generatorFleet
 	limits  report.Limits
 	html    string
 	json    bool
 	verbose bool
 }
 
-func (o *options) flags(f *pflag.FlagSet) {
+func (o *options) registerFlags(f *pflag.FlagSet) {
 	f.IntVar(&o.players, "players", o.scenario.Players, "how many players")
 	if o.scenario.Stages != "" {
 		f.StringVar(&o.stages, "stages", o.scenario.Stages,
@@ -48,13 +48,14 @@ func (o *options) flags(f *pflag.FlagSet) {
 		f.DurationVar(&o.think, "think", 0,
 			"mean `TIME` between two calls of a player; it replaces the rates of --stages, whose length stays")
 	}
+
 	f.IntVar(&o.payload, "payload", 0, "`BYTES` in each call, where the game allows it")
 	f.Uint64Var(&o.seed, "seed", 0, "repeat the random choices of an earlier run (default: others each time)")
 	f.StringVar(&o.faults, "fault", "", "do this to the nodes, as `TIME:ACTION; …`: kill n2, start n2, drain n2, stop n2 "+
 		"8s, split n1|n2,n3, heal")
-	o.nodes.flags(f)
-	o.access.flags(f)
-	o.fleet.flags(f)
+	o.nodes.registerFlags(f)
+	o.access.registerFlags(f)
+	o.fleet.registerFlags(f)
 	o.limits.Errors = -1
 	f.DurationVar(&o.limits.P99, "max-p99", 0, "fail when more than one call in a hundred takes longer than this `TIME`")
 	f.Func("max-errors", "fail when more than this `PERCENTAGE` of the calls fails (default any)", o.limits.SetErrors)
@@ -64,25 +65,29 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.BoolVarP(&o.verbose, "verbose", "v", false, "log every connection of every player")
 }
 
-// site returns what the flags say about players, load and faults. It starts nothing.
-func (o *options) site() (site scenario.Site, err error) {
+// buildSite returns what the flags say about players, load and faults. It starts nothing.
+func (o *options) buildSite() (site scenario.Site, err error) {
 	if o.players < 1 || o.think < 0 || o.payload < 0 {
 		return site, errors.New("want at least 1 for --players, and no negative --think or --payload")
 	}
+
 	level := slog.LevelWarn
 	if o.verbose {
 		level = slog.LevelDebug
 	}
+
 	var stages measure.Stages
 	if o.scenario.Stages != "" {
 		if stages, err = measure.ParseStages(o.stages); err != nil {
 			return site, fmt.Errorf("--stages: %w", err)
 		}
 	}
+
 	if o.think > 0 {
 		rate := float64(o.players) / o.think.Seconds()
 		stages = measure.Stages{{For: stages.Length(), From: rate, To: rate}}
 	}
+
 	site = scenario.Site{Players: o.players, Seed: o.seed, Load: scenario.Load{Stages: stages, Payload: o.payload},
 		Logger: slog.New(slog.NewTextHandler(o.stderr, &slog.HandlerOptions{Level: level}))}
 	if o.faults != "" {
@@ -90,55 +95,63 @@ func (o *options) site() (site scenario.Site, err error) {
 			return site, fmt.Errorf("--fault: %w", err)
 		}
 	}
-	err = o.access.apply(&site.Load, o.players)
+
+	err = o.access.applyToLoad(&site.Load, o.players)
 	return site, err
 }
 
-// play plays the scenario, in this process or in as many as it needs.
-func (o *options) play(ctx context.Context, site scenario.Site, args []string) (*report.Report, error) {
-	show := &progress{out: o.stderr, on: logging.IsTerminal(o.stderr), seconds: int(site.Load.Stages.Length().Seconds())}
-	if n := o.fleet.needed(o.players); n > 0 {
+// playScenario plays the scenario, in this process or in as many as it needs.
+func (o *options) playScenario(ctx context.Context, site scenario.Site, commandLine []string) (*report.Report, error) {
+	display := &progressPrinter{out: o.stderr, isEnabled: logging.IsTerminal(o.stderr), seconds: int(site.Load.Stages.Length().Seconds())}
+	if n := o.fleet.generatorsNeeded(o.players); n > 0 {
 		defer o.fleet.close()
-		if err := o.fleet.start(ctx, n, o.nodes.lab); err != nil {
+		if err := o.fleet.startGenerators(ctx, n, o.nodes.lab); err != nil {
 			return nil, err
 		}
-		return scenario.Lead(ctx, site, o.fleet.conns, args, show.second)
+		return scenario.Lead(ctx, site, o.fleet.conns, commandLine, display.printSecond)
 	}
-	site.Load.Meter = measure.NewMeter(show.second)
+
+	site.Load.Meter = measure.NewMeter(display.printSecond)
 	if site.Faults != nil {
-		site.Faults.Note = site.Load.Meter.Fault
+		site.Faults.OnFault = site.Load.Meter.RecordFault
 	}
 	return o.scenario.Play(ctx, site)
 }
 
-// run plays the scenario and writes the reports. args is the command line, for generators.
-func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) (err error) {
-	site, err := o.site()
+// playAndReport plays the scenario and writes the reports. commandLine is for the generators.
+func (o *options) playAndReport(ctx context.Context, commandLine []string, stop <-chan struct{}) (err error) {
+	site, err := o.buildSite()
 	if err != nil {
 		return err
 	}
+
 	site.Load.Stop = stop
 	defer func() { err = errors.Join(err, o.nodes.close()) }()
-	if err := o.nodes.open(ctx, &site); err != nil {
+
+	if err := o.nodes.findOrStartNodes(ctx, &site); err != nil {
 		return err
 	}
+
 	if o.scenario.Prepare != nil {
 		if err := o.scenario.Prepare(ctx, &site); err != nil {
 			return err
 		}
 	}
-	r, err := o.play(ctx, site, args)
+
+	r, err := o.playScenario(ctx, site, commandLine)
 	if err == nil && o.scenario.Done != nil {
 		err = o.scenario.Done(r)
 	}
 	if err != nil {
 		return err
 	}
+
 	r.Scenario = o.scenario.Name
-	r.Check(o.limits)
-	if err := o.write(r); err != nil {
+	r.CheckLimits(o.limits)
+	if err := o.writeReport(r); err != nil {
 		return err
 	}
+
 	switch {
 	case r.Interrupted:
 		return errInterrupted
@@ -148,8 +161,8 @@ func (o *options) run(ctx context.Context, args []string, stop <-chan struct{}) 
 	return nil
 }
 
-// write writes the report: text for people, or JSON for programs and the text beside it.
-func (o *options) write(r *report.Report) error {
+// writeReport writes the report: text for people, or JSON for programs and the text beside it.
+func (o *options) writeReport(r *report.Report) error {
 	if o.html != "" {
 		if err := r.WritePageFile(o.html); err != nil {
 			return fmt.Errorf("--html: %w", err)
@@ -168,12 +181,12 @@ type nodeOptions struct {
 	compose, demo  string
 	count          int
 
-	target cluster.Target // nil: only addresses are known
-	built  string         // temporary folder with the binary; "": there is none
-	lab    *netlab.Lab
+	target   cluster.Target // nil: only addresses are known
+	buildDir string         // temporary folder with the binary; "": there is none
+	lab      *netlab.Lab
 }
 
-func (o *nodeOptions) flags(f *pflag.FlagSet) {
+func (o *nodeOptions) registerFlags(f *pflag.FlagSet) {
 	f.StringSliceVar(&o.addrs, "addr", nil, "players' `HOST:PORT` of nodes that are running; default: start some on free ports of loopback")
 	f.StringVar(&o.compose, "compose", "", "play on the containers of this docker-compose `PROJECT`; that of make up is deploy")
 	f.StringVar(&o.demo, "demo", "", "play on the gamed demo that has its quiz page at this `URL`")
@@ -183,8 +196,8 @@ func (o *nodeOptions) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.logDir, "log-dir", "", "keep the nodes' logs in this `FOLDER`")
 }
 
-// open finds or starts the nodes, and adds them to the site. Call close, also after an error.
-func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
+// findOrStartNodes finds or starts the nodes, and adds them to the site. Call close, also after an error.
+func (o *nodeOptions) findOrStartNodes(ctx context.Context, site *scenario.Site) error {
 	switch {
 	case len(o.addrs) > 0 && site.Faults != nil:
 		return errors.New("--fault: an address is not enough to break a node; use --compose, --demo, or nodes that the tool " +
@@ -196,7 +209,9 @@ func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 		if err != nil {
 			return err
 		}
-		o.target, site.Addrs = c, c.Addrs
+		o.target = c
+		site.Addrs = c.Addrs
+
 	case o.demo != "" && site.Faults != nil && site.Faults.Has("stop"):
 		return errors.New("--fault: the nodes of a demo share one process, so none can be stopped alone; use split")
 	case o.demo != "":
@@ -204,45 +219,53 @@ func (o *nodeOptions) open(ctx context.Context, site *scenario.Site) error {
 		if err != nil {
 			return err
 		}
-		o.target, site.Addrs = d, d.Addrs
+		o.target = d
+		site.Addrs = d.Addrs
+
 	default:
-		nodes, err := o.start(ctx, site.Logger, site.Faults)
+		nodes, err := o.startLocalNodes(ctx, site.Logger, site.Faults)
 		if err != nil {
 			return err
 		}
-		o.target, site.Nodes = nodes, nodes
+		o.target = nodes
+		site.Nodes = nodes
 	}
+
 	if site.Faults == nil {
 		return nil
 	}
+
 	site.Faults.Nodes = o.target
-	return site.Faults.Check(o.target.Names())
+	return site.Faults.ResolveNodeNames(o.target.Names())
 }
 
 // maxNodes protects the machine from a typing error.
 const maxNodes = 26
 
-// start starts nodes of its own. When a fault splits the network, the nodes run in a network of their own.
-func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *cluster.Faults) (nodes *cluster.Nodes, err error) {
+// startLocalNodes starts nodes of its own. When a fault splits the network, the nodes run in a network of their own.
+func (o *nodeOptions) startLocalNodes(ctx context.Context, log *slog.Logger, faults *cluster.Faults) (nodes *cluster.Nodes, err error) {
 	if o.count < 1 || o.count > maxNodes {
 		return nil, fmt.Errorf("--nodes %d: want 1 to %d", o.count, maxNodes)
 	}
+
 	var names []string
 	for i := range o.count {
 		names = append(names, fmt.Sprint("n", i+1))
 	}
+
 	binary := o.binary
 	if binary == "" {
 		dir, err := os.MkdirTemp("", "gamed-load")
 		if err != nil {
 			return nil, fmt.Errorf("build gamed: %w", err)
 		}
-		o.built = dir
+		o.buildDir = dir
 		if binary, err = cluster.Build(ctx, dir); err != nil {
 			return nil, fmt.Errorf("%w\nname a binary with --gamed, or running nodes with --addr", err)
 		}
 	}
-	with := cluster.NodesOptions{Binary: binary, Names: names, Args: o.args, LogDir: o.logDir, Logger: log}
+
+	nodesOptions := cluster.NodesOptions{Binary: binary, Names: names, Args: o.args, LogDir: o.logDir, Logger: log}
 	if faults != nil && faults.Has("split") {
 		if err := netlab.Check(); err != nil {
 			return nil, fmt.Errorf("--fault: a split needs a network of its own: %w", err)
@@ -250,9 +273,9 @@ func (o *nodeOptions) start(ctx context.Context, log *slog.Logger, faults *clust
 		if o.lab, err = netlab.New(ctx, names...); err != nil {
 			return nil, err
 		}
-		with.Lab = o.lab
+		nodesOptions.Lab = o.lab
 	}
-	return cluster.StartNodes(ctx, with)
+	return cluster.StartNodes(ctx, nodesOptions)
 }
 
 // close ends the nodes that the tool started, and undoes the faults of others.
@@ -263,8 +286,8 @@ func (o *nodeOptions) close() (err error) {
 	if o.lab != nil {
 		_ = o.lab.Close() // the next lab removes what is left
 	}
-	if o.built != "" {
-		_ = os.RemoveAll(o.built) // the system removes what is left
+	if o.buildDir != "" {
+		_ = os.RemoveAll(o.buildDir) // the system removes what is left
 	}
 	return err
 }

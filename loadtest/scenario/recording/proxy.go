@@ -34,40 +34,45 @@ func Record(ctx context.Context, l net.Listener, node string, out io.Writer) err
 	r := &recorder{out: json.NewEncoder(out)}
 	var all sync.WaitGroup
 	defer all.Wait()
+
 	running, fail := context.WithCancelCause(ctx)
 	context.AfterFunc(running, func() { l.Close() })
 	for n := 1; ; n++ {
 		conn, err := l.Accept()
 		if err != nil {
-			if fail(err); ctx.Err() != nil {
+			fail(err)
+			if ctx.Err() != nil {
 				return nil
 			}
 			return context.Cause(running)
 		}
 		all.Go(func() {
-			if err := r.pass(running, conn, node, strconv.Itoa(n)); err != nil {
+			if err := r.proxyAndRecord(running, conn, node, strconv.Itoa(n)); err != nil {
 				fail(err)
 			}
 		})
 	}
 }
 
-// pass connects a client with the node until one of them hangs up. The node's timeouts end a silent connection.
-func (r *recorder) pass(ctx context.Context, client net.Conn, node, session string) error {
+// proxyAndRecord connects a client with the node until one of them hangs up. The node's timeouts end a silent connection.
+func (r *recorder) proxyAndRecord(ctx context.Context, client net.Conn, nodeAddr, session string) error {
 	defer client.Close()
-	server, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", node)
+
+	server, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", nodeAddr)
 	if err != nil {
 		return err
 	}
 	defer server.Close()
 	defer context.AfterFunc(ctx, func() { client.Close(); server.Close() })()
+
 	go func() {
 		_, _ = io.Copy(client, server) // the client sees that its connection ends
 		client.Close()
 	}()
 	frames := bufio.NewScanner(io.TeeReader(client, server))
 	frames.Buffer(nil, maxFrame)
-	frames.Split(frameAsJSON)
+	frames.Split(splitFrameAsJSON)
+
 	for frames.Scan() {
 		var kind, ref float64
 		c := Call{Session: session}
@@ -76,15 +81,15 @@ func (r *recorder) pass(ctx context.Context, client net.Conn, node, session stri
 			continue
 		}
 		c.Cast = ref == 0
-		if err := r.write(c); err != nil {
+		if err := r.writeCall(c); err != nil {
 			return fmt.Errorf("write the recording: %w", err)
 		}
 	}
 	return nil
 }
 
-// frameAsJSON is a bufio.SplitFunc for a client's frames in both dialects.
-func frameAsJSON(data []byte, atEOF bool) (int, []byte, error) {
+// splitFrameAsJSON is a bufio.SplitFunc for a client's frames in both dialects.
+func splitFrameAsJSON(data []byte, atEOF bool) (int, []byte, error) {
 	switch {
 	case len(data) < protocol.LengthSize:
 		return 0, nil, nil
@@ -93,15 +98,17 @@ func frameAsJSON(data []byte, atEOF bool) (int, []byte, error) {
 	case data[0] != 0:
 		return bufio.ScanLines(data, atEOF)
 	}
+
 	end := protocol.LengthSize + int(binary.BigEndian.Uint32(data))
 	if len(data) < end {
 		return 0, nil, nil
 	}
+
 	line, err := protocol.FrameToJSON(nil, data[protocol.LengthSize:end])
 	return end, line, err
 }
 
-func (r *recorder) write(c Call) error {
+func (r *recorder) writeCall(c Call) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.began.IsZero() {

@@ -43,13 +43,14 @@ func ReadFile(name string) ([]Session, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var sessions []Session
 	index := map[string]int{}
 	for n, line := range bytes.Split(text, []byte("\n")) {
 		if len(bytes.TrimSpace(line)) == 0 {
 			continue
 		}
-		c, err := parse(line)
+		c, err := parseCall(line)
 		if err != nil {
 			const example = `{"session":"ann","at_ms":250,"topic":"bank:","event":"deposit","payload":{"amount":5}}`
 			return nil, fmt.Errorf("%s, line %d: %w; want a call such as %s", name, n+1, err, example)
@@ -57,10 +58,12 @@ func ReadFile(name string) ([]Session, error) {
 		i, known := index[c.Session]
 		if !known {
 			i = len(sessions)
-			index[c.Session], sessions = i, append(sessions, nil)
+			index[c.Session] = i
+			sessions = append(sessions, nil)
 		}
 		sessions[i] = append(sessions[i], c)
 	}
+
 	if len(sessions) == 0 {
 		return nil, fmt.Errorf("%s has no calls: record some with gamed-load record", name)
 	}
@@ -70,7 +73,7 @@ func ReadFile(name string) ([]Session, error) {
 	return sessions, nil
 }
 
-func parse(line []byte) (Call, error) {
+func parseCall(line []byte) (Call, error) {
 	c := Call{Payload: json.RawMessage("{}")}
 	d := json.NewDecoder(bytes.NewReader(line))
 	d.DisallowUnknownFields()
@@ -80,6 +83,7 @@ func parse(line []byte) (Call, error) {
 	if c.Event == "" || c.AtMS < 0 {
 		return c, errors.New("no event, or a negative time")
 	}
+
 	_, err := protocol.AppendFromJSON(nil, c.Payload)
 	return c, err
 }

@@ -42,31 +42,36 @@ func parseJSON(b []byte) (trivia.Show, error) {
 	if bytes.HasPrefix(bytes.TrimSpace(b), []byte("[")) {
 		v = &f.Questions
 	}
-	if offset, err := decode(b, v); err != nil {
-		return trivia.Show{}, fmt.Errorf("line %d: %w", lineAt(b, offset), err)
+	if offset, err := decodeStrict(b, v); err != nil {
+		return trivia.Show{}, fmt.Errorf("line %d: %w", lineNumberAt(b, offset), err)
 	}
+
 	s := trivia.Show{Prize: f.Prize, Pause: f.Pause, Title: f.Title, Rules: trivia.Rules{
 		Kind: f.Kind, Lives: f.Lives, Places: f.Places, Delay: f.Delay,
 		IsManual: f.Manual, NeedsApproval: f.Approval, HasPages: f.Pages, HasExport: f.Export,
 	}}
-	list, parse := f.Questions, ownQuestion
+	list := f.Questions
+	parse := parseOwnQuestion
 	if len(f.Results) > 0 {
-		list, parse = f.Results, openTriviaQuestion
+		list = f.Results
+		parse = parseOpenTriviaQuestion
 	}
+
 	at := 0
 	for i, raw := range list {
 		at += bytes.Index(b[at:], raw)
 		q, err := parse(raw)
 		if err != nil {
-			return s, fmt.Errorf("line %d: question %d: %w", lineAt(b, int64(at)), i+1, err)
+			return s, fmt.Errorf("line %d: question %d: %w", lineNumberAt(b, int64(at)), i+1, err)
 		}
-		s.Questions, at = append(s.Questions, q), at+len(raw)
+		s.Questions = append(s.Questions, q)
+		at = at + len(raw)
 	}
 	return s, nil
 }
 
-// decode also returns where an error is.
-func decode(b []byte, v any) (offset int64, err error) {
+// decodeStrict also returns where an error is.
+func decodeStrict(b []byte, v any) (offset int64, err error) {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields()
 	err = dec.Decode(v)
@@ -82,11 +87,12 @@ func decode(b []byte, v any) (offset int64, err error) {
 	return dec.InputOffset(), err
 }
 
-func ownQuestion(raw []byte) (trivia.Question, error) {
+func parseOwnQuestion(raw []byte) (trivia.Question, error) {
 	var f jsonQuestion
-	if _, err := decode(raw, &f); err != nil {
+	if _, err := decodeStrict(raw, &f); err != nil {
 		return trivia.Question{}, err
 	}
+
 	q := trivia.Question{
 		Text: f.Text, Choices: f.Choices, Seconds: cmp.Or(f.Seconds, 10), IsPoll: f.Poll, Picture: f.Picture, Explanation: f.Explanation,
 	}
@@ -95,26 +101,29 @@ func ownQuestion(raw []byte) (trivia.Question, error) {
 	} else if len(f.Answers) == 0 && !f.Poll {
 		return q, errors.New("answer is missing: the index of the right choice, from 0")
 	}
-	return q, setRight(&q, f.Answers)
+	return q, setCorrectChoices(&q, f.Answers)
 }
 
-// openTriviaQuestion reads a question in the service's default encoding, which has HTML entities.
-func openTriviaQuestion(raw []byte) (trivia.Question, error) {
+// parseOpenTriviaQuestion reads a question in the service's default encoding, which has HTML entities.
+func parseOpenTriviaQuestion(raw []byte) (trivia.Question, error) {
 	var f struct {
 		Type, Question string
 		Right          string   `json:"correct_answer"`
 		Wrong          []string `json:"incorrect_answers"`
 	}
+
 	if err := json.Unmarshal(raw, &f); err != nil || f.Right == "" {
 		return trivia.Question{}, errors.New("want question, correct_answer and incorrect_answers")
 	}
-	place := rand.IntN(len(f.Wrong) + 1)
+
+	correctIndex := rand.IntN(len(f.Wrong) + 1)
 	if f.Type == "boolean" && len(f.Wrong) == 1 {
-		place = max(slices.Index([]string{"True", "False"}, f.Right), 0)
+		correctIndex = max(slices.Index([]string{"True", "False"}, f.Right), 0)
 	}
+
 	q := trivia.Question{Text: html.UnescapeString(f.Question), Seconds: defaultSeconds}
-	for _, choice := range slices.Insert(f.Wrong, place, f.Right) {
+	for _, choice := range slices.Insert(f.Wrong, correctIndex, f.Right) {
 		q.Choices = append(q.Choices, html.UnescapeString(choice))
 	}
-	return q, setRight(&q, []int{place})
+	return q, setCorrectChoices(&q, []int{correctIndex})
 }

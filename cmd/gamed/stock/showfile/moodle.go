@@ -15,7 +15,8 @@ var aikenChoice = regexp.MustCompile(`^([A-Z])[.)]\s+(.*)`)
 
 // parseAiken reads questions that have a line of text, lines such as "A. Mars" and a line such as "ANSWER: A".
 func parseAiken(text string) (list []trivia.Question, _ error) {
-	q, begin := trivia.Question{}, 0
+	q := trivia.Question{}
+	begin := 0
 	for i, line := range strings.Split(text, "\n") {
 		line = strings.TrimSpace(line)
 		answer, isAnswer := strings.CutPrefix(line, "ANSWER:")
@@ -23,21 +24,26 @@ func parseAiken(text string) (list []trivia.Question, _ error) {
 		switch m := aikenChoice.FindStringSubmatch(line); {
 		case line == "":
 		case isAnswer:
-			if answer = strings.TrimSpace(answer); len(answer) != 1 || answer < "A" || answer >= next {
+			answer = strings.TrimSpace(answer)
+			if len(answer) != 1 || answer < "A" || answer >= next {
 				return nil, fmt.Errorf("line %d: ANSWER: %q is not the letter of a choice", i+1, answer)
 			}
-			if err := setRight(&q, []int{int(answer[0] - 'A')}); err != nil {
+			if err := setCorrectChoices(&q, []int{int(answer[0] - 'A')}); err != nil {
 				return nil, fmt.Errorf("line %d: %w", begin, err)
 			}
-			list, q = append(list, q), trivia.Question{}
+			list = append(list, q)
+			q = trivia.Question{}
+
 		case q.Text == "":
-			q, begin = trivia.Question{Text: line, Seconds: defaultSeconds}, i+1
+			q = trivia.Question{Text: line, Seconds: defaultSeconds}
+			begin = i + 1
 		case m != nil && m[1] == next:
 			q.Choices = append(q.Choices, m[2])
 		default:
 			return nil, fmt.Errorf(`line %d: want the choice "%s. …" or "ANSWER: …"`, i+1, next)
 		}
 	}
+
 	if q.Text != "" {
 		return nil, fmt.Errorf(`line %d: this question has no line "ANSWER: …"`, begin)
 	}
@@ -49,7 +55,8 @@ func parseAiken(text string) (list []trivia.Question, _ error) {
 var (
 	hideEscapes = strings.NewReplacer(`\\`, "\ufdd0", `\~`, "\ufdd1", `\=`, "\ufdd2", `\#`, "\ufdd3", `\{`, "\ufdd4", `\}`, "\ufdd5",
 		`\:`, "\ufdd6", `\n`, " ")
-	showEscapes = strings.NewReplacer("\ufdd0", `\`, "\ufdd1", "~", "\ufdd2", "=", "\ufdd3", "#", "\ufdd4", "{", "\ufdd5", "}", "\ufdd6", ":")
+	restoreEscapes = strings.NewReplacer("\ufdd0", `\`, "\ufdd1", "~", "\ufdd2", "=", "\ufdd3", "#", "\ufdd4", "{",
+		"\ufdd5", "}", "\ufdd6", ":")
 
 	giftQuestion = regexp.MustCompile(`^\s*(?:::.*?::)?\s*(?:\[(html|moodle|plain|markdown)\])?([^{}]*)\{([^{}]*)\}([^{}]*)$`)
 	giftChoice   = regexp.MustCompile(`([=~])\s*(?:%(-?[\d.]+)%)?([^=~#]*)(?:#[^=~]*)?`)
@@ -58,11 +65,13 @@ var (
 
 // parseGIFT reads questions that empty lines separate.
 func parseGIFT(text string) (list []trivia.Question, _ error) {
-	block, begin := "", 0
+	block := ""
+	begin := 0
 	for i, line := range strings.Split(text+"\n", "\n") {
-		switch line = strings.TrimSpace(line); {
+		line = strings.TrimSpace(line)
+		switch {
 		case strings.HasPrefix(line, "//") || strings.HasPrefix(line, "$CATEGORY:"):
-		case len(block) > maxShow:
+		case len(block) > maxShowBytes:
 			return nil, fmt.Errorf("line %d: want an empty line after each question", begin)
 		case line != "":
 			if block == "" {
@@ -74,7 +83,8 @@ func parseGIFT(text string) (list []trivia.Question, _ error) {
 			if err != nil {
 				return nil, fmt.Errorf("line %d: %w", begin, err)
 			}
-			list, block = append(list, q), ""
+			list = append(list, q)
+			block = ""
 		}
 	}
 	return list, nil
@@ -85,26 +95,32 @@ func parseGIFTQuestion(block string) (trivia.Question, error) {
 	if m == nil {
 		return trivia.Question{}, errors.New("want a question with one pair of braces, such as: Two and two? {=4 ~5}")
 	}
+
 	plain := func(s string) string {
-		if s = showEscapes.Replace(s); m[1] == "html" {
+		s = restoreEscapes.Replace(s)
+		if m[1] == "html" {
 			s = html.UnescapeString(htmlTag.ReplaceAllString(s, ""))
 		}
 		return strings.TrimSpace(s)
 	}
+
 	choices, explanation, _ := strings.Cut(m[3], "####")
 	q := trivia.Question{Text: plain(m[2]), Explanation: plain(explanation), Seconds: defaultSeconds}
 	if plain(m[4]) != "" {
 		q.Text = plain(m[2] + "_____" + m[4])
 	}
+
 	switch word, _, _ := strings.Cut(choices, "#"); strings.TrimSpace(word) {
 	case "T", "TRUE":
 		choices = "=True ~False"
 	case "F", "FALSE":
 		choices = "~True =False"
 	}
+
 	if !strings.Contains(choices, "~") {
 		return q, errors.New("players can only choose: want a multiple-choice or a true-false question")
 	}
+
 	var right []int
 	for i, c := range giftChoice.FindAllStringSubmatch(choices, -1) {
 		if weight, _ := strconv.ParseFloat(c[2], 64); weight > 0 || c[1] == "=" {
@@ -112,5 +128,5 @@ func parseGIFTQuestion(block string) (trivia.Question, error) {
 		}
 		q.Choices = append(q.Choices, plain(c[3]))
 	}
-	return q, setRight(&q, right)
+	return q, setCorrectChoices(&q, right)
 }

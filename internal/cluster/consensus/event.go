@@ -1,0 +1,171 @@
+package consensus
+
+import (
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
+
+// Report is what a node says about itself. It travels with the hello of a link, with each heartbeat, and with each answer to one.
+type Report struct {
+	Member        shard.MemberID  `msgpack:"member"`
+	Cluster       shard.ClusterID `msgpack:"cluster"` // 0: the node is blank
+	Parent        shard.ClusterID `msgpack:"parent"`
+	WantedCluster shard.ClusterID `msgpack:"wants"` // the cluster that a blank node asks to join
+	Table         uint64          `msgpack:"table"` // the number of its table, which is on its disk
+	Applied       uint64          `msgpack:"applied"`
+	Stage         shard.Stage     `msgpack:"stage"`
+	Members       int             `msgpack:"members"`  // how many its table lists
+	Imported      uint64          `msgpack:"imported"` // see shard.Table.Imported; of a blank node: that of its data directory
+	HasMajority   bool            `msgpack:"majority"` // it is linked with most voters of its cluster
+	Zone          string          `msgpack:"zone"`
+	Draining      bool            `msgpack:"draining"`
+	Started       int64           `msgpack:"started"` // see Config.Started
+	ClaimCounter  uint64          `msgpack:"counter"` // of the claim in its database; 0: it does not know
+
+	Links      []uint32 `msgpack:"links"`    // the processes to which it has direct links, see ShortID
+	Lapsed     []uint32 `msgpack:"lapsed"`   // members that it has not heard for as long as a lease lasts
+	Refusing   []uint32 `msgpack:"refusing"` // members that have closed their link to it, and refuse connections
+	Filled     []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose filling node has everything
+	FilledTerm uint64   `msgpack:"filled_by"`
+}
+
+// ShortID returns the upper half of a boot id by which reports name a process.
+func ShortID(id shard.NodeID) uint32 { return uint32(id.Boot >> 32) }
+
+// Message goes from one machine to another. It may be lost.
+type Message struct {
+	Raft    []byte          `msgpack:"raft"`    // a raftpb.Message
+	Cluster shard.ClusterID `msgpack:"cluster"` // whose log that belongs to
+	Parent  shard.ClusterID `msgpack:"parent"`
+
+	Forget  string `msgpack:"forget"`  // an operator has given up the member with this name
+	Recover bool   `msgpack:"recover"` // an operator wants a recovery, and the receiver has the newest table
+	Goodbye bool   `msgpack:"goodbye"` // the sender's process ends
+}
+
+// Kind implements envelope.Message.
+func (*Message) Kind() envelope.Kind { return envelope.Table }
+
+// Event is something that happened to a node. The types below are the only events.
+type Event interface{ apply(m *Machine) }
+
+type (
+	// Tick reports that time has passed.
+	Tick struct{}
+	// Suspended reports that the process may have stood still for longer than MaxGap, although the monotonic clock shows no gap.
+	Suspended struct{}
+
+	// GossipUpdate reports what gossip says of a node. This alone does not change the table.
+	GossipUpdate struct {
+		ID      shard.NodeID
+		IsAlive bool
+	}
+	// LinkUp reports that the mesh link to a node works in both directions.
+	LinkUp struct {
+		ID       shard.NodeID
+		IsDetour bool
+	}
+	// LinkDown reports that the link to a node no longer works.
+	LinkDown struct {
+		ID     shard.NodeID
+		Closed bool // the connection was closed or reset; false: the other side fell silent
+	}
+	// ConnRefused reports that a node's mesh port refused a connection, so no process listens there.
+	ConnRefused struct{ ID shard.NodeID }
+	// ReportReceived brings the report of a linked node.
+	ReportReceived struct {
+		From            shard.NodeID
+		Report          *Report
+		HeartbeatSentAt time.Duration // when we sent the heartbeat that it answers, on the clock of Step; 0: it is not an answer
+	}
+	// MessageReceived brings a message of another machine.
+	MessageReceived struct {
+		From shard.NodeID
+		Message
+	}
+
+	// Saved reports that the last Save is on disk.
+	Saved struct{}
+	// ClaimResult answers QueryClaim.
+	ClaimResult struct {
+		Claim store.Claim
+		Terms []uint64 // of the partitions, if they were asked for
+		Err   error
+	}
+
+	// Filled names all partitions of this node whose filling node has everything, by the table with this number.
+	Filled struct {
+		Table      uint64
+		Partitions shard.PartitionSet
+	}
+	// Load is the average number of entities in this node's partitions. It decides how many owners one table changes.
+	Load struct{ Entities int }
+
+	// Drain says whether this node should give away its partitions and its vote.
+	Drain struct{ On bool }
+	// Leave makes this node say goodbye. It takes no further part.
+	Leave struct{}
+	// Forget reports that an operator has given up a missing member, so state that only this member had is lost.
+	Forget struct{ Name string }
+	// Recover reports that an operator wants the nodes in reach to go on as a new cluster.
+	Recover struct{}
+)
+
+// Action is something that the shell must do. Actions must be done in the order in which they are returned.
+type Action interface{ action() }
+
+type (
+	// Install replaces the table by which this node serves.
+	Install struct{ Table *shard.Table }
+	// Lease says until when, on the clock of Step, this node may act as an owner. It may end earlier than the lease before.
+	Lease struct{ Until time.Duration }
+	// Send sends a message to a linked node.
+	Send struct {
+		To shard.NodeID
+		Message
+	}
+	// Probe asks for an immediate heartbeat to all linked nodes, with the Report as it is after this step.
+	Probe struct{}
+	// Save asks to replace the log in the data directory. The shell tries until it works, and answers with Saved.
+	Save struct{ Log []byte }
+	// QueryClaim asks to read the database's claim, or to swap it if Next is set. The shell answers with ClaimResult.
+	QueryClaim struct {
+		Old, Next store.Claim
+		WithTerms bool
+	}
+	// Notice is news for operators.
+	Notice struct {
+		Kind       NoticeKind
+		Text       string
+		Partitions int // how many it concerns
+	}
+	// Stop says that this process must end.
+	Stop struct{ Err error }
+)
+
+// NoticeKind names a kind of Notice. The values are the kinds of events of the admin API.
+type NoticeKind string
+
+// The kinds of Notice.
+const (
+	Founded   NoticeKind = "founded"
+	Recovered NoticeKind = "recovered"
+	Yielded   NoticeKind = "gave_way"   // this node has dropped its state, to join another cluster
+	Forgotten NoticeKind = "forgotten"  // a member was given up
+	FromStore NoticeKind = "from_store" // partitions start from the store
+	Partial   NoticeKind = "partial"    // partitions go on from an older state, because all their holders were given up
+	Lost      NoticeKind = "lost"       // partitions begin empty
+	Malformed NoticeKind = "malformed"  // another node has sent something impossible, which was ignored
+)
+
+func (Install) action()    {}
+func (Lease) action()      {}
+func (Send) action()       {}
+func (Probe) action()      {}
+func (Save) action()       {}
+func (QueryClaim) action() {}
+func (Notice) action()     {}
+func (Stop) action()       {}

@@ -1,0 +1,407 @@
+package consensus
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
+
+// Every cluster begins with one voter, its founder. The other nodes join it as they would join later. Until --expect of them have, the
+// cluster is forming: no partition has an owner. A blank node joins one cluster only, so two clusters cannot both get more than half of
+// all nodes.
+//
+// A recovery is a founding too. It begins with the newest table of the nodes in reach, instead of an empty one.
+
+const (
+	foundingQuietTime = 250 * time.Millisecond // quiet time before a founding, if no number of nodes is expected
+	clusterSearchTime = 3 * time.Second        // how long a node looks for its cluster before it goes on alone
+	wrongClusterGrace = 3 * time.Second        // how long a node must have seen a larger cluster before it ends
+	recoverRequestTTL = time.Minute            // how long an operator's order to recover is valid
+)
+
+// joinState is what a node needs on its way into a cluster.
+type joinState struct {
+	peersChangedAt    time.Duration   // when a link or a known node last changed
+	wantedCluster     shard.ClusterID // see Report.WantedCluster
+	hasYielded        bool            // so it never founds a cluster alone again
+	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
+	recoverUntil      time.Duration   // an operator has ordered a recovery
+}
+
+// joinFoundOrLeaveCluster joins, founds, recovers or leaves a cluster.
+func (m *Machine) joinFoundOrLeaveCluster() {
+	if m.saving != nil {
+		return
+	}
+	if m.log == nil {
+		m.joinOrFoundCluster()
+		return
+	}
+
+	m.stopIfDataDirCloned()
+	m.resolveClusterConflict()
+	if m.log != nil && m.joining == nil && m.shouldRecoverCluster() {
+		m.foundOrRecoverCluster()
+	}
+}
+
+// joinOrFoundCluster lets a blank node ask to join the best cluster in sight, or found one.
+func (m *Machine) joinOrFoundCluster() {
+	var best *Report
+	for _, p := range m.linkedPeers() {
+		if r := p.report; r.Cluster != 0 && (best == nil || compareClusters(r, best) > 0) {
+			best = r
+		}
+	}
+
+	wanted := shard.ClusterID(0)
+	switch {
+	case best == nil:
+		if m.shouldFoundCluster() {
+			m.foundOrRecoverCluster()
+		}
+	case m.cfg.Imported != 0 && best.Imported != m.cfg.Imported:
+		m.stopNode(fmt.Errorf("data directory: %w. An import makes a new cluster, so stop all nodes of the one that runs, "+
+			"and empty their directories",
+			ErrOtherCluster))
+	case m.databaseAllowsJoining(best.Cluster):
+		wanted = best.Cluster
+	}
+
+	if wanted != m.join.wantedCluster {
+		m.join.wantedCluster = wanted
+		m.joining = nil
+		m.mustProbe = true
+	}
+}
+
+// compareClusters returns a positive number if a node should rather be in the cluster of a than in that of b.
+func compareClusters(a, b *Report) int {
+	return cmp.Or(
+		boolToInt(a.Stage == shard.Formed)-boolToInt(b.Stage == shard.Formed),
+		boolToInt(a.Stage == shard.Alone)-boolToInt(b.Stage == shard.Alone),
+		boolToInt(a.HasMajority)-boolToInt(b.HasMajority),
+		cmp.Compare(a.Members, b.Members),
+		cmp.Compare(a.Cluster, b.Cluster))
+}
+
+// findOrStartLog returns the log that a Raft message is for, or nil. A message of the cluster that this node wants to join begins a log. So
+// does one of a cluster that was recovered from this node's own.
+func (m *Machine) findOrStartLog(message *Message) *raftLog {
+	switch {
+	case m.log != nil && m.log.cluster == message.Cluster:
+		return m.log
+	case m.joining != nil && m.joining.cluster == message.Cluster:
+		return m.joining
+	}
+
+	isWanted := m.log == nil && message.Cluster != 0 && message.Cluster == m.join.wantedCluster
+	isRecovered := m.log != nil && message.Parent == m.log.cluster && !m.isLinkedToQuorum()
+	if !isWanted && !isRecovered {
+		return nil
+	}
+
+	log, err := newRaftLog(message.Cluster, message.Parent, m.member, raft.NewMemoryStorage())
+	must(err)
+	m.joining = log
+	return log
+}
+
+// shouldFoundCluster reports whether this blank node, which sees no cluster, should found one.
+func (m *Machine) shouldFoundCluster() bool {
+	met := len(m.linkedPeers()) + 1
+	hasSearched := m.now-m.startedAt >= clusterSearchTime
+	switch {
+	case m.cfg.Store == store.InDatabase && !m.mayTakeClaim():
+		return false
+	case m.join.recoverUntil > m.now:
+		return true
+	case m.join.hasYielded && met == 1:
+		return false
+	case !m.cfg.HasSeeds && m.cfg.Expect <= 1:
+		return true
+	case !m.isPreferredFounder():
+		return false
+	case m.cfg.Expect > 0:
+		// With --expect 1 the node first looks for its cluster. Otherwise it would found a second one at each restart.
+		isAgreed := met > 1 && m.haveAllKnownPeersReported()
+		return met >= m.cfg.Expect && (isAgreed || hasSearched)
+	}
+
+	isCalm := met > 1 && m.now-m.join.peersChangedAt >= foundingQuietTime
+	return isCalm && (m.haveAllKnownPeersReported() || hasSearched)
+}
+
+// haveAllKnownPeersReported reports whether all nodes that gossip knows have reported. One of them may know a cluster.
+func (m *Machine) haveAllKnownPeersReported() bool {
+	for _, p := range m.peers {
+		hasReported := p.id.Name == m.cfg.Self.Name || slices.ContainsFunc(m.linkedPeers(), func(o *peer) bool { return o.id.Name == p.id.Name })
+		if p.isAliveInGossip && p.state != peerLeft && !hasReported {
+			return false
+		}
+	}
+	return true
+}
+
+// isPreferredFounder reports whether this node comes before all linked ones: nodes with imported entities first, then by name.
+func (m *Machine) isPreferredFounder() bool {
+	return !slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool {
+		return cmp.Or(boolToInt(m.cfg.Imported != 0)-boolToInt(p.report.Imported != 0), cmp.Compare(p.id.Name, m.cfg.Self.Name)) < 0
+	})
+}
+
+// isSearchingAfterRestart reports whether a restarted node that is its own majority should wait a moment. Its --join may lead to a cluster
+// to which its data directory does not belong.
+func (m *Machine) isSearchingAfterRestart() bool {
+	if !m.cfg.HasSeeds || len(m.cfg.Log) == 0 || m.lease.hasServed {
+		return false
+	}
+	return !m.hasLinkedClusterPeer() && m.now-m.startedAt < clusterSearchTime
+}
+
+// whyNotInCluster explains why this node is in no cluster.
+func (m *Machine) whyNotInCluster() string {
+	met := len(m.linkedPeers()) + 1
+	switch why := m.whyCannotTakeClaim(); {
+	case m.join.wantedCluster != 0:
+		return fmt.Sprintf("waiting to be taken into cluster %s. That needs a majority of its voters; and if a partition in this node's "+
+			"last data directory has no owner, it needs that directory, another holder, or gamed forget %s", m.join.wantedCluster, m.cfg.Self.Name)
+	case why != "":
+		return why
+	case m.cfg.Expect > 0:
+		return fmt.Sprintf("forming: %d of %d expected nodes are meshed", met, m.cfg.Expect)
+	case met > 1:
+		return fmt.Sprintf("forming: agreeing on the first table with %d other nodes", met-1)
+	}
+	return "forming: no node named by --join was found yet, and this one founds no cluster alone"
+}
+
+// foundOrRecoverCluster founds a cluster, or recovers this node's own. With a database, it takes the claim first.
+func (m *Machine) foundOrRecoverCluster() {
+	if m.cfg.Store == store.InDatabase {
+		m.tryTakeClaim()
+	} else {
+		m.startNewClusterLog(shard.ClusterID(m.randomID()), nil)
+	}
+}
+
+// startNewClusterLog begins the log of a new cluster. databaseTerms are the partitions' terms in the database, if there is one. The new
+// cluster's terms are higher than all that any store knows, so nothing has to be cleared there.
+func (m *Machine) startNewClusterLog(id shard.ClusterID, databaseTerms []uint64) {
+	old := m.table
+	d := m.newTableDraft()
+	d.Cluster, d.Parent = id, old.Cluster
+	d.Term = slices.Max(append([]uint64{old.Term, m.cfg.ImportedTerm}, databaseTerms...)) + 1
+
+	if m.log == nil {
+		d.initFoundingTable()
+		m.emitNotice(Founded, 0, "cluster %s is founded", id)
+	} else {
+		d.initRecoveryTable(databaseTerms)
+		m.emitNotice(Recovered, 0, "cluster %s goes on as %s with %d of %d members", old.Cluster, id, len(d.Members), len(old.Members))
+	}
+
+	m.log = bootstrapLog(d.Seal(), m.member)
+	m.joining = nil
+	m.join.wantedCluster = 0
+	m.join.recoverUntil = 0
+	m.saveLogThenSend(nil, true)
+}
+
+func (d *tableDraft) initFoundingTable() {
+	m := d.machine
+	d.Stage = shard.Forming
+	d.Imported = m.cfg.Imported
+	d.Members = []shard.Member{{ID: m.member, Node: m.cfg.Self, Zone: m.cfg.Zone, Voter: true}}
+	for p := 0; d.Imported != 0 && p < shard.Partitions; p++ {
+		d.Assignments[p].Replicas = []shard.Replica{{Member: m.member, Role: shard.Copy, Cold: true}}
+	}
+}
+
+// initRecoveryTable gives up all members that are not linked. The next table finds owners for their partitions (rule 3).
+func (d *tableDraft) initRecoveryTable(databaseTerms []uint64) {
+	m := d.machine
+	for _, member := range slices.Clone(d.Members) {
+		if p := m.linkedPeerOf(member.ID); member.ID != m.member && (p == nil || p.report.Cluster != d.Parent) {
+			d.removeMember(member.ID)
+		}
+	}
+
+	d.admitMember(m.cfg.Self, m.Report())
+	for _, p := range m.linkedPeers() {
+		if p.report.Cluster == d.Parent {
+			d.admitMember(p.id, p.report)
+		}
+	}
+
+	for i := range d.Members {
+		d.Members[i].Voter = d.Members[i].ID == m.member
+	}
+
+	for p := range d.Assignments {
+		assignment := &d.Assignments[p]
+		if p < len(databaseTerms) && databaseTerms[p] > assignment.Term { // an owner has gone on without these holders
+			assignment.Replicas = nil
+		}
+		assignment.Term, assignment.OwnerTerm = d.Term, d.Term
+	}
+}
+
+// apply passes an operator's order to the node that has to recover.
+func (Recover) apply(m *Machine) {
+	if p := m.peerWithNewestTable(); p != nil && m.log != nil {
+		m.actions = append(m.actions, Send{p.id, Message{Recover: true}})
+	} else {
+		m.join.recoverUntil = m.now + recoverRequestTTL
+	}
+}
+
+// peerWithNewestTable returns the linked node of this cluster with the newest table, or nil if that is this node.
+func (m *Machine) peerWithNewestTable() (best *peer) {
+	table := m.table.Term
+	name := m.cfg.Self.Name
+	for _, p := range m.linkedPeers() {
+		if r := p.report; r.Cluster == m.table.Cluster && cmp.Or(cmp.Compare(r.Table, table), cmp.Compare(name, p.id.Name)) > 0 {
+			best = p
+			table = r.Table
+			name = p.id.Name
+		}
+	}
+	return best
+}
+
+// hasQuorumByNewestTable reports whether the cluster has a majority, by the newest table in reach. A node that is behind may be linked with
+// most voters of its old table, but they will never elect it.
+func (m *Machine) hasQuorumByNewestTable() bool {
+	if p := m.peerWithNewestTable(); p != nil && p.report.Table > m.table.Term {
+		return p.report.HasMajority
+	}
+	return m.isLinkedToQuorum()
+}
+
+// shouldRecoverCluster reports whether this node should found a cluster in place of its own. Without data directories that happens by
+// itself, when the majority is gone for good: every member is linked, or has been replaced by a blank process.
+func (m *Machine) shouldRecoverCluster() bool {
+	isInWorkingCluster := func(p *peer) bool {
+		return m.peerHasTable(p, m.table.Term) && p.report.HasMajority || p.report.Parent == m.table.Cluster
+	}
+	if m.hasQuorumByNewestTable() || slices.ContainsFunc(m.linkedPeers(), isInWorkingCluster) {
+		m.join.recoverUntil = 0
+		return false
+	}
+	if m.join.recoverUntil > m.now {
+		return true
+	}
+	if m.cfg.HasDir || m.peerWithNewestTable() != nil || m.now-m.join.peersChangedAt < foundingQuietTime {
+		return false
+	}
+
+	return !slices.ContainsFunc(m.table.Members, func(member shard.Member) bool {
+		isAccounted := func(p *peer) bool {
+			return p.id.Name == member.Node.Name && (p.report.Cluster == 0 || p.report.Cluster == m.table.Cluster)
+		}
+		return member.Node.Name != m.cfg.Self.Name && !slices.ContainsFunc(m.linkedPeers(), isAccounted)
+	})
+}
+
+// isInOtherCluster reports whether a node is in another cluster than this one, and will stay there.
+func (m *Machine) isInOtherCluster(r *Report) bool {
+	isAdopting := m.joining != nil && m.joining.cluster == r.Cluster
+	areFormed := m.table.Cluster != 0 && r.Cluster != 0
+	return areFormed && !m.isInOrJoiningCluster(r) && !isAdopting
+}
+
+// resolveClusterConflict decides what happens when two clusters with one name meet. They never merge (rule 7). A node that has nothing to
+// lose becomes blank. One with a store ends if it is clearly in the wrong cluster. Otherwise both go on, and report each other.
+func (m *Machine) resolveClusterConflict() {
+	own := m.Report()
+	isMisplaced := false
+	for _, p := range m.linkedPeers() {
+		other := p.report
+		if !m.isInOtherCluster(other) {
+			continue
+		}
+		if m.shouldYieldToOtherCluster(own, other) {
+			m.resetToBlankNode(p)
+			return
+		}
+		isMisplaced = isMisplaced || m.isInWrongCluster(own, other)
+		if isMisplaced && m.join.wrongClusterSince != 0 && m.now-m.join.wrongClusterSince > wrongClusterGrace {
+			m.stopNode(fmt.Errorf("this node's state: %w (id %s) than node %s (id %s). If that one has your players' state, "+
+				"start this node with an empty data directory", ErrOtherCluster, own.Cluster, p.id.Name, other.Cluster))
+			return
+		}
+	}
+
+	if !isMisplaced || m.cfg.Store == store.InMemory {
+		m.join.wrongClusterSince = 0
+	} else if m.join.wrongClusterSince == 0 {
+		m.join.wrongClusterSince = m.now + 1 // plus one, because 0 means never
+	}
+}
+
+// isInWrongCluster reports whether this node is clearly in the wrong one of two clusters.
+func (m *Machine) isInWrongCluster(own, other *Report) bool {
+	switch {
+	case other.Cluster == own.Parent || !other.HasMajority:
+		return false
+	case other.Parent == own.Cluster: // a recovery has given this node up, even if it is the only voter of its old table
+		return !own.HasMajority || !m.lease.hasServed || !m.hasLinkedClusterPeer()
+	case own.HasMajority && (own.Members > 1 || own.Started < other.Started): // a disk that turns up must not end a node that was serving
+		return false
+	}
+
+	isLarger := other.Members > 1 && other.Members >= own.Members
+	isNewcomer := own.Stage == shard.Alone && other.Stage == shard.Formed // it has never had a second node, and the other one has
+	return isLarger || isNewcomer
+}
+
+// stopIfDataDirCloned ends a starting node whose data directory is a copy of a running node's, as after cloning a machine. Both would be
+// the same member, with the same vote.
+func (m *Machine) stopIfDataDirCloned() {
+	for _, p := range m.linkedPeers() {
+		if m.hasSameMemberID(p) && !m.lease.hasServed {
+			m.stopNode(fmt.Errorf("the data directory is a copy of that of node %s, which runs: start a new node with an empty one", p.id.Name))
+			return
+		}
+	}
+}
+
+func (m *Machine) hasSameMemberID(p *peer) bool {
+	return p.report.Member == m.member && p.id.Name != m.cfg.Self.Name
+}
+
+func (m *Machine) shouldYieldToOtherCluster(own, other *Report) bool {
+	switch {
+	case own.Stage == shard.Forming:
+		return other.Stage != shard.Forming || other.Cluster > own.Cluster
+	case m.cfg.Store != store.InMemory || other.Stage == shard.Forming:
+		return false
+	case own.Stage == shard.Alone:
+		return other.Stage == shard.Formed || cmp.Or(cmp.Compare(own.Started, other.Started), cmp.Compare(own.Cluster, other.Cluster)) > 0
+	}
+
+	// After a recovery this node may be one of those that go on, and get the first message of their log in a moment.
+	mayBeAdopted := other.Parent == own.Cluster && m.now-m.join.peersChangedAt < wrongClusterGrace
+	isOtherServing := other.HasMajority && other.Stage == shard.Formed
+	return !own.HasMajority && isOtherServing && !mayBeAdopted
+}
+
+func (m *Machine) resetToBlankNode(yieldTo *peer) {
+	m.emitNotice(Yielded, 0, "this node leaves cluster %s, drops its state, and joins the cluster of %s", m.table.Cluster, yieldTo.id.Name)
+	m.log = nil
+	m.joining = nil
+	m.table = shard.Initial()
+	m.applied = 0
+	m.member = shard.MemberID(m.randomID())
+	m.filled = Filled{}
+	m.mustProbe = true
+	m.join = joinState{peersChangedAt: m.now, hasYielded: true}
+	m.clearHeartbeatAcks()
+}

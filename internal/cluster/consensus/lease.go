@@ -1,0 +1,275 @@
+package consensus
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
+
+// A lease keeps a replaced owner from answering reads. Changes do not need it: the copies refuse them (rule 2).
+//
+// A node may act for leaseDuration after it sent a heartbeat that most voters have answered. The leader takes a silent member out only when
+// most voters have not heard it for as long. The two majorities share a voter, so the lease has ended by then.
+const (
+	leaseDuration     = 3 * time.Second
+	minLeaseExtension = 100 * time.Millisecond // the shell is told of a longer lease only if it is longer by at least this
+	// minLinkAgeForLease is how old a link must be before its answers begin a lease. A table that takes this node out may be on its way.
+	minLinkAgeForLease = 300 * time.Millisecond
+	cutOffAfter        = 500 * time.Millisecond // without a majority; a link that was reset is back sooner
+)
+
+type leaseState struct {
+	publishedUntil time.Duration // the end of the lease that the shell knows
+	resumedAt      time.Duration // when the last pause ended; 0: there was none
+	noQuorumSince  time.Duration // since when no majority is linked; 0: one is
+	probedAt       time.Duration
+	hasServed      bool
+}
+
+// heartbeatAck is an answer to a heartbeat from a voter that had a newer table. It counts when this node has that table too.
+type heartbeatAck struct {
+	sentAt time.Duration
+	table  uint64
+}
+
+func (m *Machine) recordHeartbeatAck(p *peer, sentAt time.Duration) {
+	// A process that has never served cannot have been replaced.
+	isLinkOldEnough := sentAt >= p.linkedAt+minLinkAgeForLease || m.lease.publishedUntil > m.now || !m.lease.hasServed
+	isValid := sentAt > p.ackedSentAt && sentAt <= m.now && p.report.Cluster == m.table.Cluster
+	mayReplace := p.pendingAck.sentAt == 0 || p.report.Table <= m.table.Term
+	if isValid && isLinkOldEnough && mayReplace {
+		p.pendingAck = heartbeatAck{sentAt, p.report.Table}
+	}
+}
+
+func (m *Machine) clearHeartbeatAcks() {
+	for _, p := range m.peers {
+		p.ackedSentAt = 0
+		p.pendingAck = heartbeatAck{}
+	}
+}
+
+// quorumLeaseExpiry returns the end of the lease that the voters have given.
+func (m *Machine) quorumLeaseExpiry() time.Duration {
+	until := m.now + leaseDuration
+	for _, voters := range m.log.voterSets() {
+		var ends []time.Duration
+		for _, id := range voters {
+			ends = append(ends, m.leaseExpiryFromVoter(shard.MemberID(id)))
+		}
+		slices.Sort(ends)
+		until = min(until, ends[(len(ends)-1)/2])
+	}
+	return until
+}
+
+func (m *Machine) leaseExpiryFromVoter(id shard.MemberID) (until time.Duration) {
+	if id == m.member {
+		return m.now + leaseDuration
+	}
+
+	member := m.table.Member(id)
+	p := m.linkedPeerOf(id)
+	if p == nil && member != nil {
+		p = m.peers[member.Node]
+	}
+	if p == nil {
+		return 0
+	}
+	if p.pendingAck.sentAt != 0 && p.pendingAck.table <= m.table.Term {
+		p.ackedSentAt = p.pendingAck.sentAt
+		p.pendingAck = heartbeatAck{}
+	}
+	if p.ackedSentAt == 0 {
+		return 0
+	}
+	return p.ackedSentAt + leaseDuration
+}
+
+// isActiveMember reports whether the table lists this process, and has given out the partitions.
+func (m *Machine) isActiveMember() bool {
+	return m.log != nil && m.table.Has(m.cfg.Self) && m.table.Stage != shard.Forming
+}
+
+// publishLease tells the shell how long the lease is after this step.
+func (m *Machine) publishLease() {
+	l := &m.lease
+	var until time.Duration
+	switch {
+	case m.isLeaving, !m.isActiveMember(), m.join.wrongClusterSince != 0, m.mayHaveLostClaim():
+	case m.serving.IsCutOff:
+		until = m.now + MaxGap
+	default:
+		until = m.quorumLeaseExpiry()
+		if until <= m.now && m.now-l.probedAt >= raftTickInterval && l.noQuorumSince == 0 { // it need not wait for the next heartbeat
+			l.probedAt = m.now
+			m.mustProbe = true
+		}
+	}
+
+	if until <= m.now {
+		until = 0
+	}
+
+	switch {
+	case until < l.publishedUntil: // must come before the Install of the table that ends the lease
+		m.actions = slices.Insert(m.actions, 0, Action(Lease{until}))
+	case until >= l.publishedUntil+minLeaseExtension:
+		m.actions = append(m.actions, Lease{until})
+		l.hasServed = true
+	default:
+		return
+	}
+	l.publishedUntil = until
+}
+
+// installServingTable gives the shell the table by which it should serve: the agreed one, or that of a node which is cut off.
+func (m *Machine) installServingTable() {
+	l := &m.lease
+	if m.isLinkedToQuorum() {
+		l.noQuorumSince = 0
+	} else if l.noQuorumSince == 0 {
+		l.noQuorumSince = m.now + 1 // plus one, because 0 means never
+	}
+
+	next := m.table
+	switch {
+	case next.Stage == shard.Forming:
+		next = shard.Initial()
+	case m.shouldServeCutOff():
+		reached := []shard.NodeID{m.cfg.Self}
+		for _, p := range m.linkedPeers() {
+			if p.report.Cluster == next.Cluster && !p.report.HasMajority && next.Has(p.id) {
+				reached = append(reached, p.id)
+			}
+		}
+		isSame := m.serving.Term == next.Term && len(reached) == len(m.serving.Nodes)
+		if m.serving.IsCutOff && isSame && !slices.ContainsFunc(reached, func(id shard.NodeID) bool { return !m.serving.Has(id) }) {
+			return
+		}
+		next = next.CutOff(reached)
+	}
+
+	if next != m.serving {
+		m.serving = next
+		m.mustProbe = true
+		m.actions = append(m.actions, Install{next})
+	}
+}
+
+func (m *Machine) shouldServeCutOff() bool {
+	l := &m.lease
+	lacksQuorum := l.noQuorumSince != 0 && m.now-l.noQuorumSince >= cutOffAfter
+	if !m.cfg.ServesWhenCutOff || !lacksQuorum || !m.isActiveMember() {
+		return false
+	}
+	isAwake := l.resumedAt == 0 || m.now-l.resumedAt >= leaseDuration // after a pause the links need time to come back
+	return m.serving.IsCutOff || isAwake && m.quorumLeaseExpiry() <= m.now
+}
+
+// Status says how this node stands in its cluster.
+type Status struct {
+	WhyNotServing   string // why it does not serve; "": it does
+	Leader          string // the name of Raft's leader; "": there is none, as far as this node knows
+	HasServed       bool
+	HasQuorum       bool // by the newest table in reach a majority is linked: there is nothing to recover
+	IsMinority      bool // it was in a cluster, and serves nothing because no majority is in reach
+	IsDrainComplete bool // it drains, and may stop now
+	HasLeft         bool // it has done everything that Leave asks for
+
+	Peers    []shard.NodeID // the linked nodes of its cluster
+	Foreign  []shard.NodeID // the linked nodes of other clusters with the same name
+	Problems []string       // for operators
+}
+
+// Status returns how this node stands in its cluster.
+func (m *Machine) Status() Status {
+	s := Status{WhyNotServing: m.whyNotServing(), HasServed: m.lease.hasServed, IsDrainComplete: m.isDrainComplete(),
+		HasQuorum: m.hasQuorumByNewestTable(), HasLeft: m.isLeaving && !m.mustReleaseClaim()}
+	if leader := m.table.Member(m.leaderID()); leader != nil {
+		s.Leader = leader.Node.Name
+	}
+
+	s.IsMinority = m.log != nil && m.lease.noQuorumSince != 0 && m.lease.publishedUntil <= m.now
+	for _, p := range m.linkedPeers() {
+		switch r := p.report; {
+		case m.isInOtherCluster(r):
+			s.Foreign = append(s.Foreign, p.id)
+			s.Problems = append(s.Problems, fmt.Sprintf("node %s belongs to another cluster named %q (id %s, here %s). Find out which of the "+
+				"two has your players' state; stop the nodes of the other one, and start them with --join and empty data directories",
+				p.id.Name, m.cfg.Name, r.Cluster, m.table.Cluster))
+		case m.hasSameMemberID(p):
+			s.Problems = append(s.Problems, fmt.Sprintf("node %s runs on a copy of this node's data directory: stop one of the two", p.id.Name))
+		case r.Cluster == m.table.Cluster:
+			s.Peers = append(s.Peers, p.id)
+		}
+	}
+
+	if m.isSaveStuck() {
+		s.Problems = append(s.Problems, "the table cannot be written to the data directory")
+	}
+	return s
+}
+
+func (m *Machine) whyNotServing() string {
+	switch t := m.table; {
+	case m.isLeaving:
+		return "leaving the cluster"
+	case m.log == nil || t.Term == 0:
+		return m.whyNotInCluster()
+	case m.join.wrongClusterSince != 0:
+		return "a larger cluster has the same name, so the data directory or the database may belong to another cluster"
+	case t.Stage == shard.Forming:
+		return fmt.Sprintf("forming: %d of %d expected nodes have joined", len(t.Nodes), max(m.cfg.Expect, len(t.Nodes)))
+	case m.lease.publishedUntil > m.now:
+		return ""
+	case !m.isLinkedToQuorum():
+		return m.whyNoQuorum()
+	case m.mayHaveLostClaim():
+		return "the database may belong to another cluster"
+	case !m.isActiveMember():
+		return fmt.Sprintf("waiting to be taken into the table, which has number %d here", t.Term)
+	}
+	return "waiting for the voters to renew the lease"
+}
+
+func (m *Machine) whyNoQuorum() string {
+	var missing []string
+	for _, voter := range m.table.Voters() {
+		if !m.isMemberReachable(voter.ID) {
+			missing = append(missing, voter.Node.Name)
+		}
+	}
+	return fmt.Sprintf("no majority: of %d voters, %v cannot be reached. Start them; if they are lost for good, see gamed recover",
+		len(m.table.Voters()), missing)
+}
+
+// isDrainComplete reports whether this node, which drains, may stop. It must have no vote and no partition, and the others must know that.
+// Without a majority nothing can move, so there is no use in waiting if a store keeps the state.
+func (m *Machine) isDrainComplete() bool {
+	self := m.table.Member(m.member)
+	switch {
+	case !m.isDraining:
+		return false
+	case self == nil:
+		return true
+	case m.lease.noQuorumSince != 0:
+		return m.cfg.Store != store.InMemory && m.now-m.lease.noQuorumSince > leaseDuration
+	case !self.Draining || m.log.isVoter(m.member) || holdsAnyPartition(m.table, m.member):
+		return false
+	}
+
+	return !slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool {
+		return p.report.Cluster == m.table.Cluster && m.log.isVoter(p.report.Member) && p.report.Applied < m.applied
+	})
+}
+
+// holdsAnyPartition reports whether a member is a holder of any partition.
+func holdsAnyPartition(t *shard.Table, id shard.MemberID) bool {
+	return slices.ContainsFunc(t.Assignments[:], func(a shard.Assignment) bool {
+		return slices.ContainsFunc(a.Replicas, func(r shard.Replica) bool { return r.Member == id && r.IsHolder() })
+	})
+}

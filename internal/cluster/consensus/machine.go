@@ -1,0 +1,449 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"gamed/internal/cluster/placement"
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
+
+// Config configures a Machine.
+type Config struct {
+	Self             shard.NodeID
+	Started          int64  // when the process started, by the wall clock. It only decides which of two lone nodes gives way
+	Name             string // of the cluster
+	Zone             string
+	Copies           int  // of each partition, beside its owner; 0 means 1
+	Expect           int  // a cluster is founded when this many blank nodes have met; 0: no number is expected
+	HasSeeds         bool // there are other nodes to join: never found a cluster alone, unless Expect is 1
+	ServesWhenCutOff bool // without a majority the node is cut off, instead of serving nothing
+
+	Store        store.Kind
+	HasDir       bool   // the log is kept in a data directory
+	Log          []byte // that of the last Save; empty: the node is blank
+	Imported     uint64 // identifies what was imported into the data directory; 0: nothing
+	ImportedTerm uint64 // the highest term in that
+
+	// Place computes where partitions should be, like placement.Compute. It is required. It may return nil for "not computed yet".
+	Place func(nodes []placement.Node, copies int) *placement.Assignment
+	// Random returns the ids of clusters and members, like rand.Uint64. It is required.
+	Random func() uint64
+}
+
+const (
+	raftTickInterval = 100 * time.Millisecond // Raft's unit of time
+	fastTickInterval = 20 * time.Millisecond
+	saveStuckAfter   = time.Second // while a save takes longer, Raft gets nothing new, because its answers would pile up
+
+	// MaxGap is the longest time for which a node may stand still and then trust what it knows of its peers.
+	MaxGap = 1200 * time.Millisecond
+)
+
+// Machine is one node's share of the consensus. See the package comment.
+type Machine struct {
+	cfg     Config
+	actions []Action
+
+	now, startedAt time.Duration
+	tickedAt       time.Duration // when Raft last got a tick
+	hasStarted     bool
+	needsReconcile bool // something has changed that reconcileClusterState must handle
+	mustProbe      bool
+
+	member      shard.MemberID
+	log         *raftLog      // nil: the node is blank
+	joining     *raftLog      // the log of a cluster that has not sent its first table yet
+	saving      *pendingSave  // nil: the log is on disk
+	table       *shard.Table  // the last table that is on disk
+	applied     uint64        // the index of the log that is on disk
+	installedAt time.Duration // when table came
+	serving     *shard.Table  // the last table given to the shell
+
+	peers       map[shard.NodeID]*peer
+	linkedCache []*peer // the linked peers that have reported, by name; nil: must be computed again
+
+	lapsed, refusing []uint32 // see Report
+
+	isDraining           bool
+	isLeaving            bool
+	filled               Filled
+	entitiesPerPartition int
+
+	lease    leaseState
+	election electionState
+	planner  plannerState
+	join     joinState
+	claim    claimState
+}
+
+// pendingSave is what waits until the log is on disk (rule 6).
+type pendingSave struct {
+	since    time.Duration
+	log      *raftLog
+	table    *shard.Table
+	applied  uint64
+	messages []*raftpb.Message
+}
+
+// New returns the machine of a node. The error says why its data directory cannot be used.
+func New(cfg Config) (*Machine, error) {
+	cfg.Copies = max(cfg.Copies, 1)
+	m := &Machine{cfg: cfg, table: shard.Initial(), serving: shard.Initial(), peers: map[shard.NodeID]*peer{}}
+	m.member = shard.MemberID(m.randomID())
+	if len(cfg.Log) == 0 {
+		return m, nil
+	}
+
+	saved, log, err := parseLog(cfg.Log)
+	switch {
+	case err != nil:
+		return nil, err
+	case saved.Name != cfg.Name:
+		return nil, fmt.Errorf("%w, %q, and this node's is %q: check --cluster, or give the node an empty directory", ErrOtherCluster, saved.Name,
+			cfg.Name)
+	case saved.Store != cfg.Store:
+		return nil, fmt.Errorf("its cluster keeps its state in %s, and this node in %s: see docs/operating/state.md", saved.Store, cfg.Store)
+	}
+
+	m.member = saved.Member
+	m.log = log
+	m.table = log.table
+	m.applied = log.applied
+	return m, nil
+}
+
+// ErrOtherCluster is why a data directory or a database is refused (rule 7).
+var ErrOtherCluster = errors.New("it belongs to another cluster")
+
+// randomID returns a number that Raft does not reserve.
+func (m *Machine) randomID() uint64 { return m.cfg.Random()>>1 | 1 }
+
+// Table returns the last agreed table, or the empty table before the first one.
+func (m *Machine) Table() *shard.Table { return m.table }
+
+// Step handles one event and returns the actions that follow. now is a monotonic time and must not go back. The actions are valid until the
+// next call.
+func (m *Machine) Step(now time.Duration, ev Event) []Action {
+	m.actions = m.actions[:0]
+	m.advanceClock(now)
+	_, isTick := ev.(Tick)
+	if _, isReport := ev.(ReportReceived); !isReport { // most reports say nothing new
+		m.needsReconcile = !isTick
+	}
+
+	ev.apply(m)
+	if (m.needsReconcile || isTick) && !m.isLeaving {
+		m.needsReconcile = false
+		m.reconcileClusterState()
+	}
+	if m.cfg.Store == store.InDatabase {
+		m.maintainClaim()
+	}
+
+	m.publishLease()
+	if m.mustProbe {
+		m.mustProbe = false
+		m.actions = append(m.actions, Probe{})
+	}
+	return m.actions
+}
+
+// advanceClock moves the clock. A gap means that the process was paused.
+func (m *Machine) advanceClock(now time.Duration) {
+	if !m.hasStarted {
+		m.hasStarted = true
+		m.startedAt = now
+		m.now = now
+		m.tickedAt = now
+		m.installedAt = now
+		m.join.peersChangedAt = now
+	}
+
+	wasPaused := now-m.now > MaxGap
+	m.now = max(m.now, now)
+	if wasPaused {
+		m.resetTimersAfterPause()
+	}
+}
+
+func (Tick) apply(*Machine) {}
+
+func (Suspended) apply(m *Machine) {
+	m.resetTimersAfterPause()
+	m.clearHeartbeatAcks()
+}
+
+func (ev GossipUpdate) apply(m *Machine) {
+	m.getOrAddPeer(ev.ID).isAliveInGossip = ev.IsAlive
+	m.join.peersChangedAt = m.now
+}
+func (ev Filled) apply(m *Machine) { m.filled, m.mustProbe = ev, m.mustProbe || !ev.Partitions.Empty() }
+func (ev Load) apply(m *Machine)   { m.entitiesPerPartition = ev.Entities }
+func (ev Drain) apply(m *Machine) {
+	m.isDraining = ev.On
+	m.mustProbe = true
+}
+
+func (ev ConnRefused) apply(m *Machine) {
+	if p := m.peers[ev.ID]; p != nil && p.state == peerClosed {
+		p.state = peerRefusing
+	}
+}
+
+func (Leave) apply(m *Machine) {
+	m.isLeaving = true
+	m.broadcast(Message{Goodbye: true})
+}
+
+func (ev Forget) apply(m *Machine) {
+	m.planner.recordForgetRequest(ev.Name, m.now)
+	m.broadcast(Message{Forget: ev.Name})
+}
+
+func (m *Machine) broadcast(message Message) {
+	for _, p := range m.linkedPeers() {
+		m.actions = append(m.actions, Send{p.id, message})
+	}
+}
+
+func (m *Machine) emitNotice(kind NoticeKind, partitions int, format string, args ...any) {
+	m.actions = append(m.actions, Notice{Kind: kind, Text: fmt.Sprintf(format, args...), Partitions: partitions})
+}
+
+func (m *Machine) stopNode(err error) {
+	m.isLeaving = true
+	m.actions = append(m.actions, Stop{err})
+}
+
+func (ev MessageReceived) apply(m *Machine) {
+	p := m.peers[ev.From]
+	switch {
+	case p == nil:
+	case ev.Goodbye:
+		p.state = peerLeft
+		p.lastContact = m.now
+		m.linkedCache = nil
+		m.mustProbe = true
+	case p.report == nil:
+	case len(ev.Raft) > 0:
+		m.handleRaftMessage(p, &ev.Message)
+	case p.report.Cluster != m.table.Cluster:
+	case ev.Forget != "":
+		m.planner.recordForgetRequest(ev.Forget, m.now)
+	case ev.Recover:
+		m.join.recoverUntil = m.now + recoverRequestTTL
+	}
+}
+
+func (m *Machine) handleRaftMessage(p *peer, message *Message) {
+	log := m.findOrStartLog(message)
+	// The leader of a new cluster may be heard before its report. Of two processes with copies of one data directory, only one counts.
+	if log == nil || m.isSaveStuck() {
+		return
+	}
+	if log == m.log && m.linkedPeerOf(p.report.Member) != p {
+		return
+	}
+
+	switch err := log.stepMessage(p.report.Member, message.Raft); {
+	case errors.Is(err, ErrRolledBack):
+		m.stopNode(err)
+	case err != nil:
+		m.emitNotice(Malformed, 0, "%s: %v", p.id, err)
+	}
+}
+
+func (m *Machine) isSaveStuck() bool { return m.saving != nil && m.now-m.saving.since > saveStuckAfter }
+
+// reconcileClusterState does what the present state requires: it joins or founds a cluster, runs Raft, and proposes and installs tables.
+func (m *Machine) reconcileClusterState() {
+	m.updatePeerLiveness()
+	m.joinFoundOrLeaveCluster()
+	if m.log != nil && m.now-m.tickedAt >= raftTickInterval && !m.isSaveStuck() {
+		m.tickedAt = max(m.tickedAt+raftTickInterval, m.now-raftTickInterval)
+		m.log.node.Tick()
+	}
+
+	m.processRaftReady()
+	if m.log != nil && m.saving == nil && !m.isLeaving {
+		m.campaignIfLeaderless()
+		m.processRaftReady()
+		m.proposeNextTable()
+		m.processRaftReady()
+	}
+	m.installServingTable()
+}
+
+// processRaftReady handles Raft's pending output. Its messages and tables wait until the log is on disk.
+func (m *Machine) processRaftReady() {
+	if m.saving != nil {
+		return
+	}
+
+	if j := m.joining; j != nil {
+		// Until the first table nothing is saved. That is safe: after a crash, the node's id is gone too, or belongs to its old cluster.
+		messages, _ := j.drainReady()
+		if j.table.Term == 0 {
+			m.sendRaftMessages(j, messages)
+			return
+		}
+		m.log = j
+		m.joining = nil
+		m.saveLogThenSend(messages, true)
+	} else if m.log != nil {
+		m.saveLogThenSend(m.log.drainReady())
+	}
+}
+
+func (m *Machine) saveLogThenSend(messages []*raftpb.Message, isLogChanged bool) {
+	if !isLogChanged {
+		m.sendRaftMessages(m.log, messages)
+		return
+	}
+
+	m.saving = &pendingSave{since: m.now, log: m.log, table: m.log.table, applied: m.log.applied, messages: messages}
+	if !m.cfg.HasDir {
+		Saved{}.apply(m)
+		return
+	}
+
+	s := m.log.toSavedLog()
+	s.Name = m.cfg.Name
+	s.Store = m.cfg.Store
+	m.actions = append(m.actions, Save{s.encode()})
+}
+
+func (Saved) apply(m *Machine) {
+	s := m.saving
+	m.saving = nil
+	if s == nil || s.log != m.log {
+		return
+	}
+
+	m.mustProbe = m.mustProbe || s.applied != m.applied
+	m.applied = s.applied
+	if s.table != m.table {
+		m.planner.trackRejoinsAndRemovals(m.table, s.table, m.now)
+		m.table = s.table
+		m.installedAt = m.now
+		m.mustProbe = true
+		m.needsReconcile = true
+	}
+	m.sendRaftMessages(s.log, s.messages)
+}
+
+func (m *Machine) sendRaftMessages(log *raftLog, messages []*raftpb.Message) {
+	for _, message := range messages {
+		if p := m.linkedPeerOf(shard.MemberID(message.GetTo())); p != nil {
+			m.actions = append(m.actions, Send{p.id, Message{Raft: marshal(message), Cluster: log.cluster, Parent: log.parent}})
+		} else {
+			log.node.ReportUnreachable(message.GetTo())
+		}
+	}
+}
+
+// electionState is what this node knows about a missing leader.
+type electionState struct {
+	since    time.Duration // when it last had a leader, campaigned, or saw a new election term
+	term     uint64
+	attempts int
+}
+
+// Voters campaign one after the other, so that they do not split the votes.
+const (
+	campaignStagger = 100 * time.Millisecond
+	campaignBackoff = 150 * time.Millisecond
+)
+
+// campaignIfLeaderless starts an election as soon as the link to the leader is gone. Raft alone would wait two seconds, and players with
+// it. If the leader lives, the other voters refuse, and nothing happens (PreVote).
+func (m *Machine) campaignIfLeaderless() {
+	status := m.log.node.BasicStatus()
+	e := &m.election
+	lead := shard.MemberID(status.Lead)
+	if follows := lead != 0 && lead != m.member; follows && (!m.isMemberReachable(lead) || !m.log.isVoter(lead)) {
+		_ = m.log.node.ForgetLeader() // it has no error
+		*e = electionState{since: m.now, term: status.GetTerm()}
+	} else if lead != 0 {
+		*e = electionState{since: m.now, term: status.GetTerm()}
+		return
+	}
+
+	if status.GetTerm() != e.term { // an election is under way
+		*e = electionState{since: m.now, term: status.GetTerm(), attempts: e.attempts + 1}
+	}
+
+	if !m.log.isVoter(m.member) || !m.isLinkedToQuorum() || m.isSearchingAfterRestart() {
+		e.since = m.now
+		e.attempts = 0
+		return
+	}
+
+	wait := campaignBackoff * time.Duration(min(e.attempts, 10))
+	for _, voter := range slices.Concat(m.log.voterSets()...) {
+		if id := shard.MemberID(voter); id < m.member && m.isMemberReachable(id) {
+			wait += campaignStagger
+		}
+	}
+
+	if status.RaftState == raft.StatePreCandidate && e.attempts == 1 {
+		wait = min(wait, fastTickInterval) // the others may not have noticed the leader's end yet
+	}
+
+	if m.now-e.since >= wait {
+		_ = m.log.node.Campaign() // it has no error
+		e.since = m.now
+		e.attempts = e.attempts + 1
+	}
+}
+
+// leaderID returns Raft's leader as far as this node knows, or 0.
+func (m *Machine) leaderID() shard.MemberID {
+	if m.log == nil {
+		return 0
+	}
+	return shard.MemberID(m.log.node.BasicStatus().Lead)
+}
+
+// NextTickIn returns after what time the next Tick is due at the latest.
+func (m *Machine) NextTickIn() time.Duration {
+	isUnsettled := m.leaderID() == m.member && !m.planner.isIdle
+	if m.needsReconcile || isUnsettled || m.leaderID() == 0 {
+		return fastTickInterval
+	}
+	return raftTickInterval
+}
+
+// Report returns what this node tells the others about itself.
+func (m *Machine) Report() *Report {
+	t := m.table
+	r := &Report{Member: m.member, Cluster: t.Cluster, Parent: t.Parent, WantedCluster: m.join.wantedCluster, Table: t.Term,
+		Applied: m.applied, Stage: t.Stage,
+		Members: len(t.Members), Imported: t.Imported, HasMajority: m.isLinkedToQuorum(), Zone: m.cfg.Zone, Draining: m.isDraining,
+		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing}
+	if m.claim.isKnown {
+		r.ClaimCounter = m.claim.last.Counter
+	}
+	if t.Term == 0 {
+		r.Imported = m.cfg.Imported
+	}
+
+	for _, p := range m.linkedPeers() {
+		if !p.isDetour {
+			r.Links = append(r.Links, ShortID(p.id))
+		}
+	}
+
+	if !m.filled.Partitions.Empty() {
+		r.Filled = slices.Clone(m.filled.Partitions[:])
+		r.FilledTerm = m.filled.Table
+	}
+	return r
+}

@@ -1,0 +1,269 @@
+package consensus
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
+
+// This file plans the members and voters of the next table.
+
+// planMembers admits the nodes that are linked, marks those that are gone, and removes those that are given up.
+func (d *tableDraft) planMembers() {
+	m := d.machine
+	present := []*peer{{id: m.cfg.Self, report: m.Report()}}
+	for _, p := range m.linkedPeers() {
+		isItsMember := m.linkedPeerOf(p.report.Member) == p && p.report.Member != m.member
+		if m.isInOrJoiningCluster(p.report) && !m.isLaggingBehindTable(p) && isItsMember {
+			present = append(present, p)
+		}
+	}
+
+	d.applySwappedNodeNames(present)
+	for _, p := range present {
+		d.admitMember(p.id, p.report)
+	}
+
+	for _, member := range slices.Clone(d.Members) {
+		if d.reached[member.ID] != nil {
+			continue
+		}
+		p := m.getOrAddPeer(member.Node)
+		presence := d.presenceOfUnreached(&member)
+		d.Member(member.ID).Presence = presence
+		if presence != member.Presence {
+			d.isUrgent = true
+		}
+		if p.state == peerLeft {
+			d.markReplicasCold(member.ID)
+		}
+		if presence != shard.Up && d.shouldRemoveMember(&member, p) {
+			d.removeMember(member.ID)
+		}
+	}
+
+	if d.Stage == shard.Alone && len(d.Members) > 1 {
+		d.Stage = shard.Formed
+	}
+}
+
+// applySwappedNodeNames renames the members that have come back under each other's names, for example because two volumes were mixed up. A
+// member is a data directory, whatever its name. So none of them replaces another.
+func (d *tableDraft) applySwappedNodeNames(present []*peer) {
+	names := map[shard.MemberID]string{}
+	for _, p := range present {
+		if member := d.Member(p.report.Member); member != nil && member.Node.Name != p.id.Name {
+			names[member.ID] = p.id.Name
+		}
+	}
+
+	if len(names) < 2 {
+		return
+	}
+
+	renamed := slices.Clone(d.Members)
+	isTaken := map[string]bool{}
+	for i := range renamed {
+		name := cmp.Or(names[renamed[i].ID], renamed[i].Node.Name)
+		if isTaken[name] {
+			return
+		}
+		renamed[i].Node.Name = name
+		isTaken[name] = true
+	}
+	d.Members = renamed
+}
+
+// admitMember makes a linked process a member that is up. A blank process replaces the member with its name.
+//
+// With files, it waits until that member is no holder any more, which needs an owner for each of its partitions. Until then the member's
+// directory may be the last one that is left, and may only not be mounted. Only an operator gives that up (rule 3).
+func (d *tableDraft) admitMember(node shard.NodeID, r *Report) {
+	if old := d.MemberByName(node.Name); old != nil && old.ID != r.Member {
+		if old.ID == d.machine.member || d.machine.cfg.Store == store.InFiles && holdsAnyPartition(d.Table, old.ID) {
+			return
+		}
+		d.removeMember(old.ID)
+		d.isUrgent = true
+	}
+
+	member := d.Member(r.Member)
+	switch {
+	case member == nil && len(d.Members) >= MaxMembers:
+		return
+	case member == nil:
+		d.Members = append(d.Members, shard.Member{ID: r.Member})
+		member = &d.Members[len(d.Members)-1]
+	case member.Node != node:
+		d.markReplicasCold(member.ID)
+		d.isUrgent = true
+	}
+
+	member.Node = node
+	member.Zone = r.Zone
+	member.Presence = shard.Up
+	member.Draining = r.Draining
+	d.reached[r.Member] = r
+}
+
+// presenceOfUnreached returns the presence of a member that the leader does not reach. It stays up while there is doubt.
+func (d *tableDraft) presenceOfUnreached(member *shard.Member) shard.Presence {
+	m := d.machine
+	p := m.getOrAddPeer(member.Node)
+	isReplaced := slices.ContainsFunc(m.linkedPeers(), func(o *peer) bool { return o.id.Name == p.id.Name && o != p })
+	switch {
+	case p.state == peerLeft || isReplaced:
+		return shard.Ended
+	case member.Presence != shard.Up:
+		return member.Presence
+	case p.state == peerLinked && p.report != nil: // it lags or is in another cluster, so no voter has backed its lease lately
+		if m.isInOrJoiningCluster(p.report) || m.now-m.installedAt > leaseDuration {
+			return shard.Silent
+		}
+	case m.isLinkedToAnotherPeer(p.id):
+	case m.isRefusingConnections(p):
+		return shard.Ended
+	case m.log.hasQuorum(func(id shard.MemberID) bool {
+		return d.reached[id] != nil && slices.Contains(d.reached[id].Lapsed, ShortID(p.id))
+	}):
+		return shard.Silent
+	}
+	return shard.Up
+}
+
+// shouldRemoveMember reports whether a member that is not up leaves the table.
+func (d *tableDraft) shouldRemoveMember(member *shard.Member, p *peer) bool {
+	m := d.machine
+	if m.planner.hasForgetRequest(member.Node.Name, m.now) {
+		d.addNotice(Forgotten, "node "+member.Node.Name+" is no longer waited for")
+		return true
+	}
+	if member.Voter {
+		return false
+	}
+	if member.Draining || d.Stage == shard.Forming {
+		return !holdsAnyPartition(d.Table, member.ID)
+	}
+
+	hasReplica := func(a shard.Assignment) bool { return slices.ContainsFunc(a.Replicas, isReplicaOf(member.ID)) }
+	return m.silenceDuration(p) > removeSilentAfter && !slices.ContainsFunc(d.Assignments[:], hasReplica)
+}
+
+// markReplicasCold marks the replicas of a member whose process has ended.
+func (d *tableDraft) markReplicasCold(id shard.MemberID) {
+	for p := range d.Assignments {
+		assignment := &d.Assignments[p]
+		if i := slices.IndexFunc(assignment.Replicas, isReplicaOf(id)); i >= 0 && !assignment.Replicas[i].Cold {
+			assignment.Replicas = slices.Clone(assignment.Replicas)
+			replica := &assignment.Replicas[i]
+			replica.Cold = true
+			if replica.IsHolder() {
+				replica.Role = shard.Copy
+			} else {
+				replica.Role = shard.Spare
+			}
+		}
+	}
+}
+
+// removeMember gives a member up, with its replicas.
+func (d *tableDraft) removeMember(id shard.MemberID) {
+	d.Members = slices.DeleteFunc(d.Members, func(m shard.Member) bool { return m.ID == id })
+	for p := range d.Assignments {
+		if assignment := &d.Assignments[p]; slices.ContainsFunc(assignment.Replicas, isReplicaOf(id)) {
+			assignment.Replicas = slices.DeleteFunc(slices.Clone(assignment.Replicas), isReplicaOf(id))
+		}
+	}
+}
+
+const maxVoters = 5
+
+// planVoters keeps 1, 3 or 5 voters. An even number would survive no more than the odd one below it. Silent members count, so the number
+// never falls because of silence.
+func (d *tableDraft) planVoters() {
+	staying := slices.DeleteFunc(slices.Clone(d.Members), func(m shard.Member) bool { return m.Draining })
+	pool := slices.DeleteFunc(staying, func(m shard.Member) bool { return !m.Voter && d.reached[m.ID] == nil })
+	count := min(len(pool), maxVoters)
+	count -= 1 - count%2
+	chosen := map[shard.MemberID]bool{}
+	inZone := map[string]int{}
+	informed := 0
+	for range count {
+		best := slices.MinFunc(pool, func(a, b shard.Member) int {
+			return cmp.Or(
+				boolToInt(a.Presence != shard.Up)-boolToInt(b.Presence != shard.Up),
+				inZone[a.Zone]-inZone[b.Zone],
+				boolToInt(b.Voter)-boolToInt(a.Voter),
+				boolToInt(b.ID == d.machine.member)-boolToInt(a.ID == d.machine.member))
+		})
+		pool = slices.DeleteFunc(pool, func(m shard.Member) bool { return m.ID == best.ID })
+		chosen[best.ID] = true
+		inZone[best.Zone]++
+		informed += boolToInt(d.memberHasTable(best.ID, 1))
+	}
+
+	if 2*informed <= len(chosen) { // they could not commit the change
+		return
+	}
+	for i := range d.Members {
+		d.Members[i].Voter = chosen[d.Members[i].ID]
+	}
+}
+
+// memberHasTable reports whether a member is reached, and has a table of this cluster or a later one.
+func (d *tableDraft) memberHasTable(id shard.MemberID, minTerm uint64) bool {
+	r := d.reached[id]
+	return r != nil && r.Cluster == d.Cluster && r.Table >= minTerm
+}
+
+// plannerState is what a node keeps in case it is the leader.
+type plannerState struct {
+	forgetRequests   map[string]time.Duration // names that an operator has given up, and when
+	rejoinedAt       map[shard.NodeID]time.Duration
+	noRebalanceUntil time.Duration // until then no partition is moved for balance
+	linkLostAt       time.Duration // when a link last went down
+	plannedAt        time.Duration
+	isIdle           bool // the last plan changed nothing, and the table is settled
+	placement        memberPlacement
+}
+
+const (
+	forgetRequestTTL = 10 * time.Second // how long a Forget stays valid while it has not taken effect
+	flapWindow       = time.Minute      // a process that comes back twice within this time flaps
+	flapCooldown     = 10 * time.Second // how long it must have stayed then, before partitions move to it
+)
+
+func (s *plannerState) recordForgetRequest(nodeName string, now time.Duration) {
+	if s.forgetRequests == nil || len(s.forgetRequests) > MaxMembers {
+		s.forgetRequests = map[string]time.Duration{}
+	}
+	s.forgetRequests[nodeName] = now
+}
+
+func (s *plannerState) hasForgetRequest(nodeName string, now time.Duration) bool {
+	at, ok := s.forgetRequests[nodeName]
+	return ok && now-at < forgetRequestTTL
+}
+
+// trackRejoinsAndRemovals looks for processes that a table brings back, and for members that it has given up.
+func (s *plannerState) trackRejoinsAndRemovals(old, next *shard.Table, now time.Duration) {
+	if s.rejoinedAt == nil || len(s.rejoinedAt) > MaxMembers {
+		s.rejoinedAt = map[shard.NodeID]time.Duration{}
+	}
+
+	for _, missing := range old.Missing {
+		if next.MemberOf(missing.ID) == nil {
+			delete(s.forgetRequests, missing.ID.Name) // the order is not meant for the next member of that name
+		}
+		if !next.Has(missing.ID) {
+			continue
+		}
+		if last, ok := s.rejoinedAt[missing.ID]; ok && now-last < flapWindow {
+			s.noRebalanceUntil = now + flapCooldown
+		}
+		s.rejoinedAt[missing.ID] = now
+	}
+}

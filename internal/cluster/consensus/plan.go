@@ -1,0 +1,551 @@
+package consensus
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"gamed/internal/cluster/placement"
+	"gamed/internal/shard"
+	"gamed/internal/store"
+)
+
+// This file plans the assignments of the next table. A partition moves in four steps, each with a term of its own. Here c should become the
+// owner:
+//
+//	owner a · copies b
+//	owner a · copies b · filling c     c receives the state
+//	owner a · copies b c               a has reported that c has everything
+//	owner c · copies a b               for all others this looks like a crash in which nothing was lost
+//	owner c · copies b                 c and b have that table, so a may go
+//
+// After a crash the next table only turns copies into owners, so that players wait as briefly as possible.
+
+const (
+	minTableInterval = 150 * time.Millisecond // the least time between two tables, unless a member has gone
+	crashDelay       = 10 * time.Millisecond  // nodes that die together should leave in one table
+	joinDelay        = 100 * time.Millisecond // and those that start together should join in one
+	formingWait      = time.Second            // how long a cluster that is forming waits for more than the expected nodes
+	warmHolderWait   = 30 * time.Second       // how long a partition waits for a silent warm holder before it starts from the store
+
+	// Owners change in batches, because players wait while the old owner's workers release the entities.
+	entitiesMovedPerTable = 6000
+	minMovesPerTable      = 16
+)
+
+// tableDraft is the next table in the making.
+type tableDraft struct {
+	*shard.Table
+	machine   *Machine
+	reached   map[shard.MemberID]*Report // the members with a link to the leader, and the leader itself
+	members   map[shard.MemberID]*shard.Member
+	targets   *memberPlacement // nil: the placement is being computed
+	isUrgent  bool             // a member has gone
+	movesLeft int              // how many more owners may change for balance
+	notices   map[Notice]int
+}
+
+func (m *Machine) newTableDraft() *tableDraft {
+	t := *m.table
+	t.Term = t.Term + 1
+	t.WantCopies = m.cfg.Copies
+	t.Members = slices.Clone(t.Members)
+	return &tableDraft{Table: &t, machine: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
+}
+
+func (d *tableDraft) addNotice(kind NoticeKind, text string) {
+	d.notices[Notice{Kind: kind, Text: text}]++
+}
+
+// proposeNextTable proposes the next table, if this node is the leader and one is due.
+func (m *Machine) proposeNextTable() {
+	planner := &m.planner
+	if m.leaderID() != m.member || m.saving != nil || !m.log.isIdle() {
+		return
+	}
+	if m.now-planner.linkLostAt < crashDelay && planner.linkLostAt > 0 || m.join.wrongClusterSince != 0 {
+		planner.isIdle = false
+		return
+	}
+
+	d := m.newTableDraft()
+	d.planMembers()
+	d.planVoters()
+	haveMembersChanged := !slices.Equal(d.Members, m.table.Members)
+	isPlanFresh := planner.isIdle && planner.plannedAt >= m.installedAt && m.now-planner.plannedAt < time.Second
+	if isPlanFresh && !haveMembersChanged && m.table.Settled {
+		return
+	}
+
+	planner.plannedAt = m.now
+	planner.isIdle = false
+	isQuiet := m.now-m.installedAt >= minTableInterval && (m.now-m.join.peersChangedAt >= joinDelay || m.now-m.installedAt >= formingWait)
+	if d.Stage == shard.Forming {
+		d.assignInitialPartitions(haveMembersChanged)
+	} else if !d.planAssignments(isQuiet) {
+		return
+	}
+
+	if d.isUnchanged() {
+		planner.isIdle = d.Settled
+		return
+	}
+
+	m.log.proposeTable(d.Table)
+	for _, n := range slices.SortedFunc(maps.Keys(d.notices), func(a, b Notice) int { return cmp.Compare(a.Text, b.Text) }) {
+		n.Partitions = d.notices[n]
+		if n.Kind != Forgotten {
+			n.Text = fmt.Sprintf("%d partitions %s", n.Partitions, n.Text)
+		}
+		m.actions = append(m.actions, n)
+	}
+}
+
+func (d *tableDraft) isUnchanged() bool {
+	old := d.machine.table
+	isSameHead := d.Stage == old.Stage && d.Settled == old.Settled && d.WantCopies == old.WantCopies
+	return isSameHead && slices.Equal(d.Members, old.Members) &&
+		!slices.ContainsFunc(d.Assignments[:], func(a shard.Assignment) bool { return a.Term == d.Term })
+}
+
+// memberPlacement is a placement, with the member of each of its nodes.
+type memberPlacement struct {
+	*placement.Assignment
+	members []shard.MemberID
+}
+
+// computeTargetPlacement finds out where partitions should be: on the members that are up and do not drain, or on all that are up if all of
+// them drain.
+func (d *tableDraft) computeTargetPlacement() {
+	d.members = make(map[shard.MemberID]*shard.Member, len(d.Members))
+	var up, staying []placement.Node
+	for i, member := range d.Members {
+		d.members[member.ID] = &d.Members[i]
+		if node := (placement.Node{Name: member.Node.Name, Zone: member.Zone}); member.Presence == shard.Up {
+			up = append(up, node)
+			if !member.Draining {
+				staying = append(staying, node)
+			}
+		}
+	}
+
+	if len(staying) == 0 {
+		staying = up
+	}
+
+	slices.SortFunc(staying, func(a, b placement.Node) int { return cmp.Compare(a.Name, b.Name) })
+	p := &d.machine.planner.placement
+	if p.Assignment == nil || !slices.Equal(p.Nodes, staying) {
+		p.Assignment = d.machine.cfg.Place(staying, d.WantCopies)
+	}
+
+	if p.Assignment != nil {
+		d.targets = p
+		p.members = p.members[:0]
+		for _, node := range p.Nodes {
+			p.members = append(p.members, d.MemberByName(node.Name).ID)
+		}
+	}
+}
+
+// targetHolders returns the members that should have a partition, the owner first. It is empty while the placement is being computed.
+func (d *tableDraft) targetHolders(partition int) (ids []shard.MemberID) {
+	if d.targets != nil {
+		for _, i := range d.targets.Holders[partition] {
+			ids = append(ids, d.targets.members[i])
+		}
+	}
+	return ids
+}
+
+// assignInitialPartitions gives out the partitions of a new cluster, when the expected nodes have joined and the voters are chosen.
+func (d *tableDraft) assignInitialPartitions(haveMembersChanged bool) {
+	m := d.machine
+	joined := 0
+	for _, member := range d.Members {
+		joined += boolToInt(d.memberHasTable(member.ID, 1))
+	}
+
+	isComplete := joined == len(d.Members) && joined > len(m.linkedPeers()) || m.now-m.installedAt >= formingWait
+	if haveMembersChanged || joined < m.cfg.Expect || !isComplete {
+		return
+	}
+
+	d.computeTargetPlacement()
+	if d.targets == nil {
+		return
+	}
+
+	d.Stage = shard.Formed
+	if len(d.Members) == 1 {
+		d.Stage = shard.Alone
+	}
+	if d.Imported != 0 {
+		return // the next table starts them from the founder's files
+	}
+
+	for p := range d.Assignments { // no node has state of its own yet, so every node has all of it
+		assignment := shard.Assignment{Term: d.Term, OwnerTerm: d.Term, StartTerm: d.Term}
+		for _, id := range d.targetHolders(p) {
+			assignment.Replicas = append(assignment.Replicas, shard.Replica{Member: id, Role: shard.Copy})
+		}
+		assignment.Replicas[0].Role = shard.Owner
+		d.Assignments[p] = assignment
+	}
+	d.Settled = true
+}
+
+// planAssignments repairs the partitions or, if none needs that and isQuiet is set, moves them one step on. It reports whether the table is
+// due.
+func (d *tableDraft) planAssignments(isQuiet bool) (isDue bool) {
+	d.computeTargetPlacement()
+	d.movesLeft = max(minMovesPerTable, entitiesMovedPerTable/max(d.machine.entitiesPerPartition, 1))
+	if d.updateAssignments((*assignmentDraft).repairAfterFailures) || d.isUrgent {
+		d.Settled = false
+		return true
+	}
+	if !isQuiet || d.targets == nil {
+		return false
+	}
+
+	d.Settled = true
+	d.updateAssignments((*assignmentDraft).stepTowardTargets)
+	return true
+}
+
+// assignmentDraft is one partition's assignment in a tableDraft.
+type assignmentDraft struct {
+	*tableDraft
+	partition       int
+	old             *shard.Assignment
+	replicas        []shard.Replica
+	targetIDs       []shard.MemberID
+	startsFromStore bool // the partition starts from the store
+}
+
+// updateAssignments lets update change each assignment. One that differs from the last table gets a new term. It reports whether there was
+// one.
+func (d *tableDraft) updateAssignments(update func(*assignmentDraft)) (isChanged bool) {
+	draft := &assignmentDraft{tableDraft: d}
+	for p := range d.Assignments {
+		assignment := &d.Assignments[p]
+		*draft = assignmentDraft{tableDraft: d, partition: p, old: &d.machine.table.Assignments[p],
+			replicas: append(draft.replicas[:0], assignment.Replicas...), targetIDs: d.targetHolders(p)}
+		update(draft)
+		if slices.Equal(draft.replicas, draft.old.Replicas) && !draft.startsFromStore {
+			continue
+		}
+		isChanged = true
+		assignment.Term = d.Term
+		assignment.Replicas = slices.Clone(draft.replicas)
+		if ownerOf(draft.replicas) != ownerOf(draft.old.Replicas) || draft.startsFromStore {
+			assignment.OwnerTerm = d.Term
+		}
+		if draft.startsFromStore {
+			assignment.StartTerm = d.Term
+		}
+	}
+	return isChanged
+}
+
+func ownerOf(replicas []shard.Replica) shard.MemberID {
+	if i := slices.IndexFunc(replicas, hasRole(shard.Owner)); i >= 0 {
+		return replicas[i].Member
+	}
+	return 0
+}
+
+func hasRole(role shard.Role) func(shard.Replica) bool {
+	return func(s shard.Replica) bool { return s.Role == role }
+}
+
+func (a *assignmentDraft) replicaOf(id shard.MemberID) *shard.Replica {
+	if i := slices.IndexFunc(a.replicas, isReplicaOf(id)); i >= 0 {
+		return &a.replicas[i]
+	}
+	return nil
+}
+
+// assignRole gives the present process of a member a role.
+func (a *assignmentDraft) assignRole(id shard.MemberID, role shard.Role) {
+	if a.replicaOf(id) == nil {
+		a.replicas = append(a.replicas, shard.Replica{Member: id})
+	}
+	s := a.replicaOf(id)
+	s.Role = role
+	s.Cold = false
+	if s.IsHolder() {
+		s.HeldUntil = 0
+	}
+}
+
+// demoteOrRemoveReplicas takes the matching replicas out. Unless there is a database they stay as spares, and so keep what they have (rule
+// 6).
+func (a *assignmentDraft) demoteOrRemoveReplicas(matches func(shard.Replica) bool) {
+	if a.machine.cfg.Store == store.InDatabase {
+		a.replicas = slices.DeleteFunc(a.replicas, matches)
+		return
+	}
+
+	for i, s := range a.replicas {
+		if !matches(s) {
+			continue
+		}
+		a.replicas[i].Role = shard.Spare
+		if s.IsHolder() {
+			a.replicas[i].HeldUntil = a.Term
+		}
+	}
+}
+
+func (a *assignmentDraft) isColdOrDown(s shard.Replica) bool {
+	return s.Cold || a.members[s.Member].Presence != shard.Up
+}
+
+// repairAfterFailures keeps rule 3: the next owner is a warm holder, and a copy is taken out only while the owner is reached.
+func (a *assignmentDraft) repairAfterFailures() {
+	if s := a.replicaOf(ownerOf(a.replicas)); s != nil && a.isColdOrDown(*s) {
+		s.Role = shard.Copy
+	}
+	if ownerOf(a.replicas) == 0 {
+		a.demoteOrRemoveReplicas(hasRole(shard.Filling))
+		a.chooseNewOwner()
+	}
+
+	isOwnerReached := a.reached[ownerOf(a.replicas)] != nil
+	a.demoteOrRemoveReplicas(func(s shard.Replica) bool {
+		isDispensable := s.Role == shard.Filling || s.Role == shard.Copy && isOwnerReached
+		return a.isColdOrDown(s) && isDispensable
+	})
+}
+
+func (a *assignmentDraft) chooseNewOwner() {
+	kind := a.machine.cfg.Store
+	if !slices.ContainsFunc(a.replicas, shard.Replica.IsHolder) {
+		a.promoteLastHeldSpare()
+	}
+	if id := a.bestOwnerCandidate(func(s shard.Replica) bool { return s.IsHolder() && !s.Cold }); id != 0 {
+		a.assignRole(id, shard.Owner)
+		return
+	}
+	if slices.ContainsFunc(a.replicas, a.mayReturnWarm) {
+		return
+	}
+
+	hasHolders := slices.ContainsFunc(a.replicas, shard.Replica.IsHolder)
+	id := a.bestOwnerCandidate(shard.Replica.IsHolder)
+	if id == 0 && (kind == store.InDatabase || !hasHolders) {
+		if i := slices.IndexFunc(a.targetIDs, func(id shard.MemberID) bool { return a.reached[id] != nil }); i >= 0 {
+			id = a.targetIDs[i]
+		}
+	}
+
+	if id == 0 {
+		return
+	}
+
+	a.demoteOrRemoveReplicas(shard.Replica.IsHolder)
+	a.assignRole(id, shard.Owner)
+	a.startsFromStore = true
+
+	if hasHolders || kind == store.InDatabase {
+		a.addNotice(FromStore, "start from the store, because no node has them in memory")
+	} else {
+		a.addNotice(Lost, "begin empty, because all nodes that had them are given up")
+	}
+}
+
+// promoteLastHeldSpare turns the spare that was a holder most recently back into a copy.
+func (a *assignmentDraft) promoteLastHeldSpare() {
+	if len(a.replicas) == 0 {
+		return
+	}
+	if last := slices.MaxFunc(a.replicas, func(a, b shard.Replica) int { return cmp.Compare(a.HeldUntil, b.HeldUntil) }); last.HeldUntil > 0 {
+		s := a.replicaOf(last.Member)
+		s.Role = shard.Copy
+		s.HeldUntil = 0
+		a.addNotice(Partial, "go on from an older state, because their owner and all copies are given up")
+	}
+}
+
+// mayReturnWarm reports whether a partition should wait for a replica's memory.
+func (a *assignmentDraft) mayReturnWarm(s shard.Replica) bool {
+	if !s.IsHolder() || s.Cold {
+		return false
+	}
+	member := a.members[s.Member]
+	p := a.machine.getOrAddPeer(member.Node)
+	silence := a.machine.silenceDuration(p)
+	if p.state == peerLinked { // it lags
+		silence = a.machine.now - p.expectedSince
+	}
+	return member.Presence == shard.Up || silence < warmHolderWait
+}
+
+// bestOwnerCandidate returns the reached member that should become the owner, of the matching replicas. 0: there is none.
+func (a *assignmentDraft) bestOwnerCandidate(matches func(shard.Replica) bool) shard.MemberID {
+	rank := func(id shard.MemberID) int {
+		at := slices.Index(a.targetIDs, id)
+		if at < 0 {
+			at = len(a.targetIDs) + boolToInt(a.members[id].Draining)
+		}
+		return at
+	}
+
+	var best shard.MemberID
+	for _, s := range a.replicas {
+		if isFit := matches(s) && a.reached[s.Member] != nil; isFit && (best == 0 || rank(s.Member) < rank(best)) {
+			best = s.Member
+		}
+	}
+	return best
+}
+
+// stepTowardTargets takes a partition one step towards its targets (rule 4).
+func (a *assignmentDraft) stepTowardTargets() {
+	owner := ownerOf(a.replicas)
+	if owner == 0 {
+		return
+	}
+
+	isPlaced := owner == a.targetIDs[0] && len(a.replicas) == len(a.targetIDs) && a.areAllTargetsHolders()
+	a.Settled = a.Settled && (isPlaced || a.isPlacedExceptForSpares())
+	if isPlaced || a.reached[owner] == nil {
+		return
+	}
+	if a.machine.now < a.machine.planner.noRebalanceUntil && !a.members[owner].Draining {
+		a.preferCurrentHoldersAsTargets()
+	}
+
+	switch filling := slices.IndexFunc(a.replicas, hasRole(shard.Filling)); {
+	case filling >= 0 && a.hasOwnerReportedFilled(owner):
+		a.assignRole(a.replicas[filling].Member, shard.Copy)
+	case a.tryHandOverOwnership(owner):
+		return
+	default:
+		a.dropSurplusCopies()
+	}
+
+	a.chooseFillingNode()
+	if a.countNonDrainingCopies() >= a.WantCopies {
+		a.replicas = slices.DeleteFunc(a.replicas, hasRole(shard.Spare))
+	}
+}
+
+func (a *assignmentDraft) isHolder(id shard.MemberID) bool {
+
+	s := a.replicaOf(id)
+	return s != nil && s.IsHolder()
+}
+
+func (a *assignmentDraft) areAllTargetsHolders() bool {
+	return !slices.ContainsFunc(a.targetIDs, func(id shard.MemberID) bool { return !a.isHolder(id) })
+}
+
+// isPlacedExceptForSpares reports whether a partition is on its target nodes, but keeps spares because there are too few nodes for its
+// copies.
+func (a *assignmentDraft) isPlacedExceptForSpares() bool {
+	active := len(a.replicas) - (&shard.Assignment{Replicas: a.replicas}).Count(shard.Spare)
+	isInPlace := ownerOf(a.replicas) == a.targetIDs[0] && active == len(a.targetIDs) && a.areAllTargetsHolders()
+	return isInPlace && len(a.targetIDs) <= a.WantCopies
+}
+
+// countNonDrainingCopies returns the number of copies that will stay for now.
+func (a *assignmentDraft) countNonDrainingCopies() (n int) {
+	for _, s := range a.replicas {
+		n += boolToInt(s.Role == shard.Copy && !a.members[s.Member].Draining)
+	}
+	return n
+}
+
+// preferCurrentHoldersAsTargets makes the holders the targets, and adds others only until there are enough.
+func (a *assignmentDraft) preferCurrentHoldersAsTargets() {
+	targets := []shard.MemberID{ownerOf(a.replicas)}
+	for _, s := range a.replicas {
+		if s.Role == shard.Copy && !a.members[s.Member].Draining {
+			targets = append(targets, s.Member)
+		}
+	}
+
+	for _, id := range a.targetIDs {
+		if len(targets) <= a.WantCopies && !slices.Contains(targets, id) {
+			targets = append(targets, id)
+		}
+	}
+	a.targetIDs = targets
+}
+
+// hasOwnerReportedFilled reports whether the owner has reported the filling node in the present term.
+func (a *assignmentDraft) hasOwnerReportedFilled(owner shard.MemberID) bool {
+	r := a.reached[owner]
+	var filled shard.PartitionSet
+	copy(filled[:], r.Filled)
+	return r.Cluster == a.Cluster && r.FilledTerm >= a.old.Term && filled.Has(uint16(a.partition))
+}
+
+// tryHandOverOwnership lets the owner and a copy swap roles, if they should. An owner that drains does not wait for the best successor: its
+// worker may be blocked, and could then fill no node. isDue is true even if the handover has to wait for a later table.
+func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isDue bool) {
+	mustHandOver := a.members[owner].Draining && !slices.Contains(a.targetIDs, owner)
+	successor := a.bestOwnerCandidate(func(s shard.Replica) bool {
+		isWanted := s.Member == a.targetIDs[0] || mustHandOver && !a.members[s.Member].Draining
+		return s.Role == shard.Copy && isWanted
+	})
+	if successor == 0 {
+		return false
+	}
+
+	if a.movesLeft > 0 && a.memberHasTable(successor, a.old.Term) {
+		a.movesLeft--
+		a.assignRole(owner, shard.Copy)
+		a.assignRole(successor, shard.Owner)
+	}
+	return true
+}
+
+// dropSurplusCopies takes out the copies that are not wanted, as soon as others can do without them. Those must know that they are holders:
+// if the cluster is recovered from their table, a node that takes itself for a filling one would not count.
+func (a *assignmentDraft) dropSurplusCopies() {
+	isUnaware := func(s shard.Replica) bool {
+		return s.IsHolder() && !a.members[s.Member].Draining && !a.memberHasTable(s.Member, a.old.Term)
+	}
+	if slices.ContainsFunc(a.replicas, isUnaware) {
+		return
+	}
+
+	isComplete := a.areAllTargetsHolders()
+	copies := a.countNonDrainingCopies()
+	a.demoteOrRemoveReplicas(func(s shard.Replica) bool {
+		switch {
+		case s.Role != shard.Copy || slices.Contains(a.targetIDs, s.Member):
+			return false
+		case isComplete:
+			return true
+		case a.members[s.Member].Draining:
+			return copies >= a.WantCopies
+		}
+		copies--
+		return copies > a.WantCopies // the targets have changed several times
+	})
+}
+
+// chooseFillingNode names the next target as the filling node. One that is not wanted any more stops.
+//
+// If the owner drains, former holders come first. The owner's files may be damaged, and a node that has the same state need not get it.
+func (a *assignmentDraft) chooseFillingNode() {
+	candidates := a.targetIDs
+	former := slices.IndexFunc(a.replicas, func(s shard.Replica) bool {
+		return s.HeldUntil > 0 && slices.Contains(a.targetIDs, s.Member) && a.reached[s.Member] != nil
+	})
+	if former >= 0 && a.members[ownerOf(a.replicas)].Draining {
+		candidates = []shard.MemberID{a.replicas[former].Member}
+	}
+
+	a.demoteOrRemoveReplicas(func(s shard.Replica) bool { return s.Role == shard.Filling && !slices.Contains(candidates, s.Member) })
+	next := slices.IndexFunc(candidates, func(id shard.MemberID) bool { return !a.isHolder(id) && a.reached[id] != nil })
+	if next >= 0 && !slices.ContainsFunc(a.replicas, hasRole(shard.Filling)) {
+		a.assignRole(candidates[next], shard.Filling)
+	}
+}

@@ -1,0 +1,41 @@
+package envelope
+
+import (
+	"gamed/internal/part"
+)
+
+// Mark marks some bytes among frames as one push outside a stream. If the client does not read, its gateway may drop or replace such a
+// push, according to its class. A mark of part.ClassKept names the topic of an answer.
+type Mark struct {
+	Start, End int // the bytes
+	Class      part.Class
+	Topic, Key string // of part.ClassLatest: a newer push with the same topic and key replaces this one
+}
+
+// SetClass sets the class of a Push outside the stream.
+func (e *Envelope) SetClass(class part.Class, key string) {
+	e.Class = class
+	e.Event = key
+}
+
+// PushClass returns how a Push may be treated when its client does not read. key is set for part.ClassLatest. Pushes that belong to a
+// stream, and classes that this version does not know, are part.ClassKept.
+func (e *Envelope) PushClass() (class part.Class, key string) {
+	switch {
+	case e.Kind != Push || e.Offset != 0:
+	case e.Class == part.ClassDroppable:
+		return part.ClassDroppable, ""
+	case e.Class == part.ClassLatest && len(e.Event) <= part.MaxLatestKey:
+		return part.ClassLatest, e.Event
+	}
+	return part.ClassKept, ""
+}
+
+// Member returns the name of the player in an Attach or Detach. In a Push it is the member who does not get it, or "".
+func (e *Envelope) Member() string { return e.From }
+
+// SetReceivers limits a Push outside the stream to some members. names are separated by spaces.
+func (e *Envelope) SetReceivers(names string) { e.FromTopic = names }
+
+// Receivers returns the names of SetReceivers; "": the Push is for all members.
+func (e *Envelope) Receivers() string { return e.FromTopic }
