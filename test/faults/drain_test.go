@@ -27,7 +27,8 @@ func TestDrain(t *testing.T) {
 	ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer stop()
 	over := make(chan struct{})
-	idle := scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Duration: time.Second, Seed: tier.Seed(t),
+	idle := scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Duration: time.Second,
+		Seed: tier.Seed(t),
 		InjectFaults: func(ctx context.Context) error {
 			defer close(over)
 			wait.Sleep(ctx, time.Second) // all players have logged in; they begin to deposit

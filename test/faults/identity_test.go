@@ -106,14 +106,16 @@ func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
 	old.grow("a")
 	old.must(old.wake())
 	next.must(next.nodes.Start(t.Context(), "b", cluster.StartOptions{}))
-	for range 2 { // longer than it takes to give a claim up
+	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); { // longer than it takes to give a claim up
 		next.must(next.servesNobody("b"))
 	}
 	old.must(old.nodes.Freeze("a"))
 	next.balance = old.balance
 	next.must(next.wake())
 	old.must(old.nodes.Thaw("a"))
-	old.must(old.servesNobody("a"))
+	for end := time.Now().Add(testkit.Deadline(10 * time.Second)); time.Now().Before(end) && old.nodes.Process("a").IsAlive(); {
+		old.must(old.servesNobody("a"))
+	}
 	if p := old.nodes.Process("a"); p.IsAlive() || p.ExitCode() <= 0 || !strings.Contains(p.Log(), "another cluster") {
 		t.Error("the old cluster should have ended, and said why")
 	}
