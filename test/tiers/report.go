@@ -90,6 +90,12 @@ func (r *runner) judgeTest(j job, log *testLog, name string) testResult {
 	}
 
 	switch {
+	case result.status == failed && result.note == "": // t.Fail prints nothing
+		for _, record := range family {
+			if record.status() == failed {
+				result.note = cmp.Or(result.note, record.lastMessage())
+			}
+		}
 	case result.status == failed || result.status == notRun:
 	case r.promised[name]:
 		if result.note = log.findBrokenPromise(name); result.note != "" {
