@@ -245,7 +245,8 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 	case call.origin == byCast:
 	case call.ref == 0:
 		c.ref++
-		call.ref, call.offsetAtSend = c.ref, c.seen.lastOffset(call.topic)
+		call.ref = c.ref
+		call.offsetAtSend = c.seen.lastOffset(call.topic)
 	case call.refusal != nil:
 		c.stats.Retries++
 	default:
@@ -261,8 +262,8 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 	}
 
 	call.isSent = true
-	l.openCalls = l.openCalls + 1
-	l.openBytes = l.openBytes + len(call.payload)
+	l.openCalls++
+	l.openBytes += len(call.payload)
 	if l.openCalls == 1 { // let the reader expect an answer soon, not only the next heartbeat
 		_ = l.conn.SetReadDeadline(now.Add(l.readTimeout()))
 	}
@@ -280,8 +281,8 @@ func (c *Client) handleReply(l *link, ref uint64, status protocol.Code, payload 
 
 	call := c.calls[i]
 	call.isSent = false
-	l.openCalls = l.openCalls - 1
-	l.openBytes = l.openBytes - len(call.payload)
+	l.openCalls--
+	l.openBytes -= len(call.payload)
 	l.isSlow = false
 
 	if status == protocol.CodeOK {
@@ -307,7 +308,8 @@ func (c *Client) retryOrFailCall(call *Pending, refusal *Error) {
 	if refusal.Code == protocol.CodeRateLimited {
 		c.limiter.exhaustBurst(now)
 	}
-	call.refusal, call.retryAt = refusal, now.Add(refusal.Retry+rand.N(refusal.Retry/4+time.Millisecond))
+	call.refusal = refusal
+	call.retryAt = now.Add(refusal.Retry + rand.N(refusal.Retry/4+time.Millisecond))
 	mayRetry := refusal.HasRetry && refusal.Code != protocol.CodeInternal && !c.opts.NoRetry
 	if !mayRetry || call.isDone || !call.retryAt.Before(call.deadline) {
 		c.dequeueAndCompleteCall(call, nil, refusal)

@@ -116,7 +116,8 @@ func (m *match) addFighter(c *game.RoomContext, _ game.None) error {
 	}
 
 	c.SetGroup(f.Name, teams[f.Team])
-	f.X, f.Y = f.spawnX(), c.GroupLen(teams[f.Team])*arenaSize/6
+	f.X = f.spawnX()
+	f.Y = c.GroupLen(teams[f.Team]) * arenaSize / 6
 	m.Fighters = append(m.Fighters, f)
 	c.Every(tickEvery)
 	return nil
@@ -240,7 +241,7 @@ func (m *match) announceWinAndResetScore(c *game.RoomContext, team int) {
 	}
 	wonEvent.Broadcast(c, v)
 	wonEvent.Deliver(c, game.Address{Topic: Ranks}, v)
-	m.Round = m.Round + 1
+	m.Round++
 	m.Score = [2]int{}
 }
 

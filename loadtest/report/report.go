@@ -156,7 +156,8 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	r.Answer = took.Latency()
 	r.Percentiles = took.Percentiles()
 	r.Codes = sum.Codes
-	r.Late, r.Login = sum.Late.Histogram().Latency(), sum.Logins.Histogram().Latency()
+	r.Late = sum.Late.Histogram().Latency()
+	r.Login = sum.Logins.Histogram().Latency()
 
 	if resumes := sum.Resumes.Histogram().Latency(); resumes.Count > 0 {
 		r.Resume = &resumes
@@ -171,12 +172,12 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	for i := range t.Seconds {
 		row := NewRow(&t.Seconds[i])
 		r.Timeline = append(r.Timeline, row)
-		r.Calls = r.Calls + row.Calls
-		r.Errors = r.Errors + row.Errors
+		r.Calls += row.Calls
+		r.Errors += row.Errors
 
 		if row.Calls > 0 && r.Calls > row.Calls && i+1 < len(t.Seconds) {
-			fullSeconds = fullSeconds + 1
-			callsInFullSeconds = callsInFullSeconds + row.Calls
+			fullSeconds++
+			callsInFullSeconds += row.Calls
 		}
 
 		for _, f := range row.Faults {

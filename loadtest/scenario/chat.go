@@ -106,7 +106,8 @@ func (s *chatScenario) joinAndRunTasks(ctx context.Context, tasks []playerTask) 
 
 // buildRecord returns the record for the judge, and the summary for the report.
 func (s *chatScenario) buildRecord() (*check.ChatRecord, *report.Words) {
-	rec, sum := &check.ChatRecord{Lossy: s.Lossy()}, &report.Words{Slow: s.slowClosed.Load()}
+	rec := &check.ChatRecord{Lossy: s.Lossy()}
+	sum := &report.Words{Slow: s.slowClosed.Load()}
 	for _, t := range s.talkers {
 		t.mu.Lock()
 		one := t.rec
@@ -236,8 +237,8 @@ func (t *talker) sendMessagesUntilStopped(ctx context.Context, stop <-chan struc
 	}
 }
 
-// sendUntilAcknowledged says a number until it is acknowledged. If the outcome of an attempt is unknown, it does not repeat the number, and
-// the next number follows.
+// sendUntilAcknowledged says a number until it is acknowledged. After a failed attempt it marks the number as repeated,
+// because listeners may then hear it twice.
 func (t *talker) sendUntilAcknowledged(ctx context.Context, messageNumber int, due time.Time) (isAcknowledged bool) {
 	text := strconv.Itoa(messageNumber)
 	if more := t.crowd.Load.Payload - len(text) - 1; more > 0 {

@@ -67,14 +67,12 @@ func (m *Mesh) dialLoop(ctx context.Context, p *peer) {
 				backoff = backoffMin
 				continue
 			}
-
 		case cut:
 			select {
 			case <-p.wakeDial:
 			case <-ctx.Done():
 			}
 			continue
-
 		default:
 			attempt++
 			if m.dialDirectOrDetour(ctx, p, id, addr, attempt%fullTimeoutEvery == 0) {
@@ -233,7 +231,8 @@ func (m *Mesh) clientHandshake(c net.Conn, h hello) (net.Conn, *welcome, error) 
 	h.WireMax = m.opt.WireMax
 	h.Cluster = m.opt.Cluster
 	h.Config = m.opt.ConfigHash
-	h.Node, h.State = m.opt.Self, m.localHelloState()
+	h.Node = m.opt.Self
+	h.State = m.localHelloState()
 
 	if _, err := c.Write(h.appendTo(nil)); err != nil {
 		return nil, nil, fmt.Errorf("write hello: %w", err)
