@@ -12,6 +12,7 @@ import (
 	"gamed/internal/store/storetest"
 	"gamed/loadtest/cluster"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // onLoopback returns a cluster without nodes yet. A node joins only the nodes of its own cluster that are running.
@@ -51,7 +52,7 @@ func TestADiskOfAnotherCluster(t *testing.T) {
 
 // TestADiskFromBeforeARestore restores a cluster from an export. That makes a new cluster, so the old disk must be refused.
 func TestADiskFromBeforeARestore(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	dir := t.TempDir()
 	s := onLoopback(t, "--data-dir", filepath.Join(dir, "{node}"))
@@ -74,7 +75,7 @@ func TestADiskFromBeforeARestore(t *testing.T) {
 // TestADatabaseHasOneCluster: a second cluster must not use the database of a running one, and a node must not bring another database into
 // a cluster.
 func TestADatabaseHasOneCluster(t *testing.T) {
-	testkit.Long(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	db := storetest.StartPostgres(t)
 	ours, theirs := db.URL(t), db.URL(t)
@@ -98,21 +99,23 @@ func TestADatabaseHasOneCluster(t *testing.T) {
 // TestTakingTheClaimEndsTheOldCluster pauses a whole cluster. After 15 s a new one of the same name may take its database. When the old one
 // wakes up, it must acknowledge nothing, end, and say why.
 func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
-	inFull(t)
+	tier.Require(t, tier.CI)
 	queue(t)
 	url := storetest.StartPostgres(t).URL(t)
 	old, next := onLoopback(t, "--store", url), onLoopback(t, "--store", url)
 	old.grow("a")
 	old.must(old.wake())
 	next.must(next.nodes.Start(t.Context(), "b", cluster.StartOptions{}))
-	for range 2 { // longer than it takes to give a claim up
+	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); { // longer than it takes to give a claim up
 		next.must(next.servesNobody("b"))
 	}
 	old.must(old.nodes.Freeze("a"))
 	next.balance = old.balance
 	next.must(next.wake())
 	old.must(old.nodes.Thaw("a"))
-	old.must(old.servesNobody("a"))
+	for end := time.Now().Add(testkit.Deadline(10 * time.Second)); time.Now().Before(end) && old.nodes.Process("a").IsAlive(); {
+		old.must(old.servesNobody("a"))
+	}
 	if p := old.nodes.Process("a"); p.IsAlive() || p.ExitCode() <= 0 || !strings.Contains(p.Log(), "another cluster") {
 		t.Error("the old cluster should have ended, and said why")
 	}
