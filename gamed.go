@@ -72,9 +72,9 @@ type Command struct {
 func Main(games ...game.Game) { MainWith(Options{Games: games}) }
 
 // MainWith is [Main] with options.
-func MainWith(opt Options) { os.Exit(opt.program().Main(os.Args[1:])) }
+func MainWith(opt Options) { os.Exit(opt.toCLIProgram().Main(os.Args[1:])) }
 
-func (o Options) program() cli.Program {
+func (o Options) toCLIProgram() cli.Program {
 	p := cli.Program{Name: o.Name, Games: catalog.Of(o.Games...), Routes: o.Routes, Metrics: o.Metrics, Extend: o.addCommands}
 	if o.CheckToken != nil {
 		p.CheckToken = o.checkToken
@@ -95,9 +95,9 @@ var errBadToken = errors.New("the token is not accepted")
 
 // checkToken hides the text of a plain error from the client, because it may describe the program's own services.
 func (o Options) checkToken(ctx context.Context, token string) (listener.Identity, protocol.Code, error) {
-	who, err := o.CheckToken(ctx, token)
+	identity, err := o.CheckToken(ctx, token)
 	if err == nil {
-		return listener.Identity{Player: who.Player, Role: who.Role}, protocol.CodeOK, nil
+		return listener.Identity{Player: identity.Player, Role: identity.Role}, protocol.CodeOK, nil
 	}
 	if refusal, ok := errors.AsType[*game.Refusal](err); ok && refusal.Code != protocol.CodeOK {
 		return listener.Identity{}, refusal.Code, refusal
@@ -117,7 +117,7 @@ type Addrs struct{ Node, Players, Mesh, Gossip, Admin string }
 //
 // The error names a wrong flag, a port that is in use, or a mistake in the options. Nothing is left open then.
 func New(opt Options, flags ...string) (*Node, error) {
-	program := opt.program()
+	program := opt.toCLIProgram()
 	settings, err := program.ParseFlags(flags)
 	if err != nil {
 		return nil, err

@@ -129,7 +129,7 @@ func (q *callbackQueue) runCallback(callback *queuedCallback) {
 	closed := q.isClosed
 	if callback.isPush {
 		q.pushes--
-		wait.Offer(q.space)
+		wait.TrySignal(q.space)
 	}
 	q.mu.Unlock()
 
@@ -162,7 +162,7 @@ func (q *callbackQueue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.isClosed = true
-	wait.Offer(q.space)
+	wait.TrySignal(q.space)
 }
 
 // adjustOpenCalls changes the number of open calls, on which the limit for queued pushes depends.
@@ -170,5 +170,5 @@ func (q *callbackQueue) adjustOpenCalls(delta int) {
 	q.mu.Lock()
 	q.openCalls += delta
 	q.mu.Unlock()
-	wait.Offer(q.space)
+	wait.TrySignal(q.space)
 }

@@ -18,15 +18,15 @@ func Branched(g Game) Game {
 	}
 
 	g.Room = func(id string) Room {
-		if place, ok := branch.ParseTopic(g.Name + ":" + id); ok {
-			return branch.NewRoom(place, room(id).(branch.RoomPart))
+		if location, ok := branch.ParseTopic(g.Name + ":" + id); ok {
+			return branch.NewRoom(location, room(id).(branch.RoomPart))
 		}
 		return room(id)
 	}
 
 	g.Player = func(id string) Player {
-		if place, ok := branch.ParseTopic(g.Name + ":" + id); ok {
-			return &branch.Player{PlayerPart: player(id).(branch.PlayerPart), Location: place}
+		if location, ok := branch.ParseTopic(g.Name + ":" + id); ok {
+			return &branch.Player{PlayerPart: player(id).(branch.PlayerPart), Location: location}
 		}
 		return player(id)
 	}
@@ -50,16 +50,16 @@ func (i Island) IsConnected(now time.Time) bool { return part.Island(i).IsConnec
 
 // Islands returns the room's own cluster, and then those with a bridge. A room without branches has none.
 func (c *RoomContext) Islands() []Island {
-	if all, ok := c.raw.Roster.(*branch.Audience); ok {
-		return convertEach(all.Islands(c.Now()), func(i part.Island) Island { return Island(i) })
+	if audience, ok := c.raw.Roster.(*branch.Audience); ok {
+		return convertEach(audience.Islands(c.Now()), func(i part.Island) Island { return Island(i) })
 	}
 	return nil
 }
 
 // CountIsland gives an island up, or counts it again. It returns false if there is none of that name.
 func (c *RoomContext) CountIsland(name string, isCounted bool) bool {
-	all, ok := c.raw.Roster.(*branch.Audience)
-	ok = ok && all.SetIslandCounted(name, isCounted)
+	audience, ok := c.raw.Roster.(*branch.Audience)
+	ok = ok && audience.SetIslandCounted(name, isCounted)
 	if ok {
 		c.raw.Changed()
 	}
@@ -75,8 +75,8 @@ func (c *RoomContext) AskIsland(island string, to Address, event string, v any) 
 
 // Lag is how far Now is behind the clock that clients see, in a branch that got the last notice late.
 func (c *RoomContext) Lag() time.Duration {
-	if all, ok := c.raw.Roster.(*branch.Audience); ok {
-		return all.Lag()
+	if audience, ok := c.raw.Roster.(*branch.Audience); ok {
+		return audience.Lag()
 	}
 	return 0
 }

@@ -13,13 +13,13 @@ import (
 
 // AnyContext is *RoomContext or *PlayerContext.
 type AnyContext interface {
-	common() *Context
+	baseContext() *Context
 }
 
 // Context is what all handlers can do.
 type Context struct {
 	raw      *part.Context
-	declared map[hook]bool // the handlers of this part
+	declared map[handlerID]bool // the handlers of this part
 	player   string
 	scope    part.Scope // what a function of Sync has learnt about its member
 }
@@ -33,27 +33,27 @@ type RoomContext struct {
 // PlayerContext is what the handlers of a player part can do.
 type PlayerContext struct{ Context }
 
-// contexts belongs to a worker, so that a call allocates nothing for its context.
-type contexts struct {
+// workerContexts belongs to a worker, so that a call allocates nothing for its context.
+type workerContexts struct {
 	room    RoomContext
 	player  PlayerContext
 	scratch []byte // the state that was encoded last
 }
 
-func contextsOf(c *part.Context) *contexts {
-	all, ok := c.Typed.(*contexts)
+func contextsOf(c *part.Context) *workerContexts {
+	contexts, ok := c.Typed.(*workerContexts)
 	if !ok {
-		all = new(contexts)
-		c.Typed = all
+		contexts = new(workerContexts)
+		c.Typed = contexts
 	}
-	return all
+	return contexts
 }
 
-func (c *Context) common() *Context { return c }
+func (c *Context) baseContext() *Context { return c }
 
-// need panics if the part lacks the handler that would get the result of an action.
-func (c *Context) need(kind, name string) {
-	if h := (hook{kind, name}); !c.declared[h] {
+// requireHandler panics if the part lacks the handler that would get the result of an action.
+func (c *Context) requireHandler(kind, name string) {
+	if h := (handlerID{kind, name}); !c.declared[h] {
 		panic(fmt.Sprintf("game: no function gets the result: add %v to the part", h))
 	}
 }
@@ -99,7 +99,7 @@ func (c *Context) Rand() *rand.Rand { return c.raw.Rand }
 // After runs the [OnTimer] of this name once, after d. If the timer is set already, the new time replaces the old one. Timers survive
 // crashes and moves. After panics if the part has no such OnTimer.
 func (c *Context) After(name string, d time.Duration) {
-	c.need("OnTimer", name)
+	c.requireHandler("OnTimer", name)
 	c.raw.After(name, d)
 }
 
@@ -128,14 +128,14 @@ func (c *Context) Defer() Caller {
 // Answer answers a deferred call with v, or refuses it if err is not nil.
 func (c *Context) Answer(caller Caller, v any, err error) {
 	var to part.ReplyTo
-	var who string
-	if _, bad := fmt.Sscanf(string(caller), "%d %t %s", &to.Ref, &to.Client, &who); bad != nil {
+	var sessionAndKey string
+	if _, scanErr := fmt.Sscanf(string(caller), "%d %t %s", &to.Ref, &to.Client, &sessionAndKey); scanErr != nil {
 		panic(fmt.Sprintf("game: Answer: %.80q is not a result of Defer", caller))
 	}
 
-	to.Session, to.Key, _ = strings.Cut(who, "/")
+	to.Session, to.Key, _ = strings.Cut(sessionAndKey, "/")
 	if err != nil {
-		a := refusal(err)
+		a := errorAnswer(err)
 		c.raw.FailTo(to, a.Code, a.Text)
 		return
 	}
@@ -162,7 +162,7 @@ func Except(player string) Option { return Option{raw: part.Except(player)} }
 // optionBuffer has room for one option of each kind. It stays on the stack, so that a push allocates nothing for its options.
 type optionBuffer [4]part.Option
 
-func (b *optionBuffer) convert(options []Option) []part.Option {
+func (b *optionBuffer) toRuntime(options []Option) []part.Option {
 	converted := b[:0]
 	for _, o := range options {
 		converted = append(converted, o.raw)
@@ -175,14 +175,14 @@ func (b *optionBuffer) convert(options []Option) []part.Option {
 // A push or an answer may have 128 KiB, 4,090 values and 15 levels. A handler that sends more is undone, and its caller gets invalid.
 func (c *RoomContext) Broadcast(event string, v any, options ...Option) {
 	var buffer optionBuffer
-	c.raw.Broadcast(event, v, buffer.convert(options)...)
+	c.raw.Broadcast(event, v, buffer.toRuntime(options)...)
 }
 
 // Send pushes an event to one member, in order with the room's other pushes. For a player who is not a member it does nothing. The push
 // is outside the stream: a member who may have missed it gets the [View] after reconnecting. It has the limits of Broadcast.
 func (c *RoomContext) Send(player, event string, v any, options ...Option) {
 	var buffer optionBuffer
-	c.raw.Send(player, event, v, buffer.convert(options)...)
+	c.raw.Send(player, event, v, buffer.toRuntime(options)...)
 }
 
 // Offset is the number of the last push in the stream.
@@ -194,7 +194,7 @@ func (c *RoomContext) Offset() uint64 { return c.raw.StreamOffset() }
 // While a room ticks, the changes of ticks and of clients' casts reach the copies only once a second. So a crash may take back a second
 // of them. It never takes back the change of a call, a Broadcast without options, or a Deliver.
 func (c *RoomContext) Every(d time.Duration) {
-	c.need("OnTick", "")
+	c.requireHandler("OnTick", "")
 	c.raw.Every(d)
 }
 

@@ -12,12 +12,12 @@ import (
 
 // Notify sends a notice to the [OnNotice] of all members' player parts. After a crash a part may miss a notice, but has the newest
 // before Collect or Peek counts. So send the whole state, not a step.
-func (e Event[T]) Notify(c *RoomContext, v T) { c.raw.Notify(string(e), e.encodeOwn(v)) }
+func (e Event[T]) Notify(c *RoomContext, v T) { c.raw.Notify(string(e), e.encodeForPart(v)) }
 
 // OnNotice gets a notice of the room.
 func OnNotice[S, T any](event Event[T], f func(*S, *PlayerContext, T)) Handler[S, *PlayerContext] {
-	decode := ownReader[T](string(event))
-	return Handler[S, *PlayerContext]{hook{"OnNotice", string(event)}, func(l *handlers[S, *PlayerContext]) {
+	decode := mustDecoder[T](string(event))
+	return Handler[S, *PlayerContext]{handlerID{"OnNotice", string(event)}, func(l *handlers[S, *PlayerContext]) {
 		l.notices[string(event)] = func(s *S, c *PlayerContext, p Payload) { f(s, c, decode(p)) }
 	}}
 }
@@ -34,8 +34,8 @@ type notice struct {
 // Brief makes the room's present notice, which the server sends for CatchUp and when a crash interrupts Collect. So a part may get a
 // notice twice, or after a newer one.
 func Brief[S, T any](event Event[T], f func(S, *RoomContext) T) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{hook{kind: "Brief"}, func(l *handlers[S, *RoomContext]) {
-		l.brief = func(s *S, c *RoomContext) notice { return notice{string(event), event.encodeOwn(f(*s, c))} }
+	return Handler[S, *RoomContext]{handlerID{kind: "Brief"}, func(l *handlers[S, *RoomContext]) {
+		l.makeBrief = func(s *S, c *RoomContext) notice { return notice{string(event), event.encodeForPart(f(*s, c))} }
 	}}
 }
 
@@ -60,7 +60,7 @@ func Shared[T any](c *PlayerContext) (v T, ok bool) {
 		}
 	}
 
-	fresh := ownReader[T]("the shared value of " + c.Topic())(Payload(s.Payload))
+	fresh := mustDecoder[T]("the shared value of " + c.Topic())(Payload(s.Payload))
 	s.Decoded.Store(new(any(fresh)))
 	return fresh, true
 }
@@ -151,13 +151,13 @@ func (c *PlayerContext) IsAmong(u Uncounted) bool {
 
 // Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash.
 func (c *RoomContext) Collect(round string) {
-	c.need("OnTally", "")
+	c.requireHandler("OnTally", "")
 	c.raw.Collect(checkRound(round))
 }
 
 // Peek is Collect that leaves the round open.
 func (c *RoomContext) Peek(round string) {
-	c.need("OnTally", "")
+	c.requireHandler("OnTally", "")
 	c.raw.Collect(part.PeekPrefix + checkRound(round))
 }
 
@@ -168,9 +168,9 @@ func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 
 // OnPartialTally is OnTally that waits only so long for players whose owner and copies are all down.
 func OnPartialTally[S any](wait time.Duration, f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{hook{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) {
-		l.tally = f
-		l.patience = wait
+	return Handler[S, *RoomContext]{handlerID{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) {
+		l.onTally = f
+		l.tallyTimeout = wait
 	}}
 }
 

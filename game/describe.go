@@ -23,8 +23,8 @@ func (p *typedPart[S, C]) Describe(api *part.API) {
 	for event, h := range p.events {
 		api.Calls[event] = h.signature
 	}
-	if p.join != nil {
-		api.Join = p.join.signature.In
+	if p.onJoin != nil {
+		api.Join = p.onJoin.signature.In
 	}
 	if p.view != nil {
 		api.View = p.view.signature.Out
@@ -32,7 +32,7 @@ func (p *typedPart[S, C]) Describe(api *part.API) {
 	if p.syncType != nil {
 		api.Sync = p.syncType
 	}
-	api.IsOpen = api.IsOpen || p.other != nil
+	api.IsOpen = api.IsOpen || p.onOther != nil
 }
 
 // Describe implements part.Describer.

@@ -91,8 +91,8 @@ func (r *Refusal) Error() string { return r.Text }
 
 var errJoinFirst = Refuse(protocol.CodeForbidden, "join first")
 
-// refusal returns the answer for an error.
-func refusal(err error) part.Answer {
+// errorAnswer returns the answer for an error.
+func errorAnswer(err error) part.Answer {
 	a := part.Answer{Set: true, Code: protocol.CodeInvalid, Text: err.Error(), Retry: -1}
 	if r, ok := errors.AsType[*Refusal](err); ok && r.Code != protocol.CodeOK { // the code ok would look like success
 		a.Code = r.Code

@@ -13,14 +13,14 @@ import (
 
 // Handler is one function of a part whose state is S. Give it to [RoomOf] or [PlayerOf].
 type Handler[S any, C AnyContext] struct {
-	hook hook
-	add  func(*handlers[S, C])
+	id       handlerID
+	register func(*handlers[S, C])
 }
 
-// hook names a handler: the function of this package that made it, and its event, timer or task.
-type hook struct{ kind, name string }
+// handlerID names a handler: the function of this package that made it, and its event, timer or task.
+type handlerID struct{ kind, name string }
 
-func (h hook) String() string { return strings.TrimSpace("game." + h.kind + " " + h.name) }
+func (h handlerID) String() string { return strings.TrimSpace("game." + h.kind + " " + h.name) }
 
 // Rule says who may send an event. The default is Members in a room, and Anyone in a player part.
 type Rule string
@@ -38,67 +38,67 @@ func Role(name string) Rule { return Rule(rolePrefix + name) }
 
 // On handles an event of clients. The result is the answer.
 func On[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(*S, C, In) (Out, error), who ...Rule) Handler[S, C] {
-	return clientHandler(newCallee(string(event), fromClients, f), who)
+	return clientHandler(newEventHandler(string(event), fromClients, f), who)
 }
 
 // Read is On for a function that changes nothing, not even in the state's maps and slices. It is faster, and spectators may use it.
 func Read[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(S, C, In) (Out, error), who ...Rule) Handler[S, C] {
-	return clientHandler(newReader(string(event), fromClients, f), who)
+	return clientHandler(newReadOnlyHandler(string(event), fromClients, f), who)
 }
 
-func clientHandler[S any, C AnyContext](h *callee[S, C], who []Rule) Handler[S, C] {
+func clientHandler[S any, C AnyContext](h *eventHandler[S, C], rules []Rule) Handler[S, C] {
 	switch {
 	case h.event == joinEvent || h.event == leaveEvent:
 		panic("game: every room has the event " + h.event + " already: use OnJoin, OnLeave or View")
 	case strings.HasPrefix(h.event, "."):
 		panic("game: " + h.event + ": events that begin with a dot belong to the server")
-	case len(who) > 1:
+	case len(rules) > 1:
 		panic("game: " + h.event + " has two rules: use one")
-	case len(who) == 1:
-		h.rule = who[0]
+	case len(rules) == 1:
+		h.rule = rules[0]
 	}
-	return Handler[S, C]{hook{"On", h.event}, func(l *handlers[S, C]) { l.events[h.event] = h }}
+	return Handler[S, C]{handlerID{"On", h.event}, func(l *handlers[S, C]) { l.events[h.event] = h }}
 }
 
 // OnOther handles the client's events that have no handler, instead of the room. The payload is valid only during the call.
 func OnOther[S any](f func(s *S, c *PlayerContext, event string, in Payload) (Payload, error)) Handler[S, *PlayerContext] {
-	return Handler[S, *PlayerContext]{hook{kind: "OnOther"}, func(l *handlers[S, *PlayerContext]) { l.other = f }}
+	return Handler[S, *PlayerContext]{handlerID{kind: "OnOther"}, func(l *handlers[S, *PlayerContext]) { l.onOther = f }}
 }
 
 // OnCreate runs before the first other function of a new part. If that one fails, the part is not created.
 func OnCreate[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
-	return Handler[S, C]{hook{kind: "OnCreate"}, func(l *handlers[S, C]) { l.create = f }}
+	return Handler[S, C]{handlerID{kind: "OnCreate"}, func(l *handlers[S, C]) { l.onCreate = f }}
 }
 
 // OnClose runs before Close or ExpireAfter deletes the part. It may Deliver what the part still owes. If it panics, the deletion waits.
 // Each [Delivered] of an earlier message runs before it.
 func OnClose[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
-	return Handler[S, C]{hook{kind: "OnClose"}, func(l *handlers[S, C]) { l.close = f }}
+	return Handler[S, C]{handlerID{kind: "OnClose"}, func(l *handlers[S, C]) { l.onClose = f }}
 }
 
 // OnSession runs when the player's session begins and ends, in the part of the topic without an id, such as "friends:".
 func OnSession[S any](f func(s *S, c *PlayerContext, isOnline bool)) Handler[S, *PlayerContext] {
-	return Handler[S, *PlayerContext]{hook{kind: "OnSession"}, func(l *handlers[S, *PlayerContext]) { l.session = f }}
+	return Handler[S, *PlayerContext]{handlerID{kind: "OnSession"}, func(l *handlers[S, *PlayerContext]) { l.onSession = f }}
 }
 
 // OnJoin runs when a player has become a member. An error keeps the player out. Every room has the events "join" and "leave".
 func OnJoin[S, In any](f func(*S, *RoomContext, In) error) Handler[S, *RoomContext] {
-	h := newCallee(joinEvent, fromClients, func(s *S, c *RoomContext, in In) (None, error) { return None{}, f(s, c, in) })
-	return Handler[S, *RoomContext]{hook{kind: "OnJoin"}, func(l *handlers[S, *RoomContext]) { l.join = h }}
+	h := newEventHandler(joinEvent, fromClients, func(s *S, c *RoomContext, in In) (None, error) { return None{}, f(s, c, in) })
+	return Handler[S, *RoomContext]{handlerID{kind: "OnJoin"}, func(l *handlers[S, *RoomContext]) { l.onJoin = h }}
 }
 
 // View makes the answer to "join", and the push "state" for a client that missed too much. The server adds the key offset.
 func View[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
 	mustBeMap[Out]("View")
-	h := newReader("View", fromClients, func(s S, c *RoomContext, _ None) (Out, error) { return f(s, c), nil })
-	return Handler[S, *RoomContext]{hook{kind: "View"}, func(l *handlers[S, *RoomContext]) { l.view = h }}
+	h := newReadOnlyHandler("View", fromClients, func(s S, c *RoomContext, _ None) (Out, error) { return f(s, c), nil })
+	return Handler[S, *RoomContext]{handlerID{kind: "View"}, func(l *handlers[S, *RoomContext]) { l.view = h }}
 }
 
 // OnView lets the player part see the room's [View] first. The client gets the result instead.
 func OnView[S, In, Out any](f func(*S, *PlayerContext, In) Out) Handler[S, *PlayerContext] {
 	mustBeMap[Out]("OnView")
-	h := newCallee("OnView", fromView, func(s *S, c *PlayerContext, in In) (Out, error) { return f(s, c, in), nil })
-	return Handler[S, *PlayerContext]{hook{kind: "OnView"}, func(l *handlers[S, *PlayerContext]) { l.view = h }}
+	h := newEventHandler("OnView", fromView, func(s *S, c *PlayerContext, in In) (Out, error) { return f(s, c, in), nil })
+	return Handler[S, *PlayerContext]{handlerID{kind: "OnView"}, func(l *handlers[S, *PlayerContext]) { l.view = h }}
 }
 
 func mustBeMap[T any](kind string) {
@@ -109,22 +109,22 @@ func mustBeMap[T any](kind string) {
 
 // OnLeave runs when a membership has ended: by "leave", with the session, or by an operator.
 func OnLeave[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
-	return Handler[S, C]{hook{kind: "OnLeave"}, func(l *handlers[S, C]) { l.leave = f }}
+	return Handler[S, C]{handlerID{kind: "OnLeave"}, func(l *handlers[S, C]) { l.onLeave = f }}
 }
 
 // OnConnection runs when a member's connection breaks, and when it is back. A crash may lose the news: use it only for what others see.
 func OnConnection[S any](f func(s *S, c *RoomContext, isConnected bool)) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{hook{kind: "OnConnection"}, func(l *handlers[S, *RoomContext]) { l.connection = f }}
+	return Handler[S, *RoomContext]{handlerID{kind: "OnConnection"}, func(l *handlers[S, *RoomContext]) { l.onConnection = f }}
 }
 
 // OnTimer runs when the timer of [Context.After] fires.
 func OnTimer[S any, C AnyContext](name string, f func(*S, C)) Handler[S, C] {
-	return Handler[S, C]{hook{"OnTimer", name}, func(l *handlers[S, C]) { l.timers[name] = f }}
+	return Handler[S, C]{handlerID{"OnTimer", name}, func(l *handlers[S, C]) { l.timers[name] = f }}
 }
 
 // OnTick runs at each tick of [RoomContext.Every].
 func OnTick[S any](f func(*S, *RoomContext)) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{hook{kind: "OnTick"}, func(l *handlers[S, *RoomContext]) { l.tick = f }}
+	return Handler[S, *RoomContext]{handlerID{kind: "OnTick"}, func(l *handlers[S, *RoomContext]) { l.onTick = f }}
 }
 
 // The events that every room has.
@@ -135,122 +135,124 @@ const (
 
 // handlers are the functions of one kind of part. They do not change after the start.
 type handlers[S any, C AnyContext] struct {
-	declared    map[hook]bool
-	stateCodec  *codec.Codec
-	blank       uint64 // the sum of a new part's state, see typedPart.sum
-	isStateless bool
-	version     int                   // of the state
-	upgrades    map[int]upgrade[S, C] // by the version that they read
+	declared      map[handlerID]bool
+	stateCodec    *codec.Codec
+	zeroStateHash uint64 // the sum of a new part's state, see typedPart.stateHash
+	isStateless   bool
+	version       int                       // of the state
+	upgrades      map[int]upgradeFunc[S, C] // by the version that they read
 
-	events    map[string]*callee[S, C] // of clients
-	received  map[string]*callee[S, C]
-	questions map[string]*callee[S, C]
-	outcomes  map[hook]func(s *S, c C, sent, answer Payload, err error) // of Deliver, Ask and tasks
-	readers   map[hook]reader                                           // of Receive and Delivered
-	notices   map[string]func(*S, C, Payload)
-	replays   map[string]func(s *S, c C, old Payload, isNewest bool) Payload
-	timers    map[string]func(*S, C)
-	tasks     map[string]*part.Task
+	events          map[string]*eventHandler[S, C] // of clients
+	receivers       map[string]*eventHandler[S, C]
+	askHandlers     map[string]*eventHandler[S, C]
+	outcomes        map[handlerID]func(s *S, c C, sent, answer Payload, err error) // of Deliver, Ask and tasks
+	payloadCheckers map[handlerID]payloadChecker                                   // of Receive and Delivered
+	notices         map[string]func(*S, C, Payload)
+	replays         map[string]func(s *S, c C, old Payload, isNewest bool) Payload
+	timers          map[string]func(*S, C)
+	tasks           map[string]*part.Task
 
-	join, view                 *callee[S, C]
-	create, close, leave, tick func(*S, C)
-	session, connection        func(*S, C, bool)
-	other                      func(*S, C, string, Payload) (Payload, error)
-	down                       func(*S, C, Down)
-	tally                      func(*S, C, Tally)
-	patience                   time.Duration // of OnPartialTally
-	brief                      func(*S, C) notice
-	seating                    func(S) Seating
-	open                       func(*S, C, Labels) error // nil: the game has no lobby
+	onJoin, view                       *eventHandler[S, C]
+	onCreate, onClose, onLeave, onTick func(*S, C)
+	onSession, onConnection            func(*S, C, bool)
+	onOther                            func(*S, C, string, Payload) (Payload, error)
+	onMonitorDown                      func(*S, C, Down)
+	onTally                            func(*S, C, Tally)
+	tallyTimeout                       time.Duration // of OnPartialTally
+	makeBrief                          func(*S, C) notice
+	seating                            func(S) Seating
+	onLobbyOpen                        func(*S, C, Labels) error // nil: the game has no lobby
 
-	sync     func(dst []byte, s *S, c C) []byte
-	syncType reflect.Type
+	appendSyncView func(dst []byte, s *S, c C) []byte
+	syncType       reflect.Type
 
-	matchmaker *matchmaker
-	begin      func(*S, C, []ticket) error
+	matchmaker   *matchmaker
+	onMatchBegin func(*S, C, []encodedTicket) error
 }
 
 func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 	l := &handlers[S, C]{
-		declared:    map[hook]bool{},
-		stateCodec:  codecOf[S]("state", codec.State),
-		isStateless: reflect.TypeFor[S]().Size() == 0,
-		version:     1,
-		upgrades:    map[int]upgrade[S, C]{},
-		readers:     map[hook]reader{},
-		events:      map[string]*callee[S, C]{},
-		received:    map[string]*callee[S, C]{},
-		questions:   map[string]*callee[S, C]{},
-		outcomes:    map[hook]func(*S, C, Payload, Payload, error){},
-		notices:     map[string]func(*S, C, Payload){},
-		replays:     map[string]func(*S, C, Payload, bool) Payload{},
-		timers:      map[string]func(*S, C){},
-		tasks:       map[string]*part.Task{},
+		declared:        map[handlerID]bool{},
+		stateCodec:      mustCodec[S]("state", codec.State),
+		isStateless:     reflect.TypeFor[S]().Size() == 0,
+		version:         1,
+		upgrades:        map[int]upgradeFunc[S, C]{},
+		payloadCheckers: map[handlerID]payloadChecker{},
+		events:          map[string]*eventHandler[S, C]{},
+		receivers:       map[string]*eventHandler[S, C]{},
+		askHandlers:     map[string]*eventHandler[S, C]{},
+		outcomes:        map[handlerID]func(*S, C, Payload, Payload, error){},
+		notices:         map[string]func(*S, C, Payload){},
+		replays:         map[string]func(*S, C, Payload, bool) Payload{},
+		timers:          map[string]func(*S, C){},
+		tasks:           map[string]*part.Task{},
 	}
 
 	for _, h := range list {
-		if l.declared[h.hook] {
-			panic(fmt.Sprintf("game: two handlers for %v", h.hook))
+		if l.declared[h.id] {
+			panic(fmt.Sprintf("game: two handlers for %v", h.id))
 		}
-		l.declared[h.hook] = true
-		h.add(l)
+		l.declared[h.id] = true
+		h.register(l)
 	}
 
 	blank := newPart(l)
-	l.blank = sum(blank.appendState(nil))
+	l.zeroStateHash = hashState(blank.appendState(nil))
 	return l
 }
 
-// callee is a function that answers, with its codecs.
-type callee[S any, C AnyContext] struct {
-	event    string
-	call     func(s *S, c C, p Payload) (answer Payload, invalid, refused error)
-	rule     Rule
-	isReader bool
+// eventHandler is a function that answers, with its codecs.
+type eventHandler[S any, C AnyContext] struct {
+	event      string
+	call       func(s *S, c C, p Payload) (answer Payload, invalid, refused error)
+	rule       Rule
+	isReadOnly bool
 
 	signature part.Signature
 }
 
-// source says where the payloads of a callee come from.
-type source struct {
+// payloadSource says where the payloads of a callee come from.
+type payloadSource struct {
 	use  codec.Use
 	mode codec.Mode
 }
 
 // Another part may run an older version of the game, whose payloads lack the newest keys.
 var (
-	fromClients = source{codec.Message, codec.Strict}
-	fromView    = source{codec.Message, codec.Lenient}
-	fromParts   = source{codec.Own, codec.Lenient}
+	fromClients = payloadSource{codec.Message, codec.Strict}
+	fromView    = payloadSource{codec.Message, codec.Lenient}
+	fromParts   = payloadSource{codec.Own, codec.Lenient}
 )
 
-func newCallee[S any, C AnyContext, In, Out any](event string, from source, f func(*S, C, In) (Out, error)) *callee[S, C] {
-	in := codecOf[In](event, from.use)
-	out := encoderOf[Out](event, from.use)
+func newEventHandler[S any, C AnyContext, In, Out any](event string, from payloadSource, f func(*S, C, In) (Out, error)) *eventHandler[S, C] {
+	in := mustCodec[In](event, from.use)
+	out := mustEncoder[Out](event, from.use)
 	signature := part.Signature{In: reflect.TypeFor[In](), Out: reflect.TypeFor[Out]()}
-	return &callee[S, C]{event: event, signature: signature, call: func(s *S, c C, p Payload) (answer Payload, invalid, refused error) {
+	return &eventHandler[S, C]{event: event, signature: signature, call: func(s *S, c C, p Payload) (answer Payload, decodeErr, handlerErr error) {
 		var v In
-		if _, err := read(in, p, &v, from.mode); err != nil {
+		if _, err := decodePayload(in, p, &v, from.mode); err != nil {
 			return nil, err, nil
 		}
 		result, err := f(s, c, v)
 		if err != nil {
 			return nil, nil, err
 		}
-		return encode(out, &result), nil, nil
+		return encodePayload(out, &result), nil, nil
 	}}
 }
 
-func newReader[S any, C AnyContext, In, Out any](event string, from source, f func(S, C, In) (Out, error)) *callee[S, C] {
-	h := newCallee(event, from, func(s *S, c C, in In) (Out, error) { return f(*s, c, in) })
-	h.isReader = true
+func newReadOnlyHandler[S any, C AnyContext, In, Out any](event string, from payloadSource, f func(S, C, In) (Out, error)) *eventHandler[S, C] {
+	h := newEventHandler(event, from, func(s *S, c C, in In) (Out, error) { return f(*s, c, in) })
+	h.isReadOnly = true
 	return h
 }
 
-func encode[T any](c *codec.Codec, v *T) Payload { return codec.Append(c, make([]byte, 0, 64), v) }
+func encodePayload[T any](c *codec.Codec, v *T) Payload {
+	return codec.Append(c, make([]byte, 0, 64), v)
+}
 
-// read decodes a payload, which may be JSON.
-func read[T any](c *codec.Codec, p Payload, v *T, mode codec.Mode) (unknown int, err error) {
+// decodePayload decodes a payload, which may be JSON.
+func decodePayload[T any](c *codec.Codec, p Payload, v *T, mode codec.Mode) (unknownKeys int, err error) {
 	b, err := protocol.Normalize(p)
 	if err != nil {
 		return 0, fmt.Errorf("payload: %w", err)
@@ -258,20 +260,20 @@ func read[T any](c *codec.Codec, p Payload, v *T, mode codec.Mode) (unknown int,
 	return codec.Read(c, b, v, mode)
 }
 
-// ownReader returns a function that decodes what the game itself has encoded. That fails only if the type has changed since, and panics
+// mustDecoder returns a function that decodes what the game itself has encoded. That fails only if the type has changed since, and panics
 // then.
-func ownReader[T any](event string) func(Payload) T {
-	c := codecOf[T](event, codec.Own)
+func mustDecoder[T any](event string) func(Payload) T {
+	c := mustCodec[T](event, codec.Own)
 	return func(p Payload) (v T) {
-		if _, err := read(c, p, &v, codec.Unchecked); err != nil {
+		if _, err := decodePayload(c, p, &v, codec.Unchecked); err != nil {
 			panic(fmt.Sprintf("game: %s was sent with another type than %T: %v", event, v, err))
 		}
 		return v
 	}
 }
 
-// encoderOf panics when a type cannot be encoded. So the mistake shows at the start of the server, not at the first message.
-func encoderOf[T any](event string, use codec.Use) *codec.Codec {
+// mustEncoder panics when a type cannot be encoded. So the mistake shows at the start of the server, not at the first message.
+func mustEncoder[T any](event string, use codec.Use) *codec.Codec {
 	c, err := codec.For(reflect.TypeFor[T](), use)
 	if err != nil {
 		panic("game: " + event + ": " + err.Error())
@@ -279,9 +281,9 @@ func encoderOf[T any](event string, use codec.Use) *codec.Codec {
 	return c
 }
 
-// codecOf is encoderOf for a type that is also decoded.
-func codecOf[T any](event string, use codec.Use) *codec.Codec {
-	c := encoderOf[T](event, use)
+// mustCodec is mustEncoder for a type that is also decoded.
+func mustCodec[T any](event string, use codec.Use) *codec.Codec {
+	c := mustEncoder[T](event, use)
 	if !c.CanRead() {
 		panic(fmt.Sprintf("game: %s: %s has a field of type any, and the server cannot know what to read there: use a struct or game.Payload",
 			event, reflect.TypeFor[T]()))

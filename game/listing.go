@@ -14,7 +14,7 @@ import (
 // Labels describe a room in the lobby: at most 8, with names and values of 64 bytes.
 type Labels map[string]string
 
-func (l Labels) check() error {
+func (l Labels) validate() error {
 	for name, value := range l {
 		if len(l) > 8 || len(name) > 64 || len(value) > 64 {
 			return Refuse(protocol.CodeInvalid, "labels: want at most 8, with names and values of at most 64 bytes")
@@ -23,7 +23,7 @@ func (l Labels) check() error {
 	return nil
 }
 
-func (l Labels) has(wanted Labels) bool {
+func (l Labels) containsAll(wanted Labels) bool {
 	for name, value := range wanted {
 		if l[name] != value {
 			return false
@@ -40,7 +40,7 @@ func (l Labels) has(wanted Labels) bool {
 // If no room has a seat, find opens one and runs open there, which may refuse. That room closes when its last player has left.
 // One that has had a Receive, has awaited a Delivered or was Durable may hold money, and closes only if it has [OnClose].
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{hook{kind: "Lobby"}, func(l *handlers[S, *RoomContext]) { l.open = open }}
+	return Handler[S, *RoomContext]{handlerID{kind: "Lobby"}, func(l *handlers[S, *RoomContext]) { l.onLobbyOpen = open }}
 }
 
 // The messages between a lobby and its rooms. Both are sent with Deliver, so they arrive once and in order.
@@ -49,8 +49,8 @@ const (
 	listingEvent = ".listing" // a listing, to the lobby
 )
 
-// seatFor is how long a room waits for a player that the lobby has sent.
-const seatFor = 10 * time.Second
+// lobbySeatTimeout is how long a room waits for a player that the lobby has sent.
+const lobbySeatTimeout = 10 * time.Second
 
 // listing is what a room tells the lobby about itself.
 type listing struct {
@@ -76,41 +76,43 @@ type ownListing struct {
 	IsSent  bool
 }
 
-func (c *RoomContext) listings() Table[ownListing] { return tableOf[ownListing](c.raw, listingEvent) }
+func (c *RoomContext) listingTable() Table[ownListing] {
+	return tableOf[ownListing](c.raw, listingEvent)
+}
 
 // List shows the room in the [Lobby] until it has no players. It panics without a lobby, or if the labels are too large.
 func (c *RoomContext) List(labels Labels) {
-	if !c.declared[hook{kind: "Lobby"}] {
+	if !c.declared[handlerID{kind: "Lobby"}] {
 		panic("game: List needs a lobby: add one with game.Lobby")
 	}
-	if err := labels.check(); err != nil {
+	if err := labels.validate(); err != nil {
 		panic("game: List: " + err.Error())
 	}
 
-	own, _ := c.listings().Get("")
+	own, _ := c.listingTable().Get("")
 	own.Labels = labels
 	own.IsListed = true
 	own.IsSent = false
-	c.listings().Put("", own)
+	c.listingTable().Put("", own)
 }
 
 // Unlist takes the room out of the lobby.
 func (c *RoomContext) Unlist() {
-	if own, _ := c.listings().Get(""); own.IsListed {
+	if own, _ := c.listingTable().Get(""); own.IsListed {
 		own.IsListed = false
 		own.IsSent = false
-		c.listings().Put("", own)
+		c.listingTable().Put("", own)
 	}
 }
 
-// reserve handles a reservation of the lobby.
-func (r *typedRoom[S]) reserve(c *RoomContext, p Payload) error {
+// handleReservation handles a reservation of the lobby.
+func (r *typedRoom[S]) handleReservation(c *RoomContext, p Payload) error {
 	var in reservation
 	if err := p.Decode(&in); err != nil {
 		return err
 	}
 
-	own, _ := c.listings().Get("")
+	own, _ := c.listingTable().Get("")
 	switch {
 	case in.IsNew:
 		own.Labels = in.Labels
@@ -118,37 +120,37 @@ func (r *typedRoom[S]) reserve(c *RoomContext, p Payload) error {
 		own.ByLobby = true
 	case !own.IsListed:
 		return Refuse(protocol.CodeNotFound, "the room is not listed")
-	case r.seats().InviteOnly:
+	case r.currentSeating().InviteOnly:
 		return errNoSeat
 	}
 
 	own.Ticket = in.Ticket
 	own.IsSent = false
-	c.listings().Put("", own)
+	c.listingTable().Put("", own)
 
 	if in.IsNew {
 		c.player = in.Player
-		if err := r.open(&r.state, c, in.Labels); err != nil {
+		if err := r.onLobbyOpen(&r.state, c, in.Labels); err != nil {
 			return err
 		}
 	}
-	return c.reserve(in.Player, seatFor)
+	return c.reserveSeat(in.Player, lobbySeatTimeout)
 }
 
-// report tells the lobby if a handler has changed the room's listing.
-func (c *RoomContext) report() {
+// syncListingToLobby tells the lobby if a handler has changed the room's listing.
+func (c *RoomContext) syncListingToLobby() {
 	e, ok := c.raw.Entries.Get(listingEvent, "")
 	if out := c.raw.Outcome(); !ok || out.Undo || out.IsUnknown {
 		return
 	}
 
-	mayHoldMoney := c.noteMoney()
-	players := c.seated()
-	free := max(c.freeSeats(), 0)
-	if c.room.seats().InviteOnly {
+	mayHoldMoney := c.updateMayHoldMoney()
+	players := c.seatedCount()
+	free := max(c.freeSeatCount(), 0)
+	if c.room.currentSeating().InviteOnly {
 		free = 0
 	}
-	isEmpty := players+c.raw.Entries.Len(invitations) == 0
+	isEmpty := players+c.raw.Entries.Len(invitationsTable) == 0
 
 	// The entry's score has the numbers that were sent last, and Put resets it. So a tick need not decode the entry.
 	sent := int64(players+1)<<32 | int64(free)
@@ -156,7 +158,7 @@ func (c *RoomContext) report() {
 		return
 	}
 
-	own := c.listings().decode(e)
+	own := c.listingTable().decodeValue(e)
 	if own.IsListed || !own.IsSent {
 		own.Players = players
 		own.Free = free
@@ -167,30 +169,30 @@ func (c *RoomContext) report() {
 	}
 
 	if !isEmpty {
-		c.listings().put("", sent, own)
+		c.listingTable().putWithScore("", sent, own)
 		return
 	}
 
-	c.listings().Delete("")
-	if own.ByLobby && (!mayHoldMoney || c.declared[hook{kind: "OnClose"}]) {
+	c.listingTable().Delete("")
+	if own.ByLobby && (!mayHoldMoney || c.declared[handlerID{kind: "OnClose"}]) {
 		c.Close()
 	}
 }
 
-// noteMoney reports whether this handler or an earlier one was durable, has executed a message of Deliver, or has sent one whose
+// updateMayHoldMoney reports whether this handler or an earlier one was durable, has executed a message of Deliver, or has sent one whose
 // outcome it hears.
-func (c *RoomContext) noteMoney() bool {
+func (c *RoomContext) updateMayHoldMoney() bool {
 	const key = "money"
-	_, isNoted := c.raw.Entries.Get(listingEvent, key)
+	_, isFlagged := c.raw.Entries.Get(listingEvent, key)
 	m := c.raw.Message
 	isPayment := m != nil && m.Once && !strings.HasPrefix(m.Event, ".")
 	out := c.raw.Outcome()
 	isPayment = isPayment || slices.ContainsFunc(out.Effects, func(e part.Effect) bool {
-		return e.Kind == part.EffectDeliver && c.declared[hook{"Delivered", e.Event}]
+		return e.Kind == part.EffectDeliver && c.declared[handlerID{"Delivered", e.Event}]
 	})
-	if !isNoted && (isPayment || out.Durable) {
+	if !isFlagged && (isPayment || out.Durable) {
 		c.raw.Entries.Put(listingEvent, part.Entry{Key: key})
 		return true
 	}
-	return isNoted
+	return isFlagged
 }

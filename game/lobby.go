@@ -12,37 +12,37 @@ import (
 // lobby is the room that lists the other rooms of a game; see [Lobby]. It only proposes a room. The room itself gives the seat, because
 // players may also join without the lobby. The lobby also has the tickets of a [Matchmaker].
 type lobby struct {
-	seats int   // of a new room
-	last  int64 // the id of the room that was opened last
+	seatsPerRoom int   // of a new room
+	lastRoomID   int64 // the id of the room that was opened last
 
 	hasListings bool        // the game has Lobby
 	matchmaker  *matchmaker // nil: the game has none
 }
 
-// listed is a room in the lobby's table.
-type listed struct {
+// lobbyEntry is a room in the lobby's table.
+type lobbyEntry struct {
 	listing
 	Sent int // the ticket of the last reservation
 }
 
-// free also counts the reservations that are on their way. Otherwise a thousand players who come at once would all be sent to the same
+// freeSeatCount also counts the reservations that are on their way. Otherwise a thousand players who come at once would all be sent to the same
 // room.
-func (l *listed) free() int { return max(l.Free-(l.Sent-l.Ticket), 0) }
+func (l *lobbyEntry) freeSeatCount() int { return max(l.Free-(l.Sent-l.Ticket), 0) }
 
 const (
-	maxListed = 50        // rooms in an answer; with all their labels they fit into a frame
-	finders   = "finders" // the table of the players who called find lately, and the timer that empties it
+	maxListedRooms = 50        // rooms in an answer; with all their labels they fit into a frame
+	findersTable   = "finders" // the table of the players who called find lately, and the timer that empties it
 )
 
-func listedRooms(c *part.Context) Table[listed] { return tableOf[listed](c, "rooms") }
+func listedRooms(c *part.Context) Table[lobbyEntry] { return tableOf[lobbyEntry](c, "rooms") }
 
-// putListed sorts a room into the table: few free seats first, so that matches fill up and begin. Full rooms come last.
-func putListed(c *part.Context, topic string, room listed) {
-	score := int64(-room.free())
+// putLobbyEntry sorts a room into the table: few free seats first, so that matches fill up and begin. Full rooms come last.
+func putLobbyEntry(c *part.Context, topic string, room lobbyEntry) {
+	score := int64(-room.freeSeatCount())
 	if score == 0 {
 		score = math.MinInt64
 	}
-	listedRooms(c).put(topic, score, room)
+	listedRooms(c).putWithScore(topic, score, room)
 }
 
 // Call implements part.Room.
@@ -50,44 +50,44 @@ func (l *lobby) Call(c *part.Context, m *part.Message) {
 	var err error
 	switch hasTickets := l.matchmaker != nil && m.Client; {
 	case hasTickets && (m.Event == queueEvent || m.Event == wishEvent):
-		err = l.queue(c, m)
+		err = l.enqueuePlayer(c, m)
 	case hasTickets && m.Event == "cancel":
-		if !l.cancel(c, m.From.Player) {
+		if !l.cancelTicket(c, m.From.Player) {
 			err = Refuse(protocol.CodeTooLate, "you have no ticket, or it has been matched")
 		}
 	case l.hasListings:
-		err = l.callOfListings(c, m)
+		err = l.handleListingCall(c, m)
 	default:
 		err = Refuse(protocol.CodeNotFound, "%s is a matchmaker: call queue or cancel", c.Me.Topic)
 	}
 
 	if err != nil {
-		c.Outcome().Answer = refusal(err)
+		c.Outcome().Answer = errorAnswer(err)
 	}
 }
 
-func (l *lobby) callOfListings(c *part.Context, m *part.Message) error {
+func (l *lobby) handleListingCall(c *part.Context, m *part.Message) error {
 	var in struct{ Labels Labels }
 	err := m.Payload.Decode(&in)
 	if err == nil {
-		err = in.Labels.check()
+		err = in.Labels.validate()
 	}
 
 	switch {
 	case err != nil:
 	case m.Once && m.Event == listingEvent:
-		err = l.update(c, m)
+		err = l.updateListing(c, m)
 	case m.Event == "list":
-		l.list(c, in.Labels)
+		l.replyWithRooms(c, in.Labels)
 	case m.Event == "find" && m.Client:
-		err = l.find(c, m.From.Player, in.Labels)
+		err = l.findRoomForPlayer(c, m.From.Player, in.Labels)
 	default:
 		err = Refuse(protocol.CodeNotFound, "%s is a lobby: call list or find", c.Me.Topic)
 	}
 	return err
 }
 
-func (l *lobby) update(c *part.Context, m *part.Message) error {
+func (l *lobby) updateListing(c *part.Context, m *part.Message) error {
 	var in listing
 	if err := m.Payload.Decode(&in); err != nil {
 		return err
@@ -99,7 +99,7 @@ func (l *lobby) update(c *part.Context, m *part.Message) error {
 
 	old, _ := listedRooms(c).Get(m.From.Topic)
 	in.Ticket = max(in.Ticket, old.Ticket) // the room does not count the reservations that it refused
-	putListed(c, m.From.Topic, listed{in, max(old.Sent, in.Ticket)})
+	putLobbyEntry(c, m.From.Topic, lobbyEntry{in, max(old.Sent, in.Ticket)})
 	return nil
 }
 
@@ -110,40 +110,40 @@ type listedRoom struct {
 	Players, Free int
 }
 
-func (l *lobby) list(c *part.Context, wanted Labels) {
+func (l *lobby) replyWithRooms(c *part.Context, wanted Labels) {
 	var out struct{ Rooms []listedRoom }
 	for topic, room := range listedRooms(c).All() {
-		if room.Labels.has(wanted) {
-			out.Rooms = append(out.Rooms, listedRoom{Topic: topic, Labels: room.Labels, Players: room.Players, Free: room.free()})
+		if room.Labels.containsAll(wanted) {
+			out.Rooms = append(out.Rooms, listedRoom{Topic: topic, Labels: room.Labels, Players: room.Players, Free: room.freeSeatCount()})
 		}
-		if len(out.Rooms) == maxListed {
+		if len(out.Rooms) == maxListedRooms {
 			break
 		}
 	}
 	c.Reply(out)
 }
 
-func (l *lobby) find(c *part.Context, player string, wanted Labels) error {
-	if _, ok := c.Entries.Get(finders, player); ok { // each call may open a room
+func (l *lobby) findRoomForPlayer(c *part.Context, player string, wanted Labels) error {
+	if _, ok := c.Entries.Get(findersTable, player); ok { // each call may open a room
 		return Refuse(protocol.CodeBusy, "you can find a room once in 2 s")
 	}
-	if c.Entries.Len(finders) == 0 {
-		c.After(finders, 2*time.Second)
+	if c.Entries.Len(findersTable) == 0 {
+		c.After(findersTable, 2*time.Second)
 	}
-	c.Entries.Put(finders, part.Entry{Key: player})
-	l.propose(c, reservation{Player: player, Labels: wanted, Caller: c.Defer()})
+	c.Entries.Put(findersTable, part.Entry{Key: player})
+	l.sendReservation(c, reservation{Player: player, Labels: wanted, Caller: c.Defer()})
 	return nil
 }
 
-// propose sends a reservation to the best room, or to a new one.
-func (l *lobby) propose(c *part.Context, r reservation) {
+// sendReservation sends a reservation to the best room, or to a new one.
+func (l *lobby) sendReservation(c *part.Context, r reservation) {
 	topic := ""
-	room := listed{listing: listing{Labels: r.Labels, Free: l.seats}}
+	room := lobbyEntry{listing: listing{Labels: r.Labels, Free: l.seatsPerRoom}}
 	for t, candidate := range listedRooms(c).All() {
-		if candidate.free() == 0 {
+		if candidate.freeSeatCount() == 0 {
 			break
 		}
-		if candidate.Labels.has(r.Labels) {
+		if candidate.Labels.containsAll(r.Labels) {
 			topic = t
 			room = candidate
 			break
@@ -152,25 +152,25 @@ func (l *lobby) propose(c *part.Context, r reservation) {
 
 	r.IsNew = topic == ""
 	if r.IsNew {
-		topic = l.newTopic(c)
+		topic = l.allocateRoomTopic(c)
 	}
 
 	room.Sent++
 	r.Ticket = room.Sent
-	putListed(c, topic, room)
+	putLobbyEntry(c, topic, room)
 	c.Deliver(part.Address{Topic: topic}, reserveEvent, r)
 }
 
-func (l *lobby) newTopic(c *part.Context) string {
-	l.last = max(l.last+1, c.Now().UnixMicro()) // with the clock, a lobby that lost its state does not open an old room
+func (l *lobby) allocateRoomTopic(c *part.Context) string {
+	l.lastRoomID = max(l.lastRoomID+1, c.Now().UnixMicro()) // with the clock, a lobby that lost its state does not open an old room
 	c.Changed()
-	return c.Me.Topic + strconv.FormatInt(l.last, 36)
+	return c.Me.Topic + strconv.FormatInt(l.lastRoomID, 36)
 }
 
 // Delivered implements part.Deliverer: a room has given seats, or has refused them.
 func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 	if d.Event == matchEvent && d.Code != protocol.CodeOK {
-		matchRefused(c, d)
+		pushUnmatched(c, d)
 	}
 	if d.Event != reserveEvent {
 		return
@@ -188,7 +188,7 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 	if room, ok := listedRooms(c).Get(d.To.Topic); ok && d.Code == protocol.CodeForbidden && !r.IsNew {
 		room.Free = 0
 		room.Ticket = max(room.Ticket, r.Ticket)
-		putListed(c, d.To.Topic, room)
+		putLobbyEntry(c, d.To.Topic, room)
 	} else {
 		listedRooms(c).Delete(d.To.Topic)
 	}
@@ -197,14 +197,14 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 		c.FailTo(r.Caller, d.Code, d.Text)
 		return
 	}
-	l.propose(c, r)
+	l.sendReservation(c, r)
 }
 
 // Timer implements part.Timed.
 func (l *lobby) Timer(c *part.Context, name string) {
 	switch {
-	case name == finders:
-		c.Entries.Each(finders, func(e part.Entry) bool { c.Entries.Delete(finders, e.Key); return true })
+	case name == findersTable:
+		c.Entries.Each(findersTable, func(e part.Entry) bool { c.Entries.Delete(findersTable, e.Key); return true })
 	case name == seekersTable && l.matchmaker != nil:
 		l.makeMatches(c)
 	default:
@@ -213,7 +213,7 @@ func (l *lobby) Timer(c *part.Context, name string) {
 }
 
 // Snapshot implements part.Stater.
-func (l *lobby) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.last) }
+func (l *lobby) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.lastRoomID) }
 
 // Restore implements part.Stater.
-func (l *lobby) Restore(b []byte) error { return Payload(b).Decode(&l.last) }
+func (l *lobby) Restore(b []byte) error { return Payload(b).Decode(&l.lastRoomID) }

@@ -19,56 +19,58 @@ func (c *Context) Deliver(to Address, event string, v any) { c.raw.Deliver(part.
 
 // Receive handles a message of Deliver, which clients cannot send. An error refuses it; after busy or unavailable it comes again.
 func Receive[S any, C AnyContext, In any, E Name[In]](event E, f func(*S, C, In) error) Handler[S, C] {
-	h := newCallee(string(event), fromParts, func(s *S, c C, in In) (None, error) { return None{}, f(s, c, in) })
-	key := hook{"Receive", h.event}
-	return Handler[S, C]{key, func(l *handlers[S, C]) { l.received[h.event], l.readers[key] = h, readerOf[In](h.event) }}
+	h := newEventHandler(string(event), fromParts, func(s *S, c C, in In) (None, error) { return None{}, f(s, c, in) })
+	key := handlerID{"Receive", h.event}
+	return Handler[S, C]{key, func(l *handlers[S, C]) {
+		l.receivers[h.event], l.payloadCheckers[key] = h, newPayloadChecker[In](h.event)
+	}}
 }
 
-// reader tries to read a payload, and counts the keys that it would lose.
-type reader func(Payload, codec.Mode) (ignored int, err error)
+// payloadChecker tries to read a payload, and counts the keys that it would lose.
+type payloadChecker func(Payload, codec.Mode) (ignored int, err error)
 
-func readerOf[T any](event string) reader {
-	c := codecOf[T](event, codec.Own)
-	return func(p Payload, mode codec.Mode) (int, error) { return read(c, p, new(T), mode) }
+func newPayloadChecker[T any](event string) payloadChecker {
+	c := mustCodec[T](event, codec.Own)
+	return func(p Payload, mode codec.Mode) (int, error) { return decodePayload(c, p, new(T), mode) }
 }
 
 // Delivered tells the sender the outcome of Deliver, once. After a refusal, take the money back. Without it a refusal is a dead letter.
 func Delivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c C, sent In, refused error)) Handler[S, C] {
-	key := hook{"Delivered", string(event)}
-	decode := ownReader[In](string(event))
+	key := handlerID{"Delivered", string(event)}
+	decode := mustDecoder[In](string(event))
 	return Handler[S, C]{key, func(l *handlers[S, C]) {
-		l.readers[key] = readerOf[In](key.name)
+		l.payloadCheckers[key] = newPayloadChecker[In](key.name)
 		l.outcomes[key] = func(s *S, c C, sent, _ Payload, err error) { f(s, c, decode(sent), err) }
 	}}
 }
 
 // Ask sends a question to an [OnAsk] of another part. [OnAnswer] gets the answer, or unavailable after 5 s.
 func (c *Context) Ask(to Address, event string, v any) {
-	c.need("OnAnswer", event)
+	c.requireHandler("OnAnswer", event)
 	p := part.OwnPayloadOf(v)
-	c.raw.Call(part.Address(to), event, p, tagOf(hook{"OnAnswer", event}, Payload(p)))
+	c.raw.Call(part.Address(to), event, p, encodeTag(handlerID{"OnAnswer", event}, Payload(p)))
 }
 
 // OnAsk answers a question of Ask, which clients cannot send. It must change nothing.
 func OnAsk[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(S, C, In) (Out, error)) Handler[S, C] {
-	h := newReader(string(event), fromParts, f)
-	return Handler[S, C]{hook{"OnAsk", h.event}, func(l *handlers[S, C]) { l.questions[h.event] = h }}
+	h := newReadOnlyHandler(string(event), fromParts, f)
+	return Handler[S, C]{handlerID{"OnAsk", h.event}, func(l *handlers[S, C]) { l.askHandlers[h.event] = h }}
 }
 
 // OnAnswer gets the answer to Ask. err is nil or a [*Refusal].
 func OnAnswer[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(s *S, c C, asked In, answer Out, err error)) Handler[S, C] {
-	return answerHandler(hook{"OnAnswer", string(event)}, codec.Lenient, f)
+	return answerHandler(handlerID{"OnAnswer", string(event)}, codec.Lenient, f)
 }
 
 // answerHandler makes the handler for the answer to a question, or for the result of a task.
-func answerHandler[S any, C AnyContext, In, Out any](key hook, mode codec.Mode, f func(*S, C, In, Out, error)) Handler[S, C] {
-	decode := ownReader[In](key.name)
-	out := codecOf[Out](key.name, codec.Own)
+func answerHandler[S any, C AnyContext, In, Out any](key handlerID, mode codec.Mode, f func(*S, C, In, Out, error)) Handler[S, C] {
+	decode := mustDecoder[In](key.name)
+	out := mustCodec[Out](key.name, codec.Own)
 	handle := func(s *S, c C, sent, p Payload, err error) {
 		var answer Out
 		if err == nil {
-			if _, bad := read(out, p, &answer, mode); bad != nil {
-				err = Refuse(protocol.CodeInvalid, "answer to %s: %v", key.name, bad)
+			if _, decodeErr := decodePayload(out, p, &answer, mode); decodeErr != nil {
+				err = Refuse(protocol.CodeInvalid, "answer to %s: %v", key.name, decodeErr)
 			}
 		}
 		f(s, c, decode(sent), answer, err)
@@ -76,12 +78,12 @@ func answerHandler[S any, C AnyContext, In, Out any](key hook, mode codec.Mode, 
 	return Handler[S, C]{key, func(l *handlers[S, C]) { l.outcomes[key] = handle }}
 }
 
-// tagOf makes the tag of a call or task. The runtime saves the tag, so the handler gets what was sent even after a crash.
-func tagOf(handler hook, sent Payload) string {
+// encodeTag makes the tag of a call or task. The runtime saves the tag, so the handler gets what was sent even after a crash.
+func encodeTag(handler handlerID, sent Payload) string {
 	return handler.kind + " " + handler.name + "\x00" + string(sent)
 }
 
-func parseTag(tag string) (handler hook, sent Payload) {
+func parseTag(tag string) (handler handlerID, sent Payload) {
 	head, tail, _ := strings.Cut(tag, "\x00")
 	handler.kind, handler.name, _ = strings.Cut(head, " ")
 	return handler, Payload(tail)

@@ -26,27 +26,27 @@ type Down struct {
 
 // OnDown runs once for each monitor.
 func OnDown[S any, C AnyContext](f func(*S, C, Down)) Handler[S, C] {
-	return Handler[S, C]{hook{kind: "OnDown"}, func(l *handlers[S, C]) { l.down = f }}
+	return Handler[S, C]{handlerID{kind: "OnDown"}, func(l *handlers[S, C]) { l.onMonitorDown = f }}
 }
 
 // Monitor calls [OnDown] when a player's session ends, or a room has no members and state left. A move or a take-over is no end.
 // It fails beyond 1,024 monitors.
 func (c *Context) Monitor(a Address) (monitor uint64, err error) {
-	c.need("OnDown", "")
+	c.requireHandler("OnDown", "")
 	return c.raw.Monitor(part.Address(a))
 }
 
 // MonitorNode is Monitor for a node. The node is down when the cluster continues without it: it was killed, fell silent or was drained. A
 // restarted node with the same name counts as another node.
 func (c *Context) MonitorNode(name string) (monitor uint64, err error) {
-	c.need("OnDown", "")
+	c.requireHandler("OnDown", "")
 	return c.raw.MonitorNode(name)
 }
 
 // MonitorWorker is Monitor for one worker of a node, counted from 0. The worker is down when its node is, and when it has died outside a
 // handler. The node has then restarted it with its entities, and those are not down. A worker that does not exist is down at once.
 func (c *Context) MonitorWorker(node string, worker int) (monitor uint64, err error) {
-	c.need("OnDown", "")
+	c.requireHandler("OnDown", "")
 	return c.raw.MonitorWorker(node, worker)
 }
 
@@ -61,13 +61,13 @@ func (c *Context) Where(a Address) string {
 
 // Find asks whether a player is online, without creating the player's state.
 func (c *Context) Find(player string) {
-	c.need("OnFound", "")
-	c.raw.Find(player, tagOf(hook{kind: "OnFound"}, Encode(player)))
+	c.requireHandler("OnFound", "")
+	c.raw.Find(player, encodeTag(handlerID{kind: "OnFound"}, Encode(player)))
 }
 
 // OnFound gets the answer to Find. err is not_found without a session, or unavailable after 5 s.
 func OnFound[S any, C AnyContext](f func(s *S, c C, player string, isConnected bool, err error)) Handler[S, C] {
-	return answerHandler(hook{kind: "OnFound"}, codec.Unchecked, func(s *S, c C, player string, found struct{ Socket bool }, err error) {
+	return answerHandler(handlerID{kind: "OnFound"}, codec.Unchecked, func(s *S, c C, player string, found struct{ Socket bool }, err error) {
 		f(s, c, player, found.Socket, err)
 	})
 }

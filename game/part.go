@@ -15,23 +15,23 @@ import (
 type typedPart[S any, C AnyContext] struct {
 	*handlers[S, C]
 	state S
-	// sum is a hash of the state that the runtime has. The part compares it after each handler. A copy of the state would double the
+	// stateHash is a hash of the state that the runtime has. The part compares it after each handler. A copy of the state would double the
 	// memory of each player.
-	sum       uint64
-	encoded   []byte          // the state as commit encoded it, for the Snapshot that follows; otherwise nil
-	heritage  *heritage[S, C] // usually nil
+	stateHash uint64
+	encoded   []byte              // the state as commit encoded it, for the Snapshot that follows; otherwise nil
+	foreign   *foreignState[S, C] // usually nil
 	isCreated bool
 }
 
 func newPart[S any, C AnyContext](l *handlers[S, C]) typedPart[S, C] {
-	p := typedPart[S, C]{handlers: l, sum: l.blank}
+	p := typedPart[S, C]{handlers: l, stateHash: l.zeroStateHash}
 	codec.Init(l.stateCodec, &p.state)
 	return p
 }
 
-var seed = maphash.MakeSeed()
+var hashSeed = maphash.MakeSeed()
 
-func sum(b []byte) uint64 { return maphash.Bytes(seed, b) }
+func hashState(b []byte) uint64 { return maphash.Bytes(hashSeed, b) }
 
 // Snapshot implements part.Stater.
 func (p *typedPart[S, C]) Snapshot(dst []byte) []byte {
@@ -44,11 +44,11 @@ func (p *typedPart[S, C]) Snapshot(dst []byte) []byte {
 
 // Restore implements part.Stater.
 func (p *typedPart[S, C]) Restore(b []byte) error {
-	s, inherited, err := p.decodeState(b)
+	s, foreign, err := p.decodeState(b)
 	if err == nil {
 		p.state = s
-		p.heritage = inherited
-		p.sum = sum(b)
+		p.foreign = foreign
+		p.stateHash = hashState(b)
 		p.encoded = nil
 		p.isCreated = true
 	}
@@ -58,90 +58,90 @@ func (p *typedPart[S, C]) Restore(b []byte) error {
 // Task implements part.Tasker.
 func (p *typedPart[S, C]) Task(name string) *part.Task { return p.tasks[name] }
 
-// ensure runs OnCreate if the part is new, and Upgrade if its state is old. It comes before each of the author's functions.
-func (p *typedPart[S, C]) ensure(ctx C) {
-	if p.create != nil && !p.isCreated {
+// createOrUpgradeState runs OnCreate if the part is new, and Upgrade if its state is old. It comes before each of the author's functions.
+func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
+	if p.onCreate != nil && !p.isCreated {
 		// not each caller commits, and the next handler may return to the zero state
 		p.isCreated = true
-		p.sum = 0
-		p.create(&p.state, ctx)
-		ctx.common().raw.Changed()
+		p.stateHash = 0
+		p.onCreate(&p.state, ctx)
+		ctx.baseContext().raw.Changed()
 	}
 
-	if h := p.heritage; h != nil && h.convert != nil {
+	if h := p.foreign; h != nil && h.convert != nil {
 		h.convert(&p.state, ctx)
 		h.convert = nil
-		ctx.common().raw.Changed()
+		ctx.baseContext().raw.Changed()
 	}
 }
 
-// commit saves the state if the handler has changed it.
-func (p *typedPart[S, C]) commit(c *part.Context) {
+// saveStateIfChanged saves the state if the handler has changed it.
+func (p *typedPart[S, C]) saveStateIfChanged(c *part.Context) {
 	if p.isStateless {
 		return
 	}
-	all := contextsOf(c)
-	all.scratch = p.appendState(all.scratch[:0])
-	if now := sum(all.scratch); now != p.sum || c.Outcome().Changed {
-		p.sum = now
-		p.encoded = all.scratch
+	contexts := contextsOf(c)
+	contexts.scratch = p.appendState(contexts.scratch[:0])
+	if hash := hashState(contexts.scratch); hash != p.stateHash || c.Outcome().Changed {
+		p.stateHash = hash
+		p.encoded = contexts.scratch
 		c.Changed()
 	}
 }
 
-// run calls a function that has no answer. f is nil if the part has no such handler.
-func (p *typedPart[S, C]) run(ctx C, f func(*S, C)) {
+// runHandlerAndSave calls a function that has no answer. f is nil if the part has no such handler.
+func (p *typedPart[S, C]) runHandlerAndSave(ctx C, f func(*S, C)) {
 	if f != nil {
-		p.ensure(ctx)
+		p.createOrUpgradeState(ctx)
 		f(&p.state, ctx)
-		p.commit(ctx.common().raw)
+		p.saveStateIfChanged(ctx.baseContext().raw)
 	}
 }
 
-// call runs the handler of an event and answers. It returns false if the event was refused.
-func (p *typedPart[S, C]) call(ctx C, payload part.Payload, h *callee[S, C]) bool {
-	c := ctx.common().raw
+// runHandlerAndReply runs the handler of an event and answers. It returns false if the event was refused.
+func (p *typedPart[S, C]) runHandlerAndReply(ctx C, payload part.Payload, h *eventHandler[S, C]) bool {
+	c := ctx.baseContext().raw
 	if role, ok := strings.CutPrefix(string(h.rule), rolePrefix); ok && !c.Message.HasRole(role) {
 		c.Fail(protocol.CodeForbidden, "only a %s may do this", role)
 		return false
 	}
 
-	p.ensure(ctx)
-	answer, invalid, refused := h.call(&p.state, ctx, Payload(payload))
-	if why := cmp.Or(invalid, refused); why != nil {
-		refuse(c, why, refused != nil)
+	p.createOrUpgradeState(ctx)
+	answer, decodeErr, handlerErr := h.call(&p.state, ctx, Payload(payload))
+	if err := cmp.Or(decodeErr, handlerErr); err != nil {
+		answerWithError(c, err, handlerErr != nil)
 		return false
 	}
 
 	c.ReplyPayload(part.Payload(answer))
-	if !h.isReader || c.Outcome().Changed {
-		p.commit(c)
+	if !h.isReadOnly || c.Outcome().Changed {
+		p.saveStateIfChanged(c)
 	}
 	return true
 }
 
-// refuse answers with an error. hasRun says that a function of the author may have changed the state. Otherwise the runtime need not
+// answerWithError answers with an error. handlerHasRun says that a function of the author may have changed the state. Otherwise the runtime need not
 // restore the state, unless the part was created or the player has joined.
-func refuse(c *part.Context, err error, hasRun bool) {
+func answerWithError(c *part.Context, err error, handlerHasRun bool) {
 	out := c.Outcome()
-	out.Answer = refusal(err)
-	out.Undo = hasRun || out.Changed || len(out.Effects) > 0
+	out.Answer = errorAnswer(err)
+	out.Undo = handlerHasRun || out.Changed || len(out.Effects) > 0
 }
 
-// receive handles a message of Deliver.
-func (p *typedPart[S, C]) receive(ctx C, m *part.Message) {
-	if h := p.received[m.Event]; h != nil {
-		p.call(ctx, m.Payload, h)
+// handleDurableMessage handles a message of Deliver.
+func (p *typedPart[S, C]) handleDurableMessage(ctx C, m *part.Message) {
+	if h := p.receivers[m.Event]; h != nil {
+		p.runHandlerAndReply(ctx, m.Payload, h)
 		return
 	}
-	c := ctx.common()
+	c := ctx.baseContext()
 	c.raw.Outcome().IsUnknown = true
 	c.raw.Fail(protocol.CodeNotFound, "%s has no event %q that other parts may send", c.Topic(), m.Event)
 }
 
 // Receives implements part.Reader.
 func (p *typedPart[S, C]) Receives(event string, payload part.Payload, isStrict bool) (ignored int, err error) {
-	switch read := p.readers[hook{"Receive", event}]; {
+	switch read := p.payloadCheckers[handlerID{"Receive", event}]; {
 	case read != nil && isStrict:
 		return read(Payload(payload), codec.Strict)
 	case read != nil:
@@ -154,7 +154,7 @@ func (p *typedPart[S, C]) Receives(event string, payload part.Payload, isStrict 
 
 // Hears implements part.Reader.
 func (p *typedPart[S, C]) Hears(event string, sent part.Payload) (ignored int, ok bool) {
-	read := p.readers[hook{"Delivered", event}]
+	read := p.payloadCheckers[handlerID{"Delivered", event}]
 	if read == nil {
 		return 0, false
 	}
@@ -166,29 +166,29 @@ func (p *typedPart[S, C]) Hears(event string, sent part.Payload) (ignored int, o
 }
 
 // HasOnClose implements part.Expirer.
-func (p *typedPart[S, C]) HasOnClose() bool { return p.close != nil }
+func (p *typedPart[S, C]) HasOnClose() bool { return p.onClose != nil }
 
-// runKnown is run for something that a handler has asked for. If this version lacks the function, the runtime keeps it for another one.
-func (p *typedPart[S, C]) runKnown(ctx C, f func(*S, C)) {
-	ctx.common().raw.Outcome().IsUnknown = f == nil
-	p.run(ctx, f)
+// runHandlerOrMarkUnknown is run for something that a handler has asked for. If this version lacks the function, the runtime keeps it for another one.
+func (p *typedPart[S, C]) runHandlerOrMarkUnknown(ctx C, f func(*S, C)) {
+	ctx.baseContext().raw.Outcome().IsUnknown = f == nil
+	p.runHandlerAndSave(ctx, f)
 }
 
-func (p *typedPart[S, C]) onDelivered(ctx C, d *part.Delivery) {
-	p.onOutcome(ctx, hook{"Delivered", d.Event}, Payload(d.Payload), part.Answer{Code: d.Code, Text: d.Text})
+func (p *typedPart[S, C]) handleDeliveryOutcome(ctx C, d *part.Delivery) {
+	p.runOutcomeHandler(ctx, handlerID{"Delivered", d.Event}, Payload(d.Payload), part.Answer{Code: d.Code, Text: d.Text})
 }
 
-func (p *typedPart[S, C]) onAnswer(ctx C, tag string, status protocol.Code, answer part.Payload) {
+func (p *typedPart[S, C]) handleAnswer(ctx C, tag string, status protocol.Code, answer part.Payload) {
 	a := part.Answer{Code: status, Payload: answer}
 	if status != protocol.CodeOK {
 		failure, _ := protocol.ParseFailure(answer)
 		a.Text = failure.Message
 	}
 	handler, sent := parseTag(tag)
-	p.onOutcome(ctx, handler, sent, a)
+	p.runOutcomeHandler(ctx, handler, sent, a)
 }
 
-func (p *typedPart[S, C]) onOutcome(ctx C, handler hook, sent Payload, a part.Answer) {
+func (p *typedPart[S, C]) runOutcomeHandler(ctx C, handler handlerID, sent Payload, a part.Answer) {
 	var err error
 	if a.Code != protocol.CodeOK {
 		err = &Refusal{a.Code, a.Text}
@@ -197,15 +197,15 @@ func (p *typedPart[S, C]) onOutcome(ctx C, handler hook, sent Payload, a part.An
 	if f := p.outcomes[handler]; f != nil {
 		handle = func(s *S, c C) { f(s, c, sent, Payload(a.Payload), err) }
 	}
-	p.runKnown(ctx, handle)
+	p.runHandlerOrMarkUnknown(ctx, handle)
 }
 
-func (p *typedPart[S, C]) onDown(ctx C, d part.Down) {
+func (p *typedPart[S, C]) handleMonitorDown(ctx C, d part.Down) {
 	var handle func(*S, C)
-	if p.down != nil {
+	if p.onMonitorDown != nil {
 		handle = func(s *S, c C) {
-			p.down(s, c, Down{Monitor: d.Ref, Of: Address(d.Of), Node: d.Node, Worker: d.Worker, Reason: string(d.Reason)})
+			p.onMonitorDown(s, c, Down{Monitor: d.Ref, Of: Address(d.Of), Node: d.Node, Worker: d.Worker, Reason: string(d.Reason)})
 		}
 	}
-	p.runKnown(ctx, handle)
+	p.runHandlerOrMarkUnknown(ctx, handle)
 }

@@ -14,7 +14,7 @@ func PlayerOf[S any](list ...Handler[S, *PlayerContext]) func(id string) Player 
 	l := newHandlers(list)
 	return func(string) Player {
 		p := &typedPlayer[S]{newPart(l)}
-		if l.session != nil {
+		if l.onSession != nil {
 			return sessionPlayer[S]{p}
 		}
 		return p
@@ -28,7 +28,7 @@ type typedPlayer[S any] struct {
 
 var _ branch.PlayerPart = (*typedPlayer[None])(nil)
 
-func (p *typedPlayer[S]) context(c *part.Context) *PlayerContext {
+func (p *typedPlayer[S]) prepareContext(c *part.Context) *PlayerContext {
 	ctx := &contextsOf(c).player
 	ctx.raw = c
 	ctx.declared = p.declared
@@ -38,23 +38,23 @@ func (p *typedPlayer[S]) context(c *part.Context) *PlayerContext {
 
 // Call implements part.Player.
 func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
-	ctx := p.context(c)
+	ctx := p.prepareContext(c)
 	switch h := p.events[m.Event]; {
 	case !m.Client:
-		p.callOfPart(ctx, m)
+		p.handleCallFromPart(ctx, m)
 	case h != nil && h.rule == Members && !ctx.IsMember():
-		refuse(c, errJoinFirst, false)
+		answerWithError(c, errJoinFirst, false)
 	case h != nil:
-		p.call(ctx, m.Payload, h)
-	case p.other != nil:
-		p.ensure(ctx)
-		answer, err := p.other(&p.state, ctx, m.Event, Payload(m.Payload))
+		p.runHandlerAndReply(ctx, m.Payload, h)
+	case p.onOther != nil:
+		p.createOrUpgradeState(ctx)
+		answer, err := p.onOther(&p.state, ctx, m.Event, Payload(m.Payload))
 		if err != nil {
-			refuse(c, err, true)
+			answerWithError(c, err, true)
 			return
 		}
 		c.ReplyPayload(part.Payload(answer))
-		p.commit(c)
+		p.saveStateIfChanged(c)
 	case strings.HasPrefix(m.Event, "."): // otherwise a client could ask for the room's Brief
 		c.Fail(protocol.CodeNotFound, "%s has no event %q", c.Me.Topic, m.Event)
 	default:
@@ -62,13 +62,13 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 	}
 }
 
-// callOfPart handles a message of another part.
-func (p *typedPlayer[S]) callOfPart(ctx *PlayerContext, m *part.Message) {
-	switch h := p.questions[m.Event]; {
+// handleCallFromPart handles a message of another part.
+func (p *typedPlayer[S]) handleCallFromPart(ctx *PlayerContext, m *part.Message) {
+	switch h := p.askHandlers[m.Event]; {
 	case m.Once:
-		p.receive(ctx, m)
+		p.handleDurableMessage(ctx, m)
 	case h != nil:
-		p.call(ctx, m.Payload, h)
+		p.runHandlerAndReply(ctx, m.Payload, h)
 	case p.events[m.Event] != nil:
 		ctx.raw.Fail(protocol.CodeForbidden, "only the player may do this")
 	default:
@@ -84,7 +84,7 @@ func (p *typedPlayer[S]) Joined(c *part.Context, view part.Payload) {
 	if p.view == nil {
 		return
 	}
-	if p.call(p.context(c), view, p.view) {
+	if p.runHandlerAndReply(p.prepareContext(c), view, p.view) {
 		fields := view.Fields()
 		answer := &c.Outcome().Answer
 		answer.Payload = completeView(answer.Payload, uint64(fields.Int("offset")), fields.Has(delta.Marker)) // the room wrote it
@@ -94,19 +94,19 @@ func (p *typedPlayer[S]) Joined(c *part.Context, view part.Payload) {
 // Notice implements part.Noticed.
 func (p *typedPlayer[S]) Notice(c *part.Context, event string, payload part.Payload) {
 	if f := p.notices[event]; f != nil {
-		p.run(p.context(c), func(s *S, ctx *PlayerContext) { f(s, ctx, Payload(payload)) })
+		p.runHandlerAndSave(p.prepareContext(c), func(s *S, ctx *PlayerContext) { f(s, ctx, Payload(payload)) })
 	}
 }
 
-var readBrief = ownReader[notice]("Brief")
+var decodeBrief = mustDecoder[notice]("Brief")
 
 // Answered implements part.Answered.
 func (p *typedPlayer[S]) Answered(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
 	switch {
 	case tag != part.BriefEvent:
-		p.onAnswer(p.context(c), tag, status, answer)
+		p.handleAnswer(p.prepareContext(c), tag, status, answer)
 	case status == protocol.CodeOK:
-		brief := readBrief(Payload(answer))
+		brief := decodeBrief(Payload(answer))
 		p.Notice(c, brief.Event, part.Payload(brief.Value))
 	case status == protocol.CodeNotFound:
 		panic("game: CatchUp needs game.Brief in the room part")
@@ -115,25 +115,33 @@ func (p *typedPlayer[S]) Answered(c *part.Context, tag string, status protocol.C
 
 // Timer implements part.Timed.
 func (p *typedPlayer[S]) Timer(c *part.Context, name string) {
-	p.runKnown(p.context(c), p.timers[name])
+	p.runHandlerOrMarkUnknown(p.prepareContext(c), p.timers[name])
 }
 
 // Delivered implements part.Deliverer.
-func (p *typedPlayer[S]) Delivered(c *part.Context, d *part.Delivery) { p.onDelivered(p.context(c), d) }
+func (p *typedPlayer[S]) Delivered(c *part.Context, d *part.Delivery) {
+	p.handleDeliveryOutcome(p.prepareContext(c), d)
+}
 
 // Down implements part.Downed.
-func (p *typedPlayer[S]) Down(c *part.Context, d part.Down) { p.onDown(p.context(c), d) }
+func (p *typedPlayer[S]) Down(c *part.Context, d part.Down) {
+	p.handleMonitorDown(p.prepareContext(c), d)
+}
 
 // Left implements part.Leaver.
-func (p *typedPlayer[S]) Left(c *part.Context, _ string) { p.run(p.context(c), p.leave) }
+func (p *typedPlayer[S]) Left(c *part.Context, _ string) {
+	p.runHandlerAndSave(p.prepareContext(c), p.onLeave)
+}
 
 // Expiring implements part.Expirer.
-func (p *typedPlayer[S]) Expiring(c *part.Context) { p.run(p.context(c), p.close) }
+func (p *typedPlayer[S]) Expiring(c *part.Context) {
+	p.runHandlerAndSave(p.prepareContext(c), p.onClose)
+}
 
 // sessionPlayer is a player part with OnSession. It is a type of its own, because the runtime creates such a part at each login.
 type sessionPlayer[S any] struct{ *typedPlayer[S] }
 
 // Session implements part.Greeter.
 func (p sessionPlayer[S]) Session(c *part.Context, isOnline bool) {
-	p.run(p.context(c), func(s *S, ctx *PlayerContext) { p.session(s, ctx, isOnline) })
+	p.runHandlerAndSave(p.prepareContext(c), func(s *S, ctx *PlayerContext) { p.onSession(s, ctx, isOnline) })
 }

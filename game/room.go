@@ -13,16 +13,16 @@ import (
 // a type cannot be encoded.
 func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 	l := newHandlers(list)
-	if l.sync != nil && l.events[delta.Event] != nil {
+	if l.appendSyncView != nil && l.events[delta.Event] != nil {
 		panic("game: a room with Sync has the event sync already: choose another name")
 	}
 
 	return func(id string) Room {
 		r := &typedRoom[S]{newPart(l)}
 		switch {
-		case id == "" && (l.open != nil || l.matchmaker != nil):
-			return &lobby{seats: r.seats().capacity(), hasListings: l.open != nil, matchmaker: l.matchmaker}
-		case l.connection != nil:
+		case id == "" && (l.onLobbyOpen != nil || l.matchmaker != nil):
+			return &lobby{seatsPerRoom: r.currentSeating().capacity(), hasListings: l.onLobbyOpen != nil, matchmaker: l.matchmaker}
+		case l.onConnection != nil:
 			return connectionRoom[S]{r}
 		}
 		return r
@@ -30,9 +30,9 @@ func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 }
 
 // anyRoom is a typedRoom, whatever its state.
-type anyRoom interface{ seats() Seating }
+type anyRoom interface{ currentSeating() Seating }
 
-// typedRoom is a room that RoomOf made. Each of its handlers ends with RoomContext.report.
+// typedRoom is a room that RoomOf made. Each of its handlers ends with RoomContext.syncListingToLobby.
 type typedRoom[S any] struct {
 	typedPart[S, *RoomContext]
 }
@@ -40,13 +40,13 @@ type typedRoom[S any] struct {
 // The runtime finds a part's optional methods by type assertions, and would silently skip one with a wrong signature.
 var _ branch.RoomPart = (*typedRoom[None])(nil)
 
-func (r *typedRoom[S]) context(c *part.Context, player string) *RoomContext {
+func (r *typedRoom[S]) prepareContext(c *part.Context, player string) *RoomContext {
 	ctx := &contextsOf(c).room
 	*ctx = RoomContext{Context{raw: c, declared: r.declared, player: player}, r}
 	return ctx
 }
 
-func (r *typedRoom[S]) seats() Seating {
+func (r *typedRoom[S]) currentSeating() Seating {
 	if r.seating == nil {
 		return Seating{}
 	}
@@ -55,40 +55,40 @@ func (r *typedRoom[S]) seats() Seating {
 
 // Call implements part.Room.
 func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
-	ctx := r.context(c, m.From.Player)
+	ctx := r.prepareContext(c, m.From.Player)
 	switch {
-	case m.Once && m.Event == reserveEvent && r.open != nil:
-		r.ensure(ctx)
-		if err := r.reserve(ctx, Payload(m.Payload)); err != nil {
-			refuse(c, err, true)
+	case m.Once && m.Event == reserveEvent && r.onLobbyOpen != nil:
+		r.createOrUpgradeState(ctx)
+		if err := r.handleReservation(ctx, Payload(m.Payload)); err != nil {
+			answerWithError(c, err, true)
 		}
-		r.commit(c)
+		r.saveStateIfChanged(c)
 	case m.Once && m.Event == matchEvent && r.matchmaker != nil:
-		r.ensure(ctx)
-		if err := r.beginMatch(ctx, readMatch(Payload(m.Payload))); err != nil {
-			refuse(c, err, true)
+		r.createOrUpgradeState(ctx)
+		if err := r.beginMatch(ctx, decodeMatch(Payload(m.Payload))); err != nil {
+			answerWithError(c, err, true)
 		}
-		r.commit(c)
+		r.saveStateIfChanged(c)
 	case m.Once:
-		r.receive(ctx, m)
-	case !m.Client && r.questions[m.Event] != nil:
-		r.call(ctx, m.Payload, r.questions[m.Event])
+		r.handleDurableMessage(ctx, m)
+	case !m.Client && r.askHandlers[m.Event] != nil:
+		r.runHandlerAndReply(ctx, m.Payload, r.askHandlers[m.Event])
 	case m.From.Player == "" || m.From.Topic != c.Me.Topic:
 		c.Fail(protocol.CodeForbidden, "only players may do this")
-	case m.Event == part.BriefEvent && r.brief != nil:
-		r.ensure(ctx)
-		c.Reply(r.brief(&r.state, ctx))
+	case m.Event == part.BriefEvent && r.makeBrief != nil:
+		r.createOrUpgradeState(ctx)
+		c.Reply(r.makeBrief(&r.state, ctx))
 	case m.Event == joinEvent:
-		r.admit(ctx, m.Payload)
+		r.handleJoin(ctx, m.Payload)
 	case m.Event == leaveEvent:
-		r.dismiss(ctx, m.Payload)
+		r.handleLeave(ctx, m.Payload)
 	default:
-		r.callOfPlayer(ctx, m)
+		r.handlePlayerCall(ctx, m)
 	}
-	ctx.report()
+	ctx.syncListingToLobby()
 }
 
-func (r *typedRoom[S]) callOfPlayer(ctx *RoomContext, m *part.Message) {
+func (r *typedRoom[S]) handlePlayerCall(ctx *RoomContext, m *part.Message) {
 	h := r.events[m.Event]
 	if h == nil {
 		ctx.raw.Fail(protocol.CodeNotFound, "%s has no event %q", ctx.Topic(), m.Event)
@@ -97,127 +97,127 @@ func (r *typedRoom[S]) callOfPlayer(ctx *RoomContext, m *part.Message) {
 
 	switch needsSeat := h.rule == "" || h.rule == Members; {
 	case needsSeat && !ctx.Has(ctx.player):
-		refuse(ctx.raw, errJoinFirst, false)
-	case needsSeat && !h.isReader && ctx.Group(ctx.player) == Spectators:
+		answerWithError(ctx.raw, errJoinFirst, false)
+	case needsSeat && !h.isReadOnly && ctx.Group(ctx.player) == Spectators:
 		ctx.raw.Fail(protocol.CodeForbidden, "spectators only watch")
 	default:
-		r.call(ctx, m.Payload, h)
+		r.runHandlerAndReply(ctx, m.Payload, h)
 	}
 }
 
-// admit adds the player to the room and answers with the room's view. A player who is a member already only gets the view: the client has
+// handleJoin adds the player to the room and answers with the room's view. A player who is a member already only gets the view: the client has
 // missed something and needs it.
-func (r *typedRoom[S]) admit(ctx *RoomContext, payload part.Payload) {
+func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 	c, fields := ctx.raw, payload.Fields()
 	if err := fields.Err(); err != nil {
-		refuse(c, err, false)
+		answerWithError(c, err, false)
 		return
 	}
 
-	r.ensure(ctx)
+	r.createOrUpgradeState(ctx)
 	wasMember := ctx.Has(ctx.player)
 	oldGroup := ctx.Group(ctx.player)
 	if c.Join() {
 		if wasMember { // a new session has overtaken the end of the old one
-			r.left(ctx, oldGroup)
+			r.runOnLeaveUnlessSpectator(ctx, oldGroup)
 		}
-		if err := ctx.seat(fields.Has("spectator") && fields.Bool("spectator")); err != nil {
-			refuse(c, err, true)
+		if err := ctx.assignSeatOrRefuse(fields.Has("spectator") && fields.Bool("spectator")); err != nil {
+			answerWithError(c, err, true)
 			return
 		}
-		if r.join != nil && ctx.Group(ctx.player) != Spectators && !r.call(ctx, payload, r.join) {
+		if r.onJoin != nil && ctx.Group(ctx.player) != Spectators && !r.runHandlerAndReply(ctx, payload, r.onJoin) {
 			return
 		}
 	} else if !wasMember { // if the room is full, the runtime says so
-		refuse(c, Refuse(protocol.CodeForbidden, "only a player's client can join"), false)
+		answerWithError(c, Refuse(protocol.CodeForbidden, "only a player's client can join"), false)
 		return
 	}
 	c.Outcome().Answer = part.Answer{Set: true, Code: protocol.CodeOK, Payload: r.View(c, ctx.player)}
 }
 
-// dismiss handles the event leave.
-func (r *typedRoom[S]) dismiss(ctx *RoomContext, payload part.Payload) {
+// handleLeave handles the event leave.
+func (r *typedRoom[S]) handleLeave(ctx *RoomContext, payload part.Payload) {
 	switch fields := payload.Fields(); {
 	case !ctx.Has(ctx.player):
-		refuse(ctx.raw, errJoinFirst, false)
+		answerWithError(ctx.raw, errJoinFirst, false)
 	case fields.Err() != nil:
-		refuse(ctx.raw, fields.Err(), false)
+		answerWithError(ctx.raw, fields.Err(), false)
 	default:
 		ctx.Remove(ctx.player)
-		r.left(ctx, ctx.Group(ctx.player))
+		r.runOnLeaveUnlessSpectator(ctx, ctx.Group(ctx.player))
 	}
 }
 
-func (r *typedRoom[S]) left(ctx *RoomContext, group string) {
+func (r *typedRoom[S]) runOnLeaveUnlessSpectator(ctx *RoomContext, group string) {
 	if group != Spectators {
-		r.run(ctx, r.leave)
+		r.runHandlerAndSave(ctx, r.onLeave)
 	}
 }
 
 // Left implements part.Leaver.
 func (r *typedRoom[S]) Left(c *part.Context, player string) {
-	ctx := r.context(c, player)
-	r.left(ctx, ctx.Group(player))
-	ctx.report()
+	ctx := r.prepareContext(c, player)
+	r.runOnLeaveUnlessSpectator(ctx, ctx.Group(player))
+	ctx.syncListingToLobby()
 }
 
 // Timer implements part.Timed.
 func (r *typedRoom[S]) Timer(c *part.Context, name string) {
-	ctx := r.context(c, "")
-	if name == invitations {
+	ctx := r.prepareContext(c, "")
+	if name == invitationsTable {
 		ctx.expireInvitations()
 	} else {
-		r.runKnown(ctx, r.timers[name])
+		r.runHandlerOrMarkUnknown(ctx, r.timers[name])
 	}
-	ctx.report()
+	ctx.syncListingToLobby()
 }
 
 // Tick implements part.Ticker.
 func (r *typedRoom[S]) Tick(c *part.Context) {
-	ctx := r.context(c, "")
-	r.run(ctx, r.tick)
-	ctx.report()
+	ctx := r.prepareContext(c, "")
+	r.runHandlerAndSave(ctx, r.onTick)
+	ctx.syncListingToLobby()
 }
 
 // Delivered implements part.Deliverer.
 func (r *typedRoom[S]) Delivered(c *part.Context, d *part.Delivery) {
-	ctx := r.context(c, "")
-	r.onDelivered(ctx, d)
-	ctx.report()
+	ctx := r.prepareContext(c, "")
+	r.handleDeliveryOutcome(ctx, d)
+	ctx.syncListingToLobby()
 }
 
 // Answered implements part.Answered.
 func (r *typedRoom[S]) Answered(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
-	ctx := r.context(c, "")
-	r.onAnswer(ctx, tag, status, answer)
-	ctx.report()
+	ctx := r.prepareContext(c, "")
+	r.handleAnswer(ctx, tag, status, answer)
+	ctx.syncListingToLobby()
 }
 
 // Down implements part.Downed.
 func (r *typedRoom[S]) Down(c *part.Context, d part.Down) {
-	ctx := r.context(c, "")
-	r.onDown(ctx, d)
-	ctx.report()
+	ctx := r.prepareContext(c, "")
+	r.handleMonitorDown(ctx, d)
+	ctx.syncListingToLobby()
 }
 
 // Collected implements part.Collected.
 func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, missing part.Uncounted) {
-	if r.tally == nil { // the code has changed since the round was collected
+	if r.onTally == nil { // the code has changed since the round was collected
 		return
 	}
-	ctx := r.context(c, "")
-	r.run(ctx, func(s *S, ctx *RoomContext) { r.tally(s, ctx, newTally(name, &t, missing)) })
-	ctx.report()
+	ctx := r.prepareContext(c, "")
+	r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onTally(s, ctx, newTally(name, &t, missing)) })
+	ctx.syncListingToLobby()
 }
 
 // Patience implements part.Impatient.
-func (r *typedRoom[S]) Patience() time.Duration { return r.patience }
+func (r *typedRoom[S]) Patience() time.Duration { return r.tallyTimeout }
 
 // Retell implements part.Reteller. A part that came from a dead node may have heard the last notice while the round was closed for it.
 // A peek closes nothing, and needs no new notice.
 func (r *typedRoom[S]) Retell(c *part.Context, round string) {
-	if _, isPeek := part.Peeked(round); r.brief != nil && !isPeek {
-		brief := r.brief(&r.state, r.context(c, ""))
+	if _, isPeek := part.Peeked(round); r.makeBrief != nil && !isPeek {
+		brief := r.makeBrief(&r.state, r.prepareContext(c, ""))
 		c.Notify(brief.Event, brief.Value)
 	}
 }
@@ -225,17 +225,17 @@ func (r *typedRoom[S]) Retell(c *part.Context, round string) {
 // Replay implements part.Replayer.
 func (r *typedRoom[S]) Replay(c *part.Context, offset uint64, event string, old part.Payload) part.Payload {
 	if f := r.replays[event]; f != nil {
-		return part.Payload(f(&r.state, r.context(c, ""), Payload(old), offset == c.StreamOffset()))
+		return part.Payload(f(&r.state, r.prepareContext(c, ""), Payload(old), offset == c.StreamOffset()))
 	}
 	return old
 }
 
 // Expiring implements part.Expirer.
 func (r *typedRoom[S]) Expiring(c *part.Context) {
-	ctx := r.context(c, "")
-	r.run(ctx, r.close)
+	ctx := r.prepareContext(c, "")
+	r.runHandlerAndSave(ctx, r.onClose)
 	ctx.Unlist()
-	ctx.report()
+	ctx.syncListingToLobby()
 }
 
 // connectionRoom is a room with OnConnection. It is a type of its own, because the runtime sends a message for each broken connection to
@@ -244,8 +244,8 @@ type connectionRoom[S any] struct{ *typedRoom[S] }
 
 // Connected implements part.Connected.
 func (r connectionRoom[S]) Connected(c *part.Context, player string, isConnected bool) {
-	if ctx := r.context(c, player); ctx.Group(player) != Spectators {
-		r.run(ctx, func(s *S, ctx *RoomContext) { r.connection(s, ctx, isConnected) })
-		ctx.report()
+	if ctx := r.prepareContext(c, player); ctx.Group(player) != Spectators {
+		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onConnection(s, ctx, isConnected) })
+		ctx.syncListingToLobby()
 	}
 }

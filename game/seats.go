@@ -22,12 +22,12 @@ type Seating struct {
 
 // Seats says who may join now. Without it a room takes any number of players and no spectators.
 func Seats[S any](f func(S) Seating) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{hook{kind: "Seats"}, func(l *handlers[S, *RoomContext]) { l.seating = f }}
+	return Handler[S, *RoomContext]{handlerID{kind: "Seats"}, func(l *handlers[S, *RoomContext]) { l.seating = f }}
 }
 
-// invitations names the table of the reserved seats, and the timer that frees them. An entry's score is the negative time of its end in
+// invitationsTable names the table of the reserved seats, and the timer that frees them. An entry's score is the negative time of its end in
 // milliseconds, so the first entry ends next.
-const invitations = ".invitations"
+const invitationsTable = ".invitations"
 
 // maxInvitations limits the open invitations of one room.
 const maxInvitations = 256
@@ -38,10 +38,10 @@ func (c *RoomContext) Invite(player string, within time.Duration) error {
 	if !protocol.ValidPlayer(player) {
 		return Refuse(protocol.CodeInvalid, "%.80q is not a player's name", player)
 	}
-	if c.raw.Entries.Len(invitations) >= maxInvitations {
+	if c.raw.Entries.Len(invitationsTable) >= maxInvitations {
 		return Refuse(protocol.CodeForbidden, "%d invitations are open: wait until some are accepted or over", maxInvitations)
 	}
-	if err := c.reserve(player, within); err != nil {
+	if err := c.reserveSeat(player, within); err != nil {
 		return err
 	}
 
@@ -52,44 +52,44 @@ func (c *RoomContext) Invite(player string, within time.Duration) error {
 
 var errNoSeat = Refuse(protocol.CodeForbidden, "all seats are taken")
 
-func (c *RoomContext) reserve(player string, within time.Duration) error {
+func (c *RoomContext) reserveSeat(player string, within time.Duration) error {
 	if c.Has(player) && c.Group(player) != Spectators {
 		return nil
 	}
-	c.raw.Entries.Delete(invitations, player)
-	if c.freeSeats() <= 0 {
+	c.raw.Entries.Delete(invitationsTable, player)
+	if c.freeSeatCount() <= 0 {
 		return errNoSeat
 	}
-	c.raw.Entries.Put(invitations, part.Entry{Key: player, Score: -c.Now().Add(within).UnixMilli()})
+	c.raw.Entries.Put(invitationsTable, part.Entry{Key: player, Score: -c.Now().Add(within).UnixMilli()})
 	c.expireInvitations()
 	return nil
 }
 
 // expireInvitations frees the seats whose time is over, and sets the timer for the next one.
 func (c *RoomContext) expireInvitations() {
-	c.raw.Entries.Each(invitations, func(e part.Entry) bool {
+	c.raw.Entries.Each(invitationsTable, func(e part.Entry) bool {
 		left := time.UnixMilli(-e.Score).Sub(c.Now())
 		if left > 0 {
-			c.raw.After(invitations, left)
+			c.raw.After(invitationsTable, left)
 		} else {
-			c.raw.Entries.Delete(invitations, e.Key)
+			c.raw.Entries.Delete(invitationsTable, e.Key)
 		}
 		return left <= 0
 	})
 }
 
-// seated is the number of members who are not spectators.
-func (c *RoomContext) seated() int { return c.Len() - c.GroupLen(Spectators) }
+// seatedCount is the number of members who are not spectators.
+func (c *RoomContext) seatedCount() int { return c.Len() - c.GroupLen(Spectators) }
 
-func (c *RoomContext) freeSeats() int {
-	return c.room.seats().capacity() - c.seated() - c.raw.Entries.Len(invitations)
+func (c *RoomContext) freeSeatCount() int {
+	return c.room.currentSeating().capacity() - c.seatedCount() - c.raw.Entries.Len(invitationsTable)
 }
 
 func (s Seating) capacity() int { return cmp.Or(s.Players, math.MaxInt32) }
 
-// seat decides whether the player who has just become a member may stay.
-func (c *RoomContext) seat(isSpectator bool) error {
-	seats := c.room.seats()
+// assignSeatOrRefuse decides whether the player who has just become a member may stay.
+func (c *RoomContext) assignSeatOrRefuse(isSpectator bool) error {
+	seats := c.room.currentSeating()
 	if isSpectator {
 		if c.GroupLen(Spectators) >= seats.Spectators {
 			return Refuse(protocol.CodeForbidden, "the room takes %d spectators", seats.Spectators)
@@ -98,14 +98,14 @@ func (c *RoomContext) seat(isSpectator bool) error {
 		return nil
 	}
 
-	_, isInvited := c.raw.Entries.Get(invitations, c.Player())
+	_, isInvited := c.raw.Entries.Get(invitationsTable, c.Player())
 	_, isMatched := c.raw.Entries.Get(matchedTable, c.Player()) // such a player may come back, also in another session
 	switch isClosed := seats.InviteOnly || c.raw.Entries.Len(matchedTable) > 0; {
 	case isInvited:
-		c.raw.Entries.Delete(invitations, c.Player())
+		c.raw.Entries.Delete(invitationsTable, c.Player())
 	case isClosed && !isMatched:
 		return Refuse(protocol.CodeForbidden, "you need an invitation")
-	case c.freeSeats() < 0:
+	case c.freeSeatCount() < 0:
 		return errNoSeat
 	}
 	return nil

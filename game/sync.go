@@ -15,10 +15,10 @@ func Sync[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
 	if k := reflect.TypeFor[Out]().Kind(); k != reflect.Struct && k != reflect.Map {
 		panic("game: Sync must return a struct or a map, because room.state is one in the client libraries")
 	}
-	out := encoderOf[Out]("Sync", codec.Message)
-	return Handler[S, *RoomContext]{hook{kind: "Sync"}, func(l *handlers[S, *RoomContext]) {
+	out := mustEncoder[Out]("Sync", codec.Message)
+	return Handler[S, *RoomContext]{handlerID{kind: "Sync"}, func(l *handlers[S, *RoomContext]) {
 		l.syncType = reflect.TypeFor[Out]()
-		l.sync = func(dst []byte, s *S, c *RoomContext) []byte { return codec.Append(out, dst, new(f(*s, c))) }
+		l.appendSyncView = func(dst []byte, s *S, c *RoomContext) []byte { return codec.Append(out, dst, new(f(*s, c))) }
 	}}
 }
 
@@ -29,12 +29,12 @@ func (c *RoomContext) OwnGroup() string {
 }
 
 // IsSynced implements part.Viewer.
-func (r *typedRoom[S]) IsSynced() bool { return r.sync != nil }
+func (r *typedRoom[S]) IsSynced() bool { return r.appendSyncView != nil }
 
 // AppendSync implements part.Viewer.
 func (r *typedRoom[S]) AppendSync(dst []byte, c *part.Context, player string) ([]byte, part.Scope) {
-	ctx := r.context(c, player)
-	dst = r.sync(dst, &r.state, ctx)
+	ctx := r.prepareContext(c, player)
+	dst = r.appendSyncView(dst, &r.state, ctx)
 	return dst, ctx.scope
 }
 
@@ -42,9 +42,9 @@ func (r *typedRoom[S]) AppendSync(dst []byte, c *part.Context, player string) ([
 func (r *typedRoom[S]) View(c *part.Context, player string) part.Payload {
 	var view Payload
 	if r.view != nil {
-		view, _, _ = r.view.call(&r.state, r.context(c, player), nil) // View has no error
+		view, _, _ = r.view.call(&r.state, r.prepareContext(c, player), nil) // View has no error
 	}
-	return completeView(part.Payload(view), c.StreamOffset(), r.sync != nil)
+	return completeView(part.Payload(view), c.StreamOffset(), r.appendSyncView != nil)
 }
 
 // completeView adds the server's keys to the answer to join.

@@ -31,22 +31,22 @@ func TableOf[V any](c *RoomContext, name string) Table[V] {
 }
 
 func tableOf[V any](c *part.Context, name string) Table[V] {
-	return Table[V]{entries: c.Entries, name: name, codec: codecOf[V](name, codec.State)}
+	return Table[V]{entries: c.Entries, name: name, codec: mustCodec[V](name, codec.State)}
 }
 
 // Get returns a copy of a value. Put it after a change.
 func (t Table[V]) Get(key string) (V, bool) {
 	e, ok := t.entries.Get(t.name, key)
-	return t.decode(e), ok
+	return t.decodeValue(e), ok
 }
 
-func (t Table[V]) decode(e part.Entry) V {
-	v, _ := t.read(e)
+func (t Table[V]) decodeValue(e part.Entry) V {
+	v, _ := t.decodeEntry(e)
 	return v
 }
 
-// read also reports whether the entry has fields that V lacks.
-func (t Table[V]) read(e part.Entry) (v V, hasUnknown bool) {
+// decodeEntry also reports whether the entry has fields that V lacks.
+func (t Table[V]) decodeEntry(e part.Entry) (v V, hasUnknownFields bool) {
 	codec.Init(t.codec, &v)
 	unknown, err := codec.Read(t.codec, e.Value, &v, codec.Unchecked)
 	if err != nil {
@@ -56,12 +56,12 @@ func (t Table[V]) read(e part.Entry) (v V, hasUnknown bool) {
 }
 
 // Put sets the value of a key.
-func (t Table[V]) Put(key string, v V) { t.put(key, 0, v) }
+func (t Table[V]) Put(key string, v V) { t.putWithScore(key, 0, v) }
 
-func (t Table[V]) put(key string, score int64, v V) {
+func (t Table[V]) putWithScore(key string, score int64, v V) {
 	value := codec.Append(t.codec, nil, &v)
 	if e, ok := t.entries.Get(t.name, key); ok {
-		if old, hasUnknown := t.read(e); hasUnknown {
+		if old, hasUnknown := t.decodeEntry(e); hasUnknown {
 			value = codec.Merge(nil, e.Value, codec.Append(t.codec, nil, &old), value)
 		}
 	}
@@ -77,7 +77,7 @@ func (t Table[V]) Len() int { return t.entries.Len(t.name) }
 // All returns the entries by key. The loop may put and delete.
 func (t Table[V]) All() iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
-		t.entries.Each(t.name, func(e part.Entry) bool { return yield(e.Key, t.decode(e)) })
+		t.entries.Each(t.name, func(e part.Entry) bool { return yield(e.Key, t.decodeValue(e)) })
 	}
 }
 

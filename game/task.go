@@ -32,11 +32,11 @@ type Task[In, Out any] struct {
 
 // Start runs the task when the handler's change is safe. It fails with busy if the queue is full, and with invalid above 16 KiB.
 func (t *Task[In, Out]) Start(c AnyContext, in In) error {
-	ctx := c.common()
-	arg := Event[In](t.Name).encodeOwn(in)
-	ctx.need("OnResult", t.Name)
+	ctx := c.baseContext()
+	arg := Event[In](t.Name).encodeForPart(in)
+	ctx.requireHandler("OnResult", t.Name)
 
-	switch err := ctx.raw.Go(taskName(c, t.Name), arg, tagOf(hook{"OnResult", t.Name}, arg)); err {
+	switch err := ctx.raw.Go(taskName(c, t.Name), arg, encodeTag(handlerID{"OnResult", t.Name}, arg)); err {
 	case nil:
 		return nil
 	case part.ErrTasks:
@@ -48,27 +48,27 @@ func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 
 // Stop ends this part's tasks with this argument, without a result.
 func (t *Task[In, Out]) Stop(c AnyContext, in In) {
-	c.common().raw.StopTask(tagOf(hook{"OnResult", t.Name}, Event[In](t.Name).encodeOwn(in)))
+	c.baseContext().raw.StopTask(encodeTag(handlerID{"OnResult", t.Name}, Event[In](t.Name).encodeForPart(in)))
 }
 
 // OnResult gets the result of a task. err is nil or a [*Refusal]: internal if Run failed, unavailable after a timeout or a crash.
 func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c C, in In, out Out, err error)) Handler[S, C] {
-	decode := ownReader[In](t.Name)
-	out := codecOf[Out](t.Name, codec.Own)
+	decode := mustDecoder[In](t.Name)
+	out := mustCodec[Out](t.Name, codec.Own)
 	raw := &part.Task{Timeout: t.Timeout, Tries: t.Tries, Pause: t.Pause, PerSecond: t.PerSecond, Again: t.Again}
 	raw.Run = func(ctx context.Context, arg part.Payload) (part.Payload, error) {
 		result, err := t.Run(ctx, decode(Payload(arg)))
 		if err != nil {
 			return nil, err
 		}
-		return part.Payload(encode(out, &result)), nil
+		return part.Payload(encodePayload(out, &result)), nil
 	}
 
-	h := answerHandler(hook{"OnResult", t.Name}, codec.Unchecked, f)
-	return Handler[S, C]{h.hook, func(l *handlers[S, C]) {
+	h := answerHandler(handlerID{"OnResult", t.Name}, codec.Unchecked, f)
+	return Handler[S, C]{h.id, func(l *handlers[S, C]) {
 		var kind C
 		l.tasks[taskName(kind, t.Name)] = raw
-		h.add(l)
+		h.register(l)
 	}}
 }
 

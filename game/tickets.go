@@ -27,11 +27,13 @@ func Matchmaker[S, T any](
 ) Handler[S, *RoomContext] {
 	mustBeWish[T]()
 	m := newMatchmaker(rule)
-	decode := ownReader[T](queueEvent)
-	return Handler[S, *RoomContext]{hook{kind: "Matchmaker"}, func(l *handlers[S, *RoomContext]) {
+	decode := mustDecoder[T](queueEvent)
+	return Handler[S, *RoomContext]{handlerID{kind: "Matchmaker"}, func(l *handlers[S, *RoomContext]) {
 		l.matchmaker = m
 		if begin != nil {
-			l.begin = func(s *S, c *RoomContext, match []ticket) error { return begin(s, c, typedTickets(match, decode)) }
+			l.onMatchBegin = func(s *S, c *RoomContext, match []encodedTicket) error {
+				return begin(s, c, decodeTickets(match, decode))
+			}
 		}
 	}}
 }
@@ -39,13 +41,13 @@ func Matchmaker[S, T any](
 // OnQueue lets the player part turn a client's call of queue into the wish. Add there what a client must not choose, such as its rating.
 func OnQueue[S, In, T any](f func(S, *PlayerContext, In) (T, error)) Handler[S, *PlayerContext] {
 	mustBeWish[T]()
-	wish := encoderOf[T](queueEvent, codec.Own)
+	wish := mustEncoder[T](queueEvent, codec.Own)
 	return Read(queueEvent, func(s S, c *PlayerContext, in In) (None, error) {
 		v, err := f(s, c, in)
 		if err != nil {
 			return None{}, err
 		}
-		payload := encode(wish, &v)
+		payload := encodePayload(wish, &v)
 		if fields := c.raw.Message.Payload.Fields(); fields.Has("party") {
 			payload = payload.With("party", Payload(fields.Raw("party")))
 		}
@@ -56,7 +58,7 @@ func OnQueue[S, In, T any](f func(S, *PlayerContext, In) (T, error)) Handler[S, 
 
 func mustBeWish[T any]() {
 	var wish T
-	fields := encode(codecOf[T](queueEvent, codec.Own), &wish).Fields()
+	fields := encodePayload(mustCodec[T](queueEvent, codec.Own), &wish).Fields()
 	if fields.Err() != nil || fields.Raw("party") != nil {
 		panic(fmt.Sprintf("game: the wish of a ticket must be a struct without a field Party, not %T", wish))
 	}
@@ -71,12 +73,12 @@ const (
 )
 
 const (
-	matchEvery   = 500 * time.Millisecond
-	matchSeatFor = 30 * time.Second // long enough for a player whose node dies just now
-	maxSeekers   = 10_000
-	maxParty     = 16
-	maxWish      = 256 // bytes
-	maxMatches   = 500 // at a time; the others come with the next run of the rule
+	matchInterval    = 500 * time.Millisecond
+	matchSeatTimeout = 30 * time.Second // long enough for a player whose node dies just now
+	maxSeekers       = 10_000
+	maxPartySize     = 16
+	maxWishBytes     = 256 // bytes
+	maxMatches       = 500 // at a time; the others come with the next run of the rule
 )
 
 // seeker is a player who waits. The player is a member of the lobby meanwhile, so the lobby learns when the session ends.
@@ -88,11 +90,11 @@ type seeker struct {
 
 func seekers(c *part.Context) Table[seeker] { return tableOf[seeker](c, seekersTable) }
 
-// ticket is a Ticket whose wishes are encoded.
-type ticket = Ticket[Payload]
+// encodedTicket is a Ticket whose wishes are encoded.
+type encodedTicket = Ticket[Payload]
 
 // match is the payload of matchEvent.
-type match struct{ Tickets []ticket }
+type match struct{ Tickets []encodedTicket }
 
 func (m match) players() (all []string) {
 	for _, t := range m.Tickets {
@@ -104,28 +106,30 @@ func (m match) players() (all []string) {
 // matchmaker is the lobby's side of Matchmaker, without the type of the wishes.
 type matchmaker struct {
 	readWish map[string]func(Payload) (Payload, error) // by event
-	rule     func(waiting []ticket) []match
+	rule     func(waiting []encodedTicket) []match
 }
 
 func newMatchmaker[T any](rule func([]Ticket[T]) [][]Ticket[T]) *matchmaker {
-	own := codecOf[T](queueEvent, codec.Own)
-	decode := ownReader[T](queueEvent)
-	reader := func(from source) func(Payload) (Payload, error) {
-		in := codecOf[T](queueEvent, from.use)
+	own := mustCodec[T](queueEvent, codec.Own)
+	decode := mustDecoder[T](queueEvent)
+	reader := func(from payloadSource) func(Payload) (Payload, error) {
+		in := mustCodec[T](queueEvent, from.use)
 		return func(p Payload) (Payload, error) {
 			var wish T
-			_, err := read(in, p, &wish, from.mode)
-			return encode(own, &wish), err
+			_, err := decodePayload(in, p, &wish, from.mode)
+			return encodePayload(own, &wish), err
 		}
 	}
 
 	return &matchmaker{
 		readWish: map[string]func(Payload) (Payload, error){queueEvent: reader(fromClients), wishEvent: reader(fromParts)},
-		rule:     func(waiting []ticket) []match { return matchesOf(rule(typedTickets(waiting, decode)), waiting) },
+		rule: func(waiting []encodedTicket) []match {
+			return validateMatches(rule(decodeTickets(waiting, decode)), waiting)
+		},
 	}
 }
 
-func typedTickets[T any](list []ticket, decode func(Payload) T) []Ticket[T] {
+func decodeTickets[T any](list []encodedTicket, decode func(Payload) T) []Ticket[T] {
 	typed := make([]Ticket[T], len(list))
 	for i, t := range list {
 		typed[i] = Ticket[T]{Players: slices.Clone(t.Players), Waited: t.Waited}
@@ -136,9 +140,9 @@ func typedTickets[T any](list []ticket, decode func(Payload) T) []Ticket[T] {
 	return typed
 }
 
-// matchesOf checks the result of a rule.
-func matchesOf[T any](result [][]Ticket[T], waiting []ticket) []match {
-	free := make(map[string]ticket, len(waiting))
+// validateMatches checks the result of a rule.
+func validateMatches[T any](result [][]Ticket[T], waiting []encodedTicket) []match {
+	free := make(map[string]encodedTicket, len(waiting))
 	for _, t := range waiting {
 		free[t.Players[0]] = t
 	}
@@ -156,8 +160,8 @@ func matchesOf[T any](result [][]Ticket[T], waiting []ticket) []match {
 	return slices.DeleteFunc(matches, func(m match) bool { return len(m.Tickets) == 0 })
 }
 
-// queue gives a player a ticket. A player who has one changes it, and keeps the place in the queue.
-func (l *lobby) queue(c *part.Context, m *part.Message) error {
+// enqueuePlayer gives a player a ticket. A player who has one changes it, and keeps the place in the queue.
+func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 	var in struct{ Party []string }
 	wish, err := l.matchmaker.readWish[m.Event](Payload(m.Payload))
 	if err = cmp.Or(err, m.Payload.Decode(&in)); err != nil {
@@ -169,10 +173,10 @@ func (l *lobby) queue(c *part.Context, m *part.Message) error {
 	party = slices.Compact(party)
 	old, isWaiting := seekers(c).Get(m.From.Player)
 	switch {
-	case len(party) > maxParty || slices.ContainsFunc(party, func(name string) bool { return !protocol.ValidPlayer(name) }):
-		return fmt.Errorf("party: want at most %d names of players", maxParty)
-	case len(wish) > maxWish:
-		return fmt.Errorf("the wish has %d bytes, the limit is %d", len(wish), maxWish)
+	case len(party) > maxPartySize || slices.ContainsFunc(party, func(name string) bool { return !protocol.ValidPlayer(name) }):
+		return fmt.Errorf("party: want at most %d names of players", maxPartySize)
+	case len(wish) > maxWishBytes:
+		return fmt.Errorf("the wish has %d bytes, the limit is %d", len(wish), maxWishBytes)
 	case !isWaiting && seekers(c).Len() >= maxSeekers:
 		return Refuse(protocol.CodeBusy, "%d players wait already", maxSeekers)
 	case c.Join() || !isWaiting:
@@ -180,47 +184,47 @@ func (l *lobby) queue(c *part.Context, m *part.Message) error {
 	}
 
 	if seekers(c).Len() == 0 {
-		c.After(seekersTable, matchEvery)
+		c.After(seekersTable, matchInterval)
 	}
 
-	seekers(c).put(m.From.Player, -old.Since.UnixMilli(), seeker{Party: party, Wish: wish, Since: old.Since})
+	seekers(c).putWithScore(m.From.Player, -old.Since.UnixMilli(), seeker{Party: party, Wish: wish, Since: old.Since})
 	return nil
 }
 
-// cancel ends a player's ticket, and tells the others of the party. It returns false if there is none.
-func (l *lobby) cancel(c *part.Context, player string) bool {
+// cancelTicket ends a player's ticket, and tells the others of the party. It returns false if there is none.
+func (l *lobby) cancelTicket(c *part.Context, player string) bool {
 	own, isWaiting := seekers(c).Get(player)
 	for _, name := range own.Party {
 		if other, _ := seekers(c).Get(name); !slices.Equal(other.Party, own.Party) {
 			continue
 		}
-		dismissSeeker(c, name)
+		removeSeeker(c, name)
 		if name != player {
-			pushTo(c, name, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", player+" has left the party"))
+			pushToPlayer(c, name, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", player+" has left the party"))
 		}
 	}
 	return isWaiting
 }
 
-func dismissSeeker(c *part.Context, player string) {
+func removeSeeker(c *part.Context, player string) {
 	seekers(c).Delete(player)
 	c.Leave(player)
 }
 
-// pushTo pushes to a player's own stream, exactly once.
-func pushTo(c *part.Context, player, event string, payload *part.Map) {
+// pushToPlayer pushes to a player's own stream, exactly once.
+func pushToPlayer(c *part.Context, player, event string, payload *part.Map) {
 	c.Deliver(part.Address{Player: player, Topic: part.PushTopic}, event, payload)
 }
 
 // Left implements part.Leaver.
-func (l *lobby) Left(c *part.Context, player string) { l.cancel(c, player) }
+func (l *lobby) Left(c *part.Context, player string) { l.cancelTicket(c, player) }
 
-// waiting returns the tickets whose parties are complete, oldest first.
-func waiting(c *part.Context) (tickets []ticket) {
+// completeTickets returns the tickets whose parties are complete, oldest first.
+func completeTickets(c *part.Context) (tickets []encodedTicket) {
 	earlier := map[string]seeker{}
 	for name, last := range seekers(c).All() {
 		earlier[name] = last
-		t := ticket{Players: last.Party, Waited: c.Now().Sub(last.Since)}
+		t := encodedTicket{Players: last.Party, Waited: c.Now().Sub(last.Since)}
 		for _, mate := range last.Party {
 			if slices.Equal(earlier[mate].Party, last.Party) {
 				t.Wishes = append(t.Wishes, earlier[mate].Wish)
@@ -235,41 +239,41 @@ func waiting(c *part.Context) (tickets []ticket) {
 
 // makeMatches runs the rule, and sends each match to a new room.
 func (l *lobby) makeMatches(c *part.Context) {
-	for _, m := range l.matchmaker.rule(waiting(c)) {
+	for _, m := range l.matchmaker.rule(completeTickets(c)) {
 		for _, player := range m.players() {
-			dismissSeeker(c, player)
+			removeSeeker(c, player)
 		}
-		c.Deliver(part.Address{Topic: l.newTopic(c)}, matchEvent, m)
+		c.Deliver(part.Address{Topic: l.allocateRoomTopic(c)}, matchEvent, m)
 	}
 	if seekers(c).Len() > 0 {
-		c.After(seekersTable, matchEvery)
+		c.After(seekersTable, matchInterval)
 	}
 }
 
-var readMatch = ownReader[match](matchEvent)
+var decodeMatch = mustDecoder[match](matchEvent)
 
-// matchRefused tells the players of a match that its room has not taken them.
-func matchRefused(c *part.Context, d *part.Delivery) {
-	for _, player := range readMatch(Payload(d.Payload)).players() {
-		pushTo(c, player, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", d.Text))
+// pushUnmatched tells the players of a match that its room has not taken them.
+func pushUnmatched(c *part.Context, d *part.Delivery) {
+	for _, player := range decodeMatch(Payload(d.Payload)).players() {
+		pushToPlayer(c, player, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", d.Text))
 	}
 }
 
 // beginMatch makes a new room that of a match.
 func (r *typedRoom[S]) beginMatch(c *RoomContext, m match) error {
-	c.listings().Put("", ownListing{ByLobby: true, IsSent: true})
-	if r.begin != nil {
-		if err := r.begin(&r.state, c, m.Tickets); err != nil {
+	c.listingTable().Put("", ownListing{ByLobby: true, IsSent: true})
+	if r.onMatchBegin != nil {
+		if err := r.onMatchBegin(&r.state, c, m.Tickets); err != nil {
 			return err
 		}
 	}
 
 	for _, player := range m.players() {
-		if err := c.reserve(player, matchSeatFor); err != nil {
+		if err := c.reserveSeat(player, matchSeatTimeout); err != nil {
 			return err
 		}
 		c.raw.Entries.Put(matchedTable, part.Entry{Key: player})
-		pushTo(c.raw, player, "matched", part.NewMap().Text("topic", c.Topic()))
+		pushToPlayer(c.raw, player, "matched", part.NewMap().Text("topic", c.Topic()))
 	}
 	return nil
 }

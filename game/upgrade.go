@@ -17,8 +17,8 @@ func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Ol
 		panic("game: Upgrade needs a version from 1 on, and converts a struct into a struct")
 	}
 
-	oldCodec := codecOf[Old]("Upgrade", codec.State)
-	return Handler[S, C]{hook{"Upgrade", strconv.Itoa(version)}, func(l *handlers[S, C]) {
+	oldCodec := mustCodec[Old]("Upgrade", codec.State)
+	return Handler[S, C]{handlerID{"Upgrade", strconv.Itoa(version)}, func(l *handlers[S, C]) {
 		l.version = max(l.version, version+1)
 		l.upgrades[version] = func(saved []byte) (rest []byte, convert func(*S, C), err error) {
 			var old Old
@@ -31,26 +31,26 @@ func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Ol
 
 // Upgrade implements part.Upgrader.
 func (r *typedRoom[S]) Upgrade(c *part.Context) {
-	if r.heritage != nil && r.heritage.convert != nil {
-		ctx := r.context(c, "")
-		r.run(ctx, func(*S, *RoomContext) {})
-		ctx.report()
+	if r.foreign != nil && r.foreign.convert != nil {
+		ctx := r.prepareContext(c, "")
+		r.runHandlerAndSave(ctx, func(*S, *RoomContext) {})
+		ctx.syncListingToLobby()
 	}
 }
 
-// upgrade reads an old state. rest is what the present version can read of it, and convert adds the other fields.
-type upgrade[S any, C AnyContext] func(saved []byte) (rest []byte, convert func(*S, C), err error)
+// upgradeFunc reads an old state. rest is what the present version can read of it, and convert adds the other fields.
+type upgradeFunc[S any, C AnyContext] func(saved []byte) (rest []byte, convert func(*S, C), err error)
 
-// heritage is what a part has to remember of a state that another version of the game has saved.
-type heritage[S any, C AnyContext] struct {
+// foreignState is what a part has to remember of a state that another version of the game has saved.
+type foreignState[S any, C AnyContext] struct {
 	saved, known []byte // see codec.Merge
 
-	convert func(*S, C) // the Upgrade that has not run yet; nil: there is none
-	old     []byte      // until then: the state as it is saved
+	convert  func(*S, C) // the Upgrade that has not run yet; nil: there is none
+	original []byte      // until then: the state as it is saved
 }
 
 // decodeState reads a saved state. The heritage is nil if this version has written it.
-func (l *handlers[S, C]) decodeState(b []byte) (s S, h *heritage[S, C], err error) {
+func (l *handlers[S, C]) decodeState(b []byte) (s S, h *foreignState[S, C], err error) {
 	rest, version := l.stateCodec.CutVersion(b)
 	var convert func(*S, C)
 	if up := l.upgrades[version]; up != nil {
@@ -66,26 +66,26 @@ func (l *handlers[S, C]) decodeState(b []byte) (s S, h *heritage[S, C], err erro
 	codec.Init(l.stateCodec, &s)
 	unknown, err := codec.Read(l.stateCodec, rest, &s, codec.Unchecked)
 	if unknown > 0 || convert != nil {
-		h = &heritage[S, C]{saved: bytes.Clone(rest), known: codec.Append(l.stateCodec, nil, &s), convert: convert, old: bytes.Clone(b)}
+		h = &foreignState[S, C]{saved: bytes.Clone(rest), known: codec.Append(l.stateCodec, nil, &s), convert: convert, original: bytes.Clone(b)}
 	}
 	return s, h, err
 }
 
 // appendState encodes the state, with all that this version does not know of it.
 func (p *typedPart[S, C]) appendState(dst []byte) []byte {
-	h := p.heritage
+	h := p.foreign
 	start := len(dst)
 	if h != nil && h.convert != nil {
-		return append(dst, h.old...)
+		return append(dst, h.original...)
 	}
 
 	dst = codec.Append(p.stateCodec, dst, &p.state)
 	if h != nil {
 		next := bytes.Clone(dst[start:])
-		*h = heritage[S, C]{saved: codec.Merge(nil, h.saved, h.known, next), known: next}
+		*h = foreignState[S, C]{saved: codec.Merge(nil, h.saved, h.known, next), known: next}
 		dst = append(dst[:start], h.saved...)
 		if bytes.Equal(h.saved, next) {
-			p.heritage = nil
+			p.foreign = nil
 		}
 	}
 

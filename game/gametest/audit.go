@@ -7,9 +7,9 @@ import (
 	"gamed/internal/part"
 )
 
-// audit runs after each handler. It reports a change that the server would not save. Then it builds the part anew from its state, as if the
+// auditAndRebuildPart runs after each handler. It reports a change that the server would not save. Then it builds the part anew from its state, as if the
 // node had crashed.
-func (w *World) audit(p *entity.Part, c *part.Context) {
+func (w *World) auditAndRebuildPart(p *entity.Part, c *part.Context) {
 	out := c.Outcome()
 	if out.Undone(c.Message) {
 		return
@@ -17,7 +17,7 @@ func (w *World) audit(p *entity.Part, c *part.Context) {
 
 	for i := range out.Effects {
 		if e := &out.Effects[i]; e.Name != "" && (e.Kind == part.EffectMonitor || e.Kind == part.EffectMonitorWorker) {
-			w.addNode(e.Name)
+			w.addMonitoredNode(e.Name)
 		}
 	}
 
@@ -39,5 +39,5 @@ func (w *World) audit(p *entity.Part, c *part.Context) {
 	if err := p.Impl.Restore(state); err != nil {
 		w.tb.Errorf("gametest: %v cannot restore its own state: %v", c.Me, err)
 	}
-	spoil(state)
+	overwriteWithGarbage(state)
 }

@@ -41,51 +41,51 @@ func (w *World) Call(from, to game.Address, event string, payload any) (protocol
 
 // Start is Call without waiting for the answer.
 func (w *World) Start(from, to game.Address, event string, payload any) *Pending {
-	w.last++
+	w.lastID++
 	p := &Pending{world: w, deadline: w.Now().Add(part.CallTimeout)}
-	e := envelope.NewCall(envelope.Call, envelope.KeyOf(part.Address(from)), from.Topic, part.Address(to), event, w.encode(payload))
-	e.Ref = 1<<63 + w.last
+	e := envelope.NewCall(envelope.Call, envelope.KeyOf(part.Address(from)), from.Topic, part.Address(to), event, w.encodePayload(payload))
+	e.Ref = 1<<63 + w.lastID
 	e.TTL = part.CallTimeout
-	w.catch[answerID{key: e.From, ref: e.Ref}] = func(a *envelope.Envelope) {
+	w.interceptors[answerID{key: e.From, ref: e.Ref}] = func(a *envelope.Envelope) {
 		p.code = a.Answer().Code
 		p.payload = a.Payload
 	}
-	w.handle(e)
-	w.settle()
+	w.deliverToEntity(e)
+	w.runUntilIdle()
 	return p
 }
 
 // Deliver sends a message as another part would with [game.Context.Deliver]. It returns CodeOK if the message was executed, or the code of
 // the refusal. If the receiver asks for another try, the code is CodeUnavailable, and the message is not sent again.
 func (w *World) Deliver(from, to game.Address, event string, payload any) protocol.Code {
-	w.settle()
-	var post deliver.Endpoint
+	w.runUntilIdle()
+	var endpoint deliver.Endpoint
 	var change state.Change
-	var out sender
+	var out routeFunc
 	key := envelope.KeyOf(part.Address(from))
 	code := protocol.CodeUnavailable
 
-	answered := func(m *deliver.Outcomes) {
-		post.HandleOutcomes(&change, w.Now(), key, m, out, func(d *deliver.Sent) deliver.Disposition { code = d.Code; return deliver.Handled })
-		post.Flush(&change, w.Now(), key, out)
+	handleOutcomes := func(m *deliver.Outcomes) {
+		endpoint.HandleOutcomes(&change, w.Now(), key, m, out, func(d *deliver.Sent) deliver.Disposition { code = d.Code; return deliver.Handled })
+		endpoint.Flush(&change, w.Now(), key, out)
 	}
 	out = func(e *envelope.Envelope) {
 		envelope.Open(e, func(b *deliver.Batch) {
 			if b.First() != nil {
-				w.catch[answerID{key: key, receiver: e.Key}] = func(a *envelope.Envelope) { envelope.Open(a, answered) }
+				w.interceptors[answerID{key: key, receiver: e.Key}] = func(a *envelope.Envelope) { envelope.Open(a, handleOutcomes) }
 			}
 		})
-		w.handle(*e)
+		w.deliverToEntity(*e)
 	}
 
-	effect := part.Effect{Address: part.Address(to), Event: event, Payload: part.Payload(w.encode(payload))}
-	post.Add(&change, w.Now(), from.Topic, &effect, deliver.Terms{})
-	post.Flush(&change, w.Now(), key, out)
-	w.settle()
+	effect := part.Effect{Address: part.Address(to), Event: event, Payload: part.Payload(w.encodePayload(payload))}
+	endpoint.Add(&change, w.Now(), from.Topic, &effect, deliver.Terms{})
+	endpoint.Flush(&change, w.Now(), key, out)
+	w.runUntilIdle()
 	return code
 }
 
-// sender implements deliver.Outbox.
-type sender func(*envelope.Envelope)
+// routeFunc implements deliver.Outbox.
+type routeFunc func(*envelope.Envelope)
 
-func (s sender) Route(e *envelope.Envelope) { s(e) }
+func (s routeFunc) Route(e *envelope.Envelope) { s(e) }

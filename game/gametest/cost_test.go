@@ -14,7 +14,7 @@ import (
 // lenient returns a world that runs a game exactly as a server does, without the audit.
 func lenient(t testing.TB, g game.Game) *World {
 	w := New(t, g)
-	w.deps.Audit, w.rooms.Audit = nil, nil
+	w.playerDeps.Audit, w.roomDeps.Audit = nil, nil
 	return w
 }
 
@@ -44,7 +44,7 @@ func TestATickAllocatesNothing(t *testing.T) {
 	}
 	w.Advance(time.Minute)
 	pushes := 0
-	w.leave = func(*envelope.Envelope, envelope.NodeID) { pushes++ }
+	w.sendCommitted = func(*envelope.Envelope, envelope.NodeID) { pushes++ }
 	allocs := testing.AllocsPerRun(199, func() {
 		for before := pushes; pushes == before; {
 			w.worker.WakeNext(w.Now().Add(time.Second))

@@ -43,7 +43,7 @@ func (w *World) LoseNotices(lose func(player, event string) bool) { w.loseNotice
 // World then collects the round again. Before that, the players for which moved returns true may add to the round again: they stand for
 // the players of the dead node.
 func (w *World) InVain(fails func(round string) (moved func(player string) bool, yes bool)) {
-	w.inVain = fails
+	w.failCollect = fails
 }
 
 // StoreDown sets whether the database is down. While it is, durable changes fail with unavailable, and nothing is changed.
@@ -52,24 +52,24 @@ func (w *World) StoreDown(down bool) {
 	if down {
 		err = errors.New("the store is down")
 	}
-	w.parts.SetStoreFailure(err)
+	w.partitions.SetStoreFailure(err)
 }
 
 // Crash does to a part's player or room what the death of its node does. The entity is built anew from its state, with its timers and
 // memberships. Its open calls and tasks fail. Unlike on a real node, the last ticks are not lost.
 func (w *World) Crash(who game.Address) {
-	w.settle()
+	w.runUntilIdle()
 	key := envelope.KeyOf(part.Address(who))
-	maps.DeleteFunc(w.jobs, func(id answerID, _ *job) bool { return id.key == key })
+	maps.DeleteFunc(w.runningTasks, func(id answerID, _ *runningTask) bool { return id.key == key })
 	w.worker.Restart(key)
-	w.settle()
+	w.runUntilIdle()
 }
 
 // Restart replaces the server by one with these games, as an upgrade or a rollback does. All players and rooms [World.Crash], and the new
 // code continues from their states. Clients stay connected. Without games the code stays the same.
 func (w *World) Restart(games ...game.Game) {
 	w.tb.Helper()
-	w.settle()
+	w.runUntilIdle()
 	if len(games) > 0 {
 		w.setGames(games)
 		w.local.GamesChanged()
@@ -78,12 +78,12 @@ func (w *World) Restart(games ...game.Game) {
 	var keys []string
 	w.worker.EachEntity(func(key string, _ shard.Entity) bool { keys = append(keys, key); return true })
 	slices.Sort(keys)
-	clear(w.jobs)
+	clear(w.runningTasks)
 
 	for _, key := range keys {
 		w.worker.Restart(key)
 	}
-	w.settle()
+	w.runUntilIdle()
 }
 
 // answerID identifies the answer that an entity waits for: to a call by its ref, to messages of Deliver by their receiver.
@@ -92,8 +92,8 @@ type answerID struct {
 	ref           uint64
 }
 
-// answerOf returns the answer that a call or a batch asks for, or that a message is.
-func answerOf(e *envelope.Envelope) (id answerID, isAnswer bool) {
+// answerIDOf returns the answer that a call or a batch asks for, or that a message is.
+func answerIDOf(e *envelope.Envelope) (id answerID, isAnswer bool) {
 	switch e.Kind {
 	case envelope.Deliver:
 		envelope.Open(e, func(m *deliver.Batch) { id = answerID{key: m.Sender, receiver: e.Key} })
@@ -108,13 +108,13 @@ func answerOf(e *envelope.Envelope) (id answerID, isAnswer bool) {
 	}
 }
 
-// pass brings a message to its entity, with the fate that Faults decides.
-func (w *World) pass(e envelope.Envelope) {
-	id, isAnswer := answerOf(&e)
+// deliverWithFaults brings a message to its entity, with the fate that Faults decides.
+func (w *World) deliverWithFaults(e envelope.Envelope) {
+	id, isAnswer := answerIDOf(&e)
 	if isAnswer {
-		if catch := w.catch[id]; catch != nil {
-			delete(w.catch, id)
-			catch(&e)
+		if intercept := w.interceptors[id]; intercept != nil {
+			delete(w.interceptors, id)
+			intercept(&e)
 			return
 		}
 	}
@@ -123,15 +123,15 @@ func (w *World) pass(e envelope.Envelope) {
 	case Lose:
 		return
 	case LoseAnswer:
-		w.catch[id] = func(*envelope.Envelope) {}
+		w.interceptors[id] = func(*envelope.Envelope) {}
 	case Twice:
-		w.handle(e)
+		w.deliverToEntity(e)
 	case Late:
-		w.after(part.CallTimeout+time.Millisecond, func() { w.handle(e) })
+		w.scheduleAfter(part.CallTimeout+time.Millisecond, func() { w.deliverToEntity(e) })
 		return
 	case Deliver:
 	}
-	w.handle(e)
+	w.deliverToEntity(e)
 }
 
 func (w *World) fateOf(e *envelope.Envelope) (fate Fate) {

@@ -115,9 +115,9 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 				abuse(func(topic, event string, payload any) string {
 					f := bad.Start(topic, event, payload).payload.Fields()
 					w.Advance(time.Second / 60)
-					bad.unseen = nil // what the client keeps does not count
-					clear(bad.last)
-					clear(bad.seen)
+					bad.unreadPushes = nil // what the client keeps does not count
+					clear(bad.lastPushes)
+					clear(bad.offsets)
 					return f.Text("topic")
 				}, "n"+strconv.Itoa(i))
 			}

@@ -19,28 +19,28 @@ type watchedWorker struct {
 	crashes  uint64
 }
 
-// addNode puts a node without partitions into the table. In a World every node exists that a game monitors.
-func (w *World) addNode(name string) {
+// addMonitoredNode puts a node without partitions into the table. In a World every node exists that a game monitors.
+func (w *World) addMonitoredNode(name string) {
 	id := envelope.NodeID{Name: name, Boot: 1}
 	if !w.table.Has(id) && !slices.ContainsFunc(w.table.Missing, func(m shard.Missing) bool { return m.ID == id }) {
 		w.table.Nodes = append(w.table.Nodes, id)
 	}
 }
 
-func (w *World) watchWorker(node envelope.NodeID, m *monitor.WatchWorker) {
+func (w *World) handleWatchWorker(node envelope.NodeID, m *monitor.WatchWorker) {
 	id := workerID{node.Name, m.Worker}
-	if w.watched[id] == nil {
-		w.watched[id] = &watchedWorker{}
+	if w.watchedWorkers[id] == nil {
+		w.watchedWorkers[id] = &watchedWorker{}
 	}
-	if a, ok := w.watched[id].watchers.HandleWatch(w.Now(), &m.Watch, w.watched[id].crashes+1, ""); ok {
-		w.route(envelope.Pack(m.Watch.Watcher, &a))
+	if a, ok := w.watchedWorkers[id].watchers.HandleWatch(w.Now(), &m.Watch, w.watchedWorkers[id].crashes+1, ""); ok {
+		w.enqueueForEntity(envelope.Pack(m.Watch.Watcher, &a))
 	}
 }
 
 // NodeDown tells the parts that monitor this node, or one of its workers, that it has died. The World's own node, "here", cannot die.
 func (w *World) NodeDown(name string) {
 	id := envelope.NodeID{Name: name, Boot: 1}
-	if id == here {
+	if id == localNode {
 		w.tb.Fatal("gametest: the node here runs the test: use Crash for its parts")
 	}
 
@@ -50,14 +50,14 @@ func (w *World) NodeDown(name string) {
 		w.worker.WithEntity(key, func(e shard.Entity) { e.OnTableChanged(w.worker.Worker, w.table.Has) })
 		return true
 	})
-	w.settle()
+	w.runUntilIdle()
 }
 
 // WorkerDown tells the parts that monitor this worker that it has crashed.
 func (w *World) WorkerDown(node string, worker int) {
-	if x := w.watched[workerID{node, uint64(worker)}]; x != nil {
+	if x := w.watchedWorkers[workerID{node, uint64(worker)}]; x != nil {
 		x.crashes++
-		x.watchers.ReportEnd(nil, x.crashes, part.DownCrashed, w.route)
+		x.watchers.ReportEnd(nil, x.crashes, part.DownCrashed, w.enqueueForEntity)
 	}
-	w.settle()
+	w.runUntilIdle()
 }

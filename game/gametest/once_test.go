@@ -14,19 +14,19 @@ import (
 
 // resend sends a call under a ref that the client has used.
 func (p *Player) resend(ref uint64, topic, event string, payload any) (protocol.Code, game.Payload) {
-	defer func(last uint64) { p.ref = last }(p.ref)
-	p.ref = ref - 1
+	defer func(last uint64) { p.lastRef = last }(p.lastRef)
+	p.lastRef = ref - 1
 	return p.Call(topic, event, payload)
 }
 
 var hi = object{"text": "hi"}
 
 // unanswered makes calls that the room executes, but whose answers are lost on the way to the player's entity. Answers are lost until
-// the test resets World.leave.
+// the test resets World.sendCommitted.
 func (p *Player) unanswered(topic string, events ...string) {
-	p.world.leave = func(e *envelope.Envelope, to envelope.NodeID) {
+	p.world.sendCommitted = func(e *envelope.Envelope, to envelope.NodeID) {
 		if e.Kind != envelope.Reply {
-			p.world.send(e, to)
+			p.world.enqueueMessage(e, to)
 		}
 	}
 	for _, event := range events {
@@ -43,7 +43,7 @@ func TestARoomKeepsOnlyTheOldAnswersThatTheClientLacks(t *testing.T) {
 		ann.OK("chat:b", "say", hi)
 		ann.unanswered("chat:b", "say")
 		w.Advance(wait)
-		w.leave = w.send
+		w.sendCommitted = w.enqueueMessage
 		for range 300 {
 			ann.OK("chat:a", "say", hi)
 		}
@@ -64,7 +64,7 @@ func TestAWholeVisitThatIsSentAgainHappensOnce(t *testing.T) {
 	ann, bob := w.Player("ann"), w.Player("bob")
 	bob.OK("chat:a", "join", nil)
 	ann.unanswered("chat:a", "join", "say", "leave")
-	w.leave = w.send
+	w.sendCommitted = w.enqueueMessage
 	w.Crash(game.Address{Topic: "chat:a"})
 	w.Advance(5 * time.Second)
 	if seen, members := bob.Pushes(), w.Members("chat:a"); len(seen) != 3 || len(members) != 1 || len(ann.calls) > 0 {
@@ -77,7 +77,7 @@ func TestLaterCallsDoNotPushOutAnAnswerThatWasLost(t *testing.T) {
 	ann := w.Player("ann")
 	ann.OK("chat:a", "join", nil)
 	ann.unanswered("chat:a", "say")
-	w.leave = w.send
+	w.sendCommitted = w.enqueueMessage
 	for range 600 {
 		ann.OK("chat:a", "say", hi)
 	}

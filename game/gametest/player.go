@@ -14,20 +14,20 @@ import (
 
 // Player is a player with a client that records every push.
 type Player struct {
-	world   *World
-	name    string
-	role    string
-	session string              // "": there is none
-	conn    uint64              // 0: the client has no connection
-	calls   map[uint64]*Pending // by ref
-	seen    map[string]uint64   // by topic: the offset of the last push
-	unseen  []Push
-	mirrors map[string]*delta.Mirror // by topic
-	last    map[string]game.Payload  // the last push, by topic and event
-	replies map[string]game.Payload  // the last ok answer, by topic and event
-	joined  string                   // the topic joined last
-	lag     time.Duration
-	ref     uint64 // of the last call
+	world        *World
+	name         string
+	role         string
+	session      string              // "": there is none
+	conn         uint64              // 0: the client has no connection
+	calls        map[uint64]*Pending // by ref
+	offsets      map[string]uint64   // by topic: the offset of the last push
+	unreadPushes []Push
+	mirrors      map[string]*delta.Mirror // by topic
+	lastPushes   map[string]game.Payload  // the last push, by topic and event
+	lastReplies  map[string]game.Payload  // the last ok answer, by topic and event
+	lastJoined   string                   // the topic joined last
+	lag          time.Duration
+	lastRef      uint64 // of the last call
 }
 
 // clientTimeout is how long a client waits for an answer.
@@ -43,8 +43,8 @@ func (w *World) Player(name string) *Player {
 		w.tb.Fatalf("gametest: %q is no player's name", name)
 	}
 
-	p := &Player{world: w, name: name, role: part.AnyRole, last: map[string]game.Payload{}, replies: map[string]game.Payload{},
-		calls: map[uint64]*Pending{}, seen: map[string]uint64{}, mirrors: map[string]*delta.Mirror{}}
+	p := &Player{world: w, name: name, role: part.AnyRole, lastPushes: map[string]game.Payload{}, lastReplies: map[string]game.Payload{},
+		calls: map[uint64]*Pending{}, offsets: map[string]uint64{}, mirrors: map[string]*delta.Mirror{}}
 	w.players[name] = p
 	p.Resume()
 	return p
@@ -57,7 +57,7 @@ func (p *Player) Name() string { return p.name }
 func (p *Player) SetRole(role string) {
 	p.role = role
 	if p.conn != 0 {
-		p.hello()
+		p.sendHello()
 	}
 }
 
@@ -67,9 +67,9 @@ func (p *Player) Call(topic, event string, payload any) (protocol.Code, game.Pay
 	p.world.tb.Helper()
 	code, answer := p.Start(topic, event, payload).Wait()
 	if code == protocol.CodeOK {
-		p.replies[topic+" "+event] = answer.Clone()
+		p.lastReplies[topic+" "+event] = answer.Clone()
 		if event == "join" {
-			p.joined = topic
+			p.lastJoined = topic
 		}
 	}
 	return code, answer
@@ -79,16 +79,16 @@ func (p *Player) Call(topic, event string, payload any) (protocol.Code, game.Pay
 func (p *Player) Start(topic, event string, payload any) *Pending {
 	p.world.tb.Helper()
 	p.Resume()
-	p.ref++
+	p.lastRef++
 
 	call := &Pending{world: p.world, deadline: p.world.Now().Add(clientTimeout)}
-	if err := p.send(p.ref, topic, event, payload); err != nil {
+	if err := p.enqueueCall(p.lastRef, topic, event, payload); err != nil {
 		call.code, call.payload = protocol.CodeInvalid, protocol.AppendFailure(nil, err.Error(), -1)
 	} else {
-		p.calls[p.ref] = call
+		p.calls[p.lastRef] = call
 	}
 
-	p.world.settle()
+	p.world.runUntilIdle()
 	return call
 }
 
@@ -96,18 +96,18 @@ func (p *Player) Start(topic, event string, payload any) *Pending {
 func (p *Player) Cast(topic, event string, payload any) {
 	p.world.tb.Helper()
 	p.Resume()
-	if err := p.send(0, topic, event, payload); err != nil {
+	if err := p.enqueueCall(0, topic, event, payload); err != nil {
 		p.world.tb.Errorf("%s: %s %s: %v", p.name, topic, event, err)
 	}
-	p.world.settle()
+	p.world.runUntilIdle()
 }
 
 // SetLag makes the player's next calls look as if a node had received them d ago; see [game.Context.Age].
 func (p *Player) SetLag(d time.Duration) { p.lag = d }
 
-// send queues a call, unless the listener would refuse it.
-func (p *Player) send(ref uint64, topic, event string, payload any) error {
-	body := p.world.encode(payload)
+// enqueueCall queues a call, unless the listener would refuse it.
+func (p *Player) enqueueCall(ref uint64, topic, event string, payload any) error {
+	body := p.world.encodePayload(payload)
 	frame := protocol.AppendCall(nil, ref, topic, event, body)
 	if n := len(frame) - protocol.LengthSize; n > protocol.MaxFrameIn {
 		return fmt.Errorf("the call has %d bytes, the limit is %d", n, protocol.MaxFrameIn)
@@ -116,21 +116,21 @@ func (p *Player) send(ref uint64, topic, event string, payload any) error {
 		return err
 	}
 
-	e := envelope.NewFrames(p.key(), p.conn, frame)
+	e := envelope.NewFrames(p.entityKey(), p.conn, frame)
 	if p.lag > 0 {
 		e.Received = uint64(p.world.Now().Add(-p.lag).UnixMilli())
 	}
 
-	p.post(e)
+	p.sendToEntity(e)
 	return nil
 }
 
-func (p *Player) key() string { return envelope.PlayerPrefix + p.name }
+func (p *Player) entityKey() string { return envelope.PlayerPrefix + p.name }
 
-// post sends what the gateway of the connection would send to the player's entity.
-func (p *Player) post(e envelope.Envelope) {
-	e.Node = here
-	p.world.route(&e)
+// sendToEntity sends what the gateway of the connection would send to the player's entity.
+func (p *Player) sendToEntity(e envelope.Envelope) {
+	e.Node = localNode
+	p.world.enqueueForEntity(&e)
 }
 
 // OK is Call, and stops the test when the answer is not ok.
@@ -154,14 +154,14 @@ func (p *Player) Refused(code protocol.Code, topic, event string, payload any) {
 
 // Drop breaks the connection of the player's client. The session waits a minute for Resume.
 func (p *Player) Drop() {
-	p.world.settle()
+	p.world.runUntilIdle()
 	p.disconnect(0)
-	p.world.settle()
+	p.world.runUntilIdle()
 }
 
 func (p *Player) disconnect(flags envelope.Flags) {
 	if p.conn != 0 {
-		p.post(envelope.NewGone(p.key(), p.conn, flags))
+		p.sendToEntity(envelope.NewGone(p.entityKey(), p.conn, flags))
 		delete(p.world.sockets, p.conn)
 		p.conn = 0
 	}
@@ -171,52 +171,52 @@ func (p *Player) disconnect(flags envelope.Flags) {
 // new one begins.
 func (p *Player) Resume() {
 	if p.conn == 0 {
-		p.world.last++
-		p.conn, p.world.sockets[p.world.last] = p.world.last, p
-		p.hello()
+		p.world.lastID++
+		p.conn, p.world.sockets[p.world.lastID] = p.world.lastID, p
+		p.sendHello()
 	}
 }
 
-func (p *Player) hello() {
+func (p *Player) sendHello() {
 	h := protocol.Hello{Session: p.session}
-	for topic, offset := range p.seen {
+	for topic, offset := range p.offsets {
 		h.Seen = append(h.Seen, protocol.Seen{Topic: topic, Offset: offset})
 	}
-	e := envelope.NewHello(p.key(), here, p.conn, p.role, h)
+	e := envelope.NewHello(p.entityKey(), localNode, p.conn, p.role, h)
 	e.Flags = envelope.FlagText
-	p.post(e)
-	p.world.settle()
+	p.sendToEntity(e)
+	p.world.runUntilIdle()
 }
 
 // End ends the player's session and memberships, as when the client says BYE. A client without a connection connects first.
 func (p *Player) End() {
 	p.Resume()
-	p.world.settle()
+	p.world.runUntilIdle()
 	p.disconnect(envelope.FlagBye)
-	p.world.settle()
+	p.world.runUntilIdle()
 }
 
-// out handles a message of the player's entity to the connection.
-func (p *Player) out(e *envelope.Envelope) {
+// handleEntityOutput handles a message of the player's entity to the connection.
+func (p *Player) handleEntityOutput(e *envelope.Envelope) {
 	switch {
 	case e.Flags.Has(envelope.FlagClose):
 		p.disconnect(0)
 	case e.Kind != envelope.Out:
-		p.post(envelope.NewSeen(p.key(), p.conn, p.seen[""], 0))
+		p.sendToEntity(envelope.NewSeen(p.entityKey(), p.conn, p.offsets[""], 0))
 	default:
 		if e.Flags.Has(envelope.FlagWelcome) {
-			p.seen[""] = e.Offset
+			p.offsets[""] = e.Offset
 		}
-		p.read(e.Payload)
+		p.handleServerFrames(e.Payload)
 	}
 }
 
-// read takes frames from the server.
-func (p *Player) read(frames []byte) {
+// handleServerFrames takes frames from the server.
+func (p *Player) handleServerFrames(frames []byte) {
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		body := frame[protocol.LengthSize:]
 		if push, ok := protocol.ParsePush(body); ok {
-			p.receive(string(push.Topic), push.Offset, string(push.Event), push.Payload)
+			p.recordPush(string(push.Topic), push.Offset, string(push.Event), push.Payload)
 		} else if r, ok := protocol.ParseReply(body); ok && p.calls[r.Ref] != nil {
 			p.calls[r.Ref].code = r.Status
 			p.calls[r.Ref].payload = r.Payload
@@ -239,11 +239,11 @@ type Push struct {
 // String returns the push as word mode prints it.
 func (p Push) String() string { return cmp.Or(p.Topic, "-") + " " + p.Event + " " + p.Value.String() }
 
-func (p *Player) receive(topic string, offset uint64, event string, payload game.Payload) {
+func (p *Player) recordPush(topic string, offset uint64, event string, payload game.Payload) {
 	payload = payload.Clone()
-	p.seen[topic] = max(p.seen[topic], offset)
-	p.last[topic+" "+event] = payload
-	p.unseen = append(p.unseen, Push{Topic: topic, Offset: offset, Event: event, Value: Value{p.world.tb, payload}})
+	p.offsets[topic] = max(p.offsets[topic], offset)
+	p.lastPushes[topic+" "+event] = payload
+	p.unreadPushes = append(p.unreadPushes, Push{Topic: topic, Offset: offset, Event: event, Value: Value{p.world.tb, payload}})
 
 	if event != delta.Event {
 		return
@@ -260,7 +260,7 @@ func (p *Player) receive(topic string, offset uint64, event string, payload game
 // steps, so advance the clock first.
 func (p *Player) State(topic string) Value {
 	p.world.tb.Helper()
-	p.world.settle()
+	p.world.runUntilIdle()
 	if m := p.mirrors[topic]; m == nil || !m.HasView() {
 		p.world.tb.Fatalf("%s has no synchronized state of %s", p.name, topic)
 	}
@@ -269,22 +269,22 @@ func (p *Player) State(topic string) Value {
 
 // Pushes returns the pushes since the last call, in order.
 func (p *Player) Pushes() []Push {
-	p.world.settle()
-	all := p.unseen
-	p.unseen = nil
+	p.world.runUntilIdle()
+	all := p.unreadPushes
+	p.unreadPushes = nil
 	return all
 }
 
 // Push returns the oldest push of that event that the test has not taken yet. If there is none, it stops the test.
 func (p *Player) Push(event string) Push {
 	p.world.tb.Helper()
-	p.world.settle()
-	for i, push := range p.unseen {
+	p.world.runUntilIdle()
+	for i, push := range p.unreadPushes {
 		if push.Event == event {
-			p.unseen = append(p.unseen[:i:i], p.unseen[i+1:]...)
+			p.unreadPushes = append(p.unreadPushes[:i:i], p.unreadPushes[i+1:]...)
 			return push
 		}
 	}
-	p.world.tb.Fatalf("%s: no push %q; there are %v", p.name, event, p.unseen)
+	p.world.tb.Fatalf("%s: no push %q; there are %v", p.name, event, p.unreadPushes)
 	return Push{}
 }

@@ -11,10 +11,10 @@ import (
 	"gamed/internal/shard"
 )
 
-// notify gives a room's notice to the player parts of its members, in the order in which they joined.
-func (w *World) notify(m *membership.Notice) {
+// deliverNotice gives a room's notice to the player parts of its members, in the order in which they joined.
+func (w *World) deliverNotice(m *membership.Notice) {
 	for _, name := range w.Members(m.Topic) {
-		if w.isSilent(envelope.PlayerPrefix+name) || w.loseNotice != nil && w.loseNotice(name, m.Event) {
+		if w.isSilenced(envelope.PlayerPrefix+name) || w.loseNotice != nil && w.loseNotice(name, m.Event) {
 			continue
 		}
 		own := *m
@@ -22,45 +22,45 @@ func (w *World) notify(m *membership.Notice) {
 		w.worker.WithEntity(envelope.PlayerPrefix+name, func(p shard.Entity) {
 			p.(*player.Entity).HandleNotice(w.worker.Worker, &own)
 		})
-		spoil(own.Payload)
+		overwriteWithGarbage(own.Payload)
 	}
 }
 
-// collect answers a room that collects a round.
-func (w *World) collect(to envelope.NodeID, m *tally.Collect) {
+// handleCollect answers a room that collects a round.
+func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	a := m.Attempt
 	answer := tally.Tallied{Attempt: a, OwnerTerm: w.table.OwnerTerm}
-	if to == here {
-		away, isInVain := w.movingPartitions(a.Round)
-		isDeaf := m.Notice > 0 && len(slices.DeleteFunc(w.local.MembersMissingNotice(a.Topic, m.Notice), w.isSilent)) > 0
-		if !isInVain && isDeaf { // the room sends its notices again, and asks again
+	if to == localNode {
+		moving, attemptFails := w.injectCollectFault(a.Round)
+		isNoticeMissing := m.Notice > 0 && len(slices.DeleteFunc(w.local.MembersMissingNotice(a.Topic, m.Notice), w.isSilenced)) > 0
+		if !attemptFails && isNoticeMissing { // the room sends its notices again, and asks again
 			return
 		}
-		w.gate.Close(w.Now(), a.Topic, a.Round, a.Number, w.table.OwnerTerm, away)
-		answer.Sum = w.sumWithoutSilent(a)
-		for partition := uint16(0); partition < shard.Partitions && !isInVain; partition++ {
+		w.gate.Close(w.Now(), a.Topic, a.Round, a.Number, w.table.OwnerTerm, moving)
+		answer.Sum = w.sumWithoutSilencedPlayers(a)
+		for partition := uint16(0); partition < shard.Partitions && !attemptFails; partition++ {
 			if _, hasOwner := w.table.OwnerOf(partition); hasOwner {
 				answer.Covers.Add(partition)
 			}
 		}
 	}
-	w.route(envelope.Pack(envelope.RoomKey(a.Topic), &answer))
+	w.enqueueForEntity(envelope.Pack(envelope.RoomKey(a.Topic), &answer))
 }
 
-// movingPartitions asks the function of InVain.
-func (w *World) movingPartitions(round string) (away map[uint16]bool, isInVain bool) {
-	if w.inVain == nil {
+// injectCollectFault asks the function of InVain.
+func (w *World) injectCollectFault(round string) (moving map[uint16]bool, attemptFails bool) {
+	if w.failCollect == nil {
 		return nil, false
 	}
 
-	moved, isInVain := w.inVain(round)
-	away = map[uint16]bool{}
+	moved, attemptFails := w.failCollect(round)
+	moving = map[uint16]bool{}
 	for name, p := range w.players {
-		if isInVain && moved != nil && moved(name) {
-			away[shard.PartitionOf(p.key())] = true
+		if attemptFails && moved != nil && moved(name) {
+			moving[shard.PartitionOf(p.entityKey())] = true
 		}
 	}
-	return away, isInVain
+	return moving, attemptFails
 }
 
 // Silence lets these players stand for those whose owner and copies are all down, until its next call. They get no notices, and a count
@@ -72,14 +72,16 @@ func (w *World) Silence(players ...string) {
 	}
 }
 
-func (w *World) isSilent(key string) bool { return w.table.Owner[shard.PartitionOf(key)] == shard.None }
+func (w *World) isSilenced(entityKey string) bool {
+	return w.table.Owner[shard.PartitionOf(entityKey)] == shard.None
+}
 
-func (w *World) sumWithoutSilent(a tally.Attempt) part.Tally {
+func (w *World) sumWithoutSilencedPlayers(a tally.Attempt) part.Tally {
 	round, _ := part.Peeked(a.Round)
 	for _, p := range w.players {
-		if w.isSilent(p.key()) {
+		if w.isSilenced(p.entityKey()) {
 			var c tally.Contribution
-			w.worker.WithEntity(p.key(), func(e shard.Entity) { c = e.(*player.Entity).Contribution(a.Topic, round) })
+			w.worker.WithEntity(p.entityKey(), func(e shard.Entity) { c = e.(*player.Entity).Contribution(a.Topic, round) })
 			w.local.Tallies.Remove(w.Now(), a.Topic, round, c)
 			defer w.local.Tallies.Restore(w.Now(), a.Topic, round, c)
 		}

@@ -9,8 +9,8 @@ import (
 	"gamed/protocol"
 )
 
-// job is a running task. Its part has not stopped it.
-type job struct {
+// runningTask is a running task. Its part has not stopped it.
+type runningTask struct {
 	task  *part.Task
 	arg   part.Payload
 	tries int
@@ -19,28 +19,28 @@ type job struct {
 func (w *World) startTask(m *tasks.Start) {
 	id := answerID{key: m.Key, ref: m.Ref}
 	name, topicID, _ := protocol.SplitTopic(m.Topic)
-	w.jobs[id] = &job{task: part.TaskOf(w.games[name], topicID, m.Name), arg: m.Arg}
-	w.run(id)
+	w.runningTasks[id] = &runningTask{task: part.TaskOf(w.games[name], topicID, m.Name), arg: m.Arg}
+	w.runTaskAttempt(id)
 }
 
-// run runs the next try of a task and passes the result to the part. A try takes no time on the World's clock, but the pauses between
+// runTaskAttempt runs the next try of a task and passes the result to the part. A try takes no time on the World's clock, but the pauses between
 // tries do.
-func (w *World) run(id answerID) {
-	j := w.jobs[id]
-	if j == nil {
+func (w *World) runTaskAttempt(id answerID) {
+	running := w.runningTasks[id]
+	if running == nil {
 		return
 	}
 
-	a, mayRetry := tasks.Try(context.Background(), j.task, j.arg.Clone(), func(cause, stack string) {
+	a, mayRetry := tasks.Try(context.Background(), running.task, running.arg.Clone(), func(cause, stack string) {
 		w.panics++
 		w.tb.Logf("gametest: a task panicked: %s\n%s", cause, stack)
 	})
-	j.tries++
-	if pause, again := tasks.ShouldRetry(j.task, j.tries); mayRetry && again {
-		w.after(pause, func() { w.run(id) })
+	running.tries++
+	if pause, hasTriesLeft := tasks.ShouldRetry(running.task, running.tries); mayRetry && hasTriesLeft {
+		w.scheduleAfter(pause, func() { w.runTaskAttempt(id) })
 		return
 	}
 
-	delete(w.jobs, id)
-	w.route(new(envelope.NewReply(id.key, id.ref, a)))
+	delete(w.runningTasks, id)
+	w.enqueueForEntity(new(envelope.NewReply(id.key, id.ref, a)))
 }

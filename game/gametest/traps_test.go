@@ -108,8 +108,8 @@ func TestNothingHappensInAClosedRoom(t *testing.T) {
 				c.Deliver(game.Address{Topic: "r:"}, "buy", nil)
 			}))
 		ann.unanswered("r:", by)
-		ann.world.leave = ann.world.send
-		if code, _ := ann.resend(ann.ref, "r:", by, hi); code != protocol.CodeOK {
+		ann.world.sendCommitted = ann.world.enqueueMessage
+		if code, _ := ann.resend(ann.lastRef, "r:", by, hi); code != protocol.CodeOK {
 			t.Errorf("%s: sent again, the call gets %s", by, code)
 		}
 		ann.Refused(protocol.CodeForbidden, "r:", "call", nil)

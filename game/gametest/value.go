@@ -22,7 +22,7 @@ func (v Value) String() string {
 	return string(b)
 }
 
-func read[T any](v Value, key string, get func(*game.Fields, string) T) T {
+func readField[T any](v Value, key string, get func(*game.Fields, string) T) T {
 	v.tb.Helper()
 	f := v.Payload.Fields()
 	x := get(&f, key)
@@ -33,19 +33,19 @@ func read[T any](v Value, key string, get func(*game.Fields, string) T) T {
 }
 
 // Has reports whether the key exists and is not nil.
-func (v Value) Has(key string) bool { return read(v, key, (*game.Fields).Has) }
+func (v Value) Has(key string) bool { return readField(v, key, (*game.Fields).Has) }
 
 // Int reads a whole number.
-func (v Value) Int(key string) int64 { v.tb.Helper(); return read(v, key, (*game.Fields).Int) }
+func (v Value) Int(key string) int64 { v.tb.Helper(); return readField(v, key, (*game.Fields).Int) }
 
 // Text reads a text.
-func (v Value) Text(key string) string { v.tb.Helper(); return read(v, key, (*game.Fields).Text) }
+func (v Value) Text(key string) string { v.tb.Helper(); return readField(v, key, (*game.Fields).Text) }
 
 // Bool reads true or false.
-func (v Value) Bool(key string) bool { v.tb.Helper(); return read(v, key, (*game.Fields).Bool) }
+func (v Value) Bool(key string) bool { v.tb.Helper(); return readField(v, key, (*game.Fields).Bool) }
 
 // Value reads a map inside the map.
-func (v Value) Value(key string) Value { return Value{v.tb, read(v, key, (*game.Fields).Raw)} }
+func (v Value) Value(key string) Value { return Value{v.tb, readField(v, key, (*game.Fields).Raw)} }
 
 // Ints reads a list of whole numbers.
 func (v Value) Ints(key string) []int64 {
@@ -61,7 +61,7 @@ func (v Value) Texts(key string) []string {
 
 func readList[T any](v Value, key, want string, next func(*protocol.Cursor) (T, bool)) (list []T) {
 	v.tb.Helper()
-	for _, p := range read(v, key, (*game.Fields).List) {
+	for _, p := range readField(v, key, (*game.Fields).List) {
 		item, ok := next(new(protocol.NewCursor(p)))
 		if !ok {
 			v.tb.Errorf("%s: want %s in %s", key, want, v)
@@ -74,8 +74,8 @@ func readList[T any](v Value, key, want string, next func(*protocol.Cursor) (T, 
 // JSON returns a payload as a JSON client sends it.
 func JSON(text string) game.Payload { return protocol.AppendTaggedJSON(nil, []byte(text)) }
 
-// encode turns the argument of a test's call into a payload.
-func (w *World) encode(v any) game.Payload {
+// encodePayload turns the argument of a test's call into a payload.
+func (w *World) encodePayload(v any) game.Payload {
 	w.tb.Helper()
 	if v == nil {
 		return nil

@@ -19,89 +19,89 @@ type watchdog struct {
 	goroutine string // the number of the test's goroutine
 	timer     *time.Timer
 
-	mu      sync.Mutex // guards what follows
-	looks   int        // at the running handler; -1: none runs
-	blocked string     // where it was seen to block; "": it was not
+	mu            sync.Mutex // guards what follows
+	checks        int        // at the running handler; -1: none runs
+	blockedReport string     // where it was seen to block; "": it was not
 }
 
 const (
-	firstLook = 5 * time.Millisecond
-	lookEvery = 20 * time.Millisecond
-	lockLooks = 100 // the server's own code takes locks for a moment, so a lock counts only after so many looks
-	lastLook  = 500 // a handler that is still blocked then will never return
+	firstCheckDelay   = 5 * time.Millisecond
+	checkInterval     = 20 * time.Millisecond
+	minChecksForMutex = 100 // the server's own code takes locks for a moment, so a lock counts only after so many looks
+	maxChecks         = 500 // a handler that is still blocked then will never return
 )
 
 func newWatchdog(t testing.TB) *watchdog {
 	head := make([]byte, 64)
-	d := &watchdog{tb: t, looks: -1, goroutine: strings.Fields(string(head[:runtime.Stack(head, false)]))[1]}
-	d.timer = time.AfterFunc(time.Hour, d.look)
+	d := &watchdog{tb: t, checks: -1, goroutine: strings.Fields(string(head[:runtime.Stack(head, false)]))[1]}
+	d.timer = time.AfterFunc(time.Hour, d.checkForBlockedHandler)
 	d.timer.Stop()
 	return d
 }
 
-// watch is called before and after each handler.
-func (d *watchdog) watch(isRunning bool) {
+// setHandlerRunning is called before and after each handler.
+func (d *watchdog) setHandlerRunning(isRunning bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	if isRunning {
-		d.looks = 0
-		d.timer.Reset(firstLook)
+		d.checks = 0
+		d.timer.Reset(firstCheckDelay)
 		return
 	}
 
 	d.timer.Stop()
-	if d.blocked != "" {
-		d.tb.Errorf("gametest: %s", d.blocked)
+	if d.blockedReport != "" {
+		d.tb.Errorf("gametest: %s", d.blockedReport)
 	}
 
-	d.looks = -1
-	d.blocked = ""
+	d.checks = -1
+	d.blockedReport = ""
 }
 
-var waiting = regexp.MustCompile(`^goroutine \d+ \[(sleep|chan |select|IO wait|sync\.)[^\]]*\]`)
+var blockedStatePattern = regexp.MustCompile(`^goroutine \d+ \[(sleep|chan |select|IO wait|sync\.)[^\]]*\]`)
 
-func (d *watchdog) look() {
+func (d *watchdog) checkForBlockedHandler() {
 	all := make([]byte, 1<<20)
 	all = all[:runtime.Stack(all, true)]
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if d.looks < 0 {
+	if d.checks < 0 {
 		return
 	}
 
-	d.looks++
-	d.timer.Reset(lookEvery)
+	d.checks++
+	d.timer.Reset(checkInterval)
 	for stack := range strings.SplitSeq(string(all), "\n\n") {
 		isMine := strings.HasPrefix(stack, "goroutine "+d.goroutine+" ") || strings.Contains(stack, " in goroutine "+d.goroutine+"\n")
-		state := waiting.FindString(stack)
-		if !isMine || state == "" || !strings.Contains(stack, runner) || strings.Contains(state, "Mutex") && d.looks < lockLooks {
+		state := blockedStatePattern.FindString(stack)
+		if !isMine || state == "" || !strings.Contains(stack, runnerFrame) || strings.Contains(state, "Mutex") && d.checks < minChecksForMutex {
 			continue
 		}
-		d.blocked = "a handler blocks, and with it all players of its worker: use a game.Task\n" + state + "\n" + authorsLines(stack)
-		if d.looks >= lastLook {
-			panic("gametest: " + d.blocked) // only the blocked goroutine could end its test
+		d.blockedReport = "a handler blocks, and with it all players of its worker: use a game.Task\n" + state + "\n" + gameStackFrames(stack)
+		if d.checks >= maxChecks {
+			panic("gametest: " + d.blockedReport) // only the blocked goroutine could end its test
 		}
 	}
 }
 
 var (
-	runtimePackage = reflect.TypeFor[entity.Runtime]().PkgPath()
-	module         = strings.TrimSuffix(runtimePackage, "internal/entity")
-	runner         = runtimePackage + ".(*Runtime).Run(" // the function that calls all handlers
-	notAuthors     = regexp.MustCompile(`^(panic\(|runtime[./]|` + regexp.QuoteMeta(module) + `(internal/|game\.))`)
+	runtimePackage     = reflect.TypeFor[entity.Runtime]().PkgPath()
+	module             = strings.TrimSuffix(runtimePackage, "internal/entity")
+	runnerFrame        = runtimePackage + ".(*Runtime).Run(" // the function that calls all handlers
+	serverFramePattern = regexp.MustCompile(`^(panic\(|runtime[./]|` + regexp.QuoteMeta(module) + `(internal/|game\.))`)
 )
 
-// authorsLines returns the frames of a handler's stack that are not the server's.
-func authorsLines(stack string) string {
-	stack, _, _ = strings.Cut(stack, runner)
+// gameStackFrames returns the frames of a handler's stack that are not the server's.
+func gameStackFrames(stack string) string {
+	stack, _, _ = strings.Cut(stack, runnerFrame)
 	var kept strings.Builder
 	lines := strings.Split(stack, "\n")
 	for i := 1; i+1 < len(lines); i += 2 { // after the head, each frame has a line for its function and one for its file
-		if !notAuthors.MatchString(lines[i]) {
-			place, _, _ := strings.Cut(lines[i+1], " +0x")
-			kept.WriteString(lines[i][:max(strings.LastIndexByte(lines[i], '('), 0)] + "\n" + place + "\n")
+		if !serverFramePattern.MatchString(lines[i]) {
+			location, _, _ := strings.Cut(lines[i+1], " +0x")
+			kept.WriteString(lines[i][:max(strings.LastIndexByte(lines[i], '('), 0)] + "\n" + location + "\n")
 		}
 	}
 	return kept.String()

@@ -26,11 +26,11 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 			if wd.Name != word {
 				continue
 			}
-			topic := cmp.Or(wd.Topic, p.joined)
+			topic := cmp.Or(wd.Topic, p.lastJoined)
 			var payload part.Payload
 			if wd.Parse != nil {
 				var err error
-				if payload, err = wd.Parse(args, memory{p, topic}); err != nil {
+				if payload, err = wd.Parse(args, wordMemory{p, topic}); err != nil {
 					return protocol.CodeInvalid, protocol.AppendFailure(nil, err.Error(), -1)
 				}
 			}
@@ -42,18 +42,18 @@ func (p *Player) Type(line string) (protocol.Code, game.Payload) {
 	return "", nil
 }
 
-// memory is what a word-mode connection remembers.
-type memory struct {
+// wordMemory is what a word-mode connection remembers.
+type wordMemory struct {
 	player *Player
 	topic  string
 }
 
 // Pushed implements part.Memory.
-func (m memory) Pushed(event string) part.Payload {
-	return part.Payload(m.player.last[m.topic+" "+event])
+func (m wordMemory) Pushed(event string) part.Payload {
+	return part.Payload(m.player.lastPushes[m.topic+" "+event])
 }
 
 // Replied implements part.Memory.
-func (m memory) Replied(event string) part.Payload {
-	return part.Payload(m.player.replies[m.topic+" "+event])
+func (m wordMemory) Replied(event string) part.Payload {
+	return part.Payload(m.player.lastReplies[m.topic+" "+event])
 }

@@ -27,38 +27,38 @@ import (
 // World is a node without a network. It has games, players, rooms and a clock that only [World.Advance] moves. It belongs to the goroutine
 // of its test.
 type World struct {
-	tb      testing.TB
-	cluster string
-	games   map[string]*part.Game
-	worker  shard.Stepper
-	table   *shard.Table
-	deps    *player.Deps
-	rooms   *room.Deps
-	local   *player.Local
-	gate    *tally.Gate
-	leave   func(*envelope.Envelope, envelope.NodeID) // gets what leaves the entities
-	queue   []func()                                  // messages on their way
-	events  []event                                   // in the order of their times
-	players map[string]*Player
-	sockets map[uint64]*Player            // open connections
-	streams map[string]map[uint64]*Player // by topic: the connections that get its pushes
-	catch   map[answerID]func(*envelope.Envelope)
-	jobs    map[answerID]*job
-	watched map[workerID]*watchedWorker
-	last    uint64 // the last number of a connection or of a call of the test
-	panics  int
-	random  *rand.PCG
+	tb             testing.TB
+	cluster        string
+	games          map[string]*part.Game
+	worker         shard.Stepper
+	table          *shard.Table
+	playerDeps     *player.Deps
+	roomDeps       *room.Deps
+	local          *player.Local
+	gate           *tally.Gate
+	sendCommitted  func(*envelope.Envelope, envelope.NodeID) // gets what leaves the entities
+	queue          []func()                                  // messages on their way
+	events         []scheduledEvent                          // in the order of their times
+	players        map[string]*Player
+	sockets        map[uint64]*Player            // open connections
+	streams        map[string]map[uint64]*Player // by topic: the connections that get its pushes
+	interceptors   map[answerID]func(*envelope.Envelope)
+	runningTasks   map[answerID]*runningTask
+	watchedWorkers map[workerID]*watchedWorker
+	lastID         uint64 // the last number of a connection or of a call of the test
+	panics         int
+	random         *rand.PCG
 
-	fate       func(Delivery) Fate
-	loseNotice func(player, event string) bool
-	inVain     func(round string) (moved func(player string) bool, yes bool)
-	parts      *replica.Partitions
+	fate        func(Delivery) Fate
+	loseNotice  func(player, event string) bool
+	failCollect func(round string) (moved func(player string) bool, yes bool)
+	partitions  *replica.Partitions
 }
 
-// event is something that will happen at a later time.
-type event struct {
-	at time.Time
-	do func()
+// scheduledEvent is something that will happen at a later time.
+type scheduledEvent struct {
+	at     time.Time
+	action func()
 }
 
 // maxSteps stops a test in which messages cause each other for ever.
@@ -68,19 +68,19 @@ const maxSteps = 5_000_000
 func New(t testing.TB, games ...game.Game) *World {
 	t.Helper()
 	w := &World{tb: t, cluster: "gamed", games: map[string]*part.Game{}, gate: tally.NewGate(), players: map[string]*Player{},
-		sockets: map[uint64]*Player{}, streams: map[string]map[uint64]*Player{}, catch: map[answerID]func(*envelope.Envelope){},
-		jobs: map[answerID]*job{}, watched: map[workerID]*watchedWorker{}}
+		sockets: map[uint64]*Player{}, streams: map[string]map[uint64]*Player{}, interceptors: map[answerID]func(*envelope.Envelope){},
+		runningTasks: map[answerID]*runningTask{}, watchedWorkers: map[workerID]*watchedWorker{}}
 	w.setGames(games)
-	policy := w.newPolicy()
+	policy := w.newSingleNodePolicy()
 	log := slog.New(slog.DiscardHandler)
 	metrics := prometheus.NewRegistry()
 	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
-	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: node{w}, OnDeadLetter: w.died,
+	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: fakeNode{w}, OnDeadLetter: w.reportDeadLetter,
 		OnQuarantined: func(string, time.Time) {},
-		Log:           log, Audit: w.audit, WatchHandler: newWatchdog(t).watch, ReportMistake: func(text string) { t.Errorf("gametest: %s", text) }}
-	w.deps = &player.Deps{Deps: common, SessionTTL: time.Minute, Metrics: player.NewMetrics(metrics),
+		Log:           log, Audit: w.auditAndRebuildPart, WatchHandler: newWatchdog(t).setHandlerRunning, ReportMistake: func(text string) { t.Errorf("gametest: %s", text) }}
+	w.playerDeps = &player.Deps{Deps: common, SessionTTL: time.Minute, Metrics: player.NewMetrics(metrics),
 		Degraded: func() bool { return false }, Link: func(envelope.NodeID) uint64 { return 0 }}
-	w.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics), SessionTTL: w.deps.SessionTTL, Watchlist: &room.Watchlist{}}
+	w.roomDeps = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics), SessionTTL: w.playerDeps.SessionTTL, Watchlist: &room.Watchlist{}}
 	w.local = player.NewLocal(tally.NewSet(w.gate))
 	w.random = rand.NewPCG(1, 1)
 	w.local.Rand = rand.New(w.random) // tests want the same numbers each time
@@ -89,9 +89,9 @@ func New(t testing.TB, games ...game.Game) *World {
 	w.worker = shard.NewStepper(shard.Options{
 		New: func(_ *shard.Worker, key string) shard.Entity {
 			if _, ok := envelope.PlayerOf(key); ok {
-				return player.New(w.deps, w.local, key)
+				return player.New(w.playerDeps, w.local, key)
 			}
-			return room.New(w.rooms, roomsLocal, key)
+			return room.New(w.roomDeps, roomsLocal, key)
 		},
 		Panicked: func(l actor.DeadLetter) {
 			t.Errorf("gametest: %s failed outside a handler: %s\n%s", l.Key, l.Cause, l.Stack)
@@ -111,15 +111,15 @@ func (w *World) setGames(games []game.Game) {
 	}
 }
 
-// died gets the handlers that the server has undone. One that passed a limit fails the test, because in a timer or tick nobody else would
+// reportDeadLetter gets the handlers that the server has undone. One that passed a limit fails the test, because in a timer or tick nobody else would
 // notice.
-func (w *World) died(l actor.DeadLetter) {
+func (w *World) reportDeadLetter(l actor.DeadLetter) {
 	if l.Stack == "" {
 		w.tb.Errorf("gametest: %s: %s", l.What, l.Cause)
 		return
 	}
 	w.panics++
-	w.tb.Logf("gametest: %s panicked: %s\n%s", l.What, l.Cause, authorsLines(l.Stack))
+	w.tb.Logf("gametest: %s panicked: %s\n%s", l.What, l.Cause, gameStackFrames(l.Stack))
 }
 
 // Now is the time on the world's clock.
@@ -145,7 +145,7 @@ func (w *World) Advance(d time.Duration) {
 // runUntil lets everything happen that is due until end. It stops earlier when isDone returns true.
 func (w *World) runUntil(end time.Time, isDone func() bool) {
 	w.tb.Helper()
-	for w.settle(); !isDone(); w.settle() {
+	for w.runUntilIdle(); !isDone(); w.runUntilIdle() {
 		if len(w.events) == 0 || w.events[0].at.After(end) {
 			if !w.worker.WakeNext(end) {
 				return
@@ -153,13 +153,13 @@ func (w *World) runUntil(end time.Time, isDone func() bool) {
 		} else if e := w.events[0]; !w.worker.WakeNext(e.at) {
 			w.events = w.events[1:]
 			w.worker.SetNow(e.at)
-			e.do()
+			e.action()
 		}
 	}
 }
 
-// settle handles all queued messages, the messages that these cause, and the timers that are due now.
-func (w *World) settle() {
+// runUntilIdle handles all queued messages, the messages that these cause, and the timers that are due now.
+func (w *World) runUntilIdle() {
 	for steps := 0; len(w.queue) > 0 || w.worker.WakeNext(w.Now()); steps++ {
 		if steps > maxSteps {
 			w.tb.Fatal("gametest: messages cause each other without end")
@@ -174,10 +174,10 @@ func (w *World) settle() {
 	}
 }
 
-// after runs do after d. Events with the same time run in the order in which they were added.
-func (w *World) after(d time.Duration, do func()) {
-	w.events = append(w.events, event{w.Now().Add(d), do})
-	slices.SortStableFunc(w.events, func(a, b event) int { return a.at.Compare(b.at) })
+// scheduleAfter runs do after d. Events with the same time run in the order in which they were added.
+func (w *World) scheduleAfter(d time.Duration, action func()) {
+	w.events = append(w.events, scheduledEvent{w.Now().Add(d), action})
+	slices.SortStableFunc(w.events, func(a, b scheduledEvent) int { return a.at.Compare(b.at) })
 }
 
 // Members returns the players in a room, in the order in which they joined.
@@ -188,20 +188,20 @@ func (w *World) Members(topic string) (names []string) {
 
 // Timers returns the names of the timers that a part has set, sorted.
 func (w *World) Timers(who game.Address) []string {
-	_, timers := w.inspect(who)
+	_, timers := w.partStateAndTimers(who)
 	return timers
 }
 
 // State returns a part's committed state. It is nil when the part has never changed.
 func (w *World) State(who game.Address) []byte {
-	state, _ := w.inspect(who)
+	state, _ := w.partStateAndTimers(who)
 	return state
 }
 
-func (w *World) inspect(who game.Address) (state []byte, timers []string) {
+func (w *World) partStateAndTimers(address game.Address) (state []byte, timers []string) {
 	type inspector interface {
 		Inspect(topic string) ([]byte, []string)
 	}
-	w.worker.WithEntity(envelope.KeyOf(part.Address(who)), func(e shard.Entity) { state, timers = e.(inspector).Inspect(who.Topic) })
+	w.worker.WithEntity(envelope.KeyOf(part.Address(address)), func(e shard.Entity) { state, timers = e.(inspector).Inspect(address.Topic) })
 	return state, timers
 }

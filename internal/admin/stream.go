@@ -14,7 +14,7 @@ import (
 // serveEventStream answers with server-sent events. It calls writeEvents at once and then after every interval, and sends what that has
 // written. It ends when the client is gone or too slow.
 func (s *Server) serveEventStream(w http.ResponseWriter, r *http.Request, interval time.Duration, writeEvents func(*bytes.Buffer)) {
-	if !wait.Offer(s.streams) {
+	if !wait.TrySignal(s.streams) {
 		writeFailure(w, http.StatusServiceUnavailable, "too many streams are open",
 			fmt.Sprintf("at most %d: close some, or ask another node", maxStreams))
 		return

@@ -69,7 +69,7 @@ func (e *UnknownKeyError) Await(onFetched func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting = append(s.waiting, onFetched)
-	wait.Offer(s.fetchRequests) // a fetch has been asked for already
+	wait.TrySignal(s.fetchRequests) // a fetch has been asked for already
 }
 
 // PollServiceKeys fetches the keys of the login service until ctx ends: at once, every minute, and for tokens with an unknown key. It calls

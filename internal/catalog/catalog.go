@@ -39,16 +39,16 @@ func convertWord(w game.Word) part.Word {
 	converted := part.Word{Name: w.Name, Usage: w.Usage, Help: w.Help, Topic: w.Topic, Event: w.Event}
 	if w.Parse != nil {
 		converted.Parse = func(args string, mem part.Memory) (part.Payload, error) {
-			payload, err := w.Parse(args, memory{raw: mem})
+			payload, err := w.Parse(args, memoryAdapter{raw: mem})
 			return part.Payload(payload), err
 		}
 	}
 	return converted
 }
 
-// memory implements game.Memory.
-type memory struct{ raw part.Memory }
+// memoryAdapter implements game.Memory.
+type memoryAdapter struct{ raw part.Memory }
 
-func (m memory) Pushed(event string) game.Payload { return game.Payload(m.raw.Pushed(event)) }
+func (m memoryAdapter) Pushed(event string) game.Payload { return game.Payload(m.raw.Pushed(event)) }
 
-func (m memory) Replied(event string) game.Payload { return game.Payload(m.raw.Replied(event)) }
+func (m memoryAdapter) Replied(event string) game.Payload { return game.Payload(m.raw.Replied(event)) }

@@ -394,7 +394,7 @@ func (l *eventLoop) publishReportAndMeta() {
 	}
 	if b := l.meta.encode(); !slices.Equal(b, *l.cluster.gossip.meta.Load()) {
 		l.cluster.gossip.meta.Store(&b)
-		wait.Offer(l.cluster.metaChanged)
+		wait.TrySignal(l.cluster.metaChanged)
 	}
 }
 

@@ -62,7 +62,7 @@ func (i *inbox) updateAndWake(f func(*inboxBatch)) {
 	i.mu.Lock()
 	f(&i.pending)
 	i.mu.Unlock()
-	wait.Offer(i.wake)
+	wait.TrySignal(i.wake)
 }
 
 func (i *inbox) takeBatch() inboxBatch {

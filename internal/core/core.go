@@ -183,7 +183,7 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 			queuedBytes, up := cluster.Backlog(to)
 			return up && queuedBytes < fillWindow
 		},
-		Wake: func() { wait.Offer(c.snapshotsDue) },
+		Wake: func() { wait.TrySignal(c.snapshotsDue) },
 	}
 }
 
@@ -205,7 +205,7 @@ func (c *Core) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			tick.Reset(wait.OnBeat(tickInterval))
+			tick.Reset(wait.AlignToGrid(tickInterval))
 			c.runPeriodicChecks(time.Now())
 			continue
 		case <-c.snapshotsDue:

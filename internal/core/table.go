@@ -176,7 +176,7 @@ func (c *Core) runPeriodicChecks(now time.Time) {
 // setDegraded changes the state, and wakes pushDegradedChanges.
 func (c *Core) setDegraded(isDegraded bool) {
 	if c.degraded.Swap(isDegraded) != isDegraded {
-		wait.Offer(c.degradedChanged)
+		wait.TrySignal(c.degradedChanged)
 	}
 }
 

@@ -80,7 +80,7 @@ func (e *httpExchange) bufferInput(b []byte) {
 		return
 	}
 	e.input = append(e.input, b...)
-	wait.Offer(e.wake) // if the channel is full, pumpInputToPipe has been woken already
+	wait.TrySignal(e.wake) // if the channel is full, pumpInputToPipe has been woken already
 }
 
 // pumpInputToPipe passes the input on to net/http until the connection ends. Closing the pipe then cancels the request's context.

@@ -168,7 +168,7 @@ func (c *Conn) advanceTLSHandshake(input []byte) error {
 	case isDone:
 	case l.inputReady != nil:
 		l.isBusy = true
-		wait.Offer(l.inputReady)
+		wait.TrySignal(l.inputReady)
 	case hasWholeRecord(l.in):
 		l.isBusy = true
 		l.inputReady = make(chan struct{}, 1)
@@ -213,7 +213,7 @@ func (l *tlsLayer) cancelHandshake() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.isCanceled = true
-	wait.Offer(l.inputReady)
+	wait.TrySignal(l.inputReady)
 }
 
 // decryptAndHandle decrypts the bytes of one read and handles them as input. After an error nothing more is read; errStopped means that the

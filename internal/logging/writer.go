@@ -60,7 +60,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 	}
 
 	w.queue = append(w.queue, p...)
-	wait.Offer(w.wake)
+	wait.TrySignal(w.wake)
 	return len(p), nil
 }
 

@@ -71,7 +71,7 @@ func (pendingToken) Error() string { return errCheckLater.Error() }
 // Await implements listener.Undecided.
 func (u pendingToken) Await(decided func()) {
 	c := u.checker
-	if !wait.Offer(c.running) {
+	if !wait.TrySignal(c.running) {
 		decided()
 		return
 	}

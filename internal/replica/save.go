@@ -121,7 +121,7 @@ func (ps *Partitions) wakeStoreWriter(partitionID uint16, u urgency) {
 	s.due.Add(partitionID)
 	if u == atOnce {
 		s.urgent.Add(partitionID)
-		wait.Offer(s.wake)
+		wait.TrySignal(s.wake)
 	}
 }
 

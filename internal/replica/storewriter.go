@@ -110,7 +110,7 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 		case <-ctx.Done():
 		case <-tick.C:
 			all = true
-			tick.Reset(wait.OnBeat(writeInterval))
+			tick.Reset(wait.AlignToGrid(writeInterval))
 		case <-sw.partitions.storeQueues.wake:
 		}
 

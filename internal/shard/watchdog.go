@@ -73,7 +73,7 @@ func (d *watchdog) run(ws *Workers) {
 	last := time.Now()
 	d.clock = last
 
-	for timer := time.NewTimer(interval); ; timer.Reset(wait.OnBeat(interval)) {
+	for timer := time.NewTimer(interval); ; timer.Reset(wait.AlignToGrid(interval)) {
 		select {
 		case <-ws.stop:
 			return

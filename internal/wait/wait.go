@@ -17,28 +17,28 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Beat is the grid for regular work. Timers that ring together wake an idle process only once.
-const Beat = 25 * time.Millisecond
+// TimerGrid is the grid for regular work. Timers that ring together wake an idle process only once.
+const TimerGrid = 25 * time.Millisecond
 
-// OnBeat shortens a time by less than Beat, so that it ends on the grid. It leaves times alone that are no multiple of Beat.
-func OnBeat(d time.Duration) time.Duration {
-	if d%Beat != 0 {
+// AlignToGrid shortens a time by less than TimerGrid, so that it ends on the grid. It leaves times alone that are no multiple of TimerGrid.
+func AlignToGrid(d time.Duration) time.Duration {
+	if d%TimerGrid != 0 {
 		return d
 	}
-	return d - time.Duration(time.Now().UnixNano())%Beat
+	return d - time.Duration(time.Now().UnixNano())%TimerGrid
 }
 
 // Ticks yields the time every d, until ctx ends. A loop that is slow misses ticks.
 func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
-		tick := time.NewTimer(OnBeat(d))
+		tick := time.NewTimer(AlignToGrid(d))
 		defer tick.Stop()
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case now := <-tick.C:
-				tick.Reset(OnBeat(d))
+				tick.Reset(AlignToGrid(d))
 				if !yield(now) {
 					return
 				}
@@ -47,8 +47,8 @@ func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {
 	}
 }
 
-// Offer puts a token into a channel, unless that would block. It reports whether it did.
-func Offer(c chan<- struct{}) bool {
+// TrySignal puts a token into a channel, unless that would block. It reports whether it did.
+func TrySignal(c chan<- struct{}) bool {
 	select {
 	case c <- struct{}{}:
 		return true

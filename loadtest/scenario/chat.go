@@ -215,7 +215,7 @@ func (t *talker) handleWelcome(w client.Connected) {
 		t.rec.Heard = append(t.rec.Heard, check.Heard{Missed: true, At: time.Now()})
 	}
 	if !w.Resumed && len(t.connections) > 1 {
-		wait.Offer(t.mustRejoin)
+		wait.TrySignal(t.mustRejoin)
 	}
 }
 
@@ -262,7 +262,7 @@ func (t *talker) sendUntilAcknowledged(ctx context.Context, messageNumber int, d
 		}
 
 		if outcomeCode(err) == string(protocol.CodeForbidden) { // the player is not in the room: this is a new session
-			wait.Offer(t.mustRejoin)
+			wait.TrySignal(t.mustRejoin)
 		}
 
 		wait.Sleep(ctx, 20*time.Millisecond) // a short pause is enough, because the client has waited or retried already
@@ -291,7 +291,7 @@ func (t *talker) ensureInRoom(ctx context.Context) (isInRoom bool) {
 	select {
 	case <-t.mustRejoin:
 		if !t.joinRoom(ctx) {
-			wait.Offer(t.mustRejoin)
+			wait.TrySignal(t.mustRejoin)
 			wait.Sleep(ctx, 50*time.Millisecond)
 			return false
 		}

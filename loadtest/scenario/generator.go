@@ -97,7 +97,7 @@ func (g *Generator) handleLeaderMessages() {
 		case err != nil:
 			return
 		case o.Go:
-			wait.Offer(g.barrierOpened) // an interrupted show has not waited for the last one
+			wait.TrySignal(g.barrierOpened) // an interrupted show has not waited for the last one
 		case o.Ports != nil:
 			g.ports.Store(&o.Ports)
 		case o.Fault != nil && o.Fault.Text != "":

@@ -78,7 +78,7 @@ func (b *bot) run(ctx context.Context) {
 			if !first {
 				b.totals.lostSessions.Add(1)
 			}
-			wait.Offer(newSession)
+			wait.TrySignal(newSession)
 		}
 		first = false
 	}
@@ -106,7 +106,7 @@ func (b *bot) run(ctx context.Context) {
 			if err != nil {
 				b.totals.failed.Add(1)
 				wait.Sleep(ctx, 500*time.Millisecond)
-				wait.Offer(newSession)
+				wait.TrySignal(newSession)
 				continue
 			}
 			f := p.Fields()

@@ -127,7 +127,7 @@ func (s *Service) handleBackupHold(_ context.Context, id backupRequest) (none, e
 func (s *Service) handleBackupStart(_ context.Context, id backupRequest) (none, error) {
 	backup, err := s.findLocalBackup(id)
 	if err == nil {
-		wait.Offer(backup.start)
+		wait.TrySignal(backup.start)
 	}
 	return none{}, err
 }

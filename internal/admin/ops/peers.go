@@ -36,7 +36,7 @@ func (p *peers) roundTrip(ctx context.Context, to shard.NodeID, name string, req
 	if to == p.service.router.Self() {
 		return p.runHandler(ctx, &q).unpack()
 	}
-	if !wait.Offer(p.outgoingSlots) {
+	if !wait.TrySignal(p.outgoingSlots) {
 		return nil, fmt.Errorf("%w: too many questions are open", admin.ErrUnavailable)
 	}
 	defer func() { <-p.outgoingSlots }()
@@ -126,7 +126,7 @@ func decodeQuery(payload []byte) *queryMessage {
 // serveQuery answers a query of another node. It is called on the link's goroutine, so it does the work on another one.
 func (p *peers) serveQuery(from envelope.NodeID, payload []byte) {
 	q := decodeQuery(payload)
-	if q == nil || !wait.Offer(p.incomingSlots) {
+	if q == nil || !wait.TrySignal(p.incomingSlots) {
 		return // the node that asks runs into its timeout
 	}
 

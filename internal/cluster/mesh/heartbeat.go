@@ -120,7 +120,7 @@ func (l *link) heartbeatLoop() {
 		case <-l.closing:
 			return
 		case <-tick.C:
-			tick.Reset(wait.OnBeat(period / 2))
+			tick.Reset(wait.AlignToGrid(period / 2))
 		}
 	}
 }

@@ -304,5 +304,5 @@ func (m *Mesh) deletePeerIfUnused(p *peer) {
 }
 
 func (p *peer) wakeDialLoop() {
-	wait.Offer(p.wakeDial)
+	wait.TrySignal(p.wakeDial)
 }

@@ -65,8 +65,8 @@ type Options struct {
 	// OnHeartbeatAck gets the peer's state with its answer to one of our control heartbeats. sent is the time when we sent that heartbeat.
 	// The bytes are valid only during the call.
 	OnHeartbeatAck func(peer NodeID, state []byte, sent time.Time)
-	// HasDirectLink reports whether a peer with this state has a direct link to a node. Only such peers are asked for detours. It must not call
-	// the mesh. Default: no peer has.
+	// HasDirectLink reports whether a peer with this state has a direct link to a node. Only such peers are asked for detours. It must not
+	// call the mesh. Default: no peer has.
 	HasDirectLink func(state []byte, to NodeID) bool
 	// OnRefused reports that a hello was refused, by the peer or by this node. In the second case peer is what the other side claimed
 	// to be, or zero.
