@@ -76,7 +76,7 @@ race-build:
 	CGO_ENABLED=1 go build $(RACE) ./...
 
 # Without the simulations: most use a single goroutine, so they have no races. Those of whole clusters in one synctest bubble crashed the
-# race detector's runtime (Go 1.26.8). The games, agreement, placement and deliver start no goroutine.
+# race detector's runtime (Go 1.26.8). The games, consensus, placement and deliver start no goroutine.
 # A node needs several times the CPU time here. If many run at once, they miss their heartbeats.
 NO_RACE := %/deploy %/scenario %/gamed-load %/faults %/hostile %/show %/console %/arch %/tiers %/conformance %/consensus %/placement %/deliver
 race:

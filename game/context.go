@@ -21,7 +21,7 @@ type Context struct {
 	raw      *part.Context
 	declared map[handlerID]bool // the handlers of this part
 	player   string
-	scope    part.Scope // what a function of Sync has learnt about its member
+	scope    part.Scope // how much the function of Sync has read about its member: nothing, the group or the name
 }
 
 // RoomContext is what the handlers of a room can do.

@@ -52,5 +52,7 @@ func OnReplay[S, T any](event Event[T], f func(s S, c *RoomContext, old T, isNew
 	replay := func(s *S, c *RoomContext, old Payload, isNewest bool) Payload {
 		return event.encodeForClient(f(*s, c, decode(old), isNewest))
 	}
-	return Handler[S, *RoomContext]{handlerID{"OnReplay", string(event)}, func(l *handlers[S, *RoomContext]) { l.replays[string(event)] = replay }}
+	return Handler[S, *RoomContext]{handlerID{"OnReplay", string(event)}, func(l *handlers[S, *RoomContext]) {
+		l.replays[string(event)] = replay
+	}}
 }

@@ -112,7 +112,7 @@ func OnLeave[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnLeave"}, func(l *handlers[S, C]) { l.onLeave = f }}
 }
 
-// OnConnection runs when a member's connection breaks, and when it is back. A crash may lose the news: use it only for what others see.
+// OnConnection runs when a member's connection breaks, and when it is back. A crash may lose the event: use it only for what others see.
 func OnConnection[S any](f func(s *S, c *RoomContext, isConnected bool)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnConnection"}, func(l *handlers[S, *RoomContext]) { l.onConnection = f }}
 }
@@ -137,7 +137,7 @@ const (
 type handlers[S any, C AnyContext] struct {
 	declared      map[handlerID]bool
 	stateCodec    *codec.Codec
-	zeroStateHash uint64 // the sum of a new part's state, see typedPart.stateHash
+	zeroStateHash uint64 // the hash of a new part's state, see typedPart.stateHash
 	isStateless   bool
 	version       int                       // of the state
 	upgrades      map[int]upgradeFunc[S, C] // by the version that they read
@@ -201,17 +201,17 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 	return l
 }
 
-// eventHandler is a function that answers, with its codecs.
+// eventHandler wraps a function that answers an event: it decodes the payload and encodes the result.
 type eventHandler[S any, C AnyContext] struct {
 	event      string
-	call       func(s *S, c C, p Payload) (answer Payload, invalid, refused error)
+	call       func(s *S, c C, p Payload) (answer Payload, decodeErr, handlerErr error)
 	rule       Rule
 	isReadOnly bool
 
 	signature part.Signature
 }
 
-// payloadSource says where the payloads of a callee come from.
+// payloadSource says where the payloads of an eventHandler come from.
 type payloadSource struct {
 	use  codec.Use
 	mode codec.Mode
@@ -224,11 +224,13 @@ var (
 	fromParts   = payloadSource{codec.Own, codec.Lenient}
 )
 
-func newEventHandler[S any, C AnyContext, In, Out any](event string, from payloadSource, f func(*S, C, In) (Out, error)) *eventHandler[S, C] {
+func newEventHandler[S any, C AnyContext, In, Out any](
+	event string, from payloadSource, f func(*S, C, In) (Out, error),
+) *eventHandler[S, C] {
 	in := mustCodec[In](event, from.use)
 	out := mustEncoder[Out](event, from.use)
 	signature := part.Signature{In: reflect.TypeFor[In](), Out: reflect.TypeFor[Out]()}
-	return &eventHandler[S, C]{event: event, signature: signature, call: func(s *S, c C, p Payload) (answer Payload, decodeErr, handlerErr error) {
+	call := func(s *S, c C, p Payload) (answer Payload, decodeErr, handlerErr error) {
 		var v In
 		if _, err := decodePayload(in, p, &v, from.mode); err != nil {
 			return nil, err, nil
@@ -238,10 +240,13 @@ func newEventHandler[S any, C AnyContext, In, Out any](event string, from payloa
 			return nil, nil, err
 		}
 		return encodePayload(out, &result), nil, nil
-	}}
+	}
+	return &eventHandler[S, C]{event: event, signature: signature, call: call}
 }
 
-func newReadOnlyHandler[S any, C AnyContext, In, Out any](event string, from payloadSource, f func(S, C, In) (Out, error)) *eventHandler[S, C] {
+func newReadOnlyHandler[S any, C AnyContext, In, Out any](
+	event string, from payloadSource, f func(S, C, In) (Out, error),
+) *eventHandler[S, C] {
 	h := newEventHandler(event, from, func(s *S, c C, in In) (Out, error) { return f(*s, c, in) })
 	h.isReadOnly = true
 	return h

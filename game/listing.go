@@ -179,8 +179,8 @@ func (c *RoomContext) syncListingToLobby() {
 	}
 }
 
-// updateMayHoldMoney reports whether this handler or an earlier one was durable, has executed a message of Deliver, or has sent one whose
-// outcome it hears.
+// updateMayHoldMoney reports whether this handler or an earlier one was durable, has executed a message of Deliver, or
+// has sent one whose outcome goes to a Delivered handler. It saves a flag, so that later handlers know it too.
 func (c *RoomContext) updateMayHoldMoney() bool {
 	const key = "money"
 	_, isFlagged := c.raw.Entries.Get(listingEvent, key)

@@ -25,8 +25,8 @@ type lobbyEntry struct {
 	Sent int // the ticket of the last reservation
 }
 
-// freeSeatCount also counts the reservations that are on their way. Otherwise a thousand players who come at once would all be sent to the same
-// room.
+// freeSeatCount also counts the reservations that are on their way. Otherwise a thousand players who come at once would all be sent to the
+// same room.
 func (l *lobbyEntry) freeSeatCount() int { return max(l.Free-(l.Sent-l.Ticket), 0) }
 
 const (

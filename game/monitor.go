@@ -29,7 +29,7 @@ func OnDown[S any, C AnyContext](f func(*S, C, Down)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnDown"}, func(l *handlers[S, C]) { l.onMonitorDown = f }}
 }
 
-// Monitor calls [OnDown] when a player's session ends, or a room has no members and state left. A move or a take-over is no end.
+// Monitor calls [OnDown] when a player's session ends, or a room has no members and state left. A move or a failover is no end.
 // It fails beyond 1,024 monitors.
 func (c *Context) Monitor(a Address) (monitor uint64, err error) {
 	c.requireHandler("OnDown", "")
@@ -53,7 +53,7 @@ func (c *Context) MonitorWorker(node string, worker int) (monitor uint64, err er
 // Demonitor removes a monitor of this part. [OnDown] does not run for it any more.
 func (c *Context) Demonitor(monitor uint64) { c.raw.Demonitor(monitor) }
 
-// Where names the node that runs a part now; "" during a take-over.
+// Where names the node that runs a part now; "" during a failover.
 func (c *Context) Where(a Address) string {
 	node, _ := c.raw.Cluster.Where(part.Address(a))
 	return node

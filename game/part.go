@@ -18,7 +18,7 @@ type typedPart[S any, C AnyContext] struct {
 	// stateHash is a hash of the state that the runtime has. The part compares it after each handler. A copy of the state would double the
 	// memory of each player.
 	stateHash uint64
-	encoded   []byte              // the state as commit encoded it, for the Snapshot that follows; otherwise nil
+	encoded   []byte              // the state as saveStateIfChanged encoded it, for the Snapshot that follows; otherwise nil
 	foreign   *foreignState[S, C] // usually nil
 	isCreated bool
 }
@@ -120,8 +120,8 @@ func (p *typedPart[S, C]) runHandlerAndReply(ctx C, payload part.Payload, h *eve
 	return true
 }
 
-// answerWithError answers with an error. handlerHasRun says that a function of the author may have changed the state. Otherwise the runtime need not
-// restore the state, unless the part was created or the player has joined.
+// answerWithError answers with an error. handlerHasRun says that a function of the author may have changed the state. Otherwise the runtime
+// need not restore the state, unless the part was created or the player has joined.
 func answerWithError(c *part.Context, err error, handlerHasRun bool) {
 	out := c.Outcome()
 	out.Answer = errorAnswer(err)
@@ -159,7 +159,7 @@ func (p *typedPart[S, C]) Hears(event string, sent part.Payload) (ignored int, o
 		return 0, false
 	}
 	ignored, err := read(Payload(sent), codec.Unchecked)
-	if err != nil { // all is lost. In the version that sent it, the handler runs and panics with the error
+	if err != nil { // all keys are lost. In the version that sent it, the handler runs and panics with the error
 		ignored = math.MaxInt32
 	}
 	return ignored, true
@@ -168,7 +168,8 @@ func (p *typedPart[S, C]) Hears(event string, sent part.Payload) (ignored int, o
 // HasOnClose implements part.Expirer.
 func (p *typedPart[S, C]) HasOnClose() bool { return p.onClose != nil }
 
-// runHandlerOrMarkUnknown is run for something that a handler has asked for. If this version lacks the function, the runtime keeps it for another one.
+// runHandlerOrMarkUnknown is runHandlerAndSave for something that a handler has asked for. If this version lacks the function, the runtime
+// keeps it for another one.
 func (p *typedPart[S, C]) runHandlerOrMarkUnknown(ctx C, f func(*S, C)) {
 	ctx.baseContext().raw.Outcome().IsUnknown = f == nil
 	p.runHandlerAndSave(ctx, f)

@@ -105,8 +105,8 @@ func (r *typedRoom[S]) handlePlayerCall(ctx *RoomContext, m *part.Message) {
 	}
 }
 
-// handleJoin adds the player to the room and answers with the room's view. A player who is a member already only gets the view: the client has
-// missed something and needs it.
+// handleJoin adds the player to the room and answers with the room's view. A player who is a member already only gets the view: the client
+// has missed something and needs it.
 func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 	c, fields := ctx.raw, payload.Fields()
 	if err := fields.Err(); err != nil {
@@ -213,7 +213,7 @@ func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, mis
 // Patience implements part.Impatient.
 func (r *typedRoom[S]) Patience() time.Duration { return r.tallyTimeout }
 
-// Retell implements part.Reteller. A part that came from a dead node may have heard the last notice while the round was closed for it.
+// Retell implements part.Reteller. A part that came from a dead node may have received the last notice while the round was closed for it.
 // A peek closes nothing, and needs no new notice.
 func (r *typedRoom[S]) Retell(c *part.Context, round string) {
 	if _, isPeek := part.Peeked(round); r.makeBrief != nil && !isPeek {

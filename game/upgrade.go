@@ -49,7 +49,7 @@ type foreignState[S any, C AnyContext] struct {
 	original []byte      // until then: the state as it is saved
 }
 
-// decodeState reads a saved state. The heritage is nil if this version has written it.
+// decodeState reads a saved state. The foreignState is nil if this version has written it.
 func (l *handlers[S, C]) decodeState(b []byte) (s S, h *foreignState[S, C], err error) {
 	rest, version := l.stateCodec.CutVersion(b)
 	var convert func(*S, C)

@@ -66,7 +66,10 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 	code := protocol.CodeUnavailable
 
 	handleOutcomes := func(m *deliver.Outcomes) {
-		endpoint.HandleOutcomes(&change, w.Now(), key, m, out, func(d *deliver.Sent) deliver.Disposition { code = d.Code; return deliver.Handled })
+		endpoint.HandleOutcomes(&change, w.Now(), key, m, out, func(d *deliver.Sent) deliver.Disposition {
+			code = d.Code
+			return deliver.Handled
+		})
 		endpoint.Flush(&change, w.Now(), key, out)
 	}
 	out = func(e *envelope.Envelope) {

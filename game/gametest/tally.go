@@ -47,7 +47,7 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	w.enqueueForEntity(envelope.Pack(envelope.RoomKey(a.Topic), &answer))
 }
 
-// injectCollectFault asks the function of InVain.
+// injectCollectFault asks the function of InVain whether this attempt fails, and which partitions move because of it.
 func (w *World) injectCollectFault(round string) (moving map[uint16]bool, attemptFails bool) {
 	if w.failCollect == nil {
 		return nil, false

@@ -23,8 +23,8 @@ func (w *World) startTask(m *tasks.Start) {
 	w.runTaskAttempt(id)
 }
 
-// runTaskAttempt runs the next try of a task and passes the result to the part. A try takes no time on the World's clock, but the pauses between
-// tries do.
+// runTaskAttempt runs the next try of a task and passes the result to the part. A try takes no time on the World's clock, but the pauses
+// between tries do.
 func (w *World) runTaskAttempt(id answerID) {
 	running := w.runningTasks[id]
 	if running == nil {

@@ -12,7 +12,7 @@ import (
 	"gamed/internal/entity"
 )
 
-// watchdog fails the test when a handler blocks. It judges by what the handler's goroutine is waiting for, and not by the time that it
+// watchdog fails the test when a handler blocks. It decides by what the handler's goroutine is waiting for, and not by the time that it
 // takes. So a busy machine fails no test.
 type watchdog struct {
 	tb        testing.TB
@@ -20,14 +20,14 @@ type watchdog struct {
 	timer     *time.Timer
 
 	mu            sync.Mutex // guards what follows
-	checks        int        // at the running handler; -1: none runs
+	checks        int        // of the running handler; -1: none runs
 	blockedReport string     // where it was seen to block; "": it was not
 }
 
 const (
 	firstCheckDelay   = 5 * time.Millisecond
 	checkInterval     = 20 * time.Millisecond
-	minChecksForMutex = 100 // the server's own code takes locks for a moment, so a lock counts only after so many looks
+	minChecksForMutex = 100 // the server's own code takes locks for a moment, so a lock counts only after so many checks
 	maxChecks         = 500 // a handler that is still blocked then will never return
 )
 

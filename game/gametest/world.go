@@ -77,7 +77,8 @@ func New(t testing.TB, games ...game.Game) *World {
 	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
 	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: fakeNode{w}, OnDeadLetter: w.reportDeadLetter,
 		OnQuarantined: func(string, time.Time) {},
-		Log:           log, Audit: w.auditAndRebuildPart, WatchHandler: newWatchdog(t).setHandlerRunning, ReportMistake: func(text string) { t.Errorf("gametest: %s", text) }}
+		Log:           log, Audit: w.auditAndRebuildPart, WatchHandler: newWatchdog(t).setHandlerRunning,
+		ReportMistake: func(text string) { t.Errorf("gametest: %s", text) }}
 	w.playerDeps = &player.Deps{Deps: common, SessionTTL: time.Minute, Metrics: player.NewMetrics(metrics),
 		Degraded: func() bool { return false }, Link: func(envelope.NodeID) uint64 { return 0 }}
 	w.roomDeps = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics), SessionTTL: w.playerDeps.SessionTTL, Watchlist: &room.Watchlist{}}
@@ -111,8 +112,8 @@ func (w *World) setGames(games []game.Game) {
 	}
 }
 
-// reportDeadLetter gets the handlers that the server has undone. One that passed a limit fails the test, because in a timer or tick nobody else would
-// notice.
+// reportDeadLetter gets the handlers that the server has undone. One that passed a limit fails the test, because in a timer or tick nobody
+// else would notice.
 func (w *World) reportDeadLetter(l actor.DeadLetter) {
 	if l.Stack == "" {
 		w.tb.Errorf("gametest: %s: %s", l.What, l.Cause)

@@ -166,7 +166,7 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s standing) {
 	if p.Role <= watching && s.Banned.contains(c.Player()) {
 		p.Role = banned
 	}
-	if !p.IsCutOff && c.IsAmong(game.Uncounted{Islands: s.Islands}) {
+	if !p.IsCutOff && c.WasLeftOut(game.Uncounted{Islands: s.Islands}) {
 		p.markIslandUncounted(c)
 	}
 
@@ -269,7 +269,7 @@ func (p *contestant) scoreAnswers(c *game.PlayerContext, s standing) {
 	for i, key := range s.Keys {
 		q := i + 1
 		choice, hasAnswered := p.choiceForQuestion(q)
-		isUncounted = slices.ContainsFunc(s.Gaps, func(g gap) bool { return g.Q == q && c.IsAmong(g.Uncounted) })
+		isUncounted = slices.ContainsFunc(s.Gaps, func(g gap) bool { return g.Q == q && c.WasLeftOut(g.Uncounted) })
 		counts := key != 0 && !isUncounted && lives >= 0
 
 		isRight := counts && hasAnswered && key&(1<<choice) != 0
@@ -332,7 +332,7 @@ func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout) {
 	switch pay := payouts[i]; {
 	case pay.Banned.contains(c.Player()):
 		p.Role = banned
-	case p.totalPoints() < pay.Cutoff || c.IsAmong(pay.Uncounted):
+	case p.totalPoints() < pay.Cutoff || c.WasLeftOut(pay.Uncounted):
 		p.Role = placed
 	case !pay.IsApproved:
 		return

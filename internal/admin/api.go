@@ -34,7 +34,7 @@ func (s *Server) newHandler() http.Handler {
 		return emptyIfNil(s.opt.Source.Members(ctx)), nil
 	}))
 	mux.HandleFunc("GET /api/v1/table", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Table(), nil }))
-	mux.HandleFunc("GET /api/v1/locate", s.jsonHandler(s.locateKey))
+	mux.HandleFunc("GET /api/v1/locate", s.jsonHandler(s.locateEntityByKey))
 	mux.HandleFunc("GET /api/v1/players", s.jsonHandler(s.listPlayers))
 	mux.HandleFunc("GET /api/v1/players/{id}", s.jsonHandler(func(ctx context.Context, r *http.Request) (any, error) {
 		return s.opt.Source.Player(ctx, r.PathValue("id"))
@@ -43,31 +43,31 @@ func (s *Server) newHandler() http.Handler {
 		return s.opt.Source.Supervision(ctx), nil
 	}))
 	mux.HandleFunc("GET /api/v1/deadletters", s.jsonHandler(s.listDeadLetters))
-	mux.HandleFunc("POST /api/v1/deadletters/{id}/retry", s.changeHandler("retry", http.StatusOK, s.opt.Source.RetryLetter))
-	mux.HandleFunc("POST /api/v1/deadletters/{id}/drop", s.changeHandler("drop", http.StatusOK, s.opt.Source.DropLetter))
+	mux.HandleFunc("POST /api/v1/deadletters/{id}/retry", s.auditedActionHandler("retry", http.StatusOK, s.opt.Source.RetryLetter))
+	mux.HandleFunc("POST /api/v1/deadletters/{id}/drop", s.auditedActionHandler("drop", http.StatusOK, s.opt.Source.DropLetter))
 	mux.HandleFunc("GET /api/v1/events", s.jsonHandler(func(_ context.Context, r *http.Request) (any, error) {
 		after, err := uintParam(r, "after", 0, 1<<63)
 		return emptyIfNil(s.opt.Source.Events(after)), err
 	}))
 	mux.HandleFunc("GET /api/v1/stats", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Stats(), nil }))
-	mux.HandleFunc("GET /api/v1/verdict", s.jsonHandler(s.computeVerdict))
+	mux.HandleFunc("GET /api/v1/verdict", s.jsonHandler(s.computeHealthVerdict))
 	mux.HandleFunc("GET /api/v1/history", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.history.Load(), nil }))
 	mux.HandleFunc("GET /api/v1/limits", s.jsonHandler(func(context.Context, *http.Request) (any, error) {
 		return emptyIfNil(s.opt.Source.Limits()), nil
 	}))
 	mux.HandleFunc("GET /api/v1/events/stream", s.streamEvents)
 	mux.HandleFunc("GET /api/v1/stats/stream", s.streamStats)
-	mux.HandleFunc("POST /api/v1/nodes/{id}/drain", s.changeHandler("drain", http.StatusAccepted, s.opt.Source.Drain))
+	mux.HandleFunc("POST /api/v1/nodes/{id}/drain", s.auditedActionHandler("drain", http.StatusAccepted, s.opt.Source.Drain))
 	mux.HandleFunc("GET /api/v1/recovery", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Recovery() }))
-	mux.HandleFunc("POST /api/v1/recovery", s.changeHandler("recover", http.StatusAccepted, s.opt.Source.Recover))
-	mux.HandleFunc("POST /api/v1/nodes/{id}/forget", s.changeHandler("forget", http.StatusOK, s.opt.Source.Forget))
-	mux.HandleFunc("POST /api/v1/players/{id}/kick", s.changeHandler("kick", http.StatusOK, s.opt.Source.Kick))
-	mux.HandleFunc("POST /api/v1/players/{id}/erase", s.changeHandler("erase", http.StatusOK, s.opt.Source.Erase))
+	mux.HandleFunc("POST /api/v1/recovery", s.auditedActionHandler("recover", http.StatusAccepted, s.opt.Source.Recover))
+	mux.HandleFunc("POST /api/v1/nodes/{id}/forget", s.auditedActionHandler("forget", http.StatusOK, s.opt.Source.Forget))
+	mux.HandleFunc("POST /api/v1/players/{id}/kick", s.auditedActionHandler("kick", http.StatusOK, s.opt.Source.Kick))
+	mux.HandleFunc("POST /api/v1/players/{id}/erase", s.auditedActionHandler("erase", http.StatusOK, s.opt.Source.Erase))
 	mux.HandleFunc("GET /api/v1/players/{id}/state", s.jsonHandler(s.readPlayerState))
 	mux.HandleFunc("GET /api/v1/rooms/{id}/state", s.jsonHandler(s.readRoomState))
 	mux.HandleFunc("GET /api/v1/backup", s.serveBackup)
-	mux.HandleFunc("POST /api/v1/deliver", s.serveDeliver)
-	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.changeHandler("close", http.StatusOK, s.opt.Source.CloseRoom))
+	mux.HandleFunc("POST /api/v1/deliver", s.serveBackendMessage)
+	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.auditedActionHandler("close", http.StatusOK, s.opt.Source.CloseRoom))
 	mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
 		writeFailure(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: "+
 			"members, table, locate, players, supervision, deadletters, events, stats, limits, verdict, history, recovery")
@@ -99,16 +99,16 @@ type Done struct {
 	Target string `json:"target"` // the node, player or topic
 }
 
-// changeHandler returns the handler for a POST request that changes something. The log then says who did it.
-func (s *Server) changeHandler(action string, status int, apply func(context.Context, string) error) http.HandlerFunc {
+// auditedActionHandler returns the handler for a POST request that changes something. The log then says who did it.
+func (s *Server) auditedActionHandler(action string, status int, apply func(context.Context, string) error) http.HandlerFunc {
 	return jsonHandlerWithStatus(status, func(ctx context.Context, r *http.Request) (any, error) {
 		err := apply(ctx, r.PathValue("id"))
-		s.logAccess(r, "admin change", action, err)
+		s.writeAuditLog(r, "admin change", action, err)
 		return Done{Action: action, Target: r.PathValue("id")}, err
 	})
 }
 
-func (s *Server) locateKey(_ context.Context, r *http.Request) (any, error) {
+func (s *Server) locateEntityByKey(_ context.Context, r *http.Request) (any, error) {
 	key := r.URL.Query().Get("key")
 	if key == "" {
 		return nil, hintedError{ErrInvalid, "the key is missing: locate?key=player/ann"}

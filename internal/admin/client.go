@@ -189,7 +189,7 @@ func (c *Client) CloseRoom(ctx context.Context, topic string) error {
 
 // Backup begins to download a backup of the cluster. It has no time limit but ctx. The caller must close the result.
 func (c *Client) Backup(ctx context.Context) (io.ReadCloser, error) {
-	return c.openResponse(ctx, request{method: http.MethodGet, path: "/api/v1/backup"})
+	return c.sendAndOpenBody(ctx, request{method: http.MethodGet, path: "/api/v1/backup"})
 }
 
 // WatchEvents is Events, and goes on with new ones. It returns nil when ctx ends or each returns false, or the error of each.
@@ -217,7 +217,7 @@ func (c *Client) sendAndDecode(ctx context.Context, r request, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, clientTimeout)
 	defer cancel()
 
-	body, err := c.openResponse(ctx, r)
+	body, err := c.sendAndOpenBody(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func watchStream[T any](ctx context.Context, c *Client, path string, each func(T
 		}
 	}()
 
-	body, err := c.openResponse(ctx, request{method: http.MethodGet, path: path})
+	body, err := c.sendAndOpenBody(ctx, request{method: http.MethodGet, path: path})
 	if err != nil {
 		return err
 	}
@@ -268,8 +268,8 @@ func watchStream[T any](ctx context.Context, c *Client, path string, each func(T
 	return c.wrapUnreachable(cmp.Or(lines.Err(), errors.New("the stream ended: the node has stopped, or the token was withdrawn")))
 }
 
-// openResponse sends a request. Without an error, the caller must close the body.
-func (c *Client) openResponse(ctx context.Context, r request) (io.ReadCloser, error) {
+// sendAndOpenBody sends a request. Without an error, the caller must close the body.
+func (c *Client) sendAndOpenBody(ctx context.Context, r request) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, r.method, c.URL+r.path, bytes.NewReader(r.body))
 	if err != nil {
 		return nil, c.wrapUnreachable(err)

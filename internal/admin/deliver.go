@@ -34,8 +34,8 @@ const (
 	maxNameBytes = 255 // bytes of an idempotency key, and of an event
 )
 
-// serveDeliver answers a refusal with 422, so that a backend which only looks at the status does not take it for a success.
-func (s *Server) serveDeliver(w http.ResponseWriter, r *http.Request) {
+// serveBackendMessage answers a refusal with 422, so that a backend which only looks at the status does not take it for a success.
+func (s *Server) serveBackendMessage(w http.ResponseWriter, r *http.Request) {
 	key := strings.Trim(r.Header.Get(keyHeader), `"`)
 	m, err := readMessage(r, key)
 	if err != nil {
@@ -49,7 +49,7 @@ func (s *Server) serveDeliver(w http.ResponseWriter, r *http.Request) {
 
 	out, err := s.opt.Source.Deliver(ctx, key, m)
 	r.SetPathValue("id", strings.TrimSpace(m.Player+" "+m.Topic))
-	s.logAccess(r, "admin change", "deliver", err, "event", m.Event, "key", key, "status", out.Status)
+	s.writeAuditLog(r, "admin change", "deliver", err, "event", m.Event, "key", key, "status", out.Status)
 
 	switch {
 	case errors.Is(err, ErrConflict):

@@ -29,8 +29,8 @@ type SampleNode struct {
 	Latency  float64 `json:"latency_ms"`
 }
 
-// recordHistory stores one sample after the other until ctx ends.
-func (s *Server) recordHistory(ctx context.Context) {
+// sampleStatsPeriodically stores one sample after the other until ctx ends.
+func (s *Server) sampleStatsPeriodically(ctx context.Context) {
 	before := s.opt.Source.Stats()
 	for range wait.Ticks(ctx, historyEvery) {
 		now := s.opt.Source.Stats()

@@ -27,7 +27,7 @@ type Options struct {
 	EventPoll, StatsEvery time.Duration
 }
 
-func (o *Options) defaults() {
+func (o *Options) applyDefaults() {
 	o.EventPoll = cmp.Or(o.EventPoll, 250*time.Millisecond)
 	o.StatsEvery = cmp.Or(o.StatsEvery, time.Second)
 }

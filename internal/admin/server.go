@@ -53,7 +53,7 @@ type Server struct {
 
 // New checks the options and binds the port. Its errors say what to do.
 func New(opt Options) (*Server, error) {
-	opt.defaults()
+	opt.applyDefaults()
 	if err := opt.validate(); err != nil {
 		return nil, err
 	}
@@ -127,7 +127,7 @@ func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	background.Go(func() { s.recordHistory(s.base) })
+	background.Go(func() { s.sampleStatsPeriodically(s.base) })
 	background.Go(func() {
 		<-ctx.Done()
 		s.Close()

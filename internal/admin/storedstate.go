@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// logAccess records who has changed something, or has read players' data.
-func (s *Server) logAccess(r *http.Request, message, action string, err error, details ...any) {
+// writeAuditLog records who has changed something, or has read players' data.
+func (s *Server) writeAuditLog(r *http.Request, message, action string, err error, details ...any) {
 	who, _ := r.Context().Value(bearerKey{}).(Bearer)
 	s.audit.With(details...).Info(message, "action", action, "target", r.PathValue("id"),
 		"by", who.Name, "role", who.Role.String(), "remote", r.RemoteAddr, "err", err)
@@ -17,7 +17,7 @@ func (s *Server) logAccess(r *http.Request, message, action string, err error, d
 // readPlayerState returns all parts of a player, or the one that ?topic= names.
 func (s *Server) readPlayerState(ctx context.Context, r *http.Request) (any, error) {
 	parts, err := s.opt.Source.PlayerState(ctx, r.PathValue("id"))
-	s.logAccess(r, "admin read", "state", err)
+	s.writeAuditLog(r, "admin read", "state", err)
 	topic := r.URL.Query().Get("topic")
 	switch {
 	case err != nil || topic == "":
@@ -30,7 +30,7 @@ func (s *Server) readPlayerState(ctx context.Context, r *http.Request) (any, err
 
 func (s *Server) readRoomState(ctx context.Context, r *http.Request) (any, error) {
 	state, err := s.opt.Source.RoomState(ctx, r.PathValue("id"), r.URL.Query().Get("key"))
-	s.logAccess(r, "admin read", "state", err)
+	s.writeAuditLog(r, "admin read", "state", err)
 	return state, err
 }
 
@@ -39,7 +39,7 @@ func (s *Server) serveBackup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	out := &downloadWriter{to: w}
 	err := s.opt.Source.Backup(r.Context(), out)
-	s.logAccess(r, "admin read", "backup", err)
+	s.writeAuditLog(r, "admin read", "backup", err)
 	if err != nil && !out.hasBegun {
 		writeError(w, err)
 	}

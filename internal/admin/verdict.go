@@ -52,7 +52,7 @@ func NotableRooms(rooms []Room) []Room {
 	return rooms[:min(len(rooms), 5)]
 }
 
-func (s *Server) computeVerdict(ctx context.Context, _ *http.Request) (any, error) {
+func (s *Server) computeHealthVerdict(ctx context.Context, _ *http.Request) (any, error) {
 	ok, reasons, degraded := s.opt.Source.Ready()
 	return NewVerdict(Readiness{Ready: ok, Reasons: reasons, Degraded: degraded}, s.opt.Source.Members(ctx), s.opt.Source.Table(),
 		s.opt.Source.Limits()), nil

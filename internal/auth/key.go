@@ -48,8 +48,8 @@ type Key struct {
 // CanSign reports whether the key can sign tokens.
 func (k *Key) CanSign() bool { return k.signer != nil }
 
-// isLoginServiceKey reports whether the key has an algorithm that only login services use.
-func (k *Key) isLoginServiceKey() bool { return k.Alg == RS256 || k.Alg == ES256 }
+// hasLoginServiceAlgorithm reports whether the key has an algorithm that only login services use.
+func (k *Key) hasLoginServiceAlgorithm() bool { return k.Alg == RS256 || k.Alg == ES256 }
 
 // String names the key without its secret.
 func (k *Key) String() string { return fmt.Sprintf("%s (%s)", k.ID, k.Alg) }
@@ -219,7 +219,7 @@ func ReadKeys(file string) ([]*Key, error) {
 // delete them.
 func ReadOwnKeys(file string) ([]*Key, error) {
 	keys, ignored, err := readKeySet(file)
-	if i := slices.IndexFunc(keys, (*Key).isLoginServiceKey); i >= 0 {
+	if i := slices.IndexFunc(keys, (*Key).hasLoginServiceAlgorithm); i >= 0 {
 		ignored = append(ignored, fmt.Errorf("key %v", keys[i]))
 	}
 	if err == nil && len(ignored) > 0 {

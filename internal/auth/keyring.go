@@ -46,12 +46,12 @@ type Keyring struct {
 	trust    Trust
 	now      func() time.Time
 	fileKeys atomic.Pointer[[]*Key] // of the key file
-	service  serviceKeyCache
+	service  loginServiceKeyCache
 }
 
 // LoadKeyring reads the key file. The keys of a login service come with [Keyring.PollServiceKeys].
 func LoadKeyring(trust Trust) (*Keyring, error) {
-	r := &Keyring{trust: trust, now: time.Now, service: serviceKeyCache{fetchRequests: make(chan struct{}, 1)}}
+	r := &Keyring{trust: trust, now: time.Now, service: loginServiceKeyCache{fetchRequests: make(chan struct{}, 1)}}
 	r.setFileKeys(nil)
 	if trust.KeyFile == "" {
 		return r, nil
@@ -152,7 +152,7 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 		}
 		return signer.verifier, nil
 	}, jwt.WithStrictDecoding(), jwt.WithExpirationRequired(), jwt.WithLeeway(Skew), jwt.WithTimeFunc(r.now))
-	if r.mayNeedNewKey(parsed, err) {
+	if r.shouldRefetchKeys(parsed, err) {
 		code = protocol.CodeBadToken
 		if signer == nil && !r.service.lastFetchSucceeded() {
 			code = protocol.CodeUnavailable
@@ -177,7 +177,7 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 func (r *Keyring) validateClaims(body *claims, signer *Key) (Claims, error) {
 	role, isText := body.Role.(string)
 	hasValidRole := body.Role == nil || isText && isValidRole(role)
-	hasOwnKey := !signer.isLoginServiceKey() && slices.Contains(*r.fileKeys.Load(), signer)
+	hasOwnKey := !signer.hasLoginServiceAlgorithm() && slices.Contains(*r.fileKeys.Load(), signer)
 
 	isOwn := hasOwnKey && body.Issuer == "" && slices.Contains(body.Audience, r.trust.Cluster) // made by gamed token, or for a guest
 	switch {
@@ -214,8 +214,8 @@ func PlayerOf(subject string) string {
 	return mappedPrefix + hex.EncodeToString(sum[:16])
 }
 
-// mayNeedNewKey reports whether a token failed in a way that a new key of the login service would explain.
-func (r *Keyring) mayNeedNewKey(t *jwt.Token, err error) bool {
+// shouldRefetchKeys reports whether a token failed in a way that a new key of the login service would explain.
+func (r *Keyring) shouldRefetchKeys(t *jwt.Token, err error) bool {
 	if r.trust.KeysURL == "" || t == nil || t.Method == nil {
 		return false
 	}

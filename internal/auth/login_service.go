@@ -23,8 +23,8 @@ const (
 	fetchTimeout     = 3 * time.Second
 )
 
-// serviceKeyCache has the keys of a login service.
-type serviceKeyCache struct {
+// loginServiceKeyCache has the keys of a login service.
+type loginServiceKeyCache struct {
 	lastFetch     atomic.Pointer[fetchResult] // nil before the first fetch has ended
 	fetchRequests chan struct{}               // asks for a fetch
 
@@ -38,21 +38,21 @@ type fetchResult struct {
 	err  error
 }
 
-func (s *serviceKeyCache) currentKeys() []*Key {
+func (s *loginServiceKeyCache) currentKeys() []*Key {
 	if last := s.lastFetch.Load(); last != nil {
 		return last.keys
 	}
 	return nil
 }
 
-func (s *serviceKeyCache) lastFetchSucceeded() bool {
+func (s *loginServiceKeyCache) lastFetchSucceeded() bool {
 	last := s.lastFetch.Load()
 	return last != nil && last.err == nil
 }
 
 // UnknownKeyError is the error for a token that no known key has signed. The login service may have rotated its keys.
 type UnknownKeyError struct {
-	service *serviceKeyCache
+	service *loginServiceKeyCache
 	code    protocol.Code // for the client
 }
 

@@ -52,8 +52,8 @@ func (f *chunkLog) endPosition() int64 {
 	return f.IDs[len(f.IDs)-1]
 }
 
-// chunksUpTo returns the number of chunks up to a position.
-func (f *chunkLog) chunksUpTo(position int64) (n int, isKnown bool) {
+// countChunksUpTo returns the number of chunks up to a position.
+func (f *chunkLog) countChunksUpTo(position int64) (n int, isKnown bool) {
 	n = slices.Index(f.IDs, position) + 1
 	return n, n > 0 || position == f.Start
 }
@@ -81,7 +81,7 @@ func (f *chunkLog) dropOldestChunks(c *part.Context, n int) {
 // dropAckedChunks forgets what the only reader has received, but never half a message: a restart begins at the oldest chunk.
 func (f *chunkLog) dropAckedChunks(c *part.Context, ackedPosition int64) {
 	if last, _ := loadFromTable[chunk](c, chunksTable, chunkKey(ackedPosition)); last.IsLast {
-		n, _ := f.chunksUpTo(ackedPosition)
+		n, _ := f.countChunksUpTo(ackedPosition)
 		f.dropOldestChunks(c, n)
 	}
 }
@@ -89,11 +89,11 @@ func (f *chunkLog) dropAckedChunks(c *part.Context, ackedPosition int64) {
 // readBatch returns the batch for a reader. If the log does not have its position, restartPosition says where it continues.
 func (f *chunkLog) readBatch(c *part.Context, at logPosition, restartPosition func() int64) chunkBatch {
 	b := chunkBatch{logPosition: at, Until: at.After}
-	first, isKnown := f.chunksUpTo(at.After)
+	first, isKnown := f.countChunksUpTo(at.After)
 	if !isKnown {
 		b.Until = restartPosition()
 		b.IsRestart = true
-		first, _ = f.chunksUpTo(b.Until)
+		first, _ = f.countChunksUpTo(b.Until)
 	}
 
 	size := 0

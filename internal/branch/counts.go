@@ -10,8 +10,8 @@ import (
 	"gamed/internal/part"
 )
 
-// pendingCount is a round that a room is adding up.
-type pendingCount struct {
+// pendingSum is a round that a room is adding up.
+type pendingSum struct {
 	roundSum
 	Begun   time.Time
 	From    []string // the followers whose sums it has
@@ -24,22 +24,23 @@ type pendingCount struct {
 // have taken its sum back.
 const repeatEveryBeats = 3
 
-func (q sumRequest) countKey() string {
+func (q sumRequest) pendingSumKey() string {
 	if q.IsPeek {
 		return part.PeekPrefix + q.Round
 	}
 	return q.Round
 }
 
-func (r *Room) beginCount(c *part.Context, request sumRequest) {
-	_, isRunning := c.Entries.Get(countsTable, request.countKey())
-	saveToTable(c, countsTable, request.countKey(), pendingCount{roundSum: roundSum{Request: request}, Begun: c.At, IsStale: isRunning})
+func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
+	_, isRunning := c.Entries.Get(pendingSumsTable, request.pendingSumKey())
+	saveToTable(c, pendingSumsTable, request.pendingSumKey(),
+		pendingSum{roundSum: roundSum{Request: request}, Begun: c.At, IsStale: isRunning})
 	r.HasCounted = true
 	if !r.location.isBranch() {
 		return
 	}
 	if !isRunning {
-		c.Collect(request.countKey())
+		c.Collect(request.pendingSumKey())
 	}
 
 	c.Cancel(keepAliveTimer)
@@ -49,9 +50,9 @@ func (r *Room) beginCount(c *part.Context, request sumRequest) {
 	}
 }
 
-// handleSumRequest begins a count on this follower, or reports a saved sum again.
-func (r *Room) handleSumRequest(c *part.Context, followerName string, request *sumRequest) (hasBegunCount bool) {
-	running, isRunning := loadFromTable[pendingCount](c, countsTable, request.countKey())
+// handleSumRequest begins a sum on this follower, or reports a saved sum again.
+func (r *Room) handleSumRequest(c *part.Context, followerName string, request *sumRequest) (hasBegunSum bool) {
+	running, isRunning := loadFromTable[pendingSum](c, pendingSumsTable, request.pendingSumKey())
 	if isRunning && running.Request.ID == request.ID || slices.Contains(request.Except, followerName) {
 		return false
 	}
@@ -59,38 +60,38 @@ func (r *Room) handleSumRequest(c *part.Context, followerName string, request *s
 	request.Except = nil
 
 	// To collect again could open the round once more.
-	if last, ok := loadFromTable[roundSum](c, lastTable, "sum"); ok && last.Request.countKey() == request.countKey() {
+	if last, ok := loadFromTable[roundSum](c, lastTable, "sum"); ok && last.Request.pendingSumKey() == request.pendingSumKey() {
 		last.Request = *request
 		r.queueReportToParent(c, report{Sum: &last})
 		return false
 	}
 
-	r.beginCount(c, *request)
+	r.beginTallySum(c, *request)
 	return true
 }
 
 // Collected implements part.Collected. Only branches collect.
 func (r *Room) Collected(c *part.Context, key string, t part.Tally, missing part.Uncounted) {
-	n, ok := loadFromTable[pendingCount](c, countsTable, key)
+	n, ok := loadFromTable[pendingSum](c, pendingSumsTable, key)
 	switch {
 	case !ok:
 	case n.IsStale: // the sum may lack what the parts did after the last notice
-		c.Entries.Delete(countsTable, key)
-		r.beginCount(c, n.Request)
+		c.Entries.Delete(pendingSumsTable, key)
+		r.beginTallySum(c, n.Request)
 	case n.Request.ID == 0: // see keepAliveInterval
-		c.Entries.Delete(countsTable, key)
+		c.Entries.Delete(pendingSumsTable, key)
 	default:
 		n.Tally = t
 		n.Missing = missing
-		r.publishCountResult(c, &n)
+		r.deliverFinishedSum(c, &n)
 	}
 	r.flushToPeers(c)
 }
 
-// mergeFollowerSum adds a follower's sum to a count, at most once for each follower and request.
+// mergeFollowerSum adds a follower's sum to a pending sum, at most once for each follower and request.
 func (r *Room) mergeFollowerSum(c *part.Context, followerName string, s *roundSum) {
 	p := r.Followers[followerName]
-	n, ok := loadFromTable[pendingCount](c, countsTable, s.Request.countKey())
+	n, ok := loadFromTable[pendingSum](c, pendingSumsTable, s.Request.pendingSumKey())
 	isAwaited := ok && n.Request.ID == s.Request.ID && !slices.Contains(n.From, followerName)
 	if !isAwaited || p.IsExcluded {
 		return
@@ -103,33 +104,33 @@ func (r *Room) mergeFollowerSum(c *part.Context, followerName string, s *roundSu
 	n.Missing.Holes = append(n.Missing.Holes, s.Missing.Holes...)
 
 	if len(s.Missing.Partitions) > 0 { // branches count at slightly different times, so they may lack different partitions
-		hole := n.ensureLocalHole(c)
+		hole := n.ensureUncountedEntryForCluster(c)
 		hole.Partitions = append(hole.Partitions, make([]byte, max(0, len(s.Missing.Partitions)-len(hole.Partitions)))...)
 		for i, bits := range s.Missing.Partitions {
 			hole.Partitions[i] |= bits
 		}
 	}
 
-	saveToTable(c, countsTable, n.Request.countKey(), n)
+	saveToTable(c, pendingSumsTable, n.Request.pendingSumKey(), n)
 	if len(r.awaitedFollowers(&n)) == 0 { // not in this call: if the game's handler failed, the follower would seem not to have reported
 		c.After(finishTimer, 0)
 	}
 }
 
-func eachCount(c *part.Context, f func(*pendingCount)) {
+func eachPendingSum(c *part.Context, f func(*pendingSum)) {
 	var keys []string
-	c.Entries.Each(countsTable, func(e part.Entry) bool {
+	c.Entries.Each(pendingSumsTable, func(e part.Entry) bool {
 		keys = append(keys, e.Key)
 		return true
 	})
 	for _, key := range keys {
-		n, _ := loadFromTable[pendingCount](c, countsTable, key)
+		n, _ := loadFromTable[pendingSum](c, pendingSumsTable, key)
 		f(&n)
 	}
 }
 
-// ensureLocalHole returns what the count lacks of this cluster.
-func (n *pendingCount) ensureLocalHole(c *part.Context) *part.Hole {
+// ensureUncountedEntryForCluster returns what the sum lacks of this cluster.
+func (n *pendingSum) ensureUncountedEntryForCluster(c *part.Context) *part.Hole {
 	cluster, _ := c.Cluster.Island()
 	i := slices.IndexFunc(n.Missing.Holes, func(h part.Hole) bool { return h.Island == cluster })
 	if i < 0 {
@@ -139,15 +140,15 @@ func (n *pendingCount) ensureLocalHole(c *part.Context) *part.Hole {
 	return &n.Missing.Holes[i]
 }
 
-// awaitedFollowers returns the followers whose sums a count waits for.
-func (r *Room) awaitedFollowers(n *pendingCount) []string {
+// awaitedFollowers returns the followers that a pending sum waits for.
+func (r *Room) awaitedFollowers(n *pendingSum) []string {
 	isNotAwaited := func(name string) bool { return r.Followers[name].IsExcluded || slices.Contains(n.From, name) }
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Followers)), isNotAwaited)
 }
 
 // hasMajorityReported reports whether more than half of the islands have reported; without islands, of the branches. These islands must
 // still be connected. Otherwise it may be the hub that is cut off, and then no follower must be excluded.
-func (r *Room) hasMajorityReported(c *part.Context, n *pendingCount) bool {
+func (r *Room) hasMajorityReported(c *part.Context, n *pendingSum) bool {
 	var all, reported [2]int // branches and islands
 	for name, p := range r.Followers {
 		kind := min(p.Origin, 1)
@@ -163,22 +164,22 @@ func (r *Room) hasMajorityReported(c *part.Context, n *pendingCount) bool {
 	return 2*reported[kind] > all[kind]
 }
 
-// retryOrTimeOutCounts repeats requests, and excludes the followers for which a count has waited long enough. It counts beats, not time: if
+// retryOrTimeOutSums repeats requests, and excludes the followers for which a sum has waited long enough. It counts beats, not time: if
 // the hub stands still, the sums that wait outside must still count.
-func (r *Room) retryOrTimeOutCounts(c *part.Context) {
+func (r *Room) retryOrTimeOutSums(c *part.Context) {
 	r.WaitingSince = time.Time{}
 	r.WaitsFor = ""
 	if r.location.isBranch() {
 		return
 	}
 
-	eachCount(c, func(n *pendingCount) {
+	eachPendingSum(c, func(n *pendingSum) {
 		n.Beats++
 		if r.hasMajorityReported(c, n) {
 			n.Waited++
 			r.excludeTimedOutFollowers(c, r.awaitedFollowers(n), time.Duration(n.Waited)*beatInterval)
 		}
-		if r.finishCountIfComplete(c, n) || n.Beats < repeatEveryBeats {
+		if r.finishSumIfComplete(c, n) || n.Beats < repeatEveryBeats {
 			return
 		}
 		r.WaitingSince = cmp.Or(r.WaitingSince, n.Begun)
@@ -202,10 +203,10 @@ func (r *Room) excludeTimedOutFollowers(c *part.Context, followerNames []string,
 	}
 }
 
-// finishCountIfComplete finishes a count that waits for nobody, and names the followers that it lacks. Otherwise it saves the count.
-func (r *Room) finishCountIfComplete(c *part.Context, n *pendingCount) (isFinished bool) {
+// finishSumIfComplete finishes a sum that waits for nobody, and names the followers that it lacks. Otherwise it saves the sum.
+func (r *Room) finishSumIfComplete(c *part.Context, n *pendingSum) (isFinished bool) {
 	if len(r.awaitedFollowers(n)) > 0 {
-		saveToTable(c, countsTable, n.Request.countKey(), *n)
+		saveToTable(c, pendingSumsTable, n.Request.pendingSumKey(), *n)
 		return false
 	}
 
@@ -215,7 +216,7 @@ func (r *Room) finishCountIfComplete(c *part.Context, n *pendingCount) (isFinish
 		isCounted := slices.Contains(n.From, name)
 		switch location, isBranch := ParseTopic(name); {
 		case !isCounted && isBranch:
-			hole := n.ensureLocalHole(c)
+			hole := n.ensureUncountedEntryForCluster(c)
 			hole.Branches = append(hole.Branches, location.Branch)
 		case isCounted && !isBranch:
 			n.Missing.Islands += " " + name
@@ -225,16 +226,16 @@ func (r *Room) finishCountIfComplete(c *part.Context, n *pendingCount) (isFinish
 		}
 	}
 
-	r.publishCountResult(c, n)
+	r.deliverFinishedSum(c, n)
 	return true
 }
 
-// publishCountResult gives a sum to the parent, or to the game.
-func (r *Room) publishCountResult(c *part.Context, n *pendingCount) {
-	c.Entries.Delete(countsTable, n.Request.countKey())
-	if r.isLead() {
+// deliverFinishedSum gives a sum to the parent, or to the game.
+func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
+	c.Entries.Delete(pendingSumsTable, n.Request.pendingSumKey())
+	if r.isLeadOfRoomTree() {
 		r.TotalMembers = r.countSubtreeMembers(c)
-		r.runGameHandler(c, func() { r.RoomPart.Collected(c, n.Request.countKey(), n.Tally, n.Missing) })
+		r.runGameHandler(c, func() { r.RoomPart.Collected(c, n.Request.pendingSumKey(), n.Tally, n.Missing) })
 		return
 	}
 	r.queueReportToParent(c, report{Sum: &n.roundSum})
@@ -251,7 +252,7 @@ func IsLeftOutOfSum(c *part.Context, u part.Uncounted) bool {
 	}
 	return slices.ContainsFunc(u.Holes, func(h part.Hole) bool {
 		location, _ := ParseTopic(c.Me.Topic)
-		isInside := slices.Contains(h.Branches, location.Branch) || c.Tallies.IsAmong(part.Uncounted{Partitions: h.Partitions})
+		isInside := slices.Contains(h.Branches, location.Branch) || c.Tallies.WasLeftOut(part.Uncounted{Partitions: h.Partitions})
 		return h.Island == cluster && isInside
 	})
 }

@@ -43,12 +43,12 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 		mustFitInFrame(r.location, e)
 		s.Share = e.Payload
 	case e.Kind == part.EffectCollect:
-		if _, isRunning := c.Entries.Get(countsTable, e.Name); isRunning {
+		if _, isRunning := c.Entries.Get(pendingSumsTable, e.Name); isRunning {
 			return true
 		}
 		round, isPeek := part.Peeked(e.Name)
 		s.Count = &sumRequest{ID: newID(c), Round: round, IsPeek: isPeek}
-		r.beginCount(c, *s.Count)
+		r.beginTallySum(c, *s.Count)
 	case e.Island != "" && e.Island != cluster:
 		s.Call = &islandCall{ID: newID(c), Island: e.Island, To: e.Address, Event: e.Event, Payload: e.Payload}
 		r.PendingCalls[s.Call.ID] = pendingIslandCall{Tag: []byte(e.Name), Until: c.At.Add(part.CallTimeout)}
@@ -69,7 +69,7 @@ func mustFitInFrame(location Location, e *part.Effect) {
 
 // appendLogEntry adds a log entry to the log of the lead or of a head.
 func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
-	if r.isLead() {
+	if r.isLeadOfRoomTree() {
 		r.SentMembers = r.countSubtreeMembers(c)
 		r.TotalMembers = r.SentMembers
 	}
@@ -128,14 +128,14 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 
 	r.HasGap = false
 	if r.location.isBranch() {
-		r.executeEntrySteps(c, entry)
+		r.executeLogEntryEffects(c, entry)
 	} else {
 		r.forwardEntryToBranches(c, entry)
 	}
 	return nil
 }
 
-// forwardEntryToBranches adds an entry to a head's log, and starts the calls and counts in it that are for this island.
+// forwardEntryToBranches adds an entry to a head's log, and starts the calls and sums in it that are for this island.
 func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	cluster, _ := c.Cluster.Island()
 	hadSteps := len(entry.Steps) > 0
@@ -163,8 +163,8 @@ func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	}
 }
 
-// executeEntrySteps does for a branch's members what the lead's handler asked for.
-func (r *Room) executeEntrySteps(c *part.Context, entry logEntry) {
+// executeLogEntryEffects does for a branch's members what the lead's handler asked for.
+func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 	c.ExpireAfter(followerExpiry)
 	for _, s := range entry.Steps {
 		switch {
@@ -189,9 +189,9 @@ func (r *Room) executeEntrySteps(c *part.Context, entry logEntry) {
 	}
 }
 
-// rejectNonLocalChanges undoes a follower's handler that did more than concern its own members. The next log entry would overwrite what it
-// changed.
-func (r *Room) rejectNonLocalChanges(c *part.Context, firstEffect int) {
+// rejectRoomWideChangesOnFollower undoes a follower's handler that did more than concern its own members. The next log entry would
+// overwrite what it changed.
+func (r *Room) rejectRoomWideChangesOnFollower(c *part.Context, firstEffect int) {
 	out := c.Outcome()
 	own := slices.DeleteFunc(out.Effects[firstEffect:], func(e part.Effect) bool { return e.Kind == part.EffectExpire })
 	out.Effects = out.Effects[:firstEffect+len(own)]

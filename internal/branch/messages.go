@@ -127,10 +127,10 @@ func saveToTable[T any](c *part.Context, table, key string, v T) {
 
 // The tables. No game can have these names.
 const (
-	chunksTable   = ".chunks"   // of both chunk logs, by id
-	partialsTable = ".partials" // by peer: the beginning of a message whose last chunk has not come
-	countsTable   = ".counts"   // by round
-	lastTable     = ".last"     // the last shared value, and the last sum of a closed round
+	chunksTable      = ".chunks"   // of both chunk logs, by id
+	partialsTable    = ".partials" // by peer: the beginning of a message whose last chunk has not come
+	pendingSumsTable = ".counts"   // by round
+	lastTable        = ".last"     // the last shared value, and the last sum of a closed round
 )
 
 // newID returns a number that is not 0, and that clients in any language can hold.

@@ -28,7 +28,7 @@ func (r *Room) handleFollowerReport(c *part.Context, followerName string, m repo
 	case m.Sum != nil:
 		r.mergeFollowerSum(c, followerName, m.Sum)
 	case m.Answer != nil:
-		r.acceptIslandReply(c, m.Answer)
+		r.queueIslandReplyForGame(c, m.Answer)
 	case m.Message != nil && m.Message.Number != 0 && m.Message.Number <= p.LastDurable: // a power cut has set the follower's log back
 	case m.Message != nil:
 		p.LastDurable = max(p.LastDurable, m.Message.Number)
@@ -46,7 +46,7 @@ func (r *Room) forwardToLead(c *part.Context, m *forwardedMessage) error {
 	}
 
 	switch {
-	case r.isLead(): // as a message of its own, so that a refusal or a panic makes a dead letter and does not stop the log
+	case r.isLeadOfRoomTree(): // as a message of its own, so that a refusal or a panic makes a dead letter and does not stop the log
 		c.Deliver(c.Me, forwardEvent, encode(m))
 	case len(m.Payload) > part.MaxDelivery/2:
 		return codedError{protocol.CodeInvalid, "a message to a room with branches may have 32 KiB"}
@@ -75,8 +75,8 @@ type pendingIslandCall struct {
 	Answer *islandReply `msgpack:",omitempty"` // it is on its way to the game
 }
 
-// acceptIslandReply keeps the first reply to an islandCall. The game gets it in a message of its own, like a forwardedMessage.
-func (r *Room) acceptIslandReply(c *part.Context, a *islandReply) {
+// queueIslandReplyForGame keeps the first reply to an islandCall. The game gets it in a message of its own, like a forwardedMessage.
+func (r *Room) queueIslandReplyForGame(c *part.Context, a *islandReply) {
 	if call, isOpen := r.PendingCalls[a.ID]; isOpen && call.Answer == nil {
 		r.PendingCalls[a.ID] = pendingIslandCall{Tag: call.Tag, Until: call.Until, Answer: a}
 		c.Deliver(c.Me, answerEvent, encode(&islandReply{ID: a.ID})) // a whole answer may be too long for Deliver
@@ -97,7 +97,7 @@ func (r *Room) passIslandReplyToGame(c *part.Context, m *part.Message) error {
 func (r *Room) expireIslandCalls(c *part.Context) {
 	for _, id := range slices.Sorted(maps.Keys(r.PendingCalls)) {
 		if r.PendingCalls[id].Until.Before(c.At) {
-			r.acceptIslandReply(c, &islandReply{
+			r.queueIslandReplyForGame(c, &islandReply{
 				ID:      id,
 				Code:    protocol.CodeUnavailable,
 				Payload: part.NewMap().Text("message", "the island does not answer").Payload(),
@@ -132,7 +132,7 @@ func (a *Audience) Islands(now time.Time) []part.Island {
 	return append([]part.Island{own}, a.room.listIslands()...)
 }
 
-// SetIslandCounted decides whether counts wait for an island and have its sum. It returns false if there is no such island.
+// SetIslandCounted decides whether sums wait for an island and include it. It returns false if there is no such island.
 func (a *Audience) SetIslandCounted(name string, isCounted bool) bool {
 	p := a.room.Followers[name]
 	if p == nil || p.Origin == 0 {

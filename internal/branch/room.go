@@ -67,7 +67,7 @@ type state struct {
 	Retired       []int64 // the origins of the islands that were replaced
 
 	PendingCalls    map[int64]pendingIslandCall `msgpack:"questions"`
-	WaitingSince    time.Time                   // when the oldest count began that had to be repeated
+	WaitingSince    time.Time                   // when the oldest sum began that had to be repeated
 	WaitsFor        string
 	OpenRound       string // branches: the round of the last peek
 	HasCounted      bool
@@ -81,7 +81,7 @@ type peer struct {
 	Acked       int64         `msgpack:"sent,omitempty"`  // in a cluster: the peer's position in this room's log
 	NextCall    time.Time     // in a cluster: until then a call is open, or the last one has failed
 	Members     int           `msgpack:",omitempty"`
-	IsExcluded  bool          `msgpack:"is_out,omitempty"` // counts do not wait for it
+	IsExcluded  bool          `msgpack:"is_out,omitempty"` // sums do not wait for it
 	Delay       time.Duration `msgpack:",omitempty"`       // of its last sum
 	LastDurable int64         `msgpack:"letter,omitempty"` // the number of its last durable message
 	Origin      int64         `msgpack:",omitempty"`       // islands only
@@ -127,7 +127,7 @@ func (r *Room) restoreGameState(snapshot []byte) error {
 	return r.RoomPart.Restore(r.RoomPart.Snapshot(nil))
 }
 
-func (r *Room) isLead() bool { return !r.location.isBranch() && r.Origin == 0 }
+func (r *Room) isLeadOfRoomTree() bool { return !r.location.isBranch() && r.Origin == 0 }
 
 // Call implements part.Room.
 func (r *Room) Call(c *part.Context, m *part.Message) {
@@ -137,7 +137,7 @@ func (r *Room) Call(c *part.Context, m *part.Message) {
 		err = r.handleBatchFromPeer(c, m)
 	case m.Client && !r.location.isBranch() && strings.HasPrefix(m.Event, bridgePrefix):
 		err = r.handleBridgeCall(c, m)
-	case m.Once && !r.isLead():
+	case m.Once && !r.isLeadOfRoomTree():
 		err = r.forwardToLead(c, &forwardedMessage{From: m.From, Event: m.Event, Payload: m.Payload, IsDurable: c.Outcome().Durable})
 	case m.Once && m.Event == forwardEvent && fromRoom:
 		err = r.passForwardedMessageToGame(c, m)
@@ -196,10 +196,10 @@ func (r *Room) runGameHandler(c *part.Context, handle func()) {
 	out.Changed = false
 	r.withGlobalRosterAndClock(c, handle)
 
-	if r.isLead() {
+	if r.isLeadOfRoomTree() {
 		r.replicateHandlerEffects(c, firstEffect)
 	} else {
-		r.rejectNonLocalChanges(c, firstEffect)
+		r.rejectRoomWideChangesOnFollower(c, firstEffect)
 	}
 	out.Changed = out.Changed || hadChanged
 }
@@ -216,10 +216,10 @@ func (r *Room) Timer(c *part.Context, name string) {
 	case beatTimer:
 		r.runPeriodicUpkeep(c)
 	case finishTimer:
-		eachCount(c, func(n *pendingCount) { r.finishCountIfComplete(c, n) })
+		eachPendingSum(c, func(n *pendingSum) { r.finishSumIfComplete(c, n) })
 	case keepAliveTimer:
 		c.Changed()
-		r.beginCount(c, sumRequest{Round: r.OpenRound, IsPeek: true})
+		r.beginTallySum(c, sumRequest{Round: r.OpenRound, IsPeek: true})
 	case retryTimer:
 	default:
 		r.runGameHandler(c, func() { r.RoomPart.Timer(c, name) })
@@ -231,17 +231,17 @@ func (r *Room) Timer(c *part.Context, name string) {
 func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	r.IsBeatScheduled = false
 	c.Changed()
-	r.retryOrTimeOutCounts(c)
+	r.retryOrTimeOutSums(c)
 	r.expireIslandCalls(c)
 
 	switch {
 	case r.countSubtreeMembers(c) == r.SentMembers:
-	case r.isLead():
+	case r.isLeadOfRoomTree():
 		r.appendLogEntry(c, logEntry{})
 	case len(r.ReportLog.IDs) == 0: // otherwise the parent cannot be reached
 		r.queueReportToParent(c, report{})
 	}
-	r.answerWaitingBridges(c, true)
+	r.answerLongPollingBridges(c, true)
 }
 
 // flushToPeers sends what the peers lack, and sets beatTimer if something waits for it. It ends each handler.
@@ -254,8 +254,8 @@ func (r *Room) flushToPeers(c *part.Context) {
 		}
 	}
 
-	r.answerWaitingBridges(c, false)
-	waiting := c.Entries.Len(countsTable) + len(r.PendingCalls) + len(r.Bridges)
+	r.answerLongPollingBridges(c, false)
+	waiting := c.Entries.Len(pendingSumsTable) + len(r.PendingCalls) + len(r.Bridges)
 	// Clients may name any topic, and that must cost nothing. So a branch reports its members only after its first log entry.
 	hasNewMemberCount := r.countSubtreeMembers(c) != r.SentMembers && (!r.location.isBranch() || r.Parent.Received != 0)
 	if !r.IsBeatScheduled && (waiting > 0 || hasNewMemberCount) {
@@ -319,18 +319,18 @@ func (r *Room) Left(c *part.Context, player string) {
 }
 
 // HasOnClose implements part.Expirer. Only the lead may pay out what the room owes.
-func (r *Room) HasOnClose() bool { return r.isLead() && r.RoomPart.HasOnClose() }
+func (r *Room) HasOnClose() bool { return r.isLeadOfRoomTree() && r.RoomPart.HasOnClose() }
 
 // Expiring implements part.Expirer.
 func (r *Room) Expiring(c *part.Context) {
-	if r.isLead() {
+	if r.isLeadOfRoomTree() {
 		r.runGameHandlerAndFlush(c, func() { r.RoomPart.Expiring(c) })
 	}
 }
 
 // Upgrade implements part.Upgrader. A follower converts its copy of the state, and leaves all else to the lead.
 func (r *Room) Upgrade(c *part.Context) {
-	if r.isLead() {
+	if r.isLeadOfRoomTree() {
 		r.runGameHandlerAndFlush(c, func() { r.RoomPart.Upgrade(c) })
 		return
 	}

@@ -15,7 +15,7 @@ import (
 
 // sendBatchToPeer calls a room of this cluster with what it lacks. One call is open at a time.
 func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
-	if p.Acked == r.logReadBy(topic).endPosition() || p.NextCall.After(c.At) {
+	if p.Acked == r.outgoingLogForPeer(topic).endPosition() || p.NextCall.After(c.At) {
 		return
 	}
 	p.NextCall = c.At.Add(2 * part.CallTimeout)
@@ -24,8 +24,8 @@ func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
 	c.Changed()
 }
 
-// logReadBy returns the log that a peer reads.
-func (r *Room) logReadBy(peerName string) *chunkLog {
+// outgoingLogForPeer returns the log that a peer reads.
+func (r *Room) outgoingLogForPeer(peerName string) *chunkLog {
 	if peerName == r.location.Lead {
 		return &r.ReportLog
 	}
@@ -147,11 +147,11 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 	c.Changed()
 	switch m.Event {
 	case TakeEntries, GetReports:
-		err = r.becomeHead(c)
+		err = r.becomeIslandHead(c)
 		b.Island = cluster
 		b.Origin = r.Origin
 	case GetEntries, TakeReports:
-		err = r.admitIsland(c, b.logPosition, cluster)
+		err = r.registerIslandCluster(c, b.logPosition, cluster)
 	default:
 		err = codedError{protocol.CodeNotFound, "a bridge has no event " + m.Event}
 	}
@@ -172,9 +172,9 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 	return nil
 }
 
-func (r *Room) becomeHead(c *part.Context) error {
+func (r *Room) becomeIslandHead(c *part.Context) error {
 	// Log entries prove nothing: a head that has lost its state takes itself for a lead.
-	if r.isLead() && len(r.Game)+len(r.listIslands()) > 0 {
+	if r.isLeadOfRoomTree() && len(r.Game)+len(r.listIslands()) > 0 {
 		return codedError{protocol.CodeConflict, "the island has a room of its own under this topic: take another, or swap hub and island"}
 	}
 	if r.Origin == 0 {
@@ -185,15 +185,15 @@ func (r *Room) becomeHead(c *part.Context) error {
 	return nil
 }
 
-// admitIsland registers an island at the lead. Players tell by their cluster's name whether they were counted. So of two clusters with one
-// name, the older one gets no log entry any more: its winners would take shares that nobody has set aside.
-func (r *Room) admitIsland(c *part.Context, from logPosition, hubName string) error {
+// registerIslandCluster registers an island at the lead. Players tell by their cluster's name whether they were counted. So of two clusters
+// with one name, the older one gets no log entry any more: its winners would take shares that nobody has set aside.
+func (r *Room) registerIslandCluster(c *part.Context, from logPosition, hubName string) error {
 	conflict := func(format string) error { return codedError{protocol.CodeConflict, fmt.Sprintf(format, from.Island)} }
 	known := r.Followers[from.Island]
 	switch {
 	case !protocol.ValidPlayer(from.Island) || from.Origin <= 0:
 		return codedError{protocol.CodeInvalid, "the island is not named"}
-	case !r.isLead():
+	case !r.isLeadOfRoomTree():
 		return conflict("the hub of %s is an island itself")
 	case from.Island == hubName:
 		return conflict("hub and island are both called %s: give each cluster its own --cluster")
@@ -214,15 +214,15 @@ func (r *Room) admitIsland(c *part.Context, from logPosition, hubName string) er
 	return nil
 }
 
-// answerWaitingBridges answers those that can get a batch. Once in a beat it answers all, so that the lead sees which islands are
+// answerLongPollingBridges answers those that can get a batch. Once in a beat it answers all, so that the lead sees which islands are
 // connected.
-func (r *Room) answerWaitingBridges(c *part.Context, evenWithoutNews bool) {
+func (r *Room) answerLongPollingBridges(c *part.Context, evenWithoutNews bool) {
 	r.Bridges = slices.DeleteFunc(r.Bridges, func(b waitingBridge) bool {
 		reader := r.location.Lead
-		if r.isLead() {
+		if r.isLeadOfRoomTree() {
 			reader = b.At.Island
 		}
-		if !evenWithoutNews && b.At.After == r.logReadBy(reader).endPosition() {
+		if !evenWithoutNews && b.At.After == r.outgoingLogForPeer(reader).endPosition() {
 			return false
 		}
 		c.ReplyTo(b.To, encode(new(r.nextBatchFor(c, reader, b.At))))

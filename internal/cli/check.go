@@ -22,7 +22,7 @@ cannot be reached, partitions without an owner or a copy, limits that are nearly
 largest rooms, the limits of that node, and which player's connection has most data waiting.`,
 		Args: cobra.NoArgs,
 	}
-	return checkCommand(e, cmd, (*adminClient).fetchVerdictAndLimits, printCheck, func(c checkResult) bool { return c.Level != admin.Well })
+	return checkCommand(e, cmd, (*adminClient).fetchHealthAndLimits, printCheck, func(c checkResult) bool { return c.Level != admin.Well })
 }
 
 // checkResult is the answer of gamed check. Scripts may search its JSON as text, so the keys keep their order.
@@ -36,7 +36,7 @@ func (c checkResult) MarshalJSON() ([]byte, error) {
 		"findings": c.Findings, "limits": c.limits, "rooms": append([]admin.Room{}, c.Rooms...)})
 }
 
-func (a *adminClient) fetchVerdictAndLimits(ctx context.Context, _ string) (c checkResult, err error) {
+func (a *adminClient) fetchHealthAndLimits(ctx context.Context, _ string) (c checkResult, err error) {
 	if c.Verdict, err = a.Verdict(ctx); err == nil {
 		c.limits, err = a.Limits(ctx)
 	}

@@ -77,7 +77,7 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 
 	first := true
 	opt.OnPush = func(n client.Push) {
-		p.recordLastPayload("push", n.Topic, n.Event, part.Payload(n.Payload))
+		p.rememberLastPayload("push", n.Topic, n.Event, part.Payload(n.Payload))
 		p.printLine("%s", DescribePush(n.Topic, n.Event, n.Payload))
 	}
 	opt.OnDisconnect = func(err error) { p.printLine("* connection lost (%v); looking for another node …", err) }
@@ -245,7 +245,7 @@ func (p *terminalPlayer) callAndPrintReply(ctx context.Context, topic, event str
 		p.printLine("- %v", err)
 		return
 	}
-	p.recordLastPayload("reply", topic, event, part.Payload(answer))
+	p.rememberLastPayload("reply", topic, event, part.Payload(answer))
 	if event == "join" {
 		p.topic = topic
 	}
@@ -265,7 +265,7 @@ func (p *terminalPlayer) printHelp() {
 // maxLastPayloads limits how many events are remembered, over all topics.
 const maxLastPayloads = 1024
 
-func (p *terminalPlayer) recordLastPayload(kind, topic, event string, payload part.Payload) {
+func (p *terminalPlayer) rememberLastPayload(kind, topic, event string, payload part.Payload) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.lastPayloads) >= maxLastPayloads {

@@ -81,7 +81,7 @@ func (im *importer) prepareStoreForImport(ctx context.Context) error {
 
 	var err error
 	if db, ok := im.store.(store.Database); ok {
-		err = im.claimDatabase(ctx, db)
+		err = im.claimDatabaseForImport(ctx, db)
 	} else { // with the Raft log or the mark of an earlier cluster, a node would serve half of an import that was interrupted
 		err = im.raftLog.MarkImported(files.Import{})
 	}
@@ -96,8 +96,8 @@ func (im *importer) prepareStoreForImport(ctx context.Context) error {
 	})
 }
 
-// claimDatabase fences the database's cluster, which must have stopped.
-func (im *importer) claimDatabase(ctx context.Context, db store.Database) error {
+// claimDatabaseForImport fences the database's cluster, which must have stopped.
+func (im *importer) claimDatabaseForImport(ctx context.Context, db store.Database) error {
 	old, err := db.Claim(ctx)
 	if err != nil {
 		return UnreachableError(err)

@@ -85,7 +85,7 @@ func newTypeGenerator(games []part.Game, topics []string) (*typeGenerator, error
 	return gen, nil
 }
 
-func (gen *typeGenerator) addTopic(g *part.Game, id, nameSuffix string, hasAnyID bool) (exists bool) {
+func (gen *typeGenerator) addTopic(g *part.Game, id, nameSuffix string, hasAnyID bool) (isAdded bool) {
 	if g.HasTopic != nil && !g.HasTopic(id) {
 		return false
 	}

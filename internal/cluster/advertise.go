@@ -148,16 +148,16 @@ func newAdvertisedAddrs(o *Options, gossip, mesh *net.TCPAddr) *advertisedAddrs 
 func (p *advertisedAddrs) writeToMeta(m *nodeMeta) {
 	m.Mesh = net.JoinHostPort(p.host, strconv.Itoa(p.meshPort))
 	m.Admin = replaceWildcardHost(p.admin, p.host)
-	m.Players = replaceWildcardHost(p.players, p.playersHost())
+	m.Players = replaceWildcardHost(p.players, p.hostAdvertisedToPlayers())
 	m.Gossip = ""
 	if p.isGuess && p.host != p.gossip.IP.String() {
 		m.Gossip = net.JoinHostPort(p.host, strconv.Itoa(p.gossip.Port))
 	}
 }
 
-// playersHost is the host for players of a node that listens for them everywhere. Players come from outside: a public address is better
-// for them than the one that nodes use among themselves, and anything is better than loopback.
-func (p *advertisedAddrs) playersHost() string {
+// hostAdvertisedToPlayers is the host for players of a node that listens for them everywhere. Players come from outside: a public address
+// is better for them than the one that nodes use among themselves, and anything is better than loopback.
+func (p *advertisedAddrs) hostAdvertisedToPlayers() string {
 	host, err := netip.ParseAddr(p.host)
 	internal := err == nil && host.IsLoopback()
 	isBetter := internal || !p.internetAddr.IsPrivate()

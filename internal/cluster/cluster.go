@@ -99,7 +99,7 @@ func New(o Options) (*Cluster, error) {
 	c.view.Store(&view{status: consensus.Status{WhyNotServing: "not started"}})
 
 	var err error
-	if c.machine, err = consensus.New(c.machineConfig()); err != nil {
+	if c.machine, err = consensus.New(c.consensusConfig()); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
 
@@ -120,7 +120,7 @@ func New(o Options) (*Cluster, error) {
 	return c, nil
 }
 
-func (c *Cluster) machineConfig() consensus.Config {
+func (c *Cluster) consensusConfig() consensus.Config {
 	o := &c.opt
 	cfg := consensus.Config{Self: c.self, Started: c.startedAt.UnixMilli(), Name: o.Cluster, Zone: o.Zone, Copies: o.Copies, Expect: o.Expect,
 		HasSeeds: len(o.Join) > 0, ServesWhenCutOff: o.Policy == Available, Store: o.Store, HasDir: o.Dir != nil,
@@ -208,7 +208,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 
 	c.gossip.stop()
 	c.lease.until.Store(0)
-	c.publishView(nil, consensus.Status{WhyNotServing: "stopped"})
+	c.publishMembersAndStatus(nil, consensus.Status{WhyNotServing: "stopped"})
 	return err
 }
 

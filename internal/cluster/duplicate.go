@@ -40,28 +40,28 @@ func (l *eventLoop) mustDelayDialing(now time.Time) bool {
 	}
 
 	for _, m := range l.members {
-		if l.isLiveWithOwnName(m) && !m.failedProbe {
+		if l.isLiveDuplicateOfSelf(m) && !m.failedProbe {
 			return true
 		}
 	}
 	return false
 }
 
-// isLiveWithOwnName reports whether gossip lists m as a live node with this node's name.
-func (l *eventLoop) isLiveWithOwnName(m *member) bool {
+// isLiveDuplicateOfSelf reports whether gossip lists m as a live node with this node's name.
+func (l *eventLoop) isLiveDuplicateOfSelf(m *member) bool {
 	isLive := m.isAliveInGossip && !m.hasLeft && m.incompatibility == ""
 	return isLive && m.id.Name == l.self.Name
 }
 
-// probeDuplicates asks the nodes with this node's name whether they are alive. It does so only while this node starts.
-func (l *eventLoop) probeDuplicates(now time.Time) {
+// probeNodesWithSameName asks the nodes with this node's name whether they are alive. It does so only while this node starts.
+func (l *eventLoop) probeNodesWithSameName(now time.Time) {
 	if l.meta.HasServed {
 		return
 	}
 
 	for _, m := range l.members {
 		wasProbed := m.isProbing || now.Sub(m.probedAt) < duplicateProbeInterval
-		if !l.isLiveWithOwnName(m) || wasProbed || l.activeProbes >= maxDuplicateProbes {
+		if !l.isLiveDuplicateOfSelf(m) || wasProbed || l.activeProbes >= maxDuplicateProbes {
 			continue
 		}
 		m.isProbing = true
@@ -88,7 +88,7 @@ func (l *eventLoop) handleDuplicateProbeResult(id shard.NodeID, isAlive bool) {
 	}
 	m.isProbing = false
 	m.failedProbe = !isAlive
-	if hasDuplicate := isAlive && l.isLiveWithOwnName(m); hasDuplicate && !l.meta.HasServed && l.shouldYieldName(&m.meta) {
+	if hasDuplicate := isAlive && l.isLiveDuplicateOfSelf(m); hasDuplicate && !l.meta.HasServed && l.shouldYieldName(&m.meta) {
 		l.cluster.stopWithError(fmt.Errorf("%w (%s at %s)", ErrDuplicate, id, m.addr))
 	}
 }

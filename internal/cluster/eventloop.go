@@ -40,7 +40,7 @@ type eventLoop struct {
 	allowedUpdatedAt time.Time // when updateAllowedPeers last computed its set; zero: it has changed
 
 	firstGossipAt                   time.Time // when gossip reported the first other node
-	activeProbes                    int       // number of duplicates that are being probed, see probeDuplicates
+	activeProbes                    int       // number of duplicates that are being probed, see probeNodesWithSameName
 	nameTakenSince, nameTakenLastAt time.Time // when others first and last refused this node because its name is taken
 	isLeaving                       bool
 }
@@ -107,7 +107,7 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 	}
 
 	l.stepWithSuspendCheck(consensus.Tick{})
-	l.probeDuplicates(now)
+	l.probeNodesWithSameName(now)
 	if l.mustPublish || len(in.gossip)+len(in.links) > 0 {
 		l.mustPublish = true
 		l.refreshedAt = time.Time{}
@@ -130,11 +130,11 @@ func (l *eventLoop) handleConsensusEvent(ev consensus.Event, now time.Time) {
 	case consensus.Leave:
 		l.leaveGossip()
 	case consensus.Forget:
-		l.removeDeadMember(ev.Name)
+		l.forgetDeadMember(ev.Name)
 		l.mustPublish = true
 	case consensus.MessageReceived:
 		if ev.Forget != "" {
-			l.removeDeadMember(ev.Forget)
+			l.forgetDeadMember(ev.Forget)
 		}
 		if ev.Goodbye {
 			m := l.getOrAddMember(ev.From, now)
@@ -180,7 +180,7 @@ func (l *eventLoop) stepMachineAndRunActions(ev consensus.Event) {
 		case consensus.QueryClaim:
 			l.cluster.tasks.Go(func() { l.cluster.Submit(a.Execute(l.ctx, l.cluster.opt.Database)) })
 		case consensus.Notice:
-			l.reportNotice(a)
+			l.logAndEmitNotice(a)
 		case consensus.Stop:
 			l.cluster.stopWithError(a.Err)
 		}
@@ -210,8 +210,8 @@ func (l *eventLoop) installTable(t *shard.Table) {
 	l.emitEvent(EventTable, shard.NodeID{Name: l.status.Leader}, fmt.Sprintf("term %d with %d nodes", t.Term, len(t.Nodes)))
 }
 
-// reportNotice tells operators of a founding or a loss. Only the node that made the table does.
-func (l *eventLoop) reportNotice(n consensus.Notice) {
+// logAndEmitNotice tells operators of a founding or a loss. Only the node that made the table does.
+func (l *eventLoop) logAndEmitNotice(n consensus.Notice) {
 	level := slog.LevelWarn
 	switch n.Kind {
 	case consensus.Malformed:
@@ -342,7 +342,7 @@ func (l *eventLoop) publishStatus(now time.Time) {
 	}
 
 	l.publishReportAndMeta()
-	l.cluster.publishView(l.memberList, l.status)
+	l.cluster.publishMembersAndStatus(l.memberList, l.status)
 	l.cluster.metrics.leader.Set(float64(max(compareBools(l.status.Leader == l.self.Name, false), 0)))
 	for _, problem := range l.status.Problems {
 		l.cluster.rareLog.Warn(problem, "the cluster needs an operator", "problem", problem)

@@ -54,15 +54,15 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 
 	now := state()
 	dead := now == stateDead.String()
-	if now != "" && !dead && !c.isMissingMember(name) { // a live node may wait until its old data directory is given up
+	if now != "" && !dead && !c.isListedAsMissing(name) { // a live node may wait until its old data directory is given up
 		return fmt.Errorf("forget %s: %w, as %s sees it %s; drain it, or wait until it is dead", name, ErrLive, c.self.Name, now)
 	}
-	if !dead && !c.isMissingMember(name) {
+	if !dead && !c.isListedAsMissing(name) {
 		return fmt.Errorf("forget %s: %w", name, ErrUnknown)
 	}
 
 	c.Submit(consensus.Forget{Name: name})
-	for c.isMissingMember(name) || state() == stateDead.String() {
+	for c.isListedAsMissing(name) || state() == stateDead.String() {
 		wait.Sleep(ctx, pollInterval)
 		if ctx.Err() != nil {
 			return fmt.Errorf("forget %s: the leader has not done it yet. That needs a majority of the voters: without one, see gamed recover: %w",
@@ -72,13 +72,13 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	return nil
 }
 
-// isMissingMember reports whether the table waits for a node with this name.
-func (c *Cluster) isMissingMember(name string) bool {
+// isListedAsMissing reports whether the table waits for a node with this name.
+func (c *Cluster) isListedAsMissing(name string) bool {
 	return slices.ContainsFunc(c.agreed.Load().Missing, func(m shard.Missing) bool { return m.ID.Name == name })
 }
 
-// removeDeadMember removes a dead node that an operator has given up from the members.
-func (l *eventLoop) removeDeadMember(name string) {
+// forgetDeadMember removes a dead node that an operator has given up from the members.
+func (l *eventLoop) forgetDeadMember(name string) {
 	maps.DeleteFunc(l.members, func(id shard.NodeID, m *member) bool { return id.Name == name && m.state == stateDead })
 }
 

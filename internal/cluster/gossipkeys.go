@@ -82,8 +82,8 @@ func newGossipRefusalCounters(reg prometheus.Registerer) *gossipRefusalCounters 
 var keyErrorPattern = regexp.MustCompile("Decrypt packet failed|no installed keys could decrypt|" +
 	"encryption is configured but remote state is not encrypted|remote state is encrypted and encryption is not configured")
 
-// countLogLine checks whether a line of memberlist's log reports a sender from outside the cluster. A nil receiver counts nothing.
-func (c *gossipRefusalCounters) countLogLine(line []byte) {
+// countRefusalInLogLine checks whether a line of memberlist's log reports a sender from outside the cluster. A nil receiver counts nothing.
+func (c *gossipRefusalCounters) countRefusalInLogLine(line []byte) {
 	switch {
 	case c == nil:
 	case bytes.Contains(line, []byte("unacceptable label")):

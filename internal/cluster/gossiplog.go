@@ -39,7 +39,7 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	}
 
 	text = bytes.TrimPrefix(text, []byte("memberlist: "))
-	w.refusals.countLogLine(text)
+	w.refusals.countRefusalInLogLine(text)
 	message := string(text)
 	if !w.log.To.Enabled(context.Background(), level) {
 		return len(line), nil

@@ -50,7 +50,7 @@ type member struct {
 	isDraining      bool
 	incompatibility string    // why it can never be a member; "" if it can
 	isVerified      bool      // it had a link to this node, so its certificate vouches for it. From then on gossip can no longer replace meta
-	failedProbe     bool      // for a node with this node's name: it does not answer, see probeDuplicates
+	failedProbe     bool      // for a node with this node's name: it does not answer, see probeNodesWithSameName
 	isProbing       bool      // it is being probed right now
 	probedAt        time.Time // when it was last probed
 	changedAt       time.Time // when its link, or gossip's report about it, last changed
@@ -74,7 +74,7 @@ func (l *eventLoop) computeMemberState(m *member) memberState {
 		return stateDraining
 	case m.isLinked:
 		return stateAlive
-	case m.isAliveInGossip && !m.hasLeft && !l.isSuperseded(m):
+	case m.isAliveInGossip && !m.hasLeft && !l.isReplacedByOtherProcess(m):
 		return stateSuspect
 	}
 	return stateDead
@@ -181,8 +181,8 @@ func compareBools(a, b bool) int {
 	return -1
 }
 
-// isSuperseded reports whether another process of the member's name is linked, or is this node.
-func (l *eventLoop) isSuperseded(m *member) bool {
+// isReplacedByOtherProcess reports whether another process of the member's name is linked, or is this node.
+func (l *eventLoop) isReplacedByOtherProcess(m *member) bool {
 	if m.id.Name == l.self.Name {
 		return true
 	}
@@ -205,7 +205,7 @@ func (l *eventLoop) buildSeedView(now time.Time) *seedView {
 		case m.addr == "":
 		case m.incompatibility != "" && m.isAliveInGossip, m.isAliveInGossip && (m.isLinked || now.Sub(m.changedAt) < recontactAfter):
 			v.alive[m.addr] = true
-		case m.incompatibility == "" && !m.hasLeft && !l.isSuperseded(m):
+		case m.incompatibility == "" && !m.hasLeft && !l.isReplacedByOtherProcess(m):
 			v.lost = append(v.lost, m.addr)
 		}
 	}

@@ -97,7 +97,7 @@ func (s *seedJoiner) contactUnlinkedNodes(ctx context.Context) {
 			defer func() { <-slots }()
 			if err := s.contact(a); err != nil {
 				s.metrics.contactsFailed.Inc()
-				s.handleContactFailure(a, err)
+				s.recordAndLogContactFailure(a, err)
 				return
 			}
 			s.metrics.contactsMade.Inc()
@@ -106,9 +106,9 @@ func (s *seedJoiner) contactUnlinkedNodes(ctx context.Context) {
 	wg.Wait()
 }
 
-// handleContactFailure logs a contact that failed. If the other side accepted the connection and closed it again, a warning is logged once
-// for its address, because nodes of other clusters answer in this way.
-func (s *seedJoiner) handleContactFailure(addr string, err error) {
+// recordAndLogContactFailure logs a contact that failed. If the other side accepted the connection and closed it again, a warning is logged
+// once for its address, because nodes of other clusters answer in this way.
+func (s *seedJoiner) recordAndLogContactFailure(addr string, err error) {
 	s.recordUnreachable(addr, err)
 	s.mu.Lock()
 	defer s.mu.Unlock()

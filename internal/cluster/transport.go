@@ -198,7 +198,7 @@ func (t *transport) applyAddrOverride(a memberlist.Address) memberlist.Address {
 // WriteToAddress implements memberlist.NodeAwareTransport. Packets to nodes that are cut off are lost, as in a real split.
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	a = t.applyAddrOverride(a)
-	if t.isCutOff(a) {
+	if t.isBlocked(a) {
 		return time.Now(), nil
 	}
 	return t.gossipPort.WriteToAddress(b, a)
@@ -212,7 +212,7 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	a = t.applyAddrOverride(a)
-	if t.isCutOff(a) {
+	if t.isBlocked(a) {
 		return nil, errCut
 	}
 
@@ -226,7 +226,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.wrapStream(c, nil), nil
 }
 
-func (t *transport) isCutOff(a memberlist.Address) bool {
+func (t *transport) isBlocked(a memberlist.Address) bool {
 	cut := t.cut.Load()
 	name, _, _ := strings.Cut(a.Name, "#")
 	return cut.names[name] || cut.addrs[a.Addr]

@@ -77,8 +77,8 @@ func (l *eventLoop) raftRoleOf(m *shard.Member) string {
 	return "learner"
 }
 
-// publishView publishes a new view.
-func (c *Cluster) publishView(members []Member, status consensus.Status) {
+// publishMembersAndStatus publishes a new view.
+func (c *Cluster) publishMembersAndStatus(members []Member, status consensus.Status) {
 	c.view.Store(&view{members: members, status: status})
 	ready := 0.0
 	if status.WhyNotServing == "" {
@@ -89,7 +89,7 @@ func (c *Cluster) publishView(members []Member, status consensus.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.cuts) > 0 && members != nil {
-		c.updateGossipCuts(members)
+		c.updateGossipBlocklist(members)
 	}
 }
 
@@ -257,13 +257,13 @@ func (c *Cluster) Cut(name string, on bool) {
 	} else {
 		delete(c.cuts, name)
 	}
-	c.updateGossipCuts(c.view.Load().members)
+	c.updateGossipBlocklist(c.view.Load().members)
 	c.mu.Unlock()
 	c.mesh.Cut(name, on)
 }
 
-// updateGossipCuts tells the gossip transport which nodes are cut off. Cluster.mu must be held.
-func (c *Cluster) updateGossipCuts(members []Member) {
+// updateGossipBlocklist tells the gossip transport which nodes are cut off. Cluster.mu must be held.
+func (c *Cluster) updateGossipBlocklist(members []Member) {
 	set := &cutSet{names: maps.Clone(c.cuts), addrs: map[string]bool{}}
 	for _, m := range members {
 		if c.cuts[m.Node.Name] && m.Gossip != "" {

@@ -63,7 +63,9 @@ func (c *Codec) compileSlice(t reflect.Type, elem *Codec) {
 		}
 		return elem.readElements(cur, (*sliceHeader)(p).data, n, size)
 	}
-	c.compileElementChecks(elem, size, func(p unsafe.Pointer) (unsafe.Pointer, int) { return (*sliceHeader)(p).data, (*sliceHeader)(p).len })
+	c.compileElementValidation(elem, size, func(p unsafe.Pointer) (unsafe.Pointer, int) {
+		return (*sliceHeader)(p).data, (*sliceHeader)(p).len
+	})
 }
 
 func (c *Codec) compileArray(t reflect.Type, elem *Codec) {
@@ -84,7 +86,7 @@ func (c *Codec) compileArray(t reflect.Type, elem *Codec) {
 		return elem.readElements(cur, p, n, size)
 	}
 
-	c.compileElementChecks(elem, size, func(p unsafe.Pointer) (unsafe.Pointer, int) { return p, n })
+	c.compileElementValidation(elem, size, func(p unsafe.Pointer) (unsafe.Pointer, int) { return p, n })
 	if elem.init != nil {
 		c.init = func(p unsafe.Pointer) {
 			for i := range n {
@@ -118,7 +120,7 @@ func (c *Codec) readElement(cur *reader, p unsafe.Pointer) error {
 	return nil
 }
 
-func (c *Codec) compileElementChecks(elem *Codec, size uintptr, elements func(unsafe.Pointer) (unsafe.Pointer, int)) {
+func (c *Codec) compileElementValidation(elem *Codec, size uintptr, elements func(unsafe.Pointer) (unsafe.Pointer, int)) {
 	c.check = func(p unsafe.Pointer) error {
 		if elem.check == nil {
 			return nil

@@ -47,7 +47,7 @@ func Fields(t reflect.Type) (list []Field) {
 // neverRequired is the field.requiredFrom of an optional field.
 const neverRequired = Strict + 1
 
-func (f *field) isOmitted(p unsafe.Pointer) bool {
+func (f *field) isOmittedAsEmpty(p unsafe.Pointer) bool {
 	return f.isEmpty != nil && f.isEmpty(unsafe.Add(p, f.offset))
 }
 
@@ -85,13 +85,13 @@ func (m *compiler) compileStruct(c *Codec, t reflect.Type) error {
 	c.write = func(b []byte, p unsafe.Pointer, depth int) []byte {
 		keys := len(list)
 		for _, f := range optional {
-			if f.isOmitted(p) {
+			if f.isOmittedAsEmpty(p) {
 				keys--
 			}
 		}
 		b = protocol.AppendMap(b, keys)
 		for i := range list {
-			if f := &list[i]; !f.isOmitted(p) {
+			if f := &list[i]; !f.isOmittedAsEmpty(p) {
 				b = f.write(append(b, f.key...), unsafe.Add(p, f.offset), depth)
 			}
 		}

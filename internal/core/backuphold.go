@@ -19,8 +19,8 @@ type backupHold struct {
 // maxHeldBytes bounds the messages that wait. The rest are dropped, and their senders retry.
 const maxHeldBytes = 16 << 20
 
-// holdDuringBackup keeps a durable message or its outcome while a backup runs. Then the caller must not post it to its entity.
-func (h *backupHold) holdDuringBackup(e *envelope.Envelope) (isHeld bool) {
+// holdIfDurableMessage keeps a durable message or its outcome while a backup runs. Then the caller must not post it to its entity.
+func (h *backupHold) holdIfDurableMessage(e *envelope.Envelope) (isHeld bool) {
 	if e.Kind != envelope.Deliver && e.Kind != envelope.Delivered {
 		return false
 	}

@@ -17,19 +17,19 @@ import (
 // that is in the sum.
 func (l localNode) startTallyCollection(m *tally.Collect) {
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(max(collectTimeout, m.Wait))}
-	time.AfterFunc(0, c.closeRoundAfterNotices) // on another goroutine: this one may hold a partition's lock
+	time.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
 }
 
 // settleInterval is how often a node checks whether the calls that a Collect waits for have been answered.
 const settleInterval = 10 * time.Millisecond
 
-// reportWhenCallsAnswered tells the room when this node has no open call for the topic that came before the given moment.
-func (c *Core) reportWhenCallsAnswered(a tally.Attempt, receivedBefore, deadline time.Time) {
+// notifyRoomWhenCallsAnswered tells the room when this node has no open call for the topic that came before the given moment.
+func (c *Core) notifyRoomWhenCallsAnswered(a tally.Attempt, receivedBefore, deadline time.Time) {
 	switch now := time.Now(); {
 	case !c.Gateway.HasOpenCallBefore(a.Topic, receivedBefore):
 		_ = c.Router.Route(envelope.Pack(envelope.RoomKey(a.Topic), (*tally.Settled)(&a))) // if this is lost, the room asks again
 	case now.Before(deadline) && !c.closed.Load():
-		time.AfterFunc(settleInterval, func() { c.reportWhenCallsAnswered(a, receivedBefore, deadline) })
+		time.AfterFunc(settleInterval, func() { c.notifyRoomWhenCallsAnswered(a, receivedBefore, deadline) })
 	}
 }
 
@@ -51,21 +51,21 @@ const (
 	collectInterval = 2 * time.Millisecond
 )
 
-func (c *tallyCollection) shouldAbort() bool {
+func (c *tallyCollection) isExpiredOrTableChanged() bool {
 	return c.ownersTable.Load() != c.table && c.table != nil || time.Now().After(c.deadline) || c.closed.Load()
 }
 
-// closeRoundAfterNotices waits until all members have received the room's notices. Then it closes the round, so that no worker adds to it
-// any more, and continues with sumAndSend.
-func (c *tallyCollection) closeRoundAfterNotices() {
-	if c.shouldAbort() {
+// closeRoundOnceMembersNotified waits until all members have received the room's notices. Then it closes the round, so that no worker adds
+// to it any more, and continues with sumWorkerTalliesAndSend.
+func (c *tallyCollection) closeRoundOnceMembersNotified() {
+	if c.isExpiredOrTableChanged() {
 		return
 	}
 
 	c.table = c.ownersTable.Load()
 	c.unbuilt = c.Building()
 	if c.table == nil { // a table is just being installed
-		time.AfterFunc(collectInterval, c.closeRoundAfterNotices)
+		time.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
 		return
 	}
 
@@ -76,32 +76,32 @@ func (c *tallyCollection) closeRoundAfterNotices() {
 			lacksNotice.Store(true)
 		}
 	}, func(blocked []*shard.Worker) {
-		if c.mustWaitFor(blocked) {
+		if c.anyHasTallyOrMembers(blocked) {
 			return
 		}
 		once.Do(func() {
 			switch {
-			case c.shouldAbort():
+			case c.isExpiredOrTableChanged():
 			case lacksNotice.Load():
-				time.AfterFunc(collectInterval, c.closeRoundAfterNotices)
+				time.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
 			case c.gate.Close(time.Now(), c.Topic, c.Round, c.Number, c.table.OwnerTerm, c.unbuilt):
-				time.AfterFunc(0, c.sumAndSend) // on another goroutine: this one may hold a worker's lock
+				time.AfterFunc(0, c.sumWorkerTalliesAndSend) // on another goroutine: this one may hold a worker's lock
 			}
 		})
 	})
 }
 
-// mustWaitFor reports whether one of these blocked workers may have something for the sum. Only then the sum has to wait for it.
-func (c *tallyCollection) mustWaitFor(blocked []*shard.Worker) bool {
-	return slices.ContainsFunc(blocked, func(w *shard.Worker) bool {
+// anyHasTallyOrMembers reports whether one of these blocked workers may have something for the sum. Only then the sum has to wait for it.
+func (c *tallyCollection) anyHasTallyOrMembers(stuck []*shard.Worker) bool {
+	return slices.ContainsFunc(stuck, func(w *shard.Worker) bool {
 		l := w.Local.(*workerState)
 		return l.player.HasMemberOf(c.Topic) || l.tallies.Has(c.Topic, c.Round)
 	})
 }
 
-// sumAndSend adds the tallies of all workers and answers.
-func (c *tallyCollection) sumAndSend() {
-	if c.shouldAbort() {
+// sumWorkerTalliesAndSend adds the tallies of all workers and answers.
+func (c *tallyCollection) sumWorkerTalliesAndSend() {
+	if c.isExpiredOrTableChanged() {
 		return
 	}
 
@@ -117,16 +117,16 @@ func (c *tallyCollection) sumAndSend() {
 		sum.Merge(t)
 		isReplicated = isReplicated && l.player.AreTalliesReplicated(c.Topic)
 	}, func(blocked []*shard.Worker) {
-		if c.mustWaitFor(blocked) {
+		if c.anyHasTallyOrMembers(blocked) {
 			return
 		}
 		once.Do(func() {
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
-			case c.shouldAbort():
+			case c.isExpiredOrTableChanged():
 			case !isReplicated:
-				time.AfterFunc(collectInterval, c.sumAndSend)
+				time.AfterFunc(collectInterval, c.sumWorkerTalliesAndSend)
 			default:
 				c.sendSumToRoom(&sum)
 			}

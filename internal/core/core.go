@@ -96,7 +96,7 @@ type Core struct {
 	isCutOff        atomic.Bool
 	sent            atomic.Uint64
 	ownersTable     atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
-	failoverEnd     atomic.Pointer[time.Time]   // when the last failover ends, see beginFailover; nil: there was none
+	failoverEnd     atomic.Pointer[time.Time]   // when the last failover ends, see beginFailoverGracePeriod; nil: there was none
 
 	partitionsGained, partitionsLost prometheus.Counter
 
@@ -172,7 +172,7 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 		Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
 
-	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, SendCommitted: c.sendFromEntity,
+	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, SendCommitted: c.sendToNodeOrEntity,
 		Filled: func(table uint64, partitions shard.PartitionSet) {
 			cluster.Submit(consensus.Filled{Table: table, Partitions: partitions})
 		},
@@ -195,7 +195,7 @@ func (c *Core) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 
-	wg.Go(func() { c.pushDegradedChanges(ctx) })
+	wg.Go(func() { c.broadcastDegradedStatusLoop(ctx) })
 	tick := time.NewTimer(tickInterval)
 	defer tick.Stop()
 

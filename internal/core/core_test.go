@@ -120,7 +120,7 @@ func TestATakeOverGoesFirst(t *testing.T) {
 	for built, want := range map[time.Duration]time.Duration{100 * time.Millisecond: 200 * time.Millisecond, time.Hour: maxFailover} {
 		synctest.Test(t, func(t *testing.T) {
 			c, conn, _ := newGateway(t, &fakeCluster{})
-			began, done := time.Now(), c.beginFailover(2)
+			began, done := time.Now(), c.beginFailoverGracePeriod(2)
 			done()
 			defer time.AfterFunc(built, done).Stop()
 			c.setDegraded(true)

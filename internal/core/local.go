@@ -41,21 +41,21 @@ func (c *Core) newEntity(w *shard.Worker, key string) shard.Entity {
 
 // Post implements shard.Local.
 func (l localNode) Post(e *envelope.Envelope) error {
-	if l.shouldDropWhileCutOff(e) || l.backupHold.holdDuringBackup(e) {
+	if l.isDurableMessageWhileCutOff(e) || l.backupHold.holdIfDurableMessage(e) {
 		return nil
 	}
 	return l.Workers.Post(e)
 }
 
-// shouldDropWhileCutOff reports whether a message of Deliver must wait in its sender, because this node is cut off. The state of its sender
-// or of its receiver may be overwritten afterwards, and then the message would count twice or not at all.
-func (c *Core) shouldDropWhileCutOff(e *envelope.Envelope) bool {
+// isDurableMessageWhileCutOff reports whether a message of Deliver must wait in its sender, because this node is cut off. The state of its
+// sender or of its receiver may be overwritten afterwards, and then the message would count twice or not at all.
+func (c *Core) isDurableMessageWhileCutOff(e *envelope.Envelope) bool {
 	return (e.Kind == envelope.Deliver || e.Kind == envelope.Delivered) && c.isCutOff.Load()
 }
 
 // Send implements shard.Mesh.
 func (l localNode) Send(to shard.NodeID, e *envelope.Envelope) error {
-	if l.shouldDropWhileCutOff(e) {
+	if l.isDurableMessageWhileCutOff(e) {
 		return nil
 	}
 	if e.Link != 0 && e.Link != uint32(l.opt.Cluster.Link(to))+1 {
@@ -74,8 +74,8 @@ func (l localNode) Send(to shard.NodeID, e *envelope.Envelope) error {
 	return err
 }
 
-// sendFromEntity sends a message of an entity to a node or, if node is zero, to the entity of its key.
-func (c *Core) sendFromEntity(e *envelope.Envelope, node shard.NodeID) {
+// sendToNodeOrEntity sends a message of an entity to a node or, if node is zero, to the entity of its key.
+func (c *Core) sendToNodeOrEntity(e *envelope.Envelope, node shard.NodeID) {
 	var err error
 	switch {
 	case e.Kind == envelope.Out && e.Topic == "" && node == c.Router.Self(): // the hot path: an answer for a socket of this node
@@ -117,7 +117,7 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	case envelope.Share:
 		envelope.Open(e, func(m *membership.Share) { l.Players.Shares.Put(time.Now(), m) })
 	case envelope.Settle:
-		envelope.Open(e, func(m *tally.Settle) { l.reportWhenCallsAnswered(m.Attempt, time.Now(), time.Now().Add(m.Wait)) })
+		envelope.Open(e, func(m *tally.Settle) { l.notifyRoomWhenCallsAnswered(m.Attempt, time.Now(), time.Now().Add(m.Wait)) })
 	case envelope.Reopen:
 		envelope.Open(e, func(m *tally.Reopen) { l.gate.Begin(time.Now(), m.Topic, m.Round, m.Number) })
 	case envelope.Collect:
@@ -145,10 +145,10 @@ func (l localNode) HandleRefused(from envelope.NodeID, e *envelope.Envelope, rea
 		}
 	case envelope.RollCall:
 		if errors.Is(reason, shard.ErrBusy) { // otherwise the next link begins with a roll call
-			l.notifyRoomOfFailedSend(*e)
+			l.notifyRoomOfFailedRelaySend(*e)
 		}
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach:
-		l.notifyRoomOfFailedSend(*e)
+		l.notifyRoomOfFailedRelaySend(*e)
 	case envelope.Gone, envelope.Dropped, envelope.Removed, envelope.NoMember: // these are sent only once, so they must arrive
 		l.Router.RetryLater(e)
 	case envelope.Reply, envelope.Returned:
@@ -160,8 +160,8 @@ func (l localNode) HandleRefused(from envelope.NodeID, e *envelope.Envelope, rea
 	}
 }
 
-// notifyRoomOfFailedSend tells a room that a message to one of its relays could not be sent.
-func (l localNode) notifyRoomOfFailedSend(e envelope.Envelope) {
+// notifyRoomOfFailedRelaySend tells a room that a message to one of its relays could not be sent.
+func (l localNode) notifyRoomOfFailedRelaySend(e envelope.Envelope) {
 	payload := e.Payload
 	e.Payload = nil
 	if e.Kind == envelope.Attach || e.Kind == envelope.RollCall {

@@ -25,8 +25,8 @@ func (c *Core) Install(t *shard.Table) {
 
 	old := c.Router.Table()
 	hasDiverged := old.IsCutOff && !t.IsCutOff || !t.Follows(old) // the clients here have seen states that do not count any more
-	hasOtherNodes := !slices.Equal(old.Nodes, t.Nodes) || old.IsCutOff != t.IsCutOff
-	moved := old.OwnerTerm != t.OwnerTerm || hasOtherNodes || hasDiverged
+	nodesChanged := !slices.Equal(old.Nodes, t.Nodes) || old.IsCutOff != t.IsCutOff
+	moved := old.OwnerTerm != t.OwnerTerm || nodesChanged || hasDiverged
 	c.isCutOff.Store(old.IsCutOff || t.IsCutOff)
 	defer c.isCutOff.Store(t.IsCutOff)
 
@@ -37,8 +37,8 @@ func (c *Core) Install(t *shard.Table) {
 	change := c.Partitions.Install(t)
 	c.Router.Install(t)
 	if moved {
-		c.releaseLostPartitions(t, change.Lost, hasOtherNodes || hasDiverged)
-		c.activateGainedPartitions(t, change, hasOtherNodes)
+		c.releaseLostPartitions(t, change.Lost, nodesChanged || hasDiverged)
+		c.activateGainedPartitions(t, change, nodesChanged)
 		c.ownersTable.Store(t)
 	}
 
@@ -61,7 +61,7 @@ func (c *Core) Clear(clearFiles func() error) (isCleared bool, err error) {
 }
 
 // releaseLostPartitions makes the workers drop the entities that this node does not own any more, and tell the others of the new table.
-func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, hasOtherNodes bool) {
+func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, nodesChanged bool) {
 	c.partitionsLost.Add(float64(len(lost)))
 	var stopped shard.PartitionSet // a partition that starts from the store is lost, even if this node gets it again
 	for _, partition := range lost {
@@ -73,7 +73,7 @@ func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, hasOtherNode
 		return owner == c.Router.Self() && !stopped.Has(partition)
 	}
 	c.Workers.Each(func(w *shard.Worker) {
-		w.Release(isOwned, t.Has, hasOtherNodes, func(key string, partition uint16, s *state.Change) {
+		w.Release(isOwned, t.Has, nodesChanged, func(key string, partition uint16, s *state.Change) {
 			c.Partitions.Put(key, partition, s.Sections())
 		})
 	}, func() { c.Partitions.Released(lost) })
@@ -81,7 +81,7 @@ func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, hasOtherNode
 
 // activateGainedPartitions builds the entities of partitions that this node has just got. Their timers have to run, and a tally needs all
 // players. It goes through the partitions of each worker one after the other. An entity that gets a message meanwhile is built at once.
-func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChange, hasOtherNodes bool) {
+func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChange, nodesChanged bool) {
 	c.partitionsGained.Add(float64(len(change.Gained)))
 	queues := make([][]uint16, c.Workers.Len())
 	c.mu.Lock()
@@ -95,8 +95,8 @@ func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChan
 	c.mu.Unlock()
 
 	done := func() {}
-	if hasOtherNodes {
-		done = c.beginFailover(len(queues))
+	if nodesChanged {
+		done = c.beginFailoverGracePeriod(len(queues))
 	}
 	for _, partitions := range queues {
 		c.activatePartitionsInOrder(partitions, t.Term, done)
@@ -106,15 +106,16 @@ func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChan
 // maxFailover is the longest time for which a failover holds other work back.
 const maxFailover = time.Second
 
-// beginFailover holds back new copies and the push "degraded", because players wait for the entities of a lost node. That lasts until each
-// queue has called done, and then as long again: the calls that have piled up come next. With few entities it is over in milliseconds.
-func (c *Core) beginFailover(queues int) (done func()) {
+// beginFailoverGracePeriod holds back new copies and the push "degraded", because players wait for the entities of a lost node. That lasts
+// until each queue has called done, and then as long again: the calls that have piled up come next. With few entities it is over in
+// milliseconds.
+func (c *Core) beginFailoverGracePeriod(workerCount int) (workerDone func()) {
 	began := time.Now()
 	built := new(atomic.Int64)
 	latest := new(began.Add(maxFailover))
 	c.failoverEnd.Store(latest)
 	return func() {
-		if built.Add(1) == int64(queues) {
+		if built.Add(1) == int64(workerCount) {
 			c.failoverEnd.CompareAndSwap(latest, new(began.Add(min(2*time.Since(began), maxFailover))))
 		}
 	}
@@ -173,18 +174,18 @@ func (c *Core) runPeriodicChecks(now time.Time) {
 	}
 }
 
-// setDegraded changes the state, and wakes pushDegradedChanges.
+// setDegraded changes the state, and wakes broadcastDegradedStatusLoop.
 func (c *Core) setDegraded(isDegraded bool) {
 	if c.degraded.Swap(isDegraded) != isDegraded {
 		wait.TrySignal(c.degradedChanged)
 	}
 }
 
-// pushDegradedChanges tells the clients of this node when it becomes degraded, and when that ends. The gateway sends it, because a new
-// owner does not know yet which players are connected.
+// broadcastDegradedStatusLoop tells the clients of this node when it becomes degraded, and when that ends. The gateway sends it, because a
+// new owner does not know yet which players are connected.
 //
 // It needs its own goroutine. Writing to all sockets can take a second, and the goroutine that installs tables also renews the lease.
-func (c *Core) pushDegradedChanges(ctx context.Context) {
+func (c *Core) broadcastDegradedStatusLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():

@@ -93,7 +93,7 @@ func (r *Runtime) startTask(w *shard.Worker, call *Call, arg []byte) {
 	if r.deps.Tasks.RestartsAfterMove(call.Topic, call.task) {
 		call.arg = append([]byte{}, arg...)
 	}
-	r.dirty |= call.dirtyFlag()
+	r.dirty |= call.sectionFlag()
 	var ok bool
 	if call.ref, ok = r.calls.Add(call, w.Now().Add(r.deps.Tasks.MaxDuration(call.Topic, call.task))); !ok {
 		r.ScheduleRetry(w.Now(), call)
@@ -106,7 +106,7 @@ func (r *Runtime) startTask(w *shard.Worker, call *Call, arg []byte) {
 func (r *Runtime) stopTasks(topic, tag string) {
 	for _, call := range r.filterOpenCalls(func(c *Call) bool { return c.task != "" && c.Topic == topic && c.tag == tag }) {
 		r.calls.Take(call.ref)
-		r.dirty |= call.dirtyFlag()
+		r.dirty |= call.sectionFlag()
 		r.sendToTaskPool(&tasks.Stop{Key: r.Key, Ref: call.ref})
 	}
 }
@@ -138,7 +138,7 @@ func (r *Runtime) HandleReply(w *shard.Worker, ref uint64, a part.Answer, flags 
 // reportAnswerToPart gives an answer to the part that called. If the entity is in quarantine, the part is told later, and then only that
 // the call failed.
 func (r *Runtime) reportAnswerToPart(w *shard.Worker, call *Call, a part.Answer) {
-	r.dirty |= call.dirtyFlag()
+	r.dirty |= call.sectionFlag()
 	if left := r.Quarantine.Remaining(w.Now()); left > 0 {
 		r.ScheduleRetry(w.Now().Add(left), call)
 		return

@@ -12,8 +12,8 @@ import (
 	"gamed/protocol"
 )
 
-// ensureDeliveries returns the entity's deliver.Endpoint, and makes it at the first use. Most entities never need one.
-func (r *Runtime) ensureDeliveries() *deliver.Endpoint {
+// ensureDeliveryEndpoint returns the entity's deliver.Endpoint, and makes it at the first use. Most entities never need one.
+func (r *Runtime) ensureDeliveryEndpoint() *deliver.Endpoint {
 	if r.deliveries == nil {
 		r.deliveries = &deliver.Endpoint{}
 	}
@@ -22,16 +22,16 @@ func (r *Runtime) ensureDeliveries() *deliver.Endpoint {
 
 // queueDurableMessage queues the message of an EffectDeliver, on the terms of this version of the game.
 func (r *Runtime) queueDurableMessage(w *shard.Worker, p *Part, e *part.Effect, isDurable bool) {
-	terms := r.deliveryTermsFor(e)
+	terms := r.receiverCompatibilityTerms(e)
 	ignored, hasHandler := hasOutcomeHandler(p, e.Event, e.Payload)
 	terms.IsDurable = isDurable
 	terms.LacksOutcomeHandler = !hasHandler
 	terms.SenderIgnores = ignored
-	r.ensureDeliveries().Add(&r.local.Change, w.Now(), p.Topic, e, terms)
+	r.ensureDeliveryEndpoint().Add(&r.local.Change, w.Now(), p.Topic, e, terms)
 }
 
-// deliveryTermsFor finds out whether the receiver could execute a message if it ran on this node.
-func (r *Runtime) deliveryTermsFor(e *part.Effect) deliver.Terms {
+// receiverCompatibilityTerms finds out whether the receiver could execute a message if it ran on this node.
+func (r *Runtime) receiverCompatibilityTerms(e *part.Effect) deliver.Terms {
 	name, id, _ := protocol.SplitTopic(e.Address.Topic)
 	var receiver part.Stater
 	switch g := r.deps.Games[name]; {
@@ -84,7 +84,7 @@ func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch) 
 	if r.IsBusy() {
 		return // the senders send them again
 	}
-	r.ensureDeliveries().Receive(&r.local.Change, w.Now(), r.Key, batch, &r.Outbox, func(m *deliver.Incoming) part.Answer {
+	r.ensureDeliveryEndpoint().Receive(&r.local.Change, w.Now(), r.Key, batch, &r.Outbox, func(m *deliver.Incoming) part.Answer {
 		a, isUnknown := r.executeIncomingMessage(w, m)
 		if isUnknown && m.MayWait {
 			a.Code = deliver.CodeUnknown
@@ -134,8 +134,8 @@ func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming) (
 
 // handleDeliveryOutcomes tells the parts the outcomes of the messages that they sent with Deliver.
 func (r *Runtime) handleDeliveryOutcomes(w *shard.Worker, outcomes *deliver.Outcomes) {
-	report := func(m *deliver.Sent) deliver.Disposition { return r.reportOutcomeToPart(w, m) }
-	r.ensureDeliveries().HandleOutcomes(&r.local.Change, w.Now(), r.Key, outcomes, &r.Outbox, report)
+	report := func(m *deliver.Sent) deliver.Disposition { return r.reportOutcomeOrDeadLetter(w, m) }
+	r.ensureDeliveryEndpoint().HandleOutcomes(&r.local.Change, w.Now(), r.Key, outcomes, &r.Outbox, report)
 	r.Timers.Release(actor.Closing)
 }
 
@@ -145,15 +145,15 @@ func (r *Runtime) retryPostponedOutcomes(w *shard.Worker) {
 		return
 	}
 	r.deliveries.RetryPostponedAt = time.Time{}
-	if r.deliveries.RetryPostponed(&r.local.Change, func(m *deliver.Sent) deliver.Disposition { return r.reportOutcomeToPart(w, m) }) {
-		r.deliveries.RetryPostponedAt = r.nextRetryTime(w)
+	if r.deliveries.RetryPostponed(&r.local.Change, func(m *deliver.Sent) deliver.Disposition { return r.reportOutcomeOrDeadLetter(w, m) }) {
+		r.deliveries.RetryPostponedAt = r.nextHandlerRetryTime(w)
 	}
 	r.Timers.Release(actor.Closing)
 }
 
-// reportOutcomeToPart gives the part the outcome of one message. If the message was durable, so is this change: the receiver may forget the
-// outcome once the sender has it.
-func (r *Runtime) reportOutcomeToPart(w *shard.Worker, m *deliver.Sent) deliver.Disposition {
+// reportOutcomeOrDeadLetter gives the part the outcome of one message. If the message was durable, so is this change: the receiver may
+// forget the outcome once the sender has it.
+func (r *Runtime) reportOutcomeOrDeadLetter(w *shard.Worker, m *deliver.Sent) deliver.Disposition {
 	if m.IsDurable && r.deps.Replica.CheckStorable(r.Key) != nil {
 		return deliver.RetrySoon
 	}
@@ -188,7 +188,7 @@ func (r *Runtime) runOutcomeHandler(w *shard.Worker, m *deliver.Sent) deliver.Di
 		return deliver.Postponed
 	}
 
-	hasPaidOut := r.isClosing(p) && r.Timers.Period(p.Scope(), actor.Closing) == 0
+	hasRunOnClose := r.isClosing(p) && r.Timers.Period(p.Scope(), actor.Closing) == 0
 	result := invokeEvenIfClosing(r, w, p, func(h part.Deliverer, c *part.Context) {
 		if m.IsDurable {
 			c.Durable()
@@ -200,7 +200,7 @@ func (r *Runtime) runOutcomeHandler(w *shard.Worker, m *deliver.Sent) deliver.Di
 	switch {
 	case result != resultDone:
 		return deliver.RetrySoon
-	case hasPaidOut && isTakenBack: // into a state that is about to be deleted
+	case hasRunOnClose && isTakenBack: // into a state that is about to be deleted
 		return deliver.DeadLetter
 	}
 	return deliver.Handled
@@ -219,12 +219,12 @@ func (r *Runtime) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) e
 		return err
 	}
 
-	deliveries := r.ensureDeliveries()
+	deliveries := r.ensureDeliveryEndpoint()
 	change := &r.local.Change
 	switch m := deliveries.TakeDeadLetter(change, id); {
 	case m != nil && isRetry: // under a new id, because the receiver remembers that it has refused the old one
 		e := &part.Effect{Address: m.To, Event: m.Event, Payload: m.Payload}
-		terms := r.deliveryTermsFor(e)
+		terms := r.receiverCompatibilityTerms(e)
 		terms.IsDurable = true
 		terms.LacksOutcomeHandler = true
 		deliveries.Add(change, w.Now(), m.Topic, e, terms)

@@ -49,7 +49,7 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 	}
 
 	if r.Timers.Len() > 0 {
-		r.syncPayoutTimer(w, p)
+		r.updateNeedsOnCloseMarker(w, p)
 	}
 }
 
@@ -79,7 +79,7 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 			continue
 		case t.Name == actor.Closing || t.Name == actor.Expiry:
 			result = resultUnknown
-			if needsOnClose := t.Name == actor.Closing || r.Timers.Has(t.Scope, actor.Payout); !needsOnClose || hasOnClose(p) {
+			if needsOnClose := t.Name == actor.Closing || r.Timers.Has(t.Scope, actor.NeedsOnClose); !needsOnClose || hasOnClose(p) {
 				result = r.closeAndDeletePart(w, p)
 			}
 		case !r.deliveries.IsFull():
@@ -90,7 +90,7 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 			r.Timers.Hold(t)
 		}
 		if result == resultFailed { // the timer keeps its period
-			r.Timers.Set(t.Scope, t.Name, r.nextRetryTime(w))
+			r.Timers.Set(t.Scope, t.Name, r.nextHandlerRetryTime(w))
 		}
 	}
 }

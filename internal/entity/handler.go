@@ -41,8 +41,8 @@ func (r *Runtime) QuarantineRefusal(w *shard.Worker) *part.Answer {
 	return nil
 }
 
-// nextRetryTime returns when a handler that failed may run again.
-func (r *Runtime) nextRetryTime(w *shard.Worker) time.Time {
+// nextHandlerRetryTime returns when a handler that failed may run again.
+func (r *Runtime) nextHandlerRetryTime(w *shard.Worker) time.Time {
 	return w.Now().Add(max(RetryEvery, r.Quarantine.Remaining(w.Now())))
 }
 
@@ -65,7 +65,7 @@ func (r *Runtime) Call(w *shard.Worker, p *Part, isReplay bool) *part.Outcome {
 	}
 
 	out := r.local.Context.Outcome()
-	if refusal := r.refusalIfMustUndo(out, isReplay); refusal != nil {
+	if refusal := r.errorReplyIfRollbackNeeded(out, isReplay); refusal != nil {
 		r.rollBackPart(p)
 		return r.failureOutcome(refusal)
 	}
@@ -92,8 +92,8 @@ var (
 	interrupted  = part.Failed(protocol.CodeBusy, 0, "the call was interrupted: send it again")
 )
 
-// refusalIfMustUndo returns the answer if the handler of a call has to be undone, and otherwise nil.
-func (r *Runtime) refusalIfMustUndo(out *part.Outcome, isReplay bool) *part.Answer {
+// errorReplyIfRollbackNeeded returns the answer if the handler of a call has to be undone, and otherwise nil.
+func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome, isReplay bool) *part.Answer {
 	m := r.local.Context.Message
 	switch {
 	case out.Durable && r.deps.Replica.CheckStorable(r.Key) != nil:

@@ -15,8 +15,8 @@ func (r *Runtime) EnsureMonitors() *monitor.Set {
 	return r.Monitors
 }
 
-// answerWatcher answers an entity that watches this one.
-func (r *Runtime) answerWatcher(w *shard.Worker, m *monitor.Watch) {
+// answerWatchProbe answers an entity that watches this one.
+func (r *Runtime) answerWatchProbe(w *shard.Worker, m *monitor.Watch) {
 	var down part.DownReason
 	if r.Quarantine.Remaining(w.Now()) > 0 {
 		down = part.DownQuarantined
@@ -47,7 +47,7 @@ func (r *Runtime) runDueDownHandlers(w *shard.Worker) {
 		}
 		switch invoke(r, w, r.PartOf(scope), func(h part.Downed, c *part.Context) { h.Down(c, d) }) {
 		case resultFailed:
-			r.Monitors.Requeue(&r.local.Change, scope, d, r.nextRetryTime(w))
+			r.Monitors.Requeue(&r.local.Change, scope, d, r.nextHandlerRetryTime(w))
 		case resultUnknown:
 			r.Monitors.Requeue(&r.local.Change, scope, d, w.Now().Add(upgradeRetryDelay))
 		case resultDone:

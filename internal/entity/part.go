@@ -158,7 +158,7 @@ func (r *Runtime) Inspect(topic string) (snapshot []byte, timers []string) {
 // after the sale. It cannot run among the effects, because the part's last handler needs the context that they are in.
 func (r *Runtime) CloseIfAsked(w *shard.Worker) {
 	if p := r.closing; p != nil && r.closeAndDeletePart(w, p) != resultDone {
-		r.Timers.Set(p.Scope(), actor.Expiry, r.nextRetryTime(w))
+		r.Timers.Set(p.Scope(), actor.Expiry, r.nextHandlerRetryTime(w))
 	}
 }
 
@@ -191,16 +191,16 @@ func hasOnClose(p *Part) bool {
 	return ok && last.HasOnClose()
 }
 
-// syncPayoutTimer keeps the timer actor.Payout up to date. It marks an expiring part that has an OnClose. Otherwise, after a rollback to a
-// version without OnClose, the part would expire and never pay out.
-func (r *Runtime) syncPayoutTimer(w *shard.Worker, p *Part) {
+// updateNeedsOnCloseMarker keeps the timer actor.NeedsOnClose up to date. It marks an expiring part that has an OnClose. Otherwise, after a
+// rollback to a version without OnClose, the part would expire and never pay out.
+func (r *Runtime) updateNeedsOnCloseMarker(w *shard.Worker, p *Part) {
 	const never = 100 * 365 * 24 * time.Hour
-	switch expires, hasPayoutTimer := r.Timers.Has(p.Scope(), actor.Expiry), r.Timers.Has(p.Scope(), actor.Payout); {
-	case expires && !hasPayoutTimer && hasOnClose(p):
-		r.Timers.Set(p.Scope(), actor.Payout, w.Now().Add(never))
+	switch expires, hasMarker := r.Timers.Has(p.Scope(), actor.Expiry), r.Timers.Has(p.Scope(), actor.NeedsOnClose); {
+	case expires && !hasMarker && hasOnClose(p):
+		r.Timers.Set(p.Scope(), actor.NeedsOnClose, w.Now().Add(never))
 		r.dirty |= dirtyTimers
-	case hasPayoutTimer && !expires:
-		r.Timers.Cancel(p.Scope(), actor.Payout)
+	case hasMarker && !expires:
+		r.Timers.Cancel(p.Scope(), actor.NeedsOnClose)
 		r.dirty |= dirtyTimers
 	}
 }

@@ -95,7 +95,7 @@ type Runtime struct {
 	retries    []scheduledRetry
 	deliveries *deliver.Endpoint // nil: the entity has neither sent nor received a message of Deliver
 	closing    *Part             // see CloseIfAsked
-	dirty      dirtyFlags
+	dirty      sectionFlags
 }
 
 // RetryEvery is the shortest pause before a handler that failed runs again, for example that of a timer.
@@ -121,7 +121,7 @@ func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.Reply:
 		r.HandleReply(w, e.Ref, e.Answer(), e.Flags)
 	case envelope.Watch:
-		envelope.Open(e, func(m *monitor.Watch) { r.answerWatcher(w, m) })
+		envelope.Open(e, func(m *monitor.Watch) { r.answerWatchProbe(w, m) })
 	case envelope.Down:
 		envelope.Open(e, func(m *monitor.Down) { r.Monitors.HandleDown(&r.local.Change, w.Now(), r.deps.Replica.Router, m) })
 	case envelope.Deliver:
@@ -147,7 +147,7 @@ func (r *Runtime) HasChanged() bool { return r.dirty != 0 || !r.local.Change.Emp
 func (r *Runtime) Finish(w *shard.Worker) {
 	change := &r.local.Change
 	if r.dirty != 0 {
-		r.recordDirtySections(change, r.dirty)
+		r.putDirtySections(change, r.dirty)
 	}
 	if at, ok := r.Monitors.SendDueProbes(change, w.Now(), r.deps.Replica.Router, r.Key, &r.Outbox); ok {
 		w.WakeAt(at)

@@ -13,11 +13,11 @@ import (
 	"gamed/internal/state"
 )
 
-// dirtyFlags says which sections a message has changed. Finish records them; all other sections are recorded at once.
-type dirtyFlags uint8
+// sectionFlags says which sections a message has changed. Finish records them; all other sections are recorded at once.
+type sectionFlags uint8
 
 const (
-	dirtyTimers dirtyFlags = 1 << iota
+	dirtyTimers sectionFlags = 1 << iota
 	dirtyCalls
 	dirtyTasks
 )
@@ -40,33 +40,33 @@ type storedCall struct {
 	Ref uint64          `msgpack:"ref"`
 }
 
-// dirtyFlag returns the flag of the section in which a part's call is saved. Tasks that run again have a section of their own, because
+// sectionFlag returns the flag of the section in which a part's call is saved. Tasks that run again have a section of their own, because
 // their arguments are large.
-func (c *Call) dirtyFlag() dirtyFlags {
+func (c *Call) sectionFlag() sectionFlags {
 	if c.arg != nil {
 		return dirtyTasks
 	}
 	return dirtyCalls
 }
 
-func (r *Runtime) recordDirtySections(c *state.Change, dirty dirtyFlags) {
+func (r *Runtime) putDirtySections(c *state.Change, dirty sectionFlags) {
 	if dirty&dirtyTimers != 0 {
 		r.local.Scratch = r.Timers.Append(r.local.Scratch[:0], r.deps.Clock)
 		c.Put(actor.TimersSection, r.local.Scratch)
 	}
 	if dirty&dirtyCalls != 0 {
-		c.Put(callsSection, r.encodeCalls(dirtyCalls))
+		c.Put(callsSection, r.encodeOpenCalls(dirtyCalls))
 	}
 	if dirty&dirtyTasks != 0 {
-		c.Put(tasksSection, r.encodeCalls(dirtyTasks))
+		c.Put(tasksSection, r.encodeOpenCalls(dirtyTasks))
 	}
 }
 
-// encodeCalls encodes the parts' calls of one section into the worker's scratch buffer.
-func (r *Runtime) encodeCalls(section dirtyFlags) []byte {
+// encodeOpenCalls encodes the parts' calls of one section into the worker's scratch buffer.
+func (r *Runtime) encodeOpenCalls(section sectionFlags) []byte {
 	b := r.local.Scratch[:0]
 	r.EachCall(func(call *Call, _ bool) {
-		if call.Internal == nil && call.dirtyFlag() == section {
+		if call.Internal == nil && call.sectionFlag() == section {
 			b = envelope.AppendItem(b, &storedCall{Topic: call.Topic, Tag: call.tag, Task: call.task, Arg: call.arg})
 		}
 	})
@@ -76,7 +76,7 @@ func (r *Runtime) encodeCalls(section dirtyFlags) []byte {
 
 // Record adds the runtime's sections to the entity's whole state.
 func (r *Runtime) Record(c *state.Change) {
-	r.recordDirtySections(c, dirtyTimers|dirtyCalls|dirtyTasks)
+	r.putDirtySections(c, dirtyTimers|dirtyCalls|dirtyTasks)
 	r.Outbox.AddOwnSections(c)
 	r.Monitors.Record(c)
 	r.deliveries.Record(c)
@@ -130,15 +130,15 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 	r.Outbox.Restored(r.deps.Replica, r.Key, sections, r.host.Record)
 }
 
-// resumeOrFailStoredCalls loads the calls that waited for an answer. Those in moved stay open. The answers to the others may be lost with
-// the old owner, so they fail at once.
-func (r *Runtime) resumeOrFailStoredCalls(now time.Time, stored, moved []storedCall) {
+// resumeOrFailStoredCalls loads the calls that waited for an answer. Those in handedOver stay open. The answers to the others may be lost
+// with the old owner, so they fail at once.
+func (r *Runtime) resumeOrFailStoredCalls(now time.Time, stored, handedOver []storedCall) {
 	for _, s := range stored {
-		i := slices.IndexFunc(moved, func(m storedCall) bool { return m.Topic == s.Topic && m.Tag == s.Tag })
+		i := slices.IndexFunc(handedOver, func(m storedCall) bool { return m.Topic == s.Topic && m.Tag == s.Tag })
 		if i >= 0 {
-			call := &Call{Topic: s.Topic, tag: s.Tag, To: moved[i].To, ref: moved[i].Ref}
+			call := &Call{Topic: s.Topic, tag: s.Tag, To: handedOver[i].To, ref: handedOver[i].Ref}
 			if r.calls.Resume(call.ref, call, now.Add(part.CallTimeout)) {
-				moved = slices.Delete(moved, i, i+1)
+				handedOver = slices.Delete(handedOver, i, i+1)
 				continue
 			}
 		}

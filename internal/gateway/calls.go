@@ -266,7 +266,7 @@ func (c *openCalls) closeAnsweredCalls(frames []byte) (forClient []byte) {
 			c.bytes -= int(c.open[0].size)
 			c.open = c.open[1:]
 		} else if ok {
-			inDoubt = c.hasResent && c.isBusyReplyToResend(ref, frame)
+			inDoubt = c.hasResent && c.isBusyReplyForResentCall(ref, frame)
 			drop = c.closeCall(ref) || inDoubt
 		}
 
@@ -289,9 +289,9 @@ func (c *openCalls) closeAnsweredCalls(frames []byte) (forClient []byte) {
 	return out
 }
 
-// isBusyReplyToResend reports whether a reply says busy to a call that was sent twice. The first one may be running in a slow handler, so
-// the client must not conclude that the call was turned away.
-func (c *openCalls) isBusyReplyToResend(ref uint64, frame []byte) bool {
+// isBusyReplyForResentCall reports whether a reply says busy to a call that was sent twice. The first one may be running in a slow handler,
+// so the client must not conclude that the call was turned away.
+func (c *openCalls) isBusyReplyForResentCall(ref uint64, frame []byte) bool {
 	if i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref }); i < 0 || !c.open[i].wasResent {
 		return false
 	}
@@ -300,7 +300,7 @@ func (c *openCalls) isBusyReplyToResend(ref uint64, frame []byte) bool {
 }
 
 // closeCall closes the call ref. It returns true if the client has an answer already.
-func (c *openCalls) closeCall(ref uint64) (wasAnswered bool) {
+func (c *openCalls) closeCall(ref uint64) (isDuplicateReply bool) {
 	i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref })
 	if i < 0 {
 		return c.indexOfClosed(ref) >= 0

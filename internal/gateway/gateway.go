@@ -49,7 +49,7 @@ type Gateway struct {
 	links       func(envelope.NodeID) uint64
 	shards      [64]socketMap
 	socketCache [1 << 14]atomic.Pointer[socket] // cache of sockets found last, by the low bits of the connection's ID
-	busy        busySockets
+	busy        socketsWithOpenCalls
 	lastTable   *shard.Table // the newest table that had this node in it; used by TableChanged alone
 }
 
@@ -68,7 +68,7 @@ type socket struct {
 	calls           openCalls
 	sentRoute       route  // the route by which hello and calls were sent; zero: they have to be sent
 	refusals        []byte // to send before the next calls, see refuseCalls
-	own             ownStream
+	own             playerPushStream
 	topicsWithState []string // the topics whose state the client has got
 }
 
@@ -80,7 +80,7 @@ type pendingHello struct {
 
 // New returns a gateway without sockets. links returns the number of the current mesh link to a node.
 func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) uint64) *Gateway {
-	g := &Gateway{router: router, clock: clock, links: links, busy: busySockets{all: map[*socket]struct{}{}}}
+	g := &Gateway{router: router, clock: clock, links: links, busy: socketsWithOpenCalls{all: map[*socket]struct{}{}}}
 	for i := range g.shards {
 		g.shards[i].conns = map[uint64]*socket{}
 	}
@@ -137,17 +137,17 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 }
 
 // Bye reports that the player leaves for good.
-func (g *Gateway) Bye(c Conn) { g.reportSocketEnded(g.findSocket(c.ID()), envelope.FlagBye) }
+func (g *Gateway) Bye(c Conn) { g.notifyOwnerOfSocketEnd(g.findSocket(c.ID()), envelope.FlagBye) }
 
 // Closed is the last call for a connection.
 func (g *Gateway) Closed(c Conn) {
 	sock := g.findSocket(c.ID())
-	g.reportSocketEnded(sock, 0)
+	g.notifyOwnerOfSocketEnd(sock, 0)
 	g.removeSocket(sock)
 }
 
-// reportSocketEnded reports the end of a socket to the player's owner, once.
-func (g *Gateway) reportSocketEnded(sock *socket, flags envelope.Flags) {
+// notifyOwnerOfSocketEnd reports the end of a socket to the player's owner, once.
+func (g *Gateway) notifyOwnerOfSocketEnd(sock *socket, flags envelope.Flags) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 	if sock.hasEnded {
@@ -155,7 +155,7 @@ func (g *Gateway) reportSocketEnded(sock *socket, flags envelope.Flags) {
 	}
 	sock.hasEnded = true
 	g.sendToOwner(sock, nil, time.Now(), 0) // the last refusals
-	g.sendGoneWithRetry(envelope.NewGone(sock.key, sock.id, flags), time.Now().Add(notifyTimeout))
+	g.sendSocketEndedWithRetry(envelope.NewGone(sock.key, sock.id, flags), time.Now().Add(notifyTimeout))
 }
 
 // TableChanged sends what is not answered to the new owners. One goroutine calls it, after each new table.
@@ -174,25 +174,25 @@ func (g *Gateway) TableChanged() {
 	switch {
 	case last == nil:
 	case t.Term != last.Term+1: // this node missed a table, or was not in it
-		g.recheckSocketsByOwner(func(envelope.NodeID) bool { return true })
+		g.reportStreamOffsetsToOwners(func(envelope.NodeID) bool { return true })
 	case !slices.Equal(t.Nodes, last.Nodes):
-		g.recheckSocketsByOwner(func(owner envelope.NodeID) bool { return !last.Has(owner) })
+		g.reportStreamOffsetsToOwners(func(owner envelope.NodeID) bool { return !last.Has(owner) })
 	}
 }
 
 // Linked repairs what the old link to a node may have lost, when there is a new one.
 func (g *Gateway) Linked(name string) {
 	g.Sweep(time.Now())
-	g.recheckSocketsByOwner(func(owner envelope.NodeID) bool { return owner.Name == name })
+	g.reportStreamOffsetsToOwners(func(owner envelope.NodeID) bool { return owner.Name == name })
 }
 
-// recheckSocketsByOwner calls sendSeenWithRetry for the sockets whose players are on some nodes.
-func (g *Gateway) recheckSocketsByOwner(matches func(owner envelope.NodeID) bool) {
+// reportStreamOffsetsToOwners calls reportStreamOffsetWithRetry for the sockets whose players are on some nodes.
+func (g *Gateway) reportStreamOffsetsToOwners(matches func(owner envelope.NodeID) bool) {
 	t := g.router.Table()
 	until := time.Now().Add(notifyTimeout)
 	for sock := range g.allSockets {
 		if owner, ok := t.OwnerOf(sock.partition); ok && matches(owner) {
-			g.sendSeenWithRetry(sock, until)
+			g.reportStreamOffsetWithRetry(sock, until)
 		}
 	}
 }
@@ -201,10 +201,10 @@ func (g *Gateway) recheckSocketsByOwner(matches func(owner envelope.NodeID) bool
 // either.
 const notifyTimeout = time.Minute
 
-// sendGoneWithRetry tells the player's owner that the socket has ended. It tries again until the owner can be reached.
-func (g *Gateway) sendGoneWithRetry(e envelope.Envelope, deadline time.Time) {
+// sendSocketEndedWithRetry tells the player's owner that the socket has ended. It tries again until the owner can be reached.
+func (g *Gateway) sendSocketEndedWithRetry(e envelope.Envelope, deadline time.Time) {
 	if err := g.router.Route(&e); err != nil && time.Now().Before(deadline) {
-		time.AfterFunc(retryInterval, func() { g.sendGoneWithRetry(e, deadline) })
+		time.AfterFunc(retryInterval, func() { g.sendSocketEndedWithRetry(e, deadline) })
 	}
 }
 
@@ -214,21 +214,21 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 	switch {
 	case sock == nil:
 		if e.Key != "" { // tell the owner that the socket is gone
-			g.sendGoneWithRetry(envelope.NewGone(strings.Clone(e.Key), e.Conn, 0), time.Now())
+			g.sendSocketEndedWithRetry(envelope.NewGone(strings.Clone(e.Key), e.Conn, 0), time.Now())
 		}
 	case e.Kind == envelope.AskOpen:
 		if e.TTL > 0 {
 			ref := e.Ref // the caller reuses the envelope
-			time.AfterFunc(e.TTL, func() { g.confirmSocketOpen(sock, ref) })
+			time.AfterFunc(e.TTL, func() { g.resendHelloIfStillOpen(sock, ref) })
 		} else {
-			g.confirmSocketOpen(sock, e.Ref)
+			g.resendHelloIfStillOpen(sock, e.Ref)
 		}
 	case e.Flags.Has(envelope.FlagWelcome):
 		sock.mu.Lock()
 		first := sock.hello != nil
 		if first {
 			sock.hello = nil
-			sock.own.setStartOnce(e.Offset)
+			sock.own.setStartOffsetOnce(e.Offset)
 		}
 		sock.mu.Unlock()
 		if first {
@@ -255,7 +255,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		frames := e.Payload
 		hasGap := false
 		if e.Flags.Has(envelope.FlagOwnPushes) {
-			frames, hasGap = sock.own.filterInOrder(frames)
+			frames, hasGap = sock.own.dropDuplicateAndEarlyPushes(frames)
 		}
 
 		isRefusedByNode := e.Flags.Has(envelope.FlagRefused)
@@ -266,23 +266,23 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 
 		if sock.isInterleaved && sock.conn.IsBlocked() {
-			frames = sock.sendRepliesByTopic(frames)
+			frames = sock.sendRepliesTaggedWithTopic(frames)
 		} else if frames = sock.calls.closeAnsweredCalls(frames); len(frames) > 0 {
 			sock.conn.Send(frames)
 		}
 
 		if mayRefuse {
-			sock.queueRetryRepliesForOwner(frames, isRefusedByNode)
+			sock.queueRetryableErrorsForOwner(frames, isRefusedByNode)
 		}
 		if hasGap || e.Kind == envelope.AskSeen { // a gap: pushes were lost on the way
-			_ = g.sendSeenOffset(sock)
+			_ = g.reportStreamOffsetToOwner(sock)
 		}
 	}
 }
 
-// sendRepliesByTopic names the topic of each answer, so that it waits behind the pushes of this topic and of no other. It returns the
-// frames that were sent. The caller holds the socket's mutex.
-func (sock *socket) sendRepliesByTopic(frames []byte) (sent []byte) {
+// sendRepliesTaggedWithTopic names the topic of each answer, so that it waits behind the pushes of this topic and of no other. It returns
+// the frames that were sent. The caller holds the socket's mutex.
+func (sock *socket) sendRepliesTaggedWithTopic(frames []byte) (sent []byte) {
 	topics := map[uint64]string{}
 	for i := range sock.calls.open {
 		call, _ := protocol.ParseCall(sock.calls.frameOf(&sock.calls.open[i])[protocol.LengthSize:])
@@ -321,9 +321,9 @@ func (g *Gateway) AcceptStateOnce(conn uint64, topic string) (isFirst bool) {
 	return true
 }
 
-// confirmSocketOpen answers an owner that asks whether a socket is still open: it sends HELLO again. If the client has closed the socket,
-// it does not, even when the end has not been read yet. The client may have connected to another node.
-func (g *Gateway) confirmSocketOpen(sock *socket, ref uint64) {
+// resendHelloIfStillOpen answers an owner that asks whether a socket is still open: it sends HELLO again. If the client has closed the
+// socket, it does not, even when the end has not been read yet. The client may have connected to another node.
+func (g *Gateway) resendHelloIfStillOpen(sock *socket, ref uint64) {
 	if sock.conn.HungUp() {
 		return
 	}
@@ -332,19 +332,19 @@ func (g *Gateway) confirmSocketOpen(sock *socket, ref uint64) {
 	g.sendPendingHello(sock, envelope.FlagConfirm, ref)
 }
 
-// sendSeenWithRetry asks the player's owner to check whether a socket still belongs to the session. It tries again until the owner can be
-// reached.
-func (g *Gateway) sendSeenWithRetry(sock *socket, deadline time.Time) {
+// reportStreamOffsetWithRetry asks the player's owner to check whether a socket still belongs to the session. It tries again until the
+// owner can be reached.
+func (g *Gateway) reportStreamOffsetWithRetry(sock *socket, deadline time.Time) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
-	if err := g.sendSeenOffset(sock); err != nil && time.Now().Before(deadline) {
-		time.AfterFunc(retryInterval, func() { g.sendSeenWithRetry(sock, deadline) })
+	if err := g.reportStreamOffsetToOwner(sock); err != nil && time.Now().Before(deadline) {
+		time.AfterFunc(retryInterval, func() { g.reportStreamOffsetWithRetry(sock, deadline) })
 	}
 }
 
-// sendSeenOffset tells the player's owner how far the client has received the own stream. If the message is lost, the owner asks again. The
-// caller holds the socket's mutex.
-func (g *Gateway) sendSeenOffset(sock *socket) error {
+// reportStreamOffsetToOwner tells the player's owner how far the client has received the own stream. If the message is lost, the owner asks
+// again. The caller holds the socket's mutex.
+func (g *Gateway) reportStreamOffsetToOwner(sock *socket) error {
 	if !sock.own.isStarted || sock.hasEnded {
 		return nil
 	}

@@ -2,26 +2,27 @@ package gateway
 
 import "gamed/protocol"
 
-// ownStream is how far a connection has received the player's own stream, the numbered pushes for this player alone. When the player's
-// owner changes, the old and the new owner may send the same push. ownStream lets it through once, and notices when one is missing.
+// playerPushStream is how far a connection has received the player's own stream, the numbered pushes for this player alone. When the
+// player's owner changes, the old and the new owner may send the same push. playerPushStream lets it through once, and notices when one is
+// missing.
 //
 // It belongs to a socket and is guarded by the socket's mutex. The zero value lets no push through.
-type ownStream struct {
+type playerPushStream struct {
 	offset    uint64 // offset of the last push that was written to the client
 	isStarted bool   // WELCOME has said where the stream begins
 }
 
-// setStartOnce sets where the stream begins for this connection. Only the first call counts: later ones come from a later owner.
-func (o *ownStream) setStartOnce(offset uint64) {
+// setStartOffsetOnce sets where the stream begins for this connection. Only the first call counts: later ones come from a later owner.
+func (o *playerPushStream) setStartOffsetOnce(offset uint64) {
 	if !o.isStarted {
 		o.offset = offset
 		o.isStarted = true
 	}
 }
 
-// filterInOrder returns the frames that go to the client: everything except pushes of the own stream that are repeated or out of order.
-// hasGap is true if a push was left out because one before it is missing.
-func (o *ownStream) filterInOrder(frames []byte) (out []byte, hasGap bool) {
+// dropDuplicateAndEarlyPushes returns the frames that go to the client: everything except pushes of the own stream that are repeated or out
+// of order. hasGap is true if a push was left out because one before it is missing.
+func (o *playerPushStream) dropDuplicateAndEarlyPushes(frames []byte) (out []byte, hasGap bool) {
 	out = filterFrames(frames, func(body []byte) bool {
 		p, isPush := protocol.ParsePush(body)
 		switch {

@@ -14,13 +14,13 @@ import (
 func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
-		var o ownStream
-		if out, gap := o.filterInOrder(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap)); len(out) > 0 || !gap {
+		var o playerPushStream
+		if out, gap := o.dropDuplicateAndEarlyPushes(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap)); len(out) > 0 || !gap {
 			t.Fatal("taken before WELCOME")
 		}
 		begin := rapid.Uint64Range(0, 3).Draw(t, "begin")
-		o.setStartOnce(begin)
-		o.setStartOnce(begin + 5) // a later WELCOME changes nothing
+		o.setStartOffsetOnce(begin)
+		o.setStartOffsetOnce(begin + 5) // a later WELCOME changes nothing
 		last, others := begin, 0
 		for range rapid.IntRange(1, 30).Draw(t, "outs") {
 			var in []byte
@@ -38,7 +38,7 @@ func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 					}
 				}
 			}
-			out, gap := o.filterInOrder(in)
+			out, gap := o.dropDuplicateAndEarlyPushes(in)
 			for len(out) > 0 {
 				n := protocol.LengthSize + int(out[2])<<8 + int(out[3])
 				if offset, own := ownPush(out[protocol.LengthSize:n]); !own {
@@ -60,11 +60,11 @@ func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 }
 
 func TestAStreamThatIsWholeIsNotCopied(t *testing.T) {
-	o := ownStream{isStarted: true}
+	o := playerPushStream{isStarted: true}
 	in := protocol.AppendReply(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap), 1, part.EmptyMap)
 	if n := testing.AllocsPerRun(100, func() {
 		o.offset = 0
-		if out, _ := o.filterInOrder(in); len(out) != len(in) {
+		if out, _ := o.dropDuplicateAndEarlyPushes(in); len(out) != len(in) {
 			t.Fatal("something is left out")
 		}
 	}); n > 0 {

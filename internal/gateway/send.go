@@ -119,11 +119,11 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time, f
 // Sweep sends again what could not be sent, and gives up what has waited for too long. Call it about ten times a second.
 func (g *Gateway) Sweep(now time.Time) {
 	for _, sock := range g.busy.list() {
-		g.retryAndExpire(sock, now)
+		g.resendOrExpireOpenCalls(sock, now)
 	}
 }
 
-func (g *Gateway) retryAndExpire(sock *socket, now time.Time) {
+func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 
@@ -185,12 +185,12 @@ func (sock *socket) queueRefusalsForOwner(replies []byte) {
 	}
 }
 
-// queueRetryRepliesForOwner keeps those replies that ask the client to send a call again. Without them the entity would take the client's
-// retry for one of the gateway, and refuse it every time. The caller holds the socket's mutex.
+// queueRetryableErrorsForOwner keeps those replies that ask the client to send a call again. Without them the entity would take the
+// client's retry for one of the gateway, and refuse it every time. The caller holds the socket's mutex.
 //
 // A refusal by the owner's node is not kept if the call was sent twice, because it may have overtaken the first attempt. That attempt could
 // answer the client's retry with "not enough money", and the entity would execute the retry all the same.
-func (sock *socket) queueRetryRepliesForOwner(frames []byte, isRefusedByNode bool) {
+func (sock *socket) queueRetryableErrorsForOwner(frames []byte, isRefusedByNode bool) {
 	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
 		r, ok := protocol.ParseReply(frame[protocol.LengthSize:])
 		if ok && r.Status.Class() == protocol.ClassRetry && (!isRefusedByNode || sock.calls.indexOfClosed(r.Ref) < 0) {

@@ -57,14 +57,15 @@ func (m *socketMap) list() []*socket {
 	return slices.Collect(maps.Values(m.conns))
 }
 
-// busySockets are the connections with open calls. Only these are checked regularly: of 100,000 players, most are silent at any moment.
-type busySockets struct {
+// socketsWithOpenCalls are the connections with open calls. Only these are checked regularly: of 100,000 players, most are silent at any
+// moment.
+type socketsWithOpenCalls struct {
 	mu  sync.Mutex // guards all; locked after a socket's mutex, never before it
 	all map[*socket]struct{}
 }
 
 // add records that a socket has open calls. The caller holds the socket's mutex.
-func (b *busySockets) add(sock *socket) {
+func (b *socketsWithOpenCalls) add(sock *socket) {
 	if sock.isBusy {
 		return
 	}
@@ -75,14 +76,14 @@ func (b *busySockets) add(sock *socket) {
 }
 
 // remove records that a socket has no open call any more. The caller holds the socket's mutex.
-func (b *busySockets) remove(sock *socket) {
+func (b *socketsWithOpenCalls) remove(sock *socket) {
 	sock.isBusy = false
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.all, sock)
 }
 
-func (b *busySockets) list() []*socket {
+func (b *socketsWithOpenCalls) list() []*socket {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Collect(maps.Keys(b.all))

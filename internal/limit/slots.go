@@ -51,7 +51,7 @@ func NewSlots(total, perAddr int) *Slots {
 // Take gives a connection a slot, and closes another one if there are too many. If all others are protected, it closes c.
 func (s *Slots) Take(c net.Conn) *Slot {
 	slot := &Slot{pool: s, conn: c, addr: remoteAddrKey(c)}
-	if victim := s.addAndEvict(slot); victim != nil {
+	if victim := s.addAndEvictIfFull(slot); victim != nil {
 		s.evicted.Add(1)
 		victim.evicted.Store(true)
 		_ = victim.conn.Close()
@@ -59,8 +59,8 @@ func (s *Slots) Take(c net.Conn) *Slot {
 	return slot
 }
 
-// addAndEvict adds a slot. If there are too many then, it removes one and returns it.
-func (s *Slots) addAndEvict(slot *Slot) (evicted *Slot) {
+// addAndEvictIfFull adds a slot. If there are too many then, it removes one and returns it.
+func (s *Slots) addAndEvictIfFull(slot *Slot) (evicted *Slot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

@@ -56,11 +56,11 @@ func (s *Server) acceptLoop(ctx context.Context) error {
 	}
 }
 
-// waitForLoopBacklog keeps acceptLoop from running ahead of the loops. It waits for each in turn. Otherwise, on a busy node, the HELLOs of
-// a burst of clients would wait for longer than HelloTimeout. Each client would try again, and no login would succeed any more.
-func (s *Server) waitForLoopBacklog(sequence uint64) {
+// waitForPollLoopCatchUp keeps acceptLoop from running ahead of the loops. It waits for each in turn. Otherwise, on a busy node, the HELLOs
+// of a burst of clients would wait for longer than HelloTimeout. Each client would try again, and no login would succeed any more.
+func (s *Server) waitForPollLoopCatchUp(roundRobinIndex uint64) {
 	if len(s.loops) > 0 {
-		s.loops[sequence%uint64(len(s.loops))].waitForLowPriorityBacklog()
+		s.loops[roundRobinIndex%uint64(len(s.loops))].waitUntilLowPriorityConnsServed()
 	}
 }
 
@@ -150,7 +150,7 @@ func (s *Server) startConn(a acceptedSocket, isProxied bool) error {
 	s.clock.scheduleCheck(c, now+int64(s.opt.HelloTimeout))
 	serve()
 	if c.id%acceptsPerYield == 0 {
-		s.waitForLoopBacklog(c.id / acceptsPerYield)
+		s.waitForPollLoopCatchUp(c.id / acceptsPerYield)
 	}
 	return nil
 }
@@ -176,14 +176,14 @@ func (s *Server) unregisterConn(c *Conn) {
 }
 
 func (s *Server) refuseSocket(a acceptedSocket, reason refusalReason) {
-	s.reportRefusal(a.remote.Addr(), reason)
+	s.countAndLogRefusal(a.remote.Addr(), reason)
 	a.close()
 }
 
-// reportRefusal counts and logs a connection that a limit has turned away. The client only sees a closed socket, so the log must name the
-// setting.
-func (s *Server) reportRefusal(from netip.Addr, reason refusalReason) {
-	s.recordRefusal(reason, refusalAdvice[reason])
+// countAndLogRefusal counts and logs a connection that a limit has turned away. The client only sees a closed socket, so the log must name
+// the setting.
+func (s *Server) countAndLogRefusal(from netip.Addr, reason refusalReason) {
+	s.countRefusalAndSaveAdvice(reason, refusalAdvice[reason])
 	limits := [numRefusalReasons]int{refuseFull: s.opt.MaxConns, refuseAddr: s.opt.PerAddrConns, refuseAddrRate: s.opt.PerAddrRate,
 		refuseGuest: s.opt.GuestRate}
 	s.rareLog.Warn("refused "+reason.String(), "connections of players are refused: "+refusalAdvice[reason],
@@ -196,7 +196,7 @@ type lastRefusal struct {
 	until  int64
 }
 
-func (s *Server) recordRefusal(reason refusalReason, advice string) {
+func (s *Server) countRefusalAndSaveAdvice(reason refusalReason, advice string) {
 	s.metrics.refused[reason].Inc()
 	s.lastRefusals[reason].Store(&lastRefusal{advice: advice, until: s.clock.now() + refusalAdviceTTL})
 }

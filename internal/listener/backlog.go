@@ -7,11 +7,11 @@ import (
 	"gamed/internal/part"
 )
 
-// backlog holds bytes that wait behind those in sendQueue.writing, because the client does not read fast enough. They are in the client's
-// dialect but not encrypted yet.
+// sendBacklog holds bytes that wait behind those in sendQueue.writing, because the client does not read fast enough. They are in the
+// client's dialect but not encrypted yet.
 //
 // A marked push is an entry of its own, so that it can be removed again. Everything else is joined into entries of about chunkSize bytes.
-type backlog struct {
+type sendBacklog struct {
 	// bytes without a topic. They leave first, because an answer to join among them must precede the topic's pushes
 	common    topicQueue
 	topics    []*topicQueue // one for each topic, in the order of their turns; only after Conn.Interleave
@@ -35,7 +35,7 @@ type queueEntry struct {
 	prev, next    *queueEntry
 	bytes         []byte
 	id            latestID
-	deadlineEpoch uint32 // value of backlog.deadlineEpoch when the entry was added
+	deadlineEpoch uint32 // value of sendBacklog.deadlineEpoch when the entry was added
 	class         part.Class
 }
 
@@ -56,7 +56,7 @@ func (e *queueEntry) accountedBytes() int {
 }
 
 // getOrCreateQueue returns the topic queue of a topic. A new topic queue has the next turn.
-func (q *backlog) getOrCreateQueue(topic string) *topicQueue {
+func (q *sendBacklog) getOrCreateQueue(topic string) *topicQueue {
 	if i := slices.IndexFunc(q.topics, func(tq *topicQueue) bool { return tq.topic == topic }); i >= 0 {
 		return q.topics[i]
 	}
@@ -69,7 +69,7 @@ func (q *backlog) getOrCreateQueue(topic string) *topicQueue {
 
 // rotateToNextQueue returns the topic queue whose turn it is. An empty topic queue is removed only at its turn. Otherwise a topic that
 // sends exactly as fast as the client reads would always be new, and always first.
-func (q *backlog) rotateToNextQueue() *topicQueue {
+func (q *sendBacklog) rotateToNextQueue() *topicQueue {
 	for q.common.head == nil && len(q.topics) > 0 {
 		tq := q.topics[0]
 		q.topics = slices.Delete(q.topics, 0, 1)
@@ -81,8 +81,8 @@ func (q *backlog) rotateToNextQueue() *topicQueue {
 	return &q.common
 }
 
-// appendUnmarked appends bytes that are not replaced or dropped.
-func (q *backlog) appendUnmarked(tq *topicQueue, b []byte) {
+// appendReliable appends bytes that are not replaced or dropped.
+func (q *sendBacklog) appendReliable(tq *topicQueue, b []byte) {
 	if t := tq.tail; t != nil && t.class == part.ClassKept && len(t.bytes)+len(b) <= chunkSize {
 		t.bytes = append(t.bytes, b...)
 		tq.size += len(b)
@@ -92,8 +92,9 @@ func (q *backlog) appendUnmarked(tq *topicQueue, b []byte) {
 	q.linkAtTail(tq, &queueEntry{bytes: append([]byte(nil), b...), deadlineEpoch: q.deadlineEpoch})
 }
 
-// appendMarked appends a marked push. The queue must have no other push with the same topic and key. reuse is a removed entry, or nil.
-func (q *backlog) appendMarked(tq *topicQueue, reuse *queueEntry, b []byte, m *envelope.Mark) {
+// appendDroppableOrReplaceable appends a marked push. The queue must have no other push with the same topic and key. reuse is a removed
+// entry, or nil.
+func (q *sendBacklog) appendDroppableOrReplaceable(tq *topicQueue, reuse *queueEntry, b []byte, m *envelope.Mark) {
 	if reuse == nil {
 		reuse = &queueEntry{}
 	}
@@ -114,7 +115,7 @@ func (q *backlog) appendMarked(tq *topicQueue, reuse *queueEntry, b []byte, m *e
 	q.linkAtTail(tq, reuse)
 }
 
-func (q *backlog) linkAtTail(tq *topicQueue, entry *queueEntry) {
+func (q *sendBacklog) linkAtTail(tq *topicQueue, entry *queueEntry) {
 	entry.queue = tq
 	entry.prev = tq.tail
 	if entry.prev == nil {
@@ -129,7 +130,7 @@ func (q *backlog) linkAtTail(tq *topicQueue, entry *queueEntry) {
 
 // removeEntry removes an entry and joins its neighbours if possible. dueBytes is its size if it was waiting when the current deadline was
 // set, otherwise 0.
-func (q *backlog) removeEntry(entry *queueEntry) (dueBytes int) {
+func (q *sendBacklog) removeEntry(entry *queueEntry) (bytesUnderDeadline int) {
 	tq := entry.queue
 	tq.size -= entry.accountedBytes()
 	q.size -= entry.accountedBytes()
@@ -169,29 +170,30 @@ func (q *backlog) removeEntry(entry *queueEntry) (dueBytes int) {
 	}
 
 	if entry.deadlineEpoch != q.deadlineEpoch {
-		dueBytes = entry.accountedBytes()
+		bytesUnderDeadline = entry.accountedBytes()
 	}
-	return dueBytes
+	return bytesUnderDeadline
 }
 
 // removeDroppable removes all droppable entries. It returns their number, and the size of those that were waiting when the current deadline
 // was set.
-func (q *backlog) removeDroppable() (removed, dueBytes int) {
+func (q *sendBacklog) removeDroppable() (removed, bytesUnderDeadline int) {
 	for _, tq := range append([]*topicQueue{&q.common}, q.topics...) {
 		for entry := tq.head; entry != nil && q.droppable > 0; {
 			next := entry.next
 			if entry.class == part.ClassDroppable {
-				dueBytes += q.removeEntry(entry)
+				bytesUnderDeadline += q.removeEntry(entry)
 				removed++
 			}
 			entry = next
 		}
 	}
-	return removed, dueBytes
+	return removed, bytesUnderDeadline
 }
 
-// clearLongQueues empties the topic queues that need more than one turn. Nothing may be added afterwards: the client would see a gap.
-func (q *backlog) clearLongQueues() {
+// discardQueuesOverOneChunk empties the topic queues that need more than one turn. Nothing may be added afterwards: the client would see a
+// gap.
+func (q *sendBacklog) discardQueuesOverOneChunk() {
 	for _, tq := range q.topics {
 		for isLong := tq.size > chunkSize; isLong && tq.head != nil; {
 			q.removeEntry(tq.head)
@@ -201,7 +203,7 @@ func (q *backlog) clearLongQueues() {
 
 // popChunk moves about chunkSize bytes from the front of the next topic queue to dst, or one longer entry. dueOverhead is the sum of
 // markCost for the marked entries among them that were waiting when the current deadline was set.
-func (q *backlog) popChunk(dst []byte) (chunk []byte, dueOverhead int) {
+func (q *sendBacklog) popChunk(dst []byte) (chunk []byte, overheadUnderDeadline int) {
 	tq := q.rotateToNextQueue()
 	for entry := tq.head; entry != nil && (len(dst) == 0 || len(dst)+len(entry.bytes) <= chunkSize); entry = tq.head {
 		if len(dst) == 0 && len(entry.bytes) > chunkSize/2 {
@@ -210,8 +212,8 @@ func (q *backlog) popChunk(dst []byte) (chunk []byte, dueOverhead int) {
 			dst = append(dst, entry.bytes...)
 		}
 		if dueBytes := q.removeEntry(entry); dueBytes > 0 {
-			dueOverhead += dueBytes - len(entry.bytes)
+			overheadUnderDeadline += dueBytes - len(entry.bytes)
 		}
 	}
-	return dst, dueOverhead
+	return dst, overheadUnderDeadline
 }

@@ -277,7 +277,7 @@ func size(topic, key string) int {
 }
 
 // checkCounters checks that the queue's counters agree with its content.
-func (q *backlog) checkCounters(t testing.TB) {
+func (q *sendBacklog) checkCounters(t testing.TB) {
 	t.Helper()
 	size, droppable, latest := 0, 0, 0
 	for _, l := range append([]*topicQueue{&q.common}, q.topics...) {

@@ -22,7 +22,7 @@ type closeInfo struct {
 	text            string
 	retryMS         int64
 	status          ws.StatusCode // status of a WebSocket's Close frame, if the one that belongs to code does not fit, see webSocketStatus
-	lingerBytesLeft int32         // input that is still read and ignored before the socket closes, in bytes; used by the owner alone
+	lingerBytesLeft int32         // input that is still read and ignored before the socket closes, in bytes; used by the reader alone
 }
 
 func (c *Conn) requestClose(e closeInfo) {
@@ -31,11 +31,11 @@ func (c *Conn) requestClose(e closeInfo) {
 	c.mu.Unlock()
 }
 
-// requestCloseLocked makes the owner end the connection. If the connection is ending already, the first reason stays. c.mu is held.
+// requestCloseLocked makes the reader end the connection. If the connection is ending already, the first reason stays. c.mu is held.
 func (c *Conn) requestCloseLocked(e closeInfo) {
 	if !c.isClosing() {
 		c.markClosing(e)
-		c.transport.wakeOwner()
+		c.transport.wakeReader()
 	}
 }
 
@@ -62,16 +62,16 @@ func (c *Conn) abortLocked(r Reason) {
 	c.requestCloseLocked(closeInfo{reason: r})
 	if phase(c.phase.Load()) == phaseClosing {
 		c.closeInfo.isAborted = true
-		c.transport.wakeOwner()
+		c.transport.wakeReader()
 	}
 }
 
-// wakeOwner makes the owner call serveOnce soon, unless the socket is closed.
-func (c *Conn) wakeOwner() {
+// wakeReader makes the reader call serveOnce soon, unless the socket is closed.
+func (c *Conn) wakeReader() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if phase(c.phase.Load()) != phaseClosed {
-		c.transport.wakeOwner()
+		c.transport.wakeReader()
 	}
 }
 

@@ -48,7 +48,7 @@ type Conn struct {
 	phase     atomic.Uint32
 	blocked   atomic.Bool // bytes wait in the send queue; set with mu held
 
-	// The fields down to partial belong to the owner, the goroutine that reads this connection.
+	// The fields down to partial belong to the reader, the goroutine that reads this connection.
 	stage         closeStage
 	dialect       dialect    // does not change after Handler.Hello
 	hasHello      bool       // HELLO has come; the handler has it, unless the login is deferred
@@ -63,26 +63,26 @@ type Conn struct {
 	lastFrameAt atomic.Int64 // when the last complete frame came
 	acceptedAt  int64        // never changes
 
-	bucket   tokenBucket
-	rateDebt atomic.Int64 // allowance that the player's earlier connections used; the owner adds it to bucket
+	bucket             tokenBucket
+	inheritedRateUsage atomic.Int64 // allowance that the player's earlier connections used; the reader adds it to bucket
 
 	pingedFor uint32      // used by the clock alone: the low half of lastFrameAt at the time of the last PING
 	remote    compactAddr // does not change after the first bytes were read
 	wheelSlot uint16      // slot in the clock's wheel; guarded by timerWheel.mu, like checkAt
 	checkAt   int64
 
-	// Written by the owner, read by the clock.
-	partialSince atomic.Int64 // when the first bytes of the frame in partial came; 0: partial is empty
-	waitDeadline atomic.Int64 // until when the owner waits, for the client at the end or before it reads on; 0: it does not wait
+	// Written by the reader, read by the clock.
+	partialSince   atomic.Int64 // when the first bytes of the frame in partial came; 0: partial is empty
+	readerWakeupAt atomic.Int64 // until when the reader waits, for the client at the end or before it reads on; 0: it does not wait
 
 	links [numListKinds]links // for each list that the connection is in; guarded by the owner of that list
 
-	player, role string // written by the owner before Handler.Hello, unchanged after it
+	player, role string // written by the reader before Handler.Hello, unchanged after it
 
-	words     *wordState // nil in other dialects
-	web       *webSocket // nil unless this is a WebSocket; written by the owner with mu held
-	sendQueue *sendQueue // nil when nothing waits
-	closeInfo *closeInfo // nil until the connection ends
+	words     *textCommandSession // nil in other dialects
+	web       *webSocket          // nil unless this is a WebSocket; written by the reader with mu held
+	sendQueue *sendQueue          // nil when nothing waits
+	closeInfo *closeInfo          // nil until the connection ends
 }
 
 // compactAddr is a netip.AddrPort without a zone. It needs only 18 bytes.
@@ -145,7 +145,7 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 		case blocked:
 			c.enqueueFrames(frames, marks)
 		default:
-			c.translateAndWrite(frames)
+			c.writeInClientDialect(frames)
 		}
 	case phaseHello, phaseLogin:
 		if c.sendQueue == nil {
@@ -195,7 +195,7 @@ func (c *Conn) Welcome(frame []byte) {
 		}
 	}
 
-	c.translateAndWrite(b)
+	c.writeInClientDialect(b)
 	c.srv.clock.scheduleCheck(c, c.lastFrameAt.Load()+min(int64(c.srv.opt.Heartbeat), int64(c.srv.opt.FrameTimeout)))
 }
 

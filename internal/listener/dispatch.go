@@ -49,7 +49,7 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 // chargeRateLimit counts a frame against the client's rate and reports whether it may pass. A call over the rate gets an answer. Other
 // frames over the rate are dropped and counted.
 func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (isAllowed bool) {
-	c.applyRateDebt(in.now)
+	c.chargeInheritedRateUsage(in.now)
 	ok, wait, sustained := c.bucket.tryTake(in.now, c.srv.rate)
 	if ok {
 		return true
@@ -82,9 +82,9 @@ func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (i
 // maxRefusedBytes bounds the refusals that are kept, in bytes. That is enough for more than the 256 refs that a session remembers as open.
 const maxRefusedBytes = 16 << 10
 
-// reportRefusedCalls tells the handler which calls were refused because of the rate. It does so only together with the next calls that
-// pass, or at the end. So a flood of calls costs the handler nothing.
-func (c *Conn) reportRefusedCalls() {
+// notifyHandlerOfRateLimitedCalls tells the handler which calls were refused because of the rate. It does so only together with the next
+// calls that pass, or at the end. So a flood of calls costs the handler nothing.
+func (c *Conn) notifyHandlerOfRateLimitedCalls() {
 	if o := c.bucket.overrun; o != nil && len(o.refusedReplies) > 0 {
 		batch := o.refusedReplies
 		o.refusedReplies = nil

@@ -27,12 +27,12 @@
 //
 // One goroutine accepts. One is the clock: it keeps the time for all connections and checks their deadlines, which are in a timer wheel.
 //
-// Every connection has one owner, the goroutine that runs [Conn.serveOnce]. On Linux (amd64, arm64) the owner is a poll loop that owns
+// Every connection has one reader, the goroutine that runs [Conn.serveOnce]. On Linux (amd64, arm64) the reader is a poll loop that serves
 // thousands of connections. On other systems each connection has its own goroutine, and a second one while the socket is blocked. A TLS
 // handshake has a goroutine from the client's first complete message until the handshake ends. A plain HTTP request has the goroutines
 // of net/http and one that passes the input to them; see http.go.
 //
-// Only the owner reads, ends the connection and closes its socket; all other goroutines only wake it. The reason: when a descriptor is
+// Only the reader reads, ends the connection and closes its socket; all other goroutines only wake it. The reason: when a descriptor is
 // closed, the kernel gives its number to the next socket. A writer that did not notice would then write one player's data to another
 // player. So only one goroutine closes, and writers check the phase under Conn.mu first.
 //
@@ -41,6 +41,6 @@
 // # Files
 //
 // [Conn] handles bytes; the sockets are behind the transport interface. The dialects (binary, JSON, words, WebSocket) differ only in how
-// bytes become binary frames and back: input.go, words.go, websocket.go. lifecycle.go is the life of a connection as its owner runs it. It
+// bytes become binary frames and back: input.go, words.go, websocket.go. lifecycle.go is the life of a connection as its reader runs it. It
 // is the same for both transports, and all tests run with both.
 package listener

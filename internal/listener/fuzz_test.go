@@ -36,7 +36,7 @@ func (p *tape) read(b []byte) (int, error) {
 func (p *tape) write(b []byte) (int, error) { p.wrote = append(p.wrote, b...); return len(b), nil }
 func (p *tape) flushWhenWritable()          {}
 func (p *tape) limitUnsentBytes()           {}
-func (p *tape) wakeOwner()                  {}
+func (p *tape) wakeReader()                 {}
 func (p *tape) queryTCPState() tcpState     { return tcpState{} }
 func (p *tape) closeWrite()                 {}
 func (p *tape) close()                      { p.closed = true }

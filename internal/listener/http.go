@@ -13,7 +13,7 @@ import (
 	"gamed/internal/wait"
 )
 
-// This file serves HTTP requests that do not start a WebSocket. The socket stays with its owner, so all bounds of the port hold for it.
+// This file serves HTTP requests that do not start a WebSocket. The socket stays with its reader, so all bounds of the port hold for it.
 // net/http sees a connection in memory, which carries one request.
 
 const (
@@ -70,13 +70,13 @@ func (c *Conn) startHTTPExchange(request []byte, isSecure bool) {
 	_ = c.srv.http.Serve(&singleListener{e}) // starts a goroutine for the request, and returns at once
 }
 
-// bufferInput takes input from the owner. It never blocks. The limit leaves room for net/http to notice a body that is too long.
+// bufferInput takes input from the reader. It never blocks. The limit leaves room for net/http to notice a body that is too long.
 func (e *httpExchange) bufferInput(b []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.receivedBytes += len(b)
 	if e.receivedBytes > maxRequest+maxBody+2*readBufferSize {
-		e.conn.countWastedFrames(maxWastedFrames)
+		e.conn.countFramesTowardReadThrottle(maxWastedFrames)
 		return
 	}
 	e.input = append(e.input, b...)
@@ -101,7 +101,7 @@ func (e *httpExchange) pumpInputToPipe() {
 	}
 }
 
-// releaseResources is called by the owner when the connection ends.
+// releaseResources is called by the reader when the connection ends.
 func (e *httpExchange) releaseResources() {
 	close(e.ended)
 	_ = e.pipeWriter.Close()

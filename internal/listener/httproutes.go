@@ -21,7 +21,7 @@ func (s *Server) newHTTPHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { s.serveHealth(w, "ok") })
 	mux.HandleFunc("GET /config.json", servePageConfig)
-	mux.HandleFunc("/guest", s.serveGuest)
+	mux.HandleFunc("/guest", s.serveGuestTokenRequest)
 	mux.HandleFunc("/", s.serveCustomRoute)
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -42,7 +42,7 @@ func (s *Server) serveCustomRoute(w http.ResponseWriter, r *http.Request) {
 	case pattern != "":
 		s.opt.Routes.ServeHTTP(w, r)
 	case strings.HasSuffix(r.URL.Path, "/guest"): // a proxy may pass on only the path of the WebSocket, and what is below it
-		s.serveGuest(w, r)
+		s.serveGuestTokenRequest(w, r)
 	case r.Method == http.MethodOptions:
 		servePreflight(w, r, "GET, HEAD, POST, OPTIONS")
 	case r.URL.Path == "/" && (r.Method == http.MethodGet || r.Method == http.MethodHead):
@@ -82,8 +82,8 @@ func servePageConfig(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, map[string][]string{"nodes": {scheme + r.Host}})
 }
 
-// serveGuest answers /guest.
-func (s *Server) serveGuest(w http.ResponseWriter, r *http.Request) {
+// serveGuestTokenRequest answers /guest.
+func (s *Server) serveGuestTokenRequest(w http.ResponseWriter, r *http.Request) {
 	const methods = "POST, OPTIONS"
 	origin := r.Header.Get("Origin")
 	host := s.requestedHost(r)
@@ -104,7 +104,7 @@ func (s *Server) serveGuest(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) issueGuestToken(w http.ResponseWriter, r *http.Request) {
 	if from := exchangeOf(r).conn.RemoteAddr().Addr(); !s.guestLimiter.allowRequest(from, s.clock.now()) {
-		s.reportRefusal(from, refuseGuest)
+		s.countAndLogRefusal(from, refuseGuest)
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, "Too many guests come from your address: try again in a second.", http.StatusTooManyRequests)
 		return

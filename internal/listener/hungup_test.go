@@ -25,7 +25,7 @@ func TestHungUp(t *testing.T) {
 			plainOnly(t)
 			h := newEcho()
 			seen := make(chan bool)
-			h.mute = func(conn *Conn) bool { // this runs on the owner's goroutine, so nothing is read meanwhile
+			h.mute = func(conn *Conn) bool { // this runs on the reader's goroutine, so nothing is read meanwhile
 				if conn.HungUp() {
 					t.Error("over before it ended")
 				}

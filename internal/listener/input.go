@@ -36,7 +36,7 @@ func (in *readState) replyBuffer() *buffer {
 
 func frameLen(b []byte) int { return int(binary.BigEndian.Uint32(b)) }
 
-// dispatchInputByDialect handles the bytes of one read. It reports whether to read on. Only the owner calls it.
+// dispatchInputByDialect handles the bytes of one read. It reports whether to read on. Only the reader calls it.
 func (c *Conn) dispatchInputByDialect(plaintext []byte) (keepReading bool) {
 	c.srv.metrics.bytesIn.Add(float64(len(plaintext)))
 	if c.dialect == dialectNone {
@@ -108,7 +108,7 @@ func (c *Conn) enforceTLSOnly() (isAllowed bool) {
 // flushRepliesAfterRead finishes a read: it sends the listener's answers, updates the counters, and ends the connection if necessary.
 func (c *Conn) flushRepliesAfterRead(in *readState) (keepReading bool) {
 	if in.wastedFrames > 0 {
-		c.countWastedFrames(in.wastedFrames)
+		c.countFramesTowardReadThrottle(in.wastedFrames)
 	}
 
 	if in.frames > 0 {
@@ -150,7 +150,7 @@ func (c *Conn) skipByteOrderMark(b []byte) (unread []byte) {
 
 // detectDialect recognises the dialect by the first bytes, or starts TLS. False: read no more.
 func (c *Conn) detectDialect(firstBytes []byte) (keepReading bool) {
-	c.warnIfMisconfigured(firstBytes)
+	c.warnOfUnexpectedProxyOrTLS(firstBytes)
 	isRequest, mayBeRequest := beginsRequest(firstBytes)
 	switch {
 	case firstBytes[0] == 0x00:
@@ -169,7 +169,7 @@ func (c *Conn) detectDialect(firstBytes []byte) (keepReading bool) {
 	case firstBytes[0] >= ' ' && firstBytes[0] <= '~':
 		c.dialect = dialectWords
 		c.mu.Lock()
-		c.words = &wordState{}
+		c.words = &textCommandSession{}
 		c.mu.Unlock()
 	default:
 		c.requestClose(closeInfo{reason: ReasonGarbage})
@@ -178,8 +178,9 @@ func (c *Conn) detectDialect(firstBytes []byte) (keepReading bool) {
 	return true
 }
 
-// warnIfMisconfigured logs first bytes that point to a missing setting. Otherwise no player could connect, and nothing would say why.
-func (c *Conn) warnIfMisconfigured(firstBytes []byte) {
+// warnOfUnexpectedProxyOrTLS logs first bytes that point to a missing setting. Otherwise no player could connect, and nothing would say
+// why.
+func (c *Conn) warnOfUnexpectedProxyOrTLS(firstBytes []byte) {
 	switch {
 	case bytes.HasPrefix(firstBytes, proxyText), bytes.HasPrefix(firstBytes, proxySignature):
 		c.srv.rareLog.Warn("proxy header",
@@ -300,7 +301,7 @@ func (c *Conn) handleCompleteFrames(in *readState, input []byte) (incomplete []b
 	}
 
 	if calls > 0 {
-		c.deliverCalls(input[:calls])
+		c.deliverCallsToHandler(input[:calls])
 	}
 	return input[at:]
 }
@@ -377,7 +378,7 @@ func (c *Conn) handleTextInput(in *readState, input []byte) {
 	}
 
 	if len(batch.bytes) > 0 {
-		c.deliverCalls(batch.bytes)
+		c.deliverCallsToHandler(batch.bytes)
 	}
 	putBuffer(batch)
 }

@@ -6,7 +6,7 @@ import (
 	"gamed/protocol"
 )
 
-// serveOnce does all work that a connection has at this moment, and never blocks. The owner calls it when there is something to read and
+// serveOnce does all work that a connection has at this moment, and never blocks. The reader calls it when there is something to read and
 // when it was woken.
 //
 // If a read does not fill buf, serveOnce assumes that there is nothing more to read now; the kernel reports new input, and the end, again.
@@ -20,7 +20,7 @@ func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 			c.resumeLogin(login)
 			continue
 		}
-		if c.waitDeadline.Load() > 0 && c.isReadingPaused() {
+		if c.readerWakeupAt.Load() > 0 && c.isReadingPaused() {
 			return serveWait
 		}
 
@@ -47,14 +47,14 @@ func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 
 		switch {
 		case err == nil && c.wastedFrames >= maxWastedFrames && c.srv.rate.interval > 0:
-			c.setWaitDeadline(int64(tick))
+			c.scheduleReaderWakeup(int64(tick))
 			return serveWait
 		case err == nil && n == len(readBuf):
 			return serveAgain
 		case err == nil && !readUntilEmpty && !hasBufferedInput, err == errAgain:
 			return serveWait
 		case err == nil:
-		case (err == io.EOF || c.gotBye) && c.beginAwaitingReplies():
+		case (err == io.EOF || c.gotBye) && c.awaitRepliesBeforeClose():
 		default:
 			return c.beginClose(err, buf)
 		}
@@ -63,30 +63,30 @@ func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 	switch {
 	case c.stage != stageAwaitingReplies:
 		return c.flushAndLinger(buf)
-	case c.isDoneAwaitingReplies():
+	case c.canCloseAfterLastReplies():
 		return c.beginClose(io.EOF, buf)
 	}
 	return serveWait
 }
 
 // Wasted frames (dropped, refused, or free of charge) cost time although the client stays within its rate, or is not over it long enough
-// to be closed. If one read has maxWastedFrames of them, the owner does not read from this client for one tick of the clock. After that,
+// to be closed. If one read has maxWastedFrames of them, the reader does not read from this client for one tick of the clock. After that,
 // one read takes at most throttledReadSize bytes.
 const (
 	maxWastedFrames   = 128
 	throttledReadSize = 16 << 10
 )
 
-func (c *Conn) countWastedFrames(n int) {
+func (c *Conn) countFramesTowardReadThrottle(n int) {
 	c.wastedFrames = uint16(min(int(c.wastedFrames)+n, maxWastedFrames))
 }
 
-// isReadingPaused reports whether the owner must not read from the client yet. The clock wakes the owner when the pause is over.
+// isReadingPaused reports whether the reader must not read from the client yet. The clock wakes the reader when the pause is over.
 func (c *Conn) isReadingPaused() bool {
-	if !c.waitDeadlinePassed() {
+	if !c.isReaderWakeupDue() {
 		return true
 	}
-	c.waitDeadline.Store(0)
+	c.readerWakeupAt.Store(0)
 	return false
 }
 
@@ -109,25 +109,25 @@ func (c *Conn) handleRawInput(b []byte) error {
 	return nil
 }
 
-// setWaitDeadline makes the clock wake the owner after afterNanos.
-func (c *Conn) setWaitDeadline(afterNanos int64) {
+// scheduleReaderWakeup makes the clock wake the reader after afterNanos.
+func (c *Conn) scheduleReaderWakeup(afterNanos int64) {
 	by := c.srv.clock.now() + afterNanos
-	c.waitDeadline.Store(by)
+	c.readerWakeupAt.Store(by)
 	c.srv.clock.scheduleCheck(c, by)
 }
 
-func (c *Conn) waitDeadlinePassed() bool { return c.srv.clock.now() >= c.waitDeadline.Load() }
+func (c *Conn) isReaderWakeupDue() bool { return c.srv.clock.now() >= c.readerWakeupAt.Load() }
 
-// beginAwaitingReplies is called when the client has sent its last frame. It reports whether the client still waits for answers, for at
+// awaitRepliesBeforeClose is called when the client has sent its last frame. It reports whether the client still waits for answers, for at
 // most WriteTimeout:
 //   - A script in word mode closes its sending side and reads the answers to its commands.
 //   - The same holds for a script that sends an HTTP request.
 //   - After BYE, the handler first answers the earlier calls and then closes.
-func (c *Conn) beginAwaitingReplies() (isAwaiting bool) {
-	if c.isLoginDeferred() {
+func (c *Conn) awaitRepliesBeforeClose() (isAwaiting bool) {
+	if c.isAwaitingTokenCheck() {
 		return false
 	}
-	if c.gotBye && !c.hasPendingCommands() && !c.isClosing() {
+	if c.gotBye && !c.hasUnansweredTextCommands() && !c.isClosing() {
 		c.isByeReported = true
 		c.srv.handler.Bye(c)
 	}
@@ -140,21 +140,21 @@ func (c *Conn) beginAwaitingReplies() (isAwaiting bool) {
 		return false
 	case c.isByeReported, phase(c.phase.Load()) == phaseHTTP:
 	case c.words != nil && len(c.words.pending) > 0:
-		c.words.onAllAnswered = c.transport.wakeOwner
+		c.words.onAllAnswered = c.transport.wakeReader
 	default:
 		return false
 	}
 
 	c.stage = stageAwaitingReplies
-	c.setWaitDeadline(int64(c.srv.opt.WriteTimeout))
+	c.scheduleReaderWakeup(int64(c.srv.opt.WriteTimeout))
 	return true
 }
 
-func (c *Conn) isDoneAwaitingReplies() bool {
+func (c *Conn) canCloseAfterLastReplies() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	wordsAreAnswered := !c.isByeReported && c.words != nil && len(c.words.pending) == 0
-	return c.isClosing() || c.waitDeadlinePassed() || wordsAreAnswered
+	return c.isClosing() || c.isReaderWakeupDue() || wordsAreAnswered
 }
 
 // beginClose starts to end the connection: it tells the handler and sends GOAWAY. readErr says why reading stopped, if the end was not
@@ -197,9 +197,9 @@ func (c *Conn) beginClose(readErr error, buf []byte) serveResult {
 	c.srv.removeFromPreHelloList(c)
 	if c.hasHello {
 		if c.srv.rate.interval > 0 {
-			c.srv.rateDebts.transferDebtFrom(c, c.srv.clock.now())
+			c.srv.playerRateUsage.saveUsageOnClose(c, c.srv.clock.now())
 		}
-		c.reportRefusedCalls()
+		c.notifyHandlerOfRateLimitedCalls()
 		c.srv.handler.Closed(c, e.reason)
 	}
 
@@ -241,7 +241,7 @@ func (c *Conn) beginClose(readErr error, buf []byte) serveResult {
 		limit = min(limit, lingerTime)
 	}
 
-	c.setWaitDeadline(int64(limit))
+	c.scheduleReaderWakeup(int64(limit))
 	return c.flushAndLinger(buf)
 }
 
@@ -258,7 +258,7 @@ func (c *Conn) flushAndLinger(buf []byte) serveResult {
 		switch {
 		case e.isAborted:
 			return c.closeSocket()
-		case blocked && !c.waitDeadlinePassed():
+		case blocked && !c.isReaderWakeupDue():
 			return serveWait
 		case blocked, !e.reason.shouldLinger():
 			return c.closeSocket()
@@ -267,10 +267,10 @@ func (c *Conn) flushAndLinger(buf []byte) serveResult {
 		c.transport.closeWrite()
 		c.stage = stageLingering
 		c.closeInfo.lingerBytesLeft = lingerBytes
-		c.setWaitDeadline(int64(lingerTime))
+		c.scheduleReaderWakeup(int64(lingerTime))
 	}
 
-	for c.closeInfo.lingerBytesLeft > 0 && !c.waitDeadlinePassed() && !c.isAborted() {
+	for c.closeInfo.lingerBytesLeft > 0 && !c.isReaderWakeupDue() && !c.isAborted() {
 		n, err := c.transport.read(buf)
 		if err == errAgain {
 			return serveWait
@@ -294,7 +294,7 @@ func (c *Conn) closeSocket() serveResult {
 	c.mu.Lock()
 	c.phase.Store(uint32(phaseClosed))
 	e := *c.closeInfo
-	c.leaveWriteBlocked()
+	c.clearBlockedSendQueue()
 	c.sendQueue = nil
 	c.words = nil
 	c.mu.Unlock()

@@ -39,7 +39,7 @@ func (c *Conn) handleHello(in *readState, body []byte) {
 	default:
 		code, err := c.authenticate(h)
 		if undecided, isUndecided := errors.AsType[Undecided](err); isUndecided {
-			c.deferLogin(h, undecided)
+			c.deferLoginUntilTokenChecked(h, undecided)
 			return
 		}
 		c.acceptOrRefuseLogin(in, h, code, err)
@@ -83,14 +83,14 @@ func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
 	return "", nil
 }
 
-// deferLogin makes a HELLO wait until its token can be verified.
-func (c *Conn) deferLogin(h protocol.Hello, token Undecided) {
+// deferLoginUntilTokenChecked makes a HELLO wait until its token can be verified.
+func (c *Conn) deferLoginUntilTokenChecked(h protocol.Hello, token Undecided) {
 	login := &pendingLogin{hello: h}
 	c.attachment = login
 	c.hasHello = true
 	token.Await(func() {
 		login.isDecided.Store(true)
-		c.wakeOwner()
+		c.wakeReader()
 	})
 }
 
@@ -107,18 +107,18 @@ func (c *Conn) resumeLogin(login *pendingLogin) {
 	c.flushRepliesAfterRead(in)
 }
 
-// isLoginDeferred reports whether the client's HELLO waits for its token to be verified.
-func (c *Conn) isLoginDeferred() bool {
+// isAwaitingTokenCheck reports whether the client's HELLO waits for its token to be verified.
+func (c *Conn) isAwaitingTokenCheck() bool {
 	_, isDeferred := c.attachment.(*pendingLogin)
 	return isDeferred
 }
 
-// deliverCalls gives the calls of one read to the handler.
-func (c *Conn) deliverCalls(batch []byte) {
+// deliverCallsToHandler gives the calls of one read to the handler.
+func (c *Conn) deliverCallsToHandler(batch []byte) {
 	login, ok := c.attachment.(*pendingLogin)
 	switch {
 	case !ok:
-		c.reportRefusedCalls()
+		c.notifyHandlerOfRateLimitedCalls()
 		c.srv.handler.Frames(c, batch)
 	case len(login.calls)+len(batch) > maxPendingCallBytes:
 		c.closeWithGoaway(protocol.CodeUnavailable, "too many calls came while the token was being checked")
@@ -148,7 +148,7 @@ func (c *Conn) acceptOrRefuseLogin(in *readState, h protocol.Hello, code protoco
 
 	c.hasHello = true
 	if c.srv.rate.interval > 0 {
-		c.srv.rateDebts.transferDebtTo(c, in.now)
+		c.srv.playerRateUsage.restoreUsageOnLogin(c, in.now)
 	}
 
 	c.srv.removeFromPreHelloList(c)

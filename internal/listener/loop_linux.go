@@ -251,7 +251,7 @@ func (l *pollLoop) serveConn(c *Conn, events uint32) {
 	}
 }
 
-// addConn makes the loop the owner of a connection with this descriptor. It is safe for concurrent use.
+// addConn makes the loop the reader of a connection with this descriptor. It is safe for concurrent use.
 func (l *pollLoop) addConn(c *Conn, fd int) {
 	c.pollState = pollState{loop: uint8(l.index), fd: int32(fd)}
 	c.transport = (*epollTransport)(c)
@@ -275,9 +275,9 @@ func (l *pollLoop) registerWithEpoll(c *Conn) {
 	}
 }
 
-// waitForLowPriorityBacklog returns when the connections that are in lowPriority now have had their turn, or maxAwaited of them.
+// waitUntilLowPriorityConnsServed returns when the connections that are in lowPriority now have had their turn, or maxAwaited of them.
 // Unauthenticated clients can make that list long.
-func (l *pollLoop) waitForLowPriorityBacklog() {
+func (l *pollLoop) waitUntilLowPriorityConnsServed() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for until := l.lowPriorityTurns + min(len(l.lowPriority), maxAwaited); l.lowPriorityTurns < until; {
@@ -361,15 +361,15 @@ func (p *epollTransport) flushWhenWritable() {
 	_ = p.epollCtl(syscall.EPOLL_CTL_MOD, readEvents|syscall.EPOLLOUT)
 }
 
-func (p *epollTransport) ownerLoop() *pollLoop { return p.srv.loops[p.loop] }
+func (p *epollTransport) assignedPollLoop() *pollLoop { return p.srv.loops[p.loop] }
 
 func (p *epollTransport) epollCtl(op int, events uint32) error {
 	ev := syscall.EpollEvent{Events: events, Fd: p.slot, Pad: int32(p.id)}
-	return os.NewSyscallError("epoll_ctl", syscall.EpollCtl(p.ownerLoop().epollFD, op, int(p.fd), &ev))
+	return os.NewSyscallError("epoll_ctl", syscall.EpollCtl(p.assignedPollLoop().epollFD, op, int(p.fd), &ev))
 }
 
-func (p *epollTransport) wakeOwner() {
-	l := p.ownerLoop()
+func (p *epollTransport) wakeReader() {
+	l := p.assignedPollLoop()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !p.isWoken {

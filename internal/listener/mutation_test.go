@@ -98,7 +98,7 @@ func (p *sink) read(b []byte) (int, error) {
 func (p *sink) write(b []byte) (int, error) { p.wrote = append(p.wrote, b...); return len(b), nil }
 func (p *sink) flushWhenWritable()          {}
 func (p *sink) limitUnsentBytes()           {}
-func (p *sink) wakeOwner()                  {}
+func (p *sink) wakeReader()                 {}
 func (p *sink) queryTCPState() tcpState     { return tcpState{} }
 func (p *sink) closeWrite()                 {}
 func (p *sink) close()                      { p.over = true }

@@ -126,7 +126,7 @@ func (c *Conn) consumeProxyHeader(b []byte) (rest []byte, ok bool) {
 	}
 
 	c.proxy = proxyRead
-	if from.IsValid() && !c.admitClientAddr(from) {
+	if from.IsValid() && !c.adoptClientAddrIfAllowed(from) {
 		c.requestClose(closeInfo{reason: ReasonClosed})
 		return nil, false
 	}
@@ -148,23 +148,23 @@ func (c *Conn) refuseMissingProxyHeader() (keepReading bool) {
 	return false
 }
 
-// admitClientAddr replaces the load balancer's address by the client's. It returns false if that address is over a limit.
-func (c *Conn) admitClientAddr(client netip.AddrPort) (isAllowed bool) {
+// adoptClientAddrIfAllowed replaces the load balancer's address by the client's. It returns false if that address is over a limit.
+func (c *Conn) adoptClientAddrIfAllowed(client netip.AddrPort) (isAllowed bool) {
 	reason, ok := c.srv.connLimiter.tryAddConn(client.Addr(), c.srv.clock.now())
 	if !ok {
-		c.srv.reportRefusal(client.Addr(), reason)
+		c.srv.countAndLogRefusal(client.Addr(), reason)
 		return false
 	}
 	c.remote = newCompactAddr(client)
 	return true
 }
 
-// admitForwardedFor takes the client's address from X-Forwarded-For, if the request comes from a proxy. It returns false if that address is
-// over a limit.
+// adoptForwardedAddrIfAllowed takes the client's address from X-Forwarded-For, if the request comes from a proxy. It returns false if that
+// address is over a limit.
 //
 // Each proxy appends the address that it sees, and the client can write anything in front. So the last address that is no proxy counts.
 // After a PROXY header nothing counts: such a balancer passes the client's bytes on unchanged.
-func (c *Conn) admitForwardedFor(r *http.Request) (isAllowed bool) {
+func (c *Conn) adoptForwardedAddrIfAllowed(r *http.Request) (isAllowed bool) {
 	if c.proxy != proxyHTTP {
 		return true
 	}
@@ -180,7 +180,7 @@ func (c *Conn) admitForwardedFor(r *http.Request) (isAllowed bool) {
 			break
 		}
 	}
-	return !client.IsValid() || c.admitClientAddr(client)
+	return !client.IsValid() || c.adoptClientAddrIfAllowed(client)
 }
 
 // parseHop reads one address of X-Forwarded-For. Some proxies add the port.

@@ -25,8 +25,8 @@ func putBuffer(s *buffer) {
 	}
 }
 
-// translateAndWrite writes binary frames in the client's dialect. c.mu is held.
-func (c *Conn) translateAndWrite(frames []byte) {
+// writeInClientDialect writes binary frames in the client's dialect. c.mu is held.
+func (c *Conn) writeInClientDialect(frames []byte) {
 	if c.dialect == dialectBinary {
 		c.writeOrEnqueue(frames, false)
 		return
@@ -76,7 +76,7 @@ func (c *Conn) writeOrEnqueue(b []byte, isFinal bool) {
 		if o := c.sendQueue; isFinal {
 			o.final = append(o.final, b...)
 		} else {
-			c.enqueueByClass(&o.backlog.common, b, &envelope.Mark{})
+			c.enqueueReplaceOrDrop(&o.backlog.common, b, &envelope.Mark{})
 		}
 		return
 	}
@@ -132,13 +132,13 @@ func (c *Conn) enqueueFrames(frames []byte, marks []envelope.Mark) {
 			b = s.bytes
 		}
 		if len(b) > 0 {
-			c.enqueueByClass(tq, b, &m)
+			c.enqueueReplaceOrDrop(tq, b, &m)
 		}
 	}
 }
 
-// enqueueByClass puts bytes in the client's dialect into a topic queue. c.mu is held.
-func (c *Conn) enqueueByClass(tq *topicQueue, b []byte, mark *envelope.Mark) {
+// enqueueReplaceOrDrop puts bytes in the client's dialect into a topic queue. c.mu is held.
+func (c *Conn) enqueueReplaceOrDrop(tq *topicQueue, b []byte, mark *envelope.Mark) {
 	var entry *queueEntry
 	o := c.sendQueue
 	n := len(b) + markCost
@@ -160,11 +160,11 @@ func (c *Conn) enqueueByClass(tq *topicQueue, b []byte, mark *envelope.Mark) {
 		}
 	default:
 		if c.makeRoomOrClose(tq, len(b)) {
-			o.backlog.appendUnmarked(tq, b)
+			o.backlog.appendReliable(tq, b)
 		}
 		return
 	}
-	o.backlog.appendMarked(tq, entry, b, mark)
+	o.backlog.appendDroppableOrReplaceable(tq, entry, b, mark)
 }
 
 // evictDroppableToFit drops all droppable pushes if newBytes more would exceed maxDroppableBytes. c.mu is held.
@@ -189,7 +189,7 @@ func (c *Conn) makeRoomOrClose(tq *topicQueue, newBytes int) (fits bool) {
 
 	e := newGoawayClose(protocol.CodeSlowConsumer, "you do not read what is sent")
 	if c.isInterleaved { // the quiet topics wait until the client has resumed, so neither the backlog nor a pause may delay that
-		q.clearLongQueues()
+		q.discardQueuesOverOneChunk()
 		e.retryMS = 0
 	}
 
@@ -211,20 +211,20 @@ func (c *Conn) writeRaw(wireBytes []byte) {
 		return
 	}
 	if n < len(wireBytes) {
-		c.enterWriteBlocked(wireBytes[n:])
+		c.queueUnsentUntilWritable(wireBytes[n:])
 	}
 }
 
 // sendQueue contains what waits for the client. A connection has one only while something waits, so most have none.
 type sendQueue struct {
-	beforeWelcome    []byte  // binary frames that wait for WELCOME
-	writing          []byte  // bytes that are being written, encrypted if there is TLS; the kernel has taken the first of them
-	sent             int     // how many of them the kernel has taken
-	backlog          backlog // what is written after them
-	final            []byte  // GOAWAY and the Close frame, which are written after all topic queues
-	needsCloseNotify bool    // end the TLS stream after everything else
-	dueBytes         int     // so many of the waiting bytes must have left at the deadline; otherwise the client is too slow
-	deadline         int64   // a time on the clock
+	beforeWelcome    []byte      // binary frames that wait for WELCOME
+	writing          []byte      // bytes that are being written, encrypted if there is TLS; the kernel has taken the first of them
+	sent             int         // how many of them the kernel has taken
+	backlog          sendBacklog // what is written after them
+	final            []byte      // GOAWAY and the Close frame, which are written after all topic queues
+	needsCloseNotify bool        // end the TLS stream after everything else
+	dueBytes         int         // so many of the waiting bytes must have left at the deadline; otherwise the client is too slow
+	deadline         int64       // a time on the clock
 
 	drained chan struct{} // if set, it is closed when nothing waits any more
 }
@@ -237,8 +237,8 @@ func (c *Conn) queuedBytes() int {
 	return len(c.sendQueue.writing) - c.sendQueue.sent + c.sendQueue.backlog.size + len(c.sendQueue.final)
 }
 
-// enterWriteBlocked starts the send queue with unsent, and has it written when the kernel takes more. c.mu is held.
-func (c *Conn) enterWriteBlocked(unsent []byte) {
+// queueUnsentUntilWritable starts the send queue with unsent, and has it written when the kernel takes more. c.mu is held.
+func (c *Conn) queueUnsentUntilWritable(unsent []byte) {
 	if c.sendQueue == nil {
 		c.sendQueue = &sendQueue{}
 	}
@@ -258,8 +258,8 @@ func (c *Conn) resetWriteDeadline() {
 	c.srv.clock.scheduleCheck(c, c.sendQueue.deadline)
 }
 
-// leaveWriteBlocked stops waiting for the kernel and drops what is left. c.mu is held.
-func (c *Conn) leaveWriteBlocked() {
+// clearBlockedSendQueue stops waiting for the kernel and drops what is left. c.mu is held.
+func (c *Conn) clearBlockedSendQueue() {
 	if !c.blocked.Load() {
 		return
 	}
@@ -305,9 +305,9 @@ func (c *Conn) flushSendQueue() (isDone bool) {
 			continue
 		}
 
-		c.leaveWriteBlocked()
+		c.clearBlockedSendQueue()
 		if c.isClosing() {
-			c.transport.wakeOwner() // the owner waits for the send queue to become empty
+			c.transport.wakeReader() // the reader waits for the send queue to become empty
 		}
 		return true
 	}

@@ -52,14 +52,14 @@ type Server struct {
 
 	lastRefusals [numRefusalReasons]atomic.Pointer[lastRefusal]
 
-	clock         *timerWheel
-	rate          rateLimit
-	acceptLimiter *rate.Limiter
-	connLimiter   *addrLimiter
-	rateDebts     rateDebts
-	handshakes    handshakeLimiter
-	commands      []wordCommand
-	deflateCache  deflateCache
+	clock           *timerWheel
+	rate            rateLimit
+	acceptLimiter   *rate.Limiter
+	connLimiter     *addrLimiter
+	playerRateUsage playerRateUsage
+	handshakes      handshakeLimiter
+	commands        []textCommand
+	deflateCache    deflateCache
 
 	http         *http.Server
 	exchanges    *limit.Slots
@@ -102,7 +102,7 @@ func New(o Options, h Handler) (*Server, error) {
 	s.guestLimiter = newAddrLimiter(0, newRateLimit(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
 	s.http = s.newHTTPServer()
 	s.exchanges = limit.NewSlots(maxExchanges, maxExchanges)
-	s.rateDebts.init()
+	s.playerRateUsage.init()
 	s.handshakes.cpuSlots = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
 	s.all.kind = inAll
 	s.preHello.kind = inPreHello
@@ -200,10 +200,10 @@ func (s *Server) enforceDeadlines(c *Conn, now int64) (nextCheck int64) {
 		next = min(next, by)
 	}
 
-	switch by := c.waitDeadline.Load(); {
+	switch by := c.readerWakeupAt.Load(); {
 	case by == 0:
-	case now >= by: // the owner has waited long enough
-		c.wakeOwner()
+	case now >= by: // the reader has waited long enough
+		c.wakeReader()
 	case next == 0 || by < next:
 		next = by
 	}

@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// goroutineTransport is the transport that uses Go's poller. Each connection has a goroutine, which is its owner.
+// goroutineTransport is the transport that uses Go's poller. Each connection has a goroutine, which is its reader.
 type goroutineTransport struct {
 	conn *Conn
 	file *net.TCPConn
 	raw  syscall.RawConn
-	fd   int // valid until the owner closes the file; callers of write check the phase first
+	fd   int // valid until the reader closes the file; callers of write check the phase first
 }
 
 var readBuffers = sync.Pool{New: func() any { return new([readBufferSize]byte) }}
@@ -32,7 +32,7 @@ func newGoroutineTransport(c *Conn, f *net.TCPConn) (*goroutineTransport, error)
 	return s, setNonblocking(s.fd)
 }
 
-// serve is the owner's goroutine: it serves the connection until it is closed. Go's poller reports new input only once, so each serveOnce
+// serve is the reader's goroutine: it serves the connection until it is closed. Go's poller reports new input only once, so each serveOnce
 // reads until the kernel has no more. While serve waits, it holds no buffer.
 func (s *goroutineTransport) serve() {
 	t := serveWait
@@ -49,13 +49,13 @@ func (s *goroutineTransport) serve() {
 			return t != serveWait
 		})
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			_ = s.file.SetReadDeadline(time.Time{}) // a wake-up, see wakeOwner: the next serveOnce finds out what it was for
+			_ = s.file.SetReadDeadline(time.Time{}) // a wake-up, see wakeReader: the next serveOnce finds out what it was for
 		}
 	}
 	_ = s.file.Close() // waits for the goroutine of flushWhenWritable, which notices that the file is closed
 }
 
-func (s *goroutineTransport) wakeOwner() { _ = s.file.SetReadDeadline(time.Unix(1, 0)) }
+func (s *goroutineTransport) wakeReader() { _ = s.file.SetReadDeadline(time.Unix(1, 0)) }
 
 func (s *goroutineTransport) read(b []byte) (int, error) {
 	return readFD(s.fd, b)

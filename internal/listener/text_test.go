@@ -326,7 +326,7 @@ func (h *collector) Frames(_ *Conn, batch []byte) {
 }
 
 func TestWordMemoryIsBounded(t *testing.T) {
-	w := &wordState{}
+	w := &textCommandSession{}
 	big := make(part.Payload, maxCacheBytes/4)
 	for i := range 1000 {
 		w.cachePayload(cachedPayload{isPush: true, topic: strconv.Itoa(i), event: "e", payload: big})
@@ -354,7 +354,7 @@ func TestWordsAreChecked(t *testing.T) {
 
 // TestWordAnswersThatWaitAreBounded: one command has no answer yet. The answers to later commands wait behind it, but only up to a limit.
 func TestWordAnswersThatWaitAreBounded(t *testing.T) {
-	w := &wordState{}
+	w := &textCommandSession{}
 	for ref := range uint64(maxPendingCommands) {
 		w.pending = append(w.pending, pendingCommand{ref: ref + 1})
 	}
@@ -394,7 +394,7 @@ func TestWordsThatWaitAreBounded(t *testing.T) {
 	c.dispatchInputByDialect([]byte("hello ann\ncall echo: x\n"))
 	for range 2 * maxPendingCommands {
 		c.dispatchInputByDialect([]byte("call x\n"))
-		c.writeLineInOrder(strings.Repeat("x", 10_000))
+		c.writeAfterPendingAnswers(strings.Repeat("x", 10_000))
 		c.dispatchInputByDialect(append(bytes.Repeat([]byte{0xf3}, 60_000), '\n'))
 	}
 	if n := c.words.waitingAnswerBytes; n > maxWaitingAnswerBytes+maxPendingCommands*100 {

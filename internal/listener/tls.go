@@ -16,19 +16,19 @@ import (
 	"gamed/internal/wait"
 )
 
-// tlsLayer encrypts and decrypts the bytes of a connection. crypto/tls expects a connection that blocks, but the owner must never block.
-// So crypto/tls gets a connection in memory: the owner puts in what it has read and takes out what must be written. Only the handshake
+// tlsLayer encrypts and decrypts the bytes of a connection. crypto/tls expects a connection that blocks, but the reader must never block.
+// So crypto/tls gets a connection in memory: the reader puts in what it has read and takes out what must be written. Only the handshake
 // blocks. It has a goroutine of its own, from the client's first complete message until it ends.
 type tlsLayer struct {
 	conn            *tls.Conn // nil during the handshake
-	isEstablished   bool      // the handshake has succeeded; used by the owner, which sets it with Conn.mu held
-	hasFreedBuffers bool      // the handshake's buffers have been freed; used by the owner alone
+	isEstablished   bool      // the handshake has succeeded; used by the reader, which sets it with Conn.mu held
+	hasFreedBuffers bool      // the handshake's buffers have been freed; used by the reader alone
 
 	mu         sync.Mutex    // guards out, and the fields below until isEstablished is set
 	out        []byte        // encrypted bytes to write; reading adds to them too (key updates)
-	in         []byte        // bytes read and not decrypted yet; used by the owner alone once isEstablished is set
+	in         []byte        // bytes read and not decrypted yet; used by the reader alone once isEstablished is set
 	inputReady chan struct{} // wakes the handshake; nil before it starts
-	isBusy     bool          // the handshake works on input; the owner reads no more until it asks for more or ends
+	isBusy     bool          // the handshake works on input; the reader reads no more until it asks for more or ends
 	isDone     bool          // the handshake has ended
 	err        error         // why the handshake failed
 	isCanceled bool          // the handshake must end
@@ -122,7 +122,7 @@ func (c *Conn) runTLSHandshake(l *tlsLayer) {
 	l.isBusy = false
 	l.isDone = true
 	l.mu.Unlock()
-	c.wakeOwner()
+	c.wakeReader()
 }
 
 // hasWholeRecord reports whether b begins with a complete TLS record. It is also true for bytes that are no TLS: crypto/tls then sends the
@@ -193,8 +193,8 @@ var (
 	errEmptyRecords = errors.New("too many TLS records without data")
 )
 
-// tlsHandshakeState reports whether the handshake works on its input, and whether it has ended without the owner having noticed. Only the
-// owner calls it.
+// tlsHandshakeState reports whether the handshake works on its input, and whether it has ended without the reader having noticed. Only the
+// reader calls it.
 //
 // A client of TLS 1.3 sends its data, and may close, right after its last handshake message. All that stays in the kernel while the
 // handshake is busy. So the input that waits here is at most one read and one record.
@@ -235,7 +235,7 @@ func (c *Conn) decryptAndHandle(ciphertext []byte) error {
 	defer readBuffers.Put(buf)
 	for {
 		l.hasWholeRecord = false
-		c.countWastedFrames(1)
+		c.countFramesTowardReadThrottle(1)
 		n, err := l.conn.Read(buf[:])
 		if n > 0 && !c.dispatchInputByDialect(buf[:n]) {
 			return errStopped
@@ -289,7 +289,7 @@ func (l *tlsLayer) takeOutput() []byte {
 // errNoInput tells crypto/tls that there is nothing to read now. It is a temporary error, so crypto/tls may try again.
 var errNoInput = os.ErrDeadlineExceeded
 
-// tlsAdapter is the connection that crypto/tls sees. During the handshake, Read waits for the owner and Write writes to the socket. Later
+// tlsAdapter is the connection that crypto/tls sees. During the handshake, Read waits for the reader and Write writes to the socket. Later
 // both use memory only.
 type tlsAdapter struct {
 	*tlsLayer
@@ -336,7 +336,7 @@ func (w *tlsAdapter) Read(b []byte) (int, error) {
 			return n, nil
 		}
 		w.releaseCPUSlot() // do not hold the CPU slot while waiting for the client; little is left to compute after its answer
-		w.client.wakeOwner()
+		w.client.wakeReader()
 		<-w.inputReady
 	}
 }

@@ -247,7 +247,7 @@ func TestTLSKeepsNoBuffers(t *testing.T) {
 	p.expectReply(2, "x")
 	conn := h.only(t)
 	_ = p.Close()
-	h.reason(t) // then the owner has finished serveOnce
+	h.reason(t) // then the reader has finished serveOnce
 	for name, offset := range map[string]uintptr{"rawInput": tlsRawInput, "hand": tlsHand} {
 		if n := (*bytes.Buffer)(unsafe.Add(unsafe.Pointer(conn.tls.conn), offset)).Cap(); n > 1024 { // enough for HELLO and a call
 			t.Errorf("%s keeps %d bytes", name, n)

@@ -31,7 +31,7 @@ type tokenBucket struct {
 // overrun is the state of a client that has been over its rate.
 type overrun struct {
 	since, last    int64
-	refusedReplies []byte // REPLY frames of refused calls that the handler does not know yet, see [Conn.reportRefusedCalls]
+	refusedReplies []byte // REPLY frames of refused calls that the handler does not know yet, see [Conn.notifyHandlerOfRateLimitedCalls]
 }
 
 // tryTake asks for one frame. If it is refused, retryAfter is the time until the next frame may pass, in nanoseconds and above 0.

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// transport reads and writes the bytes of one connection. The owner, which runs Conn.serveOnce, calls read, closeWrite and close. write,
-// flushWhenWritable, limitUnsentBytes, queryTCPState and wakeOwner may be called from any goroutine that holds Conn.mu, and only before
+// transport reads and writes the bytes of one connection. The reader, which runs Conn.serveOnce, calls read, closeWrite and close. write,
+// flushWhenWritable, limitUnsentBytes, queryTCPState and wakeReader may be called from any goroutine that holds Conn.mu, and only before
 // close.
 type transport interface {
 	// read returns what has arrived. errAgain: nothing now. io.EOF: the client will send no more.
@@ -17,8 +17,8 @@ type transport interface {
 	flushWhenWritable()
 	// limitUnsentBytes makes the kernel refuse writes while it has a chunk that it could not send yet. Only Linux does that.
 	limitUnsentBytes()
-	// wakeOwner makes the owner call serveOnce soon.
-	wakeOwner()
+	// wakeReader makes the reader call serveOnce soon.
+	wakeReader()
 	// queryTCPState returns what the kernel knows about the connection.
 	queryTCPState() tcpState
 	// closeWrite tells the client that nothing more will be sent.
@@ -41,7 +41,7 @@ var (
 // readBufferSize is how much one read takes at most, in bytes.
 const readBufferSize = 64 << 10
 
-// serveResult says what the owner has to do after Conn.serveOnce.
+// serveResult says what the reader has to do after Conn.serveOnce.
 type serveResult uint8
 
 const (
@@ -50,7 +50,7 @@ const (
 	serveClosed                    // the connection is closed
 )
 
-// closeStage is how far the end of a connection has come. Only the owner uses it.
+// closeStage is how far the end of a connection has come. Only the reader uses it.
 type closeStage uint8
 
 const (

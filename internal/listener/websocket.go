@@ -20,7 +20,7 @@ type webSocket struct {
 	window   int  // see negotiateDeflate; 0: messages are not compressed
 	isSecure bool // the client connected with wss://
 
-	// State of a message whose first frame has come and whose last frame has not. Used by the owner alone.
+	// State of a message whose first frame has come and whose last frame has not. Used by the reader alone.
 	isFragmented bool
 	op           ws.OpCode
 	isCompressed bool // the message is compressed
@@ -70,7 +70,7 @@ func (c *Conn) handleHTTPHeaderBytes(b []byte) (rest []byte, ok bool) {
 	switch {
 	case err != nil:
 		return nil, c.closeWithHTTPError(http.StatusBadRequest, "this is no HTTP/1 request")
-	case !c.admitForwardedFor(r):
+	case !c.adoptForwardedAddrIfAllowed(r):
 		return nil, c.closeWithHTTPError(http.StatusTooManyRequests, "too many connections come from your address")
 	case strings.EqualFold(r.Header.Get("Upgrade"), "websocket"):
 		return input[end:], c.upgradeToWebSocket(r, input[:end])
@@ -174,23 +174,23 @@ func (s *Server) reportRefusedOrigin(origin, host string) (remedy string) {
 		advice += fmt.Sprintf(". The request was for the host %.100q. If that is a proxy's name for this node, "+
 			"make it pass on the Host header (nginx: proxy_set_header Host $http_host)", host)
 	}
-	s.recordRefusal(refuseOrigin, advice)
+	s.countRefusalAndSaveAdvice(refuseOrigin, advice)
 	s.rareLog.Warn("refused origin", "a web page is refused", "remedy", advice)
 	return advice
 }
 
 // formatAddrForClient returns the address at which the client would connect to another node, which advertises addr. It is "" if there is
 // none: a URL is of no use to a client without WebSocket.
-func (c *Conn) formatAddrForClient(nodeAddr string) string {
-	switch isURL := strings.Contains(nodeAddr, "://"); {
-	case nodeAddr == "", c.web == nil && isURL:
+func (c *Conn) formatAddrForClient(peerAddr string) string {
+	switch isURL := strings.Contains(peerAddr, "://"); {
+	case peerAddr == "", c.web == nil && isURL:
 		return ""
 	case c.web == nil || isURL:
-		return nodeAddr
+		return peerAddr
 	case c.web.isSecure:
-		return "wss://" + nodeAddr
+		return "wss://" + peerAddr
 	}
-	return "ws://" + nodeAddr
+	return "ws://" + peerAddr
 }
 
 // webSocketStatus returns the status of the Close frame that ends a WebSocket. 0 means that no frame is sent, because the client is gone.

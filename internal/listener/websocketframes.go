@@ -115,7 +115,7 @@ walk:
 	}
 
 	if len(batch.bytes) > 0 {
-		c.deliverCalls(batch.bytes)
+		c.deliverCallsToHandler(batch.bytes)
 	}
 
 	putBuffer(batch)

@@ -12,21 +12,21 @@ import (
 	"gamed/protocol"
 )
 
-// wordCommand is a command of word mode. run gets the rest of the line. It returns the call that the command makes, or nil if it has
+// textCommand is a command of word mode. run gets the rest of the line. It returns the call that the command makes, or nil if it has
 // answered the command itself.
-type wordCommand struct {
+type textCommand struct {
 	name, usage, help  string
 	allowedBeforeHello bool // allowed before hello
-	run                func(c *Conn, in *readState, args string) *wordCall
+	run                func(c *Conn, in *readState, args string) *commandCall
 }
 
-// wordCall is the call that a command makes.
-type wordCall struct {
+// commandCall is the call that a command makes.
+type commandCall struct {
 	pendingCommand
 	payload part.Payload
 }
 
-var builtinCommands = []wordCommand{
+var builtinCommands = []textCommand{
 	{name: "hello", usage: "<name or token>", help: "begin", allowedBeforeHello: true, run: (*Conn).runHelloCommand},
 	{name: "join", usage: "<topic>", help: "join a topic, such as chat:lobby", run: (*Conn).runJoinCommand},
 	{name: "call", usage: "<topic> <event> [json]", help: `call any event; topic "-" is yourself`, run: (*Conn).runCallCommand},
@@ -36,20 +36,20 @@ var builtinCommands = []wordCommand{
 }
 
 // buildCommands returns the built-in commands, and then those of the games.
-func buildCommands(games []part.Word) ([]wordCommand, error) {
+func buildCommands(games []part.Word) ([]textCommand, error) {
 	words := slices.Clone(builtinCommands)
 	for _, g := range games {
 		if g.Name == "" || findCommand(words, g.Name) != nil {
 			return nil, fmt.Errorf("listener: Words: %q has no name, is built in, or comes twice", g.Name)
 		}
-		words = append(words, wordCommand{name: g.Name, usage: g.Usage, help: g.Help,
-			run: func(c *Conn, in *readState, args string) *wordCall { return c.runGameCommand(in, args, g) }})
+		words = append(words, textCommand{name: g.Name, usage: g.Usage, help: g.Help,
+			run: func(c *Conn, in *readState, args string) *commandCall { return c.runGameCommand(in, args, g) }})
 	}
 	return words, nil
 }
 
-func findCommand(words []wordCommand, name string) *wordCommand {
-	if i := slices.IndexFunc(words, func(w wordCommand) bool { return w.name == name }); i >= 0 {
+func findCommand(words []textCommand, name string) *textCommand {
+	if i := slices.IndexFunc(words, func(w textCommand) bool { return w.name == name }); i >= 0 {
 		return &words[i]
 	}
 	return nil
@@ -71,16 +71,16 @@ func (c *Conn) handleCommandLine(in *readState, calls, line []byte) (updatedCall
 	return calls
 }
 
-func (c *Conn) runHelpCommand(in *readState, _ string) *wordCall {
+func (c *Conn) runHelpCommand(in *readState, _ string) *commandCall {
 	var text strings.Builder
 	for _, w := range c.srv.commands {
 		fmt.Fprintf(&text, "\n  %-28s %s", strings.TrimSpace(w.name+" "+w.usage), w.help)
 	}
-	return c.replyIfWithinRate(in, "+ok commands:"+text.String())
+	return c.replyUnlessRateLimited(in, "+ok commands:"+text.String())
 }
 
 // runHelloCommand logs in. With authentication, args is the token, otherwise the name.
-func (c *Conn) runHelloCommand(in *readState, args string) *wordCall {
+func (c *Conn) runHelloCommand(in *readState, args string) *commandCall {
 	if c.hasHello {
 		in.stopWithGoaway(protocol.CodeBadFrame, "you have said hello already")
 		return nil
@@ -99,15 +99,15 @@ func (c *Conn) runHelloCommand(in *readState, args string) *wordCall {
 	return nil
 }
 
-func (c *Conn) runJoinCommand(in *readState, args string) *wordCall {
+func (c *Conn) runJoinCommand(in *readState, args string) *commandCall {
 	if args == "" || strings.ContainsRune(args, ' ') {
 		return c.replyUsageError(in, "join <topic>")
 	}
-	return &wordCall{pendingCommand{topic: args, event: "join", isJoin: true}, part.EmptyMap}
+	return &commandCall{pendingCommand{topic: args, event: "join", isJoin: true}, part.EmptyMap}
 }
 
 // runCallCommand makes any call: call <topic> <event> [json].
-func (c *Conn) runCallCommand(in *readState, args string) *wordCall {
+func (c *Conn) runCallCommand(in *readState, args string) *commandCall {
 	topic, rest, _ := strings.Cut(args, " ")
 	event, text, _ := strings.Cut(strings.TrimSpace(rest), " ")
 	if topic == "" || event == "" {
@@ -125,11 +125,11 @@ func (c *Conn) runCallCommand(in *readState, args string) *wordCall {
 		}
 		payload = protocol.AppendTaggedJSON(nil, []byte(text))
 	}
-	return &wordCall{pendingCommand{topic: topic, event: event}, payload}
+	return &commandCall{pendingCommand{topic: topic, event: event}, payload}
 }
 
 // runGameCommand executes a command of a game. It goes to the topic that was joined last, unless the command has its own.
-func (c *Conn) runGameCommand(in *readState, args string, w part.Word) *wordCall {
+func (c *Conn) runGameCommand(in *readState, args string, w part.Word) *commandCall {
 	c.mu.Lock()
 	topic := cmp.Or(w.Topic, c.words.topic)
 	c.mu.Unlock()
@@ -142,7 +142,7 @@ func (c *Conn) runGameCommand(in *readState, args string, w part.Word) *wordCall
 	if err != nil {
 		return c.replyUsageError(in, err.Error())
 	}
-	return &wordCall{pendingCommand{topic: topic, event: w.Event}, payload}
+	return &commandCall{pendingCommand{topic: topic, event: w.Event}, payload}
 }
 
 // parseGameCommand runs the game's own code. If that panics, only this command fails.
@@ -156,7 +156,7 @@ func (c *Conn) parseGameCommand(w part.Word, args, topic string) (p part.Payload
 	if w.Parse == nil {
 		return part.EmptyMap, nil
 	}
-	return w.Parse(args, topicMemory{conn: c, topic: topic})
+	return w.Parse(args, topicPayloadCache{conn: c, topic: topic})
 }
 
 // appendCommandCall appends the CALL frame of a command and remembers that an answer is expected.
@@ -165,7 +165,7 @@ func (c *Conn) appendCommandCall(in *readState, dst []byte, q pendingCommand, pa
 	w := c.words
 	if len(w.pending) >= maxPendingCommands {
 		c.mu.Unlock()
-		c.replyIfWithinRate(in, fmt.Sprintf("-%s %d commands are not answered yet", protocol.CodeBusy, maxPendingCommands))
+		c.replyUnlessRateLimited(in, fmt.Sprintf("-%s %d commands are not answered yet", protocol.CodeBusy, maxPendingCommands))
 		return dst
 	}
 
@@ -190,26 +190,26 @@ func (c *Conn) appendCommandCall(in *readState, dst []byte, q pendingCommand, pa
 	return frame
 }
 
-func (c *Conn) runPingCommand(in *readState, _ string) *wordCall {
-	return c.replyIfWithinRate(in, "+ok pong")
+func (c *Conn) runPingCommand(in *readState, _ string) *commandCall {
+	return c.replyUnlessRateLimited(in, "+ok pong")
 }
 
-func (c *Conn) runByeCommand(in *readState, _ string) *wordCall {
+func (c *Conn) runByeCommand(in *readState, _ string) *commandCall {
 	in.mustStop = true
 	in.gotBye = c.hasHello
 	in.closeInfo = closeInfo{reason: ReasonBye}
 	return nil
 }
 
-// replyIfWithinRate answers a command that makes no call, unless the client is over its rate.
-func (c *Conn) replyIfWithinRate(in *readState, text string) *wordCall {
+// replyUnlessRateLimited answers a command that makes no call, unless the client is over its rate.
+func (c *Conn) replyUnlessRateLimited(in *readState, text string) *commandCall {
 	if c.chargeRateLimit(in, protocol.KindPing, 0) {
-		c.writeLineInOrder(text)
+		c.writeAfterPendingAnswers(text)
 	}
 	return nil
 }
 
 // replyUsageError answers a command that is used wrongly.
-func (c *Conn) replyUsageError(in *readState, text string) *wordCall {
-	return c.replyIfWithinRate(in, fmt.Sprintf("-%s %s", protocol.CodeInvalid, text))
+func (c *Conn) replyUsageError(in *readState, text string) *commandCall {
+	return c.replyUnlessRateLimited(in, fmt.Sprintf("-%s %s", protocol.CodeInvalid, text))
 }

@@ -143,8 +143,8 @@ func New(opt Options) (_ *Node, err error) {
 	undo = append(undo, func() { _ = n.storage.close() })
 	options := cluster.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, MeshAddr: cfg.Mesh, GossipAddr: cfg.Gossip, AdvertiseHost: cfg.Advertise,
-		PlayersAddr: n.advertisedPlayersAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy, Copies: cfg.Copies,
-		Zone: cfg.Zone, Version: opt.Version, Log: opt.Log,
+		PlayersAddr: n.advertisedPlayerPortAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy,
+		Copies: cfg.Copies, Zone: cfg.Zone, Version: opt.Version, Log: opt.Log,
 		Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh, GossipKeys: n.secrets.GossipKeys,
 		Receive: n.handleMeshMessage,
 		OnTable: n.installTable, OnEvent: n.handleClusterEvent,
@@ -273,7 +273,7 @@ func (n *Node) Run(ctx context.Context) error {
 		err = errors.Join(err, n.drainAndLeaveCluster(min(n.opt.Config.DrainTimeout, actor.BlockedAfter)))
 	case <-n.ctx.Done(): // Kill was called
 	case err = <-ended:
-		n.stopListener(protocol.CodeShutdown, "the node stops")
+		n.disconnectAllPlayers(protocol.CodeShutdown, "the node stops")
 	}
 
 	stop()
@@ -323,15 +323,16 @@ func (n *Node) drainAndLeaveCluster(timeout time.Duration) error {
 	partitions := n.ownedPartitionCount()
 	hasOthers := n.cluster.HasOtherMembers()
 	err := n.drain(ctx)
-	n.warnOfStateLoss()
+	n.warnIfLastCopyUnstored()
 	err = errors.Join(err, n.flushStore(), n.cluster.Leave(ctx)) // a database gets only what the copies have, so the links are still needed
 	n.log.Info("stopped", "players", players, "partitions", partitions, "moved", hasOthers && err == nil, "took",
 		time.Since(begun).Round(time.Millisecond))
 	return err
 }
 
-// warnOfStateLoss logs how much state ends with this node: it is the last one, or its drain has timed out before all partitions had a copy.
-func (n *Node) warnOfStateLoss() {
+// warnIfLastCopyUnstored logs how much state ends with this node: it is the last one, or its drain has timed out before all partitions had
+// a copy.
+func (n *Node) warnIfLastCopyUnstored() {
 	if n.storage.store != nil {
 		return
 	}
@@ -397,7 +398,7 @@ func (n *Node) waitForHandover(ctx context.Context) error {
 // ownedPartitionCount returns how many partitions this node owns.
 func (n *Node) ownedPartitionCount() int { return n.router.Table().OwnedBy(n.router.Self()).Len() }
 
-func (n *Node) stopListener(code protocol.Code, reason string) {
+func (n *Node) disconnectAllPlayers(code protocol.Code, reason string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_ = n.listener.Shutdown(ctx, code, reason, func() int64 { return 1000 }) // the node stops anyway, whatever the error

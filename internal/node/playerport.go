@@ -114,8 +114,8 @@ func (n *Node) ownerAddrForPlayer(player string) string {
 	return n.cluster.PlayersAddr(owner)
 }
 
-// advertisedPlayersAddr returns the address that other nodes tell their players; "": none.
-func (n *Node) advertisedPlayersAddr() string {
+// advertisedPlayerPortAddr returns the address that other nodes tell their players; "": none.
+func (n *Node) advertisedPlayerPortAddr() string {
 	if n.opt.Config.AdvertisePlayers == config.Off {
 		return ""
 	}

@@ -63,7 +63,7 @@ type Roster interface {
 type Tallies interface {
 	Add(topic, round string, slot int, n int64) bool
 	Score(topic, round string, s Scored) bool // a negative score removes the player's
-	IsAmong(u Uncounted) bool
+	WasLeftOut(u Uncounted) bool
 }
 
 // CallLimit is how long a call made by this handler waits for its answer. It is never longer than the handler's own caller waits.

@@ -57,40 +57,40 @@ type Hole struct {
 	Partitions []byte
 }
 
-// Ranking says how many players have which score. It is a list of steps, the highest score first. A step is a score and the number of
-// players who have at least that score, 4 bytes each, big-endian. Beyond MaxRanked steps, the last step has all the lower scores.
+// Ranking says how many players have which score. It is a list of entries, the highest score first. An entry is a score and the number of
+// players who have at least that score, 4 bytes each, big-endian. Beyond MaxRanked entries, the last one has all the lower scores.
 type Ranking []byte
 
-const stepSize = 8
+const scoreEntrySize = 8
 
-func (r Ranking) stepCount() int { return len(r) / stepSize }
+func (r Ranking) distinctScoreCount() int { return len(r) / scoreEntrySize }
 
-func (r Ranking) scoreAtStep(step int) int32 {
-	return int32(binary.BigEndian.Uint32(r[step*stepSize:]))
+func (r Ranking) distinctScoreAt(index int) int32 {
+	return int32(binary.BigEndian.Uint32(r[index*scoreEntrySize:]))
 }
 
-// playersInFirstSteps returns the number of players in the first steps.
-func (r Ranking) playersInFirstSteps(steps int) int {
-	if steps == 0 {
+// playersWithTopScores returns the number of players who have one of the highest distinctScores scores.
+func (r Ranking) playersWithTopScores(distinctScores int) int {
+	if distinctScores == 0 {
 		return 0
 	}
-	return int(binary.BigEndian.Uint32(r[steps*stepSize-4:]))
+	return int(binary.BigEndian.Uint32(r[distinctScores*scoreEntrySize-4:]))
 }
 
-// appendStep adds a score that is not above the last one.
-func (r Ranking) appendStep(score int32, playersAtOrAbove int) Ranking {
-	if n := r.stepCount(); n == MaxRanked || n > 0 && r.scoreAtStep(n-1) == score {
-		r = r[:len(r)-stepSize]
+// appendDistinctScore adds a score that is not above the last one.
+func (r Ranking) appendDistinctScore(score int32, playersAtOrAbove int) Ranking {
+	if n := r.distinctScoreCount(); n == MaxRanked || n > 0 && r.distinctScoreAt(n-1) == score {
+		r = r[:len(r)-scoreEntrySize]
 	}
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(r, uint32(score)), uint32(playersAtOrAbove))
 }
 
 // Len is the number of players with a score.
-func (r Ranking) Len() int { return r.playersInFirstSteps(r.stepCount()) }
+func (r Ranking) Len() int { return r.playersWithTopScores(r.distinctScoreCount()) }
 
 // Above is the number of players with a higher score.
 func (r Ranking) Above(score int32) int {
-	return r.playersInFirstSteps(sort.Search(r.stepCount(), func(i int) bool { return r.scoreAtStep(i) <= score }))
+	return r.playersWithTopScores(sort.Search(r.distinctScoreCount(), func(i int) bool { return r.distinctScoreAt(i) <= score }))
 }
 
 // SetScores fills Best and Ranking. It sorts the list, and does not keep it.
@@ -99,7 +99,7 @@ func (t *Tally) SetScores(all []Scored) {
 	t.Best = slices.Clone(all[:min(len(all), TallyBest)])
 	t.Ranking = nil
 	for i, s := range all {
-		t.Ranking = t.Ranking.appendStep(s.Score, i+1)
+		t.Ranking = t.Ranking.appendDistinctScore(s.Score, i+1)
 	}
 }
 
@@ -117,15 +117,15 @@ func (t *Tally) Merge(o Tally) {
 	b := o.Ranking
 	t.Ranking = nil
 
-	for i, j := 0, 0; i < a.stepCount() || j < b.stepCount(); {
+	for i, j := 0, 0; i < a.distinctScoreCount() || j < b.distinctScoreCount(); {
 		var score int32
-		if j == b.stepCount() || i < a.stepCount() && a.scoreAtStep(i) >= b.scoreAtStep(j) {
-			score = a.scoreAtStep(i)
+		if j == b.distinctScoreCount() || i < a.distinctScoreCount() && a.distinctScoreAt(i) >= b.distinctScoreAt(j) {
+			score = a.distinctScoreAt(i)
 			i++
 		} else {
-			score = b.scoreAtStep(j)
+			score = b.distinctScoreAt(j)
 			j++
 		}
-		t.Ranking = t.Ranking.appendStep(score, a.playersInFirstSteps(i)+b.playersInFirstSteps(j))
+		t.Ranking = t.Ranking.appendDistinctScore(score, a.playersWithTopScores(i)+b.playersWithTopScores(j))
 	}
 }

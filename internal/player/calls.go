@@ -26,8 +26,8 @@ type openCall struct {
 
 func (o *openCall) startedAt() time.Time { return o.deadline.Add(-callTimeout) }
 
-// handleFrames handles the frames that the gateway read from the client's socket in one piece.
-func (p *Entity) handleFrames(w *shard.Worker, e *envelope.Envelope) {
+// handleClientFrames handles the frames that the gateway read from the client's socket in one piece.
+func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 	if i := p.pendingHelloIndex(e); i >= 0 {
 		p.bufferCallsBehindHello(&p.pendingHellos[i], e)
 		return
@@ -41,8 +41,8 @@ func (p *Entity) handleFrames(w *shard.Worker, e *envelope.Envelope) {
 		if b := shard.RefuseFrames(nil, e.Payload, errNotHere); len(b) > 0 {
 			p.sendToConn(p.gatewayOf(e), e.Conn, 0, b)
 		}
-		// asks the gateway about the connection. If its client has got WELCOME, the gateway answers, and handleGatewayOffset closes the
-		// connection
+		// asks the gateway about the connection. If its client has got WELCOME, the gateway answers, and resendPushesAfterGatewayOffset closes
+		// the connection
 		p.Outbox.ToNode(p.gatewayOf(e), new(envelope.NewAskSeen(p.Key, e.Conn)))
 		return
 	}
@@ -55,7 +55,7 @@ func (p *Entity) handleFrames(w *shard.Worker, e *envelope.Envelope) {
 
 	b := e.Payload
 	calls := uint64(0)
-	p.local.prefetchSum ^= p.session.replies.prefetchRing(len(b))
+	p.local.prefetchSum ^= p.session.replies.prefetchRingIntoCPUCache(len(b))
 
 	for len(b) >= protocol.LengthSize && p.session != nil {
 		n := int(binary.BigEndian.Uint32(b))
@@ -72,7 +72,7 @@ func (p *Entity) handleFrames(w *shard.Worker, e *envelope.Envelope) {
 		} else if r, ok := protocol.ParseReply(body); ok && r.Ref > 0 {
 			// the gateway refused the call; the client may send it again under this ref
 			if status, _ := p.session.replies.lookup(r.Ref); status == refNew { // otherwise the call was answered before
-				p.session.replies.markUsed(r.Ref)
+				p.session.replies.raiseHighestRef(r.Ref)
 				p.session.replies.allowRetry(r.Ref)
 			}
 		}
@@ -109,11 +109,11 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 	p.dirty &^= dirtyState // what earlier calls of the same read changed does not count for this one
 
 	if ref != 0 {
-		if (ref <= s.replies.highestRef || ref <= s.highestLostRef || len(s.openCalls) > 0) && p.handleUsedRef(c) {
+		if (ref <= s.replies.highestRef || ref <= s.highestLostRef || len(s.openCalls) > 0) && p.handleIfDuplicateCall(c) {
 			return
 		}
 		p.local.isReplay = p.local.mayBeResent && ref <= s.replies.highestRef && !slices.Contains(s.replies.retryRefs, ref)
-		s.replies.markUsed(ref)
+		s.replies.raiseHighestRef(ref)
 		if a := p.Refusal(); a != nil {
 			s.replies.allowRetry(ref)
 			p.refuseBypassingOutbox(ref, a)
@@ -135,8 +135,8 @@ func (p *Entity) refuseBypassingOutbox(ref uint64, a *part.Answer) {
 	p.deps.Metrics.countFailure(a.Code)
 }
 
-// handleUsedRef handles a call whose ref may have been used. It returns false if the call has to be executed.
-func (p *Entity) handleUsedRef(c *protocol.Call) (isHandled bool) {
+// handleIfDuplicateCall handles a call whose ref may have been used. It returns false if the call has to be executed.
+func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 	s := p.session
 	ref := c.Ref
 	if i := s.openCallIndex(ref); i >= 0 {
@@ -204,7 +204,7 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 		return
 	}
 
-	f := p.prepareCallFrame(w, pt) // the frame is large, so its fields are set in place instead of copied
+	f := p.prepareHandlerContext(w, pt) // the frame is large, so its fields are set in place instead of copied
 	m := &p.local.msg
 	m.Event = event
 	m.Payload = c.Payload
@@ -436,8 +436,8 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, hasChangedRoom b
 		frame = protocol.AppendReplyError(nil, ref, code, "as in the first answer, which was too long to keep", -1)
 	}
 
-	p.recordCachedReply(s.replies.add(ref, o.fingerprint, frame))
-	p.reportStaleRefsIfDue()
+	p.putReplyAndWatermarkSections(s.replies.add(ref, o.fingerprint, frame))
+	p.sendStaleRefsToRoomsIfDue()
 }
 
 // tryFastReadReply is the hot path of completeClientCall: it answers a call that changed nothing, in a session with nothing open. It

@@ -18,11 +18,11 @@ func TestFormats(t *testing.T) {
 	p := &Entity{session: &s, local: &Local{}}
 	var sections state.Change
 	p.putReplySection(&sections, cachedReply{ref: 7, seq: 2, fingerprint: 3, frame: []byte("frame")})
-	p.recordRefWatermarks(&sections)
-	p.recordOpenCalls(&sections, true)
-	added := &roundTotal{&roundKey{"quiz:a", "round"},
+	p.putRefWatermarksSection(&sections)
+	p.putOpenCallsSection(&sections, true)
+	added := &tallyContribution{&tallyRoundKey{"quiz:a", "round"},
 		tally.Contribution{Slots: []int64{1, -2}, Score: &part.Scored{Label: "Ann", Score: 7}}, 3}
-	sections.Put(added.sectionName(), p.encodeRoundTotal(added))
+	sections.Put(added.sectionName(), p.encodeTallyContribution(added))
 	envelopetest.Golden(t, &storedLeave{}, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)})
 }

@@ -113,7 +113,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	if e.Flags.Has(envelope.FlagAttached) && p.session != nil && p.session.id == e.Session {
-		p.releaseStreamAfterReply(e.FromTopic, a.Payload)
+		p.releaseHeldPushesAfterReply(e.FromTopic, a.Payload)
 	}
 
 	if !e.Flags.Has(envelope.FlagClient) {

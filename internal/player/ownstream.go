@@ -26,28 +26,29 @@ func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
 	frame := bytes.Clone(p.local.Scratch) // the history keeps it, so it must have no spare room
 	p.ownStream.Push(&p.local.Change, frame)
 	if s := p.session; s != nil && s.conn != 0 && s.resume == nil && s.offsetQueryAt.IsZero() {
-		p.writeOwnPushes([][]byte{frame})
+		p.bufferOwnPushesForClient([][]byte{frame})
 	}
 }
 
-// writeOwnPushes sends the newest pushes of the own stream to the connection.
-func (p *Entity) writeOwnPushes(frames [][]byte) {
+// bufferOwnPushesForClient sends the newest pushes of the own stream to the connection.
+func (p *Entity) bufferOwnPushesForClient(frames [][]byte) {
 	for _, f := range frames {
 		p.local.out = append(p.local.out, f...)
 		p.local.lastPushOffset = p.ownStream.Offset()
 	}
 }
 
-// queryGatewayOffset asks the gateway whether the socket is still open, and what it has of the own stream. New pushes wait for the answer.
-func (p *Entity) queryGatewayOffset(now time.Time) {
+// askGatewayForPushOffset asks the gateway whether the socket is still open, and what it has of the own stream. New pushes wait for the
+// answer.
+func (p *Entity) askGatewayForPushOffset(now time.Time) {
 	s := p.session
 	s.offsetQueryAt = now.Add(offsetQueryInterval)
 	p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
 }
 
-// handleGatewayOffset handles the gateway's report of how far the socket has received the own stream, and sends the rest. If the history
-// does not have the rest, the client has to resume, and learns from WELCOME that it missed something.
-func (p *Entity) handleGatewayOffset(w *shard.Worker, e *envelope.Envelope) {
+// resendPushesAfterGatewayOffset handles the gateway's report of how far the socket has received the own stream, and sends the rest. If the
+// history does not have the rest, the client has to resume, and learns from WELCOME that it missed something.
+func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Envelope) {
 	s := p.session
 	switch {
 	case s == nil || s.conn == 0: // without a socket: the gateway's node was believed to be gone, and is back
@@ -74,7 +75,7 @@ func (p *Entity) handleGatewayOffset(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	s.offsetQueryAt = time.Time{}
-	p.writeOwnPushes(frames)
+	p.bufferOwnPushesForClient(frames)
 }
 
 // HandleUnsentPushes handles pushes that could not be sent to the gateway of this connection. The gateway is asked what its socket has, and
@@ -98,6 +99,6 @@ func (p *Entity) HandleLinkUp(w *shard.Worker) {
 		return
 	}
 	p.beginMessage()
-	p.queryGatewayOffset(w.Now())
+	p.askGatewayForPushOffset(w.Now())
 	p.finishMessage(w)
 }

@@ -40,7 +40,7 @@ func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	f.Tallies = &p.local.partServices
 	f.Membership = &p.local.partServices
 	f.HasSession = p.session != nil
-	p.checkpointTallies()
+	p.setTallyUndoPoint()
 }
 
 // Undo implements entity.Host.
@@ -68,7 +68,7 @@ func (h host) Commit(_ *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 	if len(out.Effects) > 0 {
 		p.local.framePart = nil // the effects may change what the frame says, or close the part
 	}
-	p.commitTallies()
+	p.commitTallyAdditions()
 }
 
 // Execute implements entity.Host.
@@ -106,12 +106,13 @@ func (h host) Life(bool) uint64 {
 }
 
 // Record implements entity.Host.
-func (h host) Record(c *state.Change) { h.player.recordFullState(c) }
+func (h host) Record(c *state.Change) { h.player.putAllSections(c) }
 
-// prepareCallFrame is Begin for a call of the client. It reuses the frame if the call before it in the same read went to the same part.
-func (p *Entity) prepareCallFrame(w *shard.Worker, pt *entity.Part) *part.Frame {
+// prepareHandlerContext is Begin for a call of the client. It reuses the frame if the call before it in the same read went to the same
+// part.
+func (p *Entity) prepareHandlerContext(w *shard.Worker, pt *entity.Part) *part.Frame {
 	if p.local.framePart == pt {
-		p.checkpointTallies()
+		p.setTallyUndoPoint()
 		return p.local.Context.Again()
 	}
 	f := p.Begin(w, pt)
@@ -209,7 +210,7 @@ func (p *Entity) HandleNotice(w *shard.Worker, m *membership.Notice) {
 		pt.LastNotice = seq
 		// otherwise the notice changed nothing, or its handler failed, and the part may hear it again on another node
 		if done && p.dirty&dirtyState != 0 {
-			p.recordLastNoticeNumber(pt)
+			p.putLastNoticeSection(pt)
 		}
 	}
 	p.finishMessage(w)

@@ -112,10 +112,10 @@ func (p *Entity) bufferCallsBehindHello(pending *pendingHello, e *envelope.Envel
 	pending.frames = append(pending.frames, e.Payload...)
 }
 
-// resolvePendingHellos runs after a HELLO has got the session. It closes the connections whose HELLO came earlier and still waits, and runs
-// the calls that were kept for the new connection. HELLOs may arrive in another order than their sockets were opened. So the closed
-// connections are told to say hello again: the client does so on the socket that is still open.
-func (p *Entity) resolvePendingHellos(w *shard.Worker, acceptedHello *envelope.Envelope) {
+// closeEarlierHellosAndRunCalls runs after a HELLO has got the session. It closes the connections whose HELLO came earlier and still waits,
+// and runs the calls that were kept for the new connection. HELLOs may arrive in another order than their sockets were opened. So the
+// closed connections are told to say hello again: the client does so on the socket that is still open.
+func (p *Entity) closeEarlierHellosAndRunCalls(w *shard.Worker, acceptedHello *envelope.Envelope) {
 	index := p.pendingHelloIndex(acceptedHello)
 	earlier := p.pendingHellos
 	var frames []byte
@@ -136,6 +136,6 @@ func (p *Entity) resolvePendingHellos(w *shard.Worker, acceptedHello *envelope.E
 	if len(frames) > 0 {
 		buffered := envelope.NewFrames(p.Key, acceptedHello.Conn, frames)
 		buffered.Node = acceptedHello.Node
-		p.handleFrames(w, &buffered)
+		p.handleClientFrames(w, &buffered)
 	}
 }

@@ -36,7 +36,7 @@ type Deps struct {
 	// the number of the link to a node. If the number changed, messages that were sent before may be lost
 	Link    func(envelope.NodeID) uint64
 	Metrics *Metrics
-	Shares  Shares
+	Shares  SharedValueCache
 }
 
 // Local is shared by the players of one worker. Only that worker uses it.
@@ -55,8 +55,8 @@ type Local struct {
 	out               []byte
 	lastPushOffset    uint64 // offset of the last push of the player's own stream in out; 0: out has none
 	partServices      partServices
-	lastRound         *roundKey  // see internRoundKey
-	additions         []addition // to tallies, while the current message is handled
+	lastRound         *tallyRoundKey // see internRoundKey
+	additions         []addition     // to tallies, while the current message is handled
 	// players that added to tallies of a topic, while the copy does not have these additions yet
 	unreplicated  map[*Entity]string
 	topicsMu      sync.Mutex                      // held while a topic is added to topics or removed, for HasMemberOf
@@ -70,7 +70,7 @@ type Local struct {
 	framePart *entity.Part
 	// the envelope that leaves at the end of a message, kept to avoid an allocation; unused fields are zero
 	outEnvelope envelope.Envelope
-	prefetchSum byte   // the sum of replyCache.prefetch, kept so that the compiler does not remove the reads
+	prefetchSum byte   // the sum of replyCache.prefetchRingIntoCPUCache, kept so that the compiler does not remove the reads
 	topicToOpen string // the gateway held back this topic's stream until the client has what is in out
 	openOffset  uint64 // the offset after which the stream of topicToOpen continues
 	stateTopic  string // the topic whose state the player's entity asks for, see requestTopicState
@@ -111,8 +111,8 @@ type Entity struct {
 	pendingHellos []pendingHello // connections whose HELLO waits for their gateway's confirmation, in the order of arrival
 	dirty         dirtyFlags
 	isRestored    bool
-	addedTopic    string        // the topic whose tallies this player added to since the last trackUnreplicatedTallies
-	roundTotals   []*roundTotal // what this player added to tallies, ordered by last use
+	addedTopic    string               // the topic whose tallies this player added to since the last trackUnreplicatedTallies
+	contributions []*tallyContribution // what this player added to tallies, ordered by last use
 }
 
 // New makes the entity of a player's key.
@@ -134,13 +134,13 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	p.beginMessage()
 	switch e.Kind {
 	case envelope.Frames:
-		p.handleFrames(w, e)
+		p.handleClientFrames(w, e)
 	case envelope.Hello:
 		p.handleHello(w, e)
 	case envelope.Gone:
 		p.handleSocketClosed(w, e)
 	case envelope.Seen:
-		p.handleGatewayOffset(w, e)
+		p.resendPushesAfterGatewayOffset(w, e)
 	case envelope.Call, envelope.Cast:
 		p.handleEntityCall(w, e)
 	case envelope.Reply:
@@ -166,7 +166,7 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 
 // isPristine reports whether the entity has nothing that a new one would not have.
 func (p *Entity) isPristine() bool {
-	isUsed := len(p.pendingHellos)+len(p.roundTotals) > 0 || p.ownStream.Offset() > 0 || p.HasHistory()
+	isUsed := len(p.pendingHellos)+len(p.contributions) > 0 || p.ownStream.Offset() > 0 || p.HasHistory()
 	return !p.isRestored && !isUsed && !p.hasStateToReplicate()
 }
 
@@ -177,7 +177,7 @@ func (p *Entity) Wake(w *shard.Worker) {
 	p.RunDue(w)
 	p.handleSessionTimeouts(w)
 	if s := p.session; s != nil && !s.offsetQueryAt.IsZero() && !s.offsetQueryAt.After(now) {
-		p.queryGatewayOffset(now)
+		p.askGatewayForPushOffset(now)
 	}
 	p.finishMessage(w)
 }
@@ -198,7 +198,7 @@ func (p *Entity) beginMessage() {
 func (p *Entity) finishMessage(w *shard.Worker) {
 	p.CloseIfAsked(w)
 	if p.dirty != 0 {
-		p.recordDirtySections(&p.local.Change, p.dirty)
+		p.putDirtySections(&p.local.Change, p.dirty)
 	}
 
 	p.Finish(w)
@@ -261,33 +261,33 @@ func (p *Entity) sendToConn(gateway envelope.NodeID, conn uint64, flags envelope
 
 // CanEvict implements shard.Entity: it reports whether the player can leave memory without losing anything.
 func (p *Entity) CanEvict(w *shard.Worker) bool {
-	isStillCounted := func(total *roundTotal) bool {
+	isStillCounted := func(total *tallyContribution) bool {
 		return !p.local.Tallies.IsOver(w.Now(), total.topic, total.round, w.IdleFor())
 	}
 	switch {
 	case p.hasSessionOrWork():
 		return false
-	case p.hasCommittedParts():
-		return !slices.ContainsFunc(p.roundTotals, isStillCounted) && p.Outbox.IsStored()
+	case p.hasCommittedGameState():
+		return !slices.ContainsFunc(p.contributions, isStillCounted) && p.Outbox.IsStored()
 	}
 	return true
 }
 
-// hasCommittedParts reports whether a game has committed state of this player.
-func (p *Entity) hasCommittedParts() bool {
+// hasCommittedGameState reports whether a game has committed state of this player.
+func (p *Entity) hasCommittedGameState() bool {
 	return slices.ContainsFunc(p.parts, func(pt *entity.Part) bool { return pt.HasSnapshot })
 }
 
 // OnEvicted implements shard.Entity.
 func (p *Entity) OnEvicted(w *shard.Worker) {
-	for _, total := range p.roundTotals {
-		if p.hasCommittedParts() && p.local.Tallies.Has(total.topic, total.round) { // it is added again when the player comes back from the store
+	for _, total := range p.contributions {
+		if p.hasCommittedGameState() && p.local.Tallies.Has(total.topic, total.round) { // added again when the player returns from the store
 			p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
 		}
 	}
 
 	delete(p.local.unreplicated, p)
-	p.Outbox.Drop(p.deps.Replica, p.Key, p.hasCommittedParts())
+	p.Outbox.Drop(p.deps.Replica, p.Key, p.hasCommittedGameState())
 	if p.session != nil {
 		for _, t := range p.session.topics {
 			p.unsubscribeFromNotices(t)

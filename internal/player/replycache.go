@@ -86,8 +86,8 @@ func (rc *replyCache) lookup(ref uint64) (refStatus, cachedReply) {
 	return refStale, cachedReply{}
 }
 
-// markUsed records that a ref is in use.
-func (rc *replyCache) markUsed(ref uint64) { rc.highestRef = max(rc.highestRef, ref) }
+// raiseHighestRef records that a ref is in use.
+func (rc *replyCache) raiseHighestRef(ref uint64) { rc.highestRef = max(rc.highestRef, ref) }
 
 // add copies the reply to ref into the ring. If there are maxCachedReplies, it replaces the oldest. offset is valid until the next reply is
 // added.
@@ -100,10 +100,10 @@ func (rc *replyCache) add(ref, fingerprint uint64, frame []byte) (offset uint32)
 	return rc.growAndWrite(cachedReply{ref: ref, seq: rc.lastSeq, fingerprint: fingerprint, frame: frame})
 }
 
-// prefetchRing reads the part of the ring that the replies to a socket read of readBytes will overwrite. With thousands of players this
-// memory is in no CPU cache any more. Reading it here loads all cache lines at once, instead of one after the other as the answers are
-// written. The sum has no meaning; it only keeps the compiler from removing the reads.
-func (rc *replyCache) prefetchRing(readBytes int) (sum byte) {
+// prefetchRingIntoCPUCache reads the part of the ring that the replies to a socket read of readBytes will overwrite. With thousands of
+// players this memory is in no CPU cache any more. Reading it here loads all cache lines at once, instead of one after the other as the
+// answers are written. The sum has no meaning; it only keeps the compiler from removing the reads.
+func (rc *replyCache) prefetchRingIntoCPUCache(readBytes int) (sum byte) {
 	if !rc.isFull {
 		return 0
 	}
@@ -205,8 +205,8 @@ func (rc *replyCache) resizeRing(size uint32) {
 	rc.ring = b[:cap(b)]
 }
 
-// recordAt reads the record that begins at offset.
-func (rc *replyCache) recordAt(offset uint32) cachedReply {
+// replyAtOffset reads the record that begins at offset.
+func (rc *replyCache) replyAtOffset(offset uint32) cachedReply {
 	b := rc.ring[offset:]
 	size := binary.LittleEndian.Uint32(b)
 	end := recordHeaderSize + size
@@ -228,7 +228,7 @@ func (rc *replyCache) all() iter.Seq2[uint32, cachedReply] {
 	return func(yield func(uint32, cachedReply) bool) {
 		offset := rc.first
 		for range rc.count {
-			if !yield(offset, rc.recordAt(offset)) {
+			if !yield(offset, rc.replyAtOffset(offset)) {
 				return
 			}
 			offset = rc.nextRecordOffset(offset)

@@ -24,15 +24,15 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 
 	for name, b := range sections {
 		if key, ok := strings.CutPrefix(name, tallySection); ok {
-			p.restoreRoundTotal(now, key, b)
+			p.restoreTallyContribution(now, key, b)
 		}
 	}
 
-	slices.SortFunc(p.roundTotals, func(a, b *roundTotal) int { return int(a.useSeq) - int(b.useSeq) })
+	slices.SortFunc(p.contributions, func(a, b *tallyContribution) int { return int(a.useSeq) - int(b.useSeq) })
 	p.restorePendingLeaves(now, sections[leavesSection])
 	p.Load(w, sections)
 	if p.session != nil && p.session.conn != 0 { // if the socket has ended, its gateway says so
-		p.queryGatewayOffset(now)
+		p.askGatewayForPushOffset(now)
 	}
 	p.finishMessage(w)
 }
@@ -108,7 +108,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 
 	for _, ref := range parseUintList(sections[openCallsSection]) {
 		s.openCalls = append(s.openCalls, openCall{ref: ref, deadline: now.Add(callTimeout), isReplicated: true})
-		cache.markUsed(ref)
+		cache.raiseHighestRef(ref)
 		cache.removeRetryRef(ref)
 	}
 }
@@ -188,7 +188,7 @@ func (p *Entity) OnMoved(w *shard.Worker) {
 		p.deps.Metrics.sessions.Add(-1)
 	}
 
-	for _, total := range p.roundTotals {
+	for _, total := range p.contributions {
 		delete(p.local.unreplicated, p)
 		p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
 	}

@@ -192,7 +192,7 @@ func (r *rig) leaks() (found []string) {
 	stale := 0
 	r.entity(func(_ *shard.Worker, p *Entity) {
 		forget := len(p.session.replies.pendingDeletes)
-		p.recordFullState(&c)
+		p.putAllSections(&c)
 		stale = forget
 	})
 	all := state.Sections{}
@@ -249,7 +249,7 @@ func TestStateGoesRound(t *testing.T) {
 					tallied = 0
 					for name, b := range s {
 						if strings.HasPrefix(name, tallySection) {
-							var g roundTotal
+							var g tallyContribution
 							g.decode(b, "ann")
 							tallied += g.Slots[1]
 						}

@@ -86,7 +86,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 	if !isRepeat {
-		defer p.resolvePendingHellos(w, e)
+		defer p.closeEarlierHellosAndRunCalls(w, e)
 	}
 
 	isResume := s != nil && (e.Session == s.id || e.Session == protocol.LastSession)
@@ -104,7 +104,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		s = &session{id: id, startOffset: p.ownStream.Offset()}
 		if e.Session != protocol.LastSession { // the client asks for the last session when it was restarted. Then it sends no old calls again
 			s.highestLostRef = h.Ref
-			s.replies.markUsed(h.Ref)
+			s.replies.raiseHighestRef(h.Ref)
 		}
 		p.session = s
 		p.deps.Metrics.sessions.Add(1)
@@ -286,7 +286,7 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 	}
 
 	p.Outbox.ToNode(s.node, &e)
-	p.writeOwnPushes(frames)
+	p.bufferOwnPushesForClient(frames)
 	for _, m := range missedByTopic {
 		if m.Missed && m.Topic != "" {
 			p.requestTopicState(w, m.Topic)
@@ -447,7 +447,7 @@ func (p *Entity) handleSessionTimeouts(w *shard.Worker) {
 	}
 
 	if s.conn == 0 && !s.expiresAt.IsZero() && !s.expiresAt.After(now) {
-		if p.mayBeAcrossSplit(s.node) {
+		if p.mayBeAcrossNetworkSplit(s.node) {
 			s.expiresAt = now.Add(p.deps.SessionTTL)
 			return
 		}
@@ -455,9 +455,9 @@ func (p *Entity) handleSessionTimeouts(w *shard.Worker) {
 	}
 }
 
-// mayBeAcrossSplit reports whether a gateway cannot be reached but may be playing on, on the other side of a split. The client's socket may
-// still be open there, so the session must not expire until the gateway is back, or known to be dead.
-func (p *Entity) mayBeAcrossSplit(gateway envelope.NodeID) bool {
+// mayBeAcrossNetworkSplit reports whether a gateway cannot be reached but may be playing on, on the other side of a split. The client's
+// socket may still be open there, so the session must not expire until the gateway is back, or known to be dead.
+func (p *Entity) mayBeAcrossNetworkSplit(gateway envelope.NodeID) bool {
 	return p.deps.PlaysCutOff && slices.Contains(p.deps.Replica.Router.Table().Missing, shard.Missing{ID: gateway})
 }
 

@@ -8,15 +8,15 @@ import (
 	"gamed/internal/part"
 )
 
-// Shares has the values that rooms share with the players of this node. The zero value is empty. Any goroutine may use it.
-type Shares struct {
-	values sync.Map // topic → *sharedEntry
+// SharedValueCache has the values that rooms share with the players of this node. The zero value is empty. Any goroutine may use it.
+type SharedValueCache struct {
+	values sync.Map // topic → *cachedSharedValue
 
 	mu      sync.Mutex // guards sweptAt, and orders the writes to values
 	sweptAt time.Time
 }
 
-type sharedEntry struct {
+type cachedSharedValue struct {
 	part.SharedValue
 	term      uint64 // of the room's owner
 	expiresAt time.Time
@@ -26,30 +26,31 @@ type sharedEntry struct {
 const sharedValueTTL = 3 * membership.ShareEvery
 
 // Put takes a room's value, and keeps it.
-func (s *Shares) Put(now time.Time, m *membership.Share) {
+func (s *SharedValueCache) Put(now time.Time, m *membership.Share) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if old := s.get(now, m.Topic); old != nil && old.term > m.Term { // the sender was paused and is not the owner any more
+	if old := s.unexpiredValue(now, m.Topic); old != nil && old.term > m.Term { // the sender was paused and is not the owner any more
 		return
 	}
 
-	s.values.Store(m.Topic, &sharedEntry{SharedValue: part.SharedValue{Payload: m.Value}, term: m.Term, expiresAt: now.Add(sharedValueTTL)})
+	s.values.Store(m.Topic, &cachedSharedValue{SharedValue: part.SharedValue{Payload: m.Value}, term: m.Term,
+		expiresAt: now.Add(sharedValueTTL)})
 	if now.Sub(s.sweptAt) < sharedValueTTL {
 		return
 	}
 
 	s.sweptAt = now
 	for topic, v := range s.values.Range {
-		if now.After(v.(*sharedEntry).expiresAt) {
+		if now.After(v.(*cachedSharedValue).expiresAt) {
 			s.values.Delete(topic)
 		}
 	}
 }
 
-func (s *Shares) get(now time.Time, topic string) *sharedEntry {
-	if v, ok := s.values.Load(topic); ok && !now.After(v.(*sharedEntry).expiresAt) {
-		return v.(*sharedEntry)
+func (s *SharedValueCache) unexpiredValue(now time.Time, topic string) *cachedSharedValue {
+	if v, ok := s.values.Load(topic); ok && !now.After(v.(*cachedSharedValue).expiresAt) {
+		return v.(*cachedSharedValue)
 	}
 	return nil
 }
@@ -71,7 +72,7 @@ func (ps *partServices) MayCatchUp(topic string) bool {
 // Shared implements part.Membership. Only members get the value. Otherwise it would depend on whether some member happens to live on the
 // same node.
 func (ps *partServices) Shared(topic string) *part.SharedValue {
-	if v := ps.player.deps.Shares.get(ps.now, topic); v != nil && ps.player.session.isMemberOf(topic) {
+	if v := ps.player.deps.Shares.unexpiredValue(ps.now, topic); v != nil && ps.player.session.isMemberOf(topic) {
 		return &v.SharedValue
 	}
 	return nil

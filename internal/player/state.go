@@ -39,16 +39,16 @@ type storedLeave struct {
 
 func replySectionName(ref uint64) string { return replySection + strconv.FormatUint(ref, 10) }
 
-// recordCachedReply adds the cached reply at ringOffset to the message's change.
-func (p *Entity) recordCachedReply(ringOffset uint32) {
+// putReplyAndWatermarkSections adds the cached reply at ringOffset to the message's change.
+func (p *Entity) putReplyAndWatermarkSections(ringOffset uint32) {
 	p.deleteEvictedReplySections()
 	cache := &p.session.replies
-	reply := cache.recordAt(ringOffset)
+	reply := cache.replyAtOffset(ringOffset)
 	p.putReplySection(&p.local.Change, reply)
 
 	// if the watermarks follow from the cached replies, the store has one section less to write
 	if cache.highestEvicted > 0 || cache.highestRef > reply.ref {
-		p.recordRefWatermarks(&p.local.Change)
+		p.putRefWatermarksSection(&p.local.Change)
 	}
 }
 
@@ -66,16 +66,16 @@ func (p *Entity) deleteEvictedReplySections() {
 	cache.pendingDeletes = cache.pendingDeletes[:0]
 }
 
-func (p *Entity) recordRefWatermarks(c *state.Change) {
+func (p *Entity) putRefWatermarksSection(c *state.Change) {
 	cache := &p.session.replies
 	watermarks := protocol.AppendUint(protocol.AppendUint(p.local.Scratch[:0], cache.highestRef), cache.highestEvicted)
-	p.local.Scratch = p.appendUnansweredOldRefs(watermarks)
+	p.local.Scratch = p.appendOldRefsStillRetryable(watermarks)
 	c.Put(refsSection, p.local.Scratch)
 }
 
-// appendUnansweredOldRefs appends the refs up to replyCache.highestEvicted that are not stale, because the client has no final answer to
-// them.
-func (p *Entity) appendUnansweredOldRefs(b []byte) []byte {
+// appendOldRefsStillRetryable appends the refs up to replyCache.highestEvicted that are not stale, because the client has no final answer
+// to them.
+func (p *Entity) appendOldRefsStillRetryable(b []byte) []byte {
 	cache := &p.session.replies
 	for _, ref := range cache.retryRefs {
 		if ref <= cache.highestEvicted {
@@ -91,7 +91,7 @@ func (p *Entity) appendUnansweredOldRefs(b []byte) []byte {
 	return b
 }
 
-func (p *Entity) recordOpenCalls(c *state.Change, includeUnreplicated bool) {
+func (p *Entity) putOpenCallsSection(c *state.Change, includeUnreplicated bool) {
 	b := p.local.Scratch[:0]
 	for _, o := range p.session.openCalls {
 		if (includeUnreplicated || o.isReplicated) && o.stateTopic == "" {
@@ -115,13 +115,13 @@ func (p *Entity) deleteReplySections(ended *session) {
 	c.Delete(openCallsSection)
 }
 
-func (p *Entity) recordLastNoticeNumber(pt *entity.Part) {
+func (p *Entity) putLastNoticeSection(pt *entity.Part) {
 	p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.LastNotice)
 	p.local.Change.Put(noticeSection+pt.Topic, p.local.Scratch)
 }
 
-// recordDirtySections adds the dirty sections to a change.
-func (p *Entity) recordDirtySections(c *state.Change, d dirtyFlags) {
+// putDirtySections adds the dirty sections to a change.
+func (p *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 	if d&dirtySession != 0 {
 		if p.session == nil {
 			c.Delete(sessionSection)
@@ -132,7 +132,7 @@ func (p *Entity) recordDirtySections(c *state.Change, d dirtyFlags) {
 	}
 
 	if d&dirtyOpenCalls != 0 && p.session != nil {
-		p.recordOpenCalls(c, false)
+		p.putOpenCallsSection(c, false)
 	}
 
 	if d&dirtyLeaves != 0 {
@@ -146,12 +146,12 @@ func (p *Entity) recordDirtySections(c *state.Change, d dirtyFlags) {
 	}
 }
 
-// recordFullState adds the player's whole state to a change, for a copy that has nothing of it.
-func (p *Entity) recordFullState(c *state.Change) {
-	p.recordDirtySections(c, dirtySession|dirtyOpenCalls|dirtyLeaves)
+// putAllSections adds the player's whole state to a change, for a copy that has nothing of it.
+func (p *Entity) putAllSections(c *state.Change) {
+	p.putDirtySections(c, dirtySession|dirtyOpenCalls|dirtyLeaves)
 	p.Record(c)
 	if p.session != nil {
-		p.recordRefWatermarks(c)
+		p.putRefWatermarksSection(c)
 		c.Grow(int(p.session.replies.usedBytes()))
 		for _, a := range p.session.replies.all() {
 			p.putReplySection(c, a)
@@ -167,13 +167,13 @@ func (p *Entity) recordFullState(c *state.Change) {
 	}
 
 	p.ownStream.Record(c)
-	for _, total := range p.roundTotals {
-		c.Put(total.sectionName(), p.encodeRoundTotal(total))
+	for _, total := range p.contributions {
+		c.Put(total.sectionName(), p.encodeTallyContribution(total))
 	}
 }
 
 // hasStateToReplicate reports whether there is state that the copy should have.
-func (p *Entity) hasStateToReplicate() bool { return p.hasSessionOrWork() || p.hasCommittedParts() }
+func (p *Entity) hasStateToReplicate() bool { return p.hasSessionOrWork() || p.hasCommittedGameState() }
 
 // Snapshot implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
 // That includes the open calls, which the copies do not need. It returns false if there is no state.
@@ -182,9 +182,9 @@ func (p *Entity) Snapshot(c *state.Change) bool {
 		return false
 	}
 	p.refuseUnstartedCallsOnMove()
-	p.recordFullState(c)
+	p.putAllSections(c)
 	if p.session != nil {
-		p.recordOpenCalls(c, true)
+		p.putOpenCallsSection(c, true)
 	}
 	p.RecordReplacement(c)
 	return true
@@ -192,7 +192,7 @@ func (p *Entity) Snapshot(c *state.Change) bool {
 
 // SnapshotCommitted implements shard.Entity: it returns the state that the copies of the player have.
 func (p *Entity) SnapshotCommitted(c *state.Change) bool {
-	p.recordFullState(c)
+	p.putAllSections(c)
 	return true
 }
 

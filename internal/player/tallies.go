@@ -11,26 +11,26 @@ import (
 	"gamed/protocol"
 )
 
-// roundKey names a round that the player added to.
-type roundKey struct{ topic, round string }
+// tallyRoundKey names a round that the player added to.
+type tallyRoundKey struct{ topic, round string }
 
 // addition is one addition to a round.
 type addition struct {
-	roundKey
+	tallyRoundKey
 	slot   int
 	amount int64
 	score  *part.Scored // nil: the amount goes into the slot
 }
 
-// roundTotal is everything that the player added to one round.
-type roundTotal struct {
-	*roundKey // shared with other players, see Local.internRoundKey
+// tallyContribution is everything that the player added to one round.
+type tallyContribution struct {
+	*tallyRoundKey // shared with other players, see Local.internRoundKey
 	tally.Contribution
 	useSeq uint64 // counts up; the round that was used last has the largest
 }
 
-// maxRoundTotals is the number of rounds, of all topics, whose additions by the player are remembered: those used last.
-const maxRoundTotals = 16
+// maxContributions is the number of rounds, of all topics, whose additions by the player are remembered: those used last.
+const maxContributions = 16
 
 // partServices implements part.Tallies and part.Membership for the player whose message the worker handles.
 type partServices struct {
@@ -43,7 +43,7 @@ func (ps *partServices) Add(topic, round string, slot int, n int64) bool {
 	if !ps.player.local.Tallies.Add(ps.now, ps.tallyOrigin(), topic, round, slot, n) {
 		return false
 	}
-	ps.player.local.additions = append(ps.player.local.additions, addition{roundKey: roundKey{topic, round}, slot: slot, amount: n})
+	ps.player.local.additions = append(ps.player.local.additions, addition{tallyRoundKey: tallyRoundKey{topic, round}, slot: slot, amount: n})
 	return true
 }
 
@@ -52,12 +52,12 @@ func (ps *partServices) Score(topic, round string, s part.Scored) bool {
 	if !ps.player.local.Tallies.Score(ps.now, ps.tallyOrigin(), topic, round, s) {
 		return false
 	}
-	ps.player.local.additions = append(ps.player.local.additions, addition{roundKey: roundKey{topic, round}, score: &s})
+	ps.player.local.additions = append(ps.player.local.additions, addition{tallyRoundKey: tallyRoundKey{topic, round}, score: &s})
 	return true
 }
 
-// IsAmong implements part.Tallies.
-func (ps *partServices) IsAmong(u part.Uncounted) bool {
+// WasLeftOut implements part.Tallies.
+func (ps *partServices) WasLeftOut(u part.Uncounted) bool {
 	var set shard.PartitionSet
 	return copy(set[:], u.Partitions) > 0 && set.Has(ps.tallyOrigin().Partition)
 }
@@ -67,24 +67,24 @@ func (ps *partServices) tallyOrigin() tally.Origin {
 	return tally.Origin{Partition: partition, Term: ps.player.deps.Replica.Router.Table().PartitionTerm[partition]}
 }
 
-// checkpointTallies marks the point that a failed handler returns to.
-func (p *Entity) checkpointTallies() {
+// setTallyUndoPoint marks the point that a failed handler returns to.
+func (p *Entity) setTallyUndoPoint() {
 	p.local.Tallies.Begin()
 	p.local.additions = p.local.additions[:0]
 }
 
-// commitTallies records in the player's state what the handler added to tallies. If the player's partition gets a new owner, that owner
-// counts it there.
-func (p *Entity) commitTallies() {
+// commitTallyAdditions records in the player's state what the handler added to tallies. If the player's partition gets a new owner, that
+// owner counts it there.
+func (p *Entity) commitTallyAdditions() {
 	for _, c := range p.local.additions {
-		total := p.findOrAddRoundTotal(c.roundKey)
+		total := p.findOrAddTallyContribution(c.tallyRoundKey)
 		if c.score != nil {
 			total.Score = c.score
 		} else {
 			total.Slots = append(total.Slots, make([]int64, max(0, c.slot+1-len(total.Slots)))...)
 			total.Slots[c.slot] += c.amount
 		}
-		p.local.Change.Put(total.sectionName(), p.encodeRoundTotal(total))
+		p.local.Change.Put(total.sectionName(), p.encodeTallyContribution(total))
 		p.dirty |= dirtyState
 		if p.addedTopic != "" && p.addedTopic != total.topic {
 			p.addedTopic = allTopics
@@ -162,53 +162,55 @@ func (p *Entity) isMissingNotice(topic string, number uint64) bool {
 	return pt != nil && pt.LastNotice < number
 }
 
-// findOrAddRoundTotal returns what the player added to a round, and makes it the last in the list. If the round is new and the list is
-// full, it replaces the round that was not used for longest.
-func (p *Entity) findOrAddRoundTotal(key roundKey) *roundTotal {
-	i := slices.IndexFunc(p.roundTotals, func(total *roundTotal) bool { return *total.roundKey == key })
-	var total *roundTotal
+// findOrAddTallyContribution returns what the player added to a round, and makes it the last in the list. If the round is new and the list
+// is full, it replaces the round that was not used for longest.
+func (p *Entity) findOrAddTallyContribution(key tallyRoundKey) *tallyContribution {
+	i := slices.IndexFunc(p.contributions, func(total *tallyContribution) bool { return *total.tallyRoundKey == key })
+	var total *tallyContribution
 	switch {
 	case i >= 0:
-		total = p.roundTotals[i]
-		p.roundTotals = slices.Delete(p.roundTotals, i, i+1)
+		total = p.contributions[i]
+		p.contributions = slices.Delete(p.contributions, i, i+1)
 	default:
-		if len(p.roundTotals) >= maxRoundTotals {
-			p.local.Change.Delete(p.roundTotals[0].sectionName())
-			p.roundTotals = slices.Delete(p.roundTotals, 0, 1)
+		if len(p.contributions) >= maxContributions {
+			p.local.Change.Delete(p.contributions[0].sectionName())
+			p.contributions = slices.Delete(p.contributions, 0, 1)
 		}
-		total = &roundTotal{roundKey: p.local.internRoundKey(key)}
+		total = &tallyContribution{tallyRoundKey: p.local.internRoundKey(key)}
 	}
 
 	total.useSeq = 1
-	if n := len(p.roundTotals); n > 0 {
-		total.useSeq = p.roundTotals[n-1].useSeq + 1
+	if n := len(p.contributions); n > 0 {
+		total.useSeq = p.contributions[n-1].useSeq + 1
 	}
 
-	p.roundTotals = append(p.roundTotals, total)
+	p.contributions = append(p.contributions, total)
 	return total
 }
 
 // internRoundKey returns a copy of a round's name that must not be changed. The players of a crowd come one after the other, and get the
 // same one.
-func (l *Local) internRoundKey(key roundKey) *roundKey {
+func (l *Local) internRoundKey(key tallyRoundKey) *tallyRoundKey {
 	if l.lastRound == nil || *l.lastRound != key {
-		l.lastRound = &roundKey{strings.Clone(key.topic), strings.Clone(key.round)}
+		l.lastRound = &tallyRoundKey{strings.Clone(key.topic), strings.Clone(key.round)}
 	}
 	return l.lastRound
 }
 
 // Contribution returns what the player has added to a round.
 func (p *Entity) Contribution(topic, round string) tally.Contribution {
-	if i := slices.IndexFunc(p.roundTotals, func(total *roundTotal) bool { return *total.roundKey == roundKey{topic, round} }); i >= 0 {
-		return p.roundTotals[i].Contribution
+	isOfRound := func(total *tallyContribution) bool { return *total.tallyRoundKey == tallyRoundKey{topic, round} }
+	if i := slices.IndexFunc(p.contributions, isOfRound); i >= 0 {
+		return p.contributions[i].Contribution
 	}
 	return tally.Contribution{}
 }
 
-func (t *roundTotal) sectionName() string { return tallySection + t.topic + "\x00" + t.round }
+func (t *tallyContribution) sectionName() string { return tallySection + t.topic + "\x00" + t.round }
 
-// encodeRoundTotal encodes into the worker's scratch buffer: useSeq, the list of slots, and the score with its label if there is one.
-func (p *Entity) encodeRoundTotal(total *roundTotal) []byte {
+// encodeTallyContribution encodes into the worker's scratch buffer: useSeq, the list of slots, and the score with its label if there is
+// one.
+func (p *Entity) encodeTallyContribution(total *tallyContribution) []byte {
 	b := protocol.AppendArray(protocol.AppendUint(p.local.Scratch[:0], total.useSeq), len(total.Slots))
 	for _, n := range total.Slots {
 		b = protocol.AppendInt(b, n)
@@ -220,19 +222,19 @@ func (p *Entity) encodeRoundTotal(total *roundTotal) []byte {
 	return b
 }
 
-// restoreRoundTotal loads what the player added to one round, and adds it to this worker's tallies.
-func (p *Entity) restoreRoundTotal(now time.Time, key string, section []byte) {
+// restoreTallyContribution loads what the player added to one round, and adds it to this worker's tallies.
+func (p *Entity) restoreTallyContribution(now time.Time, key string, section []byte) {
 	topic, round, hasRound := strings.Cut(key, "\x00")
-	total := &roundTotal{roundKey: p.local.internRoundKey(roundKey{topic, round})}
+	total := &tallyContribution{tallyRoundKey: p.local.internRoundKey(tallyRoundKey{topic, round})}
 	if !hasRound || !total.decode(section, p.Name()) {
 		p.deps.Log.Error("what a player added to a tally is damaged and lost", "key", p.Key, "topic", topic, "round", round)
 		return
 	}
-	p.roundTotals = append(p.roundTotals, total)
+	p.contributions = append(p.contributions, total)
 	p.local.Tallies.Restore(now, topic, round, total.Contribution)
 }
 
-func (t *roundTotal) decode(b []byte, player string) (ok bool) {
+func (t *tallyContribution) decode(b []byte, player string) (ok bool) {
 	c := protocol.NewCursor(b)
 	if t.useSeq, ok = c.Uint(); !ok {
 		return false

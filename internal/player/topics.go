@@ -106,7 +106,7 @@ func (p *Entity) addMembership(w *shard.Worker, topic string, lastNotice uint64)
 	p.subscribeToNotices(topic)
 	if pt := p.findPart(topic); pt != nil && lastNotice != pt.LastNotice {
 		pt.LastNotice = lastNotice
-		p.recordLastNoticeNumber(pt)
+		p.putLastNoticeSection(pt)
 	}
 }
 
@@ -165,9 +165,9 @@ func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {
 // calls.
 const staleRefsInterval = 256
 
-// reportStaleRefsIfDue tells the session's rooms now and then which answers they may forget. The message waits in the outbox until the
+// sendStaleRefsToRoomsIfDue tells the session's rooms now and then which answers they may forget. The message waits in the outbox until the
 // copies know these refs as stale too. If it is lost, the next one replaces it.
-func (p *Entity) reportStaleRefsIfDue() {
+func (p *Entity) sendStaleRefsToRoomsIfDue() {
 	s := p.session
 	if s.replies.lastSeq%staleRefsInterval != 0 {
 		return
@@ -176,7 +176,7 @@ func (p *Entity) reportStaleRefsIfDue() {
 		return
 	}
 
-	m := membership.Stale{Player: p.Key, Session: s.id, Except: parseUintList(p.appendUnansweredOldRefs(nil)),
+	m := membership.Stale{Player: p.Key, Session: s.id, Except: parseUintList(p.appendOldRefsStillRetryable(nil)),
 		UpTo: s.replies.highestEvicted, HasManyTopics: len(s.topics) > fewTopics}
 	for _, topic := range s.topics {
 		p.Outbox.Route(envelope.Pack(envelope.RoomKey(topic), &m))

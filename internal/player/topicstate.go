@@ -47,7 +47,7 @@ func (p *Entity) sendTopicState(topic string, a *part.Answer) {
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
 			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be told: resume", RetryMS: 1000}))
 	default: // a game without join has no state to tell
-		p.releaseStreamAfterReply(topic, nil)
+		p.releaseHeldPushesAfterReply(topic, nil)
 	}
 }
 
@@ -77,11 +77,11 @@ func (s *session) canReexecuteJoin(c *protocol.Call, cached cachedReply) bool {
 	return fields.Has(shortenedKey) && !slices.Contains(leaving, string(c.Topic))
 }
 
-// releaseStreamAfterReply lets the gateway continue a topic's stream after it has sent this message's frames. joinAnswer is the answer to
-// join; its field offset says from where the stream continues.
-func (p *Entity) releaseStreamAfterReply(topic string, joinAnswer part.Payload) {
+// releaseHeldPushesAfterReply lets the gateway continue a topic's stream after it has sent this message's frames. joinAnswer is the answer
+// to join; its field offset says from where the stream continues.
+func (p *Entity) releaseHeldPushesAfterReply(topic string, joinAnswer part.Payload) {
 	if p.local.topicToOpen != "" && p.local.topicToOpen != topic { // the answers for several topics came at once
-		p.flushAndReleaseStream()
+		p.flushAndReleaseHeldPushes()
 	}
 	p.local.topicToOpen = topic
 	p.local.openOffset = streamOffsetOf(joinAnswer)
@@ -92,8 +92,8 @@ func streamOffsetOf(answer part.Payload) uint64 {
 	return uint64(max(f.IntOr("offset", 0), 0))
 }
 
-// flushAndReleaseStream sends what was written so far and opens its topic, so that another topic can be opened.
-func (p *Entity) flushAndReleaseStream() {
+// flushAndReleaseHeldPushes sends what was written so far and opens its topic, so that another topic can be opened.
+func (p *Entity) flushAndReleaseHeldPushes() {
 	p.flushToClient()
 	e := envelope.NewOut(p.session.conn, 0, nil)
 	e.OpenTopic(p.local.topicToOpen, p.local.openOffset)

@@ -32,10 +32,10 @@ func (p *partition) commitChange(r *Record, c *state.Change, a action, isDurable
 	r.base = shared
 
 	if isDurable {
-		p.markDurable(r)
+		p.requireStoreWriteBeforeSending(r)
 	}
 
-	if len(o.followers) > 0 || p.isWrittenHere() && !o.isCutOff {
+	if len(o.followers) > 0 || p.isPersistedByThisNode() && !o.isCutOff {
 		buf := buffers.Get().(*[]byte)
 		*buf = c.Append((*buf)[:0])
 		if len(o.followers) > 0 {
@@ -57,31 +57,32 @@ func (p *partition) commitChange(r *Record, c *state.Change, a action, isDurable
 	p.holdMessagesIfUncommitted(r)
 }
 
-// markDurable records that nothing may leave an entity before the store has its current state. Without a store, the copies are the store.
-func (p *partition) markDurable(r *Record) {
+// requireStoreWriteBeforeSending records that nothing may leave an entity before the store has its current state. Without a store, the
+// copies are the store.
+func (p *partition) requireStoreWriteBeforeSending(r *Record) {
 	r.durable = r.version
 	if r.version.IsZero() {
 		r.durable = maxVersion // until the state gets a version, see moveWaitersToNewVersion
 	}
 	if p.owner != nil && p.stored.Before(r.durable) {
 		p.owner.durable = p.currentVersion()
-		p.scheduleWrite(atOnce)
+		p.scheduleStoreWrite(atOnce)
 	}
 }
 
 func (p *partition) holdMessagesIfUncommitted(r *Record) {
-	if p.isUnconfirmedOrUnstored(r.version, r.durable) {
-		p.holdMessages(r)
+	if p.isAwaitingCopiesOrStore(r.version, r.durable) {
+		p.startHoldingMessages(r)
 	}
 }
 
-// isUnconfirmedOrUnstored reports whether the copies lack one version, or the store another.
-func (p *partition) isUnconfirmedOrUnstored(version, durable store.Version) bool {
-	return p.owner.confirmed.Before(version) || p.stored.Before(durable)
+// isAwaitingCopiesOrStore reports whether the copies lack one version, or the store another.
+func (p *partition) isAwaitingCopiesOrStore(toReplicate, toStore store.Version) bool {
+	return p.owner.confirmed.Before(toReplicate) || p.stored.Before(toStore)
 }
 
-// holdMessages makes the messages of an entity wait, until releaseCommittedMessages finds that they need not.
-func (p *partition) holdMessages(r *Record) {
+// startHoldingMessages makes the messages of an entity wait, until releaseCommittedMessages finds that they need not.
+func (p *partition) startHoldingMessages(r *Record) {
 	if !r.isWaiting {
 		r.isWaiting = true
 		r.mustHold.Store(true)
@@ -141,16 +142,16 @@ func (p *partition) releaseCommittedMessages() {
 	o := p.owner
 	p.advanceCommitPositions()
 	o.commitTimer.stopIfConfirmed(p.parent, o.confirmed)
-	o.waiting = slices.DeleteFunc(o.waiting, p.releaseMessagesOf)
+	o.waiting = slices.DeleteFunc(o.waiting, p.sendReadyHeldMessages)
 	if s := p.writes.sealed; s != nil && !s.isTaken && p.mayWriteBatch(s) {
 		p.parent.wakeStoreWriter(p.number, atOnce)
 	}
 }
 
-// releaseMessagesOf sends those messages of an entity whose time has come. It reports whether nothing of the entity waits any more.
-func (p *partition) releaseMessagesOf(r *Record) (isFree bool) {
+// sendReadyHeldMessages sends those messages of an entity whose time has come. It reports whether nothing of the entity waits any more.
+func (p *partition) sendReadyHeldMessages(r *Record) (isDoneWaiting bool) {
 	sent := 0
-	for ; sent < len(r.held) && !p.isUnconfirmedOrUnstored(r.held[sent].version, r.held[sent].durable); sent++ {
+	for ; sent < len(r.held) && !p.isAwaitingCopiesOrStore(r.held[sent].version, r.held[sent].durable); sent++ {
 		h := &r.held[sent]
 		shard.DeadlineToTTL(&h.env)
 		p.parent.opt.SendCommitted(&h.env, h.node)
@@ -158,7 +159,7 @@ func (p *partition) releaseMessagesOf(r *Record) (isFree bool) {
 
 	clear(r.held[:sent])
 	r.held = r.held[sent:]
-	if len(r.held) > 0 || p.isUnconfirmedOrUnstored(r.version, r.durable) {
+	if len(r.held) > 0 || p.isAwaitingCopiesOrStore(r.version, r.durable) {
 		return false
 	}
 
@@ -198,7 +199,7 @@ func (p *partition) evictDeletedRecords() {
 		if r.phase != inactive || !r.isEmpty() {
 			return true // it has begun again
 		}
-		if p.parent.opt.Store != store.InMemory && !p.isRecordStored(r) {
+		if p.parent.opt.Store != store.InMemory && !p.isStoredAndEvictable(r) {
 			return false
 		}
 		p.evictRecord(r)

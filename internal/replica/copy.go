@@ -33,8 +33,8 @@ type partialSnapshot struct {
 	size     int
 }
 
-// pendingCheck is a check that came before its table, or while the workers still had the partition's entities.
-type pendingCheck struct {
+// pendingVersionCheck is a check that came before its table, or while the workers still had the partition's entities.
+type pendingVersionCheck struct {
 	from   envelope.NodeID
 	stream streamID
 	term   uint64
@@ -70,14 +70,14 @@ func (ps *Partitions) Receive(from envelope.NodeID, e *envelope.Envelope) {
 func (p *partition) handleSyncMessage(from envelope.NodeID, m *syncMessage) {
 	switch f := p.findFollower(from, m.Round); {
 	case m.Check != nil:
-		p.handleVersionCheck(pendingCheck{from: from, stream: m.Round, term: m.Check.Term}, m.Check.Entries)
+		p.handleVersionCheck(pendingVersionCheck{from: from, stream: m.Round, term: m.Check.Term}, m.Check.Entries)
 	case m.Listing != nil && p.acceptsUpdatesFrom(from, m.Round):
-		p.compareListingWithFiles(m.Round, m.Listing)
+		p.requestKeysDifferingFromListing(m.Round, m.Listing)
 	case f == nil:
 	case m.Wants != nil:
 		p.handleSnapshotRequest(f, m.Wants)
 	case m.Restart != nil && m.Restart.IsReady:
-		p.restartStream(f)
+		p.restartReplicationStream(f)
 	case m.Restart != nil:
 		f.phase = streamBroken
 	}
@@ -91,7 +91,7 @@ func (p *partition) applyTableAsNonOwner(old *shard.Assignment) {
 	case p.assignment.Term != old.Term:
 		p.sendConfirmation() // the owner waits for this before it writes to a database in the new term
 	}
-	p.askOwnerToRepeatCheck()
+	p.askToRepeatVersionCheck()
 }
 
 // acceptsUpdatesFrom reports whether this node takes the state of the partition from another node (rule 2). Suppose that an owner was
@@ -101,31 +101,31 @@ func (p *partition) acceptsUpdatesFrom(from envelope.NodeID, id streamID) bool {
 	return isFollower && from == p.ownerNode && id.OwnerTerm == p.assignment.OwnerTerm
 }
 
-// canAnswerCheck reports whether a check can be answered now. It has to wait for its table: an older one that is still on its way may take
-// this node's replica away. The node would then delete the states that it has just confirmed.
-func (p *partition) canAnswerCheck(c *pendingCheck) bool {
+// canAnswerVersionCheck reports whether a check can be answered now. It has to wait for its table: an older one that is still on its way
+// may take this node's replica away. The node would then delete the states that it has just confirmed.
+func (p *partition) canAnswerVersionCheck(c *pendingVersionCheck) bool {
 	return p.acceptsUpdatesFrom(c.from, c.stream) && p.assignment.Term >= c.term && p.copy.releasingSince.IsZero()
 }
 
-// askOwnerToRepeatCheck tells the owner when an early check can be answered. Otherwise players would wait for the owner's timeout in every
-// move.
-func (p *partition) askOwnerToRepeatCheck() {
-	if c := p.earlyCheck; c != nil && p.canAnswerCheck(c) {
+// askToRepeatVersionCheck tells the owner when an early check can be answered. Otherwise players would wait for the owner's timeout in
+// every move.
+func (p *partition) askToRepeatVersionCheck() {
+	if c := p.earlyCheck; c != nil && p.canAnswerVersionCheck(c) {
 		p.earlyCheck = nil
 		_ = p.sendSyncMessage(c.from, &syncMessage{Round: c.stream, Restart: &restartRequest{IsReady: true}})
 	}
 }
 
 // handleVersionCheck compares the entities in memory with those of the owner, and asks for the states that differ.
-func (p *partition) handleVersionCheck(c pendingCheck, entries []byte) {
-	if !p.canAnswerCheck(&c) {
+func (p *partition) handleVersionCheck(c pendingVersionCheck, ownerKeyVersions []byte) {
+	if !p.canAnswerVersionCheck(&c) {
 		if p.earlyCheck == nil || c.term >= p.earlyCheck.term {
 			p.earlyCheck = &c
 		}
 		return
 	}
 
-	ownerVersions, ok := parseEntries(entries)
+	ownerVersions, ok := parseEntries(ownerKeyVersions)
 	if !ok {
 		return
 	}
@@ -191,7 +191,7 @@ func (p *partition) handleUpdate(u *update) {
 
 	c.position = max(c.position, u.position)
 	if u.position > p.writes.position {
-		p.scheduleWrite(urgencyOf(u.isDurable))
+		p.scheduleStoreWrite(urgencyOf(u.isDurable))
 	}
 	p.sendConfirmation()
 }
@@ -230,7 +230,7 @@ func (p *partition) applyUpdate(u *update) bool {
 		return c.partial != nil && c.partial.key == u.key && p.applySnapshotPiece(c.partial, u)
 	case evict:
 		delete(c.awaitingSnapshot, u.key)
-		if r != nil && (isAwaited || r.isSaved()) {
+		if r != nil && (isAwaited || r.hasNoPendingWrites()) {
 			p.removeRecord(r)
 		} else if r != nil {
 			r.isEvicted = true
@@ -261,29 +261,29 @@ func (p *partition) applyEdit(r *Record, u *update) bool {
 }
 
 // applySnapshotPiece adds a piece to a whole state. When the last piece has come, that state replaces the current one.
-func (p *partition) applySnapshotPiece(g *partialSnapshot, u *update) bool {
-	g.size += len(u.body)
-	if g.size > maxWhole || g.sections.Apply(u.body) != nil {
+func (p *partition) applySnapshotPiece(snapshot *partialSnapshot, u *update) bool {
+	snapshot.size += len(u.body)
+	if snapshot.size > maxWhole || snapshot.sections.Apply(u.body) != nil {
 		return false
 	}
 	if u.hasMore {
-		p.copy.partial = g
+		p.copy.partial = snapshot
 		return true
 	}
-	if p.copy.partial == g {
+	if p.copy.partial == snapshot {
 		p.copy.partial = nil
 	}
 
-	delete(p.copy.awaitingSnapshot, g.key)
-	r := p.records[g.key]
+	delete(p.copy.awaitingSnapshot, snapshot.key)
+	r := p.records[snapshot.key]
 	if r != nil && r.phase == running { // its worker is blocked
 		p.removeRecord(r)
 	}
 	if r == nil || r.phase == removed {
-		r = p.addRecord(g.key)
+		r = p.addRecord(snapshot.key)
 	}
 
-	r.sections = g.sections
+	r.sections = snapshot.sections
 	r.phase = inactive
 	r.base = shared
 	r.durable = store.Version{}

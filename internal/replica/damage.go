@@ -11,17 +11,17 @@ import (
 
 // This file has what happens to an entity that the store cannot read. It is refused, and reported until an operator replaces or erases it.
 
-// maySendDamageMark reports whether a load has failed for damage, and a filling node may get store.DamagedSection instead of the entity. So
-// one entity does not keep its partition from being copied and moved.
+// maySendDamagedPlaceholder reports whether a load has failed for damage, and a filling node may get store.DamagedSection instead of the
+// entity. So one entity does not keep its partition from being copied and moved.
 //
 // That must wait while another node may have the entity. The mark would overwrite it there, or that node would be dropped as a spare.
-func (p *partition) maySendDamageMark(err error) bool {
-	damage, isDamage := errors.AsType[*store.DamagedError](err)
+func (p *partition) maySendDamagedPlaceholder(loadErr error) bool {
+	damage, isDamage := errors.AsType[*store.DamagedError](loadErr)
 	mayHaveIt := func(s shard.Replica) bool { return s.Role == shard.Copy || s.HeldUntil > 0 }
 	return isDamage && (damage.IsMarked || !slices.ContainsFunc(p.assignment.Replicas, mayHaveIt))
 }
 
-func (p *partition) sendDamageMark(f *follower, key string) {
+func (p *partition) sendDamagedPlaceholder(f *follower, key string) {
 	p.startSnapshotTransfer(f, &Record{key: key, version: p.currentVersion()}, state.Sections{store.DamagedSection: {1}}.Change())
 	p.sendUpdate(f, &update{action: evict, key: key})
 }
@@ -46,8 +46,8 @@ func (sw *StoreWriter) ReportDamage(err error) {
 	}
 }
 
-// reportDamageMarks reports the marks that this node has written. The node that met the damage may be gone soon.
-func (sw *StoreWriter) reportDamageMarks(batches []store.Batch) {
+// reportWrittenDamagedEntities reports the marks that this node has written. The node that met the damage may be gone soon.
+func (sw *StoreWriter) reportWrittenDamagedEntities(batches []store.Batch) {
 	for _, b := range batches {
 		for _, w := range b.Writes {
 			if len(w.Edits) == 1 && w.Edits[0].Name == store.DamagedSection {
@@ -69,8 +69,8 @@ func (sw *StoreWriter) nextDamagedKey() string {
 	return key
 }
 
-// removeDamagedKey forgets a key that the store can read.
-func (sw *StoreWriter) removeDamagedKey(key string) {
+// unmarkKeyAsDamaged forgets a key that the store can read.
+func (sw *StoreWriter) unmarkKeyAsDamaged(key string) {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
 	sw.damaged = slices.DeleteFunc(sw.damaged, func(damaged string) bool { return damaged == key })

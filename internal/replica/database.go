@@ -35,9 +35,9 @@ func (sw *StoreWriter) recordWriteResult(b *sealedBatch, refusal *store.Refusal)
 	}
 }
 
-// retryLockedBatches writes the batches again that have met a locked row. They keep their serials, because the lock may have been that of
-// an earlier attempt which has succeeded meanwhile.
-func (sw *StoreWriter) retryLockedBatches(ctx context.Context) {
+// retryBatchesBlockedByLocks writes the batches again that have met a locked row. They keep their serials, because the lock may have been
+// that of an earlier attempt which has succeeded meanwhile.
+func (sw *StoreWriter) retryBatchesBlockedByLocks(ctx context.Context) {
 	sw.mu.Lock()
 	batches := sw.locked
 	sw.locked = nil
@@ -64,7 +64,7 @@ func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 
 	now, err := sw.opt.Store.(store.Database).LastBatches(ctx)
 	if err == nil || errors.Is(err, store.ErrRefused) { // probe reports the other errors, and sees sooner when they end
-		sw.setError(&sw.rightsError, err)
+		sw.setErrorAndUpdateHealth(&sw.rightsError, err)
 	}
 	if err != nil || !sw.detectLostBatches(before[:], now) {
 		return err
@@ -74,7 +74,7 @@ func (sw *StoreWriter) checkDatabaseForLostWrites(outer context.Context) error {
 	sw.opt.Log.Error("the database went back: it has lost writes that it had committed. What is in memory is written again")
 	for p := range sw.partitions.allLocked {
 		p.stored = store.Version{} // also on a copy: the owner may die before it has written everything again
-		if p.isWrittenHere() {
+		if p.isPersistedByThisNode() {
 			p.writes.position = 0
 			p.queueAllRecordsForWrite()
 		}

@@ -58,7 +58,7 @@ func (p *partition) blockReadsUntilWritten() {
 	p.reads.isAllowed = false
 	p.reads.drops++
 	p.reads.loads = nil
-	p.scheduleWrite(atOnce)
+	p.scheduleStoreWrite(atOnce)
 }
 
 func (p *partition) unblockReads() {
@@ -77,7 +77,7 @@ func (p *partition) queueStoreRead(run func(context.Context, store.Store) error,
 	leavesItToDatabase := p.parent.opt.Store == store.InDatabase && p.owner != nil && p.owner.isCutOff
 	if !p.reads.isAllowed && !leavesItToDatabase {
 		p.reads.blocked = append(p.reads.blocked, r)
-		p.scheduleWrite(atOnce)
+		p.scheduleStoreWrite(atOnce)
 		return
 	}
 
@@ -193,8 +193,8 @@ func (p *partition) addLoadedRecord(found *store.Record) {
 	}
 }
 
-// ownerStateIfUnrestored returns the owner's state of a partition that has to be restored now, or nil.
-func (ps *Partitions) ownerStateIfUnrestored(partitionID uint16) *ownerState {
+// ownerStateIfRestoreDue returns the owner's state of a partition that has to be restored now, or nil.
+func (ps *Partitions) ownerStateIfRestoreDue(partitionID uint16) *ownerState {
 	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
 	if p.owner == nil || p.owner.isCutOff {
@@ -251,7 +251,7 @@ func (p *partition) sendListingPage(f *follower) {
 		if p.findFollower(f.node, id) != f {
 			return
 		}
-		l := listing{After: after, Until: lastKeyOfPage(page)}
+		l := keyListing{After: after, Until: lastKeyOfPage(page)}
 		for _, e := range page {
 			l.Entries = appendEntry(l.Entries, e.Key, e.Version)
 		}
@@ -271,9 +271,9 @@ func lastKeyOfPage(page []store.Entry) string {
 	return page[len(page)-1].Key
 }
 
-// compareListingWithFiles answers a listing: it asks for the entities that differ in this node's files, or that the owner does not have. It
-// leaves out those in memory, because the updates of the stream take care of them.
-func (p *partition) compareListingWithFiles(id streamID, l *listing) {
+// requestKeysDifferingFromListing answers a listing: it asks for the entities that differ in this node's files, or that the owner does not
+// have. It leaves out those in memory, because the updates of the stream take care of them.
+func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) {
 	differing, ok := parseEntries(l.Entries)
 	if !ok || p.parent.opt.Store != store.InFiles {
 		return

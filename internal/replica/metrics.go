@@ -35,7 +35,7 @@ func newStoreMetrics(sw *StoreWriter) *storeMetrics {
 	group.GaugeFunc("unsaved", "Entities whose last change is not in the store yet.", func() float64 { return float64(s.records.Load()) })
 	group.GaugeFunc("unsaved_bytes", "Bytes of their changes.", func() float64 { return float64(s.bytes.Load()) })
 	group.GaugeFunc("oldest_unsaved_seconds", "How long the present write has been tried.",
-		func() float64 { return sw.currentWriteAge().Seconds() })
+		func() float64 { return sw.currentWriteDuration().Seconds() })
 
 	group.GaugeFunc("breaker", "0: the store works; 2: it does not, and durable commands are refused.", func() float64 {
 		if sw.partitions.StoreFailure() != nil {

@@ -59,7 +59,7 @@ func (ps *Partitions) Erase(key string) (store.Version, error) {
 	if p.owner == nil {
 		return store.Version{}, errNotOwner
 	}
-	if err := p.checkStorable(); err != nil {
+	if err := p.checkDurableChangesPossible(); err != nil {
 		return store.Version{}, err
 	}
 
@@ -90,7 +90,7 @@ func (sw *StoreWriter) Snapshot(ctx context.Context, chosen shard.PartitionSet) 
 	for p := range sw.partitions.allLocked {
 		last[p.number] = p.lastPosition
 		if chosen.Has(p.number) && p.writes.position < p.lastPosition {
-			p.scheduleWrite(atOnce)
+			p.scheduleStoreWrite(atOnce)
 		}
 	}
 

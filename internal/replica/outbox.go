@@ -114,7 +114,7 @@ func (o *Outbox) Refusal() error {
 	defer p.mu.Unlock()
 
 	switch {
-	case p.owner != nil && p.stored.Before(o.record.durable) && p.checkStorable() != nil:
+	case p.owner != nil && p.stored.Before(o.record.durable) && p.checkDurableChangesPossible() != nil:
 		return ErrUnstored
 	case len(o.record.held) >= MaxHeld:
 		return ErrCopyBehind
@@ -167,7 +167,7 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	defer b.returnToPool()
 
 	if !o.mayCommit(key) { // the node was replaced as owner: nobody may hear of this change. The worker drops the entity next
-		o.markUnreplicated(change, isDurable)
+		o.markChangeAsUnreplicated(change, isDurable)
 		return
 	}
 
@@ -179,7 +179,7 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 		}
 		p.commitChange(o.record, change, edit, isDurable)
 	} else if isDurable && o.record != nil && o.record.base == shared {
-		p.markDurable(o.record)
+		p.requireStoreWriteBeforeSending(o.record)
 		p.holdMessagesIfUncommitted(o.record)
 		if p.parent.opt.Store == store.InFiles && p.stored.Before(o.record.durable) {
 			p.sendToFollowers(&update{action: progressOnly, isDurable: true})
@@ -191,8 +191,8 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	}
 }
 
-// markUnreplicated records a change that no other node will learn of.
-func (o *Outbox) markUnreplicated(change *state.Change, isDurable bool) {
+// markChangeAsUnreplicated records a change that no other node will learn of.
+func (o *Outbox) markChangeAsUnreplicated(change *state.Change, isDurable bool) {
 	switch r := o.record; {
 	case r == nil:
 		o.record = &Record{phase: removed}
@@ -201,7 +201,7 @@ func (o *Outbox) markUnreplicated(change *state.Change, isDurable bool) {
 		r.version = store.Version{}
 		r.base = shared
 		if isDurable {
-			o.partition.markDurable(r)
+			o.partition.requireStoreWriteBeforeSending(r)
 		}
 	}
 }
@@ -233,7 +233,7 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 		r.phase = running
 	}
 	if r == nil || r.phase == inactive {
-		o.markUnreplicated(nil, false)
+		o.markChangeAsUnreplicated(nil, false)
 		return
 	}
 
@@ -256,7 +256,7 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 		r.base = nowhere
 		p.commitChange(r, &all, edit, false)
 	default:
-		o.markUnreplicated(&all, false)
+		o.markChangeAsUnreplicated(&all, false)
 	}
 }
 
@@ -267,7 +267,7 @@ func (o *Outbox) IsStored() bool {
 	}
 	o.partition.mu.Lock()
 	defer o.partition.mu.Unlock()
-	return o.mayCommit(o.record.key) && !o.partition.owner.isCutOff && o.partition.isRecordStored(o.record)
+	return o.mayCommit(o.record.key) && !o.partition.owner.isCutOff && o.partition.isStoredAndEvictable(o.record)
 }
 
 // Drop tells the copies that the entity has left memory. If hasState is false, the store forgets it too.
@@ -306,10 +306,10 @@ var (
 func (policy *Policy) CheckStorable(key string) error {
 	p := policy.Partitions.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
-	return p.checkStorable()
+	return p.checkDurableChangesPossible()
 }
 
-func (p *partition) checkStorable() error {
+func (p *partition) checkDurableChangesPossible() error {
 	switch o := p.owner; {
 	case o == nil: // the answer does not leave anyway
 	case o.isCutOff:

@@ -23,7 +23,7 @@ type ownerState struct {
 
 	waiting     []*Record // whose messages wait for the copies or the store
 	deleted     []*Record // without state; they stay until the store has deleted them too
-	commitTimer stopwatch
+	commitTimer commitLatencyTimer
 }
 
 // streamPhase says how far a follower has come in its stream. The values are in the order in which it passes through them.
@@ -103,7 +103,7 @@ func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
 	before := o.followers
 	o.followers = nil
 	p.writes.isFenced = false
-	p.setFilled(false)
+	p.setNewReplicaCaughtUp(false)
 
 	for _, node := range t.CopiesOf(p.number) {
 		if i := slices.IndexFunc(before, func(f *follower) bool { return f.node == node && f.status >= reported }); i >= 0 {
@@ -123,7 +123,7 @@ func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
 func (p *partition) addFollower(node envelope.NodeID, s followerStatus) {
 	f := &follower{node: node, status: s}
 	p.owner.followers = append(p.owner.followers, f)
-	p.restartStream(f)
+	p.restartReplicationStream(f)
 }
 
 // becomeOwner makes this node the owner, or lets it go on in another term or after it was cut off. It has all acknowledged state, but
@@ -157,7 +157,7 @@ func (p *partition) becomeOwner(isCutOff bool) {
 		if o.durable.Before(r.durable) {
 			o.durable = r.durable
 		}
-		p.holdMessages(r)
+		p.startHoldingMessages(r)
 	}
 }
 
@@ -196,12 +196,12 @@ func (p *partition) giveUpOwnership() {
 	p.owner = nil
 	p.isOwned.Store(false)
 	p.copy = copyState{releasingSince: p.parent.opt.Now()}
-	p.setFilled(false)
+	p.setNewReplicaCaughtUp(false)
 	p.resetWriteProgress()
 }
 
-// restartStream asks a follower to compare its entities with the owner's.
-func (p *partition) restartStream(f *follower) {
+// restartReplicationStream asks a follower to compare its entities with the owner's.
+func (p *partition) restartReplicationStream(f *follower) {
 	p.streamCount++
 	f.stream = stream{id: streamID{p.owner.term, p.streamCount}, phase: streamChecking, waitingSince: p.parent.opt.Now(), listedUntil: lastKey}
 	if p.parent.opt.Store == store.InFiles && f.status < reported {
@@ -223,17 +223,17 @@ func (f *follower) owesAnswer() bool {
 	return f.phase == streamChecking || f.acked < f.sent || f.page == pageSent
 }
 
-// tickFollowers starts a new stream with the followers that have not answered in time, and tells the others what is new.
-func (p *partition) tickFollowers(now time.Time) {
+// retryOrUpdateFollowers starts a new stream with the followers that have not answered in time, and tells the others what is new.
+func (p *partition) retryOrUpdateFollowers(now time.Time) {
 	for _, f := range p.owner.followers {
 		silent := now.Sub(f.waitingSince)
 		switch {
 		case f.phase == streamBroken:
-			p.restartStream(f)
+			p.restartReplicationStream(f)
 		case f.owesAnswer():
 			if silent >= answerTimeout<<f.retries {
 				f.retries = min(f.retries+1, maxRetries)
-				p.restartStream(f)
+				p.restartReplicationStream(f)
 			}
 		case f.phase == streamLive && p.needsProgressUpdate(f, silent):
 			p.sendUpdate(f, &update{action: progressOnly})
@@ -277,19 +277,19 @@ func (p *partition) findFollower(from envelope.NodeID, id streamID) *follower {
 }
 
 // handleSnapshotRequest handles the answer to a check or a listing.
-func (p *partition) handleSnapshotRequest(f *follower, w *snapshotRequest) {
+func (p *partition) handleSnapshotRequest(f *follower, request *snapshotRequest) {
 	switch {
-	case f.phase == streamChecking && w.Until == "":
+	case f.phase == streamChecking && request.Until == "":
 		f.phase = streamCatchingUp
-	case f.page == pageSent && w.Until > f.listedUntil:
+	case f.page == pageSent && request.Until > f.listedUntil:
 		f.page = noPage
-		f.listedUntil = min(w.Until, lastKey)
+		f.listedUntil = min(request.Until, lastKey)
 	default:
 		return
 	}
 
 	f.waitingSince = p.parent.opt.Now()
-	for c := protocol.NewCursor(w.Keys); len(c.Rest()) > 0; {
+	for c := protocol.NewCursor(request.Keys); len(c.Rest()) > 0; {
 		key, ok := c.Text()
 		if !ok {
 			break
@@ -349,7 +349,7 @@ func (p *partition) promoteFillingFollower(f *follower) {
 	isOnDisk := p.parent.opt.Store != store.InFiles || f.confirmed.disk >= f.promoteAt
 	if f.status == awaited && f.confirmed.memory >= f.promoteAt && isOnDisk {
 		f.status = reported
-		p.setFilled(true)
+		p.setNewReplicaCaughtUp(true)
 	}
 }
 
@@ -386,12 +386,12 @@ func (p *partition) sendUpdate(f *follower, u *update) {
 	}
 }
 
-// setFilled records whether the partition's filling node has everything.
-func (p *partition) setFilled(isFilled bool) {
+// setNewReplicaCaughtUp records whether the partition's filling node has everything.
+func (p *partition) setNewReplicaCaughtUp(isCaughtUp bool) {
 	ps := p.parent
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if !isFilled {
+	if !isCaughtUp {
 		ps.filled.Remove(p.number)
 		return
 	}
@@ -400,12 +400,12 @@ func (p *partition) setFilled(isFilled bool) {
 	ps.opt.Wake()
 }
 
-func (ps *Partitions) setFilledTable(table uint64) {
+func (ps *Partitions) setFilledReportTerm(tableTerm uint64) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.filledTable = table
+	ps.filledTerm = tableTerm
 	ps.isReported = false
-	if table != 0 && ps.opt.Wake != nil {
+	if tableTerm != 0 && ps.opt.Wake != nil {
 		ps.opt.Wake()
 	}
 }

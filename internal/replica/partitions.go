@@ -34,7 +34,7 @@ type Partitions struct {
 	mu            sync.Mutex         // guards what follows; locked after a partition's lock, never before it
 	needSnapshots shard.PartitionSet // partitions with followers that need whole states
 	filled        shard.PartitionSet // partitions whose filling node has everything
-	filledTable   uint64             // the table for which filled is true; 0: one is being installed
+	filledTerm    uint64             // the table for which filled is true; 0: one is being installed
 	isReported    bool               // opt.Filled knows both
 }
 
@@ -61,7 +61,7 @@ type PartitionsOptions struct {
 	// Now returns the time; nil: time.Now.
 	Now func() time.Time
 	// Filled gets all partitions of this node whose filling node has everything, by the table with this number.
-	Filled func(table uint64, parts shard.PartitionSet)
+	Filled func(table uint64, partitions shard.PartitionSet)
 }
 
 // partition is what this node has of one partition.
@@ -85,7 +85,7 @@ type partition struct {
 
 	owner      *ownerState // nil: this node is not the owner
 	copy       copyState
-	earlyCheck *pendingCheck
+	earlyCheck *pendingVersionCheck
 	writes     writeState
 	reads      readState
 }
@@ -143,7 +143,7 @@ type TableChange struct {
 // Install adopts a new table. Tables must be installed in order.
 func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 	before := ps.table.Swap(t)
-	ps.setFilledTable(0)
+	ps.setFilledReportTerm(0)
 	roles := t.Roles(ps.opt.Self)
 	isListed := t.MemberOf(ps.opt.Self) != nil
 	wasListed := before.MemberOf(ps.opt.Self) != nil
@@ -176,7 +176,7 @@ func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 		p.applyTableAsOwner(t, &old)
 	}
 
-	ps.setFilledTable(t.Term)
+	ps.setFilledReportTerm(t.Term)
 	return c
 }
 
@@ -243,7 +243,7 @@ func (ps *Partitions) Released(partitionIDs []uint16) {
 			}
 		}
 		p.copy.releasingSince = time.Time{}
-		p.askOwnerToRepeatCheck()
+		p.askToRepeatVersionCheck()
 		p.mu.Unlock()
 	}
 }
@@ -284,11 +284,11 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 		used += min(len(p.records), 1)
 		p.expireBlockedReads(now)
 		if p.owner != nil {
-			p.tickFollowers(now)
+			p.retryOrUpdateFollowers(now)
 			p.evictDeletedRecords()
 		} else if since := p.copy.releasingSince; !since.IsZero() && now.Sub(since) >= answerTimeout {
 			p.copy.releasingSince = time.Time{} // a worker is blocked: get its states from the new owner
-			p.askOwnerToRepeatCheck()
+			p.askToRepeatVersionCheck()
 		} else if !p.copy.hasReportedDiskFailure && p.isDiskFailing() {
 			p.sendConfirmation()
 		}
@@ -301,7 +301,7 @@ func (ps *Partitions) LinkOpened(name string) {
 	for p := range ps.allLocked {
 		for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {
 			if f := p.owner.followers[i]; f.node.Name == name && (f.phase == streamBroken || f.owesAnswer()) {
-				p.restartStream(f)
+				p.restartReplicationStream(f)
 			}
 		}
 	}

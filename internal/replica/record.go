@@ -23,10 +23,10 @@ type Record struct {
 	mustHold atomic.Bool   // messages of the entity must not leave at once. Its worker reads this without the lock
 	held     []heldMessage // on the owner: the messages that wait, in order
 
-	unsaved        *unsaved // what the store lacks; nil: nothing
-	isBeingWritten bool     // a batch with a change of it is on its way to the store
-	isEvicted      bool     // on a follower: it leaves memory as soon as the files have it
-	isWaiting      bool     // it is in ownerState.waiting
+	unsaved        *unsavedChanges // what the store lacks; nil: nothing
+	isBeingWritten bool            // a batch with a change of it is on its way to the store
+	isEvicted      bool            // on a follower: it leaves memory as soon as the files have it
+	isWaiting      bool            // it is in ownerState.waiting
 }
 
 // phase says where the state of a record is.
@@ -72,20 +72,21 @@ func (p *partition) removeRecord(r *Record) {
 	delete(p.records, r.key)
 	r.phase = removed
 	r.mustHold.Store(true)
-	p.discardUnsaved(r)
+	p.discardUnsavedChanges(r)
 }
 
-// isSaved reports whether this node has nothing of a record left to write.
-func (r *Record) isSaved() bool { return r.unsaved == nil && !r.isBeingWritten }
+// hasNoPendingWrites reports whether this node has nothing of a record left to write.
+func (r *Record) hasNoPendingWrites() bool { return r.unsaved == nil && !r.isBeingWritten }
 
-// isRecordStored reports whether the store can give the state of a record back, to this node and to every later owner. Until the partition
-// is restored nothing counts as stored, because the scan may hold an older state. The owner asks this of a record that is to leave memory.
-func (p *partition) isRecordStored(r *Record) bool {
+// isStoredAndEvictable reports whether the store can give the state of a record back, to this node and to every later owner. Until the
+// partition is restored nothing counts as stored, because the scan may hold an older state. The owner asks this of a record that is to
+// leave memory.
+func (p *partition) isStoredAndEvictable(r *Record) bool {
 	if !p.isRestored || r.version.IsZero() {
 		return false
 	}
 	if r.base == shared && p.owner.evictionWaitsFor.Before(r.version) {
 		p.owner.evictionWaitsFor = r.version
 	}
-	return r.base != shared || r.isSaved() && !p.stored.Before(r.version)
+	return r.base != shared || r.hasNoPendingWrites() && !p.stored.Before(r.version)
 }

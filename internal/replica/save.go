@@ -33,8 +33,8 @@ type storeQueues struct {
 // outage of the store costs no further memory, however long it lasts.
 const maxUnsaved = 128 << 20
 
-// unsaved is what the store lacks of a record.
-type unsaved struct {
+// unsavedChanges is what the store lacks of a record.
+type unsavedChanges struct {
 	kind    unsavedKind
 	changes state.Change
 	version store.Version // that they lead to
@@ -84,8 +84,8 @@ type sealedBatch struct {
 	partitionID uint16
 	erase       bool
 	records     []*Record
-	changes     []*unsaved // of these records
-	term        uint64     // set when it is taken
+	changes     []*unsavedChanges // of these records
+	term        uint64            // set when it is taken
 	after       uint64
 	serial      uint64
 	takenAt     time.Time
@@ -96,19 +96,19 @@ type sealedBatch struct {
 	isTaken     bool // the store writer is writing it
 }
 
-// isWrittenHere reports whether this node writes the partition.
-func (p *partition) isWrittenHere() bool {
+// isPersistedByThisNode reports whether this node writes the partition.
+func (p *partition) isPersistedByThisNode() bool {
 	kind := p.parent.opt.Store
 	isServing := p.owner != nil && !p.owner.isCutOff
 	return kind == store.InFiles || kind == store.InDatabase && isServing
 }
 
-// scheduleWrite asks for a batch.
-func (p *partition) scheduleWrite(u urgency) {
+// scheduleStoreWrite asks for a batch.
+func (p *partition) scheduleStoreWrite(u urgency) {
 	if u == later && p.parent.storeQueues.isStopping.Load() {
 		u = atOnce
 	}
-	if u > p.writes.urgency && p.isWrittenHere() {
+	if u > p.writes.urgency && p.isPersistedByThisNode() {
 		p.writes.urgency = u
 		p.parent.wakeStoreWriter(p.number, u)
 	}
@@ -135,7 +135,7 @@ func (p *partition) resetWriteProgress() {
 
 	if p.parent.opt.Store == store.InDatabase {
 		for _, r := range s.dirty {
-			p.discardUnsaved(r)
+			p.discardUnsavedChanges(r)
 		}
 		s.dirty = nil
 		s.urgency = never
@@ -146,13 +146,13 @@ func (p *partition) resetWriteProgress() {
 	}
 
 	if p.owner != nil {
-		p.scheduleWrite(atOnce)
+		p.scheduleStoreWrite(atOnce)
 	}
 }
 
 // queueChangeForWrite collects an encoded change of a record.
 func (p *partition) queueChangeForWrite(r *Record, change []byte, isWhole bool) {
-	if !p.isWrittenHere() {
+	if !p.isPersistedByThisNode() {
 		return
 	}
 	if p.parent.storeQueues.bytes.Load() > maxUnsaved {
@@ -160,9 +160,9 @@ func (p *partition) queueChangeForWrite(r *Record, change []byte, isWhole bool) 
 		return
 	}
 
-	u := p.ensureUnsaved(r)
+	u := p.getOrAddUnsavedChanges(r)
 	if isWhole {
-		p.resetUnsaved(u, allChanges)
+		p.clearUnsavedChanges(u, allChanges)
 	}
 
 	if u.kind <= allChanges {
@@ -175,44 +175,44 @@ func (p *partition) queueChangeForWrite(r *Record, change []byte, isWhole bool) 
 
 // queueWholeStateForWrite records that the whole state of a record has to be written.
 func (p *partition) queueWholeStateForWrite(r *Record) {
-	if !p.isWrittenHere() || r.base == nowhere {
+	if !p.isPersistedByThisNode() || r.base == nowhere {
 		return
 	}
-	if u := p.ensureUnsaved(r); u.kind != askedWhole {
-		p.resetUnsaved(u, needsWhole)
+	if u := p.getOrAddUnsavedChanges(r); u.kind != askedWhole {
+		p.clearUnsavedChanges(u, needsWhole)
 	}
 }
 
-func (p *partition) ensureUnsaved(r *Record) *unsaved {
+func (p *partition) getOrAddUnsavedChanges(r *Record) *unsavedChanges {
 	if r.unsaved == nil {
-		r.unsaved = new(unsaved)
+		r.unsaved = new(unsavedChanges)
 		p.writes.dirty = append(p.writes.dirty, r)
 		p.parent.storeQueues.records.Add(1)
 	}
-	p.scheduleWrite(later)
+	p.scheduleStoreWrite(later)
 	return r.unsaved
 }
 
-func (p *partition) resetUnsaved(u *unsaved, kind unsavedKind) {
+func (p *partition) clearUnsavedChanges(u *unsavedChanges, newKind unsavedKind) {
 	p.parent.storeQueues.bytes.Add(-int64(u.changes.Len()))
-	*u = unsaved{kind: kind}
+	*u = unsavedChanges{kind: newKind}
 }
 
 func (p *partition) setUnsavedToWholeState(r *Record, all *state.Change) {
-	*r.unsaved = unsaved{kind: allChanges, changes: *all, version: r.version}
+	*r.unsaved = unsavedChanges{kind: allChanges, changes: *all, version: r.version}
 	p.parent.storeQueues.bytes.Add(int64(all.Len()))
 }
 
-func (p *partition) discardUnsaved(r *Record) {
+func (p *partition) discardUnsavedChanges(r *Record) {
 	if r.unsaved != nil {
-		p.resetUnsaved(r.unsaved, someChanges)
+		p.clearUnsavedChanges(r.unsaved, someChanges)
 		p.parent.storeQueues.records.Add(-1)
 		r.unsaved = nil
 	}
 }
 
-// sealBatch moves what was collected into a batch. A running entity that has to be written whole comes in a later one.
-func (p *partition) sealBatch() {
+// sealChangesIntoWriteBatch moves what was collected into a batch. A running entity that has to be written whole comes in a later one.
+func (p *partition) sealChangesIntoWriteBatch() {
 	s := &p.writes
 	b := &sealedBatch{partitionID: p.number, erase: s.erase, position: p.copy.position, epoch: s.epoch, drops: p.reads.drops}
 	if p.owner != nil {
@@ -220,7 +220,7 @@ func (p *partition) sealBatch() {
 	}
 
 	s.dirty = slices.DeleteFunc(s.dirty, func(r *Record) bool {
-		if r.unsaved != nil && !p.prepareUnsavedForWrite(r) {
+		if r.unsaved != nil && !p.prepareOrRequestUnsavedChanges(r) {
 			return false
 		}
 		if r.unsaved != nil {
@@ -238,8 +238,9 @@ func (p *partition) sealBatch() {
 	s.erase = false
 }
 
-// prepareUnsavedForWrite reports whether the unsaved changes of a record can be written. If not, it asks the entity's worker for them.
-func (p *partition) prepareUnsavedForWrite(r *Record) bool {
+// prepareOrRequestUnsavedChanges reports whether the unsaved changes of a record can be written. If not, it asks the entity's worker for
+// them.
+func (p *partition) prepareOrRequestUnsavedChanges(r *Record) bool {
 	u := r.unsaved
 	switch {
 	case u.kind <= allChanges:
@@ -253,7 +254,7 @@ func (p *partition) prepareUnsavedForWrite(r *Record) bool {
 			if r.unsaved == u && u.kind == askedWhole && all != nil {
 				p.setUnsavedToWholeState(r, all)
 			}
-			p.scheduleWrite(atOnce)
+			p.scheduleStoreWrite(atOnce)
 		})
 	}
 	return false
@@ -278,7 +279,7 @@ func (p *partition) mayWriteBatch(b *sealedBatch) bool {
 		return true
 	}
 	o := p.owner
-	if !p.isWrittenHere() || p.writes.isFenced {
+	if !p.isPersistedByThisNode() || p.writes.isFenced {
 		return false
 	}
 	lags := func(f *follower) bool { return f.status == fullCopy && f.confirmed.term < p.assignment.Term }
@@ -336,18 +337,18 @@ func (ps *Partitions) takeBatchToWrite(partitionID uint16) *sealedBatch {
 	defer p.mu.Unlock()
 
 	if p.writes.sealed == nil {
-		if !p.isWrittenHere() {
+		if !p.isPersistedByThisNode() {
 			p.writes.urgency = never
 			return nil
 		}
-		p.sealBatch()
+		p.sealChangesIntoWriteBatch()
 	}
 
 	b := p.writes.sealed
 	switch {
 	case b.isTaken: // it waits for a locked row
 	case !p.batchNeedsWrite(b):
-		p.finishBatch()
+		p.completeStoreWriteBatch()
 	case p.mayWriteBatch(b):
 		b.isTaken = true
 		b.term = p.assignment.Term
@@ -398,7 +399,7 @@ func (ps *Partitions) handleWriteResult(b *sealedBatch, refusal *store.Refusal) 
 		s.isFenced = refusal.Reason == store.Fenced
 		p.queueAllRecordsForWrite()
 	}
-	p.finishBatch()
+	p.completeStoreWriteBatch()
 }
 
 // queueAllRecordsForWrite writes all entities in memory again. A database that went back may lack any of them.
@@ -407,17 +408,17 @@ func (p *partition) queueAllRecordsForWrite() {
 		p.queueWholeStateForWrite(r)
 	}
 	p.writes.mustRewriteTerm = true
-	p.scheduleWrite(atOnce)
+	p.scheduleStoreWrite(atOnce)
 }
 
-// finishBatch ends the current batch, which the store has or does not need.
-func (p *partition) finishBatch() {
+// completeStoreWriteBatch ends the current batch, which the store has or does not need.
+func (p *partition) completeStoreWriteBatch() {
 	s := &p.writes
 	b := p.writes.sealed
 	p.clearSealedBatch()
 
 	for _, r := range b.records {
-		if r.isEvicted && r.isSaved() && r.phase != removed {
+		if r.isEvicted && r.hasNoPendingWrites() && r.phase != removed {
 			p.removeRecord(r)
 		}
 	}

@@ -93,7 +93,7 @@ func (ps *Partitions) SendSnapshots() (more bool) {
 	ps.mu.Lock()
 	pending := ps.needSnapshots
 	filled := ps.filled
-	table := ps.filledTable
+	table := ps.filledTerm
 	isReported := ps.isReported
 	ps.needSnapshots = shard.PartitionSet{}
 	ps.isReported = true
@@ -193,9 +193,9 @@ func (p *partition) beginSnapshotFetch(f *follower, key string) (onFetched func(
 		case !isMissing:
 		case all != nil && f.transfer == nil:
 			p.startSnapshotTransfer(f, p.records[key], all)
-		case p.maySendDamageMark(err) && f.transfer == nil && p.records[key] == nil:
-			p.sendDamageMark(f, key)
-		case err == nil || p.maySendDamageMark(err):
+		case p.maySendDamagedPlaceholder(err) && f.transfer == nil && p.records[key] == nil:
+			p.sendDamagedPlaceholder(f, key)
+		case err == nil || p.maySendDamagedPlaceholder(err):
 			f.unrequested = append(f.unrequested, key)
 		default:
 			f.phase = streamBroken // the store does not work, so the next stream can wait for a tick

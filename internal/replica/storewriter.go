@@ -91,7 +91,7 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 	wg.Go(func() { runEvery(ctx, 100*time.Millisecond, sw.restorePartitions) })
 
 	if sw.partitions.opt.Store == store.InDatabase {
-		wg.Go(func() { runEvery(ctx, probeInterval, sw.retryLockedBatches) })
+		wg.Go(func() { runEvery(ctx, probeInterval, sw.retryBatchesBlockedByLocks) })
 		wg.Go(func() {
 			watch := func(ctx context.Context) { _ = sw.checkDatabaseForLostWrites(ctx) } // Problems reports what it finds
 			watch(ctx)
@@ -142,14 +142,14 @@ func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBat
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		err := sw.writeOnce(ctx, sealed)
 		if err != nil && ctx.Err() == nil {
-			sw.setError(&sw.writeError, err)
+			sw.setErrorAndUpdateHealth(&sw.writeError, err)
 		}
 		return struct{}{}, err
 	}, backoff.WithMaxElapsedTime(0), backoff.WithBackOff(&backoff.ExponentialBackOff{
 		InitialInterval: 50 * time.Millisecond, RandomizationFactor: 0.5, Multiplier: 2, MaxInterval: time.Second}))
 	if err == nil {
 		sw.writingSince.Store(nil)
-		sw.setError(&sw.writeError, nil)
+		sw.setErrorAndUpdateHealth(&sw.writeError, nil)
 	}
 }
 
@@ -181,7 +181,7 @@ func (sw *StoreWriter) writeOnce(ctx context.Context, sealed []*sealedBatch) err
 		sw.recordWriteResult(b, refusal)
 	}
 
-	sw.reportDamageMarks(batches)
+	sw.reportWrittenDamagedEntities(batches)
 	return nil
 }
 
@@ -199,14 +199,14 @@ func (sw *StoreWriter) serveReads(ctx context.Context) {
 	}
 }
 
-func (sw *StoreWriter) readFailure() error {
+func (sw *StoreWriter) currentReadError() error {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
 	return sw.readError
 }
 
 func (sw *StoreWriter) runRead(ctx context.Context, r *readJob) error {
-	err := sw.readFailure()
+	err := sw.currentReadError()
 	if err != nil {
 		return err
 	}
@@ -236,19 +236,19 @@ func (sw *StoreWriter) probeStore(outer context.Context) (works bool) {
 
 	_, err := sw.opt.Store.Load(ctx, shard.PartitionOf(key), key, 0)
 	if err == nil {
-		sw.removeDamagedKey(key)
+		sw.unmarkKeyAsDamaged(key)
 	} else if errors.As(err, new(*store.DamagedError)) {
 		err = nil
 	}
 
 	if outer.Err() == nil {
-		sw.setError(&sw.readError, err)
+		sw.setErrorAndUpdateHealth(&sw.readError, err)
 	}
 	return err == nil
 }
 
-// setError sets one of the errors.
-func (sw *StoreWriter) setError(field *error, err error) {
+// setErrorAndUpdateHealth sets one of the errors.
+func (sw *StoreWriter) setErrorAndUpdateHealth(field *error, err error) {
 	sw.mu.Lock()
 	*field = err
 	sw.mu.Unlock()
@@ -264,7 +264,7 @@ func (sw *StoreWriter) updateStoreHealth() {
 	if disk, ok := sw.opt.Store.(interface{ Failure() error }); ok && err == nil {
 		err = disk.Failure()
 	}
-	if err == nil && sw.currentWriteAge() > slowWrite {
+	if err == nil && sw.currentWriteDuration() > slowWrite {
 		err = fmt.Errorf("a write takes longer than %v", slowWrite)
 	}
 
@@ -279,7 +279,7 @@ func (sw *StoreWriter) updateStoreHealth() {
 	sw.partitions.SetStoreFailure(err)
 }
 
-func (sw *StoreWriter) currentWriteAge() time.Duration {
+func (sw *StoreWriter) currentWriteDuration() time.Duration {
 	if since := sw.writingSince.Load(); since != nil {
 		return time.Since(*since)
 	}
@@ -294,8 +294,8 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 	loggedAt := time.Now()
 	entities := 0
 	for partitionID := range uint16(shard.Partitions) {
-		owner := sw.partitions.ownerStateIfUnrestored(partitionID)
-		if owner == nil || sw.readFailure() != nil { // a full disk can still be read
+		owner := sw.partitions.ownerStateIfRestoreDue(partitionID)
+		if owner == nil || sw.currentReadError() != nil { // a full disk can still be read
 			continue
 		}
 
@@ -377,7 +377,7 @@ func (sw *StoreWriter) Problems() (why []string) {
 func (sw *StoreWriter) WriteWithoutDelay() {
 	sw.partitions.storeQueues.isStopping.Store(true)
 	for p := range sw.partitions.allLocked {
-		p.scheduleWrite(p.writes.urgency)
+		p.scheduleStoreWrite(p.writes.urgency)
 	}
 }
 

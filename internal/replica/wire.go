@@ -59,7 +59,7 @@ func (u *update) appendEncoded(b []byte) []byte {
 
 // parseUpdate decodes an update, whose key and body alias e.
 func parseUpdate(e *envelope.Envelope) (u update, ok bool) {
-	r := reader{Cursor: protocol.NewCursor(e.Payload)}
+	r := wireReader{Cursor: protocol.NewCursor(e.Payload)}
 	u.key = e.Key
 	u.stream = streamID{r.readUint(), r.readUint()}
 	u.number = r.readUint()
@@ -94,7 +94,7 @@ func (c *confirmation) appendEncoded(b []byte) []byte {
 }
 
 func parseConfirmation(b []byte) (c confirmation, ok bool) {
-	r := reader{Cursor: protocol.NewCursor(b)}
+	r := wireReader{Cursor: protocol.NewCursor(b)}
 	c = confirmation{
 		stream:        streamID{r.readUint(), r.readUint()},
 		number:        r.readUint(),
@@ -110,7 +110,7 @@ func parseConfirmation(b []byte) (c confirmation, ok bool) {
 type syncMessage struct {
 	Round   streamID         `msgpack:"round"`
 	Check   *versionCheck    `msgpack:"check"`
-	Listing *listing         `msgpack:"listing"`
+	Listing *keyListing      `msgpack:"listing"`
 	Wants   *snapshotRequest `msgpack:"wants"`
 	Restart *restartRequest  `msgpack:"restart"`
 }
@@ -121,8 +121,8 @@ type versionCheck struct {
 	Entries []byte `msgpack:"entries"` // the entities in the owner's memory, see appendEntry
 }
 
-// listing names the entities in the owner's files whose keys are in a range.
-type listing struct {
+// keyListing names the entities in the owner's files whose keys are in a range.
+type keyListing struct {
 	After   string `msgpack:"after"`
 	Until   string `msgpack:"until"` // the last key of the range; lastKey: it is the last range
 	Entries []byte `msgpack:"entries"`
@@ -148,7 +148,7 @@ func appendEntry(b []byte, key string, v store.Version) []byte {
 
 func parseEntries(b []byte) (entries map[string]store.Version, ok bool) {
 	entries = make(map[string]store.Version, len(b)/32)
-	r := reader{Cursor: protocol.NewCursor(b)}
+	r := wireReader{Cursor: protocol.NewCursor(b)}
 	for len(r.Rest()) > 0 && !r.isBad {
 		key := string(r.readBytes())
 		entries[key] = r.readVersion()
@@ -156,31 +156,31 @@ func parseEntries(b []byte) (entries map[string]store.Version, ok bool) {
 	return entries, !r.isBad
 }
 
-// reader is a Cursor that remembers whether anything was malformed.
-type reader struct {
+// wireReader is a Cursor that remembers whether anything was malformed.
+type wireReader struct {
 	protocol.Cursor
 	isBad bool
 }
 
-func (r *reader) readUint() uint64 {
+func (r *wireReader) readUint() uint64 {
 	n, ok := r.Uint()
 	r.isBad = r.isBad || !ok
 	return n
 }
 
-func (r *reader) readBool() bool {
+func (r *wireReader) readBool() bool {
 	on, ok := r.Bool()
 	r.isBad = r.isBad || !ok
 	return on
 }
 
-func (r *reader) readBytes() []byte {
+func (r *wireReader) readBytes() []byte {
 	b, ok := r.Text()
 	r.isBad = r.isBad || !ok
 	return b
 }
 
-func (r *reader) readVersion() store.Version {
+func (r *wireReader) readVersion() store.Version {
 	return store.Version{Term: r.readUint(), Count: r.readUint()}
 }
 

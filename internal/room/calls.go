@@ -62,7 +62,7 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 // now, or has ceased to be one.
 func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 	m *part.Message) (answer part.Answer, flags envelope.Flags, isDeferred bool) {
-	r.prepareCallFrame(w, e, m)
+	r.prepareHandlerContext(w, e, m)
 	out := r.Call(w, r.game, false)
 	hasEffect := out.Changed || len(out.Effects) > 0
 	mustCache := hasEffect && m.Client && e.Ref != 0
@@ -87,7 +87,7 @@ func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 
 	caller := m.From.Player
 	if hasEffect && e.Flags.Has(envelope.FlagManyTopics) {
-		r.trimHistoryIfSoleMember(e.From, e.Session)
+		r.trimPushHistoryIfSoleMember(e.From, e.Session)
 	}
 
 	if m.Client && m.Event == "join" && answer.Code == protocol.CodeOK && r.members.Has(caller) {
@@ -123,8 +123,8 @@ func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 	return answer, flags, out.Deferred
 }
 
-// prepareCallFrame prepares the context for a call or cast.
-func (r *Entity) prepareCallFrame(w *shard.Worker, e *envelope.Envelope, m *part.Message) {
+// prepareHandlerContext prepares the context for a call or cast.
+func (r *Entity) prepareHandlerContext(w *shard.Worker, e *envelope.Envelope, m *part.Message) {
 	f := r.Begin(w, r.game)
 	r.members.currentCall = e
 	f.Message = m
@@ -139,8 +139,8 @@ func (r *Entity) prepareCallFrame(w *shard.Worker, e *envelope.Envelope, m *part
 	}
 }
 
-// trimHistoryIfSoleMember shortens the history if this session is the room's only member, see soleMemberHistoryBytes.
-func (r *Entity) trimHistoryIfSoleMember(playerKey, session string) {
+// trimPushHistoryIfSoleMember shortens the history if this session is the room's only member, see soleMemberHistoryBytes.
+func (r *Entity) trimPushHistoryIfSoleMember(playerKey, session string) {
 	if r.members.Len() == 1 && r.findMember(playerKey, session) != nil {
 		r.stream.Trim(&r.local.Change, soleMemberHistoryBytes)
 	}

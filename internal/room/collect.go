@@ -13,8 +13,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// collection is the collection of one round's sum from all nodes. It is complete when the sum contains every partition exactly once.
-type collection struct {
+// tallyCollection is the collection of one round's sum from all nodes. It is complete when the sum contains every partition exactly once.
+type tallyCollection struct {
 	attempt        uint64
 	term           uint64 // the OwnerTerm of the table by which all nodes were asked
 	covered        shard.PartitionSet
@@ -41,14 +41,14 @@ const (
 // number of the old owner, so it goes on far behind it.
 const attemptGap = 1 << 32
 
-func (r *Entity) startCollection(w *shard.Worker, round string) {
-	if r.collections == nil {
-		r.collections = map[string]*collection{}
+func (r *Entity) startTallyCollection(w *shard.Worker, round string) {
+	if r.tallyCollections == nil {
+		r.tallyCollections = map[string]*tallyCollection{}
 	}
-	if r.collections[round] == nil {
-		r.collections[round] = &collection{settleDeadline: w.Now().Add(settleTimeout)}
+	if r.tallyCollections[round] == nil {
+		r.tallyCollections[round] = &tallyCollection{settleDeadline: w.Now().Add(settleTimeout)}
 		r.dirty |= dirtyRounds
-		r.askNodesToAwaitOpenCalls(w, round)
+		r.askNodesToAwaitLateCalls(w, round)
 	}
 }
 
@@ -56,16 +56,16 @@ func (r *Entity) startCollection(w *shard.Worker, round string) {
 // is paused, or died a moment ago. Her gateway has the call, and no owner has answered it. Her answer still has to count.
 const settleTimeout = 5 * time.Second
 
-// askNodesToAwaitOpenCalls asks all nodes whether their sockets have late calls that are still open, see settleTimeout. A node answers when
+// askNodesToAwaitLateCalls asks all nodes whether their sockets have late calls that are still open, see settleTimeout. A node answers when
 // there are none. When all have answered, the room asks for the sum.
-func (r *Entity) askNodesToAwaitOpenCalls(w *shard.Worker, round string) {
+func (r *Entity) askNodesToAwaitLateCalls(w *shard.Worker, tallyRound string) {
 	r.lastAttempt++
-	c := r.collections[round]
+	c := r.tallyCollections[tallyRound]
 	t := r.deps.Replica.Router.Table()
-	*c = collection{attempt: r.lastAttempt, term: t.OwnerTerm, settleDeadline: c.settleDeadline,
+	*c = tallyCollection{attempt: r.lastAttempt, term: t.OwnerTerm, settleDeadline: c.settleDeadline,
 		retryAt: earlier(c.settleDeadline, w.Now().Add(collectTimeout))}
 	for _, n := range t.Nodes {
-		r.Outbox.ToNode(n, envelope.Pack("", &tally.Settle{Attempt: r.currentTallyAttempt(round), Wait: collectTimeout}))
+		r.Outbox.ToNode(n, envelope.Pack("", &tally.Settle{Attempt: r.currentTallyAttempt(tallyRound), Wait: collectTimeout}))
 	}
 }
 
@@ -73,9 +73,9 @@ func (r *Entity) currentTallyAttempt(round string) tally.Attempt {
 	return tally.Attempt{Topic: r.topic, Round: round, Number: r.lastAttempt}
 }
 
-// handleNodeSettled counts the nodes that have no late call.
-func (r *Entity) handleNodeSettled(w *shard.Worker, m *tally.Settled) {
-	c := r.collections[m.Round]
+// countNodeWithoutLateCalls counts the nodes that have no late call.
+func (r *Entity) countNodeWithoutLateCalls(w *shard.Worker, m *tally.Settled) {
+	c := r.tallyCollections[m.Round]
 	if c == nil || c.attempt != m.Number || c.settleDeadline.IsZero() {
 		return
 	}
@@ -88,17 +88,17 @@ func (r *Entity) handleNodeSettled(w *shard.Worker, m *tally.Settled) {
 
 	c.replies++
 	if c.replies == len(t.Nodes) {
-		r.requestSums(w, m.Round, collectTimeout)
+		r.requestTallySumsFromNodes(w, m.Round, collectTimeout)
 	}
 }
 
-// requestSums begins a new attempt: it asks every node for its sum. A node closes the round when it is asked for the first time. If an
-// attempt is not complete in time, its sums are thrown away and all nodes are asked again.
-func (r *Entity) requestSums(w *shard.Worker, round string, timeout time.Duration) {
+// requestTallySumsFromNodes begins a new attempt: it asks every node for its sum. A node closes the round when it is asked for the first
+// time. If an attempt is not complete in time, its sums are thrown away and all nodes are asked again.
+func (r *Entity) requestTallySumsFromNodes(w *shard.Worker, round string, timeout time.Duration) {
 	r.lastAttempt++
-	c := r.collections[round]
+	c := r.tallyCollections[round]
 	t := r.deps.Replica.Router.Table()
-	*c = collection{attempt: r.lastAttempt, term: t.OwnerTerm, startedAt: w.Now(), timeout: timeout, retryAt: w.Now().Add(timeout),
+	*c = tallyCollection{attempt: r.lastAttempt, term: t.OwnerTerm, startedAt: w.Now(), timeout: timeout, retryAt: w.Now().Add(timeout),
 		failedAt: c.failedAt, waitsFor: c.waitsFor}
 
 	ownsMembers := r.nodesOwningMembers(t)
@@ -111,26 +111,26 @@ func (r *Entity) requestSums(w *shard.Worker, round string, timeout time.Duratio
 	}
 }
 
-// retryCollections begins another attempt for the rounds that are due, or for all rounds. First it sends the room's notices again. The
+// retryTallyCollections begins another attempt for the rounds that are due, or for all rounds. First it sends the room's notices again. The
 // reason: a player's owner may have died or moved with a notice on its way, or with additions that had no copy. The player part can then
 // make up for it before the round closes.
-func (r *Entity) retryCollections(w *shard.Worker, includeNotDue bool) {
-	if len(r.collections) == 0 { // sorting allocates, and each tick comes here
+func (r *Entity) retryTallyCollections(w *shard.Worker, includeNotDue bool) {
+	if len(r.tallyCollections) == 0 { // sorting allocates, and each tick comes here
 		return
 	}
 
 	hasResentNotices := false
-	for _, round := range slices.Sorted(maps.Keys(r.collections)) {
-		c := r.collections[round]
+	for _, round := range slices.Sorted(maps.Keys(r.tallyCollections)) {
+		c := r.tallyCollections[round]
 		if c == nil || !includeNotDue && c.retryAt.After(w.Now()) {
 			continue
 		}
 		if c.settleDeadline.After(w.Now()) {
-			r.askNodesToAwaitOpenCalls(w, round)
+			r.askNodesToAwaitLateCalls(w, round)
 			continue
 		}
 		if !c.settleDeadline.IsZero() { // no node was asked for a sum yet
-			r.requestSums(w, round, collectTimeout)
+			r.requestTallySumsFromNodes(w, round, collectTimeout)
 			continue
 		}
 		if c.timeout > 0 { // otherwise this owner has not asked yet
@@ -150,14 +150,14 @@ func (r *Entity) retryCollections(w *shard.Worker, includeNotDue bool) {
 		if c.timeout > 0 && w.Now().Sub(c.startedAt) >= c.timeout {
 			timeout = min(2*timeout, maxCollectTimeout)
 		}
-		r.requestSums(w, round, timeout)
+		r.requestTallySumsFromNodes(w, round, timeout)
 	}
 }
 
-// handleNodeSum handles a node's sum. Only sums by the room's own table count each player exactly once, so others are not used.
-func (r *Entity) handleNodeSum(w *shard.Worker, m *tally.Tallied) {
+// mergeNodeTallySum handles a node's sum. Only sums by the room's own table count each player exactly once, so others are not used.
+func (r *Entity) mergeNodeTallySum(w *shard.Worker, m *tally.Tallied) {
 	round := m.Attempt.Round
-	c := r.collections[round]
+	c := r.tallyCollections[round]
 	if c == nil || c.attempt != m.Attempt.Number || r.Quarantine.Remaining(w.Now()) > 0 {
 		return
 	}
@@ -173,25 +173,25 @@ func (r *Entity) handleNodeSum(w *shard.Worker, m *tally.Tallied) {
 	c.sum.Merge(m.Sum)
 	c.replies++
 
-	if !r.canFinishCollection(w.Now(), c) {
+	if !r.isTallyReadyForGame(w.Now(), c) {
 		if c.replies >= len(r.deps.Replica.Router.Table().Nodes) { // the missing partitions are being moved, or have no owner
 			c.retryAt = earlier(c.retryAt, w.Now().Add(collectRetryDelay))
 		}
 		return
 	}
 
-	delete(r.collections, round)
+	delete(r.tallyCollections, round)
 	r.dirty |= dirtyRounds
 	done := entity.Invoke(&r.Runtime, w, r.game, func(game part.Collected, ctx *part.Context) { game.Collected(ctx, round, c.sum, c.missing) })
 	if !done { // the game has not heard the sum, so another attempt may replace it
-		r.collections[round] = &collection{retryAt: w.Now().Add(entity.RetryEvery)}
+		r.tallyCollections[round] = &tallyCollection{retryAt: w.Now().Add(entity.RetryEvery)}
 	}
 }
 
-// canFinishCollection reports whether the game gets the sum now. It does if the sum has all partitions. A game that implements
+// isTallyReadyForGame reports whether the game gets the sum now. It does if the sum has all partitions. A game that implements
 // part.Impatient also gets a sum that lacks only partitions without an owner, and learns who was not counted. A node that is merely slow is
 // always waited for.
-func (r *Entity) canFinishCollection(now time.Time, c *collection) bool {
+func (r *Entity) isTallyReadyForGame(now time.Time, c *tallyCollection) bool {
 	var ownerless shard.PartitionSet
 	members := 0
 	for p := range uint16(shard.Partitions) {
@@ -212,7 +212,7 @@ func (r *Entity) canFinishCollection(now time.Time, c *collection) bool {
 	if r.ownerlessSince.IsZero() {
 		r.ownerlessSince = now
 	}
-	if timeout := r.ownerlessPartitionTimeout(); timeout == 0 || now.Sub(r.ownerlessSince) < timeout {
+	if timeout := r.tallyWaitForOwnerlessPartitions(); timeout == 0 || now.Sub(r.ownerlessSince) < timeout {
 		return false
 	}
 
@@ -220,7 +220,7 @@ func (r *Entity) canFinishCollection(now time.Time, c *collection) bool {
 	return true
 }
 
-func (r *Entity) ownerlessPartitionTimeout() time.Duration {
+func (r *Entity) tallyWaitForOwnerlessPartitions() time.Duration {
 	if r.game != nil {
 		if game, ok := r.game.Impl.(part.Impatient); ok {
 			return game.Patience()

@@ -32,7 +32,7 @@ func (h host) Part(topic string) (*entity.Part, *part.Answer) {
 // Prepare implements entity.Host.
 func (h host) Prepare(_ *shard.Worker, f *part.Frame) {
 	r := h.room
-	r.members.beginMessage(nil)
+	r.members.resetPerMessageState(nil)
 	f.Offset = r.stream.Offset()
 	f.Roster = &r.members
 	f.Entries = &r.entries
@@ -48,28 +48,28 @@ func (h host) Undo() {
 func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	switch r := h.room; e.Kind { // the runtime executes the others, or only players have them
 	case part.EffectJoined:
-		r.attachNewMember(w.Now(), e.Name)
+		r.attachNewMemberToStream(w.Now(), e.Name)
 		r.callChanges.joined = e.Name
 	case part.EffectLeft:
-		r.completeRemoval(w.Now(), e.Name)
+		r.completeMemberRemoval(w.Now(), e.Name)
 	case part.EffectBroadcast:
 		r.broadcast(w, e.Event, e.Payload)
 	case part.EffectSkip:
 		r.stream.Skip(&r.local.Change)
-		r.sendToRelays(new(r.flushAttachesAndGetSource().Skip(r.stream.Offset())))
-		r.schedulePositionBroadcast(w.Now().Add(positionDelay))
+		r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Skip(r.stream.Offset())))
+		r.scheduleStreamOffsetBroadcast(w.Now().Add(positionDelay))
 	case part.EffectAnnounce:
-		r.sendUnnumberedPush(e)
+		r.sendPushOutsideStream(e)
 	case part.EffectGroup:
 		if m := r.members.byName[e.Name]; m != nil {
-			r.recordMember(m)
+			r.putMemberSection(m)
 		}
 	case part.EffectShare:
 		r.setSharedValue(w.Now(), e.Payload)
 	case part.EffectNotify:
 		r.publishNotice(w.Now(), e.Event, e.Payload)
 	case part.EffectCollect:
-		r.startCollection(w, e.Name)
+		r.startTallyCollection(w, e.Name)
 	case part.EffectAnswer:
 		r.sendDeferredReply(e.To, e.Answer)
 	default:
@@ -88,7 +88,7 @@ func (h host) Deleted(w *shard.Worker, _ *entity.Part) {
 	r.entries.Reset(&r.local.Change)
 	r.removeAllMembers(w.Now())
 	r.commitAt = time.Time{}
-	r.collections = nil
+	r.tallyCollections = nil
 	r.dirty |= dirtyRounds
 }
 
@@ -97,7 +97,7 @@ func (h host) Life(isWatched bool) uint64 {
 	r := h.room
 	isAlive := r.Monitors.HasLife()
 	if isWatched {
-		isAlive = r.existsForWatchers()
+		isAlive = r.isAliveForMonitors()
 	}
 	if isAlive {
 		return r.EnsureMonitors().Life(&r.local.Change)
@@ -106,10 +106,10 @@ func (h host) Life(isWatched bool) uint64 {
 }
 
 // Record implements entity.Host.
-func (h host) Record(c *state.Change) { h.room.recordFullState(c) }
+func (h host) Record(c *state.Change) { h.room.putAllSections(c) }
 
-// completeRemoval finishes the end of a membership that the handler has asked for.
-func (r *Entity) completeRemoval(now time.Time, player string) {
+// completeMemberRemoval finishes the end of a membership that the handler has asked for.
+func (r *Entity) completeMemberRemoval(now time.Time, player string) {
 	m := r.members.takeRemovedMember(player)
 	if m == nil {
 		return
@@ -125,14 +125,14 @@ func (r *Entity) completeRemoval(now time.Time, player string) {
 	r.callChanges.left = player
 }
 
-// attachNewMember gives a new member the stream from here on.
-func (r *Entity) attachNewMember(now time.Time, player string) {
+// attachNewMemberToStream gives a new member the stream from here on.
+func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
 	for {
 		old := r.members.takeRemovedMember(player) // the player was a member in an earlier session, or left and joined again in the same handler
 		if old == nil {
 			break
 		}
-		r.detachSocket(old)
+		r.detachSocketFromStream(old)
 		r.deleteMemberSections(old)
 	}
 
@@ -141,15 +141,15 @@ func (r *Entity) attachNewMember(now time.Time, player string) {
 		if r.repliesAtOnce {
 			hold = envelope.FlagHold
 		}
-		r.attachSocket(player, nil, hold)
-		r.sendSharedValueToOwner(now, m.partition)
-		r.recordMember(m)
+		r.attachSocketToStream(player, nil, hold)
+		r.sendSharedValueToPartitionOwner(now, m.partition)
+		r.putMemberSection(m)
 	}
 }
 
 // cleanUpLeftMember ends a member's stream. mustNotifyPlayer is set when the player's entity does not know yet that the membership ended.
 func (r *Entity) cleanUpLeftMember(m *member, mustNotifyPlayer bool) {
-	r.detachSocket(m)
+	r.detachSocketFromStream(m)
 	r.deleteMemberSections(m)
 	r.views.hasChanged = r.views.isSynced
 	if mustNotifyPlayer {
@@ -161,14 +161,14 @@ func (r *Entity) broadcast(w *shard.Worker, event string, payload part.Payload) 
 	frame := protocol.AppendPush(nil, r.topic, r.stream.Offset()+1, event, entity.ToMsgpack(payload))
 	r.stream.Push(&r.local.Change, frame)
 	r.deps.Metrics.Broadcasts.Inc()
-	r.sendToRelays(new(r.flushAttachesAndGetSource().Push(r.stream.Offset(), frame)))
-	r.schedulePositionBroadcast(w.Now().Add(positionDelay))
+	r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Push(r.stream.Offset(), frame)))
+	r.scheduleStreamOffsetBroadcast(w.Now().Add(positionDelay))
 }
 
 // removeMemberOfEndedSession removes a player whose session has ended.
 func (r *Entity) removeMemberOfEndedSession(w *shard.Worker, playerKey, session string) {
 	if m := r.findMember(playerKey, session); m != nil {
-		r.members.beginMessage(nil)
+		r.members.resetPerMessageState(nil)
 		r.members.deleteMember(m)
 		r.cleanUpLeftMember(m, false)
 		r.notifyGameOfLeave(w, m)
@@ -196,7 +196,7 @@ func (r *Entity) handleSocketClosed(w *shard.Worker, closed *membership.Dropped)
 	isNotified := entity.Invoke(&r.Runtime, w, r.game, func(game part.Connected, c *part.Context) { game.Connected(c, m.name, false) })
 	if r.members.byName[m.name] == m && isNotified {
 		m.isAway = true
-		r.recordMember(m)
+		r.putMemberSection(m)
 	}
 }
 
@@ -212,8 +212,8 @@ func (r *Entity) CloseRoom(w *shard.Worker) {
 
 // removeAllMembers ends every membership and returns the former members.
 func (r *Entity) removeAllMembers(now time.Time) []*member {
-	r.members.beginMessage(nil)
-	r.members.compactOrder()
+	r.members.resetPerMessageState(nil)
+	r.members.compactMemberList()
 	all := slices.Clone(r.members.order)
 	for _, m := range all {
 		r.members.deleteMember(m)

@@ -73,8 +73,8 @@ func (r *roster) adjustGroupSize(group string, delta int) {
 	delete(r.audiences, group)
 }
 
-// groupAudiences returns the receivers of a push to a group. The result is cached, because ticks ask for it many times a second.
-func (r *roster) groupAudiences(group string) []audience {
+// groupMembersByNode returns the receivers of a push to a group. The result is cached, because ticks ask for it many times a second.
+func (r *roster) groupMembersByNode(group string) []audience {
 	list, cached := r.audiences[group]
 	if cached || r.groupSizes[group] == 0 {
 		return list
@@ -105,19 +105,19 @@ func splitIntoAudiences(members []*member) (list []audience) {
 	return list
 }
 
-// markSentTargetedPush records that a member was sent a push that no resume replays. The room never learns whether it has arrived.
-func (r *Entity) markSentTargetedPush(m *member) {
+// markMemberGotTargetedPush records that a member was sent a push that no resume replays. The room never learns whether it has arrived.
+func (r *Entity) markMemberGotTargetedPush(m *member) {
 	if !m.gotTargetedPush && r.members.byName[m.name] == m {
 		m.gotTargetedPush = true
-		r.recordMember(m)
+		r.putMemberSection(m)
 	}
 }
 
-// sendUnnumberedPush sends a push outside the stream.
-func (r *Entity) sendUnnumberedPush(f *part.Effect) {
+// sendPushOutsideStream sends a push outside the stream.
+func (r *Entity) sendPushOutsideStream(f *part.Effect) {
 	from := len(r.local.frames)
 	r.local.frames = protocol.AppendPush(r.local.frames, r.topic, 0, f.Event, entity.ToMsgpack(f.Payload))
-	e := r.flushAttachesAndGetSource().Announce(r.local.frames[from:], f.Name)
+	e := r.relayMessageBuilderAfterFlush().Announce(r.local.frames[from:], f.Name)
 	e.SetClass(f.Class, f.Key)
 
 	switch {
@@ -129,15 +129,15 @@ func (r *Entity) sendUnnumberedPush(f *part.Effect) {
 		if m == nil || f.Group != "" && f.Group != m.group {
 			return
 		}
-		r.markSentTargetedPush(m)
+		r.markMemberGotTargetedPush(m)
 		if m.isAttached {
 			e.SetReceivers(m.name)
 			r.Outbox.ToNode(m.node, &e)
 		}
 	case f.Group != "":
-		for _, a := range r.members.groupAudiences(f.Group) {
+		for _, a := range r.members.groupMembersByNode(f.Group) {
 			for _, m := range a.members {
-				r.markSentTargetedPush(m)
+				r.markMemberGotTargetedPush(m)
 			}
 			if r.socketsByGateway[a.node] > 0 {
 				e.SetReceivers(a.names)

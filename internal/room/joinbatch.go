@@ -29,8 +29,8 @@ const (
 	batchingPause = time.Second
 )
 
-// tryBatchJoin takes a client's join that is to wait for others.
-func (r *Entity) tryBatchJoin(w *shard.Worker, e *envelope.Envelope) bool {
+// tryQueueJoinForBatch takes a client's join that is to wait for others.
+func (r *Entity) tryQueueJoinForBatch(w *shard.Worker, e *envelope.Envelope) bool {
 	isJoin := e.Kind == envelope.Call && e.Event == part.JoinEvent && e.Flags.Has(envelope.FlagClient)
 	isCrowd := r.deps.JoinBatchWait > 0 && r.members.Len() >= minMembersForBatching
 	batch := &r.joinBatch

@@ -41,7 +41,7 @@ func (r *Entity) publishNotice(now time.Time, event string, payload part.Payload
 	n.lastNumber = max(n.lastNumber+1, n.minNextNumber)
 	r.dirty |= dirtyNotices
 	item := notice{membership.Notice{Topic: r.topic, Number: n.lastNumber, Event: event, Payload: entity.ToMsgpack(payload).Clone()}, now}
-	r.sendNoticeToOwners(&item)
+	r.sendNoticeToMemberNodes(&item)
 	item.FirstSent = r.deps.Clock.Of(now).UnixMilli()
 	n.add(item, func(old notice) { r.local.Change.Delete(noticeSectionName(old.Number)) })
 	item.putSection(&r.local.Change)
@@ -57,8 +57,8 @@ func (n *noticeLog) add(item notice, onEvict func(notice)) {
 	}
 }
 
-// sendNoticeToOwners sends one notice to the owners of the members.
-func (r *Entity) sendNoticeToOwners(item *notice) {
+// sendNoticeToMemberNodes sends one notice to the owners of the members.
+func (r *Entity) sendNoticeToMemberNodes(item *notice) {
 	e := envelope.Pack("", &item.Notice)
 	for n := range r.nodesOwningMembers(r.deps.Replica.Router.Table()) {
 		r.Outbox.ToNode(n, e)
@@ -81,8 +81,8 @@ func (r *Entity) nodesOwningMembers(t *shard.Table) map[envelope.NodeID]bool {
 func (r *Entity) resendNotices(now time.Time) {
 	for i := range r.notices.recent {
 		item := &r.notices.recent[i]
-		if now.Sub(item.sentAt) < noticeResendWindow || len(r.collections) > 0 && item.Number == r.notices.lastNumber {
-			r.sendNoticeToOwners(item)
+		if now.Sub(item.sentAt) < noticeResendWindow || len(r.tallyCollections) > 0 && item.Number == r.notices.lastNumber {
+			r.sendNoticeToMemberNodes(item)
 		}
 	}
 }

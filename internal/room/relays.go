@@ -18,7 +18,7 @@ import (
 // push shows the gap; this message does.
 const positionDelay = time.Second
 
-func (r *Entity) schedulePositionBroadcast(at time.Time) {
+func (r *Entity) scheduleStreamOffsetBroadcast(at time.Time) {
 	if r.positionAt.IsZero() || at.Before(r.positionAt) {
 		r.positionAt = at
 	}
@@ -31,15 +31,15 @@ func (r *Entity) sendToRelays(e *envelope.Envelope) {
 	}
 }
 
-// attachSocket tells the relay on the member's gateway to give the stream from here on to the member's socket, after the frames in replay.
+// attachSocketToStream tells the relay on the member's gateway to give the stream from here on to the member's socket, after replayFrames.
 // hold is 0 or envelope.FlagHold.
-func (r *Entity) attachSocket(player string, replay [][]byte, hold envelope.Flags) {
+func (r *Entity) attachSocketToStream(player string, replayFrames [][]byte, hold envelope.Flags) {
 	m := r.members.byName[player]
 	if m == nil || m.conn == 0 {
 		return
 	}
 
-	if replay == nil {
+	if replayFrames == nil {
 		m.joinOffset = r.stream.Offset()
 		m.attachOffset = r.stream.Offset()
 		m.hasMissed = false
@@ -53,19 +53,19 @@ func (r *Entity) attachSocket(player string, replay [][]byte, hold envelope.Flag
 	}
 
 	r.scheduleFullView(m)
-	if replay != nil && m.gotTargetedPush && !m.hasMissed {
+	if replayFrames != nil && m.gotTargetedPush && !m.hasMissed {
 		r.views.resumed = append(r.views.resumed, m)
 	}
-	if r.joinBatch.unattached != nil && replay == nil && hold == envelope.FlagHold {
+	if r.joinBatch.unattached != nil && replayFrames == nil && hold == envelope.FlagHold {
 		r.joinBatch.queueAttach(m)
 		return
 	}
 
 	var b []byte
-	for _, f := range replay {
+	for _, f := range replayFrames {
 		b = append(b, f...)
 	}
-	r.Outbox.ToNode(m.node, new(r.flushAttachesAndGetSource().Attach(m.name, m.conn, r.stream.Offset(), b, hold)))
+	r.Outbox.ToNode(m.node, new(r.relayMessageBuilderAfterFlush().Attach(m.name, m.conn, r.stream.Offset(), b, hold)))
 }
 
 // markAttached records that a member's socket gets the stream.
@@ -85,12 +85,12 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Push, envelope.Position, envelope.Skip:
 		if e.Offset != 0 {
-			r.schedulePositionBroadcast(w.Now().Add(relayRetryDelay))
+			r.scheduleStreamOffsetBroadcast(w.Now().Add(relayRetryDelay))
 		} else if e.Class == part.ClassKept {
-			r.scheduleFullViewsAfterPause(w.Now(), e.Receivers())
+			r.scheduleDelayedFullViews(w.Now(), e.Receivers())
 		}
 	case envelope.RollCall:
-		envelope.Open(e, func(page *stream.RollCall) { r.scheduleRollCallRetry(e.Node, page) })
+		envelope.Open(e, func(page *stream.RollCall) { r.scheduleMemberListResend(e.Node, page) })
 	case envelope.Attach:
 		replayed := uint64(0)
 		for b := e.Payload; len(b) >= protocol.LengthSize; replayed++ {
@@ -116,10 +116,10 @@ type relayRetry struct {
 	rollCallNode envelope.NodeID // not zero: no member, but a gateway whose roll call met a full queue
 }
 
-// relayRetryDelay is the pause between two runs of runRelayRetries.
+// relayRetryDelay is the pause between two runs of resendFailedRelayMessages.
 const relayRetryDelay = 200 * time.Millisecond
 
-func (r *Entity) runRelayRetries(w *shard.Worker) {
+func (r *Entity) resendFailedRelayMessages(w *shard.Worker) {
 	list := r.relayRetries
 	r.relayRetries = nil
 	for _, retry := range list {
@@ -143,11 +143,11 @@ func (r *Entity) runRelayRetries(w *shard.Worker) {
 			r.Outbox.ToNode(m.node, new(envelope.NewOut(m.conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))))
 			continue
 		}
-		r.attachSocket(retry.name, append([][]byte{}, r.rewritePushesForReplay(w, frames, retry.fromOffset)...), 0)
+		r.attachSocketToStream(retry.name, append([][]byte{}, r.rewritePushesForReplay(w, frames, retry.fromOffset)...), 0)
 	}
 }
 
-func (r *Entity) detachSocket(m *member) {
+func (r *Entity) detachSocketFromStream(m *member) {
 	if !m.isAttached {
 		return
 	}
@@ -160,7 +160,7 @@ func (r *Entity) detachSocket(m *member) {
 }
 
 func (r *Entity) sendDetach(gateway envelope.NodeID, player string, conn uint64) {
-	r.Outbox.ToNode(gateway, new(r.flushAttachesAndGetSource().Detach(player, gateway, conn)))
+	r.Outbox.ToNode(gateway, new(r.relayMessageBuilderAfterFlush().Detach(player, gateway, conn)))
 }
 
 // handleResume continues a member's stream at another connection.
@@ -186,15 +186,15 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 		return
 	}
 
-	r.detachSocket(m)
+	r.detachSocketFromStream(m)
 	wasAway := m.isAway
 	m.node = request.Node
 	m.conn = request.Conn
 	m.attachOffset = r.stream.Offset()
 	m.isAway = false
 
-	replay := [][]byte{} // not nil, because attachSocket takes nil for a join
-	missed := request.Seen == nil || m.detachPoint.IsUndone(*request.Seen) || m.gotTargetedPush && r.isViewFilteredByPlayerPart()
+	replay := [][]byte{} // not nil, because attachSocketToStream takes nil for a join
+	missed := request.Seen == nil || m.detachPoint.IsUndone(*request.Seen) || m.gotTargetedPush && r.mayPlayerPartAmendJoinAnswer()
 	if !missed {
 		from := max(*request.Seen, m.joinOffset)
 		var frames [][]byte
@@ -213,17 +213,17 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 		reply.Flags = envelope.FlagMissed
 	}
 
-	r.recordMember(m)
-	r.attachSocket(m.name, replay, 0)
+	r.putMemberSection(m)
+	r.attachSocketToStream(m.name, replay, 0)
 	r.Outbox.Route(&reply)
 	if wasAway {
 		entity.Invoke(&r.Runtime, w, r.game, func(reply part.Connected, c *part.Context) { reply.Connected(c, m.name, true) })
 	}
 }
 
-// isViewFilteredByPlayerPart reports whether the game's player part may change the answer to join. Then the room cannot push "state" by
+// mayPlayerPartAmendJoinAnswer reports whether the game's player part may change the answer to join. Then the room cannot push "state" by
 // itself.
-func (r *Entity) isViewFilteredByPlayerPart() bool {
+func (r *Entity) mayPlayerPartAmendJoinAnswer() bool {
 	_, id, _ := protocol.SplitTopic(r.topic)
 	if create := r.game.Game().Player; create != nil {
 		joiner, ok := create(id).(part.Joiner)
@@ -243,7 +243,7 @@ func totalBytes(frames [][]byte) (size int) {
 // more, its relay has missed that. It is told to forget those that it has.
 func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afterOffset uint64) {
 	if r.socketsByGateway[node] == 0 {
-		r.Outbox.ToNode(node, r.flushAttachesAndGetSource().RollCall(node, &stream.RollCall{Offset: r.stream.Offset()}))
+		r.Outbox.ToNode(node, r.relayMessageBuilderAfterFlush().RollCall(node, &stream.RollCall{Offset: r.stream.Offset()}))
 		return
 	}
 
@@ -255,8 +255,8 @@ func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afte
 	}
 
 	frames = r.rewritePushesForReplay(w, frames, from)
-	r.Outbox.ToNode(node, new(r.flushAttachesAndGetSource().Skip(from)))
+	r.Outbox.ToNode(node, new(r.relayMessageBuilderAfterFlush().Skip(from)))
 	for i, f := range frames {
-		r.Outbox.ToNode(node, new(r.flushAttachesAndGetSource().Push(from+uint64(i)+1, f)))
+		r.Outbox.ToNode(node, new(r.relayMessageBuilderAfterFlush().Push(from+uint64(i)+1, f)))
 	}
 }

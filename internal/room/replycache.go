@@ -26,7 +26,7 @@ type cachedReply struct {
 
 // How many replies are cached.
 const (
-	// of each member. evictStaleReplies must come first, at 384 answers: only it knows which old ones the client still lacks
+	// of each member. evictRepliesToStaleRefs must come first, at 384 answers: only it knows which old ones the client still lacks
 	maxRepliesPerMember = 512
 	minNonMemberReplies = 64      // of all players who are not members; more if they came lately, see nonMemberReplies
 	maxRepliesPerRoom   = 1 << 16 // of all members together, so that a busy room does not become too large for a copy
@@ -80,13 +80,13 @@ func deleteAndShrink[T any](list []T, shouldDelete func(T) bool) []T {
 	return append([]T(nil), slices.DeleteFunc(list, shouldDelete)...)
 }
 
-// maxScannedReplies is the length from which evictStaleReplies does not search a list of the whole room. One client cannot make a list so
-// long.
+// maxScannedReplies is the length from which evictRepliesToStaleRefs does not search a list of the whole room. One client cannot make a
+// list so long.
 const maxScannedReplies = 4096
 
-// evictStaleReplies deletes the answers that a member cannot ask for any more, because the player's entity answers stale_ref itself.
+// evictRepliesToStaleRefs deletes the answers that a member cannot ask for any more, because the player's entity answers stale_ref itself.
 // Without this, a client in many rooms would leave maxRepliesPerMember answers in each.
-func (r *Entity) evictStaleReplies(stale *membership.Stale) {
+func (r *Entity) evictRepliesToStaleRefs(stale *membership.Stale) {
 	members := &r.members
 	m := r.findMember(stale.Player, stale.Session)
 	if m == nil {
@@ -103,7 +103,7 @@ func (r *Entity) evictStaleReplies(stale *membership.Stale) {
 	}
 
 	if stale.HasManyTopics {
-		r.trimHistoryIfSoleMember(stale.Player, stale.Session)
+		r.trimPushHistoryIfSoleMember(stale.Player, stale.Session)
 	}
 
 	m.replies = deleteAndShrink(m.replies, deleteIfStale)

@@ -11,7 +11,7 @@ import (
 // Members who talk a lot do not make the room's state grow without bound: the oldest calls of all members are forgotten first.
 func TestRememberedCallsOfACrowdAreBounded(t *testing.T) {
 	var r roster
-	r.beginMessage(nil)
+	r.resetPerMessageState(nil)
 	const members = 2000
 	for i := range members {
 		r.add(&member{name: fmt.Sprint(i), session: "s"})

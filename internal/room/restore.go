@@ -34,16 +34,16 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 
 	r.restoreMembers(w.Now(), sections)
 	r.restoreNotices(w, sections)
-	r.restoreCollections(sections[roundsSection])
+	r.restoreTallyCollections(sections[roundsSection])
 	r.Load(w, sections)
-	r.retryCollections(w, true)
+	r.retryTallyCollections(w, true)
 
-	if len(r.collections) == 0 {
+	if len(r.tallyCollections) == 0 {
 		r.resendNotices(w.Now())
 	}
 
-	r.verifySocketlessMembers(w.Now(), r.deps.Replica.Router.Table().Has, 0)
-	r.sendToRelays(new(r.flushAttachesAndGetSource().Position(r.stream.Offset()))) // relays that are behind ask for the rest
+	r.queryMembershipOfSocketless(w.Now(), r.deps.Replica.Router.Table().Has, 0)
+	r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Position(r.stream.Offset()))) // relays that are behind ask for the rest
 	r.sendSharedValueToAll(w.Now())
 	r.sendMemberListsToRelays(func(envelope.NodeID) bool { return true })
 	r.views.hasChanged = r.views.isSynced
@@ -53,12 +53,12 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 	if r.stream.Offset() > 0 {
 		r.restorePoint = restorePoint{r.stream.Offset(), w.Now()}
-		r.schedulePositionBroadcast(w.Now().Add(positionDelay))
+		r.scheduleStreamOffsetBroadcast(w.Now().Add(positionDelay))
 	}
 	r.finishMessage(w)
 }
 
-// restorePoint is the position of the stream when the room was restored. The zero value means that resendHistoryIfBusyAfterRestore has
+// restorePoint is the position of the stream when the room was restored. The zero value means that resendPushesIfBusyAfterRestore has
 // nothing to do.
 type restorePoint struct {
 	offset uint64
@@ -68,11 +68,11 @@ type restorePoint struct {
 // A restored room is busy if it fills a quarter of its history within busyAfterRestoreWindow.
 const busyAfterRestoreWindow = 2 * time.Second
 
-// resendHistoryIfBusyAfterRestore sends the history to all relays, once, if the room is busy right after it was restored.
+// resendPushesIfBusyAfterRestore sends the history to all relays, once, if the room is busy right after it was restored.
 //
 // The last pushes of the old owner may never have left it. A relay notices that and asks. But if a hundred speakers send their open calls
 // again, the history has moved on before the question arrives, and all members on that node would have to reconnect.
-func (r *Entity) resendHistoryIfBusyAfterRestore(w *shard.Worker) {
+func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 	if r.restorePoint.offset == 0 || w.Now().Sub(r.restorePoint.at) > busyAfterRestoreWindow {
 		r.restorePoint = restorePoint{}
 		return
@@ -91,7 +91,7 @@ func (r *Entity) resendHistoryIfBusyAfterRestore(w *shard.Worker) {
 
 // restoreMembers loads the members. Their relays are still there, and continue from where they are.
 func (r *Entity) restoreMembers(now time.Time, sections state.Sections) {
-	r.members.beginMessage(nil)
+	r.members.resetPerMessageState(nil)
 	var list []*member
 	var replies []cachedReply
 	r.members.nodes = parseNodes(sections[nodesSection]) // unchanged, because the records on the copies refer to indexes in it
@@ -163,7 +163,7 @@ func (r *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
 	}
 }
 
-func (r *Entity) restoreCollections(section []byte) {
+func (r *Entity) restoreTallyCollections(section []byte) {
 	if section == nil {
 		return
 	}
@@ -177,10 +177,10 @@ func (r *Entity) restoreCollections(section []byte) {
 
 	r.lastAttempt = stored.Attempt + attemptGap
 	for _, round := range rounds {
-		if r.collections == nil {
-			r.collections = map[string]*collection{}
+		if r.tallyCollections == nil {
+			r.tallyCollections = map[string]*tallyCollection{}
 		}
-		r.collections[round] = &collection{}
+		r.tallyCollections[round] = &tallyCollection{}
 	}
 }
 
@@ -204,10 +204,10 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 
 	r.TableChanged(w, alive)
 	r.sendSharedValueToAll(w.Now())
-	r.verifySocketlessMembers(w.Now(), alive, 0)
-	r.retryCollections(w, true)
+	r.queryMembershipOfSocketless(w.Now(), alive, 0)
+	r.retryTallyCollections(w, true)
 
-	if len(r.collections) == 0 {
+	if len(r.tallyCollections) == 0 {
 		r.resendNotices(w.Now())
 	}
 

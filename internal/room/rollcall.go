@@ -56,13 +56,13 @@ func (r *Entity) sendMemberListsToRelays(includesNode func(envelope.NodeID) bool
 			if after != list[len(list)-1].name {
 				roll.UpTo = after
 			}
-			r.Outbox.ToNode(n, r.flushAttachesAndGetSource().RollCall(n, &roll))
+			r.Outbox.ToNode(n, r.relayMessageBuilderAfterFlush().RollCall(n, &roll))
 		}
 	}
 }
 
-// scheduleRollCallRetry records a page that has met a full queue.
-func (r *Entity) scheduleRollCallRetry(node envelope.NodeID, unsentPage *stream.RollCall) {
+// scheduleMemberListResend records a page that has met a full queue.
+func (r *Entity) scheduleMemberListResend(node envelope.NodeID, unsentPage *stream.RollCall) {
 	if unsentPage.AreNew {
 		for name, conn := range unsentPage.Conns {
 			r.relayRetries = append(r.relayRetries, relayRetry{name: name, conn: conn, fromOffset: unsentPage.Offset})
@@ -77,8 +77,8 @@ func (r *Entity) ownerTerm() uint64 {
 	return r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(r.Key)]
 }
 
-// flushAttachesAndGetSource returns the maker of the next message to a relay. The queued attaches must leave before that message.
-func (r *Entity) flushAttachesAndGetSource() stream.Source {
+// relayMessageBuilderAfterFlush returns the maker of the next message to a relay. The queued attaches must leave before that message.
+func (r *Entity) relayMessageBuilderAfterFlush() stream.Source {
 	r.flushQueuedAttaches()
 	return stream.Source{Topic: r.topic, Term: r.ownerTerm()}
 }
@@ -89,7 +89,7 @@ func (r *Entity) handleAttachRequest(w *shard.Worker, request *stream.AskAttach)
 		r.sendDetach(request.Node, request.Member, request.Conn)
 	} else {
 		r.relayRetries = append(r.relayRetries, relayRetry{name: m.name, conn: m.conn, fromOffset: m.attachOffset})
-		r.runRelayRetries(w)
+		r.resendFailedRelayMessages(w)
 	}
 }
 
@@ -106,10 +106,10 @@ type querySchedule struct {
 	delay time.Duration
 }
 
-// verifySocketlessMembers asks the entities of members without a socket whether they are members, if their gateway is alive. Example: the
-// gateway could not be reached for a while, so the room took the sockets away. If the player's socket is still open there, the client does
-// not know that it gets nothing from the room. lastDelay is the pause before this question; 0: the members were not asked yet.
-func (r *Entity) verifySocketlessMembers(now time.Time, isAlive func(envelope.NodeID) bool, lastDelay time.Duration) {
+// queryMembershipOfSocketless asks the entities of members without a socket whether they are members, if their gateway is alive. Example:
+// the gateway could not be reached for a while, so the room took the sockets away. If the player's socket is still open there, the client
+// does not know that it gets nothing from the room. lastDelay is the pause before this question; 0: the members were not asked yet.
+func (r *Entity) queryMembershipOfSocketless(now time.Time, isAlive func(envelope.NodeID) bool, lastDelay time.Duration) {
 	r.memberQuery = querySchedule{}
 	for _, m := range r.members.order {
 		switch {
@@ -119,26 +119,26 @@ func (r *Entity) verifySocketlessMembers(now time.Time, isAlive func(envelope.No
 			next := min(max(minMemberQueryDelay, 2*lastDelay), maxMemberQueryDelay)
 			r.memberQuery = querySchedule{now.Add(next), next}
 		case r.absentQueryAt.IsZero():
-			r.scheduleAbsentMemberCheck(now)
+			r.scheduleAbsentMemberQuery(now)
 		}
 	}
 }
 
-// scheduleAbsentMemberCheck gives the members whose gateway is gone the time to resume, or to leave when their sessions end.
-func (r *Entity) scheduleAbsentMemberCheck(now time.Time) {
+// scheduleAbsentMemberQuery gives the members whose gateway is gone the time to resume, or to leave when their sessions end.
+func (r *Entity) scheduleAbsentMemberQuery(now time.Time) {
 	if ttl := r.deps.SessionTTL; ttl > 0 {
 		r.absentQueryAt = now.Add(ttl + ttl/4)
 	}
 }
 
-// verifyAbsentMembers asks the entities of the members that have neither resumed nor left in that time. Example: before a power cut, the
-// room's disk got Ann's join, and the disk of her entity did not. She has no session that could end, and would keep her seat for ever.
-func (r *Entity) verifyAbsentMembers(now time.Time) {
+// queryMembershipOfAbsent asks the entities of the members that have neither resumed nor left in that time. Example: before a power cut,
+// the room's disk got Ann's join, and the disk of her entity did not. She has no session that could end, and would keep her seat for ever.
+func (r *Entity) queryMembershipOfAbsent(now time.Time) {
 	r.absentQueryAt = time.Time{}
 	for _, m := range r.members.order {
 		if m != nil && m.conn == 0 {
 			r.sendMembershipQuery(m)
-			r.scheduleAbsentMemberCheck(now)
+			r.scheduleAbsentMemberQuery(now)
 		}
 	}
 }

@@ -64,7 +64,7 @@ type Entity struct {
 	stream           stream.Stream
 	views            viewSync
 	socketsByGateway map[envelope.NodeID]int // the number of members' sockets on each gateway
-	collections      map[string]*collection
+	tallyCollections map[string]*tallyCollection
 	ownerlessSince   time.Time // since when sums lack partitions without an owner. It spans rounds, so nobody waits for them twice
 	lastAttempt      uint64
 	notices          noticeLog
@@ -102,7 +102,7 @@ func New(d *Deps, l *Local, key string) *Entity {
 
 // Handle implements shard.Entity.
 func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
-	if r.tryBatchJoin(w, e) {
+	if r.tryQueueJoinForBatch(w, e) {
 		return
 	}
 
@@ -130,13 +130,13 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.NoMember:
 		envelope.Open(e, func(m *membership.NoMember) { r.removeMemberOfEndedSession(w, m.Player, m.Session) })
 	case envelope.Stale:
-		envelope.Open(e, r.evictStaleReplies)
+		envelope.Open(e, r.evictRepliesToStaleRefs)
 	case envelope.Dropped:
 		envelope.Open(e, func(m *membership.Dropped) { r.handleSocketClosed(w, m) })
 	case envelope.Settled:
-		envelope.Open(e, func(m *tally.Settled) { r.handleNodeSettled(w, m) })
+		envelope.Open(e, func(m *tally.Settled) { r.countNodeWithoutLateCalls(w, m) })
 	case envelope.Tallied:
-		envelope.Open(e, func(m *tally.Tallied) { r.handleNodeSum(w, m) })
+		envelope.Open(e, func(m *tally.Tallied) { r.mergeNodeTallySum(w, m) })
 	default:
 		r.HandleCommon(w, e)
 	}
@@ -156,15 +156,15 @@ func (r *Entity) beginMessage() {
 func (r *Entity) finishMessage(w *shard.Worker) {
 	r.CloseIfAsked(w)
 	r.sendDueViews(w)
-	r.resendHistoryIfBusyAfterRestore(w)
+	r.resendPushesIfBusyAfterRestore(w)
 	if r.dirty != 0 {
-		r.recordDirtySections(&r.local.Change, r.dirty)
+		r.putDirtySections(&r.local.Change, r.dirty)
 	}
 	if r.HasChanged() {
 		r.changedAt = w.Now()
 		r.evictOldRepliesIfVacant(w.Now())
 	}
-	if r.Monitors.HasLife() && !r.existsForWatchers() {
+	if r.Monitors.HasLife() && !r.isAliveForMonitors() {
 		r.ReportEnd(part.DownEnded)
 	}
 	if r.members.Len() == 0 && len(r.stream.Frames()) > 0 {
@@ -172,7 +172,7 @@ func (r *Entity) finishMessage(w *shard.Worker) {
 	}
 
 	r.Finish(w)
-	r.updateWatchlist(r.currentStatus())
+	r.publishStatusForOperators(r.currentStatus())
 	r.scheduleWakeUps(w)
 }
 
@@ -188,20 +188,20 @@ func (r *Entity) Wake(w *shard.Worker) {
 		r.sendSharedValueToAll(w.Now())
 	}
 
-	r.retryCollections(w, false)
+	r.retryTallyCollections(w, false)
 	if len(r.relayRetries) > 0 && !r.relayRetryAt.After(w.Now()) {
-		r.runRelayRetries(w)
+		r.resendFailedRelayMessages(w)
 		r.relayRetryAt = w.Now().Add(relayRetryDelay)
 	}
 	if !r.positionAt.IsZero() && !r.positionAt.After(w.Now()) {
 		r.positionAt = time.Time{}
-		r.sendToRelays(new(r.flushAttachesAndGetSource().Position(r.stream.Offset())))
+		r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Position(r.stream.Offset())))
 	}
 	if !r.memberQuery.at.IsZero() && !r.memberQuery.at.After(w.Now()) {
-		r.verifySocketlessMembers(w.Now(), r.deps.Replica.Router.Table().Has, r.memberQuery.delay)
+		r.queryMembershipOfSocketless(w.Now(), r.deps.Replica.Router.Table().Has, r.memberQuery.delay)
 	}
 	if !r.absentQueryAt.IsZero() && !r.absentQueryAt.After(w.Now()) {
-		r.verifyAbsentMembers(w.Now())
+		r.queryMembershipOfAbsent(w.Now())
 	}
 
 	r.finishMessage(w)
@@ -209,7 +209,7 @@ func (r *Entity) Wake(w *shard.Worker) {
 }
 
 func (r *Entity) scheduleWakeUps(w *shard.Worker) {
-	for _, c := range r.collections {
+	for _, c := range r.tallyCollections {
 		w.WakeAt(c.retryAt)
 	}
 	for _, t := range r.views.transfers {
@@ -240,7 +240,7 @@ func (r *Entity) CanEvict(w *shard.Worker) bool {
 
 // hasMembersOrWork reports whether the room has members, or something still has to happen in it.
 func (r *Entity) hasMembersOrWork() bool {
-	return r.members.Len() > 0 || len(r.collections) > 0 || r.HasWork()
+	return r.members.Len() > 0 || len(r.tallyCollections) > 0 || r.HasWork()
 }
 
 // hasNothingToReplicate reports whether the room has no state that the copy should have.
@@ -253,16 +253,16 @@ func (r *Entity) OnEvicted(*shard.Worker) {
 
 // OnMoved implements shard.Entity.
 func (r *Entity) OnMoved(w *shard.Worker) {
-	r.updateWatchlist(Status{})
+	r.publishStatusForOperators(Status{})
 	r.Runtime.Moved(w)
 }
 
 // hasCommittedState reports whether the game has committed state.
 func (r *Entity) hasCommittedState() bool { return r.game != nil && r.game.HasSnapshot }
 
-// existsForWatchers reports whether the room exists for its watchers: it has members, state, timers or rounds.
-func (r *Entity) existsForWatchers() bool {
-	return r.hasCommittedState() || r.members.Len()+r.Timers.Len()+len(r.collections) > 0
+// isAliveForMonitors reports whether the room exists for its watchers: it has members, state, timers or rounds.
+func (r *Entity) isAliveForMonitors() bool {
+	return r.hasCommittedState() || r.members.Len()+r.Timers.Len()+len(r.tallyCollections) > 0
 }
 
 // OnQuarantined implements shard.Entity.

@@ -51,7 +51,7 @@ type roster struct {
 	size  int // bytes of the members' states
 
 	groupSizes map[string]int        // the number of members in each group
-	audiences  map[string][]audience // by group; see groupAudiences
+	audiences  map[string][]audience // by group; see groupMembersByNode
 
 	currentCall *envelope.Envelope // the call being handled
 	undoLog     []func()           // functions that undo what this message changed; the last one runs first
@@ -59,14 +59,14 @@ type roster struct {
 	wasFull     bool               // a player could not join, because the room is full
 }
 
-// beginMessage prepares for one message. call is nil if the message is not a call.
-func (r *roster) beginMessage(call *envelope.Envelope) {
+// resetPerMessageState prepares for one message. call is nil if the message is not a call.
+func (r *roster) resetPerMessageState(call *envelope.Envelope) {
 	if r.byName == nil {
 		r.byName = map[string]*member{}
 		r.countByPartition = map[uint16]int{}
 	}
 	if len(r.order) > 64 && len(r.order) > 2*len(r.byName) { // not in deleteMember: a handler may remove members while it loops over them
-		r.compactOrder()
+		r.compactMemberList()
 	}
 
 	clear(r.undoLog)
@@ -176,7 +176,7 @@ func (r *roster) add(m *member) {
 // reinsertInJoinOrder puts a member back at the position it had.
 func (r *roster) reinsertInJoinOrder(m *member) {
 	r.add(m)
-	r.compactOrder()
+	r.compactMemberList()
 	slices.SortFunc(r.order, func(a, b *member) int { return cmp.Compare(a.seq, b.seq) })
 	r.reindexMembers()
 }
@@ -192,8 +192,8 @@ func (r *roster) deleteMember(m *member) {
 	}
 }
 
-// compactOrder removes the nil slots from the order.
-func (r *roster) compactOrder() {
+// compactMemberList removes the nil slots from the order.
+func (r *roster) compactMemberList() {
 	r.order = slices.DeleteFunc(r.order, func(m *member) bool { return m == nil })
 	r.reindexMembers()
 }

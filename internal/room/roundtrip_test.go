@@ -25,7 +25,7 @@ type op struct {
 // leaks returns the sections in which the copy differs from the room's state.
 func (r *rig) leaks() (found []string) {
 	var c state.Change
-	r.home(func(_ *shard.Worker, h *Entity) { h.recordFullState(&c) })
+	r.home(func(_ *shard.Worker, h *Entity) { h.putAllSections(&c) })
 	all := state.Sections{}
 	if err := all.Apply(c.Append(nil)); err != nil {
 		r.t.Fatal(err)

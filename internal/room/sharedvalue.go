@@ -32,12 +32,12 @@ func (r *Entity) sendSharedValueToAll(now time.Time) {
 		return
 	}
 	for partition := range r.members.countByPartition {
-		r.sendSharedValueToOwner(now, partition)
+		r.sendSharedValueToPartitionOwner(now, partition)
 	}
 }
 
-// sendSharedValueToOwner sends the shared value to the owner of a partition, unless that node has it.
-func (r *Entity) sendSharedValueToOwner(now time.Time, partition uint16) {
+// sendSharedValueToPartitionOwner sends the shared value to the owner of a partition, unless that node has it.
+func (r *Entity) sendSharedValueToPartitionOwner(now time.Time, partition uint16) {
 	node, isOwned := r.deps.Replica.Router.Table().OwnerOf(partition)
 	value, ok := r.entries.Get(sharedTable, "")
 	if !ok || !isOwned || r.sharedWith.nodes[node] {

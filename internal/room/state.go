@@ -20,7 +20,7 @@ const (
 
 // The sections of a room's state.
 const (
-	memberSection     = "m/" // + player: see recordMember
+	memberSection     = "m/" // + player: see putMemberSection
 	nodesSection      = "n"  // the nodes of members' sockets. Members name their node by its index in this list
 	replySection      = "r/" // + player / session / ref: the answer to a client's call
 	noticeSection     = "x/" // + number: a notice
@@ -33,7 +33,7 @@ type storedRounds struct {
 	Rounds  []byte `msgpack:"rounds"`  // the names of those that are being collected, see envelope.Items
 }
 
-func (r *Entity) recordMember(m *member) {
+func (r *Entity) putMemberSection(m *member) {
 	if r.members.addNodeIfNew(m.node) {
 		r.local.Scratch = r.members.appendEncodedNodes(r.local.Scratch[:0])
 		r.local.Change.Put(nodesSection, r.local.Scratch)
@@ -179,11 +179,11 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 	return m, good
 }
 
-// recordDirtySections adds the dirty sections to a change.
-func (r *Entity) recordDirtySections(c *state.Change, d dirtyFlags) {
+// putDirtySections adds the dirty sections to a change.
+func (r *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 	if d&dirtyRounds != 0 {
 		stored := storedRounds{Attempt: r.lastAttempt}
-		for round := range r.collections {
+		for round := range r.tallyCollections {
 			stored.Rounds = envelope.AppendItem(stored.Rounds, round)
 		}
 		c.Put(roundsSection, envelope.Marshal(&stored))
@@ -195,8 +195,8 @@ func (r *Entity) recordDirtySections(c *state.Change, d dirtyFlags) {
 	}
 }
 
-// recordFullState adds the room's whole state to a change.
-func (r *Entity) recordFullState(c *state.Change) {
+// putAllSections adds the room's whole state to a change.
+func (r *Entity) putAllSections(c *state.Change) {
 	if r.game != nil {
 		r.game.Record(c)
 		r.replicatedSnapshot = nil // a node that is being filled gets a later snapshot than the copies have
@@ -225,7 +225,7 @@ func (r *Entity) recordFullState(c *state.Change) {
 
 	r.stream.Record(c)
 	r.entries.Record(c)
-	r.recordDirtySections(c, dirtyRounds|dirtyNotices)
+	r.putDirtySections(c, dirtyRounds|dirtyNotices)
 	r.Record(c)
 }
 
@@ -240,7 +240,7 @@ func (r *Entity) Snapshot(c *state.Change) bool {
 	if r.game == nil || r.hasNothingToReplicate() && r.stream.Offset() == 0 {
 		return false
 	}
-	r.recordFullState(c)
+	r.putAllSections(c)
 	r.RecordReplacement(c)
 	return true
 }
@@ -250,7 +250,7 @@ func (r *Entity) SnapshotCommitted(c *state.Change) bool {
 	if r.game == nil {
 		return false
 	}
-	r.recordFullState(c)
+	r.putAllSections(c)
 	return true
 }
 

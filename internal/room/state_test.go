@@ -16,12 +16,12 @@ import (
 func (r *Entity) crowd(n int) {
 	gateways := []envelope.NodeID{{Name: "gamed-1", Boot: 1 << 63}, {Name: "gamed-2", Boot: 1<<63 + 1}}
 	r.beginMessage()
-	r.members.beginMessage(nil)
+	r.members.resetPerMessageState(nil)
 	for i := 1_000_000 - n; i < 1_000_000; i++ {
 		m := &member{name: fmt.Sprintf("player-%07d", i), session: fmt.Sprintf("%032x", i), node: gateways[i%2], conn: uint64(2 * i),
 			joinOffset: 70_000, attachOffset: 70_000, seq: uint64(i)}
 		r.members.add(m)
-		r.recordMember(m)
+		r.putMemberSection(m)
 	}
 }
 
@@ -34,7 +34,7 @@ func TestAMillionMembersFitIntoACopy(t *testing.T) {
 		r.home(func(_ *shard.Worker, h *Entity) {
 			h.crowd(n)
 			var c state.Change
-			h.recordFullState(&c)
+			h.putAllSections(&c)
 			if bytes := c.Len() * (1_000_000 / n); bytes > replica.MaxState || h.members.size*(1_000_000/n) > maxRosterBytes {
 				t.Errorf("a million members are %d bytes, counted %d", bytes, h.members.size*(1_000_000/n))
 			}

@@ -75,11 +75,11 @@ func (r *Entity) scheduleFullViewsOnNodes(includesNode func(envelope.NodeID) boo
 	r.views.hasChanged = r.views.isSynced
 }
 
-// scheduleFullViewsAfterPause handles a push that could not be sent. Its receivers get the whole view after a pause, because the link is
+// scheduleDelayedFullViews handles a push that could not be sent. Its receivers get the whole view after a pause, because the link is
 // still full.
-func (r *Entity) scheduleFullViewsAfterPause(now time.Time, receivers string) {
+func (r *Entity) scheduleDelayedFullViews(now time.Time, memberNames string) {
 	pause := &viewTransfer{nextAt: now.Add(relayRetryDelay)}
-	for name := range strings.SplitSeq(receivers, " ") {
+	for name := range strings.SplitSeq(memberNames, " ") {
 		if m := r.members.byName[name]; m != nil && m.view != nil {
 			m.view = nil
 			m.transfer = pause
@@ -154,7 +154,8 @@ func (r *Entity) sendStatePush(w *shard.Worker, m *member, state part.Payload) {
 	if err := protocol.CheckPayload(state, len(r.topic)+len("state")); err != nil {
 		r.reportViewError(w, err)
 	} else if m.isAttached {
-		e := r.flushAttachesAndGetSource().Announce(protocol.AppendPush(nil, r.topic, r.stream.Offset(), "state", entity.ToMsgpack(state)), "")
+		e := r.relayMessageBuilderAfterFlush().Announce(protocol.AppendPush(nil, r.topic, r.stream.Offset(), "state",
+			entity.ToMsgpack(state)), "")
 		e.SetReceivers(m.name)
 		r.Outbox.ToNode(m.node, &e)
 	}
@@ -237,7 +238,7 @@ func (r *Entity) sendNextViewChunks(now time.Time, t *viewTransfer) (isDone bool
 	t.members = slices.DeleteFunc(t.members, func(m *member) bool { return m.transfer != t || !m.isAttached })
 	to := splitIntoAudiences(t.members)
 	for sent := 0; len(t.chunks) > 0 && sent < transferStepBytes; t.chunks = t.chunks[1:] {
-		e := r.flushAttachesAndGetSource().Announce(protocol.AppendPush(nil, r.topic, 0, delta.Event, t.chunks[0]), "")
+		e := r.relayMessageBuilderAfterFlush().Announce(protocol.AppendPush(nil, r.topic, 0, delta.Event, t.chunks[0]), "")
 		sent += len(e.Payload)
 		for _, a := range to {
 			e.SetReceivers(a.names)

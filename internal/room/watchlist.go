@@ -33,7 +33,7 @@ func (r *Entity) currentStatus() (s Status) {
 		}
 	}
 
-	for _, c := range r.collections {
+	for _, c := range r.tallyCollections {
 		if !c.failedAt.IsZero() && (s.WaitingSince.IsZero() || c.failedAt.Before(s.WaitingSince)) {
 			s.WaitingSince = c.failedAt
 			s.WaitsFor = c.waitsFor
@@ -49,7 +49,7 @@ func isSameStatus(a, b *Status) bool {
 	return waitsAlike && a.Members == b.Members && slices.Equal(a.Islands, b.Islands)
 }
 
-func (r *Entity) updateWatchlist(s Status) {
+func (r *Entity) publishStatusForOperators(s Status) {
 	switch isWatched := s.Members >= largeRoomMembers || !s.WaitingSince.IsZero() || len(s.Islands) > 0; {
 	case isWatched && (r.listedStatus == nil || !isSameStatus(r.listedStatus, &s)):
 		r.listedStatus = new(s)

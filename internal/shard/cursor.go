@@ -44,22 +44,22 @@ func (c *batchCursor) markIdle() {
 // advance moves to the next item. After the last item it moves one step past the batch.
 func (c *batchCursor) advance() {
 	if c.state.Add(1)&stoppedBit != 0 {
-		c.waitWhileStopped()
+		c.waitWhileWatchdogInspects()
 	}
 }
 
-func (c *batchCursor) waitWhileStopped() {
+func (c *batchCursor) waitWhileWatchdogInspects() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.state.And(^uint64(stoppedBit))
 }
 
-// runWhileStopped calls f while the worker is stopped. It returns false, without a call of f, when the worker is idle or has moved on since
-// seenPosition was read.
+// pauseWorkerAndRun calls f while the worker is stopped. It returns false, without a call of f, when the worker is idle or has moved on
+// since seenPosition was read.
 //
 // running is the item that the worker handles; it is nil when the worker handles none of the batch. rest are the items that it has not
 // begun. f may set items of rest to their zero value, and the worker skips these. f must neither panic nor block.
-func (c *batchCursor) runWhileStopped(seenPosition uint64, f func(running *mailboxItem, rest []mailboxItem)) (wasCalled bool) {
+func (c *batchCursor) pauseWorkerAndRun(seenPosition uint64, f func(running *mailboxItem, rest []mailboxItem)) (wasCalled bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

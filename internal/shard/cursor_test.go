@@ -47,7 +47,7 @@ func TestClaimsShareABatch(t *testing.T) {
 			if resting {
 				continue
 			}
-			c.runWhileStopped(at, func(running *mailboxItem, rest []mailboxItem) {
+			c.pauseWorkerAndRun(at, func(running *mailboxItem, rest []mailboxItem) {
 				stops.Add(1)
 				if running != nil && running.buf != nil && len(running.buf.bytes) != 1 {
 					t.Error("the memory of the item that is handled was reused")

@@ -9,9 +9,9 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// parkedQueue holds a worker's messages while the node has no lease and so must not run entities. The messages keep their order. Tasks are
-// not parked.
-type parkedQueue struct {
+// leaseWaitQueue holds a worker's messages while the node has no lease and so must not run entities. The messages keep their order. Tasks
+// are not parked.
+type leaseWaitQueue struct {
 	hasLease   bool // whether the node had the lease when it was last checked
 	items      []parkedMessage
 	countByKey map[string]int
@@ -35,7 +35,7 @@ func (w *Worker) checkLeaseAndHandleParked() {
 	lease := w.pool.opt.HasLease
 	w.parked.hasLease = lease == nil || lease(w.now)
 	if !w.parked.hasLease {
-		w.refuseExpiredParked()
+		w.refuseExpiredLeaseWaiters()
 		return
 	}
 	if len(w.parked.items) == 0 {
@@ -58,7 +58,7 @@ func (w *Worker) checkLeaseAndHandleParked() {
 			recycleBuffer(b)
 		}
 	}
-	w.parked.dropFreed()
+	w.parked.removeFinishedMessages()
 }
 
 // stillHasLease reports whether the worker may handle this message of a batch now. It checks the lease again every few messages.
@@ -85,8 +85,8 @@ func (w *Worker) parkUntilLease(it *mailboxItem) {
 	it.buf = nil
 }
 
-// dropFreed forgets the parked messages that have left: they were handled, refused or routed.
-func (p *parkedQueue) dropFreed() {
+// removeFinishedMessages forgets the parked messages that have left: they were handled, refused or routed.
+func (p *leaseWaitQueue) removeFinishedMessages() {
 	before := len(p.items)
 	p.items = slices.DeleteFunc(p.items, func(it parkedMessage) bool { return it.buf == nil })
 	if len(p.items) == 0 {
@@ -108,14 +108,14 @@ func (w *Worker) rerouteParkedOfLostPartitions(isOwned func(partition uint16) bo
 			w.rerouteToOwner(it)
 		}
 	}
-	w.parked.dropFreed()
+	w.parked.removeFinishedMessages()
 }
 
-// refuseExpiredParked refuses the messages that have been parked for longer than parkTimeout. A client's later calls are refused with them.
-// Otherwise they would be executed before the client has sent the first one again.
+// refuseExpiredLeaseWaiters refuses the messages that have been parked for longer than parkTimeout. A client's later calls are refused with
+// them. Otherwise they would be executed before the client has sent the first one again.
 //
 // A client's call to a room stays until its sender has given it up, because the later calls may not have arrived yet.
-func (w *Worker) refuseExpiredParked() {
+func (w *Worker) refuseExpiredLeaseWaiters() {
 	items := w.parked.items
 	if len(items) == 0 || w.now.Sub(items[0].parkedAt) <= parkTimeout {
 		return
@@ -136,14 +136,14 @@ func (w *Worker) refuseExpiredParked() {
 			w.refuseAndFree(&it.mailboxItem, ErrNoOwner)
 		}
 	}
-	w.parked.dropFreed()
+	w.parked.removeFinishedMessages()
 }
 
 // roomCallTimeout is how long a player's entity keeps a client's call open.
 const roomCallTimeout = 10 * time.Second
 
 func (w *Worker) refuseAndFree(it *mailboxItem, reason error) {
-	w.pool.notifyRefused(&it.env, reason)
+	w.pool.notifySenderOfRefusal(&it.env, reason)
 	it.freeBuffer()
 }
 

@@ -21,7 +21,7 @@ func (w *Worker) recordPanic(key, activity string, payloadBytes int, cause any) 
 	q := w.quarantines[key]
 	if q == nil {
 		if len(w.quarantines) >= maxQuarantines {
-			w.pruneQuarantines()
+			w.pruneOldPanicRecords()
 		}
 		q = &actor.Quarantine{}
 		if len(w.quarantines) < maxQuarantines {
@@ -36,8 +36,8 @@ func (w *Worker) recordPanic(key, activity string, payloadBytes int, cause any) 
 	w.pool.reportPanic(l, cause)
 }
 
-// pruneQuarantines forgets the entities whose last panic was long ago.
-func (w *Worker) pruneQuarantines() {
+// pruneOldPanicRecords forgets the entities whose last panic was long ago.
+func (w *Worker) pruneOldPanicRecords() {
 	maps.DeleteFunc(w.quarantines, func(_ string, q *actor.Quarantine) bool { return q.CanForget(w.now) })
 }
 
@@ -49,8 +49,8 @@ func (w *Worker) quarantinedUntil(key string) (until time.Time) {
 	return until
 }
 
-// wakeEntity wakes an entity. If the entity is in quarantine, it is woken when the quarantine ends.
-func (w *Worker) wakeEntity(s *entitySlot) {
+// runEntityTimers wakes an entity. If the entity is in quarantine, it is woken when the quarantine ends.
+func (w *Worker) runEntityTimers(s *entitySlot) {
 	if until := w.quarantinedUntil(s.key); until.After(w.now) {
 		w.wakes.schedule(s, until)
 		return

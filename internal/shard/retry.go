@@ -52,7 +52,7 @@ func (q *retryQueue) add(encoded []byte) {
 	q.mu.Lock()
 	if q.closed || len(q.queue) >= maxRetries || q.bytes+len(encoded) > maxRetryBytes {
 		q.mu.Unlock()
-		q.router.notifyRefused(&e, ErrBusy)
+		q.router.notifySenderOfRefusal(&e, ErrBusy)
 		return
 	}
 
@@ -104,6 +104,6 @@ func (q *retryQueue) close() {
 	}
 	q.mu.Unlock()
 	for i := range rest {
-		q.router.notifyRefused(&rest[i].message, ErrNoOwner)
+		q.router.notifySenderOfRefusal(&rest[i].message, ErrNoOwner)
 	}
 }

@@ -68,11 +68,11 @@ func (r *Router) Route(e *envelope.Envelope) error {
 
 func (r *Router) routeOrRefuse(e *envelope.Envelope) {
 	if err := r.Route(e); err != nil {
-		r.notifyRefused(e, err)
+		r.notifySenderOfRefusal(e, err)
 	}
 }
 
-func (r *Router) notifyRefused(e *envelope.Envelope, reason error) {
+func (r *Router) notifySenderOfRefusal(e *envelope.Envelope, reason error) {
 	r.local.HandleRefused(r.self, e, reason)
 }
 
@@ -154,7 +154,7 @@ func (r *Router) Reroute(e *envelope.Envelope) {
 	switch {
 	case !canReroute(e):
 	case e.Hops >= maxHops:
-		r.notifyRefused(e, ErrNoOwner)
+		r.notifySenderOfRefusal(e, ErrNoOwner)
 	default:
 		e.Hops++
 		r.routeOrRefuse(e)

@@ -40,7 +40,7 @@ func (s Stepper) WakeNext(end time.Time) bool {
 	if slot.wakeAt.After(s.now) {
 		s.now = slot.wakeAt
 	}
-	s.wakeEntity(slot)
+	s.runEntityTimers(slot)
 	return true
 }
 

@@ -104,9 +104,9 @@ func expectsAnswer(k envelope.Kind) bool {
 	return k == envelope.Frames || k == envelope.Hello || k.IsCall()
 }
 
-// notifyRefused calls Options.Refuse, so that a caller that waits for an answer learns that there will be none. It may run on any
+// notifySenderOfRefusal calls Options.Refuse, so that a caller that waits for an answer learns that there will be none. It may run on any
 // goroutine.
-func (ws *Workers) notifyRefused(e *envelope.Envelope, reason error) {
+func (ws *Workers) notifySenderOfRefusal(e *envelope.Envelope, reason error) {
 	if ws.opt.Refuse == nil {
 		return
 	}

@@ -47,14 +47,14 @@ func (w *Worker) enqueueTask(task func(w *Worker), done func()) {
 //
 // Calls of done never overlap. They come from a worker's goroutine or from the watchdog's, so done must not block.
 func (ws *Workers) EachUnlessStuck(f func(w *Worker), done func(stuck []*Worker)) {
-	b := &broadcast{pending: map[*Worker]bool{}, done: done}
+	b := &allWorkersTask{pending: map[*Worker]bool{}, done: done}
 	all := ws.allWorkers()
 	for _, w := range all {
 		b.pending[w] = false
 	}
 
-	ws.broadcasts.Store(b, nil)
-	finish := countDown(len(all), func() { ws.broadcasts.Delete(b) })
+	ws.allWorkersTasks.Store(b, nil)
+	finish := countDown(len(all), func() { ws.allWorkersTasks.Delete(b) })
 	for _, w := range all {
 		w.enqueueTask(f, func() {
 			finish()
@@ -63,8 +63,8 @@ func (ws *Workers) EachUnlessStuck(f func(w *Worker), done func(stuck []*Worker)
 	}
 }
 
-// broadcast is one call of EachUnlessStuck that is still in progress.
-type broadcast struct {
+// allWorkersTask is one call of EachUnlessStuck that is still in progress.
+type allWorkersTask struct {
 	done func(stuck []*Worker)
 
 	mu      sync.Mutex       // guards what follows, and is held while done runs
@@ -72,15 +72,15 @@ type broadcast struct {
 }
 
 // markFinished records that a worker has run the function, or never will.
-func (b *broadcast) markFinished(w *Worker) {
+func (b *allWorkersTask) markFinished(w *Worker) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.pending, w)
 	b.callDoneIfOnlyStuckRemain()
 }
 
-// markStuck records that the broadcast should not wait for a worker.
-func (b *broadcast) markStuck(w *Worker) {
+// markStuck records that the task should not wait for a worker.
+func (b *allWorkersTask) markStuck(w *Worker) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if wasStuck, isPending := b.pending[w]; isPending && !wasStuck {
@@ -89,7 +89,7 @@ func (b *broadcast) markStuck(w *Worker) {
 	}
 }
 
-func (b *broadcast) callDoneIfOnlyStuckRemain() {
+func (b *allWorkersTask) callDoneIfOnlyStuckRemain() {
 	var stuck []*Worker
 	for w, isStuck := range b.pending {
 		if !isStuck {

@@ -119,7 +119,7 @@ func (d *watchdog) checkWorker(now time.Time, w *Worker) {
 	delay.Command = w.command.Load()
 
 	if level > was {
-		d.escalateSlowWorker(now, w, position, &delay)
+		d.diagnoseSlowWorkerAndShedCalls(now, w, position, &delay)
 	} else if level < was && was >= actor.Stuck {
 		w.isRefusing.Store(false)
 	}
@@ -131,8 +131,8 @@ func (d *watchdog) checkWorker(now time.Time, w *Worker) {
 	if level < actor.Stuck {
 		return
 	}
-	for s := range w.pool.broadcasts.Range {
-		s.(*broadcast).markStuck(w)
+	for s := range w.pool.allWorkersTasks.Range {
+		s.(*allWorkersTask).markStuck(w)
 	}
 	if now.Sub(w.observation.lastRefusedAt) >= refuseInterval {
 		w.observation.lastRefusedAt = now
@@ -140,8 +140,8 @@ func (d *watchdog) checkWorker(now time.Time, w *Worker) {
 	}
 }
 
-// escalateSlowWorker acts on a worker that has reached a higher level, and adds to delay what it finds.
-func (d *watchdog) escalateSlowWorker(now time.Time, w *Worker, position uint64, delay *Delay) {
+// diagnoseSlowWorkerAndShedCalls acts on a worker that has reached a higher level, and adds to delay what it finds.
+func (d *watchdog) diagnoseSlowWorkerAndShedCalls(now time.Time, w *Worker, position uint64, delay *Delay) {
 	if delay.Level >= actor.Stuck {
 		w.isRefusing.Store(true)
 	}
@@ -153,7 +153,7 @@ func (d *watchdog) escalateSlowWorker(now time.Time, w *Worker, position uint64,
 		delay.Key = h.key
 	}
 	if found.timedOut != nil {
-		w.pool.notifyRefused(found.timedOut, ErrNoOwner)
+		w.pool.notifySenderOfRefusal(found.timedOut, ErrNoOwner)
 	}
 	for i := range found.removedCalls {
 		w.refuseAndFree(&found.removedCalls[i], actor.ErrFull)
@@ -173,8 +173,8 @@ type inspection struct {
 
 // inspectAndRemoveBlockedCalls finds out what the worker is doing. From actor.Stuck on, it also takes the messages behind the running one
 // out of the batch, if their callers wait. At actor.Blocked the caller of the running message is to be told, too, so that it can ask again.
-func (w *Worker) inspectAndRemoveBlockedCalls(position uint64, level actor.Level) (found inspection) {
-	w.cursor.runWhileStopped(position, func(running *mailboxItem, rest []mailboxItem) {
+func (w *Worker) inspectAndRemoveBlockedCalls(cursorPosition uint64, level actor.Level) (found inspection) {
+	w.cursor.pauseWorkerAndRun(cursorPosition, func(running *mailboxItem, rest []mailboxItem) {
 		switch s := w.waking.Load(); {
 		case running != nil && running.fn != nil:
 			found.activity = "task"

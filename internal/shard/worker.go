@@ -31,7 +31,7 @@ type Worker struct {
 	call          envelope.Envelope // the call being handled, with what is left of its TTL
 	entityCount   atomic.Int64      // len(slots)
 	dedicatedKey  string            // PerPlayer: the key of its only entity
-	parked        parkedQueue
+	parked        leaseWaitQueue
 	loads         map[string]*[]mailboxItem // the messages that wait for entities that are being read from the store
 	lastSweepAt   time.Time
 
@@ -155,7 +155,7 @@ func (w *Worker) handleBatchAndTimers() (hasEnded bool) {
 		return false
 	}
 	for s := w.wakes.popDue(w.now); s != nil; s = w.wakes.popDue(w.now) {
-		w.wakeEntity(s)
+		w.runEntityTimers(s)
 		w.cursor.advance()
 	}
 	return w.evictIdle()
@@ -182,13 +182,13 @@ func (w *Worker) dispatchToEntity(it *mailboxItem) {
 		w.call = *e // a copy, because the watchdog may be reading the item
 		e = &w.call
 		if !DeadlineToTTL(e) {
-			w.pool.notifyRefused(e, ErrLate)
+			w.pool.notifySenderOfRefusal(e, ErrLate)
 			return
 		}
 	}
 
 	if len(w.quarantines) > 0 && w.quarantinedUntil(e.Key).After(w.now) {
-		w.pool.notifyRefused(e, ErrQuarantined)
+		w.pool.notifySenderOfRefusal(e, ErrQuarantined)
 		return
 	}
 	if !w.ownsPartition(e.Partition) {
@@ -251,11 +251,11 @@ func (w *Worker) restoreSavedEntity(key string, partition uint16) *entitySlot {
 // Release drops the entities of partitions that this node no longer owns, and gives the committed state of each to put. The
 // remaining entities get OnTableChanged. Those at rest only get it if it has other nodes: a drain makes a dozen
 // tables or more, and to notify all entities of each would stall the worker for seconds.
-func (w *Worker) Release(isOwned func(partition uint16) bool, alive func(NodeID) bool, hasOtherNodes bool,
+func (w *Worker) Release(isOwned func(partition uint16) bool, alive func(NodeID) bool, nodesChanged bool,
 	put func(key string, partition uint16, committed *state.Change)) {
 	for key, s := range w.slots {
 		if isOwned(s.partition) {
-			if hasOtherNodes || !s.isAtRest {
+			if nodesChanged || !s.isAtRest {
 				w.notifyTableChanged(s, alive)
 			}
 			continue
@@ -354,7 +354,7 @@ func (w *Worker) evictIdle() (workerHasEnded bool) {
 	}
 
 	w.lastSweepAt = w.now
-	w.pruneQuarantines()
+	w.pruneOldPanicRecords()
 	for _, s := range w.slots {
 		if w.now.Sub(s.lastUsedAt) <= w.pool.opt.IdleTimeout {
 			continue
@@ -388,7 +388,7 @@ func (w *Worker) callEntityHandler(s *entitySlot, e *envelope.Envelope) {
 		}
 		w.recordPanic(s.key, fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event), len(e.Payload), cause)
 		w.restartAfterPanic(s)
-		w.pool.notifyRefused(e, ErrPanic)
+		w.pool.notifySenderOfRefusal(e, ErrPanic)
 	}()
 
 	s.entity.Handle(w, e)

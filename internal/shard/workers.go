@@ -116,7 +116,7 @@ type Workers struct {
 	wg   sync.WaitGroup // the workers' goroutines, and the watchdog's
 	stop chan struct{}  // closed by Close
 
-	broadcasts sync.Map // the keys are the *broadcast of each EachUnlessStuck in progress
+	allWorkersTasks sync.Map // the keys are the *allWorkersTask of each EachUnlessStuck in progress
 
 	mu        sync.RWMutex       // guards dedicated, and is held to close stop
 	dedicated map[string]*Worker // PerPlayer: the worker of each entity, by key
@@ -130,14 +130,14 @@ func DefaultOptions() Options {
 	return Options{Dispatch: Sharded, Workers: runtime.GOMAXPROCS(0), IdleTimeout: defaultIdleTimeout}
 }
 
-func (o *Options) defaults() {
+func (o *Options) applyDefaults() {
 	d := DefaultOptions()
 	o.Dispatch = cmp.Or(o.Dispatch, d.Dispatch)
 	o.Workers = cmp.Or(o.Workers, d.Workers)
 	o.IdleTimeout = cmp.Or(o.IdleTimeout, d.IdleTimeout)
 }
 
-// validate returns an error that names the first wrong field. Call it after defaults.
+// validate returns an error that names the first wrong field. Call it after applyDefaults.
 func (o *Options) validate() error {
 	switch {
 	case o.Dispatch != Sharded && o.Dispatch != Single && o.Dispatch != PerPlayer:
@@ -155,7 +155,7 @@ func (o *Options) validate() error {
 // NewWorkers starts the workers. Close stops them. It panics if an option is wrong: that is a bug in the caller, because package config
 // refuses an operator's wrong settings.
 func NewWorkers(opt Options) *Workers {
-	opt.defaults()
+	opt.applyDefaults()
 	if err := opt.validate(); err != nil {
 		panic(err)
 	}

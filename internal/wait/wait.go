@@ -1,4 +1,4 @@
-// Package wait has the small ways in which goroutines wait for time and for each other.
+// Package wait has helpers for sleeping, ticking, polling and signalling between goroutines.
 package wait
 
 import (
@@ -17,10 +17,11 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// TimerGrid is the grid for regular work. Timers that ring together wake an idle process only once.
+// TimerGrid is the interval to which periodic timers are aligned. Timers that fire together wake an idle process only once.
 const TimerGrid = 25 * time.Millisecond
 
-// AlignToGrid shortens a time by less than TimerGrid, so that it ends on the grid. It leaves times alone that are no multiple of TimerGrid.
+// AlignToGrid shortens a duration by less than TimerGrid, so that it ends on the grid. It leaves a duration alone that is
+// no multiple of TimerGrid.
 func AlignToGrid(d time.Duration) time.Duration {
 	if d%TimerGrid != 0 {
 		return d

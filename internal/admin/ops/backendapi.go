@@ -76,7 +76,7 @@ func (r backendRequest) validate() error {
 	return nil
 }
 
-func (r backendRequest) roomTopic() string {
+func (r backendRequest) idempotencyRoomTopic() string {
 	return fmt.Sprint(BackendAPIGame.Name, ":", xxhash.Sum64String(r.Key)%backendRoomCount)
 }
 
@@ -151,17 +151,17 @@ func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out
 	ctx, cancel := context.WithTimeout(ctx, outcomeTimeout)
 	defer cancel()
 
-	return deliverQuery.askOwner(ctx, s, envelope.RoomKey(r.roomTopic()), r)
+	return deliverQuery.askOwner(ctx, s, envelope.RoomKey(r.idempotencyRoomTopic()), r)
 }
 
-// handleDeliver polls the room's tables for the outcome. The room cannot reply, because replies go to entities.
-func (s *Service) handleDeliver(ctx context.Context, r backendRequest) (out admin.Outcome, err error) {
+// deliverAndAwaitOutcome polls the room's tables for the outcome. The room cannot reply, because replies go to entities.
+func (s *Service) deliverAndAwaitOutcome(ctx context.Context, r backendRequest) (out admin.Outcome, err error) {
 	request, _ := json.Marshal(&r) // it has only strings and bytes
-	key := envelope.RoomKey(r.roomTopic())
+	key := envelope.RoomKey(r.idempotencyRoomTopic())
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
 	defer cancel()
 
-	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.roomTopic()}, "", request)))
+	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.idempotencyRoomTopic()}, "", request)))
 	for pause := time.Millisecond; err == nil && ctx.Err() == nil; pause = min(2*pause, 20*time.Millisecond) {
 		time.Sleep(pause)
 		entry, isKnown, lookErr := s.storedIdempotencyEntry(key, r.Key)

@@ -120,11 +120,11 @@ type localBackup struct {
 	pages     chan backupPage
 }
 
-func (s *Service) handleBackupHold(_ context.Context, id backupRequest) (none, error) {
-	return none{}, s.beginLocalBackup(id)
+func (s *Service) handleBackupPrepare(_ context.Context, id backupRequest) (none, error) {
+	return none{}, s.prepareLocalBackup(id)
 }
 
-func (s *Service) handleBackupStart(_ context.Context, id backupRequest) (none, error) {
+func (s *Service) handleBackupStartSnapshot(_ context.Context, id backupRequest) (none, error) {
 	backup, err := s.findLocalBackup(id)
 	if err == nil {
 		wait.TrySignal(backup.start)
@@ -137,7 +137,7 @@ func (s *Service) handleBackupEnd(_ context.Context, id backupRequest) (none, er
 	return none{}, nil
 }
 
-func (s *Service) handleBackupRead(ctx context.Context, id backupRequest) (backupPage, error) {
+func (s *Service) handleBackupNextPage(ctx context.Context, id backupRequest) (backupPage, error) {
 	backup, err := s.findLocalBackup(id)
 	if err != nil {
 		return backupPage{}, err
@@ -166,7 +166,7 @@ func (s *Service) findLocalBackup(id backupRequest) (*localBackup, error) {
 	return backup, nil
 }
 
-func (s *Service) beginLocalBackup(id backupRequest) error {
+func (s *Service) prepareLocalBackup(id backupRequest) error {
 	s.backups.mu.Lock()
 	defer s.backups.mu.Unlock()
 
@@ -184,10 +184,10 @@ func (s *Service) beginLocalBackup(id backupRequest) error {
 
 	release := s.core.HoldDelivers()
 	s.opt.Go(func() {
-		snapshot, owned, err := s.takeBackupSnapshot(backup, id)
+		snapshot, owned, err := s.snapshotOnceStarted(backup, id)
 		release()
 		if err == nil {
-			err = backup.writePages(snapshot, owned, s.backupPauseFactor(), s.core.StoreWriter.ReportDamage)
+			err = backup.writePages(snapshot, owned, s.backupSleepFactor(), s.core.StoreWriter.ReportDamage)
 			err = errors.Join(err, snapshot.Close())
 		}
 		if err != nil {
@@ -209,8 +209,8 @@ func (s *Service) endLocalBackup(id backupRequest) {
 
 var errMoved = errors.New("partitions have changed their owner")
 
-// takeBackupSnapshot waits for backup-start, and returns a snapshot with the partitions that this node owns.
-func (s *Service) takeBackupSnapshot(backup *localBackup, id backupRequest) (snapshot store.Scanner, owned shard.PartitionSet, err error) {
+// snapshotOnceStarted waits for backup-start, and returns a snapshot with the partitions that this node owns.
+func (s *Service) snapshotOnceStarted(backup *localBackup, id backupRequest) (snapshot store.Scanner, owned shard.PartitionSet, err error) {
 	ctx, cancel := context.WithTimeout(backup.ctx, maxHoldTime)
 	defer cancel()
 
@@ -231,9 +231,9 @@ func (s *Service) takeBackupSnapshot(backup *localBackup, id backupRequest) (sna
 	return snapshot, owned, nil
 }
 
-// backupPauseFactor is the pause after a page, as a multiple of the time that the page took. All nodes together use one processor at most,
-// or half of a database.
-func (s *Service) backupPauseFactor() int {
+// backupSleepFactor is the pause after a page, as a multiple of the time that the page took. All nodes together use one processor at
+// most, or half of a database.
+func (s *Service) backupSleepFactor() int {
 	if s.core.StoreWriter.IsShared() {
 		return 2*len(s.router.Table().Nodes) - 1
 	}
@@ -241,7 +241,7 @@ func (s *Service) backupPauseFactor() int {
 }
 
 // writePages turns a snapshot into pages. After each it pauses for a multiple of the time that the page took.
-func (backup *localBackup) writePages(snapshot store.Scanner, owned shard.PartitionSet, pauseFactor int, reportDamage func(error)) error {
+func (backup *localBackup) writePages(snapshot store.Scanner, owned shard.PartitionSet, sleepFactor int, reportDamage func(error)) error {
 	var lines bytes.Buffer
 	encoder := json.NewEncoder(&lines)
 	began := time.Now()
@@ -255,8 +255,8 @@ func (backup *localBackup) writePages(snapshot store.Scanner, owned shard.Partit
 			if err := encoder.Encode(line); err != nil || lines.Len() < backupPageBytes/2 {
 				return err
 			}
-			wait.Sleep(backup.ctx, min(time.Since(began)*time.Duration(pauseFactor), time.Second))
-			err := backup.splitIntoPages(&lines)
+			wait.Sleep(backup.ctx, min(time.Since(began)*time.Duration(sleepFactor), time.Second))
+			err := backup.enqueueLinesAsPages(&lines)
 			began = time.Now()
 			return err
 		})
@@ -265,13 +265,13 @@ func (backup *localBackup) writePages(snapshot store.Scanner, owned shard.Partit
 		}
 	}
 
-	if err := backup.splitIntoPages(&lines); err != nil {
+	if err := backup.enqueueLinesAsPages(&lines); err != nil {
 		return err
 	}
 	return backup.enqueuePage(backupPage{IsLast: true})
 }
 
-func (backup *localBackup) splitIntoPages(lines *bytes.Buffer) (err error) {
+func (backup *localBackup) enqueueLinesAsPages(lines *bytes.Buffer) (err error) {
 	for err == nil && lines.Len() > 0 {
 		err = backup.enqueuePage(backupPage{Lines: bytes.Clone(lines.Next(backupPageBytes))})
 	}

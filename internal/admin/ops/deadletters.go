@@ -14,15 +14,15 @@ import (
 	"gamed/internal/shard"
 )
 
-func (s *Service) ownedEntityTroubles() map[string]entity.Problem {
+func (s *Service) ownedEntityProblems() map[string]entity.Problem {
 	return s.core.Problems.Current(func(key string) bool { return s.core.Partitions.Owns(shard.PartitionOf(key)) })
 }
 
 // listUndeliveredMessages returns the dead letters and the waiting durable messages in the states of this node's entities. The id of one is
 // its sender's key, "@" and a number.
 func (s *Service) listUndeliveredMessages() (list []admin.DeadLetter) {
-	for key, trouble := range s.ownedEntityTroubles() {
-		for _, l := range trouble.StuckMessages {
+	for key, problem := range s.ownedEntityProblems() {
+		for _, l := range problem.StuckMessages {
 			row := admin.DeadLetter{Time: l.Sent, Node: s.router.Self().Name, Key: key, Bytes: l.Size, Cause: l.Cause, IsWaiting: !l.IsDead,
 				ID: key + "@" + strconv.FormatUint(l.ID, 36), What: fmt.Sprintf("%.64s %.64s to %.64s", l.To.Topic, l.Event, envelope.KeyOf(l.To))}
 			list = append(list, row)
@@ -35,17 +35,17 @@ func (s *Service) listUndeliveredMessages() (list []admin.DeadLetter) {
 // never end if each such message stopped it.
 const longUpgradeWait = time.Hour
 
-// gameFindings returns findings about the unreadable states and undelivered messages of this node's entities.
-func (s *Service) gameFindings() (findings []admin.Finding) {
+// diagnoseStatesAndDeliveries returns findings about the unreadable states and undelivered messages of this node's entities.
+func (s *Service) diagnoseStatesAndDeliveries() (findings []admin.Finding) {
 	unreadable := 0
 	dead := 0
 	waiting := 0
 	example := ""
-	for key, trouble := range s.ownedEntityTroubles() {
-		if trouble.Unreadable != "" {
-			unreadable, example = unreadable+1, max(example, fmt.Sprintf("%s, %.200s", key, trouble.Unreadable))
+	for key, problem := range s.ownedEntityProblems() {
+		if problem.Unreadable != "" {
+			unreadable, example = unreadable+1, max(example, fmt.Sprintf("%s, %.200s", key, problem.Unreadable))
 		}
-		for _, l := range trouble.StuckMessages {
+		for _, l := range problem.StuckMessages {
 			if l.IsDead {
 				dead++
 			} else if time.Since(l.Sent) > longUpgradeWait {
@@ -70,16 +70,16 @@ func (s *Service) gameFindings() (findings []admin.Finding) {
 
 // RetryLetter implements admin.Source.
 func (s *Service) RetryLetter(ctx context.Context, id string) error {
-	return s.askOwnerOfSender(ctx, retryLetterQuery, id)
+	return s.askOwnerOfDeadLetter(ctx, retryLetterQuery, id)
 }
 
 // DropLetter implements admin.Source.
 func (s *Service) DropLetter(ctx context.Context, id string) error {
-	return s.askOwnerOfSender(ctx, dropLetterQuery, id)
+	return s.askOwnerOfDeadLetter(ctx, dropLetterQuery, id)
 }
 
-// askOwnerOfSender sends a query about a dead letter to the owner of its sender. letterID is the id that operators see.
-func (s *Service) askOwnerOfSender(ctx context.Context, q query[letterRequest, none], letterID string) error {
+// askOwnerOfDeadLetter sends a query about a dead letter to the owner of its sender. letterID is the id that operators see.
+func (s *Service) askOwnerOfDeadLetter(ctx context.Context, q query[letterRequest, none], letterID string) error {
 	key, digits, _ := strings.Cut(letterID, "@")
 	number, err := strconv.ParseUint(digits, 36, 64)
 	if err != nil {
@@ -90,16 +90,16 @@ func (s *Service) askOwnerOfSender(ctx context.Context, q query[letterRequest, n
 	return err
 }
 
-func (s *Service) handleRetryLetter(_ context.Context, r letterRequest) (none, error) {
-	return none{}, s.retryOrDropLetter(r, true)
+func (s *Service) handleRetryDeadLetter(_ context.Context, r letterRequest) (none, error) {
+	return none{}, s.retryOrDropDeadLetter(r, true)
 }
 
-func (s *Service) handleDropLetter(_ context.Context, r letterRequest) (none, error) {
-	return none{}, s.retryOrDropLetter(r, false)
+func (s *Service) handleDropDeadLetter(_ context.Context, r letterRequest) (none, error) {
+	return none{}, s.retryOrDropDeadLetter(r, false)
 }
 
-// retryOrDropLetter needs no load from the store: an entity with dead letters is always in memory.
-func (s *Service) retryOrDropLetter(r letterRequest, isRetry bool) error {
+// retryOrDropDeadLetter needs no load from the store: an entity with dead letters is always in memory.
+func (s *Service) retryOrDropDeadLetter(r letterRequest, isRetry bool) error {
 	type sender interface {
 		RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) error
 	}

@@ -8,18 +8,18 @@ func (s *Service) Limits() []admin.Limit {
 	return append([]admin.Limit{memory}, s.listener.Limits()...)
 }
 
-// nodeFindings returns the problems of this node that other nodes cannot see.
-func (s *Service) nodeFindings() []admin.Finding {
+// diagnoseThisNode returns the problems of this node that other nodes cannot see.
+func (s *Service) diagnoseThisNode() []admin.Finding {
 	var notReady []string
 	if !s.opt.Draining() { // the others see a drain themselves
 		_, notReady = s.opt.Ready()
 	}
-	return append(admin.NodeFindings(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.componentFindings()...)
+	return append(admin.NodeFindings(notReady, s.core.StoreWriter.Problems(), s.Limits()), s.diagnoseSecretsGamesAndCluster()...)
 }
 
-// componentFindings returns the findings of the node's other components: its secrets, its games and its cluster.
-func (s *Service) componentFindings() []admin.Finding {
-	findings := append(s.opt.Findings(), s.gameFindings()...)
+// diagnoseSecretsGamesAndCluster returns the findings of the node's other components: its secrets, its games and its cluster.
+func (s *Service) diagnoseSecretsGamesAndCluster() []admin.Finding {
+	findings := append(s.opt.Findings(), s.diagnoseStatesAndDeliveries()...)
 	for _, problem := range s.cluster.Status().Problems {
 		findings = append(findings, admin.Finding{Level: admin.Critical, Text: problem})
 	}

@@ -85,7 +85,7 @@ func (s *Service) Receive(from shard.NodeID, e *envelope.Envelope) {
 // Poisoned yields an error when a handler has blocked its worker for good. The node must then end.
 func (s *Service) Poisoned() <-chan error { return s.poisoned }
 
-// startDrain empties the node in the background, and then calls done.
+// startDrain empties the node in the background, and then calls onDone.
 func (s *Service) startDrain(onDone func()) {
 	s.opt.Go(func() {
 		ctx, cancel := context.WithTimeout(s.ctx, s.opt.Config.DrainTimeout)

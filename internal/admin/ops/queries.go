@@ -15,27 +15,27 @@ import (
 // does not know. So tag a new field with omitzero, or older nodes refuse the whole query during an upgrade.
 var (
 	pingQuery        = newQuery("ping", (*Service).handlePing)
-	debugQuery       = newQuery("debug", (*Service).handleDebug)
+	debugQuery       = newQuery("debug", (*Service).handleDebugFilesQuery)
 	statsQuery       = newQuery("stats", (*Service).handleStats)
-	supervisionQuery = newQuery("supervision", (*Service).handleSupervision)
+	supervisionQuery = newQuery("supervision", (*Service).handleWorkerStatusQuery)
 	drainQuery       = newQuery("drain", (*Service).handleDrain)
 
-	playersQuery     = newQuery("players", (*Service).handlePlayers)
-	playerQuery      = newQuery("player", (*Service).handlePlayer)
+	playersQuery     = newQuery("players", (*Service).handleListPlayers)
+	playerQuery      = newQuery("player", (*Service).handlePlayerSessionQuery)
 	playerStateQuery = newQuery("state", (*Service).handlePlayerState)
 	kickQuery        = newQuery("kick", (*Service).handleKick)
 	eraseQuery       = newQuery("erase", (*Service).handleErase)
 	roomStateQuery   = newQuery("room-state", (*Service).handleRoomState)
 	closeRoomQuery   = newQuery("close", (*Service).handleCloseRoom)
 
-	deliverQuery     = newQuery("deliver", (*Service).handleDeliver)
-	deadLettersQuery = newQuery("deadletters", (*Service).handleDeadLetters)
-	retryLetterQuery = newQuery("letter-retry", (*Service).handleRetryLetter)
-	dropLetterQuery  = newQuery("letter-drop", (*Service).handleDropLetter)
+	deliverQuery     = newQuery("deliver", (*Service).deliverAndAwaitOutcome)
+	deadLettersQuery = newQuery("deadletters", (*Service).handleListDeadLetters)
+	retryLetterQuery = newQuery("letter-retry", (*Service).handleRetryDeadLetter)
+	dropLetterQuery  = newQuery("letter-drop", (*Service).handleDropDeadLetter)
 
-	backupHoldQuery  = newQuery("backup-hold", (*Service).handleBackupHold)
-	backupStartQuery = newQuery("backup-start", (*Service).handleBackupStart)
-	backupReadQuery  = newQuery("backup-read", (*Service).handleBackupRead)
+	backupHoldQuery  = newQuery("backup-hold", (*Service).handleBackupPrepare)
+	backupStartQuery = newQuery("backup-start", (*Service).handleBackupStartSnapshot)
+	backupReadQuery  = newQuery("backup-read", (*Service).handleBackupNextPage)
 	backupEndQuery   = newQuery("backup-end", (*Service).handleBackupEnd)
 )
 
@@ -72,20 +72,20 @@ func (r deadLettersRequest) validate() error { return validateLimit(r.Limit) }
 // playerRequest names the player that a query is about.
 type playerRequest struct{ Player string }
 
-func (r playerRequest) key() string { return envelope.PlayerPrefix + r.Player }
+func (r playerRequest) entityKey() string { return envelope.PlayerPrefix + r.Player }
 
-func (r playerRequest) validate() error { return validateKey(r.key()) }
+func (r playerRequest) validate() error { return validateKey(r.entityKey()) }
 
 // roomRequest names the room that a query is about.
 type roomRequest struct{ Topic string }
 
-func (r roomRequest) key() string { return envelope.RoomKey(r.Topic) }
+func (r roomRequest) entityKey() string { return envelope.RoomKey(r.Topic) }
 
 func (r roomRequest) validate() error {
 	if !protocol.ValidTopic(r.Topic) {
 		return fmt.Errorf("topic %q", r.Topic)
 	}
-	return validateKey(r.key())
+	return validateKey(r.entityKey())
 }
 
 // roomStateRequest asks for what a room has stored.

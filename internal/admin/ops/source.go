@@ -82,7 +82,7 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 			Rooms: st.Rooms, Error: st.failure}
 		out[i].Findings = st.Findings
 		if m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
-			out[i].Findings = append(admin.NodeFindings(nil, s.core.StoreWriter.Problems(), nil), s.componentFindings()...)
+			out[i].Findings = append(admin.NodeFindings(nil, s.core.StoreWriter.Problems(), nil), s.diagnoseSecretsGamesAndCluster()...)
 		}
 	}
 
@@ -92,8 +92,8 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 	return out
 }
 
-// notableRooms returns the notable rooms of this node.
-func (s *Service) notableRooms() (rooms []admin.Room) {
+// largestOrLongestWaitingRooms returns the rooms of this node that admin.NotableRooms picks.
+func (s *Service) largestOrLongestWaitingRooms() (rooms []admin.Room) {
 	for topic, status := range s.core.Watchlist.All {
 		r := admin.Room{Topic: topic, Node: s.router.Self().Name, Members: status.Members, WaitsFor: status.WaitsFor}
 		if !status.WaitingSince.IsZero() {
@@ -175,18 +175,18 @@ func (s *Service) Players(ctx context.Context, cursor string, limit int) (admin.
 // Player implements admin.Source.
 func (s *Service) Player(ctx context.Context, id string) (admin.Player, error) {
 	request := playerRequest{Player: id}
-	return playerQuery.askOwner(ctx, s, request.key(), request)
+	return playerQuery.askOwner(ctx, s, request.entityKey(), request)
 }
 
 // Kick implements admin.Source.
 func (s *Service) Kick(ctx context.Context, id string) error {
 	request := playerRequest{Player: id}
-	_, err := kickQuery.askOwner(ctx, s, request.key(), request)
+	_, err := kickQuery.askOwner(ctx, s, request.entityKey(), request)
 	return err
 }
 
 func (s *Service) handleKick(_ context.Context, r playerRequest) (none, error) {
-	return none{}, withRunningEntity(s, r.key(), r.Player+" has no session", func(w *shard.Worker, p *player.Entity) bool {
+	return none{}, withRunningEntity(s, r.entityKey(), r.Player+" has no session", func(w *shard.Worker, p *player.Entity) bool {
 		return p.Kick(w, "kicked by an operator")
 	})
 }
@@ -198,12 +198,12 @@ func (s *Service) CloseRoom(ctx context.Context, topic string) error {
 		return fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}
 
-	_, err := closeRoomQuery.askOwner(ctx, s, request.key(), request)
+	_, err := closeRoomQuery.askOwner(ctx, s, request.entityKey(), request)
 	return err
 }
 
 func (s *Service) handleCloseRoom(_ context.Context, r roomRequest) (none, error) {
-	return none{}, withRunningEntity(s, r.key(), "room "+r.Topic+" is not open", func(w *shard.Worker, e *room.Entity) bool {
+	return none{}, withRunningEntity(s, r.entityKey(), "room "+r.Topic+" is not open", func(w *shard.Worker, e *room.Entity) bool {
 		e.CloseRoom(w)
 		return true
 	})
@@ -280,37 +280,37 @@ func (s *Service) Stats() admin.Stats {
 func (s *Service) handleStats(_ context.Context, r statsRequest) (nodeStats, error) {
 	stats := s.localStats()
 	if r.WithHealth {
-		stats.Findings = s.nodeFindings()
-		stats.Rooms = s.notableRooms()
+		stats.Findings = s.diagnoseThisNode()
+		stats.Rooms = s.largestOrLongestWaitingRooms()
 	}
 	return stats, nil
 }
 
-// listLinks returns the names of the nodes that this node has a link to, and describes the links that take a detour.
-func (s *Service) listLinks() (links, detours []string) {
+// listMeshPeers returns the names of the nodes that this node has a link to, and describes the links that take a detour.
+func (s *Service) listMeshPeers() (peerNames, indirectRoutes []string) {
 	for _, m := range s.cluster.Members() {
 		if m.Node != s.router.Self() && (m.State == "alive" || m.State == "draining") {
-			links = append(links, m.Node.Name)
+			peerNames = append(peerNames, m.Node.Name)
 		}
 		if m.Via != "" {
-			detours = append(detours, m.Node.Name+" via "+m.Via)
+			indirectRoutes = append(indirectRoutes, m.Node.Name+" via "+m.Via)
 		}
 	}
-	return links, detours
+	return peerNames, indirectRoutes
 }
 
 func (s *Service) localStats() nodeStats {
 	entities, _ := s.workers.Entities()
-	links, detours := s.listLinks()
+	links, detours := s.listMeshPeers()
 	return nodeStats{Connections: s.listener.Count(), Sessions: int(s.core.Players.Metrics.Live()), Entities: entities,
 		Calls: s.core.Players.Metrics.Count(), Failed: s.core.Players.Metrics.Failures(), Pushes: s.core.Relays.PushCount(),
 		Memory:    s.opt.Memory.Used(),
 		LatencyMS: float64(s.probes.workerLatencyP99().Microseconds()) / 1000, Links: links, Detours: detours}
 }
 
-// handlePlayers returns one player more than the limit, which tells the node that asks that there is another page. A blocked worker does
-// not answer, so its players are missing in the list.
-func (s *Service) handlePlayers(_ context.Context, r playersRequest) (admin.PlayersPage, error) {
+// handleListPlayers returns one player more than the limit, which tells the node that asks that there is another page. A blocked worker
+// does not answer, so its players are missing in the list.
+func (s *Service) handleListPlayers(_ context.Context, r playersRequest) (admin.PlayersPage, error) {
 	var mu sync.Mutex // guards rows
 	rows := []admin.PlayerRow{}
 	blocked := make(chan int, 1)
@@ -354,12 +354,12 @@ func (s *Service) handlePlayers(_ context.Context, r playersRequest) (admin.Play
 	return admin.PlayersPage{Players: rows[:min(len(rows), r.Limit+1)], Errors: missing}, nil
 }
 
-func (s *Service) handlePlayer(_ context.Context, r playerRequest) (admin.Player, error) {
+func (s *Service) handlePlayerSessionQuery(_ context.Context, r playerRequest) (admin.Player, error) {
 	out := admin.Player{Player: r.Player, Owner: s.router.Self().Name, Topics: []string{}, Refs: []uint64{}}
 	t := s.router.Table()
-	out.Copies, _ = copiesOf(t, shard.PartitionOf(r.key()))
+	out.Copies, _ = copiesOf(t, shard.PartitionOf(r.entityKey()))
 
-	err := withRunningEntity(s, r.key(), "player "+r.Player+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
+	err := withRunningEntity(s, r.entityKey(), "player "+r.Player+" is not in memory", func(w *shard.Worker, p *player.Entity) bool {
 		st := p.Status()
 		out.Gateway = st.Gateway
 		out.Session = st.Session

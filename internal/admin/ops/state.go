@@ -21,7 +21,7 @@ import (
 // PlayerState implements admin.Source.
 func (s *Service) PlayerState(ctx context.Context, name string) (parts map[string]json.RawMessage, err error) {
 	request := playerRequest{Player: name}
-	return playerStateQuery.askOwner(ctx, s, request.key(), request)
+	return playerStateQuery.askOwner(ctx, s, request.entityKey(), request)
 }
 
 // RoomState implements admin.Source.
@@ -30,12 +30,12 @@ func (s *Service) RoomState(ctx context.Context, topic, row string) (out admin.R
 	if err := request.validate(); err != nil {
 		return out, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}
-	return roomStateQuery.askOwner(ctx, s, request.Room.key(), request)
+	return roomStateQuery.askOwner(ctx, s, request.Room.entityKey(), request)
 }
 
-// inspectEntity calls ifRunning on the worker of an entity that runs. For another one it returns the state. It does not build the entity,
-// because that would run its timers.
-func (s *Service) inspectEntity(ctx context.Context, key string, ifRunning func(shard.Entity)) (state.Sections, error) {
+// visitEntityOrReadState calls ifRunning on the worker of an entity that runs. For another one it returns the state. It does not build the
+// entity, because that would run its timers.
+func (s *Service) visitEntityOrReadState(ctx context.Context, key string, ifRunning func(shard.Entity)) (state.Sections, error) {
 	var sections state.Sections
 	isInMemory := true
 	err := s.withOwnedEntity(key, func(_ *shard.Worker, e shard.Entity) {
@@ -62,9 +62,9 @@ func newNothingStoredError(key string) error {
 }
 
 func (s *Service) handlePlayerState(ctx context.Context, r playerRequest) (map[string]json.RawMessage, error) {
-	key := r.key()
+	key := r.entityKey()
 	var running state.Sections
-	sections, err := s.inspectEntity(ctx, key, func(e shard.Entity) { running = committedSections(e) })
+	sections, err := s.visitEntityOrReadState(ctx, key, func(e shard.Entity) { running = committedSections(e) })
 	if err != nil {
 		return nil, err
 	}
@@ -78,10 +78,10 @@ func (s *Service) handlePlayerState(ctx context.Context, r playerRequest) (map[s
 }
 
 func (s *Service) handleRoomState(ctx context.Context, r roomStateRequest) (admin.RoomState, error) {
-	key := r.Room.key()
+	key := r.Room.entityKey()
 	row := string(r.RowKey)
 	var out *admin.RoomState
-	sections, err := s.inspectEntity(ctx, key, func(e shard.Entity) {
+	sections, err := s.visitEntityOrReadState(ctx, key, func(e shard.Entity) {
 		if h, ok := e.(*room.Entity); ok {
 			snapshot, _ := h.Inspect("")
 			out = buildRoomState(snapshot, h.Tables(), row)
@@ -146,12 +146,12 @@ func committedSections(e shard.Entity) state.Sections {
 // Erase implements admin.Source.
 func (s *Service) Erase(ctx context.Context, name string) error {
 	request := playerRequest{Player: name}
-	_, err := eraseQuery.askOwner(ctx, s, request.key(), request)
+	_, err := eraseQuery.askOwner(ctx, s, request.entityKey(), request)
 	return err
 }
 
 func (s *Service) handleErase(ctx context.Context, r playerRequest) (none, error) {
-	return none{}, s.erasePlayer(ctx, r.key())
+	return none{}, s.erasePlayer(ctx, r.entityKey())
 }
 
 // erasePlayer deletes a player that this node owns, and waits until the store has that.

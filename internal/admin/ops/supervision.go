@@ -13,8 +13,8 @@ import (
 	"gamed/internal/shard/actor"
 )
 
-// handleSupervision does not ask the workers: it has to show those that are blocked and would not answer.
-func (s *Service) handleSupervision(context.Context, none) (admin.SupervisedNode, error) {
+// handleWorkerStatusQuery does not ask the workers: it has to show those that are blocked and would not answer.
+func (s *Service) handleWorkerStatusQuery(context.Context, none) (admin.SupervisedNode, error) {
 	now := time.Now()
 	out := admin.SupervisedNode{Node: s.router.Self().Name, Dispatch: s.opt.Config.Dispatch, DeadLetters: s.deadLetters.Total(),
 		Workers: []admin.SupervisedWorker{}, Quarantined: []admin.QuarantinedEntity{}}
@@ -66,7 +66,7 @@ func compareByUrgency(a, b admin.DeadLetter) int {
 	return cmp.Or(min(len(b.ID), 1)-min(len(a.ID), 1), b.Time.Compare(a.Time), strings.Compare(a.Node, b.Node))
 }
 
-func (s *Service) handleDeadLetters(_ context.Context, r deadLettersRequest) (admin.DeadLettersPage, error) {
+func (s *Service) handleListDeadLetters(_ context.Context, r deadLettersRequest) (admin.DeadLettersPage, error) {
 	kept, total := s.deadLetters.List()
 	letters := slices.SortedFunc(slices.Values(s.listUndeliveredMessages()), compareByUrgency)
 	page := admin.DeadLettersPage{DeadLetters: letters[:min(len(letters), r.Limit, maxUndeliveredListed)], Total: total + uint64(len(letters))}
@@ -90,14 +90,14 @@ func (s *Service) handleDeadLetters(_ context.Context, r deadLettersRequest) (ad
 }
 
 // liveNodes returns the nodes that can be asked: those of this name, or all if it is "".
-func (s *Service) liveNodes(name string) (nodes []shard.NodeID, err error) {
+func (s *Service) liveNodes(nameFilter string) (nodes []shard.NodeID, err error) {
 	for _, m := range s.cluster.Members() {
-		if m.State != "dead" && (name == "" || m.Node.Name == name) {
+		if m.State != "dead" && (nameFilter == "" || m.Node.Name == nameFilter) {
 			nodes = append(nodes, m.Node)
 		}
 	}
 	if len(nodes) == 0 {
-		return nil, fmt.Errorf("%w: no live node is called %q", admin.ErrNotFound, name)
+		return nil, fmt.Errorf("%w: no live node is called %q", admin.ErrNotFound, nameFilter)
 	}
 	return nodes, nil
 }

@@ -40,22 +40,22 @@ type claimState struct {
 	mismatchSince  time.Duration // since when the claim is another cluster's; 0: it is not
 }
 
-func (m *Machine) queryClaim(query QueryClaim) {
+func (m *Machine) emitClaimQuery(query QueryClaim) {
 	m.claim.isQuerying = true
 	m.claim.queriedAt = m.now
 	m.actions = append(m.actions, query)
 }
 
-// requestClaimSwap asks the database to give the claim to a cluster, by compare-and-swap.
-func (m *Machine) requestClaimSwap(cluster, parent shard.ClusterID, isReleased bool) {
+// requestClaimCompareAndSwap asks the database to give the claim to a cluster, by compare-and-swap.
+func (m *Machine) requestClaimCompareAndSwap(cluster, parent shard.ClusterID, isReleased bool) {
 	c := &m.claim
 	next := store.Claim{Name: m.cfg.Name, Cluster: uint64(cluster), Parent: uint64(parent), Counter: max(c.last.Counter, c.highestCounter) + 1,
 		IsReleased: isReleased, HasDirs: m.cfg.HasDir}
-	m.queryClaim(QueryClaim{Old: c.last, Next: next, WithTerms: cluster == c.newCluster})
+	m.emitClaimQuery(QueryClaim{Old: c.last, Next: next, WithTerms: cluster == c.newCluster})
 }
 
-// maintainClaim reads the claim regularly. The leader renews it, and the last node releases it.
-func (m *Machine) maintainClaim() {
+// pollRenewOrReleaseClaim reads the claim regularly. The leader renews it, and the last node releases it.
+func (m *Machine) pollRenewOrReleaseClaim() {
 	c := &m.claim
 	t := m.table
 	interval := claimReadInterval
@@ -70,27 +70,27 @@ func (m *Machine) maintainClaim() {
 	renews := c.isKnown && isLeading && c.missingRenewalSince == 0
 	isOld := m.now-c.renewedAt >= claimRenewInterval || c.isRenewalDue
 
-	isDue := m.clusterHoldsClaim() && (isOld || c.last.IsReleased)
+	isDue := m.clusterHoldsDatabaseClaim() && (isOld || c.last.IsReleased)
 	switch {
 	case c.isQuerying:
-	case m.mustReleaseClaim():
-		m.requestClaimSwap(t.Cluster, t.Parent, true)
+	case m.mustReleaseDatabaseClaim():
+		m.requestClaimCompareAndSwap(t.Cluster, t.Parent, true)
 	case m.isLeaving:
 	case renews && (isDue || m.isDatabaseRolledBack()):
 		c.renewedAt = m.now
 		c.isRenewalDue = false
-		m.requestClaimSwap(t.Cluster, t.Parent, false)
+		m.requestClaimCompareAndSwap(t.Cluster, t.Parent, false)
 	case c.queriedAt == 0 && !c.isKnown && c.err == nil, m.now-c.queriedAt >= interval:
-		m.queryClaim(QueryClaim{})
+		m.emitClaimQuery(QueryClaim{})
 	}
 }
 
-func (m *Machine) clusterHoldsClaim() bool {
+func (m *Machine) clusterHoldsDatabaseClaim() bool {
 	return m.claim.isKnown && m.claim.last.Cluster == uint64(m.table.Cluster) && m.log != nil
 }
 
-// mayHaveLostClaim reports whether another cluster may have taken the database, for example while this one was paused.
-func (m *Machine) mayHaveLostClaim() bool {
+// mayHaveLostDatabaseClaim reports whether another cluster may have taken the database, for example while this one was paused.
+func (m *Machine) mayHaveLostDatabaseClaim() bool {
 	isOld := m.now-max(m.claim.lastResultQueriedAt, m.startedAt) > store.ClaimTimeout/2
 	isOther := m.claim.mismatchSince != 0 || m.isMissingClaimRenewals()
 	return m.cfg.Store == store.InDatabase && (isOld || isOther)
@@ -140,13 +140,13 @@ func (m *Machine) areAllMembersLeaving() bool {
 	})
 }
 
-func (m *Machine) mustReleaseClaim() bool {
-	isHeld := m.clusterHoldsClaim() && !m.claim.last.IsReleased
+func (m *Machine) mustReleaseDatabaseClaim() bool {
+	isHeld := m.clusterHoldsDatabaseClaim() && !m.claim.last.IsReleased
 	return m.isLeaving && isHeld && m.areAllMembersLeaving()
 }
 
-// mayTakeClaim reports whether a blank node may take the claim.
-func (m *Machine) mayTakeClaim() bool {
+// mayTakeDatabaseClaim reports whether a blank node may take the claim.
+func (m *Machine) mayTakeDatabaseClaim() bool {
 	c := &m.claim
 	isGone := c.last.IsReleased || m.now-c.unchangedSince >= store.ClaimTimeout
 	mayComeBack := c.last.HasDirs && m.join.recoverUntil <= m.now
@@ -154,10 +154,10 @@ func (m *Machine) mayTakeClaim() bool {
 	return c.isKnown && isFree
 }
 
-// whyCannotTakeClaim explains why a blank node may not take the claim, if it may not.
-func (m *Machine) whyCannotTakeClaim() string {
+// whyCannotTakeDatabaseClaim explains why a blank node may not take the claim, if it may not.
+func (m *Machine) whyCannotTakeDatabaseClaim() string {
 	switch c := &m.claim; {
-	case m.cfg.Store != store.InDatabase || m.mayTakeClaim():
+	case m.cfg.Store != store.InDatabase || m.mayTakeDatabaseClaim():
 		return ""
 	case c.err != nil:
 		return fmt.Sprintf("a cluster can only be founded with its database: %v", c.err)
@@ -173,10 +173,10 @@ func (m *Machine) whyCannotTakeClaim() string {
 		"this node takes the database over", store.ClaimTimeout)
 }
 
-// tryTakeClaim tries to take the claim for a new cluster. A recovery takes it only from its own cluster.
-func (m *Machine) tryTakeClaim() {
+// tryTakeDatabaseClaim tries to take the claim for a new cluster. A recovery takes it only from its own cluster.
+func (m *Machine) tryTakeDatabaseClaim() {
 	c := &m.claim
-	isForeign := m.log != nil && !m.clusterHoldsClaim()
+	isForeign := m.log != nil && !m.clusterHoldsDatabaseClaim()
 	if c.isQuerying || !c.isKnown || isForeign {
 		return
 	}
@@ -186,7 +186,7 @@ func (m *Machine) tryTakeClaim() {
 	if c.last.Cluster != uint64(c.newCluster) {
 		c.previousCluster = c.last.Cluster
 	}
-	m.requestClaimSwap(c.newCluster, m.table.Cluster, false)
+	m.requestClaimCompareAndSwap(c.newCluster, m.table.Cluster, false)
 }
 
 // databaseAllowsJoining reports whether a blank node may join a cluster. While the database is down it may: its writes are refused later if
@@ -196,11 +196,11 @@ func (m *Machine) databaseAllowsJoining(cluster shard.ClusterID) bool {
 	if m.cfg.Store != store.InDatabase || c.err != nil {
 		return !errors.Is(c.err, store.ErrRefused)
 	}
-	return c.isKnown && m.verifyClaimHolder(cluster) && !m.isMissingClaimRenewals()
+	return c.isKnown && m.verifyClaimHolderOrStop(cluster) && !m.isMissingClaimRenewals()
 }
 
-// verifyClaimHolder reports whether the claim is that of a cluster. If it stays another one's, this node ends.
-func (m *Machine) verifyClaimHolder(cluster shard.ClusterID) (isHolder bool) {
+// verifyClaimHolderOrStop reports whether the claim is that of a cluster. If it stays another one's, this node ends.
+func (m *Machine) verifyClaimHolderOrStop(cluster shard.ClusterID) (isHolder bool) {
 	c := &m.claim
 	switch {
 	case c.last.Cluster == uint64(cluster):
@@ -245,7 +245,7 @@ func (ev ClaimResult) apply(m *Machine) {
 			m.cfg.Name))
 	case c.newCluster != 0 && c.last.Cluster == uint64(c.newCluster):
 		m.foundClusterAfterClaim(ev.Terms)
-	case m.log != nil && !m.isDatabaseRolledBack() && m.verifyClaimHolder(m.table.Cluster):
+	case m.log != nil && !m.isDatabaseRolledBack() && m.verifyClaimHolderOrStop(m.table.Cluster):
 		c.highestCounter = c.last.Counter
 	}
 }
@@ -253,7 +253,7 @@ func (ev ClaimResult) apply(m *Machine) {
 func (m *Machine) foundClusterAfterClaim(databaseTerms []uint64) {
 	c := &m.claim
 	if databaseTerms == nil || m.saving != nil {
-		m.queryClaim(QueryClaim{WithTerms: true})
+		m.emitClaimQuery(QueryClaim{WithTerms: true})
 		return
 	}
 	m.startNewClusterLog(c.newCluster, databaseTerms)

@@ -275,7 +275,7 @@ func TestAnOwnerThatDrainsFillsAFormerHolderFirst(t *testing.T) {
 		if c.isReached {
 			l.reached[former] = &Report{}
 		}
-		l.chooseFillingNode()
+		l.chooseNextReplicaToFill()
 		if (&shard.Assignment{Replicas: l.replicas}).Count(shard.Filling) != 1 || l.replicaOf(c.want).Role != shard.Filling {
 			t.Errorf("%s: the seats are %+v", c.name, l.replicas)
 		}

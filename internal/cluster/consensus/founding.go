@@ -34,8 +34,8 @@ type joinState struct {
 	recoverUntil      time.Duration   // an operator has ordered a recovery
 }
 
-// joinFoundOrLeaveCluster joins, founds, recovers or leaves a cluster.
-func (m *Machine) joinFoundOrLeaveCluster() {
+// reconcileClusterMembership joins, founds, recovers or leaves a cluster.
+func (m *Machine) reconcileClusterMembership() {
 	if m.saving != nil {
 		return
 	}
@@ -91,9 +91,9 @@ func compareClusters(a, b *Report) int {
 		cmp.Compare(a.Cluster, b.Cluster))
 }
 
-// findOrStartLog returns the log that a Raft message is for, or nil. A message of the cluster that this node wants to join begins a log. So
-// does one of a cluster that was recovered from this node's own.
-func (m *Machine) findOrStartLog(message *Message) *raftLog {
+// findOrCreateRaftLog returns the log that a Raft message is for, or nil. A message of the cluster that this node wants to join begins a
+// log. So does one of a cluster that was recovered from this node's own.
+func (m *Machine) findOrCreateRaftLog(message *Message) *raftLog {
 	switch {
 	case m.log != nil && m.log.cluster == message.Cluster:
 		return m.log
@@ -118,7 +118,7 @@ func (m *Machine) shouldFoundCluster() bool {
 	met := len(m.linkedPeers()) + 1
 	hasSearched := m.now-m.startedAt >= clusterSearchTime
 	switch {
-	case m.cfg.Store == store.InDatabase && !m.mayTakeClaim():
+	case m.cfg.Store == store.InDatabase && !m.mayTakeDatabaseClaim():
 		return false
 	case m.join.recoverUntil > m.now:
 		return true
@@ -156,9 +156,9 @@ func (m *Machine) isPreferredFounder() bool {
 	})
 }
 
-// isSearchingAfterRestart reports whether a restarted node that is its own majority should wait a moment. Its --join may lead to a cluster
-// to which its data directory does not belong.
-func (m *Machine) isSearchingAfterRestart() bool {
+// isSeekingClusterAfterRestart reports whether a restarted node that is its own majority should wait a moment. Its --join may lead to a
+// cluster to which its data directory does not belong.
+func (m *Machine) isSeekingClusterAfterRestart() bool {
 	if !m.cfg.HasSeeds || len(m.cfg.Log) == 0 || m.lease.hasServed {
 		return false
 	}
@@ -168,7 +168,7 @@ func (m *Machine) isSearchingAfterRestart() bool {
 // whyNotInCluster explains why this node is in no cluster.
 func (m *Machine) whyNotInCluster() string {
 	met := len(m.linkedPeers()) + 1
-	switch why := m.whyCannotTakeClaim(); {
+	switch why := m.whyCannotTakeDatabaseClaim(); {
 	case m.join.wantedCluster != 0:
 		return fmt.Sprintf("waiting to be taken into cluster %s. That needs a majority of its voters; and if a partition in this node's "+
 			"last data directory has no owner, it needs that directory, another holder, or gamed forget %s", m.join.wantedCluster, m.cfg.Self.Name)
@@ -185,7 +185,7 @@ func (m *Machine) whyNotInCluster() string {
 // foundOrRecoverCluster founds a cluster, or recovers this node's own. With a database, it takes the claim first.
 func (m *Machine) foundOrRecoverCluster() {
 	if m.cfg.Store == store.InDatabase {
-		m.tryTakeClaim()
+		m.tryTakeDatabaseClaim()
 	} else {
 		m.startNewClusterLog(shard.ClusterID(m.randomID()), nil)
 	}
@@ -312,11 +312,11 @@ func (m *Machine) shouldRecoverCluster() bool {
 	})
 }
 
-// isInOtherCluster reports whether a node is in another cluster than this one, and will stay there.
-func (m *Machine) isInOtherCluster(r *Report) bool {
+// isPeerInOtherCluster reports whether a node is in another cluster than this one, and will stay there.
+func (m *Machine) isPeerInOtherCluster(r *Report) bool {
 	isAdopting := m.joining != nil && m.joining.cluster == r.Cluster
 	areFormed := m.table.Cluster != 0 && r.Cluster != 0
-	return areFormed && !m.isInOrJoiningCluster(r) && !isAdopting
+	return areFormed && !m.isInOrJoiningOurCluster(r) && !isAdopting
 }
 
 // resolveClusterConflict decides what happens when two clusters with one name meet. They never merge (rule 7). A node that has nothing to
@@ -326,14 +326,14 @@ func (m *Machine) resolveClusterConflict() {
 	isMisplaced := false
 	for _, p := range m.linkedPeers() {
 		other := p.report
-		if !m.isInOtherCluster(other) {
+		if !m.isPeerInOtherCluster(other) {
 			continue
 		}
 		if m.shouldYieldToOtherCluster(own, other) {
 			m.resetToBlankNode(p)
 			return
 		}
-		isMisplaced = isMisplaced || m.isInWrongCluster(own, other)
+		isMisplaced = isMisplaced || m.isSelfInWrongCluster(own, other)
 		if isMisplaced && m.join.wrongClusterSince != 0 && m.now-m.join.wrongClusterSince > wrongClusterGrace {
 			m.stopNode(fmt.Errorf("this node's state: %w (id %s) than node %s (id %s). If that one has your players' state, "+
 				"start this node with an empty data directory", ErrOtherCluster, own.Cluster, p.id.Name, other.Cluster))
@@ -348,8 +348,8 @@ func (m *Machine) resolveClusterConflict() {
 	}
 }
 
-// isInWrongCluster reports whether this node is clearly in the wrong one of two clusters.
-func (m *Machine) isInWrongCluster(own, other *Report) bool {
+// isSelfInWrongCluster reports whether this node is clearly in the wrong one of two clusters.
+func (m *Machine) isSelfInWrongCluster(own, other *Report) bool {
 	switch {
 	case other.Cluster == own.Parent || !other.HasMajority:
 		return false
@@ -368,14 +368,14 @@ func (m *Machine) isInWrongCluster(own, other *Report) bool {
 // the same member, with the same vote.
 func (m *Machine) stopIfDataDirCloned() {
 	for _, p := range m.linkedPeers() {
-		if m.hasSameMemberID(p) && !m.lease.hasServed {
+		if m.hasOurMemberID(p) && !m.lease.hasServed {
 			m.stopNode(fmt.Errorf("the data directory is a copy of that of node %s, which runs: start a new node with an empty one", p.id.Name))
 			return
 		}
 	}
 }
 
-func (m *Machine) hasSameMemberID(p *peer) bool {
+func (m *Machine) hasOurMemberID(p *peer) bool {
 	return p.report.Member == m.member && p.id.Name != m.cfg.Self.Name
 }
 

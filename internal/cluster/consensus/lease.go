@@ -99,7 +99,7 @@ func (m *Machine) publishLease() {
 	l := &m.lease
 	var until time.Duration
 	switch {
-	case m.isLeaving, !m.isActiveMember(), m.join.wrongClusterSince != 0, m.mayHaveLostClaim():
+	case m.isLeaving, !m.isActiveMember(), m.join.wrongClusterSince != 0, m.mayHaveLostDatabaseClaim():
 	case m.serving.IsCutOff:
 		until = m.now + MaxGap
 	default:
@@ -139,7 +139,7 @@ func (m *Machine) installServingTable() {
 	switch {
 	case next.Stage == shard.Forming:
 		next = shard.Initial()
-	case m.shouldServeCutOff():
+	case m.shouldServeWithoutQuorum():
 		reached := []shard.NodeID{m.cfg.Self}
 		for _, p := range m.linkedPeers() {
 			if p.report.Cluster == next.Cluster && !p.report.HasMajority && next.Has(p.id) {
@@ -160,7 +160,7 @@ func (m *Machine) installServingTable() {
 	}
 }
 
-func (m *Machine) shouldServeCutOff() bool {
+func (m *Machine) shouldServeWithoutQuorum() bool {
 	l := &m.lease
 	lacksQuorum := l.noQuorumSince != 0 && m.now-l.noQuorumSince >= cutOffAfter
 	if !m.cfg.ServesWhenCutOff || !lacksQuorum || !m.isActiveMember() {
@@ -188,7 +188,7 @@ type Status struct {
 // Status returns how this node stands in its cluster.
 func (m *Machine) Status() Status {
 	s := Status{WhyNotServing: m.whyNotServing(), HasServed: m.lease.hasServed, IsDrainComplete: m.isDrainComplete(),
-		HasQuorum: m.hasQuorumByNewestTable(), HasLeft: m.isLeaving && !m.mustReleaseClaim()}
+		HasQuorum: m.hasQuorumByNewestTable(), HasLeft: m.isLeaving && !m.mustReleaseDatabaseClaim()}
 	if leader := m.table.Member(m.leaderID()); leader != nil {
 		s.Leader = leader.Node.Name
 	}
@@ -196,19 +196,19 @@ func (m *Machine) Status() Status {
 	s.IsMinority = m.log != nil && m.lease.noQuorumSince != 0 && m.lease.publishedUntil <= m.now
 	for _, p := range m.linkedPeers() {
 		switch r := p.report; {
-		case m.isInOtherCluster(r):
+		case m.isPeerInOtherCluster(r):
 			s.Foreign = append(s.Foreign, p.id)
 			s.Problems = append(s.Problems, fmt.Sprintf("node %s belongs to another cluster named %q (id %s, here %s). Find out which of the "+
 				"two has your players' state; stop the nodes of the other one, and start them with --join and empty data directories",
 				p.id.Name, m.cfg.Name, r.Cluster, m.table.Cluster))
-		case m.hasSameMemberID(p):
+		case m.hasOurMemberID(p):
 			s.Problems = append(s.Problems, fmt.Sprintf("node %s runs on a copy of this node's data directory: stop one of the two", p.id.Name))
 		case r.Cluster == m.table.Cluster:
 			s.Peers = append(s.Peers, p.id)
 		}
 	}
 
-	if m.isSaveStuck() {
+	if m.isLogSaveStuck() {
 		s.Problems = append(s.Problems, "the table cannot be written to the data directory")
 	}
 	return s
@@ -228,7 +228,7 @@ func (m *Machine) whyNotServing() string {
 		return ""
 	case !m.isLinkedToQuorum():
 		return m.whyNoQuorum()
-	case m.mayHaveLostClaim():
+	case m.mayHaveLostDatabaseClaim():
 		return "the database may belong to another cluster"
 	case !m.isActiveMember():
 		return fmt.Sprintf("waiting to be taken into the table, which has number %d here", t.Term)

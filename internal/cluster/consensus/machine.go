@@ -152,7 +152,7 @@ func (m *Machine) Step(now time.Duration, ev Event) []Action {
 		m.reconcileClusterState()
 	}
 	if m.cfg.Store == store.InDatabase {
-		m.maintainClaim()
+		m.pollRenewOrReleaseClaim()
 	}
 
 	m.publishLease()
@@ -254,9 +254,9 @@ func (ev MessageReceived) apply(m *Machine) {
 }
 
 func (m *Machine) handleRaftMessage(p *peer, message *Message) {
-	log := m.findOrStartLog(message)
+	log := m.findOrCreateRaftLog(message)
 	// The leader of a new cluster may be heard before its report. Of two processes with copies of one data directory, only one counts.
-	if log == nil || m.isSaveStuck() {
+	if log == nil || m.isLogSaveStuck() {
 		return
 	}
 	if log == m.log && m.linkedPeerOf(p.report.Member) != p {
@@ -271,13 +271,15 @@ func (m *Machine) handleRaftMessage(p *peer, message *Message) {
 	}
 }
 
-func (m *Machine) isSaveStuck() bool { return m.saving != nil && m.now-m.saving.since > saveStuckAfter }
+func (m *Machine) isLogSaveStuck() bool {
+	return m.saving != nil && m.now-m.saving.since > saveStuckAfter
+}
 
 // reconcileClusterState does what the present state requires: it joins or founds a cluster, runs Raft, and proposes and installs tables.
 func (m *Machine) reconcileClusterState() {
 	m.updatePeerLiveness()
-	m.joinFoundOrLeaveCluster()
-	if m.log != nil && m.now-m.tickedAt >= raftTickInterval && !m.isSaveStuck() {
+	m.reconcileClusterMembership()
+	if m.log != nil && m.now-m.tickedAt >= raftTickInterval && !m.isLogSaveStuck() {
 		m.tickedAt = max(m.tickedAt+raftTickInterval, m.now-raftTickInterval)
 		m.log.node.Tick()
 	}
@@ -391,7 +393,7 @@ func (m *Machine) campaignIfLeaderless() {
 		*e = electionState{since: m.now, term: status.GetTerm(), attempts: e.attempts + 1}
 	}
 
-	if !m.log.isVoter(m.member) || !m.isLinkedToQuorum() || m.isSearchingAfterRestart() {
+	if !m.log.isVoter(m.member) || !m.isLinkedToQuorum() || m.isSeekingClusterAfterRestart() {
 		e.since = m.now
 		e.attempts = 0
 		return

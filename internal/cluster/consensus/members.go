@@ -17,7 +17,7 @@ func (d *tableDraft) planMembers() {
 	present := []*peer{{id: m.cfg.Self, report: m.Report()}}
 	for _, p := range m.linkedPeers() {
 		isItsMember := m.linkedPeerOf(p.report.Member) == p && p.report.Member != m.member
-		if m.isInOrJoiningCluster(p.report) && !m.isLaggingBehindTable(p) && isItsMember {
+		if m.isInOrJoiningOurCluster(p.report) && !m.isLaggingBehindTable(p) && isItsMember {
 			present = append(present, p)
 		}
 	}
@@ -38,7 +38,7 @@ func (d *tableDraft) planMembers() {
 			d.isUrgent = true
 		}
 		if p.state == peerLeft {
-			d.markReplicasCold(member.ID)
+			d.markReplicasMemoryLost(member.ID)
 		}
 		if presence != shard.Up && d.shouldRemoveMember(&member, p) {
 			d.removeMember(member.ID)
@@ -98,7 +98,7 @@ func (d *tableDraft) admitMember(node shard.NodeID, r *Report) {
 		d.Members = append(d.Members, shard.Member{ID: r.Member})
 		member = &d.Members[len(d.Members)-1]
 	case member.Node != node:
-		d.markReplicasCold(member.ID)
+		d.markReplicasMemoryLost(member.ID)
 		d.isUrgent = true
 	}
 
@@ -120,10 +120,10 @@ func (d *tableDraft) presenceOfUnreached(member *shard.Member) shard.Presence {
 	case member.Presence != shard.Up:
 		return member.Presence
 	case p.state == peerLinked && p.report != nil: // it lags or is in another cluster, so no voter has backed its lease lately
-		if m.isInOrJoiningCluster(p.report) || m.now-m.installedAt > leaseDuration {
+		if m.isInOrJoiningOurCluster(p.report) || m.now-m.installedAt > leaseDuration {
 			return shard.Silent
 		}
-	case m.isLinkedToAnotherPeer(p.id):
+	case m.isReachableByOtherPeers(p.id):
 	case m.isRefusingConnections(p):
 		return shard.Ended
 	case m.log.hasQuorum(func(id shard.MemberID) bool {
@@ -152,8 +152,8 @@ func (d *tableDraft) shouldRemoveMember(member *shard.Member, p *peer) bool {
 	return m.silenceDuration(p) > removeSilentAfter && !slices.ContainsFunc(d.Assignments[:], hasReplica)
 }
 
-// markReplicasCold marks the replicas of a member whose process has ended.
-func (d *tableDraft) markReplicasCold(id shard.MemberID) {
+// markReplicasMemoryLost marks the replicas of a member whose process has ended.
+func (d *tableDraft) markReplicasMemoryLost(id shard.MemberID) {
 	for p := range d.Assignments {
 		assignment := &d.Assignments[p]
 		if i := slices.IndexFunc(assignment.Replicas, isReplicaOf(id)); i >= 0 && !assignment.Replicas[i].Cold {

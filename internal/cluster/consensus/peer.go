@@ -167,12 +167,12 @@ func (m *Machine) isMemberReachable(id shard.MemberID) bool {
 		return true
 	}
 	p := m.linkedPeerOf(id)
-	return p != nil && m.isInOrJoiningCluster(p.report)
+	return p != nil && m.isInOrJoiningOurCluster(p.report)
 }
 
-// isInOrJoiningCluster reports whether a node belongs to this cluster, or is about to. That is so for a blank node that asks to join. After
-// a recovery it is so for the members that still have the old cluster's id.
-func (m *Machine) isInOrJoiningCluster(r *Report) bool {
+// isInOrJoiningOurCluster reports whether a node belongs to this cluster, or is about to. That is so for a blank node that asks to join.
+// After a recovery it is so for the members that still have the old cluster's id.
+func (m *Machine) isInOrJoiningOurCluster(r *Report) bool {
 	t := m.table
 	switch r.Cluster {
 	case 0:
@@ -185,7 +185,7 @@ func (m *Machine) isInOrJoiningCluster(r *Report) bool {
 
 // hasLinkedClusterPeer reports whether another node of this cluster is linked.
 func (m *Machine) hasLinkedClusterPeer() bool {
-	return slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool { return m.isInOrJoiningCluster(p.report) })
+	return slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool { return m.isInOrJoiningOurCluster(p.report) })
 }
 
 // isLinkedToQuorum reports whether this node is linked with most voters.
@@ -203,11 +203,11 @@ func (m *Machine) peerHasTable(p *peer, minTerm uint64) bool {
 	return minTerm == 0 || p.report.Cluster == m.table.Cluster && p.report.Table >= minTerm
 }
 
-// isLinkedToAnotherPeer reports whether another node of this cluster has a link to a process. One dead link between two live nodes moves
+// isReachableByOtherPeers reports whether another node of this cluster has a link to a process. One dead link between two live nodes moves
 // nothing.
-func (m *Machine) isLinkedToAnotherPeer(id shard.NodeID) bool {
+func (m *Machine) isReachableByOtherPeers(id shard.NodeID) bool {
 	return slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool {
-		return m.isInOrJoiningCluster(p.report) && slices.Contains(p.report.Links, ShortID(id))
+		return m.isInOrJoiningOurCluster(p.report) && slices.Contains(p.report.Links, ShortID(id))
 	})
 }
 
@@ -215,7 +215,7 @@ func (m *Machine) isLinkedToAnotherPeer(id shard.NodeID) bool {
 // that out.
 func (m *Machine) isRefusingConnections(p *peer) bool {
 	reportsRefusal := func(o *peer) bool {
-		return m.isInOrJoiningCluster(o.report) && slices.Contains(o.report.Refusing, ShortID(p.id))
+		return m.isInOrJoiningOurCluster(o.report) && slices.Contains(o.report.Refusing, ShortID(p.id))
 	}
 	return p.state == peerRefusing || p.isDetour && slices.ContainsFunc(m.linkedPeers(), reportsRefusal)
 }
@@ -223,7 +223,7 @@ func (m *Machine) isRefusingConnections(p *peer) bool {
 // updatePeerLiveness updates what depends on time alone.
 func (m *Machine) updatePeerLiveness() {
 	for _, p := range m.linkedPeers() {
-		if !m.isInOrJoiningCluster(p.report) || m.table.Member(p.report.Member) == nil {
+		if !m.isInOrJoiningOurCluster(p.report) || m.table.Member(p.report.Member) == nil {
 			p.expectedTable = 0
 		} else if m.peerHasTable(p, p.expectedTable) {
 			p.expectedTable = m.table.Term

@@ -62,7 +62,7 @@ func (d *tableDraft) addNotice(kind NoticeKind, text string) {
 // proposeNextTable proposes the next table, if this node is the leader and one is due.
 func (m *Machine) proposeNextTable() {
 	planner := &m.planner
-	if m.leaderID() != m.member || m.saving != nil || !m.log.isIdle() {
+	if m.leaderID() != m.member || m.saving != nil || !m.log.hasNoPendingWork() {
 		return
 	}
 	if m.now-planner.linkLostAt < crashDelay && planner.linkLostAt > 0 || m.join.wrongClusterSince != 0 {
@@ -84,7 +84,7 @@ func (m *Machine) proposeNextTable() {
 	isQuiet := m.now-m.installedAt >= minTableInterval && (m.now-m.join.peersChangedAt >= joinDelay || m.now-m.installedAt >= formingWait)
 	if d.Stage == shard.Forming {
 		d.assignInitialPartitions(haveMembersChanged)
-	} else if !d.planAssignments(isQuiet) {
+	} else if !d.repairOrRebalanceAssignments(isQuiet) {
 		return
 	}
 
@@ -197,16 +197,16 @@ func (d *tableDraft) assignInitialPartitions(haveMembersChanged bool) {
 	d.Settled = true
 }
 
-// planAssignments repairs the partitions or, if none needs that and isQuiet is set, moves them one step on. It reports whether the table is
-// due.
-func (d *tableDraft) planAssignments(isQuiet bool) (isDue bool) {
+// repairOrRebalanceAssignments repairs the partitions or, if none needs that and mayRebalance is set, moves them one step on. It reports
+// whether the table is due.
+func (d *tableDraft) repairOrRebalanceAssignments(mayRebalance bool) (shouldPropose bool) {
 	d.computeTargetPlacement()
 	d.movesLeft = max(minMovesPerTable, entitiesMovedPerTable/max(d.machine.entitiesPerPartition, 1))
 	if d.updateAssignments((*assignmentDraft).repairAfterFailures) || d.isUrgent {
 		d.Settled = false
 		return true
 	}
-	if !isQuiet || d.targets == nil {
+	if !mayRebalance || d.targets == nil {
 		return false
 	}
 
@@ -300,13 +300,13 @@ func (a *assignmentDraft) demoteOrRemoveReplicas(matches func(shard.Replica) boo
 	}
 }
 
-func (a *assignmentDraft) isColdOrDown(s shard.Replica) bool {
+func (a *assignmentDraft) hasLostMemoryOrIsDown(s shard.Replica) bool {
 	return s.Cold || a.members[s.Member].Presence != shard.Up
 }
 
 // repairAfterFailures keeps rule 3: the next owner is a warm holder, and a copy is taken out only while the owner is reached.
 func (a *assignmentDraft) repairAfterFailures() {
-	if s := a.replicaOf(ownerOf(a.replicas)); s != nil && a.isColdOrDown(*s) {
+	if s := a.replicaOf(ownerOf(a.replicas)); s != nil && a.hasLostMemoryOrIsDown(*s) {
 		s.Role = shard.Copy
 	}
 	if ownerOf(a.replicas) == 0 {
@@ -317,20 +317,20 @@ func (a *assignmentDraft) repairAfterFailures() {
 	isOwnerReached := a.reached[ownerOf(a.replicas)] != nil
 	a.demoteOrRemoveReplicas(func(s shard.Replica) bool {
 		isDispensable := s.Role == shard.Filling || s.Role == shard.Copy && isOwnerReached
-		return a.isColdOrDown(s) && isDispensable
+		return a.hasLostMemoryOrIsDown(s) && isDispensable
 	})
 }
 
 func (a *assignmentDraft) chooseNewOwner() {
 	kind := a.machine.cfg.Store
 	if !slices.ContainsFunc(a.replicas, shard.Replica.IsHolder) {
-		a.promoteLastHeldSpare()
+		a.promoteFreshestSpareToCopy()
 	}
 	if id := a.bestOwnerCandidate(func(s shard.Replica) bool { return s.IsHolder() && !s.Cold }); id != 0 {
 		a.assignRole(id, shard.Owner)
 		return
 	}
-	if slices.ContainsFunc(a.replicas, a.mayReturnWarm) {
+	if slices.ContainsFunc(a.replicas, a.mayReturnWithMemoryIntact) {
 		return
 	}
 
@@ -357,8 +357,8 @@ func (a *assignmentDraft) chooseNewOwner() {
 	}
 }
 
-// promoteLastHeldSpare turns the spare that was a holder most recently back into a copy.
-func (a *assignmentDraft) promoteLastHeldSpare() {
+// promoteFreshestSpareToCopy turns the spare that was a holder most recently back into a copy.
+func (a *assignmentDraft) promoteFreshestSpareToCopy() {
 	if len(a.replicas) == 0 {
 		return
 	}
@@ -370,8 +370,8 @@ func (a *assignmentDraft) promoteLastHeldSpare() {
 	}
 }
 
-// mayReturnWarm reports whether a partition should wait for a replica's memory.
-func (a *assignmentDraft) mayReturnWarm(s shard.Replica) bool {
+// mayReturnWithMemoryIntact reports whether a partition should wait for a replica's memory.
+func (a *assignmentDraft) mayReturnWithMemoryIntact(s shard.Replica) bool {
 	if !s.IsHolder() || s.Cold {
 		return false
 	}
@@ -411,7 +411,7 @@ func (a *assignmentDraft) stepTowardTargets() {
 	}
 
 	isPlaced := owner == a.targetIDs[0] && len(a.replicas) == len(a.targetIDs) && a.areAllTargetsHolders()
-	a.Settled = a.Settled && (isPlaced || a.isPlacedExceptForSpares())
+	a.Settled = a.Settled && (isPlaced || a.matchesTargetsIgnoringSpares())
 	if isPlaced || a.reached[owner] == nil {
 		return
 	}
@@ -420,7 +420,7 @@ func (a *assignmentDraft) stepTowardTargets() {
 	}
 
 	switch filling := slices.IndexFunc(a.replicas, hasRole(shard.Filling)); {
-	case filling >= 0 && a.hasOwnerReportedFilled(owner):
+	case filling >= 0 && a.ownerReportsReplicaCaughtUp(owner):
 		a.assignRole(a.replicas[filling].Member, shard.Copy)
 	case a.tryHandOverOwnership(owner):
 		return
@@ -428,7 +428,7 @@ func (a *assignmentDraft) stepTowardTargets() {
 		a.dropSurplusCopies()
 	}
 
-	a.chooseFillingNode()
+	a.chooseNextReplicaToFill()
 	if a.countNonDrainingCopies() >= a.WantCopies {
 		a.replicas = slices.DeleteFunc(a.replicas, hasRole(shard.Spare))
 	}
@@ -444,9 +444,9 @@ func (a *assignmentDraft) areAllTargetsHolders() bool {
 	return !slices.ContainsFunc(a.targetIDs, func(id shard.MemberID) bool { return !a.isHolder(id) })
 }
 
-// isPlacedExceptForSpares reports whether a partition is on its target nodes, but keeps spares because there are too few nodes for its
+// matchesTargetsIgnoringSpares reports whether a partition is on its target nodes, but keeps spares because there are too few nodes for its
 // copies.
-func (a *assignmentDraft) isPlacedExceptForSpares() bool {
+func (a *assignmentDraft) matchesTargetsIgnoringSpares() bool {
 	active := len(a.replicas) - (&shard.Assignment{Replicas: a.replicas}).Count(shard.Spare)
 	isInPlace := ownerOf(a.replicas) == a.targetIDs[0] && active == len(a.targetIDs) && a.areAllTargetsHolders()
 	return isInPlace && len(a.targetIDs) <= a.WantCopies
@@ -477,8 +477,8 @@ func (a *assignmentDraft) preferCurrentHoldersAsTargets() {
 	a.targetIDs = targets
 }
 
-// hasOwnerReportedFilled reports whether the owner has reported the filling node in the present term.
-func (a *assignmentDraft) hasOwnerReportedFilled(owner shard.MemberID) bool {
+// ownerReportsReplicaCaughtUp reports whether the owner has reported the filling node in the present term.
+func (a *assignmentDraft) ownerReportsReplicaCaughtUp(owner shard.MemberID) bool {
 	r := a.reached[owner]
 	var filled shard.PartitionSet
 	copy(filled[:], r.Filled)
@@ -487,7 +487,7 @@ func (a *assignmentDraft) hasOwnerReportedFilled(owner shard.MemberID) bool {
 
 // tryHandOverOwnership lets the owner and a copy swap roles, if they should. An owner that drains does not wait for the best successor: its
 // worker may be blocked, and could then fill no node. isDue is true even if the handover has to wait for a later table.
-func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isDue bool) {
+func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandoverWanted bool) {
 	mustHandOver := a.members[owner].Draining && !slices.Contains(a.targetIDs, owner)
 	successor := a.bestOwnerCandidate(func(s shard.Replica) bool {
 		isWanted := s.Member == a.targetIDs[0] || mustHandOver && !a.members[s.Member].Draining
@@ -531,10 +531,10 @@ func (a *assignmentDraft) dropSurplusCopies() {
 	})
 }
 
-// chooseFillingNode names the next target as the filling node. One that is not wanted any more stops.
+// chooseNextReplicaToFill names the next target as the filling node. One that is not wanted any more stops.
 //
 // If the owner drains, former holders come first. The owner's files may be damaged, and a node that has the same state need not get it.
-func (a *assignmentDraft) chooseFillingNode() {
+func (a *assignmentDraft) chooseNextReplicaToFill() {
 	candidates := a.targetIDs
 	former := slices.IndexFunc(a.replicas, func(s shard.Replica) bool {
 		return s.HeldUntil > 0 && slices.Contains(a.targetIDs, s.Member) && a.reached[s.Member] != nil

@@ -185,8 +185,8 @@ func (l *raftLog) lastIndex() uint64 {
 
 func (l *raftLog) isJointConfig() bool { return len(l.conf.GetVotersOutgoing()) > 0 }
 
-// isIdle reports whether every entry is applied, and no change of voters is under way.
-func (l *raftLog) isIdle() bool {
+// hasNoPendingWork reports whether every entry is applied, and no change of voters is under way.
+func (l *raftLog) hasNoPendingWork() bool {
 	return l.lastIndex() == l.applied && !l.isJointConfig() && !l.node.HasReady()
 }
 

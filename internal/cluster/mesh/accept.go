@@ -130,7 +130,7 @@ func (m *Mesh) acceptControlLane(h *hello, c, raw net.Conn, wireVersion uint16) 
 		m.refuseAndClose(h, c, raw, reason, text)
 		return
 	}
-	if !l.adoptConn(raw) {
+	if !l.trackConnForClose(raw) {
 		return
 	}
 	if !l.waitForPreviousLink(m.opt.Handshake) {
@@ -148,7 +148,7 @@ func (m *Mesh) acceptDataLane(h *hello, c, raw net.Conn, wireVersion uint16) {
 		m.refuseAndClose(h, c, raw, RefusedNoLink, "the control lane of this link is gone")
 		return
 	}
-	if !l.adoptConn(raw) {
+	if !l.trackConnForClose(raw) {
 		return
 	}
 	if err := m.sendWelcome(c, wireVersion); err != nil || !l.attachLane(Data, c) {
@@ -157,7 +157,7 @@ func (m *Mesh) acceptDataLane(h *hello, c, raw net.Conn, wireVersion uint16) {
 }
 
 func (m *Mesh) sendWelcome(c net.Conn, wireVersion uint16) error {
-	w := welcome{Node: m.opt.Self, Wire: wireVersion, State: m.localHelloState()}
+	w := welcome{Node: m.opt.Self, Wire: wireVersion, State: m.localStatePayload()}
 	if _, err := c.Write(w.appendTo(nil)); err != nil {
 		return fmt.Errorf("write welcome: %w", err)
 	}

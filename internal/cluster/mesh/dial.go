@@ -154,7 +154,7 @@ func (m *Mesh) handshakeBothLanes(ctx context.Context, l *link, control net.Conn
 	release := context.AfterFunc(ctx, func() { l.close(ClosedStopped, nil) })
 	defer release()
 
-	if !l.adoptConn(control) || !l.waitForPreviousLink(m.opt.Handshake) {
+	if !l.trackConnForClose(control) || !l.waitForPreviousLink(m.opt.Handshake) {
 		return errSuperseded
 	}
 
@@ -177,7 +177,7 @@ func (m *Mesh) handshakeBothLanes(ctx context.Context, l *link, control net.Conn
 	if err != nil {
 		return fmt.Errorf("data lane of %s: %w", r.addr, err)
 	}
-	if !l.adoptConn(data) {
+	if !l.trackConnForClose(data) {
 		return errSuperseded
 	}
 	if conn, _, err = m.clientHandshake(data, hello{To: l.id, Lane: Data, Seq: l.seq, Seen: seenSeq}); err != nil {
@@ -232,7 +232,7 @@ func (m *Mesh) clientHandshake(c net.Conn, h hello) (net.Conn, *welcome, error) 
 	h.Cluster = m.opt.Cluster
 	h.Config = m.opt.ConfigHash
 	h.Node = m.opt.Self
-	h.State = m.localHelloState()
+	h.State = m.localStatePayload()
 
 	if _, err := c.Write(h.appendTo(nil)); err != nil {
 		return nil, nil, fmt.Errorf("write hello: %w", err)

@@ -96,7 +96,7 @@ func newFieldReader(body []byte) fieldReader {
 	return f
 }
 
-func (f *fieldReader) consumeField() (ok bool) {
+func (f *fieldReader) decrementRemainingFields() (ok bool) {
 	if f.isBad || f.remaining == 0 {
 		f.isBad = true
 		return false
@@ -106,7 +106,7 @@ func (f *fieldReader) consumeField() (ok bool) {
 }
 
 func (f *fieldReader) readUint(limit uint64) uint64 {
-	if !f.consumeField() {
+	if !f.decrementRemainingFields() {
 		return 0
 	}
 	v, ok := f.cursor.Uint()
@@ -119,7 +119,7 @@ func (f *fieldReader) readUint(limit uint64) uint64 {
 
 // readBytes returns a slice of the frame, not a copy.
 func (f *fieldReader) readBytes(maxLen int) []byte {
-	if !f.consumeField() {
+	if !f.decrementRemainingFields() {
 		return nil
 	}
 	v, ok := f.cursor.Text()

@@ -65,7 +65,7 @@ func (l *liveness) isSilentFor(now, limit time.Duration) bool {
 }
 
 // hasOverduePing reports whether a ping has had no answer for at least limit.
-func (l *liveness) hasOverduePing(now, limit time.Duration) bool {
+func (l *liveness) hasOverduePing(now, timeout time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.lastPongSeq == l.lastPingSeq {
@@ -75,13 +75,13 @@ func (l *liveness) hasOverduePing(now, limit time.Duration) bool {
 	if l.lastPingSeq-oldest >= uint64(len(l.pingTimes)) {
 		return true
 	}
-	return now-max(l.pingTimes[oldest%uint64(len(l.pingTimes))], l.resumedAt) >= limit
+	return now-max(l.pingTimes[oldest%uint64(len(l.pingTimes))], l.resumedAt) >= timeout
 }
 
 // hasTimedOut reports whether a lane must be considered dead. On the data lane an answer may have to wait behind megabytes of data, so only
 // complete silence counts there. That is enough: in whatever direction a connection is cut, one side reads nothing and closes it.
-func (l *lane) hasTimedOut(now, limit time.Duration) bool {
-	return l.isSilentFor(now, limit) || l.kind == Control && l.hasOverduePing(now, limit)
+func (l *lane) hasTimedOut(now, timeout time.Duration) bool {
+	return l.isSilentFor(now, timeout) || l.kind == Control && l.hasOverduePing(now, timeout)
 }
 
 // heartbeatLoop sends the heartbeats of a link and watches those of the peer, until the link ends.

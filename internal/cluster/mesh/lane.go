@@ -69,7 +69,7 @@ func (l *loadMeter) addFrames(now time.Duration, frames int) {
 	l.busyUntil.Store(int64(min(until, now+maxLoad)))
 }
 
-func (l *loadMeter) isQuiet(now time.Duration) bool {
+func (l *loadMeter) isLoadLow(now time.Duration) bool {
 	return time.Duration(l.busyUntil.Load()) < now+quietBurst
 }
 
@@ -130,7 +130,7 @@ func (l *lane) unlockAndFlush() {
 	wasIdle := l.isIdle
 	m := l.link.mesh
 	l.isIdle = false
-	if wasIdle && l.nonblocking != nil && m.load.isQuiet(m.sinceStart()) {
+	if wasIdle && l.nonblocking != nil && m.load.isLoadLow(m.sinceStart()) {
 		l.writeInline()
 	}
 
@@ -268,7 +268,7 @@ func (l *lane) closeSendQueue() {
 func (l *lane) sendPing(now time.Duration) {
 	var state []byte
 	if l.kind == Control {
-		state = l.link.mesh.localHelloState()
+		state = l.link.mesh.localStatePayload()
 	}
 	seq := l.liveness.recordPing(now)
 	l.enqueueHeartbeat(func(b []byte) []byte { return appendPing(b, seq, state) })
@@ -294,8 +294,8 @@ func (l *lane) updateGauges() {
 	l.metrics.rtt.Set(time.Duration(l.rtt.Load()).Seconds())
 }
 
-// localHelloState returns the state that Options.LocalState gives, or nil if it is too long.
-func (m *Mesh) localHelloState() []byte {
+// localStatePayload returns the state that Options.LocalState gives, or nil if it is too long.
+func (m *Mesh) localStatePayload() []byte {
 	s := m.opt.LocalState()
 	if len(s) > MaxState {
 		m.log.Error("mesh: the hello state is too long and not sent", "bytes", len(s), "limit", MaxState)

@@ -60,9 +60,9 @@ func (l *link) attachLane(kind Lane, c net.Conn) (isAttached bool) {
 	return true
 }
 
-// adoptConn hands a connection to the link, which closes it when the link ends. If the link has already ended, adoptConn closes the
-// connection and returns false.
-func (l *link) adoptConn(c net.Conn) (isAdopted bool) {
+// trackConnForClose hands a connection to the link, which closes it when the link ends. If the link has already ended, trackConnForClose
+// closes the connection and returns false.
+func (l *link) trackConnForClose(c net.Conn) (isTracked bool) {
 	l.mu.Lock()
 	if !l.isClosed {
 		l.conns = append(l.conns, c)
@@ -155,7 +155,7 @@ func (l *link) run() {
 	l.upSince = time.Now()
 	l.mu.Unlock()
 
-	if !l.mesh.setLinkPublished(l, true) {
+	if !l.mesh.setLinkAvailableForSend(l, true) {
 		l.close(ClosedReplaced, nil)
 		return
 	}
@@ -172,7 +172,7 @@ func (l *link) run() {
 	release := closeFirst(l.lanes[Control].conn, linkRank)
 	l.heartbeatLoop()
 	release()
-	l.mesh.setLinkPublished(l, false)
+	l.mesh.setLinkAvailableForSend(l, false)
 	l.closeConns()
 
 	for _, a := range l.lanes {

@@ -144,10 +144,10 @@ func (o *Options) applyDefaults() {
 		o.Registerer = prometheus.NewRegistry()
 	}
 
-	o.defaultCallbacks()
+	o.applyDefaultCallbacks()
 }
 
-func (o *Options) defaultCallbacks() {
+func (o *Options) applyDefaultCallbacks() {
 	if o.Dial == nil {
 		o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)

@@ -19,7 +19,7 @@ import (
 type rawConn struct {
 	*net.TCPConn
 	socket  syscall.RawConn
-	in, out transfer
+	in, out socketIO
 	poll    func(step func(fd uintptr) bool) error // how Read waits
 
 	isNonblocking atomic.Bool // Write must not wait
@@ -27,8 +27,8 @@ type rawConn struct {
 	backlog       []byte      // what the kernel did not take from a nonblocking Write
 }
 
-// transfer is a Read or Write that is under way.
-type transfer struct {
+// socketIO is a Read or Write that is under way.
+type socketIO struct {
 	bytes []byte
 	done  int
 	errno syscall.Errno
@@ -62,7 +62,7 @@ func WithRawCalls(c net.Conn) net.Conn {
 	return r
 }
 
-func (t *transfer) rawSyscall(trap, fd uintptr) syscall.Errno {
+func (t *socketIO) rawSyscall(trap, fd uintptr) syscall.Errno {
 	rest := t.bytes[t.done:]
 	for t.errno = syscall.EINTR; t.errno == syscall.EINTR; {
 		var n uintptr
@@ -72,7 +72,7 @@ func (t *transfer) rawSyscall(trap, fd uintptr) syscall.Errno {
 	return t.errno
 }
 
-func (t *transfer) transferBytes(syscallName string, b []byte, poll func(func(uintptr) bool) error) (int, error) {
+func (t *socketIO) readOrWrite(syscallName string, b []byte, poll func(func(uintptr) bool) error) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
@@ -91,7 +91,7 @@ func (t *transfer) transferBytes(syscallName string, b []byte, poll func(func(ui
 	return t.done, err
 }
 
-func (r *rawConn) Read(b []byte) (int, error) { return r.in.transferBytes("read", b, r.poll) }
+func (r *rawConn) Read(b []byte) (int, error) { return r.in.readOrWrite("read", b, r.poll) }
 
 // readOnReadiness implements nonblockingConn. It stays inside one call of the poller, which would otherwise forget the bytes that came
 // meanwhile.
@@ -119,14 +119,14 @@ func (r *rawConn) Write(b []byte) (int, error) {
 
 	backlog := r.backlog
 	r.backlog = nil
-	if _, err := r.out.transferBytes("write", backlog, r.socket.Write); err != nil {
+	if _, err := r.out.readOrWrite("write", backlog, r.socket.Write); err != nil {
 		return 0, err
 	}
 	if len(r.backlog) > 0 {
 		r.backlog = append(r.backlog, b...)
 		return len(b), nil
 	}
-	return r.out.transferBytes("write", b, r.socket.Write)
+	return r.out.readOrWrite("write", b, r.socket.Write)
 }
 
 // writeNonblocking implements nonblockingConn.

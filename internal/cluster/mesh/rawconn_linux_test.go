@@ -38,7 +38,7 @@ func TestASenderThatWritesDoesNotWait(t *testing.T) {
 			testkit.Await(t, "a quiet lane", func() bool {
 				lane.mu.Lock()
 				defer lane.mu.Unlock()
-				return i == 2 || lane.isIdle && a.load.isQuiet(a.sinceStart())
+				return i == 2 || lane.isIdle && a.load.isLoadLow(a.sinceStart())
 			})
 			testkit.Must(t, a.Send(b.self(), &envelope.Envelope{Kind: envelope.Cast, Ref: uint64(i), Payload: payload}))
 		}

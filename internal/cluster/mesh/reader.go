@@ -150,23 +150,23 @@ func (r *frameReader) deliver(e *envelope.Envelope) {
 // deliverBatch spreads a large batch over the cores, and waits for them. Receiving includes applying changes and writing to players'
 // sockets. If the reader did all that, a node with two peers could use only a few cores.
 func (r *frameReader) deliverBatch() {
-	if shares := uint64(min(r.lane.link.mesh.cores, len(r.batch)/minEnvelopesPerGoroutine)); shares > 1 {
+	if shardCount := uint64(min(r.lane.link.mesh.cores, len(r.batch)/minEnvelopesPerGoroutine)); shardCount > 1 {
 		var all sync.WaitGroup
-		for share := range shares {
-			all.Go(func() { r.deliverBatchShare(share, shares) })
+		for shardIndex := range shardCount {
+			all.Go(func() { r.deliverBatchShard(shardIndex, shardCount) })
 		}
 		all.Wait()
 	} else {
-		r.deliverBatchShare(0, 1)
+		r.deliverBatchShard(0, 1)
 	}
 
 	clear(r.batch)
 	r.batch = r.batch[:0]
 }
 
-func (r *frameReader) deliverBatchShare(share, shares uint64) {
+func (r *frameReader) deliverBatchShard(shardIndex, shardCount uint64) {
 	for i := range r.batch {
-		if s := &r.batch[i]; s.strand%shares == share {
+		if s := &r.batch[i]; s.strand%shardCount == shardIndex {
 			r.deliver(&s.Envelope)
 		}
 	}
@@ -212,7 +212,7 @@ func (l *lane) handleHeartbeatFrame(body []byte) error {
 
 		var own []byte
 		if l.kind == Control {
-			own = m.localHelloState()
+			own = m.localStatePayload()
 		}
 
 		l.enqueueHeartbeat(func(b []byte) []byte { return appendPong(b, seq, own) })

@@ -105,22 +105,22 @@ func (m *Mesh) findLinkForDataLane(h *hello) (*link, bool) {
 	return p.current, true
 }
 
-// setLinkPublished makes a link visible to Send, or removes it. It returns false when the link is no longer the peer's current one.
-func (m *Mesh) setLinkPublished(l *link, isPublished bool) (isChanged bool) {
+// setLinkAvailableForSend makes a link visible to Send, or removes it. It returns false when the link is no longer the peer's current one.
+func (m *Mesh) setLinkAvailableForSend(l *link, isAvailable bool) (isChanged bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if isOver := m.isStopped || l.peer.current != l || l.isClosing(); isPublished && isOver {
+	if isOver := m.isStopped || l.peer.current != l || l.isClosing(); isAvailable && isOver {
 		return false
 	}
 
 	old := *m.links.Load()
-	if !isPublished && old[l.id] != l {
+	if !isAvailable && old[l.id] != l {
 		return false
 	}
 
 	links := maps.Clone(old)
-	if isPublished {
+	if isAvailable {
 		links[l.id] = l
 	} else {
 		delete(links, l.id)

@@ -67,9 +67,9 @@ type Endpoint struct {
 	// RetryPostponedAt is when the entity calls RetryPostponed; zero: it need not.
 	RetryPostponedAt time.Time
 
-	histories    map[string]*senderHistory // what was executed for each sender, by its key
-	nextCheck    time.Time                 // the earliest time at which a history has to be checked
-	maxForgotten uint64                    // the largest number in the histories that were forgotten
+	histories        map[string]*senderHistory // what was executed for each sender, by its key
+	nextCheck        time.Time                 // the earliest time at which a history has to be checked
+	maxExpiredNumber uint64                    // the largest number in the histories that were forgotten
 }
 
 // Bounds of one entity. They are checked before a handler's messages are added, so one handler may exceed them.
@@ -117,7 +117,7 @@ func (p *Endpoint) Flush(c *state.Change, now time.Time, ownKey string, out Outb
 		p.resendOverdueQueues(now, ownKey, out)
 	}
 	if len(p.histories) > 0 && !p.nextCheck.After(now) {
-		p.checkDueHistories(c, now, ownKey, out)
+		p.resendOrExpireDueHistories(c, now, ownKey, out)
 	}
 	if len(p.queues) > 0 && (len(p.histories) == 0 || p.nextResend.Before(p.nextCheck)) {
 		return p.nextResend, true

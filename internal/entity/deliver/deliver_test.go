@@ -182,7 +182,7 @@ func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 			}
 		}
 		for _, e := range list {
-			if delete(e.sections, maxForgottenSection); len(e.sections) > 0 {
+			if delete(e.sections, maxExpiredNumberSection); len(e.sections) > 0 {
 				t.Fatalf("seed %d: %s keeps %d sections", seed, e.key, len(e.sections))
 			}
 		}

@@ -14,15 +14,15 @@ type senderHistory struct {
 	key         string
 	maxNumber   uint64 // a message numbered up to here that is not in the history may have been executed long ago
 	ackedBelow  uint64 // the sender has the outcomes of all messages numbered below
-	chunks      []*chunk
+	chunks      []*outcomeChunk
 	nextCheck   time.Time // when to check this history again
 	keepUntil   time.Time // the history is not forgotten before this time
 	ackRequests int       // how often the sender was asked for a confirmation of the outcomes
 }
 
-// chunk has a few executed messages. Each chunk is a section of its own in the entity's state. So recording one more message writes only a
-// few bytes.
-type chunk struct {
+// outcomeChunk has a few executed messages. Each chunk is a section of its own in the entity's state. So recording one more message writes
+// only a few bytes.
+type outcomeChunk struct {
 	index uint64
 	list  []outcome // oldest first
 }
@@ -61,7 +61,7 @@ func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Bat
 		if len(p.histories) >= maxHistories {
 			return // the sender sends it again
 		}
-		h = &senderHistory{key: b.Sender, maxNumber: max(p.maxForgotten, timeToNumber(now.Add(-freshWindow)))}
+		h = &senderHistory{key: b.Sender, maxNumber: max(p.maxExpiredNumber, timeToNumber(now.Add(-freshWindow)))}
 	}
 
 	reply := Outcomes{Receiver: ownKey}
@@ -122,7 +122,7 @@ func (b *Batch) toIncoming(m *message) *Incoming {
 	return in
 }
 
-func (h *senderHistory) findOutcome(messageID uint64) (*chunk, *outcome) {
+func (h *senderHistory) findOutcome(messageID uint64) (*outcomeChunk, *outcome) {
 	for i := len(h.chunks) - 1; i >= 0; i-- {
 		for j := range h.chunks[i].list {
 			if o := &h.chunks[i].list[j]; o.ID == messageID {
@@ -134,7 +134,7 @@ func (h *senderHistory) findOutcome(messageID uint64) (*chunk, *outcome) {
 }
 
 // maxMessageNumber returns the largest number in the chunk.
-func (k *chunk) maxMessageNumber() (n uint64) {
+func (k *outcomeChunk) maxMessageNumber() (n uint64) {
 	for i := range k.list {
 		n = max(n, k.list[i].Number)
 	}
@@ -149,11 +149,11 @@ func (p *Endpoint) addHistory(h *senderHistory) {
 	p.histories[h.key] = h
 }
 
-func (h *senderHistory) appendOutcome(o outcome) *chunk {
+func (h *senderHistory) appendOutcome(o outcome) *outcomeChunk {
 	if n := len(h.chunks); n == 0 {
-		h.chunks = []*chunk{{}}
+		h.chunks = []*outcomeChunk{{}}
 	} else if last := h.chunks[n-1]; len(last.list) >= chunkSize {
-		h.chunks = append(h.chunks, &chunk{index: last.index + 1})
+		h.chunks = append(h.chunks, &outcomeChunk{index: last.index + 1})
 	}
 	k := h.chunks[len(h.chunks)-1]
 	k.list = append(k.list, o)
@@ -176,9 +176,9 @@ func (p *Endpoint) scheduleHistoryCheck(h *senderHistory) {
 	}
 }
 
-// checkDueHistories checks the histories. If a sender has not said whether it has the outcomes, checkDueHistories sends them again. It
+// resendOrExpireDueHistories checks the histories. If a sender has not said whether it has the outcomes, it sends them again. It
 // forgets senders that have been silent for long.
-func (p *Endpoint) checkDueHistories(c *state.Change, now time.Time, ownKey string, out Outbox) {
+func (p *Endpoint) resendOrExpireDueHistories(c *state.Change, now time.Time, ownKey string, out Outbox) {
 	p.nextCheck = now.Add(historyTTL)
 	for _, h := range p.histories {
 		if !h.nextCheck.After(now) {
@@ -220,9 +220,9 @@ func (p *Endpoint) resendOutcomesOrExpireHistory(c *state.Change, h *senderHisto
 			c.Delete(k.sectionName(h.key))
 		}
 		delete(p.histories, h.key)
-		if h.maxNumber > p.maxForgotten {
-			p.maxForgotten = h.maxNumber
-			p.recordMaxForgotten(c)
+		if h.maxNumber > p.maxExpiredNumber {
+			p.maxExpiredNumber = h.maxNumber
+			p.writeMaxExpiredNumberSection(c)
 		}
 	}
 }

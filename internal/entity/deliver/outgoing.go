@@ -217,7 +217,7 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 			return
 		}
 		if disposition != Handled {
-			p.parkMessage(c, parked, disposition)
+			p.parkUnhandledOutcome(c, parked, disposition)
 		}
 
 		c.Delete(m.sectionName())

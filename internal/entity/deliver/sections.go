@@ -14,10 +14,10 @@ import (
 
 // The sections of an entity's state.
 const (
-	messageSection      = "d/"  // + number: a message without an outcome
-	historySection      = "e/"  // + sender's key, NUL, number: a chunk of executed messages
-	parkedSection       = "dl/" // + id: a parkedMessage
-	maxForgottenSection = "e"   // see Endpoint.maxForgotten
+	messageSection          = "d/"  // + number: a message without an outcome
+	historySection          = "e/"  // + sender's key, NUL, number: a chunk of executed messages
+	parkedSection           = "dl/" // + id: a parkedMessage
+	maxExpiredNumberSection = "e"   // see Endpoint.maxExpiredNumber
 )
 
 func (m *message) sectionName() string { return messageSection + strconv.FormatUint(m.Number, 36) }
@@ -30,16 +30,16 @@ func (l *parkedMessage) sectionName() string {
 
 func (l *parkedMessage) writeSection(c *state.Change) { c.Put(l.sectionName(), envelope.Marshal(l)) }
 
-func (k *chunk) sectionName(senderKey string) string {
+func (k *outcomeChunk) sectionName(senderKey string) string {
 	return historySection + senderKey + "\x00" + strconv.FormatUint(k.index, 36)
 }
 
-func (k *chunk) writeSection(c *state.Change, senderKey string) {
+func (k *outcomeChunk) writeSection(c *state.Change, senderKey string) {
 	c.Put(k.sectionName(senderKey), envelope.Marshal(k.list))
 }
 
-func (p *Endpoint) recordMaxForgotten(c *state.Change) {
-	c.Put(maxForgottenSection, protocol.AppendUint(nil, p.maxForgotten))
+func (p *Endpoint) writeMaxExpiredNumberSection(c *state.Change) {
+	c.Put(maxExpiredNumberSection, protocol.AppendUint(nil, p.maxExpiredNumber))
 }
 
 // Record puts everything into a change.
@@ -57,8 +57,8 @@ func (p *Endpoint) Record(c *state.Change) {
 	for _, l := range p.parked {
 		l.writeSection(c)
 	}
-	if p.maxForgotten != 0 {
-		p.recordMaxForgotten(c)
+	if p.maxExpiredNumber != 0 {
+		p.writeMaxExpiredNumberSection(c)
 	}
 
 	for _, h := range p.histories {
@@ -72,8 +72,8 @@ func (p *Endpoint) Record(c *state.Change) {
 // number of damaged sections, which are lost.
 func Load(now time.Time, sections state.Sections) (p *Endpoint, damaged int) {
 	loaded := Endpoint{}
-	cur := protocol.NewCursor(sections[maxForgottenSection])
-	loaded.maxForgotten, _ = cur.Uint()
+	cur := protocol.NewCursor(sections[maxExpiredNumberSection])
+	loaded.maxExpiredNumber, _ = cur.Uint()
 
 	var messages []message
 	for name, b := range sections {
@@ -88,7 +88,7 @@ func Load(now time.Time, sections state.Sections) (p *Endpoint, damaged int) {
 			l := new(parkedMessage)
 			isValid = envelope.Unmarshal(b, l) == nil
 			if isValid {
-				loaded.addParked(l)
+				loaded.addParkedInMemory(l)
 				loaded.RetryPostponedAt = now
 			}
 		} else if chunk, ok := strings.CutPrefix(name, historySection); ok {
@@ -109,9 +109,9 @@ func Load(now time.Time, sections state.Sections) (p *Endpoint, damaged int) {
 	}
 
 	for _, h := range loaded.histories {
-		slices.SortFunc(h.chunks, func(a, b *chunk) int { return cmp.Compare(a.index, b.index) })
+		slices.SortFunc(h.chunks, func(a, b *outcomeChunk) int { return cmp.Compare(a.index, b.index) })
 	}
-	if loaded.IsEmpty() && loaded.maxForgotten == 0 {
+	if loaded.IsEmpty() && loaded.maxExpiredNumber == 0 {
 		return nil, damaged
 	}
 	return &loaded, damaged
@@ -120,7 +120,7 @@ func Load(now time.Time, sections state.Sections) (p *Endpoint, damaged int) {
 func (p *Endpoint) loadHistoryChunk(now time.Time, name string, encoded []byte) (isValid bool) {
 	key, number, _ := strings.Cut(name, "\x00")
 	n, err := strconv.ParseUint(number, 36, 64)
-	k := &chunk{index: n}
+	k := &outcomeChunk{index: n}
 	if err != nil || envelope.Unmarshal(encoded, &k.list) != nil {
 		return false
 	}

@@ -76,14 +76,14 @@ func (p *Endpoint) updateBlockedReason(q *sendQueue, o *outcome) {
 	q.blockedReason = reason
 }
 
-// parkMessage keeps a message and its outcome in the state. disposition is Postponed or DeadLetter.
-func (p *Endpoint) parkMessage(c *state.Change, l parkedMessage, disposition Disposition) {
+// parkUnhandledOutcome keeps a message and its outcome in the state. disposition is Postponed or DeadLetter.
+func (p *Endpoint) parkUnhandledOutcome(c *state.Change, l parkedMessage, disposition Disposition) {
 	l.Message.LacksOutcomeHandler = disposition == DeadLetter
-	p.addParked(&l)
+	p.addParkedInMemory(&l)
 	l.writeSection(c)
 }
 
-func (p *Endpoint) addParked(l *parkedMessage) {
+func (p *Endpoint) addParkedInMemory(l *parkedMessage) {
 	if p.parked == nil {
 		p.parked = map[uint64]*parkedMessage{}
 	}
@@ -115,7 +115,7 @@ func (p *Endpoint) RetryPostponed(c *state.Change, report func(*Sent) Dispositio
 			p.removeParked(c, l)
 		case DeadLetter:
 			p.removeParked(c, l)
-			p.parkMessage(c, *l, DeadLetter)
+			p.parkUnhandledOutcome(c, *l, DeadLetter)
 		case Postponed:
 		}
 	}
@@ -161,7 +161,7 @@ func (p *Endpoint) StopWaiting(c *state.Change, id uint64) bool {
 	if l := p.parked[id]; l != nil && !l.isDeadLetter() {
 		p.removeParked(c, l)
 		if l.Code != protocol.CodeOK {
-			p.parkMessage(c, *l, DeadLetter)
+			p.parkUnhandledOutcome(c, *l, DeadLetter)
 		}
 		return true
 	}

@@ -27,10 +27,10 @@ import (
 // Set is what one entity watches, and which entities watch it. It belongs to one goroutine. The methods that only read accept a nil Set,
 // which is empty.
 type Set struct {
-	watches  []*watch
-	nextDue  time.Time // nothing is due before it
-	watchers []watcher
-	life     uint64 // the number of the entity's present life, see Life; 0: it has none
+	watches     []*watch
+	nextDue     time.Time // nothing is due before it
+	watchers    []watcher
+	incarnation uint64 // the number of the entity's present life, see Life; 0: it has none
 }
 
 type watch struct {
@@ -291,15 +291,15 @@ func (s *Set) TableChanged(c *state.Change, t *shard.Table) {
 // Life returns the number of the entity's present life. The first call makes it, and records it in the entity's state. The life ends with
 // ReportEnd.
 func (s *Set) Life(c *state.Change) uint64 {
-	if s.life == 0 {
-		s.life = 1 + rand.Uint64N(1<<62)
-		s.writeLifeSection(c)
+	if s.incarnation == 0 {
+		s.incarnation = 1 + rand.Uint64N(1<<62)
+		s.writeIncarnationSection(c)
 	}
-	return s.life
+	return s.incarnation
 }
 
 // HasLife reports whether Life has made a number whose life has not ended.
-func (s *Set) HasLife() bool { return s != nil && s.life != 0 }
+func (s *Set) HasLife() bool { return s != nil && s.incarnation != 0 }
 
 // HandleWatch handles the probe of an entity that watches this one, and returns the answer. life is the present life; 0: the entity is not
 // there. If down is not empty, the entity counts as down for this reason although it is there. ok is false if there is nothing to answer.
@@ -347,18 +347,18 @@ func (s *Set) ReportEnd(c *state.Change, life uint64, reason part.DownReason, se
 	}
 
 	s.watchers = nil
-	if s.life != 0 {
-		s.life = 0
-		c.Delete(lifeSection)
+	if s.incarnation != 0 {
+		s.incarnation = 0
+		c.Delete(incarnationSection)
 	}
 }
 
 // ReportQuarantine tells the watchers that the entity is down because of its quarantine. Its life does not end: the entity continues later.
 func (s *Set) ReportQuarantine(life uint64, send func(*envelope.Envelope)) {
 	if s != nil {
-		savedLife := s.life
-		s.life = 0
+		savedLife := s.incarnation
+		s.incarnation = 0
 		s.ReportEnd(nil, life, part.DownQuarantined, send)
-		s.life = savedLife
+		s.incarnation = savedLife
 	}
 }

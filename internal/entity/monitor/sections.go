@@ -13,9 +13,9 @@ import (
 
 // The sections of an entity's state.
 const (
-	watchSection   = "u/" // + ref: a watch
-	lifeSection    = "ul" // the present life, then those of other sides
-	watcherSection = "uh" // only for a replacement on the same worker: the watchers
+	watchSection       = "u/" // + ref: a watch
+	incarnationSection = "ul" // the present life, then those of other sides
+	watcherSection     = "uh" // only for a replacement on the same worker: the watchers
 )
 
 func sectionOf(ref uint64) string { return watchSection + strconv.FormatUint(ref, 36) }
@@ -24,8 +24,8 @@ func (w *watch) writeSection(c *state.Change) {
 	c.Put(sectionOf(w.ref), envelope.Marshal(&w.storedWatch))
 }
 
-func (s *Set) writeLifeSection(c *state.Change) {
-	c.Put(lifeSection, protocol.AppendUint(nil, s.life))
+func (s *Set) writeIncarnationSection(c *state.Change) {
+	c.Put(incarnationSection, protocol.AppendUint(nil, s.incarnation))
 }
 
 // Record adds all watches and the life to a change.
@@ -36,8 +36,8 @@ func (s *Set) Record(c *state.Change) {
 	for _, w := range s.watches {
 		w.writeSection(c)
 	}
-	if s.life != 0 {
-		s.writeLifeSection(c)
+	if s.incarnation != 0 {
+		s.writeIncarnationSection(c)
 	}
 }
 
@@ -72,14 +72,14 @@ func Load(now time.Time, sections state.Sections) (s *Set, damaged int) {
 	}
 
 	slices.SortFunc(loaded.watches, func(a, b *watch) int { return strings.Compare(sectionOf(a.ref), sectionOf(b.ref)) })
-	life := protocol.NewCursor(sections[lifeSection])
-	loaded.life, _ = life.Uint()
+	life := protocol.NewCursor(sections[incarnationSection])
+	loaded.incarnation, _ = life.Uint()
 	loaded.watchers, _ = envelope.Items[watcher](sections[watcherSection]) // a lost watcher asks again
 
 	for i := range loaded.watchers {
 		loaded.watchers[i].expiresAt = now.Add(watcherTTL)
 	}
-	if len(loaded.watches) == 0 && len(loaded.watchers) == 0 && loaded.life == 0 {
+	if len(loaded.watches) == 0 && len(loaded.watchers) == 0 && loaded.incarnation == 0 {
 		return nil, damaged
 	}
 	return &loaded, damaged

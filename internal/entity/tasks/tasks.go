@@ -236,8 +236,8 @@ func (p *Pool) runOneTry(j *job) {
 	select {
 	case <-returned:
 	case <-time.After(tryTimeout(j.task) + abandonGrace):
-		if p.tryAdjustAbandonedCount(1) {
-			defer p.tryAdjustAbandonedCount(-1)
+		if p.tryAdjustAbandonedTaskCount(1) {
+			defer p.tryAdjustAbandonedTaskCount(-1)
 			reportDeadLetter("it does not return, and is left behind", "")
 			p.retryOrCompleteJob(j, taskTimedOut, false)
 			<-returned
@@ -248,8 +248,8 @@ func (p *Pool) runOneTry(j *job) {
 	p.retryOrCompleteJob(j, a, mayRetry)
 }
 
-// tryAdjustAbandonedCount changes the number of tasks that are abandoned, unless it would pass maxAbandoned.
-func (p *Pool) tryAdjustAbandonedCount(delta int) (isWithinLimit bool) {
+// tryAdjustAbandonedTaskCount changes the number of tasks that are abandoned, unless it would pass maxAbandoned.
+func (p *Pool) tryAdjustAbandonedTaskCount(delta int) (isWithinLimit bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.abandoned+delta > maxAbandoned {

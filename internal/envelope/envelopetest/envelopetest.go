@@ -14,7 +14,7 @@ import (
 	"gamed/internal/envelope"
 )
 
-var update = flag.Bool("update-formats", false, "write testdata/formats.golden")
+var update = flag.Bool("update", false, "write testdata/formats.golden")
 
 // As returns the control message in e. It panics if e is of another kind, or malformed.
 func As[M any](e *envelope.Envelope) (m M) {
@@ -68,7 +68,7 @@ func Golden(t *testing.T, formats ...any) {
 
 	if want, err := os.ReadFile(file); err != nil || string(want) != got.String() {
 		t.Errorf("a format has changed (%v). Other nodes and stores have the old one, so only additions are safe. "+
-			"Accept one with -update-formats.\ngot:\n%swant:\n%s", err, &got, want)
+			"Accept one with -update.\ngot:\n%swant:\n%s", err, &got, want)
 	}
 }
 

@@ -38,9 +38,9 @@ func (sub *subscriber) sendOrHold(frames []byte, marks []envelope.Mark) {
 	}
 }
 
-// holdStreamIfFlagged begins to hold a stream back if the room says so. If the answer has already passed, the stream continues behind it at
-// once.
-func (r *relayWorker) holdStreamIfFlagged(sub *subscriber, e *envelope.Envelope) {
+// holdPushesUntilJoinReply begins to hold a stream back if the room says so. If the answer has already passed, the stream continues behind
+// it at once.
+func (r *relayWorker) holdPushesUntilJoinReply(sub *subscriber, e *envelope.Envelope) {
 	offset, wasReleased := r.earlyReleases[e.Conn][e.Topic]
 	if wasReleased {
 		delete(r.earlyReleases[e.Conn], e.Topic)
@@ -61,9 +61,9 @@ func (r *relayWorker) holdStreamIfFlagged(sub *subscriber, e *envelope.Envelope)
 	}
 }
 
-// releaseStreamOrRemember ends the holding back of a stream: the client knows everything up to offset. If the Attach has not come yet, it
-// remembers the offset.
-func (r *relayWorker) releaseStreamOrRemember(conn uint64, topic string, offset uint64) {
+// releaseHoldOrRememberOffset ends the holding back of a stream: the client knows everything up to offset. If the Attach has not come yet,
+// it remembers the offset.
+func (r *relayWorker) releaseHoldOrRememberOffset(conn uint64, topic string, offset uint64) {
 	i := slices.IndexFunc(r.conns[conn], func(s subscription) bool { return s.topic == topic })
 	if i < 0 {
 		if r.relays.lookup(conn) == nil {
@@ -95,9 +95,9 @@ func (r *relayWorker) releaseHeldPushes(sub *subscriber, afterOffset uint64) {
 	}
 }
 
-// releaseOverdueHolds continues the streams that were held back for holdTimeout. A client that waited for a topic's state has to resume to
-// get it.
-func (r *relayWorker) releaseOverdueHolds() {
+// releaseOverdueHeldPushes continues the streams that were held back for holdTimeout. A client that waited for a topic's state has to
+// resume to get it.
+func (r *relayWorker) releaseOverdueHeldPushes() {
 	if len(r.holds) == 0 {
 		return
 	}

@@ -96,7 +96,7 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 	if err := box.Put(it, hash); err != nil {
 		rs.countLost()
 		if isNamed := e.Kind == envelope.Push && e.Receivers() != "" && e.Class == part.ClassKept; isNamed || e.Offset != 0 {
-			rs.reportDroppedPush(box, strings.Clone(e.Topic), e.Offset, e.Term, isNamed)
+			rs.enqueueGapNotice(box, strings.Clone(e.Topic), e.Offset, e.Term, isNamed)
 		}
 	}
 }
@@ -109,21 +109,22 @@ func (rs *Relays) ReleaseStream(conn uint64, topic string, offset uint64) {
 	_ = box.PutAlways(it) // if the mailbox is closed, the connections are closed too
 }
 
-// reportDroppedPush tells the relay that a push was lost because its mailbox was full. The relay then asks the room for it, even if no
+// enqueueGapNotice tells the relay that a push was lost because its mailbox was full. The relay then asks the room for it, even if no
 // later push shows the gap. There is one such message for each topic until the relay has read it.
-func (rs *Relays) reportDroppedPush(box *actor.Mailbox[relayItem], topic string, offset, term uint64, hasNamedReceivers bool) {
+func (rs *Relays) enqueueGapNotice(box *actor.Mailbox[relayItem], topic string, offset, term uint64, isTargeted bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	wasNamed, isQueued := rs.gaps[topic]
-	rs.gaps[topic] = wasNamed || hasNamedReceivers
+	rs.gaps[topic] = wasNamed || isTargeted
 	if !isQueued {
 		e := stream.Source{Topic: topic, Term: term}.Position(offset)
 		_ = box.PutAlways(relayItem{env: e}) // if the mailbox is closed, nobody listens any more
 	}
 }
 
-// reportLostNamedPushes is called for each Position. The loss of a push that names its receivers shows in no offset, so the room is told.
-func (r *relayWorker) reportLostNamedPushes(topic string) {
+// notifyRoomOfLostTargetedPushes is called for each Position. The loss of a push that names its receivers shows in no offset, so the room
+// is told.
+func (r *relayWorker) notifyRoomOfLostTargetedPushes(topic string) {
 	r.relays.mu.Lock()
 	hasLostNamed := r.relays.gaps[topic]
 	delete(r.relays.gaps, topic)

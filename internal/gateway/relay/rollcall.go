@@ -30,7 +30,7 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 
 	// no socket here is a member's, and the room's stream is behind the one that the relay knows
 	if rl != nil && len(named) == 0 && page.Offset < rl.deliveredOffset && page.After == "" {
-		rl.goawayAllAfterStreamReset()
+		rl.disconnectAllAfterStreamReset()
 	}
 
 	if rl != nil {
@@ -51,8 +51,8 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 	r.attachRequestedAt = time.Time{}
 }
 
-// requestAttachForAbsent asks the rooms for absent members until they are attached, or the room says that they are no members.
-func (r *relayWorker) requestAttachForAbsent() {
+// requestAttachOfMissingMembers asks the rooms for absent members until they are attached, or the room says that they are no members.
+func (r *relayWorker) requestAttachOfMissingMembers() {
 	if len(r.absent) == 0 || time.Since(r.attachRequestedAt) < requestInterval {
 		return
 	}

@@ -68,11 +68,11 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 			i += r.handleNextItems(batch[i:])
 		}
 		for rl := range r.behind { // asked again and again, because a request or its answer may be lost
-			r.requestResend(rl)
+			r.requestResendFromRoom(rl)
 		}
 
-		r.requestAttachForAbsent()
-		r.releaseOverdueHolds()
+		r.requestAttachOfMissingMembers()
+		r.releaseOverdueHeldPushes()
 		timer.Reset(time.Hour)
 		if len(r.behind)+len(r.absent)+len(r.holds) > 0 {
 			timer.Reset(requestInterval)
@@ -107,11 +107,11 @@ func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
 		delete(r.detachedOffsets, it.closedConn)
 		delete(r.earlyReleases, it.closedConn)
 	case it.releasedConn != 0:
-		r.releaseStreamOrRemember(it.releasedConn, it.env.Topic, it.env.Offset)
+		r.releaseHoldOrRememberOffset(it.releasedConn, it.env.Topic, it.env.Offset)
 	case it.resendFilter != nil:
 		for topic, rl := range r.topics {
 			if it.resendFilter(topic) {
-				r.requestResend(rl)
+				r.requestResendFromRoom(rl)
 			}
 		}
 	case r.checkAndUpdateTerm(&it.env):
@@ -124,13 +124,13 @@ func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
 	case it.env.Kind == envelope.Detach:
 		r.detachMember(it.env.Topic, it.env.Member(), it.env.Conn)
 	case it.env.Kind == envelope.Position:
-		r.reportLostNamedPushes(it.env.Topic)
+		r.notifyRoomOfLostTargetedPushes(it.env.Topic)
 		if rl := r.topics[it.env.Topic]; rl != nil {
 			r.requestMissingUpTo(rl, it.env.Offset)
 		}
 	case it.env.Kind == envelope.Skip:
 		if rl := r.topics[it.env.Topic]; rl != nil {
-			r.skipLostPushes(rl, it.env.Offset)
+			r.skipGapAndDisconnectMembers(rl, it.env.Offset)
 		}
 	case it.env.Kind == envelope.Push:
 		for n < len(items) && items[n].env.Kind == envelope.Push && items[n].env.Topic == it.env.Topic {
@@ -151,7 +151,7 @@ func (r *relayWorker) checkAndUpdateTerm(e *envelope.Envelope) (isStale bool) {
 
 	if e.Term < rl.term {
 		if e.Kind == envelope.Position {
-			r.reportLostNamedPushes(rl.topic)
+			r.notifyRoomOfLostTargetedPushes(rl.topic)
 		}
 		return true
 	}
@@ -175,7 +175,7 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	}
 
 	if e.Offset < rl.deliveredOffset {
-		rl.goawayAllAfterStreamReset()
+		rl.disconnectAllAfterStreamReset()
 		rl.deliveredOffset = e.Offset
 		rl.announcedOffset = e.Offset
 	}
@@ -196,7 +196,7 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	sub := &subscriber{name: name, index: len(rl.order), conn: e.Conn, sink: sink, hasUpTo: e.Offset, startsWithState: startsWithState}
 	rl.members[name] = sub
 	rl.order = append(rl.order, sub)
-	r.holdStreamIfFlagged(sub, e)
+	r.holdPushesUntilJoinReply(sub, e)
 	r.conns[e.Conn] = append(r.conns[e.Conn], subscription{rl.topic, name})
 
 	if len(replay) > 0 {
@@ -205,9 +205,9 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 	r.requestMissingUpTo(rl, e.Offset)
 }
 
-// goawayAllAfterStreamReset closes the connections that know the stream which was there before. The room's owner and all copies were lost,
-// so the room's stream began again.
-func (rl *topicRelay) goawayAllAfterStreamReset() {
+// disconnectAllAfterStreamReset closes the connections that know the stream which was there before. The room's owner and all copies were
+// lost, so the room's stream began again.
+func (rl *topicRelay) disconnectAllAfterStreamReset() {
 	for _, sub := range rl.members {
 		sub.sink.Goaway(protocol.CodeUnavailable, rl.topic+" began anew: resume to be told so", 0)
 	}
@@ -304,7 +304,7 @@ func (r *relayWorker) requestMissingUpTo(rl *topicRelay, offset uint64) {
 	rl.announcedOffset = max(rl.announcedOffset, offset)
 	if rl.announcedOffset > rl.deliveredOffset {
 		r.behind[rl] = true
-		r.requestResend(rl)
+		r.requestResendFromRoom(rl)
 	}
 }
 
@@ -354,7 +354,7 @@ func (r *relayWorker) deliverPushes(items []relayItem) {
 		p := batchedPush{offset: e.Offset, except: e.Member(), start: len(batch.bytes), end: len(batch.bytes) + len(e.Payload)}
 		p.class, p.key = e.PushClass()
 		if p.class != part.ClassKept {
-			batch.marks = append(batch.marks, p.markAt(rl.topic, p.start))
+			batch.marks = append(batch.marks, p.dropPolicyMarkAt(rl.topic, p.start))
 		}
 
 		batch.pushes = append(batch.pushes, p)
@@ -387,8 +387,8 @@ type batchedPush struct {
 	key        string
 }
 
-// markAt returns the mark of a push that begins at start.
-func (p *batchedPush) markAt(topic string, start int) envelope.Mark {
+// dropPolicyMarkAt returns the mark of a push that begins at start.
+func (p *batchedPush) dropPolicyMarkAt(topic string, start int) envelope.Mark {
 	return envelope.Mark{Start: start, End: start + p.end - p.start, Class: p.class, Topic: topic, Key: p.key}
 }
 
@@ -414,16 +414,16 @@ func (batch *pushBatch) framesForMember(topic, member string, afterOffset uint64
 			continue
 		}
 		if p.class != part.ClassKept {
-			batch.filteredMarks = append(batch.filteredMarks, p.markAt(topic, len(batch.filtered)))
+			batch.filteredMarks = append(batch.filteredMarks, p.dropPolicyMarkAt(topic, len(batch.filtered)))
 		}
 		batch.filtered = append(batch.filtered, batch.bytes[p.start:p.end]...)
 	}
 	return batch.filtered, batch.filteredMarks
 }
 
-// skipLostPushes continues the stream at upTo, although this node has lost pushes before it. It closes the connections that miss these
-// pushes: their clients resume, and learn that they missed something.
-func (r *relayWorker) skipLostPushes(rl *topicRelay, upTo uint64) {
+// skipGapAndDisconnectMembers continues the stream at upTo, although this node has lost pushes before it. It closes the connections that
+// miss these pushes: their clients resume, and learn that they missed something.
+func (r *relayWorker) skipGapAndDisconnectMembers(rl *topicRelay, upTo uint64) {
 	if upTo <= rl.deliveredOffset {
 		return
 	}
@@ -438,7 +438,7 @@ func (r *relayWorker) skipLostPushes(rl *topicRelay, upTo uint64) {
 // requestInterval is the time between two requests of a relay to the room about missing pushes. A relay asks until it has them.
 const requestInterval = 100 * time.Millisecond
 
-func (r *relayWorker) requestResend(rl *topicRelay) {
+func (r *relayWorker) requestResendFromRoom(rl *topicRelay) {
 	now := time.Now()
 	if now.Sub(rl.resendRequestedAt) < requestInterval {
 		return

@@ -95,19 +95,20 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 	return s, nil
 }
 
-// watchFiles remembers a secret, so that reload is called again when one of the files changes.
-func (s *Set) watchFiles(name string, reload func() error, paths ...string) {
+// registerReloadOnChange remembers a secret, so that reload is called again when one of the files changes.
+func (s *Set) registerReloadOnChange(name string, reload func() error, paths ...string) {
 	for _, result := range []string{"good", "bad"} {
 		s.reads.WithLabelValues(name, result)
 	}
 	s.files = append(s.files, &secretFile{name: name, paths: paths, read: reload, stamp: stampOf(paths)})
 }
 
-// watchCertificate is watchFiles for a certificate. It also updates the metric that shows when the certificate expires.
-func (s *Set) watchCertificate(name string, reload func() error, notAfter func() time.Time, paths ...string) {
+// registerCertificateReload is registerReloadOnChange for a certificate. It also updates the metric that shows when the certificate
+// expires.
+func (s *Set) registerCertificateReload(name string, reload func() error, notAfter func() time.Time, paths ...string) {
 	expiry := s.certificateExpiry.WithLabelValues(name)
 	expiry.Set(float64(notAfter().Unix()))
-	s.watchFiles(name, func() error {
+	s.registerReloadOnChange(name, func() error {
 		err := reload()
 		expiry.Set(float64(notAfter().Unix()))
 		return err
@@ -123,7 +124,7 @@ func (s *Set) loadAuthKeys(cfg *config.Config) (err error) {
 		},
 	})
 	if err == nil && cfg.AuthKeyFile != "" {
-		s.watchFiles("auth_keys", s.tokens.Reload, cfg.AuthKeyFile)
+		s.registerReloadOnChange("auth_keys", s.tokens.Reload, cfg.AuthKeyFile)
 	}
 	return err
 }
@@ -171,7 +172,7 @@ func (s *Set) loadPlayerPortTLS(cfg *config.Config) error {
 	c, err := auth.LoadCertificate(cfg.TLSCert, cfg.TLSKey, "")
 	if err == nil {
 		s.PlayersTLS = c.ServerConfig()
-		s.watchCertificate("players_certificate", c.Reload, c.NotAfter, cfg.TLSCert, cfg.TLSKey)
+		s.registerCertificateReload("players_certificate", c.Reload, c.NotAfter, cfg.TLSCert, cfg.TLSKey)
 	}
 	return err
 }
@@ -189,8 +190,8 @@ func (s *Set) loadMeshTLS(cfg *config.Config) error {
 	s.Mesh = func() *tls.Config { return c.MutualConfig(roots) }
 
 	// This comes first: a new CA file must accept the new certificate.
-	s.watchCertificate("mesh_certificate", c.Reload, c.NotAfter, cfg.MeshCert, cfg.MeshKey)
-	s.watchCertificate("mesh_ca", func() error {
+	s.registerCertificateReload("mesh_certificate", c.Reload, c.NotAfter, cfg.MeshCert, cfg.MeshKey)
+	s.registerCertificateReload("mesh_ca", func() error {
 		err := roots.Reload()
 		if err == nil {
 			s.OnRoots()
@@ -203,7 +204,7 @@ func (s *Set) loadMeshTLS(cfg *config.Config) error {
 // loadGossipKeys reads the gossip keys. When the file changes, the cluster gets the new keys while it runs.
 func (s *Set) loadGossipKeys(cfg *config.Config) (err error) {
 	s.GossipKeys, err = auth.ReadGossipKeys(cfg.GossipKeyFile)
-	s.watchFiles("gossip_keys", func() error {
+	s.registerReloadOnChange("gossip_keys", func() error {
 		keys, err := auth.ReadGossipKeys(cfg.GossipKeyFile)
 		if err == nil {
 			err = s.OnGossipKeys(keys)
@@ -231,7 +232,7 @@ func (s *Set) loadAdminTokens(cfg *config.Config) error {
 		return err
 	}
 
-	s.watchFiles("admin_tokens", read, cfg.AdminTokenFile)
+	s.registerReloadOnChange("admin_tokens", read, cfg.AdminTokenFile)
 	return read()
 }
 

@@ -113,7 +113,7 @@ func (m *Mailbox[T]) WaitOnPoller(waker *PollWaker) {
 	m.waker.Store(waker)
 	defer m.waker.Store(nil)
 	m.mu.Lock()
-	m.releaseBatchQuota()
+	m.releaseQuotaOfLastBatch()
 	isEmpty := len(m.items) == 0 && !m.closed
 	m.mu.Unlock()
 	if isEmpty {
@@ -132,7 +132,7 @@ const (
 // and empty. Only one goroutine may call Take.
 func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool) {
 	m.mu.Lock()
-	m.releaseBatchQuota()
+	m.releaseQuotaOfLastBatch()
 	if len(m.items) == 0 && !m.closed {
 		m.mu.Unlock()
 		select {
@@ -159,8 +159,8 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 	return batch, ok
 }
 
-// releaseBatchQuota stops counting the last batch for its receivers. The caller holds the lock.
-func (m *Mailbox[T]) releaseBatchQuota() {
+// releaseQuotaOfLastBatch stops counting the last batch for its receivers. The caller holds the lock.
+func (m *Mailbox[T]) releaseQuotaOfLastBatch() {
 	for _, b := range m.taken {
 		if b != uncounted {
 			m.waiting[b]--

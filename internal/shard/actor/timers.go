@@ -24,10 +24,10 @@ type Timer struct {
 
 // The names of the runtime's own timers. Games cannot use them, because their names are valid text.
 const (
-	Expiry  = "\xff" // ends a part's state when the part has been idle for its period
-	Tick    = "\xfe" // fires once in each period
-	Closing = "\xfd" // the part has been closed, and is deleted when it has the outcomes of its messages
-	Payout  = "\xfc" // never fires. It records that only a version of the game with OnClose may let the part expire
+	Expiry       = "\xff" // ends a part's state when the part has been idle for its period
+	Tick         = "\xfe" // fires once in each period
+	Closing      = "\xfd" // the part has been closed, and is deleted when it has the outcomes of its messages
+	NeedsOnClose = "\xfc" // never fires. It records that only a version of the game with OnClose may let the part expire
 )
 
 // SetPeriod sets a timer that fires after a period, and remembers the period. If that is 0 or less, it cancels the timer.

@@ -84,7 +84,7 @@ func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
 			s.Entities[string(kind)]++
 			err = each(line)
 		} else {
-			err = s.addNote(line)
+			err = s.parseMetadataLine(line)
 		}
 		if err != nil {
 			return s, fmt.Errorf("line %d: %w", number, err)
@@ -97,7 +97,7 @@ func Read(from io.Reader, each func(line []byte) error) (Summary, error) {
 	return s, nil
 }
 
-func (s *Summary) addNote(line []byte) error {
+func (s *Summary) parseMetadataLine(line []byte) error {
 	var n Note
 	switch err := json.Unmarshal(line, &n); {
 	case len(line) == 1: // it comes before an error

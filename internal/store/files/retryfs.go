@@ -141,20 +141,20 @@ func (f retryingFile) ReadAt(b []byte, offset int64) (int, error) {
 // Preallocate does nothing. Pebble would reserve megabytes for each log, also on a disk that is nearly full.
 func (retryingFile) Preallocate(int64, int64) error { return nil }
 
-func (f retryingFile) Sync() error     { return f.syncOnceOrBlock(f.File.Sync) }
-func (f retryingFile) SyncData() error { return f.syncOnceOrBlock(f.File.SyncData) }
+func (f retryingFile) Sync() error     { return f.syncOrHangOnFailure(f.File.Sync) }
+func (f retryingFile) SyncData() error { return f.syncOrHangOnFailure(f.File.SyncData) }
 
 func (f retryingFile) SyncTo(length int64) (isFull bool, err error) {
-	err = f.syncOnceOrBlock(func() (err error) {
+	err = f.syncOrHangOnFailure(func() (err error) {
 		isFull, err = f.File.SyncTo(length)
 		return err
 	})
 	return isFull, err
 }
 
-// syncOnceOrBlock never returns after a failed sync. The kernel has dropped the pages then, so a second sync would succeed without writing
-// them.
-func (f retryingFile) syncOnceOrBlock(flush func() error) error {
+// syncOrHangOnFailure never returns after a failed sync. The kernel has dropped the pages then, so a second sync would succeed without
+// writing them.
+func (f retryingFile) syncOrHangOnFailure(flush func() error) error {
 	once := sync.OnceValue(flush)
 	return f.fs.retryOnDiskError(func() error {
 		if err := once(); err != nil {

@@ -105,20 +105,20 @@ func (m *Memory) applyBatches(cluster uint64, batches []store.Batch) (refused []
 	for _, b := range batches {
 		switch p := &m.partitions[b.Partition]; {
 		case !m.isDatabase:
-			p.apply(&b, false)
+			p.applyBatch(&b, false)
 		case b.Term < p.term:
 			refused = append(refused, store.Refusal{Partition: b.Partition})
 		case b.Term == p.term && b.Serial <= p.serial:
 		case b.After != 0 && b.After != p.serial:
 			refused = append(refused, store.Refusal{Partition: b.Partition, Reason: store.WentBack})
 		default:
-			p.apply(&b, true)
+			p.applyBatch(&b, true)
 		}
 	}
 	return refused, nil
 }
 
-func (p *partition) apply(b *store.Batch, isDatabase bool) {
+func (p *partition) applyBatch(b *store.Batch, isDatabase bool) {
 	p.term = b.Term
 	p.serial = b.Serial
 	if b.Erase || p.records == nil {

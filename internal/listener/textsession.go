@@ -15,8 +15,8 @@ const (
 	maxWaitingAnswerBytes = 128 << 10 // size of all answers that wait for their turn, in bytes
 )
 
-// wordState is what a connection in word mode remembers. Conn.mu guards it.
-type wordState struct {
+// textCommandSession is what a connection in word mode remembers. Conn.mu guards it.
+type textCommandSession struct {
 	topic              string           // the topic that was joined last
 	ref                uint64           // the ref of the last command
 	pending            []pendingCommand // commands without an answer, oldest first
@@ -44,8 +44,8 @@ type cachedPayload struct {
 	payload      part.Payload
 }
 
-// writeLineInOrder answers a command that makes no call, after the answers to earlier commands.
-func (c *Conn) writeLineInOrder(text string) {
+// writeAfterPendingAnswers answers a command that makes no call, after the answers to earlier commands.
+func (c *Conn) writeAfterPendingAnswers(text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -63,8 +63,8 @@ func (c *Conn) writeLineInOrder(text string) {
 	}
 }
 
-// completeCommand stores the answer to a command and appends all answers whose turn has come.
-func (w *wordState) completeCommand(dst []byte, index int, answer string) []byte {
+// appendAnswersInCommandOrder stores the answer to a command and appends all answers whose turn has come.
+func (w *textCommandSession) appendAnswersInCommandOrder(dst []byte, index int, answer string) []byte {
 	if index > 0 && w.waitingAnswerBytes+len(answer) > maxWaitingAnswerBytes {
 		answer = formatFailure(protocol.CodeInternal, "the answer is too long to wait for its turn")
 	}
@@ -89,15 +89,15 @@ func (w *wordState) completeCommand(dst []byte, index int, answer string) []byte
 	return dst
 }
 
-// hasPendingCommands reports whether commands wait for their answers.
-func (c *Conn) hasPendingCommands() bool {
+// hasUnansweredTextCommands reports whether commands wait for their answers.
+func (c *Conn) hasUnansweredTextCommands() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.words != nil && len(c.words.pending) > 0
 }
 
 // appendFrameAsText appends a frame as text for people.
-func (w *wordState) appendFrameAsText(dst, body []byte) ([]byte, error) {
+func (w *textCommandSession) appendFrameAsText(dst, body []byte) ([]byte, error) {
 	if r, ok := protocol.ParseReply(body); ok {
 		return w.appendReplyAsText(dst, r)
 	}
@@ -112,13 +112,13 @@ func (w *wordState) appendFrameAsText(dst, body []byte) ([]byte, error) {
 	welcome, ok := protocol.ParseWelcome(body)
 	if i := slices.IndexFunc(w.pending, func(q pendingCommand) bool { return q.isHello }); ok && i >= 0 {
 		text, err := formatWelcome(welcome)
-		return w.completeCommand(dst, i, text), err
+		return w.appendAnswersInCommandOrder(dst, i, text), err
 	}
 	return dst, nil // PING and PONG do not exist in word mode
 }
 
 // appendReplyAsText appends the answer to a command when its turn has come.
-func (w *wordState) appendReplyAsText(dst []byte, r protocol.Reply) ([]byte, error) {
+func (w *textCommandSession) appendReplyAsText(dst []byte, r protocol.Reply) ([]byte, error) {
 	i := slices.IndexFunc(w.pending, func(q pendingCommand) bool { return q.ref == r.Ref && q.ref != 0 && q.answer == "" })
 	if i < 0 {
 		return dst, nil // it has been answered already
@@ -131,7 +131,7 @@ func (w *wordState) appendReplyAsText(dst []byte, r protocol.Reply) ([]byte, err
 		if err != nil {
 			text = formatFailure(protocol.CodeInternal, "the answer cannot be shown as text")
 		}
-		return w.completeCommand(dst, i, text), err
+		return w.appendAnswersInCommandOrder(dst, i, text), err
 	}
 
 	if q.isJoin && w.topic == q.topic {
@@ -139,46 +139,46 @@ func (w *wordState) appendReplyAsText(dst []byte, r protocol.Reply) ([]byte, err
 	}
 
 	f, _ := protocol.ParseFailure(r.Payload)
-	return w.completeCommand(dst, i, formatFailure(r.Status, f.Message)), nil
+	return w.appendAnswersInCommandOrder(dst, i, formatFailure(r.Status, f.Message)), nil
 }
 
 // cachePayload stores a copy of m. If that is too much, the oldest payloads are dropped.
-func (w *wordState) cachePayload(m cachedPayload) {
+func (w *textCommandSession) cachePayload(m cachedPayload) {
 	if len(m.payload) > maxCacheBytes {
 		return
 	}
 
 	i := slices.IndexFunc(w.cache, func(o cachedPayload) bool { return o.isPush == m.isPush && o.event == m.event && o.topic == m.topic })
 	if i >= 0 {
-		w.evictCached(i)
+		w.evictCachedPayload(i)
 	}
 
 	m.payload = m.payload.Clone()
 	w.cache = append(w.cache, m)
 	w.cacheBytes += len(m.payload)
 	for len(w.cache) > maxCachedPayloads || w.cacheBytes > maxCacheBytes {
-		w.evictCached(0)
+		w.evictCachedPayload(0)
 	}
 }
 
-func (w *wordState) evictCached(index int) {
+func (w *textCommandSession) evictCachedPayload(index int) {
 	w.cacheBytes -= len(w.cache[index].payload)
 	w.cache = slices.Delete(w.cache, index, index+1)
 }
 
-// topicMemory implements part.Memory for the commands of one topic.
-type topicMemory struct {
+// topicPayloadCache implements part.Memory for the commands of one topic.
+type topicPayloadCache struct {
 	conn  *Conn
 	topic string
 }
 
 // Pushed implements part.Memory.
-func (m topicMemory) Pushed(event string) part.Payload { return m.lastPayload(true, event) }
+func (m topicPayloadCache) Pushed(event string) part.Payload { return m.lastPayload(true, event) }
 
 // Replied implements part.Memory.
-func (m topicMemory) Replied(event string) part.Payload { return m.lastPayload(false, event) }
+func (m topicPayloadCache) Replied(event string) part.Payload { return m.lastPayload(false, event) }
 
-func (m topicMemory) lastPayload(isPush bool, event string) part.Payload {
+func (m topicPayloadCache) lastPayload(isPush bool, event string) part.Payload {
 	m.conn.mu.Lock()
 	defer m.conn.mu.Unlock()
 

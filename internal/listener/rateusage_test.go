@@ -60,10 +60,10 @@ func TestTabsAreForgotten(t *testing.T) {
 		_ = p.Close()
 	}
 	testkit.Await(t, "nothing is left", func() bool {
-		s.rateDebts.mu.Lock()
-		defer s.rateDebts.mu.Unlock()
-		s.rateDebts.evictExpired(s.clock.now())
-		return len(s.rateDebts.fullAt) == 0 && len(s.rateDebts.conns) == 0
+		s.playerRateUsage.mu.Lock()
+		defer s.playerRateUsage.mu.Unlock()
+		s.playerRateUsage.evictExpired(s.clock.now())
+		return len(s.playerRateUsage.fullAt) == 0 && len(s.playerRateUsage.conns) == 0
 	})
 }
 

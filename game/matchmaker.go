@@ -160,7 +160,7 @@ func validateMatches[T any](result [][]Ticket[T], waiting []encodedTicket) []mat
 	return slices.DeleteFunc(matches, func(m match) bool { return len(m.Tickets) == 0 })
 }
 
-// enqueuePlayer gives a player a ticket. A player who has one changes it, and keeps the place in the queue.
+// enqueuePlayer gives a player a ticket. A player who has one changes it, and keeps the position in the queue.
 func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 	var in struct{ Party []string }
 	wish, err := l.matchmaker.readWish[m.Event](Payload(m.Payload))
@@ -259,7 +259,7 @@ func pushUnmatched(c *part.Context, d *part.Delivery) {
 	}
 }
 
-// beginMatch makes a new room that of a match.
+// beginMatch sets up a new room for a match: it reserves the seats and pushes "matched" to the players.
 func (r *typedRoom[S]) beginMatch(c *RoomContext, m match) error {
 	c.listingTable().Put("", ownListing{ByLobby: true, IsSent: true})
 	if r.onMatchBegin != nil {

@@ -102,7 +102,7 @@ func (r Ranking) Len() int { return part.Ranking(r).Len() }
 func (r Ranking) Above(score int32) int { return part.Ranking(r).Above(score) }
 
 // Uncounted describes the members that a [Tally] lacks, because their nodes or their island did not answer in time. The zero value lacks
-// nobody. Send it to the player parts as it is: each can ask [PlayerContext.IsAmong] whether its player is one of them.
+// nobody. Send it to the player parts as it is: each can ask [PlayerContext.WasLeftOut] whether its player is one of them.
 type Uncounted struct {
 	// Players is the number of members that the sum lacks.
 	Players int
@@ -143,10 +143,11 @@ func (c *PlayerContext) TallyScore(round string, score int32, label string) bool
 	return c.raw.Tallies.Score(c.Topic(), checkRound(round), part.Scored{Player: c.Player(), Label: label, Score: score})
 }
 
-// IsAmong reports whether a sum lacks this player.
-func (c *PlayerContext) IsAmong(u Uncounted) bool {
+// WasLeftOut reports whether a tally was closed without this player, because the player's node or island did not answer in time. Do not
+// count that round against the player.
+func (c *PlayerContext) WasLeftOut(u Uncounted) bool {
 	missing := u.toRuntime()
-	return c.raw.Tallies.IsAmong(missing) || branch.IsLeftOutOfSum(c.raw, missing)
+	return c.raw.Tallies.WasLeftOut(missing) || branch.IsLeftOutOfSum(c.raw, missing)
 }
 
 // Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash.

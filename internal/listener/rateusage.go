@@ -1,0 +1,77 @@
+package listener
+
+import (
+	"maps"
+	"sync"
+)
+
+// playerRateUsage remembers how much of the rate a player has used, from one connection to the next. Otherwise a client could reconnect to
+// get a new allowance. Each node counts for itself.
+type playerRateUsage struct {
+	mu      sync.Mutex       // guards the fields below
+	conns   map[string]*Conn // the newest connection of each player
+	fullAt  map[string]int64 // players without a connection: when their whole allowance is available again, on the clock
+	sweptAt int64
+}
+
+func (d *playerRateUsage) init() {
+	d.conns = map[string]*Conn{}
+	d.fullAt = map[string]int64{}
+}
+
+// restoreUsageOnLogin makes c the player's newest connection, and charges it for what earlier ones have used.
+func (d *playerRateUsage) restoreUsageOnLogin(c *Conn, now int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.evictExpired(now)
+	if until, ok := d.fullAt[c.player]; ok {
+		delete(d.fullAt, c.player)
+		c.addInheritedRateUsage(until - now)
+	}
+	d.conns[c.player] = c
+}
+
+// saveUsageOnClose passes what c has used on to the player's newest or next connection. Only c's reader calls it.
+func (d *playerRateUsage) saveUsageOnClose(c *Conn, now int64) {
+	c.chargeInheritedRateUsage(now)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	d.evictExpired(now)
+	newest := d.conns[c.player]
+	if newest == c {
+		newest = nil
+		delete(d.conns, c.player)
+	}
+
+	switch left := c.bucket.fullAt - now; {
+	case left <= 0:
+	case newest != nil:
+		newest.addInheritedRateUsage(left)
+	default:
+		d.fullAt[c.player] = max(d.fullAt[c.player], now) + left
+	}
+}
+
+// evictExpired removes players whose whole allowance is available again. It does so at most once a second. d.mu is held.
+func (d *playerRateUsage) evictExpired(now int64) {
+	if now-d.sweptAt < ratePause {
+		return
+	}
+	d.sweptAt = now
+	maps.DeleteFunc(d.fullAt, func(_ string, until int64) bool { return until <= now })
+}
+
+// addInheritedRateUsage charges c for what another connection of the player has used. It takes effect with the next frame.
+func (c *Conn) addInheritedRateUsage(usedNanos int64) {
+	if usedNanos > 0 {
+		c.inheritedRateUsage.Add(usedNanos)
+	}
+}
+
+// chargeInheritedRateUsage charges the bucket for what other connections of the player have used. Only the reader calls it.
+func (c *Conn) chargeInheritedRateUsage(now int64) {
+	if c.inheritedRateUsage.Load() != 0 {
+		c.bucket.fullAt = max(c.bucket.fullAt, now) + c.inheritedRateUsage.Swap(0)
+	}
+}
