@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // bubble runs f on a fake clock, with a client that is logged in.
 func bubble(t *testing.T, o Options, f func(t *testing.T, c *Client, s *fakeServer, p *peer)) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		o.Dialer = dialer
 		got := dial(t, o, s.addr)
@@ -189,7 +190,7 @@ func TestHalfAFrameSurvivesAHeartbeat(t *testing.T) {
 }
 
 func TestReconnectBacksOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		var at []time.Time
 		s, up := servePipe(t)
 		refuse := false
@@ -223,7 +224,7 @@ func TestReconnectBacksOff(t *testing.T) {
 }
 
 func TestServerThatWelcomesAndClosesIsNotHammered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		got := dial(t, Options{Dialer: dialer}, "one")
 		p := s.accept()
@@ -288,7 +289,7 @@ func TestSlowCallbackStopsReadingAndLosesNothing(t *testing.T) {
 }
 
 func TestDialGivesUpInTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		begin := time.Now()
 		_, err := Dial(t.Context(), []string{"a", "b"}, Options{Name: "ann",
 			Dialer: func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }})

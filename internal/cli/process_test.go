@@ -1,6 +1,11 @@
 package cli
 
 import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -16,6 +21,24 @@ import (
 func serveProcess(t *testing.T, args ...string) *child.Process {
 	t.Helper()
 	return testkit.Serve(t, exec.Command("gamed"), args...)
+}
+
+// listArchive returns the names in a tar.gz file, one on each line.
+func listArchive(t *testing.T, file string) (names string) {
+	t.Helper()
+	packed, err := os.ReadFile(file)
+	testkit.Must(t, err)
+	unpacked, err := gzip.NewReader(bytes.NewReader(packed))
+	testkit.Must(t, err)
+
+	for archive := tar.NewReader(unpacked); ; {
+		header, err := archive.Next()
+		if err == io.EOF {
+			return names
+		}
+		testkit.Must(t, err)
+		names += header.Name + "\n"
+	}
 }
 
 // exitCode waits for the end of a process.
@@ -57,10 +80,11 @@ func TestProcessesFormAClusterAndEnd(t *testing.T) {
 	if code, out, errs := gamed(t, "debug", "bundle", file, "--admin", b.Admin); code != 0 || strings.Contains(out, "missing") {
 		t.Errorf("debug bundle: %d %s %s", code, out, errs)
 	}
-	if list, err := exec.CommandContext(t.Context(), "tar", "tzf", file).Output(); err != nil ||
-		!strings.Contains(string(list), "/a/goroutines.txt") || !strings.Contains(string(list), "/b/metrics.txt") ||
-		!strings.Contains(string(list), "/cluster/table.json") {
-		t.Errorf("the bundle has %s (%v)", list, err)
+	list := listArchive(t, file)
+	for _, name := range []string{"/a/goroutines.txt", "/b/metrics.txt", "/cluster/table.json"} {
+		if !strings.Contains(list, name) {
+			t.Errorf("the bundle lacks %s:\n%s", name, list)
+		}
 	}
 
 	if code, _, errs := gamed(t, "serve", "--listen", a.Players); code != exitUsage || strings.Count(errs, "\n") != 1 ||

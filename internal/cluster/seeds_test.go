@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/logging"
+	"gamed/test/testkit/tier"
 )
 
 type contacted struct {
@@ -64,7 +64,7 @@ func TestSeedsRound(t *testing.T) {
 
 // A node that is alone retries often at the start, later every 1 to 2 s, and never gives up.
 func TestSeedsForEver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		s, c := newSeeds(t, "10.0.0.66:1")
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
@@ -89,7 +89,7 @@ func TestSeedsForEver(t *testing.T) {
 }
 
 func TestLogWriter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		var out bytes.Buffer
 		w := &logWriter{log: logging.Throttle{To: slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))}}
 		say := func(line string) string {

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -78,7 +77,7 @@ func simulate(t *testing.T, test func(*world)) {
 	if simHours() == 0 && !tier.IsFull() { // waking a second thread for each packet costs a third of the time
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	}
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2026, time.July, 1, 0, 0, 0, 0, time.UTC))) // bubbles begin in the year 2000
 		w := &world{t: t, net: newSimNet(tier.FirstSeed()), began: time.Now()}
 		defer w.close()

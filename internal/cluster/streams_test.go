@@ -13,13 +13,13 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 
 	"gamed/protocol"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 func keyed(o *Options) { o.GossipKeys = [][]byte{simGossipKey} }
@@ -217,7 +217,7 @@ func TestGossipGuards(t *testing.T) {
 // TestInventedNodes announces more nodes than a cluster can have. The surplus is not stored. Nodes that were known before stay known, and
 // new ones are accepted again when the invented ones have been forgotten.
 func TestInventedNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		g := &gossip{transport: &transport{}, lastAlive: map[string]time.Time{}}
 		alive := func(name string) bool { return g.NotifyAlive(&memberlist.Node{Name: name}) == nil }
 		alive("real-1")

@@ -17,6 +17,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // fakeCluster records the refs of the calls that are sent to other nodes, and the replies to their calls.
@@ -80,7 +81,7 @@ func newGateway(t *testing.T, cluster *fakeCluster) (*Core, slowConn, *shard.Tab
 // Rule 5: the link is replaced just after the gateway has looked at it. Call 1 may be lost, so call 2 must not be the first on the new
 // link.
 func TestACallDoesNotOvertakeOnANewLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		cluster := &fakeCluster{link: 1, nextLink: 1}
 		c, conn, table := newGateway(t, cluster)
 		c.Install(table.Seal())
@@ -96,7 +97,7 @@ func TestACallDoesNotOvertakeOnANewLink(t *testing.T) {
 
 // The goroutine that installs tables also renews the lease, so it must not write to all sockets.
 func TestInstallDoesNotWaitForSockets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		c, conn, table := newGateway(t, &fakeCluster{})
 		table.Members = append(table.Members, shard.Member{ID: 3, Node: shard.NodeID{Name: "silent", Boot: 3}, Presence: shard.Silent})
 		installed := make(chan bool, 1)
@@ -118,7 +119,7 @@ func TestInstallDoesNotWaitForSockets(t *testing.T) {
 // The push "degraded" waits for a failover, but not for a worker that never finishes.
 func TestATakeOverGoesFirst(t *testing.T) {
 	for built, want := range map[time.Duration]time.Duration{100 * time.Millisecond: 200 * time.Millisecond, time.Hour: maxFailover} {
-		synctest.Test(t, func(t *testing.T) {
+		tier.InFakeTime(t, func(t *testing.T) {
 			c, conn, _ := newGateway(t, &fakeCluster{})
 			began, done := time.Now(), c.beginFailoverGracePeriod(2)
 			done()
@@ -134,7 +135,7 @@ func TestATakeOverGoesFirst(t *testing.T) {
 
 // A call names a term that this node does not know, and that table never comes. The first tick after 4 s refuses the call.
 func TestAMessageAheadOfTheTableIsKeptForFourSeconds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		cluster := &fakeCluster{replies: make(chan protocol.Code, 1)}
 		c, _, table := newGateway(t, cluster)
 		c.Install(table.Seal())

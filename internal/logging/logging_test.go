@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"gamed/test/testkit/tier"
 )
 
 // reader stands for the program that reads the log. It can stop reading, or be gone.
@@ -41,7 +43,7 @@ func (r *reader) String() string {
 }
 
 func TestAStuckReaderBlocksNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		r := &reader{stuck: make(chan struct{})}
 		w := NewWriter(r)
 		fmt.Fprintln(w, "first")
@@ -90,7 +92,7 @@ func TestCloseDoesNotWaitForAStuckReader(t *testing.T) {
 }
 
 func TestRareSaysHowManyItLeftOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		var b bytes.Buffer
 		r := Throttle{To: slog.New(slog.NewTextHandler(&b, nil))}
 		for range 101 {

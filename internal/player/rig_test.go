@@ -29,6 +29,7 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -74,7 +75,7 @@ type sent struct {
 // run calls f with a rig in a synctest bubble.
 func run(t *testing.T, f func(t *testing.T, r *rig)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		r := newRig(t)
 		defer r.workers.Close()
 		defer r.pool.Close()

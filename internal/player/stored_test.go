@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,12 +21,13 @@ import (
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // runStored is run with a database that has a state of ann.
 func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig, db store.Database)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		db, r := storetest.NewDatabase(), newRigWith(t, store.InDatabase)
 		defer r.workers.Close()
 		defer r.pool.Close()

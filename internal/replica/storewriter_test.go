@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,6 +14,7 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
+	"gamed/test/testkit/tier"
 )
 
 var firstOwner, heir = envelope.NodeID{Name: "owner", Boot: 1}, envelope.NodeID{Name: "heir", Boot: 2}
@@ -63,7 +63,7 @@ func hasDeposit(t *testing.T, s store.Scanner) (isFound bool) {
 }
 
 func TestNoSnapshotLacksWhatTheDatabaseHasLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		db := claimedDatabase(t)
 		sw, goBack := runKeeper(t, db, firstOwner, shard.TableOf(1, firstOwner)), db.Backup()
 		sw.deposit()
@@ -83,7 +83,7 @@ func TestNoSnapshotLacksWhatTheDatabaseHasLost(t *testing.T) {
 
 // The database and an owner fail together. The standby is there before the copy takes over.
 func TestAnHeirWritesWhatTheDatabaseHasLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		db, version := claimedDatabase(t), store.Version{Term: 1, Count: 2}
 		sw, goBack := runKeeper(t, db, heir, shard.TableOf(1, firstOwner, heir)), db.Backup()
 		if _, err := db.Save(t.Context(), 1, []store.Batch{{Partition: simPart, Term: 1, Serial: 1}}); err != nil {
@@ -105,7 +105,7 @@ func TestAnHeirWritesWhatTheDatabaseHasLost(t *testing.T) {
 
 // An erasure looks for unsent transfers in memory. After a restart they are only in the store at first.
 func TestAwaitRestored(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		db, write := claimedDatabase(t), store.Write{Key: simKeys[0], Edits: []state.Edit{{Name: "d/1", Value: []byte{1}}}}
 		_, saveErr := db.Save(t.Context(), 1, []store.Batch{{Partition: simPart, Term: 1, Serial: 1, Writes: []store.Write{write}}})
 		sw := runKeeper(t, db, firstOwner, shard.TableOf(2, firstOwner))
@@ -117,7 +117,7 @@ func TestAwaitRestored(t *testing.T) {
 }
 
 func TestACopyReportsItsDiskOnlyWhenThatMatters(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		keepers, sent := map[envelope.NodeID]*StoreWriter{}, make(chan func(), 1<<16)
 		for _, self := range []envelope.NodeID{firstOwner, heir} {
 			keepers[self] = runKeeperWith(t, storetest.NewFiles(), shard.TableOf(1, firstOwner, heir), PartitionsOptions{Self: self,

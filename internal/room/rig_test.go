@@ -28,6 +28,7 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -70,7 +71,7 @@ type sent struct {
 
 func run(t *testing.T, f func(t *testing.T, r *rig)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		r := newRig(t)
 		defer r.workers.Close()
 		defer r.pool.Close()

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/test/testkit/tier"
 )
 
 // A call is not executed if its caller no longer waits. The remaining time travels with the call.
 func TestALateCallIsNotBegun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		refused := map[uint64]error{}
 		begun := map[uint64]time.Duration{}
 		tr := newTrace()

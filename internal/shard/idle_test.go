@@ -6,12 +6,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
+	"gamed/test/testkit/tier"
 )
 
 func owners(ws *Workers) int {
@@ -22,7 +22,7 @@ func owners(ws *Workers) int {
 
 func TestIdleEntitiesLeaveMemory(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
-		synctest.Test(t, func(t *testing.T) {
+		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()
 			tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) { p.quiet = e.Flags == 0 }
 			ws := NewWorkers(tr.options(d))
@@ -51,7 +51,7 @@ func TestIdleEntitiesLeaveMemory(t *testing.T) {
 }
 
 func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = func(_ *Worker, p *probe, _ *envelope.Envelope) { p.quiet = true }
 		tr.restore = func(p *probe, _ state.Sections) { p.quiet = true }

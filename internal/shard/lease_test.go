@@ -14,6 +14,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
+	"gamed/test/testkit/tier"
 )
 
 // leased are workers whose lease the test ends and renews.
@@ -89,7 +90,7 @@ func (l *leased) want(what string, refs ...uint64) {
 }
 
 func TestWithoutALeaseMessagesWaitInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
 		l.grant(time.Second)
@@ -127,7 +128,7 @@ func TestWithoutALeaseMessagesWaitInOrder(t *testing.T) {
 }
 
 func TestALeaseThatEndsAmidABatchStopsIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
 		block := make(chan struct{})
@@ -153,7 +154,7 @@ func TestALeaseThatEndsAmidABatchStopsIt(t *testing.T) {
 // TestParkedMessagesFollowTheirEntities: messages that are parked for a partition go with it when it moves to another node. If the
 // partition comes back, they must not reach the entity before its state does.
 func TestParkedMessagesFollowTheirEntities(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
 		var strayed []uint64
@@ -177,7 +178,7 @@ func TestParkedMessagesFollowTheirEntities(t *testing.T) {
 }
 
 func TestParkedMessagesAreBoundedAndEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
 		for ref := range uint64(actor.PerReceiver + 1) {
@@ -201,7 +202,7 @@ func TestParkedMessagesAreBoundedAndEnd(t *testing.T) {
 }
 
 func TestParkedCallsOfAClientAreRefusedTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
 		for i, key := range []string{"player/ann", "player/bob", "player/ann"} {

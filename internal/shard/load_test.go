@@ -11,6 +11,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/state"
+	"gamed/test/testkit/tier"
 )
 
 // reader is a store whose loads end when the test says so.
@@ -50,7 +51,7 @@ func (r *reader) end(key string, s state.Sections, err error) int {
 // continue. If it cannot be read, its messages are refused and no entity is created.
 func TestEntitiesAreLoaded(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
-		synctest.Test(t, func(t *testing.T) {
+		tier.InFakeTime(t, func(t *testing.T) {
 			tr, r := newTrace(), &reader{open: map[string][]func(error){}}
 			var got []string
 			tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) {

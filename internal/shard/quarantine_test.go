@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"gamed/internal/shard/actor"
+	"gamed/test/testkit/tier"
 )
 
 // An entity that panics at every message is put into quarantine for a time that doubles. Its messages are refused immediately during that
 // time. Other entities and the entity's own state are not affected.
 func TestQuarantineDoublesAndRefuses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = panicAt
 		ws := NewWorkers(tr.options(Single))
@@ -64,7 +65,7 @@ func TestQuarantineDoublesAndRefuses(t *testing.T) {
 
 // A constructor that panics puts its key into quarantine, too.
 func TestAConstructorThatPanicsIsInQuarantineToo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.make = func(string) { panic("no") }
 		ws := NewWorkers(tr.options(Single))
@@ -81,7 +82,7 @@ func TestAConstructorThatPanicsIsInQuarantineToo(t *testing.T) {
 
 // Timers of an entity in quarantine fire when the quarantine is over. Until then the worker does not look at them.
 func TestQuarantineHoldsTimers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = panicAt
 		list := wakes(tr, time.Now())
@@ -105,7 +106,7 @@ func TestQuarantineHoldsTimers(t *testing.T) {
 
 // If many entities panic, the memory that a worker needs for them stays bounded.
 func TestWhatIsRememberedOfPanicsIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = panicAt
 		ws := NewWorkers(tr.options(Single))

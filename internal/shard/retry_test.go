@@ -8,10 +8,11 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/test/testkit/tier"
 )
 
 func TestTheWrongNodeSendsBackAndTheOriginRoutesAnew(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		n, d := newNet("a", "b", "c")
 		d[0].router.Install(tableOf(1, d[0].id, d[1].id))
 		newer := tableOf(2, d[0].id, d[2].id)
@@ -40,7 +41,7 @@ func TestTheWrongNodeSendsBackAndTheOriginRoutesAnew(t *testing.T) {
 }
 
 func TestNothingGoesInCirclesForEver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		n, d := newNet("a", "b")
 		onlyB, onlyA := tableOf(1, d[1].id), tableOf(1, d[0].id)
 		d[0].router.Install(onlyB)
@@ -68,7 +69,7 @@ func TestNothingGoesInCirclesForEver(t *testing.T) {
 }
 
 func TestWhatWaitsToBeSentAgainIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		_, d := newNet("a", "b")
 		e := cast("player/ann", 1)
 		e.Hops = 1
@@ -99,7 +100,7 @@ func TestWhatWaitsToBeSentAgainIsBounded(t *testing.T) {
 }
 
 func TestBigMessagesWaitBoundedInBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		_, d := newNet("a", "b")
 		e := cast("player/ann", 1)
 		e.Payload = make([]byte, 3<<20)
@@ -121,7 +122,7 @@ func TestBigMessagesWaitBoundedInBytes(t *testing.T) {
 }
 
 func TestBackOffGrowsWithHopsWhateverTheWireSays(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		for hops, want := range map[uint8]time.Duration{0: retryDelay, 1: retryDelay, 2: 2 * retryDelay, 3: 3 * retryDelay, 255: 3 * retryDelay} {
 			_, d := newNet("a", "b")
 			d[0].router.Install(tableOf(1, d[0].id))
@@ -143,7 +144,7 @@ func TestBackOffGrowsWithHopsWhateverTheWireSays(t *testing.T) {
 }
 
 func TestWhatCameBackLeavesInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		_, d := newNet("a", "b")
 		d[0].router.Install(tableOf(1, d[0].id))
 		for i, hops := range []uint8{2, 1, 3, 1, 1} {

@@ -12,6 +12,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
+	"gamed/test/testkit/tier"
 )
 
 // net connects the routers of a test. A message waits in the queue of its pair of nodes until deliver is called.
@@ -211,7 +212,7 @@ func TestAReceiverThatIsFullRefuses(t *testing.T) {
 
 // An envelope with a wrong partition, or with a malformed payload, does no harm.
 func TestHostileEnvelopesDoNoHarm(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		n, d := newNet("a", "b")
 		d[0].router.Install(tableOf(1, d[0].id))
 		wrong := cast(keyIn(5, "x"), 1)
@@ -259,7 +260,7 @@ func TestStraysGoOnAtMostThreeTimes(t *testing.T) {
 
 // Tables change under load, at a different time on each node. No answer may be lost without a refusal, and none may arrive twice.
 func TestChangingTablesLoseNothingSilently(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		n, d := newNet("a", "b", "c")
 		tables := []*Table{tableOf(1, d[0].id), tableOf(2, d[0].id, d[1].id), tableOf(3, d[1].id, d[2].id, d[0].id), tableOf(4, d[2].id)}
 		for _, x := range d {

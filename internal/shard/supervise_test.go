@@ -10,6 +10,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
+	"gamed/test/testkit/tier"
 )
 
 // mortal makes workers die outside of all handlers, as long as the returned number is above 0. Each death decreases it.
@@ -28,7 +29,7 @@ func mortal(o *Options) *atomic.Int64 {
 // A worker that dies continues with its entities, with its batch and with its mailbox. No message is lost, and none is handled twice.
 func TestAWorkerThatDiesGoesOnWithItsEntities(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
-		synctest.Test(t, func(t *testing.T) {
+		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()
 			o := tr.options(d)
 			deaths := mortal(&o)
@@ -65,7 +66,7 @@ func TestAWorkerThatDiesGoesOnWithItsEntities(t *testing.T) {
 
 // A message that kills the worker in the middle of a batch is not tried again. The messages behind it are handled.
 func TestTheMessageThatKillsAWorkerIsNotTriedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		o := tr.options(Single)
 		o.Owns = func(partition uint16) bool {
@@ -88,7 +89,7 @@ func TestTheMessageThatKillsAWorkerIsNotTriedAgain(t *testing.T) {
 
 // A worker that dies repeatedly reports that, and pauses for longer each time. Its callers are refused during the pause. Then it continues.
 func TestAWorkerPastItsIntensityRests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		o := tr.options(Single)
 		deaths := mortal(&o)
@@ -128,7 +129,7 @@ func TestAWorkerPastItsIntensityRests(t *testing.T) {
 // that happens.
 func TestAHandlerThatEndsItsGoroutine(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
-		synctest.Test(t, func(t *testing.T) {
+		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()
 			tr.handle = func(_ *Worker, _ *probe, e *envelope.Envelope) {
 				if e.Ref == 13 {
@@ -158,7 +159,7 @@ func TestAHandlerThatEndsItsGoroutine(t *testing.T) {
 // The same happens when an entity is woken. The entity is replaced, and this does not count as a death of the worker.
 func TestATimerThatEndsItsGoroutine(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
-		synctest.Test(t, func(t *testing.T) {
+		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()
 			tr.handle = func(w *Worker, _ *probe, _ *envelope.Envelope) { w.WakeAt(w.Now().Add(time.Second)) }
 			tr.wake = func(*Worker, *probe) { runtime.Goexit() }
@@ -179,7 +180,7 @@ func TestATimerThatEndsItsGoroutine(t *testing.T) {
 
 // Close does not wait for the end of a worker's pause.
 func TestCloseEndsARest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		o := tr.options(Single)
 		deaths := mortal(&o)

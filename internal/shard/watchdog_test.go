@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
+	"gamed/test/testkit/tier"
 )
 
 // asks returns a call to a key.
@@ -28,7 +29,7 @@ func sleepy(_ *Worker, _ *probe, e *envelope.Envelope) {
 // continue.
 func TestABlockedHandlerIsToldOfAndItsCallersAreRefused(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
-		synctest.Test(t, func(t *testing.T) {
+		tier.InFakeTime(t, func(t *testing.T) {
 			tr := newTrace()
 			tr.handle = sleepy
 			ws := NewWorkers(tr.options(d))
@@ -115,7 +116,7 @@ func stuck(ws *Workers) *WorkerStatus {
 // A handler that takes 100 ms is always reported, whatever its position between two checks. A handler that is one interval shorter is never
 // reported.
 func TestNoSlowHandlerIsMissed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = sleepy
 		ws := NewWorkers(tr.options(Single))
@@ -143,7 +144,7 @@ func TestNoSlowHandlerIsMissed(t *testing.T) {
 
 // A long batch of short messages is not a slow handler.
 func TestALongBatchIsNotSlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = sleepy
 		ws := NewWorkers(tr.options(Single))
@@ -160,7 +161,7 @@ func TestALongBatchIsNotSlow(t *testing.T) {
 
 // Timers and tasks that block are reported, too.
 func TestBlockedTimersAndTasks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = func(w *Worker, _ *probe, _ *envelope.Envelope) { w.WakeAt(w.Now()) }
 		tr.wake = func(*Worker, *probe) { time.Sleep(200 * time.Millisecond) }
@@ -179,7 +180,7 @@ func TestBlockedTimersAndTasks(t *testing.T) {
 
 // The process is stopped for eight seconds while a handler runs. The handler must not be reported as slow.
 func TestAStoppedProcessIsNoSlowHandler(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = sleepy
 		ws := NewWorkers(tr.options(Single))
@@ -200,7 +201,7 @@ func TestAStoppedProcessIsNoSlowHandler(t *testing.T) {
 
 // At most one stack per second is taken, however many handlers are slow.
 func TestStacksAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = sleepy
 		ws := NewWorkers(tr.options(PerPlayer))

@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/state"
+	"gamed/test/testkit/tier"
 )
 
 // panicAt makes messages with Ref 13 panic.
@@ -133,7 +134,7 @@ func wakes(tr *trace, start time.Time) *[]time.Duration {
 }
 
 func TestWakeAtTheEarliestOfSeveralOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		start := time.Now()
 		tr := newTrace()
 		list := wakes(tr, start)
@@ -159,7 +160,7 @@ func TestWakeAtTheEarliestOfSeveralOnce(t *testing.T) {
 }
 
 func TestWakeIsAskedForAgainEachTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		start := time.Now()
 		tr := newTrace()
 		var list []time.Duration
@@ -195,7 +196,7 @@ func TestWakeIsAskedForAgainEachTime(t *testing.T) {
 
 // An entity that always asks for a time in the past does not keep its worker from other work.
 func TestAPastWakeDoesNotSpin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		var n atomic.Int64
 		tr.wake = func(w *Worker, p *probe) { n.Add(1); w.WakeAt(time.Time{}) }
@@ -216,7 +217,7 @@ func TestAPastWakeDoesNotSpin(t *testing.T) {
 }
 
 func TestAPanicInWakeEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = func(w *Worker, p *probe, _ *envelope.Envelope) { w.WakeAt(w.Now()) }
 		tr.wake = func(*Worker, *probe) { panic("wake") }
@@ -236,7 +237,7 @@ func TestAPanicInWakeEnds(t *testing.T) {
 // A function given to WithEntity acts for its entity. A wake-up that it asks for belongs to that entity, and not to the one that ran
 // before.
 func TestTellWakesTheRightEntity(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		var woken []string
 		tr.wake = func(_ *Worker, p *probe) { woken = append(woken, p.key) }
@@ -258,7 +259,7 @@ func TestTellWakesTheRightEntity(t *testing.T) {
 }
 
 func TestWhoHasLeftIsNotWoken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		tr := newTrace()
 		list := wakes(tr, time.Now())
 		tr.handle = func(w *Worker, p *probe, _ *envelope.Envelope) {

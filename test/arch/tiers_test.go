@@ -31,6 +31,10 @@ func judgeTiers(file, source string, promised []string) (findings []string) {
 		}
 	}
 
+	if strings.Contains(source, "synctest.Test(") {
+		findings = append(findings, file+" calls synctest.Test, which hides a skip: call tier.InFakeTime")
+	}
+
 	for _, m := range ownSwitch.FindAllStringSubmatch(source, -1) {
 		if name := m[1] + m[2]; !slices.Contains(testFlags, name) {
 			findings = append(findings, fmt.Sprintf("%s has the switch %s: take sizes and seeds from package tier", file, name))
@@ -60,6 +64,7 @@ func TestTierRulesBite(t *testing.T) {
 		"func TestA(t *testing.T) {\n\tt.Skip()\n}\n" +
 		"func TestB(t *testing.T) {\n\ttier.Require(t, tier.Full)\n}\n" +
 		"func TestC(t *testing.T) {\n\ttier.Require(t, tier.CI)\n}\n" +
-		"func TestD(t *testing.T) {\n\tt.Skip()\n}\n"
-	want(t, judgeTiers("a_test.go", source, []string{"TestA", "TestB", "TestC"}), "the switch long", "TestA skips", "TestB skips")
+		"func TestD(t *testing.T) {\n\tt.Skip()\n\tsynctest.Test(t, f)\n}\n"
+	want(t, judgeTiers("a_test.go", source, []string{"TestA", "TestB", "TestC"}),
+		"hides a skip", "the switch long", "TestA skips", "TestB skips")
 }

@@ -104,7 +104,7 @@ func await(ctx context.Context, t *testing.T, limit time.Duration, what, express
 	return time.Since(begun)
 }
 
-// look checks the layout at the width of a phone and of a desktop, in light and dark colours. It takes pictures if the flag asks for
+// look checks the layout at the width of a phone and of a desktop, in light and dark colours. It takes pictures if -artifacts asks for
 // them.
 func look(ctx context.Context, t *testing.T, name string) {
 	t.Helper()

@@ -39,9 +39,7 @@ func TestStoreOutage(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []string{"full file", "read-only file", "full database", "stopped database", "hung database"} {
 		t.Run(fault, func(t *testing.T) {
-			if !strings.HasPrefix(fault, "full") { // a short run has one fault for each kind of store
-				tier.Require(t, tier.Full)
-			}
+			alwaysOnly(t, fault, "full file", "full database", "stopped database")
 			queue(t)
 			s := &stored{dir: smallDisk(t)}
 			args := []string{"--data-dir", filepath.Join(s.dir, "{node}")}

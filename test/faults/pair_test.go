@@ -26,7 +26,7 @@ func TestOwnerAndCopyDieTogether(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"files forgotten", "memory forgotten", "memory replaced", "postgres read"} {
 		t.Run(name, func(t *testing.T) {
-			alwaysOnly(t, name, "files forgotten")
+			alwaysOnly(t, name, "files forgotten", "postgres read")
 			kind, end, _ := strings.Cut(name, " ")
 			pairDies(t, kind, end)
 		})

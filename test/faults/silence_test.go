@@ -61,7 +61,7 @@ func TestASilentMachine(t *testing.T) {
 func TestNodesStoppedTogether(t *testing.T) {
 	tier.Require(t, tier.CI)
 	queue(t)
-	for range size(1, 4) {
+	for range size(1, 12) {
 		w := run(t, 3, cluster.NodesOptions{})
 		check := openAccounts(t, w)
 		var both sync.WaitGroup

@@ -102,6 +102,9 @@ func (s *soak) run(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// openingFaults is the first pair of every soak. The promises about silent machines and splits name the soak, however short it is.
+var openingFaults = []string{"pause", "split by silence"}
+
 // breakTwice makes two faults, and lets each last for up to 8 s.
 func (s *soak) breakTwice(ctx context.Context) error {
 	s.members, s.paused, s.draining, s.drains = cluster.HostNames(5), nil, nil, &errgroup.Group{}
@@ -113,6 +116,9 @@ func (s *soak) breakTwice(ctx context.Context) error {
 		s.random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		list := s.faults(isFirst)
 		f := list[s.random.IntN(len(list))]
+		if len(s.done) < len(openingFaults) {
+			f = list[slices.IndexFunc(list, func(f fault) bool { return f.name == openingFaults[len(s.done)] })]
+		}
 		s.done[f.name]++
 		s.note("%s, beginning with %s", f.name, names[0])
 		if s.isAvailable || !isFirst && strings.HasPrefix(f.name, "restart") {

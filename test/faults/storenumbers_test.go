@@ -81,14 +81,10 @@ func TestEagerRestore(t *testing.T) {
 	})
 }
 
-// TestBackupNumbers takes a backup of three nodes, while 100 players make 500 deposits a second. It has a million accounts with
-// GAMED_MINUTES, because filling the stores takes minutes.
+// TestBackupNumbers takes a backup of three nodes, while 100 players make 500 deposits a second. It has a million accounts.
 func TestBackupNumbers(t *testing.T) {
 	tier.Require(t, tier.Full)
-	accounts := 100_000
-	if tier.SoakTime() > 0 {
-		accounts = 1_000_000
-	}
+	const accounts = 1_000_000
 
 	for _, kind := range []string{"files", "postgres"} {
 		t.Run(kind, func(t *testing.T) {

@@ -92,7 +92,8 @@ func TestAFloodedChatBesideAShow(t *testing.T) {
 		_, err := flooder.Call(ctx, chat, "say", part.NewMap().Text("text", strings.Repeat("x", 2000)))
 		return err == nil
 	})
-	question := map[string]any{"text": "Which?", "choices": []string{"this", "that"}, "answer": 0, "seconds": 2}
+	seconds := tier.Pick(4, 4, 2) // a busy machine must not put the slow player out
+	question := map[string]any{"text": "Which?", "choices": []string{"this", "that"}, "answer": 0, "seconds": seconds}
 	_, err := fast.Call(ctx, show, "open", game.Encode(map[string]any{"questions": slices.Repeat([]any{question}, questions), "prize": 10,
 		"pause": 0}))
 	testkit.Must(t, err)

@@ -107,7 +107,7 @@ func TestFlood(t *testing.T) {
 	}
 	// The ten seconds begin with the first refusal. The client may read the last frame a moment after it was sent.
 	d := f.ended.Sub(f.first)
-	tier.CheckTime(t, "the flooder is closed", d, 10*time.Second+slack)
+	tier.CheckTime(t, "the flooder is closed", d, 10*time.Second+timerResolution)
 	if d < 10*time.Second-time.Second/2 {
 		t.Errorf("closed %v after the first refusal", d)
 	}

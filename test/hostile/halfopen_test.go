@@ -42,7 +42,7 @@ func TestHalfOpenClient(t *testing.T) {
 	}
 	check := func(who string) {
 		d := time.Since(last)
-		tier.CheckTime(t, who+" is closed", d, 2*heartbeat+2*time.Second)
+		tier.CheckTime(t, who+" is closed", d, 2*heartbeat+timerResolution)
 		if d < 2*heartbeat-200*time.Millisecond {
 			t.Errorf("%s: closed after %v", who, d)
 		}

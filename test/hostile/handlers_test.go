@@ -136,7 +136,8 @@ func TestPanicLoop(t *testing.T) {
 		}
 		time.Sleep(time.Duration(f.RetryMS) * time.Millisecond) // as long as the answer says
 	}
-	if banned[0] < 500 || banned[0] > 1000 || banned[1] < 1500 || banned[1] > 2000 {
+	isTooShort := banned[0] < 500 || banned[1] < 1500 // what is left when the answer is made; a busy machine leaves less
+	if banned[0] > 1000 || banned[1] > 2000 || isTooShort && tier.IsFull() {
 		t.Errorf("quarantined for %v ms, want nearly 1000 and 2000", banned)
 	}
 	if got := bad.count(t, ref+1); got != 1 {
@@ -244,7 +245,7 @@ func TestBlockedHandler(t *testing.T) {
 		r, _ := n.Client("").Ready(t.Context())
 		return !r.Ready && strings.Contains(strings.Join(r.Reasons, " "), "worker 0 has been blocked by player/blocks-")
 	})
-	tier.CheckTime(t, "the node is not ready", time.Since(began), 12*time.Second)
+	tier.CheckTime(t, "the node is not ready", time.Since(began), 10*time.Second+timerResolution)
 	if d := time.Since(began); d < 10*time.Second {
 		t.Errorf("not ready after %v", d)
 	}

@@ -61,8 +61,12 @@ func TestMemoryBeforeWelcome(t *testing.T) {
 			var all []int
 			for range 3 { // the amount of garbage is random, so there are three attempts
 				n := start(t, "--tls-cert", cert, "--tls-key", key)
-				each := n.growth(t, tc.first, tc.tls, tc.kept)
-				if all = append(all, each); each <= tc.most<<10 {
+				each, isMeasured := n.growth(t, tc.first, tc.tls, tc.kept)
+				if !isMeasured {
+					continue
+				}
+				all = append(all, each)
+				if each <= tc.most<<10 {
 					t.Logf("%d bytes a socket", all)
 					return
 				}
@@ -73,8 +77,8 @@ func TestMemoryBeforeWelcome(t *testing.T) {
 }
 
 // growth returns how much memory a new server needs for each of many connections that send only first. kept is how many of them the
-// server keeps; 0: all.
-func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) int {
+// server keeps; 0: all. There is no measurement if the machine is too slow to open them all before the first ones time out.
+func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) (bytesEach int, isMeasured bool) {
 	count := 5000
 	if !tier.IsFull() {
 		count = 2000
@@ -123,9 +127,10 @@ func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) int {
 	})
 	grown := n.resident() - before
 	if took := time.Since(begun); took > 5*time.Second {
-		t.Skipf("the machine is too slow for this: the first of %d sockets are closed after 5 s, it took %v", count, took)
+		t.Logf("no measurement: the first of %d sockets are closed after 5 s, and opening them took %v", count, took)
+		return 0, false
 	}
-	return grown / count
+	return grown / count, true
 }
 
 // clientHello returns the first message of a TLS client.

@@ -12,12 +12,15 @@ import (
 	"gamed/test/testkit/tier"
 )
 
-// The protocol's time limits, and how much later a busy machine may apply them.
+// The protocol's time limits.
 const (
 	helloLimit = 5 * time.Second
 	frameLimit = 10 * time.Second
-	slack      = 3 * time.Second
 )
+
+// timerResolution is how much later than its limit a timeout can be seen. A timeout never fires early: the listener rounds it up to a tick
+// of 50 ms, and handles that with the next tick. A test polls at most every 100 ms.
+const timerResolution = 200 * time.Millisecond
 
 // silent is a client that does not complete what it begins.
 type silent struct {
@@ -106,7 +109,7 @@ func (c *silent) play(t *testing.T, n *node) {
 	if e, ok := err.(net.Error); ok && e.Timeout() {
 		t.Fatalf("never closed, got %q", got)
 	}
-	tier.CheckTime(t, "the socket is closed", time.Since(began), limit+slack)
+	tier.CheckTime(t, "the socket is closed", time.Since(began), limit+timerResolution)
 	if d := time.Since(began); d < limit-100*time.Millisecond {
 		t.Errorf("closed after %v, want %v", d, limit)
 	}
@@ -175,6 +178,6 @@ func TestSilentCrowd(t *testing.T) {
 		m = n.metrics()
 		return m[closedBy("hello_timeout")]+m[closedBy("crowded")] >= float64(size)
 	})
-	tier.CheckTime(t, "the last socket is closed", time.Since(complete), helloLimit+slack)
+	tier.CheckTime(t, "the last socket is closed", time.Since(complete), helloLimit+timerResolution)
 	logins.judge(20)
 }

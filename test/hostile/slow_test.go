@@ -59,9 +59,10 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 		})
 		// The room sends 450 KB per second. The kernel's buffers are full after about two seconds, and 256 KiB more wait less than a
 		// second later.
-		if took == 0 || took-since > 5*time.Second+2*time.Second {
-			t.Errorf("blocked after %v, closed after %v", since, took)
+		if took == 0 {
+			t.Errorf("blocked after %v, and never closed", since)
 		}
+		tier.CheckTime(t, "the slow client is closed", took-since, 5*time.Second)
 		return quiet, attacked
 	})
 	m := n.metrics()

@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -42,7 +41,7 @@ func seeds(t *testing.T, usual, share int, f func(w *world)) {
 	count := tier.Pick(usual, usual, max(usual, 60/share))
 	for seed := range tier.Seeds(t, count, tier.SoakTime()/time.Duration(share)) {
 		w := &world{rnd: rand.New(rand.NewPCG(seed, 1)), noise: rand.New(rand.NewPCG(seed, 2)), slow: 2 * step, cuts: map[[2]int]bool{}}
-		synctest.Test(t, func(*testing.T) {
+		tier.InFakeTime(t, func(*testing.T) {
 			w.began = time.Now()
 			f(w)
 			w.judge()

@@ -4,13 +4,14 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"gamed/test/testkit/tier"
 )
 
 // triangle runs a test with three linked nodes that use TLS. Each node believes that the others reach every node.
 func triangle(t *testing.T, test func(t *testing.T, s *simNet, a, b, c *node)) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		s, ca := newSimNet(t), newAuthority(t)
 		set := func(o *Options) {
 			s.use(o)

@@ -11,11 +11,12 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/test/testkit/tier"
 )
 
 // bubble runs two meshes, a and z, that are linked over a simulated network.
 func bubble(t *testing.T, set func(*Options), test func(t *testing.T, net *simNet, a, z *node)) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		net := newSimNet(t)
 		with := func(o *Options) {
 			net.use(o)
@@ -190,7 +191,7 @@ func TestDataDoesNotDelayControl(t *testing.T) {
 }
 
 func TestDialBackoff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		net := newSimNet(t)
 		var refused atomic.Int64
 		a := start(t, id("a", 1), func(o *Options) {
@@ -224,7 +225,7 @@ func TestDialBackoff(t *testing.T) {
 }
 
 func TestAcceptSurvivesErrors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		net := newSimNet(t)
 		a := start(t, id("a", 1), func(o *Options) {
 			net.use(o)

@@ -14,6 +14,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 // asker has a pool with one game, "x", and the answers that the pool sent.
@@ -28,7 +29,7 @@ type asker struct {
 // pool calls f with a pool for these tasks in a synctest bubble.
 func pool(t *testing.T, list map[string]*part.Task, f func(a *asker)) {
 	t.Helper()
-	synctest.Test(t, func(*testing.T) {
+	tier.InFakeTime(t, func(*testing.T) {
 		a := &asker{answers: map[uint64]protocol.Code{}}
 		g := &part.Game{Name: "x", Room: func(string) part.Room { return taskList{tasks: list} }}
 		a.Pool = New(Options{Games: map[string]*part.Game{"x": g}, Log: slog.New(slog.DiscardHandler),

@@ -20,6 +20,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/protocol"
+	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -137,7 +138,7 @@ func (batch *gate) questions() []uint64 {
 
 func relayed(t *testing.T, f func(t *testing.T, batch *gate)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		batch := &gate{t: t, sockets: map[uint64]*socket{}, lost: prometheus.NewCounter(prometheus.CounterOpts{Name: "lost"})}
 		batch.relays = New(2, func(conn uint64) Sink {
 			batch.mu.Lock()

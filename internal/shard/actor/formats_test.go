@@ -2,15 +2,15 @@ package actor
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope/envelopetest"
+	"gamed/test/testkit/tier"
 )
 
 func TestFormats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // for a fixed time
+	tier.InFakeTime(t, func(t *testing.T) { // for a fixed time
 		var timers Timers
 		timers.Set("chat:a", "once", time.Now().Add(time.Second))
 		timers.SetPeriod("chat:a", Tick, time.Now(), time.Minute)

@@ -95,7 +95,7 @@ func TestAPrivateMailboxHasOneAllowance(t *testing.T) {
 }
 
 func TestTakeWaitsForItemAlarmOrClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMailbox[int]()
 		type took struct {
 			n  int

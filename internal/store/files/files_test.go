@@ -20,6 +20,7 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 func open(t *testing.T, dir string, opt Options) *Store {
@@ -261,7 +262,7 @@ func TestABadSectorIsDamageAndStopsNoWrite(t *testing.T) {
 }
 
 func TestADiskThatHangsFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		answer := make(chan struct{})
 		disk := newRetryingFS(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileSync {

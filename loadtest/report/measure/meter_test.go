@@ -5,14 +5,15 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"gamed/test/testkit/tier"
 )
 
 // TestAStallCountsForEveryCall is the reason for due times: a server stands still for two seconds. Each call that was due meanwhile must
 // have the latency that a player would have felt, not only the one that was on its way.
 func TestAStallCountsForEveryCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		stop := m.Start()
 		begin := time.Now()
@@ -37,7 +38,7 @@ func TestAStallCountsForEveryCall(t *testing.T) {
 }
 
 func TestBacklogAtTheEndIsUnsent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		end := m.Start()
 		p := m.NewPlayer(Stages{{time.Minute, 10, 10}}.Schedule(time.Now(), 1, rand.New(rand.NewPCG(1, 1))))
@@ -57,7 +58,7 @@ func TestBacklogAtTheEndIsUnsent(t *testing.T) {
 }
 
 func TestWaitsAfterFaults(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		defer m.Start()()
 		p, other := m.NewPlayer(nil), m.NewPlayer(nil)
@@ -80,7 +81,7 @@ func TestWaitsAfterFaults(t *testing.T) {
 
 // TestMerge: the sum of two processes must be what one process would have measured, also after a way through JSON.
 func TestMerge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
 		one, both, r := NewMeter(nil), [2]*Meter{NewMeter(nil), NewMeter(nil)}, rand.New(rand.NewPCG(3, 4))
 		stops := []func(){one.Start(), both[0].Start(), both[1].Start()}
 		time.Sleep(time.Millisecond / 2) // no call falls on the end of a second

@@ -20,6 +20,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -107,6 +108,20 @@ func SkipUnderRace(t testing.TB, why string) {
 	t.Helper()
 	if IsRace {
 		t.Skip("not under the race detector: " + why)
+	}
+}
+
+// InFakeTime runs a test in a bubble of package synctest. Unlike synctest.Test, it does not report a skip inside the bubble as a pass.
+func InFakeTime(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	isSkipped := false
+	synctest.Test(t, func(t *testing.T) {
+		defer func() { isSkipped = t.Skipped() }()
+		test(t)
+	})
+
+	if isSkipped {
+		t.Skip("skipped in fake time")
 	}
 }
 

@@ -60,3 +60,14 @@ func TestSeedsBeginWithThatOfTheRun(t *testing.T) {
 		t.Errorf("the seeds are %v", got)
 	}
 }
+
+func TestASkipInFakeTimeReachesTheTest(t *testing.T) {
+	wentOn := false
+	t.Run("skips", func(t *testing.T) {
+		InFakeTime(t, func(t *testing.T) { t.SkipNow() })
+		wentOn = true
+	})
+	if wentOn {
+		t.Error("the test passed although its bubble was skipped")
+	}
+}

@@ -1,0 +1,20 @@
+package show
+
+import (
+	"os/exec"
+	"testing"
+
+	"gamed/test/testkit/tier"
+)
+
+// TestLoadTestsKeepTheirLimits runs make loadtest, which judges its latencies in the full tier.
+func TestLoadTestsKeepTheirLimits(t *testing.T) {
+	tier.Require(t, tier.Full)
+	program := tier.RequireProgram(t, "make", "make")
+
+	out, err := exec.CommandContext(t.Context(), program, "-C", "../..", "loadtest", "RELEASE_FLAGS=").CombinedOutput()
+	t.Logf("%s", out)
+	if err != nil {
+		t.Errorf("make loadtest: %v", err)
+	}
+}
