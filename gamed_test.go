@@ -63,6 +63,7 @@ func TestRoutesAndMetrics(t *testing.T) {
 			_, _ = io.WriteString(w, "none")
 		})},
 	})
+
 	if got := get(t, "http://"+addrs.Players+"/news"); got != "none" {
 		t.Errorf("the route answered %q", got)
 	}
@@ -74,7 +75,8 @@ func TestRoutesAndMetrics(t *testing.T) {
 func TestCheckToken(t *testing.T) {
 	t.Parallel()
 	var hasPanicked atomic.Bool
-	entered, release := make(chan struct{}), make(chan struct{})
+	entered := make(chan struct{})
+	release := make(chan struct{})
 	whoami := func(_ game.None, c *game.PlayerContext, _ game.None) (string, error) { return c.Player(), nil }
 	addrs := start(t, gamed.Options{
 		Games: []game.Game{{Name: "me", Player: game.PlayerOf(game.Read("name", whoami, game.Role("vip")))}},
@@ -91,6 +93,7 @@ func TestCheckToken(t *testing.T) {
 			return gamed.Identity{Player: "holder-of-" + token, Role: "vip"}, nil
 		},
 	})
+
 	login := func(opt client.Options) (name string, err error) {
 		c, err := client.Dial(t.Context(), []string{addrs.Players}, opt)
 		if err != nil {
@@ -100,6 +103,7 @@ func TestCheckToken(t *testing.T) {
 		answer, err := c.Call(t.Context(), "me:", "name", nil)
 		return name, errors.Join(err, answer.Decode(&name))
 	}
+
 	slow := make(chan error)
 	go func() {
 		_, err := login(client.Options{Token: "slow"})
@@ -109,11 +113,13 @@ func TestCheckToken(t *testing.T) {
 	if name, err := login(client.Options{Token: "good"}); err != nil || name != "holder-of-good" {
 		t.Errorf("while another check blocks: %q, %v", name, err)
 	}
+
 	close(release)
 	testkit.Must(t, <-slow)
 	if _, err := login(client.Options{Token: "flaky"}); err != nil {
 		t.Errorf("the client gave up after a panic of the check: %v", err)
 	}
+
 	for _, opt := range []client.Options{{Token: "forged"}, {Name: "ann"}} {
 		_, err := login(opt)
 		if away, ok := errors.AsType[*client.GoawayError](err); !ok || away.Code != protocol.CodeBadToken ||

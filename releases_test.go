@@ -49,7 +49,8 @@ func (p *pair) join(g game.Game) {
 func (p *pair) playerOn(node string) string {
 	for i := 0; ; i++ {
 		place, err := p.Locate(p.t.Context(), fmt.Sprint("player/p", i))
-		if testkit.Must(p.t, err); place.Owner == node {
+		testkit.Must(p.t, err)
+		if place.Owner == node {
 			return fmt.Sprint("p", i)
 		}
 	}
@@ -102,11 +103,13 @@ func TestAnOperatorSeesLettersAndSendsThemAgain(t *testing.T) {
 			return *s, nil
 		}),
 		game.Receive("gift", func(s *purse, _ *game.PlayerContext, in purse) error {
-			if s.Coins += in.Coins; !isOpen.Load() {
+			s.Coins += in.Coins
+			if !isOpen.Load() {
 				return errors.New("closed today")
 			}
 			return nil
 		})), shop(getPurse))
+
 	giver := p.playerOn("a")
 	call := p.dial(giver)
 
@@ -115,6 +118,7 @@ func TestAnOperatorSeesLettersAndSendsThemAgain(t *testing.T) {
 	if !waiting.IsWaiting || p.RetryLetter(t.Context(), waiting.ID) == nil || strings.Contains(p.findings(), "deadletters") {
 		t.Fatalf("a gift to the old version: %+v; findings: %s", waiting, p.findings())
 	}
+
 	testkit.Must(t, p.DropLetter(t.Context(), waiting.ID))
 	testkit.Must(t, p.DropLetter(t.Context(), p.letter(waiting.ID+"true").ID))
 
@@ -123,11 +127,13 @@ func TestAnOperatorSeesLettersAndSendsThemAgain(t *testing.T) {
 	if dead.IsWaiting || !strings.Contains(dead.Cause, "closed today") || !strings.Contains(p.findings(), "dead letters: 1") {
 		t.Fatalf("a refused gift: %+v; findings: %s", dead, p.findings())
 	}
+
 	isOpen.Store(true)
 	testkit.Must(t, p.RetryLetter(t.Context(), dead.ID))
 	if p.RetryLetter(t.Context(), dead.ID) == nil {
 		t.Error("one letter was sent again twice")
 	}
+
 	testkit.Await(t, "the gift", func() bool { return call("get", nil) == 5 })
 	if findings := p.findings(); strings.Contains(findings, "dead letters") {
 		t.Error(findings)
@@ -150,13 +156,16 @@ func TestOneFieldOfALargeStateCostsTheCopyLittle(t *testing.T) {
 		Items []string
 		Steps int
 	}
+
 	g := shop(game.On("step", func(s *hoard, _ *game.PlayerContext, _ game.None) (purse, error) {
 		for len(s.Items) < 2000 {
 			s.Items = append(s.Items, fmt.Sprint("item-", 1000+len(s.Items)))
 		}
-		s.Coins, s.Steps = s.Coins+100, s.Steps+1
+		s.Coins = s.Coins + 100
+		s.Steps++
 		return purse{s.Coins}, nil
 	}))
+
 	p := startPair(t, g, g)
 	sent := func() (sum float64) {
 		series := regexp.MustCompile(`gamed_mesh_bytes_total\{direction="out".*\} (.*)`)
@@ -166,15 +175,19 @@ func TestOneFieldOfALargeStateCostsTheCopyLittle(t *testing.T) {
 		}
 		return sum
 	}
+
 	call := p.dial(p.playerOn("a"))
 	call("step", nil)
 	const calls = 300
 	before := sent()
+
 	for range calls {
 		call("step", nil)
 	}
+
 	perCall := (sent() - before) / calls
-	if t.Logf("%.0f bytes for each change of a state of 20 KB", perCall); perCall == 0 || perCall > 1000 {
+	t.Logf("%.0f bytes for each change of a state of 20 KB", perCall)
+	if perCall == 0 || perCall > 1000 {
 		t.Error("want at most 1,000")
 	}
 }

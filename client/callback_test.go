@@ -21,14 +21,17 @@ func flooded(t *testing.T, f func(c *Client)) (c *Client, p *peer) {
 	p = s.accept()
 	p.welcome("s1", false)
 	c = <-got
+
 	for i := range uint64(20) {
 		p.push("chat:x", i+1)
 	}
+
 	for full := false; !full; runtime.Gosched() {
 		c.callbacks.mu.Lock()
 		full = c.callbacks.pushes == 4
 		c.callbacks.mu.Unlock()
 	}
+
 	close(ready)
 	return c, p
 }
@@ -47,7 +50,8 @@ func TestCloseWithAFullQueue(t *testing.T) {
 	flooded(t, func(c *Client) { c.Close(); close(closed) })
 	within(t, "Close from a callback hangs", closed)
 
-	running, release := make(chan struct{}), make(chan struct{})
+	running := make(chan struct{})
+	release := make(chan struct{})
 	c, _ := flooded(t, func(*Client) { close(running); <-release })
 	<-running
 	closed = make(chan struct{})
@@ -65,6 +69,7 @@ func TestCallFromACallback(t *testing.T) {
 		took <- err
 	})
 	defer c.Abort()
+
 	p.ok(p.call().Ref, nil)
 	if err := <-took; err != nil {
 		t.Error(err)
@@ -80,11 +85,13 @@ func TestTokensAreRenewed(t *testing.T) {
 	if h := p.hello(); h.Token != "token 1" {
 		t.Fatalf("%+v", h)
 	}
+
 	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
 	p = s.accept()
 	if h := p.welcome("s1", false); h.Token != "token 2" || h.Attempt != 2 {
 		t.Fatalf("%+v", h)
 	}
+
 	c := <-got
 	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeDraining}))
 	p = s.accept()

@@ -20,28 +20,34 @@ func TestCallReplyAndBye(t *testing.T) {
 	if h := p.welcome("s1", false); h.V != protocol.Version || h.Name != "ann" || h.Session != "" || len(h.Seen) != 0 {
 		t.Fatalf("hello %+v", h)
 	}
+
 	c := <-got
 	if c.Player() != "ann" || c.Node() != "n1" || c.Session() != "s1" || !c.Connected() {
 		t.Fatalf("after welcome: %q %q %q", c.Player(), c.Node(), c.Session())
 	}
+
 	r := goCall(t.Context(), c, "hi")
 	call := p.call()
 	if call.Ref != 1 || string(call.Topic) != "echo:" || string(call.Event) != "hi" || !bytes.Equal(call.Payload, part.EmptyMap) {
 		t.Fatalf("call %+v", call)
 	}
+
 	p.ok(1, []byte{0x2a})
 	if a := <-r; a.err != nil || !bytes.Equal(a.payload, []byte{0x2a}) {
 		t.Fatalf("answer %x %v", a.payload, a.err)
 	}
+
 	go func() {
 		if kind, _ := protocol.FrameKind(p.read()); kind != protocol.KindBye {
 			t.Errorf("want BYE, got kind %d", kind)
 		}
 		p.conn.Close()
 	}()
+
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	wantErr(t, c.Err(), ErrClosed)
 	_, err := c.Call(t.Context(), "echo:", "hi", nil)
 	wantErr(t, err, ErrClosed)
@@ -54,6 +60,7 @@ func TestCallsAreSentInOrderAndAnswersMayOvertake(t *testing.T) {
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
+
 	a := goCall(t.Context(), c, "a")
 	first := p.call()
 	b := goCall(t.Context(), c, "b")
@@ -61,10 +68,12 @@ func TestCallsAreSentInOrderAndAnswersMayOvertake(t *testing.T) {
 	if second.Ref <= first.Ref {
 		t.Fatalf("refs %d, %d do not increase", first.Ref, second.Ref)
 	}
+
 	p.ok(second.Ref, []byte{2})
 	if r := <-b; r.err != nil || r.payload[0] != 2 {
 		t.Fatalf("b: %v", r)
 	}
+
 	p.ok(first.Ref, []byte{1})
 	if r := <-a; r.err != nil || r.payload[0] != 1 {
 		t.Fatalf("a: %v", r)
@@ -78,6 +87,7 @@ func TestErrorAnswerCarriesCode(t *testing.T) {
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
+
 	for _, code := range []protocol.Code{protocol.CodeForbidden, protocol.CodeBusy, protocol.CodeInternal} {
 		r := goCall(t.Context(), c, "x")
 		p.send(protocol.AppendReplyError(nil, p.call().Ref, code, "because", 70))
@@ -97,6 +107,7 @@ func TestFramesTheServerWouldRefuseAreNotSent(t *testing.T) {
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
+
 	deep := part.Payload(bytes.Repeat([]byte{0x91}, 20))
 	for name, payload := range map[string]any{
 		"too large": strings.Repeat("x", protocol.MaxFrameIn), "too deep": append(deep, 1),
@@ -106,6 +117,7 @@ func TestFramesTheServerWouldRefuseAreNotSent(t *testing.T) {
 			t.Errorf("%s: no error", name)
 		}
 	}
+
 	if err := c.Cast("echo:", "cast", 7); err != nil {
 		t.Fatal(err)
 	}
@@ -121,26 +133,31 @@ func TestOutstandingLimitHolds(t *testing.T) {
 	p.welcome("s1", false) // the server allows 4 open calls
 	c := <-got
 	defer c.Abort()
+
 	var results []chan result
 	for range 4 {
 		results = append(results, goCall(t.Context(), c, "x"))
 	}
+
 	var refs []uint64
 	for range 4 {
 		refs = append(refs, p.call().Ref)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	fifth := goCall(ctx, c, "fifth")
 	cancel()
 	if err := (<-fifth).err; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "never sent") {
 		t.Fatalf("fifth: %v", err)
 	}
+
 	sixth := goCall(t.Context(), c, "sixth")
 	p.ok(refs[0], []byte{1})
 	call := p.call()
 	if string(call.Event) != "sixth" {
 		t.Fatalf("after a slot was free: %s", call.Event)
 	}
+
 	p.ok(call.Ref, []byte{1})
 	if r := <-sixth; r.err != nil {
 		t.Fatal(r.err)
@@ -148,6 +165,7 @@ func TestOutstandingLimitHolds(t *testing.T) {
 	for _, ref := range refs[1:] {
 		p.ok(ref, []byte{1})
 	}
+
 	for _, r := range results {
 		if a := <-r; a.err != nil {
 			t.Fatal(a.err)
@@ -163,6 +181,7 @@ func TestManyCallersOneConnection(t *testing.T) {
 	p.send(protocol.AppendWelcome(nil, protocol.Welcome{Player: "ann", Session: "s1", Limits: protocol.Limits{Outstanding: 4}})) // no rate
 	c := <-got
 	defer c.Abort()
+
 	go func() {
 		for b := range p.frames {
 			if call, ok := protocol.ParseCall(b); ok {
@@ -170,6 +189,7 @@ func TestManyCallersOneConnection(t *testing.T) {
 			}
 		}
 	}()
+
 	var wg sync.WaitGroup
 	for i := range 16 {
 		wg.Go(func() {
@@ -203,6 +223,7 @@ func TestMalformedFramesOfTheServerEndTheConnectionOnly(t *testing.T) {
 			p.welcome("s1", false)
 			c := <-got
 			defer c.Abort()
+
 			p.send(frame)
 			if err := <-lost; err == nil {
 				t.Fatal("no reason given")
@@ -224,6 +245,7 @@ func TestUnknownKindsAreIgnored(t *testing.T) {
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
+
 	p.send([]byte{0, 0, 0, 3, 0x92, 0x63, 0x01}) // a frame of the unknown kind 99
 	r := goCall(t.Context(), c, "x")
 	p.ok(p.call().Ref, []byte{1})
@@ -238,9 +260,11 @@ func TestDialErrors(t *testing.T) {
 			t.Errorf("%s: no error", name)
 		}
 	}
+
 	if _, err := Dial(t.Context(), nil, Options{Name: "ann"}); err == nil {
 		t.Error("no addresses: no error")
 	}
+
 	s := serveTCP(t)
 	done := make(chan error, 1)
 	go func() {
@@ -251,6 +275,7 @@ func TestDialErrors(t *testing.T) {
 	if h := p.hello(); h.Token != "old" || h.HasName {
 		t.Fatalf("hello %+v", h)
 	}
+
 	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, Reason: "yesterday", RetryMS: -1}))
 	err := <-done
 	wantCode(t, err, protocol.CodeExpiredToken)
@@ -265,6 +290,7 @@ func TestTLSWantsATrustedServer(t *testing.T) {
 	s.accept().conn.Close() // close the connection instead of answering the TLS hello
 	s.accept()
 	cancel()
+
 	if err := <-done; err == nil || !strings.Contains(err.Error(), "last attempt") {
 		t.Fatalf("want the last attempt's error, got %v", err)
 	}

@@ -20,6 +20,7 @@ func startNode() (addrs []string, stop func()) {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- node.Run(ctx) }()
@@ -34,7 +35,8 @@ func Example() {
 	addrs, stop := startNode()
 	defer stop()
 
-	ctx, said := context.Background(), make(chan client.Push, 1)
+	ctx := context.Background()
+	said := make(chan client.Push, 1)
 	ann, err := client.Dial(ctx, addrs, client.Options{Name: "ann", OnPush: func(p client.Push) {
 		if p.Event == "said" {
 			said <- p
@@ -44,12 +46,14 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer ann.Close()
+
 	if _, err := ann.Join(ctx, "chat:lobby"); err != nil {
 		log.Fatal(err)
 	}
 	if _, err := ann.Call(ctx, "chat:lobby", "say", map[string]string{"text": "hello"}); err != nil {
 		log.Fatal(err)
 	}
+
 	var line struct{ From, Text string }
 	if err := (<-said).Payload.Decode(&line); err != nil {
 		log.Fatal(err)
@@ -69,6 +73,7 @@ func ExampleError() {
 		log.Fatal(err)
 	}
 	defer ann.Close()
+
 	_, err = ann.Call(ctx, "chess:1", "move", nil)
 	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.Code == protocol.CodeNotFound {
 		fmt.Println("this server has no chess")

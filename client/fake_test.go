@@ -30,6 +30,7 @@ func serveTCP(t *testing.T) *fakeServer {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &fakeServer{t: t, addr: l.Addr().String(), peers: make(chan *peer, 16), stop: func() { l.Close() }}
 	go func() {
 		for {
@@ -40,6 +41,7 @@ func serveTCP(t *testing.T) *fakeServer {
 			s.peers <- newPeer(t, conn)
 		}
 	}()
+
 	t.Cleanup(s.stop)
 	return s
 }
@@ -79,21 +81,25 @@ func newPeer(t *testing.T, conn net.Conn) *peer {
 	p := &peer{t: t, conn: conn, frames: make(chan []byte, 1024), greeting: make(chan []byte, 1)}
 	go func() {
 		defer close(p.frames)
+
 		var last protocol.Kind
 		for {
 			var head [4]byte
 			if _, err := io.ReadFull(conn, head[:]); err != nil {
 				return
 			}
+
 			body := make([]byte, int(head[1])<<16|int(head[2])<<8|int(head[3]))
 			if _, err := io.ReadFull(conn, body); err != nil {
 				return
 			}
+
 			kind, _ := protocol.FrameKind(body)
 			if kind == protocol.KindPing && last == protocol.KindHello {
 				p.greeting <- body
 				continue
 			}
+
 			last = kind
 			p.frames <- body
 			if kind == protocol.KindBye && !p.ignoresBye {
@@ -101,6 +107,7 @@ func newPeer(t *testing.T, conn net.Conn) *peer {
 			}
 		}
 	}()
+
 	t.Cleanup(func() { conn.Close() })
 	return p
 }
@@ -184,6 +191,7 @@ func dial(t *testing.T, o Options, addrs ...string) chan *Client {
 	if o.Tokens == nil {
 		o.Name = "ann"
 	}
+
 	out := make(chan *Client, 1)
 	go func() {
 		c, err := Dial(t.Context(), addrs, o)

@@ -21,6 +21,7 @@ func TestOpenCallsAreSentAgainUnderTheirRefs(t *testing.T) {
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
+
 	<-up
 	a := goCall(t.Context(), c, "a")
 	first := p.call()
@@ -35,11 +36,13 @@ func TestOpenCallsAreSentAgainUnderTheirRefs(t *testing.T) {
 	if u := <-up; !u.Resumed || u.Missed[""] || len(u.Missed) != 1 {
 		t.Fatalf("connected %+v", u)
 	}
+
 	for _, want := range []protocol.Call{first, second} {
 		if again := p.call(); again.Ref != want.Ref || string(again.Event) != string(want.Event) {
 			t.Fatalf("sent again: %d %s, want %d %s", again.Ref, again.Event, want.Ref, want.Event)
 		}
 	}
+
 	p.ok(first.Ref, []byte{1})
 	p.ok(second.Ref, []byte{2})
 	for _, r := range []chan result{a, b} {
@@ -47,6 +50,7 @@ func TestOpenCallsAreSentAgainUnderTheirRefs(t *testing.T) {
 			t.Fatal(out.err)
 		}
 	}
+
 	if n := c.Stats().Resent; n != 2 {
 		t.Fatalf("resent %d", n)
 	}
@@ -60,6 +64,7 @@ func TestLostSessionFailsWhatWasSentAndSendsWhatWasNot(t *testing.T) {
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
+
 	sent := goCall(t.Context(), c, "sent")
 	p.call()
 	p.conn.Close()
@@ -67,14 +72,17 @@ func TestLostSessionFailsWhatWasSentAndSendsWhatWasNot(t *testing.T) {
 	p = s.accept()
 	unsent := goCall(t.Context(), c, "unsent")
 	awaitOpen(t, c, 2)
+
 	if h := p.welcome("s2", false); h.Session != "s1" {
 		t.Fatalf("asked for session %q", h.Session)
 	}
+
 	wantErr(t, (<-sent).err, ErrSessionLost)
 	call := p.call()
 	if string(call.Event) != "unsent" {
 		t.Fatalf("got %s", call.Event)
 	}
+
 	p.ok(call.Ref, []byte{1})
 	if r := <-unsent; r.err != nil {
 		t.Fatal(r.err)
@@ -88,13 +96,16 @@ func TestLostSessionFailsWhatWasSentAndSendsWhatWasNot(t *testing.T) {
 // of the app, and never has more than four calls open.
 func TestLostSessionJoinsAgain(t *testing.T) {
 	s := serveTCP(t)
-	lost, states, down := make(chan TopicLost, 9), make(chan string, 9), make(chan error, 9)
+	lost := make(chan TopicLost, 9)
+	states := make(chan string, 9)
+	down := make(chan error, 9)
 	got := dial(t, Options{OnTopicLost: func(l TopicLost) { lost <- l }, OnPush: func(p Push) { states <- p.Event + " " + p.Topic },
 		OnDisconnect: func(err error) { down <- err }}, s.addr)
 	p := s.accept()
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
+
 	state := part.NewMap().Int("offset", 7).Payload()
 	for i := range 6 {
 		done := make(chan error, 1)
@@ -104,21 +115,25 @@ func TestLostSessionJoinsAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	p.conn.Close()
 	<-down
 	p = s.accept()
 	said := goCall(t.Context(), c, "say")
 	awaitOpen(t, c, 1)
 	p.welcome("s2", false)
+
 	var open []protocol.Call
 	for range 4 {
 		open = append(open, p.call())
 	}
+
 	select {
 	case <-p.frames:
 		t.Fatal("a fifth open call")
 	case <-time.After(20 * time.Millisecond):
 	}
+
 	for i := range 7 {
 		call := open[0]
 		if want := "join chat:" + strconv.Itoa(i); i < 6 && string(call.Event)+" "+string(call.Topic) != want {
@@ -129,23 +144,28 @@ func TestLostSessionJoinsAgain(t *testing.T) {
 		} else {
 			p.ok(call.Ref, state)
 		}
-		if open = open[1:]; i < 3 {
+		open = open[1:]
+		if i < 3 {
 			open = append(open, p.call())
 		}
 	}
+
 	if r := <-said; r.err != nil {
 		t.Fatal(r.err)
 	}
+
 	l := <-lost
 	wantCode(t, l.Err, protocol.CodeForbidden)
 	if l.Topic != "chat:2" {
 		t.Fatalf("lost %s", l.Topic)
 	}
+
 	for _, i := range []string{"0", "1", "3", "4", "5"} {
 		if got := <-states; got != "state chat:"+i {
 			t.Fatalf("got %s, want the state of chat:%s", got, i)
 		}
 	}
+
 	if n := queued(c); n != 0 {
 		t.Fatalf("%d slots still taken", n)
 	}
@@ -158,6 +178,7 @@ func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
+
 	var refs []uint64
 	for range 4 {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -168,9 +189,11 @@ func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
 			t.Fatalf("given up: %v", err)
 		}
 	}
+
 	if n := queued(c); n != 4 {
 		t.Fatalf("%d slots taken, want 4: the server has the calls open", n)
 	}
+
 	p.ok(refs[0], []byte{1})
 	r := goCall(t.Context(), c, "next")
 	call := p.call()
@@ -181,6 +204,7 @@ func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
 	if again := p.call(); again.Ref != call.Ref {
 		t.Fatalf("ref %d sent again, want %d alone", again.Ref, call.Ref)
 	}
+
 	p.ok(call.Ref, []byte{1})
 	if a := <-r; a.err != nil {
 		t.Fatal(a.err)
@@ -192,12 +216,14 @@ func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
 
 func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 	s := serveTCP(t)
-	pushes, gaps := make(chan Push, 64), make(chan Gap, 64)
+	pushes := make(chan Push, 64)
+	gaps := make(chan Gap, 64)
 	got := dial(t, Options{OnPush: func(p Push) { pushes <- p }, OnGap: func(g Gap) { gaps <- g }}, s.addr)
 	p := s.accept()
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
+
 	join := func(topic string, offset int64) {
 		t.Helper()
 		done := make(chan error, 1)
@@ -211,12 +237,14 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	next := func(topic string, offset uint64) {
 		t.Helper()
 		if got := <-pushes; got.Topic != topic || got.Offset != offset {
 			t.Fatalf("push %s %d, want %s %d", got.Topic, got.Offset, topic, offset)
 		}
 	}
+
 	join("chat:a", 5)
 	p.push("chat:a", 5) // not new: it is the offset of the join
 	p.push("chat:a", 6)
@@ -227,9 +255,11 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 	next("chat:a", 0)
 	next("", 3)
 	p.push("chat:a", 9)
+
 	if g := <-gaps; g != (Gap{Topic: "chat:a", From: 7, To: 8}) {
 		t.Fatalf("gap %+v", g)
 	}
+
 	next("chat:a", 9)
 	join("chat:b", 0)
 	p.conn.Close()
@@ -241,6 +271,7 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 		want) {
 		t.Fatalf("seen %v, want %v", h.Seen, want)
 	}
+
 	p.push("chat:a", 9)
 	p.push("chat:a", 10)
 	p.push("chat:b", 44) // after missed pushes any offset is accepted, and it is not a gap
@@ -249,6 +280,7 @@ func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
 	join("chat:b", 2) // lower than the last offset: the room's stream has started again
 	p.push("chat:b", 3)
 	next("chat:b", 3)
+
 	if n := c.Stats(); n.Gaps != 1 || n.Duplicates != 3 || len(gaps) != 0 {
 		t.Fatalf("stats %+v", n)
 	}
@@ -269,11 +301,13 @@ func TestSeenFitsIntoAHello(t *testing.T) {
 	for i := range maxStreams {
 		st.recordPushOffset([]byte("trivia:"+strings.Repeat("x", 50)+string(rune('a'+i%26))+string(rune('a'+i/26))), 1<<60)
 	}
+
 	st.recordPushOffset(nil, 7) // one topic more than the client remembers
 	delete(st, st.anyTopic())
 	st.recordPushOffset(nil, 7)
 	h := protocol.Hello{V: 1, HasToken: true, Token: strings.Repeat("t", 1000), Session: strings.Repeat("s", 64)}
 	h.Seen = st.offsetsForHello(1064)
+
 	if n := len(protocol.AppendHello(nil, h)) - 4; n > protocol.MaxFrameHello || n < protocol.MaxFrameHello/2 {
 		t.Fatalf("hello of %d bytes", n)
 	}
@@ -290,12 +324,14 @@ func (s topicOffsets) anyTopic() string {
 }
 
 func TestGoawayEndsOrMoves(t *testing.T) {
-	a, b := serveTCP(t), serveTCP(t)
+	a := serveTCP(t)
+	b := serveTCP(t)
 	got := dial(t, Options{}, a.addr)
 	p := a.accept()
 	p.welcome("s1", false)
 	c := <-got
 	defer c.Abort()
+
 	open := goCall(t.Context(), c, "x")
 	p.call()
 	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeDraining, Reason: "drain", RetryMS: 1, Addrs: []string{b.addr}}))
@@ -303,9 +339,11 @@ func TestGoawayEndsOrMoves(t *testing.T) {
 	p = b.accept()
 	p.welcome("s1", true)
 	p.ok(p.call().Ref, []byte{1})
+
 	if r := <-open; r.err != nil {
 		t.Fatal(r.err)
 	}
+
 	open = goCall(t.Context(), c, "y")
 	p.call()
 	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "elsewhere", RetryMS: -1}))
@@ -319,12 +357,14 @@ func TestGoawayEndsOrMoves(t *testing.T) {
 func TestCloseFromACallbackAndNoCallbackAfterIt(t *testing.T) {
 	s := serveTCP(t)
 	var c *Client
-	ready, calls := make(chan struct{}), make(chan int, 8)
+	ready := make(chan struct{})
+	calls := make(chan int, 8)
 	got := dial(t, Options{OnPush: func(p Push) {
 		<-ready
 		calls <- int(p.Offset)
 		c.Close()
 	}}, s.addr)
+
 	p := s.accept()
 	p.welcome("s1", false)
 	c = <-got
@@ -336,6 +376,7 @@ func TestCloseFromACallbackAndNoCallbackAfterIt(t *testing.T) {
 	<-r
 	close(ready)
 	<-c.Done()
+
 	if n := <-calls; n != 1 || len(calls) != 0 {
 		t.Fatalf("callbacks after Close: %d", len(calls))
 	}

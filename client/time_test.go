@@ -32,12 +32,14 @@ func TestRetryableCodesAreRetriedUnderTheSameRef(t *testing.T) {
 		r := goCall(t.Context(), c, "x")
 		ref := p.call().Ref
 		p.send(protocol.AppendReplyError(nil, ref, protocol.CodeRateLimited, "slow down", 700))
+
 		if again := p.call(); again.Ref != ref {
 			t.Fatalf("retried as %d, want %d", again.Ref, ref)
 		}
 		if d := time.Since(begin); d < 700*time.Millisecond || d > 900*time.Millisecond {
 			t.Fatalf("retried after %v, the server said 700 ms", d)
 		}
+
 		p.send(protocol.AppendReplyError(nil, ref, protocol.CodeMoved, "", -1))
 		p.call()
 		p.ok(ref, []byte{1})
@@ -47,6 +49,7 @@ func TestRetryableCodesAreRetriedUnderTheSameRef(t *testing.T) {
 		if n := c.Stats().Retries; n != 2 {
 			t.Fatalf("%d retries", n)
 		}
+
 		r = goCall(t.Context(), c, "poison")
 		p.send(protocol.AppendReplyError(nil, p.call().Ref, protocol.CodeInternal, "panic", 10))
 		wantCode(t, (<-r).err, protocol.CodeInternal)
@@ -57,6 +60,7 @@ func TestRetriesEndWithTheContext(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, c *Client, _ *fakeServer, p *peer) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
+
 		begin := time.Now()
 		r := goCall(ctx, c, "x")
 		for {
@@ -70,6 +74,7 @@ func TestRetriesEndWithTheContext(t *testing.T) {
 			}
 			break
 		}
+
 		if d := time.Since(begin); d > 2*time.Second {
 			t.Fatalf("ended after %v", d)
 		}
@@ -107,16 +112,19 @@ func TestPingIsAnsweredAndSilenceFound(t *testing.T) {
 		if v, ok := protocol.ParsePong(p.read()); !ok || v[0] != 0x2a {
 			t.Fatalf("pong %x %v", v, ok)
 		}
+
 		begin := time.Now()
 		sent, ok := protocol.ParsePing(p.read())
 		if !ok || time.Since(begin) != 15*time.Second {
 			t.Fatalf("own ping after %v", time.Since(begin))
 		}
+
 		p.send(protocol.AppendPong(nil, sent)) // the server is alive, so the client starts to wait anew
 		begin = time.Now()
 		if _, ok := protocol.ParsePing(p.read()); !ok || time.Since(begin) != 15*time.Second {
 			t.Fatalf("second ping after %v", time.Since(begin))
 		}
+
 		p.ended()
 		if d := time.Since(begin); d != 30*time.Second {
 			t.Fatalf("given up after %v, want two heartbeats", d)
@@ -153,14 +161,17 @@ func TestALatePong(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		p.send(pong)
 		sent, _ = protocol.ParsePing(<-p.greeting)
+
 		if off := time.Until(c.ServerTime()).Abs(); off > slowPong {
 			t.Errorf("the clock is off by %v", off)
 		}
+
 		p.send(protocol.AppendServerPong(nil, sent, time.Now().UnixMilli()))
 		synctest.Wait()
 		if off := time.Until(c.ServerTime()); off != 0 || c.Latency() != 0 {
 			t.Errorf("after the second PONG: off by %v, latency %v", off, c.Latency())
 		}
+
 		sent, _ = protocol.ParsePing(<-p.greeting) // after a heartbeat of silence; a full uplink delays this PING and the next one
 		for range 2 {
 			time.Sleep(4 * time.Second)
@@ -203,13 +214,16 @@ func TestReconnectBacksOff(t *testing.T) {
 			}
 			return up(ctx, addr)
 		}}, "one")
+
 		p := s.accept()
 		p.welcome("s1", false)
 		c := <-got
 		defer c.Abort()
+
 		refuse = true
 		p.conn.Close()
 		s.accept().welcome("s1", true)
+
 		for i := 1; i < len(at); i++ {
 			d := at[i].Sub(at[i-1])
 			top := min(50*time.Millisecond<<i, 5*time.Second)
@@ -217,6 +231,7 @@ func TestReconnectBacksOff(t *testing.T) {
 				t.Errorf("pause %d was %v, want %v to %v", i, d, top/2, top)
 			}
 		}
+
 		if len(at) != 12 {
 			t.Fatalf("%d attempts", len(at))
 		}
@@ -267,21 +282,26 @@ func TestSlowCallbackStopsReadingAndLosesNothing(t *testing.T) {
 				p.push("", i+1)
 			}
 		}()
+
 		time.Sleep(time.Second)
 		c.mu.Lock()
 		read := c.seen.lastOffset("")
 		c.mu.Unlock()
+
 		if read > 6 {
 			t.Fatalf("%d pushes read with a queue of 4", read)
 		}
+
 		close(gate)
 		time.Sleep(time.Second)
 		synctest.Wait()
+
 		for i, offset := range seen {
 			if offset != uint64(i+1) {
 				t.Fatalf("order %v", seen)
 			}
 		}
+
 		if len(seen) != 20 {
 			t.Fatalf("%d of 20 pushes", len(seen))
 		}
@@ -322,6 +342,7 @@ func TestASlowNodeIsNotPestered(t *testing.T) {
 			}
 			return sent
 		}
+
 		r := goCall(t.Context(), c, "slow")
 		ref := p.call().Ref
 		sent := pingAfter(replyTimeout)
@@ -335,7 +356,9 @@ func TestASlowNodeIsNotPestered(t *testing.T) {
 		p.call()
 		pingAfter(replyTimeout)
 		begin := time.Now()
-		if p.ended(); time.Since(begin) != slowReplyTimeout {
+		p.ended()
+
+		if time.Since(begin) != slowReplyTimeout {
 			t.Errorf("the client left %v after its ping", time.Since(begin))
 		}
 	})

@@ -22,6 +22,7 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 		}
 	}
+
 	read := func(file string) string {
 		b, err := os.ReadFile(file)
 		if err != nil {
@@ -29,11 +30,14 @@ func TestAlerts(t *testing.T) {
 		}
 		return string(b)
 	}
-	tests, runbook := read("prometheus/alerts_test.yml"), read("../docs/runbook.md")
+
+	tests := read("prometheus/alerts_test.yml")
+	runbook := read("../docs/runbook.md")
 	names := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(read("prometheus/alerts.yml"), -1)
 	if len(names) < 10 {
 		t.Fatalf("%d alerts found", len(names))
 	}
+
 	for _, n := range names {
 		if !strings.Contains(tests, `alertname="`+n[1]+`"`) {
 			t.Errorf("%s fires in no test", n[1])

@@ -69,16 +69,19 @@ func (s *stack) agree(want int, nodes ...int) error {
 		if err := s.gamed(n, &members, "members"); err != nil {
 			return err
 		}
+
 		alive := 0
 		for _, m := range members {
 			if m.State == "alive" {
 				alive++
 			}
 		}
+
 		var tab table
 		if err := s.gamed(n, &tab, "table"); err != nil {
 			return err
 		}
+
 		got := fmt.Sprint(tab.Term, " ", tab.Hash)
 		if hash == "" {
 			hash = got
@@ -104,9 +107,11 @@ func (s *stack) testLocked(t *testing.T) {
 			t.Errorf("%s is %s, want %s", format, got, want)
 		}
 	}
+
 	if out, err := s.try("docker", "exec", c, "/bin/sh", "-c", "true"); err == nil {
 		t.Errorf("there is a shell in the image: %s", out)
 	}
+
 	ports := s.run("docker", "port", c)
 	for line := range strings.Lines(ports) {
 		if !strings.Contains(line, "127.0.0.1:") {
@@ -127,37 +132,45 @@ func (s *stack) testMetrics(t *testing.T) {
 	if len(files) == 0 {
 		t.Fatal("no dashboards")
 	}
+
 	for _, f := range files {
 		b, err := os.ReadFile(f)
 		if err != nil || !json.Valid(b) {
 			t.Errorf("%s: %v", f, err)
 		}
 	}
+
 	ctx, stop := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer stop()
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.admin[0]+"/metrics", http.NoBody)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer http.DefaultClient.CloseIdleConnections()
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
 		t.Fatalf("/metrics: %s %v", resp.Status, err)
 	}
+
 	for _, f := range append(files, "prometheus/alerts.yml") {
 		text, err := os.ReadFile(f)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		names := metric.FindAllString(string(text), -1)
 		if len(names) == 0 {
 			t.Errorf("no metric is named in %s", f)
 		}
+
 		for _, name := range names {
 			if name == "gamed_node_certificate_not_after_seconds" { // only nodes with certificates have it; see TestComposeSecure
 				continue
@@ -166,6 +179,7 @@ func (s *stack) testMetrics(t *testing.T) {
 				t.Errorf("%s names %s, which a node does not have", f, name)
 			}
 		}
+
 		for _, m := range label.FindAllStringSubmatch(string(text), -1) {
 			for value := range strings.SplitSeq(m[3], "|") {
 				if series := fmt.Sprintf(`(?m)^%s\{.*\b%s="%s"`, m[1], m[2], value); !regexp.MustCompile(series).Match(body) {
@@ -188,6 +202,7 @@ func (s *stack) player(t *testing.T, name string, at int, pushes chan client.Pus
 	if err != nil {
 		t.Fatalf("%s: %v", name, err)
 	}
+
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -220,10 +235,12 @@ func awaitPush(t *testing.T, pushes chan client.Push, event string) client.Push 
 
 func (s *stack) testChat(t *testing.T) {
 	heard := make(chan client.Push, 64)
-	ann, bob := s.player(t, "ann", 0, nil), s.player(t, "bob", 1, heard)
+	ann := s.player(t, "ann", 0, nil)
+	bob := s.player(t, "bob", 1, heard)
 	if ann.Node() == bob.Node() {
 		t.Fatalf("both are on %s", ann.Node())
 	}
+
 	call(t, ann, "chat:lobby", "join", nil)
 	call(t, bob, "chat:lobby", "join", nil)
 	said := call(t, ann, "chat:lobby", "say", part.NewMap().Text("text", "hi there"))
@@ -241,12 +258,15 @@ func (s *stack) testShow(t *testing.T) {
 	var pushes []chan client.Push
 	for i := range 6 {
 		ch := make(chan client.Push, 256)
-		crowd, pushes = append(crowd, s.player(t, fmt.Sprintf("guest-%d", i), i%3, ch)), append(pushes, ch)
+		crowd = append(crowd, s.player(t, fmt.Sprintf("guest-%d", i), i%3, ch))
+		pushes = append(pushes, ch)
 		call(t, crowd[i], topic, "join", nil)
 	}
+
 	question := map[string]any{"text": "Two and two?", "choices": []string{"three", "four"}, "answer": 1, "seconds": 120}
 	call(t, host, topic, "open", map[string]any{"questions": []any{question}, "prize": 100, "pause": 0})
 	call(t, host, topic, "start", nil)
+
 	for i, c := range crowd {
 		q := awaitPush(t, pushes[i], "question").Payload.Fields()
 		if q.Int("q") != 1 || q.Int("of") != 1 {
@@ -254,6 +274,7 @@ func (s *stack) testShow(t *testing.T) {
 		}
 		call(t, c, topic, "answer", part.NewMap().Int("q", 1).Int("choice", int64(i%2))) // every second player answers correctly
 	}
+
 	call(t, host, topic, "close", nil)
 	for i := range crowd {
 		r := awaitPush(t, pushes[i], "result").Payload.Fields()
@@ -266,6 +287,7 @@ func (s *stack) testShow(t *testing.T) {
 			t.Fatalf("winners: %d get %d", w.Int("count"), w.Int("share"))
 		}
 	}
+
 	for i, c := range crowd {
 		b := call(t, c, "bank:", "balance", nil)
 		if want := int64(33 * (i % 2)); b.Int("balance") != want {
@@ -289,6 +311,7 @@ func (s *stack) ownedBy(t *testing.T, n int, prefix string) string {
 			return name
 		}
 	}
+
 	t.Fatalf("%s owns none of a hundred players", s.node(n))
 	return ""
 }
@@ -301,9 +324,11 @@ func (s *stack) testKill(t *testing.T) {
 	for _, c := range []*client.Client{moved, stays} {
 		call(t, c, "bank:", "deposit", part.NewMap().Int("amount", 7))
 	}
+
 	victim := s.container(1)
 	begin := time.Now()
 	s.run("docker", "kill", victim) // returns when the process is gone
+
 	for _, c := range []*client.Client{moved, stays} {
 		account := call(t, c, "bank:", "balance", nil)
 		d := time.Since(begin)
@@ -312,12 +337,14 @@ func (s *stack) testKill(t *testing.T) {
 		}
 		t.Logf("%s goes on %v after the kill, at %s", c.Player(), d.Round(time.Millisecond), c.Node())
 	}
+
 	if moved.Stats().Connects < 2 || moved.Node() == s.node(1) {
 		t.Errorf("moved is at %s after %d connects", moved.Node(), moved.Stats().Connects)
 	}
 	if n := stays.Stats().Connects; n != 1 {
 		t.Errorf("a player of another node connected %d times", n)
 	}
+
 	s.await(time.Minute, "one table on the other two", func() error { return s.agree(2, 0, 2) })
 	s.run("docker-compose", "-p", s.project, "up", "--detach", s.node(1))
 	s.await(time.Minute, "the node back in", func() error { return errors.Join(s.health(1, "healthy"), s.agree(3, 0, 1, 2)) })
@@ -333,6 +360,7 @@ func (s *stack) testRestart(t *testing.T) {
 	s.await(time.Minute, "the cluster back", func() error {
 		return errors.Join(s.health(0, "healthy"), s.health(1, "healthy"), s.health(2, "healthy"), s.agree(3, 0, 1, 2))
 	})
+
 	account := call(t, s.player(t, "restart-ann", 1, nil), "bank:", "balance", nil)
 	if b := account.Int("balance"); b != 7 {
 		t.Errorf("an account has %d after the restart, want 7", b)

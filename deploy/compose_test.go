@@ -67,6 +67,7 @@ func startStack(t *testing.T, env ...string) *stack {
 	s := newStack(t, env...)
 	s.makeImage()
 	s.make("up", "--old-file=build", "--old-file=image")
+
 	if size, err := strconv.Atoi(s.run("docker", "image", "inspect", "--format", "{{.Size}}", s.image)); err != nil || size > maxImage {
 		t.Errorf("the image has %d bytes, the limit is %d (%v)", size, maxImage, err)
 	}
@@ -83,6 +84,7 @@ func newStack(t *testing.T, env ...string) *stack {
 	s.image = "gamed:" + s.project
 	s.env = append(os.Environ(), "GAMED_IMAGE="+s.image, "COMPOSE_PROJECT_NAME="+s.project)
 	s.env = append(append(s.env, "RELEASE_FLAGS="), env...) // with those flags all packages would be compiled again
+
 	for i := range 6 {
 		free := strconv.Itoa(port.Free(t))
 		addr := "127.0.0.1:" + free
@@ -94,6 +96,7 @@ func newStack(t *testing.T, env ...string) *stack {
 			s.env = append(s.env, fmt.Sprintf("GAMED_ADMIN_PORT_%d=%s", i-2, free))
 		}
 	}
+
 	s.removeAtEnd()
 	return s
 }
@@ -124,12 +127,15 @@ docker-compose -p "$0" --profile more down --volumes --timeout 0 && { docker ima
 	t, cmd := s.t, exec.Command("sh", "-c", script, s.project)
 	cmd.Env = s.env
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // a signal to the test's process group must not reach the shell
-	said, err := os.CreateTemp("", "gamed-remove-")      // a file, because a pipe would break with the test process
+
+	said, err := os.CreateTemp("", "gamed-remove-") // a file, because a pipe would break with the test process
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_ = os.Remove(said.Name()) // it can be read as long as it is open
-	cmd.Stdout, cmd.Stderr = said, said
+	cmd.Stdout = said
+	cmd.Stderr = said
 	in, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -137,6 +143,7 @@ docker-compose -p "$0" --profile more down --volumes --timeout 0 && { docker ima
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := s.try("docker-compose", "-p", s.project, "logs", "--no-color", "--tail=60")
@@ -164,10 +171,12 @@ func (s *stack) container(n int) string {
 func (s *stack) try(name string, args ...string) (string, error) {
 	ctx, stop := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer stop()
+
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = s.env
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
+
 	out, err := cmd.Output()
 	if err != nil {
 		return string(out) + stderr.String(), fmt.Errorf("%s %s: %w", name, strings.Join(args, " "), err)

@@ -43,10 +43,13 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 	var stopLast context.CancelFunc
 	for _, name := range []string{"a", "b", "c", "d"} {
 		n, stop := startNode(t, name, join)
-		nodes, stopLast = append(nodes, n), stop
+		nodes = append(nodes, n)
+		stopLast = stop
 		targets, join = append(targets, n.Addrs().Admin), append(join, n.Addrs().Gossip)
 	}
-	page, s := prometheus(t, "500ms", targets), &stack{t: t}
+
+	page := prometheus(t, "500ms", targets)
+	s := &stack{t: t}
 	expect := func(what string, links int, want ...string) {
 		t.Helper()
 		s.await(time.Minute, fmt.Sprint(what, " ", want), func() error {
@@ -58,6 +61,7 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 			return err
 		})
 	}
+
 	cut := func(on bool) {
 		for _, x := range nodes[:2] {
 			for _, y := range nodes[2:] {
@@ -66,11 +70,13 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 			}
 		}
 	}
+
 	expect("all is well", 16)
 	checkDashboard(t, page)
 	for i := range s.players {
 		s.players[i] = nodes[i].Addrs().Players
 	}
+
 	s.await(time.Minute, "a commit in the histogram", func() error {
 		_ = s.player(t, "ann", 0, nil).Close() // a login changes the player's state
 		found, err := query(page, "gamed_replica_commit_seconds_sum > 0")
@@ -79,6 +85,7 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 		}
 		return err
 	})
+
 	cut(true)
 	expect("split 2|2", 8, "ClusterSplit", "NodeCutOff", "NodeNotReady") // the side with one voter sends its players away
 	cut(false)
@@ -101,6 +108,7 @@ func checkDashboard(t *testing.T, page string) {
 	if err = errors.Join(err, json.Unmarshal(text, &board)); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, p := range board.Panels {
 		for _, target := range p.Targets {
 			if _, err := query(page, target.Expr); err != nil {
@@ -114,12 +122,18 @@ func checkDashboard(t *testing.T, page string) {
 func startNode(t *testing.T, name string, join []string) (*node.Node, context.CancelFunc) {
 	t.Helper()
 	cfg := config.Default()
-	cfg.Node, cfg.Join = name, join
-	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Node = name
+	cfg.Join = join
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Mesh = "127.0.0.1:0"
+	cfg.Gossip = "127.0.0.1:0"
+	cfg.Admin = "127.0.0.1:0"
+
 	n, err := node.New(node.Options{Config: cfg, Version: "v1.0.0", Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
@@ -135,18 +149,21 @@ func query(page, expr string) (names []string, err error) {
 		return nil, err
 	}
 	defer res.Body.Close()
+
 	var answer struct {
 		Error string
 		Data  struct {
 			Result []struct{ Metric map[string]string }
 		}
 	}
+
 	if err := json.NewDecoder(res.Body).Decode(&answer); err != nil || answer.Error != "" {
 		return nil, errors.Join(err, errors.New(answer.Error))
 	}
 	for _, r := range answer.Data.Result {
 		names = append(names, r.Metric["alertname"])
 	}
+
 	slices.Sort(names)
 	return names, nil
 }
@@ -155,7 +172,9 @@ func query(page, expr string) (names []string, err error) {
 func prometheus(t *testing.T, delay string, targets []string) string {
 	t.Helper()
 	path := tier.RequireProgram(t, "prometheus", "prometheus")
-	dir, addr := t.TempDir(), fmt.Sprint("127.0.0.1:", port.Free(t))
+	dir := t.TempDir()
+	addr := fmt.Sprint("127.0.0.1:", port.Free(t))
+
 	rules, err := os.ReadFile("prometheus/alerts.yml")
 	rules = regexp.MustCompile(`for: \w+`).ReplaceAll(rules, []byte("for: "+delay))
 	settings := fmt.Sprintf(`{global: {scrape_interval: 500ms, evaluation_interval: 500ms}, rule_files: [alerts.yml],
@@ -164,6 +183,7 @@ func prometheus(t *testing.T, delay string, targets []string) string {
 		os.WriteFile(dir+"/prometheus.yml", []byte(settings), 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.CommandContext(t.Context(), path, "--config.file="+dir+"/prometheus.yml",
 		"--storage.tsdb.path="+dir+"/data",
 		"--web.listen-address="+addr, "--log.level=error")
@@ -171,6 +191,7 @@ func prometheus(t *testing.T, delay string, targets []string) string {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context has killed it
 	(&stack{t: t}).await(time.Minute, "the first scrape", func() error {
 		up, err := query("http://"+addr, "up == 1")

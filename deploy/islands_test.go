@@ -20,12 +20,14 @@ func TestComposeIslands(t *testing.T) {
 	s := newStack(t, "COMPOSE_FILE=docker-compose.islands.yml")
 	s.makeImage()
 	s.run("docker-compose", "up", "--detach")
+
 	s.await(time.Minute, "five healthy containers", func() error {
 		if got := s.run("docker", "ps", "--quiet", "--filter", "health=healthy", "--filter", "name="+s.project); len(strings.Fields(got)) != 5 {
 			return fmt.Errorf("healthy are %q", got)
 		}
 		return nil
 	})
+
 	for _, addr := range s.players[1:] {
 		asked := make(chan struct{}, 1)
 		c, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: "ann", OnPush: func(p client.Push) {
@@ -33,12 +35,15 @@ func TestComposeIslands(t *testing.T) {
 				asked <- struct{}{}
 			}
 		}})
+
 		testkit.Must(t, err)
 		defer c.Close()
+
 		topic, err := c.Branch(t.Context(), "trivia:friday..4")
 		testkit.Must(t, err)
 		_, err = c.Join(t.Context(), topic)
 		testkit.Must(t, err)
+
 		go func() {
 			select {
 			case <-asked:
@@ -47,6 +52,7 @@ func TestComposeIslands(t *testing.T) {
 			}
 		}()
 	}
+
 	file := filepath.Join(t.TempDir(), "show.json")
 	testkit.Must(t, os.WriteFile(file, []byte(`[{"text":"?","choices":["a","b"],"answer":0,"seconds":5}]`), 0o600))
 	out := s.run("../bin/gamed", "show", "run", "friday..4", file, "--addr", s.players[0], "--prize=100", "--pause=0s", "--wait-players=2")

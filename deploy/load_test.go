@@ -16,6 +16,7 @@ func (s *stack) testLoadWithFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	// The kill comes first. On a busy machine the pause may last seconds, and then n2 would die as the only holder of its partitions.
 	faults, err := cluster.ParseFaults("500ms:kill n2; 1500ms:stop n3 300ms")
 	if err == nil {
@@ -24,8 +25,10 @@ func (s *stack) testLoadWithFaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := scenario.PlayBank(t.Context(), scenario.Site{Addrs: c.Addrs, Players: 40, Duration: 2 * time.Second, Faults: faults}, 0)
-	if testkit.Exact(t, r, err); r.Resume == nil {
+	testkit.Exact(t, r, err)
+	if r.Resume == nil {
 		t.Error("no player had to resume")
 	}
 }

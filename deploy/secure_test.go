@@ -33,6 +33,7 @@ func TestComposeSecure(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	env := []string{"SECURE=1", "GAMED_SECRETS=" + dir, "COMPOSE_FILE=docker-compose.secure.yml"}
+
 	s := &secureStack{startStack(t, env...), dir}
 	for _, step := range []struct {
 		name string
@@ -76,10 +77,12 @@ func (s *secureStack) members(n int) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%w: %s", err, out)
 	}
+
 	var members []member
 	if err := json.Unmarshal([]byte(out), &members); err != nil {
 		return 0, err
 	}
+
 	alive := 0
 	for _, m := range members {
 		if m.State == "alive" {
@@ -125,6 +128,7 @@ func (s *secureStack) testPlayers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(ca)
 	token := s.token(t, "ann")
@@ -133,27 +137,33 @@ func (s *secureStack) testPlayers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	if c.Player() != "ann" {
 		t.Errorf("the player is %s", c.Player())
 	}
+
 	for n := range 3 {
 		if f := call(t, c, "bank:", "deposit", part.NewMap().Int("amount", 5)); f.Int("balance") != int64(5*(n+1)) {
 			t.Errorf("balance %d", f.Int("balance"))
 		}
 	}
+
 	if _, err := client.Dial(t.Context(), s.players[:1], client.Options{Name: "ann", TLS: &tls.Config{RootCAs: pool},
 		DialTimeout: 5 * time.Second}); err == nil || !strings.Contains(err.Error(), string(protocol.CodeBadToken)) {
 		t.Errorf("with a name only: %v", err)
 	}
+
 	plain, err := net.Dial("tcp", s.players[0]) // not from the container's own loopback, so TLS is required
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer plain.Close()
+
 	_ = plain.SetDeadline(time.Now().Add(10 * time.Second))
 	if _, err := fmt.Fprintf(plain, "hello %s\n", token); err != nil {
 		t.Fatal(err)
 	}
+
 	b := make([]byte, 1000)
 	n, _ := plain.Read(b)
 	if !strings.Contains(string(b[:n]), string(protocol.CodeForbidden)) {
@@ -169,11 +179,13 @@ func (s *secureStack) testRotation(t *testing.T) {
 		if out, err := s.host("certs", "gossip-key", s.file("gossip.key"), step); err != nil {
 			t.Fatal(out, err)
 		}
+
 		s.run("sh", "secrets.sh", s.dir)
 		var before [3]float64
 		for n := range 3 {
 			before[n], _ = s.metric(t, n, read) // ignore the error: the sample exists only after the first reload
 		}
+
 		s.run("docker", hangUp...)
 		s.await(10*time.Second, "all have read the keys again after "+step, func() error {
 			for n := range 3 {
@@ -183,10 +195,12 @@ func (s *secureStack) testRotation(t *testing.T) {
 			}
 			return nil
 		})
+
 		if err := s.all(3)(); err != nil {
 			t.Fatalf("after %s: %v", step, err)
 		}
 	}
+
 	for n := range 3 {
 		if refused, err := s.metric(t, n, `gamed_cluster_gossip_refused_total{reason="key"}`); err != nil || refused > 0 {
 			t.Errorf("%s refused %v packets of the others: %v", s.node(n), refused, err)
@@ -201,25 +215,31 @@ func (s *secureStack) metric(t *testing.T, n int, name string) (float64, error) 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+s.admin[n]+"/metrics", http.NoBody)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
 	defer http.DefaultClient.CloseIdleConnections()
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return 0, err
 	}
 	defer resp.Body.Close()
+
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return 0, err
 	}
+
 	_, after, ok := strings.Cut(string(body), "\n"+name+" ")
 	if !ok {
 		return 0, fmt.Errorf("no %s: %s", name, resp.Status)
 	}
+
 	value, _, _ := strings.Cut(after, "\n")
 	return strconv.ParseFloat(value, 64)
 }
@@ -235,26 +255,31 @@ func (s *secureStack) testPrometheus(t *testing.T) {
 			t.Errorf("the service has no %s:\n%s", want, service)
 		}
 	}
+
 	text, err := os.ReadFile(filepath.Join("prometheus", config))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, name, ok := strings.Cut(string(text), "credentials_file: "+tokens)
 	if name, _, _ = strings.Cut(name, "\n"); !ok || name == "" {
 		t.Fatalf("%s names no token in %s", config, tokens)
 	}
 	file := filepath.Join(s.file("prometheus"), name)
+
 	// Prometheus runs as the user nobody
 	for path, want := range map[string]os.FileMode{file: 0o444, s.file("prometheus"): 0o755, s.dir: 0o700} {
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != want {
 			t.Errorf("%s: %v, want mode %v", path, err, want)
 		}
 	}
+
 	token, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer http.DefaultClient.CloseIdleConnections()
+
 	ask := func(method, url, token string) (int, string) {
 		t.Helper()
 		req, err := http.NewRequestWithContext(t.Context(), method, url, http.NoBody)
@@ -264,17 +289,20 @@ func (s *secureStack) testPrometheus(t *testing.T) {
 		if token != "" {
 			req.Header.Set("Authorization", "Bearer "+token)
 		}
+
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
+
 		body, err := io.ReadAll(resp.Body)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return resp.StatusCode, string(body)
 	}
+
 	bearer := strings.TrimSpace(string(token)) // the request that Prometheus sends
 	for n := range 3 {
 		page := "http://" + s.admin[n] + "/metrics"
@@ -286,6 +314,7 @@ func (s *secureStack) testPrometheus(t *testing.T) {
 			t.Errorf("%s without a token: %d", page, status)
 		}
 	}
+
 	if status, _ := ask(http.MethodPost, "http://"+s.admin[0]+"/api/v1/nodes/gamed-2/drain", bearer); status != http.StatusForbidden {
 		t.Errorf("it drains a node: %d", status)
 	}
@@ -300,13 +329,15 @@ func (s *secureStack) testSilence(t *testing.T) {
 	if len(said) < 2000 || !strings.Contains(said, "read again") {
 		t.Fatalf("%d bytes are no search", len(said))
 	}
+
 	for _, name := range []string{"gossip.key", "players.key", "gamed-1.key", "operator.token", "viewer.token"} {
 		text, err := os.ReadFile(s.file(name))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for l := range strings.Lines(string(text)) {
-			if l = strings.TrimSpace(l); len(l) > 15 && l[0] != '#' && l[0] != '-' && strings.Contains(said, l) {
+			l = strings.TrimSpace(l)
+			if len(l) > 15 && l[0] != '#' && l[0] != '-' && strings.Contains(said, l) {
 				t.Errorf("%s is shown", name)
 			}
 		}

@@ -33,7 +33,8 @@ func Example() {
 	}
 
 	w := gametest.New(t, game.Game{Name: "button", Room: game.RoomOf(game.On("press", press))})
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK("button:red", "join", nil)
 	bob.OK("button:red", "join", nil)
 	bob.OK("button:red", "press", nil)
@@ -54,6 +55,7 @@ func ExampleTask() {
 		}
 		return 100, nil
 	}}
+
 	buy := func(_ *wallet, c *game.PlayerContext, receipt string) (game.None, error) {
 		return game.None{}, verify.Start(c, purchase{receipt, c.Defer()})
 	}
@@ -86,6 +88,7 @@ func ExampleRoomContext_Collect() {
 		*hasVoted = true
 		return game.None{}, nil
 	}
+
 	end := func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
 		c.Collect("tea")
 		return game.None{}, nil
@@ -97,11 +100,13 @@ func ExampleRoomContext_Collect() {
 		Player: game.PlayerOf(game.On("vote", vote)),
 		Room:   game.RoomOf(game.On("end", end, game.Role("host")), game.OnTally(announce)),
 	})
+
 	host := w.Player("host")
 	host.OK("poll:", "join", nil)
 	for i := range 5 {
 		w.Player(fmt.Sprint("p", i)).OK("poll:", "vote", ballot{i % 2})
 	}
+
 	host.OK("poll:", "end", nil)
 	fmt.Println(host.Push("result"))
 	w.Player("late").Refused(protocol.CodeTooLate, "poll:", "vote", ballot{1})
@@ -117,7 +122,8 @@ func ExampleContext_Monitor() {
 	gone := func(_ *game.None, c *game.PlayerContext, d game.Down) { c.Push("gone", d.Of.Player+" "+d.Reason) }
 
 	w := gametest.New(t, game.Game{Name: "friends", Player: game.PlayerOf(game.On("follow", follow), game.OnDown(gone))})
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK("friends:", "follow", "bob")
 	bob.End()
 	fmt.Println(ann.Push("gone"))
@@ -142,6 +148,7 @@ func ExampleOnClose() {
 	payOut := func(s *table, c *game.RoomContext) {
 		prize.Deliver(c, game.Address{Player: s.Last, Topic: "pot:"}, s.Pot)
 	}
+
 	paid := func(coins *int, c *game.PlayerContext, amount int) error {
 		*coins += amount
 		c.Push("coins", *coins)
@@ -153,6 +160,7 @@ func ExampleOnClose() {
 		Room:   game.RoomOf(game.OnCreate(create), game.On("play", play, game.Anyone), game.OnClose(payOut)),
 		Player: game.PlayerOf(game.Receive(prize, paid)),
 	})
+
 	w.Player("ann").OK("pot:one", "play", nil)
 	w.Advance(2 * time.Hour)
 	fmt.Println(w.Player("ann").Push("coins"))

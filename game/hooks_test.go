@@ -51,13 +51,16 @@ func TestOnCreateRunsOncePerLife(t *testing.T) {
 		act("add", func(*game.RoomContext) {}),
 		act("close", (*game.RoomContext).Close),
 	)})
+
 	ann := w.Player("ann")
 	ann.Refused(protocol.CodeInvalid, "x:", "fail", nil)
 	ann.Refused(protocol.CodeInvalid, "x:", "get", 7)
 	ann.Refused(protocol.CodeNotFound, "x:", "guess", nil)
+
 	if w.State(room) != nil {
 		t.Fatal("refused calls have created the room")
 	}
+
 	var got []int64
 	for _, event := range []string{"get", "add", "get", "close", "get"} {
 		got = append(got, ann.OK("x:", event, nil).Int("count"))
@@ -71,26 +74,32 @@ func TestOnCreateRunsOncePerLife(t *testing.T) {
 // The state that OnClose would have paid out must not vanish because of a bug in OnClose.
 func TestAPartStaysUntilOnCloseSucceeds(t *testing.T) {
 	for _, who := range []game.Address{{Topic: "x:"}, {Player: "ann", Topic: "x:"}} {
-		isBroken, closed := true, 0
+		isBroken := true
+		closed := 0
 		onClose := func(s *counter) {
 			if isBroken {
 				panic("on purpose")
 			}
 			closed += s.Count
 		}
+
 		g := game.Game{Name: "x", Room: game.RoomOf(
 			act("close", (*game.RoomContext).Close), game.OnClose(func(s *counter, _ *game.RoomContext) { onClose(s) }))}
 		if who.Player != "" {
 			g.Player = game.PlayerOf(
 				act("close", (*game.PlayerContext).Close), game.OnClose(func(s *counter, _ *game.PlayerContext) { onClose(s) }))
 		}
+
 		w := gametest.New(t, g)
 		w.Player("ann").OK("x:", "close", nil)
-		if w.Crash(who); w.State(who) == nil {
+		w.Crash(who)
+		if w.State(who) == nil {
 			t.Fatalf("%v is deleted although OnClose panicked", who)
 		}
+
 		isBroken = false
-		if w.Advance(time.Minute); w.State(who) != nil || closed != 1 {
+		w.Advance(time.Minute)
+		if w.State(who) != nil || closed != 1 {
 			t.Errorf("%v: state %x after OnClose saw %d", who, w.State(who), closed)
 		}
 	}
@@ -105,6 +114,7 @@ func TestOnSession(t *testing.T) {
 			c.Push("bonus", s.Count)
 		}
 	}))})
+
 	ann := w.Player("ann")
 	ann.Drop()
 	ann.Resume() // the same session
@@ -113,6 +123,7 @@ func TestOnSession(t *testing.T) {
 	ann.Resume()
 	ann.Drop()
 	w.Advance(2 * time.Minute)
+
 	if want := []string{"x: 1 true true", "x: 2 false false", "x: 3 true true", "x: 4 false false"}; !slices.Equal(heard, want) {
 		t.Errorf("heard %q, want %q", heard, want)
 	}
@@ -124,11 +135,13 @@ func TestAPlayerPartLearnsEveryEndOfItsMembership(t *testing.T) {
 		Name: "x",
 		Room: game.RoomOf(act("expel", func(c *game.RoomContext) { c.Remove("ann") })),
 		Player: game.PlayerOf(game.OnLeave(func(_ *counter, c *game.PlayerContext) {
-			if left++; c.IsMember() {
+			left++
+			if c.IsMember() {
 				t.Error("still a member in OnLeave")
 			}
 		})),
 	})
+
 	ann := w.Player("ann")
 	for i, end := range []func(){
 		func() { ann.OK("x:", "leave", nil) },
@@ -137,7 +150,8 @@ func TestAPlayerPartLearnsEveryEndOfItsMembership(t *testing.T) {
 		ann.End,
 	} {
 		ann.OK("x:", "join", nil)
-		if end(); left != i+1 {
+		end()
+		if left != i+1 {
 			t.Fatalf("OnLeave ran %d times after %d ends", left, i+1)
 		}
 	}
@@ -150,7 +164,9 @@ func TestFind(t *testing.T) {
 			c.Push(player, []bool{err == nil, isConnected})
 		}),
 	)})
-	ann, bob := w.Player("ann"), w.Player("bob")
+
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	for _, change := range []func(){bob.Resume, bob.Drop, bob.End} {
 		change()
 		ann.OK("x:", "find", nil)
@@ -168,6 +184,7 @@ func TestRandFollowsTheSeed(t *testing.T) {
 		w.Seed(seed)
 		return w.Player("ann").OK("x:", "roll", nil).Int("count")
 	}
+
 	if first, again, other := roll(7), roll(7), roll(8); first != again || first == other {
 		t.Errorf("seeds 7, 7 and 8 rolled %d, %d and %d", first, again, other)
 	}
@@ -192,6 +209,7 @@ func TestCatchUpCostsTheRoomOneCallPerSecond(t *testing.T) {
 			}),
 		),
 	})
+
 	ann := w.Player("ann")
 	ann.SetLag(100 * time.Second) // the repeated call must keep its age
 	var got []int64
@@ -200,6 +218,7 @@ func TestCatchUpCostsTheRoomOneCallPerSecond(t *testing.T) {
 		ann.OK("x:", "add", nil)
 		got = append(got, ann.OK("x:", "get", nil).Int("count"))
 	}
+
 	if want := []int64{101, 101, 101, 104}; !slices.Equal(got, want) || briefs != 2 {
 		t.Errorf("got %v with %d briefs, want %v with 2", got, briefs, want)
 	}
@@ -217,6 +236,7 @@ func TestPeekLeavesARoundOpen(t *testing.T) {
 			}),
 		),
 	})
+
 	ann := w.Player("ann")
 	for _, event := range []string{"join", "vote", "peek", "vote", "collect", "vote"} {
 		ann.OK("x:", event, nil)
@@ -229,17 +249,20 @@ func TestTasksAfterACrash(t *testing.T) {
 		tries := 0
 		task := &game.Task[int, int]{Name: "double", Tries: 2, Pause: time.Second, Again: again,
 			Run: func(_ context.Context, n int) (int, error) {
-				if tries++; tries == 1 {
+				tries++
+				if tries == 1 {
 					return 0, errors.New("not yet")
 				}
 				return 2 * n, nil
 			}}
+
 		w := gametest.New(t, game.Game{Name: "x", Room: game.RoomOf(
 			act("start", func(c *game.RoomContext) { _, _ = task.Start(c, 21), task.Start(c, 5); task.Stop(c, 5) }),
 			game.OnResult(task, func(_ *counter, c *game.RoomContext, in, out int, err error) {
 				c.Broadcast("done", []any{in, out, err == nil})
 			}),
 		)})
+
 		ann := w.Player("ann")
 		ann.OK("x:", "join", nil)
 		ann.OK("x:", "start", nil)
@@ -272,10 +295,12 @@ const paid game.Event[int] = "paid"
 func push(c *game.PlayerContext) { paid.Push(c, "ten") }
 var _ = game.Receive(paid, func(*int, *game.PlayerContext, string) error { return nil })
 func main() {}`
+
 	file := filepath.Join(t.TempDir(), "main.go")
 	if err := os.WriteFile(file, []byte(source), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	out, _ := exec.CommandContext(t.Context(), "go", "build", "-o", os.DevNull, file).CombinedOutput()
 	if text := string(out); !strings.Contains(text, "main.go:4:") || !strings.Contains(text, "main.go:5:") {
 		t.Errorf("want errors in lines 4 and 5, got:\n%s", out)

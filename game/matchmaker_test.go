@@ -27,7 +27,8 @@ type race struct{ Tickets string }
 func threes(waiting []game.Ticket[mode]) [][]game.Ticket[mode] {
 	players := 0
 	for i, t := range waiting {
-		if players += len(t.Players); players >= 3 {
+		players += len(t.Players)
+		if players >= 3 {
 			return [][]game.Ticket[mode]{waiting[:i+1]}
 		}
 	}
@@ -37,7 +38,8 @@ func threes(waiting []game.Ticket[mode]) [][]game.Ticket[mode] {
 func races(rule func([]game.Ticket[mode]) [][]game.Ticket[mode]) game.Game {
 	return game.Game{Name: "race", Room: game.RoomOf(
 		game.Matchmaker(rule, func(r *race, _ *game.RoomContext, match []game.Ticket[mode]) error {
-			if r.Tickets = fmt.Sprint(match); match[0].Wishes[0].Mode == "wrong" {
+			r.Tickets = fmt.Sprint(match)
+			if match[0].Wishes[0].Mode == "wrong" {
 				return errors.New("no such mode")
 			}
 			return nil
@@ -58,7 +60,8 @@ func queue(w *gametest.World, wish partyWish, names ...string) {
 
 func TestTicketsBecomeAMatchThroughCrashes(t *testing.T) {
 	w := gametest.New(t, races(threes))
-	ann, eve := w.Player("ann"), w.Player("eve")
+	ann := w.Player("ann")
+	eve := w.Player("eve")
 	ann.Refused(protocol.CodeInvalid, raceLobby, "queue", mode{"much too long"})
 	ann.Refused(protocol.CodeNotFound, raceLobby, ".queue", mode{"a"})
 	ann.Refused(protocol.CodeNotFound, "player:", "matched", nil)
@@ -77,6 +80,7 @@ func TestTicketsBecomeAMatchThroughCrashes(t *testing.T) {
 	ann.Resume()
 	topic := ann.Push("matched").Text("topic")
 	eve.Refused(protocol.CodeForbidden, topic, "join", nil)
+
 	for _, name := range []string{"ann", "bob", "cat"} {
 		p := w.Player(name)
 		if got := p.Pushes(); name != "ann" && len(got) != 1 || name == "ann" && len(got) > 0 {
@@ -87,12 +91,15 @@ func TestTicketsBecomeAMatchThroughCrashes(t *testing.T) {
 		}
 		p.Refused(protocol.CodeTooLate, raceLobby, "cancel", nil)
 	}
+
 	w.Faults(nil)
 	eve.OK(eve.OK(raceLobby, "find", nil).Text("topic"), "join", nil)
 	for _, name := range []string{"ann", "bob", "cat"} {
 		w.Player(name).OK(topic, "leave", nil)
 	}
-	if w.Advance(time.Minute); w.State(game.Address{Topic: topic}) != nil {
+
+	w.Advance(time.Minute)
+	if w.State(game.Address{Topic: topic}) != nil {
 		t.Error("the empty room stays")
 	}
 }
@@ -132,7 +139,8 @@ func TestARuleCannotMatchATicketTwice(t *testing.T) {
 		return slices.Repeat([][]game.Ticket[mode]{waiting}, 2)
 	}))
 	queue(w, partyWish{Mode: "a"}, "ann")
-	if w.Advance(time.Second); w.Panics() == 0 || len(w.Player("ann").Pushes()) > 0 {
+	w.Advance(time.Second)
+	if w.Panics() == 0 || len(w.Player("ann").Pushes()) > 0 {
 		t.Errorf("%d panics", w.Panics())
 	}
 }

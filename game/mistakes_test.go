@@ -28,13 +28,16 @@ func TestAHiddenFieldIsSavedAndReachesOtherPartsButNoClient(t *testing.T) {
 			return game.None{}, nil
 		}),
 		game.Receive("passed", func(_ *hand, _ *game.RoomContext, in hand) error { passed = in.Cards; return nil }))})
+
 	ann := w.Player("ann")
 	ann.OK("deck:", "join", nil)
 	if seen := fmt.Sprint(ann.OK("deck:", "deal", gametest.JSON(`{"count":0,"cards":[1]}`)), ann.Pushes()); strings.Contains(seen, "cards") {
 		t.Errorf("the client saw %s", seen)
 	}
+
 	w.Crash(game.Address{Topic: "deck:"})
-	if ann.OK("deck:", "pass", nil); fmt.Sprint(passed) != "[7 8]" {
+	ann.OK("deck:", "pass", nil)
+	if fmt.Sprint(passed) != "[7 8]" {
 		t.Errorf("the other room got %v", passed)
 	}
 }
@@ -78,10 +81,12 @@ func TestAMissingKeyIsInvalid(t *testing.T) {
 		Bets map[string]int `msgpack:",optional"`
 		Gaps []*int         `msgpack:",optional"`
 	}
+
 	play := game.On("play", func(*game.None, *game.PlayerContext, move) (game.None, error) { return game.None{}, nil })
 	ann := gametest.New(t, game.Game{Name: "deck", Player: game.PlayerOf(play)}).Player("ann")
 	ann.OK("deck:", "play", gametest.JSON(`{"card":0,"to":null,"newer":1}`))
 	ann.OK("deck:", "play", gametest.JSON(`{"card":0,"to":[],"bets":{"a":1},"gaps":[null]}`))
+
 	for _, text := range []string{`{"crad":7,"to":[]}`, `{"card":null,"to":[]}`, `{"card":7,"to":[{}]}`, `{"card":7}`, `null`,
 		`{"card":7,"to":[null]}`, `{"card":7,"to":[],"bets":{"a":null}}`} {
 		ann.Refused(protocol.CodeInvalid, "deck:", "play", gametest.JSON(text))

@@ -72,21 +72,26 @@ func TestARollbackKeepsFieldsAtAnyDepth(t *testing.T) {
 		Bag   []item
 		Worn  map[string]*item
 	}
+
 	type two struct {
 		Coins, Gems int
 		Bag         []magicItem
 		Worn        map[string]*magicItem
 	}
+
 	v1 := shop(doing("play", func(s *one, _ player) {
 		s.Coins++
 		s.Bag = []item{{"stick", 0}, s.Bag[2], {s.Bag[1].Name, 9}} // the axe is sold
 		s.Worn["head"].Wear++
 		delete(s.Worn, "feet")
 	}))
+
 	v2 := shop(doing("buy", func(s *two, _ player) {
-		s.Gems, s.Bag = 100, []magicItem{{item{"axe", 0}, 1}, {item{"bow", 0}, 2}, {item{"cup", 0}, 3}}
+		s.Gems = 100
+		s.Bag = []magicItem{{item{"axe", 0}, 1}, {item{"bow", 0}, 2}, {item{"cup", 0}, 3}}
 		s.Worn["head"], s.Worn["feet"] = &magicItem{item{"hat", 0}, 4}, &magicItem{item{"boots", 0}, 5}
 	}))
+
 	w := gametest.New(t, v2)
 	ann := w.Player("ann")
 	ann.OK("shop:", "buy", nil)
@@ -122,9 +127,13 @@ func TestUpgradeConvertsAStateOnce(t *testing.T) {
 		Level string
 	}
 	v1 := shop(doing("play", func(s *one, _ player) { *s = one{5, 3, 2} }))
-	v2 := shop(game.Upgrade(1, func(s *two, _ player, old one) { s.Level, s.Coins = fmt.Sprint("L", old.Level), s.Coins+10*old.Keys }))
+	v2 := shop(game.Upgrade(1, func(s *two, _ player, old one) {
+		s.Level = fmt.Sprint("L", old.Level)
+		s.Coins = s.Coins + 10*old.Keys
+	}))
 	w := gametest.New(t, v1)
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK("shop:", "play", nil)
 	bob.OK("shop:", "play", nil)
 	w.Restart(v2)
@@ -135,6 +144,7 @@ func TestUpgradeConvertsAStateOnce(t *testing.T) {
 	expect(t, bob, "shop:", "get", `{"coins":5,"level":3,"keys":2}`)
 	w.Restart(v2)
 	expect(t, ann, "shop:", "get", `{"coins":25,"level":"L3"}`)
+
 	if saved := string(w.State(game.Address{Player: "ann", Topic: "shop:"})); strings.Contains(saved, "keys") {
 		t.Errorf("the state still has the old field: %q", saved)
 	}
@@ -150,6 +160,7 @@ func TestTimersTablesAndTasksWaitForAVersionThatKnowsThem(t *testing.T) {
 		}
 		return n, nil
 	}
+
 	v2 := hall(
 		doing("begin", func(_ *log, c room) {
 			c.After("bonus", time.Minute)
@@ -164,6 +175,7 @@ func TestTimersTablesAndTasksWaitForAVersionThatKnowsThem(t *testing.T) {
 			n, _ := game.TableOf[int](c, "new").Get("ann")
 			return []any{purse, n}, nil
 		}, game.Anyone))
+
 	v1 := hall(doing("earn", func(_ *game.None, c room) { game.TableOf[coins](c, "purses").Put("ann", coins{2}) }))
 	w := gametest.New(t, v2)
 	ann := w.Player("ann")
@@ -186,6 +198,7 @@ func TestUnreadableStateIsNeitherOverwrittenNorExpired(t *testing.T) {
 		c.ExpireAfter(time.Hour)
 		game.TableOf[int](c, "t").Put("ann", 1)
 	}), game.OnClose(func(s *coins, c room) { c.Deliver(bobsShop, "gift", *s) }))
+
 	w := gametest.New(t, good, gifts)
 	ann := w.Player("ann")
 	ann.OK("hall:", "begin", nil)
@@ -200,7 +213,8 @@ func TestUnreadableStateIsNeitherOverwrittenNorExpired(t *testing.T) {
 
 // gifts takes gifts of up to 500 coins.
 var gifts = shop(game.Receive("gift", func(s *coins, _ player, in coins) error {
-	if s.Coins += in.Coins; in.Coins > 500 {
+	s.Coins += in.Coins
+	if in.Coins > 500 {
 		return errors.New("too much")
 	}
 	return nil
@@ -212,11 +226,13 @@ func TestAMessageWaitsForAVersionThatKnowsItAndItsKeys(t *testing.T) {
 	w := gametest.New(t, v2)
 	w.Faults(loseAll)
 	w.Player("ann").OK("shop:", "give", nil)
+
 	for _, old := range []game.Game{hall[coins](), shop[coins](), gifts} {
 		w.Restart(old)
 		w.Faults(nil)
 		w.Advance(time.Hour)
 	}
+
 	expect(t, w.Player("bob"), "shop:", "get", `{"coins":0}`)
 	w.Restart(v2)
 	expect(t, w.Player("bob"), "shop:", "get", `{"coins":1,"gems":2}`)
@@ -243,6 +259,7 @@ func TestAnOutcomeWaitsForTheVersionThatHandlesIt(t *testing.T) {
 	w.Faults(nil)
 	w.Restart(hall[coins](), gifts)
 	w.Advance(time.Hour)
+
 	for range 2 {
 		w.Restart(v2, gifts)
 		expect(t, w.Player("ann"), "hall:", "get", `{"coins":0}`)
@@ -257,7 +274,9 @@ func TestARoomThatIsPlayedAgainPaysEachPrize(t *testing.T) {
 		w.Advance(pause)
 		w.Player("ann").OK("hall:", "win", nil)
 	}
-	if expect(t, w.Player("bob"), "shop:", "get", `{"coins":300}`); heard != 3 {
+
+	expect(t, w.Player("bob"), "shop:", "get", `{"coins":300}`)
+	if heard != 3 {
 		t.Errorf("the room heard %d outcomes", heard)
 	}
 }
@@ -276,6 +295,7 @@ func TestAClosedRoomWaitsForWhatItOwes(t *testing.T) {
 				c.Deliver(game.Address{Player: s.Second, Topic: "shop:"}, "gift", coins{s.Coins - 100})
 			}
 		})))
+
 	ann := w.Player("ann")
 	ann.OK("hall:", "join", nil)
 	w.Faults(loseAll)
@@ -297,6 +317,7 @@ func TestRoomsThatPayEachOtherWhenTheyCloseAreDeleted(t *testing.T) {
 			c.Close()
 		}),
 		game.Receive("gift", func(*coins, room, coins) error { return nil }), game.Delivered("gift", func(*coins, room, coins, error) {})))
+
 	w.Faults(loseAll)
 	w.Player("ann").OK("hall:a", "end", nil)
 	w.Player("ann").OK("hall:b", "end", nil)
@@ -343,7 +364,8 @@ func TestGametestShowsTheAuthorsLinesOfAPanic(t *testing.T) {
 
 // The handler sleeps for longer each time, because a busy machine may not run the watchdog during a short sleep.
 func TestGametestFailsForAHandlerThatBlocks(t *testing.T) {
-	r, pause := &recorder{TB: t}, 20*time.Millisecond
+	r := &recorder{TB: t}
+	pause := 20 * time.Millisecond
 	ann := gametest.New(r, hall(doing("sleep", func(*game.None, room) { time.Sleep(pause) }))).Player("ann")
 	for ; r.failures == "" && pause < 8*time.Second; pause *= 2 {
 		ann.OK("hall:", "sleep", nil)
@@ -364,6 +386,7 @@ func TestOnCloseWaitsForEarlierOutcomes(t *testing.T) {
 		}
 		c.Deliver(game.Address{Player: "cat", Topic: "shop:"}, "gift", *s)
 	}))
+
 	w := gametest.New(t, gifts, v2)
 	w.Faults(loseAll)
 	w.Player("ann").OK("hall:", "end", nil)
@@ -385,10 +408,13 @@ func TestAnExpiryWaitsForTheVersionThatPaysOut(t *testing.T) {
 		doing("stay", func(_ *coins, c room) { c.ExpireAfter(0) }),
 		game.OnClose(func(s *coins, c room) { c.Deliver(bobsShop, "gift", *s) }))
 	w := gametest.New(t, v2, gifts)
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
+
 	for _, topic := range []string{"hall:idle", "hall:used"} {
 		ann.OK(topic, "begin", nil)
 	}
+
 	w.Restart(v1, gifts)
 	w.Advance(2 * time.Hour)
 	expect(t, ann, "hall:used", "get", `{"coins":500}`)
@@ -425,9 +451,12 @@ func TestAnOutcomeWaitsForAVersionThatCanReadWhatWasSent(t *testing.T) {
 	w.Player("ann").OK("hall:", "give", nil)
 	w.Faults(nil)
 	w.Restart(hall(game.Delivered("gift", func(*coins, room, struct{ Coins string }, error) {})), gifts)
-	if w.Advance(time.Minute); w.Panics() > 0 {
+	w.Advance(time.Minute)
+
+	if w.Panics() > 0 {
 		t.Errorf("the old version panicked %d times", w.Panics())
 	}
+
 	w.Restart(v2, gifts)
 	expect(t, w.Player("ann"), "hall:", "get", `{"coins":0}`)
 }
@@ -441,13 +470,16 @@ func TestMembersSeeAnUpgradedState(t *testing.T) {
 	ann := w.Player("ann")
 	ann.OK("hall:", "join", nil)
 	ann.OK("hall:", "earn", nil)
-	if w.Restart(v2); ann.State("hall:").String() != `{"coins":"5 coins"}` {
+	w.Restart(v2)
+
+	if ann.State("hall:").String() != `{"coins":"5 coins"}` {
 		t.Errorf("ann sees %s", ann.State("hall:"))
 	}
 }
 
 func TestARoomWorksForPlayersWhosePartTheVersionLacks(t *testing.T) {
-	v1, v2 := hall[coins](), hall[coins]()
+	v1 := hall[coins]()
+	v2 := hall[coins]()
 	v2.Player = game.PlayerOf(doing("earn", func(s *coins, _ player) { s.Coins++ }))
 	w := gametest.New(t, v2)
 	ann := w.Player("ann")
@@ -530,6 +562,7 @@ func TestAPlayerWhoHasUsedUpAllTopicsStillGetsGifts(t *testing.T) {
 	if code := w.Deliver(game.Address{Topic: "hall:"}, bobsShop, "gift", coins{5}); code != protocol.CodeOK {
 		t.Fatal(code)
 	}
+
 	w.Restart()
 	for i := range 256 {
 		expect(t, bob, fmt.Sprint("note:", i), "add", `{"coins":2}`)

@@ -45,7 +45,8 @@ func boards(keyOf func(*game.RoomContext) string, more ...game.Handler[board, *g
 			return game.None{}, nil
 		}),
 		game.On("next", func(b *board, c *game.RoomContext, how string) (game.None, error) {
-			switch b.Round++; how {
+			b.Round++
+			switch how {
 			case "fail":
 				return game.None{}, errors.New("no")
 			case "close":
@@ -69,7 +70,8 @@ func atBoard(w *gametest.World, names ...string) (players []*gametest.Player) {
 func TestSyncShowsEachMemberTheOwnViewThroughCrashesAndResumes(t *testing.T) {
 	w := gametest.New(t, boards((*game.RoomContext).Player))
 	players := atBoard(w, "ann", "bob")
-	ann, bob := players[0], players[1]
+	ann := players[0]
+	bob := players[1]
 	ann.OK(boardTopic, "hide", secret{"ann", "ace"})
 	w.Crash(game.Address{Topic: boardTopic})
 	bob.Drop()
@@ -77,23 +79,29 @@ func TestSyncShowsEachMemberTheOwnViewThroughCrashesAndResumes(t *testing.T) {
 	ann.OK(boardTopic, "next", "")
 	ann.Call(boardTopic, "next", "fail")
 	bob.Resume()
+
 	for p, own := range map[*gametest.Player]string{ann: "ace", bob: "king"} {
 		if got, want := p.State(boardTopic).String(), `{"filler":[],"members":2,"round":1,"secret":"`+own+`"}`; got != want {
 			t.Errorf("%s has %s, want %s", p.Name(), got, want)
 		}
 	}
+
 	if a, b := fmt.Sprint(ann.Pushes()), fmt.Sprint(bob.Pushes()); strings.Contains(a, "king") || strings.Contains(b, "ace") {
 		t.Errorf("a secret has left:\n%s\n%s", a, b)
 	}
+
 	bob.End()
 	if got := ann.Pushes(); len(got) != 1 || !strings.HasSuffix(got[0].String(), `"changes":[[["members"],1]]}`) {
 		t.Errorf("after bob has left, ann gets %v", got)
 	}
+
 	ann.OK(boardTopic, "sync", nil)
 	if got := ann.Push("sync"); got.Has("from") {
 		t.Errorf("ann has asked for the whole view, and gets %v", got)
 	}
-	if ann.OK(boardTopic, "next", "close"); ann.State(boardTopic).Int("round") != 2 {
+
+	ann.OK(boardTopic, "next", "close")
+	if ann.State(boardTopic).Int("round") != 2 {
 		t.Error("ann has not seen how it ended")
 	}
 }
@@ -103,7 +111,8 @@ func TestTheWholeViewComesAfterATakeOver(t *testing.T) {
 	w := gametest.New(t, boards((*game.RoomContext).Player))
 	ann := atBoard(w, "ann")[0]
 	ann.Pushes()
-	if w.Crash(game.Address{Topic: boardTopic}); ann.Push("sync").Has("from") {
+	w.Crash(game.Address{Topic: boardTopic})
+	if ann.Push("sync").Has("from") {
 		t.Error("ann gets a difference")
 	}
 }
@@ -119,9 +128,12 @@ func TestSyncComputesAViewOnceForThoseWhoShareIt(t *testing.T) {
 		players := atBoard(w, "ann", "bob", "cat")
 		players[0].OK(boardTopic, "team", "red")
 		runs = 0
-		if players[0].OK(boardTopic, "hide", secret{"red", "flag"}); runs != want {
+		players[0].OK(boardTopic, "hide", secret{"red", "flag"})
+
+		if runs != want {
 			t.Errorf("the view was computed %d times, want %d", runs, want)
 		}
+
 		players[1].OK(boardTopic, "team", "red")
 		players[0].OK(boardTopic, "team", "blue")
 		for i, p := range players {
@@ -144,6 +156,7 @@ func TestALargeViewComesInStepsAndCatchesUp(t *testing.T) {
 	if size > 64<<10 {
 		t.Errorf("%d bytes come at once", size)
 	}
+
 	ann.OK(boardTopic, "next", "")
 	w.Advance(time.Second)
 	for _, p := range []*gametest.Player{ann, bob} {
@@ -161,7 +174,8 @@ func TestTheChangesOfCastsWaitForAFastTick(t *testing.T) {
 		ann := atBoard(w, "ann")[0]
 		ann.Cast(boardTopic, "next", "")
 		before := ann.State(boardTopic).Int("round")
-		if w.Advance(period); before != want || ann.State(boardTopic).Int("round") != 1 {
+		w.Advance(period)
+		if before != want || ann.State(boardTopic).Int("round") != 1 {
 			t.Errorf("every %v: round %d before the tick, then %s", period, before, ann.State(boardTopic))
 		}
 	}
@@ -180,6 +194,7 @@ func TestAMemberWhoMayHaveMissedAPushGetsTheState(t *testing.T) {
 			return game.None{}, nil
 		}, game.Anyone),
 	)
+
 	filter := game.PlayerOf(game.OnView(func(_ *game.None, _ *game.PlayerContext, h hand) hand { return hand{-h.Cards} }))
 	const dealt = `board:a dealt {}`
 	for want, g := range map[string]game.Game{

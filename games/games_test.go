@@ -36,6 +36,7 @@ func TestNamesAndWordsAreUnique(t *testing.T) {
 			}
 		}
 	}
+
 	for _, name := range []string{"deposit", "withdraw", "transfer", "balance", "say", "who", "leave", "answer"} {
 		if words[name] == "" {
 			t.Errorf("no game has the word %q", name)

@@ -79,6 +79,7 @@ func BenchmarkFrameToJSON(b *testing.B) {
 	dst := make([]byte, 0, 512)
 	b.SetBytes(int64(len(body)))
 	b.ReportAllocs()
+
 	for b.Loop() {
 		var err error
 		if dst, err = FrameToJSON(dst[:0], body); err != nil {

@@ -174,6 +174,7 @@ func sameAsCheck(t interface{ Fatalf(string, ...any) }, body []byte) bool {
 		!bytes.Equal(got.Payload, want.Payload)) {
 		t.Fatalf("Call.Check gives %+v; CheckFrame %v, ParseCall %v %+v: % x", got, CheckFrame(body), isCall, want, body)
 	}
+
 	if isCall && !ok && CheckFrame(body) == nil && (body[0] == 0x94 || body[0] == 0x95) && body[1] == byte(KindCall) {
 		t.Fatalf("Call.Check refuses % x", body)
 	}
@@ -194,11 +195,13 @@ func TestCallCheckIsCheckAndParse(t *testing.T) {
 			t.Errorf("%s: %v", tc.name, !tc.want)
 		}
 	}
+
 	for name, b := range bombs() {
 		if sameAsCheck(t, b) {
 			t.Errorf("%s is accepted", name)
 		}
 	}
+
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		body := AppendCall(nil, rapid.Uint64().Draw(t, "ref"), "a:"+rapid.StringN(0, 60, 60).Draw(t, "topic"), "e",
@@ -216,22 +219,26 @@ func TestHotPathDoesNotAllocate(t *testing.T) {
 	frame := benchCall()
 	body := frame[LengthSize:]
 	dst := make([]byte, 0, 1024)
+
 	noAllocs(t, "CheckFrame", func() {
 		if CheckFrame(body) != nil {
 			t.Fatal("refused")
 		}
 	})
+
 	var checked Call
 	noAllocs(t, "Call.Check", func() {
 		if !checked.Check(body) {
 			t.Fatal("refused")
 		}
 	})
+
 	noAllocs(t, "ParseCall", func() {
 		if _, ok := ParseCall(body); !ok {
 			t.Fatal("refused")
 		}
 	})
+
 	call, _ := ParseCall(body)
 	noAllocs(t, "AppendCall", func() { AppendCall(dst, call.Ref, call.Topic, call.Event, call.Payload) })
 	noAllocs(t, "AppendReply", func() { AppendReply(dst, call.Ref, call.Payload) })
@@ -247,6 +254,7 @@ func TestHotPathDoesNotAllocate(t *testing.T) {
 	line := []byte(`[3,7,"trivia:friday","answer",{"q":3,"choice":1,"t":1.5}]`)
 	noAllocs(t, "FrameFromJSON", func() { FrameFromJSON(dst, line) })
 	noAllocs(t, "names", func() { ValidTopic(call.Topic); ValidPlayer(call.Event); SplitTopic(call.Topic) })
+
 	if slices.Contains(call.Payload, 0xc1) {
 		t.Fatal("not the frame that was meant")
 	}

@@ -45,6 +45,7 @@ func foreign(t *rapid.T, e *msgpack.Encoder, v any) {
 	default:
 		t.Fatalf("no encoding for %T", v)
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,6 +74,7 @@ func TestAppendersAtTheirEdges(t *testing.T) {
 			t.Errorf("%s: got % .20x, want % .20x", what, got, want.Bytes())
 		}
 	}
+
 	for bit := range 64 {
 		for d := int64(-2); d <= 2; d++ {
 			u := uint64(1)<<bit + uint64(d)
@@ -81,6 +83,7 @@ func TestAppendersAtTheirEdges(t *testing.T) {
 			check(fmt.Sprint("int ", -int64(u)), AppendInt(nil, -int64(u)), func(e *msgpack.Encoder) error { return e.EncodeInt(-int64(u)) })
 		}
 	}
+
 	for _, n := range []int{0, 1, 15, 16, 31, 32, 255, 256, 65535, 65536} {
 		s := strings.Repeat("x", n)
 		check(fmt.Sprint("str ", n), AppendStr(nil, s), func(e *msgpack.Encoder) error { return e.EncodeString(s) })
@@ -107,17 +110,21 @@ func TestCursorReadsWhatWasWritten(t *testing.T) {
 		if !ok {
 			t.Skip("beyond the limits")
 		}
+
 		var got strings.Builder
 		c := NewCursor(b)
 		if !cursorTree(&c, &got) || got.String() != want || len(c.Rest()) != 0 {
 			t.Fatalf("got  %s\nwant %s", got.String(), want)
 		}
+
 		c = NewCursor(append(b[:len(b):len(b)], 0xc3))
 		raw, ok := c.Raw()
 		if !ok || !bytes.Equal(raw, b) || !bytes.Equal(c.Rest(), []byte{0xc3}) {
 			t.Fatalf("Raw gave % x of % x", raw, b)
 		}
-		if _ = append(raw, 0xff); c.Peek() != 0xc3 {
+
+		_ = append(raw, 0xff)
+		if c.Peek() != 0xc3 {
 			t.Fatal("appending to Raw's bytes writes over what follows")
 		}
 	})
@@ -129,6 +136,7 @@ func TestCursorStaysWhereItIsOnAMismatch(t *testing.T) {
 		"float": AppendFloat(nil, 1), "float32": {0xca, 0x3f, 0x80, 0, 0}, "bool": {0xc3}, "nil": {0xc0},
 		"ext": AppendTaggedJSON(nil, []byte("1")),
 	}
+
 	reads := map[string]func(c *Cursor) bool{
 		"array": func(c *Cursor) bool { _, ok := c.Array(); return ok },
 		"map":   func(c *Cursor) bool { _, ok := c.Map(); return ok },
@@ -139,6 +147,7 @@ func TestCursorStaysWhereItIsOnAMismatch(t *testing.T) {
 		"bool":  func(c *Cursor) bool { _, ok := c.Bool(); return ok },
 		"nil":   func(c *Cursor) bool { return c.Nil() },
 	}
+
 	matches := map[string]string{"bin": "text", "float32": "float"}
 	for value, b := range values {
 		for read, f := range reads {
@@ -152,6 +161,7 @@ func TestCursorStaysWhereItIsOnAMismatch(t *testing.T) {
 			if !got && len(c.Rest()) != len(b) {
 				t.Errorf("%s read as %s: moved", value, read)
 			}
+
 			// When the value is cut off at any byte, the read must fail and the cursor must not move.
 			for n := range b {
 				c := NewCursor(b[:n])
@@ -160,6 +170,7 @@ func TestCursorStaysWhereItIsOnAMismatch(t *testing.T) {
 				}
 			}
 		}
+
 		c := NewCursor(b)
 		if !c.Skip() || len(c.Rest()) != 0 || c.Peek() != 0xc1 {
 			t.Errorf("%s: Skip left % x", value, c.Rest())

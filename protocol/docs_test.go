@@ -39,7 +39,8 @@ func readDocs(t *testing.T) (docs string, blocks []block) {
 	t.Helper()
 	for _, file := range docFiles {
 		doc, of := readDoc(t, file)
-		docs, blocks = docs+doc, append(blocks, of...)
+		docs = docs + doc
+		blocks = append(blocks, of...)
 	}
 	return docs, blocks
 }
@@ -86,6 +87,7 @@ func updateDoc(t *testing.T, file string, shown map[string]string) {
 		}
 		doc = doc[:b.start] + text + doc[b.end:]
 	}
+
 	doc = codesSection.ReplaceAllString(doc, "${1}"+codesShown()+"${3}")
 	if err := os.WriteFile(file, []byte(doc), 0o644); err != nil {
 		t.Fatal(err)
@@ -133,6 +135,7 @@ func TestDocsShowEveryGoldenFrame(t *testing.T) {
 			in[b.name] = b.text
 		}
 	}
+
 	for _, g := range goldens() {
 		text, ok := in[g.name]
 		delete(in, g.name)
@@ -143,6 +146,7 @@ func TestDocsShowEveryGoldenFrame(t *testing.T) {
 			t.Errorf("%s is shown as\n%swant\n%s", g.name, text, g.shown(t))
 		}
 	}
+
 	for name := range in {
 		t.Errorf("%s is shown, and no golden frame", name)
 	}
@@ -181,8 +185,10 @@ func TestDocsSessions(t *testing.T) {
 		if b.kind != "session" {
 			continue
 		}
+
 		sessions[b.name]++
-		called, offsets := map[uint64]bool{}, map[string]uint64{}
+		called := map[uint64]bool{}
+		offsets := map[string]uint64{}
 		for _, l := range sessionLines(b) {
 			if l.who != "C" && l.who != "S" {
 				t.Errorf("neither C nor S: %s", l.text)
@@ -192,6 +198,7 @@ func TestDocsSessions(t *testing.T) {
 				checkWords(t, l)
 				continue
 			}
+
 			frame := plainFrame(t, l.text)
 			body := frame[LengthSize:]
 			if b.name == "binary" && !bytes.Equal(unhex(t, l.bytes), frame) {
@@ -200,10 +207,12 @@ func TestDocsSessions(t *testing.T) {
 			if line, err := FrameToJSON(nil, body); err != nil || string(line) != l.text+"\n" {
 				t.Errorf("%s would be written %s (%v)", l.text, line, err)
 			}
+
 			kind, _ := FrameKind(body)
 			if _, ok := parsers[kind](body); !ok {
 				t.Errorf("%s: not a %s", l.text, kind)
 			}
+
 			beat := kind == KindPing || kind == KindPong
 			if slices.Contains([]Kind{KindHello, KindCall, KindBye}, kind) != (l.who == "C") && !beat {
 				t.Errorf("%s %s: the wrong side", l.who, l.text)
@@ -211,6 +220,7 @@ func TestDocsSessions(t *testing.T) {
 			checkReplies(t, l.text, body, called, offsets)
 		}
 	}
+
 	if sessions["binary"] == 0 || sessions["json"] < 2 || sessions["words"] == 0 {
 		t.Errorf("sessions shown: %v", sessions)
 	}
@@ -224,6 +234,7 @@ func checkReplies(t *testing.T, text string, body []byte, called map[uint64]bool
 			t.Errorf("%s: ill-formed topic", text)
 		}
 	}
+
 	if r, ok := ParseReply(body); ok {
 		if !called[r.Ref] {
 			t.Errorf("%s: nobody called", text)
@@ -232,12 +243,14 @@ func checkReplies(t *testing.T, text string, body []byte, called map[uint64]bool
 			t.Errorf("%s: no such failure", text)
 		}
 	}
+
 	if p, ok := ParsePush(body); ok && p.Offset != 0 {
 		if last := offsets[string(p.Topic)]; last != 0 && p.Offset != last+1 {
 			t.Errorf("%s: a gap", text)
 		}
 		offsets[string(p.Topic)] = p.Offset
 	}
+
 	if g, ok := ParseGoaway(body); ok && g.Code.Advice() == "" {
 		t.Errorf("%s: no such code", text)
 	}
@@ -250,6 +263,7 @@ func checkWords(t *testing.T, l sessionLine) {
 	if l.who == "C" {
 		return
 	}
+
 	var payload string
 	switch {
 	case text == "+ok":
@@ -272,6 +286,7 @@ func checkWords(t *testing.T, l sessionLine) {
 		t.Errorf("%s: not an answer, not a push", text)
 		return
 	}
+
 	if _, err := AppendFromJSON(nil, []byte(payload)); err != nil {
 		t.Errorf("%s: %v", text, err)
 	}

@@ -31,6 +31,7 @@ func FuzzCheck(f *testing.F) {
 		if (err == nil) != ok {
 			t.Fatalf("Check says %v, the model %v", err, ok)
 		}
+
 		c := NewCursor(b)
 		skipped := c.Skip()
 		if ok {
@@ -40,6 +41,7 @@ func FuzzCheck(f *testing.F) {
 				t.Fatalf("cursor: %s\nmodel:  %s", got.String(), want)
 			}
 		}
+
 		text, jsonErr := AppendJSON(nil, b)
 		if jsonErr == nil && ok && !json.Valid(text) {
 			t.Fatalf("not JSON: %s", text)
@@ -63,6 +65,7 @@ func FuzzParse(f *testing.F) {
 			if got, _ := FrameKind(b); got != kind {
 				t.Fatalf("a %s read as %s", got, kind)
 			}
+
 			var again []byte
 			switch v := v.(type) {
 			case Hello:
@@ -82,7 +85,8 @@ func FuzzParse(f *testing.F) {
 				again = AppendPush(nil, v.Topic, v.Offset, v.Event, v.Payload)
 			case Goaway:
 				again = AppendGoaway(nil, v)
-				if v.RetryMS = max(v.RetryMS, 0); v.Code.Class() != ClassRetry {
+				v.RetryMS = max(v.RetryMS, 0)
+				if v.Code.Class() != ClassRetry {
 					v.RetryMS = -1
 				}
 				back, ok := ParseGoaway(again[LengthSize:])
@@ -93,11 +97,13 @@ func FuzzParse(f *testing.F) {
 			default:
 				continue
 			}
+
 			back, ok := parse(again[LengthSize:])
 			if !ok || !reflect.DeepEqual(normalEmpty(back), normalEmpty(v)) {
 				t.Fatalf("%+v, then %+v (%v)", v, back, ok)
 			}
 		}
+
 		ParseFailure(b)
 		if line, err := FrameToJSON(nil, b); err == nil && checked && (!json.Valid(line) || bytes.Count(line, []byte("\n")) != 1) {
 			t.Fatalf("not one line: %q", line)
@@ -135,6 +141,7 @@ func FuzzJSON(f *testing.F) {
 			17), `{"a":1,"a":{"b":2}}`, `[-9223372036854775808,18446744073709551615]`} {
 		f.Add([]byte(s))
 	}
+
 	f.Fuzz(func(t *testing.T, text []byte) {
 		b, err := AppendFromJSON(nil, text)
 		valid := json.Valid(text)
@@ -163,6 +170,7 @@ func FuzzJSON(f *testing.F) {
 		if !valid {
 			t.Fatal("a frame from what is not JSON")
 		}
+
 		plain, err := normalized(frame[LengthSize:])
 		if err != nil {
 			t.Fatalf("a checked payload does not convert: %v", err)
@@ -170,6 +178,7 @@ func FuzzJSON(f *testing.F) {
 		if err := CheckFrame(plain[LengthSize:]); err != nil {
 			t.Fatalf("the frame is refused: %v", err)
 		}
+
 		line, err := FrameToJSON(nil, frame[LengthSize:])
 		if err != nil || !json.Valid(line) {
 			t.Fatalf("%q, %v", line, err)

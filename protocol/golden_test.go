@@ -42,6 +42,7 @@ func goldens() []golden {
 		r, ok := ParseReply(body)
 		return AppendReply(nil, r.Ref, r.Payload), ok
 	}
+
 	failed := func(body []byte) ([]byte, bool) {
 		r, ok := ParseReply(body)
 		f, isFailure := ParseFailure(r.Payload)
@@ -50,6 +51,7 @@ func goldens() []golden {
 		}
 		return AppendReplyError(nil, r.Ref, r.Status, f.Message, f.RetryMS), ok && isFailure
 	}
+
 	push := func(body []byte) ([]byte, bool) {
 		p, ok := ParsePush(body)
 		return AppendPush(nil, p.Topic, p.Offset, p.Event, p.Payload), ok
@@ -137,10 +139,12 @@ func TestGolden(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			b, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			line, dump, _ := strings.Cut(string(b), "\n")
 			frame := unhex(t, dump)
 			if !bytes.Equal(g.frame, frame) {
@@ -149,14 +153,17 @@ func TestGolden(t *testing.T) {
 			if len(frame) < LengthSize || !bytes.Equal(framed(frame[LengthSize:]), frame) {
 				t.Fatalf("wrong length in % x", frame)
 			}
+
 			body := frame[LengthSize:]
 			if err := CheckFrame(body); err != nil {
 				t.Fatal(err)
 			}
+
 			again, ok := g.verbatim(body)
 			if !ok || !bytes.Equal(again, frame) {
 				t.Fatalf("parse, then append: %v\n%swant\n%s", ok, hexLines(again), dump)
 			}
+
 			kind, _ := FrameKind(body)
 			kinds[kind] = true
 
@@ -164,10 +171,12 @@ func TestGolden(t *testing.T) {
 			if err != nil || string(got) != line+"\n" {
 				t.Fatalf("FrameToJSON: %v\n%swant\n%s", err, got, line)
 			}
+
 			sameAsOthers(t, body, line)
 			if g.name == "reply-bytes" {
 				return // a bin becomes base64 text in JSON, which does not become a bin again
 			}
+
 			back, err := FrameFromJSON(nil, []byte(line))
 			if err != nil {
 				t.Fatal(err)
@@ -177,6 +186,7 @@ func TestGolden(t *testing.T) {
 			}
 		})
 	}
+
 	if len(kinds) != int(KindBye) {
 		t.Errorf("golden frames of %d kinds, want %d", len(kinds), KindBye)
 	}
@@ -189,6 +199,7 @@ func sameAsOthers(t *testing.T, body []byte, line string) {
 	if err := msgpack.Unmarshal(body, &v); err != nil {
 		t.Fatal(err)
 	}
+
 	fromMsgpack, err := json.Marshal(v)
 	if err != nil {
 		t.Fatal(err)
@@ -207,6 +218,7 @@ func canonical(t testing.TB, text []byte) string {
 	if err := d.Decode(&v); err != nil {
 		t.Fatalf("%v in %q", err, text)
 	}
+
 	b, err := json.Marshal(plainNumbers(v))
 	if err != nil {
 		t.Fatal(err)

@@ -187,6 +187,7 @@ func TestValuesSurviveBothDialects(t *testing.T) {
 		if Check(b) != nil {
 			t.Skip("beyond the limits")
 		}
+
 		text, err := AppendJSON(nil, b)
 		if err != nil {
 			t.Fatal(err)
@@ -194,6 +195,7 @@ func TestValuesSurviveBothDialects(t *testing.T) {
 		if !json.Valid(text) {
 			t.Fatalf("not JSON: %s", text)
 		}
+
 		back, err := AppendFromJSON(nil, text)
 		if err != nil {
 			t.Fatalf("%v: %s", err, text)
@@ -201,6 +203,7 @@ func TestValuesSurviveBothDialects(t *testing.T) {
 		if !bytes.Equal(back, b) {
 			t.Fatalf("% x\nbecame %s\nbecame % x", b, text, back)
 		}
+
 		var indented bytes.Buffer
 		if err := json.Indent(&indented, text, " ", "\t"); err != nil {
 			t.Fatal(err)
@@ -264,6 +267,7 @@ func TestFrameFromJSON(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, tc.err)
 			continue
 		}
+
 		got, cut := bytes.CutPrefix(got, []byte("before"))
 		if err != nil {
 			if !cut || len(got) != 0 {
@@ -271,22 +275,26 @@ func TestFrameFromJSON(t *testing.T) {
 			}
 			continue
 		}
+
 		call, ok := ParseCall(got[LengthSize:])
 		text, tagged := TaggedJSON(call.Payload)
 		if !ok || !tagged || string(text) != tc.payload || call.Ref != 1 || string(call.Topic) != "echo:" || string(call.Event) != "x" {
 			t.Errorf("%s: %+v %q", name, call, text)
 		}
+
 		// An echo must return the same bytes.
 		reply := AppendReply(nil, call.Ref, call.Payload)
 		line, err := FrameToJSON(nil, reply[LengthSize:])
 		if err != nil || string(line) != `[4,1,"ok",`+tc.payload+"]\n" {
 			t.Errorf("%s: echoed as %s, %v", name, line, err)
 		}
+
 		// A client of the binary dialect must get the same value.
 		plain, err := Normalize(call.Payload)
 		if err != nil || Check(plain) != nil {
 			t.Errorf("%s: % x, %v", name, plain, err)
 		}
+
 		want, _ := AppendFromJSON(nil, []byte(tc.payload))
 		if !bytes.Equal(plain, want) {
 			t.Errorf("%s: normalized to % x", name, plain)
@@ -302,6 +310,7 @@ func TestFrameFromJSONWithoutPayload(t *testing.T) {
 	if call, ok := ParseCall(frame[LengthSize:]); !ok || !bytes.Equal(call.Payload, []byte{0xc0}) {
 		t.Fatalf("%+v, %v", call, ok)
 	}
+
 	for _, line := range []string{`[3]`, `[3,1]`, `[3,1,"echo:"]`, `[3,"1","echo:","x",0]`, `[3,-1,"echo:","x",0]`, `[3,1.5,"echo:","x",0]`,
 		`[3,1,null,"x",0]`, `[3,1,"echo:",[],0]`, `[3,[1],"echo:","x",0]`} {
 		frame, err := FrameFromJSON(nil, []byte(line))
@@ -321,6 +330,7 @@ func TestFramesWithoutAJSONForm(t *testing.T) {
 	if want := `[4,7,"internal",{"message":"the answer has no JSON form","retry_ms":250}]` + "\n"; err != nil || string(line) != want {
 		t.Errorf("REPLY: %s, %v", line, err)
 	}
+
 	line, err = FrameToJSON(nil, AppendPush(nil, "g:x", 5, "e", bad)[LengthSize:])
 	if want := `[5,"g:x",5,"e",null]` + "\n"; err != nil || string(line) != want {
 		t.Errorf("PUSH: %s, %v", line, err)
@@ -344,11 +354,13 @@ func TestTaggedJSON(t *testing.T) {
 		if _, ok := TaggedJSON(append(b, 0)); ok {
 			t.Errorf("%d bytes and one more: still tagged", n)
 		}
+
 		c := NewCursor(b)
 		if raw, ok := c.Raw(); !ok || !bytes.Equal(raw, b) {
 			t.Errorf("%d bytes: Raw does not give it", n)
 		}
 	}
+
 	for _, b := range [][]byte{nil, {0xc7}, {0xc7, 0}, {0xc7, 0, 73}, {0xd4, 74, '1'}, {0xa1, 'x'}, {0xc9, 0, 0}} {
 		if _, ok := TaggedJSON(b); ok {
 			t.Errorf("% x is taken for tagged JSON", b)
@@ -357,6 +369,7 @@ func TestTaggedJSON(t *testing.T) {
 			t.Errorf("Normalize(% x) = % x, %v", b, got, err)
 		}
 	}
+
 	if b, err := Normalize(AppendTaggedJSON(nil, []byte(`{"a":[1,2]}`))); err != nil || !bytes.Equal(b, []byte{0x81, 0xa1, 'a', 0x92, 1, 2}) {
 		t.Errorf("% x, %v", b, err)
 	}

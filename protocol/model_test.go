@@ -51,6 +51,7 @@ func (m *model) many(open, shut string, n uint64, depth int) bool {
 	if depth+1 > MaxDepth {
 		return false
 	}
+
 	m.tree.WriteString(open)
 	for ; n > 0; n-- {
 		if m.values > MaxValues || !m.value(depth+1) {
@@ -58,6 +59,7 @@ func (m *model) many(open, shut string, n uint64, depth int) bool {
 		}
 		m.tree.WriteString(" ")
 	}
+
 	m.tree.WriteString(shut)
 	return true
 }
@@ -68,6 +70,7 @@ func (m *model) value(depth int) bool {
 	if !ok {
 		return false
 	}
+
 	sized := func(size uint64, f func(n uint64) bool) bool {
 		n, ok := m.number(size)
 		return ok && f(n)
@@ -88,6 +91,7 @@ func (m *model) value(depth int) bool {
 	case first >= 0xe0:
 		return show(int64(int8(first)), true)
 	}
+
 	switch first {
 	case 0xc0:
 		return show("nil", true)
@@ -193,6 +197,7 @@ func genValue(t *rapid.T, depth int, forJSON bool) any {
 	if depth >= 5 {
 		kinds = 5
 	}
+
 	switch k := rapid.IntRange(-1, kinds-1).Draw(t, "kind"); k {
 	case 0:
 		return rapid.Bool().Draw(t, "bool")

@@ -45,6 +45,7 @@ func TestTopics(t *testing.T) {
 			t.Errorf("ValidGame(%q) = false", tc.game)
 		}
 	}
+
 	if ValidGame("") || ValidGame("A") || ValidGame(strings.Repeat("g", 33)) {
 		t.Error("ValidGame takes what it must not")
 	}
@@ -56,6 +57,7 @@ func TestCodes(t *testing.T) {
 		ClassFix:   "not_found forbidden invalid too_late out stale_ref conflict session_lost",
 		ClassEnd:   "bad_frame frame_too_large bad_version bad_name bad_token expired_token hello_required replaced kicked",
 	}
+
 	n := 0
 	for class, codes := range want {
 		for _, c := range strings.Fields(codes) {
@@ -68,6 +70,7 @@ func TestCodes(t *testing.T) {
 			}
 		}
 	}
+
 	codes := Codes()
 	seen := map[Code]bool{}
 	for _, c := range codes {
@@ -76,6 +79,7 @@ func TestCodes(t *testing.T) {
 	if len(codes) != n || len(seen) != n {
 		t.Errorf("%d codes, %d different, want %d", len(codes), len(seen), n)
 	}
+
 	codes[0] = "changed"
 	if Codes()[0] == "changed" {
 		t.Error("Codes gives its own table away")
@@ -83,6 +87,7 @@ func TestCodes(t *testing.T) {
 	if CodeOK.Class() != ClassOK || Code("from_the_future").Class() != ClassFix || Code("from_the_future").Advice() != "" {
 		t.Error("ok or unknown codes")
 	}
+
 	for class, name := range map[Class]string{ClassOK: "ok", ClassRetry: "retry", ClassFix: "fix", ClassEnd: "end", 9: "unknown"} {
 		if class.String() != name {
 			t.Errorf("class %d is %q", class, class)

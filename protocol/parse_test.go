@@ -65,6 +65,7 @@ func TestWronglyTypedFieldsAreRefused(t *testing.T) {
 			t.Errorf("%s is read as %+v", line, v)
 		}
 	}
+
 	for _, payload := range []string{`null`, `[]`, `{"message":1}`, `{"retry_ms":"1"}`} {
 		if f, ok := ParseFailure(mustJSON(payload)); ok {
 			t.Errorf("%s is read as %+v", payload, f)
@@ -103,7 +104,8 @@ func TestMoreThanIsKnownIsIgnored(t *testing.T) {
 		{`[8,{"code":"idle","addrs":[]}]`, `[8,{"code":"idle","x":1,"addrs":[]},1]`},
 		{`[9]`, `[9,{"why":"tired"}]`},
 	} {
-		body, same := mustJSON(tc.line), mustJSON(tc.same)
+		body := mustJSON(tc.line)
+		same := mustJSON(tc.same)
 		kind, _ := FrameKind(body)
 		want, ok := parsers[kind](body)
 		got, isOK := parsers[kind](same)
@@ -111,6 +113,7 @@ func TestMoreThanIsKnownIsIgnored(t *testing.T) {
 			t.Errorf("%s: %+v, %v\n%s: %+v, %v", tc.line, want, ok, tc.same, got, isOK)
 		}
 	}
+
 	// A key that is not text is skipped together with its value.
 	body := append([]byte{0x92, 1, 0x83, 7, 0x91, 7, 0xa1, 'v', 1}, 0xa4, 'n', 'a', 'm', 'e', 0xa1, 'a')
 	if h, ok := ParseHello(body); !ok || h.Name != "a" || h.V != 1 {
@@ -135,6 +138,7 @@ func TestAbsentAndEmptyDiffer(t *testing.T) {
 	if !ok || h.HasName || h.HasToken || h.V != 0 {
 		t.Errorf("%+v, %v", h, ok)
 	}
+
 	h, ok = ParseHello(mustJSON(`[1,{"name":"","token":""}]`))
 	if !ok || !h.HasName || !h.HasToken {
 		t.Errorf("%+v, %v", h, ok)
@@ -174,24 +178,30 @@ func TestFramesReadBackAsWritten(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		ref := rapid.Uint64().Draw(t, "ref")
-		topic, event := text.Draw(t, "topic"), text.Draw(t, "event")
+		topic := text.Draw(t, "topic")
+		event := text.Draw(t, "event")
 		payload := encode(nil, genValue(t, 2, false))
+
 		frame := AppendCall([]byte("before"), ref, topic, []byte(event), payload)[len("before"):]
 		if !bytes.Equal(frame, framed(frame[LengthSize:])) {
 			t.Fatal("wrong length")
 		}
+
 		c, ok := ParseCall(frame[LengthSize:])
 		if !ok || c.Ref != ref || string(c.Topic) != topic || string(c.Event) != event || !bytes.Equal(c.Payload, payload) {
 			t.Fatalf("CALL: %+v, %v", c, ok)
 		}
+
 		p, ok := ParsePush(AppendPush(nil, []byte(topic), ref, event, payload)[LengthSize:])
 		if !ok || p.Offset != ref || string(p.Topic) != topic || string(p.Event) != event || !bytes.Equal(p.Payload, payload) {
 			t.Fatalf("PUSH: %+v, %v", p, ok)
 		}
+
 		r, ok := ParseReply(AppendReply(nil, ref, payload)[LengthSize:])
 		if !ok || r.Ref != ref || r.Status != CodeOK || !bytes.Equal(r.Payload, payload) {
 			t.Fatalf("REPLY: %+v, %v", r, ok)
 		}
+
 		w := Welcome{Player: topic, Session: event, Node: "n", Resumed: true, HeartbeatMS: rapid.Int64().Draw(t, "ms"),
 			Limits: Limits{1, -2, 3, 4}}
 		for range rapid.IntRange(0, 20).Draw(t, "topics") {
@@ -200,11 +210,13 @@ func TestFramesReadBackAsWritten(t *testing.T) {
 		if got, ok := ParseWelcome(AppendWelcome(nil, w)[LengthSize:]); !ok || !reflect.DeepEqual(got, w) {
 			t.Fatalf("WELCOME: %+v, %v", got, ok)
 		}
+
 		h := Hello{V: rapid.Int64().Draw(t, "v"), HasName: true, Name: topic, HasToken: true, Token: event, Session: "s",
 			Seen: []Seen{{topic, ref}}}
 		if got, ok := ParseHello(AppendHello(nil, h)[LengthSize:]); !ok || !reflect.DeepEqual(got, h) {
 			t.Fatalf("HELLO: %+v, %v", got, ok)
 		}
+
 		g := Goaway{Code: CodeDraining, Reason: topic, RetryMS: w.HeartbeatMS & math.MaxInt64, Addrs: []string{topic, event}}
 		if got, ok := ParseGoaway(AppendGoaway(nil, g)[LengthSize:]); !ok || !reflect.DeepEqual(got, g) {
 			t.Fatalf("GOAWAY: %+v, %v", got, ok)

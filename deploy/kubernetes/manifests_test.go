@@ -41,12 +41,14 @@ func TestManifests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	kinds := decode(t, text)
 	set := kinds["StatefulSet"].(*appsv1.StatefulSet)
 	pod := set.Spec.Template.Spec
 	if len(kinds) != 3 || kinds["PodDisruptionBudget"] == nil {
 		t.Errorf("%d kinds", len(kinds))
 	}
+
 	for name, labels := range map[string]map[string]string{"stateful set": set.Spec.Selector.MatchLabels,
 		"disruption budget": kinds["PodDisruptionBudget"].(*policyv1.PodDisruptionBudget).Spec.Selector.MatchLabels} {
 		for k, v := range labels {
@@ -61,6 +63,7 @@ func TestManifests(t *testing.T) {
 	if gamed == "" {
 		t.Fatal("GAMED must name the gamed executable: make kubernetes-test")
 	}
+
 	cmd := exec.CommandContext(t.Context(), gamed, "config")
 	for _, e := range pod.Containers[0].Env {
 		value := e.Value
@@ -69,9 +72,11 @@ func TestManifests(t *testing.T) {
 		}
 		cmd.Env = append(cmd.Env, e.Name+"="+value)
 	}
+
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("gamed config: %v\n%s", err, out)
 	}
+
 	grace := *pod.TerminationGracePeriodSeconds
 	if grace <= 75 {
 		t.Errorf("the grace period of %d s is no longer than GAMED_DRAIN_TIMEOUT", grace)
@@ -82,12 +87,14 @@ func TestManifests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	data := decode(t, out)["Secret"].(*corev1.Secret).Data
 	for _, f := range []string{"ca.pem", "gamed-1.key", "players.key", "gossip.key", "check.json", "admin.tokens"} {
 		if len(data[f]) == 0 {
 			t.Errorf("the secret has no %s", f)
 		}
 	}
+
 	if data["ca.key"] != nil || data["sign.json"] != nil {
 		t.Error("the secret has a key that no node needs")
 	}

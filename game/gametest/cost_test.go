@@ -42,9 +42,11 @@ func TestATickAllocatesNothing(t *testing.T) {
 	for i := range 10 {
 		w.Player("p"+strconv.Itoa(i)).OK("arena:", []string{"red", "blue"}[i%2], nil)
 	}
+
 	w.Advance(time.Minute)
 	pushes := 0
 	w.sendCommitted = func(*envelope.Envelope, envelope.NodeID) { pushes++ }
+
 	allocs := testing.AllocsPerRun(199, func() {
 		for before := pushes; pushes == before; {
 			w.worker.WakeNext(w.Now().Add(time.Second))
@@ -74,6 +76,7 @@ func BenchmarkBoard(b *testing.B) {
 			return c.Board("all").Top(10), nil
 		}),
 	)}).Player("ann")
+
 	ann.OK("rank:", "join", nil)
 	for _, event := range []string{"point", "top"} {
 		b.Run(event, func(b *testing.B) {

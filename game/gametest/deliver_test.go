@@ -34,10 +34,12 @@ func (p *purse) Call(c *part.Context, m *part.Message) {
 	case "later":
 		c.After("prize", time.Second)
 	case "take":
-		if p.coins += n; n == 13 {
+		p.coins += n
+		if n == 13 {
 			panic("bad luck")
 		}
-		if c.Changed(); n > 100 {
+		c.Changed()
+		if n > 100 {
 			c.Fail(protocol.CodeInvalid, "too much")
 		} else if n == 7 && c.Now().Second() < 30 {
 			c.Fail(protocol.CodeBusy, "not now")
@@ -77,6 +79,7 @@ func TestADeliveryIsExecutedOnceOrComesBack(t *testing.T) {
 		w.Advance(time.Second)
 		w.Faults(nil)
 		w.Advance(time.Minute)
+
 		if a, b, r := w.coins("ann"), w.coins("bob"), w.coins(""); a != -13 || b != 8 || r != 5 {
 			t.Errorf("fate %d: ann has %d, bob %d, the room %d", fate, a, b, r)
 		}
@@ -92,14 +95,17 @@ func TestDeliveriesThatWaitAreBounded(t *testing.T) {
 		}
 		return Deliver
 	})
+
 	for range part.MaxDeliveries {
 		ann.OK("gifts:x", "give", part.NewMap().Text("to", "bob"))
 	}
+
 	ann.Refused(protocol.CodeBusy, "gifts:x", "give", part.NewMap().Text("to", "bob"))
 	ann.OK("gifts:x", "give", part.NewMap().Text("to", "cat"))
 	if a, c := w.coins("ann"), w.coins("cat"); a != -part.MaxDeliveries-1 || c != 1 {
 		t.Errorf("ann has %d, cat %d", a, c)
 	}
+
 	w.Faults(nil)
 	w.Advance(time.Minute)
 	if b := w.coins("bob"); b != part.MaxDeliveries {
@@ -123,11 +129,15 @@ func TestADeliveryIsAsDurableAsItsSender(t *testing.T) {
 	w := New(t, gifts())
 	w.Player("ann").OK("gifts:x", "later", nil)
 	w.StoreDown(true)
-	if w.Advance(time.Minute); w.coins("bob") != 0 {
+	w.Advance(time.Minute)
+
+	if w.coins("bob") != 0 {
 		t.Error("bob has taken a prize that cannot be stored")
 	}
+
 	w.StoreDown(false)
-	if w.Advance(time.Minute); w.coins("bob") != 1 {
+	w.Advance(time.Minute)
+	if w.coins("bob") != 1 {
 		t.Errorf("bob has %d", w.coins("bob"))
 	}
 }

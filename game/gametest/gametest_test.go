@@ -74,12 +74,15 @@ func TestAForgottenChangedFails(t *testing.T) {
 		}
 		c.Reply(part.NewMap().Int("n", p.n))
 	})).Player("ann")
-	if ann.OK("probe:x", "say so", nil); len(f.errors) != 0 {
+
+	ann.OK("probe:x", "say so", nil)
+	if len(f.errors) != 0 {
 		t.Errorf("errors %q", f.errors)
 	}
 	if got := ann.OK("probe:x", "forget", nil).Int("n"); got != 2 {
 		t.Errorf("n = %d in the handler, want 2", got)
 	}
+
 	f.has(t, "must only read it")
 	if got := ann.OK("probe:x", "say so", nil).Int("n"); got != 2 {
 		t.Errorf("n = %d: a change that was not committed is kept", got)
@@ -96,6 +99,7 @@ func TestWhatIsNotInTheSnapshotIsLost(t *testing.T) {
 		c.Changed()
 		c.Reply(part.NewMap().Int("n", p.n))
 	})).Player("ann")
+
 	ann.OK("probe:x", "a", nil)
 	if got := ann.OK("probe:x", "b", nil).Int("n"); got != 2 {
 		t.Errorf("n = %d, want 2", got)
@@ -129,6 +133,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 			panic("on purpose")
 		}
 	}))
+
 	ann := w.Player("ann")
 	ann.OK("probe:x", "a", nil)
 	ann.Refused(protocol.CodeInternal, "probe:x", "break", nil)
@@ -153,12 +158,14 @@ func TestAPanicUndoesMembership(t *testing.T) {
 			}
 		}}
 	}}
+
 	w := New(t, g)
 	w.Player("ann").OK("probe:x", "a", nil)
 	w.Player("bob").Refused(protocol.CodeInternal, "probe:x", "break", nil)
 	if got := w.Members("probe:x"); !slices.Equal(got, []string{"ann"}) {
 		t.Errorf("members %v", got)
 	}
+
 	w.Player("bob").OK("probe:x", "a", nil)
 	if got := w.Members("probe:x"); !slices.Equal(got, []string{"bob"}) {
 		t.Errorf("members %v", got)
@@ -181,18 +188,22 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 			}
 		}}, func(_ *part.Context, what string) { heard = append(heard, what) }}
 	}
+
 	w := New(t, g)
 	ann := w.Player("ann")
 	begin := w.Now()
 	ann.Refused(protocol.CodeUnavailable, "probe:x", "never", nil)
+
 	if d := w.Now().Sub(begin); d != 10*time.Second {
 		t.Errorf("a client's call ended after %v", d)
 	}
+
 	ann.OK("probe:x", "call never", nil)
 	w.Advance(part.CallTimeout - 1)
 	if len(heard) != 0 {
 		t.Errorf("heard %q too early", heard)
 	}
+
 	w.Advance(1)
 	ann.OK("probe:x", "call twice", nil)
 	want := []string{`answered tag unavailable {"message":"no answer within its deadline"}`, `answered tag ok {"a":1}`}
@@ -219,6 +230,7 @@ func TestTimersFireInOrder(t *testing.T) {
 			}
 		}}
 	}
+
 	w := New(t, g)
 	w.Player("ann").OK("probe:x", "a", nil)
 	w.Advance(time.Minute)
@@ -253,8 +265,10 @@ func TestMonitors(t *testing.T) {
 			}
 		}}}
 	}}
+
 	w := New(t, g)
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	bob.OK("probe:x", "hello", nil)
 	ann.OK("probe:x", "watch", nil)
 	ann.OK("probe:x", "stop", nil)
@@ -262,6 +276,7 @@ func TestMonitors(t *testing.T) {
 	w.WorkerDown("n1", 1)
 	w.NodeDown("n1")
 	bob.End()
+
 	var heard []string
 	for _, p := range ann.Pushes() {
 		heard = append(heard, p.Text("of"))
@@ -286,34 +301,42 @@ func TestTasks(t *testing.T) {
 			}
 		}}, func(_ *part.Context, what string) { heard = append(heard, what) }}
 	}
+
 	tasks := map[string]*part.Task{
 		"flaky": {Tries: 3, Pause: time.Second, Run: func(_ context.Context, arg part.Payload) (part.Payload, error) {
-			if tries++; tries < 3 {
+			tries++
+			if tries < 3 {
 				return nil, errors.New("not yet")
 			}
 			return arg, nil
 		}},
 		"broken": {Run: func(context.Context, part.Payload) (part.Payload, error) { panic("on purpose") }},
 	}
+
 	g.Room = func(string) game.Room { return taskList{tasks: tasks} }
 	w := New(t, g)
 	ann := w.Player("ann")
 	ann.Refused(protocol.CodeNotFound, "probe:x", "nothing", nil)
 	ann.OK("probe:x", "flaky", nil)
 	w.Advance(2999 * time.Millisecond)
+
 	if tries != 2 || len(heard) != 0 {
 		t.Errorf("%d tries, heard %q before the last", tries, heard)
 	}
+
 	w.Advance(time.Millisecond)
 	ann.OK("probe:x", "broken", nil)
 	want := []string{`answered flaky ok {"a":1}`, `answered broken internal {"message":"the task failed"}`}
 	if !slices.Equal(heard, want) || w.Panics() != 1 {
 		t.Errorf("heard %q, want %q", heard, want)
 	}
+
 	tries = 0
 	ann.OK("probe:x", "flaky", nil)
 	ann.OK("probe:x", "stop", nil)
-	if w.Advance(time.Minute); tries != 1 || len(heard) != 2 {
+	w.Advance(time.Minute)
+
+	if tries != 1 || len(heard) != 2 {
 		t.Errorf("after it was stopped: %d tries, heard %q", tries, heard)
 	}
 }
@@ -328,13 +351,16 @@ func TestExpiry(t *testing.T) {
 			c.Reply(part.NewMap().Int("n", p.n))
 		}}
 	}}
+
 	w := New(t, g)
 	ann := w.Player("ann")
 	ann.OK("probe:x", "a", nil)
 	w.Advance(time.Minute - 1)
+
 	if got := ann.OK("probe:x", "a", nil).Int("n"); got != 2 {
 		t.Errorf("n = %d before", got)
 	}
+
 	w.Advance(time.Minute)
 	if len(w.Members("probe:x")) != 0 || w.State(game.Address{Topic: "probe:x"}) != nil {
 		t.Error("members or state are left")

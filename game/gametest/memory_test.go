@@ -29,6 +29,7 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 	text := object{"text": strings.Repeat("x", 2000)}
 	turn := 0
 	oneOf := func(rooms int) string { turn++; return "chat:" + strconv.Itoa(turn%rooms) }
+
 	labels := func(id string) object { // as many and as long as allowed
 		all := object{}
 		for i := range 8 {
@@ -36,6 +37,7 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 		}
 		return object{"labels": all}
 	}
+
 	abuses := map[string]func(call caller, invented string){
 		"names rooms":      func(call caller, id string) { call("chat:"+id, "who", nil) },
 		"joins and leaves": func(call caller, id string) { call("chat:"+id, "join", nil); call("chat:"+id, "leave", nil) },
@@ -79,22 +81,26 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 			call("chat:"+id, "say", object{"text": strings.Repeat("x", 950)}) // as much as the room keeps for a lone member
 		},
 	}
+
 	// A mix first fills most of the session's topics in one way, and then goes on in another.
 	mix := func(first, then string) {
 		times := 0
 		abuses[first+" and "+then] = func(call caller, id string) {
-			if times++; times <= 120 {
+			times++
+			if times <= 120 {
 				abuses[first](call, id)
 			} else {
 				abuses[then](call, id)
 			}
 		}
 	}
+
 	abuses["asks for long labels"] = func(call caller, id string) {
 		if topic := call("duel:", "find", object{"labels": object{"a": strings.Repeat("x", 64), "b": fmt.Sprintf("%64s", id)}}); topic != "" {
 			t.Error("a match was opened")
 		}
 	}
+
 	mix("joins rooms", "joins and leaves")
 	if abuseFor >= 5*time.Minute { // these take four minutes to fill the topics
 		mix("plays matches", "joins and leaves")
@@ -102,15 +108,19 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 		mix("plays matches", "pays strangers")
 		mix("talks alone", "joins and leaves")
 	}
+
 	for name, abuse := range abuses {
 		t.Run(name, func(t *testing.T) {
 			w := New(t, games.All()...)
 			for _, g := range games.All() {
 				w.games[g.Name] = &catalog.Of(g)[0]
 			}
+
 			bad := w.Player("bad")
 			bad.OK("bank:", "deposit", object{"amount": 1_000_000})
-			before, end := heap(), w.Now().Add(abuseFor)
+			before := heap()
+
+			end := w.Now().Add(abuseFor)
 			for i := 0; w.Now().Before(end); i++ {
 				abuse(func(topic, event string, payload any) string {
 					f := bad.Start(topic, event, payload).payload.Fields()
@@ -121,8 +131,10 @@ func TestOneClientOccupiesLittleMemory(t *testing.T) {
 					return f.Text("topic")
 				}, "n"+strconv.Itoa(i))
 			}
+
 			grown := heap() - before
-			if t.Logf("%s: %d KiB", name, grown>>10); grown > 1<<20 {
+			t.Logf("%s: %d KiB", name, grown>>10)
+			if grown > 1<<20 {
 				t.Fail()
 			}
 			runtime.KeepAlive(w)
@@ -136,10 +148,12 @@ func TestATopicCountsForTenSecondsAfterItWasLeft(t *testing.T) {
 	for i := range 128 {
 		ann.OK("chat:"+strconv.Itoa(i), "join", nil)
 	}
+
 	ann.Refused(protocol.CodeForbidden, "chat:new", "join", nil)
 	for _, event := range []string{"leave", "join", "leave"} { // to return needs no further room
 		ann.OK("chat:0", event, nil)
 	}
+
 	ann.Refused(protocol.CodeBusy, "chat:new", "join", nil)
 	w.Advance(10 * time.Second)
 	ann.OK("chat:new", "join", nil)

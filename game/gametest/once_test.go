@@ -44,14 +44,17 @@ func TestARoomKeepsOnlyTheOldAnswersThatTheClientLacks(t *testing.T) {
 		ann.unanswered("chat:b", "say")
 		w.Advance(wait)
 		w.sendCommitted = w.enqueueMessage
+
 		for range 300 {
 			ann.OK("chat:a", "say", hi)
 		}
+
 		var kept state.Change
 		w.worker.WithEntity("chat/b", func(e shard.Entity) { e.Snapshot(&kept) })
 		if _, ok := kept.Sections()["r/ann/"+ann.session+"/3"]; ok {
 			t.Error("the room keeps the answer to a stale ref")
 		}
+
 		w.Crash(game.Address{Player: "ann"})
 		if _, answer := ann.resend(4, "chat:b", "say", hi); (Value{t, answer}).Int("offset") != 2 {
 			t.Error("the call was executed twice")
@@ -61,12 +64,14 @@ func TestARoomKeepsOnlyTheOldAnswersThatTheClientLacks(t *testing.T) {
 
 func TestAWholeVisitThatIsSentAgainHappensOnce(t *testing.T) {
 	w := New(t, chat.Game())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	bob.OK("chat:a", "join", nil)
 	ann.unanswered("chat:a", "join", "say", "leave")
 	w.sendCommitted = w.enqueueMessage
 	w.Crash(game.Address{Topic: "chat:a"})
 	w.Advance(5 * time.Second)
+
 	if seen, members := bob.Pushes(), w.Members("chat:a"); len(seen) != 3 || len(members) != 1 || len(ann.calls) > 0 {
 		t.Errorf("bob saw %v, the members are %v, and %d calls are open", seen, members, len(ann.calls))
 	}
@@ -78,9 +83,11 @@ func TestLaterCallsDoNotPushOutAnAnswerThatWasLost(t *testing.T) {
 	ann.OK("chat:a", "join", nil)
 	ann.unanswered("chat:a", "say")
 	w.sendCommitted = w.enqueueMessage
+
 	for range 600 {
 		ann.OK("chat:a", "say", hi)
 	}
+
 	w.Advance(5 * time.Second) // the player's entity sends the call again
 	if n := ann.OK("chat:a", "say", hi).Int("offset"); n != 602 {
 		t.Errorf("602 calls were executed %d times", n)

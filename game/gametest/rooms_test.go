@@ -47,9 +47,11 @@ func (d *den) do(c *game.RoomContext, in order) (object, error) {
 		c.Board("points").Add(in.Who, 1)
 		c.SetGroup(c.Player(), in.What)
 	}
+
 	if in.What == "cheat" {
 		return nil, errors.New("no")
 	}
+
 	return object{"seen": fmt.Sprint(c.Board("points").Top(2), c.Board("points").Place("cat").Rank, c.Group(c.Player()), d.Log),
 		"age": c.Age().Milliseconds()}, nil
 }
@@ -69,12 +71,16 @@ var dens = game.Game{Name: "den", Room: game.RoomOf(
 
 func TestSeatsSpectatorsAndInvitations(t *testing.T) {
 	w := New(t, dens)
-	ann, bob, cat := w.Player("ann"), w.Player("bob"), w.Player("cat")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
+	cat := w.Player("cat")
 	ann.OK("den:a", "join", nil)
 	ann.OK("den:a", "do", order{"invite", "bob"})
+
 	if got := bob.Push("invited").String(); got != `- invited {"topic":"den:a","by":"ann"}` {
 		t.Error(got)
 	}
+
 	w.Crash(game.Address{Topic: "den:a"})
 	ann.Refused(protocol.CodeForbidden, "den:a", "do", order{"invite", "cat"})
 	cat.Refused(protocol.CodeForbidden, "den:a", "join", nil)
@@ -90,6 +96,7 @@ func TestSeatsSpectatorsAndInvitations(t *testing.T) {
 	cat.OK("den:a", "do", order{"score", "cat"})
 	cat.Drop()
 	cat.End()
+
 	if got := ann.OK("den:a", "do", nil).Text("seen"); got != "[{1 cat 1}] 1[cat false cat true cat left score]" {
 		t.Error(got)
 	}
@@ -102,11 +109,13 @@ func TestBoardsAndGroupsAreUndoneSavedAndDeleted(t *testing.T) {
 	for _, who := range []string{"cat", "bob", "ann", "bob"} {
 		ann.OK("den:a", "do", order{"score", who})
 	}
+
 	ann.Refused(protocol.CodeInvalid, "den:a", "do", order{"cheat", "cat"})
 	w.Crash(game.Address{Topic: "den:a"})
 	if got := ann.OK("den:a", "do", order{What: "close"}).Text("seen"); got != "[{1 bob 2} {2 ann 1}] 3score[]" {
 		t.Error(got)
 	}
+
 	w.Advance(time.Millisecond)
 	ann.OK("den:a", "join", nil)
 	ann.SetLag(time.Second)
@@ -134,6 +143,7 @@ func TestPagesOfABoard(t *testing.T) {
 			return fmt.Sprint(c.Board("all").Range(in.Rank, in.N)), nil
 		}),
 	)}).Player("ann")
+
 	ann.OK("rank:", "join", nil)
 	for in, want := range map[page]string{
 		{"", 2, 2}: "[{2 b 8} {3 c 7}]", {"", 5, math.MaxInt}: "[{5 e 5}]", {"", math.MaxInt, 1}: "[]",
@@ -168,22 +178,26 @@ func TestACrowdFillsRoomsExactlyAndLeavesNothing(t *testing.T) {
 	if list := w.Player("p0").OK("den:", "list", nil).Payload.Fields(); len(list.List("rooms")) != 6 {
 		t.Error("the lobby does not count the seats that it has promised")
 	}
+
 	w.Faults(nil)
 	w.Crash(game.Address{Topic: "den:"})
 	rooms := map[string]string{}
 	for i, call := range calls {
 		_, answer := call.Wait()
 		topic := Value{t, answer}.Text("topic")
-		if rooms[topic] += fmt.Sprint(i % 2); i < 6 { // the others never come
+		rooms[topic] += fmt.Sprint(i % 2)
+		if i < 6 { // the others never come
 			w.Player(fmt.Sprint("p", i)).OK(topic, "join", nil)
 		}
 	}
+
 	if got := fmt.Sprint(slices.Sorted(maps.Values(rooms))); got != "[00 00 00 11 11 11]" {
 		t.Errorf("the rooms have players of the maps %s", got)
 	}
 	for _, p := range w.players {
 		p.End()
 	}
+
 	w.Advance(11 * time.Second)
 	for topic := range rooms {
 		if list := w.Player("p0").OK("den:", "list", nil); w.State(game.Address{Topic: topic}) != nil || list.String() != `{"rooms":[]}` {
@@ -194,9 +208,11 @@ func TestACrowdFillsRoomsExactlyAndLeavesNothing(t *testing.T) {
 
 func TestTheLobbyFollowsItsRooms(t *testing.T) {
 	w := New(t, dens)
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.Refused(protocol.CodeInvalid, "den:", "find", object{"labels": object{"map": "moon"}})
 	ann.Refused(protocol.CodeBusy, "den:", "find", nil)
+
 	const listed = `[{"topic":"den:a","labels":{"host":"ann"},"players":1,"free":1}]`
 	for _, step := range [][2]string{{"list", listed}, {"unlist", "[]"}, {"list", listed}, {"close", "[]"}, {"list", listed}} {
 		ann.OK("den:a", "join", nil)
@@ -206,6 +222,7 @@ func TestTheLobbyFollowsItsRooms(t *testing.T) {
 			t.Errorf("after %s: %s", step[0], got)
 		}
 	}
+
 	w.Faults(func(Delivery) Fate { return Lose })
 	bob.OK("den:a", "join", nil) // the lobby does not hear that the room is full
 	w.Faults(nil)

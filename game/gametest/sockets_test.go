@@ -20,13 +20,15 @@ func (attentive) Left(c *part.Context, player string) { c.Broadcast("left", nil,
 
 func TestSockets(t *testing.T) {
 	w := New(t, game.Game{Name: "probe", Room: func(string) game.Room { return attentive{} }})
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK("probe:x", "join", nil)
 	bob.OK("probe:x", "join", nil)
 	bob.Drop()
 	bob.Resume()
 	bob.Drop()
 	w.Advance(time.Minute)
+
 	var heard []string
 	for _, p := range ann.Pushes() {
 		heard = append(heard, p.Event)
@@ -44,12 +46,14 @@ func TestFind(t *testing.T) {
 			func(_ *part.Context, what string) { heard = append(heard, what) }}
 	}
 	w := New(t, g)
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK("probe:x", "bob", nil)
 	bob.Drop()
 	ann.OK("probe:x", "bob", nil)
 	bob.End()
 	ann.OK("probe:x", "bob", nil)
+
 	gone := `answered bob not_found {"message":"the player is not here"}`
 	if want := []string{`answered bob ok {"socket":true}`, `answered bob ok {"socket":false}`, gone}; !slices.Equal(heard, want) {
 		t.Errorf("heard %q, want %q", heard, want)

@@ -35,14 +35,20 @@ func TestEveryStateThatWasSavedCanBeRestored(t *testing.T) {
 		Step    time.Duration
 		At      time.Time
 	}
+
 	at := time.Unix(-5, 123_456_789)
 	ann := joined(t,
-		doing("set", func(s *state, _ *game.RoomContext) { s.Average, s.Step, s.At = math.NaN(), -time.Second/60, at }),
+		doing("set", func(s *state, _ *game.RoomContext) {
+			s.Average = math.NaN()
+			s.Step = -time.Second / 60
+			s.At = at
+		}),
 		doing("check", func(s *state, _ *game.RoomContext) {
 			if !math.IsNaN(s.Average) || s.Step != -time.Second/60 || !s.At.Equal(at) {
 				t.Errorf("restored as %+v", *s)
 			}
 		}))
+
 	ann.OK("r:", "set", nil)
 	ann.OK("r:", "check", nil)
 }
@@ -54,6 +60,7 @@ func TestAMessageBeyondItsLimitComesBack(t *testing.T) {
 			back += sent.N
 		}
 	}
+
 	joined(t,
 		doing("send", func(_ *game.None, c *game.RoomContext) {
 			c.Deliver(game.Address{Topic: "r:other"}, "pay", coins{11})
@@ -64,6 +71,7 @@ func TestAMessageBeyondItsLimitComesBack(t *testing.T) {
 		game.OnAsk("has", func(game.None, *game.RoomContext, coins) (bool, error) { return true, nil }),
 		game.OnAnswer("has", func(_ *game.None, _ *game.RoomContext, sent coins, _ bool, err error) { refund(sent, err) }),
 	).OK("r:", "send", nil)
+
 	if back != 111 {
 		t.Errorf("%d of 111 came back", back)
 	}
@@ -82,10 +90,13 @@ func TestALoopOverMembersMayRemoveThem(t *testing.T) {
 			c.Remove(name)
 		}
 	}))
+
 	for i := range 100 {
 		ann.world.Player("p"+strconv.Itoa(i)).OK("r:", "join", nil)
 	}
-	if ann.OK("r:", "clear", nil); len(ann.world.Members("r:")) > 0 {
+
+	ann.OK("r:", "clear", nil)
+	if len(ann.world.Members("r:")) > 0 {
 		t.Errorf("%d members are left", len(ann.world.Members("r:")))
 	}
 }
@@ -100,6 +111,7 @@ func TestNothingHappensInAClosedRoom(t *testing.T) {
 			c.Close()
 			c.ExpireAfter(time.Hour)
 		}
+
 		ann := joined(t, doing("call", sell), game.OnTimer("a", sell), game.OnTimer("b", sell),
 			game.Receive("buy", func(s *bool, c *game.RoomContext, _ game.None) error { sell(s, c); return nil }),
 			doing("timers", func(_ *bool, c *game.RoomContext) { c.After("a", 0); c.After("b", 0) }),
@@ -107,6 +119,7 @@ func TestNothingHappensInAClosedRoom(t *testing.T) {
 				c.Deliver(game.Address{Topic: "r:"}, "buy", nil)
 				c.Deliver(game.Address{Topic: "r:"}, "buy", nil)
 			}))
+
 		ann.unanswered("r:", by)
 		ann.world.sendCommitted = ann.world.enqueueMessage
 		if code, _ := ann.resend(ann.lastRef, "r:", by, hi); code != protocol.CodeOK {
@@ -118,7 +131,8 @@ func TestNothingHappensInAClosedRoom(t *testing.T) {
 
 // A new version changes the type of the state by mistake, and the operator rolls it back.
 func TestTimersAndOutcomesWaitForAVersionThatCanReadTheState(t *testing.T) {
-	rings, outcomes := 0, 0
+	rings := 0
+	outcomes := 0
 	good := game.RoomOf(
 		doing("begin", func(n *int, c *game.RoomContext) {
 			*n = 1
@@ -128,16 +142,19 @@ func TestTimersAndOutcomesWaitForAVersionThatCanReadTheState(t *testing.T) {
 		game.Receive("pay", func(*int, *game.RoomContext, game.None) error { return nil }),
 		game.OnTimer("end", func(*int, *game.RoomContext) { rings++ }),
 		game.Delivered("pay", func(*int, *game.RoomContext, game.None, error) { outcomes++ }))
+
 	w := lenient(t, game.Game{Name: "r", Room: good})
 	w.Faults(func(Delivery) Fate { return Lose })
 	w.Player("ann").OK("r:", "join", nil)
 	w.Player("ann").OK("r:", "begin", nil)
 	w.Faults(nil)
+
 	for _, version := range []func(string) game.Room{game.RoomOf[string](), good} {
 		w.games["r"].Room = func(id string) part.Room { return version(id) }
 		w.Crash(game.Address{Topic: "r:"})
 		w.Advance(time.Minute)
 	}
+
 	if rings != 1 || outcomes != 1 {
 		t.Errorf("%d timers and %d outcomes arrived, want one of each", rings, outcomes)
 	}

@@ -97,7 +97,8 @@ func wantJSON(t *testing.T, got gametest.Value, want string) {
 
 func TestATypedRoom(t *testing.T) {
 	w := gametest.New(t, tables())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	bob.SetRole("")
 	wantJSON(t, ann.OK(red, "join", nil), `{"players":1,"last":"ann","offset":0}`)
 	wantJSON(t, bob.OK(red, "join", nil), `{"players":2,"last":"bob","offset":0}`)
@@ -111,9 +112,11 @@ func TestATypedRoom(t *testing.T) {
 	bob.Push("closed")
 	wantJSON(t, ann.OK(red, "total", nil), `{"amount":12}`)
 	ann.End()
+
 	if got := bob.Push("left").String(); got != `table:red left "ann"` {
 		t.Error(got)
 	}
+
 	wantJSON(t, bob.OK(red, "total", nil), `{"amount":0}`)
 	wantJSON(t, bob.OK(red, "leave", nil), `{}`)
 	bob.Refused(protocol.CodeForbidden, red, "leave", nil)
@@ -122,14 +125,17 @@ func TestATypedRoom(t *testing.T) {
 // A refused or crashed call leaves nothing behind: no change, no push, no membership.
 func TestWhatFailsIsUndone(t *testing.T) {
 	w := gametest.New(t, tables())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK(red, "join", nil)
 	bob.Refused(protocol.CodeInvalid, red, "join", struct{ Password string }{"wrong"})
 	bob.Refused(protocol.CodeInvalid, red, "join", gametest.JSON(`{"password":5}`))
 	bob.Refused(protocol.CodeForbidden, red, "bet", bet{1})
+
 	if m := w.Members(red); len(m) != 1 {
 		t.Errorf("members %v", m)
 	}
+
 	ann.Refused(protocol.CodeInternal, red, "bet", bet{13})
 	ann.Refused(protocol.CodeInvalid, red, "bet", bet{101})
 	ann.Refused(protocol.CodeNotFound, red, "dance", nil)
@@ -138,9 +144,11 @@ func TestWhatFailsIsUndone(t *testing.T) {
 	ann.Refused(protocol.CodeTooLate, red, "bet", bet{5})
 	wantJSON(t, bob.OK(red, "total", nil), `{"amount":0}`)
 	wantJSON(t, ann.OK(red, "join", nil), `{"players":1,"last":"ann","offset":1}`)
+
 	if p := ann.Pushes(); len(p) != 1 || p[0].Event != "closed" {
 		t.Errorf("pushes %v", p)
 	}
+
 	code, answer := ann.Call(red, "bet", bet{500})
 	if f, _ := protocol.ParseFailure(answer); code != protocol.CodeInvalid || f.Message != "amount: want 1 to 100, got 500" {
 		t.Errorf("%s %q: the client cannot know what is wrong", code, f.Message)
@@ -198,19 +206,22 @@ func purses() game.Game {
 
 func TestATypedPlayerPartPays(t *testing.T) {
 	w := gametest.New(t, purses())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK("purse:", "earn", coins{Coins: 90})
 	ann.Refused(protocol.CodeInvalid, "purse:", "pay", coins{"bob", 91})
 	wantJSON(t, ann.OK("purse:", "pay", coins{"bob", 50}), `{"coins":40,"sent":50}`)
 	wantJSON(t, bob.Push("paid").Value, `{"to":"bob","coins":50}`)
 	ann.OK("purse:", "earn", coins{Coins: 20})
 	ann.OK("purse:", "pay", coins{"bob", 60})
+
 	if got := ann.Push("refused").String(); got != `- refused "the purse is full"` {
 		t.Error(got)
 	}
 	if p := bob.Pushes(); len(p) > 0 {
 		t.Errorf("a refused message left %v", p)
 	}
+
 	wantJSON(t, ann.OK("purse:", "earn", coins{Coins: 1}), `{"coins":61,"sent":0}`)
 	ann.Refused(protocol.CodeNotFound, "purse:", "paid", coins{"ann", 50})
 	if code, _ := w.Call(game.Address{Topic: "purse:"}, game.Address{Player: "ann", Topic: "purse:"}, "earn",

@@ -38,6 +38,7 @@ func TestDepositAndWithdraw(t *testing.T) {
 			t.Errorf("%s %d: %s, want %s", step.event, step.amount, got, step.want)
 		}
 	}
+
 	ann.Refused(protocol.CodeInvalid, Topic, "withdraw", amountOf(1))
 	wantBalance(t, ann, 0)
 }
@@ -46,6 +47,7 @@ func TestWhatIsInvalid(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
 	ann.OK(Topic, "deposit", amountOf(10))
+
 	for _, bad := range []any{nil, part.NewMap().Text("amount", "5"), part.NewMap().Raw("amount", part.PayloadOf(5.5)),
 		amountOf(0), amountOf(-1),
 		amountOf(Max + 1), amountOf(-1 << 63), gametest.JSON(`{"amount":5.5}`), gametest.JSON(`{"amount":18446744073709551615}`),
@@ -54,9 +56,11 @@ func TestWhatIsInvalid(t *testing.T) {
 			ann.Refused(protocol.CodeInvalid, Topic, event, bad)
 		}
 	}
+
 	for _, to := range []string{"ann", "", "a b", strings.Repeat("b", 65), "bank:"} {
 		ann.Refused(protocol.CodeInvalid, Topic, "transfer", give(to, 1))
 	}
+
 	ann.Refused(protocol.CodeInvalid, Topic, "transfer", amountOf(1))
 	ann.Refused(protocol.CodeInvalid, Topic, "transfer", give("bob", 11))
 	ann.Refused(protocol.CodeInvalid, Topic, "balance", game.Encode("x"))
@@ -84,14 +88,17 @@ func TestAnIDIsAppliedOnce(t *testing.T) {
 		}
 		ann.OK(Topic, "deposit", amountOf(1))
 	}
+
 	wantBalance(t, ann, 8)
 	ann.Refused(protocol.CodeConflict, Topic, "deposit", id(amountOf(6)))
 	ann.Refused(protocol.CodeConflict, Topic, "withdraw", id(amountOf(5)))
 	ann.Refused(protocol.CodeConflict, Topic, "transfer", id(give("bob", 5)))
 	ann.End() // the session does not matter
+
 	if got := ann.OK(Topic, "deposit", id(amountOf(5))).Int("balance"); got != 5 {
 		t.Errorf("balance %d in a new session, want 5", got)
 	}
+
 	ann.OK(Topic, "transfer", give("bob", 1).Text("id", "t"))
 	ann.OK(Topic, "transfer", give("bob", 1).Text("id", "t"))
 	ann.Refused(protocol.CodeConflict, Topic, "transfer", give("cat", 1).Text("id", "t"))
@@ -119,7 +126,8 @@ func TestTheLast128IDsAreKept(t *testing.T) {
 
 func TestTransfer(t *testing.T) {
 	w := gametest.New(t, Game())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK(Topic, "deposit", amountOf(10))
 	if got := ann.OK(Topic, "transfer", give("bob", 4)).String(); got != `{"balance":6}` {
 		t.Error(got)
@@ -129,7 +137,8 @@ func TestTransfer(t *testing.T) {
 
 func TestATransferIsAnsweredBeforeTheOtherHasIt(t *testing.T) {
 	w := gametest.New(t, Game())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK(Topic, "deposit", amountOf(10))
 	w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Lose })
 	ann.OK(Topic, "transfer", give("bob", 4))
@@ -146,7 +155,8 @@ func TestATransferIsAnsweredBeforeTheOtherHasIt(t *testing.T) {
 func TestLostAnswersCreditOnce(t *testing.T) {
 	for _, fate := range []gametest.Fate{gametest.LoseAnswer, gametest.Twice, gametest.Late} {
 		w := gametest.New(t, Game())
-		ann, bob := w.Player("ann"), w.Player("bob")
+		ann := w.Player("ann")
+		bob := w.Player("bob")
 		ann.OK(Topic, "deposit", amountOf(10))
 		w.Faults(func(gametest.Delivery) gametest.Fate { return fate })
 		ann.OK(Topic, "transfer", give("bob", 4))
@@ -160,7 +170,8 @@ func TestLostAnswersCreditOnce(t *testing.T) {
 
 func TestRoomIsKeptForARefund(t *testing.T) {
 	w := gametest.New(t, Game())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK(Topic, "deposit", amountOf(Max))
 	bob.OK(Topic, "deposit", amountOf(Max))
 	w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Lose })
@@ -175,7 +186,8 @@ func TestRoomIsKeptForARefund(t *testing.T) {
 func TestCredit(t *testing.T) {
 	w := gametest.New(t, Game())
 	ann := w.Player("ann")
-	show, to := game.Address{Topic: "trivia:x"}, account0("ann")
+	show := game.Address{Topic: "trivia:x"}
+	to := account0("ann")
 	for _, c := range []struct {
 		payload any
 		want    protocol.Code
@@ -193,6 +205,7 @@ func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 	ann := w.Player("ann")
 	ann.OK(Topic, "deposit", amountOf(5))
 	ann.Refused(protocol.CodeNotFound, Topic, "credit", amountOf(5))
+
 	for _, from := range []game.Address{account0("bob"), {Topic: "chat:x"}, {Player: "bob", Topic: "chat:x"}} {
 		for _, event := range []string{"withdraw", "deposit", "transfer", "balance"} {
 			if code, _ := w.Call(from, account0("ann"), event, give("bob", 5)); code != protocol.CodeForbidden {
@@ -200,11 +213,13 @@ func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 			}
 		}
 	}
+
 	for _, event := range []string{"withdraw", "deposit", "transfer", "balance"} {
 		if code := w.Deliver(account0("bob"), account0("ann"), event, give("bob", 5)); code != protocol.CodeNotFound {
 			t.Errorf("bob may %s by Deliver: %s", event, code)
 		}
 	}
+
 	if code, _ := w.Call(game.Address{Player: "ann", Topic: "show:x"}, account0("ann"), "credit", amountOf(5)); code != protocol.CodeNotFound {
 		t.Error("a credit by Call, which may be executed twice or never:", code)
 	}
@@ -213,7 +228,8 @@ func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 
 func TestStoreDown(t *testing.T) {
 	w := gametest.New(t, Game())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	ann.OK(Topic, "deposit", amountOf(10))
 	w.StoreDown(true)
 	ann.Refused(protocol.CodeUnavailable, Topic, "deposit", amountOf(1).Text("id", "k"))
@@ -240,11 +256,13 @@ func TestWords(t *testing.T) {
 			t.Errorf("%s: %s, want %s", line, code, want)
 		}
 	}
+
 	for _, line := range []string{"deposit 9", "withdraw 2", "transfer bob 3", "balance"} {
 		if code, p := ann.Type(line); code != protocol.CodeOK {
 			t.Errorf("%s: %s %s", line, code, p)
 		}
 	}
+
 	wantBalance(t, ann, 4)
 	wantBalance(t, w.Player("bob"), 3)
 }

@@ -21,19 +21,23 @@ func TestMoneyIsConserved(t *testing.T) {
 		w := gametest.New(t, Game())
 		names := []string{"ann", "bob", "cat", "dan"}
 		full := false // an account was near its limit, so transfers to it may have been refused and paid back
-		model, ids := map[string]int64{}, map[string]string{}
+		model := map[string]int64{}
+		ids := map[string]string{}
 		w.Faults(func(gametest.Delivery) gametest.Fate {
 			return rapid.SampledFrom([]gametest.Fate{gametest.Deliver, gametest.Lose, gametest.LoseAnswer, gametest.Twice, gametest.Late}).Draw(rt,
 				"fate")
 		})
 		name := rapid.SampledFrom(names)
+
 		n := rapid.Int64Range(1, 20)
 		if rapid.Bool().Draw(rt, "big ones too") {
 			n = rapid.OneOf(n, rapid.Int64Range(Max-20, Max))
 		}
+
 		down := false
 		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
-			who, amount := name.Draw(rt, "who"), n.Draw(rt, "amount")
+			who := name.Draw(rt, "who")
+			amount := n.Draw(rt, "amount")
 			p := w.Player(who)
 			switch rapid.IntRange(0, 6).Draw(rt, "step") {
 			case 0, 1:
@@ -43,7 +47,8 @@ func TestMoneyIsConserved(t *testing.T) {
 				switch first := ids[who+id]; {
 				case down && code == protocol.CodeUnavailable: // the store may lack the first attempt
 				case first == "" && code == protocol.CodeOK:
-					ids[who+id], model[who] = content, model[who]+amount
+					ids[who+id] = content
+					model[who] = model[who] + amount
 					full = full || amount > 20
 				case first != "" && first != content && code != protocol.CodeConflict, first == content && code != protocol.CodeOK:
 					rt.Fatalf("deposit again: %s", code)
@@ -67,12 +72,15 @@ func TestMoneyIsConserved(t *testing.T) {
 				w.Advance(time.Duration(rapid.Int64Range(0, 20_000).Draw(rt, "ms")) * time.Millisecond)
 			}
 		}
+
 		w.StoreDown(false)
 		w.Faults(nil)
 		w.Advance(time.Minute)
+
 		var sum, want int64
 		for _, who := range names {
-			sum, want = sum+balance(w.Player(who)), want+model[who]
+			sum = sum + balance(w.Player(who))
+			want = want + model[who]
 			var a account
 			if b := w.State(account0(who)); b != nil {
 				if err := game.Payload(b).Decode(&a); err != nil || a.Sent != 0 {
@@ -86,6 +94,7 @@ func TestMoneyIsConserved(t *testing.T) {
 				rt.Fatalf("%s holds %d, want %d", who, got, model[who])
 			}
 		}
+
 		if sum != want {
 			rt.Fatalf("accounts hold %d together, want %d", sum, want)
 		}

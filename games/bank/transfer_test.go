@@ -16,6 +16,7 @@ func TestAnAccountAtItsLimitPaysOnlyPlayersWhoExist(t *testing.T) {
 	for i := range MaxOpened + 5 {
 		ann.OK(Topic, "transfer", give("p"+strconv.Itoa(i), 1))
 	}
+
 	w.Player("online")
 	ann.OK(Topic, "transfer", give("online", 1))
 	ann.OK(Topic, "transfer", give("p0", 1))
@@ -23,6 +24,7 @@ func TestAnAccountAtItsLimitPaysOnlyPlayersWhoExist(t *testing.T) {
 	ann.OK(Topic, "transfer", give("p1", 1))
 	w.Faults(nil)
 	w.Crash(account0("ann"))
+
 	for name, want := range map[string]int64{"ann": 1000 - MaxOpened - 3, "online": 1, "p0": 2, "p1": 2, "p" + strconv.Itoa(MaxOpened): 0} {
 		if got := w.Player(name).OK(Topic, "balance", nil).Int("balance"); got != want {
 			t.Errorf("%s has %d, want %d", name, got, want)
@@ -36,15 +38,18 @@ func TestMoneyCannotLeaveAnIsland(t *testing.T) {
 	ann := w.Player("ann")
 	ann.OK(Topic, "deposit", amountOf(10))
 	ann.Refused(protocol.CodeNotFound, Topic, "transfer", give("bob", 1).Text("id", "t"))
+
 	if w.State(account0("bob")) != nil {
 		t.Error("a player of another island has an account here")
 	}
+
 	bob := w.Player("bob")
 	for range 2 {
 		if got := ann.OK(Topic, "transfer", give("bob", 1).Text("id", "t")).Int("balance"); got != 9 {
 			t.Errorf("ann is told %d, want 9", got)
 		}
 	}
+
 	ann.Refused(protocol.CodeInvalid, Topic, "transfer", give("bob", 10))
 	bob.End()
 	ann.OK(Topic, "transfer", give("bob", 2))
@@ -68,14 +73,17 @@ func TestAnInterruptedTransferOnAnIsland(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := gametest.New(t, Game())
 			w.SetCluster("east")
-			ann, bob := w.Player("ann"), w.Player("bob")
+			ann := w.Player("ann")
+			bob := w.Player("bob")
 			ann.OK(Topic, "deposit", amountOf(10))
 			w.Faults(func(gametest.Delivery) gametest.Fate { w.StoreDown(fault.stopsStore); return fault.fate })
 			call := ann.Start(Topic, "transfer", give("bob", 1))
 			w.Faults(nil)
+
 			if fault.hasCrash {
 				w.Crash(account0("ann"))
 			}
+
 			w.Advance(time.Minute)
 			w.StoreDown(false)
 			w.Advance(time.Minute)

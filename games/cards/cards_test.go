@@ -41,22 +41,29 @@ type move struct{ Card, Move int }
 
 func TestAGameThroughCrashes(t *testing.T) {
 	w := gametest.New(t, Game())
-	players, eve := []*gametest.Player{w.Player("ann"), w.Player("bob")}, w.Player("eve")
+	players := []*gametest.Player{w.Player("ann"), w.Player("bob")}
+	eve := w.Player("eve")
 	topic := sit(w, 50, players...)
 	eve.Refused(protocol.CodeForbidden, topic, "join", nil)
 	eve.Refused(protocol.CodeForbidden, "cards:invented", "join", gametest.JSON(`{"spectator":true}`))
 	eve.OK(topic, "join", gametest.JSON(`{"spectator":true}`))
+
 	if got := walletOf(t, players[0]); got != (Wallet{950, 1500, topic}) {
 		t.Errorf("during the game ann has %v", got)
 	}
+
 	for n := range 2 * handSize {
 		w.Crash(game.Address{Topic: topic})
 		public := decode[Sight](t, eve.State(topic))
-		p, other := players[public.Turn], players[1-public.Turn]
-		own, others := decode[Sight](t, p.State(topic)), decode[Sight](t, other.State(topic))
+		p := players[public.Turn]
+		other := players[1-public.Turn]
+
+		own := decode[Sight](t, p.State(topic))
+		others := decode[Sight](t, other.State(topic))
 		if len(public.Hand) > 0 || len(others.Playable) > 0 || len(own.Hand) != handSize-n/2 {
 			t.Fatalf("move %d: %v, %v, %v", n, public, own, others)
 		}
+
 		other.Refused(protocol.CodeTooLate, topic, "play", move{own.Playable[0], n})
 		for card := range 32 {
 			if !slices.Contains(own.Playable, card) {
@@ -65,6 +72,7 @@ func TestAGameThroughCrashes(t *testing.T) {
 		}
 		p.OK(topic, "play", move{own.Playable[0], n})
 	}
+
 	end := decode[Sight](t, eve.State(topic))
 	for i, seat := range end.Seats {
 		want := Wallet{950, 1484, ""}
@@ -76,6 +84,7 @@ func TestAGameThroughCrashes(t *testing.T) {
 		}
 		players[i].OK(topic, "leave", nil)
 	}
+
 	if phase := eve.State(topic).Text("phase"); phase != "over" {
 		t.Errorf("the spectator is left with a game that is %s", phase)
 	}
@@ -92,13 +101,17 @@ func TestOnlyTheOwnHandLeavesTheServer(t *testing.T) {
 
 func TestTheTimerPlaysForThoseWhoDoNot(t *testing.T) {
 	w := gametest.New(t, Game())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	topic := sit(w, 10, ann, bob)
 	bob.End()
 	w.Advance(3 * turnDuration)
-	if bob.OK(topic, "join", nil); bob.State(topic).Int("move") != 3 {
+	bob.OK(topic, "join", nil)
+
+	if bob.State(topic).Int("move") != 3 {
 		t.Errorf("bob comes back to %s", bob.State(topic))
 	}
+
 	w.Advance(7 * turnDuration)
 	if a, b := walletOf(t, ann), walletOf(t, bob); a.Coins+b.Coins != 2000 || a.Coins == b.Coins {
 		t.Errorf("%v and %v after %s", a, b, ann.State(topic))
@@ -107,7 +120,9 @@ func TestTheTimerPlaysForThoseWhoDoNot(t *testing.T) {
 
 func TestStakesComeBack(t *testing.T) {
 	w := gametest.New(t, Game())
-	ann, bob, cat := w.Player("ann"), w.Player("bob"), w.Player("cat")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
+	cat := w.Player("cat")
 	ann.OK(Lobby, "queue", wish{Stake: 600})
 	bob.OK(Lobby, "queue", wish{Stake: 600})
 	w.Advance(time.Second)
@@ -118,9 +133,12 @@ func TestStakesComeBack(t *testing.T) {
 	w.Deliver(game.Address{Topic: "cards:other"}, game.Address{Player: "ann", Topic: Lobby}, "stake", payment{Coins: 1})
 	w.Advance(time.Second) // now ann cannot pay any more
 	topic := cat.Push("matched").Text("topic")
-	if cat.OK(topic, "join", nil); cat.State(topic).Text("phase") != "called off" {
+	cat.OK(topic, "join", nil)
+
+	if cat.State(topic).Text("phase") != "called off" {
 		t.Error(cat.State(topic))
 	}
+
 	w.Advance(time.Minute)
 	if got := fmt.Sprint(walletOf(t, ann).Coins, walletOf(t, bob).Coins, walletOf(t, cat).Coins); got != "999 1000 1000" {
 		t.Error(got)
@@ -133,6 +151,7 @@ func TestMatchingByRating(t *testing.T) {
 		w.Deliver(game.Address{Topic: "cards:other"}, game.Address{Player: name, Topic: Lobby}, "payout", payment{Points: points})
 		w.Player(name).OK(Lobby, "queue", gametest.JSON(`{"stake":10,"rating":1500}`))
 	}
+
 	for _, pair := range [][2]string{{"ann", "cat"}, {"bob", "dan"}} {
 		if early := w.Player("bob").Pushes(); len(early) > 0 {
 			t.Errorf("bob gets %v", early)
@@ -142,6 +161,7 @@ func TestMatchingByRating(t *testing.T) {
 			t.Errorf("%v: %v and %v", pair, a, b)
 		}
 	}
+
 	w.Player("ann").OK(Lobby, "queue", gametest.JSON(`{"stake":10,"party":["dan"]}`))
 	w.Player("dan").OK(Lobby, "queue", gametest.JSON(`{"stake":10,"party":["ann"]}`))
 	w.Advance(time.Second)

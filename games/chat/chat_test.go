@@ -33,10 +33,12 @@ func want(t *testing.T, got, want []string) {
 
 func TestJoinTellsWhoIsThere(t *testing.T) {
 	w := gametest.New(t, Game())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	if got := ann.OK(lobby, "join", nil).String(); got != `{"members":["ann"],"count":1,"offset":0}` {
 		t.Error(got)
 	}
+
 	ann.OK(lobby, "say", text("hi"))
 	if got := bob.OK(lobby, "join", nil).String(); got != `{"members":["ann","bob"],"count":2,"offset":1}` {
 		t.Error(got)
@@ -47,22 +49,27 @@ func TestJoinTellsWhoIsThere(t *testing.T) {
 	if got := ann.OK(lobby, "who", nil).String(); got != `{"members":["ann","bob"],"count":2,"offset":1}` {
 		t.Error(got)
 	}
+
 	want(t, events(ann.Pushes()), []string{`1 said {"from":"ann","text":"hi"}`, `0 joined {"player":"bob"}`})
 	want(t, events(bob.Pushes()), nil)
 }
 
 func TestSayReachesEveryMemberTheSenderToo(t *testing.T) {
 	w := gametest.New(t, Game())
-	ann, bob, cat := w.Player("ann"), w.Player("bob"), w.Player("cat")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
+	cat := w.Player("cat")
 	ann.OK(lobby, "join", nil)
 	bob.OK(lobby, "join", nil)
 	cat.OK("chat:other", "join", nil)
 	ann.Pushes()
+
 	for i := range 3 {
 		if got := ann.OK(lobby, "say", text(fmt.Sprint(i))).Int("offset"); got != int64(i+1) {
 			t.Errorf("offset %d of say %d", got, i)
 		}
 	}
+
 	three := []string{`1 said {"from":"ann","text":"0"}`, `2 said {"from":"ann","text":"1"}`, `3 said {"from":"ann","text":"2"}`}
 	want(t, events(ann.Pushes()), three)
 	want(t, events(bob.Pushes()), three)
@@ -75,14 +82,17 @@ func TestTextsAreJudged(t *testing.T) {
 	ann.OK(lobby, "join", nil)
 	ann.OK(lobby, "say", text(strings.Repeat("x", 2000)))
 	ann.OK(lobby, "say", gametest.JSON(`{"text":"é <b>","more":[1]}`))
+
 	for _, bad := range []any{nil, text(""), text(strings.Repeat("x", 2001)), text("\xff"), part.NewMap().Int("text", 1),
 		game.Encode([]int{1}),
 		gametest.JSON(`{"text":null}`), gametest.JSON(`"text"`)} {
 		ann.Refused(protocol.CodeInvalid, lobby, "say", bad)
 	}
+
 	for _, event := range []string{"join", "who", "leave"} {
 		ann.Refused(protocol.CodeInvalid, lobby, event, game.Encode("no map"))
 	}
+
 	ann.Refused(protocol.CodeNotFound, lobby, "shout", text("x"))
 	ann.Refused(protocol.CodeNotFound, "chat:", "join", nil)
 	if got := len(ann.Pushes()); got != 2 {
@@ -96,10 +106,12 @@ func TestOnlyMembers(t *testing.T) {
 	for _, event := range []string{"say", "who", "leave"} {
 		ann.Refused(protocol.CodeForbidden, lobby, event, text("x"))
 	}
+
 	ann.OK(lobby, "join", nil)
 	if got := ann.OK(lobby, "leave", nil).String(); got != "{}" {
 		t.Error(got)
 	}
+
 	ann.Refused(protocol.CodeForbidden, lobby, "leave", nil)
 	if code, _ := w.Call(game.Address{Topic: "chat:other"}, game.Address{Topic: lobby}, "join", nil); code != protocol.CodeForbidden {
 		t.Error("a room joined:", code)
@@ -108,10 +120,13 @@ func TestOnlyMembers(t *testing.T) {
 
 func TestPresenceByName(t *testing.T) {
 	w := gametest.New(t, Game())
-	ann, bob, cat := w.Player("ann"), w.Player("bob"), w.Player("cat")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
+	cat := w.Player("cat")
 	for _, p := range []*gametest.Player{ann, bob, cat} {
 		p.OK(lobby, "join", nil)
 	}
+
 	ann.Pushes()
 	bob.OK(lobby, "leave", nil)
 	cat.End()
@@ -131,11 +146,13 @@ func TestBigRoomsOnlyCount(t *testing.T) {
 	if got := len(first.Pushes()); got != 999 {
 		t.Errorf("%d joined, want 999", got)
 	}
+
 	w.Player("q0").OK(lobby, "join", nil)
 	w.Player("q1").OK(lobby, "join", nil)
 	if got := w.Player("q2").OK(lobby, "join", nil); got.Int("count") != 1003 || len(got.Texts("members")) != 1000 {
 		t.Errorf("count %d, %d members; want 1003, 1000", got.Int("count"), len(got.Texts("members")))
 	}
+
 	w.Advance(999 * time.Millisecond)
 	want(t, events(first.Pushes()), nil)
 	w.Advance(time.Millisecond)
@@ -160,14 +177,18 @@ func TestABigRoomIsForgotten(t *testing.T) {
 	for i := range MaxListed + 1 {
 		w.Player(fmt.Sprint("p", i)).End()
 	}
+
 	w.Player("ann").OK(lobby, "join", nil)
 	w.Advance(2 * emptyRoomExpiry)
 	want(t, w.Members(lobby), []string{"ann"})
 	w.Player("ann").End()
+
 	if w.State(game.Address{Topic: lobby}) == nil {
 		t.Fatal("a large room has no state")
 	}
-	if w.Advance(emptyRoomExpiry); w.State(game.Address{Topic: lobby}) != nil {
+
+	w.Advance(emptyRoomExpiry)
+	if w.State(game.Address{Topic: lobby}) != nil {
 		t.Error("the room is kept")
 	}
 }
@@ -179,6 +200,7 @@ func TestWords(t *testing.T) {
 			t.Errorf("%s: %s %s", line, code, p)
 		}
 	}
+
 	if got := ann.Push("said").Text("text"); got != "hi there" {
 		t.Errorf("said %q", got)
 	}

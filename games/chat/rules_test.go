@@ -43,9 +43,11 @@ func TestLinesAboveTheBudgetAreDropped(t *testing.T) {
 	want(t, says(bob, "x"), []string{dropped})
 	w.Advance(longestWindow)
 	want(t, says(bob, "a", "b", "c"), []string{`{"offset":3}`, `{"offset":4}`, dropped})
+
 	if got := len(bob.Pushes()); got != 4 {
 		t.Errorf("%d pushes, want 4", got)
 	}
+
 	host.OK(lobby, "rules", nil)
 	want(t, says(bob, "d"), []string{`{"offset":5}`})
 }
@@ -83,11 +85,13 @@ func TestSlowModeAndMuteOutliveAMembership(t *testing.T) {
 	for _, p := range []*gametest.Player{ann, bob} {
 		p.OK(lobby, "leave", nil)
 	}
+
 	w.Advance(4999 * time.Millisecond)
 	for _, p := range []*gametest.Player{ann, bob} {
 		p.OK(lobby, "join", nil)
 		p.Refused(protocol.CodeForbidden, lobby, "say", text("hi"))
 	}
+
 	w.Advance(time.Millisecond)
 	says(ann, "hi")
 	bob.Refused(protocol.CodeForbidden, lobby, "say", text("hi"))
@@ -108,10 +112,14 @@ func TestRulesAreForgottenADayAfterTheLastMember(t *testing.T) {
 	room := game.Address{Topic: lobby}
 	ann.End()
 	bob.End()
-	if w.Advance(hostedRoomExpiry - time.Minute); w.State(room) == nil {
+	w.Advance(hostedRoomExpiry - time.Minute)
+
+	if w.State(room) == nil {
 		t.Fatal("the rules are gone")
 	}
-	if w.Advance(2 * time.Minute); w.State(room) != nil {
+
+	w.Advance(2 * time.Minute)
+	if w.State(room) != nil {
 		t.Error("the rules are kept")
 	}
 }

@@ -33,17 +33,20 @@ func ticks(t *testing.T, p *gametest.Player) (all []Tick) {
 
 func TestTenPlayAndEachSeesOnlyTheOwnTeam(t *testing.T) {
 	w := gametest.New(t, Game())
-	teamOf, topic := map[string]string{}, ""
+	teamOf := map[string]string{}
+	topic := ""
 	for i := range seats {
 		name := fmt.Sprint("p", i)
 		topic, teamOf[name] = enter(w.Player(name))
 	}
+
 	late := w.Player("late")
 	late.Refused(protocol.CodeForbidden, topic, "join", nil)
 	late.Refused(protocol.CodeNotFound, "duel:invented", "join", nil)
 	late.OK(topic, "join", gametest.JSON(`{"spectator":true}`))
 	w.Crash(game.Address{Topic: topic})
 	w.Advance(time.Second)
+
 	for name, team := range teamOf {
 		got := ticks(t, w.Player(name))
 		if len(got) != 20 || len(got[19].Mates) != 5 {
@@ -59,6 +62,7 @@ func TestTenPlayAndEachSeesOnlyTheOwnTeam(t *testing.T) {
 			}
 		}
 	}
+
 	if got := fmt.Sprint(late.Pushes()); strings.Contains(got, "name") || strings.Contains(got, "tick") {
 		t.Errorf("the spectator sees %v", got)
 	}
@@ -66,9 +70,11 @@ func TestTenPlayAndEachSeesOnlyTheOwnTeam(t *testing.T) {
 
 func TestTheWinnerEntersTheRanks(t *testing.T) {
 	w := gametest.New(t, Game())
-	ann, bob := w.Player("ann"), w.Player("bob")
+	ann := w.Player("ann")
+	bob := w.Player("bob")
 	topic, _ := enter(ann)
 	enter(bob)
+
 	for hits, steps := 0, 0; hits < hitsToWin && steps < 2000; steps++ {
 		w.Advance(tickEvery)
 		a, b := ticks(t, ann)[0].Mates[0], ticks(t, bob)[0].Mates[0]
@@ -78,6 +84,7 @@ func TestTheWinnerEntersTheRanks(t *testing.T) {
 			ann.Refused(protocol.CodeInvalid, topic, "strike", nil)
 		}
 	}
+
 	bob.Push("won")
 	if got := bob.OK(Ranks, "top", nil).Value("top").String(); got != `[{"rank":1,"name":"ann","score":1}]` {
 		t.Error(got)

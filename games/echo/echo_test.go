@@ -21,6 +21,7 @@ func TestAnswersWithTheSameBytes(t *testing.T) {
 		"nil":  {0xc0},
 		"json": gametest.JSON(` {"a" : 1.0, "a":2} `),
 	}
+
 	for name, p := range payloads {
 		for _, event := range []string{"anything", "join", ""} {
 			code, got := ann.Call(Topic, event, p)
@@ -39,7 +40,8 @@ func TestHasAllItsTopics(t *testing.T) {
 }
 
 func TestAllocatesNothing(t *testing.T) {
-	g, c := Game(), new(part.Context)
+	g := Game()
+	c := new(part.Context)
 	m := &part.Message{Event: "x", Payload: part.NewMap().Int("a", 1).Payload(), From: part.Address{Player: "ann", Topic: Topic}, Client: true}
 	var n int
 	echo := g.Player("")

@@ -22,6 +22,7 @@ func kickOff(t *testing.T) (w *gametest.World, ann *gametest.Player, feed func(k
 			w.Player("feed").OK(final, "event", Event{Seq: seq, Kind: kind})
 		}
 	}
+
 	ann = w.Player("ann")
 	ann.SetRole("")
 	ann.Refused(protocol.CodeNotFound, final, "join", nil)
@@ -46,9 +47,11 @@ func TestABetCountsAtTheOddsOfItsMoment(t *testing.T) {
 	feed("goal")
 	ann.SetLag(500 * time.Millisecond) // between the goals: only the match knows that this is too late
 	ann.OK(final, "bet", bet)
+
 	if ann.Push("verdict").Text("refused") == "" {
 		t.Error("a bet after the goal stands")
 	}
+
 	ann.SetLag(1500 * time.Millisecond) // before both
 	ann.OK(final, "bet", bet)
 	w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Lose })

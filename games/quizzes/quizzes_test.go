@@ -15,11 +15,13 @@ func TestTheSetsInTheBox(t *testing.T) {
 	if len(Names()) < 3 {
 		t.Errorf("sets: %v", Names())
 	}
+
 	for _, name := range Names() {
 		s, err := Named(name)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
+
 		seen := map[string]bool{}
 		for _, q := range s.Questions {
 			choices := map[string]bool{}
@@ -31,11 +33,13 @@ func TestTheSetsInTheBox(t *testing.T) {
 			}
 			seen[q.Text] = true
 		}
+
 		w := gametest.New(t, trivia.Game())
 		if got := w.Player("host").OK("trivia:friday", "open", s.Payload()).Int("questions"); got != int64(len(s.Questions)) {
 			t.Errorf("%s: opened %d questions of %d", name, got, len(s.Questions))
 		}
 	}
+
 	if _, err := Named("nothing"); err == nil || !strings.Contains(err.Error(), "general") {
 		t.Errorf("a set that is not there: %v", err)
 	}

@@ -28,16 +28,19 @@ func TestRefusalsInTheirOrder(t *testing.T) {
 	h.refused(protocol.CodeTooLate, "ann", 3, 0)  //
 	h.answer("ann", 1, 1)                         // refused answers do not count, so the right one is accepted
 	h.refused(protocol.CodeInvalid, "ann", 1, 3)  // "no such choice" is checked before the repeat
+
 	for _, again := range []int64{0, 1, 2} {
 		if got := h.Player("ann").OK(friday, "answer", reply(1, again)).String(); got != `{"q":1,"choice":1}` {
 			t.Errorf("second answer %d: %s, want the first one's reply", again, got)
 		}
 	}
+
 	h.answer("bob", 1, 0)
 	h.result()
 	if got := h.Player("bob").Push("result").Ints("counts"); got[0] != 1 || got[1] != 1 || got[2] != 0 {
 		t.Errorf("counts %v: the first choice counts, once", got)
 	}
+
 	h.answer("bob", 1, 0) // the repeat is checked before "out"
 	h.refused(protocol.CodeOut, "bob", 2, 0)
 	h.pause()
@@ -58,6 +61,7 @@ func TestTooLateWhenTheQuestionHasClosed(t *testing.T) {
 	h.Advance(closeGrace)
 	h.refused(protocol.CodeOut, "bob", 1, 1)
 	h.refused(protocol.CodeTooLate, "ann", 2, 0) // not asked yet
+
 	if got := h.Player("cat").Push("result").String(); got != `trivia:friday result {"q":1,"answer":1,"counts":[0,1,0],"alive":1}` {
 		t.Error(got)
 	}
@@ -97,21 +101,25 @@ func TestALeaverForfeits(t *testing.T) {
 	h.Player("cat").OK(friday, "leave", nil)
 	h.join("cat") // in the lobby players may come and go
 	h.start()
+
 	for _, name := range []string{"ann", "bob", "cat"} {
 		h.answer(name, 1, 1)
 	}
 	if got := h.Player("bob").OK(friday, "leave", nil).String(); got != "{}" {
 		t.Error(got)
 	}
+
 	h.Player("cat").End()
 	h.Player("bob").Refused(protocol.CodeForbidden, friday, "leave", nil)
 	h.refused(protocol.CodeForbidden, "bob", 1, 1)
 	h.forget("bob", "cat")
 	h.result()
+
 	// Accepted answers stay in the counts, but players who left are not in any more.
 	if got := h.Player("ann").Push("result").String(); got != `trivia:friday result {"q":1,"answer":1,"counts":[0,3,0],"alive":1}` {
 		t.Error(got)
 	}
+
 	h.joinSees("bob", `{"phase":"result","players":2,"alive":false,"offset":2}`)
 	h.pause()
 	h.refused(protocol.CodeOut, "bob", 2, 0)
@@ -125,6 +133,7 @@ func TestMalformedPayloads(t *testing.T) {
 	for _, bad := range []string{`{"q":1}`, `{"choice":1}`, `{"q":"1","choice":1}`, `{"q":1,"choice":1.5}`, `[1,1]`} {
 		ann.Refused(protocol.CodeInvalid, friday, "answer", gametest.JSON(bad))
 	}
+
 	ann.Refused(protocol.CodeInvalid, friday, "answer", nil)
 	ann.Refused(protocol.CodeInvalid, friday, "join", gametest.JSON(`7`))
 	ann.Refused(protocol.CodeInvalid, friday, "leave", gametest.JSON(`7`))
@@ -152,15 +161,18 @@ func TestWords(t *testing.T) {
 	if code, _ := ann.Type("join " + friday); code != protocol.CodeOK {
 		t.Fatal(code)
 	}
+
 	for _, bad := range []string{"answer", "answer x", "answer 0", "answer 1"} { // no question was asked yet
 		if code, _ := ann.Type(bad); code != protocol.CodeInvalid {
 			t.Errorf("%s: %s", bad, code)
 		}
 	}
+
 	h.start()
 	if code, p := ann.Type("answer 2"); code != protocol.CodeOK || string(p) != string(game.Encode(reply(1, 1))) {
 		t.Errorf("answer 2: %s % x, want the second choice of question 1", code, p)
 	}
+
 	h.Player("late").Type("join " + friday)
 	if code, _ := h.Player("late").Type("answer 1"); code != protocol.CodeOut { // word mode knows the question from the answer to join
 		t.Error("late:", code)
@@ -172,6 +184,7 @@ func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 	for _, event := range []string{"standing", "credit", part.BriefEvent} {
 		h.Player("ann").Refused(protocol.CodeNotFound, friday, event, nil)
 	}
+
 	for _, from := range []game.Address{{Topic: "chat:x"}, {Player: "ann", Topic: "trivia:other"}} {
 		for _, event := range []string{"join", "leave", part.BriefEvent, "open", "start"} {
 			if code, _ := h.Call(from, room0, event, nil); code != protocol.CodeForbidden {
@@ -179,6 +192,7 @@ func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 			}
 		}
 	}
+
 	if code, _ := h.Call(room0, part0("ann"), "answer", reply(1, 1)); code != protocol.CodeForbidden {
 		t.Error("an answer that no client gave:", code)
 	}
@@ -206,6 +220,7 @@ func TestAnAnswerAheadOfTheNotice(t *testing.T) {
 	h.LoseNotices(nil)
 	h.result()
 	h.Advance(time.Second)
+
 	if got := h.Player("bob").Push("result"); got.Int("alive") != 2 {
 		t.Error(got)
 	}
@@ -222,10 +237,12 @@ func TestAForgottenQuestionKeepsItsClock(t *testing.T) {
 		h.LoseNotices(func(string, string) bool { return true }) // as a crash undoes it
 		h.start()
 		h.Advance(5 * time.Second)
+
 		if isRepeated {
 			h.LoseNotices(func(player, _ string) bool { return player == "dan" })
 			h.Crash(room0)
 		}
+
 		h.answer("ann", 1, 1)
 		h.Advance(5*time.Second + closeGrace/2) // bob got the question later than the room sent it
 		h.answer("bob", 1, 1)
@@ -265,6 +282,7 @@ func TestReplayedQuestionsCloseWhenTheyDo(t *testing.T) {
 	h.pause()
 	h.Advance(4 * time.Second)
 	h.Player("bob").Resume()
+
 	for _, want := range []string{
 		`{"q":1,"of":3,"text":"one?","choices":["a","b","c"],"closes_in_ms":0}`,
 		`{"q":2,"of":3,"text":"two?","choices":["a","b"],"closes_in_ms":6000}`,

@@ -25,6 +25,7 @@ func TestCountsAreExact(t *testing.T) {
 			q.Answer = rapid.IntRange(0, len(q.Choices)-1).Draw(rt, "answer")
 			show.Questions = append(show.Questions, q)
 		}
+
 		h := open(t, show, "eye")
 		var names []string
 		alive := map[string]bool{"eye": true}
@@ -32,6 +33,7 @@ func TestCountsAreExact(t *testing.T) {
 			names = append(names, fmt.Sprint("p", i))
 			alive[names[i]] = true
 		}
+
 		h.join(names...)
 		h.Faults(func(d gametest.Delivery) gametest.Fate {
 			if d.Event == "credit" || d.Event == part.BriefEvent {
@@ -39,6 +41,7 @@ func TestCountsAreExact(t *testing.T) {
 			}
 			return gametest.Deliver
 		})
+
 		h.start()
 		for q := int64(1); ; q++ {
 			question := show.Questions[q-1]
@@ -48,6 +51,7 @@ func TestCountsAreExact(t *testing.T) {
 				if len(names) == 0 {
 					break
 				}
+
 				name := rapid.SampledFrom(names).Draw(rt, "name")
 				switch rapid.IntRange(0, 9).Draw(rt, "what") {
 				case 0:
@@ -66,6 +70,7 @@ func TestCountsAreExact(t *testing.T) {
 					if code != protocol.CodeOK {
 						continue
 					}
+
 					f := p.Fields()
 					c := f.Int("choice")
 					first, was := given[name]
@@ -78,6 +83,7 @@ func TestCountsAreExact(t *testing.T) {
 					}
 				}
 			}
+
 			h.forget("eye")
 			h.Advance(5*time.Second + closeGrace)
 			still := int64(0)
@@ -88,10 +94,12 @@ func TestCountsAreExact(t *testing.T) {
 					still++
 				}
 			}
+
 			r := h.Player("eye").Push("result")
 			if r.Int("q") != q || !slices.Equal(r.Ints("counts"), counts) || r.Int("alive") != still {
 				rt.Fatalf("%s, want q %d, counts %v, alive %d", r, q, counts, still)
 			}
+
 			h.Advance(seconds(show.Pause))
 			if still == 0 || q == int64(len(show.Questions)) {
 				h.Advance(2 * time.Minute)
@@ -113,6 +121,7 @@ func checkWinners(rt *rapid.T, h hall, prize int64, alive map[string]bool, count
 	if won.Int("count") != count || won.Int("share") != share || int64(len(won.Texts("names"))) != count {
 		rt.Fatalf("%s, want %d with %d each", won, count, share)
 	}
+
 	for name, in := range alive {
 		want := int64(0)
 		if in {
@@ -132,16 +141,19 @@ func TestAThousandAnswers(t *testing.T) {
 	for i := range 1000 {
 		h.join(fmt.Sprint("p", i))
 	}
+
 	h.start()
 	for i := range 1000 {
 		calls = append(calls, h.Player(fmt.Sprint("p", i)).Start(friday, "answer", reply(1, int64(i*i%3))))
 		want[i*i%3]++
 	}
+
 	for _, c := range calls {
 		if !c.Done() {
 			t.Fatal("an answer is not there at once")
 		}
 	}
+
 	h.result()
 	if got := h.Player("eye").Push("result"); !slices.Equal(got.Ints("counts"), want) || got.Int("alive") != want[1] {
 		t.Errorf("%s, want %v", got, want)

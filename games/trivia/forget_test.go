@@ -29,19 +29,23 @@ func TestWhatIsOverIsForgotten(t *testing.T) {
 	h.result()
 	h.Advance(2 * strictPartExpiry)
 	h.stateless(part0("cat"))
+
 	if h.State(part0("ann")) == nil || h.State(room0) == nil {
 		t.Fatal("a member is forgotten, or the room")
 	}
+
 	h.Player("ann").End()
 	h.Player("bob").OK(friday, "leave", nil)
 	h.Advance(roomExpiry - time.Second)
 	if h.State(room0) == nil {
 		t.Error("the room is forgotten too early")
 	}
+
 	h.Advance(time.Second)
 	h.stateless(part0("ann"), part0("bob"), room0)
 	h.join("ann")
 	h.Advance(2 * roomExpiry)
+
 	if got := h.Members(friday); len(got) != 1 {
 		t.Errorf("members %q long after a new beginning", got)
 	}

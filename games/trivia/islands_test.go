@@ -114,7 +114,9 @@ func (a *archipelago) turn(s *shore, p *pump) {
 	happens := func() bool { return a.random.IntN(100) < a.trouble }
 	if p.pending != nil && p.pending.Done() {
 		code, answer := p.pending.Wait()
-		p.pending, p.message, p.side = nil, answer, 1-p.side
+		p.pending = nil
+		p.message = answer
+		p.side = 1 - p.side
 		if code != protocol.CodeOK {
 			s.refusal = gametest.Value{Payload: answer}.String()
 		}
@@ -124,6 +126,7 @@ func (a *archipelago) turn(s *shore, p *pump) {
 			p.due = a.hub.Now().Add(time.Duration(a.random.IntN(10)) * tick)
 		}
 	}
+
 	if p.pending != nil || s.isCut || p.due.After(a.hub.Now()) {
 		return
 	}
@@ -147,7 +150,8 @@ func (a *archipelago) stage() gametest.Value { a.t.Helper(); return a.does("stag
 func (a *archipelago) await(phase string) (took time.Duration) {
 	a.t.Helper()
 	for ; a.stage().Text("phase") != phase; took += tick {
-		if a.pass(tick); took > 2*time.Minute {
+		a.pass(tick)
+		if took > 2*time.Minute {
 			a.t.Fatalf("no phase %s: %s", phase, a.does("status", "{}"))
 		}
 	}
@@ -186,6 +190,7 @@ func (a *archipelago) begin(rules Rules) (fans [][]fan) {
 	a.pass(time.Second)
 	a.host.OK(a.topic, "open", with(rules).Payload())
 	a.pass(time.Second)
+
 	for _, s := range a.islands {
 		var here []fan
 		for i := range 4 {
@@ -193,6 +198,7 @@ func (a *archipelago) begin(rules Rules) (fans [][]fan) {
 		}
 		fans = append(fans, here)
 	}
+
 	a.pass(3 * time.Second)
 	a.has(a.stage(), fmt.Sprintf(`"players":%d`, 4*len(a.islands)))
 	a.ask("start")
@@ -279,6 +285,7 @@ func TestOneShowOnIslands(t *testing.T) {
 	a.has(a.does("status", "{}"), `"count":5,"share":20`, `{"name":"b","players":4,"delay_ms":`)
 	a.does("approve", "{}")
 	a.await("over")
+
 	if got := [...]int64{fans[1][3].balance(), fans[0][1].balance(), fans[1][0].balance(), onHub.balance()}; got != [...]int64{20, 20, 0, 0} {
 		t.Errorf("balances: %v", got)
 	}
@@ -292,11 +299,13 @@ func TestAPlayerHasOneBranch(t *testing.T) {
 	a.host.OK(a.topic, "open", three.Payload())
 	ann := a.join(a.hub, "ann")
 	a.ask("start")
+
 	for _, topic := range []string{a.topic, a.topic + ".0", a.topic + ".1"} {
 		if topic != ann.topic {
 			ann.Refused(protocol.CodeForbidden, topic, "join", nil)
 		}
 	}
+
 	ann.Refused(protocol.CodeForbidden, a.topic, "bridge_get_cues", nil)
 	ann.Refused(protocol.CodeForbidden, a.topic, ".brief", nil)
 	ann.SetRole("host")
@@ -321,9 +330,11 @@ func TestAnIslandThatIsLateGetsItsWholeTime(t *testing.T) {
 	late.isCut = false
 	a.pass(4 * tick)
 	a.has(fans[2][0].Push("question"), `"q":2`, `"closes_in_ms":10000`)
+
 	if stage := fans[2][0].Push("stage"); stage.Int("closes_at")+stage.Int("lag_ms")-late.Now().UnixMilli() < 9800 {
 		t.Errorf("the page has less than the whole time: %s", stage)
 	}
+
 	a.does("ban", `{"player":"nobody"}`) // its notice is on time, and must not shorten the question
 	a.pass(9500 * time.Millisecond)
 	answerAll(2, 0, fans[2])
@@ -338,19 +349,23 @@ func TestTheShowGoesOnWithoutAnIsland(t *testing.T) {
 		answerAll(1, 1, fans...)
 		lost := a.islands[1]
 		lost.isCut = true
+
 		if took := a.await("result"); took < tallyTimeout || took > tallyTimeout+12*time.Second {
 			t.Errorf("the result came after %v", took)
 		}
+
 		a.has(a.stage(), `"counts":[0,8,0],"alive":8,"uncounted":4,"islands":["hub","a","c"]`)
 		for i := 0; hasPages && i < 20; i++ {
 			a.does("resume", "{}")
 		}
+
 		a.playOn(fans[0], fans[2])
 		a.does("next", "{}")
 		a.await("over")
 		if file := a.exported(); !strings.Contains(file, "(island b),,unreachable") || strings.Count(file, "winner") != 8 {
 			t.Errorf("the export:\n%s", file)
 		}
+
 		lost.isCut = false
 		a.pass(time.Second)
 		a.has(fans[1][0].me(), `"role":"watching"`, `"uncounted":true`)
@@ -361,6 +376,7 @@ func TestTheShowGoesOnWithoutAnIsland(t *testing.T) {
 		if fans[1][0].balance() != 0 || fans[0][0].balance() != 12 {
 			t.Errorf("balances: %d and %d", fans[1][0].balance(), fans[0][0].balance())
 		}
+
 		a.host.OK(a.topic, "open", three.Payload())
 		a.ask("start")
 		answerAll(1, 1, fans...)
@@ -382,6 +398,7 @@ func TestWinnersOfALostIslandArePaidOnce(t *testing.T) {
 	a.await("over")
 	fans[0][0].End()
 	a.islands[0].Advance(time.Hour)
+
 	for range 2 { // the next shows remember what is owed
 		a.host.OK(a.topic, "open", three.Payload())
 		a.does("abort", "{}")
@@ -389,6 +406,7 @@ func TestWinnersOfALostIslandArePaidOnce(t *testing.T) {
 	for range 100 {
 		a.host.OK(a.topic, "open", three.Payload())
 	}
+
 	a.islands[0].isCut = false
 	a.pass(2 * claimEvery)
 	for _, here := range fans {
@@ -406,13 +424,16 @@ func TestTheShowPausesWithoutHalfOfItsIslands(t *testing.T) {
 		fans := a.begin(Rules{})
 		answerAll(1, 1, fans...)
 		a.islands[0].isCut = true
+
 		if isHubs { // a majority has reported, and then nobody reaches the hub
 			a.pass(12 * time.Second)
 			a.islands[2].isCut, a.islands[3].isCut = true, true
 		}
+
 		a.islands[1].isCut = true
 		a.pass(40 * time.Second)
 		a.has(a.stage(), `"phase":"counting"`)
+
 		if isHubs {
 			for _, s := range a.islands {
 				s.isCut = false
@@ -421,6 +442,7 @@ func TestTheShowPausesWithoutHalfOfItsIslands(t *testing.T) {
 			a.has(a.stage(), `"alive":16`)
 			continue
 		}
+
 		a.does("give_up", `{"island":"a"}`)
 		a.does("give_up", `{"island":"b"}`)
 		a.await("result")
@@ -435,9 +457,11 @@ func TestAShowEndsWithItsHub(t *testing.T) {
 	fans[0].Pushes()
 	a.newHub()
 	a.pass(3 * time.Second)
+
 	if state := fans[0].Push("state"); state.Has("stage") || state.Text("phase") != "lobby" || fans[0].balance() != 0 {
 		t.Errorf("the player was told %s", state)
 	}
+
 	a.host.OK(a.topic, "open", three.Payload())
 	a.ask("start")
 	answerAll(1, 1, fans)
@@ -449,17 +473,22 @@ func TestAShowEndsWithItsHub(t *testing.T) {
 func TestIslandsOfOneName(t *testing.T) {
 	a := newArchipelago(t, 1, 3)
 	fans := a.begin(Rules{})
-	twin, namesake := a.addIsland("a"), a.addIsland("hub")
+	twin := a.addIsland("a")
+	namesake := a.addIsland("hub")
 	a.pass(time.Second)
+
 	if !strings.Contains(twin.refusal, "another island is called a") || !strings.Contains(namesake.refusal, "both called hub") {
 		t.Errorf("refusals: %q, %q", twin.refusal, namesake.refusal)
 	}
+
 	answerAll(1, 1, fans...)
 	a.islands[0].isCut = true
 	a.await("result")
 	a.has(a.stage(), `"alive":8`, `"islands":["hub","b","c"]`)
 	a.islands[0].isCut = false
-	if a.pass(time.Second); !strings.Contains(a.islands[0].refusal, "has replaced this island") {
+	a.pass(time.Second)
+
+	if !strings.Contains(a.islands[0].refusal, "has replaced this island") {
 		t.Errorf("refusal: %q", a.islands[0].refusal)
 	}
 }
@@ -471,6 +500,7 @@ func TestABranchWithoutAnOwnerIsVoid(t *testing.T) {
 	for i := range 12 {
 		fans = append(fans, a.join(a.hub, fmt.Sprint("p", i)))
 	}
+
 	a.ask("start")
 	answerAll(1, 1, fans[1:])
 	a.hub.Faults(func(d gametest.Delivery) gametest.Fate {
@@ -479,6 +509,7 @@ func TestABranchWithoutAnOwnerIsVoid(t *testing.T) {
 		}
 		return gametest.Deliver
 	})
+
 	a.await("result")
 	a.hub.Faults(nil)
 	a.pass(6 * time.Second)
@@ -486,6 +517,7 @@ func TestABranchWithoutAnOwnerIsVoid(t *testing.T) {
 	if result.Int("uncounted") == 0 || result.Int("uncounted")+result.Ints("counts")[1] != 12 {
 		t.Errorf("result: %s", result)
 	}
+
 	a.has(fans[0].me(), `"role":"playing"`) // although without an answer
 	a.ask("next")
 	answerAll(2, 0, fans)
@@ -530,14 +562,17 @@ func TestAPlayerWhoWasAwayIsNoFinalist(t *testing.T) {
 	a.islands[0].Advance(time.Minute)
 	a.join(a.islands[0].World, away.Name())
 	a.islands[0].isCut = false
-	if a.pass(claimEvery + time.Second); away.balance() != 0 || fans[1][0].balance() != 100/11 {
+	a.pass(claimEvery + time.Second)
+
+	if away.balance() != 0 || fans[1][0].balance() != 100/11 {
 		t.Errorf("the player who was away has %d, a winner %d", away.balance(), fans[1][0].balance())
 	}
 }
 
 func TestAnswersOutliveALongPause(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
-	fans, island := a.begin(Rules{})[0], a.islands[0]
+	fans := a.begin(Rules{})[0]
+	island := a.islands[0]
 	answerAll(1, 1, fans)
 	island.isCut = true
 	island.Advance(20 * time.Minute)
@@ -555,8 +590,10 @@ func TestAnswersOutliveALongPause(t *testing.T) {
 func TestASumCountsOnce(t *testing.T) {
 	a := newArchipelago(t, 1, 2)
 	answerAll(1, 1, a.begin(Rules{})...)
-	slow, all := a.islands[0], a.islands[0].pumps
-	slow.pumps, a.islands[1].isCut = all[:1], true
+	slow := a.islands[0]
+	all := a.islands[0].pumps
+	slow.pumps = all[:1]
+	a.islands[1].isCut = true
 	a.pass(20 * time.Second)
 	slow.pumps = all
 	a.pass(time.Second)
@@ -569,12 +606,14 @@ func TestASumCountsOnce(t *testing.T) {
 func TestASlowIslandHasTheWholeWait(t *testing.T) {
 	a := newArchipelago(t, 1, 3)
 	answerAll(1, 1, a.begin(Rules{})...)
-	slow, all := a.islands[0], a.islands[0].pumps
+	slow := a.islands[0]
+	all := a.islands[0].pumps
 	slow.pumps = all[1:] // it is connected, and gets no cues
 	a.pass(10*time.Second + tallyTimeout + 3*time.Second)
 	slow.isCut = true
 	a.pass(tallyTimeout / 2)
-	slow.isCut, slow.pumps = false, all
+	slow.isCut = false
+	slow.pumps = all
 	a.await("result")
 	a.has(a.stage(), `"alive":12`)
 }
@@ -627,23 +666,31 @@ func TestTheLeadDoesNothingForAPlayer(t *testing.T) {
 			}
 			return gametest.Deliver
 		})
+
 		a.host.OK(a.topic, "open", with(Rules{Kind: Points, HasPages: true}).Payload())
 		var fans []fan
 		for i := range players {
 			fans = append(fans, a.join(a.hub, fmt.Sprint("p", i)))
 		}
+
 		a.ask("start")
 		answerAll(1, 1, fans)
 		a.await("result")
 		a.has(a.stage(), fmt.Sprintf(`"counts":[0,%d,0]`, players))
 		return n
 	}
-	small, large := 40, 400
+
+	small := 40
+	large := 400
 	if tier.IsFull() {
-		small, large = 300, 30_000
+		small = 300
+		large = 30_000
 	}
-	few, many := messages(small), messages(large)
-	if t.Logf("the lead got %d messages", many); few != many {
+
+	few := messages(small)
+	many := messages(large)
+	t.Logf("the lead got %d messages", many)
+	if few != many {
 		t.Errorf("the lead got %d messages for a few players, and %d for %d", few, many, large)
 	}
 }
@@ -670,21 +717,26 @@ func TestLettersReachTheLeadOnce(t *testing.T) {
 				return last, nil
 			})),
 	})
+
 	a := newArchipelago(t, 2, 1, wall)
 	a.trouble = 20
 	a.pass(time.Second)
-	ann, want := a.join(a.islands[0].World, "ann"), []string{}
+
+	ann := a.join(a.islands[0].World, "ann")
+	want := []string{}
 	for i := 10; i < 30; i++ {
 		ann.OK(ann.topic, "post", map[string]string{"text": fmt.Sprint(i)})
 		want = append(want, fmt.Sprint("ann", i))
 		a.pass(tick)
 	}
+
 	a.pass(time.Minute)
 	for _, got := range []gametest.Value{a.does("read", "{}"), ann.OK(ann.topic, "read", nil)} {
 		if fmt.Sprint(got.Texts("all")) != fmt.Sprint(want) {
 			t.Errorf("the notes are %s", got)
 		}
 	}
+
 	if last := ann.OK(ann.topic, "last", nil).Text("text"); len(last) != 120_008 || last[:2] != "29" {
 		t.Errorf("the shared value has %d bytes", len(last))
 	}
@@ -701,7 +753,8 @@ func TestAQuestionToAnIsland(t *testing.T) {
 			return game.None{}, nil
 		}, game.Anyone),
 		game.OnAsk("where", func(_ answers, _ *game.RoomContext, in place) (place, error) {
-			if asked++; in.Island == "b" {
+			asked++
+			if in.Island == "b" {
 				return in, game.Refuse(protocol.CodeConflict, "not here")
 			}
 			return in, nil
@@ -710,6 +763,7 @@ func TestAQuestionToAnIsland(t *testing.T) {
 			s.All = append(s.All, fmt.Sprint(answer.Island, " ", err))
 		}),
 		game.Read("read", func(s answers, _ *game.RoomContext, _ game.None) (answers, error) { return s, nil }, game.Anyone))})
+
 	a := newArchipelago(t, 1, 3, wall)
 	a.pass(time.Second)
 	a.islands[2].isCut = true
@@ -717,12 +771,14 @@ func TestAQuestionToAnIsland(t *testing.T) {
 		a.does("ask", `{"island":"`+island+`"}`)
 		a.pass(6 * time.Second)
 	}
+
 	a.islands[2].isCut = false // its answer is too late
 	a.pass(time.Second)
 	got := a.does("read", "{}").Texts("all")
 	if len(got) != 3 || asked != 3 {
 		t.Fatalf("%d parts were asked, and the answers are %q", asked, got)
 	}
+
 	for i, want := range []string{"a <nil>", "not here", "does not answer"} {
 		if !strings.Contains(got[i], want) {
 			t.Errorf("answer %d is %q, want %q", i, got[i], want)
@@ -737,10 +793,13 @@ func TestAPushToOnePlayerOnAnIsland(t *testing.T) {
 			c.Broadcast("others", nil, game.Except("ann"))
 			return game.None{}, nil
 		}, game.Anyone))}))
+
 	a.pass(time.Second)
-	ann, bob := a.join(a.islands[0].World, "ann"), a.join(a.islands[0].World, "bob")
+	ann := a.join(a.islands[0].World, "ann")
+	bob := a.join(a.islands[0].World, "bob")
 	a.does("wave", "{}")
 	a.pass(time.Second)
+
 	for want, f := range map[string]fan{"only": ann, "others": bob} {
 		if got := f.Pushes(); len(got) != 1 || got[0].Event != want {
 			t.Errorf("%s got %v", f.Name(), got)
@@ -765,6 +824,7 @@ func TestGarbageOfABridge(t *testing.T) {
 			}
 		}
 	}
+
 	if n := a.hub.Panics() + island.Panics(); n > 0 {
 		t.Errorf("%d handlers panicked", n)
 	}
@@ -794,12 +854,15 @@ func TestAnAnswerThatPanicsBlocksNothing(t *testing.T) {
 		game.Read("len", func(_ game.None, c *game.RoomContext, _ game.None) (struct{ N int }, error) {
 			return struct{ N int }{c.Len()}, nil
 		}, game.Anyone))}))
+
 	a.pass(time.Second)
 	a.does("ask", "{}")
 	a.pass(time.Second)
 	a.join(a.islands[0].World, "ann")
 	a.pass(20 * time.Second)
-	if a.has(a.does("len", "{}"), `"n":1`); a.hub.Panics() != 1 {
+	a.has(a.does("len", "{}"), `"n":1`)
+
+	if a.hub.Panics() != 1 {
 		t.Errorf("%d panics", a.hub.Panics())
 	}
 }
@@ -817,13 +880,16 @@ func TestADurableLetterSurvivesARestartOfItsFeed(t *testing.T) {
 			paid.Deliver(c, game.Address{Topic: c.Topic()}, game.None{})
 			return game.None{}, nil
 		}))}))
+
 	island := a.islands[0]
-	ann, ends := a.join(island.World, "ann"), island.pumps[0].ends
+	ann := a.join(island.World, "ann")
+	ends := island.pumps[0].ends
 	a.pass(3 * time.Second)
 	all := island.pumps
 	island.pumps = all[:1] // the test carries the reports
 	a.pass(2 * time.Second)
 	ann.OK(ann.topic, "pay", nil)
+
 	batch := ends[0].OK(a.topic, "bridge_get_reports", map[string]int{"after": 1})
 	var again map[string]any
 	if err := batch.Payload.Decode(&again); err != nil {
@@ -832,6 +898,7 @@ func TestADurableLetterSurvivesARestartOfItsFeed(t *testing.T) {
 	for range 3 { // the first turn only learns the hub's position
 		again["after"] = ends[1].OK(a.topic, "bridge_take_reports", again).Int("after")
 	}
+
 	island.pumps = all
 	ann.OK(ann.topic, "pay", nil)
 	a.pass(3 * time.Second)
@@ -845,11 +912,13 @@ func TestAHeadWithoutStateTakesABridge(t *testing.T) {
 	a.pass(time.Second)
 	island := a.islands[0]
 	island.isCut = true
+
 	ann := a.join(island.World, "ann")
 	for island.State(game.Address{Topic: a.topic}) != nil { // calls keep the branch, while the head expires
 		island.Advance(24 * time.Hour)
 		ann.OK(ann.topic, "stage", nil)
 	}
+
 	a.join(island.World, "bob")
 	a.pass(time.Minute)
 	island.isCut = false

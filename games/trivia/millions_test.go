@@ -68,35 +68,45 @@ type answers struct {
 
 func simulate(t *testing.T, seed uint64, branches, size int) {
 	a := newArchipelago(t, branches, 10, withStands(), bank.Game())
-	a.random, a.trouble = rand.New(rand.NewPCG(seed, 1)), 5
+	a.random = rand.New(rand.NewPCG(seed, 1))
+	a.trouble = 5
 	a.addBridge(a.islands[0])
 	question := Question{Text: "?", Choices: []string{"a", "b", "right"}, Answer: 2, Seconds: 2}
 	const prize = 1_000_003
 	a.pass(3 * time.Second)
 	a.host.OK(a.topic, "open", Show{Questions: slices.Repeat([]Question{question}, 3), Prize: prize, Rules: Rules{IsManual: true}}.Payload())
 	a.pass(3 * time.Second)
-	fans, stands := map[*shore][]fan{}, map[*shore]map[string]fan{}
+
+	fans := map[*shore][]fan{}
+	stands := map[*shore]map[string]fan{}
 	for _, s := range a.islands {
-		fans[s], stands[s] = []fan{a.join(s.World, "ann"), a.join(s.World, "bob")}, map[string]fan{}
+		fans[s] = []fan{a.join(s.World, "ann"), a.join(s.World, "bob")}
+		stands[s] = map[string]fan{}
 		for i := 0; len(stands[s]) < branches; i++ {
 			p := s.Player(fmt.Sprint("stand", i))
 			topic := p.OK(a.topic, "branch", nil).Text("topic")
 			stands[s][topic] = fan{p, topic}
 		}
 	}
+
 	var lead struct{ Game []byte }
 	var state room
 	if game.Payload(a.hub.State(game.Address{Topic: a.topic})).Decode(&lead) != nil || game.Payload(lead.Game).Decode(&state) != nil {
 		t.Fatal("the lead's state cannot be read")
 	}
+
 	given := map[int64]map[string]*answers{1: {}, 2: {}, 3: {}}
-	results, total := map[int64]result{}, int64(0)
+	results := map[int64]result{}
+	total := int64(0)
+
 	play := func() {
-		if a.pass(tick); a.stage().Has("result") {
+		a.pass(tick)
+		if a.stage().Has("result") {
 			var r result
 			_ = a.stage().Value("result").Payload.Decode(&r) // a result without islands fails below
 			results[int64(r.Q)] = r
 		}
+
 		for i, s := range a.islands {
 			if isQuiet := seed%2 == 1 && len(results) == 0; !isQuiet && a.random.IntN(map[bool]int{false: 1500, true: 300}[s.isCut]) == 0 {
 				s.isCut = !s.isCut
@@ -105,15 +115,19 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 				s.Crash(game.Address{Topic: []string{a.topic, a.topic + ".0"}[i%2]})
 				a.hub.Crash(game.Address{Topic: a.topic})
 			}
+
 			for _, p := range fans[s][0].Pushes() {
 				if p.Event != "question" {
 					continue
 				}
-				q, mine := p.Int("q"), &answers{}
+
+				q := p.Int("q")
+				mine := &answers{}
 				given[q][s.name] = mine
 				for _, f := range fans[s] {
 					f.Call(f.topic, "answer", reply(q, 2))
 				}
+
 				for topic, f := range stands[s] {
 					var out struct{ Counts [2]int64 }
 					code, p := f.Call(topic, "roar", roar{roundName(state.Run, strconv.FormatInt(q, 10)), seed + uint64(i), size})
@@ -127,17 +141,21 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 			}
 		}
 	}
+
 	for _, event := range []string{"start", "next", "next", "next"} {
 		a.does(event, "{}")
 		for i := 0; !slices.Contains([]string{"result", "over"}, a.stage().Text("phase")); i++ {
-			if play(); i > 3000 {
+			play()
+			if i > 3000 {
 				t.Fatalf("the show stands still: %s", a.does("status", "{}"))
 			}
 		}
 	}
+
 	for _, s := range a.islands {
 		s.isCut = false
 	}
+
 	for range 200 {
 		a.trouble = 0
 		play()
@@ -145,6 +163,7 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 			s.isCut = false
 		}
 	}
+
 	for q, r := range results {
 		var want [2]int64
 		for _, name := range r.Islands[min(1, len(r.Islands)):] {
@@ -154,23 +173,28 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 				t.Errorf("question %d: island %s was counted with %+v", q, name, *mine)
 			}
 		}
-		if total = max(total, want[0]+want[1]); [2]int64(r.Counts[:2]) != want || r.Counts[2] != int64(2*len(r.Islands)-2) {
+		total = max(total, want[0]+want[1])
+		if [2]int64(r.Counts[:2]) != want || r.Counts[2] != int64(2*len(r.Islands)-2) {
 			t.Errorf("question %d: the islands %v gave %v, the result has %v", q, r.Islands, want, r.Counts)
 		}
 	}
+
 	if all := int64(len(a.islands) * branches * size); seed%2 == 1 && total != all { // no island was cut off in the first question
 		t.Errorf("the largest result has %d answers, want %d", total, all)
 	}
+
 	var won winners
 	_ = a.stage().Value("winners").Payload.Decode(&won) // without a share nothing adds up below
 	paid := int64(0)
 	for s, here := range fans {
 		for _, f := range here {
-			if paid += f.balance(); (f.balance() == won.Share) != slices.Contains(won.Islands, s.name) {
+			paid += f.balance()
+			if (f.balance() == won.Share) != slices.Contains(won.Islands, s.name) {
 				t.Errorf("%s on island %s has %d; the winners are %+v", f.Name(), s.name, f.balance(), won)
 			}
 		}
 	}
+
 	if len(results) != 3 || paid > prize || paid != won.Count*won.Share {
 		t.Errorf("%d results; %d were paid to %+v", len(results), paid, won)
 	}

@@ -50,6 +50,7 @@ func TestTheShareIsRoundedDown(t *testing.T) {
 	if got := h.winners(); got != `{"count":3,"share":33,"names":["ann","bob","cat"]}` {
 		t.Error(got)
 	}
+
 	for _, name := range []string{"ann", "bob", "cat"} {
 		h.holds(name, 33)
 		if left := h.Timers(part0(name)); len(left) != 0 {
@@ -79,9 +80,11 @@ func TestTheFirstTwentyNames(t *testing.T) {
 	for i := range 30 {
 		all = append(all, fmt.Sprint("p", i))
 	}
+
 	h := toWinners(t, 3000, all...)
 	h.pause()
 	h.Advance(payoutPollMin)
+
 	for _, p := range h.Player("watcher").Pushes() {
 		if p.Event == "winners" && (p.Int("count") != 30 || p.Int("share") != 100 || len(p.Texts("names")) != 20) {
 			t.Error(p)
@@ -98,6 +101,7 @@ func TestWinnersAreToldWhenAllAreCredited(t *testing.T) {
 		}
 		return gametest.Deliver
 	})
+
 	h.pause()
 	h.Advance(5 * time.Minute)
 	h.noWinnersYet()
@@ -107,6 +111,7 @@ func TestWinnersAreToldWhenAllAreCredited(t *testing.T) {
 	lost = false
 	h.Advance(8*time.Second + payoutPollMax) // Deliver tries again after 8 s at most
 	h.holds("bob", 50)
+
 	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
 		t.Error(got)
 	}
@@ -143,12 +148,14 @@ func TestAWinnerWhoLeavesWhileBeingPaidIsPaid(t *testing.T) {
 			}
 			return gametest.Deliver
 		})
+
 		h.pause()
 		leave(h.Player("bob"))
 		h.Faults(nil)
 		h.Advance(time.Minute)
 		h.holds("ann", 50)
 		h.holds("bob", 50)
+
 		if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
 			t.Error(got)
 		}
@@ -160,13 +167,16 @@ func TestWhoLeavesBeforeThePrizesIsNoWinner(t *testing.T) {
 	h.Player("bob").End()
 	h.pause()
 	h.Advance(payoutPollMin)
+
 	if got := h.winners(); got != `{"count":1,"share":100,"names":["ann"]}` {
 		t.Error(got)
 	}
+
 	h.holds("bob", 0)
 	h = toWinners(t, 100, "ann")
 	h.Player("ann").End()
 	h.pause()
+
 	if got := h.winners(); got != `{"count":0,"share":0,"names":[]}` {
 		t.Error(got)
 	}
@@ -205,6 +215,7 @@ func TestTheStoreIsDownDuringThePrizes(t *testing.T) {
 	h.StoreDown(false)
 	h.Advance(claimEvery + payoutPollMax)
 	h.holds("ann", 100)
+
 	if h.winners() == "" {
 		t.Error("no winners")
 	}
@@ -219,6 +230,7 @@ func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
 		}
 		return notices > 1 && player != "cat" // all hear that the winners are counted
 	})
+
 	h.pause()
 	h.Player("bob").End() // a player who has left gets no notices, so the part asks
 	h.Advance(time.Second)
@@ -228,6 +240,7 @@ func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
 	h.LoseNotices(nil)
 	h.Advance(claimEvery)
 	h.holds("ann", 33)
+
 	if h.winners() == "" {
 		t.Error("no winners")
 	}
@@ -237,13 +250,16 @@ func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
 // count that player.
 func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob", "cat")
-	lost, attempts := true, 0
+	lost := true
+	attempts := 0
 	h.LoseNotices(func(player, _ string) bool { return lost && player == "bob" })
+
 	h.InVain(func(string) (func(string) bool, bool) {
 		lost = false
 		attempts++
 		return func(player string) bool { return player == "bob" }, attempts <= 2
 	})
+
 	h.pause()
 	h.Advance(5 * time.Second)
 	if got := h.winners(); got != `{"count":3,"share":33,"names":["ann","bob","cat"]}` {
@@ -266,6 +282,7 @@ func TestAStandingIsNewerThanThoseThatWereLost(t *testing.T) {
 		part := game.Payload(h.State(part0("ann"))).Fields()
 		return part.Int("seq")
 	}
+
 	if lost, next := seqAfter(time.Second, "a", "b", "c"), seqAfter(2*time.Second, "a"); next <= lost {
 		t.Errorf("a part that has heard standing %d would ignore %d", lost, next)
 	}
@@ -277,6 +294,7 @@ func TestALeaveDuringTheLastQuestionIsAtStake(t *testing.T) {
 	show.Questions = show.Questions[:2]
 	h := open(t, show, "ann")
 	h.start()
+
 	for q, right := range []int64{1, 0} {
 		h.answer("ann", int64(q+1), right)
 		if part := game.Payload(h.State(part0("ann"))).Fields(); part.Bool("is_at_stake") != (q == 1) {

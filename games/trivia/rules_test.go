@@ -57,10 +57,12 @@ func (h hall) exported() map[string]string {
 	h.t.Helper()
 	var text strings.Builder
 	for page := h.does("export", "{}"); ; page = h.host.OK(friday, "export", page.Value("next").Payload) {
-		if text.WriteString(page.Text("csv")); !page.Has("next") {
+		text.WriteString(page.Text("csv"))
+		if !page.Has("next") {
 			break
 		}
 	}
+
 	records, err := csv.NewReader(strings.NewReader(text.String())).ReadAll()
 	rows := map[string]string{}
 	for _, r := range records {
@@ -106,6 +108,7 @@ func TestPointsRanksAndExport(t *testing.T) {
 	h.has(h.last("cat", "winners"), `{"count":2,"share":50,"names":["late","bob"]}`)
 	h.holds("bob", 50)
 	h.holds("ann", 0)
+
 	rows := h.exported()
 	for player, want := range map[string]string{
 		"ann":  "अनुष्का शर्मा,placed,1000,0,B,1,0,1000,,,,,,,,",
@@ -128,6 +131,7 @@ func TestAnExportOfManyPages(t *testing.T) {
 	for i := range 3500 {
 		h.join(fmt.Sprint("p", i))
 	}
+
 	h.start()
 	h.does("abort", "{}")
 	h.Advance(time.Second)
@@ -170,14 +174,17 @@ func TestTheHostLeads(t *testing.T) {
 	for _, event := range []string{"next", "pause", "resume", "close", "skip", "correct", "ban", "approve", "abort", "status"} {
 		h.Player("ann").Refused(protocol.CodeForbidden, friday, event, nil)
 	}
+
 	h.status(`"phase":"lobby"`, `"next":{"text":"one?"`)
 	h.start()
 	h.answer("ann", 1, 1)
 	h.answer("bob", 1, 0)
 	h.Advance(time.Second)
+
 	if stage := h.Player("eve").OK(friday, "stage", nil); stage.Int("answered") != 2 || strings.Contains(stage.String(), `"answer"`) {
 		t.Errorf("the public stage: %s", stage)
 	}
+
 	h.does("close", `{"q":1}`)
 	h.Advance(time.Hour)
 	h.has(h.last("bob", "stage"), `"phase":"result"`, `"alive":1`)
@@ -226,10 +233,12 @@ func TestAPrizeWaitsForTheHost(t *testing.T) {
 	h.does("ban", `{"player":"troll"}`)
 	h.start()
 	h.refused(protocol.CodeOut, "troll", 1, 1)
+
 	for _, name := range []string{"cheat", "ann", "bob"} {
 		h.answer(name, 1, 1)
 		h.Advance(time.Second)
 	}
+
 	h.Advance(time.Minute)
 	h.Player("ann").End()
 	h.Advance(4 * time.Hour)
@@ -257,6 +266,7 @@ func TestAVideoDelay(t *testing.T) {
 	h.Advance(8*time.Second + closeGrace - time.Millisecond)
 	h.sees("far") // the solution is still secret
 	h.Advance(time.Millisecond)
+
 	for _, name := range []string{"hall", "far", "liar"} {
 		h.me(name, `"points":900`)
 	}
@@ -281,9 +291,11 @@ func TestPlayersWhoCannotBeCounted(t *testing.T) {
 	h.has(h.last("ann", "result"), `"q":2`, `"uncounted":1`)
 	h.Silence()
 	h.pause()
+
 	for _, name := range []string{"ann", "bob", "gone"} {
 		h.answer(name, 3, 2)
 	}
+
 	h.result()
 	h.Silence("bob")
 	h.Advance(time.Minute)
@@ -330,6 +342,7 @@ func TestSilentLedgersDoNotHoldTheWinnersBack(t *testing.T) {
 	h.Faults(nil)
 	h.Advance(time.Minute)
 	h.holds("gone", 50)
+
 	if row := h.exported()["gone"]; !strings.HasPrefix(row, ",winner,0,50,") {
 		t.Error(row)
 	}
@@ -381,6 +394,7 @@ func TestAWatcherIsSavedLater(t *testing.T) {
 	h.does("correct", `{"q":2,"answers":[0,1]}`)
 	h.pause()
 	h.refused(protocol.CodeOut, "out", 3, 2)
+
 	for _, p := range h.Player("out").Pushes() {
 		if p.Event == "verdict" {
 			t.Errorf("a second verdict: %s", p)

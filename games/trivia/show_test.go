@@ -48,12 +48,15 @@ func TestTheStreamHasNoGaps(t *testing.T) {
 		h.result()
 		h.pause()
 	}
+
 	next := map[string]uint64{}
 	for _, p := range h.Player("ann").Pushes() {
-		if next[p.Topic]++; p.Offset != next[p.Topic] {
+		next[p.Topic]++
+		if p.Offset != next[p.Topic] {
 			t.Errorf("%s has offset %d, want %d", p, p.Offset, next[p.Topic])
 		}
 	}
+
 	if next[friday] != 3 || next[""] != 1 { // question, result, winners; and the verdict
 		t.Errorf("pushes by topic: %v", next)
 	}
@@ -85,6 +88,7 @@ func TestOnlyTheHost(t *testing.T) {
 		h.Player("ann").Refused(protocol.CodeForbidden, friday, "open", three.Payload())
 		h.Player("ann").Refused(protocol.CodeForbidden, friday, "start", nil)
 	}
+
 	h.Player("ann").SetRole(part.AnyRole)
 	if got := h.Player("ann").OK(friday, "open", three.Payload()).String(); got != `{"questions":3}` {
 		t.Error(got)
@@ -113,20 +117,24 @@ func TestOpenAndStartInTheirPlace(t *testing.T) {
 	h.join("ann")
 	h.joinSees("ann", `{"phase":"lobby","players":1,"alive":true,"offset":0}`)
 	h.host.OK(friday, "open", three.Payload())
+
 	one := Show{Questions: three.Questions[1:2], Pause: 0}
 	if got := h.host.OK(friday, "open", one.Payload()).Int("questions"); got != 1 { // replaces the show in the lobby
 		t.Errorf("%d questions", got)
 	}
+
 	h.start()
 	running := func() {
 		t.Helper()
 		h.host.Refused(protocol.CodeConflict, friday, "open", three.Payload())
 		h.host.Refused(protocol.CodeConflict, friday, "start", nil)
 	}
+
 	running()
 	if got := h.Player("ann").Push("question").Int("of"); got != 1 {
 		t.Errorf("of %d, want the replaced show's 1", got)
 	}
+
 	h.Advance(seconds(one.Questions[0].Seconds))
 	running()
 	h.Advance(closeGrace)
@@ -149,9 +157,11 @@ func TestAfterTheEndEverybodyIsAliveAgain(t *testing.T) {
 	h.host.OK(friday, "open", three.Payload())
 	h.joinSees("ann", `{"phase":"lobby","players":3,"alive":true,"offset":3}`)
 	h.start()
+
 	for _, name := range []string{"ann", "bob", "late"} {
 		h.answer(name, 1, 1)
 	}
+
 	h.result()
 	if got := h.Player("late").Push("result"); got.Int("alive") != 1 { // the result of the first show
 		t.Error(got)
@@ -186,11 +196,13 @@ func TestWhatOpenRefuses(t *testing.T) {
 		}
 		h.host.Refused(protocol.CodeInvalid, friday, "open", p)
 	}
+
 	h.host.Refused(protocol.CodeInvalid, friday, "start", gametest.JSON(`[]`))
 	h.host.OK(friday, "open", gametest.JSON(`{"questions":[{"text":"t","choices":["a","b"],"answer":1,"seconds":0.5,"hint":1}],"prize":0,`+
 		`"more":{}}`))
 	h.join("ann")
 	h.start()
+
 	if got := h.Player("ann").Push("question").Int("closes_in_ms"); got != 500 {
 		t.Errorf("closes in %d ms, want 500", got)
 	}

@@ -120,13 +120,16 @@ func startStop(t *testing.T, f *fake, change func(*Options)) (url string, stop f
 	if change != nil {
 		change(&opt)
 	}
+
 	s, err := New(opt)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
+
 	var once sync.Once
 	stop = func(limit time.Duration) {
 		once.Do(func() {
@@ -141,6 +144,7 @@ func startStop(t *testing.T, f *fake, change func(*Options)) (url string, stop f
 			}
 		})
 	}
+
 	t.Cleanup(func() { stop(5 * time.Second) })
 	return "http://" + s.Addr().String(), stop
 }
@@ -153,17 +157,20 @@ func do(t *testing.T, method, url string, header ...string) (int, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := 0; i+1 < len(header); i += 2 {
 		if header[i] == "Host" {
 			req.Host = header[i+1]
 		}
 		req.Header.Set(header[i], header[i+1])
 	}
+
 	res, err := client.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
+
 	b, err := io.ReadAll(res.Body)
 	if err != nil {
 		t.Fatal(err)
@@ -217,6 +224,7 @@ func TestResourcesAreAsDocumented(t *testing.T) {
 			t.Errorf("%s %s: %d %s\nwant %d %s", tc.method, tc.path, status, body, tc.status, tc.want)
 		}
 	}
+
 	if got := fmt.Sprint(f.done); got != "[drain a forget b kick ann close chat:lobby]" {
 		t.Errorf("done: %s", got)
 	}
@@ -248,6 +256,7 @@ func TestMetricsCountEveryOutcome(t *testing.T) {
 	do(t, "GET", url+"/api/v1/players/bob")
 	do(t, "GET", url+"/", "Host", "evil.example")
 	do(t, "GET", url+"/readyz")
+
 	_, body := do(t, "GET", url+"/metrics", "Accept", "application/openmetrics-text; version=1.0.0")
 	for _, want := range []string{`gamed_admin_requests_total{outcome="request"} 1`, `{outcome="refused"} 1`, `{outcome="failed"} 1`,
 		`{outcome="ok"} 0`, "gamed_admin_streams 0", "# EOF"} {
@@ -282,6 +291,7 @@ func TestOtherPagesAreRefused(t *testing.T) {
 			t.Errorf("%s %v: %d %s, want %d", tc.method, tc.header, status, body, tc.status)
 		}
 	}
+
 	if len(f.done) != 1 {
 		t.Errorf("done: %v", f.done)
 	}
@@ -315,7 +325,11 @@ func TestBeyondLoopbackNeedsATokenForReadsToo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	start(t, &fake{ready: true}, func(o *Options) { o.Listener, o.Who = beyond{ln}, crew })
+
+	start(t, &fake{ready: true}, func(o *Options) {
+		o.Listener = beyond{ln}
+		o.Who = crew
+	})
 	url := "http://" + ln.Addr().String()
 	for path, status := range map[string]int{"/livez": 200, "/readyz": 200, "/": 200, "/console/console.js": 200,
 		"/metrics": 401, "/api/v1/members": 401, "/api/v1/stats/stream": 401, "/debug/pprof/": 401} {
@@ -323,6 +337,7 @@ func TestBeyondLoopbackNeedsATokenForReadsToo(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d", path, got, body, status)
 		}
 	}
+
 	if got, _ := do(t, "GET", url+"/metrics", "Authorization", "Bearer s3cret"); got != 200 {
 		t.Errorf("with the token: %d", got)
 	}
@@ -337,11 +352,13 @@ func TestRefusesToBindBeyondLoopbackWithoutToken(t *testing.T) {
 	} else if !strings.Contains(err.Error(), "token") {
 		t.Error(err)
 	}
+
 	opt.Insecure = true
 	s, err := New(opt)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.Close()
 	opt.Insecure, opt.Registerer, opt.Addr = false, prometheus.NewRegistry(), "127.0.0.1:0"
 	first, err := New(opt)
@@ -349,6 +366,7 @@ func TestRefusesToBindBeyondLoopbackWithoutToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer first.Close()
+
 	opt.Registerer, opt.Addr = prometheus.NewRegistry(), first.Addr().String()
 	if _, err := New(opt); err == nil || !strings.Contains(err.Error(), "--admin") {
 		t.Errorf("a taken port: %v", err)
@@ -365,14 +383,17 @@ func events(t *testing.T, url string, n int, header ...string) []Event {
 	for i := 0; i+1 < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
+
 	res, err := client.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
+
 	if ct := res.Header.Get("Content-Type"); ct != "text/event-stream" {
 		t.Fatalf("content type %q", ct)
 	}
+
 	var out []Event
 	for sc := bufio.NewScanner(res.Body); len(out) < n && sc.Scan(); {
 		if data, ok := bytes.CutPrefix(sc.Bytes(), []byte("data: ")); ok {
@@ -392,6 +413,7 @@ func TestEventStreamGivesOldAndNewOnceEach(t *testing.T) {
 	f.add("one")
 	f.add("two")
 	go f.add("three")
+
 	got := events(t, url+"/api/v1/events/stream", 3)
 	if len(got) != 3 || got[0].Kind != "one" || got[2].Kind != "three" || got[2].Seq != 3 {
 		t.Errorf("%+v", got)
@@ -418,12 +440,14 @@ func TestStreamsAreBoundedAndGivenBack(t *testing.T) {
 		}
 		bodies = append(bodies, res.Body)
 	}
+
 	if status, body := do(t, "GET", url+"/api/v1/stats/stream"); status != 503 || !strings.Contains(body, "at most 64") {
 		t.Errorf("%d %s", status, body)
 	}
 	for _, b := range bodies {
 		b.Close()
 	}
+
 	await(t, "streams to be given back", func() bool {
 		_, body := do(t, "GET", url+"/metrics")
 		return strings.Contains(body, "gamed_admin_streams 0")
@@ -463,6 +487,7 @@ func TestChangesAreAudited(t *testing.T) {
 	do(t, "POST", url+"/api/v1/players/ann/kick")
 	mu.Lock()
 	defer mu.Unlock()
+
 	for _, want := range []string{"audit=true", "action=kick", "target=ann", "remote=127.0.0.1"} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("no %s in %s", want, log.String())

@@ -19,14 +19,19 @@ func TestIdleCrowd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f := &fake{ready: true}
-	start(t, f, func(o *Options) { o.Listener, o.Who = beyond{ln}, crew })
+	start(t, f, func(o *Options) {
+		o.Listener = beyond{ln}
+		o.Who = crew
+	})
 	url := "http://" + ln.Addr().String()
 
 	req, err := http.NewRequest("GET", url+"/api/v1/events/stream", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	req.Header.Set("Authorization", "Bearer watch")
 	res, err := (&http.Client{Transport: client.Transport}).Do(req) // without a timeout, because a stream has no end
 	if err != nil {
@@ -43,6 +48,7 @@ func TestIdleCrowd(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
+
 	for i := range 5 * maxConns {
 		c := dial()
 		if i%2 == 0 {
@@ -54,11 +60,13 @@ func TestIdleCrowd(t *testing.T) {
 			}
 		}
 	}
+
 	await(t, "exactly as many connections as one address may have", func() bool {
 		dial() // the server may have given back the slot of the last request only now
 		_, body := do(t, "GET", url+"/metrics", "Authorization", "Bearer watch")
 		return strings.Contains(body, fmt.Sprintf("gamed_admin_connections %d\n", maxConnsPerAddr))
 	})
+
 	f.add("node_joined")
 	for {
 		line, err := stream.ReadString('\n')
@@ -77,8 +85,12 @@ func TestRebinding(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f := &fake{ready: true}
-	start(t, f, func(o *Options) { o.Listener, o.Insecure = beyond{ln}, true })
+	start(t, f, func(o *Options) {
+		o.Listener = beyond{ln}
+		o.Insecure = true
+	})
 	url := "http://" + ln.Addr().String()
 	for host, want := range map[string]int{"10.0.0.1:7303": 202, "[2001:db8::1]:7303": 202, "localhost": 202, "gamed-1:7401": 202,
 		"evil.example:7401": 421, "evil.example": 421, "EVIL.example.": 421,
@@ -104,6 +116,7 @@ func withdrawToken(t *testing.T, wrap func(net.Listener) net.Listener) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var withdrawn atomic.Bool
 	start(t, &fake{ready: true}, func(o *Options) {
 		o.Listener, o.Who = wrap(ln), func(token string) (Bearer, bool) {
@@ -111,6 +124,7 @@ func withdrawToken(t *testing.T, wrap func(net.Listener) net.Listener) {
 			return b, ok && !withdrawn.Load()
 		}
 	})
+
 	var bodies []io.ReadCloser
 	for _, path := range []string{"events", "stats"} {
 		req, err := http.NewRequest("GET", "http://"+ln.Addr().String()+"/api/v1/"+path+"/stream", nil)
@@ -125,6 +139,7 @@ func withdrawToken(t *testing.T, wrap func(net.Listener) net.Listener) {
 		defer res.Body.Close()
 		bodies = append(bodies, res.Body)
 	}
+
 	withdrawn.Store(true)
 	for _, b := range bodies {
 		if _, err := io.Copy(io.Discard, b); err != nil { // client has a timeout, so this ends
@@ -146,6 +161,7 @@ func TestSlowRequests(t *testing.T) {
 		fmt.Fprint(c, "GET /api/v1/members HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		<-f.entered
 	}
+
 	if status, body := do(t, "GET", url+"/readyz"); status != 200 {
 		t.Errorf("a probe: %d %s", status, body)
 	}

@@ -56,6 +56,7 @@ func TestOpenAPIHasAllRoutes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var routes, described []string
 	isPage := regexp.MustCompile(`^GET /(debug/pprof/|console/|\{\$\})|^/api/$`)
 	for _, m := range regexp.MustCompile(`mux\.Handle(?:Func)?\(\s*"([^"]+)"`).FindAllStringSubmatch(string(source), -1) {
@@ -63,11 +64,13 @@ func TestOpenAPIHasAllRoutes(t *testing.T) {
 			routes = append(routes, m[1])
 		}
 	}
+
 	for path, methods := range readOpenAPI(t).Paths {
 		for method := range methods {
 			described = append(described, strings.ToUpper(method)+" "+path)
 		}
 	}
+
 	slices.Sort(routes)
 	slices.Sort(described)
 	if !slices.Equal(routes, described) {
@@ -77,32 +80,39 @@ func TestOpenAPIHasAllRoutes(t *testing.T) {
 
 // Each operation has a method of Client, which sends the described request and returns the described type.
 func TestClientFollowsOpenAPI(t *testing.T) {
-	doc, requests := readOpenAPI(t), make(chan *http.Request, 1)
+	doc := readOpenAPI(t)
+	requests := make(chan *http.Request, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { requests <- r }))
 	defer server.Close()
+
 	client := reflect.ValueOf(&Client{URL: server.URL, Token: "secret", HTTP: server.Client()})
 	for path, methods := range doc.Paths {
 		for verb, op := range methods {
 			if path == "/livez" || path == "/metrics" { // they are for probes and Prometheus
 				continue
 			}
+
 			method := client.MethodByName(op.ID)
 			if !method.IsValid() {
 				t.Fatalf("%s %s: Client has no method %q", verb, path, op.ID)
 			}
+
 			method.Call(arguments(t.Context(), method.Type()))
-			r, query := <-requests, []string{}
+			r := <-requests
+			query := []string{}
 			for _, p := range op.Parameters {
 				if p.In == "query" {
 					query = append(query, p.Name)
 				}
 			}
+
 			slices.Sort(query)
 			got := []any{strings.ToLower(r.Method), r.URL.Path, slices.Sorted(maps.Keys(r.URL.Query())), r.Header.Get("Authorization")}
 			want := []any{verb, strings.ReplaceAll(path, "{id}", "a?b"), query, "Bearer secret"}
 			if fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Errorf("%s sends %v, want %v", op.ID, got, want)
 			}
+
 			body := op.Responses["200"].Content["application/json"].Schema
 			if method.Type().NumOut() == 2 && method.Type().Out(0) != reflect.TypeFor[io.ReadCloser]() {
 				doc.compare(t, op.ID, body, method.Type().Out(0))
@@ -111,6 +121,7 @@ func TestClientFollowsOpenAPI(t *testing.T) {
 			}
 		}
 	}
+
 	doc.compare(t, "Message", doc.Components.Schemas["Message"], reflect.TypeFor[Message]())
 	doc.compare(t, "Failure", doc.Components.Schemas["Failure"], reflect.TypeFor[Failure]())
 }
@@ -143,6 +154,7 @@ func (doc *openAPI) compare(t *testing.T, at string, s *schema, typ reflect.Type
 	if typ.Kind() == reflect.Pointer {
 		typ = typ.Elem()
 	}
+
 	want := map[reflect.Kind]string{reflect.String: "string", reflect.Bool: "boolean", reflect.Float64: "number"}[typ.Kind()]
 	switch {
 	case typ == reflect.TypeFor[time.Time](), typ == reflect.TypeFor[[]byte]():
@@ -163,7 +175,9 @@ func (doc *openAPI) compare(t *testing.T, at string, s *schema, typ reflect.Type
 			t.Errorf("%s has %d fields, %d are described", at, typ.NumField(), len(s.Properties))
 		}
 	}
-	if want = cmp.Or(want, "integer"); s.Type != want {
+
+	want = cmp.Or(want, "integer")
+	if s.Type != want {
 		t.Errorf("%s is described as %q, want %q", at, s.Type, want)
 	}
 }

@@ -47,9 +47,11 @@ func TestRoles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	log := &memo{}
 	f := &fake{ready: true}
 	start(t, f, func(o *Options) { o.Listener, o.Who, o.Log = beyond{ln}, crew, slog.New(slog.NewTextHandler(log, nil)) })
+
 	url := "http://" + ln.Addr().String()
 	for _, tc := range []struct {
 		token                                  string
@@ -72,9 +74,11 @@ func TestRoles(t *testing.T) {
 			}
 		}
 	}
+
 	if len(f.done) != 2 {
 		t.Errorf("done: %v", f.done)
 	}
+
 	text := log.String()
 	for _, want := range []string{"refused\" audit=true path=/api/v1/nodes/a/drain by=\"\" role=nobody",
 		"refused\" audit=true path=/api/v1/nodes/a/drain by=vera role=viewer",
@@ -83,11 +87,13 @@ func TestRoles(t *testing.T) {
 			t.Errorf("the log lacks %s", want)
 		}
 	}
+
 	for _, token := range []string{"operate", "s3cret", "wrong"} {
 		if strings.Contains(text, token+" ") || strings.Contains(text, "Bearer") {
 			t.Errorf("the log shows token %q:\n%s", token, text)
 		}
 	}
+
 	for range 1000 {
 		do(t, "POST", url+"/api/v1/nodes/a/drain", "Authorization", "Bearer x")
 	}
@@ -125,6 +131,7 @@ func TestPlayersDataNeedsARole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	log := &memo{}
 	start(t, &fake{}, func(o *Options) { o.Listener, o.Who, o.Log = ln, crew, slog.New(slog.NewTextHandler(log, nil)) })
 	for _, tc := range []struct{ method, path, refused, allowed, logged string }{

@@ -61,6 +61,7 @@ func TestVerdictNamesRooms(t *testing.T) {
 	if v := NewVerdict(Readiness{Ready: true}, members, table, nil); v.Level != Well || len(v.Rooms) != 2 || v.Rooms[0].Topic != "trivia:x" {
 		t.Errorf("%+v", v)
 	}
+
 	members[1].Rooms[0].WaitingSeconds++
 	v := NewVerdict(Readiness{Ready: true}, members, table, nil)
 	if v.Level != Warning || v.Findings[0].Text != "the count of trivia:x (3 members) has waited 10 s for node a" {

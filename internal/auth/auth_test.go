@@ -65,13 +65,15 @@ func signed(t testing.TB, m jwt.SigningMethod, key any, header, body map[string]
 
 func TestTokensOfBothAlgorithms(t *testing.T) {
 	for _, alg := range []string{HS256, EdDSA} {
-		k, other := mustKey(t, alg, "one"), mustKey(t, EdDSA, "two")
+		k := mustKey(t, alg, "one")
+		other := mustKey(t, EdDSA, "two")
 		for _, r := range []*Keyring{ring(k), ring(other, k)} {
 			got, code, err := r.Check(mustMint(t, k, "show", Claims{"ann", "host"}, time.Hour))
 			if err != nil || code != "" || got != (Claims{"ann", "host"}) {
 				t.Errorf("%s: %+v %q %v", alg, got, code, err)
 			}
 		}
+
 		if pub := k.Public(); alg == EdDSA {
 			if _, _, err := ring(pub).Check(mustMint(t, k, "show", Claims{Player: "ann"}, time.Hour)); err != nil {
 				t.Errorf("the public half does not check: %v", err)
@@ -87,18 +89,22 @@ func TestTokensOfBothAlgorithms(t *testing.T) {
 
 // TestTokensThatAreRefused: in each token exactly one thing is wrong.
 func TestTokensThatAreRefused(t *testing.T) {
-	hs, ed := mustKey(t, HS256, "hs"), mustKey(t, EdDSA, "ed")
+	hs := mustKey(t, HS256, "hs")
+	ed := mustKey(t, EdDSA, "ed")
 	priv := ed.signer
 	r := ring(hs, ed)
+
 	good := func(change map[string]any) map[string]any {
 		m := map[string]any{"sub": "ann", "aud": "show", "exp": noon.Add(time.Hour).Unix()}
 		for k, v := range change {
-			if m[k] = v; v == nil {
+			m[k] = v
+			if v == nil {
 				delete(m, k)
 			}
 		}
 		return m
 	}
+
 	kid := func(id string) map[string]any { return map[string]any{"kid": id} }
 	mint := func(change map[string]any) string {
 		return signed(t, jwt.SigningMethodHS256, hs.signer.([]byte), kid("hs"), good(change))
@@ -106,6 +112,7 @@ func TestTokensThatAreRefused(t *testing.T) {
 	if _, _, err := r.Check(mint(nil)); err != nil {
 		t.Fatalf("the good one is refused: %v", err)
 	}
+
 	const bad, expired = protocol.CodeBadToken, protocol.CodeExpiredToken
 	for name, tc := range map[string]struct {
 		token string
@@ -157,6 +164,7 @@ func TestTokensThatAreRefused(t *testing.T) {
 			t.Errorf("%s: the error shows the token: %v", name, err)
 		}
 	}
+
 	if _, _, err := ring(hs).Check(signed(t, jwt.SigningMethodHS256, hs.signer.([]byte), nil, good(nil))); err != nil {
 		t.Errorf("no kid and one key: %v", err)
 	}
@@ -165,7 +173,8 @@ func TestTokensThatAreRefused(t *testing.T) {
 // TestNoByteOfATokenMayChange: if any bit of a token is changed, the token is refused.
 func TestNoByteOfATokenMayChange(t *testing.T) {
 	k := mustKey(t, HS256, "k")
-	r, token := ring(k), mustMint(t, k, "show", Claims{"ann", "host"}, time.Hour)
+	r := ring(k)
+	token := mustMint(t, k, "show", Claims{"ann", "host"}, time.Hour)
 	for i := range len(token) {
 		for bit := range 8 {
 			b := []byte(token)
@@ -179,19 +188,24 @@ func TestNoByteOfATokenMayChange(t *testing.T) {
 
 func TestKeysAreRotatedWhileTokensAreChecked(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys.json")
-	old, fresh := mustKey(t, HS256, "old"), mustKey(t, EdDSA, "new")
+	old := mustKey(t, HS256, "old")
+	fresh := mustKey(t, EdDSA, "new")
+
 	write := func(keys ...*Key) {
 		if err := WriteKeys(file, keys); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	write(old)
 	r, err := LoadKeyring(Trust{KeyFile: file, Cluster: "show"})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r.now = func() time.Time { return noon }
-	a, b := mustMint(t, old, "show", Claims{Player: "a"}, time.Hour), mustMint(t, fresh, "show", Claims{Player: "b"}, time.Hour)
+	a := mustMint(t, old, "show", Claims{Player: "a"}, time.Hour)
+	b := mustMint(t, fresh, "show", Claims{Player: "b"}, time.Hour)
 	state := func() (s string) {
 		for _, tok := range []string{a, b} {
 			_, _, err := r.Check(tok)
@@ -199,6 +213,7 @@ func TestKeysAreRotatedWhileTokensAreChecked(t *testing.T) {
 		}
 		return s
 	}
+
 	for _, step := range []struct {
 		keys []*Key
 		want string
@@ -208,6 +223,7 @@ func TestKeysAreRotatedWhileTokensAreChecked(t *testing.T) {
 			t.Fatalf("%v: %s %v", step.keys, state(), err)
 		}
 	}
+
 	if err := os.WriteFile(file, []byte(`{"keys":[]}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -250,6 +266,7 @@ func TestKeyFiles(t *testing.T) {
 			t.Errorf("the error shows a secret: %v", err)
 		}
 	}
+
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s"} {
 		if s := fmt.Sprintf(verb, k); strings.Contains(s, secret) || strings.Contains(s, string(k.signer.([]byte))) {
 			t.Errorf("%s shows the secret", verb)
@@ -264,6 +281,7 @@ func TestForeignKeysAreLeftOut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	foreign := []string{
 		`{"kty":"RSA","kid":"r","use":"sig","alg":"RS256","n":"AQAB","e":"AQAB"}`, `{"kty":"EC","crv":"P-256","x":"AA","y":"AA"}`,
 		`{"kty":"oct","kid":"short","k":"c2hvcnQ"}`, `{"kty":"oct","kid":"e","use":"enc","k":"c2hvcnQ"}`,
@@ -272,15 +290,18 @@ func TestForeignKeysAreLeftOut(t *testing.T) {
 		`{"kty":"oct","kid":"ops","key_ops":["encrypt"],"k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}`, `null`, `7`,
 		`{"kty":"RSA","kid":"ours","n":"AQAB","e":"AQAB"}`,
 	}
+
 	file := filepath.Join(t.TempDir(), "jwks.json")
 	if err := os.WriteFile(file, []byte("\xef\xbb\xbf"+`{"keys":[`+strings.Join(foreign, ",")+","+string(text)+"]}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	var left []string
 	r, err := LoadKeyring(Trust{KeyFile: file, Cluster: "show", Ignored: func(why error) { left = append(left, why.Error()) }})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r.now = func() time.Time { return noon }
 	if len(left) != len(foreign) || !strings.HasPrefix(left[0], "key 1: ") {
 		t.Errorf("%d keys left out of %d: %q", len(left), len(foreign), left)
@@ -303,6 +324,7 @@ func TestMintRefuses(t *testing.T) {
 			t.Errorf("%+v: %s", tc, s)
 		}
 	}
+
 	if _, err := NewKey("RS256", ""); err == nil {
 		t.Error("a key for RS256 was made")
 	}
@@ -320,12 +342,14 @@ func FuzzToken(f *testing.F) {
 	f.Add(mustMint(f, k, "stage", Claims{"ann", ""}, -time.Hour), "")
 	f.Add(`{"alg":"HS256","kid":"k"}`, `{"sub":"ann","aud":"show","exp":1e9}`)
 	f.Add(`{"alg":"none"}`, `{"sub":"ann","aud":["show"],"exp":99999999999,"role":"*"}`)
+
 	f.Fuzz(func(t *testing.T, a, b string) {
 		r := ring(k)
 		enc := base64.RawURLEncoding
 		part := enc.EncodeToString([]byte(a)) + "." + enc.EncodeToString([]byte(b))
 		mac := hmac.New(sha256.New, secret)
 		mac.Write([]byte(part))
+
 		for _, token := range []string{a, part + "." + enc.EncodeToString(mac.Sum(nil)), part + "." + b} {
 			c, code, err := r.Check(token)
 			if (err == nil) != (code == "") || err != nil && c != (Claims{}) {
@@ -334,6 +358,7 @@ func FuzzToken(f *testing.F) {
 			if err != nil {
 				continue
 			}
+
 			body, sum, _ := strings.Cut(token[strings.IndexByte(token, '.')+1:], ".")
 			mac.Reset()
 			mac.Write([]byte(token[:len(token)-len(sum)-1]))
@@ -357,14 +382,17 @@ func FuzzKeyFile(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		file := filepath.Join(t.TempDir(), "k")
 		if err := WriteKeys(file, keys); err != nil {
 			t.Fatal(err)
 		}
+
 		again, err := ReadKeys(file)
 		if err != nil || len(again) != len(keys) {
 			t.Fatalf("%v %v", again, err)
 		}
+
 		for i := range keys {
 			if again[i].ID != keys[i].ID || again[i].Alg != keys[i].Alg || !reflect.DeepEqual(again[i].signer, keys[i].signer) ||
 				!reflect.DeepEqual(again[i].verifier, keys[i].verifier) {

@@ -34,10 +34,12 @@ func node(t *testing.T, dir string, ca *CA, name string) *Certificate {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(dir, name)
 	if err := p.Write(file); err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := LoadCertificate(file+".pem", file+".key", name)
 	if err != nil {
 		t.Fatal(err)
@@ -50,6 +52,7 @@ func shake(server, client *tls.Config, name string) error {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
+
 	server.ClientAuth = tls.RequireAndVerifyClientCert
 	client.ServerName = name
 	done := make(chan error, 1)
@@ -62,6 +65,7 @@ func shake(server, client *tls.Config, name string) error {
 		a.Close()
 		done <- err
 	}()
+
 	c := tls.Client(b, client)
 	_, err := c.Read(make([]byte, 1)) // the server checks the client only after the client's handshake has ended
 	b.Close()
@@ -73,7 +77,8 @@ func shake(server, client *tls.Config, name string) error {
 
 func TestNodesKnowEachOtherByTheirCA(t *testing.T) {
 	dir, ca, pool := office(t)
-	a, b := node(t, dir, ca, "gamed-1"), node(t, dir, ca, "Node_2.x")
+	a := node(t, dir, ca, "gamed-1")
+	b := node(t, dir, ca, "Node_2.x")
 	if err := shake(a.MutualConfig(pool), b.MutualConfig(pool), "gamed-1"); err != nil {
 		t.Error(err)
 	}
@@ -83,6 +88,7 @@ func TestNodesKnowEachOtherByTheirCA(t *testing.T) {
 	if err := shake(a.MutualConfig(pool), b.MutualConfig(pool), "gamed-2"); err == nil {
 		t.Error("another name was taken")
 	}
+
 	otherDir, otherCA, otherPool := office(t)
 	stranger := node(t, otherDir, otherCA, "gamed-1")
 	if err := shake(stranger.MutualConfig(pool), b.MutualConfig(pool), "gamed-1"); err == nil {
@@ -97,14 +103,17 @@ func TestNodesKnowEachOtherByTheirCA(t *testing.T) {
 	if life := time.Until(a.NotAfter()); life > time.Hour {
 		t.Errorf("a certificate lives %v, longer than its CA", life)
 	}
+
 	p, err := ca.IssueServer(time.Hour, "127.0.0.1", "game.example")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	server, err := tls.X509KeyPair(p.Cert, p.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	asClient := a.MutualConfig(pool)
 	asClient.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &server, nil }
 	if err := shake(b.MutualConfig(pool), asClient, "Node_2.x"); err == nil {
@@ -119,22 +128,26 @@ func TestNamesThatNoCertificateCanHave(t *testing.T) {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
+
 	node(t, dir, ca, "a")
 	if _, err := LoadCertificate(filepath.Join(dir, "a.pem"), filepath.Join(dir, "a.key"), "b"); err == nil ||
 		!strings.Contains(err.Error(), "gamed certs node DIR b") {
 		t.Errorf("a certificate of another name: %v", err)
 	}
+
 	for _, file := range []string{"a.key", "ca.key"} {
 		if info, err := os.Stat(filepath.Join(dir, file)); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: %v %v", file, info.Mode(), err)
 		}
 	}
+
 	if _, err := ReadCA(filepath.Join(dir, "ca")); err != nil {
 		t.Error(err)
 	}
 	if _, err := ReadCA(filepath.Join(dir, "a")); err == nil {
 		t.Error("a node's certificate passes as a CA")
 	}
+
 	_, good, _ := NewCA("test", time.Hour)
 	for what, p := range map[string]Pair{"nothing": {}, "no key": {Cert: good.Cert, Key: good.Cert}} {
 		if _, err := ParseCA(p); err == nil {
@@ -153,6 +166,7 @@ func TestABrokenCertificateChangesNothing(t *testing.T) {
 	if err := c.Reload(); err == nil || c.current.Load() != before {
 		t.Errorf("broken: %v", err)
 	}
+
 	p, err := ca.IssueNode("b", time.Hour) // a valid certificate, but for another node
 	if err != nil {
 		t.Fatal(err)
@@ -173,7 +187,9 @@ func TestABrokenCertificateChangesNothing(t *testing.T) {
 func TestRootsAreReplaced(t *testing.T) {
 	dir, ca, _ := office(t)
 	newDir, newCA, _ := office(t)
-	a, peer := node(t, dir, ca, "a"), node(t, newDir, newCA, "b")
+	a := node(t, dir, ca, "a")
+	peer := node(t, newDir, newCA, "b")
+
 	file := filepath.Join(dir, "trusted.pem")
 	give := func(dirs ...string) {
 		var text []byte
@@ -188,29 +204,35 @@ func TestRootsAreReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	give(dir)
 	r, err := LoadRoots(file, a)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	trusts := func(c *Certificate) bool { return VerifyNodeChain(chain(t, c), r.Pool()) == nil }
 	if !trusts(a) || trusts(peer) {
 		t.Error("the old CA alone")
 	}
+
 	for what, dirs := range map[string][]string{"a CA that does not vouch for the node": {newDir}, "nothing": nil} {
 		give(dirs...)
 		if err := r.Reload(); err == nil || !trusts(a) || trusts(peer) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
+
 	give(dir, newDir)
 	if err := r.Reload(); err != nil || !trusts(a) || !trusts(peer) {
 		t.Errorf("both: %v", err)
 	}
+
 	p, err := newCA.IssueNode("a", time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	old := chain(t, a)
 	if err := p.Write(filepath.Join(dir, "a")); err != nil {
 		t.Fatal(err)
@@ -218,6 +240,7 @@ func TestRootsAreReplaced(t *testing.T) {
 	if err := a.Reload(); err != nil {
 		t.Fatal(err)
 	}
+
 	give(newDir)
 	if err := r.Reload(); err != nil || !trusts(a) || !trusts(peer) || VerifyNodeChain(old, r.Pool()) == nil {
 		t.Errorf("the new CA alone: %v", err)

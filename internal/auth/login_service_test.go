@@ -32,6 +32,7 @@ func follow(t *testing.T, own *Key, keys ...jose.JSONWebKey) *Keyring {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r.now = func() time.Time { return noon }
 	r.setFileKeys([]*Key{own})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -46,14 +47,17 @@ func TestTokensOfALoginService(t *testing.T) {
 	rs, _ := rsa.GenerateKey(rand.Reader, 2048)
 	weak, _ := rsa.GenerateKey(rand.Reader, 1024)
 	es, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	own, published := mustKey(t, HS256, "own"), mustKey(t, HS256, "published")
+	own := mustKey(t, HS256, "own")
+	published := mustKey(t, HS256, "published")
 	r := follow(t, own, jose.JSONWebKey{KeyID: "rs", Key: &rs.PublicKey}, jose.JSONWebKey{KeyID: "es", Key: &es.PublicKey},
 		jose.JSONWebKey{KeyID: "weak", Key: &weak.PublicKey}, jose.JSONWebKey{KeyID: "published", Key: published.signer})
+
 	sign := func(m jwt.SigningMethod, key any, kid string, change map[string]any) string {
 		body := map[string]any{"sub": "ann", "iss": "https://login.example/", "aud": []string{"other", "app"}, "exp": noon.Unix() + 60}
 		maps.Copy(body, change)
 		return signed(t, m, key, map[string]any{"kid": kid}, body)
 	}
+
 	with := func(claim string, v any) string {
 		return sign(jwt.SigningMethodRS256, rs, "rs", map[string]any{claim: v})
 	}
@@ -82,11 +86,13 @@ func TestTokensOfALoginService(t *testing.T) {
 			t.Errorf("%s: %+v %v, want %+v", name, got, err, c.want)
 		}
 	}
+
 	for _, taken := range []string{mapped, "guest-abc"} {
 		if got, _, err := r.Check(with("sub", taken)); err != nil || got.Player == taken {
 			t.Errorf("a user who chose the subject %s is %q, %v", taken, got.Player, err)
 		}
 	}
+
 	for ring, want := range map[*Keyring]protocol.Code{r: protocol.CodeBadToken, follow(t, own): protocol.CodeUnavailable} {
 		_, code, err := ring.Check(sign(jwt.SigningMethodRS256, rs, "new", nil))
 		if unknown, _ := errors.AsType[*UnknownKeyError](err); unknown == nil || code != want {
@@ -104,6 +110,7 @@ func TestGuestTokens(t *testing.T) {
 			t.Errorf("%s and %s: %+v %v", player, other, got, err)
 		}
 	}
+
 	if _, _, err := ring(key.Public()).NewGuest(); err == nil {
 		t.Error("a public key made a guest")
 	}

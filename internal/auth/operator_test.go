@@ -7,22 +7,26 @@ import (
 )
 
 func TestOperators(t *testing.T) {
-	ada, otto := NewOperatorToken(), NewOperatorToken()
+	ada := NewOperatorToken()
+	otto := NewOperatorToken()
 	all, err := ParseOperators("# who may\n" + OperatorLine("admin", "ada", ada) + "\n\noperator otto " + otto + "\n")
 	if err != nil || len(all) != 2 {
 		t.Fatal(all, err)
 	}
+
 	for token, want := range map[string]string{ada: "ada", otto: "otto", ada + "x": "", "": "", strings.ToUpper(ada): ""} {
 		if o, ok := FindOperator(all, token); o.Name != want || ok != (want != "") {
 			t.Errorf("%q: %+v", token, o)
 		}
 	}
+
 	if line := OperatorLine("admin", "ada", ada); strings.Contains(line, ada) {
 		t.Error("the line shows the token")
 	}
 	if one, err := ParseOperators(ada + "\n"); err != nil || one[0].Role != "admin" {
 		t.Errorf("a file of one token: %v %v", one, err)
 	}
+
 	for text, want := range map[string]string{
 		"":                                     "no admin token",
 		"# nobody":                             "no admin token",
@@ -45,13 +49,15 @@ func TestOperators(t *testing.T) {
 }
 
 func TestGossipKeyFiles(t *testing.T) {
-	a, b := NewGossipKey(), NewGossipKey()
+	a := NewGossipKey()
+	b := NewGossipKey()
 	for _, keys := range []GossipKeys{{a}, {a, b}, {b, a}} {
 		got, err := ParseGossipKeys(keys.Text())
 		if err != nil || len(got) != len(keys) || !bytes.Equal(got[0], keys[0]) || !bytes.Equal(got[len(got)-1], keys[len(keys)-1]) {
 			t.Errorf("%x became %x: %v", keys, got, err)
 		}
 	}
+
 	for text, want := range map[string]string{
 		"":                  "no gossip key",
 		"#x\n":              "no gossip key",

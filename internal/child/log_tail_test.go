@@ -23,6 +23,7 @@ func TestTailKeepsTheEndAndCountsErrors(t *testing.T) {
 			}
 		}
 	}
+
 	if got := log.lastLines(2); strings.Count(got, "\n") != 1 || !strings.Contains(got, "msg=4998 ") || !strings.Contains(got, "msg=4999 ") {
 		t.Errorf("last lines: %q", got)
 	}

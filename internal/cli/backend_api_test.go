@@ -66,6 +66,7 @@ func TestTheDoorAnswersWithTheOutcome(t *testing.T) {
 		change(&m)
 		return m
 	}
+
 	for _, c := range []struct {
 		key  string
 		m    admin.Message
@@ -91,6 +92,7 @@ func TestTheDoorAnswersWithTheOutcome(t *testing.T) {
 			t.Errorf("key %q, %s %s %s: %s, want %s", c.key, c.m.Topic, c.m.Event, c.m.Payload, got, c.want)
 		}
 	}
+
 	n.wantGems(t, "ann", 5)
 	n.wantGems(t, "shop:", 7)
 	if _, err := n.login(t, "eve").Call(t.Context(), "gamed-door:1", "", nil); err == nil {
@@ -115,15 +117,18 @@ func TestTheDoorExecutesAMessageOnce(t *testing.T) {
 		meanwhile()
 		wg.Wait()
 	}
+
 	buyAll(nodes[2].kill)
 	nodes[0].kill()
 	nodes[1].kill()
+
 	for i, old := range nodes {
 		if i > 0 {
 			old.cfg.Join = []string{nodes[0].Addrs().Gossip}
 		}
 		nodes[i] = runNode(t, old.cfg)
 	}
+
 	buyAll(func() {})
 	nodes[0].awaitWell(t)
 	for i := range 4 {

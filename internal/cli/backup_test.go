@@ -54,13 +54,22 @@ func runNode(t *testing.T, cfg config.Config) *testNode {
 func runCluster(t *testing.T, size int, dir, url string) (nodes []*testNode) {
 	t.Helper()
 	cfg := config.Default()
-	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Cluster, cfg.Expect, cfg.DataDir, cfg.Store, cfg.RateLimit = fmt.Sprint("c", rand.Uint32()), size, dir, url, 0
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Mesh = "127.0.0.1:0"
+	cfg.Gossip = "127.0.0.1:0"
+	cfg.Admin = "127.0.0.1:0"
+	cfg.Cluster = fmt.Sprint("c", rand.Uint32())
+	cfg.Expect = size
+	cfg.DataDir = dir
+	cfg.Store = url
+	cfg.RateLimit = 0
+
 	for i := range size {
 		cfg.Node = fmt.Sprint("n", i)
 		nodes = append(nodes, runNode(t, cfg))
 		cfg.Join, cfg.DataDir = []string{nodes[0].Addrs().Gossip}, t.TempDir()
 	}
+
 	nodes[0].awaitWell(t)
 	return nodes
 }
@@ -131,6 +140,7 @@ func TestABackupCountsMoneyOnce(t *testing.T) {
 			var wg sync.WaitGroup
 			defer wg.Wait()
 			defer stop()
+
 			for i := range traders {
 				a := nodes[0].login(t, trader(i))
 				a.bank("deposit", "", stake)
@@ -140,19 +150,23 @@ func TestABackupCountsMoneyOnce(t *testing.T) {
 					}
 				})
 			}
+
 			var files []string
 			for i := range tier.Pick(1, 1, 3) {
 				victim, file := nodes[1+i%2], filepath.Join(t.TempDir(), "backup")
 				time.AfterFunc(rand.N(30*time.Millisecond), victim.kill)
 				nodes[0].ask(t, exitOK, "backup", file)
 				victim.kill()
-				nodes[1+i%2], files = runNode(t, victim.cfg), append(files, file)
+				nodes[1+i%2] = runNode(t, victim.cfg)
+				files = append(files, file)
 				nodes[0].awaitWell(t)
 			}
+
 			stop()
 			for i, file := range files {
 				t.Run(fmt.Sprint(i), func(t *testing.T) {
-					dir, into := t.TempDir(), ""
+					dir := t.TempDir()
+					into := ""
 					if url == "" {
 						into = db.URL(t)
 					}
@@ -173,6 +187,7 @@ func wantAllMoney(t *testing.T, n *testNode) {
 		a.bank("transfer", trader(i+1), marker)
 		accounts = append(accounts, a)
 	}
+
 	sum := int64(0)
 	for _, a := range accounts {
 		testkit.Await(t, "the marker", func() bool { return a.bank("balance", "", 0) >= marker })
@@ -190,6 +205,7 @@ func TestOnlyAWholeBackupIsRestored(t *testing.T) {
 	if got := expect(t, exitOK, "backup", "--check", file); !strings.Contains(got, "1 records of cluster "+n.cfg.Cluster) {
 		t.Errorf("the backup has: %s", got)
 	}
+
 	good, _ := os.ReadFile(file)
 	lines := bytes.SplitAfter(good, []byte("\n"))
 	dir := filepath.Join(t.TempDir(), "new")
@@ -205,6 +221,7 @@ func TestOnlyAWholeBackupIsRestored(t *testing.T) {
 			t.Fatalf("something was written for %q", bad)
 		}
 	}
+
 	expect(t, exitOK, "restore", file, "--data-dir", dir)
 	expect(t, exitProblem, "restore", file, "--data-dir", dir)
 	runCluster(t, 1, "", "")[0].ask(t, exitProblem, "backup", file)
@@ -217,12 +234,14 @@ func TestNoNodeStartsFromHalfARestore(t *testing.T) {
 	n.kill()
 	c := &storeCommand{env: &newTerminal().Env, dataDir: n.cfg.DataDir}
 	err := c.withOpenStore(t.Context(), func(ctx context.Context) error {
-		im, write := c.newImporter(), store.Write{Key: "player/ann", IsWhole: true, Edits: []state.Edit{{Name: "g", Value: []byte{1}}}}
+		im := c.newImporter()
+		write := store.Write{Key: "player/ann", IsWhole: true, Edits: []state.Edit{{Name: "g", Value: []byte{1}}}}
 		return errors.Join(im.prepareStoreForImport(ctx), im.queueRecord(ctx, write, 1), im.savePendingRecords(ctx))
 	}, accessWrite)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, err = node.New(Program{Games: catalog.Of(games.All()...)}.NodeOptions(n.cfg, slog.New(slog.DiscardHandler)))
 	if err == nil || !strings.Contains(err.Error(), "finished import") {
 		t.Errorf("the start: %v", err)
@@ -248,12 +267,14 @@ func TestSupportLooksAndErases(t *testing.T) {
 	if got := nodes[1].ask(t, exitOK, "state", "ann", "bank:"); !strings.Contains(got, "4711") {
 		t.Errorf("Ann has %s", got)
 	}
+
 	nodes[0].ask(t, exitProblem, "state", "ann", "chat:lobby")
 	nodes[1].ask(t, exitOK, "erase", "ann")
 	nodes[0].ask(t, exitProblem, "state", "ann")
 	for _, n := range nodes {
 		n.kill()
 	}
+
 	for _, n := range nodes {
 		if got := expect(t, exitOK, "store", "export", "--data-dir", n.cfg.DataDir); strings.Contains(got, "player/ann") || got == "" {
 			t.Errorf("node %s has: %s", n.cfg.Node, got)
@@ -282,6 +303,7 @@ func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
 	runStore(t, exitUnreachable, "", "export", "--store", url)
 	runStore(t, exitOK, "", "migrate", "--store", url)
 	runStore(t, exitOK, exportLine("player/ann", 1, 1, storedState("hi")), "import", "--store", url)
+
 	if got := runStore(t, exitOK, "", "export", "--store", strings.Replace(url, db.Addr(), db.Standby(t).Addr(), 1)); !strings.Contains(got,
 		"player/ann") {
 		t.Errorf("the standby has %q", got)
@@ -295,16 +317,19 @@ func TestAMemberWithoutASessionLosesTheSeat(t *testing.T) {
 	if _, err := old.login(t, "ann").Call(t.Context(), "duel:", "find", nil); err != nil {
 		t.Fatal(err)
 	}
+
 	rooms := func(n *testNode) string { return n.ask(t, exitOK, "state", "duel:") }
 	topic := regexp.MustCompile(`duel:\w+`).FindString(rooms(old))
 	if _, err := old.login(t, "ann").Call(t.Context(), topic, "join", nil); err != nil {
 		t.Fatal(err)
 	}
+
 	old.ask(t, exitOK, "backup", file)
 	old.kill()
 	backup, _ := os.ReadFile(file)
 	cfg := old.cfg
-	cfg.DataDir, cfg.SessionTTL = t.TempDir(), 100*time.Millisecond
+	cfg.DataDir = t.TempDir()
+	cfg.SessionTTL = 100 * time.Millisecond
 	runStore(t, exitOK, string(bytes.Join(regexp.MustCompile(`\{"key":"duel/.*\n`).FindAll(backup, -1), nil)),
 		"import", "--data-dir", cfg.DataDir)
 	n := runNode(t, cfg)

@@ -44,10 +44,12 @@ func TestABoardInTheStore(t *testing.T) {
 			send := func(event string, from, to int) {
 				t.Helper()
 				m := admin.Message{Topic: "league:", Event: event, Payload: fmt.Appendf(nil, `{"from":%d,"to":%d}`, from, to)}
-				if sent++; n.deliver(t, fmt.Sprint(sent), m) != "ok" {
+				sent++
+				if n.deliver(t, fmt.Sprint(sent), m) != "ok" {
 					t.Fatal(event, " has failed")
 				}
 			}
+
 			wantRows := func(key string, texts ...string) {
 				t.Helper()
 				got := strings.Join(strings.Fields(n.ask(t, exitOK, "state", "league:", key)), "")
@@ -57,9 +59,11 @@ func TestABoardInTheStore(t *testing.T) {
 					}
 				}
 			}
+
 			for from := 0; from < size; from += 10_000 {
 				send("score", from, min(from+10_000, size))
 			}
+
 			took(fmt.Sprint(size, " names"))
 			if url != "" {
 				const rows = "FROM gamed_sections WHERE key = 'league/'"
@@ -69,6 +73,7 @@ func TestABoardInTheStore(t *testing.T) {
 					t.Errorf("a score has written %s rows of the board", got)
 				}
 			}
+
 			n.kill()
 			took("one score")
 			n = runNode(t, n.cfg)

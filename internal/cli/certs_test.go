@@ -32,12 +32,15 @@ func refused(t *testing.T, args ...string) string {
 
 func TestTokensAndTheirKeys(t *testing.T) {
 	dir := t.TempDir()
-	sign, check := filepath.Join(dir, "sign.json"), filepath.Join(dir, "check.json")
+	sign := filepath.Join(dir, "sign.json")
+	check := filepath.Join(dir, "check.json")
 	ok(t, "token", "--new-key", "EdDSA", "--kid", "one", "--auth-key-file", sign, "--public", check)
+
 	ring, err := auth.LoadKeyring(auth.Trust{KeyFile: check, Cluster: "show"})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var answer struct{ Token, Kid string }
 	if err := json.Unmarshal([]byte(ok(t, "token", "ann", "--role", "host", "--cluster", "show", "--auth-key-file", sign, "-o", "json")),
 		&answer); err != nil {
@@ -46,6 +49,7 @@ func TestTokensAndTheirKeys(t *testing.T) {
 	if c, _, err := ring.Check(answer.Token); err != nil || c != (auth.Claims{Player: "ann", Role: "host"}) || answer.Kid != "one" {
 		t.Errorf("%+v %+v %v", answer, c, err)
 	}
+
 	tm := newTerminal("GAMED_AUTH_KEY_FILE="+sign, "GAMED_CLUSTER=show")
 	if code := tm.run("token", "bob"); code != exitOK {
 		t.Fatal(tm.err.String())
@@ -57,6 +61,7 @@ func TestTokensAndTheirKeys(t *testing.T) {
 		check); text != "two EdDSA\none EdDSA\n" {
 		t.Errorf("two keys: %q", text)
 	}
+
 	ok(t, "token", "--drop-key", "one", "--auth-key-file", sign, "--public", check)
 	if err := ring.Reload(); err != nil {
 		t.Fatal(err)
@@ -64,6 +69,7 @@ func TestTokensAndTheirKeys(t *testing.T) {
 	if _, code, err := ring.Check(answer.Token); err == nil {
 		t.Errorf("a token of the key that is gone: %q", code)
 	}
+
 	for _, tc := range []struct{ args, want string }{
 		{"token ann", "--auth-key-file"},
 		{"token --auth-key-file " + sign, "PLAYER"},
@@ -89,13 +95,16 @@ func TestCertsCommands(t *testing.T) {
 	ok(t, "certs", "ca", dir)
 	ok(t, "certs", "node", dir, "gamed-1", "gamed-2")
 	ok(t, "certs", "server", dir, "players", "localhost", "::1")
+
 	if out := ok(t, "certs", "revoke", dir, "gamed-2"); !strings.Contains(out, "give "+filepath.Join(dir, "ca.pem")) {
 		t.Errorf("revoke: %s", out)
 	}
+
 	ok(t, "certs", "revoke", dir, filepath.Join(dir, "gamed-1.pem"), "5f0c9a7714e0b2d1")
 	if _, err := auth.LoadCertificate(filepath.Join(dir, "gamed-2.pem"), filepath.Join(dir, "gamed-2.key"), "gamed-2"); err != nil {
 		t.Error(err)
 	}
+
 	gossip := filepath.Join(dir, "gossip.key")
 	state := func() (keys auth.GossipKeys) {
 		text, err := auth.ReadFile(gossip)
@@ -107,19 +116,23 @@ func TestCertsCommands(t *testing.T) {
 		}
 		return keys
 	}
+
 	ok(t, "certs", "gossip-key", gossip)
 	first := state()[0]
 	ok(t, "certs", "gossip-key", gossip, "--add")
 	if k := state(); len(k) != 2 || string(k[0]) != string(first) {
 		t.Error("--add: another key sends")
 	}
+
 	second := state()[1]
 	refused(t, "certs", "gossip-key", gossip, "--add")
 	ok(t, "certs", "gossip-key", gossip, "--use")
 	ok(t, "certs", "gossip-key", gossip, "--drop")
+
 	if k := state(); len(k) != 1 || string(k[0]) != string(second) {
 		t.Error("--drop: the wrong key stays")
 	}
+
 	tokens := filepath.Join(dir, "tokens")
 	a := strings.TrimSpace(ok(t, "certs", "admin-token", tokens, "--role", "admin", "--name", "ada"))
 	b := strings.TrimSpace(ok(t, "certs", "admin-token", tokens, "--name", "vera"))
@@ -127,6 +140,7 @@ func TestCertsCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all, err := auth.ParseOperators(string(text))
 	if err != nil || len(all) != 2 || strings.Contains(string(text), a) {
 		t.Fatalf("%s: %v", text, err)
@@ -134,6 +148,7 @@ func TestCertsCommands(t *testing.T) {
 	if o, _ := auth.FindOperator(all, b); o.Role != "viewer" || o.Name != "vera" {
 		t.Errorf("%+v", o)
 	}
+
 	for _, tc := range []struct{ args, want string }{
 		{"certs", "certs --help"},
 		{"certs nod", "did you mean"},
@@ -164,10 +179,12 @@ func TestPlayersCommandsSpeakTLS(t *testing.T) {
 	ok(t, "certs", "server", dir, "players", "127.0.0.1")
 	keys := filepath.Join(dir, "keys.json")
 	ok(t, "token", "--new-key", "HS256", "--auth-key-file", keys)
+
 	token := filepath.Join(dir, "ann.token")
 	if err := os.WriteFile(token, []byte(ok(t, "token", "ann", "--auth-key-file", keys)), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	p := serveProcess(t, "--auth", "jwt", "--auth-key-file", keys, "--tls-cert", filepath.Join(dir, "players.pem"), "--tls-key",
 		filepath.Join(dir, "players.key"))
 	play := func(args ...string) (string, int) {
@@ -176,6 +193,7 @@ func TestPlayersCommandsSpeakTLS(t *testing.T) {
 		code := tm.run(append([]string{"play", "--addr", p.Players}, args...)...)
 		return tm.out.String() + tm.err.String(), code
 	}
+
 	if text, code := play("--tls-ca", filepath.Join(dir, "ca.pem"), "--token-file", token); code != exitOK ||
 		!strings.Contains(text, `{"balance":0}`) {
 		t.Errorf("exit code %d: %s", code, text)

@@ -140,12 +140,14 @@ func TestHelpTeaches(t *testing.T) {
 	if code := tm.run("--help"); code != exitOK {
 		t.Fatal(code, tm.err.String())
 	}
+
 	golden := filepath.Join("testdata", "help.golden")
 	if *update {
 		if err := os.WriteFile(golden, []byte(tm.out.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(golden)
 	if err != nil {
 		t.Fatal(err)
@@ -153,6 +155,7 @@ func TestHelpTeaches(t *testing.T) {
 	if tm.out.String() != string(want) {
 		t.Errorf("gamed --help has changed (go test ./internal/cli -run Help -update writes it anew):\n%s", tm.out.String())
 	}
+
 	for _, c := range NewRoot(&tm.Env).Commands() {
 		tm := newTerminal()
 		if code := tm.run(c.Name(), "--help"); code != exitOK || c.Short == "" {
@@ -172,6 +175,7 @@ func TestCommandsAndFlagsExist(t *testing.T) {
 			t.Errorf("there is no command %s", name)
 		}
 	}
+
 	serve, _, _ := root.Find([]string{"serve"})
 	for _, name := range strings.Fields(`node cluster listen mesh gossip admin advertise advertise-players join
 		expect rate-limit heartbeat session-ttl drain-timeout
@@ -188,22 +192,26 @@ func TestConfigShowsOrigins(t *testing.T) {
 	if err := os.WriteFile(file, []byte("heartbeat: 3s\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	tm := newTerminal("GAMED_CONFIG="+file, "GAMED_EXPECT=3")
 	if code := tm.run("config", "--rate-limit", "off", "--insecure", "--join", "10.0.0.1:7302,10.0.0.2:7302", "--join", "10.0.0.3:7302", "-o",
 		"yaml"); code != exitOK {
 		t.Fatal(code, tm.err.String())
 	}
+
 	for _, want := range []string{"heartbeat: 3s # " + file + ":1\n", "expect: 3 # env GAMED_EXPECT\n", "rate-limit: 0 # flag --rate-limit\n",
 		"insecure: true # flag --insecure\n", "listen: 127.0.0.1:7300 # default\n"} {
 		if !strings.Contains(tm.out.String(), want) {
 			t.Errorf("no %q in\n%s", want, tm.out.String())
 		}
 	}
+
 	// The output is a configuration file that gives the same settings.
 	again := filepath.Join(t.TempDir(), "again.yaml")
 	if err := os.WriteFile(again, []byte(tm.out.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	var shown [2]string
 	for i, args := range [][]string{{"config", "--rate-limit", "off", "--insecure", "--join", "10.0.0.1:7302,10.0.0.2:7302,10.0.0.3:7302"},
 		{"config", "--config", again}} {
@@ -216,6 +224,7 @@ func TestConfigShowsOrigins(t *testing.T) {
 			shown[i] += strings.Join(f[:min(2, len(f))], " ") + "\n"
 		}
 	}
+
 	if !strings.Contains(shown[1], "join 10.0.0.1:7302,10.0.0.2:7302,10.0.0.3:7302") {
 		t.Errorf("join is lost:\n%s", shown[1])
 	}
@@ -316,9 +325,11 @@ func adminPort(t *testing.T, s *source) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- srv.Run(ctx) }()
+
 	t.Cleanup(func() {
 		cancel()
 		if err := <-done; err != nil {
@@ -385,7 +396,8 @@ func TestLookAtACluster(t *testing.T) {
 func TestWatch(t *testing.T) {
 	addr := adminPort(t, &source{ready: true, left: 3})
 	for _, args := range []string{"members", "table", "locate player/ann", "players", "player ann", "top", "check", "health"} {
-		tm, done := newTerminal("GAMED_SERVER="+addr), make(chan int)
+		tm := newTerminal("GAMED_SERVER=" + addr)
+		done := make(chan int)
 		watch := "--watch=100ms"
 		if args == "top" {
 			watch = "--watch" // these commands have their own interval
@@ -405,12 +417,14 @@ func TestFindingsOfASickCluster(t *testing.T) {
 	if code := tm.run("check", "--admin", addr); code != exitProblem {
 		t.Errorf("exit code %d", code)
 	}
+
 	for _, want := range []string{"not ready: 1 of 3 nodes met", "1 partition owned by c, which is not alive",
 		"1 partition without a living copy"} {
 		if !strings.Contains(tm.out.String(), want) {
 			t.Errorf("no %q in\n%s", want, tm.out.String())
 		}
 	}
+
 	tm = newTerminal()
 	if code := tm.run("health", "--admin", addr); code != exitProblem || !strings.Contains(tm.out.String(), "1 of 3 nodes met") {
 		t.Errorf("health: exit code %d, %s", code, tm.out.String())
@@ -429,6 +443,7 @@ func TestChangeACluster(t *testing.T) {
 			t.Errorf("%s: %s", args, tm.out.String())
 		}
 	}
+
 	if got := strings.Join(s.done, ", "); got != "drain b, forget b, kick ann, close chat:lobby" {
 		t.Errorf("done: %s", got)
 	}
@@ -480,6 +495,7 @@ func TestTokenOfTheAdminPortComesFromAFile(t *testing.T) {
 	if err := os.WriteFile(file, []byte("s3cret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	reg := prometheus.NewRegistry()
 	s := &source{ready: true}
 	srv, err := admin.New(admin.Options{Addr: "127.0.0.1:0", Source: s,
@@ -489,14 +505,17 @@ func TestTokenOfTheAdminPortComesFromAFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- srv.Run(ctx) }()
 	defer func() { cancel(); <-done }()
+
 	tm := newTerminal("GAMED_SERVER=" + srv.Addr().String())
 	if code := tm.run("kick", "ann"); code != exitUsage || !strings.Contains(tm.err.String(), "GAMED_ADMIN_TOKEN_FILE") {
 		t.Errorf("without: exit code %d, %s", code, tm.err.String())
 	}
+
 	tm = newTerminal("GAMED_SERVER="+srv.Addr().String(), "GAMED_ADMIN_TOKEN_FILE="+file)
 	if code := tm.run("kick", "ann"); code != exitOK {
 		t.Errorf("with: exit code %d, %s", code, tm.err.String())

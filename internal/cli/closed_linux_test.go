@@ -18,21 +18,27 @@ func TestAClosedTerminal(t *testing.T) {
 		t.Skipf("no terminals here: %v", err)
 	}
 	defer window.Close()
-	unlock, n := 0, 0
+
+	unlock := 0
+	n := 0
 	for request, arg := range map[uintptr]*int{syscall.TIOCSPTLCK: &unlock, syscall.TIOCGPTN: &n} {
 		if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, window.Fd(), request, uintptr(unsafe.Pointer(arg))); errno != 0 {
 			t.Skipf("no terminals here: %v", errno)
 		}
 	}
+
 	inside, err := os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Skipf("no terminals here: %v", err)
 	}
 	defer inside.Close()
+
 	if isClosedTerminal(inside) || isClosedTerminal(nil) {
 		t.Error("closed before it is")
 	}
-	if window.Close(); !isClosedTerminal(inside) {
+
+	window.Close()
+	if !isClosedTerminal(inside) {
 		t.Error("nobody noticed")
 	}
 }

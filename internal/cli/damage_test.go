@@ -51,6 +51,7 @@ func damage(t *testing.T, dir string) {
 	if err != nil || s.Close() != nil { // now everything is in tables
 		t.Fatal(err)
 	}
+
 	tables, _ := filepath.Glob(filepath.Join(dir, "entities", "*.sst"))
 	table, err := os.OpenFile(tables[0], os.O_WRONLY, 0)
 	if err != nil {
@@ -94,6 +95,7 @@ func TestADamagedNodeIsFilledAgain(t *testing.T) {
 	testkit.Await(t, "the copies", func() bool { return first.countParts(hasCopy) == shard.Partitions })
 	first.kill()
 	second.kill()
+
 	if got := expect(t, exitOK, "store", "export", "--data-dir", dir); strings.Count(got, `"bank:"`) != traders {
 		t.Errorf("the node that was damaged has: %s", got)
 	}
@@ -121,11 +123,13 @@ func TestADamagedEntityDoesNotHoldItsPartitionBack(t *testing.T) {
 		if tm.run("state", trader(i), "bank:", "--admin", second.Addrs().Admin) == exitOK {
 			continue
 		}
-		if lost++; !strings.Contains(tm.err.String(), "damaged") {
+		lost++
+		if !strings.Contains(tm.err.String(), "damaged") {
 			t.Fatalf("%s is neither shown nor refused as damaged: %s", trader(i), &tm.err)
 		}
 		second.ask(t, exitOK, "erase", trader(i))
 	}
+
 	if lost == 0 || lost > traders/2 {
 		t.Errorf("one block has cost %d of %d accounts", lost, traders)
 	}

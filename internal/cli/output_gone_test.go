@@ -26,6 +26,7 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 		r.Close()
 		return w
 	}
+
 	stuck := func() *os.File { // a full pipe whose reader does not read
 		r, w, err := os.Pipe()
 		if err != nil {
@@ -37,20 +38,25 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 		}
 		return w
 	}
+
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, file := range map[string]*os.File{"gone": gone(), "stuck": stuck(), "full disk": full} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			addr := fmt.Sprint("127.0.0.1:", port.Free(t)) // a node without output cannot say which port it has picked
 			cmd := exec.CommandContext(t.Context(), "gamed", "serve", "--node", "quiet", "--listen", addr, "--mesh", "127.0.0.1:0", "--gossip",
 				"127.0.0.1:0", "--admin", "127.0.0.1:0")
-			cmd.Stdout, cmd.Stderr = file, file
+			cmd.Stdout = file
+			cmd.Stderr = file
+
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
+
 			_ = file.Close()
 			answer := make([]byte, 1024)
 			logsIn := func() bool {
@@ -66,12 +72,14 @@ func TestANodeNeedsNoReaders(t *testing.T) {
 				n, _ := c.Read(answer)
 				return strings.HasPrefix(string(answer[:n]), "[2,")
 			}
+
 			// A connection alone does not show that the node handles signals yet. If another subtest forked while port.Free listened, its
 			// child keeps that listener until exec.
 			testkit.Await(t, "a login", logsIn)
 			_ = cmd.Process.Signal(syscall.SIGHUP) // makes the node write to its log
 			testkit.Await(t, "a login after SIGHUP", logsIn)
 			_ = cmd.Process.Signal(syscall.SIGTERM)
+
 			if err := cmd.Wait(); err != nil {
 				t.Errorf("the node ended with %v", err)
 			}

@@ -52,9 +52,11 @@ func TestHostileTexts(t *testing.T) {
 		"/api/v1/events/stream": &admin.Event{},
 		"/api/v1/stats/stream":  &admin.Stats{}, "/api/v1/limits": &[]admin.Limit{},
 		"/api/v1/supervision": &admin.Supervision{}, "/api/v1/deadletters": &admin.DeadLettersPage{}}
+
 	for _, v := range answers {
 		spoil(reflect.ValueOf(v).Elem())
 	}
+
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, ok := answers[r.URL.Path]
 		if !ok {
@@ -79,6 +81,7 @@ func TestHostileTexts(t *testing.T) {
 			if line != "kick x" {
 				args = append(args, "--output", form)
 			}
+
 			tm := newTerminal()
 			tm.run(args...)
 			out := tm.out.String() + tm.err.String()

@@ -16,6 +16,7 @@ func TestPushesInWords(t *testing.T) {
 		}
 		return b
 	}
+
 	for _, tc := range []struct {
 		topic, event string
 		p            *part.Map
@@ -57,6 +58,7 @@ func TestAdminAddresses(t *testing.T) {
 			t.Errorf("%q: %q, %v, want %q", addr, got, err, want)
 		}
 	}
+
 	for _, addr := range []string{"a:b:c", "node:", "ftp://node:1", "node:1/path"} {
 		if got, err := adminURL(addr); err == nil {
 			t.Errorf("%q: taken as %q", addr, got)

@@ -22,11 +22,16 @@ func oneNode(t *testing.T) node.Addrs {
 	tier.SkipUnderRace(t, "it runs a node in real time")
 	cfg := config.Default()
 	cfg.Node = "a"
-	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Mesh = "127.0.0.1:0"
+	cfg.Gossip = "127.0.0.1:0"
+	cfg.Admin = "127.0.0.1:0"
+
 	s, err := node.New(Program{Games: catalog.Of(games.All()...)}.NodeOptions(cfg, slog.New(slog.DiscardHandler)))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- s.Run(t.Context()) }()
 	t.Cleanup(func() { // the test's context has ended already
@@ -34,6 +39,7 @@ func oneNode(t *testing.T) node.Addrs {
 			t.Error(err)
 		}
 	})
+
 	testkit.Await(t, "the node", func() bool { ok, _ := s.Ready(); return ok })
 	return s.Addrs()
 }
@@ -45,16 +51,19 @@ func TestPlayInTheTerminal(t *testing.T) {
 	tm.Stdin = r
 	code := make(chan int, 1)
 	go func() { code <- tm.run("play", "--addr", a.Players, "--as", "ann") }()
+
 	for _, line := range []string{"help", "say hi", "join", "join chat:lobby", "say hi there", "deposit 5", "balance",
 		`call echo: anything {"a":[1,"b"]}`,
 		"call", "dance", "answer 1", "join trivia:friday..2"} {
 		say(t, in, line)
 	}
+
 	testkit.Await(t, "the own push", tm.has("[chat:lobby] ann: hi there"))
 	say(t, in, "bye")
 	if c := <-code; c != exitOK {
 		t.Fatalf("exit code %d: %s", c, tm.err.String())
 	}
+
 	in.Close()
 	out := tm.out.String()
 	for _, want := range []string{"* connected to a", "deposit <amount>", "join a topic first", "join what?", `"members":["ann"]`,

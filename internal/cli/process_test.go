@@ -53,7 +53,8 @@ func gamed(t *testing.T, args ...string) (code int, out, errs string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "gamed", args...)
 	var stdout, stderr buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	_ = cmd.Run() // the exit code says whether it failed
 	return cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()
 }
@@ -68,6 +69,7 @@ func TestProcessesFormAClusterAndEnd(t *testing.T) {
 		code, out, _ := gamed(t, "check", "--admin", b.Admin)
 		return code == 0 && strings.Contains(out, "2 nodes")
 	})
+
 	if code, out, errs := gamed(t, "members", "--admin", a.Admin, "-o", "json"); code != 0 || !strings.Contains(out, `"node":"b"`) ||
 		!strings.Contains(out, b.Players) {
 		t.Errorf("members: %d %s %s", code, out, errs)
@@ -80,6 +82,7 @@ func TestProcessesFormAClusterAndEnd(t *testing.T) {
 	if code, out, errs := gamed(t, "debug", "bundle", file, "--admin", b.Admin); code != 0 || strings.Contains(out, "missing") {
 		t.Errorf("debug bundle: %d %s %s", code, out, errs)
 	}
+
 	list := listArchive(t, file)
 	for _, name := range []string{"/a/goroutines.txt", "/b/metrics.txt", "/cluster/table.json"} {
 		if !strings.Contains(list, name) {
@@ -91,6 +94,7 @@ func TestProcessesFormAClusterAndEnd(t *testing.T) {
 		!strings.Contains(errs, a.Players) {
 		t.Errorf("a taken port: exit code %d, %s", code, errs)
 	}
+
 	twin := serveProcess(t, "--node", "b", "--join", a.Gossip)
 	if code := exitCode(t, twin); code != exitUsage || !strings.Contains(twin.Log(), "gamed: ") {
 		t.Errorf("a second b: exit code %d\n%s", code, twin.Log())

@@ -81,6 +81,7 @@ func TestGamedIsGamedServe(t *testing.T) {
 	if c := <-code; c != exitOK || p.opt.Config.Heartbeat.Seconds() != 3 || p.opt.Config.Node == "" {
 		t.Errorf("exit code %d, %+v", c, p.opt.Config)
 	}
+
 	for line := range strings.Lines(tm.err.String()) {
 		if !json.Valid([]byte(line)) {
 			t.Errorf("a log line is not JSON: %s", line)
@@ -130,6 +131,7 @@ func TestHangupReadsTheLogLevelAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	write("log-level: warn\n")
 	p := newPuppet()
 	tm, code := serving(t, p, "--config", file)
@@ -142,9 +144,11 @@ func TestHangupReadsTheLogLevelAgain(t *testing.T) {
 	tm.signals <- syscall.SIGHUP
 	testkit.Await(t, "the refusal", func() bool { return strings.Contains(tm.err.String(), "did you mean log-level?") })
 	tm.signals <- syscall.SIGTERM
+
 	if c := <-code; c != exitOK {
 		t.Errorf("exit code %d", c)
 	}
+
 	log := tm.err.String()
 	if strings.Contains(log, "before") || !strings.Contains(log, "after") || !strings.Contains(log, "need_restart=[heartbeat]") {
 		t.Errorf("log:\n%s", log)

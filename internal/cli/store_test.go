@@ -19,23 +19,28 @@ import (
 // An operator exports the directory of one node and imports it into another one. Then the operator restores a single account from the
 // backup.
 func TestStoreCommands(t *testing.T) {
-	from, to := t.TempDir(), t.TempDir()
+	from := t.TempDir()
+	to := t.TempDir()
 	old := exportLine("player/ann", 5, 1, storedState("from the backup"))
 	runStore(t, exitOK, old+exportLine("chat/lobby", 5, 1, storedState("hi")), "import", "--data-dir", from)
+
 	backup := runStore(t, exitOK, "", "export", "--data-dir", from)
 	if strings.Count(backup, "\n") != 2 || !strings.Contains(backup, `"key":"player/ann"`) {
 		t.Fatalf("exported %q", backup)
 	}
+
 	runStore(t, exitOK, exportLine("player/ann", 5, 9, storedState("newer")), "import", "--data-dir", to)
 	runStore(t, exitProblem, backup, "import", "--data-dir", to)
 	if got := runStore(t, exitOK, "", "check", "--data-dir", to); !strings.Contains(got, "2 records") ||
 		stateOf(t, to, "player/ann") != "newer" {
 		t.Errorf("a record was replaced without --force, or the other is missing: %s", got)
 	}
+
 	runStore(t, exitOK, old, "import", "--data-dir", to, "--force")
 	if got := stateOf(t, to, "player/ann"); got != "from the backup" {
 		t.Errorf("restored %q", got)
 	}
+
 	runStore(t, exitProblem, "{\"key\":\"player/ann\"}\n", "import", "--data-dir", from+"/new")
 	runStore(t, exitUsage, "", "check")
 }
@@ -64,7 +69,8 @@ func exportLine(key string, term, count uint64, content string) string {
 // A bad line replaces nothing. The lines before it are imported, the newest of each entity.
 func TestImportStopsAtABadLine(t *testing.T) {
 	const ann = "player/ann"
-	newest, other := storedState("newest"), storedState("other")
+	newest := storedState("newest")
+	other := storedState("other")
 	good := exportLine(ann, 4, 9, other) + exportLine(ann, 5, 2, newest) + exportLine(ann, 5, 1, other)
 	for name, bad := range map[string]string{
 		"cut off":       good[:30],
@@ -90,6 +96,7 @@ func stateOf(t *testing.T, dir, key string) string {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	r, err := s.Load(t.Context(), shard.PartitionOf(key), key, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -102,6 +109,7 @@ func TestExportAndCheckWriteNothing(t *testing.T) {
 	dir := t.TempDir()
 	runStore(t, exitUnreachable, "", "export", "--data-dir", dir)
 	runStore(t, exitOK, exportLine("player/ann", 5, 1, storedState("good")), "import", "--data-dir", dir)
+
 	contents := func() (all []string) {
 		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			b, _ := os.ReadFile(path) // a directory has no bytes
@@ -113,9 +121,11 @@ func TestExportAndCheckWriteNothing(t *testing.T) {
 		}
 		return all
 	}
+
 	before := contents()
 	runStore(t, exitOK, "", "export", "--data-dir", dir)
-	if runStore(t, exitOK, "", "check", "--data-dir", dir); !slices.Equal(before, contents()) {
+	runStore(t, exitOK, "", "check", "--data-dir", dir)
+	if !slices.Equal(before, contents()) {
 		t.Error("the directory has changed")
 	}
 }

@@ -28,27 +28,38 @@ func TestPlaces(t *testing.T) {
 	p := newAdvertisedAddrs(&Options{PlayersAddr: "0.0.0.0:7300", AdminAddr: "[::]:7303"}, docker, everywhere)
 	p.internetAddr = netip.MustParseAddr("172.17.0.1")
 	var m nodeMeta
-	if p.writeToMeta(&m); m.Mesh != "172.17.0.1:7301" || m.Players != "172.17.0.1:7300" || m.Admin != "172.17.0.1:7303" || m.Gossip != "" {
+	p.writeToMeta(&m)
+
+	if m.Mesh != "172.17.0.1:7301" || m.Players != "172.17.0.1:7300" || m.Admin != "172.17.0.1:7303" || m.Gossip != "" {
 		t.Errorf("the guess: %+v", m)
 	}
-	lan, other := netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("10.9.0.7")
+
+	lan := netip.MustParseAddr("10.0.0.7")
+	other := netip.MustParseAddr("10.9.0.7")
 	if p.correctGuessedHost([]netip.Addr{netip.MustParseAddr("127.0.0.1"), {}}) || !p.correctGuessedHost([]netip.Addr{lan, other}) ||
 		p.correctGuessedHost([]netip.Addr{other, lan}) {
 		t.Error("loopback counts, a link does not, or the address changes while it works")
 	}
-	if p.writeToMeta(&m); m.Mesh != "10.0.0.7:7301" || m.Players != "10.0.0.7:7300" || m.Gossip != "10.0.0.7:7302" {
+
+	p.writeToMeta(&m)
+	if m.Mesh != "10.0.0.7:7301" || m.Players != "10.0.0.7:7300" || m.Gossip != "10.0.0.7:7302" {
 		t.Errorf("after a link: %+v", m)
 	}
+
 	again, err := parseMeta((&nodeMeta{Node: shard.NodeID{Name: "a", Boot: 1}, Gossip: m.Gossip}).encode())
 	if err != nil || again.Gossip != m.Gossip {
 		t.Errorf("%+v %v", again, err)
 	}
+
 	p.internetAddr = netip.MustParseAddr("203.0.113.9")
-	if p.writeToMeta(&m); m.Players != "203.0.113.9:7300" || m.Mesh != "10.0.0.7:7301" {
+	p.writeToMeta(&m)
+	if m.Players != "203.0.113.9:7300" || m.Mesh != "10.0.0.7:7301" {
 		t.Errorf("players come from outside, nodes do not: %+v", m)
 	}
+
 	p = newAdvertisedAddrs(&Options{AdvertiseHost: "node.example", PlayersAddr: "127.0.0.1:7300"}, docker, everywhere)
-	if p.writeToMeta(&m); m.Mesh != "node.example:7301" || m.Players != "127.0.0.1:7300" || m.Gossip != "" ||
+	p.writeToMeta(&m)
+	if m.Mesh != "node.example:7301" || m.Players != "127.0.0.1:7300" || m.Gossip != "" ||
 		p.correctGuessedHost([]netip.Addr{lan}) {
 		t.Errorf("--advertise is no guess: %+v", m)
 	}

@@ -24,12 +24,14 @@ func TestClockJumps(t *testing.T) {
 	for _, use := range []string{"cluster.go: Clock", "options.go: Clock", "time.go: Clock", "time.go: Unix", "time.go: UnixNano"} {
 		allowed[use] = "the cluster's clock, which follows no machine's: see package clock"
 	}
+
 	found := map[string]bool{}
 	for _, dir := range []string{".", "mesh", "consensus", "placement"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %v, %v", dir, files, err)
 		}
+
 		for _, file := range files {
 			if strings.HasSuffix(file, "_test.go") {
 				continue
@@ -46,11 +48,13 @@ func TestClockJumps(t *testing.T) {
 			})
 		}
 	}
+
 	for use := range found {
 		if allowed[use] == "" {
 			t.Errorf("%s reads the wall clock", use)
 		}
 	}
+
 	for use := range allowed {
 		if !found[use] {
 			t.Errorf("%s is not there any more", use)

@@ -19,15 +19,18 @@ func TestThreeStartTogether(t *testing.T) {
 	for _, n := range nodes {
 		testkit.Await(t, "three members", func() bool { return len(n.Members()) == 3 })
 	}
+
 	testkit.Await(t, "a link between those who joined", func() bool { return nodes[1].Link(nodes[2].Self()) != 0 })
 	if err := nodes[1].Send(nodes[2].Self(), &envelope.Envelope{Kind: envelope.Cast, Payload: []byte("hi")}); err != nil {
 		t.Fatal(err)
 	}
+
 	testkit.Await(t, "message", func() bool {
 		nodes[2].mu.Lock()
 		defer nodes[2].mu.Unlock()
 		return len(nodes[2].got) == 1 && nodes[2].got[0] == "gamed-2 hi"
 	})
+
 	testkit.Await(t, "round trip time", func() bool {
 		for _, m := range nodes[0].Members() {
 			if m.Node != nodes[0].Self() && (m.RTT == 0 || m.State != "alive" || m.Addr == "" || m.Version != "v1") {
@@ -46,6 +49,7 @@ func TestFiveExpected(t *testing.T) {
 	for _, i := range []int{3, 1, 4} {
 		nodes = append(nodes, start(t, fmt.Sprintf("gamed-%d", i), func(o *Options) { o.Expect = 5; joining(first)(o) }))
 	}
+
 	testkit.Await(t, "four members", func() bool { return len(first.Members()) == 4 })
 	for _, n := range nodes {
 		testkit.Await(t, "a node that has begun", func() bool {
@@ -56,6 +60,7 @@ func TestFiveExpected(t *testing.T) {
 			t.Errorf("%s: term %d before five nodes are there", n.Self().Name, n.Table().Term)
 		}
 	}
+
 	nodes = append(nodes, start(t, "gamed-2", func(o *Options) { o.Expect = 5; joining(first)(o) }))
 	testkit.Await(t, "one table of 5", func() bool { return agreed(nodes...) })
 	if !first.Table().Settled {
@@ -81,9 +86,11 @@ func TestDrainAndLeave(t *testing.T) {
 	testkit.Await(t, "state", func() bool { return nodes[2].stateOf("gamed-1") == "draining" })
 	ctx, cancel := context.WithTimeout(context.Background(), testkit.Timeout)
 	defer cancel()
+
 	if err := nodes[0].Leave(ctx); err != nil {
 		t.Error(err)
 	}
+
 	testkit.Await(t, "table without who left", func() bool { return agreed(nodes[1:]...) })
 	testkit.Await(t, "the node that left is not alive", func() bool { return nodes[1].stateOf("gamed-1") != "alive" })
 }
@@ -102,16 +109,22 @@ func TestLoneNodesGiveWay(t *testing.T) {
 	a := start(t, "gamed-1", nil)
 	testkit.Await(t, "a node without --join", func() bool { return agreed(a) })
 	const addr = "127.0.0.1:1"
-	b := start(t, "gamed-2", func(o *Options) { o.Join, o.Expect = []string{addr}, 1 })
+	b := start(t, "gamed-2", func(o *Options) {
+		o.Join = []string{addr}
+		o.Expect = 1
+	})
 	lost := start(t, "gamed-4", func(o *Options) { o.Join = []string{addr} })
 	testkit.Await(t, "a node that may found a cluster alone", func() bool { return agreed(b) })
+
 	if d := time.Since(b.began); d < 2900*time.Millisecond {
 		t.Errorf("a node that finds nobody serves after %v, want 3 s", d)
 	}
+
 	testkit.Await(t, "the node without --expect says what it cannot reach", lost.lost)
 	if !strings.Contains(lost.logs.String(), addr+" (nobody listens there)") || !strings.Contains(lost.logs.String(), "--expect 1") {
 		t.Errorf("the log does not help: %s", lost.logs.String())
 	}
+
 	c := start(t, "gamed-3", func(o *Options) { o.Join = []string{a.GossipAddr().String(), b.GossipAddr().String()} })
 	testkit.Await(t, "one cluster", func() bool { return agreed(a, b, c) })
 }
@@ -127,6 +140,7 @@ func TestRefused(t *testing.T) {
 	})
 	testkit.Await(t, "the stranger stays outside", other.lost)
 	testkit.Await(t, "a table of one", func() bool { return agreed(a) })
+
 	if len(a.Members()) != 1 {
 		t.Errorf("members %v", a.Members())
 	}

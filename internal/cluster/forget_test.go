@@ -48,20 +48,24 @@ func TestForgetAndRecover(t *testing.T) {
 	nodes := startN(t, 4, nil)
 	first, ctx := nodes[0], context.Background()
 	testkit.Await(t, "table", func() bool { return agreed(nodes...) && placedOn(first.Table(), 4) && first.Table().Settled })
+
 	for name, want := range map[string]error{"gamed-2": ErrLive, "gamed-9": ErrUnknown} {
 		if err := first.Forget(ctx, name); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", name, err, want)
 		}
 	}
+
 	nodes[3].Kill()
 	testkit.Await(t, "table of three", func() bool { return agreed(nodes[:3]...) })
 	if err := nodes[1].Forget(ctx, "gamed-4"); err != nil {
 		t.Error(err)
 	}
+
 	testkit.Await(t, "all copies", func() bool { return !first.Table().IsDegraded() && first.Table().Settled })
 	if err := first.Recover(); !errors.Is(err, ErrMajority) {
 		t.Errorf("a recovery with a majority: %v", err)
 	}
+
 	cutOff(first, nodes[1:3], true)
 	testkit.Await(t, "a minority", func() bool { return first.Status().IsMinority })
 	if plan, err := first.Recovery(); err != nil || len(plan.GivenUp) != 2 || plan.Orphans < 200 {
@@ -70,6 +74,7 @@ func TestForgetAndRecover(t *testing.T) {
 	if err := first.Recover(); err != nil {
 		t.Fatal(err)
 	}
+
 	testkit.Await(t, "owners", func() bool { return agreed(first) && unowned(first.Table()) == 0 })
 	if !first.happened(string(consensus.Lost)) || !strings.Contains(first.logs.String(), "level=ERROR") {
 		t.Error("nothing says what is lost")

@@ -19,6 +19,7 @@ func FuzzMeta(f *testing.F) {
 	f.Add(good.encode())
 	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})
 	f.Add(bytes.Repeat([]byte{0x91}, 500))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := parseMeta(b)
 		if err != nil {
@@ -40,9 +41,11 @@ func FuzzInspect(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add([]byte{gossipCompound, 1, 0, 2, gossipAlive, 0x80})
 	f.Add([]byte{gossipState, 0x81, 0xa5, 'N', 'o', 'd', 'e', 's', 0xce, 0, 0x10, 0, 0})
 	f.Add([]byte{gossipLabel, 1, 'x', gossipEncrypted, 0, 0, 0, 2, 1, 2})
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		isExpectedStream(b)
 		for _, look := range []gossipFilter{{nil, "x"}, {ring, "x"}} {

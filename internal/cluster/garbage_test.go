@@ -23,6 +23,7 @@ func TestGossipLinesOfOneKind(t *testing.T) {
 			t.Errorf("%q and %q are of two kinds", lines[0], lines[1])
 		}
 	}
+
 	if logLineKind("Failed to decode ping request: x") == logLineKind("Failed to decode ack: x") {
 		t.Error("two kinds are one")
 	}
@@ -37,8 +38,11 @@ func TestGossipGarbage(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
+
 	r := rand.New(rand.NewPCG(1, 2))
-	before, term := strings.Count(n.logs.String(), "\n"), n.Table().Term
+	before := strings.Count(n.logs.String(), "\n")
+	term := n.Table().Term
+
 	for i := range 5000 {
 		b := make([]byte, 1+r.IntN(200))
 		for j := range b {
@@ -54,10 +58,12 @@ func TestGossipGarbage(t *testing.T) {
 			time.Sleep(time.Millisecond) // a faster sender would overflow the kernel's buffer
 		}
 	}
+
 	testkit.Await(t, "complaint", func() bool { return strings.Contains(n.logs.String(), "msg=gossip ") })
 	if lines := strings.Count(n.logs.String(), "\n") - before; lines > 40 {
 		t.Errorf("%d lines of log for 5,000 packets of garbage", lines)
 	}
+
 	testkit.Await(t, "a node that is ready", func() bool { return agreed(n) })
 	if n.Table().Term != term {
 		t.Error("garbage changed the table")
@@ -70,6 +76,7 @@ func TestForgedFramesChangeNothing(t *testing.T) {
 	testkit.Await(t, "table", func() bool { return agreed(nodes...) && placedOn(nodes[0].Table(), 2) && nodes[0].Table().Settled })
 	victim, from := nodes[0].Cluster, mesh.NodeID(nodes[1].Self())
 	was := victim.Table()
+
 	frames := [][]byte{nil, []byte("\xc1garbage"), envelope.Marshal(&consensus.Message{Forget: "no name"}),
 		envelope.Marshal(&consensus.Message{Forget: "gamed-2"}), envelope.Marshal(&consensus.Message{Recover: true}),
 		envelope.Marshal(&consensus.Message{Cluster: was.Cluster, Raft: []byte("garbage")}),
@@ -80,13 +87,16 @@ func TestForgedFramesChangeNothing(t *testing.T) {
 		}
 		victim.handlePeerState(from, []byte{1, 2, 3})
 	}
+
 	testkit.Await(t, "refusals", func() bool { return strings.Contains(nodes[0].logs.String(), "malformed Raft message") })
 	begin := time.Now()
 	testkit.Await(t, "a second", func() bool { return time.Since(begin) > time.Second })
 	testkit.Await(t, "nodes that are ready", func() bool { return agreed(nodes...) })
+
 	if victim.Table().Hash() != was.Hash() {
 		t.Errorf("the table is %+v", victim.Table().Nodes)
 	}
+
 	for _, what := range []string{"about the table could not be read", "a state could not be read", "malformed Raft message"} {
 		if n := strings.Count(nodes[0].logs.String(), what); n != 1 {
 			t.Errorf("%q was logged %d times", what, n)

@@ -25,6 +25,7 @@ func TestKeysAreExchanged(t *testing.T) {
 			}
 		}
 	}
+
 	for _, from := range states {
 		for _, to := range states {
 			ring, err := newKeyring(from)
@@ -50,11 +51,16 @@ func TestNoFirstKeyWhileRunning(t *testing.T) {
 func TestKeyRotation(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
-	old, fresh := key(1), key(2)
+	old := key(1)
+	fresh := key(2)
 	reg := prometheus.NewRegistry()
-	a := start(t, "gamed-1", func(o *Options) { o.GossipKeys, o.Registerer = [][]byte{old}, reg })
+	a := start(t, "gamed-1", func(o *Options) {
+		o.GossipKeys = [][]byte{old}
+		o.Registerer = reg
+	})
 	b := start(t, "gamed-2", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
 	testkit.Await(t, "one table", func() bool { return agreed(a, b) })
+
 	for _, keys := range [][][]byte{{old, fresh}, {fresh, old}, {fresh}} {
 		for _, n := range []*node{a, b} {
 			if err := n.SetGossipKeys(keys); err != nil {
@@ -62,6 +68,7 @@ func TestKeyRotation(t *testing.T) {
 			}
 		}
 	}
+
 	c := start(t, "gamed-3", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{fresh} })
 	testkit.Await(t, "the one with the new key is in", func() bool { return agreed(a, b, c) })
 	late := start(t, "gamed-4", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
@@ -69,7 +76,13 @@ func TestKeyRotation(t *testing.T) {
 	testkit.Await(t, "the one without a key stays outside", keyless.lost)
 	testkit.Await(t, "the one with the old key stays outside", late.lost)
 	testkit.Await(t, "it is counted", func() bool { return refused(t, reg, "key") > 0 })
-	other := start(t, "gamed-5", func(o *Options) { joining(a)(o); o.GossipKeys, o.Cluster = [][]byte{fresh}, "other" })
+
+	other := start(t, "gamed-5", func(o *Options) {
+		joining(a)(o)
+		o.GossipKeys = [][]byte{fresh}
+		o.Cluster = "other"
+	})
+
 	testkit.Await(t, "the one of another cluster stays outside", other.lost)
 	testkit.Await(t, "it is counted", func() bool { return refused(t, reg, "cluster") > 0 })
 	testkit.Await(t, "a table without strangers", func() bool { return agreed(a, b, c) })
@@ -80,6 +93,7 @@ func refused(t *testing.T, reg *prometheus.Registry, reason string) float64 {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range families {
 		if f.GetName() != "gamed_cluster_gossip_refused_total" {
 			continue
@@ -90,6 +104,7 @@ func refused(t *testing.T, reg *prometheus.Registry, reason string) float64 {
 			}
 		}
 	}
+
 	t.Fatal("there is no such metric")
 	return 0
 }

@@ -16,17 +16,20 @@ func TestMetaWire(t *testing.T) {
 	if got, err := parseMeta(b); err != nil || got != want {
 		t.Fatalf("%+v, %v", got, err)
 	}
+
 	for i := range b {
 		if _, err := parseMeta(b[:i]); err == nil {
 			t.Errorf("%d of %d bytes were taken", i, len(b))
 		}
 	}
+
 	if _, err := parseMeta(protocol.AppendStr(nil, strings.Repeat("x", 300))); err == nil {
 		t.Error("a string was taken")
 	}
 	if err := want.validateSize(); err != nil {
 		t.Error(err)
 	}
+
 	want.Mesh = strings.Repeat("h", 500)
 	if want.validateSize() == nil {
 		t.Error("more than 512 bytes of metadata: memberlist would panic")

@@ -76,19 +76,23 @@ func start(t *testing.T, name string, change func(*Options)) *node {
 			n.events = append(n.events, e)
 			n.mu.Unlock()
 		}}
+
 	if change != nil {
 		change(&o)
 	}
+
 	var err error
 	if n.Cluster, err = New(o); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	n.stop = cancel
 	go func() {
 		defer close(n.done)
 		n.err = n.Run(ctx)
 	}()
+
 	t.Cleanup(func() {
 		cancel()
 		testkit.Await(t, "end", n.over)
@@ -142,6 +146,7 @@ func checkPlaced(t *testing.T, nodes ...*node) {
 		}
 		owned[o.Name]++
 	}
+
 	for _, n := range nodes {
 		if share := float64(owned[n.Self().Name]) * float64(len(nodes)) / shard.Partitions; share < 0.5 || share > 1.3 {
 			t.Errorf("%s owns %.2f shares", n.Self().Name, share)

@@ -40,12 +40,14 @@ func newSeeds(t *testing.T, join ...string) (*seedJoiner, *contacted) {
 		contact: func(a string) error {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			c.addrs, c.at = append(c.addrs, a), append(c.at, time.Now())
+			c.addrs = append(c.addrs, a)
+			c.at = append(c.at, time.Now())
 			if strings.HasPrefix(a, "10.0.0.66") {
 				return errors.New("nobody there")
 			}
 			return nil
 		}}
+
 	s.view.Store(&seedView{isAlone: true})
 	return s, c
 }
@@ -73,15 +75,18 @@ func TestSeedsForEver(t *testing.T) {
 		time.Sleep(24 * time.Hour)
 		cancel()
 		<-done
+
 		if d := c.at[8].Sub(begin); d > 8*375*time.Millisecond {
 			t.Errorf("the ninth contact came after %v", d)
 		}
+
 		for i := 1; i < len(c.at); i++ {
 			gap := c.at[i].Sub(c.at[i-1])
 			if gap > 2*time.Second || c.at[i-1].Sub(begin) > fastRetryPeriod && gap < time.Second {
 				t.Fatalf("%v after the start: %v between two contacts", c.at[i].Sub(begin), gap)
 			}
 		}
+
 		if len(c.at) < 24*3600/2 {
 			t.Errorf("%d contacts in a day", len(c.at))
 		}
@@ -97,6 +102,7 @@ func TestLogWriter(t *testing.T) {
 			_, _ = w.Write([]byte(line + "\n"))
 			return out.String()
 		}
+
 		for line, level := range map[string]string{
 			"[DEBUG] memberlist: a": "level=DEBUG", "[INFO] memberlist: b": "level=DEBUG", "[WARN] memberlist: c": "level=INFO",
 			"[ERR] memberlist: d": "level=WARN", "[ERROR] memberlist: e": "level=WARN", "f": "level=INFO",
@@ -106,9 +112,11 @@ func TestLogWriter(t *testing.T) {
 				t.Errorf("%q became %q", line, got)
 			}
 		}
+
 		if say("[ERR] memberlist: x from=1.2.3.4:5") == "" || say("[ERR] memberlist: x from=1.2.3.4:6") != "" {
 			t.Error("the same complaint of another port was repeated at once")
 		}
+
 		time.Sleep(logging.ThrottleInterval)
 		if say("[ERR] memberlist: x from=1.2.3.4:7") == "" {
 			t.Error("a complaint is not repeated after ten seconds")

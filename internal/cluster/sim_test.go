@@ -52,6 +52,7 @@ func TestSimAllRestart(t *testing.T) {
 					w.form(5, nil)
 					time.Sleep(5 * time.Second)
 					before := w.nodes[0].Table()
+
 					for i := range w.nodes {
 						if felled {
 							w.fell(i)
@@ -59,10 +60,12 @@ func TestSimAllRestart(t *testing.T) {
 							w.kill(i)
 						}
 					}
+
 					for _, i := range order {
 						w.start(i, 5, nil)
 						time.Sleep(50 * time.Millisecond)
 					}
+
 					w.within(5*time.Second, "one table", w.whole)
 					if after := w.nodes[0].Table(); after.Cluster == before.Cluster {
 						t.Error("the new cluster has the id of the old one")
@@ -88,13 +91,16 @@ func TestSimDeath(t *testing.T) {
 			simulate(t, func(w *world) {
 				w.form(5, nil)
 				time.Sleep(10 * time.Second)
-				before, began := w.live()[1].Table(), time.Now()
+				before := w.live()[1].Table()
+				began := time.Now()
 				gone := w.nodes[c.node].self
+
 				if c.fell {
 					w.fell(c.node)
 				} else {
 					w.kill(c.node)
 				}
+
 				t.Logf("table of the rest after %v", w.within(c.limit, "table of the rest", w.whole))
 				after := w.live()[0].Table()
 				for p := range uint16(shard.Partitions) {
@@ -105,11 +111,13 @@ func TestSimDeath(t *testing.T) {
 						t.Fatalf("partition %d: owner %v, copy %v, then owner %v", p, was, heir, is)
 					}
 				}
+
 				time.Sleep(20 * time.Second)
 				again := w.start(c.node, 5, nil)
 				w.within(5*time.Second, "the new life in the table", w.whole)
 				w.within(10*time.Second, "partitions in place", w.placed)
 				w.checkOrder()
+
 				for _, n := range w.live() {
 					if n == again {
 						continue
@@ -133,15 +141,18 @@ func TestSimTwins(t *testing.T) {
 		second := w.startOn(hostOf(8), 1, 3, nil)
 		w.set(1, first)
 		w.within(5*time.Second, "end of the second", second.over)
+
 		if !errors.Is(second.err, ErrDuplicate) {
 			t.Errorf("the second ended with %v", second.err)
 		}
+
 		time.Sleep(10 * time.Second)
 		for _, n := range w.live() {
 			if moved, _ := moves(n.tablesSince(began)); moved > 0 || n.over() {
 				t.Errorf("%s: %d moves by a twin", n.self, moved)
 			}
 		}
+
 		w.kill(1)
 		w.startOn(hostOf(8), 1, 3, nil)
 		t.Logf("in after %v", w.within(5*time.Second, "the new life in the table", w.whole))
@@ -164,12 +175,14 @@ func TestSimTwinsAtOnce(t *testing.T) {
 		b := w.startOn(hostOf(9), 1, 3, nil)
 		w.within(10*time.Second, "end of one", func() bool { return a.over() || b.over() })
 		time.Sleep(10 * time.Second)
+
 		if a.over() == b.over() {
 			t.Fatalf("both ended: %v, %v", a.err, b.err)
 		}
 		if a.over() {
 			a, b = b, a
 		}
+
 		w.set(1, a)
 		if !errors.Is(b.err, ErrDuplicate) {
 			t.Errorf("one ended with %v", b.err)

@@ -25,7 +25,8 @@ func (c *chaos) span(most time.Duration) time.Duration {
 
 // step injects one fault, and returns a description of it.
 func (c *chaos) step() string {
-	i, j := c.some(5), c.some(5)
+	i := c.some(5)
+	j := c.some(5)
 	switch c.some(10) {
 	case 0:
 		what := []simCut{cutPackets, cutStreams, cutAll}[c.some(3)]
@@ -35,7 +36,8 @@ func (c *chaos) step() string {
 		c.part([]int{i}, []int{j}, cutAll)
 		return fmt.Sprintf("cut %d and %d", i+1, j+1)
 	case 2:
-		a, b := []int{}, []int{}
+		a := []int{}
+		b := []int{}
 		for k := range 5 {
 			if c.some(2) == 0 {
 				a = append(a, k)
@@ -67,6 +69,7 @@ func (c *chaos) step() string {
 		c.fell(i)
 		return fmt.Sprintf("fell %d", i+1)
 	}
+
 	c.net.sever(hostOf(i), hostOf(j))
 	return fmt.Sprintf("reset %d and %d", i+1, j+1)
 }
@@ -85,6 +88,7 @@ func TestSimChaos(t *testing.T) {
 	if h := simHours(); h > 0 {
 		seeds = uint64(50 * h)
 	}
+
 	for _, policy := range []string{Available, Quorum} {
 		for seed := tier.FirstSeed(); seed < tier.FirstSeed()+seeds; seed++ {
 			t.Run(fmt.Sprintf("%s %d", policy, seed), func(t *testing.T) {
@@ -92,17 +96,21 @@ func TestSimChaos(t *testing.T) {
 					w.net.seed = seed
 					c := &chaos{world: w, chance: rand.New(rand.NewPCG(seed, 2)), change: playsOn, least: 1}
 					if policy == Quorum {
-						c.change, c.least = quorate, 4
+						c.change = quorate
+						c.least = 4
 					}
+
 					c.form(5, c.change)
 					if policy == Quorum {
 						defer c.watch()()
 					}
+
 					for round := range 3 {
 						for range 2 + c.some(6) {
 							w.story = append(w.story, fmt.Sprintf("%v %s", time.Since(w.began), c.step()))
 							time.Sleep(c.span(15 * time.Second))
 						}
+
 						w.story = append(w.story, fmt.Sprintf("%v calm", time.Since(w.began)))
 						c.calm()
 						for i := range 5 {
@@ -110,6 +118,7 @@ func TestSimChaos(t *testing.T) {
 								c.start(i, 5, c.change)
 							}
 						}
+
 						w.within(30*time.Second, fmt.Sprintf("one table after round %d", round+1), w.whole)
 						if policy == Available {
 							w.within(90*time.Second, "partitions in place", w.placed)

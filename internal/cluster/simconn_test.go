@@ -77,7 +77,8 @@ func (c *simConn) Read(b []byte) (int, error) {
 			return 0, c.failed
 		case len(c.in) > 0:
 			n := copy(b, c.in)
-			if c.in = c.in[n:]; len(c.in) == 0 {
+			c.in = c.in[n:]
+			if len(c.in) == 0 {
 				c.in = nil
 			}
 			c.peer.changed.Broadcast()
@@ -117,6 +118,7 @@ func (c *simConn) send(s segment) {
 	if c.gone {
 		return
 	}
+
 	now := time.Now()
 	s.at = now.Add(c.net.travel())
 	pause := tailProbe
@@ -127,6 +129,7 @@ func (c *simConn) send(s segment) {
 	if n := len(c.out); n > 0 && s.at.Before(c.out[n-1].at) {
 		s.at = c.out[n-1].at
 	}
+
 	c.out = append(c.out, s)
 	c.bytes += len(s.b)
 	c.pump()
@@ -147,8 +150,10 @@ func (c *simConn) pump() {
 			}
 			return
 		}
+
 		if !c.net.passes(c.local.Addr(), c.remote.Addr(), cutStreams) {
-			if c.retransmit = min(max(rtoMin, 2*c.retransmit), rtoMax); c.closed && c.retransmit > orphanMax {
+			c.retransmit = min(max(rtoMin, 2*c.retransmit), rtoMax)
+			if c.closed && c.retransmit > orphanMax {
 				c.vanish()
 				return
 			}
@@ -159,15 +164,18 @@ func (c *simConn) pump() {
 			}
 			continue
 		}
+
 		c.retransmit = 0
 		s := c.out[0]
 		c.out = c.out[1:]
 		c.bytes -= len(s.b)
 		c.peer.take(s)
+
 		if c.closed && len(c.out) == 0 {
 			delete(c.net.conns, c)
 		}
 	}
+
 	if len(c.out) == 0 {
 		c.out = nil
 	}
@@ -192,13 +200,17 @@ func (c *simConn) take(s segment) {
 	default:
 		c.in = append(c.in, s.b...)
 	}
+
 	c.changed.Broadcast()
 	c.peer.changed.Broadcast()
 }
 
 // reset handles the peer's answer that it has no such connection. net.mu must be held.
 func (c *simConn) reset() {
-	c.failed, c.in, c.out, c.bytes = syscall.ECONNRESET, nil, nil, 0
+	c.failed = syscall.ECONNRESET
+	c.in = nil
+	c.out = nil
+	c.bytes = 0
 	delete(c.net.conns, c)
 	c.changed.Broadcast()
 }
@@ -207,22 +219,28 @@ func (c *simConn) reset() {
 func (c *simConn) Close() error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
+
 	if c.closed {
 		return net.ErrClosed
 	}
+
 	c.closed = true
 	switch {
 	case c.failed != nil:
 	case len(c.in) > 0:
-		c.out, c.bytes, c.in = nil, 0, nil
+		c.out = nil
+		c.bytes = 0
+		c.in = nil
 		c.send(segment{rst: true})
 	case !c.finishing:
 		c.finishing = true
 		c.send(segment{end: true})
 	}
+
 	if len(c.out) == 0 {
 		delete(c.net.conns, c)
 	}
+
 	c.changed.Broadcast()
 	return nil
 }
@@ -243,14 +261,18 @@ func (c *simConn) CloseWrite() error {
 func (c *simConn) abort() {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
-	c.closed, c.out, c.bytes = true, nil, 0
+	c.closed = true
+	c.out = nil
+	c.bytes = 0
 	c.send(segment{rst: true})
 	c.changed.Broadcast()
 }
 
 // vanish simulates the loss of the host: nothing is sent any more. net.mu must be held.
 func (c *simConn) vanish() {
-	c.gone, c.out, c.bytes = true, nil, 0
+	c.gone = true
+	c.out = nil
+	c.bytes = 0
 	delete(c.net.conns, c)
 }
 
@@ -274,6 +296,7 @@ func (d *simDeadline) over() bool { return !d.at.IsZero() && !time.Now().Before(
 func (c *simConn) set(d *simDeadline, t time.Time) error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
+
 	if c.closed {
 		return net.ErrClosed
 	}
@@ -281,6 +304,7 @@ func (c *simConn) set(d *simDeadline, t time.Time) error {
 		d.timer.Stop()
 		d.timer = nil
 	}
+
 	d.at = t
 	if left := time.Until(t); !t.IsZero() && left > 0 {
 		d.timer = time.AfterFunc(left, func() {
@@ -289,6 +313,7 @@ func (c *simConn) set(d *simDeadline, t time.Time) error {
 			c.changed.Broadcast()
 		})
 	}
+
 	c.changed.Broadcast()
 	return nil
 }

@@ -44,9 +44,11 @@ func (w *world) checkFlapping(since time.Time) {
 		if slices.ContainsFunc(tables, func(t simTable) bool { return len(t.Nodes) == 1 }) {
 			continue // a node that is cut off loses all owners at each cut, and finds them again at each heal
 		}
+
 		_, times := moves(tables)
 		all := int(time.Since(since)/(10*time.Second)) + 3
-		most, which := 0, uint16(0)
+		most := 0
+		which := uint16(0)
 		for p, at := range times {
 			if len(at) > all {
 				w.t.Errorf("seed %d: %s: partition %d moved %d times in %v", w.net.seed, n.self, p, len(at), time.Since(since))
@@ -58,11 +60,14 @@ func (w *world) checkFlapping(since time.Time) {
 					k++
 				}
 				if k-i > most {
-					most, which = k-i, p
+					most = k - i
+					which = p
 				}
 			}
 		}
-		if w.t.Logf("%s: at most %d moves a minute", n.self, most); most > 10 {
+
+		w.t.Logf("%s: at most %d moves a minute", n.self, most)
+		if most > 10 {
 			w.t.Errorf("seed %d: %s: partition %d moved %d times in a minute", w.net.seed, n.self, which, most)
 		}
 	}
@@ -95,11 +100,14 @@ func TestSimLinkFails(t *testing.T) {
 				w.form(5, nil)
 				time.Sleep(watched(5*time.Second, 20*time.Second))
 				began := time.Now()
-				a, b := w.nodes[1], w.nodes[3]
+				a := w.nodes[1]
+				b := w.nodes[3]
 				c.cut(w, c.what)
+
 				if c.found {
 					t.Logf("detour after %v", w.within(5*time.Second, "detour", func() bool { return a.via(b) != "" && b.via(a) != "" && w.whole() }))
 				}
+
 				time.Sleep(watched(20*time.Second, 30*time.Second))
 				for _, n := range w.live() {
 					tables := n.tablesSince(began)
@@ -110,6 +118,7 @@ func TestSimLinkFails(t *testing.T) {
 						t.Errorf("%s: links ended: %v", n.self, downs)
 					}
 				}
+
 				c.cut(w, 0)
 				w.within(7*time.Second, "direct link", func() bool { return a.via(b) == "" && w.whole() })
 			})
@@ -153,11 +162,14 @@ func TestSimABrokenDetourIsNoDeath(t *testing.T) {
 			o.Expect, o.network = 4, firewall{o.network, func(addr string) bool { return on.Load() && addr == other }}
 		})
 		time.Sleep(5 * time.Second)
-		a, b, began := w.nodes[0], w.nodes[1], time.Now()
+		a := w.nodes[0]
+		b := w.nodes[1]
+		began := time.Now()
 		on.Store(true)
 		w.net.become(weather{delay: 4 * time.Millisecond, jitter: time.Millisecond}) // a detour takes longer than the table after a crash
 		w.net.sever(hostOf(0), hostOf(1))
 		time.Sleep(time.Second)
+
 		for range 2 {
 			if !w.whole() || a.via(b) == "" {
 				t.Fatalf("no detour: %s", w.state())
@@ -165,6 +177,7 @@ func TestSimABrokenDetourIsNoDeath(t *testing.T) {
 			w.kill(map[string]int{"gamed-3": 2, "gamed-4": 3}[a.via(b)])
 			time.Sleep(10 * time.Second)
 		}
+
 		for _, table := range a.tablesSince(began) {
 			awaited := false
 			for _, m := range table.Missing {
@@ -183,6 +196,7 @@ func TestSimResets(t *testing.T) {
 		w.form(5, nil)
 		time.Sleep(20 * time.Second)
 		began := time.Now()
+
 		for range 20 {
 			for i := range 5 {
 				for j := range i {
@@ -192,6 +206,7 @@ func TestSimResets(t *testing.T) {
 			w.within(time.Second, "full mesh", w.whole)
 			time.Sleep(3 * time.Second)
 		}
+
 		for _, n := range w.live() {
 			if tables := n.tablesSince(began); len(tables) > 1 {
 				t.Errorf("%s: %d tables", n.self, len(tables)-1)
@@ -226,19 +241,23 @@ func TestSimNodeCutOff(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				c.cut(w, c.what)
 				rest := []*simNode{w.nodes[0], w.nodes[1], w.nodes[3], w.nodes[4]}
+
 				limit := 4 * time.Second
 				if name == "deaf" { // it is heard until it gives its links up, and its lease is counted from then
 					limit += 2 * time.Second
 				}
+
 				t.Logf("table of the rest after %v", w.within(limit, "table of the rest", func() bool { return oneTable(rest...) }))
 				t.Logf("of the one after %v", w.within(5*time.Second, "table of the one", func() bool { return oneTable(w.nodes[2]) }))
 				settled := time.Now()
 				time.Sleep(40 * time.Second)
+
 				for _, n := range w.live() {
 					if tables := n.tablesSince(settled.Add(10 * time.Second)); len(tables) > 1 {
 						t.Errorf("%s: %d tables while nothing changed", n.self, len(tables)-1)
 					}
 				}
+
 				c.cut(w, 0)
 				w.heals()
 				w.checkOrder()
@@ -257,13 +276,17 @@ func (w *world) heals() {
 }
 
 // quorate sets the options of a cluster of five nodes under policy quorum.
-func quorate(o *Options) { o.Policy, o.Expect = Quorum, 5 }
+func quorate(o *Options) {
+	o.Policy = Quorum
+	o.Expect = 5
+}
 
 func playsOn(o *Options) { o.Policy = Available }
 
 // watch checks continuously that, under quorum, no two nodes may act as the owner of the same partition.
 func (w *world) watch() (stop func()) {
-	done, ended := make(chan struct{}), make(chan struct{})
+	done := make(chan struct{})
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		for {
@@ -285,9 +308,11 @@ func (w *world) checkLeases() {
 			acting = append(acting, n)
 		}
 	}
+
 	for i, a := range acting {
 		for _, b := range acting[:i] {
-			ta, tb := a.Table(), b.Table()
+			ta := a.Table()
+			tb := b.Table()
 			if ta.Term >= tb.Term && ta.Has(b.self) || tb.Term > ta.Term && tb.Has(a.self) {
 				continue // the same table, or a planned move: the new owner waits for the old one
 			}
@@ -310,6 +335,7 @@ func TestSimSplit(t *testing.T) {
 	if simHours() == 0 {
 		lengths = lengths[1:3]
 	}
+
 	for _, policy := range []string{Available, Quorum} {
 		for _, split := range lengths {
 			for name, few := range map[string][]int{"with the leader": {0, 3}, "without": {2, 4}} {
@@ -324,11 +350,13 @@ func TestSimSplit(t *testing.T) {
 func (w *world) split(policy string, length time.Duration, few []int) {
 	t := w.t
 	w.form(5, func(o *Options) {
-		o.Policy, o.Expect = policy, 5
+		o.Policy = policy
+		o.Expect = 5
 	})
 	if policy == Quorum {
 		defer w.watch()()
 	}
+
 	time.Sleep(20 * time.Second)
 	began := time.Now()
 	var many []int
@@ -337,9 +365,11 @@ func (w *world) split(policy string, length time.Duration, few []int) {
 		if i == few[0] || i == few[1] {
 			minority = append(minority, n)
 		} else {
-			many, majority = append(many, i), append(majority, n)
+			many = append(many, i)
+			majority = append(majority, n)
 		}
 	}
+
 	w.part(many, few, cutAll)
 	if length > 10*time.Second {
 		t.Logf("majority's table after %v", w.within(5*time.Second, "the majority's table", func() bool { return oneTable(majority...) }))
@@ -347,6 +377,7 @@ func (w *world) split(policy string, length time.Duration, few []int) {
 			w.within(5*time.Second, "the minority's table", func() bool { return oneTable(minority...) })
 		}
 	}
+
 	time.Sleep(length - time.Since(began))
 	if length > 10*time.Second && policy == Quorum {
 		for _, n := range minority {
@@ -355,6 +386,7 @@ func (w *world) split(policy string, length time.Duration, few []int) {
 			}
 		}
 	}
+
 	w.part(many, few, 0)
 	w.heals()
 	w.checkOrder()
@@ -378,6 +410,7 @@ func TestSimFlapping(t *testing.T) {
 					w.part([]int{2}, c.others, 0)
 					time.Sleep(time.Duration(chance.Int64N(int64(6 * time.Second))))
 				}
+
 				for _, n := range w.live() {
 					tables := n.tablesSince(began)
 					moved, _ := moves(tables)
@@ -386,6 +419,7 @@ func TestSimFlapping(t *testing.T) {
 						t.Errorf("%s: %d moves", n.self, moved)
 					}
 				}
+
 				w.heals()
 				w.checkFlapping(began)
 				w.checkOrder()
@@ -402,14 +436,17 @@ func TestSimSuspendedMachine(t *testing.T) {
 		synctest.Wait()
 		lease := w.live()[0].Lease()
 		lease.skew.Add(-int64(time.Minute))
+
 		for range 10 {
 			if lease.HeldAt(time.Now()) {
 				w.t.Fatal("the node acts")
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		w.part([]int{0}, []int{1, 2}, 0)
-		if time.Sleep(10 * time.Second); !lease.HeldAt(time.Now()) {
+		time.Sleep(10 * time.Second)
+		if !lease.HeldAt(time.Now()) {
 			w.t.Fatal("the node does not act again")
 		}
 	})

@@ -27,6 +27,7 @@ func TestSimLarge(t *testing.T) {
 		for i := range count {
 			w.start(i, 3, expect)
 		}
+
 		t.Logf("%d nodes formed after %v", count, w.within(30*time.Second, "one table of all", w.whole))
 		time.Sleep(10 * time.Second)
 
@@ -34,7 +35,9 @@ func TestSimLarge(t *testing.T) {
 		before := cpuTime(t)
 		time.Sleep(seconds * time.Second)
 		idle := (cpuTime(t) - before) / time.Duration(seconds*count) // includes the simulated network
-		if t.Logf("idle: %v of CPU per node and second", idle); count >= 100 && idle > 30*time.Millisecond {
+		t.Logf("idle: %v of CPU per node and second", idle)
+
+		if count >= 100 && idle > 30*time.Millisecond {
 			t.Error("want at most 30 ms")
 		}
 
@@ -44,6 +47,7 @@ func TestSimLarge(t *testing.T) {
 				last = i
 			}
 		}
+
 		table := w.nodes[0].Table()
 		w.part([]int{0}, []int{last}, cutAll)
 		time.Sleep(5 * time.Second)

@@ -31,6 +31,7 @@ func TestSimLoss(t *testing.T) {
 				w.net.become(rain)
 				began := time.Now()
 				time.Sleep(quietTime(30 * time.Second))
+
 				downs := 0
 				for _, n := range w.live() {
 					tables := n.tablesSince(began)
@@ -42,9 +43,11 @@ func TestSimLoss(t *testing.T) {
 					}
 					downs += len(n.eventsOf(began, EventLinkDown))
 				}
+
 				if rain.loss == 0 && downs > 0 {
 					t.Errorf("%d links down in fine weather", downs)
 				}
+
 				t.Logf("%v: %d packets and segments lost, %d ends of links", time.Since(began), w.net.losses(), downs)
 				w.within(5*time.Second, "full mesh", w.whole)
 			})
@@ -111,6 +114,7 @@ func TestSimHeavyLoss(t *testing.T) {
 		w.within(20*time.Second, "partitions in place", w.placed)
 		w.checkOrder()
 		w.checkTalk(200)
+
 		for _, n := range w.live() {
 			tables := n.tablesSince(began)
 			moved, _ := moves(tables)

@@ -114,17 +114,20 @@ func (s *simNet) travel() time.Duration {
 func (s *simNet) crash(host netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.dark[host] = true
 	for c := range s.conns {
 		if c.local.Addr() == host {
 			c.vanish()
 		}
 	}
+
 	for a := range s.listens {
 		if a.Addr() == host {
 			delete(s.listens, a)
 		}
 	}
+
 	for a := range s.ports {
 		if a.Addr() == host {
 			delete(s.ports, a)
@@ -161,11 +164,14 @@ func (h *simHost) listen(addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
+
 	if h.net.listens[a] != nil {
 		return nil, syscall.EADDRINUSE
 	}
+
 	l := &simListener{net: h.net, addr: a, conns: make(chan net.Conn, backlogMax), closed: make(chan struct{})}
 	h.net.listens[a] = l
 	return l, nil
@@ -177,6 +183,7 @@ func (h *simHost) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for wait := time.Second; ; wait *= 2 {
 		trip, ok := h.net.roundTrip(h.addr, to.Addr())
 		if ok {
@@ -208,13 +215,17 @@ func (s *simNet) roundTrip(from, to netip.Addr) (time.Duration, bool) {
 func (s *simNet) connect(from netip.Addr, to netip.AddrPort) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	l := s.listens[to]
 	if l == nil {
 		return nil, syscall.ECONNREFUSED
 	}
-	if s.next++; s.next < portsFrom {
+
+	s.next++
+	if s.next < portsFrom {
 		s.next = portsFrom
 	}
+
 	near, far := newSimPair(s, netip.AddrPortFrom(from, s.next), to)
 	select {
 	case l.conns <- far:
@@ -229,15 +240,18 @@ func (h *simHost) listenGossip(ip string, port int, _ *log.Logger) (gossipPort, 
 	if err != nil {
 		return nil, err
 	}
+
 	l, err := h.listen(a.String())
 	if err != nil {
 		return nil, err
 	}
+
 	p := &simPort{net: h.net, addr: a, listen: l, packets: make(chan *memberlist.Packet, packetsMax), streams: make(chan net.Conn),
 		closed: make(chan struct{})}
 	h.net.mu.Lock()
 	h.net.ports[a] = p
 	h.net.mu.Unlock()
+
 	p.done.Go(p.accept)
 	return p, nil
 }
@@ -341,6 +355,7 @@ func (s *simNet) packet(from, to netip.AddrPort, b []byte) {
 	if s.rand.Float64() < s.weather.double {
 		copies = 2
 	}
+
 	for range copies {
 		if s.lose() {
 			continue

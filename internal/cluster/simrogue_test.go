@@ -53,14 +53,17 @@ func (a *authority) node(name string) func() *tls.Config {
 	if err != nil {
 		a.t.Fatal(err)
 	}
+
 	cert, err := auth.LoadCertificate(file+".pem", file+".key", name)
 	if err != nil {
 		a.t.Fatal(err)
 	}
+
 	roots, err := auth.LoadRoots(filepath.Join(a.dir, "ca.pem"), cert)
 	if err != nil {
 		a.t.Fatal(err)
 	}
+
 	a.roots = append(a.roots, roots)
 	return func() *tls.Config { return cert.MutualConfig(roots) }
 }
@@ -95,25 +98,34 @@ func (w *world) claim(i int, at netip.AddrPort, claims nodeMeta, during func()) 
 	if err != nil {
 		w.t.Fatal(err)
 	}
+
 	port, err := newTransport(w.host(i), hostOf(i).String(), 7302, gossipFilter{ring, "gamed/sim"}, nil)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	defer func() { _ = port.Shutdown() }()
+
 	l := &liar{transport: port, claims: claims, at: at}
 	c := memberlist.DefaultLANConfig()
-	c.Name, c.Label, c.EnableCompression, c.Transport, c.Delegate = gossipName(claims.Node), "gamed/sim", false, l, l
+	c.Name = gossipName(claims.Node)
+	c.Label = "gamed/sim"
+	c.EnableCompression = false
+	c.Transport = l
+	c.Delegate = l
 	c.Keyring, c.Logger = ring, log.New(io.Discard, "", 0)
+
 	list, err := memberlist.Create(c)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	defer func() { _ = list.Shutdown() }()
+
 	for j := range w.live() {
 		if _, err := list.Join([]string{gossipOf(j)}); err != nil {
 			w.t.Fatal(err)
 		}
 	}
+
 	during()
 	for range 5 { // each time with a higher incarnation
 		if err := list.UpdateNode(time.Second); err != nil {
@@ -135,7 +147,9 @@ func TestSimGossipKeyAlone(t *testing.T) {
 				return w.gossip(8)
 			},
 			"another life behind the node's own mesh port": func(m *nodeMeta) netip.AddrPort {
-				m.Node.Boot, m.HasServed, m.Started = 0x2222, true, 1
+				m.Node.Boot = 0x2222
+				m.HasServed = true
+				m.Started = 1
 				return w.gossip(8)
 			},
 			"this very life elsewhere": func(*nodeMeta) netip.AddrPort { return w.gossip(8) },
@@ -150,9 +164,11 @@ func TestSimGossipKeyAlone(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			at := lie(&claims)
 			w.claim(8, at, claims, func() {})
 			time.Sleep(10 * time.Second)
+
 			for _, n := range w.nodes {
 				if n.over() {
 					t.Fatalf("%s: %s ended: %v", name, n.self, n.err)
@@ -178,6 +194,7 @@ func TestSimInventedTwins(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for i := range 20 {
 			claims.Node = shard.NodeID{Name: "gamed-3", Boot: uint64(100 + i)}
 			claims.Mesh = fmt.Sprintf("10.0.9.%d:7301", i) // no host answers there, not even to refuse
@@ -203,6 +220,7 @@ func TestSimCertificateAlone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		refused := map[mesh.Refusal]int{}
 		rogue, err := mesh.New(mesh.Options{Self: shard.NodeID{Name: "gamed-9", Boot: 9}, Cluster: "sim",
 			ConfigHash: ConfigHash("sim", Available, ""), WireMin: WireMin,
@@ -212,12 +230,15 @@ func TestSimCertificateAlone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
+
 		go rogue.Run(ctx)
 		rogue.SetPeers([]mesh.Peer{{ID: w.nodes[0].self, Addr: w.mesh(0)}, {ID: w.nodes[1].self, Addr: w.mesh(1)}})
 		time.Sleep(time.Minute)
 		synctest.Wait()
+
 		if len(refused) != 1 || refused[mesh.RefusedNotMember] < 10 {
 			t.Errorf("refusals: %v", refused)
 		}
@@ -238,21 +259,25 @@ func TestSimRevoked(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for i, roots := range ca.roots {
 			if err := roots.Reload(); (err != nil) != (i == 2) { // gamed-3 keeps the old list, in which its certificate is still valid
 				t.Fatalf("gamed-%d: %v", i+1, err)
 			}
 			w.nodes[i].RecheckCertificates()
 		}
+
 		rest := w.nodes[:2]
 		w.within(5*time.Second, "a table without it", func() bool { return oneTable(rest...) })
 		began := time.Now()
 		time.Sleep(time.Minute)
+
 		for _, n := range rest {
 			if up := n.eventsOf(began, EventLinkUp); len(up) > 0 {
 				t.Errorf("%s: links %v", n.self, up)
 			}
 		}
+
 		w.kill(2)
 		w.start(2, 3, ca.secured)
 		w.within(10*time.Second, "the node with a new certificate in the table", w.whole)
@@ -272,6 +297,7 @@ func TestSimTwinsOfCutNodes(t *testing.T) {
 			m.Node.Boot, m.Mesh, m.Started = 0x1111, w.mesh(9), m.Started+1000
 			return m
 		}
+
 		cut := func(on bool) {
 			w.nodes[0].mesh.Cut("gamed-2", on)
 			w.nodes[1].mesh.Cut("gamed-1", on)

@@ -74,9 +74,11 @@ const logsKept = 400
 func simulate(t *testing.T, test func(*world)) {
 	t.Helper()
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
+
 	if simHours() == 0 && !tier.IsFull() { // waking a second thread for each packet costs a third of the time
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	}
+
 	tier.InFakeTime(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2026, time.July, 1, 0, 0, 0, 0, time.UTC))) // bubbles begin in the year 2000
 		w := &world{t: t, net: newSimNet(tier.FirstSeed()), began: time.Now()}
@@ -93,14 +95,17 @@ func (w *world) close() {
 	for _, n := range w.all {
 		<-n.done
 	}
+
 	time.Sleep(5 * time.Minute)
 	if !w.t.Failed() {
 		return
 	}
+
 	w.t.Logf("%s (chances of the scheduler are not replayed)", tier.Replay(w.t, w.net.seed))
 	for _, s := range w.story {
 		w.t.Log(s)
 	}
+
 	for _, n := range w.all {
 		n.mu.Lock()
 		for _, table := range n.tables[max(0, len(n.tables)-20):] {
@@ -128,6 +133,7 @@ func (w *world) startOn(host netip.Addr, i, count int, change func(*Options)) *s
 	n := &simNode{host: &simHost{w.net, host}, done: make(chan struct{}), got: map[string][]uint64{}}
 	w.net.boot(host)
 	w.boots++
+
 	o := Options{Name: fmt.Sprintf("gamed-%d", i+1), Cluster: "sim", Boot: w.boots * 0x9e3779b97f4a7c15, Version: "v1", network: n.host,
 		MeshAddr: netip.AddrPortFrom(host, 7301).String(), GossipAddr: netip.AddrPortFrom(host, 7302).String(),
 		PlayersAddr: netip.AddrPortFrom(host, 7300).String(), Registerer: prometheus.NewRegistry(),
@@ -138,10 +144,12 @@ func (w *world) startOn(host netip.Addr, i, count int, change func(*Options)) *s
 	if change != nil {
 		change(&o)
 	}
+
 	var err error
 	if n.Cluster, err = New(o); err != nil {
 		w.t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	n.end = cancel
 	w.all = append(w.all, n)
@@ -324,6 +332,7 @@ func (w *world) placed() bool {
 	if !w.whole() {
 		return false
 	}
+
 	nodes := w.live()
 	t := nodes[0].Table()
 	owned := map[shard.NodeID]int{}
@@ -335,6 +344,7 @@ func (w *world) placed() bool {
 		}
 		owned[o]++
 	}
+
 	for _, n := range nodes {
 		if owned[n.self]*len(nodes) < shard.Partitions/2 {
 			return false
@@ -397,7 +407,8 @@ func (w *world) checkOrder() {
 				continue
 			}
 			first := cmp.Or(seen[t.Hash()], t.Table)
-			if seen[t.Hash()] = first; first.Owner != t.Owner || !slices.Equal(first.Members, t.Members) {
+			seen[t.Hash()] = first
+			if first.Owner != t.Owner || !slices.Equal(first.Members, t.Members) {
 				w.t.Errorf("seed %d: %s has another table %d", w.net.seed, n.self, t.Term)
 			}
 		}

@@ -37,10 +37,12 @@ func TestKillBeforeRun(t *testing.T) {
 	if ok, why := c.Ready(); ok || len(why) == 0 {
 		t.Error("ready before Run")
 	}
+
 	c.Kill()
 	if err := c.Run(context.Background()); err != nil {
 		t.Errorf("Run after Kill: %v", err)
 	}
+
 	l, err := net.Listen("tcp", c.MeshAddr().String())
 	if err != nil {
 		t.Fatalf("the mesh port is still taken: %v", err)
@@ -59,6 +61,7 @@ func TestMetrics(t *testing.T) {
 	if problems, err := promlint.NewWithMetricFamilies(families).Lint(); err != nil || len(problems) > 0 {
 		t.Errorf("%v %v", problems, err)
 	}
+
 	gauge := func(name string) float64 {
 		families, err := reg.Gather()
 		if err != nil {
@@ -72,6 +75,7 @@ func TestMetrics(t *testing.T) {
 		t.Fatalf("no metric %s", name)
 		return 0
 	}
+
 	testkit.Await(t, "readiness", func() bool { return gauge("gamed_cluster_ready") == 1 })
 	if n := gauge("gamed_cluster_partitions_owned"); n != shard.Partitions {
 		t.Errorf("%v partitions owned", n)

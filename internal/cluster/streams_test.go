@@ -57,6 +57,7 @@ func TestStrangersStreams(t *testing.T) {
 	for range 10 * maxStreams {
 		announce(maxStreamBytes / 2) // an allowed size, so that only the number of streams can close them
 	}
+
 	b := start(t, "gamed-2", func(o *Options) { keyed(o); joining(a)(o) })
 	testkit.Await(t, "a node among strangers", func() bool {
 		if open := a.gossip.transport.streamSlots.InUse(); open > maxStreamsPerAddr {
@@ -73,10 +74,12 @@ func sealed(t *testing.T, plain []byte, authenticated string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	gcm, err := cipher.NewGCM(block)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	nonce := make([]byte, gossipNonce)
 	return gcm.Seal(append([]byte{1}, nonce...), nonce, plain, []byte(authenticated))
 }
@@ -113,6 +116,7 @@ func TestGossipBombs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	look := gossipFilter{ring, testLabel}
 	state := func(pairs ...any) []byte { return fields([]byte{gossipState}, pairs...) }
 	compressed := compressedBomb()
@@ -164,17 +168,20 @@ func TestGossipGuards(t *testing.T) {
 		_ = c.SetDeadline(time.Now().Add(15 * time.Second))
 		return c
 	}
+
 	send := func(c net.Conn, b []byte) {
 		if _, err := c.Write(labelled(b)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	ask := func(plain []byte) []byte { // the node closes the stream when it has done everything that the message asks for
 		c := dial("tcp")
 		send(c, streamed(t, plain))
 		answer, _ := io.ReadAll(c)
 		return answer
 	}
+
 	cheap := func(what string, attack func()) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -184,8 +191,10 @@ func TestGossipGuards(t *testing.T) {
 			t.Errorf("%s made the node allocate %d MiB", what, grew)
 		}
 	}
+
 	cheap("a stream", func() { ask(fields([]byte{gossipState}, "Nodes", 1<<20)) })
-	bomb, ping := sealed(t, compressedBomb(), testLabel), sealed(t, fields([]byte{gossipPing}, "SeqNo", 1), testLabel)
+	bomb := sealed(t, compressedBomb(), testLabel)
+	ping := sealed(t, fields([]byte{gossipPing}, "SeqNo", 1), testLabel)
 	cheap("a packet", func() {
 		c := dial("udp")
 		send(c, bomb)
@@ -203,11 +212,13 @@ func TestGossipGuards(t *testing.T) {
 		crowd = protocol.AppendInt(protocol.AppendStr(crowd, "Incarnation"), 1)
 		crowd = protocol.AppendBin(protocol.AppendStr(crowd, "Vsn"), []byte{1, 5, 2, 0, 0, 0})
 	}
+
 	ask(crowd)
 	answer := ask(fields([]byte{gossipState}, "Nodes", 0))
 	if len(answer) < 5 {
 		t.Fatalf("the node answers %q", answer)
 	}
+
 	known, err := a.gossip.transport.filter.decrypt(answer[5:], append(answer[:5:5], testLabel...))
 	if n := bytes.Count(known, []byte("invented-")); err != nil || n == 0 || n > maxGossipNodes {
 		t.Errorf("the node knows %d of %d invented nodes, want at most %d: %v", n, 2*maxGossipNodes, maxGossipNodes, err)

@@ -12,8 +12,10 @@ import (
 
 // Operators see each name once, and a dead node only if it really failed.
 func TestListedMembers(t *testing.T) {
-	crashed, alive := member{state: stateDead, isVerified: true}, member{state: stateAlive, isVerified: true, isLinked: true}
-	left, suspect := member{state: stateDead, isVerified: true, hasLeft: true}, member{state: stateSuspect, isAliveInGossip: true}
+	crashed := member{state: stateDead, isVerified: true}
+	alive := member{state: stateAlive, isVerified: true, isLinked: true}
+	left := member{state: stateDead, isVerified: true, hasLeft: true}
+	suspect := member{state: stateSuspect, isAliveInGossip: true}
 	for _, tc := range []struct {
 		name  string
 		lives []member // the oldest first
@@ -30,7 +32,8 @@ func TestListedMembers(t *testing.T) {
 		l := &eventLoop{self: shard.NodeID{Name: "a"}, cluster: &Cluster{addrs: &advertisedAddrs{}}, members: map[shard.NodeID]*member{}}
 		l.machine, _ = consensus.New(consensus.Config{}) // only a log can be refused
 		for i, m := range tc.lives {
-			m.id, m.meta.Started = shard.NodeID{Name: "b", Boot: uint64(i + 1)}, uint64(i)
+			m.id = shard.NodeID{Name: "b", Boot: uint64(i + 1)}
+			m.meta.Started = uint64(i)
 			l.members[m.id] = &m
 		}
 		got := ""

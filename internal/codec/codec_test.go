@@ -74,6 +74,7 @@ func draw(t *rapid.T, deep int) all {
 		At: time.UnixMilli(rapid.Int64Range(-1e12, 1e13).Draw(t, "at")).UTC(), Left: time.Duration(rapid.Int32().Draw(t,
 			"left")) * time.Millisecond,
 		RetryMS: 7, secret: rapid.Int().Draw(t, "secret"), item: item{"inner", 3}}
+
 	for i := range rapid.IntRange(0, 3).Draw(t, "items") {
 		v.Items = append(v.Items, item{"x", uint8(i)})
 		v.ByNumber[int16(-i)] = item{"y", uint8(i)}
@@ -113,6 +114,7 @@ func TestNamesOnTheWire(t *testing.T) {
 		hidden  int `json:"-"`
 		Any     any
 	}
+
 	v := out{By: "ann", RetryMS: 5, hidden: 1, Any: []item{{"a", 1}}}
 	if got := text(t, Append(forType[out](t, Message), nil,
 		&v)); got != `{"by":"ann","retry_ms":5,"http_get":false,"any":[{"name":"a","count":1}]}` {
@@ -135,6 +137,7 @@ func TestWhatIsWrongIsNamed(t *testing.T) {
 		Note      string
 		Where     map[string]item
 	}
+
 	c := forType[in](t, Message)
 	for json, why := range map[string]string{
 		`{"amount":1,"speed":1.5,"items":[{"name":"a"}],"small":-128,"more":[1]}`: "",
@@ -169,12 +172,14 @@ func TestWhatIsWrongIsNamed(t *testing.T) {
 			t.Errorf("%s: %q, want %q", json, got, why)
 		}
 	}
+
 	if read(forType[map[string]int](t, Message), []byte("\x81\xa1\xff\x01"), new(map[string]int)) == nil {
 		t.Error("took a key that is not UTF-8")
 	}
 	if read(forType[float64](t, Message), protocol.AppendFloat(nil, math.Inf(1)), new(float64)) == nil {
 		t.Error("took infinity")
 	}
+
 	bad := protocol.AppendStr(protocol.AppendStr(protocol.AppendMap(nil, 1), "note"), "\xff")
 	if err := read(c, bad, new(in)); err == nil || err.Error() != "note: want text in UTF-8" {
 		t.Error(err)
@@ -192,9 +197,11 @@ func TestAStateMayGetNewFields(t *testing.T) {
 	var v after
 	c := forType[after](t, State)
 	Init(c, &v)
+
 	if err := read(c, b, &v); err != nil || v.Stays != 2 || v.New == nil {
 		t.Errorf("%+v, %v", v, err)
 	}
+
 	var list []after
 	if err := read(forType[[]after](t, State), append(protocol.AppendArray(nil, 1), b...), &list); err != nil || list[0].New == nil {
 		t.Errorf("in a list: %+v, %v", list, err)
@@ -248,12 +255,14 @@ func TestRequiredAndOmittedFields(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for want, v := range map[string]order{`{"n":0}`: {}, `{"note":"a","n":1}`: {new("a"), 1}} {
 		b := Append(c, nil, &v)
 		if text, _ := protocol.AppendJSON(nil, b); string(text) != want || read(c, b, new(order)) != nil {
 			t.Errorf("%s, want %s, and that it can be read", text, want)
 		}
 	}
+
 	for _, text := range []string{`null`, `{}`, `{"note":"a"}`, `{"n":null}`} {
 		b, _ := protocol.AppendFromJSON(nil, []byte(text))
 		if err := read(c, b, new(order)); err == nil || err.Error() != "n: want a value" {

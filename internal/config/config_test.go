@@ -163,6 +163,7 @@ func TestVariablesOfServicesAreNoSettings(t *testing.T) {
 		env = append(env, p+"_SERVICE_HOST=10.96.0.7", p+"_SERVICE_PORT=7300", p+"_SERVICE_PORT_MESH=7301", p+"_PORT=tcp://10.96.0.7:7300",
 			p+"_PORT_7300_TCP=tcp://10.96.0.7:7300", p+"_PORT_7300_TCP_PROTO=tcp", p+"_PORT_7302_UDP_PORT=7302", p+"_PORT_7300_TCP_ADDR=10.96.0.7")
 	}
+
 	for _, kv := range env {
 		if _, err := Load(Input{Env: []string{kv}}); err != nil {
 			t.Errorf("%s: %v", kv, err)
@@ -194,6 +195,7 @@ func TestEverythingOnAllowsAllAddresses(t *testing.T) {
 	if _, err := Load(flags(on...)); err != nil {
 		t.Fatal(err)
 	}
+
 	for i, part := range on { // without any one of them, it is not
 		if key, _, _ := strings.Cut(part, "="); key == "listen" || key == "mesh" || key == "gossip" || key == "admin" {
 			continue
@@ -228,6 +230,7 @@ func TestLaterSourcesWin(t *testing.T) {
 	if !slices.Equal(l.Join, []string{"10.0.0.1:7302", "10.0.0.2:7302"}) {
 		t.Errorf("join: %v", l.Join)
 	}
+
 	for key, want := range map[string]string{"node": path + ":2", "expect": "env GAMED_EXPECT", "heartbeat": "flag --heartbeat",
 		"listen": "default"} {
 		if got := l.Origin(key); got != want {
@@ -264,6 +267,7 @@ func TestFileRefusals(t *testing.T) {
 			t.Errorf("%q: not one line: %q", tc.text, err)
 		}
 	}
+
 	for _, text := range []string{"", "# nothing\n", "node:\n"} {
 		if _, err := Load(Input{File: write(t, text)}); err != nil {
 			t.Errorf("%q: %v", text, err)
@@ -280,6 +284,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 			t.Errorf("shown: %s", got)
 		}
 	}
+
 	_, err := Load(Input{Env: []string{"GAMED_STORE_FILE=" + write(t, "postgress://u:hunter2@h/d\n")}})
 	if err == nil || strings.Contains(err.Error(), "hunter2") || !strings.Contains(err.Error(), "--store") {
 		t.Errorf("error: %v", err)
@@ -305,7 +310,9 @@ func TestNodeName(t *testing.T) {
 		}
 		return c.NodeName()
 	}
-	usual, other := named("127.0.0.1:7300"), named("127.0.0.1:7400")
+
+	usual := named("127.0.0.1:7300")
+	other := named("127.0.0.1:7400")
 	if other != usual+"-7400" || usual != named("127.0.0.1:7300") {
 		t.Errorf("%q and %q: want the port in the second", usual, other)
 	}

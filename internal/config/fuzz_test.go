@@ -15,6 +15,7 @@ func FuzzFile(f *testing.F) {
 			"listen: 1\n"} {
 		f.Add(text)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		file := filepath.Join(t.TempDir(), "gamed.yaml")
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

@@ -87,9 +87,11 @@ func TestACallDoesNotOvertakeOnANewLink(t *testing.T) {
 		c.Install(table.Seal())
 		c.Gateway.Frames(conn, protocol.AppendCall(nil, 1, "bank:", "deposit", part.EmptyMap))
 		time.Sleep(time.Millisecond) // calls of different ages get an envelope each
-		cluster.nextLink, cluster.refs = 2, nil
+		cluster.nextLink = 2
+		cluster.refs = nil
 		c.Gateway.Frames(conn, protocol.AppendCall(nil, 2, "bank:", "deposit", part.EmptyMap))
-		if c.Linked("owner"); !slices.Equal(cluster.refs, []uint64{1, 2}) {
+		c.Linked("owner")
+		if !slices.Equal(cluster.refs, []uint64{1, 2}) {
 			t.Errorf("the new link carried calls %v, want 1 and 2", cluster.refs)
 		}
 	})
@@ -102,9 +104,12 @@ func TestInstallDoesNotWaitForSockets(t *testing.T) {
 		table.Members = append(table.Members, shard.Member{ID: 3, Node: shard.NodeID{Name: "silent", Boot: 3}, Presence: shard.Silent})
 		installed := make(chan bool, 1)
 		go func() { c.Install(table.Seal()); installed <- true }()
-		if synctest.Wait(); len(installed) == 0 {
+		synctest.Wait()
+
+		if len(installed) == 0 {
 			t.Error("Install waits for a socket")
 		}
+
 		select {
 		case frame := <-conn.frames:
 			if want := protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", true).Payload()); !slices.Equal(frame, want) {
@@ -121,11 +126,13 @@ func TestATakeOverGoesFirst(t *testing.T) {
 	for built, want := range map[time.Duration]time.Duration{100 * time.Millisecond: 200 * time.Millisecond, time.Hour: maxFailover} {
 		tier.InFakeTime(t, func(t *testing.T) {
 			c, conn, _ := newGateway(t, &fakeCluster{})
-			began, done := time.Now(), c.beginFailoverGracePeriod(2)
+			began := time.Now()
+			done := c.beginFailoverGracePeriod(2)
 			done()
 			defer time.AfterFunc(built, done).Stop()
 			c.setDegraded(true)
-			if <-conn.frames; time.Since(began) != want {
+			<-conn.frames
+			if time.Since(began) != want {
 				t.Errorf("built after %v: the push came after %v, want %v", built, time.Since(began), want)
 			}
 			<-conn.frames // the next tick finds that nothing is missing
@@ -142,6 +149,7 @@ func TestAMessageAheadOfTheTableIsKeptForFourSeconds(t *testing.T) {
 		began := time.Now()
 		c.Receive(table.Nodes[0], &envelope.Envelope{Kind: envelope.Frames, Key: "player/bob", Conn: 7, Term: table.Term + 1,
 			Payload: protocol.AppendCall(nil, 1, "bank:", "deposit", part.EmptyMap)})
+
 		select {
 		case code := <-cluster.replies:
 			if kept := time.Since(began); code != protocol.CodeUnavailable || kept < 4*time.Second || kept > 4*time.Second+tickInterval {
@@ -150,7 +158,9 @@ func TestAMessageAheadOfTheTableIsKeptForFourSeconds(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Error("the call has no answer after a minute")
 		}
-		if synctest.Wait(); c.early.bytes.Load() != 0 {
+
+		synctest.Wait()
+		if c.early.bytes.Load() != 0 {
 			t.Error("the call is still kept")
 		}
 	})

@@ -9,9 +9,12 @@ import (
 
 // A copy gets differences, so it must not get one to a snapshot that it has never seen.
 func TestACopyCatchesUpAfterALazyCommit(t *testing.T) {
-	p, copied, snapshot := &Part{Topic: "a:b"}, state.Sections{}, make([]byte, 4000)
+	p := &Part{Topic: "a:b"}
+	copied := state.Sections{}
+	snapshot := make([]byte, 4000)
 	for i, isLazy := range []bool{false, true, true, false, false} {
-		if snapshot[i*500] = 1; isLazy {
+		snapshot[i*500] = 1
+		if isLazy {
 			p.CommitLazily(snapshot)
 			continue
 		}

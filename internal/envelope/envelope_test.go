@@ -28,12 +28,14 @@ func drawn() *rapid.Generator[Envelope] {
 			}
 			return rapid.String().Draw(t, name)
 		}
+
 		number := func(name string, limit uint64) uint64 {
 			if !some(name) {
 				return 0
 			}
 			return rapid.Uint64Range(0, limit).Draw(t, name)
 		}
+
 		e := Envelope{
 			Kind:      Kind(rapid.IntRange(1, int(kindCount)-1).Draw(t, "kind")),
 			Partition: uint16(number("part", 1<<16-1)), Term: number("term", 1<<64-1), Conn: number("conn", 1<<64-1),
@@ -44,6 +46,7 @@ func drawn() *rapid.Generator[Envelope] {
 			Topic: text("topic"), Event: text("event"), From: text("from"), FromTopic: text("fromTopic"), Role: text("role"),
 			Node: NodeID{text("node"), number("boot", 1<<64-1)}, Session: text("session"),
 		}
+
 		if some("payload") {
 			e.Payload = rapid.SliceOf(rapid.Byte()).Draw(t, "payload")
 		}
@@ -127,15 +130,18 @@ func TestFieldsOfLaterVersionsAreIgnored(t *testing.T) {
 	grown = protocol.AppendMap(grown, 0)
 	var got Envelope
 	before := UnknownFields.Load()
+
 	if err := got.Decode(grown); err != nil || !same(got, e) {
 		t.Fatalf("%+v, %v", got, err)
 	}
+
 	var old struct{ List []int }
 	for _, m := range []map[string]any{{"List": []int{1, 2}}, {"List": []int{1, 2}, "new": true}} {
 		if err := Unmarshal(Marshal(m), &old); err != nil || len(old.List) != 2 {
 			t.Fatalf("%v is read as %+v: %v", m, old, err)
 		}
 	}
+
 	if n := UnknownFields.Load() - before; n != 2 {
 		t.Errorf("%d messages with unknown fields are counted, want 2", n)
 	}
@@ -155,6 +161,7 @@ func TestWhatIsNoEnvelopeIsRefused(t *testing.T) {
 		b = protocol.AppendUint(protocol.AppendUint(b, 0), 0)
 		return protocol.AppendBin(protocol.AppendStr(b, ""), nil)
 	}
+
 	for name, tt := range map[string]struct {
 		b    []byte
 		want error
@@ -180,6 +187,7 @@ func TestWhatIsNoEnvelopeIsRefused(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, tt.want)
 		}
 	}
+
 	var ok Envelope
 	if err := ok.Decode(base(1, 1<<16-1)); err != nil {
 		t.Fatalf("the good one: %v", err)
@@ -195,6 +203,7 @@ func TestEveryKindHasAName(t *testing.T) {
 		}
 		seen[name] = k
 	}
+
 	if Kind(0).ToEntity() || Kind(0).String() != "kind(0)" || kindCount.String() == "" {
 		t.Error("kind 0 or one past the last is taken for a kind")
 	}
@@ -206,11 +215,13 @@ func FuzzDecode(f *testing.F) {
 	e = Envelope{Kind: Call, Key: "chat/lobby", Session: "s", Node: NodeID{"a", 1 << 60}, TTL: time.Second, Flags: 1, Hops: 2}
 	f.Add(e.Append(nil))
 	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})
+
 	for _, class := range []part.Class{part.ClassDroppable, part.ClassLatest, 3} {
 		e = Envelope{Kind: Push, Topic: "chat:lobby", From: "ann", Payload: []byte{1, 2, 3}}
 		e.SetClass(class, strings.Repeat("k", part.MaxLatestKey-2+int(class)))
 		f.Add(e.Append(nil))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var e, again Envelope
 		if e.Decode(b) != nil {
@@ -238,6 +249,7 @@ func TestFramesDoNotAllocate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	round()
 	if n := testing.AllocsPerRun(100, round); n != 0 {
 		t.Fatalf("%v allocations", n)

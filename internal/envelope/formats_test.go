@@ -14,15 +14,18 @@ import (
 
 func TestFormats(t *testing.T) {
 	const ann = "player/ann"
-	node, frames := envelope.NodeID{Name: "a", Boot: 9}, []byte("frames")
+	node := envelope.NodeID{Name: "a", Boot: 9}
+	frames := []byte("frames")
 	call := envelope.NewCall(envelope.Call, ann, "shop:", part.Address{Topic: "chat:a"}, "say", frames)
 	full := envelope.Envelope{Kind: envelope.Cast, Hops: 1, Attempt: 2, Class: 3, Flags: envelope.FlagHold, Partition: 4, Term: 5, Key: "key",
 		Payload: frames, Ref: 6, TTL: 7 * time.Millisecond, Age: 8 * time.Millisecond, Received: 10, Offset: 11, Notice: 12,
 		Topic: "topic", Event: "event", From: "from", FromTopic: "fromTopic", Role: "role", Node: node, Conn: 13, Session: "session"}
+
 	var kinds, flags []byte
 	for k := envelope.Kind(1); !strings.HasPrefix(k.String(), "kind("); k++ {
 		kinds = fmt.Appendf(kinds, "%d=%v ", k, k)
 	}
+
 	for _, f := range []envelope.Flags{
 		envelope.FlagText, envelope.FlagConfirm, envelope.FlagBye, envelope.FlagResent, envelope.FlagWelcome, envelope.FlagClose,
 		envelope.FlagOwnPushes, envelope.FlagRefused, envelope.FlagState, envelope.FlagClient, envelope.FlagManyTopics, envelope.FlagJoined,
@@ -30,6 +33,7 @@ func TestFormats(t *testing.T) {
 	} {
 		flags = fmt.Appendf(flags, "%x ", f)
 	}
+
 	envelopetest.Golden(t, envelopetest.Bytes{Name: "kinds", Encoded: kinds}, envelopetest.Bytes{Name: "flags", Encoded: flags}, full,
 		envelope.NewFrames(ann, 5, frames), envelope.NewHello(ann, node, 5, "host", protocol.Hello{Session: "session", Ref: 3}),
 		envelope.NewGone(ann, 5, envelope.FlagBye), envelope.NewSeen(ann, 5, 7, time.Second),

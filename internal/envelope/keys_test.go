@@ -22,12 +22,14 @@ func TestKeysNamePartsOneToOne(t *testing.T) {
 			t.Errorf("%+v: %s, want %s", tt.a, got, tt.key)
 		}
 	}
+
 	if name, ok := PlayerOf("player/ann"); !ok || name != "ann" {
 		t.Errorf("player of player/ann: %q %v", name, ok)
 	}
 	if _, ok := PlayerOf("chat/player/"); ok {
 		t.Error("a room's key was taken for a player's")
 	}
+
 	for _, topic := range []string{"chat:lobby", "echo:", "a-1:A_b.c-d"} {
 		if got := TopicOf(RoomKey(topic)); got != topic {
 			t.Errorf("%s came back as %s", topic, got)
@@ -47,6 +49,7 @@ func TestAnswersTravel(t *testing.T) {
 			t.Errorf("%+v became %+v", a, got)
 		}
 	}
+
 	if got := AnswerOf("busy", []byte{0xc1}); got.Code != protocol.CodeBusy || got.Text != "" || got.Retry != -1 {
 		t.Errorf("a damaged failure: %+v", got)
 	}

@@ -62,6 +62,7 @@ func TestKeepsCallsUntilTheyAreAnswered(t *testing.T) {
 	for i := range f.open {
 		f.open[i].wasResent = true // sent to a second owner
 	}
+
 	push := protocol.AppendPush(nil, "chat:lobby", 7, "said", nil)
 	mixed := append(append(replies(1), push...), replies(3)...)
 	if got := f.closeAnsweredCalls(mixed); string(got) != string(mixed) {
@@ -70,6 +71,7 @@ func TestKeepsCallsUntilTheyAreAnswered(t *testing.T) {
 	if got := f.closeAnsweredCalls(mixed); string(got) != string(push) {
 		t.Fatal("the second answers must not reach the client, the push must")
 	}
+
 	f.admitCalls(now, calls(3), refuse) // the client itself sends the call again
 	if got := f.closeAnsweredCalls(replies(3)); string(got) != string(replies(3)) {
 		t.Fatal("a call that the client sent again must be answered")
@@ -89,6 +91,7 @@ func TestIsBounded(t *testing.T) {
 	for ref := uint64(1); ref <= maxOpenCalls; ref++ {
 		f.admitCalls(time.Now(), calls(ref), refuse)
 	}
+
 	batch := calls(1000, 0, 1001)
 	before := slices.Clone(batch)
 	got := f.admitCalls(time.Now(), batch, refuse)
@@ -108,6 +111,7 @@ func TestMemoryIsBoundedByWhatIsOpen(t *testing.T) {
 	refuse := func([]byte) { t.Fatal("refused") }
 	f.admitCalls(now, calls(1, 2), refuse)
 	f.closeAnsweredCalls(replies(1))
+
 	last := uint64(2)
 	for range 2000 {
 		f.admitCalls(now, calls(last+1, last+2, last+3), refuse)
@@ -118,12 +122,14 @@ func TestMemoryIsBoundedByWhatIsOpen(t *testing.T) {
 		last += 2 // the call stays open until the next but one read
 		f.closeAnsweredCalls(replies(last + 1))
 	}
+
 	if n := cap(f.buf.frames); n > 4*maxPooled {
 		t.Errorf("%d bytes for %d open calls", n, len(f.open))
 	}
 	if n := cap(f.buf.list); n > 64 {
 		t.Errorf("a list of %d for %d open calls", n, len(f.open))
 	}
+
 	want := string(calls(openRefs(&f)...))
 	if got := f.collectForResend()[0].frames; string(got) != want || len(want) == 0 {
 		t.Errorf("sent again: %q, want %q", got, want)
@@ -135,10 +141,13 @@ func TestACallThatComesAgainKeepsItsAge(t *testing.T) {
 	first := time.Now()
 	now := first.Add(noOwnerTimeout + time.Second)
 	c.admitCalls(first, calls(1, 2), nil)
-	if c.expireOldCalls(now, noOwnerTimeout, func(uint64) {}); !c.hasOpenCallBefore("echo:", now, now) ||
+	c.expireOldCalls(now, noOwnerTimeout, func(uint64) {})
+
+	if !c.hasOpenCallBefore("echo:", now, now) ||
 		c.hasOpenCallBefore("echo:", now, now.Add(retryWindow)) {
 		t.Error("a count must wait a moment for calls that were given up")
 	}
+
 	c.admitCalls(now, protocol.AppendCall(calls(1), 2, "echo:", "another", nil), nil)
 	if all := c.collectForResend(); len(all) != 2 || !all[0].received.Equal(first) || !all[1].received.Equal(now) {
 		t.Errorf("the same call must keep its time, and another one must not: %v", all)

@@ -51,7 +51,8 @@ func (r rigMesh) Send(to shard.NodeID, e *envelope.Envelope) error {
 	case r.link == 0:
 		return shard.ErrNoLink
 	case e.Kind == envelope.Hello:
-		r.log, r.received = append(r.log, to.Name+":hello"), e.Received
+		r.log = append(r.log, to.Name+":hello")
+		r.received = e.Received
 	default:
 		r.note(to.Name, e.Payload)
 	}
@@ -60,7 +61,8 @@ func (r rigMesh) Send(to shard.NodeID, e *envelope.Envelope) error {
 
 func (r *rig) owner(id shard.NodeID) {
 	t := &shard.Table{Term: r.g.router.Table().Term + 1, Nodes: []shard.NodeID{id}}
-	t.PartitionTerm[shard.PartitionOf("player/ann")], t.OwnerTerm = t.Term, t.Term
+	t.PartitionTerm[shard.PartitionOf("player/ann")] = t.Term
+	t.OwnerTerm = t.Term
 	r.g.router.Install(t)
 }
 
@@ -116,6 +118,7 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	g.Write(&envelope.Envelope{Conn: 1, Payload: protocol.AppendReplyError(nil, 7, protocol.CodeBusy, "", 0)})
 	g.Frames(r, calls(7))
 	r.want("the entity has refused a call that came twice", "b:7 client:7=unavailable b:7=unavailable b:7")
+
 	if !g.AcceptStateOnce(1, "chat:a") || g.AcceptStateOnce(1, "chat:a") || !g.AcceptStateOnce(1, "chat:b") {
 		t.Error("a socket takes one state of each topic")
 	}
@@ -146,7 +149,8 @@ func TestYoungerCallsFailWithTheOldest(t *testing.T) {
 	r := &rig{t: t}
 	r.g = New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g.Hello(r, protocol.Hello{})
-	now, sock := time.Now(), r.g.findSocket(r.ID())
+	now := time.Now()
+	sock := r.g.findSocket(r.ID())
 	sock.calls.admitCalls(now.Add(-noOwnerTimeout), calls(1), nil)
 	sock.calls.admitCalls(now, calls(2), nil)
 	r.g.Sweep(now)

@@ -18,26 +18,34 @@ func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 		if out, gap := o.dropDuplicateAndEarlyPushes(protocol.AppendPush(nil, "", 1, "e", part.EmptyMap)); len(out) > 0 || !gap {
 			t.Fatal("taken before WELCOME")
 		}
+
 		begin := rapid.Uint64Range(0, 3).Draw(t, "begin")
 		o.setStartOffsetOnce(begin)
 		o.setStartOffsetOnce(begin + 5) // a later WELCOME changes nothing
-		last, others := begin, 0
+
+		last := begin
+		others := 0
 		for range rapid.IntRange(1, 30).Draw(t, "outs") {
 			var in []byte
-			sent, highest := 0, uint64(0)
+			sent := 0
+			highest := uint64(0)
 			for range rapid.IntRange(1, 4).Draw(t, "frames") {
 				switch offset := rapid.Uint64Range(0, 12).Draw(t, "offset"); rapid.IntRange(0, 3).Draw(t, "kind") {
 				case 0:
-					in, sent = protocol.AppendReply(in, offset+1, part.EmptyMap), sent+1
+					in = protocol.AppendReply(in, offset+1, part.EmptyMap)
+					sent++
 				case 1:
-					in, sent = protocol.AppendPush(in, "chat:a", offset, "e", part.EmptyMap), sent+1
+					in = protocol.AppendPush(in, "chat:a", offset, "e", part.EmptyMap)
+					sent++
 				default:
 					in = protocol.AppendPush(in, "", offset, "e", part.EmptyMap)
-					if highest = max(highest, offset); offset == 0 {
+					highest = max(highest, offset)
+					if offset == 0 {
 						sent++
 					}
 				}
 			}
+
 			out, gap := o.dropDuplicateAndEarlyPushes(in)
 			for len(out) > 0 {
 				n := protocol.LengthSize + int(out[2])<<8 + int(out[3])
@@ -49,6 +57,7 @@ func TestTheOwnStreamIsWrittenOnceAndInOrder(t *testing.T) {
 				}
 				out = out[n:]
 			}
+
 			if sent != 0 {
 				t.Fatalf("%d other frames too many or too few", -sent)
 			}

@@ -41,6 +41,7 @@ func TestCrowd(t *testing.T) {
 	if open(honest) != 2 || open(crowd) != 6 || crowd[999].closed {
 		t.Fatalf("%d honest and %d of the crowd are open", open(honest), open(crowd))
 	}
+
 	late, _ := take(p, 3, "10.0.0.3")
 	if open(honest) != 2 || open(crowd) != 5 || open(late) != 3 || p.InUse() != 10 {
 		t.Fatalf("%d honest, %d late and %d of the crowd are open", open(honest), open(late), open(crowd))
@@ -71,10 +72,12 @@ func TestKeep(t *testing.T) {
 	for _, n := range slots {
 		n.SetProtected(true)
 	}
+
 	late, evicted := take(p, 1, "10.0.0.2")
 	if open(conns) != 3 || !late[0].closed || !evicted[0].WasEvicted() {
 		t.Fatalf("%d kept connections are open, the new one is closed: %v", open(conns), late[0].closed)
 	}
+
 	slots[1].SetProtected(false)
 	late, _ = take(p, 1, "10.0.0.2")
 	if !conns[1].closed || late[0].closed {

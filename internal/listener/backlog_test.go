@@ -33,12 +33,15 @@ func stuck(t testing.TB, outbox int) (*Conn, *valve) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	v := &valve{room: 1 << 20}
 	c := &Conn{srv: s, transport: v}
 	if !c.dispatchInputByDialect(helloFrame("ann")) || phase(c.phase.Load()) != phaseLive {
 		t.Fatal("no WELCOME")
 	}
-	v.wrote, v.room = nil, 5
+
+	v.wrote = nil
+	v.room = 5
 	c.Send(numbered(1))
 	if c.queuedBytes() != len(numbered(1))-5 {
 		t.Fatalf("%d bytes wait", c.queuedBytes())
@@ -85,6 +88,7 @@ func heard(t testing.TB, b []byte) (got []string) {
 		number, _ := cur.Int()
 		got = append(got, fmt.Sprintf("%s/%s=%d", p.Topic, p.Event, number))
 	}
+
 	if len(b) > 0 {
 		t.Fatalf("half a frame is left: % x", b)
 	}
@@ -113,9 +117,11 @@ func TestOutboxConflates(t *testing.T) {
 	f = append(protocol.AppendPush(f, "a", 0, "m", protocol.AppendInt(nil, 7)), numbered(6)...)
 	c.Push(f, []envelope.Mark{{Start: 2 * len(numbered(4)), End: len(f) - len(numbered(6)), Class: part.ClassLatest, Topic: "a", Key: "m"}})
 	want(t, v.open(t, c), "1 2 a/n=4 3 b/n=5 a/n=6 4 5 a/m=7 6")
+
 	if n := value(t, c.srv.metrics.dropped[dropConflated]); n != 3 {
 		t.Errorf("%v conflated", n)
 	}
+
 	c.pushed(part.ClassLatest, "a", "n", 8) // nothing waits, so this push is sent at once
 	if c.sendQueue != nil {
 		t.Error("a client that reads has an outbox")
@@ -133,18 +139,22 @@ func TestOutboxDropsFirst(t *testing.T) {
 		c.Send(pushOf(filler))
 		c.pushed(part.ClassDroppable, "a", "n", 1)
 		c.pushed(part.ClassDroppable, "a", "n", 2)
+
 		dropped := value(t, c.srv.metrics.dropped[dropDroppable])
 		if dropped != float64(over) || c.queuedBytes() != bound/2+over-over*size {
 			t.Fatalf("%d bytes over half: %v dropped, %d wait", over, dropped, c.queuedBytes())
 		}
+
 		c.pushed(part.ClassLatest, "a", "n", 3)
 		if n := value(t, c.srv.metrics.dropped[dropDroppable]); n != 2 {
 			t.Fatalf("%v dropped for what may not be", n)
 		}
+
 		c.Send(pushOf(bound - c.queuedBytes()))
 		if c.isClosing() || c.queuedBytes() != bound {
 			t.Fatalf("%d bytes wait of %d: %+v", c.queuedBytes(), bound, c.closeInfo)
 		}
+
 		c.pushed(part.ClassDroppable, "a", "n", 4)
 		c.pushed(part.ClassLatest, "a", "n", 5) // as long as the one that it replaces
 		if c.isClosing() {
@@ -154,11 +164,13 @@ func TestOutboxDropsFirst(t *testing.T) {
 			want(t, v.open(t, c), "1 2 2 a/n=5")
 			continue
 		}
+
 		c.Send(numbered(9))
 		if !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
 			t.Fatal("the outbox has no bound")
 		}
 	}
+
 	c, _ := stuck(t, bound)
 	for i := range bound {
 		c.pushed(part.ClassLatest, "a", fmt.Sprint(i), i)
@@ -184,10 +196,12 @@ func TestOutboxUnderRandomClients(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		c, v := stuck(t, 1<<20)
 		order := map[string]int{"1": 0}
-		sent, last := []string{"1"}, map[string]string{}
+		sent := []string{"1"}
+		last := map[string]string{}
 		for i := 2; i < 400; i++ {
 			what := fmt.Sprint(i)
-			topic, key := string(rune('a'+r.IntN(2))), string(rune('m'+r.IntN(3)))
+			topic := string(rune('a' + r.IntN(2)))
+			key := string(rune('m' + r.IntN(3)))
 			switch r.IntN(5) {
 			case 0, 1:
 				c.Send(numbered(uint64(i)))
@@ -199,40 +213,49 @@ func TestOutboxUnderRandomClients(t *testing.T) {
 				c.pushed(part.ClassDroppable, "d", "d", i)
 				what = fmt.Sprintf("d/d=%d", i)
 			}
+
 			order[what] = i
 			sent = append(sent, what)
 			if r.IntN(10) == 0 {
 				v.room += r.IntN(300)
 				c.flushSendQueue()
 			}
+
 			if r.IntN(30) == 0 {
 				v.room += 1 << 20
 				c.flushSendQueue()
 				v.room = 0
 			}
+
 			if c.sendQueue != nil {
 				c.sendQueue.backlog.checkCounters(t)
 			}
 		}
+
 		got := v.open(t, c)
-		there, before := map[string]bool{}, -1
+		there := map[string]bool{}
+		before := -1
 		for _, what := range got {
 			at, ok := order[what]
 			if !ok || at <= before {
 				t.Fatalf("seed %d: %s is not in order, behind %d", seed, what, before)
 			}
-			there[what], before = true, at
+			there[what] = true
+			before = at
 		}
+
 		for _, what := range sent {
 			if !strings.Contains(what, "/") && !there[what] {
 				t.Fatalf("seed %d: %s of the stream is missing", seed, what)
 			}
 		}
+
 		for _, what := range last {
 			if !there[what] {
 				t.Fatalf("seed %d: %s is missing, the newest", seed, what)
 			}
 		}
+
 		if n := value(t, c.srv.metrics.dropped[dropConflated]) + value(t, c.srv.metrics.dropped[dropDroppable]); int(n) != len(sent)-len(got) {
 			t.Fatalf("seed %d: %v counted, of %d sent %d came", seed, n, len(sent), len(got))
 		}
@@ -252,13 +275,16 @@ func TestOutboxDeadlineIsOfWhatWaited(t *testing.T) {
 	by := c.sendQueue.deadline
 	left := len(c.sendQueue.writing) - c.sendQueue.sent + size("a", "m") + len(numbered(2))
 	c.mu.Unlock()
+
 	c.pushed(part.ClassLatest, "a", "n", 4)
 	c.Send(pushOf(c.srv.opt.maxDroppableBytes())) // this drops the droppable push
 	c.srv.clock.skip(c.srv.opt.WriteTimeout / 2)
 	v.room = left - 1
+
 	if c.flushSendQueue() || c.sendQueue.deadline != by {
 		t.Fatal("a byte is missing, and there is a new deadline")
 	}
+
 	v.room = 1
 	if c.flushSendQueue() || c.sendQueue.deadline <= by {
 		t.Fatal("all has left, and there is no new deadline")
@@ -266,7 +292,9 @@ func TestOutboxDeadlineIsOfWhatWaited(t *testing.T) {
 	if at := c.srv.enforceDeadlines(c, by); at != c.sendQueue.deadline || c.isClosing() {
 		t.Fatalf("looked at again at %d, want %d", at, c.sendQueue.deadline)
 	}
-	if c.srv.enforceDeadlines(c, c.sendQueue.deadline); !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
+
+	c.srv.enforceDeadlines(c, c.sendQueue.deadline)
+	if !c.isClosing() || c.closeInfo.reason != ReasonSlowConsumer {
 		t.Fatal("the second deadline does not hold")
 	}
 }
@@ -279,7 +307,9 @@ func size(topic, key string) int {
 // checkCounters checks that the queue's counters agree with its content.
 func (q *sendBacklog) checkCounters(t testing.TB) {
 	t.Helper()
-	size, droppable, latest := 0, 0, 0
+	size := 0
+	droppable := 0
+	latest := 0
 	for _, l := range append([]*topicQueue{&q.common}, q.topics...) {
 		var prev *queueEntry
 		before := size
@@ -299,10 +329,12 @@ func (q *sendBacklog) checkCounters(t testing.TB) {
 				t.Fatal("a link is wrong")
 			}
 		}
+
 		if l.tail != prev || l.size != size-before {
 			t.Fatalf("the lane %q has the size %d, want %d, or a wrong tail", l.topic, l.size, size-before)
 		}
 	}
+
 	if size != q.size || droppable != q.droppable || latest != len(q.latest) {
 		t.Fatalf("size %d droppable %d latest %d, want %d %d %d", q.size, q.droppable, len(q.latest), size, droppable, latest)
 	}
@@ -331,34 +363,41 @@ func TestSlowClientGetsTheLatest(t *testing.T) {
 		s := start(t, h, slowOptions)
 		p := dial(t, s)
 		_ = p.tcp.SetReadBuffer(64 << 10)
+
 		if text {
 			p.send([]byte(`[1,{"v":1,"name":"ann"}]` + "\n"))
 			p.line()
 		} else {
 			p.hello("ann")
 		}
+
 		c := h.only(t)
 		n := 0
 		for ; c.backlog() == 0; n++ {
 			c.Send(protocol.AppendPush(nil, "chat:x", uint64(n+1), "said", protocol.AppendStr(nil, strings.Repeat("x", 2000))))
 		}
+
 		many := 0
 		var outbox limit.Limit
 		for ; value(t, s.metrics.dropped[dropConflated]) < 1000 || outbox.By == "" && many < 1e6; many++ { // until the kernel takes no more
 			c.pushed(part.ClassLatest, "a", "count", many)
 			outbox = s.Limits()[7] // read here, because the kernel may empty the send queue at any later moment
 		}
+
 		c.Send(numbered(uint64(n + 1)))
 		if outbox.Name != "outbox_bytes" || outbox.By != "ann" || outbox.Used <= 0 || outbox.Used > 2*chunkSize {
 			t.Fatalf("%+v", outbox)
 		}
+
 		c.Goaway(protocol.CodeDraining, "", 0)
 		next := func() string { return heard(t, whole(p.frame()))[0] }
-		newest, end := fmt.Sprintf("a/count=%d", many-1), fmt.Sprint(n+1)
+		newest := fmt.Sprintf("a/count=%d", many-1)
+		end := fmt.Sprint(n + 1)
 		if text {
 			next = p.line
 			newest, end = fmt.Sprintf(`[5,"a",0,"count",%d]`, many-1), fmt.Sprintf(`[5,"chat:x",%d,"said",{}]`, n+1)
 		}
+
 		var got []string
 		for len(got) == 0 || got[len(got)-1] != end {
 			got = append(got, next())
@@ -369,6 +408,7 @@ func TestSlowClientGetsTheLatest(t *testing.T) {
 		if dropped := value(t, s.metrics.dropped[dropConflated]); int(dropped)+len(got) != n+many+1 {
 			t.Fatalf("%v conflated, of %d sent %d came", dropped, n+many+1, len(got))
 		}
+
 		if text {
 			p.line()
 			p.expectEnd()

@@ -54,10 +54,12 @@ func BenchmarkEcho(b *testing.B) {
 			p.hello("ann")
 			text := strings.Repeat("x", v.size)
 			b.SetBytes(int64(v.size))
+
 			var out []byte
 			for i := range uint64(n) {
 				out = append(out, call(1000+i, text)...)
 			}
+
 			in := make([]byte, len(protocol.AppendReply(nil, 1000, protocol.AppendStr(nil, text)))*n)
 			b.ReportAllocs()
 			for i := 0; i < b.N; i += n {
@@ -78,12 +80,14 @@ func BenchmarkInput(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	c := &Conn{srv: s, transport: &sinkhole{}}
 	c.dispatchInputByDialect(helloFrame("ann"))
 	var in []byte
 	for i := range uint64(16) {
 		in = append(in, call(1000+i, strings.Repeat("x", 64))...)
 	}
+
 	b.ReportAllocs()
 	for i := 0; i < b.N; i += 16 {
 		if !c.dispatchInputByDialect(in) {
@@ -98,6 +102,7 @@ func BenchmarkPush(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	f := protocol.AppendPush(nil, "chat:x", 0, "count", protocol.AppendInt(nil, 1000))
 	for name, marks := range map[string][]envelope.Mark{"plain": nil,
 		"latest": {{End: len(f), Class: part.ClassLatest, Topic: "chat:x", Key: "count"}}} {
@@ -129,6 +134,7 @@ func BenchmarkIdle(b *testing.B) {
 			runtime.ReadMemStats(&m)
 			return m.HeapAlloc, m.StackInuse
 		}
+
 		heap0, stack0 := memory()
 		conns := make([]net.Conn, n)
 		for i := range conns {
@@ -144,10 +150,12 @@ func BenchmarkIdle(b *testing.B) {
 				b.Fatal(err)
 			}
 		}
+
 		heap, stack := memory()
 		b.ReportMetric(float64(heap-heap0)/n, "heapB/conn")
 		b.ReportMetric(float64(stack-stack0)/n, "stackB/conn")
 		b.ReportMetric(float64(unsafe.Sizeof(Conn{})), "B/Conn")
+
 		for _, c := range conns {
 			_ = c.Close()
 		}

@@ -19,9 +19,11 @@ func TestEcho(t *testing.T) {
 	s := start(t, h, nil)
 	p := dial(t, s)
 	p.send(helloFrame("ann"), call(1, "before welcome"), call(0, "cast"), call(2, "b"))
+
 	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
 		t.Fatalf("welcome %+v", w)
 	}
+
 	p.expectReply(1, "before welcome")
 	p.expectReply(2, "b")
 	p.send(protocol.AppendPing(nil, protocol.AppendStr(nil, "t")))
@@ -31,10 +33,12 @@ func TestEcho(t *testing.T) {
 		time.Since(time.UnixMilli(at)).Abs() > patience {
 		t.Fatalf("pong % x", b)
 	}
+
 	c := h.only(t)
 	if c.ID() == 0 || c.Player() != "ann" || c.Role() != part.AnyRole || c.Text() || !c.RemoteAddr().Addr().IsLoopback() {
 		t.Fatalf("conn %d %q %q %v %v", c.ID(), c.Player(), c.Role(), c.Text(), c.RemoteAddr())
 	}
+
 	p.send(call(3, "last"), protocol.AppendBye(nil), call(4, "after bye"))
 	p.expectReply(3, "last")
 	p.expectEnd()
@@ -54,6 +58,7 @@ func TestSplits(t *testing.T) {
 		all = append(all, call(uint64(i+1), strings.Repeat("x", i%7*i%97))...)
 		all = append(all, protocol.AppendPong(nil, nil)...)
 	}
+
 	for seed := range uint64(6) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		p := dial(t, s)
@@ -66,6 +71,7 @@ func TestSplits(t *testing.T) {
 				b = b[n:]
 			}
 		}()
+
 		if _, ok := protocol.ParseWelcome(p.frame()); !ok {
 			t.Fatal("no welcome")
 		}
@@ -82,6 +88,7 @@ func TestLargestFrame(t *testing.T) {
 	p.hello("ann")
 	head := len(call(1, "")) - 4 + 2 // str 16 has 2 bytes more than a short one
 	text := strings.Repeat("y", protocol.MaxFrameIn-head)
+
 	f := call(1, text)
 	if frameLen(f) != protocol.MaxFrameIn {
 		t.Fatalf("the test's frame has %d bytes", frameLen(f))
@@ -90,6 +97,7 @@ func TestLargestFrame(t *testing.T) {
 		p.send(call(ref+1, text))
 		p.expectReply(ref+1, text)
 	}
+
 	p.send(call(9, text+"z")[:4])
 	if g := p.expectGoaway(protocol.CodeFrameTooLarge); g.RetryMS != -1 {
 		t.Fatalf("retry %d", g.RetryMS)
@@ -130,6 +138,7 @@ func TestRefusals(t *testing.T) {
 		{"deep", true, raw(bytes.Repeat([]byte{0x91}, 100)...), protocol.CodeBadFrame},
 		{"65537 after welcome", true, []byte{0, 1, 0, 1}, protocol.CodeFrameTooLarge},
 	}
+
 	for _, tc := range tests {
 		t.Run(tc.name, func(t *testing.T) {
 			h := newEcho()
@@ -140,16 +149,19 @@ func TestRefusals(t *testing.T) {
 				p.send(call(5, "before the mistake"))
 				p.expectReply(5, "before the mistake")
 			}
+
 			p.send(tc.sent)
 			g := p.expectGoaway(tc.code)
 			if g.RetryMS != -1 || len(g.Addrs) != 1 || g.Reason == "" {
 				t.Fatalf("goaway %+v", g)
 			}
+
 			if tc.login {
 				if r := h.reason(t); string(r) != string(tc.code) {
 					t.Fatalf("reason %v", r)
 				}
 			}
+
 			testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
 			if len(h.hellos) > 0 != tc.login {
 				t.Fatalf("the handler heard %d hellos", len(h.hellos))
@@ -195,6 +207,7 @@ func TestTokens(t *testing.T) {
 			return Identity{}, protocol.CodeBadToken, errors.New("signature")
 		}
 	})
+
 	for _, tc := range []struct {
 		h    protocol.Hello
 		code protocol.Code
@@ -208,6 +221,7 @@ func TestTokens(t *testing.T) {
 		p.send(protocol.AppendHello(nil, tc.h))
 		p.expectGoaway(tc.code)
 	}
+
 	p := dial(t, s)
 	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "good", HasToken: true, Name: "bob", HasName: true}))
 	if w, _ := protocol.ParseWelcome(p.frame()); w.Player != "ann" {
@@ -231,9 +245,11 @@ func TestHeldBeforeWelcome(t *testing.T) {
 	c.Welcome(welcomeFrame("ann"))
 	c.Welcome(welcomeFrame("again"))
 	c.Send(protocol.AppendPush(nil, "chat:x", 3, "said", nil))
+
 	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
 		t.Fatalf("welcome first, got %+v", w)
 	}
+
 	p.expectReply(1, "early")
 	for i := range uint64(3) {
 		if f, ok := protocol.ParsePush(p.frame()); !ok || f.Offset != i+1 {
@@ -252,6 +268,7 @@ func TestTooMuchHeld(t *testing.T) {
 	c.Send(make([]byte, backlogFactor*1000-100))
 	c.Send(make([]byte, 101))
 	p.expectGoaway(protocol.CodeSlowConsumer)
+
 	if r := h.reason(t); r != ReasonSlowConsumer {
 		t.Fatalf("reason %v", r)
 	}
@@ -266,12 +283,14 @@ func TestGoawayAndClose(t *testing.T) {
 	c.Goaway(protocol.CodeReplaced, "elsewhere", -1)
 	c.Goaway(protocol.CodeKicked, "second", -1)
 	c.Send(call(1, "dropped"))
+
 	if g := p.expectGoaway(protocol.CodeReplaced); g.Reason != "elsewhere" {
 		t.Fatalf("%+v", g)
 	}
 	if r := h.reason(t); r != Reason(protocol.CodeReplaced) {
 		t.Fatalf("reason %v", r)
 	}
+
 	c.Send(call(1, "dropped too"))
 	c.Close()
 
@@ -282,9 +301,11 @@ func TestGoawayAndClose(t *testing.T) {
 	c = h.only(t)
 	c.Send(protocol.AppendPush(nil, "", 1, "last", nil))
 	c.Close()
+
 	if f, ok := protocol.ParsePush(p.frame()); !ok || string(f.Event) != "last" {
 		t.Fatal("what was sent before Close must arrive")
 	}
+
 	p.expectEnd()
 	if r := h.reason(t); r != ReasonClosed {
 		t.Fatalf("reason %v", r)
@@ -298,6 +319,7 @@ func TestPeerCloses(t *testing.T) {
 	p.hello("ann")
 	p.send(call(1, "with the end"))
 	_ = p.Close()
+
 	if r := h.reason(t); r != ReasonPeer && r != ReasonReset {
 		t.Fatalf("reason %v", r)
 	}
@@ -321,6 +343,7 @@ func TestByeWaitsForTheAnswersBeforeIt(t *testing.T) {
 	if w, ok := protocol.ParseWelcome(p.frame()); !ok || w.Player != "ann" {
 		t.Fatal("no WELCOME")
 	}
+
 	c := <-h.bye
 	c.Send(protocol.AppendReply(nil, 1, part.EmptyMap))
 	c.Close()

@@ -11,7 +11,9 @@ func TestClientsLearnSamplesOfALargeCluster(t *testing.T) {
 	for i := range 20 {
 		all = append(all, fmt.Sprintf("node-%02d:7300", i))
 	}
-	c, named := &Conn{srv: &Server{opt: Options{Addrs: func() []string { return all }}}}, map[string]bool{}
+
+	c := &Conn{srv: &Server{opt: Options{Addrs: func() []string { return all }}}}
+	named := map[string]bool{}
 	for range 1000 {
 		addrs := c.sampleOtherNodeAddrs()
 		if len(addrs) != maxAddrs || !slices.IsSorted(addrs) {
@@ -21,6 +23,7 @@ func TestClientsLearnSamplesOfALargeCluster(t *testing.T) {
 			named[addr] = true
 		}
 	}
+
 	if len(named) != len(all) {
 		t.Errorf("only %d of %d nodes were ever named", len(named), len(all))
 	}

@@ -22,12 +22,14 @@ func (p *tape) read(b []byte) (int, error) {
 	for i := range b { // the bytes of a read are valid only during one serveOnce
 		b[i] = 0xdd
 	}
+
 	switch {
 	case len(p.in) == 0:
 		return 0, io.EOF
 	case p.cut.IntN(8) == 0:
 		return 0, errAgain
 	}
+
 	n := copy(b, p.in[:1+p.cut.IntN(min(len(p.in), 1+p.cut.IntN(200)))])
 	p.in = p.in[n:]
 	return n, nil
@@ -81,6 +83,7 @@ func (h *strict) Frames(c *Conn, batch []byte) {
 	if len(batch) == 0 {
 		panic("empty batch")
 	}
+
 	for len(batch) > 0 {
 		n := frameLen(batch)
 		call, ok := protocol.ParseCall(batch[4 : 4+n])
@@ -112,11 +115,13 @@ func FuzzBytes(f *testing.F) {
 	web = append(append(web, webFrame(webBinary&^webFin, body(call(1, "x"))[:4])...), webFrame(webFin, body(call(1, "x"))[4:])...)
 	f.Add(uint64(7), append(append(web, webFrame(webText|webRsv1, small(`[3,2,"echo:","e",[]]`))...), webFrame(webText, "[9]")...))
 	f.Add(uint64(6), []byte{0x16, 3, 1})
+
 	f.Fuzz(func(t *testing.T, seed uint64, b []byte) {
 		s, err := New(Options{Listener: noListener{}, Words: testWords}, &strict{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var calls [2]int
 		for i := range calls {
 			h := &strict{}
@@ -124,12 +129,14 @@ func FuzzBytes(f *testing.F) {
 			tp := &tape{in: append([]byte(nil), b...), cut: rand.New(rand.NewPCG(seed, uint64(i)))}
 			c := &Conn{id: 1, srv: s, transport: tp, remote: newCompactAddr(netip.MustParseAddrPort("127.0.0.1:1"))}
 			play(c, i == 0)
+
 			if c.dialect == dialectHTTP { // net/http answers on a goroutine of its own
 				return
 			}
 			if !tp.closed || h.state == 1 || h.state == 2 || phase(c.phase.Load()) != phaseClosed || c.partial != nil || c.sendQueue != nil {
 				t.Fatalf("not over: state %d", h.state)
 			}
+
 			if c.dialect == dialectBinary {
 				for w := tp.wrote; len(w) > 0; {
 					n := frameLen(w)
@@ -141,6 +148,7 @@ func FuzzBytes(f *testing.F) {
 			}
 			calls[i] = h.calls
 		}
+
 		if calls[0] != calls[1] {
 			t.Fatalf("cut differently, %d or %d calls", calls[0], calls[1])
 		}

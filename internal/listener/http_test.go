@@ -30,10 +30,12 @@ func (p *peer) answer(method string) (*http.Response, string) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	text, err := io.ReadAll(r.Body)
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	p.expectEnd()
 	return r, string(text)
 }
@@ -58,10 +60,12 @@ func TestPlainHTTP(t *testing.T) {
 	if r, _ := ask(t, s, "GET", "/healthz"); r.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("a node that is not ready: %s", r.Status)
 	}
+
 	isReady.Store(true)
 	p := dial(t, s)
 	p.send([]byte("GET /panic HTTP/1.0\r\n\r\n"))
 	p.expectEnd()
+
 	for request, want := range map[string]int{
 		"GET /healthz": 200, "HEAD /healthz": 200, "OPTIONS /healthz": 204, "OPTIONS *": 200, "GET /": 200, "HEAD /": 200, "OPTIONS /": 204,
 		"GET /nothing": 404, "DELETE /panic": 405, "POST /guest": 404, "GET /%zz": 400,
@@ -112,6 +116,7 @@ func TestLongAnswers(t *testing.T) {
 	if _, got := ask(t, start(t, newEcho(), route), "GET", "/"); got != string(long) || <-results != nil {
 		t.Fatalf("%d of %d bytes", len(got), len(long))
 	}
+
 	s := start(t, newEcho(), func(o *Options) { route(o); o.WriteTimeout = short })
 	dial(t, s).send([]byte("GET / HTTP/1.0\r\n\r\n"))
 	testkit.Await(t, "the handler has ended", func() bool { return len(results) == 1 })
@@ -131,12 +136,14 @@ func TestSlowHTTPClients(t *testing.T) {
 		defer running.Add(-1)
 		<-r.Context().Done()
 	}))
+
 	for i := range int64(maxExchanges + 20) {
 		dial(t, s).send([]byte("GET /slow HTTP/1.0\r\n\r\n"))
 		if i == 20 || i == maxExchanges+19 {
 			testkit.Await(t, "the handlers have begun", func() bool { return begun.Load() == i+1 })
 		}
 	}
+
 	testkit.Await(t, "the oldest made room", func() bool { return running.Load() == maxExchanges })
 	if r, _ := ask(t, s, "GET", "/healthz"); r.StatusCode != http.StatusOK {
 		t.Fatal(r.Status)
@@ -146,7 +153,10 @@ func TestSlowHTTPClients(t *testing.T) {
 
 func TestRequestsThatAreNeverCompleted(t *testing.T) {
 	t.Parallel()
-	s := start(t, newEcho(), func(o *Options) { o.HelloTimeout, o.FrameTimeout = roomy, roomy })
+	s := start(t, newEcho(), func(o *Options) {
+		o.HelloTimeout = roomy
+		o.FrameTimeout = roomy
+	})
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost:"))
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n1"))
 	testkit.Await(t, "both are closed", func() bool { return value(t, s.metrics.accepted) == 2 && s.Count() == 0 })
@@ -164,12 +174,15 @@ func TestGuests(t *testing.T) {
 	if r, _ := ask(t, s, "GET", "/guest"); r.StatusCode != http.StatusMethodNotAllowed {
 		t.Errorf("GET: %s", r.Status)
 	}
-	admitted, began := 0, time.Now()
+
+	admitted := 0
+	began := time.Now()
 	for i := range 4 * guestBurst { // the client invents the first address, and owns a whole IPv6 network
 		if r, _ := ask(t, s, "POST", "/guest", fmt.Sprintf("X-Forwarded-For: 10.0.0.%d, 2001:db8::%d", i, i)); r.StatusCode == http.StatusOK {
 			admitted++
 		}
 	}
+
 	if most := guestBurst + 1 + int(time.Since(began).Seconds()); admitted < guestBurst || admitted > most {
 		t.Errorf("%d guests of one address", admitted)
 	}
@@ -193,7 +206,9 @@ func wantAdvice(t *testing.T, s *Server, text string) {
 func TestForwardedHeaders(t *testing.T) {
 	plainOnly(t)
 	who := withRoute("/who", func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RemoteAddr) })
-	proxied, open := start(t, newEcho(), func(o *Options) { who(o); behindProxy(o) }), start(t, newEcho(), who)
+	proxied := start(t, newEcho(), func(o *Options) { who(o); behindProxy(o) })
+	open := start(t, newEcho(), who)
+
 	for header, want := range map[string]string{
 		"203.0.113.7": "203.0.113.7:", "6.6.6.6, 203.0.113.7, 127.0.0.2": "203.0.113.7:", "[2001:db8::1]:4711": "[2001:db8::1]:",
 		"6.6.6.6\r\nX-Forwarded-For: 203.0.113.7:1": "203.0.113.7:", "6.6.6.6, unknown": "127.0.0.1:",
@@ -202,14 +217,17 @@ func TestForwardedHeaders(t *testing.T) {
 			t.Errorf("%q: the client is %s, want %s", header, got, want)
 		}
 	}
+
 	if _, got := ask(t, open, "GET", "/who", "X-Forwarded-For: 6.6.6.6"); !strings.HasPrefix(got, "127.0.0.1:") {
 		t.Errorf("a stranger is believed: %s", got)
 	}
+
 	p := dial(t, proxied)
 	p.send(proxyHeader("203.0.113.7:1"), []byte("GET /who HTTP/1.0\r\nX-Forwarded-For: 6.6.6.6\r\n\r\n"))
 	if _, got := p.answer("GET"); got != "203.0.113.7:1" {
 		t.Errorf("a client behind a TCP balancer is believed: %s", got)
 	}
+
 	for s, want := range map[*Server]string{proxied: "wss://play.example.com", open: "ws://play.example.com"} {
 		if _, got := ask(t, s, "GET", "/config.json", "X-Forwarded-Proto: https"); !strings.Contains(got, `"`+want) {
 			t.Errorf("%s, want %s", got, want)
@@ -225,16 +243,19 @@ func TestWebSocketBehindAWebProxy(t *testing.T) {
 			return []string{"10.0.0.2:7300", "wss://play.example/game", "wss://play.example/game"}
 		}
 	})
+
 	p := browse(t, s, "X-Forwarded-For: 203.0.113.7", "X-Forwarded-Proto: https", "X-Forwarded-Host: a.example", "Origin: http://a.example")
 	p.send(webFrame(webText, webHello))
 	if w := p.message(webText); !strings.Contains(w, `"addrs":["wss://10.0.0.2:7300","wss://play.example/game"]`) {
 		t.Error(w)
 	}
+
 	second := dial(t, s)
 	second.send(webRequest("X-Forwarded-For: 203.0.113.7"))
 	if r, _ := second.answer("GET"); r.StatusCode != http.StatusTooManyRequests {
 		t.Errorf("a second socket of the address: %s", r.Status)
 	}
+
 	browse(t, s, "X-Forwarded-For: 203.0.113.8")
 	stranger := dial(t, s)
 	stranger.send(webRequest("Origin: https://b.example"))
@@ -245,6 +266,7 @@ func TestWebSocketBehindAWebProxy(t *testing.T) {
 	_ = s.Shutdown(ended, protocol.CodeDraining, "go", func() int64 { return 0 }) // it does not wait for the open sockets
 	late := dial(t, s)
 	late.send(webRequest("X-Forwarded-For: 203.0.113.9"))
+
 	if r, _ := late.answer("GET"); r.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("in a drain the proxy must try another node: %s", r.Status)
 	}

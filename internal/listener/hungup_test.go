@@ -39,6 +39,7 @@ func TestHungUp(t *testing.T) {
 				seen <- true
 				return false
 			}
+
 			p := dial(t, start(t, h, nil))
 			p.send(c.hello)
 			<-seen
@@ -54,6 +55,7 @@ func TestSilence(t *testing.T) {
 	if defaultLoopCount() < 1 {
 		t.Skip("NOT TESTED: only Linux tells when bytes arrived")
 	}
+
 	const wait = 50 * time.Millisecond
 	h := newEcho()
 	p := dial(t, start(t, h, nil))
@@ -61,6 +63,7 @@ func TestSilence(t *testing.T) {
 	p.hello("ann")
 	conn := h.only(t)
 	testkit.Await(t, "the silence grows", func() bool { return conn.Silence() >= wait })
+
 	if silence := conn.Silence(); silence > time.Since(began)+wait {
 		t.Errorf("silent for %v after %v", silence, time.Since(began))
 	}

@@ -22,7 +22,8 @@ func pushTo(topic string, offset, bytes int) []byte {
 func bodies(b []byte) (all [][]byte) {
 	for len(b) > 0 {
 		n := 4 + frameLen(b)
-		all, b = append(all, b[4:n]), b[n:]
+		all = append(all, b[4:n])
+		b = b[n:]
 	}
 	return all
 }
@@ -43,30 +44,38 @@ func TestAFloodDoesNotDelayAnotherTopic(t *testing.T) {
 			asked[q] = len(v.wrote)
 			c.Send(pushTo("show:x", q, 300))
 		}
-		if c.Send(pushTo("chat:x", line, 2000)); !c.isClosing() {
+		c.Send(pushTo("chat:x", line, 2000))
+		if !c.isClosing() {
 			v.room += perLine
 			c.flushSendQueue()
 		}
 	}
+
 	if c.closeInfo.reason != ReasonSlowConsumer || c.closeInfo.retryMS != 0 {
 		t.Fatalf("%+v", c.closeInfo)
 	}
+
 	endedAt := len(v.wrote)
 	c.writeFinalFrame(protocol.AppendGoaway(nil, c.buildGoaway(*c.closeInfo)))
 	v.room = 1 << 30
 	c.flushSendQueue()
+
 	for q, at := range asked {
 		if late := bytes.Index(v.wrote, pushTo("show:x", q, 300)) - at; late < 0 || late > 2*chunkSize {
 			t.Errorf("question %d came after %d bytes", q, late)
 		}
 	}
-	all, line := bodies(v.wrote), uint64(0)
+
+	all := bodies(v.wrote)
+	line := uint64(0)
 	if _, isGoaway := protocol.ParseGoaway(all[len(all)-1]); !isGoaway || len(v.wrote)-endedAt > 2*chunkSize {
 		t.Errorf("GOAWAY is the last frame: %v; it came after %d bytes", isGoaway, len(v.wrote)-endedAt)
 	}
+
 	for _, body := range all {
 		if p, _ := protocol.ParsePush(body); string(p.Topic) == "chat:x" {
-			if line++; p.Offset != line {
+			line++
+			if p.Offset != line {
 				t.Fatalf("line %d instead of %d", p.Offset, line)
 			}
 		}
@@ -81,11 +90,14 @@ func TestLanesKeepTheOrderOfATopic(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 4))
 		c, v := stuck(t, 1<<22)
 		c.Interleave()
-		topics, topicOf := []int{3, 2 * maxTopicQueues}[seed%2], map[uint64]string{1: "chat:x"}
+
+		topics := []int{3, 2 * maxTopicQueues}[seed%2]
+		topicOf := map[uint64]string{1: "chat:x"}
 		for n := uint64(2); n < 1000; n++ {
 			topic := "t:" + strconv.Itoa(r.IntN(topics))
 			topicOf[n] = topic
-			push, reply := pushTo(topic, int(n), r.IntN(3000)), protocol.AppendReply(nil, n, part.EmptyMap)
+			push := pushTo(topic, int(n), r.IntN(3000))
+			reply := protocol.AppendReply(nil, n, part.EmptyMap)
 			switch r.IntN(8) {
 			case 0:
 				topicOf[n] = ""
@@ -97,14 +109,18 @@ func TestLanesKeepTheOrderOfATopic(t *testing.T) {
 			default:
 				c.Send(push)
 			}
+
 			v.room += r.IntN(1000)
 			if !c.flushSendQueue() {
 				c.sendQueue.backlog.checkCounters(t)
 			}
 		}
+
 		v.room = 1 << 30
 		c.flushSendQueue()
-		all, last, highest := bodies(v.wrote), map[string]uint64{}, uint64(0)
+		all := bodies(v.wrote)
+		last := map[string]uint64{}
+		highest := uint64(0)
 		for _, body := range all {
 			n, isReply := protocol.Ref(body, protocol.KindReply)
 			if p, _ := protocol.ParsePush(body); !isReply {
@@ -113,8 +129,10 @@ func TestLanesKeepTheOrderOfATopic(t *testing.T) {
 			if topic := topicOf[n]; n <= last[topic] || topic == "" && n < highest {
 				t.Fatalf("seed %d: frame %d of topic %q came too late", seed, n, topic)
 			}
-			last[topicOf[n]], highest = n, max(highest, n)
+			last[topicOf[n]] = n
+			highest = max(highest, n)
 		}
+
 		if len(all) != len(topicOf) {
 			t.Fatalf("seed %d: %d of %d frames came", seed, len(all), len(topicOf))
 		}
@@ -132,7 +150,9 @@ func TestLanesHaveABoundTogether(t *testing.T) {
 	if c.isClosing() {
 		t.Fatalf("%+v", c.closeInfo)
 	}
-	if c.Send(pushTo("t:more", 1, 4000)); !c.isClosing() {
+
+	c.Send(pushTo("t:more", 1, 4000))
+	if !c.isClosing() {
 		t.Fatalf("%d bytes wait", c.queuedBytes())
 	}
 }

@@ -27,6 +27,7 @@ func TestSilenceBeforeHello(t *testing.T) {
 			begun := time.Now()
 			p := dial(t, s)
 			p.send([]byte(first))
+
 			var got []byte
 			buf := make([]byte, 1000)
 			for {
@@ -36,9 +37,11 @@ func TestSilenceBeforeHello(t *testing.T) {
 					break
 				}
 			}
+
 			if d := time.Since(begun); d < roomy-tick {
 				t.Fatalf("closed after %v", d)
 			}
+
 			said := strings.Contains(string(got), string(protocol.CodeHelloTimeout))
 			if knows := first != "" && first != "GE"; said != knows {
 				t.Fatalf("got %q", got)
@@ -66,8 +69,10 @@ func TestDrippedHello(t *testing.T) {
 
 // drip sends one byte now and then until the connection or the test ends.
 func (p *peer) drip() {
-	stop, done := make(chan struct{}), make(chan struct{})
+	stop := make(chan struct{})
+	done := make(chan struct{})
 	p.t.Cleanup(func() { close(stop); <-done })
+
 	go func() {
 		defer close(done)
 		tick := time.NewTicker(5 * time.Millisecond)
@@ -104,6 +109,7 @@ func TestNoWelcome(t *testing.T) {
 	s := start(t, h, func(o *Options) { o.WelcomeTimeout = short })
 	p := dial(t, s)
 	p.send(helloFrame("ann"))
+
 	if g := p.expectGoaway(protocol.CodeUnavailable); g.RetryMS < retrySoon || g.RetryMS >= 2*retrySoon {
 		t.Fatalf("retry %d", g.RetryMS)
 	}
@@ -119,6 +125,7 @@ func TestUnfinishedFrame(t *testing.T) {
 		s := start(t, h, func(o *Options) { o.FrameTimeout = roomy })
 		p := dial(t, s)
 		begun := time.Now()
+
 		if hello == "" {
 			p.hello("ann")
 			p.send(call(1, "whole"), call(2, "cut short")[:9])
@@ -131,6 +138,7 @@ func TestUnfinishedFrame(t *testing.T) {
 			}
 			_ = p.Close()
 		}
+
 		if d := time.Since(begun); d < roomy-tick {
 			t.Fatalf("closed after %v", d)
 		}
@@ -147,6 +155,7 @@ func TestHeartbeat(t *testing.T) {
 	p := dial(t, s)
 	begun := time.Now()
 	p.hello("ann")
+
 	var last time.Time
 	for range 2 { // each answer to a PING keeps the connection open
 		v, ok := protocol.ParsePing(p.frame())
@@ -156,6 +165,7 @@ func TestHeartbeat(t *testing.T) {
 		last = time.Now()
 		p.send(protocol.AppendPong(nil, v))
 	}
+
 	if d := time.Since(begun); d < 2*roomy-2*tick {
 		t.Fatalf("2 pings in %v", d)
 	}
@@ -190,12 +200,16 @@ func TestBytesAreNoLife(t *testing.T) {
 func TestIdleWords(t *testing.T) {
 	t.Parallel()
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.IdleWord, o.Heartbeat = 4*short, short })
+	s := start(t, h, func(o *Options) {
+		o.IdleWord = 4 * short
+		o.Heartbeat = short
+	})
 	p := dial(t, s)
 	begun := time.Now()
 	p.send([]byte("hello ann\n"))
 	p.line()
 	p.expectLine("-idle nothing was heard for too long") // and no PING came before it
+
 	if d := time.Since(begun); d < 4*short-2*tick {
 		t.Fatalf("after %v", d)
 	}
@@ -206,12 +220,16 @@ func TestIdleWords(t *testing.T) {
 // refs.
 func TestRefusedCallsAreToldOf(t *testing.T) {
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.Rate, o.Burst = 50, 3 })
+	s := start(t, h, func(o *Options) {
+		o.Rate = 50
+		o.Burst = 3
+	})
 	over := func() []uint64 {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		return slices.Clone(h.over)
 	}
+
 	p := dial(t, s)
 	p.send(helloFrame("ann"))
 	p.frame()
@@ -219,6 +237,7 @@ func TestRefusedCallsAreToldOf(t *testing.T) {
 	for ref := range uint64(20) {
 		all = append(all, call(ref+1, "x")...)
 	}
+
 	p.send(all)
 	var limited []uint64
 	answer := func() bool {
@@ -228,29 +247,37 @@ func TestRefusedCallsAreToldOf(t *testing.T) {
 		}
 		return r.Status == protocol.CodeOK
 	}
+
 	for range 20 {
 		answer()
 	}
 	for p.send(call(21, "x")); !answer(); {
 		p.send(call(21, "x"))
 	}
+
 	limited = slices.Compact(limited)
 	if got := over(); len(limited) < 10 || !slices.Equal(got, limited) {
 		t.Fatalf("refused %d, told of %d", limited, got)
 	}
+
 	p.send(all)
 	for range 20 {
 		answer()
 	}
+
 	p.Close()
 	testkit.Await(t, "the end tells of the rest", func() bool { return len(over()) == len(limited) })
 }
 
 func TestRateOnTheWire(t *testing.T) {
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.Rate, o.Burst = 1, 3 })
+	s := start(t, h, func(o *Options) {
+		o.Rate = 1
+		o.Burst = 3
+	})
 	p := dial(t, s)
 	p.send(helloFrame("ann"))
+
 	var all []byte
 	for range 50 {
 		all = append(all, protocol.AppendPong(nil, nil)...) // does not count against the rate
@@ -258,10 +285,12 @@ func TestRateOnTheWire(t *testing.T) {
 	for ref := range uint64(5) {
 		all = append(all, call(ref+1, "x")...)
 	}
+
 	all = append(all, call(0, "cast")...)
 	all = append(all, protocol.AppendPing(nil, nil)...)
 	p.send(all)
 	p.frame()
+
 	var ok, limited int
 	for range 5 {
 		r, isReply := protocol.ParseReply(p.frame())
@@ -277,17 +306,22 @@ func TestRateOnTheWire(t *testing.T) {
 			}
 		}
 	}
+
 	if ok != 3 || limited != 2 {
 		t.Fatalf("%d ok, %d limited", ok, limited)
 	}
 	if a, b := value(t, s.metrics.dropped[dropCast]), value(t, s.metrics.dropped[dropPing]); a != 1 || b != 1 {
 		t.Fatalf("dropped %v casts, %v pings", a, b)
 	}
+
 	p.send(protocol.AppendBye(nil))
 	p.expectEnd()
 }
 
-func slowOptions(o *Options) { o.SendBuffer, o.SendQueueBytes = 16<<10, 64<<10 }
+func slowOptions(o *Options) {
+	o.SendBuffer = 16 << 10
+	o.SendQueueBytes = 64 << 10
+}
 
 func TestSlowClientByBytes(t *testing.T) {
 	h := newEcho()
@@ -295,15 +329,18 @@ func TestSlowClientByBytes(t *testing.T) {
 	p := dial(t, s)
 	_ = p.tcp.SetReadBuffer(64 << 10)
 	p.hello("ann")
+
 	c := h.only(t)
 	frame := protocol.AppendPush(nil, "chat:x", 1, "said", protocol.AppendStr(nil, strings.Repeat("x", 8000)))
 	for {
 		h.mu.Lock()
 		over := len(h.closed) > 0
 		h.mu.Unlock()
+
 		if over {
 			break
 		}
+
 		c.Send(frame)
 		c.mu.Lock()
 		queued := 0
@@ -314,14 +351,17 @@ func TestSlowClientByBytes(t *testing.T) {
 			}
 		}
 		c.mu.Unlock()
+
 		if queued > 256<<10 {
 			t.Fatalf("the outbox has room for %d bytes", queued)
 		}
 		runtime.Gosched()
 	}
+
 	if r := h.reason(t); r != ReasonSlowConsumer {
 		t.Fatalf("reason %v", r)
 	}
+
 	// The client still reads, but slowly. It gets whole frames and then GOAWAY, as long as the server waits.
 	var last []byte
 	for {
@@ -331,6 +371,7 @@ func TestSlowClientByBytes(t *testing.T) {
 			break
 		}
 	}
+
 	if g, ok := protocol.ParseGoaway(last); !ok || g.Code != protocol.CodeSlowConsumer {
 		t.Fatalf("last frame % x", last)
 	}
@@ -346,6 +387,7 @@ func TestSlowClientByTime(t *testing.T) {
 	c := h.only(t)
 	begun := time.Now()
 	c.Send(make([]byte, 1<<20)) // a single write into an empty send queue may exceed its limit
+
 	if r := h.reason(t); r != ReasonSlowConsumer {
 		t.Fatalf("reason %v", r)
 	}
@@ -361,6 +403,7 @@ func TestOutboxKeepsOrder(t *testing.T) {
 	s := start(t, h, func(o *Options) { o.SendBuffer = 4096; o.SendQueueBytes = 1 << 20 })
 	p := dial(t, s)
 	p.hello("ann")
+
 	c := h.only(t)
 	const n = 5000
 	go func() {
@@ -377,12 +420,14 @@ func TestOutboxKeepsOrder(t *testing.T) {
 			c.Send(protocol.AppendPush(nil, "x:", i+1, "e", protocol.AppendStr(nil, strings.Repeat("y", int(i%900)))))
 		}
 	}()
+
 	for i := range uint64(n) {
 		f, ok := protocol.ParsePush(p.frame())
 		if !ok || f.Offset != i+1 {
 			t.Fatalf("push %d, want %d", f.Offset, i+1)
 		}
 	}
+
 	testkit.Await(t, "the drainer is gone", func() bool { return value(t, s.metrics.blocked) == 0 })
 	c.mu.Lock()
 	defer c.mu.Unlock()

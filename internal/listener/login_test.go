@@ -19,7 +19,8 @@ func (u undecided) Await(decided func()) { u.waiting <- decided }
 
 func TestAHelloWaitsForNewKeys(t *testing.T) {
 	var hasKey atomic.Bool
-	h, waiting := newEcho(), make(chan func(), 1)
+	h := newEcho()
+	waiting := make(chan func(), 1)
 	s := start(t, h, func(o *Options) {
 		o.Authenticate = func(string) (Identity, protocol.Code, error) {
 			if hasKey.Load() {
@@ -28,12 +29,14 @@ func TestAHelloWaitsForNewKeys(t *testing.T) {
 			return Identity{}, protocol.CodeBadToken, undecided{errors.New("no such key"), waiting}
 		}
 	})
+
 	login := func(more ...byte) (*peer, func()) {
 		p := dial(t, s)
 		p.send(append(protocol.AppendHello(nil, protocol.Hello{V: 1, Token: "t", HasToken: true}), more...))
 		testkit.Await(t, "the HELLO waits", func() bool { return len(waiting) == 1 })
 		return p, <-waiting
 	}
+
 	forged, decided := login(call(1, "x")...)
 	decided()
 	forged.expectGoaway(protocol.CodeBadToken)
@@ -46,13 +49,16 @@ func TestAHelloWaitsForNewKeys(t *testing.T) {
 	hasKey.Store(true)
 	decided()
 	good.send(call(2, "after"))
+
 	if w, ok := protocol.ParseWelcome(good.frame()); !ok || w.Player != "ann" {
 		t.Fatalf("%+v", w)
 	}
+
 	good.expectReply(1, "before")
 	good.expectReply(2, "after")
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if len(h.hellos) != 1 || h.ends+h.byes != 0 {
 		t.Errorf("the handler heard of clients without a good token: %d hellos, %d ends, %d byes", len(h.hellos), h.ends, h.byes)
 	}
@@ -63,12 +69,14 @@ func TestAValueEndsNoConnection(t *testing.T) {
 	s := start(t, newEcho(), nil)
 	binary := dial(t, s)
 	binary.hello("ann")
+
 	for _, payload := range [][]byte{{0xd6, 0xff, 0, 0, 0, 0}, {0xc7, 2, protocol.ExtJSON, '[', ']'}, {0x81, 0xa1, 'k', 0xd4, 1, 0}} {
 		binary.send(protocol.AppendCall(nil, 1, "echo:", "e", payload))
 		if r, _ := protocol.ParseReply(binary.frame()); r.Status != protocol.CodeInvalid {
 			t.Errorf("% x: %+v", payload, r)
 		}
 	}
+
 	web := browse(t, s)
 	web.webHello()
 	for _, payload := range []string{`{"gold":20000000000000000000}`, `-9223372036854775809`, `[1e999]`} {

@@ -71,13 +71,23 @@ func TestFloodStarvesNobody(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
-	s := start(t, h, func(o *Options) { o.Addr, o.Listener, o.Loops = "", ln, 1 })
-	gate, flood, small := dial(t, s), dial(t, s), dial(t, s)
+	s := start(t, h, func(o *Options) {
+		o.Addr = ""
+		o.Listener = ln
+		o.Loops = 1
+	})
+
+	gate := dial(t, s)
+	flood := dial(t, s)
+	small := dial(t, s)
 	conn := map[string]*Conn{}
+
 	for name, p := range map[string]*peer{"gate": gate, "flood": flood, "small": small} {
 		p.hello(name)
 	}
+
 	h.echo.mu.Lock()
 	for _, c := range h.conns {
 		conn[c.Player()] = c
@@ -95,6 +105,7 @@ func TestFloodStarvesNobody(t *testing.T) {
 	testkit.Await(t, "the small one is there", func() bool { return unread(conn["small"]) > 0 })
 	close(h.open)
 	testkit.Await(t, "all calls were handled", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == much+2 })
+
 	at := 0
 	for h.order[at] != "small" {
 		at++
@@ -113,16 +124,19 @@ func TestPlayersGoBeforeOthers(t *testing.T) {
 	needLoops(t)
 	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
 	s := start(t, h, func(o *Options) { o.Loops = 1 })
-	gate, small := dial(t, s), dial(t, s)
+	gate := dial(t, s)
+	small := dial(t, s)
 	gate.hello("gate")
 	small.hello("small")
 	players := s.listConns()
 	gate.send(call(1, "hold the loop up"))
 	<-h.at
+
 	const crowd = 200
 	for range crowd {
 		dial(t, s).send(protocol.AppendHello(nil, protocol.Hello{V: protocol.Version, HasName: true, Name: "other"}))
 	}
+
 	there := func(n int) func() bool {
 		return func() bool {
 			n := n
@@ -134,12 +148,14 @@ func TestPlayersGoBeforeOthers(t *testing.T) {
 			return n == 0
 		}
 	}
+
 	testkit.Await(t, "the crowd is there", there(crowd))
 	small.send(call(1, "me too"))
 	testkit.Await(t, "the small one is there", there(crowd+1))
 	h.mu.Lock()
 	h.order = nil
 	h.mu.Unlock()
+
 	close(h.open)
 	testkit.Await(t, "all were handled", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == crowd+len(players) })
 	if at := slices.Index(h.order, "small"); at > 16 {
@@ -157,22 +173,26 @@ func TestNoFreeDescriptor(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &old) })
+
 	// the client's own socket; so far it has the highest number
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var fill []*os.File
 	t.Cleanup(func() {
 		for _, f := range fill {
 			_ = f.Close()
 		}
 	})
+
 	limit := old
 	limit.Cur = uint64(fd + 1)
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		t.Fatal(err)
 	}
+
 	for { // use all descriptors below the limit
 		f, err := os.Open("/dev/null")
 		if err != nil {
@@ -180,14 +200,17 @@ func TestNoFreeDescriptor(t *testing.T) {
 		}
 		fill = append(fill, f)
 	}
+
 	to := s.Addr().(*net.TCPAddr)
 	if err := syscall.Connect(fd, &syscall.SockaddrInet4{Port: to.Port, Addr: [4]byte{127, 0, 0, 1}}); err != nil {
 		t.Fatal(err)
 	}
+
 	testkit.Await(t, "accept fails", func() bool { return value(t, s.metrics.acceptErrs) >= 2 })
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &old); err != nil {
 		t.Fatal(err)
 	}
+
 	f := os.NewFile(uintptr(fd), "client")
 	conn, err := net.FileConn(f)
 	_ = f.Close()
@@ -206,11 +229,15 @@ func TestEventsOfAnOldTenant(t *testing.T) {
 	c := h.only(t)
 	probe := &pollLoop{srv: s, slots: []*Conn{c}}
 	event := syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: 0, Pad: int32(c.id)}
-	if probe.enqueueEvents([]syscall.EpollEvent{event}); len(probe.batch) != 1 {
+	probe.enqueueEvents([]syscall.EpollEvent{event})
+
+	if len(probe.batch) != 1 {
 		t.Fatal("its own event was not taken")
 	}
+
 	event.Pad--
-	if probe.enqueueEvents([]syscall.EpollEvent{event, {Fd: 7}, {Fd: wakeSlot}}); len(probe.batch)+len(probe.lowPriority) != 1 {
+	probe.enqueueEvents([]syscall.EpollEvent{event, {Fd: 7}, {Fd: wakeSlot}})
+	if len(probe.batch)+len(probe.lowPriority) != 1 {
 		t.Fatal("an event of another connection was taken")
 	}
 }

@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+
 	transports := []struct {
 		loops int
 		tls   *tls.Config
@@ -47,8 +48,10 @@ func TestMain(m *testing.M) {
 	case defaultLoopCount() < 1:
 		transports = slices.Delete(transports, 1, 2)
 	}
+
 	for _, tr := range transports {
-		loops, underTest = tr.loops, tr.tls
+		loops = tr.loops
+		underTest = tr.tls
 		fmt.Printf("transport: %d loops, TLS %v\n", max(loops, 0), underTest != nil)
 		if code := testkit.Run(m); code != 0 {
 			os.Exit(code)
@@ -123,6 +126,7 @@ func (e *echo) Hello(c *Conn, h protocol.Hello) {
 func (e *echo) Frames(c *Conn, batch []byte) {
 	out := getBuffer()
 	defer putBuffer(out)
+
 	for len(batch) > 0 {
 		n := frameLen(batch)
 		call, ok := protocol.ParseCall(batch[4 : 4+n])
@@ -133,13 +137,16 @@ func (e *echo) Frames(c *Conn, batch []byte) {
 			e.mu.Unlock()
 			continue
 		}
+
 		if !ok {
 			panic("the listener handed over something that is no call")
 		}
+
 		batch = batch[4+n:]
 		e.mu.Lock()
 		e.calls = append(e.calls, string(call.Topic)+" "+string(call.Event))
 		e.mu.Unlock()
+
 		switch {
 		case string(call.Event) == "fail":
 			out.bytes = protocol.AppendReplyError(out.bytes, call.Ref, protocol.CodeForbidden, "no", -1)
@@ -194,17 +201,25 @@ func (e *echo) reason(t testing.TB) (r Reason) {
 func start(t testing.TB, h Handler, change func(*Options)) *Server {
 	t.Helper()
 	o := DefaultOptions()
-	o.Addr, o.Rate, o.Burst, o.Loops, o.TLS = "127.0.0.1:0", 0, 0, loops, underTest
+	o.Addr = "127.0.0.1:0"
+	o.Rate = 0
+	o.Burst = 0
+	o.Loops = loops
+	o.TLS = underTest
+
 	if change != nil {
 		change(&o)
 	}
+
 	s, err := New(o, h)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
+
 	t.Cleanup(func() {
 		cancel()
 		select {
@@ -239,6 +254,7 @@ func dial(t testing.TB, s *Server) *peer {
 	if underTest == nil {
 		return wrap(t, conn)
 	}
+
 	inside := tls.Client(conn, &tls.Config{InsecureSkipVerify: true})
 	_ = conn.SetDeadline(time.Now().Add(patience))
 	if err := inside.Handshake(); err != nil {
@@ -274,6 +290,7 @@ func (p *peer) frame() []byte {
 	if _, err := io.ReadFull(p.r, head[:]); err != nil {
 		p.t.Fatalf("read frame: %v", err)
 	}
+
 	body := make([]byte, binary.BigEndian.Uint32(head[:]))
 	if _, err := io.ReadFull(p.r, body); err != nil {
 		p.t.Fatalf("read frame: %v", err)

@@ -22,6 +22,7 @@ func species() [4][][]byte {
 	for i := range 40 {
 		list = protocol.AppendInt(list, int64(i)<<i)
 	}
+
 	payload := protocol.AppendMap(nil, 3)
 	payload = append(protocol.AppendStr(payload, "amount"), protocol.AppendUint(nil, 1<<40)...)
 	payload = append(protocol.AppendStr(payload, "text"), protocol.AppendStr(nil, "grüß dich")...)
@@ -31,6 +32,7 @@ func species() [4][][]byte {
 		protocol.AppendPing(nil, protocol.AppendUint(nil, 99)), protocol.AppendPong(nil, protocol.AppendInt(nil, -1)), protocol.AppendBye(nil),
 		helloFrame("ann"), protocol.AppendPush(nil, "chat:x", 9, "said", payload), raw(0x93, 3, 0xcf, 0, 0, 0, 0, 0, 0, 0, 1, 0xa0),
 	}
+
 	return [4][][]byte{binaryFrames, {
 		[]byte(`[3,7,"echo:","e",{"a":[1,2.5,"x",null,true]}]` + "\n"), []byte(`[3,18446744073709551615,"bank:","deposit",{"amount":5}]` + "\n"),
 		[]byte(`[6,1]` + "\n"), []byte(`[9]` + "\n"), []byte(`[3,1,"chat:lobby","say",{"text":"gr\u00fc\u00df \ud83d\ude00"}]` + "\n"),
@@ -59,6 +61,7 @@ func spoil(r *rand.Rand, b []byte, other []byte) []byte {
 		if len(b) == 0 {
 			return append(b, other...)
 		}
+
 		at := r.IntN(len(b))
 		switch r.IntN(8) {
 		case 0:
@@ -90,7 +93,8 @@ type sink struct {
 
 func (p *sink) read(b []byte) (int, error) {
 	n := copy(b[:min(len(b), p.piece)], p.in)
-	if p.in = p.in[n:]; n == 0 {
+	p.in = p.in[n:]
+	if n == 0 {
 		return 0, errAgain
 	}
 	return n, nil
@@ -110,6 +114,7 @@ func breed(seed, worker uint64, fed *atomic.Int64, enough int64, known [4][][]by
 	if err != nil {
 		return err.Error()
 	}
+
 	r := rand.New(rand.NewPCG(seed, worker))
 	buf := make([]byte, 4096)
 	var script, spare []byte
@@ -128,21 +133,25 @@ func breed(seed, worker uint64, fed *atomic.Int64, enough int64, known [4][][]by
 			}
 			script = append(script, b...)
 		}
+
 		*h = strict{}
 		*p = sink{in: script, piece: 1 + r.IntN(len(script)), wrote: p.wrote[:0]}
 		c := &Conn{id: 1, srv: s, transport: p, remote: from}
 		for c.stage == stageOpen && len(p.in) > 0 {
 			c.serveOnce(buf, true)
 		}
+
 		c.abort(ReasonStopped)
 		for i := 0; c.serveOnce(buf, true) != serveClosed; i++ {
 			if i > 100 {
 				return "the connection does not end"
 			}
 		}
+
 		if !p.over || h.state == 1 || h.state == 2 || c.partial != nil || c.sendQueue != nil {
 			return "not over"
 		}
+
 		for w := p.wrote; dialect == 0 && len(w) > 0; {
 			k := frameLen(w)
 			if len(w) < 4+k || protocol.CheckFrame(w[4:4+k]) != nil {
@@ -160,13 +169,15 @@ func breed(seed, worker uint64, fed *atomic.Int64, enough int64, known [4][][]by
 func TestMutations(t *testing.T) {
 	tier.SkipUnderRace(t, "it takes too long")
 	firstTransportOnly(t) // it has a transport of its own
-	seed, mutations := tier.Seed(t), tier.Pick[int64](100_000, 100_000, 10_000_000)
+	seed := tier.Seed(t)
+	mutations := tier.Pick[int64](100_000, 100_000, 10_000_000)
 	known := species()
 	var fed atomic.Int64
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	begun := time.Now()
+
 	var wg sync.WaitGroup
 	for lane := range uint64(runtime.GOMAXPROCS(0)) {
 		wg.Go(func() {
@@ -180,6 +191,7 @@ func TestMutations(t *testing.T) {
 			}
 		})
 	}
+
 	stop := make(chan struct{})
 	go func() {
 		tick := time.NewTicker(time.Minute)
@@ -193,13 +205,16 @@ func TestMutations(t *testing.T) {
 			}
 		}
 	}()
+
 	wg.Wait()
 	close(stop)
 	runtime.GC()
 	runtime.ReadMemStats(&after)
+
 	if grown := int64(after.HeapInuse) - int64(before.HeapInuse); grown > 16<<20 {
 		t.Errorf("%d MiB stay in use", grown>>20)
 	}
+
 	each := (after.TotalAlloc - before.TotalAlloc) / uint64(max(fed.Load(), 1))
 	if each > 16<<10 {
 		t.Errorf("%d bytes are allocated for each frame", each)

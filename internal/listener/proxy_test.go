@@ -24,6 +24,7 @@ func proxyHeader(from string, tlv ...byte) []byte {
 		family = 0x21
 		body = append(a.Addr().AsSlice(), make([]byte, 16)...)
 	}
+
 	body = binary.BigEndian.AppendUint16(body, a.Port())
 	body = append(binary.BigEndian.AppendUint16(body, 7300), tlv...)
 	b := append(bytes.Clone(proxySignature), 0x21, family)
@@ -44,6 +45,7 @@ func TestParseProxy(t *testing.T) {
 			t.Errorf("%s: %d %v %v", from, n, got, err)
 		}
 	}
+
 	for line, want := range map[string]string{"PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300": "203.0.113.7:4711",
 		"PROXY TCP6 2001:db8::1 ::1 4711 7300": "[2001:db8::1]:4711",
 		"PROXY UNKNOWN":                        "invalid AddrPort", "PROXY UNKNOWN a b c d e f": "invalid AddrPort"} {
@@ -57,12 +59,14 @@ func TestParseProxy(t *testing.T) {
 			t.Errorf("%s: %d %v %v", line, n, got, err)
 		}
 	}
+
 	good := proxyHeader("203.0.113.7:4711")
 	with := func(at int, v byte) []byte {
 		b := bytes.Clone(good)
 		b[at] = v
 		return b
 	}
+
 	for name, b := range map[string][]byte{"another name": []byte("PROXY TCP5 1.1.1.1 2.2.2.2 1 2\r\n"),
 		"no port":      []byte("PROXY TCP4 1.1.1.1 2.2.2.2\r\n"),
 		"IPv6 as TCP4": []byte("PROXY TCP4 ::1 ::1 1 2\r\n"), "no end": []byte("PROXY TCP4 "), "another version": with(12, 0x11),
@@ -73,6 +77,7 @@ func TestParseProxy(t *testing.T) {
 			t.Errorf("%s: taken, %d bytes", name, n)
 		}
 	}
+
 	for name, b := range map[string][]byte{"the balancer itself": with(12, 0x20), "an unknown family": with(13, 0)} {
 		if n, from, err := parseProxyHeader(b); n != len(b) || from.IsValid() || err != nil {
 			t.Errorf("%s: %d %v %v", name, n, from, err)
@@ -85,6 +90,7 @@ func FuzzProxy(f *testing.F) {
 	f.Add(proxyHeader("203.0.113.7:4711"))
 	f.Add(proxyHeader("[2001:db8::1]:4711", 1, 2, 3))
 	f.Add([]byte("PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300\r\nhello"))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n, from, err := parseProxyHeader(b)
 		if n > len(b) || n > proxyMaxLen || err != nil && from.IsValid() {
@@ -112,6 +118,7 @@ func TestProxy(t *testing.T) {
 		for _, b := range append(proxyHeader("203.0.113.7:4711"), first...) { // one byte at a time
 			p.send([]byte{b})
 		}
+
 		testkit.Await(t, "hello", func() bool {
 			h.mu.Lock()
 			defer h.mu.Unlock()
@@ -122,14 +129,17 @@ func TestProxy(t *testing.T) {
 			}
 			return len(h.conns) == i+1
 		})
+
 		_ = p.Close()
 		testkit.Await(t, "the end", func() bool { return s.Count() == 0 })
 	}
+
 	for _, first := range [][]byte{helloFrame("ann"), []byte("hello ann\n"), {0x16, 3, 1}} {
 		p := dial(t, s)
 		p.send(first)
 		p.expectClosed()
 	}
+
 	testkit.Await(t, "three closed for want of a header", func() bool { return value(t, s.metrics.closed[ReasonProxy]) == 3 })
 	if len(h.hellos) != 3 {
 		t.Errorf("%d hellos", len(h.hellos))
@@ -154,6 +164,7 @@ func TestLimitsBehindProxy(t *testing.T) {
 		p.hello(name)
 		return p
 	}
+
 	a := login("203.0.113.7:1", "a")
 	login("203.0.113.7:2", "b")
 	third := dial(t, s)
@@ -163,9 +174,11 @@ func TestLimitsBehindProxy(t *testing.T) {
 	_ = a.Close()
 	testkit.Await(t, "the end of the first", func() bool { return s.Count() == 3-1 })
 	login("203.0.113.7:4", "e")
+
 	if n := value(t, s.metrics.refused[refuseAddr]); n != 1 {
 		t.Errorf("%v refused", n)
 	}
+
 	for _, l := range s.Limits() {
 		if hit := l.Name == "connections_per_address"; hit != (l.Refusing != "") || hit && (l.By != "203.0.113.7" || l.Used != 2) {
 			t.Errorf("operators see %+v", l)

@@ -14,7 +14,10 @@ import (
 func TestConnectingAnewGivesNothingBack(t *testing.T) {
 	for name, closes := range map[string]bool{"one after the other": true, "side by side": false} {
 		t.Run(name, func(t *testing.T) {
-			s := start(t, newEcho(), func(o *Options) { o.Rate, o.Burst = 1, 10 })
+			s := start(t, newEcho(), func(o *Options) {
+				o.Rate = 1
+				o.Burst = 10
+			})
 			begun := time.Now()
 			passed := 0
 			var last *peer
@@ -25,21 +28,25 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 					_ = last.Close()
 					testkit.Await(t, "the older one's end", func() bool { return s.Count() == 1 })
 				}
+
 				for ref := range uint64(10) {
 					p.send(call(ref+1, "x"))
 					if r, ok := protocol.ParseReply(p.frame()); ok && r.Status == protocol.CodeOK {
 						passed++
 					}
 				}
+
 				last = p
 				if closes {
 					_ = p.Close()
 					testkit.Await(t, "its end", func() bool { return s.Count() == 0 })
 				}
 			}
+
 			if most := 11 + int(time.Since(begun)/time.Second); passed < 10 || passed > most {
 				t.Errorf("%d of 60 frames passed, %d may", passed, most)
 			}
+
 			other := dial(t, s)
 			other.hello("bob")
 			other.send(call(1, "x"))
@@ -51,7 +58,10 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 // TestTabsAreForgotten: players who have their whole allowance again cost no memory.
 func TestTabsAreForgotten(t *testing.T) {
 	t.Parallel()
-	s := start(t, newEcho(), func(o *Options) { o.Rate, o.Burst = 100, 100 })
+	s := start(t, newEcho(), func(o *Options) {
+		o.Rate = 100
+		o.Burst = 100
+	})
 	for _, name := range []string{"a", "b", "c"} {
 		p := dial(t, s)
 		p.hello(name)
@@ -59,6 +69,7 @@ func TestTabsAreForgotten(t *testing.T) {
 		p.expectReply(1, "x")
 		_ = p.Close()
 	}
+
 	testkit.Await(t, "nothing is left", func() bool {
 		s.playerRateUsage.mu.Lock()
 		defer s.playerRateUsage.mu.Unlock()
@@ -74,6 +85,7 @@ func TestShedding(t *testing.T) {
 	s := start(t, newEcho(), func(o *Options) { o.Pressure = func() Pressure { return Pressure(level.Load()) } })
 	in := dial(t, s)
 	in.hello("ann")
+
 	enter := func(session string) (welcome bool) {
 		p := dial(t, s)
 		p.send(protocol.AppendHello(nil, protocol.Hello{V: protocol.Version, Name: "bob", HasName: true, Session: session}))
@@ -86,6 +98,7 @@ func TestShedding(t *testing.T) {
 		}
 		return true
 	}
+
 	for _, tc := range []struct {
 		level         Pressure
 		fresh, resume bool

@@ -33,12 +33,17 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l := &starved{Listener: inner, errs: []error{syscall.EMFILE, syscall.ENFILE, syscall.ECONNABORTED, errors.New("odd")}}
 	l.left.Store(6)
 	begun := time.Now()
-	s := start(t, newEcho(), func(o *Options) { o.Addr, o.Listener = "", l })
+	s := start(t, newEcho(), func(o *Options) {
+		o.Addr = ""
+		o.Listener = l
+	})
 	p := dial(t, s)
 	p.hello("ann")
+
 	if n := value(t, s.metrics.acceptErrs); n != 6 {
 		t.Fatalf("%v accept errors", n)
 	}
@@ -65,9 +70,11 @@ func TestMaxConns(t *testing.T) {
 	a.hello("ann")
 	dial(t, s).hello("bob")
 	dial(t, s).expectClosed()
+
 	if n := value(t, s.metrics.refused[refuseFull]); n != 1 {
 		t.Fatalf("%v refused", n)
 	}
+
 	_ = a.Close()
 	testkit.Await(t, "one left", func() bool { return s.Count() == 1 })
 	dial(t, s).hello("cid")
@@ -79,16 +86,19 @@ func TestCrowd(t *testing.T) {
 	s := start(t, h, func(o *Options) { o.MaxPreHello = 50 })
 	honest := dial(t, s)
 	honest.hello("ann")
+
 	var crowd []*peer
 	for range 200 {
 		crowd = append(crowd, dial(t, s))
 	}
+
 	dial(t, s).hello("bob")
 	testkit.Await(t, "the crowd is thinned", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 151 })
 	crowd[0].expectClosed()
 	if n := value(t, s.metrics.preHello); n != 49 {
 		t.Fatalf("%v before hello", n)
 	}
+
 	honest.send(call(1, "still here"))
 	honest.expectReply(1, "still here")
 	crowd[199].hello("late")
@@ -103,6 +113,7 @@ func TestShutdown(t *testing.T) {
 		p.hello("ann")
 		peers = append(peers, p)
 	}
+
 	retry := int64(100)
 	done := make(chan error, 1)
 	go func() {
@@ -110,6 +121,7 @@ func TestShutdown(t *testing.T) {
 		defer cancel()
 		done <- s.Shutdown(ctx, protocol.CodeDraining, "bye", func() int64 { retry++; return retry })
 	}()
+
 	seen := map[int64]bool{}
 	for _, p := range peers {
 		seen[p.expectGoaway(protocol.CodeDraining).RetryMS] = true
@@ -117,11 +129,13 @@ func TestShutdown(t *testing.T) {
 	if err := <-done; err != nil || len(seen) != 30 {
 		t.Fatalf("%v, %d different retry_ms", err, len(seen))
 	}
+
 	late := dial(t, s) // a late client is told where to go, instead of being refused by the kernel
 	late.send(helloFrame("late"))
 	late.expectGoaway(protocol.CodeDraining)
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, r := range h.closed {
 		if r != Reason(protocol.CodeDraining) {
 			t.Fatalf("reason %v", r)
@@ -144,7 +158,10 @@ func TestShutdownIsBounded(t *testing.T) {
 // Everything happens at the same time, for the race detector: sends, ends and reads. Every Hello still has its Closed.
 func TestEverythingAtOnce(t *testing.T) {
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.Heartbeat, o.SendBuffer = 100*time.Millisecond, 4096 })
+	s := start(t, h, func(o *Options) {
+		o.Heartbeat = 100 * time.Millisecond
+		o.SendBuffer = 4096
+	})
 	var clients sync.WaitGroup
 	for i := range 24 {
 		clients.Go(func() {
@@ -156,11 +173,13 @@ func TestEverythingAtOnce(t *testing.T) {
 			if i%4 == 0 {
 				b = append(b, 0, 0, 0, 0)
 			}
+
 			_, _ = p.Write(b)
 			if i%3 == 0 {
 				_ = p.Close()
 				return
 			}
+
 			buf := make([]byte, 1000)
 			for n := 0; n < 5000; {
 				m, err := p.r.Read(buf)
@@ -172,6 +191,7 @@ func TestEverythingAtOnce(t *testing.T) {
 			_ = p.Close()
 		})
 	}
+
 	stop := make(chan struct{})
 	var others sync.WaitGroup
 	for range 2 {
@@ -183,6 +203,7 @@ func TestEverythingAtOnce(t *testing.T) {
 					return
 				default:
 				}
+
 				h.mu.Lock()
 				var all []*Conn
 				for _, c := range h.conns {
@@ -198,12 +219,14 @@ func TestEverythingAtOnce(t *testing.T) {
 			}
 		})
 	}
+
 	clients.Wait()
 	testkit.Await(t, "all are gone", func() bool { return s.Count() == 0 })
 	close(stop)
 	others.Wait()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.ends != len(h.hellos) || len(h.closed) != len(h.conns) {
 		t.Fatalf("%d hellos, %d ends", len(h.hellos), h.ends)
 	}

@@ -18,24 +18,29 @@ func TestJSONLines(t *testing.T) {
 	s := start(t, h, nil)
 	p := dial(t, s)
 	p.send([]byte(`[1,{"v":1,"na`), []byte(`me":"ann"}]`+"\r\n\n"+`[3,1,"echo:","e",{"n":18446744073709551615,"h":"<&>"}]`+"\n"))
+
 	if l := p.line(); !strings.HasPrefix(l, `[2,{"player":"ann","session":"s","node":"n",`) {
 		t.Fatal(l)
 	}
+
 	p.expectLine(`[4,1,"ok",{"n":18446744073709551615,"h":"<&>"}]`)
 	p.send([]byte("[6,\"t\"]\n[3,0,\"echo:\",\"cast\",1]\n[3,2,\"echo:\",\"fail\"]\n"))
 	p.expectLine(`[4,2,"forbidden",{"message":"no"}]`)
 	if pong := p.line(); !strings.HasPrefix(pong, `[7,"t",1`) {
 		t.Fatal(pong)
 	}
+
 	c := h.only(t)
 	if !c.Text() {
 		t.Fatal("JSON is text")
 	}
+
 	c.Send(protocol.AppendPush(protocol.AppendPush(nil, "chat:x", 7, "said", protocol.AppendBin(nil, []byte("hi"))), "", 0, "e", nil))
 	p.expectLine(`[5,"chat:x",7,"said","aGk="]`)
 	p.expectLine(`[5,"",0,"e",null]`)
 	p.send([]byte("[9]\n"))
 	p.expectEnd()
+
 	if r := h.reason(t); r != ReasonBye {
 		t.Fatalf("reason %v", r)
 	}
@@ -77,16 +82,19 @@ func TestPayloadOverALimit(t *testing.T) {
 	p := dial(t, start(t, h, nil))
 	p.send([]byte(`[1,{"v":1,"name":"ann"}]` + "\n"))
 	p.line()
+
 	for i, bad := range []string{deep, wide} {
 		p.send(fmt.Appendf(nil, "[3,0,\"echo:\",\"e\",%s]\n[3,%d,\"echo:\",\"e\",%s]\n", bad, i+1, bad))
 		if l := p.line(); !strings.HasPrefix(l, fmt.Sprintf(`[4,%d,"invalid",{"message":"`, i+1)) {
 			t.Fatal(l)
 		}
 	}
+
 	p.send([]byte(`[3,9,"echo:","e",1]` + "\n"))
 	p.expectLine(`[4,9,"ok",1]`)
 	b := dial(t, start(t, newEcho(), nil))
 	b.hello("ann")
+
 	for _, bad := range []string{deep, wide} {
 		payload := append(bytes.Repeat([]byte{0x91}, 17), 0)
 		if bad == wide {
@@ -168,6 +176,7 @@ func TestWords(t *testing.T) {
 	if l := p.line(); l != "+ok commands:" {
 		t.Fatal(l)
 	}
+
 	seen := map[string]bool{}
 	for range len(builtinCommands) + len(testWords) {
 		seen[strings.Fields(p.line())[0]] = true
@@ -175,6 +184,7 @@ func TestWords(t *testing.T) {
 	if !seen["hello"] || !seen["deposit"] {
 		t.Fatalf("help names %v", seen)
 	}
+
 	p.expectEnd()
 	if r := h.reason(t); r != ReasonBye || !c.Text() {
 		t.Fatalf("reason %v", r)
@@ -240,17 +250,21 @@ func TestWordAnswersInOrder(t *testing.T) {
 	p := dial(t, s)
 	p.send([]byte("hello ann\ncall a: one\njoin b:x\nping\ncall c: three\n"))
 	p.line()
+
 	var refs []uint64
 	for range 3 {
 		refs = append(refs, <-h.got)
 	}
+
 	h.conn.Send(protocol.AppendReply(nil, refs[2], protocol.AppendInt(nil, 3)))
 	h.conn.Send(protocol.AppendReplyError(nil, refs[1], protocol.CodeBusy, "two", 5))
 	h.conn.Send(protocol.AppendPush(nil, "x:", 1, "e", nil))
 	h.conn.Send(protocol.AppendReply(nil, refs[0], protocol.AppendInt(nil, 1)))
+
 	for _, want := range []string{"< x: e null", "+ok 1", "-busy two", "+ok pong", "+ok 3"} {
 		p.expectLine(want)
 	}
+
 	p.send([]byte("say x\n"))
 	p.expectLine("-invalid join a topic first: join <topic>") // because the join has failed
 
@@ -260,6 +274,7 @@ func TestWordAnswersInOrder(t *testing.T) {
 	if err := p.Conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
+
 	h.conn.Send(protocol.AppendReply(nil, ref, nil))
 	p.expectLine("+ok null")
 	p.expectEnd()
@@ -274,11 +289,13 @@ func TestWordByeWaitsForAnswers(t *testing.T) {
 	one, two := <-h.got, <-h.got
 	h.conn.Send(protocol.AppendReply(nil, one, protocol.AppendInt(nil, 1)))
 	p.expectLine("+ok 1")
+
 	select {
 	case <-h.bye:
 		t.Fatal("the session ended before its last answer")
 	default:
 	}
+
 	h.conn.Send(protocol.AppendReply(nil, two, protocol.AppendInt(nil, 2)))
 	p.expectLine("+ok 2")
 	p.expectEnd()
@@ -335,6 +352,7 @@ func TestWordMemoryIsBounded(t *testing.T) {
 	if w.cacheBytes > maxCacheBytes || len(w.cache) > maxCachedPayloads {
 		t.Fatalf("%d bytes in %d memos", w.cacheBytes, len(w.cache))
 	}
+
 	sum := 0
 	for _, m := range w.cache {
 		sum += len(m.payload)
@@ -358,6 +376,7 @@ func TestWordAnswersThatWaitAreBounded(t *testing.T) {
 	for ref := range uint64(maxPendingCommands) {
 		w.pending = append(w.pending, pendingCommand{ref: ref + 1})
 	}
+
 	answer := func(ref uint64, n int) []byte {
 		out, err := w.appendFrameAsText(nil,
 			protocol.AppendReply(nil, ref, protocol.AppendStr(nil, strings.Repeat("x", n)))[protocol.LengthSize:])
@@ -366,9 +385,11 @@ func TestWordAnswersThatWaitAreBounded(t *testing.T) {
 		}
 		return out
 	}
+
 	for ref := uint64(2); ref <= maxPendingCommands; ref++ {
 		answer(ref, 60_000)
 	}
+
 	out := answer(1, 60_000)
 	if len(out) > 60_000+maxWaitingAnswerBytes+maxPendingCommands*100 || bytes.Count(out, []byte("\n")) != maxPendingCommands ||
 		!bytes.Contains(out, []byte("\n-internal ")) {
@@ -390,6 +411,7 @@ func TestWordsThatWaitAreBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := &Conn{srv: s, transport: &tape{}}
 	c.dispatchInputByDialect([]byte("hello ann\ncall echo: x\n"))
 	for range 2 * maxPendingCommands {
@@ -397,6 +419,7 @@ func TestWordsThatWaitAreBounded(t *testing.T) {
 		c.writeAfterPendingAnswers(strings.Repeat("x", 10_000))
 		c.dispatchInputByDialect(append(bytes.Repeat([]byte{0xf3}, 60_000), '\n'))
 	}
+
 	if n := c.words.waitingAnswerBytes; n > maxWaitingAnswerBytes+maxPendingCommands*100 {
 		t.Errorf("%d bytes wait", n)
 	}

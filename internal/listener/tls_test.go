@@ -35,16 +35,19 @@ func writeCert(t testing.TB, certFile, keyFile, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tmpl := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, DNSNames: []string{name},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour)}
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, &key.PublicKey, key)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	keyDER, err := x509.MarshalECPrivateKey(key)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for file, block := range map[string]*pem.Block{certFile: {Type: "CERTIFICATE", Bytes: der},
 		keyFile: {Type: "EC PRIVATE KEY", Bytes: keyDER}} {
 		if err := os.WriteFile(file, pem.EncodeToMemory(block), 0o600); err != nil {
@@ -61,12 +64,15 @@ type files struct {
 
 func startTLS(t testing.TB, h Handler, change func(*Options)) (*Server, files) {
 	dir := t.TempDir()
-	certFile, keyFile := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+	certFile := filepath.Join(dir, "cert.pem")
+	keyFile := filepath.Join(dir, "key.pem")
 	writeCert(t, certFile, keyFile, "one.test")
+
 	cert, err := auth.LoadCertificate(certFile, keyFile, "")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return start(t, h, func(o *Options) {
 		o.TLS = cert.ServerConfig()
 		if change != nil {
@@ -95,6 +101,7 @@ func TestTLS(t *testing.T) {
 	if st := conn.ConnectionState(); st.Version != tls.VersionTLS13 || st.PeerCertificates[0].Subject.CommonName != "one.test" {
 		t.Fatalf("version %x, certificate %v", st.Version, st.PeerCertificates[0].Subject)
 	}
+
 	p.hello("ann")
 	big := strings.Repeat("z", 60_000)
 	for ref := range uint64(20) {
@@ -102,6 +109,7 @@ func TestTLS(t *testing.T) {
 		p.expectReply(ref+1, "small")
 		p.expectReply(ref+101, big)
 	}
+
 	p.send(raw(0xc0))
 	p.expectGoaway(protocol.CodeBadFrame) // then comes close_notify, so the client sees a clean end
 	if r := h.reason(t); r != Reason(protocol.CodeBadFrame) {
@@ -113,6 +121,7 @@ func TestTLS(t *testing.T) {
 	if l := text.line(); !strings.HasPrefix(l, `[2,{"player":"bob"`) {
 		t.Fatal(l)
 	}
+
 	plain := dial(t, s) // the same port also accepts clients without TLS
 	plain.hello("cid")
 
@@ -120,6 +129,7 @@ func TestTLS(t *testing.T) {
 	if err := cert.Reload(); err != nil {
 		t.Fatal(err)
 	}
+
 	_, conn = dialTLS(t, s, nil)
 	if name := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; name != "two.test" {
 		t.Fatalf("after reload: %s", name)
@@ -130,6 +140,7 @@ func TestTLS(t *testing.T) {
 	if err := cert.Reload(); err == nil {
 		t.Fatal("a broken key was accepted")
 	}
+
 	_, conn = dialTLS(t, s, nil)
 	if name := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; name != "two.test" {
 		t.Fatalf("after a failed reload: %s", name)
@@ -170,6 +181,7 @@ func TestTLSRefusals(t *testing.T) {
 			t.Fatalf("%s was accepted", what)
 		}
 	}
+
 	unity, _ := dialTLS(t, s, func(c *tls.Config) { c.MaxVersion = tls.VersionTLS12 })
 	unity.hello("ann")
 	unity.send(call(1, "over TLS 1.2"))
@@ -194,9 +206,11 @@ func TestTLSSilence(t *testing.T) {
 	p.send([]byte{0x16, 3, 1, 0x3f, 0})
 	p.drip()
 	_ = p.frameOrEnd()
+
 	if d := time.Since(begun); d < roomy-tick {
 		t.Fatalf("closed after %v", d)
 	}
+
 	quiet, _ := dialTLS(t, s, nil)
 	quiet.expectClosed()
 }
@@ -207,6 +221,7 @@ func TestTLSSlowClient(t *testing.T) {
 	p, conn := dialTLS(t, s, nil)
 	_ = conn.NetConn().(*net.TCPConn).SetReadBuffer(64 << 10)
 	p.hello("ann")
+
 	c := h.only(t)
 	frame := protocol.AppendPush(nil, "chat:x", 1, "said", protocol.AppendStr(nil, strings.Repeat("x", 8000)))
 	testkit.Await(t, "closed", func() bool {
@@ -217,9 +232,11 @@ func TestTLSSlowClient(t *testing.T) {
 		defer h.mu.Unlock()
 		return len(h.closed) > 0
 	})
+
 	if r := h.reason(t); r != ReasonSlowConsumer {
 		t.Fatalf("reason %v", r)
 	}
+
 	for { // everything that was encrypted arrives in order, then GOAWAY
 		body := p.frame()
 		if g, ok := protocol.ParseGoaway(body); ok {
@@ -236,6 +253,7 @@ func TestTLSKeepsNoBuffers(t *testing.T) {
 	if !hasRawInputField || !hasHandField || !hasInputField {
 		t.Error("crypto/tls has its buffers elsewhere now: see slim")
 	}
+
 	h := newEcho()
 	s, _ := startTLS(t, h, nil)
 	p, _ := dialTLS(t, s, nil)
@@ -248,6 +266,7 @@ func TestTLSKeepsNoBuffers(t *testing.T) {
 	conn := h.only(t)
 	_ = p.Close()
 	h.reason(t) // then the reader has finished serveOnce
+
 	for name, offset := range map[string]uintptr{"rawInput": tlsRawInput, "hand": tlsHand} {
 		if n := (*bytes.Buffer)(unsafe.Add(unsafe.Pointer(conn.tls.conn), offset)).Cap(); n > 1024 { // enough for HELLO and a call
 			t.Errorf("%s keeps %d bytes", name, n)
@@ -266,16 +285,19 @@ func TestTLSHandshakesAreBounded(t *testing.T) {
 		p.send(hello[:len(hello)-1])
 		all = append(all, p)
 	}
+
 	if n := s.handshakes.count(); n != 0 {
 		t.Fatalf("%d handshakes were begun by messages that are not whole", n)
 	}
 	for _, p := range all {
 		p.send(hello[len(hello)-1:])
 	}
+
 	testkit.Await(t, "some made room", func() bool { return value(t, s.metrics.closed[ReasonCrowded]) == 10 })
 	if n := s.handshakes.count(); n != maxHandshakes {
 		t.Fatalf("%d handshakes", n)
 	}
+
 	p, _ := dialTLS(t, s, nil)
 	p.hello("ann")
 	for _, p := range all {
@@ -301,7 +323,8 @@ func clientHello(t *testing.T) []byte {
 // In TLS 1.3 the client's handshake ends first. What it sends then waits for the server's, however much it is, and so does its end.
 func TestInputThatOvertakesTheHandshake(t *testing.T) {
 	plainOnly(t) // it has a server with TLS of its own
-	held, release := make(chan struct{}), make(chan struct{})
+	held := make(chan struct{})
+	release := make(chan struct{})
 	s, _ := startTLS(t, newEcho(), func(o *Options) {
 		withRoute("POST /", func(w http.ResponseWriter, r *http.Request) {
 			n, _ := io.Copy(io.Discard, r.Body)
@@ -314,18 +337,21 @@ func TestInputThatOvertakesTheHandshake(t *testing.T) {
 			return nil
 		}
 	})
+
 	p, conn := dialTLS(t, s, nil)
 	<-held
 	p.send(fmt.Appendf(nil, "POST / HTTP/1.0\r\nContent-Length: %d\r\n\r\n%s", maxBody, strings.Repeat("x", maxBody)))
 	if err := errors.Join(conn.CloseWrite(), conn.NetConn().(*net.TCPConn).CloseWrite()); err != nil {
 		t.Fatal(err)
 	}
+
 	for range 20 { // gives the loop time to read what it should not
 		other := dial(t, s)
 		other.send([]byte{0xff})
 		_, _ = io.Copy(io.Discard, other.r)
 		_ = other.Close()
 	}
+
 	close(release)
 	if _, got := p.answer("POST"); got != fmt.Sprint(maxBody) {
 		t.Fatalf("the handler got %s bytes", got)

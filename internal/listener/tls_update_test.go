@@ -44,14 +44,17 @@ func (s *sealer) record(kind byte, text []byte) []byte {
 	if err != nil {
 		panic(err)
 	}
+
 	aead, err := cipher.NewGCM(block)
 	if err != nil {
 		panic(err)
 	}
+
 	nonce := s.expand("iv", aead.NonceSize())
 	for i, b := range binary.BigEndian.AppendUint64(nil, s.seq) {
 		nonce[len(nonce)-8+i] ^= b
 	}
+
 	s.seq++
 	plain := append(append([]byte(nil), text...), kind)
 	head := []byte{23, 3, 3, byte((len(plain) + 16) >> 8), byte(len(plain) + 16)}
@@ -61,7 +64,8 @@ func (s *sealer) record(kind byte, text []byte) []byte {
 // update requests new keys, and uses new keys for itself from then on.
 func (s *sealer) update() []byte {
 	b := s.record(22, []byte{24, 0, 0, 1, 1})
-	s.secret, s.seq = s.expand("traffic upd", len(s.secret)), 0
+	s.secret = s.expand("traffic upd", len(s.secret))
+	s.seq = 0
 	return b
 }
 
@@ -75,12 +79,14 @@ func TestTLSKeyUpdates(t *testing.T) {
 	if suite := conn.ConnectionState().CipherSuite; suite != tls.TLS_AES_128_GCM_SHA256 {
 		t.Skipf("the test does not know the cipher %s", tls.CipherSuiteName(suite))
 	}
+
 	p.hello("ann")
 	under := conn.NetConn()
 	var b []byte
 	for range 10 {
 		b = append(b, keys.update()...)
 	}
+
 	b = append(b, keys.record(23, call(1, "x"))...)
 	for len(b) > 0 { // in pieces that end inside the records
 		n := min(len(b), 7)
@@ -89,6 +95,7 @@ func TestTLSKeyUpdates(t *testing.T) {
 		}
 		b = b[n:]
 	}
+
 	p.expectReply(1, "x")
 	for range 1000 {
 		for range 10 { // crypto/tls accepts at most 16 in a row
@@ -100,11 +107,13 @@ func TestTLSKeyUpdates(t *testing.T) {
 		}
 		b = b[:0]
 	}
+
 	h.reason(t)
 	testkit.Await(t, "the end is counted as a fault of TLS", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 1 })
 	l := h.only(t).tls
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if n := len(l.out); n > 64<<10 {
 		t.Errorf("%d bytes wait for the client", n)
 	}

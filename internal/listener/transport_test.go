@@ -20,11 +20,17 @@ import (
 // A slow client reads exactly the bytes that were sent, however the kernel cuts them.
 func TestDrainIsByteExact(t *testing.T) {
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.SendBuffer, o.SendQueueBytes, o.WriteTimeout = 64<<10, 8<<20, 10*patience })
+	s := start(t, h, func(o *Options) {
+		o.SendBuffer = 64 << 10
+		o.SendQueueBytes = 8 << 20
+		o.WriteTimeout = 10 * patience
+	})
+
 	p := dial(t, s)
 	_ = p.tcp.SetReadBuffer(64 << 10)
 	p.hello("ann")
 	c := h.only(t)
+
 	r := rand.New(rand.NewPCG(7, 7))
 	var want []byte
 	for i := range uint64(600) {
@@ -34,6 +40,7 @@ func TestDrainIsByteExact(t *testing.T) {
 		}
 		want = protocol.AppendPush(want, "x:", i+1, "e", protocol.AppendBin(nil, text))
 	}
+
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
@@ -46,6 +53,7 @@ func TestDrainIsByteExact(t *testing.T) {
 			}
 		}
 	}()
+
 	testkit.Await(t, "the outbox is in use", func() bool { return c.backlog() > 0 })
 	got := make([]byte, len(want))
 	for at := 0; at < len(got); {
@@ -55,6 +63,7 @@ func TestDrainIsByteExact(t *testing.T) {
 		}
 		at += n
 	}
+
 	<-sent
 	if !bytes.Equal(got, want) {
 		t.Fatal("the bytes differ")
@@ -75,13 +84,16 @@ func TestHalfClose(t *testing.T) {
 		p := dial(t, start(t, h, nil))
 		p.hello("ann")
 		p.send(call(1, strings.Repeat("x", 40_000)), call(2, "last"))
+
 		if !together {
 			p.expectReply(1, strings.Repeat("x", 40_000))
 		}
+
 		_ = p.Conn.(interface{ CloseWrite() error }).CloseWrite()
 		if together {
 			p.expectReply(1, strings.Repeat("x", 40_000))
 		}
+
 		p.expectReply(2, "last")
 		p.expectEnd()
 		if r := h.reason(t); r != ReasonPeer {
@@ -96,20 +108,24 @@ func TestReset(t *testing.T) {
 		s := start(t, h, func(o *Options) { o.SendBuffer = 4096 })
 		p := dial(t, s)
 		p.hello("ann")
+
 		c := h.only(t)
 		if blocked {
 			c.Send(make([]byte, 8<<20))
 			testkit.Await(t, "the outbox fills", func() bool { return value(t, s.metrics.blocked) == 1 })
 		}
+
 		_ = p.tcp.SetLinger(0)
 		_ = p.tcp.Close()
 		if r := h.reason(t); r != ReasonReset {
 			t.Fatalf("blocked %v: reason %v", blocked, r)
 		}
+
 		testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
 		if n := value(t, s.metrics.blocked); n != 0 {
 			t.Fatalf("%v still count as blocked", n)
 		}
+
 		c.Send(call(1, "to nobody"))
 		c.Close()
 	}
@@ -131,12 +147,14 @@ func TestChurn(t *testing.T) {
 					all = append(all, c)
 				}
 				h.mu.Unlock()
+
 				for i, c := range all {
 					c.Send(protocol.AppendPush(nil, "", 0, c.Player(), nil))
 					if i%64 == 0 {
 						runtime.Gosched()
 					}
 				}
+
 				select {
 				case <-stop:
 					return
@@ -145,6 +163,7 @@ func TestChurn(t *testing.T) {
 			}
 		})
 	}
+
 	var clients sync.WaitGroup
 	for i := range 16 {
 		clients.Go(func() {
@@ -157,12 +176,14 @@ func TestChurn(t *testing.T) {
 			}
 		})
 	}
+
 	clients.Wait()
 	close(stop)
 	pushers.Wait()
 	testkit.Await(t, "all are gone", func() bool { return s.Count() == 0 })
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.ends != 16*60 || len(h.conns) != 16*60 {
 		t.Fatalf("%d connections, %d ends", len(h.conns), h.ends)
 	}
@@ -175,10 +196,12 @@ func visit(s *Server, name string, how int) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+
 	_ = conn.SetDeadline(time.Now().Add(patience))
 	if _, err := conn.Write(append(helloFrame(name), call(1, name)...)); err != nil {
 		return err
 	}
+
 	var head [4]byte
 	for range 20 {
 		if _, err := io.ReadFull(conn, head[:]); err != nil {
@@ -194,6 +217,7 @@ func visit(s *Server, name string, how int) error {
 			return fmt.Errorf("got a frame of somebody else: %q", body)
 		}
 	}
+
 	switch how {
 	case 0:
 		_ = conn.(*net.TCPConn).SetLinger(0)
@@ -209,6 +233,7 @@ func TestShutdownOfThousands(t *testing.T) {
 	h := newEcho()
 	s := start(t, h, nil)
 	before := runtime.NumGoroutine()
+
 	conns := make([]net.Conn, n)
 	for i := range conns {
 		conn, err := net.Dial("tcp", s.Addr().String())
@@ -222,16 +247,19 @@ func TestShutdownOfThousands(t *testing.T) {
 		}
 		conns[i] = conn
 	}
+
 	testkit.Await(t, "all are welcome", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.hellos) == n })
 	if g := runtime.NumGoroutine() - before; (g > 100) != (len(s.loops) == 0) {
 		t.Fatalf("%d goroutines more with %d connections and %d loops", g, n, len(s.loops))
 	}
+
 	done := make(chan error, 1)
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 3*patience)
 		defer cancel()
 		done <- s.Shutdown(ctx, protocol.CodeShutdown, "bye", func() int64 { return 5 })
 	}()
+
 	for _, conn := range conns {
 		b, err := io.ReadAll(conn)
 		if err != nil {
@@ -243,6 +271,7 @@ func TestShutdownOfThousands(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
+
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}

@@ -44,6 +44,7 @@ func TestBucket(t *testing.T) {
 		}
 		return
 	}
+
 	if p, f, _ := pass(0, 10, 60); p != 600 || f != 0 {
 		t.Fatalf("at the rate: %d passed, %d refused", p, f)
 	}
@@ -56,6 +57,7 @@ func TestBucket(t *testing.T) {
 	if _, _, s := pass(31, 34, 1000); !s {
 		t.Fatal("ten seconds over without pause")
 	}
+
 	b = tokenBucket{}
 	for i := range 121 {
 		ok, wait, _ := b.tryTake(5*sec, r)
@@ -71,6 +73,7 @@ func TestBucket(t *testing.T) {
 			}
 		}
 	}
+
 	if ok, _, _ := (&tokenBucket{}).tryTake(1, rateLimit{}); !ok {
 		t.Fatal("the zero rate limits nothing")
 	}
@@ -98,6 +101,7 @@ func TestWheel(t *testing.T) {
 			}
 			delete(want, c)
 		}
+
 		for range r.IntN(20) {
 			c := &Conn{}
 			at := now + r.Int64N(horizon)
@@ -115,13 +119,16 @@ func TestWheel(t *testing.T) {
 			}
 		}
 	}
+
 	if len(want) == 0 {
 		t.Fatal("nothing was left to come")
 	}
+
 	due = k.collectDue(10*time.Minute, due[:0]) // as if the process had been paused
 	if len(due) != len(want) {
 		t.Fatalf("after a pause %d are due, want %d", len(due), len(want))
 	}
+
 	far := &Conn{}
 	k.scheduleCheck(far, int64(70*time.Minute))
 	looks := 0
@@ -131,6 +138,7 @@ func TestWheel(t *testing.T) {
 			k.scheduleCheck(far, int64(70*time.Minute))
 		}
 	}
+
 	if looks == 0 || looks > 200 {
 		t.Fatalf("%d looks at something an hour away", looks)
 	}
@@ -145,12 +153,14 @@ func TestGate(t *testing.T) {
 			t.Fatalf("connection %d: %v", i, why)
 		}
 	}
+
 	if why, ok := g.tryAddConn(a, now); ok || why != refuseAddr {
 		t.Fatalf("the sixth: %v %v", why, ok)
 	}
 	if _, ok := g.tryAddConn(netip.MustParseAddr("192.0.2.2"), now); !ok {
 		t.Fatal("another address pays for it")
 	}
+
 	g.removeConn(a)
 	if _, ok := g.tryAddConn(a, now); !ok {
 		t.Fatal("after one left")
@@ -161,6 +171,7 @@ func TestGate(t *testing.T) {
 	if why, ok := g.tryAddConn(a, now); ok || why != refuseAddrRate {
 		t.Fatalf("the eleventh in a second: %v %v", why, ok)
 	}
+
 	v6 := netip.MustParseAddr("2001:db8::1")
 	for range 5 {
 		g.tryAddConn(v6, now)
@@ -168,6 +179,7 @@ func TestGate(t *testing.T) {
 	if _, ok := g.tryAddConn(netip.MustParseAddr("2001:db8::2"), now); ok {
 		t.Fatal("the same /64 is the same client")
 	}
+
 	for _, free := range []string{"127.0.0.1", "127.9.9.9", "::1"} {
 		for range 100 {
 			if _, ok := g.tryAddConn(netip.MustParseAddr(free), now); !ok {
@@ -175,10 +187,12 @@ func TestGate(t *testing.T) {
 			}
 		}
 	}
+
 	for range 5 {
 		g.removeConn(a)
 		g.removeConn(v6)
 	}
+
 	g.removeConn(netip.MustParseAddr("192.0.2.2"))
 	g.tryAddConn(netip.MustParseAddr("198.51.100.1"), now+int64(time.Minute))
 	if len(g.addrs) != 1 {
@@ -193,6 +207,7 @@ func TestEnumsAndMetricsAgree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	series := map[string]int{}
 	for _, f := range families {
 		series[f.GetName()] = len(f.GetMetric())
@@ -200,15 +215,18 @@ func TestEnumsAndMetricsAgree(t *testing.T) {
 			t.Errorf("name %s", f.GetName())
 		}
 	}
+
 	for name, n := range map[string]int{"closed_total": len(reasons), "dropped_total": int(numDropReasons),
 		"refused_total": int(numRefusalReasons)} {
 		if got := series["gamed_listener_"+name]; got != n {
 			t.Errorf("%s has %d series at the start, the enum %d values", name, got, n)
 		}
 	}
+
 	if problems, err := promlint.NewWithMetricFamilies(families).Lint(); err != nil || len(problems) > 0 {
 		t.Errorf("lint: %v %v", problems, err)
 	}
+
 	for _, c := range protocol.Codes() {
 		r := reasonOf(c)
 		if r != ReasonOther && string(r) != string(c) {
@@ -228,8 +246,10 @@ func TestOptions(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	o := Options{Addr: "x"}
-	if o.applyDefaults(); o.Rate != 0 || o.HelloTimeout != 5*time.Second || o.MaxConns < 1 || o.Logger == nil {
+	o.applyDefaults()
+	if o.Rate != 0 || o.HelloTimeout != 5*time.Second || o.MaxConns < 1 || o.Logger == nil {
 		t.Errorf("completed to %+v", o)
 	}
 }

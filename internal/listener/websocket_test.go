@@ -25,7 +25,8 @@ const deflateOffer = "Sec-WebSocket-Extensions: permessage-deflate; client_max_w
 
 // handleWebSocketFrame returns a frame as clients send it.
 func webFrame(first byte, payload string) []byte {
-	mask, b := [4]byte{1, 2, 0xfe, 0x80}, []byte(payload)
+	mask := [4]byte{1, 2, 0xfe, 0x80}
+	b := []byte(payload)
 	ws.Cipher(b, mask, 0)
 	head := appendWebSocketFrame(nil, 0, false, b)
 	head = head[:len(head)-len(b)]
@@ -123,6 +124,7 @@ func TestWebSocket(t *testing.T) {
 		p.send(webFrame(webPong, ""), webFrame(webText, `[9]`))
 		p.expectClose(ws.StatusNormalClosure, "")
 	})
+
 	t.Run("msgpack", func(t *testing.T) {
 		h := newEcho()
 		p := browse(t, start(t, h, nil))
@@ -130,17 +132,20 @@ func TestWebSocket(t *testing.T) {
 		if w, ok := protocol.ParseWelcome([]byte(p.message(webBinary))); !ok || w.Player != "ann" {
 			t.Fatalf("%+v %v", w, ok)
 		}
+
 		long := strings.Repeat("x", 60_000)
 		for i, text := range []string{"", "short", strings.Repeat("y", 200), long} {
 			p.send(webFrame(webBinary, body(call(uint64(i+1), text))))
 			p.expectMessage(webBinary, body(protocol.AppendReply(nil, uint64(i+1), protocol.AppendStr(nil, text))))
 		}
+
 		p.send(webFrame(webClose, "\x03\xe9bye"))
 		p.expectClose(ws.StatusGoingAway, "")
 		if r := h.reason(t); r != ReasonPeer {
 			t.Fatal(r)
 		}
 	})
+
 	t.Run("compressed", func(t *testing.T) {
 		p := browse(t, start(t, newEcho(), nil), deflateOffer)
 		p.send(webFrame(webText|webRsv1, small(webHello)))
@@ -168,6 +173,7 @@ func TestASmallWindow(t *testing.T) {
 	for i := range 600 {
 		fmt.Fprint(&far, i*i)
 	}
+
 	text := strings.Repeat(far.String(), 4)
 	p.send(webFrame(webText, `[3,1,"echo:","e","`+text+`"]`))
 	packed := p.message(webText | webRsv1)
@@ -187,11 +193,13 @@ func TestWebSocketInPieces(t *testing.T) {
 	for _, b := range []byte(webHello) {
 		all = append(all, webFrame(webMore, string(b))...)
 	}
+
 	all = append(append(all, webFrame(webPing, "x")...), webFrame(webFin, "")...)
 	all = append(append(all, webFrame(webText&^webFin, `[3,1,"ec`)...), webFrame(webFin, `ho:","e","x"]`)...)
 	for i := range all {
 		p.send(all[i : i+1])
 	}
+
 	var texts, pongs []string
 	for range 3 {
 		f, err := ws.ReadFrame(p.r)
@@ -204,6 +212,7 @@ func TestWebSocketInPieces(t *testing.T) {
 			texts = append(texts, string(f.Payload))
 		}
 	}
+
 	if len(pongs) != 1 || pongs[0] != "x" || !strings.HasPrefix(texts[0], webWelcome) || texts[1] != `[4,1,"ok","x"]` {
 		t.Fatalf("%q %q", texts, pongs)
 	}
@@ -279,6 +288,7 @@ func TestWebRequests(t *testing.T) {
 			for b := c.request; len(b) > 0; b = b[min(len(b), 61):] {
 				p.send(b[:min(len(b), 61)])
 			}
+
 			r, err := http.ReadResponse(p.r, nil)
 			if err != nil || r.StatusCode != c.status {
 				t.Fatalf("%+v %v, want %d", r, err, c.status)
@@ -302,10 +312,12 @@ func TestWebGoaway(t *testing.T) {
 	p := browse(t, s)
 	p.webHello()
 	h.only(t).Goaway(protocol.CodeDraining, "go", 5)
+
 	scheme := "ws"
 	if underTest != nil {
 		scheme = "wss"
 	}
+
 	p.expectMessage(webText, `[8,{"code":"draining","reason":"go","retry_ms":5,"addrs":["`+scheme+`://10.0.0.2:7300"]}]`)
 	p.expectClose(ws.StatusGoingAway, "draining")
 }

@@ -48,6 +48,7 @@ func TestAStuckReaderBlocksNobody(t *testing.T) {
 		w := NewWriter(r)
 		fmt.Fprintln(w, "first")
 		synctest.Wait() // if the writer took its first batch later, the queue would fill twice, and the log would have two gaps
+
 		line := strings.Repeat("x", 1023) + "\n"
 		const fit, dropped = maxQueueBytes / 1024, 4000
 		for range fit + dropped { // the test hangs here if Write waits
@@ -55,13 +56,16 @@ func TestAStuckReaderBlocksNobody(t *testing.T) {
 				t.Fatal(n, err)
 			}
 		}
+
 		if d := w.Dropped(); d != dropped {
 			t.Errorf("%d lines dropped, want %d", d, dropped)
 		}
+
 		close(r.stuck)
 		synctest.Wait()
 		fmt.Fprintln(w, "last")
 		w.Close(10 * time.Second)
+
 		if got := r.String(); !strings.HasPrefix(got, "first\n") || !strings.HasSuffix(got, "last\n") ||
 			!strings.Contains(got, fmt.Sprintf("gamed: %d log lines were dropped here", dropped)) {
 			t.Errorf("the log begins %.20q and ends %q", got, got[max(0, len(got)-120):])
@@ -98,6 +102,7 @@ func TestRareSaysHowManyItLeftOut(t *testing.T) {
 		for range 101 {
 			r.Warn("a", "bad thing")
 		}
+
 		r.Warn("b", "other thing")
 		time.Sleep(ThrottleInterval)
 		r.Warn("a", "bad thing")

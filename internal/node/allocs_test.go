@@ -36,6 +36,7 @@ func newAsker(t testing.TB, nodes ...*running) *asker {
 			name = s
 		}
 	}
+
 	a := &asker{raw: rawDial(t, nodes[0], protocol.Hello{Name: name}), in: make([]byte, 64<<10)}
 	if err := a.c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
@@ -55,12 +56,14 @@ func (a *asker) ask() {
 		a.ref++
 		a.out = protocol.AppendCall(a.out, a.ref, echo.Topic, "e", payload)
 	}
+
 	a.write(a.out)
 	for have, at, frames := 0, 0, 0; frames < depth; {
 		n, err := a.c.Read(a.in[have:])
 		if err != nil {
 			a.t.Fatal(err)
 		}
+
 		have += n
 		for have-at >= protocol.LengthSize {
 			end := at + protocol.LengthSize + int(binary.BigEndian.Uint32(a.in[at:]))

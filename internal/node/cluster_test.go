@@ -35,12 +35,15 @@ func dial(t testing.TB, name string, nodes ...*running) *gambler {
 		defer p.mu.Unlock()
 		p.faults = append(p.faults, name+": "+fmt.Sprintf(format, args...))
 	}
+
 	var addrs []string
 	for _, n := range nodes {
 		addrs = append(addrs, n.Addrs().Players)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 	defer cancel()
+
 	first := true
 	c, err := client.Dial(ctx, addrs, client.Options{Name: name,
 		OnPush: func(x client.Push) {
@@ -63,6 +66,7 @@ func dial(t testing.TB, name string, nodes ...*running) *gambler {
 	if err != nil {
 		t.Fatalf("%s: %v", name, err)
 	}
+
 	p.Client = c
 	t.Cleanup(func() { _ = c.Close() })
 	return p
@@ -90,6 +94,7 @@ func (p *gambler) hears(want []string) {
 			p.wellTreated()
 		}
 	}()
+
 	testkit.Await(p.t, fmt.Sprintf("%s to hear %d texts", p.Player(), len(want)), func() bool {
 		return len(p.said()) >= len(want)
 	})
@@ -150,6 +155,7 @@ func named(t *testing.T, key func(name string) string, owner, copyNode *running)
 			return name
 		}
 	}
+
 	t.Fatal("no such name")
 	return ""
 }
@@ -164,6 +170,7 @@ func TestALoginAtAnotherNodeReplacesTheFirst(t *testing.T) {
 	if !two.welcome.Resumed {
 		t.Fatal("not resumed")
 	}
+
 	for {
 		body, err := one.read()
 		if err != nil {
@@ -176,6 +183,7 @@ func TestALoginAtAnotherNodeReplacesTheFirst(t *testing.T) {
 			break
 		}
 	}
+
 	if r, _ := two.call(1, "bank:", "deposit", part.NewMap().Int("amount", 1).Payload()); r.Status != protocol.CodeOK {
 		t.Fatalf("deposit: %s", r.Status)
 	}

@@ -31,6 +31,7 @@ func lockRows(t testing.TB, url, rows string) (unlock func()) {
 	out, outErr := psql.StdoutPipe()
 	testkit.Must(t, errors.Join(inErr, outErr, psql.Start()))
 	fmt.Fprintf(in, "BEGIN; SELECT count(*) FROM (SELECT FROM %s FOR UPDATE) locked;\n", rows)
+
 	count := 0
 	if _, err := fmt.Fscan(out, &count); count == 0 {
 		t.Fatalf("no row of %s is locked: %v", rows, err)
@@ -52,6 +53,7 @@ func TestAFailoverToAStandbyThatLags(t *testing.T) {
 	if err != nil || s.Migrate(t.Context(), nil) != nil || s.Close() != nil {
 		t.Fatal("no tables:", err)
 	}
+
 	standby := primary.Standby(t) // it lacks even the claim
 	n := startCluster(t, 1, func(c *config.Config) {
 		c.Store = strings.Replace(url, primary.Addr(), standby.Addr()+","+primary.Addr(), 1)
@@ -65,6 +67,7 @@ func TestAFailoverToAStandbyThatLags(t *testing.T) {
 	standby.SQL(t, url, "SELECT pg_promote()")
 	testkit.Await(t, "Ann to be written again", func() bool { return want != "" && stored(t, standby, url, "ann") == want })
 	testkit.Await(t, "a deposit", func() bool { return bob.deposit(1).Status == protocol.CodeOK })
+
 	if !n.reports("went back") {
 		t.Errorf("operators are told %q", n.degradedWhy())
 	}
@@ -75,6 +78,7 @@ func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
+
 	url := db.URL(t)
 	n := startCluster(t, 1, func(c *config.Config) { c.Store = db.Pooled(t, url) })[0]
 	bob := dial(t, "bob", n)
@@ -107,10 +111,12 @@ func TestTheLeastRightsAndANewPassword(t *testing.T) {
 	testkit.Must(t, os.WriteFile(db.SQL(t, "postgres", "SHOW hba_file"), []byte(askPasswords), 0o600))
 	db.Stop(t)
 	db.Start(t)
+
 	s, err := postgres.Open(owner)
 	if err != nil || s.Migrate(t.Context(), []string{"app"}) != nil || s.Close() != nil {
 		t.Fatal("no tables:", err)
 	}
+
 	first := startCluster(t, 1, func(c *config.Config) { c.Store = strings.Replace(owner, "gamed@", "app:new@", 1) })[0]
 	dial(t, "ann", first).deposit(1)
 
@@ -120,6 +126,7 @@ func TestTheLeastRightsAndANewPassword(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	setPassword("old")
 	second := start(t, "n2", func(c *config.Config) {
 		c.Store, c.Join = strings.Replace(owner, "gamed@", "app@", 1)+"&passfile="+file, []string{first.Addrs().Gossip}

@@ -36,6 +36,7 @@ func (p *purse) Call(c *part.Context, m *part.Message) {
 		c.Forward()
 		return
 	}
+
 	switch n := f.IntOr("n", 0); m.Event {
 	case "give":
 		p.coins -= n
@@ -43,7 +44,8 @@ func (p *purse) Call(c *part.Context, m *part.Message) {
 		c.Deliver(part.Address{Player: f.Text("player"), Topic: f.Text("topic")}, "take", part.NewMap().Int("n", n))
 	case "take":
 		p.coins += n
-		if c.Changed(); n%5 == 0 {
+		c.Changed()
+		if n%5 == 0 {
 			c.Fail(protocol.CodeForbidden, "no fives")
 		}
 	}
@@ -99,7 +101,8 @@ func (f *fair) open() {
 // give makes a player, or a room, give coins to another one.
 func (f *fair) give(p *gambler, r *rand.Rand) {
 	topic := func() string { return fmt.Sprint("gifts:", r.IntN(3)) }
-	from, to := part.Address{Player: p.Player(), Topic: topic()}, part.Address{Player: f.players[r.IntN(len(f.players))].Player(),
+	from := part.Address{Player: p.Player(), Topic: topic()}
+	to := part.Address{Player: f.players[r.IntN(len(f.players))].Player(),
 		Topic: topic()}
 	room := int64(r.IntN(2))
 	if room == 1 {
@@ -108,11 +111,14 @@ func (f *fair) give(p *gambler, r *rand.Rand) {
 	if r.IntN(2) == 0 {
 		to.Player = ""
 	}
+
 	n := 1 + r.Int64N(9)
 	_, err := p.try(from.Topic, "give", part.NewMap().Int("n", n).Int("room", room).Text("player", to.Player).Text("topic", to.Topic))
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.gifts++; err != nil {
+
+	f.gifts++
+	if err != nil {
 		f.errs = append(f.errs, fmt.Errorf("%v gives %v: %w", from, to, err))
 	} else if n%5 != 0 {
 		f.want[from] -= n
@@ -136,6 +142,7 @@ func (f *fair) close(nodes []*running) {
 	for _, err := range f.errs {
 		f.t.Error(err)
 	}
+
 	got := map[part.Address]int64{}
 	deadline := time.Now().Add(20 * time.Second)
 	for who, want := range f.want {
@@ -147,12 +154,14 @@ func (f *fair) close(nodes []*running) {
 				p = f.players[slices.IndexFunc(f.players, func(p *gambler) bool { return p.Player() == who.Player })]
 			}
 			fields := p.call(who.Topic, "coins", payload)
-			if got[who] = fields.Int("coins"); got[who] == want || time.Now().After(deadline) {
+			got[who] = fields.Int("coins")
+			if got[who] == want || time.Now().After(deadline) {
 				break
 			}
 			<-time.After(10 * time.Millisecond)
 		}
 	}
+
 	if !maps.Equal(got, f.want) {
 		for who, want := range f.want {
 			if got[who] != want {
@@ -175,11 +184,13 @@ func TestGiftsArriveOnce(t *testing.T) {
 	join := func(name string) {
 		nodes = append(nodes, start(t, name, func(c *config.Config) { c.Join = []string{steady.Addrs().Gossip} }))
 	}
+
 	leave := func(i int, how func(n *running)) {
 		how(nodes[i])
 		nodes = slices.Delete(nodes, i, i+1)
 		leftWith(t, nodes)
 	}
+
 	f.more(300)
 	leave(1, func(n *running) { n.Kill() })
 	f.more(300)
@@ -187,6 +198,7 @@ func TestGiftsArriveOnce(t *testing.T) {
 	f.more(300)
 	leave(1, func(n *running) { n.stop() })
 	f.more(300)
+
 	for i, end := 6, time.Now().Add(tier.SoakTime()); time.Now().Before(end) && !t.Failed(); i++ {
 		leftWith(t, nodes)
 		filled(t, nodes)
@@ -213,17 +225,20 @@ func TestGiftsSurviveARestartOfAll(t *testing.T) {
 	f.more(300)
 	close(f.stop)
 	f.wg.Wait()
+
 	for _, n := range nodes {
 		n.stop()
 	}
 	for _, n := range nodes {
 		n.end(t)
 	}
+
 	nodes = startCluster(t, 3, onDisk)
 	for i, p := range f.players {
 		_ = p.Close()
 		f.players[i] = dial(t, p.Player(), nodes...)
 	}
+
 	f.stop = make(chan struct{})
 	f.open()
 	f.more(100)
@@ -233,7 +248,8 @@ func TestGiftsSurviveARestartOfAll(t *testing.T) {
 // A backup relies on this: while a node holds messages back, none is executed, and none is lost.
 func TestHeldDeliversWait(t *testing.T) {
 	n := startCluster(t, 1, nil)[0]
-	ann, bob := dial(t, "ann", n), dial(t, "bob", n)
+	ann := dial(t, "ann", n)
+	bob := dial(t, "bob", n)
 	balance := func() int64 {
 		fields := bob.call("bank:", "balance", nil)
 		return fields.Int("balance")
@@ -241,9 +257,12 @@ func TestHeldDeliversWait(t *testing.T) {
 	ann.deposit(5)
 	release := n.core.HoldDelivers()
 	ann.call("bank:", "transfer", part.NewMap().Text("to", "bob").Int("amount", 5))
-	if ann.deposit(1); balance() != 0 { // after Ann's next call, the transfer has been sent
+	ann.deposit(1)
+
+	if balance() != 0 { // after Ann's next call, the transfer has been sent
 		t.Error("a transfer has arrived while it should wait")
 	}
+
 	release()
 	testkit.Await(t, "the transfer", func() bool { return balance() == 5 })
 }

@@ -29,14 +29,17 @@ func TestAKilledOwner(t *testing.T) {
 	ann.call(room, "join", nil)
 	host.call(room, "join", nil)
 	session := ann.Session()
+
 	if got := ann.deposit(7); got != 7 {
 		t.Fatalf("balance %d", got)
 	}
+
 	var want []string
 	for i := range 5 {
 		host.say(room, fmt.Sprint("before ", i))
 		want = append(want, fmt.Sprint("before ", i))
 	}
+
 	nodes[1].Kill()
 	for i := range 5 { // while another node takes over
 		host.say(room, fmt.Sprint("after ", i))
@@ -45,6 +48,7 @@ func TestAKilledOwner(t *testing.T) {
 	if got := ann.deposit(3); got != 10 {
 		t.Fatalf("balance %d", got)
 	}
+
 	ann.hears(want)
 	host.hears(want)
 	f := ann.call(room, "who", nil)
@@ -65,6 +69,7 @@ func TestDegradedIsToldToAll(t *testing.T) {
 	for _, owner := range nodes {
 		players = append(players, dial(t, named(t, playerKey, owner, nil), nodes[0]))
 	}
+
 	said := func(want ...bool) {
 		t.Helper()
 		for i, p := range players {
@@ -82,6 +87,7 @@ func TestDegradedIsToldToAll(t *testing.T) {
 			})
 		}
 	}
+
 	nodes[1].Kill()
 	said(true)
 	testkit.Await(t, "the dead node to be given up", func() bool {
@@ -105,6 +111,7 @@ func TestAKilledGateway(t *testing.T) {
 	testkit.Await(t, "ann to come back", func() bool { return ann.Stats().Connects > 1 })
 	bob.say(room, "3")
 	ann.hears([]string{"1", "2", "3"})
+
 	if ann.Session() != session {
 		t.Fatal("a new session")
 	}
@@ -147,6 +154,7 @@ func startLoad(t *testing.T, players int, nodes ...*running) *load {
 		at := append(append([]*running{}, nodes[i%len(nodes):]...), nodes[:i%len(nodes)]...)
 		l.players = append(l.players, dial(t, fmt.Sprintf("load%d", i), at...))
 	}
+
 	for i, p := range l.players {
 		l.wg.Go(func() {
 			for {
@@ -155,6 +163,7 @@ func startLoad(t *testing.T, players int, nodes ...*running) *load {
 					return
 				default:
 				}
+
 				f, err := p.try("bank:", "deposit", part.NewMap().Int("amount", 1))
 				if err != nil {
 					if len(l.errs) == 0 {
@@ -163,6 +172,7 @@ func startLoad(t *testing.T, players int, nodes ...*running) *load {
 					l.errs <- fmt.Errorf("%s after %d deposits: %w", p.Player(), l.acked[i].Load(), err)
 					return
 				}
+
 				if got, want := f.Int("balance"), l.acked[i].Add(1); got != want {
 					l.errs <- fmt.Errorf("%s: balance %d after %d deposits", p.Player(), got, want)
 					return
@@ -180,6 +190,7 @@ func (l *load) more(n int64) {
 	for i := range start {
 		start[i] = l.acked[i].Load()
 	}
+
 	testkit.Await(l.t, "deposits of all", func() bool {
 		if len(l.errs) > 0 {
 			l.t.Fatal(<-l.errs)
@@ -198,6 +209,7 @@ func (l *load) judge() {
 	l.t.Helper()
 	close(l.stop)
 	l.wg.Wait()
+
 	for i, p := range l.players {
 		f := p.call("bank:", "balance", nil)
 		if got, want := f.Int("balance"), l.acked[i].Load(); got != want {
@@ -205,6 +217,7 @@ func (l *load) judge() {
 		}
 		p.wellTreated()
 	}
+
 	select {
 	case err := <-l.errs:
 		l.t.Error(err)
@@ -221,6 +234,7 @@ func TestANodeJoinsUnderLoad(t *testing.T) {
 	testkit.Await(t, "the new node to own something", func() bool { return agreed(nodes, 3) && late.owns() > 200 })
 	l.more(20)
 	l.judge()
+
 	if late.core.Players.Metrics.Live() == 0 {
 		t.Fatal("no player moved")
 	}
@@ -242,6 +256,7 @@ func TestANodeLeavesUnderLoad(t *testing.T) {
 	l := startLoad(t, 40, nodes[0], nodes[2])
 	l.more(20)
 	nodes[1].stop()
+
 	select {
 	case err := <-nodes[1].done:
 		if err != nil {
@@ -250,9 +265,11 @@ func TestANodeLeavesUnderLoad(t *testing.T) {
 	case <-time.After(testkit.Timeout):
 		t.Fatal("it does not end")
 	}
+
 	leftWith(t, []*running{nodes[0], nodes[2]})
 	l.more(20)
 	l.judge()
+
 	for _, p := range l.players {
 		if p.Stats().Connects != 1 {
 			t.Fatalf("a socket on another node was closed: %+v", p.Stats())
@@ -269,6 +286,7 @@ func TestAGatewayLeavesUnderLoad(t *testing.T) {
 	leftWith(t, []*running{nodes[0], nodes[2]})
 	l.more(20)
 	l.judge()
+
 	if err := <-nodes[1].done; err != nil {
 		t.Fatalf("it ended with %v", err)
 	}
@@ -281,11 +299,13 @@ func TestComingsAndGoings(t *testing.T) {
 	l := startLoad(t, 30, steady)
 	l.nodes = &nodes
 	l.more(5)
+
 	add := func(name string) *running {
 		n := start(t, name, func(c *config.Config) { c.Join = []string{steady.Addrs().Gossip} })
 		nodes = append(nodes, n)
 		return n
 	}
+
 	drop := func(n *running) {
 		nodes = slices.DeleteFunc(nodes, func(o *running) bool { return o == n })
 	}
@@ -298,6 +318,7 @@ func TestComingsAndGoings(t *testing.T) {
 			}
 		}
 	}()
+
 	settled := func() {
 		t.Helper()
 		leftWith(t, nodes)
@@ -324,15 +345,18 @@ func TestComingsAndGoings(t *testing.T) {
 	three.stop() // it leaves while others join
 	drop(three)
 	settled()
+
 	if err := <-three.done; err != nil {
 		t.Fatalf("n3 ended with %v", err)
 	}
+
 	seven := add("n7")
 	testkit.Await(t, "n7 to be given something", owning(seven, 1))
 	five.stop()
 	drop(five)
 	settled()
 	l.judge()
+
 	if s := l.players[0].Stats(); s.Connects != 1 || s.Sessions != 1 {
 		t.Fatalf("the steady node's sockets did not stay open: %+v", s)
 	}

@@ -22,13 +22,19 @@ import (
 func startWith(t *testing.T, extra ...part.Game) *running {
 	t.Helper()
 	cfg := config.Default()
-	cfg.Node, cfg.RateLimit = "n1", 0
-	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Node = "n1"
+	cfg.RateLimit = 0
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Mesh = "127.0.0.1:0"
+	cfg.Gossip = "127.0.0.1:0"
+	cfg.Admin = "127.0.0.1:0"
+
 	n, err := New(Options{Config: cfg, Games: append(catalog.Of(games.All()...), extra...), Version: "test",
 		Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &running{Node: n, name: cfg.Node, done: make(chan error, 1)}
 	go func() { r.done <- n.Run(context.Background()) }()
 	t.Cleanup(func() { n.Kill(); <-r.done })
@@ -73,6 +79,7 @@ func (n *naive) Call(c *part.Context, m *part.Message) {
 	if c.Me.Player == "" {
 		push = func(event string, v any) { c.Broadcast(event, v) }
 	}
+
 	switch tiles := part.NewMap().Raw("tiles", part.PayloadOf(make([]int64, 64*64))); m.Event {
 	case "join":
 		c.Join()
@@ -136,18 +143,21 @@ func TestPushesAndSharedValuesReachOnlyTheirReceivers(t *testing.T) {
 				c.Broadcast("last", nil)
 				return game.None{}, nil
 			}))}
+
 	n := startWith(t, catalog.Of(teams)...)
 	players := map[string]*caller{}
 	for name, colour := range map[string]string{"ann": "red", "bob": "red", "cat": "blue"} {
 		players[name] = &caller{raw: rawDial(t, n, protocol.Hello{Name: name})}
 		players[name].want(protocol.CodeOK, "teams:", "join", part.PayloadOf(team{colour}))
 	}
+
 	players["ann"].want(protocol.CodeOK, "teams:", "go", nil)
 	for name, want := range map[string]string{"ann": "first red last", "bob": "first red mates last", "cat": "first whisper last"} {
 		if got := players[name].eventsUntil("last"); got != want {
 			t.Errorf("%s got %q, want %q", name, got, want)
 		}
 	}
+
 	players["bob"].want(protocol.CodeOK, "teams:", "leave", nil)
 	for name, want := range map[string]string{"cat": "red", "bob": ""} {
 		if got := players[name].want(protocol.CodeOK, "teams:", "shared", nil).Text("team"); got != want {
@@ -166,14 +176,17 @@ func TestInventedNamesLeaveLittleBehind(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int(m.HeapAlloc)
 	}
+
 	bad := &caller{raw: rawDial(t, n, protocol.Hello{Name: "bad"})}
 	bad.want(protocol.CodeOK, "bank:", "deposit", part.NewMap().Int("amount", names).Payload())
 	before := heap()
+
 	for i := range names {
 		name := "nobody-" + strconv.Itoa(i)
 		bad.want(protocol.CodeForbidden, "chat:"+name, "who", nil)
 		bad.want(protocol.CodeOK, "bank:", "transfer", part.NewMap().Text("to", name).Int("amount", 1).Payload())
 	}
+
 	testkit.Await(t, "the money is back and the entities are gone", func() bool {
 		entities, _ := n.core.Workers.Entities()
 		return entities < 2*bank.MaxOpened && bad.want(protocol.CodeOK, "bank:", "balance", nil).Int("balance") > names-2*bank.MaxOpened

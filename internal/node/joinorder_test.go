@@ -22,6 +22,7 @@ func TestAClientNeverSortsAStream(t *testing.T) {
 			names = append(names, fmt.Sprint("p", i))
 		}
 	}
+
 	bob := rawDial(t, nodes[0], protocol.Hello{Name: "bob"})
 	bob.call(1, topic, "join", nil)
 	var stop atomic.Bool
@@ -39,6 +40,7 @@ func TestAClientNeverSortsAStream(t *testing.T) {
 		}
 		spoke <- ref
 	}()
+
 	var ann *raw
 	follow := func(from uint64) uint64 {
 		t.Helper()
@@ -58,7 +60,9 @@ func TestAClientNeverSortsAStream(t *testing.T) {
 		}
 		return from
 	}
-	last, name := uint64(0), ""
+
+	last := uint64(0)
+	name := ""
 	for _, name = range names {
 		ann = rawDial(t, nodes[0], protocol.Hello{Name: name})
 		r, _ := ann.call(1, topic, "join", nil)
@@ -68,6 +72,7 @@ func TestAClientNeverSortsAStream(t *testing.T) {
 		f := part.Payload(r.Payload).Fields()
 		last = follow(uint64(f.Int("offset")))
 	}
+
 	_ = ann.c.Close()
 	for range 10 { // the client resumes without saying what it has seen, so it has missed something
 		session := ann.welcome.Session
@@ -86,6 +91,7 @@ func TestAClientNeverSortsAStream(t *testing.T) {
 		last = follow(p.Offset)
 		_ = ann.c.Close()
 	}
+
 	stop.Store(true)
 	t.Logf("%d messages", <-spoke)
 }

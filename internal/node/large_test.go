@@ -38,6 +38,7 @@ func membersOf(n *running, room string) (count int) {
 	if !ok {
 		return 0
 	}
+
 	for name := range whole {
 		if strings.HasPrefix(name, "m/") {
 			count++
@@ -57,7 +58,10 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	before, peak, stop := m.HeapAlloc, atomic.Uint64{}, make(chan struct{})
+	before := m.HeapAlloc
+
+	peak := atomic.Uint64{}
+	stop := make(chan struct{})
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
@@ -78,6 +82,7 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	if err := nodes[1].core.Workers.Restore(chatKey(id), crowded(members)); err != nil {
 		t.Fatal(err)
 	}
+
 	began := time.Now()
 	ann.call(room, "join", nil)
 	copyNode, _ := firstCopy(nodes[1].router.Table(), partition)
@@ -94,6 +99,7 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	if f := ann.call(room, "who", nil); f.Int("count") != members+1 {
 		t.Fatalf("%d members after the owner was killed", f.Int("count"))
 	}
+
 	t.Logf("served again after %v", time.Since(began).Round(time.Millisecond))
 	leftWith(t, left)
 
@@ -101,6 +107,7 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	if o, _ := heir.router.Table().OwnerOf(partition); o != heir.router.Self() {
 		heir = left[1]
 	}
+
 	began = time.Now()
 	heir.cluster.SetDraining(true)
 	testkit.Await(t, "the room to be given away", func() bool {
@@ -110,9 +117,11 @@ func TestARoomOfAHundredThousand(t *testing.T) {
 	if f := ann.call(room, "who", nil); f.Int("count") != members+1 {
 		t.Fatalf("%d members after a move", f.Int("count"))
 	}
+
 	t.Logf("moved after %v", time.Since(began).Round(time.Millisecond))
 	close(stop)
 	<-watched
+
 	if grown := (peak.Load() - before) >> 20; grown > 400 {
 		t.Fatalf("%d MiB for a room of 8", grown)
 	} else {
@@ -132,6 +141,7 @@ func BenchmarkSaveAMillionMembers(b *testing.B) {
 	if err := errors.Join(<-loaded, n.core.Workers.Restore(key, crowded(1_000_000)), visit()); err != nil {
 		b.Fatal(err)
 	}
+
 	ann := dial(b, "ann", n)
 	ann.call("chat:large", "join", nil)
 	if err := n.core.StoreWriter.Flush(b.Context()); err != nil { // from now on every change is saved at once
@@ -140,6 +150,7 @@ func BenchmarkSaveAMillionMembers(b *testing.B) {
 	if f := ann.call("chat:large", "who", nil); f.Int("count") <= 1_000_000 {
 		b.Fatalf("%d members", f.Int("count"))
 	}
+
 	var longest time.Duration
 	for b.Loop() {
 		ann.call("chat:large", "say", part.NewMap().Text("text", "hi"))

@@ -23,10 +23,12 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 			const speakers = 25 // the texts of one round fit into the history that a room keeps
 			rounds := size(4, 8)
 			nodes := startCluster(t, 2, nil)
-			a, b := nodes[0], nodes[1]
+			a := nodes[0]
+			b := nodes[1]
 			room := "chat:" + named(t, chatKey, b, nil)
 			ear := dial(t, "ear", b)
 			ear.call(room, "join", nil)
+
 			var all []*raw
 			for i := 0; len(all) < speakers; i++ {
 				if name := "p" + strconv.Itoa(i); nodes[owner].router.Owns(shard.PartitionOf(playerKey(name))) {
@@ -35,6 +37,7 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 					all = append(all, s)
 				}
 			}
+
 			say := func(s *raw, n int) {
 				s.write(protocol.AppendCall(nil, uint64(10+n), room, "say", part.NewMap().Text("text", strconv.Itoa(n)).Payload()))
 			}
@@ -46,12 +49,14 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 						a.Cluster().Cut(b.name, false)
 					}
 				}
+
 				testkit.Await(t, "a link", func() bool {
 					return a.router.ToNode(b.router.Self(), envelope.Pack("", &membership.Notice{Topic: "chat:nobody"})) == nil
 				})
 				for _, s := range all {
 					say(s, 2*round+1)
 				}
+
 				for _, s := range all {
 					for range 2 {
 						if r, ok := protocol.ParseReply(s.until(protocol.KindReply)); !ok || r.Status != protocol.CodeOK {
@@ -60,16 +65,19 @@ func TestWordsWhoseLinkBreaks(t *testing.T) {
 					}
 				}
 			}
+
 			testkit.Await(t, "all to be heard", func() bool { return len(ear.said()) >= 2*rounds*speakers })
 			heard := map[string][]int64{}
 			ear.mu.Lock() // a push of another kind may still come
 			defer ear.mu.Unlock()
+
 			for _, x := range ear.pushes {
 				if f := x.Payload.Fields(); x.Event == "said" {
 					n, _ := strconv.ParseInt(f.Text("text"), 10, 64)
 					heard[f.Text("from")] = append(heard[f.Text("from")], n)
 				}
 			}
+
 			for from, list := range heard {
 				if !slices.IsSorted(list) || len(list) != 2*rounds {
 					t.Error(fmt.Sprint(from, " was heard to say ", list))

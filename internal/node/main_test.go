@@ -47,23 +47,31 @@ func startTelling(t testing.TB, name string, log slog.Handler, change func(*conf
 	t.Helper()
 	cfg := config.Default()
 	cfg.Node = name
+
 	// Tests run in parallel. A node may get the port of another test's dead node, and must not be drawn into that cluster.
 	test, _, _ := strings.Cut(t.Name(), "/")
 	cfg.Cluster = fmt.Sprintf("test-%x", crc32.ChecksumIEEE([]byte(test)))
-	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Mesh = "127.0.0.1:0"
+	cfg.Gossip = "127.0.0.1:0"
+	cfg.Admin = "127.0.0.1:0"
 	cfg.RateLimit = 0
 	cfg.DrainTimeout = testkit.Timeout / 2
+
 	if change != nil {
 		change(&cfg)
 	}
+
 	n, err := New(Options{Config: cfg, Games: append(catalog.Of(games.All()...), tower(), vigil(), gifts()), Version: "test",
 		Log: slog.New(log).With("node", name)})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &running{Node: n, name: name, stop: cancel, done: make(chan error, 1)}
 	go func() { r.done <- n.Run(ctx); close(r.done) }()
+
 	t.Cleanup(func() {
 		n.Kill()
 		cancel()
@@ -91,6 +99,7 @@ func startCluster(t testing.TB, n int, change func(*config.Config)) []*running {
 			}
 		}))
 	}
+
 	testkit.Await(t, "one table of all nodes", func() bool { return agreed(nodes, n) })
 	return nodes
 }

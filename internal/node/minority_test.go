@@ -22,6 +22,7 @@ func TestPlayersAreSentAwayOnce(t *testing.T) {
 		{time.Second, false, false}, {1900 * time.Millisecond, false, false}, {2 * time.Second, false, true},
 		{3 * time.Second, false, false}, {4 * time.Second, true, false}, {5 * time.Second, false, false}, {6 * time.Second, false, true},
 	}
+
 	for _, s := range steps {
 		if got := m.shouldDisconnectPlayers(now.Add(s.at), s.held); got != s.away {
 			t.Fatalf("at %v: sent away %v", s.at, got)
@@ -40,10 +41,12 @@ func TestUnderQuorumTheMajorityKeepsItsPlayers(t *testing.T) {
 	mouth := rawDial(t, nodes[2], protocol.Hello{Name: named(t, playerKey, nodes[0], nodes[2])})
 	mouth.call(1, room, "join", nil)
 	done := make(chan error, 1)
+
 	var allowed []protocol.Code
 	if !tier.IsFull() { // the lease lasts 3 s and a call waits for 4 s, so a busy machine may take over too late
 		allowed = append(allowed, protocol.CodeUnavailable)
 	}
+
 	go func() { done <- mouth.speak(room, 1200, allowed...) }()
 	testkit.Await(t, "talk", func() bool { return len(ear.said()) > 300 })
 	cut(true, nodes[1:2], []*running{nodes[0], nodes[2]})
@@ -58,32 +61,38 @@ func TestUnderQuorumTheMajorityKeepsItsPlayers(t *testing.T) {
 func TestUnderQuorumTheMinorityStops(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, 3, func(c *config.Config) { c.Policy = "quorum" })
-	one, rest := nodes[:1], nodes[1:]
+	one := nodes[:1]
+	rest := nodes[1:]
 	name := named(t, playerKey, nodes[0], nodes[1])
 	d := depositor(t, name, nodes[0])
 	d.more(3)
 	filled(t, nodes)
 	cut(true, one, rest)
+
 	for closed := false; !closed; {
 		body, err := d.r.read()
 		if err != nil {
 			t.Fatalf("no goaway: %v", err)
 		}
 		if g, ok := protocol.ParseGoaway(body); ok {
-			if closed = true; g.Code != protocol.CodeUnavailable || g.RetryMS < 0 {
+			closed = true
+			if g.Code != protocol.CodeUnavailable || g.RetryMS < 0 {
 				t.Fatalf("goaway %+v", g)
 			}
 		}
 	}
+
 	if ok, why := nodes[0].Ready(); ok {
 		t.Fatalf("ready: %v", why)
 	}
+
 	apart(t, rest)
 	e := depositor(t, name, nodes[1])
 	e.more(2)
 	if got := balance(t, name, nodes[1]); got != 5 {
 		t.Fatalf("balance %d with the majority", got)
 	}
+
 	cut(false, one, rest)
 	whole(t, nodes)
 	if got := balance(t, name, nodes[0]); got != 5 {

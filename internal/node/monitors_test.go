@@ -52,6 +52,7 @@ func (l *lookout) Call(c *part.Context, m *part.Message) {
 	case "quick", "once", "surely":
 		err = c.Go(m.Event, nil, m.Event)
 	}
+
 	if err != nil {
 		c.Fail(protocol.CodeBusy, "%v", err)
 	}
@@ -151,6 +152,7 @@ func TestMonitorsOfWorkers(t *testing.T) {
 	watch := func(node string, worker int64) {
 		zoe.call("tower:", "worker", part.NewMap().Text("node", node).Int("worker", worker))
 	}
+
 	crash := func(n *running) { // crashes worker 1
 		key := playerKey("a")
 		for i := 0; shard.PartitionOf(key)%2 != 1; i++ {
@@ -160,7 +162,9 @@ func TestMonitorsOfWorkers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	here, there := nodes[0].name, nodes[1].name
+
+	here := nodes[0].name
+	there := nodes[1].name
 	var want []string
 	soon := func(ends ...string) { // before the monitor would ask again by itself
 		t.Helper()
@@ -170,6 +174,7 @@ func TestMonitorsOfWorkers(t *testing.T) {
 		}
 		zoe.told(want...)
 	}
+
 	watch(there, 0)
 	watch(here, 1)
 	watch(there, 1)
@@ -223,6 +228,7 @@ func TestAnEntityInQuarantineIsDownElsewhere(t *testing.T) {
 	zoe.watch("player", ann.Player())
 	zoe.watch("player", "nobody")
 	zoe.told("nobody noproc") // when this has come, the question about ann has been answered too
+
 	for range actor.MaxPanics {
 		if err := ann.Cast("tower:", "boom", nil); err != nil {
 			t.Fatal(err)

@@ -14,7 +14,9 @@ import (
 // TestOrderHoldsWhileEverythingMoves: players talk without waiting for answers while partitions move to a new node and back.
 func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
-	rooms, perRoom := size(4, 8), 1200
+	rooms := size(4, 8)
+	perRoom := 1200
+
 	var ears []*gambler
 	var speakers []*raw
 	for i := range rooms {
@@ -26,18 +28,22 @@ func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
 		s.call(1, room, "join", nil)
 		speakers = append(speakers, s)
 	}
+
 	done := make(chan error, rooms)
 	for i, s := range speakers {
 		go func() { done <- s.speak(fmt.Sprint("chat:", i), perRoom) }()
 	}
+
 	late := start(t, "n3", func(c *config.Config) { c.Join = []string{nodes[0].Addrs().Gossip} })
 	testkit.Await(t, "the new node to own something", func() bool { return late.owns() > 0 })
 	late.stop()
+
 	for range rooms {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	var want []string
 	for n := range perRoom {
 		want = append(want, fmt.Sprint(n))
@@ -49,7 +55,8 @@ func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
 
 // speak says the numbers up to n. At most 16 of them have no answer at a time. A status other than ok and allowed is an error.
 func (r *raw) speak(topic string, n int, allowed ...protocol.Code) error {
-	open, next := 0, 0
+	open := 0
+	next := 0
 	for next < n || open > 0 {
 		for next < n && open < 16 {
 			b := protocol.AppendCall(nil, uint64(100+next), topic, "say", part.NewMap().Text("text", fmt.Sprint(next)).Payload())
@@ -59,10 +66,12 @@ func (r *raw) speak(topic string, n int, allowed ...protocol.Code) error {
 			open++
 			next++
 		}
+
 		body, err := r.read()
 		if err != nil {
 			return fmt.Errorf("after %d: %w", next, err)
 		}
+
 		if p, ok := protocol.ParseReply(body); ok {
 			if p.Status != protocol.CodeOK && !slices.Contains(allowed, p.Status) {
 				return fmt.Errorf("say %d: %s %s", p.Ref-100, p.Status, p.Payload)

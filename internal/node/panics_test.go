@@ -31,18 +31,21 @@ func panics(t testing.TB, n *running, times int) (kept []time.Duration) {
 		boom := envelope.Envelope{Kind: envelope.Call, Key: key, Partition: shard.PartitionOf(key), From: bob, Ref: 1, TTL: time.Minute,
 			Topic: "tower:", Event: "boom"}
 		began := time.Now()
+
 		if err := n.core.Workers.Post(&boom); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.core.Workers.WithEntity(bob, func(*shard.Worker, shard.Entity) { next <- time.Now() }); err != nil {
 			t.Fatal(err)
 		}
+
 		if took := (<-next).Sub(began); n.deadLetters() > before {
 			kept = append(kept, took)
 		} else { // the node cannot serve at this moment
 			testkit.Await(t, "the panic", func() bool { return n.deadLetters() > before })
 		}
 	}
+
 	slices.Sort(kept)
 	return kept
 }
@@ -62,7 +65,8 @@ func TestAPanicCostsOthersLittle(t *testing.T) {
 	median := time.Hour
 	for range 10 { // at least one of them should run undisturbed
 		kept := panics(t, n, 200)
-		if median = min(median, kept[len(kept)/2]); median < time.Millisecond {
+		median = min(median, kept[len(kept)/2])
+		if median < time.Millisecond {
 			t.Logf("median %v, longest %v", median, kept[len(kept)-1])
 			return
 		}
@@ -91,10 +95,12 @@ func TestAStormOfPanicsIsToldInShort(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	testkit.Await(t, "1,000 dead letters", func() bool { return n.deadLetters() == 1000 })
 	n.Kill()
 	<-n.done
+
 	if lines := strings.Count(log.String(), "a handler panicked"); lines == 0 || lines > 30 || log.Len() > lines*5000 {
 		t.Errorf("%d lines of %d bytes", lines, log.Len())
 	}

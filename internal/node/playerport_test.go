@@ -56,6 +56,7 @@ func serviceKey(t *testing.T, kid string) (keySet, token string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	encode := base64.RawURLEncoding.EncodeToString
 	signed := encode(fmt.Appendf(nil, `{"alg":"RS256","kid":%q}`, kid)) + "." +
 		encode(fmt.Appendf(nil, `{"sub":"auth0|123","iss":"login","aud":"app","exp":%d}`, time.Now().Add(time.Hour).Unix()))
@@ -76,13 +77,19 @@ func TestALoginServiceRotatesItsKey(t *testing.T) {
 		_, _ = io.WriteString(w, published.Load().(string))
 	}))
 	defer service.Close()
+
 	oldKeys, oldToken := serviceKey(t, "old")
 	newKeys, newToken := serviceKey(t, "new")
 	published.Store(oldKeys)
 	began := time.Now()
+
 	n := startCluster(t, 1, func(c *config.Config) {
-		c.Auth, c.AuthJWKSURL, c.AuthIssuer, c.AuthAudience = "jwt", service.URL, "login", "app"
+		c.Auth = "jwt"
+		c.AuthJWKSURL = service.URL
+		c.AuthIssuer = "login"
+		c.AuthAudience = "app"
 	})[0]
+
 	welcome := `[2,{"player":"` + auth.PlayerOf("auth0|123")
 	wantLogin(t, n, oldToken, welcome)
 	published.Store(newKeys)
@@ -119,9 +126,14 @@ func TestEveryNodeAcceptsAGuest(t *testing.T) {
 	if err := auth.WriteKeys(file, []*auth.Key{key}); err != nil {
 		t.Fatal(err)
 	}
+
 	for mode, keyFile := range map[string]string{"none": "", "jwt": file} {
 		t.Run(mode, func(t *testing.T) {
-			nodes := startCluster(t, 2, func(c *config.Config) { c.Guests, c.Auth, c.AuthKeyFile = true, mode, keyFile })
+			nodes := startCluster(t, 2, func(c *config.Config) {
+				c.Guests = true
+				c.Auth = mode
+				c.AuthKeyFile = keyFile
+			})
 			var guest listener.Guest
 			if _, body := fetch(t, nodes[0], "POST", "/guest"); json.Unmarshal(body, &guest) != nil {
 				t.Fatalf("%s", body)
@@ -159,6 +171,7 @@ func TestPagesAndAdvertisedAddresses(t *testing.T) {
 	if addrs := nodes[0].playerPortAddrsOfPeers(); len(addrs) != 1 || addrs[0] != "wss://play.example.com/game" {
 		t.Errorf("players are told %q", addrs)
 	}
+
 	for _, path := range []string{"/healthz", "/gamed.js", "/duel/", "/config.json"} {
 		testkit.Await(t, path, func() bool {
 			status, body := fetch(t, nodes[0], "GET", path)
@@ -183,15 +196,18 @@ func TestJoinsInOneWrite(t *testing.T) {
 			answers[reply.Status]++
 		}
 	}
+
 	if answers[protocol.CodeOK] != 128 || answers[protocol.CodeForbidden] != 22 {
 		t.Fatal(answers)
 	}
+
 	ann.write(protocol.AppendCall(protocol.AppendCall(nil, 200, "chat:r1", "leave", nil), 201, "chat:other", "join", nil))
 	for range 2 { // as one by one: the room that was left counts for another 10 s
 		if reply, _ := protocol.ParseReply(ann.until(protocol.KindReply)); reply.Ref == 201 && reply.Status != protocol.CodeBusy {
 			t.Errorf("a join right after a leave: %s", reply.Status)
 		}
 	}
+
 	if w := rawDial(t, n, protocol.Hello{Name: "ann", Session: ann.welcome.Session}).welcome; len(w.Missed) != 1+127 {
 		t.Errorf("%d topics after a resume", len(w.Missed)-1)
 	}
@@ -203,6 +219,7 @@ func TestJoinsAndLeavesInOneWrite(t *testing.T) {
 	for ref := range uint64(127) {
 		ann.call(ref+1, fmt.Sprint("chat:r", ref), "join", nil)
 	}
+
 	batch := protocol.AppendCall(protocol.AppendCall(nil, 200, "chat:short", "join", nil), 201, "chat:short", "leave", nil)
 	ann.write(protocol.AppendCall(batch, 202, "chat:next", "join", nil))
 	for range 3 {

@@ -22,7 +22,9 @@ type raw struct {
 // rawDial connects to a node and says HELLO. Like a client it tries again after "unavailable": a store may be slow for a moment.
 func rawDial(t testing.TB, n *running, h protocol.Hello) (r *raw) {
 	t.Helper()
-	h.V, h.HasName = protocol.Version, true
+	h.V = protocol.Version
+	h.HasName = true
+
 	testkit.Await(t, "a welcome", func() bool {
 		c, err := net.DialTimeout("tcp", n.Addrs().Players, testkit.Timeout)
 		testkit.Must(t, err)
@@ -70,6 +72,7 @@ func (r *raw) until(kind protocol.Kind) []byte {
 		if err != nil {
 			r.t.Fatalf("waiting for a frame of kind %d: %v", kind, err)
 		}
+
 		k, _ := protocol.FrameKind(body)
 		if k == protocol.KindPush {
 			p, _ := protocol.ParsePush(body)

@@ -23,22 +23,26 @@ func TestACallRefusedAtTheGatewayIsNeverStale(t *testing.T) {
 	t.Parallel()
 	for story, refuse := range map[string]func(t *testing.T, n *running, r *raw){
 		"its player's worker is busy": func(t *testing.T, n *running, r *raw) {
-			release, isWaiting := make(chan struct{}), new(atomic.Bool)
+			release := make(chan struct{})
+			isWaiting := new(atomic.Bool)
 			if err := n.core.Workers.WithEntity(playerKey("ann"), func(*shard.Worker, shard.Entity) {
 				isWaiting.Store(true)
 				<-release
 			}); err != nil {
 				t.Fatal(err)
 			}
+
 			fill := envelope.Envelope{Kind: envelope.Cast, Key: playerKey("ann"), Partition: shard.PartitionOf(playerKey("ann")), Topic: "echo:"}
 			testkit.Await(t, "the worker to wait", isWaiting.Load)
 			for n.core.Workers.Post(&fill) == nil { // until the mailbox is full
 			}
+
 			for ref := uint64(1); ref <= 3; ref++ {
 				if got := r.deposit(ref); got.Status != protocol.CodeBusy {
 					t.Fatalf("while it is full: %+v", got)
 				}
 			}
+
 			close(release)
 			testkit.Await(t, "it is served again", func() bool { return n.core.Workers.Post(&fill) == nil })
 		},

@@ -16,14 +16,17 @@ import (
 // resumed sessions get what they have missed once.
 func TestHelloWhoseLinkBreaks(t *testing.T) {
 	nodes := startCluster(t, 2, nil)
-	a, b := nodes[0], nodes[1]
+	a := nodes[0]
+	b := nodes[1]
 	topic := "chat:" + named(t, chatKey, b, nil)
+
 	type member struct {
 		*raw
 		name string
 		ref  uint64
 		at   uint64 // offset in the room's stream
 	}
+
 	var members []*member // their entities are on b
 	connect := func(m *member) {
 		c, err := net.DialTimeout("tcp", a.Addrs().Players, 5*time.Second)
@@ -33,6 +36,7 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close() })
 		m.raw = &raw{t: t, c: c, welcome: m.welcome}
 	}
+
 	hello := func(m *member) {
 		h := protocol.Hello{V: protocol.Version, Name: m.name, HasName: true, Session: m.welcome.Session}
 		if m.ref > 0 {
@@ -40,6 +44,7 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 		}
 		m.write(protocol.AppendHello(nil, h))
 	}
+
 	welcome := func(m *member) {
 		w, ok := protocol.ParseWelcome(m.until(protocol.KindWelcome))
 		if !ok || w.Resumed != (m.ref > 0) {
@@ -52,6 +57,7 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 		}
 		m.welcome = w
 	}
+
 	for i := 0; len(members) < size(40, 100); i++ {
 		m := &member{name: "p" + strconv.Itoa(i), raw: &raw{}}
 		if owner, _ := a.router.Table().OwnerOf(shard.PartitionOf(playerKey(m.name))); owner.Name != b.name {
@@ -66,6 +72,7 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 		m.at = uint64(f.Int("offset"))
 		members = append(members, m)
 	}
+
 	speaker := dial(t, "speaker", b)
 	speaker.call(topic, "join", nil)
 	rounds := size(4, 15)
@@ -74,10 +81,12 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 			_ = m.c.Close()
 			connect(m)
 		}
+
 		speaker.say(topic, "missed")
 		for _, m := range members {
 			hello(m)
 		}
+
 		at := time.Now()
 		for i, m := range members {
 			if i == round*len(members)/2/rounds {
@@ -86,6 +95,7 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 			}
 			welcome(m)
 		}
+
 		tier.CheckTime(t, "the last welcome", time.Since(at), 5*time.Second)
 		speaker.say(topic, "heard")
 		for _, m := range members {
@@ -94,7 +104,8 @@ func TestHelloWhoseLinkBreaks(t *testing.T) {
 				if !ok || string(p.Topic) != topic || p.Offset == 0 {
 					continue
 				}
-				if m.at++; p.Offset != m.at {
+				m.at++
+				if p.Offset != m.at {
 					t.Fatalf("%s, round %d: push %d instead of %d", m.name, round, p.Offset, m.at)
 				}
 			}

@@ -29,9 +29,11 @@ func TestSpeakersOutliveTheRoomsHome(t *testing.T) {
 			go func() { done <- mouth.speak(room, texts) }()
 			testkit.Await(t, "talk", func() bool { return len(ear.said()) > texts/4 })
 			nodes[1].Kill()
+
 			if err := <-done; err != nil {
 				t.Fatal(err)
 			}
+
 			var want []string
 			for n := range texts {
 				want = append(want, fmt.Sprint(n))

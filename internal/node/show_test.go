@@ -23,16 +23,20 @@ func TestAShowAcrossASplit(t *testing.T) {
 			t.Run(fmt.Sprint(n, " nodes, for ", split), func(t *testing.T) {
 				t.Parallel()
 				nodes := startCluster(t, n, playsOn)
-				one, rest := nodes[:1], nodes[1:]
+				one := nodes[:1]
+				rest := nodes[1:]
 				players := []*gambler{dial(t, "ann", nodes[0]), dial(t, "bob", nodes[n-1]), dial(t, "cat", nodes[0])}
+
 				show := trivia.Show{Prize: 100, Pause: 1}
 				for range 2 {
 					show.Questions = append(show.Questions, trivia.Question{Text: "?", Choices: []string{"a", "b"}, Seconds: 4})
 				}
+
 				players[0].call("trivia:split", "open", show.Payload())
 				for _, p := range players {
 					p.call("trivia:split", "join", nil)
 				}
+
 				filled(t, nodes)
 				players[0].call("trivia:split", "start", nil)
 				cut(true, one, rest)
@@ -47,6 +51,7 @@ func TestAShowAcrossASplit(t *testing.T) {
 				})
 				names, share := players[0].winners()
 				t.Logf("%q won %d each", names, share)
+
 				for _, name := range names {
 					if got := balance(t, name, nodes[0]); got < share {
 						t.Errorf("%s holds %d of %d", name, got, share)
@@ -64,6 +69,7 @@ func answering(t *testing.T, players []*gambler) {
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	t.Cleanup(cancel)
+
 	for _, p := range players {
 		wg.Go(func() {
 			for answered := int64(0); ctx.Err() == nil; <-time.After(20 * time.Millisecond) {

@@ -46,6 +46,7 @@ func TestTheEndOfASocketIsTold(t *testing.T) {
 	room := "vigil:" + named(t, func(name string) string { return "vigil/" + name }, nodes[0], nodes[2])
 	zoe := dial(t, named(t, playerKey, nodes[2], nil), nodes[3])
 	zoe.call(room, "join", nil)
+
 	heard := func(want ...string) {
 		t.Helper()
 		texts := func() (out []string) {
@@ -59,15 +60,18 @@ func TestTheEndOfASocketIsTold(t *testing.T) {
 			}
 			return out
 		}
+
 		testkit.Await(t, "the room to tell", func() bool { return len(texts()) >= len(want) })
 		if got := texts(); !slices.Equal(got, want) {
 			t.Fatalf("the room told %q, want %q", got, want)
 		}
 	}
+
 	ann := rawDial(t, nodes[3], protocol.Hello{Name: name})
 	if r, _ := ann.call(1, room, "join", nil); r.Status != protocol.CodeOK {
 		t.Fatal(r.Status)
 	}
+
 	_ = ann.c.Close()
 	heard("dropped " + name)
 	nodes[0].Kill()
@@ -75,10 +79,12 @@ func TestTheEndOfASocketIsTold(t *testing.T) {
 	filled(t, nodes[1:])
 	nodes[1].Kill()
 	leftWith(t, nodes[2:])
+
 	back := rawDial(t, nodes[2], protocol.Hello{Name: name, Session: ann.welcome.Session, Seen: []protocol.Seen{{Topic: "", Offset: 0}}})
 	if !back.welcome.Resumed {
 		t.Fatal("not resumed")
 	}
+
 	heard("dropped "+name, "resumed "+name)
 	back.call(2, room, "join", nil)
 	back.write(protocol.AppendBye(nil))

@@ -37,17 +37,23 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
-	n := start(t, "n1", func(c *config.Config) { c.Store, c.Idle = url, time.Second })
+	n := start(t, "n1", func(c *config.Config) {
+		c.Store = url
+		c.Idle = time.Second
+	})
 	testkit.Await(t, "a table", func() bool { return n.router.Table().Term > 0 })
 	dan := dial(t, "dan", n)
 	dan.deposit(7)
 	_ = dan.Close()
-	ann, bob := rawDial(t, n, protocol.Hello{Name: "ann"}), rawDial(t, n, protocol.Hello{Name: "bob"})
+	ann := rawDial(t, n, protocol.Hello{Name: "ann"})
+	bob := rawDial(t, n, protocol.Hello{Name: "bob"})
+
 	deposit := func(ref uint64) (protocol.Code, int64) {
 		r, _ := ann.call(ref, "bank:", "deposit", part.NewMap().Int("amount", 5).Payload())
 		f := part.Payload(r.Payload).Fields()
 		return r.Status, f.IntOr("balance", -1)
 	}
+
 	testkit.Await(t, "the first deposit", func() bool { _, balance := deposit(1); return balance == 5 })
 	if got := db.SQL(t, url, "SELECT count(DISTINCT key) FROM gamed_sections WHERE key = 'player/ann'"); got != "1" {
 		t.Errorf("the deposit was acknowledged, and the database has %s records of it", got)
@@ -59,27 +65,33 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	if code, _ := deposit(2); code != protocol.CodeUnavailable {
 		t.Errorf("a deposit in doubt is answered %s after %v", code, time.Since(began))
 	}
+
 	tier.CheckTime(t, "the answer to a deposit in doubt", time.Since(began), 8*time.Second)
 	if code, _ := deposit(2); code != protocol.CodeUnavailable {
 		t.Errorf("sent again it is answered %s, and the database does not have it", code)
 	}
+
 	began = time.Now()
 	if code, _ := deposit(3); code != protocol.CodeUnavailable {
 		t.Errorf("a deposit while the database hangs is answered %s after %v", code, time.Since(began))
 	}
+
 	tier.CheckTime(t, "the answer to a deposit while the database hangs", time.Since(began), time.Second)
 	for ref := range uint64(100) {
 		if r, _ := bob.call(ref+2, "echo:", "echo", nil); r.Status != protocol.CodeOK {
 			t.Fatalf("echo: %s", r.Status)
 		}
 	}
+
 	tier.CheckTime(t, "100 echoes while the database hangs", time.Since(began), 2*time.Second)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
+
 	if c, err := client.Dial(ctx, []string{n.Addrs().Players}, client.Options{Name: "cyd"}); err == nil {
 		_ = c.Close()
 		t.Error("a player whose account cannot be read was given a new one")
 	}
+
 	testkit.Await(t, "the node to be degraded", n.core.IsDegraded)
 	if len(n.degradedWhy()) == 0 {
 		t.Error("operators are not told")
@@ -90,6 +102,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 	for ref := range map[uint64]bool{2: true, 3: true} {
 		testkit.Await(t, "the deposit", func() bool { code, _ := deposit(ref); return code == protocol.CodeOK })
 	}
+
 	if r, _ := ann.call(9, "bank:", "balance", nil); true {
 		if f := part.Payload(r.Payload).Fields(); f.Int("balance") != 15 {
 			t.Errorf("three deposits of 5 make %d", f.Int("balance"))
@@ -106,6 +119,7 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 		}
 		return !there
 	})
+
 	if f := dial(t, "dan", n).call("bank:", "balance", nil); f.Int("balance") != 7 {
 		t.Errorf("one who was out of memory has %d", f.Int("balance"))
 	}
@@ -118,19 +132,23 @@ func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
 	nodes := startCluster(t, 3, func(c *config.Config) { c.Store = url })
+
 	ann := rawDial(t, nodes[0], protocol.Hello{Name: named(t, playerKey, nodes[1], nodes[2])})
 	deposit := func(ref uint64) (protocol.Code, int64) {
 		r, _ := ann.call(ref, "bank:", "deposit", part.NewMap().Int("amount", 5).Payload())
 		f := part.Payload(r.Payload).Fields()
 		return r.Status, f.IntOr("balance", -1)
 	}
+
 	testkit.Await(t, "the first deposit", func() bool { _, balance := deposit(1); return balance == 5 })
 	db.Pause(t)
 	deposit(2)
 	nodes[1].Kill()
+
 	if code, _ := deposit(2); code != protocol.CodeUnavailable {
 		t.Errorf("a deposit that the database does not have is answered %s", code)
 	}
+
 	db.Resume(t)
 	testkit.Await(t, "the deposit to count once", func() bool { _, balance := deposit(2); return balance == 10 })
 }
@@ -140,12 +158,14 @@ func TestTheLastNodeWarnsOfWhatIsLost(t *testing.T) {
 	var log bytes.Buffer // slog's handler locks it
 	n := startTelling(t, "a", slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}), nil)
 	testkit.Await(t, "a table", func() bool { return n.ownedPartitionCount() == shard.Partitions })
-	ann, bob := dial(t, "ann", n), dial(t, "bob", n)
+	ann := dial(t, "ann", n)
+	bob := dial(t, "bob", n)
 	ann.deposit(1)
 	_ = ann.Close()
 	bob.call("chat:lobby", "join", nil)
 	n.stop()
 	n.end(t)
+
 	if !strings.Contains(log.String(), `(--data-dir keeps it)" node=a players=2 `) {
 		t.Errorf("the log has no warning about 2 players:\n%s", &log)
 	}
@@ -166,7 +186,10 @@ func (w *logWatch) Write(line []byte) (int, error) {
 func TestADrainThatTimesOutWarnsOfWhatIsLost(t *testing.T) {
 	t.Parallel()
 	log := &logWatch{text: `(--data-dir keeps it)" node=a players=1 `}
-	a := startTelling(t, "a", slog.NewTextHandler(log, nil), func(c *config.Config) { c.Expect, c.DrainTimeout = 2, 200*time.Millisecond })
+	a := startTelling(t, "a", slog.NewTextHandler(log, nil), func(c *config.Config) {
+		c.Expect = 2
+		c.DrainTimeout = 200 * time.Millisecond
+	})
 	b := start(t, "b", func(c *config.Config) { c.Expect, c.Join = 2, []string{a.Addrs().Gossip} })
 	testkit.Await(t, "one table", func() bool { return agreed([]*running{a, b}, 2) })
 	a.cluster.Cut("b", true)
@@ -174,6 +197,7 @@ func TestADrainThatTimesOutWarnsOfWhatIsLost(t *testing.T) {
 	testkit.Await(t, "a to go on alone", func() bool { return a.ownedPartitionCount() == shard.Partitions })
 	dial(t, "ann", a).deposit(1)
 	a.stop()
+
 	if err := <-a.done; !strings.Contains(fmt.Sprint(err), "could not be moved") || !log.seen.Load() {
 		t.Errorf("warned of 1 player: %t; the node ended with %v", log.seen.Load(), err)
 	}

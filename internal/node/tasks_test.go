@@ -80,6 +80,7 @@ func TestTasksWhenTheirNodeIsKilled(t *testing.T) {
 	close(w.release)
 	want := []string{"once unavailable", "quick ok", "surely ok"}
 	testkit.Await(t, "what became of them", func() bool { return len(ann.done()) >= len(want) })
+
 	if got := ann.done(); !slices.Equal(got, want) {
 		t.Fatalf("told %q, want %q", got, want)
 	}
@@ -91,7 +92,8 @@ func TestTasksAcrossASplit(t *testing.T) {
 	t.Parallel()
 	w := newWaiting()
 	nodes := startCluster(t, 3, playsOn)
-	one, rest := nodes[:1], nodes[1:]
+	one := nodes[:1]
+	rest := nodes[1:]
 	ann := dial(t, named(t, playerKey, nodes[0], nodes[1]), nodes[0])
 	ann.call("tower:", "surely", nil)
 	filled(t, nodes)
@@ -105,6 +107,7 @@ func TestTasksAcrossASplit(t *testing.T) {
 	testkit.Await(t, "what became of it", func() bool { return len(ann.done()) >= 1 })
 	ann.call("tower:", "quick", nil)
 	testkit.Await(t, "another", func() bool { return slices.Contains(ann.done(), "quick ok") })
+
 	if got := ann.done(); !slices.Equal(got, want) {
 		t.Fatalf("told %q, want %q; begun %d times", got, want, w.begun.Load())
 	}

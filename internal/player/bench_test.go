@@ -59,12 +59,14 @@ func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *r
 	d.Deps = entity.Deps{Games: map[string]*part.Game{g.Name: &g}, Log: slog.New(slog.DiscardHandler),
 		Replica: &replica.Policy{Router: &r.out, Partitions: replicatest.NewPair("", store.InMemory,
 			func(e *envelope.Envelope, n envelope.NodeID) { _ = r.out.ToNode(n, e) }, nil).Owner}}
+
 	l := NewLocal(tally.NewSet(tally.NewGate()))
 	for i := range n {
 		p := New(d, l, envelope.PlayerPrefix+fmt.Sprint("p", i))
 		p.Handle(&r.w, &envelope.Envelope{Kind: envelope.Hello, Key: p.Key, Conn: uint64(i + 1), Node: here})
 		r.players = append(r.players, p)
 	}
+
 	for range 2 * n * (maxCachedReplies/depth + 1) {
 		r.next()
 	}
@@ -82,6 +84,7 @@ func (r *reader) next() {
 		r.ref++
 		r.read = protocol.AppendCall(r.read, r.ref, r.call.Topic, r.call.Event, r.call.Payload)
 	}
+
 	r.out.bytes = 0
 	p.Handle(&r.w, &envelope.Envelope{Kind: envelope.Frames, Key: p.Key, Conn: conn, Payload: r.read})
 	if r.out.bytes < r.depth*len(r.call.Payload) {

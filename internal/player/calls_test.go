@@ -92,6 +92,7 @@ func TestStaleRefs(t *testing.T) {
 		for ref := uint64(10); ref < 10+2*maxCachedReplies; ref += 2 {
 			r.call(1, ref, "solo:", "add", nil)
 		}
+
 		wantN(t, r.call(1, 10, "solo:", "add", nil), 1) // the oldest one kept
 		wantN(t, r.call(1, 1000, "solo:", "add", nil), maxCachedReplies+1)
 		wantCode(t, r.call(1, 10, "solo:", "add", nil), protocol.CodeStaleRef)
@@ -103,6 +104,7 @@ func TestStaleRefs(t *testing.T) {
 		wantN(t, r.call(1, 1000, "solo:", "add", nil), maxCachedReplies+1)     // the first answer
 		wantCode(t, r.call(1, 1000, "solo:", "get", nil), protocol.CodeConflict)
 		wantN(t, r.call(1, 1002, "solo:", "get", nil), maxCachedReplies+3) // refs need not increase
+
 		if h := r.send(1, frames{}.call(9, "solo:", "add", nil)); len(h.replies) != 1 {
 			t.Fatalf("%d replies to a stale ref", len(h.replies))
 		}
@@ -150,10 +152,12 @@ func TestSixtyFourCallsMayBeOpen(t *testing.T) {
 		for ref := uint64(1); ref <= MaxOpenCalls+1; ref++ {
 			f = f.call(ref, "solo:", "wait", nil)
 		}
+
 		h := r.send(1, f)
 		if len(h.replies) != 1 {
 			t.Fatalf("%d replies", len(h.replies))
 		}
+
 		wantCode(t, h.reply(t, MaxOpenCalls+1), protocol.CodeBusy)
 		wantCode(t, r.call(1, 100, "solo:", "get", nil), protocol.CodeBusy)
 		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "release"})
@@ -194,24 +198,29 @@ func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
 		if len(out) != 1 {
 			t.Fatalf("routed %+v", out)
 		}
+
 		e := out[0]
 		if e.Kind != envelope.Call || e.Key != "rooms/a" || e.From != ann || e.Ref != 5 || e.Session != w.Session || e.Conn != 1 ||
 			e.Node != far ||
 			e.Flags&envelope.FlagClient == 0 || e.Event != "say" {
 			t.Fatalf("call to the room: %+v", e)
 		}
+
 		answer := envelope.Envelope{Kind: envelope.Reply, Ref: 5, Flags: envelope.FlagClient, Session: w.Session, FromTopic: "rooms:a",
 			Event: "ok", Payload: part.NewMap().Int("n", 9).Payload()}
 		other := answer
 		other.Session = "another"
 		r.post(other)
+
 		if h := r.conn(1); len(h.replies) != 0 {
 			t.Fatalf("an answer of another session: %+v", h.replies)
 		}
+
 		r.post(answer)
 		h := r.conn(1)
 		wantN(t, h.reply(t, 5), 9)
 		r.post(answer) // the answer comes a second time
+
 		if h := r.conn(1); len(h.replies) != 0 {
 			t.Fatalf("answered twice: %+v", h.replies)
 		}
@@ -227,17 +236,20 @@ func TestTheRoomCannotBeReached(t *testing.T) {
 		r.send(1, frames{}.call(1, "rooms:a", "say", []byte{1}).call(2, "rooms:a", "say", []byte{2}))
 		time.Sleep(unreachableRoomTimeout/2 - roomRetryDelay/2)
 		r.reach("rooms/a", true)
+
 		if h := r.send(1, frames{}.call(3, "rooms:a", "say", []byte{3}).call(4, "rooms:b", "say", nil)); len(h.replies) != 0 {
 			t.Fatalf("answered: %+v", h.replies)
 		}
 		if out := r.routed(); len(out) != 1 || out[0].Ref != 4 {
 			t.Fatalf("a call overtook those that wait: %+v", out)
 		}
+
 		time.Sleep(roomRetryDelay)
 		out := r.routed()
 		if len(out) != 3 {
 			t.Fatalf("routed %+v", out)
 		}
+
 		for i, e := range out {
 			if e.Ref != uint64(i+1) || e.Key != "rooms/a" || !bytes.Equal(e.Payload, []byte{byte(i + 1)}) || e.TTL > callTimeout ||
 				e.TTL < callTimeout-unreachableRoomTimeout {
@@ -251,12 +263,14 @@ func TestTheRoomCannotBeReached(t *testing.T) {
 		if h := r.conn(1); len(h.replies) != 0 {
 			t.Fatalf("given up early: %+v", h.replies)
 		}
+
 		time.Sleep(3 * roomRetryDelay)
 		h := r.conn(1)
 		wantCode(t, h.reply(t, 11), protocol.CodeUnavailable)
 		r.reach("rooms/c", true)
 		r.routed()
 		r.send(1, frames{}.call(11, "rooms:c", "say", nil))
+
 		if out := r.routed(); len(out) != 1 || out[0].Ref != 11 {
 			t.Fatalf("the ref did not stay open: %+v", out)
 		}
@@ -273,14 +287,17 @@ func TestARoomIsAskedOnceMore(t *testing.T) {
 		r.send(1, frames{}.call(2, "rooms:a", "say", []byte{2}))
 		r.routed()
 		time.Sleep(roomResendAfter - time.Second)
+
 		if out := r.routed(); len(out) != 1 || out[0].Ref != 1 || !bytes.Equal(out[0].Payload, []byte{1}) {
 			t.Fatalf("once more: %+v", out)
 		}
+
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient, Session: w.Session, FromTopic: "rooms:a", Event: "ok"})
 		time.Sleep(callTimeout - roomResendAfter)
 		if out := r.routed(); len(out) != 0 {
 			t.Fatalf("and again: %+v", out)
 		}
+
 		h := r.conn(1)
 		wantCode(t, h.reply(t, 1), protocol.CodeUnavailable)
 		wantCode(t, h.reply(t, 2), protocol.CodeOK)
@@ -310,6 +327,7 @@ func TestAHandlerPanics(t *testing.T) {
 		wantCode(t, r.call(1, 2, "probe:a", "boom", nil), protocol.CodeInternal)
 		h := r.send(1, frames{}.call(3, "probe:a", "get", nil))
 		wantN(t, h.reply(t, 3), 1)
+
 		if len(h.pushes) != 0 {
 			t.Fatalf("effects of a handler that failed: %+v", h.pushes)
 		}
@@ -319,22 +337,27 @@ func TestAHandlerPanics(t *testing.T) {
 		if len(r.dead) != 1 || r.dead[0].Key != ann || r.dead[0].What != "probe:a boom" || r.dead[0].Cause != "boom" {
 			t.Fatalf("dead letters %+v", r.dead)
 		}
+
 		wantN(t, r.call(1, 2, "probe:a", "add", nil), 2) // internal keeps the ref open
 		for ref := uint64(10); ref < 14; ref++ {
 			wantCode(t, r.call(1, ref, "probe:a", "boom", nil), protocol.CodeInternal)
 		}
+
 		q := r.call(1, 20, "probe:a", "get", nil)
 		wantCode(t, q, protocol.CodeUnavailable)
 		if f, ok := protocol.ParseFailure(q.Payload); !ok || f.RetryMS <= 0 || f.RetryMS > 1000 {
 			t.Fatalf("quarantine says %+v", f)
 		}
+
 		next := r.successor(r.wholeState()) // a replacement does not end the quarantine
 		defer next.workers.Close()
+
 		next.hello(2, "")
 		wantCode(t, next.call(2, 1, "probe:a", "get", nil), protocol.CodeUnavailable)
 		if !slices.Equal(next.banned, []string{ann}) {
 			t.Fatalf("told of %q", next.banned)
 		}
+
 		time.Sleep(time.Second)
 		wantN(t, next.call(2, 1, "probe:a", "get", nil), 2)
 		for ref := uint64(10); ref < 15; ref++ {
@@ -397,10 +420,12 @@ func TestDialects(t *testing.T) {
 		if !bytes.Equal(got.Payload, tagged) {
 			t.Fatalf("within a dialect: %q", got.Payload)
 		}
+
 		wantN(t, r.call(1, 2, "solo:", "add", tagged), 2)
 		r.call(1, 3, "solo:", "push", tagged)
 		copied := r.copy()
-		r.hello(2, h.welcome.Session)                                             // the client continues in binary
+		r.hello(2, h.welcome.Session) // the client continues in binary
+
 		got = r.call(2, 1, "solo:", "count", part.NewMap().Int("a", 1).Payload()) // the same, in the other dialect
 		if f := fields(t, got); f.Int("a") != 1 {
 			t.Fatalf("kept answer after the dialect changed: %q", got.Payload)
@@ -423,20 +448,24 @@ func TestReadsAreNotKept(t *testing.T) {
 		for ref := uint64(1); ref <= 2*maxCachedReplies; ref++ {
 			r.call(1, ref, "solo:", "same", long)
 		}
+
 		r.entity(func(_ *shard.Worker, p *Entity) {
 			if n := cap(p.session.replies.ring); n > 0 {
 				t.Errorf("%d bytes are kept", n)
 			}
 		})
+
 		const last = 2 * maxCachedReplies
 		if got := r.call(1, last, "solo:", "same", long); !bytes.Equal(got.Payload, long) {
 			t.Error("the answer made anew is another")
 		}
+
 		wantN(t, r.call(1, last, "solo:", "add", nil), 1)
 		wantN(t, r.call(1, last, "solo:", "add", nil), 1)
 		next := r.successor(r.copy())
 		defer next.workers.Close()
 		defer next.pool.Close()
+
 		wantN(t, next.call(1, last, "solo:", "add", nil), 1)
 		wantN(t, next.call(1, last-1, "solo:", "get", nil), 1) // no stale ref
 	})
@@ -467,14 +496,17 @@ func TestARoomAsks(t *testing.T) {
 			r.post(*envelope.Pack(ann, &membership.AskMember{Topic: topic}))
 		}
 		ask("rooms:b")
+
 		if got := r.routed(); len(got) != 1 || got[0].Key != "rooms/b" ||
 			envelopetest.As[membership.NoMember](&got[0].Envelope) != (membership.NoMember{Player: ann}) {
 			t.Errorf("sent %+v", got)
 		}
+
 		ask("rooms:a")
 		if h := r.conn(1); h.goaway == nil || h.goaway.Code != protocol.CodeMoved || h.goaway.RetryMS != reconnectDelay.Milliseconds() {
 			t.Errorf("%+v", h)
 		}
+
 		ask("rooms:a")
 		if got := r.routed(); len(got) > 0 {
 			t.Errorf("the session may still resume, and yet %+v", got)
@@ -482,6 +514,7 @@ func TestARoomAsks(t *testing.T) {
 		if h := r.conn(1); h.goaway == nil {
 			t.Error("what was said first may be lost")
 		}
+
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		ask("rooms:a")
 		if got := r.drain(); len(got) > 0 {

@@ -22,6 +22,7 @@ func TestACallInheritsTheDeadline(t *testing.T) {
 			t.Fatal("no call")
 			return 0
 		}
+
 		if got := ask(envelope.Call, 2*time.Second); got != 2*time.Second {
 			t.Errorf("inherited %v", got)
 		}
@@ -31,11 +32,13 @@ func TestACallInheritsTheDeadline(t *testing.T) {
 		if got := ask(envelope.Cast, 2*time.Second); got != part.CallTimeout {
 			t.Errorf("of a cast inherited %v", got)
 		}
+
 		r.drain()
 		time.Sleep(1900 * time.Millisecond)
 		if n := toldAnswers(r); n != 0 {
 			t.Errorf("%d answers before the deadline", n)
 		}
+
 		time.Sleep(200 * time.Millisecond)
 		if n := toldAnswers(r); n != 1 {
 			t.Errorf("%d answers at the inherited deadline, want 1", n)

@@ -21,6 +21,7 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 			f := part.Payload(re.Payload).Fields()
 			return f.Int("n")
 		}
+
 		r.call(1, 1, "probe:gone", "expire", ms(1000))
 		r.call(1, 2, "probe:gone", "after", ms(500_000))
 		r.call(1, 3, "probe:stays", "expire", ms(1000))
@@ -29,16 +30,20 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 		time.Sleep(900 * time.Millisecond)
 		r.call(1, 6, "probe:later", "expire", ms(1000))
 		time.Sleep(200 * time.Millisecond)
+
 		if n(7, "probe:gone", "get", nil) != 0 || n(8, "probe:stays", "get", nil) != 2 || n(9, "probe:later", "get", nil) != 2 {
 			t.Error("the wrong ones were forgotten")
 		}
+
 		for name, b := range r.copy() {
 			if name == entity.PlayerSection+"probe:gone" || name == actor.TimersSection && strings.Contains(string(b), "probe:gone") {
 				t.Errorf("the copy still has %s", name)
 			}
 		}
+
 		next := r.successor(r.copy()) // the timer continues there
 		defer next.workers.Close()
+
 		time.Sleep(1100 * time.Millisecond)
 		for name := range next.copy() {
 			if name == entity.PlayerSection+"probe:later" {

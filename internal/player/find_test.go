@@ -23,6 +23,7 @@ func TestAPlayerIsFoundWhileHeHasASession(t *testing.T) {
 				t.Errorf("with a socket: %v", !socket)
 			}
 		}
+
 		want(protocol.CodeNotFound, false)
 		r.hello(1, "")
 		want(protocol.CodeOK, true)

@@ -164,12 +164,16 @@ func (p *probe) Restore(b []byte) error {
 	if string(b) == "\xc1panic" {
 		panic("a bug in Restore")
 	}
+
 	cur := protocol.NewCursor(b)
 	p.n, _ = cur.Int()
 	count, ok := cur.Array()
-	if p.waiting = nil; !ok {
+	p.waiting = nil
+
+	if !ok {
 		return fmt.Errorf("probe: malformed state %q", b)
 	}
+
 	for range count {
 		key, _ := cur.Text()
 		session, _ := cur.Text()

@@ -73,6 +73,7 @@ func TestALateHelloReplacesNothing(t *testing.T) {
 			h.goaway.RetryMS < 0 {
 			t.Fatalf("%+v", h)
 		}
+
 		wantN(t, r.call(3, 1, "solo:", "add", nil), 1)
 		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 4, Node: far, Session: s,
 			Payload: helloPayload(protocol.Hello{Attempt: 4})})
@@ -96,6 +97,7 @@ func TestAResumeIsNoLogin(t *testing.T) {
 		phone := r.helloWith(3, "", protocol.Hello{}).welcome.Session
 		next := r.successor(r.copy())
 		defer next.workers.Close()
+
 		refused := func(conn uint64, session string) {
 			t.Helper()
 			h := next.helloWith(conn, session, protocol.Hello{Attempt: 2})
@@ -103,11 +105,13 @@ func TestAResumeIsNoLogin(t *testing.T) {
 				t.Fatalf("connection %d: %+v", conn, h)
 			}
 		}
+
 		refused(4, laptop)
 		refused(5, tablet)
 		wantN(t, next.call(3, 1, "solo:", "add", nil), 1)
 		next.post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far}) // the phone is in a tunnel
 		refused(6, laptop)
+
 		if h := next.helloWith(7, phone, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("the phone: %+v", h)
 		}
@@ -120,6 +124,7 @@ func TestSessionsThatWereNotReplaced(t *testing.T) {
 		first := r.helloWith(1, "", protocol.Hello{}).welcome.Session
 		older := r.successor(r.copy())
 		defer older.workers.Close()
+
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		time.Sleep(2 * time.Minute)
 		isNew := func(what string, h heard) {
@@ -128,6 +133,7 @@ func TestSessionsThatWereNotReplaced(t *testing.T) {
 				t.Fatalf("%s: %+v", what, h)
 			}
 		}
+
 		isNew("an expired session", r.helloWith(2, first, protocol.Hello{}))
 		isNew("the same, because WELCOME was lost", r.helloWith(3, first, protocol.Hello{}))
 		isNew("another player's session", r.helloWith(4, newSessionID("player/bob", 1), protocol.Hello{}))

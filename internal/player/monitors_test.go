@@ -40,6 +40,7 @@ func (d *warden) Call(c *part.Context, m *part.Message) {
 		_, _ = c.Monitor(part.Address{Player: "bob"})
 		panic("boom")
 	}
+
 	if err != nil {
 		c.Fail(protocol.CodeConflict, "%v", err) // with busy, the monitors before this one would be undone
 		return
@@ -125,11 +126,13 @@ func TestTheEndOfWhatIsMonitoredIsToldOnce(t *testing.T) {
 		if bob.Key != "player/bob" || bob.Life != 0 {
 			t.Fatalf("asked %+v", bob)
 		}
+
 		r.post(down(bob, 7, ""))
 		time.Sleep(30*time.Second + 500*time.Millisecond)
 		if again := r.asked(); len(again) != 1 || again[0].Life != 7 {
 			t.Fatalf("after half a minute: %+v", again)
 		}
+
 		r.post(down(bob, 7, ""))
 		wantDowns(t, r.soon().downs())
 		r.post(down(bob, 6, part.DownEnded)) // of an earlier life; the message was delayed
@@ -138,6 +141,7 @@ func TestTheEndOfWhatIsMonitoredIsToldOnce(t *testing.T) {
 		r.post(down(bob, 7, part.DownEnded))
 		wantDowns(t, r.soon().downs(), "bob ended")
 		time.Sleep(2 * time.Minute)
+
 		if list := r.asked(); len(list) > 0 {
 			t.Fatalf("it is still asked: %+v", list)
 		}
@@ -183,22 +187,27 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 		if _, bad := monitor.Load(time.Now(), r.copy()); bad > 0 {
 			t.Fatalf("%d sections of others are taken for monitors", bad)
 		}
+
 		next := r.successor(r.copy())
 		defer next.workers.Close()
+
 		list := next.asked()
 		if len(list) != 1 || list[0].Key != "player/bob" || list[0].Life != 7 || list[0].Ref != bob.Ref {
 			t.Fatalf("the next owner asks %+v", list)
 		}
+
 		next.hello(1, r.session())
 		next.post(down(bob, 7, part.DownEnded))
 		wantDowns(t, next.soon().downs(), "bob ended")
 
 		last := r.successor(next.copy())
 		defer last.workers.Close()
+
 		alone := &shard.Table{Term: 2, Nodes: []envelope.NodeID{last.self, far}}
 		for p := range shard.Partitions {
 			alone.PartitionTerm[p] = 1
 		}
+
 		last.install(alone)
 		last.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, alone.Has) })
 		last.hello(1, r.session())
@@ -228,11 +237,13 @@ func TestWhatNobodyOwnsIsDown(t *testing.T) {
 		wantDowns(t, r.soon().downs(), "nowhere noproc")
 
 		cut := tableOf(here, envelope.NodeID{})
-		cut.Term, cut.Nodes = 2, []envelope.NodeID{here, far}
+		cut.Term = 2
+		cut.Nodes = []envelope.NodeID{here, far}
 		cut.Missing = []shard.Missing{{ID: copyNode}}
 		cut.Owner[shard.PartitionOf("player/bob")] = shard.None
 		r.install(cut)
 		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, cut.Has) })
+
 		got := r.soon().downs()
 		if len(got) == 2 && got[0] > got[1] {
 			got[0], got[1] = got[1], got[0]
@@ -295,6 +306,7 @@ func (r *rig) wantTold(want ...part.DownReason) monitor.Down {
 	if len(got) != len(want) {
 		r.t.Fatalf("told %q, want %q", got, want)
 	}
+
 	for i := range want {
 		if got[i] != want[i] {
 			r.t.Fatalf("told %q, want %q", got, want)
@@ -310,18 +322,22 @@ func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 		r.wantTold(part.DownNoProc)
 		r.hello(1, "")
 		r.post(watch)
+
 		first := r.wantTold("")
 		if first.Ref != 5 || first.Life == 0 {
 			t.Fatalf("answered %+v", first)
 		}
+
 		r.hello(2, r.session()) // the same session
 		r.wantTold()
 		next := r.successor(r.wholeState()) // a replacement
 		defer next.workers.Close()
+
 		next.hello(3, "") // another session
 		if told := next.wantTold(part.DownEnded); told.Life != first.Life {
 			t.Errorf("the life %d ended, not %d", told.Life, first.Life)
 		}
+
 		watch = watchBy("chat/a", 5, first.Life)
 		next.post(watch)
 		next.wantTold(part.DownEnded)

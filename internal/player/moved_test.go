@@ -22,23 +22,28 @@ func TestCallsOfPartsAreAnsweredAfterAReplacement(t *testing.T) {
 		{"a replacement", (*rig).wholeState, string(protocol.CodeOK)},
 		{"a crash", (*rig).copy, string(protocol.CodeUnavailable)},
 	}
+
 	for _, c := range cases {
 		t.Run(c.story, func(t *testing.T) {
 			run(t, func(t *testing.T, r *rig) {
 				r.hello(1, "")
 				r.drain()
 				r.send(1, frames{}.call(1, "probe:a", "ask", nil))
+
 				var ref uint64
 				for _, s := range r.routed() {
 					if s.Kind == envelope.Call && s.Event == "question" {
 						ref = s.Ref
 					}
 				}
+
 				if ref == 0 {
 					t.Fatal("no call left")
 				}
+
 				next := r.successor(c.give(r))
 				defer next.workers.Close()
+
 				next.post(envelope.Envelope{Kind: envelope.Reply, Ref: ref, Event: string(protocol.CodeOK), Payload: part.EmptyMap})
 				time.Sleep(10 * time.Millisecond)
 				var heard []string
@@ -49,6 +54,7 @@ func TestCallsOfPartsAreAnsweredAfterAReplacement(t *testing.T) {
 						heard = append(heard, fields.Text("status"))
 					}
 				})
+
 				if len(heard) != 1 || heard[0] != c.heard {
 					t.Fatalf("the part heard %q, want %q", heard, c.heard)
 				}

@@ -59,18 +59,21 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 		r.post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
 		var member state.Change
 		r.entity(func(_ *shard.Worker, p *Entity) { p.Snapshot(&member) })
+
 		const others = 3 * noticeBatchSize
 		for i := range others {
 			if err := r.workers.Restore(fmt.Sprint("player/", i), member.Sections()); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		synctest.Wait()
 		want := func(number uint64, deaf int) {
 			if got := len(r.local.MembersMissingNotice("probe:a", number)); got != deaf {
 				t.Errorf("%d members have not heard notice %d, want %d", got, number, deaf)
 			}
 		}
+
 		r.entity(func(w *shard.Worker, p *Entity) {
 			r.local.Notify(w, news(4))
 			r.local.Notify(w, news(5))
@@ -78,6 +81,7 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 			want(5, others)
 			w.Later(func(*shard.Worker) { want(4, others-noticeBatchSize) })
 		})
+
 		synctest.Wait()
 		want(5, 0)
 	})

@@ -22,9 +22,11 @@ func TestTheNextOwnerSendsNoAnsweredCallToARoom(t *testing.T) {
 				r.conn(conn).reply(t, ref)
 			}
 		}
+
 		talk(r, 1, 1)
 		next := r.successor(r.copy())
 		defer next.workers.Close()
+
 		next.hello(2, session)
 		talk(next, 2, 101)
 		for ref, want := range map[uint64]protocol.Code{200 - maxCachedReplies: protocol.CodeStaleRef, 201 - maxCachedReplies: protocol.CodeOK} {
@@ -50,9 +52,11 @@ func TestALongAnswerToJoinIsNotKept(t *testing.T) {
 				t.Fatalf("the client got %q", got)
 			}
 		}
+
 		if n := r.copy().Change().Len(); n > maxCachedJoinBytes {
 			t.Errorf("the copy has %d bytes", n)
 		}
+
 		r.send(1, frames{}.call(2, "rooms:a", "leave", nil))
 		r.routed()
 		again := r.send(1, join).reply(t, 1)

@@ -47,15 +47,18 @@ func TestOrderWhileATableComes(t *testing.T) {
 		part := shard.PartitionOf("rooms/a")
 		install := func(owner envelope.NodeID, term uint64) {
 			table := tableOf(here, copyNode)
-			if table.Term = term; owner != copyNode {
+			table.Term = term
+			if owner != copyNode {
 				table.Nodes = append(table.Nodes, owner)
 			}
 			table.OwnerTerm = term
-			table.Owner[part], table.PartitionTerm[part] = uint16(slices.Index(table.Nodes, owner)), term
+			table.Owner[part] = uint16(slices.Index(table.Nodes, owner))
+			table.PartitionTerm[part] = term
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.table = table
 		}
+
 		install(envelope.NodeID{Name: "home", Boot: 4}, 1)
 		r.hello(1, "")
 		r.drain()
@@ -65,6 +68,7 @@ func TestOrderWhileATableComes(t *testing.T) {
 		r.send(1, frames{}.call(2, "rooms:a", "say", nil))
 		time.Sleep(2 * roomRetryDelay)
 		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, r.Table().Has) })
+
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 2}) {
 			t.Errorf("the next owner heard %v", got)
 		}
@@ -95,6 +99,7 @@ func TestByeBehindCalls(t *testing.T) {
 		r.send(2, frames{}.call(1, "solo:", "add", nil))
 		r.drain()
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far, Flags: envelope.FlagBye})
+
 		var answered, closed bool
 		for _, s := range r.drain() {
 			if s.Conn == 2 && s.Flags&envelope.FlagClose != 0 {
@@ -104,6 +109,7 @@ func TestByeBehindCalls(t *testing.T) {
 				answered = answered || reply.Ref == 1 && !closed
 			}
 		}
+
 		if !answered || !closed {
 			t.Errorf("answered %v, closed %v", answered, closed)
 		}
@@ -118,16 +124,19 @@ func TestNobodyWaitsForWhatDidNotMove(t *testing.T) {
 		r.reach("rooms/a", false)
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil)) // waits for the room
 		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: here, Session: session})
+
 		// waits for the gateway's confirmation
 		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 2, Node: here, Payload: frames{}.call(2, "solo:", "add", nil)})
 		next := r.successor(r.wholeState())
 		defer next.workers.Close()
+
 		for conn := range uint64(2) {
 			h := r.conn(conn + 1)
 			if a := h.reply(t, conn+1); a.Status.Class() != protocol.ClassRetry {
 				t.Errorf("call %d: %+v", conn+1, a)
 			}
 		}
+
 		next.drain()
 		next.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		if got := next.refs("rooms:a"); !slices.Equal(got, []uint64{1}) {
@@ -159,16 +168,20 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 		r.hello(1, "")
 		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &catalog.Of(g)[0] })
 		amount := part.NewMap().Int("amount", 100).Payload()
+
 		calls := frames{}.call(1, "bank:", "withdraw", amount).call(2, "bank:", "deposit", amount)
 		givenUp := protocol.AppendReplyError(nil, 1, protocol.CodeUnavailable, "", 500)
 		for i, e := range []envelope.Envelope{{Payload: calls}, {Payload: calls, Flags: envelope.FlagResent},
 			{Payload: append(givenUp, calls...), Flags: envelope.FlagResent}, {Payload: calls}} {
-			e.Kind, e.Conn, e.Node = envelope.Frames, 1, far
+			e.Kind = envelope.Frames
+			e.Conn = 1
+			e.Node = far
 			r.post(e)
 			if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeInvalid {
 				t.Fatalf("attempt %d: %+v", i+1, h.reply(t, 1))
 			}
 		}
+
 		for range 2 {
 			got := r.call(1, 1, "bank:", "withdraw", part.NewMap().Int("amount", 30).Payload())
 			if fields := part.Payload(got.Payload).Fields(); got.Status != protocol.CodeOK || fields.Int("balance") != 70 {
@@ -185,7 +198,8 @@ func TestALongRefusalIsKeptWithoutItsText(t *testing.T) {
 		r.hello(1, "")
 		r.entity(func(_ *shard.Worker, p *Entity) { p.deps.Games[g.Name] = &catalog.Of(g)[0] })
 		event := string(bytes.Repeat([]byte{'.'}, 30_000)) // the refusal of such an event quotes it
-		first, again := r.call(1, 1, "bank:", event, nil), r.call(1, 1, "bank:", event, nil)
+		first := r.call(1, 1, "bank:", event, nil)
+		again := r.call(1, 1, "bank:", event, nil)
 		if first.Status != protocol.CodeNotFound || again.Status != first.Status || len(again.Payload) > maxCachedRefusalBytes {
 			t.Errorf("%s, then %s with %d bytes", first.Status, again.Status, len(again.Payload))
 		}
@@ -215,17 +229,22 @@ func TestARoomsLateRefusalDoesNotAnswerARetry(t *testing.T) {
 		r.send(1, call)
 		first := r.drain()[0].Attempt
 		time.Sleep(callTimeout + time.Second)
+
 		if h := r.conn(1); h.reply(t, 1).Status.Class() != protocol.ClassRetry {
 			t.Fatalf("the call was not given up: %+v", h.reply(t, 1))
 		}
+
 		r.drain()
 		r.send(1, call)
 		second := r.drain()[0].Attempt
 		reply := envelope.Envelope{Kind: envelope.Reply, Ref: 1, Session: session, Flags: envelope.FlagClient}
-		reply.Event, reply.Attempt = string(protocol.CodeForbidden), first
+		reply.Event = string(protocol.CodeForbidden)
+		reply.Attempt = first
 		r.post(reply)
-		reply.Event, reply.Attempt = string(protocol.CodeOK), second
+		reply.Event = string(protocol.CodeOK)
+		reply.Attempt = second
 		r.post(reply)
+
 		if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeOK {
 			t.Error("the client got the refusal")
 		}
@@ -242,6 +261,7 @@ func TestAPlayerThatWaitsIsNotAtRest(t *testing.T) {
 				}
 			})
 		}
+
 		session := r.hello(1, "").Session
 		expect("after the login", true)
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
@@ -262,7 +282,8 @@ func TestALateRefusalOfTheLastOwnerIsIgnored(t *testing.T) {
 		time.Sleep(unreachableRoomTimeout + time.Second)
 		r.entity(func(w *shard.Worker, p *Entity) {
 			term := p.session.openCalls[0].forwarded.term
-			if p.handleUndeliveredCall(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term - 1}); !p.session.isCallOpen(1) {
+			p.handleUndeliveredCall(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term - 1})
+			if !p.session.isCallOpen(1) {
 				t.Error("the last owner's refusal has ended the call")
 			} else if p.handleUndeliveredCall(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term}); p.session.isCallOpen(1) {
 				t.Error("the present owner's refusal has not ended the call")
@@ -296,7 +317,8 @@ func TestARepeatedHelloAsksTheRoomsOnlyOverANewLink(t *testing.T) {
 		r.hello(1, "")
 		r.entity(func(_ *shard.Worker, p *Entity) { p.session.topics = []string{"rooms:a"} })
 		for i, want := range []int{1, 0, 1} {
-			if r.drain(); i == 2 {
+			r.drain()
+			if i == 2 {
 				r.links.Add(1)
 			}
 			r.entity(func(w *shard.Worker, p *Entity) {

@@ -124,18 +124,21 @@ func TestPushesFollowWelcome(t *testing.T) {
 		r.drain()
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: session,
 			Payload: helloPayload(protocol.Hello{Seen: []protocol.Seen{{Topic: "", Offset: 1}}})})
+
 		var welcomed bool
 		for _, s := range r.drain() {
 			switch {
 			case s.Kind != envelope.Out || s.Conn != 2:
 			case s.Flags&envelope.FlagWelcome != 0:
-				if welcomed = true; s.Offset != 1 {
+				welcomed = true
+				if s.Offset != 1 {
 					t.Errorf("the stream goes on after %d", s.Offset)
 				}
 			case !s.Flags.Has(envelope.FlagOwnPushes) || !welcomed || s.Key != ann:
 				t.Errorf("flags %x, welcomed %v, key %q", s.Flags, welcomed, s.Key)
 			}
 		}
+
 		if !welcomed {
 			t.Error("no welcome")
 		}
@@ -182,14 +185,17 @@ func TestACopyThatIsFarBehindMakesThePlayerBusy(t *testing.T) {
 		var refused []protocol.Reply
 		ref := uint64(0)
 		for len(refused) == 0 {
-			if ref++; ref > 2*replica.MaxHeld {
+			ref++
+			if ref > 2*replica.MaxHeld {
 				t.Fatal("takes more and more")
 			}
 			refused = r.send(1, frames{}.call(ref, "probe:a", "push", text)).replies
 		}
+
 		if refused[0].Ref != ref || refused[0].Status != protocol.CodeBusy {
 			t.Fatalf("answered %+v", refused)
 		}
+
 		r.speak()
 		time.Sleep(5 * time.Second)
 		if a := r.call(1, ref, "probe:a", "add", nil); a.Status != protocol.CodeOK {
@@ -209,11 +215,13 @@ func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
 		if !heard(5) {
 			t.Fatal("nobody is in the room")
 		}
+
 		r.call(1, 1, "probe:a", "add", nil)
 		r.post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
 		if !heard(3) || heard(4) {
 			t.Fatal("she is a member since the third")
 		}
+
 		deaf := func(number uint64) (keys []string) {
 			r.entity(func(*shard.Worker, *Entity) { keys = r.local.MembersMissingNotice("probe:a", number) })
 			return keys
@@ -221,6 +229,7 @@ func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
 		if len(deaf(3)) != 0 || len(deaf(4)) != 1 || len(deaf(0)) != 1 {
 			t.Fatal("she is to be told the fourth, and what has no number")
 		}
+
 		r.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, news(4)) })
 		if !heard(4) || heard(5) || len(deaf(4)) != 0 {
 			t.Fatal("she has heard the fourth")
@@ -238,12 +247,14 @@ func TestTheEndOfASocketWhoseLinkBroke(t *testing.T) {
 			}
 			p.HandleLinkUp(w)
 		})
+
 		for range 3 { // the question or its answer may be lost too
 			if h := r.conn(1); h.probes != 1 {
 				t.Fatalf("asked %d times", h.probes)
 			}
 			time.Sleep(offsetQueryInterval)
 		}
+
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		r.entity(func(w *shard.Worker, p *Entity) {
 			if p.IsConnectedVia(far.Name) {
@@ -251,8 +262,10 @@ func TestTheEndOfASocketWhoseLinkBroke(t *testing.T) {
 			}
 			p.HandleLinkUp(w)
 		})
+
 		r.drain()
-		if time.Sleep(10 * offsetQueryInterval); r.conn(1).probes != 0 {
+		time.Sleep(10 * offsetQueryInterval)
+		if r.conn(1).probes != 0 {
 			t.Error("asked for ever")
 		}
 	})

@@ -25,16 +25,19 @@ func TestAnswersAreTheLast(t *testing.T) {
 			}
 			return bytes.Repeat([]byte{byte(r.Uint32())}, n)
 		}
+
 		var a replyCache
 		var model []cachedReply
 		var dropped []uint64
 		for ref := range uint64(rapid.IntRange(1, 600).Draw(t, "calls")) {
 			k := cachedReply{ref: ref + 1, seq: ref + 1, fingerprint: r.Uint64(), frame: frame()}
 			a.add(k.ref, k.fingerprint, k.frame)
-			if model = append(model, k); len(model) > maxCachedReplies {
+			model = append(model, k)
+			if len(model) > maxCachedReplies {
 				dropped = append(dropped, model[0].ref)
 				model = model[1:]
 			}
+
 			if r.IntN(100) == 0 {
 				var list []cachedReply
 				for _, k := range a.all() {
@@ -45,6 +48,7 @@ func TestAnswersAreTheLast(t *testing.T) {
 				a.replaceAll(list)
 			}
 		}
+
 		i := 0
 		used := 0
 		for at, k := range a.all() {
@@ -55,6 +59,7 @@ func TestAnswersAreTheLast(t *testing.T) {
 			used += recordHeaderSize + len(k.frame)
 			i++
 		}
+
 		if i != len(model) || len(a.pendingDeletes) != len(dropped) || len(dropped) > 0 && a.highestEvicted != dropped[len(dropped)-1] {
 			t.Fatalf("%d kept, %d to forget, dropped up to %d; should be %d, %d, %v",
 				i, len(a.pendingDeletes), a.highestEvicted, len(model), len(dropped), dropped)
@@ -68,7 +73,8 @@ func TestAnswersAreTheLast(t *testing.T) {
 // TestAnswersTakeNoNewMemory: answers of similar length fit into the memory that the first ones allocated.
 func TestAnswersTakeNoNewMemory(t *testing.T) {
 	var a replyCache
-	frame, ref := make([]byte, 85), uint64(0)
+	frame := make([]byte, 85)
+	ref := uint64(0)
 	keep := func() { ref++; a.add(ref, 1, frame) }
 	for range 4 * maxCachedReplies {
 		keep()

@@ -30,6 +30,7 @@ func (r *rig) wholeState() state.Sections {
 		}
 		p.OnMoved(w)
 	})
+
 	s := state.Sections{}
 	if err := s.Apply(c.Append(nil)); err != nil {
 		r.t.Fatal(err)
@@ -67,7 +68,10 @@ type life struct {
 }
 
 func (l *life) begin(session string) {
-	l.session, l.changed, l.said, l.used = session, map[uint64][]byte{}, map[uint64]frames{}, map[uint64]bool{}
+	l.session = session
+	l.changed = map[uint64][]byte{}
+	l.said = map[uint64]frames{}
+	l.used = map[uint64]bool{}
 }
 
 func (l *life) call(ref uint64, event string, payload part.Payload) heard {
@@ -80,6 +84,7 @@ func (l *life) call(ref uint64, event string, payload part.Payload) heard {
 			}
 		}
 	}
+
 	l.used[ref] = l.used[ref] || event != "boom"
 	return h
 }
@@ -124,9 +129,11 @@ func (l *life) do(o op) {
 func (l *life) remembers(what string, s state.Sections, tallied int64) {
 	next := l.r.successor(s)
 	defer next.workers.Close()
+
 	m := &life{r: next, conn: l.conn + 1}
 	m.begin(l.session)
 	m.do(op{kind: "hello"})
+
 	for ref, first := range l.changed {
 		h := next.send(m.conn, l.said[ref])
 		switch {
@@ -140,6 +147,7 @@ func (l *life) remembers(what string, s state.Sections, tallied int64) {
 			l.r.t.Errorf("%s: answer to %d is %q, was %q", what, ref, h.raw[0], first)
 		}
 	}
+
 	want := l.r.call(l.conn, 1_000_000, "probe:a", "get", nil)
 	got := next.call(m.conn, 1_000_000, "probe:a", "get", nil)
 	if !bytes.Equal(want.Payload, got.Payload) {
@@ -195,10 +203,12 @@ func (r *rig) leaks() (found []string) {
 		p.putAllSections(&c)
 		stale = forget
 	})
+
 	all := state.Sections{}
 	if err := all.Apply(c.Append(nil)); err != nil {
 		r.t.Fatal(err)
 	}
+
 	for name, b := range kept {
 		switch v, ok := all[name]; {
 		// refs of calls that changed nothing; times are rounded; what is changed here goes along only with all of it
@@ -211,6 +221,7 @@ func (r *rig) leaks() (found []string) {
 			found = append(found, fmt.Sprintf("%s is %q, should be %q", name, b, v))
 		}
 	}
+
 	for name, b := range all {
 		if _, ok := kept[name]; !ok && len(b) > 0 && name != refsSection && !strings.HasPrefix(name, replySection) {
 			found = append(found, "missing: "+name)
@@ -231,20 +242,24 @@ func TestStateGoesRound(t *testing.T) {
 				for _, o := range ops {
 					l.do(o)
 				}
+
 				time.Sleep(time.Minute - time.Second) // the calls end
 				synctest.Wait()
 				r.conn(l.conn)
 				if found := r.leaks(); len(found) > 0 {
 					t.Errorf("the copy: %q", found)
 				}
+
 				s := r.copy()
 				if !crash {
 					s = maps.Clone(r.wholeState())
 				}
+
 				tallied := r.tallySum()
 				if !crash && tallied != 0 {
 					t.Errorf("%d stays in the tallies", tallied)
 				}
+
 				if !crash {
 					tallied = 0
 					for name, b := range s {
@@ -310,12 +325,14 @@ func TestDeadNodesAreNotWaitedFor(t *testing.T) {
 		if len(h.pushes) != 1 {
 			t.Fatalf("the part heard %+v", h.pushes)
 		}
+
 		r.entity(func(w *shard.Worker, p *Entity) {
 			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 			if p.session.conn != 0 {
 				t.Error("a socket on a dead node")
 			}
 		})
+
 		time.Sleep(2 * time.Minute)
 		if r.metrics.Live() != 0 {
 			t.Fatal("its session did not end")

@@ -90,10 +90,12 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 	r.tallies = tally.NewSet(r.gate)
 	r.table = tableOf(here, copyNode)
 	r.local = NewLocal(r.tallies)
+
 	log := slog.New(slog.DiscardHandler)
 	if os.Getenv("GAMED_TEST_LOG") != "" {
 		log = slog.Default()
 	}
+
 	r.metrics = NewMetrics(prometheus.NewRegistry())
 	d := &Deps{SessionTTL: time.Minute, Link: r.link, HeartbeatMS: 15000, Degraded: r.split.Load, PlaysCutOff: true,
 		Limits: protocol.Limits{Outstanding: MaxOpenCalls}, Metrics: r.metrics}
@@ -103,17 +105,21 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 	for _, g := range testGames() {
 		d.Games[g.Name] = &g
 	}
+
 	d.Games["warden"] = &part.Game{Name: "warden", Player: func(string) part.Player { return &warden{refuse: &r.refuse} }}
 	r.work = func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }
 	known := taskGames(r)
 	d.Games["worker"] = &part.Game{Name: "worker", Player: func(string) part.Player { return &tasker{tasks: known} }}
 	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: r.Route, OnDeadLetter: d.OnDeadLetter, Log: log})
-	r.deps, r.pool = d, d.Tasks
+	r.deps = d
+	r.pool = d.Tasks
+
 	refused := func(e *envelope.Envelope, why error) {
 		if back, toNode, ok := shard.Refuse(e, why); ok && !toNode {
 			_ = r.Route(&back)
 		}
 	}
+
 	r.pair = replicatest.NewPair(ann, kind, func(e *envelope.Envelope, n envelope.NodeID) {
 		send := r.Route
 		if !n.IsZero() {
@@ -123,6 +129,7 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 			refused(e, err)
 		}
 	}, func(key string, f func(*state.Change)) { r.workers.WithCommittedState(key, f) })
+
 	d.Replica = &replica.Policy{Router: r, Partitions: r.pair.Owner}
 	options := shard.Options{Dispatch: shard.Single,
 		New: func(_ *shard.Worker, key string) shard.Entity { return New(d, r.local, key) },
@@ -131,9 +138,12 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 				t.Errorf("a panic escaped: %s: %s\n%s", l.What, l.Cause, l.Stack)
 			}
 		}}
+
 	if kind != store.InMemory {
-		options.Load, options.TakeSaved = r.pair.Owner.Load, r.pair.Owner.Take
+		options.Load = r.pair.Owner.Load
+		options.TakeSaved = r.pair.Owner.Take
 	}
+
 	r.workers = shard.NewWorkers(options)
 	return r
 }
@@ -142,7 +152,8 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 func tableOf(owner, copyNode envelope.NodeID) *shard.Table {
 	t := &shard.Table{Term: 1, OwnerTerm: 1, Nodes: []envelope.NodeID{owner, copyNode}}
 	for p := range shard.Partitions {
-		t.Owner[p], t.PartitionTerm[p] = 0, 1
+		t.Owner[p] = 0
+		t.PartitionTerm[p] = 1
 	}
 	return t
 }
@@ -166,10 +177,12 @@ func (r *rig) Route(e *envelope.Envelope) error {
 		return shard.ErrNoLink
 	}
 	r.mu.Unlock()
+
 	if e.Key == ann {
 		e.Partition = shard.PartitionOf(e.Key)
 		return r.workers.Post(e)
 	}
+
 	r.note(envelope.NodeID{}, e)
 	return nil
 }
@@ -181,6 +194,7 @@ func (r *rig) ToNode(n envelope.NodeID, e *envelope.Envelope) error {
 		return shard.ErrNoLink
 	}
 	r.mu.Unlock()
+
 	switch e.Kind {
 	case envelope.StartTask:
 		envelope.Open(e, r.pool.Start)
@@ -309,6 +323,7 @@ func (r *rig) conn(conn uint64) heard {
 		}
 		h.parse(r.t, s.Payload)
 	}
+
 	r.mu.Lock()
 	r.sent = append(rest, r.sent...)
 	r.mu.Unlock()
@@ -339,7 +354,8 @@ func (h *heard) parse(t *testing.T, b []byte) {
 			if !ok {
 				t.Fatal("bad reply")
 			}
-			h.replies, h.raw = append(h.replies, p), append(h.raw, b[:n])
+			h.replies = append(h.replies, p)
+			h.raw = append(h.raw, b[:n])
 		case protocol.KindPush:
 			p, ok := protocol.ParsePush(body)
 			if !ok {
@@ -384,8 +400,10 @@ func (r *rig) routed() (out []sent) {
 			rest = append(rest, s)
 		}
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.sent = append(rest, r.sent...)
 	return out
 }

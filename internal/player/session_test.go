@@ -33,6 +33,7 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 	e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: session,
 		Payload: helloPayload(protocol.Hello{Seen: seen})}
 	r.sayHello(e)
+
 	asked := r.routed()
 	for _, s := range asked {
 		a := envelope.Envelope{Kind: envelope.Reply, Ref: s.Ref, FromTopic: s.Topic, Event: "ok"}
@@ -45,6 +46,7 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 		}
 		r.post(a)
 	}
+
 	h := r.conn(conn)
 	if h.welcome == nil {
 		r.t.Fatalf("no welcome: %+v", h)
@@ -132,6 +134,7 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 		r.send(1, push(2))
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "push"})
+
 		check := func(conn uint64, want []uint64, missed bool, seen ...protocol.Seen) {
 			t.Helper()
 			e := envelope.Envelope{Kind: envelope.Hello, Conn: conn, Node: far, Session: w.Session,
@@ -144,6 +147,7 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 			if m := missedOf(*h.welcome); len(m) != 1 || m[""] != missed {
 				t.Fatalf("missed %v, want %v", m, missed)
 			}
+
 			var got []uint64
 			for _, p := range h.pushes {
 				got = append(got, p.Offset)
@@ -153,9 +157,11 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 			}
 		}
 		check(2, []uint64{3}, false, protocol.Seen{Topic: "", Offset: 2})
+
 		// the stream is not named: all pushes since the session began
 		check(3, []uint64{1, 2, 3}, false)
 		check(4, nil, false, protocol.Seen{Topic: "", Offset: 3}) // nothing
+
 		// the stream has never been there
 		check(5, nil, true, protocol.Seen{Topic: "", Offset: 4})
 		check(6, []uint64{3}, false, protocol.Seen{Topic: "", Offset: 2}, protocol.Seen{Topic: "rooms:x", Offset: 9}) // not joined: ignored
@@ -168,6 +174,7 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 8, Node: far})
 		w = v
 		check(9, nil, false) // the numbers go on across sessions
+
 		if h := r.send(9, push(200)); h.pushes[0].Offset != 74 {
 			t.Fatalf("offset %d", h.pushes[0].Offset)
 		}
@@ -181,20 +188,24 @@ func TestResumeAsksTheRooms(t *testing.T) {
 		r.joinRoom(1, 2, w.Session, "rooms:b")
 		r.joinRoom(1, 3, w.Session, "probe:c")
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+
 		got, asked := r.resume(2, w.Session, map[string]bool{"rooms:a": false, "rooms:b": true}, protocol.Seen{Topic: "rooms:a", Offset: 7})
 		if len(asked) != 3 {
 			t.Fatalf("asked %+v", asked)
 		}
+
 		for _, s := range asked {
 			named := s.Topic == "rooms:a"
 			if m := resumeOf(s); m.Session != w.Session || m.Conn != 2 || (m.Seen != nil) != named || named && *m.Seen != 7 {
 				t.Fatalf("asked %+v", s)
 			}
 		}
+
 		m := missedOf(got)
 		if len(m) != 4 || m["rooms:a"] || !m["rooms:b"] || !m["probe:c"] || m[""] {
 			t.Fatalf("missed %v", m)
 		}
+
 		got, _ = r.resume(3, w.Session, map[string]bool{"rooms:a": false, "rooms:b": false})
 		if m := missedOf(got); len(m) != 3 {
 			t.Fatalf("a room that does not know the member is left: %v", m)
@@ -210,23 +221,28 @@ func TestAResumeWaitsForARoomThatFailsOver(t *testing.T) {
 		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session}
 		r.sayHello(e)
 		time.Sleep(2 * time.Second)
+
 		if h := r.conn(2); h.welcome != nil || h.goaway != nil {
 			t.Fatalf("while it fails over: %+v", h)
 		}
+
 		r.reach("rooms/a", true)
 		time.Sleep(2 * resumeRetryDelay)
 		asked := r.routed()
 		if len(asked) != 1 {
 			t.Fatalf("asked %+v", asked)
 		}
+
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("then: %+v", h)
 		}
+
 		r.reach("rooms/a", false)
 		e.Conn = 3
 		r.sayHello(e)
 		time.Sleep(resumeTimeout + time.Second)
+
 		if h := r.conn(3); h.welcome != nil || h.goaway == nil || h.goaway.Code != protocol.CodeUnavailable || h.goaway.RetryMS < 0 {
 			t.Fatalf("a room that stays away: %+v", h)
 		}
@@ -238,6 +254,7 @@ func TestAResumeSparesABusyRoom(t *testing.T) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "rooms:a")
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
+
 		for _, pause := range []int{100, 100, 200, 400, 800, 1600, 1800} {
 			asked := r.routed()
 			if len(asked) != 1 {
@@ -246,6 +263,7 @@ func TestAResumeSparesABusyRoom(t *testing.T) {
 			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, FromTopic: "rooms:a", Event: "busy"})
 			time.Sleep(time.Duration(pause) * time.Millisecond)
 		}
+
 		last := r.routed()
 		time.Sleep(resumeTimeout - time.Second) // the room has done the work, so a late answer is better than a new connection
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: last[0].Ref, FromTopic: "rooms:a", Event: "ok"})
@@ -261,14 +279,17 @@ func TestASessionOutlivesItsSocketByTheTTL(t *testing.T) {
 		r.joinRoom(1, 1, w.Session, "probe:a")
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		time.Sleep(time.Minute - time.Second)
+
 		if r.metrics.Live() != 1 {
 			t.Fatal("the session ended early")
 		}
+
 		r.drain()
 		time.Sleep(2 * time.Second)
 		if r.metrics.Live() != 0 {
 			t.Fatal("the session did not end")
 		}
+
 		left := r.routed()
 		if len(left) != 1 || left[0].Key != "probe/a" || leftSession(left[0]) != w.Session {
 			t.Fatalf("the room heard %+v", left)
@@ -283,7 +304,8 @@ func TestASessionOutlivesItsSocketByTheTTL(t *testing.T) {
 func (r *rig) wantHeard(conn, ref uint64, want string) {
 	r.t.Helper()
 	if conn == 0 {
-		conn, ref = 99, 1
+		conn = 99
+		ref = 1
 		r.hello(conn, "")
 	}
 	f := part.Payload(r.call(conn, ref, "watch:a", "heard", nil).Payload).Fields()
@@ -302,21 +324,25 @@ func TestRoomsHearOfTheSocket(t *testing.T) {
 		r.wantHeard(1, 3, "")
 		gone := envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far}
 		r.post(gone)
+
 		told := r.routed()
 		dropped := membership.Dropped{Player: ann, Session: w.Session, Node: far, Conn: 1}
 		if len(told) != 1 || told[0].Key != "watch/a" || envelopetest.As[membership.Dropped](&told[0].Envelope) != dropped {
 			t.Fatalf("the rooms heard %+v", told)
 		}
+
 		r.post(gone)
 		if again := r.routed(); len(again) != 0 {
 			t.Fatalf("told again: %+v", again)
 		}
+
 		time.Sleep(time.Minute - time.Second)
 		rooms := map[string]bool{"watch:a": false, "probe:a": false}
 		v, _ := r.resume(2, w.Session, rooms, protocol.Seen{Topic: "", Offset: 0})
 		if !v.Resumed {
 			t.Fatal("not resumed")
 		}
+
 		r.wantHeard(2, 4, "")
 		r.resume(3, w.Session, rooms) // the old socket still looks open
 		r.wantHeard(3, 5, "")
@@ -326,16 +352,19 @@ func TestRoomsHearOfTheSocket(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		next := r.successor(r.wholeState())
 		defer next.workers.Close()
+
 		time.Sleep(2 * time.Minute)
 		if next.metrics.Live() != 0 {
 			t.Fatal("the session did not end on the next node")
 		}
+
 		left := 0
 		for _, s := range next.routed() {
 			if s.Key == "watch/a" && s.Kind == envelope.Leave && leftSession(s) == w.Session && s.Ref != 0 {
 				left++
 			}
 		}
+
 		if left == 0 {
 			t.Fatal("the room did not hear that the session ended")
 		}
@@ -384,7 +413,8 @@ func TestASessionOfASilentGatewayOutlivesASplit(t *testing.T) {
 		r.joinRoom(1, 1, w.Session, "probe:a")
 		gateway := func(m ...shard.Missing) {
 			next := tableOf(here, copyNode)
-			next.Term, next.Missing = r.Table().Term+1, m
+			next.Term = r.Table().Term + 1
+			next.Missing = m
 			r.mu.Lock()
 			r.table = next
 			r.mu.Unlock()
@@ -392,11 +422,13 @@ func TestASessionOfASilentGatewayOutlivesASplit(t *testing.T) {
 				p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 			})
 		}
+
 		gateway(shard.Missing{ID: far})
 		time.Sleep(10 * time.Minute)
 		if r.metrics.Live() != 1 {
 			t.Fatal("the session ended while its gateway may live")
 		}
+
 		gateway(shard.Missing{ID: far, Dead: true})
 		time.Sleep(2*time.Minute + time.Second)
 		if r.metrics.Live() != 0 {
@@ -417,7 +449,8 @@ func TestAMoveDoesNotStartTheTimeOfASessionAgain(t *testing.T) {
 			defer next.workers.Close()
 			time.Sleep(left - time.Second)
 			before := next.metrics.Live()
-			if time.Sleep(2 * time.Second); before != 1 || next.metrics.Live() != 0 {
+			time.Sleep(2 * time.Second)
+			if before != 1 || next.metrics.Live() != 0 {
 				t.Errorf("after %v away, the session does not end %v after the move", away, left)
 			}
 		})
@@ -429,7 +462,8 @@ func TestASessionOfASilentGatewayEndsUnderQuorum(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		next := tableOf(here, copyNode)
-		next.Term, next.Missing = r.Table().Term+1, []shard.Missing{{ID: far}}
+		next.Term = r.Table().Term + 1
+		next.Missing = []shard.Missing{{ID: far}}
 		r.mu.Lock()
 		r.table = next
 		r.mu.Unlock()
@@ -437,7 +471,8 @@ func TestASessionOfASilentGatewayEndsUnderQuorum(t *testing.T) {
 			p.deps.PlaysCutOff = false
 			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 		})
-		if time.Sleep(time.Minute + time.Second); r.metrics.Live() != 0 {
+		time.Sleep(time.Minute + time.Second)
+		if r.metrics.Live() != 0 {
 			t.Error("the session did not end")
 		}
 	})
@@ -449,9 +484,11 @@ func TestByeEndsTheSession(t *testing.T) {
 		r.call(1, 1, "solo:", "add", nil)
 		r.joinRoom(1, 2, w.Session, "probe:a")
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 7, Node: far, Flags: envelope.FlagBye}) // of another connection
+
 		if r.metrics.Live() != 1 {
 			t.Fatal("another connection's bye")
 		}
+
 		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		if r.metrics.Live() != 0 {
 			t.Fatal("the session did not end")
@@ -459,6 +496,7 @@ func TestByeEndsTheSession(t *testing.T) {
 		if s := r.copy(); s[sessionSection] != nil || s[replySectionName(1)] != nil || s[refsSection] != nil {
 			t.Fatalf("the copy still has %v", s)
 		}
+
 		v := r.hello(2, w.Session)
 		if v.Resumed {
 			t.Fatal("resumed after bye")
@@ -477,10 +515,12 @@ func TestARoomHearsThatASessionEnded(t *testing.T) {
 		r.drain()
 		r.reach("rooms/a", true)
 		time.Sleep(2 * entity.RetryEvery)
+
 		left := r.routed()
 		if len(left) != 1 || leftSession(left[0]) != w.Session {
 			t.Fatalf("the room heard %+v", left)
 		}
+
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: left[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		time.Sleep(20 * time.Second)
 		if left := r.routed(); len(left) != 0 {
@@ -515,14 +555,17 @@ func TestTheRoomEndsTheMembership(t *testing.T) {
 		r.joinRoom(1, 1, w.Session, "probe:a")
 		e := membership.Removed{Topic: "probe:a", Session: "another"}
 		r.post(*envelope.Pack(ann, &e))
+
 		if h := r.conn(1); len(h.pushes) != 0 {
 			t.Fatal("of another session")
 		}
+
 		e.Session = w.Session
 		r.post(*envelope.Pack(ann, &e))
 		if h := r.conn(1); len(h.pushes) != 1 || string(h.pushes[0].Event) != "left" {
 			t.Fatalf("the part heard %+v", h.pushes)
 		}
+
 		r.entity(func(_ *shard.Worker, p *Entity) {
 			if len(p.session.topics) != 0 || len(r.local.MembersMissingNotice("probe:a", 0)) != 0 {
 				t.Error("still a member")
@@ -551,12 +594,14 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 		r.send(1, frames{}.call(1, "solo:", "after", part.NewMap().Int("ms", 500).Payload()))
 		time.Sleep(600 * time.Millisecond)
 		synctest.Wait()
+
 		if len(r.dead) != 1 {
 			t.Fatalf("%d dead letters", len(r.dead))
 		}
 		for ref := uint64(2); ref < 5; ref++ {
 			r.call(1, ref, "solo:", "add", nil)
 		}
+
 		time.Sleep(entity.RetryEvery)
 		if h := r.conn(1); len(h.pushes) != 1 || string(h.pushes[0].Event) != "rang" {
 			t.Fatalf("pushes %+v", h.pushes)
@@ -593,10 +638,12 @@ func TestAnAnswerToAPart(t *testing.T) {
 		for range 2 {
 			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: out[0].Ref, Event: "forbidden"})
 		}
+
 		h := r.conn(1)
 		if len(h.pushes) != 1 {
 			t.Fatalf("answered %d times", len(h.pushes))
 		}
+
 		f := part.Payload(h.pushes[0].Payload).Fields()
 		if f.Text("status") != "forbidden" || f.Text("tag") != "tag" {
 			t.Fatalf("push %q", h.pushes[0].Payload)
@@ -617,12 +664,14 @@ func TestNoticesComeOnce(t *testing.T) {
 		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
 			FromTopic: "probe:a", Event: "ok", Notice: 4})
 		r.conn(1)
+
 		for _, seq := range []uint64{3, 4, 5, 5, 6, 5} {
 			notice(seq)
 		}
 		if h := r.conn(1); len(h.pushes) != 2 {
 			t.Fatalf("heard %d notices, want 5 and 6", len(h.pushes))
 		}
+
 		next := r.successor(r.copy())
 		next.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, news(6)) })
 		if h := next.conn(1); len(h.pushes) != 0 {
@@ -643,10 +692,12 @@ func TestAHelloThatIsSaidAgain(t *testing.T) {
 		if h := r.send(2, frames{}.call(7, "solo:", "get", nil)); !h.asked || len(h.replies) > 0 {
 			t.Fatalf("the first: %+v", h)
 		}
+
 		r.post(hello)
 		if h := r.conn(2); !h.asked || h.welcome != nil {
 			t.Fatalf("again: %+v", h)
 		}
+
 		hello.Flags, hello.Ref = envelope.FlagConfirm, uint64(time.Now().UnixMicro())
 		r.post(hello)
 		h := r.conn(2)
@@ -666,6 +717,7 @@ func TestTwoHellosAtOnce(t *testing.T) {
 			Role:    part.AnyRole,
 			Payload: helloPayload(protocol.Hello{})}
 	}
+
 	gone := func(r *rig, conn uint64) { r.post(envelope.Envelope{Kind: envelope.Gone, Conn: conn, Node: far}) }
 	for _, c := range []struct {
 		name string
@@ -693,6 +745,7 @@ func TestTwoHellosAtOnce(t *testing.T) {
 			})
 		})
 	}
+
 	t.Run("also when one that ended comes behind it", func(t *testing.T) {
 		run(t, func(t *testing.T, r *rig) {
 			r.hello(1, "")
@@ -726,7 +779,8 @@ func TestByeRightBehindHello(t *testing.T) {
 // the connection keeps all of it until WELCOME.
 func TestManyRoomsShareWhatIsReplayed(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		session, rooms := r.hello(1, "").Session, map[string]bool{}
+		session := r.hello(1, "").Session
+		rooms := map[string]bool{}
 		for i := range uint64(20) {
 			topic := fmt.Sprintf("probe:%d", i)
 			r.joinRoom(1, i+1, session, topic)
@@ -757,6 +811,7 @@ func TestAnEndMayBeBehindItsHello(t *testing.T) {
 				t.Errorf("connection %d is to be there after %v: %+v", conn, want, out)
 			}
 		}
+
 		r.hello(1, "")
 		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Payload: helloPayload(protocol.Hello{})}
 		r.post(e)
@@ -799,6 +854,7 @@ func TestAJoinOverASocketThatHasEnded(t *testing.T) {
 			if c.other {
 				r.joinRoom(1, 9, w.Session, "rooms:b")
 			}
+
 			r.send(1, frames{}.call(1, "rooms:a", "join", nil))
 			r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 			r.drain()
@@ -808,9 +864,12 @@ func TestAJoinOverASocketThatHasEnded(t *testing.T) {
 				Conn: c.conn, Node: far}
 			r.post(joined)
 			h := r.conn(2)
-			if wantCode(t, h.reply(t, 1), protocol.CodeOK); (h.goaway != nil) != c.away {
+			wantCode(t, h.reply(t, 1), protocol.CodeOK)
+
+			if (h.goaway != nil) != c.away {
 				t.Errorf("%+v: goaway %+v", c, h.goaway)
 			}
+
 			if c.other {
 				asked := r.routed()
 				for _, s := range asked {
@@ -821,7 +880,9 @@ func TestAJoinOverASocketThatHasEnded(t *testing.T) {
 					t.Errorf("asked %+v, welcome %+v", asked, h.welcome)
 				}
 			}
-			if r.post(joined); r.conn(2).goaway != nil {
+
+			r.post(joined)
+			if r.conn(2).goaway != nil {
 				t.Errorf("%+v: an answer that comes late sent him away", c)
 			}
 		})

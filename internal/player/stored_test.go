@@ -28,7 +28,8 @@ import (
 func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig, db store.Database)) {
 	t.Helper()
 	tier.InFakeTime(t, func(t *testing.T) {
-		db, r := storetest.NewDatabase(), newRigWith(t, store.InDatabase)
+		db := storetest.NewDatabase()
+		r := newRigWith(t, store.InDatabase)
 		defer r.workers.Close()
 		defer r.pool.Close()
 		_, claimErr := db.SwapClaim(t.Context(), store.Claim{}, store.Claim{Cluster: 1})
@@ -111,6 +112,7 @@ func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
 				c.Durable()
 				return game.None{}, nil
 			}))})[0]
+
 		nextBatch := func() deliver.Batch {
 			for range 1000 {
 				for _, s := range r.drain() {
@@ -123,6 +125,7 @@ func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
 			t.Fatal("ann sends no batch")
 			return deliver.Batch{}
 		}
+
 		isPending := func() bool {
 			found, err := db.Load(t.Context(), shard.PartitionOf(ann), ann, 0)
 			return err != nil || deliver.HasPending(found.Sections)
@@ -130,9 +133,11 @@ func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
 		r.hello(1, "")
 		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Payload: frames{}.call(1, "gift:", "give", nil)})
 		message := nextBatch()
+
 		if !isPending() {
 			t.Fatal("the message has left before it was stored")
 		}
+
 		new(deliver.Endpoint).Receive(new(state.Change), time.Now(), envelope.PlayerPrefix+"bob", &message,
 			outbox(func(e *envelope.Envelope) { r.post(*e) }), func(*deliver.Incoming) part.Answer { return part.Answer{Code: protocol.CodeOK} })
 		if confirmation := nextBatch(); confirmation.First() != nil || isPending() {

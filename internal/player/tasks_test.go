@@ -42,11 +42,13 @@ func (d *tasker) Call(c *part.Context, m *part.Message) {
 		c.StopTask(f.Text("tag"))
 		return
 	}
+
 	for i := range max(f.IntOr("times", 1), 1) {
 		if err := c.Go(m.Event, part.NewMap().Int("n", i), fmt.Sprint(m.Event, i)); err != nil {
 			c.Fail(protocol.CodeBusy, "%v", err)
 		}
 	}
+
 	if f.Bool("boom") {
 		panic("boom")
 	}
@@ -82,6 +84,7 @@ func TestWhatATaskGivesComesBack(t *testing.T) {
 			f := arg.Fields()
 			return part.NewMap().Int("n", f.Int("n")).Payload(), fail
 		}
+
 		wantDowns(t, r.begin(1, "once", 1), "once0 ok")
 		fail = errors.New("no")
 		wantDowns(t, r.begin(2, "once", 1), "once0 internal")
@@ -89,9 +92,11 @@ func TestWhatATaskGivesComesBack(t *testing.T) {
 		r.call(1, 3, "worker:", "thrice", nil)
 		time.Sleep(2900 * time.Millisecond) // pauses of 1 s and 2 s
 		wantDowns(t, r.conn(1).done())
+
 		if begun.Load() != 2 {
 			t.Errorf("begun %d times after 2.9 s", begun.Load())
 		}
+
 		time.Sleep(200 * time.Millisecond)
 		wantDowns(t, r.conn(1).done(), "thrice0 internal")
 		if begun.Load() != 3 {
@@ -125,13 +130,16 @@ func TestATaskThatPanicsOrStaysIsNoHarm(t *testing.T) {
 func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		running, most := make(chan struct{}, 5000), 0
+		running := make(chan struct{}, 5000)
+		most := 0
+
 		var begun atomic.Int64
 		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) {
 			running <- struct{}{}
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
+
 		busy := r.begin(1, "long", tasks.MaxWaiting+100)
 		most = len(running)
 		if re := r.call(1, 2, "worker:", "once", nil); re.Status != protocol.CodeBusy || most != 64 {
@@ -140,17 +148,21 @@ func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
 		if len(busy) != 100-64 {
 			t.Errorf("%d were refused: %q", len(busy), busy)
 		}
+
 		r.pool.Cancel(ann)
 		synctest.Wait()
 		r.work = func(context.Context, part.Payload) (part.Payload, error) { begun.Add(1); return nil, nil }
 		got := r.begin(3, "slowly", 30)
 		time.Sleep(950 * time.Millisecond)
 		synctest.Wait()
+
 		if n := begun.Load(); n != 10 {
 			t.Errorf("%d begun in 950 ms, want 10", n)
 		}
+
 		time.Sleep(3 * time.Second)
-		if got = append(got, r.conn(1).done()...); len(got) != 30 {
+		got = append(got, r.conn(1).done()...)
+		if len(got) != 30 {
 			t.Errorf("%d of 30 came back", len(got))
 		}
 	})
@@ -166,15 +178,18 @@ func TestAPartStopsItsTasks(t *testing.T) {
 			ended.Add(1)
 			return nil, ctx.Err()
 		}
+
 		r.begin(1, "surely", 2)
 		r.call(1, 2, "worker:", "stop", part.NewMap().Text("tag", "surely0").Payload())
 		synctest.Wait()
 		if ended.Load() != 1 {
 			t.Errorf("%d ended", ended.Load())
 		}
+
 		next := r.successor(r.copy())
 		defer next.workers.Close()
 		defer next.pool.Close()
+
 		time.Sleep(61 * time.Second)
 		wantDowns(t, r.own(), "surely1 unavailable")
 		wantDowns(t, next.own(), "surely1 ok")
@@ -191,18 +206,22 @@ func TestTasksWhenTheirEntityLeaves(t *testing.T) {
 			ended.Add(1)
 			return nil, ctx.Err()
 		}
+
 		r.call(1, 1, "worker:", "long", nil)
 		r.call(1, 2, "worker:", "surely", nil)
 		killed := r.successor(r.copy()) // from the copy
 		defer killed.workers.Close()
 		defer killed.pool.Close()
+
 		moved := r.successor(r.wholeState())
 		defer moved.workers.Close()
 		defer moved.pool.Close()
+
 		synctest.Wait()
 		if begun.Load() != 2 || ended.Load() != 2 {
 			t.Errorf("%d begun, %d ended here", begun.Load(), ended.Load())
 		}
+
 		for what, next := range map[string]*rig{"killed": killed, "moved": moved} {
 			next.hello(1, next.session(), protocol.Seen{})
 			time.Sleep(5 * time.Millisecond)

@@ -20,8 +20,10 @@ func (a *rawAccount) Call(c *part.Context, m *part.Message) {
 		c.Fail(protocol.CodeNotFound, "no event %q", m.Event)
 		return
 	}
+
 	f := m.Payload.Fields()
-	amount, note := f.Int("amount"), ""
+	amount := f.Int("amount")
+	note := ""
 	if f.Has("note") {
 		note = f.Text("note")
 	}
@@ -33,6 +35,7 @@ func (a *rawAccount) Call(c *part.Context, m *part.Message) {
 		c.Fail(protocol.CodeInvalid, "amount: want 1 to 1000")
 		return
 	}
+
 	a.balance += amount
 	a.deposits++
 	c.Changed()
@@ -88,7 +91,9 @@ func BenchmarkAPI(b *testing.B) {
 // so the fastest of many short rounds count, and the test ends as soon as they are close enough.
 func TestATypedCallCostsLittle(t *testing.T) {
 	tier.Require(t, tier.Full)
-	raw, typed := depositor(t, rawGame), depositor(t, typedGame)
+	raw := depositor(t, rawGame)
+	typed := depositor(t, typedGame)
+
 	fastest := func(r *reader, before time.Duration) time.Duration {
 		begun := time.Now()
 		for range 500 {
@@ -96,7 +101,9 @@ func TestATypedCallCostsLittle(t *testing.T) {
 		}
 		return min(before, time.Since(begun))
 	}
-	a, b := time.Hour, time.Hour
+
+	a := time.Hour
+	b := time.Hour
 	for round := range 2000 {
 		a, b = fastest(raw, a), fastest(typed, b)
 		if round >= 20 && b <= a*13/10 {

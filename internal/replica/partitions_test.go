@@ -114,9 +114,12 @@ func newPartWorld(seed uint64) *partWorld {
 		t.Members = append(t.Members,
 			shard.Member{ID: shard.MemberID(i + 1), Node: envelope.NodeID{Name: fmt.Sprint("n", i), Boot: uint64(i + 1)}})
 	}
-	w.tables, w.seats = []*shard.Table{t}, seats{owner: none, filling: none}
+
+	w.tables = []*shard.Table{t}
+	w.seats = seats{owner: none, filling: none}
 	w.write(func(s *seats) { s.owner = 0 })
 	w.tables = w.tables[1:]
+
 	for i := range n {
 		w.nodes = append(w.nodes, w.newNode(i))
 	}
@@ -165,6 +168,7 @@ func (w *partWorld) newNode(i int) *partNode {
 			}
 		},
 	})
+
 	n.pol = &Policy{Partitions: n.ps}
 	n.install(0)
 	return n
@@ -177,6 +181,7 @@ func (n *partNode) install(i int) {
 	if len(c.Lost) == 0 {
 		return
 	}
+
 	n.tasks = append(n.tasks, func() { // the worker lets go
 		for key, e := range n.entities {
 			var c state.Change
@@ -193,6 +198,7 @@ func (n *partNode) command(key string, ref uint64) {
 	if !n.ps.Owns(simPart) {
 		return
 	}
+
 	e := n.entities[key]
 	if e == nil {
 		e = &partEntity{}
@@ -202,11 +208,13 @@ func (n *partNode) command(key string, ref uint64) {
 		}
 		n.entities[key] = e
 	}
+
 	var c state.Change
 	if !slices.Contains(e.done, ref) {
 		e.done = append(e.done, ref)
 		e.whole(&c)
 	}
+
 	e.o.ToNode(n.id, &envelope.Envelope{Kind: envelope.Out, Ref: ref})
 	e.o.Finish(n.pol, key, &c)
 }
@@ -215,13 +223,18 @@ func (w *partWorld) latest() *shard.Table { return w.tables[len(w.tables)-1] }
 
 // write makes the next table.
 func (w *partWorld) write(change func(*seats)) {
-	t, owner := *w.latest(), w.seats.owner
+	t := *w.latest()
+	owner := w.seats.owner
 	change(&w.seats)
 	t.Term++
 	assignment := &t.Assignments[simPart]
-	if assignment.Term, assignment.Replicas = t.Term, nil; w.seats.owner != owner {
+	assignment.Term = t.Term
+	assignment.Replicas = nil
+
+	if w.seats.owner != owner {
 		assignment.OwnerTerm = t.Term
 	}
+
 	name := func(role shard.Role, nodes ...int) {
 		for _, i := range nodes {
 			if i != none {
@@ -229,6 +242,7 @@ func (w *partWorld) write(change func(*seats)) {
 			}
 		}
 	}
+
 	name(shard.Owner, w.seats.owner)
 	name(shard.Copy, w.seats.copies...)
 	name(shard.Filling, w.seats.filling)
@@ -243,7 +257,10 @@ func (w *partWorld) plan() {
 	needsCopy := len(s.copies) < w.want || !w.calm && w.r.IntN(3) == 0
 	switch {
 	case s.filling != none && w.nodes[s.owner].filledBy == w.latest().Term:
-		w.write(func(s *seats) { s.copies, s.filling = append(s.copies, s.filling), none })
+		w.write(func(s *seats) {
+			s.copies = append(s.copies, s.filling)
+			s.filling = none
+		})
 	case s.filling == none && needsCopy:
 		order := w.r.Perm(len(w.nodes))
 		if at := slices.IndexFunc(order, isFree); at >= 0 {
@@ -265,15 +282,19 @@ func (w *partWorld) crash(i int) {
 	if w.nodes[i].dead || len(alive) <= 2 || isLastHolder {
 		return
 	}
+
 	w.logf("crash n%d, which has table %d", i, w.tables[w.nodes[i].table].Term)
 	w.nodes[i].dead = true
 	for j := range w.nodes {
 		delete(w.links, [2]int{i, j})
 		delete(w.links, [2]int{j, i})
 	}
+
 	w.write(func(s *seats) {
-		if s.copies = slices.DeleteFunc(s.copies, func(c int) bool { return c == i }); s.owner == i {
-			s.owner, s.copies = s.copies[0], s.copies[1:]
+		s.copies = slices.DeleteFunc(s.copies, func(c int) bool { return c == i })
+		if s.owner == i {
+			s.owner = s.copies[0]
+			s.copies = s.copies[1:]
 		}
 		if s.filling == i {
 			s.filling = none
@@ -288,6 +309,7 @@ func (w *partWorld) step() {
 	if n.dead {
 		return
 	}
+
 	switch sw := w.r.IntN(100); {
 	case sw < 45: // a frame arrives
 		for j := range w.nodes {
@@ -379,6 +401,7 @@ func (w *partWorld) play() string {
 			return why
 		}
 	}
+
 	w.calm = true
 	for range 200 {
 		for range 200 {
@@ -401,6 +424,7 @@ func (w *partWorld) settled() string {
 			}
 		}
 	}
+
 	if w.seats.filling != none || len(w.seats.copies) != min(w.want, alive-1) {
 		return fmt.Sprintf("%+v", w.seats)
 	}
@@ -416,6 +440,7 @@ func (w *partWorld) judge() string {
 				want = append(want, ref)
 			}
 		}
+
 		slices.Sort(want)
 		var got []uint64
 		if e := owner.entities[key]; e != nil {
@@ -423,10 +448,12 @@ func (w *partWorld) judge() string {
 		} else if s, ok := owner.ps.Peek(key); ok {
 			got = parseDone(s)
 		}
+
 		slices.Sort(got)
 		if !slices.Equal(got, want) {
 			return fmt.Sprintf("%s: %s", key, diff(got, want))
 		}
+
 		for _, i := range w.seats.copies {
 			c := w.nodes[i]
 			s, _ := c.ps.Peek(key)
@@ -447,6 +474,7 @@ func diff(got, want []uint64) string {
 	for _, n := range want {
 		count[n]--
 	}
+
 	var extra, lost []uint64
 	for n, c := range count {
 		if c > 0 {

@@ -42,10 +42,14 @@ func TestNothingLeavesBeforeTheCopyHasIt(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	w.send(owner, 1)
-	if w.pass(owner, copy); len(w.acked) > 0 {
+	w.pass(owner, copy)
+
+	if len(w.acked) > 0 {
 		t.Fatal("acknowledged before the confirmation came")
 	}
-	if w.pass(copy, owner); len(w.acked) != 1 {
+
+	w.pass(copy, owner)
+	if len(w.acked) != 1 {
 		t.Fatal("not acknowledged")
 	}
 }
@@ -55,14 +59,17 @@ func TestAFenceHoldsFromItsMoment(t *testing.T) {
 	for _, promoted := range []bool{false, true} {
 		w, owner, copy := copied()
 		w.write(func(s *seats) {
-			if s.owner = 1 + copy.i%2; promoted {
-				s.owner, s.copies = copy.i, nil
+			s.owner = 1 + copy.i%2
+			if promoted {
+				s.owner = copy.i
+				s.copies = nil
 			}
 		})
 		copy.install(len(w.tables) - 1)
 		w.send(owner, 1)
 		w.pass(owner, copy)
-		if w.pass(copy, owner); len(w.acked)+len(copy.held(simKeys[0])) > 0 {
+		w.pass(copy, owner)
+		if len(w.acked)+len(copy.held(simKeys[0])) > 0 {
 			t.Errorf("promoted %v: the copy took a change of the old owner", promoted)
 		}
 	}
@@ -72,11 +79,15 @@ func TestAnOwnerThatWasReplacedSaysNothing(t *testing.T) {
 	w, owner, copy := copied()
 	w.send(owner, 1)
 	w.pass(owner, copy)
-	w.write(func(s *seats) { s.owner, s.copies = copy.i, []int{0} })
+	w.write(func(s *seats) {
+		s.owner = copy.i
+		s.copies = []int{0}
+	})
 	owner.install(len(w.tables) - 1)
 	w.pass(copy, owner)
 	e := owner.entities[simKeys[0]] // the worker has not released it yet
 	e.o.SendAfterCommit(owner.pol, owner.id, &envelope.Envelope{Kind: envelope.Out, Ref: 1})
+
 	if len(w.acked) > 0 {
 		t.Error("the old owner acknowledged")
 	}
@@ -94,7 +105,9 @@ func TestAnEntityEndsWhileItsStateIsAwaited(t *testing.T) {
 	clear(owner.entities)
 	clear(w.open)
 	w.send(owner, 2)
-	if w.steps(); !slices.Equal(copy.held(simKeys[0]), []uint64{2}) {
+	w.steps()
+
+	if !slices.Equal(copy.held(simKeys[0]), []uint64{2}) {
 		t.Errorf("the copy has %v", copy.held(simKeys[0]))
 	}
 }
@@ -108,6 +121,7 @@ func TestTheIdleTimeSurvivesAFillAndAPromotion(t *testing.T) {
 	w.steps()
 	w.crash(0)
 	w.steps()
+
 	_, idle := w.nodes[w.seats.owner].ps.Take(simKeys[0], simPart)
 	if want := w.now.Sub(changed); (idle - want).Abs() > want/10 {
 		t.Errorf("idle for %v, want %v", idle, want)
@@ -132,7 +146,9 @@ func TestAFillingWaitsForItsOwnTable(t *testing.T) {
 	w.feed(owner, slow)
 	slow.install(slow.table + 1)
 	w.want = 2
-	if w.steps(); w.settled()+w.complete() != "" {
+	w.steps()
+
+	if w.settled()+w.complete() != "" {
 		t.Error(w.settled(), w.complete())
 	}
 }
@@ -145,6 +161,7 @@ func TestAFillingWaitsForUrgentWork(t *testing.T) {
 	table := w.fill(next)
 	next.install(table)
 	owner.install(table)
+
 	for _, isBusy := range []bool{true, false} {
 		owner.ps.opt.IsBusy = func() bool { return isBusy }
 		w.now = w.now.Add(SnapshotInterval)
@@ -173,6 +190,7 @@ func TestALostAnswerToACheckEndsTheRoundOfABusyPartition(t *testing.T) {
 	owner.ps.LinkOpened(copy.id.Name)
 	w.pass(owner, copy)
 	clear(w.links)
+
 	for ref := range uint64(6) {
 		w.open[2+ref] = simKeys[1]
 		owner.command(simKeys[1], 2+ref)
@@ -180,6 +198,7 @@ func TestALostAnswerToACheckEndsTheRoundOfABusyPartition(t *testing.T) {
 		owner.ps.Tick(w.now)
 		w.feed(owner, copy)
 	}
+
 	if len(w.open) > 0 {
 		t.Errorf("%d commands are not answered", len(w.open))
 	}
@@ -192,6 +211,7 @@ func FuzzReceive(f *testing.F) {
 	f.Add(uint8(0), (&update{stream: round, number: 2, action: whole, body: state.Sections{"a": {1}}.Change().Append(nil)}).appendEncoded(nil))
 	f.Add(uint8(1), envelope.Marshal(&syncMessage{Round: round, Check: &versionCheck{Term: 1, Entries: []byte{0xa1, 'k', 1, 1}}}))
 	f.Add(uint8(2), (&confirmation{stream: round, number: 1}).appendEncoded(nil))
+
 	f.Fuzz(func(_ *testing.T, kind uint8, payload []byte) {
 		kinds := []envelope.Kind{envelope.Replicate, envelope.Sync, envelope.Confirm}
 		e := envelope.Envelope{Kind: kinds[kind%3], Partition: simPart, Key: simKeys[0], Payload: payload}

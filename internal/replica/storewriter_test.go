@@ -65,7 +65,8 @@ func hasDeposit(t *testing.T, s store.Scanner) (isFound bool) {
 func TestNoSnapshotLacksWhatTheDatabaseHasLost(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		db := claimedDatabase(t)
-		sw, goBack := runKeeper(t, db, firstOwner, shard.TableOf(1, firstOwner)), db.Backup()
+		sw := runKeeper(t, db, firstOwner, shard.TableOf(1, firstOwner))
+		goBack := db.Backup()
 		sw.deposit()
 		time.Sleep(lostWritesInterval / 3)
 		goBack()
@@ -84,20 +85,29 @@ func TestNoSnapshotLacksWhatTheDatabaseHasLost(t *testing.T) {
 // The database and an owner fail together. The standby is there before the copy takes over.
 func TestAnHeirWritesWhatTheDatabaseHasLost(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		db, version := claimedDatabase(t), store.Version{Term: 1, Count: 2}
-		sw, goBack := runKeeper(t, db, heir, shard.TableOf(1, firstOwner, heir)), db.Backup()
+		db := claimedDatabase(t)
+		version := store.Version{Term: 1, Count: 2}
+		sw := runKeeper(t, db, heir, shard.TableOf(1, firstOwner, heir))
+		goBack := db.Backup()
+
 		if _, err := db.Save(t.Context(), 1, []store.Batch{{Partition: simPart, Term: 1, Serial: 1}}); err != nil {
 			t.Fatal(err)
 		}
+
 		p := sw.partitions.lockPartition(simPart)
 		r := p.addRecord(simKeys[0])
-		r.sections, r.version, p.stored = state.Pack(state.Sections{"coins": {5}}), version, version
+		r.sections = state.Pack(state.Sections{"coins": {5}})
+		r.version = version
+		p.stored = version
 		p.mu.Unlock()
+
 		time.Sleep(2 * lostWritesInterval)
 		goBack()
 		time.Sleep(2 * lostWritesInterval)
 		sw.partitions.Install(shard.TableOf(2, heir))
-		if time.Sleep(time.Second); !hasDeposit(t, db) {
+		time.Sleep(time.Second)
+
+		if !hasDeposit(t, db) {
 			t.Error("the heir takes the deposit for stored")
 		}
 	})
@@ -106,7 +116,8 @@ func TestAnHeirWritesWhatTheDatabaseHasLost(t *testing.T) {
 // An erasure looks for unsent transfers in memory. After a restart they are only in the store at first.
 func TestAwaitRestored(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		db, write := claimedDatabase(t), store.Write{Key: simKeys[0], Edits: []state.Edit{{Name: "d/1", Value: []byte{1}}}}
+		db := claimedDatabase(t)
+		write := store.Write{Key: simKeys[0], Edits: []state.Edit{{Name: "d/1", Value: []byte{1}}}}
 		_, saveErr := db.Save(t.Context(), 1, []store.Batch{{Partition: simPart, Term: 1, Serial: 1, Writes: []store.Write{write}}})
 		sw := runKeeper(t, db, firstOwner, shard.TableOf(2, firstOwner))
 		err := errors.Join(saveErr, sw.partitions.AwaitRestored(t.Context(), simPart))
@@ -118,7 +129,8 @@ func TestAwaitRestored(t *testing.T) {
 
 func TestACopyReportsItsDiskOnlyWhenThatMatters(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		keepers, sent := map[envelope.NodeID]*StoreWriter{}, make(chan func(), 1<<16)
+		keepers := map[envelope.NodeID]*StoreWriter{}
+		sent := make(chan func(), 1<<16)
 		for _, self := range []envelope.NodeID{firstOwner, heir} {
 			keepers[self] = runKeeperWith(t, storetest.NewFiles(), shard.TableOf(1, firstOwner, heir), PartitionsOptions{Self: self,
 				Store: store.InFiles, HasSendCapacity: func(envelope.NodeID) bool { return true },
@@ -128,6 +140,7 @@ func TestACopyReportsItsDiskOnlyWhenThatMatters(t *testing.T) {
 					return nil
 				}})
 		}
+
 		owner := keepers[firstOwner].partitions
 		messagesIn := func(d time.Duration) (n int) {
 			for range d / (100 * time.Millisecond) {
@@ -139,26 +152,33 @@ func TestACopyReportsItsDiskOnlyWhenThatMatters(t *testing.T) {
 			}
 			return n
 		}
+
 		messagesIn(5 * time.Second)
 		var o Outbox
 		policy, change := &Policy{Partitions: owner}, state.Sections{"coins": {5}}.Change()
 		p := owner.lockPartition(simPart)
 		r := p.addRecord(simKeys[0]) // as after a load that has found nothing
-		r.phase, r.base = building, nowhere
+		r.phase = building
+		r.base = nowhere
 		p.mu.Unlock()
+
 		o.Finish(policy, simKeys[0], change)
 		if n := messagesIn(5 * time.Second); n != 2 {
 			t.Errorf("a change took %d messages, want the update and its confirmation", n)
 		}
+
 		o.IsStored() // the entity wants to leave memory
-		if messagesIn(300 * time.Millisecond); !o.IsStored() {
+		messagesIn(300 * time.Millisecond)
+		if !o.IsStored() {
 			t.Error("the owner has not asked for the copy's disk")
 		}
 
 		o.Finish(policy, simKeys[0], change)
 		o.MarkDurable()
 		o.Finish(policy, simKeys[0], new(state.Change))
-		if messagesIn(300 * time.Millisecond); o.MustHold() {
+		messagesIn(300 * time.Millisecond)
+
+		if o.MustHold() {
 			t.Error("a durable call without a change still waits for the change before it")
 		}
 	})

@@ -56,7 +56,8 @@ func (r *rig) summed() int64 {
 // begins, and the room must have told its notices again.
 func (r *rig) askedAgain() (asked []sent) {
 	r.t.Helper()
-	begun, told := 0, 0
+	begun := 0
+	told := 0
 	for _, s := range r.drain() {
 		switch {
 		case s.Kind == envelope.Notice && envelopetest.As[membership.Notice](&s.Envelope).Event == "retold":
@@ -66,7 +67,8 @@ func (r *rig) askedAgain() (asked []sent) {
 		case s.Kind == envelope.Reopen:
 			begun++
 		case s.Kind == envelope.Collect:
-			if asked = append(asked, s); told == 0 {
+			asked = append(asked, s)
+			if told == 0 {
 				r.t.Error("asked again before all was told again")
 			}
 		}
@@ -80,9 +82,11 @@ func (r *rig) collects() (asked []sent) {
 	r.ok("ann", "join", nil)
 	r.ref++
 	r.post(call("ann", r.ref, "collect", nil))
+
 	for _, s := range r.of(envelope.Settle) { // no call is on its way
 		r.post(*envelope.Pack(key, new(tally.Settled(envelopetest.As[tally.Settle](&s.Envelope).Attempt))))
 	}
+
 	asked = r.of(envelope.Collect)
 	if len(asked) != 3 || collectOf(asked[0]).Attempt.Topic != topic || collectOf(asked[0]).Attempt.Round != "r" {
 		r.t.Fatalf("asked %+v", asked)
@@ -96,13 +100,16 @@ func TestCollect(t *testing.T) {
 		r.post(tallied(asked[0], 1, third(0), 1, "a"))
 		r.post(tallied(asked[0], 1, third(0), 1, "a")) // duplicated
 		r.post(tallied(asked[0], 1, third(1), 10, "b"))
+
 		if n := r.summed(); n != -1 {
 			t.Fatalf("told %d before all answered", n)
 		}
+
 		r.post(tallied(asked[0], 1, third(2), 100, "c"))
 		if n := r.summed(); n != 111 {
 			t.Fatalf("sum %d", n)
 		}
+
 		r.post(tallied(asked[0], 1, third(2), 100, "c"))
 		time.Sleep(5 * time.Second)
 		if all := r.of(envelope.Collect); len(all) != 0 {
@@ -119,10 +126,12 @@ func TestASumOutlivesAHandlerThatFails(t *testing.T) {
 				r.post(tallied(asked[0], 1, third(i), n, "a"))
 			}
 		}
+
 		all(r.collects())
 		if n := r.summed(); n != -1 || len(r.dead) != 1 {
 			t.Fatalf("told %d, %d dead letters", n, len(r.dead))
 		}
+
 		r.ok("ann", "say", nil)
 		r.drain()
 		time.Sleep(entity.RetryEvery + time.Millisecond)
@@ -130,6 +139,7 @@ func TestASumOutlivesAHandlerThatFails(t *testing.T) {
 		if len(again) == 0 {
 			t.Fatal("the round is lost")
 		}
+
 		all(again[len(again)-1:])
 		if n := r.summed(); n != 13 {
 			t.Errorf("sum %d", n)
@@ -143,16 +153,19 @@ func TestALostAnswerIsAskedForAgain(t *testing.T) {
 		r.post(tallied(first[0], 1, third(0), 1, "a"))
 		r.post(tallied(first[0], 1, third(1), 10, "b"))
 		time.Sleep(collectTimeout + time.Millisecond)
+
 		again := r.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number == collectOf(first[0]).Attempt.Number {
 			t.Fatalf("asked again %+v", again)
 		}
+
 		r.post(tallied(first[0], 1, third(2), 100, "c")) // it belongs to the first attempt, whose sums were thrown away
 		r.post(tallied(again[0], 1, third(0), 1, "a"))
 		r.post(tallied(again[0], 1, third(1), 10, "b"))
 		if n := r.summed(); n != -1 {
 			t.Fatalf("mixed attempts: %d", n)
 		}
+
 		r.post(tallied(again[0], 1, third(2), 200, "c"))
 		if n := r.summed(); n != 211 {
 			t.Fatalf("sum %d", n)
@@ -166,9 +179,11 @@ func TestSumsOfDifferentTablesAreNotMixed(t *testing.T) {
 		r.post(tallied(first[0], 1, third(0), 1, "a"))
 		r.post(tallied(first[0], 2, third(1), 10, "b")) // that node has a newer table, so a player may have moved meanwhile
 		r.post(tallied(first[0], 1, third(2), 100, "c"))
+
 		if n := r.summed(); n != -1 {
 			t.Fatalf("sum %d", n)
 		}
+
 		next := tableOf(2, here, copyNode, far)
 		r.set(func() { r.table = next })
 		r.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
@@ -208,12 +223,15 @@ func TestASuccessorAsksAgain(t *testing.T) {
 		first := r.collects()
 		next := r.successor(r.copy())
 		defer next.workers.Close()
+
 		again := next.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number <= collectOf(first[0]).Attempt.Number+1000 {
 			t.Fatalf("asked again %+v after %d", again, collectOf(first[0]).Attempt.Number)
 		}
+
 		last := next.successor(next.copy()) // that node dies too, before it has the sum
 		defer last.workers.Close()
+
 		if asked := last.askedAgain(); len(asked) != 3 || collectOf(asked[0]).Attempt.Number <= collectOf(again[0]).Attempt.Number+1000 {
 			t.Fatalf("asked a third time %+v after %d", asked, collectOf(again[0]).Attempt.Number)
 		}
@@ -249,6 +267,7 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 		if a.Notice != 1 {
 			t.Fatalf("bob is told that he hears notices after %d", a.Notice)
 		}
+
 		r.ok("ann", "news", nil)
 		numbers := func(list []sent) (out []uint64) {
 			for _, s := range list {
@@ -258,15 +277,19 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 			}
 			return out
 		}
+
 		r.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
 		if got := numbers(r.drain()); len(got) != 2 || got[0] != 1 || got[1] != 2 {
 			t.Fatalf("told again %v", got)
 		}
+
 		next := r.successor(r.copy())
 		defer next.workers.Close()
+
 		if got := numbers(next.drain()); len(got) != 2 {
 			t.Fatalf("the successor told %v", got)
 		}
+
 		next.ok("ann", "news", nil)
 		for range 2 * maxNotices {
 			all, _ := next.ok("ann", "news", nil)
@@ -274,19 +297,23 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 				t.Fatalf("told %v", got)
 			}
 		}
+
 		n := 0
 		for name := range next.copy() {
 			if len(name) > 2 && name[:2] == noticeSection {
 				n++
 			}
 		}
+
 		if n != maxNotices {
 			t.Fatalf("%d notices on the copy", n)
 		}
+
 		time.Sleep(2 * noticeResendWindow)
 		synctest.Wait()
 		next.drain()
 		next.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
+
 		if got := numbers(next.drain()); len(got) != 0 {
 			t.Fatalf("old news: %v", got)
 		}
@@ -314,14 +341,17 @@ func TestWhoTakesLongIsGivenLonger(t *testing.T) {
 			if got := collectOf(asked[0]).Wait; got != want-want/10 {
 				t.Fatalf("given %v, want a little less than %v", got, want)
 			}
-			if time.Sleep(want / 2); len(r.askedAgain()) > 0 {
+			time.Sleep(want / 2)
+			if len(r.askedAgain()) > 0 {
 				t.Fatalf("asked again before %v", want)
 			}
 			time.Sleep(want/2 + 2*time.Millisecond)
-			if asked = r.askedAgain(); len(asked) != 3 {
+			asked = r.askedAgain()
+			if len(asked) != 3 {
 				t.Fatalf("not asked again after %v: %+v", want, asked)
 			}
 		}
+
 		for i := range 3 {
 			r.post(tallied(asked[0], 1, third(i), 1, "a"))
 		}

@@ -12,7 +12,8 @@ import (
 
 // Tick counts, and announces the 30th tick in the stream.
 func (r *club) Tick(c *part.Context) {
-	if r.n++; r.n == 30 {
+	r.n++
+	if r.n == 30 {
 		c.Broadcast("thirty", nil)
 	}
 }
@@ -27,6 +28,7 @@ func TestTicksAreCommittedOnceASecondOrWhenTheyCount(t *testing.T) {
 				t.Errorf("the room is at %d and its copy at %d, want %d and %d", f.Int("n"), n, here, copied)
 			}
 		}
+
 		r.ok("ann", "join", nil)
 		r.ok("ann", "tick", nil)
 		time.Sleep(510 * time.Millisecond)
@@ -44,6 +46,7 @@ func TestTicksAreCommittedOnceASecondOrWhenTheyCount(t *testing.T) {
 		want(r, 34, 34)
 		next := r.successor(r.copy())
 		defer next.workers.Close()
+
 		time.Sleep(10 * time.Millisecond)
 		want(next, 35, 34)
 	})

@@ -17,16 +17,19 @@ func TestACallThatIsOwedAnAnswerIsDoneOnce(t *testing.T) {
 			if member {
 				r.ok("ann", "join", nil)
 			}
+
 			owe := call("ann", 70, "owe", nil)
 			r.post(owe)
 			r.post(owe)
 			next := r.successor(r.copy())
 			defer next.workers.Close()
+
 			next.drain()
 			next.post(owe)
 			if all := next.of(envelope.Reply); len(all) != 0 {
 				t.Fatalf("answered %+v", all)
 			}
+
 			pay := func(text_ string) (answer sent) {
 				t.Helper()
 				all, _ := next.ok("bob", "pay", text(text_))
@@ -37,13 +40,16 @@ func TestACallThatIsOwedAnAnswerIsDoneOnce(t *testing.T) {
 				}
 				return answer
 			}
+
 			if a := pay(string(protocol.CodeUnavailable)); a.Event != string(protocol.CodeUnavailable) {
 				t.Fatalf("answer %+v", a)
 			}
+
 			next.post(owe)
 			first := pay("")
 			next.drain()
 			next.post(owe)
+
 			if all := next.of(envelope.Reply); len(all) != 1 || !bytes.Equal(all[0].Payload, first.Payload) {
 				t.Fatalf("again: %+v, was %+v", all, first)
 			}

@@ -19,13 +19,17 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 		r.post(watchBy("player/zoe", 5, 0))
 		r.post(call("ann", 51, "expire", part.NewMap().Int("ms", 1000).Payload()))
 		time.Sleep(900 * time.Millisecond)
+
 		if _, f := r.ok("bob", "who", nil); f.Int("n") != 1 {
 			t.Errorf("n = %d before", f.Int("n"))
 		}
+
 		time.Sleep(900 * time.Millisecond) // the call has started the time anew
 		r.drain()
 		time.Sleep(200 * time.Millisecond)
-		left, ended := 0, 0
+
+		left := 0
+		ended := 0
 		for _, s := range r.drain() {
 			switch {
 			case s.Kind == envelope.Removed && s.Key == "player/ann":
@@ -34,6 +38,7 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 				ended++
 			}
 		}
+
 		if left != 1 || ended != 1 {
 			t.Errorf("ann was told %d times, zoe %d times", left, ended)
 		}

@@ -14,9 +14,11 @@ func TestACopyThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.pair.Mute(true)
-		said, refused := 0, sent{}
+		said := 0
+		refused := sent{}
 		for refused.Kind == 0 {
-			if said++; said > replica.MaxHeld+1 {
+			said++
+			if said > replica.MaxHeld+1 {
 				t.Fatal("takes more and more")
 			}
 			r.ref++
@@ -27,13 +29,16 @@ func TestACopyThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
 				}
 			}
 		}
+
 		if refused.Event != string(protocol.CodeBusy) || refused.Flags != envelope.FlagClient || refused.Session == "" {
 			t.Fatalf("answered %+v", refused.Envelope)
 		}
+
 		r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Event: "say", From: "player/bob", Payload: text("hi")})
 		for _, s := range r.drain() {
 			t.Errorf("sent %+v", s.Envelope)
 		}
+
 		r.pair.Mute(false)
 		time.Sleep(5 * time.Second)
 		r.drain()

@@ -25,11 +25,13 @@ func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
 				t.Fatalf("%s: %d answers, want %d", why, got, answers)
 			}
 		}
+
 		join(1, 1, "the first member")
 		r.home(func(_ *shard.Worker, h *Entity) { h.deps.JoinBatchWait = wait })
 		join(minMembersForBatching-1, minMembersForBatching-1, "a small room")
 		join(joinBatchSize-1, 0, "a rush")
 		join(1, joinBatchSize, "enough for one change")
+
 		if r.copy()[memberSection+fmt.Sprint("p", players-1)] == nil {
 			t.Error("the copy lacks a member")
 		}
@@ -58,6 +60,7 @@ func TestNoPushOvertakesTheMembersOfARush(t *testing.T) {
 			}
 			r.post(call(fmt.Sprint("p", i), 1, "join", nil))
 		}
+
 		attached := 0
 		for _, s := range r.drain() {
 			if s.Kind == envelope.RollCall {
@@ -67,6 +70,7 @@ func TestNoPushOvertakesTheMembersOfARush(t *testing.T) {
 				t.Fatalf("the join of %s is announced after %d were attached", s.Member(), attached)
 			}
 		}
+
 		if attached != joinBatchSize {
 			t.Errorf("%d were attached", attached)
 		}

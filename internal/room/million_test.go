@@ -54,11 +54,13 @@ func TestSimTallyOfAMillion(t *testing.T) {
 						w.crash()
 					}
 				}
+
 				got := w.collect()
 				w.crash() // a new owner must not open the round again
 				for player := range simPlayers {
 					w.answer(player)
 				}
+
 				t.Logf("%d crashes, %d answers too late, %d messages to the home", simNodes-len(w.nodes), w.refused, w.toHome)
 				if got != w.want || w.refused == 0 || w.toHome > 30*simNodes {
 					t.Errorf("the sum is %d, accepted were %d", got, w.want)
@@ -75,12 +77,14 @@ func newTallyWorld(r *rig, seed uint64) *tallyWorld {
 	for len(ids) < simNodes {
 		ids = append(ids, envelope.NodeID{Name: fmt.Sprint("n", len(ids)), Boot: 1})
 	}
+
 	t := tableOf(1, ids...)
 	for p := range uint16(shard.Partitions) {
 		if p != shard.PartitionOf(key) {
 			t.Owner[p] = p % simNodes
 		}
 	}
+
 	r.set(func() { r.table = t })
 	for _, id := range ids {
 		gate := tally.NewGate()
@@ -94,13 +98,18 @@ func (w *tallyWorld) answer(player int) {
 	if w.accepted[player] != 0 {
 		return
 	}
-	part, value := uint16(player%shard.Partitions), 1+w.random.Int64N(1<<30)
+
+	part := uint16(player % shard.Partitions)
+	value := 1 + w.random.Int64N(1<<30)
 	id, _ := w.table.OwnerOf(part)
 	n := w.install(id)
-	if n.set.Begin(); !n.set.Add(time.Now(), tally.Origin{Partition: part, Term: n.table.PartitionTerm[part]}, topic, "r", 0, value) {
+	n.set.Begin()
+
+	if !n.set.Add(time.Now(), tally.Origin{Partition: part, Term: n.table.PartitionTerm[part]}, topic, "r", 0, value) {
 		w.refused++
 		return
 	}
+
 	w.accepted[player] = value
 	w.want += value
 }
@@ -110,11 +119,15 @@ func (w *tallyWorld) crash() {
 	old := w.table
 	dead := 3 + w.random.IntN(len(old.Nodes)-3)
 	delete(w.nodes, old.Nodes[dead])
+
 	t := tableOf(old.Term+1, slices.Delete(slices.Clone(old.Nodes), dead, dead+1)...)
 	for p, owner := range old.Owner {
-		switch t.Owner[p], t.PartitionTerm[p] = owner, old.PartitionTerm[p]; {
+		t.Owner[p] = owner
+		t.PartitionTerm[p] = old.PartitionTerm[p]
+		switch {
 		case int(owner) == dead:
-			t.Owner[p], t.PartitionTerm[p] = uint16(w.random.IntN(len(t.Nodes))), t.Term
+			t.Owner[p] = uint16(w.random.IntN(len(t.Nodes)))
+			t.PartitionTerm[p] = t.Term
 		case int(owner) > dead:
 			t.Owner[p]--
 		}
@@ -133,6 +146,7 @@ func (w *tallyWorld) install(id envelope.NodeID) *simNode {
 			n.set.Restore(time.Now(), topic, "r", tally.Contribution{Slots: w.accepted[player : player+1]})
 		}
 	}
+
 	n.table = w.table
 	return n
 }
@@ -148,6 +162,7 @@ func (w *tallyWorld) collect() int64 {
 			w.set(func() { w.sent = batch })
 			return w.summed()
 		}
+
 		for _, s := range batch {
 			if troubled > 0 && w.random.IntN(len(batch)) == 0 {
 				w.crash()
@@ -155,9 +170,11 @@ func (w *tallyWorld) collect() int64 {
 			w.answer(w.random.IntN(simPlayers/50) * 50)
 			replies = append(replies, w.handle(s, troubled > 0)...)
 		}
+
 		if len(batch) > 0 {
 			troubled--
 		}
+
 		w.random.Shuffle(len(replies), func(i, j int) { replies[i], replies[j] = replies[j], replies[i] })
 		replies = slices.DeleteFunc(replies, func(e envelope.Envelope) bool {
 			fate := w.random.IntN(100)
@@ -168,6 +185,7 @@ func (w *tallyWorld) collect() int64 {
 			return fate < 90 // the others come again
 		})
 	}
+
 	w.t.Fatal("no sum after five minutes")
 	return 0
 }
@@ -184,21 +202,25 @@ func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 	if s.Kind == envelope.Settle {
 		return []envelope.Envelope{*envelope.Pack(key, new(tally.Settled(envelopetest.As[tally.Settle](&s.Envelope).Attempt)))}
 	}
+
 	if s.Kind == envelope.Reopen {
 		m := envelopetest.As[tally.Reopen](&s.Envelope)
 		n.gate.Begin(time.Now(), topic, m.Round, m.Number)
 		return nil
 	}
+
 	a := collectOf(s).Attempt
 	if !n.gate.Close(time.Now(), topic, a.Round, a.Number, n.table.Term, nil) {
 		return nil
 	}
+
 	var have shard.PartitionSet
 	for p := range uint16(shard.Partitions) {
 		if owner, _ := n.table.OwnerOf(p); owner == s.node {
 			have.Add(p)
 		}
 	}
+
 	sum := n.set.Sum(time.Now(), topic, a.Round)
 	return []envelope.Envelope{*envelope.Pack(key, &tally.Tallied{Attempt: a, OwnerTerm: n.table.Term, Covers: have, Sum: sum})}
 }

@@ -23,8 +23,10 @@ func (r *rig) wantTold(why ...part.DownReason) (last monitor.Down) {
 	if len(list) != len(why) {
 		r.t.Fatalf("told %s, want %q", kinds(list), why)
 	}
+
 	for i, s := range list {
-		if last = envelopetest.As[monitor.Down](&s.Envelope); last.Reason != why[i] || s.Key != "player/zoe" {
+		last = envelopetest.As[monitor.Down](&s.Envelope)
+		if last.Reason != why[i] || s.Key != "player/zoe" {
 			r.t.Fatalf("told %s %q, want %q", s.Key, last.Reason, why[i])
 		}
 	}
@@ -56,14 +58,17 @@ func TestTheEndOfARoomIsTold(t *testing.T) {
 		first := r.wantTold("")
 		next := r.successor(r.copy()) // the watchers ask the new owner again
 		defer next.workers.Close()
+
 		next.post(watchBy("player/zoe", 5, first.Life))
 		if again := next.wantTold(""); again.Life != first.Life {
 			t.Fatalf("the life is %d, was %d", again.Life, first.Life)
 		}
+
 		next.post(call("ann", 50, "leave", nil))
 		if told := next.wantTold(part.DownEnded); told.Ref != 5 || told.Life != first.Life {
 			t.Fatalf("told %+v", told)
 		}
+
 		next.ok("ann", "say", nil) // from now on the room has state
 		next.post(watchBy("player/zoe", 6, 0))
 		next.wantTold("")
@@ -94,10 +99,12 @@ func TestARoomIsToldOfEnds(t *testing.T) {
 		if len(asked) != 1 || asked[0].Key != "player/zoe" {
 			t.Fatalf("asked %+v", asked)
 		}
+
 		watch := envelopetest.As[monitor.Watch](&asked[0].Envelope)
 		r.post(*envelope.Pack(watch.Watcher, &monitor.Down{Ref: watch.Ref, Life: 7}))
 		next := r.successor(r.copy())
 		defer next.workers.Close()
+
 		want := monitor.Watch{Watcher: key, Ref: watch.Ref, Life: 7}
 		if again := next.of(envelope.Watch); len(again) != 1 || envelopetest.As[monitor.Watch](&again[0].Envelope) != want {
 			t.Fatalf("asked again %+v", again)
@@ -105,6 +112,7 @@ func TestARoomIsToldOfEnds(t *testing.T) {
 		for range 2 {
 			next.post(*envelope.Pack(key, &monitor.Down{Ref: watch.Ref, Life: 7, Reason: part.DownEnded}))
 		}
+
 		time.Sleep(time.Second)
 		var heard []string
 		for _, s := range next.of(envelope.Cast) {

@@ -23,6 +23,7 @@ func TestCallsOfRoomsAreAnsweredAfterAReplacement(t *testing.T) {
 		{"a replacement", (*rig).wholeState, string(protocol.CodeOK)},
 		{"a crash", (*rig).copy, string(protocol.CodeUnavailable)},
 	}
+
 	for _, c := range cases {
 		t.Run(c.story, func(t *testing.T) {
 			run(t, func(t *testing.T, r *rig) {
@@ -33,8 +34,10 @@ func TestCallsOfRoomsAreAnsweredAfterAReplacement(t *testing.T) {
 				if len(asked) != 1 {
 					t.Fatalf("asked %+v", asked)
 				}
+
 				next := r.successor(c.give(r))
 				defer next.workers.Close()
+
 				next.post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, Event: string(protocol.CodeOK), Payload: part.EmptyMap})
 				time.Sleep(10 * time.Millisecond)
 				var heard []string
@@ -45,6 +48,7 @@ func TestCallsOfRoomsAreAnsweredAfterAReplacement(t *testing.T) {
 						heard = append(heard, fields.Text("status"))
 					}
 				})
+
 				if len(heard) != 1 || heard[0] != c.heard {
 					t.Fatalf("the room heard %q, want %q", heard, c.heard)
 				}
@@ -61,16 +65,19 @@ func TestMembersKeepTheirGatewayOverTwoMoves(t *testing.T) {
 			e.Node = envelope.NodeID{Name: "gateway-of-" + player, Boot: 1}
 			r.post(e)
 		}
+
 		for i := range 2 * nodeSlotReuseThreshold {
 			via(r, strconv.Itoa(i), 1, "join")
 			via(r, strconv.Itoa(i), 2, "leave")
 		}
+
 		via(r, "ann", 1, "join")
 		via(r, "bob", 1, "join")
 		via(r, "ann", 2, "leave")
 		record := r.copy()[memberSection+"bob"]
 		next := r.successor(r.copy())
 		defer next.workers.Close()
+
 		via(next, "cid", 1, "join")
 		nodes := parseNodes(next.copy()[nodesSection])
 		if m, _ := parseMember("bob", record, nodes); m.node.Name != "gateway-of-bob" || len(nodes) > nodeSlotReuseThreshold {

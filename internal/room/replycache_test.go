@@ -16,6 +16,7 @@ func TestRememberedCallsOfACrowdAreBounded(t *testing.T) {
 	for i := range members {
 		r.add(&member{name: fmt.Sprint(i), session: "s"})
 	}
+
 	gone := map[uint64]bool{}
 	order := uint64(0)
 	const each = 40 // calls of each member
@@ -34,14 +35,17 @@ func TestRememberedCallsOfACrowdAreBounded(t *testing.T) {
 			}
 		}
 	}
+
 	kept := 0
 	for _, m := range r.byName {
 		for _, cached := range m.replies {
-			if kept++; cached.seq <= order-maxRepliesPerRoom || gone[cached.seq] {
+			kept++
+			if cached.seq <= order-maxRepliesPerRoom || gone[cached.seq] {
 				t.Fatalf("call %d of %d is remembered", cached.seq, order)
 			}
 		}
 	}
+
 	want := maxRepliesPerRoom - maxRepliesPerRoom/members
 	if kept < want-1 || kept > maxRepliesPerRoom || len(r.replyQueue) != maxRepliesPerRoom {
 		t.Fatalf("%d calls are remembered, want %d", kept, want)

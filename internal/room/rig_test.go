@@ -90,8 +90,10 @@ func newRig(t *testing.T) *rig {
 	d.Games[g.Name] = &g
 	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: func(e *envelope.Envelope) error { return r.workers.Post(e) },
 		OnDeadLetter: d.OnDeadLetter, Log: d.Log})
-	r.pool, r.games = d.Tasks, d.Games
+	r.pool = d.Tasks
+	r.games = d.Games
 	local := &Local{}
+
 	refused := func(e *envelope.Envelope, _ error) {
 		if e.Kind < envelope.Push || e.Kind > envelope.RollCall {
 			return
@@ -100,6 +102,7 @@ func newRig(t *testing.T) *rig {
 		c.Payload = slices.Clone(e.Payload)
 		_ = r.workers.WithEntity(key, func(w *shard.Worker, ent shard.Entity) { ent.(*Entity).HandleUnsent(w, &c) })
 	}
+
 	r.pair = replicatest.NewPair(key, store.InMemory, func(e *envelope.Envelope, n envelope.NodeID) {
 		send := r.Route
 		if !n.IsZero() {
@@ -109,6 +112,7 @@ func newRig(t *testing.T) *rig {
 			refused(e, err)
 		}
 	}, func(key string, f func(*state.Change)) { r.workers.WithCommittedState(key, f) })
+
 	d.Replica = &replica.Policy{Router: r, Partitions: r.pair.Owner}
 	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single,
 		New:      func(_ *shard.Worker, key string) shard.Entity { return New(d, local, key) },
@@ -120,7 +124,8 @@ func newRig(t *testing.T) *rig {
 func tableOf(term uint64, nodes ...envelope.NodeID) *shard.Table {
 	t := &shard.Table{Term: term, OwnerTerm: term, Nodes: nodes}
 	for p := range shard.Partitions {
-		t.Owner[p], t.PartitionTerm[p] = 0, term
+		t.Owner[p] = 0
+		t.PartitionTerm[p] = term
 	}
 	return t
 }
@@ -143,9 +148,11 @@ func (r *rig) ToNode(n envelope.NodeID, e *envelope.Envelope) error {
 	r.mu.Lock()
 	down := r.down[n]
 	r.mu.Unlock()
+
 	if down {
 		return shard.ErrNoLink
 	}
+
 	switch e.Kind {
 	case envelope.StartTask:
 		envelope.Open(e, r.pool.Start)
@@ -226,12 +233,14 @@ func (r *rig) as(player, event string, payload part.Payload) ([]sent, sent) {
 	r.t.Helper()
 	r.ref++
 	r.post(call(player, r.ref, event, payload))
+
 	all := r.drain()
 	for _, s := range all {
 		if s.Kind == envelope.Reply && s.Key == envelope.PlayerPrefix+player && s.Ref == r.ref {
 			return all, s
 		}
 	}
+
 	r.t.Fatalf("no answer to %s: %+v", event, all)
 	return nil, sent{}
 }
@@ -458,7 +467,8 @@ func (r *club) Restore(b []byte) error {
 	ref, _ := cur.Int()
 	key, _ := cur.Text()
 	session, ok := cur.Text()
-	if r.owes = (part.ReplyTo{Ref: uint64(ref), Client: true, Key: string(key), Session: string(session)}); !ok {
+	r.owes = (part.ReplyTo{Ref: uint64(ref), Client: true, Key: string(key), Session: string(session)})
+	if !ok {
 		return errors.New("club: malformed state")
 	}
 	return nil

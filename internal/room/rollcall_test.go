@@ -22,8 +22,10 @@ func TestASuccessorCallsTheRoll(t *testing.T) {
 		for range 3 {
 			r.ok("ann", "say", text("x"))
 		}
+
 		next := r.successor(r.copy())
 		defer next.workers.Close()
+
 		var rolls []string
 		for _, s := range next.of(envelope.RollCall) {
 			page := pageOf(s)
@@ -31,10 +33,12 @@ func TestASuccessorCallsTheRoll(t *testing.T) {
 				rolls = append(rolls, fmt.Sprintf("%s %s %d %q %q", s.node.Name, name, page.Conns[name], page.After, page.UpTo))
 			}
 		}
+
 		want := []string{fmt.Sprintf(`far ann %d "" ""`, connOf("ann")), fmt.Sprintf(`far bob %d "" ""`, connOf("bob"))}
 		if !slices.Equal(rolls, want) {
 			t.Fatalf("called %q, want %q", rolls, want)
 		}
+
 		ask := func(player string, conn uint64) []sent {
 			next.post(*envelope.Pack(key, &stream.AskAttach{Member: player, Conn: conn, Node: far}))
 			return next.drain()
@@ -44,6 +48,7 @@ func TestASuccessorCallsTheRoll(t *testing.T) {
 			!slices.Equal(offsets(t, got[0].Payload), []uint64{1, 2, 3}) {
 			t.Fatalf("the relay got %+v", got)
 		}
+
 		for _, no := range [][]sent{ask("bob", 77), ask("cyn", 5)} {
 			if len(no) != 1 || no[0].Kind != envelope.Detach || no[0].node != far {
 				t.Fatalf("no member: %+v", no)
@@ -63,9 +68,11 @@ func TestTheRollIsCalledWhenALinkIsBack(t *testing.T) {
 			}
 			return r.of(envelope.RollCall)
 		}
+
 		if got := linked(copyNode.Name); len(got) > 0 {
 			t.Fatalf("a node without members got %+v", got)
 		}
+
 		got := linked(far.Name)
 		if len(got) != 1 || got[0].node != far {
 			t.Fatalf("the relay got %+v", got)
@@ -106,15 +113,18 @@ func TestWhoHasLeftHearsNothingMore(t *testing.T) {
 		_, _ = r.ok("bob", "join", nil)
 		r.set(func() { r.down[far] = false })
 		time.Sleep(relayRetryDelay)
+
 		if got := r.of(envelope.Detach); len(got) != 1 || got[0].From != "ann" || got[0].Conn != connOf("ann") || got[0].node != far {
 			t.Errorf("told %+v", got)
 		}
+
 		r.set(func() { r.down[far] = true })
 		_, _ = r.ok("bob", "leave", nil)
 		r.set(func() { r.down[far] = false; r.table = tableOf(2, here, copyNode) }) // the node is believed to be gone
 		time.Sleep(time.Minute)
 		r.drain()
 		r.post(*envelope.Pack(key, &stream.Resend{Node: far}))
+
 		if got := r.drain(); len(got) != 1 || len(pageOf(got[0]).Conns) > 0 || got[0].node != far {
 			t.Errorf("told %+v", got)
 		}
@@ -128,16 +138,20 @@ func TestABusyNewHomeSendsTheOldPushesAgain(t *testing.T) {
 		r.ok("ann", "say", text("last"))
 		var last uint64
 		r.home(func(_ *shard.Worker, h *Entity) { last = h.stream.Offset() })
-		next, times := r.successor(r.copy()), 0
+		next := r.successor(r.copy())
+		times := 0
 		defer next.workers.Close()
+
 		for ref := range uint64(2 * stream.MaxPushes) {
 			next.post(call("ann", 100+ref, "say", text("new")))
 		}
+
 		for _, e := range next.of(envelope.Push) {
 			if e.Offset == last && len(e.Payload) > 0 {
 				times++
 			}
 		}
+
 		if times != 1 {
 			t.Errorf("the push is sent %d times, want 1", times)
 		}
@@ -157,27 +171,36 @@ func TestSocketsOfANodeThatIsBackAreAskedFor(t *testing.T) {
 			}
 			return n
 		}
+
 		table := func(back bool) {
 			r.home(func(w *shard.Worker, h *Entity) {
 				w.WithEntity(key, func(e shard.Entity) { e.OnTableChanged(w, func(n envelope.NodeID) bool { return back || n != far }) })
 			})
 		}
+
 		for i, c := range []struct {
 			back bool
 			want int
 		}{{true, 0}, {false, 0}, {false, 0}, {true, 1}, {true, 1}} {
-			if table(c.back); asked() != c.want {
+			table(c.back)
+			if asked() != c.want {
 				t.Errorf("table %d: not asked %d times", i, c.want)
 			}
 		}
-		if time.Sleep(7*time.Second + time.Millisecond); asked() != 3 {
+
+		time.Sleep(7*time.Second + time.Millisecond)
+		if asked() != 3 {
 			t.Error("the question may be lost, and is not asked again")
 		}
+
 		r.resume("ann", 9, 0)
-		if table(true); asked() != 0 {
+		table(true)
+		if asked() != 0 {
 			t.Error("asked although she has resumed")
 		}
-		if time.Sleep(time.Hour); asked() != 0 {
+
+		time.Sleep(time.Hour)
+		if asked() != 0 {
 			t.Error("asked later although she has resumed")
 		}
 	})

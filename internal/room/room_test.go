@@ -39,9 +39,11 @@ func TestJoin(t *testing.T) {
 		r.ok("ann", "say", text("1"))
 		all, f := r.ok("bob", "join", nil)
 		wantMembers(t, f, "ann", "bob")
+
 		if f.Int("offset") != 1 {
 			t.Fatalf("offset %d", f.Int("offset"))
 		}
+
 		// The socket gets the stream before the other members are told, and the answer comes last.
 		if got := kinds(all); got != "[attach→far push→far reply→player/bob]" {
 			t.Fatalf("sent %s", got)
@@ -55,10 +57,12 @@ func TestJoin(t *testing.T) {
 		if a := all[2]; a.Flags&envelope.FlagJoined == 0 || a.FromTopic != topic {
 			t.Fatalf("answer %+v", a)
 		}
+
 		all, _ = r.ok("ann", "say", text("2"))
 		if p := all[0]; p.Kind != envelope.Push || p.Offset != 2 || p.node != far {
 			t.Fatalf("push %+v", p)
 		}
+
 		all, f = r.ok("bob", "join", nil)
 		if f.Bool("fresh") || len(all) != 1 {
 			t.Fatalf("joined twice: %s", kinds(all))
@@ -110,12 +114,14 @@ func TestARoomHearsOfMembersSockets(t *testing.T) {
 			}
 			return out
 		}
+
 		want := func(r *rig, what ...string) {
 			r.t.Helper()
 			if got := events(r); !slices.Equal(got, what) {
 				r.t.Fatalf("pushed %v, want %v", got, what)
 			}
 		}
+
 		gone := membership.Dropped{Player: "player/ann", Conn: connOf("ann"), Node: far,
 			Session: "session-of-ann"}
 		for _, other := range []func(e *membership.Dropped){
@@ -127,12 +133,14 @@ func TestARoomHearsOfMembersSockets(t *testing.T) {
 			r.post(*envelope.Pack(key, &e))
 			want(r)
 		}
+
 		r.post(*envelope.Pack(key, &gone))
 		want(r, "dropped ann")
 		r.post(*envelope.Pack(key, &gone))
 		want(r)
 		next := r.successor(r.copy())
 		defer next.workers.Close()
+
 		resume := resume("ann", 50, nil, 0)
 		next.post(resume)
 		want(next, "resumed ann")
@@ -155,9 +163,11 @@ func TestLeave(t *testing.T) {
 		r.ok("bob", "join", nil)
 		all, f := r.ok("ann", "leave", nil)
 		wantMembers(t, f, "bob")
+
 		if got := kinds(all); got != "[detach→far reply→player/ann]" || all[1].Flags&envelope.FlagLeft == 0 {
 			t.Fatalf("sent %s %+v", got, all)
 		}
+
 		all, _ = r.ok("ann", "kick", text("bob"))
 		if got := kinds(all); got != "[detach→far removed→player/bob reply→player/ann]" {
 			t.Fatalf("sent %s", got)
@@ -193,17 +203,21 @@ func TestANewSessionReplacesAMember(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		e := call("ann", 7, "join", nil)
-		e.Session, e.Conn = "another", 99
+		e.Session = "another"
+		e.Conn = 99
 		r.post(e)
+
 		all := r.drain()
 		if got := kinds(all); got != "[detach→far attach→far push→far reply→player/ann]" || all[0].Conn != connOf("ann") || all[1].Conn != 99 {
 			t.Fatalf("sent %s", got)
 		}
+
 		// the leave of the old session
 		r.post(leave("ann", 3))
 		if all := r.drain(); kinds(all) != "[reply→player/ann]" {
 			t.Fatalf("the old session's leave: %s", kinds(all))
 		}
+
 		_, f := r.ok("bob", "who", nil)
 		wantMembers(t, f, "ann")
 	})
@@ -215,6 +229,7 @@ func TestASessionEnds(t *testing.T) {
 		r.ok("bob", "join", nil)
 		e := leave("ann", 3)
 		r.post(e)
+
 		all := r.drain()
 		if got := kinds(all); got != "[detach→far push→far reply→player/ann]" {
 			t.Fatalf("sent %s", got)
@@ -222,6 +237,7 @@ func TestASessionEnds(t *testing.T) {
 		if p, _ := protocol.ParsePush(all[1].Payload[4:]); string(p.Event) != "left" {
 			t.Fatalf("announced %s", p.Event)
 		}
+
 		r.post(e)
 		if all := r.drain(); kinds(all) != "[reply→player/ann]" || all[0].Event != "ok" {
 			t.Fatalf("told again: %s", kinds(all))
@@ -237,11 +253,13 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 		for _, name := range []string{"ann", "bob", "cyn", "dan"} {
 			r.ok(name, "join", nil)
 		}
+
 		r.ok("ann", "say", text("1"))
 		all, a := r.as("eve", "boom", nil)
 		if a.Event != string(protocol.CodeInternal) || len(all) != 1 {
 			t.Fatalf("%s: %s", a.Event, kinds(all))
 		}
+
 		_, f := r.ok("ann", "who", nil)
 		wantMembers(t, f, "ann", "bob", "cyn", "dan")
 		if f.Int("n") != 1 || f.Int("offset") != 1 {
@@ -250,10 +268,12 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 		if len(r.dead) != 1 || r.dead[0].Key != key || r.dead[0].What != topic+" boom" {
 			t.Fatalf("dead letters %+v", r.dead)
 		}
+
 		all, _ = r.ok("bob", "leave", nil) // the positions in the roster are right too
 		if got := kinds(all); got != "[detach→far reply→player/bob]" {
 			t.Fatalf("sent %s", got)
 		}
+
 		_, f = r.ok("ann", "who", nil)
 		wantMembers(t, f, "ann", "cyn", "dan")
 		for range 4 {
@@ -262,13 +282,16 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 		if _, a = r.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) {
 			t.Fatalf("in quarantine: %s", a.Event)
 		}
+
 		var whole state.Change
 		r.home(func(_ *shard.Worker, h *Entity) { h.Snapshot(&whole) })
 		next := r.successor(whole.Sections()) // a replacement does not end the quarantine
 		defer next.workers.Close()
+
 		if _, a = next.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) || !slices.Equal(next.banned, []string{key}) {
 			t.Fatalf("in quarantine, after a replacement: %s, told of %q", a.Event, next.banned)
 		}
+
 		time.Sleep(time.Second)
 		r.ok("ann", "who", nil)
 		next.ok("ann", "who", nil)
@@ -282,6 +305,7 @@ func TestACallThatComesAgainIsDoneOnce(t *testing.T) {
 		_, left := r.as("ann", "leave", nil)
 		next := r.successor(r.copy()) // the owners of the player and of the room died together
 		defer next.workers.Close()
+
 		again := func(a sent, event string, payload part.Payload) {
 			t.Helper()
 			next.drain()
@@ -298,16 +322,19 @@ func TestACallThatComesAgainIsDoneOnce(t *testing.T) {
 				t.Fatalf("%s again tells the player another membership: %+v, was %+v", event, all, a)
 			}
 		}
+
 		again(left, "leave", nil)
 		next.ok("ann", "join", nil)
 		_, second := next.as("ann", "say", text("2"))
 		again(second, "say", text("2"))
 		next.ok("ann", "leave", nil)
+
 		_, f := next.ok("bob", "who", nil)
 		if f.Int("offset") != 2 {
 			t.Fatalf("offset %d", f.Int("offset"))
 		}
 		_ = first
+
 		// Another session may use the same ref.
 		e := call("bob", second.Ref, "say", text("3"))
 		next.post(e)
@@ -324,6 +351,7 @@ func TestRememberedCallsAreBounded(t *testing.T) {
 			r.ok("ann", "say", text("x"))
 			r.ok("zed", "say", text("x")) // zed is not in the room
 		}
+
 		remembered := func() (n int) {
 			for name := range r.copy() {
 				if name[0] == 'r' {
@@ -332,9 +360,11 @@ func TestRememberedCallsAreBounded(t *testing.T) {
 			}
 			return n
 		}
+
 		if n := remembered(); n != maxRepliesPerMember+3*maxRepliesPerMember {
 			t.Fatalf("the copy remembers %d calls: those of who is not in the room may still come again", n)
 		}
+
 		time.Sleep(nonMemberReplyTTL + time.Second)
 		r.ok("zed", "say", text("x"))
 		if n := remembered(); n != maxRepliesPerMember+minNonMemberReplies {

@@ -30,10 +30,12 @@ func (r *rig) leaks() (found []string) {
 	if err := all.Apply(c.Append(nil)); err != nil {
 		r.t.Fatal(err)
 	}
+
 	kept := r.copy()
 	if kept == nil {
 		return nil
 	}
+
 	for name, b := range kept {
 		switch v, ok := all[name]; {
 		// times are rounded, attempts go on; what is changed here goes along only with all of it
@@ -44,6 +46,7 @@ func (r *rig) leaks() (found []string) {
 			found = append(found, fmt.Sprintf("%s is %q, should be %q", name, b, v))
 		}
 	}
+
 	for name, b := range all {
 		if _, ok := kept[name]; !ok && len(b) > 0 && name != roundsSection && name != lastNoticeSection && name != stream.OffsetSection {
 			found = append(found, "missing: "+name)
@@ -61,6 +64,7 @@ func TestStateGoesRound(t *testing.T) {
 			ref: rapid.Uint64Range(1, 30).Draw(t, "ref"),
 		}
 	})
+
 	tier.SeedRapid(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		ops := rapid.SliceOfN(one, 1, 60).Draw(rt, "ops")
@@ -82,22 +86,27 @@ func TestStateGoesRound(t *testing.T) {
 						r.post(call(o.who, o.ref, o.what, text("x")))
 					}
 				}
+
 				time.Sleep(2 * part.CallTimeout)
 				r.ok("zed", "say", text("last"))
 				if found := r.leaks(); len(found) > 0 {
 					t.Errorf("the copy: %q", found)
 				}
+
 				s := r.copy()
 				if move {
 					s = r.wholeState()
 				}
+
 				next := r.successor(s)
 				defer next.workers.Close()
+
 				_, want := r.as("zed", "who", nil)
 				_, got := next.as("zed", "who", nil)
 				if !bytes.Equal(want.Payload, got.Payload) {
 					t.Errorf("%q, was %q", got.Payload, want.Payload)
 				}
+
 				for _, o := range ops {
 					r.drain()
 					next.drain()
@@ -107,7 +116,8 @@ func TestStateGoesRound(t *testing.T) {
 					}
 					r.post(e)
 					next.post(e)
-					a, b := r.of(envelope.Reply), next.of(envelope.Reply)
+					a := r.of(envelope.Reply)
+					b := next.of(envelope.Reply)
 					if len(a) != 1 || len(b) != 1 || !bytes.Equal(a[0].Payload, b[0].Payload) || a[0].Event != b[0].Event || a[0].Flags != b[0].Flags {
 						t.Errorf("ref %d of %s: %+v, was %+v", o.ref, o.who, b, a)
 					}

@@ -31,6 +31,7 @@ func TestAMillionMembersFitIntoACopy(t *testing.T) {
 		const n = 20_000
 		r.ok("ann", "join", nil)
 		r.ok("ann", "leave", nil)
+
 		r.home(func(_ *shard.Worker, h *Entity) {
 			h.crowd(n)
 			var c state.Change

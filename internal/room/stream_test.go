@@ -24,6 +24,7 @@ func (r *rig) resume(player string, conn uint64, seen int64) (answer sent, attac
 	if seen >= 0 {
 		e = resume(player, conn, new(uint64(seen)), 0)
 	}
+
 	r.drain()
 	r.post(e)
 	for _, s := range r.drain() {
@@ -43,10 +44,12 @@ func TestResume(t *testing.T) {
 		for range 3 {
 			r.ok("ann", "say", text("before"))
 		}
+
 		r.ok("bob", "join", nil) // at 3
 		for range 4 {
 			r.ok("ann", "say", text("after"))
 		}
+
 		for i, c := range []struct {
 			seen   int64
 			want   []uint64
@@ -68,6 +71,7 @@ func TestResume(t *testing.T) {
 				t.Fatalf("seen %d: a repeated resume is answered %+v, and attaches %+v", c.seen, again, at)
 			}
 		}
+
 		for range 70 {
 			r.ok("ann", "say", text("much"))
 		}
@@ -77,6 +81,7 @@ func TestResume(t *testing.T) {
 		if a, at := r.resume("cyn", 52, 7); a.Event != string(protocol.CodeNotFound) || at != nil {
 			t.Fatalf("no member: %+v", a)
 		}
+
 		all, _ := r.ok("ann", "say", text("x"))
 		if got := kinds(all); got != "[push→far reply→player/ann]" {
 			t.Fatalf("sent %s", got)
@@ -117,12 +122,14 @@ func TestALateGatewayGetsWhatItMissed(t *testing.T) {
 		r.drain()
 		r.set(func() { r.down[far] = false })
 		time.Sleep(2 * relayRetryDelay)
+
 		var at []sent
 		for _, s := range r.drain() {
 			if s.Kind == envelope.Attach {
 				at = append(at, s)
 			}
 		}
+
 		if len(at) != 1 || !slices.Equal(offsets(t, at[0].Payload), []uint64{2}) || at[0].Offset != 2 {
 			t.Fatalf("attached %+v", at)
 		}
@@ -153,15 +160,18 @@ func TestRelaysAreToldWhereTheStreamIs(t *testing.T) {
 		r.drain()
 		r.set(func() { r.down[far] = false })
 		time.Sleep(time.Second)
+
 		told := r.of(envelope.Position)
 		if len(told) == 0 || told[0].Offset != 1 {
 			t.Fatalf("told %+v", told)
 		}
+
 		r.post(*envelope.Pack(key, &stream.Resend{Node: far}))
 		got := r.drain()
 		if len(got) != 2 || got[0].Kind != envelope.Skip || got[0].Offset != 0 || got[1].Offset != 1 || len(got[1].Payload) == 0 {
 			t.Fatalf("the rest: %+v", got)
 		}
+
 		time.Sleep(5 * time.Second)
 		if told := r.of(envelope.Position); len(told) != 0 {
 			t.Fatalf("told for ever: %+v", told)
@@ -195,6 +205,7 @@ func (r *rig) wholeState() state.Sections {
 		}
 		h.OnMoved(w)
 	})
+
 	s := state.Sections{}
 	if err := s.Apply(c.Append(nil)); err != nil {
 		r.t.Fatal(err)
@@ -211,19 +222,24 @@ func TestARoomGoesOnElsewhere(t *testing.T) {
 				for range 70 {
 					r.ok("ann", "say", text("x"))
 				}
+
 				r.ok("ann", "leave", nil)
 				r.ok("cyn", "join", nil)
 				r.ok("ann", "join", nil)
 				r.ok("ann", "after", part.NewMap().Int("ms", 5000).Payload())
+
 				s := r.copy()
 				if how == "replacement" {
 					s = r.wholeState()
 				}
+
 				next := r.successor(s)
 				defer next.workers.Close()
+
 				if got := next.of(envelope.Position); len(got) != 1 || got[0].Offset != 70 || got[0].node != far {
 					t.Fatalf("the relays are told %+v", got)
 				}
+
 				_, f := next.ok("bob", "who", nil)
 				wantMembers(t, f, "bob", "cyn", "ann")
 				if f.Int("n") != 70 || f.Int("offset") != 70 {
@@ -232,10 +248,12 @@ func TestARoomGoesOnElsewhere(t *testing.T) {
 				if _, at := next.resume("bob", 9, 6); at == nil || len(offsets(t, at.Payload)) != 64 {
 					t.Fatal("the history did not come along")
 				}
+
 				all, _ := next.ok("zed", "say", text("y"))
 				if got := kinds(all); got != "[push→far reply→player/zed]" {
 					t.Fatalf("sent %s", got)
 				}
+
 				time.Sleep(6 * time.Second)
 				if n := next.position(); n != 72 {
 					t.Fatalf("the timer did not ring: %d", n)
@@ -268,6 +286,7 @@ func TestAPlayerInManyRoomsMayLimitAReplay(t *testing.T) {
 		for range 4 {
 			r.ok("ann", "say", text("something"))
 		}
+
 		ask := func(conn, most uint64) (missed bool, got []uint64) {
 			r.drain()
 			r.post(resume("bob", conn, new(uint64(0)), int(most)))
@@ -282,6 +301,7 @@ func TestAPlayerInManyRoomsMayLimitAReplay(t *testing.T) {
 			}
 			return missed, got
 		}
+
 		if missed, got := ask(50, 1000); missed || len(got) != 4 {
 			t.Errorf("missed %v, replayed %v", missed, got)
 		}

@@ -39,6 +39,7 @@ func worldOf(count int, isMap bool) func(string) game.Room {
 			w.List[i] = t
 		}
 	}
+
 	moving := random.Perm(count)[:50]
 	return game.RoomOf(
 		game.OnCreate(func(w *world, c *game.RoomContext) {
@@ -82,7 +83,8 @@ func tickCosts(t *testing.T, count int, isMap bool) (client, gateway, copied int
 		for _, e := range pushes {
 			client, gateway = max(client, len(e.Payload)), gateway+len(e.Append(nil))
 		}
-		if copied += r.pair.Bytes(); len(pushes) != ticks {
+		copied += r.pair.Bytes()
+		if len(pushes) != ticks {
 			t.Errorf("%d ticks send %s", ticks, kinds(pushes))
 		}
 	})

@@ -35,7 +35,8 @@ func TestALargeRoomIsListedUntilItMoves(t *testing.T) {
 
 func TestACountThatWaitsSaysForWhat(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		asked, began := r.collects(), time.Now()
+		asked := r.collects()
+		began := time.Now()
 		r.post(tallied(asked[0], 1, third(0), 1, "a"))
 		time.Sleep(4 * collectTimeout) // two attempts fail
 		if got := r.watched()[topic]; got.WaitsFor != "node here" || !got.WaitingSince.Equal(began.Add(collectTimeout)) {

@@ -26,6 +26,7 @@ func TestClaimsShareABatch(t *testing.T) {
 				batch[i].buf = bufferPool.Get().(*pooledBuffer)
 				batch[i].buf.bytes = append(batch[i].buf.bytes[:0], byte(i))
 			}
+
 			c.beginBatch(batch)
 			c.advance()
 			for i := range batch {
@@ -41,12 +42,14 @@ func TestClaimsShareABatch(t *testing.T) {
 			c.markIdle()
 		}
 	})
+
 	wg.Go(func() {
 		for !done.Load() {
 			at, resting := c.position()
 			if resting {
 				continue
 			}
+
 			c.pauseWorkerAndRun(at, func(running *mailboxItem, rest []mailboxItem) {
 				stops.Add(1)
 				if running != nil && running.buf != nil && len(running.buf.bytes) != 1 {
@@ -61,6 +64,7 @@ func TestClaimsShareABatch(t *testing.T) {
 			})
 		}
 	})
+
 	wg.Wait()
 	if got := handled.Load() + taken.Load(); got != rounds.Load()*size || stops.Load() == 0 {
 		t.Fatalf("%d handled and %d taken of %d, stopped %d times", handled.Load(), taken.Load(), rounds.Load()*size, stops.Load())

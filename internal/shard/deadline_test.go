@@ -22,17 +22,22 @@ func TestALateCallIsNotBegun(t *testing.T) {
 				time.Sleep(400 * time.Millisecond) // it blocks
 			}
 		}
+
 		opt := tr.options(Single)
 		opt.Refuse = func(e *envelope.Envelope, reason error) { refused[e.Ref] = reason }
 		ws := NewWorkers(opt)
 		defer ws.Close()
+
 		post := func(kind envelope.Kind, ref uint64, ttl time.Duration) {
 			e := message("player/ann")
-			e.Kind, e.Ref, e.TTL = kind, ref, ttl
+			e.Kind = kind
+			e.Ref = ref
+			e.TTL = ttl
 			if err := ws.Post(e); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		post(envelope.Call, 1, time.Minute)
 		synctest.Wait()
 		post(envelope.Call, 2, 300*time.Millisecond)
@@ -41,12 +46,14 @@ func TestALateCallIsNotBegun(t *testing.T) {
 		post(envelope.Cast, 5, time.Second) // no caller waits for a cast
 		time.Sleep(400 * time.Millisecond)
 		synctest.Wait()
+
 		want := map[uint64]time.Duration{1: time.Minute, 3: time.Second, 4: 0, 5: time.Second}
 		for ref, ttl := range want {
 			if got, ok := begun[ref]; !ok || got != ttl {
 				t.Errorf("message %d: begun %v with %v left, want %v", ref, ok, got, ttl)
 			}
 		}
+
 		if _, ok := begun[2]; ok || !errors.Is(refused[2], ErrLate) || len(refused) != 1 {
 			t.Errorf("the late one: begun %v, refused %v", ok, refused)
 		}

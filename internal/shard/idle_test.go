@@ -27,14 +27,17 @@ func TestIdleEntitiesLeaveMemory(t *testing.T) {
 			tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) { p.quiet = e.Flags == 0 }
 			ws := NewWorkers(tr.options(d))
 			defer ws.Close()
+
 			busy := message("player/busy")
 			busy.Flags = 1
 			_ = ws.Post(message("player/idle"))
 			_ = ws.Post(busy)
 			time.Sleep(defaultIdleTimeout - time.Second)
+
 			if n, _ := ws.Entities(); n != 2 {
 				t.Fatalf("%d in memory before the time", n)
 			}
+
 			time.Sleep(2*maxSweepInterval + time.Second)
 			if n, _ := ws.Entities(); n != 1 || tr.get(tr.left, "player/idle") != 1 || tr.get(tr.left, "player/busy") != 0 {
 				t.Fatalf("%d in memory, left %v", n, tr.left)
@@ -42,6 +45,7 @@ func TestIdleEntitiesLeaveMemory(t *testing.T) {
 			if n := owners(ws); d == PerPlayer && n != 1 {
 				t.Fatalf("%d workers for one entity", n)
 			}
+
 			_ = ws.Post(message("player/idle"))
 			if n := count(t, ws, "player/idle"); n != 1 || tr.get(tr.made, "player/idle") != 2 {
 				t.Fatalf("came back with %d messages, made %d times", n, tr.get(tr.made, "player/idle"))
@@ -57,6 +61,7 @@ func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
 		tr.restore = func(p *probe, _ state.Sections) { p.quiet = true }
 		o := tr.options(PerPlayer)
 		o.IdleTimeout = 1
+
 		ws := NewWorkers(o)
 		const keys, rounds = 40, 60
 		var told atomic.Int64
@@ -71,6 +76,7 @@ func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
 					time.Sleep(maxSweepInterval) // the worker's own timer is due at this moment, too
 				}
 			})
+
 			wg.Go(func() {
 				for range rounds {
 					if err := ws.WithEntity(key, func(*Worker, Entity) { told.Add(1) }); err != nil {
@@ -83,12 +89,14 @@ func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
 				}
 			})
 		}
+
 		wg.Go(func() {
 			for range rounds {
 				ws.Each(func(*Worker) {}, func() { told.Add(1) })
 				time.Sleep(maxSweepInterval)
 			}
 		})
+
 		wg.Wait()
 		time.Sleep(3 * maxSweepInterval)
 		if n := tr.all(tr.handled); n != keys*rounds {
@@ -109,9 +117,13 @@ func TestPerPlayerWorkersRetireWithoutLoss(t *testing.T) {
 
 func TestPerPlayerWorkersRetireUnderLoad(t *testing.T) {
 	tr := newTrace()
-	tr.handle = func(w *Worker, p *probe, _ *envelope.Envelope) { p.quiet, w.lastSweepAt = true, time.Time{} }
+	tr.handle = func(w *Worker, p *probe, _ *envelope.Envelope) {
+		p.quiet = true
+		w.lastSweepAt = time.Time{}
+	}
 	o := tr.options(PerPlayer)
 	o.IdleTimeout = 1
+
 	ws := NewWorkers(o)
 	const each = 3000
 	var wg sync.WaitGroup
@@ -129,6 +141,7 @@ func TestPerPlayerWorkersRetireUnderLoad(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	ws.Close()
 	if n := tr.all(tr.handled); int64(n) != sent.Load() {

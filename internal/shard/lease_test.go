@@ -41,14 +41,17 @@ func startLeased(t *testing.T) *leased {
 			w.WakeAt(w.Now().Add(10 * time.Millisecond))
 		}
 	}
+
 	tr.wake = func(*Worker, *probe) { l.mu.Lock(); defer l.mu.Unlock(); l.woken++ }
 	opt := tr.options(Single)
 	opt.HasLease = func(now time.Time) bool { return now.Sub(l.start).Milliseconds() < l.until.Load() }
+
 	opt.Refuse = func(e *envelope.Envelope, reason error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.refused[e.Ref] = reason
 	}
+
 	l.Workers = NewWorkers(opt)
 	return l
 }
@@ -93,18 +96,22 @@ func TestWithoutALeaseMessagesWaitInOrder(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
+
 		l.grant(time.Second)
 		l.post("chat/a", 1)
 		l.want("with a lease", 1)
 		l.until.Store(0)
+
 		for ref := range uint64(20) {
 			l.post("chat/a", 2+ref)
 		}
+
 		l.want("without", 1)
 		ran := false
 		if err := l.WithEntity("chat/a", func(*Worker, Entity) { ran = true }); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if !ran {
@@ -113,6 +120,7 @@ func TestWithoutALeaseMessagesWaitInOrder(t *testing.T) {
 		if l.rung() != 0 {
 			t.Fatal("woken without a lease")
 		}
+
 		l.grant(time.Hour)
 		time.Sleep(2 * leaseRetryInterval)
 		l.post("chat/a", 22)
@@ -120,6 +128,7 @@ func TestWithoutALeaseMessagesWaitInOrder(t *testing.T) {
 		for ref := range uint64(22) {
 			all = append(all, ref+1)
 		}
+
 		l.want("with a lease again", all...)
 		if n, got := l.rung(), l.refusals(); n != 1 || len(got) != 0 {
 			t.Fatalf("woken %d times, refused %v", n, got)
@@ -131,20 +140,24 @@ func TestALeaseThatEndsAmidABatchStopsIt(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
+
 		block := make(chan struct{})
 		if err := l.WithEntity("chat/a", func(*Worker, Entity) { <-block }); err != nil {
 			t.Fatal(err)
 		}
+
 		synctest.Wait()
 		looked := 0
 		l.opt.HasLease = func(time.Time) bool { looked++; return looked == 1 } // ends after the first check
 		for ref := range uint64(3 * messagesPerLeaseCheck) {
 			l.post("chat/a", ref)
 		}
+
 		close(block)
 		synctest.Wait()
 		l.mu.Lock()
 		defer l.mu.Unlock()
+
 		if n := len(l.handled); n != messagesPerLeaseCheck-1 {
 			t.Fatalf("%d of a batch handled without a lease", n)
 		}
@@ -157,20 +170,24 @@ func TestParkedMessagesFollowTheirEntities(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
+
 		var strayed []uint64
 		l.opt.Reroute = func(e *envelope.Envelope) { strayed = append(strayed, e.Ref) }
 		for ref := range uint64(6) {
 			l.post([]string{"chat/a", "chat/b"}[ref%2], ref)
 		}
+
 		synctest.Wait()
 		gone := PartitionOf("chat/a")
 		l.Each(func(w *Worker) {
 			w.Release(func(p uint16) bool { return p != gone }, func(NodeID) bool { return true }, true, func(string, uint16, *state.Change) {})
 		}, nil)
 		synctest.Wait()
+
 		if !slices.Equal(strayed, []uint64{0, 2, 4}) {
 			t.Fatalf("strayed %v", strayed)
 		}
+
 		l.grant(time.Hour)
 		time.Sleep(2 * leaseRetryInterval)
 		l.want("with a lease again", 1, 3, 5)
@@ -181,20 +198,24 @@ func TestParkedMessagesAreBoundedAndEnd(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		l := startLeased(t)
 		defer l.Close()
+
 		for ref := range uint64(actor.PerReceiver + 1) {
 			l.post("chat/a", ref)
 			synctest.Wait() // wait until they are out of the mailbox, which has its own limits
 		}
+
 		l.post("chat/b", 5000)
 		synctest.Wait()
 		if got := l.refusals(); len(got) != 1 || !errors.Is(got[actor.PerReceiver], actor.ErrFull) {
 			t.Fatalf("refused %v", got)
 		}
+
 		time.Sleep(parkTimeout + 2*leaseRetryInterval)
 		synctest.Wait()
 		if got := l.refusals(); len(got) != actor.PerReceiver+2 || !errors.Is(got[0], ErrNoOwner) {
 			t.Fatalf("%d refused", len(got))
 		}
+
 		l.grant(time.Hour)
 		l.post("chat/a", 9999)
 		l.want("with a lease again", 9999)

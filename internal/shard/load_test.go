@@ -37,12 +37,14 @@ func (r *reader) end(key string, s state.Sections, err error) int {
 	list := r.open[key]
 	delete(r.open, key)
 	r.mu.Unlock()
+
 	if err == nil {
 		r.loaded.Store(key, s)
 	}
 	for _, done := range list {
 		done(err)
 	}
+
 	synctest.Wait()
 	return len(list)
 }
@@ -52,24 +54,28 @@ func (r *reader) end(key string, s state.Sections, err error) int {
 func TestEntitiesAreLoaded(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tier.InFakeTime(t, func(t *testing.T) {
-			tr, r := newTrace(), &reader{open: map[string][]func(error){}}
+			tr := newTrace()
+			r := &reader{open: map[string][]func(error){}}
 			var got []string
 			tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) {
 				got = append(got, fmt.Sprint(p.key, p.count, " ", e.Ref))
 			}
 			o := tr.options(d)
 			o.Load = r.load
+
 			o.TakeSaved = func(key string, _ uint16) (state.Sections, time.Duration) {
 				found, _ := r.loaded.Load(key)
 				s, _ := found.(state.Sections)
 				return s, 0
 			}
+
 			isOwned := true
 			o.Owns = func(uint16) bool { return isOwned }
 			strays := 0
 			o.Reroute = func(*envelope.Envelope) { strays++ }
 			ws := NewWorkers(o)
 			defer ws.Close()
+
 			post := func(key string, refs ...uint64) {
 				for _, ref := range refs {
 					e := message(key)
@@ -80,6 +86,7 @@ func TestEntitiesAreLoaded(t *testing.T) {
 				}
 				synctest.Wait()
 			}
+
 			post("player/ann", 1, 2, 3)
 			post("player/unknown", 4)
 			if want := []string{"player/unknown1 4"}; !slices.Equal(got, want) {
@@ -88,6 +95,7 @@ func TestEntitiesAreLoaded(t *testing.T) {
 			if n := r.end("player/ann", state.Sections{"count": []byte("7")}, nil); n != 1 {
 				t.Errorf("%d loads", n)
 			}
+
 			post("player/ann", 5)
 			if want := []string{"player/unknown1 4", "player/ann8 1", "player/ann9 2", "player/ann10 3", "player/ann11 5"}; !slices.Equal(got,
 				want) {
@@ -100,6 +108,7 @@ func TestEntitiesAreLoaded(t *testing.T) {
 			if len(refused) != 2 || !errors.Is(refused[0].why, ErrStore) || tr.get(tr.made, "player/bob") != 0 {
 				t.Errorf("refused %v, made %d", refused, tr.get(tr.made, "player/bob"))
 			}
+
 			post("player/bob", 8)
 			r.end("player/bob", nil, nil)
 			if got[len(got)-1] != "player/bob1 8" {
@@ -113,6 +122,7 @@ func TestEntitiesAreLoaded(t *testing.T) {
 			}, nil)
 			synctest.Wait()
 			r.end("player/cyd", state.Sections{}, nil)
+
 			if strays != 1 || tr.get(tr.made, "player/cyd") != 0 {
 				t.Errorf("%d strays, made %d after the partition moved", strays, tr.get(tr.made, "player/cyd"))
 			}

@@ -15,6 +15,7 @@ func tableOf(term uint64, nodes ...NodeID) *Table {
 	for i, node := range nodes {
 		t.Members = append(t.Members, Member{ID: MemberID(i + 1), Node: node})
 	}
+
 	for p := range t.Assignments {
 		t.Assignments[p] = Assignment{Term: term, OwnerTerm: term}
 		for i, role := range []Role{Owner, Copy}[:min(len(nodes), 2)] {

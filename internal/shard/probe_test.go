@@ -185,7 +185,8 @@ func message(key string) *envelope.Envelope {
 func count(t *testing.T, ws *Workers, key string) (n int) {
 	t.Helper()
 	err := ws.WithEntitySync(key, waitFor, func(_ *Worker, e Entity) {
-		if n = -1; e != nil {
+		n = -1
+		if e != nil {
 			n = e.(*probe).count
 		}
 	})

@@ -18,8 +18,11 @@ func TestQuarantineDoublesAndRefuses(t *testing.T) {
 		tr.handle = panicAt
 		ws := NewWorkers(tr.options(Single))
 		defer ws.Close()
-		bad, start := message("player/ann"), time.Now()
+
+		bad := message("player/ann")
+		start := time.Now()
 		bad.Ref = 13
+
 		var fell []time.Duration // when dead letters came
 		const every, lasts = 100 * time.Millisecond, 20 * time.Second
 		sent := 0
@@ -32,29 +35,35 @@ func TestQuarantineDoublesAndRefuses(t *testing.T) {
 			}
 			time.Sleep(every)
 		}
+
 		// five panics at once, 1 s pause, five, 2 s, five, 4 s, five, 8 s: in 20 s that is five times five
 		if len(fell) != 5*actor.MaxPanics {
 			t.Fatalf("%d panics in %v: %v", len(fell), lasts, fell)
 		}
+
 		for i := 1; i < 5; i++ {
 			pause := fell[i*actor.MaxPanics] - fell[i*actor.MaxPanics-1]
 			if want := time.Second << (i - 1); pause < want || pause > want+2*every {
 				t.Errorf("quarantine %d lasts %v, want %v", i, pause, want)
 			}
 		}
+
 		refused := 0
 		for _, r := range tr.refusals() {
 			if errors.Is(r.why, ErrQuarantined) {
 				refused++
 			}
 		}
+
 		if refused != sent-len(fell) || len(tr.refusals()) != sent {
 			t.Errorf("of %d messages %d panicked, %d were refused for the quarantine, %d in all", sent, len(fell), refused, len(tr.refusals()))
 		}
+
 		_ = ws.Post(message("player/bob"))
 		if n := count(t, ws, "player/bob"); n != 1 {
 			t.Errorf("bob counts %d", n)
 		}
+
 		time.Sleep(time.Minute)
 		_ = ws.Post(message("player/ann"))
 		if n := count(t, ws, "player/ann"); n != 1<<20+1 {
@@ -88,13 +97,16 @@ func TestQuarantineHoldsTimers(t *testing.T) {
 		list := wakes(tr, time.Now())
 		ws := NewWorkers(tr.options(Single))
 		defer ws.Close()
+
 		_ = ws.WithEntity("player/ann", func(*Worker, Entity) {})
 		_ = ws.Post(message("player/ann"))
 		bad := message("player/ann")
 		bad.Ref = 13
+
 		for range actor.MaxPanics {
 			_ = ws.Post(bad)
 		}
+
 		_ = ws.WithEntity("player/ann", func(w *Worker, _ Entity) { w.WakeAt(w.Now().Add(time.Millisecond)) })
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
@@ -111,6 +123,7 @@ func TestWhatIsRememberedOfPanicsIsBounded(t *testing.T) {
 		tr.handle = panicAt
 		ws := NewWorkers(tr.options(Single))
 		defer ws.Close()
+
 		remembered := func() (n int) {
 			_ = ws.WithEntitySync("player/ann", waitFor, func(w *Worker, _ Entity) { n = len(w.quarantines) })
 			return n
@@ -123,9 +136,11 @@ func TestWhatIsRememberedOfPanicsIsBounded(t *testing.T) {
 				synctest.Wait()
 			}
 		}
+
 		if n := remembered(); n != maxQuarantines {
 			t.Fatalf("%d remembered, want %d", n, maxQuarantines)
 		}
+
 		time.Sleep(10 * time.Minute)
 		if n := remembered(); n != 0 {
 			t.Fatalf("%d remembered after ten minutes", n)

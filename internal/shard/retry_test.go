@@ -18,12 +18,14 @@ func TestTheWrongNodeSendsBackAndTheOriginRoutesAnew(t *testing.T) {
 		newer := tableOf(2, d[0].id, d[2].id)
 		d[1].router.Install(newer)
 		d[2].router.Install(newer)
+
 		key := keyIn(1, "x") // node b owns it by the old table, node c by the new one
 		for i := range 20 {
 			if err := d[0].router.Route(reply(key, i+1)); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		n.run(20 * time.Millisecond)
 		d[0].router.Install(newer)
 		n.run(200 * time.Millisecond)
@@ -43,14 +45,17 @@ func TestTheWrongNodeSendsBackAndTheOriginRoutesAnew(t *testing.T) {
 func TestNothingGoesInCirclesForEver(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		n, d := newNet("a", "b")
-		onlyB, onlyA := tableOf(1, d[1].id), tableOf(1, d[0].id)
+		onlyB := tableOf(1, d[1].id)
+		onlyA := tableOf(1, d[0].id)
 		d[0].router.Install(onlyB)
 		d[1].router.Install(onlyA)
 		start := time.Now()
 		_ = d[0].router.Route(reply("player/ann", 1))
+
 		for len(d[1].refusals()) == 0 && time.Since(start) < time.Minute {
 			n.run(10 * time.Millisecond)
 		}
+
 		took := time.Since(start)
 		if len(d[1].refusals()) != 1 || !errors.Is(d[1].refusals()[0], ErrNoOwner) {
 			t.Fatalf("refused: %v and %v", d[0].refusals(), d[1].refusals())
@@ -61,6 +66,7 @@ func TestNothingGoesInCirclesForEver(t *testing.T) {
 		if least := (1 + 2 + 3) * retryDelay; took < least || took > least+maxHops*retryJitter+50*time.Millisecond {
 			t.Fatalf("took %v", took)
 		}
+
 		n.run(time.Minute)
 		if n.sent() != 1+2*maxHops {
 			t.Fatalf("it goes on: %d sends", n.sent())
@@ -80,18 +86,22 @@ func TestWhatWaitsToBeSentAgainIsBounded(t *testing.T) {
 		if len(d[0].refusals()) != 0 {
 			t.Fatalf("refused %d within the bound", len(d[0].refusals()))
 		}
+
 		d[0].router.Receive(d[1].id, &moved)
 		if len(d[0].refusals()) != 1 || !errors.Is(d[0].refusals()[0], ErrBusy) {
 			t.Fatalf("one over the bound: %v", d[0].refusals())
 		}
+
 		d[0].router.Close()
 		if len(d[0].refusals()) != maxRetries+1 {
 			t.Fatalf("%d of %d refused after Close", len(d[0].refusals()), maxRetries+1)
 		}
+
 		d[0].router.Receive(d[1].id, &moved)
 		if len(d[0].refusals()) != maxRetries+2 {
 			t.Fatal("a closed router kept a message")
 		}
+
 		time.Sleep(time.Minute)
 		if d[0].net.sent() != 0 || len(d[0].posts()) != 0 {
 			t.Fatal("a closed router sent")
@@ -111,6 +121,7 @@ func TestBigMessagesWaitBoundedInBytes(t *testing.T) {
 		if len(d[0].refusals()) != 1 {
 			t.Fatalf("refused %d of 18 MiB", len(d[0].refusals()))
 		}
+
 		time.Sleep(time.Second) // the partition has no owner: the message is refused when it is due
 		synctest.Wait()
 		d[0].router.Receive(d[1].id, &moved)

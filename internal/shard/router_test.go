@@ -54,7 +54,8 @@ func newNet(names ...string) (*net, []*node) {
 
 func clone(e *envelope.Envelope) envelope.Envelope {
 	c := *e
-	c.Key, c.Payload = string([]byte(e.Key)), bytes.Clone(e.Payload)
+	c.Key = string([]byte(e.Key))
+	c.Payload = bytes.Clone(e.Payload)
 	return c
 }
 
@@ -158,7 +159,9 @@ func TestMineIsDeliveredElseOneHop(t *testing.T) {
 	tab := tableOf(7, d[0].id, d[1].id)
 	d[0].router.Install(tab)
 	d[1].router.Install(tab)
-	isOwned, theirs := keyIn(0, "x"), keyIn(1, "x")
+
+	isOwned := keyIn(0, "x")
+	theirs := keyIn(1, "x")
 	if !d[0].router.Owns(PartitionOf(isOwned)) || d[0].router.Owns(PartitionOf(theirs)) ||
 		!d[0].router.Owns(0) || d[0].router.Owns(Partitions) {
 		t.Fatal("who owns what")
@@ -166,10 +169,12 @@ func TestMineIsDeliveredElseOneHop(t *testing.T) {
 	if err := errors.Join(d[0].router.Route(cast(isOwned, 1)), d[0].router.Route(cast(theirs, 2))); err != nil {
 		t.Fatal(err)
 	}
+
 	n.deliver()
 	if n.sent() != 1 || len(d[0].posts()) != 1 || len(d[1].posts()) != 1 {
 		t.Fatalf("%d sends, %d and %d posted", n.sent(), len(d[0].posts()), len(d[1].posts()))
 	}
+
 	e := d[1].posts()[0]
 	if e.Ref != 2 || e.Key != theirs || e.Partition != 1 || e.Term != 7 || e.Node != d[0].id || e.Hops != 0 {
 		t.Fatalf("arrived: %+v", e)
@@ -181,8 +186,10 @@ func TestRouteSaysWhatIsInTheWay(t *testing.T) {
 	if err := d[0].router.Route(cast("player/ann", 1)); !errors.Is(err, ErrNoOwner) {
 		t.Fatalf("without a table: %v", err)
 	}
+
 	d[0].router.Install(tableOf(1, d[0].id, d[1].id))
-	d[0].full, d[0].down = actor.ErrFull, ErrBusy
+	d[0].full = actor.ErrFull
+	d[0].down = ErrBusy
 	if err := d[0].router.Route(cast(keyIn(0, "x"), 1)); !errors.Is(err, actor.ErrFull) {
 		t.Fatalf("a full mailbox: %v", err)
 	}
@@ -221,14 +228,17 @@ func TestHostileEnvelopesDoNoHarm(t *testing.T) {
 			e.Partition = partition
 			d[0].router.Receive(d[1].id, &e)
 		}
+
 		if len(d[0].posts()) != 4 {
 			t.Fatalf("%d posted", len(d[0].posts()))
 		}
+
 		for _, e := range d[0].posts() {
 			if e.Partition != 5 {
 				t.Fatalf("the wire chose partition %d", e.Partition)
 			}
 		}
+
 		out := envelope.Envelope{Kind: envelope.Out, Conn: 1}
 		for name, payload := range map[string][]byte{"nothing": nil, "garbage": {0xc1}, "a bomb": {0xdd, 0xff, 0xff, 0xff, 0xff},
 			"what is for no entity": out.Append(nil), "itself": (&envelope.Envelope{Kind: envelope.Moved}).Append(nil)} {
@@ -252,6 +262,7 @@ func TestStraysGoOnAtMostThreeTimes(t *testing.T) {
 	if n.sent() != maxHops || len(d[0].refusals()) != 0 {
 		t.Fatalf("%d sends, %d refused", n.sent(), len(d[0].refusals()))
 	}
+
 	d[0].router.Reroute(e)
 	if n.sent() != maxHops || len(d[0].refusals()) != 1 || !errors.Is(d[0].refusals()[0], ErrNoOwner) {
 		t.Fatalf("%d sends, refused %v", n.sent(), d[0].refusals())
@@ -266,6 +277,7 @@ func TestChangingTablesLoseNothingSilently(t *testing.T) {
 		for _, x := range d {
 			x.router.Install(tables[0])
 		}
+
 		sent := 0
 		for step := range 300 {
 			if step%75 == 0 && step/75 < len(tables) {
@@ -281,6 +293,7 @@ func TestChangingTablesLoseNothingSilently(t *testing.T) {
 			}
 			n.run(time.Millisecond)
 		}
+
 		n.run(2 * time.Second)
 		seen := map[uint64]int{}
 		refused := 0
@@ -291,11 +304,13 @@ func TestChangingTablesLoseNothingSilently(t *testing.T) {
 			refused += len(x.refusals())
 			x.router.Close()
 		}
+
 		for ref, times := range seen {
 			if times != 1 {
 				t.Fatalf("message %d was delivered %d times", ref, times)
 			}
 		}
+
 		if len(seen)+refused != sent {
 			t.Fatalf("%d delivered and %d refused of %d", len(seen), refused, sent)
 		}

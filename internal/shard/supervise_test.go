@@ -35,6 +35,7 @@ func TestAWorkerThatDiesGoesOnWithItsEntities(t *testing.T) {
 			deaths := mortal(&o)
 			ws := NewWorkers(o)
 			defer ws.Close()
+
 			_ = ws.Post(message("player/ann"))
 			synctest.Wait()
 			for i := range 3 {
@@ -47,12 +48,14 @@ func TestAWorkerThatDiesGoesOnWithItsEntities(t *testing.T) {
 					t.Fatalf("%d handled after death %d (%d to come)", got, i, deaths.Load())
 				}
 			}
+
 			if n := count(t, ws, "player/ann"); n != 61 || tr.get(tr.made, "player/ann") != 1 {
 				t.Fatalf("count %d, made %d times", n, tr.get(tr.made, "player/ann"))
 			}
 			if l := tr.dead(); len(l) != 3 || l[0].Cause != "the loop dies" || len(tr.exhausted()) != 0 {
 				t.Fatalf("letters %+v, exhausted %v", l, tr.exhausted())
 			}
+
 			restarts := uint64(0)
 			for _, st := range ws.Status() {
 				restarts += st.Restarts
@@ -75,11 +78,14 @@ func TestTheMessageThatKillsAWorkerIsNotTriedAgain(t *testing.T) {
 			}
 			return true
 		}
+
 		ws := NewWorkers(o)
 		defer ws.Close()
+
 		for _, key := range []string{"player/ann", "player/evil", "player/bob", "player/ann"} {
 			_ = ws.Post(message(key))
 		}
+
 		synctest.Wait()
 		if tr.get(tr.handled, "player/ann") != 2 || tr.get(tr.handled, "player/bob") != 1 || len(tr.dead()) != 1 {
 			t.Fatalf("handled %v, %d letters", tr.handled, len(tr.dead()))
@@ -95,11 +101,13 @@ func TestAWorkerPastItsIntensityRests(t *testing.T) {
 		deaths := mortal(&o)
 		ws := NewWorkers(o)
 		defer ws.Close()
+
 		deaths.Store(2 * actor.MaxPanics)
 		start := time.Now()
 		_ = ws.Post(asks("player/ann", 1))
 		_ = ws.Post(message("player/bob"))
 		synctest.Wait()
+
 		if ends := tr.exhausted(); len(ends) != 1 || ends[0] != "0" {
 			t.Fatalf("exhausted: %v", ends)
 		}
@@ -109,6 +117,7 @@ func TestAWorkerPastItsIntensityRests(t *testing.T) {
 		if err := ws.Post(asks("player/ann", 2)); !errors.Is(err, actor.ErrFull) {
 			t.Fatalf("a call while the worker rests: %v", err)
 		}
+
 		time.Sleep(time.Second + time.Millisecond)
 		if n := len(tr.exhausted()); n != 2 {
 			t.Fatalf("after a second it was tried %d times", n)
@@ -136,8 +145,10 @@ func TestAHandlerThatEndsItsGoroutine(t *testing.T) {
 					runtime.Goexit()
 				}
 			}
+
 			ws := NewWorkers(tr.options(d))
 			defer ws.Close()
+
 			for i := range 10 {
 				e := message("player/ann")
 				if i == 3 {
@@ -145,6 +156,7 @@ func TestAHandlerThatEndsItsGoroutine(t *testing.T) {
 				}
 				_ = ws.Post(e)
 			}
+
 			synctest.Wait()
 			if n, l := count(t, ws, "player/ann"), tr.dead(); n != 10 || len(l) != 1 || l[0].Cause != "a handler ended its goroutine" {
 				t.Fatalf("count %d, letters %+v", n, l)

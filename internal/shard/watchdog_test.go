@@ -15,7 +15,8 @@ import (
 // asks returns a call to a key.
 func asks(key string, ref uint64) *envelope.Envelope {
 	e := message(key)
-	e.Kind, e.Ref = envelope.Call, ref
+	e.Kind = envelope.Call
+	e.Ref = ref
 	return e
 }
 
@@ -34,18 +35,23 @@ func TestABlockedHandlerIsToldOfAndItsCallersAreRefused(t *testing.T) {
 			tr.handle = sleepy
 			ws := NewWorkers(tr.options(d))
 			defer ws.Close()
+
 			start := time.Now()
 			block := asks("player/ann", 15_000)
-			block.Topic, block.Event = "bad:", "block"
+			block.Topic = "bad:"
+			block.Event = "block"
+
 			_ = ws.Post(asks("player/ann", 0)) // a batch for all of them
 			_ = ws.Post(block)
 			for range 3 {
 				_ = ws.Post(asks("player/ann", 1))
 			}
+
 			_ = ws.Post(message("player/ann"))
 			time.Sleep(500 * time.Millisecond)
 			_ = ws.Post(asks("player/ann", 2)) // into the mailbox
 			time.Sleep(time.Second)
+
 			if r := tr.refusals(); len(r) != 4 || r[0].ref != 1 || r[3].ref != 2 || !errors.Is(r[0].why, actor.ErrFull) ||
 				r[3].at.Sub(start) > actor.StuckAfter+4*watchInterval {
 				t.Fatalf("refused: %+v", r)
@@ -56,11 +62,13 @@ func TestABlockedHandlerIsToldOfAndItsCallersAreRefused(t *testing.T) {
 			if err := ws.Post(message("player/ann")); err != nil {
 				t.Fatalf("a cast: %v", err)
 			}
+
 			st := stuck(ws)
 			if st == nil || st.Level != actor.Stuck || st.Key != "player/ann" || st.What != "call bad: block" || !st.Refusing ||
 				st.For < time.Second {
 				t.Fatalf("status %+v", st)
 			}
+
 			other := asks(keyIn(PartitionOf("player/ann")+1, "bob"), 0)
 			if d != Single {
 				_ = ws.Post(other)
@@ -69,10 +77,12 @@ func TestABlockedHandlerIsToldOfAndItsCallersAreRefused(t *testing.T) {
 					t.Error("another worker does not go on")
 				}
 			}
+
 			time.Sleep(10 * time.Second)
 			if r := tr.refusals(); len(r) != 5 || r[4].ref != 15_000 || !errors.Is(r[4].why, ErrNoOwner) {
 				t.Fatalf("after ten seconds refused: %+v", r)
 			}
+
 			time.Sleep(10 * time.Second)
 			if n := count(t, ws, "player/ann"); n != 4 { // 0, block, two casts
 				t.Errorf("count %d", n)
@@ -83,6 +93,7 @@ func TestABlockedHandlerIsToldOfAndItsCallersAreRefused(t *testing.T) {
 			if err := ws.Post(asks("player/ann", 0)); err != nil {
 				t.Errorf("a call afterwards: %v", err)
 			}
+
 			var levels []string
 			for i, l := range tr.late() {
 				levels = append(levels, l.Level.String())
@@ -90,9 +101,11 @@ func TestABlockedHandlerIsToldOfAndItsCallersAreRefused(t *testing.T) {
 					t.Errorf("told %+v", l)
 				}
 			}
+
 			if got := strings.Join(levels, " "); got != "slow stuck blocked fine" {
 				t.Fatalf("told %s", got)
 			}
+
 			first, last := tr.late()[0], tr.late()[3]
 			if !strings.Contains(first.Stack, "sleepy") || first.For < actor.SlowAfter-watchInterval || first.For > actor.SlowAfter {
 				t.Errorf("told at %v, with the stack\n%s", first.For, first.Stack)
@@ -121,6 +134,7 @@ func TestNoSlowHandlerIsMissed(t *testing.T) {
 		tr.handle = sleepy
 		ws := NewWorkers(tr.options(Single))
 		defer ws.Close()
+
 		for _, c := range []struct {
 			lasts time.Duration
 			told  string
@@ -206,11 +220,14 @@ func TestStacksAreLimited(t *testing.T) {
 		tr.handle = sleepy
 		ws := NewWorkers(tr.options(PerPlayer))
 		defer ws.Close()
+
 		for i := range 20 {
 			_ = ws.Post(asks(keyIn(uint16(i), "p"), 300))
 		}
+
 		time.Sleep(time.Second)
-		told, stacks := 0, 0
+		told := 0
+		stacks := 0
 		for _, l := range tr.late() {
 			if l.Level == actor.Slow {
 				told++
@@ -219,6 +236,7 @@ func TestStacksAreLimited(t *testing.T) {
 				stacks++
 			}
 		}
+
 		if told != 20 || stacks != 1 {
 			t.Fatalf("%d told, %d stacks", told, stacks)
 		}

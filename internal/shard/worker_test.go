@@ -26,16 +26,22 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 		tr.handle = panicAt
 		ws := NewWorkers(tr.options(d))
 		defer ws.Close()
+
 		bad := message("player/ann")
-		bad.Ref, bad.Topic, bad.Event = 13, "chat:lobby", "say"
+		bad.Ref = 13
+		bad.Topic = "chat:lobby"
+		bad.Event = "say"
+
 		for _, e := range []*envelope.Envelope{message("player/ann"), message("player/bob"), bad, message("player/ann"), message("player/bob")} {
 			if err := ws.Post(e); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if ann, bob := count(t, ws, "player/ann"), count(t, ws, "player/bob"); ann != 1<<20+1 || bob != 2 {
 			t.Fatalf("ann %d, bob %d", ann, bob)
 		}
+
 		l := tr.dead()
 		if len(l) != 1 || l[0].Key != "player/ann" || l[0].What != "cast chat:lobby say" || l[0].Cause != "thirteen" ||
 			!strings.Contains(l[0].Stack, "panicAt") || l[0].At.IsZero() {
@@ -73,6 +79,7 @@ func TestAnEntityThatCannotBeMadeAnewIsDropped(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("save panics", func(t *testing.T) {
 		tr := newTrace()
 		tr.handle = panicAt
@@ -96,19 +103,23 @@ func TestPanicsOutsideOfEntitiesHarmNobody(t *testing.T) {
 				panic("a game's constructor")
 			}
 		}
+
 		ws := NewWorkers(tr.options(d))
 		defer ws.Close()
+
 		_ = ws.Post(message("player/ann"))
 		_ = ws.Post(message("chat/bad"))
 		_ = ws.Restore("chat/bad", state.Sections{})
 		_ = ws.WithEntity("player/nobody", func(*Worker, Entity) { panic("tell") })
 		done := make(chan struct{})
 		ws.Each(func(*Worker) { panic("each") }, func() { close(done) })
+
 		select {
 		case <-done:
 		case <-time.After(waitFor):
 			t.Fatal("Each never ended")
 		}
+
 		_ = ws.Post(message("player/ann"))
 		if n := count(t, ws, "player/ann"); n != 2 {
 			t.Fatalf("count %d", n)
@@ -143,16 +154,19 @@ func TestWakeAtTheEarliestOfSeveralOnce(t *testing.T) {
 		}
 		ws := NewWorkers(tr.options(Single))
 		defer ws.Close()
+
 		for _, at := range []uint64{5, 3, 9, 4} {
 			e := message("player/ann")
 			e.Ref = at
 			_ = ws.Post(e)
 		}
+
 		other := message("player/bob")
 		other.Ref = 7
 		_ = ws.Post(other)
 		time.Sleep(time.Minute)
 		synctest.Wait()
+
 		if len(*list) != 2 || (*list)[0] != 3*time.Second || (*list)[1] != 7*time.Second {
 			t.Fatalf("woken at %v, want 3s (ann, once) and 7s (bob)", *list)
 		}
@@ -168,6 +182,7 @@ func TestWakeIsAskedForAgainEachTime(t *testing.T) {
 			w.WakeAt(start.Add(time.Hour)) // distant wake-ups must not pile up behind near ones
 			w.WakeAt(start.Add(time.Second))
 		}
+
 		tr.wake = func(w *Worker, p *probe) {
 			list = append(list, w.Now().Sub(start))
 			if len(list) < 1000 {
@@ -178,14 +193,17 @@ func TestWakeIsAskedForAgainEachTime(t *testing.T) {
 				t.Errorf("%d wake-ups wait for one entity", len(w.wakes))
 			}
 		}
+
 		ws := NewWorkers(tr.options(Single))
 		defer ws.Close()
+
 		_ = ws.Post(message("player/ann"))
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
 		if len(list) != 1000 {
 			t.Fatalf("woken %d times", len(list))
 		}
+
 		for i, at := range list {
 			if want := time.Duration(i+1) * time.Second; at != want {
 				t.Fatalf("wake %d at %v", i, at)
@@ -203,12 +221,14 @@ func TestAPastWakeDoesNotSpin(t *testing.T) {
 		tr.handle = func(w *Worker, p *probe, _ *envelope.Envelope) { w.WakeAt(time.Time{}) }
 		ws := NewWorkers(tr.options(Single))
 		defer ws.Close()
+
 		_ = ws.Post(message("player/ann"))
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if got := n.Load(); got < 900 || got > 1001 {
 			t.Fatalf("woken %d times in a second", got)
 		}
+
 		_ = ws.Post(message("player/bob"))
 		if c := count(t, ws, "player/bob"); c != 1 {
 			t.Fatalf("count %d", c)
@@ -243,12 +263,14 @@ func TestTellWakesTheRightEntity(t *testing.T) {
 		tr.wake = func(_ *Worker, p *probe) { woken = append(woken, p.key) }
 		ws := NewWorkers(tr.options(Single))
 		defer ws.Close()
+
 		_ = ws.Post(message("player/ann"))
 		_ = ws.Post(message("player/bob"))
 		_ = ws.WithEntity("player/ann", func(w *Worker, _ Entity) { w.WakeAt(w.Now().Add(time.Second)) })
 		_ = ws.WithEntity("player/nobody", func(w *Worker, _ Entity) { w.WakeAt(w.Now().Add(time.Second)) })
 		time.Sleep(time.Minute)
 		synctest.Wait()
+
 		if len(woken) != 1 || woken[0] != "player/ann" {
 			t.Fatalf("woken: %v", woken)
 		}

@@ -31,19 +31,23 @@ func TestOrderPerSenderAndKey(t *testing.T) {
 				last[e.Conn][k] = e.Ref
 			}
 		}
+
 		ws := NewWorkers(tr.options(d))
 		var wg sync.WaitGroup
 		for s := range senders {
 			wg.Go(func() {
 				for i := range each * keys {
 					e := message(fmt.Sprintf("player/%d", i%keys))
-					e.Conn, e.Offset, e.Ref = uint64(s), uint64(i%keys), uint64(i/keys+1)
+					e.Conn = uint64(s)
+					e.Offset = uint64(i % keys)
+					e.Ref = uint64(i/keys + 1)
 					for errors.Is(ws.Post(e), actor.ErrFull) {
 						runtime.Gosched()
 					}
 				}
 			})
 		}
+
 		wg.Wait()
 		ws.Close()
 		if wrong.Load() != 0 || tr.all(tr.handled) != senders*keys*each {
@@ -56,15 +60,18 @@ func TestOrderPerSenderAndKey(t *testing.T) {
 func TestAFullReceiverNeverBlocksTheSender(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()
-		entered, release := make(chan struct{}), make(chan struct{})
+		entered := make(chan struct{})
+		release := make(chan struct{})
 		var once sync.Once
 		tr.handle = func(*Worker, *probe, *envelope.Envelope) {
 			once.Do(func() { close(entered); <-release })
 		}
+
 		ws := NewWorkers(tr.options(d))
 		if err := ws.Post(message("player/stuck")); err != nil {
 			t.Fatal(err)
 		}
+
 		<-entered
 		taken := 1 // the message in hand counts as waiting
 		var err error
@@ -73,6 +80,7 @@ func TestAFullReceiverNeverBlocksTheSender(t *testing.T) {
 				taken++
 			}
 		}
+
 		if !errors.Is(err, actor.ErrFull) || taken != actor.PerReceiver {
 			t.Fatalf("%d taken, then %v", taken, err)
 		}
@@ -85,6 +93,7 @@ func TestAFullReceiverNeverBlocksTheSender(t *testing.T) {
 		if err := ws.WithEntitySync("player/stuck", time.Millisecond, func(*Worker, Entity) {}); err == nil {
 			t.Fatal("Do came back from a stuck worker")
 		}
+
 		close(release)
 		ws.Close()
 		if n := tr.get(tr.handled, "player/stuck"); n != taken {
@@ -103,6 +112,7 @@ func TestPostCopies(t *testing.T) {
 				t.Errorf("the entity is %s, the message is for %s", p.key, e.Key)
 			}
 		}
+
 		ws := NewWorkers(tr.options(d))
 		b := []byte("1")
 		for i := range 5 {
@@ -114,6 +124,7 @@ func TestPostCopies(t *testing.T) {
 			}
 			b[0] = 'x'
 		}
+
 		ws.Close()
 		if want := []string{"player/ann=0", "player/ann=1", "player/ann=2", "player/ann=3", "player/ann=4"}; !slices.Equal(got, want) {
 			t.Fatalf("got %v", got)
@@ -126,23 +137,28 @@ func TestCloseDrainsAndRefuses(t *testing.T) {
 		tr := newTrace()
 		gate := make(chan struct{})
 		tr.handle = func(*Worker, *probe, *envelope.Envelope) { <-gate }
+
 		ws := NewWorkers(tr.options(d))
 		for i := range 200 {
 			if err := ws.Post(message(fmt.Sprintf("player/%d", i%7))); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if n, waiting := ws.Entities(); n > 7 || waiting > 200 {
 			t.Fatalf("%d entities, %d waiting", n, waiting)
 		}
+
 		closed := make(chan struct{})
 		go func() { ws.Close(); close(closed) }()
 		testkit.Await(t, "Close refuses", func() bool { return errors.Is(ws.Post(message("player/new")), actor.ErrClosed) })
+
 		select {
 		case <-closed:
 			t.Fatal("Close did not wait for what waited")
 		default:
 		}
+
 		close(gate)
 		<-closed
 		if n := tr.all(tr.handled) - tr.get(tr.handled, "player/new"); n != 200 {
@@ -160,6 +176,7 @@ func TestCloseDrainsAndRefuses(t *testing.T) {
 		if err := ws.Restore("player/x", state.Sections{}); !errors.Is(err, actor.ErrClosed) {
 			t.Fatalf("Restore: %v", err)
 		}
+
 		done := 0
 		ws.Each(func(*Worker) { t.Error("Each ran after Close") }, func() { done++ })
 		if done != 1 {
@@ -173,12 +190,14 @@ func TestEachIsABarrier(t *testing.T) {
 		tr := newTrace()
 		ws := NewWorkers(tr.options(d))
 		defer ws.Close()
+
 		for round := 1; round <= 50; round++ {
 			for i := range 20 {
 				if err := ws.Post(message(fmt.Sprintf("player/%d", i))); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			seen := make(chan int, 100)
 			done := make(chan int, 2)
 			ws.Each(func(w *Worker) {
@@ -186,11 +205,13 @@ func TestEachIsABarrier(t *testing.T) {
 				w.EachEntity(func(_ string, e Entity) bool { n += e.(*probe).count; return true })
 				seen <- n
 			}, func() { done <- len(seen) })
+
 			select {
 			case <-done:
 			case <-time.After(waitFor):
 				t.Fatal("done was not called")
 			}
+
 			close(seen)
 			sum := 0
 			for n := range seen {
@@ -211,6 +232,7 @@ func TestTellDoRestore(t *testing.T) {
 		tr := newTrace()
 		ws := NewWorkers(tr.options(d))
 		defer ws.Close()
+
 		if n := count(t, ws, "player/ann"); n != -1 || tr.all(tr.made) != 0 {
 			t.Fatalf("to look made an entity: %d", n)
 		}
@@ -242,14 +264,19 @@ func TestRebaseGivesAwayWhatMoved(t *testing.T) {
 		tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) { p.quiet = e.Flags != 0 }
 		ws := NewWorkers(tr.options(d))
 		defer ws.Close()
-		stays, goes, empty := keyIn(1, "s"), keyIn(2, "g"), keyIn(2, "e")
+
+		stays := keyIn(1, "s")
+		goes := keyIn(2, "g")
+		empty := keyIn(2, "e")
 		nothing := message(empty)
 		nothing.Flags = 1
+
 		for _, e := range []*envelope.Envelope{message(stays), message(goes), message(goes), nothing} {
 			if err := ws.Post(e); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		var mu sync.Mutex // guards given
 		given := map[string]string{}
 		done := make(chan struct{})
@@ -265,6 +292,7 @@ func TestRebaseGivesAwayWhatMoved(t *testing.T) {
 					given[key] = string(s["count"])
 				})
 		}, func() { close(done) })
+
 		<-done
 		if len(given) != 1 || given[goes] != "2" {
 			t.Fatalf("given: %v", given)
@@ -285,20 +313,24 @@ func TestNoEntityIsMadeForWhatIsNotMine(t *testing.T) {
 		o := tr.options(d)
 		var strays atomic.Int64
 		o.Owns = func(partition uint16) bool { return partition == 1 }
+
 		o.Reroute = func(e *envelope.Envelope) {
 			if e.Partition != 2 || e.Ref != 9 {
 				t.Errorf("stray: %+v", e)
 			}
 			strays.Add(1)
 		}
+
 		ws := NewWorkers(o)
 		e := message(keyIn(2, "x"))
 		e.Ref = 9
+
 		for _, m := range []*envelope.Envelope{e, message(keyIn(1, "x"))} {
 			if err := ws.Post(m); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		ws.Close()
 		if strays.Load() != 1 || tr.all(tr.made) != 1 {
 			t.Fatalf("%d strays, made %v", strays.Load(), tr.made)
@@ -312,6 +344,7 @@ func TestPostDoesNotAllocate(t *testing.T) {
 	tr.handle = func(*Worker, *probe, *envelope.Envelope) { gate <- struct{}{} }
 	ws := NewWorkers(tr.options(Sharded))
 	defer ws.Close()
+
 	e := message("player/ann")
 	e.Payload = make([]byte, 100)
 	n := testing.AllocsPerRun(200, func() {
@@ -356,8 +389,11 @@ func TestMovesLeaveAnEntityAtRestAlone(t *testing.T) {
 	tr.handle = func(_ *Worker, p *probe, e *envelope.Envelope) { p.quiet = e.Flags != 0 }
 	ws := NewWorkers(tr.options(Single))
 	defer ws.Close()
-	work, rest := message("ann"), message("ann")
+
+	work := message("ann")
+	rest := message("ann")
 	rest.Flags = 1
+
 	told := 0
 	for i, step := range []struct {
 		before                *envelope.Envelope
@@ -370,7 +406,8 @@ func TestMovesLeaveAnEntityAtRestAlone(t *testing.T) {
 		ws.Each(func(w *Worker) {
 			w.Release(func(uint16) bool { return true }, func(NodeID) bool { return true }, step.hasOtherNodes, nil)
 		}, func() { close(done) })
-		if <-done; step.isTold {
+		<-done
+		if step.isTold {
 			told++
 		}
 		if got := tr.get(tr.rebased, "ann"); got != told {

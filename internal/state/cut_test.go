@@ -22,6 +22,7 @@ func TestPiecesMakeTheState(t *testing.T) {
 			want[name] = bytes.Repeat([]byte{byte(i)}, rapid.OneOf(rapid.IntRange(0, 40), rapid.IntRange(0, 9000)).Draw(t, "length"))
 			c.Put(name, want[name])
 		}
+
 		size := rapid.OneOf(rapid.IntRange(1, 100), rapid.IntRange(1000, 6000)).Draw(t, "size")
 		cut := c.Cut(size)
 		got := Packed{}
@@ -35,6 +36,7 @@ func TestPiecesMakeTheState(t *testing.T) {
 				t.Fatalf("a piece of %d bytes, asked for %d", len(b), size)
 			}
 		}
+
 		if !maps.EqualFunc(got.Sections(), want, bytes.Equal) {
 			t.Fatalf("made %v of %v", got, want)
 		}

@@ -58,7 +58,8 @@ func things(moved int) (b []byte) {
 func TestAPatchCostsWhatChanged(t *testing.T) {
 	for moved, limit := range map[int]int{1: 50, 50: 800} {
 		var c Change
-		if c.Replace("g", things(0), things(moved)); len(c.AppendPatched(nil)) > limit {
+		c.Replace("g", things(0), things(moved))
+		if len(c.AppendPatched(nil)) > limit {
 			t.Errorf("%d of 500 things in %d bytes have moved: %d bytes", moved, len(things(0)), len(c.AppendPatched(nil)))
 		}
 	}

@@ -19,7 +19,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestChangesModel(t *testing.T) {
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
-		got, want := Sections{}, Sections{}
+		got := Sections{}
+		want := Sections{}
 		var c Change
 		var packed Packed
 		t.Repeat(map[string]func(*rapid.T){
@@ -38,6 +39,7 @@ func TestChangesModel(t *testing.T) {
 						delete(want, name)
 					}
 				}
+
 				if err := errors.Join(got.Apply(c.Append(nil)), packed.Apply(c.Append(nil))); err != nil {
 					t.Fatal(err)
 				}
@@ -71,7 +73,8 @@ func TestACopyChangesInPlace(t *testing.T) {
 	c.Put("p/trivia:friday", make([]byte, 60))
 	c.Delete("a/1")
 	c.Put("a/2", make([]byte, 30))
-	b, packed := c.Append(nil), Pack(Sections{"s": make([]byte, 80), "a/1": {1}})
+	b := c.Append(nil)
+	packed := Pack(Sections{"s": make([]byte, 80), "a/1": {1}})
 	if n := testing.AllocsPerRun(100, func() { _ = packed.Apply(b) }); n != 0 || packed.large != nil {
 		t.Fatalf("%v allocations, %d sections in a map", n, len(packed.large))
 	}
@@ -82,18 +85,22 @@ func TestAChangeIsReused(t *testing.T) {
 	if !c.Empty() {
 		t.Fatal("a new change is not empty")
 	}
+
 	c.Put("big", make([]byte, 2<<20))
 	if c.Empty() {
 		t.Fatal("empty with a put")
 	}
+
 	c.Reset()
 	if !c.Empty() || cap(c.pairs) != 0 {
 		t.Fatalf("after Reset: %d bytes are kept", cap(c.pairs))
 	}
+
 	c.Delete("x")
 	if c.Empty() {
 		t.Fatal("a delete is a change")
 	}
+
 	n := testing.AllocsPerRun(100, func() {
 		c.Reset()
 		c.Put("p/bank:", []byte("0123456789"))
@@ -121,6 +128,7 @@ func TestChangeIsAppliedWholeOrNotAtAll(t *testing.T) {
 	c.Put("a", []byte("1"))
 	c.Put("b", nil)
 	c.Delete("gone")
+
 	s := Sections{"gone": []byte("x"), "stays": []byte("y")}
 	b := c.Append(nil)
 	for cut := range len(b) {
@@ -131,6 +139,7 @@ func TestChangeIsAppliedWholeOrNotAtAll(t *testing.T) {
 			t.Fatalf("a refused change left %v", s)
 		}
 	}
+
 	if err := s.Apply(b); err != nil {
 		t.Fatal(err)
 	}
@@ -147,6 +156,7 @@ func TestAppliedSectionsAreCopies(t *testing.T) {
 	if err := s.Apply(b); err != nil {
 		t.Fatal(err)
 	}
+
 	copy(b, bytes.Repeat([]byte{0xff}, len(b)))
 	if string(s["a"]) != "1" {
 		t.Fatal("a section aliases the bytes it came in")

@@ -92,19 +92,23 @@ func (s *subject) keepsSections() {
 	s.want("player/ann", "c:5")
 	s.write("player/bob", true, put("a", "6"))
 	s.write("player/bob", true)
+
 	before, err := s.Snapshot(s.t.Context())
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	defer before.Close()
+
 	s.write("player/cyd", true, put("a", "7"))
 	defer s.write("player/cyd", true)
+
 	var keys []string
 	err = before.Scan(s.t.Context(), part, func(r store.Record, damage error) error {
 		keys = append(keys, r.Key)
 		return damage
 	})
-	if slices.Sort(keys); err != nil || !slices.Equal(keys, []string{"player/an", "player/ann"}) {
+	slices.Sort(keys)
+	if err != nil || !slices.Equal(keys, []string{"player/an", "player/ann"}) {
 		s.t.Errorf("the partition has %q: %v", keys, err)
 	}
 }
@@ -130,12 +134,14 @@ func (s *subject) refusesOldWrites() {
 	if _, err := s.Load(s.t.Context(), part, "player/ann", 2); !errors.Is(err, store.ErrEarly) {
 		s.t.Errorf("a read before the term was raised: %v", err)
 	}
+
 	s.save(batchOf(2, 1, 0, "first"))
 	s.save(batchOf(2, 2, 1, "second"))
 	s.save(batchOf(2, 1, 0, "first")) // it had timed out, and arrives now
 	s.save(batchOf(1, 99, 0, "of a paused owner"), store.Refusal{Partition: part})
 	s.save(batchOf(2, 9, 8, "after a write that was lost"), store.Refusal{Partition: part, Reason: store.WentBack})
 	s.want("player/ann", "a:second")
+
 	if last, err := s.Store.(store.Database).LastBatches(s.t.Context()); err != nil || last[part] != (store.Version{Term: 2, Count: 2}) {
 		s.t.Errorf("the last batch is not the second of term 2: %v", err)
 	}

@@ -29,7 +29,10 @@ func TestJudgeBank(t *testing.T) {
 			[]Kind{CallUnanswered, MoneyExtra}},
 		{"refused", func(r *BankRecord) { r.Savers[1].Refused = "d2: conflict" }, []Kind{CallRefused}},
 		{"no balance", func(r *BankRecord) { r.Savers[1].Problem = "unavailable" }, []Kind{CallUnanswered}},
-		{"a session lost", func(r *BankRecord) { r.Calm, r.Savers[0].Sessions = true, 2 }, []Kind{SessionLost}},
+		{"a session lost", func(r *BankRecord) {
+			r.Calm = true
+			r.Savers[0].Sessions = 2
+		}, []Kind{SessionLost}},
 		{"a session left", func(r *BankRecord) { r.Savers[0].Sessions = 2 }, nil},
 	} {
 		r := perfectBank()

@@ -18,6 +18,7 @@ func TestJudgeRoam(t *testing.T) {
 		}
 		return r
 	}
+
 	for _, c := range []struct {
 		name  string
 		spoil func(*RoamRecord)
@@ -34,8 +35,14 @@ func TestJudgeRoam(t *testing.T) {
 		{"another session", func(r *RoamRecord) { r.Bank.Savers[1].Sessions = 2 }, []Kind{SessionLost}},
 		{"a word said again", func(r *RoamRecord) { r.Chat.Talkers[0].Said[1].Repeated = true }, []Kind{CallUnanswered}},
 		{"no history", func(r *RoamRecord) { r.Chat.Talkers[0].Connections[1].Missed["chat:x"] = true }, []Kind{StreamGap}},
-		{"slow in trouble", func(r *RoamRecord) { r.Troubled, r.Chat.Talkers[1].Connections[1].Took = true, resumeP99+1 }, nil},
-		{"too slow in trouble", func(r *RoamRecord) { r.Troubled, r.Chat.Talkers[1].Connections[1].Took = true, resumeWorst+1 },
+		{"slow in trouble", func(r *RoamRecord) {
+			r.Troubled = true
+			r.Chat.Talkers[1].Connections[1].Took = resumeP99 + 1
+		}, nil},
+		{"too slow in trouble", func(r *RoamRecord) {
+			r.Troubled = true
+			r.Chat.Talkers[1].Connections[1].Took = resumeWorst + 1
+		},
 			[]Kind{SlowResume}},
 		{"slow", func(r *RoamRecord) { r.Chat.Talkers[1].Connections[1].Took = resumeP99 + 1 }, []Kind{SlowResume}},
 	} {
@@ -45,6 +52,7 @@ func TestJudgeRoam(t *testing.T) {
 		for _, v := range JudgeRoam(r) {
 			found[v.Kind] = v.Count
 		}
+
 		want := map[Kind]int64{}
 		for _, k := range c.want {
 			want[k]++
@@ -52,15 +60,18 @@ func TestJudgeRoam(t *testing.T) {
 		if len(found) != len(want) {
 			t.Errorf("%s: found %v, want %v", c.name, found, want)
 		}
+
 		for k, n := range want {
 			if found[k] != n {
 				t.Errorf("%s: %v %d times, want %d", c.name, k, found[k], n)
 			}
 		}
 	}
+
 	if elsewhere, replayed := perfect().Summary(); elsewhere != 2 || replayed != 0 {
 		t.Errorf("%d elsewhere, %d replayed", elsewhere, replayed)
 	}
+
 	late := perfect()
 	late.Chat.Talkers[1].Connections[1].At = late.Chat.Talkers[0].Said[1].Done.Add(time.Second)
 	late.Chat.Talkers[1].Heard[3].At = late.Chat.Talkers[1].Connections[1].At.Add(time.Millisecond)

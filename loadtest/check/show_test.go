@@ -33,11 +33,15 @@ func perfectShow() *ShowRecord {
 	for _, name := range []string{"ann", "bob", "cid", "dan", "eve"} {
 		f.r.Bots = append(f.r.Bots, &BotRecord{Name: name, Joined: f.room, Sessions: 1, HasBalance: true})
 	}
+
 	in := []bool{true, true, true, true, true}
 	for q := 1; q <= 2; q++ {
-		question, counts, alive := s.Questions[q-1], make([]int64, len(s.Questions[q-1].Choices)), int64(0)
+		question := s.Questions[q-1]
+		counts := make([]int64, len(s.Questions[q-1].Choices))
+		alive := int64(0)
 		f.tell("question", part.NewMap().Int("q", int64(q)).Int("of", 2).Text("text", question.Text).Raw("choices",
 			part.PayloadOf(question.Choices)).Int("closes_in_ms", 2000))
+
 		for i, b := range f.r.Bots {
 			if c := forged[i][q-1]; c != noChoice {
 				b.Answers = append(b.Answers,
@@ -45,12 +49,14 @@ func perfectShow() *ShowRecord {
 				counts[c]++
 			}
 		}
+
 		f.now = f.now.Add(3 * time.Second)
 		for i := range f.r.Bots {
 			if in[i] && forged[i][q-1] == int64(question.Answer) {
 				alive++
 			}
 		}
+
 		f.tell("result", part.NewMap().Int("q", int64(q)).Int("answer", int64(question.Answer)).
 			Raw("counts", part.PayloadOf(counts)).Int("alive", alive))
 		for i, b := range f.r.Bots {
@@ -60,6 +66,7 @@ func perfectShow() *ShowRecord {
 			}
 		}
 	}
+
 	f.tell("winners", part.NewMap().Int("count", 2).Int("share", 50).Raw("names", part.PayloadOf([]string{"ann", "bob"})))
 	f.r.Bots[0].Balance, f.r.Bots[1].Balance = 50, 50
 	return f.r
@@ -83,7 +90,8 @@ func (f *forge) verdict(b *BotRecord, q int, right bool) {
 func index(b *BotRecord, event string, n int) int {
 	for i, p := range b.Pushes {
 		if p.Event == event {
-			if n--; n < 0 {
+			n--
+			if n < 0 {
 				return i
 			}
 		}
@@ -202,7 +210,8 @@ func TestJudgeShow(t *testing.T) {
 			everywhere(r, "result", 0, counts(1, 1, 3, 2, 3))
 		}, []Kind{CallUnanswered}},
 		{"the generator read the question late", func(_, _, eve *BotRecord, r *ShowRecord) {
-			eve.Answers, r.Late.Max = append(eve.Answers, refused(1, "too_late", time.Second)), 600
+			eve.Answers = append(eve.Answers, refused(1, "too_late", time.Second))
+			r.Late.Max = 600
 		}, nil},
 		{"too late", func(_, _, eve *BotRecord, _ *ShowRecord) {
 			eve.Answers = append(eve.Answers, refused(1, "too_late", 2*time.Second))
@@ -243,7 +252,9 @@ func TestJudgeRecovery(t *testing.T) {
 		for _, b := range r.Bots {
 			b.Recovered = time.Second
 		}
-		r.Bots[3].OnKilled, r.Bots[3].Recovered, r.Bots[3].Reconnected = true, c.took, c.took
+		r.Bots[3].OnKilled = true
+		r.Bots[3].Recovered = c.took
+		r.Bots[3].Reconnected = c.took
 		judged(t, c.took.String(), JudgeShow(r), c.want)
 	}
 }
@@ -253,6 +264,7 @@ func TestJudgeShowThatEndsTooSoon(t *testing.T) {
 	for _, b := range r.Bots {
 		b.Pushes = b.Pushes[:index(b, "result", 0)]
 	}
+
 	found := map[Kind]bool{}
 	for _, v := range JudgeShow(r) {
 		found[v.Kind] = true
@@ -269,6 +281,7 @@ func TestHistoryTellsAPlayersStoryInOrder(t *testing.T) {
 	if err := r.WriteHistory(&b); err != nil {
 		t.Fatal(err)
 	}
+
 	at := 0
 	for _, want := range []string{"ann ", `question {"q":1`, "node b is killed", "answer 0 ended: ok",
 		`result {"q":1`, `verdict {"topic":"trivia:t","q":1`, "winners", "balance 50", "bob "} {

@@ -10,10 +10,12 @@ func TestParseFaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, s := range f.steps {
 		got = append(got, s.at.String()+" "+s.describe())
 	}
+
 	want := "5s drain n1; 10s kill n2; 20s start n2; 30s split n1|n2,n3; 50s stop n3 8s; 58s continue n3; 1m0s heal"
 	if all := strings.Join(got, "; "); all != want || !f.Has("split") {
 		t.Errorf("got  %s\nwant %s", all, want)
@@ -24,6 +26,7 @@ func TestParseFaults(t *testing.T) {
 	if err := f.ResolveNodeNames([]string{"n1", "n2"}); err == nil || !strings.Contains(err.Error(), "n3") {
 		t.Errorf("n3 does not exist: %v", err)
 	}
+
 	for _, wrong := range []string{"kill b", "5:kill b", "5s:kill", "5s:kill b c", "5s:heal b", "5s:stop b",
 		"5s:stop b fast", "-1s:kill b", "5s:", "5s:tickle b", "5s:split"} {
 		if _, err := ParseFaults(wrong); err == nil {

@@ -27,10 +27,12 @@ func example() *Report {
 		}
 		s.Took = h.Take()
 		if at == 10 {
-			s.Faults, s.Codes["busy"] = []string{"kill b"}, 30
+			s.Faults = []string{"kill b"}
+			s.Codes["busy"] = 30
 		}
 		t.Add(s)
 	}
+
 	report := &Report{Version: Version, Scenario: "bank", Players: 500, Nodes: 2}
 	report.AddMeasurements(&t, []measure.Bins{{{150_000, 40}, {90_000, 100}}})
 	report.Violations = []check.Violation{{Kind: check.MoneyLost, Count: 1, Examples: []string{"</script><b>ann</b> has 5"}}}
@@ -43,6 +45,7 @@ func TestPageNeedsNothingElse(t *testing.T) {
 	if err := example().WritePageFile(name); err != nil {
 		t.Fatal(err)
 	}
+
 	b, _ := os.ReadFile(name) // an empty page lacks the licence
 	if found := regexp.MustCompile(`(?i)<(link|img|iframe)|<script [^>]*src|@import|url\(`).FindString(string(b)); found != "" {
 		t.Errorf("the page loads something: %s", found)
@@ -59,17 +62,20 @@ func TestPageDraws(t *testing.T) {
 	if err := example().WritePageFile(file); err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := exec.CommandContext(t.Context(), "chromium", "--headless", "--no-sandbox", "--disable-gpu",
 		"--disable-background-networking", "--disable-component-update", "--disable-extensions", "--no-first-run",
 		"--virtual-time-budget=2000", "--dump-dom", "file://"+file).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, dom, _ := strings.Cut(string(out), "<body>")
 	dom, _, _ = strings.Cut(dom, "<script") // the scripts stand at the end
 	if n := strings.Count(dom, "<canvas"); n != 5 {
 		t.Errorf("%d charts, want 5", n)
 	}
+
 	for _, want := range []string{"BROKEN", "<dd>20,030</dd>", "<td>kill b</td><td>0:10</td><td>40</td>",
 		"&lt;b&gt;ann", "<td>busy</td><td>30</td>"} {
 		if !strings.Contains(dom, want) {

@@ -11,12 +11,16 @@ import (
 
 func TestReport(t *testing.T) {
 	r := &Report{Scenario: "show", Players: 5, Nodes: 3}
-	r.Codes, r.Calls, r.Errors = map[string]int64{"ok": 8, "busy": 1}, 9, 1
+	r.Codes = map[string]int64{"ok": 8, "busy": 1}
+	r.Calls = 9
+	r.Errors = 1
 	r.AddViolations(check.Violation{Kind: check.MoneyExtra, Count: 1, Examples: []string{"ann has 100, due are 50"}})
 	r.AddViolations(check.Violation{Kind: check.CountLost, Count: 1})
+
 	if r.OK || r.Lost != 1 || r.Doubled != 1 || r.Wrong != 0 {
 		t.Errorf("ok %v, lost %d, doubled %d, wrong %d", r.OK, r.Lost, r.Doubled, r.Wrong)
 	}
+
 	var text, js strings.Builder
 	if err := r.WriteText(&text); err != nil {
 		t.Fatal(err)
@@ -24,11 +28,13 @@ func TestReport(t *testing.T) {
 	if err := r.WriteJSON(&js); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, want := range []string{"BROKEN: lost 1, doubled 1, wrong 0", "money_extra: 1", "ann has 100, due are 50", "busy 1, ok 8"} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, text.String())
 		}
 	}
+
 	var back struct {
 		OK         bool
 		Violations []struct {
@@ -36,6 +42,7 @@ func TestReport(t *testing.T) {
 			Count int
 		}
 	}
+
 	if err := json.Unmarshal([]byte(js.String()), &back); err != nil || back.OK || len(back.Violations) != 2 ||
 		back.Violations[0].Kind != "count_lost" {
 		t.Errorf("%v: %+v of %s", err, back, js.String())
@@ -70,10 +77,12 @@ func TestLimits(t *testing.T) {
 			l.Lost = 2
 		}, false},
 	} {
-		r, l := &Report{Calls: 1000, Errors: 1}, Limits{Errors: -1}
+		r := &Report{Calls: 1000, Errors: 1}
+		l := Limits{Errors: -1}
 		r.Answer.P99 = 20
 		c.change(r, &l)
-		if r.CheckLimits(l); r.OK != c.ok {
+		r.CheckLimits(l)
+		if r.OK != c.ok {
 			t.Errorf("%s: ok is %v: %s", name, r.OK, r.Verdict())
 		}
 	}

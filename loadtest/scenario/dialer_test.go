@@ -19,11 +19,13 @@ func ends(t *testing.T) (*playerDialer, *breakableConn, net.Conn) {
 		t.Fatal(err)
 	}
 	defer listen.Close()
+
 	l := &playerDialer{crowd: &crowd{meter: measure.NewMeter(nil)}}
 	c, err := l.dial(t.Context(), listen.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	server, err := listen.Accept()
 	if err != nil {
 		t.Fatal(err)
@@ -42,10 +44,12 @@ func TestCutInACall(t *testing.T) {
 	if _, err := c.Write(first); err != nil {
 		t.Fatal(err)
 	}
+
 	l.breakConnection(disconnectInCall)
 	if _, err := c.Write(append(bytes.Clone(first), first...)); err == nil {
 		t.Error("nothing was cut")
 	}
+
 	got, err := io.ReadAll(server)
 	if err != nil || len(got) <= 2*len(first) || len(got) >= 3*len(first) {
 		t.Errorf("%d bytes of 3 frames of %d: %v", len(got), len(first), err)
@@ -62,10 +66,12 @@ func TestCutInAnAnswer(t *testing.T) {
 		push := protocol.AppendPush(nil, "chat:x", 1, "said", protocol.AppendStr(nil, "hi"))
 		reply := protocol.AppendReply(nil, 1, protocol.AppendStr(nil, "ok"))
 		l.breakConnection(disconnectInAnswer)
+
 		text := append(append(append(bytes.Clone(push), push...), reply...), push...)
 		if _, err := server.Write(text[:3]); err != nil {
 			t.Fatal(err)
 		}
+
 		one := make([]byte, 3)
 		if _, err := io.ReadFull(c, one); err != nil {
 			t.Fatal(err)
@@ -73,6 +79,7 @@ func TestCutInAnAnswer(t *testing.T) {
 		if _, err := server.Write(text[3:]); err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := io.ReadAll(c)
 		if n := len(got) + 3; err == nil || n <= 2*len(push)+protocol.LengthSize || n >= 2*len(push)+len(reply) {
 			t.Fatalf("%d bytes of two pushes of %d and an answer of %d: %v", n, len(push), len(reply), err)

@@ -82,19 +82,26 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 		if c.atResult {
 			name += " at the result"
 		}
+
 		t.Run(name, func(t *testing.T) {
 			if c.long {
 				tier.Require(t, tier.Full)
 			}
+
 			t.Parallel()
 			site := Site{Nodes: startNodes(t, 3, c.args...), Players: 200}
 			o := ShowOptions{Questions: 2, Seconds: 3, injectFaults: killInShow(c.whom, c.atResult)}
 			if c.atResult {
-				o.Questions, o.Seconds = 1, 3
+				o.Questions = 1
+				o.Seconds = 3
 			}
+
 			if tier.IsFull() {
-				site.Players, o.Questions, o.Seconds = 1000, 8, 4
+				site.Players = 1000
+				o.Questions = 8
+				o.Seconds = 4
 			}
+
 			site.Seed = seedWithLateAnswers(site.Players, time.Duration(o.Seconds*float64(time.Second)))
 			r, err := PlayShow(t.Context(), site, o)
 			testkit.Exact(t, r, err)
@@ -102,6 +109,7 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 				r.Recovery.Count != int64(site.Players) {
 				t.Errorf("killed: %+v, alive: %v, %v recovered", r.Killed, site.Nodes.Alive(), r.Recovery)
 			}
+
 			if r.Questions != o.Questions || r.Winners == 0 || r.Share != 1_000_000/r.Winners ||
 				r.Codes["ok"] < int64(site.Players) || r.Codes["too_late"] == 0 || r.Codes["invalid"] == 0 {
 				t.Errorf("the players did not try everything: %d questions, %d winners with %d each, %v",
@@ -122,6 +130,7 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 			testkit.Exact(t, r, err)
 		})
 	}
+
 	t.Run("all the time", func(t *testing.T) {
 		nodes := startNodes(t, 4)
 		plan := ""
@@ -145,14 +154,18 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 // and players abandon their sessions. Each deposit must count once. Each word must come once and in order.
 func TestAccountsAreExactThroughKills(t *testing.T) {
 	nodes := startNodes(t, 4)
-	plan, length := "500ms:kill b; 1500ms:start b", time.Second
+	plan := "500ms:kill b; 1500ms:start b"
+	length := time.Second
 	if tier.IsFull() {
-		plan, length = "1s:kill b; 6s:start b; 15s:drain a; 20s:start a; 30s:stop c 4s", 40*time.Second
+		plan = "1s:kill b; 6s:start b; 15s:drain a; 20s:start a; 30s:stop c 4s"
+		length = 40 * time.Second
 	}
+
 	f, err := cluster.ParseFaults(plan)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f.Nodes = nodes
 	var fault sync.Once
 	over := make(chan struct{})
@@ -161,6 +174,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 		<-over
 		return errors.Join(err, ctx.Err())
 	}
+
 	t.Run("players", func(t *testing.T) {
 		t.Run("bank", func(t *testing.T) {
 			t.Parallel()
@@ -170,6 +184,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 				t.Errorf("too little happened: %+v", *d)
 			}
 		})
+
 		t.Run("chat", func(t *testing.T) {
 			t.Parallel()
 			r, err := PlayChat(t.Context(),
@@ -179,6 +194,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 				t.Errorf("too little was said: %+v", *r.Words)
 			}
 		})
+
 		for name, inAnswer := range map[string]bool{"roam, closed, reset, cut in a call": false, "roam, cut in an answer": true} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -193,6 +209,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 			})
 		}
 	})
+
 	if len(nodes.Alive()) != 4 || f.Stuck != "" {
 		t.Errorf("alive: %v; %s", nodes.Alive(), f.Stuck)
 	}
@@ -234,7 +251,8 @@ func TestANodeThatEndsByItselfIsReported(t *testing.T) {
 // one short show in twenty would have no such answer.
 func seedWithLateAnswers(bots int, open time.Duration) (seed uint64) {
 	for late := 0; late < 7; {
-		seed, late = seed+1, 0
+		seed++
+		late = 0
 		for bot := range uint64(bots) {
 			for _, a := range (botPlan{seed, bot}).attemptsForQuestion(1, 0, 4, open, false) {
 				if a.after > open+20*time.Millisecond && a.after < open+150*time.Millisecond {

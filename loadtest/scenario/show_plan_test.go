@@ -14,8 +14,15 @@ func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 	if total != 100 {
 		t.Errorf("weights add up to %d", total)
 	}
+
 	const open = 2 * time.Second
-	right, wrong, late, none, pairs, bad, watched := 0, 0, 0, 0, 0, 0, 0
+	right := 0
+	wrong := 0
+	late := 0
+	none := 0
+	pairs := 0
+	bad := 0
+	watched := 0
 	for bot := range uint64(2000) {
 		p := botPlan{seed: 7, bot: bot}
 		a := p.attemptsForQuestion(3, 1, 4, open, false)
@@ -25,6 +32,7 @@ func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 		if len(p.attemptsForQuestion(3, 1, 4, open, true)) > 0 {
 			watched++
 		}
+
 		switch {
 		case len(a) == 0:
 			none++
@@ -34,6 +42,7 @@ func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 		case a[0].after > open+200*time.Millisecond:
 			late++
 		}
+
 		switch c := a[0].choice; {
 		case c == 1:
 			right++
@@ -45,12 +54,14 @@ func TestPlansTryEverythingAndRepeatBySeed(t *testing.T) {
 			wrong++
 		}
 	}
+
 	for name, n := range map[string]int{"right": right, "wrong": wrong, "late": late, "none": none,
 		"pairs": pairs, "bad": bad, "watched": watched} {
 		if n == 0 {
 			t.Errorf("%s never happens", name)
 		}
 	}
+
 	if right < 1700 {
 		t.Errorf("only %d of 2000 are right: nobody would win", right)
 	}

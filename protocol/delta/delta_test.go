@@ -42,11 +42,13 @@ func follow(t *testing.T, d *Differ, m *Mirror, old, now *View) (parts [][]byte,
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, part := range parts {
 		if changed, err = m.Take(part); err != nil {
 			t.Fatalf("%v: %s", err, text(t, part))
 		}
 	}
+
 	if got, want := text(t, m.View()), text(t, now.Bytes); got != want {
 		t.Fatalf("the mirror has\n%.2000s, want\n%.2000s", got, want)
 	}
@@ -68,7 +70,8 @@ func TestChanges(t *testing.T) {
 	} {
 		var d Differ
 		var m Mirror
-		old, now := viewOf(parse(t, c.old)), viewOf(parse(t, c.now))
+		old := viewOf(parse(t, c.old))
+		now := viewOf(parse(t, c.now))
 		follow(t, &d, &m, nil, old)
 		parts, changed := follow(t, &d, &m, old, now)
 		want := fmt.Sprintf(`{"from":%d,"to":%d,"changes":%s}`, old.Version, now.Version, c.changes)
@@ -111,13 +114,15 @@ func mutate(r *rand.Rand, v any, depth int) any {
 		for i := range v {
 			v[i] = mutate(r, v[i], depth-1)
 		}
-		if v = slices.DeleteFunc(v, func(any) bool { return r.IntN(100) == 0 }); r.IntN(5) == 0 {
+		v = slices.DeleteFunc(v, func(any) bool { return r.IntN(100) == 0 })
+		if r.IntN(5) == 0 {
 			return append(v, randomValue(r, depth-1))
 		}
 		return v
 	case map[string]any:
 		for range 3 {
-			if delete(v, randomKey(r)); r.IntN(10) == 0 {
+			delete(v, randomKey(r))
+			if r.IntN(10) == 0 {
 				v[randomKey(r)] = randomValue(r, depth-1)
 			}
 		}
@@ -126,6 +131,7 @@ func mutate(r *rand.Rand, v any, depth int) any {
 		}
 		return v
 	}
+
 	if r.IntN(8) == 0 {
 		return randomValue(r, depth)
 	}
@@ -147,6 +153,7 @@ func TestAMirrorFollowsRandomChanges(t *testing.T) {
 			old = now
 		}
 	}
+
 	if inParts == 0 {
 		t.Error("no view came in parts")
 	}
@@ -155,9 +162,11 @@ func TestAMirrorFollowsRandomChanges(t *testing.T) {
 func TestAMissingPushIsAGapAndLeavesTheViewAlone(t *testing.T) {
 	var d Differ
 	var m Mirror
-	first, second := viewOf(parse(t, `{"a":1}`)), viewOf(parse(t, `{"a":2}`))
+	first := viewOf(parse(t, `{"a":1}`))
+	second := viewOf(parse(t, `{"a":2}`))
 	large := viewOf(map[string]any{"l": slices.Repeat([]any{[]byte{7}}, 5000)})
 	follow(t, &d, &m, nil, first)
+
 	late, _ := d.Diff(second, first)
 	parts, _ := d.Diff(first, large)
 	for _, pushes := range [][][]byte{late, parts[1:2], {parts[0], parts[2]}} {
@@ -169,6 +178,7 @@ func TestAMissingPushIsAGapAndLeavesTheViewAlone(t *testing.T) {
 			t.Errorf("%v, with the view %s", err, text(t, m.View()))
 		}
 	}
+
 	if _, changed := follow(t, &d, &m, nil, large); !reflect.DeepEqual(changed, []Path{{}}) {
 		t.Errorf("the whole view changes %v", changed)
 	}
@@ -190,6 +200,7 @@ func FuzzMirror(f *testing.F) {
 	for _, changes := range []string{`[[["l",5],1]]`, `[[["m"],[["x"],[]],[1,2,3,-1,0,0]]]`, `[[[]],[["l",0,"x"]],7]`} {
 		f.Add(encode(nil, parse(f, `{"from":1,"to":2,"changes":`+changes+`}`)))
 	}
+
 	whole := encode(nil, parse(f, `{"to":1,"changes":[[[],{"l":[1,{"x":2}],"m":{"a":{"x":1},"b":2}}]]}`))
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var m Mirror

@@ -45,6 +45,7 @@ func judgeSymbols(pkgs map[string]*pkg, file, text string) (found int, findings 
 			foreign[path.Base(to)] = true
 		}
 	}
+
 	for _, word := range mentions(text) {
 		m := symbol.FindStringSubmatch(word)
 		if m == nil || slices.Contains(notSymbols, m[2]) {
@@ -97,13 +98,16 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	found, findings := judgeTests(pkgs, "docs/PROMISES.md", read(t, "docs/PROMISES.md"))
 	guards, more := judgeTests(pkgs, "SECURITY.md", read(t, "SECURITY.md"))
 	findings = append(findings, more...)
+
 	if found == 0 || guards == 0 {
 		t.Error("docs/PROMISES.md or SECURITY.md names no test: each promise names the one that proves it")
 	}
+
 	docs, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, file := range docs {
 		name := "docs/" + filepath.Base(file)
 		_, more := judgeTests(pkgs, name, read(t, name))
@@ -118,6 +122,7 @@ func TestDocumentRulesBite(t *testing.T) {
 			"None = 1\n",
 		"shard/a_test.go": "package shard\nimport \"testing\"\nfunc TestRoute(t *testing.T) {}\n",
 	})
+
 	pkgs := parse(t, dir)
 	text := "`shard.Router` `shard.Router.Route()` `shard.Router.Table` `shard.None` `net.Conn` `config.go`\n```\n`shard.InAFence`\n```\n" +
 		"`shard.Rooter` `shard.Router.Gone` `shrad.Router` `TestRoute` `TestGone`"
@@ -125,6 +130,7 @@ func TestDocumentRulesBite(t *testing.T) {
 	if found != 4 {
 		t.Errorf("%d symbols found, want 4", found)
 	}
+
 	want(t, findings, "package shard has no Rooter", "package shard has no Router.Gone", "there is no package shrad")
 	found, findings = judgeTests(pkgs, "doc", text)
 	if found != 1 {
@@ -140,6 +146,7 @@ func judgeDecision(name, text, index string) (findings []string) {
 			findings = append(findings, name+" lacks "+part)
 		}
 	}
+
 	if !strings.HasPrefix(text, "# "+name[:4]+" ") {
 		findings = append(findings, name+" does not begin with its number and title")
 	}
@@ -155,11 +162,13 @@ func TestDecisionsAreComplete(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, e := range entries {
 		if e.Name() != "README.md" {
 			report(t, judgeDecision(e.Name(), read(t, "docs/adr/"+e.Name()), index))
 		}
 	}
+
 	want(t, judgeDecision("0001-a.md", "# 0002 A\n**Decision.** **Cost.** **Pay-off.**", ""),
 		"does not begin", "is not in", "lacks **Look again**")
 }

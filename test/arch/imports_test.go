@@ -136,16 +136,19 @@ func judgeImports(pkgs map[string]*pkg) (findings []string) {
 			findings = append(findings, fmt.Sprintf("%s has no level: give it one in test/arch, so that it is decided who may import it", p.path))
 			continue
 		}
+
 		for to, files := range p.imports {
 			at := files[0]
 			if home, ok := familyOf(homes, to); ok && !slices.Contains(homes[home].allowed, family) {
 				findings = append(findings,
 					fmt.Sprintf("%s imports %s: it belongs to %v only, because %s", at, to, homes[home].allowed, homes[home].why))
 			}
+
 			target, ours := strings.CutPrefix(to, module+"/")
 			if !ours {
 				continue
 			}
+
 			other, ok := familyOf(families, target)
 			switch {
 			case !ok || other == family:
@@ -184,6 +187,7 @@ func TestImportRulesBite(t *testing.T) {
 		"client/a.go":                "package client\nimport _ \"gamed/internal/config\"\n",
 		"attic/a.go":                 "package attic\n",
 	})
+
 	want(t, judgeImports(parse(t, dir)),
 		"attic has no level",
 		"client/a.go imports gamed/internal/config: client may import",

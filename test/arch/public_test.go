@@ -56,7 +56,6 @@ func exportedTypes(file *ast.File) map[string]ast.Expr {
 			if node.Name.IsExported() {
 				types[node.Name.Name] = node.Type
 			}
-
 		case *ast.FuncDecl:
 			symbol := node.Name.Name
 			if node.Recv != nil {
@@ -115,6 +114,7 @@ type F = time.Duration
 type private = part.Game
 func (private) G(part.Game)
 `
+
 	dir := write(t, map[string]string{"game/a.go": source, "game/a_test.go": source, "internal/room/a.go": source})
 	want(t, judgePublicTypes(parse(t, dir)), "game/a.go: A exposes the internal type part.Game", "B exposes the internal type other.Mode",
 		"C exposes the internal type part.Word", "C.D exposes the internal type part.Player")

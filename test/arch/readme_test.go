@@ -62,6 +62,7 @@ func judgeTargets(readme, makefile string) (findings []string) {
 	for _, m := range makeTarget.FindAllStringSubmatch(makefile, -1) {
 		targets[m[1]] = true
 	}
+
 	for _, b := range shells(readme) {
 		for _, m := range makeCall.FindAllStringSubmatch(b.text, -1) {
 			if !targets[m[1]] {
@@ -76,14 +77,17 @@ func judgeTargets(readme, makefile string) (findings []string) {
 func (b shell) run(ctx context.Context, dir string) error {
 	ctx, stop := context.WithTimeout(ctx, blockLimit)
 	defer stop()
+
 	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", shared+b.text)
 	cmd.Dir = dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 5 * time.Second
 	var out strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	err := cmd.Run()
+
 	if cmd.Process != nil {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // what it left in the background
 	}
@@ -100,6 +104,7 @@ func clone(t *testing.T) string {
 	if err != nil {
 		t.Fatalf("list the tree's files: %v", err)
 	}
+
 	dir := t.TempDir()
 	for name := range strings.SplitSeq(strings.TrimSuffix(string(list), "\x00"), "\x00") {
 		if err := copyFile(filepath.Join(root, name), filepath.Join(dir, name)); err != nil && !os.IsNotExist(err) {
@@ -115,6 +120,7 @@ func copyFile(from, to string) error {
 		return err
 	}
 	defer in.Close()
+
 	info, err := in.Stat()
 	if err != nil {
 		return err
@@ -122,6 +128,7 @@ func copyFile(from, to string) error {
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err
 	}
+
 	out, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, info.Mode().Perm())
 	if err != nil {
 		return err
@@ -140,7 +147,9 @@ func newWorkspace(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, version := t.TempDir(), regexp.MustCompile(`(?m)^go (\S+)`).FindStringSubmatch(read(t, "go.mod"))[1]
+
+	dir := t.TempDir()
+	version := regexp.MustCompile(`(?m)^go (\S+)`).FindStringSubmatch(read(t, "go.mod"))[1]
 	if err := os.WriteFile(filepath.Join(dir, "go.work"), fmt.Appendf(nil, workspace, version, tree), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -152,6 +161,7 @@ func TestReadmeCommands(t *testing.T) {
 	t.Parallel()
 	readme := read(t, "README.md")
 	report(t, judgeTargets(readme, read(t, "Makefile")))
+
 	var dir string
 	ci := 0
 	for i, b := range shells(readme) {
@@ -170,11 +180,13 @@ func TestReadmeCommands(t *testing.T) {
 			})
 		}
 	}
+
 	if dir == "" {
 		t.Error("README.md has no block marked ```sh run: its commands are not tested")
 	} else if err := (shell{text: sameAsTheTree}).run(t.Context(), filepath.Join(dir, "mygame")); err != nil {
 		t.Error(err)
 	}
+
 	if ci == 0 {
 		t.Error("README.md has no block marked ```sh ci: the test command is not tested")
 	}
@@ -183,7 +195,8 @@ func TestReadmeCommands(t *testing.T) {
 // TestAGameIsShort: a game, its test and a server that plays it take less than 40 lines. README.md shows them as they are in
 // examples/button, where they are tested, and its commands make a module of them.
 func TestAGameIsShort(t *testing.T) {
-	readme, lines := read(t, "README.md"), 0
+	readme := read(t, "README.md")
+	lines := 0
 	for _, file := range []string{"button.go", "button_test.go"} {
 		text := read(t, "examples/button/"+file)
 		lines += strings.Count(text, "\n")
@@ -191,6 +204,7 @@ func TestAGameIsShort(t *testing.T) {
 			t.Errorf("README.md does not show %s as it is", file)
 		}
 	}
+
 	if lines >= 40 {
 		t.Errorf("%d lines", lines)
 	}
@@ -202,6 +216,7 @@ func TestReadmeRulesBite(t *testing.T) {
 	if len(blocks) != 2 || blocks[0].info != "sh run" || blocks[1].info != "sh" {
 		t.Fatalf("blocks %+v", blocks)
 	}
+
 	want(t, judgeTargets(text, "build: ## x\ncheck: build\n"), "make nowhere")
 	dir := t.TempDir()
 	if err := (shell{text: "echo hi; exit 3"}).run(t.Context(), dir); err == nil || !strings.Contains(err.Error(), "hi") {

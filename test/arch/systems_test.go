@@ -39,6 +39,7 @@ func TestOtherSystemsCompile(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // nearly all that the test allocates stays in use
+
 	parsed := sources{token.NewFileSet(), map[string]*ast.File{}}
 	for _, system := range []string{"darwin", "windows"} {
 		list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./cmd/gamed")
@@ -47,6 +48,7 @@ func TestOtherSystemsCompile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		checked := map[string]*types.Package{"unsafe": types.Unsafe}
 		for packages := json.NewDecoder(bytes.NewReader(out)); packages.More(); { // each comes after those that it imports
 			p := listed{checked: checked}
@@ -73,15 +75,18 @@ func (s sources) parse(path string, withBodies bool) (*ast.File, error) {
 	if file := s.files[path]; file != nil {
 		return file, nil
 	}
+
 	file, err := parser.ParseFile(s.positions, path, nil, parser.SkipObjectResolution)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, decl := range file.Decls {
 		if f, ok := decl.(*ast.FuncDecl); ok && f.Body != nil && !withBodies {
 			f.Body.List = nil
 		}
 	}
+
 	s.files[path] = file
 	return file, nil
 }

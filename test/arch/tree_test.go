@@ -36,7 +36,8 @@ type pkg struct {
 // parse reads all packages below dir. Folders named testdata and hidden ones are skipped.
 func parse(t *testing.T, dir string) map[string]*pkg {
 	t.Helper()
-	pkgs, positions := map[string]*pkg{}, token.NewFileSet()
+	pkgs := map[string]*pkg{}
+	positions := token.NewFileSet()
 	err := filepath.WalkDir(dir, func(file string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -47,14 +48,17 @@ func parse(t *testing.T, dir string) map[string]*pkg {
 		if d.IsDir() || !strings.HasSuffix(file, ".go") {
 			return nil
 		}
+
 		rel, err := filepath.Rel(dir, file)
 		if err != nil {
 			return err
 		}
+
 		f, err := parser.ParseFile(positions, file, nil, parser.ParseComments)
 		if err != nil {
 			return err
 		}
+
 		at := path.Dir(filepath.ToSlash(rel))
 		p := pkgs[at]
 		if p == nil {
@@ -62,6 +66,7 @@ func parse(t *testing.T, dir string) map[string]*pkg {
 				files: map[string]*ast.File{}, positions: positions}
 			pkgs[at] = p
 		}
+
 		p.add(filepath.ToSlash(rel), f)
 		return nil
 	})
@@ -81,13 +86,17 @@ func (p *pkg) add(file string, f *ast.File) {
 			p.declare(d)
 		}
 	}
+
 	if test {
 		return
 	}
-	p.name, p.files[file] = f.Name.Name, f
+
+	p.name = f.Name.Name
+	p.files[file] = f
 	if f.Doc != nil {
 		p.doc = append(p.doc, file)
 	}
+
 	for _, i := range f.Imports {
 		if to, err := strconv.Unquote(i.Path.Value); err == nil {
 			p.imports[to] = append(p.imports[to], file)
@@ -129,6 +138,7 @@ func (p *pkg) members(of string, typ ast.Expr) {
 	default:
 		return
 	}
+
 	for _, f := range list.List {
 		for _, n := range f.Names {
 			p.symbols[of+"."+n.Name] = true

@@ -36,6 +36,7 @@ func Run(program string, args ...string) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -68,11 +69,14 @@ func (d *Driver) read(out io.Reader) {
 		}
 		d.Client(fmt.Sprint(report[0])).reports <- report[1:]
 	}
+
 	if err := d.closed(); err != nil {
 		fmt.Fprintf(os.Stderr, "driver: %v\n", err)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for _, c := range d.clients {
 		close(c.reports)
 	}
@@ -83,6 +87,7 @@ func (d *Driver) read(out io.Reader) {
 func (d *Driver) Client(name string) *Client {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	c := d.clients[name]
 	if c == nil {
 		c = &Client{driver: d, name: name, reports: make(chan []any, 1<<14)}

@@ -35,20 +35,24 @@ func browser(t *testing.T) *Driver {
 		w.Header().Set("Content-Type", "text/html")
 		_, _ = io.WriteString(w, browserPage)
 	})
+
 	files.HandleFunc("/control", func(w http.ResponseWriter, r *http.Request) {
 		if conn, _, _, err := ws.UpgradeHTTP(r, w); err == nil {
 			connected <- conn
 		}
 	})
+
 	server := httptest.NewServer(files)
 	t.Cleanup(server.Close)
 	ctx, cancel := chromedp.NewContext(t.Context(),
 		chromedp.WithAllocatorOptions(chromedp.ExecPath(chromium), chromedp.NoSandbox, chromedp.DisableGPU,
 			chromedp.WSURLReadTimeout(testkit.Timeout)))
 	t.Cleanup(cancel)
+
 	if err := chromedp.Do(ctx, chromedp.Navigate(server.URL+"/page")); err != nil {
 		t.Fatal(err)
 	}
+
 	select {
 	case conn := <-connected:
 		out, lines := io.Pipe()

@@ -86,12 +86,15 @@ func (g *guest) report(r []any) {
 func (g *guest) call(verb string, args ...any) []any {
 	g.mu.Lock()
 	g.calls++
-	number, done := g.calls, make(chan []any, 1)
+	number := g.calls
+	done := make(chan []any, 1)
 	g.waiting[fmt.Sprint(number)] = done
 	g.mu.Unlock()
+
 	if err := g.Do(append([]any{verb, number}, args...)); err != nil {
 		return []any{err.Error()}
 	}
+
 	select {
 	case outcome := <-done:
 		return outcome
@@ -158,6 +161,7 @@ func TestChaos(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := nodes.AwaitHealthy(t.Context(), 30*time.Second); err != nil {
 		t.Fatal(err)
 	}
@@ -186,10 +190,12 @@ func TestChaos(t *testing.T) {
 	for _, g := range guests {
 		playing.Go(g.talk)
 	}
+
 	guests[0].heardAtLeast(len(guests) * words / 3)
 	if _, err := nodes.Kill("b"); err != nil {
 		t.Error(err)
 	}
+
 	playing.Wait()
 	for _, g := range guests {
 		select {
@@ -198,6 +204,7 @@ func TestChaos(t *testing.T) {
 			t.Errorf("%s did not hear who won", g.name)
 		}
 	}
+
 	bad.Store(false)
 	t.Logf("%d connections were cut", cuts.Load())
 	if cuts.Load() == 0 {
@@ -214,6 +221,7 @@ func host(t *testing.T, addresses []string) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	question := map[string]any{"text": "?", "choices": []string{"no", "yes"}, "answer": rightOne, "seconds": 2.5}
 	show := map[string]any{"questions": []any{question, question, question}, "prize": 1000, "pause": 0.2}
 	if _, err := c.Call(t.Context(), chaosShow, "open", part.PayloadOf(show)); err != nil {
@@ -230,11 +238,14 @@ func judge(t *testing.T, guests []*guest) {
 	for _, g := range guests {
 		g.must("call", chaosRoom, "say", map[string]any{"text": g.name + " out"})
 	}
+
 	total := len(guests) * (words + 1)
 	for _, g := range guests {
 		g.heardAtLeast(total)
 	}
-	taken, first := map[string]int{}, guests[0]
+
+	taken := map[string]int{}
+	first := guests[0]
 	var share int64
 	for _, g := range guests {
 		balance := g.must("call", "bank:", "balance", map[string]any{})
@@ -258,6 +269,7 @@ func judge(t *testing.T, guests []*guest) {
 		if share == 0 {
 			share = shareOf(t, g.show)
 		}
+
 		want := int64(words)
 		if len(g.taken) == 3 {
 			want += share
@@ -267,6 +279,7 @@ func judge(t *testing.T, guests []*guest) {
 		}
 		g.mu.Unlock()
 	}
+
 	for _, g := range guests { // the words of each speaker must be in order
 		last := -1
 		for i, text := range first.heard {
@@ -278,6 +291,7 @@ func judge(t *testing.T, guests []*guest) {
 			}
 		}
 	}
+
 	for _, event := range first.show {
 		var result []json.RawMessage
 		var r struct {

@@ -34,7 +34,8 @@ func libraries() []library {
 		}},
 		{name: "browser", prefix: "ws://", start: browser},
 		{name: "csharp", hasBoth: true, start: func(t *testing.T) *Driver {
-			mcs, mono := tier.RequireProgram(t, "mcs", "mono-mcs"), tier.RequireProgram(t, "mono", "mono-runtime")
+			mcs := tier.RequireProgram(t, "mcs", "mono-mcs")
+			mono := tier.RequireProgram(t, "mono", "mono-runtime")
 			exe := filepath.Join(t.TempDir(), "driver.exe")
 			out, err := exec.CommandContext(t.Context(), mcs, "-langversion:7", "-warnaserror", "-main:Driver", "-out:"+exe,
 				"../../clients/csharp/Driver.cs", "../../clients/csharp/Example.cs",
@@ -45,6 +46,7 @@ func libraries() []library {
 			return program(t, mono, exe)
 		}},
 	}
+
 	if command := strings.Fields(os.Getenv("GAMED_DRIVER")); len(command) > 0 {
 		all = append(all, library{name: "own", prefix: os.Getenv("GAMED_DRIVER_SCHEME"), start: func(t *testing.T) *Driver {
 			return program(t, command[0], command[1:]...)
@@ -60,6 +62,7 @@ func TestLibraries(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no transcripts: %v", err)
 	}
+
 	last := filepath.Join("transcripts", blocking+".txt")
 	files = append(slices.DeleteFunc(files, func(file string) bool { return file == last }), last)
 	var scripts []Script
@@ -70,6 +73,7 @@ func TestLibraries(t *testing.T) {
 		}
 		scripts = append(scripts, s)
 	}
+
 	var all sync.WaitGroup
 	defer all.Wait()
 	for _, lib := range libraries() {
@@ -77,11 +81,13 @@ func TestLibraries(t *testing.T) {
 			driver := lib.start(test)
 			var plays sync.WaitGroup
 			defer plays.Wait()
+
 			turns := make(chan struct{}, 10) // with more sockets opening at once, Chromium delays each by seconds
 			for _, script := range scripts {
 				if script.Name == blocking {
 					plays.Wait()
 				}
+
 				for name, dialect := range lib.dialectsFor(script.Name) {
 					server, err := Listen()
 					if err != nil {

@@ -54,14 +54,19 @@ func (s *Server) serve(raw net.Conn, address string) {
 	c := &conn{raw: raw, address: address, reader: bufio.NewReader(raw), frames: make(chan []any, 1024)}
 	defer close(c.frames)
 	defer raw.Close()
+
 	first, err := c.reader.Peek(1)
 	if err != nil {
 		return
 	}
-	if c.dialect, c.isText = first[0], first[0] == '['; c.dialect == 'P' {
+
+	c.dialect = first[0]
+	c.isText = first[0] == '['
+	if c.dialect == 'P' {
 		s.admitGuest(c)
 		return
 	}
+
 	s.conns <- c
 	_ = c.read()
 }
@@ -82,6 +87,7 @@ func (c *conn) read() error {
 			return err
 		}
 	}
+
 	for {
 		text, err := c.next()
 		if err != nil {
@@ -147,6 +153,7 @@ func (c *conn) automatic(frame []any) (done bool, err error) {
 	if c.hung.Load() {
 		return false, nil
 	}
+
 	switch kind := fmt.Sprint(frame[0]); {
 	case kind == kindPing && len(frame) > 1:
 		return true, c.send([]any{7, frame[1], time.Now().Add(serverAhead).UnixMilli()})
@@ -186,6 +193,7 @@ func (c *conn) encode(frame any) ([]byte, error) {
 	case c.isText:
 		return append(text, '\n'), nil
 	}
+
 	body, err := protocol.AppendFromJSON(make([]byte, protocol.LengthSize), text)
 	if err != nil {
 		return nil, err
@@ -193,6 +201,7 @@ func (c *conn) encode(frame any) ([]byte, error) {
 	if c.dialect == 'G' {
 		return ws.CompileFrame(ws.NewBinaryFrame(body[protocol.LengthSize:]))
 	}
+
 	binary.BigEndian.PutUint32(body, uint32(len(body)-protocol.LengthSize))
 	return body, nil
 }

@@ -41,6 +41,7 @@ func goDriver(t *testing.T) *Driver {
 			d.command(line)
 		}
 	}()
+
 	driver := NewDriver(in, reports, func() error { return nil })
 	t.Cleanup(func() { driver.Close() })
 	return driver
@@ -94,6 +95,7 @@ func (c command) payload(i int) any {
 func (d *goClients) report(what ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for i := range what {
 		if p, ok := what[i].(game.Payload); ok {
 			text, err := protocol.AppendJSON(nil, p)
@@ -135,7 +137,8 @@ func (g *goClient) run(c command) {
 		g.report(g.name, "clock", math.Round(time.Until(g.c.ServerTime()).Seconds()))
 	case "close":
 		go func() {
-			if <-g.dialed; g.c != nil {
+			<-g.dialed
+			if g.c != nil {
 				_ = g.c.Close()
 			}
 		}()
@@ -173,6 +176,7 @@ func (g *goClient) connect(c command) {
 		Guest, Errors bool
 		Timeout       float64
 	}](c, 1)
+
 	opt := client.Options{Name: o.Name, Guest: o.Guest, Resume: o.Session == "last"}
 	opt.CallTimeout = time.Duration(o.Timeout * float64(time.Second))
 	if tokens := o.Tokens; len(tokens) > 0 {
@@ -187,19 +191,24 @@ func (g *goClient) connect(c command) {
 			return *token, nil
 		}
 	}
-	opt.OnPush, opt.OnSync = g.pushed, g.synced
+
+	opt.OnPush = g.pushed
+	opt.OnSync = g.synced
 	opt.OnConnect = func(c client.Connected) { g.see("connected", map[string]any{"resumed": c.Resumed, "node": c.Node}) }
 	opt.OnTopicLost = func(lost client.TopicLost) { g.see("left", lost.Topic, codeOf(lost.Err)) }
+
 	opt.OnError = func(err error) {
 		if o.Errors && !errors.Is(err, client.ErrPanic) {
 			g.see("error", err.Error())
 		}
 	}
+
 	opt.OnDisconnect = func(err error) {
 		if goaway, ok := errors.AsType[*client.GoawayError](err); !ok || !goaway.Final() {
 			g.see("reconnecting")
 		}
 	}
+
 	go func() {
 		c, err := client.Dial(context.Background(), o.Addresses, opt)
 		g.c = c
@@ -220,6 +229,7 @@ func (g *goClient) pushed(p client.Push) {
 	if fields := p.Payload.Fields(); fields.Has(delta.Marker) || p.Event == delta.Event && fields.Has("changes") {
 		return // synced reports them
 	}
+
 	if p.Event == "state" {
 		g.mu.Lock()
 		g.isOutdated[p.Topic] = true
@@ -228,6 +238,7 @@ func (g *goClient) pushed(p client.Push) {
 		g.see("state", p.Topic, p.Payload)
 		return
 	}
+
 	for joining := true; joining && p.Topic != ""; time.Sleep(time.Millisecond) {
 		g.mu.Lock()
 		joining = !slices.Contains(g.rooms, p.Topic)
@@ -246,14 +257,17 @@ func (g *goClient) synced(s client.Sync) {
 
 // answer starts a call, and reports its outcome in the background.
 func (g *goClient) answer(number json.RawMessage, topic, event string, payload any) {
-	if <-g.dialed; g.c == nil {
+	<-g.dialed
+	if g.c == nil {
 		return
 	}
+
 	if event == "join" || event == "leave" {
 		g.mu.Lock()
 		g.isOutdated[topic] = event == "leave"
 		g.mu.Unlock()
 	}
+
 	call := g.c.Start(context.Background(), topic, event, payload)
 	go func() {
 		p, err := call.Wait()
@@ -261,9 +275,11 @@ func (g *goClient) answer(number json.RawMessage, topic, event string, payload a
 			g.report(g.name, "reply", number, codeOf(err))
 			return
 		}
+
 		g.mu.Lock()
 		isState := event == "join" && !g.isOutdated[topic]
 		g.mu.Unlock()
+
 		if isState {
 			if fields := p.Fields(); fields.Has(delta.Marker) {
 				p, _ = g.c.State(context.Background(), topic) // without a state the transcript fails

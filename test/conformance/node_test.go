@@ -22,21 +22,26 @@ func TestBurstOnARealNode(t *testing.T) {
 	node := testkit.Serve(t, exec.Command(testkit.Gamed(t)), "--guests")
 	var libs sync.WaitGroup
 	defer libs.Wait()
+
 	for _, lib := range libraries() {
 		together(t, &libs, lib.name, func(t *testing.T) { // the quick tier skips a library that needs more than Go
 			var all sync.WaitGroup
 			defer all.Wait()
+
 			driver := lib.start(t)
 			for name, dialect := range lib.dialectsFor("guest") {
 				together(t, &all, name, func(t *testing.T) {
-					app, room := driver.Client(name), "chat:"+lib.name+"-"+name
+					app := driver.Client(name)
+					room := "chat:" + lib.name + "-" + name
 					options := map[string]any{"addresses": []any{dialect.Prefix + node.Players}, "guest": true, "msgpack": dialect.Msgpack}
 					testkit.Must(t, app.Do([]any{"connect", options}))
 					testkit.Must(t, app.Do([]any{"join", 0, room}))
 					testkit.Must(t, app.Do([]any{"call", 1, "echo:", "large", map[string]any{"gold": 2.5e19}}))
+
 					for i := range burst {
 						testkit.Must(t, app.Do([]any{"call", 2 + i, room, "say", map[string]any{"text": fmt.Sprint(i)}}))
 					}
+
 					for heard, deadline := 0, time.After(time.Minute); heard < burst; {
 						select {
 						case r := <-app.Reports():
@@ -75,14 +80,17 @@ func TestReadmes(t *testing.T) {
 			testkit.Must(t, err)
 			readme, err := os.ReadFile(filepath.Join(folder, "README.md"))
 			testkit.Must(t, err)
+
 			_, code, _ := strings.Cut(strings.Split(string(readme), "```")[1], "\n")
 			if lines := strings.Count(code, "\n"); lines > 10 {
 				t.Errorf("the example has %d lines, want at most 10", lines)
 			}
+
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", c.script, folder)
 			cmd.Dir = t.TempDir()
 			code = strings.ReplaceAll(code, "localhost:7300", node.Players)
 			testkit.Must(t, os.WriteFile(filepath.Join(cmd.Dir, c.file), []byte(code), 0o600))
+
 			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "hello") {
 				t.Errorf("%v\n%s", err, out)
 			}

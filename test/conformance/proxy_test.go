@@ -41,7 +41,8 @@ var proxies = []proxy{
 // start runs the proxy with the file as it is shipped, but for addresses and certificates. It returns the proxy's address.
 func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 	t.Helper()
-	addr, dir := fmt.Sprint("127.0.0.1:", port.Free(t)), t.TempDir()
+	addr := fmt.Sprint("127.0.0.1:", port.Free(t))
+	dir := t.TempDir()
 	ca, _, err := auth.NewCA("test", time.Hour)
 	testkit.Must(t, err)
 	cert, err := ca.IssueServer(time.Hour, "127.0.0.1")
@@ -50,10 +51,12 @@ func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 	testkit.Must(t, os.WriteFile(filepath.Join(dir, "players-with-key.pem"), slices.Concat(cert.Cert, cert.Key), 0o600))
 	shipped, err := os.ReadFile("../../deploy/proxy/" + p.file)
 	testkit.Must(t, err)
+
 	changes := []string{"/etc/gamed", dir, "listen 443", "listen " + addr, "bind :443", "bind " + addr}
 	for i, name := range nodes.Names() {
 		changes = append(changes, fmt.Sprintf("10.0.0.%d:7300", i+1), nodes.Ports()[name])
 	}
+
 	conf := fmt.Sprintf(p.frame, strings.NewReplacer(changes...).Replace(string(shipped)))
 	testkit.Must(t, os.WriteFile(filepath.Join(dir, "conf"), []byte(conf), 0o600))
 
@@ -100,11 +103,13 @@ func TestProxies(t *testing.T) {
 				chromedp.ExecPath(tier.RequireProgram(t, "chromium", "chromium")), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors,
 				chromedp.WSURLReadTimeout(testkit.Timeout)))
 			defer cancel()
+
 			testkit.Must(t, chromedp.Do(page, chromedp.Navigate("https://"+addr+"/")))
 			evaluate[bool](page, t, visit)
 			bot, err := client.Dial(t.Context(), []string{"wss://" + addr}, client.Options{Guest: true, TLS: &tls.Config{InsecureSkipVerify: true}})
 			testkit.Must(t, err)
 			defer bot.Close()
+
 			_, err = bot.Join(t.Context(), "chat:lobby")
 			testkit.Must(t, err)
 
@@ -122,6 +127,7 @@ func TestProxies(t *testing.T) {
 				away := time.Duration(evaluate[float64](page, t, "Math.max(...guests.map((g) => g.away))")) * time.Millisecond
 				tier.CheckTime(t, "the longest absence up to the "+fault, away, 2*time.Second)
 			}
+
 			var drained string
 			survive("drain", func(node string) error { // the node keeps running, so the proxy can still reach it
 				drained = node

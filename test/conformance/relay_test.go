@@ -27,6 +27,7 @@ func newRelay(t *testing.T, bad *atomic.Bool, cuts *atomic.Int64, dial func(ctx 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &relay{Listener: l, dial: dial, bad: bad, cuts: cuts}
 	go func() {
 		for {
@@ -37,6 +38,7 @@ func newRelay(t *testing.T, bad *atomic.Bool, cuts *atomic.Int64, dial func(ctx 
 			go r.carry(t.Context(), player.(*net.TCPConn))
 		}
 	}()
+
 	t.Cleanup(func() { l.Close() })
 	return r
 }
@@ -44,12 +46,14 @@ func newRelay(t *testing.T, bad *atomic.Bool, cuts *atomic.Int64, dial func(ctx 
 // carry copies data in both directions until one side ends. The player then sees a reset, as from a killed node.
 func (r *relay) carry(ctx context.Context, player *net.TCPConn) {
 	defer player.Close()
+
 	_ = player.SetLinger(0)
 	node, err := r.dial(ctx)
 	if err != nil {
 		return
 	}
 	defer node.Close()
+
 	go func() {
 		_, _ = io.Copy(node, player)
 		node.Close()

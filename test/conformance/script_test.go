@@ -37,17 +37,21 @@ func Load(file string) (Script, error) {
 	if err != nil {
 		return Script{}, err
 	}
+
 	s := Script{Name: strings.TrimSuffix(filepath.Base(file), ".txt")}
 	for i, line := range strings.Split(string(text), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
+
 		verb, rest, _ := strings.Cut(line, " ")
 		step := Step{Line: i + 1, Verb: verb}
 		needsValue, known := verbs[verb]
 		if !known {
 			return s, fmt.Errorf("%s:%d: unknown step %q", file, i+1, verb)
 		}
+
 		if needsValue {
 			if step.Arg, err = decode([]byte(rest)); err != nil {
 				return s, fmt.Errorf("%s:%d: %w", file, i+1, err)

@@ -49,6 +49,7 @@ func Listen() (*Server, error) {
 			s.Close()
 			return nil, err
 		}
+
 		s.listeners = append(s.listeners, l)
 		go func() {
 			for {
@@ -92,12 +93,14 @@ func (s *Server) Play(ctx context.Context, script Script, app App, dialect Diale
 	for i, l := range s.listeners {
 		p.names[[]string{"$A", "$B"}[i]] = dialect.Prefix + l.Addr().String()
 	}
+
 	defer func() {
 		_ = app.Do([]any{"close"})
 		for _, c := range p.opened {
 			c.raw.Close()
 		}
 	}()
+
 	for _, step := range script.Steps {
 		limit := stepTimeout
 		if p.conn == nil { // the driver may still be starting, beside compilers and a browser
@@ -110,6 +113,7 @@ func (s *Server) Play(ctx context.Context, script Script, app App, dialect Diale
 			return fmt.Errorf("%s.txt:%d: %s %s: %w", script.Name, step.Line, step.Verb, encode(step.Arg), err)
 		}
 	}
+
 	// If a reply or push came twice, the second one is left here.
 	for _, r := range p.reports {
 		return fmt.Errorf("%s.txt: the app saw more than the transcript says: %s", script.Name, encode(r))
@@ -124,6 +128,7 @@ func (p *play) step(ctx context.Context, s Step) error {
 	if s.Verb != "quiet" && s.Verb != "end" {
 		p.acted = time.Now()
 	}
+
 	switch s.Verb {
 	case "do":
 		command, ok := p.names.fill(s.Arg).([]any)
@@ -194,6 +199,7 @@ func (p *play) expect(ctx context.Context, pattern []any) error {
 			return errors.New("the client does not connect")
 		}
 	}
+
 	select {
 	case frame, open := <-p.conn.frames:
 		if !open {
@@ -216,6 +222,7 @@ func (p *play) hail(frame []any) error {
 	if p.dialect.Msgpack && p.conn.isText {
 		return errors.New("the client speaks JSON, not msgpack")
 	}
+
 	p.hello, _ = frame[1].(map[string]any)
 	if n, ok := p.hello["attempt"].(json.Number); ok {
 		attempt, err := n.Int64()
@@ -236,6 +243,7 @@ func (p *play) welcome(with map[string]any) error {
 	for key, v := range with {
 		w[key] = v
 	}
+
 	p.limits, _ = w["limits"].(map[string]any)
 	if ref, ok := p.hello["ref"].(json.Number); ok && w["resumed"] == false {
 		if n, err := ref.Int64(); err == nil {
@@ -251,12 +259,16 @@ func (p *play) many(ctx context.Context, count any) error {
 		n, _ := strconv.Atoi(fmt.Sprint(v))
 		return n
 	}
-	began, rate, burst := time.Now(), number(p.limits["rate"]), number(p.limits["burst"])
+	began := time.Now()
+	rate := number(p.limits["rate"])
+	burst := number(p.limits["burst"])
+
 	for i := range number(count) {
 		if err := p.app.Do([]any{"call", 1000 + i, "echo:", fmt.Sprint("e", i), map[string]any{}}); err != nil {
 			return err
 		}
 	}
+
 	for i := range number(count) {
 		delete(p.names, "$ref")
 		if err := p.expect(ctx, []any{json.Number(kindCall), "$ref", "echo:", fmt.Sprint("e", i)}); err != nil {
@@ -285,9 +297,11 @@ func (p *play) drip(frames []any) error {
 		}
 		all = append(all, b...)
 	}
+
 	if tcp, ok := p.conn.raw.(*net.TCPConn); ok {
 		_ = tcp.SetNoDelay(true)
 	}
+
 	for len(all) > 0 {
 		n := min(3, len(all))
 		if err := p.conn.write(all[:n]); err != nil {
@@ -304,11 +318,14 @@ func (p *play) quiet(ctx context.Context, ms any) error {
 	if err != nil {
 		return err
 	}
+
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
+
 	for end := p.acted.Add(time.Duration(n) * time.Millisecond); ctx.Err() == nil; <-tick.C {
 		// Check the queues first, then read the clock. If this goroutine was delayed, the client may have acted after the quiet time.
-		connects, sent := len(p.conns) > 0, p.conn != nil && len(p.conn.frames) > 0
+		connects := len(p.conns) > 0
+		sent := p.conn != nil && len(p.conn.frames) > 0
 		switch {
 		case time.Now().After(end):
 			return nil
@@ -334,6 +351,7 @@ func (p *play) see(ctx context.Context, pattern []any) error {
 				return fmt.Errorf("the app saw %s first", encode(r))
 			}
 		}
+
 		select {
 		case r, open := <-p.app.Reports():
 			if !open {

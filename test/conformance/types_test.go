@@ -48,11 +48,13 @@ func TestGeneratedTypeScript(t *testing.T) {
 func TestGeneratedCSharp(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
-	mcs, mono := tier.RequireProgram(t, "mcs", "mono-mcs"), tier.RequireProgram(t, "mono", "mono-runtime")
+	mcs := tier.RequireProgram(t, "mcs", "mono-mcs")
+	mono := tier.RequireProgram(t, "mono", "mono-runtime")
 	library, err := filepath.Abs("../../clients/csharp/Gamed.cs")
 	testkit.Must(t, err)
 	dir := generate(t, "Games.cs", "Typed.cs", "--csharp")
 	runIn(t, dir, mcs, "-langversion:7", "-warnaserror", "Typed.cs", "Games.cs", library)
+
 	node := testkit.Serve(t, exec.CommandContext(t.Context(), testkit.Gamed(t)))
 	if got := runIn(t, dir, mono, "Typed.exe", node.Players); got != "member ann\nann said hello\n" {
 		t.Errorf("it printed %q", got)

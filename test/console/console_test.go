@@ -27,12 +27,19 @@ import (
 func start(t *testing.T, name string, join ...string) *node.Node {
 	t.Helper()
 	cfg := config.Default()
-	cfg.Node, cfg.Join, cfg.Heartbeat = name, join, time.Second
-	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Node = name
+	cfg.Join = join
+	cfg.Heartbeat = time.Second
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Mesh = "127.0.0.1:0"
+	cfg.Gossip = "127.0.0.1:0"
+	cfg.Admin = "127.0.0.1:0"
+
 	n, err := node.New(node.Options{Config: cfg, Games: catalog.Of(games.All()...), Version: "v1.0.0", Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- n.Run(context.Background()) }()
 	t.Cleanup(func() { n.Kill(); <-done })
@@ -46,6 +53,7 @@ func play(t *testing.T, addr, name string, pause time.Duration) {
 		t.Error(err)
 		return
 	}
+
 	t.Cleanup(func() { _ = c.Close() })
 	fmt.Fprintf(c, "[1,{\"v\":1,\"name\":%q}]\n[3,1,\"chat:lobby\",\"join\",{}]\n", name)
 	go func() {
@@ -55,6 +63,7 @@ func play(t *testing.T, addr, name string, pause time.Duration) {
 			}
 		}
 	}()
+
 	go func() {
 		for ref := 2; ; ref++ {
 			time.Sleep(pause) // the pace of a person; the test does not wait for it
@@ -139,6 +148,7 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	for _, name := range []string{"gamed-2", "gamed-3", "gamed-4", "gamed-5"} {
 		nodes = append(nodes, start(t, name, first.Addrs().Gossip))
 	}
+
 	ctx := browser(t, first.Addrs().Admin)
 	level := func(l string) string { return "document.body.dataset.level === '" + l + "'" }
 	state := func(node, state string) string {
@@ -146,14 +156,17 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 			node, state)
 	}
 	await(ctx, t, 20*time.Second, "five nodes that are well", level("well")+" && document.querySelectorAll('.node.alive').length === 5")
+
 	for i := range 40 {
 		play(t, nodes[i%5].Addrs().Players, fmt.Sprintf("player-%d", i), time.Duration(100+5*i)*time.Millisecond)
 	}
+
 	await(ctx, t, 10*time.Second, "40 players in the sums",
 		"document.getElementById('sums').textContent.includes('40players') || document.getElementById('sums').textContent.includes('players40')")
 	if tier.ArtifactDir(t) != "" {
 		time.Sleep(25 * time.Second) // time for the charts to get some data
 	}
+
 	run(ctx, t, chromedp.SendKeys("#key", "player-1\r"))
 	await(ctx, t, 5*time.Second, "one player's life", "document.getElementById('found').textContent.includes('chat:lobby')")
 	await(ctx, t, 5*time.Second, "the button for the state", "(document.querySelector('#found pre').previousSibling.click(), true)")
@@ -177,6 +190,7 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 			nodes[b].Cluster().Cut(nodes[a].Addrs().Node, true)
 		}
 	}
+
 	await(ctx, t, 15*time.Second, "the split", level("critical")+" && document.querySelectorAll('.node.alive').length === 2")
 	look(ctx, t, "split")
 

@@ -27,6 +27,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 	queue(t)
 	const drain = 10 * time.Second
 	w := towerOnLoopback(t, 3, "--workers", "2", "--drain-timeout", drain.String())
+
 	// on returns a player's name that a node owns, on the first or the second worker.
 	on := func(prefix, owner string, worker uint16) string {
 		return w.named(prefix, owner, "", func(name string) string {
@@ -36,28 +37,35 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 			return ""
 		})
 	}
-	bad, free := w.watcher(on("bad", "b", 0), "a"), w.watcher(on("free", "b", 1), "a")
+
+	bad := w.watcher(on("bad", "b", 0), "a")
+	free := w.watcher(on("free", "b", 1), "a")
 	go func() { _, _ = bad.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 90_000)) }() // fails when b ends
+
 	testkit.Await(t, "b's worker is stuck", func() bool {
 		var tree admin.Supervision
 		err := w.get(t.Context(), "b", "/api/v1/supervision?node=b", &tree)
 		return err == nil && strings.Contains(fmt.Sprintf("%+v", tree), "stuck")
 	})
+
 	serves := func(p *watcher) {
 		t.Helper()
 		at := time.Now()
 		p.call("bank:", "deposit", part.NewMap().Int("amount", 1))
 		tier.CheckTime(t, "a deposit beside the blocked worker", time.Since(at), 2*time.Second)
 	}
+
 	serves(free)
 	friday := w.named("friday", "a", "", func(name string) string { return "trivia/" + name })
 	q := w.quiz(friday, "a", 5*time.Second, on("ann", "a", 1), on("bob", "b", 1), on("cat", "c", 0))
 	q.ask()
 	q.answer()
 	q.result()
+
 	if err := w.nodes.Start(t.Context(), "d", cluster.StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := w.nodes.Await(t.Context(), testkit.Deadline(10*time.Second), func(s []cluster.NodeView) error {
 		for _, o := range s[0].Owner {
 			if o == "d" {
@@ -69,20 +77,24 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	serves(free)
+
 	// one player that moved to d from each node; the blocked worker of b cannot release its players yet
 	for i, from := range []string{"a", "b", "c"} {
 		serves(w.watcher(on(fmt.Sprint("moved", i), "d", 1), from))
 	}
+
 	w.note("d has joined and its players are served")
 	var page struct{ Players []struct{ Player string } }
 	if err := w.get(t.Context(), "b", "/api/v1/players", &page); err != nil || len(page.Players) == 0 {
 		t.Errorf("the list of players: %d, %v", len(page.Players), err)
 	}
+
 	_, took, err := w.nodes.Terminate("b", time.Minute)
 	w.note("b ended after %v", took)
 	if err != nil {
 		t.Errorf("b ended after %v: %v", took, err)
 	}
+
 	tier.CheckTime(t, "the drain", took, drain)
 	serves(free)
 }
@@ -106,18 +118,23 @@ func TestPoisonousCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ann.Close()
+
 	ended, err := w.nodes.ExpectExit("b")
 	if _, e := ann.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 5)); e != nil || err != nil {
 		t.Fatal(e, err)
 	}
+
 	_, err = ann.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 90_000))
-	if w.note("answered: %v", err); !strings.Contains(fmt.Sprint(err), "invalid") {
+	w.note("answered: %v", err)
+	if !strings.Contains(fmt.Sprint(err), "invalid") {
 		t.Fatal("want invalid")
 	}
+
 	account, err := ann.Call(t.Context(), "bank:", "balance", nil)
 	if f := account.Fields(); err != nil || f.Int("balance") != 5 {
 		t.Errorf("the account has %d: %v", f.Int("balance"), err)
 	}
+
 	select {
 	case <-ended:
 	case <-time.After(testkit.Timeout):

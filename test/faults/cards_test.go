@@ -31,16 +31,19 @@ func TestCards(t *testing.T) {
 		{source, "\tw.Coins += p.Coins", "w.Payouts++\nw.Coins += p.Coins"},
 		{source, "\tseat := &t.Seats[t.Turn]", "t.Played = append(t.Played, card)\nseat := &t.Seats[t.Turn]"},
 	})
+
 	s := withStore(t, "files", 3, 0)
 	club := &cardClub{t: t}
 	ctx, stop := context.WithCancel(t.Context())
 	var bots sync.WaitGroup
 	defer bots.Wait()
 	defer stop()
+
 	players := s.logIn(60)
 	for i, c := range players {
 		bots.Go(func() { (&cardBot{club, c, random(t, uint64(i))}).run(ctx) })
 	}
+
 	playOn := func(after string) {
 		t.Helper()
 		games := club.games.Load()
@@ -52,12 +55,14 @@ func TestCards(t *testing.T) {
 		}))
 		s.note("after %s: %d cards played, %d too late, %d sessions lost", after, club.cards.Load(), club.late.Load(), lostSessions(players))
 	}
+
 	playOn("the start")
 	for _, node := range s.nodes.Names() {
 		s.must(s.cutPower(node))
 		playOn("the kill of " + node)
 		s.must(s.powerOn(node))
 	}
+
 	s.must(errors.Join(s.cutPower(s.nodes.Names()...), s.powerOn(s.nodes.Names()...)))
 	playOn("the power cut")
 	for _, step := range []struct{ name, binary string }{{"upgrade", next}, {"rollback", ""}} {
@@ -67,6 +72,7 @@ func TestCards(t *testing.T) {
 			playOn("the " + step.name + " of " + node)
 		}
 	}
+
 	club.isClosing.Store(true)
 	s.must(wait.Poll(ctx, 3*time.Minute, func() error { return countCoins(ctx, players) }))
 }
@@ -86,8 +92,10 @@ func countCoins(ctx context.Context, players []*client.Client) error {
 		if err != nil || w.Table != "" {
 			return errors.Join(err, fmt.Errorf("%s has a stake on %q", c.Player(), w.Table))
 		}
-		coins, points = coins+w.Coins, points+w.Rating
+		coins = coins + w.Coins
+		points = points + w.Rating
 	}
+
 	if coins != 1000*len(players) || points != 1500*len(players) {
 		return fmt.Errorf("%d players have %d coins and %d points", len(players), coins, points)
 	}
@@ -140,16 +148,20 @@ func (b *cardBot) sit(ctx context.Context, topic string) {
 	if _, err := b.client.Join(ctx, topic); err != nil {
 		return
 	}
-	played, changed := -1, time.Now()
+
+	played := -1
+	changed := time.Now()
 	var s cards.Sight
 	for last := -1; wait.Sleep(ctx, time.Duration(b.random.IntN(200))*time.Millisecond); last = s.Move {
 		state, err := b.client.State(ctx, topic)
-		if s = (cards.Sight{}); err != nil || state.Decode(&s) != nil {
+		s = (cards.Sight{})
+		if err != nil || state.Decode(&s) != nil {
 			return // the session was lost, and the table is gone
 		}
 		if s.Move != last {
 			changed = time.Now()
 		}
+
 		switch {
 		case s.Move < last || time.Since(changed) > 2*time.Minute:
 			b.t.Errorf("%s at %s: after move %d and %v, the state is %+v", b.client.Player(), topic, last, time.Since(changed), s)
@@ -159,7 +171,8 @@ func (b *cardBot) sit(ctx context.Context, topic string) {
 			_, _ = b.client.Call(ctx, topic, "leave", nil)
 			return
 		case len(s.Playable) > 0 && s.Move > played:
-			if played = s.Move; !b.play(ctx, topic, s, sessions) {
+			played = s.Move
+			if !b.play(ctx, topic, s, sessions) {
 				return
 			}
 		}
@@ -183,6 +196,7 @@ func (b *cardBot) play(ctx context.Context, topic string, s cards.Sight, session
 	default:
 		b.t.Errorf("%s at %s plays %d from %+v: %v", b.client.Player(), topic, card, s, err)
 	}
+
 	_, _ = b.client.Call(ctx, topic, "leave", nil) // the next join then waits for a new state
 	return false
 }

@@ -30,21 +30,26 @@ func TestKill(t *testing.T) {
 
 func killOften(t *testing.T, isLeader bool) {
 	w := alone(t, size(3, 5), 0, cluster.NodesOptions{})
-	players, kills := 100, 1
+	players := 100
+	kills := 1
 	if tier.IsFull() {
-		players, kills = 500, 5
+		players = 500
+		kills = 5
 	}
+
 	type kill struct {
 		at     time.Time
 		before cluster.NodeView
 		node   string
 	}
+
 	var killed []kill
 	r, err := scenario.PlayBank(t.Context(), w.site(players, slow, func(ctx context.Context) error {
 		for i := range kills {
 			wait.Sleep(ctx, time.Second)
 			k := kill{before: w.nodes.FetchViews(ctx, "a")[0]}
-			if k.node = k.before.Leader; !isLeader {
+			k.node = k.before.Leader
+			if !isLeader {
 				k.node = without(w.nodes.Names(), k.node)[i%4]
 			}
 			var err error
@@ -57,6 +62,7 @@ func killOften(t *testing.T, isLeader bool) {
 		}
 		return nil
 	}), 0)
+
 	testkit.Exact(t, r, err)
 	var waits []time.Duration
 	for _, k := range killed {
@@ -66,6 +72,7 @@ func killOften(t *testing.T, isLeader bool) {
 			}
 		}
 	}
+
 	slices.Sort(waits)
 	p99 := waits[len(waits)*99/100]
 	t.Logf("the longest call of %d players after a kill: p99 %v, max %v", len(waits), p99, slices.Max(waits))
@@ -102,17 +109,21 @@ func TestRestartOfAll(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	at := time.Now()
 	if err := w.nodes.StartAll(t.Context(), names...); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
+
 	_, err := w.nodes.Await(ctx, testkit.Deadline(fullLimit), cluster.CheckSameTable, names...)
 	took := time.Since(at)
 	if err != nil {
 		t.Errorf("one table %v after the start: %v", took, err)
 	}
+
 	tier.CheckTime(t, "one table after the start", took, 5*time.Second)
 	if err := w.whole(ctx, at); err != nil {
 		t.Error(err)

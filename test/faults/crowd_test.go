@@ -27,6 +27,7 @@ func TestManyEntities(t *testing.T) {
 	w := run(t, 3, cluster.NodesOptions{})
 	var logins errgroup.Group
 	logins.SetLimit(64)
+
 	for i := range 150_000 {
 		logins.Go(func() error {
 			c, err := client.Dial(t.Context(), cluster.HostNames(3)[i%3:][:1],
@@ -39,9 +40,11 @@ func TestManyEntities(t *testing.T) {
 			return err
 		})
 	}
+
 	if err := logins.Wait(); err != nil {
 		t.Fatal(err)
 	}
+
 	var at []time.Time
 	var drained time.Duration
 	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: 300,
@@ -61,6 +64,7 @@ func TestManyEntities(t *testing.T) {
 			at = append(at, time.Now())
 			return nil
 		}}, 0)
+
 	testkit.Exact(t, r, err)
 	for i, what := range []string{"kill", "join", "drain"} {
 		p99, longest := longestCalls(r, at[i], at[i+1])

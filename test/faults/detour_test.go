@@ -17,6 +17,7 @@ import (
 func (w *world) servedOverDetour(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, testkit.Deadline(15*time.Second))
 	defer cancel()
+
 	for i := range 40 {
 		at := []string{"b", "c"}[i%2]
 		c, err := client.Dial(limited, []string{at}, client.Options{Name: fmt.Sprint("detour", i), Dialer: w.nodes.Dial})
@@ -28,6 +29,7 @@ func (w *world) servedOverDetour(ctx context.Context) error {
 			return fmt.Errorf("player %d on %s is not served: %w", i, at, err)
 		}
 	}
+
 	w.note("40 players on b and c were served")
 	return w.awaitDetour(ctx, true)
 }

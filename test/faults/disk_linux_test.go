@@ -30,6 +30,7 @@ func smallDisk(t *testing.T) string {
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=24m"); err != nil {
 		t.Fatalf("needs the right to mount a file system: %v", err)
 	}
+
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
 	return dir
 }
@@ -48,10 +49,12 @@ func TestStoreOutage(t *testing.T) {
 				args = []string{"--store", s.db.URL(t)}
 				s.db.MoveTo(t, args[1], filepath.Join(s.dir, "b"))
 			}
+
 			s.world = run(t, 2, cluster.NodesOptions{Args: args})
 			ann, err := client.Dial(t.Context(), s.nodes.Alive(), client.Options{Name: "ann", Dialer: s.nodes.Dial})
 			s.must(err)
 			defer func() { _ = ann.Close() }()
+
 			s.must(s.wake())
 			ballast := filepath.Join(s.dir, "b", "ballast")
 			mend := func(testing.TB) { s.must(os.Remove(ballast)) }
@@ -73,6 +76,7 @@ func TestStoreOutage(t *testing.T) {
 				told = "space left on device"
 				_ = os.WriteFile(ballast, make([]byte, 24<<20), 0o600) // as much as fits
 			}
+
 			ctx, stop := context.WithCancel(t.Context())
 			var newcomers sync.WaitGroup
 			for n := range 32 { // the store has some room left in its own files
@@ -82,6 +86,7 @@ func TestStoreOutage(t *testing.T) {
 					}
 				})
 			}
+
 			err = s.says(told, true)
 			stop()
 			newcomers.Wait()
@@ -94,6 +99,7 @@ func TestStoreOutage(t *testing.T) {
 			s.must(errors.Join(<-woken, s.says("store", false), s.says("draining", false)))
 			s.undegraded() // b has given its partitions away, and is filled again
 			s.must(errors.Join(s.cutPower("a", "b"), s.nodes.StartAll(t.Context(), "b")))
+
 			if s.db == nil { // b's files alone must have everything
 				s.must(s.recover("b"))
 			}

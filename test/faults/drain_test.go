@@ -26,6 +26,7 @@ func TestDrain(t *testing.T) {
 	w := run(t, size(3, 5), cluster.NodesOptions{})
 	ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer stop()
+
 	over := make(chan struct{})
 	idle := scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Duration: time.Second,
 		Seed: tier.Seed(t),
@@ -41,6 +42,7 @@ func TestDrain(t *testing.T) {
 			}
 			return errors.Join(err, w.whole(ctx, time.Now()))
 		}}
+
 	var moved *report.Report
 	var err error
 	var draining sync.WaitGroup
@@ -49,14 +51,17 @@ func TestDrain(t *testing.T) {
 	elsewhere.At = without(w.nodes.Names(), "a")
 	others, err2 := scenario.PlayBank(ctx, elsewhere, 0)
 	draining.Wait()
+
 	if err = errors.Join(err, err2); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, r := range []*report.Report{moved, others} {
 		if !r.OK || len(r.Codes) != 1 || r.Deposits.Sessions != int64(r.Players) {
 			t.Errorf("%+v: %+v", *r, *r.Deposits)
 		}
 	}
+
 	if n := others.Deposits.Connects; n != int64(others.Players) {
 		t.Errorf("of %d players elsewhere %d had to connect again", others.Players, n-int64(others.Players))
 	}
@@ -93,10 +98,12 @@ func restartInTurn(t *testing.T, w *world) {
 	if len(bank.Codes) != 1 {
 		t.Errorf("players saw %v", bank.Codes)
 	}
+
 	times := map[int64]int{}
 	for _, s := range bank.Savers {
 		times[s.Connects-1]++
 	}
+
 	t.Logf("how many players were moved how often: %v", times)
 	if often := int64(2); slices.ContainsFunc(bank.Savers, func(s *check.SaverRecord) bool { return s.Connects-1 > often }) {
 		t.Errorf("players were moved more than %d times", often)
@@ -146,6 +153,7 @@ func TestMovesStallNobody(t *testing.T) {
 	if !r.OK || len(r.Codes) != 1 || r.Deposits.Connects != int64(r.Players) {
 		t.Errorf("%+v: %+v", *r, *r.Deposits)
 	}
+
 	for _, win := range windows {
 		p99, longest := longestCalls(r, win.from, win.to)
 		t.Logf("%s: the longest call of each player: p99 %v, max %v", win.what, p99, longest)

@@ -78,7 +78,8 @@ func TestADatabaseHasOneCluster(t *testing.T) {
 	tier.Require(t, tier.CI)
 	queue(t)
 	db := storetest.StartPostgres(t)
-	ours, theirs := db.URL(t), db.URL(t)
+	ours := db.URL(t)
+	theirs := db.URL(t)
 	live := onLoopback(t, "--cluster", "live", "--store", ours)
 	live.grow("a", "b")
 	live.must(live.wake())
@@ -102,17 +103,21 @@ func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
 	tier.Require(t, tier.CI)
 	queue(t)
 	url := storetest.StartPostgres(t).URL(t)
-	old, next := onLoopback(t, "--store", url), onLoopback(t, "--store", url)
+	old := onLoopback(t, "--store", url)
+	next := onLoopback(t, "--store", url)
 	old.grow("a")
 	old.must(old.wake())
 	next.must(next.nodes.Start(t.Context(), "b", cluster.StartOptions{}))
+
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); { // longer than it takes to give a claim up
 		next.must(next.servesNobody("b"))
 	}
+
 	old.must(old.nodes.Freeze("a"))
 	next.balance = old.balance
 	next.must(next.wake())
 	old.must(old.nodes.Thaw("a"))
+
 	for end := time.Now().Add(testkit.Deadline(10 * time.Second)); time.Now().Before(end) && old.nodes.Process("a").IsAlive(); {
 		old.must(old.servesNobody("a"))
 	}

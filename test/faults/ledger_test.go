@@ -37,7 +37,8 @@ func playLedger(ctx context.Context, site scenario.Site, durableOnly bool) (*rep
 	return scenario.Crowd(ctx, "ledger", site, scenario.Moves{
 		MayLoseSessions: true,
 		Enter: func(_ context.Context, v *scenario.VirtualPlayer) error {
-			tellers[v.Number].VirtualPlayer, tellers[v.Number].durableOnly = v, durableOnly
+			tellers[v.Number].VirtualPlayer = v
+			tellers[v.Number].durableOnly = durableOnly
 			return nil
 		},
 		Turn: func(ctx context.Context, v *scenario.VirtualPlayer) error { return tellers[v.Number].turn(ctx) },
@@ -55,6 +56,7 @@ func (t *teller) turn(ctx context.Context) error {
 			return err
 		}
 	}
+
 	var calls errgroup.Group
 	for range 1 + t.Random.IntN(3) {
 		amount := (1 + t.Random.Int64N(1e9)) * []int64{1, 0, -1}[t.Random.IntN(3)]
@@ -70,6 +72,7 @@ func (t *teller) operate(ctx context.Context, amount int64, id string) error {
 	t.mu.Lock()
 	mayDoubt := t.doubts < maxDoubts
 	t.mu.Unlock()
+
 	o := Operation{Amount: amount, Sent: time.Now()}
 	size := max(amount, -amount)
 	var err error
@@ -87,6 +90,7 @@ func (t *teller) operate(ctx context.Context, amount int64, id string) error {
 	default:
 		o.Balance, err = balanceOf(t.Call(ctx, "bank:", "withdraw", payload))
 	}
+
 	t.record(o, err)
 	return err
 }
@@ -94,12 +98,14 @@ func (t *teller) operate(ctx context.Context, amount int64, id string) error {
 func (t *teller) record(o Operation, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	o.Done = time.Now()
 	if code, _ := client.CodeOf(err); code == protocol.CodeInvalid {
 		o.Outcome = Refused
 	} else if err != nil {
 		o.Outcome = InDoubt
 	}
+
 	isChange := o.Amount != 0 && o.Outcome != Refused
 	if isChange && o.Outcome == InDoubt {
 		t.doubts++

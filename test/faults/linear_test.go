@@ -58,10 +58,12 @@ func JudgeAccount(name string, history []Operation) []check.Violation {
 		}
 		operations = append(operations, one)
 	}
+
 	if doubts > MaxInDoubt {
 		found.Add(check.CallUnanswered, "%s: %d changes are in doubt, and at most %d can be judged", name, doubts, MaxInDoubt)
 		return found.List()
 	}
+
 	switch result, info := porcupine.CheckOperationsVerbose(accountModel.ToModel(), operations, searchLimit); result {
 	case porcupine.Ok:
 	case porcupine.Unknown:
@@ -96,6 +98,7 @@ func (l accountState) step(o Operation) (next []any) {
 		slices.Sort(pending)
 		return []any{accountState{l.balance, pending}}
 	}
+
 	for subset := range 1 << len(l.pending) {
 		before := l.after(subset)
 		isCovered := before.balance+o.Amount >= 0
@@ -131,18 +134,23 @@ func explain(operations []porcupine.Operation, info porcupine.LinearizationInfo)
 			longest = order
 		}
 	}
-	text, isPlaced := "", make([]bool, len(operations))
+
+	text := ""
+	isPlaced := make([]bool, len(operations))
 	for i, n := range longest {
-		if isPlaced[n] = true; i >= len(longest)-3 {
+		isPlaced[n] = true
+		if i >= len(longest)-3 {
 			text += fmt.Sprintf("\n  %v", operations[n].Input)
 		}
 	}
+
 	var rest []porcupine.Operation
 	for n, o := range operations {
 		if !isPlaced[n] {
 			rest = append(rest, o)
 		}
 	}
+
 	misfit := slices.MinFunc(rest, func(a, b porcupine.Operation) int { return cmp.Compare(a.Return, b.Return) })
 	return fmt.Sprintf("%v cannot follow%s", misfit.Input, cmp.Or(text, " an empty account"))
 }

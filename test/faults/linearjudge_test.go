@@ -17,7 +17,8 @@ func during(from, to int, amount int64, outcome Outcome, balance int64) Operatio
 }
 
 func TestJudgeAccount(t *testing.T) {
-	hundred, lostAnswer := during(0, 1, 100, Accepted, 100), during(2, 3, 7, InDoubt, 0)
+	hundred := during(0, 1, 100, Accepted, 100)
+	lostAnswer := during(2, 3, 7, InDoubt, 0)
 	read := func(at int, balance int64) Operation { return during(at, at+1, 0, Accepted, balance) }
 	for name, c := range map[string]struct {
 		isLegal bool
@@ -70,11 +71,13 @@ func TestADoctoredHistoryIsFound(t *testing.T) {
 		o.Balance = balance
 		history = append(history, o)
 	}
+
 	judged(t, "the true history", JudgeAccount("ann", history), nil)
 	const lost = 2900
 	for i := lost + 1; i < len(history); i++ {
 		history[i].Balance -= history[lost].Amount
 	}
+
 	found := JudgeAccount("ann", history)
 	judged(t, "the doctored history", found, []check.Kind{check.NotLinearizable})
 	if text := fmt.Sprint(found); !strings.Contains(text, history[lost].String()) {

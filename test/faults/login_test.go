@@ -57,6 +57,7 @@ func (p *twin) play(ctx context.Context, r func(n int64) int64) {
 		if err != nil {
 			continue
 		}
+
 		for ctx.Err() == nil && !closed(gone) {
 			sent := time.Now()
 			_, err := c.Call(ctx, "bank:", "deposit", part.NewMap().Int("amount", 1).Text("id", "t"+strconv.FormatInt(p.ids.Add(1), 10)))
@@ -71,6 +72,7 @@ func (p *twin) play(ctx context.Context, r func(n int64) int64) {
 			v.acks = append(v.acks, visitAck{sent, time.Now()})
 			wait.Sleep(ctx, time.Duration(r(int64(20*time.Millisecond))))
 		}
+
 		_ = c.Close()
 		p.visits = append(p.visits, v)
 		wait.Sleep(ctx, time.Duration(r(int64(300*time.Millisecond))))
@@ -92,8 +94,10 @@ func TestDoubleLogin(t *testing.T) {
 	w := build(t, 4, 1, cluster.NodesOptions{})
 	ctx, stop := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer stop()
+
 	playing, end := context.WithCancel(ctx)
 	defer end()
+
 	const players = 12
 	var twins [players][2]*twin
 	var all sync.WaitGroup
@@ -106,6 +110,7 @@ func TestDoubleLogin(t *testing.T) {
 			all.Go(func() { p.play(playing, r.Int64N) })
 		}
 	}
+
 	trouble := func() error {
 		wait.Sleep(ctx, time.Second)
 		at := time.Now()
@@ -115,6 +120,7 @@ func TestDoubleLogin(t *testing.T) {
 		if err := w.whole(ctx, at); err != nil {
 			return err
 		}
+
 		at = time.Now()
 		if _, _, err := w.nodes.Terminate("d", time.Minute); err != nil {
 			return err
@@ -122,15 +128,18 @@ func TestDoubleLogin(t *testing.T) {
 		if err := w.whole(ctx, at); err != nil {
 			return err
 		}
+
 		at = time.Now()
 		if _, err := w.nodes.Kill("c"); err != nil {
 			return err
 		}
 		return w.whole(ctx, at)
 	}
+
 	if err := trouble(); err != nil {
 		t.Error(err)
 	}
+
 	wait.Sleep(ctx, time.Second)
 	end()
 	all.Wait()
@@ -139,6 +148,7 @@ func TestDoubleLogin(t *testing.T) {
 		visits += len(pair[0].visits) + len(pair[1].visits)
 		w.judgeTwins(ctx, pair)
 	}
+
 	t.Logf("%d sessions of %d players", visits, players)
 	if visits < 4*players {
 		t.Errorf("only %d sessions", visits)
@@ -154,6 +164,7 @@ func (w *world) judgeTwins(ctx context.Context, pair [2]*twin) {
 			if len(newer.acks) == 0 {
 				continue
 			}
+
 			first := newer.acks[0]
 			for _, older := range other.visits {
 				if !older.began.Before(newer.began) {
@@ -171,19 +182,24 @@ func (w *world) judgeTwins(ctx context.Context, pair [2]*twin) {
 			}
 		}
 	}
+
 	c, err := client.Dial(ctx, w.nodes.Alive(), client.Options{Name: pair[0].name, Dialer: w.nodes.Dial})
 	if err != nil {
 		w.t.Error(err)
 		return
 	}
 	defer c.Close()
+
 	p, err := c.Call(ctx, "bank:", "balance", nil)
 	if err != nil {
 		w.t.Error(fmt.Errorf("%s: %w", pair[0].name, err))
 		return
 	}
+
 	f := p.Fields()
-	balance, acked, doubt := f.Int("balance"), pair[0].acked+pair[1].acked, pair[0].doubt+pair[1].doubt
+	balance := f.Int("balance")
+	acked := pair[0].acked + pair[1].acked
+	doubt := pair[0].doubt + pair[1].doubt
 	if balance < acked || balance > acked+doubt {
 		w.t.Errorf("%s has %d, acknowledged are %d, in doubt %d", pair[0].name, balance, acked, doubt)
 	}

@@ -21,6 +21,7 @@ func TestLoss(t *testing.T) {
 			if percent != 10 {
 				tier.Require(t, tier.Full)
 			}
+
 			w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 			var changes []change
 			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
@@ -29,6 +30,7 @@ func TestLoss(t *testing.T) {
 				for _, name := range w.nodes.Names() {
 					hosts = append(hosts, []string{name})
 				}
+
 				cuts := netlab.Split(hosts...)
 				for i := range cuts {
 					cuts[i].Percent = percent
@@ -36,11 +38,13 @@ func TestLoss(t *testing.T) {
 				if err := w.lab.Cut(cuts...); err != nil {
 					return err
 				}
+
 				w.note("%d percent of the packets are lost", percent)
 				wait.Sleep(ctx, size(8*time.Second, time.Minute))
 				changes = stop()
 				return w.heal(ctx)
 			})
+
 			often := most(changes, 10*time.Second)
 			w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
 			mustStay := percent <= 10 && tier.IsFull() // on a busy machine the delays add to those of TCP

@@ -59,6 +59,7 @@ func (w *world) refused(nodes *cluster.Nodes, name string, with cluster.StartOpt
 		testkit.Await(w.t, name+" ends", func() bool { return !p.IsAlive() })
 		exit = &child.ExitError{Code: p.ExitCode(), Log: p.Log()}
 	}
+
 	isRightCode := exit.Code == want || want == 0
 	if exit.Code <= 0 || !isRightCode || !strings.Contains(exit.Log, text) {
 		w.t.Errorf("%s should end and say %q, but %v", name, text, exit)

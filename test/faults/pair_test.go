@@ -41,11 +41,13 @@ func pairDies(t *testing.T, kind, end string) {
 		s.must(err)
 		return []string{owner, copyNode}
 	}
+
 	dead := holders(0)
 	isLost := make([]bool, sleepers)
 	for i := range isLost {
 		isLost[i] = len(without(holders(i), dead...)) == 0
 	}
+
 	// balances checks all accounts. Those that only the pair had must be unavailable, or else empty.
 	balances := func(mayWait bool) error {
 		var all errgroup.Group
@@ -65,16 +67,19 @@ func pairDies(t *testing.T, kind, end string) {
 		}
 		return all.Wait()
 	}
+
 	s.must(s.cutPower(dead...))
 	if end == "read" {
 		s.must(s.wake())
 		return
 	}
+
 	s.must(balances(true))
 	via := s.nodes.Alive()[0]
 	if !s.nodes.FetchViews(t.Context(), via)[0].Degraded {
 		t.Errorf("%s does not say that it is degraded", via)
 	}
+
 	if end == "replaced" {
 		s.must(s.nodes.StartAll(t.Context(), dead...))
 	} else {
@@ -84,15 +89,18 @@ func pairDies(t *testing.T, kind, end string) {
 		}
 		s.must(s.forget(via, dead[1]))
 	}
+
 	s.must(s.whole(t.Context(), time.Now()))
 	s.undegraded()
 	s.must(balances(false))
+
 	var events []admin.Event
 	for _, name := range s.nodes.Alive() {
 		some, err := s.nodes.Admin(name).Events(t.Context(), 0)
 		s.must(err)
 		events = append(events, some...)
 	}
+
 	if !slices.ContainsFunc(events, func(e admin.Event) bool { return e.Kind == string(consensus.Lost) }) {
 		t.Errorf("no event tells of what is lost: %v", events)
 	}

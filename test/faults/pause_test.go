@@ -30,6 +30,7 @@ func TestPause(t *testing.T) {
 			if !c.always {
 				tier.Require(t, tier.Full)
 			}
+
 			w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", c.policy, "--expect", "3"}})
 			var before, after []cluster.NodeView
 			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
@@ -48,6 +49,7 @@ func TestPause(t *testing.T) {
 				after = w.nodes.FetchViews(ctx, "a")
 				return err
 			})
+
 			if same := before[0].Hash == after[0].Hash; same != (c.lasts <= time.Second) {
 				t.Errorf("the table is the same: %v", same)
 			}

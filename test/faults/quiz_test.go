@@ -39,6 +39,7 @@ func (w *world) quiz(id, at string, open time.Duration, names ...string) *quiz {
 		w.t.Cleanup(func() { _ = c.Close() }) // an error does not matter: the node may be gone
 		return c
 	}
+
 	q.host = dial(w.named("host-of-"+id, at, "", playerKey), func(p client.Push) {
 		if p.Topic == q.topic && p.Event == "result" {
 			f := p.Payload.Fields()
@@ -46,6 +47,7 @@ func (w *world) quiz(id, at string, open time.Duration, names ...string) *quiz {
 			q.results <- time.Now()
 		}
 	})
+
 	q.call(q.host, "open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"yes", "no"},
 		Seconds: open.Seconds()}}}.Payload())
 	q.call(q.host, "join", part.EmptyMap)
@@ -106,9 +108,11 @@ func TestClocksThatAreWrong(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := w.nodes.AwaitHealthy(t.Context(), testkit.Deadline(fullLimit)); err != nil {
 		t.Fatal(err)
 	}
+
 	var shows []*quiz
 	for _, heir := range []string{"b", "c"} { // heir has the copy of the room and of the player, and takes over both
 		id := w.named("show", "a", heir, func(name string) string { return "trivia/" + name })
@@ -120,6 +124,7 @@ func TestClocksThatAreWrong(t *testing.T) {
 	if _, err := w.nodes.Kill("a"); err != nil {
 		t.Fatal(err)
 	}
+
 	wait.Sleep(t.Context(), time.Until(shows[0].asked.Add(3*time.Second)))
 	for _, q := range shows {
 		q.answer()

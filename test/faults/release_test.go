@@ -56,8 +56,11 @@ func buildShop(t *testing.T, source string) string {
 func TestTwoVersionsOfAGame(t *testing.T) {
 	tier.Require(t, tier.CI) // builds gamed twice
 	const players = 40
-	one, two := buildShop(t, shopOne), buildShop(t, shopTwo)
-	w, ctx := run(t, 3, cluster.NodesOptions{Binary: one}), t.Context()
+	one := buildShop(t, shopOne)
+	two := buildShop(t, shopTwo)
+
+	w := run(t, 3, cluster.NodesOptions{Binary: one})
+	ctx := t.Context()
 	call := func(number int, event string, payload any) (answer map[string]int, err error) {
 		ctx, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
@@ -72,6 +75,7 @@ func TestTwoVersionsOfAGame(t *testing.T) {
 		}
 		return answer, p.Decode(&answer)
 	}
+
 	var want [players]struct{ gold, gems, gifts, rung int }
 	earn := func() {
 		for i := range players {
@@ -80,39 +84,50 @@ func TestTwoVersionsOfAGame(t *testing.T) {
 			want[i].gold++
 		}
 	}
+
 	start := func(name, binary string) {
 		at := time.Now()
 		testkit.Must(t, w.nodes.Start(ctx, name, cluster.StartOptions{Binary: binary}))
 		testkit.Must(t, w.whole(ctx, at))
 		earn()
 	}
+
 	upgrade := func(name string) {
 		_, _, err := w.nodes.Terminate(name, time.Minute)
 		testkit.Must(t, err)
 		start(name, two)
 	}
+
 	earn()
 	upgrade("c")
 	bought := 0
 	for i := range players {
 		friend := (i + 1) % players
 		if _, err := call(i, "buy", struct{ For string }{fmt.Sprint("p", friend)}); err == nil {
-			want[i].gems, want[i].rung, want[friend].gifts, bought = 100, 1, 1, bought+1
+			want[i].gems = 100
+			want[i].rung = 1
+			want[friend].gifts = 1
+			bought++
 		}
 	}
-	if t.Logf("%d players have bought gems on the new node", bought); bought == 0 || bought == players {
+
+	t.Logf("%d players have bought gems on the new node", bought)
+	if bought == 0 || bought == players {
 		t.Fatal("want some on each version")
 	}
+
 	_, err := w.nodes.Kill("c")
 	testkit.Must(t, err)
 	wait.Sleep(ctx, 9*time.Second) // the timers become due on the old version
 	start("c", one)
+
 	for _, name := range []string{"a", "b", "c"} {
 		if verdict, err := w.nodes.Admin(name).Verdict(ctx); err != nil || strings.Contains(fmt.Sprint(verdict), "letters") {
 			t.Errorf("gamed check would stop the upgrade: %v %v", verdict, err)
 		}
 		upgrade(name)
 	}
+
 	for i, w := range want {
 		testkit.Must(t, wait.Poll(ctx, time.Minute, func() error {
 			has, err := call(i, "get", nil)

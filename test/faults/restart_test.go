@@ -45,6 +45,7 @@ func restartOne(t *testing.T, count int, kind, who string) {
 	if who == "another" {
 		victim = others[0]
 	}
+
 	s.must(s.cutPower(victim))
 	if isDiskLost {
 		s.must(s.loseDisks(victim))
@@ -55,14 +56,18 @@ func restartOne(t *testing.T, count int, kind, who string) {
 	if isOnlyVoter := count == 2 && who != "another"; isOnlyVoter && isDiskLost {
 		s.must(s.recover(others[0]))
 	}
+
 	var with cluster.StartOptions
-	if with.NoJoin = strings.HasSuffix(who, "--join"); with.NoJoin {
+	with.NoJoin = strings.HasSuffix(who, "--join")
+	if with.NoJoin {
 		with.Args = []string{"--expect", "0"}
 	}
+
 	s.must(s.nodes.Start(t.Context(), victim, with))
 	if with.NoJoin && isDiskLost { // it has founded a cluster of its own, and written that to its new disk
 		s.must(s.await(func() error { return s.joinedOrEnded(victim) }))
 	}
+
 	s.must(s.whole(t.Context(), time.Now()))
 	s.must(s.wake())
 }
@@ -96,12 +101,14 @@ func powerCut(t *testing.T, kind, whom string) {
 	if whom == "two" {
 		victims = victims[:2]
 	}
+
 	guest := s.logIn(1)[0] // its session is a change that is not durable
 	session := guest.Session()
 	s.under(load{savers: 40, calm: true}, func(ctx context.Context) error {
 		err := s.wake()
 		s.mayLose()
-		if err = errors.Join(err, s.cutPower(victims...)); whom == "all" && tier.IsFull() { // a lost disk costs 30 s of waiting
+		err = errors.Join(err, s.cutPower(victims...))
+		if whom == "all" && tier.IsFull() { // a lost disk costs 30 s of waiting
 			err = errors.Join(err, s.loseDisks(leader))
 		}
 		if s.db != nil && whom == "all" {
@@ -129,22 +136,27 @@ func TestPlayersDoNotComeBack(t *testing.T) {
 			s.must(err)
 			return string(text)
 		}
+
 		ghosts := s.logIn(15)
 		for _, c := range ghosts {
 			call(c, regexp.MustCompile(`duel:\w+`).FindString(call(c, "duel:", "find")), "join")
 			call(c, "chat:lobby", "join")
 		}
+
 		s.must(errors.Join(s.wake(), s.cutPower("a", "b", "c"), s.split("silence", []string{"a", "b"}, []string{"c"})))
 		for _, c := range ghosts {
 			c.Abort()
 		}
+
 		s.must(errors.Join(s.nodes.StartAll(t.Context(), "a", "b"), s.wake()))
 		ann, err := client.Dial(t.Context(), s.nodes.Alive(), client.Options{Name: "ann", Dialer: s.nodes.Dial})
 		s.must(err)
 		defer ann.Abort()
+
 		call(ann, "chat:lobby", "join")
 		s.must(s.await(func() error {
-			who, matches := call(ann, "chat:lobby", "who"), call(ann, "duel:", "list")
+			who := call(ann, "chat:lobby", "who")
+			matches := call(ann, "duel:", "list")
 			if strings.Contains(who, `"p`) || strings.Contains(matches, "duel:") {
 				return fmt.Errorf("the chat has %s, and the lobby %s", who, matches)
 			}
@@ -185,6 +197,7 @@ func TestANodeThatIsBehind(t *testing.T) {
 				alwaysOnly(t, kind+" "+how, "files paused", "postgres paused")
 				s := withStore(t, kind, 3, 0, "--idle", "10m") // the node must still have the old accounts in memory
 				s.must(s.wake())
+
 				behind, others := s.leader()
 				var comeBack func() error
 				switch how {
@@ -198,6 +211,7 @@ func TestANodeThatIsBehind(t *testing.T) {
 					s.must(s.cutPower(behind))
 					comeBack = func() error { return s.nodes.StartAll(t.Context(), behind) }
 				}
+
 				_, err := s.nodes.Await(t.Context(), testkit.Deadline(fullLimit), cluster.CheckHealthy, others...)
 				s.must(err)
 				s.must(s.wake())
@@ -236,11 +250,13 @@ func TestRecover(t *testing.T) {
 			if out, err := s.nodes.Command("a", "recover", "--yes").CombinedOutput(); err == nil {
 				t.Fatalf("a cluster with a majority was recovered: %s", out)
 			}
+
 			s.must(s.cutPower("b", "c"))
 			s.must(s.side(t.Context(), []string{"a"}, false))
 			if out, err := s.nodes.Command("a", "recover").CombinedOutput(); err == nil {
 				t.Errorf("gamed recover did not ask: %s", out)
 			}
+
 			s.must(s.servesNobody("a"))
 			s.must(s.recover("a"))
 			s.must(s.wake())

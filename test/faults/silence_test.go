@@ -32,9 +32,11 @@ func TestASilentMachine(t *testing.T) {
 		defer c.Close()
 		players = append(players, c)
 	}
+
 	if err := w.nodes.Freeze("b"); err != nil {
 		t.Fatal(err)
 	}
+
 	began := time.Now()
 	took := make([]time.Duration, len(players))
 	var all sync.WaitGroup
@@ -47,10 +49,12 @@ func TestASilentMachine(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	slices.Sort(took)
 	w.note("served after %v, %v, %v (p50, p90, max)", took[len(took)/2], took[len(took)*9/10], took[len(took)-1])
 	tier.CheckTime(t, "the last player is served", took[len(took)-1], 5*time.Second)
+
 	if err := w.nodes.Thaw("b"); err != nil {
 		t.Fatal(err)
 	}
@@ -86,6 +90,7 @@ func TestPowerLossInADrain(t *testing.T) {
 	queue(t)
 	w := run(t, 3, cluster.NodesOptions{})
 	check := openAccounts(t, w)
+
 	if err := w.nodes.Freeze("b"); err != nil {
 		t.Fatal(err)
 	}
@@ -113,6 +118,7 @@ func openAccounts(t *testing.T, w *world) (check func()) {
 		}
 		players = append(players, c)
 	}
+
 	return func() {
 		for _, c := range players {
 			p, err := c.Call(t.Context(), "bank:", "balance", nil)

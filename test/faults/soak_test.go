@@ -27,7 +27,8 @@ func TestSoak(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 
-	kinds, length := []string{"files", "postgres"}, size(20*time.Second, time.Minute)
+	kinds := []string{"files", "postgres"}
+	length := size(20*time.Second, time.Minute)
 	if tier.SoakTime() > 0 {
 		kinds, length = append(kinds, "memory", "both"), tier.SoakTime()
 	}
@@ -107,18 +108,24 @@ var openingFaults = []string{"pause", "split by silence"}
 
 // breakTwice makes two faults, and lets each last for up to 8 s.
 func (s *soak) breakTwice(ctx context.Context) error {
-	s.members, s.paused, s.draining, s.drains = cluster.HostNames(5), nil, nil, &errgroup.Group{}
+	s.members = cluster.HostNames(5)
+	s.paused = nil
+	s.draining = nil
+	s.drains = &errgroup.Group{}
+
 	for _, isFirst := range []bool{true, false} {
 		names := without(s.nodes.Alive(), s.draining...)
 		if len(names) == 0 {
 			break
 		}
+
 		s.random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		list := s.faults(isFirst)
 		f := list[s.random.IntN(len(list))]
 		if len(s.done) < len(openingFaults) {
 			f = list[slices.IndexFunc(list, func(f fault) bool { return f.name == openingFaults[len(s.done)] })]
 		}
+
 		s.done[f.name]++
 		s.note("%s, beginning with %s", f.name, names[0])
 		if s.isAvailable || !isFirst && strings.HasPrefix(f.name, "restart") {
@@ -139,6 +146,7 @@ func (s *soak) repair(ctx context.Context) error {
 	for _, name := range s.paused {
 		err = errors.Join(err, s.nodes.Thaw(name))
 	}
+
 	// A drain may have to wait for the nodes that were killed.
 	err = errors.Join(err, s.nodes.StartAll(ctx, without(s.members, append(s.nodes.Alive(), s.draining...)...)...), s.drains.Wait())
 	if err = errors.Join(err, s.powerOn(without(s.members, s.nodes.Alive()...)...)); err != nil {
@@ -147,6 +155,7 @@ func (s *soak) repair(ctx context.Context) error {
 	if slices.Contains(s.members, "f") {
 		err = errors.Join(s.terminate("f"), s.loseDisks("f"), s.whole(ctx, time.Now()))
 	}
+
 	s.undegraded()
 	if died := s.nodes.UnexpectedExits(); len(died) > 0 {
 		return fmt.Errorf("%v", died)

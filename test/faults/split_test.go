@@ -57,15 +57,19 @@ func splitOnce(t *testing.T, policy, how string, sizes []int) {
 	for _, side := range sizes {
 		count += side
 	}
+
 	w := build(t, count, 0, cluster.NodesOptions{Args: []string{"--policy", policy, "--expect", fmt.Sprint(count)}, AtOnce: true})
 	leader, others := w.leader()
 	names := append([]string{leader}, others...)
 	var groups [][]string
 	for _, side := range sizes {
-		groups, names = append(groups, names[:side]), names[side:]
+		groups = append(groups, names[:side])
+		names = names[side:]
 	}
+
 	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
-		err, at := w.split(how, groups...), time.Now()
+		err := w.split(how, groups...)
+		at := time.Now()
 		for _, g := range groups {
 			err = errors.Join(err, w.side(ctx, g, len(g) > count/2))
 		}
@@ -77,7 +81,8 @@ func splitOnce(t *testing.T, policy, how string, sizes []int) {
 
 // side checks one side of a split, after the time that the nodes may need to notice the split.
 func (w *world) side(ctx context.Context, names []string, isMajority bool) error {
-	serves, isCutOff := isMajority || w.isAvailable, !isMajority && w.isAvailable
+	serves := isMajority || w.isAvailable
+	isCutOff := !isMajority && w.isAvailable
 	took, err := w.nodes.Await(ctx, testkit.Timeout, func(sights []cluster.NodeView) error {
 		for _, s := range sights {
 			switch {
@@ -99,6 +104,7 @@ func (w *world) side(ctx context.Context, names []string, isMajority bool) error
 		}
 		return nil
 	}, names...)
+
 	w.note("side %v: serves %v, found out after %v", names, serves, took)
 	tier.CheckTime(w.t, "a side notices the split", took, 8*time.Second)
 	return err
@@ -126,6 +132,7 @@ func TestCutOff(t *testing.T) {
 			carl, err := client.Dial(t.Context(), []string{"c"},
 				client.Options{Name: w.named("carl", "c", "", playerKey), Dialer: w.nodes.Dial, NoRetry: true})
 			w.must(err)
+
 			_, err = carl.Call(t.Context(), "bank:", "deposit", five)
 			if code, _ := client.CodeOf(err); code != protocol.CodeUnavailable {
 				t.Errorf("a deposit on the node that is cut off: %v, want unavailable", err)
@@ -136,6 +143,7 @@ func TestCutOff(t *testing.T) {
 			w.undegraded()
 			ann.says(room, "healed", bob, eve)
 			eve.says(room, "healed too", ann, bob)
+
 			for name, want := range map[string]int64{ann.Player(): 5, eve.Player(): 5, carl.Player(): 0} {
 				if has, err := w.once(t.Context(), name, "balance", nil); has != want || err != nil {
 					t.Errorf("%s has %d, want %d: %v", name, has, want, err)
@@ -186,6 +194,7 @@ func TestCuts(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 	names := cluster.HostNames(5)
+
 	alone := [][]string{{"e"}, names[:4]}
 	for name, cuts := range map[string][]netlab.Cut{
 		"one way out":     {{From: "e", To: "a"}, {From: "e", To: "b"}, {From: "e", To: "c"}, {From: "e", To: "d"}},
@@ -200,6 +209,7 @@ func TestCuts(t *testing.T) {
 			if name != "one link" {
 				tier.Require(t, tier.Full)
 			}
+
 			w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 			var changes []change
 			detour := name == "one link" || name == "one way of one"
@@ -215,6 +225,7 @@ func TestCuts(t *testing.T) {
 				changes = stop()
 				return errors.Join(err, w.heal(ctx))
 			})
+
 			often := most(changes, 10*time.Second)
 			w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
 			mayMove := !detour || !tier.IsFull()                // a busy machine may find the detour too late
@@ -243,6 +254,7 @@ func TestFlap(t *testing.T) {
 		changes = stop()
 		return errors.Join(append(errs, w.heal(ctx))...)
 	})
+
 	often := most(changes, 10*time.Second)
 	w.note("%d changes of owners; those of one partition in 10 s: %v", len(changes), often)
 	if len(often) > 1 {

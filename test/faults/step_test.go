@@ -34,6 +34,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 			if !c.always {
 				tier.Require(t, tier.Full)
 			}
+
 			fault := func(name string) (x cluster.StartOptions) {
 				if name == "a" { // the others are not there yet
 					x.Args = []string{"--expect", "1"}
@@ -43,22 +44,26 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 				}
 				return x
 			}
+
 			w := build(t, -1, 5, cluster.NodesOptions{})
 			for _, name := range []string{"a", "b", "c"} {
 				if err := errors.Join(w.nodes.Start(t.Context(), name, fault(name)), w.whole(t.Context(), time.Now())); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			w.under(load{savers: 100}, func(ctx context.Context) error {
 				if c.who != "d" {
 					if _, err := w.nodes.ExpectExit(c.who); err != nil {
 						return err
 					}
 				}
+
 				at := time.Now()
 				if err := w.nodes.Start(ctx, "d", fault("d")); err != nil {
 					return err
 				}
+
 				if ended, err := w.nodes.ExpectExit(c.who); err == nil { // otherwise it has died already
 					select {
 					case <-ended:
@@ -66,11 +71,13 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 						return fmt.Errorf("%s did not come to %s %d", c.who, c.point, c.times)
 					}
 				}
+
 				w.note("%s died %v after d was started", c.who, time.Since(at))
 				at = time.Now()
 				if err := w.whole(ctx, at); err != nil {
 					return err
 				}
+
 				wait.Sleep(ctx, time.Second)
 				at = time.Now()
 				return errors.Join(w.nodes.Start(ctx, c.who, cluster.StartOptions{}), w.whole(ctx, at))

@@ -49,6 +49,7 @@ func withStore(t *testing.T, kind string, count, spare int, args ...string) *sto
 		s.db = storetest.StartPostgres(t)
 		flags = append(flags, "--store", socketURL(t, s.db))
 	}
+
 	s.world = alone(t, count, spare, cluster.NodesOptions{AtOnce: true, Args: append(flags, args...)})
 	return s
 }
@@ -133,6 +134,7 @@ func (w *world) terminate(name string) error {
 func (w *world) servesNobody(names ...string) error {
 	ctx, stop := context.WithTimeout(w.t.Context(), size(time.Second, 10*time.Second))
 	defer stop()
+
 	var tries errgroup.Group
 	for i := range 12 {
 		tries.Go(func() error {
@@ -173,17 +175,20 @@ func sleeper(i int) string { return fmt.Sprint("sleeper-", i) }
 func (s *stored) wake() error {
 	ctx, stop := context.WithTimeout(s.t.Context(), time.Minute)
 	defer stop()
+
 	s.balance++
 	errs := make([]error, sleepers)
 	var all sync.WaitGroup
 	for i := range errs {
 		all.Go(func() {
 			has, err := s.depositOnce(ctx, sleeper(i), fmt.Sprint(s.balance))
-			if errs[i] = err; err == nil && has != s.balance {
+			errs[i] = err
+			if err == nil && has != s.balance {
 				errs[i] = fmt.Errorf("sleeper-%d has %d, want %d", i, has, s.balance)
 			}
 		})
 	}
+
 	all.Wait()
 	return errors.Join(errs...)
 }
@@ -215,6 +220,7 @@ func TestDamagedFiles(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no files to damage: %v", err)
 	}
+
 	for _, file := range files {
 		b, err := os.ReadFile(file)
 		s.must(err)
@@ -223,9 +229,11 @@ func TestDamagedFiles(t *testing.T) {
 			s.must(os.WriteFile(file, b, 0o600))
 		}
 	}
+
 	s.must(s.nodes.StartAll(t.Context(), "b", "c"))
 	if err := s.nodes.StartAll(t.Context(), "a"); err != nil {
-		if s.note("%v", err); !strings.Contains(err.Error(), "damaged") || strings.Contains(err.Error(), ".go:") {
+		s.note("%v", err)
+		if !strings.Contains(err.Error(), "damaged") || strings.Contains(err.Error(), ".go:") {
 			t.Error("the node should say that its files are damaged")
 		}
 		s.must(errors.Join(s.loseDisks("a"), s.nodes.StartAll(t.Context(), "a")))

@@ -43,22 +43,27 @@ func importSleepers(t *testing.T, kind string, players int) (arg string) {
 		into = "--store=" + socketURL(t, storetest.StartPostgres(t))
 		arg = into
 	}
+
 	from := "--data-dir=" + t.TempDir()
 	w := run(t, 1, cluster.NodesOptions{Args: []string{from}})
 	ctx, stop := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer stop()
+
 	_, err := w.depositOnce(ctx, "ann", "1")
 	_, _, stopped := w.nodes.Terminate("a", time.Minute)
 	binary := testkit.Gamed(t)
 	out, exported := exec.CommandContext(ctx, binary, "store", "export", from).Output()
 	var line archive.Line
 	w.must(errors.Join(err, stopped, exported, json.Unmarshal(out, &line)))
+
 	var lines bytes.Buffer
 	for i := range players {
-		line.Key, line.Parts = "player/"+sleeper(i), nil
+		line.Key = "player/" + sleeper(i)
+		line.Parts = nil
 		line.Partition = shard.PartitionOf(line.Key)
 		w.must(json.NewEncoder(&lines).Encode(line))
 	}
+
 	imports := exec.CommandContext(ctx, binary, "store", "import", into)
 	imports.Stdin = &lines
 	w.must(imports.Run())
@@ -104,9 +109,11 @@ func TestBackupNumbers(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			var watchers sync.WaitGroup
 			watchers.Go(func() { during = p99(ctx, time.Hour) })
+
 			for i, name := range w.nodes.Alive() {
 				watchers.Go(func() { grown[i] = growth(ctx, w.nodes.Process(name).Pid()) })
 			}
+
 			began := time.Now()
 			out, err := w.nodes.Command("a", "backup", filepath.Join(t.TempDir(), "backup")).Output()
 			took := time.Since(began)
@@ -116,6 +123,7 @@ func TestBackupNumbers(t *testing.T) {
 			w.note("%s%v; the nodes grew by %d MB; p99 of deposits %v, before %v", out, took, grown, during, before)
 			tier.CheckTime(t, fmt.Sprintf("a backup of %d accounts", accounts), took, time.Minute)
 			tier.CheckTime(t, "p99 of deposits during the backup", during, 2*before)
+
 			if slices.Max(grown) > 100 {
 				t.Error("a node may grow by at most 100 MB")
 			}
@@ -130,7 +138,9 @@ func growth(ctx context.Context, pid int) int {
 		_, _ = fmt.Sscan(string(text), new(int), &pages)
 		return pages
 	}
-	first, most := resident(), 0
+
+	first := resident()
+	most := 0
 	for wait.Sleep(ctx, 50*time.Millisecond) {
 		most = max(most, resident()-first)
 	}
@@ -150,6 +160,7 @@ func TestDurableCallsAreBackInTime(t *testing.T) {
 	var busy sync.WaitGroup
 	defer busy.Wait()
 	defer stop()
+
 	players := s.logIn(30)
 	busy.Go(func() { crowd(ctx, players, time.Hour, 50*time.Millisecond, "bank:", "deposit") })
 	measure := func(what string, fault func()) {
@@ -159,6 +170,7 @@ func TestDurableCallsAreBackInTime(t *testing.T) {
 		s.must(s.wake())
 		tier.CheckTime(t, "all have deposited after "+what, time.Since(began), 10*time.Second)
 	}
+
 	measure("a demotion", func() {
 		primary.SQL(t, url, "ALTER SYSTEM SET default_transaction_read_only = on")
 		primary.SQL(t, url, "SELECT pg_reload_conf()")
@@ -171,6 +183,7 @@ func TestDurableCallsAreBackInTime(t *testing.T) {
 func crowd(ctx context.Context, players []*client.Client, d, pause time.Duration, topic, event string) (times []time.Duration) {
 	ctx, stop := context.WithTimeout(ctx, d)
 	defer stop()
+
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	payload := part.NewMap().Int("amount", 1).Payload()
@@ -186,6 +199,7 @@ func crowd(ctx context.Context, players []*client.Client, d, pause time.Duration
 			}
 		})
 	}
+
 	all.Wait()
 	slices.Sort(times)
 	return times
@@ -217,6 +231,7 @@ func TestStoreNumbers(t *testing.T) {
 			t.Logf("%d durable deposits a second, p99 %v", len(times)/10, times[len(times)*99/100])
 		})
 	}
+
 	var slowed atomic.Bool
 	var brake sync.WaitGroup
 	slowDown := func(t testing.TB) {
@@ -230,6 +245,7 @@ func TestStoreNumbers(t *testing.T) {
 			}
 		})
 	}
+
 	for fault, do := range map[string][2]func(testing.TB){"dead": {db.Stop, db.Start}, "hung": {db.Pause, db.Resume},
 		"slow": {slowDown, func(testing.TB) { slowed.Store(false); brake.Wait() }}} {
 		t.Run("echo "+fault, func(t *testing.T) {
@@ -242,6 +258,7 @@ func TestStoreNumbers(t *testing.T) {
 				times := crowd(t.Context(), players[:100], 4*time.Second, 20*time.Millisecond, "echo:", "echo")
 				return times[len(times)*99/100].Seconds()
 			}
+
 			var ratios []float64
 			for range 5 {
 				well := p99()
@@ -252,6 +269,7 @@ func TestStoreNumbers(t *testing.T) {
 				do[1](t)
 				w.must(w.says("store", false))
 			}
+
 			slices.Sort(ratios)
 			t.Logf("p99 of echo with a %s database, as a ratio to a working one: median %.2f of %.2f", fault, ratios[2], ratios)
 		})
@@ -265,6 +283,7 @@ func TestADayOfPlayers(t *testing.T) {
 	s := withStore(t, "files", 3, 0)
 	ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer stop()
+
 	const waves, each = 6, 5000
 	var heaps []int
 	for wave := range waves {
@@ -284,6 +303,7 @@ func TestADayOfPlayers(t *testing.T) {
 		heaps = append(heaps, s.liveHeap("a"))
 		s.note("node a after %d players: %d KiB of heap", (wave+1)*each, heaps[wave]>>10)
 	}
+
 	if grown := (heaps[waves-1] - heaps[1]) / ((waves - 2) * each); grown > 50 { // the first waves fill buffers
 		t.Errorf("the heap grew by %d bytes for each player, want at most 50", grown)
 	}

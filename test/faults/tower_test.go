@@ -59,6 +59,7 @@ func (l *lookout) Call(c *part.Context, m *part.Message) {
 	case "block":
 		time.Sleep(time.Duration(f.Int("ms")) * time.Millisecond)
 	}
+
 	if err != nil {
 		c.Fail(protocol.CodeBusy, "%v", err)
 	}
@@ -104,6 +105,7 @@ func (w *world) named(prefix, owner, copyNode string, key func(name string) stri
 	if s.Err != nil {
 		w.t.Fatal(s.Err)
 	}
+
 	for i := range 10_000 {
 		name := prefix + strconv.Itoa(i)
 		k := key(name)
@@ -111,6 +113,7 @@ func (w *world) named(prefix, owner, copyNode string, key func(name string) stri
 			return name
 		}
 	}
+
 	w.t.Fatalf("no name for %s and %s", owner, copyNode)
 	return ""
 }
@@ -146,6 +149,7 @@ func (w *world) watcher(name string, at ...string) *watcher {
 	if err != nil {
 		w.t.Fatalf("%s: %v", name, err)
 	}
+
 	p.Client = c
 	w.t.Cleanup(func() { _ = c.Close() }) // an error does not matter: the nodes may be gone
 	return p
@@ -212,6 +216,7 @@ func TestMonitors(t *testing.T) {
 	if tier.IsFull() { // on a busy machine a pause of one second may become three
 		stops = append([]time.Duration{time.Second}, stops...)
 	}
+
 	for _, stop := range stops {
 		if err := w.nodes.Freeze("b"); err != nil {
 			t.Fatal(err)
@@ -227,15 +232,18 @@ func TestMonitors(t *testing.T) {
 		zoe.told(want...)
 		w.note("b was stopped for %v", stop)
 	}
+
 	zoe.watch("node", "b")
 	for _, key := range []string{playerKey(ann.Player()), playerKey(eve.Player()), roomKey(room[len("tower:"):])} {
 		if owner, copyNode, err := w.nodes.Locate(t.Context(), key); err != nil || owner != "b" || copyNode == "" {
 			t.Fatalf("%s is at %s and %s: %v", key, owner, copyNode, err)
 		}
 	}
+
 	if _, err := w.nodes.Kill("b"); err != nil {
 		t.Fatal(err)
 	}
+
 	w.note("b is killed")
 	want = append(want, "b noconnection")
 	zoe.told(want...)
@@ -268,20 +276,24 @@ func TestMonitorsInASplit(t *testing.T) {
 			zoe.watch("player", ann.Player())
 			zoe.watch("node", "a")
 			zoe.watch("node", "c")
+
 			if err := w.split("silence", []string{"a"}, []string{"b", "c"}); err != nil {
 				t.Fatal(err)
 			}
+
 			want := []string{"a noconnection"}
 			zoe.told(want...)
 			if err := w.heal(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+
 			_ = ann.Close()
 			want = append(want, ann.Player()+" ended")
 			zoe.told(want...)
 			if _, err := w.nodes.Kill("c"); err != nil {
 				t.Fatal(err)
 			}
+
 			want = append(want, "c noconnection")
 			zoe.told(want...)
 			zoe.watch("node", "c")
@@ -310,6 +322,7 @@ func TestSupervisionOfACluster(t *testing.T) {
 	if code := w.ask("c", &tree, "supervision"); code != 0 || len(tree.Nodes) != 3 {
 		t.Fatalf("exit code %d: %+v", code, tree)
 	}
+
 	bad := w.watcher(w.named("bad", "a", "b", playerKey), "c")
 	for quarantine := range 3 { // quarantines of 1, 2 and 4 s
 		for panics := 0; panics < 5; {
@@ -322,14 +335,17 @@ func TestSupervisionOfACluster(t *testing.T) {
 			}
 		}
 	}
+
 	if code := w.ask("b", &tree, "supervision"); code != 1 || len(tree.Nodes[0].Quarantined) != 1 ||
 		tree.Nodes[0].Quarantined[0].Key != playerKey(bad.Player()) ||
 		tree.Nodes[0].Quarantines != 3 || tree.Nodes[0].DeadLetters != 15 ||
 		len(tree.Nodes[1].Quarantined)+len(tree.Nodes[2].Quarantined) > 0 {
 		t.Fatalf("exit code %d: %+v", code, tree)
 	}
+
 	var letters admin.DeadLettersPage
-	if w.ask("b", &letters, "deadletters"); letters.Total != 15 || letters.DeadLetters[0].Node != "a" ||
+	w.ask("b", &letters, "deadletters")
+	if letters.Total != 15 || letters.DeadLetters[0].Node != "a" ||
 		letters.DeadLetters[0].Cause != "meant" || letters.DeadLetters[0].Quarantined == nil {
 		t.Fatalf("%+v", letters)
 	}

@@ -74,13 +74,15 @@ func (t *trade) audit(ctx context.Context, all []*scenario.VirtualPlayer) {
 		if v.Client == nil {
 			continue // the crowd reports it
 		}
+
 		kind, due := check.CallUnanswered, t.due[v.Number].Load()
 		err := wait.Poll(ctx, time.Until(end), func() error {
 			has, err := balanceOf(v.Call(ctx, "bank:", "balance", nil))
 			if err != nil || has == due {
 				return err
 			}
-			if kind = check.MoneyLost; has > due {
+			kind = check.MoneyLost
+			if has > due {
 				kind = check.MoneyExtra
 			}
 			return fmt.Errorf("has %d, acknowledged are %d (%+d)", has, due, has-due)

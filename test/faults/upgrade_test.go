@@ -28,6 +28,7 @@ func TestRollingUpgrade(t *testing.T) {
 		{"internal/cluster/mesh/frame.go", "return finishFrame(out, at), true", // the new kind follows every envelope
 			"return finishFrame((&envelope.Envelope{Kind: envelope.Novelty}).Append(append(finishFrame(out, at), 0, 0, 0, 0)), len(out)), true"},
 	})
+
 	w := build(t, 3, 0, cluster.NodesOptions{})
 	replace := func(ctx context.Context, name, binary string) error { // binary "": the old build
 		if code, _, err := w.nodes.Terminate(name, time.Minute); err != nil || code != 0 {
@@ -39,6 +40,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return w.whole(ctx, at)
 	}
+
 	w.under(load{savers: 40, pause: slow, calm: true}, func(ctx context.Context) error {
 		for _, step := range []struct{ node, binary, oldNode string }{{"a", next, "b"}, {"b", next, "c"}, {"c", next, ""}, {"a", "", "a"}} {
 			if err := replace(ctx, step.node, step.binary); err != nil {
@@ -58,6 +60,7 @@ func (w *world) checkSkipped(ctx context.Context, node string) {
 	if err := w.get(ctx, node, "/metrics", &page); err != nil {
 		w.t.Error(err)
 	}
+
 	for series, mustRise := range map[string]bool{
 		`gamed_mesh_unknown_total{what="kind"}`:             true,
 		`gamed_mesh_unknown_total{what="field"}`:            true,
@@ -83,7 +86,9 @@ func buildEdited(t *testing.T, edits []edit) string {
 			t.Fatal(err)
 		}
 	}
-	dir, copies := t.TempDir(), map[string]string{}
+
+	dir := t.TempDir()
+	copies := map[string]string{}
 	for i, e := range edits {
 		source, err := filepath.Abs(filepath.Join("../..", e.path))
 		check(err)
@@ -95,6 +100,7 @@ func buildEdited(t *testing.T, edits []edit) string {
 		copies[source] = filepath.Join(dir, strconv.Itoa(i)+".go")
 		check(os.WriteFile(copies[source], []byte(strings.Replace(string(text), e.old, e.new, 1)), 0o600))
 	}
+
 	overlay, err := json.Marshal(map[string]any{"Replace": copies})
 	check(err)
 	check(os.WriteFile(filepath.Join(dir, "overlay.json"), overlay, 0o600))

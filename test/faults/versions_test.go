@@ -18,7 +18,9 @@ import (
 // wire protocol. A node that supports none of the others' versions must stay out, and both sides must say why.
 func TestTwoVersions(t *testing.T) {
 	tier.Require(t, tier.Full) // builds gamed twice
-	next, after := speaking(t, internal.WireMin, internal.WireMax+1), speaking(t, internal.WireMax+2, internal.WireMax+2)
+	next := speaking(t, internal.WireMin, internal.WireMax+1)
+	after := speaking(t, internal.WireMax+2, internal.WireMax+2)
+
 	w := build(t, 2, 2, cluster.NodesOptions{})
 	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
 		at := time.Now()
@@ -31,6 +33,7 @@ func TestTwoVersions(t *testing.T) {
 		w.note("a node that speaks a newer version as well is in")
 		return nil
 	})
+
 	names := w.nodes.Alive()
 	before := w.nodes.FetchViews(t.Context(), "a")[0]
 	if !slices.Contains(before.Owner, "c") {
@@ -39,6 +42,7 @@ func TestTwoVersions(t *testing.T) {
 	if err := w.nodes.Start(t.Context(), "d", cluster.StartOptions{Binary: after}); err != nil {
 		t.Fatal(err)
 	}
+
 	refusals := func(node string) (lines []string) {
 		text, _ := w.nodes.Logs(1000)
 		_, text, _ = strings.Cut(text, "--- node "+node+"\n")
@@ -50,6 +54,7 @@ func TestTwoVersions(t *testing.T) {
 		}
 		return lines
 	}
+
 	if _, err := w.nodes.Await(t.Context(), 10*time.Second, func([]cluster.NodeView) error {
 		for _, name := range []string{"a", "d"} {
 			if len(refusals(name)) == 0 {
@@ -60,6 +65,7 @@ func TestTwoVersions(t *testing.T) {
 	}, "a"); err != nil {
 		t.Fatal(err)
 	}
+
 	wait.Sleep(t.Context(), 2*time.Second)
 	for _, s := range w.nodes.FetchViews(t.Context(), names...) {
 		if s.Err != nil || s.Hash != before.Hash || s.Ready != "" || slices.Contains(s.Linked, "d") {
@@ -67,6 +73,7 @@ func TestTwoVersions(t *testing.T) {
 				s.Ready, s.Hash, before.Hash, s.Linked, s.Err)
 		}
 	}
+
 	for _, name := range []string{"a", "d"} {
 		if lines := refusals(name); len(lines) > 5 {
 			t.Errorf("%s says so %d times", name, len(lines))

@@ -37,6 +37,7 @@ func (w *world) watch(ctx context.Context, node string) (stop func() []change) {
 			owner = s.Owner
 		}
 	})
+
 	return func() []change {
 		cancel()
 		done.Wait()
@@ -66,7 +67,8 @@ func most(all []change, within time.Duration) (most history) {
 		for c.at.Sub(last[0].at) >= within {
 			last = last[1:]
 		}
-		if by[c.part] = last; len(last) > len(most) {
+		by[c.part] = last
+		if len(last) > len(most) {
 			most = slices.Clone(last)
 		}
 	}

@@ -74,6 +74,7 @@ func newLab(t testing.TB, hosts ...string) *netlab.Lab {
 	if missing := checkLab(); missing != nil {
 		t.Fatal(missing)
 	}
+
 	lab, err := netlab.New(t.Context(), hosts...)
 	testkit.Must(t, err)
 	t.Cleanup(func() {
@@ -151,11 +152,13 @@ func (w *world) leader() (leader string, others []string) {
 	w.t.Helper()
 	err := w.await(func() error {
 		s := w.nodes.FetchViews(w.t.Context(), w.nodes.Alive()[0])[0]
-		if leader = s.Leader; !slices.Contains(w.nodes.Alive(), leader) {
+		leader = s.Leader
+		if !slices.Contains(w.nodes.Alive(), leader) {
 			return errors.Join(s.Err, fmt.Errorf("node %s takes %q for the leader", s.Node, leader))
 		}
 		return nil
 	})
+
 	w.must(err)
 	return leader, without(w.nodes.Alive(), leader)
 }
@@ -170,16 +173,19 @@ func (w *world) heal(ctx context.Context) error {
 	if err := w.lab.Cut(); err != nil {
 		return err
 	}
+
 	at := time.Now()
 	w.note("healed")
 	names := w.nodes.Alive()
 	if _, err := w.nodes.Await(ctx, testkit.Timeout, cluster.CheckMeshed, names...); err != nil {
 		return fmt.Errorf("full mesh: %w", err)
 	}
+
 	tier.CheckTime(w.t, "full mesh after the heal", time.Since(at), meshLimit)
 	if _, err := w.nodes.Await(ctx, testkit.Timeout, cluster.CheckSameTable, names...); err != nil {
 		return fmt.Errorf("one owner each: %w", err)
 	}
+
 	tier.CheckTime(w.t, "one owner each after the heal", time.Since(at), singleLimit)
 	return w.whole(ctx, at)
 }
@@ -189,9 +195,11 @@ func (w *world) whole(ctx context.Context, since time.Time) error {
 	if err := w.nodes.AwaitHealthy(ctx, testkit.Deadline(fullLimit)); err != nil {
 		return err
 	}
+
 	w.note("whole again %v later", time.Since(since))
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for i, span := range w.lossy {
 		if span.To.After(time.Now()) {
 			w.lossy[i].To = time.Now()
@@ -219,6 +227,7 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 	w.t.Helper()
 	limited, stop := context.WithTimeout(w.t.Context(), 30*time.Minute+tier.SoakTime())
 	defer stop()
+
 	all, ctx := errgroup.WithContext(limited)
 	over := make(chan struct{})
 	site := func(players int, pause time.Duration) scenario.Site {
@@ -226,6 +235,7 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 		s.Lossy = w.spans
 		return s
 	}
+
 	var chat, trade, ledger *report.Report
 	all.Go(func() (err error) {
 		if !l.silent {
@@ -233,6 +243,7 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 		}
 		return err
 	})
+
 	all.Go(func() (err error) {
 		trade, err = playTrade(ctx, site(8, slow))
 		return err
@@ -242,7 +253,8 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 		return err
 	})
 	all.Go(func() (err error) {
-		savers, breaks := site(size(l.savers/2, l.savers), l.pause), 2*time.Second
+		savers := site(size(l.savers/2, l.savers), l.pause)
+		breaks := 2 * time.Second
 		if l.calm {
 			breaks = 0
 		}
@@ -256,12 +268,14 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 		bank, err = scenario.PlayBank(ctx, savers, breaks)
 		return err
 	})
+
 	w.must(all.Wait())
 	for _, r := range []*report.Report{bank, chat, trade, ledger} {
 		if r != nil {
 			testkit.Exact(w.t, r, nil)
 		}
 	}
+
 	w.record(bank.Savers)
 	return bank
 }
@@ -285,6 +299,7 @@ func (w *world) record(savers []*check.SaverRecord) {
 				d.Sent.Format(clock), d.Done.Format(clock), d.Amount, d.Balance, due, d.Node)
 		}
 	}
+
 	if w.logs != "" && b.Len() > 0 {
 		if err := os.WriteFile(filepath.Join(w.logs, "accounts.txt"), []byte(b.String()), 0o644); err != nil {
 			w.t.Error(err)

@@ -23,15 +23,18 @@ func TestAZoneFallsSilent(t *testing.T) {
 		zoneOf[name] = fmt.Sprint("zone-", i/2)
 		s.must(s.nodes.Start(t.Context(), name, cluster.StartOptions{Args: []string{"--zone", zoneOf[name]}}))
 	}
+
 	_, err := s.nodes.Await(t.Context(), testkit.Deadline(fullLimit), func(sights []cluster.NodeView) error {
 		if err := cluster.CheckHealthy(sights); err != nil {
 			return err
 		}
 		return spreadOverZones(sights[0], zoneOf)
 	}, s.nodes.Names()...)
+
 	s.must(err)
 	var members []struct{ Node, Zone string }
 	s.must(s.get(t.Context(), "a", "/api/v1/members", &members))
+
 	for _, m := range members {
 		if m.Zone != zoneOf[m.Node] {
 			t.Errorf("member %s is shown in zone %q", m.Node, m.Zone)
@@ -45,6 +48,7 @@ func TestAZoneFallsSilent(t *testing.T) {
 			s.must(s.nodes.Freeze(name))
 		}
 	}
+
 	began := time.Now()
 	s.must(s.wake())
 	tier.CheckTime(t, "the last player is served", time.Since(began), 5*time.Second)
@@ -56,6 +60,7 @@ func spreadOverZones(s cluster.NodeView, zoneOf map[string]string) error {
 			return fmt.Errorf("partition %d is on %s and %s, in one zone", p, owner, s.Copy[p])
 		}
 	}
+
 	votes := map[string]int{}
 	for _, voter := range s.Voters {
 		votes[zoneOf[voter]]++

@@ -86,7 +86,9 @@ func (v *nuisance) annoy(t *testing.T, n *node, name string) (stop func()) {
 			_ = p.Close()
 		}
 	}
-	i, rest := 0, []byte(nil)
+
+	i := 0
+	rest := []byte(nil)
 	end := every(t, 10*time.Millisecond, func() bool {
 		if p == nil || v.again {
 			leave()
@@ -105,13 +107,16 @@ func (v *nuisance) annoy(t *testing.T, n *node, name string) (stop func()) {
 				go func(p *peer) { _, _ = p.r.WriteTo(nowhere{}) }(p)
 			}
 		}
+
 		if len(rest) == 0 {
 			rest = v.turn(i)
 			i++
 		}
+
 		_ = p.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
 		n, err := p.Write(rest)
-		if rest = rest[n:]; err != nil && !errors.Is(err, os.ErrDeadlineExceeded) { // the server has closed the connection
+		rest = rest[n:]
+		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) { // the server has closed the connection
 			leave()
 			p = nil
 		}
@@ -131,6 +136,7 @@ func (n *node) live() (bytes int) {
 	if err != nil {
 		n.t.Error(err)
 	}
+
 	for _, name := range []string{"HeapAlloc", "Stack"} {
 		_, after, _ := strings.Cut(string(page), "\n# "+name+" = ")
 		now := 0
@@ -154,18 +160,25 @@ const sharing = 250 * time.Microsecond
 // difference is allowed in addition, or the constant sharing if that is larger: on shared processors the test cannot see smaller effects.
 func TestOneBadClient(t *testing.T) {
 	tier.Require(t, tier.CI)
-	rounds, length, list := 4, 500*time.Millisecond, nuisances
+	rounds := 4
+	length := 500 * time.Millisecond
+	list := nuisances
+
 	if !tier.IsFull() {
-		rounds, length = 1, 250*time.Millisecond
+		rounds = 1
+		length = 250 * time.Millisecond
 	}
+
 	var n *node
 	if err := first(func() { n = start(t) }); err != nil {
 		t.Logf("the server has no precedence: %v", err)
 	}
+
 	var players []*probe
 	for i := range 20 {
 		players = append(players, newProbe(t, n, fmt.Sprintf("inside-%d", i)))
 	}
+
 	window := func() time.Duration { return percentile(echoes(t, players, length, 20*time.Millisecond), 99) }
 	window()
 	for i := range list {
@@ -174,14 +187,20 @@ func TestOneBadClient(t *testing.T) {
 			name := fmt.Sprintf("bad-%d", i)
 			v.annoy(t, n, name)() // warm up: some memory is needed only once
 			before := n.live()
-			most, quiet, bad := 0, []time.Duration{window()}, []time.Duration{}
+			most := 0
+
+			quiet := []time.Duration{window()}
+			bad := []time.Duration{}
 			var took, limit time.Duration
 			moves := func() bool {
-				usual, worse := slices.Sorted(slices.Values(quiet)), slices.Sorted(slices.Values(bad))
+				usual := slices.Sorted(slices.Values(quiet))
+				worse := slices.Sorted(slices.Values(bad))
 				noise := max(usual[len(usual)-1]-usual[0], sharing)
-				took, limit = worse[len(worse)/2], usual[len(usual)/2]*11/10+noise
+				took = worse[len(worse)/2]
+				limit = usual[len(usual)/2]*11/10 + noise
 				return took > limit
 			}
+
 			for tries := 0; tries == 0 || moves() && tries < 3 && tier.IsFull(); tries++ {
 				for range rounds {
 					stop := v.annoy(t, n, name)
@@ -191,6 +210,7 @@ func TestOneBadClient(t *testing.T) {
 					quiet = append(quiet, window())
 				}
 			}
+
 			t.Logf("%d KiB; the others' p99 without the attack %v, with it %v", most>>10, quiet, bad)
 			tier.CheckTime(t, "the others' p99 during the attack", took, limit)
 			if most > 1<<20 {

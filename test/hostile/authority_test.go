@@ -24,21 +24,25 @@ func TestTheCAIsReplaced(t *testing.T) {
 	next := filepath.Join(v.dir, "next")
 	v.gamed("certs", "ca", next)
 	v.gamed("certs", "node", next, "a", "b", "c", "late")
+
 	give := func(file, text string) { // replaces the file in one step, so that no node reads half of it
 		v.write(".new", text)
 		if err := os.Rename(v.file(".new"), v.file(file)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	trusts := func(name string) []string { return append(v.cluster(name), "--mesh-ca", v.file(name+".ca")) }
 	first := v.read("ca.pem")
 	second := v.read("next/ca.pem")
 	for _, name := range []string{"a", "b", "late"} {
 		give(name+".ca", first)
 	}
+
 	a := start(t, trusts("a")...)
 	b := start(t, append(trusts("b"), "--join", a.Gossip)...)
 	late := start(t, append(trusts("late"), "--join", a.Gossip)...)
+
 	table := func(count int, nodes ...*node) {
 		t.Helper()
 		testkit.Await(t, fmt.Sprintf("a table of %d", count), func() bool {
@@ -50,6 +54,7 @@ func TestTheCAIsReplaced(t *testing.T) {
 			return true
 		})
 	}
+
 	table(3, a, b, late)
 	read := func(what string, nodes ...*node) {
 		t.Helper()
@@ -62,14 +67,17 @@ func TestTheCAIsReplaced(t *testing.T) {
 			testkit.Await(t, what+" is read", func() bool { return n.metric(name) > before })
 		}
 	}
+
 	c, err := client.Dial(t.Context(), []string{a.Players, b.Players}, client.Options{Name: "ann"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	deposits := int64(0)
 	pace := time.NewTicker(25 * time.Millisecond) // the rate of a player
 	defer pace.Stop()
+
 	deposit := func() { // deposits for a second; meanwhile copies are filled
 		t.Helper()
 		for range 40 {
@@ -82,12 +90,14 @@ func TestTheCAIsReplaced(t *testing.T) {
 			}
 		}
 	}
+
 	certificates := func(names ...string) {
 		for _, name := range names {
 			give(name+".key", v.read("next/"+name+".key"))
 			give(name+".pem", v.read("next/"+name+".pem"))
 		}
 	}
+
 	deposit()
 	give("a.ca", second) // too early: a would shut itself out
 	before := a.metric(`gamed_node_secret_reads_total{result="bad",what="mesh_ca"}`)
@@ -104,18 +114,21 @@ func TestTheCAIsReplaced(t *testing.T) {
 	for _, name := range []string{"a", "b"} {
 		give(name+".ca", first+second)
 	}
+
 	read("mesh_ca", a, b)
 	deposit()
 	certificates("a", "b")
 	read("mesh_certificate", a, b)
 	deposit()
 	table(3, a, b, late)
+
 	if now := links(); now != opened {
 		t.Errorf("%v links were opened before the old CA was gone", now-opened)
 	}
 	for _, name := range []string{"a", "b"} {
 		give(name+".ca", second)
 	}
+
 	read("mesh_ca", a, b)
 	table(2, a, b)
 	deposit()
@@ -123,6 +136,7 @@ func TestTheCAIsReplaced(t *testing.T) {
 	if a.metric(closed)+b.metric(closed) == 0 {
 		t.Error("no link ended for its certificate")
 	}
+
 	give("c.ca", second)
 	certificates("c")
 	started := start(t, append(trusts("c"), "--join", a.Gossip)...)

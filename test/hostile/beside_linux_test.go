@@ -50,13 +50,16 @@ func TestAFloodedChatBesideAShow(t *testing.T) {
 	tier.Require(t, tier.CI)
 	const chat, show = "chat:hall", "trivia:hall"
 	questions := tier.Pick(6, 6, 15)
-	n, ctx := start(t), t.Context()
+	n := start(t)
+	ctx := t.Context()
+
 	var (
 		mu      sync.Mutex
 		came    = map[string][]time.Time{}
 		winners atomic.Int64
 		answers sync.WaitGroup
 	)
+
 	login := func(o client.Options, topics ...string) *client.Client {
 		var me atomic.Pointer[client.Client]
 		o.OnGap = func(g client.Gap) { t.Errorf("%s misses %+v", o.Name, g) }
@@ -76,17 +79,21 @@ func TestAFloodedChatBesideAShow(t *testing.T) {
 				winners.Store(1 + f.Int("count"))
 			}
 		}
+
 		c, err := client.Dial(ctx, []string{n.Players}, o)
 		testkit.Must(t, err)
 		t.Cleanup(func() { _ = c.Close() })
 		me.Store(c)
+
 		for _, topic := range topics {
 			_, err := c.Join(ctx, topic)
 			testkit.Must(t, err)
 		}
 		return c
 	}
-	flooder, fast := login(client.Options{Name: "flooder"}, chat), login(client.Options{Name: "fast"}, chat, show)
+
+	flooder := login(client.Options{Name: "flooder"}, chat)
+	fast := login(client.Options{Name: "fast"}, chat, show)
 	slow := login(client.Options{Name: "slow", Dialer: dialThrottled}, chat, show)
 	stop := every(t, time.Second/55, func() bool {
 		_, err := flooder.Call(ctx, chat, "say", part.NewMap().Text("text", strings.Repeat("x", 2000)))
@@ -99,20 +106,25 @@ func TestAFloodedChatBesideAShow(t *testing.T) {
 	testkit.Must(t, err)
 	_, err = fast.Call(ctx, show, "start", nil)
 	testkit.Must(t, err)
+
 	if !testkit.Within(testkit.Timeout, func() bool { return winners.Load() > 0 }) {
 		t.Error("the show does not end")
 	}
+
 	stop()
 	answers.Wait()
 	mu.Lock()
 	defer mu.Unlock()
+
 	if len(came["slow"]) != questions || len(came["fast"]) != questions || winners.Load()-1 != 2 {
 		t.Fatalf("the players got %d and %d questions, and %d won", len(came["fast"]), len(came["slow"]), winners.Load()-1)
 	}
+
 	var late []time.Duration
 	for i, at := range came["slow"] {
 		late = append(late, at.Sub(came["fast"][i]).Round(time.Millisecond))
 	}
+
 	t.Logf("%d connections; the questions came later by %v", slow.Stats().Connects, late)
 	tier.CheckTime(t, "the delay of the slow player's questions", slices.Max(late), time.Second)
 }

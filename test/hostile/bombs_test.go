@@ -64,21 +64,26 @@ const quick = 2 * time.Second
 func TestBombs(t *testing.T) {
 	t.Parallel()
 	n := startAs(t, exec.Command("sh", "-c", `ulimit -v 3145728 && exec "$0" "$@"`, testkit.Gamed(t)))
-	before, logins := n.memory(), 0
+	before := n.memory()
+
+	logins := 0
 	var worst time.Duration
 	for name, bomb := range bombs() {
 		for place, frame := range places(bomb) {
 			for _, logged := range []bool{false, true} {
 				p := dial(t, n.Players)
-				if logins++; logged { // a name for each: on a busy machine, a login can seem older than the one just before it
+				logins++
+				if logged { // a name for each: on a busy machine, a login can seem older than the one just before it
 					if _, err := p.login(fmt.Sprint("bomber-", logins), ""); err != nil {
 						t.Fatal(err)
 					}
 				}
+
 				began := time.Now()
 				if _, err := p.Write(frame); err != nil {
 					t.Fatalf("%s as %s: %v", name, place, err)
 				}
+
 				if logged && place == "payload" { // the frame is sound: only this call fails, or the connection does
 					if b, err := p.frame(); err == nil {
 						if r, ok := protocol.ParseReply(b); ok && r.Ref == 1 && r.Status == protocol.CodeInvalid {
@@ -93,6 +98,7 @@ func TestBombs(t *testing.T) {
 						continue
 					}
 				}
+
 				g, ok, err := p.last()
 				took := time.Since(began)
 				worst = max(worst, took)
@@ -104,6 +110,7 @@ func TestBombs(t *testing.T) {
 			}
 		}
 	}
+
 	tier.CheckTime(t, "the slowest refusal", worst, quick)
 	if after := n.memory(); after > before+flat {
 		t.Errorf("memory went from %d to %d MiB", before, after)
@@ -133,12 +140,14 @@ func nasty() map[string]part.Payload {
 	for i := range 2000 {
 		pairs = protocol.AppendNil(protocol.AppendInt(pairs, int64(i)))
 	}
+
 	long := protocol.AppendStr(nil, strings.Repeat("\xff", 60_000))
 	m := map[string]part.Payload{
 		"nil": {0xc0}, "a number": {7}, "an array": {0x90}, "deep": deep, "deep maps": deepMap, "4,000 nils": list,
 		"2,000 numbered pairs": pairs, "long text": long, "a map with an array for a key": {0x81, 0x90, 0xc0},
 		"a map that declares 32 bits": {0xdf, 0, 0, 0, 0},
 	}
+
 	values := map[string][]byte{
 		"2^64-1": protocol.AppendUint(nil, math.MaxUint64), "-2^63": protocol.AppendInt(nil, math.MinInt64),
 		"2^63-1": protocol.AppendInt(nil, math.MaxInt64),
@@ -148,6 +157,7 @@ func nasty() map[string]part.Payload {
 		"deep": deep[2:],
 		"list": list[:3+3000], "true": {0xc3}, "zero": {0}, "300": protocol.AppendInt(nil, 300),
 	}
+
 	values["list"] = append(protocol.AppendArray(nil, 3000), bytes.Repeat([]byte{0x80}, 3000)...)
 	for name, v := range values {
 		all := protocol.AppendMap(nil, 9)
@@ -157,23 +167,27 @@ func nasty() map[string]part.Payload {
 				break
 			}
 		}
+
 		if len(all) < 55_000 && len(v) < 100 {
 			m["all "+name] = all
 		}
 		for _, key := range []string{"amount", "text", "to", "questions"} {
 			m[key+" "+name] = part.NewMap().Raw(key, v).Payload()
 		}
+
 		question := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).
 			Int("answer", 0).Raw("seconds", v).Payload()
 		if len(v) > 1000 {
 			question = part.NewMap().Raw("text", v).Raw("choices", []byte{0x90}).Int("answer", 0).Payload()
 		}
+
 		if protocol.Check(question) == nil {
 			show := append(protocol.AppendArray(nil, 1), question...)
 			m["a show of "+name] = part.NewMap().Raw("questions", show).Raw("prize", v).Raw("pause", v).Payload()
 			m["a show that lasts "+name] = part.NewMap().Raw("questions", show).Int("prize", 1).Payload()
 		}
 	}
+
 	good := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).
 		Int("answer", 0).Raw("seconds", part.PayloadOf(0.5)).Payload()
 	m["a good show"] = part.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), good...)).Int("prize", 1).Payload()
@@ -194,9 +208,11 @@ func TestNastyPayloads(t *testing.T) {
 	if len(payloads) < 60 {
 		t.Fatalf("only %d payloads are well-formed", len(payloads))
 	}
+
 	before := n.memory()
 	p, _ := mustLogin(t, n.Players, "nasty", "")
-	ref, worst := uint64(0), time.Duration(0)
+	ref := uint64(0)
+	worst := time.Duration(0)
 	for topic, all := range events {
 		for _, event := range all {
 			for name, payload := range payloads {
@@ -217,6 +233,7 @@ func TestNastyPayloads(t *testing.T) {
 			}
 		}
 	}
+
 	tier.CheckTime(t, "the slowest answer", worst, quick)
 	shows := 0
 	for name, payload := range payloads { // an accepted "open" changes the show, so each payload gets its own
@@ -232,12 +249,14 @@ func TestNastyPayloads(t *testing.T) {
 			}
 		}
 	}
+
 	if shows == 0 {
 		t.Error("no show was started, not even the good one")
 	}
 	if after := n.memory(); after > before+flat {
 		t.Errorf("memory went from %d to %d MiB", before, after)
 	}
+
 	t.Logf("%d calls, %d shows started, the slowest call took %v", ref, shows, worst)
 	n.calm(t)
 }

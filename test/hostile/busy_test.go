@@ -22,6 +22,7 @@ func TestResumeIntoBusyRooms(t *testing.T) {
 			t.Fatalf("%s in %s: %s %v", event, topic, r.Status, err)
 		}
 	}
+
 	ann, wel := mustLogin(t, n.Players, "ann", "")
 	bob, _ := mustLogin(t, n.Players, "bob", "")
 	hello := protocol.Hello{V: protocol.Version, HasName: true, Name: "ann", Session: wel.Session}
@@ -30,26 +31,31 @@ func TestResumeIntoBusyRooms(t *testing.T) {
 		call(bob, i+1, topic(i), "join", nil)
 		hello.Seen = append(hello.Seen, protocol.Seen{Topic: topic(i)})
 	}
+
 	_ = ann.Close()
 	for i := range rooms {
 		for k := range words {
 			call(bob, 1000+i*words+k, topic(i), "say", part.NewMap().Text("text", strings.Repeat("x", 1900)).Payload())
 		}
 	}
+
 	back := dial(t, n.Players)
 	if _, err := back.Write(protocol.AppendHello(nil, hello)); err != nil {
 		t.Fatal(err)
 	}
+
 	b, err := back.next(protocol.KindWelcome)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w, _ := protocol.ParseWelcome(b)
 	for _, m := range w.Missed {
 		if m.Missed {
 			t.Errorf("%q was missed", m.Topic)
 		}
 	}
+
 	got := map[string]uint64{}
 	for range rooms * words {
 		b, err := back.next(protocol.KindPush)
@@ -57,7 +63,8 @@ func TestResumeIntoBusyRooms(t *testing.T) {
 			t.Fatal(err)
 		}
 		p, _ := protocol.ParsePush(b)
-		if got[string(p.Topic)]++; got[string(p.Topic)] != p.Offset {
+		got[string(p.Topic)]++
+		if got[string(p.Topic)] != p.Offset {
 			t.Fatalf("%s: push %d instead of %d", p.Topic, p.Offset, got[string(p.Topic)])
 		}
 	}

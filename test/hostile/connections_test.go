@@ -23,10 +23,12 @@ func TestConnectionFlood(t *testing.T) {
 	if !tier.IsFull() {
 		length = 1500 * time.Millisecond
 	}
+
 	n := startAs(t, exec.Command("sh", "-c", `ulimit -n 400 && exec "$0" "$@"`, testkit.Gamed(t)))
 	before := n.memory()
 	logins := newLogins(t, n, visitAgain)
 	defer logins.stop()
+
 	var opened atomic.Int64
 	var wg sync.WaitGroup
 	until := time.Now().Add(length)
@@ -39,10 +41,12 @@ func TestConnectionFlood(t *testing.T) {
 				if err != nil {
 					continue // the node's backlog may be full, which is no problem
 				}
+
 				opened.Add(1)
 				switch k % 4 {
 				case 0: // stays open and silent
-					if silent = append(silent, c); len(silent) > 500 {
+					silent = append(silent, c)
+					if len(silent) > 500 {
 						_ = silent[0].Close()
 						silent = silent[1:]
 					}
@@ -56,22 +60,26 @@ func TestConnectionFlood(t *testing.T) {
 				}
 				_ = c.Close()
 			}
+
 			for _, c := range silent {
 				_ = c.Close()
 			}
 		})
 	}
+
 	wg.Wait()
 	if n := opened.Load(); n < 1000 {
 		t.Errorf("only %d connections in %v are no flood", n, length)
 	} else {
 		t.Logf("%d connections in %v", n, length)
 	}
+
 	logins.judge(20)
 	m := n.metrics()
 	if m[closedBy("crowded")] == 0 {
 		t.Error("no silent connection had to make room: the flood is too small")
 	}
+
 	testkit.Await(t, "the node is empty", func() bool { return n.metric("gamed_listener_connections") == 0 })
 	if after := n.memory(); after > before+flat {
 		t.Errorf("memory went from %d to %d MiB", before, after)
@@ -93,6 +101,7 @@ func TestNoFilesLeft(t *testing.T) {
 			t.Fatalf("echo: %v %v", r.Status, err)
 		}
 	}
+
 	echo()
 	restore := n.limitFiles(t)
 	var waiting []*peer
@@ -103,24 +112,29 @@ func TestNoFilesLeft(t *testing.T) {
 		}
 		waiting = append(waiting, p)
 	}
+
 	echo()
 	last := waiting[len(waiting)-1]
 	_ = last.SetReadDeadline(time.Now().Add(700 * time.Millisecond))
 	if b, err := last.frame(); err == nil {
 		t.Fatalf("it was served with % x: the limit is not reached", b)
 	}
+
 	echo()
 	restore()
 	began := time.Now()
 	_ = last.SetReadDeadline(time.Now().Add(patience))
+
 	b, err := last.next(protocol.KindWelcome)
 	if err != nil {
 		t.Errorf("no WELCOME: % x %v", b, err)
 	}
+
 	tier.CheckTime(t, "WELCOME when files are free again", time.Since(began), 3*time.Second)
 	if got := n.metric("gamed_listener_accept_errors_total"); got == 0 || got > 1000 {
 		t.Errorf("%v failed accepts: none, or no pause between them", got)
 	}
+
 	echo()
 	n.calm(t)
 }

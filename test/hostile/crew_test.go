@@ -35,6 +35,7 @@ func hire(t testing.TB, n *node, count int, topic string) *crew {
 	w := &crew{t: t, topic: topic, began: time.Now(), got: make([]int, count)}
 	ctx, stop := context.WithTimeout(t.Context(), patience)
 	defer stop()
+
 	for i := range count {
 		expect := uint64(0)
 		name := "honest-" + strconv.Itoa(i)
@@ -49,6 +50,7 @@ func hire(t testing.TB, n *node, count int, topic string) *crew {
 		if err != nil {
 			t.Fatalf("log %s in: %v", name, err)
 		}
+
 		t.Cleanup(func() { _ = c.Close() })
 		if _, err := c.Join(ctx, topic); err != nil {
 			t.Fatalf("%s joins: %v", name, err)
@@ -77,6 +79,7 @@ func (w *crew) pushed(i int, expect *uint64, p client.Push) {
 	if *expect > 0 && p.Offset != *expect {
 		w.fault("push %d instead of %d", p.Offset, *expect)
 	}
+
 	*expect = p.Offset + 1
 	f := p.Payload.Fields()
 	stamp, _, _ := strings.Cut(f.Text("text"), " ")
@@ -84,8 +87,10 @@ func (w *crew) pushed(i int, expect *uint64, p client.Push) {
 	if err != nil {
 		w.fault("text %q", f.Text("text"))
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.got[i]++
 	w.late = append(w.late, time.Since(w.began)-time.Duration(at))
 }
@@ -99,14 +104,17 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 	before := slices.Clone(w.got)
 	w.late = w.late[:0]
 	w.mu.Unlock()
+
 	ctx, stop := context.WithTimeout(w.t.Context(), limit)
 	defer stop()
+
 	said := make([]int, len(w.all))
 	var wg sync.WaitGroup
 	for i, c := range w.all {
 		wg.Go(func() {
 			tick := time.NewTicker(period)
 			defer tick.Stop()
+
 			due := time.Since(w.began)
 			for {
 				select {
@@ -124,17 +132,20 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 			}
 		})
 	}
+
 	for !testkit.Within(50*time.Millisecond, func() bool { return ctx.Err() != nil }) {
 		if over != nil && over() {
 			break
 		}
 	}
+
 	stop()
 	wg.Wait()
 	total := 0
 	for _, n := range said {
 		total += n
 	}
+
 	all := func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -148,8 +159,10 @@ func (w *crew) talk(limit, period time.Duration, size int, over func() bool) tim
 	if !testkit.Within(patience, all) {
 		w.t.Errorf("of %d words said the players got %v (less %v)", total, w.got, before)
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for _, b := range w.bad {
 		w.t.Error(b)
 	}
@@ -182,7 +195,8 @@ func unmovedBy(t *testing.T, slack time.Duration, rounds int, pair func() (quiet
 		var a, b []time.Duration
 		for range rounds {
 			quiet, attacked := pair()
-			a, b = append(a, quiet), append(b, attacked)
+			a = append(a, quiet)
+			b = append(b, attacked)
 			if t.Failed() {
 				return
 			}
@@ -216,6 +230,7 @@ func every(t testing.TB, period time.Duration, f func() bool) (stop func()) {
 			}
 		}
 	}()
+
 	stop = func() { cancel(); <-done }
 	t.Cleanup(stop)
 	return stop

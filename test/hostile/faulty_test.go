@@ -32,7 +32,8 @@ func startFaulty(t testing.TB, args ...string) *node {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), faultyVariable+"=1")
 	n := startAs(t, cmd, append([]string{"--rate-limit", "off"}, args...)...)
-	n.forgiven, n.panics = true, true
+	n.forgiven = true
+	n.panics = true
 	return n
 }
 
@@ -51,6 +52,7 @@ func (f *faulty) Call(c *part.Context, m *part.Message) {
 	case "alarm":
 		c.After("alarm", time.Millisecond)
 	}
+
 	c.Changed()
 	c.Reply(part.NewMap().Int("n", f.n))
 }

@@ -39,6 +39,7 @@ func flood(t *testing.T, n *node, name string) *flooder {
 		_, err := p.Write(b)
 		return err == nil
 	})
+
 	go func() {
 		defer close(f.done)
 		f.read(p)
@@ -56,17 +57,20 @@ func (f *flooder) read(p *peer) {
 			}
 			return
 		}
+
 		if g, ok := protocol.ParseGoaway(b); ok {
 			f.goaway = &g
 			continue
 		}
+
 		r, ok := protocol.ParseReply(b)
 		switch fail, _ := protocol.ParseFailure(r.Payload); {
 		case !ok: // PONG
 		case r.Status == protocol.CodeOK:
 			f.ok++
 		case r.Status == protocol.CodeRateLimited && fail.HasRetry && fail.RetryMS > 0 && fail.RetryMS <= 3000:
-			if f.limited++; f.limited == 1 {
+			f.limited++
+			if f.limited == 1 {
 				f.first = time.Now()
 			}
 		default:
@@ -81,8 +85,10 @@ func TestFlood(t *testing.T) {
 	tier.Require(t, tier.CI)
 	n := start(t)
 	w := hire(t, n, 6, "chat:calm")
+
 	talk := func() time.Duration { return w.talk(1300*time.Millisecond, time.Second/30, 100, nil) }
-	rounds, number := tier.Pick(1, 1, 3), 0
+	rounds := tier.Pick(1, 1, 3)
+	number := 0
 	unmoved(t, rounds, func() (quiet, attacked time.Duration) {
 		quiet = talk()
 		number++
@@ -92,36 +98,43 @@ func TestFlood(t *testing.T) {
 		f.stop()
 		return quiet, attacked
 	})
+
 	if t.Failed() {
 		return
 	}
+
 	f := flood(t, n, "flooder")
 	select {
 	case <-f.done:
 	case <-time.After(2 * patience):
 		t.Fatal("the flooder is not closed")
 	}
+
 	f.stop()
 	if f.err != nil || f.goaway == nil || f.goaway.Code != protocol.CodeRateLimited || f.goaway.RetryMS <= 0 {
 		t.Errorf("it got %+v, %v", f.goaway, f.err)
 	}
+
 	// The ten seconds begin with the first refusal. The client may read the last frame a moment after it was sent.
 	d := f.ended.Sub(f.first)
 	tier.CheckTime(t, "the flooder is closed", d, 10*time.Second+timerResolution)
 	if d < 10*time.Second-time.Second/2 {
 		t.Errorf("closed %v after the first refusal", d)
 	}
+
 	// The limit is 60 frames per second with a burst of twice that. A third of the frames are calls, so at least a sixth of the limit
 	// must be answered.
 	if most := 120 + 60*11; f.ok > most || f.ok < most/6 {
 		t.Errorf("%d calls were answered", f.ok)
 	}
+
 	m := n.metrics()
 	for _, name := range []string{"cast_over_rate", "ping_over_rate"} {
 		if m[`gamed_listener_dropped_total{reason="`+name+`"}`] < 1000 {
 			t.Errorf("too few frames counted as %s", name)
 		}
 	}
+
 	testkit.Await(t, "it alone is closed", func() bool {
 		m = n.metrics()
 		return m[closedBy("rate_limited")] == 1 && m["gamed_listener_connections"] == float64(len(w.all)+number)

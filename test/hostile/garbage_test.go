@@ -80,6 +80,7 @@ func (g *garbage) attack() attack {
 	if !logged {
 		begin = [][]byte{nil, []byte("["), []byte("h")}[dialect]
 	}
+
 	text := dialect > 0
 	switch g.IntN(9) {
 	case 0:
@@ -117,6 +118,7 @@ func (g *garbage) attack() attack {
 	case 7:
 		return g.jsonAttack()
 	}
+
 	return attack{what: "words", bytes: fmt.Appendf(nil, "hello %s\n%s\n", g.who,
 		g.pick("say", "join \x00", "call", "call echo: e {", "call echo: e [1,",
 			`deposit 99999999999999999999`, "answer x", "hello again", "join chat:"+strings.Repeat("y", 3000),
@@ -143,6 +145,7 @@ func (a attack) play(addr string) error {
 		return fmt.Errorf("connect: %w", err)
 	}
 	defer p.Close()
+
 	wrote := make(chan struct{})
 	go func() {
 		defer close(wrote)
@@ -150,6 +153,7 @@ func (a attack) play(addr string) error {
 			_ = p.CloseWrite()
 		}
 	}()
+
 	got, err := io.ReadAll(p.r)
 	_ = p.Close()
 	<-wrote
@@ -157,11 +161,13 @@ func (a attack) play(addr string) error {
 	if errors.As(err, &e) && e.Timeout() {
 		return fmt.Errorf("%s: never closed, got %.200q", a.what, got)
 	}
+
 	if err == nil {
 		if err := whole(got); err != nil {
 			return fmt.Errorf("%s: %w", a.what, err)
 		}
 	}
+
 	if err == nil && a.want != nil && !slices.ContainsFunc(a.want, func(w string) bool { return bytes.Contains(got, []byte(w)) }) {
 		return fmt.Errorf("%s: got %.300q, want %s", a.what, got, a.want)
 	}
@@ -173,12 +179,14 @@ func whole(got []byte) error {
 	if len(got) == 0 {
 		return nil
 	}
+
 	if got[0] != 0 {
 		if got[len(got)-1] != '\n' {
 			return fmt.Errorf("the last line is cut: %.200q", got)
 		}
 		return nil
 	}
+
 	p := &peer{r: bufio.NewReader(bytes.NewReader(got))}
 	for {
 		if _, err := p.frame(); err == io.EOF {
@@ -198,6 +206,7 @@ func TestGarbage(t *testing.T) {
 	if !tier.IsFull() {
 		length = 1500 * time.Millisecond
 	}
+
 	throw := func(length time.Duration, stream uint64) (count int64) {
 		var thrown, failed atomic.Int64
 		var wg sync.WaitGroup
@@ -214,9 +223,11 @@ func TestGarbage(t *testing.T) {
 				}
 			})
 		}
+
 		wg.Wait()
 		return thrown.Load()
 	}
+
 	throw(length/4, 0) // warm up: buffers and pools reach their final size
 	before := n.memory()
 	w := hire(t, n, 3, "chat:calm")
@@ -227,11 +238,13 @@ func TestGarbage(t *testing.T) {
 	}()
 	count := throw(length, 10)
 	<-done
+
 	if after := n.memory(); after > before+flat {
 		t.Errorf("from %d to %d MiB in %d attacks", before, after, count)
 	} else {
 		t.Logf("%d attacks, memory from %d to %d MiB", count, before, after)
 	}
+
 	if tier.IsFull() && count < 200 {
 		t.Errorf("only %d attacks", count)
 	}

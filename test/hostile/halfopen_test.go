@@ -26,20 +26,24 @@ func TestHalfOpenClient(t *testing.T) {
 	if wel.HeartbeatMS != heartbeat.Milliseconds() {
 		t.Errorf("heartbeat_ms %d", wel.HeartbeatMS)
 	}
+
 	r, err := p.call(1, "chat:lobby", "join", nil)
 	if err != nil || r.Status != protocol.CodeOK {
 		t.Fatalf("join: %v %v", r.Status, err)
 	}
+
 	f := part.Payload(r.Payload).Fields()
 	seen := uint64(f.Int("offset"))
 	deaf := dial(t, n.Players) // this client does not even read
 	if _, err := deaf.Write(hello("deaf", "")); err != nil {
 		t.Fatal(err)
 	}
+
 	lines := dial(t, n.Players)
 	if _, err := lines.Write([]byte(`[1,{"v":1,"name":"lines"}]` + "\n")); err != nil {
 		t.Fatal(err)
 	}
+
 	check := func(who string) {
 		d := time.Since(last)
 		tier.CheckTime(t, who+" is closed", d, 2*heartbeat+timerResolution)
@@ -47,32 +51,38 @@ func TestHalfOpenClient(t *testing.T) {
 			t.Errorf("%s: closed after %v", who, d)
 		}
 	}
+
 	if _, err := p.next(protocol.KindPing); err != nil {
 		t.Error(err)
 	}
 	if g, ok, err := p.last(); err != nil || !ok || g.Code != protocol.CodeIdle || g.RetryMS < 0 {
 		t.Errorf("GOAWAY %+v %v %v", g, ok, err)
 	}
+
 	check("binary")
 	var all bytes.Buffer
 	if _, err := all.ReadFrom(lines.r); err != nil || !strings.Contains(all.String(), `[8,{"code":"idle"`) {
 		t.Errorf("JSON got %q %v", all.String(), err)
 	}
+
 	check("JSON")
 	testkit.Await(t, "the three are closed", func() bool { return n.metric(closedBy("idle")) == 3 })
 	check("deaf")
 
 	ctx, stop := context.WithTimeout(t.Context(), patience)
 	defer stop()
+
 	if _, err := w.all[0].Call(ctx, "chat:lobby", "say", part.NewMap().Text("text", "0 still there?")); err != nil {
 		t.Fatal(err)
 	}
+
 	back := dial(t, n.Players)
 	again := protocol.AppendHello(nil, protocol.Hello{V: 1, HasName: true, Name: "gone", Session: wel.Session,
 		Seen: []protocol.Seen{{Topic: "chat:lobby", Offset: seen}}})
 	if _, err := back.Write(again); err != nil {
 		t.Fatal(err)
 	}
+
 	b, err := back.next(protocol.KindWelcome)
 	if err != nil {
 		t.Fatal(err)
@@ -83,13 +93,16 @@ func TestHalfOpenClient(t *testing.T) {
 	if b, err = back.next(protocol.KindPush); err != nil {
 		t.Fatal(err)
 	}
+
 	push, _ := protocol.ParsePush(b)
 	said := part.Payload(push.Payload).Fields()
 	if text := said.Text("text"); push.Offset != seen+1 || text != "0 still there?" {
 		t.Errorf("replayed: %d %q", push.Offset, text)
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for _, b := range w.bad {
 		t.Error(b)
 	}

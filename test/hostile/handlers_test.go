@@ -57,15 +57,18 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 	if got := bad.count(t, 1); got != 1 {
 		t.Fatalf("count %d", got)
 	}
+
 	began := time.Now()
 	bad.must(t, 2, "panic", part.NewMap().Text("secret", "hunter2").Payload(), protocol.CodeInternal)
 	if got := bad.count(t, 3); got != 2 {
 		t.Errorf("count %d after a panic that had counted, too", got)
 	}
+
 	b, err := n.get("/api/v1/deadletters?node=target")
 	if err != nil || bytes.Contains(b, []byte("hunter2")) {
 		t.Fatalf("dead letters: %v %s", err, b)
 	}
+
 	letters := page[admin.DeadLettersPage](t, n, "/api/v1/deadletters")
 	if l := letters.DeadLetters; letters.Total != 1 || len(l) != 1 || l[0].Key != "player/bad" ||
 		l[0].What != "faulty: panic" || l[0].Bytes == 0 ||
@@ -74,7 +77,9 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 	}
 
 	honest, _ := mustLogin(t, n.Players, "honest", "")
-	ref, crowd := uint64(0), 0
+	ref := uint64(0)
+	crowd := 0
+
 	// behind returns the median time of an honest call that is sent right after a call of another player on the same worker.
 	behind := func(event string) time.Duration {
 		var took []time.Duration
@@ -96,9 +101,11 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 		}
 		return percentile(took, 50)
 	}
+
 	var cost time.Duration
 	for range 5 {
-		quiet, beside := behind("count"), behind("panic")
+		quiet := behind("count")
+		beside := behind("panic")
 		t.Logf("behind a call %v, behind a panic %v", quiet, beside)
 		cost = beside - quiet
 		if cost < time.Millisecond || !tier.IsFull() {
@@ -122,12 +129,14 @@ func TestPanicLoop(t *testing.T) {
 			ref++
 			bad.must(t, ref, "panic", nil, protocol.CodeInternal)
 		}
+
 		ref++
 		r := bad.must(t, ref, "panic", nil, protocol.CodeUnavailable)
 		f, ok := protocol.ParseFailure(r.Payload)
 		if !ok || !f.HasRetry {
 			t.Fatalf("in quarantine: %s", r.Payload)
 		}
+
 		banned = append(banned, f.RetryMS)
 		s := page[admin.Supervision](t, n, "/api/v1/supervision")
 		if len(s.Nodes) != 1 || len(s.Nodes[0].Quarantined) != 1 || s.Nodes[0].Quarantined[0].Key != "player/bad" ||
@@ -136,6 +145,7 @@ func TestPanicLoop(t *testing.T) {
 		}
 		time.Sleep(time.Duration(f.RetryMS) * time.Millisecond) // as long as the answer says
 	}
+
 	isTooShort := banned[0] < 500 || banned[1] < 1500 // what is left when the answer is made; a busy machine leaves less
 	if banned[0] > 1000 || banned[1] > 2000 || isTooShort && tier.IsFull() {
 		t.Errorf("quarantined for %v ms, want nearly 1000 and 2000", banned)
@@ -147,15 +157,18 @@ func TestPanicLoop(t *testing.T) {
 	alarmed, _ := mustLogin(t, n.Players, "alarmed", "")
 	alarmed.must(t, 1, "alarm", nil, protocol.CodeOK)
 	testkit.Await(t, "the alarm is in quarantine", func() bool { return n.metric("gamed_actor_quarantines_total") >= 3 })
-	before, letters := n.cpu(t), n.metric("gamed_actor_dead_letters_total")
+	before := n.cpu(t)
+	letters := n.metric("gamed_actor_dead_letters_total")
 	const look = 3 * time.Second
 	time.Sleep(look) // the processor time of this period is measured
+
 	if used := n.cpu(t) - before; used > look/5 {
 		t.Errorf("a timer that always fails takes %v of the processor in %v", used, look)
 	}
 	if more := n.metric("gamed_actor_dead_letters_total") - letters; more > 10 {
 		t.Errorf("%v dead letters of one timer in %v", more, look)
 	}
+
 	honest, _ := mustLogin(t, n.Players, "honest", "")
 	if got := honest.count(t, 1); got != 1 {
 		t.Errorf("honest counts %d", got)
@@ -169,6 +182,7 @@ func (n *node) cpu(t testing.TB) time.Duration {
 	if err != nil {
 		t.Skipf("the processor time of another process cannot be read here: %v", err)
 	}
+
 	_, after, _ := strings.Cut(string(b), ") ")
 	f := strings.Fields(after)
 	ticks := 0
@@ -203,6 +217,7 @@ func TestBlockedHandler(t *testing.T) {
 	n := startFaulty(t, "--workers", "2")
 	blocks, _ := mustLogin(t, n.Players, onWorker(0, "blocks-"), "")
 	same, _ := mustLogin(t, n.Players, onWorker(0, "same-"), "")
+
 	other, _ := mustLogin(t, n.Players, onWorker(1, "other-"), "")
 	ref := uint64(0)
 	window := func() time.Duration {
@@ -217,11 +232,13 @@ func TestBlockedHandler(t *testing.T) {
 		}
 		return percentile(took, 99)
 	}
+
 	quiet := window()
 	began := time.Now()
 	if _, err := blocks.Write(protocol.AppendCall(nil, 1, "faulty:", "block", part.NewMap().Int("ms", 13_000).Payload())); err != nil {
 		t.Fatal(err)
 	}
+
 	testkit.Await(t, "the log tells of it", func() bool {
 		l := n.Log()
 		return strings.Contains(l, "a handler is slow") && strings.Contains(l, "blockHere")
@@ -233,6 +250,7 @@ func TestBlockedHandler(t *testing.T) {
 	t.Logf("busy at first after %v, then within %v", at.Sub(began), time.Since(at))
 	beside := window()
 	tier.CheckTime(t, "the other worker's p99", beside, 2*quiet+moved)
+
 	s := page[admin.Supervision](t, n, "/api/v1/supervision")
 	if w := s.Nodes[0].Workers; len(w) != 2 || w[0].State != "stuck" || !strings.HasPrefix(w[0].Key, "player/blocks-") ||
 		w[0].RunningMS < 1000 || w[1].State != "fine" {
@@ -241,6 +259,7 @@ func TestBlockedHandler(t *testing.T) {
 	if _, err := n.get("/readyz"); err != nil {
 		t.Errorf("not ready after %v: %v", time.Since(began), err)
 	}
+
 	testkit.Await(t, "the node is not ready", func() bool {
 		r, _ := n.Client("").Ready(t.Context())
 		return !r.Ready && strings.Contains(strings.Join(r.Reasons, " "), "worker 0 has been blocked by player/blocks-")
@@ -249,11 +268,13 @@ func TestBlockedHandler(t *testing.T) {
 	if d := time.Since(began); d < 10*time.Second {
 		t.Errorf("not ready after %v", d)
 	}
+
 	if b, err := blocks.next(protocol.KindReply); err != nil {
 		t.Error(err)
 	} else if r, _ := protocol.ParseReply(b); r.Ref != 1 || r.Status != protocol.CodeUnavailable {
 		t.Errorf("its own caller is told %+v", r)
 	}
+
 	testkit.Await(t, "the node is ready again", func() bool { _, err := n.get("/readyz"); return err == nil })
 	if d := time.Since(began); d < 13*time.Second {
 		t.Errorf("ready again after %v", d)
@@ -261,6 +282,7 @@ func TestBlockedHandler(t *testing.T) {
 	if got := same.count(t, 3); got != 1 {
 		t.Errorf("what was refused counts: %d", got)
 	}
+
 	// The same call, sent again, gets the answer of the first execution.
 	f := part.Payload(blocks.must(t, 1, "block", part.NewMap().Int("ms", 13_000).Payload(), protocol.CodeOK).Payload).Fields()
 	if got := f.Int("n"); got != 1 {

@@ -57,7 +57,9 @@ func (d *deaf) again() (values, ticks int, err error) {
 		part.NewMap().Text("text", "0 I am back").Payload())); err != nil {
 		return 0, 0, err
 	}
-	at, newest := d.offset, map[string]int64{}
+
+	at := d.offset
+	newest := map[string]int64{}
 	mine := int64(-1)
 	for mine < 0 || newest["here"] < mine || newest["there"] < mine {
 		b, err := d.frame()
@@ -71,19 +73,23 @@ func (d *deaf) again() (values, ticks int, err error) {
 		if g, ok := protocol.ParseGoaway(b); ok {
 			return 0, 0, fmt.Errorf("after push %d: %+v", at, g)
 		}
+
 		p, ok := protocol.ParsePush(b)
 		if !ok {
 			continue
 		}
+
 		f := part.Payload(p.Payload).Fields()
 		switch string(p.Event) {
 		case "said":
-			if at++; p.Offset != at {
+			at++
+			if p.Offset != at {
 				return 0, 0, fmt.Errorf("push %d of the stream instead of %d", p.Offset, at)
 			}
 		case "at":
 			values++
-			key, n := f.Text("key"), f.Int("n")
+			key := f.Text("key")
+			n := f.Int("n")
 			if n <= newest[key] {
 				return 0, 0, fmt.Errorf("%s %d after %d", key, n, newest[key])
 			}
@@ -104,14 +110,18 @@ func (d *deaf) again() (values, ticks int, err error) {
 func TestDeafMembersGetTheLatest(t *testing.T) {
 	testkit.Gamed(t) // built now: during the check, the build could outlast the time for which the server waits for deaf members
 	n := startFaulty(t)
-	n.panics, n.forgiven = false, false
+	n.panics = false
+	n.forgiven = false
 	w := hire(t, n, 8, "pulse:busy")
+
 	const period, crowd = time.Second / 30, 16
 	rounds := 3
 	if !tier.IsFull() {
 		rounds = 1
 	}
-	round, grown := 0, 0
+
+	round := 0
+	grown := 0
 	unmoved(t, rounds, func() (quiet, attacked time.Duration) {
 		quiet = w.talk(time.Second, period, 1, func() bool { n.metrics(); return false }) // the attacked window does this, too
 		round++
@@ -125,7 +135,9 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 			f := part.Payload(r.Payload).Fields()
 			all = append(all, &deaf{p, uint64(f.Int("offset"))})
 		}
-		before, memory := n.metrics(), n.resident()
+
+		before := n.metrics()
+		memory := n.resident()
 		more := func(m map[string]float64, reason string) float64 { return m[dropped(reason)] - before[dropped(reason)] }
 		checked := ""
 		attacked = w.talk(patience, period, 1, func() bool {
@@ -137,9 +149,11 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 			checked = n.check()
 			return true
 		})
+
 		if checked == "" || !names(checked, "outbox_bytes", fmt.Sprintf("deaf-%d-", round)) {
 			t.Fatalf("not so deaf; gamed check says:\n%s", checked)
 		}
+
 		var values, ticks atomic.Int64
 		var g errgroup.Group
 		for _, d := range all {
@@ -150,9 +164,11 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 				return err
 			})
 		}
+
 		if err := g.Wait(); err != nil {
 			t.Fatal(err)
 		}
+
 		m := n.metrics()
 		t.Logf("round %d: %d values and %d ticks came, %v were conflated, %v dropped", round, values.Load(),
 			ticks.Load(), more(m, "conflated"), more(m, "droppable"))
@@ -163,9 +179,11 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 			_, _ = d.Write(protocol.AppendBye(nil))
 			_ = d.Close()
 		}
+
 		testkit.Await(t, "the deaf are gone", func() bool { return n.metric("gamed_listener_connections") == 8 })
 		return quiet, attacked
 	})
+
 	t.Logf("at most %d KiB for each of them", grown>>10/crowd)
 	if grown > crowd<<20 {
 		t.Errorf("%d bytes for %d of them", grown, crowd)

@@ -25,6 +25,7 @@ func (n *node) limitFiles(t *testing.T) (restore func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var old syscall.Rlimit
 	set := func(l, old *syscall.Rlimit) {
 		_, _, errno := syscall.RawSyscall6(syscall.SYS_PRLIMIT64, uintptr(n.Pid()), syscall.RLIMIT_NOFILE,
@@ -33,9 +34,11 @@ func (n *node) limitFiles(t *testing.T) (restore func()) {
 			t.Fatalf("prlimit: %v", errno)
 		}
 	}
+
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &old); err != nil {
 		t.Fatal(err)
 	}
+
 	now := syscall.Rlimit{Cur: uint64(len(open)), Max: old.Max}
 	set(&now, &old)
 	return func() { set(&old, nil) }

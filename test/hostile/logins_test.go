@@ -99,6 +99,7 @@ func visit(n *node, name string) error {
 		return fmt.Errorf("connect: %w", err)
 	}
 	defer p.Close()
+
 	if _, err := p.login(name, ""); err != nil {
 		return fmt.Errorf("log in: %w", err)
 	}
@@ -108,6 +109,7 @@ func visit(n *node, name string) error {
 	if _, err := p.Write(protocol.AppendBye(nil)); err != nil {
 		return fmt.Errorf("say BYE: %w", err)
 	}
+
 	_, _, err = p.last()
 	return err
 }

@@ -21,11 +21,13 @@ func (n *node) resident() int {
 	if err != nil {
 		n.t.Skipf("the memory of another process cannot be read here: %v", err)
 	}
+
 	_, after, _ := bytes.Cut(b, []byte("VmRSS:"))
 	f := bytes.Fields(after)
 	if len(f) == 0 {
 		n.t.Fatal("VmRSS is not in /proc/PID/status")
 	}
+
 	kb, err := strconv.Atoi(string(f[0]))
 	if err != nil {
 		n.t.Fatal(err)
@@ -86,12 +88,14 @@ func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) (bytesEa
 	if inTLS || kept > 0 {
 		count = 1000
 	}
+
 	var conns []net.Conn
 	defer func() {
 		for _, c := range conns {
 			_ = c.Close()
 		}
 	}()
+
 	open := func(count int) {
 		for range count {
 			c, err := net.Dial("tcp", n.Players)
@@ -109,19 +113,24 @@ func (n *node) growth(t *testing.T, first []byte, inTLS bool, kept int) (bytesEa
 			}
 		}
 	}
+
 	open(200) // warm up: some memory is needed only once
 	for _, c := range conns {
 		_ = c.Close()
 	}
+
 	testkit.Await(t, "the first are gone", func() bool { return n.metric("gamed_listener_connections") == 0 })
-	begun, before := time.Now(), n.resident()
+	begun := time.Now()
+	before := n.resident()
 	open(count)
+
 	if kept > 0 {
 		testkit.Await(t, "the oldest made room", func() bool {
 			return time.Since(begun) > 5*time.Second || n.metric(closedBy("crowded")) >= float64(count-kept)
 		})
 		count = kept
 	}
+
 	testkit.Await(t, "all are there", func() bool {
 		return time.Since(begun) > 5*time.Second || n.metric("gamed_listener_connections_before_hello") >= float64(count)*0.9
 	})

@@ -50,6 +50,7 @@ func TestMeshGarbage(t *testing.T) {
 	n := start(t)
 	before := n.memory()
 	g := &garbage{Rand: random(t, 0), who: "nobody"}
+
 	var firsts [][]byte
 	for _, bomb := range bombs() {
 		firsts = append(firsts, meshFrame(bomb), meshFrame([]byte{meshHello}, bomb), meshFrame([]byte{meshPing}, bomb))
@@ -57,6 +58,7 @@ func TestMeshGarbage(t *testing.T) {
 	for range 100 {
 		firsts = append(firsts, g.noise(1+g.IntN(8000)), meshFrame([]byte{byte(g.IntN(16))}, g.noise(g.IntN(3000))))
 	}
+
 	firsts = append(firsts, []byte{0, 0, 0, 0}, []byte{0xff, 0xff, 0xff, 0xff}, []byte("GET / HTTP/1.1\r\n\r\n"))
 	for _, addr := range []string{n.Mesh, n.Gossip} {
 		for i, first := range firsts {
@@ -72,16 +74,19 @@ func TestMeshGarbage(t *testing.T) {
 			_ = c.Close()
 		}
 	}
+
 	udp, err := net.Dial("udp", n.Gossip)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer udp.Close()
+
 	for range 5000 {
 		if _, err := udp.Write(g.noise(1 + g.IntN(1200))); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	// Send half a hello on more connections than may greet at the same time. The node must close them and still accept the next one.
 	var half []net.Conn
 	for range 200 {
@@ -93,6 +98,7 @@ func TestMeshGarbage(t *testing.T) {
 		_, _ = c.Write([]byte{0, 0, 1, 0, meshHello}) // the node has closed those above the limit already
 		half = append(half, c)
 	}
+
 	for _, c := range half {
 		mustEnd(t, c, patience, "half a hello")
 	}
@@ -102,6 +108,7 @@ func TestMeshGarbage(t *testing.T) {
 	if after := n.memory(); after > before+flat {
 		t.Errorf("memory went from %d to %d MiB", before, after)
 	}
+
 	intrude(t, n, "late")
 	n.calm(t)
 }
@@ -117,21 +124,25 @@ func intrude(t *testing.T, n *node, name string) (lanes [2]net.Conn) {
 	if err == nil {
 		err = json.Unmarshal(b, &members)
 	}
+
 	to := envelope.NodeID{Name: n.Node}
 	for _, m := range members {
 		if err == nil && m.Node == n.Node {
 			to.Boot, err = strconv.ParseUint(m.Boot, 16, 64)
 		}
 	}
+
 	if err != nil || to.Boot == 0 {
 		t.Fatalf("members %s: %v", b, err)
 	}
+
 	if !testkit.Within(patience, func() bool {
 		lanes, err = link(n.Mesh, to, envelope.NodeID{Name: name, Boot: lives.Add(1)})
 		return err == nil
 	}) {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		for _, c := range lanes {
 			_ = c.Close()
@@ -174,11 +185,13 @@ func greet(addr string, hello []byte) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	_ = c.SetDeadline(time.Now().Add(patience))
 	var head [4]byte
 	if _, err = c.Write(hello); err == nil {
 		_, err = io.ReadFull(c, head[:])
 	}
+
 	body := make([]byte, min(binary.BigEndian.Uint32(head[:]), 4096))
 	if err == nil {
 		_, err = io.ReadFull(c, body)
@@ -202,6 +215,7 @@ func TestMeshIntruder(t *testing.T) {
 	n := start(t)
 	w := hire(t, n, 2, "chat:calm")
 	before := n.memory()
+
 	for name, bomb := range bombs() {
 		for lane := range 2 {
 			lanes := intrude(t, n, "intruder")
@@ -212,11 +226,13 @@ func TestMeshIntruder(t *testing.T) {
 			mustEnd(t, lanes[1-lane], patience, name+", the other lane")
 		}
 	}
+
 	g := &garbage{Rand: random(t, 0), who: "nobody"}
 	payloads := append([][]byte{nil, g.noise(100), g.noise(5000)}, meshFrame([]byte{0x90}))
 	for _, b := range bombs() {
 		payloads = append(payloads, b, meshFrame(b))
 	}
+
 	keys := []string{"player/nobody", "player/new", "chat/other", "chat:other", "chat/lobby", "trivia/x",
 		"", "/", "player/", "\xff\x00", string(g.noise(300))}
 	texts := []string{"", "chat:other", "join", "say", "owner", "table", "hello", string(g.noise(40))}
@@ -225,6 +241,7 @@ func TestMeshIntruder(t *testing.T) {
 		if kind == envelope.Table || kind.String() == fmt.Sprintf("kind(%d)", uint8(kind)) {
 			continue // not sent: nodes trust each other's tables, because only authenticated nodes can link
 		}
+
 		kinds++
 		lanes := intrude(t, n, "intruder")
 		var all []byte
@@ -239,12 +256,14 @@ func TestMeshIntruder(t *testing.T) {
 				all = append(all, meshFrame(e.Append(nil))...)
 			}
 		}
+
 		go func() { // read the answers, because they may not fit into the buffers
 			_, _ = io.Copy(io.Discard, lanes[mesh.Data])
 		}()
 		if _, err := lanes[mesh.Data].Write(all); err != nil {
 			t.Logf("envelopes of kind %v: the link was closed: %v", kind, err)
 		}
+
 		n.mustLive()
 		if err := visit(n, fmt.Sprintf("after-%d", kind)); err != nil {
 			t.Fatalf("after envelopes of kind %v: %v", kind, err)
@@ -253,12 +272,14 @@ func TestMeshIntruder(t *testing.T) {
 			_ = c.Close()
 		}
 	}
+
 	if kinds < 15 {
 		t.Errorf("only %d kinds of envelopes are known", kinds)
 	}
 	if after := n.memory(); after > before+2*flat { // the intruder's messages may fill mailboxes
 		t.Errorf("memory went from %d to %d MiB", before, after)
 	}
+
 	for _, c := range w.all {
 		if !c.Connected() {
 			t.Errorf("%s is not connected any more", c.Player())

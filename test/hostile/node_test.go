@@ -101,6 +101,7 @@ func (n *node) metrics() map[string]float64 {
 		n.t.Error("/metrics does not answer")
 		return nil
 	}
+
 	m := map[string]float64{}
 	for l := range strings.Lines(string(b)) {
 		if i := strings.LastIndexByte(l, ' '); i > 0 && l[0] != '#' {
@@ -129,11 +130,13 @@ func (n *node) memory() int {
 	if err != nil {
 		n.t.Skipf("the memory of another process cannot be read here: %v", err)
 	}
+
 	_, after, _ := bytes.Cut(b, []byte("VmHWM:"))
 	f := bytes.Fields(after)
 	if len(f) == 0 {
 		n.t.Fatal("VmHWM is not in /proc/PID/status")
 	}
+
 	kb, err := strconv.Atoi(string(f[0]))
 	if err != nil {
 		n.t.Fatal(err)

@@ -52,10 +52,12 @@ func (p *peer) frame() ([]byte, error) {
 	if _, err := io.ReadFull(p.r, h[:]); err != nil {
 		return nil, err
 	}
+
 	n := binary.BigEndian.Uint32(h[:])
 	if n == 0 || n > protocol.MaxFrameOut {
 		return nil, fmt.Errorf("the server sent a frame of length %d", n)
 	}
+
 	b := make([]byte, n)
 	if _, err := io.ReadFull(p.r, b); err != nil {
 		return nil, fmt.Errorf("the server's frame is cut: %w", err)
@@ -93,10 +95,12 @@ func (p *peer) login(name, session string) (protocol.Welcome, error) {
 	if _, err := p.Write(hello(name, session)); err != nil {
 		return protocol.Welcome{}, err
 	}
+
 	b, err := p.next(protocol.KindWelcome)
 	if err != nil {
 		return protocol.Welcome{}, err
 	}
+
 	w, ok := protocol.ParseWelcome(b)
 	if !ok {
 		return w, fmt.Errorf("WELCOME % x", b)
@@ -109,6 +113,7 @@ func (p *peer) call(ref uint64, topic, event string, payload []byte) (protocol.R
 	if _, err := p.Write(protocol.AppendCall(nil, ref, topic, event, payload)); err != nil {
 		return protocol.Reply{}, err
 	}
+
 	for {
 		b, err := p.next(protocol.KindReply)
 		if err != nil {

@@ -35,14 +35,17 @@ func newProbe(t testing.TB, n *node, name string) *probe {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if ctl := raw.Control(func(fd uintptr) {
 		err = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_TIMESTAMPNS, 1)
 	}); ctl != nil || err != nil {
 		t.Skipf("the kernel does not time what it receives: %v", err)
 	}
+
 	if p.r.Buffered() > 0 {
 		t.Fatal("more than WELCOME came")
 	}
+
 	me := &probe{peer: p, raw: raw}
 	// the kernel needs a moment to begin
 	if !testkit.Within(patience, func() bool { _, err = me.echo(); return !errors.Is(err, errNoTime) }) || err != nil {
@@ -59,9 +62,11 @@ func (p *probe) echo() (time.Duration, error) {
 	_ = p.SetDeadline(time.Now().Add(patience))
 	call := protocol.AppendCall(nil, p.ref, "echo:", "e", nil)
 	began := time.Now()
+
 	if _, err := p.Write(call); err != nil {
 		return 0, err
 	}
+
 	for have := 0; ; {
 		var n, oobn int
 		var err error
@@ -77,9 +82,12 @@ func (p *probe) echo() (time.Duration, error) {
 		case n == 0:
 			return 0, io.EOF
 		}
-		if have += n; have < protocol.LengthSize {
+
+		have += n
+		if have < protocol.LengthSize {
 			continue
 		}
+
 		want := protocol.LengthSize + int(binary.BigEndian.Uint32(p.buf[:]))
 		if have < want && want <= len(p.buf) {
 			continue
@@ -88,6 +96,7 @@ func (p *probe) echo() (time.Duration, error) {
 			r.Ref != p.ref || r.Status != protocol.CodeOK {
 			return 0, fmt.Errorf("answer % x", p.buf[:have])
 		}
+
 		at, err := stamp(p.oob[:oobn])
 		return at.Sub(began.Round(0)), err // compare wall-clock times, because the kernel reports those
 	}
@@ -112,6 +121,7 @@ func stamp(oob []byte) (time.Time, error) {
 func first(f func()) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	schedule := func(policy, priority int32) error {
 		_, _, errno := syscall.RawSyscall(syscall.SYS_SCHED_SETSCHEDULER, 0, uintptr(policy), uintptr(unsafe.Pointer(&priority)))
 		if errno != 0 {
@@ -119,6 +129,7 @@ func first(f func()) error {
 		}
 		return nil
 	}
+
 	const other, rr = 0, 2
 	err := schedule(rr, 1)
 	f()

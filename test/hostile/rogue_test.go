@@ -21,7 +21,8 @@ import (
 func TestRogueNodes(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
-	v, foreign := newVault(t, "a", "b", "r1"), newVault(t, "r2", "r3")
+	v := newVault(t, "a", "b", "r1")
+	foreign := newVault(t, "r2", "r3")
 	a := start(t, v.cluster("a")...)
 	b := start(t, append(v.cluster("b"), "--join", a.Gossip)...)
 	pair := []*node{a, b}
@@ -42,6 +43,7 @@ func TestRogueNodes(t *testing.T) {
 			}
 		}
 	}
+
 	for _, rogue := range []struct {
 		what    string
 		args    []string
@@ -61,6 +63,7 @@ func TestRogueNodes(t *testing.T) {
 		testkit.Await(t, rogue.what+" is counted", func() bool { return a.metric(rogue.counted)+b.metric(rogue.counted) > before })
 		out()
 	}
+
 	looks := 5
 	if tier.IsFull() {
 		looks = 50
@@ -69,11 +72,13 @@ func TestRogueNodes(t *testing.T) {
 		out()
 		time.Sleep(100 * time.Millisecond)
 	}
+
 	for i, r := range rogues {
 		if r.owns("a") || r.owns("b") {
 			t.Errorf("rogue %d has a table with honest nodes", i)
 		}
 	}
+
 	if got := a.metric("gamed_mesh_links_opened_total"); got != links {
 		t.Errorf("%v links were opened", got-links)
 	}
@@ -90,12 +95,14 @@ func (n *node) owns(name string) bool {
 			Copies, Filling []string
 		}
 	}
+
 	if err == nil {
 		err = json.Unmarshal(b, &table)
 	}
 	if err != nil || len(table.Partitions) == 0 {
 		n.t.Fatalf("table: %v", err)
 	}
+
 	for _, p := range table.Partitions {
 		if p.Owner == name || slices.Contains(p.Copies, name) || slices.Contains(p.Filling, name) {
 			return true

@@ -24,10 +24,12 @@ func (v *vault) enter(p *peer, token, session string) (w protocol.Welcome, g pro
 	if _, err := p.Write(helloWith(token, session)); err != nil {
 		v.t.Fatal(err)
 	}
+
 	b, err := p.frame()
 	if err != nil {
 		v.t.Fatalf("answer to HELLO: %v", err)
 	}
+
 	w, _ = protocol.ParseWelcome(b)
 	g, _ = protocol.ParseGoaway(b)
 	return w, g
@@ -37,7 +39,8 @@ func (v *vault) enter(p *peer, token, session string) (w protocol.Welcome, g pro
 // and the role of a player must be those in the token.
 func TestTokensAtTheDoor(t *testing.T) {
 	t.Parallel()
-	v, foreign := newVault(t, "a"), newVault(t, "a")
+	v := newVault(t, "a")
+	foreign := newVault(t, "a")
 	n := start(t, v.players()...)
 	for name, tc := range map[string]struct {
 		hello []byte
@@ -59,15 +62,18 @@ func TestTokensAtTheDoor(t *testing.T) {
 			}
 		}
 	}
+
 	p := v.dialTLS(n.Players)
 	host := v.token("ann", "--role", "host")
 	if w, g := v.enter(p, host, ""); w.Player != "ann" {
 		t.Fatalf("a good token: %+v %+v", w, g)
 	}
+
 	guest := v.dialTLS(n.Players)
 	if w, g := v.enter(guest, v.token("bob"), ""); w.Player != "bob" {
 		t.Fatalf("a good token: %+v %+v", w, g)
 	}
+
 	question := part.NewMap().Text("text", "?").Raw("choices", part.PayloadOf([]string{"a", "b"})).
 		Int("answer", 0).Raw("seconds", part.PayloadOf(1)).Payload()
 	show := part.NewMap().Raw("questions", append(protocol.AppendArray(nil, 1), question...)).Int("prize", 1).Payload()
@@ -77,6 +83,7 @@ func TestTokensAtTheDoor(t *testing.T) {
 	if r, err := p.call(1, "trivia:x", "open", show); err != nil || r.Status != protocol.CodeOK {
 		t.Errorf("the host opens a show: %+v %v", r, err)
 	}
+
 	words := dial(t, n.Players)
 	if _, err := words.Write([]byte("hello " + host + "\nbye\n")); err != nil {
 		t.Fatal(err)
@@ -107,10 +114,12 @@ func TestStolenSession(t *testing.T) {
 	v := newVault(t, "a")
 	n := start(t, v.players()...)
 	ann := v.dialTLS(n.Players)
+
 	w, _ := v.enter(ann, v.token("ann"), "")
 	if len(w.Session) < 22 { // 128 bits need at least 22 characters of base64
 		t.Fatalf("session %q is short", w.Session)
 	}
+
 	thief, g := v.enter(v.dialTLS(n.Players), v.token("eve"), w.Session)
 	if thief.Player != "eve" || thief.Resumed || thief.Session == w.Session {
 		t.Errorf("with ann's session: %+v %+v", thief, g)
@@ -133,6 +142,7 @@ func TestKeysChangeWhileServing(t *testing.T) {
 	tier.Require(t, tier.Full)
 	t.Parallel()
 	v := newVault(t, "a")
+
 	n := start(t, v.players()...)
 	reads := func(what, result string) float64 {
 		return n.metric(`gamed_node_secret_reads_total{result="` + result + `",what="` + what + `"}`)
@@ -145,6 +155,7 @@ func TestKeysChangeWhileServing(t *testing.T) {
 		}
 		testkit.Await(t, what+" "+result, func() bool { return reads(what, result) > before })
 	}
+
 	in := v.dialTLS(n.Players)
 	old := v.token("ann")
 	v.enter(in, v.token("inside"), "")
@@ -157,6 +168,7 @@ func TestKeysChangeWhileServing(t *testing.T) {
 			t.Errorf("between: %+v", g)
 		}
 	}
+
 	v.gamed("token", "--drop-key", "first", "--auth-key-file", v.file("sign.json"), "--public", v.file("check.json"))
 	hup("auth_keys", "good")
 	if _, g := v.enter(dial(t, n.Players), old, ""); g.Code != protocol.CodeBadToken {
@@ -168,6 +180,7 @@ func TestKeysChangeWhileServing(t *testing.T) {
 	if err := os.WriteFile(v.file("check.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	hup("auth_keys", "bad")
 	if w, g := v.enter(dial(t, n.Players), fresh, ""); w.Player != "bob" {
 		t.Errorf("after a broken file: %+v", g)
@@ -181,12 +194,14 @@ func TestKeysChangeWhileServing(t *testing.T) {
 		defer c.Close()
 		return c.ConnectionState().PeerCertificates[0].SerialNumber.String()
 	}
+
 	first := serial()
 	v.gamed("certs", "server", v.dir, "players", "127.0.0.1")
 	testkit.Await(t, "the new certificate, without a word", func() bool { return serial() != first })
 	if err := os.WriteFile(v.file("players.pem"), []byte("none"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	testkit.Await(t, "a broken certificate is seen", func() bool { return reads("players_certificate", "bad") > 0 })
 	serial()
 
@@ -198,6 +213,7 @@ func TestKeysChangeWhileServing(t *testing.T) {
 	if got := kick("x"); got != 401 {
 		t.Errorf("nobody: %d", got)
 	}
+
 	vera := strings.TrimSpace(v.gamed("certs", "admin-token", v.file("admin.tokens"), "--role", "viewer", "--name", "vera"))
 	hup("admin_tokens", "good")
 	if got := kick(vera); got != 403 {
@@ -206,6 +222,7 @@ func TestKeysChangeWhileServing(t *testing.T) {
 	if r, err := in.call(1, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK {
 		t.Errorf("who was in is out: %v %v", r.Status, err)
 	}
+
 	testkit.Await(t, "the audit log tells who changed something", func() bool {
 		text := n.Log()
 		return strings.Contains(text, "by=otto role=operator") && strings.Contains(text, "by=vera role=viewer")
@@ -223,6 +240,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 	testkit.Await(t, "a cluster of two", func() bool {
 		return a.metric("gamed_cluster_table_nodes") == 2 && b.metric("gamed_cluster_table_nodes") == 2
 	})
+
 	secrets := map[string]string{"operator's token": strings.TrimSpace(v.read("operator.token"))}
 	for _, name := range []string{"sign.json", "check.json"} {
 		var set struct{ Keys []map[string]string }
@@ -235,16 +253,20 @@ func TestSecretsAreNeverShown(t *testing.T) {
 			}
 		}
 	}
+
 	for _, name := range []string{"gossip.key", "a.key", "b.key", "players.key"} {
 		for l := range strings.Lines(v.read(name)) {
-			if l = strings.TrimSpace(l); l != "" && l[0] != '#' && l[0] != '-' {
+			l = strings.TrimSpace(l)
+			if l != "" && l[0] != '#' && l[0] != '-' {
 				secrets[name] = l
 			}
 		}
 	}
+
 	token := v.token("ann")
 	secrets["token"] = token
 	secrets["token's signature"] = token[strings.LastIndexByte(token, '.')+1:]
+
 	for _, n := range []*node{a, b} {
 		p := v.dialTLS(n.Players)
 		w, g := v.enter(p, token, "")
@@ -261,6 +283,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 		_ = n.Signal(syscall.SIGHUP)
 		testkit.Await(t, "the files are read again", func() bool { return strings.Contains(n.Log(), "settings read again") })
 	}
+
 	said := map[string]string{}
 	for _, n := range []*node{a, b} {
 		for _, path := range []string{"/metrics", "/api/v1/members", "/api/v1/players", "/api/v1/players/ann",
@@ -278,6 +301,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 		}
 		said[n.Node+" command line"] = string(bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '}))
 	}
+
 	b.mayEnd = true // SIGQUIT ends the process and prints the stacks of all goroutines
 	_ = b.Signal(syscall.SIGQUIT)
 	select {
@@ -285,14 +309,18 @@ func TestSecretsAreNeverShown(t *testing.T) {
 	case <-time.After(patience):
 		t.Fatal("no dump")
 	}
-	if said["dump of b"] = b.Log(); !strings.Contains(said["dump of b"], "goroutine ") {
+
+	said["dump of b"] = b.Log()
+	if !strings.Contains(said["dump of b"], "goroutine ") {
 		t.Error("the dump has no stacks")
 	}
+
 	said["gamed config"] = v.gamed(append(append([]string{"config"}, v.cluster("a")...), v.players()...)...)
 	said["gamed config -o json"] = v.gamed(append(append([]string{"config", "-o", "json"}, v.cluster("a")...), v.players()...)...)
 	if len(secrets) < 9 || len(said["a log"]) < 1000 || len(said["b log"]) < 1000 {
 		t.Fatalf("%d secrets, logs of %d and %d bytes are no search", len(secrets), len(said["a log"]), len(said["b log"]))
 	}
+
 	for where, text := range said {
 		for what, secret := range secrets {
 			if len(secret) < 10 {
@@ -320,6 +348,7 @@ func TestEverythingOn(t *testing.T) {
 		return a.metric("gamed_cluster_table_nodes") == 2 && b.metric("gamed_cluster_table_nodes") == 2
 	}
 	testkit.Await(t, "a cluster of two", two)
+
 	session := ""
 	for i, n := range []*node{a, b, a, b} {
 		p := v.dialTLS(n.Players)
@@ -333,6 +362,7 @@ func TestEverythingOn(t *testing.T) {
 			t.Fatalf("deposit %d: %v % x %v", i, r.Status, r.Payload, err)
 		}
 	}
+
 	for _, step := range []string{"--add", "--use", "--drop"} {
 		v.gamed("certs", "gossip-key", v.file("gossip.key"), step)
 		for _, n := range []*node{a, b} {
@@ -342,12 +372,14 @@ func TestEverythingOn(t *testing.T) {
 			testkit.Await(t, "the keys are read", func() bool { return n.metric(read) > before })
 		}
 	}
+
 	for range 30 {
 		if !two() {
 			t.Fatal("a node was lost while the key changed")
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
+
 	c := start(t, "--node", "c", "--gossip-key-file", v.file("gossip.key"), "--join", a.Gossip, "--expect", "1") // it may serve alone
 	if c.metric("gamed_cluster_table_nodes") != 1 || !two() {
 		t.Error("a node without a certificate came in")
@@ -366,12 +398,14 @@ func TestDrainedNodeTellsWhereToGo(t *testing.T) {
 	})
 	a.forgiven = true // at the end the test kills b first, with everything that a gave to it
 	in, w := mustLogin(t, a.Players, "ann", "")
+
 	if status := a.post(t, "/api/v1/nodes/a/drain", ""); status != 200 {
 		t.Fatalf("drain: %d", status)
 	}
 	if g, ok, err := in.last(); err != nil || !ok || g.Code != protocol.CodeDraining {
 		t.Fatalf("who was in: %+v %v", g, err)
 	}
+
 	for range 3 {
 		p := dial(t, a.Players)
 		if _, err := p.Write(hello("ann", w.Session)); err != nil {
@@ -381,6 +415,7 @@ func TestDrainedNodeTellsWhereToGo(t *testing.T) {
 			t.Fatalf("who comes: %+v %v", g, err)
 		}
 	}
+
 	p := dial(t, b.Players)
 	if w, err := p.login("ann", w.Session); err != nil || !w.Resumed {
 		t.Errorf("there: %+v %v", w, err)
@@ -392,7 +427,9 @@ func TestDrainedNodeTellsWhereToGo(t *testing.T) {
 func TestPlayersBehindALoadBalancer(t *testing.T) {
 	t.Parallel()
 	header := append([]byte("\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c"), 203, 0, 113, 7, 127, 0, 0, 1, 1, 2, 3, 4)
-	behind, direct := start(t, "--proxy-networks", "127.0.0.0/8"), start(t, "--proxy-networks", "10.0.0.0/8")
+	behind := start(t, "--proxy-networks", "127.0.0.0/8")
+	direct := start(t, "--proxy-networks", "10.0.0.0/8")
+
 	enter := func(n *node, first []byte) error {
 		p := dial(t, n.Players)
 		if _, err := p.Write(append(append([]byte{}, first...), hello("ann", "")...)); err != nil {
@@ -401,6 +438,7 @@ func TestPlayersBehindALoadBalancer(t *testing.T) {
 		_, err := p.next(protocol.KindWelcome)
 		return err
 	}
+
 	if err := enter(behind, header); err != nil {
 		t.Error(err)
 	}
@@ -413,6 +451,7 @@ func TestPlayersBehindALoadBalancer(t *testing.T) {
 	if err := enter(direct, nil); err != nil {
 		t.Error(err)
 	}
+
 	testkit.Await(t, "it is counted", func() bool {
 		return behind.metric(closedBy("proxy")) == 1 &&
 			direct.metric(closedBy("garbage")) == 1
@@ -426,6 +465,7 @@ func TestSheddingUnderAMemoryLimit(t *testing.T) {
 	t.Parallel()
 	cmd := exec.Command(testkit.Gamed(t))
 	cmd.Env = append(os.Environ(), "GOMEMLIMIT=16MiB") // an empty node uses most of it
+
 	n := startAs(t, cmd)
 	in, _ := mustLogin(t, n.Players, "ann", "")
 	var crowd []*peer
@@ -435,6 +475,7 @@ func TestSheddingUnderAMemoryLimit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		crowd = append(crowd, p)
 		name := fmt.Sprintf("crowd-%d", i)
 		if _, err = p.login(name, ""); err != nil {
@@ -443,20 +484,24 @@ func TestSheddingUnderAMemoryLimit(t *testing.T) {
 			}
 			turned++
 		}
+
 		if r, err := in.call(uint64(i)+1, "echo:", "e", nil); err != nil || r.Status != protocol.CodeOK &&
 			r.Status != protocol.CodeRateLimited {
 			t.Fatalf("who is in: %v %v", r.Status, err)
 		}
 	}
+
 	defer func() {
 		for _, p := range crowd {
 			_ = p.Close()
 		}
 	}()
+
 	if turned < 3 {
 		t.Fatalf("nobody was turned away; pressure %v, used %v", n.metric("gamed_node_memory_pressure"),
 			n.metric("gamed_node_memory_used_bytes"))
 	}
+
 	t.Logf("turned away after %d players", len(crowd))
 	testkit.Await(t, "it is counted", func() bool { return n.metric(closedBy("shed")) >= 1 })
 }

@@ -46,6 +46,7 @@ func TestSilenceAndDrips(t *testing.T) {
 		{name: "words, but no hello", first: "help\n", drip: "\n", says: "hello_timeout"},
 		{name: "a request byte by byte", first: "G", drip: "E"},
 	}
+
 	if tier.IsFull() {
 		cases = append(cases,
 			silent{name: "half a frame after WELCOME", first: string(hello("half", "")) + "\x00\x00\x01\x00\x95",
@@ -84,6 +85,7 @@ func (c *silent) play(t *testing.T, n *node) {
 	if limit == 0 {
 		limit = helloLimit
 	}
+
 	began := time.Now()
 	var conn net.Conn
 	if c.open != nil {
@@ -91,12 +93,14 @@ func (c *silent) play(t *testing.T, n *node) {
 	} else {
 		conn = dial(t, n.Players).stream
 	}
+
 	if c.limit > 0 {
 		began = time.Now()
 	}
 	if _, err := io.WriteString(conn, c.first); err != nil {
 		t.Fatal(err)
 	}
+
 	at := 0
 	if c.drip != "" {
 		every(t, time.Second, func() bool {
@@ -105,10 +109,12 @@ func (c *silent) play(t *testing.T, n *node) {
 			return err == nil
 		})
 	}
+
 	got, err := io.ReadAll(conn) // a reset is as good as a normal end
 	if e, ok := err.(net.Error); ok && e.Timeout() {
 		t.Fatalf("never closed, got %q", got)
 	}
+
 	tier.CheckTime(t, "the socket is closed", time.Since(began), limit+timerResolution)
 	if d := time.Since(began); d < limit-100*time.Millisecond {
 		t.Errorf("closed after %v, want %v", d, limit)
@@ -137,18 +143,22 @@ func TestSilentCrowd(t *testing.T) {
 		size = 500
 		t.Parallel()
 	}
+
 	n := start(t)
 	if got := openFiles(); got < size+1000 {
 		t.Fatalf("only %d files may be open", got)
 	}
+
 	logins := newLogins(t, n, visit)
 	defer logins.stop()
+
 	crowd := make([]net.Conn, 0, size)
 	defer func() {
 		for _, c := range crowd {
 			_ = c.Close()
 		}
 	}()
+
 	for i := range size {
 		c, err := net.Dial("tcp", n.Players)
 		if err != nil {
@@ -159,12 +169,14 @@ func TestSilentCrowd(t *testing.T) {
 			t.Fatalf("connection %d: %v", i, err)
 		}
 	}
+
 	complete := time.Now()
 	if tier.IsFull() { // on a busy machine the first ones time out before the last ones connect
 		testkit.Await(t, "half of the crowd is open at the same time", func() bool {
 			return n.metric("gamed_listener_connections_before_hello") >= float64(size)/2
 		})
 	}
+
 	every(t, time.Second, func() bool {
 		for i, c := range crowd {
 			if i%3 == 2 {
@@ -173,6 +185,7 @@ func TestSilentCrowd(t *testing.T) {
 		}
 		return true
 	})
+
 	var m map[string]float64
 	testkit.Await(t, "the crowd is closed", func() bool {
 		m = n.metrics()

@@ -31,19 +31,25 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 	n := start(t)
 	w := hire(t, n, 8, "chat:busy")
 	const period, size = time.Second / 30, 1900
-	rounds, number, session := 3, 0, ""
+	rounds := 3
+	number := 0
+	session := ""
+
 	if !tier.IsFull() {
 		rounds = 1
 	}
+
 	unmoved(t, rounds, func() (quiet, attacked time.Duration) {
 		quiet = w.talk(time.Second, period, size, func() bool { n.metrics(); return false }) // the attacked window does this, too
 		number++
 		name := fmt.Sprintf("slow-%d", number)
 		p, wel := mustLogin(t, n.Players, name, "")
 		session = wel.Session
+
 		if r, err := p.call(1, "chat:busy", "join", nil); err != nil || r.Status != protocol.CodeOK {
 			t.Fatalf("join: %v %v", r.Status, err)
 		}
+
 		p.readSlowly(t)
 		var since, took time.Duration
 		began := time.Now()
@@ -57,23 +63,28 @@ func TestSlowClientCostsOnlyItself(t *testing.T) {
 			}
 			return took > 0
 		})
+
 		// The room sends 450 KB per second. The kernel's buffers are full after about two seconds, and 256 KiB more wait less than a
 		// second later.
 		if took == 0 {
 			t.Errorf("blocked after %v, and never closed", since)
 		}
+
 		tier.CheckTime(t, "the slow client is closed", took-since, 5*time.Second)
 		return quiet, attacked
 	})
+
 	m := n.metrics()
 	if got := m[closedBy("slow_consumer")]; got != float64(number) {
 		t.Errorf("%v connections closed as slow, want %d", got, number)
 	}
+
 	for name, v := range m {
 		if strings.HasPrefix(name, "gamed_listener_closed_total") && name != closedBy("slow_consumer") && v > 0 {
 			t.Errorf("%s %v", name, v)
 		}
 	}
+
 	if _, wel := mustLogin(t, n.Players, fmt.Sprintf("slow-%d", number), session); !wel.Resumed {
 		t.Error("its session is gone")
 	}
@@ -100,6 +111,7 @@ func TestSlowClientIsClosedByTime(t *testing.T) {
 		if _, err := p.r.ReadByte(); err != nil {
 			t.Fatalf("%s: no WELCOME: %v", d.name, err)
 		}
+
 		p.readSlowly(t)
 		frames := n.metric("gamed_listener_frames_received_total")
 		testkit.Await(t, d.name+" is blocked", func() bool {
@@ -116,6 +128,7 @@ func TestSlowClientIsClosedByTime(t *testing.T) {
 		})
 		since = append(since, time.Now())
 	}
+
 	for i, at := range since {
 		testkit.Await(t, "one more is closed", func() bool { return n.metric(closedBy("slow_consumer")) >= float64(i+1) })
 		tier.CheckTime(t, "a blocked socket is closed", time.Since(since[len(since)-1]), 10*time.Second)
@@ -123,6 +136,7 @@ func TestSlowClientIsClosedByTime(t *testing.T) {
 			t.Errorf("the socket %d was closed about %v after it was blocked", i+1, d)
 		}
 	}
+
 	if p, err := connect(n.Players); err != nil {
 		t.Error(err)
 	} else {

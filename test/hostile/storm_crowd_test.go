@@ -49,6 +49,7 @@ func serveStorm() {
 	if target == "" {
 		return
 	}
+
 	s := &storm{target: target, over: make(chan struct{})}
 	var lanes sync.WaitGroup
 	for i := range dripLanes {
@@ -57,6 +58,7 @@ func serveStorm() {
 	for i := range rateLanes {
 		lanes.Go(func() { s.knock(dripLanes + i) })
 	}
+
 	lanes.Go(func() {
 		out := json.NewEncoder(os.Stdout)
 		s.each(100*time.Millisecond, 0, func() { _ = out.Encode(weather{s.dripping.Load(), s.dripped.Load(), s.connected.Load()}) })
@@ -86,7 +88,10 @@ func (s *storm) dialer(lane int) *net.Dialer {
 // drip keeps count connections that send a byte per second. When the server closes one, drip opens a new one within a second.
 func (s *storm) drip(lane, count int) {
 	beginnings := []string{"\x00\x00\x04\x00", "[", "h"}
-	d, conns, opened, turn := s.dialer(lane), make([]net.Conn, count), make([]time.Time, count), 0
+	d := s.dialer(lane)
+	conns := make([]net.Conn, count)
+	opened := make([]time.Time, count)
+	turn := 0
 	s.each(dripEvery/dripTurns, dripEvery/dripTurns*time.Duration(lane)/dripLanes, func() {
 		for i := turn % dripTurns; i < count; i += dripTurns {
 			if conns[i] != nil {
@@ -100,12 +105,15 @@ func (s *storm) drip(lane, count int) {
 				conns[i] = nil
 				s.dripping.Add(-1)
 			}
+
 			c, err := d.Dial("tcp", s.target)
 			if err != nil {
 				continue // the next turn tries again
 			}
+
 			_, _ = c.Write([]byte(beginnings[i%3])) // the next turn notices a failed write
-			conns[i], opened[i] = c, time.Now()
+			conns[i] = c
+			opened[i] = time.Now()
 			s.dripping.Add(1)
 		}
 		turn++
@@ -115,7 +123,8 @@ func (s *storm) drip(lane, count int) {
 // knock opens connections that end at once, in four ways.
 func (s *storm) knock(lane int) {
 	const each = stormRate / rateLanes * int(rateTick) / int(time.Second)
-	d, k := s.dialer(lane), 0
+	d := s.dialer(lane)
+	k := 0
 	s.each(rateTick, rateTick*time.Duration(lane%rateLanes)/rateLanes, func() {
 		for range max(each, 1) {
 			c, err := d.Dial("tcp", s.target)
@@ -123,7 +132,8 @@ func (s *storm) knock(lane int) {
 				continue // the server's backlog may be full
 			}
 			s.connected.Add(1)
-			switch k++; k % 4 {
+			k++
+			switch k % 4 {
 			case 1:
 				_, _ = c.Write([]byte{0})
 			case 2:
@@ -156,10 +166,12 @@ func newStorm(t *testing.T, n *node) *raging {
 	cmd.Env = append(os.Environ(), stormVariable+"="+n.Players)
 	cmd.Stderr = os.Stderr
 	child.KillWithParent(cmd)
+
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -167,7 +179,9 @@ func newStorm(t *testing.T, n *node) *raging {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(fmt.Errorf("begin a storm: %w", err))
 	}
-	r, done := &raging{}, make(chan struct{})
+
+	r := &raging{}
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for lines := bufio.NewScanner(out); lines.Scan(); {
@@ -179,11 +193,13 @@ func newStorm(t *testing.T, n *node) *raging {
 			}
 		}
 	}()
+
 	r.stop = sync.OnceFunc(func() {
 		_ = in.Close()
 		<-done
 		_ = cmd.Wait()
 	})
+
 	t.Cleanup(r.stop)
 	return r
 }

@@ -33,6 +33,7 @@ func echoes(t *testing.T, players []*probe, length, period time.Duration) []time
 			}
 		})
 	}
+
 	all.Wait()
 	if len(took) == 0 || tier.IsFull() && len(took) < 100 {
 		t.Fatalf("only %d answers", len(took))
@@ -51,16 +52,19 @@ func TestStorm(t *testing.T) {
 	if got := openFiles(); got < stormDrips+1000 {
 		t.Fatalf("only %d files may be open", got)
 	}
+
 	var n *node
 	slack := 5 * time.Millisecond
 	if err := first(func() { n = start(t) }); err != nil {
 		t.Logf("the server has no precedence: %v", err)
 		slack = moved
 	}
+
 	var players []*probe
 	for i := range 20 {
 		players = append(players, newProbe(t, n, fmt.Sprintf("inside-%d", i)))
 	}
+
 	const period = 30 * time.Millisecond
 	var all *logins
 	defer func() {
@@ -68,16 +72,20 @@ func TestStorm(t *testing.T) {
 			all.stop()
 		}
 	}()
+
 	unmovedBy(t, slack, 1, func() (quiet, attacked time.Duration) {
 		quiet = percentile(echoes(t, players, length, period), 99)
 		s := newStorm(t, n)
 		defer s.stop()
+
 		if !testkit.Within(2*patience, func() bool { return s.now().Dripping >= stormDrips }) {
 			t.Errorf("only %d sockets drip", s.now().Dripping)
 			return
 		}
+
 		all = newLogins(t, n, visit)
-		began, before := time.Now(), s.now()
+		began := time.Now()
+		before := s.now()
 		var crowd []float64
 		look := every(t, length/10, func() bool {
 			crowd = append(crowd, n.metrics()["gamed_listener_connections_before_hello"])
@@ -85,14 +93,17 @@ func TestStorm(t *testing.T) {
 		})
 		took := echoes(t, players, length, period)
 		attacked = percentile(took, 99)
-		seconds, w := time.Since(began).Seconds(), s.now()
-		rate, drips := float64(w.Connected-before.Connected)/seconds, float64(w.Dripped-before.Dripped)/seconds
+		seconds := time.Since(began).Seconds()
+		w := s.now()
+		rate := float64(w.Connected-before.Connected) / seconds
+		drips := float64(w.Dripped-before.Dripped) / seconds
 		all.judge(int(length/time.Second) * 10)
 		look()
 		slices.Sort(crowd)
 		early := crowd[len(crowd)/2]
 		t.Logf("%.0f connections and %.0f drips a second, %.0f sockets before HELLO; echo p50 %v, p99 %v, p999 %v; without p99 %v",
 			rate, drips, early, percentile(took, 50), attacked, took[len(took)*999/1000], quiet)
+
 		if rate < stormRate/10 || early < stormDrips*3/4 {
 			t.Errorf("%.0f connections a second and %.0f sockets before HELLO are no storm", rate, early)
 		} else if rate < stormRate/2 && tier.IsFull() {
@@ -100,6 +111,7 @@ func TestStorm(t *testing.T) {
 		}
 		return quiet, attacked
 	})
+
 	testkit.Await(t, "they alone are left", func() bool { return n.metric("gamed_listener_connections") == float64(len(players)) })
 	n.calm(t)
 }

@@ -92,12 +92,14 @@ func (v *vault) dialTLS(addr string) *peer {
 	if err != nil {
 		v.t.Fatal(err)
 	}
+
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(text)
 	c, err := tls.Dial("tcp", addr, &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12})
 	if err != nil {
 		v.t.Fatal(err)
 	}
+
 	_ = c.SetDeadline(time.Now().Add(2 * patience))
 	v.t.Cleanup(func() { _ = c.Close() })
 	return wrapPeer(c)

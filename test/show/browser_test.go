@@ -45,6 +45,7 @@ func visit(browser context.Context, t *testing.T, name, url string, width, heigh
 	ctx, cancel := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 	t.Cleanup(cancel)
 	testkit.Must(t, chromedp.Do(ctx, chromedp.EmulateViewport(width, height)))
+
 	messages := chromedp.Console(ctx)
 	go func() {
 		for m, err := range messages {
@@ -53,6 +54,7 @@ func visit(browser context.Context, t *testing.T, name, url string, width, heigh
 			}
 		}
 	}()
+
 	testkit.Must(t, chromedp.Do(ctx, chromedp.Navigate(url)))
 	return &device{t, ctx, name}
 }
@@ -119,6 +121,7 @@ func secured(t *testing.T, dir string) *cluster.Nodes {
 	for _, name := range []string{"host", "producer"} {
 		write(t, dir, name+".token", gamed(t, dir, "token", "--auth-key-file", "keys.json", "--role", "host", name))
 	}
+
 	flags := `--auth jwt --guests --auth-key-file @keys.json --tls-cert @players.pem --tls-key @players.key --gossip-key-file @gossip.key
 		--mesh-ca @ca.pem --mesh-cert @{node}.pem --mesh-key @{node}.key --data-dir @data-{node}`
 	return testkit.StartNodes(t, cluster.NodesOptions{Args: strings.Fields(strings.ReplaceAll(flags, "@", dir+"/"))})
@@ -150,7 +153,9 @@ func TestAShowInBrowsers(t *testing.T) {
 		return strings.Replace(regexp.MustCompile(label + ` +(\S+)`).FindStringSubmatch(out)[1], addr("a"), addr(node), 1)
 	}
 	browser := startBrowser(t)
-	host, screen := visit(browser, t, "host", link("Host", "a"), 390, 664), visit(browser, t, "screen", link("Big screen", "c"), 1920, 1080)
+	host := visit(browser, t, "host", link("Host", "a"), 390, 664)
+	screen := visit(browser, t, "screen", link("Big screen", "c"), 1920, 1080)
+
 	phone := func(name, nick, node string) *device {
 		d := visit(browser, t, name, link("Players", node), 390, 664)
 		d.shows("Your name")
@@ -159,12 +164,17 @@ func TestAShowInBrowsers(t *testing.T) {
 		d.shows("You are in", nick)
 		return d
 	}
-	ann, twin, anu := phone("ann", "Ann", "b"), phone("twin", "Ann", "c"), phone("anu", "अनुष्का", "c")
+
+	ann := phone("ann", "Ann", "b")
+	twin := phone("twin", "Ann", "c")
+	anu := phone("anu", "अनुष्का", "c")
+
 	kill := func(node string) {
 		testkit.Must(t, nodes.AwaitHealthy(t.Context(), testkit.Timeout))
 		_, err := nodes.Kill(node)
 		testkit.Must(t, err)
 	}
+
 	screen.shows("3 players")
 	testkit.Await(t, "the QR code", func() bool { return screen.text("code.naturalWidth > 0") == "true" })
 	host.shows("3 players", "Which planet")
@@ -196,15 +206,18 @@ func TestAShowInBrowsers(t *testing.T) {
 	laptop := visit(browser, t, "hostwide", link("Host", "c"), 1920, 1080)
 	host.shows("another window")
 	laptop.press("#next")
+
 	for _, d := range []*device{ann, twin, anu, screen, laptop} {
 		d.shows("Question 2 of 3")
 	}
+
 	look("5-long", laptop, screen, ann)
 	kill("b")
 	for d, choice := range map[*device]int{ann: 1, twin: 3, anu: 1} {
 		d.choose(choice)
 		d.shows("Your answer is in")
 	}
+
 	laptop.press("#close")
 	anu.shows("It was B")
 	laptop.shows("To correct it")
@@ -249,6 +262,7 @@ func checkExport(t *testing.T, file string) {
 	for _, r := range rows {
 		got = append(got, strings.Join([]string{r[1], r[2], r[4], r[5], r[6], r[9], r[10], r[13]}, " "))
 	}
+
 	slices.Sort(got)
 	want := []string{"Ann placed 0 C 1 C 0 ", "Ann winner 100 C 1 A 1 ", "nickname role prize q1_answer q1_right q2_answer q2_right q3_answer",
 		"अनुष्का placed 0 A 0 A 1 B"}
@@ -260,9 +274,11 @@ func checkExport(t *testing.T, file string) {
 // The host leads from the hub, and sees both islands. One is cut off, which is half of them, so the show waits until the host gives it up.
 func TestIslandsInBrowsers(t *testing.T) {
 	tier.Require(t, tier.Full)
-	dir, browser := t.TempDir(), startBrowser(t)
+	dir := t.TempDir()
+	browser := startBrowser(t)
 	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1, Args: []string{"--guests"}})
 	write(t, dir, "questions.csv", questions)
+
 	page := func(nodes *cluster.Nodes, file string) string {
 		return "http://" + players(nodes)[0] + "/trivia/" + file + "?show=show..8"
 	}
@@ -277,20 +293,26 @@ func TestIslandsInBrowsers(t *testing.T) {
 		d := visit(browser, t, name, page(island, ""), 390, 664)
 		d.shows("Your name")
 		d.do(chromedp.SendKeys("#name", name+"\r"))
-		if phones = append(phones, d); screen == nil {
+		phones = append(phones, d)
+		if screen == nil {
 			screen = visit(browser, t, "screen", page(island, "screen.html"), 1920, 1080)
 		}
 	}
+
 	gamed(t, dir, "show", "start", "questions.csv", "--name", "show..8", "--addr", players(hub)[0], "--as", "producer")
-	host, ann, bob := visit(browser, t, "host", page(hub, "host.html"), 390, 664), phones[0], phones[1]
+	host := visit(browser, t, "host", page(hub, "host.html"), 390, 664)
+	ann := phones[0]
+	bob := phones[1]
 	console := visit(browser, t, "hostconsole", "http://"+hub.Process("a").Admin, 1280, 720)
 	host.shows("2 players", "i1", "i2")
 	screen.shows("2 players")
 	host.press("#start")
+
 	for _, d := range phones {
 		d.shows("Question 1 of 3")
 		d.choose(3)
 	}
+
 	host.shows("2 of 2 have answered")
 	testkit.Must(t, bridge.Process.Signal(syscall.SIGSTOP))
 	host.press("#close")

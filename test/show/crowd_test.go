@@ -53,6 +53,7 @@ func TestACrowd(t *testing.T) {
 	question := trivia.Question{Text: "Which is it?", Choices: []string{"this", "that", "both", "neither"}, Seconds: crowdSeconds}
 	host.call("open", trivia.Show{Questions: slices.Repeat([]trivia.Question{question}, crowdQuestions), Prize: 1e6,
 		Rules: trivia.Rules{Kind: trivia.Points, Places: 3, IsManual: true, HasPages: true, HasExport: true}}.Payload(), nil)
+
 	var blocks []*bufio.Scanner
 	for i, node := range nodes.Names() {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestABlockOfTheCrowd$")
@@ -65,12 +66,15 @@ func TestACrowd(t *testing.T) {
 		t.Cleanup(func() { _ = cmd.Wait() }) // it has been killed
 		blocks = append(blocks, bufio.NewScanner(out))
 	}
+
 	for _, b := range blocks {
-		if b.Scan(); b.Text() != "joined" {
+		b.Scan()
+		if b.Text() != "joined" {
 			b.Scan() // the first line only names the test that has failed
 			t.Fatalf("a block of players says: %s", b.Text())
 		}
 	}
+
 	var results []result
 	for q := range crowdQuestions {
 		host.call(map[bool]string{true: "start", false: "next"}[q == 0], nil, nil)
@@ -79,20 +83,24 @@ func TestACrowd(t *testing.T) {
 		t.Logf("result %d came %v after the question's end", q+1, time.Since(begun)-crowdSeconds*time.Second)
 		time.Sleep(5 * time.Second) // the pace of a host; the test does not wait for anything
 	}
+
 	begun := time.Now()
 	host.call("next", nil, nil)
 	end := host.await("over")
 	t.Logf("the winners came after %v", time.Since(begun))
+
 	cards := map[string]card{}
 	for _, b := range blocks {
 		for range crowdSize / 4 {
 			var c card
-			if b.Scan(); json.Unmarshal(b.Bytes(), &c) != nil {
+			b.Scan()
+			if json.Unmarshal(b.Bytes(), &c) != nil {
 				t.Fatalf("a block of players says: %s", b.Text())
 			}
 			cards[c.Name] = c
 		}
 	}
+
 	begun = time.Now()
 	file := gamed(t, "", "show", "export", "--addr", nodes.Process("b").Players, "--as", "producer")
 	tier.CheckTime(t, "the export", time.Since(begun), 10*time.Second)
@@ -105,38 +113,48 @@ func judge(t *testing.T, cards map[string]card, results []result, end status, fi
 	if err != nil || len(rows) != len(cards)+1 {
 		t.Fatalf("%d rows for %d players: %v", len(rows), len(cards), err)
 	}
+
 	var points []int
 	var took []time.Duration
 	for _, c := range cards {
-		points, took = append(points, -c.Points), append(took, c.Took...)
+		points = append(points, -c.Points)
+		took = append(took, c.Took...)
 	}
+
 	slices.Sort(points)
 	slices.Sort(took)
 	paid := 0
 	for _, row := range rows[1:] {
-		c, sum := cards[row[0]], 0
+		c := cards[row[0]]
+		sum := 0
 		for q, letter := range c.Answers {
 			worth, _ := strconv.Atoi(row[8+4*q])
-			if sum += worth; row[5+4*q] != letter || (worth >= 500) != (letter == "A") {
+			sum += worth
+			if row[5+4*q] != letter || (worth >= 500) != (letter == "A") {
 				t.Fatalf("%+v has the row %v", c, row)
 			} else if letter != "" {
 				results[q].Counts[letter[0]-'A']--
 			}
 		}
+
 		if rank := sort.SearchInts(points, -c.Points) + 1; sum != c.Points || rank != c.Rank {
 			t.Fatalf("%+v should have %d points and rank %d", c, sum, rank)
 		}
+
 		prize, _ := strconv.Atoi(row[4])
 		paid += prize
 	}
+
 	for q, r := range results {
 		if !slices.Equal(r.Counts, make([]int64, 4)) {
 			t.Errorf("question %d: the counts less the acknowledged answers are %v", q+1, r.Counts)
 		}
 	}
+
 	if len(end.Best) != 100 || end.Best[99].Points != -points[99] || int64(paid) != end.Winners.Count*end.Winners.Share {
 		t.Errorf("%d were paid; the end is %+v", paid, end)
 	}
+
 	p99 := took[len(took)*99/100]
 	t.Logf("%d of %d answers were in time; median %v, p99 %v", len(took), crowdQuestions*len(cards), took[len(took)/2], p99)
 	tier.CheckTime(t, "p99 of the answers", p99, 500*time.Millisecond)
@@ -151,6 +169,7 @@ func TestABlockOfTheCrowd(t *testing.T) {
 	if !isChild {
 		return
 	}
+
 	var logins errgroup.Group
 	logins.SetLimit(50)
 	var printing sync.Mutex
@@ -166,18 +185,21 @@ func TestABlockOfTheCrowd(t *testing.T) {
 			if err != nil {
 				return err
 			}
+
 			go func() {
 				mine.play(member{c, t, topic}, pushes)
 				printing.Lock()
 				defer printing.Unlock()
 				_ = json.NewEncoder(os.Stdout).Encode(mine) // the parent notices a missing card
 			}()
+
 			if _, err = c.Join(t.Context(), topic); err == nil {
 				_, err = c.Join(t.Context(), "chat:show")
 			}
 			return err
 		})
 	}
+
 	testkit.Must(t, logins.Wait())
 	fmt.Println("joined")
 	select {} // until the parent ends this process
@@ -211,6 +233,7 @@ func (s *skimming) Read(b []byte) (int, error) {
 			}
 		}
 	}
+
 	n, err := s.in.Read(b[:min(len(b), s.left)])
 	s.left -= n
 	return n, err
@@ -224,7 +247,8 @@ func (m member) chat() {
 
 // play does what the players' page does, and chats.
 func (mine *card) play(m member, pushes <-chan client.Push) {
-	ctx, q := m.t.Context(), 0
+	ctx := m.t.Context()
+	q := 0
 	for p := range pushes {
 		if p.Event != "question" {
 			for mine.Rank = 0; mine.Rank == 0; {
@@ -238,11 +262,15 @@ func (mine *card) play(m member, pushes <-chan client.Push) {
 			}
 			continue
 		}
-		if q++; q == 1 {
+
+		q++
+		if q == 1 {
 			time.AfterFunc(rand.N(time.Minute), m.chat)
 		}
+
 		time.Sleep(rand.N(crowdSeconds * time.Second * 3 / 4))
-		choice, begun := max(0, rand.N(7)-3), time.Now()
+		choice := max(0, rand.N(7)-3)
+		begun := time.Now()
 		if _, err := m.Call(ctx, topic, "answer", map[string]int{"q": q, "choice": choice}); err == nil {
 			mine.Answers[q-1], mine.Took = string(rune('A'+choice)), append(mine.Took, time.Since(begun))
 		}

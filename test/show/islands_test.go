@@ -74,6 +74,7 @@ func TestIslands(t *testing.T) {
 			bridges[i] = append(bridges[i], b)
 		}
 	}
+
 	signal := func(s syscall.Signal, which ...int) {
 		for _, i := range which {
 			for _, b := range bridges[i] {
@@ -81,15 +82,18 @@ func TestIslands(t *testing.T) {
 			}
 		}
 	}
+
 	killOwner := func(nodes *cluster.Nodes, key string) {
 		owner, _, err := nodes.Locate(t.Context(), key)
 		testkit.Must(t, err)
 		_, err = nodes.Kill(owner)
 		testkit.Must(t, err)
 	}
+
 	c, err := client.Dial(t.Context(), players(hub), client.Options{Name: "host", CallTimeout: 2 * time.Minute})
 	testkit.Must(t, err)
 	defer c.Close()
+
 	host := member{c, t, lead}
 	question := trivia.Question{Text: "Which is it?", Choices: []string{"this", "that"}, Seconds: islandSeconds}
 	const prize = 100_000_007
@@ -119,6 +123,7 @@ func TestIslands(t *testing.T) {
 		}},
 		{"an island is cut off for long", nil, func() { after(5*time.Second, func() { signal(syscall.SIGSTOP, 2) }) }},
 	}
+
 	var results []result
 	for q, fault := range faults {
 		if fault.before != nil {
@@ -134,6 +139,7 @@ func TestIslands(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second) // the pace of a host
 	}
+
 	signal(syscall.SIGCONT, 2)
 	host.call("next", nil, nil)
 	host.await("approval")
@@ -142,6 +148,7 @@ func TestIslands(t *testing.T) {
 	host.call("give_up", map[string]string{"island": "i2"}, nil) // it is half of those that are left
 	won := host.await("over").Winners
 	signal(syscall.SIGCONT, 1)
+
 	var file string
 	if !testkit.Within(time.Minute, func() bool {
 		file = gamed(t, "", "show", "export", "--name", "show..8", "--addr", strings.Join(players(hub), ","), "--as", "producer")
@@ -149,6 +156,7 @@ func TestIslands(t *testing.T) {
 	}) {
 		t.Errorf("the export has %d lines and %d winners: %+v", strings.Count(file, "\n"), strings.Count(file, ",winner,"), won)
 	}
+
 	for _, name := range hub.Alive() { // the accounts do not need the hub
 		_, err := hub.Kill(name)
 		testkit.Must(t, err)
@@ -173,25 +181,31 @@ func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, s
 				} else if a.Sent.IsZero() || a.Err != "" {
 					t.Fatalf("question %d: a player on island %d did not get it, or answered in time in vain: %+v", q+1, i+1, a)
 				}
-				if counts[a.Choice]++; a.Sent.After(last) {
+				counts[a.Choice]++
+				if a.Sent.After(last) {
 					last = a.Sent
 				}
 			}
 		}
+
 		if !slices.Equal(counts[:], r.Counts) || r.Alive != counts[0] || !last.Before(solved) {
 			t.Errorf("question %d: acknowledged were %v, the last at %v; the result %+v came at %v", q+1, counts, last, r, solved)
 		}
 	}
+
 	paid := int64(0)
 	for i, island := range tickets {
 		for _, p := range island {
 			isRight := !p.Answers[islandQuestions-1].Sent.IsZero() && p.Answers[islandQuestions-1].Choice == 0
-			if paid += p.Balance; p.Balance != map[bool]int64{true: share}[isRight && i < 2] || p.IsUncounted != (i == 2) {
+			paid += p.Balance
+			if p.Balance != map[bool]int64{true: share}[isRight && i < 2] || p.IsUncounted != (i == 2) {
 				t.Fatalf("the share is %d; a player on island %d: %+v", share, i+1, p)
 			}
 		}
 	}
-	if t.Logf("%d winners got %d of %d", winners, paid, prize); paid != winners*share || paid > prize || winners == 0 {
+
+	t.Logf("%d winners got %d of %d", winners, paid, prize)
+	if paid != winners*share || paid > prize || winners == 0 {
 		t.Error("the payments do not add up")
 	}
 }
@@ -210,20 +224,25 @@ func startIslanders(t *testing.T, islands []*cluster.Nodes, each, niceness int) 
 		testkit.Must(t, err)
 		testkit.Must(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Wait() }) // it has been killed
-		blocks, orders = append(blocks, bufio.NewScanner(out)), append(orders, in)
+		blocks = append(blocks, bufio.NewScanner(out))
+		orders = append(orders, in)
 	}
+
 	for _, b := range blocks {
-		if b.Scan(); b.Text() != "joined" {
+		b.Scan()
+		if b.Text() != "joined" {
 			b.Scan() // the first line only names the test that has failed
 			t.Fatalf("the players of an island say: %s", b.Text())
 		}
 	}
+
 	return func() (all [][]ticket) {
 		for i, b := range blocks {
 			testkit.Must(t, orders[i].Close())
 			all = append(all, make([]ticket, each))
 			for n := range all[i] {
-				if b.Scan(); json.Unmarshal(b.Bytes(), &all[i][n]) != nil {
+				b.Scan()
+				if json.Unmarshal(b.Bytes(), &all[i][n]) != nil {
 					b.Scan()
 					t.Fatalf("the players of an island say: %s", b.Text())
 				}
@@ -239,10 +258,14 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 	if addrs[0] == "" {
 		return
 	}
+
 	var mu sync.Mutex
 	size := blockSize(t)
-	tickets, clients, topics := make([]ticket, size), make([]*client.Client, size), make([]string, size)
+	tickets := make([]ticket, size)
+	clients := make([]*client.Client, size)
+	topics := make([]string, size)
 	ctx := t.Context()
+
 	forAll := func(f func(i int) error) {
 		var all errgroup.Group
 		all.SetLimit(50)
@@ -251,6 +274,7 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 		}
 		testkit.Must(t, all.Wait())
 	}
+
 	answer := func(i, q int) {
 		a := reply{Choice: rand.N(11) / 10, Sent: time.Now()}
 		if _, err := clients[i].Call(ctx, topics[i], "answer", map[string]int{"q": q, "choice": a.Choice}); err != nil {
@@ -260,6 +284,7 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 		defer mu.Unlock()
 		tickets[i].Answers[q-1] = a
 	}
+
 	forAll(func(i int) (err error) {
 		name := fmt.Sprint("p", os.Getenv("GAMED_BLOCK"), "-", i)
 		o := client.Options{Name: name, BackoffMax: 500 * time.Millisecond, OnPush: func(p client.Push) {
@@ -273,14 +298,17 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 				time.AfterFunc(rand.N(time.Duration(fields.Int("closes_in_ms")+1)*time.Millisecond*3/4), func() { answer(i, q) })
 			}
 		}}
+
 		if clients[i], err = client.Dial(ctx, slices.Concat(addrs[i%len(addrs):], addrs[:i%len(addrs)]), o); err != nil {
 			return err
 		} else if topics[i], err = clients[i].Branch(ctx, lead); err != nil {
 			return err
 		}
+
 		_, err = clients[i].Join(ctx, topics[i])
 		return err
 	})
+
 	fmt.Println("joined")
 	_, _ = io.Copy(io.Discard, os.Stdin) // an error ends the wait too
 	forAll(func(i int) error {
@@ -289,12 +317,14 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 			return err
 		}
 		account, err := clients[i].Call(ctx, "bank:", "balance", nil)
-		own, balance := me.Fields(), account.Fields()
+		own := me.Fields()
+		balance := account.Fields()
 		mu.Lock()
 		defer mu.Unlock()
 		tickets[i].IsUncounted, tickets[i].Balance = own.Bool("uncounted"), balance.Int("balance")
 		return err
 	})
+
 	for _, p := range tickets {
 		testkit.Must(t, json.NewEncoder(os.Stdout).Encode(p))
 	}
@@ -311,11 +341,13 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 	host.topic = lead
 	host.call("open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"a", "b"}, Seconds: 10}}}.Payload(), nil)
 	startIslanders(t, slices.Repeat([]*cluster.Nodes{nodes}, 10), 10_000, 19) // phones do not take their processor time from the nodes
+
 	ownerOf := func(key string) string {
 		owner, _, err := nodes.Locate(t.Context(), strings.Replace(key, ":", "/", 1))
 		testkit.Must(t, err)
 		return owner
 	}
+
 	for _, room := range []string{lead, lead + ".0"} {
 		testkit.Must(t, nodes.AwaitHealthy(t.Context(), 2*time.Minute))
 		victim := ownerOf(room)
@@ -329,14 +361,17 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 				probes[own], probes[lead] = probe, probe
 			}
 		}
+
 		owners := map[string]string{}
 		for topic := range probes {
 			owners[topic] = ownerOf(topic)
 		}
+
 		ended, err := nodes.ExpectExit(victim)
 		testkit.Must(t, err)
 		killed := time.Now()
 		testkit.Must(t, nodes.Process(victim).Signal(os.Kill)) // nodes.Kill would wait for seconds, until the kernel has closed all sockets
+
 		var all sync.WaitGroup
 		for topic, probe := range probes {
 			all.Go(func() {
@@ -349,6 +384,7 @@ func TestEveryRoomIsServedAgain(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 		<-ended // until then AwaitHealthy would wait for that node too
 	}
@@ -363,7 +399,8 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 	testkit.Must(t, err)
 	bridge, err := hub.Bridge(t.Context(), island, lead)
 	testkit.Must(t, err)
-	host, ann := dial(t, players(hub)[0], "host"), dial(t, players(island)[0], "ann")
+	host := dial(t, players(hub)[0], "host")
+	ann := dial(t, players(island)[0], "ann")
 	host.topic, ann.topic = lead, lead+".0"
 	host.call("open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"a", "b"}, Seconds: 2}}, Prize: 7,
 		Rules: trivia.Rules{IsManual: true, NeedsApproval: true}}.Payload(), nil)
@@ -381,10 +418,12 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 	node := island.Names()[0]
 	_, err = island.Kill(node)
 	testkit.Must(t, errors.Join(err, bridge.Process.Kill(), island.StartAll(t.Context(), node), island.AwaitHealthy(t.Context(), time.Minute)))
+
 	state := gamed(t, "", "state", "ann", "--admin", island.Process(node).Admin)
 	if !strings.Contains(state, `"role": 4`) {
 		t.Errorf("the hub has counted a player who is no finalist: %s", state)
 	}
+
 	ann = dial(t, players(island)[0], "ann")
 	ann.topic = lead + ".0"
 	host.call("approve", nil, nil)
@@ -394,6 +433,7 @@ func TestWinnersOutliveAPowerCutOfTheirIsland(t *testing.T) {
 	ann.topic = "bank:"
 	var account struct{ Balance int }
 	testkit.Await(t, "the prize", func() bool { ann.call("balance", nil, &account); return account.Balance == 7 })
+
 	_, err = ann.Call(t.Context(), ann.topic, "transfer", map[string]any{"to": "host", "amount": 7})
 	if code, _ := client.CodeOf(err); code != protocol.CodeNotFound {
 		t.Errorf("a transfer to a player of the hub: %v", err)
@@ -415,14 +455,17 @@ func TestAnIslandAndThenTheHubAreDestroyed(t *testing.T) {
 		islands, fans = append(islands, island), append(fans, dial(t, players(island)[0], fmt.Sprint("fan", i)))
 		fans[i].topic = lead + ".0"
 	}
+
 	host := dial(t, players(hub)[0], "host")
 	host.topic = lead
 	question := trivia.Question{Text: "?", Choices: []string{"a", "b"}, Seconds: 3}
 	host.call("open", trivia.Show{Questions: []trivia.Question{question, question}, Prize: 8,
 		Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
+
 	for _, fan := range fans {
 		fan.call("join", nil, nil)
 	}
+
 	var seen struct{ Players int }
 	testkit.Await(t, "the hub to know the players", func() bool { host.call("stage", nil, &seen); return seen.Players == len(fans) })
 	answerAndDestroy := func(q int, nodes *cluster.Nodes) {
@@ -435,12 +478,14 @@ func TestAnIslandAndThenTheHubAreDestroyed(t *testing.T) {
 		_, err := nodes.Kill(nodes.Names()[0])
 		testkit.Must(t, err)
 	}
+
 	host.call("start", nil, nil)
 	answerAndDestroy(1, islands[2])
 	r := host.await("result").Stage.Result
 	if r.Counts[0] != 2 || r.Uncounted != 1 || !slices.Equal(r.Islands, []string{"gamed", "i1", "i2"}) {
 		t.Errorf("without the third island: %+v", r)
 	}
+
 	fans = fans[:2]
 	host.call("next", nil, nil)
 	answerAndDestroy(2, hub)
@@ -453,7 +498,8 @@ func TestAnIslandAndThenTheHubAreDestroyed(t *testing.T) {
 		testkit.Await(t, "the show to end", func() bool { fan.call("join", nil, &welcome); return welcome.Phase == "lobby" })
 		var account struct{ Balance int }
 		fan.topic = "bank:"
-		if fan.call("balance", nil, &account); account.Balance != 0 {
+		fan.call("balance", nil, &account)
+		if account.Balance != 0 {
 			t.Errorf("a player got %d from a show without winners", account.Balance)
 		}
 	}
@@ -467,9 +513,11 @@ func TestACountWaitsForTheStore(t *testing.T) {
 	host := dial(t, players(nodes)[0], "host")
 	host.call("open", trivia.Show{Questions: []trivia.Question{{Text: "?", Choices: []string{"a", "b"}, Seconds: 1, IsPoll: true}},
 		Pause: 2, Prize: fans, Rules: trivia.Rules{NeedsApproval: true}}.Payload(), nil)
+
 	for i := range fans {
 		dial(t, players(nodes)[0], fmt.Sprint("p", i)).call("join", nil, nil)
 	}
+
 	host.call("start", nil, nil)
 	host.await("result")
 	due := time.After(2 * time.Second)
@@ -479,6 +527,7 @@ func TestACountWaitsForTheStore(t *testing.T) {
 	host = dial(t, players(nodes)[0], "host")
 	var s status
 	testkit.Await(t, "the count", func() bool { host.call("status", nil, &s); return s.Winners.Count > 0 || s.Stage.Phase == "over" })
+
 	if s.Winners.Count != fans {
 		t.Errorf("%d of %d winners were counted", s.Winners.Count, fans)
 	}
@@ -490,19 +539,23 @@ func TestASecuredBridge(t *testing.T) {
 	for _, line := range []string{"certs ca .", "certs server . players 127.0.0.1", "token --new-key EdDSA --auth-key-file keys.json"} {
 		gamed(t, dir, strings.Fields(line)...)
 	}
+
 	flags := func(text string) []string { return strings.Fields(strings.ReplaceAll(text, "@", dir+"/")) }
 	hub := testkit.StartNodes(t, cluster.NodesOptions{Count: 1,
 		Args: flags("--auth jwt --auth-key-file @keys.json --tls-cert @players.pem --tls-key @players.key")})
 	island, err := hub.AddIsland(t.Context())
 	testkit.Must(t, err)
+
 	start := func(ctx context.Context, role string) (page func(string) string) {
 		for file, name := range map[string]string{"hub": "gamed", "island": "i1"} {
 			write(t, dir, file+role, gamed(t, dir, "token", "--auth-key-file", "keys.json", "--cluster", name, "--role", role, "as-"+role))
 		}
+
 		admin := fmt.Sprint("127.0.0.1:", port.Free(t))
 		_, err := hub.Bridge(ctx, island, lead,
 			flags("--hub-tls-ca @ca.pem --tls-ca @ca.pem --hub-token-file @hub"+role+" --token-file @island"+role+" --admin "+admin)...)
 		testkit.Must(t, err)
+
 		return func(path string) string {
 			answer, err := http.Get("http://" + admin + path)
 			if err != nil {
@@ -513,13 +566,16 @@ func TestASecuredBridge(t *testing.T) {
 			return answer.Status + " " + string(body)
 		}
 	}
+
 	shows := func(page func(string) string, path, want string) {
 		t.Helper()
 		if !testkit.Within(testkit.Timeout, func() bool { return strings.Contains(page(path), want) }) {
 			t.Fatalf("%s lacks %q: %s", path, want, page(path))
 		}
 	}
-	impostor, bridge := start(t.Context(), "host"), start(t.Context(), "bridge")
+
+	impostor := start(t.Context(), "host")
+	bridge := start(t.Context(), "bridge")
 	shows(bridge, "/healthz", "200 OK")
 	shows(bridge, "/metrics", `gamed_bridge_bytes_total{direction="up"}`)
 	shows(impostor, "/metrics", `gamed_bridge_errors_total{direction="down"}`)

@@ -77,6 +77,7 @@ func TestAShowBesideSilentMachines(t *testing.T) {
 		return slices.DeleteFunc(nodes.Names(), func(name string) bool { return !strings.Contains(out, `"`+name+`"`) })
 	}
 	needed := slices.Concat(holders("trivia/show"), holders("player/host"))
+
 	silent := slices.DeleteFunc(nodes.Names(), func(name string) bool { return slices.Contains(needed, name) })[:2]
 	gateway := nodes.Process(needed[0]).Players
 	var fans []member
@@ -89,38 +90,47 @@ func TestAShowBesideSilentMachines(t *testing.T) {
 		fans = append(fans, dial(t, gateway, name))
 		fans[i].call("join", nil, nil)
 	}
-	host, all := dial(t, gateway, "host"), int64(len(fans))
+
+	host := dial(t, gateway, "host")
+	all := int64(len(fans))
 	question := trivia.Question{Text: "?", Choices: []string{"yes", "no"}, Seconds: 120}
 	host.call("open", trivia.Show{Questions: []trivia.Question{question, question}, Prize: 1000 * all,
 		Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
+
 	answerAll := func(q int) {
 		for _, fan := range fans {
 			fan.call("answer", map[string]int{"q": q, "choice": 0}, nil)
 		}
 	}
+
 	host.call("start", nil, nil)
 	answerAll(1)
 	for _, name := range silent {
 		testkit.Must(t, nodes.Freeze(name))
 	}
+
 	begun := time.Now()
 	host.call("close", nil, nil)
 	got := host.await("result").Stage.Result
 	took := time.Since(begun)
 	tier.CheckTime(t, "the result beside silent machines", took, 30*time.Second)
+
 	if got.Counts[0] != all-lost || got.Uncounted != lost {
 		t.Errorf("%d players, %d of them silent: after %v the result is %+v", all, lost, took, got)
 	}
+
 	t.Logf("%d of %d players were not counted; the result came after %v", lost, all, time.Since(begun))
 	for _, name := range silent {
 		testkit.Must(t, nodes.Thaw(name))
 	}
+
 	testkit.Must(t, nodes.AwaitHealthy(t.Context(), testkit.Timeout))
 	host.call("next", nil, nil)
 	answerAll(2)
 	host.call("close", nil, nil)
 	host.await("result")
 	host.call("next", nil, nil)
+
 	if won := host.await("over").Winners; won.Count != all || won.Share != 1000 {
 		t.Errorf("all %d players should have won: %+v", all, won)
 	}

@@ -109,32 +109,39 @@ func (c *client) call(topic, event string, payload part.Payload, amount int64, t
 }
 
 func (c *client) act() {
-	w, k := c.w, c.conn
+	w := c.w
+	k := c.conn
 	if (k == nil || !k.welcomed || !k.node.runs()) && len(c.open) > 0 && w.now()-c.open[0].made >= 4*time.Second {
 		c.refused = c.ref // the server may have given these calls up, and could not say so
 	}
+
 	if k == nil {
 		if n := w.slots[c.rnd.IntN(len(w.slots))]; (w.now() >= c.next || w.quiet) && n.runs() {
 			c.connect(n)
 		}
 		return
 	}
+
 	if k.node.runs() {
 		c.read()
 	}
 	if len(c.open) == 0 && k.welcomed && k.node.runs() {
 		k.heard = w.now()
 	}
+
 	if k.closed.Load() || k.node.dead || w.now()-k.heard > 6*time.Second {
-		if k.Close(); !k.node.dead {
+		k.Close()
+		if !k.node.dead {
 			k.node.core.ConnClosed(k)
 		}
 		c.conn, c.next = nil, w.now()+100*time.Millisecond
 		return
 	}
+
 	if !k.welcomed || !k.node.runs() {
 		return
 	}
+
 	if !w.quiet && len(c.open) < 4 && c.rnd.IntN(24) == 0 {
 		switch to, what := w.clients[c.rnd.IntN(len(w.clients))], c.rnd.IntN(7); {
 		case what == 6:
@@ -150,6 +157,7 @@ func (c *client) act() {
 			c.call("bank:", "deposit", part.NewMap().Int("amount", 1).Payload(), 1, nil)
 		}
 	}
+
 	for _, o := range c.open {
 		if o.due != 0 && o.due <= w.now() {
 			o.due = 0
@@ -172,10 +180,13 @@ func (c *client) connect(n *node) {
 	w.numbers++
 	c.logf("connects to %s", n.id.Name)
 	c.conn = &conn{c: c, node: n, id: w.numbers, opened: w.now(), heard: w.now()}
+
 	h := protocol.Hello{Session: c.session, Attempt: w.numbers}
 	if c.session != "" {
-		h.Ref, h.Seen = c.ref, []protocol.Seen{{Topic: lobby, Offset: c.offset}}
+		h.Ref = c.ref
+		h.Seen = []protocol.Seen{{Topic: lobby, Offset: c.offset}}
 	}
+
 	n.core.Gateway.Hello(c.conn, h)
 	for _, o := range c.open {
 		o.due = 1
@@ -183,23 +194,30 @@ func (c *client) connect(n *node) {
 }
 
 func (c *client) read() {
-	w, k := c.w, c.conn
+	w := c.w
+	k := c.conn
 	w.mu.Lock()
-	b, welcome := k.frames, k.welcome
+	b := k.frames
+
+	welcome := k.welcome
 	if welcome != nil {
 		k.frames = nil
 	}
 	w.mu.Unlock()
+
 	if welcome == nil {
 		return
 	}
+
 	if !k.welcomed {
 		f, _ := protocol.ParseWelcome(welcome[protocol.LengthSize:])
 		if c.session != "" && c.session != f.Session && !(c.isVisitor && w.forks) {
 			w.fail("%s has lost its session", c.name)
 		}
-		k.welcomed, c.session = true, f.Session
+		k.welcomed = true
+		c.session = f.Session
 	}
+
 	for len(b) > 0 {
 		n := protocol.LengthSize + int(binary.BigEndian.Uint32(b))
 		if r, ok := protocol.ParseReply(b[protocol.LengthSize:n]); ok {
@@ -217,16 +235,20 @@ func (c *client) answered(r protocol.Reply) {
 	if i < 0 {
 		return
 	}
+
 	o, f := c.open[i], part.Payload(r.Payload).Fields()
 	c.logf("%s %d: %s, balance %d", o.event, r.Ref, r.Status, f.Int("balance"))
 	if r.Status.Class() == protocol.ClassRetry {
-		o.due, c.refused = c.w.now()+200*time.Millisecond, max(c.refused, o.ref)
+		o.due = c.w.now() + 200*time.Millisecond
+		c.refused = max(c.refused, o.ref)
 		return
 	}
+
 	c.open = slices.Delete(c.open, i, i+1)
 	if r.Status == protocol.CodeOK && o.event != "say" && o.event != "join" {
 		c.judgeBalance(o, f.Int("balance"))
 	}
+
 	switch {
 	case r.Status == protocol.CodeSessionLost && c.isVisitor:
 		c.unknown += o.amount
@@ -239,7 +261,8 @@ func (c *client) answered(r protocol.Reply) {
 	case o.event == "balance":
 		c.balance = f.Int("balance")
 	default:
-		if c.want += o.amount; o.to != nil {
+		c.want += o.amount
+		if o.to != nil {
 			o.to.want -= o.amount
 		}
 	}
@@ -260,12 +283,15 @@ func (c *client) judgeBalance(o *call, balance int64) {
 
 // pushed checks the lobby's stream: no gap, nothing twice, and each speaker's words in order. After a loss the stream may go back.
 func (c *client) pushed(p protocol.Push) {
-	w, before := c.w, c.offset
+	w := c.w
+	before := c.offset
 	if p.Offset == 0 {
 		return
 	}
+
 	c.logf("push %d %s", p.Offset, p.Event)
-	if c.offset = p.Offset; w.forks || string(p.Event) == "state" {
+	c.offset = p.Offset
+	if w.forks || string(p.Event) == "state" {
 		c.missed = true
 		return
 	}
@@ -275,6 +301,7 @@ func (c *client) pushed(p protocol.Push) {
 	if string(p.Event) != "said" {
 		return
 	}
+
 	f := part.Payload(p.Payload).Fields()
 	word := f.Text("text")
 	name, number, _ := strings.Cut(word, " ")
@@ -283,8 +310,11 @@ func (c *client) pushed(p protocol.Push) {
 	w.mu.Lock()
 	refused := max(speaker.refused, speaker.busy)
 	w.mu.Unlock()
+
 	if c.words[word] || ref < c.heard[name] && ref > refused {
 		w.fail("%s hears %q after %d; twice: %v", c.name, word, c.heard[name], c.words[word])
 	}
-	c.words[word], c.heard[name] = true, ref
+
+	c.words[word] = true
+	c.heard[name] = ref
 }

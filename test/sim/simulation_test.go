@@ -49,6 +49,7 @@ func seeds(t *testing.T, usual, share int, f func(w *world)) {
 				n.stop()
 			}
 		})
+
 		if i := slices.IndexFunc(w.trace, func(l string) bool { return strings.Contains(l, "FAILED") }); i >= 0 {
 			t.Errorf("seed %d: %s", seed, w.trace[i])
 		}
@@ -74,20 +75,25 @@ func (w *world) build(nodes, copies int, quorum bool, kind string) {
 		w.cfg.Store, w.database = store.InDatabase, storetest.NewDatabase()
 		w.database.Delay = time.Duration(w.rnd.Int64N(int64(4 * step)))
 	}
-	w.slots, w.quiet = make([]*node, nodes), true
+
+	w.slots = make([]*node, nodes)
+	w.quiet = true
 	for slot := range nodes {
 		w.disks = append(w.disks, w.newDisk())
 		w.start(slot)
 	}
+
 	for i := range 14 {
 		c := &client{w: w, rnd: rand.New(rand.NewPCG(w.rnd.Uint64(), 3)), name: fmt.Sprint("p", i), heard: map[string]uint64{},
 			words: map[string]bool{}}
 		c.call("bank:", "deposit", part.NewMap().Int("amount", 1000*transferred).Payload(), 1000*transferred, nil)
-		if c.isVisitor = i >= 8; !c.isVisitor {
+		c.isVisitor = i >= 8
+		if !c.isVisitor {
 			c.call(lobby, "join", nil, 0, nil)
 		}
 		w.clients = append(w.clients, c)
 	}
+
 	w.settle()
 	w.quiet = false
 	w.run(500*time.Millisecond, nil)
@@ -107,6 +113,7 @@ func (w *world) unsettled() string {
 			w.start(slot)
 		}
 	}
+
 	t := w.slots[0].machine.Table()
 	for _, n := range w.slots {
 		isMember := n.machine.Table().Hash() == t.Hash() && len(t.Nodes) == len(w.slots) && t.Has(n.id)
@@ -114,11 +121,13 @@ func (w *world) unsettled() string {
 			return n.id.Name + " has another table, is degraded or drains: " + n.machine.Status().WhyNotServing
 		}
 	}
+
 	for _, c := range w.clients {
 		if len(c.open) > 0 || c.conn == nil || !c.conn.welcomed {
 			return c.name + " is not served"
 		}
 	}
+
 	if !t.Settled || slices.Contains(t.Owner[:], shard.None) {
 		return "partitions still move"
 	}
@@ -136,7 +145,8 @@ func (w *world) judge() {
 			c.call("bank:", "balance", nil, 0, nil)
 		}
 		w.run(time.Second, nil)
-		if wrong = w.wrong(); wrong == "" || w.failed {
+		wrong = w.wrong()
+		if wrong == "" || w.failed {
 			return
 		}
 	}
@@ -169,12 +179,14 @@ func (w *world) isReplaceable(n *node) bool {
 		if self == nil || o.dead && !w.cfg.HasDir {
 			continue
 		}
+
 		remains := func(s shard.Replica) bool {
 			m := t.Member(s.Member)
 			holder := w.slots[m.Node.Name[1]-'1']
 			isThere := holder.id == m.Node && !holder.dead && holder.leaves == 0 || w.cfg.Store == store.InFiles
 			return s.IsHolder() && m != self && isThere
 		}
+
 		for _, line := range &t.Assignments {
 			holds := slices.ContainsFunc(line.Replicas, func(s shard.Replica) bool { return s.Member == self.ID && s.IsHolder() })
 			if holds && !slices.ContainsFunc(line.Replicas, remains) {
@@ -220,7 +232,8 @@ func (w *world) do(line string) {
 			}
 		}
 	case "store-down":
-		if w.disks[at(1).slot].files.SetDown(true); w.database != nil {
+		w.disks[at(1).slot].files.SetDown(true)
+		if w.database != nil {
 			w.database.SetDown(true)
 		}
 	case "start":
@@ -264,7 +277,8 @@ func (w *world) do(line string) {
 		for _, d := range w.disks {
 			d.files.SetDown(false)
 		}
-		if w.resets = false; w.database != nil {
+		w.resets = false
+		if w.database != nil {
 			w.database.SetDown(false)
 		}
 	default:
@@ -285,6 +299,7 @@ func (w *world) hurt(faults int) {
 	if r.IntN(3) > 0 { // a third of the runs has none of these, so that streams are judged
 		menu = append(menu, "cut A B", "split", "split", "reset", "cut-power", "store-down A", "mend", "mend", "mend")
 	}
+
 	w.slow = step << r.IntN(4)
 	w.build(nodes, min(1+r.IntN(4)/3, nodes-1), r.IntN(3) > 0, kinds[r.IntN(len(kinds))])
 	for range faults {
@@ -292,6 +307,7 @@ func (w *world) hurt(faults int) {
 		for n := range nodes {
 			sides[r.IntN(len(sides))] += strconv.Itoa(n + 1)
 		}
+
 		fault := menu[r.IntN(len(menu))]
 		switch fault {
 		case "split", "reset":
@@ -299,9 +315,11 @@ func (w *world) hurt(faults int) {
 		case "pause":
 			fault = fmt.Sprint("pause A ", 500+r.IntN(6000), "ms")
 		}
+
 		if w.slots[a-1].dead {
 			fault = "start A"
 		}
+
 		w.do(strings.NewReplacer("A", strconv.Itoa(a), "B", strconv.Itoa(b)).Replace(fault))
 		w.run(time.Duration(r.Int64N(int64(time.Second)<<r.IntN(4))), nil)
 	}
@@ -328,6 +346,7 @@ func TestSimScripts(t *testing.T) {
 	if len(files) == 0 {
 		t.Fatal("no stories")
 	}
+
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {

@@ -143,6 +143,7 @@ func (w *world) start(slot int) {
 	cfg := w.cfg
 	cfg.Self = n.id
 	cfg.Log, cfg.Random, cfg.Started = w.disks[slot].log, w.noise.Uint64, int64(w.now())
+
 	placed := map[string]*placement.Assignment{}
 	cfg.Place = func(nodes []placement.Node, copies int) *placement.Assignment { // as on a real node, it is not there at the first call
 		key := fmt.Sprint(nodes, copies)
@@ -153,14 +154,17 @@ func (w *world) start(slot int) {
 		placed[key] = placements[key]
 		return a
 	}
+
 	all := map[string]*part.Game{}
 	for _, g := range catalog.Of(games.All()...) {
 		all[g.Name] = &g
 	}
+
 	var err error
 	if n.machine, err = consensus.New(cfg); err != nil {
 		panic(err)
 	}
+
 	stores := map[store.Kind]store.Store{store.InFiles: w.disks[slot].files, store.InDatabase: w.database}
 	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Store: stores[cfg.Store], StoreKind: cfg.Store,
 		SessionTTL: 10 * time.Minute, Heartbeat: time.Minute,
@@ -168,12 +172,14 @@ func (w *world) start(slot int) {
 		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: time.Second,
 			HasLease: func(time.Time) bool { return !n.isPaused.Load() && int64(w.now()) < n.lease.Load() },
 			Panicked: func(l actor.DeadLetter) { w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack) }}})
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { n.core.Run(ctx) })
 	if n.core.StoreWriter != nil {
 		wg.Go(func() { n.core.StoreWriter.Run(ctx) })
 	}
+
 	n.stop = func() { cancel(); wg.Wait(); n.core.Close() }
 	w.slots[slot] = n
 }
@@ -184,7 +190,9 @@ func (n *node) kill(dark bool) {
 	}
 	n.w.logf("kill %s, dark %v", n.id.Name, dark)
 	n.w.mu.Lock()
-	n.dead, n.dark, n.ends = true, dark, nil
+	n.dead = true
+	n.dark = dark
+	n.ends = nil
 	n.w.mu.Unlock()
 	n.stop()
 }
@@ -210,6 +218,7 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 	if n.isClogged(to, e) {
 		return mesh.ErrBusy
 	}
+
 	b := e.Append(nil)
 	return n.carry(to, func(o *node) {
 		var e envelope.Envelope
@@ -227,14 +236,17 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 func (n *node) isClogged(to shard.NodeID, m *envelope.Envelope) bool {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
+
 	e := n.ends[to]
 	if e == nil || n.w.now() >= e.full {
 		return false
 	}
+
 	e.tried++
 	if bits.OnesCount(uint(e.tried))%2 == 0 { // the Thue-Morse sequence: it has no period that retries could fall into
 		return false
 	}
+
 	for _, c := range n.w.clients {
 		if m.Kind == envelope.Call && m.Event == "say" && m.From == envelope.PlayerPrefix+c.name {
 			c.busy = max(c.busy, m.Ref)
@@ -264,7 +276,8 @@ func (n *node) report(answers time.Duration) consensus.ReportReceived {
 }
 
 func (n *node) beat() {
-	r, sent := n.report(0), n.w.now()
+	r := n.report(0)
+	sent := n.w.now()
 	for id := range n.ends {
 		_ = n.carry(id, func(o *node) {
 			o.step(r)
@@ -295,7 +308,8 @@ func (n *node) step(ev consensus.Event) {
 			n.w.logf("%s: %s", n.id.Name, a.Text)
 			n.w.forks = n.w.forks || a.Kind == consensus.FromStore || a.Kind == consensus.Founded && n.w.tables > 0
 		case consensus.Stop:
-			if n.w.logf("%s ends: %v", n.id.Name, a.Err); n.w.cfg.HasDir || n.w.database == nil { // otherwise its claim may have been taken
+			n.w.logf("%s ends: %v", n.id.Name, a.Err)
+			if n.w.cfg.HasDir || n.w.database == nil { // otherwise its claim may have been taken
 				n.w.fail("%s ends: %v", n.id.Name, a.Err)
 			}
 			n.leaves = n.w.now()
@@ -323,6 +337,7 @@ func describe(t *shard.Table) string {
 		marks := map[bool]string{true: " voter"}[m.Voter] + map[bool]string{true: " draining"}[m.Draining]
 		members = append(members, m.Node.String()+marks+[...]string{"", " silent", " ended"}[m.Presence])
 	}
+
 	s := fmt.Sprintf("%.4s %d: %s; settled %v, cut off %v", t.Cluster, t.Term, strings.Join(members, ", "), t.Settled, t.IsCutOff)
 	if line := t.Assignments[shard.PartitionOf(*follow)]; *follow != "" {
 		for _, seat := range line.Replicas {
@@ -345,17 +360,22 @@ func (w *world) dial(a, b *node) {
 	if !a.runs() || !b.runs() || a.ends[b.id] != nil || b.ends[a.id] != nil {
 		return
 	}
+
 	ways := append([]*node{nil}, w.slots...)
 	way := slices.IndexFunc(ways, func(via *node) bool { return w.passes(a, b, via) })
 	if way < 0 {
 		return
 	}
+
 	w.numbers++
-	l, nodes := &link{number: w.numbers, via: ways[way]}, [2]*node{a, b}
+	l := &link{number: w.numbers, via: ways[way]}
+	nodes := [2]*node{a, b}
 	w.links = append(w.links, l)
+
 	for i, n := range nodes {
 		l.ends[i] = end{link: l, node: n, other: &l.ends[1-i], heard: w.now(), delay: time.Duration(w.noise.Int64N(int64(w.slow)))}
 	}
+
 	for i, n := range nodes {
 		o := nodes[1-i]
 		w.mu.Lock()
@@ -364,6 +384,7 @@ func (w *world) dial(a, b *node) {
 		n.step(consensus.GossipUpdate{ID: o.id, IsAlive: true})
 		n.step(consensus.LinkUp{ID: o.id, IsDetour: l.via != nil})
 	}
+
 	for i, n := range nodes {
 		n.step(nodes[1-i].report(0))
 		n.core.Linked(nodes[1-i].id.Name)
@@ -373,7 +394,8 @@ func (w *world) dial(a, b *node) {
 func (e *end) close(ev consensus.LinkDown) {
 	n := e.node
 	n.w.mu.Lock()
-	e.closed, ev.ID = true, e.other.node.id
+	e.closed = true
+	ev.ID = e.other.node.id
 	delete(n.ends, ev.ID)
 	n.w.mu.Unlock()
 	n.step(ev)
@@ -382,30 +404,39 @@ func (e *end) close(ev consensus.LinkDown) {
 
 // receive hands the node the frames that have arrived, and notices when the link has ended.
 func (e *end) receive() {
-	n, o, w := e.node, e.other.node, e.node.w
-	if e.closed = e.closed || n.dead; e.closed || !n.runs() {
+	n := e.node
+	o := e.other.node
+	w := e.node.w
+	e.closed = e.closed || n.dead
+
+	if e.closed || !n.runs() {
 		return
 	}
+
 	passes := w.passes(n, o, e.link.via) && !o.dark
 	w.mu.Lock()
 	due := 0
 	for passes && due < len(e.queue) && e.queue[due].at < w.now() {
 		due++
 	}
+
 	frames := e.queue[:due]
 	e.queue = e.queue[due:]
 	w.mu.Unlock()
+
 	for _, f := range frames {
 		e.heard = w.now()
 		f.do()
 	}
+
 	if silent := w.now() - max(e.heard, n.wakes); silent > silence {
 		e.close(consensus.LinkDown{})
 	} else if w.resets && !passes && w.noise.IntN(50) == 0 {
 		e.close(consensus.LinkDown{Closed: true})
 		n.step(consensus.ConnRefused{ID: o.id})
 	} else if passes && e.other.closed && !(o.dead && o.draining && len(e.queue) > 0) {
-		if e.close(consensus.LinkDown{Closed: true}); o.dead && e.link.via == nil {
+		e.close(consensus.LinkDown{Closed: true})
+		if o.dead && e.link.via == nil {
 			n.step(consensus.ConnRefused{ID: o.id})
 		}
 	}
@@ -415,15 +446,18 @@ func (e *end) receive() {
 func (n *node) act() {
 	w := n.w
 	defer n.isPaused.Store(false)
+
 	for len(n.jobs) > 0 && n.jobs[0].at <= w.now() {
 		job := n.jobs[0]
 		n.jobs = n.jobs[1:]
 		job.do()
 	}
+
 	w.mu.Lock()
 	events := n.events
 	n.events = nil
 	w.mu.Unlock()
+
 	for _, ev := range events {
 		n.step(ev)
 	}
@@ -434,6 +468,7 @@ func (n *node) act() {
 	if w.now() < n.ticks {
 		return
 	}
+
 	n.ticks = w.now() + time.Second
 	n.step(consensus.Tick{})
 	switch {
@@ -460,16 +495,20 @@ func (w *world) run(d time.Duration, done func() bool) bool {
 				}
 			}
 		}
+
 		for _, l := range w.links {
 			l.ends[0].receive()
 			l.ends[1].receive()
 		}
+
 		w.links = slices.DeleteFunc(w.links, func(l *link) bool { return l.ends[0].closed && l.ends[1].closed })
 		synctest.Wait()
 		for _, c := range w.clients {
 			c.act()
 		}
-		if synctest.Wait(); done != nil && done() {
+
+		synctest.Wait()
+		if done != nil && done() {
 			return true
 		}
 	}

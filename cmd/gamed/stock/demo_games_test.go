@@ -16,18 +16,21 @@ func TestThePagesOfDuelAndOdds(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
-	pages, players := printed(t, out, `(http\S+/)duel/`), printed(t, out, `"players":"(.*?)"`)
+	pages := printed(t, out, `(http\S+/)duel/`)
+	players := printed(t, out, `"players":"(.*?)"`)
 	v := visit(t, pages+"duel/", 390, 640)
 	shows := func(text string) {
 		t.Helper()
 		v.until(fmt.Sprintf("(document.body.innerText + document.querySelector('canvas')?.ariaLabel).includes(%q)", text))
 	}
 	shows("You are at 100,")
+
 	v.do(chromedp.Evaluate[chromedp.Void](`(async () => {
 		const bob = (await import("../gamed.js")).connect("ws://` + players + `", {name: "bob"});
 		(await bob.join((await bob.call("duel:", "find")).topic)).call("move", {dx: -1});
 		dispatchEvent(new KeyboardEvent("keydown", {key: "ArrowLeft"}));
 	})()`))
+
 	shows("You are at 0, 166. An enemy is within reach")
 	v.do(chromedp.Click("#strike"))
 	shows("hit bob")
@@ -39,6 +42,7 @@ func TestThePagesOfDuelAndOdds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer feed.Close()
+
 	send := func(line, want string) {
 		answer := make([]byte, 200)
 		feed.SetDeadline(time.Now().Add(time.Minute))
@@ -47,6 +51,7 @@ func TestThePagesOfDuelAndOdds(t *testing.T) {
 			t.Fatalf("%s: %q, %v", line, answer[:n], err)
 		}
 	}
+
 	send(`{"match":"final","seq":1,"kind":"goal","minute":23}`, "ok 1")
 	v.do(chromedp.Navigate(pages + "odds/?match=final"))
 	shows("Minute 23")
@@ -64,7 +69,8 @@ func TestThePageOfCards(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
-	pages, players := printed(t, out, `(http\S+/)cards/`), printed(t, out, `"players":"(.*?)"`)
+	pages := printed(t, out, `(http\S+/)cards/`)
+	players := printed(t, out, `"players":"(.*?)"`)
 	v := visit(t, pages+"cards/", 390, 700)
 	shows := func(text string) {
 		t.Helper()
@@ -74,12 +80,14 @@ func TestThePageOfCards(t *testing.T) {
 	v.shot("lobby")
 	v.do(chromedp.Click(`[data-stake="50"]`))
 	shows("Looking for an opponent")
+
 	v.do(chromedp.Evaluate[chromedp.Void](`(async () => {
 		const bob = (await import("../gamed.js")).connect("ws://` + players + `", {name: "bob"});
 		const play = (topic, {playable, move}) => playable.length && bob.call(topic, "play", {card: playable[0], move});
 		bob.on("push", ({event, payload: {topic}}) => event === "matched" && bob.join(topic, {sync: ({state}) => play(topic, state)}));
 		bob.call("cards:", "queue", {stake: 50});
 	})()`))
+
 	for left := 5; left > 0; left-- {
 		v.until(fmt.Sprintf("document.querySelectorAll('button.card').length === %d && !!document.querySelector('button.card:enabled')", left))
 		if left == 3 {
@@ -87,6 +95,7 @@ func TestThePageOfCards(t *testing.T) {
 		}
 		v.do(chromedp.Evaluate[chromedp.Void]("document.querySelector('button.card:enabled').click()"))
 	}
+
 	shows("100 coins.")
 	v.until("/rating (1516|1484)/.test(document.body.innerText)")
 	v.shot("over")

@@ -36,9 +36,11 @@ func visit(t *testing.T, url string, width, height int64) *visitor {
 	ctx, cancel := chromedp.NewContext(t.Context(), chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox,
 		chromedp.DisableGPU, chromedp.WSURLReadTimeout(testkit.Timeout)))
 	t.Cleanup(cancel)
+
 	if err := chromedp.Do(ctx); err != nil { // starts the browser, which lives as long as the context of this first call
 		t.Fatal(err)
 	}
+
 	v := &visitor{t: t, ctx: ctx, shots: tier.ArtifactDir(t)}
 	v.do(chromedp.EmulateViewport(width, height, chromedp.EmulateScale(2)), chromedp.Navigate(url))
 	return v
@@ -82,11 +84,13 @@ func (v *visitor) shot(name string) {
 	if v.shots == "" {
 		return
 	}
+
 	png, err := chromedp.Run(v.ctx, chromedp.CaptureScreenshot())
 	if err != nil {
 		v.t.Logf("screenshot: %v", err)
 		return
 	}
+
 	v.n++
 	if err := os.WriteFile(filepath.Join(v.shots, fmt.Sprintf("%s-%02d-%s.png", v.t.Name(), v.n, name)), png, 0o644); err != nil {
 		v.t.Error(err)
@@ -130,16 +134,19 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 			t.Logf("the demo:\n%s", tm.out.String())
 		}
 	})
+
 	testkit.Await(t, "the first question", tm.has("Question 1 of 2"))
 	addr := regexp.MustCompile(`--addr (\S+)`).FindStringSubmatch(tm.out.String())[1]
 	director, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: "director"})
 	testkit.Must(t, err)
 	defer director.Close()
+
 	order := func(event string) {
 		t.Helper()
 		_, err := director.Call(t.Context(), "trivia:demo", event, nil)
 		testkit.Must(t, err)
 	}
+
 	v := visit(t, regexp.MustCompile(`in your browser: (\S+)`).FindStringSubmatch(tm.out.String())[1], 390, 844)
 	v.until("document.body.dataset.view == 'join'")
 	v.shot("join")
@@ -165,6 +172,7 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 	order("next")
 	v.until("document.body.dataset.view == 'end'")
 	v.shot("winners")
+
 	if won := v.text("#outcome"); !strings.HasPrefix(won, "You won ") {
 		t.Errorf("two right answers, and the page says: %s", won)
 	}
@@ -175,17 +183,20 @@ func TestQuizPageRefusesOtherHostNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for host, want := range map[string]int{"localhost:80": 200, "127.0.0.1:80": 200, "evil.example:80": 404} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
 		if err != nil {
 			t.Fatal(err)
 		}
-		req.Host, req.Close = host, true
+		req.Host = host
+		req.Close = true
 		res, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if res.Body.Close(); res.StatusCode != want {
+		res.Body.Close()
+		if res.StatusCode != want {
 			t.Errorf("%s: %s, want %d", host, res.Status, want)
 		}
 	}

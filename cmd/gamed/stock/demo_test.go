@@ -33,6 +33,7 @@ func TestDemoPlaysOnThroughKillAddAndDrain(t *testing.T) {
 			t.Logf("output:\n%s\nlog:\n%s", tm.out.String(), tm.err.String())
 		}
 	}()
+
 	testkit.Await(t, "the nodes", tm.has("3 nodes ready"))
 	testkit.Await(t, "a question", tm.has("Question 1 of 3"))
 	testkit.Await(t, "a result", tm.has("Still in:"))
@@ -58,6 +59,7 @@ func TestDemoPlaysOnThroughKillAddAndDrain(t *testing.T) {
 	shows := strings.Count(tm.out.String(), "The show is over")
 	testkit.Await(t, "another show", func() bool { return strings.Count(tm.out.String(), "The show is over") > shows })
 	say(t, in, "quit")
+
 	if c := <-code; c != exitOK {
 		t.Errorf("exit code %d", c)
 	}
@@ -75,6 +77,7 @@ func TestDemoSplitsAndHeals(t *testing.T) {
 			t.Logf("output:\n%s\nlog:\n%s", tm.out.String(), tm.err.String())
 		}
 	}()
+
 	testkit.Await(t, "the nodes", tm.has("3 nodes ready"))
 	say(t, in, "split 1|23")
 	testkit.Await(t, "a table of each side", tm.has("2 3 had a table of its own after"))
@@ -86,6 +89,7 @@ func TestDemoSplitsAndHeals(t *testing.T) {
 	testkit.Await(t, "one table", tm.has("one table was in force on all, one owner for each partition after"))
 	testkit.Await(t, "the outcome", tm.has("in all: "))
 	say(t, in, "quit")
+
 	if c := <-code; c != exitOK {
 		t.Errorf("exit code %d", c)
 	}
@@ -96,13 +100,16 @@ func TestDemoWithIslands(t *testing.T) {
 	t.Parallel()
 	tm, in, code := demoing(t, "--nodes", "1", "--islands", "2", "--bots", "2", "--questions", "1", "--seconds", "500ms", "--pause", "100ms")
 	defer in.Close()
+
 	testkit.Await(t, "the islands", tm.has("or on island 2: http://"))
 	say(t, in, "cut 2")
 	testkit.Await(t, "the cut", tm.has("island 2 is cut off"))
 	say(t, in, "mend 2")
 	testkit.Await(t, "the bridge", tm.has("island 2 has its bridge again"))
 	testkit.Await(t, "a winner on an island", func() bool { return regexp.MustCompile(`is over: .*bot-0[3-6]`).MatchString(tm.out.String()) })
-	if say(t, in, "quit"); <-code != exitOK {
+	say(t, in, "quit")
+
+	if <-code != exitOK {
 		t.Errorf("output:\n%s\nlog:\n%s", tm.out.String(), tm.err.String())
 	}
 }
@@ -120,6 +127,7 @@ func TestDemoWithoutInputShowsOneShow(t *testing.T) {
 	t.Parallel()
 	tm, in, code := demoing(t, "--nodes", "1", "--bots", "5", "--questions", "2", "--seconds", "500ms", "--pause", "0s")
 	in.Close()
+
 	select {
 	case c := <-code:
 		if c != exitOK || strings.Count(tm.out.String(), "The show is over") != 1 {
@@ -143,6 +151,7 @@ func TestOrdersOfTheDemo(t *testing.T) {
 			t.Errorf("%q: %s, %v, want %s", line, got, err, want)
 		}
 	}
+
 	for line, want := range map[string]string{
 		"kill": "kill which node? 1 to 3", "kill 4": "1 to 3", "kill two": "1 to 3", "drain 0": "drain which node",
 		"split": "for example: split 1|23", "split 123": "for example", "split 1|": "for example", "split 1|4": `"4" is no node`,
@@ -153,6 +162,7 @@ func TestOrdersOfTheDemo(t *testing.T) {
 			t.Errorf("%q: %v, %v, want %q", line, o, err, want)
 		}
 	}
+
 	if o, err := parseDemoCommand("split 1,10|2", 11); err != nil || fmt.Sprint(o.groups) != "[[1 10] [2 3 4 5 6 7 8 9 11]]" {
 		t.Errorf("of eleven: %v, %v", o.groups, err)
 	}

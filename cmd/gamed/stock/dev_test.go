@@ -20,10 +20,14 @@ import (
 func background(t *testing.T, dir, program string, args ...string) *buffer {
 	out := &buffer{}
 	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, out, out
+	cmd.Dir = dir
+	cmd.Stdout = out
+	cmd.Stderr = out
+
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		cmd.Process.Signal(syscall.SIGINT)
 		defer time.AfterFunc(time.Minute, func() { cmd.Process.Kill() }).Stop()
@@ -46,26 +50,31 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 	tier.SkipUnderRace(t, "it only watches other processes")
+
 	dir := filepath.Join(t.TempDir(), "duel")
 	for _, want := range []int{exitOK, exitUsage} { // the second time it must not overwrite
 		if code, _, errs := gamed(t, "new", dir, "--source", "../../.."); code != want {
 			t.Fatalf("exit code %d: %s", code, errs)
 		}
 	}
+
 	moved := filepath.Join(t.TempDir(), "duel") // as on a colleague's machine
 	testkit.Must(t, os.Rename(dir, moved))
 	dir = moved
 	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{if not .Standard}}{{.Dir}}{{end}}")
 	list.Dir = dir
+
 	checkout, _ := filepath.Abs("../../..")
 	if out, err := list.Output(); err != nil || bytes.Contains(out, []byte(checkout+"/")) || bytes.Contains(out, []byte("gamed/games")) {
 		t.Fatalf("the module needs the checkout, or links a game of the box (%v):\n%s", err, out)
 	}
+
 	edit := func(old, text string) {
 		b, _ := os.ReadFile(filepath.Join(dir, "game.go"))
 		os.WriteFile(filepath.Join(dir, "game.go"), bytes.Replace(b, []byte(old), []byte(text), 1), 0o644)
 	}
 	edit("toWin = 10", "toWin = 20_000")
+
 	// The build cache has the checkout's packages. TestReadmeCommands checks that the copy is the same.
 	for _, args := range [][]string{{"mod", "edit", "-replace", "gamed=" + checkout}, {"test", "-vet=off"}, {"build", "-ldflags=-w"}} {
 		cmd := exec.CommandContext(t.Context(), "go", args...)
@@ -74,16 +83,20 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 			t.Fatalf("go %s: %v\n%s", args[0], err, out)
 		}
 	}
+
 	out := background(t, dir, "./duel", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
 	ann, err := client.Dial(t.Context(), []string{printed(t, out, `"players":"(.*?)"`)}, client.Options{Name: "ann"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ann.Close()
+
 	if _, err := ann.Join(t.Context(), "duel:red"); err != nil {
 		t.Fatal(err)
 	}
-	presses, longest := int64(0), time.Duration(0)
+
+	presses := int64(0)
+	longest := time.Duration(0)
 	pressUntil := func(said string) (player string) {
 		pace := time.Tick(25 * time.Millisecond)
 		for end, isSaid := time.Now().Add(3*time.Minute), false; !isSaid; <-pace {
@@ -91,20 +104,24 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 			begun := time.Now()
 			p, err := ann.Call(t.Context(), "duel:red", "press", nil)
 			f := p.Fields()
-			if presses++; err != nil || f.Int("presses") != presses || begun.After(end) {
+			presses++
+			if err != nil || f.Int("presses") != presses || begun.After(end) {
 				t.Fatalf("before %q, press %d was counted as %d: %v", said, presses, f.Int("presses"), err)
 			}
 			player, longest = f.Text("player"), max(longest, time.Since(begun))
 		}
 		return player
 	}
+
 	edit("score{c.Player(),", "score{typo,")
 	pressUntil("the old code goes on")
 	edit("typo", `"new code"`)
 	edit("type room struct {", "type room struct {\nAdded bool")
+
 	if got := pressUntil("the new code runs"); got != "new code" || ann.Stats().Sessions != 1 {
 		t.Errorf("answered %q in session %d", got, ann.Stats().Sessions)
 	}
+
 	// The compiler runs meanwhile. A lost call would be sent again after 3 s.
 	tier.CheckTime(t, "the longest press", longest, 2500*time.Millisecond)
 	t.Logf("the longest of %d presses took %v\n%s", presses, longest, out)

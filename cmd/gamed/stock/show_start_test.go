@@ -23,10 +23,13 @@ type evening struct {
 
 func startShow(t *testing.T) evening {
 	t.Helper()
-	tm, signals, code := newTerminal(), make(chan os.Signal, 1), make(chan int, 1)
+	tm := newTerminal()
+	signals := make(chan os.Signal, 1)
+	code := make(chan int, 1)
 	tm.Signals = signals
 	go func() { code <- tm.run("show", "start", "quiz.csv", "--listen", "127.0.0.1:0", "--prize", "10") }()
 	testkit.Await(t, "the links", func() bool { return tm.has("Ctrl-C")() || len(code) > 0 })
+
 	link := regexp.MustCompile(`Host +http://(\S+)/trivia/host.html#(\S+)`).FindStringSubmatch(tm.out.String())
 	if link == nil || !tm.has("without TLS")() || !tm.has("█")() {
 		t.Fatalf("%s%s", tm.out.String(), tm.err.String())
@@ -40,6 +43,7 @@ func (e evening) join(t *testing.T, opt client.Options) (*client.Client, func(ev
 	c, err := client.Dial(t.Context(), []string{e.addr}, opt)
 	testkit.Must(t, err)
 	t.Cleanup(func() { c.Close() })
+
 	return c, func(event string, payload any) string {
 		t.Helper()
 		answer, err := c.Call(t.Context(), "trivia:show", event, payload)
@@ -63,9 +67,11 @@ func TestShowStart(t *testing.T) {
 	}
 	play("join", nil)
 	play("nick", map[string]string{"nick": "李"})
+
 	if _, err := guest.Call(t.Context(), "trivia:show", "start", nil); !strings.Contains(err.Error(), "forbidden") {
 		t.Errorf("a guest starts the show: %v", err)
 	}
+
 	host("start", nil)
 	picture := regexp.MustCompile(`/pictures/\w+`).FindString(play("stage", nil))
 	for path, want := range map[string]string{picture: "GIF89a sun", "/trivia/": "play.js", "/qr.png?text=x": "PNG"} {
@@ -73,6 +79,7 @@ func TestShowStart(t *testing.T) {
 			t.Errorf("%s: %.100q", path, got)
 		}
 	}
+
 	play("answer", map[string]int{"q": 1, "choice": 0})
 	host("close", nil)
 	awaitPhase("result")
@@ -84,6 +91,7 @@ func TestShowStart(t *testing.T) {
 	if !second.has("A show is under way")() {
 		t.Error(second.out.String())
 	}
+
 	hostClient, host = second.join(t, client.Options{Token: first.hostToken})
 	guest, play = second.join(t, client.Options{Token: guest.Token()})
 	play("join", nil)
@@ -91,11 +99,14 @@ func TestShowStart(t *testing.T) {
 	awaitPhase("approval")
 	host("approve", nil)
 	awaitPhase("over")
-	tm, row := newTerminal(), regexp.MustCompile(`\nguest-\w+,李,winner,\d+,10,A,1,`)
+
+	tm := newTerminal()
+	row := regexp.MustCompile(`\nguest-\w+,李,winner,\d+,10,A,1,`)
 	code := tm.run("show", "export", "--addr", second.addr, "--data-dir", "gamed-show")
 	if code != exitOK || !row.MatchString(tm.out.String()) {
 		t.Errorf("export: %d: %s%s", code, tm.out.String(), tm.err.String())
 	}
+
 	guest.Close()
 	hostClient.Close()
 	second.stop()

@@ -19,6 +19,7 @@ func TestShowRunHostsAShow(t *testing.T) {
 		{"text":"Second?","choices":["yes","no"],"answer":1,"seconds":5}],"prize":10,"pause":0.1}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	ann := newTerminal()
 	r, in := io.Pipe()
 	ann.Stdin = r
@@ -34,18 +35,22 @@ func TestShowRunHostsAShow(t *testing.T) {
 	say(t, in, "answer 1")
 	testkit.Await(t, "the second question", ann.has("Second?"))
 	say(t, in, "answer 2")
+
 	if code := <-hosted; code != exitOK {
 		t.Errorf("show run: exit code %d: %s", code, host.err.String())
 	}
+
 	say(t, in, "balance")
 	testkit.Await(t, "the prize", ann.has(`{"balance":100}`))
 	for _, want := range []string{"Right! You are still in trivia:friday", "The show is over: 1 winner, 100 each: ann"} {
 		testkit.Await(t, want, ann.has(want)) // bye drops the pushes that are not printed yet
 	}
+
 	say(t, in, "bye")
 	if code := <-played; code != exitOK {
 		t.Errorf("play: exit code %d: %s", code, ann.err.String())
 	}
+
 	in.Close()
 	var events []string
 	for line := range strings.Lines(host.out.String()) {
@@ -58,6 +63,7 @@ func TestShowRunHostsAShow(t *testing.T) {
 			t.Errorf("winners: %s", line)
 		}
 	}
+
 	if got := strings.Join(events, " "); got != "question result question result winners" {
 		t.Errorf("the host saw: %s", got)
 	}

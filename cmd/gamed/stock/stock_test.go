@@ -120,7 +120,8 @@ func gamed(t *testing.T, args ...string) (code int, out, errs string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "gamed", args...)
 	var stdout, stderr buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	_ = cmd.Run() // the exit code says whether it failed
 	return cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()
 }

@@ -18,13 +18,16 @@ func TestTheDoorNotesAKeyAndItsOutcomeDurably(t *testing.T) {
 	var tables keyed.Set
 	begin := func() *part.Context {
 		frame := c.Begin()
-		frame.At, frame.Entries = time.Unix(1, 0), &tables
+		frame.At = time.Unix(1, 0)
+		frame.Entries = &tables
 		return &c
 	}
+
 	backendRoom{}.Call(begin(), &part.Message{Payload: request})
 	if out := c.Outcome(); !out.Durable || !out.HasDelivered {
 		t.Errorf("the request: %+v", out)
 	}
+
 	backendRoom{}.Delivered(begin(), &part.Delivery{To: r.To, Event: r.Event, Payload: r.Payload, Code: protocol.CodeOK})
 	if entry, _ := findIdempotencyEntry(&tables, r.Key); !c.Outcome().Durable || entry.Status != protocol.CodeOK {
 		t.Errorf("the outcome: %+v, %+v", c.Outcome(), entry)

@@ -36,6 +36,7 @@ func TestVoters(t *testing.T) {
 			t.Errorf("%d nodes have %d voters, want %d", len(w.nodes), got, want)
 		}
 	}
+
 	w.kill(slices.Clone(w.nodes[:4])...)
 	w.within(time.Second, "the cluster to survive its largest zone", w.serves)
 }
@@ -50,18 +51,22 @@ func TestADeadLeaderIsReplacedAtOnce(t *testing.T) {
 func TestRecovery(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "")
-	last, old := nodes[2], nodes[2].table
+	last := nodes[2]
+	old := nodes[2].table
 	w.kill(nodes[:2]...)
 	w.within(time.Second, "the lease to end", func() bool { return !last.serves() })
 	w.never(time.Minute, "a minority serves", last.serves)
 	w.step(last, Recover{})
 	w.within(time.Second, "the recovery", w.serves)
+
 	if last.table.Cluster == old.Cluster || last.table.Term <= old.Term {
 		t.Errorf("cluster %s goes on with term %d", last.table.Cluster, last.table.Term)
 	}
+
 	stranger := w.start("n1", "", nodes[0].log)
 	w.never(10*time.Second, "a node that was given up serves", stranger.serves)
-	if w.start("n2", "", nil); len(last.Status().Problems) == 0 && !errors.Is(stranger.ended, ErrOtherCluster) {
+	w.start("n2", "", nil)
+	if len(last.Status().Problems) == 0 && !errors.Is(stranger.ended, ErrOtherCluster) {
 		t.Errorf("nothing names the stranger: %v", stranger.ended)
 	}
 }
@@ -78,6 +83,7 @@ func TestANodeThatIsBehindWaitsForAMajority(t *testing.T) {
 	w.never(time.Minute, "an old directory and a blank one make a cluster", behind.serves)
 	w.start("n2", "", nodes[1].log)
 	w.within(warmHolderWait+time.Second, "a majority", w.serves) // n3 may still have the partitions in memory
+
 	if slices.Contains(behind.table.Owner[:], uint16(slices.Index(behind.table.Nodes, behind.cfg.Self))) {
 		t.Error("the node that is behind owns partitions before it is filled")
 	}
@@ -85,15 +91,19 @@ func TestANodeThatIsBehindWaitsForAMajority(t *testing.T) {
 
 func TestClaim(t *testing.T) {
 	cfg := Config{Store: store.InDatabase}
-	w, second := newWorld(t, cfg), newWorld(t, cfg)
+	w := newWorld(t, cfg)
+	second := newWorld(t, cfg)
 	w.database = storetest.NewDatabase()
-	second.database, second.cfg.Expect = w.database, 1
+	second.database = w.database
+	second.cfg.Expect = 1
 	old := w.form("", "", "")[0]
+
 	intruder := second.start("other", "", nil)
 	for range 60 {
 		w.never(time.Second, "the cluster loses its database", func() bool { return !w.serves() })
 		second.never(time.Second, "a second cluster takes the database", intruder.serves)
 	}
+
 	second.within(store.ClaimTimeout+2*time.Second, "the claim of a cluster that stands still", intruder.serves)
 	w.within(10*time.Second, "the old cluster to end", func() bool { return errors.Is(old.ended, ErrOtherCluster) })
 }
@@ -103,14 +113,17 @@ func TestAnOldDiskDoesNotEndItsSuccessor(t *testing.T) {
 	for _, recoveries := range []int{1, 2} {
 		w := newWorld(t, withFiles)
 		nodes := w.form("", "")
-		voter, last := nodes[0], nodes[1]
+		voter := nodes[0]
+		last := nodes[1]
 		w.kill(voter)
 		w.within(5*time.Second, "the lease to end", func() bool { return !last.serves() })
 		w.step(last, Recover{})
 		w.within(time.Second, "the recovery", w.serves)
+
 		if recoveries == 2 { // the clusters no longer know that they are related
 			last.table.Parent++
 		}
+
 		old := w.start("n1", "", voter.log)
 		w.never(time.Minute, "the recovered node stops, or the old disk serves", func() bool {
 			return !last.serves() || recoveries == 1 && old.serves()
@@ -127,15 +140,19 @@ func TestANodeThatIsBehindDoesNotBlockARecovery(t *testing.T) {
 	nodes := w.form("", "", "", "")
 	w.within(10*time.Second, "the voters", w.isSettled)
 	voters := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return !n.Machine.log.isVoter(n.member) })
-	away, survivor := voters[0], voters[1]
+	away := voters[0]
+	survivor := voters[1]
 	w.kill(away)
 	w.within(20*time.Second, "the vote to move", func() bool { return w.isSettled() && !survivor.Machine.log.isVoter(away.member) })
 	w.kill(slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n == survivor })...)
 	behind := w.start(away.cfg.Self.Name, "", away.log)
 	w.within(5*time.Second, "the lease to end", func() bool { return !survivor.serves() })
-	if w.never(10*time.Second, "a minority serves", w.serves); behind.Status().HasQuorum {
+	w.never(10*time.Second, "a minority serves", w.serves)
+
+	if behind.Status().HasQuorum {
 		t.Error("gamed recover would be refused")
 	}
+
 	w.step(behind, Recover{})
 	w.within(5*time.Second, "the recovery", w.serves)
 }
@@ -223,13 +240,16 @@ func TestADatabaseWithALowerCounter(t *testing.T) {
 		nodes := w.form("", "", "")
 		claim, _ := w.database.Claim(t.Context())
 		w.never(time.Minute, "the cluster stops", func() bool { return !w.serves() })
+
 		if isRestored {
 			claim.Cluster++
 		}
+
 		db := databaseWith(t, claim)
 		for _, n := range nodes {
 			n.database = db
 		}
+
 		hasEnded := w.run(10*time.Second, func() bool { return len(w.nodes) == 0 })
 		if now, _ := db.Claim(t.Context()); hasEnded != isRestored || (now == claim) != isRestored {
 			t.Errorf("restored: %v, the cluster has ended: %v, the claim is %+v", isRestored, hasEnded, now)
@@ -244,6 +264,7 @@ func FuzzTable(f *testing.F) {
 	if _, err := decodeTable(encodeTable(good)); err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(encodeTable(good))
 	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})
 	f.Fuzz(func(t *testing.T, b []byte) {

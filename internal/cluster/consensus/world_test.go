@@ -29,7 +29,8 @@ type node struct {
 }
 
 func newWorld(t *testing.T, cfg Config) *world {
-	cfg.Name, cfg.HasSeeds = "test", true
+	cfg.Name = "test"
+	cfg.HasSeeds = true
 	return &world{t: t, cfg: cfg}
 }
 
@@ -38,12 +39,16 @@ func (w *world) start(name, zone string, log []byte) *node {
 	w.t.Helper()
 	w.boots++
 	cfg := w.cfg
-	cfg.Self, cfg.Zone, cfg.Log = shard.NodeID{Name: name, Boot: w.boots << 32}, zone, log
+	cfg.Self = shard.NodeID{Name: name, Boot: w.boots << 32}
+	cfg.Zone = zone
+	cfg.Log = log
 	cfg.Started = int64(w.now)
+
 	m, err := New(cfg)
 	if err != nil {
 		w.t.Fatal(err)
 	}
+
 	n := &node{Machine: m, log: log, database: w.database}
 	w.nodes = append(w.nodes, n)
 	for _, other := range w.nodes[:len(w.nodes)-1] {
@@ -126,7 +131,8 @@ func (w *world) run(limit time.Duration, done func() bool) bool {
 	for end := w.now + limit; w.now < end; {
 		w.now += fastTickInterval
 		for _, n := range w.nodes {
-			if w.step(n, Tick{}); w.now%(2*raftTickInterval) == 0 {
+			w.step(n, Tick{})
+			if w.now%(2*raftTickInterval) == 0 {
 				w.report(n)
 			}
 		}

@@ -33,11 +33,13 @@ func roundTrip(b *testing.B, n int) {
 	var a, z *node
 	var back atomic.Int64
 	done := make(chan struct{}, 1)
+
 	put := func(m *Mesh, to NodeID, e *envelope.Envelope) {
 		if err := m.Send(to, e); err != nil {
 			b.Error(err)
 		}
 	}
+
 	z = start(b, id("z", 2), func(o *Options) {
 		o.Receive = func(from NodeID, _ Lane, e *envelope.Envelope) { put(z.Mesh, from, e) }
 	})
@@ -48,12 +50,14 @@ func roundTrip(b *testing.B, n int) {
 			}
 		}
 	})
+
 	know(a, z)
 	awaitLinks(b, a, z)
 	e := hot()
 	b.ReportAllocs()
 	b.ResetTimer()
 	began := cpu()
+
 	for i := 0; i < b.N; i += n {
 		for range n {
 			put(a.Mesh, z.self(), e)

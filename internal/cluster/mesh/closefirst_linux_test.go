@@ -19,15 +19,18 @@ func TestTheLinkOfAKilledNodeEndsFirst(t *testing.T) {
 		_, _ = link.Read(make([]byte, 1)) // until it is killed
 		return
 	}
+
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	epoll, err := syscall.EpollCreate1(syscall.EPOLL_CLOEXEC)
 	must(err)
 	defer syscall.Close(epoll)
+
 	victim := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	victim.Env = append(os.Environ(), "GAMED_TEST_VICTIM=1")
 	events := make([]syscall.EpollEvent, 5)
@@ -38,16 +41,19 @@ func TestTheLinkOfAKilledNodeEndsFirst(t *testing.T) {
 		must(syscall.EpollCtl(epoll, syscall.EPOLL_CTL_ADD, pair[0], &syscall.EpollEvent{Events: syscall.EPOLLRDHUP, Fd: int32(i)}))
 		victim.ExtraFiles = append(victim.ExtraFiles, os.NewFile(uintptr(pair[1]), "socket"))
 	}
+
 	out, err := victim.StdoutPipe()
 	must(err)
 	must(victim.Start())
 	for _, f := range victim.ExtraFiles {
 		must(f.Close())
 	}
+
 	_, err = io.ReadFull(out, make([]byte, 1))
 	must(err)
 	must(victim.Process.Kill())
 	_ = victim.Wait() // it was killed
+
 	if n, err := syscall.EpollWait(epoll, events, 0); n != len(events) || events[0].Fd != 0 {
 		t.Errorf("%d sockets have ended (%v), in this order; the link is number 0: %v", n, err, events)
 	}

@@ -12,12 +12,15 @@ import (
 // triangle runs a test with three linked nodes that use TLS. Each node believes that the others reach every node.
 func triangle(t *testing.T, test func(t *testing.T, s *simNet, a, b, c *node)) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		s, ca := newSimNet(t), newAuthority(t)
+		s := newSimNet(t)
+		ca := newAuthority(t)
 		set := func(o *Options) {
 			s.use(o)
 			o.TLS, o.HasDirectLink = ca.config(o.Self.Name), func([]byte, NodeID) bool { return true }
 		}
-		a, b, c := start(t, id("a", 1), set), start(t, id("b", 2), set), start(t, id("c", 3), set)
+		a := start(t, id("a", 1), set)
+		b := start(t, id("b", 2), set)
+		c := start(t, id("c", 3), set)
 		know(a, b, c)
 		time.Sleep(10 * time.Second)
 		test(t, s, a, b, c)
@@ -42,13 +45,16 @@ func TestDetourAndBack(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		checkRoute(t, a, b, "c")
 		link := a.Link(b.self())
+
 		if err := a.Send(b.self(), text(1, "hi")); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(time.Minute)
 		if tunnels, _ := c.metric("tunnels"); tunnels != 2 || len(b.messages()) != 1 || len(c.messages()) != 0 || a.Link(b.self()) != link {
 			t.Errorf("%v tunnels; b got %v, c got %v; links: %v", tunnels, b.messages(), c.messages(), a.history())
 		}
+
 		s.lose("a", "b", false)
 		time.Sleep(6 * time.Second)
 		checkRoute(t, a, b, "")

@@ -24,7 +24,8 @@ func bubble(t *testing.T, set func(*Options), test func(t *testing.T, net *simNe
 				set(o)
 			}
 		}
-		a, z := start(t, id("a", 1), with), start(t, id("z", 2), with)
+		a := start(t, id("a", 1), with)
+		z := start(t, id("z", 2), with)
 		know(a, z)
 		time.Sleep(3 * time.Second)
 		if !a.up(z.self()) || !z.up(a.self()) {
@@ -56,6 +57,7 @@ func TestSilenceIsFound(t *testing.T) {
 				for _, c := range cut {
 					net.lose(c[0], c[1], true)
 				}
+
 				time.Sleep(10 * time.Second)
 				for _, n := range []*node{a, z} {
 					if d, what := n.foundAfter(began); d > 3*time.Second || d < time.Second {
@@ -65,9 +67,11 @@ func TestSilenceIsFound(t *testing.T) {
 						t.Errorf("%s: Send without a link: %v", n.self(), err)
 					}
 				}
+
 				for _, c := range cut {
 					net.lose(c[0], c[1], false)
 				}
+
 				time.Sleep(5 * time.Second)
 				if !a.up(z.self()) || !z.up(a.self()) {
 					t.Errorf("not linked again: %v %v", a.history(), z.history())
@@ -118,6 +122,7 @@ func TestSlowCallbackIsNotSilence(t *testing.T) {
 			receive(from, lane, e)
 		}
 	}
+
 	bubble(t, slow, func(t *testing.T, _ *simNet, a, z *node) {
 		for i := range 20 {
 			if err := a.Send(z.self(), text(uint64(i+1), "x")); err != nil {
@@ -142,6 +147,7 @@ func TestDataDoesNotDelayControl(t *testing.T) {
 		net.mu.Lock()
 		net.rate["a"] = 1 << 20
 		net.mu.Unlock()
+
 		chunk := strings.Repeat("x", 64<<10)
 		sent := 0
 		for {
@@ -154,9 +160,11 @@ func TestDataDoesNotDelayControl(t *testing.T) {
 			}
 			sent++
 		}
+
 		if bytes := sent * len(chunk); bytes < 7<<20 || bytes > 9<<20 {
 			t.Fatalf("%d bytes were queued, want about 8 MiB", bytes)
 		}
+
 		for i := range 6 {
 			began := time.Now()
 			if err := a.SendControl(z.self(), text(uint64(1000+i), "quick")); err != nil {
@@ -174,6 +182,7 @@ func TestDataDoesNotDelayControl(t *testing.T) {
 				}
 			}
 		}
+
 		time.Sleep(10 * time.Second)
 		data := 0
 		for _, m := range z.messages() {
@@ -184,6 +193,7 @@ func TestDataDoesNotDelayControl(t *testing.T) {
 				}
 			}
 		}
+
 		if data != sent || a.counted("down")+z.counted("down") > 0 {
 			t.Errorf("%d of %d came; %v %v", data, sent, a.history(), z.history())
 		}
@@ -202,11 +212,13 @@ func TestDialBackoff(t *testing.T) {
 				}
 			}
 		})
+
 		a.SetPeers([]Peer{{id("z", 2), "z"}})
 		time.Sleep(time.Minute)
 		net.mu.Lock()
 		dials := net.dials["a"]
 		net.mu.Unlock()
+
 		if dials < 30 || dials > 70 {
 			t.Errorf("%d dials in a minute, want about one each 1 to 2 s", dials)
 		}
@@ -216,6 +228,7 @@ func TestDialBackoff(t *testing.T) {
 		if n := strings.Count(a.logged(), "mesh dial failed"); n != 1 {
 			t.Errorf("told %d times that the dial failed", n)
 		}
+
 		z := start(t, id("z", 2), net.use)
 		time.Sleep(3 * time.Second)
 		if !a.up(z.self()) {
@@ -233,6 +246,7 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 				net.listeners["a"].errs <- syscall.EMFILE
 			}
 		})
+
 		z := start(t, id("z", 2), net.use)
 		z.SetPeers([]Peer{a.peerOf()})
 		time.Sleep(10 * time.Second)
@@ -252,6 +266,7 @@ func TestHalfALink(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		h := greeting(id("m", 9), z.self(), Control, 1)
 		if _, err := c.Write(h.appendTo(nil)); err != nil {
 			t.Fatal(err)
@@ -262,6 +277,7 @@ func TestHalfALink(t *testing.T) {
 		if len(z.Peers()) != 2 {
 			t.Errorf("peers: %+v", z.Peers())
 		}
+
 		time.Sleep(10 * time.Second)
 		if len(z.Peers()) != 1 || z.counted("up m") != 0 {
 			t.Errorf("half a link lives on: %+v %v", z.Peers(), z.history())
@@ -290,12 +306,14 @@ func TestDeafPeer(t *testing.T) {
 			conns[lane] = c
 			go func() { _, _ = io.Copy(io.Discard, c) }()
 		}
+
 		for seq := uint64(1); seq < 20; seq++ {
 			for _, c := range conns {
 				_, _ = c.Write(appendPing(nil, seq, nil))
 			}
 			time.Sleep(500 * time.Millisecond)
 		}
+
 		if d, what := z.foundAfter(began); d > 3*time.Second || what != "down "+id("m", 9).String()+" silent" {
 			t.Errorf("found after %v: %s", d, what)
 		}
@@ -309,13 +327,16 @@ func TestOldLinkEndsFirst(t *testing.T) {
 		if o.Self.Name != "z" {
 			return
 		}
-		receive, onLink := o.Receive, o.OnLink
+
+		receive := o.Receive
+		onLink := o.OnLink
 		o.Receive = func(from NodeID, lane Lane, e *envelope.Envelope) {
 			during.Store(true)
 			time.Sleep(time.Second)
 			receive(from, lane, e)
 			during.Store(false)
 		}
+
 		o.OnLink = func(peer NodeID, up bool, why string) {
 			if during.Load() {
 				t.Errorf("OnLink(%v, %s) while Receive runs", up, why)
@@ -323,6 +344,7 @@ func TestOldLinkEndsFirst(t *testing.T) {
 			onLink(peer, up, why)
 		}
 	}
+
 	bubble(t, slow, func(t *testing.T, _ *simNet, a, z *node) {
 		if err := a.Send(z.self(), text(1, "x")); err != nil {
 			t.Fatal(err)

@@ -7,7 +7,10 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	a, b, c := NodeID{Name: "a", Boot: 1}, NodeID{Name: "b", Boot: 2}, NodeID{Name: "c", Boot: 3}
+	a := NodeID{Name: "a", Boot: 1}
+	b := NodeID{Name: "b", Boot: 2}
+	c := NodeID{Name: "c", Boot: 3}
+
 	state := []byte("state")
 	h := hello{WireMin: 4, WireMax: 5, Cluster: "live", Config: 6, Node: a, Lane: 1, To: b, Seq: 7, Seen: 8, State: state,
 		Via: "via", Target: c}

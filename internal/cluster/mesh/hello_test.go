@@ -17,10 +17,12 @@ func TestHelloRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := parseHello(body)
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
+
 	for n := range body {
 		if n > 0 {
 			if _, err := parseHello(body[:n]); !errors.Is(err, errFrame) {
@@ -36,6 +38,7 @@ func TestAnswerRoundTrip(t *testing.T) {
 	if err != nil || got.Node != id("a", 3) || got.Wire != 2 || string(got.State) != "s" {
 		t.Errorf("%+v, %v", got, err)
 	}
+
 	for r := Refusal(0); r < refusalCount; r++ {
 		frame := appendRefusal(nil, r, string(make([]byte, 5000)))
 		_, err := parseHelloReply(frame[headerSize:])
@@ -43,6 +46,7 @@ func TestAnswerRoundTrip(t *testing.T) {
 			t.Errorf("%s: %v, %d bytes", r, err, len(frame))
 		}
 	}
+
 	if parseRefusal("from the future") != RefusedOther {
 		t.Error("an unknown reason has a name")
 	}
@@ -54,6 +58,7 @@ func FuzzLinkFrames(f *testing.F) {
 	f.Add((&welcome{Node: id("a", 1)}).appendTo(nil)[headerSize:])
 	f.Add(appendRefusal(nil, RefusedCluster, "x")[headerSize:])
 	f.Add(appendPing(nil, 7, []byte("state"))[headerSize:])
+
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if len(body) == 0 {
 			return
@@ -93,6 +98,7 @@ func TestEveryReasonHasItsSeries(t *testing.T) {
 			t.Errorf("no series for close %s", c)
 		}
 	}
+
 	for r := Refusal(0); r < refusalCount; r++ {
 		for _, by := range refuserNames {
 			if _, ok := n.metric("refused_total", by, r.String()); !ok {
@@ -100,6 +106,7 @@ func TestEveryReasonHasItsSeries(t *testing.T) {
 			}
 		}
 	}
+
 	for d := DropReason(0); d < dropReasonCount; d++ {
 		for _, lane := range laneNames {
 			if _, ok := n.metric("dropped_total", lane, d.String()); !ok {
@@ -126,7 +133,8 @@ func TestSettling(t *testing.T) {
 		"its next dial":                    {id("a", 1), 7, 0, &link{seq: 6}, true},
 		"its earlier dial, late":           {id("z", 1), 5, 0, &link{seq: 6}, false},
 	} {
-		c.cur.id, c.cur.mesh = c.peer, m
+		c.cur.id = c.peer
+		c.cur.mesh = m
 		if _, _, ok := m.mayReplaceLink(&hello{Node: c.peer, Seq: c.seq, Seen: c.seen}, p, c.cur); ok != c.want {
 			t.Errorf("%s: %v", name, ok)
 		}

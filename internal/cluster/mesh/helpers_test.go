@@ -88,9 +88,11 @@ func start(t testing.TB, self NodeID, set func(*Options)) *node {
 			n.refused = append(n.refused, fmt.Sprintf("%v %s", byPeer, reason))
 		},
 	}
+
 	if set != nil {
 		set(&o)
 	}
+
 	if o.Listen == nil {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -98,19 +100,23 @@ func start(t testing.TB, self NodeID, set func(*Options)) *node {
 		}
 		o.Listen = ln
 	}
+
 	m, err := New(o)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n.Mesh, n.addr = m, o.Listen.Addr().String()
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { n.ran <- m.Run(ctx) }()
+
 	n.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-n.ran; err != nil {
 			t.Errorf("Run of %s: %v", self, err)
 		}
 	})
+
 	t.Cleanup(n.stop)
 	return n
 }
@@ -207,6 +213,7 @@ func (n *node) metric(name string, values ...string) (v float64, found bool) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	for _, f := range families {
 		if f.GetName() != "gamed_mesh_"+name {
 			continue

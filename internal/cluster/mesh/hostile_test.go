@@ -25,16 +25,21 @@ func TestRefusals(t *testing.T) {
 	}{
 		"another cluster":       {id("m", 9), func(o *Options) { o.Cluster = "other" }, RefusedCluster},
 		"another configuration": {id("m", 9), func(o *Options) { o.ConfigHash = 8 }, RefusedConfig},
-		"too new":               {id("m", 9), func(o *Options) { o.WireMin, o.WireMax = 2, 3 }, RefusedWire},
-		"a taken name":          {id("z", 9), nil, RefusedNameTaken},
-		"the name of a link":    {id("a", 9), nil, RefusedNameTaken},
+		"too new": {id("m", 9), func(o *Options) {
+			o.WireMin = 2
+			o.WireMax = 3
+		}, RefusedWire},
+		"a taken name":       {id("z", 9), nil, RefusedNameTaken},
+		"the name of a link": {id("a", 9), nil, RefusedNameTaken},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, z := start(t, id("a", 1), nil), start(t, id("z", 2), nil)
+			a := start(t, id("a", 1), nil)
+			z := start(t, id("z", 2), nil)
 			know(a, z)
 			awaitLinks(t, a, z)
 			m := start(t, c.self, c.set)
 			m.SetPeers([]Peer{z.peerOf()})
+
 			if c.self.Name == "z" { // SetPeers ignores a peer with the node's own name, so the test sends the hello itself
 				h := greeting(c.self, z.self(), Control, 1)
 				if _, err := ask(t, z, h.appendTo(nil)); !isRefusal(err, c.want) {
@@ -49,6 +54,7 @@ func TestRefusals(t *testing.T) {
 				}
 				testkit.Await(t, "the reason", func() bool { p := m.Peers()[0]; return !p.Up && strings.Contains(p.DialError, c.want.String()) })
 			}
+
 			testkit.Await(t, "refusal told by the acceptor", func() bool { return z.wasRefused("false " + c.want.String()) })
 			if n := strings.Count(z.logged(), "mesh hello refused"); n != 1 {
 				t.Errorf("the acceptor told it %d times:\n%s", n, z.logged())
@@ -83,10 +89,12 @@ func ask(t *testing.T, n *node, first []byte) (net.Conn, error) {
 	if _, err := c.Write(first); err != nil {
 		t.Fatal(err)
 	}
+
 	body, err := readFrame(c)
 	if err != nil {
 		return c, err
 	}
+
 	_, err = parseHelloReply(body)
 	return c, err
 }
@@ -99,6 +107,7 @@ func TestHelloByHand(t *testing.T) {
 		f(h)
 		return h.appendTo(nil)
 	}
+
 	for name, c := range map[string]struct {
 		first []byte
 		want  Refusal
@@ -121,6 +130,7 @@ func TestHelloByHand(t *testing.T) {
 			t.Errorf("%s: answer %v, want %s", name, err, c.want)
 		}
 	}
+
 	if len(z.Peers()) != 0 {
 		t.Errorf("refused nodes are peers: %+v", z.Peers())
 	}
@@ -156,9 +166,11 @@ func patient(o *Options) { o.Heartbeat = time.Minute }
 
 // TestBadFrames: a malformed frame immediately ends the link that it came on, and nothing else.
 func TestBadFrames(t *testing.T) {
-	a, z := start(t, id("a", 1), nil), start(t, id("z", 2), nil)
+	a := start(t, id("a", 1), nil)
+	z := start(t, id("z", 2), nil)
 	know(a, z)
 	awaitLinks(t, a, z)
+
 	deep := bytes.Repeat([]byte{0x91}, 60000)
 	bad := map[string][]byte{
 		"garbage":        []byte("\xde\xad\xbe\xef and more of it"),
@@ -173,6 +185,7 @@ func TestBadFrames(t *testing.T) {
 		"no array":       framed([]byte{0xc0}),
 		"trailing bytes": framed(append(must(appendEnvelope(nil, text(1, "x")))[headerSize:], 0)),
 	}
+
 	seq := uint64(0)
 	for name, frame := range bad {
 		for _, lane := range []Lane{Data, Control} {
@@ -181,23 +194,28 @@ func TestBadFrames(t *testing.T) {
 			lanes := intruder(t, z, self, seq)
 			good := must(appendEnvelope(nil, text(seq, "before")))
 			downs := z.counted("down")
+
 			if _, err := lanes[lane].Write(append(good, frame...)); err != nil {
 				t.Fatal(err)
 			}
+
 			testkit.Await(t, name+" ends the link", func() bool { return z.counted("down") == downs+1 })
 			if h := z.history(); h[len(h)-1] != "down "+self.String()+" bad_frame" {
 				t.Errorf("%s on %s: %s", name, lane, h[len(h)-1])
 			}
+
 			for _, c := range lanes {
 				if _, err := io.Copy(io.Discard, c); err != nil && !strings.Contains(err.Error(), "reset") {
 					t.Errorf("%s: the lanes are not closed: %v", name, err)
 				}
 			}
+
 			if got := z.messages(); len(got) == 0 || got[len(got)-1].ref != seq {
 				t.Errorf("%s: the good frame before it was not delivered", name)
 			}
 		}
 	}
+
 	if a.counted("down") > 0 || z.counted("down "+a.self().String()) > 0 {
 		t.Errorf("another link ended: %v", a.history())
 	}
@@ -215,6 +233,7 @@ func TestUnknownKindsAreSkipped(t *testing.T) {
 	if _, err := lanes[Data].Write(must(appendEnvelope(frames, text(1, "after")))); err != nil {
 		t.Fatal(err)
 	}
+
 	testkit.Await(t, "the message behind them", func() bool { return len(z.messages()) == 1 })
 	if n := envelope.UnknownKinds.Load() - before; n != 2 || z.counted("down") > 0 {
 		t.Errorf("%d are counted, want 2; history: %v", n, z.history())
@@ -229,6 +248,7 @@ func TestTruncated(t *testing.T) {
 	if _, err := lanes[Data].Write(frame[:len(frame)-1]); err != nil {
 		t.Fatal(err)
 	}
+
 	_ = lanes[Data].Close()
 	testkit.Await(t, "end", func() bool { return z.counted("down "+id("m", 9).String()) == 1 })
 	if len(z.messages()) != 0 {
@@ -238,7 +258,8 @@ func TestTruncated(t *testing.T) {
 
 // The end of the data lane comes while the reader is busy, so the poller reports it together with the last frame.
 func TestAnEndBehindWholeFramesShowsAtTheNextPing(t *testing.T) {
-	got, goOn := make(chan struct{}, 2), make(chan struct{})
+	got := make(chan struct{}, 2)
+	goOn := make(chan struct{})
 	z := start(t, id("z", 2), func(o *Options) {
 		patient(o)
 		o.Receive = func(NodeID, Lane, *envelope.Envelope) {
@@ -246,6 +267,7 @@ func TestAnEndBehindWholeFramesShowsAtTheNextPing(t *testing.T) {
 			<-goOn
 		}
 	})
+
 	m := id("m", 9)
 	data, frame := intruder(t, z, m, 1)[Data], must(appendEnvelope(nil, text(1, "x")))
 	lane := (*z.links.Load())[m].lanes[Data]
@@ -266,10 +288,12 @@ func TestLengthAloneTakesNoMemory(t *testing.T) {
 	lanes := intruder(t, z, id("m", 9), 1)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
+
 	v0, _ := z.metric("reads_total", "m", "data")
 	if _, err := lanes[Data].Write(binary.BigEndian.AppendUint32(nil, envelope.MaxSize)); err != nil {
 		t.Fatal(err)
 	}
+
 	testkit.Await(t, "read", func() bool { v, _ := z.metric("reads_total", "m", "data"); return v > v0 })
 	runtime.ReadMemStats(&after)
 	if grew := after.TotalAlloc - before.TotalAlloc; grew > envelope.MaxSize/2 {
@@ -286,6 +310,7 @@ func TestSplitFrames(t *testing.T) {
 	for i, n := range sizes {
 		stream = append(stream, must(appendEnvelope(nil, text(uint64(i+1), strings.Repeat(fmt.Sprint(i), n))))...)
 	}
+
 	for piece := 1; len(stream) > 0; piece = piece*3%50021 + 1 {
 		n := min(piece, len(stream))
 		if _, err := lanes[Data].Write(stream[:n]); err != nil {
@@ -293,6 +318,7 @@ func TestSplitFrames(t *testing.T) {
 		}
 		stream = stream[n:]
 	}
+
 	testkit.Await(t, "all", func() bool { return len(z.messages()) == len(sizes) })
 	for i, m := range z.messages() {
 		if m.ref != uint64(i+1) || m.text != strings.Repeat(fmt.Sprint(i), sizes[i]) {
@@ -305,13 +331,19 @@ func TestSplitFrames(t *testing.T) {
 func TestCrowd(t *testing.T) {
 	ca := newAuthority(t)
 	with := func(name string) func(*Options) {
-		return func(o *Options) { o.TLS, o.Handshake = ca.config(name), time.Hour }
+		return func(o *Options) {
+			o.TLS = ca.config(name)
+			o.Handshake = time.Hour
+		}
 	}
-	a, z := start(t, id("a", 1), with("a")), start(t, id("z", 2), with("z"))
+
+	a := start(t, id("a", 1), with("a"))
+	z := start(t, id("z", 2), with("z"))
 	for range maxHandshakes + 20 {
 		connect(t, a)
 		connect(t, z)
 	}
+
 	know(a, z)
 	awaitLinks(t, a, z)
 	for _, n := range []*node{a, z} {
@@ -322,15 +354,18 @@ func TestCrowd(t *testing.T) {
 // TestRebirth: a node that died silently and came back under its name is linked within moments. A node that is alive keeps its link, unless
 // SetPeers names the other one.
 func TestRebirth(t *testing.T) {
-	a, old := start(t, id("a", 1), nil), start(t, id("z", 2), nil)
+	a := start(t, id("a", 1), nil)
+	old := start(t, id("z", 2), nil)
 	know(a, old)
 	awaitLinks(t, a, old)
 	reborn := start(t, id("z", 3), nil)
 	reborn.SetPeers([]Peer{a.peerOf()})
 	testkit.Await(t, "refused while the first lives", func() bool { return reborn.wasRefused("true name_taken") })
+
 	if !a.up(old.self()) || a.counted("down") > 0 {
 		t.Fatalf("the living node was thrown out: %v", a.history())
 	}
+
 	a.SetPeers([]Peer{reborn.peerOf()})
 	testkit.Await(t, "replaced", func() bool { return a.up(reborn.self()) && a.counted("up "+reborn.self().String()) == 1 })
 	if h := a.history(); h[1] != "down "+old.self().String()+" replaced" {
@@ -339,6 +374,7 @@ func TestRebirth(t *testing.T) {
 	if err := a.Send(old.self(), text(1, "x")); err != ErrNoLink {
 		t.Errorf("Send to the old life: %v", err)
 	}
+
 	old.stop()
 	reborn.stop()
 	third := start(t, id("z", 4), nil)

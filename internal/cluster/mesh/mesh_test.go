@@ -18,15 +18,20 @@ func greeting(self, to NodeID, lane Lane, seq uint64) *hello {
 
 func TestTwo(t *testing.T) {
 	a := start(t, id("a", 1), func(o *Options) { o.LocalState = func() []byte { return []byte("state of a") } })
-	z := start(t, id("z", 2), func(o *Options) { o.WireMin, o.WireMax = 1, 3 })
+	z := start(t, id("z", 2), func(o *Options) {
+		o.WireMin = 1
+		o.WireMax = 3
+	})
 	know(a, z)
 	awaitLinks(t, a, z)
+
 	if err := a.Send(z.self(), text(1, "data")); err != nil {
 		t.Fatal(err)
 	}
 	if err := z.SendControl(a.self(), text(2, "control")); err != nil {
 		t.Fatal(err)
 	}
+
 	testkit.Await(t, "messages", func() bool { return len(a.messages()) == 1 && len(z.messages()) == 1 })
 	if got, want := z.messages()[0], (message{a.self(), Data, 1, "data"}); got != want {
 		t.Errorf("got %v, want %v", got, want)
@@ -34,14 +39,17 @@ func TestTwo(t *testing.T) {
 	if got, want := a.messages()[0], (message{z.self(), Control, 2, "control"}); got != want {
 		t.Errorf("got %v, want %v", got, want)
 	}
+
 	testkit.Await(t, "state", func() bool { return z.stateOf(a.self()) == "state of a" })
 	testkit.Await(t, "a round trip", func() bool { return a.Peers()[0].RTT > 0 })
 	if p := a.Peers()[0]; p.ID != z.self() || !p.Up || p.DialError != "" {
 		t.Errorf("peer %+v", p)
 	}
+
 	a.Mesh.mu.Lock()
 	wireVersion := a.peers["z"].current.wireVersion
 	a.Mesh.mu.Unlock()
+
 	if wireVersion != 1 {
 		t.Errorf("wire version %d, want 1", wireVersion)
 	}
@@ -57,6 +65,7 @@ func TestTwo(t *testing.T) {
 	if err := a.Send(z.self(), text(3, strings.Repeat("x", envelope.MaxSize-1000))); err != nil {
 		t.Errorf("Send of the most: %v", err)
 	}
+
 	testkit.Await(t, "the largest message", func() bool { return len(z.messages()) == 2 })
 	z.stop()
 	testkit.Await(t, "the end", func() bool { return a.counted("down") == 1 })
@@ -66,17 +75,22 @@ func TestTwo(t *testing.T) {
 }
 
 func TestThreeAndLeaving(t *testing.T) {
-	a, b, c := start(t, id("a", 1), nil), start(t, id("b", 2), nil), start(t, id("c", 3), nil)
+	a := start(t, id("a", 1), nil)
+	b := start(t, id("b", 2), nil)
+	c := start(t, id("c", 3), nil)
 	know(a, b, c)
 	awaitLinks(t, a, b, c)
+
 	if _, found := a.metric("frames_total", "c"); !found {
 		t.Error("no series for a peer")
 	}
+
 	a.SetPeers([]Peer{b.peerOf()})
 	testkit.Await(t, "unwanted link ended", func() bool { return a.counted("down "+c.self().String()+" unwanted") == 1 })
 	testkit.Await(t, "c comes again by itself", func() bool { return a.counted("up "+c.self().String()) == 2 })
 	c.stop()
 	testkit.Await(t, "c is gone", func() bool { return len(a.Peers()) == 1 })
+
 	if _, found := a.metric("frames_total", "c"); found {
 		t.Error("series of a peer that is gone")
 	}
@@ -92,14 +106,17 @@ func TestDialStorm(t *testing.T) {
 		for i := range 5 {
 			nodes = append(nodes, start(t, id(fmt.Sprintf("n%d", i), uint64(round+1)), nil))
 		}
+
 		var all []Peer
 		for _, n := range nodes {
 			all = append(all, n.peerOf())
 		}
+
 		var storm sync.WaitGroup
 		for _, n := range nodes {
 			storm.Go(func() { n.SetPeers(all) })
 		}
+
 		storm.Wait()
 		awaitLinks(t, nodes...)
 		for _, n := range nodes {
@@ -112,12 +129,14 @@ func TestDialStorm(t *testing.T) {
 				}
 			}
 		}
+
 		for _, n := range nodes {
 			testkit.Await(t, "a message of each", func() bool { return len(n.messages()) == len(nodes)-1 })
 			if n.counted("up") != len(nodes)-1 || n.counted("down") != 0 {
 				t.Errorf("round %d, %s flapped: %v\n%s", round, n.self(), n.history(), n.logged())
 			}
 		}
+
 		for _, n := range nodes {
 			n.stop()
 		}
@@ -129,9 +148,13 @@ func TestDialStorm(t *testing.T) {
 func TestOrder(t *testing.T) {
 	const senders, each = 4, 5000
 	z := start(t, id("z", 2), nil)
-	a := start(t, id("a", 1), func(o *Options) { o.QueueCount, o.ControlCount = 500, 500 })
+	a := start(t, id("a", 1), func(o *Options) {
+		o.QueueCount = 500
+		o.ControlCount = 500
+	})
 	know(a, z)
 	awaitLinks(t, a, z)
+
 	var tasks sync.WaitGroup
 	for s := range senders {
 		tasks.Go(func() {
@@ -152,6 +175,7 @@ func TestOrder(t *testing.T) {
 			}
 		})
 	}
+
 	tasks.Wait()
 	testkit.Await(t, "all", func() bool { return len(z.messages()) == senders*each })
 	last := map[string]uint64{}
@@ -161,6 +185,7 @@ func TestOrder(t *testing.T) {
 		}
 		last[m.text] = m.ref
 	}
+
 	testkit.Await(t, "all frames to be counted on both sides", func() bool {
 		in, _ := z.metric("frames_total", "a", "in")
 		out, _ := a.metric("frames_total", "z", "out")
@@ -184,6 +209,7 @@ func TestRelink(t *testing.T) {
 			last = e.Ref
 			count++
 		}
+
 		o.OnLink = func(_ NodeID, up bool, _ string) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -193,6 +219,7 @@ func TestRelink(t *testing.T) {
 			linked = up
 		}
 	})
+
 	a := start(t, id("a", 1), nil)
 	know(a, z)
 	awaitFor := func() { // waits for an envelope of the new link: those of the old one may still be read
@@ -200,6 +227,7 @@ func TestRelink(t *testing.T) {
 		before := count2(&mu, &count)
 		testkit.Await(t, "traffic", func() bool { return count2(&mu, &count) > before+1000 })
 	}
+
 	done := make(chan struct{})
 	var tasks sync.WaitGroup
 	tasks.Go(func() {
@@ -216,11 +244,14 @@ func TestRelink(t *testing.T) {
 			}
 		}
 	})
+
 	for i := range 10 {
 		awaitFor()
-		who, whom := a, z
+		who := a
+		whom := z
 		if i%2 == 1 {
-			who, whom = z, a
+			who = z
+			whom = a
 		}
 		who.Cut(whom.self().Name, true)
 		if who.up(whom.self()) {
@@ -228,6 +259,7 @@ func TestRelink(t *testing.T) {
 		}
 		who.Cut(whom.self().Name, false)
 	}
+
 	awaitFor()
 	close(done)
 	tasks.Wait()
@@ -260,10 +292,15 @@ func TestQueueFull(t *testing.T) {
 			got = append(got, e.Ref)
 		}
 	})
-	a := start(t, id("a", 1), func(o *Options) { o.QueueBytes, o.Heartbeat = 1<<20, 10*time.Second })
+
+	a := start(t, id("a", 1), func(o *Options) {
+		o.QueueBytes = 1 << 20
+		o.Heartbeat = 10 * time.Second
+	})
 	know(a, z)
 	awaitLinks(t, a, z)
 	defer sync.OnceFunc(func() { close(hold) })()
+
 	sent := 0
 	for busy := 0; busy < 50; {
 		switch err := a.Send(z.self(), text(uint64(sent+1), strings.Repeat("x", 32<<10))); err {
@@ -280,6 +317,7 @@ func TestQueueFull(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if q, up := a.Backlog(z.self()); !up || q > 1<<20 || q < 1<<19 {
 		t.Errorf("a backlog of %d bytes, link up: %v", q, up)
 	}
@@ -292,10 +330,12 @@ func TestQueueFull(t *testing.T) {
 	if err := a.SendControl(z.self(), text(1, "control")); err != nil {
 		t.Errorf("control lane: %v", err)
 	}
+
 	testkit.Await(t, "control overtakes", func() bool { return len(z.messages()) == 1 })
 	for range sent {
 		hold <- struct{}{}
 	}
+
 	testkit.Await(t, "all", func() bool { mu.Lock(); defer mu.Unlock(); return len(got) == sent })
 	if !slices.IsSorted(got) {
 		t.Error("out of order")
@@ -303,18 +343,22 @@ func TestQueueFull(t *testing.T) {
 }
 
 func TestCut(t *testing.T) {
-	a, z := start(t, id("a", 1), nil), start(t, id("z", 2), nil)
+	a := start(t, id("a", 1), nil)
+	z := start(t, id("z", 2), nil)
 	know(a, z)
 	awaitLinks(t, a, z)
 	a.Cut("z", true)
 	testkit.Await(t, "ended on both sides", func() bool { return a.counted("down") == 1 && z.counted("down") == 1 })
+
 	if !slices.Contains(a.history(), "down "+z.self().String()+" cut") {
 		t.Errorf("history %v", a.history())
 	}
+
 	testkit.Await(t, "z is refused", func() bool { return a.refusals("us", RefusedCut) > 0 })
 	if a.counted("up") != 1 {
 		t.Errorf("linked while cut: %v", a.history())
 	}
+
 	a.Cut("z", false)
 	awaitLinks(t, a, z)
 }
@@ -328,6 +372,7 @@ func TestAllocations(t *testing.T) {
 	a := start(t, id("a", 1), nil)
 	know(a, z)
 	awaitLinks(t, a, z)
+
 	e := hot()
 	allocs := testing.AllocsPerRun(2000, func() {
 		if err := a.Send(z.self(), e); err != nil {

@@ -14,9 +14,12 @@ import (
 // The sender on a quiet node writes by itself. It must not wait for a peer that does not read, and the rest must follow in order.
 func TestASenderThatWritesDoesNotWait(t *testing.T) {
 	for _, ca := range []*authority{nil, newAuthority(t)} {
-		reads, got := make(chan struct{}), make(chan int, 8)
+		reads := make(chan struct{})
+		got := make(chan int, 8)
 		set := func(o *Options) {
-			o.QueueBytes, o.Heartbeat = 64<<20, time.Hour // the blocked reader answers no ping
+			// the blocked reader answers no ping
+			o.QueueBytes = 64 << 20
+			o.Heartbeat = time.Hour
 			o.Receive = func(_ NodeID, _ Lane, e *envelope.Envelope) {
 				<-reads
 				got <- int(e.Ref) + strings.Count(string(e.Payload), "x")
@@ -25,13 +28,17 @@ func TestASenderThatWritesDoesNotWait(t *testing.T) {
 				o.TLS = ca.config(o.Self.Name)
 			}
 		}
-		a, b := start(t, id("a", 1), set), start(t, id("b", 2), set)
+
+		a := start(t, id("a", 1), set)
+		b := start(t, id("b", 2), set)
 		know(a, b)
 		awaitLinks(t, a, b)
+
 		lane := (*a.links.Load())[b.self()].lanes[Data]
 		if lane.nonblocking == nil {
 			t.Fatalf("TLS %v: the link does not use raw system calls", ca != nil)
 		}
+
 		testkit.Must(t, lane.nonblocking.(*rawConn).SetWriteBuffer(4096))
 		large := []byte(strings.Repeat("x", 1<<20))
 		for i, payload := range [][]byte{nil, large, nil} {
@@ -42,6 +49,7 @@ func TestASenderThatWritesDoesNotWait(t *testing.T) {
 			})
 			testkit.Must(t, a.Send(b.self(), &envelope.Envelope{Kind: envelope.Cast, Ref: uint64(i), Payload: payload}))
 		}
+
 		testkit.Must(t, lane.nonblocking.(*rawConn).SetWriteBuffer(1<<20))
 		close(reads)
 		if all := [...]int{<-got, <-got, <-got}; all != [...]int{0, 1 + len(large), 2} {

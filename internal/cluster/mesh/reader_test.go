@@ -28,15 +28,18 @@ func TestStrandsOfALargeRead(t *testing.T) {
 			defer mu.Unlock()
 			got = append(got, e.Ref)
 		}}}
+
 	r := &frameReader{lane: &lane{link: &link{mesh: m}}}
 	for ref := range uint64(count) {
 		r.message = envelope.Envelope{Ref: ref}
 		r.deliverOrBatch(true)
 	}
+
 	r.deliverBatch()
 	if len(got) != count || got[barrier] != barrier || slices.Max(got[:barrier]) > barrier {
 		t.Fatalf("received %v", got)
 	}
+
 	for strand := range uint64(2) {
 		if own := slices.DeleteFunc(slices.Clone(got), func(ref uint64) bool { return ref%2 != strand }); !slices.IsSorted(own) {
 			t.Errorf("strand %d: %v", strand, own)

@@ -73,6 +73,7 @@ func (l *simListener) Accept() (net.Conn, error) {
 		return nil, err
 	default:
 	}
+
 	select {
 	case c := <-l.conns:
 		return c, nil
@@ -102,6 +103,7 @@ func (s *simNet) dial(ctx context.Context, from, to string) (net.Conn, error) {
 	l := s.listeners[to]
 	s.dials[from]++
 	s.mu.Unlock()
+
 	if l == nil {
 		return nil, syscall.ECONNREFUSED
 	}
@@ -109,6 +111,7 @@ func (s *simNet) dial(ctx context.Context, from, to string) (net.Conn, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
+
 	near, nearRelay := net.Pipe()
 	farRelay, far := net.Pipe()
 	s.mu.Lock()
@@ -116,12 +119,14 @@ func (s *simNet) dial(ctx context.Context, from, to string) (net.Conn, error) {
 	s.relays.Go(func() { s.relay(nearRelay, farRelay, from, to) })
 	s.relays.Go(func() { s.relay(farRelay, nearRelay, to, from) })
 	s.mu.Unlock()
+
 	select {
 	case l.conns <- far:
 		return near, nil
 	case <-l.closed:
 	case <-ctx.Done():
 	}
+
 	_ = near.Close()
 	_ = far.Close()
 	return nil, syscall.ECONNREFUSED
@@ -135,22 +140,26 @@ func (s *simNet) relay(src, dst net.Conn, from, to string) {
 		for s.held.Load() {
 			time.Sleep(10 * time.Millisecond)
 		}
+
 		if s.loses(from, to) {
 			if err != nil {
 				return
 			}
 			continue
 		}
+
 		if err != nil {
 			_ = dst.Close()
 			return
 		}
+
 		s.mu.Lock()
 		rate := 0
 		if n > 2048 { // heartbeats and small messages are not slowed down
 			rate = s.rate[from]
 		}
 		s.mu.Unlock()
+
 		if rate > 0 {
 			time.Sleep(time.Duration(n) * time.Second / time.Duration(rate))
 		}

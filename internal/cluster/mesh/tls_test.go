@@ -38,16 +38,21 @@ func (a *authority) issue(tmpl *x509.Certificate) (*x509.Certificate, *ecdsa.Pri
 	if err != nil {
 		a.t.Fatal(err)
 	}
+
 	tmpl.SerialNumber = big.NewInt(time.Now().UnixNano())
 	tmpl.NotBefore, tmpl.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
-	parent, signer := a.cert, a.key
+	parent := a.cert
+	signer := a.key
 	if parent == nil {
-		parent, signer = tmpl, key
+		parent = tmpl
+		signer = key
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, parent, &key.PublicKey, signer)
 	if err != nil {
 		a.t.Fatal(err)
 	}
+
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
 		a.t.Fatal(err)
@@ -70,26 +75,31 @@ func fixed(c *tls.Config) func() *tls.Config { return func() *tls.Config { retur
 func TestTLS(t *testing.T) {
 	ca := newAuthority(t)
 	with := func(name string) func(*Options) { return func(o *Options) { o.TLS = ca.config(name) } }
-	a, z := start(t, id("node_A.1", 1), with("node_A.1")), start(t, id("z", 2), with("z"))
+	a := start(t, id("node_A.1", 1), with("node_A.1"))
+	z := start(t, id("z", 2), with("z"))
 	know(a, z)
 	awaitLinks(t, a, z)
+
 	const n = 2000
 	for i := range n {
 		testkit.Await(t, "room", func() bool { return a.Send(z.self(), text(uint64(i+1), "x")) == nil })
 	}
+
 	testkit.Await(t, "all", func() bool { return len(z.messages()) == n })
 	for i, m := range z.messages() {
 		if m.ref != uint64(i+1) {
 			t.Fatalf("message %d has ref %d", i, m.ref)
 		}
 	}
+
 	z.stop()
 	testkit.Await(t, "end", func() bool { return a.counted("down") == 1 })
 }
 
 // TestRogues: a process without a certificate of our CA for its name gets no link, whichever side dials.
 func TestRogues(t *testing.T) {
-	ca, other := newAuthority(t), newAuthority(t)
+	ca := newAuthority(t)
+	other := newAuthority(t)
 	z := start(t, id("z", 2), func(o *Options) { o.TLS = ca.config("z") })
 	for name, rogue := range map[string]func(*Options){
 		"no TLS":                           nil,
@@ -121,6 +131,7 @@ func TestRogues(t *testing.T) {
 		z.SetPeers(nil)
 		m.stop()
 	}
+
 	testkit.Await(t, "peers to go", func() bool { return len(z.Peers()) == 0 })
 	if !strings.Contains(z.logged(), "certificate") {
 		t.Errorf("log %s", z.logged())
@@ -142,10 +153,12 @@ func TestTLSNeedsItsOwnCA(t *testing.T) {
 // Links survive until the last step. That ends the links whose certificates come from the old CA, and no such certificate is accepted
 // again.
 func TestAnotherCA(t *testing.T) {
-	old, other := newAuthority(t), newAuthority(t)
+	old := newAuthority(t)
+	other := newAuthority(t)
 	both := x509.NewCertPool()
 	both.AddCert(old.cert)
 	both.AddCert(other.cert)
+
 	var configs [3]atomic.Pointer[tls.Config] // of a, m, z
 	names := []string{"a", "m", "z"}
 	use := func(i int, from *authority, roots *x509.CertPool) {
@@ -153,11 +166,13 @@ func TestAnotherCA(t *testing.T) {
 		c.RootCAs = roots
 		configs[i].Store(c)
 	}
+
 	var all []*node
 	for i, name := range names {
 		use(i, old, old.pool)
 		all = append(all, start(t, id(name, uint64(i+1)), func(o *Options) { o.TLS = configs[i].Load }))
 	}
+
 	know(all...)
 	awaitLinks(t, all...)
 	for _, step := range []func(i int){func(i int) { use(i, old, both) }, func(i int) { use(i, other, both) }} {
@@ -166,24 +181,31 @@ func TestAnotherCA(t *testing.T) {
 			all[i].RecheckCertificates()
 		}
 	}
+
 	for i, n := range all {
 		if ups := n.counted("up"); ups != 2 || n.counted("down") > 0 {
 			t.Fatalf("%s: %d ups, %d downs before the old CA is gone", names[i], ups, n.counted("down"))
 		}
 	}
+
 	for i := range names[:2] {
 		use(i, other, other.pool)
 		all[i].RecheckCertificates()
 	}
-	a, m, z := all[0], all[1], all[2]
+
+	a := all[0]
+	m := all[1]
+	z := all[2]
 	testkit.Await(t, "a and m have a new link, without z", func() bool {
 		return a.up(m.self()) && m.up(a.self()) && !a.up(z.self()) && !m.up(z.self()) && !z.up(a.self()) && a.counted("up") >= 3
 	})
 	refused := a.refusals("us", RefusedCertificate)
 	testkit.Await(t, "z tries again", func() bool { return a.refusals("us", RefusedCertificate) > refused })
+
 	if a.up(z.self()) || !strings.Contains(a.logged(), "reason=certificate") {
 		t.Errorf("log %s", a.logged())
 	}
+
 	use(2, other, other.pool)
 	awaitLinks(t, all...)
 }

@@ -49,8 +49,10 @@ func TestSameForEveryOrder(t *testing.T) {
 // A join moves partitions only to the new node, except for a few that the bounded load pushes on to others.
 func TestJoinMovesToTheJoiner(t *testing.T) {
 	for n := 2; n <= 12; n++ {
-		before, after := compute(names(n-1)), compute(names(n))
-		joiner, others := names(n)[n-1], 0
+		before := compute(names(n - 1))
+		after := compute(names(n))
+		joiner := names(n)[n-1]
+		others := 0
 		for p := range shard.Partitions {
 			if is := ownerName(after, p); is != ownerName(before, p) && is != joiner {
 				others++
@@ -76,6 +78,7 @@ func TestJoinMovesItsShare(t *testing.T) {
 				}
 			}
 		}
+
 		ratio := float64(moved) / float64(shard.Partitions) // n nodes join and move 1/n each: ideally that is all partitions once
 		t.Logf("%2d nodes: %.3f of the ideal", n, ratio)
 		if ratio < 0.9 || ratio > 1.1 {
@@ -123,7 +126,8 @@ func TestNobodyOwnsTooMuch(t *testing.T) {
 }
 
 func TestFew(t *testing.T) {
-	none, one := compute(nil), compute([]string{"a"})
+	none := compute(nil)
+	one := compute([]string{"a"})
 	for p := range shard.Partitions {
 		if len(none.Holders[p]) > 0 {
 			t.Fatal("somebody owns a partition of no nodes")

@@ -23,6 +23,7 @@ func TestReadDropsByteOrderMarks(t *testing.T) {
 			t.Errorf("%s, limit of 5 bytes: %v", name, err)
 		}
 	}
+
 	if _, err := Read(t.TempDir()+"/none", 100); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("no file: %v", err)
 	}

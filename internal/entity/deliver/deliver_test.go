@@ -60,12 +60,14 @@ func (e *entity) move() {
 	copied := state.Sections{}
 	var whole state.Change
 	e.post.Record(&whole)
+
 	if err := copied.Apply(whole.Append(nil)); err != nil {
 		e.w.t.Fatal(err)
 	}
 	if !maps.EqualFunc(copied, e.sections, func(a, b []byte) bool { return string(a) == string(b) }) {
 		e.w.t.Fatalf("the whole state of %s has %d sections, the changes made %d", e.key, len(copied), len(e.sections))
 	}
+
 	var bad int
 	if e.post, bad = Load(e.clock(), e.sections); bad > 0 {
 		e.w.t.Fatalf("%d sections are damaged", bad)
@@ -159,20 +161,25 @@ func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 		var list []*entity
 		for _, name := range []string{"ann", "bob", "cat"} {
 			e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Endpoint{}, sections: state.Sections{}}
-			w.entities[e.key], list = e, append(list, e)
+			w.entities[e.key] = e
+			list = append(list, e)
 		}
+
 		for range 1500 {
 			w.step(list)
 		}
+
 		w.calm = true
 		rest := func() bool {
 			return len(w.wire) == 0 && !slices.ContainsFunc(list, func(e *entity) bool { return !e.post.IsEmpty() })
 		}
 		for steps := 0; !rest(); steps++ {
-			if w.step(list); steps > 200_000 {
+			w.step(list)
+			if steps > 200_000 {
 				t.Fatalf("seed %d: messages still wait after %v", seed, w.now.Sub(time.Unix(1_700_000_000, 0)))
 			}
 		}
+
 		for way, want := range w.sent {
 			if !slices.Equal(w.executed[way], want) {
 				t.Fatalf("seed %d: %s: sent\n%v, executed\n%v", seed, way, want, w.executed[way])
@@ -181,8 +188,10 @@ func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 				t.Fatalf("seed %d: %s: sent\n%v, told of\n%v", seed, way, want, w.told[way])
 			}
 		}
+
 		for _, e := range list {
-			if delete(e.sections, maxExpiredNumberSection); len(e.sections) > 0 {
+			delete(e.sections, maxExpiredNumberSection)
+			if len(e.sections) > 0 {
 				t.Fatalf("seed %d: %s keeps %d sections", seed, e.key, len(e.sections))
 			}
 		}
@@ -197,7 +206,9 @@ func TestALateCopyIsNotExecuted(t *testing.T) {
 		e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Endpoint{}, sections: state.Sections{}}
 		w.entities[e.key] = e
 	}
-	ann, bob := w.entities["player/ann"], w.entities["player/bob"]
+
+	ann := w.entities["player/ann"]
+	bob := w.entities["player/bob"]
 	carry := func() {
 		for len(w.wire) > 0 {
 			m := w.wire[0]
@@ -205,6 +216,7 @@ func TestALateCopyIsNotExecuted(t *testing.T) {
 			w.handle(w.entities[m.Key], &m)
 		}
 	}
+
 	w.send(ann, bob, "c0")
 	late := w.wire[0]
 	carry()
@@ -215,13 +227,16 @@ func TestALateCopyIsNotExecuted(t *testing.T) {
 	if !bob.post.IsEmpty() {
 		t.Fatal("bob remembers ann for ever")
 	}
+
 	bob.move()
 	bob.skew = -time.Hour
 	w.handle(bob, &late)
 	carry()
+
 	if got := w.executed["player/ann→player/bob"]; len(got) != 1 {
 		t.Fatalf("executed %v", got)
 	}
+
 	w.send(ann, bob, "c1")
 	carry()
 	if got := w.executed["player/ann→player/bob"]; len(got) != 2 {
@@ -238,12 +253,15 @@ func TestALateCopyWithANewNumberIsNotExecuted(t *testing.T) {
 		e := &entity{w: w, key: envelope.PlayerPrefix + name, post: &Endpoint{}, sections: state.Sections{}}
 		w.entities[e.key] = e
 	}
-	ann, bob := w.entities["player/ann"], w.entities["player/bob"]
+
+	ann := w.entities["player/ann"]
+	bob := w.entities["player/bob"]
 	take := func() *envelope.Envelope {
 		m := w.wire[0]
 		w.wire = w.wire[1:]
 		return &m
 	}
+
 	w.send(ann, bob, "c0")
 	first := take()
 	bob.skew = time.Hour
@@ -252,6 +270,7 @@ func TestALateCopyWithANewNumberIsNotExecuted(t *testing.T) {
 	renumbered := take()
 	bob.skew = 0
 	w.handle(bob, first)
+
 	for range 4 {
 		for len(w.wire) > 0 {
 			m := take()
@@ -261,6 +280,7 @@ func TestALateCopyWithANewNumberIsNotExecuted(t *testing.T) {
 		ann.do(func(*state.Change, time.Time) {})
 		bob.do(func(*state.Change, time.Time) {})
 	}
+
 	w.handle(bob, renumbered)
 	const way = "player/ann→player/bob"
 	if len(w.executed[way]) != 1 || len(w.told[way]) != 1 {

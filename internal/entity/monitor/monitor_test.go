@@ -36,14 +36,17 @@ func TestWatchersAreBoundedAndForgotten(t *testing.T) {
 		}
 		return a.Reason
 	}
+
 	for i := range maxWatchers {
 		if reason := ask(i); reason != "" {
 			t.Fatalf("watcher %d: %s", i, reason)
 		}
 	}
+
 	if reason := ask(maxWatchers); reason != part.DownBusy {
 		t.Errorf("one too many: %q", reason)
 	}
+
 	now = now.Add(watcherTTL / 2)
 	ask(0) // asked a second time
 	now = now.Add(watcherTTL/2 + time.Second)
@@ -79,13 +82,15 @@ func (o only) Table() *shard.Table { return o.t }
 
 // A watch of a worker continues from a copy. The new owner asks the worker for the life that was watched, until the part was told the end.
 func TestAWatchedWorker(t *testing.T) {
-	now, node := time.Now(), envelope.NodeID{Name: "n1", Boot: 3}
+	now := time.Now()
+	node := envelope.NodeID{Name: "n1", Boot: 3}
 	table := shard.Empty()
 	table.Nodes = []shard.NodeID{node}
 	var s Set
 	var c state.Change
 	var out outbox
 	s.Watch(&c, table, "x:", &part.Effect{Kind: part.EffectMonitorWorker, Ref: 1, Name: "n1", Worker: 2})
+
 	asked := func(s *Set, life uint64) {
 		t.Helper()
 		out = nil
@@ -95,22 +100,26 @@ func TestAWatchedWorker(t *testing.T) {
 			t.Fatalf("asked %+v", out)
 		}
 	}
+
 	asked(&s, 0)
 	s.HandleDown(&c, now, only{table}, &Down{Ref: 1, Life: 4})
 	next, _ := Load(now, c.Sections())
 	next.TableChanged(&c, table)
 	asked(next, 4)
 	next.HandleDown(&c, now, only{table}, &Down{Ref: 1, Life: 4, Reason: part.DownCrashed})
+
 	want := part.Down{Ref: 1, Node: "n1", Worker: 2, Reason: part.DownCrashed}
 	scope, d, ok := next.TakeDue(&c, now)
 	if !ok || d != want {
 		t.Fatalf("told %+v", d)
 	}
+
 	next.Requeue(&c, scope, d, now)
 	last, _ := Load(now, c.Sections())
 	if _, d, _ = last.TakeDue(&c, now); d != want {
 		t.Errorf("told again %+v", d)
 	}
+
 	s.Unwatch(&c, "player/ann", "x:", 1, &out)
 	if stop := out[len(out)-1]; !envelopetest.As[WatchWorker](stop).Watch.IsOver || stop.Node != node {
 		t.Errorf("unwatched by %+v", stop)

@@ -9,7 +9,9 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	s, frame, node := Source{Topic: "chat:a", Term: 3}, []byte("frame"), envelope.NodeID{Name: "a", Boot: 9}
+	s := Source{Topic: "chat:a", Term: 3}
+	frame := []byte("frame")
+	node := envelope.NodeID{Name: "a", Boot: 9}
 	var stream Stream
 	var sections state.Change
 	stream.Push(&sections, frame)

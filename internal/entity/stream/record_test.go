@@ -26,11 +26,13 @@ func TestACopyOfAStreamIsTheStream(t *testing.T) {
 			frame := bytes.Repeat([]byte{byte(s.Offset())}, size)
 			s.Push(copied, frame)
 		}
+
 		whole := sections{}
 		s.Record(whole)
 		if len(whole) != len(copied) || len(whole) != len(s.Frames())+int(min(s.Offset(), 1)) { // a stream that has not begun has no section
 			t.Fatalf("%d sections one by one, %d as a whole, of %d pushes", len(copied), len(whole), len(s.Frames()))
 		}
+
 		for _, c := range []sections{copied, whole} {
 			var again Stream
 			again.Load(c)
@@ -52,11 +54,13 @@ func TestAHistoryWithAGapBeginsAfterIt(t *testing.T) {
 	for i := range 10 {
 		s.Push(c, []byte{byte(i)})
 	}
+
 	delete(c, pushSectionName(4))
 	again.Load(c)
 	if again.Offset() != 10 || again.First() != 5 {
 		t.Fatalf("stands at %d from %d", again.Offset(), again.First())
 	}
+
 	again.Load(nil)
 	if again.Offset() != 0 || len(again.Frames()) != 0 {
 		t.Fatal("nothing is a new stream")

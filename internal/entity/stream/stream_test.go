@@ -37,22 +37,27 @@ func TestStreamModel(t *testing.T) {
 				if s.Offset() != uint64(len(all)) {
 					t.Fatalf("offset %d after %d pushes", s.Offset(), len(all))
 				}
-				kept, sum := len(s.Frames()), 0
+
+				kept := len(s.Frames())
+				sum := 0
 				if s.First() != s.Offset()+1-uint64(kept) {
 					t.Fatalf("first %d with %d kept at %d", s.First(), kept, s.Offset())
 				}
+
 				for i, f := range s.Frames() {
 					sum += len(f)
 					if &f[0] != &all[len(all)-kept+i][0] {
 						t.Fatalf("frame %d of %d is another", i, kept)
 					}
 				}
+
 				if kept > MaxPushes || sum > MaxBytes {
 					t.Fatalf("%d frames of %d bytes are kept", kept, sum)
 				}
 				if next := len(all) - kept - 1; next >= 0 && kept < MaxPushes && sum+len(all[next]) <= MaxBytes && !oversized(all[next:]) {
 					t.Fatalf("only %d frames of %d bytes are kept", kept, sum)
 				}
+
 				for seen := range uint64(len(all) + 2) {
 					frames, missed := s.Since(seen)
 					if want := seen < uint64(len(all)-kept) || seen > uint64(len(all)); missed != want {
@@ -111,6 +116,7 @@ func TestSinceReachesBackAsFarAsTheHistory(t *testing.T) {
 	if s.Offset() != 100 {
 		t.Fatalf("offset %d, want 100", s.Offset())
 	}
+
 	got, missed := s.Since(36)
 	if missed || len(got) != 64 || string(got[0]) != "37" || string(got[63]) != "100" {
 		t.Fatalf("since 36: %d frames from %s, missed %v", len(got), got[0], missed)
@@ -137,10 +143,12 @@ func TestBytesBoundTheHistory(t *testing.T) {
 	if _, missed := s.Since(1); !missed {
 		t.Fatal("four frames of 20 KiB do not fit in 64 KiB")
 	}
+
 	s.Append(make([]byte, 65<<10))
 	if _, missed := s.Since(5); !missed {
 		t.Fatal("a frame over the bound is not kept")
 	}
+
 	s.Append([]byte("x"))
 	if got, missed := s.Since(6); missed || len(got) != 1 {
 		t.Fatal("the history goes on after an oversized frame")

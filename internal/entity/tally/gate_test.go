@@ -14,7 +14,9 @@ import (
 
 func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
 	g := NewGate()
-	old, moved, incoming := Origin{1, 3}, Origin{2, 6}, Origin{3, 5}
+	old := Origin{1, 3}
+	moved := Origin{2, 6}
+	incoming := Origin{3, 5}
 	takes := func(want ...bool) {
 		t.Helper()
 		for i, p := range []Origin{old, moved, incoming} {
@@ -23,23 +25,28 @@ func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
 			}
 		}
 	}
+
 	g.Begin(start, "t", "1", 1)
 	takes(true, true, true)
 	if !g.Close(start, "t", "1", 1, 5, map[uint16]bool{3: true}) {
 		t.Fatal("not closed")
 	}
+
 	takes(false, false, false) // as far as the node knows, this attempt may be complete
 	g.Begin(start, "t", "1", 1)
 	takes(false, false, false)
 	g.Begin(start, "t", "1", 2)
 	takes(false, true, true)
+
 	if g.Close(start, "t", "1", 1, 6, nil) {
 		t.Fatal("an attempt was closed after the next had begun")
 	}
+
 	takes(false, true, true)
 	if !g.Close(start, "t", "1", 2, 6, nil) {
 		t.Fatal("not closed")
 	}
+
 	takes(false, false, false)
 	g.Begin(start, "t", "1", 3)
 	takes(false, false, false) // no partition has come
@@ -97,11 +104,14 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 			g := NewGate()
 			nodes = append(nodes, &clusterNode{g, NewSet(g), true})
 		}
-		table, attempt := uint64(1), uint64(0)
+
+		table := uint64(1)
+		attempt := uint64(0)
 		var members []*member
 		for i := range 6 {
 			members = append(members, &member{name: "p" + strconv.Itoa(i), node: nodes[i%4], place: Origin{uint16(i), 1}})
 		}
+
 		living := func() (list []*clusterNode) {
 			for _, n := range nodes {
 				if n.alive {
@@ -110,6 +120,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 			}
 			return list
 		}
+
 		one := func(label string) *clusterNode { return rapid.SampledFrom(living()).Draw(t, label) }
 		given := func(m *member) Contribution { return Contribution{[]int64{1}, &part.Scored{Player: m.name}} }
 		add := func(m *member) bool {
@@ -120,11 +131,15 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 			m.gave = true
 			return true
 		}
+
 		arrive := func(m *member, n *clusterNode) {
-			if m.node, m.to = n, nil; m.gave {
+			m.node = n
+			m.to = nil
+			if m.gave {
 				n.set.Restore(start, "t", "win", given(m))
 			}
 		}
+
 		var done *part.Tally
 		t.Repeat(map[string]func(*rapid.T){
 			"add": func(t *rapid.T) {
@@ -133,7 +148,8 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 				}
 			},
 			"move": func(t *rapid.T) {
-				m, to := rapid.SampledFrom(members).Draw(t, "who"), one("to")
+				m := rapid.SampledFrom(members).Draw(t, "who")
+				to := one("to")
 				if m.node == nil || m.node == to {
 					return
 				}
@@ -141,7 +157,9 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 				if m.gave {
 					m.node.set.Remove(start, "t", "win", given(m))
 				}
-				m.node, m.to, m.place.Term = nil, to, table
+				m.node = nil
+				m.to = to
+				m.place.Term = table
 			},
 			"arrive": func(t *rapid.T) {
 				if m := rapid.SampledFrom(members).Draw(t, "who"); m.node == nil {
@@ -153,6 +171,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 				if len(living()) == 1 {
 					return
 				}
+
 				dead.alive = false
 				table++
 				for _, m := range members {
@@ -161,7 +180,8 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 						m.place.Term = table
 						arrive(m, heir)
 					case m.to == dead:
-						m.to, m.place.Term = heir, table
+						m.to = heir
+						m.place.Term = table
 					}
 				}
 			},
@@ -169,27 +189,32 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 				if done != nil {
 					return
 				}
+
 				attempt++
 				if attempt > 1 {
 					for _, n := range living() {
 						n.gate.Begin(start, "t", "win", attempt)
 					}
 				}
+
 				for _, m := range members { // told
 					add(m)
 				}
+
 				var sum part.Tally
 				complete := rapid.Bool().Draw(t, "heard")
 				for _, n := range living() {
 					incoming := map[uint16]bool{}
 					for _, m := range members {
 						if m.to == n {
-							incoming[m.place.Partition], complete = true, false
+							incoming[m.place.Partition] = true
+							complete = false
 						}
 					}
 					n.gate.Close(start, "t", "win", attempt, table, incoming)
 					sum.Merge(n.set.Sum(start, "t", "win"))
 				}
+
 				if complete {
 					done = &sum
 				}
@@ -198,6 +223,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 				if done == nil {
 					return
 				}
+
 				var names []string
 				for _, m := range members {
 					if !m.gave {
@@ -205,10 +231,12 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 					}
 					names = append(names, m.name)
 				}
+
 				var got []string
 				for _, s := range done.Best {
 					got = append(got, s.Player)
 				}
+
 				slices.Sort(names)
 				if done.Slots[0] != int64(len(names)) || !slices.Equal(got, names) {
 					t.Fatalf("%d of %v, want %v", done.Slots[0], got, names)

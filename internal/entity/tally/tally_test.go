@@ -34,11 +34,13 @@ func TestAddCloseAddIsRefused(t *testing.T) {
 	if !s.Add(start, here, "trivia:friday", "1", 2, 3) || !s.Add(start, here, "trivia:friday", "1", 2, 1) {
 		t.Fatal("refused")
 	}
+
 	for _, slot := range []int{-1, part.TallySlots, 1 << 40} {
 		if s.Add(start, here, "trivia:friday", "1", slot, 1) {
 			t.Fatalf("slot %d was taken", slot)
 		}
 	}
+
 	sum := s.collect(start, "trivia:friday", "1")
 	if sum.Slots[2] != 4 {
 		t.Fatalf("sum %+v", sum)
@@ -76,6 +78,7 @@ func TestOldRoundsAreForgotten(t *testing.T) {
 			t.Fatal("refused")
 		}
 	}
+
 	if limit := int((roundTTL + sweepEvery) / time.Second); len(s.rounds) > limit+1 {
 		t.Fatalf("%d rounds are kept of one a second", len(s.rounds))
 	}
@@ -94,6 +97,7 @@ func TestARoundInUseIsKept(t *testing.T) {
 		now = now.Add(roundTTL - time.Second)
 		s.Add(now, here, "t", now.String(), 0, 1)
 	}
+
 	if sum := s.collect(now, "t", "long"); sum.Slots[0] != 100 {
 		t.Fatalf("sum %d", sum.Slots[0])
 	}
@@ -102,28 +106,34 @@ func TestARoundInUseIsKept(t *testing.T) {
 // Each of several workers has some of the scores. Their merged ranking gives every player the rank that a sorted list would.
 func TestRanksAreExact(t *testing.T) {
 	for _, different := range []int{1, 7, 3 * part.MaxRanked} {
-		sets, scores := []*Set{newSet(), newSet(), newSet()}, []int32{}
+		sets := []*Set{newSet(), newSet(), newSet()}
+		scores := []int32{}
 		for i := range 40_000 {
 			scores = append(scores, int32(i*7919%different))
 			sets[i%11%3].Score(start, here, "t", "1", part.Scored{Player: strconv.Itoa(i), Score: scores[i]})
 		}
+
 		var all part.Tally
 		for _, s := range sets {
 			all.Merge(s.collect(start, "t", "1"))
 		}
+
 		slices.Sort(scores)
 		slices.Reverse(scores)
 		if len(all.Best) != part.TallyBest || all.Best[99].Score != scores[99] || all.Ranking.Len() != len(scores) {
 			t.Fatalf("%d scores: %d best, %d ranked", different, len(all.Best), all.Ranking.Len())
 		}
+
 		for i, steps := 0, 0; i < len(scores) && steps < part.MaxRanked; i++ {
 			if i > 0 && scores[i] == scores[i-1] {
 				continue
 			}
-			if steps++; all.Ranking.Above(scores[i]) != i {
+			steps++
+			if all.Ranking.Above(scores[i]) != i {
 				t.Fatalf("%d scores: %d are above %d, want %d", different, all.Ranking.Above(scores[i]), scores[i], i)
 			}
 		}
+
 		if len(all.Ranking) > 8*part.MaxRanked {
 			t.Fatalf("a ranking of %d bytes", len(all.Ranking))
 		}
@@ -149,6 +159,7 @@ func TestSumsAreExact(t *testing.T) {
 		given map[string][]int64
 		score map[string]*part.Scored
 	}
+
 	tier.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := []*Set{newSet(), newSet()}
@@ -157,6 +168,7 @@ func TestSumsAreExact(t *testing.T) {
 		for i := range 5 {
 			players["p"+strconv.Itoa(i)] = &player{node: i % 2, given: map[string][]int64{}, score: map[string]*part.Scored{}}
 		}
+
 		names := rapid.SampledFrom([]string{"p0", "p1", "p2", "p3", "p4"})
 		rounds := rapid.SampledFrom([]string{"1", "2"})
 		now := start
@@ -167,12 +179,14 @@ func TestSumsAreExact(t *testing.T) {
 				now = now.Add(time.Second)
 				s := nodes[p.node]
 				s.Begin()
+
 				type addition struct {
 					round string
 					slot  int
 					n     int64
 					score *part.Scored
 				}
+
 				var added []addition
 				for range rapid.IntRange(0, 3).Draw(t, "adds") {
 					a := addition{rounds.Draw(t, "round"), rapid.IntRange(0, 3).Draw(t, "slot"), rapid.Int64Range(1, 5).Draw(t, "n"),
@@ -189,11 +203,13 @@ func TestSumsAreExact(t *testing.T) {
 						added = append(added, a)
 					}
 				}
+
 				if rapid.Bool().Draw(t, "panics") {
 					s.Undo()
 					s.Undo() // a second Undo changes nothing
 					return
 				}
+
 				for _, a := range added {
 					if p.given[a.round] == nil {
 						p.given[a.round] = make([]int64, part.TallySlots)
@@ -212,7 +228,8 @@ func TestSumsAreExact(t *testing.T) {
 				p.node = 1 - p.node
 			},
 			"close": func(t *rapid.T) {
-				n, round := rapid.IntRange(0, 1).Draw(t, "node"), rounds.Draw(t, "round")
+				n := rapid.IntRange(0, 1).Draw(t, "node")
+				round := rounds.Draw(t, "round")
 				nodes[n].gate.Close(now, "t", round, 1, 5, nil)
 				closed[n][round] = true
 			},
@@ -222,6 +239,7 @@ func TestSumsAreExact(t *testing.T) {
 					for _, s := range nodes {
 						got.Merge(s.Sum(now, "t", round))
 					}
+
 					for _, p := range players {
 						for i, v := range p.given[round] {
 							want.Slots[i] += v
@@ -230,6 +248,7 @@ func TestSumsAreExact(t *testing.T) {
 							want.Best = append(want.Best, *s)
 						}
 					}
+
 					want.SetScores(want.Best)
 					if got.Slots != want.Slots || !slices.Equal(got.Best, want.Best) || !slices.Equal(got.Ranking, want.Ranking) {
 						t.Fatalf("round %s: %v %v, want %v %v", round, got.Slots[:4], got.Best, want.Slots[:4], want.Best)

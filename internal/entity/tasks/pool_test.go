@@ -69,6 +69,7 @@ func TestARetryHoldsNobodyUp(t *testing.T) {
 		}
 		return nil, nil
 	}
+
 	pool(t, map[string]*part.Task{"call": {Run: run, Tries: 2, Pause: 10 * time.Second, PerSecond: 10}}, func(a *asker) {
 		fail.Store(true)
 		first := a.begin("call")
@@ -78,7 +79,8 @@ func TestARetryHoldsNobodyUp(t *testing.T) {
 		if a.answer(second) != protocol.CodeOK {
 			t.Error("a task waits for the pause of another")
 		}
-		if time.Sleep(10 * time.Second); a.answer(first) != protocol.CodeOK {
+		time.Sleep(10 * time.Second)
+		if a.answer(first) != protocol.CodeOK {
 			t.Error("not tried again")
 		}
 	})
@@ -95,13 +97,16 @@ func TestARateLimitedQueueIsBoundedInTime(t *testing.T) {
 			}
 			a.begin("slow")
 		}
+
 		if err := a.Room("x:", "slow"); !errors.Is(err, part.ErrTasks) {
 			t.Errorf("room for one more: %v", err)
 		}
 		if a.answer(a.begin("slow")) != protocol.CodeBusy {
 			t.Error("one more was taken")
 		}
-		if time.Sleep(a.MaxDuration("x:", "slow")); begun.Load() != 31 {
+
+		time.Sleep(a.MaxDuration("x:", "slow"))
+		if begun.Load() != 31 {
 			t.Errorf("%d begun", begun.Load())
 		}
 	})
@@ -117,10 +122,12 @@ func TestTasksThatNeverReturn(t *testing.T) {
 		for range maxRunning {
 			a.begin("deaf")
 		}
+
 		late := a.begin("quick")
 		if a.answer(late) != "" {
 			t.Fatal("more run than may")
 		}
+
 		time.Sleep(time.Second + abandonGrace)
 		if a.answer(1) != protocol.CodeUnavailable || a.answer(late) != protocol.CodeOK || a.dead.Load() != maxRunning {
 			t.Errorf("after their timeout: %q, of another %q, %d dead letters", a.answer(1), a.answer(late), a.dead.Load())
@@ -128,8 +135,10 @@ func TestTasksThatNeverReturn(t *testing.T) {
 		if l := a.stats(); l.running != 0 || l.ended != maxRunning+1 {
 			t.Errorf("%v run, %d have ended", l.running, l.ended)
 		}
+
 		close(end)
-		if synctest.Wait(); a.answer(1) != protocol.CodeUnavailable {
+		synctest.Wait()
+		if a.answer(1) != protocol.CodeUnavailable {
 			t.Error("answered twice")
 		}
 		if l := a.stats(); l.running != 0 || l.ended != maxRunning+1 {
@@ -170,13 +179,16 @@ func TestATaskIsEnded(t *testing.T) {
 		ended.Add(1)
 		return nil, ctx.Err()
 	}
+
 	pool(t, map[string]*part.Task{"long": {Run: run, PerSecond: 1}}, func(a *asker) {
-		runs, waits := a.begin("long"), a.begin("long")
+		runs := a.begin("long")
+		waits := a.begin("long")
 		other := a.begin("long")
 		for _, ref := range []uint64{runs, waits} {
 			a.Stop(&Stop{Key: "player/ann", Ref: ref})
 		}
-		if time.Sleep(5 * time.Second); begun.Load() != 2 || ended.Load() != 1 {
+		time.Sleep(5 * time.Second)
+		if begun.Load() != 2 || ended.Load() != 1 {
 			t.Errorf("%d begun, %d ended", begun.Load(), ended.Load())
 		}
 		if a.answer(runs) != "" || a.answer(waits) != "" || a.answer(other) != "" {

@@ -36,10 +36,12 @@ func TestALargeRoomIsWrittenBySeveralCores(t *testing.T) {
 		for i := range uint64(4*socketsPerWriter + 7) {
 			all = append(all, batch.attach(fmt.Sprint("p", i), i+1, 0))
 		}
+
 		slow := make(chan struct{})
 		for _, s := range all {
 			s.pause = slow
 		}
+
 		batch.push(1)
 		writing := 0
 		for _, s := range all {
@@ -47,15 +49,18 @@ func TestALargeRoomIsWrittenBySeveralCores(t *testing.T) {
 				writing++
 			}
 		}
+
 		if writing != 3 {
 			t.Errorf("%d writes at a time, want 3", writing)
 		}
+
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Topic: topic, From: "p0",
 			Payload: protocol.AppendPush(nil, topic, 0, "joined", nil)})
 		batch.push(2)
 		close(slow)
 		synctest.Wait()
 		all[0].want(1, 2)
+
 		for _, s := range all[1:] {
 			s.want(1, 0, 2)
 		}

@@ -70,7 +70,8 @@ func TestAStateThatEndsBeforeTheStreamMakesTheClientResume(t *testing.T) {
 		batch.mu.Unlock()
 		batch.relays.ReleaseStream(1, topic, 3)
 		batch.hold(ann, 5, nil)
-		if ann.want(); ann.away == nil {
+		ann.want()
+		if ann.away == nil {
 			t.Error("the client never gets pushes 4 and 5")
 		}
 	})

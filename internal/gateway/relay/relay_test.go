@@ -82,8 +82,10 @@ func (s *socket) take() (got []uint64, writes int) {
 	synctest.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	got, writes = s.got, s.writes
-	s.got, s.writes = nil, 0
+	got = s.got
+	writes = s.writes
+	s.got = nil
+	s.writes = 0
 	return got, writes
 }
 
@@ -113,14 +115,19 @@ func (batch *gate) Self() envelope.NodeID { return far }
 func (batch *gate) Route(e *envelope.Envelope) error {
 	batch.mu.Lock()
 	defer batch.mu.Unlock()
+
 	var node envelope.NodeID
 	if e.Kind == envelope.AskAttach {
 		m := envelopetest.As[stream.AskAttach](e)
-		node, batch.absent = m.Node, append(batch.absent, envelope.PlayerPrefix+m.Member)
+		node = m.Node
+		batch.absent = append(batch.absent, envelope.PlayerPrefix+m.Member)
 	} else {
 		m := envelopetest.As[stream.Resend](e)
-		node, batch.asked, batch.hasLostNamed = m.Node, append(batch.asked, m.After), m.HasLostNamed
+		node = m.Node
+		batch.asked = append(batch.asked, m.After)
+		batch.hasLostNamed = m.HasLostNamed
 	}
+
 	if e.Key != key || node != far {
 		batch.t.Errorf("routed %+v", e)
 	}
@@ -159,10 +166,12 @@ func (batch *gate) attach(name string, conn, from uint64, replay ...uint64) *soc
 	batch.mu.Lock()
 	batch.sockets[conn] = s
 	batch.mu.Unlock()
+
 	var b []byte
 	for _, n := range replay {
 		b = protocol.AppendPush(b, topic, n, "said", nil)
 	}
+
 	batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: conn, From: name, Offset: from, Payload: b})
 	synctest.Wait()
 	return s
@@ -174,6 +183,7 @@ func (batch *gate) stall() (resume func()) {
 	batch.mu.Lock()
 	batch.sockets[9] = s
 	batch.mu.Unlock()
+
 	replay := protocol.AppendPush(nil, topic, 0, "said", nil)
 	batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Topic: topic, Conn: 9, From: "eve", Payload: replay})
 	synctest.Wait()
@@ -211,6 +221,7 @@ func TestMembersGetTheStreamFromWhereTheyAre(t *testing.T) {
 		batch.relays.RemoveConn(2)
 		batch.push(9)
 		bob.want()
+
 		if q := batch.questions(); len(q) != 0 {
 			t.Fatalf("asked %v", q)
 		}
@@ -248,14 +259,17 @@ func TestADetachOfAnOlderConnection(t *testing.T) {
 // A member gets the marks of its pushes, with their positions in the written bytes.
 func TestMarksStandWhereThePushesDo(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
-		ann, bob := batch.attach("ann", 1, 0), batch.attach("bob", 2, 0)
+		ann := batch.attach("ann", 1, 0)
+		bob := batch.attach("bob", 2, 0)
 		resume := batch.stall()
+
 		frame := func(n uint64, event string) []byte { return protocol.AppendPush(nil, topic, n, event, nil) }
 		push := func(n uint64, except, event string, class part.Class, key string) {
 			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n, From: except, Payload: frame(n, event)}
 			e.SetClass(class, key)
 			batch.relays.Handle(&e)
 		}
+
 		push(1, "", "said", part.ClassLatest, "k") // the push belongs to the stream, so it cannot be marked
 		push(0, "ann", "joined", part.ClassKept, "")
 		push(0, "", "at", part.ClassLatest, "k")
@@ -264,14 +278,21 @@ func TestMarksStandWhereThePushesDo(t *testing.T) {
 		push(0, "", "odd", 77, "")
 		resume()
 		synctest.Wait()
-		said, joined, at, tick, tock := len(frame(1, "said")), len(frame(0, "joined")), len(frame(0, "at")), len(frame(0, "tick")), len(frame(0,
+		said := len(frame(1, "said"))
+		joined := len(frame(0, "joined"))
+		at := len(frame(0, "at"))
+		tick := len(frame(0, "tick"))
+		tock := len(frame(0,
 			"tock"))
 		latest := envelope.Mark{Class: part.ClassLatest, Topic: topic, Key: "k"}
 		drop := envelope.Mark{Class: part.ClassDroppable, Topic: topic}
+
 		place := func(m envelope.Mark, start, length int) envelope.Mark {
-			m.Start, m.End = start, start+length
+			m.Start = start
+			m.End = start + length
 			return m
 		}
+
 		for name, tt := range map[string]struct {
 			s    *socket
 			want []envelope.Mark
@@ -288,19 +309,23 @@ func TestMarksStandWhereThePushesDo(t *testing.T) {
 
 func TestPushesThatComeTogetherAreOneWrite(t *testing.T) {
 	relayed(t, func(t *testing.T, batch *gate) {
-		ann, bob := batch.attach("ann", 1, 0), batch.attach("bob", 2, 0)
+		ann := batch.attach("ann", 1, 0)
+		bob := batch.attach("bob", 2, 0)
 		resume := batch.stall()
+
 		for n := range uint64(5) {
 			e := envelope.Envelope{Kind: envelope.Push, Topic: topic, Offset: n + 1, Payload: protocol.AppendPush(nil, topic, n+1, "said", nil)}
 			batch.relays.Handle(&e)
 			e.Offset, e.From, e.Payload = 0, "ann", protocol.AppendPush(nil, topic, 0, "joined", nil)
 			batch.relays.Handle(&e)
 		}
+
 		resume()
 		got, writes := ann.take()
 		if !slices.Equal(got, []uint64{1, 2, 3, 4, 5}) || writes != 1 {
 			t.Fatalf("ann got %v in %d writes", got, writes)
 		}
+
 		got, writes = bob.take()
 		if !slices.Equal(got, []uint64{1, 0, 2, 0, 3, 0, 4, 0, 5, 0}) || writes != 1 {
 			t.Fatalf("bob got %v in %d writes", got, writes)
@@ -316,14 +341,17 @@ func TestAGapIsFilled(t *testing.T) {
 		if q := batch.questions(); !slices.Equal(q, []uint64{1}) {
 			t.Fatalf("asked from %v", q)
 		}
+
 		time.Sleep(3*requestInterval + time.Millisecond) // the answer is lost
 		if q := batch.questions(); len(q) != 3 {
 			t.Fatalf("asked again %v", q)
 		}
+
 		batch.tell(envelope.Skip, 1)
 		batch.push(2, 3, 4, 5)
 		ann.want(2, 3, 4, 5)
 		time.Sleep(time.Second)
+
 		if q := batch.questions(); len(q) != 0 {
 			t.Fatalf("asked for nothing: %v", q)
 		}
@@ -441,6 +469,7 @@ func TestWhatAConnectionHadIsBounded(t *testing.T) {
 			t.Fatalf("%s is forgotten at once", e.Topic)
 		}
 	}
+
 	if n := len(r.detachedOffsets[1]); n > maxRememberedTopics || len(r.topics)+len(r.conns[1]) > 0 {
 		t.Errorf("%d topics of 100,000 are remembered", n)
 	}

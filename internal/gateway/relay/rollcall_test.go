@@ -33,6 +33,7 @@ func TestARelayAsksForMembersItDoesNotHave(t *testing.T) {
 		batch.mu.Lock()
 		batch.sockets[2] = bob
 		batch.mu.Unlock()
+
 		batch.roll(1, "", "mia", map[string]uint64{"ann": 1, "bob": 2, "cyn": 3}) // cyn's socket is gone
 		for range 3 {
 			if got := batch.askedFor(); !slices.Equal(got, []string{"player/bob"}) {
@@ -40,12 +41,14 @@ func TestARelayAsksForMembersItDoesNotHave(t *testing.T) {
 			}
 			time.Sleep(requestInterval)
 		}
+
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Attach, Term: 1, Topic: topic, Conn: 2, From: "bob", Offset: 4})
 		batch.askedFor()
 		time.Sleep(3 * requestInterval)
 		if got := batch.askedFor(); len(got) > 0 {
 			t.Fatalf("asked for %v, who is here", got)
 		}
+
 		batch.roll(1, "", "mia", map[string]uint64{"bob": 2}) // ann has left, and the relay was not told; zoe is on another page
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Push, Term: 1, Topic: topic, Offset: 5,
 			Payload: protocol.AppendPush(nil, topic, 5, "said", nil)})
@@ -147,10 +150,12 @@ func TestAMemberThatARollCallRemovedGetsNothingTwice(t *testing.T) {
 func TestTheNewMembersOfARushAreAttachedTogether(t *testing.T) {
 	for _, isOlder := range []bool{false, true} { // a relay of an older version does not know the field AreNew
 		relayed(t, func(t *testing.T, batch *gate) {
-			ann, bob := batch.attach("ann", 1, 4), &socket{t: t}
+			ann := batch.attach("ann", 1, 4)
+			bob := &socket{t: t}
 			batch.mu.Lock()
 			batch.sockets[2] = bob
 			batch.mu.Unlock()
+
 			home := stream.Source{Topic: topic, Term: 1}
 			e := home.AttachAll(far, map[string]uint64{"bob": 2, "cyn": 3}, 4)
 			envelope.Open(e, func(page *stream.RollCall) {
@@ -160,10 +165,13 @@ func TestTheNewMembersOfARushAreAttachedTogether(t *testing.T) {
 			batch.relays.Handle(new(home.Push(5, protocol.AppendPush(nil, topic, 5, "said", nil))))
 			ann.want(5)
 			bob.want() // the answer to join comes first
+
 			if asked := batch.askedFor(); isOlder != (len(asked) == 1) {
 				t.Fatalf("older: %v; asked for %v", isOlder, asked)
 			}
-			if batch.relays.ReleaseStream(2, topic, 4); !isOlder {
+
+			batch.relays.ReleaseStream(2, topic, 4)
+			if !isOlder {
 				bob.want(5)
 			}
 		})

@@ -22,6 +22,7 @@ func TestMemoryLimit(t *testing.T) {
 		}
 		return file
 	}
+
 	for name, tc := range map[string]struct {
 		files map[string]string
 		own   string
@@ -58,16 +59,20 @@ func TestMemoryPressure(t *testing.T) {
 	if w.lastUsed.Load() < 1<<20 {
 		t.Errorf("the process uses %d bytes", w.lastUsed.Load())
 	}
+
 	w.limit = 1000 << 20
 	for used, want := range map[uint64]listener.Pressure{0: listener.PressureNone, 840: listener.PressureNone, 851: listener.PressureHigh,
 		940: listener.PressureHigh, 951: listener.PressureFull, 2000: listener.PressureFull} {
 		w.readUsed = func() uint64 { return used << 20 }
-		if w.measurePressure(); w.Pressure() != want {
+		w.measurePressure()
+		if w.Pressure() != want {
 			t.Errorf("%d of 1000: %v, want %v", used, w.Pressure(), want)
 		}
 	}
+
 	w.limit = 0
-	if w.measurePressure(); w.Pressure() != listener.PressureNone {
+	w.measurePressure()
+	if w.Pressure() != listener.PressureNone {
 		t.Error("pressure without a limit")
 	}
 }

@@ -13,7 +13,9 @@ import (
 
 func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 	var s Set
-	random, model, copied := rand.New(rand.NewPCG(1, 2)), map[string]*part.Entry{}, state.Sections{}
+	random := rand.New(rand.NewPCG(1, 2))
+	model := map[string]*part.Entry{}
+	copied := state.Sections{}
 	for round := range 60 {
 		next := maps.Clone(model)
 		for step := range 500 {
@@ -30,6 +32,7 @@ func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 				next[e.Key] = &e
 			}
 		}
+
 		var c state.Change
 		if round%3 == 2 {
 			s.Undo()
@@ -37,10 +40,12 @@ func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 			s.Commit(&c)
 			model = next
 		}
+
 		var loaded Set
 		if err := copied.Apply(c.Append(nil)); err != nil || loaded.Load(copied) != 0 || loaded.Bytes() != s.Bytes() {
 			t.Fatalf("round %d: the copy has %d bytes of %d: %v", round, loaded.Bytes(), s.Bytes(), err)
 		}
+
 		want := slices.SortedFunc(maps.Values(model), compareByRank)
 		for _, set := range []*Set{&s, &loaded} {
 			n := 0
@@ -51,6 +56,7 @@ func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 				n++
 				return true
 			})
+
 			rank, most := 1+random.IntN(n+9), 1+random.IntN(2*pageSize)
 			isSame := func(a part.Entry, b *part.Entry) bool { return compareByRank(&a, b) == 0 }
 			if !slices.EqualFunc(set.Range("t", rank, most), want[min(rank-1, n):min(rank-1+most, n)], isSame) {
@@ -61,6 +67,7 @@ func TestASetAndItsCopyEqualASortedMap(t *testing.T) {
 			}
 		}
 	}
+
 	s.Each("t", func(e part.Entry) bool { s.Delete("t", e.Key); return true })
 	if s.Bytes() != 0 {
 		t.Errorf("%d bytes are left after deleting each entry", s.Bytes())

@@ -17,6 +17,7 @@ func TestAResumedCallIsAnsweredLikeOthers(t *testing.T) {
 	if !after.Resume(ref, "a", now.Add(time.Minute)) || after.Resume(ref, "again", now) || after.Resume(0, "none", now) {
 		t.Fatal("resumed wrongly")
 	}
+
 	after.lastRef = ref - 1
 	if next, ok := after.Add("b", now.Add(time.Second)); !ok || next == ref {
 		t.Fatalf("ref %d is given twice", next)
@@ -65,6 +66,7 @@ func TestCallsModel(t *testing.T) {
 			what int
 			at   time.Time
 		}
+
 		var model []open
 		now := time.Unix(1000, 0)
 		n := 0
@@ -100,10 +102,12 @@ func TestCallsModel(t *testing.T) {
 						want = append(want, o.ref)
 					}
 				}
+
 				got := c.Expired(now)
 				if !slices.Equal(got, want) { // in the order in which they were made
 					t.Fatalf("expired %v, want %v", got, want)
 				}
+
 				at, some := c.Next()
 				if some != (len(model) > 0) {
 					t.Fatalf("next %v with %d open", some, len(model))

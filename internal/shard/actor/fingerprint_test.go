@@ -19,11 +19,13 @@ func TestFingerprint(t *testing.T) {
 		}
 		return h
 	}
+
 	same := [][]string{
 		{`{"amount":5,"id":"x"}`, `{ "id" : "x", "amount" : 5.0 }`, `{"id":"\u0078","amount":5}`},
 		{`{}`, `null`},
 		{`{"a":{"b":1,"c":[1,2]}}`, `{"a":{"c":[1,2],"b":1}}`},
 	}
+
 	other := []string{`{"amount":6,"id":"x"}`, `{"amount":5}`, `{"amount":"5","id":"x"}`, `{"amount":5.5,"id":"x"}`, `{"amount":-5,"id":"x"}`,
 		`[]`, `[{}]`, `0`, `false`, `true`,
 		`""`, `[null]`, `{"a":{"b":1,"c":[2,1]}}`, `{"a":1,"b":2}`, `{"a":2,"b":1}`, `{"x":5,"id":"amount"}`, `[1,2]`, `[[1],2]`, `[1,[2]]`}
@@ -37,6 +39,7 @@ func TestFingerprint(t *testing.T) {
 		}
 		other = append(other, group[0])
 	}
+
 	for _, json := range other {
 		h := of(json)
 		if seen[h] != "" || h == 0 {
@@ -44,6 +47,7 @@ func TestFingerprint(t *testing.T) {
 		}
 		seen[h] = json
 	}
+
 	if Fingerprint("bank:", "deposit", nil) == Fingerprint("bank:d", "eposit", nil) ||
 		Fingerprint("a", "b", nil) == Fingerprint("b", "a", nil) {
 		t.Error("topic and event do not count by themselves")

@@ -19,12 +19,14 @@ func TestOneReceiverMayHave1024Waiting(t *testing.T) {
 			t.Fatalf("item %d: %v", i, err)
 		}
 	}
+
 	if err := m.Put(0, 7); !errors.Is(err, ErrFull) {
 		t.Fatalf("item 1,025 of one receiver: %v, want ErrFull", err)
 	}
 	if err := m.Put(0, 8); err != nil {
 		t.Fatalf("another receiver must not suffer: %v", err)
 	}
+
 	batch, _ := m.Take(nil, nil)
 	if err := m.Put(0, 7); !errors.Is(err, ErrFull) {
 		t.Fatalf("a batch that is being handled counts as waiting: %v", err)
@@ -52,6 +54,7 @@ func TestAMailboxIsBoundedOverAllReceivers(t *testing.T) {
 		}
 		taken++
 	}
+
 	if taken != PerMailbox || m.Len() != PerMailbox {
 		t.Fatalf("took %d and holds %d, want %d", taken, m.Len(), PerMailbox)
 	}
@@ -68,14 +71,17 @@ func TestWhatTheNodeSendsItselfTakesNobodysAllowance(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for range PerReceiver {
 		if err := m.Put(2, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := m.Put(2, 0); !errors.Is(err, ErrFull) {
 		t.Fatalf("%v, want ErrFull", err)
 	}
+
 	batch, _ := m.Take(nil, nil)
 	if len(batch) != 1<<16+5+PerReceiver {
 		t.Fatalf("batch of %d", len(batch))
@@ -112,12 +118,14 @@ func TestTakeWaitsForItemAlarmOrClose(t *testing.T) {
 				}
 			}
 		}()
+
 		synctest.Wait()
 		select {
 		case r := <-got:
 			t.Fatalf("an empty mailbox gave %v", r)
 		default:
 		}
+
 		alarm <- time.Now()
 		if r := <-got; r != (took{0, true}) {
 			t.Fatalf("alarm: %v", r)
@@ -128,6 +136,7 @@ func TestTakeWaitsForItemAlarmOrClose(t *testing.T) {
 		if r := <-got; r != (took{1, true}) {
 			t.Fatalf("item: %v", r)
 		}
+
 		m.Close()
 		for r := range got {
 			if r.n != 0 {
@@ -146,6 +155,7 @@ func TestCloseHandsOutWhatWaits(t *testing.T) {
 	if m.CloseIfEmpty() {
 		t.Fatal("CloseEmpty closed a mailbox with an item")
 	}
+
 	_ = m.Put(2, 1)
 	m.Close()
 	if err := m.Put(3, 1); !errors.Is(err, ErrClosed) {
@@ -154,6 +164,7 @@ func TestCloseHandsOutWhatWaits(t *testing.T) {
 	if err := m.PutAlways(3); !errors.Is(err, ErrClosed) {
 		t.Fatalf("putAlways after close: %v", err)
 	}
+
 	b, ok := m.Take(nil, nil)
 	if !ok || len(b) != 2 {
 		t.Fatalf("took %v, %v", b, ok)
@@ -161,6 +172,7 @@ func TestCloseHandsOutWhatWaits(t *testing.T) {
 	if b, ok = m.Take(b, nil); ok || len(b) != 0 {
 		t.Fatalf("after the last: %v, %v", b, ok)
 	}
+
 	empty := NewMailbox[int]()
 	if !empty.CloseIfEmpty() {
 		t.Fatal("CloseEmpty refused an empty mailbox")
@@ -182,6 +194,7 @@ func TestCloseEmptyLosesNothing(t *testing.T) {
 			}
 			put <- n
 		}()
+
 		taken := 0
 		var b []int
 		for !m.CloseIfEmpty() {
@@ -209,11 +222,13 @@ func TestOrderPerSenderAndNothingLost(t *testing.T) {
 			}
 		})
 	}
+
 	go func() { wg.Wait(); m.Close() }()
 	var last, seen [senders]int
 	for s := range last {
 		last[s] = -1
 	}
+
 	var batch []item
 	for ok := true; ok; {
 		batch, ok = m.Take(batch, nil)
@@ -225,6 +240,7 @@ func TestOrderPerSenderAndNothingLost(t *testing.T) {
 			seen[it.sender]++
 		}
 	}
+
 	for s := range senders {
 		if seen[s]+refused[s] != each {
 			t.Errorf("sender %d: %d handed out and %d refused of %d", s, seen[s], refused[s], each)
@@ -263,7 +279,8 @@ func TestMailboxModel(t *testing.T) {
 						t.Fatalf("took %v, want %v", b, want)
 					}
 				}
-				out, want = b, want[:0]
+				out = b
+				want = want[:0]
 			},
 			"close": func(t *rapid.T) {
 				if rapid.IntRange(0, 9).Draw(t, "really") == 0 {
@@ -306,6 +323,7 @@ func TestMailboxDoesNotAllocate(t *testing.T) {
 		}
 		batch, _ = m.Take(batch, nil)
 	}
+
 	round()
 	round()
 	if n := testing.AllocsPerRun(100, round); n != 0 {

@@ -11,8 +11,11 @@ import (
 
 // No item is missed, whether it comes before WaitOnPoller, at its beginning, or later.
 func TestDozeEnds(t *testing.T) {
-	m, waker, took := NewMailbox[int](), NewPollWaker(), make(chan int)
+	m := NewMailbox[int]()
+	waker := NewPollWaker()
+	took := make(chan int)
 	defer waker.Close()
+
 	go func() {
 		defer close(took)
 		var batch []int
@@ -23,11 +26,14 @@ func TestDozeEnds(t *testing.T) {
 			}
 		}
 	}()
+
 	for i := range 2000 {
-		if testkit.Must(t, m.PutAlways(i)); <-took != i {
+		testkit.Must(t, m.PutAlways(i))
+		if <-took != i {
 			t.Fatal("another item came")
 		}
 	}
+
 	m.Close()
 	<-took
 	testkit.Must(t, waker.SetReadDeadline(time.Now().Add(time.Millisecond)))

@@ -51,6 +51,7 @@ func TestQuarantineDoublesAndHeals(t *testing.T) {
 	if q.Remaining(now) != 0 {
 		t.Fatal("a new entity is healthy")
 	}
+
 	for _, seconds := range []float64{1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300} {
 		want := time.Duration(seconds * float64(time.Second))
 		if _, banned := panics(&q, now, MaxPanics, time.Millisecond); !banned {
@@ -65,6 +66,7 @@ func TestQuarantineDoublesAndHeals(t *testing.T) {
 			t.Fatalf("%v left at the end", left)
 		}
 	}
+
 	now = now.Add(longestQuarantine + time.Second)
 	last, _ := panics(&q, now, MaxPanics, 0)
 	if left := q.Remaining(last); left != firstQuarantine {
@@ -79,6 +81,7 @@ func TestDeadLettersKeepTheLastThousand(t *testing.T) {
 		for i := range n {
 			d.Add(DeadLetter{What: strconv.FormatUint(before+uint64(i), 10)})
 		}
+
 		kept, total := d.List()
 		if total != before+uint64(n) || d.Total() != total {
 			t.Fatalf("total %d, want %d", total, before+uint64(n))
@@ -86,6 +89,7 @@ func TestDeadLettersKeepTheLastThousand(t *testing.T) {
 		if want := min(total, 1000); uint64(len(kept)) != want {
 			t.Fatalf("%d kept of %d", len(kept), total)
 		}
+
 		for i, l := range kept {
 			if want := strconv.FormatUint(total-uint64(len(kept))+uint64(i), 10); l.What != want {
 				t.Fatalf("of %d, kept[%d] is %s, want %s", total, i, l.What, want)
@@ -102,6 +106,7 @@ func TestAQuarantineTravels(t *testing.T) {
 	if b := q.Append(nil, now); len(b) > 0 {
 		t.Errorf("of a healthy entity: %x", b)
 	}
+
 	for i := range 3 * MaxPanics {
 		q = moved(q)
 		if banned := q.RecordPanic(now); banned != ((i+1)%MaxPanics == 0) {
@@ -112,9 +117,12 @@ func TestAQuarantineTravels(t *testing.T) {
 			now = q.Until()
 		}
 	}
-	if q = moved(q); q.Until() != now || q.duration != 4*firstQuarantine {
+
+	q = moved(q)
+	if q.Until() != now || q.duration != 4*firstQuarantine {
 		t.Errorf("until %v for %v", q.Until(), q.duration)
 	}
+
 	for _, b := range [][]byte{{}, {1}, {1, 2, 3, 0xc1}, {0xff, 0xff, 0xff}, bytes.Repeat([]byte{1}, 50)} {
 		if got := ParseQuarantine(b, now); len(got.panics) > MaxPanics {
 			t.Errorf("%x: %+v", b, got)
@@ -127,6 +135,7 @@ func TestDeadLettersAreCut(t *testing.T) {
 	long := strings.Repeat("é", 1<<20) // such a text may come from outside
 	d.Add(DeadLetter{What: "x" + long, Cause: "x" + long, Stack: "x" + long})
 	kept, _ := d.List()
+
 	l := kept[0]
 	if len(l.What) > maxWhatBytes || len(l.Cause) > maxCauseBytes || len(l.Stack) > maxStackBytes || len(l.What) < maxWhatBytes-1 {
 		t.Fatalf("kept %d, %d and %d bytes", len(l.What), len(l.Cause), len(l.Stack))
@@ -147,6 +156,7 @@ func TestDeadLettersFromManyGoroutines(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	if d.Total() != 4000 {
 		t.Fatalf("total %d", d.Total())
@@ -160,6 +170,7 @@ func TestQuarantinedAreListedUntilItIsOver(t *testing.T) {
 	d.Add(DeadLetter{At: now, Key: "player/ann"})
 	d.Add(DeadLetter{At: now, Key: "player/cid", QuarantinedUntil: now.Add(4 * time.Second)})
 	d.Add(DeadLetter{At: now, Key: "player/bob", QuarantinedUntil: now.Add(2 * time.Second)})
+
 	list, total := d.Quarantined(now)
 	if total != 2 || len(list) != 2 || list[0] != (Quarantined{"player/bob", 2 * time.Second}) || list[1].Key != "player/cid" {
 		t.Fatalf("%d: %+v", total, list)

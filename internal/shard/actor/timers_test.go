@@ -47,6 +47,7 @@ func TestTimersModel(t *testing.T) {
 					last = got.At
 					delete(model, k)
 				}
+
 				for k, at := range model {
 					if !at.After(now) {
 						t.Fatalf("%v was due at %v and did not come", k, at)
@@ -57,10 +58,12 @@ func TestTimersModel(t *testing.T) {
 				if timers.Len() != len(model) {
 					t.Fatalf("len %d, want %d", timers.Len(), len(model))
 				}
+
 				next, ok := timers.Next()
 				if ok != (len(model) > 0) {
 					t.Fatalf("next %v", ok)
 				}
+
 				scopes := map[string]bool{}
 				for k, at := range model {
 					scopes[k.scope] = true
@@ -68,6 +71,7 @@ func TestTimersModel(t *testing.T) {
 						t.Fatalf("next is %v, but %v is at %v", next, k, at)
 					}
 				}
+
 				for _, s := range []string{"", "a", "b", "c"} {
 					if timers.InScope(s) != scopes[s] {
 						t.Fatalf("in scope %q: %v", s, !scopes[s])
@@ -88,10 +92,12 @@ func TestTimersTravel(t *testing.T) {
 			in := time.Duration(rapid.Int64Range(-int64(time.Hour), int64(24*time.Hour)).Draw(t, "in"))
 			timers.Set(rapid.String().Draw(t, "scope"), rapid.String().Draw(t, "name"), now.Add(in))
 		}
+
 		got := ParseTimers(timers.Append(nil, nil), now, nil)
 		if got.Len() != timers.Len() {
 			t.Fatalf("%d timers of %d", got.Len(), timers.Len())
 		}
+
 		for i, want := range timers.list {
 			g := got.list[i]
 			if late := g.At.Sub(want.At); g.Scope != want.Scope || g.Name != want.Name || late < 0 || late >= time.Millisecond {
@@ -134,6 +140,7 @@ func FuzzParseTimers(f *testing.F) {
 	timers.Set("", "x", now.Add(-time.Second))
 	f.Add(timers.Append(nil, nil))
 	f.Add([]byte{0xdd, 0xff, 0xff, 0xff, 0xff})
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		first := ParseTimers(b, now, nil)
 		again := ParseTimers(first.Append(nil, nil), now, nil)

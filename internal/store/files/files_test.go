@@ -56,7 +56,8 @@ func TestAPowerCutKeepsWhatWasSaved(t *testing.T) {
 }
 
 func TestAPowerCutKeepsAllSharesOfALargeWrite(t *testing.T) {
-	disk, batches := vfs.NewCrashableMem(), make([]store.Batch, 8)
+	disk := vfs.NewCrashableMem()
+	batches := make([]store.Batch, 8)
 	for partition := range uint16(len(batches)) {
 		batches[partition].Partition = partition
 		for i := range writesPerChunk * int(partition) { // the first chunk is the quickest
@@ -64,9 +65,11 @@ func TestAPowerCutKeepsAllSharesOfALargeWrite(t *testing.T) {
 				store.Write{Key: fmt.Sprint("player/", i), Edits: []state.Edit{{Name: "a"}}})
 		}
 	}
+
 	if _, err := open(t, "/data", Options{FS: disk}).Save(t.Context(), 1, batches); err != nil {
 		t.Fatal(err)
 	}
+
 	after := open(t, "/data", Options{FS: disk.CrashClone(vfs.CrashCloneCfg{}), MustExist: true})
 	for _, b := range batches {
 		if found, err := after.List(t.Context(), b.Partition, "", 1<<20); err != nil || len(found) != len(b.Writes) {
@@ -83,10 +86,13 @@ func TestAWriteWaitsWhileTheDiskIsFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	s, ballast := open(t, dir, Options{}), filepath.Join(dir, "ballast")
+
+	s := open(t, dir, Options{})
+	ballast := filepath.Join(dir, "ballast")
 	if os.WriteFile(ballast, make([]byte, 4<<20), 0o600) == nil {
 		t.Fatal("the disk is not full")
 	}
+
 	saved := make(chan struct{})
 	go func() {
 		defer close(saved)
@@ -96,31 +102,38 @@ func TestAWriteWaitsWhileTheDiskIsFull(t *testing.T) {
 	if err := errors.Join(log.Write(make([]byte, 50<<10)), os.Remove(ballast)); err != nil {
 		t.Errorf("a table has no room: %v", err)
 	}
-	if <-saved; s.Failure() != nil {
+
+	<-saved
+	if s.Failure() != nil {
 		t.Error(s.Failure())
 	}
 }
 
 func TestDamageIsNamed(t *testing.T) {
-	dir, value := t.TempDir(), make([]byte, 64<<10)
+	dir := t.TempDir()
+	value := make([]byte, 64<<10)
 	s, err := Open(dir, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, _ = rand.Read(value) // it has no error
 	saveOne(t, s, store.Write{Key: "player/amy", IsWhole: true, Edits: []state.Edit{{Name: "a", Value: []byte("well")}}})
 	save(t, s, "player/ann", value)
 	save(t, s, "player/bob", []byte("well"))
+
 	err = errors.Join(s.db.Flush(), s.Close())
 	tables, _ := filepath.Glob(filepath.Join(dir, "entities", "*.sst"))
 	b, readErr := os.ReadFile(tables[0])
 	if err := errors.Join(err, readErr, os.WriteFile(tables[0], bytes.Replace(b, value[100:108], []byte("mouldy!!"), 1), 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	s = open(t, dir, Options{})
 	if _, err := s.Load(t.Context(), 0, "player/ann", 0); !errors.As(err, new(*store.DamagedError)) {
 		t.Errorf("the damaged entity: %v", err)
 	}
+
 	for _, neighbour := range []string{"player/amy", "player/bob"} {
 		if r, err := s.Load(t.Context(), 0, neighbour, 0); err != nil || string(r.Sections["a"]) != "well" {
 			t.Errorf("%s has %s: %v", neighbour, r.Sections, err)
@@ -134,6 +147,7 @@ func TestDamageAtTheEndOfTheLogIsNoTornWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	save(t, s, "player/ann", []byte("acknowledged"))
 	logs, _ := filepath.Glob(filepath.Join(dir, "entities", "*.log"))
 	b, err := os.ReadFile(logs[0])
@@ -147,15 +161,19 @@ func TestDamageAtTheEndOfTheLogIsNoTornWrite(t *testing.T) {
 }
 
 func TestAnErasedPartitionFreesItsSpace(t *testing.T) {
-	s, value := open(t, t.TempDir(), Options{}), make([]byte, 1<<20)
+	s := open(t, t.TempDir(), Options{})
+	value := make([]byte, 1<<20)
 	_, _ = rand.Read(value) // it has no error
+
 	var kept, erased []store.Batch
 	for partition := range uint16(16) {
 		write := store.Write{Key: "player/ann", Edits: []state.Edit{{Name: "a", Value: value}}}
-		if kept = append(kept, store.Batch{Partition: partition, Writes: []store.Write{write}}); partition%4 > 0 {
+		kept = append(kept, store.Batch{Partition: partition, Writes: []store.Write{write}})
+		if partition%4 > 0 {
 			erased = append(erased, store.Batch{Partition: partition, Erase: true})
 		}
 	}
+
 	_, err := s.Save(t.Context(), 1, kept)
 	testkit.Must(t, errors.Join(err, s.db.Flush()))
 	_, err = s.Save(t.Context(), 1, erased)
@@ -166,15 +184,18 @@ func TestAnErasedPartitionFreesItsSpace(t *testing.T) {
 // Whichever of the first pages is lost, a scan gives most entities, and names all others.
 func TestABadPageCostsFewEntities(t *testing.T) {
 	const entities, page = 2000, 4096
-	dir, batch := t.TempDir(), store.Batch{}
+	dir := t.TempDir()
+	batch := store.Batch{}
 	for range entities {
 		edits := []state.Edit{{Name: "a", Value: []byte(rand.Text())}}
 		batch.Writes = append(batch.Writes, store.Write{Key: "player/" + rand.Text(), Edits: edits})
 	}
+
 	s, err := Open(dir, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, err = s.Save(t.Context(), 1, []store.Batch{batch})
 	err = errors.Join(err, s.Close())
 	tables, _ := filepath.Glob(filepath.Join(dir, "entities", "*.sst"))
@@ -182,6 +203,7 @@ func TestABadPageCostsFewEntities(t *testing.T) {
 	if err := errors.Join(err, readErr); err != nil {
 		t.Fatal(err)
 	}
+
 	for at := 0; at < len(good)*9/10; at += 3 * page { // the index comes last
 		bad := bytes.Clone(good)
 		clear(bad[at : at+page])
@@ -191,12 +213,15 @@ func TestABadPageCostsFewEntities(t *testing.T) {
 		if s, err = Open(dir, Options{ReadOnly: true}); err != nil {
 			t.Fatal(err)
 		}
-		counts, hasRange := map[bool]int{}, false
+
+		counts := map[bool]int{}
+		hasRange := false
 		err := s.Scan(t.Context(), 0, func(r store.Record, damage error) error {
 			counts[damage == nil && len(r.Sections) == 1]++
 			hasRange = hasRange || strings.HasPrefix(r.Key, "partition 0 behind") // the page had states and their versions
 			return nil
 		})
+
 		areNamed := hasRange || counts[true]+counts[false] == entities
 		if err := errors.Join(err, s.Close()); err != nil || counts[true] < entities*9/10 || !areNamed {
 			t.Errorf("byte %d: %d entities are well, %d damaged: %v", at, counts[true], counts[false], err)
@@ -207,11 +232,13 @@ func TestABadPageCostsFewEntities(t *testing.T) {
 // flushed returns a closed directory whose only table has some entities.
 func flushed(t *testing.T, entities int) (dir, table string) {
 	t.Helper()
-	dir, batch := t.TempDir(), store.Batch{}
+	dir = t.TempDir()
+	batch := store.Batch{}
 	for i := range entities {
 		batch.Writes = append(batch.Writes, store.Write{Key: fmt.Sprintf("player/%04d", i), Version: store.Version{Term: 1, Count: uint64(i)},
 			Edits: []state.Edit{{Name: "a", Value: fmt.Append(nil, i)}}})
 	}
+
 	s, err := Open(dir, Options{})
 	testkit.Must(t, err)
 	_, err = s.Save(t.Context(), 1, []store.Batch{batch})
@@ -228,7 +255,10 @@ func TestAListGoesOnBehindDamagedVersions(t *testing.T) {
 	testkit.Must(t, err)
 	b[len(b)*3/4] ^= 1 // the versions follow the states
 	testkit.Must(t, os.WriteFile(table, b, 0o600))
-	s, listed, withoutVersion := open(t, dir, Options{}), 0, 0
+
+	s := open(t, dir, Options{})
+	listed := 0
+	withoutVersion := 0
 	for after := ""; listed < entities; {
 		page, err := s.List(t.Context(), 0, after, 300)
 		if err != nil || len(page) == 0 {
@@ -238,11 +268,14 @@ func TestAListGoesOnBehindDamagedVersions(t *testing.T) {
 			if e.Key != fmt.Sprintf("player/%04d", listed) {
 				t.Fatalf("%s follows %s", e.Key, after)
 			}
-			if after, listed = e.Key, listed+1; e.Version.IsZero() {
+			after = e.Key
+			listed++
+			if e.Version.IsZero() {
 				withoutVersion++
 			}
 		}
 	}
+
 	if withoutVersion == 0 {
 		t.Error("no version was damaged")
 	}
@@ -270,12 +303,16 @@ func TestADiskThatHangsFails(t *testing.T) {
 			}
 			return nil
 		})))
+
 		file, err := disk.Create("log", vfs.WriteCategoryUnspecified)
 		testkit.Must(t, err)
 		go func() { _ = file.Sync() }()
-		if time.Sleep(hangTimeout + time.Millisecond); !errors.Is(disk.currentFailure(), errHangs) {
+		time.Sleep(hangTimeout + time.Millisecond)
+
+		if !errors.Is(disk.currentFailure(), errHangs) {
 			t.Errorf("the failure is %v", disk.currentFailure())
 		}
+
 		close(answer)
 		synctest.Wait()
 		testkit.Must(t, disk.currentFailure())

@@ -16,6 +16,7 @@ func TestFormats(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer it.Close()
+
 	var records []any
 	for ok := it.First(); ok; ok = it.Next() {
 		records = append(records, envelopetest.Bytes{Name: strconv.Quote(string(it.Key())), Encoded: bytes.Clone(it.Value())})

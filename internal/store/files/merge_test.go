@@ -41,12 +41,15 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 		s, err := Open("/data", Options{FS: vfs.NewMem()})
 		testkit.Must(t, err)
 		defer s.Close()
-		want, snapshots := map[string]state.Sections{}, map[store.Scanner]map[string]state.Sections{}
+
+		want := map[string]state.Sections{}
+		snapshots := map[store.Scanner]map[string]state.Sections{}
 		defer func() {
 			for snapshot := range snapshots {
 				testkit.Must(t, snapshot.Close())
 			}
 		}()
+
 		compare := func(from store.Scanner, want map[string]state.Sections) {
 			got := map[string]state.Sections{}
 			err := from.Scan(t.Context(), 0, func(found store.Record, damage error) error {
@@ -57,12 +60,16 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 				r.Fatalf("found %q, not %q: %v", got, want, err)
 			}
 		}
+
 		write := func(r *rapid.T) {
-			key, isWhole := rapid.SampledFrom([]string{"a", "ab"}).Draw(r, "key"), rapid.IntRange(0, 9).Draw(r, "kind") == 9
-			c, next := state.Change{}, state.Sections{}
+			key := rapid.SampledFrom([]string{"a", "ab"}).Draw(r, "key")
+			isWhole := rapid.IntRange(0, 9).Draw(r, "kind") == 9
+			c := state.Change{}
+			next := state.Sections{}
 			if !isWhole {
 				maps.Copy(next, want[key])
 			}
+
 			for _, name := range rapid.SliceOfN(rapid.SampledFrom([]string{"x", "x/1", "y"}), 0, 4).Draw(r, "names") {
 				if !isWhole && rapid.Bool().Draw(r, "deletes") {
 					c.Delete(name)
@@ -70,12 +77,15 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 					c.Put(name, rapid.SliceOfN(rapid.Byte(), 0, 3).Draw(r, "value"))
 				}
 			}
+
 			testkit.Must(t, next.Apply(c.Append(nil)))
 			saveOne(t, s, store.Write{Key: key, IsWhole: isWhole, Edits: c.Edits()})
-			if want[key] = next; isWhole && c.Empty() {
+			want[key] = next
+			if isWhole && c.Empty() {
 				delete(want, key)
 			}
 		}
+
 		r.Repeat(map[string]func(*rapid.T){
 			"write": write, "write again": write, "write once more": write,
 			"flush":   func(*rapid.T) { testkit.Must(t, s.db.Flush()) },
@@ -92,6 +102,7 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 			},
 			"": func(*rapid.T) { compare(s, want) },
 		})
+
 		for snapshot, want := range snapshots {
 			compare(snapshot, want)
 		}
@@ -106,6 +117,7 @@ func TestAMergerCopiesItsChangesAndTakesThemInAnyOrder(t *testing.T) {
 	m, err := changeMerger.Merge(nil, change("a", "present"))
 	testkit.Must(t, errors.Join(err, m.MergeOlder(change("a", "older")), m.MergeOlder(change("b", "oldest"))))
 	testkit.Must(t, m.MergeNewer(change("b", "newer")))
+
 	joined, _, err := m.Finish(true)
 	got := state.Sections{}
 	if err := errors.Join(err, got.Apply(joined)); err != nil || string(got["a"]) != "present" || string(got["b"]) != "newer" {
@@ -121,12 +133,14 @@ func TestABadSectorNeverMakesAnEntityLost(t *testing.T) {
 	saveOne(t, s, write)
 	before := s.db.NewSnapshot()
 	defer before.Close()
+
 	saveOne(t, s, write)
 	testkit.Must(t, s.db.Flush())
 	_, err := s.Load(t.Context(), 0, write.Key, 0) // the other blocks are in the cache now
 	testkit.Must(t, err)
 	isBad.Store(true)
 	defer isBad.Store(false)
+
 	if r, err := loadRecord(before, 0, write.Key); !errors.Is(err, syscall.EIO) {
 		t.Errorf("it has %q: %v", r.Sections, err)
 	}
@@ -147,8 +161,10 @@ func TestADeletedSectionLeavesNothingBehind(t *testing.T) {
 
 // An account must not pass for one that has only its newest sections.
 func TestAChangeDoesNotHideWhatCannotBeReadBelowIt(t *testing.T) {
-	dir, value := t.TempDir(), make([]byte, 64<<10) // so it has a block of its own
-	_, _ = rand.Read(value)                         // it has no error
+	// so it has a block of its own
+	dir := t.TempDir()
+	value := make([]byte, 64<<10)
+	_, _ = rand.Read(value) // it has no error
 	s, err := Open(dir, Options{})
 	testkit.Must(t, err)
 	save(t, s, "player/ann", value)
@@ -165,10 +181,12 @@ func TestAChangeDoesNotHideWhatCannotBeReadBelowIt(t *testing.T) {
 	if r, err := s.Load(t.Context(), 0, write.Key, 0); !errors.Is(err, syscall.EIO) {
 		t.Errorf("with a bad sector it has %q: %v", r.Sections, err)
 	}
+
 	isBad.Store(false)
 	if r, err := s.Load(t.Context(), 0, write.Key, 0); !errors.As(err, new(*store.DamagedError)) {
 		t.Errorf("with a damaged block it has %q: %v", r.Sections, err)
 	}
+
 	write.IsWhole = true
 	saveOne(t, s, write)
 	if r, err := s.Load(t.Context(), 0, write.Key, 0); err != nil || len(r.Sections) != 1 {

@@ -18,13 +18,15 @@ func TestNoDamagedPageOfTheLogPanics(t *testing.T) {
 	if err := l.Write(bytes.Repeat([]byte("log"), page)); err != nil || l.Close() != nil {
 		t.Fatal(err)
 	}
+
 	good, _ := os.ReadFile(filepath.Join(dir, "raft.db"))
 	refused := 0
 	for at := 0; at < len(good); at += page {
 		if !slices.ContainsFunc(good[at:at+page], func(b byte) bool { return b != 0 }) {
 			continue
 		}
-		bad, dir := bytes.Clone(good), t.TempDir()
+		bad := bytes.Clone(good)
+		dir := t.TempDir()
 		clear(bad[at : at+page])
 		if err := os.WriteFile(filepath.Join(dir, "raft.db"), bad, 0o600); err != nil {
 			t.Fatal(err)
@@ -35,6 +37,7 @@ func TestNoDamagedPageOfTheLogPanics(t *testing.T) {
 			_ = l.Close()
 		}
 	}
+
 	if refused == 0 {
 		t.Error("no damage was noticed")
 	}

@@ -25,10 +25,12 @@ func lab(t *testing.T, hosts ...string) *Lab {
 	if err := Check(); err != nil {
 		t.Fatal(err)
 	}
+
 	l, err := New(t.Context(), hosts...)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := l.Close(); err != nil {
 			t.Error(err)
@@ -52,22 +54,27 @@ func answering(t *testing.T, l *Lab, host string) string {
 	if os.Getenv("NETLAB_ANSWER") != "" {
 		t.Fatal("nested")
 	}
+
 	addr := l.Addr(host) + ":7000"
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := l.Command(host, self, "-test.run=^TestAnswer$")
 	cmd.Env = append(os.Environ(), "NETLAB_ANSWER="+addr)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
-	limit, tick := time.After(time.Minute), time.NewTicker(10*time.Millisecond)
+	limit := time.After(time.Minute)
+	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
+
 	for greeted(t.Context(), l, host, addr, time.Second) != nil {
 		select {
 		case <-tick.C:
@@ -84,10 +91,12 @@ func TestAnswer(t *testing.T) {
 	if addr == "" {
 		t.Skip("run by the other tests")
 	}
+
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for {
 		c, err := l.Accept()
 		if err != nil {
@@ -101,11 +110,13 @@ func TestAnswer(t *testing.T) {
 func greeted(ctx context.Context, l *Lab, from, addr string, limit time.Duration) error {
 	ctx, stop := context.WithTimeout(ctx, limit)
 	defer stop()
+
 	c, err := l.Dial(ctx, from, addr)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	c.SetDeadline(time.Now().Add(limit))
 	b, err := io.ReadAll(c)
 	if err == nil && string(b) != "hello" {
@@ -135,12 +146,14 @@ func TestCuts(t *testing.T) {
 		if err := l.Cut(c.cuts...); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
+
 		for _, from := range []string{"a", "b", "c", Outside} {
 			for to, addr := range at {
 				if from == to {
 					continue
 				}
-				dead, limit := strings.Contains(c.dead, from+to), time.Minute
+				dead := strings.Contains(c.dead, from+to)
+				limit := time.Minute
 				if dead && !c.cuts[0].IsReset {
 					limit = 150 * time.Millisecond
 				}
@@ -152,6 +165,7 @@ func TestCuts(t *testing.T) {
 			}
 		}
 	}
+
 	if err := l.Cut(); err != nil {
 		t.Fatal(err)
 	}

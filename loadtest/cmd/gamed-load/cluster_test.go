@@ -35,16 +35,20 @@ func exact(t *testing.T, line string, more ...string) (r report.Report) {
 func serve(t *testing.T, args ...string) (addr string, end func()) {
 	t.Helper()
 	out, in := io.Pipe()
-	stop, done := make(chan struct{}), make(chan int, 1)
+	stop := make(chan struct{})
+	done := make(chan int, 1)
 	go func() {
 		defer in.Close()
 		done <- run(context.Background(), append(args, "--listen", "127.0.0.1:0"), stop, in, io.Discard)
 	}()
+
 	end = sync.OnceFunc(func() {
-		if close(stop); <-done != exitOK {
+		close(stop)
+		if <-done != exitOK {
 			t.Errorf("%v failed", args)
 		}
 	})
+
 	t.Cleanup(end)
 	line, _ := bufio.NewReader(out).ReadString('\n')
 	return strings.TrimSpace(line[strings.LastIndex(line, " ")+1:]), end
@@ -74,6 +78,7 @@ func TestAgentsShareTheRate(t *testing.T) {
 	key := write(t, "a secret of the load test")
 	one, _ := serve(t, "agent", "--agent-key-file", key)
 	two, _ := serve(t, "agent", "--agent-key-file", key)
+
 	line := fmt.Sprintf("bank --players 40 --stages 2s:1 --think 400ms --seed 1 --addr %s --agents %s,%s", start(t, nil), one, two)
 	if r := exact(t, line, "--agent-key-file", key); r.Generators != 2 || r.Players != 40 || r.Calls == 0 ||
 		r.Calls > 260 || r.Deposits.Acknowledged != r.Answer.Count {
@@ -86,23 +91,28 @@ func TestAgentsShareTheRate(t *testing.T) {
 
 func TestRecordAndReplay(t *testing.T) {
 	t.Parallel()
-	node, file := start(t, nil), write(t, "")
+	node := start(t, nil)
+	file := write(t, "")
 	proxy, end := serve(t, "record", file, "--addr", node)
+
 	ann, err := client.Dial(t.Context(), []string{proxy}, client.Options{Name: "ann"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ann.Abort()
+
 	for _, event := range []string{"deposit", "withdraw"} {
 		if _, err := ann.Call(t.Context(), "bank:", event, part.NewMap().Int("amount", 5)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	bob, err := net.Dial("tcp", proxy)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer bob.Close()
+
 	_ = bob.SetDeadline(time.Now().Add(time.Minute))
 	fmt.Fprint(bob, `[1,{"v":1,"name":"bob"}]`+"\n"+`[3,1,"echo:","say",{"from":"$player"}]`+"\n")
 	for lines := bufio.NewScanner(bob); lines.Scan(); {
@@ -110,10 +120,12 @@ func TestRecordAndReplay(t *testing.T) {
 			break
 		}
 	}
+
 	end()
 	if r := exact(t, "replay "+file+" --players 6 --generators 2 --addr "+node); r.Codes["ok"] != 9 || r.Calls != 9 {
 		t.Errorf("want three times three calls: %v", r.Codes)
 	}
+
 	file = write(t, `{"topic":"bank:","event":"withdraw","payload":{"amount":5},"expect":"ok"}`)
 	if code, out, _ := load(t, nil, "replay", file, "--addr", node, "--players", "2", "--generators", "2"); code != exitBroken ||
 		!strings.Contains(out, "reply_wrong: 2") {
@@ -131,14 +143,20 @@ func TestSecuredCluster(t *testing.T) {
 		}
 		return string(out)
 	}
+
 	gamed("certs ca DIR")
 	gamed("certs server DIR players 127.0.0.1")
 	gamed("token --new-key EdDSA --kid first --auth-key-file DIR/sign.json --public DIR/check.json")
 	const token = "token --auth-key-file DIR/sign.json "
 	tokens := write(t, gamed(token+"ann")+gamed(token+"bob")+gamed(token+"eve --role host"))
+
 	line := "show --players 2 --questions 1 --seconds 0.5 --ca " + dir + "/ca.pem --addr " + start(t, func(c *config.Config) {
-		c.Auth, c.AuthKeyFile, c.TLSCert, c.TLSKey = "jwt", dir+"/check.json", dir+"/players.pem", dir+"/players.key"
+		c.Auth = "jwt"
+		c.AuthKeyFile = dir + "/check.json"
+		c.TLSCert = dir + "/players.pem"
+		c.TLSKey = dir + "/players.key"
 	})
+
 	exact(t, line, "--auth-key-file", dir+"/sign.json", "--websocket")
 	exact(t, line, "--token-file", tokens, "--generators", "2")
 	if code, _, errs := load(t, nil, strings.Fields(line)...); code != exitConnect {
@@ -153,9 +171,11 @@ func TestFaultsInADemo(t *testing.T) {
 	_, _ = demo.StdinPipe() // the demo ends with its input; Start reports errors
 	out, _ := demo.StdoutPipe()
 	defer func() { stop(); _ = demo.Wait() }()
+
 	if err := demo.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	lines := bufio.NewScanner(out)
 	after := func(text string) string {
 		for lines.Scan() {
@@ -166,6 +186,7 @@ func TestFaultsInADemo(t *testing.T) {
 		t.Fatalf("the demo never said %q", text)
 		return ""
 	}
+
 	exact(t, "bank --players 20 --stages 1s:100 --demo "+after("in your browser: "), "--fault", "200ms:drain n2; 400ms:start n2")
 	after("draining node 2")
 	after("started node 4")

@@ -43,14 +43,20 @@ func start(t *testing.T, change func(*config.Config)) string {
 	t.Helper()
 	cfg := config.Default()
 	cfg.Node = "a"
-	cfg.Listen, cfg.Mesh, cfg.Gossip, cfg.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Mesh = "127.0.0.1:0"
+	cfg.Gossip = "127.0.0.1:0"
+	cfg.Admin = "127.0.0.1:0"
+
 	if change != nil {
 		change(&cfg)
 	}
+
 	n, err := node.New(node.Options{Config: cfg, Games: catalog.Of(games.All()...), Version: "v1.0.0", Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- n.Run(context.Background()) }()
 	t.Cleanup(func() { n.Kill(); <-done })
@@ -83,6 +89,7 @@ func TestScenarios(t *testing.T) {
 		default:
 			args = append(args, "--stages", "1s:50")
 		}
+
 		t.Run(s.Name, func(t *testing.T) {
 			t.Parallel()
 			code, out, errs := load(t, nil, args...)
@@ -106,10 +113,12 @@ func TestExitCodes(t *testing.T) {
 	addr := start(t, nil)
 	stopped := make(chan struct{})
 	close(stopped)
+
 	file := filepath.Join(t.TempDir(), "other.json")
 	if err := os.WriteFile(file, []byte(`{"version": 99}`), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, c := range map[string]struct {
 		stop chan struct{}
 		args string
@@ -151,6 +160,7 @@ func TestCompare(t *testing.T) {
 	if err := printComparison(&b, before, after); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, want := range []string{"p99    20 ms    30 ms    +50%", "lost        0        2     new"} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, b.String())
@@ -164,6 +174,7 @@ func TestProgress(t *testing.T) {
 	p.printSecond(measure.Second{At: 61, Players: 300, Codes: map[string]int64{"ok": 90, "busy": 8, "too_late": 2},
 		Nodes:  map[string]int64{"a": 75, "b": 25},
 		Faults: []string{"kill c"}, Took: measure.Bins{{2000, 90}}})
+
 	for _, want := range []string{"calls/s", "1:01  50%", "1:01 ----- kill c",
 		"300       100    2.0 ms    2.0 ms   a 75% b 25%              busy 8\n"} {
 		if !strings.Contains(b.String(), want) {

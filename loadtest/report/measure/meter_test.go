@@ -28,6 +28,7 @@ func TestAStallCountsForEveryCall(t *testing.T) {
 			}
 			p.Done(due, "ok", "a")
 		}
+
 		stop()
 		took := m.Timeline().Sum().Took.Histogram().Latency()
 		if slow := m.Timeline().Sum().Took.Histogram().Take().Over(time.Second).Histogram().Latency().Count; took.Count < 900 ||
@@ -61,7 +62,9 @@ func TestWaitsAfterFaults(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		m := NewMeter(nil)
 		defer m.Start()()
-		p, other := m.NewPlayer(nil), m.NewPlayer(nil)
+
+		p := m.NewPlayer(nil)
+		other := m.NewPlayer(nil)
 		before := time.Now()
 		time.Sleep(time.Second)
 		m.RecordFault("stop a")
@@ -70,6 +73,7 @@ func TestWaitsAfterFaults(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		p.Done(before, "ok", "a")
 		other.Done(time.Now().Add(-5*time.Millisecond), "ok", "b")
+
 		for i, want := range [][]float64{{2100}, {100, 5}} {
 			got := m.FaultWaits()[i].Histogram().Latency()
 			if got.Count != int64(len(want)) || got.Max < want[0] || got.Max > 1.02*want[0] {
@@ -82,18 +86,24 @@ func TestWaitsAfterFaults(t *testing.T) {
 // TestMerge: the sum of two processes must be what one process would have measured, also after a way through JSON.
 func TestMerge(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		one, both, r := NewMeter(nil), [2]*Meter{NewMeter(nil), NewMeter(nil)}, rand.New(rand.NewPCG(3, 4))
+		one := NewMeter(nil)
+		both := [2]*Meter{NewMeter(nil), NewMeter(nil)}
+		r := rand.New(rand.NewPCG(3, 4))
 		stops := []func(){one.Start(), both[0].Start(), both[1].Start()}
 		time.Sleep(time.Millisecond / 2) // no call falls on the end of a second
+
 		for i := range 3000 {
 			time.Sleep(time.Millisecond)
-			due, node := time.Now().Add(-time.Duration(r.ExpFloat64()*float64(20*time.Millisecond))), string(rune('a'+i%3))
+			due := time.Now().Add(-time.Duration(r.ExpFloat64() * float64(20*time.Millisecond)))
+			node := string(rune('a' + i%3))
 			one.NewPlayer(nil).Done(due, "ok", node)
 			both[i%2].NewPlayer(nil).Done(due, "ok", node)
 		}
+
 		for _, stop := range stops {
 			stop()
 		}
+
 		var sum Timeline
 		for _, m := range both {
 			for _, s := range m.Timeline().Seconds {
@@ -108,12 +118,14 @@ func TestMerge(t *testing.T) {
 				sum.Add(back)
 			}
 		}
+
 		want := one.Timeline()
 		if !reflect.DeepEqual(sum.Sum().Took.Histogram().Percentiles(), want.Sum().Took.Histogram().Percentiles()) ||
 			!reflect.DeepEqual(sum.Sum().Codes, want.Sum().Codes) || len(sum.Seconds) != len(want.Seconds) {
 			t.Errorf("%v of %d seconds, want %v of %d", sum.Sum().Took.Histogram().Latency(), len(sum.Seconds),
 				want.Sum().Took.Histogram().Latency(), len(want.Seconds))
 		}
+
 		for i := range want.Seconds {
 			if !reflect.DeepEqual(sum.Seconds[i].Nodes, want.Seconds[i].Nodes) {
 				t.Errorf("second %d: %v, want %v", i, sum.Seconds[i].Nodes, want.Seconds[i].Nodes)

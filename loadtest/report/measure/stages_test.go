@@ -26,6 +26,7 @@ func TestDue(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []struct {
 		calls float64
 		want  float64 // seconds
@@ -34,6 +35,7 @@ func TestDue(t *testing.T) {
 			t.Errorf("%v calls are due after %v (%v), want %v s", c.calls, d, ok, c.want)
 		}
 	}
+
 	if d, ok := s.timeToReachCalls(2001); ok {
 		t.Errorf("there is one more call, after %v", d)
 	}
@@ -46,7 +48,8 @@ func TestTurnsKeepTheRate(t *testing.T) {
 	const players = 200
 	var first, second int
 	for i := range uint64(players) {
-		turns, again := s.Schedule(begin, players, rand.New(rand.NewPCG(7, i))), s.Schedule(begin, players, rand.New(rand.NewPCG(7, i)))
+		turns := s.Schedule(begin, players, rand.New(rand.NewPCG(7, i)))
+		again := s.Schedule(begin, players, rand.New(rand.NewPCG(7, i)))
 		for {
 			due, ok := turns.nextDueTime()
 			if same, _ := again.nextDueTime(); !same.Equal(due) {
@@ -62,6 +65,7 @@ func TestTurnsKeepTheRate(t *testing.T) {
 			}
 		}
 	}
+
 	if math.Abs(float64(first-5000)) > 350 || math.Abs(float64(second-10000)) > 500 { // five standard deviations
 		t.Errorf("%d and %d calls, want 5,000 and 10,000", first, second)
 	}

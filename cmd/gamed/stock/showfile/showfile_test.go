@@ -68,6 +68,7 @@ func TestKahootsTemplate(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	file := filepath.Join(t.TempDir(), "quiz.xlsx")
 	read := func() (trivia.Show, error) {
 		if err := f.SaveAs(file); err != nil {
@@ -75,9 +76,11 @@ func TestKahootsTemplate(t *testing.T) {
 		}
 		return Read(file, nil)
 	}
+
 	if s, err := read(); err != nil || summary(s) != `Seven times six? ["42" "48"] [0] 30` {
 		t.Errorf("%s, %v", summary(s), err)
 	}
+
 	_ = f.SetCellValue("Sheet1", "H9", 3)
 	if _, err := read(); err == nil || !strings.HasPrefix(err.Error(), file+`: row 9: correct answer "3"`) {
 		t.Error(err)
@@ -122,6 +125,7 @@ func TestErrorsNameTheLine(t *testing.T) {
 			t.Errorf("%.80q: %.80v, %v, want %q", text, s, err, want)
 		}
 	}
+
 	if _, err := Read("missing.csv", nil); !os.IsNotExist(err) && !strings.Contains(fmt.Sprint(err), "missing.csv") {
 		t.Errorf("the error does not name the file: %v", err)
 	}
