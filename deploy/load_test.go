@@ -7,6 +7,7 @@ import (
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/scenario"
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 // testLoadWithFaults lets the load tool find the containers, kill one and pause one, while players deposit.
@@ -26,7 +27,8 @@ func (s *stack) testLoadWithFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	r, err := scenario.PlayBank(t.Context(), scenario.Site{Addrs: c.Addrs, Players: 40, Duration: 2 * time.Second, Faults: faults}, 0)
+	site := scenario.Site{Seed: tier.Seed(t), Addrs: c.Addrs, Players: 40, Duration: 2 * time.Second, Faults: faults}
+	r, err := scenario.PlayBank(t.Context(), site, 0)
 	testkit.Exact(t, r, err)
 	if r.Resume == nil {
 		t.Error("no player had to resume")

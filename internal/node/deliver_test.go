@@ -199,17 +199,18 @@ func TestGiftsArriveOnce(t *testing.T) {
 	leave(1, func(n *running) { n.stop() })
 	f.more(300)
 
+	random := rand.New(rand.NewPCG(tier.Seed(t), 0))
 	for i, end := 6, time.Now().Add(tier.SoakTime()); time.Now().Before(end) && !t.Failed(); i++ {
 		leftWith(t, nodes)
 		filled(t, nodes)
-		if len(nodes) < 3 || len(nodes) < 5 && rand.IntN(2) == 0 {
+		if len(nodes) < 3 || len(nodes) < 5 && random.IntN(2) == 0 {
 			join(fmt.Sprint("n", i))
-		} else if one := 1 + rand.IntN(len(nodes)-1); rand.IntN(2) == 0 {
+		} else if one := 1 + random.IntN(len(nodes)-1); random.IntN(2) == 0 {
 			leave(one, func(n *running) { n.Kill() })
 		} else {
 			leave(one, func(n *running) { n.stop() })
 		}
-		f.more(rand.IntN(300))
+		f.more(random.IntN(300))
 	}
 	f.close(nodes)
 }

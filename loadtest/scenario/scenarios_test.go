@@ -89,7 +89,7 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 			}
 
 			t.Parallel()
-			site := Site{Nodes: startNodes(t, 3, c.args...), Players: 200}
+			site := Site{Seed: tier.Seed(t), Nodes: startNodes(t, 3, c.args...), Players: 200}
 			o := ShowOptions{Questions: 2, Seconds: 3, injectFaults: killInShow(c.whom, c.atResult)}
 			if c.atResult {
 				o.Questions = 1
@@ -125,7 +125,7 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 	tier.Require(t, tier.Full)
 	for _, stop := range [][]string{{"home"}, {"home", "copy"}} {
 		t.Run(strings.Join(stop, " and "), func(t *testing.T) {
-			r, err := PlayShow(t.Context(), Site{Nodes: startNodes(t, 4), Players: 4000},
+			r, err := PlayShow(t.Context(), Site{Seed: tier.Seed(t), Nodes: startNodes(t, 4), Players: 4000},
 				ShowOptions{Questions: 2, Seconds: 9, injectFaults: pauseInShow(stop)})
 			testkit.Exact(t, r, err)
 		})
@@ -133,11 +133,12 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 
 	t.Run("all the time", func(t *testing.T) {
 		nodes := startNodes(t, 4)
+		random := rand.New(rand.NewPCG(tier.Seed(t), 0))
 		plan := ""
 		for at := 1000; at < 45_000; {
-			stop := 1000 + rand.IntN(4000)
-			plan += fmt.Sprintf("%dms:stop %c %dms; ", at, 'a'+rand.IntN(4), stop)
-			at += stop + 200 + rand.IntN(1000)
+			stop := 1000 + random.IntN(4000)
+			plan += fmt.Sprintf("%dms:stop %c %dms; ", at, 'a'+random.IntN(4), stop)
+			at += stop + 200 + random.IntN(1000)
 		}
 		t.Log(plan)
 		f, err := cluster.ParseFaults(strings.TrimSuffix(plan, "; "))
@@ -145,7 +146,8 @@ func TestShowGoesOnWhileNodesStandStill(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.Nodes = nodes
-		r, err := PlayShow(t.Context(), Site{Nodes: nodes, Players: 4000, Faults: f}, ShowOptions{Questions: 4, Seconds: 10})
+		site := Site{Seed: tier.Seed(t), Nodes: nodes, Players: 4000, Faults: f}
+		r, err := PlayShow(t.Context(), site, ShowOptions{Questions: 4, Seconds: 10})
 		testkit.Exact(t, r, err)
 	})
 }
@@ -178,7 +180,8 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 	t.Run("players", func(t *testing.T) {
 		t.Run("bank", func(t *testing.T) {
 			t.Parallel()
-			r, err := PlayBank(t.Context(), Site{Nodes: nodes, Players: 60, Duration: length, InjectFaults: trouble}, 300*time.Millisecond)
+			site := Site{Seed: tier.Seed(t), Nodes: nodes, Players: 60, Duration: length, InjectFaults: trouble}
+			r, err := PlayBank(t.Context(), site, 300*time.Millisecond)
 			testkit.Exact(t, r, err)
 			if d := r.Deposits; d.Acknowledged == 0 || tier.IsFull() && (d.Broken == 0 || d.Left == 0 || d.Repeated == 0) {
 				t.Errorf("too little happened: %+v", *d)
@@ -188,7 +191,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 		t.Run("chat", func(t *testing.T) {
 			t.Parallel()
 			r, err := PlayChat(t.Context(),
-				Site{Nodes: nodes, Players: 30, Duration: length, Pause: 200 * time.Millisecond, InjectFaults: trouble}, 5, 0)
+				Site{Seed: tier.Seed(t), Nodes: nodes, Players: 30, Duration: length, Pause: 200 * time.Millisecond, InjectFaults: trouble}, 5, 0)
 			testkit.Exact(t, r, err)
 			if r.Words.Said == 0 || r.Words.Heard < 3*r.Words.Said {
 				t.Errorf("too little was said: %+v", *r.Words)
@@ -198,7 +201,7 @@ func TestAccountsAreExactThroughKills(t *testing.T) {
 		for name, inAnswer := range map[string]bool{"roam, closed, reset, cut in a call": false, "roam, cut in an answer": true} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				r, err := PlayRoam(t.Context(), Site{Nodes: nodes, Players: 30, Duration: length, InjectFaults: trouble},
+				r, err := PlayRoam(t.Context(), Site{Seed: tier.Seed(t), Nodes: nodes, Players: 30, Duration: length, InjectFaults: trouble},
 					300*time.Millisecond, inAnswer)
 				testkit.Exact(t, r, err)
 				m := r.Roamed
