@@ -35,11 +35,7 @@ func TestSimLarge(t *testing.T) {
 		before := cpuTime(t)
 		time.Sleep(seconds * time.Second)
 		idle := (cpuTime(t) - before) / time.Duration(seconds*count) // includes the simulated network
-		t.Logf("idle: %v of CPU per node and second", idle)
-
-		if count >= 100 && idle > 30*time.Millisecond {
-			t.Error("want at most 30 ms")
-		}
+		tier.CheckTime(t, "the CPU time of an idle node in a second", idle, 30*time.Millisecond)
 
 		last := 1 // the node that is last in each report's list of links
 		for i := 1; i < count; i++ {

@@ -66,8 +66,9 @@ func TestHalfOpenClient(t *testing.T) {
 	}
 
 	check("JSON")
-	testkit.Await(t, "the three are closed", func() bool { return n.metric(closedBy("idle")) == 3 })
+	awaitEnd(t, deaf)
 	check("deaf")
+	testkit.Await(t, "the three sockets are released", func() bool { return n.metric(closedBy("idle")) == 3 })
 
 	ctx, stop := context.WithTimeout(t.Context(), patience)
 	defer stop()

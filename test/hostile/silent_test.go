@@ -2,8 +2,10 @@ package hostile
 
 import (
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -21,6 +23,16 @@ const (
 // timerResolution is how much later than its limit a timeout can be seen. A timeout never fires early: the listener rounds it up to a tick
 // of 50 ms, and handles that with the next tick. A test polls at most every 100 ms.
 const timerResolution = 200 * time.Millisecond
+
+// awaitEnd reads until the server has ended a connection. The server's metrics count that up to a second later, because it keeps the socket
+// while the client may still read its GOAWAY.
+func awaitEnd(t *testing.T, c net.Conn) {
+	t.Helper()
+	_ = c.SetReadDeadline(time.Now().Add(testkit.Timeout))
+	if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) { // a reset is as good as a normal end
+		t.Fatalf("the connection from %v is still open", c.LocalAddr())
+	}
+}
 
 // silent is a client that does not complete what it begins.
 type silent struct {
@@ -170,6 +182,8 @@ func TestSilentCrowd(t *testing.T) {
 		}
 	}
 
+	// The kernel completes a connection before the server accepts it, and only then do its five seconds begin.
+	testkit.Await(t, "the crowd is accepted", func() bool { return n.metric("gamed_listener_accepted_total") >= float64(size) })
 	complete := time.Now()
 	if tier.IsFull() { // on a busy machine the first ones time out before the last ones connect
 		testkit.Await(t, "half of the crowd is open at the same time", func() bool {
@@ -186,11 +200,14 @@ func TestSilentCrowd(t *testing.T) {
 		return true
 	})
 
-	var m map[string]float64
-	testkit.Await(t, "the crowd is closed", func() bool {
-		m = n.metrics()
+	for _, c := range crowd {
+		awaitEnd(t, c)
+	}
+	tier.CheckTime(t, "the last socket is closed", time.Since(complete), helloLimit+timerResolution)
+
+	testkit.Await(t, "the crowd's sockets are released", func() bool {
+		m := n.metrics()
 		return m[closedBy("hello_timeout")]+m[closedBy("crowded")] >= float64(size)
 	})
-	tier.CheckTime(t, "the last socket is closed", time.Since(complete), helloLimit+timerResolution)
 	logins.judge(20)
 }

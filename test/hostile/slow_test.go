@@ -131,7 +131,7 @@ func TestSlowClientIsClosedByTime(t *testing.T) {
 
 	for i, at := range since {
 		testkit.Await(t, "one more is closed", func() bool { return n.metric(closedBy("slow_consumer")) >= float64(i+1) })
-		tier.CheckTime(t, "a blocked socket is closed", time.Since(since[len(since)-1]), 10*time.Second)
+		tier.CheckTime(t, "a blocked socket is closed", time.Since(since[len(since)-1]), 5*time.Second+timerResolution)
 		if d := time.Since(at); d < 4*time.Second {
 			t.Errorf("the socket %d was closed about %v after it was blocked", i+1, d)
 		}
