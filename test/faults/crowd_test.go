@@ -47,7 +47,7 @@ func TestManyEntities(t *testing.T) {
 
 	var at []time.Time
 	var drained time.Duration
-	r, err := scenario.PlayBank(t.Context(), scenario.Site{Seed: tier.Seed(t), Nodes: w.nodes, At: []string{"a"}, Players: 300,
+	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: 300,
 		Pause: 100 * time.Millisecond, Seed: tier.Seed(t),
 		InjectFaults: func(ctx context.Context) error {
 			wait.Sleep(ctx, 2*time.Second)

@@ -28,7 +28,7 @@ func TestDrain(t *testing.T) {
 	defer stop()
 
 	over := make(chan struct{})
-	idle := scenario.Site{Seed: tier.Seed(t), Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Duration: time.Second,
+	idle := scenario.Site{Nodes: w.nodes, At: []string{"a"}, Players: crowd, Pause: 5 * time.Second, Duration: time.Second,
 		Seed: tier.Seed(t),
 		InjectFaults: func(ctx context.Context) error {
 			defer close(over)
@@ -120,7 +120,7 @@ func TestMovesStallNobody(t *testing.T) {
 		from, to time.Time
 	}
 	var windows []window
-	r, err := scenario.PlayBank(t.Context(), scenario.Site{Seed: tier.Seed(t), Nodes: w.nodes, At: []string{"a", "b", "c"},
+	r, err := scenario.PlayBank(t.Context(), scenario.Site{Nodes: w.nodes, At: []string{"a", "b", "c"},
 		Players: 150, Pause: 50 * time.Millisecond, Duration: time.Second, Seed: tier.Seed(t),
 		InjectFaults: func(ctx context.Context) error {
 			wait.Sleep(ctx, 2*time.Second) // all players log in at the same time, which takes longer than any move
