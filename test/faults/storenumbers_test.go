@@ -284,6 +284,11 @@ func TestADayOfPlayers(t *testing.T) {
 	ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer stop()
 
+	// With the default rate of samples, liveHeap would miss some of Pebble's blocks.
+	s.must(s.cutPower("a"))
+	s.must(s.nodes.Start(ctx, "a", cluster.StartOptions{Env: []string{"GODEBUG=memprofilerate=1024"}}))
+	s.must(s.nodes.AwaitHealthy(ctx, testkit.Timeout))
+
 	const waves, each = 6, 5000
 	var heaps []int
 	for wave := range waves {
@@ -309,14 +314,25 @@ func TestADayOfPlayers(t *testing.T) {
 	}
 }
 
-// liveHeap returns the bytes on a node's heap without garbage.
+// liveHeap returns the bytes on a node's heap, without garbage and without Pebble's memtables and cache. Those have a fixed limit, and grow
+// to it in steps of megabytes. Pebble keeps them on Go's heap only in a build without cgo.
 func (s *stored) liveHeap(node string) (bytes int) {
 	var profile string
 	for range 2 { // the second collection empties the pools
 		s.must(s.get(s.t.Context(), node, "/debug/pprof/heap?debug=1&gc=1", &profile))
 	}
+	_, profile, _ = strings.Cut(profile, "\n") // the line of the sums
 	_, rest, _ := strings.Cut(profile, "# HeapAlloc = ")
 	_, err := fmt.Sscan(rest, &bytes)
 	s.must(err)
+
+	for record := range strings.SplitSeq(profile, "\n\n") { // each is a line "OBJECTS: BYTES …", and the stack that allocated them
+		if strings.Contains(record, "/pebble/v2/internal/manual.New") {
+			var objects, size int
+			_, err := fmt.Sscanf(record, "%d: %d", &objects, &size)
+			s.must(err)
+			bytes -= size
+		}
+	}
 	return bytes
 }
