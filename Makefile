@@ -56,7 +56,7 @@ rename: ## give the module a new path: make rename MODULE=example.com/studio/gam
 		s{(["\s])\Q$(OLD)\E/(?=cmd/|internal/|client\b|games?\b)}{$${1}$(MODULE)/}g'
 	gofmt -w .
 
-test: ## the quick tier of the tests: go test ./...; needs only Go
+test: ## the quick tier of the tests: go test ./...; needs only Go and git
 	go test ./...
 
 test-ci: bin/tiers ## the ci tier: every promised test, with few players; needs root and Docker

@@ -90,7 +90,7 @@ type Scored struct {
 	Score  int32  // 0 or more
 }
 
-// Ranking says how many players have which score in a round. Read it with its methods. It takes 8 bytes for each different score, and
+// Ranking says how many players have which score in a round. It is a field of [Tally]. It takes 8 bytes for each different score, and
 // at most 96,000 bytes, so it fits into the value of [RoomContext.Share]. The zero value has no players.
 type Ranking []byte
 

@@ -3,13 +3,10 @@ package ops
 import "gamed/internal/envelope"
 
 // queryMessage carries the request of a query to another node.
-//
-// The keys "what" and "arg" must not be used again. Older nodes read an untyped query from them. Without them, such a node answers that
-// it does not know the query.
 type queryMessage struct {
 	Ref     uint64 `msgpack:"ref"`
-	Name    string `msgpack:"name"`
-	Request []byte `msgpack:"request"` // JSON
+	Name    string `msgpack:"what"`
+	Request string `msgpack:"arg"` // see requestwire.go
 }
 
 func (*queryMessage) Kind() envelope.Kind { return envelope.Query }

@@ -11,8 +11,8 @@ import (
 
 // The queries between nodes. The signature of a handler gives the types of the request and the response.
 //
-// The names of the queries, and of the fields of requests and responses, are on the wire. A node refuses a request with a field that it
-// does not know. So tag a new field with omitzero, or older nodes refuse the whole query during an upgrade.
+// The names of the queries, the texts of their requests (requestwire.go) and the fields of their responses are on the wire. During an
+// upgrade gamed check needs the answers of older nodes, so none of them may change. A new request with several fields should be JSON.
 var (
 	pingQuery        = newQuery("ping", (*Service).handlePing)
 	debugQuery       = newQuery("debug", (*Service).handleDebugFilesQuery)
@@ -76,6 +76,16 @@ func (r playerRequest) entityKey() string { return envelope.PlayerPrefix + r.Pla
 
 func (r playerRequest) validate() error { return validateKey(r.entityKey()) }
 
+// playerKeyRequest names the player that a query is about by its key.
+type playerKeyRequest struct{ Key string }
+
+func (r playerKeyRequest) validate() error {
+	if !strings.HasPrefix(r.Key, envelope.PlayerPrefix) {
+		return fmt.Errorf("key %.80q: want player/NAME", r.Key)
+	}
+	return validateKey(r.Key)
+}
+
 // roomRequest names the room that a query is about.
 type roomRequest struct{ Topic string }
 
@@ -91,7 +101,7 @@ func (r roomRequest) validate() error {
 // roomStateRequest asks for what a room has stored.
 type roomStateRequest struct {
 	Room   roomRequest
-	RowKey []byte // only the rows with this key; empty: the first rows. JSON would damage a string that is not UTF-8
+	RowKey string // only the rows with this key; "": the first rows
 }
 
 func (r roomStateRequest) validate() error { return r.Room.validate() }

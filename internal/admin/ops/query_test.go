@@ -1,7 +1,6 @@
 package ops
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"reflect"
@@ -29,31 +28,28 @@ func answerTo(t *testing.T, message any) (response []byte, err error) {
 
 func TestEveryQueryRefusesAMalformedRequest(t *testing.T) {
 	for name := range queryHandlers {
-		for _, request := range []string{"", "null", "100 ann", `"ann"`, "[]", "{", "{}{}", `{"Unknown":1}`} {
-			_, err := answerTo(t, &queryMessage{Ref: 7, Name: name, Request: []byte(request)})
-			if !errors.Is(err, admin.ErrInvalid) {
-				t.Errorf("%s %s: %v", name, request, err)
-			}
+		_, err := answerTo(t, &queryMessage{Ref: 7, Name: name, Request: "{?"})
+		if !errors.Is(err, admin.ErrInvalid) {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
 func TestAWrongValueDoesNotReachTheHandler(t *testing.T) {
 	for _, c := range []struct{ name, request, want string }{
-		{name: playersQuery.name, request: `{"Limit":0}`, want: `limit 0`},
-		{name: playersQuery.name, request: `{"Limit":9223372036854775807}`, want: `want 1 to`},
-		{name: playersQuery.name, request: `{"Limit":"1"}`, want: `Limit`},
-		{name: playersQuery.name, request: `{"Limit":1,"Cursor":"a b"}`, want: `cursor "a b"`},
-		{name: deadLettersQuery.name, request: `{"Limit":-1}`, want: `limit -1`},
-		{name: kickQuery.name, request: `{}`, want: `key "player/"`},
-		{name: eraseQuery.name, request: `{"Player":"a b"}`, want: `key "player/a b"`},
-		{name: closeRoomQuery.name, request: `{"Topic":"no colon"}`, want: `topic "no colon"`},
-		{name: roomStateQuery.name, request: `{}`, want: `query room-state`},
-		{name: dropLetterQuery.name, request: `{"Number":1}`, want: `key ""`},
-		{name: backupHoldQuery.name, request: `{"ID":"x"}`, want: `Ownership`},
+		{name: playersQuery.name, request: "0 ", want: `limit 0`},
+		{name: playersQuery.name, request: "2000000000 ", want: `want 1 to`},
+		{name: playersQuery.name, request: "1 a b", want: `cursor "a b"`},
+		{name: deadLettersQuery.name, request: "-1", want: `limit -1`},
+		{name: kickQuery.name, request: "", want: `key "player/"`},
+		{name: eraseQuery.name, request: "player/a b", want: `key "player/a b"`},
+		{name: closeRoomQuery.name, request: "no colon", want: `topic "no colon"`},
+		{name: roomStateQuery.name, request: "", want: `query room-state`},
+		{name: dropLetterQuery.name, request: "@1", want: `key ""`},
+		{name: backupHoldQuery.name, request: "x", want: `Ownership`},
 		{name: deliverQuery.name, request: `{"Key":"k","Event":"e"}`, want: `topic ""`},
 	} {
-		_, err := answerTo(t, &queryMessage{Ref: 7, Name: c.name, Request: []byte(c.request)})
+		_, err := answerTo(t, &queryMessage{Ref: 7, Name: c.name, Request: c.request})
 		if !errors.Is(err, admin.ErrInvalid) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s %s: got %v, want %s", c.name, c.request, err, c.want)
 		}
@@ -62,9 +58,8 @@ func TestAWrongValueDoesNotReachTheHandler(t *testing.T) {
 
 func TestAQueryOfAnotherVersionGetsAnError(t *testing.T) {
 	for _, message := range []any{
-		&queryMessage{Ref: 7, Name: "unknown", Request: []byte("{}")},
-		&map[string]any{"ref": 7, "what": "drain", "arg": ""},
-		&map[string]any{"ref": 7, "name": "drain", "request": []int{1}},
+		&queryMessage{Ref: 7, Name: "unknown"},
+		&map[string]any{"ref": 7, "what": "drain", "arg": []int{1}},
 	} {
 		_, err := answerTo(t, message)
 		if !errors.Is(err, admin.ErrInvalid) {
@@ -73,19 +68,28 @@ func TestAQueryOfAnotherVersionGetsAnError(t *testing.T) {
 	}
 }
 
-func TestARequestAndItsResponseSurviveTheWay(t *testing.T) {
-	echo := newQuery("echo", func(_ *Service, _ context.Context, r roomStateRequest) (roomStateRequest, error) { return r, nil })
-	defer delete(queryHandlers, echo.name)
-
-	sent := roomStateRequest{Room: roomRequest{Topic: "chat:a"}, RowKey: []byte("with a space, and \xff")}
-	request, _ := json.Marshal(sent)
-	response, err := answerTo(t, &queryMessage{Ref: 7, Name: echo.name, Request: request})
-	if err != nil {
-		t.Fatal(err)
+func checkWireText[Request requestOf[Request]](t *testing.T, request Request, text string) {
+	t.Helper()
+	decoded, err := decodeRequest[Request](text)
+	if request.encode() != text || err != nil || !reflect.DeepEqual(decoded, request) {
+		t.Errorf("%+v is sent as %q; %q is read as %+v, %v", request, request.encode(), text, decoded, err)
 	}
+}
 
-	var got roomStateRequest
-	if err := json.Unmarshal(response, &got); err != nil || !reflect.DeepEqual(got, sent) {
-		t.Errorf("got %+v, %v", got, err)
+// Nodes of other versions send and expect these texts.
+func TestRequestsKeepTheirTextsOnTheWire(t *testing.T) {
+	checkWireText(t, none{}, "")
+	checkWireText(t, statsRequest{WithHealth: true}, "health")
+	checkWireText(t, playersRequest{Limit: 100, Cursor: "ann"}, "100 ann")
+	checkWireText(t, deadLettersRequest{Limit: 5}, "5")
+	checkWireText(t, playerRequest{Player: "ann"}, "ann")
+	checkWireText(t, playerKeyRequest{Key: "player/ann"}, "player/ann")
+	checkWireText(t, roomRequest{Topic: "chat:a"}, "chat:a")
+	checkWireText(t, roomStateRequest{Room: roomRequest{Topic: "chat:a"}, RowKey: "b \xff"}, "chat/a b \xff")
+	checkWireText(t, letterRequest{SenderKey: "player/ann", Number: 36}, "player/ann@10")
+	checkWireText(t, backupRequest{ID: "X", Ownership: "7 f3"}, "7 f3 X")
+
+	if body, err := json.Marshal(none{}); string(body) != "null" {
+		t.Errorf("the empty response is %s, %v", body, err)
 	}
 }

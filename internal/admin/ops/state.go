@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/entity/deliver"
+	"gamed/internal/envelope"
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/room/keyed"
@@ -20,13 +21,13 @@ import (
 
 // PlayerState implements admin.Source.
 func (s *Service) PlayerState(ctx context.Context, name string) (parts map[string]json.RawMessage, err error) {
-	request := playerRequest{Player: name}
-	return playerStateQuery.askOwner(ctx, s, request.entityKey(), request)
+	request := playerKeyRequest{Key: envelope.PlayerPrefix + name}
+	return playerStateQuery.askOwner(ctx, s, request.Key, request)
 }
 
 // RoomState implements admin.Source.
 func (s *Service) RoomState(ctx context.Context, topic, row string) (out admin.RoomState, err error) {
-	request := roomStateRequest{Room: roomRequest{Topic: topic}, RowKey: []byte(row)}
+	request := roomStateRequest{Room: roomRequest{Topic: topic}, RowKey: row}
 	if err := request.validate(); err != nil {
 		return out, fmt.Errorf("%w: %w", admin.ErrInvalid, err)
 	}
@@ -61,8 +62,8 @@ func newNothingStoredError(key string) error {
 	return fmt.Errorf("%w: no game has stored anything for %s", admin.ErrNotFound, key)
 }
 
-func (s *Service) handlePlayerState(ctx context.Context, r playerRequest) (map[string]json.RawMessage, error) {
-	key := r.entityKey()
+func (s *Service) handlePlayerState(ctx context.Context, r playerKeyRequest) (map[string]json.RawMessage, error) {
+	key := r.Key
 	var running state.Sections
 	sections, err := s.visitEntityOrReadState(ctx, key, func(e shard.Entity) { running = committedSections(e) })
 	if err != nil {
@@ -79,7 +80,7 @@ func (s *Service) handlePlayerState(ctx context.Context, r playerRequest) (map[s
 
 func (s *Service) handleRoomState(ctx context.Context, r roomStateRequest) (admin.RoomState, error) {
 	key := r.Room.entityKey()
-	row := string(r.RowKey)
+	row := r.RowKey
 	var out *admin.RoomState
 	sections, err := s.visitEntityOrReadState(ctx, key, func(e shard.Entity) {
 		if h, ok := e.(*room.Entity); ok {
@@ -145,13 +146,13 @@ func committedSections(e shard.Entity) state.Sections {
 
 // Erase implements admin.Source.
 func (s *Service) Erase(ctx context.Context, name string) error {
-	request := playerRequest{Player: name}
-	_, err := eraseQuery.askOwner(ctx, s, request.entityKey(), request)
+	request := playerKeyRequest{Key: envelope.PlayerPrefix + name}
+	_, err := eraseQuery.askOwner(ctx, s, request.Key, request)
 	return err
 }
 
-func (s *Service) handleErase(ctx context.Context, r playerRequest) (none, error) {
-	return none{}, s.erasePlayer(ctx, r.entityKey())
+func (s *Service) handleErase(ctx context.Context, r playerKeyRequest) (none, error) {
+	return none{}, s.erasePlayer(ctx, r.Key)
 }
 
 // erasePlayer deletes a player that this node owns, and waits until the store has that.

@@ -24,6 +24,7 @@ func ParseSeed(text string) (uint64, error) {
 
 // FirstSeed returns the seed of this run, for a test that prints Replay itself.
 func FirstSeed() uint64 {
+	Current() // a wrong GAMED_TIER must not pass unnoticed in a package that only takes seeds
 	seed, err := ParseSeed(os.Getenv("GAMED_SEED"))
 	exitOn(err)
 	return seed
