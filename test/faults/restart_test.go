@@ -123,6 +123,23 @@ func powerCut(t *testing.T, kind, whom string) {
 	})
 }
 
+// awaitSaved waits until each node has written the changes that it has now, also those that are not durable.
+func (s *stored) awaitSaved() (err error) {
+	for _, name := range s.nodes.Alive() {
+		err = errors.Join(err, s.await(func() error {
+			var page string
+			if err := s.get(s.t.Context(), name, "/metrics", &page); err != nil {
+				return err
+			}
+			if !strings.Contains(page, "\ngamed_store_unsaved 0\n") {
+				return fmt.Errorf("node %s has unsaved changes", name)
+			}
+			return nil
+		}))
+	}
+	return err
+}
+
 // TestPlayersDoNotComeBack cuts the power of all nodes, and one machine stays silent. The players of a chat and of a match never return.
 // Their sessions must end, and the rooms must learn it.
 func TestPlayersDoNotComeBack(t *testing.T) {
@@ -143,7 +160,9 @@ func TestPlayersDoNotComeBack(t *testing.T) {
 			call(c, "chat:lobby", "join")
 		}
 
-		s.must(errors.Join(s.wake(), s.cutPower("a", "b", "c"), s.split("silence", []string{"a", "b"}, []string{"c"})))
+		// A power cut may take the last second of each entity. If it took a whole match, no room would be left to learn anything.
+		s.must(errors.Join(s.wake(), s.awaitSaved()))
+		s.must(errors.Join(s.cutPower("a", "b", "c"), s.split("silence", []string{"a", "b"}, []string{"c"})))
 		for _, c := range ghosts {
 			c.Abort()
 		}
