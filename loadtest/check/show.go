@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/games/trivia"
 	"gamed/protocol"
 )
 
@@ -17,9 +18,24 @@ const (
 	overloadedLatenessMS = 100 // ms; a generator that is so late (p99) cannot tell a slow cluster from its own delay
 )
 
+// The checks that a late generator can make impossible, by their names in reports.
+const (
+	checkLives    = "lives"
+	checkPoints   = "points"
+	checkRefusals = "refusals"
+	checkRecovery = "recovery"
+)
+
+// ShowVerdict is what the judge says about a show.
+type ShowVerdict struct {
+	Violations []Violation
+	Excused    int64            // players that the server excused from a question
+	NotJudged  map[string]int64 // by check: the cases that were skipped because the generator was late
+}
+
 // JudgeShow lists every promise that was broken in a show. It uses nothing but the record.
-func JudgeShow(r *ShowRecord) []Violation {
-	j := &showJudge{ShowRecord: r, closeTimes: map[int]time.Time{}}
+func JudgeShow(r *ShowRecord) ShowVerdict {
+	j := &showJudge{ShowRecord: r, closeTimes: map[int]time.Time{}, notJudged: map[string]int64{}}
 	if !r.Ended {
 		j.Add(Stalled, "the show did not come to its end for everybody")
 	}
@@ -34,18 +50,29 @@ func JudgeShow(r *ShowRecord) []Violation {
 		j.recordQuestionCloseTimes(b)
 	}
 
-	j.checkAndMergeStreams()
-	j.checkEventSequence()
+	if r.HasPowerCut {
+		j.checkPushesAcrossPowerCut()
+	} else {
+		j.checkAndMergeStreams()
+		j.checkEventSequence()
+	}
+
 	for _, p := range j.players {
-		j.collectAnswersAndVerdicts(p)
+		j.collectAnswers(p)
+		j.collectVerdicts(p)
 	}
 	for q := 1; q <= len(j.results); q++ {
 		j.checkQuestion(q)
 	}
 
+	if r.Show.Kind == trivia.Points {
+		j.keepBestPlayers()
+	}
+
 	j.checkWinnersAndBalances()
+	j.checkFairness()
 	j.checkRecoveryTimes()
-	return j.List()
+	return ShowVerdict{Violations: j.List(), Excused: j.excused, NotJudged: j.notJudged}
 }
 
 // showJudge contains what the judge has found out so far.
@@ -57,43 +84,63 @@ type showJudge struct {
 	results     []*showPush       // results by question
 	winnersPush *showPush         // the push winners
 	closeTimes  map[int]time.Time // when each question closes
+	excused     int64
+	notJudged   map[string]int64
 }
 
 // playerState is a bot's record with what the judge has found out about it.
 type playerState struct {
 	*BotRecord
-	accepted []int64   // by question: the choice that counts, or none
-	inDoubt  [][]int64 // by question: choices of attempts whose outcome is unknown
-	verdicts [][]bool  // by question: what the verdicts said
-	isAlive  bool      // the player was still in before the question that is judged now
+	accepted  []int64   // by question: the choice that counts, or none
+	inDoubt   [][]int64 // by question: choices of attempts whose outcome is unknown
+	verdicts  [][]bool  // by question: what the verdicts said
+	isExcused []bool    // by question: the server said that it does not count for this player
+	isAlive   bool      // the player was still in before the question that is judged now; after the last one: must win
+}
+
+// lastVerdict returns what the player was told last about a question.
+func (p *playerState) lastVerdict(q int) (isCorrect, hasVerdict bool) {
+	told := p.verdicts[q]
+	return len(told) > 0 && told[len(told)-1], len(told) > 0
+}
+
+// wasInAfter reports whether the server treated the player as still in after a question.
+func (p *playerState) wasInAfter(q int) bool {
+	for later := q + 1; later < len(p.verdicts); later++ {
+		if len(p.verdicts[later]) > 0 || p.accepted[later] != noChoice {
+			return true
+		}
+	}
+	return p.Role == roleWinner
 }
 
 // noChoice stands for a question without an accepted answer.
 const noChoice = -1
 
 func (j *showJudge) checkSession(b *BotRecord) {
-	if b.Sessions > 1 {
+	if b.Sessions > 1 && !j.HasPowerCut {
 		j.Add(SessionLost, "%s had %d sessions", b.Name, b.Sessions)
 	}
 	if b.Ended != "" {
 		j.Add(SessionLost, "%s was ended: %s", b.Name, b.Ended)
 	}
-	if b.Duplicates > 0 {
+	if b.Duplicates > 0 && !j.HasPowerCut {
 		j.addCases(StreamDoubled, int64(b.Duplicates), "%s got %d pushes twice", b.Name, b.Duplicates)
 	}
 }
 
-// collectAnswersAndVerdicts collects a player's accepted answers and verdicts.
-func (j *showJudge) collectAnswersAndVerdicts(p *playerState) {
+// collectAnswers collects a player's accepted answers.
+func (j *showJudge) collectAnswers(p *playerState) {
 	n := len(j.Show.Questions)
 	p.accepted = slices.Repeat([]int64{noChoice}, n+1)
 	p.inDoubt = make([][]int64, n+1)
-	p.verdicts = make([][]bool, n+1)
 
 	for _, a := range p.Answers {
 		switch {
 		case a.isInDoubt():
-			j.Add(CallUnanswered, "%s, question %d: %s", p.Name, a.Q, a.Err)
+			if !j.HasPowerCut || p.Sessions == 1 { // a lost session takes its open calls with it
+				j.Add(CallUnanswered, "%s, question %d: %s", p.Name, a.Q, a.Err)
+			}
 			p.inDoubt[a.Q] = append(p.inDoubt[a.Q], a.Choice)
 		case a.Code != string(protocol.CodeOK):
 		case a.GotQ != a.Q || a.Got < 0 || a.Got >= int64(len(j.Show.Questions[a.Q-1].Choices)):
@@ -108,6 +155,14 @@ func (j *showJudge) collectAnswersAndVerdicts(p *playerState) {
 			j.Add(AnswerChanged, "%s, question %d: choice %d, then %d", p.Name, a.Q, p.accepted[a.Q], a.Got)
 		}
 	}
+}
+
+// collectVerdicts collects a player's verdicts, and the questions that the player was excused from.
+func (j *showJudge) collectVerdicts(p *playerState) {
+	n := len(j.Show.Questions)
+	p.verdicts = make([][]bool, n+1)
+	p.isExcused = make([]bool, n+1)
+	unexplained := p.Excused // the server has said how many, but not which
 
 	for _, v := range p.Pushes {
 		f := v.Payload.Fields()
@@ -117,11 +172,24 @@ func (j *showJudge) collectAnswersAndVerdicts(p *playerState) {
 		q := f.Int("q")
 		correct := f.Bool("correct")
 		alive := f.Bool("alive")
-		if f.Err() != nil || q < 1 || q > int64(n) || correct != alive {
+		isExcused := f.Has("uncounted") && f.Bool("uncounted")
+		isConsistent := isExcused || alive == (correct || j.Show.Kind == trivia.Points)
+		switch {
+		case f.Err() != nil || q < 1 || q > int64(n) || !isConsistent:
 			j.Add(VerdictWrong, "%s: verdict on question %d: correct %v, alive %v (%v)", p.Name, q, correct, alive, f.Err())
-			continue
+		case !isExcused:
+			p.verdicts[q] = append(p.verdicts[q], correct)
+		case !p.isExcused[q]:
+			p.isExcused[q] = true
+			unexplained--
 		}
-		p.verdicts[q] = append(p.verdicts[q], correct)
+	}
+
+	for q := 1; q <= len(j.results) && unexplained > 0; q++ {
+		if len(p.verdicts[q]) == 0 && !p.isExcused[q] {
+			p.isExcused[q] = true
+			unexplained--
+		}
 	}
 }
 
@@ -138,32 +206,29 @@ func (j *showJudge) checkQuestion(question int) {
 	var alive, maybeAlive int64
 	for _, p := range j.players {
 		choice := p.accepted[question]
-		isInDoubt := choice == noChoice && p.inDoubt[question] != nil && p.isAlive
-		if choice != noChoice {
-			counts[choice]++
-			if !p.isAlive {
-				j.Add(WrongAccept, "%s, question %d: accepted though the player is out", p.Name, question)
-			}
+		if choice != noChoice && !p.isAlive {
+			j.Add(WrongAccept, "%s, question %d: accepted though the player is out", p.Name, question)
 		}
 
+		doubtful := j.doubtfulChoices(p, question)
+		if choice != noChoice && doubtful == nil {
+			counts[choice]++
+		}
 		for c := range doubts {
-			if isInDoubt && slices.Contains(p.inDoubt[question], int64(c)) {
+			if slices.Contains(doubtful, int64(c)) {
 				doubts[c]++
 			}
 		}
 
-		survives := p.isAlive && choice == int64(asked.Answer)
+		isCorrect := p.isAlive && choice == int64(asked.Answer)
+		j.checkVerdict(p, question, isCorrect, doubtful)
+		survives, isCertain := j.survives(p, question, isCorrect, doubtful != nil)
 		j.checkRefusedAnswers(p, question, survives)
-		j.checkVerdict(p, question, survives, isInDoubt)
-
-		if isInDoubt && len(p.verdicts[question]) > 0 {
-			survives = p.verdicts[question][0]
-		} else if isInDoubt {
-			maybeAlive++
-		}
 
 		p.isAlive = survives
-		if survives {
+		if !isCertain {
+			maybeAlive++
+		} else if survives {
 			alive++
 		}
 	}
@@ -186,20 +251,56 @@ func (j *showJudge) checkQuestion(question int) {
 	}
 }
 
+// doubtfulChoices returns the choices of a player that a question's result may or may not count. The server decides only at the result
+// whether an accepted answer was in time.
+func (j *showJudge) doubtfulChoices(p *playerState, q int) []int64 {
+	switch {
+	case !p.isAlive:
+		return nil
+	case p.accepted[q] == noChoice:
+		return p.inDoubt[q]
+	case p.isExcused[q] || j.mayBeLate(p, q):
+		return []int64{p.accepted[q]}
+	}
+	return nil
+}
+
+// survives reports whether a player is in after a question, and whether its result must say so.
+func (j *showJudge) survives(p *playerState, q int, isCorrect, isInDoubt bool) (isIn, isCertain bool) {
+	told, hasVerdict := p.lastVerdict(q)
+	switch {
+	case !p.isAlive:
+		return false, true
+	case p.isExcused[q]:
+		return true, false
+	case j.Show.Kind == trivia.Points:
+		return true, true
+	case !isInDoubt:
+		return isCorrect, true
+	case hasVerdict:
+		return told, true
+	}
+	return p.wasInAfter(q), false
+}
+
 // checkVerdict compares a player's verdict on a question with the accepted answer.
-func (j *showJudge) checkVerdict(p *playerState, q int, isCorrect, isInDoubt bool) {
+func (j *showJudge) checkVerdict(p *playerState, q int, isCorrect bool, doubtful []int64) {
 	got := p.verdicts[q]
+	if j.HasPowerCut {
+		got = slices.Compact(slices.Clone(got))
+	}
+
+	right := j.Show.Questions[q-1].Answer
 	switch {
 	case !p.isAlive && len(got) > 0:
 		j.Add(VerdictStray, "%s, question %d: the player was out before", p.Name, q)
-	case !p.isAlive:
+	case !p.isAlive, len(got) == 0 && (p.isExcused[q] || j.HasPowerCut):
 	case len(got) == 0:
 		j.Add(VerdictLost, "%s, question %d", p.Name, q)
 	case len(got) > 1:
 		j.Add(VerdictDoubled, "%s, question %d: %d verdicts", p.Name, q, len(got))
-	case got[0] != isCorrect && !isInDoubt:
-		j.Add(VerdictWrong, "%s, question %d: accepted %d, right is %d, told correct=%v", p.Name, q,
-			p.accepted[q], j.Show.Questions[q-1].Answer, got[0])
+	case got[0] != isCorrect && !slices.Contains(doubtful, int64(right)):
+		j.Add(VerdictWrong, "%s, question %d: accepted %d, right is %d, told correct=%v", p.Name, q, p.accepted[q], right, got[0])
 	}
 }
 
@@ -207,7 +308,8 @@ func (j *showJudge) checkVerdict(p *playerState, q int, isCorrect, isInDoubt boo
 // question.
 func (j *showJudge) checkRefusedAnswers(p *playerState, q int, survives bool) {
 	asked := j.Show.Questions[q-1]
-	end := j.closeTimes[q].Add(-time.Duration(j.Late.Max * float64(time.Millisecond)))
+	lateness := time.Duration(j.Late.Max * float64(time.Millisecond))
+	end := j.closeTimes[q].Add(-lateness)
 	for _, a := range p.Answers {
 		if a.Q != q || a.isInDoubt() || a.Code == string(protocol.CodeOK) {
 			continue
@@ -227,6 +329,8 @@ func (j *showJudge) checkRefusedAnswers(p *playerState, q int, survives bool) {
 			j.Add(CallRefused, "%s, question %d, choice %d: %s", p.Name, q, a.Choice, a.Err)
 		case early:
 			j.Add(RefusedEarly, "%s, question %d: too_late %v before its end, sent %v before", p.Name, q, end.Sub(a.Done), end.Sub(a.Sent))
+		case a.Done.Before(end.Add(lateness - earlyTolerance)):
+			j.notJudged[checkRefusals]++
 		}
 	}
 }
@@ -247,25 +351,48 @@ func (j *showJudge) recordQuestionCloseTimes(b *BotRecord) {
 	}
 }
 
+// keepBestPlayers leaves those in who must win a show with points.
+func (j *showJudge) keepBestPlayers() {
+	var points []int64
+	for _, p := range j.players {
+		points = append(points, p.Points)
+	}
+	slices.Sort(points)
+
+	for _, p := range j.players {
+		p.isAlive = p.Points >= max(points[max(len(points)-max(j.Show.Places, 1), 0)], 1)
+	}
+}
+
 // checkWinnersAndBalances checks who won, and what the accounts contain.
 func (j *showJudge) checkWinnersAndBalances() {
-	if j.winnersPush == nil {
+	if j.winnersPush == nil && (!j.HasPowerCut || !j.Ended) { // after a power cut all players may learn of the end from a state
 		return
 	}
 
 	names := map[string]bool{}
-	count := int64(0)
 	for _, p := range j.players {
+		p.isAlive = p.isAlive && (p.Excused <= maxExcused || j.Show.Kind == trivia.Points)
 		if p.isAlive {
 			names[p.Name] = true
-			count++
 		}
 	}
 
 	share := int64(0)
-	if count > 0 {
-		share = j.Show.Prize / count
+	if len(names) > 0 {
+		share = j.Show.Prize / int64(len(names))
 	}
+	if j.winnersPush != nil {
+		j.checkWinnersPush(names, share)
+	}
+	j.checkBalances(share)
+}
+
+// maxExcused is from how many questions the winner of an elimination may have been excused.
+const maxExcused = 2
+
+func (j *showJudge) checkWinnersPush(names map[string]bool, share int64) {
+	count := int64(len(names))
 	if j.winnersPush.count != count || j.winnersPush.share != share {
 		j.Add(WinnersWrong, "%d are in and get %d each, winners says %d and %d", count, share, j.winnersPush.count, j.winnersPush.share)
 	}
@@ -281,7 +408,9 @@ func (j *showJudge) checkWinnersAndBalances() {
 	if want := min(count, 20); int64(len(announced)) != want {
 		j.Add(WinnersWrong, "%d winners are named, want %d", len(announced), want)
 	}
+}
 
+func (j *showJudge) checkBalances(share int64) {
 	for _, p := range j.players {
 		expected := int64(0)
 		if p.isAlive {
@@ -315,7 +444,11 @@ func (j *showJudge) checkRecoveryTimes() {
 		}
 	}
 
-	if len(probed) == 0 || j.Late.P99 > overloadedLatenessMS {
+	if len(probed) == 0 {
+		return
+	}
+	if j.Late.P99 > overloadedLatenessMS {
+		j.notJudged[checkRecovery] += int64(len(probed))
 		return
 	}
 

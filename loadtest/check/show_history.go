@@ -59,6 +59,10 @@ func (r *ShowRecord) WriteHistory(w io.Writer) error {
 			fmt.Fprintf(b, "%s %s %s\n", bot.Name, l.at.Format("15:04:05.000000"), l.text)
 		}
 
+		for i, turn := range bot.Turns {
+			fmt.Fprintf(b, "%s in question %d: %+v\n", bot.Name, i+1, turn)
+		}
+		fmt.Fprintf(b, "%s at the end: %s, %d points, excused %d times\n", bot.Name, bot.Role, bot.Points, bot.Excused)
 		fmt.Fprintf(b, "%s at the end: sessions %d, duplicates %d, balance %d, %s%s\n", bot.Name,
 			bot.Sessions, bot.Duplicates, bot.Balance, bot.Problem, bot.Ended)
 	}

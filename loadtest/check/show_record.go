@@ -16,6 +16,10 @@ type ShowRecord struct {
 	Bots  []*BotRecord
 	Ended bool    // every bot got the winners
 	Kill  *Killed // nil: no node was killed
+	// HasPowerCut says that all holders of some partitions died, and started from the store. That may undo the last second, so pushes may be
+	// missing or come again, and young sessions may be lost. It excuses nothing else.
+	HasPowerCut bool
+	Resumes     int // how often the host resumed the show after a long stoppage
 	// Stopped contains the nodes that were paused for a while.
 	Stopped []string
 	// Late is how late the generators woke up. When they are late, the times in the record are late too.
@@ -37,6 +41,7 @@ type BotRecord struct {
 	Joined  uint64 // offset of the stream when the player joined
 	Pushes  []Received
 	Answers []Answer
+	Turns   []Turn // one for each question of the show, also for those that the player never saw
 
 	Connections []Connection
 
@@ -47,11 +52,35 @@ type BotRecord struct {
 	Balance    int64
 	HasBalance bool
 
+	// What the event "me" said at the end.
+	HasStatus bool
+	Role      string
+	Points    int64
+	Excused   int // number of questions
+
 	OnKilled    bool // the player was connected to the killed node
 	Unprobed    bool // the player did not measure Recovered, see maxProbes
 	Reconnected time.Duration
 	Recovered   time.Duration // from the kill until a call succeeded that was begun after it; 0: never, or there was no kill
 }
+
+// roleWinner is the role of a player who has won.
+const roleWinner = "winner"
+
+// Turn is what a player who is still in wants to do in one question, and what came of it. Times count from when the question appeared.
+type Turn struct {
+	Choices []int64       // what the player presses first: nothing, one choice, or two at the same moment
+	Planned time.Duration // how long the player needs
+
+	Offered   time.Duration // how long the countdown ran; 0: the player never saw the question open
+	IsPressed bool
+	Took      time.Duration // until the press, or until the player found the question closed; above Planned if the generator was late
+	// GeneratorLag is how long the question and the answer may have waited inside the generator, unseen by the player and by the server.
+	GeneratorLag time.Duration
+}
+
+// pressTime returns when the player pressed, or would have.
+func (t Turn) pressTime() time.Duration { return max(t.Took, t.Planned) }
 
 // connectedNodeAt returns the node that the bot was connected to at a time.
 func (b *BotRecord) connectedNodeAt(then time.Time) (node string) {
@@ -99,19 +128,63 @@ func (a *Answer) isInDoubt() bool {
 	return a.Code == Unknown || a.Code == string(protocol.CodeUnavailable)
 }
 
-// Summary returns what the players heard: the number of questions, the winners, and how far apart two players get the same push.
-func (r *ShowRecord) Summary() (questions int, winners, share int64, spread measure.Latency) {
-	spans := map[uint64]*Span{}
+// Stoppage says how much a question was delayed. Times are in ms.
+type Stoppage struct {
+	Question int   `json:"q"`
+	Stopped  int64 `json:"stoppage_ms"` // as the result says
+	Longer   int64 `json:"longer_ms"`   // from the first player who got the question to the first who got the result, less the question's time
+}
+
+// Stoppages returns an entry for each question whose opening and result a player has heard.
+func (r *ShowRecord) Stoppages() (list []Stoppage) {
+	type key struct {
+		event    string
+		question int
+	}
+	first := map[key]Received{}
 	for _, b := range r.Bots {
 		for _, v := range b.Pushes {
 			if v.Topic != r.Topic {
 				continue
 			}
+			f := v.Payload.Fields()
+			k := key{v.Event, int(f.IntOr("q", 0))}
+			if seen, known := first[k]; !known || v.At.Before(seen.At) {
+				first[k] = v
+			}
+		}
+	}
 
-			s := spans[v.Offset]
+	for q := 1; q <= len(r.Show.Questions); q++ {
+		question, wasAsked := first[key{"question", q}]
+		result, hasResult := first[key{"result", q}]
+		if wasAsked && hasResult {
+			f := result.Payload.Fields()
+			longer := result.At.Sub(question.At) - r.questionTime(q)
+			list = append(list, Stoppage{Question: q, Stopped: f.IntOr("stoppage_ms", 0), Longer: max(longer.Milliseconds(), 0)})
+		}
+	}
+	return list
+}
+
+// Summary returns what the players heard: the number of questions, the winners, and how far apart two players get the same push.
+func (r *ShowRecord) Summary() (questions int, winners, share int64, spread measure.Latency) {
+	type key struct { // after a power cut an offset may have had two pushes
+		event  string
+		offset uint64
+	}
+	spans := map[key]*Span{}
+	for _, b := range r.Bots {
+		for _, v := range b.Pushes {
+			if v.Topic != r.Topic || v.Event == "state" {
+				continue
+			}
+
+			k := key{v.Event, v.Offset}
+			s := spans[k]
 			if s == nil {
 				s = &Span{v.At, v.At}
-				spans[v.Offset] = s
+				spans[k] = s
 				switch t := decodeShowPush(v.Event, v.Payload); v.Event {
 				case "result":
 					questions = max(questions, int(t.question))

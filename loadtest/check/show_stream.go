@@ -69,7 +69,7 @@ func (j *showJudge) checkAndMergeStreams() {
 		next := map[string]uint64{"": 1, j.Topic: p.Joined + 1}
 		for _, v := range p.Pushes {
 			want, known := next[v.Topic]
-			if v.Offset == 0 || !known {
+			if v.Offset == 0 || !known || v.Event == "state" { // a state repeats the last offset. If it replaces pushes, the next shows the gap
 				continue
 			}
 
@@ -126,16 +126,12 @@ func (j *showJudge) checkEventSequence() {
 			q++
 			open = true
 			j.results = append(j.results, nil)
-			if s := j.Show.Questions[q-1]; s.Text != t.text || !slices.Equal(s.Choices, t.choices) {
-				j.Add(EventWrong, "question %d is %q with %q", q, t.text, t.choices)
-			}
+			j.checkQuestionContent(t)
+		case t.event == "question" && open && int(t.question) == q: // it comes again with more time
+			j.checkQuestionContent(t)
 		case t.event == "result" && open && int(t.question) == q:
 			open = false
-			j.results[q-1] = t
-			if s := j.Show.Questions[q-1]; int64(s.Answer) != t.answer || len(t.counts) != len(s.Choices) {
-				j.Add(EventWrong, "result of question %d: answer %d, %d counts", q, t.answer, len(t.counts))
-				j.results[q-1] = nil
-			}
+			j.checkAndKeepResult(t)
 		case t.event == "winners" && !open:
 			j.winnersPush = t
 		default:
@@ -152,5 +148,64 @@ func (j *showJudge) checkEventSequence() {
 		j.Add(EventWrong, "there was no winners")
 	case q < len(j.Show.Questions) && (q == 0 || j.results[q-1] == nil || j.results[q-1].alive > 0):
 		j.Add(EventWrong, "the show ended after question %d of %d with players in", q, len(j.Show.Questions))
+	}
+}
+
+func (j *showJudge) checkQuestionContent(t *showPush) {
+	if s := j.Show.Questions[t.question-1]; s.Text != t.text || !slices.Equal(s.Choices, t.choices) {
+		j.Add(EventWrong, "question %d is %q with %q", t.question, t.text, t.choices)
+	}
+}
+
+func (j *showJudge) checkAndKeepResult(t *showPush) {
+	if s := j.Show.Questions[t.question-1]; int64(s.Answer) != t.answer || len(t.counts) != len(s.Choices) {
+		j.Add(EventWrong, "result of question %d: answer %d, %d counts", t.question, t.answer, len(t.counts))
+		return
+	}
+	j.results[t.question-1] = t
+}
+
+// checkPushesAcrossPowerCut checks the room's pushes without their offsets and order, which a start from the store may change. A result and
+// the winners may come twice, but must say the same: players have seen them.
+func (j *showJudge) checkPushesAcrossPowerCut() {
+	isChecked := map[string]bool{}  // by payload
+	contents := map[string]string{} // by event and question
+	for _, p := range j.players {
+		for _, v := range p.Pushes {
+			if v.Topic != j.Topic || v.Event == "state" || isChecked[string(v.Payload)] {
+				continue
+			}
+
+			isChecked[string(v.Payload)] = true
+			t := decodeShowPush(v.Event, v.Payload)
+			name := fmt.Sprint(t.event, " ", t.question)
+			content := fmt.Sprint(*t)
+			if before, known := contents[name]; known && before != content {
+				j.Add(StreamDiffers, "%s was %s, and %s got %s", name, before, p.Name, content)
+			}
+			contents[name] = content
+			j.checkAndKeepPush(t)
+		}
+	}
+}
+
+func (j *showJudge) checkAndKeepPush(t *showPush) {
+	switch {
+	case t.err != nil:
+		j.Add(EventWrong, "%s: %v", t.event, t.err)
+		return
+	case t.event == "winners":
+		j.winnersPush = t
+		return
+	case t.question < 1 || t.question > int64(len(j.Show.Questions)):
+		j.Add(EventWrong, "%s %d: the show has no such question", t.event, t.question)
+		return
+	}
+
+	j.results = append(j.results, make([]*showPush, max(int(t.question)-len(j.results), 0))...)
+	if t.event == "question" {
+		j.checkQuestionContent(t)
+	} else {
+		j.checkAndKeepResult(t)
 	}
 }

@@ -31,7 +31,8 @@ func perfectShow() *ShowRecord {
 		{Text: "second?", Choices: []string{"c", "d", "e"}, Answer: 0, Seconds: 2}}}
 	f := &forge{r: &ShowRecord{Topic: "trivia:t", Show: s, Ended: true}, now: time.Unix(1000, 0), room: 7, own: map[*BotRecord]uint64{}}
 	for _, name := range []string{"ann", "bob", "cid", "dan", "eve"} {
-		f.r.Bots = append(f.r.Bots, &BotRecord{Name: name, Joined: f.room, Sessions: 1, HasBalance: true})
+		f.r.Bots = append(f.r.Bots, &BotRecord{Name: name, Joined: f.room, Sessions: 1, HasBalance: true, HasStatus: true,
+			Turns: make([]Turn, 2)})
 	}
 
 	in := []bool{true, true, true, true, true}
@@ -47,6 +48,7 @@ func perfectShow() *ShowRecord {
 				b.Answers = append(b.Answers,
 					Answer{Q: q, Choice: c, Sent: f.now, Done: f.now.Add(time.Second), Code: "ok", Got: c, GotQ: q})
 				counts[c]++
+				b.Turns[q-1] = pressed(c, time.Second)
 			}
 		}
 
@@ -69,6 +71,7 @@ func perfectShow() *ShowRecord {
 
 	f.tell("winners", part.NewMap().Int("count", 2).Int("share", 50).Raw("names", part.PayloadOf([]string{"ann", "bob"})))
 	f.r.Bots[0].Balance, f.r.Bots[1].Balance = 50, 50
+	f.r.Bots[0].Role, f.r.Bots[1].Role = roleWinner, roleWinner
 	return f.r
 }
 
@@ -150,7 +153,7 @@ func TestJudgeShow(t *testing.T) {
 		{"wrong verdict", func(_, cid, _ *BotRecord, _ *ShowRecord) {
 			cid.Pushes[index(cid, "verdict", 1)].Payload = game.Encode(part.NewMap().Text("topic", "trivia:t").Int("q",
 				2).Bool("correct", true).Bool("alive", true))
-		}, []Kind{VerdictWrong}},
+		}, []Kind{VerdictWrong, Unearned}},
 		{"a verdict at odds with itself", func(_, cid, _ *BotRecord, _ *ShowRecord) {
 			cid.Pushes[index(cid, "verdict", 1)].Payload = game.Encode(part.NewMap().Text("topic", "trivia:t").Int("q",
 				2).Bool("correct", false).Bool("alive", true))
@@ -177,9 +180,10 @@ func TestJudgeShow(t *testing.T) {
 			[]Kind{WinnersWrong}},
 		{"too few are named", func(_, _, _ *BotRecord, r *ShowRecord) { everywhere(r, "winners", 0, winners(2, 50, "ann")) },
 			[]Kind{WinnersWrong}},
-		{"not paid", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.Balance = 0 }, []Kind{MoneyLost}},
+		{"not paid", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.Balance = 0 }, []Kind{MoneyLost, WrongedPrize}},
 		{"paid twice", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.Balance = 100 }, []Kind{MoneyExtra}},
 		{"a loser is paid", func(_, cid, _ *BotRecord, _ *ShowRecord) { cid.Balance = 50 }, []Kind{MoneyExtra}},
+		{"no status", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.HasStatus = false }, []Kind{CallUnanswered}},
 		{"no balance", func(ann, _, _ *BotRecord, _ *ShowRecord) { ann.HasBalance = false }, []Kind{CallUnanswered}},
 		{"an acknowledged answer was not counted", func(_, _, eve *BotRecord, _ *ShowRecord) {
 			eve.Answers = append(eve.Answers, Answer{Q: 1, Choice: 0, Code: "ok", GotQ: 1, Got: 0})
@@ -238,7 +242,7 @@ func TestJudgeShow(t *testing.T) {
 	} {
 		r := perfectShow()
 		c.spoil(r.Bots[0], r.Bots[2], r.Bots[4], r)
-		judged(t, c.name, JudgeShow(r), c.want)
+		judged(t, c.name, JudgeShow(r).Violations, c.want)
 	}
 }
 
@@ -255,7 +259,7 @@ func TestJudgeRecovery(t *testing.T) {
 		r.Bots[3].OnKilled = true
 		r.Bots[3].Recovered = c.took
 		r.Bots[3].Reconnected = c.took
-		judged(t, c.took.String(), JudgeShow(r), c.want)
+		judged(t, c.took.String(), JudgeShow(r).Violations, c.want)
 	}
 }
 
@@ -266,7 +270,7 @@ func TestJudgeShowThatEndsTooSoon(t *testing.T) {
 	}
 
 	found := map[Kind]bool{}
-	for _, v := range JudgeShow(r) {
+	for _, v := range JudgeShow(r).Violations {
 		found[v.Kind] = true
 	}
 	if !found[EventWrong] {

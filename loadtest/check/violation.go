@@ -41,9 +41,13 @@ const (
 	SlowRecovery    Kind = "slow_recovery"    // a player had to wait too long after a kill
 	SlowResume      Kind = "slow_resume"      // a session took too long to resume on another connection
 	NotLinearizable Kind = "not_linearizable" // no order of the operations on an account fits their answers
+	WrongedLife     Kind = "wronged_life"     // a player is out who knew the answer, and pressed in time or had no chance to
+	WrongedPoints   Kind = "wronged_points"   // … has fewer points than the player's own times give
+	WrongedPrize    Kind = "wronged_prize"    // … has earned a share of the prize, and got none
+	Unearned        Kind = "unearned"         // a wrong, late or missing answer kept a player in, or gave points
 )
 
-// Class groups the kinds by their effect: something was lost, doubled or wrong, or the scenario failed.
+// Class groups the kinds by their effect: something was lost, doubled or wrong, a player was wronged, or the scenario failed.
 type Class uint8
 
 // The classes.
@@ -52,6 +56,7 @@ const (
 	Lost
 	Doubled
 	Wrong
+	Wronged
 )
 
 // Class returns the effect of the kind.
@@ -63,6 +68,8 @@ func (k Kind) Class() Class {
 		return Lost
 	case CountExtra, VerdictDoubled, MoneyExtra, StreamDoubled, SayDoubled:
 		return Doubled
+	case WrongedLife, WrongedPoints, WrongedPrize:
+		return Wronged
 	default:
 		return Wrong
 	}

@@ -50,7 +50,7 @@ type faultStep struct {
 	at     time.Duration
 	action string
 	node   string
-	length time.Duration // of stop
+	length time.Duration // of stop; 0: for good
 	groups [][]string    // of split
 }
 
@@ -58,7 +58,7 @@ type faultStep struct {
 const faultHelp = "want a list such as '10s:kill n2; 20s:start n2; 30s:split n1|n2,n3; 40s:heal; 50s:stop n3 8s; 60s:drain n1'"
 
 // ParseFaults reads a list of TIME:ACTION, separated by semicolons. The actions are: kill NODE, start NODE, drain NODE (SIGTERM), stop NODE
-// TIME (the process stands still for so long), split NODE,…|NODE,… and heal.
+// TIME (the process stands still for so long; without TIME it stays silent, like a machine without power), split NODE,…|NODE,… and heal.
 func ParseFaults(text string) (*Faults, error) {
 	f := &Faults{OnFault: func(string) {}, OnNodeStarted: func() {}}
 	for item := range strings.SplitSeq(text, ";") {
@@ -70,7 +70,7 @@ func ParseFaults(text string) (*Faults, error) {
 			return nil, fmt.Errorf("fault %q: %w; %s", strings.TrimSpace(item), err, faultHelp)
 		}
 		f.steps = append(f.steps, s)
-		if s.action == "stop" {
+		if s.length > 0 {
 			f.steps = append(f.steps, faultStep{at: s.at + s.length, action: "continue", node: s.node})
 		}
 	}
@@ -97,7 +97,7 @@ func parseFaultStep(text string) (s faultStep, err error) {
 	s.action = words[0]
 	switch n := len(words); {
 	case s.action == "heal" && n == 1:
-	case slices.Contains([]string{"kill", "start", "drain"}, s.action) && n == 2:
+	case slices.Contains([]string{"kill", "start", "drain", "stop"}, s.action) && n == 2:
 		s.node = words[1]
 	case s.action == "stop" && n == 3:
 		s.node = words[1]
@@ -116,10 +116,10 @@ func parseFaultStep(text string) (s faultStep, err error) {
 
 // describe returns the fault for people.
 func (s faultStep) describe() string {
-	switch s.action {
-	case "stop":
+	switch {
+	case s.length > 0:
 		return fmt.Sprintf("stop %s %v", s.node, s.length)
-	case "split":
+	case s.action == "split":
 		var groups []string
 		for _, g := range s.groups {
 			groups = append(groups, strings.Join(g, ","))
@@ -132,6 +132,29 @@ func (s faultStep) describe() string {
 // Has reports whether one of the faults is this action.
 func (f *Faults) Has(action string) bool {
 	return slices.ContainsFunc(f.steps, func(s faultStep) bool { return s.action == action })
+}
+
+// recopyTime is how long a cluster may need to replace the copies of a dead node.
+const recopyTime = 5 * time.Second
+
+// HasPowerCut reports whether the faults kill all holders of some partitions: the only node, or two nodes at about the same time. f may be
+// nil.
+func (f *Faults) HasPowerCut(nodes int) bool {
+	if f == nil {
+		return false
+	}
+
+	var last *faultStep
+	for i, s := range f.steps {
+		if s.action != "kill" {
+			continue
+		}
+		if nodes == 1 || last != nil && last.node != s.node && s.at-last.at < recopyTime {
+			return true
+		}
+		last = &f.steps[i]
+	}
+	return false
 }
 
 // ResolveNodeNames replaces positions by the nodes' names: n2 or b is the second node in the list. So one time line fits every cluster.

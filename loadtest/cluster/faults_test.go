@@ -6,7 +6,7 @@ import (
 )
 
 func TestParseFaults(t *testing.T) {
-	f, err := ParseFaults("10s:kill n2; 20s:start n2; 30s:split n1|n2,n3; 1m:heal; 50s:stop n3 8s; 5s:drain n1;")
+	f, err := ParseFaults("10s:kill n2; 20s:start n2; 30s:split n1|n2,n3; 1m:heal; 50s:stop n3 8s; 5s:drain n1; 2m:stop n1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -16,7 +16,7 @@ func TestParseFaults(t *testing.T) {
 		got = append(got, s.at.String()+" "+s.describe())
 	}
 
-	want := "5s drain n1; 10s kill n2; 20s start n2; 30s split n1|n2,n3; 50s stop n3 8s; 58s continue n3; 1m0s heal"
+	want := "5s drain n1; 10s kill n2; 20s start n2; 30s split n1|n2,n3; 50s stop n3 8s; 58s continue n3; 1m0s heal; 2m0s stop n1"
 	if all := strings.Join(got, "; "); all != want || !f.Has("split") {
 		t.Errorf("got  %s\nwant %s", all, want)
 	}
@@ -27,10 +27,25 @@ func TestParseFaults(t *testing.T) {
 		t.Errorf("n3 does not exist: %v", err)
 	}
 
-	for _, wrong := range []string{"kill b", "5:kill b", "5s:kill", "5s:kill b c", "5s:heal b", "5s:stop b",
+	for _, wrong := range []string{"kill b", "5:kill b", "5s:kill", "5s:kill b c", "5s:heal b", "5s:stop",
 		"5s:stop b fast", "-1s:kill b", "5s:", "5s:tickle b", "5s:split"} {
 		if _, err := ParseFaults(wrong); err == nil {
 			t.Errorf("%q was accepted", wrong)
+		}
+	}
+}
+
+func TestWhichFaultsAreAPowerCut(t *testing.T) {
+	for _, c := range []struct {
+		plan  string
+		nodes int
+		want  bool
+	}{
+		{"1s:kill n1", 1, true}, {"1s:kill n1; 1s:kill n2", 3, true},
+		{"1s:kill n1", 3, false}, {"1s:kill n1; 20s:kill n2", 5, false}, {"1s:stop n1 5s; 1s:stop n2 5s", 3, false},
+	} {
+		if f, err := ParseFaults(c.plan); err != nil || f.HasPowerCut(c.nodes) != c.want {
+			t.Errorf("%s with %d nodes: want %v (%v)", c.plan, c.nodes, c.want, err)
 		}
 	}
 }

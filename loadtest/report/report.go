@@ -45,6 +45,10 @@ type Report struct {
 	Winners   int64            `json:"winners,omitempty"`
 	Share     int64            `json:"share,omitempty"`
 	Spread    *measure.Latency `json:"push_spread,omitempty"` // from the first player who gets a push to the last
+	Stoppages []check.Stoppage `json:"stoppages,omitempty"`
+	Resumes   int              `json:"host_resumes,omitempty"` // how often the show paused after a long stoppage
+	Excused   int64            `json:"excused,omitempty"`      // players that the server excused from a question
+	NotJudged map[string]int64 `json:"not_judged,omitempty"`   // by check: cases that were skipped because the generator was late
 
 	Ticks *measure.Latency `json:"tick_delay,omitempty"` // from a room's tick to a player; with several generators, of the worst one
 
@@ -63,6 +67,7 @@ type Report struct {
 	Lost       int64             `json:"lost"`
 	Doubled    int64             `json:"doubled"`
 	Wrong      int64             `json:"wrong"`
+	Wronged    int64             `json:"wronged"` // players of a show who lost a life, points or a prize that they had earned
 	Violations []check.Violation `json:"violations"`
 	Exceeded   []string          `json:"exceeded,omitempty"` // limits that were not held, see [Limits]
 	LogErrors  int               `json:"log_errors"`         // lines of level error in the logs of the nodes that the test started
@@ -104,7 +109,7 @@ type Roamed struct {
 type Outage struct {
 	At      int             `json:"t"` // seconds since the begin
 	Fault   string          `json:"fault"`
-	Players int64           `json:"players"`  // players who waited for an answer longer than noticeable
+	Players int64           `json:"players"`  // players who waited for an answer or a push longer than noticeable
 	Waited  measure.Latency `json:"unserved"` // the longest wait of each of them
 }
 
@@ -205,12 +210,18 @@ func (r *Report) AddViolations(list ...check.Violation) {
 	r.Lost = check.Sum(r.Violations, check.Lost)
 	r.Doubled = check.Sum(r.Violations, check.Doubled)
 	r.Wrong = check.Sum(r.Violations, check.Wrong)
+	r.Wronged = check.Sum(r.Violations, check.Wronged)
 }
 
 // JudgeShow judges the record of a show and computes the summary.
 func (r *Report) JudgeShow() {
 	r.Show.Late = r.Late
-	r.AddViolations(check.JudgeShow(r.Show)...)
+	verdict := check.JudgeShow(r.Show)
+	r.AddViolations(verdict.Violations...)
+	r.Excused = verdict.Excused
+	r.NotJudged = verdict.NotJudged
+	r.Stoppages = r.Show.Stoppages()
+	r.Resumes = r.Show.Resumes
 	r.Spread = &measure.Latency{}
 	r.Questions, r.Winners, r.Share, *r.Spread = r.Show.Summary()
 

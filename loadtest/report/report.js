@@ -123,7 +123,8 @@ chart('nodes', 240, {
 
 const sums = document.getElementById('sums');
 [['players', count(report.players)], ['nodes', report.nodes], ['calls', count(report.calls)], ['calls a second', count(report.calls_per_second)], ['p50', ms(report.answer.p50_ms)], ['p99', ms(report.answer.p99_ms)],
-  ['slowest', ms(report.answer.max_ms)], ['failed calls', count(report.errors)]].forEach(([name, value]) => {
+  ['slowest', ms(report.answer.max_ms)], ['failed calls', count(report.errors)],
+  ...(report.scenario === 'show' ? [['wronged', count(report.wronged)], ['excused', count(report.excused || 0)]] : [])].forEach(([name, value]) => {
   const div = node('div', '', sums);
   node('dt', name, div);
   node('dd', value, div);
@@ -133,6 +134,14 @@ if (marks.length) {
   document.getElementById('faults').hidden = false;
   table(document.querySelector('#faults table'), [['fault', 'at', 'players', 'waited: half of them at most', '99 of 100', 'longest'],
     ...marks.map(m => [m.fault, clock(m.t), count(m.players), ...(m.players ? [ms(m.unserved.p50_ms), ms(m.unserved.p99_ms), ms(m.unserved.max_ms)] : ['–', '–', '–'])])]);
+}
+if (report.stoppages) {
+  document.getElementById('stoppages').hidden = false;
+  table(document.querySelector('#stoppages table'), [['question', 'stoppage time', 'took longer by'], ...report.stoppages.map(s => [s.q, ms(s.stoppage_ms), ms(s.longer_ms)])]);
+}
+if (report.not_judged) {
+  document.getElementById('skipped').hidden = false;
+  table(document.querySelector('#skipped table'), [['check', 'cases'], ...Object.entries(report.not_judged).map(([name, n]) => [name, count(n)])]);
 }
 const findings = [...(report.violations || []).map(v => `${v.kind}: ${count(v.count)}\n${v.examples.join('\n')}`), ...(report.exceeded || [])];
 if (findings.length) {

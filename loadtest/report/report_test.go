@@ -2,6 +2,7 @@ package report
 
 import (
 	"encoding/json"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -46,6 +47,25 @@ func TestReport(t *testing.T) {
 	if err := json.Unmarshal([]byte(js.String()), &back); err != nil || back.OK || len(back.Violations) != 2 ||
 		back.Violations[0].Kind != "count_lost" {
 		t.Errorf("%v: %+v of %s", err, back, js.String())
+	}
+}
+
+func TestAWrongedPlayerFailsTheShow(t *testing.T) {
+	r := &Report{Scenario: "show", Excused: 3, NotJudged: map[string]int64{"lives": 4, "points": 1},
+		Stoppages: []check.Stoppage{{Question: 1, Longer: 300}, {Question: 2, Stopped: 6200, Longer: 6500}}}
+	r.AddViolations(check.Violation{Kind: check.WrongedLife, Count: 2})
+	r.CheckLimits(Limits{Errors: -1, Lost: 100})
+
+	var text strings.Builder
+	if err := errors.Join(r.WriteText(&text), r.WriteJSON(&text)); err != nil || r.OK {
+		t.Fatalf("ok %v, %v", r.OK, err)
+	}
+
+	for _, want := range []string{"BROKEN: lost 0, doubled 0, wrong 0, wronged 2; not judged 5", "not judged lives: 4", "excused    3 players",
+		"0.0, 6.2 s; the questions took 0.3, 6.5 s longer", `"wronged": 2`, `"stoppage_ms": 6200`} {
+		if !strings.Contains(text.String(), want) {
+			t.Errorf("%q is missing in\n%s", want, text.String())
+		}
 	}
 }
 

@@ -47,6 +47,9 @@ func (r *Report) WriteText(w io.Writer) error {
 		line("WARNING", "the generator itself was late (p99 %s): its machine is busy, so latencies look worse than they are. "+
 			"Use more machines (--agents)", measure.FormatMillis(r.Late.P99))
 	}
+	for _, name := range slices.Sorted(maps.Keys(r.NotJudged)) {
+		line("not judged", "%s: %s, because the generator itself was late", name, formatCount(r.NotJudged[name]))
+	}
 	if r.LogErrors > 0 {
 		line("WARNING", "%d lines of level error in the nodes' logs; --log-dir keeps them", r.LogErrors)
 	}
@@ -72,8 +75,20 @@ func (r *Report) WriteText(w io.Writer) error {
 // Verdict is the result in a few words.
 func (r *Report) Verdict() string {
 	counts := fmt.Sprintf("lost %d, doubled %d, wrong %d", r.Lost, r.Doubled, r.Wrong)
+	if r.Scenario == "show" {
+		counts += fmt.Sprintf(", wronged %d", r.Wronged)
+	}
+
+	notJudged := int64(0)
+	for _, n := range r.NotJudged {
+		notJudged += n
+	}
+	if notJudged > 0 {
+		counts += fmt.Sprintf("; not judged %d", notJudged)
+	}
+
 	switch {
-	case len(r.Violations) > 0 && r.Lost+r.Doubled+r.Wrong == 0:
+	case len(r.Violations) > 0 && r.Lost+r.Doubled+r.Wrong+r.Wronged == 0:
 		return fmt.Sprintf("BROKEN: %v; %s", r.Violations[0].Kind, counts)
 	case len(r.Violations) > 0 && !r.OK:
 		return "BROKEN: " + counts
@@ -101,6 +116,7 @@ func (r *Report) writeScenarioDetails(writeLine func(name, format string, args .
 		writeLine("show", "%d questions, %s winners, %s each; the last player got each push within %s of the first (p99)",
 			r.Questions, formatCount(r.Winners), formatCount(r.Share), measure.FormatMillis(r.Spread.P99))
 	}
+	r.writeStoppages(writeLine)
 	if r.Ticks != nil {
 		writeLine("ticks", "%s reached players, %v", formatCount(r.Ticks.Count), *r.Ticks)
 	}
@@ -122,6 +138,25 @@ func (r *Report) writeScenarioDetails(writeLine func(name, format string, args .
 	}
 	if r.Resume != nil {
 		writeLine("resumes", "%s, %v", formatCount(r.Resume.Count), *r.Resume)
+	}
+}
+
+// writeStoppages writes how long a show waited, by question, and for whom it did not.
+func (r *Report) writeStoppages(writeLine func(name, format string, args ...any)) {
+	var stopped, longer []string
+	for _, s := range r.Stoppages {
+		stopped = append(stopped, fmt.Sprintf("%.1f", float64(s.Stopped)/1000))
+		longer = append(longer, fmt.Sprintf("%.1f", float64(s.Longer)/1000))
+	}
+
+	if len(stopped) > 0 {
+		writeLine("stoppages", "%s s; the questions took %s s longer than their time", strings.Join(stopped, ", "), strings.Join(longer, ", "))
+	}
+	if r.Resumes > 0 {
+		writeLine("paused", "%d times after a long stoppage; the host resumed the show", r.Resumes)
+	}
+	if r.Excused > 0 {
+		writeLine("excused", "%s players, from one question or more", formatCount(r.Excused))
 	}
 }
 

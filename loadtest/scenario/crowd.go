@@ -134,6 +134,14 @@ func (c *crowd) runFaults(ctx context.Context, onKill func(node string, at time.
 	return err
 }
 
+// hasPowerCut reports whether the site's faults kill all holders of some partitions. Only the leader knows the nodes of a generator.
+func (c *crowd) hasPowerCut() bool {
+	if g := c.Load.generator; g != nil {
+		return g.HasPowerCut
+	}
+	return c.Faults.HasPowerCut(len(c.Addrs))
+}
+
 // newCallSchedule returns the schedule and the measurements of one of several players. Call it after the players have begun to act.
 // defaultPause is the scenario's default for Site.Pause.
 func (c *crowd) newCallSchedule(playerNumber, players int, defaultPause time.Duration) *measure.Player {

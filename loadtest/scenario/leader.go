@@ -97,7 +97,8 @@ func (l *leader) assignJobs(players int, args []string) error {
 	for i, g := range l.generators {
 		first := firstPlayer(i, n, players)
 		g.send(leaderMessage{Job: &Job{Version: report.Version, Args: args, Run: l.runID, Seed: l.Seed, Addrs: l.Addrs, Ports: l.Nodes.Ports(),
-			Index: i, Generators: n, First: first, Players: firstPlayer(i+1, n, players) - first, Total: players}})
+			Index: i, Generators: n, First: first, Players: firstPlayer(i+1, n, players) - first, Total: players,
+			HasPowerCut: l.hasPowerCut()}})
 		var s generatorMessage
 		for s.Clock.IsZero() {
 			if err := g.receive(&s); err != nil {

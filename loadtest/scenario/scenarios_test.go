@@ -111,7 +111,7 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 			}
 
 			if r.Questions != o.Questions || r.Winners == 0 || r.Share != 1_000_000/r.Winners ||
-				r.Codes["ok"] < int64(site.Players) || r.Codes["too_late"] == 0 || r.Codes["invalid"] == 0 {
+				r.Codes["ok"] < int64(site.Players) || countLatePresses(r.Show) == 0 || r.Codes["invalid"] == 0 {
 				t.Errorf("the players did not try everything: %d questions, %d winners with %d each, %v",
 					r.Questions, r.Winners, r.Share, r.Codes)
 			}
@@ -250,15 +250,25 @@ func TestANodeThatEndsByItselfIsReported(t *testing.T) {
 	}
 }
 
-// seedWithLateAnswers returns a seed with which several bots answer the first question between its end and its result. With any seed,
-// one short show in twenty would have no such answer.
+// countLatePresses counts the presses after the first question's end. Whether the server refuses or accepts them, they must not count.
+func countLatePresses(r *check.ShowRecord) (n int) {
+	for _, b := range r.Bots {
+		if turn := b.Turns[0]; turn.IsPressed && turn.Took > questionTime(r.Show.Questions[0]) {
+			n++
+		}
+	}
+	return n
+}
+
+// seedWithLateAnswers returns a seed with which several bots answer the first question after its end. With any seed, one small show in
+// seven would have no such answer.
 func seedWithLateAnswers(bots int, open time.Duration) (seed uint64) {
-	for late := 0; late < 7; {
+	for late := 0; late < 4; {
 		seed++
 		late = 0
 		for bot := range uint64(bots) {
-			for _, a := range (botPlan{seed, bot}).attemptsForQuestion(1, 0, 4, open, false) {
-				if a.after > open+20*time.Millisecond && a.after < open+150*time.Millisecond {
+			for _, a := range (botPlan{seed: seed, bot: bot}).attemptsForQuestion(1, 0, 4, open, false) {
+				if a.ignoresCountdown {
 					late++
 				}
 			}

@@ -26,9 +26,10 @@ func Show() Scenario {
 	var o ShowOptions
 	var history string
 	return Scenario{
-		Name: "show", Short: "A quiz show: counts, verdicts, winners and money must be exact", Players: 1000,
+		Name: "show", Short: "A quiz show: counts, verdicts, winners and money must be exact, and no player may be wronged", Players: 1000,
 		Flags: func(f *pflag.FlagSet) {
 			f.StringVar(&o.Set, "set", "general", "built-in `SET` of questions")
+			f.StringVar(&o.Kind, "kind", trivia.Elimination, "`KIND` of show: elimination, or points, where the best ten share the prize")
 			f.IntVar(&o.Questions, "questions", 10, "how many of them")
 			f.Float64Var(&o.Seconds, "seconds", 1.5, "how long each question is open")
 			f.Float64Var(&o.Pause, "pause", 0.1, "seconds between a result and the next question")
@@ -57,6 +58,7 @@ func Show() Scenario {
 // ShowOptions configure a show. The zero value of a field means its default.
 type ShowOptions struct {
 	Set       string  // name of a built-in set of questions, default "general"
+	Kind      string  // trivia.Elimination, the default, or trivia.Points
 	Questions int     // number of questions to play; default all
 	Seconds   float64 // how long each question is open, default 1.5
 	Pause     float64 // pause after a result, default 0.1 s; below 0: none
@@ -117,6 +119,15 @@ func (o ShowOptions) buildShow() (trivia.Show, error) {
 		return show, fmt.Errorf("questions: the set has 1 to %d", len(show.Questions))
 	}
 
+	switch o.Kind {
+	case "", trivia.Elimination:
+	case trivia.Points:
+		show.Kind = trivia.Points
+		show.Places = 10
+	default:
+		return show, fmt.Errorf("kind %q: want %s or %s", o.Kind, trivia.Elimination, trivia.Points)
+	}
+
 	show.Questions = show.Questions[:cmp.Or(o.Questions, len(show.Questions))]
 	show.Prize = cmp.Or(o.Prize, 1_000_000)
 	show.Pause = max(cmp.Or(o.Pause, 0.1), 0)
@@ -148,6 +159,8 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 		show:         show,
 		topic:        o.topic(c.runID),
 		firstPush:    map[showEvent]chan struct{}{},
+		progress:     make(chan struct{}, 1),
+		hasPowerCut:  c.hasPowerCut(),
 	}
 	for i := 0; o.Islands > 0 && i < len(c.all); i++ {
 		c.all[i].island = cluster.IslandName(1 + (c.FirstPlayer()+i)%o.Islands)
@@ -156,22 +169,16 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 		running.firstPush[showEvent{"question", q + 1}], running.firstPush[showEvent{"result", q + 1}] = make(chan struct{}), make(chan struct{})
 	}
 
-	// The extra time is for logins, a failover and leaving.
-	ctx, stop := context.WithTimeout(ctx, 90*time.Second+5*running.extraTimeout()+2*showDuration(show))
+	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 
+	if running.lag, err = startLagProbe(ctx); err != nil {
+		return nil, fmt.Errorf("show: %w", err)
+	}
 	if err := running.run(ctx); err != nil && !wait.IsClosed(c.Load.Stop) {
 		return nil, fmt.Errorf("show: %w", err)
 	}
 	return running.buildShowReport(), nil
-}
-
-// showDuration is how long a show takes when nothing goes wrong.
-func showDuration(show trivia.Show) (d time.Duration) {
-	for _, q := range show.Questions {
-		d += time.Duration((q.Seconds + show.Pause + 0.5) * float64(time.Second))
-	}
-	return d
 }
 
 // showEvent is a push of the room that the test waits for.
@@ -188,6 +195,11 @@ type showScenario struct {
 	topic        string
 	firstPush    map[showEvent]chan struct{} // closed when the first player gets the push; the map itself does not change
 	firstPushMu  sync.Mutex                  // guards the closing of the channels in firstPush
+	progress     chan struct{}               // gets a value when a channel in firstPush is closed
+	hasPowerCut  bool                        // see check.ShowRecord
+	lag          *lagProbe
+	host         *VirtualPlayer // nil in all generators but the first
+	resumes      int            // how often the host resumed the show
 
 	probing       sync.WaitGroup
 	loginDuration time.Duration
@@ -198,9 +210,11 @@ type showScenario struct {
 	hasEnded      bool
 }
 
-// extraTimeout is the time that a large show gets on top of the limits for a small one: a millisecond for each player.
-func (s *showScenario) extraTimeout() time.Duration {
-	return time.Duration(s.totalPlayers()) * time.Millisecond
+// stepTimeout is how long the logins, each question and the last calls may take once the faults are over. The show as a whole has no limit,
+// because it waits during stoppages. A large show gets 5 ms more for each player.
+func (s *showScenario) stepTimeout() time.Duration {
+	question := questionTime(s.show.Questions[0]) + time.Duration(s.show.Pause*float64(time.Second))
+	return 90*time.Second + question + time.Duration(s.totalPlayers())*5*time.Millisecond
 }
 
 // totalPlayers returns the number of players of all generators.
@@ -215,33 +229,61 @@ func (s *showScenario) run(ctx context.Context) error {
 	ctx, stop := wait.UntilClosed(ctx, s.Load.Stop)
 	defer stop()
 
-	if err := s.callAsHost(ctx, "open", s.show.Payload()); err != nil {
+	if err := s.openShow(ctx); err != nil {
 		return err
+	}
+	if s.host != nil {
+		defer s.host.logout()
 	}
 
 	s.Load.generator.waitAtBarrier(ctx)
 	defer s.logoutBots(ctx)
 	defer s.meter.Start()()
 
+	answering, abandonAnswers := context.WithCancel(ctx)
+	defer abandonAnswers()
+
 	began := time.Now()
-	s.joinBots(ctx)
+	s.joinBots(ctx, answering)
 	s.Load.generator.waitAtBarrier(ctx)
 	s.loginDuration = time.Since(began)
 	s.Logger.Info("players are in", "players", s.Players, "per_second", int(s.loginRate()), "topic", s.topic)
 
-	if err := s.callAsHost(ctx, "start", nil); err != nil {
+	if err := s.playToEnd(ctx); err != nil {
 		return err
 	}
 
-	faultsDone := make(chan error, 1)
-	go func() { faultsDone <- s.runFaultsFromFirstQuestion(ctx) }()
-	s.hasEnded = s.awaitWinners(ctx)
-	if err := <-faultsDone; err != nil {
-		return err
-	}
-
-	s.recordFinalBalances(ctx)
+	s.finishAnswers(abandonAnswers)
+	s.recordOutcomes(ctx)
 	s.Load.generator.waitAtBarrier(ctx) // players who leave are load, which must not fall into the show of another generator
+	return nil
+}
+
+// lobbyTime is long enough for the store to get the players' sessions and joins. A real show has a lobby of minutes.
+const lobbyTime = 1500 * time.Millisecond
+
+// playToEnd starts the show, runs the faults, and waits for the winners.
+func (s *showScenario) playToEnd(ctx context.Context) error {
+	var hosting sync.WaitGroup
+	defer hosting.Wait()
+
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+
+	if s.hasPowerCut {
+		wait.Sleep(ctx, lobbyTime)
+	}
+	if s.host != nil {
+		if _, err := s.host.Call(ctx, s.topic, "start", nil); err != nil {
+			return fmt.Errorf("host: start: %w", err)
+		}
+		hosting.Go(func() { s.keepShowGoing(ctx) })
+	}
+
+	if err := s.runFaultsFromFirstQuestion(ctx); err != nil {
+		return err
+	}
+	s.hasEnded = s.awaitWinners(ctx)
 	return nil
 }
 
@@ -254,7 +296,11 @@ func (s *showScenario) runFaultsFromFirstQuestion(ctx context.Context) error {
 	if s.injectFaults == nil && s.Faults == nil {
 		return nil
 	}
-	if err := s.awaitFirstPush(ctx, showEvent{"question", 1}); err != nil {
+
+	starting, stop := context.WithTimeout(ctx, s.stepTimeout())
+	defer stop()
+
+	if err := s.awaitFirstPush(starting, showEvent{"question", 1}); err != nil {
 		return err
 	}
 	defer s.probing.Wait()
@@ -262,7 +308,11 @@ func (s *showScenario) runFaultsFromFirstQuestion(ctx context.Context) error {
 	if s.injectFaults != nil {
 		return s.injectFaults(ctx, s)
 	}
-	return s.runFaults(ctx, func(node string, at time.Time) { s.startRecoveryProbes(ctx, check.Killed{Node: node, At: at}) })
+	return s.runFaults(ctx, func(node string, at time.Time) {
+		if !s.hasPowerCut { // then the recovery depends on when the nodes are started again
+			s.startRecoveryProbes(ctx, check.Killed{Node: node, At: at})
+		}
+	})
 }
 
 // awaitFirstPush waits until the first player has got a push.
@@ -275,8 +325,8 @@ func (s *showScenario) awaitFirstPush(ctx context.Context, event showEvent) erro
 	}
 }
 
-// callAsHost makes a call as the show's host. Of several generators only the first does.
-func (s *showScenario) callAsHost(ctx context.Context, event string, payload any) error {
+// openShow logs the host in and opens the show. Of several generators only the first does.
+func (s *showScenario) openShow(ctx context.Context) error {
 	if s.FirstPlayer() > 0 {
 		return nil
 	}
@@ -286,13 +336,33 @@ func (s *showScenario) callAsHost(ctx context.Context, event string, payload any
 	o.OnConnect = nil // this login is not measured
 	err := host.login(ctx, o)
 	if err == nil {
-		defer host.logout()
-		_, err = host.Call(ctx, s.topic, event, payload)
+		_, err = host.Call(ctx, s.topic, "open", s.show.Payload())
 	}
 	if err != nil {
-		return fmt.Errorf("host: %s: %w", event, err)
+		host.logout()
+		return fmt.Errorf("host: open: %w", err)
 	}
+
+	s.host = host
 	return nil
+}
+
+// keepShowGoing does what a host does who watches the show, until ctx ends. It resumes the show after a long stoppage, and starts it again
+// if a power cut has undone the start. After a failed call it tries again a second later.
+func (s *showScenario) keepShowGoing(ctx context.Context) {
+	for range wait.Ticks(ctx, time.Second) {
+		stage, err := s.host.Call(ctx, s.topic, "stage", nil)
+		f := stage.Fields()
+		switch {
+		case err != nil:
+		case f.Has("paused_by_stoppage") && f.Bool("paused_by_stoppage"):
+			if _, err := s.host.Call(ctx, s.topic, "resume", nil); err == nil {
+				s.resumes++
+			}
+		case s.hasPowerCut && f.Text("phase") == "lobby":
+			_, _ = s.host.Call(ctx, s.topic, "start", nil)
+		}
+	}
 }
 
 // signalFirstPush wakes the callers of awaitFirstPush. Every player calls it for every push of the room.
@@ -304,14 +374,17 @@ func (s *showScenario) signalFirstPush(event showEvent) {
 		return // nobody waits for it. If its number is wrong, the judge will report that
 	}
 	close(c)
+	wait.TrySignal(s.progress)
 	s.Logger.Info("heard", "event", event.event, "q", event.question)
 }
 
 // buildRecord collects everything that the judge may see.
 func (s *showScenario) buildRecord() *check.ShowRecord {
-	r := &check.ShowRecord{Topic: s.topic, Show: s.show, Ended: s.hasEnded, Kill: s.kill, Stopped: s.stopped}
+	r := &check.ShowRecord{Topic: s.topic, Show: s.show, Ended: s.hasEnded, Kill: s.kill, Stopped: s.stopped,
+		HasPowerCut: s.hasPowerCut, Resumes: s.resumes}
 	for _, b := range s.bots {
 		b.mu.Lock()
+		b.completeTurns(s.lag)
 		rec := b.rec
 		rec.Name = b.Name
 		rec.Connections = b.connections
@@ -339,15 +412,24 @@ func (s *showScenario) buildShowReport() *report.Report {
 	return r
 }
 
-// joinBots lets this process's players log in and join the show.
-func (s *showScenario) joinBots(ctx context.Context) {
+// joinBots lets this process's players log in and join the show. answering limits their answers.
+func (s *showScenario) joinBots(ctx, answering context.Context) {
+	ctx, stop := context.WithTimeout(ctx, s.stepTimeout())
+	defer stop()
+
 	onPush := func(event string, q int) { s.signalFirstPush(showEvent{event, q}) }
 	for _, v := range s.all {
 		v.schedule = s.meter.NewPlayer(nil)
-		s.bots = append(s.bots, &bot{VirtualPlayer: v, show: s.show, topic: s.topic, plan: botPlan{s.Seed, uint64(s.FirstPlayer() + v.Number)},
-			onPush: onPush, done: make(chan struct{})})
+		b := &bot{VirtualPlayer: v, show: s.show, topic: s.topic, onPush: onPush, done: make(chan struct{}),
+			plan:    botPlan{seed: s.Seed, bot: uint64(s.FirstPlayer() + v.Number), hasOneChoice: s.hasPowerCut},
+			screens: make([]questionScreen, len(s.show.Questions))}
+		for i, question := range s.show.Questions {
+			b.rec.Turns = append(b.rec.Turns, b.plan.planTurn(i+1, question))
+		}
+		s.bots = append(s.bots, b)
 	}
-	forEachParallel(s.bots, func(b *bot) { b.loginAndJoin(ctx) })
+
+	forEachParallel(s.bots, func(b *bot) { b.loginAndJoin(ctx, answering) })
 	s.joined = slices.DeleteFunc(slices.Clone(s.bots), func(b *bot) bool { return b.rec.Problem != "" })
 }
 
@@ -369,31 +451,46 @@ func (s *showScenario) startRecoveryProbes(ctx context.Context, k check.Killed) 
 	}
 }
 
-// awaitWinners waits until all players have got the winners. It returns false when some did not.
+// awaitWinners waits until all players have got the winners. It returns false when the show has made no progress for too long.
 func (s *showScenario) awaitWinners(ctx context.Context) (allReceived bool) {
-	limit, stop := context.WithTimeout(ctx, 30*time.Second+s.extraTimeout()+showDuration(s.show)) // a failover takes some of the 30 s
-	defer stop()
+	stalled := time.NewTimer(s.stepTimeout())
+	defer stalled.Stop()
 
-	ended := true
-	for _, b := range s.bots {
+	for waiting := s.bots; len(waiting) > 0; {
 		select {
-		case <-b.done:
-		case <-limit.Done():
-			ended = false
+		case <-waiting[0].done:
+			waiting = waiting[1:]
+		case <-s.progress:
+			stalled.Reset(s.stepTimeout())
+		case <-stalled.C:
+			return false
+		case <-ctx.Done():
+			return false
 		}
+	}
+	return true
+}
+
+// finishAnswers waits for the answers that are still open, and abandons them if that takes too long.
+func (s *showScenario) finishAnswers(abandon func()) {
+	defer time.AfterFunc(finishTimeout, abandon).Stop()
+	for _, b := range s.bots {
 		b.mu.Lock()
 		b.stopAnswering() // no more attempts
 		b.mu.Unlock()
 		b.calls.Wait()
 	}
-	return ended
 }
 
-// recordFinalBalances waits a while for the last verdicts, and reads all accounts.
-func (s *showScenario) recordFinalBalances(ctx context.Context) {
+// recordOutcomes waits a while for the last verdicts, and reads all players' points and accounts.
+func (s *showScenario) recordOutcomes(ctx context.Context) {
+	ctx, stop := context.WithTimeout(ctx, s.stepTimeout())
+	defer stop()
+
 	end := time.Now().Add(5 * time.Second)
 	forEachParallel(s.joined, func(b *bot) {
 		wait.Within(ctx, time.Until(end), b.hasAllVerdicts) // the judge reports what is missing
+		b.recordFinalStatus(ctx)
 		b.recordFinalBalance(ctx)
 	})
 }

@@ -3,8 +3,8 @@ package scenario
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -13,6 +13,7 @@ import (
 	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/part"
+	"gamed/internal/wait"
 	"gamed/loadtest/check"
 )
 
@@ -30,16 +31,39 @@ type bot struct {
 
 	// The VirtualPlayer's mutex guards the fields below.
 	rec          check.BotRecord
-	timers       []*time.Timer // one for each question that the bot answers
+	timers       []*time.Timer    // one for each question that the bot answers
+	screens      []questionScreen // by question, from 0
+	nextPushDue  time.Time        // when the room's next push comes if nothing is in the way; zero: unknown
 	isEliminated bool
 	isFinished   bool
 }
 
-// loginAndJoin logs in and joins the room. If that fails, the record says why. ctx also limits the bot's later attempts.
-func (b *bot) loginAndJoin(ctx context.Context) {
+// questionScreen is what a bot's page knows about one question.
+type questionScreen struct {
+	appeared  time.Time // zero: not yet
+	closes    time.Time // the end of the countdown
+	hasResult bool
+	pressed   *press // nil: not yet
+}
+
+// press is an answer as the page keeps it, to send it again.
+type press struct {
+	question int
+	choice   int64
+	took     time.Duration
+}
+
+// How much later than by the show's own times a push may come before the player counts as waiting. Counting takes time, and paying more.
+const (
+	countingTime = 500 * time.Millisecond
+	payingTime   = time.Second
+)
+
+// loginAndJoin logs in and joins the room. If that fails, the record says why. answering limits the bot's later attempts.
+func (b *bot) loginAndJoin(ctx, answering context.Context) {
 	o := b.clientOptions()
-	o.CallTimeout = 30 * time.Second
-	o.OnPush = func(p client.Push) { b.handlePush(ctx, p) }
+	o.CallTimeout = 24 * time.Hour // a call stays open through a fault of any length; its context ends it
+	o.OnPush = func(p client.Push) { b.handlePush(answering, p) }
 	if err := b.login(ctx, o); err != nil {
 		b.recordFailure("log in: %v", err)
 		return
@@ -106,14 +130,94 @@ func (b *bot) handlePush(ctx context.Context, p client.Push) {
 	b.rec.Pushes = append(b.rec.Pushes, check.Received{Push: p, At: at})
 	switch {
 	case p.Topic == "" && p.Event == "verdict":
-		b.isEliminated = b.isEliminated || !f.Bool("alive")
+		b.isEliminated = !f.Bool("alive")
 	case p.Topic != b.topic:
-	case p.Event == "question" && q >= 1 && q <= len(b.show.Questions): // the judge will report another number
-		if open := time.Duration(f.Int("closes_in_ms")) * time.Millisecond; !b.isFinished && open > 0 { // otherwise it is a replay
-			b.scheduleAnswer(ctx, q, at, open)
-		}
+	case p.Event == "question":
+		b.showQuestion(ctx, p.Payload, at)
+	case p.Event == "result":
+		b.showResult(q, at)
+	case p.Event == "state":
+		b.showState(ctx, p.Payload, at)
 	case p.Event == "winners":
+		b.recordPushWait(time.Time{})
 		b.stopAnswering()
+	}
+}
+
+// screenOf returns nil for a question that the show does not have. The judge reports that. The caller holds the mutex.
+func (b *bot) screenOf(q int) *questionScreen {
+	if q < 1 || q > len(b.screens) {
+		return nil
+	}
+	return &b.screens[q-1]
+}
+
+// recordPushWait measures how long the bot has waited for the push that came now. The caller holds the mutex.
+func (b *bot) recordPushWait(nextDue time.Time) {
+	if !b.nextPushDue.IsZero() {
+		b.schedule.RecordPush(b.nextPushDue)
+	}
+	b.nextPushDue = nextDue
+}
+
+// showQuestion starts the countdown, or extends it if the question has come before. It returns nil if the question is not open. The caller
+// holds the mutex.
+func (b *bot) showQuestion(ctx context.Context, question game.Payload, at time.Time) *questionScreen {
+	f := question.Fields()
+	q := int(f.Int("q"))
+	left := time.Duration(f.Int("closes_in_ms")) * time.Millisecond
+	screen := b.screenOf(q)
+	if screen == nil || screen.hasResult || b.isFinished {
+		return nil
+	}
+
+	if left > 0 && at.Add(left).After(screen.closes) {
+		screen.closes = at.Add(left)
+	}
+	if left > 0 && screen.appeared.IsZero() {
+		screen.appeared = at
+		b.recordPushWait(screen.closes.Add(countingTime))
+		b.scheduleAnswer(ctx, q, at)
+	}
+	return screen
+}
+
+// showResult ends the countdown. The caller holds the mutex.
+func (b *bot) showResult(q int, at time.Time) {
+	screen := b.screenOf(q)
+	if screen == nil || screen.hasResult {
+		return
+	}
+
+	screen.hasResult = true
+	if at.Before(screen.closes) {
+		screen.closes = at
+	}
+
+	next := at.Add(time.Duration(b.show.Pause*float64(time.Second)) + countingTime)
+	if q == len(b.screens) {
+		next = next.Add(payingTime)
+	}
+	b.recordPushWait(next)
+}
+
+// showState takes over the state that replaces missed pushes, and sends an answer again that a power cut has undone. The caller holds the
+// mutex.
+func (b *bot) showState(ctx context.Context, state game.Payload, at time.Time) {
+	f := state.Fields()
+	b.isEliminated = !f.Bool("alive")
+	if f.Text("phase") == "over" {
+		b.recordPushWait(time.Time{})
+		b.stopAnswering()
+	}
+	if !f.Has("question") {
+		return
+	}
+
+	screen := b.showQuestion(ctx, f.Raw("question"), at)
+	if screen != nil && screen.pressed != nil && !f.Has("answer") {
+		again := *screen.pressed
+		b.calls.Go(func() { b.sendAndRecordAnswer(ctx, again, at) })
 	}
 }
 
@@ -121,39 +225,67 @@ func (b *bot) handlePush(ctx context.Context, p client.Push) {
 //
 // It starts no goroutine before the first attempt is due. All bots get a question at the same moment, and their new stacks took a fifth of
 // the generator's time just when it is shortest.
-func (b *bot) scheduleAnswer(ctx context.Context, q int, askedAt time.Time, openFor time.Duration) {
+func (b *bot) scheduleAnswer(ctx context.Context, q int, appeared time.Time) {
 	question := b.show.Questions[q-1]
-	attempts := b.plan.attemptsForQuestion(q, int64(question.Answer), len(question.Choices), openFor, b.isEliminated)
+	attempts := b.plan.attemptsForQuestion(q, int64(question.Answer), len(question.Choices), questionTime(question), b.isEliminated)
 	if len(attempts) == 0 {
 		return
 	}
 	b.calls.Add(1)
-	b.timers = append(b.timers, b.schedule.RunAt(askedAt.Add(attempts[0].after), func() {
+	b.timers = append(b.timers, b.schedule.RunAt(appeared.Add(attempts[0].after), func() {
 		defer b.calls.Done()
-		b.sendAnswersWhenDue(ctx, q, askedAt, attempts)
+		if b.pressIfOpen(q, attempts) {
+			b.sendAnswersWhenDue(ctx, q, appeared, attempts)
+		}
 	}))
 }
 
+// pressIfOpen records the bot's press, unless its countdown has ended.
+func (b *bot) pressIfOpen(q int, attempts []answerAttempt) (isPressed bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	now := time.Now()
+	screen := b.screenOf(q)
+	turn := &b.rec.Turns[q-1]
+	turn.Took = now.Sub(screen.appeared)
+	turn.IsPressed = now.Before(screen.closes) || attempts[0].ignoresCountdown
+	if !turn.IsPressed {
+		return false
+	}
+
+	isValid := func(a answerAttempt) bool { return a.choice < int64(len(b.show.Questions[q-1].Choices)) }
+	screen.pressed = &press{question: q, choice: attempts[slices.IndexFunc(attempts, isValid)].choice, took: turn.Took}
+	return true
+}
+
 // sendAnswersWhenDue makes the attempts, each when it is due.
-func (b *bot) sendAnswersWhenDue(ctx context.Context, q int, askedAt time.Time, attempts []answerAttempt) {
+func (b *bot) sendAnswersWhenDue(ctx context.Context, q int, appeared time.Time, attempts []answerAttempt) {
+	b.mu.Lock()
+	took := b.rec.Turns[q-1].Took
+	b.mu.Unlock()
+
 	for i, a := range attempts {
-		due := askedAt.Add(a.after)
+		due := appeared.Add(a.after)
 		if !b.schedule.Wait(ctx, nil, due) {
 			return
 		}
+
+		answer := press{question: q, choice: a.choice, took: max(took, a.after)}
 		if i+1 < len(attempts) && attempts[i+1].isConcurrent {
-			b.calls.Go(func() { b.sendAndRecordAnswer(ctx, q, a.choice, due) })
+			b.calls.Go(func() { b.sendAndRecordAnswer(ctx, answer, due) })
 			continue
 		}
-		b.sendAndRecordAnswer(ctx, q, a.choice, due)
+		b.sendAndRecordAnswer(ctx, answer, due)
 	}
 }
 
 // sendAndRecordAnswer sends one answer, which was due at a time, and records the result.
-func (b *bot) sendAndRecordAnswer(ctx context.Context, question int, choice int64, due time.Time) {
-	a := check.Answer{Q: question, Choice: choice, Sent: time.Now()}
-	p, err := b.Call(ctx, b.branchTopic, "answer", part.NewMap().Int("q", int64(question)).Int("choice", choice))
-	if errors.Is(ctx.Err(), context.Canceled) {
+func (b *bot) sendAndRecordAnswer(ctx context.Context, answer press, due time.Time) {
+	a := check.Answer{Q: answer.question, Choice: answer.choice, Sent: time.Now()}
+	p, err := b.Call(ctx, b.branchTopic, "answer",
+		part.NewMap().Int("q", int64(a.Q)).Int("choice", a.Choice).Int("took_ms", answer.took.Milliseconds()))
+	if wait.IsClosed(b.crowd.Load.Stop) {
 		return // the test was interrupted, which is no error of the cluster
 	}
 
@@ -176,6 +308,9 @@ func (b *bot) sendAndRecordAnswer(ctx context.Context, question int, choice int6
 
 // measureRecovery measures the recovery after a kill: the time until a call succeeds that was begun after it.
 func (b *bot) measureRecovery(ctx context.Context, killedAt time.Time) {
+	ctx, stop := context.WithTimeout(ctx, 30*time.Second)
+	defer stop()
+
 	_, err := b.Call(ctx, "echo:", "probe", nil)
 	b.schedule.Done(killedAt, outcomeCode(err), b.Node())
 	if err == nil {
@@ -195,6 +330,31 @@ func (b *bot) recordFinalBalance(ctx context.Context) {
 	b.rec.HasBalance = err == nil
 }
 
+// recordFinalStatus reads the bot's role and points.
+func (b *bot) recordFinalStatus(ctx context.Context) {
+	p, err := b.Call(ctx, b.branchTopic, "me", nil)
+	f := p.Fields()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	b.rec.Role = f.Text("role")
+	b.rec.Points = f.Int("points")
+	b.rec.Excused = int(f.IntOr("excused", 0))
+	b.rec.HasStatus = err == nil && f.Err() == nil
+}
+
+// completeTurns adds the countdowns and the generator's lag to the record. The caller holds the mutex.
+func (b *bot) completeTurns(lag *lagProbe) {
+	for i, screen := range b.screens {
+		if screen.appeared.IsZero() {
+			continue
+		}
+		turn := &b.rec.Turns[i]
+		turn.Offered = screen.closes.Sub(screen.appeared)
+		turn.GeneratorLag = lag.lagAround(screen.appeared) + lag.lagAround(screen.appeared.Add(max(turn.Took, turn.Planned)))
+	}
+}
+
 // recordClientStats completes the record with the client's own statistics.
 func (b *bot) recordClientStats() {
 	s := b.Stats()
@@ -208,18 +368,21 @@ func (b *bot) recordClientStats() {
 	}
 }
 
-// hasAllVerdicts reports whether the bot has all verdicts that it will get: it is out, or has one for each question that it got.
+// hasAllVerdicts reports whether the bot has all verdicts that it will get: it is out, or has one for each result that it got.
 func (b *bot) hasAllVerdicts() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
 	questions := 0
+	for _, screen := range b.screens {
+		if screen.hasResult {
+			questions++
+		}
+	}
+
 	verdicts := 0
 	for _, p := range b.rec.Pushes {
-		switch p.Event {
-		case "question":
-			questions++
-		case "verdict":
+		if p.Event == "verdict" {
 			verdicts++
 		}
 	}

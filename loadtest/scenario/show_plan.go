@@ -3,6 +3,9 @@ package scenario
 import (
 	"math/rand/v2"
 	"time"
+
+	"gamed/games/trivia"
+	"gamed/loadtest/check"
 )
 
 // botBehavior is what a bot does when it gets a question.
@@ -13,9 +16,9 @@ const (
 	answerWrong                               // sends a wrong answer
 	answerTwice                               // sends the right answer, and after its reply another one, which must not count
 	answerTwiceAtOnce                         // sends both at the same moment: one of them counts
-	answerInvalidThenRight                    // sends a choice that does not exist, then the right answer
-	answerAtLastMoment                        // sends the right answer around the end: it is accepted or too late
-	answerTooLate                             // sends an answer after the end
+	answerInvalidThenRight                    // sends a choice that does not exist, and the right answer
+	answerAtLastMoment                        // sends the right answer just before the end
+	answerTooLate                             // sends an answer after the end, which a good page would not: it must not count
 	answerNever                               // sends nothing
 )
 
@@ -36,15 +39,36 @@ const eliminatedAnswerPercent = 10
 
 // answerAttempt is one call that a bot makes for a question.
 type answerAttempt struct {
-	after        time.Duration // time since the bot got the question
-	choice       int64
-	isConcurrent bool // does not wait for the reply to the attempt before
+	after            time.Duration // time since the bot got the question
+	choice           int64
+	isConcurrent     bool // does not wait for the reply to the attempt before
+	ignoresCountdown bool
 }
 
 // botPlan decides what a bot does. It depends only on the seed of the run and the bot's number, so a run can be repeated.
-type botPlan struct{ seed, bot uint64 }
+type botPlan struct {
+	seed, bot uint64
+	// hasOneChoice leaves out second choices. If a power cut undoes the first answer, the second would count, by the bot's own fault.
+	hasOneChoice bool
+}
 
-// attemptsForQuestion returns the calls for a question that is open for the time openFor.
+// planTurn returns what the bot wants to do in a question while it is still in.
+func (p botPlan) planTurn(q int, question trivia.Question) (turn check.Turn) {
+	attempts := p.attemptsForQuestion(q, int64(question.Answer), len(question.Choices), questionTime(question), false)
+	for i, a := range attempts {
+		if isFirstPress := i == 0 || a.isConcurrent; isFirstPress && a.choice < int64(len(question.Choices)) {
+			turn.Choices = append(turn.Choices, a.choice)
+			turn.Planned = a.after
+		}
+	}
+	return turn
+}
+
+func questionTime(q trivia.Question) time.Duration {
+	return time.Duration(q.Seconds * float64(time.Second))
+}
+
+// attemptsForQuestion returns the calls for a question. openFor is its whole time, so that no fault changes the plan.
 func (p botPlan) attemptsForQuestion(q int, rightChoice int64, choices int, openFor time.Duration, isEliminated bool) []answerAttempt {
 	r := rand.New(rand.NewPCG(p.seed, p.bot<<20|uint64(q)))
 	at := randomDuration(r, openFor*8/10)
@@ -57,7 +81,12 @@ func (p botPlan) attemptsForQuestion(q int, rightChoice int64, choices int, open
 		return nil
 	}
 
-	switch pickBehavior(r) {
+	behavior := pickBehavior(r)
+	if p.hasOneChoice && (behavior == answerTwice || behavior == answerTwiceAtOnce) {
+		behavior = answerOnce
+	}
+
+	switch behavior {
 	case answerWrong:
 		return []answerAttempt{{after: at, choice: other}}
 	case answerTwice:
@@ -65,11 +94,12 @@ func (p botPlan) attemptsForQuestion(q int, rightChoice int64, choices int, open
 	case answerTwiceAtOnce:
 		return []answerAttempt{{after: at, choice: rightChoice}, {after: at, choice: other, isConcurrent: true}}
 	case answerInvalidThenRight:
-		return []answerAttempt{{after: at, choice: int64(choices)}, {after: at, choice: rightChoice}}
+		return []answerAttempt{{after: at, choice: int64(choices)}, {after: at, choice: rightChoice, isConcurrent: true}}
 	case answerAtLastMoment:
-		return []answerAttempt{{after: openFor - 150*time.Millisecond + randomDuration(r, 300*time.Millisecond), choice: rightChoice}}
+		return []answerAttempt{{after: openFor - randomDuration(r, min(500*time.Millisecond, openFor/5)), choice: rightChoice}}
 	case answerTooLate:
-		return []answerAttempt{{after: openFor + 300*time.Millisecond + randomDuration(r, 300*time.Millisecond), choice: rightChoice}}
+		late := 100*time.Millisecond + randomDuration(r, 500*time.Millisecond)
+		return []answerAttempt{{after: openFor + late, choice: rightChoice, ignoresCountdown: true}}
 	case answerNever:
 		return nil
 	case answerOnce:

@@ -52,7 +52,7 @@ func (o *options) registerFlags(f *pflag.FlagSet) {
 	f.IntVar(&o.payload, "payload", 0, "`BYTES` in each call, where the game allows it")
 	f.Uint64Var(&o.seed, "seed", 0, "repeat the random choices of an earlier run (default: others each time)")
 	f.StringVar(&o.faults, "fault", "", "do this to the nodes, as `TIME:ACTION; …`: kill n2, start n2, drain n2, stop n2 "+
-		"8s, split n1|n2,n3, heal")
+		"8s, stop n2 (silent for good), split n1|n2,n3, heal")
 	o.nodes.registerFlags(f)
 	o.access.registerFlags(f)
 	o.fleet.registerFlags(f)

@@ -108,7 +108,7 @@ func (m *Meter) RecordFault(text string) {
 	m.faults = append(m.faults, time.Now())
 }
 
-// FaultWaits returns for each fault how long players waited for an answer after it: for each player the longest time.
+// FaultWaits returns for each fault how long players waited for an answer or a push after it: for each player the longest time.
 func (m *Meter) FaultWaits() []Bins {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -205,7 +205,19 @@ func (p *Player) Done(due time.Time, code, node string) {
 	}
 }
 
-// recordFaultWait records that the player waited for an answer. The wait counts for every fault that happened meanwhile, and if there was
+// RecordPush records that a push came now, which the player has expected since due.
+func (p *Player) RecordPush(due time.Time) {
+	now := time.Now()
+	if now.Before(due) {
+		return
+	}
+
+	p.meter.mu.Lock()
+	defer p.meter.mu.Unlock()
+	p.recordFaultWait(due, now)
+}
+
+// recordFaultWait records that the player waited. The wait counts for every fault that happened meanwhile, and if there was
 // none, for the last one before. The caller holds the meter's mutex.
 func (p *Player) recordFaultWait(due, now time.Time) {
 	faults := p.meter.faults

@@ -1,0 +1,199 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"gamed/games/trivia"
+)
+
+// This file judges what the players did, whatever the server has acknowledged. See docs/adr/0091.
+
+// pressTolerance is how far the server's time for an answer may differ from the player's own. It is the server's allowance for the network.
+const pressTolerance = 300 * time.Millisecond
+
+// merit is what a player has earned with one question.
+type merit uint8
+
+const (
+	earnedNothing merit = iota // a wrong answer, a late one, or none
+	earnedEither               // both verdicts are fair: the press was at the very end, or two choices raced
+	earnedTooLate              // the right answer was planned in time, but the generator woke up after the end
+	earnedCredit               // the right answer in time
+)
+
+// mayCount reports whether a fair server may count the answer as right.
+func (m merit) mayCount() bool { return m == earnedEither || m == earnedCredit }
+
+// questionTime returns how long question q is open.
+func (r *ShowRecord) questionTime(q int) time.Duration {
+	return time.Duration(r.Show.Questions[q-1].Seconds * float64(time.Second))
+}
+
+// mayBeLate reports whether a fair server may take an answer for late, because of the player or because of the generator.
+func (j *showJudge) mayBeLate(p *playerState, q int) bool {
+	turn := p.Turns[q-1]
+	return turn.pressTime()+turn.GeneratorLag > j.questionTime(q)-pressTolerance
+}
+
+// meritOf says what a player has earned. A press that the server prevented counts as made.
+func (j *showJudge) meritOf(p *playerState, q int) merit {
+	turn := p.Turns[q-1]
+	right := int64(j.Show.Questions[q-1].Answer)
+	choices := turn.Choices
+	if len(choices) > 1 && p.accepted[q] != noChoice {
+		choices = []int64{p.accepted[q]}
+	}
+
+	switch {
+	case !slices.Contains(choices, right), turn.Planned > j.questionTime(q)+pressTolerance:
+		return earnedNothing
+	case turn.Took > j.questionTime(q)+pressTolerance:
+		return earnedTooLate
+	case len(choices) > 1, turn.Planned > j.questionTime(q)-pressTolerance:
+		return earnedEither
+	}
+	return earnedCredit
+}
+
+// checkFairness compares each player's outcome with what the player has earned. It counts a player as wronged at most once.
+func (j *showJudge) checkFairness() {
+	for _, p := range j.players {
+		if slices.Contains(p.isExcused, true) {
+			j.excused++
+		}
+		if !p.HasStatus {
+			j.Add(CallUnanswered, "%s: the status could not be read", p.Name)
+		}
+
+		if j.Show.Kind == trivia.Points {
+			j.checkPoints(p)
+		} else {
+			j.checkSurvival(p)
+		}
+	}
+}
+
+// checkSurvival follows a player through an elimination. Where verdicts are missing, the player's role at the end decides.
+func (j *showJudge) checkSurvival(p *playerState) {
+	mustWin := true
+	mayWin := true
+	isLagged := false
+	for q := 1; q <= len(j.Show.Questions); q++ {
+		earned := j.meritOf(p, q)
+		isCorrect, hasVerdict := p.lastVerdict(q)
+		switch {
+		case p.isExcused[q]:
+			mustWin = mustWin && earned == earnedCredit
+		case !hasVerdict:
+			mustWin = mustWin && earned == earnedCredit
+			mayWin = mayWin && (earned.mayCount() || q > len(j.results))
+			isLagged = isLagged || j.mayBeLate(p, q)
+		case isCorrect && !earned.mayCount():
+			j.Add(Unearned, "%s is still in: %s", p.Name, j.describeTurn(p, q))
+			return
+		case isCorrect:
+		case earned == earnedNothing, earned == earnedEither, !mayWin:
+			return
+		case j.mayBeLate(p, q):
+			j.notJudged[checkLives]++
+			return
+		default:
+			j.Add(WrongedLife, "%s is out: %s", p.Name, j.describeTurn(p, q))
+			return
+		}
+	}
+
+	switch hasWon := p.Role == roleWinner; {
+	case !p.HasStatus:
+	case hasWon && !mayWin:
+		j.Add(Unearned, "%s has won with a wrong or missing answer", p.Name)
+	case mustWin && !hasWon && isLagged:
+		j.notJudged[checkLives]++
+	case mustWin:
+		j.checkPrize(p)
+	}
+}
+
+// checkPoints compares a player's points with those that the player's own times give.
+func (j *showJudge) checkPoints(p *playerState) {
+	var least, leastWithLag, most float64
+	reason := "all answers were right in time"
+	for q := 1; q <= len(j.Show.Questions); q++ {
+		earned := j.meritOf(p, q)
+		isCorrect, hasVerdict := p.lastVerdict(q)
+		if isCorrect && !earned.mayCount() {
+			j.Add(Unearned, "%s got points: %s", p.Name, j.describeTurn(p, q))
+			return
+		}
+		if earned == earnedTooLate {
+			j.notJudged[checkPoints]++
+		}
+		if !earned.mayCount() || earned == earnedEither && hasVerdict && !isCorrect {
+			continue
+		}
+
+		turn := p.Turns[q-1]
+		pointsAt := func(took time.Duration) float64 {
+			return 1000 - 500*min(max(took.Seconds()/j.questionTime(q).Seconds(), 0), 1)
+		}
+		most += pointsAt(turn.pressTime()-pressTolerance) + 1 // the server rounds
+		if earned == earnedEither && !isCorrect {
+			continue
+		}
+
+		least += pointsAt(turn.pressTime()+pressTolerance) - 1
+		if isCorrect || !j.mayBeLate(p, q) {
+			leastWithLag += pointsAt(turn.pressTime()+pressTolerance+turn.GeneratorLag) - 1
+		}
+		if !isCorrect {
+			reason = j.describeTurn(p, q)
+		}
+	}
+
+	switch points := float64(p.Points); {
+	case !p.HasStatus:
+	case points > most:
+		j.Add(Unearned, "%s has %d points, the player's own times give at most %.0f", p.Name, p.Points, most)
+	case points < leastWithLag:
+		j.Add(WrongedPoints, "%s has %d points, the player's own times give at least %.0f: %s", p.Name, p.Points, least, reason)
+	case points < least:
+		j.notJudged[checkPoints]++
+	case p.isAlive:
+		j.checkPrize(p)
+	}
+}
+
+// checkPrize checks that a player who has earned a share has got one. Its size is the subject of checkWinnersAndBalances.
+func (j *showJudge) checkPrize(p *playerState) {
+	isUnpaid := p.HasBalance && p.Balance == 0 && j.Show.Prize >= int64(len(j.players))
+	if p.Role != roleWinner || isUnpaid {
+		j.Add(WrongedPrize, "%s has earned a share, but is %s and has %d", p.Name, p.Role, p.Balance)
+	}
+}
+
+// describeTurn says what happened to a player in a question.
+func (j *showJudge) describeTurn(p *playerState, q int) string {
+	turn := p.Turns[q-1]
+	planned := turn.Planned.Round(time.Millisecond)
+	switch {
+	case len(turn.Choices) == 0:
+		return fmt.Sprintf("did not answer question %d", q)
+	case p.isExcused[q]:
+		return fmt.Sprintf("was excused from question %d", q)
+	case turn.Offered == 0:
+		return fmt.Sprintf("never saw question %d while it was open", q)
+	case !turn.IsPressed:
+		return fmt.Sprintf("needed %v for question %d, and had %v", planned, q, turn.Offered.Round(time.Millisecond))
+	}
+
+	var codes []string
+	for _, a := range p.Answers {
+		if a.Q == q {
+			codes = append(codes, a.Code)
+		}
+	}
+	return fmt.Sprintf("pressed %v after %v in question %d, where %d is right; the server said %v",
+		turn.Choices, turn.Took.Round(time.Millisecond), q, j.Show.Questions[q-1].Answer, codes)
+}
