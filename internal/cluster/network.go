@@ -6,6 +6,8 @@ import (
 	"net"
 
 	"github.com/hashicorp/memberlist"
+
+	"gamed/internal/plug"
 )
 
 // network is everything that this package uses to listen and to dial. Tests replace it and run whole clusters over a network in memory.
@@ -36,4 +38,20 @@ func (systemNetwork) dial(ctx context.Context, addr string) (net.Conn, error) {
 
 func (systemNetwork) listenGossip(ip string, port int, logger *log.Logger) (gossipPort, error) {
 	return memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{ip}, BindPort: port, Logger: logger})
+}
+
+// pluggedNetwork is the real network for a node whose plug can be pulled. Gossip needs no plug: to it a closed port is as good as silence.
+type pluggedNetwork struct {
+	systemNetwork
+	plug *plug.Plug
+}
+
+func (n pluggedNetwork) listen(addr string) (net.Listener, error) { return n.plug.Listen(addr) }
+
+func (n pluggedNetwork) dial(ctx context.Context, addr string) (net.Conn, error) {
+	c, err := n.systemNetwork.dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return n.plug.Attach(c), nil
 }

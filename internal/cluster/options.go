@@ -17,6 +17,7 @@ import (
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/envelope"
+	"gamed/internal/plug"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/protocol"
@@ -70,6 +71,8 @@ type Options struct {
 	Receive func(from shard.NodeID, e *envelope.Envelope)
 	OnTable func(*shard.Table) // gets every new table, in order, on one goroutine; may be nil
 	OnEvent func(Event)        // is called on the same goroutine as OnTable; may be nil
+
+	Plug *plug.Plug // lets the demo silence the node's links; may be nil
 
 	network network // nil: the real network of this machine
 }
@@ -176,7 +179,9 @@ func (o *Options) applyDefaults() {
 	if o.OnEvent == nil {
 		o.OnEvent = func(Event) {}
 	}
-	if o.network == nil {
+	if o.Plug != nil {
+		o.network = pluggedNetwork{plug: o.Plug}
+	} else if o.network == nil {
 		o.network = systemNetwork{}
 	}
 }

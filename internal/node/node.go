@@ -36,6 +36,7 @@ import (
 	"gamed/internal/node/secrets"
 	"gamed/internal/part"
 	"gamed/internal/player"
+	"gamed/internal/plug"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store/files"
@@ -53,6 +54,7 @@ type Options struct {
 	Routes     map[string]http.Handler // more routes of the player port, by the patterns of http.ServeMux; see listener.Options.Routes
 	Metrics    []prometheus.Collector  // more metrics
 	CheckToken TokenCheck              // for tokens that are not the cluster's own; may be nil
+	Plug       *plug.Plug              // lets the demo silence the links to other nodes; may be nil
 
 	LogDropped func() uint64 // the number of log lines that were lost because they could not be written in time; may be nil
 }
@@ -147,7 +149,7 @@ func New(opt Options) (_ *Node, err error) {
 		Copies: cfg.Copies, Zone: cfg.Zone, Version: opt.Version, Log: opt.Log,
 		Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh, GossipKeys: n.secrets.GossipKeys,
 		Receive: n.handleMeshMessage,
-		OnTable: n.installTable, OnEvent: n.handleClusterEvent,
+		OnTable: n.installTable, OnEvent: n.handleClusterEvent, Plug: opt.Plug,
 	}
 
 	n.storage.fillClusterOptions(&options)

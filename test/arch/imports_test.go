@@ -17,6 +17,7 @@ var families = map[string]int{
 	"internal/logging":           -1,
 	"protocol":                   0,
 	"internal/config":            0,
+	"internal/plug":              0,
 	"internal/limit":             0,
 	"internal/wsclient":          1,
 	"internal/codec":             1,

@@ -17,6 +17,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/config"
 	"gamed/internal/node"
+	"gamed/internal/plug"
 	"gamed/internal/wait"
 )
 
@@ -37,10 +38,10 @@ func newDemo(e *cli.Env) *cobra.Command {
 		Use:   "demo",
 		Short: "See a cluster play: nodes, bots and a quiz in this process",
 		Long: `Starts nodes in one process on free ports of this machine, bots that play a quiz show after show through all of them, and a
-prompt to disturb them: kill 2, split 1|23, heal, add, drain 2, status, quit. Each node has its console.
+prompt to disturb them: unplug 2, kill 2, split 1|23, heal, add, drain 2, status, quit. Each node has its console.
 
-Play along in your browser, at the address that the demo prints. The page has a button that kills the node you are on. In a terminal
-you play with: gamed play --addr ADDRESS --as you --join trivia:demo.
+Play along in your browser, at the address that the demo prints. The page has a button that pulls the plug of the node you are on:
+it falls silent, and starts again after 10 s. In a terminal you play with: gamed play --addr ADDRESS --as you --join trivia:demo.
 
 With --islands these nodes are the hub of one show over several clusters, each with its own bots. "cut 2" cuts one off.
 The topic is then the one that the demo prints.
@@ -107,8 +108,8 @@ type demo struct {
 
 	sides [][]*demoNode // the groups of the present split; used by the prompt's goroutine alone
 
-	pageCommands     chan string // commands from the quiz page, for the prompt's goroutine
-	loadToolCommands chan string // commands from gamed-load, for the same goroutine
+	unplugRequests   chan *demoNode // nodes whose plug a visitor of the quiz page pulls, for the prompt's goroutine
+	loadToolCommands chan string    // commands from gamed-load, for the same goroutine
 
 	outMu sync.Mutex // guards env.Stdout
 
@@ -121,15 +122,19 @@ type demoNode struct {
 	number    int // its number at the prompt
 	addrs     node.Addrs
 	server    *node.Node
+	plug      *plug.Plug
 	cancel    context.CancelFunc
 	done      chan struct{} // closed after Run has returned
 	err       error         // returned by Run; read it only after done is closed
 	endReason string        // how the node ended; "" while it runs
 }
 
+// unplugged is the endReason of a node that has lost its power.
+const unplugged = "unplugged"
+
 // newDemoRun prepares a demo. run starts it.
 func newDemoRun(e *cli.Env, opt demoOptions) *demo {
-	d := &demo{env: e, opt: opt, log: slog.New(slog.DiscardHandler), correctAnswers: map[string]int{}, pageCommands: make(chan string),
+	d := &demo{env: e, opt: opt, log: slog.New(slog.DiscardHandler), correctAnswers: map[string]int{}, unplugRequests: make(chan *demoNode),
 		loadToolCommands: make(chan string)}
 	for _, q := range quizzes.General() {
 		d.correctAnswers[q.Text] = q.Answer
@@ -191,7 +196,7 @@ func (d *demo) run(ctx context.Context) error {
 			d.printLine("another game to try: %s%s/", url, g.Name)
 		}
 	}
-	d.printLine("commands: kill 2 · split 1|23 · heal · add · drain 2 · status · quit · help\n")
+	d.printLine("commands: unplug 2 · plug 2 · kill 2 · split 1|23 · heal · add · drain 2 · status · quit · help\n")
 
 	var playing sync.WaitGroup
 	defer playing.Wait()
@@ -234,22 +239,15 @@ func (d *demo) run(ctx context.Context) error {
 			}
 		case line := <-d.loadToolCommands:
 			d.executeCommand(ctx, line)
-		case line := <-d.pageCommands:
-			d.printLine("the quiz page: %s", line)
-			d.executeCommand(ctx, line)
-			d.executeCommand(ctx, "add")
+		case n := <-d.unplugRequests:
+			d.cutPowerForAWhile(ctx, n)
 		}
 	}
 }
 
 // addHubNode starts a node. expectedNodes is the number of nodes that a new cluster waits for.
 func (d *demo) addHubNode(expectedNodes int) (*demoNode, error) {
-	var join []string
-	for _, other := range d.runningNodes() {
-		join = append(join, other.addrs.Gossip)
-	}
-
-	node, err := d.startNode("demo", fmt.Sprint("demo-", len(d.nodes)+1), expectedNodes, join)
+	node, err := d.startNode("demo", fmt.Sprint("demo-", len(d.nodes)+1), anyPort, expectedNodes, d.gossipAddrs())
 	if err != nil {
 		return nil, err
 	}
@@ -261,16 +259,34 @@ func (d *demo) addHubNode(expectedNodes int) (*demoNode, error) {
 	return node, nil
 }
 
-func (d *demo) startNode(cluster, name string, expectedNodes int, joinAddrs []string) (*demoNode, error) {
+// gossipAddrs returns where a new node finds the running ones.
+func (d *demo) gossipAddrs() (addrs []string) {
+	for _, n := range d.runningNodes() {
+		addrs = append(addrs, n.addrs.Gossip)
+	}
+	return addrs
+}
+
+// anyPort is a free port of this machine.
+const anyPort = "127.0.0.1:0"
+
+func (d *demo) startNode(cluster, name, playersAddr string, expectedNodes int, joinAddrs []string) (*demoNode, error) {
+	power := &plug.Plug{}
+	players, err := power.Listen(playersAddr)
+	if err != nil {
+		return nil, fmt.Errorf("start node %s: %w", name, err)
+	}
+
 	cfg := config.Default()
+	cfg.AdvertisePlayers = players.Addr().String()
 	cfg.Node = name
 	cfg.Cluster = cluster
 	cfg.Expect = expectedNodes
 	cfg.DrainTimeout = 20 * time.Second
-	cfg.Listen = "127.0.0.1:0"
-	cfg.Mesh = "127.0.0.1:0"
-	cfg.Gossip = "127.0.0.1:0"
-	cfg.Admin = "127.0.0.1:0"
+	cfg.Listen = anyPort
+	cfg.Mesh = anyPort
+	cfg.Gossip = anyPort
+	cfg.Admin = anyPort
 	cfg.Guests = true
 	cfg.Join = joinAddrs
 	cfg.IsIsland = d.opt.islands > 0
@@ -279,16 +295,23 @@ func (d *demo) startNode(cluster, name string, expectedNodes int, joinAddrs []st
 		cfg.Policy = "available" // so that both sides of a split have something to show
 	}
 
-	s, err := node.New(d.env.NodeOptions(cfg, d.log.With("node", cfg.Node)))
+	options := d.env.NodeOptions(cfg, d.log.With("node", cfg.Node))
+	options.Plug = power
+	s, err := node.New(options)
 	if err != nil {
+		players.Close()
 		return nil, fmt.Errorf("start node %s: %w", name, err)
 	}
 
-	node := &demoNode{addrs: s.Addrs(), server: s, done: make(chan struct{})}
+	node := &demoNode{addrs: s.Addrs(), server: s, plug: power, done: make(chan struct{})}
+	go relayPlayers(players, node.addrs.Players)
+	node.addrs.Players = cfg.AdvertisePlayers
+
 	var ctx context.Context
 	ctx, node.cancel = context.WithCancel(context.Background())
 	go func() {
 		defer close(node.done)
+		defer players.Close()
 		node.err = s.Run(ctx)
 	}()
 	return node, nil
@@ -306,6 +329,7 @@ func (d *demo) killAllNodes() {
 			n.server.Kill()
 		}
 		n.cancel()
+		n.plug.Release()
 	}
 
 	for _, n := range all {

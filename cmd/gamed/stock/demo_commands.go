@@ -53,11 +53,15 @@ func (d *demo) announceNodeRemoval(verb string, n *demoNode) clusterSnapshot {
 	return snapshot
 }
 
-// killNode ends a node as kill -9 would, and reports how the others take over.
-func (d *demo) killNode(ctx context.Context, n *demoNode) {
-	before := d.announceNodeRemoval("killed", n)
+// killNode ends a node at once, and reports how the others take over. reason is "killed" or unplugged.
+func (d *demo) killNode(ctx context.Context, n *demoNode, reason string) {
+	before := d.announceNodeRemoval(reason, n)
+	if reason == unplugged {
+		n.plug.Pull()
+	}
+
 	n.server.Kill()
-	d.markNodeEnded(n, "killed")
+	d.markNodeEnded(n, reason)
 	start := time.Now()
 	d.awaitAndReportFailover(ctx, n, before, start)
 	d.awaitAndPrintElapsed(ctx, start, "all bots were connected again", d.areAllBotsConnected)
@@ -125,9 +129,14 @@ func (d *demo) addNodeAndReport(ctx context.Context) {
 		return
 	}
 
+	d.startNodeAndReport(ctx, func() (*demoNode, error) { return d.addHubNode(0) })
+}
+
+// startNodeAndReport reports how a node that starts gets its share of the cluster.
+func (d *demo) startNodeAndReport(ctx context.Context, startNode func() (*demoNode, error)) {
 	before := d.snapshotCluster(d.runningNodes())
 	start := time.Now()
-	n, err := d.addHubNode(0)
+	n, err := startNode()
 	if err != nil {
 		d.printLine("%v", err)
 		return

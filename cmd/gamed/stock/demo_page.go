@@ -38,7 +38,7 @@ func (d *demo) startPageServer(ctx context.Context) (url string, err error) {
 	return "http://" + l.Addr().String() + "/", nil
 }
 
-// handlePageConfig tells the page where to connect, and to show the button that kills a node.
+// handlePageConfig tells the page where to connect, and to show the button that pulls a node's plug.
 func (d *demo) handlePageConfig(w http.ResponseWriter, _ *http.Request) {
 	var nodes []string
 	for _, addr := range d.playerAddrs(0) {
@@ -49,14 +49,14 @@ func (d *demo) handlePageConfig(w http.ResponseWriter, _ *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"nodes": nodes, "demo": true})
 }
 
-// handleKillRequest does the same as the command "kill N". Then it starts another node, so that there is always one to connect to.
+// handleKillRequest pulls the plug of a node for a while.
 func (d *demo) handleKillRequest(w http.ResponseWriter, r *http.Request) {
 	for _, n := range d.runningNodes() {
 		if n.addrs.Node != r.FormValue("node") {
 			continue
 		}
 		select {
-		case d.pageCommands <- fmt.Sprintf("kill %d", n.number):
+		case d.unplugRequests <- n:
 			w.WriteHeader(http.StatusAccepted)
 		default:
 			http.Error(w, "One node at a time: the last command is not finished.", http.StatusConflict)

@@ -120,7 +120,7 @@ func (v *visitor) hears(text string) {
 	v.until(fmt.Sprintf("document.querySelector('#note')?.innerText.startsWith(%q)", text))
 }
 
-// A visitor plays a whole show in a browser and reloads the page in the middle. While the second question is open, the visitor kills the
+// A visitor plays a whole show in a browser and reloads the page in the middle. While the second question is open, the visitor unplugs the
 // node to which the page is connected, and then answers. The answer counts, and the visitor wins.
 func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 	tier.Require(t, tier.CI)

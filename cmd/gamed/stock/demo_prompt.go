@@ -16,11 +16,13 @@ import (
 // demoCommand is one command at the demo's prompt.
 type demoCommand struct {
 	verb   string
-	node   int     // for kill, drain and forget; for cut and mend: the island
+	node   int     // for unplug, plug, kill, drain and forget; for cut and mend: the island
 	groups [][]int // for split
 }
 
-const demoHelp = `kill N       end node N as kill -9 would
+const demoHelp = `unplug N     pull the plug of node N: it falls silent, as after a power loss
+plug N       plug it in again: it starts with an empty memory
+kill N       end node N as kill -9 would: its connections are reset
 drain N      stop node N in order: its players go to the others first
 forget N     wait no more for node N, which was killed
 add          start another node
@@ -46,7 +48,7 @@ func parseDemoCommand(line string, nodeCount int) (demoCommand, error) {
 		return o, nil
 	case "exit", "bye":
 		return demoCommand{verb: "quit"}, nil
-	case "kill", "drain", "forget":
+	case "unplug", "plug", "kill", "drain", "forget":
 		node, err := strconv.Atoi(strings.TrimPrefix(args, "demo-"))
 		if err != nil || node < 1 || node > nodeCount {
 			return o, fmt.Errorf("%s which node? 1 to %d, for example: %s 2", o.verb, nodeCount, o.verb)
@@ -123,7 +125,9 @@ func (d *demo) executeCommand(ctx context.Context, line string) (quit bool) {
 		d.addNodeAndReport(ctx)
 	case "forget":
 		d.forgetNode(ctx, d.nodes[o.node-1])
-	case "kill", "drain":
+	case "plug":
+		d.plugNodeIn(ctx, d.nodes[o.node-1])
+	case "unplug", "kill", "drain":
 		node := d.nodes[o.node-1]
 		switch {
 		case node.endReason != "":
@@ -131,7 +135,9 @@ func (d *demo) executeCommand(ctx context.Context, line string) (quit bool) {
 		case len(d.runningNodes()) == 1:
 			d.printLine("node %d is the last one: quit ends the demo", o.node)
 		case o.verb == "kill":
-			d.killNode(ctx, node)
+			d.killNode(ctx, node, "killed")
+		case o.verb == "unplug":
+			d.killNode(ctx, node, unplugged)
 		default:
 			d.drainNode(ctx, node)
 		}

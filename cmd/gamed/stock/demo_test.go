@@ -1,9 +1,16 @@
 package stock
 
 import (
+	"bufio"
+	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -67,6 +74,68 @@ func TestDemoPlaysOnThroughKillAddAndDrain(t *testing.T) {
 		t.Error("something did not happen in time")
 	}
 	in.Close()
+}
+
+// The page's button pulls a real plug. Neither a player nor another node is told anything: the connections stay open, and are silent. They
+// end when the node has started again, at its old address.
+func TestDemoPlugSilencesANode(t *testing.T) {
+	t.Parallel()
+	tm, in, code := demoing(t, "--bots", "0")
+	t.Cleanup(func() {
+		say(t, in, "quit")
+		if <-code != exitOK || t.Failed() {
+			t.Errorf("output:\n%s\nlog:\n%s", tm.out.String(), tm.err.String())
+		}
+		in.Close()
+	})
+
+	testkit.Await(t, "the prompt", tm.has("commands: "))
+	find := func(pattern string) string { return regexp.MustCompile(pattern).FindStringSubmatch(tm.out.String())[1] }
+	addr := find(`--addr (\S+)`)
+	player := dialAndLogIn(t, addr)
+	say(t, in, "plug 1")
+	testkit.Await(t, "the refusal", tm.has("node 1 is not unplugged"))
+
+	var pulled time.Time
+	testkit.Await(t, "the button", func() bool {
+		pulled = time.Now()
+		res, err := http.PostForm(find(`in your browser: (\S+)`)+"kill", url.Values{"node": {"demo-1"}})
+		testkit.Must(t, err)
+		res.Body.Close()
+		return res.StatusCode == http.StatusAccepted
+	})
+
+	testkit.Await(t, "the failover", tm.has("a table without node 1 was in force on all after"))
+	if took, _ := strconv.ParseFloat(find(`without node 1 was in force on all after (\S+)`), 64); took < 1 {
+		t.Errorf("the other nodes knew after %v s, so they were told", took)
+	}
+
+	fmt.Fprintln(player, `[3,1,"echo:","say",{}]`)
+	heard, err := io.ReadAll(player)
+	if errors.Is(err, os.ErrDeadlineExceeded) || len(heard) > 0 || time.Since(pulled) < powerCutTime {
+		t.Errorf("after %v the connection ended with %v, and had said %q", time.Since(pulled), err, heard)
+	}
+
+	testkit.Await(t, "the node's return", tm.has("node 1 owned"))
+	dialAndLogIn(t, addr)
+	if strings.Contains(tm.out.String(), "NOT within") {
+		t.Error("something did not happen in time")
+	}
+}
+
+// dialAndLogIn returns a connection on which the WELCOME has been read.
+func dialAndLogIn(t *testing.T, addr string) net.Conn {
+	t.Helper()
+	c, err := net.Dial("tcp", addr)
+	testkit.Must(t, err)
+	t.Cleanup(func() { c.Close() })
+	testkit.Must(t, c.SetDeadline(time.Now().Add(powerCutTime+testkit.Timeout)))
+
+	fmt.Fprintln(c, `[1,{"v":1,"name":"ann"}]`)
+	if line, err := bufio.NewReader(c).ReadString('\n'); !strings.HasPrefix(line, "[2,") {
+		t.Fatalf("want a WELCOME: %q, %v", line, err)
+	}
+	return c
 }
 
 func TestDemoSplitsAndHeals(t *testing.T) {
@@ -140,7 +209,7 @@ func TestDemoWithoutInputShowsOneShow(t *testing.T) {
 
 func TestOrdersOfTheDemo(t *testing.T) {
 	for line, want := range map[string]string{
-		"kill 2": "{kill 2 []}", " KILL  demo-3 ": "{kill 3 []}", "drain 1": "{drain 1 []}",
+		"kill 2": "{kill 2 []}", " KILL  demo-3 ": "{kill 3 []}", "drain 1": "{drain 1 []}", "unplug 2": "{unplug 2 []}",
 		"split 1|23": "{split 0 [[1] [2 3]]}", "split 1 | 2,3": "{split 0 [[1] [2 3]]}", "split 2|3": "{split 0 [[2] [3 1]]}",
 		"split 1|2|3": "{split 0 [[1] [2] [3]]}",
 		"heal":        "{heal 0 []}", "add": "{add 0 []}", "status": "{status 0 []}", "help": "{help 0 []}", "": "{ 0 []}", "quit": "{quit 0 []}",
