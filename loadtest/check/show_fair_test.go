@@ -106,7 +106,7 @@ func TestJudgeFairness(t *testing.T) {
 		{"just before the very end", out(fate{turn: pressed(0, 9600*ms)}), []Kind{WrongedLife}, ""},
 		{"late, accepted, not counted", out(fate{turn: pressed(0, 10500*ms), isAccepted: true}), nil, ""},
 		{"late and counted", out(counted(pressed(0, 10500*ms))), []Kind{Unearned}, ""},
-		{"the generator pressed late", out(fate{turn: Turn{Choices: []int64{0}, Planned: 7 * s, Took: 11 * s, Offered: 10 * s}}), nil, checkLives},
+		{"the bot pressed late", out(fate{turn: Turn{Choices: []int64{0}, Planned: 7 * s, Took: 11 * s, Offered: 10 * s}}), nil, checkLives},
 		{"the generator's lag explains it", out(fate{turn: lagged(pressed(0, 7*s), 3*s), isAccepted: true}), nil, checkLives},
 		{"its lag does not explain it", out(fate{turn: lagged(pressed(0, 2*s), 3*s)}), []Kind{WrongedLife}, ""},
 		{"excused from a missing answer", out(fate{isExcused: true}), nil, ""},
