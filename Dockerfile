@@ -1,30 +1,25 @@
-# Two ways to the same image:
-#   make image                               the binary built on this host; pulls nothing
-#   docker build --target release --build-arg VERSION=… .   built inside, from the golang image
-# Both end in scratch: one static binary, no shell, no user but 65532. /data is for a volume with the node's state; any user may write
-# there.
+# The image of the server: one static binary and the public CA roots. It has no shell, and runs as the user 65532.
+ARG GO_IMAGE=golang:1.26
 
-FROM scratch AS host
-COPY bin/image/ /
-USER 65532:65532
-# players, mesh, gossip (tcp and udp), admin
-EXPOSE 7300 7301 7302 7302/udp 7303
-HEALTHCHECK --interval=5s --timeout=3s --start-period=15s --retries=3 CMD ["/gamed", "health"]
-STOPSIGNAL SIGTERM
-ENTRYPOINT ["/gamed"]
-
-FROM golang:1.26 AS build
+FROM ${GO_IMAGE} AS build
+ENV CGO_ENABLED=0
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
+ARG PACKAGE=./cmd/gamed
+ARG PGO=loadtest/bench/cpu.pgo
 ARG VERSION=unknown
-RUN CGO_ENABLED=0 go build -trimpath -pgo loadtest/bench/cpu.pgo -buildvcs=false -ldflags "-s -w -X main.version=${VERSION}" -o /image/gamed ./cmd/gamed && install -d -m 1777 /image/data
+RUN go build -trimpath -buildvcs=false -pgo "$PGO" -ldflags "-s -w -X main.version=$VERSION" -o /gamed "$PACKAGE"
+# A new volume gets the owner and the mode of the directory on which it is mounted. Any user may write /data.
+RUN mkdir -p /volumes/secrets/node /volumes/secrets/monitoring && mkdir -m 1777 /volumes/data
 
-FROM scratch AS release
-COPY --from=build /image/ /
+FROM scratch
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build --chown=65532:65532 /volumes/ /
+COPY --from=build /gamed /gamed
 USER 65532:65532
+# players, mesh, gossip (TCP and UDP), admin
 EXPOSE 7300 7301 7302 7302/udp 7303
 HEALTHCHECK --interval=5s --timeout=3s --start-period=15s --retries=3 CMD ["/gamed", "health"]
-STOPSIGNAL SIGTERM
 ENTRYPOINT ["/gamed"]

@@ -1,7 +1,6 @@
 # gamed: build, test, run. `make help` lists the targets.
 
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
-IMAGE    ?= gamed:dev
 FUZZTIME ?= 2000x
 MINUTES  ?= 10
 CASES    ?= quorum_(files|postgres)
@@ -10,16 +9,10 @@ RUNS     ?= 3
 TARGETS  ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 LINT     := v2.15.0
 GOBIN    := $(shell go env GOPATH)/bin
-# SECURE=1 turns on tokens, TLS, certificates and keys. They are created in deploy/secrets.
-COMPOSE  := docker-compose -f deploy/docker-compose$(if $(SECURE),.secure).yml
-
-export GAMED_IMAGE := $(IMAGE)
-# The containers run as the user who runs make, so that they can read deploy/secrets. They never run as root.
-export GAMED_USER ?= $(shell [ "$$(id -u)" = 0 ] && echo 65532:65532 || echo "$$(id -u):$$(id -g)")
 
 .DEFAULT_GOAL := help
-.PHONY: help build test test-ci test-full race soak loadtest big-show lint fuzz bench bench-check image secrets kubernetes-test drills
-.PHONY: up upgrade down check format clean
+.PHONY: help build test test-ci test-full race soak loadtest big-show lint fuzz bench bench-check kubernetes-test drills
+.PHONY: check format clean
 
 # Targets without ## are for maintainers. CONTRIBUTING.md lists them.
 help:
@@ -147,29 +140,12 @@ pgo: build
 	$(MAKE) -s -C loadtest/bench
 	loadtest/bench/pgo.py --gamed bin/gamed --out loadtest/bench/cpu.pgo
 
-image: build ## the container image, from the binary built here
-	install -d bin/image && install -d -m 1777 bin/image/data && cp bin/gamed bin/image/
-	docker build --quiet --target host --tag $(IMAGE) .
-
 # The manifests, decoded strictly and tried with this binary; a module of its own.
 kubernetes-test: build
 	cd deploy/kubernetes && GAMED=$(CURDIR)/bin/gamed go test -count=1 ./...
 
-drills: build ## crash, split, drain and upgrade the cluster of make up, under load; five minutes
+drills: build ## crash, split, drain and upgrade the cluster of compose.yaml, under load; five minutes
 	deploy/drills/drill.sh all
-
-secrets: build ## keys and certificates for SECURE=1 in deploy/secrets; existing files are kept
-	sh deploy/secrets.sh $(GAMED_SECRETS)
-
-up: image $(if $(SECURE),secrets) ## three nodes in containers: players on :7301, console on :7401; SECURE=1 secures them
-	@if [ "$$($(COMPOSE) ps --services --filter status=running | grep -c ^gamed-)" = 3 ]; then $(MAKE) -o image upgrade; else $(COMPOSE) up --detach; fi
-
-upgrade: image ## replace these nodes one after the other; players stay
-	$(if $(SECURE),COMPOSE_FILE=docker-compose.secure.yml GAMED_ADMIN_TOKEN_FILE=$(or $(GAMED_SECRETS),secrets)/viewer.token) deploy/upgrade.sh
-
-# docker-compose -f deploy/docker-compose.yml down --volumes also removes the state.
-down: ## stop and remove them; their state stays in volumes
-	$(COMPOSE) --profile more --profile metrics down --timeout 70
 
 check: build lint test ## what a change must pass before it is sent
 

@@ -25,6 +25,8 @@ import (
 	"gamed/internal/listener"
 	"gamed/internal/node"
 	"gamed/internal/wait"
+	"gamed/load"
+	"gamed/loadtest/command"
 	"gamed/protocol"
 )
 
@@ -34,6 +36,9 @@ type Options struct {
 
 	// Name is the program's name in its help and errors; "": gamed. A node's name is the flag --node.
 	Name string
+
+	// Scenarios are load tests of the games. With any, [MainWith] has the command load. Package load explains how to write one.
+	Scenarios []load.Scenario
 
 	// Commands are further commands of [MainWith].
 	Commands []Command
@@ -56,7 +61,10 @@ type Options struct {
 // Identity is the holder of a token.
 type Identity struct {
 	Player string // 1 to 64 of A-Z a-z 0-9 _ . -
-	Role   string // for game.Role; "": none; "*": all
+	Role   string // for game.Role; "": none; "*": all; "guest": only the events in game.Game.Guests
+
+	// IssuedAt is when the token was made. After "gamed revoke" only later tokens are good; with the zero value none is.
+	IssuedAt time.Time
 }
 
 // Command is a further command of a server, such as "mygame import FILE".
@@ -83,6 +91,10 @@ func (o Options) toCLIProgram() cli.Program {
 }
 
 func (o Options) addCommands(root *cobra.Command, e *cli.Env) {
+	if len(o.Scenarios) > 0 {
+		root.AddCommand(newLoadCommand(root.Name()+" load", o.Scenarios))
+	}
+
 	for _, c := range o.Commands {
 		if taken, _, _ := root.Find([]string{c.Name}); taken != root {
 			panic("gamed: there is a command " + c.Name + " already: choose another name")
@@ -91,13 +103,30 @@ func (o Options) addCommands(root *cobra.Command, e *cli.Env) {
 	}
 }
 
+// newLoadCommand returns the command load. It has flags, signals and exit codes of its own, which it shares with gamed-load.
+func newLoadCommand(name string, scenarios []load.Scenario) *cobra.Command {
+	program := command.Program{Name: name, IsServer: true,
+		Example: `  PROGRAM --players 2000 --fault '5s:kill n2; 10s:start n2'   # three nodes of this program; one dies and comes back
+  PROGRAM --stages '30s:0-5000, 2m:5000' --html report.html   # up to 5,000 turns a second, and a page with charts
+  PROGRAM --addr 10.0.0.1:7300 --max-p99 50ms                 # a cluster that is running; exit code 1 when it is slower
+  PROGRAM --compose PROJECT --save-checks checks.jsonl        # the containers of docker compose up
+  PROGRAM verify checks.jsonl --compose PROJECT               # later: is everything still there?`}
+	for _, s := range scenarios {
+		program.Scenarios = append(program.Scenarios, command.ScenarioOf(s))
+	}
+
+	return &cobra.Command{Use: "load", Short: "Play many players against a cluster, break its nodes, and check the outcome",
+		GroupID: "write", DisableFlagParsing: true,
+		RunE: func(_ *cobra.Command, args []string) error { return cli.ExitWith(program.Main(args)) }}
+}
+
 var errBadToken = errors.New("the token is not accepted")
 
 // checkToken hides the text of a plain error from the client, because it may describe the program's own services.
 func (o Options) checkToken(ctx context.Context, token string) (listener.Identity, protocol.Code, error) {
 	identity, err := o.CheckToken(ctx, token)
 	if err == nil {
-		return listener.Identity{Player: identity.Player, Role: identity.Role}, protocol.CodeOK, nil
+		return listener.Identity{Player: identity.Player, Role: identity.Role, IssuedAt: identity.IssuedAt.Unix()}, protocol.CodeOK, nil
 	}
 	if refusal, ok := errors.AsType[*game.Refusal](err); ok && refusal.Code != protocol.CodeOK {
 		return listener.Identity{}, refusal.Code, refusal

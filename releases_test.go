@@ -83,7 +83,12 @@ func (p *pair) letter(old string) (l admin.DeadLetter) {
 func (p *pair) findings() string {
 	verdict, err := p.Verdict(p.t.Context())
 	testkit.Must(p.t, err)
-	return fmt.Sprint(verdict.Findings)
+
+	var text strings.Builder
+	for _, f := range verdict.Findings {
+		fmt.Fprintln(&text, f.Level, f.Text, f.Todo)
+	}
+	return text.String()
 }
 
 type purse struct{ Coins int }

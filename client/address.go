@@ -161,8 +161,8 @@ func (c *Client) dialTransport(addr string) (net.Conn, error) {
 	return wsclient.Upgrade(ctx, conn, u)
 }
 
-// fetchGuestToken asks the node at addr for the token of a new guest.
-func (c *Client) fetchGuestToken(ctx context.Context, addr string) (string, error) {
+// fetchGuestToken asks the node at addr for the token of a new guest, or with an old token for a new one of the same guest.
+func (c *Client) fetchGuestToken(ctx context.Context, addr, old string) (string, error) {
 	u, err := c.parseAddress(addr)
 	if err != nil {
 		return "", err
@@ -172,6 +172,10 @@ func (c *Client) fetchGuestToken(ctx context.Context, addr string) (string, erro
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), nil)
 	if err != nil {
 		return "", err
+	}
+
+	if old != "" {
+		request.Header.Set("Authorization", "Bearer "+old)
 	}
 
 	dial := func(context.Context, string, string) (net.Conn, error) { return c.dialTCPOrTLS(ctx, u) }

@@ -265,7 +265,7 @@ func (c *Client) sendCall(call *Pending, now time.Time) {
 	l.openCalls++
 	l.openBytes += len(call.payload)
 	if l.openCalls == 1 { // let the reader expect an answer soon, not only the next heartbeat
-		_ = l.conn.SetReadDeadline(now.Add(l.readTimeout()))
+		l.setReadTimeout(now)
 	}
 }
 

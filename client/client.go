@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gamed/protocol"
@@ -16,6 +17,8 @@ const byeTimeout = time.Second
 
 // Client is the connection of one player to the cluster. It survives broken connections. The package comment lists its promises.
 type Client struct {
+	renewalTriedAt atomic.Int64 // in Unix seconds
+
 	opts      Options
 	callbacks callbackQueue
 	ctx       context.Context // ends when the client must stop at once
@@ -24,9 +27,11 @@ type Client struct {
 	done      chan struct{}  // closed when the client has ended
 	writers   sync.WaitGroup // the goroutine that writes, if there is one
 
-	// Only the run goroutine uses these two.
+	// Only the run goroutine uses these.
 	book              addressBook
 	expiredTokenError *GoawayError // set from an expired_token until Options.Tokens returns another token
+	wasInPlay         bool         // the last connection had the promise of a PULSE
+	silentAttempts    int          // attempts to connect in a row that ran into firstFrameDeadline
 
 	mu            sync.Mutex // guards the fields below; nothing blocks while holding it
 	link          *link      // the connection; nil between connections
@@ -140,6 +145,7 @@ func (c *Client) Node() string { return c.lastWelcome().Node }
 func (c *Client) Session() string { return c.lastWelcome().Session }
 
 // Token is the token of the last login. A guest's app keeps it, and passes it as Options.Token to be the same guest again.
+// A login renews a guest's token that is older than a day, so save it after each one.
 func (c *Client) Token() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -36,6 +37,7 @@ func (c *Client) run() error {
 		}
 
 		err = c.readLoop(l)
+		c.wasInPlay = l.pulse > 0
 		wasSilent = errors.Is(err, errSilent)
 		if final := c.handleDisconnect(l, err); final != nil {
 			return final
@@ -121,17 +123,26 @@ func (c *Client) dialAndLogin(addr string) (*link, error) {
 func (c *Client) login(l *link, token string) error {
 	defer closeOnCancel(c.ctx, l.conn)()
 
-	_ = l.conn.SetDeadline(time.Now().Add(c.opts.HelloTimeout))
+	welcomeBy := time.Now().Add(c.opts.HelloTimeout)
+	_ = l.conn.SetDeadline(welcomeBy)
 	if _, err := l.conn.Write(c.buildHelloFrame(token)); err != nil {
 		return fmt.Errorf("write hello: %w", err)
 	}
 
-	for {
+	for deadline := earlierDeadline(welcomeBy, c.firstFrameDeadline()); ; deadline = welcomeBy {
+		_ = l.conn.SetReadDeadline(deadline)
 		body, err := l.readFrame()
+		if errors.Is(err, os.ErrDeadlineExceeded) && l.extendDeadlineIfLate(deadline) {
+			body, err = l.readFrame()
+		}
+		if errors.Is(err, os.ErrDeadlineExceeded) && deadline.Before(welcomeBy) {
+			c.silentAttempts++
+		}
 		if err != nil {
 			return fmt.Errorf("wait for welcome: %w", err)
 		}
 
+		c.silentAttempts = 0
 		if kind, _ := protocol.FrameKind(body); kind != protocol.KindWelcome {
 			if err := c.handleFrame(l, body); err != nil {
 				return err
@@ -160,9 +171,9 @@ func (c *Client) fetchToken(addr string) (string, error) {
 
 	switch {
 	case c.opts.Guest && c.Token() == "":
-		return c.fetchGuestToken(ctx, addr)
+		return c.fetchGuestToken(ctx, addr, "")
 	case c.opts.Tokens == nil:
-		return c.Token(), nil
+		return c.renewIfOldGuestToken(ctx, addr, c.Token()), nil
 	}
 
 	var token string
@@ -175,7 +186,10 @@ func (c *Client) fetchToken(addr string) (string, error) {
 
 	select {
 	case err := <-done:
-		return token, err
+		if err != nil {
+			return "", err
+		}
+		return c.renewIfOldGuestToken(ctx, addr, token), nil
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
@@ -188,7 +202,7 @@ func (c *Client) buildHelloFrame(token string) []byte {
 	c.helloCount++
 	c.token = token
 	h := protocol.Hello{V: protocol.Version, Name: c.opts.Name, HasName: c.opts.Name != "", Token: token, HasToken: token != "",
-		Ref: c.ref, Attempt: c.helloCount}
+		Ref: c.ref, Attempt: c.helloCount, WantsPulse: true}
 	if c.stats.Connects > 0 {
 		h.Session = c.welcome.Session
 		h.Seen = c.seen.offsetsForHello(len(h.Name) + len(h.Token) + len(h.Session))

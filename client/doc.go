@@ -31,6 +31,7 @@
 //     client repeats the app's joins, and then sends the calls that were not sent yet.
 //   - The pushes of one topic come in the order of their offsets, each once. If pushes are missing, the client says so: after a resume in
 //     [Connected.Missed], otherwise through [Options.OnGap].
+//   - While a call is open, or the game says that the player is in play, the client leaves a silent node within 6 s (docs/adr/0092).
 //   - A GOAWAY of class end, or with retry_ms -1, ends the client. Then [Client.Done] is closed, and [Client.Err] says why.
 //
 // # Concurrency

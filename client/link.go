@@ -21,25 +21,6 @@ const (
 	minReadBufferBytes = 2 << 10
 )
 
-var errSilent = errors.New("server is silent, and does not answer a ping")
-
-// replyTimeout is how long the server may be silent while a call is open. Then the client sends a PING. This finds dead machines fast: a
-// machine that lost its power closes no connection, but within seconds another node serves its players.
-//
-// From that PING until the next answer, slowReplyTimeout applies instead. The PINGs and reconnects of a crowd make a slow node slower.
-const replyTimeout, slowReplyTimeout = 1500 * time.Millisecond, 2500 * time.Millisecond
-
-// readTimeout is how long the server may be silent before the client sends a PING, or gives up. The caller holds the client's mutex.
-func (l *link) readTimeout() time.Duration {
-	switch {
-	case l.openCalls == 0:
-		return l.heartbeat
-	case l.isSlow:
-		return min(slowReplyTimeout, l.heartbeat)
-	}
-	return min(replyTimeout, l.heartbeat)
-}
-
 // link is one connection. Only the client's run goroutine reads. The client's mutex guards the fields from out on.
 type link struct {
 	conn        net.Conn
@@ -47,7 +28,8 @@ type link struct {
 	connectedAt time.Time
 	heartbeat   time.Duration
 
-	in bytes.Buffer // has been read but not handled yet
+	in    bytes.Buffer  // has been read but not handled yet
+	pulse time.Duration // the longest silence that the last PULSE has promised; 0: no promise
 
 	out       []byte // bytes to be written
 	isWriting bool
@@ -55,6 +37,9 @@ type link struct {
 	openCalls, maxOpenCalls int  // calls that wait for the server's answer, and how many it allows
 	openBytes               int  // of their payloads
 	isSlow                  bool // an open call has caused a PING, and no call was answered since
+
+	readDeadline  time.Time
+	pulseDeadline time.Time // the latest readDeadline that pulse allows; zero: any
 }
 
 // queueFrame adds a frame to the bytes to be written, and starts the writer if there is none. The caller holds the mutex.
@@ -146,10 +131,13 @@ func (c *Client) readLoop(l *link) error {
 	for {
 		c.mu.Lock()
 		if !c.isClosing { // when closing, Close has set its own deadline for the last frames
-			_ = l.conn.SetReadDeadline(time.Now().Add(l.readTimeout()))
+			l.restartSilence(time.Now(), pinged)
 		}
 		c.mu.Unlock()
 		body, err := l.readFrame()
+		if errors.Is(err, os.ErrDeadlineExceeded) && c.extendSilenceIfLate(l) {
+			body, err = l.readFrame()
+		}
 		if err == nil {
 			pinged = false
 			err = c.handleFrame(l, body)
@@ -160,6 +148,13 @@ func (c *Client) readLoop(l *link) error {
 			return err
 		}
 	}
+}
+
+// extendSilenceIfLate is link.extendDeadlineIfLate for a connection that is logged in.
+func (c *Client) extendSilenceIfLate(l *link) (isExtended bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.isClosing && l.extendDeadlineIfLate(l.readDeadline)
 }
 
 // handleReadTimeout answers a silence of the server with a PING, unless the connection has to end.
@@ -210,6 +205,11 @@ func (c *Client) handleFrame(l *link, body []byte) error {
 				c.sendPing(l)
 			}
 			c.mu.Unlock()
+		}
+	case protocol.KindPulse:
+		var withinMS int64
+		if withinMS, ok = protocol.ParsePulse(body); ok {
+			l.pulse = time.Duration(min(max(withinMS, 0), 1<<32)) * time.Millisecond
 		}
 	case protocol.KindGoaway:
 		var f protocol.Goaway

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,25 +42,19 @@ func TestComposeCluster(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 	s := startStack(t)
-	for _, step := range []struct {
-		name string
-		test func(*testing.T)
-	}{
+	s.runSteps([]step{
 		{"one cluster", s.testOneCluster},
 		{"nothing but gamed in the container", s.testLocked},
 		{"alerts and dashboards name metrics that exist", s.testMetrics},
+		{"sockets, WebSockets, pages and the console behind one address", s.testOneAddress},
+		{"the console avoids a node that is not ready", s.testConsoleIsReady},
 		{"chat across nodes", s.testChat},
 		{"a show", s.testShow},
 		{"a killed node", s.testKill},
 		{"a restart of everything", s.testRestart},
+		{"the profile load", s.testLoadProfile},
 		{"a load test with faults", s.testLoadWithFaults},
-	} {
-		t.Run(step.name, func(t *testing.T) {
-			s.t = t
-			defer func() { s.t = nil }()
-			step.test(t)
-		})
-	}
+	})
 }
 
 // agree checks that each of the first n nodes sees want alive members, and that all have the same table.
@@ -112,12 +108,75 @@ func (s *stack) testLocked(t *testing.T) {
 		t.Errorf("there is a shell in the image: %s", out)
 	}
 
-	ports := s.run("docker", "port", c)
-	for line := range strings.Lines(ports) {
-		if !strings.Contains(line, "127.0.0.1:") {
-			t.Errorf("a port is published beyond loopback: %s", line)
+	if roots := s.shell("docker cp " + c + ":" + caRoots + " - | tar -xOf -"); !strings.Contains(roots, "BEGIN CERTIFICATE") {
+		t.Error("the image has no CA roots")
+	}
+
+	for _, volumes := range s.inspectNodes("{{.Config.Hostname}}{{range .Mounts}} {{.Name}}{{end}}") {
+		words := strings.Fields(volumes)
+		want := []string{s.project + "_" + words[0], s.project + "_node-secrets"}
+		if got := slices.Sorted(slices.Values(words[1:])); !slices.Equal(got, want) {
+			t.Errorf("%s has the volumes %v, want %v", words[0], got, want)
 		}
 	}
+
+	ports := s.run("docker", "ps", "--filter", "label=com.docker.compose.project="+s.project, "--format", "{{.Ports}}")
+	for _, match := range publishedPort.FindAllStringSubmatch(ports, -1) {
+		if !strings.HasPrefix(match[1], "127.0.0.1:") && match[1] != s.players {
+			t.Errorf("a port is published beyond loopback: %s", match[0])
+		}
+	}
+}
+
+var publishedPort = regexp.MustCompile(`(\S+)->\d+`)
+
+func (s *stack) testOneAddress(t *testing.T) {
+	s.awaitWell(3)
+	for _, addr := range []string{s.players, "ws://" + s.players} {
+		c, err := client.Dial(t.Context(), []string{addr}, client.Options{Guest: true})
+		testkit.Must(t, err)
+		call(t, c, "bank:", "balance", nil)
+		testkit.Must(t, c.Close())
+	}
+
+	for _, page := range []string{s.players + "/trivia/", s.console + "/"} {
+		if resp, body := get(t, nil, "http://"+page); resp.StatusCode != http.StatusOK || !strings.Contains(body, "<title>") {
+			t.Errorf("%s: %s %.200s", page, resp.Status, body)
+		}
+	}
+
+	if out := s.shell("./cluster.sh check"); !strings.Contains(out, "3 nodes, all is well") {
+		t.Errorf("cluster.sh check says: %s", out)
+	}
+}
+
+// testConsoleIsReady drains each node in turn, so it also meets the one that the proxy has chosen for this machine.
+func (s *stack) testConsoleIsReady(t *testing.T) {
+	isReady := func(addr string) bool {
+		resp, _ := get(t, nil, "http://"+addr+"/readyz")
+		return resp.StatusCode == http.StatusOK
+	}
+
+	for n, admin := range s.admin {
+		s.run(testkit.Gamed(t), "drain", s.node(n), "--admin", admin)
+		testkit.Await(t, "a ready console without "+s.node(n), func() bool { return !isReady(admin) && isReady(s.console) })
+		s.run(testkit.Gamed(t), "undrain", s.node(n), "--admin", admin)
+		s.awaitWell(3)
+	}
+}
+
+// get fetches a page, and follows no redirect.
+func get(t *testing.T, config *tls.Config, url string) (http.Response, string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
+	testkit.Must(t, err)
+	resp, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(req)
+	testkit.Must(t, err)
+	defer resp.Body.Close()
+
+	body, err := io.ReadAll(resp.Body)
+	testkit.Must(t, err)
+	return *resp, string(body)
 }
 
 var (
@@ -190,11 +249,22 @@ func (s *stack) testMetrics(t *testing.T) {
 	}
 }
 
-// player logs in at one node. The client knows the addresses of all nodes.
-func (s *stack) player(t *testing.T, name string, at int, pushes chan client.Push) *client.Client {
+// player logs in through the proxy, until that chooses the wanted node.
+func (s *stack) player(t *testing.T, name string, at int, pushes chan client.Push) (c *client.Client) {
 	t.Helper()
-	addrs := []string{s.players[at], s.players[(at+1)%3], s.players[(at+2)%3]}
-	c, err := client.Dial(t.Context(), addrs, client.Options{Name: name, OnPush: func(p client.Push) {
+	testkit.Await(t, name+" at "+s.node(at), func() bool {
+		if c != nil {
+			_ = c.Close()
+		}
+		c = logIn(t, s.players, name, pushes)
+		return c.Node() == s.node(at)
+	})
+	return c
+}
+
+func logIn(t *testing.T, addr, name string, pushes chan client.Push) *client.Client {
+	t.Helper()
+	c, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: name, OnPush: func(p client.Push) {
 		if pushes != nil {
 			pushes <- p
 		}
@@ -208,13 +278,15 @@ func (s *stack) player(t *testing.T, name string, at int, pushes chan client.Pus
 }
 
 // call calls an event and fails the test when the answer is not ok.
-func call(t *testing.T, c *client.Client, topic, event string, payload any) game.Fields {
+func call(t *testing.T, c *client.Client, topic, event string, payload any) *game.Fields {
 	t.Helper()
 	p, err := c.Call(t.Context(), topic, event, payload)
 	if err != nil {
 		t.Fatalf("%s: %v", c.Player(), err)
 	}
-	return p.Fields()
+
+	fields := p.Fields()
+	return &fields
 }
 
 // awaitPush waits for an event and drops all others.
@@ -346,7 +418,7 @@ func (s *stack) testKill(t *testing.T) {
 	}
 
 	s.await(time.Minute, "one table on the other two", func() error { return s.agree(2, 0, 2) })
-	s.run("docker-compose", "-p", s.project, "up", "--detach", s.node(1))
+	s.compose("up", "--detach", s.node(1))
 	s.await(time.Minute, "the node back in", func() error { return errors.Join(s.health(1, "healthy"), s.agree(3, 0, 1, 2)) })
 }
 
@@ -355,8 +427,8 @@ func (s *stack) testRestart(t *testing.T) {
 	ann := s.player(t, "restart-ann", 0, nil)
 	call(t, ann, "bank:", "deposit", part.NewMap().Int("amount", 7))
 	_ = ann.Close()
-	s.run("docker-compose", "-p", s.project, "down", "--timeout", "70")
-	s.run("docker-compose", "-p", s.project, "up", "--detach")
+	s.compose("down")
+	s.compose("up", "--detach")
 	s.await(time.Minute, "the cluster back", func() error {
 		return errors.Join(s.health(0, "healthy"), s.health(1, "healthy"), s.health(2, "healthy"), s.agree(3, 0, 1, 2))
 	})

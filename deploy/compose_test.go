@@ -1,72 +1,135 @@
-// Package deploy contains the files for running gamed in production, and tests them. Its main test starts the cluster of
-// docker-compose.yml in real containers.
+// Package deploy contains the files for running gamed in production, and tests them. Its main tests start the cluster of compose.yaml in
+// real containers.
 package deploy
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"gamed/internal/wait"
+	"gamed/test/testkit"
 	"gamed/test/testkit/port"
 	"gamed/test/testkit/tier"
 )
 
-// maxImage is the largest allowed size of the container image, in bytes. The binary has about 36 MB since it contains Pebble and Raft.
-const maxImage = 40 << 20
+// maxImage bounds the container image, in bytes, so that nothing gets into it by accident. The binary has about 42 MB.
+const maxImage = 48 << 20
+
+// composeCommand returns today's Compose if it is installed, and otherwise 1.29. cluster.sh makes the same choice.
+var composeCommand = sync.OnceValue(func() []string {
+	if exec.Command("docker", "compose", "version").Run() == nil {
+		return []string{"docker", "compose"}
+	}
+	return []string{"docker-compose"}
+})
 
 // needDocker skips the test in the quick tier. In the others it fails the test if Docker does not work.
 func needDocker(t *testing.T) {
 	t.Helper()
-	tier.RequireProgram(t, "docker-compose", "docker-compose")
-	if out, err := exec.CommandContext(t.Context(), "docker", "info", "--format", "{{.ServerVersion}}").CombinedOutput(); err != nil {
-		t.Fatalf("docker info: %v: %s", err, out)
-	}
+	tier.RequireProgram(t, composeCommand()[0], "docker-compose")
+	output(t, "", nil, "docker", "info", "--format", "{{.ServerVersion}}")
 }
 
-// building lets one test at a time build the image. The second build finds everything in the caches.
-var building sync.Mutex
+// removeScript removes the containers, networks and volumes whose names contain $0.
+const removeScript = `set -e
+docker ps --all --quiet --filter "name=$0" | xargs -r docker rm --force
+docker network ls --quiet --filter "name=$0" | xargs -r docker network rm
+docker volume ls --quiet --filter "name=$0" | xargs -r docker volume rm`
 
-// linkStatically writes bin/gamed from the packages that go test has compiled, and reports whether that worked. With cgo on, make build
-// would compile most of them again without it. With CGO_ENABLED=0, as in CI, make builds the binary that is shipped.
-var linkStatically = sync.OnceValue(func() bool {
-	if on, err := exec.Command("go", "env", "CGO_ENABLED").Output(); err != nil || string(on) != "1\n" {
-		return false
+// lifeline stays open as long as this process lives.
+var lifeline *os.File
+
+// runID begins the name of everything that this process makes in Docker. A shell of its own removes all that when its standard input is
+// closed. So it also happens when the process is killed or runs into the time limit of go test, which runs no cleanup functions.
+var runID = sync.OnceValue(func() string {
+	const script = "cat >/dev/null\n(" + removeScript + `)
+docker image ls --format '{{.Repository}}:{{.Tag}}' "$0*" | xargs -r docker image rm
+docker image prune --force --filter "label=$0"`
+	id := "gamedtest" + strconv.FormatInt(time.Now().UnixNano(), 36)
+	cmd := exec.Command("sh", "-c", script, id)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // a signal to the test's process group must not reach the shell
+
+	var err error
+	if cmd.Stdin, lifeline, err = os.Pipe(); err == nil {
+		err = cmd.Start()
 	}
-	link := exec.Command("go", "build", "-ldflags=-s -w -linkmode=external -extldflags=-static", "-o", "../bin/gamed", "../cmd/gamed")
-	if link.Run() != nil { // the C library is not installed as an archive
-		return false
+	if err != nil {
+		panic(err)
 	}
-	info, err := os.Stat("../bin/gamed")
-	return err == nil && info.Size() < maxImage // the C code makes it larger than the shipped binary, which alone must meet the limit
+	return id
 })
 
-// stack is a running docker-compose project.
+var stackCount atomic.Int32
+
+// stack is a compose project.
 type stack struct {
 	t       *testing.T // the test or subtest that is running
+	dir     string     // where its commands run
 	project string
-	image   string // a tag of its own, so that the end of one test does not take the image from another
+	image   string
 	env     []string
-	players [3]string // 127.0.0.1:PORT of gamed-1 to gamed-3
-	admin   [3]string
+	players string    // HOST:PORT of the proxy
+	console string    // the same for its admin port
+	admin   [3]string // admin ports of gamed-1 to gamed-3, which only tests publish
 }
 
-// startStack builds the image from this tree's binary and starts three nodes on free ports, as make up does. At the end of the test
-// everything is removed, also after a failure.
+// newStack prepares a project on free ports. At the end of the test everything is removed, also after a failure.
+func newStack(t *testing.T, dir string, env ...string) *stack {
+	t.Helper()
+	needDocker(t)
+	s := &stack{t: t, dir: dir, project: fmt.Sprintf("%s-%dx", runID(), stackCount.Add(1))}
+	s.image = s.project + ":dev"
+	s.env = append(os.Environ(), "GAMED_IMAGE="+s.image, "COMPOSE_PROJECT_NAME="+s.project, "HAPROXY_IMAGE="+proxyImage(t))
+	s.env = append(s.env, "GAMED_BIND=127.0.0.1", "WAIT_SECONDS=120")
+	s.env = append(append(s.env, "RELEASE_FLAGS="), env...) // with those flags all packages would be compiled again
+	s.players = s.choosePort("GAMED_PORT")
+	s.console = s.choosePort("GAMED_CONSOLE_PORT")
+
+	t.Cleanup(func() {
+		if t.Failed() {
+			out, _ := s.tryCompose("logs", "--no-color", "--tail=40")
+			t.Logf("logs of the containers:\n%s", out)
+		}
+		output(t, "", nil, "sh", "-c", removeScript, s.project)
+	})
+	return s
+}
+
+// choosePort sets a variable to a free port, and returns its address.
+func (s *stack) choosePort(variable string) string {
+	free := strconv.Itoa(port.Free(s.t))
+	s.env = append(s.env, variable+"="+free)
+	return "127.0.0.1:" + free
+}
+
+// startStack runs "docker compose up" at the top of this tree, and waits for three nodes.
 func startStack(t *testing.T, env ...string) *stack {
 	t.Helper()
-	s := newStack(t, env...)
-	s.makeImage()
-	s.make("up", "--old-file=build", "--old-file=image")
+	override := filepath.Join(t.TempDir(), "admin-ports.yaml") // first, so that it is still there when the cleanup reads the logs
+	s := newStack(t, "..", env...)
+	serverImage(t) // fills Docker's cache once, so that tests do not build the same layers side by side
+
+	services := "services:\n"
+	for n := range s.admin {
+		s.admin[n] = fmt.Sprint("127.0.0.1:", port.Free(t))
+		services += fmt.Sprintf("  %s: {ports: ['%s:7303']}\n", s.node(n), s.admin[n])
+	}
+
+	testkit.Must(t, os.WriteFile(override, []byte(services), 0o600))
+	s.env = append(s.env, "GO_IMAGE="+goImage(t), "COMPOSE_FILE=compose.yaml:"+override)
+	s.compose("up", "--detach")
 
 	if size, err := strconv.Atoi(s.run("docker", "image", "inspect", "--format", "{{.Size}}", s.image)); err != nil || size > maxImage {
 		t.Errorf("the image has %d bytes, the limit is %d (%v)", size, maxImage, err)
@@ -77,91 +140,101 @@ func startStack(t *testing.T, env ...string) *stack {
 	return s
 }
 
-func newStack(t *testing.T, env ...string) *stack {
-	t.Helper()
-	needDocker(t)
-	s := &stack{t: t, project: "gamedtest" + strconv.FormatInt(time.Now().UnixNano(), 36)}
-	s.image = "gamed:" + s.project
-	s.env = append(os.Environ(), "GAMED_IMAGE="+s.image, "COMPOSE_PROJECT_NAME="+s.project)
-	s.env = append(append(s.env, "RELEASE_FLAGS="), env...) // with those flags all packages would be compiled again
-
-	for i := range 6 {
-		free := strconv.Itoa(port.Free(t))
-		addr := "127.0.0.1:" + free
-		if i < 3 {
-			s.players[i] = addr
-			s.env = append(s.env, fmt.Sprintf("GAMED_PORT_%d=%s", i+1, free))
-		} else {
-			s.admin[i-3] = addr
-			s.env = append(s.env, fmt.Sprintf("GAMED_ADMIN_PORT_%d=%s", i-2, free))
-		}
-	}
-
-	s.removeAtEnd()
-	return s
+// step is a part of a test that needs the parts before it.
+type step struct {
+	name string
+	test func(*testing.T)
 }
 
-func (s *stack) makeImage() {
-	s.t.Helper()
-	building.Lock()
-	defer building.Unlock()
-	if linkStatically() {
-		s.make("image", "--old-file=build")
-	} else {
-		s.make("image")
+func (s *stack) runSteps(steps []step) {
+	parent := s.t
+	defer func() { s.t = parent }()
+
+	for _, step := range steps {
+		hasPassed := parent.Run(step.name, func(t *testing.T) {
+			s.t = t
+			step.test(t)
+		})
+		if !hasPassed {
+			return
+		}
 	}
 }
 
-func (s *stack) make(args ...string) {
-	s.t.Helper()
-	s.run("make", append([]string{"--no-print-directory", "-C", "..", "IMAGE=" + s.image}, args...)...)
+func (s *stack) tryCompose(args ...string) (string, error) {
+	command := slices.Concat(composeCommand(), args)
+	return s.try(command[0], command[1:]...)
 }
 
-// removeAtEnd removes the containers, networks, volumes and the image when the test ends. A shell of its own does this as soon as its
-// standard input is closed. So it also happens when the test process is killed or runs into the time limit of go test, which runs no
-// cleanup functions.
-func (s *stack) removeAtEnd() {
+func (s *stack) compose(args ...string) string {
 	s.t.Helper()
-	const script = `cat >/dev/null
-docker-compose -p "$0" --profile more down --volumes --timeout 0 && { docker image rm "$GAMED_IMAGE" || :; } # missing after a failed build`
-	t, cmd := s.t, exec.Command("sh", "-c", script, s.project)
-	cmd.Env = s.env
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // a signal to the test's process group must not reach the shell
+	command := slices.Concat(composeCommand(), args)
+	return s.run(command[0], command[1:]...)
+}
 
-	said, err := os.CreateTemp("", "gamed-remove-") // a file, because a pipe would break with the test process
-	if err != nil {
-		t.Fatal(err)
-	}
+// shell runs a line as an operator would type it.
+func (s *stack) shell(line string) string {
+	s.t.Helper()
+	return s.run("bash", "-o", "pipefail", "-c", line)
+}
 
-	_ = os.Remove(said.Name()) // it can be read as long as it is open
-	cmd.Stdout = said
-	cmd.Stderr = said
-	in, err := cmd.StdinPipe()
-	if err == nil {
-		err = cmd.Start()
+// mustFail runs a line that must fail, and say so with the given words.
+func (s *stack) mustFail(line, words string) {
+	s.t.Helper()
+	if out, err := s.try("bash", "-o", "pipefail", "-c", line); err == nil || !strings.Contains(out, words) {
+		s.t.Fatalf("%s: %v, want a failure with %q:\n%s", line, err, words, out)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+}
 
-	t.Cleanup(func() {
-		if t.Failed() {
-			out, _ := s.try("docker-compose", "-p", s.project, "logs", "--no-color", "--tail=60")
-			t.Logf("logs of the nodes:\n%s", out)
+// awaitWell waits until gamed check, asked through the proxy, finds so many nodes and nothing wrong.
+func (s *stack) awaitWell(nodes int, flags ...string) {
+	s.t.Helper()
+	want := fmt.Sprint(nodes, " nodes, all is well")
+	s.await(2*time.Minute, want, func() error {
+		out, err := s.try(testkit.Gamed(s.t), append([]string{"check", "--admin", s.console}, flags...)...)
+		if err != nil || !strings.Contains(out, want) {
+			return fmt.Errorf("gamed check says: %s", out)
 		}
-		_ = in.Close() // fails only if the shell has ended, which Wait reports
-		if err := cmd.Wait(); err != nil {
-			out, _ := io.ReadAll(io.NewSectionReader(said, 0, 1<<20))
-			t.Errorf("remove the containers: %v\n%s", err, out)
-		}
-		_ = said.Close()
+		return nil
 	})
+}
+
+// inspectNodes returns one line for each node's container, in a format of docker inspect.
+func (s *stack) inspectNodes(format string) []string {
+	s.t.Helper()
+	ids := s.run("docker", "ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+s.project,
+		"--filter", "label=gamed.role=node")
+	out := s.run("docker", append([]string{"inspect", "--format", format}, strings.Fields(ids)...)...)
+	return slices.Sorted(strings.SplitSeq(out, "\n"))
+}
+
+// expectImage checks that all nodes run the image with this id.
+func (s *stack) expectImage(want string) {
+	s.t.Helper()
+	if got := slices.Compact(s.inspectNodes("{{.Image}}")); !slices.Equal(got, []string{want}) {
+		s.t.Fatalf("the nodes run %v, want %s", got, want)
+	}
+}
+
+func (s *stack) imageID(name string) string {
+	s.t.Helper()
+	return s.run("docker", "image", "inspect", "--format", "{{.Id}}", name)
+}
+
+// expectUpChangesNothing checks that the next "docker compose up" does not replace all nodes at once.
+func (s *stack) expectUpChangesNothing() {
+	s.t.Helper()
+	before := s.inspectNodes("{{.Id}} {{.State.StartedAt}}")
+	s.compose("up", "--detach")
+	if after := s.inspectNodes("{{.Id}} {{.State.StartedAt}}"); !slices.Equal(before, after) {
+		s.t.Fatalf("up has replaced nodes: before %v, after %v", before, after)
+	}
 }
 
 // node returns the name of a container. The test counts nodes from 0, the names count from 1.
 func (s *stack) node(n int) string { return fmt.Sprintf("gamed-%d", n+1) }
 
-// container returns the id of a node's container, also when the container has ended. docker-compose ps would take a second.
+// container returns the id of a node's container, also when the container has ended. docker compose ps would take a second.
 func (s *stack) container(n int) string {
 	s.t.Helper()
 	return s.run("docker", "ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+s.project,
@@ -169,10 +242,11 @@ func (s *stack) container(n int) string {
 }
 
 func (s *stack) try(name string, args ...string) (string, error) {
-	ctx, stop := context.WithTimeout(context.Background(), 5*time.Minute)
+	ctx, stop := context.WithTimeout(context.Background(), 20*time.Minute)
 	defer stop()
 
 	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir = s.dir
 	cmd.Env = s.env
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -195,7 +269,7 @@ func (s *stack) run(name string, args ...string) string {
 
 // gamed runs this tree's gamed on this machine with a node's admin port, and decodes its JSON output.
 func (s *stack) gamed(n int, into any, args ...string) error {
-	out, err := s.try("../bin/gamed", append(args, "-o", "json", "--admin", s.admin[n])...)
+	out, err := s.try(testkit.Gamed(s.t), append(args, "-o", "json", "--admin", s.admin[n])...)
 	if err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
@@ -208,7 +282,8 @@ func (s *stack) gamed(n int, into any, args ...string) error {
 func (s *stack) health(n int, want string) error {
 	state, err := s.try("docker", "inspect", "--format", "{{.State.Health.Status}}", s.container(n))
 	if err == nil && state != want {
-		err = fmt.Errorf("%s is %s", s.node(n), state)
+		probes, _ := s.try("docker", "inspect", "--format", "{{json .State.Health.Log}}", s.container(n))
+		err = fmt.Errorf("%s is %s; its last health checks: %s", s.node(n), state, probes)
 	}
 	return err
 }

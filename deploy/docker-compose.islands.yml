@@ -1,14 +1,14 @@
 # One show on a hub and two islands, on one machine. docs/islands.md explains it.
 #
-#   make image && docker-compose -f deploy/docker-compose.islands.yml up --detach
+#   docker build --tag gamed:dev . && docker compose -f deploy/docker-compose.islands.yml up --detach
 #   bin/gamed show start examples/questions.csv --name friday..4 --addr 127.0.0.1:7311
 #
 #   the host     http://127.0.0.1:7311/trivia/host.html?show=friday..4     the hub's console: http://127.0.0.1:7411
 #   players      http://127.0.0.1:7312/trivia/?show=friday..4              and 7313
-#   a fault      docker-compose -f deploy/docker-compose.islands.yml stop bridge-east
+#   a fault      docker compose -f deploy/docker-compose.islands.yml stop bridge-east
 #                That is half of the islands, so the show pauses. Start the bridge again, or give the island up on the host's page.
 #
-# Each cluster has one node here, one bridge, and no tokens. For a real show each is like docker-compose.secure.yml, with two bridges.
+# Each cluster has one node here, one bridge, and no tokens. For a real show each is a secure cluster like that of compose.yaml, with two bridges.
 #
 # Variables: GAMED_IMAGE, GAMED_TOPIC, GAMED_PORT_1..3, GAMED_ADMIN_PORT_1.
 version: "3.8"

@@ -22,16 +22,17 @@ import (
 	"gamed/test/testkit/tier"
 )
 
-// TestDrills runs the operators' own script, with fewer players and shorter faults. The upgrade includes a node of --scale.
+// TestDrills runs the operators' own script, with fewer players and shorter faults. The upgrade includes a node of the profile more.
 func TestDrills(t *testing.T) {
 	tier.Require(t, tier.Full) // .ci/run has a step for it, beside the steps that only compute
 	s := startStack(t, "PLAYERS=200", "HOLD=9")
 	s.env = append(s.env, "PROMETHEUS="+prometheus(t, "4s", s.admin[:]))
 	for _, drill := range []string{"crash", "silent", "split", "drain", "outage", "powercut"} {
-		t.Log(s.run("drills/drill.sh", drill))
+		t.Log(s.run("deploy/drills/drill.sh", drill))
 	}
-	s.run("docker-compose", "--profile", "more", "up", "--detach", "--no-recreate", "--scale", "more=1")
-	t.Log(s.run("drills/drill.sh", "upgrade"))
+	s.compose("--profile", "more", "up", "--detach", "gamed-4")
+	s.awaitWell(4)
+	t.Log(s.run("deploy/drills/drill.sh", "upgrade"))
 }
 
 // TestAlertsInARealPrometheus covers the failures that the drills leave out. Exactly the expected alerts must fire.
@@ -73,12 +74,9 @@ func TestAlertsInARealPrometheus(t *testing.T) {
 
 	expect("all is well", 16)
 	checkDashboard(t, page)
-	for i := range s.players {
-		s.players[i] = nodes[i].Addrs().Players
-	}
 
 	s.await(time.Minute, "a commit in the histogram", func() error {
-		_ = s.player(t, "ann", 0, nil).Close() // a login changes the player's state
+		_ = logIn(t, nodes[0].Addrs().Players, "ann", nil).Close() // a login changes the player's state
 		found, err := query(page, "gamed_replica_commit_seconds_sum > 0")
 		if err == nil && len(found) == 0 {
 			err = errors.New("no commit was measured")
@@ -177,6 +175,8 @@ func prometheus(t *testing.T, delay string, targets []string) string {
 
 	rules, err := os.ReadFile("prometheus/alerts.yml")
 	rules = regexp.MustCompile(`for: \w+`).ReplaceAll(rules, []byte("for: "+delay))
+	// Only its long delay tells this alert from a planned restart.
+	rules = regexp.MustCompile(`(alert: NodeNotBack\n.*\n +for:) \w+`).ReplaceAll(rules, []byte("$1 3m"))
 	settings := fmt.Sprintf(`{global: {scrape_interval: 500ms, evaluation_interval: 500ms}, rule_files: [alerts.yml],
   scrape_configs: [{job_name: gamed, static_configs: [{targets: ["%s"]}]}]}`, strings.Join(targets, `", "`))
 	if err := errors.Join(err, os.WriteFile(dir+"/alerts.yml", rules, 0o600),

@@ -17,9 +17,12 @@ import (
 func TestComposeIslands(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
-	s := newStack(t, "COMPOSE_FILE=docker-compose.islands.yml")
-	s.makeImage()
-	s.run("docker-compose", "up", "--detach")
+	s := newStack(t, ".", "COMPOSE_FILE=docker-compose.islands.yml")
+	hub := s.choosePort("GAMED_PORT_1")
+	islands := []string{s.choosePort("GAMED_PORT_2"), s.choosePort("GAMED_PORT_3")}
+	s.choosePort("GAMED_ADMIN_PORT_1")
+	s.run("docker", "tag", serverImage(t), s.image)
+	s.compose("up", "--detach")
 
 	s.await(time.Minute, "five healthy containers", func() error {
 		if got := s.run("docker", "ps", "--quiet", "--filter", "health=healthy", "--filter", "name="+s.project); len(strings.Fields(got)) != 5 {
@@ -28,7 +31,7 @@ func TestComposeIslands(t *testing.T) {
 		return nil
 	})
 
-	for _, addr := range s.players[1:] {
+	for _, addr := range islands {
 		asked := make(chan struct{}, 1)
 		c, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: "ann", OnPush: func(p client.Push) {
 			if p.Event == "question" {
@@ -55,7 +58,7 @@ func TestComposeIslands(t *testing.T) {
 
 	file := filepath.Join(t.TempDir(), "show.json")
 	testkit.Must(t, os.WriteFile(file, []byte(`[{"text":"?","choices":["a","b"],"answer":0,"seconds":5}]`), 0o600))
-	out := s.run("../bin/gamed", "show", "run", "friday..4", file, "--addr", s.players[0], "--prize=100", "--pause=0s", "--wait-players=2")
+	out := s.run(testkit.Gamed(t), "show", "run", "friday..4", file, "--addr", hub, "--prize=100", "--pause=0s", "--wait-players=2")
 	if !strings.Contains(out, "2 winners, 50 each") {
 		t.Errorf("the host saw:\n%s", out)
 	}

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +10,12 @@ import (
 	"gamed/test/testkit"
 	"gamed/test/testkit/tier"
 )
+
+func (s *stack) testLoadProfile(t *testing.T) {
+	if out := s.compose("run", "--rm", "-T", "load", "--players=20", "--stages=1s:20"); !strings.Contains(out, "exact") {
+		t.Errorf("the load test says:\n%s", out)
+	}
+}
 
 // testLoadWithFaults lets the load tool find the containers, kill one and pause one, while players deposit.
 func (s *stack) testLoadWithFaults(t *testing.T) {

@@ -1,9 +1,11 @@
 package deploy
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,33 +14,50 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/goccy/go-yaml"
+
 	"gamed/client"
 	"gamed/internal/part"
+	"gamed/internal/wait"
 	"gamed/protocol"
+	"gamed/test/testkit"
 	"gamed/test/testkit/tier"
 )
 
 // secureStack is a cluster with all security features.
 type secureStack struct {
 	*stack
-	dir string // directory of the keys
+	secrets string // directory with a copy of the keys
 }
 
-// TestComposeSecure checks that make up SECURE=1 starts a cluster with all security features, on a machine that has only this tree.
+// bridgeAddress returns an address of this machine that is not loopback, and that containers can reach.
+func bridgeAddress(t *testing.T) string {
+	t.Helper()
+	needDocker(t)
+	bridge, err := net.InterfaceByName("docker0")
+	testkit.Must(t, err)
+	addrs, err := bridge.Addrs()
+	if err != nil || len(addrs) == 0 {
+		t.Fatalf("docker0 has no address: %v", err)
+	}
+	return addrs[0].(*net.IPNet).IP.String()
+}
+
+// TestComposeSecure checks that an address beyond loopback is all that "docker compose up" needs for a cluster with all security features.
+// Then it runs the commands of the second day on that cluster.
 func TestComposeSecure(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
-	dir := t.TempDir()
-	env := []string{"SECURE=1", "GAMED_SECRETS=" + dir, "COMPOSE_FILE=docker-compose.secure.yml"}
+	bind := bridgeAddress(t)
+	s := &secureStack{startStack(t, "GAMED_BIND="+bind, "GAMED_HOSTS=play.example.com"), t.TempDir()}
+	s.players = strings.Replace(s.players, "127.0.0.1", bind, 1)
+	s.shell("./cluster.sh export-secrets | tar -xf - -C " + s.secrets)
 
-	s := &secureStack{startStack(t, env...), dir}
-	for _, step := range []struct {
-		name string
-		test func(*testing.T)
-	}{
+	s.runSteps([]step{
 		{"nothing but gamed in the container", s.testLocked},
 		{"limits of memory and processes", s.testBounds},
 		{"one cluster, seen with a token", s.testMembers},
@@ -46,13 +65,31 @@ func TestComposeSecure(t *testing.T) {
 		{"a changed gossip key", s.testRotation},
 		{"Prometheus with the viewer's token", s.testPrometheus},
 		{"secrets are not shown", s.testSilence},
-	} {
-		t.Run(step.name, func(t *testing.T) {
-			s.t = t
-			defer func() { s.t = nil }()
-			step.test(t)
-		})
-	}
+		{"new certificates", s.testRenewal},
+		{"an upgrade and a rollback", s.testUpgrade},
+		{"a guest's account after the loss of all volumes", s.testRestore},
+	})
+}
+
+// trust returns the settings of a client that trusts the CA in a file.
+func trust(t *testing.T, caFile string) *tls.Config {
+	t.Helper()
+	ca, err := os.ReadFile(caFile)
+	testkit.Must(t, err)
+
+	pool := x509.NewCertPool()
+	pool.AppendCertsFromPEM(ca)
+	return &tls.Config{RootCAs: pool, ServerName: "play.example.com"}
+}
+
+// dial logs in with TLS.
+func (s *secureStack) dial(t *testing.T, opt client.Options) *client.Client {
+	t.Helper()
+	opt.TLS = trust(t, s.file("ca.pem"))
+	c, err := client.Dial(t.Context(), []string{s.players}, opt)
+	testkit.Must(t, err)
+	t.Cleanup(func() { c.Close() })
+	return c
 }
 
 func (s *secureStack) testBounds(t *testing.T) {
@@ -67,9 +104,9 @@ func (s *secureStack) testBounds(t *testing.T) {
 }
 
 // host runs this tree's gamed on this machine, outside the containers.
-func (s *secureStack) host(args ...string) (string, error) { return s.try("../bin/gamed", args...) }
+func (s *secureStack) host(args ...string) (string, error) { return s.try(testkit.Gamed(s.t), args...) }
 
-func (s *secureStack) file(name string) string { return filepath.Join(s.dir, name) }
+func (s *secureStack) file(name string) string { return filepath.Join(s.secrets, name) }
 
 // members returns how many alive members a node reports. It uses a viewer's token.
 func (s *secureStack) members(n int) (int, error) {
@@ -114,30 +151,9 @@ func (s *secureStack) testMembers(t *testing.T) {
 	}
 }
 
-func (s *secureStack) token(t *testing.T, player string) string {
-	t.Helper()
-	out, err := s.host("token", "--auth-key-file", s.file("sign.json"), "--cluster", "compose", player)
-	if err != nil {
-		t.Fatal(out, err)
-	}
-	return out
-}
-
 func (s *secureStack) testPlayers(t *testing.T) {
-	ca, err := os.ReadFile(s.file("ca.pem"))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM(ca)
-	token := s.token(t, "ann")
-	c, err := client.Dial(t.Context(), s.players[:], client.Options{Token: token, TLS: &tls.Config{RootCAs: pool}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-
+	token := s.shell("./cluster.sh token --role banker ann")
+	c := s.dial(t, client.Options{Token: token})
 	if c.Player() != "ann" {
 		t.Errorf("the player is %s", c.Player())
 	}
@@ -148,26 +164,39 @@ func (s *secureStack) testPlayers(t *testing.T) {
 		}
 	}
 
-	if _, err := client.Dial(t.Context(), s.players[:1], client.Options{Name: "ann", TLS: &tls.Config{RootCAs: pool},
-		DialTimeout: 5 * time.Second}); err == nil || !strings.Contains(err.Error(), string(protocol.CodeBadToken)) {
+	for _, refused := range []struct {
+		who          *client.Client
+		topic, event string
+		want         protocol.Code
+	}{
+		{c, "chat:lobby", "join", protocol.CodeNotFound},
+		{s.dial(t, client.Options{Guest: true}), "bank:", "deposit", protocol.CodeForbidden},
+	} {
+		_, err := refused.who.Call(t.Context(), refused.topic, refused.event, part.NewMap().Int("amount", 5))
+		if err == nil || !strings.Contains(err.Error(), string(refused.want)) {
+			t.Errorf("%s %s: %v, want %s", refused.topic, refused.event, err, refused.want)
+		}
+	}
+
+	nameOnly := client.Options{Name: "ann", TLS: trust(t, s.file("ca.pem")), DialTimeout: 5 * time.Second}
+	if _, err := client.Dial(t.Context(), []string{s.players}, nameOnly); err == nil ||
+		!strings.Contains(err.Error(), string(protocol.CodeBadToken)) {
 		t.Errorf("with a name only: %v", err)
 	}
 
-	plain, err := net.Dial("tcp", s.players[0]) // not from the container's own loopback, so TLS is required
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer plain.Close()
-
-	_ = plain.SetDeadline(time.Now().Add(10 * time.Second))
-	if _, err := fmt.Fprintf(plain, "hello %s\n", token); err != nil {
-		t.Fatal(err)
+	for _, addr := range []string{s.players, "ws://" + s.players} {
+		if plain, err := client.Dial(t.Context(), []string{addr}, client.Options{Token: token, DialTimeout: time.Second}); err == nil {
+			t.Errorf("%s lets a player in without TLS", addr)
+			_ = plain.Close()
+		}
 	}
 
-	b := make([]byte, 1000)
-	n, _ := plain.Read(b)
-	if !strings.Contains(string(b[:n]), string(protocol.CodeForbidden)) {
-		t.Errorf("without TLS: %q", b[:n])
+	page := "://" + s.players + "/trivia/"
+	if resp, _ := get(t, nil, "http"+page); resp.Header.Get("Location") != "https"+page {
+		t.Errorf("a page without TLS: %s, to %q", resp.Status, resp.Header.Get("Location"))
+	}
+	if resp, _ := get(t, nameOnly.TLS, "https"+page); resp.StatusCode != http.StatusOK {
+		t.Errorf("a page with TLS: %s", resp.Status)
 	}
 }
 
@@ -176,11 +205,8 @@ func (s *secureStack) testRotation(t *testing.T) {
 	const read = `gamed_node_secret_reads_total{result="good",what="gossip_keys"}`
 	hangUp := []string{"kill", "--signal", "HUP", s.container(0), s.container(1), s.container(2)}
 	for _, step := range []string{"--add", "--use", "--drop"} {
-		if out, err := s.host("certs", "gossip-key", s.file("gossip.key"), step); err != nil {
-			t.Fatal(out, err)
-		}
-
-		s.run("sh", "secrets.sh", s.dir)
+		s.shell("./cluster.sh certs gossip-key /secrets/gossip.key " + step)
+		s.compose("run", "--rm", "-T", "init")
 		var before [3]float64
 		for n := range 3 {
 			before[n], _ = s.metric(t, n, read) // ignore the error: the sample exists only after the first reload
@@ -247,28 +273,24 @@ func (s *secureStack) metric(t *testing.T, n int, name string) (float64, error) 
 // testPrometheus checks that the files given to Prometheus allow it to read the metrics of all nodes, including those about keys, and
 // nothing else.
 func (s *secureStack) testPrometheus(t *testing.T) {
-	const config, tokens = "prometheus.secure.yml", "/run/gamed/"
-	service := s.run("docker-compose", "--profile", "metrics", "-p", s.project, "config")
-	for _, want := range []string{"--config.file=/etc/prometheus/" + config,
-		s.file("prometheus") + ":" + strings.TrimSuffix(tokens, "/") + ":ro", "/prometheus:/etc/prometheus:ro"} {
-		if !strings.Contains(service, want) {
-			t.Errorf("the service has no %s:\n%s", want, service)
-		}
+	var project struct {
+		Services map[string]struct{ Volumes []any }
+	}
+	testkit.Must(t, yaml.Unmarshal([]byte(s.compose("--profile", "monitoring", "config")), &project))
+	mounts := fmt.Sprint(project.Services["prometheus"].Volumes)
+	hasOwnVolumes := strings.Contains(mounts, "monitoring-secrets") && strings.Contains(mounts, "/secrets/monitoring")
+	if !hasOwnVolumes || strings.Count(mounts, "/secrets") != 1 {
+		t.Errorf("Prometheus has the volumes %s", mounts)
 	}
 
-	text, err := os.ReadFile(filepath.Join("prometheus", config))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	_, name, ok := strings.Cut(string(text), "credentials_file: "+tokens)
-	if name, _, _ = strings.Cut(name, "\n"); !ok || name == "" {
-		t.Fatalf("%s names no token in %s", config, tokens)
-	}
-	file := filepath.Join(s.file("prometheus"), name)
+	text, err := os.ReadFile("prometheus/prometheus.yml")
+	testkit.Must(t, err)
+	_, name, _ := strings.Cut(string(text), "credentials_file: /secrets/")
+	name, _, _ = strings.Cut(name, "\n")
+	file := s.file(name)
 
 	// Prometheus runs as the user nobody
-	for path, want := range map[string]os.FileMode{file: 0o444, s.file("prometheus"): 0o755, s.dir: 0o700} {
+	for path, want := range map[string]os.FileMode{file: 0o644, s.file("monitoring"): 0o755} {
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != want {
 			t.Errorf("%s: %v, want mode %v", path, err, want)
 		}
@@ -322,7 +344,8 @@ func (s *secureStack) testPrometheus(t *testing.T) {
 
 // testSilence checks that neither the logs nor Docker's data about the containers contain a secret.
 func (s *secureStack) testSilence(t *testing.T) {
-	said := s.run("docker-compose", "-p", s.project, "logs", "--no-color")
+	s.shell("./cluster.sh export-secrets | tar -xf - -C " + s.secrets) // the gossip key has changed
+	said := s.compose("logs", "--no-color")
 	for n := range 3 {
 		said += s.run("docker", "inspect", s.container(n))
 	}
@@ -330,7 +353,7 @@ func (s *secureStack) testSilence(t *testing.T) {
 		t.Fatalf("%d bytes are no search", len(said))
 	}
 
-	for _, name := range []string{"gossip.key", "players.key", "gamed-1.key", "operator.token", "viewer.token"} {
+	for _, name := range []string{"gossip.key", "players.key", "nodes.key", "admin.token", "operator.token", "viewer.token"} {
 		text, err := os.ReadFile(s.file(name))
 		if err != nil {
 			t.Fatal(err)
@@ -341,5 +364,119 @@ func (s *secureStack) testSilence(t *testing.T) {
 				t.Errorf("%s is shown", name)
 			}
 		}
+	}
+}
+
+// servedCertificate returns the certificate that the next player gets.
+func (s *secureStack) servedCertificate(config *tls.Config) (*x509.Certificate, error) {
+	conn, err := tls.Dial("tcp", s.players, config)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return conn.ConnectionState().PeerCertificates[0], nil
+}
+
+// awaitOtherCertificate waits until no node shows the old certificate. The proxy takes the nodes in turn.
+func (s *secureStack) awaitOtherCertificate(config *tls.Config, old *x509.Certificate) {
+	s.t.Helper()
+	s.await(time.Minute, "a new certificate on all nodes", func() error {
+		for range 3 {
+			if now, err := s.servedCertificate(config); err != nil || now.Equal(old) {
+				return errors.Join(err, errors.New("a node has the old one"))
+			}
+		}
+		return nil
+	})
+}
+
+func (s *secureStack) testRenewal(t *testing.T) {
+	const meshReads = `gamed_node_secret_reads_total{result="good",what="mesh_certificate"}`
+	ann := s.dial(t, client.Options{Guest: true})
+	own := trust(t, s.file("ca.pem"))
+	old, err := s.servedCertificate(own)
+	testkit.Must(t, err)
+	readsBefore, err := s.metric(t, 0, meshReads)
+	testkit.Must(t, err)
+
+	s.shell("./cluster.sh renew")
+	s.awaitOtherCertificate(own, old)
+	if reads, err := s.metric(t, 0, meshReads); err != nil || reads <= readsBefore {
+		t.Errorf("the certificate of the mesh was not renewed: %v", err)
+	}
+
+	public := t.TempDir() // stands for a public CA
+	s.run(testkit.Gamed(t), "certs", "ca", public)
+	s.run(testkit.Gamed(t), "certs", "server", public, "players", "play.example.com")
+	s.mustFail("./cluster.sh renew "+public+"/players.pem", "its key")
+	s.shell(fmt.Sprintf("./cluster.sh renew <(cat %s/players.pem %[1]s/players.key)", public))
+	s.awaitOtherCertificate(trust(t, public+"/ca.pem"), old)
+	testkit.Must(t, os.Rename(public+"/ca.pem", s.file("ca.pem"))) // the players of the next steps trust it
+
+	call(t, ann, "bank:", "balance", nil)
+	if n := ann.Stats().Connects; n != 1 {
+		t.Errorf("a player connected %d times", n)
+	}
+}
+
+// testUpgrade replaces all nodes twice, while a player deposits. No call may fail.
+func (s *secureStack) testUpgrade(t *testing.T) {
+	old := s.imageID(s.image)
+	next := s.project + ":next"
+	s.shell(fmt.Sprintf(`printf 'FROM %s\nLABEL version=next\n' | docker build --tag %s -`, s.image, next))
+
+	ann := s.dial(t, client.Options{Token: s.shell("./cluster.sh token --role banker upgrade-ann")})
+	ctx, stop := context.WithCancel(t.Context())
+	var deposits int64
+	var playing sync.WaitGroup
+	defer playing.Wait()
+	defer stop()
+
+	playing.Go(func() {
+		for range wait.Ticks(ctx, 50*time.Millisecond) {
+			if _, err := ann.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 1)); err != nil {
+				t.Errorf("a deposit: %v", err)
+				return
+			}
+			deposits++
+		}
+	})
+
+	s.shell("./cluster.sh upgrade " + next)
+	s.expectImage(s.imageID(next))
+	s.expectUpChangesNothing()
+	s.shell("./cluster.sh rollback")
+	s.expectImage(old)
+
+	stop()
+	playing.Wait()
+	if balance := call(t, ann, "bank:", "balance", nil).Int("balance"); balance != deposits || deposits == 0 {
+		t.Errorf("the balance is %d after %d deposits", balance, deposits)
+	}
+}
+
+// testRestore checks that a guest still finds the account. That needs the backup, and the key that has signed the guest's token.
+func (s *secureStack) testRestore(t *testing.T) {
+	guest := s.dial(t, client.Options{Guest: true})
+	banker := s.dial(t, client.Options{Token: s.shell("./cluster.sh token --role banker restore-banker")})
+	call(t, banker, "bank:", "deposit", part.NewMap().Int("amount", 7))
+	call(t, banker, "bank:", "transfer", part.NewMap().Text("to", guest.Player()).Int("amount", 7))
+	testkit.Await(t, "the guest's coins", func() bool { return call(t, guest, "bank:", "balance", nil).Int("balance") == 7 })
+	testkit.Must(t, banker.Close())
+	testkit.Must(t, guest.Close())
+	if token := s.shell("./cluster.sh secret backup.token"); len(token) < 16 {
+		t.Errorf("the token for backups is %q", token)
+	}
+
+	saved := t.TempDir()
+	s.run(testkit.Gamed(t), "backup", saved+"/monday.gamed", "--admin", s.console, "--admin-token-file", s.file("backup.token"))
+	s.shell("./cluster.sh export-secrets >" + saved + "/secrets.tar")
+	s.compose("down", "--volumes", "--timeout=0")
+	s.shell("./cluster.sh import-secrets <" + saved + "/secrets.tar")
+	s.shell("./cluster.sh restore " + saved + "/monday.gamed")
+
+	back := s.dial(t, client.Options{Token: guest.Token()})
+	if balance := call(t, back, "bank:", "balance", nil).Int("balance"); balance != 7 {
+		t.Errorf("the guest has %d, want 7", balance)
 	}
 }

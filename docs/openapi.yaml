@@ -85,6 +85,31 @@ paths:
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
+  /api/v1/players/{id}/revoke:
+    post:
+      operationId: Revoke
+      summary: "End all tokens that a player has now, and their sockets on all nodes."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/players/{id}/unrevoke:
+    post:
+      operationId: Unrevoke
+      summary: "Take a revocation back."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/revocations:
+    get:
+      operationId: Revocations
+      summary: "The players whose tokens are revoked."
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Revocation"}}}}}
+        default: {$ref: "#/components/responses/Failure"}
   /api/v1/players/{id}/erase:
     post:
       operationId: Erase
@@ -131,7 +156,7 @@ paths:
   /api/v1/backup:
     get:
       operationId: Backup
-      summary: "A backup of the cluster. If it fails midway, its last line has the reason. Needs the role admin."
+      summary: "A backup of the cluster. If it fails midway, its last line has the reason. Needs the role backup or admin."
       responses:
         "200": {description: OK, content: {application/jsonl: {}}}
         default: {$ref: "#/components/responses/Failure"}
@@ -153,10 +178,37 @@ paths:
       responses:
         "202": {description: Begun, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
+  /api/v1/nodes/{id}/undrain:
+    post:
+      operationId: Undrain
+      summary: "Let a drained node take partitions and players again. 409 if it stops, or is decommissioned."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
+      responses:
+        "202": {description: Begun, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/nodes/{id}/decommission:
+    post:
+      operationId: Decommission
+      summary: "Start to remove a node for good, whether it runs or not. Nothing is lost. 409 for the last member."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
+      responses:
+        "202": {description: Begun, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/nodes/{id}/loss:
+    get:
+      operationId: Loss
+      summary: "What is lost if this node is forgotten now."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Loss"}}}}
+        default: {$ref: "#/components/responses/Failure"}
   /api/v1/nodes/{id}/forget:
     post:
       operationId: Forget
-      summary: "Give up a missing node. State that only it had is lost."
+      summary: "Give up a missing node. State that only it had is lost, so ask for its loss first."
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The node's name."}
       responses:
@@ -301,6 +353,11 @@ components:
       properties:
         status: {type: string, description: "ok, or the code with which it was refused"}
         reason: {type: string, description: "of a refusal, for people"}
+    Revocation:
+      type: object
+      properties:
+        player: {type: string}
+        time: {type: string, format: date-time}
     RoomState:
       type: object
       properties:
@@ -336,6 +393,16 @@ components:
         version: {type: string}
         detours: {type: array, items: {type: string}, description: "its links that take a detour, each as \"PEER via NODE\""}
         error: {type: string, description: "the node did not answer, so its numbers are not known"}
+        holds: {type: integer, description: "number of partitions of which it is the owner or a copy"}
+        absence: {type: string, enum: [drained, stopping, leaving, decommissioned],
+          description: "why the table keeps partitions away from it; it stays when the process has ended"}
+        empty: {type: boolean, description: "it drains, has handed everything over, and has no connections"}
+        ailing: {type: boolean, description: "it gets no partitions, because its store or its links make no progress"}
+        left_out: {type: boolean, description: "the table lists it as silent; its process may still answer, for example when its disk hangs"}
+        asked: {type: boolean, description: "it is the node that gives this answer"}
+        memory: {type: integer, description: "bytes that the process needs"}
+        memory_capacity: {type: integer, description: "its limit in bytes, or else the machine's memory"}
+        settings: {type: object, additionalProperties: {type: string}, description: "what all nodes should have alike"}
         findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "problems that only this node can see"}
         rooms: {type: array, items: {$ref: "#/components/schemas/Room"}, description: "at most five: those whose count waits, then the largest"}
     Table:
@@ -377,6 +444,14 @@ components:
       properties:
         action: {type: string}
         target: {type: string, description: "the node, player or topic"}
+    Loss:
+      type: object
+      properties:
+        node: {type: string}
+        empty: {type: integer, description: "partitions that would begin empty"}
+        older: {type: integer, description: "partitions that would go back to an older state"}
+        waiting: {type: integer, description: "partitions whose other holders are all missing too"}
+        text: {type: string, description: "for people"}
     Recovery:
       type: object
       properties:
@@ -399,7 +474,11 @@ components:
       properties:
         seq: {type: integer, description: "starts at 1 and has no gaps while the process runs"}
         time: {type: string, format: date-time}
-        kind: {type: string, description: "for example member_joined or table_installed"}
+        kind:
+          type: string
+          description: |
+            For example member_joined or table_installed. ailing: a node loses its partitions because it makes no progress, or gets them
+            back; only the leader has this event. repaired: this node has taken entities from the files of others.
         node: {type: string, description: "the node that the event is about"}
         text: {type: string}
     Stats:
@@ -431,6 +510,7 @@ components:
         nodes: {type: integer, description: "number of nodes that can be reached"}
         survives: {type: string, description: "which node leads, and what the cluster survives from here on"}
         findings: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "the worst first"}
+        notes: {type: array, items: {$ref: "#/components/schemas/Finding"}, description: "worth knowing; they do not change the level"}
         rooms: {type: array, items: {$ref: "#/components/schemas/Room"}, description: "at most five: those whose count waits, then the largest"}
     Room:
       type: object
@@ -467,7 +547,8 @@ components:
     Finding:
       type: object
       properties:
-        level: {type: string, enum: [well, warning, critical]}
+        level: {type: string, enum: [note, warning, critical]}
+        kind: {type: string, enum: [certificates, disk, memory, settings], description: "what gamed check --ignore takes; most have none"}
         text: {type: string}
         todo: {type: string}
     Partition:

@@ -56,7 +56,8 @@ func (c *RoomContext) Islands() []Island {
 	return nil
 }
 
-// CountIsland gives an island up, or counts it again. It returns false if there is none of that name.
+// CountIsland gives an island up, or takes that back for the tallies that begin later. It returns false if there is none of that name. An
+// island that has only failed to answer in time is counted again by itself, when it is back.
 func (c *RoomContext) CountIsland(name string, isCounted bool) bool {
 	audience, ok := c.raw.Roster.(*branch.Audience)
 	ok = ok && audience.SetIslandCounted(name, isCounted)
@@ -79,4 +80,18 @@ func (c *RoomContext) Lag() time.Duration {
 		return audience.Lag()
 	}
 	return 0
+}
+
+// Prize says how much money a room with branches promises, at most, for a given state. An island believes the states that its bridge
+// brings. So it refuses one whose prize is more than the largest in the bridge's token.
+func Prize[S any](f func(S) int64) Handler[S, *RoomContext] {
+	return Handler[S, *RoomContext]{handlerID{kind: "Prize"}, func(l *handlers[S, *RoomContext]) { l.prize = f }}
+}
+
+// Prize implements branch.RoomPart.
+func (r *typedRoom[S]) Prize() int64 {
+	if r.prize == nil {
+		return 0
+	}
+	return r.prize(r.state)
 }

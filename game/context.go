@@ -72,9 +72,14 @@ func (c *Context) From() Address {
 	return Address(c.raw.Message.From)
 }
 
-// HasRole checks the caller's token. Without authentication everybody has every role.
+// HasRole checks the caller's token. Without authentication everybody has every role. If the caller has the role, the call goes to the
+// audit log.
 func (c *Context) HasRole(role string) bool {
-	return c.raw.Message != nil && c.raw.Message.HasRole(role)
+	hasRole := c.raw.Message != nil && c.raw.Message.HasRole(role)
+	if hasRole && role != part.GuestRole {
+		c.raw.Audit.IsWanted = true
+	}
+	return hasRole
 }
 
 // Topic is the part's topic, such as "button:red".
@@ -119,13 +124,15 @@ func (c *Context) ExpireAfter(d time.Duration) { c.raw.ExpireAfter(d) }
 // Caller is a call that waits for [Context.Answer]. Keep it in the state, or in the argument of a task.
 type Caller string
 
-// Defer drops the result of this handler. Answer within 10 s, or the client gets unavailable.
+// Defer drops the result of this handler. The call stays open until [Context.Answer], and is never executed again. Without an answer it
+// ends with the code aborted: after 30 s, or after up to 15 minutes while tasks, questions or messages are under way.
 func (c *Context) Defer() Caller {
 	to := c.raw.Defer()
 	return Caller(fmt.Sprintf("%d %t %s", to.Ref, to.Client, to.Session+"/"+to.Key))
 }
 
-// Answer answers a deferred call with v, or refuses it if err is not nil.
+// Answer answers a deferred call with v, or refuses it if err is not nil. The answer is final: an error that would make the
+// client try again, such as that of a failed task, becomes aborted. Only the first answer counts.
 func (c *Context) Answer(caller Caller, v any, err error) {
 	var to part.ReplyTo
 	var sessionAndKey string

@@ -26,12 +26,25 @@ type Game struct {
 	// Room creates the part that all players of a topic share. Make it with [RoomOf]. nil: the game has no rooms.
 	Room func(id string) Room
 
+	// Guests are the events that guests may send, such as {"join", "press"}. Other events are answered forbidden, so by default guests
+	// cannot play the game. "join" includes "leave", and "*" is every event. The [Rule] of an event holds too. Anybody can be a
+	// thousand guests: list nothing that gives away something of value. A server without authentication has no such limit.
+	Guests []string
+
+	// Needs are the games that this one sends messages to, such as "bank". The flag --games cannot leave them out.
+	Needs []string
+
 	// Words are the commands that the game adds to word mode, in which people play with nc and plain text.
 	Words []Word
 
 	// Page has the files of a web page that plays the game, with index.html in a directory named page. The player port serves it
 	// under /NAME/. nil: the game has no page.
 	Page fs.FS
+
+	// PagePolicy replaces the Content-Security-Policy of the page. The default allows only the page's own files, pictures from
+	// anywhere, and sockets: no inline script or style, and no library from another site. Without authentication the browser's console
+	// only reports what would be blocked. Other sites may embed only index.html.
+	PagePolicy string
 
 	// Pushes are the events that the game pushes to clients. Only the command types reads them, to generate typed clients.
 	Pushes Pushes

@@ -155,11 +155,17 @@ type handlers[S any, C AnyContext] struct {
 	onJoin, view                       *eventHandler[S, C]
 	onCreate, onClose, onLeave, onTick func(*S, C)
 	onSession, onConnection            func(*S, C, bool)
+	isInPlay                           func(S) bool
 	onOther                            func(*S, C, string, Payload) (Payload, error)
 	onMonitorDown                      func(*S, C, Down)
 	onTally                            func(*S, C, Tally)
 	tallyTimeout                       time.Duration // of OnPartialTally
 	makeBrief                          func(*S, C) notice
+	briefEvent                         string
+	onStoppage                         func(*S, C, Stoppage)
+	describeWait                       func(S) (since time.Time, what string)
+	isFollowing                        func(S) bool
+	prize                              func(S) int64
 	seating                            func(S) Seating
 	onLobbyOpen                        func(*S, C, Labels) error // nil: the game has no lobby
 

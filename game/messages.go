@@ -44,7 +44,8 @@ func Delivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c 
 	}}
 }
 
-// Ask sends a question to an [OnAsk] of another part. [OnAnswer] gets the answer, or unavailable after 5 s.
+// Ask sends a question to an [OnAsk] of another part. [OnAnswer] gets the answer, also if either part moves or its node
+// dies meanwhile. It gets unavailable if the other part cannot be reached for a minute.
 func (c *Context) Ask(to Address, event string, v any) {
 	c.requireHandler("OnAnswer", event)
 	p := part.OwnPayloadOf(v)

@@ -101,13 +101,14 @@ func (p *typedPart[S, C]) runHandlerAndSave(ctx C, f func(*S, C)) {
 // runHandlerAndReply runs the handler of an event and answers. It returns false if the event was refused.
 func (p *typedPart[S, C]) runHandlerAndReply(ctx C, payload part.Payload, h *eventHandler[S, C]) bool {
 	c := ctx.baseContext().raw
-	if role, ok := strings.CutPrefix(string(h.rule), rolePrefix); ok && !c.Message.HasRole(role) {
+	if role, ok := strings.CutPrefix(string(h.rule), rolePrefix); ok && !c.RequireRole(role, h.isReadOnly) {
 		c.Fail(protocol.CodeForbidden, "only a %s may do this", role)
 		return false
 	}
 
 	p.createOrUpgradeState(ctx)
 	answer, decodeErr, handlerErr := h.call(&p.state, ctx, Payload(payload))
+	c.Outcome().MayChange = !h.isReadOnly && decodeErr == nil
 	if err := cmp.Or(decodeErr, handlerErr); err != nil {
 		answerWithError(c, err, handlerErr != nil)
 		return false
@@ -139,13 +140,13 @@ func (p *typedPart[S, C]) handleDurableMessage(ctx C, m *part.Message) {
 	c.raw.Fail(protocol.CodeNotFound, "%s has no event %q that other parts may send", c.Topic(), m.Event)
 }
 
+var modeOfOrigin = [...]codec.Mode{part.AnyVersion: codec.Lenient, part.ThisVersion: codec.Strict, part.Backend: codec.Explicit}
+
 // Receives implements part.Reader.
-func (p *typedPart[S, C]) Receives(event string, payload part.Payload, isStrict bool) (ignored int, err error) {
+func (p *typedPart[S, C]) Receives(event string, payload part.Payload, origin part.Origin) (ignored int, err error) {
 	switch read := p.payloadCheckers[handlerID{"Receive", event}]; {
-	case read != nil && isStrict:
-		return read(Payload(payload), codec.Strict)
 	case read != nil:
-		return read(Payload(payload), codec.Lenient)
+		return read(Payload(payload), modeOfOrigin[origin])
 	case strings.HasPrefix(event, "."): // the server's own
 		return 0, nil
 	}

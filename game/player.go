@@ -48,6 +48,7 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 		p.runHandlerAndReply(ctx, m.Payload, h)
 	case p.onOther != nil:
 		p.createOrUpgradeState(ctx)
+		c.Outcome().MayChange = !p.isStateless
 		answer, err := p.onOther(&p.state, ctx, m.Event, Payload(m.Payload))
 		if err != nil {
 			answerWithError(c, err, true)
@@ -97,6 +98,12 @@ func (p *typedPlayer[S]) Notice(c *part.Context, event string, payload part.Payl
 		p.runHandlerAndSave(p.prepareContext(c), func(s *S, ctx *PlayerContext) { f(s, ctx, Payload(payload)) })
 	}
 }
+
+// CanFollow implements part.Follower.
+func (p *typedPlayer[S]) CanFollow() bool { return p.isFollowing != nil }
+
+// IsFollowing implements part.Follower.
+func (p *typedPlayer[S]) IsFollowing() bool { return p.isFollowing != nil && p.isFollowing(p.state) }
 
 var decodeBrief = mustDecoder[notice]("Brief")
 

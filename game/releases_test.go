@@ -222,7 +222,8 @@ var gifts = shop(game.Receive("gift", func(s *coins, _ player, in coins) error {
 
 func TestAMessageWaitsForAVersionThatKnowsItAndItsKeys(t *testing.T) {
 	take := game.Receive("gift", func(s *coinsAndGems, _ player, in coinsAndGems) error { *s = in; return nil })
-	v2 := shop(take, doing("give", func(_ *coinsAndGems, c player) { c.Deliver(bobsShop, "gift", coinsAndGems{1, 2}) }))
+	type prize struct{ Coins, Gems, Round int } // no version reads Round, and its zero must not excuse the loss of Gems
+	v2 := shop(take, doing("give", func(_ *coinsAndGems, c player) { c.Deliver(bobsShop, "gift", prize{Coins: 1, Gems: 2}) }))
 	w := gametest.New(t, v2)
 	w.Faults(loseAll)
 	w.Player("ann").OK("shop:", "give", nil)

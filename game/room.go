@@ -222,6 +222,35 @@ func (r *typedRoom[S]) Retell(c *part.Context, round string) {
 	}
 }
 
+// BriefEvent implements part.Briefer.
+func (r *typedRoom[S]) BriefEvent() string { return r.briefEvent }
+
+// Brief implements part.Briefer.
+func (r *typedRoom[S]) Brief(c *part.Context) part.Payload {
+	return part.Payload(r.makeBrief(&r.state, r.prepareContext(c, "")).Value)
+}
+
+// WatchesStoppages implements part.StoppageWatcher.
+func (r *typedRoom[S]) WatchesStoppages() bool { return r.onStoppage != nil }
+
+// Stoppage implements part.StoppageWatcher.
+func (r *typedRoom[S]) Stoppage(c *part.Context, stoppage part.Stoppage) {
+	if r.onStoppage == nil {
+		return
+	}
+	ctx := r.prepareContext(c, "")
+	r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onStoppage(s, ctx, Stoppage(stoppage)) })
+	ctx.syncListingToLobby()
+}
+
+// Status implements part.Watched.
+func (r *typedRoom[S]) Status() (status part.Status) {
+	if r.describeWait != nil {
+		status.WaitingSince, status.WaitsFor = r.describeWait(r.state)
+	}
+	return status
+}
+
 // Replay implements part.Replayer.
 func (r *typedRoom[S]) Replay(c *part.Context, offset uint64, event string, old part.Payload) part.Payload {
 	if f := r.replays[event]; f != nil {

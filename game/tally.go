@@ -22,6 +22,13 @@ func OnNotice[S, T any](event Event[T], f func(*S, *PlayerContext, T)) Handler[S
 	}}
 }
 
+// Follow lets the part of a player who is no longer a member go on hearing the room's notices, and so be in its tallies. A score then
+// belongs to the game, not to a session. The server asks f after [OnLeave], and after each notice. The part also needs a timer, usually
+// that of [Context.ExpireAfter]: it stays in memory while it follows.
+func Follow[S any](f func(S) bool) Handler[S, *PlayerContext] {
+	return Handler[S, *PlayerContext]{handlerID{kind: "Follow"}, func(l *handlers[S, *PlayerContext]) { l.isFollowing = f }}
+}
+
 // SaveLater lets the change of an OnNotice wait for the next one, unless the handler does anything else. A crash or move may undo it.
 func (c *PlayerContext) SaveLater() { c.raw.Outcome().IsLazy = true }
 
@@ -32,9 +39,11 @@ type notice struct {
 }
 
 // Brief makes the room's present notice, which the server sends for CatchUp and when a crash interrupts Collect. So a part may get a
-// notice twice, or after a newer one.
+// notice twice, or after a newer one. A part that has started from the store gets it before its client's next call. A branch sends it in
+// place of each notice of the same event.
 func Brief[S, T any](event Event[T], f func(S, *RoomContext) T) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Brief"}, func(l *handlers[S, *RoomContext]) {
+		l.briefEvent = string(event)
 		l.makeBrief = func(s *S, c *RoomContext) notice { return notice{string(event), event.encodeForPart(f(*s, c))} }
 	}}
 }
@@ -72,7 +81,9 @@ type Tally struct {
 	Best      []Scored  // the highest 100 of [PlayerContext.TallyScore], the highest first; equal scores by player
 	Ranking   Ranking   // of all scores
 	Uncounted Uncounted // the members that the sum lacks; see [OnPartialTally]
-	IsFinal   bool      // it comes from Collect, not from Peek
+	IsFinal   bool      // it comes from Collect or OpenRound, not from Peek
+
+	Stoppage time.Duration // for which the play clock stood still while the round was open; with branches the longest
 }
 
 func newTally(name string, sum *part.Tally, missing part.Uncounted) Tally {
@@ -80,7 +91,8 @@ func newTally(name string, sum *part.Tally, missing part.Uncounted) Tally {
 	best := convertEach(sum.Best, func(s part.Scored) Scored { return Scored(s) })
 	holes := convertEach(missing.Holes, func(h part.Hole) Hole { return Hole(h) })
 	uncounted := Uncounted{Players: missing.Players, Partitions: missing.Partitions, Islands: missing.Islands, Holes: holes}
-	return Tally{Round: round, Slots: sum.Slots, Best: best, Ranking: Ranking(sum.Ranking), Uncounted: uncounted, IsFinal: !isPeek}
+	return Tally{Round: round, Slots: sum.Slots, Best: best, Ranking: Ranking(sum.Ranking), Uncounted: uncounted, IsFinal: !isPeek,
+		Stoppage: sum.Stoppage}
 }
 
 // Scored is a player's score in a round, as [PlayerContext.TallyScore] has set it.
@@ -150,13 +162,14 @@ func (c *PlayerContext) WasLeftOut(u Uncounted) bool {
 	return c.raw.Tallies.WasLeftOut(missing) || branch.IsLeftOutOfSum(c.raw, missing)
 }
 
-// Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash.
+// Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash. It first waits for the end of a stoppage, and
+// for the calls that the nodes have received; see [RoomContext.OpenRound].
 func (c *RoomContext) Collect(round string) {
 	c.requireHandler("OnTally", "")
 	c.raw.Collect(checkRound(round))
 }
 
-// Peek is Collect that leaves the round open.
+// Peek gives the sum so far to [OnTally], and leaves the round open.
 func (c *RoomContext) Peek(round string) {
 	c.requireHandler("OnTally", "")
 	c.raw.Collect(part.PeekPrefix + checkRound(round))
@@ -167,7 +180,8 @@ func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return OnPartialTally(0, f)
 }
 
-// OnPartialTally is OnTally that waits only so long for players whose owner and copies are all down.
+// OnPartialTally is OnTally that waits only so long for players whose owner and copies are all down. So does the play clock. They are then
+// in [Tally.Uncounted], also if they are back before the round closes.
 func OnPartialTally[S any](wait time.Duration, f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnTally"}, func(l *handlers[S, *RoomContext]) {
 		l.onTally = f

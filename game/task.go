@@ -10,6 +10,7 @@ import (
 )
 
 // Task is slow work, such as an HTTP call, that runs outside the handlers. A node runs 64 at a time and queues 1,024.
+// One player or room gets at most half of each.
 type Task[In, Out any] struct {
 	// Name tells the tasks of one part apart.
 	Name string

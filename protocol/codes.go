@@ -31,6 +31,7 @@ const (
 	CodeStaleRef    Code = "stale_ref"
 	CodeConflict    Code = "conflict"
 	CodeSessionLost Code = "session_lost"
+	CodeAborted     Code = "aborted"
 )
 
 // Codes of class end: the client must not reconnect.
@@ -92,6 +93,8 @@ var codeTable = [...]struct {
 	{CodeStaleRef, ClassFix, "the ref is older than the answers that are kept: use a higher ref for new calls"},
 	{CodeConflict, ClassFix, "contradicts what is there already, for example another call that had this ref: look at the present state first"},
 	{CodeSessionLost, ClassFix, "the session that the call was sent in is gone, and nobody knows whether the call was done: " +
+		"look at the present state, then use a new ref"},
+	{CodeAborted, ClassFix, "the game began the call and did not finish it; what it did so far stays: " +
 		"look at the present state, then use a new ref"},
 
 	{CodeBadFrame, ClassEnd, "the client broke the protocol: mend the client"},

@@ -93,6 +93,13 @@ func appendHeartbeat(dst []byte, kind Kind, t []byte) []byte {
 	return finishFrame(appendPayload(dst, t), at)
 }
 
+// AppendPulse appends a PULSE frame. It promises that from now on no more than withinMS milliseconds pass between two frames; 0: no
+// promise.
+func AppendPulse(dst []byte, withinMS int64) []byte {
+	dst, at := beginFrame(dst)
+	return finishFrame(AppendInt(append(dst, 0x92, byte(KindPulse)), withinMS), at)
+}
+
 // AppendBye appends a BYE frame.
 func AppendBye(dst []byte) []byte {
 	return append(dst, 0, 0, 0, 2, 0x91, byte(KindBye))
@@ -104,7 +111,7 @@ func AppendHello(dst []byte, h Hello) []byte {
 	dst, at := beginFrame(dst)
 	dst = append(dst, 0x92, byte(KindHello))
 	n := 1
-	for _, has := range [...]bool{h.HasName, h.HasToken, h.Session != "", len(h.Seen) > 0, h.Ref > 0, h.Attempt > 0} {
+	for _, has := range [...]bool{h.HasName, h.HasToken, h.Session != "", len(h.Seen) > 0, h.Ref > 0, h.Attempt > 0, h.WantsPulse} {
 		if has {
 			n++
 		}
@@ -131,6 +138,9 @@ func AppendHello(dst []byte, h Hello) []byte {
 	}
 	if h.Attempt > 0 {
 		dst = AppendUint(AppendStr(dst, "attempt"), h.Attempt)
+	}
+	if h.WantsPulse {
+		dst = AppendBool(AppendStr(dst, "pulse"), true)
 	}
 	return finishFrame(dst, at)
 }

@@ -11,6 +11,7 @@ type Hello struct {
 	Seen              []Seen // in the order of the frame; a topic may come twice
 	Ref               uint64 // the highest ref that the client has used; 0: none, or the client does not report it
 	Attempt           uint64 // number of this attempt to connect; 0: the client does not count
+	WantsPulse        bool   // the client understands PULSE
 }
 
 // LastSession as Hello.Session resumes the player's last session, whatever its id is.

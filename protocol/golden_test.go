@@ -96,6 +96,10 @@ func goldens() []golden {
 			Addrs: []string{"10.0.0.2:7300", "10.0.0.3:7300"}}), goaway},
 		{"goaway-end", AppendGoaway(nil, Goaway{Code: CodeBadFrame, Reason: "bytes after the frame", RetryMS: -1}), goaway},
 		{"bye", AppendBye(nil), func(body []byte) ([]byte, bool) { return AppendBye(nil), isBye(body) }},
+		{"pulse", AppendPulse(nil, 4000), func(body []byte) ([]byte, bool) {
+			withinMS, ok := ParsePulse(body)
+			return AppendPulse(nil, withinMS), ok
+		}},
 	}
 }
 
@@ -187,8 +191,8 @@ func TestGolden(t *testing.T) {
 		})
 	}
 
-	if len(kinds) != int(KindBye) {
-		t.Errorf("golden frames of %d kinds, want %d", len(kinds), KindBye)
+	if len(kinds) != int(KindPulse) {
+		t.Errorf("golden frames of %d kinds, want %d", len(kinds), KindPulse)
 	}
 }
 

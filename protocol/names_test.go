@@ -54,7 +54,7 @@ func TestTopics(t *testing.T) {
 func TestCodes(t *testing.T) {
 	want := map[Class]string{
 		ClassRetry: "busy unavailable moved degraded rate_limited draining shutdown slow_consumer hello_timeout idle internal",
-		ClassFix:   "not_found forbidden invalid too_late out stale_ref conflict session_lost",
+		ClassFix:   "not_found forbidden invalid too_late out stale_ref conflict session_lost aborted",
 		ClassEnd:   "bad_frame frame_too_large bad_version bad_name bad_token expired_token hello_required replaced kicked",
 	}
 
@@ -97,7 +97,7 @@ func TestCodes(t *testing.T) {
 
 func TestKinds(t *testing.T) {
 	for k := Kind(0); k < 12; k++ {
-		if known := k >= KindHello && k <= KindBye; known == (k.String() == "unknown") {
+		if known := k >= KindHello && k <= KindPulse; known == (k.String() == "unknown") {
 			t.Errorf("kind %d is %q", k, k)
 		}
 	}

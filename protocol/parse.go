@@ -195,6 +195,15 @@ func PongTime(body []byte) (ms int64, ok bool) {
 	return c.Int()
 }
 
+// ParsePulse reads the promise of a PULSE, in milliseconds. See [AppendPulse].
+func ParsePulse(body []byte) (withinMS int64, ok bool) {
+	c, _, ok := openFrame(body, KindPulse, 2)
+	if !ok {
+		return 0, false
+	}
+	return c.Int()
+}
+
 func parseHeartbeat(body []byte, kind Kind) (t []byte, ok bool) {
 	c, n, ok := openFrame(body, kind, 1)
 	if !ok {
@@ -224,6 +233,8 @@ func ParseHello(body []byte) (f Hello, ok bool) {
 			return readInto(&c, &f.Ref)
 		case "attempt":
 			return readInto(&c, &f.Attempt)
+		case "pulse":
+			return readInto(&c, &f.WantsPulse)
 		}
 		return c.Skip()
 	})

@@ -22,6 +22,7 @@ var parsers = map[Kind]func(body []byte) (any, bool){
 	KindPong:    func(b []byte) (any, bool) { v, ok := ParsePong(b); return v, ok },
 	KindGoaway:  func(b []byte) (any, bool) { v, ok := ParseGoaway(b); return v, ok },
 	KindBye:     func(b []byte) (any, bool) { return nil, isBye(b) },
+	KindPulse:   func(b []byte) (any, bool) { return ParsePulse(b) },
 }
 
 func TestParsersTakeTheirKindOnly(t *testing.T) {

@@ -42,6 +42,12 @@ namespace Gamed {
         const long LearnedMs = 3000;       // to open a socket to an address that the server named; a firewall may drop the attempt
         const long SilenceMs = 2000;       // a server that is silent for so long while a call is open gets a PING …
         const long PatienceMs = 3000;      // … and so much time to answer it
+        const long PulsePingMs = 250;      // when the frame that PULSE has promised is overdue by so much, the server gets a PING …
+        const long PulsePongMs = 1000;     // … and at least so much time to answer it …
+        const long PulseLimitMs = 1700;    // … until the frame is overdue by so much
+        const long FirstFrameMs = 2000;    // for a player in play, from opening a socket to its first frame; doubles after a silent address
+        const long StallMs = 1000;         // a longer gap between two Polls means that the app has blocked, or was suspended …
+        const long GraceMs = 250;          // … and then the socket gets so much time to deliver what waits in it
         const long StableMs = 5000;        // a connection that lived so long was a good one: the next reconnect starts without a pause
         const long MaxPauseMs = 5000;      // the longest pause between two attempts
         const long JumpMs = 1000;          // if the machine's clock jumps by more, the device may have slept
@@ -85,7 +91,8 @@ namespace Gamed {
             public Task<string> Token;
             public Task<Transport> Opening;
             public Transport Socket;
-            public long Dialled, OpeningSince, Welcomed, Heard, Pinged;
+            public long Dialled, OpeningSince, Welcomed, Heard, Received, Pinged;
+            public long Pulse; // the longest silence that the last PULSE has promised; 0: no promise
             public long Heartbeat, Outstanding;
             public bool IsInDoubt; // the last PONG was slow
         }
@@ -94,7 +101,7 @@ namespace Gamed {
         public string Name;
         /// <summary>Returns a JWT. It is called for each connection, so a token can be renewed.</summary>
         public Func<Task<string>> Token;
-        /// <summary>Play as a guest, on a server with --guests. Return LastToken from Token to be the same guest next time.</summary>
+        /// <summary>Play as a guest, on a server with --guests. Keep LastToken after each login, and return it from Token next time.</summary>
         public bool Guest;
         /// <summary>"last" continues the player's last session, for an app that was restarted.</summary>
         public string Session;
@@ -137,7 +144,10 @@ namespace Gamed {
         Link link;
         string expiredToken;
         long attempt, lastRef, nextDial;
+        long lastPoll, graceUntil;
         int failures;
+        int silentAttempts; // attempts in a row that brought no frame in time
+        bool wasInPlay;     // the last connection had the promise of a PULSE
         double clock = WallClock, wallClock = WallClock; // the server's time and the machine's, minus Now
         bool hasClock;
 
@@ -214,8 +224,7 @@ namespace Gamed {
                 first = first ?? thrown;
             }
             ExpireCalls();
-            if (State == State.Connected) WatchSilence();
-            else if (link != null) WatchLogin();
+            WatchConnection();
             Flush();
             var last = RunCallbacks();
             (first ?? last)?.Throw();
@@ -275,11 +284,39 @@ namespace Gamed {
             if (Token == null && !Guest) throw new InvalidOperationException("set one of Name, Token and Guest");
             var fetch = Token != null ? Token() : LastToken != null ? Task.FromResult(LastToken) : Transport.FetchGuest(Url(address));
             var token = await fetch.ConfigureAwait(false); // Token began on the caller's thread, so it may use the engine
-            return string.IsNullOrEmpty(token) ? throw new InvalidOperationException("the token function returned no text") : token;
+            if (string.IsNullOrEmpty(token)) throw new InvalidOperationException("the token function returned no text");
+            return await Renewed(token, address).ConfigureAwait(false);
+        }
+
+        const long RenewAfterSeconds = 86400;
+        const int RenewTimeoutMs = 2000;
+        long renewalTriedAt; // in Unix seconds
+
+        // Renews a guest's token that is older than a day. It tries once a day, so that a dead node does not slow down every reconnect.
+        async Task<string> Renewed(string token, string address) {
+            long now = DateTimeOffset.UtcNow.ToUnixTimeSeconds();
+            try {
+                var claims = ClaimsOf(token);
+                bool isOld = claims.Text("role") == "guest" && !claims.ContainsKey("iss") && now - claims.Int("iat") > RenewAfterSeconds;
+                if (!isOld || now - renewalTriedAt < RenewAfterSeconds) return token;
+                renewalTriedAt = now;
+                var fetch = Transport.FetchGuest(Url(address), token);
+                if (await Task.WhenAny(fetch, Task.Delay(RenewTimeoutMs)).ConfigureAwait(false) != fetch) return token;
+                return ClaimsOf(fetch.Result).Text("sub") == claims.Text("sub") ? fetch.Result : token; // an older server makes another guest
+            } catch (Exception) {
+                return token; // it is no JWT, or the login tells whether it is still good
+            }
+        }
+
+        static Map ClaimsOf(string token) {
+            var parts = token.Split('.');
+            if (parts.Length != 3) return new Map();
+            string body = parts[1].Replace('-', '+').Replace('_', '/');
+            return Map.Of(new Json(Encoding.UTF8.GetString(Convert.FromBase64String(body.PadRight((body.Length + 3) / 4 * 4, '=')))).Value());
         }
 
         void SayHello() {
-            var hello = new Map { { "v", 1 }, { "attempt", attempt }, { Name != null ? "name" : "token", Name ?? LastToken } };
+            var hello = new Map { { "v", 1 }, { "attempt", attempt }, { "pulse", true }, { Name != null ? "name" : "token", Name ?? LastToken } };
             if (Session != null) {
                 int room = HelloBytes - (LastToken ?? "").Length;
                 var offsets = new Map();
@@ -305,6 +342,7 @@ namespace Gamed {
             var ended = link;
             HangUp();
             if (ended.Welcomed > 0) {
+                wasInPlay = ended.Pulse > 0;
                 if (Now - ended.Welcomed > StableMs || reason.Code == "slow_consumer") failures = 0;
                 book.StartOver(ended.Address, isSilent);
             } else if (book.Peek() != ended.Address) {
@@ -352,21 +390,34 @@ namespace Gamed {
             }
         }
 
+        // The thread that reads the socket may have been suspended with the app. An app that always polls slowly gets no grace twice in a row.
+        void WatchConnection() {
+            if (Now - lastPoll > StallMs && lastPoll >= graceUntil) graceUntil = Now + GraceMs;
+            lastPoll = Now;
+            if (lastPoll < graceUntil) return;
+            if (State == State.Connected) WatchSilence();
+            else if (link != null) WatchLogin();
+        }
+
         void WatchLogin() {
             bool isOpening = link.Opening != null && !link.Opening.IsCompleted;
             bool isBlocked = isOpening && !book.IsGiven(link.Address) && Now - link.OpeningSince > LearnedMs;
-            if (!isBlocked && Now - link.Dialled <= ConnectMs) return;
+            bool awaitsFrame = wasInPlay && link.Opening != null && link.Received == 0;
+            if (awaitsFrame && Now - link.OpeningSince > FirstFrameMs << silentAttempts) silentAttempts++;
+            else if (!isBlocked && Now - link.Dialled <= ConnectMs) return;
             if (link.Opening != null) Reconnect(new GamedException("connect", link.Address + ": no answer in time"));
             else Reconnect(new GamedException("token", "no token came in time"));
         }
 
         void WatchSilence() {
-            bool isWaiting = calls.Exists(call => call.IsSent);
+            bool isWaiting = link.Pulse <= 0 && calls.Exists(call => call.IsSent); // a promise decides alone
             bool hasClockJumped = Math.Abs(WallClock - wallClock) > JumpMs; // Now may have stood still while the device slept
             wallClock = WallClock;
+            long overdue = link.Pulse > 0 ? Now - link.Received - link.Pulse : 0;
+            long pongLimit = overdue > PulseLimitMs ? PulsePongMs : isWaiting ? PatienceMs : link.Heartbeat;
             if (link.Pinged == 0) {
-                if (hasClockJumped || Now - link.Heard > (isWaiting ? SilenceMs : link.Heartbeat)) Ping();
-            } else if (Now - link.Pinged > (isWaiting ? PatienceMs : link.Heartbeat)) {
+                if (hasClockJumped || overdue > PulsePingMs || Now - link.Heard > (isWaiting ? SilenceMs : link.Heartbeat)) Ping();
+            } else if (Now - link.Pinged > pongLimit) {
                 Reconnect(new GamedException("connect", link.Address + ": the server is silent"), isSilent: true);
             }
         }
@@ -395,10 +446,11 @@ namespace Gamed {
         // ---- frames ----
 
         void Receive(Transport.Frame frame) {
-            link.Heard = Now;
+            link.Heard = link.Received = Now;
             link.Pinged = 0;
             try {
                 frame.Failure?.Throw();
+                silentAttempts = 0;
                 var fields = (List<object>)Codec.Decode(frame.Bytes);
                 switch ((long)fields[0]) {
                     case Kind.Welcome: Welcome((Map)fields[1]); break;
@@ -406,6 +458,7 @@ namespace Gamed {
                     case Kind.Push: Push((string)fields[1], (long)fields[2], (string)fields[3], Map.Of(fields[4])); break;
                     case Kind.Ping: Send(Kind.Pong, fields.ElementAtOrDefault(1)); break;
                     case Kind.Pong: Pong((long)fields[1], fields.ElementAtOrDefault(2) as long?, frame.Arrived); break;
+                    case Kind.Pulse: link.Pulse = (long)fields[1]; break;
                     case Kind.Goaway: Goaway((Map)fields[1]); break;
                 }
             } catch (Exception error) { // the socket failed, or something else than gamed answers there
@@ -699,7 +752,7 @@ namespace Gamed {
     }
 
     static class Kind {
-        public const long Hello = 1, Welcome = 2, Call = 3, Reply = 4, Push = 5, Ping = 6, Pong = 7, Goaway = 8, Bye = 9;
+        public const long Hello = 1, Welcome = 2, Call = 3, Reply = 4, Push = 5, Ping = 6, Pong = 7, Goaway = 8, Bye = 9, Pulse = 10;
     }
 
     // Decides where to connect. Each round has the addresses that the app gave, and then one that the server named. Behind a proxy only
@@ -829,9 +882,10 @@ namespace Gamed {
         }
 
         // An answer in HTTP/1.0 has no chunks, and ends with its connection.
-        public static async Task<string> FetchGuest(Uri url) {
+        public static async Task<string> FetchGuest(Uri url, string oldToken = null) {
             using (var stream = await OpenStream(url).ConfigureAwait(false)) {
                 string head = "POST " + url.AbsolutePath.TrimEnd('/') + "/guest HTTP/1.0\r\nHost: " + url.Authority;
+                if (oldToken != null) head += "\r\nAuthorization: Bearer " + oldToken;
                 var request = Encoding.UTF8.GetBytes(head + "\r\nContent-Length: 0\r\n\r\n");
                 await stream.WriteAsync(request, 0, request.Length).ConfigureAwait(false);
                 string answer = await new StreamReader(stream).ReadToEndAsync().ConfigureAwait(false);

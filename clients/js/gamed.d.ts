@@ -7,7 +7,7 @@ export interface Options {
   /** A JWT, or a function that returns one. The client asks for a token for each connection, so it can be renewed.
    * If the function fails, the event "error" says why, and the client tries again. */
   token?: string | (() => string | Promise<string>);
-  /** Play as a guest, on a server with --guests. Keep {@link Client.token} and pass it as `token` to be the same guest again. */
+  /** Play as a guest, on a server with --guests. Keep {@link Client.token} and pass it as `token` to be the same guest again. A login may renew it. */
   guest?: boolean;
   /** Speak msgpack instead of JSON. Frames are smaller, and a payload may hold a Uint8Array. */
   msgpack?: boolean;
@@ -20,7 +20,7 @@ export interface Options {
 export interface Events {
   /** A node took the player. `resumed` false: a new session began; the client joins its topics again by itself. */
   connected: { resumed: boolean; node: string; degraded: boolean };
-  /** The connection broke. The client looks for another node. */
+  /** The connection broke, or its node fell silent: for a player in play that shows within 6 s. The client looks for another node. */
   reconnecting: GamedError;
   /** An attempt to connect failed, and the client tries again: `code` is "connect", "token" or the server's. */
   error: GamedError;

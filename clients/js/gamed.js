@@ -7,13 +7,19 @@
 // The connection may break and the node may die. The client then resumes its session on another node and sends its open calls
 // again. The server executes each of them once, because a call keeps its number (ref). docs/PROTOCOL.md has the details.
 
-const [HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE] = [1, 2, 3, 4, 5, 6, 7, 8, 9];
+const [HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE, PULSE] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
 
+const RENEW_AFTER_MS = 86400000; // the age from which a guest's token is renewed
+const RENEW_TIMEOUT_MS = 2000;
 const TIMEOUT_MS = 30000; // for a call, unless the app says otherwise
 const CONNECT_MS = 8000; // from dialling to WELCOME; the server may need 5 s of it while a node fails
 const LEARNED_MS = 3000; // to open a socket to an address that the server named; a firewall may drop the attempt
 const SILENCE_MS = 2000; // a server that is silent for so long while a call is open gets a PING …
 const PATIENCE_MS = 3000; // … and so much time to answer it
+const PULSE_PING_MS = 250; // when the frame that PULSE has promised is overdue by so much, the server gets a PING …
+const PULSE_PONG_MS = 1000; // … and at least so much time to answer it …
+const PULSE_LIMIT_MS = 1500; // … until the frame is overdue by so much
+const FIRST_FRAME_MS = 2000; // for a player in play, from opening a socket to its first frame; it doubles after each silent address
 const STABLE_MS = 5000; // a connection that lived so long was a good one: the next reconnect starts without a pause
 const MAX_PAUSE_MS = 5000; // the longest pause between two attempts
 const TICK_MS = 250; // how often deadlines are checked
@@ -55,7 +61,7 @@ export class Client {
       throw new Error("connect: give one of name, token and guest");
     }
     this.player = options.name || "";
-    this.token = ""; // of the last login; a guest's app keeps it to be the same player next time
+    this.token = ""; // of the last login; a guest's app keeps it after each login, because it may be renewed
     this.node = "";
     this.state = "connecting"; // then "connected", "reconnecting", and at the end "lost" or "closed"
     this.latency = NaN; // of the last PING, in ms
@@ -65,9 +71,12 @@ export class Client {
     this._pace = new Pace();
     this._link = null; // the connection, from dialling to its end
     this._failure = null; // why the last attempt to connect failed
+    this._renewalTriedAt = 0;
     this._expired = null; // the token that the server called expired
     this._session = options.session;
     this._attempt = this._failures = this._ref = 0;
+    this._wasInPlay = false; // the last connection had the promise of a PULSE
+    this._silentAttempts = 0; // attempts in a row that brought no frame in time
     this._calls = []; // calls without a final answer and casts that wait, in the app's order
     this._seen = new Map(); // topic → offset of the last push
     this._rooms = new Map();
@@ -148,7 +157,7 @@ export class Client {
     try {
       const dialer = isWeb(link.address) ? dialWebSocket : await nodeDialer(link.address);
       if (this._link !== link) return;
-      link.opening = now();
+      link.opening = link.begun = now();
       link.socket = dialer(link.address, this._codec, {
         open: ifCurrent(() => this._sayHello(identity)),
         frame: ifCurrent((data) => this._receive(data)),
@@ -162,15 +171,23 @@ export class Client {
   async _identity(address) {
     const { name, token, guest } = this._options;
     if (name) return { name };
-    if (guest) return { token: this.token || (await fetchGuest(address)) };
-    const text = typeof token === "function" ? await token() : token;
+    if (guest && !this.token) return { token: await fetchGuest(address) };
+    const text = typeof token === "function" ? await token() : this.token || token;
     if (!text || typeof text !== "string") throw new Error("the token function returned no text");
-    return { token: text };
+    return { token: await this._renewed(text, address) };
+  }
+
+  // Renews a guest's token that is older than a day. It tries once a day, so that a dead node does not slow down every reconnect.
+  async _renewed(token, address) {
+    if (Date.now() - this._renewalTriedAt < RENEW_AFTER_MS || !isOldGuestToken(token)) return token;
+    this._renewalTriedAt = Date.now();
+    const fresh = await fetchGuest(address, token).catch(() => ""); // the login tells whether the old one is still good
+    return claimsOf(fresh).sub === claimsOf(token).sub ? fresh : token; // an older server answers with another guest
   }
 
   _sayHello(identity) {
     this._link.opening = 0;
-    const hello = { v: 1, ...identity, attempt: this._attempt };
+    const hello = { v: 1, ...identity, attempt: this._attempt, pulse: true };
     if (this._session) {
       hello.session = this._session;
       if (this._ref) hello.ref = this._ref; // should the session be lost, calls up to this one are not executed again
@@ -190,9 +207,10 @@ export class Client {
 
   // Drops the connection and plans the next one. `wait` is the pause that the server asked for, in ms.
   _reconnect(reason, { wait = 0, isSilent = false } = {}) {
-    const { address, welcomed } = this._link;
+    const { address, welcomed, pulse } = this._link;
     this._hangUp();
     if (welcomed) {
+      this._wasInPlay = pulse > 0;
       if (now() - welcomed > STABLE_MS || reason.code === "slow_consumer") this._failures = 0;
       this._book.startOver(address, isSilent);
     } else if (this._book.peek() !== address) {
@@ -255,16 +273,20 @@ export class Client {
 
   _watchLogin(link) {
     const isBlocked = link.opening && !this._book.isGiven(link.address) && now() - link.opening > LEARNED_MS;
-    if (!isBlocked && now() - link.dialled <= CONNECT_MS) return;
+    const isSilent = this._wasInPlay && !link.received && now() - link.begun > FIRST_FRAME_MS * 2 ** this._silentAttempts;
+    if (isSilent) this._silentAttempts++;
+    if (!isBlocked && !isSilent && now() - link.dialled <= CONNECT_MS) return;
     if (link.socket) this._reconnect(new GamedError("connect", `${link.address}: no answer in time`));
     else this._reconnect(new GamedError("token", "no token came in time"));
   }
 
   _watchSilence(link) {
-    const isWaiting = this._calls.some((call) => call.isSent);
+    const isWaiting = !(link.pulse > 0) && this._calls.some((call) => call.isSent); // a promise decides alone
+    const overdue = link.pulse > 0 ? now() - link.received - link.pulse : 0;
+    const hasBrokenPromise = overdue > PULSE_LIMIT_MS && now() - link.pinged > PULSE_PONG_MS;
     if (!link.pinged) {
-      if (now() - link.heard > (isWaiting ? SILENCE_MS : link.heartbeat)) this._ping();
-    } else if (now() - link.pinged > (isWaiting ? PATIENCE_MS : link.heartbeat)) {
+      if (overdue > PULSE_PING_MS || now() - link.heard > (isWaiting ? SILENCE_MS : link.heartbeat)) this._ping();
+    } else if (hasBrokenPromise || now() - link.pinged > (isWaiting ? PATIENCE_MS : link.heartbeat)) {
       this._reconnect(new GamedError("connect", `${link.address}: the server is silent`), { isSilent: true });
     }
   }
@@ -295,8 +317,8 @@ export class Client {
 
   _receive(data) {
     const link = this._link;
-    link.heard = now();
-    link.pinged = 0;
+    link.heard = link.received = now();
+    link.pinged = this._silentAttempts = 0;
     try {
       const [kind, ...fields] = this._codec.decode(data);
       if (kind === WELCOME) this._welcome(fields[0]);
@@ -304,6 +326,7 @@ export class Client {
       else if (kind === PUSH) this._push(...fields);
       else if (kind === PING) this._send([PONG, fields[0]]);
       else if (kind === PONG && typeof fields[0] === "number") this._pong(...fields);
+      else if (kind === PULSE) link.pulse = fields[0];
       else if (kind === GOAWAY) this._goaway(fields[0]);
     } catch (error) {
       if (this._link === link) this._reconnect(new GamedError("connect", `${link.address} does not speak gamed: ${describe(error)}`));
@@ -732,9 +755,25 @@ function parse(address) {
   return url;
 }
 
-async function fetchGuest(address) {
+function claimsOf(token) {
+  try {
+    return JSON.parse(atob(token.split(".")[1].replace(/-/g, "+").replace(/_/g, "/"))) || {};
+  } catch {
+    return {}; // it is no JWT
+  }
+}
+
+function isOldGuestToken(token) {
+  const { role, iss, iat } = claimsOf(token);
+  return role === "guest" && !iss && Date.now() - iat * 1000 > RENEW_AFTER_MS;
+}
+
+// Returns the token of a new guest, or a new token for the guest who has the old one.
+async function fetchGuest(address, old) {
   const { host, pathname } = parse(address);
-  const answer = await fetch(`${isSecure(address) ? "https" : "http"}://${host}${pathname.replace(/\/$/, "")}/guest`, { method: "POST" });
+  const renewal = old && { headers: { Authorization: `Bearer ${old}` }, signal: AbortSignal.timeout(RENEW_TIMEOUT_MS) };
+  const url = `${isSecure(address) ? "https" : "http"}://${host}${pathname.replace(/\/$/, "")}/guest`;
+  const answer = await fetch(url, { method: "POST", ...renewal });
   if (!answer.ok) throw new Error(`POST /guest: ${answer.status} ${(await answer.text()).slice(0, 200)}`);
   return (await answer.json()).token;
 }

@@ -23,12 +23,16 @@ import urllib.parse
 
 __all__ = ["Client", "GamedError", "Room", "connect"]
 
-HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE = range(1, 10)
+HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE, PULSE = range(1, 11)
 
 CONNECT = 8.0  # seconds from dialling to WELCOME; the server may need 5 s of it while a node fails
 LEARNED = 3.0  # to open a socket to an address that the server named; a firewall may drop the attempt
 SILENCE = 2.0  # a server that is silent for so long while a call is open gets a PING …
 PATIENCE = 3.0  # … and so much time to answer it
+PULSE_PING = 0.25  # when the frame that PULSE has promised is overdue by so much, the server gets a PING …
+PULSE_PONG = 1.0  # … and at least so much time to answer it …
+PULSE_LIMIT = 1.5  # … until the frame is overdue by so much
+FIRST_FRAME = 2.0  # for a player in play, from opening a socket to its first frame; it doubles after each silent address
 STABLE = 5.0  # a connection that lived so long was a good one: the next reconnect starts without a pause
 MAX_PAUSE = 5.0  # the longest pause between two attempts
 TICK = 0.25  # how often deadlines are checked
@@ -36,6 +40,8 @@ STALL = 1.0  # a longer gap between two ticks means that the app has blocked, or
 SLOW_PONG = 0.3  # a PONG that takes longer may have waited for the app, not for the network
 MAX_INPUT = 1 << 20  # bytes of one frame from the server
 HELLO_BYTES = 15000  # for the token and the offsets; the server takes 16 KiB
+RENEW_AFTER = 86400  # the age from which a guest's token is renewed, in seconds
+RENEW_TIMEOUT = 2
 FRAME_BYTES = 65500  # the server takes 64 KiB, and ends the session of a client that sends more
 OPEN_BYTES = 192 << 10  # of all open calls; the server refuses calls beyond 256 KiB
 MAX_WAITING = 1024  # with so many calls in the queue, casts are dropped
@@ -83,7 +89,8 @@ class Client:
         if sum(map(bool, (name, token, guest))) != 1:
             raise ValueError("connect: give one of name, token and guest")
         self.player = name or ""
-        self.token = ""  # of the last login
+        self.token = ""  # of the last login; a guest's may be renewed at each
+        self._renewal_tried_at = 0
         self.node = ""
         self.state = "connecting"  # then "connected", "reconnecting", and at the end "lost" or "closed"
         self.latency = None  # of the last PING, in seconds
@@ -97,6 +104,8 @@ class Client:
         self._failure = None  # why the last attempt to connect failed
         self._expired = None  # the token that the server called expired
         self._attempt = self._failures = self._ref = 0
+        self._was_in_play = False  # the last connection had the promise of a PULSE
+        self._silent_attempts = 0  # attempts in a row that brought no frame in time
         self._calls = []  # calls without a final answer and casts that wait, in the app's order
         self._seen = {}  # topic → offset of the last push
         self._rooms = {}
@@ -192,6 +201,7 @@ class Client:
             if self.token == self._expired:
                 return self._end("lost", GamedError("expired_token", "the token function returned the expired token again"))
             code, link.opening = "connect", _now()
+            link.begun = link.opening
             link.socket = await _dial(link.address, self._tls, self._codec)
             link.opening = None
             self._say_hello(identity)
@@ -206,17 +216,28 @@ class Client:
     async def _identity(self, address):
         if self._name:
             return {"name": self._name}
-        if not self._token:
-            return {"token": self.token or await _fetch_guest(address, self._tls)}
-        token = self._token() if callable(self._token) else self._token
+        if not self._token and not self.token:
+            return {"token": await _fetch_guest(address, self._tls)}
+        token = self._token() if callable(self._token) else self.token or self._token
         if inspect.isawaitable(token):
             token = await token
         if not token or not isinstance(token, str):
             raise ValueError("the token function returned no text")
-        return {"token": token}
+        return {"token": await self._renewed(token, address)}
+
+    async def _renewed(self, token, address):
+        """Renews a guest's token that is older than a day. It tries once a day, so that a dead node does not slow down every reconnect."""
+        if time.time() - self._renewal_tried_at < RENEW_AFTER or not _is_old_guest_token(token):
+            return token
+        self._renewal_tried_at = time.time()
+        try:
+            fresh = await asyncio.wait_for(_fetch_guest(address, self._tls, token), RENEW_TIMEOUT)
+        except Exception:  # the login tells whether the old one is still good
+            return token
+        return fresh if _claims_of(fresh).get("sub") == _claims_of(token).get("sub") else token  # an older server makes another guest
 
     def _say_hello(self, identity):
-        hello = {"v": 1, **identity, "attempt": self._attempt}
+        hello = {"v": 1, **identity, "attempt": self._attempt, "pulse": True}
         if self._session:
             hello["session"] = self._session
             if self._ref:
@@ -236,6 +257,7 @@ class Client:
         link = self._link
         self._hang_up()
         if link.welcomed:
+            self._was_in_play = link.pulse > 0
             if _now() - link.welcomed > STABLE or reason.code == "slow_consumer":
                 self._failures = 0
             self._book.start_over(link.address, is_silent)
@@ -306,7 +328,10 @@ class Client:
 
     def _watch_login(self, link):
         is_blocked = link.opening and not self._book.is_given(link.address) and _now() - link.opening > LEARNED
-        if not is_blocked and _now() - link.dialled <= CONNECT:
+        awaits_frame = self._was_in_play and link.begun and not link.received
+        if awaits_frame and _now() - link.begun > FIRST_FRAME * 2**self._silent_attempts:
+            self._silent_attempts += 1
+        elif not is_blocked and _now() - link.dialled <= CONNECT:
             return
         if link.opening or link.socket:
             self._reconnect(GamedError("connect", f"{link.address}: no answer in time"))
@@ -314,11 +339,13 @@ class Client:
             self._reconnect(GamedError("token", "no token came in time"))
 
     def _watch_silence(self, link):
-        is_waiting = any(call.is_sent for call in self._calls)
+        is_waiting = link.pulse <= 0 and any(call.is_sent for call in self._calls)  # a promise decides alone
+        overdue = _now() - link.received - link.pulse if link.pulse > 0 else 0
+        pong_limit = PULSE_PONG if overdue > PULSE_LIMIT else PATIENCE if is_waiting else link.heartbeat
         if not link.pinged:
-            if _now() - link.heard > (SILENCE if is_waiting else link.heartbeat):
+            if overdue > PULSE_PING or _now() - link.heard > (SILENCE if is_waiting else link.heartbeat):
                 self._ping()
-        elif _now() - link.pinged > (PATIENCE if is_waiting else link.heartbeat):
+        elif _now() - link.pinged > pong_limit:
             self._reconnect(GamedError("connect", f"{link.address}: the server is silent"), is_silent=True)
 
     def _ping(self):
@@ -350,6 +377,8 @@ class Client:
 
     def _receive(self, frame):
         self._link.heard, self._link.pinged = _now(), None
+        self._link.received = self._link.heard
+        self._silent_attempts = 0
         kind, *fields = frame
         if kind == WELCOME:
             self._welcome(fields[0])
@@ -361,6 +390,8 @@ class Client:
             self._send([PONG, *fields[:1]])
         elif kind == PONG and isinstance(fields[0], int):
             self._pong(*fields)
+        elif kind == PULSE:
+            self._link.pulse = fields[0] / 1000
         elif kind == GOAWAY:
             self._goaway(fields[0])
 
@@ -714,8 +745,9 @@ class _Link:
     def __init__(self, address, dialled):
         self.address, self.dialled = address, dialled
         self.task = self.socket = None
-        self.opening = self.welcomed = self.heard = self.pinged = None
+        self.begun = self.opening = self.welcomed = self.heard = self.received = self.pinged = None
         self.heartbeat = self.outstanding = 0
+        self.pulse = 0  # the longest silence that the last PULSE has promised; 0: no promise
         self.is_in_doubt = False  # the last PONG was slow
 
 
@@ -849,10 +881,24 @@ async def _dial(address, tls, codec):
     return _WebSocket(reader, writer, codec)
 
 
-async def _fetch_guest(address, tls):
+def _claims_of(token):
+    try:
+        return dict(json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "==")))
+    except (IndexError, TypeError, ValueError):  # it is no JWT
+        return {}
+
+
+def _is_old_guest_token(token):
+    claims = _claims_of(token)
+    return claims.get("role") == "guest" and "iss" not in claims and time.time() - claims.get("iat", 0) > RENEW_AFTER
+
+
+async def _fetch_guest(address, tls, old=None):
+    """Returns the token of a new guest, or a new token for the guest who has the old one."""
+    renewal = f"Authorization: Bearer {old}\r\n" if old else ""
     url, reader, writer = await _open(address, tls)
     try:  # an answer in HTTP/1.0 has no chunks, and ends with its connection
-        writer.write(f"POST {url.path.rstrip('/')}/guest HTTP/1.0\r\nHost: {url.netloc}\r\nContent-Length: 0\r\n\r\n".encode())
+        writer.write(f"POST {url.path.rstrip('/')}/guest HTTP/1.0\r\nHost: {url.netloc}\r\n{renewal}Content-Length: 0\r\n\r\n".encode())
         await _expect_status(reader, b"200")
         return json.loads(await reader.readline())["token"]
     finally:

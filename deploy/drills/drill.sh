@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Practise failures on the cluster of `make up`, while players deposit money:
+# Practise failures on the cluster of `docker compose up`, while players deposit money. It needs Go, and a cluster on loopback:
 #
 #   deploy/drills/drill.sh crash      a node is killed and started again
 #   deploy/drills/drill.sh silent     a machine stops answering and comes back
-#   deploy/drills/drill.sh split      a node is cut off from the others (needs root, nft, and no nodes of --scale)
+#   deploy/drills/drill.sh split      a node is cut off from the others (needs root and nft)
 #   deploy/drills/drill.sh drain      a node is stopped in order and started again
 #   deploy/drills/drill.sh upgrade    every node is replaced, one after the other
 #   deploy/drills/drill.sh outage     a node cannot write to its disk (needs root)
@@ -21,32 +21,32 @@ set -euo pipefail
 self=$(cd "$(dirname "$0")" && pwd)/drill.sh
 cd "${self%/*}/../.."
 players=${PLAYERS:-1000} hold=${HOLD:-40}
-export GAMED_SERVER=127.0.0.1:${GAMED_ADMIN_PORT_1:-7401}
-load=(bin/gamed-load bank --compose "${COMPOSE_PROJECT_NAME:-deploy}" --players "$players")
 
 # fault BEGIN END [FLAG…] lets players play through a fault. gamed-load undoes the fault also when it is interrupted.
 fault() { "${load[@]}" --stages "$((hold + 3))s:$players" --fault "1s:$1; $((hold + 1))s:$2" "${@:3}"; }
 crash() { fault "kill gamed-2" "start gamed-2"; }
 silent() { "${load[@]}" --stages "$((hold + 3))s:$players" --fault "1s:stop gamed-2 ${hold}s"; }
-split() { fault "split gamed-3|gamed-1,gamed-2" heal; }
+split() { fault "split gamed-3|$(containers --format '{{.Label "com.docker.compose.service"}}' | grep -vx gamed-3 | paste -sd, -)" heal; }
 drain() { fault "drain gamed-2" "start gamed-2" --max-errors 0%; }
-upgrade() { during deploy/upgrade.sh --max-errors 0%; }
+upgrade() { during replace_nodes --max-errors 0%; }
 outage() { during break_disk; }
 powercut() { during cut_power; }
 backup() { during try_backup --max-errors 0%; }
 
-containers() { docker ps --quiet --filter "label=com.docker.compose.project=${COMPOSE_PROJECT_NAME:-deploy}" --filter expose=7300 "$@"; }
+containers() { docker ps --filter "label=com.docker.compose.project=$project" --filter label=gamed.role=node "$@"; }
+replace_nodes() { ./cluster.sh upgrade; }
 cut_power() {
 	local ids
-	ids=$(containers) && sleep 3 && xargs docker kill <<<"$ids" && xargs docker start <<<"$ids"
+	ids=$(containers --quiet) && sleep 3 && xargs docker kill <<<"$ids" && xargs docker start <<<"$ids"
 }
-# With a file size limit of 0 every write fails. Players give a deposit up after some time, so the outage is short.
+# With a file size limit of 0 every write fails. The outage lasts until the others have taken the node out.
 break_disk() (
-	pid=$(docker inspect --format '{{.State.Pid}}' "$(containers --filter label=com.docker.compose.service=gamed-2)")
+	pid=$(docker inspect --format '{{.State.Pid}}' "$(containers --quiet --filter label=com.docker.compose.service=gamed-2)")
 	limit() { setpriv --reuid "$(stat -c %u "/proc/$pid")" --regid "$(stat -c %g "/proc/$pid")" --clear-groups prlimit --pid "$pid" --fsize="$1:"; }
-	reported() { [[ $(bin/gamed check 2>&1) == *store* ]]; }
+	reported() { [[ $(bin/gamed check 2>&1) == *"gamed-2 is ailing"* ]]; }
 	trap 'limit unlimited' EXIT
-	limit 0 && await 20 reported && sleep 5
+	limit 0 && await 20 reported && limit unlimited || exit
+	await 120 bin/gamed check # an ailing node is filled again only after a good minute
 )
 # The node that serves the backup has a cluster name and ports of its own, so it cannot meet the real cluster.
 try_backup() (
@@ -124,7 +124,19 @@ all) drills="crash silent split drain upgrade outage powercut backup" ;;
 	exit 2
 	;;
 esac
-make --silent --old-file=build bin/gamed-load
+
+# The proxy says which project this directory has started, and where its console is.
+which_proxy=${COMPOSE_PROJECT_NAME:+=$COMPOSE_PROJECT_NAME}
+read -r proxy project < <(docker ps --format '{{.ID}} {{.Label "com.docker.compose.project"}}' --filter label=com.docker.compose.service=proxy \
+	--filter "label=com.docker.compose.project${which_proxy:-.working_dir=$PWD}") || {
+	echo "no cluster runs: start one with docker compose up --detach" >&2
+	exit 3
+}
+GAMED_SERVER=$(docker port "$proxy" 7303)
+export GAMED_SERVER
+load=(bin/gamed-load bank --compose "$project" --players "$players")
+
+make --silent bin/gamed-load
 report=$(mktemp)
 trap 'rm -f "$report"' EXIT
 failed=0

@@ -4,8 +4,18 @@
 #   kubectl apply -f deploy/kubernetes/gamed.yaml
 #   kubectl port-forward gamed-0 7303                        the console: http://127.0.0.1:7303
 #
-# More nodes: kubectl scale statefulset gamed --replicas=5 (make their certificates first). An upgrade is a changed image: Kubernetes
+# backup.yaml takes a backup every night, and restore.yaml brings one back.
+#
+# More nodes: kubectl scale statefulset gamed --replicas=5. All share one certificate. An upgrade is a changed image: Kubernetes
 # replaces one pod after the other, and each moves its players away before it ends.
+#
+# To renew the certificates, without a restart:
+#
+#   gamed certs renew deploy/kubernetes/secrets && sh deploy/kubernetes/secrets.sh | kubectl apply -f -
+#
+# Fewer nodes, one at a time from the highest number. A pod that only ends stays a member, and the cluster waits for it:
+#
+#   gamed decommission gamed-4 && kubectl scale statefulset gamed --replicas=4 && kubectl delete pvc data-gamed-4
 apiVersion: v1
 kind: Service
 metadata:
@@ -35,12 +45,23 @@ spec:
   ports:
     - {name: players, port: 7300}
 ---
+# For the backup job and other tools inside Kubernetes. Unlike gamed-nodes, it leads only to nodes that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: gamed-admin
+  labels: {app: gamed}
+spec:
+  selector: {app: gamed}
+  ports:
+    - {name: admin, port: 7303}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: gamed
 spec:
-  # One node at a time: the next one may go when every partition has its copy again.
+  # One node at a time: the next one may go when the last one is ready, and so a copy of all its partitions again.
   maxUnavailable: 1
   selector:
     matchLabels: {app: gamed}
@@ -54,7 +75,8 @@ spec:
   serviceName: gamed-nodes
   replicas: 3
   podManagementPolicy: Parallel
-  # A pod counts only after it was ready for so long. Meanwhile copies are filled, so that the next pod can go without a loss.
+  # A pod that has restarted is ready when it is a copy again. It counts only after it was ready for so long, so a version that crashes
+  # soon stops the upgrade.
   minReadySeconds: 15
   selector:
     matchLabels: {app: gamed}
@@ -63,7 +85,7 @@ spec:
       labels: {app: gamed}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7303"}
     spec:
-      # SIGTERM moves the players first (GAMED_DRAIN_TIMEOUT).
+      # For preStop, and then SIGTERM, which moves the players first (GAMED_DRAIN_TIMEOUT).
       terminationGracePeriodSeconds: 90
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -108,14 +130,16 @@ spec:
             - {name: GAMED_DATA_DIR, value: /data}
             - {name: GAMED_DRAIN_TIMEOUT, value: 75s}
             - {name: GAMED_LOG_FORMAT, value: json}
+            # Serve only what you need. With an image of your own, name its games.
+            - {name: GAMED_GAMES, value: "trivia,bank"}
             - {name: GAMED_AUTH, value: jwt}
             - {name: GAMED_AUTH_KEY_FILE, value: /run/gamed/check.json}
             - {name: GAMED_TLS_CERT, value: /run/gamed/players.pem}
             - {name: GAMED_TLS_KEY, value: /run/gamed/players.key}
             - {name: GAMED_GOSSIP_KEY_FILE, value: /run/gamed/gossip.key}
             - {name: GAMED_MESH_CA, value: /run/gamed/ca.pem}
-            - {name: GAMED_MESH_CERT, value: /run/gamed/$(GAMED_NODE).pem}
-            - {name: GAMED_MESH_KEY, value: /run/gamed/$(GAMED_NODE).key}
+            - {name: GAMED_MESH_CERT, value: /run/gamed/nodes.pem}
+            - {name: GAMED_MESH_KEY, value: /run/gamed/nodes.key}
             - {name: GAMED_ADMIN_TOKEN_FILE, value: /run/gamed/admin.tokens}
           ports:
             - {name: players, containerPort: 7300}
@@ -123,6 +147,10 @@ spec:
             - {name: gossip, containerPort: 7302}
             - {name: gossip-udp, containerPort: 7302, protocol: UDP}
             - {name: admin, containerPort: 7303}
+          # The load balancer needs some seconds to notice that the pod goes. Until then it still sends players here. Needs Kubernetes 1.30.
+          # If yours needs longer, raise this and terminationGracePeriodSeconds by the same amount.
+          lifecycle:
+            preStop: {sleep: {seconds: 5}}
           startupProbe:
             httpGet: {path: /livez, port: admin}
             periodSeconds: 1

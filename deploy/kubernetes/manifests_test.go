@@ -4,98 +4,113 @@ package kubernetes
 
 import (
 	"bytes"
+	"maps"
 	"os"
-	"os/exec"
+	"reflect"
+	"slices"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 )
 
-// decode reads documents strictly. Kubernetes may ignore a misspelt or misplaced field, but here it is an error.
-func decode(t *testing.T, text []byte) (kinds map[string]any) {
+func must(t *testing.T, err error) {
 	t.Helper()
-	kinds = map[string]any{}
-	for _, doc := range bytes.Split(text, []byte("\n---\n")) {
-		var head struct{ Kind string }
-		if err := yaml.Unmarshal(doc, &head); err != nil {
-			t.Fatal(err)
-		}
-		v, known := map[string]any{"Service": &corev1.Service{}, "Secret": &corev1.Secret{}, "StatefulSet": &appsv1.StatefulSet{},
-			"PodDisruptionBudget": &policyv1.PodDisruptionBudget{}}[head.Kind]
-		if !known {
-			t.Fatalf("kind %q", head.Kind)
-		}
-		if err := yaml.UnmarshalStrict(doc, v); err != nil {
-			t.Errorf("%s: %v", head.Kind, err)
-		}
-		kinds[head.Kind] = v
+	if err != nil {
+		t.Fatal(err)
 	}
-	return kinds
 }
 
-func TestManifests(t *testing.T) {
-	text, err := os.ReadFile("gamed.yaml")
-	if err != nil {
-		t.Fatal(err)
+// objects has decoded documents by "KIND/NAME".
+type objects map[string]any
+
+// decode reads documents strictly. Kubernetes may ignore a misspelt or misplaced field, but here it is an error.
+func (o objects) decode(t *testing.T, text []byte) {
+	t.Helper()
+	for _, doc := range bytes.Split(text, []byte("\n---\n")) {
+		var head metav1.PartialObjectMetadata
+		must(t, yaml.Unmarshal(doc, &head))
+		object, isKnown := map[string]any{
+			"v1 Service": &corev1.Service{}, "v1 Secret": &corev1.Secret{}, "v1 PersistentVolumeClaim": &corev1.PersistentVolumeClaim{},
+			"apps/v1 StatefulSet": &appsv1.StatefulSet{}, "policy/v1 PodDisruptionBudget": &policyv1.PodDisruptionBudget{},
+			"batch/v1 CronJob": &batchv1.CronJob{}, "batch/v1 Job": &batchv1.Job{},
+		}[head.APIVersion+" "+head.Kind]
+		if !isKnown {
+			t.Fatalf("kind %s of %s", head.Kind, head.APIVersion)
+		}
+
+		must(t, yaml.UnmarshalStrict(doc, object))
+		o[head.Kind+"/"+head.Name] = object
+	}
+}
+
+func readManifests(t *testing.T) objects {
+	t.Helper()
+	all := objects{}
+	for _, file := range []string{"gamed.yaml", "backup.yaml", "restore.yaml"} {
+		text, err := os.ReadFile(file)
+		must(t, err)
+		all.decode(t, text)
+	}
+	return all
+}
+
+func find[T any](t *testing.T, all objects, name string) *T {
+	t.Helper()
+	object, ok := all[reflect.TypeFor[T]().Name()+"/"+name].(*T)
+	if !ok {
+		t.Fatalf("there is no %T %s among %q", object, name, slices.Sorted(maps.Keys(all)))
+	}
+	return object
+}
+
+func TestSelectorsTakeTheNodesAndNoJob(t *testing.T) {
+	all := readManifests(t)
+	set := find[appsv1.StatefulSet](t, all, "gamed")
+	backup := find[batchv1.CronJob](t, all, "gamed-backup").Spec.JobTemplate.Spec.Template
+	restore := find[batchv1.Job](t, all, "gamed-restore").Spec.Template
+	selectors := map[string]map[string]string{"the stateful set": set.Spec.Selector.MatchLabels,
+		"the disruption budget": find[policyv1.PodDisruptionBudget](t, all, "gamed").Spec.Selector.MatchLabels}
+	for _, name := range []string{"gamed-nodes", "gamed-players", "gamed-admin"} {
+		selectors[name] = find[corev1.Service](t, all, name).Spec.Selector
 	}
 
-	kinds := decode(t, text)
-	set := kinds["StatefulSet"].(*appsv1.StatefulSet)
-	pod := set.Spec.Template.Spec
-	if len(kinds) != 3 || kinds["PodDisruptionBudget"] == nil {
-		t.Errorf("%d kinds", len(kinds))
-	}
-
-	for name, labels := range map[string]map[string]string{"stateful set": set.Spec.Selector.MatchLabels,
-		"disruption budget": kinds["PodDisruptionBudget"].(*policyv1.PodDisruptionBudget).Spec.Selector.MatchLabels} {
-		for k, v := range labels {
-			if set.Spec.Template.Labels[k] != v {
-				t.Errorf("the %s does not select the pods: %s=%s", name, k, v)
-			}
+	for name, selector := range selectors {
+		takes := func(pod corev1.PodTemplateSpec) bool {
+			return !slices.ContainsFunc(slices.Collect(maps.Keys(selector)), func(key string) bool { return pod.Labels[key] != selector[key] })
+		}
+		if !takes(set.Spec.Template) || takes(backup) || takes(restore) {
+			t.Errorf("%s selects %v", name, selector)
 		}
 	}
+}
 
-	// The variables must be settings that gamed knows, and it must accept their combination.
-	gamed := os.Getenv("GAMED")
-	if gamed == "" {
-		t.Fatal("GAMED must name the gamed executable: make kubernetes-test")
+func TestTheRestoredVolumeIsLikeTheOthers(t *testing.T) {
+	all := readManifests(t)
+	set := find[appsv1.StatefulSet](t, all, "gamed")
+	restored := find[corev1.PersistentVolumeClaim](t, all, "data-gamed-0")
+	template := set.Spec.VolumeClaimTemplates[0]
+	if !reflect.DeepEqual(restored.Spec, template.Spec) || !maps.Equal(restored.Labels, set.Spec.Selector.MatchLabels) {
+		t.Errorf("restore.yaml and gamed.yaml differ in the volume of gamed-0: %+v", restored)
 	}
+}
 
-	cmd := exec.CommandContext(t.Context(), gamed, "config")
-	for _, e := range pod.Containers[0].Env {
-		value := e.Value
-		if e.ValueFrom != nil {
-			value = map[string]string{"metadata.name": "gamed-0", "status.podIP": "10.0.0.1"}[e.ValueFrom.FieldRef.FieldPath]
-		}
-		cmd.Env = append(cmd.Env, e.Name+"="+value)
-	}
+// Kubernetes takes a pod out of its services when preStop begins, and counts preStop as a part of the grace period.
+func TestAPodHasTimeToLeave(t *testing.T) {
+	pod := find[appsv1.StatefulSet](t, readManifests(t), "gamed").Spec.Template.Spec
+	container := pod.Containers[0]
+	setting := slices.IndexFunc(container.Env, func(e corev1.EnvVar) bool { return e.Name == "GAMED_DRAIN_TIMEOUT" })
+	drain, err := time.ParseDuration(container.Env[setting].Value)
+	must(t, err)
 
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("gamed config: %v\n%s", err, out)
-	}
-
-	grace := *pod.TerminationGracePeriodSeconds
-	if grace <= 75 {
-		t.Errorf("the grace period of %d s is no longer than GAMED_DRAIN_TIMEOUT", grace)
-	}
-
-	secret := exec.CommandContext(t.Context(), "sh", "secrets.sh", t.TempDir(), "2")
-	out, err := secret.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	data := decode(t, out)["Secret"].(*corev1.Secret).Data
-	for _, f := range []string{"ca.pem", "gamed-1.key", "players.key", "gossip.key", "check.json", "admin.tokens"} {
-		if len(data[f]) == 0 {
-			t.Errorf("the secret has no %s", f)
-		}
-	}
-
-	if data["ca.key"] != nil || data["sign.json"] != nil {
-		t.Error("the secret has a key that no node needs")
+	delay := time.Duration(container.Lifecycle.PreStop.Sleep.Seconds) * time.Second
+	grace := time.Duration(*pod.TerminationGracePeriodSeconds) * time.Second
+	if delay < 5*time.Second || grace <= delay+drain {
+		t.Errorf("preStop waits %v, the drain may take %v, and the pod is killed after %v", delay, drain, grace)
 	}
 }

@@ -14,13 +14,31 @@ groups:
           runbook: docs/runbook.md#clusterdown
 
       - alert: NodeDown
-        expr: max by (member) (gamed_cluster_member_up) == 0
+        expr: max by (member) (gamed_cluster_member_up) == 0 unless max by (member) (gamed_cluster_member_stopped) == 1
         for: 15s
         labels: {severity: page}
         annotations:
           summary: '{{ $labels.member }} is gone: no other node can reach it'
           players: 'Almost nothing: its players were connected to other nodes within a second, and no acknowledged change is lost. The next crash could hurt.'
           runbook: docs/runbook.md#nodedown
+
+      - alert: NodeNotBack
+        expr: max by (member) (gamed_cluster_member_up) == 0 and max by (member) (gamed_cluster_member_stopped) == 1
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.member }} was stopped, and has not come back'
+          players: 'Nothing yet. The cluster still counts on this node, so the next stop or crash could hurt.'
+          runbook: docs/runbook.md#nodenotback
+
+      - alert: NodeAiling
+        expr: max by (member) (gamed_cluster_member_ailing) == 1
+        for: 15s
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.member }} makes no progress, and has lost its partitions'
+          players: 'Calls were slow or failed for some seconds. Now the other nodes do its work.'
+          runbook: docs/runbook.md#nodeailing
 
       - alert: NodeCutOff
         expr: avg by (member) (gamed_cluster_member_up) <= 0.5 and max by (member) (gamed_cluster_member_up) == 1
@@ -60,6 +78,15 @@ groups:
           summary: '{{ $value }} partitions have no copy on another node'
           players: 'Nothing yet. If the owner of a partition without a copy crashes now, its players lose what happened since the last write to the store.'
           runbook: docs/runbook.md#nocopies
+
+      - alert: CopyMissing
+        expr: sum(gamed_cluster_partitions_under_replicated) > 0
+        for: 10m # the place of a node that restarts is kept for five minutes, and then a new copy must be filled
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $value }} partitions have had fewer copies than they should for ten minutes'
+          players: 'Nothing yet. If another node with these partitions fails, their durable commands (purchases) fail until a copy is filled.'
+          runbook: docs/runbook.md#copymissing
 
       - alert: NodeNotReady
         expr: (gamed_node_ready == 0 and on (instance) gamed_node_draining == 0)
@@ -139,6 +166,26 @@ groups:
           summary: '{{ $labels.node }} found that the database has lost committed writes'
           players: 'Nothing if they are still in memory. Players who have been away for longer may have an older account.'
           runbook: docs/runbook.md#storewentback
+
+      - alert: StoreRepaired
+        expr: (gamed_store_repaired_total > 0 unless gamed_store_repaired_total == gamed_store_repaired_total offset 1h)
+          * on (instance) group_left (node) gamed_build_info
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.node }} has taken entities from other nodes, because its own files lacked them'
+          players: 'Nothing.'
+          runbook: docs/runbook.md#storerepaired
+
+      - alert: DiskNearlyFull
+        expr: (gamed_node_disk_free_bytes < 0.05 * gamed_node_disk_bytes and gamed_node_disk_free_bytes < 2 * 1024 ^ 3
+          or gamed_node_disk_free_bytes < 0.01 * gamed_node_disk_bytes)
+          * on (instance) group_left (node) gamed_build_info
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: 'The disk of {{ $labels.node }} is nearly full'
+          players: 'Nothing yet. When it is full, the node loses its partitions and cannot restart.'
+          runbook: docs/runbook.md#disknearlyfull
 
       - alert: SlowClients
         expr: (rate(gamed_listener_closed_total{reason="slow_consumer"}[5m]) > 1)
@@ -228,6 +275,39 @@ groups:
           players: 'New players are sent to other nodes. Connected players stay connected.'
           runbook: docs/runbook.md#shortofmemory
 
+      - alert: LargeConsumersAreRefused
+        expr: (rate(gamed_node_memory_refusals_total[2m]) > 0)
+          * on (instance) group_left (node) gamed_build_info
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.node }} refuses players to save memory'
+          players: 'Those who hold most memory, or share an address with them, get busy. The others play on.'
+          runbook: docs/runbook.md#largeconsumersarerefused
+
+      - alert: NoMemoryForFailover
+        # As in gamed check: the fullest node stops, and the others share its memory evenly. At 85 % a node refuses new players.
+        expr: ((gamed_node_memory_used_bytes unless on (instance) gamed_node_draining == 1)
+          + on () group_left () (max(gamed_node_memory_used_bytes unless on (instance) gamed_node_draining == 1)
+          / (count(gamed_node_draining == 0) - 1 > 0))
+          >= on (instance) 0.85 * (gamed_node_memory_capacity_bytes > 0))
+          * on (instance) group_left (node) gamed_build_info
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.node }} would need {{ $value | humanize1024 }}B if another node stopped, and has too little memory for that'
+          players: 'Nothing yet. After the next stop or crash this node refuses players, or is killed too.'
+          runbook: docs/runbook.md#nomemoryforfailover
+
+      - alert: SettingsDiffer
+        expr: count by (setting) (count by (setting, value) (gamed_node_setting_info)) > 1
+        for: 1h # they differ during a rolling restart, but that ends
+        labels: {severity: ticket}
+        annotations:
+          summary: 'The nodes have had {{ $value }} different values of {{ $labels.setting }} for an hour'
+          players: 'It depends on the node: a login, a page or a game works at one and not at another.'
+          runbook: docs/runbook.md#settingsdiffer
+
       - alert: LogLinesLost
         expr: (increase(gamed_log_dropped_lines_total[5m]) > 0)
           * on (instance) group_left (node) gamed_build_info
@@ -248,11 +328,21 @@ groups:
           runbook: docs/runbook.md#strangersatthecluster
 
       - alert: CertificateEnds
-        expr: (gamed_node_certificate_not_after_seconds - time() < 14 * 24 * 3600)
+        expr: (gamed_node_certificate_not_after_seconds - time() < 30 * 24 * 3600)
           * on (instance) group_left (node) gamed_build_info
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: 'The {{ $labels.what }} of {{ $labels.node }} ends in less than two weeks'
+          summary: 'The {{ $labels.what }} of {{ $labels.node }} ends in less than 30 days'
           players: 'Nothing yet. When the certificate has expired, nobody can connect.'
           runbook: docs/runbook.md#certificateends
+
+      - alert: SecretUnusable
+        expr: (gamed_node_secret_unusable == 1)
+          * on (instance) group_left (node) gamed_build_info
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.node }} cannot use its newest {{ $labels.what }}'
+          players: 'Nothing yet. The node may fail at its next restart, or when it needs a new link or a new key.'
+          runbook: docs/runbook.md#secretunusable

@@ -510,6 +510,17 @@ tests:
         eval_time: 3m30s
         exp_samples:
           - {labels: '{alertname="ShortOfMemory"}', value: 1}
+  - name: "LargeConsumersAreRefused"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x150'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x150'}
+      - {series: 'gamed_node_memory_refusals_total{instance="a"}', values: '0+10x60'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m30s
+        exp_samples:
+          - {labels: '{alertname="LargeConsumersAreRefused"}', value: 1}
   - name: "LogLinesLost"
     interval: 5s
     input_series:
@@ -564,3 +575,183 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 3m30s
         exp_samples: [{labels: '{alertname="ClusterSplit"}', value: 1}]
+  - name: "a node is stopped, and does not come back"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
+      - {series: 'gamed_cluster_member_up{instance="a",member="a"}', values: '1x60'}
+      - {series: 'gamed_cluster_member_up{instance="a",member="b"}', values: '1x60'}
+      - {series: 'gamed_cluster_member_up{instance="a",member="c"}', values: '0x60'}
+      - {series: 'gamed_cluster_member_stopped{instance="a",member="c"}', values: '1x60'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m30s
+        exp_samples: [{labels: '{alertname="NodeNotBack"}', value: 1}]
+  - name: "NodeAiling"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
+      - {series: 'gamed_cluster_member_ailing{instance="a",member="c"}', values: '1x48'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m30s
+        exp_samples: [{labels: '{alertname="NodeAiling"}', value: 1}]
+  - name: "repairs before the first scrape fire for an hour"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
+      - {series: 'gamed_store_repaired_total{instance="a"}', values: '3x1500'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m30s
+        exp_samples: [{labels: '{alertname="StoreRepaired"}', value: 1}]
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples: []
+  - name: "DiskNearlyFull"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
+      - {series: 'gamed_node_disk_bytes{instance="a"}', values: '1e10x48'}
+      - {series: 'gamed_node_disk_free_bytes{instance="a"}', values: '1e8x48'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m30s
+        exp_samples: [{labels: '{alertname="DiskNearlyFull"}', value: 1}]
+  - name: "a large disk at 99.5 %"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
+      - {series: 'gamed_node_disk_bytes{instance="a"}', values: '1e12x90'}
+      - {series: 'gamed_node_disk_free_bytes{instance="a"}', values: '2e10x5 5e9x80'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{alertname="DiskNearlyFull"}', value: 1}]
+  - name: "one of two copies is missing: for a restart, then for good"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
+      - {series: 'gamed_cluster_partitions_under_replicated{instance="a"}', values: '340x7 0x5 340x70'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="CopyMissing"}', value: 1}]
+  - name: "three nodes at 56 % hold a failover"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
+      - {series: 'gamed_node_memory_capacity_bytes{instance="a"}', values: '1000x90'}
+      - {series: 'gamed_node_memory_used_bytes{instance="a"}', values: '560x90'}
+      - {series: 'gamed_node_draining{instance="a"}', values: '0x90'}
+      - {series: 'gamed_node_memory_used_bytes{instance="b"}', values: '560x90'}
+      - {series: 'gamed_node_draining{instance="b"}', values: '0x90'}
+      - {series: 'gamed_node_memory_used_bytes{instance="c"}', values: '560x90'}
+      - {series: 'gamed_node_draining{instance="c"}', values: '0x90'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+  - name: "three nodes at 57 % do not"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
+      - {series: 'gamed_node_memory_capacity_bytes{instance="a"}', values: '1000x90'}
+      - {series: 'gamed_node_memory_used_bytes{instance="a"}', values: '570x90'}
+      - {series: 'gamed_node_draining{instance="a"}', values: '0x90'}
+      - {series: 'gamed_node_memory_used_bytes{instance="b"}', values: '570x90'}
+      - {series: 'gamed_node_draining{instance="b"}', values: '0x90'}
+      - {series: 'gamed_node_memory_used_bytes{instance="c"}', values: '570x90'}
+      - {series: 'gamed_node_draining{instance="c"}', values: '0x90'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="NoMemoryForFailover"}', value: 1}]
+  - name: "a drained node takes no share of a failover"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
+      - {series: 'gamed_node_memory_capacity_bytes{instance="a"}', values: '1000x90'}
+      - {series: 'gamed_node_memory_used_bytes{instance="a"}', values: '500x90'}
+      - {series: 'gamed_node_draining{instance="a"}', values: '0x90'}
+      - {series: 'gamed_node_memory_used_bytes{instance="b"}', values: '500x90'}
+      - {series: 'gamed_node_draining{instance="b"}', values: '0x90'}
+      - {series: 'gamed_node_memory_used_bytes{instance="c"}', values: '20x90'}
+      - {series: 'gamed_node_draining{instance="c"}', values: '1x90'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="NoMemoryForFailover"}', value: 1}]
+  - name: "a single node has no failover"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
+      - {series: 'gamed_node_memory_capacity_bytes{instance="a"}', values: '1000x90'}
+      - {series: 'gamed_node_memory_used_bytes{instance="a"}', values: '800x90'}
+      - {series: 'gamed_node_draining{instance="a"}', values: '0x90'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+  - name: "settings differ for longer than a rolling restart"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
+      - {series: 'gamed_node_setting_info{instance="a",setting="copies",value="1"}', values: '1x90'}
+      - {series: 'gamed_node_setting_info{instance="b",setting="copies",value="2"}', values: '1x90'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{alertname="SettingsDiffer"}', value: 1}]
+  - name: "settings are alike"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
+      - {series: 'gamed_node_setting_info{instance="a",setting="copies",value="1"}', values: '1x90'}
+      - {series: 'gamed_node_setting_info{instance="a",setting="auth",value="jwt"}', values: '1x90'}
+      - {series: 'gamed_node_setting_info{instance="b",setting="copies",value="1"}', values: '1x90'}
+      - {series: 'gamed_node_setting_info{instance="b",setting="auth",value="jwt"}', values: '1x90'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples: []
+  - name: "SecretUnusable"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x90'}
+      - {series: 'gamed_node_secret_unusable{instance="a",what="mesh_ca"}', values: '0x5 1x80'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="SecretUnusable"}', value: 1}]

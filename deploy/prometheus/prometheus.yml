@@ -1,4 +1,4 @@
-# Scrapes every node behind the alias "gamed" of docker-compose.yml.
+# Scrapes every node behind the name "gamed" of compose.yaml. The viewer's token is read anew at each scrape.
 global:
   scrape_interval: 5s
   scrape_timeout: 4s
@@ -9,6 +9,9 @@ rule_files:
 
 scrape_configs:
   - job_name: gamed
+    authorization:
+      type: Bearer
+      credentials_file: /secrets/monitoring/viewer.token
     dns_sd_configs:
       - names: [gamed]
         type: A

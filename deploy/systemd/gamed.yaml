@@ -12,6 +12,8 @@ gossip: 0.0.0.0:7302
 admin: 127.0.0.1:7303
 drain-timeout: 75s
 data-dir: /var/lib/gamed
+# Serve only what you need. With a server of your own, name its games.
+games: [trivia, bank]
 
 # Made by `gamed certs` and `gamed token`; readable for root alone, systemd hands them to the node.
 auth: jwt

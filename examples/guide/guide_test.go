@@ -376,12 +376,10 @@ type motion struct{ Number int }
 
 func (m *motion) open(c *game.RoomContext, _ game.None) (motion, error) {
 	m.Number++
+	c.OpenRound(strconv.Itoa(m.Number), 10*time.Second)
 	opened.Notify(c, *m)
-	c.After("count", 10*time.Second)
 	return *m, nil
 }
-
-func (m *motion) count(c *game.RoomContext) { c.Collect(strconv.Itoa(m.Number)) }
 
 func (m *motion) counted(c *game.RoomContext, t game.Tally) { c.Broadcast("result", t.Slots[:2]) }
 
@@ -409,7 +407,6 @@ var votes = game.Game{
 	Name: "vote",
 	Room: game.RoomOf(
 		game.On("open", (*motion).open, game.Role("host")),
-		game.OnTimer("count", (*motion).count),
 		game.OnTally((*motion).counted),
 		game.Brief(opened, func(m motion, _ *game.RoomContext) motion { return m }),
 	),
@@ -482,8 +479,18 @@ func TestVotes(t *testing.T) {
 	bob.OK("vote:", "vote", ballot{1, 1})
 	w.Crash(game.Address{Player: "bob", Topic: "vote:"})
 	bob.Refused(protocol.CodeTooLate, "vote:", "vote", ballot{1, 0})
-	w.Advance(10 * time.Second)
+	w.Advance(10*time.Second + game.NetworkAllowance)
 	want(t, ann.Push("result").Value, "[0,2]")
+}
+
+func TestAVoteWaitsForItsVoters(t *testing.T) {
+	w := gametest.New(t, votes)
+	ann := w.Player("ann")
+	ann.OK("vote:", "join", nil)
+	ann.OK("vote:", "open", nil)
+	w.LoseSockets("ann")
+	w.Advance(12 * time.Second)
+	ann.OK("vote:", "vote", ballot{1, 1}) // still in time
 }
 
 func TestWeather(t *testing.T) {

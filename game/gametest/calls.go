@@ -23,7 +23,7 @@ type Pending struct {
 func (p *Pending) Done() bool { return p.code != "" }
 
 // Wait returns the answer: CodeOK and the payload, or another code and its failure (protocol.ParseFailure). If needed, it moves the clock
-// forward. It waits no longer than a client (10 s) or a part (5 s) would.
+// forward. It waits for a minute at most, and then returns unavailable; the call stays open.
 func (p *Pending) Wait() (protocol.Code, game.Payload) {
 	p.world.tb.Helper()
 	p.world.runUntil(p.deadline, p.Done)
@@ -45,7 +45,6 @@ func (w *World) Start(from, to game.Address, event string, payload any) *Pending
 	p := &Pending{world: w, deadline: w.Now().Add(part.CallTimeout)}
 	e := envelope.NewCall(envelope.Call, envelope.KeyOf(part.Address(from)), from.Topic, part.Address(to), event, w.encodePayload(payload))
 	e.Ref = 1<<63 + w.lastID
-	e.TTL = part.CallTimeout
 	w.interceptors[answerID{key: e.From, ref: e.Ref}] = func(a *envelope.Envelope) {
 		p.code = a.Answer().Code
 		p.payload = a.Payload

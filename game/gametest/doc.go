@@ -30,5 +30,5 @@
 //
 // Messages are handled one at a time, in the order of sending. A World belongs to one test goroutine.
 // Faults happen only when the test asks for them: [World.Faults], [World.StoreDown], [World.LoseNotices], [World.Crash],
-// [World.Restart].
+// [World.Restart], [World.Stall], [World.LoseSockets].
 package gametest

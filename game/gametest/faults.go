@@ -22,14 +22,17 @@ type Delivery struct {
 // Fate is what happens to a delivery.
 type Fate int
 
-// The fates. A cluster itself never delivers a call twice. Twice and Late stand for a caller that tries again.
+// The fates. They apply to one attempt: the server sends a call or a message of Deliver again until it has the outcome. If all attempts
+// of a call fail, its part gets unavailable after a minute.
 const (
 	Deliver    Fate = iota
-	Lose            // it never arrives; the caller gets unavailable at its deadline
+	Lose            // it never arrives
 	LoseAnswer      // it arrives, but its answer is lost
 	Twice           // it arrives twice
-	Late            // it arrives after the caller has given up
+	Late            // it arrives after 5 s, when the sender has tried again
 )
+
+const lateDelay = 5*time.Second + time.Millisecond
 
 // Faults sets a function that decides the fate of each call and cast between parts. nil: all arrive. It does not apply to clients' calls,
 // notices and tallies.
@@ -56,7 +59,7 @@ func (w *World) StoreDown(down bool) {
 }
 
 // Crash does to a part's player or room what the death of its node does. The entity is built anew from its state, with its timers and
-// memberships. Its open calls and tasks fail. Unlike on a real node, the last ticks are not lost.
+// memberships. Its open calls are sent again, and its tasks fail. Unlike on a real node, the last ticks are not lost.
 func (w *World) Crash(who game.Address) {
 	w.runUntilIdle()
 	key := envelope.KeyOf(part.Address(who))
@@ -127,7 +130,7 @@ func (w *World) deliverWithFaults(e envelope.Envelope) {
 	case Twice:
 		w.deliverToEntity(e)
 	case Late:
-		w.scheduleAfter(part.CallTimeout+time.Millisecond, func() { w.deliverToEntity(e) })
+		w.scheduleAfter(lateDelay, func() { w.deliverToEntity(e) })
 		return
 	case Deliver:
 	}

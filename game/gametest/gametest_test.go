@@ -192,21 +192,21 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 	w := New(t, g)
 	ann := w.Player("ann")
 	begin := w.Now()
-	ann.Refused(protocol.CodeUnavailable, "probe:x", "never", nil)
+	ann.Refused(protocol.CodeAborted, "probe:x", "never", nil)
 
-	if d := w.Now().Sub(begin); d != 10*time.Second {
+	if d := w.Now().Sub(begin); d != part.DeferTimeout {
 		t.Errorf("a client's call ended after %v", d)
 	}
 
 	ann.OK("probe:x", "call never", nil)
-	w.Advance(part.CallTimeout - 1)
+	w.Advance(part.DeferTimeout - 1)
 	if len(heard) != 0 {
 		t.Errorf("heard %q too early", heard)
 	}
 
 	w.Advance(1)
 	ann.OK("probe:x", "call twice", nil)
-	want := []string{`answered tag unavailable {"message":"no answer within its deadline"}`, `answered tag ok {"a":1}`}
+	want := []string{`answered tag aborted {"message":"the game began the call and did not answer it"}`, `answered tag ok {"a":1}`}
 	if !slices.Equal(heard, want) {
 		t.Errorf("heard %q, want %q", heard, want)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/stoppage"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
@@ -110,10 +111,8 @@ func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 		envelope.Open(e, w.deliverNotice)
 	case envelope.Share:
 		envelope.Open(e, func(m *membership.Share) { w.playerDeps.Shares.Put(w.Now(), m) })
-	case envelope.Settle:
-		envelope.Open(e, func(m *tally.Settle) {
-			w.enqueueForEntity(envelope.Pack(envelope.RoomKey(m.Attempt.Topic), (*tally.Settled)(&m.Attempt)))
-		})
+	case envelope.Probe:
+		envelope.Open(e, func(m *stoppage.Probe) { w.answerProbe(to, m) })
 	case envelope.Reopen:
 		envelope.Open(e, func(m *tally.Reopen) { w.gate.Begin(w.Now(), m.Topic, m.Round, m.Number) })
 	case envelope.Collect:

@@ -3,6 +3,8 @@ package gametest
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
+	"strings"
 	"time"
 
 	"gamed/game"
@@ -17,6 +19,7 @@ type Player struct {
 	world        *World
 	name         string
 	role         string
+	identity     part.Identity
 	session      string              // "": there is none
 	conn         uint64              // 0: the client has no connection
 	calls        map[uint64]*Pending // by ref
@@ -28,10 +31,8 @@ type Player struct {
 	lastJoined   string                   // the topic joined last
 	lag          time.Duration
 	lastRef      uint64 // of the last call
+	isInPlay     bool   // as the gateway of conn knows it
 }
-
-// clientTimeout is how long a client waits for an answer.
-const clientTimeout = 10 * time.Second
 
 // Player returns the player with that name and logs it in at the first call. A new player may do everything, as on a server without
 // authentication. [Player.SetRole] changes that.
@@ -53,12 +54,24 @@ func (w *World) Player(name string) *Player {
 // Name is the player's name.
 func (p *Player) Name() string { return p.name }
 
-// SetRole sets the role in the player's token; "" for none.
+// SetRole sets the role in the player's token; "" for none. With "guest" the player gets only the events in [game.Game.Guests].
 func (p *Player) SetRole(role string) {
 	p.role = role
 	if p.conn != 0 {
 		p.sendHello()
 	}
+}
+
+// SetScope limits the token as gamed token does with --max-prize and --topic. Call it after SetRole. Without topics all are allowed.
+func (p *Player) SetScope(maxPrize int64, topics ...string) {
+	p.identity.Topics = strings.Join(topics, " ")
+	p.SetRole(part.LimitRole(part.RoleName(p.role), maxPrize))
+}
+
+// SetNetwork sets the address from which the client connects; see [game.PlayerContext.Network].
+func (p *Player) SetNetwork(address netip.Addr) {
+	p.identity.Network = address
+	p.SetRole(p.role)
 }
 
 // Call sends a call of the player's client and waits for its answer; see [Pending.Wait]. payload is nil (no payload), a struct, a map
@@ -81,7 +94,7 @@ func (p *Player) Start(topic, event string, payload any) *Pending {
 	p.Resume()
 	p.lastRef++
 
-	call := &Pending{world: p.world, deadline: p.world.Now().Add(clientTimeout)}
+	call := &Pending{world: p.world, deadline: p.world.Now().Add(part.CallTimeout)}
 	if err := p.enqueueCall(p.lastRef, topic, event, payload); err != nil {
 		call.code, call.payload = protocol.CodeInvalid, protocol.AppendFailure(nil, err.Error(), -1)
 	} else {
@@ -164,6 +177,7 @@ func (p *Player) disconnect(flags envelope.Flags) {
 		p.sendToEntity(envelope.NewGone(p.entityKey(), p.conn, flags))
 		delete(p.world.sockets, p.conn)
 		p.conn = 0
+		p.isInPlay = false
 	}
 }
 
@@ -183,6 +197,7 @@ func (p *Player) sendHello() {
 		h.Seen = append(h.Seen, protocol.Seen{Topic: topic, Offset: offset})
 	}
 	e := envelope.NewHello(p.entityKey(), localNode, p.conn, p.role, h)
+	e.SetIdentity(p.identity)
 	e.Flags = envelope.FlagText
 	p.sendToEntity(e)
 	p.world.runUntilIdle()
@@ -207,8 +222,18 @@ func (p *Player) handleEntityOutput(e *envelope.Envelope) {
 		if e.Flags.Has(envelope.FlagWelcome) {
 			p.offsets[""] = e.Offset
 		}
+		if e.Flags.Has(envelope.FlagInPlay | envelope.FlagNotInPlay) {
+			p.isInPlay = e.Flags.Has(envelope.FlagInPlay)
+		}
 		p.handleServerFrames(e.Payload)
 	}
+}
+
+// IsInPlay reports whether the player's client would notice a silent node within seconds; see [game.InPlay]. It is false without a
+// connection.
+func (p *Player) IsInPlay() bool {
+	p.world.runUntilIdle()
+	return p.isInPlay
 }
 
 // handleServerFrames takes frames from the server.

@@ -1,6 +1,7 @@
 package gametest
 
 import (
+	"maps"
 	"slices"
 
 	"gamed/internal/entity/membership"
@@ -11,9 +12,19 @@ import (
 	"gamed/internal/shard"
 )
 
-// deliverNotice gives a room's notice to the player parts of its members, in the order in which they joined.
+// deliverNotice gives a room's notice to the player parts of its members, in the order in which they joined, and then to its followers.
 func (w *World) deliverNotice(m *membership.Notice) {
-	for _, name := range w.Members(m.Topic) {
+	members := w.Members(m.Topic)
+	listeners := map[string]bool{}
+	for _, key := range w.local.MembersMissingNotice(m.Topic, 0) {
+		name, _ := envelope.PlayerOf(key)
+		listeners[name] = true
+	}
+	for _, name := range members {
+		delete(listeners, name)
+	}
+
+	for _, name := range append(members, slices.Sorted(maps.Keys(listeners))...) {
 		if w.isSilenced(envelope.PlayerPrefix+name) || w.loseNotice != nil && w.loseNotice(name, m.Event) {
 			continue
 		}

@@ -12,6 +12,7 @@ import (
 	"gamed/game"
 	"gamed/internal/catalog"
 	"gamed/internal/entity"
+	"gamed/internal/entity/stoppage"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
@@ -49,10 +50,12 @@ type World struct {
 	panics         int
 	random         *rand.PCG
 
-	fate        func(Delivery) Fate
-	loseNotice  func(player, event string) bool
-	failCollect func(round string) (moved func(player string) bool, yes bool)
-	partitions  *replica.Partitions
+	fate         func(Delivery) Fate
+	loseNotice   func(player, event string) bool
+	failCollect  func(round string) (moved func(player string) bool, yes bool)
+	partitions   *replica.Partitions
+	stalledUntil time.Time              // see Stall
+	sentAway     []stoppage.EndedSocket // see LoseSockets
 }
 
 // scheduledEvent is something that will happen at a later time.
@@ -77,10 +80,11 @@ func New(t testing.TB, games ...game.Game) *World {
 	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
 	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: fakeNode{w}, OnDeadLetter: w.reportDeadLetter,
 		OnQuarantined: func(string, time.Time) {},
+		Link:          func(envelope.NodeID) uint64 { return 0 },
 		Log:           log, Audit: w.auditAndRebuildPart, WatchHandler: newWatchdog(t).setHandlerRunning,
 		ReportMistake: func(text string) { t.Errorf("gametest: %s", text) }}
 	w.playerDeps = &player.Deps{Deps: common, SessionTTL: time.Minute, Metrics: player.NewMetrics(metrics),
-		Degraded: func() bool { return false }, Link: func(envelope.NodeID) uint64 { return 0 }}
+		Degraded: func() bool { return false }}
 	w.roomDeps = &room.Deps{Deps: common, Metrics: room.NewMetrics(metrics), SessionTTL: w.playerDeps.SessionTTL, Watchlist: &room.Watchlist{}}
 	w.local = player.NewLocal(tally.NewSet(w.gate))
 	w.random = rand.NewPCG(1, 1)

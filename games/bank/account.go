@@ -2,7 +2,6 @@ package bank
 
 import (
 	"fmt"
-	"slices"
 
 	"gamed/game"
 	"gamed/protocol"
@@ -11,20 +10,18 @@ import (
 // account is the state of a player's part, and the rules of money. It uses no context, clock or messages, so it is easy to test.
 type account struct {
 	Balance int64
-	Sent    int64       // sum of the transfers without an outcome yet: the receiver may refuse them, and the money comes back
-	Done    []operation // operations with an id, oldest first, at most maxRememberedOperations
-	IsOpen  bool        `msgpack:"o"` // the account has had money
-	Opened  int         `msgpack:"n"` // accounts that transfers from this one have opened for players who were not logged in
+	Sent    int64   // sum of the transfers without an outcome yet: the receiver may refuse them, and the money comes back
+	IDs     usedIDs `msgpack:"ids"`
+	IsOpen  bool    `msgpack:"o"` // the account has had money
+	Opened  int     `msgpack:"n"` // accounts that transfers from this one have opened for players who were not logged in
 }
 
-// operation is a deposit, withdrawal or transfer of the owner, with the balance that the owner got as the answer. An account saves up to
-// 128 of them, so their names are short.
+// operation is a deposit, withdrawal or transfer of the owner.
 type operation struct {
-	Kind    string `msgpack:"k"`
-	Amount  int64  `msgpack:"a"`
-	To      string `msgpack:"t"`
-	ID      string `msgpack:"i"`
-	Balance int64  `msgpack:"b"`
+	Kind   string `msgpack:"k"`
+	Amount int64  `msgpack:"a"`
+	To     string `msgpack:"t"`
+	ID     string `msgpack:"i"`
 }
 
 var (
@@ -35,11 +32,8 @@ var (
 // applyOnce executes an operation. If an operation with the same id was executed before, it returns the first balance and changes nothing.
 // A refused operation changes nothing either.
 func (a *account) applyOnce(op operation) (balance int64, repeated bool, err error) {
-	if d := a.findOperation(op.ID); d != nil {
-		if d.Kind != op.Kind || d.Amount != op.Amount || d.To != op.To {
-			return 0, false, errConflict
-		}
-		return d.Balance, true, nil
+	if balance, repeated, err = a.IDs.findAnswer(op); repeated || err != nil {
+		return balance, repeated, err
 	}
 
 	switch {
@@ -56,22 +50,10 @@ func (a *account) applyOnce(op operation) (balance int64, repeated bool, err err
 		}
 	}
 
-	op.Balance = a.Balance
 	if op.ID != "" {
-		if len(a.Done) >= maxRememberedOperations {
-			a.Done = append(a.Done[:0], a.Done[len(a.Done)-maxRememberedOperations+1:]...)
-		}
-		a.Done = append(a.Done, op)
+		a.IDs.addOperation(op, a.Balance)
 	}
 	return a.Balance, false, nil
-}
-
-// findOperation returns the operation that was executed with an id, or nil.
-func (a *account) findOperation(id string) *operation {
-	if i := slices.IndexFunc(a.Done, func(d operation) bool { return d.ID == id }); i >= 0 {
-		return &a.Done[i]
-	}
-	return nil
 }
 
 // addToBalance adds an amount to the account. It keeps room for transfers that may come back.

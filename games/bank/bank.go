@@ -8,6 +8,9 @@
 //	transfer {to, amount, id?}  → {balance}
 //	balance                     → {balance}
 //
+// A deposit creates money, so it needs the role banker, and its amount must be within the token's largest prize. Guests cannot transfer:
+// one person may be a thousand of them.
+//
 // With an id an operation happens only once, even if the client repeats it in another session: the repeat gets the first answer. A
 // refused operation does not use up its id. An account remembers its last 128 ids. An older id counts as a new operation.
 //
@@ -30,6 +33,9 @@ import (
 // Topic is the only topic of the game.
 const Topic = "bank:"
 
+// Role is the role that may deposit. Without authentication everybody has it.
+const Role = "banker"
+
 // Max is the highest balance.
 const Max = 1 << 53
 
@@ -41,8 +47,9 @@ func Game() game.Game {
 	return game.Game{
 		Name:     "bank",
 		HasTopic: func(id string) bool { return id == "" },
+		Guests:   []string{"balance", "withdraw"},
 		Player: game.PlayerOf(
-			game.On("deposit", (*account).deposit),
+			game.On("deposit", (*account).deposit, game.Role(Role)),
 			game.On("withdraw", (*account).withdraw),
 			game.On("transfer", (*account).transfer),
 			game.Read("balance", account.readBalance),
@@ -112,6 +119,10 @@ type transfer struct {
 type answer struct{ Balance int64 }
 
 func (a *account) deposit(c *game.PlayerContext, in amount) (answer, error) {
+	c.Audit("amount %d", in.Amount)
+	if err := c.CheckPrize(in.Amount); err != nil {
+		return answer{}, err
+	}
 	return a.executeOperation(c, operation{Kind: "deposit", Amount: in.Amount, ID: in.ID})
 }
 
@@ -124,9 +135,9 @@ func (a *account) transfer(c *game.PlayerContext, in transfer) (answer, error) {
 		return answer{}, errors.New("to: want another player's name")
 	}
 	op := operation{Kind: "transfer", Amount: in.Amount, To: in.To, ID: in.ID}
-	if c.IsIsland() && a.findOperation(op.ID) == nil {
+	if c.IsIsland() && !a.IDs.hasID(op.ID) {
 		c.Durable() // so that it is refused at once while the store is down
-		isLocalRequest.Ask(c, payment{To: in.To}.receiverAddress(), pendingTransfer{Transfer: op, Caller: c.Defer(), Asked: c.Now()})
+		isLocalRequest.Ask(c, payment{To: in.To}.receiverAddress(), pendingTransfer{Transfer: op, Caller: c.Defer()})
 		return answer{}, nil
 	}
 	return a.executeOperation(c, op)

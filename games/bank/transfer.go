@@ -1,8 +1,6 @@
 package bank
 
 import (
-	"time"
-
 	"gamed/game"
 	"gamed/protocol"
 )
@@ -60,11 +58,7 @@ func (a *account) countOpenedAccount(*game.PlayerContext, game.None) error {
 type pendingTransfer struct {
 	Transfer operation
 	Caller   game.Caller
-	Asked    time.Time
 }
-
-// locateTimeout is less than the 10 s for which a deferred call is open. After those, its client may have sent it again.
-const locateTimeout = 8 * time.Second
 
 func (a account) reportExistenceOnIsland(c *game.PlayerContext, _ pendingTransfer) (exists bool, _ error) {
 	return a.hasHadMoneyOrIsOnline(c), nil
@@ -72,10 +66,9 @@ func (a account) reportExistenceOnIsland(c *game.PlayerContext, _ pendingTransfe
 
 func (a *account) executeOrRefuseTransfer(c *game.PlayerContext, p pendingTransfer, isReceiverOnIsland bool, err error) {
 	switch {
-	case c.Now().Sub(p.Asked) > locateTimeout:
 	case err != nil:
-		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeUnavailable, "to: the player's account does not answer"))
-	case !isReceiverOnIsland && a.findOperation(p.Transfer.ID) == nil: // another attempt with this id may have been executed meanwhile
+		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeAborted, "to: the player's account does not answer; nothing was sent"))
+	case !isReceiverOnIsland && !a.IDs.hasID(p.Transfer.ID): // another attempt with this id may have been executed meanwhile
 		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeNotFound, "to: this island has no such player, and money cannot leave an island"))
 	default:
 		reply, err := a.executeOperation(c, p.Transfer)

@@ -65,10 +65,11 @@ func TestAnInterruptedTransferOnAnIsland(t *testing.T) {
 		stopsStore, hasCrash bool
 		want                 protocol.Code
 	}{
-		"the store fails":    {fate: gametest.Deliver, stopsStore: true, want: protocol.CodeOK},
-		"the sender crashes": {fate: gametest.LoseAnswer, hasCrash: true, want: protocol.CodeUnavailable},
-		"it is late":         {fate: gametest.Late, want: protocol.CodeUnavailable},
-		"it is doubled":      {fate: gametest.Twice, want: protocol.CodeOK},
+		"the store fails":     {fate: gametest.Deliver, stopsStore: true, want: protocol.CodeOK},
+		"the sender crashes":  {fate: gametest.LoseAnswer, hasCrash: true, want: protocol.CodeOK},
+		"it is late":          {fate: gametest.Late, want: protocol.CodeOK},
+		"it is lost for good": {fate: gametest.Lose, want: protocol.CodeAborted},
+		"it is doubled":       {fate: gametest.Twice, want: protocol.CodeOK},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := gametest.New(t, Game())
@@ -78,7 +79,9 @@ func TestAnInterruptedTransferOnAnIsland(t *testing.T) {
 			ann.OK(Topic, "deposit", amountOf(10))
 			w.Faults(func(gametest.Delivery) gametest.Fate { w.StoreDown(fault.stopsStore); return fault.fate })
 			call := ann.Start(Topic, "transfer", give("bob", 1))
-			w.Faults(nil)
+			if fault.fate != gametest.Lose {
+				w.Faults(nil)
+			}
 
 			if fault.hasCrash {
 				w.Crash(account0("ann"))

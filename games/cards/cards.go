@@ -38,12 +38,14 @@ var page embed.FS
 
 // Game returns the game cards for the server.
 func Game() game.Game {
-	return game.Game{Name: "cards", Page: page, Player: game.PlayerOf(
+	watching := []string{"join"} // each new wallet has coins, so guests get none
+	return game.Game{Name: "cards", Page: page, Guests: watching, Player: game.PlayerOf(
 		game.OnCreate(func(w *Wallet, _ *game.PlayerContext) {
 			w.Coins = 1000
 			w.Rating = 1500
 		}),
 		game.Read("wallet", func(w Wallet, _ *game.PlayerContext, _ game.None) (Wallet, error) { return w, nil }),
+		game.InPlay(func(w Wallet) bool { return w.Table != "" }),
 		game.OnQueue(Wallet.addRatingToWish),
 		game.Receive(stakeEvent, (*Wallet).deductStake),
 		game.Receive(payoutEvent, (*Wallet).receivePayout),
@@ -54,6 +56,7 @@ func Game() game.Game {
 		game.Delivered(stakeEvent, (*Table).onStakeDelivered),
 		game.On("play", (*Table).handlePlayCard),
 		game.OnTimer("turn", func(t *Table, c *game.RoomContext) { t.applyCard(c, t.playableCards(t.Turn)[0]) }),
+		game.OnStoppage((*Table).showStoppage),
 		game.OnClose((*Table).cancelAndRefundStakes),
 	)}
 }
@@ -125,6 +128,7 @@ type Table struct {
 	Seats      []Seat
 	Turn, Move int       // the seat that has to play; how many cards were played
 	Until      time.Time // the end of the turn
+	Stopped    bool      // the turn's time stands still, because the servers are in a player's way
 	Trick      []int     // the card that was led, or both cards of the last trick
 }
 
@@ -205,7 +209,14 @@ func (t *Table) onStakeDelivered(c *game.RoomContext, p payment, refused error) 
 func (t *Table) beginTurn(c *game.RoomContext, seat int) {
 	t.Turn = seat
 	t.Until = c.Now().Add(turnDuration)
-	c.After("turn", turnDuration)
+	c.AfterPlay("turn", turnDuration+game.NetworkAllowance)
+}
+
+func (t *Table) showStoppage(c *game.RoomContext, s game.Stoppage) {
+	t.Stopped = !s.IsOver && t.Phase == "playing"
+	if t.Phase == "playing" {
+		t.Until = c.Now().Add(c.PlayTimeLeft("turn") - game.NetworkAllowance)
+	}
 }
 
 // handlePlayCard requires the number of the move, so that a card which comes just too late does not count for the next turn.
@@ -256,6 +267,7 @@ func (t *Table) finishAndPayWinner(c *game.RoomContext) {
 	winner.Pot = 0
 	loser.Pot = 0
 	t.Phase = "over"
+	t.Stopped = false
 	payoutEvent.Deliver(c, game.Address{Player: winner.Name, Topic: Lobby}, payment{Coins: winner.Won, Points: points})
 	payoutEvent.Deliver(c, game.Address{Player: loser.Name, Topic: Lobby}, payment{Points: -points})
 	c.Cancel("turn")

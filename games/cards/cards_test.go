@@ -105,14 +105,14 @@ func TestTheTimerPlaysForThoseWhoDoNot(t *testing.T) {
 	bob := w.Player("bob")
 	topic := sit(w, 10, ann, bob)
 	bob.End()
-	w.Advance(3 * turnDuration)
+	w.Advance(3 * (turnDuration + game.NetworkAllowance))
 	bob.OK(topic, "join", nil)
 
 	if bob.State(topic).Int("move") != 3 {
 		t.Errorf("bob comes back to %s", bob.State(topic))
 	}
 
-	w.Advance(7 * turnDuration)
+	w.Advance(7 * (turnDuration + game.NetworkAllowance))
 	if a, b := walletOf(t, ann), walletOf(t, bob); a.Coins+b.Coins != 2000 || a.Coins == b.Coins {
 		t.Errorf("%v and %v after %s", a, b, ann.State(topic))
 	}

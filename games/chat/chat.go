@@ -36,6 +36,7 @@ func Game() game.Game {
 	return game.Game{
 		Name:     "chat",
 		HasTopic: func(id string) bool { return id != "" },
+		Guests:   []string{"join", "say", "who", "react"},
 		Pushes:   game.Pushes{saidPush, joinedPush, leftPush, countPush, reactionsPush},
 		Player:   game.PlayerOf(game.On("react", react, game.Members)),
 		Room: game.RoomOf(

@@ -66,12 +66,18 @@ func Game() game.Game {
 	)
 
 	ranks := game.RoomOf(game.Receive(wonEvent, addWin), game.Read("top", readLeaderboard, game.Anyone))
-	return game.Game{Name: "duel", Page: page, Pushes: game.Pushes{tickEvent, hitEvent, wonEvent}, Room: func(id string) game.Room {
-		if Lobby+id == Ranks {
-			return ranks(id)
-		}
-		return matches(id)
-	}}
+	return game.Game{
+		Name:   "duel",
+		Page:   page,
+		Guests: []string{"list", "find", "join", "move", "strike", "invite", "top"},
+		Pushes: game.Pushes{tickEvent, hitEvent, wonEvent},
+		Room: func(id string) game.Room {
+			if Lobby+id == Ranks {
+				return ranks(id)
+			}
+			return matches(id)
+		},
+	}
 }
 
 type match struct {

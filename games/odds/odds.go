@@ -34,8 +34,9 @@ var page embed.FS
 // Game returns the game odds for the server.
 func Game() game.Game {
 	return game.Game{
-		Name: "odds",
-		Page: page,
+		Name:   "odds",
+		Page:   page,
+		Guests: []string{"join"}, // they may watch the odds, but not bet
 		Player: game.PlayerOf(
 			game.On("bet", (*slip).placeBet),
 			game.Read("slip", slip.readSummary),

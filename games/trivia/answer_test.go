@@ -1,7 +1,6 @@
 package trivia
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -52,15 +51,13 @@ func TestRefusalsInTheirOrder(t *testing.T) {
 func TestTooLateWhenTheQuestionHasClosed(t *testing.T) {
 	h := open(t, three, "ann", "bob", "cat")
 	h.start()
-	h.Advance(10*time.Second - time.Millisecond)
+	h.Advance(10*time.Second + game.NetworkAllowance - time.Millisecond)
 	h.answer("ann", 1, 1)
 	h.Advance(time.Millisecond)
-	h.refused(protocol.CodeTooLate, "bob", 1, 1)
-	h.refused(protocol.CodeTooLate, "bob", 1, 99) // no question is open, so the choice is not checked
-	h.answer("ann", 1, 1)                         // a repeat is answered at any time
-	h.Advance(closeGrace)
 	h.refused(protocol.CodeOut, "bob", 1, 1)
-	h.refused(protocol.CodeTooLate, "ann", 2, 0) // not asked yet
+	h.refused(protocol.CodeTooLate, "ann", 2, 99) // no question is open, so the choice is not checked
+	h.answer("ann", 1, 1)                         // a repeat is answered at any time
+	h.refused(protocol.CodeTooLate, "ann", 2, 0)  // not asked yet
 
 	if got := h.Player("cat").Push("result").String(); got != `trivia:friday result {"q":1,"answer":1,"counts":[0,1,0],"alive":1}` {
 		t.Error(got)
@@ -77,7 +74,7 @@ func TestJoinTellsTheOpenQuestionAndTheAnswerGiven(t *testing.T) {
 	h.joinSees("ann", `{"phase":"question","players":2,"alive":true,"offset":1,`+question+`,"answer":2}`)
 	h.joinSees("bob", `{"phase":"question","players":2,"alive":true,"offset":1,`+question+`}`)
 	h.joinSees("late", `{"phase":"question","players":3,"alive":false,"offset":1,`+question+`}`)
-	h.Advance(6*time.Second + closeGrace)
+	h.Advance(6*time.Second + game.NetworkAllowance)
 	h.joinSees("ann", `{"phase":"result","players":3,"alive":false,"offset":2}`)
 	h.Player("bob").End()
 	h.joinSees("ann", `{"phase":"result","players":2,"alive":false,"offset":2}`)
@@ -96,7 +93,7 @@ func TestLateJoinersOnlyWatch(t *testing.T) {
 	h.sees("late", `trivia:friday question {"q":2,"of":3,"text":"two?","choices":["a","b"],"closes_in_ms":10000}`)
 }
 
-func TestALeaverForfeits(t *testing.T) {
+func TestALeaverForfeitsNothing(t *testing.T) {
 	h := open(t, three, "ann", "bob", "cat")
 	h.Player("cat").OK(friday, "leave", nil)
 	h.join("cat") // in the lobby players may come and go
@@ -115,15 +112,16 @@ func TestALeaverForfeits(t *testing.T) {
 	h.forget("bob", "cat")
 	h.result()
 
-	// Accepted answers stay in the counts, but players who left are not in any more.
-	if got := h.Player("ann").Push("result").String(); got != `trivia:friday result {"q":1,"answer":1,"counts":[0,3,0],"alive":1}` {
+	if got := h.Player("ann").Push("result").String(); got != `trivia:friday result {"q":1,"answer":1,"counts":[0,3,0],"alive":3}` {
 		t.Error(got)
 	}
 
-	h.joinSees("bob", `{"phase":"result","players":2,"alive":false,"offset":2}`)
+	h.joinSees("bob", `{"phase":"result","players":2,"alive":true,"offset":2}`)
 	h.pause()
-	h.refused(protocol.CodeOut, "bob", 2, 0)
+	h.answer("bob", 2, 0)
+	h.result()
 	h.sees("cat")
+	h.joinSees("cat", `{"phase":"result","players":3,"alive":false,"offset":4}`) // a missing answer puts out, as for a member
 }
 
 func TestMalformedPayloads(t *testing.T) {
@@ -230,7 +228,7 @@ func TestAnAnswerAheadOfTheNotice(t *testing.T) {
 }
 
 // A part saves the opening of a question only with the answer. After a crash it learns of the question again, from the room's repeated
-// notice or from its brief. That neither refuses a timely answer, nor gives more points or more time.
+// notice or from its brief. That neither refuses a timely answer, nor gives more points.
 func TestAForgottenQuestionKeepsItsClock(t *testing.T) {
 	for _, isRepeated := range []bool{true, false} {
 		h := open(t, with(Rules{Kind: Points}), "ann", "bob", "cat", "dan")
@@ -244,12 +242,11 @@ func TestAForgottenQuestionKeepsItsClock(t *testing.T) {
 		}
 
 		h.answer("ann", 1, 1)
-		h.Advance(5*time.Second + closeGrace/2) // bob got the question later than the room sent it
+		h.Advance(5*time.Second + game.NetworkAllowance/2) // bob got the question later than the room sent it
 		h.answer("bob", 1, 1)
-		h.Advance(closeGrace) // the round stays open, because the count waits for the part of dan
-		h.refused(protocol.CodeTooLate, "cat", 1, 1)
 		h.LoseNotices(nil)
 		h.Advance(2 * time.Second)
+		h.refused(protocol.CodeTooLate, "cat", 1, 1)
 		h.me("ann", `"points":750`)
 		h.me("bob", `"points":500`)
 	}
@@ -263,7 +260,7 @@ func TestASecondJoinChangesNothing(t *testing.T) {
 	h.Player("bob").OK(friday, "leave", nil)
 	h.join("ann", "bob", "bob", "late", "late")
 	h.answer("ann", 1, 1)
-	h.refused(protocol.CodeOut, "bob", 1, 1)
+	h.answer("bob", 1, 1)
 	h.refused(protocol.CodeOut, "late", 1, 1)
 	h.result()
 	h.pause()
@@ -289,26 +286,6 @@ func TestReplayedQuestionsCloseWhenTheyDo(t *testing.T) {
 	} {
 		if got := h.Player("bob").Push("question").Value.String(); got != want {
 			t.Errorf("%s, want %s", got, want)
-		}
-	}
-}
-
-// In a large show the count waits for as long as the question took to reach everybody, but not for ever.
-func TestALateQuestionIsOpenForItsWholeTime(t *testing.T) {
-	for _, delay := range []time.Duration{0, 3 * time.Second, 7 * time.Second} {
-		h := open(t, three, "ann")
-		for i := range largeShow {
-			h.join(fmt.Sprint("p", i))
-		}
-		heard := h.Now().Add(delay)
-		h.LoseNotices(func(player, _ string) bool { return player == "ann" && h.Now().Before(heard) })
-		h.start()
-		h.Advance(10*time.Second + min(delay, maxDelay) - time.Millisecond)
-		h.answer("ann", 1, 1)
-		h.forget("ann")
-		h.Advance(closeGrace + time.Millisecond)
-		if got := h.Player("ann").Push("result"); got.Int("alive") != 1 {
-			t.Errorf("a question that took %v: %s", delay, got)
 		}
 	}
 }

@@ -1,7 +1,9 @@
 package trivia
 
 import (
+	"cmp"
 	"errors"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,15 +22,19 @@ type contestant struct {
 	Seq        int // of the last standing
 	Phase      phase
 	Q, Choices int
-	Closes     time.Time // the time counts from when this part learned of the question
-	Chosen     []byte    // by question: the choice + 1; 0: no answer
-	Judged     int       // questions with a result
+	OpenedAt   int64         // see standing
+	Span       time.Duration // the whole time of question Q
+	Chosen     []byte        // by question: the choice + 1; 0: no answer
+	Judged     int           // questions with a result
+	Excused    int           `msgpack:",omitempty"` // of these, the ones whose count lacked this player
+	IsExcused  bool          `msgpack:",omitempty"` // from the last one
 	Role       role
-	IsAway     bool        `msgpack:",omitempty"` // the player has left, so the count of the finalists lacks this part
-	IsCutOff   bool        `msgpack:",omitempty"` // a count of this run lacked the player's island
 	IsAtStake  bool        `msgpack:",omitempty"` // see standing
 	Ranked     int         // the Seq for which the round "in" has this player's score; 0: it has none
 	Sheet      *scoreSheet `msgpack:",omitempty"` // nil in a show without any of the Rules
+
+	Ticket      *ticket `msgpack:",omitempty"` // see view
+	IsLockedOut bool    `msgpack:",omitempty"` // the player joined before this run, whose gate does not admit the ticket
 }
 
 // role is what a player is in a run.
@@ -37,7 +43,7 @@ type role int
 const (
 	playing    role = iota
 	eliminated      // a correction may undo it
-	watching        // came too late, forfeited, or was not there at the end
+	watching        // came too late, or cannot win: has never answered, or was excused too often
 	banned
 	finalist // counted in the round "win", and waits for the payout
 	placed   // was a finalist, and has not won
@@ -51,26 +57,27 @@ func (r role) isStillInShow() bool { return r == playing || r >= finalist }
 // scoreSheet is what a show with rules keeps beside the choices.
 type scoreSheet struct {
 	Rules
-	Of     int
-	Opened time.Time // the last question, for a player without delay
-	Span   time.Duration
-	Marks  []answerScore // by question, like Chosen
+	Of    int
+	Marks []answerScore // by question, like Chosen
 
-	Points      int32
-	LivesLeft   int
-	IsUncounted bool // in the last result
-	Prize       int64
+	Points    int32
+	LivesLeft int
+	Prize     int64
+	Network   string `msgpack:",omitempty"` // the networkTag of the first answer, in a show with approval
 }
 
 type answerScore struct {
-	MS      int32 // the time for the answer
-	Worth   int32 // the points for it, if it is right
-	IsRight bool  // and counts
+	Took    time.Duration `msgpack:"ms"`         // as the client says; from the result on, the time that counts
+	Arrival time.Duration `msgpack:",omitempty"` // after the opening; only until the result
+	Span    time.Duration `msgpack:",omitempty"` // of the question; only until the result
+	Worth   int32         // the points for it, if it is right
+	IsRight bool          // and counts
 }
 
 type choice struct {
 	Q, Choice int
-	Delay     time.Duration `msgpack:"delay_ms,omitempty"` // by which the client held the question back
+	TookMS    *float64      `msgpack:"took_ms,omitempty"`  // on the player's device, from the question to the press
+	Delay     time.Duration `msgpack:"delay_ms,omitempty"` // by which the client held the question back; it matters only without TookMS
 }
 
 type verdict struct {
@@ -100,41 +107,69 @@ func (p contestant) requiresFullAttendance() bool {
 	return p.Sheet == nil || p.Sheet.requiresFullAttendance()
 }
 
+// handleAnswer takes an answer for as long as the room keeps the question open. scoreAnswers judges it, when the result has come.
 func (p *contestant) handleAnswer(c *game.PlayerContext, in choice) (choice, error) {
 	mayBeAhead := p.Phase == over || p.Role == playing && in.Q > p.Q // a push can reach the client before the notice reaches this part
 	if mayBeAhead && c.CatchUp() {
 		return in, nil
 	}
 
-	arrived := c.Now().Add(-c.Age())
-	isOpen := p.Q > p.Judged && p.Phase < judging && arrived.Before(p.Closes)
+	isOpen := p.OpenedAt != 0
 	switch first, isRepeat := p.choiceForQuestion(in.Q); {
 	case isOpen && (in.Choice < 0 || in.Choice >= p.Choices):
 		return in, errors.New("choice: the open question has no such choice")
 	case isRepeat:
 		return choice{Q: in.Q, Choice: first}, nil
+	case p.IsLockedOut:
+		return in, errLockedOut
 	case !p.Role.isStillInShow():
 		return in, game.Refuse(protocol.CodeOut, "you are watching")
+	case isOpen && p.isLateByOwnWord(in):
+		return in, game.Refuse(protocol.CodeTooLate, "took_ms is more than the question's time")
 	case !isOpen || in.Q != p.Q || !c.Tally(roundName(p.Run, strconv.Itoa(p.Q)), in.Choice, 1):
 		return in, game.Refuse(protocol.CodeTooLate, "this question is not open")
 	}
 
-	p.Chosen = append(p.Chosen, make([]byte, p.Q-len(p.Chosen))...)
-	p.Chosen[p.Q-1] = byte(in.Choice + 1)
+	p.Chosen = setAt(p.Chosen, p.Q-1, byte(in.Choice+1))
 	if p.Sheet != nil {
-		p.Sheet.recordAnswerTime(p.Q, arrived, in.Delay)
+		arrival := c.Now().Add(-c.Age()).Sub(time.UnixMilli(p.OpenedAt))
+		p.Sheet.Marks = setAt(p.Sheet.Marks, p.Q-1, answerScore{Took: p.claimedTime(in, arrival), Arrival: arrival, Span: p.Span})
+		if p.Sheet.NeedsApproval && p.Sheet.Network == "" {
+			p.Sheet.Network = networkTag(p.Run, c.Network())
+		}
 	}
 	return choice{Q: in.Q, Choice: in.Choice}, nil
 }
 
-func (s *scoreSheet) recordAnswerTime(q int, arrived time.Time, delay time.Duration) {
-	took := arrived.Sub(s.Opened) - min(max(delay, 0), seconds(s.Delay))
-	took = min(max(took, 0), s.Span)
-	s.Marks = append(s.Marks, make([]answerScore, q-len(s.Marks))...)
-	s.Marks[q-1].MS = int32(took.Milliseconds())
-	if s.Kind == Points {
-		s.Marks[q-1].Worth = int32(1000 - 500*took/s.Span)
+// setAt sets an element of a list, which grows as needed.
+func setAt[S ~[]E, E any](list S, index int, value E) S {
+	list = append(list, make(S, max(index+1-len(list), 0))...)
+	list[index] = value
+	return list
+}
+
+// claimedTime returns how long the player needed, by the client's word. A client that does not say is judged by the arrival.
+func (p *contestant) claimedTime(in choice, arrival time.Duration) time.Duration {
+	if in.TookMS == nil || math.IsNaN(*in.TookMS) {
+		return arrival - min(max(in.Delay, 0), seconds(p.Sheet.Delay))
 	}
+	return seconds(min(max(*in.TookMS/1000, 0), p.Span.Seconds()))
+}
+
+// isLateByOwnWord reports whether the player has needed more than the question's time. A stoppage keeps the question open for answers that
+// were held up, but gives nobody more time to think.
+func (p *contestant) isLateByOwnWord(in choice) bool {
+	limit := p.Span + game.NetworkAllowance
+	if p.Sheet != nil {
+		limit += seconds(p.Sheet.Delay)
+	}
+	return in.TookMS != nil && *in.TookMS >= float64(limit.Milliseconds()) // clients round down
+}
+
+// settleTime fixes the time and the worth of an answer, now that the question's stoppage time is known.
+func (s *scoreSheet) settleTime(mark *answerScore, stoppage time.Duration) {
+	took := min(game.CountedTime(mark.Took, mark.Arrival, seconds(s.Delay)+stoppage), mark.Span)
+	*mark = answerScore{Took: took, Worth: s.pointsForAnswer(took, mark.Span)}
 }
 
 // applyStanding updates this part from the room's standing. It may come twice, or after a newer one.
@@ -143,71 +178,71 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s standing) {
 		return
 	}
 
-	run := p.Run
-	role := p.Role
-	q := p.Q
+	before := *p
 	if s.Run > p.Run {
 		p.applyPayout(c, s.Payouts)
+		if !c.IsMember() { // the player has left the last run, and has no part in this one
+			*p = contestant{Nick: p.Nick}
+			p.updateExpiry(c)
+			return
+		}
 		p.resetForNewRun(s)
 	}
-	if s.IsLate && len(p.Chosen) == 0 && p.Role == playing {
+	if s.IsLate && p.Q == 0 && p.Role == playing {
 		p.Role = watching
 	}
 	if s.Seq < p.Seq {
 		return
 	}
 
-	before := p.Phase
-	p.Seq = s.Seq
-	p.Phase = s.Phase
-	p.IsAtStake = s.IsAtStake
-	p.updateQuestionDeadline(c, s)
-
+	isNewPhase := p.Phase < paying && p.Phase != s.Phase
+	p.followRoom(s)
 	if p.Role <= watching && s.Banned.contains(c.Player()) {
 		p.Role = banned
-	}
-	if !p.IsCutOff && c.WasLeftOut(game.Uncounted{Islands: s.Islands}) {
-		p.markIslandUncounted(c)
 	}
 
 	p.scoreAnswers(c, s)
 	if s.Phase == ranking {
-		p.updateRankingTally(c, p.Role == playing)
+		p.updateRankingTally(c, p.Role == playing && !p.IsLockedOut)
 	}
 	if s.Phase >= judging && p.Role == playing {
 		p.becomeFinalist(c)
 	}
 
 	p.applyPayout(c, s.Payouts)
-	if isNewPhase := before < paying && before != s.Phase; isNewPhase && s.Phase >= approving {
-		p.deliverExportRow(c)
+	if isNewPhase && s.Phase >= approving {
+		p.deliverExportRow(c, s.Stoppages)
 	}
 
-	// If a crash undoes this, the next standing brings a spectator up to date again. An answer to a forgotten question asks for the brief.
-	isOpening := s.Phase == asking && s.Q > q && s.Slack > 0 // an older room has no slack, and repeats notices without their age
-	if isSame := run == p.Run && role == p.Role; isSame && (isOpening || !role.isStillInShow()) {
+	// The next standing repeats all of this. So the opening of a question is saved only with the answer, and a spectator's part not at all.
+	isOpening := s.Phase == asking && s.Q > before.Q
+	if before.Run != p.Run || before.Role != p.Role {
+		p.updateExpiry(c)
+	} else if isOpening || !p.Role.isStillInShow() {
 		c.SaveLater()
 	}
 }
 
-// markIslandUncounted notifies a player whose island was not counted. A finalist learns from the payout that there is no share.
-func (p *contestant) markIslandUncounted(c *game.PlayerContext) {
-	p.IsCutOff = true
-	if p.Role.isStillInShow() {
-		verdictPush.Push(c, verdict{Topic: c.Topic(), Q: p.Q, IsUncounted: true})
-	}
-	if p.Role <= eliminated {
-		p.Role = watching
-	}
+func (p *contestant) followRoom(s standing) {
+	p.Seq = s.Seq
+	p.Phase = s.Phase
+	p.IsAtStake = s.IsAtStake
+	p.Q = s.Q
+	p.Choices = s.Choices
+	p.OpenedAt = s.OpenedAt
+	p.Span = s.Span
+	p.IsLockedOut = s.Gate != nil && s.Gate.checkTicket(*cmp.Or(p.Ticket, &ticket{})) != nil
 }
 
 // becomeFinalist makes the player a finalist. If the round is closed, the room may open it again for this part: then the notice comes
 // again.
 func (p *contestant) becomeFinalist(c *game.PlayerContext) {
-	switch isIdle := len(p.Chosen) == 0 && !p.requiresFullAttendance(); { // with enough lives a forgotten window would win
-	case p.Phase > judging || isIdle:
+	isIdle := len(p.Chosen) == 0 && (!p.requiresFullAttendance() || p.IsLockedOut) // with enough lives a forgotten window would win
+	isElimination := p.Sheet == nil || p.Sheet.Kind != Points
+	switch {
+	case p.Phase > judging || isIdle || isElimination && p.Excused > maxExcused:
 		p.Role = watching
-	case c.TallyScore(roundName(p.Run, "win"), p.totalPoints(), p.Nick):
+	case c.TallyScore(roundName(p.Run, "win"), p.totalPoints(), p.finalistLabel()):
 		p.Role = finalist
 		p.addOwedPrizes(c, 1)
 	}
@@ -224,7 +259,7 @@ func (p *contestant) addOwedPrizes(c *game.PlayerContext, prizes int64) {
 
 // resetForNewRun makes this the part of another run.
 func (p *contestant) resetForNewRun(s standing) {
-	*p = contestant{Nick: p.Nick, Run: s.Run, Phase: s.Phase, Judged: len(s.Keys)}
+	*p = contestant{Nick: p.Nick, Ticket: p.Ticket, Run: s.Run, Phase: s.Phase, Judged: len(s.Keys)}
 	if s.Phase >= judging || s.requiresFullAttendance() && p.Judged > 0 {
 		p.Role = watching
 	}
@@ -233,61 +268,34 @@ func (p *contestant) resetForNewRun(s standing) {
 	}
 }
 
-// updateQuestionDeadline starts the question's time when the part learns of it, which is about when the player sees it. A brief or a
-// repeated notice does not say when that was. Then points go by the room's clock, and answers are accepted for as long as the room waits.
-func (p *contestant) updateQuestionDeadline(c *game.PlayerContext, s standing) {
-	closes := c.Now().Add(s.Left - c.Age())
-	if s.BriefedAt != 0 { // it may have waited for the room's copies
-		closes = time.UnixMilli(s.BriefedAt).Add(s.Left)
-	}
-
-	opened := closes.Add(-s.Span - seconds(s.Delay))
-	if s.BriefedAt != 0 || c.Age() > 0 {
-		closes = closes.Add(s.Slack)
-	}
-
-	if s.Q > p.Q {
-		p.Q = s.Q
-		p.Choices = s.Choices
-		p.Closes = closes
-		if p.Sheet != nil {
-			p.Sheet.Opened = opened
-			p.Sheet.Span = s.Span
-		}
-	} else if s.IsClosedEarly && closes.Before(p.Closes) {
-		p.Closes = closes
-	}
-}
-
-// scoreAnswers computes points and lives, and pushes the new verdicts. It starts from the first result, because the host may have corrected
-// one.
+// scoreAnswers is the one place where answers are judged. It computes points and lives, and pushes the new verdicts. It starts from the
+// first result, because the host may have corrected one.
 func (p *contestant) scoreAnswers(c *game.PlayerContext, s standing) {
 	lives := s.Lives
 	points := int32(0)
-	isUncounted := false
 	last := verdict{Topic: c.Topic()}
+	p.Excused = 0
+	p.IsExcused = false
+
 	for i, key := range s.Keys {
 		q := i + 1
+		isAsked := key != 0 && lives >= 0
+		p.IsExcused = isAsked && len(s.Gaps) > 0 && c.WasLeftOut(s.Gaps.ofQuestion(q))
 		choice, hasAnswered := p.choiceForQuestion(q)
-		isUncounted = slices.ContainsFunc(s.Gaps, func(g gap) bool { return g.Q == q && c.WasLeftOut(g.Uncounted) })
-		counts := key != 0 && !isUncounted && lives >= 0
-
-		isRight := counts && hasAnswered && key&(1<<choice) != 0
+		isRight := isAsked && !p.IsExcused && hasAnswered && key&(1<<choice) != 0
 		if p.Sheet != nil && hasAnswered {
-			p.Sheet.Marks[i].IsRight = isRight
-			if isRight {
-				points += p.Sheet.Marks[i].Worth
-			}
+			points += p.Sheet.markAnswer(q, isRight, s.Stoppages.ofQuestion(q))
 		}
 
-		if counts && !isRight && s.Kind != Points {
+		switch {
+		case p.IsExcused:
+			p.Excused++
+		case isAsked && !isRight && s.Kind != Points:
 			lives--
 		}
 
-		last.Q = q
-		last.Correct = isRight
-		last.Alive = lives >= 0
-		if counts && q > p.Judged && p.Role <= eliminated {
+		last = verdict{Topic: c.Topic(), Q: q, Correct: isRight, Alive: lives >= 0, IsUncounted: p.IsExcused}
+		if isAsked && q > p.Judged && p.Role <= eliminated {
 			verdictPush.Push(c, last)
 		}
 	}
@@ -307,8 +315,21 @@ func (p *contestant) scoreAnswers(c *game.PlayerContext, s standing) {
 	if p.Sheet != nil {
 		p.Sheet.Points = points
 		p.Sheet.LivesLeft = max(lives, 0)
-		p.Sheet.IsUncounted = isUncounted && lives >= 0
 	}
+}
+
+// markAnswer records whether the answer to a question is right, and returns its points.
+func (s *scoreSheet) markAnswer(q int, isRight bool, stoppage time.Duration) int32 {
+	mark := &s.Marks[q-1]
+	if mark.Span > 0 {
+		s.settleTime(mark, stoppage)
+	}
+
+	mark.IsRight = isRight
+	if !isRight {
+		return 0
+	}
+	return mark.Worth
 }
 
 // updateRankingTally puts the player's score into the round "in", or takes it out.
@@ -365,21 +386,14 @@ type welcome struct {
 }
 
 func (p *contestant) syncStandingAndBuildWelcome(c *game.PlayerContext, v view) welcome {
-	if p.IsAway && p.Role == playing && v.Standing.Phase >= judging { // a node that is new or has restarted would find the round open
-		p.Role = watching
-	}
-	if wasMember := p.Run == v.Standing.Run && !p.IsAway; wasMember { // a crash may have made this part forget the open question
-		v.Standing.BriefedAt = c.Now().UnixMilli()
-	}
-
-	p.IsAway = false
+	p.Ticket = v.Ticket
 	p.applyStanding(c, v.Standing)
 	c.ExpireAfter(0)
 
 	w := welcome{
 		Phase:    phaseNames[v.Standing.Phase],
 		Players:  v.Players,
-		Alive:    p.Role.isStillInShow(),
+		Alive:    p.Role.isStillInShow() && !p.IsLockedOut,
 		Offset:   v.Offset,
 		Question: v.Question,
 		Answer:   nil,
@@ -392,43 +406,21 @@ func (p *contestant) syncStandingAndBuildWelcome(c *game.PlayerContext, v view) 
 	return w
 }
 
-// handleLeave forfeits a strict show that has begun. In another show the player is not ranked while away.
-func (p *contestant) handleLeave(c *game.PlayerContext) {
-	if p.IsAtStake && p.Role == playing {
-		p.addOwedPrizes(c, 0)
-	}
-
-	if hasForfeited := p.requiresFullAttendance() && p.Q > 0; hasForfeited && p.Role <= eliminated {
-		if choice, ok := p.choiceForQuestion(p.Q); ok && p.Q > p.Judged {
-			c.Tally(roundName(p.Run, strconv.Itoa(p.Q)), choice+MaxChoices, 1)
-		}
-		p.Role = watching
-	}
-
-	if p.Q > 0 && p.Phase < approving {
-		p.updateRankingTally(c, false)
-		p.deliverExportRow(c)
-	}
-
-	p.IsAway = true
-	p.pollPayoutWhileAway(c)
+// isInUnfinishedShow reports whether the part has to follow the show although its player has left: the player is ranked, may win, and has
+// a row in the export.
+func (p contestant) isInUnfinishedShow() bool {
+	return p.Q > 0 && (p.Phase < paying || p.Role == finalist)
 }
 
-// pollPayoutWhileAway asks for the share of a finalist who has left, and so gets no notices.
-func (p *contestant) pollPayoutWhileAway(c *game.PlayerContext) {
-	if c.IsMember() {
-		return
-	}
-
-	c.ExpireAfter(strictPartExpiry)
-	if !p.requiresFullAttendance() {
-		c.ExpireAfter(lenientPartExpiry)
-	}
-
-	if p.Role == finalist {
-		c.ExpireAfter(roomExpiry) // the cluster may be down for longer than strictPartExpiry
-		c.CatchUp()
-		c.After("claim", claimEvery)
+// updateExpiry keeps the part of a player who has left for as long as the player may win.
+func (p *contestant) updateExpiry(c *game.PlayerContext) {
+	mayWin := p.Role == finalist || p.Role == playing && len(p.Chosen) > 0
+	switch {
+	case c.IsMember():
+	case mayWin:
+		c.ExpireAfter(roomExpiry)
+	default:
+		c.ExpireAfter(partExpiry)
 	}
 }
 
@@ -465,11 +457,14 @@ type self struct {
 	Lives          int
 	Rank, Ranked   int  // Rank is 0 until the board has reached this node
 	IsUncounted    bool `msgpack:"uncounted"`
+	Excused        int  `msgpack:",omitempty"`
 	Prize          int64
+	IsLockedOut    bool `msgpack:"locked_out,omitempty"`
 }
 
 func (p contestant) readOwnStatus(c *game.PlayerContext, _ game.None) (self, error) {
-	me := self{Nick: p.Nick, Role: roleNames[p.Role], Q: len(p.Chosen), IsUncounted: p.IsCutOff}
+	me := self{Nick: p.Nick, Role: roleNames[p.Role], Q: len(p.Chosen), IsUncounted: p.IsExcused, Excused: p.Excused,
+		IsLockedOut: p.IsLockedOut}
 	if choice, ok := p.choiceForQuestion(me.Q); ok {
 		me.Answer = &choice
 	}
@@ -481,7 +476,6 @@ func (p contestant) readOwnStatus(c *game.PlayerContext, _ game.None) (self, err
 
 	me.Points = s.Points
 	me.Lives = s.LivesLeft
-	me.IsUncounted = s.IsUncounted || p.IsCutOff
 	me.Prize = s.Prize
 
 	if me.Q > 0 && s.Marks[me.Q-1].IsRight {

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -56,7 +57,6 @@ func TestCountsAreExact(t *testing.T) {
 				switch rapid.IntRange(0, 9).Draw(rt, "what") {
 				case 0:
 					h.Player(name).End()
-					alive[name] = false
 				case 1:
 					h.join(name)
 				case 2:
@@ -85,7 +85,7 @@ func TestCountsAreExact(t *testing.T) {
 			}
 
 			h.forget("eye")
-			h.Advance(5*time.Second + closeGrace)
+			h.Advance(5*time.Second + game.NetworkAllowance)
 			still := int64(0)
 			for name, in := range alive {
 				c, ok := given[name]

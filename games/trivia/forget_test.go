@@ -27,7 +27,7 @@ func TestWhatIsOverIsForgotten(t *testing.T) {
 	h.answer("bob", 1, 1)
 	h.Player("cat").OK(friday, "leave", nil)
 	h.result()
-	h.Advance(2 * strictPartExpiry)
+	h.Advance(2 * partExpiry)
 	h.stateless(part0("cat"))
 
 	if h.State(part0("ann")) == nil || h.State(room0) == nil {
@@ -58,11 +58,11 @@ func TestAPrizeIsNotForgotten(t *testing.T) {
 	h.pause()
 	h.Advance(time.Second)
 	h.Player("ann").End()
-	h.Advance(2 * strictPartExpiry)
+	h.Advance(2 * partExpiry)
 	h.StoreDown(false)
 	h.Advance(time.Minute)
 	h.holds("ann", 50)
-	h.Advance(2 * strictPartExpiry)
+	h.Advance(2 * partExpiry)
 	h.stateless(part0("ann"))
 }
 
@@ -76,6 +76,6 @@ func TestWhatNobodyCameToIsForgotten(t *testing.T) {
 		h.join(name)
 		h.Player(name).OK(friday, "leave", nil)
 	}
-	h.Advance(strictPartExpiry)
+	h.Advance(partExpiry)
 	h.stateless(room0, part0("p0"), part0("p1"), part0("p2"))
 }

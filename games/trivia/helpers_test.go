@@ -63,7 +63,7 @@ func (h hall) refused(code protocol.Code, player string, q, choice int64) {
 }
 
 // result moves the clock until the open question has its result.
-func (h hall) result() { h.Advance(10*time.Second + closeGrace) }
+func (h hall) result() { h.Advance(10*time.Second + game.NetworkAllowance) }
 
 func (h hall) pause() { h.Advance(3 * time.Second) }
 

@@ -11,8 +11,8 @@ import (
 	"gamed/protocol"
 )
 
-// This file has the host's events. They need only a token with the role host, and everything that they change is in the room. So a host
-// can go on from any device.
+// This file has the host's events. They need a token with the role host and the name of one of the show's hosts. Everything that they
+// change is in the room, so a host can go on from any device.
 
 // maxUnpaid is the number of earlier runs whose unreached winners are still paid when they come back.
 const maxUnpaid = 8
@@ -34,6 +34,13 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 	if err != nil {
 		return out, err
 	}
+	if r.Owner != "" && r.Owner != c.Player() { // only the owner chooses the hosts
+		show.Hosts = r.Hosts
+	}
+	c.Audit("prize %d, entry %s, further hosts %v", show.Prize, cmp.Or(show.Entry, Anybody), show.Hosts)
+	if err := c.CheckPrize(show.Prize); err != nil {
+		return out, err
+	}
 	if r.isRunning() {
 		return out, game.Refuse(protocol.CodeConflict, "a show is under way")
 	}
@@ -44,7 +51,9 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 	*r = room{
 		Run: max(r.Run+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
 		Prize: show.Prize, Pause: seconds(show.Pause), Payouts: r.Payouts[max(0, len(r.Payouts)-maxUnpaid):],
+		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access,
 	}
+	c.Cancel("next") // a start that waits for the end of a stoppage
 	for i, q := range show.Questions {
 		questions(c).Put(strconv.Itoa(i+1), q)
 	}
@@ -61,11 +70,11 @@ func (r *room) startShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 		return none, game.Refuse(protocol.CodeConflict, "there is no show in the lobby: open one")
 	}
 	includeConnectedIslands(c)
-	r.askNextQuestion(c)
+	r.goOnWhenClockRuns(c)
 	return none, nil
 }
 
-// includeConnectedIslands gives the islands that were lost in an earlier show, or in the lobby, a new chance.
+// includeConnectedIslands gives the islands that were given up in an earlier show, or in the lobby, a new chance.
 func includeConnectedIslands(c *game.RoomContext) {
 	for _, island := range c.Islands() {
 		if island.IsConnected(c.Now()) {
@@ -84,7 +93,7 @@ func (*room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (non
 
 func (r *room) advanceShow(c *game.RoomContext, in step) (none game.None, err error) {
 	if err = r.requireQuestionAndPhase(in, showing, "next follows a result"); err == nil {
-		r.askNextOrCountFinalists(c)
+		r.goOnWhenClockRuns(c)
 	}
 	return none, err
 }
@@ -103,6 +112,7 @@ func (r *room) setPaused(c *game.RoomContext, isPaused bool) (none game.None, _ 
 		return none, game.Refuse(protocol.CodeConflict, "no question is being played")
 	}
 	r.IsPaused = isPaused
+	r.IsPausedByStoppage = false
 	c.Cancel("next")
 	r.scheduleNextQuestion(c)
 	r.broadcastStage(c)
@@ -111,18 +121,17 @@ func (r *room) setPaused(c *game.RoomContext, isPaused bool) (none game.None, _ 
 
 // closeQuestionEarly ends the open question now. Players with a late video may answer until they see that.
 func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None, err error) {
-	if err = r.requireQuestionAndPhase(in, asking, "no question is open"); err != nil || c.Now().After(r.Closes) {
+	left := r.openQuestion(c).Left
+	if err = r.requireQuestionAndPhase(in, asking, "no question is open"); err != nil || left <= 0 {
 		return none, err
-	} else if r.IsSpreading && hasBranches(c) && r.Key != 0 { // an island would get the question and its end at once
+	}
+	if r.IsStopped && r.Key != 0 {
 		return none, game.Refuse(protocol.CodeBusy, "not all players have the question yet")
 	}
 
-	r.Closes = c.Now()
-	r.IsSpreading = false
-	r.Spread = 0
-	r.IsClosedEarly = true
-	r.enterPhase(c, asking)
-	r.scheduleQuestionClose(c, closeGrace)
+	r.OpenFor -= left
+	c.ShortenRound(r.questionRoundName(), r.OpenFor+seconds(r.Delay))
+	r.broadcastStage(c)
 	return none, nil
 }
 
@@ -150,6 +159,7 @@ type correction struct {
 // correctAnswerKey replaces the right choices of a question, and all players are scored again. An elimination can only correct its last
 // result: the players that an earlier one put out have not answered since.
 func (r *room) correctAnswerKey(c *game.RoomContext, in correction) (none game.None, err error) {
+	c.Audit("question %d", in.Q)
 	if err = r.requireQuestionAndPhase(step{}, showing, "correct follows a result"); err != nil {
 		return none, err
 	}
@@ -169,6 +179,7 @@ func (r *room) correctAnswerKey(c *game.RoomContext, in correction) (none game.N
 
 // banPlayer takes a player out of this run.
 func (r *room) banPlayer(c *game.RoomContext, in struct{ Player string }) (none game.None, _ error) {
+	c.Audit("player %.64s", in.Player)
 	switch {
 	case !protocol.ValidPlayer(in.Player):
 		return none, fmt.Errorf("player %.70q: want the name from the leaderboard or the export, not the nickname", in.Player)
@@ -191,7 +202,7 @@ func (r *room) banPlayer(c *game.RoomContext, in struct{ Player string }) (none 
 		b.Banned = r.Banned
 		r.saveLeaderboard(c, b)
 		r.determineWinners(c, false)
-	case lobby, asking, counting, ranking, judging, paying, over:
+	case lobby, asking, ranking, judging, paying, over:
 		r.enterPhase(c, r.Phase)
 	}
 	return none, nil
@@ -206,6 +217,10 @@ func (r *room) approveWinners(c *game.RoomContext, in approval) (none game.None,
 		return none, err
 	}
 	r.Prize = cmp.Or(in.Prize, r.Prize)
+	c.Audit("prize %d for %d winners", r.Prize, r.Winners.Count)
+	if err := c.CheckPrize(r.Prize); err != nil {
+		return none, err
+	}
 	r.determineWinners(c, true)
 	return none, nil
 }
@@ -215,11 +230,12 @@ func (r *room) abortShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 	if r.Run == 0 || r.Phase >= paying {
 		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
 	}
-	c.Cancel("close")
+	c.ShortenRound(r.questionRoundName(), 0)
 	c.Cancel("next")
 	r.Winners = winners{IsAborted: true}
 	r.Top = nil
 	r.IsPaused = false
+	r.IsPausedByStoppage = false
 	r.startPayout(c, payout{Run: r.Run, Cutoff: math.MaxInt32, IsApproved: true})
 	return none, nil
 }
@@ -231,9 +247,13 @@ type status struct {
 	Next      *Question `msgpack:",omitempty"`
 	Best      []entry
 	Banned    []string
-	Winners   winners  // before the approval: as they would be
-	HasExport bool     `msgpack:"export"`
-	Islands   []island `msgpack:",omitempty"` // with branches: the hub, and then the others
+	Winners   winners   // before the approval: as they would be
+	HasExport bool      `msgpack:"export"`
+	Stoppages stoppages `msgpack:"stoppages_ms,omitempty"` // by question
+	Islands   []island  `msgpack:",omitempty"`             // with branches: the hub, and then the others
+
+	Code            string          `msgpack:",omitempty"`
+	SharedAddresses []sharedAddress `msgpack:",omitempty"` // during the approval
 }
 
 type island struct {
@@ -245,17 +265,31 @@ type island struct {
 }
 
 func (r room) readHostStatus(c *game.RoomContext, _ game.None) (status, error) {
+	if err := r.checkHost(c); err != nil {
+		return status{}, err
+	}
+
 	b, _ := boards(c).Get("")
 	b.Banned = r.Banned
 	s := status{
-		Stage:     r.buildStage(c),
-		Right:     rightChoicesOfKey(r.Key),
-		Next:      nil,
-		Best:      b.rankedEntries(),
-		Banned:    r.Banned.names(),
-		Winners:   r.Winners,
-		HasExport: r.HasExport,
-		Islands:   nil,
+		Stage:           r.buildStage(c),
+		Right:           rightChoicesOfKey(r.Key),
+		Next:            nil,
+		Best:            b.rankedEntries(),
+		Banned:          r.Banned.names(),
+		Winners:         r.Winners,
+		HasExport:       r.HasExport,
+		Stoppages:       nil,
+		Islands:         nil,
+		Code:            r.Code,
+		SharedAddresses: nil,
+	}
+	if r.Phase == approving {
+		s.SharedAddresses = b.findSharedAddresses(r.winningScore(b))
+	}
+
+	for q := 1; q <= len(r.Keys) && len(r.Stoppages) > 0; q++ {
+		s.Stoppages = append(s.Stoppages, r.Stoppages.ofQuestion(q))
 	}
 
 	for _, i := range c.Islands() {

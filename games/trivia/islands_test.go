@@ -205,7 +205,13 @@ func (a *archipelago) begin(rules Rules) (fans [][]fan) {
 	return fans
 }
 
-func (a *archipelago) ask(event string) { a.t.Helper(); a.does(event, "{}"); a.pass(3 * tick) }
+// ask lets the host ask a question, and waits until the islands have it. In a stoppage the question comes later.
+func (a *archipelago) ask(event string) {
+	a.t.Helper()
+	a.does(event, "{}")
+	a.await("question")
+	a.pass(tick)
+}
 
 func answerAll(q, choice int64, fans ...[]fan) {
 	for _, here := range fans {
@@ -324,7 +330,6 @@ func TestAnIslandThatIsLateGetsItsWholeTime(t *testing.T) {
 	late.isCut = true
 	a.ask("next")
 	answerAll(2, 0, fans[:2]...)
-	a.host.Refused(protocol.CodeBusy, a.topic, "close", nil)
 	a.pass(8 * time.Second)
 	fans[2][0].Pushes()
 	late.isCut = false
@@ -368,9 +373,9 @@ func TestTheShowGoesOnWithoutAnIsland(t *testing.T) {
 
 		lost.isCut = false
 		a.pass(time.Second)
-		a.has(fans[1][0].me(), `"role":"watching"`, `"uncounted":true`)
+		a.has(fans[1][0].me(), `"role":"watching"`, `"uncounted":true`, `"excused":3`)
 		pushes := fmt.Sprint(fans[1][0].Pushes())
-		if !strings.Contains(pushes, `"alive":false,"uncounted":true`) || strings.Contains(pushes, " state ") != hasPages {
+		if !strings.Contains(pushes, `"alive":true,"uncounted":true`) || strings.Contains(pushes, " state ") != hasPages {
 			t.Errorf("the player was told: %s", pushes)
 		}
 		if fans[1][0].balance() != 0 || fans[0][0].balance() != 12 {
@@ -408,7 +413,7 @@ func TestWinnersOfALostIslandArePaidOnce(t *testing.T) {
 	}
 
 	a.islands[0].isCut = false
-	a.pass(2 * claimEvery)
+	a.pass(2 * 5 * time.Second)
 	for _, here := range fans {
 		for _, f := range here {
 			if got := f.balance(); got != 100/12 {
@@ -501,10 +506,11 @@ func TestABranchWithoutAnOwnerIsVoid(t *testing.T) {
 		fans = append(fans, a.join(a.hub, fmt.Sprint("p", i)))
 	}
 
+	a.pass(3 * time.Second) // the lead learns how many members each branch has
 	a.ask("start")
 	answerAll(1, 1, fans[1:])
 	a.hub.Faults(func(d gametest.Delivery) gametest.Fate {
-		if d.To.Topic == fans[0].topic {
+		if d.To.Topic == fans[0].topic || d.From.Topic == fans[0].topic {
 			return gametest.Lose
 		}
 		return gametest.Deliver
@@ -542,8 +548,8 @@ func TestABranchThatComesBackLate(t *testing.T) {
 	a.has(fans[0].me(), `"role":"playing"`)
 }
 
-// The others' nodes open a closed round again when they restart. A player who was away during the count must not get in then.
-func TestAPlayerWhoWasAwayIsNoFinalist(t *testing.T) {
+// A player who is away during the count is a finalist. The return of the player, after the nodes have forgotten the round, adds no share.
+func TestAPlayerWhoWasAwayIsCountedOnce(t *testing.T) {
 	a := newArchipelago(t, 1, 3)
 	fans := a.begin(Rules{HasPages: true})
 	answerAll(1, 1, fans...)
@@ -562,9 +568,9 @@ func TestAPlayerWhoWasAwayIsNoFinalist(t *testing.T) {
 	a.islands[0].Advance(time.Minute)
 	a.join(a.islands[0].World, away.Name())
 	a.islands[0].isCut = false
-	a.pass(claimEvery + time.Second)
+	a.pass(5*time.Second + time.Second)
 
-	if away.balance() != 0 || fans[1][0].balance() != 100/11 {
+	if away.balance() != 100/12 || fans[1][0].balance() != 100/12 || a.stage().Value("winners").Int("count") != 12 {
 		t.Errorf("the player who was away has %d, a winner %d", away.balance(), fans[1][0].balance())
 	}
 }
@@ -618,14 +624,19 @@ func TestASlowIslandHasTheWholeWait(t *testing.T) {
 	a.has(a.stage(), `"alive":12`)
 }
 
-func TestALateIslandWatches(t *testing.T) {
+func TestALateIslandIsExcusedAndPlaysOn(t *testing.T) {
 	a := newArchipelago(t, 1, 1)
 	answerAll(1, 1, a.begin(Rules{})...)
 	late := a.addIsland("z")
 	zoe := a.join(late.World, "zoe")
 	a.await("result")
 	a.has(a.stage(), `"islands":["hub","a"]`)
-	a.has(zoe.me(), `"role":"watching"`, `"uncounted":true`)
+	a.has(zoe.me(), `"role":"playing"`, `"uncounted":true`, `"excused":1`)
+
+	a.ask("next")
+	zoe.answer(2, 0)
+	a.await("result")
+	a.has(a.stage(), `"counts":[1,0],"alive":1`, `"islands":["hub","a","z"]`)
 }
 
 // The hub's store is down when the prize is divided. That must not look like an island that does not report.

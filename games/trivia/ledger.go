@@ -14,8 +14,8 @@ import (
 	"gamed/protocol"
 )
 
-// This file has the export. Each player part writes its own row of CSV and delivers it to one of the run's ledgers: at the end, and when
-// the player leaves. So no room gets a message from every player. The host reads the ledgers through the show's room, a page at a time.
+// This file has the export. Each player part writes its own row of CSV and delivers it to one of the run's ledgers at the end.
+// So no room gets a message from every player. The host reads the ledgers through the show's room, a page at a time.
 
 const (
 	ledgerPrefix = "ledger.."
@@ -40,7 +40,7 @@ type row struct {
 }
 
 // deliverExportRow delivers the player's row. It replaces an earlier one.
-func (p *contestant) deliverExportRow(c *game.PlayerContext) {
+func (p *contestant) deliverExportRow(c *game.PlayerContext, stoppageTimes stoppages) {
 	s := p.Sheet
 	if s == nil || !s.HasExport {
 		return
@@ -51,13 +51,16 @@ func (p *contestant) deliverExportRow(c *game.PlayerContext) {
 		switch choice, ok := p.choiceForQuestion(q); {
 		case !ok:
 			cells = append(cells, "", "", "", "")
-		case q > p.Judged: // the player has left before the result
-			cells = append(cells, string(rune('A'+choice)), "", fmt.Sprint(s.Marks[q-1].MS), "")
+		case q > p.Judged: // the show was aborted before the result
+			cells = append(cells, string(rune('A'+choice)), "", fmt.Sprint(s.Marks[q-1].Took.Milliseconds()), "")
 		case s.Marks[q-1].IsRight:
-			cells = append(cells, string(rune('A'+choice)), "1", fmt.Sprint(s.Marks[q-1].MS), fmt.Sprint(s.Marks[q-1].Worth))
+			cells = append(cells, string(rune('A'+choice)), "1", fmt.Sprint(s.Marks[q-1].Took.Milliseconds()), fmt.Sprint(s.Marks[q-1].Worth))
 		default:
-			cells = append(cells, string(rune('A'+choice)), "0", fmt.Sprint(s.Marks[q-1].MS), "0")
+			cells = append(cells, string(rune('A'+choice)), "0", fmt.Sprint(s.Marks[q-1].Took.Milliseconds()), "0")
 		}
+	}
+	for q := 1; q <= s.Of; q++ {
+		cells = append(cells, fmt.Sprint(stoppageTimes.ofQuestion(q).Milliseconds()))
 	}
 
 	ledgerIndex := crc32.ChecksumIEEE([]byte(c.Player())) % ledgerCount(c.Topic())
@@ -75,6 +78,9 @@ func csvHeader(questions int) string {
 		for _, name := range []string{"answer", "right", "ms", "points"} {
 			cells = append(cells, "q"+strconv.Itoa(q)+"_"+name)
 		}
+	}
+	for q := 1; q <= questions; q++ {
+		cells = append(cells, "q"+strconv.Itoa(q)+"_stoppage_ms")
 	}
 	return csvLine(cells)
 }
@@ -173,7 +179,7 @@ func (r *room) requestExportPage(c *game.RoomContext, in cursor) (csvPage, error
 
 	isLost := func(i game.Island) bool { return i.Name == in.Island && !i.IsCounted && !i.IsConnected(c.Now()) }
 	if slices.ContainsFunc(c.Islands(), isLost) {
-		cells := make([]string, 5+4*r.Of)
+		cells := make([]string, 5+5*r.Of)
 		cells[0] = "(island " + in.Island + ")"
 		cells[2] = "unreachable"
 		return csvPage{csvLine(cells), nextIslandCursor(c, in)}, nil

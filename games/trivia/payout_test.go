@@ -103,7 +103,7 @@ func TestWinnersAreToldWhenAllAreCredited(t *testing.T) {
 	})
 
 	h.pause()
-	h.Advance(5 * time.Minute)
+	h.Advance(payoutTimeout - 15*time.Second)
 	h.noWinnersYet()
 	h.holds("ann", 50)
 	h.holds("bob", 0)
@@ -117,13 +117,35 @@ func TestWinnersAreToldWhenAllAreCredited(t *testing.T) {
 	}
 }
 
+func TestWinnersAreToldAfterAMinuteAtTheLatest(t *testing.T) {
+	h := toWinners(t, 100, "ann", "bob")
+	h.Faults(func(d gametest.Delivery) gametest.Fate {
+		if d.Event == "credit" && d.To.Player == "bob" {
+			return gametest.Lose
+		}
+		return gametest.Deliver
+	})
+
+	h.pause()
+	h.Advance(payoutTimeout + payoutPollMax)
+	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"],"unpaid":1}` {
+		t.Error(got)
+	}
+
+	h.host.OK(friday, "open", three.Payload())
+	h.holds("bob", 0)
+	h.Faults(nil)
+	h.Advance(time.Minute)
+	h.holds("bob", 50)
+}
+
 func TestPrizesAreCreditedOnce(t *testing.T) {
 	for _, fate := range []gametest.Fate{gametest.LoseAnswer, gametest.Twice, gametest.Late} {
 		h := toWinners(t, 100, "ann", "bob")
 		h.Faults(func(gametest.Delivery) gametest.Fate { return fate })
 		h.pause()
 		for range 20 {
-			h.Advance(claimEvery / 3)
+			h.Advance(5 * time.Second / 3)
 			h.Crash(part0("ann"))
 		}
 		h.Faults(nil)
@@ -162,28 +184,35 @@ func TestAWinnerWhoLeavesWhileBeingPaidIsPaid(t *testing.T) {
 	}
 }
 
-func TestWhoLeavesBeforeThePrizesIsNoWinner(t *testing.T) {
+func TestWhoLeavesBeforeThePrizesWinsAndIsPaid(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob")
 	h.Player("bob").End()
 	h.pause()
 	h.Advance(payoutPollMin)
 
+	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
+		t.Error(got)
+	}
+	h.holds("bob", 50)
+}
+
+// A client that wants no answer to its join must not keep the show from ending.
+func TestAJoinWithoutAnAnswerHoldsNobodyUp(t *testing.T) {
+	h := toWinners(t, 100, "ann")
+	h.Player("quiet").Cast(friday, "join", nil)
+	h.pause()
+	h.Player("quieter").Cast(friday, "join", nil)
+	h.Advance(payoutPollMax)
+
 	if got := h.winners(); got != `{"count":1,"share":100,"names":["ann"]}` {
 		t.Error(got)
 	}
-
-	h.holds("bob", 0)
-	h = toWinners(t, 100, "ann")
-	h.Player("ann").End()
-	h.pause()
-
-	if got := h.winners(); got != `{"count":0,"share":0,"names":[]}` {
-		t.Error(got)
-	}
+	h.me("quiet", `"role":"watching"`)
 }
 
 func TestAFullAccountHoldsNobodyUp(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob")
+	h.Player("bob").SetRole(bank.Role)
 	h.Player("bob").OK("bank:", "deposit", part.NewMap().Int("amount", bank.Max))
 	h.pause()
 	h.Advance(payoutPollMin)
@@ -213,7 +242,7 @@ func TestTheStoreIsDownDuringThePrizes(t *testing.T) {
 	h.Advance(time.Minute)
 	h.noWinnersYet()
 	h.StoreDown(false)
-	h.Advance(claimEvery + payoutPollMax)
+	h.Advance(5*time.Second + payoutPollMax)
 	h.holds("ann", 100)
 
 	if h.winners() == "" {
@@ -232,14 +261,15 @@ func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
 	})
 
 	h.pause()
-	h.Player("bob").End() // a player who has left gets no notices, so the part asks
+	h.Player("bob").End() // the part goes on following the show
 	h.Advance(time.Second)
 	h.holds("ann", 0)
-	h.holds("bob", 33)
+	h.holds("cat", 33)
 	h.noWinnersYet()
 	h.LoseNotices(nil)
-	h.Advance(claimEvery)
+	h.Advance(5 * time.Second)
 	h.holds("ann", 33)
+	h.holds("bob", 33)
 
 	if h.winners() == "" {
 		t.Error("no winners")
@@ -288,8 +318,8 @@ func TestAStandingIsNewerThanThoseThatWereLost(t *testing.T) {
 	}
 }
 
-// The room could be paying before the leave is saved. After a power cut the player would be back, and be paid without being counted.
-func TestALeaveDuringTheLastQuestionIsAtStake(t *testing.T) {
+// From the last question on, a part saves durably what decides about its share.
+func TestThePrizeIsAtStakeFromTheLastQuestion(t *testing.T) {
 	show := with(Rules{})
 	show.Questions = show.Questions[:2]
 	h := open(t, show, "ann")

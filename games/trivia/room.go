@@ -15,7 +15,7 @@ type phase int
 const (
 	lobby     phase = iota
 	asking          // a question is open
-	counting        // its tally is being collected
+	_               // no longer in use; the numbers are stored
 	ranking         // the parts know its key, and their scores are being collected
 	showing         // its result is announced
 	judging         // the finalists are being counted
@@ -28,35 +28,37 @@ type room struct {
 	Run   int64 // identifies a show from open to winners; 0: none was opened
 	Seq   int
 	Title string
+	Owner string // the host who opened the first run
 	Rules
+	Access
 	Prize       int64
 	Pause, Poll time.Duration
 
-	Phase    phase
-	IsPaused bool
-	Q, Of    int // the question asked or skipped last, from 1, and the number of questions
+	Phase              phase
+	IsPaused           bool
+	IsStopped          bool // the play clock stands still
+	IsPausedByStoppage bool
+	Q, Of              int // the question asked or skipped last, from 1, and the number of questions
 
-	Asked         asked // the question asked last
-	Key           byte  // its answer key
-	Span          time.Duration
-	Closes        time.Time     // for a player without delay
-	IsSpreading   bool          // in a large show: not all parts have the question yet
-	Spread        time.Duration // how long that took; maxDelay until it is known
-	Answered      int64
-	IsClosedEarly bool
+	Asked    asked // the question asked last
+	Key      byte  // its answer key
+	Span     time.Duration
+	OpenFor  time.Duration // Span, unless the host has closed it early
+	Answered int64
 
-	Keys     []byte
-	Gaps     []gap
-	Islands  string // see standing
-	HasHoles bool   // the last result lacks players who may still be in
-	Result   result
-	Top      []entry // the best ten
-	Banned   banList
-	Winners  winners
-	Payouts  []payout // of this run, and of earlier ones with winners that could not be reached
+	Keys      []byte
+	Stoppages stoppages
+	Gaps      gaps
+	Islands   string // those that the last count had
+	Result    result
+	Top       []entry // the best ten
+	Banned    banList
+	Winners   winners
+	Payouts   []payout // of this run, and of earlier ones with winners that could not be reached
 
-	HasUnpaid bool // some winners of this run may not have their prize yet
-	LacksRows bool // the ledgers may not have all rows yet
+	HasUnpaid bool      // some winners of this run may not have their prize yet
+	LacksRows bool      // the ledgers may not have all rows yet
+	OwedSince time.Time // since when the room has been polling for one of these; zero: it does not
 }
 
 // board is the outcome of the round "in" or "win". Parts read their ranks from it.
@@ -110,35 +112,37 @@ func (r *room) askNextQuestion(c *game.RoomContext) {
 	r.Key, _ = answerKeyOf(q.Right(), len(q.Choices)) // openShow has checked it
 	r.Span = seconds(q.Seconds)
 	r.Answered = 0
-	r.Spread = 0
-	r.Closes = c.Now().Add(r.Span)
-	r.IsClosedEarly = false
-	r.HasHoles = false
-	r.IsSpreading = hasBranches(c) || c.Len() >= largeShow
+	r.OpenFor = r.Span
 
-	if r.IsSpreading { // busy nodes need longer than closeGrace
-		r.Spread = maxDelay
-	}
-
+	c.OpenRound(r.questionRoundName(), r.Span+seconds(r.Delay))
 	r.enterPhase(c, asking)
 	questionPush.Broadcast(c, r.questionWithTimeLeft(c))
-	if r.IsSpreading || r.HasPages {
-		c.Peek(r.questionRoundName()) // its result shows that all parts have the question
-	}
-	if !hasBranches(c) { // an island that is late gets the whole time, or is not counted
-		r.scheduleQuestionClose(c, r.Span+r.Spread+closeGrace)
+	if r.HasPages {
+		c.After("poll", peekEvery)
 	}
 }
 
 func hasBranches(c *game.RoomContext) bool { return c.Islands() != nil }
 
-func (r *room) scheduleQuestionClose(c *game.RoomContext, after time.Duration) {
-	c.After("close", after+seconds(r.Delay))
+// handleStoppage tells the pages why they wait. After a long stoppage the show pauses: the audience may have left, or looked the answer up.
+func (r *room) handleStoppage(c *game.RoomContext, s game.Stoppage) {
+	if r.Run == 0 {
+		return
+	}
+
+	r.IsStopped = !s.IsOver
+	if r.isRunning() && r.Phase < judging {
+		r.pauseAfterLongStoppage(c, s.Duration)
+		r.broadcastStage(c)
+	}
 }
 
-func (r *room) closeQuestion(c *game.RoomContext) {
-	r.Phase = counting
-	c.Collect(r.questionRoundName())
+func (r *room) pauseAfterLongStoppage(c *game.RoomContext, stoppage time.Duration) {
+	if stoppage > longStoppage {
+		r.IsPaused = true
+		r.IsPausedByStoppage = true
+		c.Cancel("next")
+	}
 }
 
 func (r *room) pollTally(c *game.RoomContext) {
@@ -153,16 +157,16 @@ func (r *room) pollTally(c *game.RoomContext) {
 func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 	is := func(p phase, round string) bool { return r.Phase == p && t.Round == round }
 	switch {
-	case is(asking, r.questionRoundName()):
-		r.handleInterimAnswerCount(c, t)
-	case is(counting, r.questionRoundName()) && t.IsFinal:
+	case is(asking, r.questionRoundName()) && t.IsFinal:
 		r.handleFinalAnswerCount(c, t)
+	case is(asking, r.questionRoundName()):
+		r.Answered = sumCounts(t.Slots[:MaxChoices])
+		c.After("poll", peekEvery)
 	case is(ranking, r.tallyRoundName("in")):
 		r.saveLeaderboard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
 		r.Result.Alive = int64(t.Ranking.Len())
 		r.Result.Uncounted = max(r.Result.Uncounted, t.Uncounted.Players)
 		r.Islands = t.Uncounted.Islands
-		r.HasHoles = r.HasHoles || t.Uncounted.HasHoles()
 		r.broadcastResult(c)
 		r.broadcastStage(c) // the parts know all of it already
 	case is(judging, r.tallyRoundName("win")):
@@ -174,52 +178,34 @@ func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 	}
 }
 
-func (r *room) handleInterimAnswerCount(c *game.RoomContext, t game.Tally) {
-	r.Answered = sumCounts(t.Slots[:MaxChoices])
-	if r.IsSpreading { // the question's time counts from now
-		left := r.Closes.Sub(c.Now())
-		r.IsSpreading = false
-		r.Spread = r.Span - left
-		if !hasBranches(c) {
-			r.Spread = min(r.Spread, maxDelay)
-		}
-		r.recordUncountedPlayers(t)               // a branch that comes back later would have less time
-		r.scheduleQuestionClose(c, left+r.Spread) // without closeGrace: every part has started its clock by now
-	}
-
-	if r.HasPages {
-		c.After("poll", peekEvery)
-	}
-}
-
 func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
 	r.Keys = append(r.Keys, r.Key)
 	r.Answered = sumCounts(t.Slots[:MaxChoices])
 	r.Result = result{Q: r.Q, Counts: t.Slots[:len(q.Choices)], Explanation: q.Explanation, Uncounted: t.Uncounted.Players}
+	r.Result.Stoppage = t.Stoppage
 	r.Islands = t.Uncounted.Islands
 	r.Result.Islands = r.countedIslands(c)
-	mayOthersBeIn := !r.requiresFullAttendance() || r.Key == 0 || r.HasHoles
-	r.recordUncountedPlayers(t)
+	r.pauseAfterLongStoppage(c, t.Stoppage)
 
+	if t.Stoppage > 0 {
+		r.Stoppages = setAt(r.Stoppages, r.Q-1, t.Stoppage)
+	}
+	if t.Uncounted.HasHoles() || t.Uncounted.Islands != r.Gaps.ofQuestion(r.Q).Islands {
+		r.Gaps = append(r.Gaps, gap{Q: r.Q, Uncounted: t.Uncounted})
+	}
+
+	mayOthersBeIn := !r.requiresFullAttendance() || r.Key == 0 || t.Uncounted.HasHoles()
 	if mayOthersBeIn || r.Banned != "" {
 		r.startRanking(c)
 		return
 	}
 	for _, right := range rightChoicesOfKey(r.Key) { // exactly those with a right answer are in, which saves a round
-		r.Result.Alive += t.Slots[right] - t.Slots[right+MaxChoices]
+		r.Result.Alive += t.Slots[right]
 	}
 
 	r.broadcastResult(c)
 	r.enterPhase(c, showing)
-}
-
-// recordUncountedPlayers makes the open question void for the players that a sum lacks, unless their whole island is lost.
-func (r *room) recordUncountedPlayers(t game.Tally) {
-	if t.Uncounted.HasHoles() {
-		r.Gaps = append(r.Gaps, gap{r.Q, t.Uncounted})
-		r.HasHoles = true
-	}
 }
 
 // countedIslands returns the clusters that the last count had, if the show has several.
@@ -255,14 +241,25 @@ func (r *room) broadcastResult(c *game.RoomContext) {
 
 func (r *room) scheduleNextQuestion(c *game.RoomContext) {
 	if r.Phase == showing && !r.IsManual && !r.IsPaused {
-		c.After("next", r.Pause)
+		c.AfterPlay("next", r.Pause)
 	}
+}
+
+// goOnWhenClockRuns does what the host has asked for: now, or at the end of a stoppage.
+func (r *room) goOnWhenClockRuns(c *game.RoomContext) {
+	r.IsPaused = false
+	r.IsPausedByStoppage = false
+	if r.IsStopped {
+		c.AfterPlay("next", 0)
+		r.broadcastStage(c)
+		return
+	}
+	r.askNextOrCountFinalists(c)
 }
 
 func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 	c.Cancel("next")
-	r.IsPaused = false
-	mayBeIn := r.Result.Alive > 0 || r.HasHoles || r.Kind == Points
+	mayBeIn := r.Q == 0 || r.Result.Alive > 0 || r.Result.Uncounted > 0 || r.Kind == Points
 	if mayBeIn && r.Q < r.Of {
 		r.askNextQuestion(c)
 		return
@@ -271,18 +268,21 @@ func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 	c.Collect(r.tallyRoundName("win"))
 }
 
+// winningScore returns the lowest score that wins.
+func (r room) winningScore(b board) int32 {
+	if r.Kind != Points {
+		return 0
+	}
+	if placed := firstN(max(r.Places, 1), b.rankedEntries()); len(placed) > 0 {
+		return max(1, placed[len(placed)-1].Points)
+	}
+	return math.MaxInt32
+}
+
 // determineWinners finds the winners on the board. Without a prize there is nothing to approve.
 func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
 	b, _ := boards(c).Get("")
-	best := b.rankedEntries()
-	cutoff := int32(0)
-	if r.Kind == Points {
-		cutoff = math.MaxInt32
-		if placed := firstN(max(r.Places, 1), best); len(placed) > 0 {
-			cutoff = max(1, placed[len(placed)-1].Points)
-		}
-	}
-
+	cutoff := r.winningScore(b)
 	r.Winners = winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players, Islands: r.countedIslands(c)}
 	for _, s := range b.Best {
 		switch {
@@ -329,13 +329,13 @@ func (r *room) startPayout(c *game.RoomContext, p payout) {
 func (r *room) startPollingOwedPrizes(c *game.RoomContext) {
 	r.HasUnpaid = true
 	r.LacksRows = true
+	r.OwedSince = c.Now()
 	r.Poll = payoutPollMin
 	c.After("poll", r.Poll)
 }
 
 // handleOwedPrizesTally announces the winners when their accounts have the prize, and the ledgers have all rows. If partitions are silent,
-// it waits only for the prizes of the others. It goes on checking then: that makes the room repeat its last notice for the parts that come
-// back.
+// it waits only for the prizes of the others, and in any case only for payoutTimeout. It goes on checking then, for the operators.
 func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
 	hasHoles := t.Uncounted.HasHoles()
 	isOwed := hasHoles || t.Slots[prizeSlot] > 0
@@ -343,17 +343,28 @@ func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
 	r.LacksRows = hasHoles || t.Slots[rowSlot] > 0
 
 	isSettled := t.Slots[prizeSlot] <= 0 && (hasHoles || !r.LacksRows)
-	if isSettled && r.Phase == paying {
+	if r.Phase == paying && (isSettled || c.Now().Sub(r.OwedSince) >= payoutTimeout) {
+		r.Winners.Unpaid = max(t.Slots[prizeSlot], 0)
 		r.announceWinnersAndEnd(c)
 	}
 
 	r.Poll = min(2*r.Poll, payoutPollMax)
 	switch {
 	case r.Phase == approving && !r.LacksRows:
+		r.OwedSince = time.Time{}
 		c.After("poll", time.Minute) // the nodes forget a round that nobody uses
 	case isOwed || r.LacksRows:
 		c.After("poll", r.Poll)
+	default:
+		r.OwedSince = time.Time{}
 	}
+}
+
+func (r room) describeWait() (since time.Time, what string) {
+	if r.Phase == approving || !r.HasUnpaid {
+		return r.OwedSince, "the rows of its export"
+	}
+	return r.OwedSince, "prizes to reach the winners' accounts"
 }
 
 func (r *room) announceWinnersAndEnd(c *game.RoomContext) {
@@ -362,10 +373,19 @@ func (r *room) announceWinnersAndEnd(c *game.RoomContext) {
 	r.enterPhase(c, over)
 }
 
-// handleJoin puts a player who comes after the start of a strict show into the group of this run's latecomers.
-func (r *room) handleJoin(c *game.RoomContext, _ game.None) error {
+// handleJoin checks the player's ticket. The member's group keeps its code, and whether it came after the start of a strict show.
+func (r *room) handleJoin(c *game.RoomContext, in entryRequest) error {
+	codeHash := hashCode(in.Code)
+	if err := r.buildGate().checkTicket(ticket{CodeHash: codeHash, IsGuest: c.IsGuest()}); err != nil {
+		return err
+	}
+
+	lateRound := ""
 	if r.Q > 0 && r.requiresFullAttendance() {
-		c.SetGroup(c.Player(), r.tallyRoundName("late"))
+		lateRound = r.tallyRoundName("late")
+	}
+	if group := memberGroup(lateRound, codeHash); group != "" {
+		c.SetGroup(c.Player(), group)
 	}
 	r.updateExpiry(c)
 	return nil
@@ -382,20 +402,35 @@ func (r *room) updateExpiry(c *game.RoomContext) {
 	}
 }
 
-func (r room) timestampedStanding(c *game.RoomContext) standing {
-	s := r.buildStanding(c)
-	s.BriefedAt = c.Now().Add(c.Lag()).UnixMilli()
+func (r room) buildStanding(c *game.RoomContext) standing {
+	lateRound, _ := splitMemberGroup(c)
+	s := standing{
+		Run: r.Run, Seq: r.Seq, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices), Span: r.Span,
+		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, Rules: r.Rules,
+		IsAtStake: r.isPrizeAtStake(), IsLate: lateRound == r.tallyRoundName("late"),
+	}
+
+	if g := r.buildGate(); g != (gate{}) {
+		s.Gate = new(g)
+	}
+	if r.Kind == Points || r.HasExport {
+		s.Stoppages = r.Stoppages
+	}
+	if round := r.openQuestion(c); round.IsOpen {
+		s.OpenedAt = round.OpenedAt.UnixMilli()
+	}
 	return s
 }
 
-func (r room) buildStanding(c *game.RoomContext) standing {
-	return standing{
-		Run: r.Run, Seq: r.Seq, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices),
-		Span: r.Span, Left: max(r.Closes.Add(seconds(r.Delay)).Sub(c.Now()), -time.Hour), Slack: r.Spread + closeGrace,
-		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, Rules: r.Rules,
-		Islands: r.Islands, IsClosedEarly: r.IsClosedEarly, IsAtStake: r.isPrizeAtStake(),
-		IsLate: c.Group(c.Player()) == r.tallyRoundName("late"),
+// openQuestion returns the round of the open question. Its Left is that of a player without delay.
+func (r room) openQuestion(c *game.RoomContext) (round game.Round) {
+	if r.Phase == asking {
+		round = c.Round(r.questionRoundName())
 	}
+	if round.IsOpen {
+		round.Left -= seconds(r.Delay)
+	}
+	return round
 }
 
 func sumCounts(counts []int64) (sum int64) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/protocol"
 )
@@ -84,7 +85,7 @@ func TestPointsRanksAndExport(t *testing.T) {
 	h.answer("bob", 1, 1)
 	h.answer("dan", 1, 1)
 	h.answer("cat", 1, 0)
-	h.Advance(5*time.Second + closeGrace)
+	h.Advance(5*time.Second + game.NetworkAllowance)
 	h.me("ann", `"points":1000,"gained":1000`, `"rank":1,"ranked":4`)
 	h.me("dan", `"points":750`, `"rank":2`)
 	h.me("cat", `"role":"playing"`, `"points":0`, `"rank":4`)
@@ -111,11 +112,11 @@ func TestPointsRanksAndExport(t *testing.T) {
 
 	rows := h.exported()
 	for player, want := range map[string]string{
-		"ann":  "अनुष्का शर्मा,placed,1000,0,B,1,0,1000,,,,,,,,",
-		"bob":  `'=cmd("a",1);'+1,winner,1750,50,B,1,5000,750,A,1,0,1000,,,,`,
-		"cat":  ",placed,1000,0,A,0,5000,0,A,1,0,1000,,,,",
-		"dan":  ",playing,750,0,B,1,5000,750,,,,,,,,",
-		"late": ",winner,1900,50,,,,,A,1,0,1000,C,1,2000,900",
+		"ann":  "अनुष्का शर्मा,placed,1000,0,B,1,0,1000,,,,,,,,,0,0,0",
+		"bob":  `'=cmd("a",1);'+1,winner,1750,50,B,1,5000,750,A,1,0,1000,,,,,0,0,0`,
+		"cat":  ",placed,1000,0,A,0,5000,0,A,1,0,1000,,,,,0,0,0",
+		"dan":  ",placed,750,0,B,1,5000,750,,,,,,,,,0,0,0",
+		"late": ",winner,1900,50,,,,,A,1,0,1000,C,1,2000,900,0,0,0",
 	} {
 		if rows[player] != want {
 			t.Errorf("%s: %s\nwant %s", player, rows[player], want)
@@ -201,8 +202,8 @@ func TestTheHostLeads(t *testing.T) {
 	h.has(h.last("bob", "question"), `"q":3`)
 	h.answer("ann", 3, 0)
 	h.does("skip", `{"q":3}`)
+	h.Advance(game.NetworkAllowance)
 	h.refused(protocol.CodeTooLate, "bob", 3, 2)
-	h.Advance(closeGrace)
 	h.host.Refused(protocol.CodeTooLate, friday, "correct", gametest.JSON(`{"q":1,"answers":[1]}`))
 	h.does("next", "{}")
 	h.Advance(time.Second)
@@ -247,7 +248,7 @@ func TestAPrizeWaitsForTheHost(t *testing.T) {
 	h.does("ban", `{"player":"cheat"}`)
 	h.me("bob", `"rank":2,"ranked":2`)
 	h.does("approve", `{"prize":120}`)
-	h.Advance(claimEvery + payoutPollMax)
+	h.Advance(5*time.Second + payoutPollMax)
 	h.has(h.last("bob", "winners"), `{"count":1,"share":120,"names":["ann"]}`)
 	h.holds("ann", 120)
 	h.holds("cheat", 0)
@@ -255,21 +256,30 @@ func TestAPrizeWaitsForTheHost(t *testing.T) {
 }
 
 func TestAVideoDelay(t *testing.T) {
-	h := open(t, with(Rules{Kind: Points, Delay: 20}), "hall", "far", "liar")
+	h := open(t, with(Rules{Kind: Points, Delay: 20, RewardsSpeed: true}), "hall", "far", "liar")
 	h.start()
 	h.has(h.last("far", "question"), fmt.Sprintf(`"closes_in_ms":10000,"at":%d`, h.Now().UnixMilli()))
 	h.Advance(2 * time.Second)
 	h.answer("hall", 1, 1)
 	h.Advance(20 * time.Second)
-	h.Player("far").OK(friday, "answer", choice{1, 1, 20 * time.Second})
-	h.Player("liar").OK(friday, "answer", choice{1, 1, time.Hour})
-	h.Advance(8*time.Second + closeGrace - time.Millisecond)
+	h.Player("far").OK(friday, "answer", choice{Q: 1, Choice: 1, Delay: 20 * time.Second})
+	h.Player("liar").OK(friday, "answer", choice{Q: 1, Choice: 1, Delay: time.Hour})
+	h.Advance(8*time.Second + game.NetworkAllowance - time.Millisecond)
 	h.sees("far") // the solution is still secret
 	h.Advance(time.Millisecond)
 
 	for _, name := range []string{"hall", "far", "liar"} {
 		h.me(name, `"points":900`)
 	}
+}
+
+func TestWithAVideoDelaySpeedGivesNoPoints(t *testing.T) {
+	h := open(t, with(Rules{Kind: Points, Delay: 20}), "slow")
+	h.start()
+	h.Advance(29 * time.Second)
+	h.answer("slow", 1, 1)
+	h.Advance(2 * time.Second)
+	h.me("slow", `"points":1000`)
 }
 
 // FAULTS row 35. The show waits once for players who cannot be reached. It does not eliminate them, and never pays more than the prize.
@@ -281,13 +291,13 @@ func TestPlayersWhoCannotBeCounted(t *testing.T) {
 	h.answer("bob", 1, 1)
 	h.result()
 	h.Advance(tallyTimeout - time.Second)
-	h.status(`"phase":"counting"`)
+	h.status(`"phase":"question"`) // the clock stood still for tallyTimeout
 	h.Advance(2 * time.Second)
 	h.has(h.last("ann", "result"), `"counts":[0,2,0],"alive":2,"uncounted":1`)
 	h.pause()
 	h.answer("ann", 2, 0)
 	h.answer("bob", 2, 0)
-	h.Advance(10 * time.Second)
+	h.result()
 	h.has(h.last("ann", "result"), `"q":2`, `"uncounted":1`)
 	h.Silence()
 	h.pause()
@@ -356,15 +366,16 @@ func TestAHostWhoJoinsLateMakesNobodyElseLate(t *testing.T) {
 	h.answer("ann", 1, 1)
 }
 
-func TestALeaderWhoMissesTheEndHasNoRank(t *testing.T) {
-	h := open(t, Show{Questions: three.Questions[:1], Pause: 3, Rules: Rules{Kind: Points}}, "ann", "idle")
+func TestALeaderWhoSleepsThroughTheEndWins(t *testing.T) {
+	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, Pause: 3, Rules: Rules{Kind: Points}}, "ann", "idle")
 	h.start()
 	h.answer("ann", 1, 1)
 	h.result()
 	h.Player("ann").End()
 	h.Advance(time.Minute)
+	h.holds("ann", 100)
 	h.join("ann")
-	h.me("ann", `"role":"watching"`, `"rank":0`)
+	h.me("ann", `"role":"winner"`, `"rank":1`)
 }
 
 func TestNicknames(t *testing.T) {

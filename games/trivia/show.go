@@ -41,6 +41,7 @@ type Show struct {
 	Pause     float64    `limit:"0..60"`                                   // seconds between a result and the next question
 	Title     string     `msgpack:",omitempty" limit:"..200"`
 	Rules
+	Access
 }
 
 // Rules are the options of a show. The zero value is an elimination without extra lives.
@@ -50,15 +51,27 @@ type Rules struct {
 	Places int     `msgpack:",omitempty" limit:"0..50"` // with points: the best so many share the prize; 0 is 1
 	Delay  float64 `msgpack:",omitempty" limit:"0..60"` // seconds by which a player's video may be late
 
+	RewardsSpeed  bool `msgpack:"speed,omitempty"`    // points depend on the time although there is a Delay, which a liar gains
 	IsManual      bool `msgpack:"manual,omitempty"`   // the host calls next after each result
 	NeedsApproval bool `msgpack:"approval,omitempty"` // the prize is paid when the host has called approve
 	HasPages      bool `msgpack:"pages,omitempty"`    // the room pushes stage, which the web pages need
 	HasExport     bool `msgpack:"export,omitempty"`   // the players' answers are kept for export
 }
 
-// requiresFullAttendance reports whether the show is "strict": a player must be there from the start to the end. Otherwise only the missed
+// requiresFullAttendance reports whether the show is "strict": a player who comes after the start only watches. Otherwise only the missed
 // questions count against a player.
 func (r Rules) requiresFullAttendance() bool { return r.Kind != Points && r.Lives == 0 && !r.HasPages }
+
+// pointsForAnswer returns what a right answer is worth that took this much of the question's span.
+func (r Rules) pointsForAnswer(took, span time.Duration) int32 {
+	switch {
+	case r.Kind != Points:
+		return 0
+	case r.Delay > 0 && !r.RewardsSpeed:
+		return 1000
+	}
+	return int32(1000 - 500*took/span)
+}
 
 // Payload returns the show as the payload of open.
 func (s Show) Payload() game.Payload { return game.Encode(s) }
@@ -81,10 +94,14 @@ func ReadShow(p game.Payload) (Show, error) {
 		return s, fmt.Errorf("kind %.20q: want %s or %s", s.Kind, Elimination, Points)
 	case s.Kind == Points && s.Lives > 0:
 		return s, errors.New("lives: a show with points eliminates nobody")
+	case s.Kind != Points && s.RewardsSpeed:
+		return s, errors.New("speed: only a show with points rewards it")
 	case s.Kind != Points && s.Places > 0:
 		return s, errors.New("places: only a show with points has them")
 	}
-	return s, nil
+
+	err := s.validate()
+	return s, err
 }
 
 // CheckQuestion says what is wrong with an encoded question.

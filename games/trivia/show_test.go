@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -137,7 +138,7 @@ func TestOpenAndStartInTheirPlace(t *testing.T) {
 
 	h.Advance(seconds(one.Questions[0].Seconds))
 	running()
-	h.Advance(closeGrace)
+	h.Advance(game.NetworkAllowance)
 	h.host.Refused(protocol.CodeConflict, friday, "start", nil) // the show is over
 	h.host.OK(friday, "open", three.Payload())
 	h.start()

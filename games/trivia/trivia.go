@@ -3,6 +3,7 @@
 //
 // An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
 // questions, sends the parts its standing, and collects the tallies. So a million answers are a million small messages on all nodes.
+// The server closes a question, by a clock that stands still while the servers are in the way (game.RoomContext.OpenRound).
 // Ranks come from tallies too, and the rows of the export go to rooms of their own (ledger.go).
 package trivia
 
@@ -18,17 +19,15 @@ import (
 )
 
 const (
-	closeGrace        = 200 * time.Millisecond // players get a question a little later than the room sends it, so the count waits this long
-	largeShow         = 2000                   // from so many members on, the room measures how long a question takes to reach them
-	maxDelay          = 5 * time.Second        // the longest time by which that delays the count
-	payoutPollMin     = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payoutPollMax
-	payoutPollMax     = 2 * time.Second
-	claimEvery        = 5 * time.Second
-	tallyTimeout      = 12 * time.Second       // how long a count waits for an island, or for players whose owner and copies are all down
-	peekEvery         = 500 * time.Millisecond // for the number of answers on the pages
-	strictPartExpiry  = 10 * time.Minute       // after the player has left a strict show
-	lenientPartExpiry = 3 * time.Hour          // after the player has left another show, and may come back
-	roomExpiry        = 7 * 24 * time.Hour
+	maxExcused    = 2                      // a player who was excused from more questions cannot win an elimination
+	longStoppage  = time.Minute            // after it the show pauses, and the host decides
+	tallyTimeout  = 12 * time.Second       // how long a count waits for an island, or for players whose owner and copies are all down
+	peekEvery     = 500 * time.Millisecond // for the number of answers on the pages
+	payoutPollMin = 200 * time.Millisecond // until the room checks whether the winners have their prize; it doubles up to payoutPollMax
+	payoutPollMax = 2 * time.Second
+	payoutTimeout = time.Minute   // then the winners are announced, although some accounts lack their prize yet
+	partExpiry    = 3 * time.Hour // after a player has left who cannot win any more
+	roomExpiry    = 7 * 24 * time.Hour
 )
 
 //go:embed page
@@ -36,40 +35,43 @@ var page embed.FS
 
 // Game returns the game trivia for the server. It pays prizes into accounts of the game bank, so the server must have that, too.
 func Game() game.Game {
-	host := game.Role("host")
 	show := game.RoomOf(
-		game.On("open", (*room).openShow, host),
-		game.On("start", (*room).startShow, host),
-		game.On("next", (*room).advanceShow, host),
-		game.On("pause", (*room).pauseShow, host),
-		game.On("resume", (*room).resumeShow, host),
-		game.On("close", (*room).closeQuestionEarly, host),
-		game.On("skip", (*room).skipQuestion, host),
-		game.On("correct", (*room).correctAnswerKey, host),
-		game.On("ban", (*room).banPlayer, host),
-		game.On("approve", (*room).approveWinners, host),
-		game.On("abort", (*room).abortShow, host),
-		game.On("give_up", (*room).excludeIsland, host),
-		game.Read("status", room.readHostStatus, host),
-		game.On("export", (*room).requestExportPage, host),
+		onHost("open", (*room).openShow),
+		onHost("start", (*room).startShow),
+		onHost("next", (*room).advanceShow),
+		onHost("pause", (*room).pauseShow),
+		onHost("resume", (*room).resumeShow),
+		onHost("close", (*room).closeQuestionEarly),
+		onHost("skip", (*room).skipQuestion),
+		onHost("correct", (*room).correctAnswerKey),
+		onHost("ban", (*room).banPlayer),
+		onHost("approve", (*room).approveWinners),
+		onHost("abort", (*room).abortShow),
+		onHost("give_up", (*room).excludeIsland),
+		game.Read("status", room.readHostStatus, game.Role("host")),
+		onHost("export", (*room).requestExportPage),
 		game.OnAnswer(rowsRequest, (*room).replyWithExportPage),
 		game.Read("stage", room.readStage, game.Anyone),
 		game.OnJoin((*room).handleJoin),
 		game.OnLeave((*room).updateExpiry),
 		game.View(room.buildJoinView),
-		game.Brief(standingNotice, room.timestampedStanding),
+		game.Brief(standingNotice, room.buildStanding),
 		game.OnReplay(questionPush, room.refreshReplayedQuestion),
 		game.OnReplay(stagePush, room.refreshReplayedStage),
-		game.OnTimer("close", (*room).closeQuestion),
 		game.OnTimer("next", (*room).askNextOrCountFinalists),
 		game.OnTimer("poll", (*room).pollTally),
 		game.OnPartialTally(tallyTimeout, (*room).handleTally),
+		game.OnStoppage((*room).handleStoppage),
+		game.Waits(room.describeWait),
+		game.Prize(room.largestPrize),
 	)
 
 	return game.Branched(game.Game{
 		Name:     "trivia",
 		HasTopic: func(id string) bool { return id != "" },
 		Page:     page,
+		Guests:   []string{"join", "answer", "nick", "me", "best", "stage"},
+		Needs:    []string{"bank"},
 		Pushes:   game.Pushes{questionPush, resultPush, winnersPush, stagePush},
 		Room: func(id string) game.Room {
 			if strings.HasPrefix(id, ledgerPrefix) {
@@ -83,9 +85,10 @@ func Game() game.Game {
 			game.Read("me", contestant.readOwnStatus, game.Members),
 			game.Read("best", contestant.readLeaderboard, game.Members),
 			game.OnView((*contestant).syncStandingAndBuildWelcome),
-			game.OnLeave((*contestant).handleLeave),
+			game.OnLeave((*contestant).updateExpiry),
+			game.Follow(contestant.isInUnfinishedShow),
 			game.OnNotice(standingNotice, (*contestant).applyStanding),
-			game.OnTimer("claim", (*contestant).pollPayoutWhileAway),
+			game.InPlay(func(p contestant) bool { return p.Phase < judging }), // also who is out: the clock waits for all members
 			game.Delivered(creditMessage, (*contestant).onPrizeCredited),
 			game.Delivered(rowMessage, (*contestant).onExportRowDelivered),
 		),
@@ -113,24 +116,46 @@ type standing struct {
 	Phase          phase
 	Q, Of, Choices int
 	Span           time.Duration // the whole time of question Q
-	Left           time.Duration // until it closes for a player with the largest delay; negative when it has closed
-	Slack          time.Duration // how much longer the room waits, at most, for players who got the question late
-	BriefedAt      int64         `msgpack:",omitempty"` // only in a brief: when it was made, in Unix milliseconds of this cluster
+	OpenedAt       int64         // of question Q, in Unix milliseconds; 0: it is not open
 	Keys           []byte        // of the questions that have a result, see answerKeyOf
-	Gaps           []gap         `msgpack:",omitempty"`
+	Stoppages      stoppages     `msgpack:",omitempty"`
+	Gaps           gaps          `msgpack:",omitempty"`
 	Banned         banList       `msgpack:",omitempty"`
 	Payouts        []payout      `msgpack:",omitempty"`
-	Islands        string        `msgpack:",omitempty"` // those that the last count had; the players of the others are out
-	IsClosedEarly  bool          `msgpack:",omitempty"`
 	IsAtStake      bool          `msgpack:",omitempty"` // there is a prize, and no further question follows
 	IsLate         bool          `msgpack:",omitempty"` // only in an answer to one part: its player joined a strict show after the start
+	Gate           *gate         `msgpack:",omitempty"` // nil: anybody may enter
 	Rules
 }
 
-// gap names the players that the count of a question lacks. For them the question is void.
+// stoppages has the stoppage time of each question. It may end early: the other questions had none.
+type stoppages []time.Duration
+
+func (s stoppages) ofQuestion(q int) time.Duration {
+	if q < 1 || q > len(s) {
+		return 0
+	}
+	return s[q-1]
+}
+
+// gaps name the players that the counts of questions lack. They are excused from these questions.
+type gaps []gap
+
+// gap is what the count of question Q lacks. Its islands also hold for the later questions, up to the next gap.
 type gap struct {
 	Q         int
 	Uncounted game.Uncounted
+}
+
+func (list gaps) ofQuestion(q int) (u game.Uncounted) {
+	for _, g := range list {
+		if g.Q == q {
+			return g.Uncounted
+		} else if g.Q < q {
+			u.Islands = g.Uncounted.Islands
+		}
+	}
+	return u
 }
 
 // payout says which finalists of a run have won.
@@ -152,8 +177,8 @@ func (b banList) contains(player string) bool { return b != "" && slices.Contain
 func (b banList) names() []string { return strings.Fields(string(b)) }
 
 // A run has these tally rounds:
-//   - One for each question. The slot is the choice. A player who answers and then forfeits also counts in the slot choice+MaxChoices.
-//   - "in" has the scores of the members who are still in. Without points all scores are 0.
+//   - One for each question. The slot is the choice.
+//   - "in" has the scores of the players who are still in. Without points all scores are 0.
 //   - "win" has the same at the end.
 //   - "owed" counts the finalists whose prize is not settled, and the rows on their way to a ledger.
 func roundName(run int64, name string) string { return strconv.FormatInt(run, 36) + "/" + name }

@@ -2,6 +2,7 @@ package trivia
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"gamed/game"
@@ -24,11 +25,12 @@ type result struct {
 	Q, Answer   int // the first right choice; -1: there is none
 	Counts      []int64
 	Alive       int64
-	Answers     []int    `msgpack:",omitempty"` // if several are right
-	Explanation string   `msgpack:",omitempty"`
-	Uncounted   int      `msgpack:",omitempty"` // members
-	Islands     []string `msgpack:",omitempty"` // the clusters that were counted, if there are several
-	At          int64    `msgpack:",omitempty"`
+	Answers     []int         `msgpack:",omitempty"` // if several are right
+	Explanation string        `msgpack:",omitempty"`
+	Uncounted   int           `msgpack:",omitempty"` // members
+	Stoppage    time.Duration `msgpack:"stoppage_ms,omitempty"`
+	Islands     []string      `msgpack:",omitempty"` // the clusters that were counted, if there are several
+	At          int64         `msgpack:",omitempty"`
 }
 
 type winners struct {
@@ -36,6 +38,7 @@ type winners struct {
 	Names        []string
 	Uncounted    int      `msgpack:",omitempty"`
 	Islands      []string `msgpack:",omitempty"`
+	Unpaid       int64    `msgpack:",omitempty"` // prizes that were still on their way after payoutTimeout
 	IsAborted    bool     `msgpack:"aborted,omitempty"`
 	At           int64    `msgpack:",omitempty"`
 }
@@ -57,7 +60,11 @@ type stage struct {
 	Delay              time.Duration `msgpack:"delay_ms"`
 	Lag                time.Duration `msgpack:"lag_ms,omitempty"` // on an island: add it to all times
 	IsPaused           bool          `msgpack:"paused"`
+	IsStopped          bool          `msgpack:"stopped,omitempty"` // the show waits, because servers are in the way
+	IsPausedByStoppage bool          `msgpack:"paused_by_stoppage,omitempty"`
+	Stoppage           time.Duration `msgpack:"stoppage_ms,omitempty"` // of the question asked last
 	IsManual           bool          `msgpack:"manual"`
+	Entry              string        `msgpack:",omitempty"`
 	Question           *asked        `msgpack:",omitempty"`
 	ClosesAt           int64         `msgpack:",omitempty"`
 	Result             *result       `msgpack:",omitempty"`
@@ -79,7 +86,7 @@ func (r room) pushTimestamp(c *game.RoomContext) int64 {
 }
 
 func (r room) questionWithTimeLeft(c *game.RoomContext) asked {
-	r.Asked.Left = max(r.Closes.Sub(c.Now()), 0)
+	r.Asked.Left = max(r.openQuestion(c).Left, 0)
 	return r.Asked
 }
 
@@ -92,8 +99,14 @@ func (r room) refreshReplayedQuestion(c *game.RoomContext, old asked, isNewest b
 	return old
 }
 
-func (room) refreshReplayedStage(c *game.RoomContext, old stage, _ bool) stage {
+func (r room) refreshReplayedStage(c *game.RoomContext, old stage, _ bool) stage {
 	old.Lag = c.Lag()
+	if old.Question != nil {
+		old.Question = new(r.refreshReplayedQuestion(c, *old.Question, false))
+	}
+	if round := r.openQuestion(c); round.IsOpen && old.Question != nil && old.Question.At == r.Asked.At {
+		old.ClosesAt = c.Now().Add(round.Left).UnixMilli()
+	}
 	return old
 }
 
@@ -123,7 +136,8 @@ func (b board) rankedEntries() (list []entry) {
 		if b.Banned.contains(s.Player) {
 			continue
 		}
-		e := entry{Rank: len(list) + 1, Player: s.Player, Nick: cmp.Or(s.Label, s.Player), Points: s.Score}
+		nick, _, _ := strings.Cut(s.Label, labelSeparator)
+		e := entry{Rank: len(list) + 1, Player: s.Player, Nick: cmp.Or(nick, s.Player), Points: s.Score}
 		if n := len(list); n > 0 && list[n-1].Points == e.Points {
 			e.Rank = list[n-1].Rank
 		}
@@ -151,13 +165,19 @@ func (r room) buildStage(c *game.RoomContext) stage {
 	s := stage{
 		Run: time.Unix(0, r.Run).UnixMilli(), At: c.Now().UnixMilli(), Title: r.Title, Kind: cmp.Or(r.Kind, Elimination),
 		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: c.Len(), Answered: r.Answered, Prize: r.Prize,
-		Delay: seconds(r.Delay), Lag: c.Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual,
+		Delay: seconds(r.Delay), Lag: c.Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual, Entry: r.Entry,
+		IsStopped: r.IsStopped && r.Phase < judging, IsPausedByStoppage: r.IsPausedByStoppage, Stoppage: r.Stoppages.ofQuestion(r.Asked.Q),
 	}
 
 	switch r.Phase {
-	case asking, counting, ranking:
+	case asking, ranking:
+		round := r.openQuestion(c)
 		s.Question = new(r.questionWithTimeLeft(c))
-		s.ClosesAt = r.Closes.UnixMilli()
+		s.ClosesAt = c.Now().Add(round.Left).UnixMilli()
+		s.Stoppage = max(s.Stoppage, round.Stoppage)
+		if !round.IsOpen { // with branches, the others may still be playing
+			s.Phase = stageNames[ranking]
+		}
 	case showing:
 		s.Question = new(r.questionWithTimeLeft(c))
 		s.Result = new(r.lastQuestionResult())
@@ -170,8 +190,17 @@ func (r room) buildStage(c *game.RoomContext) stage {
 	return s
 }
 
-// readStage answers the event stage, with which the big screen follows a show without being a member.
-func (r room) readStage(c *game.RoomContext, _ game.None) (stage, error) { return r.buildStage(c), nil }
+// readStage answers the event stage, with which the big screen follows a show without being a member. It needs the show's code, if
+// there is one.
+func (r room) readStage(c *game.RoomContext, in entryRequest) (stage, error) {
+	_, shownAtJoin := splitMemberGroup(c)
+	wanted := hashCode(r.Code)
+	hasCode := wanted == "" || wanted == hashCode(in.Code) || wanted == shownAtJoin
+	if !hasCode && !r.isLedBy(c.Player()) {
+		return stage{}, errNeedsCode
+	}
+	return r.buildStage(c), nil
+}
 
 // broadcastStage pushes the stage. While the scores are collected, a page has nothing new to show.
 func (r room) broadcastStage(c *game.RoomContext) {
@@ -187,10 +216,14 @@ type view struct {
 	Question *asked
 	Stage    *stage `msgpack:",omitempty"`
 	Offset   uint64
+	Ticket   *ticket `msgpack:",omitempty"` // nil: an account without a code
 }
 
 func (r room) buildJoinView(c *game.RoomContext) view {
 	v := view{Standing: r.buildStanding(c), Players: c.Len(), Offset: c.Offset()}
+	if _, codeHash := splitMemberGroup(c); codeHash != "" || c.IsGuest() {
+		v.Ticket = &ticket{CodeHash: codeHash, IsGuest: c.IsGuest()}
+	}
 	if r.Phase == asking {
 		v.Question = new(r.questionWithTimeLeft(c))
 	}

@@ -83,8 +83,10 @@ func (s *Server) authorize(r *http.Request) (who Bearer, status int, hint string
 func requiredRole(r *http.Request) Role {
 	deletes := strings.HasSuffix(r.URL.Path, "/erase") || strings.HasSuffix(r.URL.Path, "/drop")
 	switch path := r.URL.Path; {
-	case strings.HasPrefix(path, "/debug/"), path == "/api/v1/backup", !isReadOnly(r) && deletes:
+	case strings.HasPrefix(path, "/debug/"), !isReadOnly(r) && deletes:
 		return Admin
+	case path == "/api/v1/backup":
+		return Backup
 	case path == deliverPath:
 		return Backend
 	case isReadOnly(r) && !strings.HasSuffix(path, "/state"):

@@ -58,10 +58,21 @@ func (s *Server) newHandler() http.Handler {
 	mux.HandleFunc("GET /api/v1/events/stream", s.streamEvents)
 	mux.HandleFunc("GET /api/v1/stats/stream", s.streamStats)
 	mux.HandleFunc("POST /api/v1/nodes/{id}/drain", s.auditedActionHandler("drain", http.StatusAccepted, s.opt.Source.Drain))
+	mux.HandleFunc("POST /api/v1/nodes/{id}/undrain", s.auditedActionHandler("undrain", http.StatusAccepted, s.opt.Source.Undrain))
+	mux.HandleFunc("POST /api/v1/nodes/{id}/decommission",
+		s.auditedActionHandler("decommission", http.StatusAccepted, s.opt.Source.Decommission))
+	mux.HandleFunc("GET /api/v1/nodes/{id}/loss", s.jsonHandler(func(_ context.Context, r *http.Request) (any, error) {
+		return s.opt.Source.Loss(r.PathValue("id"))
+	}))
 	mux.HandleFunc("GET /api/v1/recovery", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Recovery() }))
 	mux.HandleFunc("POST /api/v1/recovery", s.auditedActionHandler("recover", http.StatusAccepted, s.opt.Source.Recover))
 	mux.HandleFunc("POST /api/v1/nodes/{id}/forget", s.auditedActionHandler("forget", http.StatusOK, s.opt.Source.Forget))
 	mux.HandleFunc("POST /api/v1/players/{id}/kick", s.auditedActionHandler("kick", http.StatusOK, s.opt.Source.Kick))
+	mux.HandleFunc("POST /api/v1/players/{id}/revoke", s.auditedActionHandler("revoke", http.StatusOK, s.opt.Source.Revoke))
+	mux.HandleFunc("POST /api/v1/players/{id}/unrevoke", s.auditedActionHandler("unrevoke", http.StatusOK, s.opt.Source.Unrevoke))
+	mux.HandleFunc("GET /api/v1/revocations", s.jsonHandler(func(context.Context, *http.Request) (any, error) {
+		return emptyIfNil(s.opt.Source.Revocations()), nil
+	}))
 	mux.HandleFunc("POST /api/v1/players/{id}/erase", s.auditedActionHandler("erase", http.StatusOK, s.opt.Source.Erase))
 	mux.HandleFunc("GET /api/v1/players/{id}/state", s.jsonHandler(s.readPlayerState))
 	mux.HandleFunc("GET /api/v1/rooms/{id}/state", s.jsonHandler(s.readRoomState))

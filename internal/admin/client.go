@@ -162,6 +162,21 @@ func (c *Client) Drain(ctx context.Context, node string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/nodes/"+url.PathEscape(node)+"/drain", nil)
 }
 
+// Undrain makes a drained node take partitions and players again.
+func (c *Client) Undrain(ctx context.Context, node string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/nodes/"+url.PathEscape(node)+"/undrain", nil)
+}
+
+// Decommission starts to remove a node for good.
+func (c *Client) Decommission(ctx context.Context, node string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/nodes/"+url.PathEscape(node)+"/decommission", nil)
+}
+
+// Loss says what Forget would lose.
+func (c *Client) Loss(ctx context.Context, node string) (Loss, error) {
+	return getJSON[Loss](ctx, c, "/api/v1/nodes/"+url.PathEscape(node)+"/loss")
+}
+
 // Forget gives up a missing node.
 func (c *Client) Forget(ctx context.Context, node string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/nodes/"+url.PathEscape(node)+"/forget", nil)
@@ -170,6 +185,21 @@ func (c *Client) Forget(ctx context.Context, node string) error {
 // Kick ends a player's session.
 func (c *Client) Kick(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/kick", nil)
+}
+
+// Revoke ends all tokens that a player has now.
+func (c *Client) Revoke(ctx context.Context, player string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/revoke", nil)
+}
+
+// Unrevoke takes Revoke back.
+func (c *Client) Unrevoke(ctx context.Context, player string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/unrevoke", nil)
+}
+
+// Revocations lists the players whose tokens are revoked.
+func (c *Client) Revocations(ctx context.Context) ([]Revocation, error) {
+	return getJSON[[]Revocation](ctx, c, "/api/v1/revocations")
 }
 
 // RetryLetter sends a dead letter again.

@@ -23,6 +23,7 @@ type Options struct {
 	Gatherer   prometheus.Gatherer   // for /metrics
 	Registerer prometheus.Registerer // for the admin port's own metrics
 	Log        *slog.Logger
+	AuditLog   *slog.Logger // for changes, and reads of players' data; nil: Log
 	// EventPoll is how often event streams look for new events; 0: 250 ms. StatsEvery is the period of stats/stream; 0: 1 s.
 	EventPoll, StatsEvery time.Duration
 }

@@ -8,6 +8,7 @@ type Role string
 // The roles.
 const (
 	Backend  Role = "backend"  // send messages to games, and nothing else
+	Backup   Role = "backup"   // take backups, and nothing else
 	Viewer   Role = "viewer"   // read
 	Operator Role = "operator" // also drain nodes, kick players, close rooms, and read what games have stored
 	Admin    Role = "admin"    // also take profiles and backups, erase players, and drop dead letters
@@ -15,7 +16,8 @@ const (
 
 func (r Role) String() string { return cmp.Or(string(r), "nobody") }
 
-// includes reports whether r may do what the other role may. Only Admin includes Backend, because a message can grant money.
+// includes reports whether r may do what the other role may. Only Admin includes Backend, because a message can grant money,
+// and Backup, because a backup has the data of all players.
 func (r Role) includes(other Role) bool {
 	operatorReads := r == Operator && other == Viewer
 	return r == other || r == Admin || operatorReads

@@ -19,7 +19,7 @@ import (
 // crew returns the holders of the tests' tokens.
 func crew(token string) (Bearer, bool) {
 	b, ok := map[string]Bearer{"watch": {"vera", Viewer}, "operate": {"otto", Operator}, "s3cret": {"ada", Admin},
-		"shop": {"bea", Backend}}[token]
+		"shop": {"bea", Backend}, "nightly": {"cron", Backup}}[token]
 	return b, ok
 }
 
@@ -63,6 +63,7 @@ func TestRoles(t *testing.T) {
 		{"operate", 200, 202, 403, 200, 403},
 		{"s3cret", 200, 202, 200, 200, 400}, // the request has no key
 		{"shop", 403, 403, 403, 200, 400},
+		{"nightly", 403, 403, 403, 200, 403},
 	} {
 		for _, ask := range []struct {
 			method, path string
@@ -103,7 +104,7 @@ func TestRoles(t *testing.T) {
 }
 
 func TestRoleNames(t *testing.T) {
-	known := []Role{Viewer, Operator, Admin, Backend}
+	known := []Role{Viewer, Operator, Admin, Backend, Backup}
 	if got, want := fmt.Sprint(known), fmt.Sprint(auth.OperatorRoles); got != want {
 		t.Errorf("the roles are %s, the file of tokens has %s", got, want)
 	}
@@ -139,6 +140,7 @@ func TestPlayersDataNeedsARole(t *testing.T) {
 		{"GET", "rooms/chat:a/state", "watch", "operate", "action=state target=chat:a by=otto"},
 		{"POST", "players/ann/erase", "operate", "s3cret", "action=erase target=ann by=ada"},
 		{"GET", "backup", "operate", "s3cret", `action=backup target="" by=ada`},
+		{"GET", "backup", "shop", "nightly", `action=backup target="" by=cron`},
 	} {
 		url := "http://" + ln.Addr().String() + "/api/v1/" + tc.path
 		without, _ := do(t, tc.method, url)

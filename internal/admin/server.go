@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 
 	"gamed/internal/config"
 	"gamed/internal/limit"
+	"gamed/internal/logging"
 )
 
 // Limits of the admin port.
@@ -67,7 +69,7 @@ func New(opt Options) (*Server, error) {
 	}
 
 	s := &Server{opt: opt, ln: ln, streams: make(chan struct{}, maxStreams), isLoopback: config.IsLoopback(ln.Addr().String()),
-		audit: opt.Log.With("audit", true)}
+		audit: logging.AuditLogger(cmp.Or(opt.AuditLog, opt.Log))}
 	if !s.isLoopback && opt.Who == nil && !opt.Insecure {
 		_ = ln.Close()
 		return nil, fmt.Errorf("admin port %s can be reached from other machines: configure a token, listen on 127.0.0.1, or say insecure",

@@ -42,6 +42,12 @@ type Source interface {
 	Debug(ctx context.Context, node string) (map[string][]byte, error)
 	// Drain starts to empty a node and returns at once. The process keeps running.
 	Drain(ctx context.Context, node string) error
+	// Undrain makes a drained node take partitions and players again.
+	Undrain(ctx context.Context, node string) error
+	// Decommission starts to remove a node for good, whether it runs or not. Nothing is lost.
+	Decommission(ctx context.Context, node string) error
+	// Loss says what Forget would lose now.
+	Loss(node string) (Loss, error)
 	// Forget gives up a missing node. Nobody waits for it any more, and state that only it had is lost.
 	Forget(ctx context.Context, node string) error
 	// Recovery says what Recover would do. Both return ErrConflict while the cluster has a majority.
@@ -49,6 +55,11 @@ type Source interface {
 	// Recover makes the nodes in reach go on as a new cluster. It returns at once; its second argument is not used.
 	Recover(ctx context.Context, _ string) error
 	Kick(ctx context.Context, player string) error
+	// Revoke ends all tokens that a player has now, and their sockets. It returns when the store and all nodes in reach have followed.
+	Revoke(ctx context.Context, player string) error
+	// Unrevoke makes the player's tokens good again, as far as they have not expired.
+	Unrevoke(ctx context.Context, player string) error
+	Revocations() []Revocation
 	CloseRoom(ctx context.Context, topic string) error
 	// Backup writes a backup of the whole cluster. If it fails after its first write, the backup's last line has the reason.
 	Backup(ctx context.Context, to io.Writer) error
@@ -60,6 +71,12 @@ type Source interface {
 	Erase(ctx context.Context, player string) error
 	// Deliver executes a message once for each key, and returns its outcome. It returns ErrConflict if the key had another message.
 	Deliver(ctx context.Context, key string, m Message) (Outcome, error)
+}
+
+// Revocation says that a player's tokens are refused if they were issued up to a time.
+type Revocation struct {
+	Player string    `json:"player"`
+	Time   time.Time `json:"time"`
 }
 
 // RoomState is what a game has stored for a room.
@@ -105,8 +122,42 @@ type Member struct {
 	Detours    []string `json:"detours,omitempty"` // its links that take a detour, each as "PEER via NODE"
 	Error      string   `json:"error,omitempty"`   // the node did not answer, so its numbers are not known
 
+	Holds    int     `json:"holds,omitempty"` // number of partitions of which it is the owner or a copy
+	Absence  Absence `json:"absence,omitempty"`
+	IsEmpty  bool    `json:"empty,omitempty"`  // it drains, has handed everything over, and has no connections
+	IsAiling bool    `json:"ailing,omitempty"` // it gets no partitions, because its store or its links make no progress
+	IsAsked  bool    `json:"asked,omitempty"`  // it is the node that gives this answer
+
+	// IsLeftOut says that the table lists the node as silent. Its process may still answer, for example when its disk hangs.
+	IsLeftOut bool `json:"left_out,omitempty"`
+
+	Memory         uint64 `json:"memory,omitempty"`          // bytes that the process needs
+	MemoryCapacity uint64 `json:"memory_capacity,omitempty"` // its limit in bytes, or else the machine's memory; 0: not known
+	// Settings has what all nodes should have alike, as text: settings by their keys, SettingVersion and SettingGames.
+	Settings map[string]string `json:"settings,omitempty"`
+
 	Findings []Finding `json:"findings,omitempty"` // problems that only this node can see; see NodeFindings
 	Rooms    []Room    `json:"rooms,omitempty"`    // those that it owns, as NotableRooms chooses them
+}
+
+// Absence says why the table keeps partitions away from a node. It stays when the node's process has ended. "": there is no such reason.
+type Absence string
+
+// The values of Absence.
+const (
+	Drained        Absence = "drained"        // until the drain is undone, or the node restarts
+	Stopping       Absence = "stopping"       // it was told to stop, and is expected back
+	Leaving        Absence = "leaving"        // it drains or stops, and has no data directory to come back with
+	Decommissioned Absence = "decommissioned" // an operator removes it for good
+)
+
+// Loss says what is lost if a node is forgotten.
+type Loss struct {
+	Node    string `json:"node"`
+	Empty   int    `json:"empty"`   // partitions that would begin empty
+	Older   int    `json:"older"`   // partitions that would go back to an older state
+	Waiting int    `json:"waiting"` // partitions whose other holders are all missing too
+	Text    string `json:"text"`    // for people
 }
 
 // Room is a room with 100 members or more or with islands, or one whose count has to be repeated.
@@ -194,7 +245,7 @@ type Player struct {
 type Event struct {
 	Seq  uint64    `json:"seq"` // starts at 1 and has no gaps while the process runs
 	Time time.Time `json:"time"`
-	Kind string    `json:"kind"` // for example member_joined or table_installed
+	Kind string    `json:"kind"` // for example member_joined, table_installed, ailing or repaired
 	Node string    `json:"node"` // the node that the event is about
 	Text string    `json:"text"`
 }

@@ -48,7 +48,7 @@ func TestVerdictCoversOtherNodes(t *testing.T) {
 			{Name: "idle", Limit: 5, Used: -1}})
 	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive", Findings: theirs}}
 	v := NewVerdict(Readiness{Ready: true}, members, Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}, nil)
-	if v.Level != Warning || len(v.Findings) != 4 || v.Findings[3].Text != "node b: the disk is full" {
+	if v.Level != Warning || len(v.Notes) != 1 || len(v.Findings) != 3 || v.Findings[2].Text != "node b: the disk is full" {
 		t.Errorf("%+v", v)
 	}
 }
@@ -57,14 +57,36 @@ func TestVerdictCoversOtherNodes(t *testing.T) {
 func TestVerdictNamesRooms(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
 	members := []Member{{Node: "a", State: "alive", Rooms: []Room{{Topic: "chat:x", Members: 40000}}},
-		{Node: "b", State: "alive", Rooms: []Room{{Topic: "trivia:x", Members: 3, WaitingSeconds: longCountSeconds - 1, WaitsFor: "node a"}}}}
+		{Node: "b", State: "alive", Rooms: []Room{{Topic: "trivia:x", Members: 3, WaitingSeconds: stuckSeconds - 1, WaitsFor: "node a"}}}}
 	if v := NewVerdict(Readiness{Ready: true}, members, table, nil); v.Level != Well || len(v.Rooms) != 2 || v.Rooms[0].Topic != "trivia:x" {
 		t.Errorf("%+v", v)
 	}
 
 	members[1].Rooms[0].WaitingSeconds++
 	v := NewVerdict(Readiness{Ready: true}, members, table, nil)
-	if v.Level != Warning || v.Findings[0].Text != "the count of trivia:x (3 members) has waited 10 s for node a" {
+	if v.Level != Warning || v.Findings[0].Text != "trivia:x (3 members) is stuck: it has waited 10 s for node a" {
+		t.Errorf("%+v", v)
+	}
+}
+
+// The other nodes do its work, so no player is affected, whichever node is asked.
+func TestVerdictNamesAnAilingNode(t *testing.T) {
+	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
+	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive"},
+		{Node: "c", State: "alive", IsAiling: true, IsAsked: true, Findings: []Finding{{Level: Critical, Text: "its log is not saved"}}}}
+	v := NewVerdict(Readiness{Reasons: []string{"it is left out"}}, members, table, nil)
+	if v.Level != Warning || v.Title != "Node c is ailing" {
+		t.Errorf("%+v", v)
+	}
+}
+
+func TestAStrangerDoesNotChangeTheVerdict(t *testing.T) {
+	members := []Member{{Node: "a", State: "alive"}}
+	table := Table{Partitions: []Partition{{Owner: "a"}}}
+	limits := []Limit{{Name: "web_origins", Refusing: "name it"}, {Name: "guests_per_address_per_second", Limit: 10, Refusing: "raise it"},
+		{Name: "connections", Limit: 10, Used: 1, Refusing: "raise it"}, {Name: "connections_before_hello", Limit: 5, Used: 5},
+		{Name: "tls_handshakes", Limit: 5, Used: 5}}
+	if v := NewVerdict(Readiness{Ready: true}, members, table, limits); v.Level != Well || len(v.Notes) != 5 {
 		t.Errorf("%+v", v)
 	}
 }

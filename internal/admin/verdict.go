@@ -16,6 +16,7 @@ type Level string
 // The levels, from good to bad.
 const (
 	Well     Level = "well"
+	Note     Level = "note"     // worth knowing, but no fault of the cluster. Only a Finding has this level
 	Warning  Level = "warning"  // players are served, but the next failure may affect them
 	Critical Level = "critical" // players are affected now, or changes may be lost
 )
@@ -24,25 +25,29 @@ const (
 type Verdict struct {
 	Level    Level     `json:"level"`
 	Title    string    `json:"title"`
-	Nodes    int       `json:"nodes"`    // number of nodes that can be reached
-	Survives string    `json:"survives"` // which node leads, and what the cluster survives from here on
-	Findings []Finding `json:"findings"` // the worst first
+	Nodes    int       `json:"nodes"`           // number of nodes that can be reached
+	Survives string    `json:"survives"`        // which node leads, and what the cluster survives from here on
+	Findings []Finding `json:"findings"`        // the worst first
+	Notes    []Finding `json:"notes,omitempty"` // they do not change Level
 	Rooms    []Room    `json:"rooms,omitempty"`
 }
 
 // Finding is one thing that is wrong, and what to do about it.
 type Finding struct {
-	Level Level  `json:"level"`
-	Text  string `json:"text"`
-	Todo  string `json:"todo,omitempty"`
+	Level Level       `json:"level"`
+	Kind  FindingKind `json:"kind,omitempty"`
+	Text  string      `json:"text"`
+	Todo  string      `json:"todo,omitempty"`
 }
+
+const titleWell = "All is well"
 
 // nearlyFullPercent is the part of a limit, in percent, that may be used before it becomes a finding. At this level of memory the node
 // starts to refuse new sessions.
 const nearlyFullPercent = 85
 
-// longCountSeconds is how many seconds a room's count may wait before it becomes a finding. A silent node is replaced sooner.
-const longCountSeconds = 10
+// stuckSeconds is how many seconds a room may wait before it becomes a finding. A silent node is replaced sooner.
+const stuckSeconds = 10
 
 // NotableRooms sorts rooms, and returns the five that have waited longest or are largest.
 func NotableRooms(rooms []Room) []Room {
@@ -62,12 +67,17 @@ func (s *Server) computeHealthVerdict(ctx context.Context, _ *http.Request) (any
 func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) Verdict {
 	v := Verdict{Level: Well, Findings: []Finding{}}
 	addFinding := func(l Level, todo, format string, args ...any) {
-		v.Findings = append(v.Findings, Finding{Level: l, Text: fmt.Sprintf(format, args...), Todo: todo})
+		v.add(Finding{Level: l, Text: fmt.Sprintf(format, args...), Todo: todo})
 	}
 	if !ready.Ready {
-		addFinding(Critical, "The log of this node says what it waits for.", "the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
+		level := Critical
+		if slices.ContainsFunc(members, func(m Member) bool { return m.IsAsked && m.isRelieved() }) {
+			level = Warning
+		}
+		addFinding(level, "The log of this node says what it waits for.", "the node asked is not ready: %s", strings.Join(ready.Reasons, "; "))
 	}
 
+	members = dropUnlinkedNewcomers(members, addFinding)
 	alive, dead := addMemberFindings(members, addFinding)
 	unreachable := len(members) - alive
 	v.Nodes, v.Survives = alive, describeFaultTolerance(members, table)
@@ -86,32 +96,41 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 		}
 	}
 
-	v.Findings = append(v.Findings, limitFindings(limits)...)
+	for _, f := range slices.Concat(limitFindings(limits), diagnoseFailoverMemory(members), diagnoseSettings(members)) {
+		v.add(f)
+	}
 	for _, m := range members {
 		for _, f := range m.Findings {
-			addFinding(f.Level, f.Todo, "node %s: %s", m.Node, f.Text)
+			if f.Level == Critical && m.IsAiling && m.isRelieved() {
+				f.Level = Warning
+			}
+			f.Text = "node " + m.Node + ": " + f.Text
+			v.add(f)
 		}
 		v.Rooms = NotableRooms(append(v.Rooms, m.Rooms...))
 	}
 
 	for _, r := range v.Rooms {
-		if r.WaitingSeconds >= longCountSeconds {
-			addFinding(Warning, "Its players wait for a result. Start the missing nodes or bridges; for a slow one see gamed supervision.",
-				"the count of %s (%s) has waited %d s for %s", r.Topic, Plural(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
+		if r.WaitingSeconds >= stuckSeconds {
+			addFinding(Warning, "Its players are waiting. Start the missing nodes, bridges or database; for a slow node see gamed supervision.",
+				"%s (%s) is stuck: it has waited %d s for %s", r.Topic, Plural(r.Members, "member"), r.WaitingSeconds, r.WaitsFor)
 		}
 	}
 
 	rank := map[Level]int{Critical: 0, Warning: 1}
 	slices.SortStableFunc(v.Findings, func(a, b Finding) int { return cmp.Compare(rank[a.Level], rank[b.Level]) })
-	v.Title = "All is well"
+	v.Title = titleWell
 
 	if len(v.Findings) > 0 {
 		v.Level = v.Findings[0].Level
+		ailing := slices.IndexFunc(members, func(m Member) bool { return m.IsAiling && m.State != "dead" })
 		switch {
 		case unreachable > 0 && unreachable >= alive:
 			v.Title = fmt.Sprintf("Only %d of %d nodes left", alive, alive+unreachable)
 		case v.Level == Critical:
 			v.Title = "Players are affected"
+		case ailing >= 0 && len(dead) == 0:
+			v.Title = "Node " + members[ailing].Node + " is ailing"
 		case unreachable == 1:
 			v.Title = "One node is missing"
 		case unreachable > 1:
@@ -121,6 +140,14 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 		}
 	}
 	return v
+}
+
+func (v *Verdict) add(f Finding) {
+	if f.Level == Note {
+		v.Notes = append(v.Notes, f)
+	} else {
+		v.Findings = append(v.Findings, f)
+	}
 }
 
 // describeFaultTolerance says in one sentence how many more nodes may fail at once.
@@ -137,7 +164,7 @@ func describeFaultTolerance(members []Member, table Table) string {
 			continue
 		}
 		voters = append(voters, m.Node)
-		if m.isUp() {
+		if m.isUp() && !m.IsLeftOut {
 			up = append(up, m.Node)
 		}
 	}
@@ -184,26 +211,59 @@ func NodeFindings(notReady, storeFailures []string, limits []Limit) []Finding {
 	return findings
 }
 
+// limitFindings warns only of what players who are logged in can use up. Any stranger can run into the other limits, or be refused, and
+// upgrades wait for a good verdict.
 func limitFindings(limits []Limit) (findings []Finding) {
 	for _, l := range limits {
-		switch {
-		case l.Refusing != "" && l.Limit == 0:
-			findings = append(findings, Finding{Level: Warning, Text: l.Name + " refused players in the last minute", Todo: l.Refusing})
-		case l.Refusing != "":
-			findings = append(findings, Finding{
-				Level: Warning,
-				Text:  fmt.Sprintf("%s (%d) refused players in the last minute", l.Name, l.Limit),
-				Todo:  l.Refusing,
-			})
-		case l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFullPercent:
-			findings = append(findings,
-				Finding{Level: Warning, Text: fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), Todo: "Raise the limit or add a node."})
+		if l.Limit > 0 && l.By == "" && l.Used*100 >= l.Limit*nearlyFullPercent {
+			findings = append(findings, describeNearlyFullLimit(l))
 		}
+		if l.Refusing == "" {
+			continue
+		}
+
+		name := l.Name
+		if l.Limit != 0 {
+			name = fmt.Sprintf("%s (%d)", l.Name, l.Limit)
+		}
+		findings = append(findings, Finding{Level: Note, Text: name + " refused players in the last minute", Todo: l.Refusing})
 	}
 	return findings
 }
 
+func describeNearlyFullLimit(l Limit) Finding {
+	f := Finding{Level: Warning, Text: fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), Todo: "Raise the limit or add a node."}
+	switch l.Name {
+	case "connections":
+	case "memory_bytes":
+		f.Kind = KindMemory
+	default:
+		f.Level = Note
+		f.Todo = "Clients that have not logged in take them. The oldest makes room for a new one."
+	}
+	return f
+}
+
+// dropUnlinkedNewcomers leaves out the nodes that only gossip knows, and adds a note about them. They are no members, and whoever can send
+// gossip can invent them.
+func dropUnlinkedNewcomers(members []Member, addFinding func(Level, string, string, ...any)) []Member {
+	isNewcomer := func(m Member) bool { return m.State == "suspect" && m.Role == "" }
+	first := slices.IndexFunc(members, isNewcomer)
+	hasTable := slices.ContainsFunc(members, func(m Member) bool { return m.Role != "" })
+	if first < 0 || !hasTable {
+		return members
+	}
+
+	rest := slices.DeleteFunc(slices.Clone(members), isNewcomer)
+	addFinding(Note, "If it is yours, check its certificate, and that its mesh port can be reached.",
+		"%s announced by gossip, without a link, such as %s", Plural(len(members)-len(rest), "new node"), members[first].Node)
+	return rest
+}
+
 func (m *Member) isUp() bool { return m.State == "alive" || m.State == "draining" }
+
+// isRelieved reports whether the other nodes do this node's work on purpose, so that its troubles reach no player.
+func (m *Member) isRelieved() bool { return m.Partitions == 0 && (m.IsAiling || m.Absence != "") }
 
 // addMemberFindings adds a finding for each node that needs attention. It returns how many nodes can be reached, and the names of the dead.
 func addMemberFindings(members []Member, addFinding func(Level, string, string, ...any)) (alive int, dead []string) {
@@ -213,10 +273,19 @@ func addMemberFindings(members []Member, addFinding func(Level, string, string, 
 		}
 
 		switch {
-		case m.State == "draining":
-			addFinding(Warning, "It can be stopped when it has no partitions left.", "node %s is draining", m.Node)
+		case m.Absence == Decommissioned:
+			addFinding(Warning, "gamed decommission "+m.Node+" shows the progress, and says when it can be switched off.",
+				"node %s is decommissioned, and still a member", m.Node)
+		case m.State == "dead" && m.Absence != "":
+			addFinding(Warning, adviceForMissingNode(m.Node), "node %s was stopped, and is not back", m.Node)
 		case m.State == "dead": // addDeadNodesFinding handles it
 			dead = append(dead, m.Node)
+		case m.IsAiling:
+			addFinding(Warning, "Check its disk, its database connection and its network (MTU). It is filled again after a good minute.",
+				"node %s is ailing: its store or its links make no progress, so the others take its partitions", m.Node)
+		case m.State == "draining":
+			addFinding(Warning, "It can be stopped when it has no partitions left. To use it again: gamed undrain "+m.Node,
+				"node %s is draining", m.Node)
 		case m.State == "suspect":
 			addFinding(Warning, "Check that it runs, and that its mesh port can be reached.", "node %s is suspect: its link is down", m.Node)
 		case m.Error != "":
@@ -229,14 +298,19 @@ func addMemberFindings(members []Member, addFinding func(Level, string, string, 
 	return alive, dead
 }
 
+// adviceForMissingNode does not name gamed forget: decommission removes a node too, and never loses state.
+func adviceForMissingNode(node string) string {
+	return "Start it again; it joins by itself. If it will never come back: gamed decommission " + node
+}
+
 // addDeadNodesFinding adds one finding for all dead nodes, because after a split there may be many.
 func addDeadNodesFinding(dead []string, addFinding func(Level, string, string, ...any)) {
 	switch len(dead) {
 	case 0:
 	case 1:
-		addFinding(Warning, "Start it again; it joins by itself. If it will never come back: gamed forget "+dead[0], "node %s is dead", dead[0])
+		addFinding(Warning, adviceForMissingNode(dead[0]), "node %s is dead", dead[0])
 	default:
-		addFinding(Warning, "Start them again; they join by themselves. Give up one that will never come back with gamed forget NODE.",
+		addFinding(Warning, "Start them again; they join by themselves. Remove one that will never come back with gamed decommission NODE.",
 			"nodes %s are dead", strings.Join(dead, ", "))
 	}
 }
@@ -267,7 +341,8 @@ func addTableFindings(members []Member, table Table, alive int, addFinding func(
 	}
 
 	if unowned > 0 {
-		addFinding(Critical, "They are served again when a node that has their state is back. If its disk is lost: gamed forget NODE.",
+		addFinding(Critical, "They are served again when a node that has their state is back. Only if its disk is lost: gamed forget NODE. "+
+			"Without a database, their accounts and rooms are then lost, or go back to an older state.",
 			"%s without an owner", Plural(unowned, "partition"))
 	}
 	for _, node := range slices.Sorted(maps.Keys(byDeadOwner)) {

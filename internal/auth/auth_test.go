@@ -63,13 +63,19 @@ func signed(t testing.TB, m jwt.SigningMethod, key any, header, body map[string]
 	return s
 }
 
+func withoutTimes(c Claims) Claims {
+	c.IssuedAt = 0
+	c.ExpiresAt = 0
+	return c
+}
+
 func TestTokensOfBothAlgorithms(t *testing.T) {
 	for _, alg := range []string{HS256, EdDSA} {
 		k := mustKey(t, alg, "one")
 		other := mustKey(t, EdDSA, "two")
 		for _, r := range []*Keyring{ring(k), ring(other, k)} {
-			got, code, err := r.Check(mustMint(t, k, "show", Claims{"ann", "host"}, time.Hour))
-			if err != nil || code != "" || got != (Claims{"ann", "host"}) {
+			got, code, err := r.Check(mustMint(t, k, "show", Claims{Player: "ann", Role: "host"}, time.Hour))
+			if err != nil || code != "" || withoutTimes(got) != (Claims{Player: "ann", Role: "host"}) {
 				t.Errorf("%s: %+v %q %v", alg, got, code, err)
 			}
 		}
@@ -174,7 +180,7 @@ func TestTokensThatAreRefused(t *testing.T) {
 func TestNoByteOfATokenMayChange(t *testing.T) {
 	k := mustKey(t, HS256, "k")
 	r := ring(k)
-	token := mustMint(t, k, "show", Claims{"ann", "host"}, time.Hour)
+	token := mustMint(t, k, "show", Claims{Player: "ann", Role: "host"}, time.Hour)
 	for i := range len(token) {
 		for bit := range 8 {
 			b := []byte(token)
@@ -319,7 +325,8 @@ func TestMintRefuses(t *testing.T) {
 	for _, tc := range []struct {
 		c    Claims
 		life time.Duration
-	}{{Claims{Player: "a/b"}, time.Hour}, {Claims{Player: ""}, time.Hour}, {Claims{"a", "*"}, time.Hour}, {Claims{Player: "a"}, 0}} {
+	}{{Claims{Player: "a/b"}, time.Hour}, {Claims{Player: ""}, time.Hour},
+		{Claims{Player: "a", Role: "*"}, time.Hour}, {Claims{Player: "a"}, 0}} {
 		if s, err := Mint(k, "show", tc.c, noon, noon.Add(tc.life)); err == nil {
 			t.Errorf("%+v: %s", tc, s)
 		}
@@ -338,8 +345,8 @@ func FuzzToken(f *testing.F) {
 	secret := []byte("0123456789abcdef0123456789abcdef")
 	k := &Key{ID: "k", Alg: HS256, signer: secret, verifier: secret}
 	f.Add("", "")
-	f.Add(mustMint(f, k, "show", Claims{"ann", "host"}, time.Hour), "")
-	f.Add(mustMint(f, k, "stage", Claims{"ann", ""}, -time.Hour), "")
+	f.Add(mustMint(f, k, "show", Claims{Player: "ann", Role: "host"}, time.Hour), "")
+	f.Add(mustMint(f, k, "stage", Claims{Player: "ann", Role: ""}, -time.Hour), "")
 	f.Add(`{"alg":"HS256","kid":"k"}`, `{"sub":"ann","aud":"show","exp":1e9}`)
 	f.Add(`{"alg":"none"}`, `{"sub":"ann","aud":["show"],"exp":99999999999,"role":"*"}`)
 

@@ -59,6 +59,7 @@ func ParseCA(p Pair) (*CA, error) {
 }
 
 // IssueNode creates the certificate that a node uses in the mesh, as client and as server. It is valid for the node's name.
+// With the name AnyNode it is valid for all nodes.
 func (a *CA) IssueNode(name string, validFor time.Duration) (Pair, error) {
 	tmpl := &x509.Certificate{Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
@@ -111,10 +112,19 @@ func (a *CA) Revoke(file string, serials ...*big.Int) error {
 	if err != nil {
 		return fmt.Errorf("sign the revocation list: %w", err)
 	}
-	if err := WriteFile(file, append(otherBlocks, pem.EncodeToMemory(&pem.Block{Type: revocationList, Bytes: der})...)); err != nil {
-		return err
+	return writePublicFile(file, append(otherBlocks, pem.EncodeToMemory(&pem.Block{Type: revocationList, Bytes: der})...))
+}
+
+// writePublicFile replaces a file that everybody may read. It does so in one step, because a node may read the file at any moment.
+func writePublicFile(file string, text []byte) error {
+	err := textfile.Replace(file, func(f *os.File) error {
+		_, err := f.Write(text)
+		return cmp.Or(err, f.Chmod(0o644))
+	})
+	if err != nil {
+		return fmt.Errorf("write certificate: %w", err)
 	}
-	return os.Chmod(file, 0o644) // everybody may read it, as before
+	return nil
 }
 
 // ReadIssued reads a certificate and checks that this CA has signed it.
@@ -209,10 +219,7 @@ func (p Pair) Write(file string) error {
 	if err := WriteFile(file+".key", p.Key); err != nil {
 		return err
 	}
-	if err := os.WriteFile(file+".pem", p.Cert, 0o644); err != nil {
-		return fmt.Errorf("write certificate: %w", err)
-	}
-	return nil
+	return writePublicFile(file+".pem", p.Cert)
 }
 
 // ReadCA reads the two files that Write has written for a CA.

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -10,15 +11,24 @@ import (
 	"gamed/internal/config/textfile"
 )
 
+// AnyNode is the DNS name of a certificate that all nodes share. No other wildcard counts: a company's CA may have signed some for other
+// purposes.
+const AnyNode = "*.node.gamed.internal"
+
+// IsForNode reports whether a certificate has a node's name, with the same upper and lower case, or the name AnyNode.
+func IsForNode(cert *x509.Certificate, name string) bool {
+	return slices.Contains(cert.DNSNames, name) || slices.Contains(cert.DNSNames, AnyNode)
+}
+
 // Certificate is a certificate that can be replaced while the node runs. New connections use the new one; existing ones continue.
 type Certificate struct {
 	certFile, keyFile string
-	name              string // the DNS name that the certificate must have; "" for any
+	name              string // the node that the certificate must be for; "" for any
 	current           atomic.Pointer[tls.Certificate]
 }
 
-// LoadCertificate reads a certificate chain and its key, both in PEM form. If name is not empty, it must be one of the certificate's DNS
-// names, with the same upper and lower case.
+// LoadCertificate reads a certificate chain and its key, both in PEM form. If name is not empty, the certificate must be for that
+// node: see IsForNode.
 func LoadCertificate(certFile, keyFile, name string) (*Certificate, error) {
 	c := &Certificate{certFile: certFile, keyFile: keyFile, name: name}
 	return c, c.Reload()
@@ -40,7 +50,10 @@ func (c *Certificate) Reload() error {
 	if err != nil {
 		return fmt.Errorf("load certificate %s and key %s: %w", c.certFile, c.keyFile, err)
 	}
-	if c.name != "" && !slices.Contains(pair.Leaf.DNSNames, c.name) {
+	if _, err := x509.ParseCertificates(slices.Concat(pair.Certificate...)); err != nil {
+		return fmt.Errorf("load the chain of certificate %s: %w", c.certFile, err)
+	}
+	if c.name != "" && !IsForNode(pair.Leaf, c.name) {
 		return fmt.Errorf("certificate %s is for %q, not for %s: make one with gamed certs node DIR %s", c.certFile, pair.Leaf.DNSNames, c.name,
 			c.name)
 	}
@@ -49,8 +62,19 @@ func (c *Certificate) Reload() error {
 	return nil
 }
 
-// NotAfter returns when the certificate expires.
-func (c *Certificate) NotAfter() time.Time { return c.current.Load().Leaf.NotAfter }
+// Leaf returns the certificate in use, without its intermediates.
+func (c *Certificate) Leaf() *x509.Certificate { return c.current.Load().Leaf }
+
+// NotAfter returns when the certificate or one of its intermediates expires, whichever comes first.
+func (c *Certificate) NotAfter() time.Time {
+	return slices.MinFunc(c.parseChain(), func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
+}
+
+// parseChain returns the certificate and its intermediates.
+func (c *Certificate) parseChain() []*x509.Certificate {
+	chain, _ := x509.ParseCertificates(slices.Concat(c.current.Load().Certificate...)) // Reload has checked it
+	return chain
+}
 
 // ServerConfig returns a configuration for a TLS server. It always uses the newest certificate. The player port also allows TLS 1.2.
 func (c *Certificate) ServerConfig() *tls.Config {

@@ -12,9 +12,11 @@
 //   - The key with the token's kid signed it, with the algorithm of that key. The token cannot choose the algorithm. If the file has only
 //     one key, the token needs no kid.
 //   - aud is the name of the cluster. A login service's token has Trust.Audience and Trust.Issuer instead.
-//   - sub is not empty. If it is no valid player name, [PlayerOf] makes one of it.
+//   - sub is not empty. [PlayerOf] makes the name of a login service's player of it.
+//   - If a key for guests signed it, it names a guest and has the role guest.
+//   - gamed_topics and gamed_max_prize, its scope, are missing or well-formed.
 //   - exp is in the future. Clocks may differ by [Skew].
-//   - role is missing or a single word. Any other role in a login service's token counts as none.
+//   - role is missing or a single word. In a login service's token, a role that is not in Trust.Roles counts as none.
 //
 // To replace a key, add the new key to the file on all nodes, then sign new tokens with it. Remove the old key when its last token has
 // expired. [Keyring.Reload] reads the file again. If the file is broken, the old keys stay in use. [Keyring.PollServiceKeys] fetches

@@ -1,32 +1,89 @@
 package auth
 
 import (
+	"cmp"
+	"crypto/ed25519"
+	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"slices"
 	"strings"
 	"time"
+
+	"gamed/protocol"
 )
 
 const (
-	guestPrefix   = "guest-"
-	guestRole     = "guest"
-	guestTokenTTL = 30 * 24 * time.Hour
+	guestPrefix    = "guest-"
+	guestRole      = "guest"
+	guestKeyPrefix = "guest." // before the kid of a guests' key, so that it differs from that of every other key
 )
 
-// NewGuest returns a random name and a token for it, which lasts 30 days and has the role guest. The first key of the key file that can
-// sign makes the token.
+// GuestTokenTTL is how long a guest's token lasts by default, from when it was made or renewed.
+const GuestTokenTTL = 30 * 24 * time.Hour
+
+// IsGuestName reports whether a name is of the kind that [Keyring.NewGuest] makes.
+func IsGuestName(player string) bool { return strings.HasPrefix(player, guestPrefix) }
+
+// NewGuest returns a random name and a token for it, which has the role guest.
 func (r *Keyring) NewGuest() (player, token string, err error) {
-	keys := *r.fileKeys.Load()
+	player = guestPrefix + strings.ToLower(rand.Text()[:20])
+	token, err = r.mintGuestToken(player)
+	return player, token, err
+}
+
+var errNoGuest = errors.New("only the token of a guest can be renewed")
+
+// RenewGuest returns a new token for the holder of a guest's token that is still good. It refuses like [Keyring.Check].
+func (r *Keyring) RenewGuest(old string) (player, token string, code protocol.Code, err error) {
+	c, code, err := r.Check(old)
+	if err != nil {
+		return "", "", code, err
+	}
+	if !c.IsGuest {
+		return "", "", protocol.CodeBadToken, errNoGuest
+	}
+
+	if token, err = r.mintGuestToken(c.Player); err != nil {
+		return "", "", protocol.CodeUnavailable, err
+	}
+	return c.Player, token, "", nil
+}
+
+func (r *Keyring) mintGuestToken(player string) (string, error) {
+	keys := r.keys.Load().guests
 	i := slices.IndexFunc(keys, (*Key).CanSign)
 	if i < 0 {
-		return "", "", errors.New("no key can sign the tokens of guests: add one to --auth-key-file with gamed token --new-key")
+		return "", errors.New("no key can sign the tokens of guests: make one with gamed token --new-key HS256 --auth-key-file FILE, " +
+			"and give the nodes --guest-key-file FILE")
 	}
-	player = guestPrefix + strings.ToLower(rand.Text()[:20])
 	now := r.now()
-	token, err = Mint(keys[i], r.trust.Cluster, Claims{Player: player, Role: guestRole}, now, now.Add(guestTokenTTL))
-	return player, token, err
+	return Mint(keys[i], r.trust.Cluster, Claims{Player: player, Role: guestRole}, now, now.Add(cmp.Or(r.trust.GuestTTL, GuestTokenTTL)))
+}
+
+// guestKeysOf returns the keys for guests: those of their own file, and then one that is derived from each of the cluster's keys that can
+// sign. Whoever learns a derived key does not learn its origin.
+func guestKeysOf(ofGuests, ofCluster []*Key) (keys []*Key) {
+	for _, k := range ofGuests {
+		keys = append(keys, &Key{ID: guestKeyPrefix + k.ID, Alg: k.Alg, signer: k.signer, verifier: k.verifier, isForGuests: true})
+	}
+
+	for _, k := range ofCluster {
+		origin, _ := k.signer.([]byte)
+		if private, ok := k.signer.(ed25519.PrivateKey); ok {
+			origin = private.Seed()
+		}
+		if origin == nil {
+			continue
+		}
+
+		mac := hmac.New(sha256.New, origin)
+		mac.Write([]byte("the key of gamed's guests")) // it has no dot, so it is not the signed part of any token
+		secret := mac.Sum(nil)
+		keys = append(keys, &Key{ID: guestKeyPrefix + "of." + k.ID, Alg: HS256, signer: secret, verifier: secret, isForGuests: true})
+	}
+	return keys
 }
 
 // OpenKeyring returns the keyring for the guests of a cluster without authentication. All nodes compute its key from the cluster's name.

@@ -43,6 +43,8 @@ type Key struct {
 	Alg      string
 	signer   any // a []byte or an ed25519.PrivateKey; nil: the key can only check tokens
 	verifier any // the same []byte, or a public key
+
+	isForGuests bool // it is good for no other token
 }
 
 // CanSign reports whether the key can sign tokens.
@@ -243,6 +245,15 @@ func readKeySet(file string) (keys []*Key, ignored []error, err error) {
 
 // WriteKeys writes a key file that only its owner may read. After a crash the file is either the old or the new one.
 func WriteKeys(file string, keys []*Key) error {
+	text, err := EncodeKeys(keys)
+	if err != nil {
+		return err
+	}
+	return WriteFile(file, text)
+}
+
+// EncodeKeys returns the text of a key file.
+func EncodeKeys(keys []*Key) ([]byte, error) {
 	var set jose.JSONWebKeySet
 	for _, k := range keys {
 		set.Keys = append(set.Keys, k.toJWK())
@@ -250,12 +261,12 @@ func WriteKeys(file string, keys []*Key) error {
 
 	text, err := json.MarshalIndent(set, "", "  ")
 	if err != nil {
-		return fmt.Errorf("write keys: %w", err)
+		return nil, fmt.Errorf("write keys: %w", err)
 	}
 	if _, err := ParseKeys(text); err != nil {
-		return fmt.Errorf("write keys: %w", err)
+		return nil, fmt.Errorf("write keys: %w", err)
 	}
-	return WriteFile(file, append(text, '\n'))
+	return append(text, '\n'), nil
 }
 
 // WriteFile writes a file of keys or tokens that only its owner may read. After a crash the file is either the old or the new one.

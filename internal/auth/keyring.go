@@ -7,11 +7,13 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/go-jose/go-jose/v4"
 	"github.com/golang-jwt/jwt/v5"
 
 	"gamed/protocol"
@@ -25,17 +27,26 @@ const maxTokenBytes = protocol.MaxFrameHello
 
 // Claims is what a token says about its player.
 type Claims struct {
-	Player string
-	Role   string // "" if the token has no role
+	Player   string
+	Role     string // "" if the token has no role
+	Topics   string // the only topics that the holder may call, separated by spaces; "": all. One that ends with * is a prefix
+	MaxPrize *int64 // the largest prize that the holder may give; nil: any
+
+	// [Keyring.Check] sets these, and [Mint] ignores them.
+	IsGuest             bool  // the cluster has made the token for a guest
+	IssuedAt, ExpiresAt int64 // in Unix seconds; 0: the token does not say
 }
 
-// Trust says whose tokens a Keyring accepts. At least one of KeyFile and KeysURL is set.
+// Trust says whose tokens a Keyring accepts. At least one of KeyFile, GuestKeyFile and KeysURL is set.
 type Trust struct {
-	Cluster  string // the aud of gamed's own tokens
-	KeyFile  string
-	KeysURL  string // where a login service publishes its JSON Web Key Set
-	Issuer   string // the iss of a login service's tokens; "": any
-	Audience string // their aud; "": Cluster
+	Cluster      string // the aud of gamed's own tokens
+	KeyFile      string
+	GuestKeyFile string        // keys that are good only for the tokens of guests
+	GuestTTL     time.Duration // how long the token of a guest lasts; 0: GuestTokenTTL
+	KeysURL      string        // where a login service publishes its JSON Web Key Set
+	Issuer       string        // the iss of a login service's tokens; "": no login service is trusted
+	Audience     string        // their aud; "": Cluster
+	Roles        []string      // the roles that the login service may grant
 
 	// Ignored is called at each reading of KeyFile for each key that gamed does not use, with its number and the reason. It may be nil.
 	Ignored func(why error)
@@ -43,49 +54,87 @@ type Trust struct {
 
 // Keyring checks players' tokens.
 type Keyring struct {
-	trust    Trust
-	now      func() time.Time
-	fileKeys atomic.Pointer[[]*Key] // of the key file
-	service  loginServiceKeyCache
+	trust   Trust
+	now     func() time.Time
+	keys    atomic.Pointer[fileKeys]
+	service loginServiceKeyCache
 }
 
-// LoadKeyring reads the key file. The keys of a login service come with [Keyring.PollServiceKeys].
+// fileKeys are the keys from files. They never change; Reload makes new ones.
+type fileKeys struct {
+	cluster    []*Key // of Trust.KeyFile
+	guestsFile []*Key // of Trust.GuestKeyFile
+	guests     []*Key // see guestKeysOf
+}
+
+// LoadKeyring reads the key files. The keys of a login service come with [Keyring.PollServiceKeys].
 func LoadKeyring(trust Trust) (*Keyring, error) {
 	r := &Keyring{trust: trust, now: time.Now, service: loginServiceKeyCache{fetchRequests: make(chan struct{}, 1)}}
 	r.setFileKeys(nil)
-	if trust.KeyFile == "" {
-		return r, nil
-	}
 	return r, r.Reload()
 }
 
-// Reload reads the key file again. After an error the old keys stay in use.
+// Reload reads the key files again. After an error the old keys stay in use.
 func (r *Keyring) Reload() error {
-	keys, ignored, err := readKeySet(r.trust.KeyFile)
+	cluster, err := r.readKeyFile(r.trust.KeyFile)
+	if err != nil {
+		return err
+	}
+	guests, err := r.readKeyFile(r.trust.GuestKeyFile)
 	if err != nil {
 		return err
 	}
 
+	r.setFileKeys(cluster, guests...)
+	return nil
+}
+
+func (r *Keyring) readKeyFile(file string) ([]*Key, error) {
+	if file == "" {
+		return nil, nil
+	}
+
+	keys, ignored, err := readKeySet(file)
 	for _, why := range ignored {
 		if r.trust.Ignored != nil {
 			r.trust.Ignored(why)
 		}
 	}
-
-	r.setFileKeys(keys)
-	return nil
+	return keys, err
 }
 
-func (r *Keyring) setFileKeys(keys []*Key) { r.fileKeys.Store(&keys) }
+func (r *Keyring) setFileKeys(cluster []*Key, guests ...*Key) {
+	r.keys.Store(&fileKeys{cluster: cluster, guestsFile: guests, guests: guestKeysOf(guests, cluster)})
+}
+
+// HasKeys reports whether any token could be accepted now.
+func (r *Keyring) HasKeys() bool {
+	keys := r.keys.Load()
+	return len(keys.cluster)+len(keys.guests)+len(r.service.currentKeys()) > 0
+}
+
+// Fingerprint returns a short hash of the keys of the key files. It is the same for two files that accept the same tokens, whether they
+// can sign or not. It reveals no more of a key than a token does.
+func (r *Keyring) Fingerprint() string {
+	var parts []string
+	keys := r.keys.Load()
+	for _, k := range slices.Concat(keys.cluster, keys.guestsFile) {
+		material, _ := jose.JSONWebKey{Key: k.verifier, KeyID: k.ID, Algorithm: k.Alg}.MarshalJSON() // the key was read from this form
+		parts = append(parts, string(material))
+	}
+	return fingerprintOf(parts)
+}
 
 // claims is the content of a token.
 type claims struct {
-	Role any `json:"role,omitempty"` // login services also use lists
+	Role     any      `json:"role,omitempty"` // login services also use lists
+	Topics   []string `json:"gamed_topics,omitempty"`
+	MaxPrize *int64   `json:"gamed_max_prize,omitempty"`
 	jwt.RegisteredClaims
 }
 
 // claimNames are the names of the claims that gamed reads.
-var claimNames = []string{"role", "iss", "sub", "aud", "exp", "nbf", "iat", "jti"}
+var claimNames = []string{"role", "gamed_topics", "gamed_max_prize", "iss", "sub", "aud", "exp", "nbf", "iat", "jti"}
 
 // UnmarshalJSON refuses a token that has a claim twice. It also refuses a claim such as "SUB", whose name differs from one that gamed reads
 // only in upper and lower case.
@@ -126,6 +175,8 @@ var (
 	errExpired  = errors.New("the token is over its time")
 	errRole     = errors.New("the token's role is no word of a-z, 0-9 and -")
 	errSubject  = errors.New("the token's subject is no player's name")
+	errScope    = fmt.Errorf("the token's scope is wrong: want at most %d topics such as trivia:friday or trivia:*, and a prize of 0 or more",
+		maxTopics)
 
 	errIssuer   = errors.New("the token's iss is not the one of --auth-issuer")
 	errAudience = errors.New("the token's aud is neither the one of --auth-audience nor the cluster's name")
@@ -175,43 +226,81 @@ func (r *Keyring) Check(token string) (c Claims, code protocol.Code, err error) 
 
 // validateClaims checks the claims of a token whose signature is good.
 func (r *Keyring) validateClaims(body *claims, signer *Key) (Claims, error) {
+	if body.Subject == "" {
+		return Claims{}, errSubject
+	}
+	if !isValidScope(body.Topics, body.MaxPrize) {
+		return Claims{}, errScope
+	}
+
+	c := Claims{Player: body.Subject, Topics: strings.Join(body.Topics, " "), MaxPrize: body.MaxPrize, ExpiresAt: body.ExpiresAt.Unix()}
+	if body.IssuedAt != nil {
+		c.IssuedAt = body.IssuedAt.Unix()
+	}
 	role, isText := body.Role.(string)
 	hasValidRole := body.Role == nil || isText && isValidRole(role)
-	hasOwnKey := !signer.hasLoginServiceAlgorithm() && slices.Contains(*r.fileKeys.Load(), signer)
 
-	isOwn := hasOwnKey && body.Issuer == "" && slices.Contains(body.Audience, r.trust.Cluster) // made by gamed token, or for a guest
+	isForCluster := body.Issuer == "" && slices.Contains(body.Audience, r.trust.Cluster)
+	namesGuest := role == guestRole && IsGuestName(c.Player)
+	hasOwnKey := !signer.hasLoginServiceAlgorithm() && slices.Contains(r.keys.Load().cluster, signer)
+	isOwn := hasOwnKey && isForCluster // made by gamed token
 	switch {
-	case body.Subject == "":
-		return Claims{}, errSubject
+	case signer.isForGuests && (!isForCluster || !namesGuest):
+		return Claims{}, errBadToken
 	case isOwn && !hasValidRole:
 		return Claims{}, errRole
-	case isOwn && protocol.ValidPlayer(body.Subject):
-		return Claims{Player: body.Subject, Role: role}, nil
-	case isOwn:
-	case r.trust.Issuer != "" && body.Issuer != r.trust.Issuer:
+	case isOwn && !protocol.ValidPlayer(c.Player):
+		c.Player = PlayerOf(c.Player)
+	case isOwn, signer.isForGuests:
+		c.IsGuest = namesGuest
+	default:
+		return r.validateServiceClaims(body, c, role)
+	}
+
+	c.Role = role
+	return c, nil
+}
+
+// validateServiceClaims completes the claims of a login service's token.
+func (r *Keyring) validateServiceClaims(body *claims, c Claims, role string) (Claims, error) {
+	switch {
+	case r.trust.Issuer == "" || body.Issuer != r.trust.Issuer:
 		return Claims{}, errIssuer
 	case !slices.Contains(body.Audience, cmp.Or(r.trust.Audience, r.trust.Cluster)):
 		return Claims{}, errAudience
-	case !hasValidRole: // the service uses the claim for something else
-		role = ""
 	}
-	return Claims{Player: PlayerOf(body.Subject), Role: role}, nil
+
+	c.Player = PlayerOf(body.Subject)
+	isListed := slices.Contains(r.trust.Roles, role) && isValidRole(role)
+	if isListed || role == guestRole { // to drop the role guest would give its holder more
+		c.Role = role
+	}
+	return c, nil
 }
 
-// mappedPrefix begins the names that PlayerOf makes.
-const mappedPrefix = "id-"
+// maxTopics is how many topics a token can name.
+const maxTopics = 16
 
-// PlayerOf returns the name of the player with this subject at a login service. A valid name stays as it is. Any other subject, such as
-// auth0|123, becomes "id-" and the first 32 hex digits of its SHA-256.
+func isValidScope(topics []string, maxPrize *int64) bool {
+	isMalformed := func(topic string) bool {
+		return !protocol.ValidTopic(strings.TrimSuffix(topic, "*")) || !strings.Contains(topic, ":")
+	}
+	hasValidPrize := maxPrize == nil || *maxPrize >= 0
+	isEmptyList := topics != nil && len(topics) == 0 // its maker means no topic, and must not get all
+	hasValidTopics := !isEmptyList && len(topics) <= maxTopics && !slices.ContainsFunc(topics, isMalformed)
+	return hasValidPrize && hasValidTopics
+}
+
+// PlayerOf returns the name of the player with this subject at a login service: "id." and the subject. If that is no valid name, as for
+// auth0|123, it is "id-" and the first 32 hex digits of the subject's SHA-256.
 //
-// A subject that looks like such a name, or like a guest's, is mapped too. Otherwise a user could choose it and be another player.
+// So a user who can choose a subject cannot be a guest, a host of gamed token, or another user.
 func PlayerOf(subject string) string {
-	isReserved := strings.HasPrefix(subject, mappedPrefix) || strings.HasPrefix(subject, guestPrefix)
-	if protocol.ValidPlayer(subject) && !isReserved {
-		return subject
+	if name := "id." + subject; protocol.ValidPlayer(name) {
+		return name
 	}
 	sum := sha256.Sum256([]byte(subject))
-	return mappedPrefix + hex.EncodeToString(sum[:16])
+	return "id-" + hex.EncodeToString(sum[:16])
 }
 
 // shouldRefetchKeys reports whether a token failed in a way that a new key of the login service would explain.
@@ -235,7 +324,12 @@ func (r *Keyring) findVerificationKey(t *jwt.Token) *Key {
 	}
 
 	id, isNamed := t.Header["kid"].(string)
-	for _, keys := range [][]*Key{*r.fileKeys.Load(), r.service.currentKeys()} {
+	own := r.keys.Load()
+	if i := slices.IndexFunc(own.guests, func(k *Key) bool { return k.ID == id && k.Alg == t.Method.Alg() }); i >= 0 {
+		return own.guests[i]
+	}
+
+	for _, keys := range [][]*Key{own.cluster, r.service.currentKeys()} {
 		for _, k := range keys {
 			if isMeant := k.ID == id || !isNamed && len(keys) == 1; isMeant && k.Alg == t.Method.Alg() {
 				return k
@@ -252,6 +346,7 @@ func isValidRole(role string) bool {
 
 // Mint creates a token that expires at the given time.
 func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, error) {
+	topics := slices.Collect(strings.FieldsSeq(c.Topics))
 	switch {
 	case !k.CanSign():
 		return "", errors.New("the key can check tokens, not sign them: use the file with its private half")
@@ -259,12 +354,14 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 		return "", errSubject
 	case !isValidRole(c.Role):
 		return "", errRole
+	case !isValidScope(topics, c.MaxPrize):
+		return "", errScope
 	case !expiry.After(now):
 		return "", errors.New("the token would be over its time already")
 	}
 
-	body := claims{RegisteredClaims: jwt.RegisteredClaims{Subject: c.Player, Audience: jwt.ClaimStrings{cluster},
-		IssuedAt: jwt.NewNumericDate(now), ExpiresAt: jwt.NewNumericDate(expiry)}}
+	body := claims{Topics: topics, MaxPrize: c.MaxPrize, RegisteredClaims: jwt.RegisteredClaims{Subject: c.Player,
+		Audience: jwt.ClaimStrings{cluster}, IssuedAt: jwt.NewNumericDate(now), ExpiresAt: jwt.NewNumericDate(expiry)}}
 	if c.Role != "" {
 		body.Role = c.Role
 	}
@@ -274,11 +371,14 @@ func Mint(k *Key, cluster string, c Claims, now, expiry time.Time) (string, erro
 	return t.SignedString(k.signer)
 }
 
-// SubjectOf returns the player's name in a token. It does not check the signature.
-func SubjectOf(token string) (string, error) {
+// PlayerNamedIn returns the player whom [Keyring.Check] would find in a token. It does not check the signature.
+func PlayerNamedIn(token string) (string, error) {
 	var claims jwt.RegisteredClaims
 	if _, _, err := jwt.NewParser().ParseUnverified(token, &claims); err != nil || claims.Subject == "" {
 		return "", errors.Join(errors.New("this is no token (JWT) that names a player"), err)
+	}
+	if claims.Issuer != "" || !protocol.ValidPlayer(claims.Subject) {
+		return PlayerOf(claims.Subject), nil
 	}
 	return claims.Subject, nil
 }

@@ -28,7 +28,8 @@ func follow(t *testing.T, own *Key, keys ...jose.JSONWebKey) *Keyring {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: keys})
 	}))
-	r, err := LoadKeyring(Trust{Cluster: "show", KeysURL: server.URL, Issuer: "https://login.example/", Audience: "app"})
+	r, err := LoadKeyring(Trust{Cluster: "show", KeysURL: server.URL, Issuer: "https://login.example/", Audience: "app",
+		Roles: []string{"host", "*"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,11 +68,13 @@ func TestTokensOfALoginService(t *testing.T) {
 		token string
 		want  Claims // empty: the token is refused
 	}{
-		"RS256":                     {with("role", "host"), Claims{"ann", "host"}},
-		"ES256":                     {sign(jwt.SigningMethodES256, es, "es", nil), Claims{Player: "ann"}},
+		"RS256":                     {with("role", "host"), Claims{Player: "id.ann", Role: "host"}},
+		"ES256":                     {sign(jwt.SigningMethodES256, es, "es", nil), Claims{Player: "id.ann"}},
 		"a subject that is no name": {with("sub", "auth0|123"), Claims{Player: mapped}},
-		"roles of the service":      {with("role", []string{"Admin"}), Claims{Player: "ann"}},
-		"the role for everything":   {with("role", "*"), Claims{Player: "ann"}},
+		"a role that is not listed": {with("role", "banker"), Claims{Player: "id.ann"}},
+		"the role guest":            {with("role", "guest"), Claims{Player: "id.ann", Role: "guest"}},
+		"roles of the service":      {with("role", []string{"Admin"}), Claims{Player: "id.ann"}},
+		"the role for everything":   {with("role", "*"), Claims{Player: "id.ann"}},
 		"gamed's own":               {mustMint(t, own, "show", Claims{Player: mapped}, time.Hour), Claims{Player: mapped}},
 		"another issuer":            {token: with("iss", "https://evil.example/")},
 		"no issuer, like our own":   {token: sign(jwt.SigningMethodRS256, rs, "rs", map[string]any{"iss": "", "aud": "show"})},
@@ -82,14 +85,21 @@ func TestTokensOfALoginService(t *testing.T) {
 		"public key as a secret":    {token: sign(jwt.SigningMethodHS256, public, "rs", nil)},
 		"another algorithm":         {token: sign(jwt.SigningMethodPS256, rs, "rs", nil)},
 	} {
-		if got, _, err := r.Check(c.token); got != c.want || (err == nil) != (c.want != Claims{}) {
+		if got, _, err := r.Check(c.token); withoutTimes(got) != c.want || (err == nil) != (c.want != Claims{}) {
 			t.Errorf("%s: %+v %v, want %+v", name, got, err, c.want)
 		}
 	}
 
-	for _, taken := range []string{mapped, "guest-abc"} {
+	for _, taken := range []string{mapped, "guest-abc", "host", "id.ann"} {
 		if got, _, err := r.Check(with("sub", taken)); err != nil || got.Player == taken {
 			t.Errorf("a user who chose the subject %s is %q, %v", taken, got.Player, err)
+		}
+	}
+
+	r.trust.Issuer = ""
+	for _, issuer := range []string{"", "https://login.example/"} {
+		if got, _, err := r.Check(with("iss", issuer)); err == nil {
+			t.Errorf("without a trusted issuer, a token of %q is %+v", issuer, got)
 		}
 	}
 
@@ -98,20 +108,5 @@ func TestTokensOfALoginService(t *testing.T) {
 		if unknown, _ := errors.AsType[*UnknownKeyError](err); unknown == nil || code != want {
 			t.Errorf("an unknown key: %s %v, want %s", code, err, want)
 		}
-	}
-}
-
-func TestGuestTokens(t *testing.T) {
-	key := mustKey(t, EdDSA, "k")
-	for maker, checker := range map[*Keyring]*Keyring{ring(key): ring(key.Public()), OpenKeyring("show"): OpenKeyring("show")} {
-		player, token, _ := maker.NewGuest()
-		other, _, _ := maker.NewGuest()
-		if got, _, err := checker.Check(token); err != nil || got != (Claims{player, "guest"}) || other == player {
-			t.Errorf("%s and %s: %+v %v", player, other, got, err)
-		}
-	}
-
-	if _, _, err := ring(key.Public()).NewGuest(); err == nil {
-		t.Error("a public key made a guest")
 	}
 }

@@ -12,8 +12,8 @@ import (
 )
 
 // OperatorRoles are the roles of admin tokens. A viewer reads. An operator also acts on players, rooms and nodes. A backend only
-// sends messages to games. An admin may do everything.
-var OperatorRoles = []string{"viewer", "operator", "admin", "backend"}
+// sends messages to games, and backup only takes backups. An admin may do everything.
+var OperatorRoles = []string{"viewer", "operator", "admin", "backend", "backup"}
 
 // Operator is the holder of an admin token. Only the hash of the token is kept.
 type Operator struct {

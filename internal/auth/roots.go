@@ -1,10 +1,14 @@
 package auth
 
 import (
+	"cmp"
+	"crypto/sha256"
 	"crypto/x509"
+	"encoding/hex"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 	"math/big"
 	"slices"
 	"sync/atomic"
@@ -26,9 +30,9 @@ type Roots struct {
 
 // rootSet is the content of a file of CAs. It never changes; a new file gives a new set.
 type rootSet struct {
-	pool     *x509.CertPool
-	notAfter time.Time
-	revoked  map[string]bool // keys are made by revokedKey
+	pool    *x509.CertPool
+	cas     []*x509.Certificate
+	revoked map[string]bool // keys are made by revokedKey
 }
 
 // LoadRoots reads a file with the certificates of CAs and their revocation lists, in PEM form. own is this node's certificate, or nil. If
@@ -52,24 +56,28 @@ func (r *Roots) Reload() error {
 		return fmt.Errorf("CA %s: %w", r.file, err)
 	}
 
-	if r.own != nil {
-		own, err := x509.ParseCertificates(slices.Concat(r.own.current.Load().Certificate...))
-		if err == nil {
-			err = errors.Join(VerifyNodeChain(own, set.pool), set.checkNotRevoked(own))
-		}
-		if err != nil {
-			return fmt.Errorf("CA %s does not vouch for this node's own certificate, which comes first: %w", r.file, err)
-		}
+	if err := set.verifyOwn(r.own); err != nil {
+		return fmt.Errorf("CA %s does not vouch for this node's own certificate, which comes first: %w", r.file, err)
 	}
 
 	r.current.Store(set)
 	return nil
 }
 
+// VerifyOwn checks this node's certificate as another node with the same CAs would check it now.
+func (r *Roots) VerifyOwn() error { return r.current.Load().verifyOwn(r.own) }
+
+func (s *rootSet) verifyOwn(own *Certificate) error {
+	if own == nil {
+		return nil
+	}
+	chain := own.parseChain()
+	return cmp.Or(VerifyNodeChain(chain, s.pool), s.checkNotRevoked(chain))
+}
+
 // parseRoots reads the certificates and revocation lists of a file. It refuses a list that no CA of the file has signed.
 func parseRoots(text []byte) (*rootSet, error) {
 	set := &rootSet{pool: x509.NewCertPool(), revoked: map[string]bool{}}
-	var cas []*x509.Certificate
 	var lists []*x509.RevocationList
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		switch block.Type {
@@ -78,11 +86,8 @@ func parseRoots(text []byte) (*rootSet, error) {
 			if err != nil {
 				return nil, err
 			}
-			cas = append(cas, cert)
+			set.cas = append(set.cas, cert)
 			set.pool.AddCert(cert)
-			if cert.NotAfter.After(set.notAfter) {
-				set.notAfter = cert.NotAfter
-			}
 		case revocationList:
 			list, err := x509.ParseRevocationList(block.Bytes)
 			if err != nil {
@@ -92,12 +97,12 @@ func parseRoots(text []byte) (*rootSet, error) {
 		}
 	}
 
-	if len(cas) == 0 {
+	if len(set.cas) == 0 {
 		return nil, errors.New("no certificate in PEM form")
 	}
 
 	for _, list := range lists {
-		if !slices.ContainsFunc(cas, func(ca *x509.Certificate) bool { return list.CheckSignatureFrom(ca) == nil }) {
+		if !slices.ContainsFunc(set.cas, func(ca *x509.Certificate) bool { return list.CheckSignatureFrom(ca) == nil }) {
 			return nil, errors.New("a revocation list is not signed by a CA of this file")
 		}
 		for _, e := range list.RevokedCertificateEntries {
@@ -142,5 +147,39 @@ func VerifyNodeChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 // Pool returns the CAs in use.
 func (r *Roots) Pool() *x509.CertPool { return r.current.Load().pool }
 
-// NotAfter returns when the last of the CAs expires.
-func (r *Roots) NotAfter() time.Time { return r.current.Load().notAfter }
+// NotAfter returns when the CA expires that has signed this node's certificate. If none has, or several, it is the last of them.
+func (r *Roots) NotAfter() time.Time {
+	cas := r.current.Load().cas
+	if r.own != nil {
+		chain := r.own.parseChain()
+		signers := slices.DeleteFunc(slices.Clone(cas), func(ca *x509.Certificate) bool {
+			return !slices.ContainsFunc(chain, func(c *x509.Certificate) bool { return c.CheckSignatureFrom(ca) == nil })
+		})
+		if len(signers) > 0 {
+			cas = signers
+		}
+	}
+	return slices.MaxFunc(cas, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
+}
+
+// Fingerprint returns a short hash of the CAs' keys and of what they have revoked. Their order in the file does not count.
+func (r *Roots) Fingerprint() string {
+	set := r.current.Load()
+	parts := slices.Collect(maps.Keys(set.revoked))
+	for _, ca := range set.cas {
+		parts = append(parts, string(ca.RawSubjectPublicKeyInfo))
+	}
+	return fingerprintOf(parts)
+}
+
+// fingerprintOf returns 8 hexadecimal digits for a set of texts. That is enough to show a mistake, and is no proof against an attacker.
+func fingerprintOf(parts []string) string {
+	slices.Sort(parts)
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", slices.Compact(parts)))
+	return hex.EncodeToString(sum[:4])
+}
+
+// IsRevoked reports whether a CA has revoked a certificate.
+func (r *Roots) IsRevoked(cert *x509.Certificate) bool {
+	return r.current.Load().checkNotRevoked([]*x509.Certificate{cert}) != nil
+}

@@ -57,7 +57,9 @@ type PlayerPart interface {
 	part.Reader
 	part.Tasker
 	part.Joiner
+	part.InPlayer
 	part.Noticed
+	part.Follower
 	part.Answered
 	part.Timed
 	part.Deliverer

@@ -14,8 +14,9 @@ import (
 type pendingSum struct {
 	roundSum
 	Begun   time.Time
+	Asked   []string // the followers that count. One that comes back later may have missed what the sum is about
 	From    []string // the followers whose sums it has
-	Beats   int      // since it began
+	Beats   int      // since the round's time has been up
 	Waited  int      // beats in which only a minority was missing
 	IsStale bool     // branches: the runtime is still collecting for an earlier request
 }
@@ -34,12 +35,14 @@ func (q sumRequest) pendingSumKey() string {
 func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 	_, isRunning := c.Entries.Get(pendingSumsTable, request.pendingSumKey())
 	saveToTable(c, pendingSumsTable, request.pendingSumKey(),
-		pendingSum{roundSum: roundSum{Request: request}, Begun: c.At, IsStale: isRunning})
-	r.HasCounted = true
-	if !r.location.isBranch() {
+		pendingSum{roundSum: roundSum{Request: request}, Begun: c.Clock.Now(), Asked: r.chooseFollowersForSum(c), IsStale: isRunning})
+	switch {
+	case !r.location.isBranch():
 		return
-	}
-	if !isRunning {
+	case isRunning:
+	case request.OpenFor > 0:
+		c.OpenRound(request.Round, request.OpenFor)
+	default:
 		c.Collect(request.pendingSumKey())
 	}
 
@@ -47,6 +50,49 @@ func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 	if request.IsPeek {
 		r.OpenRound = request.Round
 		c.After(keepAliveTimer, keepAliveInterval)
+	}
+}
+
+// chooseFollowersForSum returns the followers that a new sum waits for.
+func (r *Room) chooseFollowersForSum(c *part.Context) (names []string) {
+	if r.location.isBranch() {
+		return nil
+	}
+	for i := range r.location.Branches {
+		r.ensureFollower(r.location.branchTopic(i))
+	}
+
+	r.readmitConnectedIslands(c)
+	for _, name := range slices.Sorted(maps.Keys(r.Followers)) {
+		if r.Followers[name].isCounted() {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// readmitConnectedIslands counts the islands again that were excluded and are back.
+func (r *Room) readmitConnectedIslands(c *part.Context) {
+	for name, p := range r.Followers {
+		if p.Origin != 0 && describeIsland(name, p).IsConnected(c.At) {
+			p.IsExcluded = false
+		}
+	}
+}
+
+func (p *peer) isCounted() bool { return !p.IsExcluded && !p.IsGivenUp }
+
+// shortenRound reduces the time of a round whose sum has begun.
+func (r *Room) shortenRound(c *part.Context, length *roundLength) {
+	n, ok := loadFromTable[pendingSum](c, pendingSumsTable, length.Round)
+	if !ok || length.OpenFor >= n.Request.OpenFor {
+		return
+	}
+
+	n.Request.OpenFor = length.OpenFor
+	saveToTable(c, pendingSumsTable, length.Round, n)
+	if r.location.isBranch() {
+		c.ShortenRound(length.Round, length.OpenFor)
 	}
 }
 
@@ -70,11 +116,11 @@ func (r *Room) handleSumRequest(c *part.Context, followerName string, request *s
 	return true
 }
 
-// Collected implements part.Collected. Only branches collect.
+// Collected implements part.Collected.
 func (r *Room) Collected(c *part.Context, key string, t part.Tally, missing part.Uncounted) {
 	n, ok := loadFromTable[pendingSum](c, pendingSumsTable, key)
 	switch {
-	case !ok:
+	case !ok || !r.location.isBranch(): // the lead's own round has no players
 	case n.IsStale: // the sum may lack what the parts did after the last notice
 		c.Entries.Delete(pendingSumsTable, key)
 		r.beginTallySum(c, n.Request)
@@ -92,13 +138,12 @@ func (r *Room) Collected(c *part.Context, key string, t part.Tally, missing part
 func (r *Room) mergeFollowerSum(c *part.Context, followerName string, s *roundSum) {
 	p := r.Followers[followerName]
 	n, ok := loadFromTable[pendingSum](c, pendingSumsTable, s.Request.pendingSumKey())
-	isAwaited := ok && n.Request.ID == s.Request.ID && !slices.Contains(n.From, followerName)
-	if !isAwaited || p.IsExcluded {
+	if !ok || n.Request.ID != s.Request.ID || !slices.Contains(r.awaitedFollowers(&n), followerName) {
 		return
 	}
 
 	n.From = append(n.From, followerName)
-	p.Delay = c.At.Sub(n.Begun)
+	p.Delay = max(c.At.Sub(n.dueAt()), 0)
 	n.Tally.Merge(s.Tally)
 	n.Missing.Players += s.Missing.Players
 	n.Missing.Holes = append(n.Missing.Holes, s.Missing.Holes...)
@@ -142,20 +187,25 @@ func (n *pendingSum) ensureUncountedEntryForCluster(c *part.Context) *part.Hole 
 
 // awaitedFollowers returns the followers that a pending sum waits for.
 func (r *Room) awaitedFollowers(n *pendingSum) []string {
-	isNotAwaited := func(name string) bool { return r.Followers[name].IsExcluded || slices.Contains(n.From, name) }
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Followers)), isNotAwaited)
+	isNotAwaited := func(name string) bool { return !r.Followers[name].isCounted() || slices.Contains(n.From, name) }
+	return slices.DeleteFunc(slices.Clone(n.Asked), isNotAwaited)
 }
+
+// dueAt returns when the round's time is up, without stoppage time.
+func (n *pendingSum) dueAt() time.Time { return n.Begun.Add(n.Request.OpenFor) }
 
 // hasMajorityReported reports whether more than half of the islands have reported; without islands, of the branches. These islands must
 // still be connected. Otherwise it may be the hub that is cut off, and then no follower must be excluded.
 func (r *Room) hasMajorityReported(c *part.Context, n *pendingSum) bool {
 	var all, reported [2]int // branches and islands
-	for name, p := range r.Followers {
-		kind := min(p.Origin, 1)
-		if !p.IsExcluded {
-			all[kind]++
+	for _, name := range n.Asked {
+		p := r.Followers[name]
+		if !p.isCounted() {
+			continue
 		}
-		if isThere := p.Origin == 0 || describeIsland(name, p).IsConnected(c.At); isThere && !p.IsExcluded && slices.Contains(n.From, name) {
+		kind := min(p.Origin, 1)
+		all[kind]++
+		if isThere := p.Origin == 0 || describeIsland(name, p).IsConnected(c.At); isThere && slices.Contains(n.From, name) {
 			reported[kind]++
 		}
 	}
@@ -173,16 +223,23 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 		return
 	}
 
+	r.readmitConnectedIslands(c)
 	eachPendingSum(c, func(n *pendingSum) {
+		if c.At.Before(n.dueAt()) {
+			return
+		}
+
 		n.Beats++
-		if r.hasMajorityReported(c, n) {
+		if r.isAnyStillPlaying(c, r.awaitedFollowers(n)) {
+			n.Waited = 0
+		} else if r.hasMajorityReported(c, n) {
 			n.Waited++
-			r.excludeTimedOutFollowers(c, r.awaitedFollowers(n), time.Duration(n.Waited)*beatInterval)
+			r.excludeTimedOutFollowers(c, n)
 		}
 		if r.finishSumIfComplete(c, n) || n.Beats < repeatEveryBeats {
 			return
 		}
-		r.WaitingSince = cmp.Or(r.WaitingSince, n.Begun)
+		r.WaitingSince = cmp.Or(r.WaitingSince, n.dueAt())
 		r.WaitsFor = strings.Join(r.awaitedFollowers(n), ", ")
 		if n.Beats%repeatEveryBeats == 0 {
 			n.Request.Except = n.From
@@ -192,8 +249,9 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 }
 
 // excludeTimedOutFollowers stops waiting for the followers whose time is up.
-func (r *Room) excludeTimedOutFollowers(c *part.Context, followerNames []string, waited time.Duration) {
-	for _, name := range followerNames {
+func (r *Room) excludeTimedOutFollowers(c *part.Context, n *pendingSum) {
+	waited := time.Duration(n.Waited) * beatInterval
+	for _, name := range r.awaitedFollowers(n) {
 		p := r.Followers[name]
 		timeout := r.Patience()
 		if c.At.Sub(p.Seen) <= timeout { // this island may be waiting for silent partitions, and then for a branch
@@ -233,6 +291,9 @@ func (r *Room) finishSumIfComplete(c *part.Context, n *pendingSum) (isFinished b
 // deliverFinishedSum gives a sum to the parent, or to the game.
 func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
 	c.Entries.Delete(pendingSumsTable, n.Request.pendingSumKey())
+	r.WaitingSince = time.Time{} // the next beat finds the other sums
+	r.WaitsFor = ""
+	c.Outcome().FlushFirst = c.Outcome().FlushFirst || !n.Request.IsPeek // as in a room without branches
 	if r.isLeadOfRoomTree() {
 		r.TotalMembers = r.countSubtreeMembers(c)
 		r.runGameHandler(c, func() { r.RoomPart.Collected(c, n.Request.pendingSumKey(), n.Tally, n.Missing) })

@@ -42,22 +42,33 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 	case e.Kind == part.EffectShare:
 		mustFitInFrame(r.location, e)
 		s.Share = e.Payload
-	case e.Kind == part.EffectCollect:
-		if _, isRunning := c.Entries.Get(pendingSumsTable, e.Name); isRunning {
-			return true
-		}
-		round, isPeek := part.Peeked(e.Name)
-		s.Count = &sumRequest{ID: newID(c), Round: round, IsPeek: isPeek}
-		r.beginTallySum(c, *s.Count)
+	case e.Kind == part.EffectCollect || e.Kind == part.EffectOpenRound || e.Kind == part.EffectShortenRound:
+		r.addRoundStepToEntry(c, entry, e)
+		return e.Kind == part.EffectCollect // the lead counts a round's time too, for the game to show
 	case e.Island != "" && e.Island != cluster:
 		s.Call = &islandCall{ID: newID(c), Island: e.Island, To: e.Address, Event: e.Event, Payload: e.Payload}
-		r.PendingCalls[s.Call.ID] = pendingIslandCall{Tag: []byte(e.Name), Until: c.At.Add(part.CallTimeout)}
+		r.PendingCalls[s.Call.ID] = pendingIslandCall{Tag: []byte(e.Name), Until: c.At.Add(islandCallTimeout)}
 	default:
 		return false
 	}
 
 	entry.Steps = append(entry.Steps, s)
 	return true
+}
+
+// addRoundStepToEntry begins the sum of a round, or shortens a round whose sum has begun.
+func (r *Room) addRoundStepToEntry(c *part.Context, entry *logEntry, e *part.Effect) {
+	round, isPeek := part.Peeked(e.Name)
+	switch _, isRunning := c.Entries.Get(pendingSumsTable, e.Name); {
+	case !isRunning && e.Kind != part.EffectShortenRound:
+		request := &sumRequest{ID: newID(c), Round: round, IsPeek: isPeek, OpenFor: e.After}
+		r.beginTallySum(c, *request)
+		entry.Steps = append(entry.Steps, step{Count: request})
+	case isRunning && !isPeek && e.Kind != part.EffectOpenRound:
+		length := &roundLength{Round: round, OpenFor: e.After}
+		r.shortenRound(c, length)
+		entry.Steps = append(entry.Steps, step{Shorten: length})
+	}
 }
 
 // mustFitInFrame fails the lead's handler if a branch could not send its push. Otherwise the log would stop there.
@@ -94,6 +105,11 @@ func (r *Room) ensureSnapshotEntry(c *part.Context) (positionBefore int64) {
 		if value, ok := loadFromTable[[]byte](c, lastTable, "share"); ok {
 			entry.Steps = []step{{Share: value}}
 		}
+		eachPendingSum(c, func(n *pendingSum) {
+			if n.Request.OpenFor > 0 { // the members get the state next, and it must have the open round
+				entry.Steps = append(entry.Steps, step{Count: &n.Request})
+			}
+		})
 		before := r.EntryLog.endPosition()
 		r.appendLogEntry(c, entry)
 		r.SnapshotRange = [2]int64{before, r.EntryLog.endPosition()}
@@ -115,6 +131,9 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 			return codedError{protocol.CodeUnavailable, "this version of the game cannot read the lead's state: " + err.Error()}
 		}
 		r.Upgrade(c)
+		if err := r.checkPrizeOfBridge(c); err != nil {
+			return err
+		}
 	}
 
 	r.TotalMembers = entry.Members
@@ -141,8 +160,10 @@ func (r *Room) forwardEntryToBranches(c *part.Context, entry logEntry) {
 	hadSteps := len(entry.Steps) > 0
 	entry.Steps = slices.DeleteFunc(entry.Steps, func(s step) bool {
 		if call := s.Call; call != nil && call.Island == cluster {
-			c.Left = 0
 			c.Call(call.To, call.Event, part.Payload(call.Payload), islandCallTag+" "+strconv.FormatInt(call.ID, 10))
+		}
+		if s.Shorten != nil {
+			r.shortenRound(c, s.Shorten)
 		}
 		return s.Call != nil || s.Count != nil && !r.handleSumRequest(c, cluster, s.Count)
 	})
@@ -175,7 +196,9 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 		case s.Push != nil: // it may be late, like one that a reconnecting member gets
 			c.Broadcast(s.Push.Event, r.Replay(c, c.StreamOffset(), s.Push.Event, s.Push.Payload))
 		case s.Notice != nil:
-			c.Notify(s.Notice.Event, part.Payload(s.Notice.Payload))
+			c.Notify(s.Notice.Event, r.noticeForOwnMembers(c, s.Notice))
+		case s.Shorten != nil:
+			r.shortenRound(c, s.Shorten)
 		case len(s.Share) > 0:
 			c.Share(part.Payload(s.Share))
 		case s.Count != nil:
@@ -187,6 +210,15 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 		r.Retell(c, "")
 		c.SkipPushes()
 	}
+}
+
+// noticeForOwnMembers makes a notice anew if it is the game's brief. Only this branch knows when its round opened, on its players' clock.
+func (r *Room) noticeForOwnMembers(c *part.Context, notice *push) (payload part.Payload) {
+	if notice.Event != r.BriefEvent() {
+		return notice.Payload
+	}
+	r.withGlobalRosterAndClock(c, func() { payload = r.Brief(c) })
+	return payload
 }
 
 // rejectRoomWideChangesOnFollower undoes a follower's handler that did more than concern its own members. The next log entry would
@@ -211,3 +243,6 @@ func affectsWholeRoom(e part.Effect) bool {
 	isMembers := slices.Contains([]part.EffectKind{part.EffectJoined, part.EffectLeft, part.EffectGroup}, e.Kind)
 	return !isMembers && (e.Kind != part.EffectAnnounce || e.Address.Player == "")
 }
+
+// islandCallTimeout is how long a question to another island waits for its answer. Bridges may be away for good.
+const islandCallTimeout = 5 * time.Second

@@ -3,6 +3,7 @@ package branch
 import (
 	"fmt"
 	"reflect"
+	"time"
 
 	"gamed/internal/codec"
 	"gamed/internal/part"
@@ -23,11 +24,12 @@ type logEntry struct {
 
 // step is one thing that the lead's handler asked for. One of its fields is set.
 type step struct {
-	Push   *push       `msgpack:",omitempty"`
-	Notice *push       `msgpack:",omitempty"`
-	Share  []byte      `msgpack:",omitempty"`
-	Count  *sumRequest `msgpack:",omitempty"`
-	Call   *islandCall `msgpack:"question,omitempty"`
+	Push    *push        `msgpack:",omitempty"`
+	Notice  *push        `msgpack:",omitempty"`
+	Share   []byte       `msgpack:",omitempty"`
+	Count   *sumRequest  `msgpack:",omitempty"`
+	Call    *islandCall  `msgpack:"question,omitempty"`
+	Shorten *roundLength `msgpack:",omitempty"`
 }
 
 // push is a push or a notice.
@@ -46,10 +48,17 @@ type pushOptions struct {
 
 // sumRequest asks for the sum of a round.
 type sumRequest struct {
-	ID     int64
-	Round  string
-	IsPeek bool
-	Except []string `msgpack:",omitempty"` // when it is repeated: the followers that have reported
+	ID      int64
+	Round   string
+	IsPeek  bool
+	OpenFor time.Duration `msgpack:",omitempty"` // play time, which each branch counts on its own clock
+	Except  []string      `msgpack:",omitempty"` // when it is repeated: the followers that have reported
+}
+
+// roundLength has the arguments of part.Context.ShortenRound.
+type roundLength struct {
+	Round   string
+	OpenFor time.Duration
 }
 
 // islandCall is the lead's call to a part on one island.
@@ -63,10 +72,12 @@ type islandCall struct {
 
 // report goes from a follower to its parent. At most one of its pointers is set.
 type report struct {
-	Members int               // of the follower
-	Sum     *roundSum         `msgpack:",omitempty"`
-	Answer  *islandReply      `msgpack:",omitempty"`
-	Message *forwardedMessage `msgpack:"letter,omitempty"`
+	Members   int               // of the follower
+	IsStopped bool              `msgpack:",omitempty"` // its play clock stands still
+	IsPlaying bool              `msgpack:",omitempty"` // a round is still open there, after stoppage time
+	Sum       *roundSum         `msgpack:",omitempty"`
+	Answer    *islandReply      `msgpack:",omitempty"`
+	Message   *forwardedMessage `msgpack:"letter,omitempty"`
 }
 
 // roundSum answers a sumRequest.

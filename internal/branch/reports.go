@@ -13,6 +13,8 @@ import (
 func (r *Room) queueReportToParent(c *part.Context, m report) {
 	r.SentMembers = r.countSubtreeMembers(c)
 	m.Members = r.SentMembers
+	m.IsStopped = r.IsStopped
+	m.IsPlaying = r.isPlayingStoppageTime(c)
 	r.ReportLog.appendMessage(c, encode(&m))
 	c.Changed()
 }
@@ -20,9 +22,7 @@ func (r *Room) queueReportToParent(c *part.Context, m report) {
 func (r *Room) handleFollowerReport(c *part.Context, followerName string, m report) error {
 	p := r.Followers[followerName]
 	p.Members = max(m.Members, 0)
-	if p.Origin == 0 { // a branch that is back counts again. An island does when the game says so
-		p.IsExcluded = false
-	}
+	p.noteClockState(c.At, &m)
 
 	switch {
 	case m.Sum != nil:
@@ -138,7 +138,7 @@ func (a *Audience) SetIslandCounted(name string, isCounted bool) bool {
 	if p == nil || p.Origin == 0 {
 		return false
 	}
-	p.IsExcluded = !isCounted
+	p.IsGivenUp = !isCounted
 	return true
 }
 
@@ -152,7 +152,7 @@ func (r *Room) listIslands() (list []part.Island) {
 }
 
 func describeIsland(name string, p *peer) part.Island {
-	return part.Island{Name: name, Players: p.Members, Delay: p.Delay, Seen: p.Seen, IsCounted: !p.IsExcluded}
+	return part.Island{Name: name, Players: p.Members, Delay: p.Delay, Seen: p.Seen, IsCounted: p.isCounted()}
 }
 
 // Status implements part.Watched.
@@ -160,5 +160,12 @@ func (r *Room) Status() part.Status {
 	if r.location.isBranch() {
 		return part.Status{}
 	}
-	return part.Status{Members: r.TotalMembers, WaitingSince: r.WaitingSince, WaitsFor: r.WaitsFor, Islands: r.listIslands()}
+
+	status := part.Status{WaitingSince: r.WaitingSince, WaitsFor: r.WaitsFor}
+	if r.isLeadOfRoomTree() && r.WaitingSince.IsZero() {
+		status = r.RoomPart.Status()
+	}
+	status.Members = r.TotalMembers
+	status.Islands = r.listIslands()
+	return status
 }

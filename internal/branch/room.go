@@ -23,10 +23,16 @@ type RoomPart interface {
 	part.Collected
 	part.Impatient
 	part.Reteller
+	part.Briefer
+	part.StoppageWatcher
+	part.Watched
 	part.Replayer
 	part.Expirer
 	part.Upgrader
 	part.Describer
+
+	// Prize returns the most money that the room's state promises.
+	Prize() int64
 }
 
 // Room is a lead, a head or a branch. The topic says whether it is a branch. A bridge makes a head of a lead that has not begun.
@@ -70,22 +76,26 @@ type state struct {
 	WaitingSince    time.Time                   // when the oldest sum began that had to be repeated
 	WaitsFor        string
 	OpenRound       string // branches: the round of the last peek
-	HasCounted      bool
-	IsBeatScheduled bool `msgpack:"is_beating"` // beatTimer is set
-	HasGap          bool // a restart has begun, and its snapshot is not whole yet
+	IsStopped       bool   `msgpack:",omitempty"` // followers: the play clock stands still
+	IsHeld          bool   `msgpack:",omitempty"` // see HoldsClock
+	IsBeatScheduled bool   `msgpack:"is_beating"` // beatTimer is set
+	HasGap          bool   // a restart has begun, and its snapshot is not whole yet
 }
 
 // peer is the other end of a pair of chunk logs.
 type peer struct {
-	Received    int64         `msgpack:"taken,omitempty"` // this room's position in the peer's log
-	Acked       int64         `msgpack:"sent,omitempty"`  // in a cluster: the peer's position in this room's log
-	NextCall    time.Time     // in a cluster: until then a call is open, or the last one has failed
-	Members     int           `msgpack:",omitempty"`
-	IsExcluded  bool          `msgpack:"is_out,omitempty"` // sums do not wait for it
-	Delay       time.Duration `msgpack:",omitempty"`       // of its last sum
-	LastDurable int64         `msgpack:"letter,omitempty"` // the number of its last durable message
-	Origin      int64         `msgpack:",omitempty"`       // islands only
-	Seen        time.Time     // islands only
+	Received     int64         `msgpack:"taken,omitempty"` // this room's position in the peer's log
+	Acked        int64         `msgpack:"sent,omitempty"`  // in a cluster: the peer's position in this room's log
+	NextCall     time.Time     // in a cluster: until then a call is open, or the last one has failed
+	Members      int           `msgpack:",omitempty"`
+	IsExcluded   bool          `msgpack:"is_out,omitempty"` // it has not answered in time, and sums do not wait for it until it is back
+	IsGivenUp    bool          `msgpack:",omitempty"`       // islands: sums do not wait for it until the game says so
+	StoppedUntil time.Time     `msgpack:",omitempty"`       // its clock counts as stopped until then, unless it reports again
+	PlayingUntil time.Time     `msgpack:",omitempty"`       // the same for report.IsPlaying
+	Delay        time.Duration `msgpack:",omitempty"`       // of its last sum
+	LastDurable  int64         `msgpack:"letter,omitempty"` // the number of its last durable message
+	Origin       int64         `msgpack:",omitempty"`       // islands only
+	Seen         time.Time     // islands only
 }
 
 // Events, tags and timers. A game cannot have those that begin with a dot.
@@ -234,8 +244,8 @@ func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	r.retryOrTimeOutSums(c)
 	r.expireIslandCalls(c)
 
-	switch {
-	case r.countSubtreeMembers(c) == r.SentMembers:
+	switch isDelayed := !r.isLeadOfRoomTree() && (r.IsStopped || r.isPlayingStoppageTime(c)); {
+	case r.countSubtreeMembers(c) == r.SentMembers && !isDelayed:
 	case r.isLeadOfRoomTree():
 		r.appendLogEntry(c, logEntry{})
 	case len(r.ReportLog.IDs) == 0: // otherwise the parent cannot be reached
@@ -258,7 +268,10 @@ func (r *Room) flushToPeers(c *part.Context) {
 	waiting := c.Entries.Len(pendingSumsTable) + len(r.PendingCalls) + len(r.Bridges)
 	// Clients may name any topic, and that must cost nothing. So a branch reports its members only after its first log entry.
 	hasNewMemberCount := r.countSubtreeMembers(c) != r.SentMembers && (!r.location.isBranch() || r.Parent.Received != 0)
-	if !r.IsBeatScheduled && (waiting > 0 || hasNewMemberCount) {
+	r.updateClockHold(c)
+	isStopped := r.IsStopped || r.IsHeld
+	needsBeat := waiting > 0 || hasNewMemberCount || isStopped
+	if needsBeat && !r.IsBeatScheduled {
 		r.IsBeatScheduled = true
 		c.After(beatTimer, beatInterval)
 		c.Changed()

@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -19,7 +20,6 @@ func (r *Room) sendBatchToPeer(c *part.Context, topic string, p *peer) {
 		return
 	}
 	p.NextCall = c.At.Add(2 * part.CallTimeout)
-	c.Left = 0
 	c.Call(part.Address{Topic: topic}, batchEvent, encode(new(r.nextBatchFor(c, topic, logPosition{After: p.Acked}))), batchEvent+" "+topic)
 	c.Changed()
 }
@@ -73,6 +73,7 @@ func (r *Room) handleBatchReply(c *part.Context, peerTopic string, status protoc
 
 	p.Acked = at.After
 	p.NextCall = c.At
+	p.IsExcluded = false // a branch that is back counts in the next sum
 	if r.location.isBranch() {
 		r.ReportLog.dropAckedChunks(c, at.After)
 	}
@@ -130,7 +131,7 @@ type waitingBridge struct {
 const maxIslands = 64
 
 func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
-	if !m.HasRole(Role) {
+	if !c.RequireRole(Role, true) {
 		return codedError{protocol.CodeForbidden, "only a bridge may do this: make its token with gamed token --role " + Role}
 	}
 
@@ -151,7 +152,7 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 		b.Island = cluster
 		b.Origin = r.Origin
 	case GetEntries, TakeReports:
-		err = r.registerIslandCluster(c, b.logPosition, cluster)
+		err = cmp.Or(r.checkPrizeOfBridge(c), r.registerIslandCluster(c, b.logPosition, cluster))
 	default:
 		err = codedError{protocol.CodeNotFound, "a bridge has no event " + m.Event}
 	}
@@ -169,6 +170,15 @@ func (r *Room) handleBridgeCall(c *part.Context, m *part.Message) error {
 	}
 
 	r.Bridges = append(r.Bridges, waitingBridge{c.Defer(), b.logPosition})
+	return nil
+}
+
+// checkPrizeOfBridge refuses a bridge whose token does not cover the room's prize. Messages of other rooms have no limit.
+func (r *Room) checkPrizeOfBridge(c *part.Context) error {
+	if prize := r.Prize(); c.Message != nil && prize > c.Message.MaxPrize() {
+		return codedError{protocol.CodeForbidden, fmt.Sprintf("the room's prize of %d is more than the %d that the bridge's token allows: "+
+			"make one with a higher --max-prize", prize, c.Message.MaxPrize())}
+	}
 	return nil
 }
 
@@ -209,8 +219,8 @@ func (r *Room) registerIslandCluster(c *part.Context, from logPosition, hubName 
 		r.Retired = append(r.Retired, known.Origin)
 	}
 
-	// An island that comes late is excluded, because it may have missed a question of the game.
-	r.Followers[from.Island] = &peer{Origin: from.Origin, Seen: c.At, IsExcluded: known != nil || r.HasCounted}
+	// The players of a replacement would take themselves for counted in the sums of the old island.
+	r.Followers[from.Island] = &peer{Origin: from.Origin, Seen: c.At, IsGivenUp: known != nil}
 	return nil
 }
 

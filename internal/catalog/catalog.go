@@ -18,7 +18,7 @@ func Of(games ...game.Game) []part.Game {
 
 // convertGame leaves a function nil that is nil in g, because nil tells the runtime that the game lacks this part.
 func convertGame(g game.Game) part.Game {
-	converted := part.Game{Name: g.Name, HasTopic: g.HasTopic, Page: g.Page}
+	converted := part.Game{Name: g.Name, HasTopic: g.HasTopic, Page: g.Page, PagePolicy: g.PagePolicy, Guests: g.Guests, Needs: g.Needs}
 	if g.Player != nil {
 		converted.Player = func(id string) part.Player { return g.Player(id) }
 	}

@@ -13,7 +13,8 @@ import (
 func TestEveryFieldIsConverted(t *testing.T) {
 	parse := func(string, game.Memory) (game.Payload, error) { return nil, nil }
 	word := game.Word{Name: "n", Usage: "u", Help: "h", Topic: "t", Event: "e", Parse: parse}
-	g := game.Game{Name: "g", HasTopic: func(string) bool { return true }, Player: game.PlayerOf[game.None](),
+	g := game.Game{Guests: []string{"join"}, Needs: []string{"bank"}, PagePolicy: "default-src *",
+		Name: "g", HasTopic: func(string) bool { return true }, Player: game.PlayerOf[game.None](),
 		Room: game.RoomOf[game.None](), Words: []game.Word{word}, Page: fstest.MapFS{}, Pushes: game.Pushes{game.Event[int]("e")}}
 	converted := Of(g)[0]
 

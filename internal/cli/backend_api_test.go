@@ -100,6 +100,25 @@ func TestTheDoorAnswersWithTheOutcome(t *testing.T) {
 	}
 }
 
+// The backend knows a newer version of the game, as during a rollback.
+func TestTheDoorKeepsTheKeyOfAMessageWithUnknownKeys(t *testing.T) {
+	t.Parallel()
+	n := runCluster(t, 1, t.TempDir(), "")[0]
+	api := admin.Client{URL: "http://" + n.Addrs().Admin, HTTP: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
+	newer := gems("ann", 5)
+	newer.Payload = json.RawMessage(`{"gems":5,"note":"","swords":0}`)
+	_, err := api.Deliver(t.Context(), "a", newer)
+	refusal, isRefused := errors.AsType[*admin.StatusError](err)
+	if !isRefused || refusal.Status != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "does not know 1 of the") {
+		t.Fatalf("the answer is %v", err)
+	}
+
+	if got := n.deliver(t, "a", gems("ann", 7)); got != "ok" {
+		t.Errorf("the key is used up: %s", got)
+	}
+	n.wantGems(t, "ann", 7)
+}
+
 // Each purchase goes to two nodes at once while the third dies, and once more after a power cut.
 func TestTheDoorExecutesAMessageOnce(t *testing.T) {
 	t.Parallel()

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -16,8 +17,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/config/textfile"
-	"gamed/internal/shard"
-	"gamed/internal/store"
+	"gamed/internal/logging"
 	"gamed/internal/store/archive"
 )
 
@@ -28,31 +28,49 @@ const (
 	backupIdleTimeout = time.Minute // how long the node may send nothing
 )
 
+// standardStream stands for standard output or input in the place of a file's name.
+const standardStream = "-"
+
 func newBackup(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup FILE",
 		Short: "Write all accounts and rooms of a running cluster to one file",
-		Long: `Asks any node, and needs a token with the role admin. The cluster must have a store: files or a database.
+		Long: `Asks any node, and needs a token with the role backup or admin. The cluster must have a store: files or a database.
 Players play on. Money that is on its way is counted once. If a node dies meanwhile, the backup begins again.
-FILE appears only when it is complete and its checksum is right. It has the players' data, so only its owner may read it.`,
+FILE appears only when it is complete and its checksum is right. It has the players' data, so only its owner may read it.
+
+If FILE is a directory, the backup gets a name with the time. If it is -, the backup goes to standard output. It can then begin again
+only within its first 16 MiB. After that a failure gives exit code 1, and gamed restore refuses what was written.`,
 		Example: `  gamed backup monday.gamed
+  gamed backup /backups --keep 14
+  gamed backup - | zstd >monday.zst
   gamed backup --check monday.gamed`,
 		Args: ArgsFromUsage,
 	}
 
 	a := addLazyAdminClient(cmd, e)
 	isCheck := cmd.Flags().Bool("check", false, "ask no node: read FILE, and say what is in it")
-	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) (err error) {
-		var summary archive.Summary
+	keep := cmd.Flags().Uint("keep", 0, "with a directory: after a complete backup, delete all but the newest `N` (default: keep all)")
+	cmd.MarkFlagsMutuallyExclusive("check", "keep")
+
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
+		path := args[0]
 		if *isCheck {
-			summary, err = checkBackup(args[0])
-		} else {
-			summary, err = a.saveBackup(ctx, args[0])
+			return checkBackup(ctx, e, path)
 		}
-		if err != nil {
+		if err := a.resolveURLAndToken(); err != nil {
 			return err
 		}
-		return printBackup(e.Stdout, summary)
+
+		switch {
+		case isDirectory(path):
+			return a.saveBackupInDirectory(ctx, path, int(*keep))
+		case *keep > 0:
+			return UsageError(fmt.Errorf("--keep needs a directory that exists, and %s is none", path))
+		case path == standardStream:
+			return a.streamBackup(ctx)
+		}
+		return a.saveBackup(ctx, path)
 	})
 	return cmd
 }
@@ -77,34 +95,156 @@ func printBackup(out io.Writer, s archive.Summary) error {
 	return nil
 }
 
-// saveBackup downloads a backup beside the file, so that a failure does not destroy the last good one.
-func (a *adminClient) saveBackup(ctx context.Context, path string) (s archive.Summary, err error) {
-	if err := a.resolveURLAndToken(); err != nil {
-		return s, err
+// datedBackupName is the name of a backup in a directory, as a layout of package time. The names sort by age.
+const datedBackupName = "backup-20060102T150405Z.gamed"
+
+func isDirectory(path string) bool {
+	info, err := os.Stat(path)
+	return path != standardStream && err == nil && info.IsDir()
+}
+
+// listDatedBackups returns the paths of the backups that saveBackupInDirectory has written, the oldest first.
+func listDatedBackups(dir string) (paths []string, err error) {
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		if _, notDated := time.Parse(datedBackupName, entry.Name()); notDated == nil {
+			paths = append(paths, filepath.Join(dir, entry.Name()))
+		}
 	}
-	if old, err := os.Lstat(path); err == nil && !old.Mode().IsRegular() || path == "-" {
-		return s, UsageError(fmt.Errorf("%s is no ordinary file: a backup may have to begin again, so it cannot go to a pipe", path))
+	return paths, err
+}
+
+// saveBackupInDirectory deletes old backups only after a new one that lacks nothing. If keep is 0, it deletes none.
+func (a *adminClient) saveBackupInDirectory(ctx context.Context, dir string, keep int) error {
+	path := filepath.Join(dir, time.Now().UTC().Format(datedBackupName))
+	if err := a.saveBackup(ctx, path); err != nil {
+		return err
 	}
 
+	fmt.Fprintln(a.env.Stdout, "written to", path)
+	others, err := listDatedBackups(dir)
+	if err != nil || keep <= 0 {
+		return err
+	}
+
+	others = slices.DeleteFunc(others, func(other string) bool { return other == path }) // after a wrong clock it may not be the last
+	for _, old := range others[:max(len(others)-(keep-1), 0)] {
+		if err := os.Remove(old); err != nil {
+			return err
+		}
+		fmt.Fprintln(a.env.Stdout, "deleted", old)
+	}
+	return nil
+}
+
+// saveBackup downloads a backup beside the file, so that a failure does not destroy the last good one.
+func (a *adminClient) saveBackup(ctx context.Context, path string) error {
+	if old, err := os.Lstat(path); err == nil && !old.Mode().IsRegular() {
+		return UsageError(fmt.Errorf("%s is no ordinary file: use gamed backup - to write to a pipe", path))
+	}
+
+	var summary archive.Summary
 	hasFile := false
-	err = textfile.Replace(path, func(file *os.File) (err error) {
+	err := textfile.Replace(path, func(file *os.File) (err error) {
 		hasFile = true
-		s, err = backoff.Retry(ctx, func() (archive.Summary, error) { return a.downloadBackupOnce(ctx, file) },
-			backoff.WithBackOff(backoff.NewConstantBackOff(backupRetryDelay)), backoff.WithMaxTries(maxBackupAttempts),
-			backoff.WithMaxElapsedTime(0),
-			backoff.WithNotify(func(err error, _ time.Duration) {
-				fmt.Fprintln(a.env.Stderr, "beginning again:", Printable(err.Error()))
-			}))
+		summary, err = a.downloadBackup(ctx, backupFile{file})
 		return err
 	})
 
-	if !hasFile {
-		return s, UsageError(err)
+	switch {
+	case !hasFile:
+		return UsageError(err)
+	case err != nil:
+		return err
 	}
-	return s, err
+	return printBackup(a.env.Stdout, summary)
 }
 
-func (a *adminClient) downloadBackupOnce(ctx context.Context, file *os.File) (s archive.Summary, err error) {
+// streamBackup writes a backup to standard output, and its summary to standard error.
+func (a *adminClient) streamBackup(ctx context.Context) error {
+	if logging.IsTerminal(a.env.Stdout) {
+		return UsageError(errors.New("a backup does not go to a terminal: add >FILE. In a container, run it without one (exec -T)"))
+	}
+
+	pipe := &backupPipe{out: a.env.Stdout}
+	summary, err := a.downloadBackup(ctx, pipe)
+	if err == nil {
+		err = pipe.flush()
+	}
+	if err != nil {
+		return err
+	}
+	return printBackup(a.env.Stderr, summary)
+}
+
+// backupSink receives a backup while it is downloaded.
+type backupSink interface {
+	io.Writer
+	// rewind discards what was written, so that the backup can begin again.
+	rewind() error
+}
+
+type backupFile struct{ *os.File }
+
+func (f backupFile) rewind() error {
+	_, err := f.Seek(0, io.SeekStart)
+	return errors.Join(err, f.Truncate(0))
+}
+
+// pipeBufferBytes is how much of a backup waits in memory before it goes into a pipe. A temporary file would hold all of it, but a
+// container often has no place for one.
+const pipeBufferBytes = 16 << 20
+
+// backupPipe is a backupSink that can rewind only until it has flushed.
+type backupPipe struct {
+	out        io.Writer
+	buffer     []byte
+	hasFlushed bool
+}
+
+func (p *backupPipe) Write(b []byte) (int, error) {
+	p.buffer = append(p.buffer, b...)
+	if !p.hasFlushed && len(p.buffer) < pipeBufferBytes {
+		return len(b), nil
+	}
+	return len(b), p.flush()
+}
+
+func (p *backupPipe) flush() error {
+	_, err := p.out.Write(p.buffer)
+	p.buffer = p.buffer[:0]
+	p.hasFlushed = true
+	return err
+}
+
+func (p *backupPipe) rewind() error {
+	if p.hasFlushed {
+		return errors.New("what went to standard output is incomplete: delete it, and run the backup again")
+	}
+	p.buffer = p.buffer[:0]
+	return nil
+}
+
+func (a *adminClient) downloadBackup(ctx context.Context, sink backupSink) (archive.Summary, error) {
+	attempt := func() (archive.Summary, error) {
+		summary, err := a.downloadBackupOnce(ctx, sink)
+		if err == nil {
+			return summary, nil
+		}
+		if notRewound := sink.rewind(); notRewound != nil {
+			return summary, backoff.Permanent(fmt.Errorf("%s; %w", Printable(err.Error()), notRewound))
+		}
+		return summary, err
+	}
+
+	return backoff.Retry(ctx, attempt, backoff.WithBackOff(backoff.NewConstantBackOff(backupRetryDelay)),
+		backoff.WithMaxTries(maxBackupAttempts), backoff.WithMaxElapsedTime(0),
+		backoff.WithNotify(func(err error, _ time.Duration) {
+			fmt.Fprintln(a.env.Stderr, "beginning again:", Printable(err.Error()))
+		}))
+}
+
+func (a *adminClient) downloadBackupOnce(ctx context.Context, to io.Writer) (s archive.Summary, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -120,98 +260,29 @@ func (a *adminClient) downloadBackupOnce(ctx context.Context, file *os.File) (s 
 	}
 	defer body.Close()
 
-	if err := file.Truncate(0); err != nil {
-		return s, backoff.Permanent(err)
-	}
-
+	out := &errorRecorder{Writer: to}
 	progress := progressCounter{out: a.env.Stderr, label: "records received"}
-	s, err = archive.Read(io.TeeReader(body, io.NewOffsetWriter(file, 0)), func([]byte) error {
+	s, err = archive.Read(io.TeeReader(body, out), func([]byte) error {
 		progress.incrementAndReport()
 		idleTimer.Reset(backupIdleTimeout)
 		return nil
 	})
-	if errors.As(err, new(*os.PathError)) {
-		return s, backoff.Permanent(err)
+	if out.err != nil {
+		return s, backoff.Permanent(out.err)
 	}
 	return s, err
 }
 
-// readBackup calls visit for each entity of a backup file.
-func readBackup(path string, visit func(w store.Write, size int) error) (s archive.Summary, err error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return s, UsageError(err)
-	}
-	defer file.Close()
-
-	s, err = archive.Read(file, func(line []byte) error {
-		w, err := archive.ParseLine(line)
-		if err != nil {
-			return fmt.Errorf("it is damaged: %w", err)
-		}
-		return visit(w, len(line))
-	})
-	if err != nil {
-		return s, ProblemError(fmt.Errorf("backup %s: %w", path, err))
-	}
-	return s, nil
+// errorRecorder remembers that a write has failed. A reader behind io.TeeReader may take that for the end of its input.
+type errorRecorder struct {
+	io.Writer
+	err error
 }
 
-func checkBackup(path string) (archive.Summary, error) {
-	return readBackup(path, func(store.Write, int) error { return nil })
-}
-
-func newRestore(e *Env) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "restore FILE",
-		Short: "Fill the store of a new cluster from a backup",
-		Long: `Run it before any node of the new cluster starts. The store must be empty, and need not be of the kind that the backup came from.
-With files, restore into the data directory of one node, and start the others with empty ones: they are filled.
-A backup that is cut off or damaged is refused before anything is written.`,
-		Example: `  gamed restore monday.gamed --data-dir /var/lib/gamed
-  gamed restore monday.gamed --store postgres://gamed@db/gamed`,
-		Args: ArgsFromUsage,
-	}
-
-	c := addStoreFlags(cmd, e)
-	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
-		summary, err := checkBackup(args[0])
-		if err == nil {
-			err = c.withOpenStore(ctx, func(ctx context.Context) error { return c.restoreBackup(ctx, args[0]) }, accessWrite)
-		}
-		if err != nil {
-			return err
-		}
-		fmt.Fprintln(e.Stderr, "restored: now start the nodes")
-		return printBackup(e.Stdout, summary)
-	})
-	return cmd
-}
-
-func (c *storeCommand) restoreBackup(ctx context.Context, path string) error {
-	notEmpty := errors.New("the store is not empty, and a restore makes a new cluster: give it an empty directory or database")
-	for partition := range uint16(shard.Partitions) {
-		if err := c.store.Scan(ctx, partition, func(store.Record, error) error { return notEmpty }); errors.Is(err, notEmpty) {
-			return ProblemError(notEmpty)
-		} else if err != nil {
-			return UnreachableError(err)
-		}
-	}
-
-	im := c.newImporter()
-	if err := im.prepareStoreForImport(ctx); err != nil {
-		return err
-	}
-
-	_, err := readBackup(path, func(w store.Write, size int) error { return errors.Join(im.queueRecord(ctx, w, size), ctx.Err()) })
-	if err == nil {
-		err = im.savePendingRecords(ctx)
-	}
-	if err == nil {
-		err = im.finishImport(ctx)
-	}
+func (r *errorRecorder) Write(b []byte) (int, error) {
+	n, err := r.Writer.Write(b)
 	if err != nil {
-		return UnreachableError(fmt.Errorf("the restore is incomplete; empty the store and begin again: %w", err))
+		r.err = err
 	}
-	return nil
+	return n, err
 }

@@ -53,12 +53,7 @@ func runNode(t *testing.T, cfg config.Config) *testNode {
 // runCluster gives each node a data directory, the first one dir. url may be empty.
 func runCluster(t *testing.T, size int, dir, url string) (nodes []*testNode) {
 	t.Helper()
-	cfg := config.Default()
-	cfg.Listen = "127.0.0.1:0"
-	cfg.Mesh = "127.0.0.1:0"
-	cfg.Gossip = "127.0.0.1:0"
-	cfg.Admin = "127.0.0.1:0"
-	cfg.Cluster = fmt.Sprint("c", rand.Uint32())
+	cfg := loopbackConfig("")
 	cfg.Expect = size
 	cfg.DataDir = dir
 	cfg.Store = url
@@ -86,7 +81,13 @@ func (n *testNode) ask(t *testing.T, code int, args ...string) string {
 
 func expect(t *testing.T, code int, args ...string) string {
 	t.Helper()
+	return expectWithInput(t, code, "", args...)
+}
+
+func expectWithInput(t *testing.T, code int, input string, args ...string) string {
+	t.Helper()
 	tm := newTerminal()
+	tm.Stdin = strings.NewReader(input)
 	if got := tm.run(args...); got != code {
 		t.Fatalf("%v: exit code %d, want %d: %s", args, got, code, tm.err.String())
 	}
@@ -219,6 +220,12 @@ func TestOnlyAWholeBackupIsRestored(t *testing.T) {
 		expect(t, exitProblem, "restore", file+".bad", "--data-dir", dir)
 		if _, err := os.Stat(dir); err == nil {
 			t.Fatalf("something was written for %q", bad)
+		}
+
+		piped := t.TempDir()
+		expectWithInput(t, exitProblem, string(bad), "restore", "-", "--data-dir", piped)
+		if left, _ := os.ReadDir(piped); len(left) > 0 {
+			t.Fatalf("the pipe left %v for %q", left, bad)
 		}
 	}
 

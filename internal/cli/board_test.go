@@ -41,14 +41,16 @@ func TestABoardInTheStore(t *testing.T) {
 				t.Logf("%s: %v", what, time.Since(began).Round(time.Millisecond))
 				began = time.Now()
 			}
-			send := func(event string, from, to int) {
+			send := func(event, payload string) {
 				t.Helper()
-				m := admin.Message{Topic: "league:", Event: event, Payload: fmt.Appendf(nil, `{"from":%d,"to":%d}`, from, to)}
+				m := admin.Message{Topic: "league:", Event: event, Payload: []byte(payload)}
 				sent++
 				if n.deliver(t, fmt.Sprint(sent), m) != "ok" {
 					t.Fatal(event, " has failed")
 				}
 			}
+
+			score := func(from, to int) { send("score", fmt.Sprintf(`{"from":%d,"to":%d}`, from, to)) }
 
 			wantRows := func(key string, texts ...string) {
 				t.Helper()
@@ -61,14 +63,14 @@ func TestABoardInTheStore(t *testing.T) {
 			}
 
 			for from := 0; from < size; from += 10_000 {
-				send("score", from, min(from+10_000, size))
+				score(from, min(from+10_000, size))
 			}
 
 			took(fmt.Sprint(size, " names"))
 			if url != "" {
 				const rows = "FROM gamed_sections WHERE key = 'league/'"
 				last := db.SQL(t, url, "SELECT max(xmin::text::bigint) "+rows)
-				send("score", 1, 2)
+				score(1, 2)
 				if got := db.SQL(t, url, "SELECT count(*) "+rows+" AND position('k/' IN name) = 1 AND xmin::text::bigint > "+last); got != "1" {
 					t.Errorf("a score has written %s rows of the board", got)
 				}
@@ -77,11 +79,11 @@ func TestABoardInTheStore(t *testing.T) {
 			n.kill()
 			took("one score")
 			n = runNode(t, n.cfg)
-			send("score", size-1, size)
+			score(size-1, size)
 			took("a restart, and the first score")
 			wantRows(racer(size-1), fmt.Sprintf(`"len":%d,"rows":[{"rank":1,`, size), fmt.Sprintf(`"score":%d}]`, 2*size-2))
 			wantRows("", `"rank":100,`)
-			send("clear", 0, 0)
+			send("clear", "{}")
 			took("Clear")
 			n.kill()
 			n = runNode(t, n.cfg)

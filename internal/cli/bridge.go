@@ -36,7 +36,10 @@ the show. An island is any other cluster, with its own --cluster name. Its playe
 A bridge has no state, and runs until Ctrl-C. Run two for each island, on different machines. Each needs a token for the hub and one for
 the island, of a player that nobody else uses, not even the other bridge. A token's file is read at each login, so you can renew it:
 
-  gamed token --auth-key-file hub-keys.json --cluster hub --role bridge --ttl 24h east-1 > hub.token`,
+  gamed token --auth-key-file hub-keys.json --cluster hub --role bridge --ttl 24h \
+    --topic trivia:friday..8 --max-prize 1000 east-1 > hub.token
+
+An island pays the prizes that its bridge tells it of. With --topic and --max-prize a stolen token is good for one show, up to that prize.`,
 		Example: `  gamed bridge trivia:friday..8 --hub-addr 10.0.0.1:7300,10.0.0.2:7300 --addr 10.1.0.1:7300,10.1.0.2:7300 --admin 127.0.0.1:7304
   gamed bridge trivia:friday..8 --hub-addr hub:443 --hub-tls --hub-token-file hub.token --addr east:443 --tls --token-file east.token`,
 		Args: ArgsFromUsage,

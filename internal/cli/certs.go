@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -22,18 +23,23 @@ import (
 
 const day = 24 * time.Hour
 
+// caDays is how long a CA lasts by default.
+const caDays = 3650
+
 func newCerts(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certs",
 		Short: "Make the CA, certificates and keys of a cluster",
 		Long: `Makes what nodes prove themselves with. The directory with the CA's key (ca.key) stays with whoever makes certificates; a node gets
-ca.pem, its own NAME.pem and NAME.key, and the gossip key. A node's certificate is for its --node name and good for no other.
+ca.pem, its own NAME.pem and NAME.key, and the gossip key. A node's certificate is for its --node name and good for no other,
+unless it is made with --shared.
 
 Nodes read changed files again within seconds, or at SIGHUP. To replace the CA of a cluster that runs, make the new one in another
 directory and do each step on all nodes before the next: the file of --mesh-ca holds both ca.pem, one after the other; each node gets a
 certificate of the new CA; the file holds the new ca.pem only.`,
 		Example: `  gamed certs ca certs
   gamed certs node certs gamed-1 gamed-2 gamed-3
+  gamed certs renew certs
   gamed certs revoke certs gamed-3
   gamed certs server certs players game.example 203.0.113.7
   gamed certs gossip-key certs/gossip.key
@@ -44,14 +50,14 @@ certificate of the new CA; the file holds the new ca.pem only.`,
 		}),
 	}
 
-	cmd.AddCommand(newCertsCA(e), newCertsNode(e), newCertsServer(e), newCertsRevoke(e), newGossipKey(e), newAdminToken(e))
+	cmd.AddCommand(newCertsCA(e), newCertsNode(e), newCertsServer(e), newCertsRenew(e), newCertsRevoke(e), newGossipKey(e), newAdminToken(e))
 	return cmd
 }
 
 func newCertsCA(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "ca DIR", Short: "Make the CA that nodes trust", Args: ArgsFromUsage,
 		Long: "Makes DIR/ca.pem and DIR/ca.key, and DIR itself; a CA that is there is not replaced."}
-	days := cmd.Flags().Int("days", 3650, "how many `DAYS` it is good")
+	days := cmd.Flags().Int("days", caDays, "how many `DAYS` it is good")
 	cluster := cmd.Flags().String("cluster", config.Default().Cluster, "`NAME` of the cluster, for people")
 	o := AddOutput(cmd)
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
@@ -105,8 +111,15 @@ func withCA(run func(ca *auth.CA, args []string) error) func(*cobra.Command, []s
 
 func newCertsNode(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "node DIR NAME…", Short: "Make nodes' certificates for the mesh", Args: cobra.MinimumNArgs(2),
-		Long: "Makes DIR/NAME.pem and DIR/NAME.key for each node name, signed by the CA in DIR; those that are there are replaced."}
+		Long: `Makes DIR/NAME.pem and DIR/NAME.key for each node name, signed by the CA in DIR; those that are there are replaced.
+
+With --shared, one certificate serves all nodes, and NAME is only the name of its files. A new node then needs no new certificate.
+But if one machine is stolen, all nodes need a new one.`,
+		Example: `  gamed certs node certs gamed-1 gamed-2 gamed-3
+  gamed certs node certs nodes --shared`}
+
 	days := cmd.Flags().Int("days", 365, "how many `DAYS` they are good")
+	isShared := cmd.Flags().Bool("shared", false, "make the certificate good for every node, whatever its name")
 	o := AddOutput(cmd)
 	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
 		pairs := map[string]auth.Pair{}
@@ -114,7 +127,11 @@ func newCertsNode(e *Env) *cobra.Command {
 			if !protocol.ValidPlayer(name) || name == "ca" {
 				return UsageError(fmt.Errorf("node name %q: want 1 to 64 of A-Z a-z 0-9 _ . - and not ca", name))
 			}
-			p, err := ca.IssueNode(name, time.Duration(*days)*day)
+			node := name
+			if *isShared {
+				node = auth.AnyNode
+			}
+			p, err := ca.IssueNode(node, time.Duration(*days)*day)
 			if err != nil {
 				return UsageError(err)
 			}
@@ -142,6 +159,98 @@ Clients of the open world want a certificate of a public CA.`}
 		return writeCertificates(e, o, map[string]auth.Pair{filepath.Join(args[0], args[1]): p})
 	})
 	return cmd
+}
+
+func newCertsRenew(e *Env) *cobra.Command {
+	cmd := &cobra.Command{Use: "renew DIR", Short: "Renew all certificates that the CA in DIR has signed", Args: ArgsFromUsage,
+		Long: `Replaces each DIR/NAME.pem and DIR/NAME.key with a new certificate for the same names, also if it has ended already. It leaves out
+those that are revoked or of another CA. If the CA would end before them, DIR/ca.pem is renewed too, for ten years and with the same key.
+
+Then give the changed files to the nodes, in any order. They read them within seconds. Nothing restarts, and players stay connected.
+In a directory of gamed init, the copies in DIR/node are replaced too.`}
+
+	days := cmd.Flags().Int("days", 365, "how many `DAYS` they are good")
+	o := AddOutput(cmd)
+	cmd.RunE = withCA(func(ca *auth.CA, args []string) error {
+		if *days < 1 || *days > caDays {
+			return UsageError(fmt.Errorf("--days %d: want 1 to %d", *days, caDays))
+		}
+
+		pairs, err := renewCertificates(e, ca, args[0], time.Duration(*days)*day)
+		if err != nil {
+			return UsageError(err)
+		}
+		if err := writeCertificates(e, o, pairs); err != nil {
+			return err
+		}
+
+		if dir := (secretsDir{path: args[0]}); dir.hasNodeDir() {
+			return dir.copyNodeSecrets()
+		}
+		return nil
+	})
+	return cmd
+}
+
+// renewCertificates returns the new certificates for a directory, as writeCertificates takes them. It extends the CA if that is needed.
+func renewCertificates(e *Env, ca *auth.CA, dir string, validFor time.Duration) (map[string]auth.Pair, error) {
+	renewable, err := findRenewableCertificates(e, ca, dir)
+	if err != nil {
+		return nil, err
+	}
+	if len(renewable) == 0 {
+		return nil, fmt.Errorf("%s has no certificate to renew: gamed certs node and gamed certs server make them", dir)
+	}
+
+	if caFile := filepath.Join(dir, "ca.pem"); time.Until(ca.NotAfter()) < validFor {
+		if err := ca.Extend(caFile, caDays*day); err != nil {
+			return nil, err
+		}
+		fmt.Fprintf(e.Stderr, "%s is renewed too: give it to all nodes, and to clients that bring it along\n", caFile)
+	}
+
+	pairs := map[string]auth.Pair{}
+	for file, old := range renewable {
+		if pairs[file], err = ca.Renew(old, validFor); err != nil {
+			return nil, err
+		}
+	}
+	return pairs, nil
+}
+
+// findRenewableCertificates returns the certificates by their paths without .pem. It says which ones it leaves out.
+func findRenewableCertificates(e *Env, ca *auth.CA, dir string) (map[string]*x509.Certificate, error) {
+	roots, err := auth.LoadRoots(filepath.Join(dir, "ca.pem"), nil)
+	if err != nil {
+		return nil, err
+	}
+
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+
+	renewable := map[string]*x509.Certificate{}
+	for _, entry := range entries {
+		path := filepath.Join(dir, entry.Name())
+		file, isPEM := strings.CutSuffix(path, ".pem")
+		if !isPEM || entry.Name() == "ca.pem" {
+			continue
+		}
+
+		cert, err := ca.ReadIssued(path)
+		switch {
+		case errors.Is(err, os.ErrPermission):
+			return nil, err
+		case err != nil:
+			fmt.Fprintln(e.Stderr, "not renewed:", err)
+		case roots.IsRevoked(cert):
+			fmt.Fprintf(e.Stderr, "not renewed: certificate %s is revoked\n", path)
+		case !cert.IsCA:
+			renewable[file] = cert
+		}
+	}
+	return renewable, nil
 }
 
 func newCertsRevoke(e *Env) *cobra.Command {
@@ -257,10 +366,10 @@ func newAdminToken(e *Env) *cobra.Command {
 	cmd := &cobra.Command{Use: "admin-token FILE", Short: "Make an operator's token for the admin port", Args: ArgsFromUsage,
 		Long: `Prints a new token and adds its line to FILE, which --admin-token-file of the nodes names. FILE has the token's hash only. Commands
 take the token from the file named by their --admin-token-file or GAMED_ADMIN_TOKEN_FILE. Roles: a viewer looks, an operator drains,
-kicks and closes too, a backend only sends messages to games (POST /api/v1/deliver), and an admin may do everything.
-To withdraw a token, delete its line.`}
+kicks and closes too, a backend only sends messages to games (POST /api/v1/deliver), backup only takes backups, and an admin may do
+everything. To withdraw a token, delete its line.`}
 
-	role := cmd.Flags().String("role", "viewer", "what the bearer may do: viewer, operator, admin or backend (`ROLE`)")
+	role := cmd.Flags().String("role", "viewer", "what the bearer may do: viewer, operator, admin, backend or backup (`ROLE`)")
 	name := cmd.Flags().String("name", "", "`NAME` of the bearer, for the audit log")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(auth.OperatorRoles, cobra.ShellCompDirectiveNoFileComp))
 	o := AddOutput(cmd)

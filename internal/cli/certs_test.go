@@ -46,7 +46,7 @@ func TestTokensAndTheirKeys(t *testing.T) {
 		&answer); err != nil {
 		t.Fatal(err)
 	}
-	if c, _, err := ring.Check(answer.Token); err != nil || c != (auth.Claims{Player: "ann", Role: "host"}) || answer.Kid != "one" {
+	if c, _, err := ring.Check(answer.Token); err != nil || c.Player+" "+c.Role != "ann host" || answer.Kid != "one" {
 		t.Errorf("%+v %+v %v", answer, c, err)
 	}
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,10 +20,38 @@ func newCheck(e *Env) *cobra.Command {
 		Short: "Is the cluster well? (exit code 1 when not)",
 		Long: `Asks a node whether everything is well, as the console does. If not, it lists the reasons and what to do: nodes that are dead or
 cannot be reached, partitions without an owner or a copy, limits that are nearly reached, a show whose count waits. Then it shows the
-largest rooms, the limits of that node, and which player's connection has most data waiting.`,
+largest rooms, the limits of that node, and which player's connection has most data waiting.
+
+It also looks ahead, and warns of:
+  certificates   one that ends within 30 days
+  disk           a data directory whose disk is nearly full
+  memory         a node that could not take its share if another one stopped
+  settings       those that all nodes should have alike, and do not
+
+Lines with a dot are notes, such as repaired entities or refused strangers. They do not change the exit code.`,
+		Example: `  gamed check
+  gamed check --ignore settings   # between the steps of a rolling restart that changes a setting`,
 		Args: cobra.NoArgs,
 	}
-	return checkCommand(e, cmd, (*adminClient).fetchHealthAndLimits, printCheck, func(c checkResult) bool { return c.Level != admin.Well })
+
+	names := cmd.Flags().StringSlice("ignore", nil, "show warnings of these `KINDS` as notes: certificates, disk, memory, settings")
+	var ignored []admin.FindingKind
+	addPreRunCheck(cmd, func() error {
+		for _, name := range *names {
+			if !slices.Contains(admin.FindingKinds, admin.FindingKind(name)) {
+				return UsageError(fmt.Errorf("--ignore %q: want certificates, disk, memory or settings", name))
+			}
+			ignored = append(ignored, admin.FindingKind(name))
+		}
+		return nil
+	})
+
+	ask := func(a *adminClient, ctx context.Context, _ string) (checkResult, error) {
+		c, err := a.fetchHealthAndLimits(ctx)
+		c.IgnoreWarnings(ignored)
+		return c, err
+	}
+	return checkCommand(e, cmd, ask, printCheck, func(c checkResult) bool { return c.Level != admin.Well })
 }
 
 // checkResult is the answer of gamed check. Scripts may search its JSON as text, so the keys keep their order.
@@ -32,11 +61,15 @@ type checkResult struct {
 }
 
 func (c checkResult) MarshalJSON() ([]byte, error) {
-	return json.Marshal(map[string]any{"ok": c.Level == admin.Well, "level": c.Level, "title": c.Title, "survives": c.Survives,
-		"findings": c.Findings, "limits": c.limits, "rooms": append([]admin.Room{}, c.Rooms...)})
+	fields := map[string]any{"ok": c.Level == admin.Well, "level": c.Level, "title": c.Title, "survives": c.Survives,
+		"findings": c.Findings, "limits": c.limits, "rooms": append([]admin.Room{}, c.Rooms...)}
+	if len(c.Notes) > 0 {
+		fields["notes"] = c.Notes
+	}
+	return json.Marshal(fields)
 }
 
-func (a *adminClient) fetchHealthAndLimits(ctx context.Context, _ string) (c checkResult, err error) {
+func (a *adminClient) fetchHealthAndLimits(ctx context.Context) (c checkResult, err error) {
 	if c.Verdict, err = a.Verdict(ctx); err == nil {
 		c.limits, err = a.Limits(ctx)
 	}
@@ -44,13 +77,13 @@ func (a *adminClient) fetchHealthAndLimits(ctx context.Context, _ string) (c che
 }
 
 func printCheck(out io.Writer, c checkResult) {
-	mark := map[admin.Level]string{admin.Well: "✓", admin.Warning: "!", admin.Critical: "✗"}
+	mark := map[admin.Level]string{admin.Well: "✓", admin.Note: "·", admin.Warning: "!", admin.Critical: "✗"}
 	if c.Level == admin.Well {
 		c.Title = admin.Plural(c.Nodes, "node") + ", all is well"
 	}
 
 	fmt.Fprintln(out, mark[c.Level], c.Title)
-	for _, f := range c.Findings {
+	for _, f := range slices.Concat(c.Findings, c.Notes) {
 		fmt.Fprintln(out, " ", mark[f.Level], Printable(f.Text))
 		if f.Todo != "" {
 			fmt.Fprintln(out, "     ", Printable(f.Todo))

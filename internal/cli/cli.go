@@ -45,6 +45,8 @@ const (
 
 // Program is one server: its games, and what its author adds to gamed. Package gamed explains the fields.
 type Program struct {
+	PublicGames []string // the games that gamed init turns on beyond loopback; nil: all
+
 	Name       string // "": gamed
 	Games      []part.Game
 	Routes     map[string]http.Handler
@@ -132,6 +134,14 @@ func UnreachableError(err error) error { return &exitError{exitUnreachable, err}
 // ProblemError gives an error the exit code 1.
 func ProblemError(err error) error { return &exitError{exitProblem, err} }
 
+// ExitWith ends a command that has already said what is wrong, with this exit code. For 0 it returns nil.
+func ExitWith(code int) error {
+	if code == exitOK {
+		return nil
+	}
+	return &exitError{code: code}
+}
+
 // Run executes a command and returns its exit code. Tests call it with their own env.
 // The first SIGINT or SIGTERM ends the context of every command but serve, with the cause ErrInterrupted.
 func Run(args []string, e *Env) int {
@@ -209,13 +219,14 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	root.AddGroup(&cobra.Group{ID: "serve", Title: "Serve:"}, &cobra.Group{ID: "play", Title: "Play:"},
 		&cobra.Group{ID: "write", Title: "Write a game:"},
 		&cobra.Group{ID: "look", Title: "Look at a cluster:"}, &cobra.Group{ID: "act", Title: "Change a cluster:"})
-	addToGroup(root, "serve", serve, newBridge(e), newConfig(e), newToken(e), newCerts(e), newBackup(e), newRestore(e),
+	addToGroup(root, "serve", serve, newBridge(e), newConfig(e), newInit(e), newToken(e), newCerts(e), newBackup(e), newRestore(e),
 		newStore(e), newVersion(e))
 	addToGroup(root, "play", newPlay(e))
 	addToGroup(root, "write", newNew(e), newDev(e), newTypes(e))
 	addToGroup(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newState(e), newEvents(e),
 		newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
-	addToGroup(root, "act", newDrain(e), newForget(e), newRecover(e), newKick(e), newErase(e), newClose(e))
+	addToGroup(root, "act", newDrain(e), newUndrain(e), newDecommission(e), newForget(e), newRecover(e), newKick(e), newRevoke(e),
+		newErase(e), newClose(e))
 
 	if e.Extend != nil {
 		e.Extend(root, e)

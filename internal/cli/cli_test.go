@@ -103,6 +103,7 @@ func TestUsageErrors(t *testing.T) {
 		{"members -o xml", []string{"--output", "text or json"}},
 		{"members --watch=1ms", []string{"--watch", "100ms"}},
 		{"members --admin ftp://x", []string{"--admin", "HOST:PORT"}},
+		{"check --ignore nodes", []string{"--ignore", "settings"}},
 		{"players --limit 0", []string{"--limit"}},
 		{"play", []string{"--as NAME"}},
 		{"play --as a/b", []string{`"a/b"`, "1 to 64"}},
@@ -299,6 +300,9 @@ func (s *source) Drain(_ context.Context, node string) error {
 	s.done = append(s.done, "drain "+node)
 	return nil
 }
+func (*source) Loss(node string) (admin.Loss, error) {
+	return admin.Loss{Node: node, Text: "nothing"}, nil
+}
 func (s *source) Forget(_ context.Context, node string) error {
 	s.done = append(s.done, "forget "+node)
 	return nil
@@ -317,7 +321,7 @@ func (s *source) CloseRoom(_ context.Context, topic string) error {
 }
 
 // adminPort serves s until the test ends.
-func adminPort(t *testing.T, s *source) string {
+func adminPort(t *testing.T, s admin.Source) string {
 	t.Helper()
 	reg := prometheus.NewRegistry()
 	srv, err := admin.New(admin.Options{Addr: "127.0.0.1:0", Source: s, Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler),
@@ -372,7 +376,7 @@ func TestLookAtACluster(t *testing.T) {
 		{"check -o json", 0, []string{`{"findings":[],"level":"well","limits":[],"ok":true,"rooms":[],"survives":"2 nodes`,
 			`"title":"All is well"}`}},
 		{"health", 0, []string{"ready"}},
-		{"version", 0, []string{"gamed ", "wire versions 2 to"}},
+		{"version", 0, []string{"gamed ", "wire versions 3 to"}},
 		{"version -o json", 0, []string{`"version":`}},
 		{"version -o json --admin " + addr, 0, []string{`"nodes":{"a":`}},
 		{"--version", 0, []string{"gamed "}},

@@ -3,21 +3,25 @@ package cli
 import (
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"unsafe"
 
+	"gamed/internal/admin"
 	"gamed/internal/logging"
+	"gamed/test/testkit"
 )
 
-// TestAClosedTerminal: after SIGHUP a node reads its settings again. But if SIGHUP came because its terminal was closed, the node stops.
-// Otherwise nobody would know of it, and its ports would stay in use.
-func TestAClosedTerminal(t *testing.T) {
+// openTerminal returns both sides of a terminal: the one at which a person types, and the one that a program has.
+func openTerminal(t *testing.T) (window, inside *os.File) {
+	t.Helper()
 	window, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Skipf("no terminals here: %v", err)
 	}
-	defer window.Close()
+	t.Cleanup(func() { _ = window.Close() })
 
 	unlock := 0
 	n := 0
@@ -27,12 +31,18 @@ func TestAClosedTerminal(t *testing.T) {
 		}
 	}
 
-	inside, err := os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|syscall.O_NOCTTY, 0)
+	inside, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Skipf("no terminals here: %v", err)
 	}
-	defer inside.Close()
+	t.Cleanup(func() { _ = inside.Close() })
+	return window, inside
+}
 
+// TestAClosedTerminal: after SIGHUP a node reads its settings again. But if SIGHUP came because its terminal was closed, the node stops.
+// Otherwise nobody would know of it, and its ports would stay in use.
+func TestAClosedTerminal(t *testing.T) {
+	window, inside := openTerminal(t)
 	if isClosedTerminal(inside) || isClosedTerminal(nil) {
 		t.Error("closed before it is")
 	}
@@ -52,5 +62,29 @@ func TestNothingIsNoTerminal(t *testing.T) {
 	defer null.Close()
 	if logging.IsTerminal(null) {
 		t.Error("gamed top >/dev/null would never end")
+	}
+}
+
+// At a terminal forget always asks, also if nothing would be lost. Only the whole word counts.
+func TestForgetAsksAtATerminal(t *testing.T) {
+	const endOfInput = "\x04"
+	for answer, code := range map[string]int{"yes\n": exitOK, "y\n": exitProblem, "no\n": exitProblem, "\n": exitProblem, "": exitProblem} {
+		lossy := &lossySource{}
+		harmless := &source{}
+		for s, done := range map[admin.Source]*[]string{lossy: &lossy.done, harmless: &harmless.done} {
+			window, inside := openTerminal(t)
+			_, err := window.WriteString(answer + endOfInput)
+			testkit.Must(t, err)
+
+			tm := newTerminal()
+			tm.Stdin = inside
+			got := tm.run("forget", "b", "--admin", adminPort(t, s))
+			if !strings.Contains(tm.out.String(), "What is lost:") || !strings.Contains(tm.err.String(), "Type yes") {
+				t.Errorf("%q: it said %q and %q", answer, tm.out.String(), tm.err.String())
+			}
+			if got != code || slices.Contains(*done, "forget b") != (code == exitOK) {
+				t.Errorf("%q: exit code %d, and it did %q", answer, got, *done)
+			}
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -33,6 +34,7 @@ func (n *testNode) says(text string) bool {
 	return tm.run("check", "--admin", n.Addrs().Admin) == exitProblem && strings.Contains(tm.out.String(), text)
 }
 
+// FAULTS row 37.
 func TestADeletedDirectoryStopsNoDeposit(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
@@ -75,8 +77,7 @@ func (n *testNode) hasSavedAll(t *testing.T) bool {
 	return strings.Contains(string(page), "\ngamed_store_unsaved 0\n")
 }
 
-// All nodes restart, and one has lost the first block of its table, with accounts that it owns. Nobody helps. Limit 7 in docs/PROMISES.md
-// says what happens if the disks differ.
+// All nodes restart, and one has lost the first block of its table, with accounts that it owns. Nobody helps.
 func TestADamagedNodeIsFilledAgain(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, t.TempDir(), "")
@@ -90,8 +91,14 @@ func TestADamagedNodeIsFilledAgain(t *testing.T) {
 	first := runNode(t, nodes[0].cfg)
 	nodes[1].cfg.Join = []string{first.Addrs().Gossip}
 	second := runNode(t, nodes[1].cfg)
-	testkit.Await(t, "the report", func() bool { return first.says("damaged") })
 	first.awaitWell(t)
+	testkit.Await(t, "the note", func() bool {
+		tm := newTerminal()
+		return tm.run("check", "--admin", first.Addrs().Admin) == exitOK && strings.Contains(tm.out.String(), "repaired from other nodes")
+	})
+	if events := second.ask(t, exitOK, "events"); !strings.Contains(events, "repaired") {
+		t.Errorf("no event tells of the repair: %s", events)
+	}
 	testkit.Await(t, "the copies", func() bool { return first.countParts(hasCopy) == shard.Partitions })
 	first.kill()
 	second.kill()
@@ -99,6 +106,57 @@ func TestADamagedNodeIsFilledAgain(t *testing.T) {
 	if got := expect(t, exitOK, "store", "export", "--data-dir", dir); strings.Count(got, `"bank:"`) != traders {
 		t.Errorf("the node that was damaged has: %s", got)
 	}
+}
+
+// restartNodes starts nodes that were killed again, on their directories.
+func restartNodes(t *testing.T, killed ...*testNode) (nodes []*testNode) {
+	t.Helper()
+	var join []string
+	for _, n := range killed {
+		n.cfg.Join = join
+		nodes = append(nodes, runNode(t, n.cfg))
+		join = []string{nodes[0].Addrs().Gossip}
+	}
+	return nodes
+}
+
+func TestCheckIsRedWhileAStartWaitsForADisk(t *testing.T) {
+	t.Parallel()
+	nodes := runCluster(t, 3, t.TempDir(), "")
+	nodes[2].kill()
+	testkit.Await(t, "a table without n2", func() bool { return nodes[0].countParts(hasOneCopy) == shard.Partitions })
+	nodes[0].kill()
+	nodes[1].kill()
+
+	const finding = "for the disks of other nodes"
+	first := restartNodes(t, nodes[0], nodes[1])[0]
+	testkit.Await(t, "the finding", func() bool { return first.hasCriticalFinding(finding) })
+
+	nodes[2].cfg.Join = []string{first.Addrs().Gossip}
+	runNode(t, nodes[2].cfg)
+	first.awaitWell(t)
+}
+
+func TestCheckIsRedWhileANodeHasTheOnlyDisk(t *testing.T) {
+	t.Parallel()
+	nodes := runCluster(t, 3, t.TempDir(), "")
+	testkit.Must(t, os.RemoveAll(nodes[1].cfg.DataDir))
+	testkit.Await(t, "a table without n1", func() bool { return nodes[0].countParts(hasOneCopy) == shard.Partitions })
+	nodes[2].kill()
+
+	const finding = "without a second disk"
+	testkit.Await(t, "the finding", func() bool { return nodes[0].hasCriticalFinding(finding) })
+
+	nodes[2].cfg.Join = []string{nodes[0].Addrs().Gossip}
+	runNode(t, nodes[2].cfg)
+	testkit.Await(t, "the end of the finding", func() bool { return nodes[0].says("were deleted") && !nodes[0].says(finding) })
+}
+
+// hasCriticalFinding reports whether gamed check fails, and has a red line with the text.
+func (n *testNode) hasCriticalFinding(text string) bool {
+	tm := newTerminal()
+	code := tm.run("check", "--admin", n.Addrs().Admin)
+	return code == exitProblem && regexp.MustCompile("✗ .*"+text).MatchString(tm.out.String())
 }
 
 // A node that is alone loses a block, and then gets company. All partitions move, and the lost accounts are refused there too.
@@ -148,6 +206,10 @@ func (n *testNode) countParts(isWanted func(*shard.Table, uint16) bool) (count i
 }
 
 func hasCopy(t *shard.Table, part uint16) bool { return len(t.CopiesOf(part)) > 0 }
+
+func hasOneCopy(t *shard.Table, part uint16) bool {
+	return t.Assignments[part].Count(shard.Owner) == 1 && t.Assignments[part].Count(shard.Copy) == 1
+}
 
 func isOwnedByN0(t *shard.Table, part uint16) bool {
 	owner, _ := t.OwnerOf(part)

@@ -119,7 +119,7 @@ func (d *devServer) run(ctx context.Context, playersAddr, adminAddr, pagesAddr s
 
 func (d *devServer) serveGamePages(l net.Listener) {
 	mux := http.NewServeMux()
-	paths := node.MountPages(mux, d.env.Games)
+	paths := node.MountPages(mux, d.env.Games, false)
 	if _, err := os.Stat("page"); err == nil {
 		mux.Handle("GET /_page/", http.StripPrefix("/_page", http.FileServer(http.Dir("page"))))
 		paths = append(paths, "_page/")

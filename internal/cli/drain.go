@@ -18,9 +18,11 @@ func newDrain(e *Env) *cobra.Command {
 		Use:   "drain NODE",
 		Short: "Move everything away from a node",
 		Long: `Empties a node: it takes no new players, its partitions move to the others and its players are told where to go. The process
-stays, empty; stop it then. Waits and shows progress; exit code 1 when it is not empty within --timeout.`,
-		Example: `  gamed drain gamed-2 && systemctl stop gamed   # on gamed-2`,
-		Args:    ArgsFromUsage,
+stays, empty, and remains a member. Waits and shows progress; exit code 1 when it is not empty within --timeout.
+gamed undrain takes it back. A restart needs no drain: SIGTERM is enough. To remove a node, use gamed decommission.`,
+		Example: `  gamed drain gamed-2
+  gamed undrain gamed-2`,
+		Args: ArgsFromUsage,
 	}
 
 	a := addAdminClient(cmd, e)
@@ -88,11 +90,9 @@ func (p drainProgress) print(out io.Writer) {
 	}
 }
 
-func newForget(e *Env) *cobra.Command {
-	return postCommand(e, "forget NODE", "Give up a node that is missing",
-		`The cluster stops waiting for the node, and its vote goes to another one.
-That needs a majority of the voters: without one, see gamed recover.
-A partition that only forgotten nodes had goes on from the database, from an older state, or empty; gamed events says which.
-A node that can be reached cannot be forgotten: drain and stop it.`,
-		(*admin.Client).Forget)
+func newUndrain(e *Env) *cobra.Command {
+	return postCommand(e, "undrain NODE", "Let a drained node take partitions and players again",
+		`Undoes gamed drain, whether that has finished or not. Players who were sent away stay where they are.
+It is refused for a node that is stopping or decommissioned.`,
+		(*admin.Client).Undrain)
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"strings"
@@ -63,6 +64,13 @@ func (l *Login) Options() (client.Options, error) {
 			return client.Options{}, UsageError(fmt.Errorf("--%stls-ca: %w", l.prefix, err))
 		}
 		opt.TLS.RootCAs = roots.Pool()
+	} else if l.useTLS {
+		// Reading the system's CAs takes seconds on a busy machine. In the first handshake, that would use up the time for the login.
+		roots, err := x509.SystemCertPool()
+		if err != nil {
+			return client.Options{}, UsageError(fmt.Errorf("--%stls: read the system's CAs: %w; or use --%stls-ca", l.prefix, err, l.prefix))
+		}
+		opt.TLS.RootCAs = roots
 	}
 
 	if l.tokenFile != "" {

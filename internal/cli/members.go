@@ -29,6 +29,13 @@ func newMembers(e *Env) *cobra.Command {
 func printMembers(out io.Writer, list []admin.Member) {
 	rows := make([]string, 0, len(list))
 	for _, m := range list {
+		if m.IsAiling {
+			m.State += ", ailing"
+		}
+		if m.Absence == admin.Decommissioned {
+			m.State += ", decommissioned"
+		}
+
 		role := cmp.Or(m.Role, "-")
 		if m.Zone != "" {
 			role += " in " + m.Zone

@@ -19,11 +19,32 @@ import (
 //go:embed starter
 var starterFS embed.FS
 
+// nextSteps is printed with the path of the game, its directory and its name.
+const nextSteps = `Your game is in %s. Test it and run it:
+
+  cd %s && go test && go build && ./%s dev
+
+Then play at the address that it prints, or with "nc 127.0.0.1 7300":
+
+  hello ann
+  join %[3]s:red
+  call %[3]s:red press
+
+Its load test is in load.go. This plays it on three nodes, and kills one of them:
+
+  ./%[3]s load --players 2000 --fault '5s:kill n2; 10s:start n2' --html report.html
+
+With Docker, this runs three nodes behind one address. ./cluster.sh --help shows how to scale, upgrade and back up:
+
+  docker compose up --detach
+`
+
 func newNew(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new NAME",
-		Short: "Write a Go module with a small game, its test and a server",
+		Short: "Write a Go module with a small game, its test, its page and its load test",
 		Long: `Makes the directory NAME, with a game of the same name. It never overwrites anything.
+The module also gets a Dockerfile, compose.yaml and cluster.sh, which run the game as a cluster.
 gamed has no public module address yet. So the new module gets a copy of a checkout, in third_party/gamed, and builds on any machine.
 To update gamed, replace that directory.`,
 		Example: `  gamed new duel --source ~/src/gamed`,
@@ -48,14 +69,12 @@ To update gamed, replace that directory.`,
 
 		for file, text := range files {
 			file = filepath.Join(dir, file)
-			if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o644)); err != nil {
+			if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), newFileMode(file))); err != nil {
 				return ProblemError(err)
 			}
 		}
 
-		fmt.Fprintf(e.Stdout, "Your game is in %s. Test it and run it:\n\n  cd %s && go test && go build && ./%s dev\n\n"+
-			"Then play with `nc 127.0.0.1 7300`:\n\n  hello ann\n  join %[3]s:red\n  call %[3]s:red press\n", filepath.Join(dir,
-			"game.go"), dir, name)
+		fmt.Fprintf(e.Stdout, nextSteps, filepath.Join(dir, "game.go"), dir, name)
 		return nil
 	})
 	return cmd
@@ -65,7 +84,8 @@ To update gamed, replace that directory.`,
 const vendorDir = "third_party/gamed"
 
 // vendored are the files and directories of gamed that a server and its tests need.
-var vendored = []string{"go.mod", "go.sum", "LICENSE", "gamed.go", "client", "clients/js", "game", "games", "internal", "protocol"}
+var vendored = []string{"go.mod", "go.sum", "LICENSE", "gamed.go", "client", "clients/js", "game", "games", "internal", "protocol",
+	"load", "loadtest/check", "loadtest/cluster", "loadtest/command", "loadtest/crowd", "loadtest/report"}
 
 // starterFiles returns the module's files by name. It takes over gamed's own requirements and checksums, so the module builds without
 // `go mod tidy`.
@@ -83,14 +103,14 @@ func starterFiles(name, source string) (map[string]string, error) {
 	// With the prefix, a game may be called like a package of the standard library, for example maps.
 	files["go.mod"] = fmt.Sprintf("module example/%s\n%s\nrequire %s v0.0.0\n\nreplace %[3]s => ./%s\n", name, requirements, module, vendorDir)
 	files["go.sum"] = files[vendorDir+"/go.sum"]
-	for _, file := range []string{"game.go", "game_test.go", "main.go"} {
+	for _, file := range []string{"game.go", "game_test.go", "load.go", "main.go", "page/index.html", "page/app.js", "page/style.css"} {
 		b, err := starterFS.ReadFile("starter/" + file + ".txt")
 		if err != nil {
 			return nil, err
 		}
 		files[file] = strings.NewReplacer("NAME", name, "MODULE", module).Replace(string(b))
 	}
-	return files, nil
+	return files, addDeployFiles(os.DirFS(source), name, module, files)
 }
 
 // readSources adds the files below root to those of the new module, without tests and hidden files.

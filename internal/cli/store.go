@@ -87,11 +87,22 @@ const (
 	accessWriteDatabase
 )
 
-// withOpenStore opens the store, calls run and closes the store.
-func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Context) error, access storeAccess) (err error) {
+// resolveLocation takes the store from the environment if no flag names it. It fails if nothing does.
+func (c *storeCommand) resolveLocation() error {
 	if c.url == "" && c.dataDir == "" {
 		c.url = c.env.getenv("GAMED_STORE")
 		c.dataDir = c.env.getenv("GAMED_DATA_DIR")
+	}
+	if !store.IsDatabase(c.url) && c.dataDir == "" {
+		return UsageError(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
+	}
+	return nil
+}
+
+// withOpenStore opens the store, calls run and closes the store.
+func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Context) error, access storeAccess) (err error) {
+	if err := c.resolveLocation(); err != nil && access != accessWriteDatabase {
+		return err
 	}
 	for p := range uint16(shard.Partitions) {
 		c.heldPartitions.Add(p)
@@ -104,10 +115,8 @@ func (c *storeCommand) withOpenStore(ctx context.Context, run func(context.Conte
 		c.store, err = postgres.Open(c.url)
 	case access == accessWriteDatabase:
 		return UsageError(errors.New("which database? give --store postgres://…"))
-	case c.dataDir != "":
-		err = c.openFileStore(access == accessRead) // a command that only reads creates nothing, so a typing error gives no empty backup
 	default:
-		return UsageError(errors.New("which store? give --data-dir DIR of a stopped node, or --store postgres://…"))
+		err = c.openFileStore(access == accessRead) // a command that only reads creates nothing, so a typing error gives no empty backup
 	}
 
 	if c.raftLog != nil {

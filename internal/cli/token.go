@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,6 +20,9 @@ import (
 type tokenOptions struct {
 	file, cluster, role, kid, newKey, dropKey, public string
 	ttl                                               time.Duration
+	topics                                            []string
+	maxPrize                                          int64
+	hasMaxPrize                                       bool
 }
 
 func newToken(e *Env) *cobra.Command {
@@ -28,6 +32,9 @@ func newToken(e *Env) *cobra.Command {
 		Long: `Prints a token (JWT) for a player of a cluster that runs with --auth jwt, signed with the first key of --auth-key-file
 that can sign.
 
+A role is good for every topic and any prize, unless --topic and --max-prize limit it. Limit every token that you hand out: whoever
+gets hold of it can do what it allows. gamed revoke takes a player's tokens back.
+
 With --new-key it makes a key and puts it first in the file, which is made when it is not there. Nodes read the file again within
 seconds of a change, or at SIGHUP. EdDSA keys have two halves: with --public FILE the half that only checks is written there, for
 the nodes; the file itself stays where tokens are made. An HS256 key is one secret for both.
@@ -35,7 +42,7 @@ the nodes; the file itself stays where tokens are made. An HS256 key is one secr
 To change keys: --new-key; give the file to all nodes; make tokens; when the last token of the old key is over, --drop-key KID and
 give the file to all nodes again.`,
 		Example: `  gamed token --new-key EdDSA --auth-key-file sign.json --public check.json
-  gamed token --auth-key-file sign.json --role host --ttl 2h ann
+  gamed token --auth-key-file sign.json --role host --ttl 2h --topic trivia:friday --max-prize 1000 ann
   gamed serve --auth jwt --auth-key-file check.json`,
 		Args: cobra.MaximumNArgs(1),
 	}
@@ -44,7 +51,9 @@ give the file to all nodes again.`,
 	f := cmd.Flags()
 	f.StringVar(&o.file, "auth-key-file", "", "JSON Web Key Set `FILE` (environment GAMED_AUTH_KEY_FILE)")
 	f.StringVar(&o.cluster, "cluster", "", "`NAME` of the cluster the token is for (environment GAMED_CLUSTER; default gamed)")
-	f.StringVar(&o.role, "role", "", "the bearer's `ROLE` in games, such as host")
+	f.StringVar(&o.role, "role", "", "the bearer's `ROLE` in games, such as host; banker may deposit money")
+	f.StringSliceVar(&o.topics, "topic", nil, "the token is good only for these `TOPICS`, such as trivia:friday or 'trivia:*' (default: all)")
+	f.Int64Var(&o.maxPrize, "max-prize", 0, "the largest prize or deposit that the bearer may give, in `COINS` (default: any)")
 	f.DurationVar(&o.ttl, "ttl", time.Hour, "how long the token is good")
 	f.StringVar(&o.kid, "kid", "", "`ID` of the key to sign with, or of the new key")
 	f.StringVar(&o.newKey, "new-key", "", "make a key of this `ALGORITHM`: HS256 or EdDSA")
@@ -56,6 +65,11 @@ give the file to all nodes again.`,
 	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
 		o.file = cmp.Or(o.file, e.getenv("GAMED_AUTH_KEY_FILE"))
 		o.cluster = cmp.Or(o.cluster, e.getenv("GAMED_CLUSTER"), config.Default().Cluster)
+		o.hasMaxPrize = f.Changed("max-prize")
+		if f.Changed("topic") && strings.TrimSpace(strings.Join(o.topics, "")) == "" {
+			return UsageError(errors.New("--topic is empty: name a topic, or leave the flag out for all topics"))
+		}
+
 		switch changes := o.newKey != "" || o.dropKey != ""; {
 		case o.file == "":
 			return UsageError(errors.New("--auth-key-file FILE is missing: the keys that sign; " +
@@ -84,8 +98,13 @@ func (o *tokenOptions) mintAndPrintToken(e *Env, out *Output, player string) err
 		return UsageError(fmt.Errorf("%s has no key %s that signs: the half that only checks is for nodes", o.file, o.kid))
 	}
 
+	claims := auth.Claims{Player: player, Role: o.role, Topics: strings.Join(o.topics, " ")}
+	if o.hasMaxPrize {
+		claims.MaxPrize = &o.maxPrize
+	}
+
 	now := time.Now()
-	token, err := auth.Mint(keys[i], o.cluster, auth.Claims{Player: player, Role: o.role}, now, now.Add(o.ttl))
+	token, err := auth.Mint(keys[i], o.cluster, claims, now, now.Add(o.ttl))
 	if err != nil {
 		return UsageError(err)
 	}

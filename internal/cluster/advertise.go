@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
@@ -127,7 +128,8 @@ type advertisedAddrs struct {
 }
 
 func newAdvertisedAddrs(o *Options, gossip, mesh *net.TCPAddr) *advertisedAddrs {
-	p := &advertisedAddrs{host: o.AdvertiseHost, meshPort: mesh.Port, gossip: *gossip, players: o.PlayersAddr, admin: o.AdminAddr}
+	p := &advertisedAddrs{host: o.AdvertiseHost, meshPort: cmp.Or(o.PublicMeshPort, mesh.Port), gossip: *gossip,
+		players: o.PlayersAddr, admin: o.AdminAddr}
 	switch {
 	case p.host != "":
 	case mesh.IP.IsUnspecified():
@@ -225,7 +227,18 @@ func (l *eventLoop) updateAdvertisedHost() {
 
 	*l.cluster.addrs = better
 	l.meta = m
+	l.cluster.playersAddr.Store(new(m.Players))
 	l.cluster.log.Info("address changed: others reach this node at the one that a link uses", "mesh", m.Mesh, "players", m.Players)
+}
+
+// learnPlayersAddr takes a member's address for players from its link. Clients take their tokens to that address, so it must come from
+// the holder of the member's certificate. Whoever has the gossip key can say anything about any node.
+func (l *eventLoop) learnPlayersAddr(m *member) {
+	for _, p := range l.cluster.mesh.Peers() {
+		if p.Up && p.ID == m.id {
+			m.playersAddr = p.PlayersAddr
+		}
+	}
 }
 
 // replaceWildcardHost returns addr with host instead of a wildcard host (0.0.0.0, [::] or none); other addresses stay as they are.

@@ -55,6 +55,7 @@ type Cluster struct {
 	agreed       atomic.Pointer[shard.Table]    // differs from table while the cluster forms, or the node is cut off
 	foreign      atomic.Pointer[[]shard.NodeID] // see consensus.Status.Foreign
 	report       atomic.Pointer[[]byte]
+	playersAddr  atomic.Pointer[string] // meta.Players, for the mesh
 	view         atomic.Pointer[view]
 	hasOthers    atomic.Bool                           // see HasOtherMembers
 	allowedPeers atomic.Pointer[map[shard.NodeID]bool] // see eventLoop.updateAllowedPeers
@@ -147,16 +148,18 @@ func (c *Cluster) initMeshAndSeeds() error {
 		return err
 	}
 
-	encoded := c.meta.encode()
-	c.gossip.meta.Store(&encoded)
+	c.meta.Cluster = clusterMetaOf(c.machine.Report(), o.Store)
+	c.gossip.setMeta(c.meta)
 	c.metrics = newMetrics(o.Registerer, c.gossip.malformedMeta.Load)
 	report := envelope.Marshal(c.machine.Report())
 	c.report.Store(&report)
+	c.playersAddr.Store(new(c.meta.Players))
 
 	c.mesh, err = mesh.New(mesh.Options{Self: c.self, Cluster: o.Cluster, ConfigHash: c.meta.Config, WireMin: WireMin, WireMax: WireMax,
 		Listen: c.listener, Dial: o.network.dial, TLS: o.TLS, Heartbeat: heartbeatInterval, Log: o.Log, Registerer: o.Registerer,
 		Receive: c.handleEnvelope, OnLink: c.inbox.putLinkEvent, OnPeerState: c.handlePeerState,
 		LocalState:     func() []byte { return c.clockSync.prependTime(*c.report.Load()) },
+		PlayersAddr:    func() string { return *c.playersAddr.Load() },
 		OnHeartbeatAck: c.handleHeartbeatAck, HasDirectLink: listsDirectLink, Strand: strandOf,
 		IsKnownMember: func(id mesh.NodeID) bool { return o.TLS == nil || (*c.allowedPeers.Load())[id] },
 		OnRefused: func(peer mesh.NodeID, byPeer bool, why mesh.Refusal) {
@@ -174,8 +177,9 @@ func (c *Cluster) initMeshAndSeeds() error {
 	}
 
 	c.seeds = &seedJoiner{join: o.Join, links: c.mesh.Peers, self: c.addrs.ownGossipAddrs(), metrics: c.metrics, log: o.Log,
-		lookup:  net.DefaultResolver.LookupHost,
-		contact: func(a string) error { _, err := c.gossip.list.Join([]string{a}); return err }}
+		lookup:     net.DefaultResolver.LookupHost,
+		onStranger: func() { c.Submit(consensus.SeedIsStranger{}) },
+		contact:    func(a string) error { _, err := c.gossip.list.Join([]string{a}); return err }}
 	c.seeds.view.Store(&seedView{isAlone: true})
 	return nil
 }

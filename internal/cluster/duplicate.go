@@ -47,10 +47,10 @@ func (l *eventLoop) mustDelayDialing(now time.Time) bool {
 	return false
 }
 
-// isLiveDuplicateOfSelf reports whether gossip lists m as a live node with this node's name.
+// isLiveDuplicateOfSelf reports whether gossip lists m as a live node with this node's name, and not in another cluster.
 func (l *eventLoop) isLiveDuplicateOfSelf(m *member) bool {
 	isLive := m.isAliveInGossip && !m.hasLeft && m.incompatibility == ""
-	return isLive && m.id.Name == l.self.Name
+	return isLive && m.id.Name == l.self.Name && !m.meta.Cluster.isStrangerTo(l.meta.Cluster)
 }
 
 // probeNodesWithSameName asks the nodes with this node's name whether they are alive. It does so only while this node starts.

@@ -76,6 +76,9 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 	for _, g := range in.gossip {
 		l.handleGossipEvent(g, now)
 	}
+	for _, m := range in.strangers {
+		l.handleStranger(m)
+	}
 	for id, event := range in.links {
 		l.handleLinkEvent(id, event, now)
 	}
@@ -224,7 +227,7 @@ func (l *eventLoop) logAndEmitNotice(n consensus.Notice) {
 		l.cluster.metrics.lost.Add(float64(n.Partitions))
 	case consensus.Partial:
 		l.cluster.metrics.partial.Add(float64(n.Partitions))
-	case consensus.Recovered, consensus.Yielded, consensus.Forgotten:
+	case consensus.Recovered, consensus.Yielded, consensus.Forgotten, consensus.Ailing:
 	}
 
 	l.cluster.log.Log(l.ctx, level, n.Text, "event", string(n.Kind))
@@ -245,10 +248,11 @@ func (l *eventLoop) handleGossipEvent(g gossipEvent, now time.Time) {
 		m.changedAt = now
 	}
 
-	if m.isVerified { // once the node has had a link, gossip may change only whether it has served, and whether it drains
+	if m.isVerified { // once the node has had a link, gossip may change only its cluster, whether it has served, and whether it drains
 		was := m.meta
 		was.HasServed = g.meta.HasServed
 		was.Draining = g.meta.Draining
+		was.Cluster = g.meta.Cluster
 		g.meta = was
 	}
 
@@ -309,6 +313,7 @@ func (l *eventLoop) handleLinkEvent(id shard.NodeID, event linkEvent, now time.T
 		m.isLinked = true
 		m.changedAt = now
 		m.isVerified = m.hasMeta
+		l.learnPlayersAddr(m)
 		m.incompatibility = ""
 		l.stepWithSuspendCheck(consensus.LinkUp{ID: id, IsDetour: event.via != ""})
 		l.emitEvent(EventLinkUp, id, "")
@@ -387,13 +392,15 @@ func (l *eventLoop) refreshMembership(now time.Time) {
 
 // publishReportAndMeta updates what this node tells the others about itself.
 func (l *eventLoop) publishReportAndMeta() {
-	l.cluster.report.Store(new(envelope.Marshal(l.machine.Report())))
+	report := l.machine.Report()
+	l.cluster.report.Store(new(envelope.Marshal(report)))
 	if l.mustProbe {
 		l.mustProbe = false
 		l.cluster.mesh.Probe()
 	}
-	if b := l.meta.encode(); !slices.Equal(b, *l.cluster.gossip.meta.Load()) {
-		l.cluster.gossip.meta.Store(&b)
+
+	l.meta.Cluster = clusterMetaOf(report, l.cluster.opt.Store)
+	if l.cluster.gossip.setMeta(l.meta) {
 		wait.TrySignal(l.cluster.metaChanged)
 	}
 }

@@ -15,10 +15,11 @@ import (
 	"gamed/protocol"
 )
 
-// Errors of Forget.
+// Errors of Forget and Decommission.
 var (
-	ErrLive    = errors.New("the node is there")
-	ErrUnknown = errors.New("no such node is missing or dead")
+	ErrLive       = errors.New("the node is there")
+	ErrUnknown    = errors.New("no such node is missing or dead")
+	ErrLastMember = errors.New("it is the last member that stays")
 )
 
 const forgetTimeout = 8 * time.Second
@@ -55,7 +56,7 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 	now := state()
 	dead := now == stateDead.String()
 	if now != "" && !dead && !c.isListedAsMissing(name) { // a live node may wait until its old data directory is given up
-		return fmt.Errorf("forget %s: %w, as %s sees it %s; drain it, or wait until it is dead", name, ErrLive, c.self.Name, now)
+		return fmt.Errorf("forget %s: %w, as %s sees it %s; gamed decommission removes it without a loss", name, ErrLive, c.self.Name, now)
 	}
 	if !dead && !c.isListedAsMissing(name) {
 		return fmt.Errorf("forget %s: %w", name, ErrUnknown)
@@ -70,6 +71,35 @@ func (c *Cluster) Forget(ctx context.Context, name string) error {
 		}
 	}
 	return nil
+}
+
+// Decommission makes a member give away its partitions and its vote for good. It leaves the table when it has neither, and is not running.
+// Unlike Forget, it loses nothing: a member that is down stays until other nodes hold all its partitions.
+//
+// Any node can be asked. Decommission waits up to 8 s for the table that has the order, not for the partitions. ErrUnknown: the table does
+// not list this name. ErrLastMember: no other member would be left.
+func (c *Cluster) Decommission(ctx context.Context, name string) error {
+	t := c.agreed.Load()
+	stays := func(m shard.Member) bool { return m.Node.Name != name && !m.IsLeaving() }
+	switch {
+	case t.MemberByName(name) == nil:
+		return fmt.Errorf("decommission %q: %w", name, ErrUnknown)
+	case !slices.ContainsFunc(t.Members, stays):
+		return fmt.Errorf("decommission %s: %w", name, ErrLastMember)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, forgetTimeout)
+	defer cancel()
+
+	c.Submit(consensus.Decommission{Name: name})
+	for {
+		if m := c.agreed.Load().MemberByName(name); m == nil || m.Absence == shard.Decommissioned {
+			return nil
+		}
+		if !wait.Sleep(ctx, pollInterval) {
+			return fmt.Errorf("decommission %s: the leader has not done it yet. That needs a majority of the voters: %w", name, ctx.Err())
+		}
+	}
 }
 
 // isListedAsMissing reports whether the table waits for a node with this name.

@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -21,7 +23,8 @@ type gossip struct {
 	conf          *memberlist.Config
 	list          *memberlist.Memberlist // nil before start
 	transport     *transport
-	meta          atomic.Pointer[[]byte] // encoded metadata of this node
+	meta          atomic.Pointer[[]byte]      // encoded metadata of this node
+	cluster       atomic.Pointer[clusterMeta] // the part of it that refuseIfStranger needs
 	inbox         *inbox
 	malformedMeta atomic.Uint64 // counts nodes with malformed metadata
 
@@ -66,6 +69,7 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 	c.Delegate = g
 	c.Events = g
 	c.Alive = g
+	c.Merge = g
 	c.Logger = log.New(&logWriter{log: logging.Throttle{To: o.Log}, refusals: newGossipRefusalCounters(o.Registerer)}, "", 0)
 
 	if g.transport, err = newTransport(o.network, ip, port, gossipFilter{c.Keyring, c.Label}, c.Logger); err != nil {
@@ -89,7 +93,7 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 		c.AdvertiseAddr = GuessOutboundAddr(o.Join, ip == "0.0.0.0").String()
 	}
 
-	c.AdvertisePort = c.BindPort
+	c.AdvertisePort = cmp.Or(o.PublicGossipPort, c.BindPort)
 	g.conf = c
 	return g, nil
 }
@@ -120,6 +124,14 @@ func (g *gossip) stop() {
 		return
 	}
 	_ = g.transport.Shutdown()
+}
+
+// setMeta replaces this node's metadata, and reports whether it has changed.
+func (g *gossip) setMeta(m nodeMeta) (isChanged bool) {
+	encoded := m.encode()
+	g.cluster.Store(&m.Cluster)
+	old := g.meta.Swap(&encoded)
+	return old == nil || !slices.Equal(*old, encoded)
 }
 
 // NodeMeta implements memberlist.Delegate.
@@ -156,11 +168,17 @@ const (
 
 var errTooManyNodes = errors.New("too many nodes are known")
 
-// NotifyAlive implements memberlist.AliveDelegate. An error keeps a node out of memberlist's list. Without this limit, any process with the
-// gossip key could fill the memory with invented nodes.
+// NotifyAlive implements memberlist.AliveDelegate. An error keeps a node out of memberlist's list. Without the limit, any process with the
+// gossip key could fill the memory with invented nodes. A node that was let in before it became a stranger stays, so that its metadata says
+// so to all who hear of it.
 func (g *gossip) NotifyAlive(n *memberlist.Node) error {
+	_, isKnown := g.lastAlive[n.Name]
+	if !isKnown && g.refuseIfStranger(n) != nil {
+		return errStranger
+	}
+
 	now := time.Now()
-	if _, known := g.lastAlive[n.Name]; !known && len(g.lastAlive) >= maxGossipNodes {
+	if !isKnown && len(g.lastAlive) >= maxGossipNodes {
 		if now.Sub(g.sweptAt) < time.Second {
 			return errTooManyNodes
 		}

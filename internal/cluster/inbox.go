@@ -25,6 +25,7 @@ type inboxBatch struct {
 	reports         map[shard.NodeID]consensus.ReportReceived
 	events          []consensus.Event // for the machine, in order
 	messages        int               // how many of them came from other nodes
+	strangers       map[shard.NodeID]nodeMeta
 	refusals        map[refusal]bool
 	duplicateProbes map[shard.NodeID]bool // nodes with this node's name; true: it answered
 	overflow        int                   // number of reports that were dropped because there were too many nodes

@@ -16,7 +16,7 @@ type Member struct {
 	State   string // alive, suspect, draining or dead
 	Role    string // leader, voter or learner; "": the table does not list it
 	Zone    string
-	Addr    string // address for players
+	Addr    string // address for players; "" unless the node has told it over a link
 	Gossip  string
 	Version string
 	Via     string        // name of the third node, while the link to it takes a detour
@@ -44,6 +44,7 @@ type member struct {
 	meta            nodeMeta
 	hasMeta         bool   // meta is valid; a link may come before it
 	addr            string // address of its gossip
+	playersAddr     string // see learnPlayersAddr; "" until it had a link
 	isAliveInGossip bool   // gossip says that it is alive
 	isLinked        bool
 	hasLeft         bool

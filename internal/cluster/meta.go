@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"unicode"
 
@@ -25,6 +26,7 @@ type nodeMeta struct {
 	Draining  bool
 	Gossip    string // address of its gossip, if that differs from the one that gossip itself announced at the start; otherwise ""
 	Started   uint64 // wall clock at its start, in ms. It only decides which of two nodes with the same name started second
+	Cluster   clusterMeta
 }
 
 // maxMetaSize is memberlist's limit for metadata, in bytes. memberlist panics above it.
@@ -48,6 +50,8 @@ type storedMeta struct {
 	Draining  bool   `msgpack:"d"`
 	Gossip    string `msgpack:"g"`
 	Started   uint64 `msgpack:"t"`
+
+	Cluster clusterMeta `msgpack:"k"`
 }
 
 func (m *nodeMeta) encode() []byte {
@@ -66,6 +70,7 @@ func (m *nodeMeta) encode() []byte {
 		Draining:  m.Draining,
 		Gossip:    m.Gossip,
 		Started:   m.Started,
+		Cluster:   m.Cluster,
 	})
 }
 
@@ -73,6 +78,7 @@ func (m *nodeMeta) encode() []byte {
 func (m nodeMeta) validateSize() error {
 	m.HasServed = true
 	m.Draining = true
+	m.Cluster = clusterMeta{ID: math.MaxUint64, Parent: math.MaxUint64, Stage: shard.Formed, Members: math.MaxInt, HasMajority: true}
 	if n := len(m.encode()); n > maxMetaSize {
 		return fmt.Errorf("name, version and addresses make %d bytes of gossip metadata, at most %d fit: shorten the addresses", n, maxMetaSize)
 	}
@@ -107,6 +113,7 @@ func parseMeta(b []byte) (nodeMeta, error) {
 		Draining:  s.Draining,
 		Gossip:    s.Gossip,
 		Started:   s.Started,
+		Cluster:   s.Cluster,
 	}, nil
 }
 

@@ -25,8 +25,8 @@ import (
 
 // The versions of the protocol between nodes that this build supports.
 const (
-	WireMin = 2
-	WireMax = 2
+	WireMin = 3
+	WireMax = 3
 )
 
 // The policies for a split network.
@@ -48,11 +48,13 @@ type Options struct {
 	PlayersAddr   string // host:port for players; the other nodes learn it, and AdminAddr (for operators) as well
 	AdminAddr     string
 
+	PublicMeshPort, PublicGossipPort int // the ports at AdvertiseHost that lead to MeshAddr and GossipAddr; 0: the port listened on
+
 	Join   []string // gossip addresses of other nodes: host:port, or dns+name:port for all addresses of a name
 	Expect int      // a cluster is founded when this many blank nodes have met; 0: no number is expected
 	Policy string   // Quorum (default) or Available
 	Zone   string
-	Copies int // number of copies of each partition beside its owner; 0: one
+	Copies int // number of copies of each partition beside its owner; 0: one, or two for three members with files
 
 	Store        store.Kind     // all nodes must have the same
 	Database     store.Database // the store, if it is one. The cluster keeps its claim

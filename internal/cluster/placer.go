@@ -1,10 +1,6 @@
 package cluster
 
-import (
-	"slices"
-
-	"gamed/internal/cluster/placement"
-)
+import "gamed/internal/cluster/placement"
 
 // placer computes placements on a separate goroutine. For 100 nodes that takes 0.26 s, and the loop must stay free to renew its lease.
 // Only the loop uses it.
@@ -24,7 +20,7 @@ func (p *placer) getOrStartPlacement(nodes []placement.Node, copies int) *placem
 	}
 
 	for _, a := range p.cache {
-		if a != nil && slices.Equal(a.Nodes, nodes) {
+		if a != nil && a.IsFor(nodes, copies) {
 			return a
 		}
 	}

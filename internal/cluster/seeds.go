@@ -29,6 +29,8 @@ type seedJoiner struct {
 	metrics *metrics
 	log     *slog.Logger
 
+	onStranger func() // called when a configured address leads to another cluster
+
 	mu       sync.Mutex // guards what follows
 	warned   []string
 	errs     map[string]string // for each address that the last pass could not reach: the reason
@@ -78,7 +80,8 @@ func (s *seedJoiner) contactUnlinkedNodes(ctx context.Context) {
 	s.mu.Unlock()
 
 	view := s.view.Load()
-	targets := slices.Concat(s.resolveJoinAddrs(ctx), view.lost)
+	seeds := s.resolveJoinAddrs(ctx)
+	targets := slices.Concat(seeds, view.lost)
 	slices.Sort(targets)
 	targets = slices.DeleteFunc(slices.Compact(targets), func(a string) bool { return slices.Contains(s.self, a) || view.alive[a] })
 	if len(targets) > maxTargets {
@@ -98,6 +101,9 @@ func (s *seedJoiner) contactUnlinkedNodes(ctx context.Context) {
 			if err := s.contact(a); err != nil {
 				s.metrics.contactsFailed.Inc()
 				s.recordAndLogContactFailure(a, err)
+				if slices.Contains(seeds, a) && strings.Contains(err.Error(), errStranger.Error()) { // memberlist keeps only the text
+					s.onStranger()
+				}
 				return
 			}
 			s.metrics.contactsMade.Inc()

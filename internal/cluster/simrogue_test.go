@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -181,6 +182,37 @@ func TestSimGossipKeyAlone(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+// TestGossipNamesNoAddressForPlayers: players are told only addresses that came over a link, whatever gossip says of an invented node or a
+// real one.
+func TestGossipNamesNoAddressForPlayers(t *testing.T) {
+	simulate(t, func(w *world) {
+		ca := newAuthority(t)
+		w.form(1, func(o *Options) {
+			ca.secured(o)
+			o.Join = nil
+		})
+		claims, err := parseMeta(*w.nodes[0].gossip.meta.Load())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		claims.Node = shard.NodeID{Name: "stranger", Boot: 7}
+		claims.Mesh = w.mesh(9)
+		claims.Players = "stranger.example:443"
+		w.claim(8, w.gossip(8), claims, func() {})
+		w.within(5*time.Second, "the stranger in gossip", func() bool { return len(w.nodes[0].Members()) == 2 })
+		if addrs := w.nodes[0].PlayersAddrs(); len(addrs) > 0 {
+			t.Errorf("players are told %q", addrs)
+		}
+
+		const overLink = "play.example.com:443"
+		w.start(1, 2, ca.secured).playersAddr.Store(new(overLink)) // its gossip keeps another one
+		w.within(10*time.Second, "the address that came over the link", func() bool {
+			return strings.Join(w.nodes[0].PlayersAddrs(), " ") == overLink
+		})
 	})
 }
 

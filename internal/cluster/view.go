@@ -45,7 +45,7 @@ func (l *eventLoop) buildMemberList() []Member {
 	out := append(make([]Member, 0, len(latest)+1), own)
 	for _, m := range latest {
 		if m.state != stateDead || !m.hasLeft { // a node that said goodbye is not a failure
-			out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.meta.Players, Gossip: m.addr, Version: m.meta.Version})
+			out = append(out, Member{Node: m.id, State: m.state.String(), Addr: m.playersAddr, Gossip: m.addr, Version: m.meta.Version})
 		}
 	}
 
@@ -164,7 +164,12 @@ func (c *Cluster) Ready() (ok bool, reasons []string) {
 
 // Send queues a copy of e for a node, behind everything sent to it before. It does not block. After mesh.ErrBusy or mesh.ErrNoLink e was
 // not queued.
-func (c *Cluster) Send(to shard.NodeID, e *envelope.Envelope) error { return c.mesh.Send(to, e) }
+func (c *Cluster) Send(to shard.NodeID, e *envelope.Envelope) error {
+	if e.Kind == envelope.Memory { // it is needed most when the data lane is full
+		return c.mesh.SendControl(to, e)
+	}
+	return c.mesh.Send(to, e)
+}
 
 // Link returns the number of the link to a node, or 0 when there is none. If the number has changed since an envelope was sent, the
 // envelope may be lost.
@@ -187,6 +192,9 @@ func (c *Cluster) SetDraining(on bool) {
 	c.Submit(consensus.Drain{On: on})
 }
 
+// BeginStop is SetDraining for a node whose process is about to end. With a data directory it is expected back (rule 9).
+func (c *Cluster) BeginStop() { c.Submit(consensus.Drain{On: true, IsStop: true}) }
+
 // Submit gives an event to the consensus machine. It does not block.
 func (c *Cluster) Submit(ev consensus.Event) {
 	c.inbox.updateAndWake(func(in *inboxBatch) { in.events = append(in.events, ev) })
@@ -204,7 +212,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 		return nil
 	}
 
-	c.SetDraining(true)
+	c.BeginStop()
 	handoverCtx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 

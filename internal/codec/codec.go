@@ -106,6 +106,8 @@ const (
 	Public
 	// Strict is Lenient that demands all keys, except those of pointers and of fields with the option optional.
 	Strict
+	// Explicit is Strict for a value whose writer has chosen each key. So a key without a field counts as unknown unless its value is nil.
+	Explicit
 )
 
 // reader reads one value.
@@ -116,7 +118,7 @@ type reader struct {
 }
 
 // Read decodes one value into *v, which must be zero. An error names the field and what is expected there. unknown counts the keys that
-// have no field. Outside a State, those with a zero value do not count: nothing is lost with them.
+// have no field. Outside a State, those with a zero value do not count: nothing is lost with them. But see Explicit.
 func Read[T any](c *Codec, b []byte, v *T, mode Mode) (unknown int, err error) {
 	return c.decodeAndValidate(b, unsafe.Pointer(v), mode)
 }

@@ -114,7 +114,7 @@ func (c *Codec) readElement(cur *reader, p unsafe.Pointer) error {
 	if !cur.Nil() {
 		return c.read(cur, p)
 	}
-	if cur.mode == Strict && c.typ.Kind() != reflect.Pointer && !c.mayBeNil() {
+	if cur.mode >= Strict && c.typ.Kind() != reflect.Pointer && !c.mayBeNil() {
 		return wantError("a value")
 	}
 	return nil

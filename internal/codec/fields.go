@@ -218,7 +218,8 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 			if !ok {
 				return protocol.ErrTruncated
 			}
-			if use == State || !isZero(value) {
+			isChosen := cur.mode == Explicit && string(value) != "\xc0"
+			if use == State || isChosen || !isZero(value) {
 				cur.unknown++
 			}
 			continue

@@ -33,7 +33,7 @@ func TestDefaultsAreValidAndAsDocumented(t *testing.T) {
 	if c.RateLimit != 60 || c.Heartbeat != 15*time.Second || c.SessionTTL != time.Minute || c.DrainTimeout != time.Minute {
 		t.Errorf("limits: %+v", c)
 	}
-	if c.Store != "mem" || c.Policy != "quorum" || c.Copies != 1 || c.Dispatch != "sharded" || c.Auth != "none" || c.Insecure {
+	if c.Store != "mem" || c.Policy != "quorum" || c.Copies != 0 || c.Dispatch != "sharded" || c.Auth != "none" || c.Insecure {
 		t.Errorf("modes: %+v", c)
 	}
 }
@@ -115,7 +115,9 @@ func TestRefusals(t *testing.T) {
 		{flags("advertise-players=https://game.example"), []string{"--advertise-players", "wss://"}},
 		{flags("auth-issuer=x"), []string{"--auth-issuer", "no effect"}},
 		{flags("auth=jwt", "auth-jwks-url=http://login.example/keys"), []string{"--auth-jwks-url", "https"}},
-		{flags("auth=jwt", "auth-jwks-url=https://login.example/keys", "guests=true"), []string{"--guests", "--auth-key-file"}},
+		{flags("auth=jwt", "auth-jwks-url=https://login.example/keys", "guests=true"), []string{"--guests", "--guest-key-file"}},
+		{flags("auth=jwt", "auth-jwks-url=https://login.example/keys"), []string{"--auth-jwks-url", "--auth-issuer"}},
+		{flags("auth=jwt", "auth-key-file=k", "auth-roles=host"), []string{"--auth-roles", "--auth-issuer"}},
 		{flags("auth=jwt"), []string{"--auth", "--auth-key-file"}},
 		{flags("auth=jwt", "auth-key-file=k", "listen=0.0.0.0"), []string{"--listen", "--tls-cert", "--proxy-networks", "--insecure"}},
 		{flags("tls-cert=c", "tls-key=k", "listen=0.0.0.0"), []string{"--listen", "prove who they are", "--insecure"}},
@@ -168,6 +170,13 @@ func TestVariablesOfServicesAreNoSettings(t *testing.T) {
 		if _, err := Load(Input{Env: []string{kv}}); err != nil {
 			t.Errorf("%s: %v", kv, err)
 		}
+	}
+}
+
+func TestAPublishedPortIsNoVariableOfAService(t *testing.T) {
+	l, err := Load(Input{Env: []string{"GAMED_ADVERTISE=10.0.0.1", "GAMED_ADVERTISE_MESH_PORT=17301"}})
+	if err != nil || l.PublicMeshPort != 17301 {
+		t.Errorf("%+v %v", l, err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -24,6 +25,7 @@ type Field struct {
 	off      string
 	port     string
 	isSecret bool
+	isShared bool
 	index    int
 }
 
@@ -36,7 +38,7 @@ var fields = sync.OnceValue(func() []Field {
 	for i := range t.NumField() {
 		tag := t.Field(i).Tag
 		f := Field{Key: tag.Get("key"), Arg: tag.Get("arg"), Default: tag.Get("default"), Doc: tag.Get("doc"), off: tag.Get("off"),
-			port: tag.Get("port"), isSecret: tag.Get("secret") != "", index: i}
+			port: tag.Get("port"), isSecret: tag.Get("secret") != "", isShared: tag.Get("shared") != "", index: i}
 		if f.Key == "" {
 			continue
 		}
@@ -59,6 +61,28 @@ func Lookup(key string) (Field, bool) {
 		}
 	}
 	return Field{}, false
+}
+
+// SharedSettings returns the settings that all nodes of a cluster should have alike, as text by key. The order of a list does not count.
+// Settings by which nodes refuse each other, such as the policy, are not among them.
+func (c *Config) SharedSettings() map[string]string {
+	settings := map[string]string{"tls-cert": "none"}
+	if c.TLSCert != "" { // each node may have a file and a certificate of its own
+		settings["tls-cert"] = "set"
+	}
+
+	for _, f := range Fields() {
+		list, isList := f.Value(c).([]string)
+		switch {
+		case !f.isShared:
+		case isList:
+			slices.Sort(list)
+			settings[f.Key] = strings.Join(list, ",")
+		default:
+			settings[f.Key] = f.RedactedText(c)
+		}
+	}
+	return settings
 }
 
 // RedactedText returns the setting's value in c as text. Secrets are redacted.

@@ -106,6 +106,9 @@ func (l *Loaded) applyEnv(env []string) error {
 		known = append(known, f.Env)
 		v, ok := values[f.Env]
 		delete(values, f.Env)
+		if platformVariable.MatchString(f.Env) && strings.Contains(v, "://") { // a service's tcp://HOST:PORT, and no port of ours
+			continue
+		}
 
 		if f.EnvFile != "" {
 			known = append(known, f.EnvFile)

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 )
 
 // checkSecurity checks the settings for security. It refuses to listen beyond loopback without authentication, unless --insecure is set.
@@ -66,6 +67,7 @@ func checkAuth(c *Config) error {
 		}
 		for _, s := range []struct{ key, value string }{
 			{"auth-key-file", c.AuthKeyFile}, {"auth-jwks-url", c.AuthJWKSURL}, {"auth-issuer", c.AuthIssuer}, {"auth-audience", c.AuthAudience},
+			{"auth-roles", strings.Join(c.AuthRoles, ",")}, {"guest-key-file", c.GuestKeyFile},
 		} {
 			if s.value != "" {
 				return settingErrorf(s.key, "has no effect with --auth none: add --auth jwt or leave it out")
@@ -75,10 +77,12 @@ func checkAuth(c *Config) error {
 	}
 
 	switch {
-	case c.AuthKeyFile == "" && c.Guests:
-		return settingErrorf("guests", "needs a key that signs their tokens: add --auth-key-file FILE, which gamed token --new-key makes")
+	case c.AuthKeyFile == "" && c.GuestKeyFile == "" && c.Guests:
+		return settingErrorf("guests", "needs a key that signs their tokens: add --guest-key-file FILE, which gamed token --new-key makes")
 	case c.AuthKeyFile == "" && c.AuthJWKSURL == "":
 		return settingErrorf("auth", "jwt needs --auth-key-file FILE or --auth-jwks-url URL")
+	case c.AuthIssuer == "" && len(c.AuthRoles) > 0:
+		return settingErrorf("auth-roles", "is for the tokens of a login service: add --auth-issuer or leave it out")
 	case c.AuthJWKSURL == "":
 		return nil
 	}
@@ -89,10 +93,16 @@ func checkAuth(c *Config) error {
 	}
 
 	mayBePlain := c.Insecure || IsLoopback(net.JoinHostPort(u.Hostname(), "0"))
-	if u.Scheme == "https" || u.Scheme == "http" && mayBePlain {
-		return nil
+	if isSafe := u.Scheme == "https" || u.Scheme == "http" && mayBePlain; !isSafe {
+		return settingErrorf("auth-jwks-url", "%q: whoever changes these keys on their way can log in as anybody: use https, or say --insecure",
+			c.AuthJWKSURL)
 	}
 
-	return settingErrorf("auth-jwks-url", "%q: whoever changes these keys on their way can log in as anybody: use https, or say --insecure",
-		c.AuthJWKSURL)
+	if c.AuthIssuer == "" { // a service may sign the tokens of all its customers with the same keys
+		return settingErrorf("auth-jwks-url", "needs --auth-issuer: give the iss that the service writes into your players' tokens")
+	}
+	return nil
 }
+
+// HasAuthentication reports whether players must prove who they are.
+func (c *Config) HasAuthentication() bool { return c.Auth != "none" || c.HasTokenCheck }

@@ -66,6 +66,10 @@ func checkAddresses(c *Config) error {
 		}
 	}
 
+	if c.Advertise == "" && (c.PublicMeshPort != 0 || c.PublicGossipPort != 0) {
+		return settingErrorf("advertise", "is missing: name the host that has the ports of --advertise-mesh-port and --advertise-gossip-port")
+	}
+
 	if err := checkAdvertised(c.AdvertisePlayers); err != nil {
 		return settingErrorf("advertise-players", "%q: %v", c.AdvertisePlayers, err)
 	}
@@ -83,8 +87,9 @@ func checkRanges(c *Config) error {
 		key                string
 		value, least, most int
 	}{{"expect", c.Expect, 0, 1000}, {"rate-limit", c.RateLimit, 0, 1_000_000}, {"connections-per-address", c.AddressConns, 0, 10_000_000},
-		{"new-connections-per-address", c.AddressRate, 0, 1_000_000}, {"workers", c.Workers, 0, 4096}, {"copies", c.Copies, 1, 3},
-		{"guests-per-address", c.GuestRate, 0, 1_000_000}, {"new-connections", c.AcceptRate, 0, 10_000_000}} {
+		{"new-connections-per-address", c.AddressRate, 0, 1_000_000}, {"workers", c.Workers, 0, 4096}, {"copies", c.Copies, 0, 3},
+		{"guests-per-address", c.GuestRate, 0, 1_000_000}, {"new-connections", c.AcceptRate, 0, 10_000_000},
+		{"advertise-mesh-port", c.PublicMeshPort, 0, 65535}, {"advertise-gossip-port", c.PublicGossipPort, 0, 65535}} {
 		if n.value < n.least || n.value > n.most {
 			return settingErrorf(n.key, "%d: want %d to %d", n.value, n.least, n.most)
 		}
@@ -95,6 +100,7 @@ func checkRanges(c *Config) error {
 		value, least, most time.Duration
 	}{{"heartbeat", c.Heartbeat, 100 * time.Millisecond, 10 * time.Minute},
 		{"session-ttl", c.SessionTTL, 100 * time.Millisecond, 24 * time.Hour},
+		{"guest-ttl", c.GuestTTL, time.Second, 366 * 24 * time.Hour},
 		{"drain-timeout", c.DrainTimeout, 0, 24 * time.Hour}, {"idle", c.Idle, time.Second, 7 * 24 * time.Hour}} {
 		if d.value < d.least || d.value > d.most {
 			return settingErrorf(d.key, "%v: want %v to %v", d.value, d.least, d.most)

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 )
 
@@ -20,19 +21,6 @@ func (l localNode) startTallyCollection(m *tally.Collect) {
 	time.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
 }
 
-// settleInterval is how often a node checks whether the calls that a Collect waits for have been answered.
-const settleInterval = 10 * time.Millisecond
-
-// notifyRoomWhenCallsAnswered tells the room when this node has no open call for the topic that came before the given moment.
-func (c *Core) notifyRoomWhenCallsAnswered(a tally.Attempt, receivedBefore, deadline time.Time) {
-	switch now := time.Now(); {
-	case !c.Gateway.HasOpenCallBefore(a.Topic, receivedBefore):
-		_ = c.Router.Route(envelope.Pack(envelope.RoomKey(a.Topic), (*tally.Settled)(&a))) // if this is lost, the room asks again
-	case now.Before(deadline) && !c.closed.Load():
-		time.AfterFunc(settleInterval, func() { c.notifyRoomWhenCallsAnswered(a, receivedBefore, deadline) })
-	}
-}
-
 // tallyCollection is the work on one Collect. The sum must count each partition once, so it is made with one table. If the table changes
 // meanwhile, the node does not answer, and the room asks again.
 type tallyCollection struct {
@@ -41,6 +29,7 @@ type tallyCollection struct {
 	lastNotice uint64
 	deadline   time.Time
 	table      *shard.Table
+	flush      *replica.Flush  // nil: it has not begun
 	unbuilt    map[uint16]bool // partitions that were still being built at the beginning; the sum does not contain them
 }
 
@@ -128,10 +117,27 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 			case !isReplicated:
 				time.AfterFunc(collectInterval, c.sumWorkerTalliesAndSend)
 			default:
-				c.sendSumToRoom(&sum)
+				time.AfterFunc(0, func() { c.sendSumOnceFlushed(&sum) })
 			}
 		})
 	})
+}
+
+// sendSumOnceFlushed answers when the store has all that is in the sum of a closed round. Otherwise a power cut could undo an answer after
+// the solution has left, and its player could not give it again.
+func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
+	_, isPeek := part.Peeked(c.Round)
+	if c.flush == nil && !isPeek {
+		c.flush = c.Partitions.BeginFlush()
+	}
+
+	switch {
+	case c.isExpiredOrTableChanged():
+	case isPeek || c.flush.IsDone():
+		c.sendSumToRoom(sum)
+	default:
+		time.AfterFunc(collectInterval, func() { c.sendSumOnceFlushed(sum) })
+	}
 }
 
 // sendSumToRoom sends the sum to the room, with the list of partitions that it contains.
@@ -143,5 +149,5 @@ func (c *tallyCollection) sendSumToRoom(sum *part.Tally) {
 		}
 	}
 	e := envelope.Pack(envelope.RoomKey(c.Topic), &tally.Tallied{Attempt: c.Attempt, OwnerTerm: c.table.OwnerTerm, Covers: covered, Sum: *sum})
-	time.AfterFunc(0, func() { _ = c.Router.Route(e) }) // if this is lost, the room asks again
+	_ = c.Router.Route(e) // if this is lost, the room asks again
 }

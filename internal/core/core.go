@@ -9,7 +9,7 @@
 //	c.Close()                     // after Run has returned
 //
 // A change of owner always works in the same way, whether the old owner crashed or was drained. The new owner builds the entities from its
-// copy, and every caller that waits for an answer sends its call again. docs/ARCHITECTURE.md has the seven rules.
+// copy, and every caller that waits for an answer sends its call again. docs/ARCHITECTURE.md has the ten rules.
 package core
 
 import (
@@ -21,6 +21,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/budget"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/entity"
@@ -29,6 +30,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/gateway"
 	"gamed/internal/gateway/relay"
+	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
 	"gamed/internal/part"
 	"gamed/internal/player"
@@ -65,9 +67,17 @@ type Options struct {
 	SessionTTL  time.Duration
 	Heartbeat   time.Duration
 	Limits      protocol.Limits
-	Banned      func(key string, until time.Time)
-	Log         *slog.Logger
-	Registerer  prometheus.Registerer
+	// AfterInput calls done, on any goroutine, when the sockets have been read of all that they hold now. It must not block. nil: nothing
+	// waits between the sockets and the gateway.
+	AfterInput func(done func())
+	Banned     func(key string, until time.Time)
+	Log        *slog.Logger
+	AuditLog   *logging.Audit // may be nil
+	Registerer prometheus.Registerer
+
+	Guests       entity.Guests
+	Memory       *budget.Budget              // nil: memory is never short
+	CountSockets func(census *budget.Census) // adds the sockets' buffers to a census; may be nil
 }
 
 // Core is the running shell. Any goroutine may call its methods, unless their comments say otherwise.
@@ -88,6 +98,7 @@ type Core struct {
 	gate            *tally.Gate
 	workerMonitors  workerMonitors
 	early           earlyMessages
+	probes          probeQueue
 	backupHold      backupHold
 	snapshotsDue    chan struct{} // capacity 1: there are snapshots to send
 	degradedChanged chan struct{} // capacity 1: degraded has changed
@@ -99,9 +110,11 @@ type Core struct {
 	failoverEnd     atomic.Pointer[time.Time]   // when the last failover ends, see beginFailoverGracePeriod; nil: there was none
 
 	partitionsGained, partitionsLost prometheus.Counter
+	evictedEarly                     prometheus.Counter
 
-	installing sync.Mutex // held by Install and by runPeriodicChecks
-	entities   int        // the last value of consensus.Load; guarded by installing
+	installing    sync.Mutex // held by Install and by runPeriodicChecks
+	entities      int        // the last value of consensus.Load; guarded by installing
+	isStoreBehind bool       // the last value of consensus.StoreHealth; guarded by installing
 
 	mu       sync.Mutex        // guards building
 	building map[uint16]uint64 // partitions of this node whose entities are not all built yet, with the term in which it got them
@@ -120,14 +133,17 @@ func New(opt Options) *Core {
 	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, OnDeadLetter: reportPanic, Log: opt.Log, Registerer: reg})
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: clusterInfo{c.Router, &c.opt},
-		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Problems}
-	c.Players = &player.Deps{Deps: common, Link: opt.Cluster.Link, Metrics: player.NewMetrics(reg),
+		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Problems, AuditLog: opt.AuditLog,
+		Link: opt.Cluster.Link, Memory: opt.Memory, Guests: opt.Guests}
+	c.Players = &player.Deps{Deps: common, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,
 		PlaysCutOff: opt.PlaysCutOff}
 	c.rooms = &room.Deps{Deps: common, Metrics: room.NewMetrics(reg), SessionTTL: opt.SessionTTL, Watchlist: &c.Watchlist,
 		JoinBatchWait: 100 * time.Millisecond}
 	o := opt.Workers
 	c.Relays = relay.New(min(o.Workers, 4), func(id uint64) relay.Sink { return c.Gateway.Conn(id) }, c.Router, c.rooms.Metrics.Lost.Inc)
+	c.Relays.MailboxBytes = opt.Memory.Share(mailboxShare)
+	o.MailboxBytes = opt.Memory.Share(mailboxShare)
 	o.New = c.newEntity
 	o.Local = c.newWorkerState
 	o.Owns = c.Partitions.Owns
@@ -140,12 +156,17 @@ func New(opt Options) *Core {
 	if opt.Store != nil {
 		o.Load = c.Partitions.Load
 		c.StoreWriter = replica.NewStoreWriter(c.Partitions, replica.StoreWriterOptions{Store: opt.Store, Log: opt.Log, Registerer: reg,
-			IsNeeded: func(key string, s state.Sections) bool { return opt.Eager || hasDeadline(key, s) },
+			IsNeeded: c.isNeededInMemory,
 			Build:    func(key string) { c.Workers.Activate([]string{key}, func() {}) }})
 	}
 
 	c.Workers = shard.NewWorkers(o)
 	return c
+}
+
+// isNeededInMemory reports whether an entity is built after a start from the store.
+func (c *Core) isNeededInMemory(key string, s state.Sections) bool {
+	return c.opt.Eager && c.opt.Memory.Level() == budget.Ample || hasDeadline(key, s)
 }
 
 // hasDeadline reports whether something must happen to a stored entity although no message comes for it.
@@ -160,6 +181,7 @@ func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	group := metric.Of(reg, "ownership")
 	c.partitionsGained = group.Counter("partitions_taken_total", "Partitions of which this node became the owner.")
 	c.partitionsLost = group.Counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
+	c.evictedEarly = metric.Of(reg, "node").Counter("memory_evictions_total", "Idle entities that left early because memory was tight.")
 }
 
 // fillWindow is how many bytes may wait for a node before the next states are sent to it. Players' messages queue up behind these states.
@@ -172,12 +194,19 @@ func (c *Core) partitionsOptions() replica.PartitionsOptions {
 		Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
 
-	return replica.PartitionsOptions{Self: cluster.Self(), Store: c.opt.StoreKind, Send: cluster.Send, SendCommitted: c.sendToNodeOrEntity,
+	var hasIncompleteFiles func() bool
+	if c.opt.StoreKind == store.InFiles {
+		hasIncompleteFiles = c.opt.Store.(store.Files).IsIncomplete
+	}
+
+	return replica.PartitionsOptions{HasIncompleteFiles: hasIncompleteFiles, Self: cluster.Self(), Store: c.opt.StoreKind,
+		Send: cluster.Send, SendCommitted: c.sendToNodeOrEntity,
 		Filled: func(table uint64, partitions shard.PartitionSet) {
 			cluster.Submit(consensus.Filled{Table: table, Partitions: partitions})
 		},
 		ReadWholeState: func(key string, f func(*state.Change)) { c.Workers.WithCommittedState(key, f) },
 		Committed:      commits.Observe,
+		Memory:         c.opt.Memory,
 		IsBusy:         c.isFailingOver,
 		HasSendCapacity: func(to shard.NodeID) bool {
 			queuedBytes, up := cluster.Backlog(to)
@@ -196,6 +225,13 @@ func (c *Core) Run(ctx context.Context) {
 	defer wg.Wait()
 
 	wg.Go(func() { c.broadcastDegradedStatusLoop(ctx) })
+	if c.opt.Store != nil && c.opt.Guests.TokenTTL > 0 {
+		wg.Go(func() { c.endStoredGuests(ctx) })
+	}
+	if c.opt.Memory != nil {
+		wg.Go(func() { c.keepMemoryBudget(ctx) })
+	}
+
 	tick := time.NewTimer(tickInterval)
 	defer tick.Stop()
 
@@ -229,8 +265,8 @@ func (c *Core) Close() {
 
 // ConnClosed reports the end of a player's connection.
 func (c *Core) ConnClosed(conn gateway.Conn) {
-	c.Gateway.Closed(conn)
-	c.Relays.RemoveConn(conn.ID())
+	wasSentAway := c.Gateway.Closed(conn)
+	c.Relays.RemoveConn(conn.ID(), wasSentAway)
 }
 
 // IsDegraded reports whether this node is degraded. It becomes so when a table is, or the store fails. It stays so until all copies are

@@ -55,13 +55,14 @@ type slowConn struct {
 	frames chan []byte
 }
 
-func (slowConn) ID() uint64             { return 1 }
-func (slowConn) Player() string         { return "ann" }
-func (slowConn) Role() string           { return "" }
-func (slowConn) Text() bool             { return false }
-func (slowConn) Age() time.Duration     { return 0 }
-func (slowConn) Silence() time.Duration { return 0 }
-func (c slowConn) Send(b []byte)        { c.frames <- b }
+func (slowConn) ID() uint64              { return 1 }
+func (slowConn) Player() string          { return "ann" }
+func (slowConn) Identity() part.Identity { return part.Identity{} }
+func (slowConn) Role() string            { return "" }
+func (slowConn) Text() bool              { return false }
+func (slowConn) Age() time.Duration      { return 0 }
+func (slowConn) Silence() time.Duration  { return 0 }
+func (c slowConn) Send(b []byte)         { c.frames <- b }
 
 // newGateway returns a core with one client, and a first table for it, in which another node owns everything.
 func newGateway(t *testing.T, cluster *fakeCluster) (*Core, slowConn, *shard.Table) {

@@ -102,7 +102,7 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		if e.Flags.Has(envelope.FlagState) && !l.Gateway.AcceptStateOnce(e.Conn, e.Topic) {
 			return
 		}
-		if e.Topic == "" || len(e.Payload) > 0 {
+		if e.Topic == "" || len(e.Payload) > 0 || e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) {
 			l.Gateway.Write(e)
 		}
 		if e.Topic != "" { // the room's stream was waiting for this answer
@@ -112,12 +112,16 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		l.Gateway.Write(e)
 	case envelope.Push, envelope.Position, envelope.Skip, envelope.Attach, envelope.Detach, envelope.RollCall:
 		l.Relays.Handle(e)
+	case envelope.AskBacklog:
+		l.Gateway.WatchBacklog(e.Conn)
+	case envelope.Memory, envelope.Census:
+		l.handleMemoryMessage(from, e)
 	case envelope.Notice:
 		envelope.Open(e, l.deliverNoticeToMembers)
 	case envelope.Share:
 		envelope.Open(e, func(m *membership.Share) { l.Players.Shares.Put(time.Now(), m) })
-	case envelope.Settle:
-		envelope.Open(e, func(m *tally.Settle) { l.notifyRoomWhenCallsAnswered(m.Attempt, time.Now(), time.Now().Add(m.Wait)) })
+	case envelope.Probe:
+		envelope.Open(e, l.queueProbe)
 	case envelope.Reopen:
 		envelope.Open(e, func(m *tally.Reopen) { l.gate.Begin(time.Now(), m.Topic, m.Round, m.Number) })
 	case envelope.Collect:
@@ -181,7 +185,7 @@ func (l localNode) sendRefusalToCaller(from envelope.NodeID, e *envelope.Envelop
 		return
 	}
 	if !toNode {
-		_ = l.Router.Route(&refusal) // if this fails, the caller's deadline ends the call
+		_ = l.Router.Route(&refusal) // if this fails, the caller sends its call again
 		return
 	}
 	if !e.Node.IsZero() {

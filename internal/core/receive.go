@@ -16,7 +16,7 @@ func (c *Core) Receive(from shard.NodeID, e *envelope.Envelope) {
 	switch {
 	case e.Kind == envelope.Replicate, e.Kind == envelope.Confirm, e.Kind == envelope.Sync:
 		c.Partitions.Receive(from, e)
-	case !e.Kind.ToEntity() || c.early.bytes.Load() == 0 && e.Term <= c.Router.Table().Term:
+	case !e.Kind.ToEntity() || c.early.bytes.Load() == 0 && e.NewestTerm() <= c.Router.Table().Term:
 		c.Router.Receive(from, e)
 	default:
 		c.early.deliverOrQueueUntilTable(c, from, e)
@@ -57,7 +57,7 @@ func (early *earlyMessages) deliverOrQueueUntilTable(c *Core, from shard.NodeID,
 	defer early.mu.Unlock()
 
 	switch {
-	case early.queues[k] == nil && e.Term <= c.Router.Table().Term:
+	case early.queues[k] == nil && e.NewestTerm() <= c.Router.Table().Term:
 		c.Router.Receive(from, e)
 	case early.bytes.Load() >= maxEarlyBytes:
 		localNode{c}.HandleRefused(from, e, shard.ErrBusy)
@@ -78,8 +78,8 @@ func (early *earlyMessages) deliverReadyOrExpire(c *Core, now time.Time) {
 	early.mu.Lock()
 	defer early.mu.Unlock()
 	for k, q := range early.queues {
-		isExpired := q[0].Term > c.Router.Table().Term && now.Sub(q[0].arrivedAt) > earlyTimeout
-		for ; len(q) > 0 && (isExpired || q[0].Term <= c.Router.Table().Term); q = q[1:] {
+		isExpired := q[0].NewestTerm() > c.Router.Table().Term && now.Sub(q[0].arrivedAt) > earlyTimeout
+		for ; len(q) > 0 && (isExpired || q[0].NewestTerm() <= c.Router.Table().Term); q = q[1:] {
 			if isExpired {
 				localNode{c}.HandleRefused(k.from, &q[0].Envelope, shard.ErrNoOwner)
 			} else {

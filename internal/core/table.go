@@ -53,13 +53,6 @@ func (c *Core) Install(t *shard.Table) {
 	}
 }
 
-// Clear is replica.Partitions.Clear, between two tables.
-func (c *Core) Clear(clearFiles func() error) (isCleared bool, err error) {
-	c.installing.Lock()
-	defer c.installing.Unlock()
-	return c.Partitions.Clear(clearFiles)
-}
-
 // releaseLostPartitions makes the workers drop the entities that this node does not own any more, and tell the others of the new table.
 func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, nodesChanged bool) {
 	c.partitionsLost.Add(float64(len(lost)))
@@ -121,9 +114,19 @@ func (c *Core) beginFailoverGracePeriod(workerCount int) (workerDone func()) {
 	}
 }
 
+// After a failover, the players of the lost node's sockets come back for a while. They go first too, for at most maxResumeWave.
+const (
+	maxResumeWave = 10 * time.Second
+	resumeWaveGap = 200 * time.Millisecond // without a resume: the wave is over
+)
+
 func (c *Core) isFailingOver() bool {
 	end := c.failoverEnd.Load()
-	return end != nil && time.Now().Before(*end)
+	if end == nil {
+		return false
+	}
+	sinceEnd := time.Since(*end)
+	return sinceEnd < 0 || sinceEnd < maxResumeWave && c.Gateway.HasResumedWithin(resumeWaveGap)
 }
 
 func (c *Core) activatePartitionsInOrder(partitions []uint16, term uint64, done func()) {
@@ -163,6 +166,11 @@ func (c *Core) runPeriodicChecks(now time.Time) {
 	if entities := c.Partitions.Tick(now); entities != c.entities {
 		c.entities = entities
 		c.opt.Cluster.Submit(consensus.Load{Entities: entities})
+	}
+
+	if isBehind := c.StoreWriter.IsBehind(); isBehind != c.isStoreBehind {
+		c.isStoreBehind = isBehind
+		c.opt.Cluster.Submit(consensus.StoreHealth{IsBehind: isBehind})
 	}
 
 	c.early.deliverReadyOrExpire(c, now)
@@ -217,8 +225,8 @@ func (c *Core) Linked(nodeName string) {
 			case *room.Entity:
 				w.WithEntity(key, func(shard.Entity) { e.HandleLinkUp(w, nodeName) })
 			case *player.Entity:
-				if e.HasForwardedCallsTo(nodeName) {
-					w.WithEntity(key, func(shard.Entity) { e.HandleLinkDown(w, nodeName) })
+				if e.HasRequestsTo(nodeName) {
+					w.WithEntity(key, func(shard.Entity) { e.HandleNewLink(w) })
 				}
 				if e.IsConnectedVia(nodeName) {
 					w.WithEntity(key, func(shard.Entity) { e.HandleLinkUp(w) })

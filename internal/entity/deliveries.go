@@ -25,6 +25,7 @@ func (r *Runtime) queueDurableMessage(w *shard.Worker, p *Part, e *part.Effect, 
 	terms := r.receiverCompatibilityTerms(e)
 	ignored, hasHandler := hasOutcomeHandler(p, e.Event, e.Payload)
 	terms.IsDurable = isDurable
+	terms.IsOfGuests = r.sendsForGuests(p)
 	terms.LacksOutcomeHandler = !hasHandler
 	terms.SenderIgnores = ignored
 	r.ensureDeliveryEndpoint().Add(&r.local.Change, w.Now(), p.Topic, e, terms)
@@ -32,26 +33,39 @@ func (r *Runtime) queueDurableMessage(w *shard.Worker, p *Part, e *part.Effect, 
 
 // receiverCompatibilityTerms finds out whether the receiver could execute a message if it ran on this node.
 func (r *Runtime) receiverCompatibilityTerms(e *part.Effect) deliver.Terms {
-	name, id, _ := protocol.SplitTopic(e.Address.Topic)
-	var receiver part.Stater
-	switch g := r.deps.Games[name]; {
-	case g == nil || g.HasTopic != nil && !g.HasTopic(id):
-	case e.Address.Player == "" && g.Room != nil:
-		receiver = g.Room(id)
-	case e.Address.Player != "" && g.Player != nil:
-		receiver = g.Player(id)
-	}
-
-	ignored, err := checkReceivable(receiver, e.Event, e.Payload, true)
+	receiver := r.deps.newPartAt(e.Address)
+	ignored, err := checkReceivable(receiver, e.Event, e.Payload, part.ThisVersion)
 	if r.deps.ReportMistake != nil && errors.Is(err, part.ErrNoEvent) {
 		r.deps.ReportMistake(fmt.Sprintf("Deliver of %q to %v: %v: check the name, or add a game.Receive", e.Event, e.Address, err))
 	}
 	return deliver.Terms{MayWait: receiver != nil && err == nil, ReceiverIgnores: ignored}
 }
 
-func checkReceivable(impl part.Stater, event string, p part.Payload, isStrict bool) (ignored int, err error) {
+// newPartAt returns a blank part of this version of the game; nil: it has none at this address.
+func (d *Deps) newPartAt(a part.Address) part.Stater {
+	name, id, _ := protocol.SplitTopic(a.Topic)
+	switch g := d.Games[name]; {
+	case g == nil || g.HasTopic != nil && !g.HasTopic(id):
+	case a.Player == "" && g.Room != nil:
+		return g.Room(id)
+	case a.Player != "" && g.Player != nil:
+		return g.Player(id)
+	}
+	return nil
+}
+
+// CountIgnoredKeys returns how many keys in the payload of a message of Deliver would be lost if this version of the game executed it.
+func (d *Deps) CountIgnoredKeys(to part.Address, event string, payload part.Payload) int {
+	ignored, err := checkReceivable(d.newPartAt(to), event, payload, part.Backend)
+	if err != nil { // it would be refused
+		return 0
+	}
+	return ignored
+}
+
+func checkReceivable(impl part.Stater, event string, p part.Payload, origin part.Origin) (ignored int, err error) {
 	if reader, ok := impl.(part.Reader); ok {
-		return reader.Receives(event, p, isStrict)
+		return reader.Receives(event, p, origin)
 	}
 	return 0, nil
 }
@@ -68,7 +82,7 @@ func hasOutcomeHandler(p *Part, event string, sent part.Payload) (ignored int, o
 func (r *Runtime) flushDurableMessages(w *shard.Worker) {
 	r.deliveries.IsClosing = false
 	r.Timers.Each(func(t actor.Timer) { r.deliveries.IsClosing = r.deliveries.IsClosing || t.Name == actor.Closing })
-	if at, ok := r.deliveries.Flush(&r.local.Change, w.Now(), r.Key, &r.Outbox); ok {
+	if at, ok := r.deliveries.Flush(&r.local.Change, w.Now(), r.Key, deliveryOutbox{Runtime: r}); ok {
 		w.WakeAt(at)
 	}
 	if !r.deliveries.RetryPostponedAt.IsZero() {
@@ -80,12 +94,18 @@ func (r *Runtime) flushDurableMessages(w *shard.Worker) {
 }
 
 // receiveDurableMessages lets the parts execute messages that other entities sent with Deliver.
-func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch) {
+// isUnsaved says that the sender's store may lack their cause.
+func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch, isUnsaved bool) {
+	for i := range batch.Messages {
+		r.DependOn(batch.Messages[i].Topic)
+	}
 	if r.IsBusy() {
 		return // the senders send them again
 	}
-	r.ensureDeliveryEndpoint().Receive(&r.local.Change, w.Now(), r.Key, batch, &r.Outbox, func(m *deliver.Incoming) part.Answer {
-		a, isUnknown := r.executeIncomingMessage(w, m)
+
+	out := deliveryOutbox{Runtime: r, isAnswer: true}
+	r.ensureDeliveryEndpoint().Receive(&r.local.Change, w.Now(), r.Key, batch, out, func(m *deliver.Incoming) part.Answer {
+		a, isUnknown := r.executeIncomingMessage(w, m, isUnsaved)
 		if isUnknown && m.MayWait {
 			a.Code = deliver.CodeUnknown
 		}
@@ -94,7 +114,7 @@ func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch) 
 }
 
 // executeIncomingMessage executes one message. isUnknown says that another version of the game might not refuse it.
-func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming) (a part.Answer, isUnknown bool) {
+func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, isUnsaved bool) (a part.Answer, isUnknown bool) {
 	if refusal := r.QuarantineRefusal(w); refusal != nil {
 		return *refusal, false
 	}
@@ -104,8 +124,13 @@ func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming) (
 		return *refusal, refusal.Code == protocol.CodeNotFound
 	}
 
+	origin := part.ThisVersion
+	if m.MayWait { // only an older version has a reason to leave out a key
+		origin = part.AnyVersion
+	}
+
 	f := r.Begin(w, p)
-	ignored, err := checkReceivable(p.Impl, m.Event, m.Payload, !m.MayWait) // only an older version has a reason to leave out a key
+	ignored, err := checkReceivable(p.Impl, m.Event, m.Payload, origin)
 	switch {
 	case p.isUnreadable:
 		return cannotRead, true
@@ -119,11 +144,12 @@ func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming) (
 
 	f.Message = &m.Message
 	f.Delivery = m.ID
-	if m.IsDurable { // otherwise the sender could forget what the receiver then loses
+	f.IsUnsaved = isUnsaved && !m.IsDurable // a durable message has waited for the store
+	if m.IsDurable {                        // otherwise the sender could forget what the receiver then loses
 		r.local.Context.Durable()
 	}
 
-	out := r.Call(w, p, false)
+	out := r.Call(w, p)
 	if out.Forward {
 		return part.Failed(protocol.CodeInvalid, -1, "a message of another entity was forwarded"), false
 	}
@@ -135,7 +161,7 @@ func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming) (
 // handleDeliveryOutcomes tells the parts the outcomes of the messages that they sent with Deliver.
 func (r *Runtime) handleDeliveryOutcomes(w *shard.Worker, outcomes *deliver.Outcomes) {
 	report := func(m *deliver.Sent) deliver.Disposition { return r.reportOutcomeOrDeadLetter(w, m) }
-	r.ensureDeliveryEndpoint().HandleOutcomes(&r.local.Change, w.Now(), r.Key, outcomes, &r.Outbox, report)
+	r.ensureDeliveryEndpoint().HandleOutcomes(&r.local.Change, w.Now(), r.Key, outcomes, deliveryOutbox{Runtime: r}, report)
 	r.Timers.Release(actor.Closing)
 }
 
@@ -170,7 +196,7 @@ func (r *Runtime) reportOutcomeOrDeadLetter(w *shard.Worker, m *deliver.Sent) de
 	}
 
 	if m.IsDurable && disposition != deliver.RetrySoon {
-		r.Outbox.MarkDurable()
+		r.markDurable(m.Topic)
 	}
 	if disposition == deliver.DeadLetter {
 		r.deps.Log.Warn("a refused message is a dead letter", "key", r.Key, "to", m.To, "event", m.Event, "code", m.Code, "text", m.Text)
@@ -234,7 +260,7 @@ func (r *Runtime) RetryOrDropMessage(w *shard.Worker, id uint64, isRetry bool) e
 		return ErrNoStuckMessage
 	}
 
-	r.Outbox.MarkDurable() // or a power cut would bring the message back, and it could be paid twice
+	r.markDurable(anyPart) // or a power cut would bring the message back, and it could be paid twice
 	r.Timers.Release(actor.Closing)
 	return nil
 }

@@ -14,9 +14,11 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 		case part.EffectTimer:
 			r.Timers.Set(p.Scope(), e.Name, w.Now().Add(e.After))
 			r.dirty |= dirtyTimers
-		case part.EffectCancel:
+			r.host.Execute(w, p, e) // a room may have a timer of this name on its play clock
+		case part.EffectCancel, part.EffectPlayTimer:
 			r.Timers.Cancel(p.Scope(), e.Name)
 			r.dirty |= dirtyTimers
+			r.host.Execute(w, p, e)
 		case part.EffectExpire:
 			r.Timers.SetPeriod(p.Scope(), actor.Expiry, w.Now(), e.After)
 			r.dirty |= dirtyTimers
@@ -28,13 +30,13 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 		case part.EffectClose:
 			r.closing = p
 		case part.EffectCall:
-			r.sendCall(w, p, e)
+			r.sendCallOfPart(w, p, e)
 		case part.EffectCast:
-			r.Outbox.Route(r.envelopeForEffect(envelope.Cast, p, e))
+			r.Outbox.Route(new(r.envelopeForEffect(envelope.Cast, p, e)))
 		case part.EffectDeliver:
 			r.queueDurableMessage(w, p, e, out.Durable)
 		case part.EffectGo:
-			r.startTask(w, &Call{Topic: p.Topic, tag: e.Name, task: e.Event}, e.Payload)
+			r.startTask(w, &awaitedAnswer{topic: p.Topic, tag: e.Name, task: e.Event}, e.Payload)
 		case part.EffectStop:
 			r.stopTasks(p.Topic, e.Name)
 		case part.EffectMonitor, part.EffectMonitorWorker:
@@ -51,6 +53,12 @@ func (r *Runtime) Execute(w *shard.Worker, p *Part, out *part.Outcome) {
 	if r.Timers.Len() > 0 {
 		r.updateNeedsOnCloseMarker(w, p)
 	}
+}
+
+// FireTimer runs a part's timer now, as if it had been set and were due.
+func (r *Runtime) FireTimer(w *shard.Worker, p *Part, name string) {
+	r.Timers.Set(p.Scope(), name, w.Now())
+	r.runDueTimers(w)
 }
 
 // runDueTimers calls the handlers of the timers that are due. If a handler fails, its timer fires again later. A timer that this

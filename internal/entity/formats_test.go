@@ -7,5 +7,5 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &storedCall{})
+	envelopetest.Golden(t, &storedCall{}, &storedRequest{})
 }

@@ -22,6 +22,7 @@ func (r *Runtime) Begin(w *shard.Worker, p *Part) *part.Frame {
 		r.local.Rand = part.NewRand()
 	}
 
+	r.DependOn(p.Topic)
 	f := r.local.Context.Begin()
 	f.At = r.deps.Clock.Of(w.Now())
 	f.Me.Topic = p.Topic
@@ -29,6 +30,7 @@ func (r *Runtime) Begin(w *shard.Worker, p *Part) *part.Frame {
 	f.Tasks = r.deps.Tasks
 	f.Cluster = r.deps.Cluster
 	f.Rand = r.local.Rand
+	f.Audit.IsOn = r.deps.AuditLog != nil
 	r.host.Prepare(w, f)
 	return f
 }
@@ -48,9 +50,15 @@ func (r *Runtime) nextHandlerRetryTime(w *shard.Worker) time.Time {
 
 // Call lets a part handle the message of the frame, and commits what it changed. The caller sends the answer and calls Execute. If the
 // handler was undone, the outcome has only an answer. The outcome is valid until the next handler.
-//
-// isReplay says that the client's call ran before, and changed nothing then.
-func (r *Runtime) Call(w *shard.Worker, p *Part, isReplay bool) *part.Outcome {
+func (r *Runtime) Call(w *shard.Worker, p *Part) *part.Outcome {
+	out := r.runAndCommitCall(w, p)
+	if audit := &r.local.Context.Audit; audit.IsWanted && audit.IsOn {
+		r.auditCall(out)
+	}
+	return out
+}
+
+func (r *Runtime) runAndCommitCall(w *shard.Worker, p *Part) *part.Outcome {
 	if refusal := r.QuarantineRefusal(w); refusal != nil {
 		return r.failureOutcome(refusal)
 	}
@@ -60,14 +68,23 @@ func (r *Runtime) Call(w *shard.Worker, p *Part, isReplay bool) *part.Outcome {
 	if r.Timers.Len() > 0 && r.Timers.Touch(p.Scope(), w.Now()) {
 		r.dirty |= dirtyTimers
 	}
+
+	bytesBefore := r.stateBytes(p.Snapshot)
 	if failure := r.Run(w, p, func(c *part.Context) { p.Impl.Call(c, c.Message) }); failure != nil {
 		return r.failureOutcome(failure)
 	}
 
 	out := r.local.Context.Outcome()
-	if refusal := r.errorReplyIfRollbackNeeded(out, isReplay); refusal != nil {
+	refusal := r.errorReplyIfRollbackNeeded(out)
+	if refusal == nil {
+		refusal = r.vetoHandler(p, out, bytesBefore)
+	}
+	if refusal != nil {
 		r.rollBackPart(p)
-		return r.failureOutcome(refusal)
+		r.wasDeniedStore = r.wasDeniedStore || refusal == &noStore
+		failure := r.failureOutcome(refusal)
+		failure.MayChange = out.MayChange
+		return failure
 	}
 
 	r.commitHandlerChanges(w, p, out)
@@ -80,6 +97,7 @@ func (r *Runtime) Call(w *shard.Worker, p *Part, isReplay bool) *part.Outcome {
 
 func (r *Runtime) failureOutcome(a *part.Answer) *part.Outcome {
 	r.local.failure.Answer = *a
+	r.local.failure.MayChange = false
 	return &r.local.failure
 }
 
@@ -87,27 +105,33 @@ func (r *Runtime) failureOutcome(a *part.Answer) *part.Outcome {
 var (
 	noStore = part.Failed(protocol.CodeUnavailable, time.Second,
 		"the store is not available, and this change must be in it; nothing was changed")
+	cutOff       = part.Failed(protocol.CodeUnavailable, time.Second, "this node is cut off, and cannot know whether the call was executed")
 	receiverFull = part.Failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached")
 	beingDeleted = part.Failed(protocol.CodeBusy, 100*time.Millisecond, "it was closed, and waits until its last messages have arrived")
-	interrupted  = part.Failed(protocol.CodeBusy, 0, "the call was interrupted: send it again")
 )
 
 // errorReplyIfRollbackNeeded returns the answer if the handler of a call has to be undone, and otherwise nil.
-func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome, isReplay bool) *part.Answer {
+func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Answer {
 	m := r.local.Context.Message
 	switch {
-	case out.Durable && r.deps.Replica.CheckStorable(r.Key) != nil:
+	case out.Durable && (r.local.Context.IsUnsaved || r.deps.Replica.CheckStorable(r.Key) != nil):
 		return &noStore
+	case r.isRefusalInDoubt(out):
+		return &cutOff
 	case out.HasDelivered && r.deliveries.IsFullFor(out.Effects, m.Once):
 		return &receiverFull
 	case out.Undone(m):
 		return &out.Answer
-	case !isReplay || out.Forward:
-		return nil
-	case out.Changed || out.HasDelivered: // the client may have the first answer, such as "nothing to collect". If not, it calls again
-		return &interrupted
 	}
 	return nil
+}
+
+// isRefusalInDoubt reports whether a handler has refused a call that the majority may have executed for good. Example: Ann sends a deposit
+// and a transfer, and the majority executes both. She repeats them on a node that is cut off, which finds too few coins for the transfer.
+func (r *Runtime) isRefusalInDoubt(out *part.Outcome) bool {
+	isRefusal := out.MayChange && out.Answer.Set && out.Answer.Code != protocol.CodeOK
+	usesStore := r.hasDurableState || r.wasDeniedStore
+	return isRefusal && usesStore && r.deps.Replica.Router.Table().IsCutOff
 }
 
 // handlerResult says how a handler without a caller has ended. Unless it is resultDone, nothing was changed.
@@ -237,7 +261,14 @@ func (r *Runtime) rollBackPart(p *Part) {
 
 func (r *Runtime) commitHandlerChanges(w *shard.Worker, p *Part, out *part.Outcome) {
 	if out.Durable {
-		r.Outbox.MarkDurable()
+		r.markDurable(p.Topic)
+	}
+	if out.Durable && out.Changed && !r.hasDurableState {
+		r.hasDurableState = true
+		r.dirty |= dirtyDurable
+	}
+	if out.FlushFirst {
+		r.Outbox.FlushFirst()
 	}
 	r.host.Commit(w, p, out, r.local.snapshot)
 }
@@ -246,6 +277,7 @@ func (r *Runtime) commitHandlerChanges(w *shard.Worker, p *Part, out *part.Outco
 func MessageOf(e *envelope.Envelope) part.Message {
 	m := part.Message{Event: e.Event, Payload: e.Payload, Role: e.Role, Client: e.Flags.Has(envelope.FlagClient)}
 	m.From.Topic = e.FromTopic
+	m.IsFromGuests = isFromGuests(e)
 	if name, ok := envelope.PlayerOf(e.From); ok {
 		m.From.Player = name
 	}

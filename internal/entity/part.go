@@ -20,6 +20,7 @@ type Part struct {
 
 	isRoom       bool
 	isUnsent     bool // the copies have an older snapshot
+	IsSetBack    bool // only players: it has started from the store, and has not heard from its room since
 	isUnreadable bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
 	game         *part.Game
 

@@ -4,7 +4,7 @@
 //
 //	r.Start()                  // the change is empty
 //	frame := r.Begin(w, p)     // the context for one handler of the part p
-//	out := r.Call(w, p, false) // run the handler; then commit its change, or undo it
+//	out := r.Call(w, p)        // run the handler; then commit its change, or undo it
 //	r.Execute(w, p, out)       // timers, calls, tasks, pushes: all wait in the outbox
 //	r.Finish(w)                // the change goes to the copies; the messages leave when the copies have it
 //
@@ -16,11 +16,14 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"gamed/internal/budget"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/outcome"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
+	"gamed/internal/logging"
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
@@ -40,6 +43,11 @@ type Deps struct {
 	OnQuarantined func(key string, until time.Time) // reports a restored entity that is in quarantine
 	Log           *slog.Logger
 	Problems      *ProblemRegistry
+	// Link returns the number of the link to a node. If it has changed, messages that were sent before may be lost.
+	Link     func(envelope.NodeID) uint64
+	AuditLog *logging.Audit // nil without authentication
+	Memory   *budget.Budget // nil: memory is never short
+	Guests   Guests
 
 	// These are nil on a server.
 	Audit         func(p *Part, c *part.Context) // gametest checks the part after each handler that returned
@@ -64,6 +72,10 @@ type Host interface {
 	Part(topic string) (p *Part, refusal *part.Answer)
 	// Prepare adds the host's own fields to the frame of the next handler.
 	Prepare(w *shard.Worker, f *part.Frame)
+	// Veto returns the answer if the handler of a call has to be undone because of a limit. growth is the bytes that it adds to the state.
+	Veto(p *Part, out *part.Outcome, growth int) *part.Answer
+	// StateBytes returns the size of what the games keep in the entity.
+	StateBytes() int
 	// Undo reverts what the handler did through that frame.
 	Undo()
 	// Commit records what the handler changed. snapshot is the part's new state if out.Changed is set.
@@ -72,6 +84,8 @@ type Host interface {
 	Execute(w *shard.Worker, p *Part, e *part.Effect) bool
 	// Address completes the envelope of a part's call or cast.
 	Address(e *envelope.Envelope)
+	// Reply completes the answer to another entity's call, and sends it.
+	Reply(e *envelope.Envelope)
 	// Deleted drops what the host keeps for a part that is being deleted.
 	Deleted(w *shard.Worker, p *Part)
 	// Life returns the number by which watchers know the entity; 0: it is not there. isWatched is set when a watcher asks.
@@ -91,11 +105,20 @@ type Runtime struct {
 	deps       *Deps
 	local      *Local
 	host       Host
-	calls      actor.Calls[*Call]
-	retries    []scheduledRetry
+	requests   *requestQueue   // nil: none is open
+	ledger     *outcome.Ledger // nil: no call of another entity is noted
+	tasks      actor.Calls[*awaitedAnswer]
+	failures   []scheduledFailure
 	deliveries *deliver.Endpoint // nil: the entity has neither sent nor received a message of Deliver
 	closing    *Part             // see CloseIfAsked
+	unstored   []string          // the topics of a player's parts with a durable change that the store may lack
+	endsAt     int64             // in Unix seconds; 0: the entity lasts. See lifetime.go
 	dirty      sectionFlags
+	isRoom     bool
+
+	hasHeldRequests bool // an attempt of a request may wait for the store
+	hasDurableState bool // a part has ever made a durable change
+	wasDeniedStore  bool // a durable change was undone here, because it could not be stored
 }
 
 // RetryEvery is the shortest pause before a handler that failed runs again, for example that of a timer.
@@ -107,25 +130,34 @@ func (r *Runtime) Init(d *Deps, l *Local, key string, host Host) {
 	r.local = l
 	r.Key = key
 	r.host = host
+	_, isPlayer := envelope.PlayerOf(key)
+	r.isRoom = !isPlayer
 }
 
 // Start prepares for one message.
 func (r *Runtime) Start() {
 	r.local.Change.Reset()
 	r.dirty = 0
+	r.resetBarrier()
 }
 
 // HandleCommon handles the kinds of messages that mean the same to all entities. It ignores the others.
 func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Reply:
-		r.HandleReply(w, e.Ref, e.Answer(), e.Flags)
+		r.HandleReply(w, e, e.Answer())
+	case envelope.Returned:
+		envelope.Open(e, func(m *shard.Returned) { r.handleReturnedAttempt(w, m) })
+	case envelope.AskAck:
+		envelope.Open(e, r.acknowledgeOutcomes)
+	case envelope.Ack:
+		envelope.Open(e, func(m *outcome.Ack) { r.ledger.Forget(&r.local.Change, e.From, m) })
 	case envelope.Watch:
 		envelope.Open(e, func(m *monitor.Watch) { r.answerWatchProbe(w, m) })
 	case envelope.Down:
 		envelope.Open(e, func(m *monitor.Down) { r.Monitors.HandleDown(&r.local.Change, w.Now(), r.deps.Replica.Router, m) })
 	case envelope.Deliver:
-		envelope.Open(e, func(m *deliver.Batch) { r.receiveDurableMessages(w, m) })
+		envelope.Open(e, func(m *deliver.Batch) { r.receiveDurableMessages(w, m, e.Flags.Has(envelope.FlagUnsaved)) })
 	case envelope.Delivered:
 		envelope.Open(e, func(m *deliver.Outcomes) { r.handleDeliveryOutcomes(w, m) })
 	default: // the host handles the others
@@ -136,7 +168,10 @@ func (r *Runtime) HandleCommon(w *shard.Worker, e *envelope.Envelope) {
 func (r *Runtime) RunDue(w *shard.Worker) {
 	r.runDueTimers(w)
 	r.retryPostponedOutcomes(w)
-	r.expireCallsAndRunRetries(w)
+	r.reportDueFailures(w)
+	if r.requests != nil && !r.requests.dueAt.After(w.Now()) {
+		r.repeatRequests(w, false)
+	}
 	r.runDueDownHandlers(w)
 }
 
@@ -155,16 +190,22 @@ func (r *Runtime) Finish(w *shard.Worker) {
 	if r.deliveries != nil {
 		r.flushDurableMessages(w)
 	}
+	if r.ledger != nil {
+		r.serveDueCallers(w)
+	}
 
 	r.Outbox.Finish(r.deps.Replica, r.Key, change)
 	if at, ok := r.Timers.Next(); ok {
 		w.WakeAt(at)
 	}
-	if at, ok := r.calls.Next(); ok {
+	if at, ok := r.tasks.Next(); ok {
 		w.WakeAt(at)
 	}
-	for i := range r.retries {
-		w.WakeAt(r.retries[i].at)
+	for i := range r.failures {
+		w.WakeAt(r.failures[i].at)
+	}
+	if r.requests != nil && !r.requests.dueAt.IsZero() {
+		w.WakeAt(r.requests.dueAt)
 	}
 }
 
@@ -174,8 +215,8 @@ var (
 	storeIsBehind = part.Failed(protocol.CodeUnavailable, time.Second, replica.ErrUnstored.Error())
 )
 
-// Refusal returns the answer to all commands while the copies, the store or the receivers of Deliver are far behind. Usually it is nil. The
-// answer must not go through the outbox.
+// Refusal returns the answer to all commands while the copies, the store or the receivers of Deliver are far behind. Usually it is nil.
+// Call DependOn first. The answer must not go through the outbox.
 func (r *Runtime) Refusal() *part.Answer {
 	switch err := r.Outbox.Refusal(); {
 	case err == replica.ErrUnstored:
@@ -191,16 +232,16 @@ func (r *Runtime) IsBusy() bool { return r.Refusal() != nil }
 
 // HasWork reports whether something still has to happen, so that the entity must stay in memory.
 func (r *Runtime) HasWork() bool {
-	pending := r.Timers.Len() + r.calls.Len() + len(r.retries) + r.Monitors.Len()
+	pending := r.Timers.Len() + r.tasks.Len() + len(r.failures) + len(r.Requests()) + r.ledger.Len() + r.Monitors.Len()
 	return pending > 0 || r.Outbox.MustHold() || !r.deliveries.IsEmpty()
 }
 
 // HasHistory reports whether the entity remembers a panic or a message of Deliver, which a new one would not know.
 func (r *Runtime) HasHistory() bool { return r.deliveries != nil || r.Quarantine.HasPanicked() }
 
-// TableChanged fails the calls to nodes that are gone, and repeats the messages that were on their way to old owners.
-func (r *Runtime) TableChanged(w *shard.Worker, isAlive func(envelope.NodeID) bool) {
-	r.failCallsToLostOwners(w, isAlive)
+// TableChanged repeats the requests and messages that were on their way to old owners.
+func (r *Runtime) TableChanged(w *shard.Worker) {
+	r.RepeatRequests(w)
 	r.Monitors.TableChanged(&r.local.Change, r.deps.Replica.Router.Table())
 	r.deliveries.TableChanged()
 }
@@ -208,7 +249,7 @@ func (r *Runtime) TableChanged(w *shard.Worker, isAlive func(envelope.NodeID) bo
 // Moved implements shard.Entity: another entity continues from this one's state, and starts the tasks again that ask for it.
 func (r *Runtime) Moved(*shard.Worker) {
 	r.deps.Problems.updateProblemOf(r.Key, func(t *Problem) { *t = Problem{} })
-	if r.calls.Len() > 0 {
+	if r.tasks.Len() > 0 {
 		r.deps.Tasks.Cancel(r.Key)
 	}
 }

@@ -1,13 +1,18 @@
 package entity
 
 import (
+	"cmp"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"gamed/internal/entity/deliver"
 	"gamed/internal/entity/monitor"
+	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
@@ -20,29 +25,86 @@ const (
 	dirtyTimers sectionFlags = 1 << iota
 	dirtyCalls
 	dirtyTasks
+	dirtyDurable
 )
 
-// Sections that are lists of storedCall.
+// The sections of what an entity waits for.
 const (
-	callsSection = "q"  // each call that a part waits for
-	tasksSection = "gt" // the tasks that the next owner starts again
-	movedSection = "q/" // only for a replacement on the same worker: the calls whose answers can still come
+	callsSection   = "q"  // a list of storedCall: answers that will not come if the entity gets another owner
+	tasksSection   = "gt" // a list of storedCall: the tasks that the next owner starts again
+	requestSection = "q/" // + sequence: a storedRequest
 )
 
-// storedCall is a call or a task of a part.
+// durableSection is there if Runtime.hasDurableState is set.
+const durableSection = "d"
+
+// storedCall is an awaitedAnswer.
 type storedCall struct {
 	Topic string `msgpack:"topic"`
 	Tag   string `msgpack:"tag"`
 	Task  string `msgpack:"task"`
 	Arg   []byte `msgpack:"arg"`
+}
 
-	To  envelope.NodeID `msgpack:"to"` // these two only in movedSection
-	Ref uint64          `msgpack:"ref"`
+// storedRequest is a Request.
+type storedRequest struct {
+	Kind      envelope.Kind `msgpack:"kind"`
+	To        part.Address  `msgpack:"to"`
+	FromTopic string        `msgpack:"from_topic"`
+	Event     string        `msgpack:"event"`
+	Payload   []byte        `msgpack:"payload"`
+	Ref       uint64        `msgpack:"ref"`
+	Tag       string        `msgpack:"tag"`
+	IsFence   bool          `msgpack:"fence"`
+}
+
+func (q *Request) sectionName() string { return requestSection + strconv.FormatUint(q.sequence, 10) }
+
+func (q *Request) putSection(c *state.Change) {
+	to := part.Address{Topic: q.Topic}
+	if player, ok := envelope.PlayerOf(q.Key); ok {
+		to.Player = player
+	}
+	c.Put(q.sectionName(), envelope.Marshal(&storedRequest{Kind: q.Kind, To: to, FromTopic: q.FromTopic, Event: q.Event,
+		Payload: q.Payload, Ref: q.Ref, Tag: q.tag, IsFence: q.IsFence}))
+}
+
+// loadRequests continues the stored requests. They are sent at the next wake-up.
+func (r *Runtime) loadRequests(w *shard.Worker, sections state.Sections) {
+	var list []*Request
+	for name, b := range sections {
+		number, ok := strings.CutPrefix(name, requestSection)
+		if !ok {
+			continue
+		}
+
+		var stored storedRequest
+		sequence, err := strconv.ParseUint(number, 10, 64)
+		if cmp.Or(err, envelope.Unmarshal(b, &stored)) != nil {
+			r.deps.Log.Error("a request from the copy is damaged and lost", "key", r.Key, "section", name)
+			continue
+		}
+
+		q := &Request{sequence: sequence, IsStored: true, IsFence: stored.IsFence, tag: stored.Tag, unreturned: 1}
+		q.Envelope = envelope.NewCall(stored.Kind, r.Key, stored.FromTopic, stored.To, stored.Event, stored.Payload)
+		q.Ref = stored.Ref
+		if q.isOfPart() {
+			q.IsRead = true
+			q.GiveUpAt = w.Now().Add(part.CallTimeout)
+		}
+		list = append(list, q)
+	}
+
+	slices.SortFunc(list, func(a, b *Request) int { return cmp.Compare(a.sequence, b.sequence) })
+	for _, q := range list {
+		r.enqueueRequest(w, q)
+		r.scheduleRequests(w.Now())
+	}
 }
 
 // sectionFlag returns the flag of the section in which a part's call is saved. Tasks that run again have a section of their own, because
 // their arguments are large.
-func (c *Call) sectionFlag() sectionFlags {
+func (c *awaitedAnswer) sectionFlag() sectionFlags {
 	if c.arg != nil {
 		return dirtyTasks
 	}
@@ -60,14 +122,17 @@ func (r *Runtime) putDirtySections(c *state.Change, dirty sectionFlags) {
 	if dirty&dirtyTasks != 0 {
 		c.Put(tasksSection, r.encodeOpenCalls(dirtyTasks))
 	}
+	if dirty&dirtyDurable != 0 && r.hasDurableState {
+		c.Put(durableSection, []byte{1})
+	}
 }
 
 // encodeOpenCalls encodes the parts' calls of one section into the worker's scratch buffer.
 func (r *Runtime) encodeOpenCalls(section sectionFlags) []byte {
 	b := r.local.Scratch[:0]
-	r.EachCall(func(call *Call, _ bool) {
-		if call.Internal == nil && call.sectionFlag() == section {
-			b = envelope.AppendItem(b, &storedCall{Topic: call.Topic, Tag: call.tag, Task: call.task, Arg: call.arg})
+	r.eachAwaitedAnswer(func(a *awaitedAnswer) {
+		if a.sectionFlag() == section {
+			b = envelope.AppendItem(b, &storedCall{Topic: a.topic, Tag: a.tag, Task: a.task, Arg: a.arg})
 		}
 	})
 	r.local.Scratch = b
@@ -76,23 +141,21 @@ func (r *Runtime) encodeOpenCalls(section sectionFlags) []byte {
 
 // Record adds the runtime's sections to the entity's whole state.
 func (r *Runtime) Record(c *state.Change) {
-	r.putDirtySections(c, dirtyTimers|dirtyCalls|dirtyTasks)
+	r.putDirtySections(c, dirtyTimers|dirtyCalls|dirtyTasks|dirtyDurable)
+	r.recordEnd(c)
 	r.Outbox.AddOwnSections(c)
 	r.Monitors.Record(c)
 	r.deliveries.Record(c)
+	r.ledger.Record(c)
+	for _, q := range r.Requests() {
+		if q.IsStored {
+			q.putSection(c)
+		}
+	}
 }
 
-// RecordReplacement adds what is needed only by an entity that replaces this one on the same worker. Answers are sent to the key, so the
-// new entity gets those of the open calls. Tasks end with the old entity.
+// RecordReplacement adds what is needed only by an entity that replaces this one on the same worker.
 func (r *Runtime) RecordReplacement(c *state.Change) {
-	var b []byte
-	for _, call := range r.filterOpenCalls(func(call *Call) bool { return call.Internal == nil && call.task == "" }) {
-		b = envelope.AppendItem(b, &storedCall{Topic: call.Topic, Tag: call.tag, To: call.To, Ref: call.ref})
-	}
-	if len(b) > 0 {
-		c.Put(movedSection, b)
-	}
-
 	r.Monitors.RecordReplacement(c)
 	if b := r.Quarantine.Append(nil, time.Now()); len(b) > 0 {
 		c.Put(actor.QuarantineSection, b)
@@ -107,14 +170,23 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 		r.deps.OnQuarantined(r.Key, r.Quarantine.Until())
 	}
 
+	if end := EndOf(sections); !end.IsZero() {
+		r.endsAt = end.Unix()
+	}
+
 	r.Timers = actor.ParseTimers(sections[actor.TimersSection], now, r.deps.Clock)
-	r.resumeOrFailStoredCalls(now, r.decodeStoredCalls(sections[callsSection]), r.decodeStoredCalls(sections[movedSection]))
+	r.hasDurableState = len(sections[durableSection]) > 0
+	r.Outbox.Barrier = replica.AfterDurable // nobody knows yet what the store has
+	r.loadRequests(w, sections)
+	for _, k := range r.decodeStoredCalls(sections[callsSection]) {
+		r.failures = append(r.failures, scheduledFailure{now, &awaitedAnswer{topic: k.Topic, tag: k.Tag}})
+	}
 	for _, k := range r.decodeStoredCalls(sections[tasksSection]) {
 		if isUnknown := r.deps.Tasks.MaxDuration(k.Topic, k.Task) == 0; isUnknown {
-			r.ScheduleRetry(now.Add(upgradeRetryDelay), &Call{Topic: k.Topic, tag: k.Tag, task: k.Task, arg: k.Arg})
+			r.scheduleFailure(now.Add(upgradeRetryDelay), &awaitedAnswer{topic: k.Topic, tag: k.Tag, task: k.Task, arg: k.Arg})
 			continue
 		}
-		r.startTask(w, &Call{Topic: k.Topic, tag: k.Tag, task: k.Task}, k.Arg)
+		r.startTask(w, &awaitedAnswer{topic: k.Topic, tag: k.Tag, task: k.Task}, k.Arg)
 		r.dirty |= dirtyTasks // this version of the game may not run the task again
 	}
 
@@ -127,23 +199,10 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 	if r.deliveries, damaged = deliver.Load(now, sections); damaged > 0 {
 		r.deps.Log.Error("messages of Deliver from the copy are damaged and lost", "key", r.Key, "sections", damaged)
 	}
-	r.Outbox.Restored(r.deps.Replica, r.Key, sections, r.host.Record)
-}
-
-// resumeOrFailStoredCalls loads the calls that waited for an answer. Those in handedOver stay open. The answers to the others may be lost
-// with the old owner, so they fail at once.
-func (r *Runtime) resumeOrFailStoredCalls(now time.Time, stored, handedOver []storedCall) {
-	for _, s := range stored {
-		i := slices.IndexFunc(handedOver, func(m storedCall) bool { return m.Topic == s.Topic && m.Tag == s.Tag })
-		if i >= 0 {
-			call := &Call{Topic: s.Topic, tag: s.Tag, To: handedOver[i].To, ref: handedOver[i].Ref}
-			if r.calls.Resume(call.ref, call, now.Add(part.CallTimeout)) {
-				handedOver = slices.Delete(handedOver, i, i+1)
-				continue
-			}
-		}
-		r.ScheduleRetry(now, &Call{Topic: s.Topic, tag: s.Tag})
+	if r.ledger, damaged = outcome.Load(now, sections); damaged > 0 {
+		r.deps.Log.Error("outcomes of calls from the copy are damaged and lost", "key", r.Key, "sections", damaged)
 	}
+	r.Outbox.Restored(r.deps.Replica, r.Key, sections, r.host.Record)
 }
 
 func (r *Runtime) decodeStoredCalls(section []byte) []storedCall {
@@ -157,5 +216,6 @@ func (r *Runtime) decodeStoredCalls(section []byte) []storedCall {
 // HasWork reports whether an entity with this state has something to do although no message comes for it.
 func HasWork(s state.Sections) bool {
 	waiting := len(s[actor.TimersSection]) + len(s[tasksSection]) + len(s[callsSection])
-	return waiting > 0 || deliver.HasPending(s) || monitor.HasWatches(s)
+	hasCalls := waiting > 0 || s.HasPrefix(requestSection) || s.HasPrefix(outcome.SectionPrefix)
+	return hasCalls || deliver.HasPending(s) || monitor.HasWatches(s)
 }

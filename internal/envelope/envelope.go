@@ -40,7 +40,7 @@ const (
 	FlagText       Flags = 1 << iota // Hello: the client speaks JSON or plain words
 	FlagConfirm                      // Hello: it answers the AskOpen with this Ref
 	FlagBye                          // Gone: the client said BYE
-	FlagResent                       // Frames: the gateway may have sent these calls before
+	FlagUnsaved                      // Deliver: the sender's store does not work, and may lack the change that sent the messages
 	FlagWelcome                      // Out: the payload is the WELCOME frame. The player's own stream continues after Offset
 	FlagClose                        // Out: close the connection after the payload, which is GOAWAY or empty
 	FlagOwnPushes                    // Out: the payload has pushes of the player's own stream
@@ -50,11 +50,16 @@ const (
 	FlagManyTopics                   // Call, Cast: the session is in many rooms, and must not fill the histories of all of them
 	FlagJoined                       // Reply: the player is a member
 	FlagLeft                         // Reply: the membership ended
-	FlagChanged                      // Reply: the call changed something, so its answer has to be kept
+	FlagNoted                        // Reply: the receiver has noted the call, and repeats this answer until it is acknowledged
 	FlagAttached                     // Reply: the call attached the socket to the room's stream, which waits until this answer has passed
 	FlagMissed                       // Reply to Resume, Attach: the client missed more than the room's history has, and gets the state
 	FlagHold                         // Attach: hold the stream back until an Out opens the topic
 	FlagInterleave                   // Out: the session is in several rooms, which must not delay each other on a slow socket
+	FlagInPlay                       // Out: the player is in play, see game.InPlay
+	FlagNotInPlay                    // Out: the player is not. An Out with neither flag changes nothing
+	FlagUrgent                       // Call, Cast: an overloaded worker does not refuse it
+	FlagHeavy                        // Call, Cast: it refuses it first, because the client sends much
+	FlagGuests                       // Call, Cast: the sender is a guest, or a room that only guests have changed
 )
 
 // Has reports whether any of these flags is set.
@@ -64,7 +69,6 @@ func (f Flags) Has(flags Flags) bool { return f&flags != 0 }
 type Envelope struct {
 	Kind      Kind
 	Hops      uint8      // how often the message was sent again after it had missed its owner
-	Attempt   uint8      // tells the attempts to send a client's Call to a room apart. The Reply repeats it; 0: not known
 	Class     part.Class // see SetClass
 	Flags     Flags
 	Partition uint16 // the partition of Key
@@ -74,7 +78,9 @@ type Envelope struct {
 	Payload   []byte // aliases the decoded bytes
 
 	Ref      uint64        // the number of a call or question. Its answer repeats it
-	TTL      time.Duration // the time left for the call. It is relative, so clocks need not agree. Encoded in milliseconds, rounded up
+	Attempt  uint64        // tells the attempts to send one request apart. The Reply repeats it
+	FromTerm uint64        // of a request or Ack: the term of the sender's partition; 0: it has none
+	TTL      time.Duration // the time left for a Resume. It is relative, so clocks need not agree. Encoded in milliseconds, rounded up
 	Age      time.Duration // of a client's call, or of the socket in Hello and Seen. Encoded in milliseconds, rounded down
 	Received uint64        // when the gateway read Frames or Hello, in milliseconds of the cluster's clock
 	Offset   uint64        // a position in the stream of Topic; for Topic "" in the player's own stream
@@ -91,11 +97,14 @@ type Envelope struct {
 	Session string // the client's session
 }
 
+// NewestTerm returns the number of the table that a node needs to judge the message.
+func (e *Envelope) NewestTerm() uint64 { return max(e.Term, e.FromTerm) }
+
 // An encoded envelope is an array: the elements that each envelope has, then numbers, then texts, each in the order of their use on the hot
 // path. Zero values at the end are left out. A new field goes behind all others.
 const (
 	headFields   = 6
-	numberFields = 11
+	numberFields = 12
 	textFields   = 7
 	fields       = headFields + numberFields + textFields
 )
@@ -106,7 +115,7 @@ const MaxSize = 4 << 20
 // Append appends the encoded envelope to dst. Decode accepts every result of up to MaxSize bytes.
 func (e *Envelope) Append(dst []byte) []byte {
 	numbers := [numberFields]uint64{uint64(e.Flags), e.Received, e.Offset, uint64(e.Hops), e.Ref, wireTTL(e.TTL),
-		min(uint64(max(e.Age.Milliseconds(), 0)), maxTTL), uint64(e.Attempt), e.Notice, uint64(e.Class), e.Node.Boot}
+		min(uint64(max(e.Age.Milliseconds(), 0)), maxTTL), e.Attempt, e.Notice, uint64(e.Class), e.Node.Boot, e.FromTerm}
 	texts := [textFields]string{e.Topic, e.Event, e.From, e.FromTopic, e.Session, e.Node.Name, e.Role}
 	usedNumbers := numbers[:]
 	usedTexts := trimZeros(texts[:])
@@ -205,10 +214,11 @@ func (e *Envelope) Decode(b []byte) error {
 		e.Ref = d.readUint(math.MaxUint64)
 		e.TTL = time.Duration(d.readUint(maxTTL)) * time.Millisecond
 		e.Age = time.Duration(d.readUint(maxTTL)) * time.Millisecond
-		e.Attempt = uint8(d.readUint(math.MaxUint8))
+		e.Attempt = d.readUint(math.MaxUint64)
 		e.Notice = d.readUint(math.MaxUint64)
 		e.Class = part.Class(d.readUint(math.MaxUint8))
 		e.Node.Boot = d.readUint(math.MaxUint64)
+		e.FromTerm = d.readUint(math.MaxUint64)
 		e.Topic = d.readString()
 		e.Event = d.readString()
 		e.From = d.readString()

@@ -41,7 +41,6 @@ const (
 	Resume
 	Leave
 	Dropped
-	Stale
 	Removed
 	AskMember
 	NoMember
@@ -49,8 +48,6 @@ const (
 	Share
 
 	// Between a room and the nodes that add up its rounds: package tally.
-	Settle
-	Settled
 	Reopen
 	Collect
 	Tallied
@@ -80,6 +77,25 @@ const (
 	Query
 	Answer
 
+	// Between a room and the nodes of its members: package stoppage.
+	Probe
+	Probed
+
+	// Package outcome.
+	AskAck
+	Ack
+
+	// Package core.
+	Memory
+	Census
+
+	// Between a player and its gateway: messages.go of this package.
+	AskBacklog
+	Backlog
+
+	// About the end of an entity of guests: messages.go of this package.
+	Lifetime
+
 	kindCount // one past the last kind
 )
 
@@ -94,10 +110,10 @@ var kinds = [kindCount]struct {
 	Moved: {"moved", false}, Returned: {"returned", true},
 	Push: {"push", false}, Position: {"position", false}, Skip: {"skip", false}, Attach: {"attach", false},
 	Detach: {"detach", false}, RollCall: {"roll-call", false}, Resend: {"resend", true}, AskAttach: {"ask-attach", true},
-	Resume: {"resume", true}, Leave: {"leave", true}, Dropped: {"dropped", true}, Stale: {"stale", true},
+	Resume: {"resume", true}, Leave: {"leave", true}, Dropped: {"dropped", true},
 	Removed: {"removed", true}, AskMember: {"ask-member", true}, NoMember: {"no-member", true}, Notice: {"notice", false},
 	Share:  {"share", false},
-	Settle: {"settle", false}, Settled: {"settled", true}, Reopen: {"reopen", false}, Collect: {"collect", false},
+	Reopen: {"reopen", false}, Collect: {"collect", false},
 	Tallied: {"tallied", true},
 	Watch:   {"watch", true}, WatchWorker: {"watch-worker", false}, Down: {"down", true},
 	StartTask: {"start-task", false}, StopTask: {"stop-task", false},
@@ -105,10 +121,15 @@ var kinds = [kindCount]struct {
 	Replicate: {"replicate", false}, Sync: {"sync", false}, Confirm: {"confirm", false},
 	Table: {"table", false},
 	Query: {"query", false}, Answer: {"answer", false},
+	Probe: {"probe", false}, Probed: {"probed", true},
+	AskAck: {"ask-ack", true}, Ack: {"ack", true},
+	Memory: {"memory", false}, Census: {"census", false},
+	AskBacklog: {"ask-backlog", false}, Backlog: {"backlog", true},
+	Lifetime: {"lifetime", true},
 }
 
 func (k Kind) String() string {
-	if k > 0 && k < kindCount {
+	if k < kindCount && kinds[k].name != "" {
 		return kinds[k].name
 	}
 	return fmt.Sprintf("kind(%d)", uint8(k))
@@ -117,5 +138,5 @@ func (k Kind) String() string {
 // ToEntity reports whether envelopes of this kind are routed by Key.
 func (k Kind) ToEntity() bool { return k < kindCount && kinds[k].isToEntity }
 
-// IsCall reports whether the entity From waits for a Reply to Ref, for as long as TTL.
+// IsCall reports whether the entity From sends such a message again and again, until it has a Reply.
 func (k Kind) IsCall() bool { return k == Call || k == Resume || k == Leave }

@@ -32,6 +32,14 @@ func NewSeen(player string, conn, offset uint64, age time.Duration) Envelope {
 	return Envelope{Kind: Seen, Key: player, Conn: conn, Offset: offset, Age: age}
 }
 
+// BacklogInterval is how often a gateway repeats Backlog.
+const BacklogInterval = 500 * time.Millisecond
+
+// NewBacklog says that bytes wait for a socket's client.
+func NewBacklog(player string, conn uint64) Envelope {
+	return Envelope{Kind: Backlog, Key: player, Conn: conn}
+}
+
 // From the entity of a player to a gateway. If Key names the player and the socket has ended, the gateway answers Gone.
 
 // NewOut carries frames for the client.
@@ -50,14 +58,27 @@ func NewAskSeen(player string, conn uint64) Envelope {
 	return Envelope{Kind: AskSeen, Key: player, Conn: conn}
 }
 
+// NewAskBacklog asks whether bytes wait for a socket's client. If so, the gateway sends Backlog until they have left.
+func NewAskBacklog(conn uint64) Envelope { return Envelope{Kind: AskBacklog, Conn: conn} }
+
 // NewAskOpen asks whether a socket is still open after a time. If it is, the gateway sends its Hello again, with FlagConfirm and ref.
 func NewAskOpen(player string, conn, ref uint64, after time.Duration) Envelope {
 	return Envelope{Kind: AskOpen, Key: player, Conn: conn, Ref: ref, TTL: after}
 }
 
+// From a node to an entity.
+
+// NewLifetime brings an entity of guests into memory, so that it ends if its time has come. A guest lasts at least until a time then.
+func NewLifetime(key string, until time.Time) Envelope {
+	return Envelope{Kind: Lifetime, Key: key, Offset: uint64(max(until.Unix(), 0))}
+}
+
+// LifetimeUntil returns the time in a Lifetime.
+func (e *Envelope) LifetimeUntil() time.Time { return time.Unix(int64(e.Offset), 0) }
+
 // Between entities.
 
-// NewCall makes a Call or a Cast from the part fromTopic of the entity from. The caller sets Ref and TTL. For a player's own room it
+// NewCall makes a Call or a Cast from the part fromTopic of the entity from. The caller sets Ref. For a player's own room it
 // adds Node, Conn, Session and Role, because the room may make the player a member.
 func NewCall(kind Kind, from, fromTopic string, to part.Address, event string, payload []byte) Envelope {
 	return Envelope{Kind: kind, Key: KeyOf(to), Topic: to.Topic, Event: event, From: from, FromTopic: fromTopic, Payload: payload}
@@ -72,6 +93,7 @@ func NewReply(caller string, ref uint64, a part.Answer) Envelope {
 func (e *Envelope) Reply(a part.Answer) Envelope {
 	r := NewReply(e.From, e.Ref, a)
 	r.Flags = e.Flags & FlagClient
+	r.Attempt = e.Attempt
 	r.Session = e.Session
 	r.FromTopic = e.Topic
 	return r

@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"bytes"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -15,13 +17,15 @@ import (
 type openCalls struct {
 	open         []openCall  // a subslice of buf.list
 	hasResent    bool        // an open call may have been sent twice
+	hasPostponed bool        // an open call may have a client that was told unavailable
+	hasUnsent    bool        // an open call may be unsent
 	hasAgedRetry bool        // an open call is a retry, and has kept the age of its first attempt
 	buf          *callBuffer // nil if no call is open
 	bytes        int
 	closed       []closedCall // calls that were sent twice or have expired, oldest first. A further answer is not for the client
 }
 
-// closedCall is a call that took long, and whose client has an answer. If that was unavailable, the client sends the call again, and it
+// closedCall is a call that took long, and is not open any more. If its client was told unavailable, it sends the call again, which
 // keeps its age. Example: Ann answers a question in time, and her owner stands still until it has closed.
 type closedCall struct {
 	ref, hash          uint64 // hash of the frame, so that a different call with the same ref does not inherit the age
@@ -38,6 +42,27 @@ type openCall struct {
 	size         uint32        // length of the frame
 	wasResent    bool          // it was sent more than once
 	isOverdue    bool          // expireOldCalls has reported it
+	phase        callPhase
+}
+
+// callPhase says who waits for an open call. No clock ends a call that was sent on: unavailable only tells the client "not yet". The call
+// keeps its place, and the client's repeat joins it.
+type callPhase uint8
+
+const (
+	awaited   callPhase = iota // it was sent on, and the client waits
+	unsent                     // the client waits, and there has been no way to the owner. So it may be given up
+	postponed                  // the client was told unavailable a moment ago, and is expected to send it again
+	abandoned                  // the client has not sent it again
+)
+
+func (call *openCall) isAwaited() bool { return call.phase <= unsent }
+
+// restartClock lets a call wait anew. It keeps its age.
+func (call *openCall) restartClock(sinceEpoch time.Duration) {
+	call.inheritedAge += sinceEpoch - call.arrivedAt
+	call.arrivedAt = sinceEpoch
+	call.isOverdue = false
 }
 
 // callBuffer has the frames of a connection's open calls. When the last one is answered, the buffer goes to another connection. So quiet
@@ -112,8 +137,8 @@ func (c *openCalls) frameOf(call *openCall) []byte {
 const (
 	maxOpenCalls   = 256
 	maxOpenBytes   = 256 << 10
-	noOwnerTimeout = 4 * time.Second  // without an owner, a call fails after this time with unavailable
-	callTimeout    = 10 * time.Second // the longest time that a call stays open
+	noOwnerTimeout = 4 * time.Second  // without an owner, a client is told unavailable after this time
+	callTimeout    = 10 * time.Second // and with an owner that does not answer, after this time
 	retryWindow    = 2 * time.Second  // how long a call that has expired is expected again
 	resendAfter    = 3 * time.Second  // a call without an answer for so long is sent again, because it may have met a full queue
 )
@@ -132,7 +157,7 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 		from := at
 		at += len(frame)
 		ref, _ := protocol.Ref(frame[protocol.LengthSize:], protocol.KindCall)
-		if ref == 0 {
+		if ref == 0 || c.hasPostponed && c.joinPostponedCall(since, ref, frame) {
 			continue
 		}
 
@@ -172,6 +197,36 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 	})
 }
 
+// joinPostponedCall reports whether a frame repeats an open call whose client was told unavailable. That call is awaited again then.
+func (c *openCalls) joinPostponedCall(sinceEpoch time.Duration, ref uint64, frame []byte) bool {
+	i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref && !call.isAwaited() })
+	if i < 0 || !bytes.Equal(c.frameOf(&c.open[i]), frame) {
+		return false
+	}
+	c.open[i].phase = awaited
+	c.open[i].restartClock(sinceEpoch)
+	c.hasAgedRetry = true
+	return true
+}
+
+// markUnsent records that there is no way to the owner for the calls from an index on.
+func (c *openCalls) markUnsent(from int) {
+	for i := from; i < len(c.open); i++ {
+		c.open[i].phase = unsent
+		c.hasUnsent = true
+	}
+}
+
+// markAllSent records that all open calls have been sent on.
+func (c *openCalls) markAllSent() {
+	for i := 0; c.hasUnsent && i < len(c.open); i++ {
+		if c.open[i].phase == unsent {
+			c.open[i].phase = awaited
+		}
+	}
+	c.hasUnsent = false
+}
+
 // releaseBufferIfEmpty returns the buffer to the pool if no call is open.
 func (c *openCalls) releaseBufferIfEmpty() {
 	if len(c.open) > 0 || c.buf == nil {
@@ -184,6 +239,7 @@ func (c *openCalls) releaseBufferIfEmpty() {
 	c.buf = nil
 	c.open = nil
 	c.hasResent = false
+	c.hasPostponed = false
 }
 
 // callBatch is the frames of calls that came in one read.
@@ -207,42 +263,77 @@ func (c *openCalls) collectForResend() (all []callBatch) {
 	return all
 }
 
-// hasOpenCallBefore reports whether a call for a topic is open that came before a moment.
-func (c *openCalls) hasOpenCallBefore(topic string, before, now time.Time) bool {
+// unanswered yields the topic of each call that is open or expected again, and when it first came.
+func (c *openCalls) unanswered(now time.Time) iter.Seq2[string, time.Time] {
+	return func(yield func(string, time.Time) bool) {
+		for i := range c.open {
+			var p protocol.Call
+			call := &c.open[i]
+			if call.phase != abandoned && p.Parse(c.frameOf(call)[protocol.LengthSize:]) && !yield(string(p.Topic), c.firstReceivedAt(call)) {
+				return
+			}
+		}
+
+		for _, call := range c.closed {
+			if now.Before(call.retryExpectedUntil) && !yield(call.topic, call.received) {
+				return
+			}
+		}
+	}
+}
+
+// hasWaitedFor reports whether a client has waited for an answer for longer than d.
+func (c *openCalls) hasWaitedFor(now time.Time, d time.Duration) bool {
 	for i := range c.open {
-		var p protocol.Call
-		call := &c.open[i]
-		if c.firstReceivedAt(call).Before(before) && p.Parse(c.frameOf(call)[protocol.LengthSize:]) && string(p.Topic) == topic {
+		if c.open[i].isAwaited() && c.ageOf(now, i) > d {
 			return true
 		}
 	}
-	return slices.ContainsFunc(c.closed, func(call closedCall) bool {
-		return call.topic == topic && call.received.Before(before) && now.Before(call.retryExpectedUntil)
-	})
+	return false
 }
 
-// expireOldCalls fails the calls that are older than maxAge. It reports whether one of the others is older than resendAfter, once for each
-// call. That includes a call that has followed its player to a new owner, because it may have been lost on that way too.
+// expireOldCalls calls onExpired for the calls whose client has waited for longer than maxAge, and drops the unsent ones among them. It
+// reports whether a call has had no answer for resendAfter, once for each wait. That includes a call that has followed its player to a new
+// owner, because it may have been lost on that way too.
 func (c *openCalls) expireOldCalls(now time.Time, maxAge time.Duration, onExpired func(ref uint64)) (needsResend bool) {
-	for len(c.open) > 0 && c.ageOf(now, 0) > maxAge {
-		c.open[0].wasResent = true // an answer may still come, and is not for the client then
-		onExpired(c.open[0].ref)
-		p, _ := protocol.ParseCall(c.frameOf(&c.open[0])[protocol.LengthSize:])
-		topic := string(p.Topic[:min(len(p.Topic), 256)])
-		c.closeCall(c.open[0].ref)
-		last := &c.closed[len(c.closed)-1]
-		last.topic = topic
-		last.retryExpectedUntil = now.Add(retryWindow)
+	for i := 0; i < len(c.open); i++ {
+		call := &c.open[i]
+		switch age := c.ageOf(now, i); {
+		case call.phase == unsent && age > maxAge:
+			onExpired(call.ref)
+			c.expectAgain(now, i)
+			i--
+		case call.phase == awaited && age > maxAge:
+			onExpired(call.ref)
+			call.phase = postponed
+			call.wasResent = true // so that a further answer is not for the client
+			call.restartClock(now.Sub(c.buf.epoch))
+			c.hasPostponed = true
+		case call.phase == postponed && age > retryWindow:
+			call.phase = abandoned
+		case call.phase == abandoned && age > callTimeout:
+			call.restartClock(now.Sub(c.buf.epoch))
+		case age > resendAfter && !call.isOverdue:
+			needsResend = true
+		}
 	}
 
-	i := slices.IndexFunc(c.open, func(o openCall) bool { return !o.isOverdue })
-	if i < 0 || c.ageOf(now, i) <= resendAfter {
-		return false
-	}
-	for i := range c.open { // all are sent again
+	for i := 0; needsResend && i < len(c.open); i++ { // all are sent again
 		c.open[i].isOverdue = true
 	}
-	return true
+	return needsResend
+}
+
+// expectAgain closes the call at an index, whose client was told unavailable. For a moment it still counts as open for its topic.
+func (c *openCalls) expectAgain(now time.Time, index int) {
+	call := &c.open[index]
+	call.wasResent = true
+	p, _ := protocol.ParseCall(c.frameOf(call)[protocol.LengthSize:])
+	topic := string(p.Topic[:min(len(p.Topic), 256)])
+	c.removeCall(index)
+	last := &c.closed[len(c.closed)-1]
+	last.topic = topic
+	last.retryExpectedUntil = now.Add(retryWindow)
 }
 
 // ageOf returns for how long the call at index has been open.
@@ -292,7 +383,8 @@ func (c *openCalls) closeAnsweredCalls(frames []byte) (forClient []byte) {
 // isBusyReplyForResentCall reports whether a reply says busy to a call that was sent twice. The first one may be running in a slow handler,
 // so the client must not conclude that the call was turned away.
 func (c *openCalls) isBusyReplyForResentCall(ref uint64, frame []byte) bool {
-	if i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref }); i < 0 || !c.open[i].wasResent {
+	if i := slices.IndexFunc(c.open, func(call openCall) bool { return call.ref == ref && call.isAwaited() }); i < 0 ||
+		!c.open[i].wasResent {
 		return false
 	}
 	r, ok := protocol.ParseReply(frame[protocol.LengthSize:])
@@ -306,6 +398,13 @@ func (c *openCalls) closeCall(ref uint64) (isDuplicateReply bool) {
 		return c.indexOfClosed(ref) >= 0
 	}
 
+	isDuplicateReply = !c.open[i].isAwaited()
+	c.removeCall(i)
+	return isDuplicateReply
+}
+
+func (c *openCalls) removeCall(i int) {
+	ref := c.open[i].ref
 	if c.open[i].wasResent {
 		if len(c.closed) == maxOpenCalls {
 			c.closed = slices.Delete(c.closed, 0, 1)
@@ -321,7 +420,6 @@ func (c *openCalls) closeCall(ref uint64) (isDuplicateReply bool) {
 	}
 
 	c.releaseBufferIfEmpty()
-	return false
 }
 
 // filterFrames returns the frames except those for which shouldDrop is true. It copies them only if there is such a frame.

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -141,10 +142,10 @@ func TestACallThatComesAgainKeepsItsAge(t *testing.T) {
 	first := time.Now()
 	now := first.Add(noOwnerTimeout + time.Second)
 	c.admitCalls(first, calls(1, 2), nil)
+	c.markUnsent(0)
 	c.expireOldCalls(now, noOwnerTimeout, func(uint64) {})
 
-	if !c.hasOpenCallBefore("echo:", now, now) ||
-		c.hasOpenCallBefore("echo:", now, now.Add(retryWindow)) {
+	if !maps.Collect(c.unanswered(now))["echo:"].Equal(first) || len(maps.Collect(c.unanswered(now.Add(retryWindow)))) > 0 {
 		t.Error("a count must wait a moment for calls that were given up")
 	}
 

@@ -20,6 +20,7 @@ import (
 
 	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -29,12 +30,14 @@ type Conn interface {
 	ID() uint64
 	Player() string
 	Role() string
+	Identity() part.Identity
 	Text() bool
 	Age() time.Duration
 	HungUp() bool
 	Silence() time.Duration
 	IsBlocked() bool
 	Interleave()
+	SetInPlay(isInPlay bool)
 	Welcome(frame []byte)
 	Send(frames []byte)
 	Push(frames []byte, marks []envelope.Mark)
@@ -50,6 +53,10 @@ type Gateway struct {
 	shards      [64]socketMap
 	socketCache [1 << 14]atomic.Pointer[socket] // cache of sockets found last, by the low bits of the connection's ID
 	busy        socketsWithOpenCalls
+	refused     refusedTopics // see HasJustRefused
+	resumedAt   atomic.Int64  // when a client last named a session in its HELLO, as time since createdAt
+	createdAt   time.Time
+	isLeaving   atomic.Bool  // see MarkLeaving
 	lastTable   *shard.Table // the newest table that had this node in it; used by TableChanged alone
 }
 
@@ -60,10 +67,14 @@ type socket struct {
 	key       string
 	partition uint16
 
+	isBacklogWatched atomic.Bool // see WatchBacklog
+
 	mu              sync.Mutex // guards the fields below
 	isBusy          bool       // it is in Gateway.busy
 	hasEnded        bool
+	wasSentAway     bool          // by GoawayAll
 	isInterleaved   bool          // see Conn.Interleave
+	isInPlay        bool          // see Conn.SetInPlay
 	hello           *pendingHello // nil once HELLO has been answered
 	calls           openCalls
 	sentRoute       route  // the route by which hello and calls were sent; zero: they have to be sent
@@ -80,7 +91,7 @@ type pendingHello struct {
 
 // New returns a gateway without sockets. links returns the number of the current mesh link to a node.
 func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) uint64) *Gateway {
-	g := &Gateway{router: router, clock: clock, links: links, busy: socketsWithOpenCalls{all: map[*socket]struct{}{}}}
+	g := &Gateway{router: router, clock: clock, links: links, createdAt: time.Now(), busy: socketsWithOpenCalls{all: map[*socket]struct{}{}}}
 	for i := range g.shards {
 		g.shards[i].conns = map[uint64]*socket{}
 	}
@@ -109,6 +120,11 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	key := envelope.PlayerPrefix + c.Player()
 	now := time.Now()
 	e := envelope.NewHello(key, g.router.Self(), c.ID(), c.Role(), h)
+	e.SetIdentity(c.Identity())
+
+	if h.Session != "" {
+		g.resumedAt.Store(int64(now.Sub(g.createdAt)))
+	}
 
 	// If this process was paused, the HELLO has waited in the kernel, and its client may have logged in elsewhere since. That login is later.
 	e.Received = uint64(g.clock.Of(lastReceivedAt(c)).UnixMilli()) //nolint:gosec // after 1970
@@ -136,15 +152,31 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	g.resendIfRouteChanged(sock)
 }
 
+// HasResumedWithin reports whether a client has come to resume its session within the last d.
+func (g *Gateway) HasResumedWithin(d time.Duration) bool {
+	at := time.Duration(g.resumedAt.Load())
+	return at != 0 && time.Since(g.createdAt)-at < d
+}
+
 // Bye reports that the player leaves for good.
 func (g *Gateway) Bye(c Conn) { g.notifyOwnerOfSocketEnd(g.findSocket(c.ID()), envelope.FlagBye) }
 
-// Closed is the last call for a connection.
-func (g *Gateway) Closed(c Conn) {
+// Closed is the last call for a connection. It reports whether this node has sent the client away, with all its others.
+func (g *Gateway) Closed(c Conn) (wasSentAway bool) {
 	sock := g.findSocket(c.ID())
 	g.notifyOwnerOfSocketEnd(sock, 0)
 	g.removeSocket(sock)
+
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+	return sock.wasSentAway || g.isLeaving.Load()
 }
+
+// MarkLeaving records that the node is about to send all clients away for good.
+func (g *Gateway) MarkLeaving() { g.isLeaving.Store(true) }
+
+// MarkStaying undoes MarkLeaving.
+func (g *Gateway) MarkStaying() { g.isLeaving.Store(false) }
 
 // notifyOwnerOfSocketEnd reports the end of a socket to the player's owner, once.
 func (g *Gateway) notifyOwnerOfSocketEnd(sock *socket, flags envelope.Flags) {
@@ -154,7 +186,7 @@ func (g *Gateway) notifyOwnerOfSocketEnd(sock *socket, flags envelope.Flags) {
 		return
 	}
 	sock.hasEnded = true
-	g.sendToOwner(sock, nil, time.Now(), 0) // the last refusals
+	g.sendToOwner(sock, nil, time.Now()) // the last refusals
 	g.sendSocketEndedWithRetry(envelope.NewGone(sock.key, sock.id, flags), time.Now().Add(notifyTimeout))
 }
 
@@ -259,7 +291,10 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 
 		isRefusedByNode := e.Flags.Has(envelope.FlagRefused)
-		mayRefuse := sock.calls.hasResent || isRefusedByNode
+		if isRefusedByNode {
+			g.noteRefusedCalls(sock)
+		}
+
 		if e.Flags.Has(envelope.FlagInterleave) && !sock.isInterleaved {
 			sock.isInterleaved = true
 			sock.conn.Interleave()
@@ -271,12 +306,23 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			sock.conn.Send(frames)
 		}
 
-		if mayRefuse {
-			sock.queueRetryableErrorsForOwner(frames, isRefusedByNode)
+		if e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) && sock.hello == nil {
+			sock.setInPlay(e.Flags.Has(envelope.FlagInPlay))
+		}
+		if isRefusedByNode {
+			sock.queueRefusalsForOwner(frames)
 		}
 		if hasGap || e.Kind == envelope.AskSeen { // a gap: pushes were lost on the way
 			_ = g.reportStreamOffsetToOwner(sock)
 		}
+	}
+}
+
+// setInPlay tells the connection of a change. The caller holds the socket's mutex.
+func (sock *socket) setInPlay(isInPlay bool) {
+	if isInPlay != sock.isInPlay {
+		sock.isInPlay = isInPlay
+		sock.conn.SetInPlay(isInPlay)
 	}
 }
 

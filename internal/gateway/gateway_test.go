@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -27,6 +28,7 @@ type rig struct {
 
 func (*rig) ID() uint64               { return 1 }
 func (*rig) Player() string           { return "ann" }
+func (*rig) Identity() part.Identity  { return part.Identity{} }
 func (*rig) Role() string             { return "" }
 func (*rig) Text() bool               { return false }
 func (*rig) Age() time.Duration       { return 0 }
@@ -108,7 +110,10 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	r.want("no link, then a late answer", "client:2=unavailable client:3=unavailable client:4=unavailable")
 	r.link = 3
 	g.Frames(r, calls(6))
-	r.want("the owner learns which refs may come again", "b:5=rate_limited b:2=unavailable b:3=unavailable b:4=unavailable b:6")
+	r.want("the calls have kept their place, and the owner learns which refs may come again",
+		"b:5=rate_limited b:2=unavailable b:3=unavailable b:4=unavailable b:3 b:4 b:6")
+	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(3, 4)})
+	r.want("nobody waits for these answers", "")
 	back, _, _ := shard.Refuse(&envelope.Envelope{Kind: envelope.Frames, Conn: 1, Payload: calls(6)}, shard.ErrBusy)
 	g.Write(&back)
 	g.Frames(r, calls(7))
@@ -117,16 +122,15 @@ func TestOpenCallsFollowTheRoute(t *testing.T) {
 	g.Sweep(time.Now())
 	g.Write(&envelope.Envelope{Conn: 1, Payload: protocol.AppendReplyError(nil, 7, protocol.CodeBusy, "", 0)})
 	g.Frames(r, calls(7))
-	r.want("the entity has refused a call that came twice", "b:7 client:7=unavailable b:7=unavailable b:7")
+	r.want("the entity has refused a call that came twice", "b:7 client:7=unavailable b:7")
 
 	if !g.AcceptStateOnce(1, "chat:a") || g.AcceptStateOnce(1, "chat:a") || !g.AcceptStateOnce(1, "chat:b") {
 		t.Error("a socket takes one state of each topic")
 	}
 }
 
-// The owner's node refuses the second attempt of a call while the first still waits for the worker. The first one's answer may end the
-// client's retry, so the entity must not be told that the ref is free.
-func TestARefusalThatOvertakesDoesNotFreeTheRef(t *testing.T) {
+// Unavailable says "not yet". Call 1 keeps its place before call 2, and the client's repeat joins it.
+func TestARepeatJoinsItsCall(t *testing.T) {
 	r := &rig{t: t, link: 1}
 	g := New(shard.NewRouter(shard.NodeID{Name: "gateway", Boot: 9}, r, rigMesh{r}), clock.New(), func(shard.NodeID) uint64 { return r.link })
 	r.g = g
@@ -134,13 +138,24 @@ func TestARefusalThatOvertakesDoesNotFreeTheRef(t *testing.T) {
 	g.Hello(r, protocol.Hello{})
 	g.Write(&envelope.Envelope{Conn: 1, Flags: envelope.FlagWelcome})
 	g.Frames(r, calls(1))
-	g.Sweep(time.Now().Add(resendAfter + time.Millisecond))
-	back, _, _ := shard.Refuse(&envelope.Envelope{Kind: envelope.Frames, Conn: 1, Payload: calls(1)}, shard.ErrBusy)
-	g.Write(&back)
-	r.want("the worker is slow", "a:hello a:1 a:1 client:1=unavailable")
+	late := time.Now().Add(callTimeout + time.Millisecond)
+	g.Sweep(late)
+	r.want("the owner is silent", "a:hello a:1 client:1=unavailable")
+	if len(g.OldestOpenCalls(func(string) bool { return true })) != 1 {
+		t.Error("a count must wait a moment for the repeat")
+	}
+
+	g.Sweep(late.Add(retryWindow + time.Millisecond))
+	if len(g.OldestOpenCalls(func(string) bool { return true })) != 0 {
+		t.Error("a count must not wait for a client that does not repeat its call")
+	}
+
+	r.owner(ownerB)
+	g.Frames(r, calls(2))
+	r.want("the next owner", "b:1=unavailable b:1 b:2")
 	g.Frames(r, calls(1))
-	g.Write(&envelope.Envelope{Conn: 1, Payload: protocol.AppendReplyError(nil, 1, protocol.CodeForbidden, "", -1)})
-	r.want("the first attempt's answer crosses the retry", "a:1 client:1=forbidden")
+	g.Write(&envelope.Envelope{Conn: 1, Payload: replies(1, 2, 1, 2)})
+	r.want("the client repeats its call", "b:1 b:2 client:1=ok client:2=ok")
 }
 
 // Without an owner the oldest call fails after noOwnerTimeout. If a younger one went on waiting, it would pass the client's retry of the

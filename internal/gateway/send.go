@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -41,7 +40,10 @@ func (g *Gateway) resendIfRouteChanged(sock *socket) {
 
 	g.sendPendingHello(sock, 0, 0)
 	for _, b := range sock.calls.collectForResend() {
-		g.sendToOwner(sock, b.frames, b.received, envelope.FlagResent)
+		g.sendToOwner(sock, b.frames, b.received)
+	}
+	if sock.sentRoute.term != 0 {
+		sock.calls.markAllSent()
 	}
 }
 
@@ -68,6 +70,7 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 	defer sock.mu.Unlock()
 
 	g.resendIfRouteChanged(sock)
+	earlier := len(sock.calls.open)
 	frames = sock.calls.admitCalls(now, frames, func(frame []byte) { sock.refuseCalls(frame, shard.ErrBusy) })
 	g.busy.add(sock)
 
@@ -76,13 +79,17 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 		sock.sentRoute = route{}
 		sock.queueRefusalsForOwner(shard.Refusals(frames))
 		g.resendIfRouteChanged(sock)
-		return
+	} else {
+		g.sendToOwner(sock, frames, now)
 	}
-	g.sendToOwner(sock, frames, now, 0)
+
+	if sock.sentRoute.term == 0 {
+		sock.calls.markUnsent(earlier)
+	}
 }
 
 // sendToOwner sends frames to the player's entity, with the time at which they were received. The caller holds the socket's mutex.
-func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time, flags envelope.Flags) {
+func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 	if len(sock.refusals) > 0 {
 		frames = append(sock.refusals, frames...)
 		sock.refusals = nil
@@ -96,7 +103,6 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time, f
 		e := envelopes.Get().(*envelope.Envelope)
 		*e = envelope.NewFrames(sock.key, sock.id, frames)
 		e.Term = sock.sentRoute.term
-		e.Flags = flags
 		e.Link = uint32(sock.sentRoute.link) + 1
 		e.Received = uint64(g.clock.Of(received).UnixMilli()) //nolint:gosec // after 1970
 		err = g.router.RouteToPartition(e, sock.partition)
@@ -110,6 +116,7 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time, f
 
 	sock.queueRefusalsForOwner(shard.Refusals(frames))
 	if errors.Is(err, actor.ErrFull) { // the owner is this node; another owner would send the refusals itself
+		g.noteRefusedCalls(sock)
 		sock.sendRefusalsToClient(sock.calls.closeAnsweredCalls(shard.RefuseFrames(nil, frames, err)))
 	} else {
 		sock.sentRoute = route{}
@@ -134,7 +141,7 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 
 	g.resendIfRouteChanged(sock)
 	limit := callTimeout
-	if sock.sentRoute.term == 0 && len(sock.calls.open) > 0 && sock.calls.ageOf(now, 0) > noOwnerTimeout {
+	if sock.sentRoute.term == 0 && sock.calls.hasWaitedFor(now, noOwnerTimeout) {
 		limit = -1 // the younger calls fail with the oldest. Otherwise the next owner would execute them before its retry
 	}
 
@@ -157,13 +164,42 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 	}
 }
 
-// HasOpenCallBefore reports whether a call for this topic is still open that was received before the given moment.
-func (g *Gateway) HasOpenCallBefore(topic string, before time.Time) bool {
-	return slices.ContainsFunc(g.busy.list(), func(sock *socket) bool {
+// OldestOpenCalls returns when the oldest call without an answer was received, for each of the chosen topics that has one. It leaves out
+// the players who have no owner: their calls may stay open for as long as that lasts.
+func (g *Gateway) OldestOpenCalls(isChosen func(topic string) bool) map[string]time.Time {
+	oldest := map[string]time.Time{}
+	table := g.router.Table()
+	now := time.Now()
+	for _, sock := range g.busy.list() {
+		if _, hasOwner := table.OwnerOf(sock.partition); !hasOwner {
+			continue
+		}
+
 		sock.mu.Lock()
-		defer sock.mu.Unlock()
-		return !sock.hasEnded && sock.calls.hasOpenCallBefore(topic, before, time.Now())
-	})
+		for topic, received := range sock.calls.unanswered(now) {
+			if at, ok := oldest[topic]; isChosen(topic) && (!ok || received.Before(at)) {
+				oldest[topic] = received
+			}
+		}
+		sock.mu.Unlock()
+	}
+	return oldest
+}
+
+// noteRefusedCalls records that a node is too busy for a socket's open calls. The caller holds the socket's mutex.
+func (g *Gateway) noteRefusedCalls(sock *socket) {
+	if _, hasOwner := g.router.Table().OwnerOf(sock.partition); !hasOwner {
+		return
+	}
+	now := time.Now()
+	for topic := range sock.calls.unanswered(now) {
+		g.refused.addTopic(topic, now)
+	}
+}
+
+// HasJustRefused reports whether a node has turned a call of this topic away, and its client may be about to send it again.
+func (g *Gateway) HasJustRefused(topic string) bool {
+	return g.refused.hasRecentTopic(topic, time.Now())
 }
 
 // refuseCalls tells the client that its calls were not executed. The player's entity must know that too, because the client may use their
@@ -182,20 +218,6 @@ func (sock *socket) sendRefusalsToClient(refusals []byte) {
 func (sock *socket) queueRefusalsForOwner(replies []byte) {
 	if len(sock.refusals)+len(replies) <= maxRefusalBytes {
 		sock.refusals = append(sock.refusals, replies...)
-	}
-}
-
-// queueRetryableErrorsForOwner keeps those replies that ask the client to send a call again. Without them the entity would take the
-// client's retry for one of the gateway, and refuse it every time. The caller holds the socket's mutex.
-//
-// A refusal by the owner's node is not kept if the call was sent twice, because it may have overtaken the first attempt. That attempt could
-// answer the client's retry with "not enough money", and the entity would execute the retry all the same.
-func (sock *socket) queueRetryableErrorsForOwner(frames []byte, isRefusedByNode bool) {
-	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
-		r, ok := protocol.ParseReply(frame[protocol.LengthSize:])
-		if ok && r.Status.Class() == protocol.ClassRetry && (!isRefusedByNode || sock.calls.indexOfClosed(r.Ref) < 0) {
-			sock.queueRefusalsForOwner(frame)
-		}
 	}
 }
 

@@ -128,6 +128,10 @@ func (g *Gateway) SendAll(ctx context.Context, frames []byte) {
 // GoawayAll closes all connections with GOAWAY. The clients come back after minRetryMS, spread over another 1.5 s.
 func (g *Gateway) GoawayAll(code protocol.Code, reason string, minRetryMS int64) {
 	for sock := range g.allSockets {
+		sock.mu.Lock()
+		sock.wasSentAway = true
+		sock.mu.Unlock()
+
 		sock.conn.Goaway(code, reason, minRetryMS+rand.Int64N(1500))
 		sock.mu.Lock()
 		// the client sends them again

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 
@@ -68,8 +69,9 @@ type Conn struct {
 
 	pingedFor uint32      // used by the clock alone: the low half of lastFrameAt at the time of the last PING
 	remote    compactAddr // does not change after the first bytes were read
-	wheelSlot uint16      // slot in the clock's wheel; guarded by timerWheel.mu, like checkAt
-	checkAt   int64
+	wheelSlot uint16      // slot in the clock's wheel; guarded by timerWheel.mu, like checkTick
+	checkTick uint32      // the low bits of the tick of that slot
+	pulse     pulseState
 
 	// Written by the reader, read by the clock.
 	partialSince   atomic.Int64 // when the first bytes of the frame in partial came; 0: partial is empty
@@ -77,7 +79,9 @@ type Conn struct {
 
 	links [numListKinds]links // for each list that the connection is in; guarded by the owner of that list
 
-	player, role string // written by the reader before Handler.Hello, unchanged after it
+	// Written by the reader before Handler.Hello, unchanged after it.
+	player string
+	token  *Identity // nil without authentication
 
 	words     *textCommandSession // nil in other dialects
 	web       *webSocket          // nil unless this is a WebSocket; written by the reader with mu held
@@ -102,7 +106,29 @@ func (c *Conn) ID() uint64 { return c.id }
 func (c *Conn) Player() string { return c.player }
 
 // Role returns the role in the token. Without authentication it is part.AnyRole.
-func (c *Conn) Role() string { return c.role }
+func (c *Conn) Role() string {
+	if c.token == nil {
+		return part.AnyRole
+	}
+	return c.token.Role
+}
+
+// Token returns what the client's token says, or nil without authentication. The caller must not change it.
+func (c *Conn) Token() *Identity { return c.token }
+
+// Identity returns what the player's entity needs to know about the login.
+func (c *Conn) Identity() part.Identity {
+	identity := part.Identity{Network: c.RemoteAddr().Addr()}
+	if identity.Network.Is6() {
+		identity.Network = netip.PrefixFrom(identity.Network, 64).Masked().Addr()
+	}
+	if c.token != nil {
+		identity.IsGuest = c.token.IsGuest
+		identity.ExpiresAt = c.token.ExpiresAt
+		identity.Topics = c.token.Topics
+	}
+	return identity
+}
 
 // Text reports whether the client speaks a text dialect: JSON or words.
 func (c *Conn) Text() bool {
@@ -147,6 +173,7 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 		default:
 			c.writeInClientDialect(frames)
 		}
+		c.chargeSendQueue()
 	case phaseHello, phaseLogin:
 		if c.sendQueue == nil {
 			c.sendQueue = &sendQueue{}
@@ -196,6 +223,7 @@ func (c *Conn) Welcome(frame []byte) {
 	}
 
 	c.writeInClientDialect(b)
+	c.chargeSendQueue()
 	c.srv.clock.scheduleCheck(c, c.lastFrameAt.Load()+min(int64(c.srv.opt.Heartbeat), int64(c.srv.opt.FrameTimeout)))
 }
 

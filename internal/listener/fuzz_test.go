@@ -37,6 +37,7 @@ func (p *tape) read(b []byte) (int, error) {
 
 func (p *tape) write(b []byte) (int, error) { p.wrote = append(p.wrote, b...); return len(b), nil }
 func (p *tape) flushWhenWritable()          {}
+func (p *tape) discardUnsentOnClose()       {}
 func (p *tape) limitUnsentBytes()           {}
 func (p *tape) wakeReader()                 {}
 func (p *tape) queryTCPState() tcpState     { return tcpState{} }

@@ -4,7 +4,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
+
+	"gamed/protocol"
 )
 
 // Guest is the answer to POST /guest.
@@ -26,12 +29,24 @@ func (s *Server) newHTTPHandler() http.Handler {
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("Referrer-Policy", "no-referrer") // the address of a page may have a show's code
+		if exchangeOf(r).isSecure && isPublicName(s.requestedHost(r)) {
+			w.Header().Set("Strict-Transport-Security", "max-age=15552000") // 180 days
+		}
+
 		w.Header().Set("Vary", "Origin")
 		if origin := r.Header.Get("Origin"); origin != "" && s.acceptsOrigin(origin, s.requestedHost(r)) {
 			w.Header().Set("Access-Control-Allow-Origin", origin)
 		}
 		mux.ServeHTTP(w, r)
 	})
+}
+
+// isPublicName is false for localhost and the like. Browsers apply Strict-Transport-Security to all ports of a name, which would break a
+// developer's other servers.
+func isPublicName(hostAndPort string) bool {
+	host := (&url.URL{Host: hostAndPort}).Hostname()
+	return strings.Contains(host, ".") && !strings.HasSuffix(host, ".localhost")
 }
 
 // serveCustomRoute serves a request with Options.Routes. Requests without a route get answers that satisfy the default checks of load
@@ -97,8 +112,26 @@ func (s *Server) serveGuestTokenRequest(w http.ResponseWriter, r *http.Request) 
 		http.Error(w, "Use POST to become a guest.", http.StatusMethodNotAllowed)
 	case !s.acceptsOrigin(origin, host):
 		http.Error(w, s.reportRefusedOrigin(origin, host), http.StatusForbidden)
+	case strings.HasPrefix(r.Header.Get("Authorization"), bearerPrefix):
+		s.renewGuestToken(w, r)
 	default:
 		s.issueGuestToken(w, r)
+	}
+}
+
+const bearerPrefix = "Bearer "
+
+// renewGuestToken gives a guest a new token for the same name. That makes no new player, so it does not count against GuestRate.
+func (s *Server) renewGuestToken(w http.ResponseWriter, r *http.Request) {
+	guest, code, err := s.opt.RenewGuest(strings.TrimPrefix(r.Header.Get("Authorization"), bearerPrefix))
+	switch {
+	case err == nil:
+		writeJSON(w, guest)
+	case code == protocol.CodeUnavailable:
+		http.Error(w, "This node cannot renew tokens now.", http.StatusServiceUnavailable)
+	default:
+		w.Header().Set("WWW-Authenticate", `Bearer error="invalid_token"`)
+		http.Error(w, "The token is not renewed: "+err.Error()+".", http.StatusUnauthorized)
 	}
 }
 

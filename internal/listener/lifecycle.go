@@ -196,6 +196,7 @@ func (c *Conn) beginClose(readErr error, buf []byte) serveResult {
 
 	c.srv.removeFromPreHelloList(c)
 	if c.hasHello {
+		c.srv.loggedIn.Add(-1)
 		if c.srv.rate.interval > 0 {
 			c.srv.playerRateUsage.saveUsageOnClose(c, c.srv.clock.now())
 		}
@@ -292,6 +293,7 @@ func (c *Conn) isAborted() bool {
 // closeSocket closes the socket. Nothing writes to it afterwards.
 func (c *Conn) closeSocket() serveResult {
 	c.mu.Lock()
+	c.freeKernelBufferIfTight()
 	c.phase.Store(uint32(phaseClosed))
 	e := *c.closeInfo
 	c.clearBlockedSendQueue()

@@ -8,10 +8,9 @@ import (
 	"gamed/internal/logging/metric"
 )
 
-// Limits returns the limits in force. A limit of 0 means none.
+// Limits returns the limits in force. A limit of 0 means none. Of the connections, only those count as used that are logged in.
 func (s *Server) Limits() []limit.Limit {
 	s.mu.Lock()
-	open := int64(s.all.count)
 	preHello := int64(s.preHello.count)
 	s.mu.Unlock()
 
@@ -26,7 +25,7 @@ func (s *Server) Limits() []limit.Limit {
 	}
 
 	limits := []limit.Limit{
-		{Name: "connections", Limit: int64(s.opt.MaxConns), Used: open, Refusing: s.recentRefusalAdvice(refuseFull)},
+		{Name: "connections", Limit: int64(s.opt.MaxConns), Used: s.loggedIn.Load(), Refusing: s.recentRefusalAdvice(refuseFull)},
 		{Name: "connections_before_hello", Limit: int64(s.opt.MaxPreHello), Used: preHello},
 		{Name: "connections_per_address", Limit: perAddress(s.opt.PerAddrConns), Used: conns, By: busiest,
 			Refusing: s.recentRefusalAdvice(refuseAddr)},

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 
-	"gamed/internal/part"
+	"gamed/internal/budget"
 	"gamed/protocol"
 )
 
@@ -53,7 +53,7 @@ var (
 	errSubject = errors.New("the token's subject is no player's name")
 )
 
-// authenticate sets the connection's player and role, or returns why HELLO is refused.
+// authenticate sets the connection's player and token, or returns why HELLO is refused.
 func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
 	o := &c.srv.opt
 	hasOnlyToken := h.HasToken && !h.HasName
@@ -62,7 +62,6 @@ func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
 			return protocol.CodeBadName, errName
 		}
 		c.player = h.Name
-		c.role = part.AnyRole
 		return "", nil
 	}
 
@@ -79,7 +78,7 @@ func (c *Conn) authenticate(h protocol.Hello) (protocol.Code, error) {
 	}
 
 	c.player = id.Player
-	c.role = id.Role
+	c.token = &id
 	return "", nil
 }
 
@@ -147,8 +146,13 @@ func (c *Conn) acceptOrRefuseLogin(in *readState, h protocol.Hello, code protoco
 	}
 
 	c.hasHello = true
+	c.srv.loggedIn.Add(1)
 	if c.srv.rate.interval > 0 {
 		c.srv.playerRateUsage.restoreUsageOnLogin(c, in.now)
+	}
+
+	if h.WantsPulse {
+		c.enablePulse(in.now)
 	}
 
 	c.srv.removeFromPreHelloList(c)
@@ -169,7 +173,7 @@ func (s *Server) shouldRefuseLogin(h protocol.Hello) (refusal closeInfo, mustRef
 	if newClose := s.shutdownClose.Load(); newClose != nil {
 		return (*newClose)(), true
 	}
-	if p := s.opt.Pressure(); p == PressureNone || p == PressureHigh && h.Session != "" {
+	if level := s.opt.Memory.OwnLevel(); level < budget.Shedding || level == budget.Shedding && h.Session != "" {
 		return closeInfo{}, false
 	}
 	return closeInfo{reason: ReasonShed, code: protocol.CodeUnavailable, text: "the node is short of memory: go on at another one",

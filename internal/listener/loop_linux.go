@@ -19,10 +19,14 @@ import (
 // The loop works in batches. In each batch it does one read for every player that has sent something. If there may be more to read, the
 // connection gets its next turn after all others. Of the connections before WELCOME or after their end, only a few (low priority) get a
 // turn in each batch. So however many unauthenticated clients connect at once, a player waits only for these few.
+//
+// Players who send much more than a game needs (bulk) get their turns after the others too, and only for a bounded amount of input in each
+// batch. They lose nothing while the loop has time. But however many flood it, a player who sends little does not wait for them.
 type pollLoop struct {
 	srv     *Server
 	index   int // index in Server.loops
 	epollFD int
+	markFD  int // another eventfd, see inputBarrier
 	wakeFD  int // an eventfd in epollFD: wakes the loop when it waits and somebody wakes a connection
 	file    *os.File
 	raw     syscall.RawConn
@@ -32,12 +36,19 @@ type pollLoop struct {
 	events    []syscall.EpollEvent
 	batch     []readyConn
 	yielder   fairYielder
-	readAgain []*Conn // connections that filled the buffer in this batch, so there may be more to read
+	readAgain []*Conn       // connections that filled the buffer in this batch, so there may be more to read
+	bulk      []*Conn       // players over their allowance, waiting for a turn; their events are in pollState.deferredEvents
+	usedUntil []int64       // by slot: when the connection has its whole allowance again, on the server's clock
+	now       int64         // when the batch began, on the server's clock
+	bytesRead int           // by the turn that runs
+	barrier   *inputBarrier // the one that is on its way through epoll's list; nil: none
+	passed    *inputBarrier // the one that came out in this batch
 
-	mu        sync.Mutex // guards the fields below
-	slots     []*Conn    // indexed by pollState.slot
-	freeSlots []int32
-	woken     []*Conn
+	mu          sync.Mutex // guards the fields below
+	slots       []*Conn    // indexed by pollState.slot
+	freeSlots   []int32
+	woken       []*Conn
+	nextBarrier *inputBarrier // see afterInput
 	// connections that are not players, or not any more, waiting for a turn; their events are in pollState.deferredEvents
 	lowPriority      []*Conn
 	isParked         bool // the loop waits for events, or is about to
@@ -56,7 +67,7 @@ type readyConn struct {
 type pollState struct {
 	fd   int32
 	slot int32
-	// used by the loop alone: the events while the connection is in pollLoop.lowPriority, which all fit in 16 bits; 0: it is not there
+	// used by the loop alone: the events while the connection is in pollLoop.lowPriority or bulk, which all fit in 16 bits; 0: it is not
 	deferredEvents uint16
 	loop           uint8 // index in Server.loops
 	hungUp         bool  // used by the loop alone: the client has closed its sending side
@@ -74,8 +85,18 @@ const (
 	lowPriorityPerBatch = 4                   // turns per batch for connections that are not players: closing a socket takes 0.1 ms
 	maxAwaited          = 4 * acceptsPerYield // a connection needs up to three turns with low priority
 	wakeSlot            = -1
+	markSlot            = -2
 	pollPause           = 10 * time.Millisecond
 	eventfdOpt          = syscall.O_NONBLOCK | syscall.O_CLOEXEC
+)
+
+// The allowance of a player that is not bulk: 8 KiB or 20 reads a second, and two seconds' worth at once.
+const (
+	costPerByte       = int64(time.Second) / (8 << 10)
+	minCostPerRead    = int64(time.Second) / 20
+	maxUsedAhead      = int64(2 * time.Second)
+	promptReadSize    = 4 << 10  // the most that one turn reads ahead of the bulk
+	bulkBytesPerBatch = 64 << 10 // the turn that passes it is the last
 )
 
 // defaultLoopCount returns a little more than half of the processors. A saturated node gives each busy goroutine the same time, and one
@@ -90,8 +111,8 @@ func newPollLoop(s *Server, index int) (*pollLoop, error) {
 	}
 
 	_ = syscall.SetNonblock(ep, true) // otherwise os.NewFile would not register it with Go's poller
-	l := &pollLoop{srv: s, index: index, epollFD: ep, wakeFD: -1, file: os.NewFile(uintptr(ep), "epoll"), buf: make([]byte, readBufferSize),
-		events: make([]syscall.EpollEvent, batchSize)}
+	l := &pollLoop{srv: s, index: index, epollFD: ep, wakeFD: -1, markFD: -1, file: os.NewFile(uintptr(ep), "epoll"),
+		buf: make([]byte, readBufferSize), events: make([]syscall.EpollEvent, batchSize)}
 	l.turnTaken.L = &l.mu
 	l.raw, _ = l.file.SyscallConn() // fails only for a nil file
 
@@ -99,17 +120,23 @@ func newPollLoop(s *Server, index int) (*pollLoop, error) {
 		return nil, l.closeAndWrapError(err) // Go's poller does not accept the descriptor
 	}
 
-	wakeFD, _, errno := syscall.RawSyscall(syscall.SYS_EVENTFD2, 0, eventfdOpt, 0)
-	if errno != 0 {
-		return nil, l.closeAndWrapError(os.NewSyscallError("eventfd2", errno))
+	if l.wakeFD, err = l.addEventFD(wakeSlot); err != nil {
+		return nil, l.closeAndWrapError(err)
 	}
-
-	l.wakeFD = int(wakeFD)
-	ev := syscall.EpollEvent{Events: readEvents, Fd: wakeSlot}
-	if err := syscall.EpollCtl(ep, syscall.EPOLL_CTL_ADD, l.wakeFD, &ev); err != nil {
-		return nil, l.closeAndWrapError(os.NewSyscallError("epoll_ctl", err))
+	if l.markFD, err = l.addEventFD(markSlot); err != nil {
+		return nil, l.closeAndWrapError(err)
 	}
 	return l, nil
+}
+
+// addEventFD opens an eventfd whose events have this slot. After an error the caller closes fd, unless it is -1.
+func (l *pollLoop) addEventFD(slot int32) (fd int, _ error) {
+	opened, _, errno := syscall.RawSyscall(syscall.SYS_EVENTFD2, 0, eventfdOpt, 0)
+	if errno != 0 {
+		return -1, os.NewSyscallError("eventfd2", errno)
+	}
+	ev := syscall.EpollEvent{Events: readEvents, Fd: slot}
+	return int(opened), os.NewSyscallError("epoll_ctl", syscall.EpollCtl(l.epollFD, syscall.EPOLL_CTL_ADD, int(opened), &ev))
 }
 
 func (l *pollLoop) closeAndWrapError(err error) error {
@@ -118,8 +145,14 @@ func (l *pollLoop) closeAndWrapError(err error) error {
 }
 
 func (l *pollLoop) closeDescriptors() {
-	if l.wakeFD >= 0 {
-		_ = syscall.Close(l.wakeFD)
+	l.mu.Lock()
+	l.isParked = false // so that nobody writes to wakeFD any more
+	l.mu.Unlock()
+
+	for _, fd := range [...]int{l.wakeFD, l.markFD} {
+		if fd >= 0 {
+			_ = syscall.Close(fd)
+		}
 	}
 	_ = l.file.Close()
 }
@@ -137,8 +170,10 @@ func (l *pollLoop) run() {
 
 // serveUntilIdle serves batches until there is nothing to do. It returns true when the loop has ended for good.
 func (l *pollLoop) serveUntilIdle() (isStopped bool) {
+	turns := 0
 	for batches := 0; ; batches++ {
-		isQuiet := batches == 1 && len(l.batch) == 1 // then there is rarely another event. If there is, Go's poller reports it
+		// When it is quiet, there is rarely another event. If there is, Go's poller reports it.
+		isQuiet := batches == 1 && turns == 1 && l.barrier == nil
 		isDone, isIdle := l.collectBatch(!isQuiet)
 		if isIdle {
 			return isDone
@@ -146,10 +181,83 @@ func (l *pollLoop) serveUntilIdle() (isStopped bool) {
 		if batches > 0 { // the workers have just got messages, and run first. Not after the last batch: yielding wakes another thread
 			l.yielder.maybeYield()
 		}
+		l.srv.clock.waitWhileLate()
 		for _, r := range l.batch {
-			l.serveConn(r.conn, r.events)
+			buf := l.buf
+			if phase(r.conn.phase.Load()) == phaseLive {
+				buf = buf[:promptReadSize]
+			}
+			l.serveConn(r.conn, r.events, buf)
 		}
 		clear(l.batch)
+		if l.passed != nil {
+			l.passed.finish()
+			l.passed = nil
+		}
+		turns = len(l.batch) + l.serveBulk()
+	}
+}
+
+// serveBulk gives the first connections in bulk their turns, and returns how many had one.
+func (l *pollLoop) serveBulk() (turns int) {
+	bytes := 0
+	for ; turns < min(len(l.bulk), batchSize) && bytes < bulkBytesPerBatch; turns++ {
+		c := l.bulk[turns]
+		events := uint32(c.deferredEvents)
+		c.deferredEvents = 0
+		l.serveConn(c, events, l.buf)
+		bytes += l.bytesRead
+	}
+	l.bulk = slices.Delete(l.bulk, 0, turns)
+
+	// Loops that are busy with bulk would keep all processors, and each other goroutine would wait 10 ms for its turn.
+	if isCrowdWaiting := len(l.batch) >= batchSize; bytes >= bulkBytesPerBatch && !isCrowdWaiting {
+		runtime.Gosched()
+	}
+	return turns
+}
+
+// chargeTurn counts a turn against the allowance of a player.
+func (l *pollLoop) chargeTurn(c *Conn) {
+	if missing := int(c.slot) + 1 - len(l.usedUntil); missing > 0 {
+		l.usedUntil = append(l.usedUntil, make([]int64, missing)...)
+	}
+	cost := max(int64(l.bytesRead)*costPerByte, minCostPerRead)
+	l.usedUntil[c.slot] = min(max(l.usedUntil[c.slot], l.now)+cost, l.now+2*maxUsedAhead)
+}
+
+func (l *pollLoop) isBulk(c *Conn) bool {
+	return int(c.slot) < len(l.usedUntil) && l.usedUntil[c.slot] > l.now+maxUsedAhead
+}
+
+// inputBarrier has those who wait until the loop has read what its sockets hold. Epoll reports descriptors in the order in which they
+// became ready. So the loop writes to markFD, and when that event comes out, all earlier input has had its turn.
+type inputBarrier struct{ waiters []func() }
+
+func (b *inputBarrier) finish() {
+	for _, done := range b.waiters {
+		done()
+	}
+}
+
+// afterInput calls done on the loop's goroutine, when the loop has read every player's socket that has input now, except for the bulk. It
+// is safe for concurrent use.
+func (l *pollLoop) afterInput(done func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.nextBarrier == nil {
+		l.nextBarrier = &inputBarrier{}
+	}
+	l.nextBarrier.waiters = append(l.nextBarrier.waiters, done)
+	l.wakeIfParked()
+}
+
+// sendNextBarrier puts the next barrier at the end of epoll's list, unless one is on its way. l.mu is held.
+func (l *pollLoop) sendNextBarrier() {
+	if l.barrier == nil && l.nextBarrier != nil {
+		l.barrier = l.nextBarrier
+		l.nextBarrier = nil
+		signalEventFD(l.markFD)
 	}
 }
 
@@ -157,6 +265,7 @@ func (l *pollLoop) serveUntilIdle() (isStopped bool) {
 // the others. If there are none, the loop counts as parked from then on.
 func (l *pollLoop) collectBatch(pollKernel bool) (isStopped, isIdle bool) {
 	l.batch = l.batch[:0]
+	l.now = l.srv.clock.now()
 	for more := pollKernel; more && len(l.batch) < batchSize; { // continue, because players may come after many others in epoll's list
 		n := epollWait(l.epollFD, l.events)
 		l.enqueueEvents(l.events[:n])
@@ -192,7 +301,8 @@ func (l *pollLoop) collectBatch(pollKernel bool) (isStopped, isIdle bool) {
 		l.turnTaken.Broadcast()
 	}
 
-	l.isParked = len(l.batch) == 0
+	l.sendNextBarrier()
+	l.isParked = len(l.batch)+len(l.bulk) == 0 && l.barrier == nil && l.passed == nil
 	return l.isStopping && len(l.freeSlots) == len(l.slots), l.isParked
 }
 
@@ -201,7 +311,11 @@ func (l *pollLoop) enqueueEvents(events []syscall.EpollEvent) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range events {
-		if e.Fd == wakeSlot || int(e.Fd) >= len(l.slots) {
+		if e.Fd == markSlot {
+			l.passed = l.barrier
+			l.barrier = nil
+		}
+		if e.Fd < 0 || int(e.Fd) >= len(l.slots) {
 			continue
 		}
 		// otherwise the event belongs to a socket that is closed, whose slot may be in use again
@@ -211,20 +325,25 @@ func (l *pollLoop) enqueueEvents(events []syscall.EpollEvent) {
 	}
 }
 
-// enqueueByPriority adds a player to this batch. Other connections go to the end of lowPriority.
+// enqueueByPriority adds a player to this batch, or to the end of bulk. Other connections go to the end of lowPriority.
 func (l *pollLoop) enqueueByPriority(c *Conn, events uint32) {
-	if phase(c.phase.Load()) == phaseLive {
+	isPlayer := phase(c.phase.Load()) == phaseLive
+	switch {
+	case isPlayer && !l.isBulk(c):
 		l.batch = append(l.batch, readyConn{c, events})
 		return
-	}
-	if c.deferredEvents == 0 {
+	case c.deferredEvents != 0:
+	case isPlayer:
+		l.bulk = append(l.bulk, c)
+	default:
 		l.lowPriority = append(l.lowPriority, c)
 	}
 	c.deferredEvents |= uint16(events)
 }
 
 // serveConn does one connection's work in a batch.
-func (l *pollLoop) serveConn(c *Conn, events uint32) {
+func (l *pollLoop) serveConn(c *Conn, events uint32, buf []byte) {
+	l.bytesRead = 0
 	if c.isClosed {
 		return
 	}
@@ -238,7 +357,12 @@ func (l *pollLoop) serveConn(c *Conn, events uint32) {
 		return
 	}
 
-	switch c.serveOnce(l.buf, c.hungUp) {
+	result := c.serveOnce(buf, c.hungUp)
+	if l.bytesRead > 0 {
+		l.chargeTurn(c)
+	}
+
+	switch result {
 	case serveAgain:
 		if !c.isInReadAgain {
 			c.isInReadAgain = true
@@ -288,6 +412,9 @@ func (l *pollLoop) waitUntilLowPriorityConnsServed() {
 // removeConn frees the slot of a connection. Only the loop calls it, so a slot never changes hands within a batch.
 func (l *pollLoop) removeConn(c *Conn) {
 	c.isClosed = true
+	if int(c.slot) < len(l.usedUntil) {
+		l.usedUntil[c.slot] = 0
+	}
 	l.mu.Lock()
 	l.slots[c.slot] = nil
 	l.freeSlots = append(l.freeSlots, c.slot)
@@ -308,9 +435,13 @@ func (l *pollLoop) wakeIfParked() {
 		return
 	}
 	l.isParked = false
+	signalEventFD(l.wakeFD)
+}
+
+// signalEventFD makes epoll report an eventfd. It is edge-triggered, so nobody needs to read the eventfd.
+func signalEventFD(fd int) {
 	one := uint64(1)
-	// edge-triggered, so nobody needs to read the eventfd
-	_, _, _ = syscall.RawSyscall(syscall.SYS_WRITE, uintptr(l.wakeFD), uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one))
+	_, _, _ = syscall.RawSyscall(syscall.SYS_WRITE, uintptr(fd), uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one))
 }
 
 // epollTransport is the transport of a connection in a loop.
@@ -322,6 +453,7 @@ func (p *epollTransport) read(b []byte) (int, error) {
 	n, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, uintptr(p.fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0,
 		0, 0)
 	if int(n) > 0 {
+		p.assignedPollLoop().bytesRead += int(n)
 		return int(n), nil
 	}
 	if err := readError(errno); err != nil {
@@ -349,6 +481,7 @@ func (p *epollTransport) write(b []byte) (int, error) {
 
 func (p *epollTransport) queryTCPState() tcpState { return queryTCPState(int(p.fd)) }
 func (p *epollTransport) limitUnsentBytes()       { limitUnsentBytes(int(p.fd)) }
+func (p *epollTransport) discardUnsentOnClose()   { discardUnsentOnClose(int(p.fd)) }
 func (p *epollTransport) closeWrite() {
 	_, _, _ = syscall.RawSyscall(syscall.SYS_SHUTDOWN, uintptr(p.fd), syscall.SHUT_WR, 0)
 }

@@ -4,6 +4,7 @@ package listener
 
 import (
 	"context"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -254,3 +255,88 @@ func TestConnIsSmall(t *testing.T) {
 }
 
 var _ Handler = (*gated)(nil)
+
+// More sockets have input than one batch takes. AfterInput must wait for all of them, also for those that the loop has not seen yet.
+func TestAfterInputWaitsForAllThatTheSocketsHold(t *testing.T) {
+	plainOnly(t)
+	needLoops(t)
+	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
+	s := start(t, h, func(o *Options) { o.Loops = 1 })
+
+	gate := dial(t, s)
+	gate.hello("gate")
+	peers := make([]*peer, batchSize+10)
+	for i := range peers {
+		peers[i] = dial(t, s)
+		peers[i].hello("ann")
+	}
+
+	gate.send(call(1, "hold the loop up"))
+	<-h.at
+	h.mu.Lock()
+	h.order = nil
+	h.mu.Unlock()
+	for _, p := range peers {
+		p.send(call(1, "x"))
+	}
+
+	h.echo.mu.Lock()
+	conns := slices.Collect(maps.Values(h.conns))
+	h.echo.mu.Unlock()
+	for _, c := range conns {
+		testkit.Await(t, "the call has reached the socket", func() bool { return c.Player() == "gate" || unread(c) > 0 })
+	}
+
+	handled := make(chan int, 2)
+	for range cap(handled) {
+		s.AfterInput(func() {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			handled <- len(h.order)
+		})
+	}
+
+	h.open <- struct{}{}
+	testkit.Await(t, "both have run", func() bool { return len(handled) == cap(handled) })
+	if first, second := <-handled, <-handled; first != len(conns) || second != len(conns) {
+		t.Errorf("they ran after %d and %d of %d calls", first, second, len(conns))
+	}
+}
+
+// Players who have sent much hold a large input. A player who sends little, and AfterInput, do not wait for it.
+func TestThoseWhoSendMuchAreReadLast(t *testing.T) {
+	plainOnly(t)
+	needLoops(t)
+	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
+	s := start(t, h, func(o *Options) { o.Loops = 1 })
+	handledCalls := func() int {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		return len(h.order)
+	}
+
+	gate, ann := dial(t, s), dial(t, s)
+	gate.hello("gate")
+	ann.hello("ann")
+	flooders := make([]*peer, 20)
+	for i := range flooders {
+		flooders[i] = dial(t, s)
+		flooders[i].hello("eve")
+	}
+
+	gate.send(call(1, "hold the loop up"))
+	<-h.at
+	before := handledCalls()
+	for _, p := range flooders {
+		p.send(call(1, strings.Repeat("x", 60_000)))
+	}
+	ann.send(call(1, "x"))
+
+	handled := make(chan int, 1)
+	s.AfterInput(func() { handled <- handledCalls() - before })
+	h.open <- struct{}{}
+	if n := <-handled; n > len(flooders)/2 {
+		t.Errorf("AfterInput has waited for %d calls", n)
+	}
+	testkit.Await(t, "all calls are handled", func() bool { return handledCalls()-before > len(flooders) })
+}

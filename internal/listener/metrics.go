@@ -13,7 +13,7 @@ type metrics struct {
 	accepted, acceptErrs     prometheus.Counter
 	framesIn                 prometheus.Counter
 	bytesIn, bytesOut        prometheus.Counter
-	rateLimited              prometheus.Counter
+	rateLimited, pulses      prometheus.Counter
 	refused                  [numRefusalReasons]prometheus.Counter
 	closed                   map[Reason]prometheus.Counter
 	dropped                  [numDropReasons]prometheus.Counter
@@ -31,6 +31,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		bytesIn:     group.Counter("received_bytes_total", "Bytes received from clients, inside TLS."),
 		bytesOut:    group.Counter("sent_bytes_total", "Bytes written to the sockets or next to be, TLS included."),
 		rateLimited: group.Counter("calls_rate_limited_total", "Calls answered rate_limited."),
+		pulses:      group.Counter("pulses_total", "PULSE frames written, to players who are in play and got nothing else."),
 	}
 
 	refused := group.Counters("refused_total", "Connections closed at once after accept, and refused origins and guests.", "reason")

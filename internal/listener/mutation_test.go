@@ -101,6 +101,7 @@ func (p *sink) read(b []byte) (int, error) {
 }
 func (p *sink) write(b []byte) (int, error) { p.wrote = append(p.wrote, b...); return len(b), nil }
 func (p *sink) flushWhenWritable()          {}
+func (p *sink) discardUnsentOnClose()       {}
 func (p *sink) limitUnsentBytes()           {}
 func (p *sink) wakeReader()                 {}
 func (p *sink) queryTCPState() tcpState     { return tcpState{} }

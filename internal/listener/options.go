@@ -15,25 +15,20 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/budget"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
 
-// Identity is the player and the role that a token names.
+// Identity is what a token says.
 type Identity struct {
-	Player string
-	Role   string // "" if the token has none
+	Player    string
+	Role      string // "" if the token has none; see part.LimitRole
+	Topics    string // see part.Identity, also for the next two
+	IsGuest   bool
+	ExpiresAt int64
+	IssuedAt  int64 // in Unix seconds; 0: not known
 }
-
-// Pressure is how short of memory the process is.
-type Pressure uint8
-
-// The levels of pressure.
-const (
-	PressureNone Pressure = iota
-	PressureHigh          // refuse new sessions
-	PressureFull          // refuse all logins
-)
 
 // Options are the settings of a Server. For durations, sizes and limits, 0 means the value in DefaultOptions. Rate 0 means no limit.
 type Options struct {
@@ -55,8 +50,8 @@ type Options struct {
 	// origin and may always connect.
 	WebOrigins []string
 
-	// Pressure returns how short of memory the process is. It is asked at each HELLO. nil: it is never short.
-	Pressure func() Pressure
+	// Memory decides about logins and send queues when memory is short. nil: it never is.
+	Memory *budget.Budget
 
 	// Authenticate checks a token. nil: players may choose any name, and everybody has part.AnyRole. If it refuses a token, the client
 	// gets the code (bad_token, expired_token or unavailable) and the error's text, so the text must contain no secret. It runs on the
@@ -71,6 +66,9 @@ type Options struct {
 	Ready     func() bool           // the answer of /healthz; nil: always ready
 	NewGuest  func() (Guest, error) // the answer of POST /guest; nil: there are no guests
 	GuestRate int                   // guests per second for one address, and ten times as many at once; NoLimit: no limit
+
+	// RenewGuest is the answer of POST /guest with a token. It refuses like Authenticate. NewGuest needs it.
+	RenewGuest func(token string) (Guest, protocol.Code, error)
 
 	HelloTimeout   time.Duration // from accept to the end of HELLO, TLS handshake included
 	WelcomeTimeout time.Duration // from HELLO to WELCOME; after that the client gets GOAWAY unavailable
@@ -186,9 +184,6 @@ func (o *Options) applyDefaults() {
 	o.Routes = cmp.Or(o.Routes, http.NewServeMux())
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 
-	if o.Pressure == nil {
-		o.Pressure = func() Pressure { return PressureNone }
-	}
 	if o.Addrs == nil {
 		o.Addrs = func() []string { return nil }
 	}

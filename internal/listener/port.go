@@ -88,8 +88,8 @@ func openPort(o Options) (port, error) {
 	return stdPort{ln}, nil
 }
 
-// startLoops starts the epoll loops, if this port needs them.
-func (s *Server) startLoops() error {
+// openLoops makes the epoll loops, if this port needs them. Run starts them.
+func (s *Server) openLoops() error {
 	if _, std := s.port.(stdPort); std {
 		return nil
 	}
@@ -97,16 +97,9 @@ func (s *Server) startLoops() error {
 	for index := range s.opt.Loops {
 		l, err := newPollLoop(s, index)
 		if err != nil {
-			for _, l := range s.loops {
-				l.closeDescriptors()
-			}
 			return err
 		}
 		s.loops = append(s.loops, l)
-	}
-
-	for _, l := range s.loops {
-		s.running.Go(l.run)
 	}
 	return nil
 }

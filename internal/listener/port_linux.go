@@ -110,5 +110,9 @@ func queryTCPState(fd int) tcpState {
 		return tcpState{}
 	}
 	return tcpState{hasPeerClosed: info.State != unix.BPF_TCP_ESTABLISHED, isGone: info.State == unix.BPF_TCP_CLOSE,
-		silence: time.Duration(info.Last_data_recv) * time.Millisecond}
+		silence: time.Duration(info.Last_data_recv) * time.Millisecond, unsentBytes: int(info.Notsent_bytes)}
+}
+
+func discardUnsentOnClose(fd int) {
+	_ = unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}) // otherwise the kernel frees it later
 }

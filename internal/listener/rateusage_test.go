@@ -1,10 +1,10 @@
 package listener
 
 import (
-	"sync/atomic"
 	"testing"
 	"time"
 
+	"gamed/internal/budget"
 	"gamed/protocol"
 	"gamed/test/testkit"
 )
@@ -81,8 +81,8 @@ func TestTabsAreForgotten(t *testing.T) {
 // TestShedding: when memory is short, the listener refuses new sessions first, then all logins. Connected players stay connected.
 func TestShedding(t *testing.T) {
 	t.Parallel()
-	var level atomic.Uint32
-	s := start(t, newEcho(), func(o *Options) { o.Pressure = func() Pressure { return Pressure(level.Load()) } })
+	memory := budget.New(100 << 20)
+	s := start(t, newEcho(), func(o *Options) { o.Memory = memory })
 	in := dial(t, s)
 	in.hello("ann")
 
@@ -100,15 +100,15 @@ func TestShedding(t *testing.T) {
 	}
 
 	for _, tc := range []struct {
-		level         Pressure
+		usedMiB       uint64
 		fresh, resume bool
-	}{{PressureNone, true, true}, {PressureHigh, false, true}, {PressureFull, false, false}, {PressureNone, true, true}} {
-		level.Store(uint32(tc.level))
+	}{{84, true, true}, {85, false, true}, {95, false, false}, {10, true, true}} {
+		memory.SetUsed(tc.usedMiB << 20)
 		if got := enter(""); got != tc.fresh {
-			t.Errorf("level %d, a new session: %v", tc.level, got)
+			t.Errorf("%d MiB, a new session: %v", tc.usedMiB, got)
 		}
 		if got := enter("some"); got != tc.resume {
-			t.Errorf("level %d, a session that goes on: %v", tc.level, got)
+			t.Errorf("%d MiB, a session that goes on: %v", tc.usedMiB, got)
 		}
 		in.send(call(1, "x"))
 		in.expectReply(1, "x")

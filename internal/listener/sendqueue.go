@@ -200,6 +200,7 @@ func (c *Conn) makeRoomOrClose(tq *topicQueue, newBytes int) (fits bool) {
 // writeRaw writes bytes as they are, already encrypted if the connection has TLS. c.mu is held.
 func (c *Conn) writeRaw(wireBytes []byte) {
 	c.srv.metrics.bytesOut.Add(float64(len(wireBytes)))
+	c.recordWriteForPulse()
 	if c.blocked.Load() {
 		c.sendQueue.writing = append(c.sendQueue.writing, wireBytes...)
 		return
@@ -225,6 +226,7 @@ type sendQueue struct {
 	needsCloseNotify bool        // end the TLS stream after everything else
 	dueBytes         int         // so many of the waiting bytes must have left at the deadline; otherwise the client is too slow
 	deadline         int64       // a time on the clock
+	chargedBytes     int         // what the queue counts for in Server.queueMemory
 
 	drained chan struct{} // if set, it is closed when nothing waits any more
 }
@@ -264,6 +266,7 @@ func (c *Conn) clearBlockedSendQueue() {
 		return
 	}
 
+	c.setChargedBytes(0)
 	c.blocked.Store(false)
 	c.srv.metrics.blocked.Dec()
 	if c.sendQueue.drained != nil {
@@ -300,6 +303,7 @@ func (c *Conn) flushSendQueue() (isDone bool) {
 			if o.dueBytes <= 0 && !c.isClosing() {
 				c.resetWriteDeadline()
 			}
+			c.setChargedBytes(c.queuedBytes())
 			return false
 		case c.refillWriteBuffer():
 			continue

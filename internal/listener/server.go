@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -45,11 +44,12 @@ type Server struct {
 	opt     Options
 	handler Handler
 	port    port
-	loops   []*pollLoop // set by Run; empty: each connection has a goroutine
+	loops   []*pollLoop // set by New; empty: each connection has a goroutine
 	metrics *metrics
 	log     *slog.Logger
 	rareLog logging.Throttle // limits log lines that any client can cause
 
+	loggedIn     atomic.Int64 // connections between Handler.Hello and Handler.Closed
 	lastRefusals [numRefusalReasons]atomic.Pointer[lastRefusal]
 
 	clock           *timerWheel
@@ -60,6 +60,7 @@ type Server struct {
 	handshakes      handshakeLimiter
 	commands        []textCommand
 	deflateCache    deflateCache
+	queueMemory     queueMemory
 
 	http         *http.Server
 	exchanges    *limit.Slots
@@ -103,9 +104,14 @@ func New(o Options, h Handler) (*Server, error) {
 	s.http = s.newHTTPServer()
 	s.exchanges = limit.NewSlots(maxExchanges, maxExchanges)
 	s.playerRateUsage.init()
-	s.handshakes.cpuSlots = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
+	s.handshakes.init()
 	s.all.kind = inAll
 	s.preHello.kind = inPreHello
+	if err := s.openLoops(); err != nil {
+		s.Close()
+		return nil, err
+	}
+
 	s.metrics = newMetrics(o.Registerer)
 	s.exportLimitMetrics()
 	return s, nil
@@ -121,12 +127,14 @@ func (s *Server) Count() int {
 	return s.all.count
 }
 
+// IsFull reports whether players who are logged in have all connections. Others do not count, because any stranger can open those.
+func (s *Server) IsFull() bool { return s.loggedIn.Load() >= int64(s.opt.MaxConns) }
+
 // Run serves until ctx ends and returns nil, or the error that stopped accepting. When it returns, the port and all connections are
 // closed. Clients get no GOAWAY; call Shutdown before for that. Run may be called once.
 func (s *Server) Run(ctx context.Context) error {
-	if err := s.startLoops(); err != nil {
-		_ = s.port.Close()
-		return err
+	for _, l := range s.loops {
+		s.running.Go(l.run)
 	}
 
 	ticking, stop := context.WithCancel(context.Background()) // connections need the clock to end, after ctx has
@@ -180,8 +188,34 @@ func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string
 	}
 }
 
+// Reopen lets clients log in again after Shutdown has returned.
+func (s *Server) Reopen() { s.shutdownClose.Store(nil) }
+
+// AfterInput calls done when the server has read what the players' sockets hold now, and has given it to the handler. Sockets with a
+// goroutine of their own are not waited for: nothing queues in front of them. Neither are those that send more than 8 KiB or 20 writes a
+// second, or a client could make it take long. done runs on any goroutine and must not block. It may never run if the server stops.
+func (s *Server) AfterInput(done func()) {
+	var left atomic.Int64
+	left.Store(int64(len(s.loops)) + 1)
+	countDown := func() {
+		if left.Add(-1) == 0 {
+			done()
+		}
+	}
+
+	for _, l := range s.loops {
+		l.afterInput(countDown)
+	}
+	countDown()
+}
+
 // Close closes the port of a Server on which Run was not called.
-func (s *Server) Close() { _ = s.port.Close() }
+func (s *Server) Close() {
+	_ = s.port.Close()
+	for _, l := range s.loops {
+		l.closeDescriptors()
+	}
+}
 
 func (s *Server) listConns() []*Conn {
 	s.mu.Lock()
@@ -197,6 +231,9 @@ func (s *Server) listConns() []*Conn {
 func (s *Server) enforceDeadlines(c *Conn, now int64) (nextCheck int64) {
 	next := s.enforcePhaseDeadline(c, now)
 	if by := c.enforceWriteDeadline(now); by > 0 && next > 0 {
+		next = min(next, by)
+	}
+	if by := c.sendPulseIfDue(); by > 0 && next > 0 {
 		next = min(next, by)
 	}
 

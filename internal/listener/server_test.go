@@ -231,3 +231,12 @@ func TestEverythingAtOnce(t *testing.T) {
 		t.Fatalf("%d hellos, %d ends", len(h.hellos), h.ends)
 	}
 }
+
+func TestAfterInputRunsOnAnIdleServer(t *testing.T) {
+	s := start(t, newEcho(), nil)
+	for range 3 {
+		done := make(chan struct{}, 1)
+		s.AfterInput(func() { done <- struct{}{} })
+		testkit.Await(t, "it has run", func() bool { return len(done) == 1 })
+	}
+}

@@ -73,6 +73,8 @@ func (s *goroutineTransport) queryTCPState() tcpState { return queryTCPState(s.f
 
 func (s *goroutineTransport) limitUnsentBytes() { limitUnsentBytes(s.fd) }
 
+func (s *goroutineTransport) discardUnsentOnClose() { discardUnsentOnClose(s.fd) }
+
 func (s *goroutineTransport) closeWrite() { closeWriteFD(s.fd) }
 
 func (s *goroutineTransport) close() {} // serve closes the file, because Go's poller still uses it here

@@ -243,6 +243,20 @@ func TestWordToken(t *testing.T) {
 	p.expectLine(`+ok {"player":"abc-the-token","node":"n"}`)
 }
 
+// A server without authentication may hand out guests' tokens. A person still logs in with a name, and a guest with the token.
+func TestWordHelloWhereNamesAndTokensAreAllowed(t *testing.T) {
+	for argument, player := range map[string]string{"ann": "ann", strings.Repeat("token.", 20): "guest"} {
+		p := words(t, newEcho(), func(o *Options) {
+			o.AnyName = true
+			o.Authenticate = func(string) (Identity, protocol.Code, error) {
+				return Identity{Player: "guest"}, protocol.CodeOK, nil
+			}
+		})
+		p.send([]byte("hello " + argument + "\n"))
+		p.expectLine(`+ok {"player":"` + player + `","node":"n"}`)
+	}
+}
+
 // Answers may arrive in another order. People see them in the order of their commands.
 func TestWordAnswersInOrder(t *testing.T) {
 	h := &collector{got: make(chan uint64, 8)}

@@ -3,6 +3,7 @@ package listener
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gamed/internal/wait"
@@ -14,10 +15,20 @@ const (
 	wheelSlots = 512 // 25.6 s; for a later deadline the connection is checked once on the way and put into the wheel again
 )
 
+// The node is overloaded when the clock is more than maxLateness late for a crowd of connections, and for overloadMemory after that.
+const (
+	maxLateness    = 400 * time.Millisecond // clients send a PING then
+	minLateCrowd   = 1000                   // so many reconnects would add to the load
+	overloadMemory = 30 * time.Second
+)
+
 // timerWheel is the only source of time for all connections. It is called the clock in this package. It says when to check which
 // connection, so a connection needs no timer of its own.
 type timerWheel struct {
 	start time.Time
+
+	overloadedUntil atomic.Int64
+	caughtUp        atomic.Pointer[chan struct{}] // set while the clock is late for a crowd; it is closed afterwards
 
 	mu       sync.Mutex // guards the fields below and the wheel fields of every Conn
 	slots    [wheelSlots]connList
@@ -40,15 +51,15 @@ func (w *timerWheel) scheduleCheck(c *Conn, deadline int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
+	t := min(max(deadline/int64(tick)+1, w.lastTick+1), w.lastTick+wheelSlots-1)
 	if w.slots[c.wheelSlot].contains(c) {
-		if c.checkAt <= deadline {
+		if int32(uint32(t)-c.checkTick) >= 0 {
 			return
 		}
 		w.slots[c.wheelSlot].remove(c)
 	}
 
-	t := min(max(deadline/int64(tick)+1, w.lastTick+1), w.lastTick+wheelSlots-1)
-	c.checkAt = deadline
+	c.checkTick = uint32(t)
 	c.wheelSlot = uint16(t % wheelSlots)
 	w.slots[c.wheelSlot].add(c)
 }
@@ -88,16 +99,41 @@ func (w *timerWheel) collectDue(now time.Duration, due []*Conn) []*Conn {
 func (w *timerWheel) run(ctx context.Context, checkDeadlines func(*Conn, int64) int64) {
 	var due []*Conn
 	for range wait.Ticks(ctx, tick) {
+		dueSince := (w.lastTick + 1) * int64(tick) // only this goroutine writes it
 		due = w.collectDue(time.Since(w.start), due[:0])
-		now := w.now()
-		for i, c := range due {
-			if at := checkDeadlines(c, now); at > 0 {
-				w.scheduleCheck(c, at)
-			}
-			due[i] = nil
-		}
+		w.checkConns(due, dueSince, checkDeadlines)
+		clear(due)
 		if cap(due) > 1<<16 {
 			due = nil
 		}
+	}
+}
+
+// checkConns checks connections of which the first were due at dueSince.
+func (w *timerWheel) checkConns(due []*Conn, dueSince int64, checkDeadlines func(*Conn, int64) int64) {
+	began := w.now()
+	isLate := false
+	for _, c := range due {
+		if !isLate && len(due) >= minLateCrowd && w.now()-dueSince > int64(maxLateness) {
+			isLate = true
+			w.overloadedUntil.Store(w.now() + int64(overloadMemory))
+			w.caughtUp.Store(new(make(chan struct{})))
+		}
+		if at := checkDeadlines(c, began); at > 0 {
+			w.scheduleCheck(c, at)
+		}
+	}
+
+	if isLate {
+		close(*w.caughtUp.Swap(nil))
+	}
+}
+
+func (w *timerWheel) isOverloaded(now int64) bool { return now < w.overloadedUntil.Load() }
+
+// waitWhileLate lets a clock that is late for a crowd go first. Otherwise input would take the time that the promised pulses need.
+func (w *timerWheel) waitWhileLate() {
+	if caughtUp := w.caughtUp.Load(); caughtUp != nil {
+		<-*caughtUp
 	}
 }

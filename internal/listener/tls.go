@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -63,9 +64,19 @@ const (
 // processors may compute handshakes.
 type handshakeLimiter struct {
 	cpuSlots chan struct{}
+	// By a hash of the address. A handshake takes one of these before it waits for cpuSlots, so addresses take turns. Otherwise a thousand
+	// clients of one address who reconnect all the time would keep everybody else waiting.
+	addrSlots [64]chan struct{}
 
 	mu      sync.Mutex // guards running
 	running []*Conn    // the oldest first
+}
+
+func (h *handshakeLimiter) init() {
+	h.cpuSlots = make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
+	for i := range h.addrSlots {
+		h.addrSlots[i] = make(chan struct{}, cap(h.cpuSlots))
+	}
 }
 
 // add records a handshake. If there are too many then, it returns the oldest one, which must be ended.
@@ -299,6 +310,7 @@ type tlsAdapter struct {
 
 // acquireCPUSlot waits until this handshake may compute. releaseCPUSlot ends its turn, so that another one can.
 func (w *tlsAdapter) acquireCPUSlot() {
+	w.addrSlots() <- struct{}{}
 	w.client.srv.handshakes.cpuSlots <- struct{}{}
 	w.hasCPUSlot = true
 }
@@ -307,7 +319,13 @@ func (w *tlsAdapter) releaseCPUSlot() {
 	if w.hasCPUSlot {
 		w.hasCPUSlot = false
 		<-w.client.srv.handshakes.cpuSlots
+		<-w.addrSlots()
 	}
+}
+
+func (w *tlsAdapter) addrSlots() chan struct{} {
+	slots := &w.client.srv.handshakes.addrSlots
+	return slots[w.client.hashAddr()%uint64(len(slots))]
 }
 
 func (w *tlsAdapter) Read(b []byte) (int, error) {

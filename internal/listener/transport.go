@@ -21,6 +21,8 @@ type transport interface {
 	wakeReader()
 	// queryTCPState returns what the kernel knows about the connection.
 	queryTCPState() tcpState
+	// discardUnsentOnClose makes close reset the connection, so that the kernel frees what it could not send. Only Linux does that.
+	discardUnsentOnClose()
 	// closeWrite tells the client that nothing more will be sent.
 	closeWrite()
 	close()
@@ -31,6 +33,7 @@ type tcpState struct {
 	hasPeerClosed bool          // the client has closed its sending side
 	isGone        bool          // the connection is gone altogether
 	silence       time.Duration // since the client's last bytes arrived
+	unsentBytes   int           // that the kernel has taken, and could not send yet
 }
 
 var (

@@ -80,6 +80,7 @@ func (c *Conn) runHelpCommand(in *readState, _ string) *commandCall {
 }
 
 // runHelloCommand logs in. With authentication, args is the token, otherwise the name.
+// Where both are allowed, a token is too long for a name.
 func (c *Conn) runHelloCommand(in *readState, args string) *commandCall {
 	if c.hasHello {
 		in.stopWithGoaway(protocol.CodeBadFrame, "you have said hello already")
@@ -87,7 +88,7 @@ func (c *Conn) runHelloCommand(in *readState, args string) *commandCall {
 	}
 
 	h := protocol.Hello{V: protocol.Version, Name: args, HasName: true}
-	if c.srv.opt.Authenticate != nil {
+	if isName := c.srv.opt.AnyName && protocol.ValidPlayer(args); c.srv.opt.Authenticate != nil && !isName {
 		h = protocol.Hello{V: protocol.Version, Token: args, HasToken: true}
 	}
 

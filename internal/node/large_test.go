@@ -23,7 +23,7 @@ func crowded(members int) state.Sections {
 	for i := range members {
 		b := protocol.AppendStr(nil, fmt.Sprintf("%032x", i))
 		b = protocol.AppendStr(b, "")
-		for _, n := range []uint64{0, 0, 0, uint64(i + 1)} { // boot, conn, joined, place
+		for _, n := range []uint64{0, 0, 0, uint64(i + 1), 1} { // boot, conn, joined, place, ref of the join
 			b = protocol.AppendUint(b, n)
 		}
 		s[fmt.Sprintf("m/member-%06d", i)] = b

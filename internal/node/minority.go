@@ -12,8 +12,9 @@ import (
 // minorityDetector notices, with --policy quorum, that this node is on the smaller side of a split and may not serve players. The players
 // are then sent away, perhaps to the other side. It is used by one goroutine.
 type minorityDetector struct {
-	since    time.Time // when the majority was first found to be out of reach; zero: it is in reach
-	hasFired bool
+	since      time.Time // when the majority was first found to be out of reach; zero: it is in reach
+	hasFired   bool
+	extraDelay time.Duration // beyond minorityAfter
 }
 
 // minorityAfter is how long the majority must be out of reach before players are sent away. A short pause of the network is no reason.
@@ -23,25 +24,40 @@ const minorityAfter = time.Second
 func (m *minorityDetector) shouldDisconnectPlayers(now time.Time, hasMajority bool) bool {
 	switch {
 	case hasMajority:
-		*m = minorityDetector{}
+		*m = minorityDetector{extraDelay: m.extraDelay}
 	case m.since.IsZero():
 		m.since = now
-	case !m.hasFired && now.Sub(m.since) >= minorityAfter:
+	case !m.hasFired && now.Sub(m.since) >= minorityAfter+m.extraDelay:
 		m.hasFired = true
 		return true
 	}
 	return false
 }
 
-// disconnectPlayersInMinority sends the players away whenever this node can no longer reach the majority.
-func (n *Node) disconnectPlayersInMinority(ctx context.Context) {
-	var m minorityDetector
+// withoutLeaseAfter is how long a node must be without its lease before it sends its players away. One that was only paused has it again
+// sooner.
+const withoutLeaseAfter = 5 * time.Second
+
+// disconnectPlayersWhenNotServing sends the players away whenever this node can no longer reach the majority, or has no lease for another
+// reason. The node may not know that the others have left it out: if its disk hangs, it cannot install the table that says so.
+func (n *Node) disconnectPlayersWhenNotServing(ctx context.Context) {
+	minority := minorityDetector{}
+	withoutLease := minorityDetector{extraDelay: withoutLeaseAfter - minorityAfter}
 	for now := range wait.Ticks(ctx, 100*time.Millisecond) {
-		isWatching := n.opt.Config.Policy == cluster.Quorum && n.router.Table().Term != 0 && !n.draining.Load()
-		if isWatching && m.shouldDisconnectPlayers(now, !n.cluster.Status().IsMinority) {
+		if n.router.Table().Term == 0 || n.draining.Load() {
+			continue
+		}
+
+		status := n.cluster.Status()
+		if n.opt.Config.Policy == cluster.Quorum && minority.shouldDisconnectPlayers(now, !status.IsMinority) {
 			n.log.Warn("no majority of the voters is in reach: players are sent away until it is")
 			n.ops.RecordEvent("minority", n.router.Self().Name, "no majority is in reach")
 			n.core.Gateway.GoawayAll(protocol.CodeUnavailable, "no majority of the cluster is in reach here", 500)
+		}
+
+		if withoutLease.shouldDisconnectPlayers(now, status.WhyNotServing == "" || status.IsMinority) {
+			n.log.Warn("the cluster has left this node out: players are sent away until it is taken in again", "why", status.WhyNotServing)
+			n.core.Gateway.GoawayAll(protocol.CodeUnavailable, "the cluster has left this node out", 500)
 		}
 	}
 }

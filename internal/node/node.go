@@ -16,6 +16,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,31 +27,35 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/admin/ops"
+	"gamed/internal/budget"
 	"gamed/internal/cluster"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/config"
 	"gamed/internal/core"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
+	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
 	"gamed/internal/node/memlimit"
 	"gamed/internal/node/secrets"
 	"gamed/internal/part"
 	"gamed/internal/player"
 	"gamed/internal/plug"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/internal/store/files"
+	"gamed/internal/store"
 	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
 // Options are what New needs.
 type Options struct {
-	Config  config.Config
-	Games   []part.Game
-	Version string
-	Log     *slog.Logger
+	Config   config.Config
+	Games    []part.Game
+	Version  string
+	Log      *slog.Logger
+	AuditLog *slog.Logger // for the calls that need a role; nil: Log
 
 	Routes     map[string]http.Handler // more routes of the player port, by the patterns of http.ServeMux; see listener.Options.Routes
 	Metrics    []prometheus.Collector  // more metrics
@@ -75,15 +81,19 @@ type Node struct {
 	clock    *clock.Clock
 	cluster  *cluster.Cluster
 	listener *listener.Server
-	admin    *admin.Server
-	core     *core.Core
-	router   *shard.Router
-	ops      *ops.Service
-	secrets  *secrets.Set
-	memory   *memlimit.Watcher
-	storage  storage
-	draining atomic.Bool
-	drained  chan struct{} // closed when the drain has finished
+
+	startedAt time.Time
+	isBack    atomic.Bool // see hasReturned
+	admin     *admin.Server
+	core      *core.Core
+	router    *shard.Router
+	ops       *ops.Service
+	secrets   *secrets.Set
+	audit     *logging.Audit // nil without authentication
+	memory    *memlimit.Watcher
+	storage   storage
+	draining  atomic.Bool
+	drains    drainControl
 
 	ctx    context.Context // cancelled when Run returns
 	cancel context.CancelFunc
@@ -92,6 +102,10 @@ type Node struct {
 
 // New creates a node and binds all its ports. After an error nothing is left open. After success call Run: it also closes the ports.
 func New(opt Options) (_ *Node, err error) {
+	if opt.Games, err = selectGames(opt.Games, opt.Config.Games); err != nil {
+		return nil, err
+	}
+
 	games := map[string]*part.Game{}
 	var words []part.Word
 	for i := range opt.Games {
@@ -108,8 +122,9 @@ func New(opt Options) (_ *Node, err error) {
 		words = append(words, g.Words...)
 	}
 
+	opt.Config.HasTokenCheck = opt.CheckToken != nil
 	cfg := opt.Config
-	n := &Node{opt: opt, log: opt.Log, drained: make(chan struct{}), clock: clock.New()}
+	n := &Node{startedAt: time.Now(), opt: opt, log: opt.Log, clock: clock.New()}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -126,10 +141,15 @@ func New(opt Options) (_ *Node, err error) {
 			"Lines of the log that were lost because nobody read it, or because they could not be written.", opt.LogDropped)
 	}
 
+	if n.opt.Config.HasAuthentication() {
+		n.audit = logging.NewAudit(cmp.Or(opt.AuditLog, opt.Log))
+	}
+
+	registerDiskMetrics(reg, cfg.DataDir)
 	n.memory = memlimit.New(reg)
 	n.ops = ops.New(n.ctx, ops.Options{Config: &n.opt.Config, Version: opt.Version, Log: opt.Log, Registry: reg, Memory: n.memory,
-		Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Go: n.wg.Go,
-		Findings: func() []admin.Finding { return n.secrets.Findings() }})
+		Ready: n.Ready, Draining: n.draining.Load, Drain: n.drain, Undrain: n.undoDrain, Go: n.wg.Go,
+		Findings: n.collectFindings, Settings: n.sharedSettings})
 	if n.secrets, err = secrets.Load(&n.opt.Config, n.log, reg); err != nil {
 		return nil, err
 	}
@@ -138,13 +158,14 @@ func New(opt Options) (_ *Node, err error) {
 	}
 
 	undo = append(undo, n.listener.Close)
-	if n.storage, err = openStorage(&cfg, n.log); err != nil {
+	if n.storage, err = openStorage(&cfg, n.memory.Budget(), n.log); err != nil {
 		return nil, err
 	}
 
 	undo = append(undo, func() { _ = n.storage.close() })
 	options := cluster.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, MeshAddr: cfg.Mesh, GossipAddr: cfg.Gossip, AdvertiseHost: cfg.Advertise,
+		PublicMeshPort: cfg.PublicMeshPort, PublicGossipPort: cfg.PublicGossipPort,
 		PlayersAddr: n.advertisedPlayerPortAddr(), AdminAddr: cfg.Admin, Join: cfg.Join, Expect: cfg.Expect, Policy: cfg.Policy,
 		Copies: cfg.Copies, Zone: cfg.Zone, Version: opt.Version, Log: opt.Log,
 		Registerer: reg, Clock: n.clock, TLS: n.secrets.Mesh, GossipKeys: n.secrets.GossipKeys,
@@ -171,7 +192,7 @@ func New(opt Options) (_ *Node, err error) {
 	}
 
 	n.admin, err = admin.New(admin.Options{Addr: cfg.Admin, Who: n.secrets.IdentifyAdmin, Insecure: cfg.Insecure, Source: n.ops, Gatherer: reg,
-		Registerer: reg, Log: opt.Log})
+		Registerer: reg, Log: opt.Log, AuditLog: opt.AuditLog})
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +210,9 @@ func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer
 		SessionTTL: cfg.SessionTTL, Heartbeat: cfg.Heartbeat,
 		Limits: protocol.Limits{Frame: protocol.MaxFrameIn, Rate: int64(cfg.RateLimit), Burst: int64(2 * cfg.RateLimit),
 			Outstanding: player.MaxOpenCalls},
-		Banned: n.ops.RecordQuarantine, Log: n.log, Registerer: reg,
+		AfterInput: func(done func()) { n.listener.AfterInput(done) }, // the listener is made later
+		Banned:     n.ops.RecordQuarantine, Log: n.log, AuditLog: n.audit, Registerer: reg,
+		Memory: n.memory.Budget(), CountSockets: n.listener.CountAndLimitBuffers, Guests: n.guestRules(),
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, shard.DefaultOptions().Workers),
 			IdleTimeout: cfg.Idle, HasLease: n.cluster.Lease().HeldAt, Panicked: n.ops.RecordPanic, Delayed: n.ops.HandleDelay,
 			Exhausted: n.ops.HandleExhaustedWorker}}
@@ -203,7 +226,10 @@ func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer
 type socketHandler struct{ node *Node }
 
 // Hello implements listener.Handler.
-func (s socketHandler) Hello(c *listener.Conn, h protocol.Hello) { s.node.core.Gateway.Hello(c, h) }
+func (s socketHandler) Hello(c *listener.Conn, h protocol.Hello) {
+	s.node.core.Gateway.Hello(c, h)
+	s.node.reviewLogin(c)
+}
 
 // Frames implements listener.Handler.
 func (s socketHandler) Frames(c *listener.Conn, batch []byte) { s.node.core.Gateway.Frames(c, batch) }
@@ -255,10 +281,7 @@ func (n *Node) Run(ctx context.Context) error {
 	run("admin", n.admin.Run)
 	stopStorage := n.storage.startWriter(n.core.StoreWriter) // it stops last, so that it can write what the drain changes
 
-	if disk, ok := n.storage.store.(*files.Store); ok {
-		n.wg.Go(func() { n.drainWhileDiskFails(inner, disk) })
-	}
-	for _, loop := range []func(context.Context){n.core.Run, n.secrets.Watch, n.memory.Watch, n.ops.Run, n.disconnectPlayersInMinority} {
+	for _, loop := range []func(context.Context){n.core.Run, n.secrets.Watch, n.memory.Watch, n.ops.Run, n.disconnectPlayersWhenNotServing} {
 		n.wg.Go(func() { loop(inner) })
 	}
 
@@ -324,6 +347,12 @@ func (n *Node) drainAndLeaveCluster(timeout time.Duration) error {
 	players := n.core.Players.Metrics.Live()
 	partitions := n.ownedPartitionCount()
 	hasOthers := n.cluster.HasOtherMembers()
+	n.drains.forbidUndo()
+	n.cluster.BeginStop()
+	if n.core.StoreWriter != nil {
+		n.core.StoreWriter.WriteWithoutDelay()
+	}
+
 	err := n.drain(ctx)
 	n.warnIfLastCopyUnstored()
 	err = errors.Join(err, n.flushStore(), n.cluster.Leave(ctx)) // a database gets only what the copies have, so the links are still needed
@@ -349,21 +378,22 @@ func (n *Node) warnIfLastCopyUnstored() {
 
 // drain empties the node. The node is not ready any more, its partitions move to the other nodes, and its players get GOAWAY.
 func (n *Node) drain(ctx context.Context) error {
-	if n.draining.Swap(true) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	done, isNew := n.beginDrain(cancel)
+	if !isNew {
 		select { // an operator, or a worker that died too often, has started a drain: wait until it has finished
-		case <-n.drained:
+		case <-done:
 			return nil
 		case <-ctx.Done():
 			return fmt.Errorf("the drain that was begun before: %w", ctx.Err())
 		}
 	}
-	defer close(n.drained)
+	defer close(done)
 
 	n.ops.RecordEvent("draining", n.router.Self().Name, "drain begun")
 	n.cluster.SetDraining(true)
-	if n.core.StoreWriter != nil {
-		n.core.StoreWriter.WriteWithoutDelay()
-	}
 
 	code := protocol.CodeDraining
 	reason := "the node is drained: go on at another one"
@@ -374,8 +404,12 @@ func (n *Node) drain(ctx context.Context) error {
 	} else {
 		err = n.waitForHandover(ctx)
 	}
+	if errors.Is(context.Cause(ctx), errDrainUndone) {
+		return nil
+	}
 
 	retryJitterMS := func() int64 { return rand.Int64N(1 + min(int64(n.listener.Count())/2, 5000)) }
+	n.core.Gateway.MarkLeaving()
 	return errors.Join(err, n.listener.Shutdown(ctx, code, reason, retryJitterMS))
 }
 
@@ -403,6 +437,7 @@ func (n *Node) ownedPartitionCount() int { return n.router.Table().OwnedBy(n.rou
 func (n *Node) disconnectAllPlayers(code protocol.Code, reason string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
+	n.core.Gateway.MarkLeaving()
 	_ = n.listener.Shutdown(ctx, code, reason, func() int64 { return 1000 }) // the node stops anyway, whatever the error
 }
 
@@ -431,7 +466,61 @@ func (n *Node) Ready() (bool, []string) {
 	if blocked := n.ops.NotReadyReasons(); len(blocked) > 0 {
 		return false, append(reasons, blocked...)
 	}
+	if closed := n.whyNobodyCanLogIn(); len(closed) > 0 {
+		return false, append(reasons, closed...)
+	}
+	if ok && !n.hasReturned() {
+		return false, []string{"it is not a copy of all its partitions again yet"}
+	}
 	return ok, reasons
+}
+
+// whyNobodyCanLogIn returns the reasons why the player port would refuse every player, although the cluster serves.
+func (n *Node) whyNobodyCanLogIn() []string {
+	reasons := n.secrets.WhyNobodyCanLogIn()
+	if !n.ops.HasRevocations() {
+		reasons = append(reasons, "it has not read the revoked tokens yet (room "+ops.RevocationsTopic+")")
+	}
+	if n.memory.Budget().OwnLevel() == budget.Full {
+		reasons = append(reasons, "its memory is full")
+	}
+	if n.listener.IsFull() {
+		reasons = append(reasons, "players have all connections that its limit of open files allows")
+	}
+	return reasons
+}
+
+// sharedSettings returns what all nodes of a cluster should have alike; see admin.Member.Settings.
+func (n *Node) sharedSettings() map[string]string {
+	var games []string
+	for i := range n.opt.Games {
+		games = append(games, n.opt.Games[i].Name)
+	}
+	slices.Sort(games)
+
+	settings := n.opt.Config.SharedSettings()
+	maps.Copy(settings, n.secrets.Fingerprints())
+	settings[admin.SettingVersion] = n.opt.Version
+	settings[admin.SettingGames] = strings.Join(games, ",")
+	return settings
+}
+
+// hasReturned reports whether this process has once had all partitions that its files had. A rolling restart must not stop the next node
+// before that (rule 9). Partitions that wait for nodes which do not come keep it from being ready only for a while.
+func (n *Node) hasReturned() bool {
+	if n.storage.kind != store.InFiles || n.isBack.Load() {
+		return true
+	}
+
+	waitsForStart := time.Since(n.startedAt) < replica.StartWait
+	starting, _ := n.core.Partitions.StartingPartitions()
+	table := n.router.Table()
+	self := table.MemberOf(n.router.Self())
+	isBack := table.HasReturned(n.router.Self(), waitsForStart) && (starting == 0 || !waitsForStart)
+	if isBack || self != nil && self.IsAiling {
+		n.isBack.Store(true)
+	}
+	return n.isBack.Load()
 }
 
 // Cluster returns the node's cluster component, for tools and tests that cut links.

@@ -3,13 +3,11 @@ package node
 import (
 	"cmp"
 	"fmt"
-	"io/fs"
 	"net/http"
 	"net/netip"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/clients/js"
 	"gamed/internal/config"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
@@ -39,10 +37,13 @@ func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*li
 	if n.opt.CheckToken != nil {
 		o.Authenticate = newTokenChecker(n, o.Authenticate).authenticate
 	}
+	if cfg.HasAuthentication() {
+		o.Authenticate = n.withRevocations(o.Authenticate)
+	}
 
 	o.WebOrigins = cfg.WebOrigins
 	o.TLSOnly = o.TLS != nil && !cfg.Insecure
-	o.Pressure = n.memory.Pressure
+	o.Memory = n.memory.Budget()
 
 	for _, network := range cfg.ProxyNetworks {
 		if p, err := netip.ParsePrefix(network); err == nil { // package config has checked it
@@ -54,6 +55,7 @@ func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*li
 	o.GuestRate = cmp.Or(cfg.GuestRate, listener.NoLimit)
 	if cfg.Guests {
 		o.NewGuest = n.secrets.NewGuest
+		o.RenewGuest = n.renewGuest
 	}
 
 	o.Ready = func() bool {
@@ -61,7 +63,7 @@ func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*li
 		return isReady
 	}
 	o.Routes = http.NewServeMux()
-	MountPages(o.Routes, n.opt.Games)
+	MountPages(o.Routes, n.opt.Games, cfg.HasAuthentication())
 	if err := mountRoutes(o.Routes, n.opt.Routes); err != nil {
 		return nil, err
 	}
@@ -79,25 +81,6 @@ func mountRoutes(mux *http.ServeMux, routes map[string]http.Handler) (err error)
 		mux.Handle(pattern, handler)
 	}
 	return nil
-}
-
-// MountPages serves the JavaScript client, and the page of each game that has one. It returns the pages' paths, such as "duel/". The pages
-// also need /config.json with the nodes' addresses.
-func MountPages(mux *http.ServeMux, games []part.Game) (paths []string) {
-	mux.HandleFunc("GET /gamed.js", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
-		w.Header().Set("Access-Control-Allow-Origin", "*") // browsers ask before a page of another origin imports a module
-		_, _ = w.Write(js.Client)
-	})
-
-	for _, g := range games {
-		if g.Page != nil {
-			files, _ := fs.Sub(g.Page, "page") // fails only for a malformed name
-			mux.Handle("GET /"+g.Name+"/", http.StripPrefix("/"+g.Name, http.FileServerFS(files)))
-			paths = append(paths, g.Name+"/")
-		}
-	}
-	return paths
 }
 
 // playerPortAddrsOfPeers returns the player addresses of the other nodes, for GOAWAY and WELCOME.

@@ -107,6 +107,34 @@ func TestALoginServiceRotatesItsKey(t *testing.T) {
 	}
 }
 
+func TestWithoutTheKeysOfItsLoginServiceANodeIsNotReady(t *testing.T) {
+	t.Parallel()
+	var published atomic.Value
+	published.Store("the service is down")
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, published.Load().(string))
+	}))
+	defer service.Close()
+
+	n := startCluster(t, 1, func(c *config.Config) {
+		c.Auth = "jwt"
+		c.AuthJWKSURL = service.URL
+		c.AuthIssuer = "login"
+		c.AuthAudience = "app"
+	})[0]
+
+	keys, token := serviceKey(t, "one")
+	wantLogin(t, n, token, `"unavailable"`)
+	if status, _ := fetch(t, n, http.MethodGet, "/healthz"); status != http.StatusServiceUnavailable {
+		t.Errorf("nobody can log in, and /healthz answers %d", status)
+	}
+
+	published.Store(keys)
+	wantLogin(t, n, token, `[2,{"player"`)
+	published.Store("the service is down again")
+	testkit.Await(t, "a node that is ready", func() bool { ok, _ := n.Ready(); return ok })
+}
+
 // fetch makes an HTTP request to the player port.
 func fetch(t *testing.T, n *running, method, path string) (status int, body []byte) {
 	t.Helper()

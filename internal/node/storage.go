@@ -7,7 +7,9 @@ import (
 	"log/slog"
 	"time"
 
+	"gamed/internal/budget"
 	"gamed/internal/cluster"
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/config"
 	"gamed/internal/replica"
 	"gamed/internal/store"
@@ -23,7 +25,7 @@ type storage struct {
 }
 
 // openStorage opens the data directory and the store that the configuration names. It does not wait for a database.
-func openStorage(cfg *config.Config, log *slog.Logger) (s storage, err error) {
+func openStorage(cfg *config.Config, memory *budget.Budget, log *slog.Logger) (s storage, err error) {
 	if cfg.DataDir != "" {
 		if s.raftLog, err = files.OpenLog(cfg.DataDir, false); err != nil {
 			return s, err
@@ -34,7 +36,7 @@ func openStorage(cfg *config.Config, log *slog.Logger) (s storage, err error) {
 	case store.IsDatabase(cfg.Store):
 		err = s.openDatabase(cfg.Store)
 	case s.raftLog != nil:
-		err = s.openFiles(cfg.DataDir, log)
+		err = s.openFiles(cfg.DataDir, memory, log)
 	}
 
 	if err != nil {
@@ -52,9 +54,22 @@ func (s *storage) openDatabase(url string) error {
 	return err
 }
 
+// cacheShare says which part of the node's memory the files may use: a 16th.
+const cacheShare = 16
+
 // openFiles refuses entities that nothing accounts for. A blank node would erase them when it joins a cluster.
-func (s *storage) openFiles(dir string, log *slog.Logger) error {
-	entities, err := files.Open(dir, files.Options{Log: log, MustExist: len(s.raftLog.Read()) > 0})
+func (s *storage) openFiles(dir string, memory *budget.Budget, log *slog.Logger) error {
+	opt := files.Options{Log: log, CacheBytes: memory.Share(cacheShare), MustExist: len(s.raftLog.Read()) > 0}
+	if table, _, err := consensus.ReadLog(s.raftLog.Read()); opt.MustExist && err == nil { // the cluster reports a damaged log
+		opt.HasPeers = len(table.Members) > 1
+		opt.MayLose = table.WantCopies >= 2
+	}
+
+	if err := files.CheckSpaceToOpen(dir); err != nil {
+		return err
+	}
+
+	entities, err := files.Open(dir, opt)
 	if err != nil {
 		return err
 	}

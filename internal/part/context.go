@@ -30,15 +30,18 @@ type Frame struct {
 	Offset     uint64     // rooms: the stream's position before the message
 	Roster     Roster     // rooms: the members
 	Entries    Entries    // rooms
+	Clock      PlayClock  // rooms
 	Tallies    Tallies    // player parts
 	Membership Membership // player parts
+	Identity   *Identity  // player parts; nil: the player has no session
 	Rand       *rand.Rand
-	HasSession bool          // player parts: the player is logged in
-	IsTick     bool          // the handler is Ticker.Tick
-	Left       time.Duration // until the caller stops waiting; 0: the caller has no deadline
+	HasSession bool // player parts: the player is logged in
+	IsTick     bool // the handler is Ticker.Tick
+	IsUnsaved  bool // the store may lack the change that sent the message of Deliver
 	Cluster    Cluster
 	Watches    int // monitors that the entity has already
 	Tasks      Tasks
+	Audit      Audit
 	Delivery   uint64 // the id of the message of Deliver that is handled
 }
 
@@ -66,14 +69,6 @@ type Tallies interface {
 	WasLeftOut(u Uncounted) bool
 }
 
-// CallLimit is how long a call made by this handler waits for its answer. It is never longer than the handler's own caller waits.
-func (f *Frame) CallLimit() time.Duration {
-	if f.Left > 0 {
-		return min(f.Left, CallTimeout)
-	}
-	return CallTimeout
-}
-
 // Cluster knows which node owns an entity.
 type Cluster interface {
 	// Where returns the name of the owner, or "" when the entity has none now, and whether the owner is this node.
@@ -86,8 +81,8 @@ type Cluster interface {
 
 // Tasks runs the tasks that handlers start with Context.Go.
 type Tasks interface {
-	// Room reports whether the node accepts one more task of the topic's game: nil, ErrNoTask or ErrTasks.
-	Room(topic, task string) error
+	// Room reports whether the node accepts one more task of this part: nil, ErrNoTask or ErrTasks.
+	Room(owner Address, task string) error
 }
 
 // ReplyTo identifies a caller that still waits for an answer. It is a plain value, so a part may keep it in its state and answer later.
@@ -147,8 +142,8 @@ func (c *Context) answerSlotIfUnanswered() *Answer {
 	return &c.out.Answer
 }
 
-// Defer lets the part answer later, with ReplyTo or FailTo. Keep the returned value until then. A client's call that is not answered
-// within 10 s fails with unavailable.
+// Defer lets the part answer later, with ReplyTo or FailTo. Keep the returned value until then. The call is never executed again:
+// if the answer is of class retry, or does not come in time (see DeferTimeout), the caller gets aborted.
 func (c *Context) Defer() ReplyTo {
 	c.out.Deferred = true
 	return c.To
@@ -181,7 +176,7 @@ const BriefEvent = ".brief"
 // asks. In a client's call the runtime then drops the handler's answer, and executes the call again after Answered.
 func (c *Context) CatchUp() bool {
 	isClients := c.Message != nil && c.Message.Client
-	if isClients && !c.Wants || !c.Membership.MayCatchUp(c.Me.Topic) { // a cast cannot wait
+	if !c.Membership.MayCatchUp(c.Me.Topic) {
 		return false
 	}
 
@@ -220,7 +215,9 @@ func (c *Context) Again() *Frame {
 
 	o.Answer = Answer{}
 	o.IsUnknown = false
+	o.MayChange = false
 	o.IsLazy = false
+	o.FlushFirst = false
 	o.Rewritten = nil
 	o.Deferred = false
 	o.Forward = false
@@ -230,6 +227,7 @@ func (c *Context) Again() *Frame {
 	o.Undo = false
 	o.HasDelivered = false
 	c.streamPushes = 0
+	c.Audit = Audit{IsOn: c.Audit.IsOn}
 	return &c.Frame
 }
 

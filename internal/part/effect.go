@@ -39,6 +39,9 @@ const (
 	EffectShare                               // Payload
 	EffectClose                               // delete the part after this handler
 	EffectSkip                                // leave a gap in the room's stream
+	EffectPlayTimer                           // Name, After
+	EffectOpenRound                           // Name (round), After
+	EffectShortenRound                        // Name (round), After
 )
 
 // Class says what may happen to a push outside the stream while its client does not read.
@@ -80,7 +83,9 @@ type Outcome struct {
 	CatchUp      bool     // with Forward: the room gets BriefEvent instead of the call
 	Rewritten    *Message // with Forward: the room gets this event and payload; nil: those of the call
 	Changed      bool
+	MayChange    bool // the handler could have changed something, so it must not run again for this call
 	Durable      bool
+	FlushFirst   bool // the store gets the change before anything leaves, as long as the store works
 	IsLazy       bool // the change need not reach the copies before the next one
 	Undo         bool // the answer refuses the message, and everything that the handler did has to be undone
 	IsUnknown    bool // this version of the game has no handler for the message, timer or answer
@@ -114,8 +119,8 @@ func (c *Context) Push(event string, v any) {
 // players only. To learn about a room, call it with an event of its game.
 func (c *Context) Find(player, tag string) { c.Call(Address{Player: player}, "find", nil, tag) }
 
-// Call calls another part, at most once. The answer comes to Answered with the tag, within CallTimeout. If this handler serves a call
-// itself, the new call waits no longer than that call's caller does. So no handler runs for a caller that has given up.
+// Call calls another part, at most once. The server sends the call again after a crash or a move of either side. The answer comes to
+// Answered with the tag, within CallTimeout.
 func (c *Context) Call(to Address, event string, v any, tag string) {
 	c.addEffect(Effect{Kind: EffectCall, Address: to, Event: event, Payload: PayloadOf(v), Name: tag})
 }
@@ -175,7 +180,8 @@ func (c *Context) Tally(round string, slot int, n int64) bool {
 	return c.Tallies.Add(c.Me.Topic, round, slot, n)
 }
 
-// Collect (room part) closes a round on every partition, adds up the counters and brings the sum to Collected.
+// Collect (room part) closes a round on every partition, adds up the counters and brings the sum to Collected. It first waits for the end
+// of a stoppage, and for the calls that the nodes have received.
 func (c *Context) Collect(round string) {
 	c.addEffect(Effect{Kind: EffectCollect, Name: round})
 }
@@ -215,7 +221,7 @@ const MaxTaskArg = 16 << 10
 //
 // Go returns ErrNoTask, ErrTasks or ErrTaskArg when it does not start the task.
 func (c *Context) Go(task string, arg any, tag string) error {
-	if err := c.Tasks.Room(c.Me.Topic, task); err != nil {
+	if err := c.Tasks.Room(c.Me, task); err != nil {
 		return err
 	}
 	p := PayloadOf(arg)

@@ -21,10 +21,16 @@ type Game struct {
 	Player func(id string) Player
 	// Room creates the part that all players of one topic share. It runs on one node.
 	Room func(id string) Room
+	// Guests are the events that a client with GuestRole may send; "*": all.
+	Guests []string
+	// Needs are the names of the games that this one sends messages to.
+	Needs []string
 	// Words are the commands that the game adds to word mode, the plain text mode for nc.
 	Words []Word
 	// Page has the files of a web page that plays the game, with index.html in a directory named page. The commands dev and demo serve it.
 	Page fs.FS
+	// PagePolicy is the page's Content-Security-Policy; "": a strict one.
+	PagePolicy string
 	// Pushes are the events that the room pushes to clients. Only the command types reads them.
 	Pushes []Push
 }
@@ -121,8 +127,8 @@ type (
 	}
 	// Reader says how this version of a part reads the payloads of Context.Deliver. ignored counts the keys whose values it would lose.
 	Reader interface {
-		// Receives is about a message to the part. The error is ErrNoEvent, or names a wrong value; if isStrict, also a missing key.
-		Receives(event string, p Payload, isStrict bool) (ignored int, err error)
+		// Receives is about a message to the part. The error is ErrNoEvent, or names a wrong value or a missing key.
+		Receives(event string, p Payload, origin Origin) (ignored int, err error)
 		// Hears is about the outcome of a message from the part. ok says that the part has a handler for it.
 		Hears(event string, sent Payload) (ignored int, ok bool)
 	}
@@ -146,6 +152,10 @@ type (
 	// Greeter (player part of the topic without an id) learns that a session has begun or ended.
 	Greeter interface {
 		Session(c *Context, isOnline bool)
+	}
+	// InPlayer (player part) says whether the client must notice a silent node within seconds. It must not change the state.
+	InPlayer interface {
+		IsInPlay() bool
 	}
 	// Timed gets the timers that the part set with Context.After.
 	Timed interface {
@@ -172,6 +182,17 @@ type (
 	// Noticed (player part) gets what the topic's room sent with Context.Notify: each event once, in order.
 	Noticed interface {
 		Notice(c *Context, event string, p Payload)
+	}
+	// Follower (player part) hears the room's notices also after the membership has ended, while IsFollowing is true. The server asks
+	// when the membership ends, and after each notice.
+	Follower interface {
+		CanFollow() bool // false: IsFollowing is never true
+		IsFollowing() bool
+	}
+	// Briefer (room part) makes the notice with all that the player parts must know now: the answer to BriefEvent.
+	Briefer interface {
+		BriefEvent() string // "": the room has no such notice
+		Brief(c *Context) Payload
 	}
 	// Leaver learns that a membership ended. A player part always does. A room does if it has not called Context.Leave:
 	// when an operator closes the room, and when the player's session ends:
@@ -249,10 +270,13 @@ type Message struct {
 	// Client reports whether the message comes from the player's client, not from another entity. A handler of events that only entities
 	// may send must refuse clients, or a client could give itself money.
 	Client bool
-	// Role is the role in the client's token, or "". With --auth none it is AnyRole: every client may do everything.
+	// Role is the role in the client's token, or "". With --auth none it is AnyRole: every client may do everything. It may have a
+	// limit, see LimitRole.
 	Role string
 	// Once reports whether the message was sent with Context.Deliver. The receiver executes such a message exactly once.
 	Once bool
+	// IsFromGuests reports whether the sender is a guest, or a room that only guests have changed.
+	IsFromGuests bool
 }
 
 // Delivery is a message that the part sent with Context.Deliver, and its outcome.
@@ -267,8 +291,21 @@ type Delivery struct {
 // AnyRole is the role of every client when the server runs without authentication.
 const AnyRole = "*"
 
+// Origin says where the payload of a Deliver comes from.
+type Origin uint8
+
+// The origins.
+const (
+	AnyVersion  Origin = iota // of the game. An older one may leave out keys
+	ThisVersion               // it writes all keys, also those whose values are zero
+	Backend                   // it writes only the keys that it means, so their zeros are values
+)
+
 // HasRole reports whether the sender may act as role.
-func (m *Message) HasRole(role string) bool { return m.Role == role || m.Role == AnyRole }
+func (m *Message) HasRole(role string) bool {
+	name := RoleName(m.Role)
+	return name == role || name == AnyRole
+}
 
 // Down tells a part that something it monitored is down. The monitor is removed with it.
 type Down struct {
@@ -321,5 +358,12 @@ type Memory interface {
 	Replied(event string) Payload
 }
 
-// CallTimeout is the longest time that a call between entities waits for its answer.
-const CallTimeout = 5 * time.Second
+// Limits of calls.
+const (
+	// CallTimeout is how long a part waits for the answer to its call. It is longer than any change of owner.
+	CallTimeout = time.Minute
+	// DeferTimeout is how long a deferred call waits for its answer. It begins again while the entity waits for a task, a call or a
+	// message of Deliver, up to MaxDeferTime in all.
+	DeferTimeout = 30 * time.Second
+	MaxDeferTime = 15 * time.Minute
+)

@@ -115,6 +115,9 @@ const JoinEvent = "join"
 // InviteEvent is the event of the message that game.RoomContext.Invite sends. The player's entity pushes it to the client.
 const InviteEvent = ".invited"
 
+// BackendGame is the name of the built-in game whose rooms deliver the messages of the backend API.
+const BackendGame = "gamed-door"
+
 // PushTopic is the topic of a part that every player has. It pushes each message of Deliver to the player's own stream.
 const PushTopic = "player:"
 
@@ -139,11 +142,11 @@ type Island struct {
 // IsConnected reports whether a bridge has come lately. One that works comes every second.
 func (i Island) IsConnected(now time.Time) bool { return now.Sub(i.Seen) < 3*time.Second }
 
-// Status is what operators see of a room that is large, has islands, or whose count waits.
+// Status is what operators see of a room that is large, has islands, or waits.
 type Status struct {
 	Members      int
-	WaitingSince time.Time // when an attempt to count first failed; zero: none has
-	WaitsFor     string    // what the last attempt lacked, for people
+	WaitingSince time.Time // since when the room has not got on; zero: it waits for nothing
+	WaitsFor     string    // for people
 	Islands      []Island
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"sort"
+	"time"
 )
 
 // Limits of a tally.
@@ -20,6 +21,8 @@ type Tally struct {
 	Slots   [TallySlots]int64
 	Best    []Scored // the first TallyBest, by CompareScored
 	Ranking Ranking
+
+	Stoppage time.Duration `msgpack:",omitempty"` // while the round was open; over branches the longest
 }
 
 // Scored is a player's score in a round.
@@ -109,6 +112,7 @@ func (t *Tally) Merge(o Tally) {
 		t.Slots[i] += n
 	}
 
+	t.Stoppage = max(t.Stoppage, o.Stoppage)
 	t.Best = slices.Concat(t.Best, o.Best)
 	slices.SortFunc(t.Best, CompareScored)
 	t.Best = t.Best[:min(len(t.Best), TallyBest)]

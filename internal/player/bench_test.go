@@ -54,9 +54,10 @@ func newReader(t testing.TB, n, depth int) *reader {
 
 func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *reader {
 	r := &reader{t: t, call: call, out: sink{table: tableOf(here, envelope.NodeID{})}, depth: depth}
-	d := &Deps{SessionTTL: time.Minute, Link: func(envelope.NodeID) uint64 { return 0 }, Metrics: NewMetrics(prometheus.NewRegistry()),
+	d := &Deps{SessionTTL: time.Minute, Metrics: NewMetrics(prometheus.NewRegistry()),
 		Degraded: func() bool { return false }}
 	d.Deps = entity.Deps{Games: map[string]*part.Game{g.Name: &g}, Log: slog.New(slog.DiscardHandler),
+		Link: func(envelope.NodeID) uint64 { return 0 },
 		Replica: &replica.Policy{Router: &r.out, Partitions: replicatest.NewPair("", store.InMemory,
 			func(e *envelope.Envelope, n envelope.NodeID) { _ = r.out.ToNode(n, e) }, nil).Owner}}
 

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -16,15 +18,16 @@ import (
 
 // openCall is a call of the client that was begun and has no answer yet.
 type openCall struct {
-	ref          uint64
-	fingerprint  uint64 // see actor.Fingerprint; 0: not known, because another owner began the call
-	deadline     time.Time
-	forwarded    *forwardedCall // set when a room has to answer; nil: the player's game part answers
-	isReplicated bool           // the copy knows the call, and has what the call changed so far
-	stateTopic   string         // a topic: the call was not made by the client but by requestTopicState
+	ref         uint64
+	fingerprint uint64           // see actor.Fingerprint; 0: not known, because another owner began the call
+	forwarded   *forwardedCall   // set when a room has to answer; nil: the player's game part has deferred its answer
+	deferral    outcome.Deferral // unless it is forwarded
+	stateTopic  string           // a topic: the call was not made by the client but by requestTopicState
 }
 
-func (o *openCall) startedAt() time.Time { return o.deadline.Add(-callTimeout) }
+// isReplicated reports whether the copies know the call. The next owner must not execute a deferred call again. A forwarded one is noted by
+// its room.
+func (o *openCall) isReplicated() bool { return o.forwarded == nil && o.stateTopic == "" }
 
 // handleClientFrames handles the frames that the gateway read from the client's socket in one piece.
 func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
@@ -48,7 +51,6 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	p.local.callAge = 0
-	p.local.mayBeResent = e.Flags.Has(envelope.FlagResent)
 	if e.Received > 0 {
 		p.local.callAge = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Received))), 0) // an absurd time only makes the call look old
 	}
@@ -67,7 +69,6 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 		b = b[protocol.LengthSize+n:]
 		if p.local.call.Parse(body) {
 			p.handleClientCall(w, &p.local.call)
-			p.local.isReplay = false
 			calls++
 		} else if r, ok := protocol.ParseReply(body); ok && r.Ref > 0 {
 			// the gateway refused the call; the client may send it again under this ref
@@ -107,12 +108,14 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 	s := p.session
 	ref := c.Ref
 	p.dirty &^= dirtyState // what earlier calls of the same read changed does not count for this one
+	if p.HasUnstoredParts() {
+		p.chooseBarrier(string(c.Topic))
+	}
 
 	if ref != 0 {
 		if (ref <= s.replies.highestRef || ref <= s.highestLostRef || len(s.openCalls) > 0) && p.handleIfDuplicateCall(c) {
 			return
 		}
-		p.local.isReplay = p.local.mayBeResent && ref <= s.replies.highestRef && !slices.Contains(s.replies.retryRefs, ref)
 		s.replies.raiseHighestRef(ref)
 		if a := p.Refusal(); a != nil {
 			s.replies.allowRetry(ref)
@@ -124,7 +127,19 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 			return
 		}
 	}
-	p.dispatchCall(w, c)
+	if !p.refuseCallIfOverloaded(w, c) {
+		p.dispatchCall(w, c)
+	}
+}
+
+// chooseBarrier lets a call wait for the store only if its own part has to, whatever came before it in the same read.
+func (p *Entity) chooseBarrier(topic string) {
+	if p.IsUnstored(topic) == (p.Outbox.Barrier == replica.AfterDurable) {
+		return
+	}
+	p.flushToClient()
+	p.Outbox.Barrier = replica.AfterCopies
+	p.DependOn(topic)
 }
 
 // refuseBypassingOutbox refuses a call at once, ahead of everything that waits in the outbox.
@@ -142,7 +157,7 @@ func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 	if i := s.openCallIndex(ref); i >= 0 {
 		o := &s.openCalls[i]
 		if isDifferentCall(o.fingerprint, c) {
-			p.refuseWithoutCaching(ref, usedRef)
+			p.refuseWithoutCaching(ref, entity.UsedRef)
 		} else if o.fingerprint == 0 {
 			o.fingerprint = fingerprintOf(c)
 		}
@@ -161,7 +176,7 @@ func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 		p.local.Change.Delete(replySectionName(ref))
 		return false
 	case isDifferentCall(cached.fingerprint, c):
-		p.refuseWithoutCaching(ref, usedRef)
+		p.refuseWithoutCaching(ref, entity.UsedRef)
 	case s.canReexecuteJoin(c, cached):
 		return false
 	default:
@@ -179,6 +194,10 @@ func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 	s := p.session
 	ref := c.Ref
+	if s.isRestricted() && p.refuseIfNotAllowed(c) || p.refuseIfJustVetoed(w.Now(), c) {
+		return
+	}
+
 	pt, g, refusal := p.findOrCreatePart(c.Topic)
 	if refusal != nil {
 		p.completeClientCall(ref, refusal, false)
@@ -195,11 +214,16 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 			p.failClientCall(ref, protocol.CodeNotFound, -1, "no such event")
 			return
 		}
+		if refusal := p.vetoCallToRoom(w.Now(), string(c.Topic), event); refusal != nil {
+			p.completeClientCall(ref, refusal, false)
+			return
+		}
 		p.forwardToRoom(w, ref, string(c.Topic), event, c.Payload)
 		return
 	}
 
-	if len(s.openCalls) > 0 && ref != 0 && p.isAwaitingRoomSnapshot(pt.Topic) {
+	needsRoomSnapshot := pt.IsSetBack && event != joinEvent
+	if needsRoomSnapshot || len(s.openCalls) > 0 && p.isAwaitingRoomSnapshot(pt.Topic) {
 		p.parkCallUntilRoomSnapshot(w, c)
 		return
 	}
@@ -212,12 +236,14 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 	m.From.Topic = pt.Topic
 	m.Client = true
 	m.Role = s.role
+	m.IsFromGuests = s.role == part.GuestRole
 	f.Message = m
 	f.Wants = ref != 0
 	f.To.Ref = ref
 	f.Age = p.local.callAge
 
-	out := p.Call(w, pt, p.local.isReplay)
+	out := p.Call(w, pt)
+	p.pauseIfVetoed(w.Now(), pt, &out.Answer)
 	switch {
 	case out.Forward && g.Room == nil:
 		p.failClientCall(ref, protocol.CodeNotFound, -1, "no such event")
@@ -225,10 +251,14 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 		p.parkCallUntilRoomSnapshot(w, c)
 	case out.Rewritten != nil:
 		p.forwardRewrittenCall(w, c, out.Rewritten.Event, out.Rewritten.Payload)
+	case out.Forward && ref == 0 && event == joinEvent && seesView(pt):
+		if p.giveRefToCast(c) {
+			p.forwardToRoom(w, c.Ref, pt.Topic, event, c.Payload)
+		}
 	case out.Forward:
 		p.forwardToRoom(w, ref, pt.Topic, event, c.Payload)
 	case out.Deferred:
-		p.addOpenCall(ref, openCall{fingerprint: fingerprintOf(c), deadline: w.Now().Add(callTimeout), isReplicated: p.dirty&dirtyState != 0})
+		p.addOpenCall(ref, openCall{fingerprint: fingerprintOf(c), deferral: outcome.NewDeferral(w.Now())})
 	default:
 		p.completeClientCall(ref, &out.Answer, false)
 	}
@@ -242,6 +272,11 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 	p.Execute(w, pt, out)
 }
 
+func seesView(pt *entity.Part) bool {
+	joiner, ok := pt.Impl.(part.Joiner)
+	return ok && joiner.SeesView()
+}
+
 // fingerprintOf hashes a call, to recognize it when it comes again.
 func fingerprintOf(c *protocol.Call) uint64 { return actor.Fingerprint(c.Topic, c.Event, c.Payload) }
 
@@ -253,7 +288,6 @@ func isDifferentCall(fingerprint uint64, c *protocol.Call) bool {
 
 // Answers to calls that are not executed because their ref was used before.
 var (
-	usedRef  = part.Failed(protocol.CodeConflict, -1, "this ref was used for another call")
 	staleRef = part.Failed(protocol.CodeStaleRef, -1, "this ref is older than the answers kept")
 	lostRef  = part.Failed(protocol.CodeSessionLost, -1, "this ref was used in a session that is gone")
 )
@@ -318,19 +352,12 @@ func (p *Entity) addPart(pt *entity.Part) bool {
 
 	for i, old := range p.parts {
 		isBlank := !old.HasSnapshot && !isFixed(old) && !p.Timers.InScope(old.Topic)
-		if isBlank && !p.session.isMemberOf(old.Topic) && !p.hasOpenCallsOnTopic(old.Topic) {
+		if isBlank && !p.session.isMemberOf(old.Topic) && !p.IsAwaitingAnswer(old.Topic) {
 			p.parts[i] = pt
 			return true
 		}
 	}
 	return false
-}
-
-// hasOpenCallsOnTopic reports whether the part of a topic waits for an answer.
-func (p *Entity) hasOpenCallsOnTopic(topic string) (isWaiting bool) {
-	p.EachCall(func(c *entity.Call, _ bool) { isWaiting = isWaiting || c.Topic == topic })
-	isForwarded := func(o openCall) bool { return o.forwarded != nil && o.forwarded.topic == topic }
-	return isWaiting || p.session != nil && slices.ContainsFunc(p.session.openCalls, isForwarded)
 }
 
 // findPart returns the part of a topic, or nil. It skips a stand-in, which only keeps a state and must not hide the room from the player.
@@ -350,12 +377,8 @@ func (p *Entity) addOpenCall(ref uint64, o openCall) {
 
 	o.ref = ref
 	o.stateTopic = p.local.stateTopic
-	if o.stateTopic != "" {
-		o.isReplicated = false
-	}
-
 	p.session.openCalls = append(p.session.openCalls, o)
-	if o.isReplicated {
+	if o.isReplicated() {
 		p.dirty |= dirtyOpenCalls
 	}
 }
@@ -366,20 +389,25 @@ func (p *Entity) failClientCall(ref uint64, code protocol.Code, retryAfter time.
 	p.completeClientCall(ref, &a, false)
 }
 
-// completeClientCall answers the client's call. If the call changed something, here or in a room, it also caches the reply: the client may
-// have lost it and send the call again. It caches a final refusal too. Otherwise a second attempt could succeed while "not enough money" is
-// still on its way to the client.
-func (p *Entity) completeClientCall(ref uint64, a *part.Answer, hasChangedRoom bool) {
+// completeClientCall answers the client's call. If the call may have changed something, here or in a room, it also caches the reply: the
+// client may have lost it and send the call again. It caches a final refusal too. Otherwise a second attempt could succeed while "not
+// enough money" is still on its way to the client.
+func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bool) {
 	s := p.session
 	if ref == 0 || s == nil {
 		return
 	}
-	if a.Code == protocol.CodeOK && !hasChangedRoom && p.tryFastReadReply(ref, a.Payload) {
+	if isCastRef(ref) {
+		s.removeOpenCall(ref)
+		return
+	}
+	if a.Code == protocol.CodeOK && !isNotedByRoom && p.tryFastReadReply(ref, a.Payload) {
 		return
 	}
 
 	o, wasOpen := s.removeOpenCall(ref)
-	if o.isReplicated {
+	wasDeferred := wasOpen && o.isReplicated()
+	if wasDeferred {
 		p.dirty |= dirtyOpenCalls
 	}
 	if !wasOpen {
@@ -412,14 +440,12 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, hasChangedRoom b
 	}
 
 	if code.Class() == protocol.ClassRetry {
-		if !p.local.isReplay || wasOpen { // otherwise the gateway's next attempt would be executed
-			s.replies.allowRetry(ref)
-		}
+		s.replies.allowRetry(ref)
 		return
 	}
 
-	changed := o.isReplicated || p.dirty&dirtyState != 0
-	if !changed && !hasChangedRoom && code == protocol.CodeOK {
+	changed := wasDeferred || p.dirty&dirtyState != 0
+	if !changed && !isNotedByRoom && code == protocol.CodeOK {
 		// a read. It may be executed again, and the client may use the ref for something else
 		s.replies.removeRetryRef(ref)
 		return
@@ -428,16 +454,18 @@ func (p *Entity) completeClientCall(ref uint64, a *part.Answer, hasChangedRoom b
 		o.fingerprint = fingerprintOf(&p.local.call) // the call is answered at once, so it is still in p.local.call
 	}
 
-	// The copies get a room's answer too. When the client asks the next owner for it, the room may have forgotten the call.
+	// The copies get a room's answer too. The room forgets it as soon as they have it.
 	frame := p.local.out[from:]
-	if isJoin := o.forwarded != nil && o.forwarded.event == joinEvent; isJoin && code == protocol.CodeOK {
+	if isJoin := o.forwarded != nil && o.forwarded.Event == joinEvent; isJoin && code == protocol.CodeOK {
+		if status, _ := s.replies.lookup(ref); status == refCached { // see canReexecuteJoin
+			return
+		}
 		frame = shortenJoinReply(frame, ref, a.Payload)
 	} else if code != protocol.CodeOK && len(frame) > maxCachedRefusalBytes { // it may quote whatever the client has sent
 		frame = protocol.AppendReplyError(nil, ref, code, "as in the first answer, which was too long to keep", -1)
 	}
 
 	p.putReplyAndWatermarkSections(s.replies.add(ref, o.fingerprint, frame))
-	p.sendStaleRefsToRoomsIfDue()
 }
 
 // tryFastReadReply is the hot path of completeClientCall: it answers a call that changed nothing, in a session with nothing open. It

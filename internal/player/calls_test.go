@@ -169,25 +169,6 @@ func TestSixtyFourCallsMayBeOpen(t *testing.T) {
 	})
 }
 
-func TestNoCallIsOpenLongerThanTenSeconds(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		r.hello(1, "")
-		r.send(1, frames{}.call(1, "solo:", "wait", nil).call(2, "rooms:a", "say", nil))
-		time.Sleep(callTimeout - time.Millisecond)
-		if h := r.conn(1); len(h.replies) != 0 {
-			t.Fatalf("answered early: %+v", h.replies)
-		}
-		time.Sleep(2 * time.Millisecond)
-		h := r.conn(1)
-		wantCode(t, h.reply(t, 1), protocol.CodeUnavailable)
-		wantCode(t, h.reply(t, 2), protocol.CodeUnavailable)
-		h = r.send(1, frames{}.call(3, "solo:", "release", nil))
-		if len(h.replies) != 1 {
-			t.Fatalf("a late answer got out: %+v", h.replies)
-		}
-	})
-}
-
 func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
@@ -210,6 +191,7 @@ func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
 			Event: "ok", Payload: part.NewMap().Int("n", 9).Payload()}
 		other := answer
 		other.Session = "another"
+		other.Attempt = e.Attempt + 1
 		r.post(other)
 
 		if h := r.conn(1); len(h.replies) != 0 {
@@ -251,8 +233,7 @@ func TestTheRoomCannotBeReached(t *testing.T) {
 		}
 
 		for i, e := range out {
-			if e.Ref != uint64(i+1) || e.Key != "rooms/a" || !bytes.Equal(e.Payload, []byte{byte(i + 1)}) || e.TTL > callTimeout ||
-				e.TTL < callTimeout-unreachableRoomTimeout {
+			if e.Ref != uint64(i+1) || e.Key != "rooms/a" || !bytes.Equal(e.Payload, []byte{byte(i + 1)}) {
 				t.Errorf("call %d: %+v", i+1, e)
 			}
 		}
@@ -274,33 +255,6 @@ func TestTheRoomCannotBeReached(t *testing.T) {
 		if out := r.routed(); len(out) != 1 || out[0].Ref != 11 {
 			t.Fatalf("the ref did not stay open: %+v", out)
 		}
-	})
-}
-
-// A call to a room may be lost at a full queue, and so may its answer. So it is sent once more.
-func TestARoomIsAskedOnceMore(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		w := r.hello(1, "")
-		r.drain()
-		r.send(1, frames{}.call(1, "rooms:a", "say", []byte{1}))
-		time.Sleep(time.Second)
-		r.send(1, frames{}.call(2, "rooms:a", "say", []byte{2}))
-		r.routed()
-		time.Sleep(roomResendAfter - time.Second)
-
-		if out := r.routed(); len(out) != 1 || out[0].Ref != 1 || !bytes.Equal(out[0].Payload, []byte{1}) {
-			t.Fatalf("once more: %+v", out)
-		}
-
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient, Session: w.Session, FromTopic: "rooms:a", Event: "ok"})
-		time.Sleep(callTimeout - roomResendAfter)
-		if out := r.routed(); len(out) != 0 {
-			t.Fatalf("and again: %+v", out)
-		}
-
-		h := r.conn(1)
-		wantCode(t, h.reply(t, 1), protocol.CodeUnavailable)
-		wantCode(t, h.reply(t, 2), protocol.CodeOK)
 	})
 }
 

@@ -19,10 +19,10 @@ func TestFormats(t *testing.T) {
 	var sections state.Change
 	p.putReplySection(&sections, cachedReply{ref: 7, seq: 2, fingerprint: 3, frame: []byte("frame")})
 	p.putRefWatermarksSection(&sections)
-	p.putOpenCallsSection(&sections, true)
+	p.putOpenCallsSection(&sections)
 	added := &tallyContribution{&tallyRoundKey{"quiz:a", "round"},
 		tally.Contribution{Slots: []int64{1, -2}, Score: &part.Scored{Label: "Ann", Score: 7}}, 3}
 	sections.Put(added.sectionName(), p.encodeTallyContribution(added))
-	envelopetest.Golden(t, &storedLeave{}, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},
+	envelopetest.Golden(t, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},
 		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/shard"
 	"gamed/protocol"
 )
 
@@ -52,9 +53,12 @@ func (sensitive) Connected(*part.Context, string, bool) {}
 
 // probe does what the event says.
 type probe struct {
-	n       int64 // how often something was done
-	waiting []part.ReplyTo
+	n        int64 // how often something was done
+	waiting  []part.ReplyTo
+	isInPlay bool // not saved
 }
+
+func (p *probe) IsInPlay() bool { return p.isInPlay }
 
 func (p *probe) done(c *part.Context) *part.Map {
 	p.n++
@@ -67,6 +71,14 @@ func (p *probe) Call(c *part.Context, m *part.Message) {
 	switch m.Event {
 	case "add":
 		c.Reply(p.done(c))
+	case "play":
+		p.isInPlay = true
+		c.Changed()
+	case "sleep":
+		time.Sleep(shard.BatchBudget / 4)
+	case "save":
+		c.Reply(p.done(c))
+		c.Durable()
 	case "get":
 		c.Reply(part.NewMap().Int("n", p.n))
 	case "same":

@@ -12,6 +12,8 @@ import (
 // Metrics counts what all players of a node do.
 type Metrics struct {
 	Reads, Retries prometheus.Counter
+	Overloads      prometheus.Counter
+	UnaskedRefused prometheus.Counter
 	calls, failed  atomic.Uint64
 	failures       map[protocol.Code]prometheus.Counter
 	sessions       atomic.Int64
@@ -40,8 +42,10 @@ func (m *Metrics) countFailure(code protocol.Code) {
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	group := metric.Of(r, "player")
 	m := &Metrics{
-		Reads:   group.Counter("reads_total", "Reads of clients' sockets handled."),
-		Retries: group.Counter("calls_again_total", "Calls that came again with the same ref and got the answer kept."),
+		Reads:          group.Counter("reads_total", "Reads of clients' sockets handled."),
+		Retries:        group.Counter("calls_again_total", "Calls that came again with the same ref and got the answer kept."),
+		Overloads:      group.Counter("overloads_total", "Calls, casts and logins refused because a worker could not do them in time."),
+		UnaskedRefused: group.Counter("unasked_pushes_refused_total", "Pushes that others caused, and that were over the receiver's limit."),
 	}
 	byCode := group.Counters("calls_failed_total", "Calls answered with a code other than ok.", "code")
 	m.failures = map[protocol.Code]prometheus.Counter{}

@@ -18,7 +18,7 @@ func TestTheNextOwnerSendsNoAnsweredCallToARoom(t *testing.T) {
 			for ref := first; ref < first+100; ref++ {
 				r.send(conn, frames{}.call(ref, "rooms:a", "say", nil))
 				r.post(envelope.Envelope{Kind: envelope.Reply, Key: "player/ann", Ref: ref, Event: string(protocol.CodeOK), Payload: part.EmptyMap,
-					Flags: envelope.FlagClient | envelope.FlagChanged, Session: session, FromTopic: "rooms:a"})
+					Flags: envelope.FlagClient | envelope.FlagNoted, Session: session, FromTopic: "rooms:a"})
 				r.conn(conn).reply(t, ref)
 			}
 		}
@@ -41,7 +41,7 @@ func TestALongAnswerToJoinIsNotKept(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session, join := r.hello(1, "").Session, frames{}.call(1, "rooms:a", "join", nil)
 		long := part.NewMap().Text("members", strings.Repeat("ann ", 1000)).Int("offset", 7).Payload()
-		for _, flags := range []envelope.Flags{envelope.FlagChanged, 0} { // the second time the room tells its state to a member
+		for _, flags := range []envelope.Flags{envelope.FlagNoted, 0} { // the second time the room tells its state to a member
 			r.send(1, join)
 			if asked := r.routed(); len(asked) != 1 || asked[0].Event != "join" {
 				t.Fatalf("the room heard %+v", asked)

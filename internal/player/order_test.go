@@ -171,8 +171,7 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 
 		calls := frames{}.call(1, "bank:", "withdraw", amount).call(2, "bank:", "deposit", amount)
 		givenUp := protocol.AppendReplyError(nil, 1, protocol.CodeUnavailable, "", 500)
-		for i, e := range []envelope.Envelope{{Payload: calls}, {Payload: calls, Flags: envelope.FlagResent},
-			{Payload: append(givenUp, calls...), Flags: envelope.FlagResent}, {Payload: calls}} {
+		for i, e := range []envelope.Envelope{{Payload: calls}, {Payload: calls}, {Payload: append(givenUp, calls...)}, {Payload: calls}} {
 			e.Kind = envelope.Frames
 			e.Conn = 1
 			e.Node = far
@@ -209,26 +208,25 @@ func TestALongRefusalIsKeptWithoutItsText(t *testing.T) {
 // A room refuses a call, and executes the second attempt. The client must get the second answer.
 func TestTheLastAttemptAtARoomCounts(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		session := r.hello(1, "").Session
+		r.hello(1, "")
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
-		time.Sleep(roomResendAfter + roomRetryDelay)
-		for i, code := range []protocol.Code{protocol.CodeForbidden, protocol.CodeOK} {
-			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: string(code), Session: session,
-				Flags: envelope.FlagClient, Attempt: uint8(i + 1)})
-		}
+		time.Sleep(repeatDelay + roomRetryDelay)
+		attempts := r.routed()
+		r.post(attempts[0].Reply(part.Failed(protocol.CodeForbidden, -1, "")))
+		r.post(attempts[1].Reply(okAnswer))
 		if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeOK {
 			t.Error("the client got the refusal")
 		}
 	})
 }
 
-// A call is given up, and the client sends it again. The room's refusal of the first attempt must not answer the second.
+// A call is refused as busy, and the client sends it again. A late refusal of the first attempt must not answer the second.
 func TestARoomsLateRefusalDoesNotAnswerARetry(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session, call := r.hello(1, "").Session, frames{}.call(1, "rooms:a", "say", nil)
 		r.send(1, call)
 		first := r.drain()[0].Attempt
-		time.Sleep(callTimeout + time.Second)
+		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: string(protocol.CodeBusy), Session: session, Flags: envelope.FlagClient})
 
 		if h := r.conn(1); h.reply(t, 1).Status.Class() != protocol.ClassRetry {
 			t.Fatalf("the call was not given up: %+v", h.reply(t, 1))
@@ -267,28 +265,26 @@ func TestAPlayerThatWaitsIsNotAtRest(t *testing.T) {
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		expect("with a call at a room", false)
 		r.hush()
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: "ok", Session: session, Flags: envelope.FlagClient | envelope.FlagChanged})
+		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: "ok", Session: session, Flags: envelope.FlagClient | envelope.FlagNoted})
 		expect("with an answer that waits for the copy", false)
 		r.speak()
 		expect("after the answer", true)
 	})
 }
 
-// A refusal of an earlier attempt comes late, when the next owner has the call. It must not end the call.
-func TestALateRefusalOfTheLastOwnerIsIgnored(t *testing.T) {
+func TestACallIsGivenUpOnlyWhenAllAttemptsHaveComeBack(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		time.Sleep(unreachableRoomTimeout + time.Second)
-		r.entity(func(w *shard.Worker, p *Entity) {
-			term := p.session.openCalls[0].forwarded.term
-			p.handleUndeliveredCall(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term - 1})
-			if !p.session.isCallOpen(1) {
-				t.Error("the last owner's refusal has ended the call")
-			} else if p.handleUndeliveredCall(w, &shard.Returned{Session: p.session.id, Ref: 1, Term: term}); p.session.isCallOpen(1) {
-				t.Error("the present owner's refusal has not ended the call")
+		for i, attempt := range r.routed() {
+			if len(r.conn(1).replies) > 0 {
+				t.Fatalf("the call has ended, although attempt %d may arrive", i+1)
 			}
-		})
+			r.post(*envelope.Pack(ann, &shard.Returned{Attempt: attempt.Attempt}))
+			time.Sleep(roomRetryDelay)
+		}
+		wantCode(t, r.conn(1).reply(t, 1), protocol.CodeUnavailable)
 	})
 }
 
@@ -322,6 +318,7 @@ func TestARepeatedHelloAsksTheRoomsOnlyOverANewLink(t *testing.T) {
 				r.links.Add(1)
 			}
 			r.entity(func(w *shard.Worker, p *Entity) {
+				p.HandleNewLink(w)
 				p.Handle(w, &envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: p.session.node, Session: p.session.id})
 			})
 			if got := r.refs("rooms:a"); len(got) != want {

@@ -22,6 +22,7 @@ const offsetQueryInterval = 500 * time.Millisecond
 
 // pushToOwnStream appends a push to the player's own stream.
 func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
+	p.MarkDependent(entity.OwnStream)
 	p.local.Scratch = protocol.AppendPush(p.local.Scratch[:0], "", p.ownStream.Offset()+1, event, entity.ToMsgpack(payload))
 	frame := bytes.Clone(p.local.Scratch) // the history keeps it, so it must have no spare room
 	p.ownStream.Push(&p.local.Change, frame)
@@ -66,6 +67,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 		return
 	}
 
+	p.DependOn(entity.OwnStream)
 	frames, missed := p.ownStream.Since(e.Offset)
 	if missed { // the gateway is asked again, in case this message is lost
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
@@ -75,6 +77,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	}
 
 	s.offsetQueryAt = time.Time{}
+	s.isGatewayInPlay = false // that message may be lost too
 	p.bufferOwnPushesForClient(frames)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -40,6 +41,7 @@ func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	f.Tallies = &p.local.partServices
 	f.Membership = &p.local.partServices
 	f.HasSession = p.session != nil
+	f.Identity = p.sessionIdentity()
 	p.setTallyUndoPoint()
 }
 
@@ -50,10 +52,11 @@ func (h host) Undo() {
 	p.local.additions = p.local.additions[:0]
 }
 
-// Commit implements entity.Host. If the handler did anything that others can notice, its answer must be recorded too, so that a repeated
-// call is not executed again.
-func (h host) Commit(_ *shard.Worker, pt *entity.Part, out *part.Outcome, snapshot []byte) {
+// Commit implements entity.Host. If the handler did anything that others can notice, or might have, its answer must be recorded too, so
+// that a repeated call is not executed again.
+func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapshot []byte) {
 	p := h.player
+	p.updateEndBeforeCommit(w, out)
 	isUnseen := len(out.Effects)+len(p.local.additions) == 0 && p.local.Context.Message == nil
 	if isLazy := out.IsLazy && out.Changed && !out.Durable; isLazy && isUnseen && pt.HasSnapshot {
 		pt.CommitLazily(snapshot)
@@ -62,7 +65,7 @@ func (h host) Commit(_ *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 	if out.Changed {
 		pt.Commit(&p.local.Change, snapshot)
 	}
-	if out.Changed || len(out.Effects) > 0 {
+	if out.Changed || out.MayChange || len(out.Effects) > 0 {
 		p.dirty |= dirtyState
 	}
 	if len(out.Effects) > 0 {
@@ -72,12 +75,12 @@ func (h host) Commit(_ *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 }
 
 // Execute implements entity.Host.
-func (h host) Execute(_ *shard.Worker, _ *entity.Part, e *part.Effect) bool {
+func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	switch e.Kind { // the runtime executes the others, or only rooms have them
 	case part.EffectPush:
 		h.player.pushToOwnStream(e.Event, e.Payload)
 	case part.EffectAnswer:
-		h.player.replyToCaller(e.To, e.Answer)
+		h.player.answerDeferredCall(w.Now(), e.To, e.Answer)
 	default:
 		return false
 	}
@@ -94,8 +97,15 @@ func (h host) Address(e *envelope.Envelope) {
 	}
 }
 
+// Reply implements entity.Host.
+func (h host) Reply(e *envelope.Envelope) { h.player.Outbox.Route(e) }
+
 // Deleted implements entity.Host. A membership belongs to the session, and stays.
-func (host) Deleted(*shard.Worker, *entity.Part) {}
+func (h host) Deleted(_ *shard.Worker, pt *entity.Part) {
+	if p := h.player; !p.session.isMemberOf(pt.Topic) && p.local.topics[pt.Topic] != nil {
+		p.unsubscribeFromNotices(pt.Topic)
+	}
+}
 
 // Life implements entity.Host. Watchers watch the session; the number does not reveal its id.
 func (h host) Life(bool) uint64 {
@@ -123,63 +133,81 @@ func (p *Entity) prepareHandlerContext(w *shard.Worker, pt *entity.Part) *part.F
 	return f
 }
 
-// replyToCaller sends an answer to the client or entity that waits for it.
-func (p *Entity) replyToCaller(to part.ReplyTo, a part.Answer) {
-	switch {
-	case to.Ref == 0:
-	case to.Client && to.Key == p.Key:
-		if p.session != nil && p.session.id == to.Session && p.session.isCallOpen(to.Ref) {
-			p.completeClientCall(to.Ref, &a, false)
-		}
-	default:
-		p.Outbox.Route(new(envelope.NewReply(to.Key, to.Ref, a)))
+// answerDeferredCall sends an answer to the client or entity that waits for it.
+func (p *Entity) answerDeferredCall(now time.Time, to part.ReplyTo, a part.Answer) {
+	if !to.Client {
+		p.AnswerDeferredCall(now, to, a, p.local.Context.Outcome().Durable)
+		return
+	}
+
+	s := p.session
+	if s == nil || s.id != to.Session {
+		return
+	}
+	if i := s.openCallIndex(to.Ref); i >= 0 && s.openCalls[i].forwarded == nil {
+		p.completeClientCall(to.Ref, new(outcome.Finalize(a)), false)
 	}
 }
 
 // handleEntityCall handles a call or cast of another entity to one of the player's parts.
 func (p *Entity) handleEntityCall(w *shard.Worker, e *envelope.Envelope) {
-	to := part.ReplyTo{Key: e.From, Ref: e.Ref}
-	if e.Kind == envelope.Cast {
-		to.Ref = 0
-	}
-
 	if e.Event == part.InviteEvent {
-		if p.session != nil {
-			p.pushToOwnStream("invited", e.Payload)
-		}
+		p.pushInvitation(w.Now(), e)
 		return
 	}
 
 	if e.Topic == "" {
-		p.replyToCaller(to, p.presenceAnswer())
+		p.replyToEntity(e, p.presenceAnswer(), 0)
 		return
 	}
 
+	p.DependOn(e.Topic)
 	pt, refusal := host{p}.Part(e.Topic)
-	if pt == nil {
-		p.replyToCaller(to, *refusal)
-		return
+	switch note, isConflict := p.FindNote(e); {
+	case isConflict:
+		p.replyToEntity(e, entity.UsedRef, 0)
+	case note != nil && note.Phase == outcome.Running:
+	case note != nil:
+		p.replyToEntity(e, note.Answer, envelope.FlagNoted)
+	case pt == nil:
+		p.replyToEntity(e, *refusal, 0)
+	case p.IsLedgerFullFor(e):
+		p.replyToEntity(e, entity.LedgerFull, 0)
+	default:
+		p.executeEntityCall(w, pt, e)
 	}
+}
 
+func (p *Entity) executeEntityCall(w *shard.Worker, pt *entity.Part, e *envelope.Envelope) {
 	f := p.Begin(w, pt)
 	p.local.msg = entity.MessageOf(e)
 	f.Message = &p.local.msg
-	f.Wants = to.Ref != 0
-	f.To = to
+	f.Wants = e.Kind == envelope.Call
+	f.To = part.ReplyTo{Key: e.From, Ref: e.Ref}
 
-	if e.Kind == envelope.Call {
-		f.Left = e.TTL
+	out := p.Call(w, pt)
+	if out.Forward {
+		out.Answer = part.Failed(protocol.CodeInternal, -1, "a message of another entity was forwarded")
 	}
 
-	out := p.Call(w, pt, false)
-	switch {
-	case out.Deferred:
-	case out.Forward:
-		p.replyToCaller(to, part.Failed(protocol.CodeInternal, -1, "a message of another entity was forwarded"))
-	default:
-		p.replyToCaller(to, out.Answer)
+	var flags envelope.Flags
+	if note, isNeeded := entity.NoteFor(e, out); isNeeded {
+		p.AddNote(w.Now(), e.From, note)
+		flags = envelope.FlagNoted
+	}
+	if !out.Deferred {
+		p.replyToEntity(e, out.Answer, flags)
 	}
 	p.Execute(w, pt, out)
+}
+
+// replyToEntity answers a call. It ignores a cast.
+func (p *Entity) replyToEntity(call *envelope.Envelope, a part.Answer, flags envelope.Flags) {
+	if call.Kind == envelope.Call {
+		reply := call.Reply(a)
+		reply.Flags |= flags
+		p.Outbox.Route(&reply)
+	}
 }
 
 // presenceAnswer returns the answer to part.Context.Find: whether the player has a session, and whether it has a socket.
@@ -194,7 +222,11 @@ func (p *Entity) presenceAnswer() part.Answer {
 func (p *Entity) HandleNotice(w *shard.Worker, m *membership.Notice) {
 	pt := p.findPart(m.Topic)
 	seq := m.Number
-	if pt == nil || !p.session.isMemberOf(m.Topic) || seq != 0 && seq <= pt.LastNotice {
+	if pt == nil || seq != 0 && seq <= pt.LastNotice {
+		return
+	}
+	if !p.session.isMemberOf(m.Topic) && !p.isFollowing(pt) {
+		p.unsubscribeFromNotices(m.Topic)
 		return
 	}
 
@@ -212,6 +244,9 @@ func (p *Entity) HandleNotice(w *shard.Worker, m *membership.Notice) {
 		if done && p.dirty&dirtyState != 0 {
 			p.putLastNoticeSection(pt)
 		}
+	}
+	if !p.session.isMemberOf(m.Topic) && !p.isFollowing(pt) {
+		p.unsubscribeFromNotices(m.Topic)
 	}
 	p.finishMessage(w)
 }

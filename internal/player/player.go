@@ -33,10 +33,8 @@ type Deps struct {
 	Limits      protocol.Limits
 	Degraded    func() bool
 	PlaysCutOff bool // a node without a majority keeps its sockets: the split policy is "available"
-	// the number of the link to a node. If the number changed, messages that were sent before may be lost
-	Link    func(envelope.NodeID) uint64
-	Metrics *Metrics
-	Shares  SharedValueCache
+	Metrics     *Metrics
+	Shares      SharedValueCache
 }
 
 // Local is shared by the players of one worker. Only that worker uses it.
@@ -60,11 +58,10 @@ type Local struct {
 	// players that added to tallies of a topic, while the copy does not have these additions yet
 	unreplicated  map[*Entity]string
 	topicsMu      sync.Mutex                      // held while a topic is added to topics or removed, for HasMemberOf
-	topics        map[string]map[*Entity]struct{} // members with a player part, by topic
+	topics        map[string]map[*Entity]struct{} // members with a player part, and followers, by topic
 	eventNames    map[string]string               // interned event names, see internEventName
 	lastEventName string                          // the name that internEventName returned last
-	mayBeResent   bool                            // the gateway may have sent the calls being handled before
-	isReplay      bool                            // the call being handled ran before, and changed nothing then
+	priority      envelope.Flags                  // of the call being handled: FlagUrgent, FlagHeavy or neither
 	callAge       time.Duration                   // of the calls being handled, see part.Frame.Age
 	// the part whose frame is in Context, for the calls of one read; nil: it has another frame
 	framePart *entity.Part
@@ -93,9 +90,8 @@ const (
 	maxParts = 256 // game parts in memory, each for one topic
 	// beyond so many topics, a room in which the player is alone keeps a short history; see envelope.FlagManyTopics
 	fewTopics     = 4
-	maxTopics     = 128              // topics whose room has the session as a member; see also refuseJoinIfOverLimit
-	callTimeout   = 10 * time.Second // the longest time that a client's call may be open
-	resumeTimeout = 5 * time.Second  // how long a resume asks its rooms, and how long it waits for each answer
+	maxTopics     = 128             // topics whose room has the session as a member; see also refuseJoinIfOverLimit
+	resumeTimeout = 5 * time.Second // how long a resume tries rooms that are busy or cannot be reached
 )
 
 // Entity is one player.
@@ -111,6 +107,7 @@ type Entity struct {
 	pendingHellos []pendingHello // connections whose HELLO waits for their gateway's confirmation, in the order of arrival
 	dirty         dirtyFlags
 	isRestored    bool
+	footprint     *footprint
 	addedTopic    string               // the topic whose tallies this player added to since the last trackUnreplicatedTallies
 	contributions []*tallyContribution // what this player added to tallies, ordered by last use
 }
@@ -127,6 +124,9 @@ func (p *Entity) Name() string { return p.Key[len(envelope.PlayerPrefix):] }
 
 // Handle implements shard.Entity.
 func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
+	if p.IsFromFormerOwner(e) {
+		return
+	}
 	if len(p.local.notices) > 0 {
 		p.local.deliverPendingNotices(w, p)
 	}
@@ -145,10 +145,12 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		p.handleEntityCall(w, e)
 	case envelope.Reply:
 		p.handleReply(w, e)
-	case envelope.Returned:
-		envelope.Open(e, func(m *shard.Returned) { p.handleUndeliveredCall(w, m) })
 	case envelope.Removed:
 		envelope.Open(e, func(m *membership.Removed) { p.handleRemovedFromRoom(w, m, e.Hops > 0) })
+	case envelope.Lifetime:
+		p.handleLifetime(e)
+	case envelope.Backlog:
+		p.pauseUnaskedPushes(w.Now(), e)
 	case envelope.AskMember:
 		envelope.Open(e, p.handleMembershipQuery)
 	default:
@@ -156,10 +158,11 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	p.finishMessage(w)
-	isFromRoom := e.Kind == envelope.Removed || e.Kind == envelope.AskMember
+	isFromRoom := e.Kind == envelope.Removed || e.Kind == envelope.AskMember || e.Kind == envelope.AskAck
+	isFromEntity := e.Kind == envelope.Call || e.Kind == envelope.Cast || isFromRoom
 
-	// clients choose the names that games ask about
-	if isFromEntity := e.Kind == envelope.Call || e.Kind == envelope.Cast || isFromRoom; isFromEntity && p.isPristine() {
+	// clients choose the names that games ask about, and a login may have been refused
+	if (isFromEntity || e.Kind == envelope.Hello) && p.isPristine() {
 		w.Evict()
 	}
 }
@@ -191,28 +194,20 @@ func (p *Entity) beginMessage() {
 	p.local.topicToOpen = ""
 	p.Start()
 	p.dirty = 0
-	p.local.isReplay = false
 	p.local.hasCaughtUp = false
+	p.local.priority = 0
 }
 
 func (p *Entity) finishMessage(w *shard.Worker) {
 	p.CloseIfAsked(w)
+	p.closePartsIfEnded(w)
 	if p.dirty != 0 {
 		p.putDirtySections(&p.local.Change, p.dirty)
 	}
 
 	p.Finish(w)
-	if len(p.local.out)+len(p.local.topicToOpen) > 0 && p.session != nil && p.session.conn != 0 {
-		e := &p.local.outEnvelope
-		*e = envelope.NewOut(p.session.conn, 0, p.local.out)
-		p.flagIfHasOwnPushes(e)
-		if p.local.topicToOpen != "" {
-			e.OpenTopic(p.local.topicToOpen, p.local.openOffset)
-		}
-		if len(p.session.topics) > 1 {
-			e.Flags |= envelope.FlagInterleave
-		}
-		p.Outbox.SendAfterCommit(p.deps.Replica, p.session.node, e)
+	if p.session != nil && p.session.conn != 0 {
+		p.sendOutputToGateway(w)
 	}
 
 	if p.addedTopic != "" || len(p.local.unreplicated) > 0 {
@@ -228,6 +223,26 @@ func (p *Entity) finishMessage(w *shard.Worker) {
 	if at, ok := p.nextSessionDeadline(); ok {
 		w.WakeAt(at)
 	}
+}
+
+// sendOutputToGateway sends what one message has produced for the session's connection, if anything.
+func (p *Entity) sendOutputToGateway(w *shard.Worker) {
+	inPlay, isNews := p.inPlayFlag(w)
+	if len(p.local.out)+len(p.local.topicToOpen) == 0 && !isNews {
+		return
+	}
+
+	e := &p.local.outEnvelope
+	*e = envelope.NewOut(p.session.conn, 0, p.local.out)
+	p.flagIfHasOwnPushes(e)
+	e.Flags |= inPlay
+	if p.local.topicToOpen != "" {
+		e.OpenTopic(p.local.topicToOpen, p.local.openOffset)
+	}
+	if len(p.session.topics) > 1 {
+		e.Flags |= envelope.FlagInterleave
+	}
+	p.Outbox.SendAfterCommit(p.deps.Replica, p.session.node, e)
 }
 
 // flushToClient sends what was written so far. It must leave before the message that closes the connection.
@@ -288,11 +303,7 @@ func (p *Entity) OnEvicted(w *shard.Worker) {
 
 	delete(p.local.unreplicated, p)
 	p.Outbox.Drop(p.deps.Replica, p.Key, p.hasCommittedGameState())
-	if p.session != nil {
-		for _, t := range p.session.topics {
-			p.unsubscribeFromNotices(t)
-		}
-	}
+	p.unsubscribeFromAllNotices()
 }
 
 // hasSessionOrWork reports whether the player has a session, or something still has to happen for the player.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -29,11 +30,13 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 
 	slices.SortFunc(p.contributions, func(a, b *tallyContribution) int { return int(a.useSeq) - int(b.useSeq) })
-	p.restorePendingLeaves(now, sections[leavesSection])
 	p.Load(w, sections)
 	if p.session != nil && p.session.conn != 0 { // if the socket has ended, its gateway says so
 		p.askGatewayForPushOffset(now)
 	}
+
+	p.resumeFollowing(w, sections)
+	p.markPartsIfSetBack()
 	p.finishMessage(w)
 }
 
@@ -70,7 +73,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 
 	p.session = s
 	s.helloAt = now
-	s.forwardCount = uint8(now.UnixMilli()) // answers to the last owner's calls may still come
+	s.internalRefs = uint64(now.UnixMilli()) // rooms may remember those of the last owner
 	p.deps.Metrics.sessions.Add(1)
 
 	if s.conn == 0 {
@@ -107,7 +110,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	}
 
 	for _, ref := range parseUintList(sections[openCallsSection]) {
-		s.openCalls = append(s.openCalls, openCall{ref: ref, deadline: now.Add(callTimeout), isReplicated: true})
+		s.openCalls = append(s.openCalls, openCall{ref: ref, deferral: outcome.NewDeferral(now)})
 		cache.raiseHighestRef(ref)
 		cache.removeRetryRef(ref)
 	}
@@ -150,41 +153,25 @@ func (p *Entity) restoreParts(sections state.Sections) {
 	}
 }
 
-// restorePendingLeaves tells rooms again which sessions have left them.
-func (p *Entity) restorePendingLeaves(now time.Time, section []byte) {
-	leaves, err := envelope.Items[storedLeave](section)
-	if err != nil {
-		p.deps.Log.Error("leaves from the copy are damaged and lost", "key", p.Key, "err", err)
-	}
-	for _, l := range leaves {
-		p.ScheduleRetry(now, &entity.Call{Topic: l.Topic, Internal: &leaveCall{player: p, session: l.Session}})
-	}
-}
-
 // OnTableChanged implements shard.Entity: the table has changed. A socket on a node that is not alive is gone, and the session waits for
-// its client. Calls to such nodes fail now, because their answers will not come.
+// its client.
 func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	p.beginMessage()
 	if s := p.session; s != nil && s.conn != 0 && !alive(s.node) {
 		s.detachPoint = p.ownStream.DetachPoint()
 		p.markDisconnected(w)
 	}
-	if p.session != nil {
-		p.retryForwardedCalls(w)
-	}
 
-	p.TableChanged(w, alive)
+	p.TableChanged(w)
 	p.finishMessage(w)
-	return !p.HasWork() && (p.session == nil || len(p.session.openCalls) == 0)
+	return !p.HasWork()
 }
 
 // OnMoved implements shard.Entity: another entity continues from this one's state, on this node or on a new owner.
 func (p *Entity) OnMoved(w *shard.Worker) {
 	p.Runtime.Moved(w)
+	p.unsubscribeFromAllNotices()
 	if p.session != nil {
-		for _, t := range p.session.topics {
-			p.unsubscribeFromNotices(t)
-		}
 		p.deps.Metrics.sessions.Add(-1)
 	}
 

@@ -317,15 +317,6 @@ func TestARestoredSessionAsksForItsSocket(t *testing.T) {
 func TestDeadNodesAreNotWaitedFor(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.send(1, frames{}.call(2, "solo:", "ask", nil))
-		r.entity(func(w *shard.Worker, p *Entity) {
-			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != here })
-		})
-		h := r.conn(1)
-		if len(h.pushes) != 1 {
-			t.Fatalf("the part heard %+v", h.pushes)
-		}
-
 		r.entity(func(w *shard.Worker, p *Entity) {
 			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 			if p.session.conn != 0 {

@@ -1,6 +1,7 @@
 package player
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"log/slog"
@@ -65,6 +66,8 @@ type rig struct {
 	down   map[string]bool // keys and nodes that cannot be reached
 	dead   []actor.DeadLetter
 	banned []string
+
+	attempts map[uint64]uint64 // the last one of each request, by its ref. A Reply without an attempt gets it
 }
 
 type sent struct {
@@ -86,7 +89,7 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 func newRig(t *testing.T) *rig { return newRigWith(t, store.InMemory) }
 
 func newRigWith(t *testing.T, kind store.Kind) *rig {
-	r := &rig{t: t, self: here, down: map[string]bool{}, gate: tally.NewGate()}
+	r := &rig{t: t, self: here, attempts: map[uint64]uint64{}, down: map[string]bool{}, gate: tally.NewGate()}
 	r.tallies = tally.NewSet(r.gate)
 	r.table = tableOf(here, copyNode)
 	r.local = NewLocal(r.tallies)
@@ -97,9 +100,9 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 	}
 
 	r.metrics = NewMetrics(prometheus.NewRegistry())
-	d := &Deps{SessionTTL: time.Minute, Link: r.link, HeartbeatMS: 15000, Degraded: r.split.Load, PlaysCutOff: true,
+	d := &Deps{SessionTTL: time.Minute, HeartbeatMS: 15000, Degraded: r.split.Load, PlaysCutOff: true,
 		Limits: protocol.Limits{Outstanding: MaxOpenCalls}, Metrics: r.metrics}
-	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: log,
+	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: log, Link: r.link,
 		OnDeadLetter:  func(l actor.DeadLetter) { r.dead = append(r.dead, l) },
 		OnQuarantined: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	for _, g := range testGames() {
@@ -225,6 +228,10 @@ func (r *rig) note(n envelope.NodeID, e *envelope.Envelope) {
 	c.Payload = slices.Clone(e.Payload)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if c.Kind.IsCall() {
+		c.Ref = cmp.Or(c.Ref, c.Attempt) // so that a test can answer any request by a ref
+		r.attempts[c.Ref] = c.Attempt
+	}
 	r.sent = append(r.sent, sent{n, c})
 }
 
@@ -242,6 +249,11 @@ func (r *rig) drain() []sent {
 func (r *rig) post(e envelope.Envelope) {
 	r.t.Helper()
 	e.Key, e.Partition = ann, shard.PartitionOf(ann)
+	if e.Kind == envelope.Reply {
+		r.mu.Lock()
+		e.Attempt = cmp.Or(e.Attempt, r.attempts[e.Ref])
+		r.mu.Unlock()
+	}
 	if err := r.workers.Post(&e); err != nil {
 		r.t.Fatal(err)
 	}

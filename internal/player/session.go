@@ -6,23 +6,26 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/outcome"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
 
 // session is a player's conversation with the cluster. It outlives sockets: without a socket it stays for SessionTTL.
 type session struct {
-	id           string // see newSessionID
-	node         envelope.NodeID
-	conn         uint64 // the number of the connection on node; 0: the client has no socket
-	isText       bool   // the client speaks JSON or words
-	forwardCount uint8  // counts the calls that are sent to rooms, so that a retry has another number. After 255 comes 1
-	role         string
-	startOffset  uint64             // the position of the player's own stream when the session began
-	detachPoint  stream.DetachPoint // where the last socket was detached from the own stream
+	id              string // see newSessionID
+	node            envelope.NodeID
+	conn            uint64 // the number of the connection on node; 0: the client has no socket
+	isText          bool   // the client speaks JSON or words
+	isGatewayInPlay bool   // the gateway of conn was told that the player is in play
+	role            string
+	identity        part.Identity      // of the newest login
+	startOffset     uint64             // the position of the player's own stream when the session began
+	detachPoint     stream.DetachPoint // where the last socket was detached from the own stream
 	// the highest ref that the client used in an earlier, lost session. Calls up to it are refused: they may have been executed
 	highestLostRef uint64
 	// how many connections the client has tried, by its own count; 0: it does not count, or did not name this session
@@ -34,9 +37,12 @@ type session struct {
 	replies          replyCache
 	openCalls        []openCall
 	history          commandHistory
-	forwardRetryAt   time.Time // when to check the calls that rooms have, or that wait for a room's owner; zero: there are none
+	unasked          *unaskedPushes
 	topics           []string
-	stateRequests    uint64         // how often a topic's state was requested, see requestTopicState
+	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
+	callRate         handRate       // of all calls
+	urgentRate       handRate       // of those that were urgent
+	startTerm        uint64         // see isSetBack
 	resume           *pendingResume // set while rooms still have to say what the client missed
 	offsetQueryAt    time.Time      // set while the gateway has not said which pushes of the own stream the socket has: when to ask again
 }
@@ -53,8 +59,6 @@ type pendingResume struct {
 func (s *session) openCallIndex(ref uint64) int {
 	return slices.IndexFunc(s.openCalls, func(o openCall) bool { return o.ref == ref })
 }
-
-func (s *session) isCallOpen(ref uint64) bool { return s.openCallIndex(ref) >= 0 }
 
 // removeOpenCall removes a call from the open ones.
 func (s *session) removeOpenCall(ref uint64) (o openCall, ok bool) {
@@ -75,6 +79,9 @@ func (s *session) isMemberOf(topic string) bool { return s != nil && slices.Cont
 // handleHello begins a session, or resumes the one that the client names.
 func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	h, _ := protocol.ParseHello(e.Payload) // the gateway made it. If it is damaged, the client simply named nothing
+	if p.refuseLoginIfOverloaded(w, e) || p.rejectIfAddressHoldsTooMuch(e) {
+		return
+	}
 	if p.rejectIfSupersededLogin(e) || p.rejectIfOutdatedHello(e, &h) || p.deferHelloIfUnconfirmed(w, e, &h) {
 		return
 	}
@@ -82,14 +89,14 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 
 	// the gateway sent the same HELLO again, because the player has a new owner or the answer is late
 	isRepeat := s != nil && s.conn != 0 && p.isFromSessionConn(e)
-	if isRepeat && p.isResumeInFlight() {
+	if isRepeat && s.resume != nil { // to ask the rooms again would discard their answers, and in a crowd no resume would ever end
 		return
 	}
 	if !isRepeat {
 		defer p.closeEarlierHellosAndRunCalls(w, e)
 	}
 
-	isResume := s != nil && (e.Session == s.id || e.Session == protocol.LastSession)
+	isResume := s != nil && (e.Session == s.id || e.Session == protocol.LastSession) && s.isWithinScope(e)
 	if s != nil && s.conn != 0 && !isRepeat {
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
 			protocol.Goaway{Code: protocol.CodeReplaced, Reason: "the player said hello on another connection", RetryMS: -1}))
@@ -101,7 +108,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		if s != nil {
 			p.endSession(w, part.DownEnded)
 		}
-		s = &session{id: id, startOffset: p.ownStream.Offset()}
+		s = &session{id: id, startOffset: p.ownStream.Offset(), startTerm: p.startTerm()}
 		if e.Session != protocol.LastSession { // the client asks for the last session when it was restarted. Then it sends no old calls again
 			s.highestLostRef = h.Ref
 			s.replies.raiseHighestRef(h.Ref)
@@ -115,6 +122,8 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	s.conn = e.Conn
 	s.isText = e.Flags.Has(envelope.FlagText)
 	s.role = e.Role
+	s.identity = e.Identity()
+	p.updateEndAtLogin(w)
 	s.expiresAt = time.Time{}
 
 	if !isRepeat {
@@ -134,6 +143,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	s.offsetQueryAt = time.Time{}
+	p.endResume(s)
 	s.resume = &pendingResume{seen: h.Seen, ownOffset: s.startOffset, deadline: w.Now().Add(resumeTimeout)}
 	if !isResume {
 		p.sendWelcome(w, false)
@@ -155,18 +165,6 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
-// isResumeInFlight reports whether the rooms' answers to a resume can still come. To ask again would discard them. When 10,000 members of a
-// dead gateway resume at once, answers take longer than the pause between two HELLOs, and no resume would ever end.
-func (p *Entity) isResumeInFlight() bool {
-	isLost := p.session.resume == nil
-	p.EachCall(func(c *entity.Call, isOpen bool) {
-		if r, ok := c.Internal.(*resumeCall); ok && isOpen {
-			isLost = isLost || r.isCurrent() && r.link != p.deps.Link(c.To)
-		}
-	})
-	return !isLost
-}
-
 // maxReplayBytes bounds what the rooms of a session may replay, because the connection keeps it in memory until WELCOME. It is enough for
 // the whole histories of ten rooms. If the session has more rooms, each gets an equal share.
 const maxReplayBytes = 10 * stream.MaxBytes
@@ -175,42 +173,31 @@ const maxReplayBytes = 10 * stream.MaxBytes
 func (p *Entity) sendResumeToRoom(w *shard.Worker, topic string) {
 	s := p.session
 	m := membership.Resume{Session: s.id, Node: s.node, Conn: s.conn}
-	if offset, named := seenOffset(s.resume.seen, topic); named {
+	if offset, named := seenOffset(s.resume.seen, topic); named && !p.needsStateAfterSetBack(topic) {
 		m.Seen = &offset
 	}
 	if n := len(s.topics); n*stream.MaxBytes > maxReplayBytes {
 		m.MaxReplay = maxReplayBytes / n
 	}
 
-	handler := &resumeCall{player: p, resume: s.resume}
-	call := &entity.Call{Topic: topic, Internal: handler}
-	if !p.Send(call, membership.NewCall(p.Key, topic, &m, resumeTimeout), w.Now().Add(resumeTimeout)) {
-		p.ScheduleRetry(w.Now().Add(resumeRetryDelay), call)
-	}
-	handler.link = p.deps.Link(call.To)
+	q := &entity.Request{Envelope: membership.NewCall(p.Key, topic, &m), GiveUpAt: s.resume.deadline}
+	q.TTL = resumeTimeout
+	p.Send(w, q)
 }
 
 // handleResumeAnswer handles a room's answer to a resume.
-func (p *Entity) handleResumeAnswer(w *shard.Worker, call *entity.Call, a part.Answer, hasMissed bool) {
+func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer, hasMissed bool) {
 	r := p.session.resume
-	switch remaining := r.deadline.Sub(w.Now()); {
-	case a.Code == protocol.CodeOK:
-		r.missed = append(r.missed, protocol.Missed{Topic: call.Topic, Missed: hasMissed})
-	case a.Code == protocol.CodeNotFound: // the room does not have the player as a member any more
-		p.removeMembership(w.Now(), call.Topic)
-		p.notifyPartOfLeave(w, call.Topic)
-		r.missed = append(r.missed, protocol.Missed{Topic: call.Topic, Missed: true})
-	case remaining > resumeRetryDelay:
-		pause := resumeTimeout - remaining // it doubles each time, because each refusal makes a busy room slower
-		// If the room is not busy, its owner has probably died, and the next one should be found soon.
-		if a.Code != protocol.CodeBusy {
-			pause /= 8
-		}
-		p.ScheduleRetry(w.Now().Add(min(max(resumeRetryDelay, pause), remaining)), call)
-		return
+	switch a.Code {
+	case protocol.CodeOK:
+		r.missed = append(r.missed, protocol.Missed{Topic: topic, Missed: hasMissed})
+	case protocol.CodeNotFound: // the room does not have the player as a member any more
+		p.removeMembership(w.Now(), topic)
+		p.notifyPartOfLeave(w, topic)
+		r.missed = append(r.missed, protocol.Missed{Topic: topic, Missed: true})
 	default:
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
-			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + call.Topic + " cannot be reached", RetryMS: 1000}))
+			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "topic " + topic + " cannot be reached", RetryMS: 1000}))
 		p.markDisconnected(w)
 		return
 	}
@@ -231,7 +218,7 @@ func (p *Entity) markDisconnected(w *shard.Worker) {
 	}
 
 	s.conn = 0
-	s.resume = nil
+	p.endResume(s)
 	s.offsetQueryAt = time.Time{}
 	s.expiresAt = w.Now().Add(p.deps.SessionTTL)
 	s.disconnectedAtMS = p.deps.Clock.Of(w.Now()).UnixMilli()
@@ -262,6 +249,7 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 	from := s.resume.ownOffset
 	missedByTopic := s.resume.missed
 
+	p.DependOn(entity.OwnStream)
 	frames, missed := p.ownStream.Since(from)
 	if s.detachPoint.IsUndone(from) || missed {
 		frames = nil
@@ -277,6 +265,7 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 		Missed: missedByTopic, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
 		Ref: s.replies.highestRef, SessionMS: p.deps.SessionTTL.Milliseconds()})
 	s.resume = nil
+	s.isGatewayInPlay = false
 	e := envelope.NewOut(s.conn, envelope.FlagWelcome, f)
 	e.Key = p.Key
 	e.Offset = from
@@ -292,6 +281,7 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 			p.requestTopicState(w, m.Topic)
 		}
 	}
+	p.endSetBackIfStatesAreSent()
 }
 
 // handleSocketClosed handles the end of the client's socket, or the client's BYE.
@@ -310,6 +300,7 @@ func (p *Entity) handleSocketClosed(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	if bye { // closes the connection after the answers that are on their way
+		p.Outbox.Barrier = replica.AfterDurable
 		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, nil)
 	}
 
@@ -336,23 +327,29 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 	topics := s.topics
 	s.topics = nil
 
-	for _, topic := range topics {
-		p.unsubscribeFromNotices(topic)
-		p.rememberLeftTopic(w.Now(), topic)
-		p.sendLeaveToRoom(w, topic, s.id)
-	}
-
-	for i := range s.openCalls { // an open call may be a join that the room has executed already
-		if r := s.openCalls[i].forwarded; r != nil && !slices.Contains(topics, r.topic) {
-			p.sendLeaveToRoom(w, r.topic, s.id)
+	p.endResume(s)
+	p.CancelRequests(func(q *entity.Request) bool { return s.openCallOf(q) != nil && !q.MayHaveArrived() })
+	rooms := slices.Clone(topics)
+	for _, q := range p.Requests() { // an open call may be a join that the room has executed already
+		if s.openCallOf(q) != nil {
+			rooms = append(rooms, q.Topic)
 		}
 	}
 
 	for _, topic := range topics {
+		p.unsubscribeFromNotices(topic)
+		p.rememberLeftTopic(w.Now(), topic)
+	}
+	for _, topic := range topics {
 		p.notifyPartOfLeave(w, topic)
 	}
 
+	p.rememberAddress()
 	p.session = nil
+	for _, topic := range rooms {
+		p.sendLeaveToRoom(w, topic, s.id)
+	}
+
 	p.dirty |= dirtySession
 	p.deleteReplySections(s)
 	p.deps.Metrics.sessions.Add(-1)
@@ -426,7 +423,7 @@ func (p *Entity) Kick(w *shard.Worker, reason string) bool {
 	return true
 }
 
-// handleSessionTimeouts fails the client's calls that were open for too long, and ends a session whose client stayed away for SessionTTL.
+// handleSessionTimeouts ends the deferred calls that got no answer, and ends a session whose client stayed away for SessionTTL.
 func (p *Entity) handleSessionTimeouts(w *shard.Worker) {
 	s := p.session
 	now := w.Now()
@@ -435,15 +432,11 @@ func (p *Entity) handleSessionTimeouts(w *shard.Worker) {
 	}
 
 	for i := 0; i < len(s.openCalls); {
-		if o := s.openCalls[i]; !o.deadline.After(now) {
-			p.failClientCall(o.ref, protocol.CodeUnavailable, 100*time.Millisecond, "no answer within 10 s")
-			continue // failClientCall removed the call from s.openCalls
+		if o := &s.openCalls[i]; o.forwarded == nil && !o.deferral.Extend(now, p.IsAwaitingResults()) {
+			p.completeClientCall(o.ref, &outcome.Unanswered, false)
+			continue // that has removed the call from s.openCalls
 		}
 		i++
-	}
-
-	if !s.forwardRetryAt.IsZero() && !s.forwardRetryAt.After(now) {
-		p.retryForwardedCalls(w)
 	}
 
 	if s.conn == 0 && !s.expiresAt.IsZero() && !s.expiresAt.After(now) {
@@ -471,16 +464,11 @@ func (p *Entity) nextSessionDeadline() (at time.Time, ok bool) {
 		ok = true
 	}
 
-	for _, o := range s.openCalls {
-		if !ok || o.deadline.Before(at) {
-			at = o.deadline
+	for i := range s.openCalls {
+		if o := &s.openCalls[i]; o.forwarded == nil && (!ok || o.deferral.Until.Before(at)) {
+			at = o.deferral.Until
 			ok = true
 		}
-	}
-
-	if !s.forwardRetryAt.IsZero() && (!ok || s.forwardRetryAt.Before(at)) {
-		at = s.forwardRetryAt
-		ok = true
 	}
 	return at, ok
 }

@@ -227,7 +227,7 @@ func TestAResumeWaitsForARoomThatFailsOver(t *testing.T) {
 		}
 
 		r.reach("rooms/a", true)
-		time.Sleep(2 * resumeRetryDelay)
+		time.Sleep(roomRetryDelay)
 		asked := r.routed()
 		if len(asked) != 1 {
 			t.Fatalf("asked %+v", asked)

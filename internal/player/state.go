@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"gamed/internal/entity"
-	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -16,7 +16,6 @@ type dirtyFlags uint8
 const (
 	dirtySession dirtyFlags = 1 << iota
 	dirtyState              // the message did something that must not be done twice, so its answer must be recorded too
-	dirtyLeaves
 	dirtyOpenCalls
 )
 
@@ -25,17 +24,10 @@ const (
 	sessionSection   = "s"  // see session.appendEncoded
 	refsSection      = "k"  // the highest ref and the highest evicted one, then the refs that are never stale
 	replySection     = "a/" // + ref: seq, fingerprint of the call, the REPLY frame
-	openCallsSection = "w"  // refs of open calls that have changed something
+	openCallsSection = "w"  // refs of the calls whose answers are deferred
 	noticeSection    = "n/" // + topic: the number of the room's last notice
-	leavesSection    = "l"  // a list of storedLeave
 	tallySection     = "y/" // + topic + NUL + round: what was added
 )
-
-// storedLeave is a leave that its room has not confirmed.
-type storedLeave struct {
-	Topic   string `msgpack:"topic"`
-	Session string `msgpack:"session"`
-}
 
 func replySectionName(ref uint64) string { return replySection + strconv.FormatUint(ref, 10) }
 
@@ -91,10 +83,10 @@ func (p *Entity) appendOldRefsStillRetryable(b []byte) []byte {
 	return b
 }
 
-func (p *Entity) putOpenCallsSection(c *state.Change, includeUnreplicated bool) {
+func (p *Entity) putOpenCallsSection(c *state.Change) {
 	b := p.local.Scratch[:0]
 	for _, o := range p.session.openCalls {
-		if (includeUnreplicated || o.isReplicated) && o.stateTopic == "" {
+		if o.isReplicated() && !isCastRef(o.ref) {
 			b = protocol.AppendUint(b, o.ref)
 		}
 	}
@@ -132,23 +124,13 @@ func (p *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 	}
 
 	if d&dirtyOpenCalls != 0 && p.session != nil {
-		p.putOpenCallsSection(c, false)
-	}
-
-	if d&dirtyLeaves != 0 {
-		p.local.Scratch = p.local.Scratch[:0]
-		p.EachCall(func(call *entity.Call, _ bool) {
-			if leave, ok := call.Internal.(*leaveCall); ok {
-				p.local.Scratch = envelope.AppendItem(p.local.Scratch, &storedLeave{call.Topic, leave.session})
-			}
-		})
-		c.Put(leavesSection, p.local.Scratch)
+		p.putOpenCallsSection(c)
 	}
 }
 
 // putAllSections adds the player's whole state to a change, for a copy that has nothing of it.
 func (p *Entity) putAllSections(c *state.Change) {
-	p.putDirtySections(c, dirtySession|dirtyOpenCalls|dirtyLeaves)
+	p.putDirtySections(c, dirtySession|dirtyOpenCalls)
 	p.Record(c)
 	if p.session != nil {
 		p.putRefWatermarksSection(c)
@@ -176,16 +158,13 @@ func (p *Entity) putAllSections(c *state.Change) {
 func (p *Entity) hasStateToReplicate() bool { return p.hasSessionOrWork() || p.hasCommittedGameState() }
 
 // Snapshot implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
-// That includes the open calls, which the copies do not need. It returns false if there is no state.
+// It returns false if there is no state.
 func (p *Entity) Snapshot(c *state.Change) bool {
 	if !p.hasStateToReplicate() {
 		return false
 	}
-	p.refuseUnstartedCallsOnMove()
+	p.returnOpenCallsToClients()
 	p.putAllSections(c)
-	if p.session != nil {
-		p.putOpenCallsSection(c, true)
-	}
 	p.RecordReplacement(c)
 	return true
 }
@@ -214,7 +193,10 @@ func (s *session) appendEncoded(b []byte) []byte {
 	if s.conn == 0 {
 		b = protocol.AppendInt(b, s.disconnectedAtMS)
 	}
-	return b
+	if s.startTerm != 0 || s.identity != (part.Identity{}) {
+		b = protocol.AppendUint(b, s.startTerm)
+	}
+	return appendIdentity(b, &s.identity)
 }
 
 func parseSession(b []byte) (*session, bool) {
@@ -253,10 +235,13 @@ func parseSession(b []byte) (*session, bool) {
 		s.topics = append(s.topics, text())
 	}
 
-	s.disconnectedAtMS, _ = c.Int() // a session with a socket has none
+	if s.conn == 0 {
+		s.disconnectedAtMS, _ = c.Int()
+	}
+	s.startTerm, _ = c.Uint()
+	s.identity = readIdentity(&c)
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 
-// HasSession reports whether a player's state has a session, or one whose rooms do not know yet that it has ended. It must end in time,
-// also if its client never comes back.
-func HasSession(s state.Sections) bool { return s[sessionSection] != nil || len(s[leavesSection]) > 0 }
+// HasSession reports whether a player's state has a session. It must end in time, also if its client never comes back.
+func HasSession(s state.Sections) bool { return s[sessionSection] != nil }

@@ -118,7 +118,7 @@ func (l *Local) AreTalliesReplicated(topic string) bool {
 	for p, t := range l.unreplicated {
 		if !p.Outbox.MustHold() {
 			delete(l.unreplicated, p)
-		} else if t == topic || t == allTopics {
+		} else if (t == topic || t == allTopics) && p.WouldHold(topic) {
 			return false
 		}
 	}

@@ -140,12 +140,12 @@ func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
 			return nil, ctx.Err()
 		}
 
-		busy := r.begin(1, "long", tasks.MaxWaiting+100)
+		busy := r.begin(1, "long", tasks.MaxWaiting/2+100) // one entity gets half of the places
 		most = len(running)
-		if re := r.call(1, 2, "worker:", "once", nil); re.Status != protocol.CodeBusy || most != 64 {
+		if re := r.call(1, 2, "worker:", "once", nil); re.Status != protocol.CodeBusy || most != 32 {
 			t.Errorf("with a full queue: %s; %d run", re.Status, most)
 		}
-		if len(busy) != 100-64 {
+		if len(busy) != 100-32 {
 			t.Errorf("%d were refused: %q", len(busy), busy)
 		}
 

@@ -7,9 +7,9 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
-	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -69,15 +69,15 @@ func (p *Entity) refuseJoinIfOverLimit(now time.Time, ref uint64, topic string) 
 func (s *session) pendingJoinsAndLeaves() (joining, leaving []string) {
 	for i := range s.openCalls {
 		call := s.openCalls[i].forwarded
-		if call == nil || call.event != joinEvent && call.event != "leave" {
+		if call == nil || call.Event != joinEvent && call.Event != "leave" {
 			continue
 		}
-		leaving = slices.DeleteFunc(leaving, func(topic string) bool { return topic == call.topic })
-		switch isInside := s.isMemberOf(call.topic) || slices.Contains(joining, call.topic); {
-		case call.event == joinEvent && !isInside:
-			joining = append(joining, call.topic)
-		case call.event != joinEvent && isInside:
-			leaving = append(leaving, call.topic)
+		leaving = slices.DeleteFunc(leaving, func(topic string) bool { return topic == call.Topic })
+		switch isInside := s.isMemberOf(call.Topic) || slices.Contains(joining, call.Topic); {
+		case call.Event == joinEvent && !isInside:
+			joining = append(joining, call.Topic)
+		case call.Event != joinEvent && isInside:
+			leaving = append(leaving, call.Topic)
 		}
 	}
 	return joining, leaving
@@ -158,27 +158,48 @@ func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, w
 }
 
 func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {
-	entity.Invoke(&p.Runtime, w, p.findPart(topic), func(h part.Leaver, c *part.Context) { h.Left(c, p.Name()) })
+	pt := p.findPart(topic)
+	entity.Invoke(&p.Runtime, w, pt, func(h part.Leaver, c *part.Context) { h.Left(c, p.Name()) })
+	if pt != nil && p.isFollowing(pt) {
+		p.subscribeToNotices(topic)
+	}
 }
 
-// staleRefsInterval is the number of cached replies between two messages to each room. With maxTopics rooms that is one message for two
-// calls.
-const staleRefsInterval = 256
+// isFollowing reports whether a part wants the room's notices without a membership, see part.Follower. It needs a timer, such as its
+// expiry: only then does it stay in memory, and is it built again after a restart.
+func (p *Entity) isFollowing(pt *entity.Part) bool {
+	follower, ok := pt.Impl.(part.Follower)
+	return ok && follower.IsFollowing() && p.Timers.InScope(pt.Scope())
+}
 
-// sendStaleRefsToRoomsIfDue tells the session's rooms now and then which answers they may forget. The message waits in the outbox until the
-// copies know these refs as stale too. If it is lost, the next one replaces it.
-func (p *Entity) sendStaleRefsToRoomsIfDue() {
-	s := p.session
-	if s.replies.lastSeq%staleRefsInterval != 0 {
-		return
+// resumeFollowing lets the restored parts of former members hear their rooms again. They ask for what they may have missed.
+func (p *Entity) resumeFollowing(w *shard.Worker, sections state.Sections) {
+	for _, pt := range slices.Clone(p.parts) {
+		if p.session.isMemberOf(pt.Topic) || !p.isFollowing(pt) {
+			continue
+		}
+		pt.LastNotice = parseUint(sections[noticeSection+pt.Topic])
+		p.subscribeToNotices(pt.Topic)
+		if hasBrief(pt) {
+			entity.Invoke(&p.Runtime, w, pt, func(_ part.Follower, c *part.Context) { c.CatchUp() })
+		}
 	}
-	if len(s.topics) == 0 { // the hot path of a player without rooms must not allocate
-		return
-	}
+}
 
-	m := membership.Stale{Player: p.Key, Session: s.id, Except: parseUintList(p.appendOldRefsStillRetryable(nil)),
-		UpTo: s.replies.highestEvicted, HasManyTopics: len(s.topics) > fewTopics}
-	for _, topic := range s.topics {
-		p.Outbox.Route(envelope.Pack(envelope.RoomKey(topic), &m))
+func hasBrief(pt *entity.Part) bool {
+	create := pt.Game().Room
+	if create == nil {
+		return false
+	}
+	_, id, _ := protocol.SplitTopic(pt.Topic)
+	briefer, ok := create(id).(part.Briefer)
+	return ok && briefer.BriefEvent() != ""
+}
+
+func (p *Entity) unsubscribeFromAllNotices() {
+	for _, pt := range p.parts {
+		if p.local.topics[pt.Topic] != nil {
+			p.unsubscribeFromNotices(pt.Topic)
+		}
 	}
 }

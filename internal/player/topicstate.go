@@ -20,14 +20,67 @@ const (
 	joinEvent  = "join"
 )
 
-// stateRefBase is added to the refs of the calls that requestTopicState makes. Clients count their refs from 1 and never get so far.
-const stateRefBase = 0xf1a7 << 48
+// These are added to the refs of the calls that the entity makes in its client's name: for requestTopicState, and for a cast that needs the
+// room's answer. Clients count their refs from 1 and never get so far.
+const (
+	stateRefBase = 0xf1a7 << 48
+	castRefBase  = 0xf1a8 << 48
+)
+
+func isCastRef(ref uint64) bool { return ref>>48 == castRefBase>>48 }
+
+// giveRefToCast makes a call of a cast, whose answer the client does not get. So a game's hooks run the same whether or not the client
+// wants an answer. It returns false if too many calls are open; the cast is lost then.
+func (p *Entity) giveRefToCast(c *protocol.Call) bool {
+	if c.Ref != 0 {
+		return true
+	}
+	p.session.internalRefs++
+	c.Ref = castRefBase + p.session.internalRefs
+	return len(p.session.openCalls) < MaxOpenCalls
+}
+
+// A partition that starts from the store may lack the last second before a power cut. The session is then "set back": its player parts may
+// have lost calls that were acknowledged, and notices. So each part hears from its room before the client's next call, and the client gets
+// the state of these topics.
+
+func (p *Entity) startTerm() uint64 {
+	return p.deps.Replica.Router.Table().Assignments[shard.PartitionOf(p.Key)].StartTerm
+}
+
+func (p *Entity) isSetBack() bool { return p.session != nil && p.session.startTerm != p.startTerm() }
+
+func (p *Entity) needsStateAfterSetBack(topic string) bool {
+	return p.findPart(topic) != nil && p.isSetBack()
+}
+
+// markPartsIfSetBack is called for a restored entity. A client whose socket is still open has to resume, to get the states.
+func (p *Entity) markPartsIfSetBack() {
+	if !p.isSetBack() {
+		return
+	}
+
+	for _, topic := range p.session.topics {
+		if pt := p.findPart(topic); pt != nil {
+			pt.IsSetBack = hasBrief(pt)
+			p.forceClientResume(topic)
+		}
+	}
+}
+
+func (p *Entity) endSetBackIfStatesAreSent() {
+	isStateRequest := func(o openCall) bool { return o.stateTopic != "" }
+	if p.isSetBack() && !slices.ContainsFunc(p.session.openCalls, isStateRequest) {
+		p.session.startTerm = p.startTerm()
+		p.dirty |= dirtySession
+	}
+}
 
 // requestTopicState requests the topic's state from the game. The answer goes to the client, see sendTopicState.
 func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
-	p.session.stateRequests++
+	p.session.internalRefs++
 	p.local.stateTopic = topic
-	p.dispatchCall(w, &protocol.Call{Ref: stateRefBase + p.session.stateRequests, Topic: []byte(topic), Event: []byte(joinEvent),
+	p.dispatchCall(w, &protocol.Call{Ref: stateRefBase + p.session.internalRefs, Topic: []byte(topic), Event: []byte(joinEvent),
 		Payload: part.EmptyMap})
 	p.local.stateTopic = ""
 }
@@ -42,6 +95,7 @@ func (p *Entity) sendTopicState(topic string, a *part.Answer) {
 		e := envelope.NewOut(p.session.conn, envelope.FlagState, protocol.AppendPush(nil, topic, at, stateEvent, entity.ToMsgpack(a.Payload)))
 		e.OpenTopic(topic, at)
 		p.Outbox.ToNode(p.session.node, &e)
+		p.endSetBackIfStatesAreSent()
 	case a.Code.Class() == protocol.ClassRetry:
 		p.flushToClient()
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,

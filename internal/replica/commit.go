@@ -26,6 +26,7 @@ func (p *partition) commitChange(r *Record, c *state.Change, a action, isDurable
 		a = whole
 	}
 
+	follows := r.version
 	p.lastPosition++
 	r.version = p.currentVersion()
 	r.changedAt = p.parent.now.Load()
@@ -49,7 +50,7 @@ func (p *partition) commitChange(r *Record, c *state.Change, a action, isDurable
 		}
 		needsStore := isDurable || a == whole && p.stored.Before(r.durable)
 		p.sendToFollowers(&update{action: a, key: r.key, version: r.version, isDurable: needsStore, body: body})
-		p.queueChangeForWrite(r, (*buf)[:end], a == whole)
+		p.queueChangeForWrite(r, follows, (*buf)[:end], a == whole)
 		buffers.Put(buf)
 	}
 
@@ -96,10 +97,13 @@ func (p *partition) sendOrHoldMessage(r *Record, s *outgoingMessage) {
 	case r == nil || !r.isWaiting:
 		p.parent.opt.SendCommitted(&s.env, s.node)
 	case len(r.held) < maxHeldEver: // beyond that it is lost, as on a full link
-		h := heldMessage{outgoingMessage: *s, version: r.version, durable: r.durable}
+		h := heldMessage{outgoingMessage: *s, version: r.version, durable: r.versionToStore(s.barrier)}
 		h.env.Payload = bytes.Clone(s.env.Payload)
 		shard.TTLToDeadline(&h.env)
 		r.held = append(r.held, h)
+		if !p.isAwaitingCopiesOrStore(h.version, h.durable) { // only other messages wait, so no confirmation may come that would release it
+			p.sendReadyHeldMessages(r)
+		}
 	}
 }
 
@@ -134,7 +138,9 @@ func (p *partition) advanceCommitPositions() {
 	}
 
 	advance(&o.confirmed, memory)
-	advance(&p.stored, min(memory, disk))
+	if o.loneSince.IsZero() {
+		advance(&p.stored, min(memory, disk))
+	}
 }
 
 // releaseCommittedMessages sends the messages that need not wait any longer.
@@ -142,24 +148,46 @@ func (p *partition) releaseCommittedMessages() {
 	o := p.owner
 	p.advanceCommitPositions()
 	o.commitTimer.stopIfConfirmed(p.parent, o.confirmed)
-	o.waiting = slices.DeleteFunc(o.waiting, p.sendReadyHeldMessages)
+	o.waiting = slices.DeleteFunc(o.waiting, p.releaseRecord)
 	if s := p.writes.sealed; s != nil && !s.isTaken && p.mayWriteBatch(s) {
 		p.parent.wakeStoreWriter(p.number, atOnce)
 	}
 }
 
-// sendReadyHeldMessages sends those messages of an entity whose time has come. It reports whether nothing of the entity waits any more.
-func (p *partition) sendReadyHeldMessages(r *Record) (isDoneWaiting bool) {
-	sent := 0
-	for ; sent < len(r.held) && !p.isAwaitingCopiesOrStore(r.held[sent].version, r.held[sent].durable); sent++ {
-		h := &r.held[sent]
-		shard.DeadlineToTTL(&h.env)
-		p.parent.opt.SendCommitted(&h.env, h.node)
+// sendReadyHeldMessages sends those messages of an entity whose time has come.
+func (p *partition) sendReadyHeldMessages(r *Record) {
+	if r.awaitsFlush && p.isFlushing() {
+		return
 	}
 
-	clear(r.held[:sent])
-	r.held = r.held[sent:]
-	if len(r.held) > 0 || p.isAwaitingCopiesOrStore(r.version, r.durable) {
+	r.awaitsFlush = false
+	seen := 0
+	kept := 0
+	for ; seen < len(r.held) && !p.owner.confirmed.Before(r.held[seen].version); seen++ {
+		h := &r.held[seen]
+		if !p.stored.Before(h.durable) {
+			shard.DeadlineToTTL(&h.env)
+			p.parent.opt.SendCommitted(&h.env, h.node)
+			continue
+		}
+		if kept != seen {
+			r.held[kept] = *h
+		}
+		kept++
+	}
+
+	if kept == 0 {
+		clear(r.held[:seen])
+		r.held = r.held[seen:]
+	} else if kept < seen {
+		r.held = slices.Delete(r.held, kept, seen)
+	}
+}
+
+// releaseRecord is sendReadyHeldMessages, and reports whether nothing of the entity waits any more.
+func (p *partition) releaseRecord(r *Record) (isDoneWaiting bool) {
+	p.sendReadyHeldMessages(r)
+	if len(r.held) > 0 || r.awaitsFlush || p.isAwaitingCopiesOrStore(r.version, r.durable) {
 		return false
 	}
 
@@ -190,6 +218,7 @@ func (p *partition) evictCrashedEntity(r *Record) {
 func (p *partition) deleteEntityState(r *Record, isDurable bool) {
 	r.phase = inactive
 	r.sections = state.Packed{}
+	r.needsVersion = false
 	p.commitChange(r, new(state.Change), whole, isDurable)
 	p.owner.deleted = append(p.owner.deleted, r)
 }

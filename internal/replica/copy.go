@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 	"time"
@@ -69,8 +70,12 @@ func (ps *Partitions) Receive(from envelope.NodeID, e *envelope.Envelope) {
 
 func (p *partition) handleSyncMessage(from envelope.NodeID, m *syncMessage) {
 	switch f := p.findFollower(from, m.Round); {
+	case m.Query != nil:
+		p.answerFileQuery(from, m.Round, m.Query)
+	case m.Answer != nil:
+		p.handleFileAnswer(from, m.Round, m.Answer)
 	case m.Check != nil:
-		p.handleVersionCheck(pendingVersionCheck{from: from, stream: m.Round, term: m.Check.Term}, m.Check.Entries)
+		p.handleVersionCheck(pendingVersionCheck{from: from, stream: m.Round, term: m.Check.Term}, m.Check)
 	case m.Listing != nil && p.acceptsUpdatesFrom(from, m.Round):
 		p.requestKeysDifferingFromListing(m.Round, m.Listing)
 	case f == nil:
@@ -104,7 +109,8 @@ func (p *partition) acceptsUpdatesFrom(from envelope.NodeID, id streamID) bool {
 // canAnswerVersionCheck reports whether a check can be answered now. It has to wait for its table: an older one that is still on its way
 // may take this node's replica away. The node would then delete the states that it has just confirmed.
 func (p *partition) canAnswerVersionCheck(c *pendingVersionCheck) bool {
-	return p.acceptsUpdatesFrom(c.from, c.stream) && p.assignment.Term >= c.term && p.copy.releasingSince.IsZero()
+	hasAllRecords := p.copy.releasingSince.IsZero() && !p.isPreloading
+	return p.acceptsUpdatesFrom(c.from, c.stream) && p.assignment.Term >= c.term && hasAllRecords
 }
 
 // askToRepeatVersionCheck tells the owner when an early check can be answered. Otherwise players would wait for the owner's timeout in
@@ -117,7 +123,7 @@ func (p *partition) askToRepeatVersionCheck() {
 }
 
 // handleVersionCheck compares the entities in memory with those of the owner, and asks for the states that differ.
-func (p *partition) handleVersionCheck(c pendingVersionCheck, ownerKeyVersions []byte) {
+func (p *partition) handleVersionCheck(c pendingVersionCheck, check *versionCheck) {
 	if !p.canAnswerVersionCheck(&c) {
 		if p.earlyCheck == nil || c.term >= p.earlyCheck.term {
 			p.earlyCheck = &c
@@ -125,13 +131,21 @@ func (p *partition) handleVersionCheck(c pendingVersionCheck, ownerKeyVersions [
 		return
 	}
 
-	ownerVersions, ok := parseEntries(ownerKeyVersions)
-	if !ok {
+	ownerVersions, ok := parseEntries(check.Entries)
+	renewed, isRenewedOK := parseEntries(check.Renewed)
+	if !ok || !isRenewedOK {
 		return
 	}
-	if p.earlyCheck != nil && p.earlyCheck.term <= c.term {
-		p.earlyCheck = nil
+
+	laterCheck := p.earlyCheck
+	if laterCheck != nil && laterCheck.term <= c.term {
+		laterCheck = nil
 	}
+	p.earlyCheck = cmp.Or(laterCheck, &c)
+	if p.preloadFromFiles(ownerVersions) {
+		return
+	}
+	p.earlyCheck = laterCheck
 
 	p.copy = copyState{stream: c.stream, awaitingSnapshot: map[string]struct{}{}}
 	p.resetWriteProgress()
@@ -141,7 +155,11 @@ func (p *partition) handleVersionCheck(c pendingVersionCheck, ownerKeyVersions [
 		keys = protocol.AppendStr(keys, key)
 	}
 	for key, version := range ownerVersions {
-		if r := p.records[key]; r != nil && r.hasVersion(version) {
+		r := p.records[key]
+		if r != nil && r.hasVersion(renewed[key]) {
+			p.renewVersion(r, version)
+		}
+		if r != nil && r.hasVersion(version) && !r.needsVersion {
 			r.base = shared
 			r.isEvicted = false
 		} else {
@@ -255,8 +273,9 @@ func (p *partition) applyEdit(r *Record, u *update) bool {
 		return false
 	}
 
+	follows := r.version
 	p.setVersionFromUpdate(r, u)
-	p.queueChangeForWrite(r, u.body, false)
+	p.queueChangeForWrite(r, follows, u.body, false)
 	return true
 }
 
@@ -287,6 +306,7 @@ func (p *partition) applySnapshotPiece(snapshot *partialSnapshot, u *update) boo
 	r.phase = inactive
 	r.base = shared
 	r.durable = store.Version{}
+	r.needsVersion = false
 	r.isEvicted = false
 	p.setVersionFromUpdate(r, u)
 	p.queueWholeStateForWrite(r)

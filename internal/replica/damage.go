@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -9,21 +10,81 @@ import (
 	"gamed/internal/store"
 )
 
-// This file has what happens to an entity that the store cannot read. It is refused, and reported until an operator replaces or erases it.
+// This file has what happens to an entity that the store cannot read. With files, it is taken from another replica. If none has it, it is
+// refused, and reported until an operator replaces or erases it.
 
-// maySendDamagedPlaceholder reports whether a load has failed for damage, and a filling node may get store.DamagedSection instead of the
-// entity. So one entity does not keep its partition from being copied and moved.
+// unrepairableError says that no other replica has a damaged entity either.
+type unrepairableError struct{ *store.DamagedError }
+
+func (e unrepairableError) Unwrap() error { return e.DamagedError }
+
+// repairEntity gets an entity that the own files cannot read from another replica, and writes it. done is called once, under the
+// partition's lock. The error is damage, or an unrepairableError if all replicas have answered.
 //
-// That must wait while another node may have the entity. The mark would overwrite it there, or that node would be dropped as a spare.
-func (p *partition) maySendDamagedPlaceholder(loadErr error) bool {
-	damage, isDamage := errors.AsType[*store.DamagedError](loadErr)
-	mayHaveIt := func(s shard.Replica) bool { return s.Role == shard.Copy || s.HeldUntil > 0 }
-	return isDamage && (damage.IsMarked || !slices.ContainsFunc(p.assignment.Replicas, mayHaveIt))
+// isWanted must turn false when the entity comes into memory by another way: that state is newer.
+func (p *partition) repairEntity(damage *store.DamagedError, isWanted func() bool, done func(store.Record, error)) {
+	var failure error = unrepairableError{damage}
+	var askNext func(others []otherReplica)
+	askNext = func(others []otherReplica) {
+		for len(others) > 0 && others[0].node.IsZero() {
+			failure = damage
+			others = others[1:]
+		}
+		if len(others) == 0 {
+			done(store.Record{}, failure)
+			return
+		}
+
+		p.fetchFromFiles(others[0].node, damage.Key, func(found store.Record, result fetchResult) {
+			isCurrent := !found.Version.Before(damage.Version) && (others[0].wasLastHolder || found.Version == damage.Version)
+			switch {
+			case !isWanted():
+				done(store.Record{}, damage)
+			case result == fetchComplete && isCurrent:
+				p.writeToOwnFiles(&found, true)
+				done(found, nil)
+			case result == fetchFailed:
+				failure = damage
+				askNext(others[1:])
+			default:
+				askNext(others[1:])
+			}
+		})
+	}
+	askNext(p.otherReplicas())
 }
 
-func (p *partition) sendDamagedPlaceholder(f *follower, key string) {
-	p.startSnapshotTransfer(f, &Record{key: key, version: p.currentVersion()}, state.Sections{store.DamagedSection: {1}}.Change())
-	p.sendUpdate(f, &update{action: evict, key: key})
+// repairInBackground repairs an entity that nobody is waiting for. A node that is no holder gets it when it is filled.
+func (ps *Partitions) repairInBackground(damage *store.DamagedError) {
+	p := ps.lockPartition(shard.PartitionOf(damage.Key))
+	defer p.mu.Unlock()
+
+	key := damage.Key
+	isRepairable := ps.opt.Store == store.InFiles && p.role.IsHolder() && p.start == nil
+	switch r := p.records[key]; {
+	case !isRepairable || p.reads.repairs[key] != nil || !store.ValidKey(key):
+	case r == nil:
+		if p.reads.repairs == nil {
+			p.reads.repairs = map[string]*store.DamagedError{}
+		}
+		p.reads.repairs[key] = damage
+		isWanted := func() bool { return p.reads.repairs[key] == damage }
+		p.repairEntity(damage, isWanted, func(store.Record, error) {
+			if isWanted() {
+				delete(p.reads.repairs, key)
+			}
+		})
+	case r.base == shared && !r.version.IsZero() && !r.isDamaged():
+		p.queueWholeStateForWrite(r)
+	}
+}
+
+// sendDamagedPlaceholder gives a follower store.DamagedSection in place of an entity that no replica has. So one entity does not keep its
+// partition from being copied and moved.
+func (p *partition) sendDamagedPlaceholder(f *follower, damage *store.DamagedError) {
+	mark := &Record{key: damage.Key, version: cmp.Or(damage.Version, p.currentVersion())}
+	p.startSnapshotTransfer(f, mark, state.Sections{store.DamagedSection: {1}}.Change())
+	p.sendUpdate(f, &update{action: evict, key: damage.Key})
 }
 
 // isDamaged reports whether a record is only the mark of a damaged entity.
@@ -42,16 +103,24 @@ func (sw *StoreWriter) ReportDamage(err error) {
 	defer sw.mu.Unlock()
 	if len(sw.damaged) < maxDamaged && !slices.Contains(sw.damaged, damage.Key) {
 		sw.damaged = append(sw.damaged, damage.Key)
-		sw.opt.Log.Error("an entity cannot be read: it is refused until its state is replaced or erased", "key", damage.Key)
+		sw.opt.Log.Error(
+			"an entity cannot be read: it is refused until another node has supplied it, or its state is replaced or erased", "key", damage.Key)
 	}
 }
 
-// reportWrittenDamagedEntities reports the marks that this node has written. The node that met the damage may be gone soon.
+// reportWrittenDamagedEntities reports the marks that this node has written: the node that met the damage may be gone soon. An entity that
+// was written whole is not damaged any more.
 func (sw *StoreWriter) reportWrittenDamagedEntities(batches []store.Batch) {
+	sw.mu.Lock()
+	hasDamaged := len(sw.damaged) > 0
+	sw.mu.Unlock()
+
 	for _, b := range batches {
-		for _, w := range b.Writes {
-			if len(w.Edits) == 1 && w.Edits[0].Name == store.DamagedSection {
+		for i := range b.Writes {
+			if w := &b.Writes[i]; w.IsDamageMark() {
 				sw.ReportDamage(&store.DamagedError{Key: w.Key})
+			} else if w.IsWhole && hasDamaged {
+				sw.unmarkKeyAsDamaged(w.Key)
 			}
 		}
 	}

@@ -1,5 +1,5 @@
 // Package replica keeps the state of every entity on several nodes and in the store, so that no crash loses what was acknowledged. It keeps
-// rules 1, 2, 4 and 6 of docs/ARCHITECTURE.md.
+// rules 1, 2, 4, 6 and 8 of docs/ARCHITECTURE.md.
 //
 // [Partitions] is a node's share of all state. It is a step machine without a goroutine: tables, messages and ticks go in, messages and
 // batches for the store come out. [StoreWriter] does the reads and writes. Each running entity has an [Outbox], which is its way into
@@ -30,4 +30,7 @@
 //
 // With files, each holder writes the changes that it has, and a change is stored when all holders have it on disk. With a database only the
 // owner writes, and only what all copies have. So a new owner never finds a newer state there than its own.
+//
+// With files no single disk is believed. A partition that starts from files first takes the highest version of each entity from all
+// replicas (start.go), and an entity that cannot be read is taken from another replica (damage.go).
 package replica

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
+	"gamed/internal/budget"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -28,6 +31,7 @@ type readState struct {
 	drops     uint64 // how often blockReadsUntilWritten was called
 	blocked   []readJob
 	loads     map[string]*pendingLoad
+	repairs   map[string]*store.DamagedError // see repairInBackground
 }
 
 // pendingLoad is an entity that is being read. There is one at a time for each key, so an old result never meets a newer state.
@@ -50,6 +54,7 @@ func readQueueSize(kind store.Kind) int {
 var (
 	errManyReads = errors.New("too many reads wait for the store")
 	errReadLate  = errors.New("the store has not taken this node's earlier writes yet")
+	errNoMemory  = errors.New("there is no memory for this state now")
 	errBadKey    = errors.New("a store cannot keep this key")
 )
 
@@ -58,6 +63,7 @@ func (p *partition) blockReadsUntilWritten() {
 	p.reads.isAllowed = false
 	p.reads.drops++
 	p.reads.loads = nil
+	p.reads.repairs = nil
 	p.scheduleStoreWrite(atOnce)
 }
 
@@ -108,6 +114,18 @@ func (ps *Partitions) Load(partitionID uint16, key string, done func(error)) (is
 	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
 
+	if p.start != nil && p.owner != nil {
+		key = strings.Clone(key)
+		p.start.waiters = append(p.start.waiters, readJob{since: ps.opt.Now(), done: func(err error) {
+			if err != nil || p.owner == nil {
+				done(err)
+				return
+			}
+			p.loadForWorker(key, done)
+		}})
+		return true
+	}
+
 	if r := p.records[key]; r != nil && r.phase == running { // its entity ended in a panic
 		p.evictCrashedEntity(r)
 	}
@@ -119,11 +137,33 @@ func (ps *Partitions) Load(partitionID uint16, key string, done func(error)) (is
 		return false
 	}
 
+	p.loadForWorker(key, done)
+	return true
+}
+
+func (p *partition) loadForWorker(key string, done func(error)) {
 	p.loadFromStore(key, func(err error) {
+		if err == nil {
+			err = p.dropLoadedRecordIfNoMemory(key)
+		}
 		p.reserveRecordForWorker(key)
 		done(err)
 	})
-	return true
+}
+
+// dropLoadedRecordIfNoMemory refuses a large state that has just been read. The store can hold much more than the memory, and clients
+// decide when all of it is needed at once.
+func (p *partition) dropLoadedRecordIfNoMemory(key string) error {
+	r := p.records[key]
+	if r == nil || r.base != storedOnly || r.phase != inactive {
+		return nil
+	}
+	if size := r.sections.Size(); size <= budget.Allowance || p.parent.opt.Memory.TryGrow(size) {
+		return nil
+	}
+
+	p.removeRecord(r)
+	return errNoMemory
 }
 
 // reserveRecordForWorker keeps the record of a key in memory for the worker that is about to take it. It reports whether there is one.
@@ -156,20 +196,29 @@ func (p *partition) loadFromStore(key string, done func(error)) {
 
 	key = strings.Clone(key)
 	p.reads.loads[key] = l
+	isWanted := func() bool { return p.reads.loads[key] == l && p.owner == owner }
+	finish := func(found store.Record, err error) {
+		if err == nil && isWanted() {
+			p.addLoadedRecord(&found)
+		}
+		if p.reads.loads[key] == l {
+			delete(p.reads.loads, key)
+		}
+		for _, done := range l.waiters {
+			done(err)
+		}
+	}
+
 	var found store.Record
 	p.queueStoreRead(func(ctx context.Context, s store.Store) (err error) {
 		found, err = s.Load(ctx, p.number, key, term)
 		return err
 	}, func(err error) {
-		if p.reads.loads[key] == l {
-			delete(p.reads.loads, key)
-			if err == nil && p.owner == owner {
-				p.addLoadedRecord(&found)
-			}
+		if damage, isDamaged := errors.AsType[*store.DamagedError](err); isDamaged && p.parent.opt.Store == store.InFiles {
+			p.repairEntity(damage, isWanted, finish)
+			return
 		}
-		for _, done := range l.waiters {
-			done(err)
-		}
+		finish(found, err)
 	})
 }
 
@@ -185,11 +234,14 @@ func (p *partition) addLoadedRecord(found *store.Record) {
 	r.version = found.Version
 	r.base = storedOnly
 
+	isFromBeforeStart := r.version.Term < p.assignment.StartTerm && len(p.assignment.Replicas) > 1
+	mayBeUnacknowledged := isFromBeforeStart || r.version.IsZero()
+	r.needsVersion = p.parent.opt.Store == store.InFiles && !r.isEmpty() && mayBeUnacknowledged
 	if r.version.IsZero() {
 		r.version = p.currentVersion()
-		if r.isEmpty() {
-			r.base = nowhere
-		}
+	}
+	if r.isEmpty() {
+		r.base = nowhere
 	}
 }
 
@@ -200,7 +252,7 @@ func (ps *Partitions) ownerStateIfRestoreDue(partitionID uint16) *ownerState {
 	if p.owner == nil || p.owner.isCutOff {
 		return nil
 	}
-	if p.isRestored || !p.reads.isAllowed {
+	if p.isRestored || !p.reads.isAllowed || p.start != nil {
 		return nil
 	}
 	return p.owner
@@ -237,8 +289,8 @@ func (ps *Partitions) addRestoredRecord(partitionID uint16, owner *ownerState, f
 	}
 }
 
-// sendListingPage sends a filling node the next page of the entities in the owner's files.
-func (p *partition) sendListingPage(f *follower) {
+// sendListingPage sends a filling node the next page of the entities in the owner's files, or only its digest.
+func (p *partition) sendListingPage(f *follower, withEntries bool) {
 	id := f.id
 	after := f.listedUntil
 	f.page = pageReading
@@ -251,16 +303,40 @@ func (p *partition) sendListingPage(f *follower) {
 		if p.findFollower(f.node, id) != f {
 			return
 		}
+
 		l := keyListing{After: after, Until: lastKeyOfPage(page)}
-		for _, e := range page {
-			l.Entries = appendEntry(l.Entries, e.Key, e.Version)
+		if !withEntries && len(page) > 0 {
+			l.Digest = digestOf(page)
 		}
+		if l.Digest == 0 {
+			l.Entries = encodeListing(page)
+		}
+
 		f.page = pageSent
 		f.waitingSince = p.parent.opt.Now()
 		if err == nil { // otherwise the stream ends by its timeout
 			_ = p.sendSyncMessage(f.node, &syncMessage{Round: id, Listing: &l})
 		}
 	})
+}
+
+// encodeListing gives damaged entities the zero version, which equals no other.
+func encodeListing(page []store.Entry) (entries []byte) {
+	for _, e := range page {
+		if e.IsDamaged {
+			e.Version = store.Version{}
+		}
+		entries = appendEntry(entries, e.Key, e.Version)
+	}
+	return entries
+}
+
+// digestOf returns a hash of a page; 0: it has an entity that equals no other.
+func digestOf(page []store.Entry) uint64 {
+	if slices.ContainsFunc(page, func(e store.Entry) bool { return e.IsDamaged || e.Version.IsZero() }) {
+		return 0
+	}
+	return xxhash.Sum64(encodeListing(page))
 }
 
 // lastKeyOfPage returns the last key that a page covers.
@@ -288,10 +364,18 @@ func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) 
 			return
 		}
 
+		if l.Digest != 0 {
+			isSame := l.Digest == digestOf(page)
+			_ = p.sendSyncMessage(p.ownerNode, &syncMessage{Round: id, Wants: &snapshotRequest{Until: l.Until, NeedsEntries: !isSame}})
+			return
+		}
+
 		for _, e := range page {
-			if differing[e.Key] == e.Version && !e.Version.IsZero() {
+			version, isListed := differing[e.Key]
+			switch {
+			case version == e.Version && !version.IsZero() && !e.IsDamaged:
 				delete(differing, e.Key)
-			} else {
+			case isListed || !e.IsDeleted: // the owner's tombstone may have expired
 				differing[e.Key] = e.Version
 			}
 		}
@@ -304,4 +388,37 @@ func (p *partition) requestKeysDifferingFromListing(id streamID, l *keyListing) 
 		}
 		_ = p.sendSyncMessage(p.ownerNode, &syncMessage{Round: id, Wants: &w})
 	})
+}
+
+// preloadFromFiles reads the entities that the owner has in memory from the own files, where they have the same version. So a node that
+// returns receives only what differs. It reports whether it has begun to; the check is repeated then.
+func (p *partition) preloadFromFiles(ownerVersions map[string]store.Version) (isBegun bool) {
+	isReturning := p.role == shard.Filling && p.parent.opt.Store == store.InFiles && len(p.records) == 0
+	if !isReturning || len(ownerVersions) == 0 || p.preloadedIn == p.assignment.Term {
+		return false
+	}
+
+	p.preloadedIn = p.assignment.Term
+	p.isPreloading = true
+	p.copy = copyState{}
+	drops := p.reads.drops
+	var found []store.Record
+	p.queueStoreRead(func(ctx context.Context, s store.Store) error {
+		found = nil
+		for _, key := range slices.Sorted(maps.Keys(ownerVersions)) {
+			if r, err := s.Load(ctx, p.number, key, 0); err == nil && r.Version == ownerVersions[key] && len(r.Sections) > 0 {
+				found = append(found, r)
+			}
+		}
+		return nil
+	}, func(error) {
+		p.isPreloading = false
+		for i := 0; i < len(found) && p.role == shard.Filling && p.reads.drops == drops; i++ {
+			r := p.addRecord(found[i].Key)
+			r.version = found[i].Version
+			r.sections = state.Pack(found[i].Sections)
+		}
+		p.askToRepeatVersionCheck()
+	})
+	return true
 }

@@ -32,6 +32,9 @@ func newStoreMetrics(sw *StoreWriter) *storeMetrics {
 
 	s := &sw.partitions.storeQueues
 	sw.opt.Registerer.MustRegister(m.seconds)
+	sw.opt.Registerer.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "gamed_store_repaired_total",
+		Help: "Entities that were missing, older or damaged in this node's files, and were taken from those of another node."},
+		func() float64 { return float64(s.recovered.Load()) }))
 	group.GaugeFunc("unsaved", "Entities whose last change is not in the store yet.", func() float64 { return float64(s.records.Load()) })
 	group.GaugeFunc("unsaved_bytes", "Bytes of their changes.", func() float64 { return float64(s.bytes.Load()) })
 	group.GaugeFunc("oldest_unsaved_seconds", "How long the present write has been tried.",
@@ -44,6 +47,14 @@ func newStoreMetrics(sw *StoreWriter) *storeMetrics {
 		return 0
 	})
 	return m
+}
+
+// RepairedCount returns gamed_store_repaired_total. It is 0 for a nil StoreWriter.
+func (sw *StoreWriter) RepairedCount() int64 {
+	if sw == nil {
+		return 0
+	}
+	return sw.partitions.storeQueues.recovered.Load()
 }
 
 func (m *storeMetrics) recordOperation(op string, began time.Time, err error) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"gamed/internal/shard"
@@ -42,7 +41,8 @@ func (sw *StoreWriter) IsShared() bool { return sw.partitions.opt.Store == store
 // Read returns what the store has of an entity that this node owns, and that is not in memory.
 func (sw *StoreWriter) Read(ctx context.Context, key string) (state.Sections, error) {
 	partitionID := shard.PartitionOf(key)
-	if err := sw.partitions.pollWhileOwner(ctx, partitionID, func(p *partition) bool { return p.reads.isAllowed }); err != nil {
+	isReadable := func(p *partition) bool { return p.reads.isAllowed && p.start == nil }
+	if err := sw.partitions.pollWhileOwner(ctx, partitionID, isReadable); err != nil {
 		return nil, err
 	}
 	r, err := sw.opt.Store.Load(ctx, partitionID, key, 0)
@@ -58,6 +58,9 @@ func (ps *Partitions) Erase(key string) (store.Version, error) {
 
 	if p.owner == nil {
 		return store.Version{}, errNotOwner
+	}
+	if p.start != nil {
+		return store.Version{}, errStarting
 	}
 	if err := p.checkDurableChangesPossible(); err != nil {
 		return store.Version{}, err
@@ -95,7 +98,7 @@ func (sw *StoreWriter) Snapshot(ctx context.Context, chosen shard.PartitionSet) 
 	}
 
 	for partitionID := range chosen.All {
-		isWritten := func(p *partition) bool { return p.writes.position >= last[partitionID] }
+		isWritten := func(p *partition) bool { return p.writes.position >= last[partitionID] && p.start == nil }
 		if err := sw.partitions.pollWhileOwner(ctx, partitionID, isWritten); err != nil {
 			return nil, err
 		}
@@ -118,21 +121,4 @@ func (sw *StoreWriter) Snapshot(ctx context.Context, chosen shard.PartitionSet) 
 		return nil, errors.Join(err, snapshot.Close())
 	}
 	return snapshot, nil
-}
-
-// Clear empties the files with the given function, and forgets all entities in memory. A later stream would otherwise take them for saved.
-// It does nothing, and returns false, unless this node has only spare replicas. No table may be installed meanwhile.
-func (ps *Partitions) Clear(files func() error) (isCleared bool, err error) {
-	t := ps.Table()
-	self := t.MemberOf(ps.opt.Self)
-	counts := func(s shard.Replica) bool { return self == nil || s.Member == self.ID && s.Role != shard.Spare }
-	if t.IsCutOff || slices.ContainsFunc(t.Assignments[:], func(l shard.Assignment) bool { return slices.ContainsFunc(l.Replicas, counts) }) {
-		return false, nil
-	}
-
-	err = files()
-	for p := range ps.allLocked {
-		p.dropAllRecords(true) // a batch that was on its way may still arrive, so the partition is erased after it
-	}
-	return err == nil, err
 }

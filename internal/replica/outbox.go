@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
@@ -28,12 +29,27 @@ type Policy struct {
 // Outbox holds back what an entity sends until every copy has the state behind it, and the store has every durable change in that state. It
 // belongs to one entity, and so to one goroutine. The zero value is ready.
 type Outbox struct {
+	// Barrier is what the messages wait for that are sent from now on.
+	Barrier Barrier
+
 	partition      *partition    // nil until the entity has handled something
 	record         *Record       // nil: the entity has no state
 	batch          *messageBatch // of the message being handled; nil: it has sent nothing
 	poisonCommands []byte        // see poisonSection
 	isDurable      bool          // the message being handled has changed something durable
+	flushesFirst   bool          // see FlushFirst
+	needsFlush     bool          // the message being handled has sent something with AfterStore
 }
+
+// Barrier says what a message waits for, besides the copies. Messages with the same barrier leave in order. Others may overtake them.
+type Barrier uint8
+
+// The barriers.
+const (
+	AfterDurable Barrier = iota // the store has the entity's durable changes
+	AfterCopies                 // nothing else: the message does not follow from a durable change that the store lacks
+	AfterStore                  // the store has the entity's whole state. It is written at once
+)
 
 const (
 	// MaxHeld is how many messages of one entity may wait. Beyond it, calls are refused.
@@ -47,8 +63,9 @@ const (
 )
 
 type outgoingMessage struct {
-	env  envelope.Envelope
-	node envelope.NodeID // zero: by key
+	env     envelope.Envelope
+	node    envelope.NodeID // zero: by key
+	barrier Barrier
 }
 
 // messageBatch has the messages that an entity sends while it handles one message. Its memory goes from one outbox to the next, so that an
@@ -61,16 +78,27 @@ var batches = sync.Pool{New: func() any { return new(messageBatch) }}
 const maxPooledBatch = 256
 
 // Route sends by key when the message is done.
-func (o *Outbox) Route(e *envelope.Envelope) { o.queueMessage(e, envelope.NodeID{}) }
+func (o *Outbox) Route(e *envelope.Envelope) { o.queueMessage(e, envelope.NodeID{}, o.Barrier) }
+
+// RouteBehind is Route with a barrier for this message alone.
+func (o *Outbox) RouteBehind(b Barrier, e *envelope.Envelope) {
+	o.queueMessage(e, envelope.NodeID{}, b)
+}
 
 // ToNode sends to a node when the message is done.
-func (o *Outbox) ToNode(n envelope.NodeID, e *envelope.Envelope) { o.queueMessage(e, n) }
+func (o *Outbox) ToNode(n envelope.NodeID, e *envelope.Envelope) { o.queueMessage(e, n, o.Barrier) }
 
-func (o *Outbox) queueMessage(e *envelope.Envelope, node envelope.NodeID) {
+// ToNodeBehind is ToNode with a barrier for this message alone.
+func (o *Outbox) ToNodeBehind(b Barrier, n envelope.NodeID, e *envelope.Envelope) {
+	o.queueMessage(e, n, b)
+}
+
+func (o *Outbox) queueMessage(e *envelope.Envelope, node envelope.NodeID, b Barrier) {
 	if o.batch == nil {
 		o.batch = batches.Get().(*messageBatch)
 	}
-	o.batch.list = append(o.batch.list, outgoingMessage{env: *e, node: node})
+	o.batch.list = append(o.batch.list, outgoingMessage{env: *e, node: node, barrier: b})
+	o.needsFlush = o.needsFlush || b == AfterStore
 }
 
 // returnToPool gives the batch's memory to the next one.
@@ -85,16 +113,46 @@ func (b *messageBatch) returnToPool() {
 	}
 }
 
-// MarkDurable marks the change of the message being handled as durable. Nothing leaves the entity any more before the store has it.
+// MarkDurable marks the change of the message being handled as durable, see AfterDurable.
 func (o *Outbox) MarkDurable() { o.isDurable = true }
 
-// MustHold reports whether the entity's messages must not leave now: a copy lacks a change, the store lacks a durable one, or this node is
-// no longer the owner.
+// FlushFirst makes what the entity sends from now on wait until the store has the change of the message being handled. Unlike a durable
+// change, it waits only as long as the store works: a show goes on without its database.
+func (o *Outbox) FlushFirst() { o.flushesFirst = true }
+
+// MustHold reports whether messages of the entity wait, or would: a copy lacks a change, the store lacks one that is waited for, or this
+// node is no longer the owner.
 func (o *Outbox) MustHold() bool {
 	if o.record == nil {
 		return o.partition != nil && !o.partition.isOwned.Load()
 	}
 	return o.record.mustHold.Load()
+}
+
+// WouldHold reports whether a message with this barrier would have to wait.
+func (o *Outbox) WouldHold(b Barrier) bool {
+	if !o.MustHold() {
+		return false
+	}
+
+	p := o.partition
+	r := o.record
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r == nil || !o.mayCommit(r.key) {
+		return true
+	}
+	return r.awaitsFlush || p.isAwaitingCopiesOrStore(r.version, r.versionToStore(b))
+}
+
+// MayLackDurableChange reports whether the store lacks a durable change of the entity, or the outbox cannot know yet.
+func (o *Outbox) MayLackDurableChange() bool {
+	if o.record == nil || !o.MustHold() {
+		return o.partition == nil
+	}
+	o.partition.mu.Lock()
+	defer o.partition.mu.Unlock()
+	return o.partition.stored.Before(o.record.durable)
 }
 
 // Reasons for which an entity refuses calls.
@@ -103,7 +161,8 @@ var (
 	ErrUnstored   = errors.New("an earlier change must be in the store, which is not available")
 )
 
-// Refusal returns why the entity should refuse calls at once, because their answers would wait for too long. Usually it is nil.
+// Refusal returns why the entity should refuse calls at once, because their answers would wait for too long at the present
+// barrier. Usually it is nil.
 func (o *Outbox) Refusal() error {
 	if o.record == nil || !o.MustHold() {
 		return nil
@@ -113,10 +172,13 @@ func (o *Outbox) Refusal() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	held := o.record.held
+	isUnstored := p.stored.Before(o.record.versionToStore(o.Barrier))
 	switch {
-	case p.owner != nil && p.stored.Before(o.record.durable) && p.checkDurableChangesPossible() != nil:
+	case p.owner == nil:
+	case isUnstored && p.checkDurableChangesPossible() != nil:
 		return ErrUnstored
-	case len(o.record.held) >= MaxHeld:
+	case len(held) >= MaxHeld && (isUnstored || p.owner.confirmed.Before(held[len(held)-MaxHeld].version)):
 		return ErrCopyBehind
 	}
 	return nil
@@ -151,10 +213,15 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 	p := o.partition
 	b := o.batch
 	isDurable := o.isDurable
+	flushesFirst := o.flushesFirst
+	needsFlush := o.needsFlush
+	o.needsFlush = false
 	o.batch = nil
 	o.isDurable = false
+	o.flushesFirst = false
 
-	if change.Empty() && !isDurable && !o.MustHold() { // the usual read
+	needsStore := isDurable || needsFlush
+	if change.Empty() && !needsStore && !o.MustHold() { // the usual read
 		for i := 0; b != nil && i < len(b.list); i++ {
 			p.parent.opt.SendCommitted(&b.list[i].env, b.list[i].node)
 		}
@@ -184,6 +251,16 @@ func (o *Outbox) Finish(policy *Policy, key string, change *state.Change) {
 		if p.parent.opt.Store == store.InFiles && p.stored.Before(o.record.durable) {
 			p.sendToFollowers(&update{action: progressOnly, isDurable: true})
 		}
+	}
+
+	if flushesFirst && o.record != nil && p.beginFlush() {
+		o.record.awaitsFlush = true
+		p.startHoldingMessages(o.record)
+	}
+
+	if needsFlush && o.record != nil && p.stored.Before(o.record.versionToStore(AfterStore)) {
+		p.beginFlush()
+		p.startHoldingMessages(o.record)
 	}
 
 	for i := 0; b != nil && i < len(b.list); i++ {
@@ -216,7 +293,7 @@ func (o *Outbox) SendAfterCommit(policy *Policy, n envelope.NodeID, e *envelope.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if o.record != nil && o.mayCommit(o.record.key) {
-		p.sendOrHoldMessage(o.record, &outgoingMessage{*e, n})
+		p.sendOrHoldMessage(o.record, &outgoingMessage{*e, n, o.Barrier})
 	}
 }
 
@@ -299,7 +376,12 @@ var (
 	errFenced          = errors.New("the database knows a newer owner")
 	errLocked          = errors.New("another transaction has locked a row in the database")
 	errCopyDiskFailing = errors.New("the disk of a copy does not work")
+	errLoneHolder      = errors.New("this node is the only holder, and a durable change needs two disks")
 )
+
+// loneGrace is how long durable changes of a lone holder wait for a second one, before they are refused. After a restart of all nodes that
+// is usually enough.
+const loneGrace = 3 * time.Second
 
 // CheckStorable returns nil when durable changes of an entity are possible now. Otherwise a durable change must not be started, because it
 // could not be acknowledged.
@@ -314,6 +396,8 @@ func (p *partition) checkDurableChangesPossible() error {
 	case o == nil: // the answer does not leave anyway
 	case o.isCutOff:
 		return errCutOff
+	case !o.loneSince.IsZero() && p.parent.opt.Now().Sub(o.loneSince) > loneGrace:
+		return errLoneHolder
 	case p.writes.isFenced:
 		return errFenced
 	case p.writes.isLocked:
@@ -322,22 +406,4 @@ func (p *partition) checkDurableChangesPossible() error {
 		return errCopyDiskFailing
 	}
 	return p.parent.StoreFailure()
-}
-
-// OwnerTerm is the partition of a key together with its owner's term at the time when a call was sent. See HasOwnerChanged.
-type OwnerTerm struct {
-	term        uint64 // 0: not recorded
-	partitionID uint16
-}
-
-// OwnerTermOf returns the partition of a key, and its owner's current term.
-func (policy *Policy) OwnerTermOf(key string) OwnerTerm {
-	partitionID := shard.PartitionOf(key)
-	return OwnerTerm{policy.Router.Table().PartitionTerm[partitionID], partitionID}
-}
-
-// HasOwnerChanged reports whether the partition was taken over since at was recorded. A call that was sent before may then be lost, or its
-// answer.
-func (policy *Policy) HasOwnerChanged(since OwnerTerm) bool {
-	return since.term != 0 && policy.Router.Table().PartitionTerm[since.partitionID] != since.term
 }

@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/protocol"
 )
@@ -18,8 +19,11 @@ type ownerState struct {
 	isCutOff         bool
 	confirmed        store.Version // all copies have every change up to this one
 	durable          store.Version // the last durable change
+	flushUpTo        store.Version // see beginFlush
 	evictionWaitsFor store.Version // the last change of an entity that waits for the store before it leaves memory
 	followers        []*follower
+	renewed          map[string]store.Version // the versions that entities had before renewVersion
+	loneSince        time.Time                // since when the partition needs two disks, and has one; zero: it has enough
 
 	waiting     []*Record // whose messages wait for the copies or the store
 	deleted     []*Record // without state; they stay until the store has deleted them too
@@ -96,10 +100,14 @@ func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
 	if p.owner == nil || p.owner.term != p.assignment.OwnerTerm || p.owner.isCutOff != t.IsCutOff {
 		p.becomeOwner(t.IsCutOff)
 	} else if p.assignment.Term == old.Term {
+		if p.updateLoneState() { // the number of copies has changed
+			p.releaseCommittedMessages()
+		}
 		return
 	}
 
 	o := p.owner
+	p.updateLoneState()
 	before := o.followers
 	o.followers = nil
 	p.writes.isFenced = false
@@ -118,6 +126,22 @@ func (p *partition) applyTableAsOwner(t *shard.Table, old *shard.Assignment) {
 		p.addFollower(node, filling)
 	}
 	p.releaseCommittedMessages()
+}
+
+// updateLoneState notes whether this node is a lone holder, which acknowledges nothing durable (rule 8). A partition that has never had a
+// second holder is not lone: a single node goes on taking money while others join it.
+func (p *partition) updateLoneState() (isChanged bool) {
+	hasLostHolder := slices.ContainsFunc(p.assignment.Replicas, func(r shard.Replica) bool { return r.HeldUntil > 0 })
+	isLone := p.needsTwoDisks() && hasLostHolder && p.assignment.Count(shard.Copy) == 0
+	if wasLone := !p.owner.loneSince.IsZero(); isLone == wasLone {
+		return false
+	}
+
+	p.owner.loneSince = time.Time{}
+	if isLone {
+		p.owner.loneSince = p.parent.opt.Now()
+	}
+	return true
 }
 
 func (p *partition) addFollower(node envelope.NodeID, s followerStatus) {
@@ -149,6 +173,13 @@ func (p *partition) becomeOwner(isCutOff bool) {
 		if isNew || p.parent.opt.Store == store.InDatabase && p.stored.Before(r.version) {
 			p.queueWholeStateForWrite(r)
 		}
+		if !isNew && !isCutOff && p.mayBeOutranked(r) {
+			if o.renewed == nil {
+				o.renewed = map[string]store.Version{}
+			}
+			o.renewed[r.key] = r.version
+			p.renewVersion(r, p.currentVersion())
+		}
 
 		r.isEvicted = false
 		if r.isEmpty() {
@@ -161,6 +192,24 @@ func (p *partition) becomeOwner(isCutOff bool) {
 	}
 }
 
+// mayBeOutranked reports whether a new owner does not know that a state in its memory was acknowledged.
+func (p *partition) mayBeOutranked(r *Record) bool {
+	isInherited := r.version.Term < p.owner.term && r.base == shared
+	isInDoubt := p.stored.Before(r.version) || r.version.Term < p.assignment.StartTerm
+	return p.parent.opt.Store == store.InFiles && isInherited && isInDoubt
+}
+
+// renewVersion gives a state a version of the owner's term, without changing it. A start from files takes the highest version. Example: an
+// owner in term 5 made a deposit, and died before it was acknowledged. The owner of term 6 never saw it, and died with another change on
+// its disk. The owner of term 7 has the deposit, and acknowledges it. Under its old version it would lose against that other change.
+func (p *partition) renewVersion(r *Record, version store.Version) {
+	follows := r.version
+	r.version = version
+	p.queueChangeForWrite(r, follows, noChange, r.isEmpty())
+}
+
+var noChange = new(state.Change).Append(nil)
+
 // moveWaitersToNewVersion lets everything wait for a record's new version that has waited for a change without one.
 func (p *partition) moveWaitersToNewVersion(r *Record) {
 	if r.durable == maxVersion {
@@ -169,7 +218,7 @@ func (p *partition) moveWaitersToNewVersion(r *Record) {
 	for i := range r.held {
 		if h := &r.held[i]; h.version.IsZero() || h.durable == maxVersion {
 			h.version = r.version
-			h.durable = r.durable
+			h.durable = r.versionToStore(h.barrier)
 		}
 	}
 }
@@ -210,11 +259,21 @@ func (p *partition) restartReplicationStream(f *follower) {
 		f.confirmed = confirmation{}
 	}
 
-	entries := make([]byte, 0, 32*len(p.records))
-	for _, key := range slices.Sorted(maps.Keys(p.records)) { // sorted, so that a simulation can be repeated
-		entries = appendEntry(entries, key, p.records[key].version)
+	if p.start != nil {
+		f.phase = streamBroken
+		return
 	}
-	if p.sendSyncMessage(f.node, &syncMessage{Round: f.id, Check: &versionCheck{Term: p.assignment.Term, Entries: entries}}) != nil {
+
+	check := versionCheck{Term: p.assignment.Term, Entries: make([]byte, 0, 32*len(p.records))}
+	inherited := store.Version{Term: p.owner.term, Count: p.owner.firstPosition}
+	for _, key := range slices.Sorted(maps.Keys(p.records)) { // sorted, so that a simulation can be repeated
+		version := p.records[key].version
+		check.Entries = appendEntry(check.Entries, key, version)
+		if before, isRenewed := p.owner.renewed[key]; isRenewed && version == inherited {
+			check.Renewed = appendEntry(check.Renewed, key, before)
+		}
+	}
+	if p.sendSyncMessage(f.node, &syncMessage{Round: f.id, Check: &check}) != nil {
 		f.phase = streamBroken
 	}
 }
@@ -225,6 +284,10 @@ func (f *follower) owesAnswer() bool {
 
 // retryOrUpdateFollowers starts a new stream with the followers that have not answered in time, and tells the others what is new.
 func (p *partition) retryOrUpdateFollowers(now time.Time) {
+	if p.stored.Term == p.owner.term { // all copies have the new versions
+		p.owner.renewed = nil
+	}
+
 	for _, f := range p.owner.followers {
 		silent := now.Sub(f.waitingSince)
 		switch {
@@ -262,7 +325,7 @@ func (p *partition) needsProgressUpdate(f *follower, silence time.Duration) bool
 // isWaitingForDiskOf reports whether it matters how far a follower's disk is. Otherwise the owner learns that with the next change. In a
 // show, asking would take a third more messages.
 func (p *partition) isWaitingForDiskOf(f *follower) bool {
-	holdsBack := p.stored.Before(p.owner.durable) || p.stored.Before(p.owner.evictionWaitsFor)
+	holdsBack := p.stored.Before(p.owner.durable) || p.stored.Before(p.owner.evictionWaitsFor) || p.isFlushing()
 	return holdsBack || f.status == awaited || f.confirmed.isDiskFailing
 }
 
@@ -281,6 +344,9 @@ func (p *partition) handleSnapshotRequest(f *follower, request *snapshotRequest)
 	switch {
 	case f.phase == streamChecking && request.Until == "":
 		f.phase = streamCatchingUp
+	case f.page == pageSent && request.NeedsEntries:
+		p.sendListingPage(f, true)
+		return
 	case f.page == pageSent && request.Until > f.listedUntil:
 		f.page = noPage
 		f.listedUntil = min(request.Until, lastKey)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/budget"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -23,11 +24,15 @@ type Partitions struct {
 	table      atomic.Pointer[shard.Table]
 	partitions [shard.Partitions]partition
 
+	lastProcess envelope.NodeID // that ran on this data directory; zero: none. Only Install uses it
+
 	epoch time.Time
 	now   atomic.Int64 // nanoseconds from epoch to the last Tick: cheaper than the clock, and exact enough for idle times
 
-	snapshotBudget  int       // bytes that SendSnapshots may still send to filling nodes
-	budgetRenewedAt time.Time // when the budget was last renewed
+	snapshotBudget  int          // bytes that SendSnapshots may still send to filling nodes
+	budgetRenewedAt time.Time    // when the budget was last renewed
+	fetchedSize     atomic.Int64 // the usual bytes of the states that came from workers or the store lately
+	unpaidBytes     atomic.Int64 // by how much those states were larger than expected; SendSnapshots takes that off its budget
 
 	storeQueues storeQueues
 
@@ -52,8 +57,12 @@ type PartitionsOptions struct {
 	ReadWholeState func(key string, f func(whole *state.Change))
 	// HasSendCapacity reports whether a node's queue has room for states that no player waits for.
 	HasSendCapacity func(to envelope.NodeID) bool
+	// HasIncompleteFiles is store.Files.IsIncomplete. It may be nil.
+	HasIncompleteFiles func() bool
 	// IsBusy reports whether filling nodes have to wait for more urgent work. It may be nil.
 	IsBusy func() bool
+	// Memory slows filling down while either node is short of memory, and bounds what waits for the store. It may be nil.
+	Memory *budget.Budget
 	// Committed gets the time until all copies had a change, for a sample of the changes. It may be nil.
 	Committed func(seconds float64)
 	// Wake asks for a call of SendSnapshots.
@@ -81,7 +90,14 @@ type partition struct {
 	isRestored bool
 
 	lastPosition uint64 // the position of the last change that this node has made as an owner; it never falls
-	streamCount  uint64 // how many streams this node has started
+	streamCount  uint64 // how many streams and queries this node has started
+
+	start          *fileStart // nil: the partition is not starting from files on this node
+	ownerlessSince time.Time  // since when this process has seen the partition without an owner; zero: it has one
+	termsAtStop    stopTerms  // zero: no node was stopping when the last process ended, or that was the owner
+	queries        map[uint64]pendingQuery
+	preloadedIn    uint64 // the term of the last preloadFromFiles
+	isPreloading   bool
 
 	owner      *ownerState // nil: this node is not the owner
 	copy       copyState
@@ -95,11 +111,15 @@ func NewPartitions(opt PartitionsOptions) *Partitions {
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
+	if opt.HasIncompleteFiles == nil {
+		opt.HasIncompleteFiles = func() bool { return false }
+	}
 
 	ps := &Partitions{opt: opt, epoch: opt.Now()}
 	ps.storeQueues.wake = make(chan struct{}, 1)
 	ps.storeQueues.reads = make(chan readJob, readQueueSize(opt.Store))
 	ps.table.Store(shard.Initial())
+	ps.fetchedSize.Store(firstFetchedSize)
 	for i := range ps.partitions {
 		ps.partitions[i].parent = ps
 		ps.partitions[i].number = uint16(i)
@@ -146,6 +166,7 @@ func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 	ps.setFilledReportTerm(0)
 	roles := t.Roles(ps.opt.Self)
 	isListed := t.MemberOf(ps.opt.Self) != nil
+	isOfOrderlyStop := ps.trackLastProcess(t, before)
 	wasListed := before.MemberOf(ps.opt.Self) != nil
 	for p := range ps.allLocked {
 		was := p.role
@@ -153,6 +174,9 @@ func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 		p.role = roles[p.number]
 		p.assignment = t.Assignments[p.number]
 		p.ownerNode, _ = t.OwnerOf(p.number)
+		if isOfOrderlyStop {
+			p.rememberTermsAtStop()
+		}
 
 		startsFromStore := p.assignment.StartTerm > before.Term || !t.Follows(before)
 		if p.owner != nil && (p.role != shard.Owner || startsFromStore) {
@@ -166,6 +190,10 @@ func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 		if startsFromStore || isUnnamed {
 			p.dropAllRecords(isUnnamed)
 		}
+		if startsFromStore || !p.role.IsHolder() && !t.IsCutOff {
+			p.beginStartIfAlone()
+		}
+		p.trackOwnerlessTime()
 		if p.role != shard.Owner {
 			p.applyTableAsNonOwner(&old)
 			continue
@@ -174,6 +202,7 @@ func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 			c.Gained = append(c.Gained, p.number)
 		}
 		p.applyTableAsOwner(t, &old)
+		p.continueStart()
 	}
 
 	ps.setFilledReportTerm(t.Term)
@@ -283,9 +312,13 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 		entities += len(p.records)
 		used += min(len(p.records), 1)
 		p.expireBlockedReads(now)
+		p.failQueries(func(q pendingQuery) bool { return now.Sub(q.sentAt) >= queryTimeout })
+		p.failStartWaiters(func(r readJob) bool { return now.Sub(r.since) >= blockedReadTimeout })
+		p.continueStart()
 		if p.owner != nil {
 			p.retryOrUpdateFollowers(now)
 			p.evictDeletedRecords()
+			p.giveUpFlushIfStoreFails()
 		} else if since := p.copy.releasingSince; !since.IsZero() && now.Sub(since) >= answerTimeout {
 			p.copy.releasingSince = time.Time{} // a worker is blocked: get its states from the new owner
 			p.askToRepeatVersionCheck()
@@ -299,6 +332,7 @@ func (ps *Partitions) Tick(now time.Time) (entities int) {
 // LinkOpened reports a new connection to a node. Whatever the node has not answered may have been lost with the old one.
 func (ps *Partitions) LinkOpened(name string) {
 	for p := range ps.allLocked {
+		p.failQueries(func(q pendingQuery) bool { return q.to.Name == name })
 		for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {
 			if f := p.owner.followers[i]; f.node.Name == name && (f.phase == streamBroken || f.owesAnswer()) {
 				p.restartReplicationStream(f)

@@ -26,6 +26,8 @@ type Record struct {
 	unsaved        *unsavedChanges // what the store lacks; nil: nothing
 	isBeingWritten bool            // a batch with a change of it is on its way to the store
 	isEvicted      bool            // on a follower: it leaves memory as soon as the files have it
+	needsVersion   bool            // it was read from files with a version from before the last start, or without one
+	awaitsFlush    bool            // its messages wait until the partition is flushed, see Outbox.FlushFirst
 	isWaiting      bool            // it is in ownerState.waiting
 }
 
@@ -51,6 +53,19 @@ const (
 // maxVersion comes after all versions.
 var maxVersion = store.Version{Term: math.MaxUint64}
 
+// versionToStore returns the version that the store must have before a message with this barrier leaves now.
+func (r *Record) versionToStore(b Barrier) store.Version {
+	switch {
+	case b == AfterCopies:
+		return store.Version{}
+	case b == AfterDurable || r.base != shared:
+		return r.durable
+	case r.version.IsZero():
+		return maxVersion // until the state gets a version, see moveWaitersToNewVersion
+	}
+	return r.version
+}
+
 // isEmpty reports whether the record stands for an entity without state.
 func (r *Record) isEmpty() bool { return r.phase != running && r.sections.IsEmpty() }
 
@@ -64,6 +79,7 @@ func (p *partition) addRecord(key string) *Record {
 		p.records = map[string]*Record{}
 	}
 	p.records[r.key] = r
+	delete(p.reads.repairs, key)
 	return r
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"gamed/internal/budget"
 	"gamed/internal/envelope"
 	"gamed/internal/state"
 )
@@ -169,6 +170,29 @@ func TestAFillingWaitsForUrgentWork(t *testing.T) {
 		if _, hasState := next.ps.Peek(simKeys[0]); hasState == isBusy {
 			t.Errorf("the owner is busy: %v; the filling node has the state: %v", isBusy, hasState)
 		}
+	}
+}
+
+func TestAFillingWaitsForANodeWithoutMemory(t *testing.T) {
+	w, owner, copy := copied()
+	w.send(owner, 1)
+	w.steps()
+	next := w.nodes[1+copy.i%2]
+	table := w.fill(next)
+	next.install(table)
+	owner.install(table)
+
+	owner.ps.opt.Memory = budget.New(0)
+	for _, percent := range []uint64{90, 70} {
+		owner.ps.opt.Memory.SetPeerUsage(next.id.Name, budget.Usage{Limit: 100, Used: percent})
+		w.now = w.now.Add(SnapshotInterval)
+		w.feed(owner, next)
+		if _, hasState := next.ps.Peek(simKeys[0]); hasState != (percent == 70) {
+			t.Errorf("the filling node uses %d %% of its memory, and has the state: %v", percent, hasState)
+		}
+	}
+	if weight, _ := owner.ps.fillingCost(&follower{node: next.id}); weight != slowFillingWeight {
+		t.Errorf("a byte counts %d times", weight)
 	}
 }
 

@@ -22,21 +22,46 @@ type storeQueues struct {
 
 	records    atomic.Int64 // that are not saved
 	bytes      atomic.Int64 // of their collected changes
+	askedWhole atomic.Int64 // whole states that workers were asked for, and have not given yet
+	recovered  atomic.Int64 // entities that this node has taken from the files of others
 	failure    atomic.Pointer[error]
 	isStopping atomic.Bool // every change is urgent
 
 	mu          sync.Mutex // guards what follows; locked after a partition's lock, never before it
 	due, urgent shard.PartitionSet
+	postponed   shard.PartitionSet // partitions that wait until mayAskForWholeState
 }
 
 // maxUnsaved bounds the changes that a node collects, in bytes. Beyond it, a record only records that it has to be written whole. So an
 // outage of the store costs no further memory, however long it lasts.
-const maxUnsaved = 128 << 20
+const (
+	maxUnsaved   = 128 << 20
+	unsavedShare = 16 // and at most this part of the node's memory
+)
+
+func (ps *Partitions) unsavedLimit() int64 {
+	return int64(min(maxUnsaved, ps.opt.Memory.Share(unsavedShare)))
+}
+
+// askedShare says which part of the node's memory the whole states may have that are requested at one time.
+const askedShare = 128
+
+// mayAskForWholeState reports whether there is memory for another whole state. A store that has fallen behind needs many of them. If all
+// were requested at once, the node would have each entity twice.
+func (ps *Partitions) mayAskForWholeState() bool {
+	if !ps.opt.Memory.IsCounting() {
+		return true
+	}
+	asked := ps.storeQueues.askedWhole.Load()
+	hasRoom := ps.storeQueues.bytes.Load() < ps.unsavedLimit()*5/4
+	return hasRoom && asked*ps.fetchedSize.Load() <= int64(ps.opt.Memory.Share(askedShare))
+}
 
 // unsavedChanges is what the store lacks of a record.
 type unsavedChanges struct {
 	kind    unsavedKind
 	changes state.Change
+	follows store.Version // that they begin with, if they are someChanges
 	version store.Version // that they lead to
 }
 
@@ -150,17 +175,21 @@ func (p *partition) resetWriteProgress() {
 	}
 }
 
-// queueChangeForWrite collects an encoded change of a record.
-func (p *partition) queueChangeForWrite(r *Record, change []byte, isWhole bool) {
+// queueChangeForWrite collects an encoded change of a record, which had the version follows before it.
+func (p *partition) queueChangeForWrite(r *Record, follows store.Version, change []byte, isWhole bool) {
 	if !p.isPersistedByThisNode() {
 		return
 	}
-	if p.parent.storeQueues.bytes.Load() > maxUnsaved {
+	if p.parent.storeQueues.bytes.Load() > p.parent.unsavedLimit() {
 		p.queueWholeStateForWrite(r)
 		return
 	}
 
+	isFirst := r.unsaved == nil
 	u := p.getOrAddUnsavedChanges(r)
+	if isFirst {
+		u.follows = follows
+	}
 	if isWhole {
 		p.clearUnsavedChanges(u, allChanges)
 	}
@@ -242,16 +271,24 @@ func (p *partition) sealChangesIntoWriteBatch() {
 // them.
 func (p *partition) prepareOrRequestUnsavedChanges(r *Record) bool {
 	u := r.unsaved
+	queues := &p.parent.storeQueues
 	switch {
 	case u.kind <= allChanges:
 		return true
 	case r.phase != running:
 		p.setUnsavedToWholeState(r, r.wholeState())
 		return true
+	case u.kind == needsWhole && !p.parent.mayAskForWholeState():
+		queues.mu.Lock()
+		queues.postponed.Add(p.number)
+		queues.mu.Unlock()
 	case u.kind == needsWhole:
 		u.kind = askedWhole
+		queues.askedWhole.Add(1)
 		p.requestStateFromWorker(r, func(all *state.Change) {
+			queues.askedWhole.Add(-1)
 			if r.unsaved == u && u.kind == askedWhole && all != nil {
+				p.parent.updateFetchedSize(all.Len())
 				p.setUnsavedToWholeState(r, all)
 			}
 			p.scheduleStoreWrite(atOnce)
@@ -298,6 +335,7 @@ func (p *partition) batchNeedsWrite(b *sealedBatch) bool {
 const (
 	saveRecords = 4096
 	saveBytes   = 8 << 20
+	saveShare   = 128 // or this part of the node's memory: a batch is in memory several times while it is written
 )
 
 // takeBatchesToWrite returns the batches to write next: those of the urgent partitions, or of all that have changed. It begins behind a
@@ -311,6 +349,11 @@ func (ps *Partitions) takeBatchesToWrite(includeNonUrgent bool, afterPartition u
 		s.due = shard.PartitionSet{}
 	}
 
+	if ps.mayAskForWholeState() {
+		chosen.AddAll(&s.postponed)
+		s.postponed = shard.PartitionSet{}
+	}
+
 	s.urgent = shard.PartitionSet{}
 	s.mu.Unlock()
 
@@ -321,7 +364,7 @@ func (ps *Partitions) takeBatchesToWrite(includeNonUrgent bool, afterPartition u
 		if !chosen.Has(partitionID) {
 			continue
 		}
-		if records >= saveRecords || bytes >= saveBytes {
+		if records >= saveRecords || bytes >= min(saveBytes, ps.opt.Memory.Share(saveShare)) {
 			ps.wakeStoreWriter(partitionID, atOnce)
 		} else if b := ps.takeBatchToWrite(partitionID); b != nil {
 			batches = append(batches, b)
@@ -371,7 +414,7 @@ func (b *sealedBatch) toStoreBatch() store.Batch {
 	out := store.Batch{Partition: b.partitionID, Erase: b.erase, Term: b.term, Serial: b.serial, After: b.after,
 		Writes: make([]store.Write, len(b.records))}
 	for i, u := range b.changes {
-		w := store.Write{Key: b.records[i].key, Version: u.version, IsWhole: u.kind == allChanges, Edits: u.changes.Edits()}
+		w := store.Write{Key: b.records[i].key, Version: u.version, Follows: u.follows, IsWhole: u.kind == allChanges, Edits: u.changes.Edits()}
 		if w.IsWhole {
 			w.Edits = slices.DeleteFunc(w.Edits, state.Edit.Deletes)
 		}

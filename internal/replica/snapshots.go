@@ -2,8 +2,10 @@ package replica
 
 import (
 	"bytes"
+	"errors"
 	"time"
 
+	"gamed/internal/budget"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -54,6 +56,12 @@ func (p *partition) sendToFollowers(u *update) {
 // sendLoadedStateToFollowers gives the followers an entity that was read from the store, so that its changes can follow.
 func (p *partition) sendLoadedStateToFollowers(r *Record, all *state.Change) {
 	r.base = shared
+	if r.needsVersion {
+		// Like the states in renewVersion, it may never have been acknowledged, and may be on this disk alone.
+		r.needsVersion = false
+		p.commitChange(r, all, whole, p.needsTwoDisks() && !p.owner.isCutOff)
+		return
+	}
 	if len(p.owner.followers) > 0 {
 		u := p.newSnapshotUpdate(r)
 		u.body = all.Append(nil)
@@ -104,10 +112,10 @@ func (ps *Partitions) SendSnapshots() (more bool) {
 	}
 	if now := ps.opt.Now(); now.Sub(ps.budgetRenewedAt) >= SnapshotInterval {
 		ps.budgetRenewedAt = now
-		ps.snapshotBudget = snapshotBytesPerInterval
+		ps.snapshotBudget = min(ps.snapshotBudget-int(ps.unpaidBytes.Swap(0)), 0) + snapshotBytesPerInterval
 	}
 	if ps.opt.IsBusy != nil && ps.opt.IsBusy() {
-		ps.snapshotBudget = 0
+		ps.snapshotBudget = min(ps.snapshotBudget, 0)
 	}
 
 	var left shard.PartitionSet
@@ -131,38 +139,76 @@ func (ps *Partitions) SendSnapshots() (more bool) {
 // sendPendingSnapshots sends a follower the states that it needs next. It returns true when the follower needs more.
 func (p *partition) sendPendingSnapshots(f *follower) (hasMore bool) {
 	ps := p.parent
+	weight, isPaused := ps.fillingCost(f)
 	for f.phase == streamCatchingUp && (f.transfer != nil || len(f.unrequested) > 0) {
-		isPaced := ps.snapshotBudget <= 0 && f.status == filling // players wait for a copy, so only its link limits it
+		isPaced := isPaused || ps.snapshotBudget <= 0 && weight > 0
 		if isPaced || f.requested >= maxRequestedSnapshots || !ps.opt.HasSendCapacity(f.node) {
 			return true
 		}
 		if f.transfer != nil {
-			ps.snapshotBudget -= p.sendSnapshotPiece(f)
+			ps.snapshotBudget -= weight * p.sendSnapshotPiece(f)
 			continue
 		}
 		key := f.unrequested[len(f.unrequested)-1]
 		f.unrequested = f.unrequested[:len(f.unrequested)-1]
 		if _, isMissing := f.missing[key]; isMissing {
-			ps.snapshotBudget -= p.sendOrFetchSnapshot(f, key)
+			ps.snapshotBudget -= weight * p.sendOrFetchSnapshot(f, key)
 		}
 	}
 
 	if f.phase == streamCatchingUp && f.listedUntil != lastKey && f.page == noPage {
-		p.sendListingPage(f)
+		p.sendListingPage(f, false)
 	}
 
 	p.finishCatchUpIfDone(f)
 	return f.phase == streamCatchingUp
 }
 
+// slowFillingWeight is how many times slower filling is while memory is short. The filling node keeps each state in memory until its files
+// have it, and owners need time to evict what is idle.
+const slowFillingWeight = 8
+
+// fillingCost returns the factor by which a follower's bytes count against snapshotBudget, and whether it must get nothing now. The factor
+// is 0 for a copy: players wait for it, so only its link limits it.
+func (ps *Partitions) fillingCost(f *follower) (weight int, isPaused bool) {
+	switch level := ps.opt.Memory.LevelOf(f.node.Name); {
+	case f.status != filling:
+		return 0, false
+	case max(level, ps.opt.Memory.OwnLevel()) >= budget.Short:
+		return slowFillingWeight, level >= budget.Shedding
+	}
+	return 1, false
+}
+
+// Bounds of Partitions.fetchedSize, in bytes. It begins high: a thousand large states that are requested at once would fill the memory.
+const (
+	minFetchedSize   = 512
+	firstFetchedSize = 16 << 10
+)
+
+// recordFetchedSize corrects the estimate of a state that had to be requested.
+func (ps *Partitions) recordFetchedSize(bytes int) {
+	ps.unpaidBytes.Add(max(int64(min(bytes, pieceSize))-ps.fetchedSize.Load(), 0)) // further pieces count when they are sent
+	ps.updateFetchedSize(bytes)
+}
+
+func (ps *Partitions) updateFetchedSize(bytes int) {
+	ps.fetchedSize.Store(max((7*ps.fetchedSize.Load()+int64(min(bytes, snapshotBytesPerInterval)))/8, minFetchedSize))
+}
+
 // sendOrFetchSnapshot sends the state of an entity, or requests it from where it is. It returns about how many bytes that costs.
 func (p *partition) sendOrFetchSnapshot(f *follower, key string) (estimatedBytes int) {
-	const guess = 512
+	guess := int(p.parent.fetchedSize.Load())
 	r := p.records[key]
 	switch {
 	case r == nil && p.parent.opt.Store == store.InFiles:
 		onFetched := p.beginSnapshotFetch(f, key)
-		p.loadFromStore(key, func(err error) { onFetched(nil, err) })
+		p.loadFromStore(key, func(err error) {
+			if loaded := p.records[key]; loaded != nil {
+				p.parent.recordFetchedSize(loaded.sections.Size())
+			}
+			onFetched(nil, err)
+		})
 	case r == nil:
 		delete(f.missing, key)
 		p.sendUpdate(f, &update{action: evict, key: key})
@@ -189,13 +235,15 @@ func (p *partition) beginSnapshotFetch(f *follower, key string) (onFetched func(
 
 		f.requested--
 		_, isMissing := f.missing[key]
+		hopeless, isHopeless := errors.AsType[unrepairableError](err)
 		switch {
 		case !isMissing:
 		case all != nil && f.transfer == nil:
+			p.parent.recordFetchedSize(all.Len())
 			p.startSnapshotTransfer(f, p.records[key], all)
-		case p.maySendDamagedPlaceholder(err) && f.transfer == nil && p.records[key] == nil:
-			p.sendDamagedPlaceholder(f, key)
-		case err == nil || p.maySendDamagedPlaceholder(err):
+		case isHopeless && f.transfer == nil && p.records[key] == nil:
+			p.sendDamagedPlaceholder(f, hopeless.DamagedError)
+		case err == nil || isHopeless:
 			f.unrequested = append(f.unrequested, key)
 		default:
 			f.phase = streamBroken // the store does not work, so the next stream can wait for a tick

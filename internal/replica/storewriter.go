@@ -29,6 +29,7 @@ type StoreWriter struct {
 	metrics    *storeMetrics
 
 	writingSince atomic.Pointer[time.Time] // when the first attempt of the current write began; nil: there is none
+	isSlow       atomic.Bool               // the last write took longer than slowWrite
 	watching     sync.Mutex                // held by checkDatabaseForLostWrites, so that it counts each loss once
 
 	mu          sync.Mutex // guards what follows
@@ -90,6 +91,9 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 	wg.Go(func() { runEvery(ctx, probeInterval, func(context.Context) { sw.updateStoreHealth() }) })
 	wg.Go(func() { runEvery(ctx, 100*time.Millisecond, sw.restorePartitions) })
 
+	if sw.partitions.opt.Store == store.InFiles {
+		wg.Go(func() { sw.maintainFiles(ctx) })
+	}
 	if sw.partitions.opt.Store == store.InDatabase {
 		wg.Go(func() { runEvery(ctx, probeInterval, sw.retryBatchesBlockedByLocks) })
 		wg.Go(func() {
@@ -126,8 +130,29 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 			if pause := min(time.Duration(len(batches)-1)*time.Millisecond, maxGather) - time.Since(now); pause > 0 {
 				wait.Sleep(ctx, pause)
 			}
+		} else if all && sw.isSlow.Load() {
+			sw.trySlowStore(ctx)
 		}
 	}
+}
+
+// trySlowStore finds out whether a store that has nothing to write is still slow. A node that has lost its partitions for that gets them
+// back only when it is not.
+func (sw *StoreWriter) trySlowStore(ctx context.Context) {
+	began := time.Now()
+	works := false
+	if sw.partitions.opt.Store == store.InFiles {
+		_, err := sw.opt.Store.Save(ctx, 0, nil)
+		works = err == nil
+	} else {
+		works = sw.probeStore(ctx)
+	}
+	sw.isSlow.Store(!works || time.Since(began) > slowWrite)
+}
+
+// IsBehind reports whether the store fails, or takes more than a second for a write. A nil StoreWriter is never behind.
+func (sw *StoreWriter) IsBehind() bool {
+	return sw != nil && (sw.isSlow.Load() || sw.partitions.StoreFailure() != nil)
 }
 
 func runEvery(ctx context.Context, d time.Duration, f func(context.Context)) {
@@ -148,6 +173,7 @@ func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBat
 	}, backoff.WithMaxElapsedTime(0), backoff.WithBackOff(&backoff.ExponentialBackOff{
 		InitialInterval: 50 * time.Millisecond, RandomizationFactor: 0.5, Multiplier: 2, MaxInterval: time.Second}))
 	if err == nil {
+		sw.isSlow.Store(time.Since(sealed[0].takenAt) > slowWrite)
 		sw.writingSince.Store(nil)
 		sw.setErrorAndUpdateHealth(&sw.writeError, nil)
 	}
@@ -237,7 +263,8 @@ func (sw *StoreWriter) probeStore(outer context.Context) (works bool) {
 	_, err := sw.opt.Store.Load(ctx, shard.PartitionOf(key), key, 0)
 	if err == nil {
 		sw.unmarkKeyAsDamaged(key)
-	} else if errors.As(err, new(*store.DamagedError)) {
+	} else if damage, isDamaged := errors.AsType[*store.DamagedError](err); isDamaged {
+		sw.partitions.repairInBackground(damage)
 		err = nil
 	}
 

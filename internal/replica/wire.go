@@ -113,12 +113,40 @@ type syncMessage struct {
 	Listing *keyListing      `msgpack:"listing"`
 	Wants   *snapshotRequest `msgpack:"wants"`
 	Restart *restartRequest  `msgpack:"restart"`
+
+	// These do not belong to a stream. The number in Round is that of the query.
+	Query  *fileQuery  `msgpack:"query"`
+	Answer *fileAnswer `msgpack:"answer"`
+}
+
+// fileQuery asks another replica for something in its files.
+type fileQuery struct {
+	Key    string `msgpack:"key"`    // of an entity; "": a page of the listing
+	Offset int    `msgpack:"offset"` // in the entity's encoded state
+	After  string `msgpack:"after"`  // the key before the page
+}
+
+// fileAnswer answers a fileQuery.
+type fileAnswer struct {
+	IsReady      bool `msgpack:"ready"`      // false: the node does not have the term yet, or cannot read now. Nothing else is set then
+	IsIncomplete bool `msgpack:"incomplete"` // see store.Files
+
+	Entries []byte `msgpack:"entries"` // see appendFileEntry
+	Until   string `msgpack:"until"`   // see keyListing
+
+	IsDamaged bool   `msgpack:"damaged"`
+	Term      uint64 `msgpack:"term"` // these two are the entity's version
+	Count     uint64 `msgpack:"count"`
+	Size      int    `msgpack:"size"` // of the whole encoded state; 0: the files know nothing of the entity
+	Piece     []byte `msgpack:"piece"`
 }
 
 // versionCheck begins a stream.
 type versionCheck struct {
 	Term    uint64 `msgpack:"term"`    // of the partition's assignment. The follower waits until it has that table
 	Entries []byte `msgpack:"entries"` // the entities in the owner's memory, see appendEntry
+	// Those of them to which the owner has only given a version of its term, with their versions before. See renewVersion.
+	Renewed []byte `msgpack:"renewed"`
 }
 
 // keyListing names the entities in the owner's files whose keys are in a range.
@@ -126,6 +154,7 @@ type keyListing struct {
 	After   string `msgpack:"after"`
 	Until   string `msgpack:"until"` // the last key of the range; lastKey: it is the last range
 	Entries []byte `msgpack:"entries"`
+	Digest  uint64 `msgpack:"digest"` // not 0: it stands for the entries. After a restart, most ranges do not differ
 }
 
 // lastKey sorts after all keys.
@@ -133,8 +162,9 @@ const lastKey = "\x7f"
 
 // snapshotRequest answers a check or a listing.
 type snapshotRequest struct {
-	Keys  []byte `msgpack:"keys"`  // msgpack strings, one after the other
-	Until string `msgpack:"until"` // for a listing: the last key that was compared
+	Keys         []byte `msgpack:"keys"`          // msgpack strings, one after the other
+	Until        string `msgpack:"until"`         // for a listing: the last key that was compared
+	NeedsEntries bool   `msgpack:"needs_entries"` // for a listing: its digest differs, so nothing was compared
 }
 
 // restartRequest asks for a new stream.
@@ -152,6 +182,19 @@ func parseEntries(b []byte) (entries map[string]store.Version, ok bool) {
 	for len(r.Rest()) > 0 && !r.isBad {
 		key := string(r.readBytes())
 		entries[key] = r.readVersion()
+	}
+	return entries, !r.isBad
+}
+
+func appendFileEntry(b []byte, e store.Entry) []byte {
+	return protocol.AppendBool(protocol.AppendBool(appendEntry(b, e.Key, e.Version), e.IsDeleted), e.IsDamaged)
+}
+
+func parseFileEntries(b []byte) (entries []store.Entry, ok bool) {
+	r := wireReader{Cursor: protocol.NewCursor(b)}
+	for len(r.Rest()) > 0 && !r.isBad {
+		e := store.Entry{Key: string(r.readBytes()), Version: r.readVersion(), IsDeleted: r.readBool(), IsDamaged: r.readBool()}
+		entries = append(entries, e)
 	}
 	return entries, !r.isBad
 }

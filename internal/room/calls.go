@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/shard/actor"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )
@@ -19,9 +19,19 @@ const soleMemberHistoryBytes = 1 << 10
 
 // handleCall handles a call or cast of a player, or of another room.
 func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
+	if r.answerIfNoted(e) {
+		return
+	}
+
 	refusal := r.QuarantineRefusal(w)
-	if r.game == nil {
+	switch {
+	case r.game == nil:
 		refusal = &noTopic
+	case r.IsLedgerFullFor(e):
+		refusal = &entity.LedgerFull
+	case e.Flags.Has(envelope.FlagClient) && !e.Flags.Has(envelope.FlagUrgent) && w.IsOverloaded(e.Flags.Has(envelope.FlagHeavy)):
+		refusal = &entity.Overloaded
+		r.deps.Metrics.Overloads.Inc()
 	}
 	if refusal != nil {
 		r.sendReply(e, *refusal, 0)
@@ -29,17 +39,6 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	m := new(entity.MessageOf(e))
-	if a, isRetry := r.members.findCachedAnswer(m.From.Player, e); isRetry {
-		switch a.Code {
-		case codeDeferred:
-		case protocol.CodeConflict: // the ref was used for another call, which may still be sent again: its answer stays
-			r.sendReply(e, a, 0)
-		default:
-			r.sendReply(e, a, changedFlag(e)|envelope.FlagLeft) // the call may have been a leave; sendReply removes the flag for a member
-		}
-		return
-	}
-
 	if r.IsBusy() {
 		r.refuseAsBusy(e)
 		return
@@ -58,16 +57,32 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 	}
 }
 
+// answerIfNoted handles a call that was executed before. It returns false if the call has to be executed.
+func (r *Entity) answerIfNoted(e *envelope.Envelope) (isHandled bool) {
+	switch note, isConflict := r.FindNote(e); {
+	case note == nil:
+		return false
+	case isConflict:
+		r.sendReply(e, entity.UsedRef, 0)
+	case note.Phase == outcome.Running:
+	case note.Phase == outcome.Joined && e.Event == part.JoinEvent && r.findMember(e.From, e.Session) != nil:
+		return false // for a member it changes nothing, and tells the state
+	default:
+		r.sendReply(e, note.Answer, envelope.FlagNoted|envelope.FlagLeft) // it may have been a leave; sendReply removes that flag for a member
+	}
+	return true
+}
+
 // executeCall lets the room handle a call, and executes the effects. flags say whether the caller is a member
 // now, or has ceased to be one.
 func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 	m *part.Message) (answer part.Answer, flags envelope.Flags, isDeferred bool) {
 	r.prepareHandlerContext(w, e, m)
-	out := r.Call(w, r.game, false)
+	out := r.Call(w, r.game)
 	hasEffect := out.Changed || len(out.Effects) > 0
-	mustCache := hasEffect && m.Client && e.Ref != 0
-	if mustCache && out.Deferred {
-		r.cacheReply(w.Now(), m.From.Player, e, part.Answer{Code: codeDeferred})
+	note, isNoted := entity.NoteFor(e, out)
+	if isNoted && out.Deferred { // the effects may answer it
+		r.AddNote(w.Now(), e.From, note)
 	}
 
 	r.repliesAtOnce = e.Kind == envelope.Call && !out.Deferred
@@ -90,7 +105,8 @@ func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 		r.trimPushHistoryIfSoleMember(e.From, e.Session)
 	}
 
-	if m.Client && m.Event == "join" && answer.Code == protocol.CodeOK && r.members.Has(caller) {
+	isJoin := m.Client && m.Event == part.JoinEvent && answer.Code == protocol.CodeOK && r.members.Has(caller)
+	if isJoin {
 		answer.Payload = r.withStreamOffset(answer.Payload, caller, changes.joined == caller)
 		if changes.joined != caller {
 			r.scheduleFullView(r.members.byName[caller])
@@ -107,20 +123,39 @@ func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 		}
 	}
 
-	// If a join is sent again, the player is a member already and nothing changes. So its answer, which may be long, need not be cached.
-	isJoin := flags.Has(envelope.FlagJoined) && (m.Event == part.JoinEvent || changes.left == caller)
-	if mustCache && !out.Deferred && answer.Code.Class() != protocol.ClassRetry && !isJoin {
-		r.cacheReply(w.Now(), caller, e, answer)
-	}
-	if mustCache && !out.Deferred && flags&envelope.FlagJoined != 0 {
-		joiner := r.members.byName[caller]
-		joiner.joinRef = e.Ref
-		joiner.joinFingerprint = actor.Fingerprint(e.Topic, e.Event, e.Payload)
-	}
-	if mustCache && !out.Deferred {
-		flags |= changedFlag(e)
+	switch {
+	case out.Deferred || e.Kind != envelope.Call || answer.Code.Class() == protocol.ClassRetry:
+	case isJoin:
+		r.noteJoin(w.Now(), e, note.IsDurable)
+		flags |= envelope.FlagNoted
+	case isNoted:
+		note.Answer = answer
+		r.AddNote(w.Now(), e.From, note)
+		flags |= envelope.FlagNoted
 	}
 	return answer, flags, out.Deferred
+}
+
+// noteJoin notes a join that has succeeded. The one that began the membership is in the member's record, so a crowd needs no other notes.
+// Its ref goes to the ledger when the membership ends, see noteJoinOfLeaver.
+func (r *Entity) noteJoin(now time.Time, call *envelope.Envelope, isDurable bool) {
+	m := r.findMember(call.From, call.Session)
+	if m != nil && (m.joinRef != call.Ref || isDurable) {
+		r.AddNote(now, call.From, m.joinNote(call.Ref, isDurable))
+	}
+}
+
+// noteJoinOfLeaver is called for a member who is removed while the session goes on. Example: a client sends join and leave at once, and a
+// node dies with both answers. If the join were executed again, the player would stay a member.
+func (r *Entity) noteJoinOfLeaver(now time.Time, m *member) {
+	if m.joinRef != 0 {
+		r.AddNote(now, envelope.PlayerPrefix+m.name, m.joinNote(m.joinRef, false))
+	}
+}
+
+func (m *member) joinNote(ref uint64, isDurable bool) outcome.Note {
+	return outcome.Note{Name: outcome.Name{Session: m.session, Ref: ref}, Phase: outcome.Joined, IsDurable: isDurable,
+		Answer: part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap.WithOffset(m.joinOffset)}}
 }
 
 // prepareHandlerContext prepares the context for a call or cast.
@@ -131,9 +166,6 @@ func (r *Entity) prepareHandlerContext(w *shard.Worker, e *envelope.Envelope, m 
 	f.To = part.ReplyTo{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: m.Client}
 	f.Wants = e.Kind == envelope.Call
 
-	if f.Wants {
-		f.Left = e.TTL
-	}
 	if m.Client {
 		f.Age = e.Age
 	}
@@ -163,14 +195,6 @@ func (r *Entity) withStreamOffset(joinAnswer part.Payload, player string, isNewM
 	return joinAnswer
 }
 
-// changedFlag returns FlagChanged for a call, whose answer then says that it changed something. Casts have no answers.
-func changedFlag(e *envelope.Envelope) envelope.Flags {
-	if e.Kind == envelope.Call {
-		return envelope.FlagChanged
-	}
-	return 0
-}
-
 // sendReply answers a call. The answer goes to the player's entity, which knows the client. It also tells the entity whether the player is
 // a member. A cast is answered only if it changed that.
 func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelope.Flags) {
@@ -180,26 +204,25 @@ func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelop
 
 	reply := call.Reply(a)
 	reply.Flags |= flags
-	reply.Attempt = call.Attempt
-	reply.FromTopic = r.topic
-	reply.Notice = r.notices.lastNumber
-	m := r.findMember(call.From, call.Session)
-	r.addMembershipToReply(&reply, m)
-	r.Outbox.Route(&reply)
-
+	m := r.completeAndSendReply(&reply)
 	if m != nil && m.conn == 0 && call.Conn != 0 { // a client that sends calls has a socket, so the room's information is old
 		r.sendMembershipQuery(m)
 	}
 }
 
-// addMembershipToReply adds to an answer whether the player is a member, and which socket gets the stream: the player may have another
-// socket by now.
-func (r *Entity) addMembershipToReply(reply *envelope.Envelope, m *member) {
+// completeAndSendReply adds to an answer whether the player is a member, and which socket gets the stream: the player may have another
+// socket by now. It returns the member, or nil.
+func (r *Entity) completeAndSendReply(reply *envelope.Envelope) *member {
+	reply.FromTopic = r.topic
+	reply.Notice = r.notices.lastNumber
+	m := r.findMember(reply.Key, reply.Session)
 	if m != nil {
 		reply.Flags = reply.Flags&^envelope.FlagLeft | envelope.FlagJoined
 		reply.Conn = m.conn
 		reply.Node = m.node
 	}
+	r.Outbox.Route(reply)
+	return m
 }
 
 // refuseAsBusy refuses a call because the copy is far behind. The answer bypasses the outbox, which waits for the copy, and says nothing of
@@ -210,7 +233,7 @@ func (r *Entity) refuseAsBusy(call *envelope.Envelope) {
 		return
 	}
 	a := part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
-	_ = r.deps.Replica.Router.Route(new(call.Reply(a))) // if this is lost, the caller's deadline ends the call
+	_ = r.deps.Replica.Router.Route(new(call.Reply(a))) // if this is lost, the caller sends its call again
 }
 
 // findMember returns the player's membership in this session, or nil.
@@ -220,26 +243,4 @@ func (r *Entity) findMember(playerKey, session string) *member {
 		return m
 	}
 	return nil
-}
-
-// sendDeferredReply answers a call whose answer the handler had deferred.
-func (r *Entity) sendDeferredReply(to part.ReplyTo, a part.Answer) {
-	if to.Ref == 0 {
-		return
-	}
-
-	e := envelope.NewReply(to.Key, to.Ref, a)
-	e.Session = to.Session
-	e.FromTopic = r.topic
-	e.Notice = r.notices.lastNumber
-
-	if to.Client {
-		e.Flags |= envelope.FlagClient
-		if r.cacheDeferredAnswer(to, a) {
-			e.Flags |= envelope.FlagChanged
-		}
-	}
-
-	r.addMembershipToReply(&e, r.findMember(to.Key, to.Session))
-	r.Outbox.Route(&e)
 }

@@ -15,16 +15,15 @@ import (
 
 // tallyCollection is the collection of one round's sum from all nodes. It is complete when the sum contains every partition exactly once.
 type tallyCollection struct {
-	attempt        uint64
-	term           uint64 // the OwnerTerm of the table by which all nodes were asked
-	covered        shard.PartitionSet
-	sum            part.Tally
-	missing        part.Uncounted
-	replies        int
-	startedAt      time.Time
-	timeout        time.Duration // the time that the nodes have for their answers
-	retryAt        time.Time     // when to ask all nodes again, unless the sum is complete
-	settleDeadline time.Time     // until then the room waits for calls that are on their way; zero: it does not wait any more
+	attempt   uint64
+	term      uint64 // the OwnerTerm of the table by which all nodes were asked
+	covered   shard.PartitionSet
+	sum       part.Tally
+	leftOut   shard.PartitionSet // the partitions whose players the game must not judge by this sum
+	replies   int
+	startedAt time.Time
+	timeout   time.Duration // the time that the nodes have for their answers
+	retryAt   time.Time     // when to ask all nodes again, unless the sum is complete
 
 	failedAt time.Time // see Status; both fields outlive an attempt
 	waitsFor string
@@ -41,55 +40,30 @@ const (
 // number of the old owner, so it goes on far behind it.
 const attemptGap = 1 << 32
 
+// collectOrPeek begins a peek at once. A round that is to close first waits on the play clock, see stoppage.Clock.Confirm. Example: Ann
+// answers a question in time, but the node that owns her is paused, or died a moment ago. Her answer still has to count.
+func (r *Entity) collectOrPeek(w *shard.Worker, round string) {
+	if _, isPeek := part.Peeked(round); isPeek {
+		r.startTallyCollection(w, round)
+		return
+	}
+	r.openRound(w, round, 0)
+	r.shortenRound(w, round, 0)
+}
+
 func (r *Entity) startTallyCollection(w *shard.Worker, round string) {
 	if r.tallyCollections == nil {
 		r.tallyCollections = map[string]*tallyCollection{}
 	}
 	if r.tallyCollections[round] == nil {
-		r.tallyCollections[round] = &tallyCollection{settleDeadline: w.Now().Add(settleTimeout)}
+		r.tallyCollections[round] = &tallyCollection{}
 		r.dirty |= dirtyRounds
-		r.askNodesToAwaitLateCalls(w, round)
-	}
-}
-
-// settleTimeout is the longest time that a round waits for late calls. Example: Ann answers a question in time, but the node that owns her
-// is paused, or died a moment ago. Her gateway has the call, and no owner has answered it. Her answer still has to count.
-const settleTimeout = 5 * time.Second
-
-// askNodesToAwaitLateCalls asks all nodes whether their sockets have late calls that are still open, see settleTimeout. A node answers when
-// there are none. When all have answered, the room asks for the sum.
-func (r *Entity) askNodesToAwaitLateCalls(w *shard.Worker, tallyRound string) {
-	r.lastAttempt++
-	c := r.tallyCollections[tallyRound]
-	t := r.deps.Replica.Router.Table()
-	*c = tallyCollection{attempt: r.lastAttempt, term: t.OwnerTerm, settleDeadline: c.settleDeadline,
-		retryAt: earlier(c.settleDeadline, w.Now().Add(collectTimeout))}
-	for _, n := range t.Nodes {
-		r.Outbox.ToNode(n, envelope.Pack("", &tally.Settle{Attempt: r.currentTallyAttempt(tallyRound), Wait: collectTimeout}))
+		r.requestTallySumsFromNodes(w, round, collectTimeout)
 	}
 }
 
 func (r *Entity) currentTallyAttempt(round string) tally.Attempt {
 	return tally.Attempt{Topic: r.topic, Round: round, Number: r.lastAttempt}
-}
-
-// countNodeWithoutLateCalls counts the nodes that have no late call.
-func (r *Entity) countNodeWithoutLateCalls(w *shard.Worker, m *tally.Settled) {
-	c := r.tallyCollections[m.Round]
-	if c == nil || c.attempt != m.Number || c.settleDeadline.IsZero() {
-		return
-	}
-
-	t := r.deps.Replica.Router.Table()
-	if t.OwnerTerm != c.term {
-		c.retryAt = earlier(c.retryAt, w.Now()) // a node has left or joined, so all are asked again
-		return
-	}
-
-	c.replies++
-	if c.replies == len(t.Nodes) {
-		r.requestTallySumsFromNodes(w, m.Round, collectTimeout)
-	}
 }
 
 // requestTallySumsFromNodes begins a new attempt: it asks every node for its sum. A node closes the round when it is asked for the first
@@ -101,10 +75,10 @@ func (r *Entity) requestTallySumsFromNodes(w *shard.Worker, round string, timeou
 	*c = tallyCollection{attempt: r.lastAttempt, term: t.OwnerTerm, startedAt: w.Now(), timeout: timeout, retryAt: w.Now().Add(timeout),
 		failedAt: c.failedAt, waitsFor: c.waitsFor}
 
-	ownsMembers := r.nodesOwningMembers(t)
+	getsNotices := r.nodesForNotices(t)
 	for _, n := range t.Nodes {
 		m := tally.Collect{Attempt: r.currentTallyAttempt(round), Wait: timeout - timeout/10}
-		if ownsMembers[n] {
+		if getsNotices[n] {
 			m.Notice = r.notices.lastNumber
 		}
 		r.Outbox.ToNode(n, envelope.Pack("", &m))
@@ -125,14 +99,6 @@ func (r *Entity) retryTallyCollections(w *shard.Worker, includeNotDue bool) {
 		if c == nil || !includeNotDue && c.retryAt.After(w.Now()) {
 			continue
 		}
-		if c.settleDeadline.After(w.Now()) {
-			r.askNodesToAwaitLateCalls(w, round)
-			continue
-		}
-		if !c.settleDeadline.IsZero() { // no node was asked for a sum yet
-			r.requestTallySumsFromNodes(w, round, collectTimeout)
-			continue
-		}
 		if c.timeout > 0 { // otherwise this owner has not asked yet
 			c.failedAt = cmp.Or(c.failedAt, w.Now())
 			c.waitsFor = describeMissingPartitions(&c.covered, r.deps.Replica.Router.Table())
@@ -146,6 +112,14 @@ func (r *Entity) retryTallyCollections(w *shard.Worker, includeNotDue bool) {
 		}
 
 		entity.Invoke(&r.Runtime, w, r.game, func(game part.Reteller, ctx *part.Context) { game.Retell(ctx, round) })
+
+		// A new owner has not confirmed the round's end yet. And players who come back may have to send their answers again.
+		if cd := r.findRound(round); cd != nil && (!cd.IsExpired || r.clock.IsAwaitingPlayers()) {
+			delete(r.tallyCollections, round)
+			r.clock.Reopen(r.clusterTime(w), cd)
+			continue
+		}
+
 		timeout := max(c.timeout, collectTimeout)
 		if c.timeout > 0 && w.Now().Sub(c.startedAt) >= c.timeout {
 			timeout = min(2*timeout, maxCollectTimeout)
@@ -180,11 +154,38 @@ func (r *Entity) mergeNodeTallySum(w *shard.Worker, m *tally.Tallied) {
 		return
 	}
 
+	r.giveSumToGame(w, round, c)
+}
+
+// giveSumToGame ends a collection. The game's answer to a closed round, such as a solution, leaves only when a power cut cannot open the
+// round again.
+func (r *Entity) giveSumToGame(w *shard.Worker, round string, c *tallyCollection) {
 	delete(r.tallyCollections, round)
 	r.dirty |= dirtyRounds
-	done := entity.Invoke(&r.Runtime, w, r.game, func(game part.Collected, ctx *part.Context) { game.Collected(ctx, round, c.sum, c.missing) })
-	if !done { // the game has not heard the sum, so another attempt may replace it
-		r.tallyCollections[round] = &tallyCollection{retryAt: w.Now().Add(entity.RetryEvery)}
+	cd := r.findRound(round)
+	if cd != nil {
+		c.sum.Stoppage = cd.Stoppage
+		c.leftOut.AddAll(&cd.Excused)
+		r.removeCountdown(cd.Key)
+		r.Outbox.FlushFirst()
+	}
+
+	var missing part.Uncounted
+	if !c.leftOut.Empty() {
+		missing.Partitions = c.leftOut[:]
+	}
+	for partition := range c.leftOut.All {
+		missing.Players += r.members.countByPartition[partition]
+	}
+
+	if entity.Invoke(&r.Runtime, w, r.game, func(game part.Collected, ctx *part.Context) { game.Collected(ctx, round, c.sum, missing) }) {
+		return
+	}
+
+	// The game has not heard the sum, so another attempt may replace it.
+	r.tallyCollections[round] = &tallyCollection{retryAt: w.Now().Add(entity.RetryEvery)}
+	if cd != nil {
+		r.clock.PutBack(cd)
 	}
 }
 
@@ -192,32 +193,35 @@ func (r *Entity) mergeNodeTallySum(w *shard.Worker, m *tally.Tallied) {
 // part.Impatient also gets a sum that lacks only partitions without an owner, and learns who was not counted. A node that is merely slow is
 // always waited for.
 func (r *Entity) isTallyReadyForGame(now time.Time, c *tallyCollection) bool {
-	var ownerless shard.PartitionSet
-	members := 0
+	ownerless := r.trackOwnerlessPartitions(now)
 	for p := range uint16(shard.Partitions) {
-		if c.covered.Has(p) {
-			continue
-		}
-		if _, hasOwner := r.deps.Replica.Router.Table().OwnerOf(p); hasOwner {
+		if !c.covered.Has(p) && !ownerless.Has(p) {
 			return false
 		}
-		ownerless.Add(p)
-		members += r.members.countByPartition[p]
+	}
+
+	c.leftOut = ownerless
+	timeout := r.tallyWaitForOwnerlessPartitions()
+	return ownerless.Empty() || timeout > 0 && now.Sub(r.ownerlessSince) >= timeout
+}
+
+// trackOwnerlessPartitions returns the partitions without an owner, and notes since when there are any.
+func (r *Entity) trackOwnerlessPartitions(now time.Time) (ownerless shard.PartitionSet) {
+	table := r.deps.Replica.Router.Table()
+	r.hasOwnerlessMembers = false
+	for p := range uint16(shard.Partitions) {
+		if table.Owner[p] == shard.None {
+			ownerless.Add(p)
+			r.hasOwnerlessMembers = r.hasOwnerlessMembers || r.members.countByPartition[p] > 0
+		}
 	}
 
 	if ownerless.Empty() {
 		r.ownerlessSince = time.Time{}
-		return true
+	} else {
+		r.ownerlessSince = cmp.Or(r.ownerlessSince, now)
 	}
-	if r.ownerlessSince.IsZero() {
-		r.ownerlessSince = now
-	}
-	if timeout := r.tallyWaitForOwnerlessPartitions(); timeout == 0 || now.Sub(r.ownerlessSince) < timeout {
-		return false
-	}
-
-	c.missing = part.Uncounted{Players: members, Partitions: ownerless[:]}
-	return true
+	return ownerless
 }
 
 func (r *Entity) tallyWaitForOwnerlessPartitions() time.Duration {

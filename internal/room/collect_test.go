@@ -1,12 +1,14 @@
 package room
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stoppage"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
@@ -76,6 +78,26 @@ func (r *rig) askedAgain() (asked []sent) {
 	return asked
 }
 
+// answerProbesFor answers the room's probes at once, for some time. All other messages stay in the rig.
+func (r *rig) answerProbesFor(d time.Duration) {
+	for end := time.Now().Add(d); !time.Now().After(end); time.Sleep(5 * time.Millisecond) { // on the fake clock of synctest
+		var probes []sent
+		synctest.Wait()
+		r.set(func() {
+			r.sent = slices.DeleteFunc(r.sent, func(s sent) bool {
+				if s.Kind == envelope.Probe {
+					probes = append(probes, s)
+				}
+				return s.Kind == envelope.Probe
+			})
+		})
+
+		for _, probe := range probes {
+			r.post(nothingLeft(probe))
+		}
+	}
+}
+
 // collects begins to collect a round, and returns the question to each node.
 func (r *rig) collects() (asked []sent) {
 	r.t.Helper()
@@ -83,8 +105,8 @@ func (r *rig) collects() (asked []sent) {
 	r.ref++
 	r.post(call("ann", r.ref, "collect", nil))
 
-	for _, s := range r.of(envelope.Settle) { // no call is on its way
-		r.post(*envelope.Pack(key, new(tally.Settled(envelopetest.As[tally.Settle](&s.Envelope).Attempt))))
+	for _, s := range r.of(envelope.Probe) {
+		r.post(nothingLeft(s))
 	}
 
 	asked = r.of(envelope.Collect)
@@ -92,6 +114,12 @@ func (r *rig) collects() (asked []sent) {
 		r.t.Fatalf("asked %+v", asked)
 	}
 	return asked
+}
+
+// nothingLeft is a node's answer to a probe: it is well, and no call is on its way.
+func nothingLeft(probe sent) envelope.Envelope {
+	number := envelopetest.As[stoppage.Probe](&probe.Envelope).Number
+	return *envelope.Pack(key, &stoppage.Probed{Node: probe.node, Number: number, ReadUntil: time.Now().UnixNano()})
 }
 
 func TestCollect(t *testing.T) {
@@ -224,6 +252,7 @@ func TestASuccessorAsksAgain(t *testing.T) {
 		next := r.successor(r.copy())
 		defer next.workers.Close()
 
+		next.answerProbesFor(stoppage.FineInterval)
 		again := next.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number <= collectOf(first[0]).Attempt.Number+1000 {
 			t.Fatalf("asked again %+v after %d", again, collectOf(first[0]).Attempt.Number)
@@ -232,6 +261,7 @@ func TestASuccessorAsksAgain(t *testing.T) {
 		last := next.successor(next.copy()) // that node dies too, before it has the sum
 		defer last.workers.Close()
 
+		last.answerProbesFor(stoppage.FineInterval)
 		if asked := last.askedAgain(); len(asked) != 3 || collectOf(asked[0]).Attempt.Number <= collectOf(again[0]).Attempt.Number+1000 {
 			t.Fatalf("asked a third time %+v after %d", asked, collectOf(again[0]).Attempt.Number)
 		}
@@ -241,6 +271,22 @@ func TestASuccessorAsksAgain(t *testing.T) {
 		}
 		if n := next.summed(); n != 3 {
 			t.Fatalf("sum %d", n)
+		}
+	})
+}
+
+// The successor waits for its clock before it collects again. If it dies meanwhile, the next one still has to reopen the round.
+func TestEverySuccessorReopensAClosedRound(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.collects()
+		next := r.successor(r.copy())
+		defer next.workers.Close()
+		last := next.successor(next.copy())
+		defer last.workers.Close()
+
+		last.answerProbesFor(stoppage.FineInterval)
+		if asked := last.askedAgain(); len(asked) != 3 {
+			t.Fatalf("asked %+v", asked)
 		}
 	})
 }

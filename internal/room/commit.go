@@ -31,6 +31,7 @@ func (r *Entity) needsImmediateCommit(out *part.Outcome) bool {
 // Commit implements entity.Host.
 func (h host) Commit(w *shard.Worker, game *entity.Part, out *part.Outcome, snapshot []byte) {
 	r := h.room
+	r.updateEndBeforeCommit(w, out)
 	r.markViewsDirtyIfChanged(out)
 	if out.Changed && r.isTickOrCastToTickingRoom() && !r.needsImmediateCommit(out) {
 		r.deferCommit(w.Now(), snapshot)

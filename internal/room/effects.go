@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -36,6 +37,8 @@ func (h host) Prepare(_ *shard.Worker, f *part.Frame) {
 	f.Offset = r.stream.Offset()
 	f.Roster = &r.members
 	f.Entries = &r.entries
+	r.local.clock = clockReader{room: r, now: f.At}
+	f.Clock = &r.local.clock
 }
 
 // Undo implements entity.Host.
@@ -69,9 +72,17 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	case part.EffectNotify:
 		r.publishNotice(w.Now(), e.Event, e.Payload)
 	case part.EffectCollect:
-		r.startTallyCollection(w, e.Name)
+		r.collectOrPeek(w, e.Name)
+	case part.EffectOpenRound:
+		r.openRound(w, e.Name, e.After)
+	case part.EffectShortenRound:
+		r.shortenRound(w, e.Name, e.After)
+	case part.EffectPlayTimer:
+		r.startCountdown(w, stoppage.Key{Name: e.Name}, e.After)
+	case part.EffectTimer, part.EffectCancel:
+		r.removeCountdown(stoppage.Key{Name: e.Name})
 	case part.EffectAnswer:
-		r.sendDeferredReply(e.To, e.Answer)
+		r.AnswerDeferredCall(w.Now(), e.To, e.Answer, r.local.Context.Outcome().Durable)
 	default:
 		return false
 	}
@@ -81,15 +92,23 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 // Address implements entity.Host.
 func (host) Address(*envelope.Envelope) {}
 
+// Reply implements entity.Host.
+func (h host) Reply(e *envelope.Envelope) { h.room.completeAndSendReply(e) }
+
 // Deleted implements entity.Host. Only the position of the stream stays.
 func (h host) Deleted(w *shard.Worker, _ *entity.Part) {
 	r := h.room
 	r.sendDueViews(w) // the members see how it ended
 	r.entries.Reset(&r.local.Change)
+	r.RemoveEnd()
 	r.removeAllMembers(w.Now())
 	r.commitAt = time.Time{}
 	r.tallyCollections = nil
 	r.dirty |= dirtyRounds
+	if r.clock != nil {
+		r.clock = nil
+		r.local.Change.Delete(clockSection)
+	}
 }
 
 // Life implements entity.Host. A life gets its number when the first watcher asks.
@@ -115,13 +134,8 @@ func (r *Entity) completeMemberRemoval(now time.Time, player string) {
 		return
 	}
 
-	isCaller := r.members.callerName() == player
-	r.retainRepliesOfLeaver(now, m)
-	if isCaller {
-		r.cacheJoinReplyOfLeaver(now, m)
-	}
-
-	r.cleanUpLeftMember(m, !isCaller)
+	r.noteJoinOfLeaver(now, m)
+	r.cleanUpLeftMember(m, r.members.callerName() != player)
 	r.callChanges.left = player
 }
 
@@ -133,7 +147,7 @@ func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
 			break
 		}
 		r.detachSocketFromStream(old)
-		r.deleteMemberSections(old)
+		r.local.Change.Delete(memberSection + old.name)
 	}
 
 	if m := r.members.byName[player]; m != nil {
@@ -150,7 +164,7 @@ func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
 // cleanUpLeftMember ends a member's stream. mustNotifyPlayer is set when the player's entity does not know yet that the membership ended.
 func (r *Entity) cleanUpLeftMember(m *member, mustNotifyPlayer bool) {
 	r.detachSocketFromStream(m)
-	r.deleteMemberSections(m)
+	r.local.Change.Delete(memberSection + m.name)
 	r.views.hasChanged = r.views.isSynced
 	if mustNotifyPlayer {
 		r.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.Removed{Topic: r.topic, Session: m.session}))
@@ -217,7 +231,7 @@ func (r *Entity) removeAllMembers(now time.Time) []*member {
 	all := slices.Clone(r.members.order)
 	for _, m := range all {
 		r.members.deleteMember(m)
-		r.retainRepliesOfLeaver(now, m)
+		r.noteJoinOfLeaver(now, m)
 		r.cleanUpLeftMember(m, true)
 	}
 	return all

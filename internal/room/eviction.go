@@ -6,8 +6,7 @@ import (
 	"gamed/internal/shard"
 )
 
-// vacantRoomTTL is how long a room without members and state stays in memory. It still has the answer to the last leave. The player's owner
-// may ask for that again while the call is open, which is 10 s at most.
+// vacantRoomTTL is how long a room without members and state stays in memory. A player who comes back finds its stream where it was.
 const vacantRoomTTL = 10 * time.Second
 
 // evictIfVacant lets a room leave memory early if it has no members and no state. A client can name 60 rooms a second. If each stayed for
@@ -31,15 +30,7 @@ func (r *Entity) evictIfVacant(w *shard.Worker) {
 	}
 }
 
-// evictOldRepliesIfVacant lets a room without members and state forget the answers that are older than vacantRoomTTL. A client that returns
-// every 9 s keeps such a room in memory, and would fill hundreds of them with answers.
-func (r *Entity) evictOldRepliesIfVacant(now time.Time) {
-	if r.members.Len() == 0 && !r.hasCommittedState() {
-		r.deleteReplySections(r.members.nonMemberReplies.evictOlderThan(now.Add(-vacantRoomTTL), 0))
-	}
-}
-
 // releaseMemory frees the memory of an empty roster.
 func (r *roster) releaseMemory() {
-	*r = roster{nonMemberReplies: r.nonMemberReplies, lastSeq: r.lastSeq, nodes: r.nodes}
+	*r = roster{lastSeq: r.lastSeq, nodes: r.nodes}
 }

@@ -5,17 +5,13 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
-	"gamed/internal/part"
-	"gamed/protocol"
 )
 
 func TestFormats(t *testing.T) {
 	r := roster{nodes: []envelope.NodeID{{Name: "a", Boot: 9}}}
-	m := member{session: "session", node: r.nodes[0], conn: 5, joinOffset: 1, seq: 2, attachOffset: 3,
+	m := member{session: "session", node: r.nodes[0], conn: 5, joinOffset: 1, seq: 2, joinRef: 4, attachOffset: 3,
 		isAway: true, hasMissed: true, group: "red"}
-	cached := cachedReply{seq: 1, fingerprint: 2, answer: part.Answer{Code: protocol.CodeOK, Payload: part.EmptyMap}}
 	envelopetest.Golden(t, &storedRounds{},
 		envelopetest.Bytes{Name: "member", Encoded: m.appendEncoded(nil, r.nodes)},
-		envelopetest.Bytes{Name: "nodes", Encoded: r.appendEncodedNodes(nil)},
-		envelopetest.Bytes{Name: "answered", Encoded: cached.appendEncoded(nil)})
+		envelopetest.Bytes{Name: "nodes", Encoded: r.appendEncodedNodes(nil)})
 }

@@ -13,9 +13,9 @@ import (
 // joinBatch collects the joins of a crowd, so that they are one change for the copies and their answers share writes. A join that waits
 // here is as safe as one in the mailbox: the player's entity keeps it until it is answered.
 type joinBatch struct {
-	joins         []envelope.Envelope // paused, see shard.TTLToDeadline
-	firstAt       time.Time           // when the first of them came
-	disabledUntil time.Time           // until then no join waits
+	joins         []envelope.Envelope
+	firstAt       time.Time // when the first of them came
+	disabledUntil time.Time // until then no join waits
 
 	// While the joins are executed: the new members whose relays do not know of them yet, and the offset at which all of them joined.
 	unattached map[envelope.NodeID]map[string]uint64
@@ -41,7 +41,6 @@ func (r *Entity) tryQueueJoinForBatch(w *shard.Worker, e *envelope.Envelope) boo
 	join := *e
 	join.Key = r.Key
 	join.Payload = bytes.Clone(e.Payload)
-	shard.TTLToDeadline(&join)
 	batch.joins = append(batch.joins, join)
 
 	switch len(batch.joins) {
@@ -69,10 +68,8 @@ func (r *Entity) executeBatchedJoins(w *shard.Worker) {
 	r.beginMessage()
 	r.joinBatch.unattached = map[envelope.NodeID]map[string]uint64{}
 	for i := range joins {
-		if shard.DeadlineToTTL(&joins[i]) { // otherwise the player's entity has given it up
-			r.handleCall(w, &joins[i])
-			r.CloseIfAsked(w)
-		}
+		r.handleCall(w, &joins[i])
+		r.CloseIfAsked(w)
 	}
 
 	r.flushQueuedAttaches()

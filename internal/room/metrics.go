@@ -8,7 +8,7 @@ import (
 
 // Metrics counts what all rooms of a node do.
 type Metrics struct {
-	Broadcasts, Lost prometheus.Counter
+	Broadcasts, Lost, Overloads prometheus.Counter
 }
 
 // NewMetrics makes the metrics and registers them.
@@ -17,5 +17,6 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	return &Metrics{
 		Broadcasts: group.Counter("broadcasts_total", "Pushes to rooms' streams, each counted once whatever the number of members."),
 		Lost:       group.Counter("messages_lost_total", "Messages of rooms that could not be sent; relays ask for missing pushes again."),
+		Overloads:  group.Counter("overloads_total", "Calls and casts to rooms refused because a worker could not do them in time."),
 	}
 }

@@ -133,6 +133,7 @@ func (w *tallyWorld) crash() {
 		}
 	}
 	w.set(func() { w.table = t })
+	w.home(func(worker *shard.Worker, room *Entity) { room.OnTableChanged(worker, t.Has) })
 }
 
 // install gives a node the newest table. It builds the players of its new partitions from their copies.
@@ -193,14 +194,14 @@ func (w *tallyWorld) collect() int64 {
 // handle returns a node's answers to a message of the room.
 func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 	n := w.nodes[s.node]
-	if n == nil || !slices.Contains([]envelope.Kind{envelope.Settle, envelope.Reopen, envelope.Collect}, s.Kind) {
+	if n == nil || !slices.Contains([]envelope.Kind{envelope.Probe, envelope.Reopen, envelope.Collect}, s.Kind) {
 		return nil
 	}
 	if !mayLag || w.random.IntN(100) > 0 {
 		w.install(s.node)
 	}
-	if s.Kind == envelope.Settle {
-		return []envelope.Envelope{*envelope.Pack(key, new(tally.Settled(envelopetest.As[tally.Settle](&s.Envelope).Attempt)))}
+	if s.Kind == envelope.Probe {
+		return []envelope.Envelope{nothingLeft(s)}
 	}
 
 	if s.Kind == envelope.Reopen {

@@ -1,6 +1,7 @@
 package room
 
 import (
+	"bytes"
 	"strconv"
 	"testing"
 	"time"
@@ -12,45 +13,27 @@ import (
 	"gamed/protocol"
 )
 
-// TestCallsOfRoomsAreAnsweredAfterAReplacement: the answer to a room's call comes to the new entity. After a crash the answer
-// may be lost, so the call fails at once.
-func TestCallsOfRoomsAreAnsweredAfterAReplacement(t *testing.T) {
-	cases := []struct {
-		story string
-		give  func(r *rig) state.Sections
-		heard string
-	}{
-		{"a replacement", (*rig).wholeState, string(protocol.CodeOK)},
-		{"a crash", (*rig).copy, string(protocol.CodeUnavailable)},
-	}
+// The next owner sends a room's call again under its name, and the game gets the answer.
+func TestACallOfARoomSurvivesACrash(t *testing.T) {
+	for story, give := range map[string]func(*rig) state.Sections{"a replacement": (*rig).wholeState, "a crash": (*rig).copy} {
+		run(t, func(t *testing.T, r *rig) {
+			r.ok("ann", "join", nil)
+			r.post(call("ann", 7, "ask", part.NewMap().Int("times", 1).Payload()))
+			asked := r.of(envelope.Call)
+			next := r.successor(give(r))
+			defer next.workers.Close()
 
-	for _, c := range cases {
-		t.Run(c.story, func(t *testing.T) {
-			run(t, func(t *testing.T, r *rig) {
-				r.ok("ann", "join", nil)
-				r.drain()
-				r.post(call("ann", 7, "ask", part.NewMap().Int("times", 1).Payload()))
-				asked := r.of(envelope.Call)
-				if len(asked) != 1 {
-					t.Fatalf("asked %+v", asked)
-				}
+			time.Sleep(10 * time.Millisecond)
+			again := next.of(envelope.Call)
+			if len(again) != 1 || again[0].Ref != asked[0].Ref {
+				t.Fatalf("%s: asked %+v, then %+v", story, asked, again)
+			}
 
-				next := r.successor(c.give(r))
-				defer next.workers.Close()
-
-				next.post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, Event: string(protocol.CodeOK), Payload: part.EmptyMap})
-				time.Sleep(10 * time.Millisecond)
-				var heard []string
-				next.home(func(_ *shard.Worker, h *Entity) {
-					for _, f := range h.stream.Frames() {
-						p, _ := protocol.ParsePush(f[protocol.LengthSize:])
-						fields := part.Payload(p.Payload).Fields()
-						heard = append(heard, fields.Text("status"))
-					}
-				})
-
-				if len(heard) != 1 || heard[0] != c.heard {
-					t.Fatalf("the room heard %q, want %q", heard, c.heard)
+			next.post(again[0].Reply(part.Answer{Code: protocol.CodeOK, Payload: part.EmptyMap}))
+			next.home(func(_ *shard.Worker, h *Entity) {
+				frames := h.stream.Frames()
+				if len(frames) != 1 || !bytes.HasSuffix(frames[0], []byte("ok")) {
+					t.Errorf("%s: the room heard %q", story, frames)
 				}
 			})
 		})

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/protocol"
 )
 
 // noticeLog has the messages that the room sent to its members' player parts lately. An owner may die, or a partition move, with a notice
@@ -60,9 +61,33 @@ func (n *noticeLog) add(item notice, onEvict func(notice)) {
 // sendNoticeToMemberNodes sends one notice to the owners of the members.
 func (r *Entity) sendNoticeToMemberNodes(item *notice) {
 	e := envelope.Pack("", &item.Notice)
-	for n := range r.nodesOwningMembers(r.deps.Replica.Router.Table()) {
+	for n := range r.nodesForNotices(r.deps.Replica.Router.Table()) {
 		r.Outbox.ToNode(n, e)
 	}
+}
+
+// nodesForNotices returns the nodes whose player parts may want the notices. The room does not know where those are that follow it
+// without a membership.
+func (r *Entity) nodesForNotices(t *shard.Table) map[envelope.NodeID]bool {
+	if !r.mayHaveFollowers() {
+		return r.nodesOwningMembers(t)
+	}
+
+	all := map[envelope.NodeID]bool{}
+	for _, n := range t.Nodes {
+		all[n] = true
+	}
+	return all
+}
+
+func (r *Entity) mayHaveFollowers() bool {
+	create := r.game.Game().Player
+	if create == nil {
+		return false
+	}
+	_, id, _ := protocol.SplitTopic(r.topic)
+	follower, ok := create(id).(part.Follower)
+	return ok && follower.CanFollow()
 }
 
 // nodesOwningMembers returns the nodes that own members.
@@ -77,11 +102,12 @@ func (r *Entity) nodesOwningMembers(t *shard.Table) map[envelope.NodeID]bool {
 }
 
 // resendNotices sends the notices again that some members may not have heard. A round that is being collected waits until all members have
-// heard the last notice. So this one is sent again however old it is.
+// heard the last notice, and a follower has no other way to learn it. So then this one is sent again however old it is.
 func (r *Entity) resendNotices(now time.Time) {
 	for i := range r.notices.recent {
 		item := &r.notices.recent[i]
-		if now.Sub(item.sentAt) < noticeResendWindow || len(r.tallyCollections) > 0 && item.Number == r.notices.lastNumber {
+		isNeeded := item.Number == r.notices.lastNumber && (len(r.tallyCollections) > 0 || r.mayHaveFollowers())
+		if isNeeded || now.Sub(item.sentAt) < noticeResendWindow {
 			r.sendNoticeToMemberNodes(item)
 		}
 	}

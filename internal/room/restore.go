@@ -32,9 +32,10 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 		r.deps.Log.Error("entries of tables are damaged and lost", "key", r.Key, "entries", n)
 	}
 
-	r.restoreMembers(w.Now(), sections)
+	r.restoreMembers(sections)
 	r.restoreNotices(w, sections)
-	r.restoreTallyCollections(sections[roundsSection])
+	r.restoreClock(w, sections[clockSection])
+	r.restoreTallyCollections(w, sections[roundsSection])
 	r.Load(w, sections)
 	r.retryTallyCollections(w, true)
 
@@ -90,10 +91,9 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 }
 
 // restoreMembers loads the members. Their relays are still there, and continue from where they are.
-func (r *Entity) restoreMembers(now time.Time, sections state.Sections) {
+func (r *Entity) restoreMembers(sections state.Sections) {
 	r.members.resetPerMessageState(nil)
 	var list []*member
-	var replies []cachedReply
 	r.members.nodes = parseNodes(sections[nodesSection]) // unchanged, because the records on the copies refer to indexes in it
 
 	for name, b := range sections {
@@ -105,13 +105,6 @@ func (r *Entity) restoreMembers(now time.Time, sections state.Sections) {
 			}
 			m.size = len(name) + len(b)
 			list = append(list, m)
-		} else if call, ok := strings.CutPrefix(name, replySection); ok {
-			cached, good := parseCachedReply(call, b)
-			if !good {
-				r.deps.Log.Error("an answer from the copy is damaged and lost", "key", r.Key, "call", call)
-				continue
-			}
-			replies = append(replies, cached)
 		}
 	}
 
@@ -121,17 +114,6 @@ func (r *Entity) restoreMembers(now time.Time, sections state.Sections) {
 		r.members.add(m)
 		if m.conn != 0 {
 			r.markAttached(m)
-		}
-	}
-
-	slices.SortFunc(replies, func(a, b cachedReply) int { return cmp.Compare(a.seq, b.seq) })
-	for _, cached := range replies {
-		r.lastReplySeq = max(r.lastReplySeq, cached.seq)
-		if m := r.members.byName[cached.name]; m != nil && m.session == cached.session {
-			m.replies = append(m.replies, cached)
-			r.members.enqueueReplyEvictingOldest(&cached)
-		} else {
-			r.members.nonMemberReplies.add(&cached, now)
 		}
 	}
 }
@@ -163,7 +145,7 @@ func (r *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
 	}
 }
 
-func (r *Entity) restoreTallyCollections(section []byte) {
+func (r *Entity) restoreTallyCollections(w *shard.Worker, section []byte) {
 	if section == nil {
 		return
 	}
@@ -176,7 +158,11 @@ func (r *Entity) restoreTallyCollections(section []byte) {
 	}
 
 	r.lastAttempt = stored.Attempt + attemptGap
-	for _, round := range rounds {
+	r.dirty |= dirtyRounds
+	for _, round := range append(rounds, r.roundsWithoutTimeLeft()...) {
+		if _, isPeek := part.Peeked(round); !isPeek { // the clock begins the collection again, see retryTallyCollections
+			r.openRound(w, round, 0)
+		}
 		if r.tallyCollections == nil {
 			r.tallyCollections = map[string]*tallyCollection{}
 		}
@@ -198,11 +184,13 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 				m.isAttached = false
 				m.conn = 0
 				m.detachPoint = r.stream.DetachPoint()
+				r.awaitMember(w, m)
 			}
 		}
 	}
 
-	r.TableChanged(w, alive)
+	r.TableChanged(w)
+	r.applyTableToClock(w)
 	r.sendSharedValueToAll(w.Now())
 	r.queryMembershipOfSocketless(w.Now(), alive, 0)
 	r.retryTallyCollections(w, true)

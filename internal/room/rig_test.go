@@ -1,6 +1,7 @@
 package room
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -62,6 +63,8 @@ type rig struct {
 	down   map[envelope.NodeID]bool
 	dead   []actor.DeadLetter
 	banned []string
+
+	attempts map[uint64]uint64 // the last one of each request, by its ref. A Reply without an attempt gets it
 }
 
 type sent struct {
@@ -80,10 +83,11 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 }
 
 func newRig(t *testing.T) *rig {
-	r := &rig{t: t, self: here, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
+	r := &rig{t: t, self: here, attempts: map[uint64]uint64{}, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
 	d := &Deps{Metrics: NewMetrics(prometheus.NewRegistry()), Watchlist: &Watchlist{}}
 	r.watchlist = d.Watchlist
 	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: slog.New(slog.DiscardHandler),
+		Link:          func(envelope.NodeID) uint64 { return 0 },
 		OnDeadLetter:  func(l actor.DeadLetter) { r.dead = append(r.dead, l) },
 		OnQuarantined: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	g := part.Game{Name: "club", Room: func(string) part.Room { return &club{} }}
@@ -169,6 +173,10 @@ func (r *rig) note(n envelope.NodeID, e *envelope.Envelope) {
 	c.Payload = slices.Clone(e.Payload)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if c.Kind.IsCall() {
+		c.Ref = cmp.Or(c.Ref, c.Attempt) // so that a test can answer any request by a ref
+		r.attempts[c.Ref] = c.Attempt
+	}
 	r.sent = append(r.sent, sent{n, c})
 }
 
@@ -201,6 +209,11 @@ func (r *rig) of(kind envelope.Kind) (out []sent) {
 func (r *rig) post(e envelope.Envelope) {
 	r.t.Helper()
 	e.Key, e.Partition = key, shard.PartitionOf(key)
+	if e.Kind == envelope.Reply {
+		r.mu.Lock()
+		e.Attempt = cmp.Or(e.Attempt, r.attempts[e.Ref])
+		r.mu.Unlock()
+	}
 	if err := r.workers.Post(&e); err != nil {
 		r.t.Fatal(err)
 	}
@@ -214,16 +227,16 @@ func call(player string, ref uint64, event string, payload part.Payload) envelop
 }
 
 func leave(player string, ref uint64) envelope.Envelope {
-	e := membership.NewCall(envelope.PlayerPrefix+player, topic, &membership.Leave{Session: "session-of-" + player}, 0)
+	e := membership.NewCall(envelope.PlayerPrefix+player, topic, &membership.Leave{Session: "session-of-" + player})
 	e.Ref = ref
-	return *e
+	return e
 }
 
 func resume(player string, conn uint64, seen *uint64, maxReplay int) envelope.Envelope {
 	m := membership.Resume{Session: "session-of-" + player, Node: far, Conn: conn, Seen: seen, MaxReplay: maxReplay}
-	e := membership.NewCall(envelope.PlayerPrefix+player, topic, &m, 0)
+	e := membership.NewCall(envelope.PlayerPrefix+player, topic, &m)
 	e.Ref = 77
-	return *e
+	return e
 }
 
 func connOf(player string) uint64 { return uint64(player[0]) }
@@ -367,6 +380,14 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 		panic("boom")
 	case "tick":
 		c.Every(50 * time.Millisecond)
+	case "save":
+		r.n++
+		c.Durable()
+	case "try":
+		c.Outcome().MayChange = true
+		if r.n == 0 {
+			c.Fail(protocol.CodeInvalid, "nothing is there")
+		}
 	case "step":
 		r.n++
 		c.Changed()

@@ -21,8 +21,14 @@ import (
 // rollCallPageSize is the number of members in one message. Each takes two of its protocol.MaxValues values.
 const rollCallPageSize = 2000
 
-// HandleLinkUp is called when there is a link to a node again. It sends that node a roll call.
+// HandleLinkUp is called when there is a link to a node again. It sends that node its requests again, and a roll call.
 func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
+	if r.HasRequestsTo(nodeName) {
+		r.beginMessage()
+		r.RepeatRequests(w)
+		r.finishMessage(w)
+	}
+
 	isLinkedNode := func(n envelope.NodeID) bool { return n.Name == nodeName }
 	for n := range r.socketsByGateway {
 		if isLinkedNode(n) {

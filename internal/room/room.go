@@ -17,6 +17,7 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/stoppage"
 	"gamed/internal/entity/stream"
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
@@ -42,6 +43,7 @@ type Local struct {
 	frames []byte // the pushes outside the stream that the current message sends
 	view   []byte // the view that was computed last
 	differ delta.Differ
+	clock  clockReader
 }
 
 // Entity is the entity of one room.
@@ -65,21 +67,25 @@ type Entity struct {
 	views            viewSync
 	socketsByGateway map[envelope.NodeID]int // the number of members' sockets on each gateway
 	tallyCollections map[string]*tallyCollection
-	ownerlessSince   time.Time // since when sums lack partitions without an owner. It spans rounds, so nobody waits for them twice
-	lastAttempt      uint64
+	clock            *playClock // nil: the room has not needed one
+	ownerlessSince   time.Time  // since when partitions have no owner. It spans rounds, so nobody waits for them twice
+	lastAttempt      uint64     // the number of the last probe or attempt to collect
 	notices          noticeLog
-	lastReplySeq     uint64 // the number of replies that the room has cached so far
 	relayRetries     []relayRetry
 	relayRetryAt     time.Time
 	positionAt       time.Time // when to tell the relays the stream's position; zero: they know it
 	memberQuery      querySchedule
 	absentQueryAt    time.Time // when to ask for the members whose gateway is gone; zero: there are none
 	restorePoint     restorePoint
+	whispers         *whisperLimiter   // nil: there has been none
+	writers          *writers          // nil: no player has changed the room, or memory has no limit
 	listedStatus     *Status           // what Deps.Watchlist has; nil: nothing
 	callChanges      membershipChanges // of the call being handled
 	dirty            dirtyFlags
 	// the client's call that is being handled gets its answer at once. If the player joins with it, the stream waits for the answer (FlagHold)
-	repliesAtOnce bool
+	repliesAtOnce       bool
+	hasOwnerlessMembers bool // as of the last trackOwnerlessPartitions
+	watchesStoppages    bool // see part.StoppageWatcher
 }
 
 // New makes the entity of a room's key.
@@ -96,13 +102,15 @@ func New(d *Deps, l *Local, key string) *Entity {
 		r.game = entity.NewRoomPart(g, r.topic)
 		viewer, ok := r.game.Impl.(part.Viewer)
 		r.views.isSynced = ok && viewer.IsSynced()
+		watcher, ok := r.game.Impl.(part.StoppageWatcher)
+		r.watchesStoppages = ok && watcher.WatchesStoppages()
 	}
 	return r
 }
 
 // Handle implements shard.Entity.
 func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
-	if r.tryQueueJoinForBatch(w, e) {
+	if r.IsFromFormerOwner(e) || r.tryQueueJoinForBatch(w, e) {
 		return
 	}
 
@@ -129,12 +137,10 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		})
 	case envelope.NoMember:
 		envelope.Open(e, func(m *membership.NoMember) { r.removeMemberOfEndedSession(w, m.Player, m.Session) })
-	case envelope.Stale:
-		envelope.Open(e, r.evictRepliesToStaleRefs)
 	case envelope.Dropped:
 		envelope.Open(e, func(m *membership.Dropped) { r.handleSocketClosed(w, m) })
-	case envelope.Settled:
-		envelope.Open(e, func(m *tally.Settled) { r.countNodeWithoutLateCalls(w, m) })
+	case envelope.Probed:
+		envelope.Open(e, func(m *stoppage.Probed) { r.handleProbeAnswer(w, m) })
 	case envelope.Tallied:
 		envelope.Open(e, func(m *tally.Tallied) { r.mergeNodeTallySum(w, m) })
 	default:
@@ -142,6 +148,7 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	r.finishMessage(w)
+	r.chargeSender(e)
 	r.evictIfVacant(w)
 }
 
@@ -155,14 +162,20 @@ func (r *Entity) beginMessage() {
 
 func (r *Entity) finishMessage(w *shard.Worker) {
 	r.CloseIfAsked(w)
+	r.closeIfEnded(w)
 	r.sendDueViews(w)
 	r.resendPushesIfBusyAfterRestore(w)
+	r.runClock(w)
+	r.CloseIfAsked(w) // the game may have heard of a stoppage
+	r.sendDueViews(w)
+	if r.dirty&dirtyClock != 0 && r.clock != nil {
+		r.clock.sinceSaved = 0
+	}
 	if r.dirty != 0 {
 		r.putDirtySections(&r.local.Change, r.dirty)
 	}
 	if r.HasChanged() {
 		r.changedAt = w.Now()
-		r.evictOldRepliesIfVacant(w.Now())
 	}
 	if r.Monitors.HasLife() && !r.isAliveForMonitors() {
 		r.ReportEnd(part.DownEnded)
@@ -172,7 +185,7 @@ func (r *Entity) finishMessage(w *shard.Worker) {
 	}
 
 	r.Finish(w)
-	r.publishStatusForOperators(r.currentStatus())
+	r.publishStatusForOperators(r.currentStatus(w))
 	r.scheduleWakeUps(w)
 }
 
@@ -209,6 +222,7 @@ func (r *Entity) Wake(w *shard.Worker) {
 }
 
 func (r *Entity) scheduleWakeUps(w *shard.Worker) {
+	r.scheduleClockWakeUp(w)
 	for _, c := range r.tallyCollections {
 		w.WakeAt(c.retryAt)
 	}
@@ -240,7 +254,7 @@ func (r *Entity) CanEvict(w *shard.Worker) bool {
 
 // hasMembersOrWork reports whether the room has members, or something still has to happen in it.
 func (r *Entity) hasMembersOrWork() bool {
-	return r.members.Len() > 0 || len(r.tallyCollections) > 0 || r.HasWork()
+	return r.members.Len() > 0 || len(r.tallyCollections) > 0 || r.hasCountdowns() || r.HasWork()
 }
 
 // hasNothingToReplicate reports whether the room has no state that the copy should have.
@@ -262,7 +276,7 @@ func (r *Entity) hasCommittedState() bool { return r.game != nil && r.game.HasSn
 
 // isAliveForMonitors reports whether the room exists for its watchers: it has members, state, timers or rounds.
 func (r *Entity) isAliveForMonitors() bool {
-	return r.hasCommittedState() || r.members.Len()+r.Timers.Len()+len(r.tallyCollections) > 0
+	return r.hasCommittedState() || r.hasCountdowns() || r.members.Len()+r.Timers.Len()+len(r.tallyCollections) > 0
 }
 
 // OnQuarantined implements shard.Entity.

@@ -344,35 +344,6 @@ func TestACallThatComesAgainIsDoneOnce(t *testing.T) {
 	})
 }
 
-func TestRememberedCallsAreBounded(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		r.ok("ann", "join", nil)
-		for range 3 * maxRepliesPerMember {
-			r.ok("ann", "say", text("x"))
-			r.ok("zed", "say", text("x")) // zed is not in the room
-		}
-
-		remembered := func() (n int) {
-			for name := range r.copy() {
-				if name[0] == 'r' {
-					n++
-				}
-			}
-			return n
-		}
-
-		if n := remembered(); n != maxRepliesPerMember+3*maxRepliesPerMember {
-			t.Fatalf("the copy remembers %d calls: those of who is not in the room may still come again", n)
-		}
-
-		time.Sleep(nonMemberReplyTTL + time.Second)
-		r.ok("zed", "say", text("x"))
-		if n := remembered(); n != maxRepliesPerMember+minNonMemberReplies {
-			t.Fatalf("the copy remembers %d calls", n)
-		}
-	})
-}
-
 func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
@@ -409,18 +380,6 @@ func (r *rig) position() (n uint64) {
 	r.t.Helper()
 	r.home(func(_ *shard.Worker, h *Entity) { n = h.stream.Offset() })
 	return n
-}
-
-func TestCallsToDeadNodesFail(t *testing.T) {
-	run(t, func(t *testing.T, r *rig) {
-		r.ok("ann", "ask", part.NewMap().Int("times", 2).Payload())
-		r.home(func(w *shard.Worker, h *Entity) {
-			h.OnTableChanged(w, func(n envelope.NodeID) bool { return n != here })
-		})
-		if n := r.position(); n != 2 {
-			t.Fatalf("%d were answered", n)
-		}
-	})
 }
 
 func TestADeferredJoin(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/protocol/delta"
@@ -22,30 +23,38 @@ type member struct {
 	joinOffset      uint64          // the stream's offset at the join
 	attachOffset    uint64          // the client had the stream up to this offset when conn was attached
 	detachPoint     stream.DetachPoint
-	partition       uint16      // the partition of the player's key
-	index           int         // in roster.order
-	seq             uint64      // counts up; the order in which members joined
-	isAttached      bool        // the relay of node gives it the stream
-	isAway          bool        // the game was told that the member's socket ended
-	hasMissed       bool        // conn resumed too late for the history, so its stream begins with the topic's state
+	partition       uint16 // the partition of the player's key
+	index           int    // in roster.order
+	seq             uint64 // counts up; the order in which members joined
+	isAttached      bool   // the relay of node gives it the stream
+	isAway          bool   // the game was told that the member's socket ended
+	hasMissed       bool   // conn resumed too late for the history, so its stream begins with the topic's state
+	attendance      attendance
 	size            int         // bytes of the member's state
 	gotTargetedPush bool        // the member was sent a push by name or group. Such a push is not replayed, so a resume ends with "state"
 	view            *delta.View // what the client has when transfer is over; nil: nothing that the room can rely on
 	transfer        *viewTransfer
-	joinRef         uint64        // of the call with which the player joined; 0: another owner has executed it
-	joinFingerprint uint64        // its fingerprint
-	replies         []cachedReply // the replies to the last client calls that changed something
+	joinRef         uint64 // of the client's join that began the membership; 0: there was none
 }
+
+// attendance says whether a member's client is there, as far as the play clock knows. It is not saved: the room's next owner takes
+// everybody as present, and so rather waits for too long.
+type attendance uint8
+
+const (
+	present attendance = iota
+	awaited            // the servers have lost its socket or its state, and the clock stands until it has resumed
+	absent             // it has gone by itself, or did not come back in time
+)
 
 // roster is the list of a room's members, in the order in which they joined. It implements part.Roster for the message that is being
 // handled.
 type roster struct {
 	byName           map[string]*member
-	nonMemberReplies nonMemberReplies  // cached replies to players who are not members
-	replyQueue       []replyQueueEntry // cached replies to members, oldest first
-	order            []*member         // by member.index; nil where a member has left
-	countByPartition map[uint16]int    // the number of members in each partition
-	lastSeq          uint64            // the largest member.seq so far
+	order            []*member      // by member.index; nil where a member has left
+	countByPartition map[uint16]int // the number of members in each partition
+	lastSeq          uint64         // the largest member.seq so far
+	awaited          int            // the number of members with this attendance
 	// the nodes of members' sockets. The copy has the same list, and members name their node by its index in it
 	nodes []envelope.NodeID
 	size  int // bytes of the members' states
@@ -134,6 +143,9 @@ func (r *roster) Join() bool {
 
 	name = strings.Clone(name)
 	m := &member{name: name, session: e.Session, node: e.Node, conn: e.Conn, partition: shard.PartitionOf(envelope.PlayerPrefix + name)}
+	if e.Flags.Has(envelope.FlagClient) && e.Event == part.JoinEvent {
+		m.joinRef = e.Ref
+	}
 	r.add(m)
 	r.undoLog = append(r.undoLog, func() { r.deleteMember(m) })
 	return true
@@ -171,6 +183,28 @@ func (r *roster) add(m *member) {
 	r.countByPartition[m.partition]++
 	r.adjustGroupSize(m.group, 1)
 	r.size += m.size
+	if m.attendance == awaited {
+		r.awaited++
+	}
+}
+
+func (r *roster) setAttendance(m *member, a attendance) {
+	if m.attendance == awaited {
+		r.awaited--
+	}
+	if a == awaited {
+		r.awaited++
+	}
+	m.attendance = a
+}
+
+// stopAwaitingAll takes the members who have not come back as absent.
+func (r *roster) stopAwaitingAll() {
+	for i := 0; r.awaited > 0 && i < len(r.order); i++ {
+		if m := r.order[i]; m != nil && m.attendance == awaited {
+			r.setAttendance(m, absent)
+		}
+	}
 }
 
 // reinsertInJoinOrder puts a member back at the position it had.
@@ -183,6 +217,9 @@ func (r *roster) reinsertInJoinOrder(m *member) {
 
 func (r *roster) deleteMember(m *member) {
 	delete(r.byName, m.name)
+	if m.attendance == awaited {
+		r.awaited--
+	}
 	r.size -= m.size
 	r.adjustGroupSize(m.group, -1)
 	r.order[m.index] = nil

@@ -16,16 +16,17 @@ type dirtyFlags uint8
 const (
 	dirtyRounds dirtyFlags = 1 << iota
 	dirtyNotices
+	dirtyClock
 )
 
 // The sections of a room's state.
 const (
 	memberSection     = "m/" // + player: see putMemberSection
 	nodesSection      = "n"  // the nodes of members' sockets. Members name their node by its index in this list
-	replySection      = "r/" // + player / session / ref: the answer to a client's call
 	noticeSection     = "x/" // + number: a notice
 	lastNoticeSection = "x"  // the number of the last notice
 	roundsSection     = "c"  // see storedRounds
+	clockSection      = "ck" // see storedClock
 )
 
 type storedRounds struct {
@@ -102,6 +103,7 @@ func (m *member) appendEncoded(b []byte, nodes []envelope.NodeID) []byte {
 	b = protocol.AppendUint(b, m.conn)
 	b = protocol.AppendUint(b, m.joinOffset)
 	b = protocol.AppendUint(b, m.seq)
+	b = protocol.AppendUint(b, m.joinRef)
 	var flags uint64
 	if m.isAway {
 		flags |= memberAway
@@ -162,6 +164,7 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 	m.conn = number()
 	m.joinOffset = number()
 	m.seq = number()
+	m.joinRef = number()
 	m.attachOffset = m.joinOffset
 
 	if since, ok := c.Uint(); ok {
@@ -189,6 +192,10 @@ func (r *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 		c.Put(roundsSection, envelope.Marshal(&stored))
 	}
 
+	if d&dirtyClock != 0 && r.clock != nil {
+		c.Put(clockSection, r.clock.encode())
+	}
+
 	if d&dirtyNotices != 0 {
 		r.local.Scratch = protocol.AppendUint(r.local.Scratch[:0], r.notices.lastNumber)
 		c.Put(lastNoticeSection, r.local.Scratch)
@@ -210,32 +217,21 @@ func (r *Entity) putAllSections(c *state.Change) {
 		if m != nil {
 			r.local.Scratch = m.appendEncoded(r.local.Scratch[:0], r.members.nodes)
 			c.Put(memberSection+m.name, r.local.Scratch)
-			for i := range m.replies {
-				r.putReplySection(c, &m.replies[i])
-			}
 		}
 	}
 
-	for _, cached := range r.members.nonMemberReplies.byID {
-		r.putReplySection(c, cached)
-	}
 	for i := range r.notices.recent {
 		r.notices.recent[i].putSection(c)
 	}
 
 	r.stream.Record(c)
 	r.entries.Record(c)
-	r.putDirtySections(c, dirtyRounds|dirtyNotices)
+	r.putDirtySections(c, dirtyRounds|dirtyNotices|dirtyClock)
 	r.Record(c)
 }
 
-func (r *Entity) putReplySection(c *state.Change, cached *cachedReply) {
-	r.local.Scratch = cached.appendEncoded(r.local.Scratch[:0])
-	c.Put(cached.sectionName(), r.local.Scratch)
-}
-
 // Snapshot implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
-// That includes the open calls, which the copies do not need. It returns false if there is no state.
+// It returns false if there is no state.
 func (r *Entity) Snapshot(c *state.Change) bool {
 	if r.game == nil || r.hasNothingToReplicate() && r.stream.Offset() == 0 {
 		return false
@@ -254,9 +250,10 @@ func (r *Entity) SnapshotCommitted(c *state.Change) bool {
 	return true
 }
 
-// IsActive reports whether a room's state has members, or a round that is being collected. Such a room must run without a message.
+// IsActive reports whether a room's state has members, countdowns, or a round that is being collected. Such a room must run without a
+// message.
 func IsActive(s state.Sections) bool {
 	var stored storedRounds
 	hasRounds := s[roundsSection] != nil && envelope.Unmarshal(s[roundsSection], &stored) == nil && len(stored.Rounds) > 0
-	return hasRounds || s.HasPrefix(memberSection)
+	return hasRounds || hasStoredCountdowns(s[clockSection]) || s.HasPrefix(memberSection)
 }

@@ -271,6 +271,7 @@ func TestAnEmptyRoomIsNotKept(t *testing.T) {
 			rooms int
 		}{{"who", 0, 0}, {"join", time.Hour, 1}, {"leave", 9 * time.Second, 1}, {"who", 3 * time.Second, 0}} {
 			r.ok("ann", step.event, nil)
+			r.post(ack("ann", r.ref-1, r.ref))
 			time.Sleep(step.wait)
 			if n, _ := r.workers.Entities(); n != step.rooms {
 				t.Errorf("%v after %s: %d rooms in memory", step.wait, step.event, n)

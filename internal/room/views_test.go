@@ -79,7 +79,7 @@ func tickCosts(t *testing.T, count int, isMap bool) (client, gateway, copied int
 		r.drain()
 		copied = -r.pair.Bytes()
 		time.Sleep(ticks * 50 * time.Millisecond)
-		pushes := r.drain()
+		pushes := r.of(envelope.Push)
 		for _, e := range pushes {
 			client, gateway = max(client, len(e.Payload)), gateway+len(e.Append(nil))
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -26,19 +27,23 @@ func (l *Watchlist) All(yield func(string, Status) bool) {
 	l.byTopic.Range(func(topic, s any) bool { return yield(topic.(string), *s.(*Status)) })
 }
 
-func (r *Entity) currentStatus() (s Status) {
+func (r *Entity) currentStatus(w *shard.Worker) (s Status) {
 	if r.game != nil {
 		if game, ok := r.game.Impl.(part.Watched); ok {
 			s = game.Status()
 		}
 	}
 
-	for _, c := range r.tallyCollections {
-		if !c.failedAt.IsZero() && (s.WaitingSince.IsZero() || c.failedAt.Before(s.WaitingSince)) {
-			s.WaitingSince = c.failedAt
-			s.WaitsFor = c.waitsFor
+	noteWait := func(since time.Time, waitsFor string) {
+		if !since.IsZero() && (s.WaitingSince.IsZero() || since.Before(s.WaitingSince)) {
+			s.WaitingSince = since
+			s.WaitsFor = waitsFor
 		}
 	}
+	for _, c := range r.tallyCollections {
+		noteWait(c.failedAt, c.waitsFor)
+	}
+	noteWait(r.describeStoppage(w))
 
 	s.Members += r.members.Len()
 	return s

@@ -38,7 +38,7 @@ func TestACountThatWaitsSaysForWhat(t *testing.T) {
 		asked := r.collects()
 		began := time.Now()
 		r.post(tallied(asked[0], 1, third(0), 1, "a"))
-		time.Sleep(4 * collectTimeout) // two attempts fail
+		r.answerProbesFor(4 * collectTimeout) // two attempts fail
 		if got := r.watched()[topic]; got.WaitsFor != "node here" || !got.WaitingSince.Equal(began.Add(collectTimeout)) {
 			t.Fatalf("%+v", got)
 		}

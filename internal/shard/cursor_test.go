@@ -23,7 +23,7 @@ func TestClaimsShareABatch(t *testing.T) {
 		for until := time.Now().Add(20 * time.Second); rounds.Load() < 2000 || stops.Load() < 10 && time.Now().Before(until); rounds.Add(1) {
 			batch := make([]mailboxItem, size)
 			for i := range batch {
-				batch[i].buf = bufferPool.Get().(*pooledBuffer)
+				batch[i].buf = smallBuffers.Get().(*pooledBuffer)
 				batch[i].buf.bytes = append(batch[i].buf.bytes[:0], byte(i))
 			}
 

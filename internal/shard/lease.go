@@ -114,7 +114,7 @@ func (w *Worker) rerouteParkedOfLostPartitions(isOwned func(partition uint16) bo
 // refuseExpiredLeaseWaiters refuses the messages that have been parked for longer than parkTimeout. A client's later calls are refused with
 // them. Otherwise they would be executed before the client has sent the first one again.
 //
-// A client's call to a room stays until its sender has given it up, because the later calls may not have arrived yet.
+// A request of an entity stays for longer: its sender sends later ones until it learns of the refusal.
 func (w *Worker) refuseExpiredLeaseWaiters() {
 	items := w.parked.items
 	if len(items) == 0 || w.now.Sub(items[0].parkedAt) <= parkTimeout {
@@ -125,8 +125,8 @@ func (w *Worker) refuseExpiredLeaseWaiters() {
 	for i := range items {
 		it := &items[i]
 		limit := parkTimeout
-		if it.env.Kind == envelope.Call && isResentBySender(&it.env) {
-			limit = roomCallTimeout
+		if it.env.Kind == envelope.Call {
+			limit = requestParkTimeout
 		}
 		isClient := it.env.Kind == envelope.Frames
 		if w.now.Sub(it.parkedAt) > limit || isClient && refused[it.env.Key] {
@@ -139,8 +139,8 @@ func (w *Worker) refuseExpiredLeaseWaiters() {
 	w.parked.removeFinishedMessages()
 }
 
-// roomCallTimeout is how long a player's entity keeps a client's call open.
-const roomCallTimeout = 10 * time.Second
+// requestParkTimeout is longer than a cluster needs to replace an owner without a lease. Then the sender has another route.
+const requestParkTimeout = 10 * time.Second
 
 func (w *Worker) refuseAndFree(it *mailboxItem, reason error) {
 	w.pool.notifySenderOfRefusal(&it.env, reason)

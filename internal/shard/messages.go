@@ -7,11 +7,9 @@ func newMoved(e *envelope.Envelope) *envelope.Envelope {
 	return &envelope.Envelope{Kind: envelope.Moved, Payload: e.Append(nil)}
 }
 
-// Returned tells a player that nobody got a call of its client, because the room's owner could not be reached.
+// Returned tells an entity that nobody got one attempt of its request, because the receiver's owner could not be reached.
 type Returned struct {
-	Session string `msgpack:"session"`
-	Ref     uint64 `msgpack:"ref"`
-	Term    uint64 `msgpack:"term"` // of the room's partition, by which the call was sent
+	Attempt uint64 `msgpack:"attempt"`
 }
 
 // Kind implements envelope.Message.

@@ -39,8 +39,8 @@ func Refuse(e *envelope.Envelope, reason error) (refusal envelope.Envelope, toNo
 	case e.Kind == envelope.Hello:
 		f := protocol.AppendGoaway(nil, protocol.Goaway{Code: a.Code, Reason: a.Text, RetryMS: envelope.RetryMS(a)})
 		return envelope.NewOut(e.Conn, envelope.FlagClose, f), true, true
-	case e.Kind == envelope.Call && e.Flags.Has(envelope.FlagClient) && isUnreached:
-		return *envelope.Pack(e.From, &Returned{Session: e.Session, Ref: e.Ref, Term: e.Term}), false, true
+	case e.Kind.IsCall() && isUnreached:
+		return *envelope.Pack(e.From, &Returned{Attempt: e.Attempt}), false, true
 	case e.Kind.IsCall():
 		return e.Reply(a), false, true
 	}

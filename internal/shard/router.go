@@ -139,7 +139,7 @@ func (r *Router) Receive(from NodeID, e *envelope.Envelope) {
 		r.local.HandleRefused(from, e, ErrNoOwner)
 	default:
 		e.Hops++
-		_ = r.mesh.Send(from, newMoved(e)) // if the link is gone the message is lost, and the caller's deadline ends the wait
+		_ = r.mesh.Send(from, newMoved(e)) // if the link is gone the message is lost, and the caller sends its call again
 	}
 }
 
@@ -174,19 +174,12 @@ func (r *Router) RetryLater(e *envelope.Envelope) {
 // Close refuses the messages that wait to be sent again. Nothing is sent again afterwards.
 func (r *Router) Close() { r.retries.close() }
 
-// isResentBySender reports whether e has calls of a client. Their sender names the term, and sends them again when it changes.
+// isResentBySender reports whether e belongs to calls. Their sender names the term, and sends them again when it changes.
 func isResentBySender(e *envelope.Envelope) bool {
-	return e.Kind == envelope.Frames || e.Kind == envelope.Call && e.Flags.Has(envelope.FlagClient) && e.Ref != 0
+	return e.Kind == envelope.Frames || e.Kind == envelope.Ack || e.Kind.IsCall()
 }
 
 // canReroute reports whether a message that missed its owner may be sent on to the new one.
 func canReroute(e *envelope.Envelope) bool {
-	switch e.Kind {
-	case envelope.Frames, envelope.Hello, envelope.Cast:
-		return false
-	case envelope.Call:
-		return isResentBySender(e) // it names its term, so it cannot reach a new owner ahead of earlier calls
-	default:
-		return true
-	}
+	return !isResentBySender(e) && e.Kind != envelope.Hello && e.Kind != envelope.Cast
 }

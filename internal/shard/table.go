@@ -47,7 +47,7 @@ type Table struct {
 	Imported    uint64    // identifies the import with which the cluster began; 0: there was none
 	Term        uint64    // the number of the table in the cluster's history; 0 only in the empty table
 	Stage       Stage
-	WantCopies  int      // the leader's --copies
+	WantCopies  int      // the leader's --copies; without it 1, or 2 for three members with files
 	Settled     bool     // every partition with an owner is on the nodes that should have it, so no move follows
 	Members     []Member // the longest-standing one first
 	Assignments [Partitions]Assignment
@@ -79,8 +79,30 @@ type Member struct {
 	Zone     string
 	Presence Presence
 	Voter    bool
-	Draining bool
+	Draining bool    // it has asked to give its partitions away, or an operator has decommissioned it
+	Absence  Absence // while it is Draining: for how long
+	IsAiling bool    // it makes no progress, so the leader keeps partitions away from it (rule 10)
 }
+
+// Absence says for how long a member gives its partitions away (rule 9).
+type Absence uint8
+
+// The values of Absence. A member without a data directory always leaves for good.
+const (
+	Drained        Absence = iota // until an operator ends the drain, or it restarts. It keeps its vote, unless a learner takes it
+	Stopping                      // like Drained, but with files its partitions keep its place for a while
+	Leaving                       // for good: it also gives its vote up, and leaves the table when it ends
+	Decommissioned                // like Leaving, by an operator's order, which outlasts its process
+)
+
+// IsGivingAway reports whether the member should have no partitions.
+func (m *Member) IsGivingAway() bool { return m.Draining || m.IsAiling }
+
+// IsAvailable reports whether partitions can go to the member.
+func (m *Member) IsAvailable() bool { return m.Presence == Up && !m.IsGivingAway() }
+
+// IsLeaving reports whether the member will not come back.
+func (m *Member) IsLeaving() bool { return m.Draining && m.Absence >= Leaving }
 
 // Presence says whether the leader reaches a member.
 type Presence uint8
@@ -131,7 +153,10 @@ var roleNames = [...]string{Nothing: "nothing", Spare: "spare", Filling: "fillin
 func (r Role) String() string { return roleNames[r] }
 
 // IsHolder reports whether the replica is the owner or a copy.
-func (r Replica) IsHolder() bool { return r.Role >= Copy }
+func (r Replica) IsHolder() bool { return r.Role.IsHolder() }
+
+// IsHolder reports whether the role is Owner or Copy.
+func (r Role) IsHolder() bool { return r >= Copy }
 
 // PartitionOf returns the partition of a key such as "player/ann" or "chat/lobby".
 func PartitionOf(key string) uint16 { return uint16(xxhash.Sum64String(key) % Partitions) }
@@ -232,7 +257,7 @@ func (a *Assignment) Count(role Role) (n int) {
 func (t *Table) UnderReplicated() (short PartitionSet) {
 	staying := 0
 	for _, m := range t.Members {
-		if m.Presence == Up && !m.Draining {
+		if m.IsAvailable() {
 			staying++
 		}
 	}
@@ -248,11 +273,12 @@ func (t *Table) UnderReplicated() (short PartitionSet) {
 // IsFullyReplicated reports whether no partition is short of copies.
 func (t *Table) IsFullyReplicated() bool { return t.UnderReplicated() == PartitionSet{} }
 
-// IsDegraded reports whether a member is missing, the cluster has too few nodes for its copies, or a holder that was taken out is not
-// replaced yet. A single node is no cluster yet, and a join alone degrades nothing.
+// IsDegraded reports whether a member is missing or ailing, the cluster has too few nodes for its copies, or a holder that was taken out is
+// not replaced yet. A single node is no cluster yet, and a join alone degrades nothing.
 func (t *Table) IsDegraded() bool {
 	hasTooFewNodes := len(t.Nodes) > 1 && len(t.Nodes) <= t.WantCopies
-	if len(t.Missing) > 0 || hasTooFewNodes {
+	hasAiling := slices.ContainsFunc(t.Members, func(m Member) bool { return m.IsAiling })
+	if len(t.Missing) > 0 || hasTooFewNodes || hasAiling {
 		return true
 	}
 
@@ -263,6 +289,25 @@ func (t *Table) IsDegraded() bool {
 		}
 	}
 	return false
+}
+
+// HasReturned reports whether a process is a holder again of all partitions that its member had, and that wait for it. A partition that is
+// still starting from files counts only if waitsForStart is set.
+func (t *Table) HasReturned(node NodeID, waitsForStart bool) bool {
+	m := t.MemberOf(node)
+	if m == nil {
+		return false
+	}
+
+	isOwnFormerHolder := func(r Replica) bool { return r.Member == m.ID && (r.HeldUntil > 0 || r.Cold) }
+	for p := range t.Assignments {
+		a := &t.Assignments[p]
+		isStarting := t.Owner[p] == None || a.OwnerTerm == a.StartTerm && a.Count(Copy) == 0
+		if (waitsForStart || !isStarting) && slices.ContainsFunc(a.Replicas, isOwnFormerHolder) {
+			return false
+		}
+	}
+	return true
 }
 
 // Hash identifies an agreed table among those of all clusters.

@@ -34,6 +34,7 @@ type Worker struct {
 	parked        leaseWaitQueue
 	loads         map[string]*[]mailboxItem // the messages that wait for entities that are being read from the store
 	lastSweepAt   time.Time
+	admission     admission
 
 	quarantines map[string]*actor.Quarantine // entities that panicked, by key
 	cursor      batchCursor
@@ -123,6 +124,7 @@ func (w *Worker) run() {
 		w.cursor.markIdle()
 		slept := w.now.Sub(idleSince)
 		idleSince = time.Now()
+		w.admission.finishBatch(idleSince, slept, idleSince.Sub(w.now))
 		if waker != nil && isQuiet(len(w.batch), slept, idleSince.Sub(w.now)) {
 			w.mailbox.WaitOnPoller(waker)
 		}
@@ -356,19 +358,44 @@ func (w *Worker) evictIdle() (workerHasEnded bool) {
 	w.lastSweepAt = w.now
 	w.pruneOldPanicRecords()
 	for _, s := range w.slots {
-		if w.now.Sub(s.lastUsedAt) <= w.pool.opt.IdleTimeout {
-			continue
+		if w.now.Sub(s.lastUsedAt) > w.pool.opt.IdleTimeout {
+			w.evictIfPossible(s, s.entity.CanEvict)
 		}
-		wasAtRest := s.isAtRest // runCatchingPanic clears it, but CanEvict changes nothing
-		w.runCatchingPanic(s, "idle", func() {
-			s.isAtRest = wasAtRest
-			if s.entity.CanEvict(w) {
-				defer w.removeEntity(s) // also if OnEvicted panics
-				s.entity.OnEvicted(w)
-			}
-		})
 	}
 	return w.dedicatedKey != "" && len(w.slots)+len(w.loads) == 0 && w.pool.stopDedicatedIfIdle(w)
+}
+
+// evictIfPossible removes an entity from memory if canEvict allows it. canEvict must change nothing.
+func (w *Worker) evictIfPossible(s *entitySlot, canEvict func(*Worker) bool) {
+	wasAtRest := s.isAtRest // runCatchingPanic clears it
+	w.runCatchingPanic(s, "idle", func() {
+		s.isAtRest = wasAtRest
+		if canEvict(w) {
+			defer w.removeEntity(s) // also if OnEvicted panics
+			s.entity.OnEvicted(w)
+		}
+	})
+}
+
+// EarlyEvicter is an Entity that may leave memory before Options.IdleTimeout, when memory is short.
+type EarlyEvicter interface {
+	// CanEvictEarly is CanEvict for an entity that may have had a message a second ago.
+	CanEvictEarly(w *Worker) bool
+}
+
+// EvictEarly removes the entities from memory that have been idle for so long, and can leave. It returns their number.
+func (w *Worker) EvictEarly(idle time.Duration) (evicted int) {
+	if !w.stillHasLease(0) {
+		return 0
+	}
+
+	before := len(w.slots)
+	for _, s := range w.slots {
+		if e, ok := s.entity.(EarlyEvicter); ok && w.now.Sub(s.lastUsedAt) >= idle {
+			w.evictIfPossible(s, e.CanEvictEarly)
+		}
+	}
+	return before - len(w.slots)
 }
 
 // callEntityHandler lets an entity handle a message. It is runAndRestartOnPanic without a closure, because this is the hot path.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"runtime"
 	"slices"
 	"strings"
@@ -77,6 +78,8 @@ type Options struct {
 	// Exhausted reports that a worker of many entities died repeatedly and now pauses until the given time. It must not block.
 	Exhausted   func(worker string, until time.Time)
 	IdleTimeout time.Duration // an entity that is idle for longer leaves memory; default 10 minutes
+	// MailboxBytes is the memory for the messages that wait for all workers. Beyond it, calls and casts are refused; 0: no limit.
+	MailboxBytes int
 	// Owns reports whether this node owns a partition. Messages for other partitions go to Reroute, and no entity is created for them.
 	// Reroute must copy what it keeps. If Owns is nil, this node owns all partitions.
 	Owns    func(partition uint16) bool
@@ -207,7 +210,7 @@ func (ws *Workers) Close() {
 // Post copies e into the mailbox of its entity's worker. e.Partition must be the partition of e.Key. The error is actor.ErrFull or
 // actor.ErrClosed.
 func (ws *Workers) Post(e *envelope.Envelope) error {
-	b := bufferPool.Get().(*pooledBuffer)
+	b := bufferPoolFor(len(e.Payload) + len(e.Key)).Get().(*pooledBuffer)
 	b.bytes = append(append(slices.Grow(b.bytes[:0], len(e.Payload)+len(e.Key)), e.Payload...), e.Key...)
 	it := mailboxItem{env: *e, buf: b}
 	TTLToDeadline(&it.env)
@@ -222,13 +225,29 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 			// All members of a dead gateway resume at once. Each counts for its player, so that they do not fill the room's share.
 			return w.mailbox.Put(it, xxhash.Sum64String(e.From))
 		}
-		return w.mailbox.Put(it, xxhash.Sum64String(e.Key))
+		return w.mailbox.PutSized(it, xxhash.Sum64String(e.Key), cap(b.bytes)+int(unsafe.Sizeof(it)), ws.mailboxBytesFor(e.Kind))
 	})
 	if err != nil {
 		recycleBuffer(b)
 	}
 	return err
 }
+
+// mailboxBytesFor returns how full a mailbox may be for a message. Only what clients can send in any number is refused. The other kinds
+// finish work that has begun.
+func (ws *Workers) mailboxBytesFor(kind envelope.Kind) int {
+	isNewWork := kind == envelope.Frames || kind == envelope.Call || kind == envelope.Cast
+	if !isNewWork || ws.opt.MailboxBytes == 0 {
+		return math.MaxInt
+	}
+	if ws.opt.Dispatch == PerPlayer {
+		return ws.opt.MailboxBytes / dedicatedMailboxShare
+	}
+	return ws.opt.MailboxBytes / len(ws.workers)
+}
+
+// dedicatedMailboxShare says which part of Options.MailboxBytes the worker of a single entity gets.
+const dedicatedMailboxShare = 64
 
 // withWorkerForKey calls enqueue with the worker of a key. A PerPlayer worker may just have stopped because its entity was idle; then a new
 // one is started.
@@ -311,13 +330,26 @@ func (it *mailboxItem) freeBuffer() {
 // pooledBuffer is the pooled memory of one mailbox item.
 type pooledBuffer struct{ bytes []byte }
 
-var bufferPool = sync.Pool{New: func() any { return &pooledBuffer{bytes: make([]byte, 0, 512)} }}
+// Small messages have a pool of their own. Otherwise a few large ones would make every waiting message hold 64 KiB.
+var (
+	smallBuffers = sync.Pool{New: func() any { return &pooledBuffer{bytes: make([]byte, 0, smallBufferBytes)} }}
+	largeBuffers = sync.Pool{New: func() any { return new(pooledBuffer) }}
+)
+
+const smallBufferBytes = 512
+
+func bufferPoolFor(bytes int) *sync.Pool {
+	if bytes <= smallBufferBytes {
+		return &smallBuffers
+	}
+	return &largeBuffers
+}
 
 // maxPooledBytes is the largest buffer that returns to the pool, in bytes. A single large message must not stay in memory for ever.
 const maxPooledBytes = 64 << 10
 
 func recycleBuffer(b *pooledBuffer) {
 	if cap(b.bytes) <= maxPooledBytes {
-		bufferPool.Put(b)
+		bufferPoolFor(cap(b.bytes)).Put(b)
 	}
 }

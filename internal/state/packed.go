@@ -33,6 +33,15 @@ func Pack(s Sections) (p Packed) {
 // IsEmpty reports whether there is no section.
 func (p *Packed) IsEmpty() bool { return len(p.pairs)+len(p.large) == 0 }
 
+// Size returns about how many bytes the state has.
+func (p *Packed) Size() int {
+	size := len(p.pairs)
+	for name, value := range p.large {
+		size += len(name) + len(value)
+	}
+	return size
+}
+
 // Sections returns the state. The caller must not change it.
 func (p *Packed) Sections() Sections {
 	if p.large != nil {

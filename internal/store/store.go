@@ -30,8 +30,8 @@ const (
 	InDatabase Kind = "a database"
 )
 
-// Version identifies one state of an entity. Between nodes, versions are only equal or different: a higher one may be a change that was
-// never acknowledged. The zero version equals no other.
+// Version identifies one state of an entity, or its deletion. Between running nodes, versions are only equal or different: a higher one may
+// be a change that was never acknowledged. Only a start from files asks which is higher. The zero version equals no other.
 type Version struct {
 	Term  uint64 // the table that named the owner which made the change
 	Count uint64 // the number of the change among those of that owner and partition
@@ -40,7 +40,7 @@ type Version struct {
 // IsZero reports whether v is the zero version.
 func (v Version) IsZero() bool { return v == Version{} }
 
-// Before reports whether v came before other. That has a meaning only for versions that one owner has made or inherited.
+// Before reports whether v is lower than other.
 func (v Version) Before(other Version) bool {
 	return v.Term < other.Term || v.Term == other.Term && v.Count < other.Count
 }
@@ -54,15 +54,22 @@ type Record struct {
 
 // Entry names an entity and its version.
 type Entry struct {
-	Key     string
-	Version Version
+	Key       string
+	Version   Version // zero: it is not known
+	IsDeleted bool    // only a tombstone is left, see TombstoneTTL
+	IsDamaged bool    // the files have DamagedSection in place of the state
 }
+
+// TombstoneTTL is how long files remember the version of a deletion. Without it, a disk that has missed the deletion would bring the entity
+// back at a start from files.
+const TombstoneTTL = 14 * 24 * time.Hour
 
 // Write changes one entity.
 type Write struct {
 	Key     string
 	Version Version
-	IsWhole bool         // the sections that Edits does not set are deleted. Without edits, nothing of the entity remains
+	Follows Version      // files, unless IsWhole: the version that the edits change. If the files have another one, the entity is damaged
+	IsWhole bool         // the sections that Edits does not set are deleted. Without edits, the entity is deleted
 	Edits   []state.Edit // at most one for each section; they set or delete, and do not extend
 }
 
@@ -100,8 +107,8 @@ type Store interface {
 	// Save writes batches of different partitions, each whole or not at all, and returns when they are on disk. After an error a write
 	// may have happened, or may still happen. Call Save again with the same batches: none is applied twice.
 	Save(ctx context.Context, cluster uint64, batches []Batch) ([]Refusal, error)
-	// Load returns an entity, without sections if there is none. A database returns ErrEarly while its term of the partition is
-	// below term. A *DamagedError concerns only this entity.
+	// Load returns an entity, without sections if there is none; files give it the version of its deletion, if they know one. A database
+	// returns ErrEarly while its term of the partition is below term. A *DamagedError concerns only this entity.
 	Load(ctx context.Context, partition uint16, key string, term uint64) (Record, error)
 	// Snapshot returns the present state of all entities. Later writes do not change it.
 	Snapshot(ctx context.Context) (Scanner, error)
@@ -120,6 +127,13 @@ type Files interface {
 	Store
 	// List returns the first entities of a partition whose keys sort after a key, at most limit, in order.
 	List(ctx context.Context, partition uint16, after string, limit int) ([]Entry, error)
+	// ExpireTombstones forgets the deletions of a partition that were written before a time.
+	ExpireTombstones(ctx context.Context, partition uint16, before time.Time) error
+	// IsIncomplete reports whether the files are known to have lost something that they cannot name. Such a disk does not vouch for a
+	// start from files. It must not block.
+	IsIncomplete() bool
+	// MarkComplete ends IsIncomplete, when every partition has been compared with other nodes.
+	MarkComplete() error
 }
 
 // Database is a store that all nodes share. It takes a batch only if all of this is true:
@@ -162,19 +176,31 @@ var (
 	ErrRefused = errors.New("access is refused")
 )
 
-// DamagedError says that the checksum of an entity does not match. Its bytes stay where they are.
+// DamagedError says that the checksum of an entity does not match, or that one of its changes is missing. Its bytes stay where they are.
 type DamagedError struct {
 	Key      string
-	IsMarked bool // these files are intact: they have DamagedSection instead of the entity
+	Version  Version // that the entity should have; zero: it is not known
+	IsMarked bool    // these files are intact: they have DamagedSection instead of the entity
 }
 
-// DamagedSection is the only section of an entity that was damaged when a node got its partition. Without it, that node would take the
-// entity for a new one, and serve an empty account.
+// DamagedSection is the only section of an entity that could not be read when its files were rewritten, or when a node got its partition.
+// Without it, that node would take the entity for a new one, and serve an empty account.
 const DamagedSection = "!damaged"
 
 func (e *DamagedError) Error() string {
 	return fmt.Sprintf("the stored state of %s is damaged: see gamed store check", e.Key)
 }
+
+// DamageMark returns the write that puts DamagedSection in place of an entity.
+func DamageMark(key string, v Version) Write {
+	return Write{Key: key, Version: v, IsWhole: true, Edits: []state.Edit{{Name: DamagedSection, Value: []byte{1}}}}
+}
+
+// IsDamageMark reports whether w is a DamageMark.
+func (w *Write) IsDamageMark() bool { return len(w.Edits) == 1 && w.Edits[0].Name == DamagedSection }
+
+// IsDeletion reports whether w deletes its entity.
+func (w *Write) IsDeletion() bool { return w.IsWhole && len(w.Edits) == 0 }
 
 // MaxKey is the longest key, in bytes.
 const MaxKey = 255

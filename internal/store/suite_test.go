@@ -22,8 +22,9 @@ const (
 // subject is a store under test.
 type subject struct {
 	store.Store
-	t      *testing.T
-	serial uint64
+	t        *testing.T
+	serial   uint64
+	versions map[string]store.Version // of the last write to each key
 }
 
 // TestStores holds the real stores and the simulated ones to the same rules.
@@ -45,9 +46,10 @@ func TestStores(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer opened.Close()
-			s := &subject{Store: opened, t: t}
+			s := &subject{Store: opened, t: t, versions: map[string]store.Version{}}
 			if strings.HasSuffix(name, "files") {
 				s.keepsSections()
+				s.remembersDeletions()
 				s.listsAndErases()
 				return
 			}
@@ -64,7 +66,8 @@ func put(name, value string) state.Edit { return state.Edit{Name: name, Value: [
 func (s *subject) write(key string, isWhole bool, edits ...state.Edit) {
 	s.t.Helper()
 	s.serial++
-	w := store.Write{Key: key, Version: store.Version{Term: 1, Count: s.serial}, IsWhole: isWhole, Edits: edits}
+	w := store.Write{Key: key, Version: store.Version{Term: 1, Count: s.serial}, Follows: s.versions[key], IsWhole: isWhole, Edits: edits}
+	s.versions[key] = w.Version
 	s.save(store.Batch{Partition: part, Term: 1, Serial: s.serial, After: s.serial - 1, Writes: []store.Write{w}})
 }
 
@@ -113,14 +116,26 @@ func (s *subject) keepsSections() {
 	}
 }
 
+func (s *subject) remembersDeletions() {
+	want := store.Entry{Key: "player/bob", Version: s.versions["player/bob"], IsDeleted: true}
+	if page, err := s.Store.(store.Files).List(s.t.Context(), part, "player/ann", 1); err != nil || !slices.Equal(page, []store.Entry{want}) {
+		s.t.Errorf("listed %v, want %v: %v", page, want, err)
+	}
+	if r, err := s.Load(s.t.Context(), part, want.Key, 0); err != nil || r.Version != want.Version {
+		s.t.Errorf("the deleted entity has version %v, want %v: %v", r.Version, want.Version, err)
+	}
+}
+
 func (s *subject) listsAndErases() {
 	page, err := s.Store.(store.Files).List(s.t.Context(), part, "player/an", 1)
 	if want := (store.Entry{Key: "player/ann", Version: store.Version{Term: 1, Count: 4}}); err != nil || len(page) != 1 || page[0] != want {
 		s.t.Errorf("listed %v: %v", page, err)
 	}
+
 	s.save(store.Batch{Partition: part - 1, Erase: true})
 	s.want("player/an", "n:3")
-	s.save(store.Batch{Partition: part, Erase: true, Writes: []store.Write{{Key: "player/ann", Edits: []state.Edit{put("d", "7")}}}})
+	anew := store.Write{Key: "player/ann", IsWhole: true, Edits: []state.Edit{put("d", "7")}}
+	s.save(store.Batch{Partition: part, Erase: true, Writes: []store.Write{anew}})
 	s.want("player/an", "")
 	s.want("player/ann", "d:7")
 }

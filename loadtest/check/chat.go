@@ -1,7 +1,9 @@
 package check
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"gamed/client"
@@ -182,8 +184,8 @@ func (j *chatJudge) checkRoomMessages(room string, members []*TalkerRecord) {
 			offsets := heard[messageID{t.Name, s.N}]
 			switch {
 			case s.Acknowledged && len(offsets) == 0 && !heardLate[messageID{t.Name, s.N}]:
-				j.Add(SayLost, "%s, %s: %d was acknowledged at offset %d (%s) and heard by nobody", room,
-					t.Name, s.N, s.Offset, s.Done.Format(timeFormat))
+				j.Add(SayLost, "%s, %s: %d was acknowledged at offset %d (%s) and heard by nobody; the speaker got %s", room,
+					t.Name, s.N, s.Offset, s.Done.Format(timeFormat), t.describeStreamAround(s.Done))
 				continue
 			case len(offsets) == 0:
 				continue
@@ -221,6 +223,26 @@ func (t *TalkerRecord) HasHeard(from string, s *Saying) bool {
 	return slices.ContainsFunc(t.Heard, func(h Heard) bool {
 		return !h.Start && !h.Missed && h.From == from && h.N == s.N || h.Start && h.Offset >= s.Offset && h.At.After(s.Sent)
 	})
+}
+
+// describeStreamAround lists the last three pushes and marks that a player got before a moment, and the first three after it.
+func (t *TalkerRecord) describeStreamAround(at time.Time) string {
+	next := slices.IndexFunc(t.Heard, func(h Heard) bool { return h.At.After(at) })
+	if next < 0 {
+		next = len(t.Heard)
+	}
+
+	var items []string
+	for _, h := range t.Heard[max(next-3, 0):min(next+3, len(t.Heard))] {
+		what := fmt.Sprint("push ", h.Offset)
+		if h.Start {
+			what = fmt.Sprint("the state at ", h.Offset)
+		} else if h.Missed {
+			what = "missed"
+		}
+		items = append(items, what+" ("+h.At.Format(timeFormat)+")")
+	}
+	return strings.Join(items, ", ")
 }
 
 // timeFormat is the format of times in reports.

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"gamed/games/trivia"
 	"gamed/protocol"
 )
 
@@ -65,7 +64,7 @@ func JudgeShow(r *ShowRecord) ShowVerdict {
 		j.checkQuestion(q)
 	}
 
-	if r.Show.Kind == trivia.Points {
+	if r.Show.IsForPoints {
 		j.keepBestPlayers()
 	}
 
@@ -173,7 +172,7 @@ func (j *showJudge) collectVerdicts(p *playerState) {
 		correct := f.Bool("correct")
 		alive := f.Bool("alive")
 		isExcused := f.Has("uncounted") && f.Bool("uncounted")
-		isConsistent := isExcused || alive == (correct || j.Show.Kind == trivia.Points)
+		isConsistent := isExcused || alive == (correct || j.Show.IsForPoints)
 		switch {
 		case f.Err() != nil || q < 1 || q > int64(n) || !isConsistent:
 			j.Add(VerdictWrong, "%s: verdict on question %d: correct %v, alive %v (%v)", p.Name, q, correct, alive, f.Err())
@@ -273,7 +272,7 @@ func (j *showJudge) survives(p *playerState, q int, isCorrect, isInDoubt bool) (
 		return false, true
 	case p.isExcused[q]:
 		return true, false
-	case j.Show.Kind == trivia.Points:
+	case j.Show.IsForPoints:
 		return true, true
 	case !isInDoubt:
 		return isCorrect, true
@@ -372,7 +371,7 @@ func (j *showJudge) checkWinnersAndBalances() {
 
 	names := map[string]bool{}
 	for _, p := range j.players {
-		p.isAlive = p.isAlive && (p.Excused <= maxExcused || j.Show.Kind == trivia.Points)
+		p.isAlive = p.isAlive && (p.Excused <= maxExcused || j.Show.IsForPoints)
 		if p.isAlive {
 			names[p.Name] = true
 		}

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"gamed/games/trivia"
 )
 
 // This file judges what the players did, whatever the server has acknowledged. See docs/adr/0091.
@@ -67,7 +65,7 @@ func (j *showJudge) checkFairness() {
 			j.Add(CallUnanswered, "%s: the status could not be read", p.Name)
 		}
 
-		if j.Show.Kind == trivia.Points {
+		if j.Show.IsForPoints {
 			j.checkPoints(p)
 		} else {
 			j.checkSurvival(p)

@@ -33,11 +33,11 @@ func lagged(t Turn, lag time.Duration) Turn {
 func showOfOne(kind string, points int64, fates ...fate) *ShowRecord {
 	ann := &BotRecord{Name: "ann", Sessions: 1, HasBalance: true, HasStatus: true, Role: "eliminated", Points: points}
 	f := &forge{r: &ShowRecord{Topic: "trivia:t", Ended: true, Bots: []*BotRecord{ann}}, now: time.Unix(1000, 0), own: map[*BotRecord]uint64{}}
-	f.r.Show = trivia.Show{Prize: 100, Rules: trivia.Rules{Kind: kind}}
+	f.r.Show = Show{Prize: 100, IsForPoints: kind == trivia.Points}
 	alive := int64(1)
 	for i, it := range fates {
 		q := int64(i + 1)
-		f.r.Show.Questions = append(f.r.Show.Questions, trivia.Question{Text: "?", Choices: []string{"a", "b"}, Seconds: 10})
+		f.r.Show.Questions = append(f.r.Show.Questions, Question{Text: "?", Choices: []string{"a", "b"}, Seconds: 10})
 		ann.Turns = append(ann.Turns, it.turn)
 		f.tell("question", part.NewMap().Int("q", q).Int("of", int64(len(fates))).Text("text", "?").
 			Raw("choices", part.PayloadOf([]string{"a", "b"})).Int("closes_in_ms", 10_000))

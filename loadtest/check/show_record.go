@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/games/trivia"
 	"gamed/loadtest/report/measure"
 	"gamed/protocol"
 )
@@ -12,7 +11,7 @@ import (
 // ShowRecord is everything that the players saw in a show.
 type ShowRecord struct {
 	Topic string
-	Show  trivia.Show // the show as the host opened it
+	Show  Show // the show as the host opened it
 	Bots  []*BotRecord
 	Ended bool    // every bot got the winners
 	Kill  *Killed // nil: no node was killed
@@ -208,4 +207,20 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 		spreads.Add(s.To.Sub(s.From))
 	}
 	return questions, winners, share, spreads.Latency()
+}
+
+// Show is what the judge knows of a show. It is not the game's own type, so that a server with a load test does not link the game.
+type Show struct {
+	Questions   []Question
+	Prize       int64
+	IsForPoints bool // otherwise it is an elimination
+	Places      int  // with points: the best so many share the prize
+}
+
+// Question is one question of a show.
+type Question struct {
+	Text    string
+	Choices []string
+	Answer  int     // index of the right choice, from 0
+	Seconds float64 // how long it is open
 }

@@ -8,7 +8,6 @@ import (
 
 	"gamed/client"
 	"gamed/game"
-	"gamed/games/trivia"
 	"gamed/internal/part"
 )
 
@@ -26,7 +25,7 @@ var forged = [...][2]int64{{1, 0}, {1, 0}, {1, 1}, {0, noChoice}, {noChoice, noC
 // perfectShow returns the record of a show without violations. ann and bob win 50 each. cid is out at the second question, dan and eve at
 // the first.
 func perfectShow() *ShowRecord {
-	s := trivia.Show{Prize: 101, Questions: []trivia.Question{
+	s := Show{Prize: 101, Questions: []Question{
 		{Text: "first?", Choices: []string{"a", "b"}, Answer: 1, Seconds: 2},
 		{Text: "second?", Choices: []string{"c", "d", "e"}, Answer: 0, Seconds: 2}}}
 	f := &forge{r: &ShowRecord{Topic: "trivia:t", Show: s, Ended: true}, now: time.Unix(1000, 0), room: 7, own: map[*BotRecord]uint64{}}

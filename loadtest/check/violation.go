@@ -13,10 +13,11 @@ type Kind string
 const (
 	LoginFailed     Kind = "login_failed"     // a player could not log in or join
 	NodeDied        Kind = "node_died"        // a node ended although the test did not kill it
+	ScenarioFailed  Kind = "scenario_failed"  // the function of a player returned an error, or panicked
 	Stalled         Kind = "stalled"          // the scenario did not reach its end
 	SessionLost     Kind = "session_lost"     // a session was lost
 	CallUnanswered  Kind = "call_unanswered"  // the outcome of a call is unknown
-	CallRefused     Kind = "call_refused"     // a call was refused with a wrong code
+	CallRefused     Kind = "call_refused"     // a call or cast was refused with a code that the scenario does not allow
 	RefusedEarly    Kind = "refused_early"    // an answer got too_late before the question closed
 	WrongAccept     Kind = "wrong_accept"     // an answer was accepted that must be refused
 	AnswerChanged   Kind = "answer_changed"   // two ok replies to the same player and question contain different choices
@@ -62,7 +63,7 @@ const (
 // Class returns the effect of the kind.
 func (k Kind) Class() Class {
 	switch k {
-	case LoginFailed, NodeDied, Stalled, SlowRecovery, SlowResume:
+	case LoginFailed, ScenarioFailed, NodeDied, Stalled, SlowRecovery, SlowResume:
 		return Failed
 	case SessionLost, CallUnanswered, CountLost, VerdictLost, MoneyLost, StreamGap, SayLost:
 		return Lost

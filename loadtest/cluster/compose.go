@@ -17,7 +17,7 @@ import (
 // ErrConnect says that no node could be reached.
 var ErrConnect = errors.New("cannot connect")
 
-// Compose is a cluster in the containers of a docker-compose project on this machine, such as that of `make up`. It is a [Target]. A
+// Compose is a cluster in the containers of a docker-compose project on this machine, such as that of compose.yaml. It is a [Target]. A
 // split needs root, nsenter and nft; everything else needs only the docker command. One goroutine at a time may use it.
 type Compose struct {
 	Addrs []string // players' addresses
@@ -27,25 +27,29 @@ type Compose struct {
 	isSplit bool
 }
 
-// FindCompose finds the running nodes of a project: its containers that publish port 7300. Without any, the error is [ErrConnect].
+// FindCompose finds the running nodes of a project: its containers with the label gamed.role=node. Players connect to the
+// containers that publish port 7300. If either is missing, the error is [ErrConnect].
 func FindCompose(ctx context.Context, project string) (*Compose, error) {
 	list, err := commandOutput(ctx, "docker", "ps", "--filter", "label=com.docker.compose.project="+project,
-		"--format", `{{.Label "com.docker.compose.service"}} {{.ID}} {{.Ports}}`)
+		"--filter", "label=com.docker.compose.oneoff=False",
+		"--format", `{{.Label "com.docker.compose.service"}} {{.ID}} role={{.Label "gamed.role"}} {{.Ports}}`)
 	if err != nil {
 		return nil, fmt.Errorf("%w to Docker: %w", ErrConnect, err)
 	}
 
 	c := &Compose{ids: map[string]string{}, down: map[string]string{}}
 	for _, line := range slices.Sorted(strings.Lines(list)) {
+		if words := strings.Fields(line); len(words) > 2 && words[2] == "role=node" {
+			c.ids[words[0]] = words[1]
+		}
 		if before, _, found := strings.Cut(line, "->7300/tcp"); found {
 			words := strings.Fields(before)
-			c.ids[words[0]] = words[1]
 			c.Addrs = append(c.Addrs, words[len(words)-1])
 		}
 	}
 
-	if len(c.ids) == 0 {
-		return nil, fmt.Errorf("%w to the compose project %q: no node runs; `make up` starts the project deploy", ErrConnect, project)
+	if len(c.ids) == 0 || len(c.Addrs) == 0 {
+		return nil, fmt.Errorf("%w to the compose project %q: it does not run; a project is named after its directory", ErrConnect, project)
 	}
 	return c, nil
 }

@@ -373,18 +373,18 @@ func (n *Nodes) markExitExpected(name string) (*process, error) {
 }
 
 // Freeze pauses a node with SIGSTOP. Thaw lets it continue.
-func (n *Nodes) Freeze(name string) error { return n.sendStopOrContinue(name, syscall.SIGSTOP) }
+func (n *Nodes) Freeze(name string) error { return n.sendStopOrContinue(name, freezeSignal) }
 
 // Thaw continues a node after Freeze.
-func (n *Nodes) Thaw(name string) error { return n.sendStopOrContinue(name, syscall.SIGCONT) }
+func (n *Nodes) Thaw(name string) error { return n.sendStopOrContinue(name, thawSignal) }
 
 func (n *Nodes) sendStopOrContinue(name string, signal syscall.Signal) error {
 	p, err := n.findRunningProcess(name)
 	if err != nil {
 		return fmt.Errorf("pause %w", err)
 	}
-	p.isFrozen.Store(signal == syscall.SIGSTOP)
-	n.opt.Logger.Info("node paused", "node", name, "stopped", signal == syscall.SIGSTOP)
+	p.isFrozen.Store(signal == freezeSignal)
+	n.opt.Logger.Info("node paused", "node", name, "stopped", signal == freezeSignal)
 	return p.Signal(signal)
 }
 

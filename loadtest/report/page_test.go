@@ -72,8 +72,8 @@ func TestPageDraws(t *testing.T) {
 
 	_, dom, _ := strings.Cut(string(out), "<body>")
 	dom, _, _ = strings.Cut(dom, "<script") // the scripts stand at the end
-	if n := strings.Count(dom, "<canvas"); n != 5 {
-		t.Errorf("%d charts, want 5", n)
+	if n := strings.Count(dom, "<canvas"); n != 6 {
+		t.Errorf("%d charts, want 6", n)
 	}
 
 	for _, want := range []string{"BROKEN", "<dd>20,030</dd>", "<td>kill b</td><td>0:10</td><td>40</td>",

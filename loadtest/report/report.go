@@ -15,7 +15,7 @@ import (
 )
 
 // Version is the version of the report in JSON. It changes when a field gets another meaning or disappears.
-const Version = 1
+const Version = 2
 
 // Report is the result of a scenario. OK means that no promise was broken and no limit was exceeded.
 type Report struct {
@@ -35,6 +35,14 @@ type Report struct {
 	Codes     map[string]int64 `json:"codes"`  // how often each outcome of a call came
 	Answer    measure.Latency  `json:"answer"` // from the moment when a call was due, including retries and reconnects
 	Late      measure.Latency  `json:"generator_late"`
+	TooSlow   string           `json:"too_slow,omitempty"` // who has kept players from making all their turns: "generator" or "cluster"
+
+	Sent     int64   `json:"bytes_sent"`     // by all players, with TLS and WebSocket, without the headers of TCP
+	Received int64   `json:"bytes_received"` // likewise
+	Events   []Event `json:"events,omitempty"`
+	Checks   []Check `json:"checks,omitempty"` // the scenario's own, by name
+
+	Expectations []Expectation `json:"-"` // what the scenario has verified, for a later run
 
 	Login           measure.Latency  `json:"login"`
 	LoginsPerSecond float64          `json:"logins_per_second,omitempty"` // only where all players log in at once
@@ -50,13 +58,12 @@ type Report struct {
 	Excused   int64            `json:"excused,omitempty"`      // players that the server excused from a question
 	NotJudged map[string]int64 `json:"not_judged,omitempty"`   // by check: cases that were skipped because the generator was late
 
-	Ticks *measure.Latency `json:"tick_delay,omitempty"` // from a room's tick to a player; with several generators, of the worst one
-
 	Deposits *Deposits `json:"deposits,omitempty"`
 	Words    *Words    `json:"words,omitempty"`
 	Roamed   *Roamed   `json:"roamed,omitempty"`
 
 	Savers []*check.SaverRecord `json:"-"` // what each player of the bank did, for further checks
+	Lossy  []check.Span         `json:"-"` // when the faults may have cost changes that are not durable
 	Show   *check.ShowRecord    `json:"-"` // what each player of a show saw
 
 	Killed []check.Killed `json:"killed,omitempty"`
@@ -74,6 +81,50 @@ type Report struct {
 
 	Percentiles []measure.Percentile `json:"percentiles,omitempty"` // of the calls
 	Timeline    []Row                `json:"timeline,omitempty"`
+}
+
+// Event is one row of the table of events. It also counts what happened before and after the stages.
+type Event struct {
+	measure.Event                 // without its bins
+	Latency       measure.Latency `json:"latency"`
+}
+
+// Check says how often a check of the scenario passed and failed. Each failure is also a violation.
+type Check struct {
+	Name   string `json:"name"`
+	Passed int64  `json:"passed"`
+	Failed int64  `json:"failed"`
+}
+
+// Expectation is a call and the answer that it must get. Payload and Want are JSON.
+type Expectation struct {
+	Player  string          `json:"player"`
+	Topic   string          `json:"topic"`
+	Event   string          `json:"event"`
+	Payload json.RawMessage `json:"payload"`
+	Want    json.RawMessage `json:"want"`
+}
+
+// SetEvents computes the table of events.
+func (r *Report) SetEvents(events []measure.Event) {
+	r.Events = nil
+	for _, e := range events {
+		latency := e.Took.Histogram().Latency()
+		e.Took = nil
+		r.Events = append(r.Events, Event{Event: e, Latency: latency})
+	}
+}
+
+// AddChecks adds counts to those of the same name. The checks stay sorted by name.
+func (r *Report) AddChecks(checks ...Check) {
+	for _, c := range checks {
+		i, found := slices.BinarySearchFunc(r.Checks, c, func(a, b Check) int { return cmp.Compare(a.Name, b.Name) })
+		if !found {
+			r.Checks = slices.Insert(r.Checks, i, Check{Name: c.Name})
+		}
+		r.Checks[i].Passed += c.Passed
+		r.Checks[i].Failed += c.Failed
+	}
 }
 
 // Deposits is the summary of a bank scenario.
@@ -118,16 +169,18 @@ const noticeableWait = 100 * time.Millisecond
 
 // Row is one second of the timeline.
 type Row struct {
-	At      int              `json:"t"`
-	Players int              `json:"players"`
-	Calls   int64            `json:"calls"`
-	Errors  int64            `json:"errors"`
-	P50     float64          `json:"p50_ms"`
-	P99     float64          `json:"p99_ms"`
-	Max     float64          `json:"max_ms"`
-	Nodes   map[string]int64 `json:"nodes,omitempty"`
-	Faults  []string         `json:"faults,omitempty"`
-	Heat    []measure.Bin    `json:"heat,omitempty"` // calls by latency; see measure.Bins.Heat
+	At       int              `json:"t"`
+	Players  int              `json:"players"`
+	Calls    int64            `json:"calls"`
+	Errors   int64            `json:"errors"`
+	P50      float64          `json:"p50_ms"`
+	P99      float64          `json:"p99_ms"`
+	Max      float64          `json:"max_ms"`
+	Sent     int64            `json:"bytes_sent"`
+	Received int64            `json:"bytes_received"`
+	Nodes    map[string]int64 `json:"nodes,omitempty"`
+	Faults   []string         `json:"faults,omitempty"`
+	Heat     []measure.Bin    `json:"heat,omitempty"` // calls by latency; see measure.Bins.Heat
 }
 
 // IsError reports whether a call with this code failed because of the cluster. A refusal by the rules of a game, such as too_late, is none.
@@ -144,7 +197,7 @@ func IsError(code string) bool {
 func NewRow(s *measure.Second) Row {
 	took := s.Took.Histogram().Latency()
 	r := Row{At: s.At, Players: s.Players, P50: took.P50, P99: took.P99, Max: took.Max,
-		Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat()}
+		Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat(), Sent: s.Sent, Received: s.Received}
 	for code, n := range s.Codes {
 		r.Calls += n
 		if IsError(code) {
@@ -161,6 +214,8 @@ func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
 	r.Answer = took.Latency()
 	r.Percentiles = took.Percentiles()
 	r.Codes = sum.Codes
+	r.Sent = sum.Sent
+	r.Received = sum.Received
 	r.Late = sum.Late.Histogram().Latency()
 	r.Login = sum.Logins.Histogram().Latency()
 
@@ -245,14 +300,12 @@ func (r *Report) JudgeShow() {
 // Add adds the counters and violations of one generator's report.
 func (r *Report) Add(other *Report) {
 	r.AddViolations(other.Violations...)
+	r.AddChecks(other.Checks...)
 	r.Players += other.Players
 	r.LoginsPerSecond += other.LoginsPerSecond
 	if a, b := cmp.Or(r.Deposits, &Deposits{}), other.Deposits; b != nil {
 		r.Deposits = &Deposits{Acknowledged: a.Acknowledged + b.Acknowledged, Repeated: a.Repeated + b.Repeated, Broken: a.Broken + b.Broken,
 			Left: a.Left + b.Left, Connects: a.Connects + b.Connects, Sessions: a.Sessions + b.Sessions}
-	}
-	if r.Ticks == nil || other.Ticks != nil && other.Ticks.P99 > r.Ticks.P99 {
-		r.Ticks = other.Ticks
 	}
 	if a, b := cmp.Or(r.Words, &Words{}), other.Words; b != nil {
 		r.Words = &Words{Slow: a.Slow + b.Slow, Said: a.Said + b.Said, Heard: a.Heard + b.Heard}

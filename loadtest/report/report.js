@@ -6,6 +6,7 @@ const times = rows.map(r => r.t);
 const colours = ['#0072b2', '#e69f00', '#009e73', '#cc79a7', '#56b4e9', '#d55e00', '#8a7a00', '#6a5acd'];
 const count = n => Math.round(n).toLocaleString('en');
 const ms = v => v == null ? '–' : v === 0 ? '0 ms' : v >= 1000 ? (v / 1000).toFixed(v >= 10000 ? 0 : 1) + ' s' : v >= 10 ? v.toFixed(0) + ' ms' : v.toFixed(v >= 1 ? 1 : 2) + ' ms';
+const bytes = n => n >= 1e9 ? (n / 1e9).toFixed(1) + ' GB' : n >= 1e6 ? (n / 1e6).toFixed(1) + ' MB' : n >= 1e3 ? (n / 1e3).toFixed(n >= 1e5 ? 0 : 1) + ' kB' : n + ' B';
 const clock = s => Math.floor(s / 60) + ':' + String(Math.round(s % 60)).padStart(2, '0');
 
 // node creates an element with a text.
@@ -121,15 +122,33 @@ chart('nodes', 240, {
     value: (_, __, ___, at) => at == null ? '–' : count((rows[at].nodes || {})[names[i]] || 0) }))],
 }, [times, ...order.map(upTo)]);
 
+chart('bytes', 180, {
+  timed: true, padding: aligned, axes: [timeAxis, { stroke: '#5b6778', grid, ticks, size: 64, values: (_, v) => v.map(bytes) }],
+  scales: { x: { time: false }, y: fromZero },
+  series: [timeLabel, line('received', colours[0], bytes, { fill: '#0072b222' }), line('sent', colours[1], bytes)],
+  hooks: { draw: [drawFaults] },
+}, [times, rows.map(r => r.bytes_received), rows.map(r => r.bytes_sent)]);
+
 const sums = document.getElementById('sums');
 [['players', count(report.players)], ['nodes', report.nodes], ['calls', count(report.calls)], ['calls a second', count(report.calls_per_second)], ['p50', ms(report.answer.p50_ms)], ['p99', ms(report.answer.p99_ms)],
-  ['slowest', ms(report.answer.max_ms)], ['failed calls', count(report.errors)],
+  ['slowest', ms(report.answer.max_ms)], ['failed calls', count(report.errors)], ['received', bytes(report.bytes_received)],
   ...(report.scenario === 'show' ? [['wronged', count(report.wronged)], ['excused', count(report.excused || 0)]] : [])].forEach(([name, value]) => {
   const div = node('div', '', sums);
   node('dt', name, div);
   node('dd', value, div);
 });
 
+if (report.events) {
+  document.getElementById('events').hidden = false;
+  const refusals = e => Object.entries(e.codes).filter(([code]) => code !== 'ok').sort().map(([code, n]) => `${code} ${count(n)}`).join(', ');
+  table(document.querySelector('#events table'), [['event', 'count', 'failed', 'p50', 'p90', 'p99', 'slowest', 'sent', 'received', 'other outcomes than ok'],
+    ...report.events.map(e => [`${e.kind} ${e.name}`, count(e.count), count(e.failed), ...['p50_ms', 'p90_ms', 'p99_ms', 'max_ms'].map(key => ms(e.latency.count ? e.latency[key] : null)),
+      bytes(e.payload_bytes_sent), bytes(e.payload_bytes_received), refusals(e) || '–'])]);
+}
+if (report.checks) {
+  document.getElementById('checks').hidden = false;
+  table(document.querySelector('#checks table'), [['check', 'passed', 'failed'], ...report.checks.map(c => [c.name, count(c.passed), count(c.failed)])]);
+}
 if (marks.length) {
   document.getElementById('faults').hidden = false;
   table(document.querySelector('#faults table'), [['fault', 'at', 'players', 'waited: half of them at most', '99 of 100', 'longest'],

@@ -3,6 +3,8 @@ package report
 import (
 	"encoding/json"
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -65,6 +67,49 @@ func TestAWrongedPlayerFailsTheShow(t *testing.T) {
 		"0.0, 6.2 s; the questions took 0.3, 6.5 s longer", `"wronged": 2`, `"stoppage_ms": 6200`} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, text.String())
+		}
+	}
+}
+
+func TestUnsentTurnsNeverPassSilently(t *testing.T) {
+	var chosen Limits
+	if err := chosen.SetErrors("5%"); err != nil {
+		t.Fatal(err)
+	}
+
+	const notJudged, slowCluster = "SPEED NOT JUDGED: the generator was too slow", "the cluster was too slow"
+	for name, c := range map[string]struct {
+		lateMS  float64
+		refused int64
+		limits  Limits
+		ok      bool
+		verdict string
+	}{
+		"a slow cluster":                          {lateMS: 2, verdict: slowCluster},
+		"a slow cluster, any errors":              {lateMS: 2, limits: Limits{Errors: -1}, ok: true, verdict: slowCluster},
+		"a late generator":                        {lateMS: 80, ok: true, verdict: notJudged},
+		"a late generator excuses no failed call": {lateMS: 80, refused: 1, verdict: notJudged},
+		"a late generator and --max-errors":       {lateMS: 80, limits: chosen, verdict: notJudged},
+		"a late generator and --max-p99":          {lateMS: 80, limits: Limits{P99: time.Hour}, verdict: notJudged},
+	} {
+		r := &Report{Calls: 100, Errors: 20 + c.refused, Codes: map[string]int64{"ok": 80 - c.refused, "busy": c.refused, "unsent": 20}}
+		r.Late.P99 = c.lateMS
+		r.CheckLimits(c.limits)
+		if r.OK != c.ok || !strings.Contains(r.Verdict(), c.verdict) {
+			t.Errorf("%s: ok is %v: %s", name, r.OK, r.Verdict())
+		}
+
+		var text strings.Builder
+		file := filepath.Join(t.TempDir(), "report.html")
+		err := errors.Join(r.WriteText(&text), r.WritePageFile(file))
+		page, readErr := os.ReadFile(file)
+		if err != nil || readErr != nil {
+			t.Fatal(err, readErr)
+		}
+		for _, out := range []string{text.String(), string(page)} {
+			if !strings.Contains(out, "20 of 100 calls were never sent") || strings.Contains(out, `<header class="held"`) {
+				t.Errorf("%s: the report does not warn: %.600s", name, out)
+			}
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"text/tabwriter"
 
 	"gamed/loadtest/report/measure"
 )
@@ -33,6 +34,13 @@ func (r *Report) WriteText(w io.Writer) error {
 		line("", "%s", strings.Join(codes, ", "))
 	}
 
+	line("offered", "%s asked for, %s sent", formatCount(r.Calls), formatCount(r.Calls-r.Codes[measure.Unsent]))
+	line("bytes", "%s sent, %s received", formatBytes(r.Sent), formatBytes(r.Received))
+	r.writeEvents(line)
+	for _, c := range r.Checks {
+		line("check", "%s: %s passed, %s failed", c.Name, formatCount(c.Passed), formatCount(c.Failed))
+	}
+
 	r.writeScenarioDetails(line)
 	for _, f := range r.Faults {
 		line("fault", "%s at %d s: %s players waited longer than %v: %v", f.Fault, f.At, formatCount(f.Players), noticeableWait, f.Waited)
@@ -46,6 +54,9 @@ func (r *Report) WriteText(w io.Writer) error {
 	if r.Late.P99 > maxLatenessMS {
 		line("WARNING", "the generator itself was late (p99 %s): its machine is busy, so latencies look worse than they are. "+
 			"Use more machines (--agents)", measure.FormatMillis(r.Late.P99))
+	}
+	if r.TooSlow != "" {
+		line("TOO SLOW", "%s", r.ExplainUnsentTurns())
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.NotJudged)) {
 		line("not judged", "%s: %s, because the generator itself was late", name, formatCount(r.NotJudged[name]))
@@ -87,6 +98,13 @@ func (r *Report) Verdict() string {
 		counts += fmt.Sprintf("; not judged %d", notJudged)
 	}
 
+	switch r.TooSlow {
+	case GeneratorTooSlow:
+		counts += "; SPEED NOT JUDGED: the generator was too slow"
+	case ClusterTooSlow:
+		counts += "; the cluster was too slow for this load"
+	}
+
 	switch {
 	case len(r.Violations) > 0 && r.Lost+r.Doubled+r.Wrong+r.Wronged == 0:
 		return fmt.Sprintf("BROKEN: %v; %s", r.Violations[0].Kind, counts)
@@ -100,6 +118,53 @@ func (r *Report) Verdict() string {
 		return "interrupted; exact until then"
 	}
 	return "exact: " + counts
+}
+
+// writeEvents writes the table of events, and the first failure of each.
+func (r *Report) writeEvents(writeLine func(name, format string, args ...any)) {
+	if len(r.Events) == 0 {
+		return
+	}
+
+	var b strings.Builder
+	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprint(table, "\tcount\tfailed\tp50\tp90\tp99\tmax\tsent\treceived\n")
+	for _, e := range r.Events {
+		fmt.Fprintf(table, "%s %s\t%s\t%s\t", e.Kind, e.Name, formatCount(e.Count), formatCount(e.Failed))
+		for _, ms := range []float64{e.Latency.P50, e.Latency.P90, e.Latency.P99, e.Latency.Max} {
+			text := "-"
+			if e.Latency.Count > 0 {
+				text = measure.FormatMillis(ms)
+			}
+			fmt.Fprint(table, text, "\t")
+		}
+		fmt.Fprintf(table, "%s\t%s\n", formatBytes(e.Sent), formatBytes(e.Received))
+	}
+	_ = table.Flush() // a strings.Builder never fails
+
+	name := "events"
+	for row := range strings.Lines(b.String()) {
+		writeLine(name, "%s", strings.TrimSuffix(row, "\n"))
+		name = ""
+	}
+	for _, e := range r.Events {
+		if e.Example != "" {
+			writeLine("failed", "%s times, first: %s", formatCount(e.Failed), e.Example)
+		}
+	}
+}
+
+// formatBytes writes 1234567 as 1.2 MB.
+func formatBytes(n int64) string {
+	switch {
+	case n >= 1e9:
+		return fmt.Sprintf("%.1f GB", float64(n)/1e9)
+	case n >= 1e6:
+		return fmt.Sprintf("%.1f MB", float64(n)/1e6)
+	case n >= 1e3:
+		return fmt.Sprintf("%.1f kB", float64(n)/1e3)
+	}
+	return fmt.Sprint(n, " B")
 }
 
 // writeScenarioDetails writes what only some scenarios have.
@@ -117,9 +182,6 @@ func (r *Report) writeScenarioDetails(writeLine func(name, format string, args .
 			r.Questions, formatCount(r.Winners), formatCount(r.Share), measure.FormatMillis(r.Spread.P99))
 	}
 	r.writeStoppages(writeLine)
-	if r.Ticks != nil {
-		writeLine("ticks", "%s reached players, %v", formatCount(r.Ticks.Count), *r.Ticks)
-	}
 	if d := r.Deposits; d != nil {
 		writeLine("deposits", "%s acknowledged, %s sent again; %s connections broken, %s sessions left",
 			formatCount(d.Acknowledged), formatCount(d.Repeated), formatCount(d.Broken), formatCount(d.Left))

@@ -1,12 +1,14 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,17 +17,21 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/internal/wait"
+	"gamed/load"
 	"gamed/loadtest/check"
+	"gamed/loadtest/command"
+	"gamed/loadtest/crowd"
 	"gamed/loadtest/report"
 	"gamed/protocol"
 )
 
 // Chat lets players say numbered messages. Every member of a room must hear each message once, in the same order.
-func Chat() Scenario {
+func Chat() command.Scenario {
 	members := 10
-	return Scenario{
+	return command.Scenario{
 		Name: "chat", Short: "Talk in rooms: everybody hears every word once, in the same order", Players: 200, Stages: "15s:200",
-		Flags: func(f *pflag.FlagSet) { f.IntVar(&members, "members", members, "members of each room") },
+		ToleratesErrors: true,
+		Flags:           func(f *pflag.FlagSet) { f.IntVar(&members, "members", members, "members of each room") },
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
 			return PlayChat(ctx, s, members, 0)
 		},
@@ -41,73 +47,83 @@ const messagePause = 1500 * time.Millisecond
 func PlayChat(ctx context.Context, site Site, members, slow int) (*report.Report, error) {
 	members = max(min(members, site.Players), 1)
 	rooms := site.Players / members
-	site.Players = rooms * members
-	c, err := newCrowdWithPlayers(ctx, site, "talker")
+	talkers := rooms * members
+	chat := newChatScenario(talkers, rooms, site.Load.Payload)
+
+	site.Pause = cmp.Or(site.Pause, messagePause)
+	site.Players = rooms * (members + slow)
+	site.Load.Stages = site.Load.Stages.Scale(float64(members+slow) / float64(members)) // the slow members let their turns pass
+	play := func(ctx context.Context, p *load.Player) error {
+		i := p.Number - site.FirstPlayer()
+		if i >= talkers {
+			return chat.playSlowReader(ctx, p, chat.talkers[i%rooms].rec.Room)
+		}
+
+		t := chat.talkers[i]
+		t.enter(ctx, p, &playerDialer{connect: p.Dial})
+		for turn := range p.Turns(ctx) {
+			t.sendUntilAcknowledged(turn)
+		}
+		chat.finish(ctx, t)
+		return nil
+	}
+
+	r, err := load.Scenario{Name: "chat", Play: play, MayLoseSessions: true}.Run(ctx, site)
 	if err != nil {
-		return nil, fmt.Errorf("chat: %w", err)
+		return nil, err
 	}
 
-	chat := newChatScenario(c, rooms)
-	var tasks []playerTask
-	for _, t := range chat.talkers {
-		tasks = append(tasks, t.sendMessagesUntilStopped)
-	}
-	for i := range rooms * slow {
-		tasks = append(tasks, chat.newSlowReaderTask(i, chat.talkers[i%rooms].rec.Room))
-	}
-	if err := chat.joinAndRunTasks(ctx, tasks); err != nil {
-		return nil, fmt.Errorf("chat: %w", err)
-	}
-
-	rec, sum := chat.buildRecord()
-	r := c.buildReport("chat", check.JudgeChat(rec)...)
-	r.Words = sum
+	r.Players = talkers
+	r.AddViolations(check.JudgeChat(chat.summarizeWords(r))...)
 	return r, nil
 }
 
-// chatScenario is a crowd that talks.
+// chatScenario is the players who talk.
 type chatScenario struct {
-	*crowd
 	talkers    []*talker
+	talking    sync.WaitGroup // players who have not said their last message
 	slowClosed atomic.Int64
 }
 
-// newChatScenario spreads the players over rooms.
-func newChatScenario(c *crowd, rooms int) *chatScenario {
-	p := &chatScenario{crowd: c}
-	members := make([][]*talker, rooms)
-	for i, v := range c.all {
-		t := &talker{VirtualPlayer: v, mustRejoin: make(chan struct{}, 1)}
-		t.rec = check.TalkerRecord{Name: v.Name, Room: "chat:party-" + c.runID + "-" + strconv.Itoa(i%rooms)}
-		p.talkers = append(p.talkers, t)
+// newChatScenario spreads players over rooms. Their messages are filled up to payloadBytes.
+func newChatScenario(players, rooms, payloadBytes int) *chatScenario {
+	s := &chatScenario{}
+	prefix := "chat:party-" + strconv.FormatUint(rand.Uint64(), 36) + "-"
+	members := make([][]*talker, max(rooms, 0))
+	for i := range players {
+		t := &talker{payloadBytes: payloadBytes, mustRejoin: make(chan struct{}, 1)}
+		t.rec.Room = prefix + strconv.Itoa(i%rooms)
+		s.talkers = append(s.talkers, t)
 		members[i%rooms] = append(members[i%rooms], t)
 	}
 
-	for i, t := range p.talkers {
+	for i, t := range s.talkers {
 		t.roomMembers = members[i%rooms]
 	}
-	return p
+	s.talking.Add(len(s.talkers))
+	return s
 }
 
-// joinAndRunTasks lets all players join, run their tasks, and leave. They leave when each has heard the last message of every other member
-// in its room.
-func (s *chatScenario) joinAndRunTasks(ctx context.Context, tasks []playerTask) error {
-	entering, stop := context.WithTimeout(ctx, finishTimeout)
+// hearingTimeout is how long the last messages may take. It leaves a player the time to leave before the run gives it up.
+const hearingTimeout = crowd.FinishTimeout - 5*time.Second
+
+// finish lets a player say a last message, which shows that the room works again after everything that was done to the nodes. The player
+// leaves when it has heard the last message of every other member.
+func (s *chatScenario) finish(ctx context.Context, t *talker) {
+	ctx, stop := context.WithTimeout(ctx, hearingTimeout)
 	defer stop()
-	forEachParallel(s.talkers, func(t *talker) { t.loginAndJoin(entering) })
-	defer forEachParallel(s.talkers, (*talker).logoutAndRecordStats)
-	return s.runTasks(ctx, tasks, func(ctx context.Context) {
-		end := time.Now().Add(finishTimeout)
-		for _, t := range s.talkers {
-			wait.Within(ctx, time.Until(end), t.hasHeardAllLastMessages) // the judge reports what is missing
-		}
-	})
+
+	t.sendUntilAcknowledged(ctx)
+	s.talking.Done()
+	s.talking.Wait()
+	wait.Within(ctx, hearingTimeout, t.hasHeardAllLastMessages) // the judge reports what is missing
+	t.logoutAndRecordStats()
 }
 
-// buildRecord returns the record for the judge, and the summary for the report.
-func (s *chatScenario) buildRecord() (*check.ChatRecord, *report.Words) {
-	rec := &check.ChatRecord{Lossy: s.Lossy()}
-	sum := &report.Words{Slow: s.slowClosed.Load()}
+// summarizeWords adds the summary to the report, and returns the record for the judge.
+func (s *chatScenario) summarizeWords(r *report.Report) *check.ChatRecord {
+	rec := &check.ChatRecord{Lossy: r.Lossy}
+	r.Words = &report.Words{Slow: s.slowClosed.Load()}
 	for _, t := range s.talkers {
 		t.mu.Lock()
 		one := t.rec
@@ -115,33 +131,45 @@ func (s *chatScenario) buildRecord() (*check.ChatRecord, *report.Words) {
 		rec.Talkers = append(rec.Talkers, &one)
 		for _, said := range one.Said {
 			if said.Acknowledged {
-				sum.Said++
+				r.Words.Said++
 			}
 		}
-		sum.Heard += int64(len(one.Heard))
+		r.Words.Heard += int64(len(one.Heard))
 	}
-	return rec, sum
+	return rec
 }
 
 // talker is one player of the chat scenario. One goroutine talks; the client's callbacks run in another.
 type talker struct {
-	*VirtualPlayer
-	roomMembers []*talker     // all members
-	minBackoff  time.Duration // the shortest pause before the client reconnects; 0: the client's default
-	mustRejoin  chan struct{} // signalled when there is a new session, which is not in the room yet
-	rec         check.TalkerRecord
+	*load.Player
+	dialer       *playerDialer
+	roomMembers  []*talker // all members
+	payloadBytes int
+	minBackoff   time.Duration // the shortest pause before the client reconnects; 0: the client's default
+	mustRejoin   chan struct{} // signalled when there is a new session, which is not in the room yet
+
+	mu  sync.Mutex // guards rec
+	rec check.TalkerRecord
+}
+
+// enter lets the player log in and join its room. If that fails, the player tries again with its first message.
+func (t *talker) enter(ctx context.Context, p *load.Player, dialer *playerDialer) {
+	t.Player = p
+	t.dialer = dialer
+	t.mu.Lock()
+	t.rec.Name = p.Name
+	t.mu.Unlock()
+
+	ctx, stop := context.WithTimeout(ctx, crowd.FinishTimeout)
+	defer stop()
+	t.loginAndJoin(ctx)
 }
 
 // loginAndJoin logs in and joins the room. If that fails, the record says why.
 func (t *talker) loginAndJoin(ctx context.Context) {
-	o := t.clientOptions()
-	o.BackoffMin = t.minBackoff
-	o.OnPush = t.recordPush
-	o.OnGap = t.recordGap
-	o.OnConnect = t.handleWelcome
-
+	o := client.Options{Dialer: t.dialer.dial, BackoffMin: t.minBackoff, OnPush: t.recordPush, OnGap: t.recordGap, OnConnect: t.handleWelcome}
 	for ctx.Err() == nil {
-		if t.login(ctx, o) == nil {
+		if t.Login(ctx, o) == nil {
 			t.joinRoom(ctx)
 			return
 		}
@@ -208,40 +236,25 @@ func (t *talker) recordGap(g client.Gap) {
 }
 
 func (t *talker) handleWelcome(w client.Connected) {
-	t.VirtualPlayer.recordConnection(w)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if w.Resumed && w.Missed[t.rec.Room] {
 		t.rec.Heard = append(t.rec.Heard, check.Heard{Missed: true, At: time.Now()})
 	}
-	if !w.Resumed && len(t.connections) > 1 {
+	if !w.Resumed && len(t.Connections()) > 1 {
 		wait.TrySignal(t.mustRejoin)
 	}
 }
 
-// sendMessagesUntilStopped says one number after the other until stop is closed. It then waits for the last one, as long as ctx lives.
-func (t *talker) sendMessagesUntilStopped(ctx context.Context, stop <-chan struct{}) {
-	if t.schedule == nil {
-		t.schedule = t.crowd.newCallSchedule(t.Number, t.crowd.Players, messagePause)
-	}
-
-	for n, last := 1, false; !last && ctx.Err() == nil; n++ {
-		due, ok := t.schedule.Next(ctx, stop)
-		last = !ok
-		if last {
-			due = time.Now() // a last message after everything that was done to the nodes shows that the room works again
-		}
-		if !t.sendUntilAcknowledged(ctx, n, due) {
-			return
-		}
-	}
-}
-
-// sendUntilAcknowledged says a number until it is acknowledged. After a failed attempt it marks the number as repeated,
+// sendUntilAcknowledged says the next number until it is acknowledged, or ctx ends. After a failed attempt it marks the number as repeated,
 // because listeners may then hear it twice.
-func (t *talker) sendUntilAcknowledged(ctx context.Context, messageNumber int, due time.Time) (isAcknowledged bool) {
+func (t *talker) sendUntilAcknowledged(ctx context.Context) {
+	t.mu.Lock()
+	messageNumber := len(t.rec.Said) + 1
+	t.mu.Unlock()
+
 	text := strconv.Itoa(messageNumber)
-	if more := t.crowd.Load.Payload - len(text) - 1; more > 0 {
+	if more := t.payloadBytes - len(text) - 1; more > 0 {
 		text += " " + strings.Repeat("x", more)
 	}
 
@@ -251,8 +264,7 @@ func (t *talker) sendUntilAcknowledged(ctx context.Context, messageNumber int, d
 			continue
 		}
 
-		p, err := t.Call(ctx, t.rec.Room, "say", part.NewMap().Text("text", text))
-		t.schedule.Done(due, outcomeCode(err), t.Node())
+		p, err := t.Call(ctx, t.rec.Room, "say", part.NewMap().Text("text", text), protocol.CodeForbidden)
 		if err == nil {
 			f := p.Fields()
 			s.Acknowledged = true
@@ -261,7 +273,7 @@ func (t *talker) sendUntilAcknowledged(ctx context.Context, messageNumber int, d
 			break
 		}
 
-		if outcomeCode(err) == string(protocol.CodeForbidden) { // the player is not in the room: this is a new session
+		if crowd.OutcomeCode(err) == string(protocol.CodeForbidden) { // the player is not in the room: this is a new session
 			wait.TrySignal(t.mustRejoin)
 		}
 
@@ -273,19 +285,18 @@ func (t *talker) sendUntilAcknowledged(ctx context.Context, messageNumber int, d
 	defer t.mu.Unlock()
 
 	t.rec.Said = append(t.rec.Said, s)
-	return s.Acknowledged
 }
 
 // ensureInRoom makes sure that the player has a session and is in the room.
 func (t *talker) ensureInRoom(ctx context.Context) (isInRoom bool) {
-	if t.Client == nil || wait.IsClosed(t.Done()) {
+	if c := t.Client(); c == nil || wait.IsClosed(c.Done()) {
 		t.mu.Lock()
-		if t.Client != nil && t.Err() != nil {
-			t.rec.Ended = append(t.rec.Ended, t.Err().Error())
+		if c != nil && c.Err() != nil {
+			t.rec.Ended = append(t.rec.Ended, c.Err().Error())
 		}
 		t.mu.Unlock()
 		t.loginAndJoin(ctx)
-		return t.Client != nil && !wait.IsClosed(t.Done())
+		return t.Client() != nil && !wait.IsClosed(t.Client().Done())
 	}
 
 	select {
@@ -320,14 +331,16 @@ func (t *talker) hasHeardAllLastMessages() bool {
 
 // logoutAndRecordStats ends the session and completes the record.
 func (t *talker) logoutAndRecordStats() {
-	if t.Client == nil {
+	c := t.Client()
+	if c == nil {
 		return
 	}
-	s := t.Stats()
-	t.VirtualPlayer.logout()
+
+	s := c.Stats()
+	_ = c.Close() // always nil
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.rec.Connections = t.connections
+	t.rec.Connections = t.Connections()
 	t.rec.Sessions += s.Sessions
 	t.rec.Duplicates += s.Duplicates
 }

@@ -4,22 +4,28 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
 
+	"gamed/games/bank"
+	"gamed/internal/wait"
+	"gamed/load"
 	"gamed/loadtest/check"
+	"gamed/loadtest/command"
 	"gamed/loadtest/report"
-	"gamed/loadtest/report/measure"
 )
 
 // Churn breaks every connection after a while, whatever happens on it. The player goes on at another node, and nothing may be lost.
-func Churn() Scenario {
+func Churn() command.Scenario {
 	var every time.Duration
 	var inAnswer bool
-	return Scenario{
+	return command.Scenario{
 		Name: "churn", Short: "Connections that last a second: players deposit and talk from node to node", Players: 50, Stages: "15s:500",
+		ToleratesErrors: true,
 		Flags: func(f *pflag.FlagSet) {
 			f.DurationVar(&every, "every", time.Second, "how long each connection lasts")
 			f.BoolVar(&inAnswer, "in-answer", false,
@@ -39,78 +45,83 @@ const maxReconnectPause = 200 * time.Millisecond
 // half are cut. The deposits have no id, so only the calls' refs prevent a second execution. PlayRoam returns an error when the scenario
 // could not be played. Broken promises are in the report.
 func PlayRoam(ctx context.Context, site Site, every time.Duration, inAnswer bool) (*report.Report, error) {
-	if every <= 0 || site.Nodes == nil && len(site.Addrs) < 2 {
+	if every <= 0 || site.Nodes == nil && max(len(site.Addrs), site.NodeCount) < 2 {
 		return nil, errors.New("roam: want a time for connections, and at least two nodes")
 	}
 
 	site.Pause = cmp.Or(site.Pause, 100*time.Millisecond)
-	c, err := newCrowdWithPlayers(ctx, site, "talker")
-	if err != nil {
-		return nil, fmt.Errorf("roam: %w", err)
-	}
+	chat := newChatScenario(site.Players, max(site.Players/10, 1), site.Load.Payload)
+	site.Role = bank.Role
+	depositors := make([]depositor, max(site.Players, 0))
+	var resent atomic.Int64
+	play := func(ctx context.Context, p *load.Player) error {
+		t := chat.talkers[p.Number-site.FirstPlayer()]
+		d := &depositors[p.Number-site.FirstPlayer()]
+		d.Player = p
+		d.dialer.connect = p.Dial
+		d.withoutID = true
+		t.minBackoff = time.Millisecond + randomDuration(p.Random, maxReconnectPause)
+		t.enter(ctx, p, &d.dialer)
+		d.session = p.Client() // the depositor uses the talker's session
 
-	chatting := newChatScenario(c, max(c.Players/10, 1))
-	var depositors []*depositor
-	var tasks []playerTask
-	for _, t := range chatting.talkers {
-		t.minBackoff = time.Millisecond + randomDuration(t.Random, maxReconnectPause)
-		// The stages are for the deposits.
-		t.schedule = c.meter.NewPlayer(measure.PauseSchedule(500*time.Millisecond, c.newRandom(1<<35|uint64(t.Number))))
-		d := &depositor{VirtualPlayer: c.newPlayer(t.Number, t.Name, ""), withoutID: true}
-		d.dialer = t.dialer
-		deposit := func(ctx context.Context, stop <-chan struct{}) {
-			d.Client = t.Client
-			if d.Client != nil { // the depositor uses the talker's session
-				d.depositUntilStopped(ctx, stop)
-			}
+		roam(ctx, t, d, every, inAnswer)
+		chat.finish(ctx, t)
+		if d.session != nil {
+			resent.Add(int64(d.session.Stats().Resent))
 		}
-		roam := func(_ context.Context, stop <-chan struct{}) { t.breakConnectionsPeriodically(stop, every, inAnswer) }
-		depositors = append(depositors, d)
-		tasks = append(tasks, deposit, t.sendMessagesUntilStopped, roam)
-	}
-
-	if err := chatting.joinAndRunTasks(ctx, tasks); err != nil {
-		return nil, fmt.Errorf("roam: %w", err)
-	}
-
-	roamed := &report.Roamed{}
-	for _, d := range depositors {
 		d.recordClientStats()
-		roamed.Closed += d.dialer.disconnects[disconnectClose].Load()
-		roamed.Reset += d.dialer.disconnects[disconnectReset].Load()
-		roamed.InCall += d.dialer.disconnects[disconnectInCall].Load()
-		roamed.InAnswer += d.dialer.disconnects[disconnectInAnswer].Load()
-		if d.Client != nil {
-			roamed.Resent += int64(d.Stats().Resent)
-		}
+		d.recordFinalBalance(ctx)
+		return nil
 	}
 
-	bank, deposits := c.readBalancesAndSummarize(ctx, depositors)
-	chat, words := chatting.buildRecord()
-	bank.Calm = len(c.Lossy()) == 0
-	rec := &check.RoamRecord{Bank: bank, Chat: chat, Troubled: c.InjectFaults != nil}
-	roamed.Elsewhere, roamed.Replayed = rec.Summary()
-	r := c.buildReport("roam", check.JudgeRoam(rec)...)
-	r.Deposits = deposits
-	r.Savers = bank.Savers
-	r.Words = words
-	r.Roamed = roamed
+	r, err := load.Scenario{Name: "roam", Play: play, MayLoseSessions: true}.Run(ctx, site)
+	if err != nil {
+		return nil, err
+	}
+
+	r.Roamed = &report.Roamed{Resent: resent.Load()}
+	for i := range depositors {
+		disconnects := &depositors[i].dialer.disconnects
+		r.Roamed.Closed += disconnects[disconnectClose].Load()
+		r.Roamed.Reset += disconnects[disconnectReset].Load()
+		r.Roamed.InCall += disconnects[disconnectInCall].Load()
+		r.Roamed.InAnswer += disconnects[disconnectInAnswer].Load()
+	}
+
+	rec := &check.RoamRecord{Bank: summarizeDeposits(r, depositors), Chat: chat.summarizeWords(r),
+		Troubled: site.InjectFaults != nil || site.Faults != nil}
+	rec.Bank.Calm = len(r.Lossy) == 0
+	r.Roamed.Elsewhere, r.Roamed.Replayed = rec.Summary()
+	r.AddViolations(check.JudgeRoam(rec)...)
 	return r, nil
 }
 
-// breakConnectionsPeriodically breaks one connection after the other.
-func (v *VirtualPlayer) breakConnectionsPeriodically(stop <-chan struct{}, every time.Duration, breakMidAnswer bool) {
-	random := v.crowd.newRandom(1<<33 | uint64(v.Number))
-	for pause := randomDuration(random, every); ; pause = every {
-		select {
-		case <-time.After(pause):
-		case <-stop:
-			return
+// roam lets a player deposit in its turns. Meanwhile it talks, and its connections break.
+func roam(ctx context.Context, t *talker, d *depositor, every time.Duration, inAnswer bool) {
+	roaming, stop := context.WithCancel(ctx)
+	var background sync.WaitGroup
+	defer background.Wait()
+	defer stop()
+
+	pauses := forkRandom(d.Random)
+	background.Go(func() {
+		for wait.Sleep(roaming, randomDuration(pauses, time.Second)) {
+			t.sendUntilAcknowledged(ctx)
 		}
+	})
+
+	breaks := forkRandom(d.Random)
+	background.Go(func() { d.dialer.breakConnectionsPeriodically(roaming, breaks, every, inAnswer) })
+	d.depositInTurns(ctx)
+}
+
+// breakConnectionsPeriodically breaks one connection after the other, until ctx ends.
+func (d *playerDialer) breakConnectionsPeriodically(ctx context.Context, random *rand.Rand, every time.Duration, breakMidAnswer bool) {
+	for pause := randomDuration(random, every); wait.Sleep(ctx, pause); pause = every {
 		mode := disconnectInAnswer
 		if !breakMidAnswer {
 			mode = []disconnectMode{disconnectClose, disconnectClose, disconnectReset, disconnectInCall}[random.IntN(4)]
 		}
-		v.dialer.breakConnection(mode)
+		d.breakConnection(mode)
 	}
 }

@@ -1,16 +1,12 @@
 package scenario
 
 import (
-	"cmp"
 	"context"
 	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"gamed/client"
-	"gamed/loadtest/check"
 	"gamed/protocol"
 )
 
@@ -27,44 +23,25 @@ const (
 
 // playerDialer dials the connections of one player and can break them. The client does not know that the test did it.
 type playerDialer struct {
-	crowd       *crowd
+	connect     func(ctx context.Context, addr string) (net.Conn, error)
 	disconnects [disconnectModeCount]atomic.Int64 // connections ended by the test, by mode
 
-	mu           sync.Mutex     // guards the fields below
-	conn         *breakableConn // the newest connection; nil: the test has ended it
-	dialingSince time.Time      // when the first attempt after the last WELCOME began; zero: there was none
+	mu   sync.Mutex     // guards conn
+	conn *breakableConn // the newest connection; nil: the test has ended it
 }
 
 // dial is the Dialer of the player's client.
 func (d *playerDialer) dial(ctx context.Context, addr string) (net.Conn, error) {
-	d.mu.Lock()
-	if d.dialingSince.IsZero() {
-		d.dialingSince = time.Now()
-	}
-	d.mu.Unlock()
-
-	conn, err := d.crowd.dialNode(ctx, addr)
+	conn, err := d.connect(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
 
-	uncount := d.crowd.meter.AddConnection()
-	b := &breakableConn{Conn: conn, dialer: d, close: sync.OnceValue(func() error { uncount(); return conn.Close() })}
+	b := &breakableConn{Conn: conn, dialer: d, close: sync.OnceValue(conn.Close)}
 	d.mu.Lock()
 	d.conn = b
 	d.mu.Unlock()
 	return b, nil
-}
-
-// recordWelcome is called for a WELCOME. It returns the connection for the player's record.
-func (d *playerDialer) recordWelcome(w client.Connected) check.Connection {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	now := time.Now()
-	took := now.Sub(cmp.Or(d.dialingSince, now)) // since is zero if the call for the WELCOME before came after this connection had begun
-	d.dialingSince = time.Time{}
-	d.crowd.meter.RecordWelcome(took, w.Resumed)
-	return check.Connection{At: now, Node: w.Node, Resumed: w.Resumed, Missed: w.Missed, Took: took}
 }
 
 // breakConnection ends the newest connection: at once, or in the middle of the next frame.

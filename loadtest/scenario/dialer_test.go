@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest/report/measure"
+	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 
@@ -20,7 +20,7 @@ func ends(t *testing.T) (*playerDialer, *breakableConn, net.Conn) {
 	}
 	defer listen.Close()
 
-	l := &playerDialer{crowd: &crowd{meter: measure.NewMeter(nil)}}
+	l := &playerDialer{connect: cluster.Dial}
 	c, err := l.dial(t.Context(), listen.Addr().String())
 	if err != nil {
 		t.Fatal(err)

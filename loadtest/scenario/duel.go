@@ -10,133 +10,105 @@ import (
 	"gamed/games/duel"
 	"gamed/internal/part"
 	"gamed/internal/wait"
+	"gamed/load"
 	"gamed/loadtest/check"
+	"gamed/loadtest/command"
 	"gamed/loadtest/report"
-	"gamed/loadtest/report/measure"
 )
 
 // Duel lets players find matches and run around. Each move must count once, nobody may see an enemy, and every match must still tick at the
 // end.
-func Duel() Scenario {
-	return Scenario{
+func Duel() command.Scenario {
+	return command.Scenario{
 		Name: "duel", Short: "Matches of ten at 20 ticks a second: the time from a tick to the players", Players: 200, Stages: "15s:400",
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
-			duels := &duelScenario{fighters: make([]fighter, max(s.Players, 0)), delays: measure.NewHistogram(), isLocal: s.Nodes != nil}
-			r, err := Crowd(ctx, "duel", s, Moves{
-				Enter: duels.findAndJoinMatch,
-				Turn:  duels.sendRandomMove,
-				Push:  duels.handleTickPush,
-				After: duels.checkMatchesStillTick,
-			})
-			if err == nil {
-				r.Ticks = new(duels.delays.Latency())
-			}
-			return r, err
+			duels := &duelScenario{isLocal: s.Nodes != nil}
+			return load.Scenario{Name: "duel", Play: duels.play}.Run(ctx, s)
 		},
-	}
-}
-
-type duelScenario struct {
-	fighters  []fighter
-	teams     sync.Map // player → topic and team
-	delays    *measure.Histogram
-	isLocal   bool // the nodes have this machine's clock, which is more exact than a client's estimate
-	isPlaying atomic.Bool
-}
-
-type fighter struct {
-	topic             string
-	moves, unanswered int64 // acknowledged, and without an answer since then
-	ticks             atomic.Int64
-}
-
-func (s *duelScenario) findAndJoinMatch(ctx context.Context, v *VirtualPlayer) error {
-	var found struct{ Topic, Team string }
-	if err := callAndDecode(ctx, v, duel.Lobby, "find", nil, &found); err != nil {
-		return err
-	}
-
-	s.fighters[v.Number].topic = found.Topic
-	view, err := v.Join(ctx, found.Topic)
-	if err == nil {
-		err = view.Decode(&found)
-		s.teams.Store(v.Name, found)
-	}
-	return err
-}
-
-func (s *duelScenario) sendRandomMove(ctx context.Context, v *VirtualPlayer) error {
-	s.isPlaying.Store(true)
-	f := &s.fighters[v.Number]
-	var got struct{ Moves int64 }
-	if err := callAndDecode(ctx, v, f.topic, "move", part.NewMap().Int("dx", v.Random.Int64N(3)-1).Int("dy", v.Random.Int64N(3)-1),
-		&got); err != nil {
-		if code, ok := client.CodeOf(err); ok && !report.IsError(string(code)) {
-			v.ReportViolation(check.CallRefused, "move: %v", err)
-		}
-		f.unanswered++
-		return err
-	}
-
-	if got.Moves <= f.moves || got.Moves > f.moves+f.unanswered+1 {
-		v.ReportViolation(check.ReplyWrong, "move %d was counted as %d", f.moves+1, got.Moves)
-	}
-
-	f.moves = got.Moves
-	f.unanswered = 0
-	return nil
-}
-
-func (s *duelScenario) handleTickPush(v *VirtualPlayer, p client.Push) {
-	if p.Event != "tick" {
-		return
-	}
-
-	if fields := p.Payload.Fields(); s.isPlaying.Load() {
-		now := time.Now()
-		if !s.isLocal {
-			now = v.ServerTime()
-		}
-		s.delays.Add(now.Sub(time.UnixMicro(fields.Int("at_us"))))
-	}
-
-	if s.fighters[v.Number].ticks.Add(1)%10 != 0 { // decoding all would make the generator the bottleneck
-		return
-	}
-
-	var tick duel.Tick
-	if err := p.Payload.Decode(&tick); err != nil {
-		v.ReportViolation(check.EventWrong, "tick: %v", err)
-	}
-
-	mine, hasTeam := s.teams.Load(v.Name)
-	for _, mate := range tick.Mates {
-		if team, ok := s.teams.Load(mate.Name); ok && hasTeam && team != mine {
-			v.ReportViolation(check.EventWrong, "is in %v and sees %s of %v", mine, mate.Name, team)
-		}
-	}
-}
-
-func (s *duelScenario) checkMatchesStillTick(ctx context.Context, all []*VirtualPlayer) {
-	s.isPlaying.Store(false)
-	for i := range s.fighters {
-		s.fighters[i].ticks.Store(0)
-	}
-	end := time.Now().Add(finalCheckTimeout)
-	for _, v := range all {
-		if f := &s.fighters[v.Number]; !wait.Within(ctx, time.Until(end), func() bool { return f.ticks.Load() > 1 }) {
-			v.ReportViolation(check.Stalled, "gets no ticks of %s any more", f.topic)
-		}
 	}
 }
 
 // finalCheckTimeout is how long the end of a scenario waits for what is still on its way.
 const finalCheckTimeout = 20 * time.Second
 
-func callAndDecode(ctx context.Context, v *VirtualPlayer, topic, event string, payload, answer any) error {
-	p, err := v.Call(ctx, topic, event, payload)
+type duelScenario struct {
+	teams     sync.Map // player → topic and team
+	isLocal   bool     // the nodes have this machine's clock, which is more exact than a client's estimate
+	isPlaying atomic.Bool
+}
+
+func (s *duelScenario) play(ctx context.Context, p *load.Player) error {
+	var ticks atomic.Int64
+	if err := p.Login(ctx, client.Options{OnPush: func(push client.Push) { s.handleTickPush(p, push, &ticks) }}); err != nil {
+		return err
+	}
+
+	topic, err := s.findAndJoinMatch(ctx, p)
 	if err != nil {
 		return err
 	}
-	return p.Decode(answer)
+
+	var moves, unanswered int64 // acknowledged, and without an answer since then
+	for turn := range p.Turns(ctx) {
+		s.isPlaying.Store(true)
+		var got struct{ Moves int64 }
+		direction := part.NewMap().Int("dx", p.Random.Int64N(3)-1).Int("dy", p.Random.Int64N(3)-1)
+		if callAndDecode(turn, p, topic, "move", direction, &got) != nil {
+			unanswered++
+			continue
+		}
+
+		p.Check("moves count once", got.Moves > moves && got.Moves <= moves+unanswered+1, "move %d was counted as %d", moves+1, got.Moves)
+		moves = got.Moves
+		unanswered = 0
+	}
+
+	s.isPlaying.Store(false)
+	ticks.Store(0)
+	if !wait.Within(ctx, finalCheckTimeout, func() bool { return ticks.Load() > 1 }) {
+		reportViolation(p, check.Stalled, "gets no ticks of %s any more", topic)
+	}
+	return nil
+}
+
+func (s *duelScenario) findAndJoinMatch(ctx context.Context, p *load.Player) (topic string, err error) {
+	var found struct{ Topic, Team string }
+	if err := callAndDecode(ctx, p, duel.Lobby, "find", nil, &found); err != nil {
+		return "", err
+	}
+
+	topic = found.Topic
+	err = callAndDecode(ctx, p, topic, "join", nil, &found)
+	s.teams.Store(p.Name, found)
+	return topic, err
+}
+
+func (s *duelScenario) handleTickPush(p *load.Player, push client.Push, ticks *atomic.Int64) {
+	if push.Event != "tick" {
+		return
+	}
+
+	if fields := push.Payload.Fields(); s.isPlaying.Load() {
+		now := time.Now()
+		if !s.isLocal {
+			now = p.Client().ServerTime()
+		}
+		p.Observe("tick to player", now.Sub(time.UnixMicro(fields.Int("at_us"))))
+	}
+
+	if ticks.Add(1)%10 != 0 { // decoding all would make the generator the bottleneck
+		return
+	}
+
+	var tick duel.Tick
+	if err := push.Payload.Decode(&tick); err != nil {
+		reportViolation(p, check.EventWrong, "tick: %v", err)
+	}
+
+	mine, hasTeam := s.teams.Load(p.Name)
+	for _, mate := range tick.Mates {
+		if team, ok := s.teams.Load(mate.Name); ok && hasTeam && team != mine {
+			reportViolation(p, check.EventWrong, "is in %v and sees %s of %v", mine, mate.Name, team)
+		}
+	}
 }

@@ -3,29 +3,35 @@ package scenario
 import (
 	"bytes"
 	"context"
+	"strings"
 
-	"gamed/loadtest/check"
+	"gamed/client"
+	"gamed/game"
+	"gamed/load"
+	"gamed/loadtest/command"
 	"gamed/loadtest/report"
 )
 
-// Echo sends calls of the size --payload. The game echo answers with the same bytes. It is the scenario to copy for a game of your own.
-func Echo() Scenario {
-	return Scenario{
+// Echo sends calls of the size --payload. The game echo answers with the same bytes.
+func Echo() command.Scenario {
+	return command.Scenario{
 		Name: "echo", Short: "Calls of a chosen size: the pure way through the cluster", Players: 200, Stages: "15s:2000",
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
-			return Crowd(ctx, "echo", s, Moves{
-				// Your game: join a room here.
-				Enter: nil,
-				// Your game: make one move, and compare the answer with what it must be.
-				Turn: func(ctx context.Context, v *VirtualPlayer) error {
-					sent := v.Payload(16)
-					got, err := v.Call(ctx, "echo:", "say", sent)
-					if err == nil && !bytes.Equal(got, sent) {
-						v.ReportViolation(check.ReplyWrong, "sent %d bytes, got %d others", len(sent), len(got))
-					}
-					return err
-				},
-			})
+			sent := game.Encode(map[string]string{"data": strings.Repeat("x", max(s.Load.Payload, 16))})
+			play := func(ctx context.Context, p *load.Player) error { return playEcho(ctx, p, sent) }
+			return load.Scenario{Name: "echo", Play: play}.Run(ctx, s)
 		},
 	}
+}
+
+func playEcho(ctx context.Context, p *load.Player, sent game.Payload) error {
+	if err := p.Login(ctx, client.Options{}); err != nil {
+		return err
+	}
+	for turn := range p.Turns(ctx) {
+		if got, err := p.Call(turn, "echo:", "say", sent); err == nil {
+			p.Check("same bytes", bytes.Equal(got, sent), "sent %d bytes, got %d others", len(sent), len(got))
+		}
+	}
+	return nil
 }

@@ -4,43 +4,40 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"time"
 
 	"gamed/client"
 	"gamed/games/odds"
 	"gamed/internal/wait"
+	"gamed/load"
 	"gamed/loadtest/check"
+	"gamed/loadtest/command"
 	"gamed/loadtest/report"
+	"gamed/protocol"
 )
 
 // Odds feeds matches through an ingest port while players bet. Each bet must get one verdict, and each player must end with exactly the
 // chips that the odds on the player's screen promised. The first player also carries the feed, so with tokens it needs the role "feed".
-func Odds() Scenario {
-	return Scenario{
+func Odds() command.Scenario {
+	return command.Scenario{
 		Name: "odds", Short: "Live betting on a feed: every verdict and every payment must be exact", Players: 200, Stages: "15s:400",
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
-			betting := &oddsScenario{bettors: make([]bettor, max(s.Players, 0)), feed: newMatchFeed()}
-			defer betting.feed.running.Wait()
+			feed := newMatchFeed()
+			defer feed.running.Wait()
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			return Crowd(ctx, "odds", s, Moves{
-				Enter: betting.joinMatch,
-				Turn:  betting.placeRandomBet,
-				Push:  betting.handlePush,
-				After: betting.endMatchesAndCheckSlips,
-			})
+
+			play := func(ctx context.Context, p *load.Player) error { return playOdds(ctx, p, feed) }
+			return load.Scenario{Name: "odds", Play: play}.Run(ctx, s)
 		},
 	}
 }
 
 const stake = 5
 
-type oddsScenario struct {
-	bettors []bettor
-	feed    *matchFeed
-}
-
 type bettor struct {
+	*load.Player
+	topic string
+
 	mu               sync.Mutex // guards what follows
 	quote            odds.Quote
 	gains            map[int]int64 // by bet: what it changes if it stands. Home always wins
@@ -48,20 +45,37 @@ type bettor struct {
 	hasUnansweredBet bool          // a bet got no answer
 }
 
-func (s *oddsScenario) joinMatch(ctx context.Context, v *VirtualPlayer) error {
-	s.feed.startIfNeeded(ctx, v)
-	b := &s.bettors[v.Number]
-	b.gains = map[int]int64{}
-	b.stands = map[int]bool{}
-	view, err := v.Join(ctx, "odds:"+s.feed.matchID(v.Number))
-	if err == nil {
-		s.handlePush(v, client.Push{Event: "state", Payload: view})
+func playOdds(ctx context.Context, p *load.Player, feed *matchFeed) error {
+	b := &bettor{Player: p, topic: "odds:" + feed.matchID(p.Number), gains: map[int]int64{}, stands: map[int]bool{}}
+	if err := p.Login(ctx, client.Options{OnPush: b.handlePush}); err != nil {
+		return err
 	}
-	return err
+
+	feed.startIfNeeded(ctx, p)
+	view, err := p.Join(ctx, b.topic)
+	if err != nil {
+		return err
+	}
+
+	b.handlePush(client.Push{Event: "state", Payload: view})
+	for turn := range p.Turns(ctx) {
+		b.placeRandomBet(turn)
+	}
+
+	feed.endOnce.Do(func() { close(feed.endMatches) })
+	var kind check.Kind
+	var problem string
+	isSlipCorrect := func() bool {
+		kind, problem = b.checkBettingSlip(ctx)
+		return problem == ""
+	}
+	if !wait.Within(ctx, finalCheckTimeout, isSlipCorrect) {
+		reportViolation(p, kind, "%s", problem)
+	}
+	return nil
 }
 
-func (s *oddsScenario) handlePush(v *VirtualPlayer, push client.Push) {
-	b := &s.bettors[v.Number]
+func (b *bettor) handlePush(push client.Push) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -73,25 +87,24 @@ func (s *oddsScenario) handlePush(v *VirtualPlayer, push client.Push) {
 		var verdict odds.Verdict
 		err = push.Payload.Decode(&verdict)
 		if _, twice := b.stands[verdict.Bet]; twice {
-			v.ReportViolation(check.VerdictDoubled, "bet %d", verdict.Bet)
+			reportViolation(b.Player, check.VerdictDoubled, "bet %d", verdict.Bet)
 		}
 		b.stands[verdict.Bet] = verdict.Refused == ""
 	}
 
 	if err != nil {
-		v.ReportViolation(check.EventWrong, "%s: %v", push.Event, err)
+		reportViolation(b.Player, check.EventWrong, "%s: %v", push.Event, err)
 	}
 }
 
-func (s *oddsScenario) placeRandomBet(ctx context.Context, v *VirtualPlayer) error {
-	b := &s.bettors[v.Number]
+func (b *bettor) placeRandomBet(ctx context.Context) {
 	b.mu.Lock()
 	q := b.quote
 	b.mu.Unlock()
 
 	var receipt struct{ Bet int }
-	bet := odds.Bet{Outcome: v.Random.IntN(3), Stake: stake, Version: q.Version}
-	err := callAndDecode(ctx, v, "odds:"+s.feed.matchID(v.Number), "bet", bet, &receipt)
+	bet := odds.Bet{Outcome: b.Random.IntN(3), Stake: stake, Version: q.Version}
+	err := callAndDecode(ctx, b.Player, b.topic, "bet", bet, &receipt, protocol.CodeTooLate, protocol.CodeInvalid) // old odds; no chips
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -103,33 +116,15 @@ func (s *oddsScenario) placeRandomBet(ctx context.Context, v *VirtualPlayer) err
 	} else if code, ok := client.CodeOf(err); !ok || report.IsError(string(code)) {
 		b.hasUnansweredBet = true
 	}
-	return err
-}
-
-func (s *oddsScenario) endMatchesAndCheckSlips(ctx context.Context, all []*VirtualPlayer) {
-	close(s.feed.endMatches)
-	end := time.Now().Add(finalCheckTimeout)
-	for _, v := range all {
-		var kind check.Kind
-		var problem string
-		isSlipCorrect := func() bool {
-			kind, problem = s.checkBettingSlip(ctx, v)
-			return problem == ""
-		}
-		if v.Client != nil && !wait.Within(ctx, time.Until(end), isSlipCorrect) {
-			v.ReportViolation(kind, "%s", problem)
-		}
-	}
 }
 
 // checkBettingSlip says what is wrong with a player's slip; "": nothing.
-func (s *oddsScenario) checkBettingSlip(ctx context.Context, v *VirtualPlayer) (kind check.Kind, problem string) {
+func (b *bettor) checkBettingSlip(ctx context.Context) (kind check.Kind, problem string) {
 	var slip struct{ Chips int64 }
-	if err := callAndDecode(ctx, v, "odds:"+s.feed.matchID(v.Number), "slip", nil, &slip); err != nil {
+	if err := callAndDecode(ctx, b.Player, b.topic, "slip", nil, &slip); err != nil {
 		return check.CallUnanswered, err.Error()
 	}
 
-	b := &s.bettors[v.Number]
 	b.mu.Lock()
 	defer b.mu.Unlock()
 

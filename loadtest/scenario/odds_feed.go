@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/games/odds"
+	"gamed/load"
 	"gamed/loadtest/check"
 )
 
@@ -19,6 +20,7 @@ const matchCount = 12 // enough that each node of a small cluster has some
 type matchFeed struct {
 	runID      string
 	startOnce  sync.Once
+	endOnce    sync.Once
 	endMatches chan struct{} // closed: the feed ends the matches
 	running    sync.WaitGroup
 }
@@ -28,12 +30,12 @@ func newMatchFeed() *matchFeed {
 }
 
 // startIfNeeded runs the feed through the first player who calls it. It returns when all matches exist.
-func (f *matchFeed) startIfNeeded(ctx context.Context, v *VirtualPlayer) {
+func (f *matchFeed) startIfNeeded(ctx context.Context, p *load.Player) {
 	f.startOnce.Do(func() {
 		begun := make(chan struct{})
 		f.running.Go(func() {
-			if err := f.sendMatchEvents(ctx, v, sync.OnceFunc(func() { close(begun) })); err != nil && ctx.Err() == nil {
-				v.ReportViolation(check.Stalled, "the feed: %v", err)
+			if err := f.sendMatchEvents(ctx, p, sync.OnceFunc(func() { close(begun) })); err != nil && ctx.Err() == nil {
+				reportViolation(p, check.Stalled, "the feed: %v", err)
 			}
 		})
 		<-begun
@@ -43,7 +45,7 @@ func (f *matchFeed) startIfNeeded(ctx context.Context, v *VirtualPlayer) {
 func (f *matchFeed) matchID(index int) string { return f.runID + "-" + strconv.Itoa(index%matchCount) }
 
 // sendMatchEvents opens an ingest port and writes to it until endMatches is closed. It calls onMatchesCreated when all matches exist.
-func (f *matchFeed) sendMatchEvents(ctx context.Context, v *VirtualPlayer, onMatchesCreated func()) error {
+func (f *matchFeed) sendMatchEvents(ctx context.Context, p *load.Player, onMatchesCreated func()) error {
 	defer onMatchesCreated()
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -51,7 +53,7 @@ func (f *matchFeed) sendMatchEvents(ctx context.Context, v *VirtualPlayer, onMat
 		return err
 	}
 
-	f.running.Go(func() { _ = odds.Ingest(ctx, l, v) }) // its failure breaks the connection below
+	f.running.Go(func() { _ = odds.Ingest(ctx, l, p.Client()) }) // its failure breaks the connection below
 	conn, err := net.DialTimeout("tcp", l.Addr().String(), time.Second)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -10,7 +11,9 @@ import (
 
 	"gamed/client"
 	"gamed/game"
+	"gamed/load"
 	"gamed/loadtest/check"
+	"gamed/loadtest/command"
 	"gamed/loadtest/report"
 	"gamed/loadtest/report/measure"
 	"gamed/loadtest/scenario/recording"
@@ -19,12 +22,12 @@ import (
 
 // Replay plays recorded sessions, with their calls at the recorded times. With more players than sessions, each session is played several
 // times. Package recording describes the file.
-func Replay() Scenario {
+func Replay() command.Scenario {
 	var sessions []recording.Session
 	var speed float64
 	var spread time.Duration
-	return Scenario{
-		Name: "replay", Short: "Recorded sessions, see record; by default one player for each",
+	return command.Scenario{
+		Name: "replay", Short: "Recorded sessions, see record; by default one player for each", HasOwnSchedule: true,
 		Flags: func(f *pflag.FlagSet) {
 			f.Float64Var(&speed, "speed", 1, "play so many `TIMES` as fast as recorded")
 			f.DurationVar(&spread, "spread", 0, "each player begins at a random moment within this `TIME`")
@@ -44,40 +47,44 @@ func Replay() Scenario {
 			}
 
 			s.Load.Stages = measure.Stages{{For: length + spread}}
-			return Crowd(ctx, "replay", s, Moves{
-				Script: func(ctx context.Context, v *VirtualPlayer) {
-					begin := time.Duration(v.Random.Int64N(int64(spread) + 1))
-					for _, c := range sessions[(s.FirstPlayer()+v.Number)%len(sessions)] {
-						if !v.CallAt(ctx, begin+due(c), func() error { return replayCall(ctx, v, c) }) {
-							return
-						}
-					}
-				},
-			})
+			play := func(ctx context.Context, p *load.Player) error {
+				calls := sessions[p.Number%len(sessions)]
+				begin := time.Duration(p.Random.Int64N(int64(spread) + 1))
+				var times []time.Duration
+				for _, c := range calls {
+					times = append(times, begin+due(c))
+				}
+				return replaySession(ctx, p, calls, times)
+			}
+			return load.Scenario{Name: "replay", Play: play}.Run(ctx, s)
 		},
 	}
 }
 
-// replayCall makes a recorded call, and compares the status of the answer if the file names one.
-func replayCall(ctx context.Context, v *VirtualPlayer, c recording.Call) error {
-	payload, err := protocol.AppendFromJSON(nil, []byte(strings.ReplaceAll(string(c.Payload), "$player", v.Name)))
-	if err != nil {
+// replaySession makes the recorded calls, each at its time. A refusal fails the run, unless the recording expects it.
+func replaySession(ctx context.Context, p *load.Player, calls recording.Session, times []time.Duration) error {
+	if err := p.Login(ctx, client.Options{}); err != nil {
 		return err
 	}
 
-	topic := strings.ReplaceAll(c.Topic, "$player", v.Name)
-	if c.Cast {
-		return v.Cast(topic, c.Event, game.Payload(payload))
-	}
+	for i, turn := range p.TurnsAt(ctx, times) {
+		c := calls[i]
+		payload, err := protocol.AppendFromJSON(nil, []byte(strings.ReplaceAll(string(c.Payload), "$player", p.Name)))
+		if err != nil {
+			return err
+		}
 
-	_, err = v.Call(ctx, topic, c.Event, game.Payload(payload))
-	got := protocol.CodeOK
-	known := true
-	if err != nil {
-		got, known = client.CodeOf(err)
+		topic := strings.ReplaceAll(c.Topic, "$player", p.Name)
+		expected := protocol.Code(cmp.Or(c.Expect, string(protocol.CodeOK)))
+		if c.Cast {
+			p.Cast(turn, topic, c.Event, game.Payload(payload), expected)
+			continue
+		}
+
+		_, err = p.Call(turn, topic, c.Event, game.Payload(payload), expected)
+		if err == nil && expected != protocol.CodeOK {
+			reportViolation(p, check.ReplyWrong, "%s %s at %v ms: got ok, want %s", topic, c.Event, c.AtMS, expected)
+		}
 	}
-	if known && !report.IsError(string(got)) && c.Expect != "" && c.Expect != string(got) {
-		v.ReportViolation(check.ReplyWrong, "%s %s at %v ms: got %s, want %s", topic, c.Event, c.AtMS, got, c.Expect)
-	}
-	return err
+	return nil
 }

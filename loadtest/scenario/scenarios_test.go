@@ -230,7 +230,7 @@ func TestWhatCannotBePlayed(t *testing.T) {
 		"roam negative":          func() (*report.Report, error) { return PlayRoam(ctx, two, -1, false) },
 		"show unknown questions": func() (*report.Report, error) { return PlayShow(ctx, one, ShowOptions{Set: "none"}) },
 		"show too many":          func() (*report.Report, error) { return PlayShow(ctx, one, ShowOptions{Questions: 10_000}) },
-		"crowd without players":  func() (*report.Report, error) { return Crowd(ctx, "idle", Site{Addrs: one.Addrs}, Moves{}) },
+		"crowd without players":  func() (*report.Report, error) { return Idle().Play(ctx, Site{Addrs: one.Addrs}) },
 	} {
 		if r, err := play(); err == nil || errors.Is(err, cluster.ErrConnect) {
 			t.Errorf("%s: %+v, %v", name, r, err)
@@ -244,7 +244,7 @@ func TestANodeThatEndsByItselfIsReported(t *testing.T) {
 	nodes := startNodes(t, 2)
 	site := Site{Nodes: nodes, At: []string{"a"}, Players: 1, Duration: time.Millisecond}
 	site.InjectFaults = func(context.Context) error { return nodes.Process("b").Kill() }
-	r, err := Crowd(t.Context(), "idle", site, Moves{})
+	r, err := Idle().Play(t.Context(), site)
 	if err != nil || len(r.Violations) != 1 || r.Violations[0].Kind != check.NodeDied {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -253,7 +253,7 @@ func TestANodeThatEndsByItselfIsReported(t *testing.T) {
 // countLatePresses counts the presses after the first question's end. Whether the server refuses or accepts them, they must not count.
 func countLatePresses(r *check.ShowRecord) (n int) {
 	for _, b := range r.Bots {
-		if turn := b.Turns[0]; turn.IsPressed && turn.Took > questionTime(r.Show.Questions[0]) {
+		if turn := b.Turns[0]; turn.IsPressed && turn.Took.Seconds() > r.Show.Questions[0].Seconds {
 			n++
 		}
 	}

@@ -18,15 +18,18 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
+	"gamed/loadtest/command"
+	"gamed/loadtest/crowd"
 	"gamed/loadtest/report"
 )
 
 // Show is a quiz show. The judge counts every answer again.
-func Show() Scenario {
+func Show() command.Scenario {
 	var o ShowOptions
 	var history string
-	return Scenario{
+	return command.Scenario{
 		Name: "show", Short: "A quiz show: counts, verdicts, winners and money must be exact, and no player may be wronged", Players: 1000,
+		HasOwnSchedule: true, ToleratesErrors: true,
 		Flags: func(f *pflag.FlagSet) {
 			f.StringVar(&o.Set, "set", "general", "built-in `SET` of questions")
 			f.StringVar(&o.Kind, "kind", trivia.Elimination, "`KIND` of show: elimination, or points, where the best ten share the prize")
@@ -64,7 +67,7 @@ type ShowOptions struct {
 	Pause     float64 // pause after a result, default 0.1 s; below 0: none
 	Prize     int64   // default 1,000,000
 	Branches  int     // default none, or 1 with islands
-	Islands   int     // the site must have them, see Scenario.Prepare
+	Islands   int     // the site must have them, see command.Scenario.Prepare
 
 	// injectFaults replaces the site's faults by a function that follows the show. Both begin with the first question.
 	injectFaults func(context.Context, *showScenario) error
@@ -100,7 +103,7 @@ func (o ShowOptions) startIslands(ctx context.Context, hub *cluster.Nodes) error
 		return nil
 	}
 
-	return wait.Poll(ctx, time.Minute, func() error { // an island that comes after the start only watches
+	return wait.Poll(ctx, time.Minute, func() error { // an island that comes after the start misses questions
 		v, err := hub.Admin(hub.Names()[0]).Verdict(ctx)
 		if err == nil && (len(v.Rooms) == 0 || len(v.Rooms[0].Islands) < o.Islands) {
 			err = errors.New("not all bridges have connected")
@@ -145,25 +148,22 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 		return nil, fmt.Errorf("show: %w", err)
 	}
 
-	c, err := newCrowdWithPlayers(ctx, site, "bot")
+	c, err := crowd.New(ctx, site, "bot")
 	if err != nil {
 		return nil, fmt.Errorf("show: %w", err)
 	}
-	if g := c.Load.generator; g != nil {
-		c.runID = g.Run // all generators play in one room
-	}
 
 	running := &showScenario{
-		crowd:        c,
+		Crowd:        c,
 		injectFaults: o.injectFaults,
 		show:         show,
-		topic:        o.topic(c.runID),
+		topic:        o.topic(c.SharedRunID()), // all generators play in one room
 		firstPush:    map[showEvent]chan struct{}{},
 		progress:     make(chan struct{}, 1),
-		hasPowerCut:  c.hasPowerCut(),
+		hasPowerCut:  c.HasPowerCut(),
 	}
-	for i := 0; o.Islands > 0 && i < len(c.all); i++ {
-		c.all[i].island = cluster.IslandName(1 + (c.FirstPlayer()+i)%o.Islands)
+	for i := 0; o.Islands > 0 && i < len(c.All); i++ {
+		c.All[i].Island = cluster.IslandName(1 + (c.FirstPlayer()+i)%o.Islands)
 	}
 	for q := range show.Questions {
 		running.firstPush[showEvent{"question", q + 1}], running.firstPush[showEvent{"result", q + 1}] = make(chan struct{}), make(chan struct{})
@@ -189,7 +189,7 @@ type showEvent struct {
 
 // showScenario is a running show: the host, the players of this process, and what is done to the nodes.
 type showScenario struct {
-	*crowd
+	*crowd.Crowd
 	injectFaults func(context.Context, *showScenario) error
 	show         trivia.Show
 	topic        string
@@ -198,8 +198,8 @@ type showScenario struct {
 	progress     chan struct{}               // gets a value when a channel in firstPush is closed
 	hasPowerCut  bool                        // see check.ShowRecord
 	lag          *lagProbe
-	host         *VirtualPlayer // nil in all generators but the first
-	resumes      int            // how often the host resumed the show
+	host         *crowd.VirtualPlayer // nil in all generators but the first
+	resumes      int                  // how often the host resumed the show
 
 	probing       sync.WaitGroup
 	loginDuration time.Duration
@@ -214,15 +214,7 @@ type showScenario struct {
 // because it waits during stoppages. A large show gets 5 ms more for each player.
 func (s *showScenario) stepTimeout() time.Duration {
 	question := questionTime(s.show.Questions[0]) + time.Duration(s.show.Pause*float64(time.Second))
-	return 90*time.Second + question + time.Duration(s.totalPlayers())*5*time.Millisecond
-}
-
-// totalPlayers returns the number of players of all generators.
-func (s *showScenario) totalPlayers() int {
-	if g := s.Load.generator; g != nil {
-		return g.Total
-	}
-	return s.Players
+	return 90*time.Second + question + time.Duration(s.TotalPlayers())*5*time.Millisecond
 }
 
 func (s *showScenario) run(ctx context.Context) error {
@@ -233,19 +225,19 @@ func (s *showScenario) run(ctx context.Context) error {
 		return err
 	}
 	if s.host != nil {
-		defer s.host.logout()
+		defer s.host.Logout()
 	}
 
-	s.Load.generator.waitAtBarrier(ctx)
+	s.AwaitGenerators(ctx)
 	defer s.logoutBots(ctx)
-	defer s.meter.Start()()
+	defer s.Meter.Start()()
 
 	answering, abandonAnswers := context.WithCancel(ctx)
 	defer abandonAnswers()
 
 	began := time.Now()
 	s.joinBots(ctx, answering)
-	s.Load.generator.waitAtBarrier(ctx)
+	s.AwaitGenerators(ctx)
 	s.loginDuration = time.Since(began)
 	s.Logger.Info("players are in", "players", s.Players, "per_second", int(s.loginRate()), "topic", s.topic)
 
@@ -255,7 +247,7 @@ func (s *showScenario) run(ctx context.Context) error {
 
 	s.finishAnswers(abandonAnswers)
 	s.recordOutcomes(ctx)
-	s.Load.generator.waitAtBarrier(ctx) // players who leave are load, which must not fall into the show of another generator
+	s.AwaitGenerators(ctx) // players who leave are load, which must not fall into the show of another generator
 	return nil
 }
 
@@ -308,7 +300,7 @@ func (s *showScenario) runFaultsFromFirstQuestion(ctx context.Context) error {
 	if s.injectFaults != nil {
 		return s.injectFaults(ctx, s)
 	}
-	return s.runFaults(ctx, func(node string, at time.Time) {
+	return s.RunFaults(ctx, func(node string, at time.Time) {
 		if !s.hasPowerCut { // then the recovery depends on when the nodes are started again
 			s.startRecoveryProbes(ctx, check.Killed{Node: node, At: at})
 		}
@@ -331,15 +323,15 @@ func (s *showScenario) openShow(ctx context.Context) error {
 		return nil
 	}
 
-	host := s.newPlayer(s.Players, "host-"+s.runID, "host")
-	o := host.clientOptions()
+	host := s.NewPlayer(s.Players, "host-"+s.SharedRunID(), "host")
+	o := host.ClientOptions()
 	o.OnConnect = nil // this login is not measured
-	err := host.login(ctx, o)
+	err := host.Login(ctx, o)
 	if err == nil {
 		_, err = host.Call(ctx, s.topic, "open", s.show.Payload())
 	}
 	if err != nil {
-		host.logout()
+		host.Logout()
 		return fmt.Errorf("host: open: %w", err)
 	}
 
@@ -380,14 +372,14 @@ func (s *showScenario) signalFirstPush(event showEvent) {
 
 // buildRecord collects everything that the judge may see.
 func (s *showScenario) buildRecord() *check.ShowRecord {
-	r := &check.ShowRecord{Topic: s.topic, Show: s.show, Ended: s.hasEnded, Kill: s.kill, Stopped: s.stopped,
+	r := &check.ShowRecord{Topic: s.topic, Show: describeShow(s.show), Ended: s.hasEnded, Kill: s.kill, Stopped: s.stopped,
 		HasPowerCut: s.hasPowerCut, Resumes: s.resumes}
 	for _, b := range s.bots {
 		b.mu.Lock()
 		b.completeTurns(s.lag)
 		rec := b.rec
 		rec.Name = b.Name
-		rec.Connections = b.connections
+		rec.Connections = b.Connections()
 		b.mu.Unlock()
 		if s.kill != nil {
 			rec.RecordKillImpact(s.kill)
@@ -398,15 +390,24 @@ func (s *showScenario) buildRecord() *check.ShowRecord {
 	return r
 }
 
+// describeShow returns what the judge needs to know of a show.
+func describeShow(show trivia.Show) check.Show {
+	described := check.Show{Prize: show.Prize, IsForPoints: show.Kind == trivia.Points, Places: show.Places}
+	for _, q := range show.Questions {
+		described.Questions = append(described.Questions, check.Question{Text: q.Text, Choices: q.Choices, Answer: q.Answer, Seconds: q.Seconds})
+	}
+	return described
+}
+
 // buildShowReport returns the report. A generator has only a part of the record, so it leaves the verdict to the leader.
 func (s *showScenario) buildShowReport() *report.Report {
-	r := s.crowd.buildReport("show")
+	r := s.BuildReport("show")
 	if r.Interrupted {
 		return r // half a show has no winners, so there is nothing to judge
 	}
 	r.Show = s.buildRecord()
 	r.LoginsPerSecond = s.loginRate()
-	if s.Load.generator == nil {
+	if !s.IsGenerator() {
 		r.JudgeShow()
 	}
 	return r
@@ -418,9 +419,9 @@ func (s *showScenario) joinBots(ctx, answering context.Context) {
 	defer stop()
 
 	onPush := func(event string, q int) { s.signalFirstPush(showEvent{event, q}) }
-	for _, v := range s.all {
-		v.schedule = s.meter.NewPlayer(nil)
+	for _, v := range s.All {
 		b := &bot{VirtualPlayer: v, show: s.show, topic: s.topic, onPush: onPush, done: make(chan struct{}),
+			meter: s.Meter, schedule: s.Meter.NewPlayer(nil), stop: s.Load.Stop,
 			plan:    botPlan{seed: s.Seed, bot: uint64(s.FirstPlayer() + v.Number), hasOneChoice: s.hasPowerCut},
 			screens: make([]questionScreen, len(s.show.Questions))}
 		for i, question := range s.show.Questions {
@@ -429,7 +430,7 @@ func (s *showScenario) joinBots(ctx, answering context.Context) {
 		s.bots = append(s.bots, b)
 	}
 
-	forEachParallel(s.bots, func(b *bot) { b.loginAndJoin(ctx, answering) })
+	crowd.ForEachParallel(s.bots, func(b *bot) { b.loginAndJoin(ctx, answering) })
 	s.joined = slices.DeleteFunc(slices.Clone(s.bots), func(b *bot) bool { return b.rec.Problem != "" })
 }
 
@@ -438,7 +439,7 @@ const maxProbes = 2000
 
 // isRecoveryProber reports whether a player is one of the about maxProbes that make an extra call.
 func (s *showScenario) isRecoveryProber(b *bot) bool {
-	return s.newRandom(1<<42|b.plan.bot).IntN(s.totalPlayers()) < maxProbes
+	return s.NewRandom(1<<42|b.plan.bot).IntN(s.TotalPlayers()) < maxProbes
 }
 
 // startRecoveryProbes lets players measure how soon they are served after a kill. Of several kills the judge looks at the last one.
@@ -473,7 +474,7 @@ func (s *showScenario) awaitWinners(ctx context.Context) (allReceived bool) {
 
 // finishAnswers waits for the answers that are still open, and abandons them if that takes too long.
 func (s *showScenario) finishAnswers(abandon func()) {
-	defer time.AfterFunc(finishTimeout, abandon).Stop()
+	defer time.AfterFunc(crowd.FinishTimeout, abandon).Stop()
 	for _, b := range s.bots {
 		b.mu.Lock()
 		b.stopAnswering() // no more attempts
@@ -488,7 +489,7 @@ func (s *showScenario) recordOutcomes(ctx context.Context) {
 	defer stop()
 
 	end := time.Now().Add(5 * time.Second)
-	forEachParallel(s.joined, func(b *bot) {
+	crowd.ForEachParallel(s.joined, func(b *bot) {
 		wait.Within(ctx, time.Until(end), b.hasAllVerdicts) // the judge reports what is missing
 		b.recordFinalStatus(ctx)
 		b.recordFinalBalance(ctx)
@@ -501,12 +502,12 @@ func (s *showScenario) logoutBots(ctx context.Context) {
 	ctx, stop := context.WithTimeout(ctx, 3*time.Second)
 	defer stop()
 
-	forEachParallel(s.joined, (*bot).recordClientStats)
-	forEachParallel(s.bots, func(b *bot) {
+	crowd.ForEachParallel(s.joined, (*bot).recordClientStats)
+	crowd.ForEachParallel(s.bots, func(b *bot) {
 		switch {
 		case b.Client == nil:
 		case ctx.Err() == nil:
-			b.logout()
+			b.Logout()
 		default:
 			b.Abort()
 		}

@@ -15,11 +15,14 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
+	"gamed/loadtest/crowd"
+	"gamed/loadtest/report"
+	"gamed/loadtest/report/measure"
 )
 
 // bot is one player of a show. Its plan decides what it does, and its record stores the results.
 type bot struct {
-	*VirtualPlayer
+	*crowd.VirtualPlayer
 	show        trivia.Show
 	topic       string
 	branchTopic string // the topic of the bot's branch; without branches the same
@@ -27,9 +30,13 @@ type bot struct {
 	onPush      func(event string, q int) // called for each push of the room
 	done        chan struct{}             // closed when the winners are known, or the bot cannot continue
 
+	meter    *measure.Meter
+	schedule *measure.Player
+	stop     <-chan struct{} // closed when the test is interrupted
+
 	calls sync.WaitGroup // attempts that are running
 
-	// The VirtualPlayer's mutex guards the fields below.
+	mu           sync.Mutex // guards the fields below
 	rec          check.BotRecord
 	timers       []*time.Timer    // one for each question that the bot answers
 	screens      []questionScreen // by question, from 0
@@ -61,10 +68,10 @@ const (
 
 // loginAndJoin logs in and joins the room. If that fails, the record says why. answering limits the bot's later attempts.
 func (b *bot) loginAndJoin(ctx, answering context.Context) {
-	o := b.clientOptions()
+	o := b.ClientOptions()
 	o.CallTimeout = 24 * time.Hour // a call stays open through a fault of any length; its context ends it
 	o.OnPush = func(p client.Push) { b.handlePush(answering, p) }
-	if err := b.login(ctx, o); err != nil {
+	if err := b.Login(ctx, o); err != nil {
 		b.recordFailure("log in: %v", err)
 		return
 	}
@@ -283,15 +290,18 @@ func (b *bot) sendAnswersWhenDue(ctx context.Context, q int, appeared time.Time,
 // sendAndRecordAnswer sends one answer, which was due at a time, and records the result.
 func (b *bot) sendAndRecordAnswer(ctx context.Context, answer press, due time.Time) {
 	a := check.Answer{Q: answer.question, Choice: answer.choice, Sent: time.Now()}
-	p, err := b.Call(ctx, b.branchTopic, "answer",
-		part.NewMap().Int("q", int64(a.Q)).Int("choice", a.Choice).Int("took_ms", answer.took.Milliseconds()))
-	if wait.IsClosed(b.crowd.Load.Stop) {
+	payload := game.Payload(part.NewMap().Int("q", int64(a.Q)).Int("choice", a.Choice).Int("took_ms", answer.took.Milliseconds()).Payload())
+	p, err := b.Call(ctx, b.branchTopic, "answer", payload)
+	if wait.IsClosed(b.stop) {
 		return // the test was interrupted, which is no error of the cluster
 	}
 
 	a.Done = time.Now()
-	a.Code = outcomeCode(err)
+	a.Code = crowd.OutcomeCode(err)
 	b.schedule.Done(due, a.Code, b.Node())
+	b.meter.RecordEvent(measure.Sample{Kind: measure.Call, Topic: b.topic, Event: "answer", Code: a.Code, Took: a.Done.Sub(due),
+		Sent: len(payload), Received: len(p), IsFailed: report.IsError(a.Code), Err: err})
+
 	f := p.Fields()
 	a.GotQ = int(f.Int("q"))
 	a.Got = f.Int("choice")
@@ -311,8 +321,8 @@ func (b *bot) measureRecovery(ctx context.Context, killedAt time.Time) {
 	ctx, stop := context.WithTimeout(ctx, 30*time.Second)
 	defer stop()
 
-	_, err := b.Call(ctx, "echo:", "probe", nil)
-	b.schedule.Done(killedAt, outcomeCode(err), b.Node())
+	err := crowd.Probe(ctx, b.Client)
+	b.schedule.Done(killedAt, crowd.OutcomeCode(err), b.Node())
 	if err == nil {
 		b.mu.Lock()
 		b.rec.Recovered = time.Since(killedAt)
@@ -323,7 +333,7 @@ func (b *bot) measureRecovery(ctx context.Context, killedAt time.Time) {
 // recordFinalBalance reads the bot's account. When it returns, the bot also has all verdicts that were sent before the answer, because both
 // take the same way.
 func (b *bot) recordFinalBalance(ctx context.Context) {
-	balance, err := b.fetchBalance(ctx)
+	balance, err := parseBalance(b.Call(ctx, "bank:", "balance", nil))
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.rec.Balance = balance

@@ -9,6 +9,7 @@ import (
 	"gamed/games/trivia"
 	"gamed/internal/part"
 	"gamed/loadtest/check"
+	"gamed/loadtest/crowd"
 	"gamed/loadtest/report/measure"
 	"gamed/test/testkit/tier"
 )
@@ -17,7 +18,7 @@ import (
 func TestBotPressesOnlyWhileItsCountdownRuns(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		meter := measure.NewMeter(nil)
-		b := &bot{VirtualPlayer: &VirtualPlayer{schedule: meter.NewPlayer(nil)}, topic: "trivia:t", onPush: func(string, int) {},
+		b := &bot{VirtualPlayer: &crowd.VirtualPlayer{}, schedule: meter.NewPlayer(nil), topic: "trivia:t", onPush: func(string, int) {},
 			show:    trivia.Show{Questions: []trivia.Question{{Choices: []string{"a", "b"}, Seconds: 10}}},
 			screens: make([]questionScreen, 1), rec: check.BotRecord{Turns: make([]check.Turn, 1)}, isEliminated: true}
 		for len(b.plan.attemptsForQuestion(1, 0, 2, 10*time.Second, true)) > 0 { // the test presses, not the plan

@@ -4,22 +4,24 @@ import (
 	"cmp"
 	"context"
 	"net"
-	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
 
 	"gamed/client"
+	"gamed/load"
+	"gamed/loadtest/command"
 	"gamed/loadtest/report"
 )
 
 // SlowClients is a chat in which further members read almost nothing. The others must not notice them.
-func SlowClients() Scenario {
+func SlowClients() command.Scenario {
 	members := 20
 	slow := 5
-	return Scenario{
+	return command.Scenario{
 		Name: "slow-clients", Short: "A chat beside members who do not read: nobody else may notice them", Players: 100, Stages: "15s:200",
+		ToleratesErrors: true,
 		Flags: func(f *pflag.FlagSet) {
 			f.IntVar(&members, "members", members, "members of each room who read")
 			f.IntVar(&slow, "slow", slow, "further members of each room who read one byte a second")
@@ -51,32 +53,32 @@ func (s *slowReader) Read(p []byte) (int, error) {
 	}
 }
 
-// newSlowReaderTask returns the task of a member who joins a room and then reads almost nothing. The server must close its connection
-// before much waits for it.
-func (s *chatScenario) newSlowReaderTask(index int, room string) playerTask {
-	v := s.newPlayer(len(s.talkers)+index, "sleeper-"+s.runID+"-"+strconv.Itoa(index), "")
-	return func(ctx context.Context, stop <-chan struct{}) {
-		var slow atomic.Bool
-		o := v.clientOptions()
-		o.OnDisconnect = func(error) { s.slowClosed.Add(1) }
-		o.OnConnect = func(client.Connected) { slow.Store(true) } // the client is slow again after each reconnect
-
-		dial := o.Dialer
-		o.Dialer = func(ctx context.Context, addr string) (net.Conn, error) {
+// playSlowReader plays a member who joins a room and then reads almost nothing. The server must close its connection before much waits
+// for it.
+func (s *chatScenario) playSlowReader(ctx context.Context, p *load.Player, room string) error {
+	var slow atomic.Bool
+	stop := make(chan struct{})
+	err := p.Login(ctx, client.Options{
+		OnDisconnect: func(error) { s.slowClosed.Add(1) },
+		OnConnect:    func(client.Connected) { slow.Store(true) }, // the client is slow again after each reconnect
+		Dialer: func(ctx context.Context, addr string) (net.Conn, error) {
 			slow.Store(false)
-			conn, err := dial(ctx, addr)
+			conn, err := p.Dial(ctx, addr)
 			if err != nil {
 				return nil, err
 			}
 			return &slowReader{Conn: conn, isSlow: &slow, stop: stop}, nil
-		}
-
-		if v.login(ctx, o) != nil {
-			return
-		}
-
-		_ = v.Cast(room, "join", nil) // it does not wait for the answer, which would take minutes at its speed
-		<-stop
-		v.Abort()
+		},
+	})
+	if err != nil {
+		return err
 	}
+
+	_ = p.Client().Cast(room, "join", nil) // an answer would take minutes at its speed
+	for range p.Turns(ctx) {               // it says nothing
+	}
+
+	close(stop)
+	p.Client().Abort()
+	return nil
 }

@@ -3,24 +3,27 @@ package scenario
 import (
 	"context"
 
-	"gamed/loadtest/report"
+	"gamed/client"
+	"gamed/load"
+	"gamed/loadtest/command"
 )
 
 // ConnectStorm lets players log in at the rate of --stages. When all are in, all connections break at the same moment, and everybody
 // resumes. This happens to a real cluster when a network in front of it fails for a moment.
-func ConnectStorm() Scenario {
-	return Scenario{
-		Name: "connect-storm", Short: "Logins at a fixed rate, then all connections break at once and everybody resumes",
-		Players: 2000, Stages: "5s:500",
-		Play: func(ctx context.Context, s Site) (*report.Report, error) {
-			return Crowd(ctx, "connect-storm", s, Moves{
-				Arrive: true,
-				After: func(_ context.Context, all []*VirtualPlayer) {
-					for _, v := range all {
-						v.BreakConnection()
-					}
-				},
-			})
-		},
+func ConnectStorm() command.Scenario {
+	return command.ScenarioOf(load.Scenario{
+		Name: "connect-storm", Help: "Logins at a fixed rate, then all connections break at once and everybody resumes",
+		Players: 2000, Stages: "5s:500", MeasuresArrivals: true, Play: playStorm,
+	})
+}
+
+func playStorm(ctx context.Context, p *load.Player) error {
+	dialer := &playerDialer{connect: p.Dial}
+	if err := p.Login(ctx, client.Options{Dialer: dialer.dial}); err != nil {
+		return err
 	}
+	for range p.Turns(ctx) { // it has no turns, and ends when all players are in
+	}
+	dialer.breakConnection(disconnectClose)
+	return nil
 }

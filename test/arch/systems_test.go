@@ -42,7 +42,7 @@ func TestOtherSystemsCompile(t *testing.T) {
 
 	parsed := sources{token.NewFileSet(), map[string]*ast.File{}}
 	for _, system := range []string{"darwin", "windows"} {
-		list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./cmd/gamed")
+		list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./cmd/gamed", ".")
 		list.Dir, list.Env, list.Stderr = root, append(os.Environ(), "GOOS="+system, "CGO_ENABLED=0"), t.Output()
 		out, err := list.Output()
 		if err != nil {

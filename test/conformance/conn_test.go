@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,7 +63,7 @@ func (s *Server) serve(raw net.Conn, address string) {
 
 	c.dialect = first[0]
 	c.isText = first[0] == '['
-	if c.dialect == 'P' {
+	if c.dialect == 'P' || c.dialect == 'O' { // POST or OPTIONS
 		s.admitGuest(c)
 		return
 	}
@@ -71,12 +72,22 @@ func (s *Server) serve(raw net.Conn, address string) {
 	_ = c.read()
 }
 
-// admitGuest answers POST /guest with the tokens "guest 1", "guest 2" and so on.
+// admitGuest answers POST /guest with the tokens "guest 1", "guest 2" and so on. It renews a token by adding "-renewed".
 func (s *Server) admitGuest(c *conn) {
-	if r, err := http.ReadRequest(c.reader); err != nil || r.URL.Path != "/guest" {
+	r, err := http.ReadRequest(c.reader)
+	if err != nil || r.URL.Path != "/guest" {
 		return
 	}
+	if r.Method == http.MethodOptions { // a browser asks before it sends a token
+		_, _ = fmt.Fprint(c.raw, "HTTP/1.1 204 No Content\r\nConnection: close\r\nAccess-Control-Allow-Origin: *\r\n"+
+			"Access-Control-Allow-Headers: authorization\r\n\r\n")
+		return
+	}
+
 	body := fmt.Sprintf(`{"player":"ann","token":"guest %d"}`, s.guests.Add(1))
+	if old, isRenewal := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); isRenewal {
+		body = fmt.Sprintf(`{"player":"ann","token":"%s-renewed"}`, old)
+	}
 	_, _ = fmt.Fprintf(c.raw, "HTTP/1.1 200 OK\r\nAccess-Control-Allow-Origin: *\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 }
 

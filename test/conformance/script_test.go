@@ -29,6 +29,7 @@ var verbs = map[string]bool{
 	"C": true, "S": true, "welcome": true, // frames
 	// what the network does
 	"at": true, "cut": false, "end": false, "part": true, "drip": true, "garbage": false, "hang": false, "quiet": true,
+	"within": true, // the time for the next step
 }
 
 // Load reads a transcript.

@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -82,6 +83,7 @@ type play struct {
 	opened  []*conn        // all connections, which are closed at the end
 	hello   map[string]any // the last HELLO
 	acted   time.Time      // when the step began from which a "quiet" counts
+	within  time.Duration  // the time for the next step; 0: stepTimeout
 	attempt int64          // attempt number in the last HELLO
 	reports [][]any        // reports that no "see" has asked for yet
 }
@@ -102,7 +104,8 @@ func (s *Server) Play(ctx context.Context, script Script, app App, dialect Diale
 	}()
 
 	for _, step := range script.Steps {
-		limit := stepTimeout
+		limit := cmp.Or(p.within, stepTimeout)
+		p.within = 0
 		if p.conn == nil { // the driver may still be starting, beside compilers and a browser
 			limit = time.Minute
 		}
@@ -169,6 +172,10 @@ func (p *play) step(ctx context.Context, s Step) error {
 		return p.many(ctx, s.Arg)
 	case "hang":
 		p.conn.hung.Store(true)
+	case "within":
+		ms, err := s.Arg.(json.Number).Int64()
+		p.within = time.Duration(ms) * time.Millisecond
+		return err
 	case "quiet":
 		return p.quiet(ctx, s.Arg)
 	}

@@ -57,7 +57,7 @@ func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
 
 	serves(free)
 	friday := w.named("friday", "a", "", func(name string) string { return "trivia/" + name })
-	q := w.quiz(friday, "a", 5*time.Second, on("ann", "a", 1), on("bob", "b", 1), on("cat", "c", 0))
+	q := w.quiz(friday, "a", size(2*time.Second, 5*time.Second), on("ann", "a", 1), on("bob", "b", 1), on("cat", "c", 0))
 	q.ask()
 	q.answer()
 	q.result()

@@ -85,7 +85,7 @@ func TestTwoCopiesSurviveTwoKills(t *testing.T) {
 	tier.Require(t, tier.CI)
 	queue(t)
 	w := run(t, 5, cluster.NodesOptions{Args: []string{"--copies", "2"}})
-	w.under(load{savers: 60, pause: 100 * time.Millisecond, silent: true}, func(ctx context.Context) error {
+	w.under(workload{savers: 60, pause: 100 * time.Millisecond, silent: true}, func(ctx context.Context) error {
 		// Both stand still first. Otherwise the second one could fill a new copy before it dies.
 		if err := errors.Join(w.nodes.Freeze("a"), w.nodes.Freeze("b")); err != nil {
 			return err

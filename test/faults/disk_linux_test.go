@@ -96,7 +96,11 @@ func TestStoreOutage(t *testing.T) {
 			woken := make(chan error, 1)
 			go func() { woken <- s.wake() }()
 			mend(t)
-			s.must(errors.Join(<-woken, s.says("store", false), s.says("draining", false)))
+			s.must(errors.Join(<-woken, s.says("the store does not work", false)))
+			if s.says("store", false) != nil { // the node that felt the outage for longer may be ailing, and stays so for a good minute
+				s.must(s.says("store", false))
+			}
+			s.must(s.says("draining", false))
 			s.undegraded() // b has given its partitions away, and is filled again
 			s.must(errors.Join(s.cutPower("a", "b"), s.nodes.StartAll(t.Context(), "b")))
 

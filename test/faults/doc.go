@@ -4,7 +4,9 @@
 //
 //   - Crashes: TestKill, TestTwoCopiesSurviveTwoKills, TestOwnerAndCopyDieTogether, TestKillAtEachStepOfAMove
 //   - Restarts: TestOneNodeRestarts, TestPowerCut, TestOnlyAMajorityComesBack, TestANodeThatIsBehind, TestRecover
-//   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody
+//   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody, TestACrashDuringAnOrderlyRestart
+//   - Bad disks: TestDamagedFiles, TestFlippedBitsLoseNoBalance, TestOldEntitiesOnOneDiskUndoNothing, TestStoreOutage
+//   - Ailing nodes: TestASlowDiskStopsNoDeposit, TestLostLargePacketsStopNoDeposit, TestANodeWithoutItsDatabaseStopsNoDeposit
 //   - Paused processes: TestPause, TestASilentMachine, TestAZoneFallsSilent
 //   - Broken networks: TestSplit, TestCutOff, TestCuts, TestFlap
 //   - Strangers: TestADiskOfAnotherCluster, TestADiskFromBeforeARestore, TestADatabaseHasOneCluster
@@ -18,7 +20,8 @@
 //	make test-full ONLY=test/faults       # all cases in full, with the times of docs/MEASUREMENTS.md; needs an idle machine
 //	make soak MINUTES=30                  # TestSoak for so long
 //
-// Most tests need Linux, root, iproute2 and nftables, so the quick tier skips them.
+// Most tests need Linux, root, iproute2 and nftables, so the quick tier skips them. Those of disks also need loop devices, e2fsprogs and
+// strace.
 //
 //   - GAMED_BINARY is the path of a binary to test. Without it the tests build one from the tree.
 //   - GAMED_SEED repeats the random choices of a run. A failed test prints its seed.

@@ -81,7 +81,7 @@ func TestRollingRestart(t *testing.T) {
 }
 
 func restartInTurn(t *testing.T, w *world) {
-	bank := w.under(load{savers: size(80, 200), pause: 200 * time.Millisecond, calm: true}, func(ctx context.Context) error {
+	bank := w.under(workload{savers: size(80, 200), pause: 200 * time.Millisecond, calm: true}, func(ctx context.Context) error {
 		for _, name := range w.nodes.Names() {
 			code, took, err := w.nodes.Terminate(name, time.Minute)
 			w.note("%s has ended with code %d after %v", name, code, took)

@@ -12,6 +12,7 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/internal/wait"
+	"gamed/load"
 	"gamed/loadtest/check"
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
@@ -21,8 +22,9 @@ import (
 // teller is a player who deposits, withdraws and reads its balance, up to three calls at a time. Now and then it moves to another node. It
 // records every call, and the history must be linearizable.
 type teller struct {
-	*scenario.VirtualPlayer
-	durableOnly bool // a node that is cut off may answer reads and refusals from old state, so they are not recorded
+	*load.Player
+	account     string // its topic
+	durableOnly bool   // a node that is cut off may answer reads and refusals from old state, so they are not recorded
 
 	mu      sync.Mutex // guards the fields below
 	history []Operation
@@ -32,27 +34,41 @@ type teller struct {
 // maxDoubts is how many changes a teller leaves in doubt on purpose. Each makes the judge's work twice as much.
 const maxDoubts = 6
 
-func playLedger(ctx context.Context, site scenario.Site, durableOnly bool) (*report.Report, error) {
+// playLedger plays the tellers. With hasTills, two of three have their account in a room of the game till.
+func playLedger(ctx context.Context, site scenario.Site, durableOnly, hasTills bool) (*report.Report, error) {
 	tellers := make([]teller, site.Players)
-	return scenario.Crowd(ctx, "ledger", site, scenario.Moves{
-		MayLoseSessions: true,
-		Enter: func(_ context.Context, v *scenario.VirtualPlayer) error {
-			tellers[v.Number].VirtualPlayer = v
-			tellers[v.Number].durableOnly = durableOnly
-			return nil
-		},
-		Turn: func(ctx context.Context, v *scenario.VirtualPlayer) error { return tellers[v.Number].turn(ctx) },
-		After: func(ctx context.Context, _ []*scenario.VirtualPlayer) {
-			for i := range tellers {
-				tellers[i].judge(ctx)
-			}
-		},
-	})
+	play := func(ctx context.Context, p *load.Player) error {
+		if err := p.Login(ctx, client.Options{}); err != nil {
+			return err
+		}
+
+		t := &tellers[p.Number]
+		t.Player = p
+		t.durableOnly = durableOnly
+		t.account = "bank:"
+		if hasTills && p.Number%3 > 0 {
+			t.account = "till:" + p.Name
+		}
+
+		for turn := range p.Turns(ctx) {
+			_ = t.turn(turn) // the history has the outcome
+		}
+		t.readLastBalance(ctx)
+		return nil
+	}
+
+	r, err := load.Scenario{Name: "ledger", Play: play, MayLoseSessions: true}.Run(ctx, site)
+	for i := 0; err == nil && i < len(tellers); i++ {
+		if t := &tellers[i]; t.Player != nil { // otherwise the report says that it could not log in
+			r.AddViolations(JudgeAccount(t.Name, t.history)...)
+		}
+	}
+	return r, err
 }
 
 func (t *teller) turn(ctx context.Context) error {
-	if closed(t.Done()) || t.Random.IntN(10) == 0 {
-		if err := t.RestartSession(ctx); err != nil {
+	if closed(t.Client().Done()) || t.Random.IntN(10) == 0 {
+		if err := t.Login(ctx, client.Options{}); err != nil {
 			return err
 		}
 	}
@@ -78,17 +94,17 @@ func (t *teller) operate(ctx context.Context, amount int64, id string) error {
 	var err error
 	switch payload := part.NewMap().Int("amount", size); {
 	case amount == 0:
-		o.Balance, err = balanceOf(t.Call(ctx, "bank:", "balance", nil))
+		o.Balance, err = balanceOf(t.Call(ctx, t.account, "balance", nil))
 	case !mayDoubt:
 		o.Amount = size
 		err = wait.Poll(ctx, time.Hour, func() (err error) {
-			o.Balance, err = balanceOf(t.Call(ctx, "bank:", "deposit", part.NewMap().Int("amount", size).Text("id", id)))
+			o.Balance, err = balanceOf(t.Call(ctx, t.account, "deposit", part.NewMap().Int("amount", size).Text("id", id)))
 			return err
 		})
 	case amount > 0:
-		o.Balance, err = balanceOf(t.Call(ctx, "bank:", "deposit", payload))
+		o.Balance, err = balanceOf(t.Call(ctx, t.account, "deposit", payload, protocol.CodeAborted))
 	default:
-		o.Balance, err = balanceOf(t.Call(ctx, "bank:", "withdraw", payload))
+		o.Balance, err = balanceOf(t.Call(ctx, t.account, "withdraw", payload, protocol.CodeInvalid, protocol.CodeAborted))
 	}
 
 	t.record(o, err)
@@ -115,16 +131,10 @@ func (t *teller) record(o Operation, err error) {
 	}
 }
 
-// judge reads the balance a last time, and reports if the history is not linearizable.
-func (t *teller) judge(ctx context.Context) {
-	if t.VirtualPlayer == nil {
-		return // the crowd reports that it could not log in
-	}
+// readLastBalance reads the balance in a new session.
+func (t *teller) readLastBalance(ctx context.Context) {
 	t.durableOnly = false
-	if err := errors.Join(t.RestartSession(ctx), t.operate(ctx, 0, "")); err != nil {
-		t.ReportViolation(check.CallUnanswered, "the last balance: %v", err)
-	}
-	for _, v := range JudgeAccount("account", t.history) {
-		t.ReportViolation(v.Kind, "%s", v.Examples[0])
+	if err := errors.Join(t.Login(ctx, client.Options{}), t.operate(ctx, 0, "")); err != nil {
+		t.Fail(string(check.CallUnanswered), "the last balance: %v", err)
 	}
 }

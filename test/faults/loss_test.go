@@ -24,7 +24,7 @@ func TestLoss(t *testing.T) {
 
 			w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 			var changes []change
-			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
+			w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {
 				stop := w.watch(ctx, "a")
 				var hosts [][]string
 				for _, name := range w.nodes.Names() {

@@ -31,7 +31,7 @@ func TestTwoNodesOfOneName(t *testing.T) {
 func TestARestartElsewhere(t *testing.T) {
 	tier.Require(t, tier.Full)
 	w := build(t, 3, 1, cluster.NodesOptions{})
-	w.under(load{savers: 40}, func(ctx context.Context) error {
+	w.under(workload{savers: 40}, func(ctx context.Context) error {
 		if _, err := w.nodes.Kill("b"); err != nil {
 			return err
 		}

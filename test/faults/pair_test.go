@@ -17,8 +17,8 @@ import (
 	"gamed/test/testkit/tier"
 )
 
-// TestOwnerAndCopyDieTogether kills two of five nodes at the same moment. All other players lose nothing. The accounts that only these two
-// had are never silently empty:
+// TestOwnerAndCopyDieTogether kills two of five nodes at the same moment, with --copies 1. All other players lose nothing. The accounts
+// that only these two had are never silently empty:
 //
 //   - A database has them.
 //   - Otherwise they are unavailable. They begin empty when an operator has given up both nodes, or, without a store, both are replaced.
@@ -34,7 +34,7 @@ func TestOwnerAndCopyDieTogether(t *testing.T) {
 }
 
 func pairDies(t *testing.T, kind, end string) {
-	s := withStore(t, kind, 5, 0)
+	s := withStore(t, kind, 5, 0, "--copies", "1")
 	s.must(s.wake())
 	holders := func(i int) []string {
 		owner, copyNode, err := s.nodes.Locate(t.Context(), playerKey(sleeper(i)))
@@ -109,7 +109,7 @@ func pairDies(t *testing.T, kind, end string) {
 // forget runs gamed forget, as soon as the cluster has noticed that the node is gone.
 func (w *world) forget(via, node string) error {
 	return w.await(func() error {
-		if out, err := w.nodes.Command(via, "forget", node).CombinedOutput(); err != nil {
+		if out, err := w.nodes.Command(via, "forget", "--yes", node).CombinedOutput(); err != nil {
 			return fmt.Errorf("gamed forget %s: %w: %s", node, err, out)
 		}
 		return nil
@@ -118,7 +118,12 @@ func (w *world) forget(via, node string) error {
 
 // once logs a player in at some node, calls the bank once and ends the session. It returns the balance.
 func (w *world) once(ctx context.Context, name, event string, payload any) (balance int64, err error) {
-	c, err := client.Dial(ctx, w.nodes.Alive(), client.Options{Name: name, DialTimeout: 8 * time.Second, CallTimeout: 8 * time.Second,
+	nodes := w.entrances
+	if nodes == nil {
+		nodes = w.nodes.Alive()
+	}
+
+	c, err := client.Dial(ctx, nodes, client.Options{Name: name, DialTimeout: 8 * time.Second, CallTimeout: 8 * time.Second,
 		Dialer: w.nodes.Dial, BackoffMax: 500 * time.Millisecond})
 	if err != nil {
 		return 0, err

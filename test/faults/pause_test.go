@@ -33,7 +33,7 @@ func TestPause(t *testing.T) {
 
 			w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", c.policy, "--expect", "3"}})
 			var before, after []cluster.NodeView
-			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
+			w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {
 				before = w.nodes.FetchViews(ctx, "a")
 				if err := w.nodes.Freeze("b"); err != nil {
 					return err

@@ -21,6 +21,7 @@ type quiz struct {
 	host    *client.Client
 	players []*client.Client
 	asked   time.Time
+	opened  chan struct{} // gets the push of the question
 	results chan time.Time
 	alive   int64 // players still in, as the result says
 }
@@ -28,7 +29,7 @@ type quiz struct {
 // quiz opens a show. All players are connected to the node at, which also owns the host.
 func (w *world) quiz(id, at string, open time.Duration, names ...string) *quiz {
 	w.t.Helper()
-	q := &quiz{t: w.t, topic: "trivia:" + id, open: open, results: make(chan time.Time, 1)}
+	q := &quiz{t: w.t, topic: "trivia:" + id, open: open, opened: make(chan struct{}, 1), results: make(chan time.Time, 1)}
 	dial := func(name string, push func(client.Push)) *client.Client {
 		w.t.Helper()
 		c, err := client.Dial(w.t.Context(), []string{at},
@@ -41,6 +42,9 @@ func (w *world) quiz(id, at string, open time.Duration, names ...string) *quiz {
 	}
 
 	q.host = dial(w.named("host-of-"+id, at, "", playerKey), func(p client.Push) {
+		if p.Topic == q.topic && p.Event == "question" && len(q.opened) == 0 {
+			q.opened <- struct{}{}
+		}
 		if p.Topic == q.topic && p.Event == "result" {
 			f := p.Payload.Fields()
 			q.alive = f.Int("alive")
@@ -70,6 +74,11 @@ func (q *quiz) ask() {
 	q.t.Helper()
 	q.asked = time.Now()
 	q.call(q.host, "start", part.EmptyMap)
+	select { // during a stoppage the question comes later than the answer to start
+	case <-q.opened:
+	case <-time.After(testkit.Timeout):
+		q.t.Fatalf("no question %v after the start", testkit.Timeout)
+	}
 }
 
 func (q *quiz) answer() {

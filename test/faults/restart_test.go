@@ -81,7 +81,7 @@ func (w *world) joinedOrEnded(name string) error {
 }
 
 // TestPowerCut kills two of three nodes or all of them, while players deposit, withdraw and transfer. With all nodes the database dies
-// too, or one of the disks is lost for good. The short form keeps all disks; TestDamagedFiles loses one.
+// too, or one of the disks is lost for good. What the nodes have not synced is gone. The short form keeps all disks.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"files", "postgres", "both"} {
@@ -95,7 +95,7 @@ func TestPowerCut(t *testing.T) {
 }
 
 func powerCut(t *testing.T, kind, whom string) {
-	s := withStore(t, kind, 3, 0)
+	s := withDisks(t, kind, 3, 0)
 	leader, others := s.leader()
 	victims := append([]string{leader}, others...)
 	if whom == "two" {
@@ -104,7 +104,7 @@ func powerCut(t *testing.T, kind, whom string) {
 
 	guest := s.logIn(1)[0] // its session is a change that is not durable
 	session := guest.Session()
-	s.under(load{savers: 40, calm: true}, func(ctx context.Context) error {
+	s.under(workload{savers: 40, calm: true}, func(ctx context.Context) error {
 		err := s.wake()
 		s.mayLose()
 		err = errors.Join(err, s.cutPower(victims...))

@@ -15,12 +15,15 @@ import (
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
+	"gamed/test/testkit"
 	"gamed/test/testkit/tier"
 )
 
 // TestSoak breaks a cluster of five nodes again and again, two faults at a time, while players deposit, withdraw, transfer and talk. Under
 // quorum the accounts must be linearizable. Under available every durable command must count once. After each pair of faults the cluster
 // must be whole again in time, without an operator. The test prints a timeline while it runs.
+//
+// Each restart is a power cut that drops what was not synced. With files, bits flip on one disk at a time, and syncs become slow.
 //
 // With GAMED_MINUTES it runs for so long, and has a case for every store. make soak selects some of them.
 func TestSoak(t *testing.T) {
@@ -37,10 +40,10 @@ func TestSoak(t *testing.T) {
 		for _, kind := range kinds {
 			t.Run(policy+" "+kind, func(t *testing.T) {
 				alwaysOnly(t, policy+" "+kind, "quorum files", "available postgres")
-				s := &soak{stored: withStore(t, kind, 5, 1, "--policy", policy), kind: kind, length: length, random: random(t, 0),
+				s := &soak{stored: withDisks(t, kind, 5, 1, "--policy", policy), kind: kind, length: length, random: random(t, 0),
 					done: map[string]int{}}
 				s.note("seed %d", tier.Seed(t))
-				s.under(load{savers: 40, pause: slow}, s.run)
+				s.under(workload{savers: 40, pause: slow}, s.run)
 				s.note("done: %v", s.done)
 			})
 		}
@@ -60,6 +63,8 @@ type soak struct {
 	paused   []string
 	draining []string
 	drains   *errgroup.Group
+	slowed   map[string]func() // by node: what makes its syncs fast again
+	flipped  struct{ node, file string }
 }
 
 // fault is something that the soak does to nodes. names has the running nodes that no other fault has hit, in random order.
@@ -77,6 +82,12 @@ func (s *soak) faults(isFirst bool) []fault {
 	}
 	if isFirst {
 		list = append(list, fault{"restart of one without its disk", s.replace})
+	}
+	if isFirst && s.kind == "files" {
+		list = append(list, fault{"restart of one with a flipped bit", s.damage})
+	}
+	if s.kind == "files" {
+		list = append(list, fault{"slow syncs", s.slowDown})
 	}
 	if s.kind != "memory" {
 		list = append(list, fault{"restart of one", s.restarts(1)}, fault{"restart of two", s.restarts(2)},
@@ -103,8 +114,8 @@ func (s *soak) run(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// openingFaults is the first pair of every soak. The promises about silent machines and splits name the soak, however short it is.
-var openingFaults = []string{"pause", "split by silence"}
+// openingFaults are the first pairs of a soak, as far as its store has them. Promises name the soak for them, however short it is.
+var openingFaults = []string{"pause", "split by silence", "restart of one with a flipped bit", "slow syncs"}
 
 // breakTwice makes two faults, and lets each last for up to 8 s.
 func (s *soak) breakTwice(ctx context.Context) error {
@@ -112,6 +123,8 @@ func (s *soak) breakTwice(ctx context.Context) error {
 	s.paused = nil
 	s.draining = nil
 	s.drains = &errgroup.Group{}
+	s.slowed = map[string]func(){}
+	s.flipped.node = ""
 
 	for _, isFirst := range []bool{true, false} {
 		names := without(s.nodes.Alive(), s.draining...)
@@ -123,7 +136,9 @@ func (s *soak) breakTwice(ctx context.Context) error {
 		list := s.faults(isFirst)
 		f := list[s.random.IntN(len(list))]
 		if len(s.done) < len(openingFaults) {
-			f = list[slices.IndexFunc(list, func(f fault) bool { return f.name == openingFaults[len(s.done)] })]
+			if i := slices.IndexFunc(list, func(f fault) bool { return f.name == openingFaults[len(s.done)] }); i >= 0 {
+				f = list[i]
+			}
 		}
 
 		s.done[f.name]++
@@ -146,14 +161,26 @@ func (s *soak) repair(ctx context.Context) error {
 	for _, name := range s.paused {
 		err = errors.Join(err, s.nodes.Thaw(name))
 	}
+	for _, restore := range s.slowed {
+		restore()
+	}
+	if s.flipped.node != "" {
+		err = errors.Join(err, s.startDamaged(s.flipped.node, s.flipped.file))
+	}
 
 	// A drain may have to wait for the nodes that were killed.
 	err = errors.Join(err, s.nodes.StartAll(ctx, without(s.members, append(s.nodes.Alive(), s.draining...)...)...), s.drains.Wait())
-	if err = errors.Join(err, s.powerOn(without(s.members, s.nodes.Alive()...)...)); err != nil {
+	err = errors.Join(err, s.nodes.StartAll(ctx, without(s.members, s.nodes.Alive()...)...))
+	if len(s.slowed) > 0 { // the node may be ailing, or become so as long as its reports cover the slow time
+		wait.Sleep(ctx, healthWindow)
+		_, failed := s.nodes.Await(ctx, recoveryTime+testkit.Deadline(fullLimit), checkNotDegraded, s.nodes.Alive()...)
+		err = errors.Join(err, failed)
+	}
+	if err = errors.Join(err, s.whole(ctx, time.Now()), s.awaitCompleteDisks()); err != nil {
 		return err
 	}
 	if slices.Contains(s.members, "f") {
-		err = errors.Join(s.terminate("f"), s.loseDisks("f"), s.whole(ctx, time.Now()))
+		err = errors.Join(s.decommission("f"), s.loseDisks("f"), s.whole(ctx, time.Now()))
 	}
 
 	s.undegraded()
@@ -174,6 +201,26 @@ func (s *soak) restarts(count int) func(context.Context, []string) error {
 
 func (s *soak) replace(_ context.Context, names []string) error {
 	return errors.Join(s.cutPower(names[0]), s.loseDisks(names[0]))
+}
+
+func (s *soak) damage(_ context.Context, names []string) (err error) {
+	if err = s.cutPower(names[0]); err != nil {
+		return err
+	}
+	s.flipped.node = names[0]
+	s.flipped.file, err = s.flipBit(s.random, names[0])
+	return err
+}
+
+func (s *soak) slowDown(_ context.Context, names []string) error {
+	if s.slowed[names[0]] != nil {
+		return nil
+	}
+	restore, err := s.slowDownSyncs(names[0], s.some(100*time.Millisecond, 3*time.Second))
+	if err == nil {
+		s.slowed[names[0]] = restore
+	}
+	return err
 }
 
 func (s *soak) pause(_ context.Context, names []string) error {

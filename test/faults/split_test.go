@@ -27,7 +27,7 @@ func TestLongSplit(t *testing.T) {
 	tier.Require(t, tier.CI)
 	lasting := max(size(30*time.Second, 2*time.Minute), tier.SoakTime())
 	w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", "available"}})
-	w.under(load{savers: size(60, 300), pause: 100 * time.Millisecond, calm: true}, func(ctx context.Context) error {
+	w.under(workload{savers: size(60, 300), pause: 100 * time.Millisecond, calm: true}, func(ctx context.Context) error {
 		err := w.split("silence", []string{"a", "b"}, []string{"c"})
 		wait.Sleep(ctx, lasting)
 		return errors.Join(err, w.heal(ctx))
@@ -67,7 +67,7 @@ func splitOnce(t *testing.T, policy, how string, sizes []int) {
 		names = names[side:]
 	}
 
-	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
+	w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {
 		err := w.split(how, groups...)
 		at := time.Now()
 		for _, g := range groups {
@@ -175,17 +175,19 @@ func (p *watcher) says(room, text string, listeners ...*watcher) {
 
 // undegraded waits until no node says that it is degraded.
 func (w *world) undegraded() {
-	_, err := w.nodes.Await(w.t.Context(), testkit.Deadline(fullLimit), func(sights []cluster.NodeView) error {
-		for _, s := range sights {
-			if s.Err != nil || s.Degraded {
-				return errors.Join(s.Err, fmt.Errorf("node %s still says that it is degraded", s.Node))
-			}
-		}
-		return nil
-	}, w.nodes.Alive()...)
+	_, err := w.nodes.Await(w.t.Context(), testkit.Deadline(fullLimit), checkNotDegraded, w.nodes.Alive()...)
 	if err != nil {
 		w.t.Error(err)
 	}
+}
+
+func checkNotDegraded(views []cluster.NodeView) error {
+	for _, view := range views {
+		if view.Err != nil || view.Degraded {
+			return errors.Join(view.Err, fmt.Errorf("node %s still says that it is degraded", view.Node))
+		}
+	}
+	return nil
 }
 
 // TestCuts breaks only some links. Nothing may be lost, and partitions must not move to and fro between owners. If a third node
@@ -213,7 +215,7 @@ func TestCuts(t *testing.T) {
 			w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 			var changes []change
 			detour := name == "one link" || name == "one way of one"
-			w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
+			w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {
 				stop := w.watch(ctx, "a")
 				err := w.lab.Cut(cuts...)
 				w.note("cut %s", name)
@@ -241,7 +243,7 @@ func TestFlap(t *testing.T) {
 	tier.Require(t, tier.CI)
 	w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 	var changes []change
-	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
+	w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {
 		stop := w.watch(ctx, "a")
 		var errs []error
 		r := random(t, 0)

@@ -52,7 +52,7 @@ func TestKillAtEachStepOfAMove(t *testing.T) {
 				}
 			}
 
-			w.under(load{savers: 100}, func(ctx context.Context) error {
+			w.under(workload{savers: 100}, func(ctx context.Context) error {
 				if c.who != "d" {
 					if _, err := w.nodes.ExpectExit(c.who); err != nil {
 						return err

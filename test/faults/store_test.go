@@ -30,6 +30,7 @@ type stored struct {
 	dir     string              // has a directory for each node
 	db      *storetest.Postgres // nil: the nodes have files
 	balance int64               // of each sleeper
+	binary  string              // of the nodes; "": gamed
 }
 
 // withStore starts nodes whose store is "memory" (none), "files", "postgres", or "both": a database, and data directories for Raft's log.
@@ -38,27 +39,47 @@ func withStore(t *testing.T, kind string, count, spare int, args ...string) *sto
 	t.Helper()
 	queue(t)
 	s := &stored{dir: t.TempDir()}
+	s.start(t, kind, count, spare, args)
+	return s
+}
+
+// withDisks is withStore for nodes that have a disk each. A power cut drops what they have not synced.
+func withDisks(t *testing.T, kind string, count, spare int, args ...string) *stored {
+	t.Helper()
+	queue(t)
+	s := &stored{dir: t.TempDir(), binary: itself(t)}
+	disks := mountDisks(t, s.dir, cluster.HostNames(count+spare))
+	s.start(t, kind, count, spare, args)
+	s.disks = disks
+	return s
+}
+
+// dataDir returns the data directory of a node. It is not the root of the node's disk, so that it can be deleted.
+func (s *stored) dataDir(node string) string { return filepath.Join(s.dir, node, "data") }
+
+func (s *stored) start(t *testing.T, kind string, count, spare int, args []string) {
+	t.Helper()
 	flags := []string{"--expect", fmt.Sprint(count), "--new-connections-per-address", "off"}
 	if kind != "memory" {
 		flags = append(flags, "--idle", "1s")
 	}
 	if kind == "files" || kind == "both" {
-		flags = append(flags, "--data-dir", filepath.Join(s.dir, "{node}"))
+		flags = append(flags, "--data-dir", s.dataDir("{node}"))
 	}
 	if kind == "postgres" || kind == "both" {
 		s.db = storetest.StartPostgres(t)
 		flags = append(flags, "--store", socketURL(t, s.db))
 	}
 
-	s.world = alone(t, count, spare, cluster.NodesOptions{AtOnce: true, Args: append(flags, args...)})
-	return s
+	s.world = alone(t, count, spare, cluster.NodesOptions{Binary: s.binary, AtOnce: true, Args: append(flags, args...)})
+	s.hasTills = s.binary != ""
 }
 
 // loseDisks deletes the data directories of nodes that do not run.
 func (s *stored) loseDisks(names ...string) (err error) {
 	s.note("the disks of %v are lost", names)
 	for _, name := range names {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(s.dir, name)))
+		err = errors.Join(err, os.RemoveAll(s.dataDir(name)))
 	}
 	return err
 }
@@ -118,6 +139,11 @@ func (w *world) cutPower(names ...string) (err error) {
 		_, failed := w.nodes.Kill(name)
 		err = errors.Join(err, failed)
 	}
+	for _, name := range names {
+		if d, hasDisk := w.disks[name]; hasDisk {
+			err = errors.Join(err, d.dropUnsyncedWrites())
+		}
+	}
 	return err
 }
 
@@ -128,6 +154,15 @@ func (w *world) terminate(name string) error {
 		err = fmt.Errorf("%s ended with exit code %d after %v", name, code, took)
 	}
 	return err
+}
+
+// decommission removes a running node from the cluster for good, and stops it.
+func (w *world) decommission(name string) error {
+	w.note("%s is decommissioned", name)
+	if out, err := w.nodes.Command(name, "decommission", name).CombinedOutput(); err != nil {
+		return fmt.Errorf("gamed decommission %s: %w: %s", name, err, out)
+	}
+	return w.terminate(name)
 }
 
 // servesNobody tries for a while to read accounts on these nodes. No call may succeed.
@@ -193,6 +228,25 @@ func (s *stored) wake() error {
 	return errors.Join(errs...)
 }
 
+// checkBalances compares the balance of each sleeper, and changes none.
+func (s *stored) checkBalances() error {
+	var all errgroup.Group
+	for i := range sleepers {
+		all.Go(func() error {
+			var has int64
+			err := s.await(func() (err error) {
+				has, err = s.once(s.t.Context(), sleeper(i), "balance", nil)
+				return err
+			})
+			if err == nil && has != s.balance {
+				return fmt.Errorf("%s has %d, want %d", sleeper(i), has, s.balance)
+			}
+			return err
+		})
+	}
+	return all.Wait()
+}
+
 // TestIdleAccountsMoveWithTheirPartition replaces all nodes while no account is in memory. After a power cut the old nodes start first,
 // with their old files.
 func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
@@ -201,7 +255,7 @@ func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
 	s.must(s.wake())
 	s.must(s.inMemory(0))
 	s.must(s.powerOn("c", "d"))
-	s.must(errors.Join(s.terminate("a"), s.terminate("b")))
+	s.must(errors.Join(s.decommission("a"), s.decommission("b")))
 	s.must(s.wake())
 	s.must(s.cutPower("c", "d"))
 	s.must(s.nodes.StartAll(t.Context(), "a", "b"))
@@ -210,13 +264,13 @@ func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
 	s.must(s.wake())
 }
 
-// TestDamagedFiles changes a byte in the middle of each file with entities on one node. The node may refuse to start, with a sentence and
-// no stack trace. No account may go back, because the copies have them all.
+// TestDamagedFiles changes a byte in the middle of each file with entities on one node. The node must repair its files, and say so. No
+// account may go back, because the copies have them all. FAULTS row 37.
 func TestDamagedFiles(t *testing.T) {
 	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
 	s.must(errors.Join(s.wake(), s.wake(), s.cutPower("a", "b", "c")))
-	files, err := filepath.Glob(filepath.Join(s.dir, "a", "entities", "0*"))
+	files, err := filepath.Glob(filepath.Join(s.dataDir("a"), "entities", "0*"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no files to damage: %v", err)
 	}
@@ -230,13 +284,9 @@ func TestDamagedFiles(t *testing.T) {
 		}
 	}
 
-	s.must(s.nodes.StartAll(t.Context(), "b", "c"))
-	if err := s.nodes.StartAll(t.Context(), "a"); err != nil {
-		s.note("%v", err)
-		if !strings.Contains(err.Error(), "damaged") || strings.Contains(err.Error(), ".go:") {
-			t.Error("the node should say that its files are damaged")
-		}
-		s.must(errors.Join(s.loseDisks("a"), s.nodes.StartAll(t.Context(), "a")))
+	s.must(s.nodes.StartAll(t.Context(), "a", "b", "c"))
+	if log := s.nodes.Process("a").Log(); !strings.Contains(log, "damaged") || strings.Contains(log, ".go:") {
+		t.Error("the node should say that its files were damaged")
 	}
 	s.must(s.wake())
 }

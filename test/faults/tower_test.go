@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -24,11 +25,11 @@ import (
 	"gamed/test/testkit/tier"
 )
 
-// serveTower makes this test binary a gamed with the game tower. Players of that game monitor others and report what they are told.
+// serveTower makes this test binary a gamed with the games till and tower. Players of tower monitor others and report what they are told.
 func serveTower() {
-	if len(os.Args) > 1 && slices.Contains([]string{"serve", "supervision", "deadletters"}, os.Args[1]) {
+	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
 		towerPart := func(string) *lookout { return &lookout{} }
-		all := append(catalog.Of(games.All()...), part.Game{Name: "tower",
+		all := append(catalog.Of(append(games.All(), tillGame)...), part.Game{Name: "tower",
 			Player: func(id string) part.Player { return towerPart(id) }, Room: func(id string) part.Room { return towerPart(id) }})
 		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}

@@ -10,6 +10,7 @@ import (
 	"gamed/game"
 	"gamed/internal/part"
 	"gamed/internal/wait"
+	"gamed/load"
 	"gamed/loadtest/check"
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
@@ -30,28 +31,39 @@ const (
 
 func playTrade(ctx context.Context, site scenario.Site) (*report.Report, error) {
 	t := &trade{names: make([]string, site.Players), due: make([]atomic.Int64, site.Players)}
-	return scenario.Crowd(ctx, "trade", site, scenario.Moves{Enter: t.enter, Turn: t.transfer, After: t.audit, MayLoseSessions: true})
+	return load.Scenario{Name: "trade", Play: t.play, MayLoseSessions: true}.Run(ctx, site)
 }
 
-func (t *trade) enter(ctx context.Context, v *scenario.VirtualPlayer) error {
+func (t *trade) play(ctx context.Context, v *load.Player) error {
 	t.names[v.Number] = v.Name
-	t.due[v.Number].Add(startMoney)
-	return t.insist(ctx, v, "deposit", part.NewMap().Int("amount", startMoney))
-}
-
-func (t *trade) transfer(ctx context.Context, v *scenario.VirtualPlayer) error {
-	to, amount := (v.Number+1+v.Random.IntN(len(t.names)-1))%len(t.names), 1+v.Random.Int64N(99)
-	if err := t.insist(ctx, v, "transfer", part.NewMap().Int("amount", amount).Text("to", t.names[to])); err != nil {
-		v.ReportViolation(check.CallRefused, "transfer of %d: %v", amount, err)
+	if err := v.Login(ctx, client.Options{}); err != nil {
 		return err
 	}
-	t.due[v.Number].Add(-amount)
-	t.due[to].Add(amount)
+
+	t.due[v.Number].Add(startMoney)
+	if err := t.insist(ctx, v, "deposit", part.NewMap().Int("amount", startMoney)); err != nil {
+		return err
+	}
+
+	for turn := range v.Turns(ctx) {
+		t.transfer(turn, v)
+	}
+	t.audit(ctx, v)
 	return nil
 }
 
+func (t *trade) transfer(ctx context.Context, v *load.Player) {
+	to, amount := (v.Number+1+v.Random.IntN(len(t.names)-1))%len(t.names), 1+v.Random.Int64N(99)
+	if err := t.insist(ctx, v, "transfer", part.NewMap().Int("amount", amount).Text("to", t.names[to])); err != nil {
+		v.Fail(string(check.CallRefused), "transfer of %d: %v", amount, err)
+		return
+	}
+	t.due[v.Number].Add(-amount)
+	t.due[to].Add(amount)
+}
+
 // insist sends one operation with the same id until it is acknowledged, or refused for good.
-func (t *trade) insist(ctx context.Context, v *scenario.VirtualPlayer, event string, operation *part.Map) error {
+func (t *trade) insist(ctx context.Context, v *load.Player, event string, operation *part.Map) error {
 	payload := operation.Text("id", fmt.Sprint(t.ids.Add(1))).Payload()
 	for {
 		_, err := v.Call(ctx, "bank:", event, payload)
@@ -61,35 +73,28 @@ func (t *trade) insist(ctx context.Context, v *scenario.VirtualPlayer, event str
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
 			return err
 		}
-		if closed(v.Done()) {
-			_ = v.RestartSession(ctx) // after an error the next call fails too
+		if closed(v.Client().Done()) {
+			_ = v.Login(ctx, client.Options{}) // after an error the next call fails too
 		}
 	}
 }
 
-// audit compares all balances with the acknowledged operations.
-func (t *trade) audit(ctx context.Context, all []*scenario.VirtualPlayer) {
-	end := time.Now().Add(arrivalLimit)
-	for _, v := range all {
-		if v.Client == nil {
-			continue // the crowd reports it
+// audit compares a balance with the acknowledged operations.
+func (t *trade) audit(ctx context.Context, v *load.Player) {
+	kind, due := check.CallUnanswered, t.due[v.Number].Load()
+	err := wait.Poll(ctx, arrivalLimit, func() error {
+		has, err := balanceOf(v.Call(ctx, "bank:", "balance", nil))
+		if err != nil || has == due {
+			return err
 		}
-
-		kind, due := check.CallUnanswered, t.due[v.Number].Load()
-		err := wait.Poll(ctx, time.Until(end), func() error {
-			has, err := balanceOf(v.Call(ctx, "bank:", "balance", nil))
-			if err != nil || has == due {
-				return err
-			}
-			kind = check.MoneyLost
-			if has > due {
-				kind = check.MoneyExtra
-			}
-			return fmt.Errorf("has %d, acknowledged are %d (%+d)", has, due, has-due)
-		})
-		if err != nil {
-			v.ReportViolation(kind, "%v", err)
+		kind = check.MoneyLost
+		if has > due {
+			kind = check.MoneyExtra
 		}
+		return fmt.Errorf("has %d, acknowledged are %d (%+d)", has, due, has-due)
+	})
+	if err != nil {
+		v.Fail(string(kind), "%v", err)
 	}
 }
 

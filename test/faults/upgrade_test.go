@@ -41,7 +41,7 @@ func TestRollingUpgrade(t *testing.T) {
 		return w.whole(ctx, at)
 	}
 
-	w.under(load{savers: 40, pause: slow, calm: true}, func(ctx context.Context) error {
+	w.under(workload{savers: 40, pause: slow, calm: true}, func(ctx context.Context) error {
 		for _, step := range []struct{ node, binary, oldNode string }{{"a", next, "b"}, {"b", next, "c"}, {"c", next, ""}, {"a", "", "a"}} {
 			if err := replace(ctx, step.node, step.binary); err != nil {
 				return err

@@ -22,7 +22,7 @@ func TestTwoVersions(t *testing.T) {
 	after := speaking(t, internal.WireMax+2, internal.WireMax+2)
 
 	w := build(t, 2, 2, cluster.NodesOptions{})
-	w.under(load{savers: 40, pause: slow}, func(ctx context.Context) error {
+	w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {
 		at := time.Now()
 		if err := w.nodes.Start(ctx, "c", cluster.StartOptions{Binary: next}); err != nil {
 			return err

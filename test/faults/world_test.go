@@ -40,7 +40,11 @@ type world struct {
 	began time.Time
 	logs  string // folder for the logs, or ""
 
+	disks     map[string]disk // by node; nil: a power cut only kills the process
+	entrances []string        // the nodes to which sleepers connect; nil: all that run
+
 	isAvailable bool // the nodes have --policy available
+	hasTills    bool // they run the test's own binary
 
 	mu    sync.Mutex   // guards lossy
 	lossy []check.Span // times in which changes that are not durable may be lost
@@ -214,8 +218,8 @@ func (w *world) spans() []check.Span {
 	return slices.Clone(w.lossy)
 }
 
-// load says what the players do during a fault.
-type load struct {
+// workload says what the players do during a fault.
+type workload struct {
 	savers int           // a short run has half as many
 	pause  time.Duration // pause between a player's deposits; 0: a short one
 	calm   bool          // the test breaks no connections
@@ -223,7 +227,7 @@ type load struct {
 }
 
 // under runs trouble while players play. Then it judges their records. Every broken promise fails the test.
-func (w *world) under(l load, trouble func(context.Context) error) (bank *report.Report) {
+func (w *world) under(l workload, trouble func(context.Context) error) (bank *report.Report) {
 	w.t.Helper()
 	limited, stop := context.WithTimeout(w.t.Context(), 30*time.Minute+tier.SoakTime())
 	defer stop()
@@ -249,7 +253,7 @@ func (w *world) under(l load, trouble func(context.Context) error) (bank *report
 		return err
 	})
 	all.Go(func() (err error) {
-		ledger, err = playLedger(ctx, site(12, slow), w.isAvailable)
+		ledger, err = playLedger(ctx, site(12, slow), w.isAvailable, w.hasTills)
 		return err
 	})
 	all.Go(func() (err error) {

@@ -6,6 +6,9 @@
 //   - Pushes that the server may drop for slow clients: TestDeafMembersGetTheLatest
 //   - A slow client in a flooded room and in a show: TestAFloodedChatBesideAShow
 //   - Memory and delay that one hostile client can cause: TestOneBadClient
+//   - What one client can create: TestOneClientCreatesLittle
+//   - Small nodes in control groups: TestAThousandHostilePlayersKillNoNode, TestIdlePlayersMakeRoomForAFailover
+//   - Strangers and guests: TestStrangersDoNotCloseASlowSocket, TestWhatAGuestLeftEndsWithTheLastToken
 //   - A long absence from busy rooms: TestResumeIntoBusyRooms
 //   - Half-open connections: TestHalfOpenClient
 //   - Silent clients, and clients that send a byte per second: TestSilenceAndDrips, TestSilentCrowd

@@ -11,6 +11,7 @@ import (
 func TestMain(m *testing.M) {
 	serveFaulty()
 	serveStorm()
+	serveHoard()
 	testkit.TakeTurn()
 	testkit.Main(m, 12) // tests that run in parallel mostly wait for the server's timeouts
 }

@@ -352,7 +352,7 @@ func TestEverythingOn(t *testing.T) {
 	session := ""
 	for i, n := range []*node{a, b, a, b} {
 		p := v.dialTLS(n.Players)
-		w, g := v.enter(p, v.token("ann"), session)
+		w, g := v.enter(p, v.token("ann", "--role", "banker"), session)
 		if w.Player != "ann" || w.Resumed != (i > 0) {
 			t.Fatalf("login %d: %+v %+v", i, w, g)
 		}

@@ -148,7 +148,7 @@ func TestAShowInBrowsers(t *testing.T) {
 	write(t, dir, "questions.csv", questions)
 	addr := func(node string) string { return nodes.Process(node).Players }
 	out := gamed(t, dir, "show", "start", "questions.csv", "--title", "Friday quiz", "--prize", "100",
-		"--addr", addr("a"), "--tls-ca", "ca.pem", "--token-file", "host.token")
+		"--addr", addr("a"), "--tls-ca", "ca.pem", "--token-file", "host.token", "--hosts", "producer")
 	link := func(label, node string) string {
 		return strings.Replace(regexp.MustCompile(label + ` +(\S+)`).FindStringSubmatch(out)[1], addr("a"), addr(node), 1)
 	}
@@ -212,6 +212,7 @@ func TestAShowInBrowsers(t *testing.T) {
 	}
 
 	look("5-long", laptop, screen, ann)
+	checkNoticeMovesNoChoice(anu)
 	kill("b")
 	for d, choice := range map[*device]int{ann: 1, twin: 3, anu: 1} {
 		d.choose(choice)
@@ -252,6 +253,20 @@ func TestAShowInBrowsers(t *testing.T) {
 	laptop.text(`URL.createObjectURL = (blob) => { blob.text().then((text) => window.saved = text); return "#" }`)
 	laptop.press("#export")
 	testkit.Await(t, "the same file from the host's page", func() bool { return laptop.text("window.saved") == file })
+}
+
+// checkNoticeMovesNoChoice shows a notice of a stoppage for a moment. If the choices moved, a player would press the wrong one.
+func checkNoticeMovesNoChoice(d *device) {
+	d.t.Helper()
+	const top = "choices.getBoundingClientRect().top"
+	before := d.text(top)
+	d.text(`waiting.textContent = "The show waits: a server has a fault. It goes on when the players are back."`)
+	look("5-stoppage", d)
+	after := d.text(top)
+	d.text(`waiting.textContent = ""`)
+	if after != before {
+		d.t.Errorf("%s: a notice moves the choices from %s to %s", d.name, before, after)
+	}
 }
 
 func checkExport(t *testing.T, file string) {
@@ -323,7 +338,71 @@ func TestIslandsInBrowsers(t *testing.T) {
 	host.press("#islands li:nth-child(3) button")
 	ann.shows("Right!", "number 1 of 1")
 	testkit.Must(t, bridge.Process.Signal(syscall.SIGCONT))
-	bob.shows("could not be counted. You can watch")
+	bob.shows("You are excused")
 	host.shows("not counted")
 	look("islands-result", host, screen, bob)
+}
+
+// A guest enters a show by its code. A stranger's link does not replace her unasked, and a revoked host's page ends.
+func TestCodesAndLinksInBrowsers(t *testing.T) {
+	long(t)
+	dir := t.TempDir()
+	nodes := secured(t, dir)
+	write(t, dir, "questions.csv", questions)
+	node := nodes.Process("a")
+	out := gamed(t, dir, "show", "start", "questions.csv", "--code", "SESAME", "--prize", "100",
+		"--addr", node.Players, "--tls-ca", "ca.pem", "--token-file", "host.token")
+	link := func(label string) string { return regexp.MustCompile(label + ` +(\S+)`).FindStringSubmatch(out)[1] }
+	withoutCode, _, _ := strings.Cut(link("Players"), "?")
+	browser := startBrowser(t)
+	visit(browser, t, "screen", link("Big screen"), 1920, 1080).shows("code=SESAME")
+
+	ann := visit(browser, t, "ann", withoutCode, 390, 664)
+	ann.shows("This show has a code")
+	ann.do(chromedp.SendKeys("#entryCode", "wrong!\r"))
+	ann.shows("That is not this show's code")
+	look("code", ann)
+	ann.do(chromedp.SendKeys("#entryCode", "sesame\r"))
+	ann.shows("Your name")
+	ann.do(chromedp.SendKeys("#name", "Annabel\r"))
+	ann.shows("You are in", "Annabel")
+
+	open := func(d *device, url string) { d.do(chromedp.Navigate("about:blank"), chromedp.Navigate(url)) }
+	strangers := link("Players") + "#" + strings.TrimSpace(gamed(t, dir, "token", "--auth-key-file", "keys.json", "eve"))
+	open(ann, strangers)
+	ann.shows("Annabel", "logs in as another player")
+	look("offer", ann)
+	open(ann, link("Players"))
+	ann.shows("Annabel")
+
+	twin := visit(browser, t, "twin", link("Players"), 390, 664)
+	twin.shows("Your name")
+	twin.do(chromedp.SendKeys("#name", "Twin\r"))
+	twin.shows("You are in")
+	host := visit(browser, t, "host", link("Host"), 390, 664)
+	host.press("#start")
+	for _, d := range []*device{ann, twin} {
+		d.shows("shortest day")
+		d.choose(3)
+	}
+	host.shows("2 of 2")
+	host.press("#close")
+	for _, next := range []string{"Arctic tern", "Do you like"} {
+		host.shows(next, "Skip the next")
+		host.press("#skip")
+	}
+	testkit.Await(t, "the last question to be skipped", func() bool { return host.text(`document.getElementById("skip").hidden`) == "true" })
+	host.press("#next")
+	host.shows("Winners who share an address")
+	look("shared", host)
+
+	open(ann, strangers)
+	ann.press("#take")
+	ann.shows("Your name")
+
+	gamed(t, dir, "revoke", link("Host"), "--admin", nodes.Process("b").Admin)
+	host.shows("was revoked")
+	fresh := gamed(t, dir, "token", "--auth-key-file", "keys.json", "--role", "host", "host")
+	open(host, withoutCode+"host.html#"+strings.TrimSpace(fresh))
+	host.shows("Approve and pay")
 }

@@ -49,6 +49,8 @@ type reply struct {
 	Err    string
 }
 
+func (r reply) isRight() bool { return !r.Sent.IsZero() && r.Choice == 0 }
+
 func players(of *cluster.Nodes) (addrs []string) {
 	for _, name := range of.Names() {
 		addrs = append(addrs, of.Process(name).Players)
@@ -140,12 +142,19 @@ func TestIslands(t *testing.T) {
 		time.Sleep(3 * time.Second) // the pace of a host
 	}
 
-	signal(syscall.SIGCONT, 2)
+	signal(syscall.SIGCONT, 2) // its players were excused from the last question, and are still in
+	testkit.Await(t, "the island to be back", func() bool {
+		var s struct {
+			Islands []struct{ Connected, Counted bool }
+		}
+		host.call("status", nil, &s)
+		return !slices.ContainsFunc(s.Islands, func(i struct{ Connected, Counted bool }) bool { return !i.Connected || !i.Counted })
+	})
 	host.call("next", nil, nil)
 	host.await("approval")
 	signal(syscall.SIGSTOP, 1) // its winners are counted
 	host.call("approve", nil, nil)
-	host.call("give_up", map[string]string{"island": "i2"}, nil) // it is half of those that are left
+	host.call("give_up", map[string]string{"island": "i2"}, nil)
 	won := host.await("over").Winners
 	signal(syscall.SIGCONT, 1)
 
@@ -175,7 +184,7 @@ func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, s
 				if at := p.Solved[q]; !at.IsZero() && (solved.IsZero() || at.Before(solved)) {
 					solved = at
 				}
-				isIn := q == 0 || !p.Answers[q-1].Sent.IsZero() && p.Answers[q-1].Choice == 0
+				isIn := q == 0 || p.Answers[q-1].isRight()
 				if !isIn || !slices.Contains(r.Islands, cluster.IslandName(i+1)) {
 					continue
 				} else if a.Sent.IsZero() || a.Err != "" {
@@ -196,9 +205,10 @@ func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, s
 	paid := int64(0)
 	for i, island := range tickets {
 		for _, p := range island {
-			isRight := !p.Answers[islandQuestions-1].Sent.IsZero() && p.Answers[islandQuestions-1].Choice == 0
+			isExcused := i == 2 && p.Answers[islandQuestions-2].isRight()
+			isWinner := isExcused || p.Answers[islandQuestions-1].isRight()
 			paid += p.Balance
-			if p.Balance != map[bool]int64{true: share}[isRight && i < 2] || p.IsUncounted != (i == 2) {
+			if p.Balance != map[bool]int64{true: share}[isWinner] || p.IsUncounted != isExcused {
 				t.Fatalf("the share is %d; a player on island %d: %+v", share, i+1, p)
 			}
 		}
@@ -294,7 +304,7 @@ func TestThePlayersOfAnIsland(t *testing.T) {
 			switch q := int(fields.IntOr("q", 0)); {
 			case p.Event == "result":
 				tickets[i].Solved[q-1] = time.Now()
-			case p.Event == "question" && (q == 1 || !tickets[i].Answers[q-2].Sent.IsZero() && tickets[i].Answers[q-2].Choice == 0):
+			case p.Event == "question" && (q == 1 || tickets[i].Answers[q-2].isRight()):
 				time.AfterFunc(rand.N(time.Duration(fields.Int("closes_in_ms")+1)*time.Millisecond*3/4), func() { answer(i, q) })
 			}
 		}}

@@ -20,6 +20,7 @@ type result struct {
 	Counts           []int64
 	Alive, Uncounted int64
 	Islands          []string
+	StoppageMS       int64 `msgpack:"stoppage_ms"`
 }
 
 // status is what the tests read of the answer to the host's status.

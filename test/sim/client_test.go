@@ -22,6 +22,7 @@ const transferred = 100_000
 
 // client plays as the protocol asks: it resumes its session and sends open calls again under their refs. It judges what it is told.
 type client struct {
+	customer
 	w         *world
 	rnd       *rand.Rand
 	name      string
@@ -47,10 +48,12 @@ type client struct {
 type call struct {
 	ref    uint64
 	event  string
+	name   string // of a call to the shop
 	frame  []byte
 	to     *client // of a transfer
 	amount int64   // what it adds to the client's account
 	made   time.Duration
+	sent   time.Duration // last
 	before int64         // the deposits that were acknowledged when it was made
 	due    time.Duration // when it is sent again; 0: it is on its way
 }
@@ -69,12 +72,14 @@ type conn struct {
 
 func (k *conn) ID() uint64                       { return k.id }
 func (k *conn) Player() string                   { return k.c.name }
+func (k *conn) Identity() part.Identity          { return part.Identity{} }
 func (k *conn) Role() string                     { return part.AnyRole }
 func (k *conn) Text() bool                       { return false }
 func (k *conn) Age() time.Duration               { return k.c.w.now() - k.opened }
 func (k *conn) HungUp() bool                     { return k.closed.Load() }
 func (k *conn) Silence() time.Duration           { return 0 }
 func (k *conn) IsBlocked() bool                  { return false }
+func (k *conn) SetInPlay(bool)                   {}
 func (k *conn) Interleave()                      {}
 func (k *conn) Close()                           { k.closed.Store(true) }
 func (k *conn) Push(b []byte, _ []envelope.Mark) { k.Send(b) }
@@ -143,7 +148,9 @@ func (c *client) act() {
 	}
 
 	if !w.quiet && len(c.open) < 4 && c.rnd.IntN(24) == 0 {
-		switch to, what := w.clients[c.rnd.IntN(len(w.clients))], c.rnd.IntN(7); {
+		switch to, what := w.clients[c.rnd.IntN(len(w.clients))], c.rnd.IntN(9); {
+		case what > 6:
+			c.callShop([]string{"sell", "sell", "sell", "order", "order", "open", "open", "buy"}[c.rnd.IntN(8)])
 		case what == 6:
 			c.call("bank:", "balance", nil, 0, nil)
 		case what < 3 && c.isVisitor:
@@ -161,6 +168,7 @@ func (c *client) act() {
 	for _, o := range c.open {
 		if o.due != 0 && o.due <= w.now() {
 			o.due = 0
+			o.sent = w.now()
 			k.node.core.Gateway.Frames(k, o.frame)
 		}
 	}
@@ -238,6 +246,10 @@ func (c *client) answered(r protocol.Reply) {
 
 	o, f := c.open[i], part.Payload(r.Payload).Fields()
 	c.logf("%s %d: %s, balance %d", o.event, r.Ref, r.Status, f.Int("balance"))
+	if o.event == "work" && c.w.noteWorkAnswer(o, r) {
+		c.open = slices.Delete(c.open, i, i+1)
+		return
+	}
 	if r.Status.Class() == protocol.ClassRetry {
 		o.due = c.w.now() + 200*time.Millisecond
 		c.refused = max(c.refused, o.ref)
@@ -245,6 +257,9 @@ func (c *client) answered(r protocol.Reply) {
 	}
 
 	c.open = slices.Delete(c.open, i, i+1)
+	if c.noteShopAnswer(o, r) {
+		return
+	}
 	if r.Status == protocol.CodeOK && o.event != "say" && o.event != "join" {
 		c.judgeBalance(o, f.Int("balance"))
 	}

@@ -22,6 +22,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
+	"gamed/protocol"
 	"gamed/test/testkit/tier"
 )
 
@@ -85,7 +86,7 @@ func (w *world) build(nodes, copies int, quorum bool, kind string) {
 
 	for i := range 14 {
 		c := &client{w: w, rnd: rand.New(rand.NewPCG(w.rnd.Uint64(), 3)), name: fmt.Sprint("p", i), heard: map[string]uint64{},
-			words: map[string]bool{}}
+			words: map[string]bool{}, customer: customer{answers: map[string]protocol.Code{}}}
 		c.call("bank:", "deposit", part.NewMap().Int("amount", 1000*transferred).Payload(), 1000*transferred, nil)
 		c.isVisitor = i >= 8
 		if !c.isVisitor {
@@ -143,6 +144,8 @@ func (w *world) judge() {
 		w.settle()
 		for _, c := range w.clients {
 			c.call("bank:", "balance", nil, 0, nil)
+			c.call(shopRoom, "list", nil, 0, nil)
+			c.call(shopPurse, "mine", nil, 0, nil)
 		}
 		w.run(time.Second, nil)
 		wrong = w.wrong()
@@ -157,6 +160,9 @@ func (w *world) wrong() string {
 	for _, c := range w.clients {
 		if c.balance < c.want || c.balance > c.want+c.unknown {
 			return fmt.Sprintf("%s has %d, acknowledged were %d, and %d unknown", c.name, c.balance, c.want, c.unknown)
+		}
+		if wrong := c.wrongInShop(); wrong != "" {
+			return wrong
 		}
 		for _, speaker := range w.clients {
 			if i := slices.IndexFunc(speaker.said, func(word string) bool { return !c.words[word] }); i >= 0 && !c.missed && !w.forks &&
@@ -215,7 +221,17 @@ func (w *world) do(line string) {
 	w.logf("> %s", line)
 	words := append(strings.Fields(line), "")
 	at := func(i int) *node { return w.slots[words[i][0]-'1'] }
+	w.hasOutages = w.hasOutages || !slices.Contains([]string{"stop", "start", "lose", "call", "mend"}, words[0])
 	switch words[0] {
+	case "call":
+		for _, c := range w.clients[:8] {
+			c.callShop(words[1])
+		}
+	case "sleep":
+		d, _ := time.ParseDuration(words[1])
+		for _, c := range w.clients[:8] {
+			c.sleep(d)
+		}
 	case "kill":
 		if w.sparable(at(1)) {
 			at(1).kill(words[2] == "dark")
@@ -240,10 +256,14 @@ func (w *world) do(line string) {
 		if at(1).dead {
 			w.start(at(1).slot)
 		}
-	case "drain":
+	case "spoil":
+		w.spoilDisk(at(1), words[2])
+	case "slow-disk":
+		w.disks[at(1).slot].files.SetSlow(3 * time.Second)
+	case "drain", "stop":
 		if n := at(1); n.runs() && len(slices.DeleteFunc(slices.Clone(w.slots), func(o *node) bool { return o.dead || o.draining })) > 1 {
 			n.draining = true
-			n.step(consensus.Drain{On: true})
+			n.step(consensus.Drain{On: true, IsStop: words[0] == "stop"})
 		}
 	case "pause":
 		d, _ := time.ParseDuration(words[2])
@@ -276,6 +296,7 @@ func (w *world) do(line string) {
 		clear(w.cuts)
 		for _, d := range w.disks {
 			d.files.SetDown(false)
+			d.files.SetSlow(0)
 		}
 		w.resets = false
 		if w.database != nil {
@@ -295,13 +316,20 @@ func TestSimWithoutRest(t *testing.T) { seeds(t, 1, 30, func(w *world) { w.hurt(
 func (w *world) hurt(faults int) {
 	r := w.rnd
 	nodes := 2 + r.IntN(4)
-	menu := []string{"kill A", "kill A dark", "wipe A", "drain A", "drain A", "pause", "pause", "lose A B", "clog A"}
+	menu := []string{"kill A", "kill A dark", "wipe A", "drain A", "stop A", "pause", "pause", "lose A B", "clog A"}
 	if r.IntN(3) > 0 { // a third of the runs has none of these, so that streams are judged
 		menu = append(menu, "cut A B", "split", "split", "reset", "cut-power", "store-down A", "mend", "mend", "mend")
 	}
 
 	w.slow = step << r.IntN(4)
 	w.build(nodes, min(1+r.IntN(4)/3, nodes-1), r.IntN(3) > 0, kinds[r.IntN(len(kinds))])
+	w.makeFaults(menu, faults)
+}
+
+// makeFaults draws so many faults from a menu, and lets some time pass after each. A and B stand for random nodes.
+func (w *world) makeFaults(menu []string, faults int) {
+	r := w.rnd
+	nodes := len(w.slots)
 	for range faults {
 		a, b, sides := 1+r.IntN(nodes), 1+r.IntN(nodes), make([]string, 2+r.IntN(4)/3)
 		for n := range nodes {
@@ -326,7 +354,8 @@ func (w *world) hurt(faults int) {
 }
 
 // TestSimScripts plays the stories in testdata: races that were thought of, or found. The first lines say how many nodes there are, the
-// policy, the store (otherwise the seed picks one), and how slow the network is. Every other line is a time and what happens then:
+// policy, the store (otherwise the seed picks one), and how slow the network is. There is one copy, unless they say "default". Every other
+// line is a time and what happens then:
 //
 //	4s          kill 2       the process of node 2 ends, unless it has the last copy of something; with dark, its machine vanishes
 //	4s          wipe 2       it ends and loses its data directory
@@ -334,11 +363,16 @@ func (w *world) hurt(faults int) {
 //	4s          store-down 2 its disk fails, and so does the database
 //	4s          start 2      another life of it
 //	4s          drain 2      it ends when it is drained
+//	4s          stop 2       the same, but the cluster expects it back
+//	4s          spoil 2 loses  it ends, and its files lose entities; see spoilings
+//	4s          slow-disk 2  each write of its files takes 3 s
 //	4s          pause 2 9s
 //	4s          split 1|2,3  the sides; clients reach all of them. With reset, connections are refused
 //	4s          cut 1 3      nothing gets from node 1 to node 3, until uncut 1 3
 //	4s          lose 1 3     the link between the two breaks, and is made again
 //	4s          clog 1       for 2 s the queues of node 1 to all others are often full
+//	4s          call buy     eight clients make this call to the shop
+//	4s          sleep 50s    they close their sockets, and resume after this time
 //	4s          mend         the network is whole again, and the stores work
 //	moved+10ms  kill 2       so long after the next table
 func TestSimScripts(t *testing.T) {
@@ -371,7 +405,8 @@ func (w *world) play(story string) {
 			w.slow, _ = time.ParseDuration(what)
 		case when == "nodes":
 			kind := append(strings.Fields(what), "", "")[2]
-			w.build(int(what[0]-'0'), 1, strings.Contains(what, "quorum"), cmp.Or(kind, kinds[w.rnd.IntN(len(kinds))]))
+			copies := 1 - strings.Count(what, "default")
+			w.build(int(what[0]-'0'), copies, strings.Contains(what, "quorum"), cmp.Or(kind, kinds[w.rnd.IntN(len(kinds))]))
 			zero = w.now()
 		case moved:
 			w.run(10*time.Second, func() bool { return w.tables > tables })

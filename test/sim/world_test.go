@@ -38,23 +38,26 @@ const (
 
 // world is a cluster and its clients in a synctest bubble. One goroutine drives it; the cores have goroutines of their own.
 type world struct {
-	rnd      *rand.Rand // for faults
-	noise    *rand.Rand // for delays
-	cfg      consensus.Config
-	slow     time.Duration // the longest delay of a link
-	forks    bool          // changes that are not durable may have been lost: in a power cut, or by a node that was cut off
-	guesses  bool          // a live node may have been taken for dead, which allows stale reads
-	database *storetest.Memory
-	disks    []*disk // of each slot
-	resets   bool    // a cut answers with resets, not with silence
-	began    time.Time
-	slots    []*node // the latest life of each node
-	cuts     map[[2]int]bool
-	links    []*link
-	clients  []*client
-	numbers  uint64 // of boots, links and connections
-	tables   int    // installed so far, on any node
-	quiet    bool   // clients begin nothing new
+	rnd         *rand.Rand // for faults
+	noise       *rand.Rand // for delays
+	cfg         consensus.Config
+	slow        time.Duration // the longest delay of a link
+	forks       bool          // changes that are not durable may have been lost: in a power cut, or by a node that was cut off
+	guesses     bool          // a live node may have been taken for dead, which allows stale reads
+	hasOutages  bool          // a fault other than an orderly stop was made, so an entity may be out of reach for long
+	letters     sync.Map      // the names of the calls whose task "mail" has run
+	database    *storetest.Memory
+	disks       []*disk // of each slot
+	resets      bool    // a cut answers with resets, not with silence
+	began       time.Time
+	slots       []*node // the latest life of each node
+	cuts        map[[2]int]bool
+	links       []*link
+	clients     []*client
+	numbers     uint64 // of boots, links and connections
+	tables      int    // installed so far, on any node
+	workAnswers []workAnswer
+	quiet       bool // clients begin nothing new
 
 	mu     sync.Mutex // guards what the cores' goroutines touch: the fields below, links, and the queues of nodes and connections
 	trace  []string
@@ -65,6 +68,8 @@ type world struct {
 type disk struct {
 	log   []byte
 	files *storetest.Memory
+
+	restore func() // takes the files back to the last start of their node
 }
 
 func (w *world) newDisk() *disk {
@@ -140,6 +145,7 @@ func (w *world) start(slot int) {
 	w.numbers++
 	n := &node{w: w, slot: slot, id: shard.NodeID{Name: fmt.Sprint("n", slot+1), Boot: w.numbers << 32}, ends: map[shard.NodeID]*end{}}
 	w.logf("start %s", n.id.Name)
+	w.disks[slot].restore = w.disks[slot].files.Backup()
 	cfg := w.cfg
 	cfg.Self = n.id
 	cfg.Log, cfg.Random, cfg.Started = w.disks[slot].log, w.noise.Uint64, int64(w.now())
@@ -156,7 +162,7 @@ func (w *world) start(slot int) {
 	}
 
 	all := map[string]*part.Game{}
-	for _, g := range catalog.Of(games.All()...) {
+	for _, g := range catalog.Of(append(games.All(), w.shop(), workGame)...) {
 		all[g.Name] = &g
 	}
 

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
+
 	"gamed/client"
 	"gamed/test/testkit"
 	"gamed/test/testkit/tier"
@@ -44,6 +46,42 @@ func printed(t *testing.T, out *buffer, pattern string) string {
 	re := regexp.MustCompile(pattern)
 	testkit.Await(t, pattern, func() bool { return re.MatchString(out.String()) })
 	return re.FindStringSubmatch(out.String())[1]
+}
+
+// testLoadOfANewGame plays the load test of a new module through a kill. Its checks must hold after a restart from the same disks, and
+// fail on empty ones.
+func testLoadOfANewGame(t *testing.T, dir string) {
+	const disks = "--node-arg=--data-dir=data/{node}"
+	for _, step := range []struct {
+		args []string
+		code int
+		says string
+	}{
+		{[]string{disks, "--players", "40", "--generators", "2", "--stages", "3s:100", "--fault", "1s:kill n2; 2s:start n2",
+			"--save-checks", "checks.jsonl"}, 0, "verify duel account: 40 passed, 0 failed"},
+		{[]string{"verify", "checks.jsonl", disks}, 0, "verify duel account: 40 passed, 0 failed"},
+		{[]string{"verify", "checks.jsonl", "--nodes", "1"}, 1, `answers {"points":0}`},
+	} {
+		cmd := exec.CommandContext(t.Context(), "./duel", append([]string{"load"}, step.args...)...)
+		cmd.Dir = dir
+		out, err := cmd.CombinedOutput()
+		if cmd.ProcessState.ExitCode() != step.code || !bytes.Contains(out, []byte(step.says)) {
+			t.Fatalf("load %v: %v, want exit code %d and %q\n%s", step.args, err, step.code, step.says, out)
+		}
+	}
+}
+
+// testPageOfANewGame presses twice in a browser. After a reload the same player must have both points.
+func testPageOfANewGame(t *testing.T, url string) {
+	const hasTwoPoints = `!document.querySelector("#press").disabled && document.querySelector("#points").innerText == "2"`
+	v := visit(t, url+"?room=blue", 390, 640)
+	v.until(`!document.querySelector("#press").disabled`)
+	v.do(chromedp.Click("#press"), chromedp.Click("#press"))
+	v.until(hasTwoPoints + ` && document.querySelector("#race progress")?.value == 2`)
+	v.shot("pressed")
+
+	v.do(chromedp.Navigate(url + "?room=green"))
+	v.until(hasTwoPoints)
 }
 
 func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
@@ -84,8 +122,13 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 		}
 	}
 
+	testLoadOfANewGame(t, dir)
+
 	out := background(t, dir, "./duel", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
-	ann, err := client.Dial(t.Context(), []string{printed(t, out, `"players":"(.*?)"`)}, client.Options{Name: "ann"})
+	addr := printed(t, out, `"players":"(.*?)"`)
+	t.Run("page", func(t *testing.T) { testPageOfANewGame(t, printed(t, out, `(http://\S+/duel/)`)) })
+
+	ann, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: "ann"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package stock
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -47,6 +48,10 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 	prize := f.Int64("prize", 0, "what the winners share (default: the file's)")
 	pause := f.Duration("pause", 0, "go on so long after a result (default: "+pauseHelp+")")
 	delay := f.Duration("delay", 0, "the most by which a player's video may be late")
+	speed := f.Bool("speed", false, "with --delay: faster answers still get more points, although a client that lies gains the delay")
+	entry := f.String("entry", "", "who may enter: anybody, code (those who have the show's code) or accounts (no guests); default anybody")
+	code := f.String("code", "", "the show's `CODE`, at least 6 characters; implies --entry code (default with that: a random one)")
+	hosts := f.StringSlice("hosts", nil, "`PLAYERS` with the role host who may lead this show too")
 	return func(path string) (trivia.Show, error) {
 		s, err := showfile.Read(path, e.Stdin)
 		if err != nil {
@@ -56,8 +61,15 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 		s.Title = cmp.Or(*title, s.Title)
 		s.Kind = cmp.Or(*kind, s.Kind)
 		s.Delay = cmp.Or(delay.Seconds(), s.Delay)
+		s.RewardsSpeed = s.RewardsSpeed || *speed
 		s.Lives = cmp.Or(*lives, s.Lives)
 		s.Places = cmp.Or(*places, s.Places)
+		s.Hosts = append(s.Hosts, *hosts...)
+		s.Entry = cmp.Or(*entry, s.Entry)
+		s.Code = cmp.Or(*code, s.Code)
+		if s.Entry == trivia.WithCode && s.Code == "" {
+			s.Code = rand.Text()[:8] // without 0, 1 and 8, which look like letters
+		}
 
 		if f.Changed("prize") {
 			s.Prize = *prize
@@ -119,6 +131,10 @@ results and winners as they come. It also reads the formats of "gamed show start
 		show, err := readShow(args[1])
 		if err != nil {
 			return err
+		}
+
+		if show.Code != "" {
+			fmt.Fprintln(e.Stderr, "The show's code is", show.Code)
 		}
 
 		// There is no host to advance the show or to approve its results.

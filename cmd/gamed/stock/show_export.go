@@ -13,6 +13,7 @@ import (
 	"gamed/game"
 	"gamed/internal/cli"
 	"gamed/internal/config/textfile"
+	"gamed/protocol"
 )
 
 func newShowExport(e *cli.Env) *cobra.Command {
@@ -50,7 +51,7 @@ func exportResults(ctx context.Context, c *client.Client, topic string, out io.W
 			CSV  string
 			Next game.Payload
 		}
-		answer, err := c.Call(ctx, topic, "export", next)
+		answer, err := readExportPage(ctx, c, topic, next)
 		if err != nil {
 			return err
 		} else if err := answer.Decode(&page); err != nil {
@@ -61,6 +62,19 @@ func exportResults(ctx context.Context, c *client.Client, topic string, out io.W
 		next = page.Next
 	}
 	return nil
+}
+
+// maxExportTries is how often a page is asked for. A call is aborted if its island's bridge does not answer in time.
+const maxExportTries = 5
+
+func readExportPage(ctx context.Context, c *client.Client, topic string, cursor game.Payload) (game.Payload, error) {
+	for try := 1; ; try++ {
+		answer, err := c.Call(ctx, topic, "export", cursor)
+		refusal, isRefused := errors.AsType[*client.Error](err)
+		if !isRefused || refusal.Code != protocol.CodeAborted || try == maxExportTries {
+			return answer, err
+		}
+	}
 }
 
 // exportResultsToFile gives the file its name only when it is complete.

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,6 +25,7 @@ import (
 	"gamed/internal/auth"
 	"gamed/internal/cli"
 	"gamed/internal/cluster"
+	"gamed/internal/logging"
 	"gamed/internal/node"
 	"gamed/internal/wait"
 	"gamed/protocol"
@@ -34,13 +36,19 @@ type showTarget struct {
 	cmd           *cobra.Command
 	login         *cli.Login
 	name, dataDir string
+	isOwnNode     bool   // dialAsHost has used the key in dataDir
+	code          string // of the show that is open; openShow sets it
 }
 
 const (
 	showCluster  = "show"
 	defaultShow  = "show" // the pages take it when their address names none
+	pageHost     = "host" // the player of the host's page, on a node of this machine
 	hostTokenTTL = 7 * 24 * time.Hour
 )
+
+// showGames are the games that a show needs.
+var showGames = []string{"trivia", "bank"}
 
 func addShowTargetFlags(cmd *cobra.Command) *showTarget {
 	target := &showTarget{cmd: cmd, login: cli.AddLogin(cmd, "as", "host")}
@@ -60,7 +68,8 @@ func (t *showTarget) mintHostToken(player string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return auth.Mint(keys[0], showCluster, auth.Claims{Player: player, Role: "host"}, time.Now(), time.Now().Add(hostTokenTTL))
+	claims := auth.Claims{Player: player, Role: "host", Topics: t.showTopic()}
+	return auth.Mint(keys[0], showCluster, claims, time.Now(), time.Now().Add(hostTokenTTL))
 }
 
 // dialAsHost logs in as a host. With the key of a node on this machine it takes another name than the host's page, which a login would
@@ -75,6 +84,7 @@ func (t *showTarget) dialAsHost(ctx context.Context) (*client.Client, client.Opt
 	if token, err := t.mintHostToken("host-terminal"); err == nil && isOwn && opt.Token == "" {
 		opt.Name = ""
 		opt.Token = token
+		t.isOwnNode = true
 	}
 
 	c, err := client.Dial(ctx, t.login.Addrs, opt)
@@ -100,6 +110,7 @@ Without --addr this starts a node for your local network, without TLS, and runs 
 show. With --addr it opens the show on that cluster, whose nodes serve the pages, and ends. The cluster needs --guests.`,
 		Example: `  gamed show start questions.csv
   gamed show start questions.xlsx --kind elimination --lives 1 --prize 1000 --pause 5s
+  gamed show start questions.csv --entry code   # only for those who get the link or its code from you
   gamed show start questions.csv --name friday --addr play.example.com:443 --tls --token-file host.token`,
 		Args: cli.ArgsFromUsage,
 	}
@@ -187,13 +198,23 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.S
 	settings, err := program.ParseFlags([]string{
 		"--node=show", "--cluster=" + showCluster, "--data-dir=" + filepath.Join(t.dataDir, "node"), "--listen=" + listenAddr, "--insecure",
 		"--auth=jwt", "--auth-key-file=" + t.keyFilePath(), "--guests", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0",
+		"--games=" + strings.Join(showGames, ","),
 	})
 	if err != nil {
 		return cli.UsageError(err)
 	}
 
-	log := cli.NewLogger(e.Stderr, "text", cli.ParseLogLevel("error"))
-	n, err := node.New(program.NodeOptions(settings, log))
+	auditFile, err := os.OpenFile(filepath.Join(t.dataDir, "audit.log"), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	defer auditFile.Close()
+	audit := logging.NewWriter(auditFile)
+	defer audit.Close(time.Second)
+
+	options := program.NodeOptions(settings, cli.NewLogger(e.Stderr, "text", cli.ParseLogLevel("error")))
+	options.AuditLog = cli.NewLogger(audit, "text", nil)
+	n, err := node.New(options)
 	if err != nil {
 		return err
 	}
@@ -237,9 +258,10 @@ func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, sho
 		return err
 	}
 
-	token, err := t.mintHostToken("host")
+	token, err := t.mintHostToken(pageHost)
 	if err = errors.Join(err, t.printPageLinks(out, cmp.Or(siteURL, "http://"+t.login.Addrs[0]), token)); err == nil {
 		fmt.Fprintf(out, "The console is at http://%s. Ctrl-C stops the node; %s keeps the show.\n", addrs.Admin, t.dataDir)
+		fmt.Fprintf(out, "If the host's link gets out: gamed revoke %s --admin %s, and start this command again.\n", pageHost, addrs.Admin)
 	}
 	return err
 }
@@ -254,6 +276,7 @@ func (t *showTarget) openShow(ctx context.Context, out io.Writer, show trivia.Sh
 
 	var old struct {
 		Export bool
+		Code   string
 		Stage  struct {
 			Phase    string
 			OpenedAt time.Time
@@ -262,9 +285,10 @@ func (t *showTarget) openShow(ctx context.Context, out io.Writer, show trivia.Sh
 
 	status, err := c.Call(ctx, t.showTopic(), "status", nil)
 	if err = errors.Join(err, status.Decode(&old)); err != nil {
-		return opt, fmt.Errorf("%w; the token needs the role host (gamed token --role host)", err)
+		return opt, fmt.Errorf("%w; the token needs the role host (gamed token --role host), and --name a show of your own", err)
 	}
 	if old.Stage.Phase != "lobby" && old.Stage.Phase != "over" {
+		t.code = old.Code
 		fmt.Fprintln(out, "A show is under way, and goes on with its own questions. To begin another one, abort it on the host's page.")
 		return opt, nil
 	}
@@ -277,10 +301,14 @@ func (t *showTarget) openShow(ctx context.Context, out io.Writer, show trivia.Sh
 		fmt.Fprintf(out, "The results of the last show are in %s.\n", file)
 	}
 
+	if t.isOwnNode {
+		show.Hosts = append(show.Hosts, pageHost)
+	}
 	if _, err := c.Call(ctx, t.showTopic(), "open", show.Payload()); err != nil {
 		return opt, fmt.Errorf("open %s: %w", t.showTopic(), err)
 	}
 
+	t.code = show.Code
 	fmt.Fprintf(out, "The show is open: %s, %s.\n", admin.Plural(len(show.Questions), "question"), show.Kind)
 	return opt, nil
 }
@@ -288,16 +316,24 @@ func (t *showTarget) openShow(ctx context.Context, out io.Writer, show trivia.Sh
 // printPageLinks prints the addresses of the three pages.
 func (t *showTarget) printPageLinks(out io.Writer, siteURL, hostToken string) error {
 	pages := strings.TrimSuffix(siteURL, "/") + "/trivia/"
-	query := ""
+	query := url.Values{}
 	if t.name != defaultShow {
-		query = "?show=" + t.name
+		query.Set("show", t.name)
 	}
-	if err := printQRCode(out, pages+query); err != nil {
+	link := func(page string) string { return strings.TrimSuffix(pages+page+"?"+query.Encode(), "?") }
+	hostLink := strings.TrimSuffix(link("host.html")+"#"+hostToken, "#")
+
+	if t.code != "" {
+		query.Set("code", t.code)
+	}
+	if err := printQRCode(out, link("")); err != nil {
 		return err
 	}
 
-	fmt.Fprintf(out, "  Players     %s\n  Big screen  %s\n", pages+query, pages+"screen.html"+query)
-	fmt.Fprintf(out, "  Host        %s\n\n", strings.TrimSuffix(pages+"host.html"+query+"#"+hostToken, "#"))
+	if t.code != "" {
+		fmt.Fprintf(out, "  Code        %s\n", t.code)
+	}
+	fmt.Fprintf(out, "  Players     %s\n  Big screen  %s\n  Host        %s\n\n", link(""), link("screen.html"), hostLink)
 	fmt.Fprintln(out, "Keep the host's link secret: it shows the solutions and leads the show.")
 	if !strings.HasPrefix(siteURL, "https:") {
 		fmt.Fprintln(out, "This is without TLS: others in the same network can read along, and could take the host's link.")

@@ -15,7 +15,7 @@ import (
 // Program returns the server with the built-in games.
 func Program() cli.Program {
 	routes := map[string]http.Handler{"GET /qr.png": http.HandlerFunc(serveQRCode)}
-	return cli.Program{Games: catalog.Of(games.All()...), Extend: addCommands, Routes: routes}
+	return cli.Program{PublicGames: showGames, Games: catalog.Of(games.All()...), Extend: addCommands, Routes: routes}
 }
 
 func addCommands(root *cobra.Command, e *cli.Env) {

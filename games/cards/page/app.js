@@ -81,11 +81,12 @@ function draw(state) {
   if (move === 0 || !isPlaying) awaitWallet(isPlaying);
 }
 
-function statusOf({ phase, seats, turn, move }, own) {
+function statusOf({ phase, seats, turn, move, stopped }, own) {
   const winner = seats.findIndex((seat) => seat.won);
   if (phase === "staking") return "Collecting the stakes…";
   if (phase === "called off") return "Called off. The stakes go back.";
   if (phase === "over") return `${winner === own ? "You win" : seats[winner].name + " wins"} ${seats[winner].won} coins.`;
+  if (stopped) return "The table waits: a server has a fault. The clock stands until the players are back.";
   if (turn !== own) return `${seats[turn].name} is thinking…`;
   return move % 2 ? "Your turn: follow suit if you can." : "Your turn: lead a card.";
 }
@@ -97,6 +98,7 @@ async function awaitWallet(isPlaying) {
 }
 
 setInterval(() => {
+  if (room?.state.stopped && room.state.phase === "playing") return; // the clock stands
   const left = room?.state.phase === "playing" ? Math.max(room.state.until - client.serverTime(), 0) : null;
   $("#clock").textContent = left === null ? "" : Math.ceil(left / 1000);
   document.body.style.setProperty("--set", left === null ? "" : `${100 - (100 * left) / TURN_MS}%`);

@@ -31,28 +31,62 @@ for (const e of document.querySelectorAll("[data-text]")) e.textContent = t(e.da
 
 // ---- the connection ----
 
-/** Returns the address of one of this show's pages. */
-export const pageOf = (file) => new URL(name === "show" ? `./${file}` : `./${file}?show=${encodeURIComponent(name)}`, location.href).href;
+/** Returns the address of one of this show's pages, with the show's code if there is one. */
+export function pageOf(file, code) {
+  const url = new URL(`./${file}`, location.href);
+  if (name !== "show") url.searchParams.set("show", name);
+  if (code) url.searchParams.set("code", code);
+  return url.href;
+}
 
 /**
- * Connects with the token behind the # of the address, with the one that the store has from earlier, or as a new guest. The token leaves
+ * Connects with the token that the store has from earlier, with the one behind the # of the address, or as a new guest. The token leaves
  * the address bar, because the address may be projected.
+ *
+ * A link does not replace a stored token unasked: that token is the only key to its account, and anybody can send a link.
  */
 export async function login(store, key, { mayBeGuest = true } = {}) {
-  if (location.hash.length > 1) {
-    store[key] = JSON.stringify({ token: location.hash.slice(1) });
-    history.replaceState(null, "", location.pathname + location.search);
-  }
-  const who = store[key] ? JSON.parse(store[key]) : mayBeGuest ? await newGuest() : { name: "host" };
-  if (mayBeGuest) store[key] = JSON.stringify(who);
+  const linked = location.hash.length > 1 && { token: location.hash.slice(1) };
+  if (linked) history.replaceState(null, "", location.pathname + location.search);
+  const stored = store[key] && JSON.parse(store[key]);
+  const isOffer = linked && stored && linked.token !== stored.token;
+  const isForThisVisit = isOffer && parent !== window; // the site that embeds the page says who plays, and could hide a question
+  const who = isForThisVisit ? linked : stored || linked || (mayBeGuest ? await newGuest() : { name: "host" });
+
+  const save = (identity) => (store[key] = JSON.stringify(identity));
+  const takeLink = () => {
+    save(linked);
+    location.reload();
+  };
+  if (!stored && (linked || mayBeGuest)) save(who);
+  if (isOffer && !isForThisVisit) offerLink(mayBeGuest ? t("otherPlayersLink") : t("otherHostsLink"), takeLink);
+
   const game = connect(config.nodes, { ...who, session: "last" });
-  game.on("connected", () => signal(true)).on("reconnecting", () => signal(false));
+  const isStored = (token) => Boolean(store[key]) && JSON.parse(store[key]).token === token; // another tab may have changed it
+  let token = who.token;
+  game.on("connected", () => {
+    if (token && game.token !== token && isStored(token)) save({ token: game.token }); // the library has renewed it
+    token &&= game.token;
+    signal(true);
+  });
+  game.on("reconnecting", () => signal(false));
   game.on("lost", (error) => {
     const isExpired = error.code.endsWith("_token");
-    if (isExpired) delete store[key];
+    if (isExpired && isStored(token)) {
+      delete store[key];
+      if (isOffer && !isForThisVisit) return takeLink(); // there is nothing left to replace
+    }
     stop(isExpired && !mayBeGuest ? t("notHost") : error.code === "replaced" ? t("replaced") : t("refused", { reason: error.message }));
   });
   return game;
+}
+
+function offerLink(question, takeLink) {
+  const offer = Object.assign(element("div", ""), { id: "offer", role: "alertdialog", ariaLabel: question });
+  const keep = Object.assign(element("button", t("keepIdentity"), "go"), { id: "keep", onclick: () => offer.remove() });
+  const take = Object.assign(element("button", t("takeLink"), "danger"), { id: "take", onclick: takeLink });
+  offer.append(element("p", question), keep, take);
+  body.append(offer);
 }
 
 async function newGuest() {
@@ -69,7 +103,46 @@ async function newGuest() {
 function signal(isConnected) {
   body.classList.toggle("away", !isConnected);
   write("where", t(isConnected ? "connected" : "reconnecting"));
+  drawWaiting();
 }
+
+let waitingText = ""; // why the show waits, as the last stage says
+
+/** Says why the show waits, if it does. A host gives an own text for the pause after a long stoppage. */
+export function explainWaiting(stage, pausedText = t("pausedByStoppage")) {
+  waitingText = stage?.stopped ? t("stopped") : stage?.paused_by_stoppage ? pausedText : "";
+  drawWaiting();
+}
+
+function drawWaiting() {
+  const text = body.dataset.view === "lost" ? "" : body.classList.contains("away") ? t("offline") : waitingText;
+  if (!isNew("waiting", text)) return;
+  write("waiting", text);
+  if ($("picture")) fit();
+}
+
+let wantsAwake = false;
+let wakeLock = null; // a promise of the lock, or of null if the browser has refused it
+
+/** Keeps the display on, or lets it sleep again. Browsers allow that only with https or on localhost, and not in low-power mode. */
+export function keepAwake(isWanted) {
+  wantsAwake = isWanted;
+  const isPossible = isWanted && document.visibilityState === "visible";
+  if (isPossible) {
+    wakeLock ||= navigator.wakeLock?.request("screen").catch(() => null);
+  } else {
+    wakeLock?.then((lock) => lock?.release());
+    wakeLock = null;
+  }
+}
+
+// A hidden page loses its lock. Safari grants one only after a touch.
+document.addEventListener("visibilitychange", () => keepAwake(wantsAwake));
+addEventListener("click", async () => {
+  const lock = await wakeLock;
+  if (!lock || lock.released) wakeLock = null;
+  keepAwake(wantsAwake);
+});
 
 /** Shows why the page cannot go on. */
 export function stop(why) {
@@ -77,19 +150,21 @@ export function stop(why) {
   $("back").onclick = () => location.reload();
   clock(null);
   show("lost", "night");
+  drawWaiting();
+  keepAwake(false);
 }
 
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Asks the room again and again. The host and the screen do that instead of joining, because a member would count as a player. */
-export async function follow(game, event, draw) {
+export async function follow(game, event, draw, { payload = {}, refusal = "notHost" } = {}) {
   while (game.state !== "lost") {
     try {
-      draw(await game.call(topic, event, {}, 3000));
+      draw(await game.call(topic, event, payload, 3000));
       signal(true);
     } catch (error) {
       if (!error.code) throw error;
-      if (error.code === "forbidden") return stop(t("notHost"));
+      if (error.code === "forbidden") return stop(t(refusal));
       signal(false);
     }
     await sleep(200);

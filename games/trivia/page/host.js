@@ -1,14 +1,13 @@
 // The host's desk. The room has the whole state, so the same link continues the show on any device.
 import {
-  $, dotted, drawBoard, drawChoices, drawTitle, element, follow, isNew, letters, login, name, pageOf, prizeOf, rightOf, show, stepOf, t, topic, write,
+  $, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, follow, isNew, keepAwake, letters, login, name, pageOf, prizeOf, rightOf,
+  show, stepOf, t, topic, write,
 } from "./common.js";
 
-const game = await login(localStorage, "host", { mayBeGuest: false });
+const game = await login(localStorage, name === "show" ? "host" : `host ${name}`, { mayBeGuest: false });
 let status;
 let marked = new Set(); // the choices that the host wants to be right
 
-$("screen").href = pageOf("screen.html");
-$("players").href = pageOf("");
 follow(game, "status", draw);
 
 // ---- drawing ----
@@ -17,12 +16,18 @@ function draw(now) {
   status = now;
   const { stage, next, best } = status;
   drawTitle(stage);
+  $("screen").href = pageOf("screen.html", status.code);
+  $("players").href = pageOf("", status.code);
+  drawSharedAddresses(status.shared_addresses || [], best);
   $("bar").hidden = stage.phase !== "question";
   $("choices").hidden = !stage.question;
   if (stage.question) drawQuestion(stage);
   else drawSummary(stage);
   drawControls(stage);
   drawIslands(status.islands || []);
+  drawStoppages(status.stoppages_ms || []);
+  explainWaiting(stage, t("decide", { n: secondsOf(stage.stoppage_ms || 0) }));
+  keepAwake(stage.phase !== "over");
   $("coming").hidden = !next;
   if (next) {
     const right = next.poll ? [] : next.answers || [next.answer];
@@ -51,7 +56,8 @@ function drawQuestion(stage) {
   });
   write("step", dotted(stepOf(question), stage.paused && t("paused")));
   const answered = t("answeredOf", { n: stage.answered, of: stage.players });
-  const seconds = Math.ceil(Math.max(0, stage.closes_at + stage.delay_ms - game.serverTime()) / 1000);
+  const closesIn = question.closes_in_ms || Math.min(0, stage.closes_at - game.serverTime()); // below 0 during the video delay
+  const seconds = Math.ceil(Math.max(0, closesIn + stage.delay_ms) / 1000);
   if (!result) write("progress", dotted(answered, stage.phase === "question" ? t("secondsLeft", { n: seconds }) : t("counting")));
   else {
     write("progress", `${answered}.`, stage.kind !== "points" && t("stillIn", { n: result.alive }),
@@ -89,9 +95,27 @@ function drawControls({ phase, q, of, result, paused }) {
     abort: isPlaying || phase === "approval",
   };
   for (const [id, isOffered] of Object.entries(offered)) $(id).hidden = !isOffered;
-  const mayBeIn = result?.alive || (result?.uncounted && !result.islands) || status.stage.kind === "points";
+  const mayBeIn = result?.alive || result?.uncounted || status.stage.kind === "points";
   write("next", t(q < of && mayBeIn ? "next" : "finish"));
   write("skip", t(phase === "question" ? "skipThis" : "skipNext"));
+}
+
+function secondsOf(ms) {
+  return Math.ceil(ms / 100) / 10;
+}
+
+function drawStoppages(stoppagesMS) {
+  $("stoppage").hidden = !stoppagesMS.some(Boolean);
+  if (!isNew("stoppages", stoppagesMS)) return;
+  $("stoppages").replaceChildren(...stoppagesMS.flatMap((ms, i) => (ms ? element("li", t("stoppageOf", { q: i + 1, n: secondsOf(ms) })) : [])));
+}
+
+function drawSharedAddresses(groups, best) {
+  $("suspects").hidden = !groups.length;
+  if (!isNew("shared", groups)) return;
+  const nickOf = (name) => best.find(({ player }) => player === name)?.nick || name;
+  const line = ({ winners, others }) => element("li", dotted(winners.map(nickOf).join(", "), others && t("otherFinalists", { n: others })));
+  $("shared").replaceChildren(...groups.map(line));
 }
 
 // The first one is the hub.
@@ -147,10 +171,14 @@ $("void").onclick = () => order("correct", { q: status.stage.result.q, answers: 
 $("approve").onclick = () => order("approve", { prize: $("amount").valueAsNumber || 0 });
 $("abort").onclick = () => confirm(t("confirmAbort")) && order("abort");
 
+// A call is aborted if its island's bridge does not answer in time. A page may be asked for again.
+const exportPage = (cursor, tries = 5) =>
+  game.call(topic, "export", cursor).catch((e) => (e.code === "aborted" && tries > 1 ? exportPage(cursor, tries - 1) : Promise.reject(e)));
+
 $("export").onclick = () =>
   attempt(async () => {
     const parts = ["\ufeff"]; // tells Excel that the file is UTF-8
-    for (let page = { next: {} }; page.next; parts.push(page.csv)) page = await game.call(topic, "export", page.next);
+    for (let page = { next: {} }; page.next; parts.push(page.csv)) page = await exportPage(page.next);
     const href = URL.createObjectURL(new Blob(parts, { type: "text/csv" }));
     Object.assign(document.createElement("a"), { href, download: `${name}.csv` }).click();
   });

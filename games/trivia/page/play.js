@@ -1,20 +1,48 @@
 // The players' page. It draws the stage that the room pushes, and what the player's own part answers to "me".
 import {
-  $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, fit, isNew, lagOf, letters, login, params, prizeOf, rightOf, show, sleep,
-  stepOf, stop, t, topic as room, write,
+  $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, explainWaiting, fit, isNew, keepAwake, lagOf, letters, login,
+  params, prizeOf, rightOf, show, sleep, stepOf, stop, t, topic as room, write,
 } from "./common.js";
+
+const ANSWER_TIMEOUT_MS = 3600000; // the show waits during a fault, so the answer must not give up first
+const MAX_EXCUSED = 2; // a player who was excused from more questions cannot win an elimination
 
 let stage = null; // the one that is shown
 let me = null;
-let pick = null; // {opened_at, q, choice, note}: what this player has pressed
+let pick = null; // {opened_at, q, choice, took_ms, note, isAcknowledged}: what this player has pressed
+let timing = null; // {opened_at, q, closes_at, appeared, deadline, latest}: the question on this device, in times of performance.now()
+let pushed = null; // the last push "question", with the time at which it was received
 let delay = Number(params.get("delay") ?? localStorage.delay ?? Infinity); // seconds by which this player's video is late
 let shown = Promise.resolve(); // when all stages so far have been shown
 
 const game = await login(localStorage, "player");
 const topic = await ownBranch();
-game.join(topic, { state: joined, stage: (next) => hold(next, next.at) }).catch((error) => {
-  if (game.state !== "lost") stop(t("refused", { reason: error.message }));
+const code = params.get("code") || "";
+game.join(topic, { state: joined, question: asked, stage: (next) => hold(next, next.at) }, { code }).catch(async (error) => {
+  if (game.state === "lost") return;
+  const entry = error.code === "forbidden" && (await askForEntry());
+  if (entry) drawGate(entry);
+  else stop(t("refused", { reason: error.message }));
 });
+
+// Without the code, even the stage is forbidden.
+const askForEntry = () => game.call(topic, "stage").then(({ entry }) => entry, (error) => error.code === "forbidden" && "code");
+
+function drawGate(entry) {
+  if (me && isNew("left")) {
+    const leaving = game.call(topic, "leave").catch(() => {}); // the room reads a code only from a player who is no member
+    if (code && entry === "code") return leaving.then(() => location.reload());
+  }
+  if (entry !== "code") return stop(t("needsAccount"));
+  write("wrongCode", code && t("wrongCode"));
+  show("gate", "dawn");
+}
+
+$("unlock").onsubmit = async (event) => {
+  event.preventDefault();
+  params.set("code", $("entryCode").value.trim());
+  location.search = params;
+};
 
 // A show such as friday..8 has branches, and each player belongs to one.
 async function ownBranch() {
@@ -25,28 +53,68 @@ async function ownBranch() {
 // ---- news ----
 
 // After the join, and after the page has missed pushes.
-function joined({ stage: now }) {
+function joined({ stage: now, question, answer }) {
+  if (question && answer === undefined && pick?.opened_at === now?.opened_at && pick?.q === question.q) resendAnswer();
   if (now?.delay_ms && now.q && !stage) hold({ ...now, phase: "waiting", question: null, winners: null }, 0);
   shown = shown.then(refresh);
   hold(now || null, (now?.result || now?.winners || now?.question)?.at || 0);
+}
+
+// A question comes again after a reconnect or a stoppage, with the time that is left.
+function asked(question) {
+  pushed = { ...question, received: performance.now() };
+  if (stage?.phase !== "question" || stage.question.q !== question.q) return;
+  extendDeadline(question.closes_in_ms, pushed.received);
+  draw();
 }
 
 const delayOf = (stage) => Math.round(Math.min(Math.max(delay * 1000, 0) || 0, stage?.delay_ms || 0));
 
 // Shows a stage when this player's video has reached its time.
 function hold(next, at) {
+  const received = performance.now();
+  // A stage that is replayed after a reconnect is as it was. The question before it has the time that is left now.
+  const isPushNewer = next?.question && pushed?.at === next.question.at && received - pushed.received < 1000;
+  const closesIn = isPushNewer ? pushed.closes_in_ms : next?.question?.closes_in_ms;
   shown = shown.then(async () => {
     if (next?.question && next.question.at === stage?.question?.at) next.lag_ms = stage.lag_ms; // it keeps its time
     if (delayOf(next)) await sleep(Math.min(at + lagOf(next) + delayOf(next) - game.serverTime(), delayOf(next)));
     if (!me || next?.phase !== "question" || next.opened_at !== stage?.opened_at) await refresh();
     stage = next;
+    if (stage?.closes_at) updateTiming(closesIn, received);
     draw();
     if (stage?.kind === "points" && stage.best && !me.rank) setTimeout(() => refresh().then(draw), 1000);
   }).catch(console.error);
 }
 
 async function refresh() {
-  me = await game.call(topic, "me").catch(() => me);
+  const acknowledged = pick?.isAcknowledged && pick; // "me" cannot know of a later answer
+  const now = await game.call(topic, "me").catch(() => null);
+  me = now || me;
+  const isMissing = now && acknowledged === pick && pick && now.q !== pick.q;
+  if (isMissing && stage?.phase === "question" && isPicked()) resendAnswer();
+}
+
+// ---- the player's time, which runs on this device ----
+
+// Is called when a stage with an open question is shown.
+function updateTiming(closesIn, received) {
+  const { opened_at, closes_at, question } = stage;
+  const now = performance.now();
+  const byServer = now + closes_at + lagOf(stage) + delayOf(stage) - game.serverTime();
+  if (timing?.opened_at !== opened_at || timing.q !== question.q) {
+    // The server does not count a press that took longer than the question's time, however long a stoppage keeps the question open.
+    const latest = now + Math.max(closes_at - question.at - (stage.stoppage_ms || 0), closesIn);
+    timing = { opened_at, q: question.q, closes_at, appeared: now, deadline: closesIn ? now + closesIn : byServer, latest };
+  }
+  const isClosedEarly = closes_at < timing.closes_at && !question.closes_in_ms;
+  if (isClosedEarly) timing.deadline = timing.latest = Math.min(timing.deadline, byServer);
+  timing.closes_at = closes_at;
+  extendDeadline(closesIn, received);
+}
+
+function extendDeadline(closesIn, received) {
+  if (closesIn) timing.deadline = Math.max(timing.deadline, Math.min(received + delayOf(stage) + closesIn, timing.latest));
 }
 
 // ---- drawing ----
@@ -54,15 +122,18 @@ async function refresh() {
 const isIn = () => !["eliminated", "watching", "banned"].includes(me.role);
 const isPicked = () => pick?.opened_at === stage.opened_at && pick.q === stage.question.q;
 const myChoice = () => (me.q === stage.question.q ? me.answer : isPicked() ? pick.choice : undefined);
-const timeLeft = () => stage.closes_at + lagOf(stage) + delayOf(stage) - game.serverTime();
+const timeLeft = () => timing.deadline - performance.now();
 
 function draw() {
   if (game.state === "lost" || !me) return;
   drawTitle(stage);
   const hasPoints = stage?.kind === "points";
   write("score", me.nick && dotted(me.nick, hasPoints && t("points", { n: me.points }), me.lives > 0 && t("lives", { n: me.lives })));
-  if (isNew("clock", stage?.question?.at, stage?.closes_at)) clock(stage?.closes_at ? timeLeft() : null, draw);
-  if (!me.nick) drawJoin();
+  if (isNew("clock", stage?.closes_at && Math.round(timing.deadline / 100))) clock(stage?.closes_at ? timeLeft() : null, draw);
+  explainWaiting(stage);
+  keepAwake(Boolean(me.nick && stage) && stage.phase !== "over");
+  if (me.locked_out && stage) drawGate(stage.entry);
+  else if (!me.nick) drawJoin();
   else if (stage?.question) drawQuestion();
   else if (stage?.winners) drawEnd(hasPoints);
   else drawWait();
@@ -111,13 +182,17 @@ function drawResult(choice) {
   const isRight = right.includes(choice) && !me.uncounted;
   const solution = t("wrong", { answer: right.map((i) => letters[i]).join(", ") });
   const verdict = isRight ? t("right") : choice === undefined ? t("noAnswer") : solution;
-  if (me.role === "banned" || me.uncounted) write("note", t(!me.uncounted ? "banned" : isIn() ? "notCounted" : "cutOff"));
+  if (me.role === "banned" || me.uncounted) write("note", t(!me.uncounted ? "banned" : isIn() ? "notCounted" : "cutOff"), excuseNote());
   else if (!right.length) write("note", !question.poll && t("voided"));
   else if (kind === "points") {
     write("note", verdict, me.q === question.q && me.gained && t("gained", { n: me.gained }), me.rank && t("rank", { rank: me.rank, of: me.ranked }));
   } else write("note", verdict, me.role === "eliminated" && t("out"), t("stillIn", { n: result.alive }));
-  $("note").className = isRight ? "good" : right.length ? "bad" : "";
+  $("note").className = isRight ? "good" : right.length && !me.uncounted ? "bad" : "";
   show("ask", isRight || !right.length ? "morning" : "night");
+}
+
+function excuseNote() {
+  return stage.kind !== "points" && me.excused > MAX_EXCUSED && t("excusedTooOften", { n: me.excused });
 }
 
 function drawEnd(hasPoints) {
@@ -125,7 +200,7 @@ function drawEnd(hasPoints) {
   const hasWon = me.role === "winner";
   const other = winners.aborted ? t("aborted") : me.uncounted && winners.islands ? t("cutOff") : me.rank ? t("rank", { rank: me.rank, of: me.ranked }) : t(winners.count ? "lost" : "noWinner");
   write("prize", prizeOf(winners));
-  write("outcome", !hasWon ? other : me.prize ? t("wonCoins", { n: me.prize }) : t("won"));
+  write("outcome", !hasWon ? (!winners.aborted && excuseNote()) || other : me.prize ? t("wonCoins", { n: me.prize }) : t("won"));
   drawBoard("best", best.slice(0, 5), { hasPoints, me: game.player });
   show("end", winners.count ? "morning" : "night");
   if (hasWon && isNew("confetti", stage.opened_at)) confetti();
@@ -146,14 +221,27 @@ $("enter").onsubmit = async (event) => {
   }
 };
 
-async function choose(choice) {
-  const mine = (pick = { opened_at: stage.opened_at, q: stage.question.q, choice, note: t(isIn() ? "sending" : "guess") });
+function choose(choice) {
+  const took_ms = Math.round(performance.now() - timing.appeared);
+  pick = { opened_at: stage.opened_at, q: stage.question.q, choice, took_ms, note: t("guess") };
+  if (isIn()) sendAnswer(pick);
+  else draw();
+}
+
+// A power cut of the servers can undo an answer that they have acknowledged.
+function resendAnswer() {
+  if (pick.isAcknowledged) sendAnswer(pick);
+}
+
+async function sendAnswer(mine) {
+  Object.assign(mine, { isAcknowledged: false, note: t("sending") });
   draw();
-  if (!isIn()) return;
   try {
-    mine.choice = (await game.call(topic, "answer", { q: mine.q, choice, delay_ms: delayOf(stage) })).choice;
-    mine.note = t("sent");
+    const answer = { q: mine.q, choice: mine.choice, took_ms: mine.took_ms, delay_ms: delayOf(stage) }; // older servers go by delay_ms
+    mine.choice = (await game.call(topic, "answer", answer, ANSWER_TIMEOUT_MS)).choice;
+    Object.assign(mine, { isAcknowledged: true, note: t("sent") });
   } catch (error) {
+    if (error.code === "session_lost") return sendAnswer(mine); // only the first answer counts, so a second one is harmless
     mine.choice = undefined; // the result must not praise an answer that did not count
     mine.note = error.code === "too_late" ? t("tooLate") : t("refused", { reason: error.message });
   }

@@ -1,11 +1,13 @@
 // The big screen of a hall or a stream. It knows nothing that the players do not know.
 import {
-  $, clock, confetti, dotted, drawBoard, drawChoices, drawTitle, element, fit, follow, isNew, lagOf, login, pageOf, prizeOf, show, stepOf, t, write,
+  $, clock, confetti, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, fit, follow, isNew, keepAwake, login, pageOf, params, prizeOf,
+  show, stepOf, t, write,
 } from "./common.js";
 
 const maxFaces = 240;
 const game = await login(sessionStorage, "screen");
-const address = pageOf("");
+const code = params.get("code") || "";
+const address = pageOf("", code);
 
 write("address", address.replace(/^https?:\/\/|\/$/g, ""));
 $("code").onerror = () => ($("code").hidden = true); // only the stock server draws codes
@@ -15,12 +17,21 @@ follow(game, "stage", (stage) => {
   if (!isNew("stage", { ...stage, at: 0, question: stage.question?.q, result: { ...stage.result, at: 0 } })) return;
   drawTitle(stage);
   write("crowd", dotted(stage.phase === "question" && t("answered", { n: stage.answered }), stage.q && t("crowd", { n: stage.players })));
-  if (isNew("clock", stage.closes_at)) clock(stage.closes_at ? stage.closes_at + lagOf(stage) - game.serverTime() : null);
+  drawClock(stage);
+  explainWaiting(stage);
+  keepAwake(stage.phase !== "over");
   if (stage.question) drawQuestion(stage);
   else if (stage.phase === "lobby") drawLobby(stage);
   else drawEnd(stage);
   fit();
-});
+}, { payload: { code }, refusal: "screenNeedsCode" });
+
+// The screen shows the show's clock, which stands during a stoppage.
+function drawClock({ closes_at, stopped, question }) {
+  if (!isNew("clock", closes_at, stopped)) return;
+  clock(closes_at && !stopped ? question.closes_in_ms : null);
+  if (closes_at && stopped) write("clock", String(Math.ceil(question.closes_in_ms / 1000)));
+}
 
 function drawLobby({ of, players }) {
   write("hello", t(of ? "scan" : "noShow"));

@@ -94,7 +94,7 @@ function verdict(v) {
   $("sign").textContent = signs[v.level];
   $("title").textContent = v.title;
   $("survives").textContent = v.survives ?? "";
-  $("findings").replaceChildren(...v.findings.map((f) => el("li", {}, f.text, f.todo ? el("small", {}, f.todo) : null)));
+  $("findings").replaceChildren(...[...v.findings, ...v.notes ?? []].map((f) => el("li", {}, f.text, f.todo ? el("small", {}, f.todo) : null)));
   document.title = (v.level === "well" ? "" : signs[v.level] + " ") + "gamed: " + v.title;
   const c = getComputedStyle(document.documentElement).getPropertyValue("--" + v.level);
   $("icon").href = "data:image/svg+xml," + encodeURIComponent(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 8 8"><circle cx="4" cy="4" r="4" fill="${c}"/></svg>`);
@@ -129,7 +129,9 @@ function card(n, count) {
   const gone = n.state === "dead", foot = el("footer", {}, `${(n.links || []).length} of ${count - 1} links` + (n.version ? " · " + n.version : ""));
   const path = "api/v1/nodes/" + encodeURIComponent(n.node);
   if (n.state === "alive" && count > 1) foot.append(el("button", { onclick: () => post(path + "/drain", `Move everything away from ${n.node}? It keeps running, empty.`) }, "Drain"));
-  if (gone) foot.append(el("button", { onclick: () => post(path + "/forget", `Give up ${n.node}? State that only missing nodes had is lost.`) }, "Give up"));
+  if (n.state === "draining") foot.append(el("button", { onclick: () => post(path + "/undrain", `Let ${n.node} take partitions and players again?`) }, "Undrain"));
+  const giveUp = () => get(path + "/loss").then((loss) => post(path + "/forget", `Give up ${n.node}? What is lost: ${loss.text}.`), (e) => alert(e.message));
+  if (gone) foot.append(el("button", { onclick: giveUp }, "Give up"));
   return el("article", { className: "node " + n.state, style: "--mine:" + colourOf(n.node) },
     el("h3", {}, n.node, el("span", { className: "state" }, n.state)),
     el("dl", {}, number("players", gone ? "–" : short(n.sessions)), number("msg/s", gone ? "–" : short(n.messages)), number("delay ms", gone || n.latency_ms == null ? "–" : short(n.latency_ms), n.latency_ms > 100),

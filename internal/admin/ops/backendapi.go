@@ -26,10 +26,19 @@ import (
 //	the room    records the outcome under the key
 //	its owner   answers with what the room has recorded, when the store has that
 //
+// If this version of the game would ignore keys of the payload, the room records and sends nothing. The backend is told to try again, and
+// succeeds under the same key when a version runs that knows them.
+//
 // The keys are not with the receivers, because a receiver may be deleted, and would then execute a message again.
 
 // BackendAPIGame is the built-in game behind the backend API. Clients and other games cannot call it.
-var BackendAPIGame = part.Game{Name: "gamed-door", Room: func(string) part.Room { return backendRoom{} }}
+// It also has the room RevocationsTopic.
+var BackendAPIGame = part.Game{Name: part.BackendGame, Room: func(id string) part.Room {
+	if id == revocationsID {
+		return &revocationsRoom{}
+	}
+	return backendRoom{}
+}}
 
 const (
 	backendRoomCount = 256                 // it must never change, or a key would be looked for in another room
@@ -49,6 +58,8 @@ type backendRequest struct {
 	To      part.Address
 	Event   string
 	Payload []byte
+
+	IsLookup bool `json:",omitempty"` // the room only has to be in memory
 }
 
 // idempotencyEntry is what a room knows of a key.
@@ -99,7 +110,7 @@ func (backendRoom) Call(c *part.Context, m *part.Message) {
 		c.Fail(protocol.CodeNotFound, "no such topic")
 		return
 	}
-	if _, isKnown := findIdempotencyEntry(c.Entries, r.Key); isKnown {
+	if _, isKnown := findIdempotencyEntry(c.Entries, r.Key); isKnown || r.IsLookup {
 		return
 	}
 
@@ -156,6 +167,8 @@ func (s *Service) Deliver(ctx context.Context, key string, m admin.Message) (out
 
 // deliverAndAwaitOutcome polls the room's tables for the outcome. The room cannot reply, because replies go to entities.
 func (s *Service) deliverAndAwaitOutcome(ctx context.Context, r backendRequest) (out admin.Outcome, err error) {
+	ignored := s.core.Players.CountIgnoredKeys(r.To, r.Event, r.Payload)
+	r.IsLookup = ignored > 0
 	request, _ := json.Marshal(&r) // it has only strings and bytes
 	key := envelope.RoomKey(r.idempotencyRoomTopic())
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
@@ -176,6 +189,10 @@ func (s *Service) deliverAndAwaitOutcome(ctx context.Context, r backendRequest) 
 	}
 
 	unknown := errors.New("the outcome is not known yet")
+	if r.IsLookup {
+		unknown = fmt.Errorf("this version of the game does not know %d of the payload's keys, and would lose them: send the request again "+
+			"when a version runs that knows them, or leave them out", ignored)
+	}
 	return out, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
 }
 

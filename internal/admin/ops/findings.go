@@ -1,11 +1,32 @@
 package ops
 
-import "gamed/internal/admin"
+import (
+	"fmt"
+	"time"
+
+	"gamed/internal/admin"
+	"gamed/internal/budget"
+)
 
 // Limits implements admin.Source.
 func (s *Service) Limits() []admin.Limit {
 	memory := admin.Limit{Name: "memory_bytes", Limit: int64(s.opt.Memory.Limit()), Used: int64(s.opt.Memory.Used())}
+	memory.Refusing = describeMemoryRefusals(s.opt.Memory.Budget())
 	return append([]admin.Limit{memory}, s.listener.Limits()...)
+}
+
+// describeMemoryRefusals says whom the memory budget refuses; "": nobody.
+func describeMemoryRefusals(memory *budget.Budget) string {
+	if !memory.IsRefusing() {
+		return ""
+	}
+
+	const advice = "give the nodes more memory, or add a node"
+	if largest := memory.LargestAddress(); largest.Name != "" {
+		return fmt.Sprintf("the players from %s hold about %d MiB. If that is an attack, block the address. If it is a proxy, "+
+			"use --proxy-networks. Otherwise %s", largest.Name, largest.Bytes>>20, advice)
+	}
+	return "the players who hold most may not grow: " + advice
 }
 
 // diagnoseThisNode returns the problems of this node that other nodes cannot see.
@@ -20,12 +41,35 @@ func (s *Service) diagnoseThisNode() []admin.Finding {
 // diagnoseSecretsGamesAndCluster returns the findings of the node's other components: its secrets, its games and its cluster.
 func (s *Service) diagnoseSecretsGamesAndCluster() []admin.Finding {
 	findings := append(s.opt.Findings(), s.diagnoseStatesAndDeliveries()...)
+	findings = append(findings, s.diagnoseRepairs()...)
+	findings = append(findings, s.diagnoseMissingDisks()...)
 	for _, problem := range s.cluster.Status().Problems {
 		findings = append(findings, admin.Finding{Level: admin.Critical, Text: problem})
 	}
 	if s.router.Table().IsCutOff {
 		findings = append(findings, admin.Finding{Level: admin.Critical, Text: "it is cut off: it plays on in memory, and refuses durable calls",
 			Todo: "Start the missing voters, or repair the network. If they are lost for good: gamed recover."})
+	}
+	return findings
+}
+
+// diagnoseMissingDisks names the partitions of this node whose players wait for the disk of another node.
+func (s *Service) diagnoseMissingDisks() (findings []admin.Finding) {
+	if count, waited := s.core.Partitions.StartingPartitions(); count > 0 {
+		findings = append(findings, admin.Finding{
+			Level: admin.Critical,
+			Text: fmt.Sprintf("%s start from files, and have waited %v for the disks of other nodes", admin.Plural(count, "partition"),
+				waited.Round(time.Second)),
+			Todo: "Start the missing nodes: they may have newer state. If one is lost for good: gamed decommission NODE.",
+		})
+	}
+
+	if count := s.core.Partitions.CountLonePartitions(); count > 0 {
+		findings = append(findings, admin.Finding{
+			Level: admin.Critical,
+			Text:  admin.Plural(count, "partition") + " without a second disk: durable calls are refused until a copy is filled",
+			Todo:  "If no other node is available for that, start or undrain one.",
+		})
 	}
 	return findings
 }

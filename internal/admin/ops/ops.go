@@ -29,9 +29,11 @@ type Options struct {
 
 	Ready    func() (ok bool, reasons []string) // whether the node accepts players
 	Findings func() []admin.Finding             // problems that only the node knows
+	Settings func() map[string]string           // see admin.Member.Settings
 	Draining func() bool
 	Drain    func(context.Context) error // empties the node, and returns when that is done
-	Go       func(func())                // starts a goroutine for which the node waits when it stops
+	Undrain  func() error
+	Go       func(func()) // starts a goroutine for which the node waits when it stops
 }
 
 // Service implements admin.Source. Call New, then Attach. After that it is safe for concurrent use.
@@ -51,6 +53,8 @@ type Service struct {
 	deadLetters actor.DeadLetters
 	health      workerHealth
 	backups     localBackups
+	repairs     repairLog
+	revocations revocations
 	poisoned    chan error // capacity 1
 }
 
@@ -58,6 +62,7 @@ type Service struct {
 func New(ctx context.Context, opt Options) *Service {
 	reg := opt.Registry
 	s := &Service{opt: opt, ctx: ctx, poisoned: make(chan error, 1)}
+	s.revocations.loaded = make(chan struct{})
 	s.peers, s.probes = newPeers(s), newProbes(reg)
 	s.health.registerMetrics(reg, s)
 	return s

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -50,12 +51,17 @@ func newProbes(reg prometheus.Registerer) *probes {
 	return p
 }
 
-// Run measures latency until ctx ends. At most one message of each kind is under way, so that a blocked worker does not collect a queue of
-// them.
+// Run does the periodic work until ctx ends. At most one probe of each kind is under way, so that a blocked worker does not collect a queue
+// of them.
 func (s *Service) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 
+	background.Go(func() { s.drainWhenDecommissioned(ctx) })
+	background.Go(func() { s.recordRepairs(ctx) })
+	if s.opt.Config.HasAuthentication() {
+		background.Go(func() { s.followRevocations(ctx) })
+	}
 	background.Go(func() {
 		s.probes.measurePeriodically(ctx, "worker", func() bool {
 			key := fmt.Sprintf("%s.probe-%d", envelope.PlayerPrefix, rand.Uint32()) // a random key, so that each worker is measured in turn
@@ -118,10 +124,16 @@ var (
 	nodeDegraded = newMetricDesc("node_degraded", "1 while this node says that it is degraded: a node is missing, or copies are.")
 	nodeDraining = newMetricDesc("node_draining", "1 while this node gives everything away, or has.")
 	memberUp     = newMetricDesc("cluster_member_up",
-		"1 while this node has a link to the member, 0 while it has none. Members that left in order are not listed.", "member")
+		"1 while this node has a link to the member, 0 while it has none. All members of the table are listed.", "member")
+	memberStopped = newMetricDesc("cluster_member_stopped", "1 while the member is down after a drain or an orderly stop.", "member")
+	memberAiling  = newMetricDesc("cluster_member_ailing",
+		"1 while the member gets no partitions, because its store or its links make no progress.", "member")
 	tableID     = newMetricDesc("cluster_table_id", "Differs when the tables of two nodes differ: they are on two sides of a split.")
 	withoutCopy = newMetricDesc("cluster_partitions_without_copy",
 		"Partitions of this node of which no other node has all acknowledged changes.")
+	underReplicated = newMetricDesc("cluster_partitions_under_replicated",
+		"Partitions of this node with fewer copies than --copies and the number of members allow. Members that are down count.")
+	settingInfo = newMetricDesc("node_setting_info", "1. A setting that all nodes should have alike, and its value here.", "setting", "value")
 )
 
 func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {
@@ -148,18 +160,48 @@ func (s *Service) collectMetrics(ch chan<- prometheus.Metric) {
 	gauge(nodeDegraded, is(s.core.IsDegraded()))
 	gauge(nodeDraining, is(s.opt.Draining()))
 
-	for _, m := range s.cluster.Members() {
-		gauge(memberUp, is(m.State == "alive" || m.State == "draining"), m.Node.Name)
+	for _, m := range s.listMembers(t) {
+		isUp := m.State == "alive" || m.State == "draining"
+		listed := t.MemberByName(m.Node.Name)
+		if !isUp && listed == nil && t.Term != 0 { // only gossip knows it
+			continue
+		}
+
+		gauge(memberUp, is(isUp), m.Node.Name)
+		gauge(memberStopped, is(!isUp && listed != nil && listed.Draining), m.Node.Name)
+		gauge(memberAiling, is(listed != nil && listed.IsAiling), m.Node.Name)
 	}
 
 	gauge(tableID, float64(t.Hash()>>16)) // the upper 48 bits: a float64 holds them exactly
 	without := 0
-	short := t.UnderReplicated()
 	owned := t.OwnedBy(self)
 	for p := range owned.All {
-		if t.Assignments[p].Count(shard.Copy) == 0 || short.Has(p) {
+		if t.Assignments[p].Count(shard.Copy) == 0 { // one of two may be missing on purpose, while its node restarts
 			without++
 		}
 	}
 	gauge(withoutCopy, float64(without))
+	gauge(underReplicated, float64(countUnderReplicated(t, owned)))
+
+	for setting, value := range s.opt.Settings() {
+		gauge(settingInfo, 1, setting, strings.ToValidUTF8(value, "?"))
+	}
+}
+
+// countUnderReplicated counts the partitions that lack a copy. shard.Table.UnderReplicated asks what can be filled now. This asks what
+// there should be, so a member that is down or drained does not lower the number of copies.
+func countUnderReplicated(t *shard.Table, partitions shard.PartitionSet) (count int) {
+	staying := 0
+	for i := range t.Members {
+		if !t.Members[i].IsLeaving() {
+			staying++
+		}
+	}
+
+	for p := range partitions.All {
+		if t.Assignments[p].Count(shard.Copy) < min(t.WantCopies, staying-1) {
+			count++
+		}
+	}
+	return count
 }

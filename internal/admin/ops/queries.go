@@ -19,12 +19,14 @@ var (
 	statsQuery       = newQuery("stats", (*Service).handleStats)
 	supervisionQuery = newQuery("supervision", (*Service).handleWorkerStatusQuery)
 	drainQuery       = newQuery("drain", (*Service).handleDrain)
+	undrainQuery     = newQuery("undrain", (*Service).handleUndrain)
 
 	playersQuery     = newQuery("players", (*Service).handleListPlayers)
 	playerQuery      = newQuery("player", (*Service).handlePlayerSessionQuery)
 	playerStateQuery = newQuery("state", (*Service).handlePlayerState)
 	kickQuery        = newQuery("kick", (*Service).handleKick)
 	eraseQuery       = newQuery("erase", (*Service).handleErase)
+	extendQuery      = newQuery("extend-guest", (*Service).handleExtendGuest)
 	roomStateQuery   = newQuery("room-state", (*Service).handleRoomState)
 	closeRoomQuery   = newQuery("close", (*Service).handleCloseRoom)
 
@@ -32,6 +34,10 @@ var (
 	deadLettersQuery = newQuery("deadletters", (*Service).handleListDeadLetters)
 	retryLetterQuery = newQuery("letter-retry", (*Service).handleRetryDeadLetter)
 	dropLetterQuery  = newQuery("letter-drop", (*Service).handleDropDeadLetter)
+
+	revokeQuery             = newQuery("revoke", (*Service).handleRevoke)
+	revocationsQuery        = newQuery("revocations", (*Service).handleRevocations)
+	refreshRevocationsQuery = newQuery("revocations-refresh", (*Service).handleRefreshRevocations)
 
 	backupHoldQuery  = newQuery("backup-hold", (*Service).handleBackupPrepare)
 	backupStartQuery = newQuery("backup-start", (*Service).handleBackupStartSnapshot)
@@ -113,6 +119,19 @@ type letterRequest struct {
 }
 
 func (r letterRequest) validate() error { return validateKey(r.SenderKey) }
+
+// revokeRequest revokes a player's tokens, or takes that back.
+type revokeRequest struct {
+	Player string
+	IsUndo bool
+}
+
+func (r revokeRequest) validate() error { return validateKey(envelope.PlayerPrefix + r.Player) }
+
+// revocationsRequest asks for a list of revoked tokens whose version is higher than After.
+type revocationsRequest struct{ After int64 }
+
+func (revocationsRequest) validate() error { return nil }
 
 // backupRequest names one backup.
 type backupRequest struct {

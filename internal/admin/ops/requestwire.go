@@ -100,3 +100,20 @@ func (backendRequest) decode(text string) (r backendRequest, err error) {
 	err = json.Unmarshal([]byte(text), &r)
 	return r, err
 }
+
+func (r revokeRequest) encode() string {
+	text, _ := json.Marshal(r) // a string and a bool cannot fail
+	return string(text)
+}
+
+func (revokeRequest) decode(text string) (r revokeRequest, err error) {
+	err = json.Unmarshal([]byte(text), &r)
+	return r, err
+}
+
+func (r revocationsRequest) encode() string { return strconv.FormatInt(r.After, 10) }
+
+func (revocationsRequest) decode(text string) (revocationsRequest, error) {
+	after, err := strconv.ParseInt(text, 10, 64)
+	return revocationsRequest{After: after}, err
+}

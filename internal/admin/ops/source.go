@@ -3,7 +3,6 @@ package ops
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -35,9 +34,12 @@ type nodeStats struct {
 	Calls, Failed, Pushes, Memory   uint64
 	LatencyMS                       float64
 	Links, Detours                  []string
-	Findings                        []admin.Finding // only if statsRequest.WithHealth is set
-	Rooms                           []admin.Room    // the same
-	failure                         string          // why the node did not answer
+	Findings                        []admin.Finding   // only if statsRequest.WithHealth is set
+	Rooms                           []admin.Room      // the same
+	Settings                        map[string]string // the same
+	MemoryCapacity                  uint64            // the same
+	IsEmpty                         bool              // the same; it drains, has handed everything over, and has no connections
+	failure                         string            // why the node did not answer
 }
 
 // collectMemberStats asks all nodes that are not dead for their numbers, at the same time.
@@ -71,8 +73,9 @@ func countOwnedPartitions(t *shard.Table) map[shard.NodeID]int {
 
 // Members implements admin.Source.
 func (s *Service) Members(ctx context.Context) []admin.Member {
-	members := s.cluster.Members()
-	owns := countOwnedPartitions(s.router.Table())
+	table := s.router.Table()
+	members := s.listMembers(table)
+	owns := countOwnedPartitions(table)
 	out := make([]admin.Member, len(members))
 	for i, st := range s.collectMemberStats(ctx, members, statsRequest{WithHealth: true}) {
 		m := members[i]
@@ -81,7 +84,13 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 			RTT: float64(m.RTT.Microseconds()) / 1000, Version: m.Version, Partitions: owns[m.Node], Players: st.Sessions, Detours: st.Detours,
 			Rooms: st.Rooms, Error: st.failure}
 		out[i].Findings = st.Findings
-		if m.Node == s.router.Self() { // the verdict looks at this node's readiness and limits directly
+		out[i].IsEmpty = st.IsEmpty
+		out[i].Settings = st.Settings
+		out[i].Memory = st.Memory
+		out[i].MemoryCapacity = st.MemoryCapacity
+		out[i].IsAsked = m.Node == s.router.Self()
+		describeMembership(&out[i], table)
+		if out[i].IsAsked { // the verdict looks at this node's readiness and limits directly
 			out[i].Findings = append(admin.NodeFindings(nil, s.core.StoreWriter.Problems(), nil), s.diagnoseSecretsGamesAndCluster()...)
 		}
 	}
@@ -209,18 +218,6 @@ func (s *Service) handleCloseRoom(_ context.Context, r roomRequest) (none, error
 	})
 }
 
-// Drain implements admin.Source.
-func (s *Service) Drain(ctx context.Context, node string) error {
-	_, err := drainQuery.askByName(ctx, s, node, none{})
-	return err
-}
-
-// handleDrain only starts the drain.
-func (s *Service) handleDrain(context.Context, none) (none, error) {
-	s.startDrain(func() {})
-	return none{}, nil
-}
-
 // withOwnedEntity calls f on the worker of key, with the entity or nil. It fails unless this node is the owner: another node would report
 // an entity that has moved as not found.
 func (s *Service) withOwnedEntity(key string, f func(*shard.Worker, shard.Entity)) error {
@@ -262,7 +259,7 @@ func wrapUnavailable(err error) error {
 func (s *Service) Stats() admin.Stats {
 	st := s.localStats()
 	t := s.router.Table()
-	members := s.cluster.Members()
+	members := s.listMembers(t)
 	out := admin.Stats{Time: time.Now(), Node: s.router.Self().Name, Term: t.Term, Degraded: s.core.IsDegraded(), Connections: st.Connections,
 		Sessions: st.Sessions, Entities: st.Entities, Calls: st.Calls, Failed: st.Failed,
 		Forwarded: s.core.SentMessages(), Pushes: s.core.Relays.PushCount()}
@@ -282,6 +279,9 @@ func (s *Service) handleStats(_ context.Context, r statsRequest) (nodeStats, err
 	if r.WithHealth {
 		stats.Findings = s.diagnoseThisNode()
 		stats.Rooms = s.largestOrLongestWaitingRooms()
+		stats.Settings = s.opt.Settings()
+		stats.MemoryCapacity = s.opt.Memory.Capacity()
+		stats.IsEmpty = s.opt.Draining() && s.cluster.IsDrainComplete() && stats.Connections == 0
 	}
 	return stats, nil
 }
@@ -381,6 +381,11 @@ func (s *Service) degradedReasons() (why []string) {
 	for _, m := range t.Missing {
 		why = append(why, "node "+m.ID.Name+" is missing")
 	}
+	for _, m := range t.Members {
+		if m.IsAiling {
+			why = append(why, "node "+m.Node.Name+" is ailing")
+		}
+	}
 
 	why = append(why, s.core.StoreWriter.Problems()...)
 	if len(why) == 0 && s.core.IsDegraded() {
@@ -390,18 +395,6 @@ func (s *Service) degradedReasons() (why []string) {
 		}
 	}
 	return why
-}
-
-// Forget implements admin.Source.
-func (s *Service) Forget(ctx context.Context, node string) error {
-	err := s.cluster.Forget(ctx, node)
-	switch {
-	case errors.Is(err, cluster.ErrUnknown):
-		return fmt.Errorf("%w: %w", admin.ErrNotFound, err)
-	case errors.Is(err, cluster.ErrLive):
-		return fmt.Errorf("%w: %w", admin.ErrConflict, err)
-	}
-	return wrapUnavailable(err)
 }
 
 // Recovery implements admin.Source.

@@ -41,6 +41,21 @@ func TestVoters(t *testing.T) {
 	w.within(time.Second, "the cluster to survive its largest zone", w.serves)
 }
 
+func TestADeadNodeWithADirectoryStaysAMember(t *testing.T) {
+	for _, cfg := range []Config{withFiles, {}} {
+		w := newWorld(t, cfg)
+		nodes := w.form("", "", "", "")
+		dead := nodes[slices.IndexFunc(nodes, func(n *node) bool { return !n.table.Member(n.member).Voter })]
+		w.kill(dead)
+		hasLeft := func() bool { return w.nodes[0].table.Member(dead.member) == nil }
+		if cfg.HasDir {
+			w.never(removeSilentAfter+time.Minute, "it leaves the table unasked", hasLeft)
+			w.step(w.nodes[0], Decommission{Name: dead.cfg.Self.Name})
+		}
+		w.within(removeSilentAfter+time.Minute, "it to leave the table", hasLeft)
+	}
+}
+
 func TestADeadLeaderIsReplacedAtOnce(t *testing.T) {
 	w := newWorld(t, withFiles)
 	nodes := w.form("", "", "")
@@ -160,6 +175,7 @@ func TestANodeThatIsBehindDoesNotBlockARecovery(t *testing.T) {
 // Two nodes die together, and one of them starts once without its volume. The other one's disk is lost.
 func TestABlankProcessGivesNoFilesUp(t *testing.T) {
 	w := newWorld(t, withFiles)
+	w.cfg.Copies = 1 // so some partitions are on these two alone
 	nodes := w.form("", "", "", "", "")
 	w.within(10*time.Second, "the voters", w.isSettled)
 	w.kill(nodes[0], nodes[2])
@@ -279,26 +295,85 @@ func FuzzTable(f *testing.F) {
 	})
 }
 
-// After a power cut the owner finds damage in its files, and drains. Its copy was set back, and still has the lost entities. A fill of any
-// other node would wait for ever, because the owner can neither read these entities nor mark them as lost.
-func TestAnOwnerThatDrainsFillsAFormerHolderFirst(t *testing.T) {
-	const owner, former, stranger = 1, 2, 3
-	for _, c := range []struct {
-		name              string
-		drains, isReached bool
-		want              shard.MemberID
-	}{{"the owner drains", true, true, former}, {"the owner stays", false, true, stranger}, {"the holder is away", true, false, stranger}} {
-		l := &assignmentDraft{targetIDs: []shard.MemberID{stranger, former}, tableDraft: &tableDraft{machine: &Machine{cfg: withFiles},
-			members: map[shard.MemberID]*shard.Member{owner: {Draining: c.drains}},
-			reached: map[shard.MemberID]*Report{owner: {}, stranger: {}}},
-			replicas: []shard.Replica{{Member: owner, Role: shard.Owner}, {Member: former, Role: shard.Spare, HeldUntil: 7},
-				{Member: stranger, Role: shard.Filling}}}
-		if c.isReached {
-			l.reached[former] = &Report{}
-		}
-		l.chooseNextReplicaToFill()
-		if (&shard.Assignment{Replicas: l.replicas}).Count(shard.Filling) != 1 || l.replicaOf(c.want).Role != shard.Filling {
-			t.Errorf("%s: the seats are %+v", c.name, l.replicas)
+// A restarted node has no majority yet. Another cluster may end it only if its own --join leads there.
+func TestAStrangerEndsOnlyANodeThatAsksToJoinIt(t *testing.T) {
+	for _, isSeed := range []bool{false, true} {
+		w := newWorld(t, withFiles)
+		nodes := w.form("", "", "")
+		w.kill(nodes...)
+		first := w.start("n1", "", nodes[0].log)
+		seen := StrangerSeen{ID: shard.NodeID{Name: "n2", Boot: 99 << 32},
+			Report: &Report{Cluster: first.table.Cluster + 1, Stage: shard.Formed, Members: 3, HasMajority: true}}
+		w.run(2*wrongClusterGrace, func() bool {
+			w.step(first, seen)
+			if isSeed {
+				w.step(first, SeedIsStranger{})
+			}
+			return false
+		})
+
+		if errors.Is(first.ended, ErrOtherCluster) != isSeed || len(first.Status().Problems) != 1 {
+			t.Errorf("--join leads there: %v. The node ends with %v, and reports %q", isSeed, first.ended, first.Status().Problems)
 		}
 	}
+}
+
+// Rule 9: a stop keeps the vote, and moves nothing to a fourth node.
+func TestAStopIsNoDeparture(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := w.form("", "", "")
+	for i, n := range nodes {
+		w.step(n, Drain{On: true, IsStop: true})
+		w.within(5*time.Second, "the handover", func() bool { return n.Status().IsDrainComplete })
+		w.step(n, Leave{})
+		w.run(100*time.Millisecond, func() bool { return false })
+		w.kill(n)
+		w.never(time.Minute, "a voter or a member is gone", func() bool {
+			table := w.nodes[0].table
+			return len(table.Voters()) != 3 || len(table.Members) != 3 || table.WantCopies != 2
+		})
+
+		w.start(fmt.Sprint("n", i+1), "", n.log)
+		w.within(20*time.Second, "the node to be a copy again", w.isSettled)
+	}
+}
+
+func TestDecommissionLowersTheNumberOfVoters(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := w.form("", "", "")
+	w.kill(nodes[2])
+	w.within(10*time.Second, "two nodes", w.serves)
+	w.step(nodes[0], Decommission{Name: "n3"})
+	w.within(10*time.Second, "a cluster of two", func() bool {
+		table := nodes[0].table
+		return len(table.Members) == 2 && len(table.Voters()) == 1 && table.WantCopies == 1
+	})
+}
+
+// Rule 10: a node whose store is behind holds nothing, keeps its vote, and is filled again after a good minute.
+func TestASlowStoreCostsItsPartitions(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := w.form("", "", "")
+	slow := nodes[1]
+	isHolder := func() bool { return holdsAnyPartition(nodes[0].table, slow.member) }
+	w.step(slow, StoreHealth{IsBehind: true})
+	w.never(4*time.Second, "a short delay costs partitions", func() bool { return !isHolder() })
+	w.within(10*time.Second, "the others to take over", func() bool { return !isHolder() })
+	if len(nodes[0].table.Voters()) != 3 {
+		t.Error("it has lost its vote")
+	}
+
+	w.step(slow, StoreHealth{})
+	w.never(recoveryTime, "it is filled too early", isHolder)
+	w.within(20*time.Second, "it to be filled again", isHolder)
+}
+
+func TestStoresThatAreAllSlowCostNothing(t *testing.T) {
+	w := newWorld(t, withFiles)
+	nodes := w.form("", "", "")
+	for _, n := range nodes {
+		w.step(n, StoreHealth{IsBehind: true})
+	}
+	term := nodes[0].table.Term
+	w.never(time.Minute, "the table changes", func() bool { return nodes[0].table.Term != term })
 }

@@ -22,6 +22,7 @@ type Report struct {
 	HasMajority   bool            `msgpack:"majority"` // it is linked with most voters of its cluster
 	Zone          string          `msgpack:"zone"`
 	Draining      bool            `msgpack:"draining"`
+	Absence       shard.Absence   `msgpack:"absence"`
 	Started       int64           `msgpack:"started"` // see Config.Started
 	ClaimCounter  uint64          `msgpack:"counter"` // of the claim in its database; 0: it does not know
 
@@ -30,6 +31,10 @@ type Report struct {
 	Refusing   []uint32 `msgpack:"refusing"` // members that have closed their link to it, and refuse connections
 	Filled     []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose filling node has everything
 	FilledTerm uint64   `msgpack:"filled_by"`
+
+	StoreBehind int      `msgpack:"store_behind"` // percent of the last ten seconds in which its store has failed, or been a second behind
+	Unsteady    []uint32 `msgpack:"unsteady"`     // the processes whose links to it have failed for most of that time
+	Padding     []byte   `msgpack:"padding"`      // see ailingPadding
 }
 
 // ShortID returns the upper half of a boot id by which reports name a process.
@@ -41,9 +46,10 @@ type Message struct {
 	Cluster shard.ClusterID `msgpack:"cluster"` // whose log that belongs to
 	Parent  shard.ClusterID `msgpack:"parent"`
 
-	Forget  string `msgpack:"forget"`  // an operator has given up the member with this name
-	Recover bool   `msgpack:"recover"` // an operator wants a recovery, and the receiver has the newest table
-	Goodbye bool   `msgpack:"goodbye"` // the sender's process ends
+	Forget       string `msgpack:"forget"`       // an operator has given up the member with this name
+	Decommission string `msgpack:"decommission"` // an operator wants the member with this name to leave for good
+	Recover      bool   `msgpack:"recover"`      // an operator wants a recovery, and the receiver has the newest table
+	Goodbye      bool   `msgpack:"goodbye"`      // the sender's process ends
 }
 
 // Kind implements envelope.Message.
@@ -63,6 +69,15 @@ type (
 		ID      shard.NodeID
 		IsAlive bool
 	}
+	// StrangerSeen reports that gossip has refused a node of another cluster. Report has only what gossip knows of that cluster.
+	StrangerSeen struct {
+		ID     shard.NodeID
+		Report *Report
+	}
+
+	// SeedIsStranger reports that an address of --join leads to another cluster.
+	SeedIsStranger struct{}
+
 	// LinkUp reports that the mesh link to a node works in both directions.
 	LinkUp struct {
 		ID       shard.NodeID
@@ -104,8 +119,13 @@ type (
 	// Load is the average number of entities in this node's partitions. It decides how many owners one table changes.
 	Load struct{ Entities int }
 
-	// Drain says whether this node should give away its partitions and its vote.
-	Drain struct{ On bool }
+	// StoreHealth says whether this node's store fails, or is a second behind. It holds until the next one.
+	StoreHealth struct{ IsBehind bool }
+
+	// Drain says whether this node should give away its partitions, and whether that is because its process is about to end.
+	Drain struct{ On, IsStop bool }
+	// Decommission reports that an operator wants a member to give away its partitions and its vote for good. It may be down.
+	Decommission struct{ Name string }
 	// Leave makes this node say goodbye. It takes no further part.
 	Leave struct{}
 	// Forget reports that an operator has given up a missing member, so state that only this member had is lost.
@@ -158,6 +178,7 @@ const (
 	FromStore NoticeKind = "from_store" // partitions start from the store
 	Partial   NoticeKind = "partial"    // partitions go on from an older state, because all their holders were given up
 	Lost      NoticeKind = "lost"       // partitions begin empty
+	Ailing    NoticeKind = "ailing"     // a member makes no progress and loses its partitions, or gets them back
 	Malformed NoticeKind = "malformed"  // another node has sent something impossible, which was ignored
 )
 

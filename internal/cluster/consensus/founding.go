@@ -32,6 +32,9 @@ type joinState struct {
 	hasYielded        bool            // so it never founds a cluster alone again
 	wrongClusterSince time.Duration   // since when it seems to be in the wrong cluster; 0: it does not
 	recoverUntil      time.Duration   // an operator has ordered a recovery
+
+	strangers           []stranger    // those that gossip has refused
+	seedIsStrangerUntil time.Duration // until then it counts that --join has led to one of them
 }
 
 // reconcileClusterMembership joins, founds, recovers or leaves a cluster.
@@ -324,19 +327,16 @@ func (m *Machine) isPeerInOtherCluster(r *Report) bool {
 func (m *Machine) resolveClusterConflict() {
 	own := m.Report()
 	isMisplaced := false
-	for _, p := range m.linkedPeers() {
-		other := p.report
-		if !m.isPeerInOtherCluster(other) {
-			continue
-		}
+	for _, s := range m.listStrangers() {
+		other := s.report
 		if m.shouldYieldToOtherCluster(own, other) {
-			m.resetToBlankNode(p)
+			m.resetToBlankNode(s.id)
 			return
 		}
-		isMisplaced = isMisplaced || m.isSelfInWrongCluster(own, other)
+		isMisplaced = isMisplaced || !s.isAccidental && m.isSelfInWrongCluster(own, other)
 		if isMisplaced && m.join.wrongClusterSince != 0 && m.now-m.join.wrongClusterSince > wrongClusterGrace {
 			m.stopNode(fmt.Errorf("this node's state: %w (id %s) than node %s (id %s). If that one has your players' state, "+
-				"start this node with an empty data directory", ErrOtherCluster, own.Cluster, p.id.Name, other.Cluster))
+				"start this node with an empty data directory", ErrOtherCluster, own.Cluster, s.id.Name, other.Cluster))
 			return
 		}
 	}
@@ -395,8 +395,8 @@ func (m *Machine) shouldYieldToOtherCluster(own, other *Report) bool {
 	return !own.HasMajority && isOtherServing && !mayBeAdopted
 }
 
-func (m *Machine) resetToBlankNode(yieldTo *peer) {
-	m.emitNotice(Yielded, 0, "this node leaves cluster %s, drops its state, and joins the cluster of %s", m.table.Cluster, yieldTo.id.Name)
+func (m *Machine) resetToBlankNode(yieldTo shard.NodeID) {
+	m.emitNotice(Yielded, 0, "this node leaves cluster %s, drops its state, and joins the cluster of %s", m.table.Cluster, yieldTo.Name)
 	m.log = nil
 	m.joining = nil
 	m.table = shard.Initial()

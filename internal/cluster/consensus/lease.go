@@ -198,14 +198,17 @@ func (m *Machine) Status() Status {
 		switch r := p.report; {
 		case m.isPeerInOtherCluster(r):
 			s.Foreign = append(s.Foreign, p.id)
-			s.Problems = append(s.Problems, fmt.Sprintf("node %s belongs to another cluster named %q (id %s, here %s). Find out which of the "+
-				"two has your players' state; stop the nodes of the other one, and start them with --join and empty data directories",
-				p.id.Name, m.cfg.Name, r.Cluster, m.table.Cluster))
 		case m.hasOurMemberID(p):
 			s.Problems = append(s.Problems, fmt.Sprintf("node %s runs on a copy of this node's data directory: stop one of the two", p.id.Name))
 		case r.Cluster == m.table.Cluster:
 			s.Peers = append(s.Peers, p.id)
 		}
+	}
+
+	for _, other := range m.listStrangers() {
+		s.Problems = append(s.Problems, fmt.Sprintf("node %s belongs to another cluster named %q (id %s, here %s). Find out which of the "+
+			"two has your players' state; stop the nodes of the other one, and start them with --join and empty data directories. "+
+			"If both are meant to run, give them different names or gossip keys", other.id.Name, m.cfg.Name, other.report.Cluster, m.table.Cluster))
 	}
 
 	if m.isLogSaveStuck() {
@@ -247,8 +250,8 @@ func (m *Machine) whyNoQuorum() string {
 		len(m.table.Voters()), missing)
 }
 
-// isDrainComplete reports whether this node, which drains, may stop. It must have no vote and no partition, and the others must know that.
-// Without a majority nothing can move, so there is no use in waiting if a store keeps the state.
+// isDrainComplete reports whether this node, which drains, may stop. It must have handed over what others can take, and they must know
+// that. Without a majority nothing can move, so there is no use in waiting if a store keeps the state.
 func (m *Machine) isDrainComplete() bool {
 	self := m.table.Member(m.member)
 	switch {
@@ -258,13 +261,34 @@ func (m *Machine) isDrainComplete() bool {
 		return true
 	case m.lease.noQuorumSince != 0:
 		return m.cfg.Store != store.InMemory && m.now-m.lease.noQuorumSince > leaseDuration
-	case !self.Draining || m.log.isVoter(m.member) || holdsAnyPartition(m.table, m.member):
+	case !self.Draining || m.mustHandOverVote(self) || m.mustHandOverPartitions(self):
 		return false
 	}
 
 	return !slices.ContainsFunc(m.linkedPeers(), func(p *peer) bool {
 		return p.report.Cluster == m.table.Cluster && m.log.isVoter(p.report.Member) && p.report.Applied < m.applied
 	})
+}
+
+// mustHandOverVote reports whether this node has a vote that it is going to lose. Unless it leaves for good, only a learner can take it.
+func (m *Machine) mustHandOverVote(self *shard.Member) bool {
+	isLearner := func(other shard.Member) bool { return other.Presence == shard.Up && !other.Draining && !other.Voter }
+	willLose := self.IsLeaving() || !self.Voter || slices.ContainsFunc(m.table.Members, isLearner)
+	return willLose && m.log.isVoter(m.member)
+}
+
+// mustHandOverPartitions reports whether this node is a holder of a partition that can do without it. A node with files that stops stays a
+// copy if only the owner is left.
+func (m *Machine) mustHandOverPartitions(self *shard.Member) bool {
+	available := 0
+	for i := range m.table.Members {
+		available += boolToInt(m.table.Members[i].IsAvailable())
+	}
+
+	if staysCopy := m.cfg.Store == store.InFiles && self.Absence == shard.Stopping && available < 2; staysCopy {
+		return available > 0 && m.table.OwnedBy(self.Node).Len() > 0
+	}
+	return holdsAnyPartition(m.table, m.member)
 }
 
 // holdsAnyPartition reports whether a member is a holder of any partition.

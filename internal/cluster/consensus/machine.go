@@ -21,7 +21,7 @@ type Config struct {
 	Started          int64  // when the process started, by the wall clock. It only decides which of two lone nodes gives way
 	Name             string // of the cluster
 	Zone             string
-	Copies           int  // of each partition, beside its owner; 0 means 1
+	Copies           int  // of each partition, beside its owner; 0: see shard.Table.WantCopies
 	Expect           int  // a cluster is founded when this many blank nodes have met; 0: no number is expected
 	HasSeeds         bool // there are other nodes to join: never found a cluster alone, unless Expect is 1
 	ServesWhenCutOff bool // without a majority the node is cut off, instead of serving nothing
@@ -73,10 +73,12 @@ type Machine struct {
 	lapsed, refusing []uint32 // see Report
 
 	isDraining           bool
+	absence              shard.Absence
 	isLeaving            bool
 	filled               Filled
 	entitiesPerPartition int
 
+	health   healthState
 	lease    leaseState
 	election electionState
 	planner  plannerState
@@ -95,7 +97,6 @@ type pendingSave struct {
 
 // New returns the machine of a node. The error says why its data directory cannot be used.
 func New(cfg Config) (*Machine, error) {
-	cfg.Copies = max(cfg.Copies, 1)
 	if cfg.Place == nil {
 		cfg.Place = placement.Compute
 	}
@@ -198,7 +199,16 @@ func (ev Filled) apply(m *Machine) {
 }
 func (ev Load) apply(m *Machine) { m.entitiesPerPartition = ev.Entities }
 func (ev Drain) apply(m *Machine) {
+	wasDraining := m.isDraining
 	m.isDraining = ev.On
+	switch {
+	case !ev.On:
+		m.absence = 0
+	case !m.cfg.HasDir:
+		m.absence = shard.Leaving
+	case ev.IsStop && !wasDraining: // otherwise its partitions have moved already, and should not come back
+		m.absence = shard.Stopping
+	}
 	m.mustProbe = true
 }
 
@@ -214,8 +224,13 @@ func (Leave) apply(m *Machine) {
 }
 
 func (ev Forget) apply(m *Machine) {
-	m.planner.recordForgetRequest(ev.Name, m.now)
+	m.planner.forgetRequests.record(ev.Name, m.now)
 	m.broadcast(Message{Forget: ev.Name})
+}
+
+func (ev Decommission) apply(m *Machine) {
+	m.planner.decommissionRequests.record(ev.Name, m.now)
+	m.broadcast(Message{Decommission: ev.Name})
 }
 
 func (m *Machine) broadcast(message Message) {
@@ -247,7 +262,9 @@ func (ev MessageReceived) apply(m *Machine) {
 		m.handleRaftMessage(p, &ev.Message)
 	case p.report.Cluster != m.table.Cluster:
 	case ev.Forget != "":
-		m.planner.recordForgetRequest(ev.Forget, m.now)
+		m.planner.forgetRequests.record(ev.Forget, m.now)
+	case ev.Decommission != "":
+		m.planner.decommissionRequests.record(ev.Decommission, m.now)
 	case ev.Recover:
 		m.join.recoverUntil = m.now + recoverRequestTTL
 	}
@@ -278,6 +295,7 @@ func (m *Machine) isLogSaveStuck() bool {
 // reconcileClusterState does what the present state requires: it joins or founds a cluster, runs Raft, and proposes and installs tables.
 func (m *Machine) reconcileClusterState() {
 	m.updatePeerLiveness()
+	m.sampleStoreHealth()
 	m.reconcileClusterMembership()
 	if m.log != nil && m.now-m.tickedAt >= raftTickInterval && !m.isLogSaveStuck() {
 		m.tickedAt = max(m.tickedAt+raftTickInterval, m.now-raftTickInterval)
@@ -440,7 +458,8 @@ func (m *Machine) Report() *Report {
 	r := &Report{Member: m.member, Cluster: t.Cluster, Parent: t.Parent, WantedCluster: m.join.wantedCluster, Table: t.Term,
 		Applied: m.applied, Stage: t.Stage,
 		Members: len(t.Members), Imported: t.Imported, HasMajority: m.isLinkedToQuorum(), Zone: m.cfg.Zone, Draining: m.isDraining,
-		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing}
+		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing, Absence: m.absence}
+	m.addHealthToReport(r)
 	if m.claim.isKnown {
 		r.ClaimCounter = m.claim.last.Counter
 	}

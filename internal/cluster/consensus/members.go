@@ -17,7 +17,8 @@ func (d *tableDraft) planMembers() {
 	present := []*peer{{id: m.cfg.Self, report: m.Report()}}
 	for _, p := range m.linkedPeers() {
 		isItsMember := m.linkedPeerOf(p.report.Member) == p && p.report.Member != m.member
-		if m.isInOrJoiningOurCluster(p.report) && !m.isLaggingBehindTable(p) && isItsMember {
+		keepsUp := !m.isLaggingBehindTable(p) && !d.isTooSlowForTables(p)
+		if m.isInOrJoiningOurCluster(p.report) && keepsUp && isItsMember {
 			present = append(present, p)
 		}
 	}
@@ -25,6 +26,13 @@ func (d *tableDraft) planMembers() {
 	d.applySwappedNodeNames(present)
 	for _, p := range present {
 		d.admitMember(p.id, p.report)
+	}
+
+	for i := range d.Members {
+		if member := &d.Members[i]; m.planner.decommissionRequests.has(member.Node.Name, m.now) {
+			member.Draining = true
+			member.Absence = shard.Decommissioned
+		}
 	}
 
 	for _, member := range slices.Clone(d.Members) {
@@ -48,6 +56,17 @@ func (d *tableDraft) planMembers() {
 	if d.Stage == shard.Alone && len(d.Members) > 1 {
 		d.Stage = shard.Formed
 	}
+}
+
+// planCopies sets the number of copies. With files, members leave only by an operator's order, so only that lowers it.
+func (d *tableDraft) planCopies() {
+	staying := 0
+	for i := range d.Members {
+		staying += boolToInt(!d.Members[i].IsLeaving())
+	}
+
+	hasThreeDisks := d.machine.cfg.Store == store.InFiles && staying >= 3
+	d.WantCopies = cmp.Or(d.machine.cfg.Copies, 1+boolToInt(hasThreeDisks))
 }
 
 // applySwappedNodeNames renames the members that have come back under each other's names, for example because two volumes were mixed up. A
@@ -100,13 +119,25 @@ func (d *tableDraft) admitMember(node shard.NodeID, r *Report) {
 	case member.Node != node:
 		d.markReplicasMemoryLost(member.ID)
 		d.isUrgent = true
+		member.IsAiling = false // it may have been repaired. If not, that shows within seconds
+		member = d.moveMemberToEnd(member.ID)
 	}
 
 	member.Node = node
 	member.Zone = r.Zone
 	member.Presence = shard.Up
-	member.Draining = r.Draining
 	d.reached[r.Member] = r
+	if member.Absence != shard.Decommissioned {
+		member.Draining = r.Draining
+		member.Absence = min(r.Absence, shard.Leaving)
+	}
+}
+
+// moveMemberToEnd makes a member the newest one. Clients prefer the newest, so a rolling restart moves each of them at most twice.
+func (d *tableDraft) moveMemberToEnd(id shard.MemberID) *shard.Member {
+	moved := *d.Member(id)
+	d.Members = append(slices.DeleteFunc(d.Members, func(m shard.Member) bool { return m.ID == id }), moved)
+	return &d.Members[len(d.Members)-1]
 }
 
 // presenceOfUnreached returns the presence of a member that the leader does not reach. It stays up while there is doubt.
@@ -137,15 +168,18 @@ func (d *tableDraft) presenceOfUnreached(member *shard.Member) shard.Presence {
 // shouldRemoveMember reports whether a member that is not up leaves the table.
 func (d *tableDraft) shouldRemoveMember(member *shard.Member, p *peer) bool {
 	m := d.machine
-	if m.planner.hasForgetRequest(member.Node.Name, m.now) {
+	if m.planner.forgetRequests.has(member.Node.Name, m.now) {
 		d.addNotice(Forgotten, "node "+member.Node.Name+" is no longer waited for")
 		return true
 	}
 	if member.Voter {
 		return false
 	}
-	if member.Draining || d.Stage == shard.Forming {
+	if member.IsLeaving() || d.Stage == shard.Forming {
 		return !holdsAnyPartition(d.Table, member.ID)
+	}
+	if m.cfg.HasDir { // rule 9: it is expected back until an operator removes it, so that gamed check and the alerts go on missing it
+		return false
 	}
 
 	hasReplica := func(a shard.Assignment) bool { return slices.ContainsFunc(a.Replicas, isReplicaOf(member.ID)) }
@@ -181,10 +215,10 @@ func (d *tableDraft) removeMember(id shard.MemberID) {
 
 const maxVoters = 5
 
-// planVoters keeps 1, 3 or 5 voters. An even number would survive no more than the odd one below it. Silent members count, so the number
-// never falls because of silence.
+// planVoters keeps 1, 3 or 5 voters. An even number would survive no more than the odd one below it. Silent and stopping members count, so
+// the number falls only when a member leaves for good.
 func (d *tableDraft) planVoters() {
-	staying := slices.DeleteFunc(slices.Clone(d.Members), func(m shard.Member) bool { return m.Draining })
+	staying := slices.DeleteFunc(slices.Clone(d.Members), func(m shard.Member) bool { return m.IsLeaving() })
 	pool := slices.DeleteFunc(staying, func(m shard.Member) bool { return !m.Voter && d.reached[m.ID] == nil })
 	count := min(len(pool), maxVoters)
 	count -= 1 - count%2
@@ -195,6 +229,7 @@ func (d *tableDraft) planVoters() {
 		best := slices.MinFunc(pool, func(a, b shard.Member) int {
 			return cmp.Or(
 				boolToInt(a.Presence != shard.Up)-boolToInt(b.Presence != shard.Up),
+				boolToInt(a.Draining)-boolToInt(b.Draining),
 				inZone[a.Zone]-inZone[b.Zone],
 				boolToInt(b.Voter)-boolToInt(a.Voter),
 				boolToInt(b.ID == d.machine.member)-boolToInt(a.ID == d.machine.member))
@@ -221,31 +256,34 @@ func (d *tableDraft) memberHasTable(id shard.MemberID, minTerm uint64) bool {
 
 // plannerState is what a node keeps in case it is the leader.
 type plannerState struct {
-	forgetRequests   map[string]time.Duration // names that an operator has given up, and when
-	rejoinedAt       map[shard.NodeID]time.Duration
-	noRebalanceUntil time.Duration // until then no partition is moved for balance
-	linkLostAt       time.Duration // when a link last went down
-	plannedAt        time.Duration
-	isIdle           bool // the last plan changed nothing, and the table is settled
-	placement        memberPlacement
+	forgetRequests, decommissionRequests operatorRequests
+	rejoinedAt                           map[shard.NodeID]time.Duration
+	noRebalanceUntil                     time.Duration // until then no partition is moved for balance
+	linkLostAt                           time.Duration // when a link last went down
+	plannedAt                            time.Duration
+	isIdle                               bool // the last plan changed nothing, and the table is settled
+	placement                            memberPlacement
 }
 
 const (
-	forgetRequestTTL = 10 * time.Second // how long a Forget stays valid while it has not taken effect
-	flapWindow       = time.Minute      // a process that comes back twice within this time flaps
-	flapCooldown     = 10 * time.Second // how long it must have stayed then, before partitions move to it
+	operatorRequestTTL = 10 * time.Second // how long a Forget or Decommission stays valid while it has not taken effect
+	flapWindow         = time.Minute      // a process that comes back twice within this time flaps
+	flapCooldown       = 10 * time.Second // how long it must have stayed then, before partitions move to it
 )
 
-func (s *plannerState) recordForgetRequest(nodeName string, now time.Duration) {
-	if s.forgetRequests == nil || len(s.forgetRequests) > MaxMembers {
-		s.forgetRequests = map[string]time.Duration{}
+// operatorRequests has the names of the members that an operator has given an order about, and when.
+type operatorRequests map[string]time.Duration
+
+func (r *operatorRequests) record(nodeName string, now time.Duration) {
+	if *r == nil || len(*r) > MaxMembers {
+		*r = operatorRequests{}
 	}
-	s.forgetRequests[nodeName] = now
+	(*r)[nodeName] = now
 }
 
-func (s *plannerState) hasForgetRequest(nodeName string, now time.Duration) bool {
-	at, ok := s.forgetRequests[nodeName]
-	return ok && now-at < forgetRequestTTL
+func (r *operatorRequests) has(nodeName string, now time.Duration) bool {
+	at, ok := (*r)[nodeName]
+	return ok && now-at < operatorRequestTTL
 }
 
 // trackRejoinsAndRemovals looks for processes that a table brings back, and for members that it has given up.
@@ -254,10 +292,14 @@ func (s *plannerState) trackRejoinsAndRemovals(old, next *shard.Table, now time.
 		s.rejoinedAt = map[shard.NodeID]time.Duration{}
 	}
 
-	for _, missing := range old.Missing {
-		if next.MemberOf(missing.ID) == nil {
-			delete(s.forgetRequests, missing.ID.Name) // the order is not meant for the next member of that name
+	for i := range old.Members {
+		if member := &old.Members[i]; next.Member(member.ID) == nil { // an order is not meant for the next member of that name
+			delete(s.forgetRequests, member.Node.Name)
+			delete(s.decommissionRequests, member.Node.Name)
 		}
+	}
+
+	for _, missing := range old.Missing {
 		if !next.Has(missing.ID) {
 			continue
 		}

@@ -22,6 +22,8 @@ type peer struct {
 	expectedTable uint64 // a table that it did not have at expectedSince
 	expectedSince time.Duration
 
+	linkEnds [unsteadyLinkEnds]time.Duration // when its last links ended, the oldest first; 0: there were fewer
+
 	ackedSentAt time.Duration // when this node sent the last heartbeat whose answer backs its lease; 0: none
 	pendingAck  heartbeatAck
 }
@@ -38,7 +40,7 @@ const (
 
 const (
 	maxTableLag       = 5 * time.Second  // a linked member that does not get a table onto its disk in this time counts as silent
-	removeSilentAfter = 10 * time.Minute // a silent member without vote or partition leaves the table after this time
+	removeSilentAfter = 10 * time.Minute // a silent member without data directory, vote or partition leaves the table after this time
 )
 
 func (m *Machine) getOrAddPeer(id shard.NodeID) *peer {
@@ -78,6 +80,8 @@ func (ev LinkDown) apply(m *Machine) {
 
 	p.state = peerSilent
 	p.report = nil
+	copy(p.linkEnds[:], p.linkEnds[1:])
+	p.linkEnds[len(p.linkEnds)-1] = m.now
 	if ev.Closed { // the other side may guess that this process has ended, and not wait for its lease
 		p.state = peerClosed
 		p.ackedSentAt = 0
@@ -127,6 +131,7 @@ func (m *Machine) resetTimersAfterPause() {
 		p.expectedTable = 0
 	}
 
+	m.health.samples = nil
 	m.lease.resumedAt = m.now
 	m.lease.noQuorumSince = 0
 	m.join.wrongClusterSince = 0

@@ -29,6 +29,7 @@ const (
 	joinDelay        = 100 * time.Millisecond // and those that start together should join in one
 	formingWait      = time.Second            // how long a cluster that is forming waits for more than the expected nodes
 	warmHolderWait   = 30 * time.Second       // how long a partition waits for a silent warm holder before it starts from the store
+	returnWait       = 5 * time.Minute        // how long a member that has stopped or crashed keeps its place, see isExpectedBack
 
 	// Owners change in batches, because players wait while the old owner's workers release the entities.
 	entitiesMovedPerTable = 6000
@@ -42,6 +43,8 @@ type tableDraft struct {
 	reached   map[shard.MemberID]*Report // the members with a link to the leader, and the leader itself
 	members   map[shard.MemberID]*shard.Member
 	targets   *memberPlacement // nil: the placement is being computed
+	available []shard.MemberID // the members that partitions can go to
+	standby   shard.MemberID   // see chooseStandby; 0: there is none
 	isUrgent  bool             // a member has gone
 	movesLeft int              // how many more owners may change for balance
 	notices   map[Notice]int
@@ -50,7 +53,6 @@ type tableDraft struct {
 func (m *Machine) newTableDraft() *tableDraft {
 	t := *m.table
 	t.Term++
-	t.WantCopies = m.cfg.Copies
 	t.Members = slices.Clone(t.Members)
 	return &tableDraft{Table: &t, machine: m, reached: map[shard.MemberID]*Report{}, notices: map[Notice]int{}}
 }
@@ -72,6 +74,8 @@ func (m *Machine) proposeNextTable() {
 
 	d := m.newTableDraft()
 	d.planMembers()
+	d.planHealth()
+	d.planCopies()
 	d.planVoters()
 	haveMembersChanged := !slices.Equal(d.Members, m.table.Members)
 	isPlanFresh := planner.isIdle && planner.plannedAt >= m.installedAt && m.now-planner.plannedAt < time.Second
@@ -96,7 +100,7 @@ func (m *Machine) proposeNextTable() {
 	m.log.proposeTable(d.Table)
 	for _, n := range slices.SortedFunc(maps.Keys(d.notices), func(a, b Notice) int { return cmp.Compare(a.Text, b.Text) }) {
 		n.Partitions = d.notices[n]
-		if n.Kind != Forgotten {
+		if n.Kind != Forgotten && n.Kind != Ailing {
 			n.Text = fmt.Sprintf("%d partitions %s", n.Partitions, n.Text)
 		}
 		m.actions = append(m.actions, n)
@@ -116,29 +120,29 @@ type memberPlacement struct {
 	members []shard.MemberID
 }
 
-// computeTargetPlacement finds out where partitions should be: on the members that are up and do not drain, or on all that are up if all of
-// them drain.
+// computeTargetPlacement finds out where partitions should be: on the members that are available or expected back, or on all that are up if
+// none is available.
 func (d *tableDraft) computeTargetPlacement() {
 	d.members = make(map[shard.MemberID]*shard.Member, len(d.Members))
-	var up, staying []placement.Node
-	for i, member := range d.Members {
-		d.members[member.ID] = &d.Members[i]
-		if node := (placement.Node{Name: member.Node.Name, Zone: member.Zone}); member.Presence == shard.Up {
-			up = append(up, node)
-			if !member.Draining {
-				staying = append(staying, node)
-			}
+	isAnyAvailable := slices.ContainsFunc(d.Members, func(m shard.Member) bool { return m.IsAvailable() })
+	var placed []placement.Node
+	for i := range d.Members {
+		member := &d.Members[i]
+		d.members[member.ID] = member
+		isAvailable := member.IsAvailable() || !isAnyAvailable && member.Presence == shard.Up
+		if isAvailable {
+			d.available = append(d.available, member.ID)
+		}
+		if isAvailable || d.isExpectedBack(member) {
+			placed = append(placed, placement.Node{Name: member.Node.Name, Zone: member.Zone})
 		}
 	}
 
-	if len(staying) == 0 {
-		staying = up
-	}
-
-	slices.SortFunc(staying, func(a, b placement.Node) int { return cmp.Compare(a.Name, b.Name) })
+	d.standby = d.chooseStandby()
+	slices.SortFunc(placed, func(a, b placement.Node) int { return cmp.Compare(a.Name, b.Name) })
 	p := &d.machine.planner.placement
-	if p.Assignment == nil || !slices.Equal(p.Nodes, staying) {
-		p.Assignment = d.machine.cfg.Place(staying, d.WantCopies)
+	if p.Assignment == nil || !p.IsFor(placed, d.WantCopies) {
+		p.Assignment = d.machine.cfg.Place(placed, d.WantCopies)
 	}
 
 	if p.Assignment != nil {
@@ -150,12 +154,57 @@ func (d *tableDraft) computeTargetPlacement() {
 	}
 }
 
-// targetHolders returns the members that should have a partition, the owner first. It is empty while the placement is being computed.
-func (d *tableDraft) targetHolders(partition int) (ids []shard.MemberID) {
-	if d.targets != nil {
-		for _, i := range d.targets.Holders[partition] {
-			ids = append(ids, d.targets.members[i])
+// chooseStandby returns a drained member that has to hold copies, because a fault has left only one member available. A lone holder would
+// refuse durable calls (rule 8).
+func (d *tableDraft) chooseStandby() shard.MemberID {
+	hasFailed := func(m shard.Member) bool { return m.Presence != shard.Up || m.IsAiling }
+	needsTwoDisks := d.machine.cfg.Store == store.InFiles && d.WantCopies >= 2
+	if !needsTwoDisks || len(d.available) != 1 || !slices.ContainsFunc(d.Members, hasFailed) {
+		return 0
+	}
+
+	for _, member := range d.Members {
+		isDrained := member.Draining && member.Absence == shard.Drained
+		if isDrained && !hasFailed(member) && member.ID != d.available[0] {
+			return member.ID
 		}
+	}
+	return 0
+}
+
+// isExpectedBack reports whether a member keeps its place although it is away (rule 9). Its files have nearly everything, so a restart
+// moves nothing. That takes two copies: with one, its partitions would be down to a single disk.
+func (d *tableDraft) isExpectedBack(member *shard.Member) bool {
+	m := d.machine
+	hasFiles := m.cfg.Store == store.InFiles && d.WantCopies >= 2 && m.table.Stage != shard.Forming
+	isAwayOnPurpose := member.IsAiling || member.Draining && member.Absence != shard.Stopping
+	if !hasFiles || isAwayOnPurpose {
+		return false
+	}
+	return member.Presence == shard.Up || m.silenceDuration(m.getOrAddPeer(member.Node)) < returnWait
+}
+
+// targetHolders returns the members that should have a partition now, the owner first. A member that is expected back leaves a gap, as long
+// as two holders remain. It is empty while the placement is being computed.
+func (d *tableDraft) targetHolders(partition int) (ids []shard.MemberID) {
+	if d.targets == nil {
+		return nil
+	}
+
+	hasGaps := len(d.available) < len(d.targets.members)
+	for _, i := range d.targets.Holders[partition] {
+		if id := d.targets.members[i]; !hasGaps || slices.Contains(d.available, id) {
+			ids = append(ids, id)
+		}
+	}
+
+	for i := partition; len(ids) < min(2, len(d.available)); i++ {
+		if id := d.available[i%len(d.available)]; !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	if d.standby != 0 {
+		ids = append(ids, d.standby)
 	}
 	return ids
 }
@@ -389,7 +438,7 @@ func (a *assignmentDraft) bestOwnerCandidate(matches func(shard.Replica) bool) s
 	rank := func(id shard.MemberID) int {
 		at := slices.Index(a.targetIDs, id)
 		if at < 0 {
-			at = len(a.targetIDs) + boolToInt(a.members[id].Draining)
+			at = len(a.targetIDs) + boolToInt(a.members[id].IsGivingAway())
 		}
 		return at
 	}
@@ -415,7 +464,7 @@ func (a *assignmentDraft) stepTowardTargets() {
 	if isPlaced || a.reached[owner] == nil {
 		return
 	}
-	if a.machine.now < a.machine.planner.noRebalanceUntil && !a.members[owner].Draining {
+	if a.machine.now < a.machine.planner.noRebalanceUntil && !a.members[owner].IsGivingAway() {
 		a.preferCurrentHoldersAsTargets()
 	}
 
@@ -435,7 +484,6 @@ func (a *assignmentDraft) stepTowardTargets() {
 }
 
 func (a *assignmentDraft) isHolder(id shard.MemberID) bool {
-
 	s := a.replicaOf(id)
 	return s != nil && s.IsHolder()
 }
@@ -455,7 +503,7 @@ func (a *assignmentDraft) matchesTargetsIgnoringSpares() bool {
 // countNonDrainingCopies returns the number of copies that will stay for now.
 func (a *assignmentDraft) countNonDrainingCopies() (n int) {
 	for _, s := range a.replicas {
-		n += boolToInt(s.Role == shard.Copy && !a.members[s.Member].Draining)
+		n += boolToInt(s.Role == shard.Copy && !a.members[s.Member].IsGivingAway())
 	}
 	return n
 }
@@ -464,7 +512,7 @@ func (a *assignmentDraft) countNonDrainingCopies() (n int) {
 func (a *assignmentDraft) preferCurrentHoldersAsTargets() {
 	targets := []shard.MemberID{ownerOf(a.replicas)}
 	for _, s := range a.replicas {
-		if s.Role == shard.Copy && !a.members[s.Member].Draining {
+		if s.Role == shard.Copy && !a.members[s.Member].IsGivingAway() {
 			targets = append(targets, s.Member)
 		}
 	}
@@ -488,9 +536,9 @@ func (a *assignmentDraft) ownerReportsReplicaCaughtUp(owner shard.MemberID) bool
 // tryHandOverOwnership lets the owner and a copy swap roles, if they should. An owner that drains does not wait for the best successor: its
 // worker may be blocked, and could then fill no node. isDue is true even if the handover has to wait for a later table.
 func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandoverWanted bool) {
-	mustHandOver := a.members[owner].Draining && !slices.Contains(a.targetIDs, owner)
+	mustHandOver := a.members[owner].IsGivingAway() && !slices.Contains(a.targetIDs, owner)
 	successor := a.bestOwnerCandidate(func(s shard.Replica) bool {
-		isWanted := s.Member == a.targetIDs[0] || mustHandOver && !a.members[s.Member].Draining
+		isWanted := s.Member == a.targetIDs[0] || mustHandOver && !a.members[s.Member].IsGivingAway()
 		return s.Role == shard.Copy && isWanted
 	})
 	if successor == 0 {
@@ -509,7 +557,7 @@ func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandover
 // if the cluster is recovered from their table, a node that takes itself for a filling one would not count.
 func (a *assignmentDraft) dropSurplusCopies() {
 	isUnaware := func(s shard.Replica) bool {
-		return s.IsHolder() && !a.members[s.Member].Draining && !a.memberHasTable(s.Member, a.old.Term)
+		return s.IsHolder() && !a.members[s.Member].IsGivingAway() && !a.memberHasTable(s.Member, a.old.Term)
 	}
 	if slices.ContainsFunc(a.replicas, isUnaware) {
 		return
@@ -518,12 +566,19 @@ func (a *assignmentDraft) dropSurplusCopies() {
 	isComplete := a.areAllTargetsHolders()
 	copies := a.countNonDrainingCopies()
 	a.demoteOrRemoveReplicas(func(s shard.Replica) bool {
-		switch {
+		switch member := a.members[s.Member]; {
 		case s.Role != shard.Copy || slices.Contains(a.targetIDs, s.Member):
 			return false
+		case !a.memberHasTable(s.Member, a.old.OwnerTerm):
+			// It may be the former owner, and still answer reads. As a copy it keeps the new one from acknowledging changes (rule 3).
+			return false
+		case member.IsAiling:
+			return true
+		case member.Draining && member.Absence == shard.Stopping && a.machine.cfg.Store == store.InFiles:
+			return copies > 0 // otherwise its disk is the second one, when all nodes start again
 		case isComplete:
 			return true
-		case a.members[s.Member].Draining:
+		case member.Draining:
 			return copies >= a.WantCopies
 		}
 		copies--
@@ -532,20 +587,10 @@ func (a *assignmentDraft) dropSurplusCopies() {
 }
 
 // chooseNextReplicaToFill names the next target as the filling node. One that is not wanted any more stops.
-//
-// If the owner drains, former holders come first. The owner's files may be damaged, and a node that has the same state need not get it.
 func (a *assignmentDraft) chooseNextReplicaToFill() {
-	candidates := a.targetIDs
-	former := slices.IndexFunc(a.replicas, func(s shard.Replica) bool {
-		return s.HeldUntil > 0 && slices.Contains(a.targetIDs, s.Member) && a.reached[s.Member] != nil
-	})
-	if former >= 0 && a.members[ownerOf(a.replicas)].Draining {
-		candidates = []shard.MemberID{a.replicas[former].Member}
-	}
-
-	a.demoteOrRemoveReplicas(func(s shard.Replica) bool { return s.Role == shard.Filling && !slices.Contains(candidates, s.Member) })
-	next := slices.IndexFunc(candidates, func(id shard.MemberID) bool { return !a.isHolder(id) && a.reached[id] != nil })
+	a.demoteOrRemoveReplicas(func(s shard.Replica) bool { return s.Role == shard.Filling && !slices.Contains(a.targetIDs, s.Member) })
+	next := slices.IndexFunc(a.targetIDs, func(id shard.MemberID) bool { return !a.isHolder(id) && a.reached[id] != nil })
 	if next >= 0 && !slices.ContainsFunc(a.replicas, hasRole(shard.Filling)) {
-		a.assignRole(candidates[next], shard.Filling)
+		a.assignRole(a.targetIDs[next], shard.Filling)
 	}
 }

@@ -40,6 +40,8 @@ type storedMember struct {
 	Presence shard.Presence `msgpack:"presence"`
 	Voter    bool           `msgpack:"voter"`
 	Draining bool           `msgpack:"draining"`
+	Absence  shard.Absence  `msgpack:"absence"`
+	IsAiling bool           `msgpack:"ailing"`
 }
 
 // encodeTable returns about 12 KB.
@@ -57,6 +59,8 @@ func encodeTable(t *shard.Table) []byte {
 			Presence: m.Presence,
 			Voter:    m.Voter,
 			Draining: m.Draining,
+			Absence:  m.Absence,
+			IsAiling: m.IsAiling,
 		})
 	}
 
@@ -105,7 +109,7 @@ func decodeTable(b []byte) (*shard.Table, error) {
 			return nil, fmt.Errorf("%w: member %q", errMalformedTable, m.Name)
 		}
 		t.Members = append(t.Members, shard.Member{ID: m.ID, Node: shard.NodeID{Name: m.Name, Boot: m.Boot}, Zone: m.Zone, Presence: m.Presence,
-			Voter: m.Voter, Draining: m.Draining})
+			Voter: m.Voter, Draining: m.Draining, Absence: min(m.Absence, shard.Decommissioned), IsAiling: m.IsAiling})
 	}
 
 	if len(t.Voters()) == 0 {

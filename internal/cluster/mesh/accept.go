@@ -94,7 +94,7 @@ func (m *Mesh) handleInboundConn(raw net.Conn, slot *limit.Slot) {
 	}
 
 	if t, ok := c.(*tls.Conn); ok {
-		if err := verifyNodeCertificate(t, h.Node.Name, conf.RootCAs); err != nil {
+		if err := verifyNodeCertificate(t.ConnectionState(), h.Node.Name, conf.RootCAs); err != nil {
 			m.refuseAndClose(h, c, raw, RefusedCertificate, err.Error())
 			return
 		}
@@ -157,7 +157,7 @@ func (m *Mesh) acceptDataLane(h *hello, c, raw net.Conn, wireVersion uint16) {
 }
 
 func (m *Mesh) sendWelcome(c net.Conn, wireVersion uint16) error {
-	w := welcome{Node: m.opt.Self, Wire: wireVersion, State: m.localStatePayload()}
+	w := welcome{Node: m.opt.Self, Wire: wireVersion, State: m.localStatePayload(), PlayersAddr: m.opt.PlayersAddr()}
 	if _, err := c.Write(w.appendTo(nil)); err != nil {
 		return fmt.Errorf("write welcome: %w", err)
 	}

@@ -167,6 +167,7 @@ func (m *Mesh) handshakeBothLanes(ctx context.Context, l *link, control net.Conn
 	l.isWelcomed = true
 	l.wireVersion = w.Wire
 	l.helloState = w.State
+	l.playersAddr = w.PlayersAddr
 	m.mu.Unlock()
 
 	if !l.attachLane(Control, conn) {
@@ -216,13 +217,9 @@ func (m *Mesh) clientHandshake(c net.Conn, h hello) (net.Conn, *welcome, error) 
 
 	c = WithRawCalls(c)
 	if m.opt.TLS != nil {
-		conf := clientTLS(m.opt.TLS(), h.To.Name)
-		t := tls.Client(c, conf)
+		t := tls.Client(c, clientTLS(m.opt.TLS(), h.To.Name))
 		if err := t.Handshake(); err != nil {
 			return nil, nil, fmt.Errorf("TLS: %w", err)
-		}
-		if err := verifyNodeCertificate(t, h.To.Name, conf.RootCAs); err != nil {
-			return nil, nil, err
 		}
 		c = t
 	}
@@ -233,6 +230,7 @@ func (m *Mesh) clientHandshake(c net.Conn, h hello) (net.Conn, *welcome, error) 
 	h.Config = m.opt.ConfigHash
 	h.Node = m.opt.Self
 	h.State = m.localStatePayload()
+	h.PlayersAddr = m.opt.PlayersAddr()
 
 	if _, err := c.Write(h.appendTo(nil)); err != nil {
 		return nil, nil, fmt.Errorf("write hello: %w", err)

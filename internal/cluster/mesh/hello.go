@@ -20,13 +20,14 @@ type hello struct {
 	State            []byte
 	Via              string // name of the third node, if the connection runs through a tunnel
 	Target           NodeID // if set, the dialer asks for a tunnel to this node instead of a link
+	PlayersAddr      string
 }
 
 const maxUint = 1<<64 - 1
 
 func (h *hello) appendTo(dst []byte) []byte {
 	return appendFrame(dst, frameHello, magic, h.WireMin, h.WireMax, h.Cluster, h.Config, h.Node.Name, h.Node.Boot, uint8(h.Lane),
-		h.To.Name, h.To.Boot, h.Seq, h.Seen, h.State, h.Via, h.Target.Name, h.Target.Boot)
+		h.To.Name, h.To.Boot, h.Seq, h.Seen, h.State, h.Via, h.Target.Name, h.Target.Boot, h.PlayersAddr)
 }
 
 func parseHello(body []byte) (*hello, error) {
@@ -52,6 +53,9 @@ func parseHello(body []byte) (*hello, error) {
 		h.Via = f.readString()
 		h.Target = NodeID{Name: f.readString(), Boot: f.readUint(maxUint)}
 	}
+	if f.remaining > 0 {
+		h.PlayersAddr = f.readString()
+	}
 
 	hasNames := protocol.ValidPlayer(h.Node.Name) && (h.Via == "" || protocol.ValidPlayer(h.Via))
 	hasNumbers := h.Node.Boot != 0 && h.Seq != 0
@@ -63,13 +67,14 @@ func parseHello(body []byte) (*hello, error) {
 
 // welcome is the answer to a hello that was accepted.
 type welcome struct {
-	Node  NodeID // the node that answers
-	Wire  uint16 // the wire version that both sides use
-	State []byte
+	Node        NodeID // the node that answers
+	Wire        uint16 // the wire version that both sides use
+	State       []byte
+	PlayersAddr string
 }
 
 func (w *welcome) appendTo(dst []byte) []byte {
-	return appendFrame(dst, frameWelcome, w.Node.Name, w.Node.Boot, w.Wire, w.State)
+	return appendFrame(dst, frameWelcome, w.Node.Name, w.Node.Boot, w.Wire, w.State, w.PlayersAddr)
 }
 
 // RefusedError is a refusal by the peer.
@@ -95,6 +100,9 @@ func parseHelloReply(body []byte) (*welcome, error) {
 			Node:  NodeID{Name: f.readString(), Boot: f.readUint(maxUint)},
 			Wire:  uint16(f.readUint(1<<16 - 1)),
 			State: f.readBytes(MaxState),
+		}
+		if f.remaining > 0 {
+			w.PlayersAddr = f.readString()
 		}
 		if f.isBad {
 			return nil, fmt.Errorf("%w: welcome", errFrame)

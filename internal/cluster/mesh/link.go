@@ -26,6 +26,7 @@ type link struct {
 	lanes       [laneCount]*lane // both are set once paired is closed
 	upSince     time.Time        // valid once isUp is true
 	helloState  []byte           // the peer's state, from its hello or welcome
+	playersAddr string           // also from there
 
 	mu          sync.Mutex // guards what follows
 	latestState []byte     // the peer's state, from its last heartbeat

@@ -73,6 +73,8 @@ type PeerState struct {
 	LocalAddr net.Addr      // this node's address on the link, while it is up
 	DialError string        // error of the last attempt, while the link is down
 	Via       string        // name of the third node, while the link takes a detour
+
+	PlayersAddr string // as the peer itself said in the handshake, while the link is up
 }
 
 // New returns a mesh. It accepts no connections before Run.
@@ -249,6 +251,7 @@ func (m *Mesh) Peers() []PeerState {
 			s.Up = true
 			s.DialError = ""
 			s.Via = l.via
+			s.PlayersAddr = l.playersAddr
 			s.RTT = time.Duration(l.lanes[Control].rtt.Load())
 			s.LocalAddr = l.localAddr()
 		}

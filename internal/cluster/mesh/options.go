@@ -56,6 +56,8 @@ type Options struct {
 	// OnLink reports that a link came up or ended. why is the name of a CloseReason, if it ended. If it came up, why is the name of
 	// the third node of its detour, or "". For each name, up and down alternate.
 	OnLink func(peer NodeID, up bool, why string)
+	// PlayersAddr returns this node's address for players, which each handshake carries. nil: it has none.
+	PlayersAddr func() string
 	// LocalState returns this node's state, at most MaxState bytes that the mesh does not interpret. Hellos and control heartbeats carry it
 	// to the peers. It may be called on any goroutine.
 	LocalState func() []byte
@@ -161,6 +163,9 @@ func (o *Options) applyDefaultCallbacks() {
 	}
 	if o.Strand == nil {
 		o.Strand = func(*envelope.Envelope) (uint64, bool) { return 0, false }
+	}
+	if o.PlayersAddr == nil {
+		o.PlayersAddr = func() string { return "" }
 	}
 	if o.LocalState == nil {
 		o.LocalState = func() []byte { return nil }

@@ -51,6 +51,7 @@ func (m *Mesh) registerInboundLink(h *hello, wireVersion uint16) (l *link, reaso
 	l = m.newLink(p, h.Node, false, h.Seq, h.Via)
 	l.wireVersion = wireVersion
 	l.helloState = h.State
+	l.playersAddr = h.PlayersAddr
 	return l, 0, ""
 }
 

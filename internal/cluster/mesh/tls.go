@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 
 	"gamed/internal/auth"
 )
@@ -32,27 +31,34 @@ func serverTLS(base *tls.Config) *tls.Config {
 	return c
 }
 
-// clientTLS returns the configuration for a connection to the named node. That node's certificate must contain the name.
+// clientTLS returns the configuration for a connection to the named node. That node's certificate must be for the name.
 func clientTLS(base *tls.Config, name string) *tls.Config {
 	c := base.Clone()
 	c.MinVersion = tls.VersionTLS13
 	c.ServerName = name
-	c.InsecureSkipVerify = false
 	c.NextProtos = nil
+
+	// The check of package tls would refuse a certificate that all nodes share. verifyNodeCertificate takes its place in the handshake.
+	c.InsecureSkipVerify = true
+	c.VerifyConnection = func(state tls.ConnectionState) error {
+		if err := verifyNodeCertificate(state, name, base.RootCAs); err != nil || base.VerifyConnection == nil {
+			return err
+		}
+		return base.VerifyConnection(state)
+	}
 	return c
 }
 
-// verifyNodeCertificate checks that the peer's certificate belongs to a node and contains exactly its name. Upper and lower case differ, as
-// in node names, and wildcards do not count. roots are the CAs that the handshake used.
-func verifyNodeCertificate(c *tls.Conn, name string, roots *x509.CertPool) error {
-	certs := c.ConnectionState().PeerCertificates
+// verifyNodeCertificate checks that one of the CAs has signed the peer's certificate, and that it is for the named node.
+func verifyNodeCertificate(state tls.ConnectionState, name string, roots *x509.CertPool) error {
+	certs := state.PeerCertificates
 	if len(certs) == 0 {
 		return fmt.Errorf("no certificate for node %s", name)
 	}
 	if err := auth.VerifyNodeChain(certs, roots); err != nil {
 		return fmt.Errorf("no certificate of a node: %w", err)
 	}
-	if !slices.Contains(certs[0].DNSNames, name) {
+	if !auth.IsForNode(certs[0], name) {
 		return fmt.Errorf("the certificate is for %q, not for node %s", certs[0].DNSNames, name)
 	}
 	return nil

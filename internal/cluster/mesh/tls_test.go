@@ -7,12 +7,15 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"math/big"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"gamed/internal/auth"
 	"gamed/test/testkit"
 )
 
@@ -108,6 +111,7 @@ func TestRogues(t *testing.T) {
 		"another's name":                   func(o *Options) { o.TLS = ca.config("k") },
 		"a certificate of the player port": func(o *Options) { o.TLS = ca.configFor("m", x509.ExtKeyUsageServerAuth) },
 		"a certificate of a client":        func(o *Options) { o.TLS = ca.configFor("m", x509.ExtKeyUsageClientAuth) },
+		"another wildcard":                 func(o *Options) { o.TLS = ca.config("*.gamed.internal") },
 		"the name in capitals": func(o *Options) {
 			o.TLS = ca.config("M")
 		},
@@ -135,6 +139,44 @@ func TestRogues(t *testing.T) {
 	testkit.Await(t, "peers to go", func() bool { return len(z.Peers()) == 0 })
 	if !strings.Contains(z.logged(), "certificate") {
 		t.Errorf("log %s", z.logged())
+	}
+}
+
+// The dialer checks the other side itself, so each reason for a refusal is tried against a server that accepts everybody.
+func TestADialerChecksTheCertificate(t *testing.T) {
+	ca := newAuthority(t)
+	revoking := ca.config("a")()
+	revoking.VerifyConnection = func(tls.ConnectionState) error { return errors.New("revoked") }
+	for name, tc := range map[string]struct {
+		client, server *tls.Config
+		isAccepted     bool
+	}{
+		"its own":            {ca.config("a")(), ca.config("z")(), true},
+		"shared":             {ca.config("a")(), ca.config(auth.AnyNode)(), true},
+		"another's name":     {ca.config("a")(), ca.config("k")(), false},
+		"another CA":         {ca.config("a")(), newAuthority(t).config("z")(), false},
+		"shared, another CA": {ca.config("a")(), newAuthority(t).config(auth.AnyNode)(), false},
+		"revoked":            {revoking, ca.config("z")(), false},
+	} {
+		port, err := tls.Listen("tcp", "127.0.0.1:0", tc.server)
+		testkit.Must(t, err)
+		var server sync.WaitGroup
+		server.Go(func() {
+			if c, err := port.Accept(); err == nil {
+				_ = c.(*tls.Conn).Handshake()
+				_ = c.Close()
+			}
+		})
+
+		c, err := tls.Dial("tcp", port.Addr().String(), clientTLS(tc.client, "z"))
+		if (err == nil) != tc.isAccepted {
+			t.Errorf("%s: %v", name, err)
+		}
+		if err == nil {
+			_ = c.Close()
+		}
+		_ = port.Close()
+		server.Wait()
 	}
 }
 

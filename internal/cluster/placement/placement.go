@@ -79,6 +79,11 @@ func Compute(nodes []Node, copies int) *Assignment {
 	return a
 }
 
+// IsFor reports whether Compute has made the assignment for these nodes, sorted by name, and this number of copies.
+func (a *Assignment) IsFor(nodes []Node, copies int) bool {
+	return slices.Equal(a.Nodes, nodes) && len(a.Holders[0]) == min(copies+1, len(nodes))
+}
+
 // addCopies chooses the copies of a partition. successor is the node that would own it without its owner. The order of preference:
 //
 //  1. nodes in the zone that has the fewest holders so far;

@@ -42,6 +42,7 @@
 package deliver
 
 import (
+	"slices"
 	"time"
 
 	"gamed/internal/envelope"
@@ -102,8 +103,28 @@ func (p *Endpoint) IsEmpty() bool {
 	return p == nil || len(p.queues)+len(p.histories)+len(p.parked) == 0
 }
 
+// IsSending reports whether a message has no outcome yet.
+func (p *Endpoint) IsSending() bool { return p != nil && len(p.queues) > 0 }
+
+// HasOnlyMessagesFrom reports whether messages wait for a receiver, and all were sent by parts with matching topics.
+func (p *Endpoint) HasOnlyMessagesFrom(receiverKey string, matches func(topic string) bool) bool {
+	q := p.queues[receiverKey]
+	return q != nil && len(q.list) > 0 && !slices.ContainsFunc(q.list, func(m message) bool { return !matches(m.FromTopic) })
+}
+
 // IsFull reports whether so many messages wait that the entity should accept no more commands.
 func (p *Endpoint) IsFull() bool { return p != nil && (p.waiting >= maxWaiting || p.bytes >= maxBytes) }
+
+// entryBytes is about the memory of a waiting message without its payload, or of a queue.
+const entryBytes = 256
+
+// HeldBytes returns about how much memory the messages hold that wait for an outcome.
+func (p *Endpoint) HeldBytes() int {
+	if p == nil {
+		return 0
+	}
+	return p.bytes + entryBytes*(p.waiting+len(p.queues))
+}
 
 // Flush sends the messages that are due, and forgets old histories. next is when it has to be called again; ok is false if that depends on
 // new messages only. ownKey is the entity's key.

@@ -116,6 +116,7 @@ var recalled = part.Failed(protocol.CodeNotFound, -1, "an operator has ended the
 func (b *Batch) toIncoming(m *message) *Incoming {
 	in := &Incoming{Topic: m.Topic, ID: m.ID, Terms: m.Terms, IsFromClosing: b.IsClosing}
 	in.Message = part.Message{Event: m.Event, Payload: m.Payload, From: part.Address{Topic: m.FromTopic}, Once: true}
+	in.IsFromGuests = m.IsOfGuests
 	if name, ok := envelope.PlayerOf(b.Sender); ok {
 		in.From.Player = name
 	}

@@ -46,6 +46,7 @@ type Terms struct {
 	IsDurable           bool `msgpack:"durable,omitempty"`  // sent in a durable change: it is executed and reported durably too
 	MayWait             bool `msgpack:"may_wait,omitempty"` // that version has a handler that can read the message
 	LacksOutcomeHandler bool `msgpack:"unheard,omitempty"`  // that version has none for the outcome. Also marks a dead letter
+	IsOfGuests          bool `msgpack:"guests,omitempty"`   // see part.Message.IsFromGuests
 
 	// The keys of the payload that these two handlers ignore. A version that ignores more of them would lose something.
 	ReceiverIgnores int `msgpack:"receiver_ignores,omitempty"`

@@ -2,12 +2,11 @@ package membership
 
 import (
 	"testing"
-	"time"
 
 	"gamed/internal/envelope/envelopetest"
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &Resume{}, &Leave{}, &Dropped{}, &Stale{}, &Removed{}, &AskMember{}, &NoMember{}, &Notice{}, &Share{},
-		*NewCall("player/ann", "chat:a", &Leave{}, time.Second))
+	envelopetest.Golden(t, &Resume{}, &Leave{}, &Dropped{}, &Removed{}, &AskMember{}, &NoMember{}, &Notice{}, &Share{},
+		NewCall("player/ann", "chat:a", &Leave{}))
 }

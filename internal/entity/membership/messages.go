@@ -8,13 +8,12 @@ import (
 	"gamed/internal/envelope"
 )
 
-// NewCall makes the envelope of a Resume or a Leave, which the room answers with a Reply. The caller sets Ref.
-func NewCall(player, topic string, m envelope.Message, ttl time.Duration) *envelope.Envelope {
+// NewCall makes the envelope of a Resume or a Leave, which the room answers with a Reply.
+func NewCall(player, topic string, m envelope.Message) envelope.Envelope {
 	e := envelope.Pack(envelope.RoomKey(topic), m)
 	e.From = player
 	e.Topic = topic
-	e.TTL = ttl
-	return e
+	return *e
 }
 
 // Resume asks a room to continue its stream at another socket. The Reply names that socket, and may have FlagMissed.
@@ -47,18 +46,6 @@ type Dropped struct {
 
 // Kind implements envelope.Message.
 func (*Dropped) Kind() envelope.Kind { return envelope.Dropped }
-
-// Stale tells a room which cached replies a member cannot ask for any more.
-type Stale struct {
-	Player        string   `msgpack:"player"` // the key
-	Session       string   `msgpack:"session"`
-	UpTo          uint64   `msgpack:"up_to"`       // the refs up to this one
-	Except        []uint64 `msgpack:"except"`      // but for these, which have no final answer
-	HasManyTopics bool     `msgpack:"many_topics"` // see envelope.FlagManyTopics
-}
-
-// Kind implements envelope.Message.
-func (*Stale) Kind() envelope.Kind { return envelope.Stale }
 
 // Removed tells a player that the room has ended the membership.
 type Removed struct {

@@ -22,6 +22,9 @@ type Stream struct {
 // Offset returns the position: the number of the last push, or 0 before the first.
 func (s *Stream) Offset() uint64 { return s.offset }
 
+// Bytes returns the size of the history.
+func (s *Stream) Bytes() int { return s.bytes }
+
 // First returns the number of the oldest push in the history, or Offset()+1 if the history is empty.
 func (s *Stream) First() uint64 { return s.offset + 1 - uint64(len(s.frames)) }
 

@@ -7,5 +7,5 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &Settle{}, &Settled{}, &Reopen{}, &Collect{}, &Tallied{})
+	envelopetest.Golden(t, &Reopen{}, &Collect{}, &Tallied{})
 }

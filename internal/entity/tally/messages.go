@@ -8,8 +8,8 @@ import (
 	"gamed/internal/shard"
 )
 
-// A room that collects a round sends Settle to all nodes. When all have answered, it sends Collect. If the sums are not complete in time,
-// it sends Reopen, its notices, and Collect again.
+// A room that collects a round sends Collect to all nodes. If the sums are not complete in time, it sends Reopen, its notices, and Collect
+// again.
 
 // Attempt identifies one attempt of a room to collect a round.
 type Attempt struct {
@@ -17,21 +17,6 @@ type Attempt struct {
 	Round  string `msgpack:"round"`
 	Number uint64 `msgpack:"number"`
 }
-
-// Settle asks a node to answer Settled when its sockets have no open call for the topic from before now.
-type Settle struct {
-	Attempt Attempt       `msgpack:"attempt"`
-	Wait    time.Duration `msgpack:"wait"` // after this time the room asks again
-}
-
-// Kind implements envelope.Message.
-func (*Settle) Kind() envelope.Kind { return envelope.Settle }
-
-// Settled answers Settle.
-type Settled Attempt
-
-// Kind implements envelope.Message.
-func (*Settled) Kind() envelope.Kind { return envelope.Settled }
 
 // Reopen announces another attempt. Players that have moved to the node since the last one may add to the round again.
 type Reopen Attempt

@@ -3,6 +3,7 @@ package tasks
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -44,10 +45,14 @@ func pool(t *testing.T, list map[string]*part.Task, f func(a *asker)) {
 	})
 }
 
-// begin begins a task, and returns its ref.
-func (a *asker) begin(name string) uint64 {
+var ann = part.Address{Player: "ann", Topic: "x:"}
+
+// begin begins a task, and returns its ref. Each task is of another player.
+func (a *asker) begin(name string) uint64 { return a.beginFor(fmt.Sprint("p", a.ref), name) }
+
+func (a *asker) beginFor(player, name string) uint64 {
 	a.ref++
-	a.Start(&Start{Key: "player/ann", Ref: a.ref, Topic: "x:", Name: name})
+	a.Start(&Start{Key: envelope.PlayerPrefix + player, Ref: a.ref, Topic: "x:", Name: name})
 	synctest.Wait()
 	return a.ref
 }
@@ -58,6 +63,26 @@ func (a *asker) answer(ref uint64) protocol.Code {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.answers[ref]
+}
+
+func TestAGreedyPlayerLeavesPlacesToOthers(t *testing.T) {
+	slow := func(ctx context.Context, _ part.Payload) (part.Payload, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	quick := func(context.Context, part.Payload) (part.Payload, error) { return nil, nil }
+
+	pool(t, map[string]*part.Task{"slow": {Run: slow}, "quick": {Run: quick}}, func(a *asker) {
+		for range 2 * MaxWaiting {
+			a.beginFor("ann", "slow")
+		}
+		if err := a.Room(ann, "slow"); !errors.Is(err, part.ErrTasks) {
+			t.Errorf("ann may start one more: %v", err)
+		}
+		if code := a.answer(a.beginFor("bob", "quick")); code != protocol.CodeOK {
+			t.Errorf("bob's task is answered %q", code)
+		}
+	})
 }
 
 // A task that failed and waits for its next try does not delay other tasks.
@@ -92,13 +117,13 @@ func TestARateLimitedQueueIsBoundedInTime(t *testing.T) {
 	run := func(context.Context, part.Payload) (part.Payload, error) { begun.Add(1); return nil, nil }
 	pool(t, map[string]*part.Task{"slow": {Run: run, PerSecond: 1}}, func(a *asker) {
 		for range 31 {
-			if err := a.Room("x:", "slow"); err != nil {
+			if err := a.Room(ann, "slow"); err != nil {
 				t.Fatal(err)
 			}
 			a.begin("slow")
 		}
 
-		if err := a.Room("x:", "slow"); !errors.Is(err, part.ErrTasks) {
+		if err := a.Room(ann, "slow"); !errors.Is(err, part.ErrTasks) {
 			t.Errorf("room for one more: %v", err)
 		}
 		if a.answer(a.begin("slow")) != protocol.CodeBusy {
@@ -181,9 +206,9 @@ func TestATaskIsEnded(t *testing.T) {
 	}
 
 	pool(t, map[string]*part.Task{"long": {Run: run, PerSecond: 1}}, func(a *asker) {
-		runs := a.begin("long")
-		waits := a.begin("long")
-		other := a.begin("long")
+		runs := a.beginFor("ann", "long")
+		waits := a.beginFor("ann", "long")
+		other := a.beginFor("ann", "long")
 		for _, ref := range []uint64{runs, waits} {
 			a.Stop(&Stop{Key: "player/ann", Ref: ref})
 		}

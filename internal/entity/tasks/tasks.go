@@ -1,10 +1,11 @@
 // Package tasks runs the slow work of games, such as an HTTP request, outside the workers, so that no player waits for it.
 //
-//	room:  the handler calls Context.Go. When the room's state is safe, its node gives the task to Pool.Start
+//	room:  the handler calls Context.Go. When the store has the room's state, its node gives the task to Pool.Start
 //	pool:  the task waits for a free slot and for its own rate limit, then runs. If it fails, the pool retries it up to Task.Tries times
 //	room:  the result comes back as the answer to a call
 //
-// A [Pool] limits how many tasks wait, and how many run at a time.
+// A [Pool] limits how many tasks wait, and how many run at a time. An entity gets a further place only while it has fewer than are free, so
+// a greedy one leaves half of them to the others (Choudhury and Hahne, "Dynamic queue length thresholds", 1998).
 package tasks
 
 import (
@@ -99,22 +100,33 @@ func (p *Pool) findTask(topic, name string) *part.Task {
 }
 
 // Room implements part.Tasks. It returns nil if the pool would accept the task now, otherwise the reason why not.
-func (p *Pool) Room(topic, name string) error {
-	t := p.findTask(topic, name)
+func (p *Pool) Room(owner part.Address, name string) error {
+	t := p.findTask(owner.Topic, name)
 	if t == nil {
 		return part.ErrNoTask
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isFullFor(t) {
+	if p.isFullFor(envelope.KeyOf(owner), t) {
 		return part.ErrTasks
 	}
 	return nil
 }
 
-// isFullFor reports whether the pool refuses a task now. mu is held.
-func (p *Pool) isFullFor(task *part.Task) bool {
-	return p.isClosed || len(p.waiting) >= MaxWaiting || time.Until(p.nextStart[task]) > maxWait
+// isFullFor reports whether the pool refuses a task of an entity now. mu is held.
+func (p *Pool) isFullFor(key string, task *part.Task) bool {
+	return p.isClosed || hasItsShare(key, p.waiting, MaxWaiting) || time.Until(p.nextStart[task]) > maxWait
+}
+
+// hasItsShare reports whether an entity has as many of the jobs as there are free places beside them.
+func hasItsShare(key string, jobs []*job, places int) bool {
+	own := 0
+	for _, j := range jobs {
+		if j.Key == key {
+			own++
+		}
+	}
+	return own >= places-len(jobs)
 }
 
 // MaxDuration returns how long a task may take, with all its tries and the time that it waits before.
@@ -162,7 +174,7 @@ func (p *Pool) Start(m *Start) {
 func (p *Pool) enqueueUnlessFull(j *job) (isQueued bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isFullFor(j.task) {
+	if p.isFullFor(j.Key, j.task) {
 		return false
 	}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
@@ -180,9 +192,15 @@ func (p *Pool) enqueueAt(j *job, at time.Time) {
 // startDueJobs starts the jobs that are due, and sets the timer for the next one. mu is held.
 func (p *Pool) startDueJobs() {
 	now := time.Now()
-	for len(p.waiting) > 0 && len(p.running) < maxRunning && !p.waiting[0].startAt.After(now) {
-		j := p.waiting[0]
-		p.waiting = slices.Delete(p.waiting, 0, 1)
+	next := 0 // the jobs before it wait until one that runs has ended
+	for next < len(p.waiting) && len(p.running) < maxRunning && !p.waiting[next].startAt.After(now) {
+		j := p.waiting[next]
+		if hasItsShare(j.Key, p.running, maxRunning) {
+			next++
+			continue
+		}
+
+		p.waiting = slices.Delete(p.waiting, next, next+1)
 		switch {
 		case now.After(j.deadline):
 			j.cancel()
@@ -202,11 +220,11 @@ func (p *Pool) startDueJobs() {
 		}
 	}
 
-	if len(p.waiting) == 0 || len(p.running) >= maxRunning {
+	if next == len(p.waiting) || len(p.running) >= maxRunning {
 		return
 	}
 
-	if in := p.waiting[0].startAt.Sub(now); p.timer == nil {
+	if in := p.waiting[next].startAt.Sub(now); p.timer == nil {
 		p.timer = time.AfterFunc(in, func() {
 			p.mu.Lock()
 			defer p.mu.Unlock()

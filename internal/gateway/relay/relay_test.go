@@ -218,7 +218,7 @@ func TestMembersGetTheStreamFromWhereTheyAre(t *testing.T) {
 		batch.push(8)
 		ann.want()
 		bob.want(8)
-		batch.relays.RemoveConn(2)
+		batch.relays.RemoveConn(2, false)
 		batch.push(9)
 		bob.want()
 
@@ -249,7 +249,7 @@ func TestADetachOfAnOlderConnection(t *testing.T) {
 		old := batch.attach("ann", 1, 0)
 		now := batch.attach("ann", 2, 0)
 		batch.relays.Handle(&envelope.Envelope{Kind: envelope.Detach, Topic: topic, Conn: 1, From: "ann"})
-		batch.relays.RemoveConn(1)
+		batch.relays.RemoveConn(1, false)
 		batch.push(1)
 		old.want()
 		now.want(1)

@@ -8,10 +8,13 @@
 package relay
 
 import (
+	"cmp"
+	"math"
 	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -38,6 +41,9 @@ type Sink interface {
 // Relays send the rooms' streams to the sockets of this node. They have their own goroutines, so that a room with many members does not
 // delay the players of a worker. A topic always belongs to the same goroutine, which keeps its pushes in order.
 type Relays struct {
+	// MailboxBytes is the memory for the pushes that wait; 0: no limit. Set it before the first Handle.
+	MailboxBytes int
+
 	lookup    func(conn uint64) Sink // returns nil if the connection has ended
 	router    Router
 	countLost func()
@@ -53,6 +59,8 @@ type Relays struct {
 type relayItem struct {
 	env          envelope.Envelope
 	closedConn   uint64                  // not 0: the connection that ended
+	wasSentAway  bool                    // with closedConn, see stoppage.EndedSocket
+	probe        *pendingProbe           // not nil: it is to be answered
 	releasedConn uint64                  // not 0: the connection for which the stream of env.Topic continues after env.Offset
 	resendFilter func(topic string) bool // not nil: selects the topics whose rooms are asked for missing pushes
 }
@@ -66,7 +74,7 @@ func New(n int, lookup func(conn uint64) Sink, router Router, countLost func()) 
 		r := &relayWorker{relays: rs, topics: map[string]*topicRelay{}, conns: map[uint64][]subscription{},
 			detachedOffsets: map[uint64]map[string]uint64{},
 			behind:          map[*topicRelay]bool{}, absent: map[absentMember]bool{},
-			holds: map[*subscriber]bool{}, earlyReleases: map[uint64]map[string]uint64{}}
+			endedByTopic: map[string]*endedSockets{}, holds: map[*subscriber]bool{}, earlyReleases: map[uint64]map[string]uint64{}}
 		rs.wg.Go(func() { r.run(box) })
 	}
 	return rs
@@ -93,7 +101,8 @@ func (rs *Relays) Handle(e *envelope.Envelope) {
 		return
 	}
 
-	if err := box.Put(it, hash); err != nil {
+	maxBytes := cmp.Or(rs.MailboxBytes, math.MaxInt) / len(rs.mailboxes)
+	if err := box.PutSized(it, hash, len(e.Payload)+int(unsafe.Sizeof(it)), maxBytes); err != nil {
 		rs.countLost()
 		if isNamed := e.Kind == envelope.Push && e.Receivers() != "" && e.Class == part.ClassKept; isNamed || e.Offset != 0 {
 			rs.enqueueGapNotice(box, strings.Clone(e.Topic), e.Offset, e.Term, isNamed)
@@ -151,9 +160,9 @@ func (rs *Relays) Linked(matches func(topic string) bool) {
 	}
 }
 
-// RemoveConn removes a connection that ended.
-func (rs *Relays) RemoveConn(conn uint64) {
+// RemoveConn removes a connection that ended. For wasSentAway see stoppage.EndedSocket.
+func (rs *Relays) RemoveConn(conn uint64, wasSentAway bool) {
 	for _, b := range rs.mailboxes {
-		_ = b.PutAlways(relayItem{closedConn: conn}) // if the mailbox is closed, there is nothing to forget
+		_ = b.PutAlways(relayItem{closedConn: conn, wasSentAway: wasSentAway}) // if the mailbox is closed, there is nothing to forget
 	}
 }

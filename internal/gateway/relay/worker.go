@@ -22,6 +22,8 @@ type relayWorker struct {
 	earlyReleases   map[uint64]map[string]uint64 // by connection and topic: the offset in an answer that passed before the Attach came
 	behind          map[*topicRelay]bool         // topics that miss pushes
 	absent          map[absentMember]bool
+	endedByTopic    map[string]*endedSockets // of the topics whose rooms probe this node
+	endedSweptAt    time.Time
 	batch           pushBatch
 
 	namedMark         [1]envelope.Mark // for pushToNamedMembers, so that it allocates nothing
@@ -102,10 +104,13 @@ func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
 	case it.closedConn != 0:
 		for _, s := range r.conns[it.closedConn] {
 			r.removeMemberAndEmptyTopic(r.topics[s.topic], s.name, it.closedConn)
+			r.noteEndedSocket(s.topic, s.name, it.closedConn, it.wasSentAway)
 		}
 		delete(r.conns, it.closedConn)
 		delete(r.detachedOffsets, it.closedConn)
 		delete(r.earlyReleases, it.closedConn)
+	case it.probe != nil:
+		r.answerProbe(it.probe)
 	case it.releasedConn != 0:
 		r.releaseHoldOrRememberOffset(it.releasedConn, it.env.Topic, it.env.Offset)
 	case it.resendFilter != nil:
@@ -430,6 +435,7 @@ func (r *relayWorker) skipGapAndDisconnectMembers(rl *topicRelay, upTo uint64) {
 	r.markDeliveredUpTo(rl, upTo)
 	for _, sub := range rl.members {
 		if sub.hasUpTo < upTo {
+			r.noteEndedSocket(rl.topic, sub.name, sub.conn, true)
 			sub.sink.Goaway(protocol.CodeUnavailable, "pushes of "+rl.topic+" were lost on the way: resume to be told what", 0)
 		}
 	}

@@ -1,107 +1,151 @@
-// Package memlimit tells the player port when the process is close to its memory limit.
+// Package memlimit finds the process's memory limit, and measures for the node's budget how much of it is used.
 package memlimit
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"os"
-	"path"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
-	"strconv"
-	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/internal/listener"
+	"gamed/internal/budget"
 	"gamed/internal/logging/metric"
 	"gamed/internal/wait"
 )
 
-// Thresholds, in percent of the memory limit. From memoryHigh on, the node accepts no new sessions; from memoryFull on, it accepts no
-// logins at all.
-const (
-	memoryHigh = 85
-	memoryFull = 95
-	// Go's own limit, when only the control group sets one: the garbage collector then works harder before the kernel kills the process
-	goLimitPercent  = 90
-	measureInterval = 250 * time.Millisecond
-)
+const measureInterval = 100 * time.Millisecond
+
+// goLimitWithin returns Go's own limit inside a control group's, so that the garbage collector works harder before the kernel kills the
+// process. The rest is for the program's code and the kernel: a tenth, or up to 15 % if that is less than 32 MiB.
+func goLimitWithin(ofGroup uint64) uint64 {
+	return ofGroup - min(max(ofGroup/10, 32<<20), ofGroup/100*15)
+}
 
 // Watcher compares how much memory the process uses with its limit: GOMEMLIMIT or the limit of its control group, whichever is smaller.
 // Without a limit there is never pressure.
 type Watcher struct {
 	limit    uint64 // in bytes; 0: no limit
-	readUsed func() uint64
-	lastUsed atomic.Uint64 // in bytes, at the last measurement
-	level    atomic.Uint32
+	capacity uint64 // see Capacity
+	budget   *budget.Budget
+	group    controlGroup
 }
 
 // gcPercent replaces Go's 100, unless GOGC is set. A node's heap is mostly players that stay, so it needs less room for garbage. That saves
 // a fifth of the heap, and costs 1 to 2 % of the CPU time.
 const gcPercent = 60
 
-// New finds the limit and registers the metrics. If only the control group has a limit, it sets one for Go too.
+// applyLimit returns the smaller of GOMEMLIMIT and the control group's limit, in bytes; 0: there is none. It keeps Go's own limit below
+// that of the group, which Go does not read by itself. A second node in the process must not take that for GOMEMLIMIT, so it runs only
+// once.
+var applyLimit = sync.OnceValues(func() (uint64, controlGroup) {
+	ofGo := uint64(debug.SetMemoryLimit(-1)) //nolint:gosec // never negative
+	ofGroup, group := findMemoryLimit("/")
+	switch {
+	case ofGroup > 0:
+		debug.SetMemoryLimit(int64(min(ofGo, goLimitWithin(ofGroup)))) //nolint:gosec // below noLimit
+		return min(ofGo, ofGroup), group
+	case ofGo == math.MaxInt64:
+		return 0, group
+	}
+	return ofGo, group
+})
+
+// New finds the limit and registers the metrics.
 func New(reg prometheus.Registerer) *Watcher {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
 
-	limit, stat := memoryLimit(debug.SetMemoryLimit(-1), "/sys/fs/cgroup", "/proc/self/cgroup")
-	w := &Watcher{limit: limit, readUsed: func() uint64 { return memoryUsed() + socketMemory(stat) }}
-	// the group's limit is for the whole process, and Go does not read it by itself
-	if debug.SetMemoryLimit(-1) == math.MaxInt64 && w.limit > 0 {
-		debug.SetMemoryLimit(int64(w.limit / 100 * goLimitPercent))
-	}
-
-	w.measurePressure()
+	limit, group := applyLimit()
+	w := &Watcher{limit: limit, budget: budget.New(limit), group: group}
+	w.capacity = cmp.Or(limit, machineMemory("/proc/meminfo"))
+	w.budget.SetUsed(w.Used())
 	gauge := metric.Of(reg, "node").GaugeFunc
 	gauge("memory_limit_bytes", "What the process may use, by GOMEMLIMIT or its control group; 0: no limit.",
 		func() float64 { return float64(w.limit) })
 	gauge("memory_used_bytes", "What the process uses of it, garbage apart, and what the kernel holds for its sockets.",
-		func() float64 { return float64(w.lastUsed.Load()) })
-	gauge("memory_pressure", "0: none; 1: no new sessions; 2: no logins.", func() float64 { return float64(w.level.Load()) })
+		func() float64 { return float64(w.Used()) })
+	gauge("memory_capacity_bytes", "The limit, or without one the memory of the machine; 0: not known.",
+		func() float64 { return float64(w.capacity) })
+	gauge("memory_level", "0: ample; 1: idle entities leave; 2, 3: large consumers are refused; 4: no new sessions; 5: no logins.",
+		func() float64 { return float64(w.budget.OwnLevel()) })
+	gauge("memory_pressure", "0: none; 1: no new sessions; 2: no logins.",
+		func() float64 { return float64(max(w.budget.OwnLevel(), budget.Critical) - budget.Critical) })
+	metric.Of(reg, "node").CounterFunc("memory_refusals_total", "Calls, sessions and sockets that were refused to save memory.",
+		w.budget.Refusals)
 	return w
 }
 
-// Pressure returns the present level. The listener asks for it at each HELLO.
-func (w *Watcher) Pressure() listener.Pressure { return listener.Pressure(w.level.Load()) }
+// Budget returns the budget that gets the measurements.
+func (w *Watcher) Budget() *budget.Budget { return w.budget }
 
 // Limit returns the limit in bytes, or 0 if there is none.
 func (w *Watcher) Limit() uint64 { return w.limit }
 
+// Capacity returns the limit in bytes, or without one the memory of the machine. It is 0 if neither is known.
+func (w *Watcher) Capacity() uint64 { return w.capacity }
+
 // Used measures how many bytes the process uses.
-func (w *Watcher) Used() uint64 { return w.readUsed() }
+func (w *Watcher) Used() uint64 { return memoryUsed() + w.group.readSocketMemory() }
 
-// measurePressure measures the memory in use.
-func (w *Watcher) measurePressure() {
-	used := w.readUsed()
-	w.lastUsed.Store(used)
-	w.level.Store(uint32(pressureOf(used, w.limit)))
-}
-
-// pressureOf returns the level of pressure for these numbers of bytes.
-func pressureOf(used, limit uint64) listener.Pressure {
-	switch {
-	case limit == 0:
-		return listener.PressureNone
-	case used/100 >= limit/100*memoryFull/100:
-		return listener.PressureFull
-	case used/100 >= limit/100*memoryHigh/100:
-		return listener.PressureHigh
-	}
-	return listener.PressureNone
-}
-
-// Watch measures every 250 ms until ctx ends.
+// Watch measures every 100 ms until ctx ends.
 func (w *Watcher) Watch(ctx context.Context) {
 	if w.limit == 0 {
 		return
 	}
+
+	var wg sync.WaitGroup
+	defer wg.Wait()
+
+	wg.Go(func() { w.collectGarbageWhileTight(ctx) })
+	goLimit := debug.SetMemoryLimit(-1)
+	reserved := int64(0)
 	for range wait.Ticks(ctx, measureInterval) {
-		w.measurePressure()
+		ofSockets := w.group.readSocketMemory()
+		w.budget.SetUsed(memoryUsed() + ofSockets)
+
+		// Garbage must not take the room that the kernel has given to sockets.
+		if needed := roundSocketReserve(int64(ofSockets), goLimit); needed != reserved { //nolint:gosec // below noLimit
+			reserved = needed
+			debug.SetMemoryLimit(goLimit - reserved)
+		}
+	}
+}
+
+// roundSocketReserve returns how much of Go's limit is left to sockets. It goes in steps of 2 %, because each change stops all goroutines.
+func roundSocketReserve(ofSockets, goLimit int64) int64 {
+	step := max(goLimit/50, 1)
+	return min(ofSockets, goLimit/2) / step * step
+}
+
+// A forced garbage collection comes at most every minCollectPause, and takes at most one collectShare-th of the time.
+const (
+	minCollectPause = 2 * time.Second
+	collectShare    = 50
+)
+
+// collectGarbageWhileTight makes sure that the measurement sees memory that was freed. A quiet node collects only every two minutes, and
+// would go on evicting and refusing for so long.
+func (w *Watcher) collectGarbageWhileTight(ctx context.Context) {
+	cycles := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
+	var lastCycle uint64
+	for pause := minCollectPause; wait.Sleep(ctx, pause); lastCycle = cycles[0].Value.Uint64() {
+		metrics.Read(cycles)
+		if w.budget.OwnLevel() == budget.Ample || cycles[0].Value.Uint64() != lastCycle {
+			continue
+		}
+
+		began := time.Now()
+		runtime.GC()
+		pause = max(minCollectPause, collectShare*time.Since(began))
+		metrics.Read(cycles)
 	}
 }
 
@@ -119,56 +163,10 @@ func memoryUsed() uint64 {
 	return used
 }
 
-// socketMemory returns the bytes that the kernel uses for the sockets of a control group. statPath is the path of the group's memory.stat.
-// These bytes count towards the group's limit, and they grow when players do not read.
-func socketMemory(statPath string) uint64 {
-	if statPath == "" {
-		return 0
-	}
-
-	b, _ := os.ReadFile(statPath)
-	for line := range strings.Lines(string(b)) {
-		if value, ok := strings.CutPrefix(line, "sock "); ok {
-			n, _ := strconv.ParseUint(strings.TrimSpace(value), 10, 64)
-			return n
-		}
-	}
-	return 0
-}
-
-// memoryLimit returns the smaller of Go's limit and the control group's limit, in bytes; 0 means no limit. It knows control groups of
-// version 1 and 2. If the limit is that of a version 2 group, statPath is the path of the group's memory.stat.
-func memoryLimit(goLimit int64, cgroupRoot, ownCgroupFile string) (limit uint64, statPath string) {
-	limit = math.MaxInt64
-	if goLimit > 0 {
-		limit = uint64(goLimit)
-	}
-
-	files := []string{path.Join(cgroupRoot, "memory.max"), path.Join(cgroupRoot, "memory/memory.limit_in_bytes")}
-	if b, err := os.ReadFile(ownCgroupFile); err == nil {
-		for line := range strings.Lines(string(b)) {
-			if group, ok := strings.CutPrefix(strings.TrimSpace(line), "0::"); ok {
-				files = append(files, path.Join(cgroupRoot, path.Clean("/"+group), "memory.max"))
-			}
-		}
-	}
-
-	for _, f := range files {
-		b, err := os.ReadFile(f)
-		if err != nil {
-			continue
-		}
-		if n, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64); err == nil && n > 0 && n < limit {
-			limit = n
-			statPath = ""
-			if path.Base(f) == "memory.max" {
-				statPath = path.Join(path.Dir(f), "memory.stat")
-			}
-		}
-	}
-
-	if limit >= 1<<60 { // version 1 writes a huge number instead of "no limit"
-		return 0, ""
-	}
-	return limit, statPath
+// machineMemory returns the size of the machine's memory in bytes, or 0 on other systems than Linux.
+func machineMemory(meminfoPath string) uint64 {
+	b, _ := os.ReadFile(meminfoPath)
+	var kib uint64
+	_, _ = fmt.Sscanf(string(b), "MemTotal: %d kB", &kib) // it is the first line
+	return kib << 10
 }

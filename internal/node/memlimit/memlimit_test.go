@@ -1,78 +1,79 @@
 package memlimit
 
 import (
-	"math"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"gamed/internal/listener"
 )
 
-func TestMemoryLimit(t *testing.T) {
-	write := func(root, name, text string) string {
-		file := filepath.Join(root, name)
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return file
+func TestTheLimitOfAnyControlGroupIsFound(t *testing.T) {
+	const (
+		mounts   = "proc/self/mountinfo"
+		own      = "proc/self/cgroup"
+		version2 = "30 22 0:26 / /sys/fs/cgroup rw shared:4 - cgroup2 cgroup2 rw\n"
+		top2     = "sys/fs/cgroup/"
+		top1     = "sys/fs/cgroup/memory/"
+		huge     = "9223372036854771712\n"
+	)
+	version1 := func(top string) string {
+		return "35 31 0:32 " + top + " /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n"
 	}
+	type files map[string]string
 
 	for name, tc := range map[string]struct {
-		files map[string]string
-		own   string
-		ofGo  int64
-		want  uint64
-		socks uint64
+		files          files
+		limit, sockets uint64
 	}{
-		"nothing":    {nil, "", math.MaxInt64, 0, 0},
-		"GOMEMLIMIT": {nil, "", 1 << 30, 1 << 30, 0},
-		"version 2": {map[string]string{"memory.max": "536870912\n", "memory.stat": "anon 9\nsock 4096\nshmem 7\n"}, "",
-			math.MaxInt64, 512 << 20, 4096},
-		"version 2, none": {map[string]string{"memory.max": "max\n"}, "", math.MaxInt64, 0, 0},
-		"version 2, a group of its own": {map[string]string{"memory.max": "max\n", "a/b/memory.max": "1048576\n"}, "0::/a/b\n", math.MaxInt64,
-			1 << 20, 0},
-		"the smaller counts": {map[string]string{"memory.max": "536870912\n"}, "", 1 << 20, 1 << 20, 0},
-		"version 1": {map[string]string{"memory/memory.limit_in_bytes": "536870912\n"}, "3:memory:/x\n", math.MaxInt64,
-			512 << 20, 0},
-		"version 1, none": {map[string]string{"memory/memory.limit_in_bytes": "9223372036854771712\n"}, "", math.MaxInt64, 0, 0},
-		"garbage":         {map[string]string{"memory.max": "lots"}, "0::/../../etc\n", math.MaxInt64, 0, 0},
+		"nothing":       {},
+		"no limit":      {files: files{mounts: version2, own: "0::/a\n", top2 + "a/memory.max": "max\n"}},
+		"no limit in 1": {files: files{mounts: version1("/"), top1 + "memory.limit_in_bytes": huge}},
+		"garbage":       {files: files{mounts: version2, own: "0::/../../etc\n", top2 + "memory.max": "lots", "etc/memory.max": "5"}},
+		"without /proc": {files{top2 + "memory.max": "100\n"}, 100, 0},
+		"a container":   {files{mounts: version2, own: "0::/\n", top2 + "memory.max": "100\n", top2 + "memory.stat": "anon 9\nsock 7\n"}, 100, 7},
+		"memory.high":   {files{mounts: version2, own: "0::/a\n", top2 + "a/memory.max": "200", top2 + "a/memory.high": "100"}, 100, 0},
+		"a slice above": {files{mounts: version2, own: "0::/a/b/c\n", top2 + "a/b/c/memory.max": "200", top2 + "a/memory.max": "100"}, 100, 0},
+		"a unit in 1":   {files{mounts: version1("/"), own: "4:memory:/a/b\n0::/\n", top1 + "a/b/memory.limit_in_bytes": "100"}, 100, 0},
+		"above, in 1":   {files{mounts: version1("/"), own: "4:cpu,memory:/a/b\n", top1 + "a/memory.limit_in_bytes": "100"}, 100, 0},
+		"a container in 1": {files{mounts: version1("/") + version1("/docker/x"), own: "4:memory:/docker/x/y\n",
+			top1 + "y/memory.limit_in_bytes": "100"}, 100, 0},
+		"a pod's limit in 1": {files{mounts: version1("/pod/x"), own: "4:memory:/pod/x\n", top1 + "memory.limit_in_bytes": huge,
+			top1 + "memory.stat": "cache 1\nhierarchical_memory_limit 100\n"}, 100, 0},
+		"mounted elsewhere": {files{mounts: `1 1 0:1 / /my\040groups rw - cgroup2 none rw`, own: "0::/a\n", "my groups/a/memory.max": "100"},
+			100, 0},
 	} {
 		root := t.TempDir()
 		for file, text := range tc.files {
-			write(root, file, text)
+			file = filepath.Join(root, file)
+			if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o600)); err != nil {
+				t.Fatal(err)
+			}
 		}
-		got, stat := memoryLimit(tc.ofGo, root, write(t.TempDir(), "cgroup", tc.own))
-		if socks := socketMemory(stat); got != tc.want || socks != tc.socks {
-			t.Errorf("%s: %d and %d of sockets, want %d and %d", name, got, socks, tc.want, tc.socks)
+
+		limit, group := findMemoryLimit(root)
+		if sockets := group.readSocketMemory(); limit != tc.limit || sockets != tc.sockets {
+			t.Errorf("%s: %d and %d of sockets, want %d and %d", name, limit, sockets, tc.limit, tc.sockets)
 		}
 	}
 }
 
-func TestMemoryPressure(t *testing.T) {
-	w := New(prometheus.NewRegistry())
-	if w.lastUsed.Load() < 1<<20 {
-		t.Errorf("the process uses %d bytes", w.lastUsed.Load())
+func TestTheProcessIsMeasured(t *testing.T) {
+	if used := New(prometheus.NewRegistry()).Used(); used < 1<<20 {
+		t.Errorf("the process uses %d bytes", used)
 	}
+}
 
-	w.limit = 1000 << 20
-	for used, want := range map[uint64]listener.Pressure{0: listener.PressureNone, 840: listener.PressureNone, 851: listener.PressureHigh,
-		940: listener.PressureHigh, 951: listener.PressureFull, 2000: listener.PressureFull} {
-		w.readUsed = func() uint64 { return used << 20 }
-		w.measurePressure()
-		if w.Pressure() != want {
-			t.Errorf("%d of 1000: %v, want %v", used, w.Pressure(), want)
-		}
+func TestWithoutALimitTheMachineIsTheCapacity(t *testing.T) {
+	meminfo := t.TempDir() + "/meminfo"
+	if got := machineMemory(meminfo); got != 0 {
+		t.Errorf("without the file: %d", got)
 	}
-
-	w.limit = 0
-	w.measurePressure()
-	if w.Pressure() != listener.PressureNone {
-		t.Error("pressure without a limit")
+	if err := os.WriteFile(meminfo, []byte("MemTotal:        2097152 kB\nMemFree:  1 kB\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := machineMemory(meminfo); got != 2<<30 {
+		t.Errorf("2 GiB are read as %d", got)
 	}
 }

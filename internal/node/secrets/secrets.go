@@ -21,6 +21,7 @@ import (
 	"gamed/internal/listener"
 	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/protocol"
 )
@@ -38,12 +39,18 @@ type Set struct {
 	OnGossipKeys func(keys [][]byte) error // gives new gossip keys to the cluster
 	OnRoots      func()                    // ends mesh links that the new CAs do not accept
 
-	log     *slog.Logger
-	tokens  *auth.Keyring // nil with --auth none, unless there are guests
-	keysURL string        // where a login service publishes its keys; "": there is none
+	log              *slog.Logger
+	tokens           *auth.Keyring // nil with --auth none, unless there are guests
+	keysURL          string        // where a login service publishes its keys; "": there is none
+	hasKeyFile       bool
+	isOpen           bool // --auth none: the token of a guest gives only a name
+	needsServiceKeys bool // only the tokens of a login service let a player in
 
-	reads             *prometheus.CounterVec
-	certificateExpiry *prometheus.GaugeVec
+	playersCertificate, meshCertificate *auth.Certificate // nil: no TLS there
+	meshRoots                           *auth.Roots
+
+	reads        *prometheus.CounterVec
+	certificates []certificate // only Load adds to it, and to files
 
 	mu    sync.Mutex // held during a reading, so that there is one at a time; guards the stamps in files
 	files []*secretFile
@@ -51,11 +58,14 @@ type Set struct {
 
 // secretFile is a secret in one or more files that can be read again.
 type secretFile struct {
-	name  string
-	paths []string
-	read  func() error // after an error the old secret stays in use
-	stamp string       // size and time of the files at the last reading
+	name       string
+	paths      []string
+	read       func() error // after an error the old secret stays in use
+	stamp      string       // size and time of the files at the last reading
+	isRejected atomic.Bool  // the last reading has failed
 }
+
+const meshCertificateName = "mesh_certificate"
 
 // pollInterval is how often the node checks whether a file has changed.
 const pollInterval = 5 * time.Second
@@ -67,7 +77,6 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 	s.reads = group.Counters("secret_reads_total",
 		"Times that keys, certificates and tokens were read again while the node ran, by what they are and whether they were good.",
 		"what", "result")
-	s.certificateExpiry = group.Gauges("certificate_not_after_seconds", "When the certificate in use is over, in seconds since 1970.", "what")
 
 	for _, secret := range []struct {
 		key    string
@@ -92,7 +101,7 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 	if s.tokens != nil {
 		s.Authenticate = s.checkPlayerToken
 	}
-	return s, nil
+	return s, reg.Register(prometheus.CollectorFunc(s.collectMetrics))
 }
 
 // registerReloadOnChange remembers a secret, so that reload is called again when one of the files changes.
@@ -103,28 +112,25 @@ func (s *Set) registerReloadOnChange(name string, reload func() error, paths ...
 	s.files = append(s.files, &secretFile{name: name, paths: paths, read: reload, stamp: stampOf(paths)})
 }
 
-// registerCertificateReload is registerReloadOnChange for a certificate. It also updates the metric that shows when the certificate
-// expires.
+// registerCertificateReload is registerReloadOnChange for a certificate, whose end is watched too.
 func (s *Set) registerCertificateReload(name string, reload func() error, notAfter func() time.Time, paths ...string) {
-	expiry := s.certificateExpiry.WithLabelValues(name)
-	expiry.Set(float64(notAfter().Unix()))
-	s.registerReloadOnChange(name, func() error {
-		err := reload()
-		expiry.Set(float64(notAfter().Unix()))
-		return err
-	}, paths...)
+	s.certificates = append(s.certificates, certificate{name: name, notAfter: notAfter})
+	s.registerReloadOnChange(name, reload, paths...)
 }
 
 func (s *Set) loadAuthKeys(cfg *config.Config) (err error) {
 	s.keysURL = cfg.AuthJWKSURL
+	s.hasKeyFile = cfg.AuthKeyFile != "" || cfg.GuestKeyFile != ""
+	s.needsServiceKeys = !s.hasKeyFile && !cfg.HasTokenCheck
 	s.tokens, err = auth.LoadKeyring(auth.Trust{
 		Cluster: cfg.Cluster, KeyFile: cfg.AuthKeyFile, KeysURL: cfg.AuthJWKSURL, Issuer: cfg.AuthIssuer, Audience: cfg.AuthAudience,
+		GuestKeyFile: cfg.GuestKeyFile, GuestTTL: cfg.GuestTTL, Roles: cfg.AuthRoles,
 		Ignored: func(reason error) {
 			s.log.Info("a key of another kind in the key file is not used", "file", cfg.AuthKeyFile, "err", reason)
 		},
 	})
-	if err == nil && cfg.AuthKeyFile != "" {
-		s.registerReloadOnChange("auth_keys", s.tokens.Reload, cfg.AuthKeyFile)
+	if err == nil && s.hasKeyFile {
+		s.registerReloadOnChange("auth_keys", s.tokens.Reload, cfg.AuthKeyFile, cfg.GuestKeyFile)
 	}
 	return err
 }
@@ -133,6 +139,7 @@ func (s *Set) loadAuthKeys(cfg *config.Config) (err error) {
 func (s *Set) prepareGuestTokens(cfg *config.Config) error {
 	if s.tokens == nil {
 		s.tokens = auth.OpenKeyring(cfg.Cluster)
+		s.isOpen = true
 	}
 	_, err := s.NewGuest()
 	return err
@@ -142,6 +149,12 @@ func (s *Set) prepareGuestTokens(cfg *config.Config) error {
 func (s *Set) NewGuest() (listener.Guest, error) {
 	player, token, err := s.tokens.NewGuest()
 	return listener.Guest{Player: player, Token: token}, err
+}
+
+// RenewGuest returns a new token for a guest whose token is still good. It needs --guests.
+func (s *Set) RenewGuest(old string) (listener.Guest, protocol.Code, error) {
+	player, token, code, err := s.tokens.RenewGuest(old)
+	return listener.Guest{Player: player, Token: token}, code, err
 }
 
 // pollLoginServiceKeys fetches the keys of the login service until ctx ends.
@@ -159,18 +172,10 @@ func (s *Set) pollLoginServiceKeys(ctx context.Context) {
 	})
 }
 
-// Findings returns what gamed check has to say about the secrets.
-func (s *Set) Findings() []admin.Finding {
-	if s.tokens == nil || s.tokens.ServiceError() == nil {
-		return nil
-	}
-	return []admin.Finding{{Level: admin.Warning, Text: "cannot fetch the keys of the login service",
-		Todo: "Check --auth-jwks-url and the service; the node's log has the error. Tokens with a new key are refused meanwhile."}}
-}
-
 func (s *Set) loadPlayerPortTLS(cfg *config.Config) error {
 	c, err := auth.LoadCertificate(cfg.TLSCert, cfg.TLSKey, "")
 	if err == nil {
+		s.playersCertificate = c
 		s.PlayersTLS = c.ServerConfig()
 		s.registerCertificateReload("players_certificate", c.Reload, c.NotAfter, cfg.TLSCert, cfg.TLSKey)
 	}
@@ -187,10 +192,13 @@ func (s *Set) loadMeshTLS(cfg *config.Config) error {
 	if err != nil {
 		return err
 	}
+
+	s.meshCertificate = c
+	s.meshRoots = roots
 	s.Mesh = func() *tls.Config { return c.MutualConfig(roots) }
 
 	// This comes first: a new CA file must accept the new certificate.
-	s.registerCertificateReload("mesh_certificate", c.Reload, c.NotAfter, cfg.MeshCert, cfg.MeshKey)
+	s.registerCertificateReload(meshCertificateName, c.Reload, c.NotAfter, cfg.MeshCert, cfg.MeshKey)
 	s.registerCertificateReload("mesh_ca", func() error {
 		err := roots.Reload()
 		if err == nil {
@@ -237,6 +245,8 @@ func (s *Set) loadAdminTokens(cfg *config.Config) error {
 }
 
 // reloadFiles reads secrets again: all of them, or only those whose files have changed. A broken file changes nothing; the error names it.
+//
+// A rejected file is tried again each time, because another file may have been the cause: a new CA needs the node's new certificate.
 func (s *Set) reloadFiles(includeUnchanged bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,16 +254,23 @@ func (s *Set) reloadFiles(includeUnchanged bool) error {
 	var errs []error
 	for _, f := range s.files {
 		stamp := stampOf(f.paths)
-		if stamp == f.stamp && !includeUnchanged {
+		isDue := stamp != f.stamp || includeUnchanged
+		if !isDue && !f.isRejected.Load() {
 			continue
 		}
+
 		f.stamp = stamp
-		if err := f.read(); err != nil {
+		err := f.read()
+		f.isRejected.Store(err != nil)
+		if err != nil && isDue {
 			s.reads.WithLabelValues(f.name, "bad").Inc()
 			s.log.Error("not read again, what was in force stays", "what", f.name, "err", err)
 			errs = append(errs, fmt.Errorf("%s: %w", f.name, err))
+		}
+		if err != nil {
 			continue
 		}
+
 		s.reads.WithLabelValues(f.name, "good").Inc()
 		s.log.Info("read again", "what", f.name)
 	}
@@ -292,7 +309,15 @@ func stampOf(paths []string) string {
 
 func (s *Set) checkPlayerToken(token string) (listener.Identity, protocol.Code, error) {
 	c, code, err := s.tokens.Check(token)
-	return listener.Identity{Player: c.Player, Role: c.Role}, code, err
+	if s.isOpen {
+		return listener.Identity{Player: c.Player, Role: part.AnyRole}, code, err
+	}
+
+	if c.MaxPrize != nil && c.Role != part.GuestRole {
+		c.Role = part.LimitRole(c.Role, *c.MaxPrize)
+	}
+	return listener.Identity{Player: c.Player, Role: c.Role, Topics: c.Topics, IsGuest: c.IsGuest, IssuedAt: c.IssuedAt,
+		ExpiresAt: c.ExpiresAt}, code, err
 }
 
 // Reload reads keys, certificates and tokens again. If a file is broken, the old secret stays in use, and the error names it.

@@ -26,29 +26,17 @@ const MaxCalls = 4096
 
 // Add registers a call and returns its reference, which is never 0. ok is false if too many calls are open.
 func (c *Calls[T]) Add(value T, deadline time.Time) (ref uint64, ok bool) {
-	if c.lastRef == 0 {
-		c.lastRef = rand.Uint64N(1 << 62)
-	}
-	for c.lastRef++; !c.open[c.lastRef].deadline.IsZero(); c.lastRef++ { // Resume may have taken the reference
-	}
-	if !c.Resume(c.lastRef, value, deadline) {
+	if len(c.open) >= MaxCalls {
 		return 0, false
-	}
-	return c.lastRef, true
-}
-
-// Resume registers a call that the entity made before it was replaced on its worker, so that the answer is still accepted. It returns
-// false if too many calls are open, or the reference is in use.
-func (c *Calls[T]) Resume(ref uint64, value T, deadline time.Time) bool {
-	if _, used := c.open[ref]; used || ref == 0 || len(c.open) >= MaxCalls {
-		return false
 	}
 	if c.open == nil {
 		c.open = make(map[uint64]pendingCall[T])
+		c.lastRef = rand.Uint64N(1 << 62)
 	}
-	c.open[ref] = pendingCall[T]{value, deadline}
+	c.lastRef++
+	c.open[c.lastRef] = pendingCall[T]{value, deadline}
 	c.updateEarliestDeadline(deadline)
-	return true
+	return c.lastRef, true
 }
 
 // Take ends a call and returns it. ok is false if the call is not open, for example because its deadline has passed.

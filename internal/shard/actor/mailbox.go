@@ -13,6 +13,7 @@ package actor
 
 import (
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -43,13 +44,14 @@ type Mailbox[T any] struct {
 	ready chan struct{}             // has one token while items wait
 	waker atomic.Pointer[PollWaker] // set during WaitOnPoller
 
-	mu           sync.Mutex // guards what follows
-	items        []T
-	hashes       []uint16
-	closed       bool
-	smallBatches int      // the number of small batches in a row
-	waiting      []uint16 // by counter: the number of items in items and in the batch that was handed out
-	taken        []uint16 // the hashes of the batch that was handed out
+	mu                sync.Mutex // guards what follows
+	items             []T
+	hashes            []uint16
+	closed            bool
+	smallBatches      int      // the number of small batches in a row
+	waiting           []uint16 // by counter: the number of items in items and in the batch that was handed out
+	taken             []uint16 // the hashes of the batch that was handed out
+	bytes, takenBytes int      // of items, and of the batch that was handed out; see PutSized
 }
 
 // NewMailbox makes an empty mailbox for many receivers.
@@ -65,14 +67,26 @@ func newMailbox[T any](counters int) *Mailbox[T] {
 // Put appends an item for the receiver with this hash. It returns ErrFull or ErrClosed if it did not. An item counts for its receiver
 // until the batch that it was handed out in is given back to Take.
 func (m *Mailbox[T]) Put(item T, hash uint64) error {
-	return m.enqueue(&item, uint16(hash%uint64(len(m.waiting))))
+	return m.PutSized(item, hash, 0, math.MaxInt)
+}
+
+// A mailbox that is over its bytes takes only small items, and only for receivers with few.
+const (
+	smallItemBytes = 2 << 10
+	fewItems       = 4
+)
+
+// PutSized is Put for an item that holds so many bytes. If the items hold more than maxBytes together, the mailbox is full for those who
+// fill it. The others still get their few small items in.
+func (m *Mailbox[T]) PutSized(item T, hash uint64, bytes, maxBytes int) error {
+	return m.enqueue(&item, uint16(hash%uint64(len(m.waiting))), bytes, maxBytes)
 }
 
 // PutAlways appends an item even if the mailbox is full. It is for the few items that a node sends to itself. It can only return
 // ErrClosed.
-func (m *Mailbox[T]) PutAlways(item T) error { return m.enqueue(&item, uncounted) }
+func (m *Mailbox[T]) PutAlways(item T) error { return m.enqueue(&item, uncounted, 0, 0) }
 
-func (m *Mailbox[T]) enqueue(item *T, quotaIndex uint16) error {
+func (m *Mailbox[T]) enqueue(item *T, quotaIndex uint16, bytes, maxBytes int) error {
 	m.mu.Lock()
 	switch {
 	case m.closed:
@@ -82,10 +96,14 @@ func (m *Mailbox[T]) enqueue(item *T, quotaIndex uint16) error {
 	case m.waiting[quotaIndex] >= PerReceiver || len(m.items) >= PerMailbox:
 		m.mu.Unlock()
 		return ErrFull
+	case m.bytes+m.takenBytes > maxBytes && (bytes > smallItemBytes || m.waiting[quotaIndex] >= fewItems):
+		m.mu.Unlock()
+		return ErrFull
 	default:
 		m.waiting[quotaIndex]++
 	}
 
+	m.bytes += bytes
 	m.items = append(m.items, *item)
 	m.hashes = append(m.hashes, quotaIndex)
 	isFirst := len(m.items) == 1
@@ -154,6 +172,8 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 	batch = m.items
 	m.items = spare[:0]
 	m.taken, m.hashes = m.hashes, m.taken
+	m.takenBytes = m.bytes
+	m.bytes = 0
 	ok = len(batch) > 0 || !m.closed
 	m.mu.Unlock()
 	return batch, ok
@@ -167,6 +187,7 @@ func (m *Mailbox[T]) releaseQuotaOfLastBatch() {
 		}
 	}
 	m.taken = m.taken[:0]
+	m.takenBytes = 0
 	if cap(m.taken) > maxSpare {
 		m.taken = nil
 	}

@@ -330,3 +330,28 @@ func TestMailboxDoesNotAllocate(t *testing.T) {
 		t.Fatalf("%v allocations in 64 puts and a take", n)
 	}
 }
+
+func TestAMailboxOverItsBytesRefusesThoseWhoFillIt(t *testing.T) {
+	const large, small, maxBytes = 10_000, 100, 25_000
+	box := NewMailbox[int]()
+	count := func(receiver uint64, bytes int) (n int) {
+		for box.PutSized(0, receiver, bytes, maxBytes) == nil {
+			n++
+		}
+		return n
+	}
+
+	if first, other, quiet := count(1, large), count(2, large), count(3, small); first != 3 || other != 0 || quiet != fewItems {
+		t.Errorf("it took %d and %d large items and %d small ones, want 3, 0 and %d", first, other, quiet, fewItems)
+	}
+
+	batch, _ := box.Take(nil, nil)
+	if count(2, large) != 0 {
+		t.Error("the batch that is being handled does not count")
+	}
+	_ = box.PutAlways(0)
+	box.Take(batch, nil)
+	if count(2, large) != 3 {
+		t.Error("a batch counts after it was handled")
+	}
+}

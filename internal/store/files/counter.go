@@ -4,18 +4,30 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"gamed/internal/store"
 )
 
-// commitCounter notices lost commits. Pebble takes damage near the end of its log for a write that a crash has torn, and silently goes on
-// from the state before. So each commit contains its number, and afterwards the number is also written to a file of its own. That file is
-// not synced: it may be behind, but never ahead.
+// commitCounter notices lost commits. Pebble takes damage near the end of its log or MANIFEST for a write that a crash has torn, and
+// silently goes on without what follows.
+//
+//   - Each commit adds its number to a key, as a change that follows the number before. So a commit that is missing in the middle shows.
+//   - Afterwards the number is also written to a file of its own, which may be behind, but never ahead. So a missing end shows.
 type commitCounter struct {
-	file  vfs.File // nil: the store is read-only
+	file  vfs.File
 	count uint64
+
+	mu        sync.Mutex  // guards what follows, and is held while the file is synced or closed
+	syncTimer *time.Timer // nil: the file is synced, or closed
 }
+
+// counterSyncDelay is the time for which a power cut may set the counter's file back. A sync with each commit would double their cost.
+const counterSyncDelay = 500 * time.Millisecond
 
 var (
 	counterKey = []byte{'z'}
@@ -23,13 +35,27 @@ var (
 		"Otherwise restore a backup, or save what is left with gamed store export")
 )
 
-func openCounter(db *pebble.DB, fs vfs.FS, name string) (c commitCounter, err error) {
-	if value, closer, err := db.Get(counterKey); err == nil {
-		c.count, _ = binary.Uvarint(value)
-		_ = closer.Close() // it only frees memory
+// openCounter returns errDamaged if commits are lost.
+func openCounter(db *pebble.DB, fs vfs.FS, name string) (*commitCounter, error) {
+	c := &commitCounter{}
+	err := withValue(db, counterKey, func(value []byte) error {
+		change, ok := parseChange(value)
+		c.count = change.version.Count
+		if !ok || !change.isWhole {
+			return errDamaged
+		}
+		return nil
+	})
+
+	switch {
+	case pebble.IsCorruptionError(err):
+		return nil, errDamaged
+	case err != nil && !errors.Is(err, pebble.ErrNotFound):
+		return nil, err
 	}
+
 	if c.file, err = fs.OpenReadWrite(name, vfs.WriteCategoryUnspecified); err != nil {
-		return c, err
+		return nil, err
 	}
 
 	var recorded [8]byte
@@ -41,24 +67,45 @@ func openCounter(db *pebble.DB, fs vfs.FS, name string) (c commitCounter, err er
 	}
 
 	if err != nil {
-		return c, errors.Join(err, c.close())
+		return nil, errors.Join(err, c.close())
 	}
 	return c, nil
 }
 
 // commitAndCount returns when a batch is on disk.
 func (c *commitCounter) commitAndCount(b *pebble.Batch) error {
-	if err := errors.Join(b.Set(counterKey, binary.AppendUvarint(nil, c.count+1), nil), b.Commit(pebble.Sync)); err != nil {
+	value := append(appendChangeHeader(nil, c.count == 0, store.Version{Count: c.count}, store.Version{Count: c.count + 1}), noEdits...)
+	if err := errors.Join(b.Merge(counterKey, value, nil), b.Commit(pebble.Sync)); err != nil {
 		return err
 	}
+
 	c.count++
 	_, _ = c.file.WriteAt(binary.BigEndian.AppendUint64(nil, c.count), 0) // after an error it is behind
+
+	if c.mu.TryLock() { // otherwise a sync is running, and the next commit or the kernel makes up for it
+		if c.syncTimer == nil {
+			c.syncTimer = time.AfterFunc(counterSyncDelay, c.syncFile)
+		}
+		c.mu.Unlock()
+	}
 	return nil
 }
 
+func (c *commitCounter) syncFile() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.syncTimer != nil {
+		c.syncTimer.Stop()
+		c.syncTimer = nil
+		_ = c.file.SyncData() // after an error it is behind
+	}
+}
+
+// close does nothing for a nil counter.
 func (c *commitCounter) close() error {
-	if c.file == nil {
+	if c == nil {
 		return nil
 	}
+	c.syncFile()
 	return c.file.Close()
 }

@@ -3,7 +3,7 @@
 //	entities/  the partitions that the node holds, in Pebble: see [Store]
 //	raft.db    the node's Raft log, in bbolt: see [Log]. It is a file of its own, so that a table never waits behind entities
 //
-// Only one process at a time can open a directory.
+// After a repair it also has entities.damaged-TIME/, with the files as they were. Only one process at a time can open a directory.
 package files
 
 import (
@@ -16,9 +16,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -31,19 +33,23 @@ import (
 
 // Store implements store.Files. Its keys are:
 //
-//	's' partition key  → the entity's state, as the state.Change that makes it; see changeMerger
-//	'v' partition key  → its version. A list of entities reads only these, and they can name the entities of a damaged block
+//	's' partition key  → the entity's state, as the change that makes it; see storedChange
+//	'v' partition key  → its version, see appendIndexEntry. A list reads only these, and they can name the entities of a damaged block
 //	'z'                → the number of commits, see commitCounter
 type Store struct {
-	db   *pebble.DB
+	dir  string // of the entities
+	opt  Options
 	disk *retryingFS
 
-	counterPath string
-	counterFile os.FileInfo // as it was opened; nil: it is not watched
-	lastCheck   atomic.Pointer[directoryCheck]
+	lastCheck    atomic.Pointer[directoryCheck]
+	counterFile  atomic.Pointer[os.FileInfo] // as it was opened; nil: it is not watched
+	isIncomplete atomic.Bool
+	unusable     atomic.Pointer[error] // why Repair has given up
 
-	saving  sync.Mutex // guards what follows
-	commits commitCounter
+	saving  sync.Mutex   // held by writers, and guards commits
+	reading sync.RWMutex // held by readers. Repair holds both locks when it replaces db
+	db      *pebble.DB
+	commits *commitCounter // nil: the store is read-only
 }
 
 const (
@@ -51,14 +57,27 @@ const (
 	stateKeys   = 's'
 )
 
+// Bounds of Options.CacheBytes.
+const (
+	minCacheBytes = 4 << 20
+	maxCacheBytes = 64 << 20
+)
+
 var errFormat = fmt.Errorf("%w. Export it with that gamed, and import it into an empty directory", store.ErrFormat)
 
 // Options configures Open.
 type Options struct {
-	ReadOnly  bool         // nothing is created or changed
-	MustExist bool         // a directory that has lost its entities must not pass for a holder
-	Log       *slog.Logger // nil: no log
-	FS        vfs.FS       // nil: that of the machine
+	ReadOnly  bool // nothing is created or changed
+	MustExist bool // a directory that has lost its entities must not pass for a holder
+	// HasPeers says that other nodes have the same entities. Open then reads everything, and repairs damaged files as Repair does.
+	HasPeers bool
+	// MayLose says that no single disk is believed (rule 8 of docs/ARCHITECTURE.md). With HasPeers, Open then also accepts files that have
+	// lost something which it cannot name. See IsIncomplete.
+	MayLose bool
+	// CacheBytes bounds the memory for recent writes and for blocks that were read. It is kept between 4 and 64 MiB; 0 means 64 MiB.
+	CacheBytes int
+	Log        *slog.Logger // nil: no log
+	FS         vfs.FS       // nil: that of the machine
 }
 
 // Open opens the entities in a data directory, and creates it if needed.
@@ -69,9 +88,26 @@ func Open(dir string, opt Options) (*Store, error) {
 
 	opt.FS = cmp.Or(opt.FS, vfs.Default)
 	opt.Log = cmp.Or(opt.Log, slog.New(slog.DiscardHandler))
-	s := &Store{disk: newRetryingFS(opt.FS), counterPath: filepath.Join(dir, "entities", "COMMITS")}
+	s := &Store{dir: filepath.Join(dir, "entities"), opt: opt, disk: newRetryingFS(opt.FS)}
+	err := s.finishInterruptedRepair()
+	if err == nil {
+		err = s.openAndCount()
+	}
+	if opt.HasPeers {
+		err = s.repairAtStart(err)
+	}
+
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), s.closeEngine())
+	}
+
+	s.disk.shouldRetry.Store(true)
+	return s, nil
+}
+
+func (s *Store) openEngine(dir string, opt Options) (*pebble.DB, error) {
 	options := &pebble.Options{FS: s.disk, ReadOnly: opt.ReadOnly, ErrorIfNotExists: opt.MustExist,
-		Logger: logger{opt.Log}, Merger: changeMerger, FormatMajorVersion: pebble.FormatNewest,
+		Logger: logger{s.opt.Log}, Merger: changeMerger, FormatMajorVersion: pebble.FormatNewest,
 		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) { s.disk.isDamaged.Store(true) }}}
 	options.FlushDelayDeleteRange = time.Second // otherwise an idle node would keep the space of partitions that have moved away
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
@@ -82,28 +118,81 @@ func Open(dir string, opt Options) (*Store, error) {
 	options.Levels[0].BlockSizeThreshold = 1 // percent. So a large room does not share its block with the entities before it
 
 	// A show writes the same keys at every question. Most of these writes should meet in memory, and never reach a table.
-	options.MemTableSize = 16 << 20
-	options.CacheSize = 4 * int64(options.MemTableSize) // up to three memtables count against it
-	var err error
-	switch s.db, err = pebble.Open(filepath.Join(dir, "entities"), options); {
+	options.CacheSize = int64(min(max(cmp.Or(s.opt.CacheBytes, maxCacheBytes), minCacheBytes), maxCacheBytes))
+	options.MemTableSize = uint64(options.CacheSize / 4) //nolint:gosec // up to three memtables count against the cache
+	switch db, err := pebble.Open(dir, options); {
 	case err == nil:
+		return db, nil
 	case pebble.IsCorruptionError(err):
-		return nil, fmt.Errorf("data directory %s: %w", dir, errDamaged)
-	case strings.Contains(err.Error(), "merger name"): // Pebble has no type for this error
-		return nil, fmt.Errorf("data directory %s: %w", dir, errFormat)
+		return nil, errDamaged
+	case otherFormat.MatchString(err.Error()):
+		return nil, errFormat
+	case opt.ReadOnly && s.hasCounterFile() && !isEnvironmentError(err): // such as a MANIFEST that names tables which are gone
+		return nil, fmt.Errorf("%w. The cause: %w", errDamaged, err)
 	default:
-		return nil, fmt.Errorf("data directory %s cannot be opened (does it exist, and is its node stopped?): %w", dir, err)
+		return nil, fmt.Errorf("it cannot be opened (does it exist, and is its node stopped?): %w", err)
 	}
+}
 
-	if !opt.ReadOnly { // what is left can still be exported
-		if s.commits, err = openCounter(s.db, opt.FS, s.counterPath); err != nil {
-			return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), s.db.Close())
+// otherFormat matches Pebble's error about the files of another gamed; it has no type. Any other name of a merger is damage.
+var otherFormat = regexp.MustCompile(`merger name from file "(gamed\.changes\.\d+|pebble\.concatenate)"`)
+
+// isEnvironmentError reports whether files cannot be opened for a reason outside them, such as missing rights or a lock.
+func isEnvironmentError(err error) bool {
+	errno, isErrno := errors.AsType[syscall.Errno](err)
+	return isErrno && !errno.Is(os.ErrNotExist) || strings.Contains(err.Error(), "lock held")
+}
+
+func (s *Store) hasCounterFile() bool {
+	_, err := s.opt.FS.Stat(s.counterPath())
+	return err == nil
+}
+
+// checkWithoutWriting returns errDamaged if commits are lost, and leaves s.db open for reading then. A Pebble that may write would first
+// delete the tables and logs that a damaged MANIFEST does not name. They may be the only ones that have these commits.
+func (s *Store) checkWithoutWriting() (err error) {
+	if s.db, err = s.openEngine(s.dir, Options{ReadOnly: true}); err != nil {
+		return err
+	}
+	if s.commits, err = openCounter(s.db, s.opt.FS, s.counterPath()); err != nil {
+		return err
+	}
+	return s.closeEngine()
+}
+
+// openAndCount opens the files. If only commits are lost, s.db is open although it returns errDamaged.
+func (s *Store) openAndCount() (err error) {
+	if !s.opt.ReadOnly && s.hasCounterFile() {
+		if err = s.checkWithoutWriting(); err != nil {
+			return err
 		}
-		s.counterFile, _ = os.Stat(s.counterPath) // a simulated disk does not have it
 	}
 
-	s.disk.shouldRetry.Store(true)
-	return s, nil
+	if s.db, err = s.openEngine(s.dir, s.opt); err != nil || s.opt.ReadOnly { // what is left can still be exported
+		return err
+	}
+	if s.commits, err = openCounter(s.db, s.opt.FS, s.counterPath()); err != nil {
+		return err
+	}
+
+	if info, err := os.Stat(s.counterPath()); err == nil { // a simulated disk does not have it
+		s.counterFile.Store(&info)
+	}
+	_, err = s.opt.FS.Stat(filepath.Join(s.dir, incompleteMarker))
+	s.isIncomplete.Store(err == nil)
+	return nil
+}
+
+func (s *Store) counterPath() string { return filepath.Join(s.dir, "COMMITS") }
+
+func (s *Store) closeEngine() (err error) {
+	s.counterFile.Store(nil)
+	if s.db != nil {
+		err = errors.Join(s.commits.close(), s.db.Close())
+	}
+	s.db = nil
+	s.commits = nil
+	return err
 }
 
 // Close implements store.Store. No other call may be running. If the disk fails, the files stay open until the process ends.
@@ -112,14 +201,29 @@ func (s *Store) Close() error {
 		return err
 	}
 	err := s.checkFilesExist()
-	if err == nil && s.commits.file != nil { // a bad page costs a few entities in a table, but everything behind it in Pebble's log
+	if err == nil && s.commits != nil { // a bad page costs a few entities in a table, but everything behind it in Pebble's log
 		err = s.db.Flush()
 	}
-	return errors.Join(err, s.commits.close(), s.db.Close())
+	return errors.Join(err, s.closeEngine())
 }
 
 // Failure returns why writes wait or fail, or nil.
-func (s *Store) Failure() error { return cmp.Or(s.checkFilesExistCached(), s.disk.currentFailure()) }
+func (s *Store) Failure() error {
+	if err := s.unusable.Load(); err != nil {
+		return *err
+	}
+	return cmp.Or(s.checkFilesExistCached(), s.disk.currentFailure())
+}
+
+// beginRead locks s.reading, unless it returns an error.
+func (s *Store) beginRead() error {
+	s.reading.RLock()
+	if s.db == nil {
+		s.reading.RUnlock()
+		return cmp.Or(s.Failure(), os.ErrClosed)
+	}
+	return nil
+}
 
 // directoryCheck is a result of checkFilesExist.
 type directoryCheck struct {
@@ -129,12 +233,16 @@ type directoryCheck struct {
 
 // checkFilesExist notices that the files were deleted. Writes to them still succeed, and end with the process.
 func (s *Store) checkFilesExist() (failure error) {
-	if s.counterFile == nil {
+	opened := s.counterFile.Load()
+	if opened == nil {
 		return nil
 	}
-	if now, err := os.Stat(s.counterPath); errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(now, s.counterFile) {
+
+	now, err := os.Stat(s.counterPath())
+	isGone := errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(now, *opened)
+	if isGone && opened == s.counterFile.Load() { // otherwise Repair has replaced them
 		failure = fmt.Errorf("the files in %s were deleted or replaced. When other nodes have taken over, start this one with an empty directory",
-			filepath.Dir(s.counterPath))
+			s.dir)
 	}
 	s.lastCheck.Store(&directoryCheck{time.Now(), failure})
 	return failure
@@ -147,22 +255,6 @@ func (s *Store) checkFilesExistCached() error {
 		return last.err
 	}
 	return s.checkFilesExist()
-}
-
-// IsDamaged reports whether a read or a compaction has found a damaged block since the last Clear.
-func (s *Store) IsDamaged() bool { return s.disk.isDamaged.Load() }
-
-// Clear deletes all entities. It removes the files without reading them, so it also gets rid of damaged blocks.
-func (s *Store) Clear(ctx context.Context) error {
-	s.saving.Lock()
-	defer s.saving.Unlock()
-	if err := s.db.Excise(ctx, pebble.KeyRange{Start: []byte{0}, End: []byte{0xff}}); err != nil {
-		return err
-	}
-	s.disk.isDamaged.Store(false)
-	empty := s.db.NewBatch()
-	defer empty.Close()
-	return s.commits.commitAndCount(empty) // the counter was deleted too
 }
 
 func appendKey(dst []byte, kind byte, partition uint16, entity string) []byte {
@@ -194,11 +286,15 @@ func forEachKey(from pebble.Reader, kind byte, partition uint16, after string, f
 	return it.Close()
 }
 
-// Save implements store.Store. While the disk is full or fails, it waits, whatever ctx says: see Failure.
+// Save implements store.Store. Without batches it only syncs, to try the disk. While the disk is full or fails, it waits, whatever ctx
+// says: see Failure.
 func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]store.Refusal, error) {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 
+	if s.db == nil {
+		return nil, cmp.Or(s.Failure(), os.ErrClosed)
+	}
 	if err := s.checkFilesExistCached(); err != nil {
 		return nil, err
 	}
@@ -220,7 +316,7 @@ func (s *Store) Save(_ context.Context, _ uint64, batches []store.Batch) ([]stor
 
 	s.addWrites(out, chunks[0])
 	wg.Wait()
-	if err := errors.Join(errs...); err != nil || out.Empty() && len(chunks) == 1 {
+	if err := errors.Join(errs...); err != nil || out.Empty() && len(chunks) == 1 && len(batches) > 0 {
 		return nil, err
 	}
 	return nil, errors.Join(s.commits.commitAndCount(out), s.checkFilesExist())
@@ -251,50 +347,96 @@ func (s *Store) addWrites(out *pebble.Batch, batches []store.Batch) {
 		if b.Erase {
 			s.erasePartition(out, b.Partition)
 		}
-		for _, w := range b.Writes {
+		for i := range b.Writes {
+			w := &b.Writes[i]
 			key = appendKey(key[:0], stateKeys, b.Partition, w.Key)
-			value = state.AppendEdits(value[:0], w.Edits)
-			switch {
-			case !w.IsWhole:
-				_ = out.Merge(key, value, nil)
-			case len(w.Edits) > 0:
+			value = state.AppendEdits(appendChangeHeader(value[:0], w.IsWhole, w.Follows, w.Version), w.Edits)
+			if w.IsWhole {
 				_ = out.Set(key, value, nil)
-			default:
-				_ = out.Delete(key, nil)
+			} else {
+				_ = out.Merge(key, value, nil)
 			}
 		}
 	}
 
+	now := time.Now()
 	for _, b := range batches { // the versions come last, because Pebble finds the position of a key faster if it is near the one before
-		for _, w := range b.Writes {
-			key = appendKey(key[:0], versionKeys, b.Partition, w.Key)
-			if w.IsWhole && len(w.Edits) == 0 {
-				_ = out.Delete(key, nil)
-			} else {
-				_ = out.Set(key, binary.AppendUvarint(binary.AppendUvarint(value[:0], w.Version.Term), w.Version.Count), nil)
-			}
+		for i := range b.Writes {
+			key = appendKey(key[:0], versionKeys, b.Partition, b.Writes[i].Key)
+			value = appendIndexEntry(value[:0], &b.Writes[i], now)
+			_ = out.Set(key, value, nil)
 		}
 	}
 }
 
+// What may follow the version in an index entry.
+const (
+	deletedTag = 'd' // and then the time of the deletion, in Unix seconds
+	damagedTag = '!'
+)
+
+// appendIndexEntry appends the value under an entity's version key.
+func appendIndexEntry(b []byte, w *store.Write, now time.Time) []byte {
+	b = appendVersion(b, w.Version)
+	switch {
+	case w.IsDeletion():
+		return binary.AppendVarint(append(b, deletedTag), now.Unix())
+	case w.IsDamageMark():
+		return append(b, damagedTag)
+	}
+	return b
+}
+
+func parseIndexEntry(key string, b []byte) (e store.Entry, deletedAt time.Time) {
+	e.Key = key
+	if e.Version, b = cutVersion(b); len(b) == 0 {
+		return e, deletedAt
+	}
+
+	seconds, _ := binary.Varint(b[1:])
+	e.IsDeleted = b[0] == deletedTag
+	e.IsDamaged = b[0] == damagedTag
+	return e, time.Unix(seconds, 0)
+}
+
+// ExpireTombstones implements store.Files.
+func (s *Store) ExpireTombstones(_ context.Context, partition uint16, before time.Time) error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	if s.db == nil {
+		return cmp.Or(s.Failure(), os.ErrClosed)
+	}
+
+	out := s.db.NewBatch()
+	defer out.Close()
+	err := forEachKey(s.db, versionKeys, partition, "", func(key string, value []byte) bool {
+		if e, deletedAt := parseIndexEntry(key, value); e.IsDeleted && deletedAt.Before(before) {
+			_ = out.Delete(keyOf(stateKeys, partition, key), nil)
+			_ = out.Delete(keyOf(versionKeys, partition, key), nil)
+		}
+		return true
+	})
+	if err != nil || out.Empty() {
+		return err
+	}
+	return s.commits.commitAndCount(out)
+}
+
 // erasePartition deletes a partition. A range that was deleted slows reads down until it is compacted, so an empty partition is left alone.
 func (s *Store) erasePartition(out *pebble.Batch, partition uint16) {
-	if first, err := s.List(context.Background(), partition, "", 1); err != nil || len(first) > 0 {
+	if first, err := listEntities(s.db, partition, "", 1); err != nil || len(first) > 0 {
 		_ = out.DeleteRange(keyOf(versionKeys, partition, ""), keyOf(versionKeys, partition+1, ""), nil)
 		_ = out.DeleteRange(keyOf(stateKeys, partition, ""), keyOf(stateKeys, partition+1, ""), nil)
 	}
 }
 
-func parseVersion(b []byte) (v store.Version) {
-	var n int
-	if v.Term, n = binary.Uvarint(b); n > 0 {
-		v.Count, _ = binary.Uvarint(b[n:])
-	}
-	return v
-}
-
 // Load implements store.Store.
 func (s *Store) Load(_ context.Context, partition uint16, key string, _ uint64) (store.Record, error) {
+	if err := s.beginRead(); err != nil {
+		return store.Record{Key: key}, err
+	}
+	defer s.reading.RUnlock()
+
 	snapshot := s.db.NewSnapshot()
 	defer snapshot.Close()
 	return loadRecord(snapshot, partition, key)
@@ -310,56 +452,88 @@ func withValue(from pebble.Reader, key []byte, f func(value []byte) error) error
 	return cmp.Or(closer.Close(), err)
 }
 
-// loadRecord reads an entity. If only its version is damaged, it gets the zero version.
+// loadRecord reads an entity. It is damaged if its state cannot be read, or is not of the version that the index names.
 func loadRecord(from pebble.Reader, partition uint16, key string) (store.Record, error) {
-	r := store.Record{Key: key}
-	versionErr := withValue(from, keyOf(versionKeys, partition, key), func(version []byte) error {
-		r.Version = parseVersion(version)
+	var indexed store.Entry
+	indexErr := withValue(from, keyOf(versionKeys, partition, key), func(value []byte) error {
+		indexed, _ = parseIndexEntry(key, value)
 		return nil
 	})
-	if errors.Is(versionErr, pebble.ErrNotFound) {
-		return r, nil
-	} else if versionErr != nil && !pebble.IsCorruptionError(versionErr) {
-		return r, versionErr
+	if errors.Is(indexErr, pebble.ErrNotFound) {
+		return store.Record{Key: key}, nil
+	} else if indexErr != nil && !pebble.IsCorruptionError(indexErr) {
+		return store.Record{Key: key}, indexErr
 	}
 
-	r.Sections = state.Sections{}
-	err := withValue(from, keyOf(stateKeys, partition, key), r.Sections.Apply)
+	r := store.Record{Key: key}
+	err := withValue(from, keyOf(stateKeys, partition, key), func(value []byte) error { return decodeState(&r, value) })
 	isMissing := errors.Is(err, pebble.ErrNotFound)
-	if isMissing && versionErr != nil { // a new entity, whose version would be in a damaged block
+	if isMissing && indexErr != nil { // a new entity, whose version would be in a damaged block
 		return r, nil
 	}
 
-	isLost := isMissing || pebble.IsCorruptionError(err) || errors.Is(err, state.ErrFormat)
-	if _, isMarked := r.Sections[store.DamagedSection]; isMarked || isLost {
-		return store.Record{Key: key}, &store.DamagedError{Key: key, IsMarked: isMarked}
+	isUnreadable := isMissing || pebble.IsCorruptionError(err) || errors.Is(err, state.ErrFormat)
+	isStale := err == nil && indexErr == nil && r.Version != indexed.Version
+	if _, isMarked := r.Sections[store.DamagedSection]; isMarked || isUnreadable || isStale {
+		return store.Record{Key: key}, &store.DamagedError{Key: key, Version: indexed.Version, IsMarked: isMarked}
 	}
 	return r, err
 }
 
+// decodeState returns state.ErrFormat unless the value is a whole state.
+func decodeState(r *store.Record, value []byte) error {
+	change, ok := parseChange(value)
+	if !ok || !change.isWhole {
+		return state.ErrFormat
+	}
+	r.Version = change.version
+	r.Sections = state.Sections{}
+	return r.Sections.Apply(change.edits)
+}
+
 // Scan implements store.Store.
 func (s *Store) Scan(ctx context.Context, partition uint16, f func(store.Record, error) error) error {
-	now := snapshot{s.db.NewSnapshot()}
+	now, err := s.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
 	defer now.Close()
 	return now.Scan(ctx, partition, f)
 }
 
-type snapshot struct{ *pebble.Snapshot }
+type snapshot struct {
+	*pebble.Snapshot
+	store *Store
+}
 
-// Snapshot implements store.Store.
+// Snapshot implements store.Store. Repair waits until it is closed.
 func (s *Store) Snapshot(context.Context) (store.Scanner, error) {
-	return snapshot{s.db.NewSnapshot()}, nil
+	if err := s.beginRead(); err != nil {
+		return nil, err
+	}
+	return snapshot{s.db.NewSnapshot(), s}, nil
+}
+
+// Close implements store.Scanner.
+func (s snapshot) Close() error {
+	defer s.store.reading.RUnlock()
+	return s.Snapshot.Close()
 }
 
 // Scan implements store.Scanner.
 func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Record, error) error) (err error) {
 	last := ""
 	listErr := forEachEntity(s, partition, "", func(e store.Entry) bool {
+		last = e.Key
+		if e.IsDeleted {
+			return true
+		}
+
 		var r store.Record
-		if r, err = loadRecord(s, partition, e.Key); err == nil || errors.As(err, new(*store.DamagedError)) {
+		r, err = loadRecord(s, partition, e.Key)
+		if err == nil && len(r.Sections) > 0 || errors.As(err, new(*store.DamagedError)) {
 			err = errors.Join(f(r, err), ctx.Err())
 		}
-		last = e.Key
 		return err == nil
 	})
 	if err == nil && pebble.IsCorruptionError(listErr) {
@@ -370,23 +544,37 @@ func (s snapshot) Scan(ctx context.Context, partition uint16, f func(store.Recor
 }
 
 // forEachEntity calls f for the entities behind a key, until it returns false. It finds them by their versions. Where those are damaged, it
-// finds them by their states, and gives them the zero version.
+// finds them by their states.
 func forEachEntity(from pebble.Reader, partition uint16, after string, f func(store.Entry) bool) error {
 	wantsMore := true
-	err := forEachKey(from, versionKeys, partition, after, func(key string, version []byte) bool {
+	err := forEachKey(from, versionKeys, partition, after, func(key string, value []byte) bool {
 		after = key
-		wantsMore = f(store.Entry{Key: key, Version: parseVersion(version)})
+		e, _ := parseIndexEntry(key, value)
+		wantsMore = f(e)
 		return wantsMore
 	})
 	if !wantsMore || !pebble.IsCorruptionError(err) {
 		return err
 	}
-	return forEachKey(from, stateKeys, partition, after, func(key string, _ []byte) bool { return f(store.Entry{Key: key}) })
+
+	return forEachKey(from, stateKeys, partition, after, func(key string, value []byte) bool {
+		change, ok := parseChange(value)
+		isWhole := ok && change.isWhole
+		return f(store.Entry{Key: key, Version: change.version, IsDeleted: isWhole && bytes.Equal(change.edits, noEdits), IsDamaged: !isWhole})
+	})
 }
 
 // List implements store.Files.
-func (s *Store) List(_ context.Context, partition uint16, after string, limit int) (entries []store.Entry, err error) {
-	err = forEachEntity(s.db, partition, after, func(e store.Entry) bool {
+func (s *Store) List(_ context.Context, partition uint16, after string, limit int) ([]store.Entry, error) {
+	if err := s.beginRead(); err != nil {
+		return nil, err
+	}
+	defer s.reading.RUnlock()
+	return listEntities(s.db, partition, after, limit)
+}
+
+func listEntities(from pebble.Reader, partition uint16, after string, limit int) (entries []store.Entry, err error) {
+	err = forEachEntity(from, partition, after, func(e store.Entry) bool {
 		entries = append(entries, e)
 		return len(entries) < limit
 	})

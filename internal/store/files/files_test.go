@@ -35,7 +35,7 @@ func open(t *testing.T, dir string, opt Options) *Store {
 
 func save(t *testing.T, s *Store, key string, value []byte) {
 	t.Helper()
-	write := store.Write{Key: key, Edits: []state.Edit{{Name: "a", Value: value}}}
+	write := store.Write{Key: key, IsWhole: true, Edits: []state.Edit{{Name: "a", Value: value}}}
 	if _, err := s.Save(t.Context(), 1, []store.Batch{{Writes: []store.Write{write}}}); err != nil {
 		t.Error(err)
 	}
@@ -62,7 +62,7 @@ func TestAPowerCutKeepsAllSharesOfALargeWrite(t *testing.T) {
 		batches[partition].Partition = partition
 		for i := range writesPerChunk * int(partition) { // the first chunk is the quickest
 			batches[partition].Writes = append(batches[partition].Writes,
-				store.Write{Key: fmt.Sprint("player/", i), Edits: []state.Edit{{Name: "a"}}})
+				store.Write{Key: fmt.Sprint("player/", i), IsWhole: true, Edits: []state.Edit{{Name: "a"}}})
 		}
 	}
 
@@ -167,7 +167,7 @@ func TestAnErasedPartitionFreesItsSpace(t *testing.T) {
 
 	var kept, erased []store.Batch
 	for partition := range uint16(16) {
-		write := store.Write{Key: "player/ann", Edits: []state.Edit{{Name: "a", Value: value}}}
+		write := store.Write{Key: "player/ann", IsWhole: true, Edits: []state.Edit{{Name: "a", Value: value}}}
 		kept = append(kept, store.Batch{Partition: partition, Writes: []store.Write{write}})
 		if partition%4 > 0 {
 			erased = append(erased, store.Batch{Partition: partition, Erase: true})
@@ -188,7 +188,7 @@ func TestABadPageCostsFewEntities(t *testing.T) {
 	batch := store.Batch{}
 	for range entities {
 		edits := []state.Edit{{Name: "a", Value: []byte(rand.Text())}}
-		batch.Writes = append(batch.Writes, store.Write{Key: "player/" + rand.Text(), Edits: edits})
+		batch.Writes = append(batch.Writes, store.Write{Key: "player/" + rand.Text(), IsWhole: true, Edits: edits})
 	}
 
 	s, err := Open(dir, Options{})
@@ -236,7 +236,7 @@ func flushed(t *testing.T, entities int) (dir, table string) {
 	batch := store.Batch{}
 	for i := range entities {
 		batch.Writes = append(batch.Writes, store.Write{Key: fmt.Sprintf("player/%04d", i), Version: store.Version{Term: 1, Count: uint64(i)},
-			Edits: []state.Edit{{Name: "a", Value: fmt.Append(nil, i)}}})
+			IsWhole: true, Edits: []state.Edit{{Name: "a", Value: fmt.Append(nil, i)}}})
 	}
 
 	s, err := Open(dir, Options{})
@@ -253,30 +253,26 @@ func TestAListGoesOnBehindDamagedVersions(t *testing.T) {
 	dir, table := flushed(t, entities)
 	b, err := os.ReadFile(table)
 	testkit.Must(t, err)
-	b[len(b)*3/4] ^= 1 // the versions follow the states
+	b[len(b)*4/5] ^= 1 // the versions follow the states
 	testkit.Must(t, os.WriteFile(table, b, 0o600))
 
 	s := open(t, dir, Options{})
 	listed := 0
-	withoutVersion := 0
 	for after := ""; listed < entities; {
 		page, err := s.List(t.Context(), 0, after, 300)
 		if err != nil || len(page) == 0 {
 			t.Fatalf("the list ends behind %q: %v", after, err)
 		}
 		for _, e := range page {
-			if e.Key != fmt.Sprintf("player/%04d", listed) {
-				t.Fatalf("%s follows %s", e.Key, after)
+			if e != (store.Entry{Key: fmt.Sprintf("player/%04d", listed), Version: store.Version{Term: 1, Count: uint64(listed)}}) {
+				t.Fatalf("%+v follows %s", e, after)
 			}
 			after = e.Key
 			listed++
-			if e.Version.IsZero() {
-				withoutVersion++
-			}
 		}
 	}
 
-	if withoutVersion == 0 {
+	if !s.IsDamaged() {
 		t.Error("no version was damaged")
 	}
 }

@@ -4,13 +4,21 @@ import (
 	"bytes"
 	"strconv"
 	"testing"
+	"time"
 
 	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/state"
+	"gamed/internal/store"
 )
 
 func TestFormats(t *testing.T) {
 	s := open(t, t.TempDir(), Options{})
-	save(t, s, "player/ann", []byte("value"))
+	first := store.Version{Term: 1, Count: 2}
+	edits := []state.Edit{{Name: "a", Value: []byte("value")}}
+	saveOne(t, s, store.Write{Key: "player/ann", Version: first, IsWhole: true, Edits: edits})
+	saveOne(t, s, store.Write{Key: "player/bob", Version: store.Version{Term: 3, Count: 4}, Follows: first, Edits: edits})
+	saveOne(t, s, store.DamageMark("player/cyd", first))
+
 	it, err := s.db.NewIter(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -21,5 +29,7 @@ func TestFormats(t *testing.T) {
 	for ok := it.First(); ok; ok = it.Next() {
 		records = append(records, envelopetest.Bytes{Name: strconv.Quote(string(it.Key())), Encoded: bytes.Clone(it.Value())})
 	}
-	envelopetest.Golden(t, records...)
+
+	tombstone := appendIndexEntry(nil, &store.Write{Version: first, IsWhole: true}, time.Unix(5, 0))
+	envelopetest.Golden(t, append(records, envelopetest.Bytes{Name: "tombstone", Encoded: tombstone})...)
 }

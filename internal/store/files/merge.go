@@ -2,21 +2,79 @@ package files
 
 import (
 	"bytes"
+	"encoding/binary"
 	"io"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"gamed/internal/state"
+	"gamed/internal/store"
 )
 
-// changeMerger is the merge operator for the states of entities. A write adds an encoded state.Change to its key, and reads nothing. Pebble
-// joins the changes of a key when it reads or compacts them.
+// changeMerger is the merge operator for the states of entities. A write adds a change to its key, and reads nothing. Pebble joins the
+// changes of a key when it reads or compacts them.
 //
 // Pebble notes the name in the directory, and refuses one with another name. So a new name keeps old and new formats apart.
-var changeMerger = &pebble.Merger{Name: "gamed.changes.1", Merge: func(_, change []byte) (pebble.ValueMerger, error) {
+var changeMerger = &pebble.Merger{Name: "gamed.changes.2", Merge: func(_, change []byte) (pebble.ValueMerger, error) {
 	return &merger{bytes.Clone(change)}, nil
 }}
+
+// storedChange is a value under a state's key. It names the version that it follows. Pebble takes a bad record in its MANIFEST for a torn
+// end, and opens without the tables behind it. A later change would then meet an older state, and make one that never existed.
+type storedChange struct {
+	isWhole          bool
+	follows, version store.Version
+	edits            []byte // an encoded state.Change
+}
+
+// The first byte of a storedChange.
+const (
+	wholeState = 'w'
+	someEdits  = 'e'
+	malformed  = 0xc1
+)
+
+var noEdits = state.AppendEdits(nil, nil)
+
+func appendChangeHeader(b []byte, isWhole bool, follows, version store.Version) []byte {
+	if isWhole {
+		return appendVersion(append(b, wholeState), version)
+	}
+	return appendVersion(appendVersion(append(b, someEdits), follows), version)
+}
+
+func appendVersion(b []byte, v store.Version) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, v.Term), v.Count)
+}
+
+// cutVersion reads a version. rest is nil if b does not begin with one.
+func cutVersion(b []byte) (v store.Version, rest []byte) {
+	for _, field := range [...]*uint64{&v.Term, &v.Count} {
+		value, n := binary.Uvarint(b)
+		if n <= 0 {
+			return store.Version{}, nil
+		}
+		*field = value
+		b = b[n:]
+	}
+	return v, b
+}
+
+// parseChange decodes a storedChange, whose edits alias b.
+func parseChange(b []byte) (c storedChange, ok bool) {
+	if len(b) == 0 || b[0] != wholeState && b[0] != someEdits {
+		return c, false
+	}
+
+	c.isWhole = b[0] == wholeState
+	b = b[1:]
+	if !c.isWhole {
+		c.follows, b = cutVersion(b)
+	}
+	c.version, c.edits = cutVersion(b)
+	return c, c.edits != nil
+}
 
 // merger has copies of the changes of one entity, the newest first.
 type merger [][]byte
@@ -33,18 +91,40 @@ func (m *merger) MergeNewer(change []byte) error {
 	return nil
 }
 
-// malformed begins no change: msgpack never uses this byte.
-const malformed = 0xc1
-
-// Finish implements pebble.ValueMerger. It keeps the deletions as long as an older change may have their sections.
-func (m *merger) Finish(hasOldest bool) ([]byte, io.Closer, error) {
-	slices.Reverse(*m)
-	edits, err := state.NetEdits(*m)
-	if err != nil { // an error would stop all flushes. This way the bytes stay, and only this entity is damaged
-		return append([]byte{malformed}, slices.Concat(*m...)...), nil, nil
+// Finish implements pebble.ValueMerger. An error would stop all flushes. So if the changes do not fit together, their bytes stay behind a
+// mark, and only this entity is damaged.
+func (m *merger) Finish(bool) ([]byte, io.Closer, error) {
+	if len(*m) == 1 {
+		return (*m)[0], nil, nil
 	}
-	if hasOldest {
+
+	slices.Reverse(*m)
+	if joined, ok := joinChanges(*m); ok {
+		return joined, nil, nil
+	}
+	return append([]byte{malformed}, slices.Concat(*m...)...), nil, nil
+}
+
+// joinChanges makes one storedChange of several, the oldest first. It keeps the deletions of sections unless the result is whole.
+func joinChanges(values [][]byte) (joined []byte, ok bool) {
+	first, ok := parseChange(values[0])
+	version := first.version
+	bodies := append(make([][]byte, 0, len(values)), first.edits)
+	for _, value := range values[1:] {
+		next, isParsed := parseChange(value)
+		switch {
+		case isParsed && next.version == version: // Save was called twice with it
+		case isParsed && next.follows == version:
+			version = next.version
+			bodies = append(bodies, next.edits)
+		default:
+			return nil, false
+		}
+	}
+
+	edits, err := state.NetEdits(bodies)
+	if first.isWhole {
 		edits = slices.DeleteFunc(edits, state.Edit.Deletes)
 	}
-	return state.AppendEdits(nil, edits), nil, nil
+	return state.AppendEdits(appendChangeHeader(nil, first.isWhole, first.follows, version), edits), ok && err == nil
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -43,6 +44,8 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 		defer s.Close()
 
 		want := map[string]state.Sections{}
+		versions := map[string]store.Version{} // also of deleted entities
+		count := uint64(0)
 		snapshots := map[store.Scanner]map[string]state.Sections{}
 		defer func() {
 			for snapshot := range snapshots {
@@ -63,7 +66,8 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 
 		write := func(r *rapid.T) {
 			key := rapid.SampledFrom([]string{"a", "ab"}).Draw(r, "key")
-			isWhole := rapid.IntRange(0, 9).Draw(r, "kind") == 9
+			follows, isStored := versions[key]
+			isWhole := !isStored || rapid.IntRange(0, 9).Draw(r, "kind") == 9
 			c := state.Change{}
 			next := state.Sections{}
 			if !isWhole {
@@ -79,9 +83,14 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 			}
 
 			testkit.Must(t, next.Apply(c.Append(nil)))
-			saveOne(t, s, store.Write{Key: key, IsWhole: isWhole, Edits: c.Edits()})
+			count++
+			versions[key] = store.Version{Term: 1, Count: count}
+			for range rapid.IntRange(1, 2).Draw(r, "attempts") {
+				saveOne(t, s, store.Write{Key: key, Version: versions[key], Follows: follows, IsWhole: isWhole, Edits: c.Edits()})
+			}
+
 			want[key] = next
-			if isWhole && c.Empty() {
+			if len(next) == 0 {
 				delete(want, key)
 			}
 		}
@@ -94,6 +103,7 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 				_, err := s.Save(t.Context(), 1, []store.Batch{{Erase: true}})
 				testkit.Must(t, err)
 				clear(want)
+				clear(versions)
 			},
 			"snapshot": func(*rapid.T) {
 				snapshot, err := s.Snapshot(t.Context())
@@ -111,17 +121,19 @@ func TestChangesAddUpHoweverTheyAreJoined(t *testing.T) {
 
 func TestAMergerCopiesItsChangesAndTakesThemInAnyOrder(t *testing.T) {
 	buffer := make([]byte, 0, 64)
-	change := func(name, value string) []byte {
-		return state.AppendEdits(buffer, []state.Edit{{Name: name, Value: []byte(value)}})
+	change := func(count uint64, name, value string) []byte {
+		header := appendChangeHeader(buffer, count == 1, store.Version{Count: count - 1}, store.Version{Count: count})
+		return state.AppendEdits(header, []state.Edit{{Name: name, Value: []byte(value)}})
 	}
-	m, err := changeMerger.Merge(nil, change("a", "present"))
-	testkit.Must(t, errors.Join(err, m.MergeOlder(change("a", "older")), m.MergeOlder(change("b", "oldest"))))
-	testkit.Must(t, m.MergeNewer(change("b", "newer")))
+	m, err := changeMerger.Merge(nil, change(3, "a", "present"))
+	testkit.Must(t, errors.Join(err, m.MergeOlder(change(2, "a", "older")), m.MergeOlder(change(1, "b", "oldest"))))
+	testkit.Must(t, m.MergeNewer(change(4, "b", "newer")))
 
 	joined, _, err := m.Finish(true)
-	got := state.Sections{}
-	if err := errors.Join(err, got.Apply(joined)); err != nil || string(got["a"]) != "present" || string(got["b"]) != "newer" {
-		t.Errorf("the state is %q: %v", got, err)
+	var got store.Record
+	testkit.Must(t, errors.Join(err, decodeState(&got, joined)))
+	if got.Version.Count != 4 || string(got.Sections["a"]) != "present" || string(got.Sections["b"]) != "newer" {
+		t.Errorf("the state is %q, of version %v", got.Sections, got.Version)
 	}
 }
 
@@ -149,7 +161,8 @@ func TestABadSectorNeverMakesAnEntityLost(t *testing.T) {
 func TestADeletedSectionLeavesNothingBehind(t *testing.T) {
 	s := open(t, t.TempDir(), Options{})
 	saveOne(t, s, store.Write{Key: "chat/lobby", IsWhole: true, Edits: []state.Edit{{Name: "g"}, {Name: "m/ann"}}})
-	saveOne(t, s, store.Write{Key: "chat/lobby", Edits: []state.Edit{{Name: "m/ann", Action: state.Deletes}}})
+	leave := []state.Edit{{Name: "m/ann", Action: state.Deletes}}
+	saveOne(t, s, store.Write{Key: "chat/lobby", Version: store.Version{Count: 1}, Edits: leave})
 	compactAll(t, s)
 	value, closer, err := s.db.Get(keyOf(stateKeys, 0, "chat/lobby"))
 	testkit.Must(t, err)
@@ -161,10 +174,9 @@ func TestADeletedSectionLeavesNothingBehind(t *testing.T) {
 
 // An account must not pass for one that has only its newest sections.
 func TestAChangeDoesNotHideWhatCannotBeReadBelowIt(t *testing.T) {
-	// so it has a block of its own
 	dir := t.TempDir()
-	value := make([]byte, 64<<10)
-	_, _ = rand.Read(value) // it has no error
+	value := make([]byte, 64<<10) // so it has a block of its own
+	_, _ = rand.Read(value)       // it has no error
 	s, err := Open(dir, Options{})
 	testkit.Must(t, err)
 	save(t, s, "player/ann", value)
@@ -174,7 +186,7 @@ func TestAChangeDoesNotHideWhatCannotBeReadBelowIt(t *testing.T) {
 	testkit.Must(t, errors.Join(err, os.WriteFile(tables[0], bytes.Replace(b, value[100:108], []byte("mouldy!!"), 1), 0o600)))
 	var isBad atomic.Bool
 	s = open(t, dir, Options{FS: badSectors(&isBad)})
-	write := store.Write{Key: "player/ann", Edits: []state.Edit{{Name: "b"}}}
+	write := store.Write{Key: "player/ann", Version: store.Version{Count: 1}, Edits: []state.Edit{{Name: "b"}}}
 	saveOne(t, s, write)
 
 	isBad.Store(true)
@@ -221,6 +233,37 @@ func TestAStateThatIsMissingOrMalformedIsDamage(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A disk that has lost a table must not join later changes to an older state. That state never existed.
+func TestAChangeBehindAGapIsDamage(t *testing.T) {
+	s := open(t, t.TempDir(), Options{})
+	edits := []state.Edit{{Name: "a"}}
+	third := store.Version{Term: 1, Count: 3}
+	saveOne(t, s, store.Write{Key: "player/ann", Version: store.Version{Term: 1, Count: 1}, IsWhole: true, Edits: edits})
+
+	for _, key := range []string{"player/ann", "player/never-whole"} {
+		saveOne(t, s, store.Write{Key: key, Version: third, Follows: store.Version{Term: 1, Count: 2}, Edits: edits})
+		r, err := s.Load(t.Context(), 0, key, 0)
+		if damage, isDamaged := errors.AsType[*store.DamagedError](err); !isDamaged || damage.Version != third {
+			t.Errorf("%s has %q: %v", key, r.Sections, err)
+		}
+	}
+}
+
+func TestOnlyOldTombstonesExpire(t *testing.T) {
+	s := open(t, t.TempDir(), Options{})
+	save(t, s, "player/ann", nil)
+	saveOne(t, s, store.Write{Key: "player/bob", Version: store.Version{Term: 1}, IsWhole: true})
+
+	expire := func(before time.Time, want int) {
+		testkit.Must(t, s.ExpireTombstones(t.Context(), 0, before))
+		if left, err := s.List(t.Context(), 0, "", 9); err != nil || len(left) != want || left[0].Key != "player/ann" {
+			t.Errorf("%v are left, want %d: %v", left, want, err)
+		}
+	}
+	expire(time.Now().Add(-time.Hour), 2)
+	expire(time.Now().Add(time.Hour), 1)
 }
 
 // That format had the same keys for versions. All its accounts would seem to be damaged.

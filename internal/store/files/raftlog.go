@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/fnv"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -40,8 +41,7 @@ func OpenLog(dir string, readOnly bool) (l *Log, err error) {
 	defer func() { // bbolt panics when it meets a damaged page
 		if r := recover(); r != nil {
 			l = nil
-			err = fmt.Errorf("data directory %s: raft.db is damaged (%v). If other nodes run, start this one with an empty directory. "+
-				"Otherwise move raft.db away, and save the entities with gamed store export", dir, r)
+			err = newDamagedLogError(dir, r)
 		}
 	}()
 
@@ -59,6 +59,10 @@ func OpenLog(dir string, readOnly bool) (l *Log, err error) {
 		return nil, fmt.Errorf("data directory %s: %w", dir, err)
 	}
 
+	if err := verifyMetaPages(db); err != nil {
+		return nil, errors.Join(newDamagedLogError(dir, err), db.Close())
+	}
+
 	l = &Log{db}
 	if len(l.Read()) > 0 || readOnly {
 		return l, nil
@@ -67,6 +71,36 @@ func OpenLog(dir string, readOnly bool) (l *Log, err error) {
 		return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), db.Close())
 	}
 	return l, nil
+}
+
+func newDamagedLogError(dir string, cause any) error {
+	return fmt.Errorf("data directory %s: raft.db is damaged (%v). If other nodes run, start this one with an empty directory. "+
+		"Otherwise move raft.db away, and save the entities with gamed store export", dir, cause)
+}
+
+// verifyMetaPages checks both of bbolt's first pages. If one is damaged, bbolt silently opens the state before the last write, and the node
+// would forget a vote or a table. A power cut cannot tear such a page, because its content lies in one sector.
+func verifyMetaPages(db *bolt.DB) error {
+	const begin, checksumAt, end = 16, 72, 80 // offsets in a page
+	f, err := os.Open(db.Path())
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+
+	for page := range 2 {
+		var meta [end]byte
+		if _, err := f.ReadAt(meta[:], int64(page*db.Info().PageSize)); err != nil {
+			return err
+		}
+
+		hash := fnv.New64a()
+		_, _ = hash.Write(meta[begin:checksumAt]) // it has no error
+		if hash.Sum64() != binary.NativeEndian.Uint64(meta[checksumAt:]) {
+			return fmt.Errorf("page %d has a wrong checksum", page)
+		}
+	}
+	return nil
 }
 
 func syncDir(dir string) error {

@@ -2,11 +2,47 @@ package files
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+
+	"gamed/test/testkit"
 )
+
+// A node that forgets its last write can vote twice, or lose a table that it has confirmed.
+func TestAFlippedBitDoesNotSetTheLogBack(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "raft.db")
+	l, err := OpenLog(dir, false)
+	testkit.Must(t, err)
+	testkit.Must(t, errors.Join(l.Write([]byte("old")), l.Write([]byte("new")), l.Close()))
+	good, err := os.ReadFile(file)
+	testkit.Must(t, err)
+
+	for page := range 2 {
+		for offset := 0; offset < 80; offset += 4 {
+			bad := bytes.Clone(good)
+			bad[page*os.Getpagesize()+offset] ^= 1
+			testkit.Must(t, os.WriteFile(file, bad, 0o600))
+
+			l, err := OpenLog(dir, true)
+			if err != nil {
+				if !strings.Contains(err.Error(), "empty directory") {
+					t.Errorf("byte %d of page %d: the operator is not told what to do: %v", offset, page, err)
+				}
+				continue
+			}
+
+			if log := l.Read(); string(log) != "new" {
+				t.Errorf("byte %d of page %d: the log is %q", offset, page, log)
+			}
+			testkit.Must(t, l.Close())
+		}
+	}
+}
 
 func TestNoDamagedPageOfTheLogPanics(t *testing.T) {
 	const page = 4096

@@ -3,6 +3,7 @@ package storetest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -20,16 +21,18 @@ type Memory struct {
 	isDatabase bool
 	Delay      time.Duration // set it before the first use
 
-	mu         sync.Mutex // guards what follows
-	isDown     bool
-	lateWrites []func() // writes that have failed for their caller, and still arrive
-	partitions [shard.Partitions]partition
-	claim      store.Claim
+	mu           sync.Mutex // guards what follows
+	isDown       bool
+	isIncomplete bool
+	extraDelay   time.Duration
+	lateWrites   []func() // writes that have failed for their caller, and still arrive
+	partitions   [shard.Partitions]partition
+	claim        store.Claim
 }
 
 type partition struct {
 	term, serial uint64
-	records      map[string]store.Record // immutable
+	records      map[string]store.Record // immutable. In files, one without sections is a tombstone
 }
 
 // NewFiles returns an empty data directory.
@@ -81,7 +84,10 @@ func (m *Memory) withLockUnlessDown(f func() error) error {
 
 // Save implements store.Store.
 func (m *Memory) Save(ctx context.Context, cluster uint64, batches []store.Batch) ([]store.Refusal, error) {
-	if !wait.Sleep(ctx, m.Delay) {
+	m.mu.Lock()
+	delay := m.Delay + m.extraDelay
+	m.mu.Unlock()
+	if !wait.Sleep(ctx, delay) {
 		return nil, ctx.Err()
 	}
 
@@ -131,7 +137,12 @@ func (p *partition) applyBatch(b *store.Batch, isDatabase bool) {
 			r.Version = w.Version
 		}
 		if !w.IsWhole {
-			maps.Copy(r.Sections, p.records[w.Key].Sections)
+			old, exists := p.records[w.Key]
+			maps.Copy(r.Sections, old.Sections)
+			if isNext := exists && (old.Version == w.Follows || old.Version == w.Version); !isNext && !isDatabase {
+				// Faults of the simulated disk happen while its process is down. So this is a fault of the writer.
+				panic(fmt.Sprintf("storetest: the change %v of %s follows %v, but the files have %v", w.Version, w.Key, w.Follows, old.Version))
+			}
 		}
 
 		for _, edit := range w.Edits {
@@ -142,7 +153,7 @@ func (p *partition) applyBatch(b *store.Batch, isDatabase bool) {
 		}
 
 		p.records[w.Key] = r
-		if len(r.Sections) == 0 {
+		if len(r.Sections) == 0 && isDatabase {
 			delete(p.records, w.Key)
 		}
 	}
@@ -156,6 +167,11 @@ func (m *Memory) Load(_ context.Context, partitionID uint16, key string, term ui
 		}
 		r = m.partitions[partitionID].records[key]
 		r.Key = key
+		if r.Sections[store.DamagedSection] != nil {
+			damage := &store.DamagedError{Key: key, Version: r.Version, IsMarked: true}
+			r = store.Record{Key: key}
+			return damage
+		}
 		r.Sections = r.Sections.Change().Sections()
 		return nil
 	})
@@ -168,7 +184,9 @@ func (m *Memory) List(_ context.Context, partitionID uint16, after string, limit
 		records := m.partitions[partitionID].records
 		for _, key := range slices.Sorted(maps.Keys(records)) {
 			if key > after && len(entries) < limit {
-				entries = append(entries, store.Entry{Key: key, Version: records[key].Version})
+				r := records[key]
+				isDamaged := r.Sections[store.DamagedSection] != nil
+				entries = append(entries, store.Entry{Key: key, Version: r.Version, IsDeleted: len(r.Sections) == 0, IsDamaged: isDamaged})
 			}
 		}
 		return nil
@@ -181,11 +199,70 @@ func (m *Memory) Scan(ctx context.Context, partitionID uint16, each func(store.R
 	entries, err := m.List(ctx, partitionID, "", 1<<30)
 	for i := 0; err == nil && i < len(entries); i++ {
 		var r store.Record
-		if r, err = m.Load(ctx, partitionID, entries[i].Key, 0); err == nil {
-			err = each(r, nil)
+		r, err = m.Load(ctx, partitionID, entries[i].Key, 0)
+		if err == nil && len(r.Sections) > 0 || errors.As(err, new(*store.DamagedError)) {
+			err = each(r, err)
 		}
 	}
 	return err
+}
+
+// ExpireTombstones implements store.Files. No simulation lasts long enough for a tombstone to expire.
+func (m *Memory) ExpireTombstones(context.Context, uint16, time.Time) error { return nil }
+
+// IsIncomplete implements store.Files.
+func (m *Memory) IsIncomplete() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.isIncomplete
+}
+
+// MarkComplete implements store.Files.
+func (m *Memory) MarkComplete() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.isIncomplete = false
+	return nil
+}
+
+// SetSlow makes each write take so much longer than Delay.
+func (m *Memory) SetSlow(extra time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.extraDelay = extra
+}
+
+// LoseSilently removes the chosen entities from files, without a trace. Call it while no process uses them.
+func (m *Memory) LoseSilently(isChosen func(key string) bool) {
+	m.forEachChosenRecord(isChosen, func(p *partition, r store.Record) { delete(p.records, r.Key) })
+}
+
+// Damage makes the chosen entities of files unreadable, as real files have them after their repair at the start.
+func (m *Memory) Damage(isChosen func(key string) bool) {
+	m.forEachChosenRecord(isChosen, func(p *partition, r store.Record) {
+		p.applyBatch(&store.Batch{Writes: []store.Write{store.DamageMark(r.Key, r.Version)}}, false)
+	})
+}
+
+// LoseAll empties files, as real ones are after a repair that could read nothing.
+func (m *Memory) LoseAll() {
+	m.LoseSilently(func(string) bool { return true })
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.isIncomplete = true
+}
+
+func (m *Memory) forEachChosenRecord(isChosen func(key string) bool, f func(*partition, store.Record)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i := range m.partitions {
+		p := &m.partitions[i]
+		for _, key := range slices.Sorted(maps.Keys(p.records)) {
+			if isChosen(key) {
+				f(p, p.records[key])
+			}
+		}
+	}
 }
 
 // Claim implements store.Database.

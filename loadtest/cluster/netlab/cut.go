@@ -23,6 +23,8 @@ type Cut struct {
 	Kind     Kind
 	Percent  int  // how many packets to drop, at random, in percent; 0: all
 	IsReset  bool // the sender gets a reset for each TCP packet, as from a firewall; otherwise it gets silence
+	// LongerThan drops only the packets with more bytes, as a wrong MTU does; 0: packets of any length.
+	LongerThan int
 }
 
 // Link cuts both directions between two hosts.
@@ -113,6 +115,9 @@ func (l *Lab) dropRulesScript(cuts []Cut) (string, error) {
 		}
 		if c.Percent > 0 && c.Percent < 100 {
 			fmt.Fprintf(&b, " numgen random mod 100 < %d", c.Percent)
+		}
+		if c.LongerThan > 0 {
+			fmt.Fprintf(&b, " meta length gt %d", c.LongerThan)
 		}
 		b.WriteString(" drop\n")
 	}

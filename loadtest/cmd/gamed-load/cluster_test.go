@@ -18,6 +18,7 @@ import (
 	"gamed/client"
 	"gamed/internal/config"
 	"gamed/internal/part"
+	"gamed/loadtest/command"
 	"gamed/loadtest/report"
 )
 
@@ -25,7 +26,7 @@ import (
 func exact(t *testing.T, line string, more ...string) (r report.Report) {
 	t.Helper()
 	code, out, errs := load(t, nil, append(strings.Fields(line+" --json"), more...)...)
-	if err := json.Unmarshal([]byte(out), &r); err != nil || code != exitOK {
+	if err := json.Unmarshal([]byte(out), &r); err != nil || code != command.ExitOK {
 		t.Fatalf("%s: exit code %d, %v\n%s", line, code, err, errs)
 	}
 	return r
@@ -39,12 +40,12 @@ func serve(t *testing.T, args ...string) (addr string, end func()) {
 	done := make(chan int, 1)
 	go func() {
 		defer in.Close()
-		done <- run(context.Background(), append(args, "--listen", "127.0.0.1:0"), stop, in, io.Discard)
+		done <- newProgram().Run(context.Background(), append(args, "--listen", "127.0.0.1:0"), stop, in, io.Discard)
 	}()
 
 	end = sync.OnceFunc(func() {
 		close(stop)
-		if <-done != exitOK {
+		if <-done != command.ExitOK {
 			t.Errorf("%v failed", args)
 		}
 	})
@@ -84,7 +85,7 @@ func TestAgentsShareTheRate(t *testing.T) {
 		r.Calls > 260 || r.Deposits.Acknowledged != r.Answer.Count {
 		t.Errorf("want about 200 calls: %+v", r)
 	}
-	if code, _, errs := load(t, nil, strings.Fields(line)...); code != exitConnect || !strings.Contains(errs, "--agent-key-file") {
+	if code, _, errs := load(t, nil, strings.Fields(line)...); code != command.ExitConnect || !strings.Contains(errs, "--agent-key-file") {
 		t.Errorf("without the key: exit code %d: %s", code, errs)
 	}
 }
@@ -127,8 +128,8 @@ func TestRecordAndReplay(t *testing.T) {
 	}
 
 	file = write(t, `{"topic":"bank:","event":"withdraw","payload":{"amount":5},"expect":"ok"}`)
-	if code, out, _ := load(t, nil, "replay", file, "--addr", node, "--players", "2", "--generators", "2"); code != exitBroken ||
-		!strings.Contains(out, "reply_wrong: 2") {
+	if code, out, _ := load(t, nil, "replay", file, "--addr", node, "--players", "2", "--generators", "2"); code != command.ExitBroken ||
+		!strings.Contains(out, "call_refused: 2") {
 		t.Errorf("exit code %d: %s", code, out)
 	}
 }
@@ -158,8 +159,9 @@ func TestSecuredCluster(t *testing.T) {
 	})
 
 	exact(t, line, "--auth-key-file", dir+"/sign.json", "--websocket")
+	exact(t, "bank --players 2 --stages 1s:10 "+line[strings.Index(line, "--ca"):], "--auth-key-file", dir+"/sign.json")
 	exact(t, line, "--token-file", tokens, "--generators", "2")
-	if code, _, errs := load(t, nil, strings.Fields(line)...); code != exitConnect {
+	if code, _, errs := load(t, nil, strings.Fields(line)...); code != command.ExitConnect {
 		t.Errorf("without tokens: exit code %d: %s", code, errs)
 	}
 }
@@ -197,7 +199,8 @@ func TestDuelAndOddsSurviveAKill(t *testing.T) {
 	for _, name := range []string{"duel", "odds"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			exact(t, name+" --players 100 --stages 2s:200 --gamed "+os.Args[0], "--fault", "700ms:kill n2")
+			// Every call must succeed. The last stage lets players make the turns that were due during the failover.
+			exact(t, name+" --players 100 --stages 2s:200,6s:0 --gamed "+os.Args[0], "--fault", "700ms:kill n2")
 		})
 	}
 }

@@ -1,27 +1,26 @@
-// Command gamed-load loads a cluster with players and judges what they saw. `gamed-load --help` lists the scenarios. Exit codes: 0 all is
-// well, 1 a promise was broken or a limit was exceeded, 2 wrong usage, 3 no node could be reached, 130 interrupted.
+// Command gamed-load loads a cluster with players of the built-in games, and judges what they saw. `gamed-load --help` lists the scenarios.
+// Exit codes: 0 all is well, 1 a promise was broken or a limit was exceeded, 2 wrong usage, 3 no node could be reached, 130 interrupted.
 package main
 
 import (
-	"context"
 	"os"
-	"os/signal"
-	"syscall"
-	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/loadtest/command"
+	"gamed/loadtest/scenario"
 )
 
-func main() {
-	// The first signal ends the load, so that the results so far can be judged. The second one ends the process.
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	stop := make(chan struct{})
-	go func() {
-		<-signals
-		close(stop)
-		for first := time.Now(); time.Since(first) < time.Second; { // timeout(1) and make send one signal twice
-			<-signals
-		}
-		os.Exit(exitInterrupted)
-	}()
-	os.Exit(run(context.Background(), os.Args[1:], stop, os.Stdout, os.Stderr))
+func main() { os.Exit(newProgram().Main(os.Args[1:])) }
+
+func newProgram() command.Program {
+	return command.Program{Name: "gamed-load", Scenarios: scenario.All(),
+		Commands: func(stop <-chan struct{}) []*cobra.Command { return []*cobra.Command{newRecordCommand(stop)} },
+		Example: `  gamed-load show                                             a quiz show with 1,000 players on three nodes of its own
+  gamed-load bank --stages '30s:0-5000, 2m:5000'              deposits: up to 5,000 a second, then two minutes of that
+  gamed-load bank --fault '5s:kill n2; 10s:start n2'          the same while a node dies and comes back
+  gamed-load chat --addr 10.0.0.1:7300 --max-p99 50ms         a cluster that is running; exit code 1 when it is slower
+  gamed-load echo --payload 1000 --html report.html           a page with charts
+  gamed-load compare before.json after.json`,
+	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 
@@ -14,7 +13,7 @@ import (
 	"gamed/loadtest/scenario/recording"
 )
 
-func newRecordCommand(stop <-chan struct{}, stdout io.Writer) *cobra.Command {
+func newRecordCommand(stop <-chan struct{}) *cobra.Command {
 	cmd := &cobra.Command{Use: "record FILE", Short: "Stand between clients and a node, and record their calls for replay (plain TCP)",
 		Args: cobra.ExactArgs(1)}
 	listen := cmd.Flags().String("listen", "127.0.0.1:7311", "`HOST:PORT` that the clients connect to")
@@ -31,7 +30,7 @@ func newRecordCommand(stop <-chan struct{}, stdout io.Writer) *cobra.Command {
 			return err
 		}
 
-		fmt.Fprintln(stdout, "recording until Ctrl-C; connect your clients to", l.Addr())
+		fmt.Fprintln(cmd.OutOrStdout(), "recording until Ctrl-C; connect your clients to", l.Addr())
 		ctx, cancel := wait.UntilClosed(cmd.Context(), stop)
 		defer cancel()
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
-	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -20,8 +19,8 @@ import (
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/loadtest/check"
+	"gamed/loadtest/command"
 	"gamed/loadtest/report"
-	"gamed/loadtest/report/measure"
 	"gamed/loadtest/scenario"
 )
 
@@ -69,7 +68,7 @@ func load(t *testing.T, stop <-chan struct{}, args ...string) (code int, out, er
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var o, e strings.Builder
-	code = run(ctx, args, stop, &o, &e)
+	code = newProgram().Run(ctx, args, stop, &o, &e)
 	return code, o.String(), e.String()
 }
 
@@ -98,7 +97,7 @@ func TestScenarios(t *testing.T) {
 				t.Fatalf("exit code %d, %v\n%s%s", code, err, errs, out)
 			}
 			isOnlySlow := len(r.Violations) == 1 && r.Violations[0].Kind == check.SlowResume && len(r.Exceeded) == 0 // the machine may be busy
-			if r.OK != (code == exitOK) || !r.OK && !isOnlySlow {
+			if r.OK != (code == command.ExitOK) || !r.OK && !isOnlySlow {
 				t.Fatalf("exit code %d\n%s%s", code, errs, out)
 			}
 			if s.Name != "idle" && (r.Calls == 0 || r.Answer.Count == 0 || len(r.Timeline) == 0 || len(r.Percentiles) == 0) {
@@ -125,24 +124,24 @@ func TestExitCodes(t *testing.T) {
 		want int
 		says string
 	}{
-		"too slow":     {nil, "echo --players 5 --stages 1s:50 --max-p99 1us --addr " + addr, exitBroken, "the limit is 1µs"},
-		"interrupted":  {stopped, "bank --players 5 --stages 1h:10 --addr " + addr, exitInterrupted, "verdict    interrupted"},
-		"nobody there": {nil, "bank --players 5 --addr 127.0.0.1:1", exitConnect, "cannot connect to 127.0.0.1:1"},
+		"too slow":     {nil, "echo --players 5 --stages 1s:50 --max-p99 1us --addr " + addr, command.ExitBroken, "the limit is 1µs"},
+		"interrupted":  {stopped, "bank --players 5 --stages 1h:10 --addr " + addr, command.ExitInterrupted, "verdict    interrupted"},
+		"nobody there": {nil, "bank --players 5 --addr 127.0.0.1:1", command.ExitConnect, "cannot connect to 127.0.0.1:1"},
 		"show interrupted": {stopped, "show --players 6 --generators 2 --seconds 60 --addr " + addr,
-			exitInterrupted, "verdict    interrupted"},
-		"generators find nobody": {nil, "bank --generators 2 --addr 127.0.0.1:1", exitConnect, "cannot connect to 127.0.0.1:1"},
-		"agent without a key":    {nil, "agent --listen 0.0.0.0:0", exitUsage, "--agent-key-file"},
-		"no recording":           {nil, "replay " + file, exitUsage, "line 1"},
-		"no such scenario":       {nil, "dance", exitUsage, "dance"},
-		"no such flag":           {nil, "show --nonsense", exitUsage, "nonsense"},
-		"no such binary":         {nil, "show --gamed /nonexistent/gamed", exitUsage, "/nonexistent/gamed"},
-		"no such set":            {nil, "show --set none --addr " + addr, exitUsage, "none"},
-		"no such stages":         {nil, "bank --stages fast", exitUsage, "DURATION:CALLS_PER_SECOND"},
-		"no such fault":          {nil, "bank --fault 5s:tickle", exitUsage, "10s:kill n2"},
-		"no such node":           {nil, "bank --fault 5s:heal;6s:split=a", exitUsage, "10s:kill n2"},
-		"foreign nodes":          {nil, "bank --fault 5s:heal --addr " + addr, exitUsage, "started itself"},
-		"no such key":            {nil, "bank --auth-key-file /nonexistent", exitUsage, "/nonexistent"},
-		"another version":        {nil, "compare " + file + " " + file, exitUsage, "version 99"},
+			command.ExitInterrupted, "verdict    interrupted"},
+		"generators find nobody": {nil, "bank --generators 2 --addr 127.0.0.1:1", command.ExitConnect, "cannot connect to 127.0.0.1:1"},
+		"agent without a key":    {nil, "agent --listen 0.0.0.0:0", command.ExitUsage, "--agent-key-file"},
+		"no recording":           {nil, "replay " + file, command.ExitUsage, "line 1"},
+		"no such scenario":       {nil, "dance", command.ExitUsage, "dance"},
+		"no such flag":           {nil, "show --nonsense", command.ExitUsage, "nonsense"},
+		"no such binary":         {nil, "show --gamed /nonexistent/gamed", command.ExitUsage, "/nonexistent/gamed"},
+		"no such set":            {nil, "show --set none --addr " + addr, command.ExitUsage, "none"},
+		"no such stages":         {nil, "bank --stages fast", command.ExitUsage, "DURATION:CALLS_PER_SECOND"},
+		"no such fault":          {nil, "bank --fault 5s:tickle", command.ExitUsage, "10s:kill n2"},
+		"no such node":           {nil, "bank --fault 5s:heal;6s:split=a", command.ExitUsage, "10s:kill n2"},
+		"foreign nodes":          {nil, "bank --fault 5s:heal --addr " + addr, command.ExitUsage, "started itself"},
+		"no such key":            {nil, "bank --auth-key-file /nonexistent", command.ExitUsage, "/nonexistent"},
+		"another version":        {nil, "compare " + file + " " + file, command.ExitUsage, "version 99"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -151,35 +150,4 @@ func TestExitCodes(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestCompare(t *testing.T) {
-	var b strings.Builder
-	before := &report.Report{Scenario: "bank", Players: 100, Answer: measure.Latency{P99: 20}}
-	after := &report.Report{Scenario: "bank", Players: 100, Answer: measure.Latency{P99: 30}, Lost: 2}
-	if err := printComparison(&b, before, after); err != nil {
-		t.Fatal(err)
-	}
-
-	for _, want := range []string{"p99    20 ms    30 ms    +50%", "lost        0        2     new"} {
-		if !strings.Contains(b.String(), want) {
-			t.Errorf("%q is missing in\n%s", want, b.String())
-		}
-	}
-}
-
-func TestProgress(t *testing.T) {
-	var b strings.Builder
-	p := &progressPrinter{out: &b, isEnabled: true, seconds: 124}
-	p.printSecond(measure.Second{At: 61, Players: 300, Codes: map[string]int64{"ok": 90, "busy": 8, "too_late": 2},
-		Nodes:  map[string]int64{"a": 75, "b": 25},
-		Faults: []string{"kill c"}, Took: measure.Bins{{2000, 90}}})
-
-	for _, want := range []string{"calls/s", "1:01  50%", "1:01 ----- kill c",
-		"300       100    2.0 ms    2.0 ms   a 75% b 25%              busy 8\n"} {
-		if !strings.Contains(b.String(), want) {
-			t.Errorf("%q is missing in\n%s", want, b.String())
-		}
-	}
-	(&progressPrinter{out: io.Discard}).printSecond(measure.Second{}) // not on a terminal
 }

@@ -38,10 +38,17 @@ func (h *Histogram) addBins(bins ...Bin) {
 }
 
 // Take returns the counts and begins anew.
-func (h *Histogram) Take() (bins Bins) {
+func (h *Histogram) Take() Bins {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
+	bins := h.listBins()
+	h.values.Reset()
+	return bins
+}
+
+// listBins returns the counts. The caller holds the mutex.
+func (h *Histogram) listBins() (bins Bins) {
 	if h.values.TotalCount() == 0 {
 		return nil
 	}
@@ -51,8 +58,6 @@ func (h *Histogram) Take() (bins Bins) {
 			bins = append(bins, Bin{b.To, b.Count})
 		}
 	}
-
-	h.values.Reset()
 	return bins
 }
 
@@ -78,6 +83,7 @@ func (b Bins) Over(limit time.Duration) Bins {
 type Latency struct {
 	Count int64   `json:"count"`
 	P50   float64 `json:"p50_ms"`
+	P90   float64 `json:"p90_ms"`
 	P99   float64 `json:"p99_ms"`
 	Max   float64 `json:"max_ms"`
 }
@@ -89,6 +95,7 @@ func (h *Histogram) Latency() Latency {
 	return Latency{
 		Count: h.values.TotalCount(),
 		P50:   microsToMillis(h.values.ValueAtQuantile(50)),
+		P90:   microsToMillis(h.values.ValueAtQuantile(90)),
 		P99:   microsToMillis(h.values.ValueAtQuantile(99)),
 		Max:   microsToMillis(h.values.Max()),
 	}

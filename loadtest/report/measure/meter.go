@@ -3,6 +3,7 @@ package measure
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gamed/internal/wait"
@@ -19,12 +20,18 @@ type Meter struct {
 	onSecond func(Second) // gets each second when it is over
 	// Histograms of the present second.
 	took, late, logins, resumes *Histogram
+	sent, received              atomic.Int64 // bytes of the present second
+
+	eventsMu sync.Mutex // guards events and their fields
+	events   map[eventKey]*eventMeter
 
 	mu       sync.Mutex // guards the fields below
 	current  Second     // the present second, without its histograms
 	timeline Timeline
 	players  []*Player
 	faults   []time.Time
+	// newFaults describes the last of faults: those that are in no second yet.
+	newFaults []string
 }
 
 // NewMeter returns a meter. onSecond gets every second as soon as it is over; it may be nil.
@@ -32,7 +39,8 @@ func NewMeter(onSecond func(Second)) *Meter {
 	if onSecond == nil {
 		onSecond = func(Second) {}
 	}
-	return &Meter{onSecond: onSecond, took: NewHistogram(), late: NewHistogram(), logins: NewHistogram(), resumes: NewHistogram()}
+	return &Meter{onSecond: onSecond, took: NewHistogram(), late: NewHistogram(), logins: NewHistogram(), resumes: NewHistogram(),
+		events: map[eventKey]*eventMeter{}}
 }
 
 // Start begins the first second. The returned function ends the last one.
@@ -48,10 +56,10 @@ func (m *Meter) Start() (stop func()) {
 			case <-tick.C:
 				// a busy process misses ticks, and its seconds must stay those of the others
 				for ; secondEnd <= time.Since(began); secondEnd += time.Second {
-					m.finishSecond()
+					m.finishSecond(began.Add(secondEnd))
 				}
 			case <-quit:
-				m.finishSecond()
+				m.finishSecond(time.Now().Add(time.Second))
 				return
 			}
 		}
@@ -59,18 +67,34 @@ func (m *Meter) Start() (stop func()) {
 	return sync.OnceFunc(func() { tick.Stop(); close(quit); <-done })
 }
 
-// finishSecond ends the present second.
-func (m *Meter) finishSecond() {
+// finishSecond ends the present second, which was due to end at end.
+func (m *Meter) finishSecond(end time.Time) {
 	m.mu.Lock()
 	s := m.current
+	s.Faults = m.takeFaultsBefore(end)
 	s.Took = m.took.Take()
 	s.Late = m.late.Take()
 	s.Logins = m.logins.Take()
 	s.Resumes = m.resumes.Take()
+	s.Sent = m.sent.Swap(0)
+	s.Received = m.received.Swap(0)
 	m.current = Second{At: s.At + 1, Players: s.Players}
 	m.timeline.Add(s)
 	m.mu.Unlock()
 	m.onSecond(s)
+}
+
+// takeFaultsBefore removes the faults before end from newFaults, and returns them. A fault at 5 s races with the tick that ends second 4,
+// so its own time decides. The caller holds mu.
+func (m *Meter) takeFaultsBefore(end time.Time) (texts []string) {
+	for _, at := range m.faults[len(m.faults)-len(m.newFaults):] {
+		if !at.Before(end) {
+			break
+		}
+		texts = append(texts, m.newFaults[0])
+		m.newFaults = m.newFaults[1:]
+	}
+	return texts
 }
 
 // Timeline returns all seconds that are over.
@@ -91,6 +115,12 @@ func (m *Meter) AddConnection() (remove func()) {
 	return func() { add(-1) }
 }
 
+// RecordSent counts bytes that a player has written to its connection.
+func (m *Meter) RecordSent(bytes int) { m.sent.Add(int64(bytes)) }
+
+// RecordReceived counts bytes that a player has read from its connection.
+func (m *Meter) RecordReceived(bytes int) { m.received.Add(int64(bytes)) }
+
 // RecordWelcome records how long it took to log in, or to resume a session on a new connection.
 func (m *Meter) RecordWelcome(took time.Duration, resumed bool) {
 	if resumed {
@@ -104,7 +134,7 @@ func (m *Meter) RecordWelcome(took time.Duration, resumed bool) {
 func (m *Meter) RecordFault(text string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.current.Faults = append(m.current.Faults, text)
+	m.newFaults = append(m.newFaults, text)
 	m.faults = append(m.faults, time.Now())
 }
 

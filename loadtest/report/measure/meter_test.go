@@ -83,6 +83,31 @@ func TestWaitsAfterFaults(t *testing.T) {
 	})
 }
 
+// TestAFaultIsInItsOwnSecond: the meter is busy with second 0 until 2.5 s, so the fault comes before the end of second 1.
+func TestAFaultIsInItsOwnSecond(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		m := NewMeter(func(s Second) {
+			if s.At == 0 {
+				time.Sleep(1500 * time.Millisecond)
+			}
+		})
+		stop := m.Start()
+		time.Sleep(2 * time.Second)
+		m.RecordFault("kill a")
+		time.Sleep(1200 * time.Millisecond)
+		m.RecordFault("start a")
+		stop()
+
+		var got [][]string
+		for _, s := range m.Timeline().Seconds {
+			got = append(got, s.Faults)
+		}
+		if want := [][]string{nil, nil, {"kill a"}, {"start a"}}; !reflect.DeepEqual(got, want) {
+			t.Errorf("faults by second: %q, want %q", got, want)
+		}
+	})
+}
+
 // TestMerge: the sum of two processes must be what one process would have measured, also after a way through JSON.
 func TestMerge(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {

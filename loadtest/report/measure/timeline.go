@@ -13,6 +13,9 @@ type Second struct {
 	Late    Bins             `json:"late,omitempty"` // how late the generator began calls that it could have begun in time
 	Logins  Bins             `json:"logins,omitempty"`
 	Resumes Bins             `json:"resumes,omitempty"`
+
+	Sent     int64 `json:"sent,omitempty"`     // bytes that the players wrote
+	Received int64 `json:"received,omitempty"` // bytes that the players read
 }
 
 func (s *Second) countCall(code, node string) {
@@ -29,6 +32,8 @@ func (s *Second) countCall(code, node string) {
 // merge adds another second, such as the same one of another process.
 func (s *Second) merge(other Second) {
 	s.Players += other.Players
+	s.Sent += other.Sent
+	s.Received += other.Received
 	s.Codes = sumCounts(s.Codes, other.Codes)
 	s.Nodes = sumCounts(s.Nodes, other.Nodes)
 	s.Took = mergeBins(s.Took, other.Took)

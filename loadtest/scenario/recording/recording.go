@@ -31,7 +31,7 @@ type Call struct {
 	Event   string          `json:"event"`
 	Payload json.RawMessage `json:"payload,omitempty"` // default {}
 	Cast    bool            `json:"cast,omitempty"`    // the client wanted no answer
-	Expect  string          `json:"expect,omitempty"`  // the status that the answer must have; "": any
+	Expect  string          `json:"expect,omitempty"`  // the status that the answer must have; "": ok
 }
 
 // Session has the calls of one client in the order of time, at least one.

@@ -22,7 +22,7 @@ type jsonShow struct {
 	Title, Kind              string
 	Lives, Places            int
 	Manual, Approval, Export bool
-	Pages                    bool
+	Pages, Speed             bool
 	ResponseCode             int `json:"response_code"`
 }
 
@@ -47,7 +47,7 @@ func parseJSON(b []byte) (trivia.Show, error) {
 	}
 
 	s := trivia.Show{Prize: f.Prize, Pause: f.Pause, Title: f.Title, Rules: trivia.Rules{
-		Kind: f.Kind, Lives: f.Lives, Places: f.Places, Delay: f.Delay,
+		Kind: f.Kind, Lives: f.Lives, Places: f.Places, Delay: f.Delay, RewardsSpeed: f.Speed,
 		IsManual: f.Manual, NeedsApproval: f.Approval, HasPages: f.Pages, HasExport: f.Export,
 	}}
 	list := f.Questions

@@ -1,0 +1,47 @@
+package client
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"strings"
+	"time"
+)
+
+const (
+	renewAfter   = 24 * time.Hour // the age from which a guest's token is renewed
+	renewTimeout = 2 * time.Second
+)
+
+type tokenClaims struct {
+	Sub, Role, Iss string
+	Iat            int64
+}
+
+// readClaims returns the zero value for a token that is no JWT.
+func readClaims(token string) (claims tokenClaims) {
+	if parts := strings.Split(token, "."); len(parts) == 3 {
+		body, _ := base64.RawURLEncoding.DecodeString(parts[1]) // after an error it is no JSON
+		_ = json.Unmarshal(body, &claims)
+	}
+	return claims
+}
+
+// renewIfOldGuestToken returns the token to log in with. It tries once a day, so that a dead node does not slow down every reconnect.
+func (c *Client) renewIfOldGuestToken(ctx context.Context, addr, token string) string {
+	claims := readClaims(token)
+	isOld := claims.Role == "guest" && claims.Iss == "" && time.Since(time.Unix(claims.Iat, 0)) > renewAfter
+	if !isOld || time.Since(time.Unix(c.renewalTriedAt.Load(), 0)) < renewAfter {
+		return token
+	}
+	c.renewalTriedAt.Store(time.Now().Unix())
+
+	ctx, stop := context.WithTimeout(ctx, renewTimeout)
+	defer stop()
+
+	fresh, _ := c.fetchGuestToken(ctx, addr, token) // the login tells whether the old one is still good
+	if readClaims(fresh).Sub != claims.Sub {        // also when an older server has answered with another guest
+		return token
+	}
+	return fresh
+}

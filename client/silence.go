@@ -1,0 +1,81 @@
+package client
+
+import (
+	"errors"
+	"time"
+)
+
+var errSilent = errors.New("server is silent, and does not answer a ping")
+
+// replyTimeout is how long the server may be silent while a call is open. Then the client sends a PING. This finds dead machines fast: a
+// machine that lost its power closes no connection, but within seconds another node serves its players.
+//
+// From that PING until the next answer, slowReplyTimeout applies instead. The PINGs and reconnects of a crowd make a slow node slower.
+const replyTimeout, slowReplyTimeout = 1500 * time.Millisecond, 2500 * time.Millisecond
+
+// When the frame that PULSE has promised is overdue by pulsePingAfter, the client sends a PING, and gives up pulsePongTimeout later.
+const pulsePingAfter, pulsePongTimeout = 400 * time.Millisecond, 1200 * time.Millisecond
+
+// firstFrameTimeout is how long a player who is in play waits for any frame after HELLO: the next node may be silent too. It doubles
+// after each address that has stayed silent, because the network may be slow.
+const firstFrameTimeout = 2 * time.Second
+
+// A reader that notices its deadline more than maxPunctualDelay late was not running. It gets minGrace to maxGrace more.
+const maxPunctualDelay, minGrace, maxGrace = 10 * time.Millisecond, 100 * time.Millisecond, 5 * time.Second
+
+// readTimeout is how long the server may be silent before the client sends a PING, or gives up. The caller holds the client's mutex.
+func (l *link) readTimeout() time.Duration {
+	switch {
+	case l.openCalls == 0 || l.pulse > 0: // the promise of a PULSE decides: the node knows how slow it is
+		return l.heartbeat
+	case l.isSlow:
+		return min(slowReplyTimeout, l.heartbeat)
+	}
+	return min(replyTimeout, l.heartbeat)
+}
+
+// restartSilence sets the read deadline after a frame, or after the PING that a silence has caused. The caller holds the client's mutex.
+func (l *link) restartSilence(now time.Time, hasPinged bool) {
+	switch {
+	case l.pulse == 0:
+		l.pulseDeadline = time.Time{}
+	case hasPinged: // an open call may have caused the PING before the promised frame was due
+		l.pulseDeadline = laterTime(l.pulseDeadline, now).Add(pulsePongTimeout)
+	default:
+		l.pulseDeadline = now.Add(l.pulse + pulsePingAfter)
+	}
+	l.setReadTimeout(now)
+}
+
+// setReadTimeout lets readTimeout count from now. That does not postpone what PULSE has promised. The caller holds the client's mutex.
+func (l *link) setReadTimeout(now time.Time) {
+	l.readDeadline = earlierDeadline(now.Add(l.readTimeout()), l.pulseDeadline)
+	_ = l.conn.SetReadDeadline(l.readDeadline)
+}
+
+// extendDeadlineIfLate gives a reader that was late itself as much time again. A read after its deadline fails even if frames wait in the
+// socket. Without this, a process that was suspended or saturated would ping and drop all its healthy connections.
+func (l *link) extendDeadlineIfLate(deadline time.Time) (isExtended bool) {
+	late := time.Since(deadline)
+	if late <= maxPunctualDelay {
+		return false
+	}
+	_ = l.conn.SetReadDeadline(time.Now().Add(min(max(late, minGrace), maxGrace)))
+	return true
+}
+
+// firstFrameDeadline returns until when a HELLO that is sent now may bring no frame. Zero: HelloTimeout applies alone.
+func (c *Client) firstFrameDeadline() time.Time {
+	if !c.wasInPlay {
+		return time.Time{}
+	}
+	return time.Now().Add(firstFrameTimeout << min(c.silentAttempts, 8))
+}
+
+// earlierDeadline returns the earlier of two deadlines. optional is zero if there is none.
+func earlierDeadline(deadline, optional time.Time) time.Time {
+	if !optional.IsZero() && optional.Before(deadline) {
+		return optional
+	}
+	return deadline
+}

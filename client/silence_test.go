@@ -1,0 +1,77 @@
+package client
+
+import (
+	"context"
+	"net"
+	"os"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"gamed/protocol"
+	"gamed/test/testkit/tier"
+)
+
+func TestPlayerInPlayLeavesSilentNodesQuickly(t *testing.T) {
+	for _, callAfter := range []time.Duration{time.Hour, 4 * time.Second} { // a call must not postpone the end
+		bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
+			<-p.greeting
+			p.send(protocol.AppendPulse(nil, 4000))
+			began := time.Now()
+			defer time.AfterFunc(callAfter, func() { c.Start(t.Context(), "echo:", "x", nil) }).Stop()
+
+			p.ended()
+			if took := time.Since(began); took < 5*time.Second || took > 6*time.Second {
+				t.Errorf("gave up after %v", took)
+			}
+
+			for _, want := range []time.Duration{2 * time.Second, 4 * time.Second, 8 * time.Second, 10 * time.Second} {
+				p = s.accept()
+				began = time.Now()
+				p.ended()
+				if took := time.Since(began); took != want {
+					t.Errorf("waited %v for an answer to HELLO, want %v", took, want)
+				}
+			}
+		})
+	}
+}
+
+// lateConn is the connection of a process that is suspended whenever a read times out.
+type lateConn struct {
+	net.Conn
+	timeouts *atomic.Int32
+}
+
+func (c lateConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if os.IsTimeout(err) {
+		c.timeouts.Add(1)
+		time.Sleep(time.Second)
+	}
+	return n, err
+}
+
+func TestLateClientReadsBeforeItGivesUp(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		var timeouts atomic.Int32
+		got := dial(t, Options{Dialer: func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := dialer(ctx, addr)
+			return lateConn{conn, &timeouts}, err
+		}}, s.addr)
+		p := s.accept()
+		p.welcome("s1", false)
+		c := <-got
+		defer c.Abort()
+
+		<-p.greeting
+		p.send(protocol.AppendPulse(nil, 4000))
+		<-p.greeting // the PING after the silence
+		time.Sleep(pulsePongTimeout + time.Millisecond)
+		p.send(protocol.AppendPulse(nil, 0)) // fails if the client closes the connection instead of reading
+		if n := timeouts.Load(); n != 3 {
+			t.Errorf("%d reads timed out, want 3: two before the PING, and one after it", n)
+		}
+	})
+}

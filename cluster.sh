@@ -1,0 +1,407 @@
+#!/usr/bin/env bash
+# Operates the cluster of compose.yaml. It needs only Docker and Compose.
+set -euo pipefail
+
+usage() {
+	cat <<'END'
+Usage: ./cluster.sh COMMAND
+
+  check                       is everything well? Any other command of the server works too: members, top, drain NODE, token PLAYER
+  scale 5|3                   add two nodes, or move their state to the others and remove them
+  upgrade [IMAGE]             build this directory, or take IMAGE, and replace one node after the other. If a node fails, all go back
+  rollback                    go back to the image before the last upgrade, also after an interrupted one
+  restart                     start the nodes that do not run, then replace one after the other with the settings of .env and compose.yaml
+  backup FILE|-               write all accounts and rooms to a file, or to standard output
+  restore [--replace] FILE|-  start a new cluster from a backup. --replace deletes the present state, once the backup is checked
+  renew [FILE]                renew the certificates. FILE has a certificate of your own for players, with its chain and key
+  secret NAME                 print admin.token, operator.token, viewer.token, backup.token or ca.pem
+  export-secrets              write all keys and tokens to standard output, as a tar archive
+  import-secrets              read them from standard input, before the nodes start
+
+WAIT_SECONDS (600) is how long a node may take to become ready.
+END
+}
+
+root=$(cd "$(dirname "$0")" && pwd)
+wait_seconds=${WAIT_SECONDS:-600}
+spool=
+trap 'rm -f "$spool"' EXIT
+
+say() { echo "$*" >&2; }
+
+fail() {
+	say "cluster.sh: $*"
+	exit 1
+}
+
+usage_error() {
+	say "cluster.sh: $*; see ./cluster.sh --help"
+	exit 2
+}
+
+if docker compose version >/dev/null 2>&1; then
+	compose_command=(docker compose)
+else
+	compose_command=(docker-compose)
+fi
+
+compose() { (cd "$root" && "${compose_command[@]}" "$@"); }
+
+# run_once SERVICE ARGUMENT… runs a new container of a service. Its input and output are those of the caller, byte for byte.
+run_once() { compose run --rm --no-deps -T "$@"; }
+
+inspect() { docker inspect --format "$1" "$2"; }
+
+image_id() { docker image inspect --format '{{.Id}}' "$1" 2>/dev/null; }
+
+# read_project sets project, image and bind. Compose 1.29 does not print the project's name, so that is read from a container.
+read_project() {
+	local id config
+	id=$(compose ps --all --quiet init | sed -n 1p)
+	if [ -z "$id" ]; then
+		compose up --no-start --no-deps init >&2
+		id=$(compose ps --all --quiet init | sed -n 1p)
+	fi
+	project=$(inspect '{{index .Config.Labels "com.docker.compose.project"}}' "$id")
+	init_container=$id
+
+	config=$(compose config | tr -d "\"'")
+	image=$(sed -n '/^  init:/,/^    image:/s/^    image: //p' <<<"$config")
+	bind=$(sed -n 's/^ *gamed\.bind: //p' <<<"$config" | sort -u)
+}
+
+# containers FLAG… lists the project's containers, also those that have ended, with further flags of docker ps.
+containers() {
+	docker ps --all --filter "label=com.docker.compose.project=$project" --filter label=com.docker.compose.oneoff=False "$@"
+}
+
+container_of() { containers --quiet --filter "label=com.docker.compose.service=$1"; }
+
+list_nodes() { containers --filter label=gamed.role=node --format '{{.Label "com.docker.compose.service"}}' | sort; }
+
+list_profiles() { sed -n 's/^COMPOSE_PROFILES=//p' "$root/.env" 2>/dev/null | tr -d "\"' \r" | tr , '\n' || true; }
+
+# list_stopped_nodes lists the nodes that should run, but do not. Compose, when it fails or is interrupted while it replaces a container,
+# leaves the old one stopped, or none, or two.
+list_stopped_nodes() {
+	local node expected=(gamed-{1..3})
+	if grep -qx more <<<"$(list_profiles)"; then expected=(gamed-{1..5}); fi
+	for node in $({ list_nodes && printf '%s\n' "${expected[@]}"; } | sort -u); do
+		[ "$(containers --filter "label=com.docker.compose.service=$node" --format '{{.State}}')" = running ] || echo "$node"
+	done
+}
+
+start_stopped_nodes() {
+	local node
+	for node in $(list_stopped_nodes); do
+		replace_node "$node"
+	done
+}
+
+require_nodes() {
+	read_project
+	[ -n "$(list_nodes)" ] || fail "there are no nodes: start them with ${compose_command[*]} up --detach"
+	# Secure and insecure nodes refuse each other, so this setting cannot change on one node after the other.
+	[ "$(containers --filter label=gamed.role=node --format '{{.Label "gamed.bind"}}' | sort -u)" = "$bind" ] ||
+		fail "GAMED_BIND has changed. First restart all nodes with it: ${compose_command[*]} up --detach"
+}
+
+# find_trouble prints why it is not safe to stop a node now. It prints nothing if all are ready, and all copies are complete.
+# "gamed check" is too strict for this: it also fails for a certificate that ends next month.
+find_trouble() {
+	local node health
+	for node in $(list_nodes); do
+		health=$(docker exec "$(container_of "$node")" /gamed health 2>&1) || health=${health:-no answer}
+		if [ "$health" != ready ]; then
+			echo "$node: ${health//$'\n'/; }"
+			return
+		fi
+	done
+}
+
+has_crashed() { [[ $(inspect '{{.State.Status}} {{.RestartCount}}' "$(container_of "$1")") != "running 0" ]]; }
+
+# await_ready [NODE…] waits until find_trouble finds nothing. It gives up at once if one of the named nodes, which are new, has crashed,
+# or if somebody has stopped or paused a node.
+await_ready() {
+	local end=$((SECONDS + wait_seconds)) report_at=$((SECONDS + 10)) trouble node stopped
+	while :; do
+		trouble=$(find_trouble)
+		for node; do
+			if has_crashed "$node"; then
+				say "$node has crashed. The end of its log:"
+				docker logs --tail 15 "$(container_of "$node")" >&2
+				return 1
+			fi
+		done
+
+		[ -n "$trouble" ] || return 0
+		stopped=$(containers --filter label=gamed.role=node --filter status=exited --filter status=paused --format '{{.Names}}: {{.State}}')
+		if [ -n "$stopped" ]; then
+			say "$stopped"
+			return 1
+		fi
+		if ((SECONDS >= end)); then
+			say "not ready after $wait_seconds s: $trouble"
+			return 1
+		fi
+		if ((SECONDS >= report_at)); then
+			say "waiting for $trouble"
+			report_at=$((SECONDS + 10))
+		fi
+		sleep 0.5
+	done
+}
+
+# replace_node NODE stops a node, which hands its players over, and starts a new container on the same volume.
+replace_node() { compose up --detach --no-deps --no-build --force-recreate "$1" >&2; }
+
+# replace_nodes replaces all nodes, and stops at the first that fails.
+replace_nodes() {
+	local node replaced=()
+	for node in $(list_nodes); do
+		replaced+=("$node")
+		replace_node "$node" || return
+		await_ready "${replaced[@]}" || return
+		say "$node is replaced and ready"
+	done
+}
+
+# remove_unnamed_images ID… removes those of the images that have lost their last name, unless a container uses them.
+remove_unnamed_images() {
+	local id
+	for id; do
+		[ "$(docker image inspect --format '{{len .RepoTags}}' "$id" 2>/dev/null)" != 0 ] || docker image rm "$id" >/dev/null 2>&1 || true
+	done
+}
+
+# return_to IMAGE_ID replaces the nodes that run another image. Those that are down come first: they cost nobody anything.
+return_to() {
+	local node down='' up=''
+	docker tag "$1" "$image"
+	start_stopped_nodes
+	for node in $(list_nodes); do
+		if [ "$(inspect '{{.Image}}' "$(container_of "$node")")" = "$1" ]; then
+			continue
+		elif docker exec "$(container_of "$node")" /gamed health >/dev/null 2>&1; then
+			up+=" $node"
+		else
+			down+=" $node"
+		fi
+	done
+
+	for node in $down; do
+		replace_node "$node"
+	done
+	for node in $up; do
+		await_ready || fail "the rollback has stopped before $node, to keep a majority. See ./cluster.sh check, and run ./cluster.sh rollback"
+		replace_node "$node"
+	done
+	await_ready || fail "all nodes have the old image, but are not ready. See ./cluster.sh check. If the new one has changed the state, restore"
+}
+
+upgrade() {
+	local old new version stopped superseded
+	require_nodes
+	stopped=$(list_stopped_nodes | xargs)
+	[ -z "$stopped" ] || fail "nothing was changed: an upgrade needs all nodes, and these do not run: $stopped." \
+		"Start them with ./cluster.sh restart, or undo an interrupted upgrade with ./cluster.sh rollback"
+	await_ready || fail "nothing was changed: an upgrade needs all nodes. After an interrupted upgrade run ./cluster.sh rollback"
+	old=$(containers --quiet --filter label=gamed.role=node | xargs docker inspect --format '{{.Image}}' | sort -u)
+	[[ $old != *$'\n'* ]] || fail "the nodes run different images. Run ./cluster.sh restart to finish the last upgrade, or rollback to undo it"
+
+	superseded=("$(image_id "$image-previous" || true)" "$(image_id "$image-next" || true)")
+
+	# The name of the image always means what the cluster should run, so that "up" changes nothing after an upgrade or a rollback.
+	if [ $# -eq 0 ]; then
+		version=$(git -C "$root" describe --tags --always --dirty 2>/dev/null || echo unknown)
+		GAMED_IMAGE=$image-next compose build --build-arg "VERSION=$version" init >&2 || fail "the build has failed; nothing was changed"
+		set -- "$image-next"
+	fi
+	image_id "$1" >/dev/null || docker pull "$1" >&2 || fail "there is no image $1; nothing was changed"
+	new=$(image_id "$1")
+	[ "$new" = "$old" ] || docker tag "$old" "$image-previous"
+	docker tag "$new" "$image"
+	remove_unnamed_images "${superseded[@]}"
+
+	if replace_nodes; then
+		say "upgraded: all nodes run $1. To go back: ./cluster.sh rollback"
+		return
+	fi
+	[ "$new" != "$old" ] || fail "the image is the same as before. Correct the settings, and run ./cluster.sh restart"
+	say "the upgrade has failed: going back"
+	return_to "$old"
+	fail "the upgrade has failed, and was rolled back. All nodes are ready, with the image that they had"
+}
+
+rollback() {
+	local previous
+	require_nodes
+	previous=$(image_id "$image-previous") || fail "there was no upgrade: the image $image-previous does not exist"
+	return_to "$previous"
+	say "rolled back: all nodes run $image-previous"
+}
+
+restart() {
+	require_nodes
+	start_stopped_nodes # a node that the last settings have broken must not keep the corrected ones out
+	await_ready || fail "no ready node was stopped: see ./cluster.sh check"
+	replace_nodes || fail "the restart has stopped. Correct the settings, and run it again"
+}
+
+# set_profile_more on|off writes COMPOSE_PROFILES to .env, so that "up" and "down" know how many nodes there are.
+set_profile_more() {
+	local file=$root/.env profiles others
+	touch "$file"
+	profiles=$(list_profiles | sed '/^more$/d; /^$/d')
+	[ "$1" = off ] || profiles+=$'\nmore'
+	others=$(sed '/^COMPOSE_PROFILES=/d' "$file")
+	printf '%sCOMPOSE_PROFILES=%s\n' "${others:+$others$'\n'}" "$(xargs <<<"$profiles" | tr ' ' ,)" >"$file"
+}
+
+# delete_node NODE removes a node's container and its state.
+delete_node() {
+	local id
+	id=$(container_of "$1")
+	if [ -n "$id" ]; then
+		docker stop "$id" >/dev/null
+		docker rm "$id" >/dev/null
+	fi
+	docker volume rm --force "${project}_$1" >/dev/null
+}
+
+scale() {
+	local node members stopped
+	[[ $1 == [35] ]] || usage_error "compose.yaml has 3 or 5 nodes, not $1"
+	require_nodes
+	stopped=$(list_stopped_nodes | sed '/^gamed-[45]$/d' | xargs)
+	[ -z "$stopped" ] || fail "nothing was changed, because these nodes do not run: $stopped. Start them with ./cluster.sh restart"
+
+	if [ "$1" = 5 ]; then
+		set_profile_more on
+		compose --profile more up --detach --no-deps --no-build --no-recreate gamed-4 gamed-5 >&2
+	else
+		for node in gamed-5 gamed-4; do
+			members=$(run_once cli members </dev/null)
+			if grep -q "^$node " <<<"$members"; then
+				run_once cli decommission "$node" </dev/null >&2 || fail "$node still has state, so it stays. See ./cluster.sh check"
+			fi
+			delete_node "$node"
+		done
+		set_profile_more off
+	fi
+	await_ready || fail "see ./cluster.sh check"
+	say "$1 nodes are ready"
+}
+
+backup() {
+	if [ "$1" = - ]; then
+		run_once cli backup - </dev/null
+		return
+	fi
+	# A failure must not destroy the last good backup.
+	[ ! -d "$1" ] || usage_error "$1 is a directory: name a file"
+	spool=$(mktemp "$1.incomplete-XXXXXX")
+	run_once cli backup - </dev/null >"$spool" || fail "the backup has failed; $1 was not written"
+	mv "$spool" "$1"
+	say "$1 is complete. It has no keys, and guests need those to find their accounts: keep the output of ./cluster.sh export-secrets too"
+}
+
+# has_state NODE reports whether a node has ever run on its volume.
+has_state() {
+	local id status=0
+	docker volume inspect "${project}_$1" >/dev/null 2>&1 || return 1
+	id=$(docker create --volume "${project}_$1:/data" "$image") || fail "cannot look into the volume of $1"
+	docker cp "$id:/data/raft.db" - >/dev/null 2>&1 || status=1
+	docker rm "$id" >/dev/null
+	return $status
+}
+
+restore() {
+	local may_replace=$1 file=$2 node all_nodes=(gamed-{1..5})
+	if [ ! -f "$file" ]; then # a pipe can be read only once
+		[ "$file" = - ] || [ -r "$file" ] || usage_error "cannot read $file"
+		spool=$(mktemp)
+		cat -- "$file" >"$spool"
+		file=$spool
+	fi
+
+	exec </dev/null
+	read_project
+	# One old volume is enough for the old cluster to come back instead of the backup.
+	for node in "${all_nodes[@]}"; do
+		if ! $may_replace && has_state "$node"; then
+			fail "$node has state, and a restore makes a new cluster. To delete the state of all nodes, add --replace"
+		fi
+	done
+	run_once cli backup --check - <"$file" >&2 || fail "the backup is not good; nothing was changed"
+
+	containers --quiet --filter label=gamed.role=node | while read -r node; do docker rm --force "$node" >/dev/null; done
+	if $may_replace; then
+		for node in "${all_nodes[@]}"; do
+			delete_node "$node"
+		done
+	fi
+	run_once init >&2
+	run_once gamed-1 restore - --data-dir /data <"$file" >/dev/null || fail "the restore has failed. Run it again with --replace"
+	# Of five nodes, three empty ones could found a cluster without the first.
+	compose up --detach --no-build gamed-1 gamed-2 gamed-3 >&2
+	await_ready gamed-1 || fail "the backup is restored, but the nodes are not ready: see ./cluster.sh check"
+	compose up --detach --no-build >&2
+	await_ready || fail "the backup is restored, but not all nodes are ready: see ./cluster.sh check"
+	say "restored: all nodes are ready"
+}
+
+renew() {
+	if [ $# -eq 0 ]; then
+		run_once cli certs renew /secrets </dev/null
+	else
+		run_once init --players-certificate - <"$1"
+	fi
+	say "the nodes read the new certificates within seconds"
+}
+
+secret() {
+	read_project
+	docker cp "$init_container:/secrets/$1" - | tar -xOf -
+}
+
+export_secrets() {
+	[ ! -t 1 ] || usage_error "send the archive to a file: ./cluster.sh export-secrets >secrets.tar"
+	read_project
+	docker cp "$init_container:/secrets/." -
+}
+
+import_secrets() {
+	read_project </dev/null
+	[ -z "$(containers --quiet --filter label=gamed.role=node --filter status=running)" ] ||
+		fail "the nodes run with other secrets. Stop them first: ${compose_command[*]} stop"
+	# The archive names the owner. With --archive, Docker would look for it in /etc/passwd, which the image lacks.
+	docker cp - "$init_container:/secrets"
+}
+
+# The first word is the command, and the number after the colon says how many arguments follow.
+case "${1:---help}:$(($# - 1))" in
+-h:* | --help:* | help:0) usage ;;
+scale:1 | upgrade:[01] | rollback:0 | restart:0 | backup:1 | renew:[01] | secret:1)
+	[[ ${2:-} != -?* ]] || usage_error "$1 has no flag $2"
+	"$@"
+	;;
+restore:1) restore false "$2" ;;
+restore:2)
+	[ "$2" = --replace ] || usage_error "want restore FILE, or restore --replace FILE"
+	restore true "$3"
+	;;
+export-secrets:0) export_secrets ;;
+import-secrets:0) import_secrets ;;
+scale:* | upgrade:* | rollback:* | restart:* | backup:* | restore:* | renew:* | secret:* | *-secrets:*)
+	usage_error "wrong number of arguments for $1"
+	;;
+*)
+	if [ -t 0 ] && [ -t 1 ]; then
+		compose run --rm --no-deps cli "$@"
+	else
+		run_once cli "$@"
+	fi
+	;;
+esac

@@ -1,0 +1,200 @@
+# Three nodes on one machine, behind one address. It works with today's Compose and with docker-compose 1.29.
+#
+#   docker compose up                                   players: 127.0.0.1:7300 (TCP, WebSocket, pages); console: http://127.0.0.1:7303
+#   docker compose --profile monitoring up --detach     adds Grafana (http://127.0.0.1:3000) and Prometheus
+#   docker compose run --rm load                        a load test
+#   ./cluster.sh                                        check, scale, upgrade, roll back, back up, restore, renew certificates
+#
+# .env.example has the settings. Accounts and rooms are in named volumes: only "down --volumes" deletes them.
+
+x-locked: &locked
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  logging:
+    driver: json-file
+    options: {max-size: 10m, max-file: "3"}
+
+x-open-files: &open-files
+  nofile:
+    soft: ${GAMED_NOFILE:-20000}
+    hard: ${GAMED_NOFILE:-20000}
+
+x-node: &node
+  <<: *locked
+  image: ${GAMED_IMAGE:-gamed:dev}
+  pull_policy: never
+  restart: unless-stopped
+  depends_on:
+    init: {condition: service_completed_successfully}
+  labels:
+    gamed.role: node
+    gamed.bind: ${GAMED_BIND:-127.0.0.1} # a change replaces the nodes, so that they read the new settings of init
+  # Any flag of "gamed serve --help" can be added here. The node's name is its hostname.
+  environment:
+    GAMED_CONFIG: /secrets/node/gamed.yaml
+    GAMED_LISTEN: 0.0.0.0:7300
+    GAMED_MESH: 0.0.0.0:7301
+    GAMED_GOSSIP: 0.0.0.0:7302
+    GAMED_ADMIN: 0.0.0.0:7303
+    GAMED_JOIN: dns+gamed:7302
+    GAMED_EXPECT: "3"
+    GAMED_DATA_DIR: /data
+    # Only the proxy connects to the player port, and it names the player's address. Players come back through it.
+    GAMED_PROXY_NETWORKS: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
+    GAMED_ADVERTISE_PLAYERS: "off"
+    GAMED_GUESTS: ${GAMED_GUESTS:-true}
+    GAMED_GAMES: ${GAMED_GAMES:-}
+    GAMED_LOG_LEVEL: ${GAMED_LOG_LEVEL:-info}
+  networks:
+    default:
+      aliases: [gamed] # this name resolves to all nodes
+  # The node keeps a budget within this limit (docs/operating.md), so that the kernel need not kill it.
+  mem_limit: ${GAMED_MEMORY:-1g}
+  pids_limit: 512
+  ulimits: *open-files
+  # A node that is stopped moves its players first (--drain-timeout 60s).
+  stop_grace_period: 70s
+  healthcheck:
+    test: ["CMD", "/gamed", "health"]
+    interval: 5s
+    timeout: 10s
+    retries: 3
+    start_period: 2m
+
+services:
+  # Builds the image, makes the secrets that are missing, writes the nodes' security settings, and ends.
+  init:
+    <<: *locked
+    image: ${GAMED_IMAGE:-gamed:dev}
+    pull_policy: never
+    build:
+      context: .
+      args:
+        GO_IMAGE: ${GO_IMAGE:-golang:1.26}
+    entrypoint: [/gamed, init, /secrets, "--bind=${GAMED_BIND:-127.0.0.1}", "--hosts=${GAMED_HOSTS:-localhost}"]
+    network_mode: none
+    healthcheck: {disable: true}
+    volumes: ["secrets:/secrets", "node-secrets:/secrets/node", "monitoring-secrets:/secrets/monitoring"]
+
+  gamed-1:
+    <<: *node
+    hostname: gamed-1
+    volumes: ["gamed-1:/data", "node-secrets:/secrets/node:ro"]
+
+  gamed-2:
+    <<: *node
+    hostname: gamed-2
+    volumes: ["gamed-2:/data", "node-secrets:/secrets/node:ro"]
+
+  gamed-3:
+    <<: *node
+    hostname: gamed-3
+    volumes: ["gamed-3:/data", "node-secrets:/secrets/node:ro"]
+
+  # "./cluster.sh scale 5" adds these two, and "./cluster.sh scale 3" removes them.
+  gamed-4:
+    <<: *node
+    profiles: [more]
+    hostname: gamed-4
+    volumes: ["gamed-4:/data", "node-secrets:/secrets/node:ro"]
+
+  gamed-5:
+    <<: *node
+    profiles: [more]
+    hostname: gamed-5
+    volumes: ["gamed-5:/data", "node-secrets:/secrets/node:ro"]
+
+  proxy:
+    <<: *locked
+    image: ${HAPROXY_IMAGE:-haproxy:3.2-alpine}
+    restart: unless-stopped
+    depends_on: [gamed-1, gamed-2, gamed-3]
+    user: "65532:65532"
+    entrypoint: [haproxy, -W, -db, -f, /etc/gamed/haproxy.cfg]
+    environment:
+      GAMED_BIND: ${GAMED_BIND:-127.0.0.1}
+    volumes: ["./deploy/compose/haproxy.cfg:/etc/gamed/haproxy.cfg:ro"]
+    ports:
+      - "${GAMED_BIND:-127.0.0.1}:${GAMED_PORT:-7300}:7300"
+      - "127.0.0.1:${GAMED_CONSOLE_PORT:-7303}:7303"
+    ulimits: *open-files
+    stop_signal: SIGTERM # the image's own signal waits until all players have left
+
+  # The operators' commands, with the admin's token: docker compose run --rm cli members
+  cli:
+    <<: *locked
+    profiles: [cli]
+    image: ${GAMED_IMAGE:-gamed:dev}
+    pull_policy: never
+    environment:
+      GAMED_SERVER: proxy:7303
+      GAMED_ADMIN_TOKEN_FILE: /secrets/admin.token
+      GAMED_AUTH_KEY_FILE: /secrets/auth.json
+    command: [check]
+    healthcheck: {disable: true}
+    logging: {driver: none} # backups and tokens pass through its output
+    volumes: ["secrets:/secrets", "node-secrets:/secrets/node"]
+
+  # It plays without tokens, so it is for a cluster on loopback. Add flags like this: docker compose run --rm load --players 2000
+  # After a change of the scenario, run: docker compose build load
+  load:
+    <<: *locked
+    profiles: [load]
+    image: ${GAMED_IMAGE:-gamed:dev}-load
+    pull_policy: never
+    build:
+      context: .
+      args:
+        GO_IMAGE: ${GO_IMAGE:-golang:1.26}
+        PACKAGE: ./loadtest/cmd/gamed-load
+    entrypoint: [/gamed, bank, "--addr=proxy:7300"]
+    depends_on:
+      proxy: {condition: service_started}
+      gamed-1: {condition: service_healthy}
+    healthcheck: {disable: true}
+    ulimits: *open-files
+
+  prometheus:
+    <<: *locked
+    profiles: [monitoring]
+    image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
+    restart: unless-stopped
+    depends_on:
+      init: {condition: service_completed_successfully}
+    command:
+      - --config.file=/etc/prometheus/prometheus.yml
+      - --storage.tsdb.path=/prometheus
+      - --storage.tsdb.retention.time=7d
+    volumes:
+      - ./deploy/prometheus:/etc/prometheus:ro
+      - monitoring-secrets:/secrets/monitoring:ro
+      - prometheus:/prometheus
+    ports: ["127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"]
+
+  grafana:
+    <<: *locked
+    profiles: [monitoring]
+    image: ${GRAFANA_IMAGE:-grafana/grafana:12.2.0}
+    restart: unless-stopped
+    environment:
+      GF_AUTH_ANONYMOUS_ENABLED: "true" # on 127.0.0.1 only, and nobody but an administrator can change anything
+      GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
+      GF_AUTH_DISABLE_LOGIN_FORM: "true"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/gamed.json
+    volumes:
+      - ./deploy/grafana/provisioning:/etc/grafana/provisioning:ro
+      - ./deploy/grafana/dashboards:/etc/grafana/dashboards:ro
+    tmpfs: [/var/lib/grafana, /tmp]
+    ports: ["127.0.0.1:${GRAFANA_PORT:-3000}:3000"]
+
+volumes:
+  gamed-1: {}
+  gamed-2: {}
+  gamed-3: {}
+  gamed-4: {}
+  gamed-5: {}
+  secrets: {} # the CA's key and the operators' tokens, which no node sees
+  node-secrets: {}
+  monitoring-secrets: {}
+  prometheus: {}

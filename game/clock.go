@@ -1,0 +1,86 @@
+package game
+
+import (
+	"time"
+
+	"gamed/internal/part"
+)
+
+// This file has the room's play clock. It stands still while the servers are in the players' way: while a node with members is dead,
+// silent, paused, restarting, without a majority, or behind. It runs again when that node's players are back, or 15 s after they could be.
+// The time that it stood still is the stoppage time. Only the servers' own knowledge stops it, never a client.
+
+// NetworkAllowance is how much longer a round is open than its players are told: the way of the push to a device, and of the answer back.
+const NetworkAllowance = part.NetworkAllowance
+
+// OpenRound is [RoomContext.Collect] after d of play time and the [NetworkAllowance]. Call it before the pushes and notices that announce
+// the round. Until it closes, [PlayerContext.Tally] accepts additions, so a player part needs no deadline of its own.
+//
+// Every call that a node has received in that time is executed before the round closes. With a store that works, the opening is stored
+// before the pushes leave, and all additions are before [OnTally]'s do. With branches, each counts the time by itself, from when it got the
+// round. OpenRound does nothing if the round is open, and panics if the room has no OnTally.
+func (c *RoomContext) OpenRound(round string, d time.Duration) {
+	c.requireHandler("OnTally", "")
+	c.raw.OpenRound(checkRound(round), max(d, 0)+NetworkAllowance)
+}
+
+// ShortenRound reduces the play time of an open round to d, counted from its opening. It never adds time.
+func (c *RoomContext) ShortenRound(round string, d time.Duration) {
+	c.raw.ShortenRound(round, max(d, 0)+NetworkAllowance)
+}
+
+// Round is where a round of [RoomContext.OpenRound] stands. The zero value is a round that is not open.
+type Round struct {
+	IsOpen   bool
+	OpenedAt time.Time     // on the clock of the members' player parts
+	Left     time.Duration // play time, without the NetworkAllowance; negative when the players' time is up
+	Stoppage time.Duration // so far
+}
+
+// Round returns where a round stands. A player who gets it late has Left for it: put that into [View] and [OnReplay].
+func (c *RoomContext) Round(round string) Round {
+	cd, isOpen := c.raw.Round(round)
+	if !isOpen {
+		return Round{}
+	}
+	return Round{IsOpen: true, OpenedAt: cd.StartedAt, Left: cd.Left - NetworkAllowance, Stoppage: cd.Stoppage}
+}
+
+// CountedTime returns the time that counts for an answer. took is what the client says that its player needed. arrival is the time from
+// [Round.OpenedAt] until a node had the answer. The client is believed within an allowance: the [NetworkAllowance] plus extra, which is the
+// round's [Tally.Stoppage] and any delay that the game grants. So a liar gains the allowance, and no more.
+func CountedTime(took, arrival, extra time.Duration) time.Duration {
+	return max(took, arrival-NetworkAllowance-extra, 0)
+}
+
+// AfterPlay is [Context.After] on the play clock: use it where a player loses something when the time is up. The timer also waits for the
+// calls that the nodes have received in that time. After, AfterPlay and Cancel share their names.
+func (c *RoomContext) AfterPlay(name string, d time.Duration) {
+	c.requireHandler("OnTimer", name)
+	c.raw.AfterPlay(name, d)
+}
+
+// PlayTimeLeft returns the play time until a timer of [RoomContext.AfterPlay] fires; 0: it is due, or not set.
+func (c *RoomContext) PlayTimeLeft(name string) time.Duration {
+	cd, _ := c.raw.PlayTimer(name)
+	return max(cd.Left, 0)
+}
+
+// Stoppage says that the play clock stands still, or runs again.
+type Stoppage struct {
+	IsOver   bool
+	Duration time.Duration // from when all nodes were last known to be well, until now
+}
+
+// OnStoppage runs when the play clock has stood still for about a second or waits for players, and again when it runs. Use it to tell the
+// players why they wait. Shorter stoppages only add time. With it, the room also watches its nodes for ten minutes after each change, so
+// that it knows of a stoppage before it begins a round.
+func OnStoppage[S any](f func(*S, *RoomContext, Stoppage)) Handler[S, *RoomContext] {
+	return Handler[S, *RoomContext]{handlerID{kind: "OnStoppage"}, func(l *handlers[S, *RoomContext]) { l.onStoppage = f }}
+}
+
+// Waits tells operators what the room is waiting for, and since when; the zero time: for nothing. `gamed check` names a room that has
+// waited for 10 s. The server reports waits for tallies and for the play clock by itself. f runs after each message, and must be cheap.
+func Waits[S any](f func(S) (since time.Time, what string)) Handler[S, *RoomContext] {
+	return Handler[S, *RoomContext]{handlerID{kind: "Waits"}, func(l *handlers[S, *RoomContext]) { l.describeWait = f }}
+}

@@ -1,0 +1,36 @@
+package gametest
+
+import (
+	"time"
+
+	"gamed/internal/entity/stoppage"
+	"gamed/internal/envelope"
+)
+
+// Stall makes the rooms believe, from now on and for d, that their members' node is paused or behind. So their play clocks stand still,
+// from up to one probe earlier: 0.1 s while a round is open, and at most 2 s otherwise. Stall does not move the clock, and calls go on.
+func (w *World) Stall(d time.Duration) { w.stalledUntil = w.Now().Add(d) }
+
+// LoseSockets ends the connections of these players through a fault of the servers, as a drain or a crash of their node does. The play
+// clocks of their rooms stand still until all of them have called [Player.Resume] or anything else, or for 15 s. After [Player.Drop], which
+// is the client's own fault, the clocks go on.
+func (w *World) LoseSockets(players ...string) {
+	for _, name := range players {
+		p := w.Player(name)
+		w.sentAway = append(w.sentAway, stoppage.EndedSocket{Member: name, Conn: p.conn, WasSentAway: true})
+		p.Drop()
+	}
+}
+
+func (w *World) answerProbe(node envelope.NodeID, probe *stoppage.Probe) {
+	if left := w.stalledUntil.Sub(w.Now()); left > 0 {
+		w.scheduleAfter(left, func() { w.answerProbe(node, probe) })
+		return
+	}
+
+	answer := stoppage.Probed{Node: node, Number: probe.Number, ReadUntil: w.Now().UnixNano(), EndedUpTo: uint64(len(w.sentAway))}
+	for _, socket := range w.sentAway[probe.EndedAfter:] {
+		answer.Ended = envelope.AppendItem(answer.Ended, &socket)
+	}
+	w.enqueueForEntity(envelope.Pack(envelope.RoomKey(probe.Topic), &answer))
+}

@@ -1,0 +1,23 @@
+package cards
+
+import (
+	"testing"
+
+	"gamed/game/gametest"
+)
+
+func TestOnlySeatedPlayersAreInPlay(t *testing.T) {
+	w := gametest.New(t, Game())
+	ann := w.Player("ann")
+	eve := w.Player("eve")
+	topic := sit(w, 50, ann, w.Player("bob"))
+	eve.OK(topic, "join", gametest.JSON(`{"spectator":true}`))
+	if !ann.IsInPlay() || eve.IsInPlay() {
+		t.Errorf("in play: the player %v, the spectator %v", ann.IsInPlay(), eve.IsInPlay())
+	}
+
+	w.Advance(4 * handSize * turnDuration) // the turn timer plays the game to its end
+	if ann.IsInPlay() {
+		t.Error("the player is in play after the game")
+	}
+}

@@ -1,0 +1,79 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func verdictOf(members ...Member) Verdict {
+	table := Table{Partitions: []Partition{{Owner: members[0].Node, Copies: []string{members[len(members)-1].Node}}}}
+	return NewVerdict(Readiness{Ready: true}, members, table, nil)
+}
+
+func TestMemoryMustHoldAFailover(t *testing.T) {
+	for _, tc := range []struct {
+		usedMiB  []uint64 // of 1000
+		findings int
+	}{
+		{[]uint64{800}, 0},
+		{[]uint64{420, 420}, 0},
+		{[]uint64{430, 430}, 2},
+		{[]uint64{560, 560, 560}, 0},
+		{[]uint64{570, 570, 570}, 3},
+		{[]uint64{700, 510, 490}, 2},
+		{[]uint64{670, 670, 670, 670, 670}, 0},
+	} {
+		var members []Member
+		for i, used := range tc.usedMiB {
+			members = append(members, Member{Node: fmt.Sprint("n", i), State: "alive", Memory: used << 20, MemoryCapacity: 1000 << 20})
+		}
+		if v := verdictOf(members...); len(v.Findings) != tc.findings {
+			t.Errorf("%v: %+v", tc.usedMiB, v.Findings)
+		}
+	}
+}
+
+func TestADrainedNodeTakesNoShareOfAFailover(t *testing.T) {
+	half := Member{Node: "a", State: "alive", Memory: 500 << 20, MemoryCapacity: 1000 << 20}
+	drained := Member{Node: "c", State: "draining", Memory: 20 << 20, MemoryCapacity: 1000 << 20}
+	if got := diagnoseFailoverMemory([]Member{half, half, drained}); len(got) != 2 || !strings.Contains(got[0].Todo, "1177 MiB") {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestAnUpgradeIsOnlyANote(t *testing.T) {
+	v := verdictOf(Member{Node: "a", State: "alive", Settings: map[string]string{SettingVersion: "1", SettingGames: "chat"}},
+		Member{Node: "b", State: "alive", Settings: map[string]string{SettingVersion: "2", SettingGames: "bank,chat", "new": "on"}})
+	if v.Level != Well || len(v.Notes) != 2 {
+		t.Errorf("%+v", v)
+	}
+}
+
+func TestOnlyWarningsCanBeIgnored(t *testing.T) {
+	for level, want := range map[Level]Level{Warning: Well, Critical: Critical} {
+		v := verdictOf(Member{Node: "a", State: "alive", Findings: []Finding{{Level: level, Kind: KindCertificates}}})
+		v.IgnoreWarnings([]FindingKind{KindDisk})
+		if v.Level != level {
+			t.Errorf("another kind was ignored: %+v", v)
+		}
+
+		v.IgnoreWarnings([]FindingKind{KindCertificates})
+		if v.Level != want {
+			t.Errorf("%s: %+v", level, v)
+		}
+	}
+}
+
+// Whoever can send gossip can invent nodes. They never get a link, so the table never lists them.
+func TestInventedNodesDoNotChangeTheVerdict(t *testing.T) {
+	v := verdictOf(Member{Node: "a", State: "alive", Role: "leader"}, Member{Node: "x", State: "suspect"}, Member{Node: "y", State: "suspect"})
+	if v.Level != Well || len(v.Notes) != 1 || !strings.HasPrefix(v.Survives, "1 node:") {
+		t.Errorf("%+v", v)
+	}
+
+	v = verdictOf(Member{Node: "a", State: "alive", Role: "leader"}, Member{Node: "b", State: "suspect", Role: "learner"})
+	if v.Level == Well {
+		t.Errorf("a member without a link: %+v", v)
+	}
+}

@@ -1,0 +1,179 @@
+package ops
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"gamed/internal/admin"
+	"gamed/internal/cluster"
+	"gamed/internal/shard"
+	"gamed/internal/store"
+	"gamed/internal/wait"
+)
+
+// This file has the nodes that a cluster should have, and the operators' orders that change them (rule 9).
+
+// listMembers returns the members of the table, and the nodes that are about to join. Gossip alone would omit a node that was stopped, and
+// would list one that was removed.
+func (s *Service) listMembers(table *shard.Table) []cluster.Member {
+	members := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool {
+		return m.State == "dead" && table.Term != 0 && table.MemberByName(m.Node.Name) == nil
+	})
+
+	for _, listed := range table.Members {
+		isKnown := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Node.Name == listed.Node.Name })
+		hasLeft := listed.IsLeaving() && !listed.Voter && countHeldPartitions(table, listed.ID) == 0 // the next table removes it
+		if isKnown || hasLeft {
+			continue
+		}
+
+		missing := cluster.Member{Node: listed.Node, State: "dead", Role: "learner", Zone: listed.Zone}
+		if listed.Voter {
+			missing.Role = "voter"
+		}
+		members = append(members, missing)
+	}
+	return members
+}
+
+var absenceNames = map[shard.Absence]admin.Absence{
+	shard.Drained:        admin.Drained,
+	shard.Stopping:       admin.Stopping,
+	shard.Leaving:        admin.Leaving,
+	shard.Decommissioned: admin.Decommissioned,
+}
+
+// describeMembership adds what the table says about a node.
+func describeMembership(m *admin.Member, table *shard.Table) {
+	listed := table.MemberByName(m.Node)
+	if listed == nil {
+		return
+	}
+
+	m.Holds = countHeldPartitions(table, listed.ID)
+	m.IsAiling = listed.IsAiling
+	m.IsLeftOut = listed.Presence == shard.Silent
+	if listed.Draining {
+		m.Absence = absenceNames[listed.Absence]
+	}
+}
+
+func countHeldPartitions(table *shard.Table, member shard.MemberID) (count int) {
+	for p := range table.Assignments {
+		if slices.ContainsFunc(table.Assignments[p].Replicas, func(r shard.Replica) bool { return r.Member == member && r.IsHolder() }) {
+			count++
+		}
+	}
+	return count
+}
+
+// Drain implements admin.Source.
+func (s *Service) Drain(ctx context.Context, node string) error {
+	_, err := drainQuery.askByName(ctx, s, node, none{})
+	return err
+}
+
+// handleDrain only starts the drain.
+func (s *Service) handleDrain(context.Context, none) (none, error) {
+	s.startDrain(func() {})
+	return none{}, nil
+}
+
+// Undrain implements admin.Source.
+func (s *Service) Undrain(ctx context.Context, node string) error {
+	_, err := undrainQuery.askByName(ctx, s, node, none{})
+	return err
+}
+
+func (s *Service) handleUndrain(context.Context, none) (none, error) {
+	switch {
+	case s.isDecommissioned():
+		return none{}, fmt.Errorf("%w: the node is decommissioned: stop it, and start it with an empty data directory", admin.ErrConflict)
+	case s.health.isExhausted.Load():
+		return none{}, fmt.Errorf("%w: the node drains because a worker died too often: restart it", admin.ErrConflict)
+	}
+	return none{}, s.opt.Undrain()
+}
+
+// Decommission implements admin.Source.
+func (s *Service) Decommission(ctx context.Context, node string) error {
+	return classifyClusterError(s.cluster.Decommission(ctx, node))
+}
+
+func (s *Service) isDecommissioned() bool {
+	self := s.router.Table().MemberOf(s.router.Self())
+	return self != nil && self.Absence == shard.Decommissioned
+}
+
+// drainWhenDecommissioned sends the players away when the table has that order. The leader moves only the partitions.
+func (s *Service) drainWhenDecommissioned(ctx context.Context) {
+	for range wait.Ticks(ctx, 250*time.Millisecond) {
+		if s.isDecommissioned() && !s.opt.Draining() {
+			s.RecordEvent("decommissioned", s.router.Self().Name, "an operator removes this node from the cluster")
+			s.startDrain(func() {})
+		}
+	}
+}
+
+// Forget implements admin.Source.
+func (s *Service) Forget(ctx context.Context, node string) error {
+	return classifyClusterError(s.cluster.Forget(ctx, node))
+}
+
+func classifyClusterError(err error) error {
+	switch {
+	case errors.Is(err, cluster.ErrUnknown):
+		return fmt.Errorf("%w: %w", admin.ErrNotFound, err)
+	case errors.Is(err, cluster.ErrLive), errors.Is(err, cluster.ErrLastMember):
+		return fmt.Errorf("%w: %w", admin.ErrConflict, err)
+	}
+	return wrapUnavailable(err)
+}
+
+// Loss implements admin.Source.
+func (s *Service) Loss(node string) (admin.Loss, error) {
+	table := s.router.Table()
+	member := table.MemberByName(node)
+	if member == nil {
+		return admin.Loss{}, fmt.Errorf("%w: the table lists no node %.80q", admin.ErrNotFound, node)
+	}
+	if store.IsDatabase(s.opt.Config.Store) {
+		return admin.Loss{Node: node, Text: "nothing that is in the database"}, nil
+	}
+	return computeLoss(table, member), nil
+}
+
+// computeLoss follows rule 3: a partition without holders goes on from the node that was a holder last, or else begins empty.
+func computeLoss(table *shard.Table, member *shard.Member) admin.Loss {
+	loss := admin.Loss{Node: member.Node.Name}
+	isOwn := func(r shard.Replica) bool { return r.Member == member.ID }
+	isHolderInReach := func(r shard.Replica) bool { return r.IsHolder() && table.Member(r.Member).Presence == shard.Up }
+	for p := range table.Assignments {
+		replicas := table.Assignments[p].Replicas
+		own := slices.IndexFunc(replicas, isOwn)
+		others := slices.DeleteFunc(slices.Clone(replicas), isOwn)
+		switch {
+		case own < 0 || !replicas[own].IsHolder() || slices.ContainsFunc(others, isHolderInReach):
+		case slices.ContainsFunc(others, shard.Replica.IsHolder):
+			loss.Waiting++
+		case slices.ContainsFunc(others, func(r shard.Replica) bool { return r.HeldUntil > 0 }):
+			loss.Older++
+		default:
+			loss.Empty++
+		}
+	}
+
+	switch {
+	case loss.Older+loss.Empty > 0:
+		loss.Text = fmt.Sprintf("accounts and rooms: of %d partitions, %d begin empty and %d go back to an older state",
+			shard.Partitions, loss.Empty, loss.Older)
+	case loss.Waiting > 0:
+		loss.Text = fmt.Sprintf("nothing yet, but %d partitions then depend on other nodes that are missing too", loss.Waiting)
+	default:
+		loss.Text = "nothing: other nodes hold all its partitions"
+	}
+	return loss
+}

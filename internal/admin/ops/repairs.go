@@ -1,0 +1,41 @@
+package ops
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"gamed/internal/admin"
+	"gamed/internal/wait"
+)
+
+// repairLog remembers when entities of this node's files were last taken from other nodes (rule 8).
+type repairLog struct{ lastAt atomic.Pointer[time.Time] }
+
+const repairsShownFor = 24 * time.Hour
+
+// recordRepairs makes an event of new repairs, at most one in two seconds.
+func (s *Service) recordRepairs(ctx context.Context) {
+	recorded := int64(0)
+	for now := range wait.Ticks(ctx, 2*time.Second) {
+		if count := s.core.StoreWriter.RepairedCount(); count > recorded {
+			s.repairs.lastAt.Store(&now)
+			s.RecordEvent("repaired", s.router.Self().Name, fmt.Sprintf("%d entities were taken from other nodes' files", count-recorded))
+			recorded = count
+		}
+	}
+}
+
+// diagnoseRepairs returns only a note: nothing is lost, and a power cut causes repairs on good disks too.
+func (s *Service) diagnoseRepairs() []admin.Finding {
+	lastAt := s.repairs.lastAt.Load()
+	if lastAt == nil || time.Since(*lastAt) > repairsShownFor {
+		return nil
+	}
+
+	text := fmt.Sprintf("%d entities were missing, older or damaged in its files, and were repaired from other nodes; the last %v ago",
+		s.core.StoreWriter.RepairedCount(), time.Since(*lastAt).Round(time.Second))
+	const todo = "After a power cut, or a stop of all nodes in the middle of a game, this is normal. Otherwise check its disk."
+	return []admin.Finding{{Level: admin.Note, Text: text, Todo: todo}}
+}

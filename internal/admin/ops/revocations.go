@@ -1,0 +1,363 @@
+package ops
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gamed/internal/admin"
+	"gamed/internal/auth"
+	"gamed/internal/envelope"
+	"gamed/internal/gateway"
+	"gamed/internal/listener"
+	"gamed/internal/part"
+	"gamed/internal/room"
+	"gamed/internal/shard"
+	"gamed/internal/store/archive"
+	"gamed/internal/wait"
+	"gamed/protocol"
+)
+
+// The list of revoked tokens is the durable state of one room, so it is copied, stored and backed up like any other. Each node has the
+// list in memory, because a login must not wait for the network:
+//
+//	the room's owner   reads the room after each change, and after a new term
+//	any node           asks that owner for a newer list every second, or another node if the owner does not answer
+//	a node that starts takes no login until it has a list
+
+// RevocationsTopic is the room with the revoked tokens.
+const RevocationsTopic = part.BackendGame + ":" + revocationsID
+
+const (
+	revocationsID           = "revoked"
+	maxRevocations          = 2000 // the list must fit into one message between nodes
+	revocationsPollInterval = time.Second
+	revocationsRetryDelay   = 20 * time.Millisecond // while the node has no list
+
+	guestRevocationMargin = 24 * time.Hour // beyond --guest-ttl: for a renewal just after the revocation, and for wrong clocks
+)
+
+// ErrRevoked is what the holder of a revoked token is told.
+var ErrRevoked = errors.New("the token was revoked")
+
+// revocationList never changes; a change makes a new one.
+type revocationList struct {
+	Version int64            // grows with each change; 0: there was none
+	Players map[string]int64 // the player's tokens that were issued up to this Unix second are revoked
+}
+
+// withChange returns the next list. It leaves out the guests whose tokens have all expired.
+func (l *revocationList) withChange(r revokeRequest, now time.Time, guestTTL time.Duration) (*revocationList, error) {
+	next := &revocationList{Version: max(l.Version+1, now.UnixMilli()), Players: map[string]int64{}}
+	for player, at := range l.Players {
+		if !auth.IsGuestName(player) || now.Sub(time.Unix(at, 0)) < guestTTL+guestRevocationMargin {
+			next.Players[player] = at
+		}
+	}
+
+	if r.IsUndo {
+		delete(next.Players, r.Player)
+		return next, nil
+	}
+
+	next.Players[r.Player] = max(now.Unix(), l.Players[r.Player])
+	if len(next.Players) > maxRevocations {
+		return nil, fmt.Errorf("%w: %d players are revoked, which is the limit: gamed revoke --undo those whose tokens have expired",
+			admin.ErrConflict, maxRevocations)
+	}
+	return next, nil
+}
+
+// revocationsUpdate replaces the list in the room.
+type revocationsUpdate struct {
+	Follows int64 // the version that List was made from. A late update must not undo a newer one
+	List    *revocationList
+}
+
+type revocationsRoom struct{ list revocationList }
+
+// Call implements part.Room.
+func (r *revocationsRoom) Call(c *part.Context, m *part.Message) {
+	var update revocationsUpdate
+	isFromNode := !m.Client && m.From == (part.Address{})
+	if !isFromNode || json.Unmarshal(m.Payload, &update) != nil || update.List == nil {
+		c.Fail(protocol.CodeNotFound, "no such topic")
+		return
+	}
+	if update.Follows >= r.list.Version {
+		r.list = *update.List
+		c.Durable()
+	}
+}
+
+// Snapshot implements part.Stater.
+func (r *revocationsRoom) Snapshot(dst []byte) []byte {
+	text, _ := json.Marshal(&r.list) // it has only strings and numbers
+	return protocol.AppendStr(dst, string(text))
+}
+
+// Restore implements part.Stater.
+func (r *revocationsRoom) Restore(b []byte) error {
+	c := protocol.NewCursor(b)
+	text, _ := c.Text() // no text is no JSON
+	r.list = revocationList{}
+	return json.Unmarshal(text, &r.list)
+}
+
+// revocations is what a node knows of the revoked tokens.
+type revocations struct {
+	list        atomic.Pointer[revocationList] // nil: it has not been read yet
+	loaded      chan struct{}                  // closed when list is set for the first time
+	readTerm    atomic.Uint64                  // the term of the room's partition when this node last read the room as its owner
+	sentVersion atomic.Int64                   // of the last list that this node sent to the room
+	changing    sync.Mutex                     // held by the owner during a change
+}
+
+// HasRevocations reports whether IsRevoked can answer.
+func (s *Service) HasRevocations() bool {
+	return !s.opt.Config.HasAuthentication() || s.revocations.list.Load() != nil
+}
+
+// AwaitRevocations returns when the node has read the revoked tokens, or ctx ends.
+func (s *Service) AwaitRevocations(ctx context.Context) {
+	select {
+	case <-s.revocations.loaded:
+	case <-ctx.Done():
+	}
+}
+
+// IsRevoked reports whether an operator has revoked a token. It does not block.
+func (s *Service) IsRevoked(token *listener.Identity) bool {
+	list := s.revocations.list.Load()
+	if list == nil {
+		return false
+	}
+	at, isListed := list.Players[token.Player]
+	return isListed && (token.IssuedAt <= at || token.IsGuest) // a thief may have renewed a guest's token just in time
+}
+
+// adoptRevocations takes a list if it is newer than this node's, and closes the sockets that it revokes.
+func (s *Service) adoptRevocations(list *revocationList) {
+	for {
+		old := s.revocations.list.Load()
+		if old != nil && old.Version >= list.Version {
+			return
+		}
+		if !s.revocations.list.CompareAndSwap(old, list) {
+			continue
+		}
+		if old == nil {
+			close(s.revocations.loaded)
+		}
+		break
+	}
+
+	s.core.Gateway.SendAwayForGood(protocol.CodeBadToken, ErrRevoked.Error(), func(c gateway.Conn) bool {
+		socket, ok := c.(*listener.Conn)
+		return ok && socket.Token() != nil && s.IsRevoked(socket.Token())
+	})
+}
+
+// followRevocations keeps this node's list up to date until ctx ends.
+func (s *Service) followRevocations(ctx context.Context) {
+	for {
+		owner, _ := s.router.Table().OwnerOf(revocationsPartition())
+		err := s.pullRevocations(ctx, owner)
+		if nodes := s.router.Table().Nodes; len(nodes) > 1 && (err != nil || owner == s.router.Self()) {
+			_ = s.pullRevocations(ctx, nodes[rand.IntN(len(nodes))]) // the next round tries again
+		}
+
+		pause := revocationsPollInterval
+		if !s.HasRevocations() {
+			pause = revocationsRetryDelay
+		}
+		if !wait.Sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
+func revocationsPartition() uint16 { return shard.PartitionOf(envelope.RoomKey(RevocationsTopic)) }
+
+// pullRevocations asks a node, which may be this one, for a newer list.
+func (s *Service) pullRevocations(ctx context.Context, from shard.NodeID) error {
+	if from.IsZero() {
+		return fmt.Errorf("%w: nobody owns the room %s", admin.ErrUnavailable, RevocationsTopic)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+
+	request := revocationsRequest{After: -1}
+	if list := s.revocations.list.Load(); list != nil {
+		request.After = list.Version
+	}
+
+	list, err := revocationsQuery.ask(ctx, s, from, request)
+	if list != nil {
+		s.adoptRevocations(list)
+	}
+	return err
+}
+
+// handleRevocations answers with this node's list, or with nil if that is not newer than the asker's.
+func (s *Service) handleRevocations(ctx context.Context, r revocationsRequest) (*revocationList, error) {
+	var err error
+	if s.mayRevocationsRoomHaveNews() {
+		_, err = s.readRevocationsRoom(ctx)
+	}
+
+	switch list := s.revocations.list.Load(); {
+	case list == nil:
+		return nil, errors.Join(fmt.Errorf("%w: this node has not read the revoked tokens yet", admin.ErrUnavailable), err)
+	case list.Version > r.After:
+		return list, nil
+	}
+	return nil, nil
+}
+
+// mayRevocationsRoomHaveNews spares the store a read every second: only the owner changes the room.
+func (s *Service) mayRevocationsRoomHaveNews() bool {
+	partition := revocationsPartition()
+	if !s.core.Partitions.Owns(partition) {
+		return false
+	}
+	return s.revocations.readTerm.Load() != s.router.Table().PartitionTerm[partition]
+}
+
+// readRevocationsRoom returns and adopts the room's list. It fails while the store lacks a change, and unless this node is the owner.
+func (s *Service) readRevocationsRoom(ctx context.Context) (*revocationList, error) {
+	term := s.router.Table().PartitionTerm[revocationsPartition()]
+	if err := s.core.Partitions.AwaitRestored(ctx, revocationsPartition()); err != nil {
+		return nil, wrapUnavailable(err)
+	}
+
+	var snapshot []byte
+	isStored := true
+	sections, err := s.visitEntityOrReadState(ctx, envelope.RoomKey(RevocationsTopic), func(e shard.Entity) {
+		if h, ok := e.(*room.Entity); ok {
+			snapshot = committedSections(h)[archive.RoomPart]
+			isStored = !h.Outbox.MustHold()
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	if !isStored {
+		return nil, fmt.Errorf("%w: the store does not have the last revocation yet", admin.ErrUnavailable)
+	}
+
+	var state revocationsRoom
+	if sections != nil {
+		snapshot = sections[archive.RoomPart]
+	}
+	if len(snapshot) > 0 {
+		if err := state.Restore(snapshot); err != nil {
+			return nil, fmt.Errorf("read the room %s: %w", RevocationsTopic, err)
+		}
+	}
+
+	s.adoptRevocations(&state.list)
+	if state.list.Version >= s.revocations.sentVersion.Load() {
+		s.revocations.readTerm.Store(term)
+	}
+	return &state.list, nil
+}
+
+// handleRevoke changes the list on the room's owner, and waits until the store has that.
+func (s *Service) handleRevoke(ctx context.Context, r revokeRequest) (none, error) {
+	s.revocations.changing.Lock()
+	defer s.revocations.changing.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+
+	if _, err := s.readRevocationsRoom(ctx); err != nil {
+		return none{}, err
+	}
+
+	base := s.revocations.list.Load() // newer than the room's if that was lost with its nodes
+	next, err := base.withChange(r, time.Now(), s.opt.Config.GuestTTL)
+	if err != nil {
+		return none{}, err
+	}
+
+	s.revocations.sentVersion.Store(next.Version)
+	s.revocations.readTerm.Store(0)
+	update, _ := json.Marshal(revocationsUpdate{Follows: base.Version, List: next}) // it has only strings and numbers
+	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: RevocationsTopic}, "", update)))
+	for err == nil && wait.Sleep(ctx, 10*time.Millisecond) {
+		if stored, _ := s.readRevocationsRoom(ctx); stored != nil && stored.Version == next.Version {
+			return none{}, nil
+		}
+	}
+
+	unknown := errors.New("the change is not stored yet, and may not count")
+	return none{}, fmt.Errorf("%w: %w", admin.ErrUnavailable, errors.Join(unknown, err, s.core.Partitions.StoreFailure()))
+}
+
+// handleRefreshRevocations makes this node ask the room's owner now.
+func (s *Service) handleRefreshRevocations(ctx context.Context, _ none) (none, error) {
+	owner, _ := s.router.Table().OwnerOf(revocationsPartition())
+	return none{}, s.pullRevocations(ctx, owner)
+}
+
+// Revoke implements admin.Source.
+func (s *Service) Revoke(ctx context.Context, player string) error {
+	err := s.changeRevocations(ctx, revokeRequest{Player: player})
+	if err == nil { // tokens tell their time in seconds, and the operator's next token for this player must be good
+		wait.Sleep(ctx, time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+	}
+	return err
+}
+
+// Unrevoke implements admin.Source.
+func (s *Service) Unrevoke(ctx context.Context, player string) error {
+	return s.changeRevocations(ctx, revokeRequest{Player: player, IsUndo: true})
+}
+
+func (s *Service) changeRevocations(ctx context.Context, r revokeRequest) error {
+	if !s.opt.Config.HasAuthentication() {
+		return fmt.Errorf("%w: this cluster has no authentication, so anybody may use any name: start it with --auth jwt", admin.ErrConflict)
+	}
+
+	storing, cancel := context.WithTimeout(ctx, outcomeTimeout)
+	defer cancel()
+	if _, err := revokeQuery.askOwner(storing, s, envelope.RoomKey(RevocationsTopic), r); err != nil {
+		return err
+	}
+
+	var late []string
+	nodes := s.router.Table().Nodes
+	_, errs := refreshRevocationsQuery.askEach(ctx, s, nodes, none{})
+	for i, err := range errs {
+		if err != nil {
+			late = append(late, nodes[i].Name)
+		}
+	}
+	if len(late) > 0 {
+		return fmt.Errorf("%w: the change is stored, but %s did not confirm it. A node follows within a second when it is back",
+			admin.ErrUnavailable, strings.Join(late, ", "))
+	}
+	return nil
+}
+
+// Revocations implements admin.Source.
+func (s *Service) Revocations() (out []admin.Revocation) {
+	list := s.revocations.list.Load()
+	if list == nil {
+		return nil
+	}
+	for _, player := range slices.Sorted(maps.Keys(list.Players)) {
+		out = append(out, admin.Revocation{Player: player, Time: time.Unix(list.Players[player], 0).UTC()})
+	}
+	return out
+}

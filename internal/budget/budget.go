@@ -1,0 +1,193 @@
+// Package budget decides who gives way when a node's memory is short. It only decides: the node measures, and the components that hold
+// memory ask it.
+//
+//	b := budget.New(limit)
+//	b.SetUsed(bytes)                       // ten times a second
+//	peer.SetPeerUsage(name, b.Usage())     // the other nodes act too, because this node has copies of their entities
+//	report := b.SetCensus(census)          // while memory is tight: what each player and address holds on this node
+//	peer.SetPeerReport(name, report)
+//	b.Refuses(address, bytes)              // a player's entity asks before it grows
+//
+// See docs/adr/0107.
+package budget
+
+import (
+	"math"
+	"sync"
+	"sync/atomic"
+)
+
+// Level says how short of memory a node is. Each level includes the measures of those below it.
+type Level uint8
+
+// The levels. The numbers are on the wire.
+const (
+	Ample    Level = iota
+	Tight          // idle entities leave memory
+	Short          // caches are trimmed, filling slows down, and the largest consumers may not grow
+	Critical       // nobody who holds more than the average may grow, and the largest addresses get no new sessions
+	Shedding       // nobody gets a new session, and filling pauses
+	Full           // nobody can log in, and nobody may grow
+)
+
+// levelPercents says at how many percent of the limit each level begins. Half of the memory stays free if it can, because the garbage
+// collector needs room, and a failover adds up to half of what a node has.
+var levelPercents = [...]uint64{Ample: 0, Tight: 50, Short: 65, Critical: 75, Shedding: 85, Full: 95}
+
+// growthPercent is how far large changes may fill the memory. The rest is for small ones, and for what the store needs to write them.
+const growthPercent = 70
+
+// Budget is the memory budget of one node. Any goroutine may call its methods, and none of them blocks. The methods that only read accept
+// a nil Budget, which is never short.
+type Budget struct {
+	limit         uint64
+	ownLevel      atomic.Uint32
+	level         atomic.Uint32
+	headroom      atomic.Int64  // bytes that TryGrow may still give out before the next measurement
+	peerHeadroom  atomic.Int64  // the same for the other node that has least
+	smallestLimit atomic.Uint64 // of any node; 0: none has one
+	ranking       atomic.Pointer[ranking]
+	wasShort      atomic.Bool // see SetWasShort
+	refusals      atomic.Uint64
+
+	mu    sync.Mutex // guards what follows
+	own   Usage
+	peers map[string]nodeState // by the node's name
+}
+
+// New returns the budget of a node that may use limit bytes; 0: there is no limit. Such a node still acts for others that have one.
+func New(limit uint64) *Budget {
+	b := &Budget{limit: limit, peers: map[string]nodeState{}}
+	b.ranking.Store(&ranking{})
+	b.peerHeadroom.Store(math.MaxInt64 / 2)
+	b.SetUsed(0)
+	return b
+}
+
+// SetUsed takes a new measurement of the process, in bytes.
+func (b *Budget) SetUsed(used uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	b.own.Limit = b.limit
+	b.own.Used = used
+	b.ownLevel.Store(uint32(b.own.level()))
+	b.updateClusterLevel()
+	b.headroom.Store(b.own.headroom() / 2) // a measurement sees only what the last garbage collection has seen
+}
+
+// Usage returns the last measurement of this node.
+func (b *Budget) Usage() Usage {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.own
+}
+
+// updateClusterLevel finds the node that is shortest of memory. The caller holds the lock.
+func (b *Budget) updateClusterLevel() {
+	level := b.own.level()
+	smallest := b.limit
+	for _, peer := range b.peers {
+		level = max(level, peer.level())
+		if smallest == 0 || peer.Limit > 0 && peer.Limit < smallest {
+			smallest = peer.Limit
+		}
+	}
+	b.smallestLimit.Store(smallest)
+	b.level.Store(uint32(level))
+}
+
+// OwnLevel returns the level of this node.
+func (b *Budget) OwnLevel() Level {
+	if b == nil {
+		return Ample
+	}
+	return Level(b.ownLevel.Load())
+}
+
+// Level returns the highest level of any node. Owners act on it, because only they can free the memory of a copy.
+func (b *Budget) Level() Level {
+	if b == nil {
+		return Ample
+	}
+	return Level(b.level.Load())
+}
+
+// SetWasShort says whether memory was short a moment ago. The largest consumers stay refused for so long. Otherwise they would load again
+// at once what was evicted while they were refused, and the node would do little else.
+func (b *Budget) SetWasShort(wasShort bool) { b.wasShort.Store(wasShort) }
+
+// IsRefusing reports whether Refuses may return true for anybody.
+func (b *Budget) IsRefusing() bool { return b != nil && (b.Level() >= Short || b.wasShort.Load()) }
+
+// LevelOf returns the level of another node.
+func (b *Budget) LevelOf(node string) Level {
+	if b.Level() == Ample {
+		return Ample
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.peers[node].level()
+}
+
+// IsCounting reports whether entities have to record for whom they hold memory. Without any limit nobody will ask.
+func (b *Budget) IsCounting() bool { return b != nil && b.smallestLimit.Load() > 0 }
+
+// Share returns one nth of the limit in bytes, as the bound of a queue or cache. Without a limit it returns math.MaxInt32.
+func (b *Budget) Share(n int) int {
+	if b == nil || b.limit == 0 {
+		return math.MaxInt32
+	}
+	return int(min(b.limit/uint64(n), math.MaxInt32)) //nolint:gosec // n is a small constant
+}
+
+const (
+	// SmallGrowth is the growth in bytes that TryGrow always allows. A prize or an answer in a show must not wait for memory.
+	SmallGrowth = 1 << 10
+	// copiesOfAChange is how often a change is in memory for a moment: in the game's state, its snapshot, a link's queue and a batch for
+	// the store.
+	copiesOfAChange = 4
+)
+
+// TryGrow reports whether so many bytes of state may be added or loaded, whoever has asked for it. A census takes a moment, and some games
+// can fill the memory faster than that.
+func (b *Budget) TryGrow(bytes int) bool {
+	if b == nil || bytes <= SmallGrowth {
+		return true
+	}
+
+	cost := copiesOfAChange * int64(bytes)
+	if min(b.headroom.Load(), b.peerHeadroom.Load()) <= 0 { // one may overdraw it, or the largest states would never have their turn
+		b.CountRefusal()
+		return false
+	}
+
+	b.headroom.Add(-cost)
+	b.peerHeadroom.Add(-cost)
+	return true
+}
+
+// Which part of the smallest node's limit the state of one entity may have. To copy or to save a whole state takes about eight times its
+// size for a moment.
+const (
+	playerShare = 128
+	roomShare   = 32
+)
+
+// MaxStateBytes returns the size beyond which clients may not make one player or one room grow.
+func (b *Budget) MaxStateBytes(isRoom bool) int {
+	switch {
+	case !b.IsCounting():
+		return math.MaxInt
+	case isRoom:
+		return int(min(b.smallestLimit.Load()/roomShare, math.MaxInt32))
+	}
+	return int(min(b.smallestLimit.Load()/playerShare, math.MaxInt32))
+}
+
+// CountRefusal records that a call, a session or a socket was refused because of the budget.
+func (b *Budget) CountRefusal() { b.refusals.Add(1) }
+
+// Refusals returns how often CountRefusal was called.
+func (b *Budget) Refusals() uint64 { return b.refusals.Load() }

@@ -1,0 +1,105 @@
+package budget
+
+import (
+	"net/netip"
+	"testing"
+)
+
+const mib = 1 << 20
+
+var (
+	hostile = netip.MustParseAddr("2001:db8::1")
+	honest  = netip.MustParseAddr("192.0.2.1")
+)
+
+// crowdedCensus has 1,000 players of 100 KiB in one IPv6 network, and 1,000 of 5 KiB at another address.
+func crowdedCensus() *Census {
+	c := new(Census)
+	address := hostile
+	for range 1000 {
+		address = address.Next()
+		c.AddPlayer(address, 100<<10)
+		c.AddPlayer(honest, 5<<10)
+	}
+	return c
+}
+
+func TestTheLargestConsumersAreRefusedFirst(t *testing.T) {
+	b := New(200 * mib)
+	b.SetCensus(crowdedCensus())
+	for _, tc := range []struct {
+		address    netip.Addr
+		kib        int
+		firstLevel Level
+	}{
+		{hostile, 100, Short},
+		{honest, 1000, Short},
+		{hostile, 5, Critical},
+		{honest, 100, Critical},
+		{honest, 20, Shedding},
+		{honest, 5, Full},
+	} {
+		for level, percent := range levelPercents {
+			b.SetUsed(percent * 2 * mib)
+			if got := b.Refuses(tc.address, tc.kib<<10); got != (Level(level) >= tc.firstLevel) {
+				t.Errorf("%d KiB from %v at %d %%: refused is %v", tc.kib, tc.address, percent, got)
+			}
+		}
+	}
+}
+
+func TestASmallAddressIsNotRefusedForBeingTheOnlyOne(t *testing.T) {
+	b := New(200 * mib)
+	c := new(Census)
+	c.AddPlayer(honest, mib)
+	b.SetCensus(c)
+	b.SetUsed(160 * mib)
+	if b.RefusesAddress(honest) {
+		t.Error("an address with 1 of 200 MiB is refused")
+	}
+}
+
+func TestOwnersActForANodeWithTheirCopies(t *testing.T) {
+	owner := New(0)
+	small := New(200 * mib)
+	inRooms := new(Census)
+	inRooms.AddRoomShare("eve", 50<<10)
+	small.SetUsed(162 * mib)
+
+	owner.SetPeerUsage("small", small.Usage())
+	owner.SetPeerReport("small", small.SetCensus(inRooms))
+	census := crowdedCensus()
+	census.Merge(inRooms)
+	owner.SetCensus(census)
+	if !owner.RefusesAddress(hostile) || owner.RefusesAddress(honest) || owner.TryGrow(mib) {
+		t.Error("the owner does not refuse for the small node, or refuses the wrong address")
+	}
+	if got := owner.BytesInRooms("eve"); got != 100<<10 || owner.LevelOf("small") != Critical {
+		t.Errorf("eve has %d bytes in rooms, and the small node has level %d", got, owner.LevelOf("small"))
+	}
+
+	owner.ForgetPeers(func(string) bool { return true })
+	if owner.Level() != Ample || !owner.TryGrow(mib) {
+		t.Error("a node that has left still counts")
+	}
+}
+
+func TestLargeChangesStopBeforeTheNextMeasurement(t *testing.T) {
+	b := New(100 * mib)
+	b.SetUsed(40 * mib)
+	grown := 0
+	for ; grown < 100 && b.TryGrow(mib); grown++ {
+	}
+	if grown != 4 || !b.TryGrow(SmallGrowth) || b.Refusals() != 1 {
+		t.Errorf("%d MiB were given out, with %d refusals; want 4, 1, and room for a small change", grown, b.Refusals())
+	}
+}
+
+func TestTheLargestConsumersStayRefusedWhenMemoryWasShort(t *testing.T) {
+	b := New(200 * mib)
+	b.SetCensus(crowdedCensus())
+	b.SetWasShort(true)
+	if !b.Refuses(hostile, 100<<10) || b.Refuses(honest, 100<<10) {
+		t.Error("the refusals are not those of the level Short")
+	}
+}

@@ -1,0 +1,118 @@
+package cli
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/internal/admin"
+	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
+)
+
+func TestCheckNamesSettingsThatDiffer(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	sign := filepath.Join(dir, "sign.json")
+	public := filepath.Join(dir, "public.json")
+	other := filepath.Join(dir, "other.json")
+	ok(t, "token", "--new-key", "EdDSA", "--kid", "one", "--auth-key-file", sign, "--public", public)
+	ok(t, "token", "--new-key", "EdDSA", "--kid", "one", "--auth-key-file", other)
+
+	cfg := loopbackConfig("a")
+	cfg.Auth = "jwt"
+	cfg.AuthKeyFile = sign
+	cfg.WebOrigins = []string{"https://a.example", "https://b.example"}
+	a := runNode(t, cfg)
+
+	cfg.Node = "b"
+	cfg.Join = []string{a.Addrs().Gossip}
+	cfg.Zone = "another"
+	cfg.AuthKeyFile = other
+	cfg.WebOrigins = []string{"https://b.example", "https://a.example"}
+	cfg.SessionTTL = time.Hour
+	b := runNode(t, cfg)
+
+	testkit.Await(t, "the setting", func() bool { return a.says(`differ in --session-ttl: "1h0m0s" on b; "1m0s" on a`) })
+	testkit.Await(t, "the keys", func() bool { return b.says("differ in --auth-key-file") })
+	testkit.Await(t, "a check that ignores them", func() bool {
+		return newTerminal().run("check", "--ignore", "disk,settings", "--admin", a.Addrs().Admin) == exitOK
+	})
+
+	testkit.Must(t, os.Rename(public, other)) // it accepts the same tokens as a's file
+	testkit.Must(t, b.Reload())
+	if said := a.ask(t, exitProblem, "check"); strings.Count(said, "differ in") != 1 {
+		t.Errorf("only one setting differs now:\n%s", said)
+	}
+
+	var metrics string
+	testkit.Must(t, (&admin.Client{URL: "http://" + b.Addrs().Admin}).Do(t.Context(), "GET", "/metrics", &metrics))
+	if !strings.Contains(metrics, `gamed_node_setting_info{setting="session-ttl",value="1h0m0s"} 1`) {
+		t.Error("the metrics lack the setting")
+	}
+}
+
+// serveInShell starts a node after a shell command that sets its limits.
+func serveInShell(t *testing.T, limits string, args ...string) (players, adminAddr, gossip string) {
+	t.Helper()
+	tier.SkipUnderRace(t, "it starts processes")
+	p := testkit.Serve(t, exec.Command("sh", "-c", limits+`; exec gamed "$@"`, "-"), args...)
+	return p.Players, p.Admin, p.Gossip
+}
+
+func awaitCommand(t *testing.T, code int, text string, args ...string) {
+	t.Helper()
+	testkit.Await(t, fmt.Sprintf("%q with exit code %d from %q", text, code, args), func() bool {
+		tm := newTerminal()
+		return tm.run(args...) == code && strings.Contains(tm.out.String(), text)
+	})
+}
+
+// The node has 100 connections. Players have 50, and a stranger takes the rest.
+func TestOnlyPlayersMakeANodeFull(t *testing.T) {
+	t.Parallel()
+	players, addr, _ := serveInShell(t, "ulimit -n 150")
+	awaitCommand(t, exitOK, "all is well", "check", "--admin", addr)
+	var crowd []*client.Client
+	addPlayers := func(count int) {
+		for range count {
+			c, err := client.Dial(t.Context(), []string{players}, client.Options{Name: fmt.Sprint("p", len(crowd))})
+			testkit.Must(t, err)
+			t.Cleanup(c.Abort)
+			crowd = append(crowd, c)
+		}
+	}
+
+	addPlayers(50)
+	var silent []net.Conn
+	for range 80 {
+		c, err := net.Dial("tcp", players)
+		testkit.Must(t, err)
+		silent = append(silent, c)
+	}
+	awaitCommand(t, exitOK, "connections (100) refused", "check", "--admin", addr)
+	expect(t, exitOK, "health", "--admin", addr)
+	for _, c := range silent {
+		_ = c.Close()
+	}
+
+	addPlayers(50)
+	awaitCommand(t, exitProblem, "players have all connections", "health", "--admin", addr)
+	crowd[0].Abort()
+	awaitCommand(t, exitOK, "ready", "health", "--admin", addr)
+	awaitCommand(t, exitProblem, "! connections: 99 of 100", "check", "--admin", addr)
+}
+
+func TestANodeWithFullMemoryIsNotReady(t *testing.T) {
+	t.Parallel()
+	_, _, gossip := serveInShell(t, "true", "--node", "large")
+	_, small, _ := serveInShell(t, "export GOMEMLIMIT=4MiB", "--node", "small", "--join", gossip)
+	awaitCommand(t, exitProblem, "its memory is full", "health", "--admin", small)
+	awaitCommand(t, exitProblem, "node small: its memory would not hold a failover", "check", "--admin", small)
+}

@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/admin"
+	"gamed/internal/logging"
+	"gamed/internal/wait"
+)
+
+func newDecommission(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "decommission NODE",
+		Short: "Remove a node for good, without losing anything",
+		Long: `The node gives its partitions, its players and its vote to the others. The command shows the progress, and says when the node can
+be switched off. The node leaves the table when its process has ended. This cannot be undone, and needs a majority of the voters.
+
+It works for a node that is gone too. Such a node stays a member while it has the only state of a partition: see gamed forget.
+Exit code 1 when it is not done within --timeout. The removal goes on then, and the same command shows it again.`,
+		Example: `  gamed decommission gamed-4 && systemctl disable --now gamed   # on gamed-4`,
+		Args:    ArgsFromUsage,
+	}
+
+	a := addAdminClient(cmd, e)
+	o := AddOutput(cmd)
+	timeout := cmd.Flags().Duration("timeout", 10*time.Minute, "how long to wait")
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
+		if err := a.Decommission(ctx, args[0]); err != nil {
+			return err
+		}
+		return awaitRemoval(ctx, e, a, o, args[0], *timeout)
+	})
+	return cmd
+}
+
+// removalProgress is one line of `gamed decommission -o json`.
+type removalProgress struct {
+	Node       string  `json:"node"`
+	Partitions int     `json:"partitions"` // number of partitions of which the node is still the owner or a copy
+	IsVoter    bool    `json:"voter"`
+	IsRunning  bool    `json:"running"`
+	Seconds    float64 `json:"seconds"`
+	Done       bool    `json:"done"`
+}
+
+func newRemovalProgress(members []admin.Member, node string) removalProgress {
+	i := slices.IndexFunc(members, func(m admin.Member) bool { return m.Node == node && m.Role != "" })
+	if i < 0 {
+		return removalProgress{Node: node, Done: true}
+	}
+
+	m := members[i]
+	p := removalProgress{Node: node, Partitions: m.Holds, IsVoter: m.Role != "learner", IsRunning: m.State == "alive" || m.State == "draining"}
+	p.Done = m.IsEmpty && m.Holds == 0 && !p.IsVoter
+	return p
+}
+
+func awaitRemoval(ctx context.Context, e *Env, a *adminClient, o *Output, node string, timeout time.Duration) error {
+	start := time.Now()
+	var last removalProgress
+	for {
+		members, err := a.Members(ctx)
+		if ctx.Err() != nil {
+			return ProblemError(fmt.Errorf("interrupted: the removal of %s goes on", node))
+		} else if err != nil {
+			return err
+		}
+
+		p := newRemovalProgress(members, node)
+		if p != last {
+			last = p
+			p.Seconds = time.Since(start).Seconds()
+			if err := o.printJSONOrText(e.Stdout, p, p.print); err != nil || p.Done {
+				return err
+			}
+		}
+
+		if time.Since(start) > timeout {
+			return ProblemError(fmt.Errorf("%s still holds %d partitions after %v: the removal goes on; gamed check says what is in the way",
+				node, p.Partitions, timeout))
+		}
+		wait.Sleep(ctx, 250*time.Millisecond)
+	}
+}
+
+func (p removalProgress) print(out io.Writer) {
+	text := fmt.Sprintf("%d partitions left", p.Partitions)
+	switch {
+	case p.Done && p.IsRunning:
+		text = p.Node + " can be switched off now; empty its data directory before it is used again"
+	case p.Done:
+		text = p.Node + " is no member any more"
+	case p.Partitions > 0 && !p.IsRunning:
+		text += ": it is down, so they wait for it or for another node that has them"
+	case p.IsVoter:
+		text += ", and its vote"
+	}
+	fmt.Fprintf(out, "%6.1fs  %s\n", p.Seconds, text)
+}
+
+func newForget(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "forget NODE",
+		Short: "Give up a missing node, and what only it had",
+		Long: `The cluster stops waiting for a node whose disk is lost. A partition that only this node had goes on from the database, from an
+older state, or empty. The command says first what would be lost, and asks. Without a terminal it asks nothing, and refuses if
+something would be lost, unless you pass --yes. Try gamed decommission first: it never loses anything.
+
+A node that can be reached cannot be forgotten. It needs a majority of the voters: without one, see gamed recover.`,
+		Args: ArgsFromUsage,
+	}
+
+	a := addAdminClient(cmd, e)
+	o := AddOutput(cmd)
+	isSure := cmd.Flags().Bool("yes", false, "do not ask, whatever is lost")
+	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
+		loss, err := a.Loss(ctx, args[0])
+		if err != nil {
+			return err
+		}
+
+		err = o.printJSONOrText(e.Stdout, loss, func(out io.Writer) { fmt.Fprintln(out, "What is lost:", Printable(loss.Text)) })
+		if err != nil {
+			return err
+		}
+		if !*isSure && !confirmLoss(ctx, e, loss) {
+			return ProblemError(errors.New("nothing was changed: answer yes in a terminal, or add --yes"))
+		}
+		return a.Forget(ctx, args[0])
+	})
+	return cmd
+}
+
+func confirmLoss(ctx context.Context, e *Env, loss admin.Loss) bool {
+	if !logging.IsTerminal(e.Stdin) {
+		return loss.Empty+loss.Older == 0
+	}
+	return askForYes(ctx, e, "Is its disk lost for good? Type yes to give it up: ")
+}

@@ -1,0 +1,342 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/auth"
+	"gamed/internal/config"
+)
+
+const (
+	initCAValidity          = 3650 * day
+	initCertificateValidity = 365 * day
+	maxPlayersPEM           = 60 << 10 // in bytes; a node reads 64 KiB of a key file
+)
+
+// nodeSecrets are the files that a node gets, by the setting that names each.
+var nodeSecrets = map[string]string{
+	"auth-key-file": "auth.json", "tls-cert": "players.pem", "tls-key": "players.key", "gossip-key-file": "gossip.key",
+	"mesh-ca": "ca.pem", "mesh-cert": "nodes.pem", "mesh-key": "nodes.key", "admin-token-file": "admin.tokens",
+	"guest-key-file": "guest.json",
+}
+
+// loopbackSettings are for nodes that only their own machine can reach.
+const loopbackSettings = `insecure: true
+# All players seem to come from one address, that of Docker's port forwarding.
+connections-per-address: "off"
+new-connections-per-address: "off"
+guests-per-address: "off"
+`
+
+func newInit(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "init DIR",
+		Short: "Make all secrets of a cluster, and the settings that use them",
+		Long: `Makes what is missing in DIR: a CA, one certificate for all nodes and one for players, the gossip key, the keys that sign the
+tokens of players and guests, and a token for each of the roles admin, operator, viewer and backup. It keeps what is there, but replaces
+its own certificate for players if that lacks one of --hosts. compose.yaml runs it before each start. To renew certificates, run gamed
+certs renew DIR.
+
+DIR/node gets what a node needs, with the settings in gamed.yaml. Give each node that directory, under the same path. Nodes can sign
+only the tokens of guests. Beyond loopback the stock server serves only shows and their bank; --games on the nodes chooses others.
+DIR/monitoring gets the viewer's token. Nobody else needs the rest: whoever has ca.key can add nodes.
+After you change a key or a token in DIR, run the command again. Nodes read the new copies within seconds.`,
+		Example: `  gamed init /etc/gamed --hosts play.example.com
+  gamed serve --config /etc/gamed/node/gamed.yaml --listen 0.0.0.0 --mesh 0.0.0.0 --gossip 0.0.0.0
+  cat fullchain.pem privkey.pem | gamed init /etc/gamed --players-certificate -`,
+		Args: ArgsFromUsage,
+	}
+
+	bind := cmd.Flags().String("bind", "0.0.0.0", "`ADDRESS` on which the players' port is published; on loopback the settings use no secret")
+	hosts := cmd.Flags().StringSlice("hosts", nil, "`NAMES` or addresses under which players reach the cluster, beside localhost")
+	certificate := cmd.Flags().String("players-certificate", "",
+		"`FILE` with your own certificate for players, its chain and its key; - is stdin")
+	cmd.RunE = Action(func(_ *cobra.Command, args []string) error {
+		addr, err := netip.ParseAddr(strings.Trim(*bind, "[]"))
+		if err != nil {
+			return UsageError(fmt.Errorf("--bind %q: want an IP address, such as 127.0.0.1, or 0.0.0.0 for all; names belong in --hosts", *bind))
+		}
+
+		path, err := filepath.Abs(args[0])
+		if err != nil {
+			return err
+		}
+
+		dir := secretsDir{path: path, out: e.Stdout}
+		if err := dir.createMissing(certificateHosts(*hosts, addr)); err != nil {
+			return err
+		}
+		if *certificate != "" {
+			if err := dir.importPlayersCertificate(*certificate, e.Stdin); err != nil {
+				return UsageError(fmt.Errorf("--players-certificate: %w", err))
+			}
+		}
+		return dir.writeServiceFiles(addr.IsLoopback(), e.PublicGames)
+	})
+	return cmd
+}
+
+// certificateHosts returns all hosts that the players' certificate must be good for.
+func certificateHosts(named []string, bind netip.Addr) []string {
+	var hosts []string
+	for _, host := range named {
+		hosts = append(hosts, strings.TrimSpace(host))
+	}
+	if !bind.IsUnspecified() {
+		hosts = append(hosts, bind.String())
+	}
+
+	hosts = append(hosts, "localhost", "127.0.0.1")
+	slices.Sort(hosts)
+	return slices.DeleteFunc(slices.Compact(hosts), func(host string) bool { return host == "" })
+}
+
+// secretsDir is the directory of gamed init.
+type secretsDir struct {
+	path string
+	out  io.Writer // gets a line for each secret that is made
+}
+
+func (d secretsDir) file(name string) string { return filepath.Join(d.path, name) }
+
+func (d secretsDir) createMissing(hosts []string) error {
+	if err := os.MkdirAll(d.path, 0o700); err != nil {
+		return err
+	}
+
+	// The certificate is written after the key, so it shows that both are complete.
+	if err := d.createIfMissing("ca.pem", d.createCA); err != nil {
+		return err
+	}
+	ca, err := auth.ReadCA(d.file("ca"))
+	if err != nil {
+		return err
+	}
+
+	err = errors.Join(
+		d.issueIfNeeded(ca, "nodes", nil, func() (auth.Pair, error) { return ca.IssueNode(auth.AnyNode, initCertificateValidity) }),
+		d.issueIfNeeded(ca, "players", hosts, func() (auth.Pair, error) { return ca.IssueServer(initCertificateValidity, hosts...) }),
+		d.createIfMissing("gossip.key", createGossipKey),
+		d.createIfMissing("auth.json", createSigningKey(auth.EdDSA)),
+		d.createIfMissing("guest.json", createSigningKey(auth.HS256)), // only nodes sign and check, and this is faster
+	)
+	for _, role := range []string{"admin", "operator", "viewer", "backup"} {
+		err = errors.Join(err, d.createIfMissing(role+".token", func(file string) error { return d.createToken(file, role) }))
+	}
+	return err
+}
+
+func (d secretsDir) createIfMissing(name string, create func(file string) error) error {
+	if _, err := os.Stat(d.file(name)); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if err := create(d.file(name)); err != nil {
+		return fmt.Errorf("make %s: %w", name, err)
+	}
+
+	fmt.Fprintln(d.out, "made", d.file(name))
+	return nil
+}
+
+func (d secretsDir) createCA(string) error {
+	if _, err := os.Stat(d.file("nodes.pem")); err == nil {
+		return errors.New("it is missing, but its certificates are there: put it back, or use an empty directory")
+	}
+
+	_, pair, err := auth.NewCA(config.Default().Cluster, initCAValidity)
+	if err != nil {
+		return err
+	}
+	return pair.Write(d.file("ca"))
+}
+
+func createGossipKey(file string) error {
+	return auth.WriteFile(file, []byte(auth.GossipKeys{auth.NewGossipKey()}.Text()))
+}
+
+func createSigningKey(algorithm string) func(file string) error {
+	return func(file string) error {
+		key, err := auth.NewKey(algorithm, "")
+		if err != nil {
+			return err
+		}
+		return auth.WriteKeys(file, []*auth.Key{key})
+	}
+}
+
+// createToken makes the token of a role. It withdraws the role's earlier one, so deleting a token's file replaces the token.
+func (d secretsDir) createToken(file, role string) error {
+	text, err := auth.ReadFile(d.file("admin.tokens"))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+
+	isEarlier := func(line string) bool { return strings.HasPrefix(line, role+" "+role+" ") }
+	lines := slices.DeleteFunc(slices.Collect(strings.Lines(string(text))), isEarlier)
+	token := auth.NewOperatorToken()
+	list := auth.OperatorLine(role, role, token) + "\n" + strings.Join(lines, "")
+	if err := auth.WriteFile(d.file("admin.tokens"), []byte(list)); err != nil {
+		return err
+	}
+	return auth.WriteFile(file, []byte(token+"\n"))
+}
+
+// issueIfNeeded makes a certificate that is missing, or lacks one of the hosts. It never replaces one of another CA.
+func (d secretsDir) issueIfNeeded(ca *auth.CA, name string, hosts []string, issue func() (auth.Pair, error)) error {
+	file := d.file(name + ".pem")
+	if _, err := os.Stat(file); err == nil {
+		old, err := ca.ReadIssued(file)
+		if isForeign := err != nil; isForeign || hasAllHosts(old, hosts) {
+			return nil
+		}
+	}
+
+	pair, err := issue()
+	if err == nil {
+		err = pair.Write(d.file(name))
+	}
+	if err != nil {
+		return fmt.Errorf("make %s: %w", file, err)
+	}
+
+	fmt.Fprintln(d.out, "made", file)
+	return nil
+}
+
+func hasAllHosts(certificate *x509.Certificate, hosts []string) bool {
+	return !slices.ContainsFunc(hosts, func(host string) bool { return certificate.VerifyHostname(host) != nil })
+}
+
+// importPlayersCertificate replaces the players' certificate by that of a file, if the file has its key and it has not ended.
+func (d secretsDir) importPlayersCertificate(file string, in io.Reader) error {
+	if file != "-" {
+		opened, err := os.Open(file)
+		if err != nil {
+			return err
+		}
+		defer opened.Close()
+		in = opened
+	}
+
+	text, err := io.ReadAll(io.LimitReader(in, maxPlayersPEM))
+	if err != nil {
+		return err
+	}
+
+	var pair auth.Pair
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			pair.Cert = append(pair.Cert, pem.EncodeToMemory(block)...)
+		} else {
+			pair.Key = append(pair.Key, pem.EncodeToMemory(block)...)
+		}
+	}
+
+	parsed, err := tls.X509KeyPair(pair.Cert, pair.Key)
+	if err != nil {
+		return fmt.Errorf("want a certificate, its chain and its key in PEM form, at most %d KiB: %w", maxPlayersPEM>>10, err)
+	}
+	if end := parsed.Leaf.NotAfter; time.Now().After(end) {
+		return fmt.Errorf("the certificate has ended on %s", end.Format(time.DateOnly))
+	}
+	return pair.Write(d.file("players"))
+}
+
+// writeServiceFiles writes the directories of the nodes and of Prometheus.
+func (d secretsDir) writeServiceFiles(isLoopback bool, publicGames []string) error {
+	if err := d.copyNodeSecrets(); err != nil {
+		return err
+	}
+
+	settings := "auth: jwt\n"
+	if len(publicGames) > 0 {
+		settings += "games: [" + strings.Join(publicGames, ", ") + "]\n"
+	}
+	for _, key := range slices.Sorted(maps.Keys(nodeSecrets)) {
+		settings += fmt.Sprintf("%s: %q\n", key, d.file("node/"+nodeSecrets[key]))
+	}
+
+	// Prometheus runs as another user.
+	if err := d.copyInto("monitoring", "viewer.token", 0o644); err != nil {
+		return err
+	}
+
+	summary := "secure: players need TLS and a token, nodes a certificate, operators a token"
+	if isLoopback {
+		settings = loopbackSettings
+		summary = "for this machine only: without TLS and tokens"
+	}
+
+	fmt.Fprintln(d.out, "the settings are", summary)
+	return replaceIfChanged(d.file("node/gamed.yaml"), []byte("# gamed init writes this file anew each time.\n"+settings), 0o644)
+}
+
+// hasNodeDir reports whether gamed init has written the directory of the nodes.
+func (d secretsDir) hasNodeDir() bool {
+	_, err := os.Stat(d.file("node/gamed.yaml"))
+	return err == nil
+}
+
+func (d secretsDir) copyNodeSecrets() error {
+	for _, name := range slices.Sorted(maps.Values(nodeSecrets)) {
+		if err := d.copyInto("node", name, 0o600); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d secretsDir) copyInto(subdir, name string, mode os.FileMode) error {
+	read := os.ReadFile
+	if name == nodeSecrets["auth-key-file"] {
+		read = readCheckingKeys
+	}
+
+	content, err := read(d.file(name))
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(d.file(subdir), 0o755); err != nil {
+		return err
+	}
+	return replaceIfChanged(d.file(subdir+"/"+name), content, mode)
+}
+
+// readCheckingKeys returns a key file without the halves that sign, so that a broken node cannot make hosts. An HS256 key has no halves.
+func readCheckingKeys(file string) ([]byte, error) {
+	keys, err := auth.ReadKeys(file)
+	if err != nil {
+		return nil, err
+	}
+	for i, k := range keys {
+		keys[i] = cmp.Or(k.Public(), k)
+	}
+	return auth.EncodeKeys(keys)
+}
+
+// replaceIfChanged replaces a file in one step, so that a node never reads half of it.
+func replaceIfChanged(file string, content []byte, mode os.FileMode) error {
+	old, err := os.ReadFile(file)
+	if err != nil || !bytes.Equal(old, content) {
+		if err := auth.WriteFile(file, content); err != nil {
+			return err
+		}
+	}
+	return os.Chmod(file, mode)
+}

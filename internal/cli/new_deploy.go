@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"fmt"
+	"io/fs"
+	"path"
+	"strings"
+)
+
+// deployFiles are the files and directories with which gamed itself runs in containers. A new module gets them under the same names.
+var deployFiles = []string{
+	"Dockerfile", ".dockerignore", "compose.yaml", ".env.example", "cluster.sh", "deploy/compose", "deploy/grafana",
+	"deploy/prometheus/prometheus.yml", "deploy/prometheus/alerts.yml",
+}
+
+// deployEdit is a text that differs between gamed's own file and that of a new module.
+type deployEdit struct{ file, old, replacement string }
+
+func deployEdits(name, module string) []deployEdit {
+	image := strings.Trim(name, "-") + ":dev" // Docker allows no hyphen at either end
+	return []deployEdit{
+		// gamed is compiled in a layer of its own, so that a change of the game takes seconds.
+		{"Dockerfile", "RUN go mod download\n",
+			fmt.Sprintf("COPY %s %[1]s\nRUN go build -trimpath -buildvcs=false %s\n", vendorDir, module)},
+		{"Dockerfile", "PACKAGE=./cmd/gamed", "PACKAGE=."},
+		{"Dockerfile", "PGO=loadtest/bench/cpu.pgo", "PGO=auto"},
+		{".dockerignore", "\nbin\ndist\ndocs\n", "\n" + name + "\n"},
+		{"compose.yaml", "gamed:dev", image},
+		{"compose.yaml", "        PACKAGE: ./loadtest/cmd/gamed-load\n", ""},
+		{"compose.yaml", "[/gamed, bank, ", "[/gamed, load, "},
+		{".env.example", "gamed:dev", image},
+		{"deploy/compose/host.yaml", "gamed:dev", image},
+	}
+}
+
+// addDeployFiles adds the Dockerfile, the compose file and all that they need to the files of a new module.
+func addDeployFiles(checkout fs.FS, name, module string, files map[string]string) error {
+	for _, root := range deployFiles {
+		err := fs.WalkDir(checkout, root, func(file string, entry fs.DirEntry, err error) error {
+			if err != nil || entry.IsDir() {
+				return err
+			}
+			text, err := fs.ReadFile(checkout, file)
+			files[file] = string(text)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+
+	for _, edit := range deployEdits(name, module) {
+		if !strings.Contains(files[edit.file], edit.old) {
+			return fmt.Errorf("its %s lacks %q, so it is of another version than this program", edit.file, edit.old)
+		}
+		files[edit.file] = strings.ReplaceAll(files[edit.file], edit.old, edit.replacement)
+	}
+
+	files[".gitignore"] += "/.env\n/secrets/\n*.gamed\n*.tar\n"
+	return nil
+}
+
+// newFileMode returns the mode of a file in a new module.
+func newFileMode(file string) fs.FileMode {
+	if path.Ext(file) == ".sh" {
+		return 0o755
+	}
+	return 0o644
+}

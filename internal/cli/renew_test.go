@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"crypto/tls"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/internal/auth"
+	"gamed/internal/config"
+	"gamed/test/testkit"
+)
+
+// All certificates end in ten days, also the CA. The nodes share one.
+func TestCertificatesAreRenewedWhilePlayersStay(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := func(name string) string { return filepath.Join(dir, name) }
+	ok(t, "certs", "ca", dir, "--days", "10")
+	ok(t, "certs", "node", dir, "nodes", "--shared")
+	ok(t, "certs", "node", dir, "stolen")
+	ok(t, "certs", "revoke", dir, "stolen")
+	ok(t, "certs", "server", dir, "players", "127.0.0.1")
+	stolen, err := os.ReadFile(file("stolen.pem"))
+	testkit.Must(t, err)
+	oldRoots, err := auth.LoadRoots(file("ca.pem"), nil)
+	testkit.Must(t, err)
+
+	var nodes []*testNode
+	addNode := func() {
+		cfg := loopbackConfig(fmt.Sprint("n", len(nodes)), nodes...)
+		cfg.MeshCA = file("ca.pem")
+		cfg.MeshCert = file("nodes.pem")
+		cfg.MeshKey = file("nodes.key")
+		cfg.TLSCert = file("players.pem")
+		cfg.TLSKey = file("players.key")
+		nodes = append(nodes, runNode(t, cfg))
+		testkit.Await(t, "the new node", func() bool { ready, _ := nodes[len(nodes)-1].Ready(); return ready })
+	}
+
+	addNode()
+	addNode()
+	for _, name := range []string{"mesh ca", "mesh certificate", "players certificate"} {
+		testkit.Await(t, "the warning about the "+name, func() bool { return nodes[0].says("node n1: its " + name + " ends on") })
+	}
+
+	trust := &tls.Config{RootCAs: oldRoots.Pool()}
+	ann, err := client.Dial(t.Context(), []string{nodes[0].Addrs().Players}, client.Options{Name: "ann", TLS: trust})
+	testkit.Must(t, err)
+	defer ann.Close()
+	account{ann, t}.bank("deposit", "", 5)
+
+	ok(t, "certs", "renew", dir)
+	testkit.Must(t, nodes[0].Reload())
+	addNode() // n1 may still have the old files
+	nodes[0].awaitWell(t)
+	if got := (account{ann, t}).bank("balance", "", 0); got != 5 || ann.Stats().Connects != 1 {
+		t.Errorf("Ann has %d, and has connected %d times", got, ann.Stats().Connects)
+	}
+	if events := nodes[0].ask(t, exitOK, "events"); strings.Contains(events, "link_down") {
+		t.Errorf("a link was broken:\n%s", events)
+	}
+
+	fresh, err := tls.Dial("tcp", nodes[1].Addrs().Players, trust)
+	testkit.Must(t, err)
+	defer fresh.Close()
+	if left := time.Until(fresh.ConnectionState().PeerCertificates[0].NotAfter); left < 364*day {
+		t.Errorf("a new player gets a certificate for %v", left)
+	}
+
+	ok(t, "certs", "renew", dir) // the renewed CA must still have its revocation list
+	if after, _ := os.ReadFile(file("stolen.pem")); string(after) != string(stolen) {
+		t.Error("a revoked certificate was renewed")
+	}
+}
+
+// loopbackConfig returns the settings of a node on free ports. It joins the first of the others, or else founds a cluster.
+func loopbackConfig(name string, others ...*testNode) config.Config {
+	cfg := config.Default()
+	cfg.Node = name
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Mesh = "127.0.0.1:0"
+	cfg.Gossip = "127.0.0.1:0"
+	cfg.Admin = "127.0.0.1:0"
+	cfg.Cluster = fmt.Sprint("c", rand.Uint32())
+	if len(others) > 0 {
+		cfg.Cluster = others[0].cfg.Cluster
+		cfg.Join = []string{others[0].Addrs().Gossip}
+	}
+	return cfg
+}

@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/auth"
+	"gamed/protocol"
+)
+
+func newRevoke(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revoke PLAYER | TOKEN | LINK",
+		Short: "Take back a player's tokens, such as a host's link that got out",
+		Long: `Ends all tokens that the player has now. Their sockets are closed on all nodes, and their logins get bad_token. A token or a
+host's link stands for its player. A token that you make afterwards is good, so a host goes on with the same name and the same show.
+
+The revocation is stored like a game's durable state. It lasts until --undo; that of a guest ends a day after the nodes'
+--guest-ttl. A cluster keeps 2,000. It needs the role operator, and is logged.`,
+		Example: `  gamed revoke ann
+  gamed token --auth-key-file sign.json --role host --topic trivia:friday ann   # her new token
+  gamed revoke --list`,
+		Args: cobra.MaximumNArgs(1),
+	}
+
+	isUndo := cmd.Flags().Bool("undo", false, "take the player off the list: old tokens that have not expired are good again")
+	wantsList := cmd.Flags().Bool("list", false, "show the players whose tokens are revoked")
+	cmd.MarkFlagsMutuallyExclusive("undo", "list")
+	a := addAdminClient(cmd, e)
+	out := AddOutput(cmd)
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
+		if *wantsList == (len(args) == 1) {
+			return UsageError(errors.New("name a PLAYER, or say --list (see gamed revoke --help)"))
+		}
+		if *wantsList {
+			list, err := a.Revocations(cmd.Context())
+			if err != nil {
+				return err
+			}
+			return out.printJSONOrText(e.Stdout, list, func(w io.Writer) {
+				var rows []string
+				for _, r := range list {
+					rows = append(rows, FormatRow("%s\t%s", r.Player, r.Time.Format(time.RFC3339)))
+				}
+				PrintColumns(w, "PLAYER\tTOKENS ISSUED UP TO", rows)
+			})
+		}
+
+		player, err := playerNamedBy(args[0])
+		if err != nil {
+			return UsageError(err)
+		}
+
+		send := a.Revoke
+		state := "revoked"
+		if *isUndo {
+			send = a.Unrevoke
+			state = "not revoked"
+		}
+		if err := send(cmd.Context(), player); err != nil {
+			return err
+		}
+		return out.printJSONOrText(e.Stdout, map[string]any{"player": player, "revoked": !*isUndo}, func(w io.Writer) {
+			fmt.Fprintf(w, "The tokens of %s are %s.\n", player, state)
+		})
+	})
+	return cmd
+}
+
+// playerNamedBy reads a name, a token, or a link with a token behind its #. Its error does not repeat the text, which may be a secret.
+func playerNamedBy(text string) (string, error) {
+	if protocol.ValidPlayer(text) { // every token is longer than a name can be
+		return text, nil
+	}
+
+	player, err := auth.PlayerNamedIn(text[strings.LastIndexByte(text, '#')+1:])
+	if err != nil {
+		return "", errors.New("want a player's name, a token, or a link with a token behind its #")
+	}
+	return player, nil
+}

@@ -1,0 +1,22 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestRevokeFindsThePlayerInALink(t *testing.T) {
+	keys := t.TempDir() + "/keys.json"
+	ok(t, "token", "--new-key", "HS256", "--auth-key-file", keys)
+	token := strings.TrimSpace(ok(t, "token", "--auth-key-file", keys, "--role", "host", "--topic", "trivia:a", "--max-prize", "0", "ann"))
+	for _, text := range []string{"ann", token, "https://play.example.com/trivia/host.html?show=a#" + token} {
+		if player, err := playerNamedBy(text); player != "ann" {
+			t.Errorf("%s: %q %v", text, player, err)
+		}
+	}
+
+	refused(t, "revoke")
+	refused(t, "revoke", "https://play.example.com/trivia/host.html")
+	refused(t, "token", "--auth-key-file", keys, "--topic", "friday", "ann")
+	refused(t, "token", "--auth-key-file", keys, "--topic", "", "ann")
+}

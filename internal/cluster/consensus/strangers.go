@@ -1,0 +1,51 @@
+package consensus
+
+import (
+	"slices"
+	"time"
+
+	"gamed/internal/shard"
+)
+
+const (
+	strangerTTL  = 6 * time.Second // the search for nodes meets a stranger again within this time, if it still leads there
+	maxStrangers = 16
+)
+
+// stranger is a node of another cluster with the same name.
+type stranger struct {
+	id     shard.NodeID
+	report *Report
+	seenAt time.Duration
+
+	// isAccidental: nothing says that this node should be in the stranger's cluster. It may only have got an address that was used there.
+	isAccidental bool
+}
+
+func (ev StrangerSeen) apply(m *Machine) {
+	known := slices.DeleteFunc(m.join.strangers, func(s stranger) bool { return s.id == ev.ID || m.now-s.seenAt > strangerTTL })
+	if len(known) < maxStrangers {
+		known = append(known, stranger{id: ev.ID, report: ev.Report, seenAt: m.now})
+	}
+	m.join.strangers = known
+}
+
+func (SeedIsStranger) apply(m *Machine) { m.join.seedIsStrangerUntil = m.now + strangerTTL }
+
+// listStrangers returns the nodes of other clusters that were seen lately. Those that have a link got it before their cluster or this one
+// was formed, or come from a recovery.
+func (m *Machine) listStrangers() (strangers []stranger) {
+	for _, p := range m.linkedPeers() {
+		if m.isPeerInOtherCluster(p.report) {
+			strangers = append(strangers, stranger{id: p.id, report: p.report})
+		}
+	}
+
+	for _, s := range m.join.strangers {
+		if m.now-s.seenAt <= strangerTTL && m.isPeerInOtherCluster(s.report) {
+			s.isAccidental = m.cfg.HasSeeds && m.now > m.join.seedIsStrangerUntil
+			strangers = append(strangers, s)
+		}
+	}
+	return strangers
+}

@@ -1,0 +1,24 @@
+package core
+
+import (
+	"reflect"
+	"testing"
+
+	"gamed/internal/budget"
+	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
+)
+
+func TestFormats(t *testing.T) { envelopetest.Golden(t, &memoryUsage{}, &memoryReport{}) }
+
+func TestALongMemoryReportArrives(t *testing.T) {
+	sent := budget.Report{Players: 3, Total: 4, Addresses: []budget.Consumer{{Name: "192.0.2.1", Bytes: 5}}}
+	for i := range int64(5000) {
+		sent.InRooms = append(sent.InRooms, budget.Consumer{Name: "eve", Bytes: i})
+	}
+
+	arrived := envelopetest.As[memoryReport](envelope.Pack("", newMemoryReport(sent)))
+	if !reflect.DeepEqual(arrived.toReport(), sent) {
+		t.Error("the report has changed on its way")
+	}
+}

@@ -1,0 +1,184 @@
+package core
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"gamed/internal/budget"
+	"gamed/internal/envelope"
+	"gamed/internal/room"
+	"gamed/internal/shard"
+	"gamed/internal/wait"
+)
+
+// This file carries out the memory budget: while any node is short, it frees what is idle, counts who holds the rest, and tells the other
+// nodes. Package budget decides who is refused.
+
+const (
+	// The other nodes get this node's usage so often, and at once when it has changed by one usageStep-th of the limit.
+	usageInterval = time.Second
+	usageStep     = 50
+	// A sweep looks at all entities. The next one comes after minSweepPause, or so that sweeps take one sweepShare-th of a worker's time.
+	minSweepPause = 250 * time.Millisecond
+	maxShortPause = time.Second // while memory is short, a new census is worth more than that
+	sweepShare    = 20
+	// The first sweep evicts what has been idle for firstIdleLimit. Each further one halves that, so the oldest entities go first.
+	firstIdleLimit = 2 * time.Minute
+	lastIdleLimit  = time.Second
+	// refusalHold is how long the largest consumers stay refused after memory was short.
+	refusalHold = 30 * time.Second
+	// mailboxShare says which part of the node's memory the workers' mailboxes may hold, and again those of the relays.
+	mailboxShare = 32
+)
+
+// memoryKeeper is the state of keepMemoryBudget. It belongs to its goroutine.
+type memoryKeeper struct {
+	shortAt      time.Time // when memory was last short
+	idleLimit    time.Duration
+	sweptAt      time.Time
+	sweepCost    time.Duration // of the last sweep, for the slowest worker
+	reportedAt   time.Time
+	reportedUsed uint64
+	sweep        *memorySweep // nil: none is running
+}
+
+// memorySweep is one pass over all entities and sockets.
+type memorySweep struct {
+	done chan struct{} // closed when all workers that are not stuck have added to census
+
+	mu      sync.Mutex // guards what follows
+	census  budget.Census
+	longest time.Duration // that a worker took
+}
+
+// keepMemoryBudget does what the budget asks for, until ctx ends.
+func (c *Core) keepMemoryBudget(ctx context.Context) {
+	keeper := memoryKeeper{idleLimit: firstIdleLimit}
+	for wait.Sleep(ctx, wait.AlignToGrid(tickInterval)) {
+		now := time.Now()
+		memory := c.opt.Memory
+		table := c.Router.Table()
+		memory.ForgetPeers(func(name string) bool {
+			return !slices.ContainsFunc(table.Nodes, func(n envelope.NodeID) bool { return n.Name == name })
+		})
+		c.sendMemoryUsageIfDue(&keeper, now)
+		if keeper.sweep != nil && wait.IsClosed(keeper.sweep.done) {
+			c.finishMemorySweep(&keeper)
+		}
+
+		level := memory.Level()
+		if level >= budget.Short {
+			keeper.shortAt = now
+		}
+		memory.SetWasShort(now.Sub(keeper.shortAt) < refusalHold)
+		if level == budget.Ample {
+			keeper.idleLimit = firstIdleLimit
+		} else if keeper.isSweepDue(now, level) {
+			c.startMemorySweep(&keeper, level)
+		}
+	}
+}
+
+// sendMemoryUsageIfDue also sends for a node without a limit, but seldom: an earlier process of this name may have had one.
+func (c *Core) sendMemoryUsageIfDue(keeper *memoryKeeper, now time.Time) {
+	usage := c.opt.Memory.Usage()
+	interval := usageInterval
+	if usage.Limit == 0 {
+		interval *= 10
+	}
+
+	change := max(usage.Used, keeper.reportedUsed) - min(usage.Used, keeper.reportedUsed)
+	if now.Sub(keeper.reportedAt) >= interval || change > usage.Limit/usageStep {
+		keeper.reportedAt = now
+		keeper.reportedUsed = usage.Used
+		c.sendToOtherNodes(&memoryUsage{Limit: usage.Limit, Used: usage.Used})
+	}
+}
+
+func (c *Core) startMemorySweep(keeper *memoryKeeper, level budget.Level) {
+	idleLimit := keeper.idleLimit
+	if level >= budget.Short {
+		idleLimit = lastIdleLimit
+	}
+	keeper.idleLimit = max(idleLimit/2, lastIdleLimit)
+
+	sweep := &memorySweep{done: make(chan struct{})}
+	keeper.sweep = sweep
+	finish := sync.OnceFunc(func() { close(sweep.done) })
+	c.Workers.EachUnlessStuck(func(w *shard.Worker) {
+		began := time.Now()
+		c.evictedEarly.Add(float64(w.EvictEarly(idleLimit)))
+		census := trimAndCountEntities(w, level)
+
+		sweep.mu.Lock()
+		defer sweep.mu.Unlock()
+		sweep.census.Merge(census)
+		sweep.longest = max(sweep.longest, time.Since(began))
+	}, func([]*shard.Worker) { finish() })
+}
+
+// memoryHolder is a player or a room.
+type memoryHolder interface {
+	CountMemory(w *shard.Worker, census *budget.Census)
+}
+
+func trimAndCountEntities(w *shard.Worker, level budget.Level) *budget.Census {
+	census := new(budget.Census)
+	w.EachEntity(func(key string, e shard.Entity) bool {
+		if r, isRoom := e.(*room.Entity); isRoom && level >= budget.Short && r.HasHistoryToTrim(w.Now()) {
+			w.WithEntity(key, func(shard.Entity) { r.TrimHistory(w) })
+		}
+		e.(memoryHolder).CountMemory(w, census)
+		return true
+	})
+	return census
+}
+
+func (c *Core) finishMemorySweep(keeper *memoryKeeper) {
+	began := time.Now()
+	var census budget.Census
+	if c.opt.CountSockets != nil {
+		c.opt.CountSockets(&census)
+	}
+
+	sweep := keeper.sweep
+	sweep.mu.Lock()
+	census.Merge(&sweep.census)
+	longest := sweep.longest
+	sweep.mu.Unlock()
+
+	c.sendToOtherNodes(newMemoryReport(c.opt.Memory.SetCensus(&census)))
+	keeper.sweep = nil
+	keeper.sweptAt = time.Now()
+	keeper.sweepCost = max(longest, time.Since(began))
+}
+
+func (k *memoryKeeper) isSweepDue(now time.Time, level budget.Level) bool {
+	pause := max(minSweepPause, sweepShare*k.sweepCost)
+	if level >= budget.Short {
+		pause = min(pause, max(maxShortPause, 2*k.sweepCost))
+	}
+	return k.sweep == nil && now.Sub(k.sweptAt) >= pause
+}
+
+// sendToOtherNodes bypasses the router, because these messages are not the work of players, and must not count as that.
+func (c *Core) sendToOtherNodes(m envelope.Message) {
+	e := envelope.Pack("", m)
+	for _, node := range c.Router.Table().Nodes {
+		if node != c.Router.Self() {
+			_ = c.opt.Cluster.Send(node, e) // the next one replaces a lost one
+		}
+	}
+}
+
+func (c *Core) handleMemoryMessage(from envelope.NodeID, e *envelope.Envelope) {
+	switch memory := c.opt.Memory; {
+	case memory == nil:
+	case e.Kind == envelope.Memory:
+		envelope.Open(e, func(m *memoryUsage) { memory.SetPeerUsage(from.Name, budget.Usage{Limit: m.Limit, Used: m.Used}) })
+	default:
+		envelope.Open(e, func(m *memoryReport) { memory.SetPeerReport(from.Name, m.toReport()) })
+	}
+}

@@ -1,0 +1,57 @@
+package core
+
+import (
+	"gamed/internal/budget"
+	"gamed/internal/envelope"
+	"gamed/protocol"
+)
+
+// memoryUsage is a budget.Usage. A node with a limit sends it to all others. It goes ahead of the players' messages.
+type memoryUsage struct {
+	Limit uint64 `msgpack:"limit"`
+	Used  uint64 `msgpack:"used"`
+}
+
+// Kind implements envelope.Message.
+func (*memoryUsage) Kind() envelope.Kind { return envelope.Memory }
+
+// memoryReport is a budget.Report. A node sends it to all others, while any node is short of memory.
+type memoryReport struct {
+	Players   int64  `msgpack:"players"`
+	Total     int64  `msgpack:"total"`
+	Addresses []byte `msgpack:"addresses"` // see encodeConsumers
+	InRooms   []byte `msgpack:"in_rooms"`
+}
+
+// Kind implements envelope.Message.
+func (*memoryReport) Kind() envelope.Kind { return envelope.Census }
+
+func newMemoryReport(r budget.Report) *memoryReport {
+	return &memoryReport{Players: r.Players, Total: r.Total, Addresses: encodeConsumers(r.Addresses),
+		InRooms: encodeConsumers(r.InRooms)}
+}
+
+func (m *memoryReport) toReport() budget.Report {
+	return budget.Report{Players: m.Players, Total: m.Total, Addresses: decodeConsumers(m.Addresses),
+		InRooms: decodeConsumers(m.InRooms)}
+}
+
+// encodeConsumers writes pairs of name and bytes. A list would have more values than a message may.
+func encodeConsumers(list []budget.Consumer) (b []byte) {
+	for _, c := range list {
+		b = protocol.AppendInt(protocol.AppendStr(b, c.Name), c.Bytes)
+	}
+	return b
+}
+
+// decodeConsumers reads pairs up to the first damage.
+func decodeConsumers(b []byte) (list []budget.Consumer) {
+	for c := protocol.NewCursor(b); ; {
+		name, hasName := c.Text()
+		bytes, hasBytes := c.Int()
+		if !hasName || !hasBytes {
+			return list
+		}
+		list = append(list, budget.Consumer{Name: string(name), Bytes: bytes})
+	}
+}

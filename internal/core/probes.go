@@ -1,0 +1,91 @@
+package core
+
+import (
+	"sync"
+	"time"
+
+	"gamed/internal/entity/stoppage"
+	"gamed/internal/shard"
+)
+
+// A probe asks whether this node is behind with a room's input or pushes. It goes the way that they go, and is answered at the end:
+//
+//	the loops that read the sockets → all workers → the room's relay
+//
+// The first two steps are the same for all rooms. So probes share a pass, and ten thousand rooms cost them no more than one.
+
+// probeQueue has the probes that wait for the next pass.
+type probeQueue struct {
+	mu        sync.Mutex                 // guards what follows
+	byTopic   map[string]*stoppage.Probe // a room's newer probe replaces its older one
+	isPassing bool                       // a pass runs, or is scheduled
+	beganAt   time.Time                  // of the last pass
+}
+
+// minPassInterval is the shortest time from one pass to the next. Each wakes all workers.
+const minPassInterval = 5 * time.Millisecond
+
+func (c *Core) queueProbe(m *stoppage.Probe) {
+	queue := &c.probes
+	queue.mu.Lock()
+	defer queue.mu.Unlock()
+	if queue.byTopic == nil {
+		queue.byTopic = map[string]*stoppage.Probe{}
+	}
+	queue.byTopic[m.Topic] = m
+	c.scheduleProbePass()
+}
+
+// scheduleProbePass starts a pass soon, on another goroutine: the caller may hold a partition's lock. It also holds the queue's.
+func (c *Core) scheduleProbePass() {
+	queue := &c.probes
+	if !queue.isPassing && len(queue.byTopic) > 0 && !c.closed.Load() {
+		queue.isPassing = true
+		time.AfterFunc(minPassInterval-time.Since(queue.beganAt), c.runProbePass)
+	}
+}
+
+func (c *Core) runProbePass() {
+	queue := &c.probes
+	queue.mu.Lock()
+	probes := queue.byTopic
+	queue.byTopic = nil
+	queue.beganAt = time.Now()
+	queue.mu.Unlock()
+
+	passWorkers := func() {
+		readUntil := time.Now()
+		var once sync.Once
+		// A blocked worker does not stop every clock. The calls that it has are open or refused, and the answer tells of both.
+		c.Workers.EachUnlessStuck((*shard.Worker).KeepPrompt, func([]*shard.Worker) {
+			once.Do(func() { time.AfterFunc(0, func() { c.finishProbePass(probes, readUntil) }) })
+		})
+	}
+
+	if c.opt.AfterInput == nil {
+		passWorkers()
+		return
+	}
+	c.opt.AfterInput(func() { time.AfterFunc(0, passWorkers) })
+}
+
+func (c *Core) finishProbePass(probes map[string]*stoppage.Probe, readUntil time.Time) {
+	var oldestCalls map[string]time.Time
+	for topic, probe := range probes {
+		if probe.WantsCalls && oldestCalls == nil {
+			oldestCalls = c.Gateway.OldestOpenCalls(func(topic string) bool { return probes[topic] != nil })
+		}
+
+		answer := &stoppage.Probed{Node: c.Router.Self(), Number: probe.Number, ReadUntil: c.opt.Clock.Of(readUntil).UnixNano(),
+			IsRefusing: c.Gateway.HasJustRefused(topic)}
+		if at, isOpen := oldestCalls[topic]; isOpen {
+			answer.OldestOpenCall = c.opt.Clock.Of(at).UnixNano()
+		}
+		c.Relays.AnswerProbe(probe, answer)
+	}
+
+	c.probes.mu.Lock()
+	defer c.probes.mu.Unlock()
+	c.probes.isPassing = false
+	c.scheduleProbePass()
+}

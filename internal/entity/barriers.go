@@ -1,0 +1,99 @@
+package entity
+
+import (
+	"slices"
+
+	"gamed/internal/envelope"
+	"gamed/internal/replica"
+)
+
+// After a durable change, only what follows from it waits for the store (rule 1 of docs/ARCHITECTURE.md). Example: Ann's deposit waits for
+// a database that hangs, and she goes on chatting. So a player remembers which parts have such a change. A room has one part, and always
+// waits.
+
+// Entries of Runtime.unstored that are no topics.
+const (
+	anyPart = "*" // the entity has found a durable change that it did not make itself
+	// OwnStream stands for the player's own stream. Its pushes are ordered, so those behind a durable one wait too.
+	OwnStream = ""
+)
+
+// resetBarrier prepares the outbox for a new message.
+func (r *Runtime) resetBarrier() {
+	switch {
+	case r.isRoom:
+		r.hasHeldRequests = true
+		return
+	case !r.Outbox.MayLackDurableChange():
+		r.unstored = r.unstored[:0]
+		r.hasHeldRequests = false
+	case len(r.unstored) == 0:
+		r.unstored = append(r.unstored, anyPart)
+	}
+	r.Outbox.Barrier = replica.AfterCopies
+}
+
+// IsUnstored reports whether what a part sends has to wait for the store.
+func (r *Runtime) IsUnstored(topic string) bool {
+	return r.isRoom || slices.Contains(r.unstored, anyPart) || slices.Contains(r.unstored, topic)
+}
+
+// HasUnstoredParts reports whether IsUnstored holds for any part of a player.
+func (r *Runtime) HasUnstoredParts() bool { return len(r.unstored) > 0 }
+
+func (r *Runtime) barrierOf(topic string) replica.Barrier {
+	if r.IsUnstored(topic) {
+		return replica.AfterDurable
+	}
+	return replica.AfterCopies
+}
+
+// DependOn says that what the entity sends from now on, until the end of the message, may show the state of a part.
+func (r *Runtime) DependOn(topic string) {
+	if r.IsUnstored(topic) {
+		r.Outbox.Barrier = replica.AfterDurable
+	}
+}
+
+// MarkDependent says that what the entity does now becomes part of something else, which has to wait as long as it does.
+func (r *Runtime) MarkDependent(topic string) {
+	if r.Outbox.Barrier != replica.AfterCopies && !r.IsUnstored(topic) {
+		r.unstored = append(r.unstored, topic)
+	}
+	r.DependOn(topic)
+}
+
+// markDurable makes the change of the message being handled a durable one of a part.
+func (r *Runtime) markDurable(topic string) {
+	r.Outbox.MarkDurable()
+	r.Outbox.Barrier = replica.AfterDurable
+	r.MarkDependent(topic)
+}
+
+// WouldHold reports whether a message that shows the state of a part would have to wait now.
+func (r *Runtime) WouldHold(topic string) bool { return r.Outbox.WouldHold(r.barrierOf(topic)) }
+
+// deliveryOutbox sends the envelopes of Deliver. They leave when the store has the entity's state: the other side may make a durable
+// change because of them, which must not outlive its cause. While the store does not work they leave without that, and say so.
+type deliveryOutbox struct {
+	*Runtime
+	isAnswer bool // the outcomes that it sends belong to the message being handled
+}
+
+// Route implements deliver.Outbox.
+func (o deliveryOutbox) Route(e *envelope.Envelope) {
+	if o.deps.Replica.CheckStorable(o.Key) == nil {
+		o.Outbox.RouteBehind(replica.AfterStore, e)
+		return
+	}
+
+	barrier := replica.AfterDurable
+	switch {
+	case o.isAnswer:
+		barrier = o.Outbox.Barrier
+	case e.Kind == envelope.Deliver && o.deliveries.HasOnlyMessagesFrom(e.Key, func(topic string) bool { return !o.IsUnstored(topic) }):
+		barrier = replica.AfterCopies
+	}
+	e.Flags |= envelope.FlagUnsaved
+	o.Outbox.RouteBehind(barrier, e)
+}

@@ -1,0 +1,107 @@
+package entity
+
+import (
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// Guests cost nothing, so nothing of theirs may last for ever. A guest's player has an end, and so has a room that only guests have
+// changed. The end is no timer, because a timer keeps its entity in memory. See docs/adr/0109.
+
+// endSection has the end in Unix seconds.
+const endSection = "z"
+
+// Guests says how a cluster treats guests. The zero value says that it has none.
+type Guests struct {
+	TokenTTL time.Duration
+	IsName   func(player string) bool
+}
+
+// LatestExpiry returns a time by which every token has expired that exists now. It is rounded up, by an hour for tokens of 30 days, so
+// that an end changes seldom.
+func (g *Guests) LatestExpiry(now time.Time) time.Time {
+	step := max(g.TokenTTL/720, time.Second)
+	return now.Add(g.TokenTTL + step).Truncate(step)
+}
+
+// EndOf returns the end of a stored entity. It is zero if the entity lasts.
+func EndOf(s state.Sections) time.Time {
+	c := protocol.NewCursor(s[endSection])
+	if seconds, _ := c.Int(); seconds != 0 {
+		return time.Unix(seconds, 0)
+	}
+	return time.Time{}
+}
+
+// HasEnd reports whether the entity belongs to guests.
+func (r *Runtime) HasEnd() bool { return r.endsAt != 0 }
+
+// LastsUntil reports whether the entity does not end before a time.
+func (r *Runtime) LastsUntil(at time.Time) bool { return !r.HasEnd() || r.endsAt >= at.Unix() }
+
+// ExtendLife gives the entity an end, or makes it later.
+func (r *Runtime) ExtendLife(until time.Time) {
+	if until.Unix() > r.endsAt {
+		r.endsAt = until.Unix()
+		r.recordEnd(&r.local.Change)
+	}
+}
+
+// ExtendLifeForGuests is ExtendLife for as long as any token that exists now.
+func (r *Runtime) ExtendLifeForGuests(w *shard.Worker) {
+	if r.deps.Guests.TokenTTL > 0 {
+		r.ExtendLife(r.deps.Guests.LatestExpiry(r.deps.Clock.Of(w.Now())))
+	}
+}
+
+// RemoveEnd lets the entity last.
+func (r *Runtime) RemoveEnd() {
+	if r.HasEnd() {
+		r.endsAt = 0
+		r.local.Change.Delete(endSection)
+	}
+}
+
+func (r *Runtime) recordEnd(c *state.Change) {
+	if r.HasEnd() {
+		c.Put(endSection, protocol.AppendInt(nil, r.endsAt))
+	}
+}
+
+// HasEnded reports whether the entity's end has come. If it is still to come, the entity is woken then.
+func (r *Runtime) HasEnded(w *shard.Worker) bool {
+	if !r.HasEnd() {
+		return false
+	}
+
+	left := time.Unix(r.endsAt, 0).Sub(r.deps.Clock.Of(w.Now()))
+	if left > 0 {
+		w.WakeAt(w.Now().Add(left))
+	}
+	return left <= 0
+}
+
+// ClosePart deletes a part as if its handler had asked for it, so its OnClose runs. A part that is closing already is left alone.
+func (r *Runtime) ClosePart(w *shard.Worker, p *Part) {
+	if !r.isClosing(p) {
+		r.closing = p
+		r.CloseIfAsked(w)
+	}
+}
+
+// sendsForGuests reports whether the messages of a part's handler are the doing of guests alone.
+func (r *Runtime) sendsForGuests(p *Part) bool {
+	m := r.local.Context.Message
+	isStatelessRoom := p.isRoom && !p.HasSnapshot
+	isCalledByGuests := m != nil && m.IsFromGuests
+	return r.HasEnd() || isStatelessRoom && isCalledByGuests
+}
+
+func isFromGuests(e *envelope.Envelope) bool {
+	return e.Flags.Has(envelope.FlagGuests) || e.Role == part.GuestRole
+}

@@ -1,0 +1,79 @@
+package entity
+
+import (
+	"slices"
+	"time"
+
+	"gamed/internal/budget"
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+// Answers to calls that the memory budget refuses.
+var (
+	HoldsTooMuch = part.Failed(protocol.CodeBusy, 2*time.Second,
+		"the server is short of memory, and you or your address hold much of it; nothing was changed")
+	stateTooLarge = part.Failed(protocol.CodeBusy, 10*time.Second,
+		"the state would be too large for the server's memory: delete something, or ask the operator for more; nothing was changed")
+	noMemory = part.Failed(protocol.CodeBusy, 2*time.Second, "the server has no memory for this change now; nothing was changed")
+)
+
+// IsMemoryRefusal reports whether an answer is one of those.
+func IsMemoryRefusal(a *part.Answer) bool {
+	return a.Code == protocol.CodeBusy && slices.Contains([]string{HoldsTooMuch.Text, stateTooLarge.Text, noMemory.Text}, a.Text)
+}
+
+// stateBytes returns the size of a part's committed state, and of the tables that its handler sees.
+func (r *Runtime) stateBytes(snapshot []byte) int {
+	if entries := r.local.Context.Entries; entries != nil {
+		return len(snapshot) + entries.Bytes()
+	}
+	return len(snapshot)
+}
+
+// vetoHandler returns the answer if the handler of a call takes more than its caller may have, and otherwise nil. bytesBefore is
+// stateBytes before the handler.
+func (r *Runtime) vetoHandler(p *Part, out *part.Outcome, bytesBefore int) *part.Answer {
+	if !out.Changed && !out.Forward && len(out.Effects) == 0 {
+		return nil
+	}
+
+	growth := 0
+	if out.Changed {
+		growth = r.stateBytes(r.local.snapshot) - bytesBefore
+	}
+	if refusal := r.host.Veto(p, out, growth); refusal != nil {
+		return refusal
+	}
+
+	m := r.local.Context.Message
+	isSmallMessage := growth <= budget.SmallGrowth && !m.Client // such as a prize. It would wait in its sender, and take memory there
+	switch {
+	case growth <= 0 || isSmallMessage || IsPrivileged(m.Role):
+		return nil
+	case r.deps.Memory.IsCounting() && r.host.StateBytes()+growth > r.deps.Memory.MaxStateBytes(p.isRoom):
+		r.deps.Memory.CountRefusal()
+		return &stateTooLarge
+	case !r.deps.Memory.TryGrow(growth):
+		return &noMemory
+	}
+	return nil
+}
+
+// IsPrivileged reports whether the memory budget never refuses a client with this role. An operator has given it the role, and a show
+// cannot go on without its host.
+func IsPrivileged(role string) bool {
+	return role != "" && role != part.AnyRole && role != part.GuestRole
+}
+
+// Estimates of memory, in bytes.
+const (
+	partBytes     = 256
+	copiesOfState = 2 // the game's values, and their snapshot
+)
+
+// HeldBytes returns about how much memory the part holds.
+func (p *Part) HeldBytes() int { return partBytes + copiesOfState*len(p.Snapshot) }
+
+// DeliveryBytes returns about how much memory the entity's waiting messages of Deliver hold.
+func (r *Runtime) DeliveryBytes() int { return r.deliveries.HeldBytes() }

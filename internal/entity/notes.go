@@ -1,0 +1,180 @@
+package entity
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"gamed/internal/entity/outcome"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/replica"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+	"gamed/protocol"
+)
+
+// Answers to calls that are not executed.
+var (
+	// LedgerFull answers a call while Runtime.IsLedgerFullFor its caller.
+	LedgerFull = part.Failed(protocol.CodeBusy, 200*time.Millisecond, "too many outcomes are not acknowledged yet")
+	// Overloaded answers a call while shard.Worker.IsOverloaded.
+	Overloaded = part.Failed(protocol.CodeBusy, 500*time.Millisecond, "the server has more work than it can do in time")
+	// UsedRef answers a call whose ref another call has had.
+	UsedRef = part.Failed(protocol.CodeConflict, -1, "this ref was used for another call")
+)
+
+// IsFromFormerOwner reports whether the sender of a request or Ack has been replaced. Such a message must be dropped: the new owner may
+// have acknowledged its outcome.
+func (r *Runtime) IsFromFormerOwner(e *envelope.Envelope) bool {
+	return e.FromTerm != 0 && e.FromTerm < r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(e.From)]
+}
+
+// IsLedgerFullFor reports whether a new call has to be refused, because its outcome could not be kept.
+func (r *Runtime) IsLedgerFullFor(call *envelope.Envelope) bool {
+	return call.Kind == envelope.Call && r.ledger.IsFullFor(call.From)
+}
+
+// FindNote returns the note of a call that was executed before, or nil. isConflict says that the note is of another call with this name.
+func (r *Runtime) FindNote(call *envelope.Envelope) (note *outcome.Note, isConflict bool) {
+	note = r.ledger.Find(call.From, outcome.NameOf(call))
+	if note == nil || call.Kind != envelope.Call {
+		return nil, false
+	}
+
+	if note.Fingerprint == 0 || note.Fingerprint == fingerprintOf(call) {
+		if note.Phase == outcome.Running {
+			note.Attempt = call.Attempt
+		}
+		return note, false
+	}
+	if isRefusal := note.Phase == outcome.Done && note.Answer.Code != protocol.CodeOK; isRefusal && !note.IsDurable {
+		return nil, false // a client may correct a call that was refused, and keep its ref
+	}
+	return note, true
+}
+
+// fingerprintOf returns 0 for a call that a player part has rewritten: another attempt may have another payload.
+func fingerprintOf(call *envelope.Envelope) uint64 {
+	if strings.HasPrefix(call.Event, ".") {
+		return 0
+	}
+	return actor.Fingerprint(call.Topic, call.Event, call.Payload)
+}
+
+// NoteFor returns the note for a call whose handler has run, and whether it is needed. Call it before Execute, which may run others.
+func NoteFor(call *envelope.Envelope, out *part.Outcome) (note outcome.Note, isNeeded bool) {
+	hasEffect := out.Changed || out.Deferred || len(out.Effects) > 0
+	isFinal := out.Deferred || out.Answer.Code.Class() != protocol.ClassRetry
+	isRead := !hasEffect && !out.MayChange
+	if isRead || !isFinal || call.Kind != envelope.Call {
+		return note, false
+	}
+
+	note = outcome.Note{Name: outcome.NameOf(call), Fingerprint: fingerprintOf(call), IsDurable: out.Durable, Answer: out.Answer}
+	if out.Deferred {
+		note.Phase = outcome.Running
+		note.Answer = part.Answer{}
+		note.Attempt = call.Attempt
+	}
+	return note, true
+}
+
+// AddNote keeps a note until the caller has acknowledged it.
+func (r *Runtime) AddNote(now time.Time, callerKey string, note outcome.Note) {
+	if r.ledger == nil {
+		r.ledger = &outcome.Ledger{}
+	}
+	r.ledger.Add(&r.local.Change, now, callerKey, note)
+}
+
+// AnswerDeferredCall ends a call of another entity that is noted as running. It ignores any other. isDurable says that the answer follows
+// from a durable change.
+func (r *Runtime) AnswerDeferredCall(now time.Time, to part.ReplyTo, a part.Answer, isDurable bool) {
+	name := outcome.Name{Ref: to.Ref}
+	if to.Client {
+		name.Session = to.Session
+	}
+	running := r.ledger.Find(to.Key, name)
+	if running == nil || running.Phase != outcome.Running {
+		return
+	}
+
+	a = outcome.Finalize(a)
+	r.AddNote(now, to.Key, outcome.Note{Name: name, Fingerprint: running.Fingerprint, IsDurable: running.IsDurable || isDurable, Answer: a})
+	reply := envelope.NewReply(to.Key, to.Ref, a)
+	reply.Attempt = running.Attempt
+	reply.Session = to.Session
+	reply.Flags = envelope.FlagNoted
+	if to.Client {
+		reply.Flags |= envelope.FlagClient
+	}
+	r.host.Reply(&reply)
+}
+
+// The answers to questions come back into the entity's mailbox. So it asks only a few callers at a time.
+const (
+	maxAsksAtOnce = 64
+	askPause      = 5 * time.Millisecond
+)
+
+// serveDueCallers asks callers to acknowledge their outcomes, and ends the deferred calls that got no answer.
+func (r *Runtime) serveDueCallers(w *shard.Worker) {
+	for range maxAsksAtOnce {
+		due, ok := r.ledger.PopDue(w.Now(), r.IsAwaitingResults())
+		if !ok {
+			break
+		}
+		for _, name := range due.Unanswered {
+			to := part.ReplyTo{Key: due.Caller, Ref: name.Ref, Session: name.Session, Client: name.Session != ""}
+			r.AnswerDeferredCall(w.Now(), to, outcome.Unanswered, false)
+		}
+		for i := range due.Questions {
+			due.Questions[i].Receiver = r.Key
+			r.Outbox.Route(envelope.Pack(due.Caller, &due.Questions[i]))
+		}
+	}
+
+	at, ok := r.ledger.Next()
+	switch {
+	case !ok:
+		r.ledger = nil
+	case at.After(w.Now()):
+		w.WakeAt(at)
+	default:
+		w.WakeAt(w.Now().Add(askPause))
+	}
+}
+
+// IsAwaitingResults reports whether a part waits for a task, a call or a message of Deliver.
+func (r *Runtime) IsAwaitingResults() bool {
+	return r.tasks.Len() > 0 || r.deliveries.IsSending() || slices.ContainsFunc(r.Requests(), (*Request).isOfPart)
+}
+
+// acknowledgeOutcomes tells a receiver which of the calls that it asks about will never come again.
+func (r *Runtime) acknowledgeOutcomes(ask *outcome.AskAck) {
+	requester, hasClient := r.host.(Requester)
+	refs := slices.DeleteFunc(ask.Refs, func(ref uint64) bool {
+		isOpen := slices.ContainsFunc(r.Requests(), func(q *Request) bool {
+			return q.Ref == ref && outcome.NameOf(&q.Envelope).Session == ask.Session
+		})
+		return isOpen || hasClient && requester.MayRepeat(ask.Session, ref)
+	})
+
+	barrier := replica.AfterCopies
+	switch {
+	case ask.IsDurable && r.deps.Replica.CheckStorable(r.Key) != nil:
+		return // it asks again
+	case ask.IsDurable:
+		barrier = replica.AfterStore
+	case r.hasHeldRequests: // an attempt must not arrive after its Ack
+		barrier = replica.AfterDurable
+	}
+
+	if by := r.routeTo(ask.Receiver); len(refs) > 0 && by != (route{}) {
+		ack := envelope.Pack(ask.Receiver, &outcome.Ack{Session: ask.Session, Refs: refs})
+		ack.From = r.Key
+		r.addressByRoute(ack, by)
+		r.Outbox.RouteBehind(barrier, ack)
+	}
+}

@@ -1,0 +1,276 @@
+// Package outcome keeps the outcomes of the calls that an entity has executed for other entities, so that none is executed twice. It is
+// the receiver's half of rule 5 in docs/ARCHITECTURE.md.
+//
+//	room:  Add      in the same change as the handler's work
+//	room:  Find     the call comes again, and gets the same outcome
+//	room:  PopDue   → ask-ack   a second later, for all outcomes of that caller
+//	ann:            → ack       those that she has, and that her copies have. If one is durable, her store has them too
+//	room:  Forget
+//
+// No clock and no count makes a ledger forget. A full one refuses further calls. It is a pure step machine.
+package outcome
+
+import (
+	"container/heap"
+	"slices"
+	"strings"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/state"
+)
+
+// Name identifies a call among those of one caller.
+type Name struct {
+	Session string // of a client's call; "" for the call of a part
+	Ref     uint64
+}
+
+// NameOf returns the name of a Call.
+func NameOf(call *envelope.Envelope) Name {
+	if call.Flags.Has(envelope.FlagClient) {
+		return Name{call.Session, call.Ref}
+	}
+	return Name{Ref: call.Ref}
+}
+
+// Phase says how far a noted call is.
+type Phase uint8
+
+// The phases. Their numbers are saved.
+const (
+	Done    Phase = iota // Answer is its outcome
+	Running              // its answer is deferred
+	Joined               // it was a join, whose answer may be long. Answer has only the offset; a member can be shown the room again
+)
+
+// Note is what a ledger knows of one call.
+type Note struct {
+	Name
+	Fingerprint uint64 // see actor.Fingerprint; 0: not known
+	Phase       Phase
+	IsDurable   bool
+	Answer      part.Answer
+	Attempt     uint64 // Running: the caller's last attempt, which gets the answer
+
+	deferral Deferral
+}
+
+func (n *Note) sizeInBytes() int { return len(n.Answer.Payload) + len(n.Answer.Text) }
+
+// caller has the notes of one entity.
+type caller struct {
+	key       string
+	notes     []*Note // oldest first
+	bytes     int
+	unasked   int // notes that were added since the caller was asked
+	asks      int // since its last Ack
+	dueAt     time.Time
+	heapIndex int
+}
+
+// Ledger has the notes of one entity. The zero value is empty, and the methods that only read accept nil. It belongs to one goroutine.
+type Ledger struct {
+	callers map[string]*caller
+	due     callerHeap
+	count   int
+	bytes   int
+}
+
+// Bounds. They are checked before a call is executed, so one call may exceed them.
+const (
+	MaxPerCaller      = 1024
+	maxBytesPerCaller = 1 << 20
+	MaxNotes          = 1 << 17
+	maxBytes          = 16 << 20
+)
+
+// A caller is asked after AskDelay, or as soon as it has askEvery new notes. Without an answer the pause doubles.
+const (
+	AskDelay    = time.Second
+	maxAskDelay = time.Minute
+	askEvery    = 64
+)
+
+// Len returns the number of notes.
+func (l *Ledger) Len() int {
+	if l == nil {
+		return 0
+	}
+	return l.count
+}
+
+// IsFullFor reports whether a new call of this caller has to be refused.
+func (l *Ledger) IsFullFor(callerKey string) bool {
+	if l == nil {
+		return false
+	}
+	c := l.callers[callerKey]
+	isCallerFull := c != nil && (len(c.notes) >= MaxPerCaller || c.bytes >= maxBytesPerCaller)
+	return isCallerFull || l.count >= MaxNotes || l.bytes >= maxBytes
+}
+
+// Find returns the note of a call, or nil.
+func (l *Ledger) Find(callerKey string, name Name) *Note {
+	if l == nil || l.callers[callerKey] == nil {
+		return nil
+	}
+	for _, n := range l.callers[callerKey].notes {
+		if n.Ref == name.Ref && n.Session == name.Session {
+			return n
+		}
+	}
+	return nil
+}
+
+// Add notes a call, and replaces an earlier note of its name. It copies the answer.
+func (l *Ledger) Add(change *state.Change, now time.Time, callerKey string, note Note) {
+	if l.Find(callerKey, note.Name) != nil {
+		l.removeNotes(change, l.callers[callerKey], func(n *Note) bool { return n.Name == note.Name })
+	}
+	note.Answer.Payload = note.Answer.Payload.Clone()
+	l.insertNote(now, callerKey, &note)
+	putSection(change, callerKey, &note)
+}
+
+func (l *Ledger) insertNote(now time.Time, callerKey string, note *Note) {
+	c := l.callers[callerKey]
+	if c == nil {
+		c = &caller{key: strings.Clone(callerKey), dueAt: now.Add(AskDelay)}
+		if l.callers == nil {
+			l.callers = map[string]*caller{}
+		}
+		l.callers[c.key] = c
+		heap.Push(&l.due, c)
+	}
+
+	if note.Phase == Running {
+		note.deferral = NewDeferral(now)
+	}
+	c.notes = append(c.notes, note)
+	c.bytes += note.sizeInBytes()
+	c.unasked++
+	l.count++
+	l.bytes += note.sizeInBytes()
+
+	dueAt := now.Add(AskDelay)
+	if c.unasked >= askEvery || c.bytes >= maxBytesPerCaller/4 {
+		dueAt = now
+	}
+	if dueAt.Before(c.dueAt) {
+		c.dueAt = dueAt
+		heap.Fix(&l.due, c.heapIndex)
+	}
+}
+
+// Forget drops the outcomes that a caller has acknowledged. A call that is still running stays.
+func (l *Ledger) Forget(change *state.Change, callerKey string, ack *Ack) {
+	if l == nil || l.callers[callerKey] == nil {
+		return
+	}
+
+	c := l.callers[callerKey]
+	c.asks = 0
+	slices.Sort(ack.Refs)
+	l.removeNotes(change, c, func(n *Note) bool {
+		_, isNamed := slices.BinarySearch(ack.Refs, n.Ref)
+		return isNamed && n.Session == ack.Session && n.Phase != Running
+	})
+}
+
+func (l *Ledger) removeNotes(change *state.Change, c *caller, matches func(*Note) bool) {
+	c.notes = slices.DeleteFunc(c.notes, func(n *Note) bool {
+		if !matches(n) {
+			return false
+		}
+		change.Delete(sectionName(c.key, n.Name))
+		c.bytes -= n.sizeInBytes()
+		l.bytes -= n.sizeInBytes()
+		l.count--
+		return true
+	})
+
+	if len(c.notes) == 0 {
+		delete(l.callers, c.key)
+		heap.Remove(&l.due, c.heapIndex)
+	}
+}
+
+// Next returns when PopDue has something; ok is false if the ledger is empty.
+func (l *Ledger) Next() (at time.Time, ok bool) {
+	if l.Len() == 0 {
+		return at, false
+	}
+	return l.due[0].dueAt, true
+}
+
+// Due is what has to be done for one caller.
+type Due struct {
+	Caller     string   // its key
+	Questions  []AskAck // one for each session. Receiver is not set
+	Unanswered []Name   // deferred calls whose time is over. They have to be given an outcome
+}
+
+// PopDue returns the next caller whose time has come, and sets its next time. For isWorking see Deferral.Extend.
+func (l *Ledger) PopDue(now time.Time, isWorking bool) (due Due, ok bool) {
+	if at, hasNotes := l.Next(); !hasNotes || at.After(now) {
+		return due, false
+	}
+
+	c := l.due[0]
+	due.Caller = c.key
+	c.unasked = 0
+	c.dueAt = now.Add(min(AskDelay<<min(c.asks, 8), maxAskDelay))
+	c.asks++
+	for _, n := range c.notes {
+		switch {
+		case n.Phase != Running:
+			due.addQuestion(n)
+		case !n.deferral.Extend(now, isWorking):
+			due.Unanswered = append(due.Unanswered, n.Name)
+		case n.deferral.Until.Before(c.dueAt):
+			c.dueAt = n.deferral.Until
+		}
+	}
+
+	heap.Fix(&l.due, 0)
+	return due, true
+}
+
+func (d *Due) addQuestion(n *Note) {
+	i := slices.IndexFunc(d.Questions, func(q AskAck) bool { return q.Session == n.Session })
+	if i < 0 {
+		i = len(d.Questions)
+		d.Questions = append(d.Questions, AskAck{Session: n.Session})
+	}
+	q := &d.Questions[i]
+	q.Refs = append(q.Refs, n.Ref)
+	q.IsDurable = q.IsDurable || n.IsDurable
+}
+
+// callerHeap implements heap.Interface. The caller that is due first is on top.
+type callerHeap []*caller
+
+func (h callerHeap) Len() int           { return len(h) }
+func (h callerHeap) Less(i, j int) bool { return h[i].dueAt.Before(h[j].dueAt) }
+
+func (h callerHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].heapIndex = i
+	h[j].heapIndex = j
+}
+
+func (h *callerHeap) Push(x any) {
+	c := x.(*caller)
+	c.heapIndex = len(*h)
+	*h = append(*h, c)
+}
+
+func (h *callerHeap) Pop() any {
+	last := len(*h) - 1
+	c := (*h)[last]
+	(*h)[last] = nil
+	*h = (*h)[:last]
+	return c
+}

@@ -1,0 +1,76 @@
+package outcome
+
+import (
+	"fmt"
+	"reflect"
+	"testing"
+	"time"
+
+	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+var (
+	start = time.Unix(1000, 0)
+	done  = Note{Name: Name{"session", 7}, Fingerprint: 2, IsDurable: true,
+		Answer: part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap, Retry: -1}}
+)
+
+func TestFormats(t *testing.T) {
+	var c state.Change
+	putSection(&c, "player/ann", &done)
+	putSection(&c, "shop/a", &Note{Name: Name{Ref: 8}, Phase: Running, Attempt: 3})
+	envelopetest.Golden(t, &AskAck{}, &Ack{}, envelopetest.Bytes{Name: "notes", Encoded: c.Append(nil)})
+}
+
+func TestALedgerIsLoadedAsItWasRecorded(t *testing.T) {
+	var l Ledger
+	var c state.Change
+	l.Add(new(state.Change), start, "player/ann", done)
+	l.Record(&c)
+	sections := c.Sections()
+	sections[SectionPrefix+"9//shop/a"] = []byte{1}
+
+	loaded, damaged := Load(start, sections)
+	if got := loaded.Find("player/ann", done.Name); damaged != 1 || !reflect.DeepEqual(got, &done) {
+		t.Errorf("loaded %+v, and %d damaged", got, damaged)
+	}
+}
+
+func TestALedgerIsBoundedInNotesAndBytes(t *testing.T) {
+	for size, want := range map[int]int{0: MaxNotes, 128 << 10: maxBytes / (128 << 10)} {
+		var l Ledger
+		var c state.Change
+		note := Note{Answer: part.Answer{Code: protocol.CodeOK, Payload: make([]byte, size)}}
+		for i := 0; i <= want && !l.IsFullFor("player/new"); i++ {
+			c.Reset()
+			l.Add(&c, start, fmt.Sprint("player/p", i), note)
+		}
+		if l.Len() != want {
+			t.Fatalf("it takes %d answers of %d bytes, want %d", l.Len(), size, want)
+		}
+
+		l.Forget(&c, "player/p1", &Ack{Refs: []uint64{0}})
+		if l.IsFullFor("player/new") {
+			t.Error("an Ack makes no room")
+		}
+	}
+}
+
+func TestARunningCallWaitsWhileThereIsWork(t *testing.T) {
+	for isWorking, want := range map[bool]time.Duration{false: part.DeferTimeout, true: part.MaxDeferTime} {
+		var l Ledger
+		l.Add(new(state.Change), start, "player/ann", Note{Name: done.Name, Phase: Running})
+		l.Forget(new(state.Change), "player/ann", &Ack{Session: done.Session, Refs: []uint64{done.Ref}})
+		now := start
+		for due := (Due{}); len(due.Unanswered) == 0 && now.Before(start.Add(time.Hour)); {
+			now, _ = l.Next()
+			due, _ = l.PopDue(now, isWorking)
+		}
+		if got := now.Sub(start); got != want {
+			t.Errorf("with work %v it ends after %v, want %v", isWorking, got, want)
+		}
+	}
+}

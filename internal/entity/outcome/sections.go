@@ -1,0 +1,96 @@
+package outcome
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// SectionPrefix begins the section of each note. The ref, the session and the caller's key follow, with slashes between them.
+const SectionPrefix = "done/"
+
+func sectionName(callerKey string, name Name) string {
+	return SectionPrefix + strconv.FormatUint(name.Ref, 10) + "/" + name.Session + "/" + callerKey
+}
+
+func putSection(c *state.Change, callerKey string, n *Note) {
+	var buffer [128]byte
+	b := protocol.AppendUint(buffer[:0], uint64(n.Phase))
+	b = protocol.AppendUint(b, n.Fingerprint)
+	b = protocol.AppendUint(b, n.Attempt)
+	b = protocol.AppendBool(b, n.IsDurable)
+	if n.Phase != Running {
+		b = protocol.AppendStr(b, string(n.Answer.Code))
+		b = protocol.AppendBin(b, envelope.AnswerPayload(n.Answer))
+	}
+	c.Put(sectionName(callerKey, n.Name), b)
+}
+
+// Record adds all notes to the entity's whole state.
+func (l *Ledger) Record(c *state.Change) {
+	for i := 0; l != nil && i < len(l.due); i++ {
+		for _, n := range l.due[i].notes {
+			putSection(c, l.due[i].key, n)
+		}
+	}
+}
+
+// Load returns the ledger in an entity's state; nil if it has no note. damaged counts the sections that cannot be read.
+func Load(now time.Time, sections state.Sections) (l *Ledger, damaged int) {
+	if !sections.HasPrefix(SectionPrefix) {
+		return nil, 0
+	}
+
+	l = &Ledger{}
+	for _, section := range slices.Sorted(maps.Keys(sections)) {
+		name, isNote := strings.CutPrefix(section, SectionPrefix)
+		if !isNote {
+			continue
+		}
+		callerKey, note := parseNote(name, sections[section])
+		if note == nil {
+			damaged++
+			continue
+		}
+		l.insertNote(now, callerKey, note)
+	}
+	return l, damaged
+}
+
+// parseNote returns nil if the section is damaged.
+func parseNote(name string, b []byte) (callerKey string, n *Note) {
+	fields := strings.SplitN(name, "/", 3)
+	ref, err := strconv.ParseUint(fields[0], 10, 64)
+	if len(fields) != 3 || err != nil {
+		return "", nil
+	}
+
+	c := protocol.NewCursor(b)
+	phase, hasPhase := c.Uint()
+	fingerprint, _ := c.Uint()
+	attempt, _ := c.Uint()
+	isDurable, isComplete := c.Bool()
+	if !hasPhase || !isComplete || phase > uint64(Joined) {
+		return "", nil
+	}
+
+	n = &Note{Name: Name{fields[1], ref}, Phase: Phase(phase), Fingerprint: fingerprint, Attempt: attempt, IsDurable: isDurable}
+	if n.Phase == Running {
+		return fields[2], n
+	}
+
+	code, _ := c.Text()
+	payload, hasAnswer := c.Text()
+	if !hasAnswer {
+		return "", nil
+	}
+	n.Answer = envelope.AnswerOf(string(code), bytes.Clone(payload))
+	return fields[2], n
+}

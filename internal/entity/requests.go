@@ -1,0 +1,351 @@
+package entity
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/replica"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+	"gamed/protocol"
+)
+
+// This file is the sender's half of rule 5 in docs/ARCHITECTURE.md; notes.go is the receiver's. An entity keeps each request until it has
+// the outcome. When the way to a receiver changes, it sends all of them again, in order.
+
+// Request is a message to another entity that needs an answer: a client's call to a room, a part's call, a resume or a leave.
+type Request struct {
+	envelope.Envelope
+
+	// GiveUpAt is when the request fails with unavailable, unless it may have arrived and is no read; zero: never.
+	GiveUpAt time.Time
+	IsRead   bool
+	IsStored bool // it is part of the entity's state, and the next owner goes on with it
+	IsFence  bool // later requests to its receiver wait for its answer
+
+	tag          string // of a part's call
+	sequence     uint64 // orders the stored requests
+	route        route  // of the last attempt; zero: that attempt is not under way
+	firstAttempt uint64 // a random number, so that no answer to another request or owner is taken for its own
+	unreturned   int    // attempts that may have arrived
+	repeatAt     time.Time
+}
+
+// MayHaveArrived returns false if the receiver has certainly not got the request from this owner.
+func (q *Request) MayHaveArrived() bool { return q.unreturned > 0 }
+
+func (q *Request) isOfPart() bool {
+	return q.Kind == envelope.Call && !q.Flags.Has(envelope.FlagClient)
+}
+
+func (q *Request) mayBeGivenUp() bool {
+	return !q.GiveUpAt.IsZero() && (q.IsRead || !q.MayHaveArrived())
+}
+
+// Requester is a Host that sends requests of its own. The Runtime handles those of parts.
+type Requester interface {
+	// Refresh brings the envelope up to date before each attempt.
+	Refresh(w *shard.Worker, q *Request)
+	// RetryDelay returns after which pause a request is sent again that got an answer of class retry; 0: that answer is its outcome.
+	RetryDelay(w *shard.Worker, q *Request, a part.Answer) time.Duration
+	// Answered gets the outcome, with the flags of its envelope.
+	Answered(w *shard.Worker, q *Request, a part.Answer, flags envelope.Flags)
+	// MayRepeat reports whether the client of a session may still make the entity send this call.
+	MayRepeat(session string, ref uint64) bool
+}
+
+// route is a way to another entity. What is sent along one route arrives in order.
+type route struct {
+	owner envelope.NodeID
+	term  uint64 // of the receiver's partition; 0: there is no way
+	link  uint64
+}
+
+// requestQueue has an entity's open requests. An entity without any has none.
+type requestQueue struct {
+	list  []*Request // oldest first
+	dueAt time.Time  // when to run repeatRequests, or earlier
+}
+
+// Pauses before a request is sent again.
+const (
+	unreachableDelay = 250 * time.Millisecond
+	repeatDelay      = 3 * time.Second // without an answer: it or the request may have met a full queue
+)
+
+var unreachable = part.Failed(protocol.CodeUnavailable, 500*time.Millisecond, "its owner cannot be reached")
+
+// Requests returns the open requests, oldest first. The caller must not change the list.
+func (r *Runtime) Requests() []*Request {
+	if r.requests == nil {
+		return nil
+	}
+	return r.requests.list
+}
+
+// HasRoomForRequest reports whether the entity may take on more work that needs a request.
+func (r *Runtime) HasRoomForRequest() bool { return len(r.Requests()) < actor.MaxCalls }
+
+// Send keeps a request, and sends it unless it would overtake an earlier one.
+func (r *Runtime) Send(w *shard.Worker, q *Request) {
+	mustWait := r.WouldOvertake(q.Key)
+	r.enqueueRequest(w, q)
+	if q.IsStored {
+		q.putSection(&r.local.Change)
+	}
+	if mustWait {
+		r.scheduleRequests(w.Now())
+	} else {
+		r.sendAttempt(w, q, r.routeTo(q.Key))
+	}
+	r.scheduleRequests(q.GiveUpAt)
+}
+
+// WouldOvertake reports whether a message to an entity could arrive before an open request to it.
+func (r *Runtime) WouldOvertake(key string) bool {
+	return slices.ContainsFunc(r.Requests(), func(q *Request) bool {
+		if q.Key != key {
+			return false
+		}
+		return q.IsFence || q.route == route{} || q.route != r.routeTo(key)
+	})
+}
+
+func (r *Runtime) enqueueRequest(w *shard.Worker, q *Request) {
+	if r.requests == nil {
+		r.requests = &requestQueue{}
+	}
+	if list := r.requests.list; len(list) > 0 {
+		q.sequence = max(q.sequence, list[len(list)-1].sequence+1)
+	}
+	q.firstAttempt = 1 + rand.Uint64N(1<<62)
+	q.Attempt = q.firstAttempt - 1
+	q.repeatAt = w.Now()
+	r.requests.list = append(r.requests.list, q)
+}
+
+// CancelRequests drops requests without an outcome. They may still be executed.
+func (r *Runtime) CancelRequests(matches func(*Request) bool) {
+	for _, q := range slices.Clone(r.Requests()) {
+		if matches(q) {
+			r.removeRequest(q)
+		}
+	}
+}
+
+func (r *Runtime) removeRequest(q *Request) {
+	i := slices.Index(r.requests.list, q)
+	r.requests.list = slices.Delete(r.requests.list, i, i+1)
+	if q.IsStored {
+		r.local.Change.Delete(q.sectionName())
+	}
+	if len(r.requests.list) == 0 {
+		r.requests = nil
+	}
+}
+
+func (r *Runtime) routeTo(key string) route {
+	t := r.deps.Replica.Router.Table()
+	partition := shard.PartitionOf(key)
+	owner, ok := t.OwnerOf(partition)
+	if !ok {
+		return route{}
+	}
+	return route{owner: owner, term: t.PartitionTerm[partition], link: r.deps.Link(owner)}
+}
+
+// addressByRoute makes an envelope valid for one route and for this owner only. If either changes, it is dropped.
+func (r *Runtime) addressByRoute(e *envelope.Envelope, by route) {
+	e.Term = by.term
+	e.Link = uint32(by.link) + 1
+	e.FromTerm = r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(r.Key)]
+}
+
+func (r *Runtime) sendAttempt(w *shard.Worker, q *Request, by route) {
+	if by == (route{}) {
+		r.postponeRequest(w, q, unreachableDelay)
+		return
+	}
+
+	if q.isOfPart() {
+		r.host.Address(&q.Envelope)
+	} else {
+		r.host.(Requester).Refresh(w, q)
+	}
+
+	q.route = by
+	q.Attempt++
+	q.repeatAt = w.Now().Add(repeatDelay + q.TTL)
+	q.unreturned++
+	r.addressByRoute(&q.Envelope, by)
+	r.scheduleRequests(q.repeatAt)
+
+	barrier := r.barrierOf(q.FromTopic)
+	r.hasHeldRequests = r.hasHeldRequests || barrier != replica.AfterCopies
+	r.Outbox.RouteBehind(barrier, &q.Envelope)
+}
+
+// postponeRequest makes a request wait, and the later ones to its receiver behind it.
+func (r *Runtime) postponeRequest(w *shard.Worker, q *Request, delay time.Duration) {
+	q.route = route{}
+	q.repeatAt = w.Now().Add(delay)
+	r.scheduleRequests(q.repeatAt)
+}
+
+func (r *Runtime) scheduleRequests(at time.Time) {
+	if queue := r.requests; !at.IsZero() && (queue.dueAt.IsZero() || at.Before(queue.dueAt)) {
+		queue.dueAt = at
+	}
+}
+
+// RepeatRequests sends the requests again whose route has changed or whose time has come, and gives up those that may be given up.
+func (r *Runtime) RepeatRequests(w *shard.Worker) { r.repeatRequests(w, true) }
+
+// repeatRequests is RepeatRequests. Unless hasNewRoutes is set, a request that is postponed waits for its time.
+func (r *Runtime) repeatRequests(w *shard.Worker, hasNewRoutes bool) {
+	r.giveUpRequests(w)
+	if r.requests == nil {
+		return
+	}
+
+	r.requests.dueAt = time.Time{}
+	blocked := map[string]bool{} // receivers
+	for _, q := range r.requests.list {
+		if q.GiveUpAt.After(w.Now()) {
+			r.scheduleRequests(q.GiveUpAt)
+		}
+		if blocked[q.Key] { // the earlier request brings the entity here again
+			continue
+		}
+
+		current := r.routeTo(q.Key)
+		isPostponed := q.route == route{}
+		hasLostItsRoute := q.route != current && (hasNewRoutes || !isPostponed)
+		if hasLostItsRoute || !q.repeatAt.After(w.Now()) {
+			r.sendAttempt(w, q, current)
+		}
+		r.scheduleRequests(q.repeatAt)
+		blocked[q.Key] = q.route == route{} || q.IsFence
+	}
+}
+
+// giveUpRequests fails the requests whose time is over. If one was never sent, the younger ones to its receiver fail with it. Otherwise
+// they would be executed before its client has sent it again.
+func (r *Runtime) giveUpRequests(w *shard.Worker) {
+	var over []*Request
+	for _, q := range r.Requests() {
+		followsOne := slices.ContainsFunc(over, func(older *Request) bool { return older.Key == q.Key && !older.IsRead })
+		isOver := !q.GiveUpAt.After(w.Now()) || followsOne && !q.IsRead
+		if isOver && q.mayBeGivenUp() {
+			over = append(over, q)
+		}
+	}
+
+	for _, q := range over {
+		if slices.Contains(r.Requests(), q) { // the outcome of another one may have canceled it
+			r.completeRequest(w, q, unreachable, 0)
+		}
+	}
+}
+
+// HasRequestsTo reports whether a request is under way to the node of this name.
+func (r *Runtime) HasRequestsTo(nodeName string) bool {
+	return slices.ContainsFunc(r.Requests(), func(q *Request) bool { return q.route.owner.Name == nodeName })
+}
+
+func (r *Runtime) findRequest(attempt uint64) *Request {
+	for _, q := range r.Requests() {
+		if q.firstAttempt <= attempt && attempt <= q.Attempt {
+			return q
+		}
+	}
+	return nil
+}
+
+func (r *Runtime) handleReturnedAttempt(w *shard.Worker, m *shard.Returned) {
+	q := r.findRequest(m.Attempt)
+	if q == nil {
+		return
+	}
+	q.unreturned--
+	if m.Attempt == q.Attempt {
+		r.postponeRequest(w, q, unreachableDelay)
+	}
+}
+
+// HandleReply handles the answer to a request, or the result of a task. a is the answer in e, unless the host has a better one.
+func (r *Runtime) HandleReply(w *shard.Worker, e *envelope.Envelope, a part.Answer) {
+	if e.Attempt == 0 {
+		r.completeTask(w, e.Ref, a)
+		return
+	}
+
+	q := r.findRequest(e.Attempt)
+	if q == nil {
+		return
+	}
+
+	// A refusal that is not noted speaks only for its own attempt. A later one may be executed.
+	if isOutcome := a.Code == protocol.CodeOK || e.Flags.Has(envelope.FlagNoted); !isOutcome && e.Attempt != q.Attempt {
+		return
+	}
+	if delay := r.retryDelayOf(w, q, a); delay > 0 {
+		r.postponeRequest(w, q, delay)
+		return
+	}
+	r.completeRequest(w, q, a, e.Flags)
+}
+
+func (r *Runtime) retryDelayOf(w *shard.Worker, q *Request, a part.Answer) time.Duration {
+	switch {
+	case q.isOfPart() && a.Code == protocol.CodeBusy:
+		return unreachableDelay
+	case q.isOfPart(): // the answer waits with the receiver until the part can take it
+		return r.Quarantine.Remaining(w.Now())
+	case a.Code.Class() == protocol.ClassRetry:
+		return r.host.(Requester).RetryDelay(w, q, a)
+	}
+	return 0
+}
+
+func (r *Runtime) completeRequest(w *shard.Worker, q *Request, a part.Answer, flags envelope.Flags) {
+	r.removeRequest(q)
+	if r.requests != nil && (q.IsFence || q.route == route{}) { // others may wait behind it
+		r.scheduleRequests(w.Now())
+	}
+
+	if q.isOfPart() {
+		r.reportAnswerToPart(w, &awaitedAnswer{topic: q.FromTopic, tag: q.tag}, a)
+	} else {
+		r.host.(Requester).Answered(w, q, a, flags)
+	}
+}
+
+// sendCallOfPart carries out an EffectCall.
+func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) {
+	if !r.HasRoomForRequest() {
+		r.deps.Log.Warn("too many open calls of one entity", "key", r.Key)
+		r.scheduleFailure(w.Now(), &awaitedAnswer{topic: p.Topic, tag: effect.Name})
+		return
+	}
+
+	q := &Request{Envelope: r.envelopeForEffect(envelope.Call, p, effect), tag: effect.Name}
+	q.Payload = slices.Clone(q.Payload)
+	q.Ref = 1 + rand.Uint64N(1<<62)
+	q.GiveUpAt = w.Now().Add(part.CallTimeout)
+	q.IsRead = true
+	q.IsStored = true
+	r.Send(w, q)
+}
+
+func (r *Runtime) envelopeForEffect(kind envelope.Kind, p *Part, effect *part.Effect) envelope.Envelope {
+	e := envelope.NewCall(kind, r.Key, p.Topic, effect.Address, effect.Event, ToMsgpack(effect.Payload))
+	if r.sendsForGuests(p) {
+		e.Flags |= envelope.FlagGuests
+	}
+	r.host.Address(&e)
+	return e
+}

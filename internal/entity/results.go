@@ -1,0 +1,128 @@
+package entity
+
+import (
+	"time"
+
+	"gamed/internal/entity/tasks"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/replica"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// awaitedAnswer is a task of a part, or a call whose answer the part has not taken.
+type awaitedAnswer struct {
+	topic string // of the part
+	tag   string
+	task  string // the name of the task; "": it is a call
+	arg   []byte // the argument of a task that the next owner starts again
+	ref   uint64 // of a task that runs
+}
+
+// scheduledFailure is reported to its part as unavailable at a time.
+type scheduledFailure struct {
+	at      time.Time
+	awaited *awaitedAnswer
+}
+
+// upgradeRetryDelay is the pause of an answer whose handler this version of the game lacks. The next owner does not wait for its end.
+const upgradeRetryDelay = 24 * time.Hour
+
+var timedOut = part.Failed(protocol.CodeUnavailable, -1, "no answer within its deadline")
+
+func (r *Runtime) scheduleFailure(at time.Time, awaited *awaitedAnswer) {
+	r.dirty |= awaited.sectionFlag()
+	r.failures = append(r.failures, scheduledFailure{at, awaited})
+}
+
+// eachAwaitedAnswer calls f with all tasks and scheduled failures, in no order.
+func (r *Runtime) eachAwaitedAnswer(f func(*awaitedAnswer)) {
+	r.tasks.Each(f)
+	for i := range r.failures {
+		f(r.failures[i].awaited)
+	}
+}
+
+// IsAwaitingAnswer reports whether a request, or a task, belongs to a topic.
+func (r *Runtime) IsAwaitingAnswer(topic string) (isAwaiting bool) {
+	r.eachAwaitedAnswer(func(a *awaitedAnswer) { isAwaiting = isAwaiting || a.topic == topic })
+	for _, q := range r.Requests() {
+		isAwaiting = isAwaiting || q.FromTopic == topic
+	}
+	return isAwaiting
+}
+
+// startTask begins a task. It starts when what the handler changed is safe.
+func (r *Runtime) startTask(w *shard.Worker, t *awaitedAnswer, arg []byte) {
+	if r.deps.Tasks.RestartsAfterMove(t.topic, t.task) {
+		t.arg = append([]byte{}, arg...)
+	}
+	r.dirty |= t.sectionFlag()
+	var ok bool
+	if t.ref, ok = r.tasks.Add(t, w.Now().Add(r.deps.Tasks.MaxDuration(t.topic, t.task))); !ok {
+		r.scheduleFailure(w.Now(), t)
+		return
+	}
+	r.sendToTaskPool(&tasks.Start{Key: r.Key, Ref: t.ref, Topic: t.topic, Name: t.task, Arg: arg})
+}
+
+// stopTasks ends the tasks that a part began with this tag.
+func (r *Runtime) stopTasks(topic, tag string) {
+	r.tasks.Each(func(t *awaitedAnswer) {
+		if t.topic == topic && t.tag == tag {
+			r.tasks.Take(t.ref)
+			r.dirty |= t.sectionFlag()
+			r.sendToTaskPool(&tasks.Stop{Key: r.Key, Ref: t.ref})
+		}
+	})
+}
+
+// sendToTaskPool waits for the store while that works. What a task does outside cannot be undone, so a power cut must not undo its cause.
+func (r *Runtime) sendToTaskPool(m envelope.Message) {
+	barrier := r.Outbox.Barrier
+	if r.deps.Replica.CheckStorable(r.Key) == nil {
+		barrier = replica.AfterStore
+	}
+	r.Outbox.ToNodeBehind(barrier, r.deps.Replica.Router.Self(), envelope.Pack("", m))
+}
+
+// completeTask ignores the result of a task whose deadline has passed.
+func (r *Runtime) completeTask(w *shard.Worker, ref uint64, a part.Answer) {
+	if t, isOpen := r.tasks.Take(ref); isOpen {
+		r.dirty |= t.sectionFlag()
+		r.reportAnswerToPart(w, t, a)
+	}
+}
+
+// reportAnswerToPart gives an answer to the part that waits for it. If the entity is in quarantine, the part is told later, and then only
+// that there was none.
+func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a part.Answer) {
+	if left := r.Quarantine.Remaining(w.Now()); left > 0 {
+		r.scheduleFailure(w.Now().Add(left), awaited)
+		return
+	}
+	p := r.PartOf(awaited.topic)
+	handle := func(h part.Answered, c *part.Context) { h.Answered(c, awaited.tag, a.Code, envelope.AnswerPayload(a)) }
+	if p == nil || invoke(r, w, p, handle) == resultUnknown {
+		r.scheduleFailure(w.Now().Add(upgradeRetryDelay), awaited)
+	}
+}
+
+// reportDueFailures fails the tasks whose deadline has passed, and reports the scheduled failures that are due.
+func (r *Runtime) reportDueFailures(w *shard.Worker) {
+	for _, ref := range r.tasks.Expired(w.Now()) {
+		r.completeTask(w, ref, timedOut)
+	}
+
+	list := r.failures
+	r.failures = nil
+	for _, next := range list {
+		if next.at.After(w.Now()) {
+			r.failures = append(r.failures, next)
+			continue
+		}
+		r.dirty |= next.awaited.sectionFlag()
+		r.reportAnswerToPart(w, next.awaited, timedOut)
+	}
+}

@@ -1,0 +1,242 @@
+package stoppage
+
+import (
+	"testing"
+	"time"
+)
+
+var question = Key{Name: "q", IsRound: true}
+
+// rig is a Clock with a countdown, and nodes whose answers take as long as the test says.
+type rig struct {
+	Clock
+	t     *testing.T
+	began time.Time
+	now   time.Time
+	found Findings
+}
+
+func newRig(t *testing.T, length time.Duration) *rig {
+	r := &rig{t: t, began: time.Unix(1_000_000, 0)}
+	r.now = r.began
+	r.Start(r.now, question, length)
+	return r
+}
+
+// probe sends the next probe when it is due, and answers it after delay. It reports whether a countdown has expired.
+func (r *rig) probe(delay time.Duration) (hasExpired bool) {
+	r.t.Helper()
+	at, ok := r.NextProbe()
+	if !ok {
+		r.t.Fatal("no probe is scheduled")
+	}
+	if at.After(r.now) {
+		r.now = at
+	}
+
+	r.BeginProbe(r.now)
+	r.now = r.now.Add(delay)
+	r.found.ReadUntil = r.now
+	return len(r.Confirm(r.now, &r.found, FineInterval)) > 0
+}
+
+// playFor answers all probes at once, for d. The countdown must not expire meanwhile.
+func (r *rig) playFor(d time.Duration) {
+	r.t.Helper()
+	for end := r.now.Add(d); r.now.Before(end); {
+		if r.probe(0) {
+			r.t.Fatalf("the countdown has expired after %v", r.now.Sub(r.began))
+		}
+	}
+}
+
+// expectExpiry answers each probe after delay, and checks when the countdown expires.
+func (r *rig) expectExpiry(delay, earliest, latest time.Duration) {
+	r.t.Helper()
+	for !r.probe(delay) {
+		if r.now.Sub(r.began) > latest {
+			r.t.Fatalf("the countdown has not expired after %v: %+v", latest, r.Read(r.now, r.Find(question)))
+		}
+	}
+	if took := r.now.Sub(r.began); took < earliest || took > latest {
+		r.t.Errorf("the countdown has expired after %v, want %v to %v", took, earliest, latest)
+	}
+}
+
+func TestWithoutAFaultNoTimeIsAdded(t *testing.T) {
+	for _, delay := range []time.Duration{0, time.Millisecond, Tolerance} {
+		const length = 10*time.Second + 30*time.Millisecond
+		r := newRig(t, length)
+		r.expectExpiry(delay, length, length+2*delay)
+		if got := r.Find(question).Stoppage; got != 0 {
+			t.Errorf("answers after %v give a stoppage of %v", delay, got)
+		}
+	}
+}
+
+func TestAStoppageBeginsWhenTheNodesWereLastKnownToBeWell(t *testing.T) {
+	r := newRig(t, 10*time.Second)
+	r.playFor(2 * time.Second)
+	lastWell := r.now
+	r.BeginProbe(lastWell.Add(FineInterval))
+
+	if since := r.StoppedSince(lastWell.Add(FineInterval + Tolerance)); !since.IsZero() {
+		t.Errorf("within the tolerance the clock stands since %v", since)
+	}
+
+	r.now = lastWell.Add(2 * time.Second)
+	reading := r.Read(r.now, r.Find(question))
+	if !r.StoppedSince(r.now).Equal(lastWell) || reading.Left != 8*time.Second || reading.Stoppage != 2*time.Second {
+		t.Errorf("the clock stands since %v, with %+v", r.StoppedSince(r.now), reading)
+	}
+
+	r.Confirm(r.now, &r.found, FineInterval)
+	r.expectExpiry(0, 12*time.Second, 12*time.Second)
+}
+
+func TestAfterALongStallClientsGetTimeToRetry(t *testing.T) {
+	r := newRig(t, time.Second)
+	r.probe(LongStall)
+	want := time.Second + LongStall + retryGrace
+	r.expectExpiry(0, want-FineInterval, want)
+}
+
+func TestANodeThatIsAlwaysBehindOnlySlowsTheClock(t *testing.T) {
+	r := newRig(t, time.Second)
+	r.expectExpiry(5*Tolerance, 5*time.Second, 6*time.Second)
+}
+
+func TestTheClockWaitsForPlayers(t *testing.T) {
+	t.Run("until they are back", func(t *testing.T) {
+		r := newRig(t, time.Second)
+		r.AwaitPlayers(r.now)
+		r.playFor(5 * time.Second)
+		r.PlayersAreBack(r.now)
+		want := 6*time.Second + returnGrace
+		r.expectExpiry(0, want-FineInterval, want)
+	})
+
+	t.Run("not for ever", func(t *testing.T) {
+		r := newRig(t, time.Second)
+		r.AwaitPlayers(r.now)
+		r.expectExpiry(0, time.Second+ReturnTimeout, time.Second+ReturnTimeout+FineInterval)
+	})
+
+	t.Run("and a stall does not use their time up", func(t *testing.T) {
+		r := newRig(t, time.Second)
+		r.AwaitPlayers(r.now)
+		r.probe(time.Minute)
+		want := time.Second + time.Minute + ReturnTimeout
+		r.expectExpiry(0, want-FineInterval, want)
+	})
+}
+
+func TestABlockedClockStands(t *testing.T) {
+	r := newRig(t, time.Second)
+	r.SetBlocked(r.now, true)
+	r.playFor(time.Minute)
+	r.SetBlocked(r.now, false)
+	want := time.Second + time.Minute + returnGrace
+	r.expectExpiry(0, want-FineInterval, want)
+}
+
+func TestACountdownWaitsForTheCallsOfItsTime(t *testing.T) {
+	t.Run("but not for later ones", func(t *testing.T) {
+		r := newRig(t, time.Second)
+		r.found.OldestOpenCall = r.began
+		r.playFor(3 * time.Second)
+		r.found.OldestOpenCall = r.began.Add(2 * time.Second)
+		r.expectExpiry(0, 3*time.Second, 3*time.Second+settleInterval)
+	})
+
+	t.Run("but not for ever", func(t *testing.T) {
+		r := newRig(t, time.Second)
+		r.found.OldestOpenCall = r.began
+		r.expectExpiry(0, time.Second+InputTimeout, time.Second+InputTimeout+settleInterval)
+	})
+}
+
+// The nodes may have answered such a probe before they had the countdown's calls.
+func TestAProbeThatLeftEarlierEndsNoCountdown(t *testing.T) {
+	r := newRig(t, 0)
+	r.BeginProbe(r.now)
+	r.now = r.now.Add(time.Millisecond)
+	r.Start(r.now, question, 0)
+	if expired := r.Confirm(r.now, &r.found, FineInterval); len(expired) > 0 {
+		t.Fatal("the countdown has expired")
+	}
+	r.expectExpiry(0, time.Millisecond, time.Millisecond)
+}
+
+func TestShortenNeverAddsTime(t *testing.T) {
+	r := newRig(t, 10*time.Second)
+	r.playFor(time.Second)
+	r.Shorten(r.now, question, 3*time.Second)
+	r.Shorten(r.now, question, 5*time.Second)
+	r.expectExpiry(0, 3*time.Second, 3*time.Second)
+}
+
+func TestPartitionsAreExcusedOnlyFromPlayedTime(t *testing.T) {
+	r := newRig(t, 10*time.Second)
+	r.SetBlocked(r.now, true)
+	r.found.Ownerless.Add(1)
+	r.playFor(time.Second)
+
+	r.SetBlocked(r.now, false)
+	r.found = Findings{}
+	r.found.Ownerless.Add(2)
+	r.playFor(time.Second)
+	r.found = Findings{}
+	r.playFor(time.Second)
+
+	if excused := r.Find(question).Excused; excused.Has(1) || !excused.Has(2) {
+		t.Errorf("partition 1 is excused: %v, partition 2: %v", excused.Has(1), excused.Has(2))
+	}
+}
+
+func TestTheTimeSinceTheLastSaveIsStoppage(t *testing.T) {
+	r := newRig(t, 10*time.Second)
+	r.found.Ownerless.Add(7)
+	r.playFor(4 * time.Second)
+	saved := r.Record()
+
+	r.now = r.now.Add(2 * time.Second)
+	r.found = Findings{}
+	if err := r.Restore(r.now, &saved); err != nil {
+		t.Fatal(err)
+	}
+
+	r.expectExpiry(0, 12*time.Second, 12*time.Second)
+	if cd := r.Find(question); cd.Stoppage != 2*time.Second || !cd.Excused.Has(7) {
+		t.Errorf("the stoppage is %v, and the partition is excused: %v", cd.Stoppage, cd.Excused.Has(7))
+	}
+}
+
+// After a restart of all nodes the cluster's clock may be behind the saved one.
+func TestARestoredClockNeverWaitsForTheFuture(t *testing.T) {
+	r := newRig(t, 10*time.Second)
+	r.playFor(4 * time.Second)
+	saved := r.Record()
+
+	r.began = r.began.Add(-time.Hour)
+	r.now = r.began
+	if err := r.Restore(r.now, &saved); err != nil {
+		t.Fatal(err)
+	}
+	r.expectExpiry(0, 6*time.Second, 6*time.Second)
+}
+
+func TestAnIdleClockSendsNoProbes(t *testing.T) {
+	r := newRig(t, 0)
+	r.probe(0)
+	r.StopWatching()
+	if _, ok := r.NextProbe(); !ok {
+		t.Error("the probes have ended although there is a countdown")
+	}
+
+	r.Remove(question)
+	r.StopWatching()
+	if _, ok := r.NextProbe(); ok || !r.StoppedSince(r.now.Add(time.Hour)).IsZero() {
+		t.Error("an idle clock wants a probe, or stands still")
+	}
+}

@@ -1,0 +1,77 @@
+package stoppage
+
+import (
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+// Record is a Clock as the room's next owner needs it. Times are Unix nanoseconds.
+type Record struct {
+	BookedUntil  int64  `msgpack:"booked_until"`
+	StoppedSince int64  `msgpack:"stopped_since"` // 0: the clock runs
+	Countdowns   []byte `msgpack:"countdowns"`    // see envelope.Items
+}
+
+type countdownRecord struct {
+	Key       Key           `msgpack:"key"`
+	StartedAt int64         `msgpack:"started_at"`
+	Length    time.Duration `msgpack:"length"`
+	Played    time.Duration `msgpack:"played"`
+	Stoppage  time.Duration `msgpack:"stoppage"`
+	Excused   []byte        `msgpack:"excused"` // empty: no partition
+}
+
+// Record returns the state to save.
+func (c *Clock) Record() (r Record) {
+	if !c.stoppedSince.IsZero() {
+		r.StoppedSince = c.stoppedSince.UnixNano()
+	}
+	if len(c.countdowns) > 0 || r.StoppedSince != 0 {
+		r.BookedUntil = c.bookedUntil.UnixNano()
+	}
+
+	for _, cd := range c.countdowns {
+		saved := countdownRecord{Key: cd.Key, StartedAt: cd.StartedAt.UnixNano(), Length: cd.Length, Played: cd.Played, Stoppage: cd.Stoppage}
+		if !cd.Excused.Empty() {
+			saved.Excused = cd.Excused[:]
+		}
+		r.Countdowns = envelope.AppendItem(r.Countdowns, &saved)
+	}
+	return r
+}
+
+// Restore continues from a Record. Nobody knows what happened since it was made, so the first probe has been due since then. A countdown
+// that had expired waits for the players' calls once more: a power cut may have undone them. After an error the clock has the countdowns
+// before the damage.
+func (c *Clock) Restore(now time.Time, r *Record) error {
+	*c = Clock{}
+	list, err := envelope.Items[countdownRecord](r.Countdowns)
+	if r.BookedUntil == 0 {
+		return err
+	}
+
+	c.phase = scheduled
+	c.bookedUntil = earlier(time.Unix(0, r.BookedUntil), now) // after a restart of all nodes, the cluster's clock may be behind
+	c.dueAt = c.bookedUntil
+	c.answeredAt = now
+	if r.StoppedSince != 0 {
+		c.stoppedSince = earlier(time.Unix(0, r.StoppedSince), now)
+	}
+
+	for _, saved := range list {
+		var excused shard.PartitionSet
+		copy(excused[:], saved.Excused)
+		c.countdowns = append(c.countdowns, &Countdown{Key: saved.Key, StartedAt: earlier(time.Unix(0, saved.StartedAt), now),
+			Length: saved.Length, Played: saved.Played, Stoppage: saved.Stoppage, Excused: excused})
+	}
+	return err
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,32 @@
+package gateway
+
+import (
+	"time"
+
+	"gamed/internal/envelope"
+)
+
+// backlogReporter is a Conn that knows how far its client is behind.
+type backlogReporter interface{ UnsentBytes() int }
+
+// maxQuietBacklog is how many bytes may wait for a client before its player stops taking pushes from strangers.
+const maxQuietBacklog = 4 << 10
+
+// WatchBacklog handles AskBacklog. If the socket is behind, it tells the player's entity so, again and again until the client has caught
+// up.
+func (g *Gateway) WatchBacklog(connID uint64) {
+	if sock := g.findSocket(connID); sock != nil && sock.isBacklogWatched.CompareAndSwap(false, true) {
+		g.reportBacklog(sock)
+	}
+}
+
+func (g *Gateway) reportBacklog(sock *socket) {
+	conn, isReporter := sock.conn.(backlogReporter)
+	if !isReporter || conn.UnsentBytes() <= maxQuietBacklog {
+		sock.isBacklogWatched.Store(false)
+		return
+	}
+
+	_ = g.router.RouteToPartition(new(envelope.NewBacklog(sock.key, sock.id)), sock.partition) // the next one replaces a lost one
+	time.AfterFunc(envelope.BacklogInterval, func() { g.reportBacklog(sock) })
+}

@@ -1,0 +1,118 @@
+package listener
+
+import (
+	"hash/maphash"
+	"sync/atomic"
+
+	"gamed/internal/budget"
+	"gamed/internal/limit"
+	"gamed/protocol"
+)
+
+// A send queue is bounded, but a thousand of them are not small. So all of them together have a budget, and the address that holds most of
+// it loses its sockets first. The sessions stay, and their clients may resume.
+
+const (
+	queueShare       = 16      // all send queues get this part of the node's memory, and twice as much if no address stands out
+	addrQueueShare   = 4       // an address stands out if it has this part of that
+	smallBufferBytes = 8 << 10 // a socket that holds no more is never closed to save memory
+	tlsStateBytes    = 4 << 10 // about what an established TLS connection holds
+)
+
+// queueMemory counts the bytes in all send queues.
+type queueMemory struct {
+	total  atomic.Int64
+	byAddr [1024]atomic.Int64 // by a hash of the address
+}
+
+var addrSeed = maphash.MakeSeed()
+
+func (c *Conn) hashAddr() uint64 {
+	return maphash.Comparable(addrSeed, limit.AddrKey(c.RemoteAddr().Addr()))
+}
+
+// setChargedBytes records the size of a blocked send queue. It returns the bytes of all queues, and of those of the client's address. c.mu
+// is held.
+func (c *Conn) setChargedBytes(bytes int) (total, ofAddr int64) {
+	memory := &c.srv.queueMemory
+	change := int64(bytes - c.sendQueue.chargedBytes)
+	c.sendQueue.chargedBytes = bytes
+	slot := c.hashAddr() % uint64(len(memory.byAddr))
+	return memory.total.Add(change), memory.byAddr[slot].Add(change)
+}
+
+// chargeSendQueue is called after a write. It closes the connection if its send queue has passed the budget. c.mu is held.
+func (c *Conn) chargeSendQueue() {
+	if !c.blocked.Load() {
+		return
+	}
+
+	bytes := c.queuedBytes()
+	total, ofAddr := c.setChargedBytes(bytes)
+	share := int64(c.srv.opt.Memory.Share(queueShare))
+	isOverBudget := total > 2*share || total > share && ofAddr > share/addrQueueShare
+	if isOverBudget && bytes > smallBufferBytes && c.srv.opt.Memory.IsCounting() {
+		c.abortToSaveMemory()
+	}
+}
+
+// abortToSaveMemory closes the connection without waiting for the client. c.mu is held.
+func (c *Conn) abortToSaveMemory() {
+	c.srv.opt.Memory.CountRefusal()
+	c.transport.discardUnsentOnClose()
+	c.abortLocked(ReasonSlowConsumer)
+}
+
+// freeKernelBufferIfTight is called before the socket is closed. The kernel would keep the unsent bytes for minutes, and a control group
+// counts them. c.mu is held.
+func (c *Conn) freeKernelBufferIfTight() {
+	if c.srv.opt.Memory.OwnLevel() >= budget.Tight && c.transport.queryTCPState().unsentBytes > smallBufferBytes {
+		c.transport.discardUnsentOnClose()
+	}
+}
+
+// UnsentBytes returns how many bytes wait for the client, in the send queue and in the kernel.
+func (c *Conn) UnsentBytes() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.isClosing() {
+		return 0
+	}
+	return c.queuedBytes() + c.transport.queryTCPState().unsentBytes
+}
+
+// CountAndLimitBuffers adds what each socket holds to a census. If this node is short of memory, it closes the sockets whose buffers the
+// budget refuses. It makes one system call for each socket.
+func (s *Server) CountAndLimitBuffers(census *budget.Census) {
+	for _, c := range s.listConns() {
+		c.countAndLimitBuffers(census)
+	}
+}
+
+func (c *Conn) countAndLimitBuffers(census *budget.Census) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	hasAddress := phase(c.phase.Load()) > phaseHello || c.partialSince.Load() != 0 // before that the reader may still change it
+	if c.isClosing() || !hasAddress {
+		return
+	}
+
+	bytes := c.queuedBytes() + c.transport.queryTCPState().unsentBytes
+	if c.sendQueue != nil {
+		bytes += len(c.sendQueue.beforeWelcome)
+	}
+	if since := c.partialSince.Load(); since != 0 && c.srv.clock.now()-since > ratePause {
+		bytes += protocol.MaxFrameIn // only the reader knows how much has come
+	}
+
+	address := c.RemoteAddr().Addr()
+	memory := c.srv.opt.Memory
+	if bytes > smallBufferBytes && memory.OwnLevel() >= budget.Short && memory.Refuses(address, bytes) {
+		c.abortToSaveMemory()
+	}
+	if c.tls != nil {
+		bytes += tlsStateBytes
+	}
+	census.AddSocket(address, bytes)
+}

@@ -1,0 +1,51 @@
+package listener
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"gamed/internal/budget"
+	"gamed/protocol"
+	"gamed/test/testkit"
+)
+
+// Each socket stays far below its own limit, but together they would pass the budget.
+func TestSendQueuesShareABudget(t *testing.T) {
+	t.Parallel()
+	const allQueues, each = 256 << 10, 100 << 10
+	handler := newEcho()
+	s := start(t, handler, func(o *Options) {
+		o.Memory = budget.New(queueShare * allQueues)
+		o.WriteTimeout = 10 * patience
+	})
+
+	var peers []*peer
+	for i := range 8 {
+		peers = append(peers, dial(t, s))
+		peers[i].hello(fmt.Sprint("deaf", i))
+	}
+
+	push := protocol.AppendPush(nil, "", 0, "e", protocol.AppendStr(nil, strings.Repeat("x", 4000)))
+	closed := 0
+	for _, c := range s.listConns() {
+		for queued, isClosed := 0, false; queued < each && !isClosed; {
+			c.Send(push)
+			c.mu.Lock()
+			queued = c.queuedBytes()
+			isClosed = c.isClosing()
+			c.mu.Unlock()
+			if isClosed {
+				closed++
+			}
+		}
+	}
+	if closed < 4 || closed == len(peers) {
+		t.Errorf("%d of %d sockets were closed, want those beyond the budget", closed, len(peers))
+	}
+
+	for _, p := range peers {
+		_ = p.tcp.Close()
+	}
+	testkit.Await(t, "closed queues count no more", func() bool { return s.queueMemory.total.Load() == 0 })
+}

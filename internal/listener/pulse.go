@@ -1,0 +1,142 @@
+package listener
+
+import (
+	"time"
+
+	"gamed/protocol"
+)
+
+// A machine that loses its power closes no connection, so a client can only tell by its silence. The node therefore promises the client of
+// a player who is in play a frame every pulseInterval. Any frame keeps the promise. PULSE is written only when nothing else was, and it
+// gets no answer. See docs/adr/0092.
+const (
+	pulseInterval = 4 * time.Second
+	// After a push to all members their pulses would all be due in the same tick. So each connection is early by fewer than so many ticks.
+	pulseSpreadTicks = 8
+	// If WELCOME takes longer, PULSE tells the client that this node is alive, and that another one would not be faster.
+	loginPulseDelay = 500 * time.Millisecond
+
+	// An overloaded node promises less, and writes early: clients that took it for silent would all log in again, and so overload the
+	// next node too. The promise must still end within the 15 s for which a room waits for its members.
+	overloadedPulsePromise  = 14 * time.Second
+	overloadedPulseInterval = 9 * time.Second
+)
+
+var (
+	pulseFrame           = protocol.AppendPulse(nil, pulseInterval.Milliseconds())
+	noPulseFrame         = protocol.AppendPulse(nil, 0)
+	overloadedPulseFrame = protocol.AppendPulse(nil, overloadedPulsePromise.Milliseconds())
+)
+
+// pulseMode says what a client has been promised.
+type pulseMode uint8
+
+const (
+	pulseUnwanted pulseMode = iota // HELLO did not ask for PULSE
+	pulseLogin                     // no promise, and the client has got no frame yet
+	pulseOff                       // no promise
+	pulseOn
+	pulseEnding // the player is not in play any more. The next PULSE takes the promise back
+)
+
+// pulseState is guarded by Conn.mu.
+type pulseState struct {
+	writtenTick uint16 // the low bits of the clock's tick at the last write, while there is a promise
+	mode        pulseMode
+	isLong      bool // the promise is overloadedPulsePromise
+}
+
+func (p pulseState) isPromised() bool { return p.mode >= pulseOn }
+
+// SetInPlay says whether the client must notice within seconds that this node has fallen silent. It has no effect before WELCOME, or if
+// the client's HELLO did not ask for PULSE.
+func (c *Conn) SetInPlay(isInPlay bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	switch {
+	case c.pulse.mode == pulseUnwanted || phase(c.phase.Load()) != phaseLive:
+	case isInPlay && !c.pulse.isPromised():
+		c.pulse.mode = pulseOn
+		c.writePromise(c.srv.clock.now())
+		c.srv.clock.scheduleCheck(c, c.nextPulseAt(c.srv.clock.now()))
+	case isInPlay:
+		c.pulse.mode = pulseOn
+	case c.pulse.isPromised(): // no write now: a question can put out a million players at once
+		c.pulse.mode = pulseEnding
+	}
+}
+
+// enablePulse is called for a HELLO that asks for PULSE.
+func (c *Conn) enablePulse(now int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pulse.mode = pulseLogin
+	c.srv.clock.scheduleCheck(c, now+int64(loginPulseDelay))
+}
+
+// sendPulseIfDue is called by the clock. It returns when to call it again, or 0 for never.
+func (c *Conn) sendPulseIfDue() (nextCheck int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	isAwaitingWelcome := c.pulse.mode == pulseLogin && phase(c.phase.Load()) == phaseLogin
+	if c.isClosing() || !isAwaitingWelcome && !c.pulse.isPromised() {
+		return 0
+	}
+
+	now := c.srv.clock.now() // not the time of the tick, which may be before the last write
+	due := c.lastFrameAt.Load() + int64(loginPulseDelay)
+	if !isAwaitingWelcome {
+		due = c.nextPulseAt(now)
+	}
+	isPromiseOutdated := c.pulse.isPromised() && c.pulse.isLong != c.srv.clock.isOverloaded(now)
+	if now < due && !isPromiseOutdated {
+		return due
+	}
+
+	if c.pulse.mode != pulseOn {
+		c.pulse.mode = pulseOff
+		c.writePulse(noPulseFrame)
+		return 0
+	}
+
+	c.writePromise(now)
+	return c.nextPulseAt(now)
+}
+
+// writePromise writes a PULSE with the promise that the node can keep. c.mu is held.
+func (c *Conn) writePromise(now int64) {
+	c.pulse.isLong = c.srv.clock.isOverloaded(now)
+	if c.pulse.isLong {
+		c.writePulse(overloadedPulseFrame)
+	} else {
+		c.writePulse(pulseFrame)
+	}
+}
+
+// nextPulseAt returns when a promised PULSE is due, unless something else is written first. c.mu is held.
+func (c *Conn) nextPulseAt(now int64) int64 {
+	nowTick := now / int64(tick)
+	writtenTick := nowTick - int64(int16(uint16(nowTick)-c.pulse.writtenTick))
+	earlyTicks := 1 + int64(c.id%pulseSpreadTicks) // the wheel is up to one tick late
+	interval := pulseInterval
+	if c.pulse.isLong {
+		interval = overloadedPulseInterval
+	}
+	return (writtenTick-earlyTicks)*int64(tick) + int64(interval)
+}
+
+// writePulse writes a PULSE frame. c.mu is held.
+func (c *Conn) writePulse(frame []byte) {
+	c.recordWriteForPulse() // also if the frame has to wait in the send queue
+	c.srv.metrics.pulses.Inc()
+	c.writeInClientDialect(frame)
+}
+
+// recordWriteForPulse postpones the next PULSE. c.mu is held.
+func (c *Conn) recordWriteForPulse() {
+	if c.pulse.isPromised() {
+		c.pulse.writtenTick = uint16(c.srv.clock.now() / int64(tick))
+	}
+}

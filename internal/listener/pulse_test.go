@@ -1,0 +1,138 @@
+package listener
+
+import (
+	"io"
+	"testing"
+	"time"
+
+	"gamed/protocol"
+)
+
+// slowLogin is a handler that leaves WELCOME to the test.
+type slowLogin struct {
+	*echo
+	hellos chan *Conn
+}
+
+func (h slowLogin) Hello(c *Conn, _ protocol.Hello) { h.hellos <- c }
+
+func (p *peer) expectPulse(wantMS int64) {
+	p.t.Helper()
+	body := p.frame()
+	if withinMS, ok := protocol.ParsePulse(body); !ok || withinMS != wantMS {
+		p.t.Fatalf("got % x, want PULSE %d", body, wantMS)
+	}
+}
+
+func TestPulseIsWrittenOnlyIntoSilence(t *testing.T) {
+	firstTransportOnly(t)
+	plainOnly(t)
+	t.Parallel()
+	h := slowLogin{newEcho(), make(chan *Conn, 1)}
+	p := dial(t, start(t, h, nil))
+	_ = p.SetDeadline(time.Now().Add(time.Minute))
+	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
+	p.expectPulse(0) // WELCOME is late
+
+	c := <-h.hellos
+	c.Welcome(welcomeFrame("ann"))
+	p.frame()
+	c.SetInPlay(true)
+	p.expectPulse(4000)
+
+	time.Sleep(time.Second) // the silence before the answer, which must not count
+	asked := time.Now()
+	p.send(call(1, "x"))
+	p.expectReply(1, "x")
+	p.expectPulse(4000)
+	if silence := time.Since(asked); silence < pulseInterval-(pulseSpreadTicks+1)*tick {
+		t.Errorf("PULSE came %v after an answer", silence)
+	}
+
+	c.SetInPlay(false)
+	p.expectPulse(0)
+	if next := c.sendPulseIfDue(); next != 0 {
+		t.Error("another PULSE is planned")
+	}
+}
+
+func TestOldClientGetsNoPulse(t *testing.T) {
+	h := newEcho()
+	p := dial(t, start(t, h, nil))
+	p.hello("ann")
+	h.only(t).SetInPlay(true)
+	p.send(call(1, "x"))
+	p.expectReply(1, "x")
+}
+
+// BenchmarkPulse measures what the clock does for one PULSE, with the kernel's delivery on loopback.
+func BenchmarkPulse(b *testing.B) {
+	h := newEcho()
+	s := start(b, h, nil)
+	p := dial(b, s)
+	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
+	p.frame()
+	c := h.only(b)
+	c.SetInPlay(true)
+	go func() { _, _ = io.Copy(io.Discard, p.r) }() // until the end of the benchmark closes the connection
+
+	b.ReportAllocs()
+	for b.Loop() {
+		c.mu.Lock()
+		c.pulse.writtenTick -= uint16(pulseInterval / tick)
+		c.mu.Unlock()
+		s.enforceDeadlines(c, s.clock.now())
+	}
+}
+
+func TestAnOverloadedNodePromisesLess(t *testing.T) {
+	firstTransportOnly(t)
+	plainOnly(t)
+	t.Parallel()
+	h := slowLogin{newEcho(), make(chan *Conn, 1)}
+	p := dial(t, start(t, h, nil))
+	_ = p.SetDeadline(time.Now().Add(time.Minute))
+	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
+	p.expectPulse(0)
+	c := <-h.hellos
+	c.Welcome(welcomeFrame("ann"))
+	p.frame()
+	c.SetInPlay(true)
+	p.expectPulse(4000)
+
+	clock := c.srv.clock
+	clock.overloadedUntil.Store(clock.now() + int64(time.Hour))
+	next := c.sendPulseIfDue() // the old promise has not run out, but the client must know before it does
+	p.expectPulse(14000)
+	if margin := overloadedPulsePromise - time.Duration(next-clock.now()); margin < 5*time.Second {
+		t.Errorf("the next PULSE is planned only %v before it is overdue", margin)
+	}
+
+	clock.overloadedUntil.Store(0)
+	c.sendPulseIfDue()
+	p.expectPulse(4000)
+}
+
+func TestOnlyALateCrowdIsOverload(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		due          int
+		late         time.Duration
+		isOverloaded bool
+	}{
+		{due: minLateCrowd, late: time.Second, isOverloaded: true},
+		{due: minLateCrowd - 1, late: time.Minute}, // a small node that was paused
+		{due: minLateCrowd, late: -time.Minute},
+	} {
+		w := newTimerWheel()
+		holdsInput := false
+		w.checkConns(make([]*Conn, c.due), w.now()-int64(c.late), func(*Conn, int64) int64 {
+			holdsInput = w.caughtUp.Load() != nil
+			return 0
+		})
+		w.waitWhileLate()
+		if w.isOverloaded(w.now()) != c.isOverloaded || holdsInput != c.isOverloaded || w.isOverloaded(w.now()+int64(overloadMemory)) {
+			t.Errorf("%+v: overloaded %v, input waited %v", c, w.isOverloaded(w.now()), holdsInput)
+		}
+	}
+}

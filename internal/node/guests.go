@@ -1,0 +1,32 @@
+package node
+
+import (
+	"time"
+
+	"gamed/internal/auth"
+	"gamed/internal/entity"
+	"gamed/internal/listener"
+	"gamed/protocol"
+)
+
+// guestRules says for how long guests are kept. Without authentication anybody can log in under a guest's name, so it never ends.
+func (n *Node) guestRules() entity.Guests {
+	if cfg := &n.opt.Config; cfg.Guests && cfg.Auth != "none" {
+		return entity.Guests{TokenTTL: cfg.GuestTTL, IsName: auth.IsGuestName}
+	}
+	return entity.Guests{}
+}
+
+// renewGuestAndState gives out a new token only when the guest's state will last as long.
+func (n *Node) renewGuestAndState(old string) (listener.Guest, protocol.Code, error) {
+	guest, code, err := n.secrets.RenewGuest(old)
+	rules := n.guestRules()
+	if err != nil || rules.TokenTTL == 0 {
+		return guest, code, err
+	}
+
+	if err := n.ops.ExtendGuest(n.ctx, guest.Player, rules.LatestExpiry(time.Now())); err != nil {
+		return listener.Guest{}, protocol.CodeUnavailable, err
+	}
+	return guest, code, nil
+}

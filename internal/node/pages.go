@@ -1,0 +1,62 @@
+package node
+
+import (
+	"cmp"
+	"io/fs"
+	"net/http"
+
+	"gamed/clients/js"
+	"gamed/internal/part"
+)
+
+// defaultPagePolicy lets a page run only its own files. So a nickname that a page shows carelessly cannot run as a script and read the
+// token. Sockets may go to other nodes, and a show's pictures may be anywhere.
+const defaultPagePolicy = "default-src 'self'; connect-src 'self' ws: wss:; img-src 'self' data: blob: https: http:; " +
+	"object-src 'none'; base-uri 'none'; form-action 'self'"
+
+// MountPages serves the JavaScript client, and the page of each game that has one. It returns the pages' paths, such as "duel/". The pages
+// also need /config.json with the nodes' addresses.
+//
+// Without authentication there is no token to steal. Then browsers only report what a page's policy would block.
+func MountPages(mux *http.ServeMux, games []part.Game, hasAuthentication bool) (paths []string) {
+	mux.HandleFunc("GET /gamed.js", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
+		w.Header().Set("Access-Control-Allow-Origin", "*") // browsers ask before a page of another origin imports a module
+		_, _ = w.Write(js.Client)
+	})
+
+	for i := range games {
+		if g := &games[i]; g.Page != nil {
+			mux.Handle("GET /"+g.Name+"/", http.StripPrefix("/"+g.Name, newPageHandler(g, hasAuthentication)))
+			paths = append(paths, g.Name+"/")
+		}
+	}
+	return paths
+}
+
+// newPageHandler lets other sites embed only index.html, the players' page. They could make a host press buttons that they hide.
+func newPageHandler(g *part.Game, isEnforced bool) http.Handler {
+	files, _ := fs.Sub(g.Page, "page") // fails only for a malformed name
+	server := http.FileServerFS(files)
+	policy := cmp.Or(g.PagePolicy, defaultPagePolicy)
+
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		framing := ""
+		if isPlayersPage := r.URL.Path == "/" || r.URL.Path == "/index.html"; !isPlayersPage {
+			framing = "frame-ancestors 'none'"
+			h.Set("X-Frame-Options", "DENY")
+		}
+
+		switch {
+		case !isEnforced:
+			h.Set("Content-Security-Policy-Report-Only", policy)
+		case framing == "":
+			h.Set("Content-Security-Policy", policy)
+		default:
+			h.Set("Content-Security-Policy", framing+"; "+policy)
+		}
+
+		server.ServeHTTP(w, r)
+	})
+}

@@ -1,0 +1,136 @@
+package secrets
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/admin"
+)
+
+// This file says whether the secrets are good now, and will be good after a restart and in a month.
+
+// certificate is a certificate in use, which may be replaced at any time.
+type certificate struct {
+	name     string
+	notAfter func() time.Time
+}
+
+// renewalPeriod is how long before its end a certificate becomes a finding. The alert CertificateEnds has the same.
+const renewalPeriod = 30 * 24 * time.Hour
+
+// Findings returns what gamed check has to say about the secrets.
+func (s *Set) Findings() []admin.Finding {
+	findings := s.diagnoseCertificates(time.Now())
+	if err := s.verifyMeshCertificate(); err != nil {
+		findings = append(findings, admin.Finding{Level: admin.Critical, Kind: admin.KindCertificates,
+			Text: "no new link to another node can be made with its mesh certificate: " + err.Error(),
+			Todo: "Give it one that the CA of --mesh-ca has signed (gamed certs), and check its clock."})
+	}
+
+	for _, f := range s.files {
+		if f.isRejected.Load() {
+			findings = append(findings, admin.Finding{Level: admin.Warning,
+				Text: "the changed file of its " + strings.ReplaceAll(f.name, "_", " ") + " cannot be used, so the old content is still in force",
+				Todo: "Its log has the error. Repair the file before the node restarts."})
+		}
+	}
+
+	if s.tokens != nil && s.tokens.ServiceError() != nil {
+		findings = append(findings, admin.Finding{Level: admin.Warning, Text: "cannot fetch the keys of the login service",
+			Todo: "Check --auth-jwks-url and the service; the node's log has the error. Tokens with a new key are refused meanwhile."})
+	}
+	return findings
+}
+
+// diagnoseCertificates names those that end soon. Open connections outlive a certificate, so nothing else shows that it has ended.
+func (s *Set) diagnoseCertificates(now time.Time) (findings []admin.Finding) {
+	for _, c := range s.certificates {
+		name := strings.ReplaceAll(c.name, "_", " ")
+		end := c.notAfter()
+		f := admin.Finding{Level: admin.Warning, Kind: admin.KindCertificates, Text: fmt.Sprintf("its %s ends on %s", name, formatDate(end)),
+			Todo: "Put a new one in the place of its file (gamed certs renew); the node reads it by itself."}
+		if now.After(end) {
+			f.Level = admin.Critical
+			f.Text = fmt.Sprintf("its %s ended on %s, so no new connection can be made", name, formatDate(end))
+		}
+		if end.Sub(now) < renewalPeriod {
+			findings = append(findings, f)
+		}
+	}
+	return findings
+}
+
+func formatDate(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
+
+// verifyMeshCertificate checks the node's certificate as other nodes will. It leaves one that has ended to diagnoseCertificates.
+func (s *Set) verifyMeshCertificate() error {
+	if s.meshRoots == nil {
+		return nil
+	}
+
+	now := time.Now()
+	if now.After(s.meshCertificate.NotAfter()) || now.After(s.meshRoots.NotAfter()) {
+		return nil
+	}
+	return s.meshRoots.VerifyOwn()
+}
+
+// WhyNobodyCanLogIn returns the reasons why these secrets keep all players out; none if a player can log in. It is cheap.
+func (s *Set) WhyNobodyCanLogIn() (reasons []string) {
+	if s.playersCertificate != nil {
+		leaf := s.playersCertificate.Leaf()
+		switch now := time.Now(); {
+		case now.After(leaf.NotAfter):
+			reasons = append(reasons, "its players certificate ended on "+formatDate(leaf.NotAfter))
+		case now.Before(leaf.NotBefore):
+			reasons = append(reasons, "its players certificate is not valid before "+formatDate(leaf.NotBefore))
+		}
+	}
+
+	if s.needsServiceKeys && !s.tokens.HasKeys() {
+		reasons = append(reasons, "it has no keys of the login service yet (--auth-jwks-url), so it can check no token")
+	}
+	return reasons
+}
+
+// Fingerprints returns a short hash of each file that all nodes should share, by the key of its setting. It reveals no secret.
+func (s *Set) Fingerprints() map[string]string {
+	fingerprints := map[string]string{"auth-key-file": "none", "mesh-ca": "none"}
+	if s.hasKeyFile {
+		fingerprints["auth-key-file"] = "keys " + s.tokens.Fingerprint()
+	}
+	if s.meshRoots != nil {
+		fingerprints["mesh-ca"] = "content " + s.meshRoots.Fingerprint()
+	}
+	return fingerprints
+}
+
+var (
+	certificateEnd = prometheus.NewDesc("gamed_node_certificate_not_after_seconds",
+		"When the certificate in use is over, in seconds since 1970.", []string{"what"}, nil)
+	secretUnusable = prometheus.NewDesc("gamed_node_secret_unusable",
+		"1 while the newest form of a secret cannot be read, fetched or used.", []string{"what"}, nil)
+)
+
+func (s *Set) collectMetrics(ch chan<- prometheus.Metric) {
+	for _, c := range s.certificates {
+		ch <- prometheus.MustNewConstMetric(certificateEnd, prometheus.GaugeValue, float64(c.notAfter().Unix()), c.name)
+	}
+
+	report := func(name string, isUnusable bool) {
+		value := 0.0
+		if isUnusable {
+			value = 1
+		}
+		ch <- prometheus.MustNewConstMetric(secretUnusable, prometheus.GaugeValue, value, name)
+	}
+
+	for _, f := range s.files {
+		isRefusedByPeers := f.name == meshCertificateName && s.verifyMeshCertificate() != nil
+		report(f.name, f.isRejected.Load() || isRefusedByPeers)
+	}
+	report("auth_jwks", s.keysURL != "" && s.tokens.ServiceError() != nil)
+}

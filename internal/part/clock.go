@@ -1,0 +1,89 @@
+package part
+
+import (
+	"slices"
+	"time"
+)
+
+// NetworkAllowance is how much longer a round is open than its players are told: the way of the push to a device, and of the answer back.
+const NetworkAllowance = 300 * time.Millisecond
+
+// Countdown is where a timer or a round stands on the room's play clock.
+type Countdown struct {
+	StartedAt time.Time     // on the cluster's clock
+	Left      time.Duration // of play time; negative when it is overdue
+	Stoppage  time.Duration // for which the clock has stood still since StartedAt
+}
+
+// PlayClock is a room's clock that stands still while the servers are in the players' way.
+type PlayClock interface {
+	// Now returns the time on the cluster's clock, which in a branch is not Frame.At.
+	Now() time.Time
+	// Read returns a countdown as it was before this handler. ok is false if there is none.
+	Read(name string, isRound bool) (_ Countdown, ok bool)
+}
+
+// Stoppage says that the play clock stands still, or runs again.
+type Stoppage struct {
+	IsOver   bool
+	Duration time.Duration // so far
+}
+
+// Optional interfaces of a room part, for the play clock.
+type (
+	// StoppageWatcher learns of the stoppages that players notice. The server then also watches the nodes between two countdowns.
+	StoppageWatcher interface {
+		WatchesStoppages() bool // false: Stoppage does nothing
+		Stoppage(c *Context, s Stoppage)
+	}
+	// ClockHolder stops the play clock for reasons of its own. The server asks after each message.
+	ClockHolder interface {
+		HoldsClock() bool
+	}
+)
+
+// AfterPlay (room part) is After on the play clock. The timer fires when d has been played, and the calls of that time are answered.
+func (c *Context) AfterPlay(name string, d time.Duration) {
+	c.addEffect(Effect{Kind: EffectPlayTimer, Name: name, After: d})
+}
+
+// OpenRound (room part) is Collect after d on the play clock.
+func (c *Context) OpenRound(round string, d time.Duration) {
+	c.addEffect(Effect{Kind: EffectOpenRound, Name: round, After: d})
+}
+
+// ShortenRound (room part) reduces the play time of an open round to d, counted from its opening.
+func (c *Context) ShortenRound(round string, d time.Duration) {
+	c.addEffect(Effect{Kind: EffectShortenRound, Name: round, After: d})
+}
+
+// PlayTimer (room part) returns a timer of AfterPlay, as this handler has left it so far. ok is false if it is not set.
+func (c *Context) PlayTimer(name string) (_ Countdown, ok bool) {
+	for _, e := range slices.Backward(c.out.Effects) {
+		switch {
+		case e.Name != name:
+		case e.Kind == EffectPlayTimer:
+			return Countdown{StartedAt: c.Clock.Now(), Left: e.After}, true
+		case e.Kind == EffectTimer || e.Kind == EffectCancel:
+			return Countdown{}, false
+		}
+	}
+	return c.Clock.Read(name, false)
+}
+
+// Round (room part) returns a round of OpenRound, as this handler has left it so far. ok is false if it is not open.
+func (c *Context) Round(round string) (cd Countdown, ok bool) {
+	cd, ok = c.Clock.Read(round, true)
+	for i := range c.out.Effects {
+		switch e := &c.out.Effects[i]; {
+		case e.Name != round:
+		case e.Kind == EffectOpenRound && !ok:
+			cd = Countdown{StartedAt: c.Clock.Now(), Left: e.After}
+			ok = true
+		case e.Kind == EffectShortenRound && ok:
+			played := c.Clock.Now().Sub(cd.StartedAt) - cd.Stoppage
+			cd.Left = min(cd.Left, e.After-played)
+		}
+	}
+	return cd, ok
+}

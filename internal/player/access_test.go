@@ -1,0 +1,33 @@
+package player
+
+import (
+	"net/netip"
+	"testing"
+
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+// Another owner must restrict the client as the first one did.
+func TestTheIdentityReachesTheNextOwner(t *testing.T) {
+	for _, want := range []part.Identity{
+		{},
+		{IsGuest: true, ExpiresAt: 2_000_000_000, Network: netip.MustParseAddr("192.0.2.1")},
+		{Topics: "trivia:a chat:*", Network: netip.MustParseAddr("2001:db8::")},
+	} {
+		sent := envelope.NewHello(ann, far, 1, "", protocol.Hello{})
+		sent.SetIdentity(want)
+		var received envelope.Envelope
+		if err := received.Decode(sent.Append(nil)); err != nil {
+			t.Fatal(err)
+		}
+
+		for conn := range uint64(2) {
+			stored := (&session{id: "session", conn: conn, identity: received.Identity()}).appendEncoded(nil)
+			if s, ok := parseSession(stored); !ok || s.identity != want {
+				t.Errorf("%+v was read as %+v", want, s)
+			}
+		}
+	}
+}

@@ -1,0 +1,57 @@
+package player
+
+import (
+	"fmt"
+	"strings"
+
+	"gamed/internal/entity"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+)
+
+// Whether a player is in play follows from the states of the parts, so it is not saved, and a new owner comes to the same result. Each Out
+// at the end of a message has it as a flag. That repairs a lost one, and most changes need no message of their own.
+
+// inPlayFlag returns the flag for the Out at the end of a message. isNews says that the gateway does not know it yet, so the Out has to be
+// sent even without frames.
+func (p *Entity) inPlayFlag(w *shard.Worker) (flag envelope.Flags, isNews bool) {
+	s := p.session
+	if s.resume != nil || !s.offsetQueryAt.IsZero() { // the socket is not ready, or may be gone
+		return 0, false
+	}
+
+	isInPlay := p.isInPlay(w, "")
+	isNews = isInPlay != s.isGatewayInPlay
+	s.isGatewayInPlay = isInPlay
+	if isInPlay {
+		return envelope.FlagInPlay, isNews
+	}
+	return envelope.FlagNotInPlay, isNews
+}
+
+// isInPlay reports whether the part of a topic, or with "" any part, says that the player is in play. A part that panics says so too: a
+// pulse too many harms nobody.
+func (p *Entity) isInPlay(w *shard.Worker, topic string) (isInPlay bool) {
+	var pt *entity.Part
+	defer func() {
+		if cause := recover(); cause != nil {
+			p.deps.OnDeadLetter(actor.DeadLetter{At: w.Now(), Key: p.Key, What: pt.Topic, Cause: fmt.Sprint("game.InPlay panicked: ", cause)})
+			isInPlay = true
+		}
+	}()
+
+	for _, pt = range p.parts {
+		game, ok := pt.Impl.(part.InPlayer)
+		isChosen := topic == "" || topic == pt.Topic
+		if !ok || !isChosen || !game.IsInPlay() {
+			continue
+		}
+		isOwnTopic := pt.HasSnapshot && strings.IndexByte(pt.Topic, ':') == len(pt.Topic)-1
+		if isOwnTopic || p.session.isMemberOf(pt.Topic) {
+			return true
+		}
+	}
+	return false
+}

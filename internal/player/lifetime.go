@@ -1,0 +1,75 @@
+package player
+
+import (
+	"slices"
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// updateEndAtLogin gives a guest an end, and takes it from anybody else. The first login does not go by its own token, because that may
+// have been renewed while the guest had no state that could record it.
+func (p *Entity) updateEndAtLogin(w *shard.Worker) {
+	switch identity := &p.session.identity; {
+	case !identity.IsGuest:
+		p.RemoveEnd()
+	case p.HasEnd():
+		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
+	case p.deps.Guests.TokenTTL > 0:
+		p.ExtendLifeForGuests(w)
+		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
+	}
+}
+
+// handleLifetime records a renewed token. The change is durable, because the guest relies on it for weeks.
+func (p *Entity) handleLifetime(e *envelope.Envelope) {
+	until := e.LifetimeUntil()
+	if !p.LastsUntil(until) && p.deps.Replica.CheckStorable(p.Key) == nil {
+		p.ExtendLife(until)
+		p.Outbox.MarkDurable()
+	}
+}
+
+// hasGuestName reports whether only a guest can log in as this player.
+func (p *Entity) hasGuestName() bool {
+	return p.deps.Guests.TokenTTL > 0 && p.deps.Guests.IsName(p.Name())
+}
+
+// updateEndBeforeCommit gives an end to the state that others create for an absent guest. Nobody knows whether its token is still good.
+func (p *Entity) updateEndBeforeCommit(w *shard.Worker, out *part.Outcome) {
+	if p.session != nil || !out.Changed || p.local.Context.Message == nil {
+		return
+	}
+	if !p.hasCommittedGameState() && p.hasGuestName() {
+		p.ExtendLifeForGuests(w)
+	}
+}
+
+var unknownToGuests = part.Failed(protocol.CodeNotFound, -1, "there is no such player, and a guest cannot create one")
+
+// wouldGuestsCreatePlayer reports whether the handler of a message from guests would leave state for a name that has none.
+func (p *Entity) wouldGuestsCreatePlayer(m *part.Message, out *part.Outcome) bool {
+	if !m.IsFromGuests || p.session != nil || !out.Changed {
+		return false
+	}
+	isClosed := slices.ContainsFunc(out.Effects, func(e part.Effect) bool { return e.Kind == part.EffectClose })
+	return !isClosed && !p.HasEnd() && !p.hasCommittedGameState()
+}
+
+// closePartsIfEnded deletes what a guest has left, when the last token has expired and the last session has ended.
+func (p *Entity) closePartsIfEnded(w *shard.Worker) {
+	if p.session != nil || !p.HasEnded(w) {
+		return
+	}
+
+	isInUse := func(pt *entity.Part) bool { return pt.HasSnapshot || p.Timers.InScope(pt.Scope()) }
+	for _, pt := range slices.Clone(p.parts) {
+		if isInUse(pt) {
+			p.ClosePart(w, pt)
+		}
+	}
+}

@@ -1,0 +1,226 @@
+package player
+
+import (
+	"net/netip"
+	"time"
+
+	"gamed/internal/budget"
+	"gamed/internal/entity"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// This file says how much memory a player holds, and what the player may not do while the budget refuses it. A refused player can still
+// read, leave, and answer in a show.
+
+// Estimates of memory, in bytes.
+const (
+	playerBytes     = 3 << 10 // with session and socket
+	membershipBytes = 1 << 10 // in the player, the room and the relay
+	touchBytes      = 2 << 10 // an entity that a message of the player brings into memory
+	smallPartBytes  = 4 << 10 // a member's part may always grow to this size
+)
+
+// touchHalfLife is how fast the entities that a player has touched stop counting. The receiver of a Deliver stays for two minutes.
+const touchHalfLife = time.Minute
+
+// footprint is what a player holds outside its own state. Most players have none.
+type footprint struct {
+	touchedBytes int
+	halvedAt     time.Time
+	vetoedUntil  time.Time // see refuseIfJustVetoed
+	vetoedTopic  string
+	lastAddress  netip.Addr // of the last session
+}
+
+func (p *Entity) ensureFootprint() *footprint {
+	if p.footprint == nil {
+		p.footprint = &footprint{}
+	}
+	return p.footprint
+}
+
+// currentTouchedBytes returns how much the entities count that the player has brought into memory.
+func (f *footprint) currentTouchedBytes(now time.Time) int {
+	if f == nil {
+		return 0
+	}
+	if halvings := now.Sub(f.halvedAt) / touchHalfLife; halvings > 0 {
+		f.touchedBytes >>= halvings
+		f.halvedAt = now
+	}
+	return f.touchedBytes
+}
+
+// chargeTouch records that a message of the player may bring another entity into memory.
+func (p *Entity) chargeTouch(now time.Time, payloadBytes int) {
+	if p.deps.Memory.IsCounting() {
+		f := p.ensureFootprint()
+		f.touchedBytes = f.currentTouchedBytes(now) + touchBytes + payloadBytes
+	}
+}
+
+// rememberAddress is called before the session ends. Without a store, the state stays in memory, and must go on counting for its address.
+func (p *Entity) rememberAddress() {
+	if p.deps.Memory.IsCounting() && p.hasCommittedGameState() {
+		p.ensureFootprint().lastAddress = p.session.identity.Network
+	}
+}
+
+// bytesInOtherEntities returns what rooms and other players hold for the player.
+func (p *Entity) bytesInOtherEntities(now time.Time) int {
+	bytes := p.footprint.currentTouchedBytes(now) + p.deps.Memory.BytesInRooms(p.Name())
+	if p.session != nil {
+		bytes += membershipBytes * len(p.session.topics)
+	}
+	return bytes
+}
+
+// heldBytes returns about how much memory the cluster's owners hold for the player.
+func (p *Entity) heldBytes(now time.Time) int {
+	bytes := playerBytes + p.bytesInOtherEntities(now) + p.ownStream.Bytes() + p.DeliveryBytes()
+	for _, pt := range p.parts {
+		bytes += pt.HeldBytes()
+	}
+	if p.session != nil {
+		bytes += len(p.session.replies.ring)
+	}
+	return bytes
+}
+
+// CountMemory adds the player to a census.
+func (p *Entity) CountMemory(w *shard.Worker, census *budget.Census) {
+	var address netip.Addr
+	switch {
+	case p.session != nil:
+		address = p.session.identity.Network
+	case p.footprint != nil:
+		address = p.footprint.lastAddress
+	}
+	census.AddPlayer(address, p.heldBytes(w.Now()))
+}
+
+// CanEvictEarly implements shard.EarlyEvicter. A player without state has nowhere to keep what it has added to a round.
+func (p *Entity) CanEvictEarly(w *shard.Worker) bool {
+	keepsItsContributions := len(p.contributions) == 0 || p.hasCommittedGameState()
+	return len(p.pendingHellos) == 0 && keepsItsContributions && p.CanEvict(w)
+}
+
+// isRefusedByBudget reports whether the client may not grow now.
+func (p *Entity) isRefusedByBudget(now time.Time) bool {
+	if !p.deps.Memory.IsRefusing() || p.local.stateTopic != "" || entity.IsPrivileged(p.session.role) {
+		return false
+	}
+	return p.deps.Memory.Refuses(p.session.identity.Network, p.heldBytes(now))
+}
+
+// vetoCallToRoom returns the answer if the client may not call a room now, and otherwise nil. The room does not know who is refused, so
+// the player decides. A refused player plays on in its rooms as long as it holds little there.
+func (p *Entity) vetoCallToRoom(now time.Time, topic, event string) *part.Answer {
+	if !p.deps.Memory.IsCounting() || event == "leave" {
+		return nil
+	}
+
+	isMember := p.session.isMemberOf(topic)
+	if p.isRefusedByBudget(now) && (!isMember || p.bytesInOtherEntities(now) >= budget.Allowance) {
+		p.deps.Memory.CountRefusal()
+		return &entity.HoldsTooMuch
+	}
+	if !isMember && event != joinEvent { // a membership counts by itself
+		p.chargeTouch(now, 0)
+	}
+	return nil
+}
+
+// StateBytes implements entity.Host.
+func (h host) StateBytes() (bytes int) {
+	for _, pt := range h.player.parts {
+		bytes += len(pt.Snapshot)
+	}
+	return bytes
+}
+
+// Veto implements entity.Host.
+func (h host) Veto(pt *entity.Part, out *part.Outcome, growth int) *part.Answer {
+	p := h.player
+	c := &p.local.Context
+	now := p.local.partServices.now
+	switch {
+	case p.wouldGuestsCreatePlayer(c.Message, out):
+		return &unknownToGuests
+	case !c.Message.Client:
+		return p.vetoUnaskedPushes(now, c.Message, out)
+	case !p.deps.Memory.IsCounting() || out.CatchUp:
+		return nil
+	case out.Forward:
+		if refusal := p.vetoCallToRoom(now, pt.Topic, c.Message.Event); refusal != nil {
+			return refusal
+		}
+	}
+
+	messages, payloadBytes := countMessagesToOthers(out)
+	isSmall := len(pt.Snapshot)+growth <= smallPartBytes && p.session.isMemberOf(pt.Topic)
+	takesMemory := messages > 0 || growth > 0 && !isSmall
+	if takesMemory && p.isRefusedByBudget(now) {
+		p.deps.Memory.CountRefusal()
+		return &entity.HoldsTooMuch
+	}
+	if messages > 0 {
+		p.chargeTouch(now, (messages-1)*touchBytes+payloadBytes)
+	}
+	return nil
+}
+
+// pauseIfVetoed is called after the handler of a client's call. A refused call to a room has cost little, and needs no pause.
+func (p *Entity) pauseIfVetoed(now time.Time, pt *entity.Part, answer *part.Answer) {
+	if entity.IsMemoryRefusal(answer) && !p.local.Context.Outcome().Forward {
+		f := p.ensureFootprint()
+		f.vetoedUntil = now.Add(entity.HoldsTooMuch.Retry)
+		f.vetoedTopic = pt.Topic
+	}
+}
+
+// refuseIfJustVetoed refuses a call that comes before the time that a veto has told the client to wait. To run and undo its handler would
+// cost as much processor time as the call itself. The player's other rooms are not affected.
+func (p *Entity) refuseIfJustVetoed(now time.Time, c *protocol.Call) (isRefused bool) {
+	f := p.footprint
+	if f == nil || !now.Before(f.vetoedUntil) || p.local.stateTopic != "" {
+		return false
+	}
+
+	isOtherRoom := string(c.Topic) != f.vetoedTopic && p.session.isMemberOf(string(c.Topic))
+	if isOtherRoom || string(c.Event) == "leave" {
+		return false
+	}
+
+	p.deps.Memory.CountRefusal()
+	p.failClientCall(c.Ref, protocol.CodeBusy, f.vetoedUntil.Sub(now), entity.HoldsTooMuch.Text)
+	return true
+}
+
+// countMessagesToOthers counts the effects that take memory outside the entity.
+func countMessagesToOthers(out *part.Outcome) (messages, payloadBytes int) {
+	for i := range out.Effects {
+		switch e := &out.Effects[i]; e.Kind {
+		case part.EffectCall, part.EffectCast, part.EffectDeliver, part.EffectGo:
+			messages++
+			payloadBytes += len(e.Payload)
+		default:
+		}
+	}
+	return messages, payloadBytes
+}
+
+// rejectIfAddressHoldsTooMuch refuses a HELLO that would begin another session for an address that the budget refuses.
+func (p *Entity) rejectIfAddressHoldsTooMuch(e *envelope.Envelope) (isRejected bool) {
+	if p.session != nil || entity.IsPrivileged(e.Role) || !p.deps.Memory.RefusesAddress(e.Identity().Network) {
+		return false
+	}
+
+	p.deps.Memory.CountRefusal()
+	p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
+		Reason: "the server is short of memory, and your address holds much of it", RetryMS: envelope.RetryMS(entity.HoldsTooMuch)}))
+	return true
+}

@@ -1,0 +1,136 @@
+package player
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// Besides its client's calls, the player sends rooms two requests of its own: to resume their streams, and to say that a session has left.
+
+var _ entity.Requester = host{}
+
+// resumeRetryDelay is the shortest pause before a resume is sent again that a room has refused.
+const resumeRetryDelay = 100 * time.Millisecond
+
+// Refresh implements entity.Requester.
+func (h host) Refresh(w *shard.Worker, q *entity.Request) {
+	s := h.player.session
+	if o := s.openCallOf(q); o != nil {
+		q.Node = s.node
+		q.Conn = s.conn
+		q.Age = o.forwarded.ageAt(w.Now()).Truncate(time.Millisecond) // the room's part.Frame.Age
+	}
+}
+
+// RetryDelay implements entity.Requester.
+func (h host) RetryDelay(w *shard.Worker, q *entity.Request, a part.Answer) time.Duration {
+	remaining := q.GiveUpAt.Sub(w.Now())
+	switch {
+	case q.Kind == envelope.Leave:
+		return entity.RetryEvery
+	case q.Kind == envelope.Resume && remaining > resumeRetryDelay:
+		pause := resumeTimeout - remaining // it doubles each time, because each refusal makes a busy room slower
+		return min(max(resumeRetryDelay, pause), remaining)
+	case q.Event == part.BriefEvent && a.Code == protocol.CodeBusy && remaining > 0:
+		return roomRetryDelay // if the client had to call again, its call would be that much later, and perhaps too late
+	}
+	return 0
+}
+
+// Answered implements entity.Requester.
+func (h host) Answered(w *shard.Worker, q *entity.Request, a part.Answer, flags envelope.Flags) {
+	p := h.player
+	if q.Kind == envelope.Resume {
+		p.handleResumeAnswer(w, q.Topic, a, flags.Has(envelope.FlagMissed))
+	} else if o := p.session.openCallOf(q); o != nil {
+		p.handleRoomAnswer(w, *o, a, flags.Has(envelope.FlagNoted))
+	}
+}
+
+// MayRepeat implements entity.Requester. That holds until the session has the call's outcome, or would refuse its ref.
+func (h host) MayRepeat(session string, ref uint64) bool {
+	s := h.player.session
+	if s == nil || s.id != session || ref >= stateRefBase {
+		return false
+	}
+	status, _ := s.replies.lookup(ref)
+	return status == refNew
+}
+
+// sendLeaveToRoom tells a room that a session has left it.
+func (p *Entity) sendLeaveToRoom(w *shard.Worker, topic, session string) {
+	leave := &entity.Request{Envelope: membership.NewCall(p.Key, topic, &membership.Leave{Session: session}), IsStored: true}
+	leave.IsFence = p.session != nil && p.session.id == session // otherwise an attempt could come after the session has joined again
+	isSame := func(q *entity.Request) bool { return q.Key == leave.Key && bytes.Equal(q.Payload, leave.Payload) }
+	if !slices.ContainsFunc(p.Requests(), isSame) {
+		p.Send(w, leave)
+	}
+}
+
+// endResume drops what is left of a resume.
+func (p *Entity) endResume(s *session) {
+	s.resume = nil
+	p.CancelRequests(func(q *entity.Request) bool { return q.Kind == envelope.Resume })
+}
+
+// handleReply handles the answer to a call, of the client or of the entity's own.
+func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
+	a := e.Answer()
+	isOnOldSocket := false // the player joined or resumed over a socket that has been replaced since
+	switch {
+	case e.Session == "":
+		isOnOldSocket = p.isResumeReplyForOldSocket(e)
+	case p.session == nil || p.session.id != e.Session:
+		if e.Flags.Has(envelope.FlagJoined) { // the session ended while its call to join was on the way
+			p.sendLeaveToRoom(w, e.FromTopic, e.Session)
+		}
+	case e.Flags.Has(envelope.FlagJoined):
+		isOnOldSocket = e.Conn != 0 && !p.session.isMemberOf(e.FromTopic) && !p.isFromSessionConn(e)
+		// a room can take a player in by any event, which refuseJoinIfOverLimit cannot foresee
+		p.addMembership(w, e.FromTopic, e.Notice)
+		if !p.session.isMemberOf(e.FromTopic) {
+			a = tooManyTopics
+		}
+	case e.Flags.Has(envelope.FlagLeft) && p.session.isMemberOf(e.FromTopic):
+		p.removeMembership(w.Now(), e.FromTopic)
+		p.notifyPartOfLeave(w, e.FromTopic)
+	}
+
+	if e.Flags.Has(envelope.FlagAttached) && p.session != nil && p.session.id == e.Session {
+		p.releaseHeldPushesAfterReply(e.FromTopic, a.Payload)
+	}
+
+	p.HandleReply(w, e, a)
+	if !isOnOldSocket || !p.session.isMemberOf(e.FromTopic) {
+		return
+	}
+
+	if r := p.session.resume; r != nil { // the player's other rooms are being resumed; this one is added to them
+		r.missed = slices.DeleteFunc(r.missed, func(m protocol.Missed) bool { return m.Topic == e.FromTopic })
+		r.pendingRooms++
+		r.seen = append(r.seen, protocol.Seen{Topic: e.FromTopic})
+		p.sendResumeToRoom(w, e.FromTopic)
+		return
+	}
+
+	p.flushToClient()
+	p.forceClientResume(e.FromTopic)
+}
+
+// isResumeReplyForOldSocket reports whether a room has given its stream to an old socket, after it had given it to the current one.
+// Example: the old socket's resume waited on a paused node. The client would stay connected and hear nothing of the room.
+func (p *Entity) isResumeReplyForOldSocket(e *envelope.Envelope) bool {
+	s := p.session
+	if e.Conn == 0 || e.Answer().Code != protocol.CodeOK || s == nil || s.conn == 0 || p.isFromSessionConn(e) || !s.isMemberOf(e.FromTopic) {
+		return false
+	}
+	return s.resume == nil || slices.ContainsFunc(s.resume.missed, func(m protocol.Missed) bool { return m.Topic == e.FromTopic })
+}

@@ -1,0 +1,193 @@
+package player
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/internal/entity/outcome"
+	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// repeatDelay is the time after which a request without an answer is first sent again.
+const repeatDelay = 3 * time.Second
+
+var okAnswer = part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap}
+
+// notedReply is a room's answer to a call that it has noted.
+func notedReply(call sent) envelope.Envelope {
+	e := call.Reply(okAnswer)
+	e.Flags |= envelope.FlagNoted
+	return e
+}
+
+// acknowledged asks ann as a room does, and returns the refs that she acknowledges at once.
+func (r *rig) acknowledged(ask outcome.AskAck) (refs []uint64) {
+	ask.Receiver = "rooms/a"
+	r.post(*envelope.Pack(ann, &ask))
+	return r.acks()
+}
+
+func (r *rig) acks() (refs []uint64) {
+	for _, s := range r.routed() {
+		if s.Kind == envelope.Ack {
+			refs = append(refs, envelopetest.As[outcome.Ack](&s.Envelope).Refs...)
+		}
+	}
+	return refs
+}
+
+// The next owner sends a part's call again under its name, and the part gets the answer.
+func TestACallOfAPartSurvivesACrash(t *testing.T) {
+	for story, give := range map[string]func(*rig) state.Sections{"a replacement": (*rig).wholeState, "a crash": (*rig).copy} {
+		run(t, func(t *testing.T, r *rig) {
+			r.hello(1, "")
+			r.send(1, frames{}.call(1, "probe:a", "ask", nil))
+			asked := r.routed()
+			next := r.successor(give(r))
+			defer next.workers.Close()
+
+			time.Sleep(10 * time.Millisecond)
+			again := next.routed()
+			if len(again) != 1 || again[0].Ref != asked[0].Ref {
+				t.Fatalf("%s: asked %+v, then %+v", story, asked, again)
+			}
+
+			next.post(again[0].Reply(okAnswer))
+			next.entity(func(_ *shard.Worker, p *Entity) {
+				if pushes := p.ownStream.Frames(); len(pushes) != 1 || !bytes.HasSuffix(pushes[0], []byte("ok")) {
+					t.Errorf("%s: the part heard %q", story, pushes)
+				}
+			})
+		})
+	}
+}
+
+func TestNoClockEndsACallAtARoom(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		call := frames{}.call(1, "rooms:a", "say", nil)
+		r.send(1, call)
+		first := r.routed()[0]
+		time.Sleep(repeatDelay)
+		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1}) {
+			t.Fatalf("it may have met a full queue, and the room heard %v", got)
+		}
+
+		r.reach("rooms/a", false)
+		time.Sleep(10 * time.Minute)
+		if h := r.send(1, call); len(h.replies) > 0 {
+			t.Fatalf("the client got %+v", h.replies)
+		}
+
+		r.post(notedReply(first))
+		wantCode(t, r.conn(1).reply(t, 1), protocol.CodeOK)
+	})
+}
+
+func TestADeferredCallEndsWithAFinalAnswer(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		call := frames{}.call(1, "solo:", "defer", nil)
+		r.send(1, call)
+		time.Sleep(part.DeferTimeout - time.Millisecond)
+		if h := r.send(1, call); len(h.replies) != 0 {
+			t.Fatalf("answered early: %+v", h.replies)
+		}
+
+		time.Sleep(2 * time.Millisecond)
+		wantCode(t, r.conn(1).reply(t, 1), protocol.CodeAborted)
+		wantCode(t, r.send(1, call).reply(t, 1), protocol.CodeAborted)
+		wantN(t, r.call(1, 2, "solo:", "get", nil), 1)
+		if h := r.send(1, frames{}.call(3, "solo:", "release", nil)); len(h.replies) != 1 {
+			t.Fatalf("a late answer got out: %+v", h.replies)
+		}
+	})
+}
+
+func TestOnlyOutcomesThatTheCopyHasAreAcknowledged(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		session := r.hello(1, "").Session
+		r.send(1, frames{}.call(1, "rooms:a", "say", nil).call(2, "rooms:a", "say", nil))
+		calls := r.routed()
+		ask := outcome.AskAck{Session: session, Refs: []uint64{1, 2}}
+		r.hush()
+		r.post(notedReply(calls[0]))
+		if got := r.acknowledged(ask); len(got) > 0 {
+			t.Fatalf("acknowledged %v before the copy had it", got)
+		}
+
+		r.speak()
+		if got := r.acks(); !slices.Equal(got, []uint64{1}) {
+			t.Fatalf("acknowledged %v", got)
+		}
+
+		next := r.successor(r.copy())
+		defer next.workers.Close()
+		if got := next.acknowledged(ask); !slices.Equal(got, []uint64{1}) {
+			t.Fatalf("the client may send call 2 again, and the next owner acknowledged %v", got)
+		}
+
+		next.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+		if got := next.acknowledged(ask); !slices.Equal(got, []uint64{1, 2}) {
+			t.Fatalf("after the session: %v", got)
+		}
+	})
+}
+
+func TestALeaveIsSentUntilItArrives(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		r.entity(func(_ *shard.Worker, p *Entity) { p.session.topics = []string{"rooms:a"} })
+		r.reach("rooms/a", false)
+		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+		time.Sleep(10 * time.Minute)
+		r.reach("rooms/a", true)
+		time.Sleep(time.Second)
+		if got := r.routed(); len(got) != 1 || got[0].Kind != envelope.Leave {
+			t.Errorf("the room heard %+v", got)
+		}
+	})
+}
+
+func TestACallOfAnotherEntityIsDoneOnce(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		add := envelope.Envelope{Kind: envelope.Call, From: "rooms/a", Ref: 9, Topic: "solo:", Event: "add"}
+		r.post(add)
+		next := r.successor(r.copy())
+		defer next.workers.Close()
+		next.post(add)
+		wantN(t, next.call(1, 1, "solo:", "get", nil), 1)
+	})
+}
+
+// A worker's batch takes too long. Ordinary calls are refused from then on, and those of a player in play go on, but not without limit.
+func TestAnOverloadedWorkerServesOnlyWhatIsUrgent(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.hello(1, "")
+		r.call(1, 1, "solo:", "play", nil)
+		var f frames
+		for ref := range uint64(16) {
+			f = f.call(100+ref, "probe:a", "sleep", nil)
+		}
+		for ref := range uint64(2 * handBurst) {
+			f = f.call(200+ref, "solo:", "add", nil)
+		}
+
+		r.send(1, f)
+		time.Sleep(16 * shard.BatchBudget)
+		h := r.conn(1)
+		for ref, want := range map[uint64]protocol.Code{100: protocol.CodeOK, 115: protocol.CodeBusy, 199 + handBurst: protocol.CodeOK,
+			200 + handBurst: protocol.CodeBusy} {
+			wantCode(t, h.reply(t, ref), want)
+		}
+		wantCode(t, r.call(1, 115, "probe:a", "get", nil), protocol.CodeOK)
+	})
+}

@@ -1,0 +1,124 @@
+package player
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+// A push is unasked if another player has caused it, or a room that the player has nothing to do with. Each sender keeps its own rate, but
+// guests cost nothing. So the receiver limits such pushes, and takes none while its socket is behind. See docs/adr/0108.
+
+const (
+	unaskedBurstBytes = 32 << 10
+	unaskedPerSecond  = 4 << 10 // bytes
+	pushOverheadBytes = 64      // so that empty pushes are not free
+	awayPushBytes     = 2 << 10 // what a push costs while there is no socket. So unasked ones take a quarter of the history at most
+	backlogQueryBytes = 2 << 10 // after so many, the gateway is asked whether the socket is behind
+	backlogPause      = 3 * envelope.BacklogInterval
+)
+
+var tooManyPushes = part.Failed(protocol.CodeBusy, time.Second, "the player gets too many pushes from others")
+
+// unaskedPushes limits the unasked pushes of one session. Most sessions have none.
+type unaskedPushes struct {
+	buckets     []pushBucket // one for each game, so that a flood in one does not hold back the messages of another
+	pausedUntil time.Time    // the socket is behind
+	sinceQuery  int          // bytes
+}
+
+// pushBucket is a token bucket of bytes. One push may overdraw it.
+type pushBucket struct {
+	game     string
+	bytes    int
+	filledAt time.Time
+}
+
+func (u *unaskedPushes) bucketOf(game string, now time.Time) *pushBucket {
+	i := slices.IndexFunc(u.buckets, func(b pushBucket) bool { return b.game == game })
+	if i < 0 {
+		i = len(u.buckets)
+		u.buckets = append(u.buckets, pushBucket{game: strings.Clone(game), bytes: unaskedBurstBytes, filledAt: now})
+	}
+	return &u.buckets[i]
+}
+
+// admitUnaskedPush reports whether a part of senderTopic may cause a push of so many bytes now. The player must have a session.
+func (p *Entity) admitUnaskedPush(now time.Time, senderTopic string, bytes int) bool {
+	s := p.session
+	if s.unasked == nil {
+		s.unasked = &unaskedPushes{}
+	}
+
+	game, _, _ := strings.Cut(senderTopic, ":")
+	bucket := s.unasked.bucketOf(game, now)
+	if s.conn == 0 {
+		bytes = max(bytes, awayPushBytes)
+		bucket.filledAt = now
+	} else if earned := int(now.Sub(bucket.filledAt).Seconds() * unaskedPerSecond); earned > 0 {
+		bucket.bytes = min(bucket.bytes+earned, unaskedBurstBytes)
+		bucket.filledAt = now
+	}
+
+	if bucket.bytes <= 0 || now.Before(s.unasked.pausedUntil) {
+		p.deps.Metrics.UnaskedRefused.Inc()
+		return false
+	}
+
+	bucket.bytes -= bytes
+	s.unasked.sinceQuery += bytes
+	if s.conn != 0 && s.unasked.sinceQuery >= backlogQueryBytes {
+		s.unasked.sinceQuery = 0
+		p.Outbox.ToNode(s.node, new(envelope.NewAskBacklog(s.conn)))
+	}
+	return true
+}
+
+// pauseUnaskedPushes handles the gateway's report that a socket is behind. The gateway repeats it for as long as that lasts.
+func (p *Entity) pauseUnaskedPushes(now time.Time, e *envelope.Envelope) {
+	if s := p.session; s != nil && s.unasked != nil && p.isFromSessionConn(e) {
+		s.unasked.pausedUntil = now.Add(backlogPause)
+	}
+}
+
+// pushInvitation pushes "invited", unless the player gets too many. The seat stays reserved.
+func (p *Entity) pushInvitation(now time.Time, e *envelope.Envelope) {
+	if p.session != nil && p.admitUnaskedPush(now, e.FromTopic, len(e.Payload)+pushOverheadBytes) {
+		p.pushToOwnStream("invited", e.Payload)
+	}
+}
+
+// vetoUnaskedPushes returns the answer if the handler of another entity's message pushes more than the player takes. The handler is undone
+// then: a Deliver waits in its sender, a call gets busy, and a cast is lost.
+func (p *Entity) vetoUnaskedPushes(now time.Time, m *part.Message, out *part.Outcome) *part.Answer {
+	bytes := 0
+	for i := range out.Effects {
+		if e := &out.Effects[i]; e.Kind == part.EffectPush {
+			bytes += len(e.Event) + len(e.Payload) + pushOverheadBytes
+		}
+	}
+
+	if bytes == 0 || p.session == nil || p.hasAskedFor(m.From) {
+		return nil
+	}
+	if p.admitUnaskedPush(now, m.From.Topic, bytes) {
+		return nil
+	}
+	return &tooManyPushes
+}
+
+// hasAskedFor reports whether a sender is the player itself, the operator's backend, or a room in which the player takes part.
+func (p *Entity) hasAskedFor(sender part.Address) bool {
+	if sender.Player != "" {
+		return sender.Player == p.Name()
+	}
+	if p.session.isMemberOf(sender.Topic) || strings.HasPrefix(sender.Topic, part.BackendGame+":") {
+		return true
+	}
+	pt := p.findPart(sender.Topic)
+	return pt != nil && pt.HasSnapshot && !strings.HasSuffix(sender.Topic, ":") // anybody can give a player state in a game's own topic
+}

@@ -1,0 +1,70 @@
+package replica
+
+import (
+	"slices"
+
+	"gamed/internal/store"
+)
+
+// A flush writes a partition's changes to the store now instead of within a second. It protects against a power cut while the store works,
+// and is given up when the store fails. So unlike a durable change, it never makes a game wait for a store that is down.
+
+// beginFlush asks the store, and with files the copies, to write everything so far. It reports whether there is anything to wait for.
+func (p *partition) beginFlush() bool {
+	o := p.owner
+	hasStore := p.parent.opt.Store != store.InMemory && p.checkDurableChangesPossible() == nil
+	if !hasStore || !p.stored.Before(p.currentVersion()) {
+		return false
+	}
+	if o.flushUpTo == p.currentVersion() {
+		return true
+	}
+
+	o.flushUpTo = p.currentVersion()
+	p.scheduleStoreWrite(atOnce)
+	if p.parent.opt.Store == store.InFiles {
+		p.sendToFollowers(&update{action: progressOnly, isDurable: true})
+	}
+	return true
+}
+
+func (p *partition) isFlushing() bool { return p.stored.Before(p.owner.flushUpTo) }
+
+func (p *partition) giveUpFlushIfStoreFails() {
+	if p.isFlushing() && p.checkDurableChangesPossible() != nil {
+		p.owner.flushUpTo = store.Version{}
+		p.releaseCommittedMessages()
+	}
+}
+
+// Flush is a flush of all partitions that this node owns. It belongs to one goroutine at a time.
+type Flush struct {
+	partitions *Partitions
+	pending    []flushTarget
+}
+
+type flushTarget struct {
+	partitionID uint16
+	version     store.Version
+}
+
+// BeginFlush begins a flush of all partitions that this node owns.
+func (ps *Partitions) BeginFlush() *Flush {
+	f := &Flush{partitions: ps}
+	for p := range ps.allLocked {
+		if p.owner != nil && p.beginFlush() {
+			f.pending = append(f.pending, flushTarget{p.number, p.owner.flushUpTo})
+		}
+	}
+	return f
+}
+
+// IsDone reports whether the store has all changes from before BeginFlush, or has failed.
+func (f *Flush) IsDone() bool {
+	f.pending = slices.DeleteFunc(f.pending, func(target flushTarget) bool {
+		p := f.partitions.lockPartition(target.partitionID)
+		defer p.mu.Unlock()
+		return p.owner == nil || !p.isFlushing() || !p.stored.Before(target.version)
+	})
+	return len(f.pending) == 0
+}

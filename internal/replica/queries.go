@@ -1,0 +1,211 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+)
+
+// The replicas of a partition read each other's files for two reasons: for a start from files, and to repair an entity.
+
+const (
+	queryTimeout   = 5 * time.Second
+	queryPieceSize = 256 << 10 // bytes
+)
+
+// pendingQuery is a fileQuery without an answer.
+type pendingQuery struct {
+	to     envelope.NodeID
+	sentAt time.Time
+	done   func(*fileAnswer)
+}
+
+// queryFiles asks another replica. done is called once, under the partition's lock; with nil if the node cannot answer now.
+func (p *partition) queryFiles(to envelope.NodeID, query *fileQuery, done func(*fileAnswer)) {
+	p.streamCount++
+	if p.sendSyncMessage(to, &syncMessage{Round: streamID{p.assignment.OwnerTerm, p.streamCount}, Query: query}) != nil {
+		done(nil)
+		return
+	}
+	if p.queries == nil {
+		p.queries = map[uint64]pendingQuery{}
+	}
+	p.queries[p.streamCount] = pendingQuery{to: to, sentAt: p.parent.opt.Now(), done: done}
+}
+
+func (p *partition) handleFileAnswer(from envelope.NodeID, id streamID, answer *fileAnswer) {
+	query, isPending := p.queries[id.Number]
+	if !isPending || query.to != from {
+		return
+	}
+
+	delete(p.queries, id.Number)
+	if !answer.IsReady {
+		answer = nil
+	}
+	query.done(answer)
+}
+
+// failQueries gives up the chosen queries.
+func (p *partition) failQueries(isChosen func(pendingQuery) bool) {
+	if len(p.queries) == 0 {
+		return
+	}
+	for _, number := range slices.Sorted(maps.Keys(p.queries)) {
+		if query := p.queries[number]; isChosen(query) {
+			delete(p.queries, number)
+			query.done(nil)
+		}
+	}
+}
+
+// answerFileQuery answers only in the term of the one who asks. From then on no earlier owner can add anything to these files (rule 8).
+func (p *partition) answerFileQuery(from envelope.NodeID, id streamID, query *fileQuery) {
+	answer := &fileAnswer{}
+	send := func(err error) {
+		if err != nil {
+			answer = &fileAnswer{}
+		}
+		_ = p.sendSyncMessage(from, &syncMessage{Round: id, Answer: answer}) // if it is lost, the query times out
+	}
+
+	isInTerm := p.role != shard.Nothing && p.assignment.OwnerTerm == id.OwnerTerm
+	if p.parent.opt.Store != store.InFiles || !isInTerm {
+		send(nil)
+		return
+	}
+
+	p.queueStoreRead(func(ctx context.Context, s store.Store) error {
+		*answer = fileAnswer{IsReady: true, IsIncomplete: s.(store.Files).IsIncomplete()}
+		if query.Key == "" {
+			return answer.readListing(ctx, s.(store.Files), p.number, query.After)
+		}
+		return answer.readPiece(ctx, s, p.number, query)
+	}, send)
+}
+
+func (a *fileAnswer) readListing(ctx context.Context, files store.Files, partitionID uint16, after string) error {
+	page, err := files.List(ctx, partitionID, after, pageSize)
+	a.Until = lastKeyOfPage(page)
+	for _, e := range page {
+		a.Entries = appendFileEntry(a.Entries, e)
+	}
+	return err
+}
+
+func (a *fileAnswer) readPiece(ctx context.Context, s store.Store, partitionID uint16, query *fileQuery) error {
+	r, err := s.Load(ctx, partitionID, query.Key, 0)
+	if a.IsDamaged = errors.As(err, new(*store.DamagedError)); a.IsDamaged {
+		return nil
+	}
+	if err != nil || r.Version.IsZero() && len(r.Sections) == 0 {
+		return err
+	}
+
+	encoded := state.AppendEdits(nil, r.Sections.Change().Edits()) // sorted, so that the pieces of several reads fit together
+	rest := encoded[min(max(query.Offset, 0), len(encoded)):]
+	a.Term = r.Version.Term
+	a.Count = r.Version.Count
+	a.Size = len(encoded)
+	a.Piece = rest[:min(len(rest), queryPieceSize)]
+	return nil
+}
+
+// fetchResult says what another replica's files have of an entity.
+type fetchResult uint8
+
+const (
+	fetchFailed   fetchResult = iota // the node has not answered
+	fetchNothing                     // it lacks the entity, or cannot read it
+	fetchComplete                    // it has a state, or a tombstone
+)
+
+// fetchFromFiles reads an entity from the files of another replica, piece by piece. done is called once, under the partition's lock.
+func (p *partition) fetchFromFiles(from envelope.NodeID, key string, done func(store.Record, fetchResult)) {
+	found := store.Record{Key: key, Sections: state.Sections{}}
+	var encoded []byte
+	var takePiece func(*fileAnswer)
+	takePiece = func(a *fileAnswer) {
+		if a != nil && a.Size == 0 {
+			done(found, fetchNothing)
+			return
+		}
+		if a == nil || !a.continues(found.Version, len(encoded)) {
+			done(found, fetchFailed)
+			return
+		}
+
+		found.Version = store.Version{Term: a.Term, Count: a.Count}
+		encoded = append(encoded, a.Piece...)
+		switch {
+		case len(encoded) < a.Size:
+			p.queryFiles(from, &fileQuery{Key: key, Offset: len(encoded)}, takePiece)
+		case found.Sections.Apply(encoded) != nil:
+			done(found, fetchFailed)
+		default:
+			done(found, fetchComplete)
+		}
+	}
+	p.queryFiles(from, &fileQuery{Key: key}, takePiece)
+}
+
+// continues reports whether the answer has the next piece of a state, of which so many bytes have come.
+func (a *fileAnswer) continues(version store.Version, offset int) bool {
+	isSameState := offset == 0 || version == store.Version{Term: a.Term, Count: a.Count}
+	return isSameState && len(a.Piece) > 0 && a.Size <= maxWhole
+}
+
+// writeToOwnFiles saves a state that has come from other files. It does not bring the entity into memory.
+func (p *partition) writeToOwnFiles(found *store.Record, isRepair bool) {
+	p.queueWholeStateForWrite(&Record{key: found.Key, version: found.Version, sections: state.Pack(found.Sections)})
+	p.scheduleStoreWrite(atOnce)
+	if isRepair {
+		p.parent.storeQueues.recovered.Add(1)
+	}
+}
+
+// otherReplica is a replica of the partition on another node.
+type otherReplica struct {
+	shard.Replica
+	node envelope.NodeID // zero: its member is not up
+	// No change has been acknowledged without it: it is a holder, or one of those that were holders last beside the only one.
+	wasLastHolder bool
+}
+
+// otherReplicas returns the other replicas of the partition, those first that were holders last.
+func (p *partition) otherReplicas() (others []otherReplica) {
+	table := p.parent.Table()
+	lastHeldUntil := uint64(0)
+	for _, r := range p.assignment.Replicas {
+		member := table.Member(r.Member)
+		if member == nil || member.Node == p.parent.opt.Self { // nil: the next table is being installed
+			continue
+		}
+		other := otherReplica{Replica: r}
+		if member.Presence == shard.Up {
+			other.node = member.Node
+		}
+		others = append(others, other)
+		lastHeldUntil = max(lastHeldUntil, r.HeldUntil)
+	}
+
+	var last, earlier []otherReplica
+	hasCopy := slices.ContainsFunc(others, func(o otherReplica) bool { return o.IsHolder() })
+	for _, o := range others {
+		heldLongest := o.HeldUntil > 0 && o.HeldUntil == lastHeldUntil
+		o.wasLastHolder = o.IsHolder() || !hasCopy && heldLongest
+		if o.wasLastHolder {
+			last = append(last, o)
+		} else {
+			earlier = append(earlier, o)
+		}
+	}
+	return append(last, earlier...)
+}

@@ -1,0 +1,95 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"gamed/internal/shard"
+	"gamed/internal/store"
+	"gamed/internal/wait"
+)
+
+// A bad block in an idle account would stay unnoticed until the other disks have one too. So a node reads all its files once a day.
+
+const (
+	scrubPeriod      = 24 * time.Hour
+	maintenanceTick  = 2 * time.Second
+	repairRetryDelay = time.Minute
+)
+
+// repairableFiles are files that can get rid of damaged blocks; see files.Store.
+type repairableFiles interface {
+	IsDamaged() bool
+	Repair(ctx context.Context) (marked int, err error)
+}
+
+// maintainFiles reads one partition after the other, and repairs what it or anybody else has found, until ctx ends.
+func (sw *StoreWriter) maintainFiles(ctx context.Context) {
+	files := sw.opt.Store.(store.Files)
+	scrubbedTurn := scrubTurnAt(time.Now())
+	logged := int64(0)
+	for now := range wait.Ticks(ctx, maintenanceTick) {
+		if turn := scrubTurnAt(now); turn != scrubbedTurn {
+			scrubbedTurn = turn
+			partitionID := uint16(turn % shard.Partitions)
+			sw.scrubPartition(ctx, partitionID)
+			_ = files.ExpireTombstones(ctx, partitionID, now.Add(-store.TombstoneTTL)) // otherwise they go tomorrow
+		}
+
+		sw.rewriteDamagedFiles(ctx)
+		if files.IsIncomplete() && sw.partitions.hasComparedAllFiles() {
+			_ = files.MarkComplete() // otherwise it is tried again
+		}
+		if recovered := sw.partitions.storeQueues.recovered.Load(); recovered > logged {
+			sw.opt.Log.Warn("entities were missing, older or damaged in this node's files, and are taken from other nodes. "+
+				"After a crash some are normal; otherwise check the disk", "entities", recovered-logged)
+			logged = recovered
+		}
+	}
+}
+
+// scrubTurnAt goes by the time of day, so that a node which restarts daily still reads all partitions.
+func scrubTurnAt(now time.Time) int64 { return now.UnixNano() / int64(scrubPeriod/shard.Partitions) }
+
+func (sw *StoreWriter) scrubPartition(ctx context.Context, partitionID uint16) {
+	_ = sw.opt.Store.Scan(ctx, partitionID, func(_ store.Record, err error) error { // a store that fails is reported by probeStore
+		if damage, isDamaged := errors.AsType[*store.DamagedError](err); isDamaged {
+			sw.ReportDamage(damage)
+			sw.partitions.repairInBackground(damage)
+		}
+		return nil
+	})
+}
+
+// rewriteDamagedFiles gets rid of damaged blocks. A single node keeps them: they are all that is left of their entities.
+func (sw *StoreWriter) rewriteDamagedFiles(ctx context.Context) {
+	files, isRepairable := sw.opt.Store.(repairableFiles)
+	if !isRepairable || !files.IsDamaged() || len(sw.partitions.Table().Members) < 2 {
+		return
+	}
+
+	if _, err := files.Repair(ctx); err != nil {
+		sw.opt.Log.Error("the damaged files cannot be rewritten now", "err", err)
+		wait.Sleep(ctx, repairRetryDelay)
+		return
+	}
+	for partitionID := range uint16(shard.Partitions) {
+		sw.scrubPartition(ctx, partitionID)
+	}
+}
+
+// hasComparedAllFiles reports whether this process is a holder of all its partitions. It has then been filled, or has started them.
+func (ps *Partitions) hasComparedAllFiles() bool {
+	table := ps.Table()
+	if !table.Has(ps.opt.Self) || table.IsCutOff {
+		return false
+	}
+	if starting, _ := ps.StartingPartitions(); starting > 0 {
+		return false
+	}
+
+	roles := table.Roles(ps.opt.Self)
+	return !slices.ContainsFunc(roles[:], func(r shard.Role) bool { return r == shard.Spare || r == shard.Filling })
+}

@@ -1,0 +1,313 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+)
+
+// This file has the start from files (rule 8). No node has the partition in memory, and the new owner's disk may silently lack entities, or
+// have old ones. So the owner first compares its files with those of all other replicas, one after the other:
+//
+//	owner    the next page of your files?
+//	other    the entities with their versions
+//	owner    fetches those that are higher there, or damaged here, and writes them
+//
+// Until then it runs nothing and fills nobody, because filling would overwrite the good disks.
+
+// StartWait is how long a start from files waits for all other replicas. After that, one of those that were holders last is enough.
+const StartWait = 30 * time.Second
+
+// fileStart is a start from files that is not finished.
+type fileStart struct {
+	since time.Time
+	// absentSince begins the wait for members that are not up. The table may have waited for their memory already (rule 3).
+	absentSince time.Time
+	sources     map[shard.MemberID]*startSource
+	isBusy      bool      // a page is being compared, or the last writes are awaited
+	turn        int       // counts the attempts, so that a source that does not answer does not hold up the others
+	waiters     []readJob // loads; only since and done are set
+}
+
+// startSource is the progress with another replica's files.
+type startSource struct {
+	comparedUpTo string // lastKey: all is compared
+	isIncomplete bool   // see store.Files
+}
+
+// betterEntry is an entity that is taken from another replica's files.
+type betterEntry struct {
+	store.Entry
+	isRepair bool // the own files should have had it
+}
+
+// stopTerms are a partition's terms when the last process of this node ended while nodes stopped, and another node was the owner.
+type stopTerms struct{ start, owner uint64 }
+
+// trackLastProcess reports whether a table still lists this node's last process, while nodes stop in order. It learns that process from the
+// first table, which comes from the data directory. So a directory that was put back from an earlier time is not excused by a later stop.
+func (ps *Partitions) trackLastProcess(t, before *shard.Table) (isStopping bool) {
+	member := t.MemberByName(ps.opt.Self.Name)
+	if member == nil || member.Node == ps.opt.Self {
+		return false
+	}
+	if before.Term == 0 {
+		ps.lastProcess = member.Node
+	}
+	isAnyStopping := slices.ContainsFunc(t.Members, func(m shard.Member) bool { return m.Absence == shard.Stopping })
+	return member.Node == ps.lastProcess && isAnyStopping
+}
+
+func (p *partition) rememberTermsAtStop() {
+	if !p.ownerNode.IsZero() && p.ownerNode != p.parent.lastProcess {
+		p.termsAtStop = stopTerms{start: p.assignment.StartTerm, owner: p.assignment.OwnerTerm}
+	}
+}
+
+// wasMissedByStop reports whether an orderly stop explains that the own version is older. When all nodes stop, the first one still hands
+// its partitions over. The new owners give the entities new versions, and copies end before they have those. Their disks are good.
+func (p *partition) wasMissedByStop(own, their store.Version) bool {
+	terms := p.termsAtStop
+	return terms.owner != 0 && their.Term == terms.owner && own.Term >= terms.start
+}
+
+var errStarting = errors.New("the partition starts from files, and waits for the disks of other nodes")
+
+// beginStartIfAlone is called when the partition starts from the store. At the founding of a cluster there are several holders, and no
+// files.
+func (p *partition) beginStartIfAlone() {
+	p.failStartWaiters(func(readJob) bool { return true })
+	p.start = nil
+	hasOthers := len(p.assignment.Replicas) > 1
+	isOnlyHolder := p.role.IsHolder() && !slices.ContainsFunc(p.otherReplicas(), func(o otherReplica) bool { return o.IsHolder() })
+	if p.parent.opt.Store == store.InFiles && hasOthers && isOnlyHolder {
+		now := p.parent.opt.Now()
+		p.start = &fileStart{since: now, absentSince: cmp.Or(p.ownerlessSince, now), sources: map[shard.MemberID]*startSource{}}
+	}
+}
+
+func (p *partition) trackOwnerlessTime() {
+	if !p.ownerNode.IsZero() || len(p.assignment.Replicas) == 0 {
+		p.ownerlessSince = time.Time{}
+	} else if p.ownerlessSince.IsZero() {
+		p.ownerlessSince = p.parent.opt.Now()
+	}
+}
+
+func (p *partition) failStartWaiters(isChosen func(readJob) bool) {
+	for p.start != nil && len(p.start.waiters) > 0 && isChosen(p.start.waiters[0]) {
+		waiter := p.start.waiters[0]
+		p.start.waiters = p.start.waiters[1:]
+		waiter.done(errStarting)
+	}
+}
+
+// continueStart takes the next step, unless one is under way.
+func (p *partition) continueStart() {
+	start := p.start
+	if start == nil || start.isBusy || p.owner == nil {
+		return
+	}
+
+	others := p.otherReplicas()
+	var reachable []otherReplica
+	for _, other := range others {
+		if start.sources[other.Member] == nil {
+			start.sources[other.Member] = &startSource{}
+		}
+		if start.sources[other.Member].comparedUpTo != lastKey && !other.node.IsZero() {
+			reachable = append(reachable, other)
+		}
+	}
+
+	switch {
+	case p.hasHeardEnoughDisks(others):
+		p.finishStartOnceWritten()
+	case len(reachable) > 0:
+		p.compareNextPage(reachable[start.turn%len(reachable)])
+	}
+}
+
+func (p *partition) hasHeardEnoughDisks(others []otherReplica) bool {
+	start := p.start
+	now := p.parent.opt.Now()
+	isAbsenceOver := now.Sub(start.absentSince) >= StartWait
+	hasHeardAll := true
+	hasLastHolders := false
+	hasSecondDisk := false
+	hasIntactDisk := !p.parent.opt.HasIncompleteFiles()
+	for _, other := range others {
+		source := start.sources[other.Member]
+		isHeard := source.comparedUpTo == lastKey
+		isGivenUp := other.node.IsZero() && isAbsenceOver
+		hasHeardAll = hasHeardAll && (isHeard || isGivenUp)
+		hasLastHolders = hasLastHolders || other.wasLastHolder
+		if isHeard && other.wasLastHolder {
+			hasSecondDisk = true
+			hasIntactDisk = hasIntactDisk || !source.isIncomplete
+		}
+	}
+
+	needsSecondDisk := p.needsTwoDisks() && hasLastHolders
+	isWaitOver := hasHeardAll || now.Sub(start.since) >= StartWait
+	hasEnoughDisks := hasSecondDisk || !needsSecondDisk
+	return isWaitOver && hasIntactDisk && hasEnoughDisks
+}
+
+// needsTwoDisks reports whether no single disk is believed.
+func (p *partition) needsTwoDisks() bool {
+	return p.parent.opt.Store == store.InFiles && p.parent.Table().WantCopies >= 2
+}
+
+// compareNextPage gets the next page of another replica's files, and takes what is better there.
+func (p *partition) compareNextPage(other otherReplica) {
+	start := p.start
+	source := start.sources[other.Member]
+	start.isBusy = true
+	giveUp := func() { // the next tick tries again
+		start.isBusy = false
+		start.turn++
+	}
+
+	p.queryFiles(other.node, &fileQuery{After: source.comparedUpTo}, func(answer *fileAnswer) {
+		if answer == nil || answer.Until <= source.comparedUpTo {
+			giveUp()
+			return
+		}
+
+		theirs, isParsed := parseFileEntries(answer.Entries)
+		source.isIncomplete = answer.IsIncomplete
+		var own []store.Entry
+		p.queueStoreRead(func(ctx context.Context, s store.Store) (err error) {
+			own, err = s.(store.Files).List(ctx, p.number, source.comparedUpTo, pageSize)
+			return err
+		}, func(err error) {
+			if err != nil || !isParsed || p.start != start {
+				giveUp()
+				return
+			}
+
+			until := min(answer.Until, lastKeyOfPage(own))
+			better := p.selectBetterEntries(own, theirs, until, other.wasLastHolder && !source.isIncomplete)
+			p.takeEntries(start, other.node, better, func(isComplete bool) {
+				if !isComplete {
+					giveUp()
+					return
+				}
+				source.comparedUpTo = until
+				start.isBusy = false
+				p.continueStart()
+			})
+		})
+	})
+}
+
+// selectBetterEntries returns those of theirs up to a key that must replace the own ones. hasAllAcknowledged says that their disk vouches
+// for its states: a higher version that cannot be read here was then never acknowledged.
+func (p *partition) selectBetterEntries(own, theirs []store.Entry, until string, hasAllAcknowledged bool) (better []betterEntry) {
+	ownByKey := make(map[string]store.Entry, len(own))
+	for _, e := range own {
+		ownByKey[e.Key] = e
+	}
+
+	isBetter := func(their store.Entry) bool {
+		switch mine, isKnown := ownByKey[their.Key]; {
+		case their.Key > until || shard.PartitionOf(their.Key) != p.number || !store.ValidKey(their.Key):
+			return false
+		case their.IsDamaged: // these files may have lost it, so at least refuse it
+			return !isKnown && p.parent.opt.HasIncompleteFiles()
+		case mine.IsDamaged:
+			return hasAllAcknowledged || !mine.Version.IsZero() && !their.Version.Before(mine.Version)
+		default:
+			return !isKnown || mine.Version.Before(their.Version)
+		}
+	}
+
+	for _, their := range theirs {
+		if !isBetter(their) {
+			continue
+		}
+		mine, isKnown := ownByKey[their.Key]
+		isHarmless := their.IsDeleted // these files have no state either. Their tombstone may have expired
+		if isKnown {
+			isHarmless = !mine.IsDamaged && p.wasMissedByStop(mine.Version, their.Version)
+		}
+		better = append(better, betterEntry{Entry: their, isRepair: !isHarmless})
+	}
+	return better
+}
+
+// takeEntries copies entities from another node's files into the own ones. Later reads wait for these writes.
+func (p *partition) takeEntries(start *fileStart, from envelope.NodeID, entries []betterEntry, done func(isComplete bool)) {
+	for i, e := range entries {
+		switch {
+		case e.IsDamaged:
+			p.writeToOwnFiles(&store.Record{Key: e.Key, Version: e.Version, Sections: state.Sections{store.DamagedSection: {1}}}, e.isRepair)
+		case e.IsDeleted:
+			p.writeToOwnFiles(&store.Record{Key: e.Key, Version: e.Version}, e.isRepair)
+		default:
+			p.fetchFromFiles(from, e.Key, func(found store.Record, result fetchResult) {
+				if result == fetchFailed || p.start != start {
+					done(false)
+					return
+				}
+				if result == fetchComplete {
+					p.writeToOwnFiles(&found, e.isRepair)
+					p.blockReadsUntilWritten()
+				}
+				p.takeEntries(start, from, entries[i+1:], done)
+			})
+			return
+		}
+		p.blockReadsUntilWritten()
+	}
+	done(true)
+}
+
+// finishStartOnceWritten ends the start when the own disk has all that was taken. A read waits for that.
+func (p *partition) finishStartOnceWritten() {
+	start := p.start
+	start.isBusy = true
+	p.queueStoreRead(func(context.Context, store.Store) error { return nil }, func(err error) {
+		start.isBusy = false
+		if err != nil || p.start != start {
+			return
+		}
+
+		p.start = nil
+		for _, waiter := range start.waiters {
+			waiter.done(nil)
+		}
+		for i := 0; p.owner != nil && i < len(p.owner.followers); i++ {
+			p.restartReplicationStream(p.owner.followers[i])
+		}
+	})
+}
+
+// CountLonePartitions returns how many partitions of this node refuse durable calls, because they have no second disk (rule 8).
+func (ps *Partitions) CountLonePartitions() (count int) {
+	for p := range ps.allLocked {
+		if p.owner != nil && !p.owner.loneSince.IsZero() && p.start == nil {
+			count++
+		}
+	}
+	return count
+}
+
+// StartingPartitions returns how many partitions of this node start from files and wait for other disks, and for how long the first has.
+func (ps *Partitions) StartingPartitions() (count int, longest time.Duration) {
+	for p := range ps.allLocked {
+		if p.start != nil {
+			count++
+			longest = max(longest, ps.opt.Now().Sub(p.start.since))
+		}
+	}
+	return count, longest
+}

@@ -1,0 +1,76 @@
+package room
+
+import (
+	"time"
+
+	"gamed/internal/budget"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+// A room's memory counts for the players who have written to it, in proportion to their bytes. So an attacker's rooms count for the
+// attacker, and a show with a large audience counts for nobody in particular.
+
+const (
+	roomBytes  = 2 << 10 // about what an empty room holds
+	maxWriters = 1024    // further players write too little of the whole to matter
+
+	// While memory is short, a room that has been quiet for quietAfter keeps only shortHistoryBytes of its pushes. A client that has
+	// missed more gets the state.
+	quietAfter        = 2 * time.Second
+	shortHistoryBytes = 2 << 10
+)
+
+// writers says how many bytes each player has written to the room. It is not saved: a new owner counts anew.
+type writers struct {
+	byPlayer map[string]int
+	total    int
+}
+
+// chargeSender is called when a message has been handled, and its change is complete.
+func (r *Entity) chargeSender(e *envelope.Envelope) {
+	bytes := r.local.Change.Len()
+	player, isFromPlayer := envelope.PlayerOf(e.From)
+	if bytes == 0 || !isFromPlayer || !r.deps.Memory.IsCounting() {
+		return
+	}
+
+	if r.writers == nil {
+		r.writers = &writers{byPlayer: map[string]int{}}
+	}
+	r.writers.total += bytes
+	if written, isKnown := r.writers.byPlayer[player]; isKnown || len(r.writers.byPlayer) < maxWriters {
+		r.writers.byPlayer[player] = written + bytes
+	}
+}
+
+// CountMemory adds the room to a census.
+func (r *Entity) CountMemory(_ *shard.Worker, census *budget.Census) {
+	if r.writers == nil || r.game == nil {
+		return
+	}
+
+	held := roomBytes + r.game.HeldBytes() + 2*r.entries.Bytes() + r.stream.Bytes() + r.DeliveryBytes()
+	heldPerByte := min(float64(held)/float64(r.writers.total), 2) // what the room had before is not their doing
+	for player, written := range r.writers.byPlayer {
+		census.AddRoomShare(player, int(heldPerByte*float64(written)))
+	}
+}
+
+// HasHistoryToTrim reports whether TrimHistory would free memory.
+func (r *Entity) HasHistoryToTrim(now time.Time) bool {
+	return r.stream.Bytes() > shortHistoryBytes && now.Sub(r.changedAt) >= quietAfter && len(r.relayRetries) == 0
+}
+
+// TrimHistory drops the older pushes that the room keeps for clients who resume.
+func (r *Entity) TrimHistory(w *shard.Worker) {
+	r.beginMessage()
+	r.stream.Trim(&r.local.Change, shortHistoryBytes)
+	r.finishMessage(w)
+}
+
+// CanEvictEarly implements shard.EarlyEvicter. A room without state leaves by itself, as soon as nobody needs its last answers.
+func (r *Entity) CanEvictEarly(w *shard.Worker) bool { return r.hasCommittedState() && r.CanEvict(w) }
+
+// StateBytes implements entity.Host.
+func (h host) StateBytes() int { return len(h.room.game.Snapshot) + h.room.entries.Bytes() }

@@ -1,0 +1,183 @@
+package room
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/internal/entity/outcome"
+	"gamed/internal/envelope"
+	"gamed/internal/envelope/envelopetest"
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+func ack(player string, refs ...uint64) envelope.Envelope {
+	e := envelope.Pack(key, &outcome.Ack{Session: "session-of-" + player, Refs: refs})
+	e.From = envelope.PlayerPrefix + player
+	return *e
+}
+
+// answerTo sends a call, and returns its answer.
+func (r *rig) answerTo(e envelope.Envelope) sent {
+	r.t.Helper()
+	r.drain()
+	r.post(e)
+	answers := r.of(envelope.Reply)
+	if len(answers) != 1 {
+		r.t.Fatalf("answers to %s: %+v", e.Event, answers)
+	}
+	return answers[0]
+}
+
+func (r *rig) wantExecutions(want int64) {
+	r.t.Helper()
+	if _, f := r.ok("bob", "who", nil); f.Int("n") != want {
+		r.t.Fatalf("%d calls were executed, want %d", f.Int("n"), want)
+	}
+}
+
+// A deferred call comes again, also through another owner of the room. It waits with the first one, and gets the same final answer.
+func TestADeferredCallIsDoneOnce(t *testing.T) {
+	for answer, want := range map[protocol.Code]protocol.Code{"": protocol.CodeOK, protocol.CodeUnavailable: protocol.CodeAborted} {
+		run(t, func(t *testing.T, r *rig) {
+			owe := call("ann", 70, "owe", nil)
+			r.post(owe)
+			r.post(owe)
+			next := r.successor(r.copy())
+			defer next.workers.Close()
+
+			next.drain()
+			owe.Attempt = 9
+			next.post(owe)
+			if all := next.of(envelope.Reply); len(all) != 0 {
+				t.Fatalf("answered %+v", all)
+			}
+
+			all, _ := next.ok("bob", "pay", text(string(answer)))
+			first := all[slices.IndexFunc(all, func(s sent) bool { return s.Ref == owe.Ref })]
+			if first.Event != string(want) || first.Attempt != owe.Attempt {
+				t.Fatalf("the answer is %+v", first)
+			}
+			if again := next.answerTo(owe); again.Event != first.Event || !bytes.Equal(again.Payload, first.Payload) {
+				t.Fatalf("again: %+v, was %+v", again, first)
+			}
+			next.wantExecutions(1)
+		})
+	}
+}
+
+func TestADeferredCallThatIsNeverAnsweredIsAborted(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		owe := call("ann", 70, "owe", nil)
+		r.post(owe)
+		time.Sleep(part.DeferTimeout - time.Millisecond)
+		if all := r.of(envelope.Reply); len(all) != 0 {
+			t.Fatalf("answered early: %+v", all)
+		}
+
+		time.Sleep(2 * time.Millisecond)
+		if all := r.of(envelope.Reply); len(all) != 1 || all[0].Event != string(protocol.CodeAborted) {
+			t.Fatalf("answered %+v", all)
+		}
+
+		r.ok("bob", "pay", text(""))
+		if a := r.answerTo(owe); a.Event != string(protocol.CodeAborted) {
+			t.Errorf("a late answer has replaced the outcome: %+v", a)
+		}
+		r.wantExecutions(1)
+	})
+}
+
+func TestAnOutcomeStaysUntilItIsAcknowledged(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.post(call("ann", 1, "step", nil))
+		r.post(call("ann", 2, "save", nil))
+		time.Sleep(outcome.AskDelay)
+		asks := r.of(envelope.AskAck)
+		if len(asks) != 1 {
+			t.Fatalf("asked %+v", asks)
+		}
+		if ask := envelopetest.As[outcome.AskAck](&asks[0].Envelope); !slices.Equal(ask.Refs, []uint64{1, 2}) || !ask.IsDurable {
+			t.Errorf("asked %+v", ask)
+		}
+
+		time.Sleep(time.Hour)
+		r.post(call("ann", 1, "step", nil))
+		r.wantExecutions(2)
+		r.post(ack("zed", 1, 2))
+		r.post(ack("ann", 1))
+		r.post(call("ann", 2, "save", nil))
+		r.wantExecutions(2)
+
+		r.post(ack("ann", 2))
+		if r.copy().HasPrefix(outcome.SectionPrefix) {
+			t.Error("the copy still has notes")
+		}
+	})
+}
+
+// The refusal may be on its way to the client, so a second attempt must not succeed.
+func TestARefusalIsNoted(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		try := call("ann", 70, "try", nil)
+		r.post(try)
+		r.ok("bob", "step", nil)
+		if a := r.answerTo(try); a.Event != string(protocol.CodeInvalid) || !a.Flags.Has(envelope.FlagNoted) {
+			t.Errorf("again: %+v", a)
+		}
+	})
+}
+
+func TestAFullLedgerSaysBusy(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		for ref := range uint64(outcome.MaxPerCaller) {
+			r.post(call("ann", 1001+ref, "step", nil))
+		}
+		oneMore := call("ann", 5000, "step", nil)
+		if a := r.answerTo(oneMore); a.Event != string(protocol.CodeBusy) {
+			t.Fatalf("one more: %+v", a)
+		}
+		if a := r.answerTo(call("ann", 1001, "step", nil)); a.Event != string(protocol.CodeOK) {
+			t.Fatalf("the first again: %+v", a)
+		}
+
+		r.ok("zed", "step", nil)
+		r.post(ack("ann", 1001))
+		r.post(oneMore)
+		r.wantExecutions(outcome.MaxPerCaller + 2)
+	})
+}
+
+// The player's old owner was paused with a call. The new one has sent it too, and has acknowledged its outcome.
+func TestACallOfAFormerOwnerIsDropped(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.set(func() { r.table = tableOf(2, here, copyNode, far) })
+		step := call("ann", 70, "step", nil)
+		step.FromTerm = 2
+		r.post(step)
+		r.post(ack("ann", 70))
+		step.FromTerm = 1
+		r.post(step)
+		r.wantExecutions(1)
+	})
+}
+
+// The join is noted in the member's record. It must be known after a change of owner, and after the membership.
+func TestAJoinThatComesAgainAfterAKickIsNotExecuted(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		join := call("ann", 70, "join", nil)
+		r.post(join)
+		if r.copy().HasPrefix(outcome.SectionPrefix) {
+			t.Error("a join costs a note")
+		}
+
+		next := r.successor(r.copy())
+		defer next.workers.Close()
+		next.ok("bob", "kick", text("ann"))
+		if a := next.answerTo(join); a.Event != string(protocol.CodeOK) || a.Flags.Has(envelope.FlagJoined) {
+			t.Errorf("again: %+v", a)
+		}
+	})
+}

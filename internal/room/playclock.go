@@ -1,0 +1,514 @@
+package room
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/entity/stoppage"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+)
+
+// This file is the shell around a room's stoppage.Clock. It sends the probes, knows which members the room waits for, and tells the game.
+
+// playClock is what a room keeps for its clock. Only rooms that use the clock have one.
+type playClock struct {
+	stoppage.Clock
+
+	probe         openProbe
+	endedUpTo     map[envelope.NodeID]uint64 // see stoppage.Probe.EndedAfter
+	sinceSaved    int                        // probes since the copies got the clock
+	refusingSince time.Time                  // since when nodes turn the members' calls away; zero: they do not
+	tableTerm     uint64                     // of the last table that was searched for partitions that start from the store
+
+	announcedSince time.Time     // the beginning of the stoppage that the game knows of; zero: it knows of none
+	noticeAfter    time.Duration // the game learns of a late probe after this time; 0: minNoticeDelay
+}
+
+// openProbe is a probe that some nodes have not answered yet. The zero value is none.
+type openProbe struct {
+	stoppage.Probe
+	pending    map[envelope.NodeID]bool
+	findings   stoppage.Findings
+	isRefusing bool
+	resendAt   time.Time
+}
+
+const (
+	// A small room is probed less often, so that probes cost each member about the same: ten thousand card tables must not fill the mesh.
+	// A delay may then count from earlier than it began, which gives the players more time.
+	probeIntervalOfOneMember = 4 * time.Second
+	maxProbeInterval         = 2 * time.Second
+	probeResendDelay         = 250 * time.Millisecond
+	probesPerSave            = 5 // the next owner counts the time since the last save as stoppage
+
+	// idleWatchTime is how long the nodes are watched after the room's last change, for a game with part.StoppageWatcher.
+	idleWatchTime = 10 * time.Minute
+	// minNoticeDelay doubles with each stoppage of a countdown. The game's push about one stoppage keeps the nodes of a large room busy,
+	// and would cause the next.
+	minNoticeDelay = time.Second
+	// ownerlessTimeout is how long the clock waits for partitions without an owner, unless the game has a time for its tallies.
+	ownerlessTimeout = time.Minute
+)
+
+func (r *Entity) ensureClock() *playClock {
+	if r.clock == nil {
+		r.clock = &playClock{tableTerm: r.deps.Replica.Router.Table().Term}
+	}
+	return r.clock
+}
+
+func (r *Entity) clusterTime(w *shard.Worker) time.Time { return r.deps.Clock.Of(w.Now()) }
+
+func (r *Entity) hasCountdowns() bool { return r.clock != nil && len(r.clock.Countdowns()) > 0 }
+
+// clockReader implements part.PlayClock for the handler that runs.
+type clockReader struct {
+	room *Entity
+	now  time.Time
+}
+
+// Now implements part.PlayClock.
+func (c *clockReader) Now() time.Time { return c.now }
+
+// Read implements part.PlayClock.
+func (c *clockReader) Read(name string, isRound bool) (_ part.Countdown, ok bool) {
+	clock := c.room.clock
+	if clock == nil {
+		return part.Countdown{}, false
+	}
+
+	cd := clock.Find(stoppage.Key{Name: name, IsRound: isRound})
+	if cd == nil {
+		return part.Countdown{}, false
+	}
+	return clock.Read(c.now, cd), true
+}
+
+func (r *Entity) startCountdown(w *shard.Worker, key stoppage.Key, length time.Duration) {
+	r.ensureClock().Start(r.clusterTime(w), key, length)
+	r.clock.noticeAfter = 0
+	r.dirty |= dirtyClock
+}
+
+// openRound begins the countdown of a round, unless it runs. The players must not see a round that a power cut could undo: their answers
+// would meet a room that has not asked.
+func (r *Entity) openRound(w *shard.Worker, round string, length time.Duration) {
+	key := stoppage.Key{Name: round, IsRound: true}
+	if r.ensureClock().Find(key) != nil {
+		return
+	}
+
+	r.startCountdown(w, key, length)
+	if length > 0 {
+		r.Outbox.FlushFirst()
+	}
+}
+
+func (r *Entity) shortenRound(w *shard.Worker, round string, length time.Duration) {
+	r.ensureClock().Shorten(r.clusterTime(w), stoppage.Key{Name: round, IsRound: true}, length)
+	r.dirty |= dirtyClock
+}
+
+func (r *Entity) removeCountdown(key stoppage.Key) {
+	if r.clock != nil && r.clock.Remove(key) {
+		r.dirty |= dirtyClock
+	}
+}
+
+// findRound returns the countdown of a round, or nil. A peek has none.
+func (r *Entity) findRound(round string) *stoppage.Countdown {
+	if r.clock == nil {
+		return nil
+	}
+	return r.clock.Find(stoppage.Key{Name: round, IsRound: true})
+}
+
+// roundsWithoutTimeLeft returns the rounds that nodes may have closed already.
+func (r *Entity) roundsWithoutTimeLeft() (rounds []string) {
+	if r.clock == nil {
+		return nil
+	}
+	for _, cd := range r.clock.Countdowns() {
+		if cd.IsRound && cd.Played >= cd.Length {
+			rounds = append(rounds, cd.Name)
+		}
+	}
+	return rounds
+}
+
+// Inspect is entity.Runtime.Inspect, with the timers of the play clock among the others.
+func (r *Entity) Inspect(topic string) (snapshot []byte, timers []string) {
+	snapshot, timers = r.Runtime.Inspect(topic)
+	if r.clock == nil {
+		return snapshot, timers
+	}
+
+	for _, cd := range r.clock.Countdowns() {
+		if !cd.IsRound {
+			timers = append(timers, cd.Name)
+		}
+	}
+	slices.Sort(timers)
+	return snapshot, timers
+}
+
+// runClock does what the clock needs after a message. A probe leaves behind the message's pushes, so its answer says that they are out.
+func (r *Entity) runClock(w *shard.Worker) {
+	isWatched := r.isWatchedWhileIdle(w.Now())
+	if r.clock == nil && !isWatched && !r.isClockHeldByGame() {
+		return
+	}
+
+	clock := r.ensureClock()
+	now := r.clusterTime(w)
+	if r.members.awaited == 0 {
+		clock.PlayersAreBack(now)
+	}
+	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
+
+	r.announceStoppage(w)
+	if isWatched {
+		clock.Watch(now)
+	} else {
+		clock.StopWatching()
+	}
+
+	switch at, isScheduled := clock.NextProbe(); {
+	case isScheduled && !at.After(now):
+		r.beginProbe(w)
+	case clock.probe.pending != nil && !clock.probe.resendAt.After(w.Now()):
+		r.resendProbe(w)
+	}
+}
+
+func (r *Entity) scheduleClockWakeUp(w *shard.Worker) {
+	if r.clock == nil {
+		return
+	}
+	if at, isScheduled := r.clock.NextProbe(); isScheduled {
+		w.WakeAt(w.Now().Add(at.Sub(r.clusterTime(w))))
+	} else if r.clock.probe.pending != nil {
+		w.WakeAt(r.clock.probe.resendAt)
+	}
+}
+
+func (r *Entity) isWatchedWhileIdle(now time.Time) bool {
+	isInUse := r.members.Len() > 0 && r.hasCommittedState()
+	return r.watchesStoppages && isInUse && now.Sub(r.changedAt) < idleWatchTime
+}
+
+func (r *Entity) isClockHeldByGame() bool {
+	if r.game == nil {
+		return false
+	}
+	holder, ok := r.game.Impl.(part.ClockHolder)
+	return ok && holder.HoldsClock()
+}
+
+// describeClockBlock says what stops the clock although all nodes may answer; "": nothing does.
+func (r *Entity) describeClockBlock(now time.Time) string {
+	ownerlessWait := cmp.Or(r.tallyWaitForOwnerlessPartitions(), ownerlessTimeout)
+	isRefusing := !r.clock.refusingSince.IsZero() && now.Sub(r.clock.refusingSince) < stoppage.InputTimeout
+	switch {
+	case r.deps.Replica.Router.Table().IsCutOff: // the majority plays on, and this side must not give a solution away
+		return "a majority"
+	case r.hasOwnerlessMembers && now.Sub(r.ownerlessSince) < ownerlessWait:
+		return "partitions without an owner"
+	case isRefusing:
+		return "nodes that are overloaded"
+	case r.isClockHeldByGame():
+		return "its branches"
+	}
+	return ""
+}
+
+// beginProbe sends a probe, in place of one that is open.
+func (r *Entity) beginProbe(w *shard.Worker) {
+	clock := r.clock
+	now := r.clusterTime(w)
+	table := r.deps.Replica.Router.Table()
+	ownerless := r.trackOwnerlessPartitions(w.Now())
+	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
+
+	r.lastAttempt++
+	clock.probe = openProbe{
+		Probe:    stoppage.Probe{Topic: r.topic, Number: r.lastAttempt, Offset: r.stream.Offset(), WantsCalls: clock.BeginProbe(now)},
+		pending:  r.nodesOwningMembers(table),
+		findings: stoppage.Findings{Ownerless: ownerless},
+	}
+
+	// A player need not be a member to add to a round, and may be connected to any node then.
+	asksAll := clock.probe.WantsCalls && r.hasOpenRound()
+	for _, node := range table.Nodes {
+		if asksAll || r.socketsByGateway[node] > 0 || node == r.deps.Replica.Router.Self() {
+			clock.probe.pending[node] = true
+		}
+	}
+
+	r.flushQueuedAttaches()
+	r.sendProbeToPendingNodes(w.Now())
+}
+
+func (r *Entity) hasOpenRound() bool {
+	return slices.ContainsFunc(r.clock.Countdowns(), func(cd *stoppage.Countdown) bool { return cd.IsRound })
+}
+
+func (r *Entity) resendProbe(w *shard.Worker) {
+	if r.Outbox.WouldHold(r.Outbox.Barrier) { // further probes would only pile up behind the first
+		r.clock.probe.resendAt = w.Now().Add(probeResendDelay)
+		return
+	}
+	r.sendProbeToPendingNodes(w.Now())
+}
+
+func (r *Entity) sendProbeToPendingNodes(now time.Time) {
+	r.clock.probe.resendAt = now.Add(probeResendDelay)
+	for _, node := range r.deps.Replica.Router.Table().Nodes { // in this order, so that a simulation can be repeated
+		if r.clock.probe.pending[node] {
+			r.sendProbe(node)
+		}
+	}
+}
+
+func (r *Entity) sendProbe(node envelope.NodeID) {
+	probe := r.clock.probe.Probe
+	probe.EndedAfter = r.clock.endedUpTo[node]
+	r.Outbox.ToNode(node, envelope.Pack("", &probe))
+}
+
+// handleProbeAnswer takes one node's answer. The last one confirms the time since the probe before.
+func (r *Entity) handleProbeAnswer(w *shard.Worker, m *stoppage.Probed) {
+	if r.clock == nil || r.clock.probe.Number != m.Number || !r.clock.probe.pending[m.Node] {
+		return
+	}
+
+	probe := &r.clock.probe
+	isNews := r.handleEndedSockets(w, m)
+	if m.HasMore {
+		if isNews {
+			r.sendProbe(m.Node)
+		}
+		return
+	}
+
+	found := &probe.findings
+	if at := time.Unix(0, m.ReadUntil); at.After(found.ReadUntil) {
+		found.ReadUntil = at
+	}
+	if at := time.Unix(0, m.OldestOpenCall); m.OldestOpenCall != 0 && (found.OldestOpenCall.IsZero() || at.Before(found.OldestOpenCall)) {
+		found.OldestOpenCall = at
+	}
+
+	probe.isRefusing = probe.isRefusing || m.IsRefusing
+	delete(probe.pending, m.Node)
+	if len(probe.pending) == 0 {
+		r.confirmProbe(w)
+	}
+}
+
+func (r *Entity) confirmProbe(w *shard.Worker) {
+	clock := r.clock
+	now := r.clusterTime(w)
+	probe := clock.probe
+	clock.probe = openProbe{}
+	if probe.isRefusing {
+		clock.refusingSince = cmp.Or(clock.refusingSince, w.Now())
+	} else {
+		clock.refusingSince = time.Time{}
+	}
+
+	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
+	expired := clock.Confirm(now, &probe.findings, r.probeInterval())
+	if !clock.IsAwaitingPlayers() {
+		r.members.stopAwaitingAll()
+	}
+
+	clock.sinceSaved++
+	if clock.sinceSaved >= probesPerSave && r.hasCountdowns() && !r.Outbox.WouldHold(r.Outbox.Barrier) {
+		r.dirty |= dirtyClock
+	}
+
+	for _, cd := range expired {
+		if cd.IsRound {
+			r.dirty |= dirtyClock // see roundsWithoutTimeLeft
+			r.startTallyCollection(w, cd.Name)
+		} else {
+			r.removeCountdown(cd.Key)
+			r.FireTimer(w, r.game, cd.Name)
+		}
+	}
+}
+
+func (r *Entity) probeInterval() time.Duration {
+	if r.hasOpenRound() { // points may depend on tenths of a second
+		return stoppage.FineInterval
+	}
+	interval := probeIntervalOfOneMember / time.Duration(max(r.members.Len(), 1))
+	return min(max(interval, stoppage.FineInterval), maxProbeInterval)
+}
+
+// handleEndedSockets makes the clock wait for the members who have lost their sockets through the servers. It notes the others as absent,
+// so that the clock does not wait for them if their node dies later. isNews is false if the answer came twice.
+func (r *Entity) handleEndedSockets(w *shard.Worker, answer *stoppage.Probed) (isNews bool) {
+	clock := r.clock
+	if answer.EndedUpTo <= clock.endedUpTo[answer.Node] {
+		return false
+	}
+	if clock.endedUpTo == nil {
+		clock.endedUpTo = map[envelope.NodeID]uint64{}
+	}
+	clock.endedUpTo[answer.Node] = answer.EndedUpTo
+
+	stall := clock.Delay(r.clusterTime(w))
+	sockets, _ := envelope.Items[stoppage.EndedSocket](answer.Ended) // if the list is damaged, those before the damage count
+	for _, socket := range sockets {
+		m := r.members.byName[socket.Member]
+		isCurrent := m != nil && m.node == answer.Node && m.conn == socket.Conn
+		switch isLostInStall := stall >= stoppage.LongStall && socket.Age <= stall; {
+		case !isCurrent:
+		case socket.WasSentAway || isLostInStall:
+			r.awaitMember(w, m)
+		case m.attendance == present:
+			r.members.setAttendance(m, absent)
+		}
+	}
+	return true
+}
+
+// awaitMember stops the clock until a member has resumed, unless the member had gone before.
+func (r *Entity) awaitMember(w *shard.Worker, m *member) {
+	if r.clock != nil && m.attendance == present {
+		r.members.setAttendance(m, awaited)
+		r.clock.AwaitPlayers(r.clusterTime(w))
+	}
+}
+
+// applyTableToClock waits for the members whose players start from the store: they may have lost an answer, and resume to learn that. An
+// open probe begins again, because its nodes may be gone.
+func (r *Entity) applyTableToClock(w *shard.Worker) {
+	clock := r.clock
+	if clock == nil {
+		return
+	}
+
+	r.trackOwnerlessPartitions(w.Now())
+	table := r.deps.Replica.Router.Table()
+	var restarted shard.PartitionSet
+	for partition := range r.members.countByPartition {
+		if table.Assignments[partition].StartTerm > clock.tableTerm {
+			restarted.Add(partition)
+		}
+	}
+
+	clock.tableTerm = table.Term
+	if !restarted.Empty() && r.game.Game().Player != nil {
+		for _, m := range r.members.order {
+			if m != nil && restarted.Has(m.partition) {
+				r.awaitMember(w, m)
+			}
+		}
+	}
+
+	maps.DeleteFunc(clock.endedUpTo, func(node envelope.NodeID, _ uint64) bool { return table.MemberOf(node) == nil })
+	clock.SetBlocked(r.clusterTime(w), r.describeClockBlock(w.Now()) != "")
+	if clock.probe.pending != nil {
+		r.beginProbe(w)
+	}
+}
+
+// announceStoppage tells the game of a stoppage that players notice, and of its end.
+func (r *Entity) announceStoppage(w *shard.Worker) {
+	clock := r.clock
+	now := r.clusterTime(w)
+	since := clock.StoppedSince(now)
+	isAnnounced := !clock.announcedSince.IsZero()
+	if !r.watchesStoppages || isAnnounced == !since.IsZero() {
+		return
+	}
+
+	noticeAfter := max(clock.noticeAfter, minNoticeDelay)
+	isNoticed := clock.IsWaiting() || now.Sub(since) >= noticeAfter && clock.Delay(now) >= minNoticeDelay/2
+	if !isAnnounced && !isNoticed {
+		return
+	}
+
+	news := part.Stoppage{IsOver: isAnnounced, Duration: now.Sub(cmp.Or(since, clock.announcedSince))}
+	if entity.Invoke(&r.Runtime, w, r.game, func(game part.StoppageWatcher, c *part.Context) { game.Stoppage(c, news) }) {
+		clock.noticeAfter = min(2*noticeAfter, time.Minute)
+	}
+	clock.announcedSince = since // also if the handler has failed: it would run again after each message
+	r.dirty |= dirtyClock
+}
+
+// describeStoppage says since when the clock has stood still, and for what; zero: it runs, or nothing depends on it.
+func (r *Entity) describeStoppage(w *shard.Worker) (since time.Time, waitsFor string) {
+	if !r.hasCountdowns() {
+		return since, ""
+	}
+
+	now := r.clusterTime(w)
+	since = r.clock.StoppedSince(now)
+	if since.IsZero() || now.Sub(since) < minNoticeDelay {
+		return time.Time{}, ""
+	}
+
+	since = w.Now().Add(since.Sub(now)).Round(time.Second) // so that the status stays the same
+	if r.clock.IsAwaitingPlayers() {
+		return since, "players who are reconnecting"
+	}
+
+	var names []string
+	for node := range r.clock.probe.pending {
+		names = append(names, "node "+node.Name)
+	}
+	slices.Sort(names)
+	return since, cmp.Or(r.describeClockBlock(w.Now()), strings.Join(names, ", "), "nodes that are behind")
+}
+
+// storedClock is the section of a room's clock.
+type storedClock struct {
+	Clock          stoppage.Record `msgpack:"clock"`
+	TableTerm      uint64          `msgpack:"table_term"`
+	AnnouncedSince int64           `msgpack:"announced_since"` // Unix nanoseconds; 0: see playClock
+}
+
+func (c *playClock) encode() []byte {
+	stored := storedClock{Clock: c.Record(), TableTerm: c.tableTerm}
+	if !c.announcedSince.IsZero() {
+		stored.AnnouncedSince = c.announcedSince.UnixNano()
+	}
+	return envelope.Marshal(&stored)
+}
+
+func (r *Entity) restoreClock(w *shard.Worker, section []byte) {
+	if section == nil {
+		if r.watchesStoppages { // so that it waits for the members of the node that had the room
+			r.ensureClock()
+		}
+		return
+	}
+
+	var stored storedClock
+	clock := r.ensureClock()
+	if err := cmp.Or(envelope.Unmarshal(section, &stored), clock.Restore(r.clusterTime(w), &stored.Clock)); err != nil {
+		r.deps.Log.Error("countdowns from the copy are damaged and lost", "key", r.Key, "err", err)
+	}
+
+	if len(clock.Countdowns()) > 0 {
+		clock.tableTerm = stored.TableTerm
+	}
+	if stored.AnnouncedSince != 0 {
+		clock.announcedSince = time.Unix(0, stored.AnnouncedSince)
+	}
+}
+
+func hasStoredCountdowns(section []byte) bool {
+	var stored storedClock
+	return section != nil && envelope.Unmarshal(section, &stored) == nil && len(stored.Clock.Countdowns) > 0
+}

@@ -1,0 +1,79 @@
+package room
+
+import (
+	"maps"
+	"strings"
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+// A whisper is a push that one client's call sends to one other member, and to nobody else. The receiver has asked for the room, but not
+// for all that a crowd may aim at one member. So each member takes only so many. See docs/adr/0108.
+
+const (
+	whisperTimePerByte   = time.Second / (8 << 10)
+	whisperBurst         = 4 * time.Second
+	whisperOverheadBytes = 64 // so that empty pushes are not free
+)
+
+var tooManyWhispers = part.Failed(protocol.CodeBusy, time.Second, "the player gets too many pushes from others")
+
+// whisperLimiter is a leaky bucket for each member who has got whispers lately.
+type whisperLimiter struct {
+	emptyAt  map[string]time.Time // by player
+	prunedAt time.Time
+}
+
+// Veto implements entity.Host. The memory budget is asked by the callers' own entities.
+func (h host) Veto(_ *entity.Part, out *part.Outcome, _ int) *part.Answer {
+	r := h.room
+	c := &r.local.Context
+	if !c.Message.Client || r.members.Len() <= 2 || entity.IsPrivileged(c.Message.Role) { // two members have chosen each other
+		return nil
+	}
+
+	receiver, bytes := findWhisper(out, c.Message.From.Player)
+	if receiver == "" {
+		return nil
+	}
+	if r.whispers == nil {
+		r.whispers = &whisperLimiter{emptyAt: map[string]time.Time{}}
+	}
+	if r.whispers.admitWhisper(c.At, receiver, bytes) {
+		return nil
+	}
+	return &tooManyWhispers
+}
+
+// findWhisper returns the only member besides the caller to whom a handler pushes, or "". Pushes that a slow socket may drop do not count.
+func findWhisper(out *part.Outcome, caller string) (receiver string, bytes int) {
+	for i := range out.Effects {
+		e := &out.Effects[i]
+		switch to := e.Address.Player; {
+		case e.Kind != part.EffectAnnounce || e.Class != part.ClassKept || to == caller:
+		case to == "" || receiver != "" && to != receiver:
+			return "", 0
+		default:
+			receiver = to
+			bytes += len(e.Event) + len(e.Payload) + whisperOverheadBytes
+		}
+	}
+	return receiver, bytes
+}
+
+func (l *whisperLimiter) admitWhisper(now time.Time, receiver string, bytes int) bool {
+	if now.Sub(l.prunedAt) > whisperBurst {
+		l.prunedAt = now
+		maps.DeleteFunc(l.emptyAt, func(_ string, at time.Time) bool { return at.Before(now) })
+	}
+
+	backlog := max(l.emptyAt[receiver].Sub(now), 0)
+	if backlog >= whisperBurst {
+		return false
+	}
+	l.emptyAt[strings.Clone(receiver)] = now.Add(backlog + time.Duration(bytes)*whisperTimePerByte)
+	return true
+}

@@ -1,0 +1,11 @@
+//go:build !unix
+
+package cluster
+
+import "syscall"
+
+// This system cannot pause a process. It refuses these signals, which have the numbers of Linux.
+const (
+	freezeSignal = syscall.Signal(19)
+	thawSignal   = syscall.Signal(18)
+)

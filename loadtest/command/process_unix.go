@@ -1,0 +1,35 @@
+//go:build unix
+
+package command
+
+import (
+	"os"
+	"os/exec"
+	"syscall"
+)
+
+func openFileLimit() uint64 {
+	files := syscall.Rlimit{Cur: 1024}
+	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) // if it fails, the usual limit stays
+	return files.Cur
+}
+
+func lowerPriority(p *os.Process) {
+	_ = syscall.Setpriority(syscall.PRIO_PGRP, p.Pid, 2) // after an error the test is only harder
+}
+
+func leaveProcessGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
+
+func newSocketPair() (ours, theirs *os.File, err error) {
+	syscall.ForkLock.RLock() // a process that inherited our end would hide from the generator that we are gone
+	defer syscall.ForkLock.RUnlock()
+
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	syscall.CloseOnExec(pair[0])
+	syscall.CloseOnExec(pair[1])
+	return os.NewFile(uintptr(pair[0]), "generator"), os.NewFile(uintptr(pair[1]), "leader"), nil
+}

@@ -1,0 +1,111 @@
+package conformance
+
+import (
+	"crypto/tls"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
+)
+
+// waitingPlayer has joined a show that has not begun, and calls nothing.
+type waitingPlayer struct {
+	*client.Client
+
+	mu                sync.Mutex
+	noticed, returned time.Time // when its last connection ended, and when the next one began
+}
+
+func joinLobby(t *testing.T, name string, addrs []string, config *tls.Config) *waitingPlayer {
+	t.Helper()
+	p := &waitingPlayer{}
+	record := func(at *time.Time) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		*at = time.Now()
+	}
+
+	c, err := client.Dial(t.Context(), addrs, client.Options{Name: name, TLS: config,
+		OnDisconnect: func(error) { record(&p.noticed) }, OnConnect: func(client.Connected) { record(&p.returned) }})
+	testkit.Must(t, err)
+	t.Cleanup(c.Abort)
+	p.Client = c
+
+	topic, err := c.Branch(t.Context(), "trivia:quiet..2")
+	testkit.Must(t, err)
+	_, err = c.Join(t.Context(), topic)
+	testkit.Must(t, err)
+	return p
+}
+
+// silenceNode freezes the node of the first player, and checks that its players resume elsewhere in time.
+func silenceNode(t *testing.T, nodes *cluster.Nodes, players []*waitingPlayer) (node string) {
+	t.Helper()
+	node = players[0].Node()
+	victims := slices.DeleteFunc(slices.Clone(players), func(p *waitingPlayer) bool { return p.Node() != node })
+	frozen := time.Now()
+	testkit.Must(t, nodes.Freeze(node))
+
+	var noticed, returned time.Duration
+	for _, p := range victims {
+		testkit.Await(t, p.Player()+" is back", func() bool {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			noticed = max(noticed, p.noticed.Sub(frozen))
+			returned = max(returned, p.returned.Sub(frozen))
+			return p.returned.After(frozen)
+		})
+		if n := p.Stats().Sessions; n != 1 {
+			t.Errorf("%s has had %d sessions", p.Player(), n)
+		}
+	}
+
+	t.Logf("%d players noticed the silence of %s within %v, and were back within %v", len(victims), node, noticed, returned)
+	if noticed > 15*time.Second { // however busy the machine is, the heartbeat must not have done it
+		t.Errorf("the silence was noticed after %v", noticed)
+	}
+	tier.CheckTime(t, "noticing the silence", noticed, 6*time.Second)
+	tier.CheckTime(t, "the absence", returned, 9*time.Second)
+	return node
+}
+
+// TestSilentNode freezes a node under idle players who are in play, also behind each proxy. Without a proxy a second node follows: by then
+// the players have other sockets, and many have other owners.
+func TestSilentNode(t *testing.T) {
+	tier.Require(t, tier.CI)
+	t.Parallel()
+	for _, p := range append([]proxy{{program: "direct"}}, proxies...) {
+		t.Run(p.program, func(t *testing.T) {
+			options := cluster.NodesOptions{}
+			if p.file != "" {
+				options.Args = []string{"--proxy-networks", "127.0.0.0/8", "--advertise-players", "off"}
+			}
+
+			nodes := testkit.StartNodes(t, options)
+			addrs := []string{nodes.Ports()["a"]} // the others are learned
+			var config *tls.Config
+			if p.file != "" {
+				addrs = []string{"wss://" + p.start(t, nodes)}
+				config = &tls.Config{InsecureSkipVerify: true}
+			}
+
+			var players []*waitingPlayer
+			for i := range 60 {
+				players = append(players, joinLobby(t, fmt.Sprint("p", i), addrs, config))
+			}
+
+			node := silenceNode(t, nodes, players)
+			testkit.Must(t, nodes.Thaw(node))
+			if p.file == "" {
+				testkit.Must(t, nodes.AwaitHealthy(t.Context(), time.Minute))
+				testkit.Must(t, nodes.Thaw(silenceNode(t, nodes, players)))
+			}
+		})
+	}
+}

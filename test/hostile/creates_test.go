@@ -1,0 +1,83 @@
+package hostile
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"gamed/internal/part"
+	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
+)
+
+// TestOneClientCreatesLittle: a client creates as many rooms, accounts or waiting commands as its rate allows. The server's memory must
+// grow by at most 1 MiB, in the full tier after ten minutes. FAULTS row 6.
+func TestOneClientCreatesLittle(t *testing.T) {
+	tier.Require(t, tier.CI)
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		isInWords bool
+		frame     func(n int) []byte
+	}{
+		"rooms": {frame: func(n int) []byte {
+			return callOf(n+1, fmt.Sprint("chat:", n/2), []string{"join", "leave"}[n%2], part.NewMap())
+		}},
+		"shows": {frame: func(n int) []byte { return callOf(n+1, fmt.Sprint("trivia:", n), "join", part.NewMap()) }},
+		"matches": {frame: func(n int) []byte {
+			return callOf(n+1, "duel:", "find", part.NewMap().Raw("labels", part.NewMap().Text("of", fmt.Sprint(n)).Payload()))
+		}},
+		"accounts": {frame: func(n int) []byte {
+			if n%100 == 0 {
+				return callOf(n+1, "bank:", "deposit", part.NewMap().Int("amount", 100))
+			}
+			return callOf(n+1, "bank:", "transfer", part.NewMap().Text("to", fmt.Sprint("nobody", n)).Int("amount", 1))
+		}},
+		"waiting words": {isInWords: true, frame: func(n int) []byte {
+			if n%100 == 0 {
+				return []byte("call hoard: ignore {}\n") // the answers to the next ones wait behind it
+			}
+			return fmt.Appendf(nil, "call echo: e %q\n", longLine+longLine)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := startAs(t, hoardCommand())
+			n.warmUp()
+			before := n.live()
+
+			p := dial(t, n.Players)
+			testkit.Must(t, p.SetDeadline(time.Time{}))
+			first := hello("eve", "")
+			if tc.isInWords {
+				first = helloOf(2, "eve")
+			}
+			_, err := p.Write(first)
+			testkit.Must(t, err)
+			go func() { _, _ = p.r.WriteTo(nowhere{}) }()
+
+			calls := 55 * tier.Pick(10, 10, 600)
+			began := time.Now()
+			for i := range calls {
+				_, err := p.Write(tc.frame(i))
+				testkit.Must(t, err)
+				time.Sleep(time.Until(began.Add(time.Duration(i) * time.Second / 55)))
+			}
+
+			grown := n.live() - before
+			t.Logf("%d KiB after %d calls", grown>>10, calls)
+			if grown > 1<<20 {
+				t.Error("the limit is 1,024 KiB")
+			}
+		})
+	}
+}
+
+// warmUp makes the node allocate what it needs only once.
+func (n *node) warmUp() {
+	p, _ := mustLogin(n.t, n.Players, "early", "")
+	for i, topic := range []string{"chat:early", "trivia:early", "duel:", "bank:", "echo:"} {
+		_, err := p.call(uint64(i+1), topic, "join", nil)
+		testkit.Must(n.t, err)
+	}
+	n.live()
+}

@@ -1,0 +1,86 @@
+package show
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/games/trivia"
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/cluster/netlab"
+	"gamed/loadtest/scenario"
+	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
+)
+
+// faultKind is a fault with its time line for cluster.ParseFaults. In it, BEGIN and END stand for times, LENGTH for the time between them,
+// and X, Y and Z for the nodes in a random order.
+type faultKind struct {
+	name     string
+	nodes    int
+	timeLine string
+}
+
+var faultKinds = []faultKind{
+	{"a silent machine", 3, "BEGIN:stop X"},
+	{"a restart of the only node", 1, "BEGIN:kill X; END:start X"},
+	{"a pause", 3, "BEGIN:stop X LENGTH"},
+	{"a kill", 3, "BEGIN:kill X; END:start X"},
+	{"a drain", 3, "BEGIN:drain X"},
+	{"a split", 3, "BEGIN:split X|Y,Z; END:heal"},
+	{"a lost majority", 3, "BEGIN:stop X LENGTH; BEGIN:stop Y LENGTH"},
+	{"a restart of all", 3, "BEGIN:kill X; BEGIN:kill Y; BEGIN:kill Z; END:start X; END:start Y; END:start Z"},
+}
+
+// drawTimeLine lets the fault begin within showTime, and last 0.5 to 12 s.
+func (k faultKind) drawTimeLine(random *rand.Rand, showTime time.Duration) string {
+	begin := time.Duration(random.Int64N(showTime.Milliseconds())) * time.Millisecond
+	length := time.Duration(500+random.IntN(11_500)) * time.Millisecond
+	words := []string{"BEGIN", begin.String(), "END", (begin + length).String(), "LENGTH", length.String()}
+
+	names := cluster.HostNames(k.nodes)
+	for i, node := range random.Perm(k.nodes) {
+		words = append(words, "XYZ"[i:i+1], names[node])
+	}
+	return strings.NewReplacer(words...).Replace(k.timeLine)
+}
+
+// TestRandomFaultsWrongNobody plays shows on real processes, each with a fault at a random moment. The judge of gamed-load compares each
+// player's lives, points and prize with what the player did. The seeds take the kinds of fault in turn, with and without points.
+func TestRandomFaultsWrongNobody(t *testing.T) {
+	long(t)
+	for seed := range tier.Seeds(t, tier.Pick(2, 2, 20), 0) {
+		turn := int((seed - 1) % uint64(2*len(faultKinds)))
+		fault := faultKinds[turn%len(faultKinds)]
+		kind := []string{trivia.Elimination, trivia.Points}[(turn+turn/len(faultKinds))%2]
+		t.Run(fmt.Sprintf("seed %d, %s, %s", seed, fault.name, kind), func(t *testing.T) { playShowWithFault(t, seed, fault, kind) })
+	}
+}
+
+func playShowWithFault(t *testing.T, seed uint64, fault faultKind, kind string) {
+	show := scenario.ShowOptions{Kind: kind, Questions: tier.Pick(2, 2, 3), Seconds: tier.Pick(4.0, 4, 10), Pause: 2}
+	showTime := time.Duration(float64(show.Questions) * (show.Seconds + show.Pause) * float64(time.Second))
+	timeLine := fault.drawTimeLine(rand.New(rand.NewPCG(seed, 0)), showTime)
+	t.Log(timeLine)
+
+	faults, err := cluster.ParseFaults(timeLine)
+	testkit.Must(t, err)
+
+	// In a network of its own, a node that starts again has its old address.
+	testkit.Must(t, netlab.Check())
+	lab, err := netlab.New(t.Context(), cluster.HostNames(fault.nodes)...)
+	testkit.Must(t, err)
+	t.Cleanup(func() { testkit.Must(t, lab.Close()) })
+
+	args := []string{"--data-dir", filepath.Join(t.TempDir(), "{node}"), "--expect", fmt.Sprint(fault.nodes),
+		"--connections-per-address", "off", "--new-connections-per-address", "off"}
+	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: fault.nodes, Args: args, Lab: lab, AtOnce: true})
+	faults.Nodes = nodes
+
+	site := scenario.Site{Seed: seed, Nodes: nodes, Players: tier.Pick(200, 200, 3000), Faults: faults}
+	report, err := scenario.PlayShow(t.Context(), site, show)
+	testkit.Exact(t, report, err)
+}

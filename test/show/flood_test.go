@@ -1,0 +1,116 @@
+package show
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"gamed/games/trivia"
+	"gamed/internal/wait"
+	"gamed/loadtest/cluster"
+	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
+)
+
+// flood is what hostile players send, each within the limit of 60 frames a second.
+type flood struct {
+	name    string
+	sockets int
+	frame   func(ref int) string
+}
+
+var longList = "[" + strings.Repeat(`"0123456",`, 3999) + `""]`
+
+var floods = []flood{
+	{"large casts", 60, func(int) string { return `[3,0,"echo:","x",` + longList + "]\n" }},
+	{"answers", 500, func(ref int) string {
+		return fmt.Sprintf(`[3,%d,%q,"answer",{"q":1,"choice":%d}]`+"\n", ref, topic, ref%2)
+	}},
+	{"deposits", 500, func(ref int) string { return fmt.Sprintf(`[3,%d,"bank:","deposit",{"amount":1}]`+"\n", ref) }},
+}
+
+// runOnePlayer joins the show and floods until ctx ends. It comes back when its socket is closed.
+func (f flood) runOnePlayer(ctx context.Context, addr, name string, begin <-chan struct{}) {
+	tick := time.NewTicker(time.Second / 55)
+	defer tick.Stop()
+	for ; ctx.Err() == nil; <-tick.C {
+		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+		if err != nil {
+			continue
+		}
+
+		var reader sync.WaitGroup
+		reader.Go(func() { _, _ = io.Copy(io.Discard, conn) })
+		release := context.AfterFunc(ctx, func() { conn.Close() })
+		_, err = fmt.Fprintf(conn, `[1,{"v":1,"name":%q}]`+"\n"+`[3,1,%q,"join",{}]`+"\n", name, topic)
+		select {
+		case <-begin:
+		case <-ctx.Done():
+		}
+		for ref := 2; err == nil; ref++ {
+			<-tick.C
+			_, err = io.WriteString(conn, f.frame(ref))
+		}
+
+		release()
+		conn.Close()
+		reader.Wait()
+	}
+}
+
+// awaitCalmly asks for the status as often as the host's page does. A flooded node would refuse more.
+func (m member) awaitCalmly(isReached func(status) bool) (s status) {
+	m.t.Helper()
+	for deadline := time.Now().Add(3 * time.Minute); time.Now().Before(deadline) && wait.Sleep(m.t.Context(), 500*time.Millisecond); {
+		m.call("status", nil, &s)
+		if isReached(s) {
+			return s
+		}
+	}
+	m.t.Fatalf("the show does not get on: %+v", s.Stage)
+	return s
+}
+
+// Members of a show flood its node during a question. That must neither cost an honest player her answer, nor buy a cheater time.
+func TestAFloodDoesNotStopTheClock(t *testing.T) {
+	tier.Require(t, tier.CI)
+	for _, f := range floods {
+		t.Run(f.name, func(t *testing.T) {
+			f.sockets = tier.Pick(f.sockets/10, f.sockets/10, f.sockets)
+			addr := testkit.StartNodes(t, cluster.NodesOptions{Count: 1}).Process("a").Players
+			host, ann := dial(t, addr, "host"), dial(t, addr, "ann")
+			question := trivia.Question{Text: "?", Choices: []string{"yes", "no", "ann's"}, Seconds: tier.Pick(3.0, 3, 10)}
+			host.call("open", trivia.Show{Questions: []trivia.Question{question}, Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
+			ann.call("join", nil, nil)
+
+			var hostile sync.WaitGroup
+			ctx, stop := context.WithCancel(t.Context())
+			defer hostile.Wait()
+			defer stop()
+
+			begin := make(chan struct{})
+			for i := range f.sockets {
+				hostile.Go(func() { f.runOnePlayer(ctx, addr, fmt.Sprint("eve", i), begin) })
+			}
+			host.awaitCalmly(func(s status) bool { return s.Stage.Players > f.sockets })
+
+			host.call("start", nil, nil)
+			close(begin)
+			host.awaitCalmly(func(s status) bool { return s.Stage.Phase == "question" })
+			ann.call("answer", map[string]int{"q": 1, "choice": 2}, nil)
+			got := host.awaitCalmly(func(s status) bool { return s.Stage.Phase == "result" }).Stage.Result
+			if got.Counts[2] != 1 {
+				t.Errorf("Ann's answer is not in the result: %+v", got)
+			}
+
+			stoppage := time.Duration(got.StoppageMS) * time.Millisecond
+			t.Logf("%d sockets: a stoppage of %v in a question of %v s", f.sockets, stoppage, question.Seconds)
+			tier.CheckTime(t, "the stoppage", stoppage, 2*time.Second)
+		})
+	}
+}

@@ -1,0 +1,53 @@
+package show
+
+import (
+	"path/filepath"
+	"testing"
+	"time"
+
+	"gamed/loadtest/cluster"
+	"gamed/loadtest/scenario"
+	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
+)
+
+// TestShowNumbers reports what fairness and the third replica cost: how much longer than its time each question took, and the processor
+// time of three nodes for a whole show, logins included. To compare with another build, name it in GAMED_BINARY.
+func TestShowNumbers(t *testing.T) {
+	tier.Require(t, tier.Full)
+	for _, c := range []struct{ name, copies, fault string }{
+		{name: "one copy", copies: "1"},
+		{name: "two copies", copies: "2"},
+		{name: "a kill", copies: "2", fault: "9s:kill b"},
+		{name: "a silent machine", copies: "2", fault: "9s:stop b"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			args := []string{"--data-dir", filepath.Join(t.TempDir(), "{node}"), "--copies", c.copies,
+				"--connections-per-address", "off", "--new-connections-per-address", "off"}
+			nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: 3, Args: args})
+			site := scenario.Site{Seed: 1, Nodes: nodes, Players: 9000}
+			if c.fault != "" {
+				faults, err := cluster.ParseFaults(c.fault)
+				testkit.Must(t, err)
+				faults.Nodes = nodes
+				site.Faults = faults
+			}
+
+			report, err := scenario.PlayShow(t.Context(), site, scenario.ShowOptions{Questions: 5, Seconds: 5, Pause: 1})
+			if c.fault == "" {
+				t.Logf("the nodes used %v of processor time", sumProcessorTime(t, nodes))
+			}
+			testkit.Exact(t, report, err)
+			t.Logf("questions: %+v", report.Stoppages)
+		})
+	}
+}
+
+func sumProcessorTime(t *testing.T, nodes *cluster.Nodes) (sum time.Duration) {
+	for _, name := range nodes.Alive() {
+		seconds, err := nodes.SumMetric(t.Context(), name, "process_cpu_seconds_total", "")
+		testkit.Must(t, err)
+		sum += time.Duration(seconds * float64(time.Second))
+	}
+	return sum
+}

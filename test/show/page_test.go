@@ -1,0 +1,118 @@
+package show
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"testing"
+	"time"
+
+	"gamed/games/trivia"
+	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
+)
+
+// scriptedLibrary takes the place of gamed.js, so that a test decides what a page gets and when. It records answers and wake locks.
+const scriptedLibrary = `
+window.me = { nick: "Ann", role: "playing", q: 0 };
+window.answers = [];
+window.locks = 0;
+window.listeners = {};
+Object.defineProperty(navigator, "wakeLock", { value: { request: async () => (locks++, { release() {} }) } });
+window.stageOf = (more, closes_in_ms = 0) => ({
+	opened_at: 1, at: Date.now(), kind: "elimination", phase: "question", q: 1, of: 3, players: 1, answered: 0, delay_ms: 0,
+	closes_at: 1000 * 1000, question: { q: 1, of: 3, text: "Why?", choices: ["So", "No"], closes_in_ms, at: 900 * 1000 }, ...more,
+});
+window.hostStatus = { stage: stageOf({}, 9000), right: [0], best: [] };
+const game = {
+	state: "connected",
+	serverTime: Date.now,
+	on: (event, listener) => ((listeners[event] = listener), game),
+	join: async (_, handlers) => (window.room = handlers).state({ stage: { opened_at: 1, phase: "lobby" } }),
+	async call(_, event, payload, timeout) {
+		if (event === "answer") answers.push({ ...payload, timeout });
+		return { me: { ...me }, answer: payload, status: hostStatus, stage: hostStatus.stage }[event];
+	},
+};
+export const connect = () => game;`
+
+func serveScriptedPages(t *testing.T) (url string) {
+	t.Helper()
+	routes := http.NewServeMux()
+	routes.Handle("/page/", http.FileServerFS(trivia.Game().Page))
+	routes.HandleFunc("/config.json", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"nodes": []}`) })
+	routes.HandleFunc("/gamed.js", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/javascript")
+		fmt.Fprint(w, scriptedLibrary)
+	})
+
+	server := httptest.NewServer(routes)
+	t.Cleanup(server.Close)
+	return server.URL + "/page/"
+}
+
+func (d *device) awaitTrue(expression string) {
+	d.t.Helper()
+	testkit.Await(d.t, d.name+": "+expression, func() bool { return d.text(expression) == "true" })
+}
+
+// The question reaches the player long after its closes_at. Then the servers lose the answer, stand still, and excuse the player.
+func TestPagesDuringAStoppage(t *testing.T) {
+	tier.Require(t, tier.CI)
+	pages := serveScriptedPages(t)
+	browser := startBrowser(t)
+	ann := visit(browser, t, "ann", pages+"#token", 390, 664)
+	ann.shows("You are in")
+	ann.awaitTrue("locks === 1")
+
+	asked := time.Now()
+	ann.text("room.stage(stageOf({}, 60000))")
+	ann.awaitTrue("clock.textContent > 0 && clock.textContent < 60") // so a second has passed
+	ann.text("room.stage(stageOf({stopped: true}, 5000))")
+	ann.shows("The show waits")
+	ann.awaitTrue("clock.textContent > 5")
+	look("stopped", ann)
+	ann.text("room.question(stageOf({}, 500000).question)")
+	ann.awaitTrue("clock.textContent > 60 && clock.textContent <= 100") // never more than the question's time
+
+	ann.choose(2)
+	ann.shows("Your answer is in")
+	tookMS, _ := strconv.ParseInt(ann.text("answers[0].took_ms"), 10, 64)
+	if most := time.Since(asked).Milliseconds(); tookMS < 1000 || tookMS > most {
+		t.Errorf("took_ms is %d, want 1000 to %d", tookMS, most)
+	}
+
+	ann.text("listeners.reconnecting()")
+	ann.shows("No connection")
+	ann.text("listeners.connected(), room.state({question: {q: 1}, stage: stageOf({}, 5000)})")
+	ann.awaitTrue("answers.length > 1 && answers.every((a) => a.choice === 1 && a.took_ms === answers[0].took_ms && a.timeout > 600000)")
+
+	ann.text("room.stage(stageOf({closes_at: 950 * 1000}))") // the host closes early
+	ann.awaitTrue("clock.textContent === '0'")
+
+	const paused = `stageOf({phase: "result", closes_at: 0, paused: true, paused_by_stoppage: true, stoppage_ms: 61500,
+		result: {q: 1, answer: 0, counts: [1, 0], alive: 1}})`
+	ann.text("Object.assign(me, {uncounted: true, excused: 3}), room.stage(" + paused + ")")
+	ann.shows("You are excused", "from 3 questions", "The host decides")
+	look("excused", ann)
+
+	for _, state := range []string{"hidden", "visible"} {
+		ann.text(`Object.defineProperty(document, "visibilityState", {value: "` + state + `", configurable: true}),
+			document.dispatchEvent(new Event("visibilitychange"))`)
+	}
+	ann.awaitTrue("locks === 2")
+
+	screen := visit(browser, t, "screen", pages+"screen.html#token", 1920, 1080)
+	screen.shows("Why?")
+	screen.text("hostStatus.stage = stageOf({stopped: true}, 7000)")
+	screen.shows("The show waits")
+	screen.awaitTrue("clock.textContent === '7'")
+	look("stopped", screen)
+
+	host := visit(browser, t, "host", pages+"host.html#token", 390, 664)
+	host.shows("9 s left")
+	host.text("Object.assign(hostStatus, {stoppages_ms: [61500, 0], stage: " + paused + "})")
+	host.shows("Question 1: 61.5 s", "stopped the show for 61.5 s", "Resume", "Void this question")
+	look("decision", host)
+}

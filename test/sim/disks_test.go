@@ -1,0 +1,147 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/internal/cluster/consensus"
+	"gamed/internal/shard"
+)
+
+// The ways in which a disk goes bad while its node is down.
+var spoilings = []string{"loses", "damages", "empties", "goes-back"}
+
+// spoilDisk ends a node's process, and changes its entities behind its back. The Raft log stays.
+func (w *world) spoilDisk(n *node, how string) {
+	n.kill(true)
+	d := w.disks[n.slot]
+	isChosen := func(string) bool { return w.rnd.IntN(2) == 0 }
+	switch how {
+	case "loses":
+		d.files.LoseSilently(isChosen)
+	case "damages":
+		d.files.Damage(isChosen)
+	case "empties":
+		d.files.LoseAll()
+	case "goes-back":
+		d.restore()
+	default:
+		w.fail("no such way to spoil a disk: %s", how)
+	}
+}
+
+// TestSimOneBadDisk spoils the same disk again and again, among all other faults. With the default number of copies no coin may be lost.
+func TestSimOneBadDisk(t *testing.T) {
+	seeds(t, 4, 1, func(w *world) {
+		nodes := 3 + w.rnd.IntN(2)
+		menu := []string{"kill A", "kill A dark", "stop A", "pause", "split", "cut-power", "cut-power", "slow-disk A", "mend", "mend"}
+		bad := 1 + w.rnd.IntN(nodes)
+		for _, how := range spoilings {
+			menu = append(menu, fmt.Sprint("spoil ", bad, " ", how))
+		}
+
+		w.build(nodes, 0, true, "files")
+		w.makeFaults(menu, 14)
+	})
+}
+
+// After a power cut no memory is left that could hide what a disk lacks. FAULTS row 43.
+func TestSimABadDiskAfterAPowerCut(t *testing.T) {
+	for _, how := range spoilings {
+		t.Run(how, func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) { w.play("nodes 3 quorum files default\n2s cut-power\n2s spoil 2 " + how) })
+		})
+	}
+}
+
+// Two nodes die, and the deposits that follow are on few disks. Then one of those is lost.
+func TestSimNoDepositIsOnOneDisk(t *testing.T) {
+	for _, bad := range []string{"1", "2"} {
+		seeds(t, 1, 20, func(w *world) {
+			w.play("nodes 3 quorum files default\n0s kill 3\n400ms cut-power\n400ms spoil " + bad + " empties\n1s start 1\n1s start 2\n" +
+				"40s cut-power\n40s spoil " + bad + " empties")
+		})
+	}
+}
+
+// After a power cut three of five nodes are back for long, and one of them has lost entities. The partitions that have their other
+// replicas on the missing nodes must wait for those.
+func TestSimOneDiskIsNotBelieved(t *testing.T) {
+	for _, bad := range []string{"1", "2", "3"} {
+		seeds(t, 1, 20, func(w *world) {
+			w.play("nodes 5 quorum files default\n2s cut-power\n2s spoil " + bad + " loses\n3s start 1\n3s start 2\n3s start 3\n50s start 4")
+		})
+	}
+}
+
+// A node that is away for a short time keeps its place, so no other node is filled for it.
+func TestSimARestartMovesNothing(t *testing.T) {
+	for _, fault := range []string{"stop 3", "kill 3"} {
+		seeds(t, 1, 20, func(w *world) {
+			w.play("nodes 4 quorum files default")
+			before := w.slots[0].machine.Table()
+			w.do(fault)
+			w.run(20*time.Second, nil)
+
+			for partition, assignment := range w.slots[0].machine.Table().Assignments {
+				for _, replica := range assignment.Replicas {
+					isSame := func(r shard.Replica) bool { return r.Member == replica.Member }
+					if !slices.ContainsFunc(before.Assignments[partition].Replicas, isSame) {
+						w.fail("after %q, partition %d has a new replica: %+v", fault, partition, assignment.Replicas)
+					}
+				}
+			}
+		})
+	}
+}
+
+// One of three nodes is drained, and another one dies. The drained one has to lend its disk.
+func TestSimADrainedNodeIsTheSecondDisk(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.play("nodes 3 quorum files default")
+		w.slots[2].step(consensus.Drain{On: true})
+		w.run(10*time.Second, nil)
+		w.do("kill 2 dark")
+		w.awaitDeposits(25 * time.Second)
+		w.slots[2].step(consensus.Drain{})
+	})
+}
+
+// A machine dies while another one is restarted in order. The two that are left must serve without an operator. FAULTS row 44.
+func TestSimACrashDuringARestart(t *testing.T) {
+	for _, dead := range []string{"1", "2"} {
+		seeds(t, 1, 20, func(w *world) {
+			w.play("nodes 3 quorum files default\n0s stop 3\n8s kill " + dead + " dark\n10s start 3")
+			w.awaitDeposits(45 * time.Second)
+		})
+	}
+}
+
+// FAULTS row 45.
+func TestSimASlowDiskStopsNoDeposits(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.play("nodes 3 quorum files default\n0s slow-disk 2")
+		isOut := func() bool {
+			return slices.ContainsFunc(w.slots[0].machine.Table().Members, func(m shard.Member) bool { return m.IsAiling })
+		}
+		if !w.run(20*time.Second, isOut) {
+			w.fail("after 20 s the node with the slow disk still has its partitions")
+		}
+		w.awaitDeposits(9 * time.Second)
+	})
+}
+
+// awaitDeposits fails the run unless each client that stays has three more deposits acknowledged in time.
+func (w *world) awaitDeposits(limit time.Duration) {
+	before := map[*client]int64{}
+	for _, c := range w.clients {
+		before[c] = c.deposits
+	}
+
+	waits := func(c *client) bool { return !c.isVisitor && c.deposits < before[c]+3 }
+	if !w.run(limit, func() bool { return !slices.ContainsFunc(w.clients, waits) }) {
+		w.fail("after %v, deposits still wait", limit)
+	}
+}

@@ -1,0 +1,82 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// workTime is how long a call of the game "work" occupies its worker.
+const workTime = 10 * time.Millisecond
+
+var workGame = game.Game{Name: "work", Player: game.PlayerOf(game.On("work", func(n *int, _ *game.PlayerContext, _ game.None) (int, error) {
+	time.Sleep(workTime)
+	*n++
+	return *n, nil
+}))}
+
+// workAnswer is the answer to one attempt of such a call.
+type workAnswer struct {
+	sent, answered time.Duration
+	isOK           bool
+}
+
+// noteWorkAnswer takes an answer, and reports whether the call is over. A client tries a call twice.
+func (w *world) noteWorkAnswer(o *call, r protocol.Reply) (isOver bool) {
+	w.workAnswers = append(w.workAnswers, workAnswer{o.sent, w.now(), r.Status == protocol.CodeOK})
+	return r.Status == protocol.CodeOK || o.sent > o.made+100*time.Millisecond
+}
+
+// offerWork lets the clients make so many calls a second for a time, without waiting for answers.
+func (w *world) offerWork(clients []*client, perSecond int, d time.Duration) {
+	began := w.now()
+	for made := 0; w.now() < began+d; w.run(step, nil) {
+		for ; made < int((w.now()-began).Seconds()*float64(perSecond)); made++ {
+			clients[made%len(clients)].call("work:", "work", nil, 0, nil)
+		}
+	}
+}
+
+// FAULTS row 47: four times the load that a worker can serve. In the second story its node dies in the middle.
+func TestSimAnOverloadEndsWithTheSurge(t *testing.T) {
+	const capacity, surge = int(time.Second / workTime), 8 * time.Second
+	for _, hasFailover := range []bool{false, true} {
+		seeds(t, 1, 100, func(w *world) {
+			w.build(3, 1, true, "memory")
+			w.quiet = true
+			w.settle()
+
+			clients := w.clients[:1]
+			owner, _ := w.slots[0].machine.Table().OwnerOf(shard.PartitionOf("player/" + clients[0].name))
+			began := w.now()
+			w.offerWork(clients, 4*capacity, surge/2)
+			if hasFailover {
+				w.do("kill " + owner.Name[1:])
+			}
+			w.offerWork(clients, 4*capacity, surge/2)
+			w.offerWork(clients, capacity/3, 6*time.Second)
+			w.settle()
+
+			var latencies []time.Duration
+			for _, a := range w.workAnswers {
+				if a.isOK && a.answered < began+surge {
+					latencies = append(latencies, a.answered-a.sent)
+				}
+				if isNormal := a.isOK && a.answered-a.sent < 100*time.Millisecond; !isNormal && a.sent > began+surge+2*time.Second {
+					w.fail("two seconds after the surge: %+v", a)
+				}
+			}
+
+			slices.Sort(latencies)
+			share, p99 := float64(len(latencies))/float64(capacity)/surge.Seconds(), latencies[len(latencies)*99/100]
+			t.Logf("failover %v: %.0f %% of the capacity, p99 %v", hasFailover, 100*share, p99)
+			if share < 0.8 || !hasFailover && (share < 0.9 || p99 > 1500*time.Millisecond) {
+				w.fail("%.0f %% of the capacity, p99 %v", 100*share, p99)
+			}
+		})
+	}
+}

@@ -1,0 +1,187 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+// The shop is a game with every kind of call, written as the guide teaches. Each call has a name, which goes into a list when it takes
+// effect. The judge of rule 5 compares these lists with the answers: a call takes effect at most once, and every answer tells the truth.
+//
+//	sell   the room, durable. It is refused now and then
+//	order  the room defers it, until a player has answered an Ask
+//	buy    the player part defers it, until a task has ended. That may take 12 s, or fail
+//	mail   the player part, not durable, starts a task whose effect is outside
+//	forget the player part defers it, and never answers
+//	open   the room, not durable, delivers a prize to a durable handler of the player. Each chest can be opened once
+
+const (
+	shopRoom  = "shop:main"
+	shopPurse = "shop:"
+)
+
+type (
+	named   struct{ Name string }
+	effects struct{ Names []string }
+	errand  struct {
+		Caller  game.Caller
+		Seconds int
+	}
+)
+
+var shipping = &game.Task[errand, bool]{Name: "ship", Timeout: 30 * time.Second, Run: func(ctx context.Context, in errand) (bool, error) {
+	select {
+	case <-time.After(time.Duration(in.Seconds) * time.Second):
+	case <-ctx.Done():
+	}
+	if in.Seconds == 1 {
+		return false, errors.New("the service is down")
+	}
+	return true, ctx.Err()
+}}
+
+func (e *effects) record(c *game.Context, name string) {
+	e.Names = append(e.Names, name)
+	c.Durable()
+}
+
+func (w *world) shop() game.Game {
+	mailing := &game.Task[named, bool]{Name: "mail", Run: func(_ context.Context, in named) (bool, error) {
+		if _, isRepeated := w.letters.LoadOrStore(in.Name, true); isRepeated {
+			w.fail("%q was mailed twice", in.Name)
+		}
+		return true, nil
+	}}
+
+	return game.Game{Name: "shop",
+		Room: game.RoomOf(
+			game.On("sell", func(e *effects, c *game.RoomContext, in named) (game.None, error) {
+				if c.Rand().IntN(3) == 0 {
+					return game.None{}, errors.New("sold out")
+				}
+				e.record(&c.Context, in.Name)
+				return game.None{}, nil
+			}, game.Anyone),
+			game.On("order", func(e *effects, c *game.RoomContext, in named) (game.None, error) {
+				e.record(&c.Context, in.Name)
+				c.Ask(game.Address{Player: "supplier", Topic: shopPurse}, "stock", errand{Caller: c.Defer()})
+				return game.None{}, nil
+			}, game.Anyone),
+			game.OnAnswer("stock", func(_ *effects, c *game.RoomContext, in errand, _ bool, err error) {
+				if err != nil && !w.hasOutages {
+					w.fail("an Ask has failed: %v", err)
+				}
+				c.Answer(in.Caller, game.None{}, err)
+			}),
+			game.On("open", func(e *effects, c *game.RoomContext, in named) (game.None, error) {
+				if slices.Contains(e.Names, in.Name) {
+					return game.None{}, errors.New("it is empty")
+				}
+				e.Names = append(e.Names, in.Name)
+				c.Deliver(game.Address{Player: c.Player(), Topic: shopPurse}, "prize", in)
+				return game.None{}, nil
+			}, game.Anyone),
+			game.Read("list", func(e effects, _ *game.RoomContext, _ game.None) (effects, error) { return e, nil }, game.Anyone)),
+		Player: game.PlayerOf(
+			game.On("buy", func(e *effects, c *game.PlayerContext, in named) (game.None, error) {
+				e.record(&c.Context, in.Name)
+				return game.None{}, shipping.Start(c, errand{c.Defer(), []int{0, 1, 12}[c.Rand().IntN(3)]})
+			}),
+			game.OnResult(shipping, func(_ *effects, c *game.PlayerContext, in errand, _ bool, err error) {
+				c.Answer(in.Caller, game.None{}, err)
+			}),
+			game.On("mail", func(_ *effects, c *game.PlayerContext, in named) (game.None, error) {
+				c.Defer()
+				return game.None{}, mailing.Start(c, in)
+			}),
+			game.OnResult(mailing, func(*effects, *game.PlayerContext, named, bool, error) {}),
+			game.On("forget", func(e *effects, c *game.PlayerContext, in named) (game.None, error) {
+				e.record(&c.Context, in.Name)
+				c.Defer()
+				return game.None{}, nil
+			}),
+			game.OnAsk("stock", func(effects, *game.PlayerContext, errand) (bool, error) { return true, nil }),
+			game.Receive("prize", func(e *effects, c *game.PlayerContext, in named) error {
+				e.record(&c.Context, in.Name)
+				return nil
+			}),
+			game.Read("mine", func(e effects, _ *game.PlayerContext, _ game.None) (effects, error) { return e, nil })),
+	}
+}
+
+// customer is a client's record of its calls to the shop.
+type customer struct {
+	answers map[string]protocol.Code // by the name of the call
+	listed  [2][]string              // the effects in the room and in the purse, as they were read last
+}
+
+// callShop makes a call under a new name. A chest is tried twice.
+func (c *client) callShop(event string) {
+	topic, name := shopRoom, fmt.Sprint(c.name, " ", event, " ", c.ref+1)
+	switch event {
+	case "buy", "forget", "mail":
+		topic = shopPurse
+	case "open":
+		topic = "shop:chests"
+		name = fmt.Sprint(c.name, " chest ", c.rnd.Uint64N(c.ref/8+1))
+	}
+	c.call(topic, event, part.NewMap().Text("name", name).Payload(), 0, nil)
+	c.open[len(c.open)-1].name = name
+}
+
+// noteShopAnswer takes a final answer. It returns false if the call was not one to the shop.
+func (c *client) noteShopAnswer(o *call, r protocol.Reply) bool {
+	switch {
+	case o.event == "list" || o.event == "mine":
+		var read struct {
+			Names []string `msgpack:"names"`
+		}
+		if err := part.Payload(r.Payload).Decode(&read); err != nil {
+			c.w.fail("%s: %s is answered %s: %v", c.name, o.event, r.Status, err)
+		}
+		c.listed[slices.Index([]string{"list", "mine"}, o.event)] = read.Names
+	case o.event == "open" || o.event == "mail":
+	case o.name != "":
+		c.answers[o.name] = r.Status
+	default:
+		return false
+	}
+	return true
+}
+
+// wrongInShop returns what is wrong with a client's calls, or "".
+func (c *client) wrongInShop() string {
+	counts := map[string]int{}
+	for _, name := range slices.Concat(c.listed[0], c.listed[1]) {
+		counts[name]++
+		if counts[name] > 1 {
+			return fmt.Sprintf("%q has taken effect twice", name)
+		}
+	}
+
+	for name, code := range c.answers {
+		want, isKnown := map[protocol.Code]int{protocol.CodeOK: 1, "aborted": 1, protocol.CodeInvalid: 0}[code]
+		if isKnown && counts[name] != want || !isKnown && code != protocol.CodeSessionLost {
+			return fmt.Sprintf("%q was answered %s, and has taken effect %d times", name, code, counts[name])
+		}
+	}
+	return ""
+}
+
+// sleep closes a client's socket without reading its answers, as a phone does. It comes back after d.
+func (c *client) sleep(d time.Duration) {
+	if k := c.conn; k != nil && k.node.runs() {
+		k.Close()
+		k.node.core.ConnClosed(k)
+		c.conn, c.next = nil, c.w.now()+d
+		c.refused = c.ref
+		c.missed = true
+	}
+}
