@@ -24,7 +24,7 @@ type link struct {
 	closing     chan struct{}    // closed by close
 	paired      chan struct{}    // closed when both lanes are connected
 	lanes       [laneCount]*lane // both are set once paired is closed
-	upSince     time.Time        // valid once isUp is true
+	upSince     time.Time        // valid once the link is established
 	helloState  []byte           // the peer's state, from its hello or welcome
 	playersAddr string           // also from there
 
@@ -32,7 +32,6 @@ type link struct {
 	latestState []byte     // the peer's state, from its last heartbeat
 	conns       []net.Conn
 	isClosed    bool
-	isUp        bool
 	closeReason CloseReason
 	cause       error
 }
@@ -102,11 +101,9 @@ func (l *link) closeConns() {
 
 func (l *link) isClosing() bool { return wait.IsClosed(l.closing) }
 
-// isEstablished reports whether the link carries envelopes.
+// isEstablished reports whether the link carries envelopes: Send finds it, and it is not closing.
 func (l *link) isEstablished() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.isUp && !l.isClosed
+	return (*l.mesh.links.Load())[l.id] == l && !l.isClosing()
 }
 
 // localAddr returns this node's address on the link's first connection.
@@ -152,7 +149,6 @@ func (l *link) run() {
 	}
 
 	l.mu.Lock()
-	l.isUp = !l.isClosed
 	l.upSince = time.Now()
 	l.mu.Unlock()
 
