@@ -363,7 +363,8 @@ renew() {
 
 secret() {
 	read_project
-	docker cp "$init_container:/secrets/$1" - | tar -xOf -
+	docker cp "$init_container:/secrets/$1" - 2>/dev/null | tar -xOf - 2>/dev/null ||
+		fail "there is no secret $1. The first start makes those that ./cluster.sh --help lists"
 }
 
 export_secrets() {
