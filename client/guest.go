@@ -9,13 +9,21 @@ import (
 )
 
 const (
-	renewAfter   = 24 * time.Hour // the age from which a guest's token is renewed
-	renewTimeout = 2 * time.Second
+	maxRenewalInterval = 24 * time.Hour
+	renewTimeout       = 2 * time.Second
 )
 
 type tokenClaims struct {
 	Sub, Role, Iss string
-	Iat            int64
+	Iat, Exp       int64
+}
+
+// renewalInterval returns the age from which a guest's token is renewed: a day, or half of its lifetime if that is less.
+func (claims tokenClaims) renewalInterval() time.Duration {
+	if claims.Exp < claims.Iat {
+		return maxRenewalInterval
+	}
+	return min(maxRenewalInterval, time.Unix(claims.Exp, 0).Sub(time.Unix(claims.Iat, 0))/2)
 }
 
 // readClaims returns the zero value for a token that is no JWT.
@@ -27,11 +35,12 @@ func readClaims(token string) (claims tokenClaims) {
 	return claims
 }
 
-// renewIfOldGuestToken returns the token to log in with. It tries once a day, so that a dead node does not slow down every reconnect.
+// renewIfOldGuestToken returns the token to log in with. It tries once per interval, so that a dead node does not slow down every login.
 func (c *Client) renewIfOldGuestToken(ctx context.Context, addr, token string) string {
 	claims := readClaims(token)
-	isOld := claims.Role == "guest" && claims.Iss == "" && time.Since(time.Unix(claims.Iat, 0)) > renewAfter
-	if !isOld || time.Since(time.Unix(c.renewalTriedAt.Load(), 0)) < renewAfter {
+	interval := claims.renewalInterval()
+	isOld := claims.Role == "guest" && claims.Iss == "" && time.Since(time.Unix(claims.Iat, 0)) > interval
+	if !isOld || time.Since(time.Unix(c.renewalTriedAt.Load(), 0)) < interval {
 		return token
 	}
 	c.renewalTriedAt.Store(time.Now().Unix())

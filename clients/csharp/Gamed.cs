@@ -288,17 +288,18 @@ namespace Gamed {
             return await Renewed(token, address).ConfigureAwait(false);
         }
 
-        const long RenewAfterSeconds = 86400;
+        const long MaxRenewalIntervalSeconds = 86400;
         const int RenewTimeoutMs = 2000;
         long renewalTriedAt; // in Unix seconds
 
-        // Renews a guest's token that is older than a day. It tries once a day, so that a dead node does not slow down every reconnect.
+        // Renews a guest's token that is old. It tries once per interval, so that a dead node does not slow down every reconnect.
         async Task<string> Renewed(string token, string address) {
             long now = DateTimeOffset.UtcNow.ToUnixTimeSeconds();
             try {
                 var claims = ClaimsOf(token);
-                bool isOld = claims.Text("role") == "guest" && !claims.ContainsKey("iss") && now - claims.Int("iat") > RenewAfterSeconds;
-                if (!isOld || now - renewalTriedAt < RenewAfterSeconds) return token;
+                long interval = RenewalInterval(claims);
+                bool isOld = claims.Text("role") == "guest" && !claims.ContainsKey("iss") && now - claims.Int("iat") > interval;
+                if (!isOld || now - renewalTriedAt < interval) return token;
                 renewalTriedAt = now;
                 var fetch = Transport.FetchGuest(Url(address), token);
                 if (await Task.WhenAny(fetch, Task.Delay(RenewTimeoutMs)).ConfigureAwait(false) != fetch) return token;
@@ -306,6 +307,12 @@ namespace Gamed {
             } catch (Exception) {
                 return token; // it is no JWT, or the login tells whether it is still good
             }
+        }
+
+        // The age from which a guest's token is renewed, in seconds: a day, or half of its lifetime if that is less.
+        static long RenewalInterval(Map claims) {
+            long lifetime = claims.Int("exp") - claims.Int("iat");
+            return lifetime >= 0 ? Math.Min(MaxRenewalIntervalSeconds, lifetime / 2) : MaxRenewalIntervalSeconds;
         }
 
         static Map ClaimsOf(string token) {

@@ -9,7 +9,7 @@
 
 const [HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE, PULSE] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
 
-const RENEW_AFTER_MS = 86400000; // the age from which a guest's token is renewed
+const MAX_RENEWAL_INTERVAL_MS = 86400000;
 const RENEW_TIMEOUT_MS = 2000;
 const TIMEOUT_MS = 30000; // for a call, unless the app says otherwise
 const CONNECT_MS = 8000; // from dialling to WELCOME; the server may need 5 s of it while a node fails
@@ -177,9 +177,9 @@ export class Client {
     return { token: await this._renewed(text, address) };
   }
 
-  // Renews a guest's token that is older than a day. It tries once a day, so that a dead node does not slow down every reconnect.
+  // Renews a guest's token that is old. It tries once per interval, so that a dead node does not slow down every reconnect.
   async _renewed(token, address) {
-    if (Date.now() - this._renewalTriedAt < RENEW_AFTER_MS || !isOldGuestToken(token)) return token;
+    if (Date.now() - this._renewalTriedAt < renewalInterval(token) || !isOldGuestToken(token)) return token;
     this._renewalTriedAt = Date.now();
     const fresh = await fetchGuest(address, token).catch(() => ""); // the login tells whether the old one is still good
     return claimsOf(fresh).sub === claimsOf(token).sub ? fresh : token; // an older server answers with another guest
@@ -763,9 +763,15 @@ function claimsOf(token) {
   }
 }
 
+// The age from which a guest's token is renewed, in milliseconds: a day, or half of its lifetime if that is less.
+function renewalInterval(token) {
+  const { iat, exp } = claimsOf(token);
+  return exp >= iat ? Math.min(MAX_RENEWAL_INTERVAL_MS, (exp - iat) * 500) : MAX_RENEWAL_INTERVAL_MS;
+}
+
 function isOldGuestToken(token) {
   const { role, iss, iat } = claimsOf(token);
-  return role === "guest" && !iss && Date.now() - iat * 1000 > RENEW_AFTER_MS;
+  return role === "guest" && !iss && Date.now() - iat * 1000 > renewalInterval(token);
 }
 
 // Returns the token of a new guest, or a new token for the guest who has the old one.

@@ -40,7 +40,7 @@ STALL = 1.0  # a longer gap between two ticks means that the app has blocked, or
 SLOW_PONG = 0.3  # a PONG that takes longer may have waited for the app, not for the network
 MAX_INPUT = 1 << 20  # bytes of one frame from the server
 HELLO_BYTES = 15000  # for the token and the offsets; the server takes 16 KiB
-RENEW_AFTER = 86400  # the age from which a guest's token is renewed, in seconds
+MAX_RENEWAL_INTERVAL = 86400  # in seconds
 RENEW_TIMEOUT = 2
 FRAME_BYTES = 65500  # the server takes 64 KiB, and ends the session of a client that sends more
 OPEN_BYTES = 192 << 10  # of all open calls; the server refuses calls beyond 256 KiB
@@ -226,8 +226,8 @@ class Client:
         return {"token": await self._renewed(token, address)}
 
     async def _renewed(self, token, address):
-        """Renews a guest's token that is older than a day. It tries once a day, so that a dead node does not slow down every reconnect."""
-        if time.time() - self._renewal_tried_at < RENEW_AFTER or not _is_old_guest_token(token):
+        """Renews a guest's token that is old. It tries once per interval, so that a dead node does not slow down every reconnect."""
+        if not _is_old_guest_token(token) or time.time() - self._renewal_tried_at < _renewal_interval(_claims_of(token)):
             return token
         self._renewal_tried_at = time.time()
         try:
@@ -888,9 +888,15 @@ def _claims_of(token):
         return {}
 
 
+def _renewal_interval(claims):
+    """Returns the age from which a guest's token is renewed, in seconds: a day, or half of its lifetime if that is less."""
+    lifetime = claims.get("exp", -1) - claims.get("iat", 0)
+    return min(MAX_RENEWAL_INTERVAL, lifetime / 2) if lifetime >= 0 else MAX_RENEWAL_INTERVAL
+
+
 def _is_old_guest_token(token):
     claims = _claims_of(token)
-    return claims.get("role") == "guest" and "iss" not in claims and time.time() - claims.get("iat", 0) > RENEW_AFTER
+    return claims.get("role") == "guest" and "iss" not in claims and time.time() - claims.get("iat", 0) > _renewal_interval(claims)
 
 
 async def _fetch_guest(address, tls, old=None):
