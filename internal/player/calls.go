@@ -198,6 +198,11 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 		return
 	}
 
+	if refusal := p.vetoNewTopic(w.Now(), c.Topic); refusal != nil {
+		p.completeClientCall(ref, refusal, false)
+		return
+	}
+
 	pt, g, refusal := p.findOrCreatePart(c.Topic)
 	if refusal != nil {
 		p.completeClientCall(ref, refusal, false)
@@ -344,7 +349,7 @@ func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, 
 // addPart adds a part. If there are maxParts, it replaces one that has no state and waits for nothing. So a client cannot fill the memory
 // by naming topics. Topics without an id do not count: each game has only one, and a Deliver to "bank:" must not wait for ever.
 func (p *Entity) addPart(pt *entity.Part) bool {
-	isFixed := func(pt *entity.Part) bool { return strings.IndexByte(pt.Topic, ':') == len(pt.Topic)-1 }
+	isFixed := func(pt *entity.Part) bool { return !hasID(pt.Topic) }
 	if len(p.parts) < maxParts || isFixed(pt) || len(slices.DeleteFunc(slices.Clone(p.parts), isFixed)) < maxParts {
 		p.parts = append(slices.Grow(p.parts, 1), pt)
 		return true
@@ -359,6 +364,9 @@ func (p *Entity) addPart(pt *entity.Part) bool {
 	}
 	return false
 }
+
+// hasID reports whether anything follows the colon of a topic.
+func hasID(topic string) bool { return strings.IndexByte(topic, ':') != len(topic)-1 }
 
 // findPart returns the part of a topic, or nil. It skips a stand-in, which only keeps a state and must not hide the room from the player.
 func (p *Entity) findPart(topic string) *entity.Part {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/budget"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
@@ -362,6 +363,29 @@ func TestTopicsDoNotFillMemory(t *testing.T) {
 		}
 		wantCode(t, r.call(1, 5000, topic(maxParts), "add", nil), protocol.CodeBusy)
 		wantN(t, r.call(1, 5001, topic(3), "add", nil), 2)
+	})
+}
+
+func TestARefusedPlayerGetsNoFurtherParts(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		const limit = 100 << 20
+		memory := budget.New(limit)
+		r.deps.Memory = memory
+		r.hello(1, "")
+		wantN(t, r.call(1, 1, "probe:old", "add", nil), 1)
+
+		memory.SetUsed(limit)
+		wantCode(t, r.call(1, 2, "probe:new", "get", nil), protocol.CodeBusy)
+		wantN(t, r.call(1, 3, "probe:old", "get", nil), 1)
+		wantN(t, r.call(1, 4, "solo:", "get", nil), 0)
+		r.entity(func(_ *shard.Worker, p *Entity) {
+			if p.findPart("probe:new") != nil {
+				t.Error("a refused call has left a part")
+			}
+		})
+
+		memory.SetUsed(0)
+		wantN(t, r.call(1, 2, "probe:new", "get", nil), 0)
 	})
 }
 

@@ -116,6 +116,21 @@ func (p *Entity) isRefusedByBudget(now time.Time) bool {
 	return p.deps.Memory.Refuses(p.session.identity.Network, p.heldBytes(now))
 }
 
+// vetoNewTopic returns the answer if the client may not name a further topic now, and otherwise nil. A topic's part takes memory even if
+// its handler only reads, or is undone.
+func (p *Entity) vetoNewTopic(now time.Time, name []byte) *part.Answer {
+	if !p.isRefusedByBudget(now) {
+		return nil
+	}
+
+	topic := string(name)
+	if !hasID(topic) || p.findPart(topic) != nil || p.session.isMemberOf(topic) {
+		return nil
+	}
+	p.deps.Memory.CountRefusal()
+	return &entity.HoldsTooMuch
+}
+
 // vetoCallToRoom returns the answer if the client may not call a room now, and otherwise nil. The room does not know who is refused, so
 // the player decides. A refused player plays on in its rooms as long as it holds little there.
 func (p *Entity) vetoCallToRoom(now time.Time, topic, event string) *part.Answer {
