@@ -2,6 +2,7 @@ package listener
 
 import (
 	"bytes"
+	"cmp"
 	"compress/flate"
 	"io"
 	"math"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/gobwas/httphead"
 	"github.com/gobwas/ws/wsflate"
+
+	"gamed/protocol"
 )
 
 // This file compresses the messages of WebSockets (RFC 7692). Both sides compress each message by itself, without the context of earlier
@@ -18,9 +21,46 @@ import (
 
 const (
 	deflateMin = 1 << 10 // shorter messages, in bytes, are sent as they are: compressing costs more than it saves
-	// so many inflated bytes count as one wasted frame, see maxWastedFrames: a hostile message grows a thousandfold
-	inflatedBytesPerWastedFrame = 512
+	// A hostile message grows a thousandfold, so the size of a read does not bound a connection's turn. The turn ends with the message that
+	// brings it to so many inflated bytes, and the rest of the read is postponed. A read is no longer either, so that little has to be kept.
+	inflatedBytesPerTurn = 4 << 10
 )
+
+// inflation is what a WebSocket knows about the compressed input of its client. The reader alone uses it.
+type inflation struct {
+	bytesInTurn int    // inflated in the turn that runs, or in the last one
+	postponed   []byte // input that has been read, and waits for the next turn
+	behindSince int64  // since when each read has left postponed input, on the server's clock; 0: the last one has not
+}
+
+func (c *Conn) allowsCompression() bool { return c.web != nil && c.web.allowsCompression() }
+
+func (c *Conn) hasPostponedInput() bool { return c.web != nil && len(c.web.inflation.postponed) > 0 }
+
+// postponeInput keeps input for the next turn. A client that stays behind is disconnected: what it has put into the kernel's buffer in a
+// moment would be the work of an hour.
+func (c *Conn) postponeInput(in *readState, input []byte) {
+	state := &c.web.inflation
+	state.behindSince = cmp.Or(state.behindSince, in.now)
+	if in.now-state.behindSince >= rateSustained {
+		in.stopWithGoaway(protocol.CodeRateLimited, "more compressed messages than the server could read for ten seconds")
+		return
+	}
+	state.postponed = append(state.postponed, input...)
+}
+
+// handlePostponedInput goes on where the last turn has stopped. After an error, nothing more is read.
+func (c *Conn) handlePostponedInput() error {
+	input := c.web.inflation.postponed
+	c.web.inflation.postponed = nil
+
+	in := &readState{now: c.srv.clock.now()}
+	c.handleWebSocketInput(in, input)
+	if !c.flushRepliesAfterRead(in) {
+		return errStopped
+	}
+	return nil
+}
 
 var (
 	deflaters = sync.Pool{New: func() any {

@@ -12,6 +12,10 @@ import (
 // If a read does not fill buf, serveOnce assumes that there is nothing more to read now; the kernel reports new input, and the end, again.
 // With readUntilEmpty set, it reads until the kernel has no more.
 func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
+	if c.web != nil {
+		c.web.inflation.bytesInTurn = 0
+	}
+
 	for c.stage == stageOpen {
 		if c.isClosing() {
 			return c.beginClose(nil, buf)
@@ -32,24 +36,32 @@ func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 
 		n := 0
 		err := error(nil)
-		readBuf := buf
-		if c.wastedFrames >= maxWastedFrames {
-			readBuf = buf[:min(len(buf), throttledReadSize)]
-		}
-
+		readBuf := buf[:min(len(buf), c.maxReadSize())]
+		wasPostponed := c.hasPostponedInput()
 		c.wastedFrames = 0
-		if !hasBufferedInput {
+		if !hasBufferedInput && !wasPostponed {
 			n, err = c.transport.read(readBuf)
 		}
-		if err == nil {
+
+		switch {
+		case wasPostponed:
+			err = c.handlePostponedInput()
+		case err == nil:
 			err = c.handleRawInput(readBuf[:n])
+		}
+
+		isPostponed := c.hasPostponedInput()
+		if c.web != nil && !wasPostponed && !isPostponed {
+			c.web.inflation.behindSince = 0
 		}
 
 		switch {
 		case err == nil && c.wastedFrames >= maxWastedFrames && c.srv.rate.interval > 0:
 			c.scheduleReaderWakeup(int64(tick))
 			return serveWait
-		case err == nil && n == len(readBuf):
+		case isPostponed && (err == nil || err == io.EOF): // TLS may report its end early. The socket's end follows
+			return serveAgain
+		case err == nil && (n == len(readBuf) || wasPostponed):
 			return serveAgain
 		case err == nil && !readUntilEmpty && !hasBufferedInput, err == errAgain:
 			return serveWait
@@ -76,6 +88,17 @@ const (
 	maxWastedFrames   = 128
 	throttledReadSize = 16 << 10
 )
+
+// maxReadSize returns how many bytes the next read may take.
+func (c *Conn) maxReadSize() int {
+	switch {
+	case c.allowsCompression():
+		return inflatedBytesPerTurn
+	case c.wastedFrames >= maxWastedFrames:
+		return throttledReadSize
+	}
+	return readBufferSize
+}
 
 func (c *Conn) countFramesTowardReadThrottle(n int) {
 	c.wastedFrames = uint16(min(int(c.wastedFrames)+n, maxWastedFrames))

@@ -40,7 +40,7 @@ type pollLoop struct {
 	bulk      []*Conn       // players over their allowance, waiting for a turn; their events are in pollState.deferredEvents
 	usedUntil []int64       // by slot: when the connection has its whole allowance again, on the server's clock
 	now       int64         // when the batch began, on the server's clock
-	bytesRead int           // by the turn that runs
+	bytesRead int           // by the turn that runs; compressed messages count with their inflated size
 	barrier   *inputBarrier // the one that is on its way through epoll's list; nil: none
 	passed    *inputBarrier // the one that came out in this batch
 
@@ -358,6 +358,9 @@ func (l *pollLoop) serveConn(c *Conn, events uint32, buf []byte) {
 	}
 
 	result := c.serveOnce(buf, c.hungUp)
+	if c.web != nil {
+		l.bytesRead = max(l.bytesRead, c.web.inflation.bytesInTurn)
+	}
 	if l.bytesRead > 0 {
 		l.chargeTurn(c)
 	}

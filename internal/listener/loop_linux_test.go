@@ -3,6 +3,7 @@
 package listener
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"net"
@@ -116,6 +117,44 @@ func TestFloodStarvesNobody(t *testing.T) {
 	}
 	if h.order[len(h.order)-1] != "flood" {
 		t.Fatalf("order %v: the test floods too little", h.order)
+	}
+}
+
+// One short read can hold many long messages. Others wait for only one of them, and none is lost.
+func TestCompressedMessagesStarveNobody(t *testing.T) {
+	plainOnly(t)
+	needLoops(t)
+	h := &gated{echo: echo{conns: map[uint64]*Conn{}, closed: map[uint64]Reason{}}, at: make(chan struct{}), open: make(chan struct{})}
+	s := start(t, h, func(o *Options) { o.Loops = 1 })
+
+	gate := dial(t, s)
+	gate.hello("gate")
+	other := dial(t, s)
+	other.hello("other")
+	flood := browse(t, s, deflateOffer)
+	flood.webHello()
+
+	conn := map[string]*Conn{}
+	h.echo.mu.Lock()
+	for _, c := range h.conns {
+		conn[c.Player()] = c
+	}
+	h.echo.mu.Unlock()
+	h.order = nil
+
+	gate.send(call(1, "hold the loop up"))
+	<-h.at
+	const much = 20
+	calls := bytes.Repeat(webFrame(webText|webRsv1, small(`[3,1,"echo:","e","`+strings.Repeat("x", 60_000)+`"]`)), much)
+	flood.send(calls)
+	testkit.Await(t, "the flood is there", func() bool { return unread(conn["ann"]) == len(calls) })
+	other.send(call(1, "me too"))
+	testkit.Await(t, "the other call is there", func() bool { return unread(conn["other"]) > 0 })
+	close(h.open)
+	testkit.Await(t, "all calls were handled", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return len(h.order) == much+2 })
+
+	if at := slices.Index(h.order, "other"); at > 2 {
+		t.Fatalf("%d calls of the flood went before it", at-1)
 	}
 }
 

@@ -25,6 +25,8 @@ type webSocket struct {
 	op           ws.OpCode
 	isCompressed bool // the message is compressed
 	fragments    []byte
+
+	inflation inflation
 }
 
 // allowsCompression reports whether both sides may compress messages.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gobwas/ws"
 
@@ -163,6 +164,37 @@ func TestWebSocket(t *testing.T) {
 		p.message(webText)
 		p.expectClose(ws.StatusMessageTooBig, "frame_too_large")
 	})
+}
+
+// Input that waits for a later turn keeps its order, wherever the reads end, and the end of the stream does not overtake it.
+func TestPostponedInputIsComplete(t *testing.T) {
+	h := newEcho()
+	p := browse(t, start(t, h, nil), deflateOffer)
+	p.webHello()
+
+	const calls = 100
+	var input []byte
+	for ref := 1; ref <= calls; ref++ {
+		padding := strings.Repeat(" ", ref*97)
+		input = append(input, webFrame(webText|webRsv1, small(fmt.Sprintf(`[3,%d,"echo:","e",%s%d]`, ref, padding, ref)))...)
+	}
+	p.send(append(input, webFrame(webText, `[9]`)...))
+
+	for ref := 1; ref <= calls; ref++ {
+		p.expectMessage(webText, fmt.Sprintf(`[4,%d,"ok",%d]`, ref, ref))
+	}
+	p.expectClose(ws.StatusNormalClosure, "")
+}
+
+func TestAClientThatStaysBehindIsDisconnected(t *testing.T) {
+	c := &Conn{web: &webSocket{}}
+	for now, mustStop := range []bool{false, false, true} {
+		in := &readState{now: 1 + int64(now)*rateSustained/2}
+		c.postponeInput(in, []byte("more"))
+		if in.mustStop != mustStop {
+			t.Fatalf("after %v: stopped %v", time.Duration(in.now), in.mustStop)
+		}
+	}
 }
 
 // A client with little memory limits how far a compressed message may refer back.

@@ -93,6 +93,10 @@ walk:
 		if len(f) == 0 {
 			break
 		}
+		if c.web.inflation.bytesInTurn >= inflatedBytesPerTurn {
+			c.postponeInput(in, input)
+			break
+		}
 
 		h, headerLen, frameLen := c.validateWebSocketHeader(in, f)
 		switch {
@@ -172,7 +176,7 @@ func (c *Conn) handleWebSocketFrame(in *readState, calls []byte, h ws.Header, pa
 		return calls
 	}
 
-	in.wastedFrames += len(s.bytes) / inflatedBytesPerWastedFrame
+	w.inflation.bytesInTurn += len(s.bytes)
 	return c.handleWebSocketMessage(in, calls, s.bytes)
 }
 
