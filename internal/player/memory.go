@@ -23,6 +23,9 @@ const (
 	smallPartBytes  = 4 << 10 // a member's part may always grow to this size
 )
 
+// manyTopics is the number of memberships that fill the allowance of a player.
+const manyTopics = budget.Allowance / membershipBytes
+
 // touchHalfLife is how fast the entities that a player has touched stop counting. The receiver of a Deliver stays for two minutes.
 const touchHalfLife = time.Minute
 
@@ -116,10 +119,21 @@ func (p *Entity) isRefusedByBudget(now time.Time) bool {
 	return p.deps.Memory.Refuses(p.session.identity.Network, p.heldBytes(now))
 }
 
+// hoardsMemberships reports whether the player is in many rooms, and its address is among the largest consumers of a memory that is tight.
+// A membership takes more memory for a moment whenever the session resumes, drops or ends, and the clients of one address can do that all
+// at once.
+func (p *Entity) hoardsMemberships() bool {
+	s := p.session
+	if s == nil || len(s.topics) < manyTopics || entity.IsPrivileged(s.role) {
+		return false
+	}
+	return p.deps.Memory.Level() >= budget.Tight && p.deps.Memory.IsLargeAddress(s.identity.Network)
+}
+
 // vetoNewTopic returns the answer if the client may not name a further topic now, and otherwise nil. A topic's part takes memory even if
 // its handler only reads, or is undone.
 func (p *Entity) vetoNewTopic(now time.Time, name []byte) *part.Answer {
-	if !p.isRefusedByBudget(now) {
+	if !p.isRefusedByBudget(now) && !p.hoardsMemberships() {
 		return nil
 	}
 
@@ -228,9 +242,13 @@ func countMessagesToOthers(out *part.Outcome) (messages, payloadBytes int) {
 	return messages, payloadBytes
 }
 
-// rejectIfAddressHoldsTooMuch refuses a HELLO that would begin another session for an address that the budget refuses.
+// rejectIfAddressHoldsTooMuch refuses a HELLO that would begin another session for an address that the budget refuses, or resume a hoard
+// of memberships. Such a session expires unless the memory recovers, and that frees its rooms.
 func (p *Entity) rejectIfAddressHoldsTooMuch(e *envelope.Envelope) (isRejected bool) {
-	if p.session != nil || entity.IsPrivileged(e.Role) || !p.deps.Memory.RefusesAddress(e.Identity().Network) {
+	isRefusedLogin := p.session == nil && !entity.IsPrivileged(e.Role) && p.deps.Memory.RefusesAddress(e.Identity().Network)
+	isNewResume := p.session != nil && e.Session != "" && !p.isFromSessionConn(e)
+	isRefusedResume := isNewResume && p.deps.Memory.IsRefusing() && p.hoardsMemberships()
+	if !isRefusedLogin && !isRefusedResume {
 		return false
 	}
 

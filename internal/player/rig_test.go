@@ -403,10 +403,17 @@ func (r *rig) call(conn, ref uint64, topic, event string, payload part.Payload) 
 }
 
 // routed returns and removes what was sent by key since the last drain. It keeps the rest.
-func (r *rig) routed() (out []sent) {
+func (r *rig) routed() []sent { return r.takeRouted(func(sent) bool { return true }) }
+
+// routedOfKind is routed for one kind. The other messages stay.
+func (r *rig) routedOfKind(kind envelope.Kind) []sent {
+	return r.takeRouted(func(s sent) bool { return s.Kind == kind })
+}
+
+func (r *rig) takeRouted(isWanted func(sent) bool) (out []sent) {
 	var rest []sent
 	for _, s := range r.drain() {
-		if s.node.IsZero() {
+		if s.node.IsZero() && isWanted(s) {
 			out = append(out, s)
 		} else {
 			rest = append(rest, s)

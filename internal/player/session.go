@@ -49,11 +49,11 @@ type session struct {
 
 // pendingResume collects the answers of the rooms. WELCOME is sent when all have answered.
 type pendingResume struct {
-	ownOffset    uint64 // the client has the own stream up to this offset
-	pendingRooms int
+	ownOffset    uint64   // the client has the own stream up to this offset
+	pendingRooms int      // that have not answered
+	unaskedRooms []string // the topics of those among them that wait for a place, see maxOpenResumes
 	seen         []protocol.Seen
 	missed       []protocol.Missed
-	deadline     time.Time // rooms that cannot be reached are asked again until then
 }
 
 func (s *session) openCallIndex(ref uint64) int {
@@ -144,7 +144,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 
 	s.offsetQueryAt = time.Time{}
 	p.endResume(s)
-	s.resume = &pendingResume{seen: h.Seen, ownOffset: s.startOffset, deadline: w.Now().Add(resumeTimeout)}
+	s.resume = &pendingResume{seen: h.Seen, ownOffset: s.startOffset}
 	if !isResume {
 		p.sendWelcome(w, false)
 		if !isRepeat {
@@ -156,14 +156,19 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	if from, named := seenOffset(h.Seen, ""); named {
 		s.resume.ownOffset = from
 	}
-	for _, topic := range s.topics {
-		s.resume.pendingRooms++
+	first := min(len(s.topics), maxOpenResumes)
+	s.resume.pendingRooms = len(s.topics)
+	s.resume.unaskedRooms = slices.Clone(s.topics[first:])
+	for _, topic := range s.topics[:first] {
 		p.sendResumeToRoom(w, topic)
 	}
 	if s.resume.pendingRooms == 0 {
 		p.sendWelcome(w, true)
 	}
 }
+
+// maxOpenResumes is how many rooms a session asks at a time. No mailbox refuses a resume, so one HELLO must cause only a few.
+const maxOpenResumes = 4
 
 // maxReplayBytes bounds what the rooms of a session may replay, because the connection keeps it in memory until WELCOME. It is enough for
 // the whole histories of ten rooms. If the session has more rooms, each gets an equal share.
@@ -180,7 +185,7 @@ func (p *Entity) sendResumeToRoom(w *shard.Worker, topic string) {
 		m.MaxReplay = maxReplayBytes / n
 	}
 
-	q := &entity.Request{Envelope: membership.NewCall(p.Key, topic, &m), GiveUpAt: s.resume.deadline}
+	q := &entity.Request{Envelope: membership.NewCall(p.Key, topic, &m), GiveUpAt: w.Now().Add(resumeTimeout)}
 	q.TTL = resumeTimeout
 	p.Send(w, q)
 }
@@ -203,8 +208,13 @@ func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer
 	}
 
 	r.pendingRooms--
-	if r.pendingRooms == 0 {
+	switch {
+	case r.pendingRooms == 0:
 		p.sendWelcome(w, true)
+	case len(r.unaskedRooms) > 0:
+		next := r.unaskedRooms[0]
+		r.unaskedRooms = r.unaskedRooms[1:]
+		p.sendResumeToRoom(w, next)
 	}
 }
 

@@ -2,11 +2,13 @@ package player
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/budget"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
@@ -35,7 +37,8 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 	r.sayHello(e)
 
 	asked := r.routed()
-	for _, s := range asked {
+	for i := 0; i < len(asked); i++ {
+		s := asked[i]
 		a := envelope.Envelope{Kind: envelope.Reply, Ref: s.Ref, FromTopic: s.Topic, Event: "ok"}
 		missed, known := rooms[s.Topic]
 		switch {
@@ -45,6 +48,7 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 			a.Flags = envelope.FlagMissed
 		}
 		r.post(a)
+		asked = append(asked, r.routedOfKind(envelope.Resume)...)
 	}
 
 	h := r.conn(conn)
@@ -210,6 +214,72 @@ func TestResumeAsksTheRooms(t *testing.T) {
 		if m := missedOf(got); len(m) != 3 {
 			t.Fatalf("a room that does not know the member is left: %v", m)
 		}
+	})
+}
+
+func TestAResumeAsksOnlyAFewRoomsAtATime(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		const topics = 3*maxOpenResumes + 1
+		w := r.hello(1, "")
+		for i := range uint64(topics) {
+			r.joinRoom(1, i+1, w.Session, fmt.Sprint("rooms:", i))
+		}
+		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.drain()
+
+		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Payload: helloPayload(protocol.Hello{})})
+		answered := map[string]bool{}
+		for asked := r.routed(); len(asked) > 0; asked = r.routed() {
+			if len(asked) > maxOpenResumes {
+				t.Fatalf("%d rooms were asked at once", len(asked))
+			}
+			for _, s := range asked {
+				answered[s.Topic] = true
+				r.post(s.Reply(part.Answer{Set: true, Code: protocol.CodeOK}))
+			}
+		}
+
+		if got := missedOf(*r.conn(2).welcome); len(answered) != topics || len(got) != topics+1 {
+			t.Fatalf("%d rooms have answered, and WELCOME names %v", len(answered), got)
+		}
+	})
+}
+
+func TestAHoardOfMembershipsGivesWay(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		const limit = 100 << 20
+		memory := budget.New(limit)
+		r.deps.Memory = memory
+		session := r.hello(1, "").Session
+		rooms := map[string]bool{}
+		for i := range uint64(manyTopics) {
+			topic := fmt.Sprint("rooms:", i)
+			r.joinRoom(1, i+1, session, topic)
+			rooms[topic] = false
+		}
+
+		address := netip.MustParseAddr("192.0.2.1")
+		var census budget.Census
+		census.AddPlayer(address, limit/2)
+		memory.SetCensus(&census)
+		setAddress := func(_ *shard.Worker, p *Entity) { p.session.identity.Network = address }
+
+		r.entity(setAddress)
+		memory.SetUsed(limit * 55 / 100)
+		wantCode(t, r.call(1, 100, "rooms:more", "join", nil), protocol.CodeBusy)
+		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.resume(2, session, rooms)
+
+		r.entity(setAddress)
+		memory.SetUsed(limit * 70 / 100)
+		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
+		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 3, Node: far, Session: session, Payload: helloPayload(protocol.Hello{})})
+		if asked := r.routedOfKind(envelope.Resume); len(asked) > 0 || r.conn(3).goaway == nil {
+			t.Fatalf("the resume was not refused; %d rooms were asked", len(asked))
+		}
+
+		memory.SetUsed(0)
+		r.resume(4, session, rooms)
 	})
 }
 

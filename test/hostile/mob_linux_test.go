@@ -22,6 +22,8 @@ import (
 type abuse struct {
 	name   string
 	isDeaf bool // the player does not read
+	// from this frame on the player resets its socket each second, and resumes; 0: never
+	resumesFrom int
 	// call returns the nth frame of a player. A ref of 0 makes it a cast.
 	call func(player, n int) []byte
 }
@@ -55,6 +57,9 @@ var abuses = []abuse{
 			return callOf(n+1, "duel:", "find", part.NewMap().Raw("labels", part.NewMap().Text("of", id).Payload()))
 		}
 		return callOf(n+1, []string{"chat:", "trivia:", "odds:", "cards:"}[n%5]+id, "join", part.NewMap())
+	}},
+	{name: "members of many rooms resume again and again", resumesFrom: 200, call: func(player, n int) []byte {
+		return callOf(n+1, fmt.Sprintf("trivia:%d-%050d", player, n), "join", part.NewMap())
 	}},
 	{name: "long frames are not completed", call: func(_, n int) []byte {
 		if n > 0 {
@@ -139,6 +144,9 @@ func (m *mob) abuseOneConnection(ctx context.Context, player int, token string, 
 			*sent++
 		}
 		if _, err = p.Write(frames); !sleep(ctx, time.Second) {
+			return
+		}
+		if kind.resumesFrom > 0 && *sent >= kind.resumesFrom {
 			return
 		}
 	}
