@@ -154,7 +154,8 @@ export function stop(why) {
   keepAwake(false);
 }
 
-export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+/** Waits, unless the time is negative. Browsers take a delay modulo 2³² ms, so one that is far in the past could end days from now. */
+export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, Math.max(ms, 0)));
 
 /** Asks the room again and again. The host and the screen do that instead of joining, because a member would count as a player. */
 export async function follow(game, event, draw, { payload = {}, refusal = "notHost" } = {}) {

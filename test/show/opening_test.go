@@ -1,0 +1,65 @@
+package show
+
+import (
+	"bufio"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/page"
+	"github.com/chromedp/chromedp"
+
+	"gamed/test/testkit"
+)
+
+// startLocalShow runs "gamed show start" with a node of its own. It returns the printed links by their labels.
+func startLocalShow(t *testing.T, flags ...string) (links map[string]string) {
+	t.Helper()
+	dir := t.TempDir()
+	write(t, dir, "questions.csv", questions)
+	args := append([]string{"show", "start", "questions.csv", "--listen", "127.0.0.1:0"}, flags...)
+	cmd := exec.CommandContext(t.Context(), testkit.Gamed(t), args...)
+	cmd.Dir = dir
+	cmd.Stderr = t.Output()
+	out, err := cmd.StdoutPipe()
+	testkit.Must(t, err)
+	testkit.Must(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context kills it
+
+	links = map[string]string{}
+	for lines := bufio.NewScanner(out); links["Host"] == "" && lines.Scan(); {
+		label, link, _ := strings.Cut(strings.TrimSpace(lines.Text()), "  ")
+		links[label] = strings.TrimSpace(link)
+	}
+	if links["Host"] == "" {
+		t.Fatal("gamed show start has ended without a link for the host")
+	}
+	return links
+}
+
+// openAfterScript opens a page. The script runs before those of the page, also after a reload.
+func (d *device) openAfterScript(script, url string) {
+	d.t.Helper()
+	_, err := chromedp.Call(d.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: script})
+	testkit.Must(d.t, err)
+	d.do(chromedp.Navigate(url))
+}
+
+func (d *device) enterName(nick string) {
+	d.t.Helper()
+	d.shows("Your name")
+	d.do(chromedp.SendKeys("#name", nick+"\r"))
+	d.shows("You are in", nick)
+}
+
+// Browsers take a timer's delay modulo 2³² ms. So "minus the time since 1970" is days ahead on 25 of 50 days. Here it is on all days.
+func TestTheLobbyOfAShowWithADelay(t *testing.T) {
+	long(t)
+	links := startLocalShow(t, "--delay", "10s")
+	ann := visit(startBrowser(t), t, "ann", "about:blank", 390, 664)
+	ann.openAfterScript(`{
+		const real = setTimeout;
+		window.setTimeout = (f, ms) => real(f, ms < -(2 ** 31) ? 1e9 : ms);
+	}`, links["Players"])
+	ann.enterName("Ann")
+}
