@@ -50,6 +50,16 @@ export function connect(addresses, options) {
   return new Client([].concat(addresses), options || {});
 }
 
+/** For a page that gamed serves: loads its `config.json`. The result's `nodes` are the addresses for `connect`. */
+export async function fetchConfig(url) {
+  const answer = await fetch(url);
+  if (!answer.ok) throw new GamedError("connect", `GET ${answer.url}: ${answer.status}`);
+  const config = await answer.json();
+  // A node cannot know the scheme, host and path that a proxy or tunnel gives it. The browser has just used them.
+  if (config.is_node) config.nodes = [new URL(".", answer.url).href.replace(/^http/, "ws")];
+  return config;
+}
+
 export class Client {
   constructor(addresses, options) {
     if (!addresses.length) throw new Error("connect: no address");

@@ -88,13 +88,14 @@ func (s *Server) serveHealth(w http.ResponseWriter, okText string) {
 	_, _ = fmt.Fprintln(w, okText)
 }
 
-// servePageConfig tells the page of a game where to connect: to the address from which it was loaded.
+// servePageConfig tells the page of a game where to connect: to the address from which it was loaded. With is_node, fetchConfig of gamed.js
+// takes that address from the browser. nodes is for other pages, and is wrong under a path or behind a proxy that is not trusted.
 func servePageConfig(w http.ResponseWriter, r *http.Request) {
 	scheme := "ws://"
 	if exchangeOf(r).isSecure {
 		scheme = "wss://"
 	}
-	writeJSON(w, map[string][]string{"nodes": {scheme + r.Host}})
+	writeJSON(w, map[string]any{"is_node": true, "nodes": []string{scheme + r.Host}})
 }
 
 // serveGuestTokenRequest answers /guest.

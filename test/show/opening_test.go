@@ -2,6 +2,11 @@ package show
 
 import (
 	"bufio"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os/exec"
 	"strings"
 	"testing"
@@ -10,6 +15,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/port"
 )
 
 // startLocalShow runs "gamed show start" with a node of its own. It returns the printed links by their labels.
@@ -62,4 +68,19 @@ func TestTheLobbyOfAShowWithADelay(t *testing.T) {
 		window.setTimeout = (f, ms) => real(f, ms < -(2 ** 31) ? 1e9 : ms);
 	}`, links["Players"])
 	ann.enterName("Ann")
+}
+
+// The tunnel ends TLS, has another name than the node, serves it under a path, and tells it nothing of that.
+func TestAShowBehindATunnel(t *testing.T) {
+	long(t)
+	node := &url.URL{Scheme: "http", Host: fmt.Sprintf("127.0.0.1:%d", port.Free(t))}
+	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(node) }}
+	tunnel := httptest.NewTLSServer(http.StripPrefix("/quiz", proxy))
+	t.Cleanup(tunnel.Close)
+	site := strings.Replace(tunnel.URL, "127.0.0.1", "localhost", 1) + "/quiz"
+	links := startLocalShow(t, "--listen", node.Host, "--url", site)
+
+	browser := startBrowser(t)
+	visit(browser, t, "ann", links["Players"], 390, 664).enterName("Ann")
+	visit(browser, t, "host", strings.Replace(links["Host"], site, node.String(), 1), 390, 664).shows("1 player")
 }

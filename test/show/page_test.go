@@ -35,13 +35,13 @@ const game = {
 		return { me: { ...me }, answer: payload, status: hostStatus, stage: hostStatus.stage }[event];
 	},
 };
+export const fetchConfig = async () => ({ nodes: [] });
 export const connect = () => game;`
 
 func serveScriptedPages(t *testing.T) (url string) {
 	t.Helper()
 	routes := http.NewServeMux()
 	routes.Handle("/page/", http.FileServerFS(trivia.Game().Page))
-	routes.HandleFunc("/config.json", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"nodes": []}`) })
 	routes.HandleFunc("/gamed.js", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/javascript")
 		fmt.Fprint(w, scriptedLibrary)

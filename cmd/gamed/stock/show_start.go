@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -24,7 +23,6 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/auth"
 	"gamed/internal/cli"
-	"gamed/internal/cluster"
 	"gamed/internal/logging"
 	"gamed/internal/node"
 	"gamed/internal/wait"
@@ -127,6 +125,8 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
 			return err
 		} else if !protocol.ValidTopic(target.showTopic()) || target.name == "" {
 			return cli.UsageError(fmt.Errorf("--name %q: want a name of A-Z a-z 0-9 _ . - such as friday", target.name))
+		} else if *site != "" && originOf(*site) == "" {
+			return cli.UsageError(fmt.Errorf("--url %q: want an address such as https://play.example.com or https://example.com/quiz", *site))
 		}
 
 		pictures, err := readPictures(&show, filepath.Dir(args[0]))
@@ -135,7 +135,7 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
 		}
 
 		if !cmd.Flags().Changed("addr") {
-			return target.runLocalNode(ctx, e, show, *listen, *site, pictures)
+			return target.runLocalNode(ctx, e, show, localNode{listenAddr: *listen, siteURL: *site}, pictures)
 		} else if len(pictures) > 0 {
 			return cli.UsageError(errors.New("a cluster does not serve files of this machine: give each picture as an https:// address"))
 		}
@@ -186,7 +186,7 @@ func readFileWithin(dir, path string) ([]byte, error) {
 }
 
 // runLocalNode runs the show on a node of its own until ctx ends.
-func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.Show, listenAddr, siteURL string,
+func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.Show, local localNode,
 	routes map[string]http.Handler) error {
 	if err := t.ensureKeyFile(); err != nil {
 		return fmt.Errorf("make a key in --data-dir: %w", err)
@@ -195,11 +195,7 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.S
 	program := e.Program
 	maps.Copy(routes, program.Routes)
 	program.Routes = routes
-	settings, err := program.ParseFlags([]string{
-		"--node=show", "--cluster=" + showCluster, "--data-dir=" + filepath.Join(t.dataDir, "node"), "--listen=" + listenAddr, "--insecure",
-		"--auth=jwt", "--auth-key-file=" + t.keyFilePath(), "--guests", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0",
-		"--games=" + strings.Join(showGames, ","),
-	})
+	settings, err := t.buildNodeSettings(program, local)
 	if err != nil {
 		return cli.UsageError(err)
 	}
@@ -230,7 +226,7 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.S
 		}
 	}
 
-	if err = t.openShowOnLocalNode(ctx, e.Stdout, show, n.Addrs(), siteURL); err != nil {
+	if err = t.openShowOnLocalNode(ctx, e.Stdout, show, n.Addrs(), local.siteURL); err != nil {
 		stop()
 	}
 	return errors.Join(err, <-ended)
@@ -248,12 +244,7 @@ func (t *showTarget) ensureKeyFile() error {
 }
 
 func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, show trivia.Show, addrs node.Addrs, siteURL string) error {
-	host, port, _ := net.SplitHostPort(addrs.Players)
-	if net.ParseIP(host).IsUnspecified() {
-		host = cluster.GuessOutboundAddr(nil, true).String()
-	}
-
-	t.login.Addrs = []string{net.JoinHostPort(host, port)}
+	t.login.Addrs = []string{reachableAddr(addrs.Players)}
 	if _, err := t.openShow(ctx, out, show); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-import { connect } from "../gamed.js";
+import { connect, fetchConfig } from "../gamed.js";
 
 const $ = (selector) => document.querySelector(selector);
 const say = (text) => ($("#note").textContent = text);
@@ -10,7 +10,7 @@ const SUITS = [["♣", "clubs"], ["♦", "diamonds"], ["♠", "spades"], ["♥",
 
 // A tab keeps its name, so a reload comes back to its table.
 sessionStorage.name ||= "guest-" + Math.random().toString(36).slice(2, 6);
-const { nodes } = await (await fetch("../config.json")).json();
+const { nodes } = await fetchConfig("../config.json");
 const client = connect(nodes, { name: sessionStorage.name });
 let room;
 

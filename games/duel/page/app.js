@@ -1,10 +1,10 @@
-import { connect } from "../gamed.js";
+import { connect, fetchConfig } from "../gamed.js";
 
 const $ = (selector) => document.querySelector(selector);
 const say = (text) => ($("#note").textContent = text);
 addEventListener("unhandledrejection", (e) => say(e.reason.message));
 
-const { nodes } = await (await fetch("../config.json")).json();
+const { nodes } = await fetchConfig("../config.json");
 const client = connect(nodes, { name: "guest-" + Math.random().toString(36).slice(2, 6) });
 const canvas = $("canvas"), pen = canvas.getContext("2d");
 let view, me;

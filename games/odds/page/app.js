@@ -1,4 +1,4 @@
-import { connect } from "../gamed.js";
+import { connect, fetchConfig } from "../gamed.js";
 
 const $ = (selector) => document.querySelector(selector);
 const say = (text) => $("#log").prepend(Object.assign(document.createElement("li"), { textContent: text }));
@@ -7,7 +7,7 @@ addEventListener("unhandledrejection", (e) => say(e.reason.message));
 const name = "guest-" + Math.random().toString(36).slice(2, 8);
 const match = new URLSearchParams(location.search).get("match");
 const topic = "odds:" + (match ?? name);
-const { nodes } = await (await fetch("../config.json")).json();
+const { nodes } = await fetchConfig("../config.json");
 const client = connect(nodes, { name });
 
 client.on("push", ({ topic, event, payload }) => {

@@ -1,12 +1,12 @@
 // What the three pages share. Each draws the room's stage, which has all that the audience may know (docs/PROTOCOL.md, trivia). So a page
 // keeps nothing that a reload could lose.
-import { connect } from "../gamed.js";
+import { connect, fetchConfig } from "../gamed.js";
 import { languages } from "./texts.js";
 
 export const $ = (id) => document.getElementById(id);
 export const body = document.body;
 export const params = new URLSearchParams(location.search);
-export const config = await (await fetch("../config.json")).json();
+export const config = await fetchConfig("../config.json");
 export const name = params.get("show") || "show";
 export const topic = `trivia:${name}`;
 export const letters = "ABCDEFGH";
@@ -91,7 +91,7 @@ function offerLink(question, takeLink) {
 
 async function newGuest() {
   for (let i = 0; ; i++) {
-    const node = config.nodes[i % config.nodes.length].replace(/^ws/, "http");
+    const node = config.nodes[i % config.nodes.length].replace(/^ws/, "http").replace(/\/$/, "");
     const answer = await fetch(`${node}/guest`, { method: "POST" }).catch(() => null);
     if (answer?.ok) return { token: (await answer.json()).token };
     if (answer?.status === 404) return { name: `guest-${Math.random().toString(36).slice(2)}` }; // a server without authentication

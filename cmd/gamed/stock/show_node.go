@@ -1,0 +1,69 @@
+package stock
+
+import (
+	"net"
+	"net/url"
+	"path/filepath"
+	"strings"
+
+	"gamed/internal/cli"
+	"gamed/internal/cluster"
+	"gamed/internal/config"
+)
+
+// localNode is what the command line says about the node of "gamed show start".
+type localNode struct {
+	listenAddr string
+	siteURL    string // "": players use the node's own address
+}
+
+// buildNodeSettings returns the settings of the show's own node.
+func (t *showTarget) buildNodeSettings(program cli.Program, local localNode) (config.Config, error) {
+	flags := []string{
+		"--node=show", "--cluster=" + showCluster, "--data-dir=" + filepath.Join(t.dataDir, "node"), "--listen=" + local.listenAddr,
+		"--insecure", "--auth=jwt", "--auth-key-file=" + t.keyFilePath(), "--guests", "--games=" + strings.Join(showGames, ","),
+		"--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0",
+	}
+	settings, err := program.ParseFlags(flags)
+	if err != nil || local.siteURL == "" {
+		return settings, err
+	}
+
+	// A tunnel may replace the Host header, so the node must be told the pages' origin. That turns off the default for its own address.
+	_, port, _ := net.SplitHostPort(settings.Listen)
+	for _, addr := range []string{reachableAddr(settings.Listen), "localhost:" + port, "127.0.0.1:" + port} {
+		settings.WebOrigins = append(settings.WebOrigins, originOf(schemeOf(settings)+addr))
+	}
+	settings.WebOrigins = append(settings.WebOrigins, originOf(local.siteURL))
+	return settings, nil
+}
+
+func schemeOf(settings config.Config) string {
+	if settings.TLSCert != "" {
+		return "https://"
+	}
+	return "http://"
+}
+
+// originOf returns the origin of a web address as browsers send it, or "" if it is no address under which pages can be.
+func originOf(siteURL string) string {
+	u, err := url.Parse(siteURL)
+	if err != nil {
+		return ""
+	}
+
+	defaultPort, isWeb := map[string]string{"http": ":80", "https": ":443"}[u.Scheme]
+	if !isWeb || u.Host == "" || strings.ContainsAny(siteURL, "?#") {
+		return ""
+	}
+	return u.Scheme + "://" + strings.TrimSuffix(u.Host, defaultPort)
+}
+
+// reachableAddr replaces 0.0.0.0 or [::] by this machine's address in the local network.
+func reachableAddr(listenAddr string) string {
+	host, port, _ := net.SplitHostPort(listenAddr)
+	if net.ParseIP(host).IsUnspecified() {
+		host = cluster.GuessOutboundAddr(nil, true).String()
+	}
+	return net.JoinHostPort(host, port)
+}
