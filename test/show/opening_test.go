@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/chromedp/cdproto/page"
@@ -83,4 +84,66 @@ func TestAShowBehindATunnel(t *testing.T) {
 	browser := startBrowser(t)
 	visit(browser, t, "ann", links["Players"], 390, 664).enterName("Ann")
 	visit(browser, t, "host", strings.Replace(links["Host"], site, node.String(), 1), 390, 664).shows("1 player")
+}
+
+// A browser that blocks cookies throws when a script names its storage. One whose storage is full throws at each write.
+func TestPagesWithoutStorage(t *testing.T) {
+	long(t)
+	const blocked = `for (const kind of ["localStorage", "sessionStorage"]) {
+		Object.defineProperty(window, kind, { get() { throw new DOMException("denied", "SecurityError"); } });
+	}`
+	const full = `Storage.prototype.setItem = () => { throw new DOMException("full", "QuotaExceededError"); };`
+	links := startLocalShow(t)
+	browser := startBrowser(t)
+	open := func(name, script, label string) *device {
+		d := visit(browser, t, name, "about:blank", 390, 664)
+		d.openAfterScript(script, links[label])
+		return d
+	}
+
+	for nick, script := range map[string]string{"Ann": blocked, "Bob": full} {
+		d := open(nick, script, "Players")
+		d.enterName(nick)
+		d.do(chromedp.Reload())
+		d.shows("You are in", nick)
+	}
+
+	open("screen", blocked, "Big screen").shows("2 players")
+	host := open("host", blocked, "Host")
+	host.shows("2 players")
+	host.do(chromedp.Reload())
+	host.shows("2 players")
+}
+
+// Each obstacle goes away after the page has named it. The page then opens, and needs a reload only for a lost script.
+func TestAPageSaysWhyItDoesNotOpen(t *testing.T) {
+	long(t)
+	node, err := url.Parse(startLocalShow(t)["Players"])
+	testkit.Must(t, err)
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.Host})
+	var blockedPath atomic.Value
+	blockedPath.Store("/trivia/texts.js")
+	filter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == blockedPath.Load() {
+			http.Error(w, "blocked by a filter", http.StatusForbidden)
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(filter.Close)
+
+	ann := visit(startBrowser(t), t, "ann", filter.URL+node.Path, 320, 568)
+	ann.shows("reload the page")
+	look("loading", ann)
+
+	blockedPath.Store("/guest")
+	ann.do(chromedp.Reload())
+	ann.shows("blocked by a filter")
+
+	blockedPath.Store("/")
+	ann.shows("may block WebSockets")
+	look("blocked", ann)
+
+	blockedPath.Store("")
+	ann.enterName("Ann")
 }

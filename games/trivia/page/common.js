@@ -6,7 +6,7 @@ import { languages } from "./texts.js";
 export const $ = (id) => document.getElementById(id);
 export const body = document.body;
 export const params = new URLSearchParams(location.search);
-export const config = await fetchConfig("../config.json");
+export const config = await loadConfig();
 export const name = params.get("show") || "show";
 export const topic = `trivia:${name}`;
 export const letters = "ABCDEFGH";
@@ -29,7 +29,48 @@ export function t(key, values = {}) {
 document.documentElement.lang = language;
 for (const e of document.querySelectorAll("[data-text]")) e.textContent = t(e.dataset.text);
 
+// ---- what the browser remembers ----
+
+/**
+ * Opens "localStorage" or "sessionStorage". With strict settings a browser throws at each use of them, and a full one at each write.
+ * The values then go to the tab's history entry, which outlasts a reload.
+ */
+export function openStore(kind) {
+  const saveInHistory = (key, value) => history.replaceState({ ...history.state, [key]: value }, "");
+  return {
+    get(key) {
+      try {
+        return history.state?.[key] ?? window[kind].getItem(key);
+      } catch {
+        return null;
+      }
+    },
+    set(key, value) {
+      try {
+        if (value === null) window[kind].removeItem(key);
+        else window[kind].setItem(key, value);
+        if (history.state?.[key]) saveInHistory(key, null);
+      } catch {
+        saveInHistory(key, value);
+      }
+    },
+  };
+}
+
 // ---- the connection ----
+
+// A crowded network loses requests. The page says "Loading" meanwhile.
+async function loadConfig() {
+  for (;;) {
+    const loaded = await fetchConfig("../config.json").catch(console.error);
+    if (loaded) return loaded;
+    await pauseBeforeRetry();
+  }
+}
+
+function pauseBeforeRetry() {
+  return new Promise((resolve) => setTimeout(resolve, 500 + 1000 * Math.random()));
+}
 
 /** Returns the address of one of this show's pages, with the show's code if there is one. */
 export function pageOf(file, code) {
@@ -47,13 +88,13 @@ export function pageOf(file, code) {
  */
 export async function login(store, key, { mayBeGuest = true } = {}) {
   const linked = location.hash.length > 1 && { token: location.hash.slice(1) };
-  if (linked) history.replaceState(null, "", location.pathname + location.search);
-  const stored = store[key] && JSON.parse(store[key]);
+  if (linked) history.replaceState(history.state, "", location.pathname + location.search);
+  const stored = JSON.parse(store.get(key));
   const isOffer = linked && stored && linked.token !== stored.token;
   const isForThisVisit = isOffer && parent !== window; // the site that embeds the page says who plays, and could hide a question
   const who = isForThisVisit ? linked : stored || linked || (mayBeGuest ? await newGuest() : { name: "host" });
 
-  const save = (identity) => (store[key] = JSON.stringify(identity));
+  const save = (identity) => store.set(key, JSON.stringify(identity));
   const takeLink = () => {
     save(linked);
     location.reload();
@@ -62,7 +103,7 @@ export async function login(store, key, { mayBeGuest = true } = {}) {
   if (isOffer && !isForThisVisit) offerLink(mayBeGuest ? t("otherPlayersLink") : t("otherHostsLink"), takeLink);
 
   const game = connect(config.nodes, { ...who, session: "last" });
-  const isStored = (token) => Boolean(store[key]) && JSON.parse(store[key]).token === token; // another tab may have changed it
+  const isStored = (token) => Boolean(store.get(key)) && JSON.parse(store.get(key)).token === token; // another tab may have changed it
   let token = who.token;
   game.on("connected", () => {
     if (token && game.token !== token && isStored(token)) save({ token: game.token }); // the library has renewed it
@@ -70,10 +111,11 @@ export async function login(store, key, { mayBeGuest = true } = {}) {
     signal(true);
   });
   game.on("reconnecting", () => signal(false));
+  game.on("error", () => explainLoading(t("noSocket")));
   game.on("lost", (error) => {
     const isExpired = error.code.endsWith("_token");
     if (isExpired && isStored(token)) {
-      delete store[key];
+      store.set(key, null);
       if (isOffer && !isForThisVisit) return takeLink(); // there is nothing left to replace
     }
     stop(isExpired && !mayBeGuest ? t("notHost") : error.code === "replaced" ? t("replaced") : t("refused", { reason: error.message }));
@@ -95,9 +137,16 @@ async function newGuest() {
     const answer = await fetch(`${node}/guest`, { method: "POST" }).catch(() => null);
     if (answer?.ok) return { token: (await answer.json()).token };
     if (answer?.status === 404) return { name: `guest-${Math.random().toString(36).slice(2)}` }; // a server without authentication
+    const reason = await answer?.text().catch(() => "");
+    if (reason) explainLoading(t("refused", { reason: reason.slice(0, 300) }));
     signal(false);
-    await sleep(500 + 1000 * Math.random());
+    await pauseBeforeRetry();
   }
+}
+
+// The text is visible only until the page has something else to show.
+function explainLoading(text) {
+  write("obstacle", text);
 }
 
 function signal(isConnected) {

@@ -1,10 +1,10 @@
 // The host's desk. The room has the whole state, so the same link continues the show on any device.
 import {
-  $, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, follow, isNew, keepAwake, letters, login, name, pageOf, prizeOf, rightOf,
-  show, stepOf, t, topic, write,
+  $, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, follow, isNew, keepAwake, letters, login, name, openStore, pageOf,
+  prizeOf, rightOf, show, stepOf, t, topic, write,
 } from "./common.js";
 
-const game = await login(localStorage, name === "show" ? "host" : `host ${name}`, { mayBeGuest: false });
+const game = await login(openStore("localStorage"), name === "show" ? "host" : `host ${name}`, { mayBeGuest: false });
 let status;
 let marked = new Set(); // the choices that the host wants to be right
 

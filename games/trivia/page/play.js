@@ -1,21 +1,22 @@
 // The players' page. It draws the stage that the room pushes, and what the player's own part answers to "me".
 import {
   $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, explainWaiting, fit, isNew, keepAwake, lagOf, letters, login,
-  params, prizeOf, rightOf, show, sleep, stepOf, stop, t, topic as room, write,
+  openStore, params, prizeOf, rightOf, show, sleep, stepOf, stop, t, topic as room, write,
 } from "./common.js";
 
 const ANSWER_TIMEOUT_MS = 3600000; // the show waits during a fault, so the answer must not give up first
 const MAX_EXCUSED = 2; // a player who was excused from more questions cannot win an elimination
 
+const store = openStore("localStorage");
 let stage = null; // the one that is shown
 let me = null;
 let pick = null; // {opened_at, q, choice, took_ms, note, isAcknowledged}: what this player has pressed
 let timing = null; // {opened_at, q, closes_at, appeared, deadline, latest}: the question on this device, in times of performance.now()
 let pushed = null; // the last push "question", with the time at which it was received
-let delay = Number(params.get("delay") ?? localStorage.delay ?? Infinity); // seconds by which this player's video is late
+let delay = Number(params.get("delay") ?? store.get("delay") ?? Infinity); // seconds by which this player's video is late
 let shown = Promise.resolve(); // when all stages so far have been shown
 
-const game = await login(localStorage, "player");
+const game = await login(store, "player");
 const topic = await ownBranch();
 const code = params.get("code") || "";
 game.join(topic, { state: joined, question: asked, stage: (next) => hold(next, next.at) }, { code }).catch(async (error) => {
@@ -41,7 +42,8 @@ function drawGate(entry) {
 $("unlock").onsubmit = async (event) => {
   event.preventDefault();
   params.set("code", $("entryCode").value.trim());
-  location.search = params;
+  history.replaceState(history.state, "", `?${params}`); // a new entry would not have what openStore keeps there
+  location.reload();
 };
 
 // A show such as friday..8 has branches, and each player belongs to one.
@@ -254,7 +256,8 @@ addEventListener("keydown", ({ key, ctrlKey, metaKey, altKey }) => {
 });
 
 $("delay").oninput = () => {
-  localStorage.delay = delay = $("delay").valueAsNumber;
+  delay = $("delay").valueAsNumber;
+  store.set("delay", delay);
   draw();
 };
 

@@ -1,11 +1,11 @@
 // The big screen of a hall or a stream. It knows nothing that the players do not know.
 import {
-  $, clock, confetti, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, fit, follow, isNew, keepAwake, login, pageOf, params, prizeOf,
-  show, stepOf, t, write,
+  $, clock, confetti, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, fit, follow, isNew, keepAwake, login, openStore, pageOf,
+  params, prizeOf, show, stepOf, t, write,
 } from "./common.js";
 
 const maxFaces = 240;
-const game = await login(sessionStorage, "screen");
+const game = await login(openStore("sessionStorage"), "screen");
 const code = params.get("code") || "";
 const address = pageOf("", code);
 

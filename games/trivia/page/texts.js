@@ -14,6 +14,7 @@ export const languages = {
     stopped: "The show waits: a server has a fault. It goes on when the players are back.",
     pausedByStoppage: "The show is paused after a long fault of the servers. The host decides how it goes on.",
     offline: "No connection to the show. Trying another server …",
+    noSocket: "The live connection to the show fails. This network or a proxy may block WebSockets: try another network.",
     noShow: "No show is open here yet.",
     connected: "Connected",
     reconnecting: "Reconnecting …",
