@@ -114,7 +114,8 @@ func (s *Server) admitSocket(a acceptedSocket) {
 
 // startConn starts a connection. isProxied means that it comes from a load balancer. After an error the caller closes the socket.
 func (s *Server) startConn(a acceptedSocket, isProxied bool) error {
-	c := &Conn{id: lastConnID.Add(1), srv: s, remote: newCompactAddr(a.remote)}
+	now := s.clock.now()
+	c := &Conn{id: lastConnID.Add(1), srv: s, remote: newCompactAddr(a.remote), acceptedAt: now}
 	if isProxied {
 		c.proxy = proxyAwaited
 	}
@@ -124,9 +125,7 @@ func (s *Server) startConn(a acceptedSocket, isProxied bool) error {
 		return err
 	}
 
-	now := s.clock.now()
 	c.lastFrameAt.Store(now)
-	c.acceptedAt = now
 	s.mu.Lock()
 	s.all.add(c)
 	s.preHello.add(c)

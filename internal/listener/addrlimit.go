@@ -60,6 +60,15 @@ func (l *addrLimiter) allowRequest(a netip.Addr, now int64) bool {
 	return ok
 }
 
+// hasRoomForIdleConn reports whether the address uses at most half of its connections. Beyond that, idle HTTP connections would take the
+// places of its players.
+func (l *addrLimiter) hasRoomForIdleConn(a netip.Addr) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	usage := l.addrs[limit.AddrKey(a)]
+	return usage == nil || usage.conns <= l.maxConns/2
+}
+
 // getOrCreateUsage returns the entry of an address, and makes it if there is none. l.mu is held.
 func (l *addrLimiter) getOrCreateUsage(a netip.Addr, now int64) *addrUsage {
 	l.evictIdle(now)

@@ -24,17 +24,20 @@ const (
 	dialectWebBinary                // WebSocket, binary messages
 )
 
-// phase is how far a connection has come. It only increases.
+// phase is how far a connection has come. It only increases, except that each further HTTP request begins at phaseHello again.
 type phase uint32
 
 const (
-	phaseHello   phase = iota // HELLO is not complete yet
-	phaseLogin                // the handler has HELLO; WELCOME has not been sent
-	phaseLive                 // WELCOME has been sent
-	phaseHTTP                 // instead of the two above: the HTTP server has a request that starts no WebSocket
-	phaseClosing              // the connection ends: input is ignored, and no output is accepted
-	phaseClosed               // the socket is closed
+	phaseHello    phase = iota // HELLO is not complete yet
+	phaseLogin                 // the handler has HELLO; WELCOME has not been sent
+	phaseLive                  // WELCOME has been sent
+	phaseHTTP                  // instead of the two above: the HTTP server has a request that starts no WebSocket
+	phaseHTTPIdle              // the request has been answered; the header of the next one is not complete yet
+	phaseClosing               // the connection ends: input is ignored, and no output is accepted
+	phaseClosed                // the socket is closed
 )
+
+func (p phase) isHTTP() bool { return p == phaseHTTP || p == phaseHTTPIdle }
 
 // Conn is one player's connection. Its methods are safe for concurrent use and never block. A node has very many of them, so everything
 // that most connections do not need most of the time is behind a pointer.
@@ -183,7 +186,7 @@ func (c *Conn) Push(frames []byte, marks []envelope.Mark) {
 			return
 		}
 		c.sendQueue.beforeWelcome = append(c.sendQueue.beforeWelcome, frames...)
-	case phaseHTTP, phaseClosing, phaseClosed:
+	case phaseHTTP, phaseHTTPIdle, phaseClosing, phaseClosed:
 	}
 }
 

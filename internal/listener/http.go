@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gamed/internal/limit"
@@ -14,12 +15,14 @@ import (
 )
 
 // This file serves HTTP requests that do not start a WebSocket. The socket stays with its reader, so all bounds of the port hold for it.
-// net/http sees a connection in memory, which carries one request.
+// net/http sees a connection in memory, which carries one request. The socket may carry more, one after the other. Between them it has no
+// goroutine and no buffer, and the listener reads each header itself.
 
 const (
 	maxExchanges    = 512              // requests in progress; one more ends the oldest one of the address that has most
 	maxBody         = 64 << 10         // longest body of a request, in bytes
 	exchangeTimeout = 30 * time.Second // from the end of a request's header to the end of its answer
+	maxKeepAliveAge = 30 * time.Second // a connection of this age is closed after its next answer
 )
 
 // httpExchange is one HTTP request and its answer. It is the net.Conn of net/http.
@@ -30,7 +33,11 @@ type httpExchange struct {
 	isSecure   bool // the client used https, here or at a proxy
 	slot       *limit.Slot
 	wake       chan struct{} // tells pumpInputToPipe that there is input
-	ended      chan struct{} // closed when the connection ends
+	ended      chan struct{} // closed when the connection ends, or goes on to the next request
+
+	keepsAlive  bool        // the request has no body, and another one may follow it
+	isAnswered  atomic.Bool // with keepsAlive: the answer has been written, and the connection stays open
+	nextRequest []byte      // with keepsAlive: the input since the request; used by the reader alone
 
 	mu            sync.Mutex // guards the fields below
 	input         []byte
@@ -39,7 +46,7 @@ type httpExchange struct {
 
 type exchangeKey struct{}
 
-func (s *Server) newHTTPServer() *http.Server {
+func (s *Server) newHTTPServer(keepsAlive bool) *http.Server {
 	server := &http.Server{
 		Handler:        http.MaxBytesHandler(s.newHTTPHandler(), maxBody),
 		MaxHeaderBytes: maxRequest,
@@ -48,30 +55,114 @@ func (s *Server) newHTTPServer() *http.Server {
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return context.WithValue(ctx, exchangeKey{}, c)
 		},
+		ConnState: func(c net.Conn, state http.ConnState) {
+			if state == http.StateIdle {
+				c.(*httpExchange).markAnswered()
+			}
+		},
 	}
 
-	server.SetKeepAlivesEnabled(false) // a proxy would send the next client's request, or an upgrade, on the same connection
+	server.SetKeepAlivesEnabled(keepsAlive)
 	return server
 }
 
-// startHTTPExchange hands a request to net/http. request is its whole header, and what has come of its body.
-func (c *Conn) startHTTPExchange(request []byte, isSecure bool) {
-	if !c.advanceFromHelloPhase(phaseHTTP) {
+// mayKeepAlive reports whether the connection may carry another request after r.
+func (c *Conn) mayKeepAlive(r *http.Request) bool {
+	switch {
+	case r.Close, r.ContentLength != 0, r.Header.Get("Upgrade") != "": // the listener does not know where a body ends
+		return false
+	case c.proxy == proxyHTTP: // the connection has taken the address of this client, and the proxy would send another client's request
+		return false
+	}
+	return c.Age() < maxKeepAliveAge && c.srv.connLimiter.hasRoomForIdleConn(c.RemoteAddr().Addr())
+}
+
+// startHTTPExchange hands a request to net/http. rest is the input after its header.
+func (c *Conn) startHTTPExchange(header, rest []byte, isSecure, keepsAlive bool) {
+	if !c.changePhase(phaseHello, phaseHTTP) {
 		return
 	}
 
-	e := &httpExchange{conn: c, isSecure: isSecure, wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	e := &httpExchange{conn: c, isSecure: isSecure, keepsAlive: keepsAlive, wake: make(chan struct{}, 1), ended: make(chan struct{})}
 	e.Conn, e.pipeWriter = net.Pipe()
 	e.slot = c.srv.exchanges.Take(evictableExchange{e})
 	c.attachment = e
 	c.lastFrameAt.Store(c.srv.clock.now())
-	e.bufferInput(request)
+	e.queueForPipe(header)
+	e.bufferInput(rest)
 	c.srv.running.Go(e.pumpInputToPipe)
-	_ = c.srv.http.Serve(&singleListener{e}) // starts a goroutine for the request, and returns at once
+
+	server := c.srv.closingHTTP
+	if keepsAlive {
+		server = c.srv.keepAliveHTTP
+	}
+	_ = server.Serve(&singleListener{e}) // starts a goroutine for the request, and returns at once
 }
 
-// bufferInput takes input from the reader. It never blocks. The limit leaves room for net/http to notice a body that is too long.
+// markAnswered makes the reader call awaitNextHTTPRequest.
+func (e *httpExchange) markAnswered() {
+	e.isAnswered.Store(true)
+	e.conn.wakeReader()
+}
+
+// hasAnsweredHTTPRequest reports whether the connection's request has its answer, and another one may follow.
+func (c *Conn) hasAnsweredHTTPRequest() bool {
+	e, ok := c.attachment.(*httpExchange)
+	return ok && e.isAnswered.Load()
+}
+
+// awaitNextHTTPRequest ends the exchange that has been answered. The client has HelloTimeout for its next header, which may have come
+// already.
+func (c *Conn) awaitNextHTTPRequest() {
+	e := c.attachment.(*httpExchange)
+	e.releaseResources()
+	c.attachment = nil
+
+	now := c.srv.clock.now()
+	c.lastFrameAt.Store(now)
+	if !c.changePhase(phaseHTTP, phaseHTTPIdle) {
+		return
+	}
+	c.srv.clock.scheduleCheck(c, now+int64(c.srv.opt.HelloTimeout))
+
+	if len(e.nextRequest) > 0 {
+		c.dispatchInputByDialect(e.nextRequest) // if it says to stop, the connection is closing
+	}
+}
+
+// admitRequestAfterIdle counts a further request on a connection like a new connection. Otherwise keep-alive would let an address send
+// requests without a limit.
+func (c *Conn) admitRequestAfterIdle() (isAllowed bool) {
+	if !c.changePhase(phaseHTTPIdle, phaseHello) {
+		return true
+	}
+
+	from := c.RemoteAddr().Addr()
+	now := c.srv.clock.now()
+	c.lastFrameAt.Store(now)
+	if isExempt(from) || c.srv.connLimiter.allowRequest(from, now) {
+		return true
+	}
+
+	c.srv.countAndLogRefusal(from, refuseAddrRate)
+	return false
+}
+
+// bufferInput takes the input after the request's header from the reader. It never blocks.
 func (e *httpExchange) bufferInput(b []byte) {
+	switch {
+	case len(b) == 0:
+	case !e.keepsAlive:
+		e.queueForPipe(b)
+	case len(e.nextRequest)+len(b) > maxRequest: // browsers wait for the answer before they send the next request
+		e.conn.abort(ReasonHTTP)
+	default:
+		e.nextRequest = append(e.nextRequest, b...)
+	}
+}
+
+// queueForPipe gives input to pumpInputToPipe. The limit leaves room for net/http to notice a body that is too long.
+func (e *httpExchange) queueForPipe(b []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.receivedBytes += len(b)
@@ -101,7 +192,7 @@ func (e *httpExchange) pumpInputToPipe() {
 	}
 }
 
-// releaseResources is called by the reader when the connection ends.
+// releaseResources is called by the reader when the exchange or the connection ends.
 func (e *httpExchange) releaseResources() {
 	close(e.ended)
 	_ = e.pipeWriter.Close()
@@ -144,9 +235,11 @@ func (c *Conn) writeHTTPChunk(b []byte) (drained <-chan struct{}, ok bool) {
 	return c.sendQueue.drained, true
 }
 
-// Close ends the connection after the answer.
+// Close ends the connection after the answer, unless it stays open for the next request.
 func (e *httpExchange) Close() error {
-	e.conn.requestClose(closeInfo{reason: ReasonHTTP})
+	if !e.isAnswered.Load() {
+		e.conn.requestClose(closeInfo{reason: ReasonHTTP})
+	}
 	return nil
 }
 

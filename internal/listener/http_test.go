@@ -19,12 +19,20 @@ import (
 func ask(t *testing.T, s *Server, method, path string, headers ...string) (*http.Response, string) {
 	t.Helper()
 	p := dial(t, s)
-	lines := append([]string{method + " " + path + " HTTP/1.1", "Host: play.example.com"}, headers...)
+	lines := append([]string{method + " " + path + " HTTP/1.1", "Host: play.example.com", "Connection: close"}, headers...)
 	p.send([]byte(strings.Join(lines, "\r\n") + "\r\n\r\n"))
 	return p.answer(method)
 }
 
+// answer reads the last answer of a connection.
 func (p *peer) answer(method string) (*http.Response, string) {
+	p.t.Helper()
+	r, text := p.nextAnswer(method)
+	p.expectEnd()
+	return r, text
+}
+
+func (p *peer) nextAnswer(method string) (*http.Response, string) {
 	p.t.Helper()
 	r, err := http.ReadResponse(p.r, &http.Request{Method: method})
 	if err != nil {
@@ -35,8 +43,6 @@ func (p *peer) answer(method string) (*http.Response, string) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-
-	p.expectEnd()
 	return r, string(text)
 }
 

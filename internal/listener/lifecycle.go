@@ -20,6 +20,10 @@ func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 			c.resumeLogin(login)
 			continue
 		}
+		if c.hasAnsweredHTTPRequest() {
+			c.awaitNextHTTPRequest()
+			continue
+		}
 		if c.readerWakeupAt.Load() > 0 && c.isReadingPaused() {
 			return serveWait
 		}
@@ -154,7 +158,7 @@ func (c *Conn) canCloseAfterLastReplies() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	wordsAreAnswered := !c.isByeReported && c.words != nil && len(c.words.pending) == 0
-	return c.isClosing() || c.isReaderWakeupDue() || wordsAreAnswered
+	return c.isClosing() || c.isReaderWakeupDue() || wordsAreAnswered || c.hasAnsweredHTTPRequest()
 }
 
 // beginClose starts to end the connection: it tells the handler and sends GOAWAY. readErr says why reading stopped, if the end was not

@@ -141,7 +141,7 @@ func (c *Conn) acceptOrRefuseLogin(in *readState, h protocol.Hello, code protoco
 	}
 
 	c.lastFrameAt.Store(in.now)
-	if !c.advanceFromHelloPhase(phaseLogin) {
+	if !c.changePhase(phaseHello, phaseLogin) {
 		return
 	}
 
@@ -160,11 +160,11 @@ func (c *Conn) acceptOrRefuseLogin(in *readState, h protocol.Hello, code protoco
 	c.srv.handler.Hello(c, h)
 }
 
-// advanceFromHelloPhase leaves phaseHello for another phase. It returns false if the connection is ending.
-func (c *Conn) advanceFromHelloPhase(next phase) (ok bool) {
+// changePhase moves the connection to the next phase. It fails if the connection is in another one, for example because it is closing.
+func (c *Conn) changePhase(current, next phase) (ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.phase.CompareAndSwap(uint32(phaseHello), uint32(next))
+	return c.phase.CompareAndSwap(uint32(current), uint32(next))
 }
 
 // shouldRefuseLogin reports whether a correct HELLO is refused because of the node: it is draining, or short of memory. When memory is

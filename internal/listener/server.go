@@ -62,9 +62,10 @@ type Server struct {
 	deflateCache    deflateCache
 	queueMemory     queueMemory
 
-	http         *http.Server
-	exchanges    *limit.Slots
-	guestLimiter *addrLimiter
+	closingHTTP   *http.Server // for the last request of a connection
+	keepAliveHTTP *http.Server // for the others
+	exchanges     *limit.Slots
+	guestLimiter  *addrLimiter
 
 	shutdownClose atomic.Pointer[func() closeInfo] // set by Shutdown: how HELLO is refused since then
 
@@ -101,7 +102,8 @@ func New(o Options, h Handler) (*Server, error) {
 		acceptLimiter: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptBurstDivisor, 1)), commands: words}
 	s.connLimiter = newAddrLimiter(o.PerAddrConns, newRateLimit(o.PerAddrRate, o.PerAddrRate))
 	s.guestLimiter = newAddrLimiter(0, newRateLimit(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
-	s.http = s.newHTTPServer()
+	s.closingHTTP = s.newHTTPServer(false)
+	s.keepAliveHTTP = s.newHTTPServer(true)
 	s.exchanges = limit.NewSlots(maxExchanges, maxExchanges)
 	s.playerRateUsage.init()
 	s.handshakes.init()
@@ -171,12 +173,12 @@ func (s *Server) Shutdown(ctx context.Context, code protocol.Code, reason string
 	s.shutdownClose.Store(&newClose)
 	conns := s.listConns()
 	for _, c := range conns {
-		if phase(c.phase.Load()) != phaseHTTP { // a request gets its answer
+		if !phase(c.phase.Load()).isHTTP() { // a request gets its answer
 			c.requestClose(newClose())
 		}
 	}
 
-	isOver := func(p phase) bool { return p == phaseClosed || p == phaseHTTP } // a slow download must not delay a drain
+	isOver := func(p phase) bool { return p == phaseClosed || p.isHTTP() } // a slow download must not delay a drain
 	for {
 		conns = slices.DeleteFunc(conns, func(c *Conn) bool { return isOver(phase(c.phase.Load())) })
 		if len(conns) == 0 {
@@ -262,6 +264,11 @@ func (s *Server) enforcePhaseDeadline(c *Conn, now int64) (nextCheck int64) {
 			return at
 		}
 		c.abort(ReasonHTTP)
+	case phaseHTTPIdle:
+		if at := lastFrameAt + int64(s.opt.HelloTimeout); now < at {
+			return at
+		}
+		c.requestClose(closeInfo{reason: ReasonHTTP})
 	case phaseClosing, phaseClosed:
 	}
 	return 0

@@ -66,11 +66,12 @@ func (c *Conn) handleHTTPHeaderBytes(b []byte) (rest []byte, ok bool) {
 	input := c.partial
 	c.partial = nil
 
-	r, err := http.ReadRequest(bufio.NewReaderSize(bytes.NewReader(input[:end]), end))
+	header := bufio.NewReaderSize(bytes.NewReader(input[:end]), end)
+	r, err := http.ReadRequest(header)
 	switch {
 	case err != nil:
 		return nil, c.closeWithHTTPError(http.StatusBadRequest, "this is no HTTP/1 request")
-	case !c.adoptForwardedAddrIfAllowed(r):
+	case !c.admitRequestAfterIdle(), !c.adoptForwardedAddrIfAllowed(r):
 		return nil, c.closeWithHTTPError(http.StatusTooManyRequests, "too many connections come from your address")
 	case strings.EqualFold(r.Header.Get("Upgrade"), "websocket"):
 		return input[end:], c.upgradeToWebSocket(r, input[:end])
@@ -82,7 +83,8 @@ func (c *Conn) handleHTTPHeaderBytes(b []byte) (rest []byte, ok bool) {
 		return nil, c.closeWithHTTPError(http.StatusUpgradeRequired, "the Upgrade header is missing: a proxy may have removed it")
 	}
 
-	c.startHTTPExchange(input, c.clientUsedTLS(r))
+	isOneRequest := header.Buffered() == 0 // net/http also ends a header at "\n\n", and would take what follows for more requests
+	c.startHTTPExchange(input[:end], input[end:], c.clientUsedTLS(r), isOneRequest && c.mayKeepAlive(r))
 	return nil, !c.isClosing()
 }
 
