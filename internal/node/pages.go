@@ -19,10 +19,10 @@ const defaultPagePolicy = "default-src 'self'; connect-src 'self' ws: wss:; img-
 //
 // Without authentication there is no token to steal. Then browsers only report what a page's policy would block.
 func MountPages(mux *http.ServeMux, games []part.Game, hasAuthentication bool) (paths []string) {
-	mux.HandleFunc("GET /gamed.js", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
+	library := newStaticHandler("gamed.js", func() ([]byte, error) { return js.Client, nil })
+	mux.HandleFunc("GET /gamed.js", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Access-Control-Allow-Origin", "*") // browsers ask before a page of another origin imports a module
-		_, _ = w.Write(js.Client)
+		library.ServeHTTP(w, r)
 	})
 
 	for i := range games {
@@ -37,7 +37,7 @@ func MountPages(mux *http.ServeMux, games []part.Game, hasAuthentication bool) (
 // newPageHandler lets other sites embed only index.html, the players' page. They could make a host press buttons that they hide.
 func newPageHandler(g *part.Game, isEnforced bool) http.Handler {
 	files, _ := fs.Sub(g.Page, "page") // fails only for a malformed name
-	server := http.FileServerFS(files)
+	server := newFileServer(files)
 	policy := cmp.Or(g.PagePolicy, defaultPagePolicy)
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -169,7 +169,10 @@ func readPictures(show *trivia.Show, dir string) (map[string]http.Handler, error
 			return nil, fmt.Errorf("the picture of question %d: %s is %s: want PNG, JPEG, GIF or WebP", i+1, q.Picture, kind)
 		}
 		path := fmt.Sprintf("/pictures/%x", sha256.Sum256(b))
-		routes["GET "+path] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(b) })
+		routes["GET "+path] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Cache-Control", "max-age=86400, immutable")
+			_, _ = w.Write(b)
+		})
 		show.Questions[i].Picture = ".." + path
 	}
 	return routes, nil

@@ -1,0 +1,56 @@
+package node
+
+import (
+	"compress/gzip"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"gamed/internal/part"
+	"gamed/test/testkit"
+)
+
+func TestPagesAreCompressedAndCached(t *testing.T) {
+	html := strings.Repeat("<p>hello</p>", 100)
+	onDisk := &fstest.MapFile{Data: []byte("old"), ModTime: time.Now()}
+	files := fstest.MapFS{"page/index.html": {Data: []byte(html)}, "page/news.txt": onDisk}
+	mux := http.NewServeMux()
+	MountPages(mux, []part.Game{{Name: "quiz", Page: files}}, true)
+	get := func(path, encodings, tag string) *httptest.ResponseRecorder {
+		request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil)
+		request.Header.Set("Accept-Encoding", encodings)
+		request.Header.Set("If-None-Match", tag)
+		answer := httptest.NewRecorder()
+		mux.ServeHTTP(answer, request)
+		return answer
+	}
+
+	for path, contentType := range map[string]string{"/quiz/": "text/html", "/gamed.js": "text/javascript"} {
+		zipped := get(path, "br, gzip;q=0.5", "")
+		h := zipped.Header()
+		if h.Get("Content-Encoding") != "gzip" || h.Get("Vary") != "Accept-Encoding" || !strings.HasPrefix(h.Get("Content-Type"), contentType) {
+			t.Fatalf("%s: %v", path, h)
+		}
+		unzipper, err := gzip.NewReader(zipped.Body)
+		testkit.Must(t, err)
+		text, err := io.ReadAll(unzipper)
+		testkit.Must(t, err)
+
+		if plain := get(path, "gzip; q=0.0", h.Get("ETag")); plain.Body.String() != string(text) {
+			t.Errorf("%s without gzip: %d %v", path, plain.Code, plain.Header())
+		}
+		if cached := get(path, "gzip", h.Get("ETag")); cached.Code != http.StatusNotModified {
+			t.Errorf("%s for a browser that has it: %d", path, cached.Code)
+		}
+	}
+
+	get("/quiz/news.txt", "", "")
+	onDisk.Data = []byte("new")
+	if text := get("/quiz/news.txt", "", "").Body.String(); text != "new" {
+		t.Errorf("a file that has changed on the disk: %q", text)
+	}
+}
