@@ -147,3 +147,15 @@ func TestAPageSaysWhyItDoesNotOpen(t *testing.T) {
 	blockedPath.Store("")
 	ann.enterName("Ann")
 }
+
+func TestAShowWithTheFlagsOfANode(t *testing.T) {
+	long(t)
+	dir := t.TempDir()
+	gamed(t, dir, "certs", "ca", ".")
+	gamed(t, dir, "certs", "server", ".", "players", "127.0.0.1")
+	links := startLocalShow(t, "--", "--tls-cert", dir+"/players.pem", "--tls-key", dir+"/players.key", "--proxy-networks", "127.0.0.0/8")
+	if !strings.HasPrefix(links["Players"], "https://") {
+		t.Fatalf("the link of a node with a certificate is %s", links["Players"])
+	}
+	visit(startBrowser(t), t, "ann", links["Players"], 390, 664).enterName("Ann")
+}

@@ -1,9 +1,14 @@
 package stock
 
 import (
+	"context"
+	"errors"
+	"io"
 	"net"
+	"net/netip"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"gamed/internal/cli"
@@ -14,7 +19,8 @@ import (
 // localNode is what the command line says about the node of "gamed show start".
 type localNode struct {
 	listenAddr string
-	siteURL    string // "": players use the node's own address
+	siteURL    string   // "": players use the node's own address
+	flags      []string // of serve; they override what the command chooses
 }
 
 // buildNodeSettings returns the settings of the show's own node.
@@ -22,9 +28,9 @@ func (t *showTarget) buildNodeSettings(program cli.Program, local localNode) (co
 	flags := []string{
 		"--node=show", "--cluster=" + showCluster, "--data-dir=" + filepath.Join(t.dataDir, "node"), "--listen=" + local.listenAddr,
 		"--insecure", "--auth=jwt", "--auth-key-file=" + t.keyFilePath(), "--guests", "--games=" + strings.Join(showGames, ","),
-		"--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0",
+		"--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0", "--log-level=error",
 	}
-	settings, err := program.ParseFlags(flags)
+	settings, err := program.ParseFlags(append(flags, local.flags...))
 	if err != nil || local.siteURL == "" {
 		return settings, err
 	}
@@ -36,6 +42,27 @@ func (t *showTarget) buildNodeSettings(program cli.Program, local localNode) (co
 	}
 	settings.WebOrigins = append(settings.WebOrigins, originOf(local.siteURL))
 	return settings, nil
+}
+
+// dialOwnNode connects to the node on this machine. If a proxy runs here too, the node expects a PROXY header from this address.
+func (t *showTarget) dialOwnNode(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+
+	from := conn.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
+	isProxyAddr := slices.ContainsFunc(t.proxyNetworks, func(network string) bool {
+		return netip.MustParsePrefix(network).Contains(from) // package config has checked it
+	})
+	if !isProxyAddr {
+		return conn, nil
+	}
+
+	if _, err := io.WriteString(conn, "PROXY UNKNOWN\r\n"); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return conn, nil
 }
 
 func schemeOf(settings config.Config) string {

@@ -34,8 +34,9 @@ type showTarget struct {
 	cmd           *cobra.Command
 	login         *cli.Login
 	name, dataDir string
-	isOwnNode     bool   // dialAsHost has used the key in dataDir
-	code          string // of the show that is open; openShow sets it
+	isOwnNode     bool     // dialAsHost has used the key in dataDir
+	code          string   // of the show that is open; openShow sets it
+	proxyNetworks []string // of the node that this command runs
 }
 
 const (
@@ -82,6 +83,7 @@ func (t *showTarget) dialAsHost(ctx context.Context) (*client.Client, client.Opt
 	if token, err := t.mintHostToken("host-terminal"); err == nil && isOwn && opt.Token == "" {
 		opt.Name = ""
 		opt.Token = token
+		opt.Dialer = t.dialOwnNode
 		t.isOwnNode = true
 	}
 
@@ -105,12 +107,15 @@ FILE is CSV or XLSX with Kahoot's columns, GIFT, Aiken, JSON of Open Trivia DB, 
   Which is the largest ocean?,Atlantic,Pacific,Indian,Arctic,20,2
 
 Without --addr this starts a node for your local network, without TLS, and runs until Ctrl-C. After a crash the same command continues the
-show. With --addr it opens the show on that cluster, whose nodes serve the pages, and ends. The cluster needs --guests.`,
+show. With --addr it opens the show on that cluster, whose nodes serve the pages, and ends. The cluster needs --guests.
+
+Flags after -- go to the node on this machine: see "gamed serve --help".`,
 		Example: `  gamed show start questions.csv
   gamed show start questions.xlsx --kind elimination --lives 1 --prize 1000 --pause 5s
   gamed show start questions.csv --entry code   # only for those who get the link or its code from you
+  gamed show start questions.csv --url https://quiz.example.com:7300 -- --tls-cert quiz.pem --tls-key quiz.key
   gamed show start questions.csv --name friday --addr play.example.com:443 --tls --token-file host.token`,
-		Args: cli.ArgsFromUsage,
+		Args: checkShowStartArgs,
 	}
 
 	target := addShowTargetFlags(cmd)
@@ -135,7 +140,7 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
 		}
 
 		if !cmd.Flags().Changed("addr") {
-			return target.runLocalNode(ctx, e, show, localNode{listenAddr: *listen, siteURL: *site}, pictures)
+			return target.runLocalNode(ctx, e, show, localNode{listenAddr: *listen, siteURL: *site, flags: args[1:]}, pictures)
 		} else if len(pictures) > 0 {
 			return cli.UsageError(errors.New("a cluster does not serve files of this machine: give each picture as an https:// address"))
 		}
@@ -150,6 +155,18 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
 		return target.printPageLinks(e.Stdout, cmp.Or(*site, "http://"+target.login.Addrs[0]), opt.Token)
 	})
 	return cmd
+}
+
+// checkShowStartArgs allows the flags of a node after "--", if the command starts one.
+func checkShowStartArgs(cmd *cobra.Command, args []string) error {
+	dash := cmd.ArgsLenAtDash()
+	if dash < 0 {
+		return cli.ArgsFromUsage(cmd, args)
+	}
+	if cmd.Flags().Changed("addr") {
+		return cli.UsageError(errors.New("with --addr no node is started: give the flags after -- to the cluster's nodes"))
+	}
+	return cli.ArgsFromUsage(cmd, args[:dash])
 }
 
 // readPictures returns routes for the pictures that are files beside the questions, and puts their paths into the show. A path is the
@@ -211,7 +228,7 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.S
 	audit := logging.NewWriter(auditFile)
 	defer audit.Close(time.Second)
 
-	options := program.NodeOptions(settings, cli.NewLogger(e.Stderr, "text", cli.ParseLogLevel("error")))
+	options := program.NodeOptions(settings, cli.NewLogger(e.Stderr, settings.LogFormat, cli.ParseLogLevel(settings.LogLevel)))
 	options.AuditLog = cli.NewLogger(audit, "text", nil)
 	n, err := node.New(options)
 	if err != nil {
@@ -229,7 +246,11 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.S
 		}
 	}
 
-	if err = t.openShowOnLocalNode(ctx, e.Stdout, show, n.Addrs(), local.siteURL); err != nil {
+	addr := reachableAddr(n.Addrs().Players)
+	t.login.Addrs = []string{addr}
+	t.proxyNetworks = settings.ProxyNetworks
+	siteURL := cmp.Or(local.siteURL, schemeOf(settings)+addr)
+	if err = t.openShowOnLocalNode(ctx, e.Stdout, show, n.Addrs(), siteURL); err != nil {
 		stop()
 	}
 	return errors.Join(err, <-ended)
@@ -247,13 +268,12 @@ func (t *showTarget) ensureKeyFile() error {
 }
 
 func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, show trivia.Show, addrs node.Addrs, siteURL string) error {
-	t.login.Addrs = []string{reachableAddr(addrs.Players)}
 	if _, err := t.openShow(ctx, out, show); err != nil {
 		return err
 	}
 
 	token, err := t.mintHostToken(pageHost)
-	if err = errors.Join(err, t.printPageLinks(out, cmp.Or(siteURL, "http://"+t.login.Addrs[0]), token)); err == nil {
+	if err = errors.Join(err, t.printPageLinks(out, siteURL, token)); err == nil {
 		fmt.Fprintf(out, "The console is at http://%s. Ctrl-C stops the node; %s keeps the show.\n", addrs.Admin, t.dataDir)
 		fmt.Fprintf(out, "If the host's link gets out: gamed revoke %s --admin %s, and start this command again.\n", pageHost, addrs.Admin)
 	}
