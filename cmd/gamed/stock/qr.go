@@ -1,6 +1,7 @@
 package stock
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -31,15 +32,37 @@ func printQRCode(out io.Writer, text string) error {
 	return err
 }
 
+// qrCodeTurn lets one request draw at a time. Drawing takes milliseconds, so a flood would otherwise occupy all processors.
+var qrCodeTurn = make(chan struct{}, 1)
+
 // serveQRCode draws the QR code for the big screen. Anybody may ask, so the text is short.
 func serveQRCode(w http.ResponseWriter, r *http.Request) {
 	text := r.URL.Query().Get("text")
-	if len(text) <= 300 {
-		if code, err := qr.Encode(text, qr.M); err == nil {
-			w.Header().Set("Content-Type", "image/png")
-			_, _ = w.Write(code.PNG())
-			return
-		}
+	if len(text) > 300 {
+		http.Error(w, "text: want at most 300 bytes", http.StatusBadRequest)
+		return
 	}
-	http.Error(w, "text: want at most 300 bytes", http.StatusBadRequest)
+
+	png, err := drawQRCode(r.Context(), text)
+	if err != nil {
+		http.Error(w, "The code cannot be drawn: "+err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	w.Header().Set("Content-Type", "image/png")
+	_, _ = w.Write(png)
+}
+
+func drawQRCode(ctx context.Context, text string) (png []byte, err error) {
+	select {
+	case qrCodeTurn <- struct{}{}:
+		defer func() { <-qrCodeTurn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+
+	code, err := qr.Encode(text, qr.M)
+	if err != nil {
+		return nil, err
+	}
+	return code.PNG(), nil
 }

@@ -23,6 +23,9 @@ type localNode struct {
 	flags      []string // of serve; they override what the command chooses
 }
 
+// hallLimits let 1,000 phones behind one address join within a few seconds. Each makes twelve requests, on up to seven connections.
+var hallLimits = []string{"--connections-per-address=5000", "--new-connections-per-address=3000", "--guests-per-address=100"}
+
 // buildNodeSettings returns the settings of the show's own node.
 func (t *showTarget) buildNodeSettings(program cli.Program, local localNode) (config.Config, error) {
 	flags := []string{
@@ -30,7 +33,7 @@ func (t *showTarget) buildNodeSettings(program cli.Program, local localNode) (co
 		"--insecure", "--auth=jwt", "--auth-key-file=" + t.keyFilePath(), "--guests", "--games=" + strings.Join(showGames, ","),
 		"--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0", "--log-level=error",
 	}
-	settings, err := program.ParseFlags(append(flags, local.flags...))
+	settings, err := program.ParseFlags(slices.Concat(flags, hallLimits, local.flags))
 	if err != nil || local.siteURL == "" {
 		return settings, err
 	}

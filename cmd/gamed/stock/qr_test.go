@@ -1,0 +1,18 @@
+package stock
+
+import (
+	"context"
+	"errors"
+	"testing"
+)
+
+func TestOneQRCodeIsDrawnAtATime(t *testing.T) {
+	qrCodeTurn <- struct{}{}
+	defer func() { <-qrCodeTurn }()
+
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := drawQRCode(gone, "x"); !errors.Is(err, context.Canceled) {
+		t.Errorf("a request that has ended while it waited: %v", err)
+	}
+}
