@@ -159,3 +159,16 @@ func TestAShowWithTheFlagsOfANode(t *testing.T) {
 	}
 	visit(startBrowser(t), t, "ann", links["Players"], 390, 664).enterName("Ann")
 }
+
+func TestTheBareAddressLeadsToTheShow(t *testing.T) {
+	long(t)
+	node, err := url.Parse(startLocalShow(t, "--name", "friday", "--code", "SESAME")["Players"])
+	testkit.Must(t, err)
+	proxy := httptest.NewServer(http.StripPrefix("/quiz", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.Host})))
+	t.Cleanup(proxy.Close)
+
+	ann := visit(startBrowser(t), t, "ann", proxy.URL+"/quiz/", 390, 664)
+	ann.shows("This show has a code")
+	ann.do(chromedp.SendKeys("#entryCode", "sesame\r"))
+	ann.enterName("Ann")
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"path/filepath"
@@ -66,6 +67,18 @@ func (t *showTarget) dialOwnNode(ctx context.Context, addr string) (net.Conn, er
 		return nil, errors.Join(err, conn.Close())
 	}
 	return conn, nil
+}
+
+// redirectToPlayersPage leads from a short address to the show. It does not add the show's code: the page asks for that.
+func (t *showTarget) redirectToPlayersPage(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	if t.name != defaultShow {
+		query.Set("show", t.name)
+	}
+
+	// http.Redirect would make the address absolute, and so lose the path under which a proxy serves the node.
+	w.Header().Set("Location", strings.TrimSuffix("trivia/?"+query.Encode(), "?"))
+	w.WriteHeader(http.StatusFound)
 }
 
 func schemeOf(settings config.Config) string {

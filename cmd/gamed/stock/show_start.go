@@ -213,6 +213,8 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.S
 	}
 
 	program := e.Program
+	routes["GET /{$}"] = http.HandlerFunc(t.redirectToPlayersPage)
+	routes["GET /trivia"] = http.HandlerFunc(t.redirectToPlayersPage)
 	maps.Copy(routes, program.Routes)
 	program.Routes = routes
 	settings, err := t.buildNodeSettings(program, local)
