@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -24,7 +23,6 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/auth"
 	"gamed/internal/cli"
-	"gamed/internal/cluster"
 	"gamed/internal/logging"
 	"gamed/internal/node"
 	"gamed/internal/wait"
@@ -36,8 +34,9 @@ type showTarget struct {
 	cmd           *cobra.Command
 	login         *cli.Login
 	name, dataDir string
-	isOwnNode     bool   // dialAsHost has used the key in dataDir
-	code          string // of the show that is open; openShow sets it
+	isOwnNode     bool     // dialAsHost has used the key in dataDir
+	code          string   // of the show that is open; openShow sets it
+	proxyNetworks []string // of the node that this command runs
 }
 
 const (
@@ -84,6 +83,7 @@ func (t *showTarget) dialAsHost(ctx context.Context) (*client.Client, client.Opt
 	if token, err := t.mintHostToken("host-terminal"); err == nil && isOwn && opt.Token == "" {
 		opt.Name = ""
 		opt.Token = token
+		opt.Dialer = t.dialOwnNode
 		t.isOwnNode = true
 	}
 
@@ -107,12 +107,15 @@ FILE is CSV or XLSX with Kahoot's columns, GIFT, Aiken, JSON of Open Trivia DB, 
   Which is the largest ocean?,Atlantic,Pacific,Indian,Arctic,20,2
 
 Without --addr this starts a node for your local network, without TLS, and runs until Ctrl-C. After a crash the same command continues the
-show. With --addr it opens the show on that cluster, whose nodes serve the pages, and ends. The cluster needs --guests.`,
+show. With --addr it opens the show on that cluster, whose nodes serve the pages, and ends. The cluster needs --guests.
+
+Flags after -- go to the node on this machine: see "gamed serve --help".`,
 		Example: `  gamed show start questions.csv
   gamed show start questions.xlsx --kind elimination --lives 1 --prize 1000 --pause 5s
   gamed show start questions.csv --entry code   # only for those who get the link or its code from you
+  gamed show start questions.csv --url https://quiz.example.com:7300 -- --tls-cert quiz.pem --tls-key quiz.key
   gamed show start questions.csv --name friday --addr play.example.com:443 --tls --token-file host.token`,
-		Args: cli.ArgsFromUsage,
+		Args: checkShowStartArgs,
 	}
 
 	target := addShowTargetFlags(cmd)
@@ -127,6 +130,8 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
 			return err
 		} else if !protocol.ValidTopic(target.showTopic()) || target.name == "" {
 			return cli.UsageError(fmt.Errorf("--name %q: want a name of A-Z a-z 0-9 _ . - such as friday", target.name))
+		} else if *site != "" && originOf(*site) == "" {
+			return cli.UsageError(fmt.Errorf("--url %q: want an address such as https://play.example.com or https://example.com/quiz", *site))
 		}
 
 		pictures, err := readPictures(&show, filepath.Dir(args[0]))
@@ -135,7 +140,7 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
 		}
 
 		if !cmd.Flags().Changed("addr") {
-			return target.runLocalNode(ctx, e, show, *listen, *site, pictures)
+			return target.runLocalNode(ctx, e, show, localNode{listenAddr: *listen, siteURL: *site, flags: args[1:]}, pictures)
 		} else if len(pictures) > 0 {
 			return cli.UsageError(errors.New("a cluster does not serve files of this machine: give each picture as an https:// address"))
 		}
@@ -150,6 +155,18 @@ show. With --addr it opens the show on that cluster, whose nodes serve the pages
 		return target.printPageLinks(e.Stdout, cmp.Or(*site, "http://"+target.login.Addrs[0]), opt.Token)
 	})
 	return cmd
+}
+
+// checkShowStartArgs allows the flags of a node after "--", if the command starts one.
+func checkShowStartArgs(cmd *cobra.Command, args []string) error {
+	dash := cmd.ArgsLenAtDash()
+	if dash < 0 {
+		return cli.ArgsFromUsage(cmd, args)
+	}
+	if cmd.Flags().Changed("addr") {
+		return cli.UsageError(errors.New("with --addr no node is started: give the flags after -- to the cluster's nodes"))
+	}
+	return cli.ArgsFromUsage(cmd, args[:dash])
 }
 
 // readPictures returns routes for the pictures that are files beside the questions, and puts their paths into the show. A path is the
@@ -169,7 +186,10 @@ func readPictures(show *trivia.Show, dir string) (map[string]http.Handler, error
 			return nil, fmt.Errorf("the picture of question %d: %s is %s: want PNG, JPEG, GIF or WebP", i+1, q.Picture, kind)
 		}
 		path := fmt.Sprintf("/pictures/%x", sha256.Sum256(b))
-		routes["GET "+path] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(b) })
+		routes["GET "+path] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Cache-Control", "max-age=86400, immutable")
+			_, _ = w.Write(b)
+		})
 		show.Questions[i].Picture = ".." + path
 	}
 	return routes, nil
@@ -186,20 +206,18 @@ func readFileWithin(dir, path string) ([]byte, error) {
 }
 
 // runLocalNode runs the show on a node of its own until ctx ends.
-func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.Show, listenAddr, siteURL string,
+func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.Show, local localNode,
 	routes map[string]http.Handler) error {
 	if err := t.ensureKeyFile(); err != nil {
 		return fmt.Errorf("make a key in --data-dir: %w", err)
 	}
 
 	program := e.Program
+	routes["GET /{$}"] = http.HandlerFunc(t.redirectToPlayersPage)
+	routes["GET /trivia"] = http.HandlerFunc(t.redirectToPlayersPage)
 	maps.Copy(routes, program.Routes)
 	program.Routes = routes
-	settings, err := program.ParseFlags([]string{
-		"--node=show", "--cluster=" + showCluster, "--data-dir=" + filepath.Join(t.dataDir, "node"), "--listen=" + listenAddr, "--insecure",
-		"--auth=jwt", "--auth-key-file=" + t.keyFilePath(), "--guests", "--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0",
-		"--games=" + strings.Join(showGames, ","),
-	})
+	settings, err := t.buildNodeSettings(program, local)
 	if err != nil {
 		return cli.UsageError(err)
 	}
@@ -212,7 +230,7 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.S
 	audit := logging.NewWriter(auditFile)
 	defer audit.Close(time.Second)
 
-	options := program.NodeOptions(settings, cli.NewLogger(e.Stderr, "text", cli.ParseLogLevel("error")))
+	options := program.NodeOptions(settings, cli.NewLogger(e.Stderr, settings.LogFormat, cli.ParseLogLevel(settings.LogLevel)))
 	options.AuditLog = cli.NewLogger(audit, "text", nil)
 	n, err := node.New(options)
 	if err != nil {
@@ -230,6 +248,10 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.S
 		}
 	}
 
+	addr := reachableAddr(n.Addrs().Players)
+	t.login.Addrs = []string{addr}
+	t.proxyNetworks = settings.ProxyNetworks
+	siteURL := cmp.Or(local.siteURL, schemeOf(settings)+addr)
 	if err = t.openShowOnLocalNode(ctx, e.Stdout, show, n.Addrs(), siteURL); err != nil {
 		stop()
 	}
@@ -248,18 +270,12 @@ func (t *showTarget) ensureKeyFile() error {
 }
 
 func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, show trivia.Show, addrs node.Addrs, siteURL string) error {
-	host, port, _ := net.SplitHostPort(addrs.Players)
-	if net.ParseIP(host).IsUnspecified() {
-		host = cluster.GuessOutboundAddr(nil, true).String()
-	}
-
-	t.login.Addrs = []string{net.JoinHostPort(host, port)}
 	if _, err := t.openShow(ctx, out, show); err != nil {
 		return err
 	}
 
 	token, err := t.mintHostToken(pageHost)
-	if err = errors.Join(err, t.printPageLinks(out, cmp.Or(siteURL, "http://"+t.login.Addrs[0]), token)); err == nil {
+	if err = errors.Join(err, t.printPageLinks(out, siteURL, token)); err == nil {
 		fmt.Fprintf(out, "The console is at http://%s. Ctrl-C stops the node; %s keeps the show.\n", addrs.Admin, t.dataDir)
 		fmt.Fprintf(out, "If the host's link gets out: gamed revoke %s --admin %s, and start this command again.\n", pageHost, addrs.Admin)
 	}

@@ -1,0 +1,174 @@
+package show
+
+import (
+	"bufio"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/chromedp/cdproto/page"
+	"github.com/chromedp/chromedp"
+
+	"gamed/test/testkit"
+	"gamed/test/testkit/port"
+)
+
+// startLocalShow runs "gamed show start" with a node of its own. It returns the printed links by their labels.
+func startLocalShow(t *testing.T, flags ...string) (links map[string]string) {
+	t.Helper()
+	dir := t.TempDir()
+	write(t, dir, "questions.csv", questions)
+	args := append([]string{"show", "start", "questions.csv", "--listen", "127.0.0.1:0"}, flags...)
+	cmd := exec.CommandContext(t.Context(), testkit.Gamed(t), args...)
+	cmd.Dir = dir
+	cmd.Stderr = t.Output()
+	out, err := cmd.StdoutPipe()
+	testkit.Must(t, err)
+	testkit.Must(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context kills it
+
+	links = map[string]string{}
+	for lines := bufio.NewScanner(out); links["Host"] == "" && lines.Scan(); {
+		label, link, _ := strings.Cut(strings.TrimSpace(lines.Text()), "  ")
+		links[label] = strings.TrimSpace(link)
+	}
+	if links["Host"] == "" {
+		t.Fatal("gamed show start has ended without a link for the host")
+	}
+	return links
+}
+
+// openAfterScript opens a page. The script runs before those of the page, also after a reload.
+func (d *device) openAfterScript(script, url string) {
+	d.t.Helper()
+	_, err := chromedp.Call(d.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: script})
+	testkit.Must(d.t, err)
+	d.do(chromedp.Navigate(url))
+}
+
+func (d *device) enterName(nick string) {
+	d.t.Helper()
+	d.shows("Your name")
+	d.do(chromedp.SendKeys("#name", nick+"\r"))
+	d.shows("You are in", nick)
+}
+
+// Browsers take a timer's delay modulo 2³² ms. So "minus the time since 1970" is days ahead on 25 of 50 days. Here it is on all days.
+func TestTheLobbyOfAShowWithADelay(t *testing.T) {
+	long(t)
+	links := startLocalShow(t, "--delay", "10s")
+	ann := visit(startBrowser(t), t, "ann", "about:blank", 390, 664)
+	ann.openAfterScript(`{
+		const real = setTimeout;
+		window.setTimeout = (f, ms) => real(f, ms < -(2 ** 31) ? 1e9 : ms);
+	}`, links["Players"])
+	ann.enterName("Ann")
+}
+
+// The tunnel ends TLS, has another name than the node, serves it under a path, and tells it nothing of that.
+func TestAShowBehindATunnel(t *testing.T) {
+	long(t)
+	node := &url.URL{Scheme: "http", Host: fmt.Sprintf("127.0.0.1:%d", port.Free(t))}
+	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(node) }}
+	tunnel := httptest.NewTLSServer(http.StripPrefix("/quiz", proxy))
+	t.Cleanup(tunnel.Close)
+	site := strings.Replace(tunnel.URL, "127.0.0.1", "localhost", 1) + "/quiz"
+	links := startLocalShow(t, "--listen", node.Host, "--url", site)
+
+	browser := startBrowser(t)
+	visit(browser, t, "ann", links["Players"], 390, 664).enterName("Ann")
+	visit(browser, t, "host", strings.Replace(links["Host"], site, node.String(), 1), 390, 664).shows("1 player")
+}
+
+// A browser that blocks cookies throws when a script names its storage. One whose storage is full throws at each write.
+func TestPagesWithoutStorage(t *testing.T) {
+	long(t)
+	const blocked = `for (const kind of ["localStorage", "sessionStorage"]) {
+		Object.defineProperty(window, kind, { get() { throw new DOMException("denied", "SecurityError"); } });
+	}`
+	const full = `Storage.prototype.setItem = () => { throw new DOMException("full", "QuotaExceededError"); };`
+	links := startLocalShow(t)
+	browser := startBrowser(t)
+	open := func(name, script, label string) *device {
+		d := visit(browser, t, name, "about:blank", 390, 664)
+		d.openAfterScript(script, links[label])
+		return d
+	}
+
+	for nick, script := range map[string]string{"Ann": blocked, "Bob": full} {
+		d := open(nick, script, "Players")
+		d.enterName(nick)
+		d.do(chromedp.Reload())
+		d.shows("You are in", nick)
+	}
+
+	open("screen", blocked, "Big screen").shows("2 players")
+	host := open("host", blocked, "Host")
+	host.shows("2 players")
+	host.do(chromedp.Reload())
+	host.shows("2 players")
+}
+
+// Each obstacle goes away after the page has named it. The page then opens, and needs a reload only for a lost script.
+func TestAPageSaysWhyItDoesNotOpen(t *testing.T) {
+	long(t)
+	node, err := url.Parse(startLocalShow(t)["Players"])
+	testkit.Must(t, err)
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.Host})
+	var blockedPath atomic.Value
+	blockedPath.Store("/trivia/texts.js")
+	filter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == blockedPath.Load() {
+			http.Error(w, "blocked by a filter", http.StatusForbidden)
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(filter.Close)
+
+	ann := visit(startBrowser(t), t, "ann", filter.URL+node.Path, 320, 568)
+	ann.shows("reload the page")
+	look("loading", ann)
+
+	blockedPath.Store("/guest")
+	ann.do(chromedp.Reload())
+	ann.shows("blocked by a filter")
+
+	blockedPath.Store("/")
+	ann.shows("may block WebSockets")
+	look("blocked", ann)
+
+	blockedPath.Store("")
+	ann.enterName("Ann")
+}
+
+func TestAShowWithTheFlagsOfANode(t *testing.T) {
+	long(t)
+	dir := t.TempDir()
+	gamed(t, dir, "certs", "ca", ".")
+	gamed(t, dir, "certs", "server", ".", "players", "127.0.0.1")
+	links := startLocalShow(t, "--", "--tls-cert", dir+"/players.pem", "--tls-key", dir+"/players.key", "--proxy-networks", "127.0.0.0/8")
+	if !strings.HasPrefix(links["Players"], "https://") {
+		t.Fatalf("the link of a node with a certificate is %s", links["Players"])
+	}
+	visit(startBrowser(t), t, "ann", links["Players"], 390, 664).enterName("Ann")
+}
+
+func TestTheBareAddressLeadsToTheShow(t *testing.T) {
+	long(t)
+	node, err := url.Parse(startLocalShow(t, "--name", "friday", "--code", "SESAME")["Players"])
+	testkit.Must(t, err)
+	proxy := httptest.NewServer(http.StripPrefix("/quiz", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.Host})))
+	t.Cleanup(proxy.Close)
+
+	ann := visit(startBrowser(t), t, "ann", proxy.URL+"/quiz/", 390, 664)
+	ann.shows("This show has a code")
+	ann.do(chromedp.SendKeys("#entryCode", "sesame\r"))
+	ann.enterName("Ann")
+}
