@@ -129,7 +129,7 @@ func secured(t *testing.T, dir string) *cluster.Nodes {
 
 // The second question is as long as Kahoot allows: 120 characters, and 75 for a choice.
 var questions = "Question,Answer 1,Answer 2,Answer 3,Answer 4,Time limit,Correct answer,Explanation,Picture\n" +
-	"Which planet has the shortest day?,Mercury,Earth,Jupiter,Neptune,120,3,Jupiter turns once in less than ten hours.,\n" +
+	"\"Which planet\nhas the shortest day?\",Mercury,Earth,Jupiter,Neptune,120,3,Jupiter turns once in less than ten hours.,\n" +
 	"Which of these four statements about the long journey of the Arctic tern between its two summers is the one that's true?," +
 	"It flies from the Arctic to the Antarctic and back again in every year," +
 	"It stays in Greenland and Iceland through the whole of the dark winter," +
@@ -181,7 +181,7 @@ func TestAShowInBrowsers(t *testing.T) {
 	look("1-lobby", host, screen, ann)
 
 	host.press("#start")
-	ann.shows("Question 1 of 3")
+	ann.shows("Question 1 of 3", "Which planet\nhas")
 	look("2-question", ann)
 	ann.choose(3)
 	ann.shows("Your answer is in")

@@ -53,7 +53,10 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 	code := f.String("code", "", "the show's `CODE`, at least 6 characters; implies --entry code (default with that: a random one)")
 	hosts := f.StringSlice("hosts", nil, "`PLAYERS` with the role host who may lead this show too")
 	return func(path string) (trivia.Show, error) {
-		s, err := showfile.Read(path, e.Stdin)
+		s, warnings, err := showfile.Read(path, e.Stdin)
+		for _, warning := range warnings {
+			fmt.Fprintln(e.Stderr, warning)
+		}
 		if err != nil {
 			return s, cli.UsageError(err)
 		}

@@ -101,7 +101,8 @@ func newShowStart(e *cli.Env) *cobra.Command {
 		Long: `Opens a show with the questions of FILE, and serves three pages: for the players' phones, for a big screen, and for the host.
 You lead the show on the host's page. Players need no account.
 
-FILE is CSV or XLSX with Kahoot's columns, GIFT, Aiken, JSON of Open Trivia DB, or the JSON of "gamed show run". The shortest is:
+FILE is CSV or XLSX with the columns of Kahoot or Quizizz, GIFT, Aiken, JSON of Open Trivia DB, or the JSON of "gamed show run".
+Questions that had to be skipped or changed are listed on standard error, with their lines. The shortest file is:
 
   Question,Answer 1,Answer 2,Answer 3,Answer 4,Time limit,Correct answer
   Which is the largest ocean?,Atlantic,Pacific,Indian,Arctic,20,2

@@ -69,6 +69,15 @@ func TestShowRunHostsAShow(t *testing.T) {
 	}
 }
 
+func TestShowListsWhatTheImportSkipped(t *testing.T) {
+	t.Parallel()
+	host := newTerminal()
+	host.Stdin = strings.NewReader("Who? {=Grant =Ulysses}")
+	if code := host.run("show", "start", "-"); code != exitUsage || !strings.HasPrefix(host.err.String(), "line 1: skipped: players") {
+		t.Errorf("exit code %d: %s", code, host.err.String())
+	}
+}
+
 func TestShowRunNeedsPlayersInTime(t *testing.T) {
 	t.Parallel()
 	a := oneNode(t)

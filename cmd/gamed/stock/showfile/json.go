@@ -6,10 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"html"
 	"io"
-	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"gamed/games/trivia"
 )
@@ -35,39 +34,48 @@ type jsonQuestion struct {
 	Poll                       bool
 }
 
-// parseJSON is stricter than the server: a misspelt key is an error.
-func parseJSON(b []byte) (trivia.Show, error) {
+// readJSON reads our own format and that of Open Trivia DB. Ours is written for gamed, so nothing in it is skipped or changed: a mistake
+// is an error, and so is a misspelt key.
+func (im *importer) readJSON(text string) error {
 	f := jsonShow{Pause: trivia.DefaultPause}
 	var v any = &f
-	if bytes.HasPrefix(bytes.TrimSpace(b), []byte("[")) {
+	if strings.HasPrefix(strings.TrimSpace(text), "[") {
 		v = &f.Questions
 	}
-	if offset, err := decodeStrict(b, v); err != nil {
-		return trivia.Show{}, fmt.Errorf("line %d: %w", lineNumberAt(b, offset), err)
+	if offset, err := decodeStrict([]byte(text), v); err != nil {
+		return fmt.Errorf("line %d: %w", lineNumberAt(text, int(offset)), err)
 	}
 
-	s := trivia.Show{Prize: f.Prize, Pause: f.Pause, Title: f.Title, Rules: trivia.Rules{
+	im.show = trivia.Show{Prize: f.Prize, Pause: f.Pause, Title: f.Title, Rules: trivia.Rules{
 		Kind: f.Kind, Lives: f.Lives, Places: f.Places, Delay: f.Delay, RewardsSpeed: f.Speed,
 		IsManual: f.Manual, NeedsApproval: f.Approval, HasPages: f.Pages, HasExport: f.Export,
 	}}
-	list := f.Questions
-	parse := parseOwnQuestion
-	if len(f.Results) > 0 {
-		list = f.Results
-		parse = parseOpenTriviaQuestion
+	if len(f.Questions) > 0 && len(f.Results) > 0 {
+		return errors.New(`the file has both "questions" and "results": put all questions into one list`)
 	}
 
-	at := 0
+	list := slices.Concat(f.Questions, f.Results)
+	isOpenTrivia := len(f.Results) > 0 || slices.ContainsFunc(list, isOpenTriviaQuestion)
+	line := 1
 	for i, raw := range list {
-		at += bytes.Index(b[at:], raw)
-		q, err := parse(raw)
-		if err != nil {
-			return s, fmt.Errorf("line %d: question %d: %w", lineNumberAt(b, int64(at)), i+1, err)
+		before, after, _ := strings.Cut(text, string(raw))
+		line += strings.Count(before, "\n")
+		location := fmt.Sprintf("line %d: question %d", line, i+1)
+		line += bytes.Count(raw, []byte("\n"))
+		text = after
+
+		if isOpenTrivia {
+			im.addQuestion(location, parseOpenTriviaQuestion(raw))
+			continue
 		}
-		s.Questions = append(s.Questions, q)
-		at += len(raw)
+
+		q, err := parseOwnQuestion(raw)
+		if err != nil {
+			return fmt.Errorf("%s: %w", location, err)
+		}
+		im.show.Questions = append(im.show.Questions, q)
 	}
-	return s, nil
+	return nil
 }
 
 // decodeStrict also returns where an error is.
@@ -101,29 +109,9 @@ func parseOwnQuestion(raw []byte) (trivia.Question, error) {
 	} else if len(f.Answers) == 0 && !f.Poll {
 		return q, errors.New("answer is missing: the index of the right choice, from 0")
 	}
+
+	if f.Poll && len(f.Answers) > 0 {
+		return q, errors.New("a poll has no right choice: leave out either poll or answer")
+	}
 	return q, setCorrectChoices(&q, f.Answers)
-}
-
-// parseOpenTriviaQuestion reads a question in the service's default encoding, which has HTML entities.
-func parseOpenTriviaQuestion(raw []byte) (trivia.Question, error) {
-	var f struct {
-		Type, Question string
-		Right          string   `json:"correct_answer"`
-		Wrong          []string `json:"incorrect_answers"`
-	}
-
-	if err := json.Unmarshal(raw, &f); err != nil || f.Right == "" {
-		return trivia.Question{}, errors.New("want question, correct_answer and incorrect_answers")
-	}
-
-	correctIndex := rand.IntN(len(f.Wrong) + 1)
-	if f.Type == "boolean" && len(f.Wrong) == 1 {
-		correctIndex = max(slices.Index([]string{"True", "False"}, f.Right), 0)
-	}
-
-	q := trivia.Question{Text: html.UnescapeString(f.Question), Seconds: defaultSeconds}
-	for _, choice := range slices.Insert(f.Wrong, correctIndex, f.Right) {
-		q.Choices = append(q.Choices, html.UnescapeString(choice))
-	}
-	return q, setCorrectChoices(&q, []int{correctIndex})
 }

@@ -1,10 +1,13 @@
-// Package showfile reads the questions of a show from the files that hosts have: gamed's own JSON, CSV and XLSX with Kahoot's columns,
-// the JSON of Open Trivia DB, and Moodle's GIFT and Aiken. docs/shows.md shows each. An error names the line or row.
+// Package showfile reads the questions of a show from the files that hosts have: gamed's own JSON, CSV and XLSX with the columns of Kahoot
+// or Quizizz, the JSON of Open Trivia DB, and Moodle's GIFT and Aiken. docs/shows.md shows each.
+//
+// No question is changed silently. Each item that is skipped or changed gets a Warning with its line or row. A file may come from a
+// stranger, so limits on its size and on what it unpacks to bound the memory.
 package showfile
 
 import (
 	"bytes"
-	"errors"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -13,7 +16,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/config/textfile"
 	"gamed/protocol"
@@ -21,19 +23,21 @@ import (
 
 const (
 	maxFileBytes = 16 << 20                  // a spreadsheet may have pictures
+	maxTextBytes = 2 << 20                   // of a text file, and of all cells of a spreadsheet
 	maxShowBytes = protocol.MaxFrameIn - 512 // the payload of the call "open". The rest of the frame needs little more
 
 	defaultSeconds = 20 // in the formats of others. Our JSON has always had 10
 )
 
 // Read reads and checks a file; "-" is stdin. Unless its name ends in .csv, .tsv, .gift or .json, the content decides the format.
-func Read(path string, stdin io.Reader) (trivia.Show, error) {
+// Show the warnings to the host, also if there is an error: they say why no question was left.
+func Read(path string, stdin io.Reader) (trivia.Show, []Warning, error) {
 	name := "standard input"
 	in := stdin
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
-			return trivia.Show{}, fmt.Errorf("read show: %w", err)
+			return trivia.Show{}, nil, fmt.Errorf("read show: %w", err)
 		}
 		defer f.Close()
 		name = path
@@ -42,51 +46,67 @@ func Read(path string, stdin io.Reader) (trivia.Show, error) {
 
 	b, err := io.ReadAll(io.LimitReader(in, maxFileBytes+1))
 	if err != nil {
-		return trivia.Show{}, fmt.Errorf("read show: %w", err)
+		return trivia.Show{}, nil, fmt.Errorf("read show: %w", err)
 	} else if len(b) > maxFileBytes {
-		return trivia.Show{}, fmt.Errorf("%s is larger than 16 MiB: take its pictures out", name)
+		return trivia.Show{}, nil, fmt.Errorf("%s is larger than 16 MiB: take its pictures out", name)
 	}
 
-	s, err := Parse(b, strings.ToLower(filepath.Ext(path)))
+	s, warnings, err := Parse(b, strings.ToLower(filepath.Ext(path)))
 	if err != nil {
-		return s, fmt.Errorf("%s: %w", name, err)
+		return s, warnings, fmt.Errorf("%s: %w", name, err)
 	}
-	return s, nil
+	return s, warnings, nil
 }
 
 var (
-	aikenMark = regexp.MustCompile(`(?m)^\s*ANSWER:`)
-	giftMark  = regexp.MustCompile(`\{\s*([=~#]|(T|F|TRUE|FALSE)\s*[#}])`)
+	aikenMark = regexp.MustCompile(`(?im)^[ \t]*ANSWER:[ \t]*[A-Z]\b`)
+	giftMark  = regexp.MustCompile(`\{\s*([=~#]|(T|F|(?i:true|false))\s*[#}])`)
+
+	lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 )
 
 // Parse is Read for the content of a file. ext, such as ".csv", may be empty.
-func Parse(b []byte, ext string) (s trivia.Show, err error) {
-	s.Pause = trivia.DefaultPause
-	text := textfile.Decode(b)
-	trimmed := bytes.TrimSpace(text)
-	isCSV := ext == ".csv" || ext == ".tsv"
-	switch {
-	case bytes.HasPrefix(b, []byte("PK\x03\x04")):
-		s.Questions, err = parseXLSX(b)
-	case !utf8.Valid(text):
-		valid := bytes.IndexRune(text, utf8.RuneError)
-		err = fmt.Errorf(`line %d: this is not UTF-8: save the file as "CSV UTF-8" or as XLSX`, lineNumberAt(text, int64(valid)))
-	case isCSV:
-		s.Questions, err = parseCSV(text)
-	case ext == ".gift" || giftMark.Match(text) && ext != ".json":
-		s.Questions, err = parseGIFT(string(text))
-	case ext == ".json" || len(trimmed) == 0 || bytes.IndexAny(trimmed, "[{") == 0:
-		s, err = parseJSON(text)
-	case aikenMark.Match(text):
-		s.Questions, err = parseAiken(string(text))
-	default:
-		s.Questions, err = parseCSV(text)
+func Parse(b []byte, ext string) (trivia.Show, []Warning, error) {
+	im := &importer{show: trivia.Show{Pause: trivia.DefaultPause}}
+	if err := im.readFile(b, ext); err != nil {
+		return trivia.Show{}, im.warnings, err
 	}
 
-	if err != nil {
-		return s, err
+	if len(im.show.Questions) == 0 {
+		return trivia.Show{}, im.warnings, errNoQuestions
 	}
-	return s, Check(s)
+	return im.show, im.warnings, Check(im.show)
+}
+
+// readFile detects the format, and reads the questions.
+func (im *importer) readFile(b []byte, ext string) error {
+	if bytes.HasPrefix(b, []byte("PK\x03\x04")) {
+		return im.readXLSX(b)
+	}
+	if len(b) > maxTextBytes {
+		return fmt.Errorf("the file has %d bytes of text, and the limit is 2 MiB: take fewer questions", len(b))
+	}
+
+	text := lineEnds.Replace(string(textfile.Decode(b)))
+	trimmed := strings.TrimSpace(text)
+	switch {
+	case !utf8.ValidString(text):
+		line := lineNumberAt(text, strings.IndexRune(text, utf8.RuneError))
+		return fmt.Errorf(`line %d: this is not UTF-8: save the file as "CSV UTF-8" or as XLSX`, line)
+	case ext == ".csv" || ext == ".tsv":
+		return im.readCSV(text)
+	case ext == ".json" || json.Valid([]byte(text)):
+		return im.readJSON(text)
+	case ext != ".gift" && aikenMark.MatchString(text):
+		im.readAiken(text)
+	case ext == ".gift" || giftMark.MatchString(text):
+		im.readGIFT(text)
+	case trimmed == "" || strings.IndexAny(trimmed, "[{") == 0:
+		return im.readJSON(text)
+	default:
+		return im.readCSV(text)
+	}
+	return nil
 }
 
 // Check applies the server's rules to a show, and refuses one that is too large for one message.
@@ -99,23 +119,8 @@ func Check(s trivia.Show) error {
 	return err
 }
 
-// setCorrectChoices sets the right choices of a question, and checks it.
-func setCorrectChoices(q *trivia.Question, correct []int) error {
-	switch {
-	case len(correct) == 1:
-		q.Answer = correct[0]
-	case len(correct) > 1:
-		q.Answers = correct
-	case !q.IsPoll:
-		return errors.New("no answer is marked as the right one")
-	}
-
-	if strings.TrimSpace(q.Text) == "" {
-		return errors.New("text is missing")
-	}
-	return trivia.CheckQuestion(game.Encode(*q))
+func lineNumberAt(text string, offset int) int {
+	return 1 + strings.Count(text[:min(max(offset, 0), len(text))], "\n")
 }
 
-func lineNumberAt(b []byte, offset int64) int {
-	return 1 + bytes.Count(b[:min(max(offset, 0), int64(len(b)))], []byte("\n"))
-}
+func lineLocation(number int) string { return fmt.Sprint("line ", number) }
