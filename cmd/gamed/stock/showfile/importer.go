@@ -82,7 +82,8 @@ type draft struct {
 func newDraft() *draft { return &draft{Question: trivia.Question{Seconds: defaultSeconds}} }
 
 // markup matches what other programs draw, and our pages show letter by letter: LaTeX, HTML tags and HTML entities.
-var markup = regexp.MustCompile(`\$\$.+?\$\$|\$[^$]*[\\^_][^$]*\$|\\[(\[].+?\\[)\]]|</[a-zA-Z]\w*>|<(br|img)\b[^>]*>|` + htmlEntity.String())
+var markup = regexp.MustCompile(`\$\$.+?\$\$|\$[^$]*[\\^_][^$]*\$|\\[(\[].+?\\[)\]]|</[a-zA-Z]\w*>|<(br|img)\b[^>]*>|` +
+	htmlEntity.String())
 
 // checkQuestion applies the rules that all formats of others share.
 func (d *draft) checkQuestion() {

@@ -72,7 +72,8 @@ func TestWhatASheetLosesIsListed(t *testing.T) {
 	f := newWorkbook(t, rows)
 
 	setStyle(t, f, "C2", excelize.Style{NumFmt: 14})
-	testkit.Must(t, f.SetCellRichText(sheet, "A3", []excelize.RichTextRun{{Text: "x", Font: &excelize.Font{Underline: "single"}}, {Text: "?"}}))
+	underlined := excelize.RichTextRun{Text: "x", Font: &excelize.Font{Underline: "single"}}
+	testkit.Must(t, f.SetCellRichText(sheet, "A3", []excelize.RichTextRun{underlined, {Text: "?"}}))
 	testkit.Must(t, f.AddShape(sheet, &excelize.Shape{Cell: "G4", Type: "rect"}))
 	testkit.Must(t, f.MergeCell(sheet, "D4", "D5"))
 	testkit.Must(t, f.SetCellValue(sheet, "XFD6", "far"))
