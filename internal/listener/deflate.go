@@ -24,6 +24,7 @@ const (
 	// A hostile message grows a thousandfold, so the size of a read does not bound a connection's turn. The turn ends with the message that
 	// brings it to so many inflated bytes, and the rest of the read is postponed. A read is no longer either, so that little has to be kept.
 	inflatedBytesPerTurn = 4 << 10
+	minInflatedBytes     = 128 // what a shorter message counts: to begin one takes as long
 )
 
 // inflation is what a WebSocket knows about the compressed input of its client. The reader alone uses it.
@@ -68,9 +69,16 @@ var (
 		return w
 	}}
 	inflaters = sync.Pool{New: func() any {
-		return wsflate.NewReader(nil, func(r io.Reader) wsflate.Decompressor { return flate.NewReader(r) })
+		return wsflate.NewReader(nil, func(r io.Reader) wsflate.Decompressor { return reusableInflater{flate.NewReader(r)} })
 	}}
 )
+
+// reusableInflater is a wsflate.ReadResetter. Without that method, each message would allocate a window of 32 KiB.
+type reusableInflater struct{ io.ReadCloser }
+
+func (r reusableInflater) Reset(src io.Reader) {
+	_ = r.ReadCloser.(flate.Resetter).Reset(src, nil) // it never fails
+}
 
 // inflate appends the decompressed message to dst. It stops at limit plus one byte, so that the caller sees a message that is too long.
 func inflate(dst, b []byte, limit int) ([]byte, error) {

@@ -25,6 +25,18 @@ const (
 	maxKeepAliveAge = 30 * time.Second // a connection of this age is closed after its next answer
 )
 
+// The requests in progress may hold one exchangeShare-th of the node's memory. One holds up to exchangeBytes.
+const (
+	exchangeShare = 16
+	exchangeBytes = 128 << 10
+	minExchanges  = 64
+)
+
+// exchangeLimit returns how many requests may be in progress.
+func (s *Server) exchangeLimit() int {
+	return min(max(s.opt.Memory.Share(exchangeShare)/exchangeBytes, minExchanges), maxExchanges)
+}
+
 // httpExchange is one HTTP request and its answer. It is the net.Conn of net/http.
 type httpExchange struct {
 	net.Conn            // reads what pumpInputToPipe writes to pipeWriter; it provides the read deadlines

@@ -40,7 +40,7 @@ func (s *Server) Limits() []limit.Limit {
 		{Name: "frame_milliseconds", Limit: s.opt.FrameTimeout.Milliseconds(), Used: each},
 		{Name: "write_milliseconds", Limit: s.opt.WriteTimeout.Milliseconds(), Used: each},
 		{Name: "tls_handshakes", Limit: maxHandshakes, Used: int64(s.handshakes.count())},
-		{Name: "http_requests", Limit: maxExchanges, Used: each},
+		{Name: "http_requests", Limit: int64(s.exchangeLimit()), Used: each},
 		{Name: "guests_per_address_per_second", Limit: perAddress(s.opt.GuestRate), Used: each, Refusing: s.recentRefusalAdvice(refuseGuest)},
 	}
 

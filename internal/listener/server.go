@@ -60,6 +60,7 @@ type Server struct {
 	handshakes      handshakeLimiter
 	commands        []textCommand
 	deflateCache    deflateCache
+	helpText        string
 	queueMemory     queueMemory
 
 	closingHTTP   *http.Server // for the last request of a connection
@@ -102,9 +103,10 @@ func New(o Options, h Handler) (*Server, error) {
 		acceptLimiter: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptBurstDivisor, 1)), commands: words}
 	s.connLimiter = newAddrLimiter(o.PerAddrConns, newRateLimit(o.PerAddrRate, o.PerAddrRate))
 	s.guestLimiter = newAddrLimiter(0, newRateLimit(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
+	s.helpText = formatHelp(words)
 	s.closingHTTP = s.newHTTPServer(false)
 	s.keepAliveHTTP = s.newHTTPServer(true)
-	s.exchanges = limit.NewSlots(maxExchanges, maxExchanges)
+	s.exchanges = limit.NewSlots(s.exchangeLimit(), s.exchangeLimit())
 	s.playerRateUsage.init()
 	s.handshakes.init()
 	s.all.kind = inAll

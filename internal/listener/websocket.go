@@ -35,6 +35,9 @@ func (w *webSocket) allowsCompression() bool { return w.window > 0 }
 // maxRequest is the longest header of an HTTP request, in bytes. Browsers send the cookies of all pages on the same host with it.
 const maxRequest = 16 << 10
 
+// maxHeaderLines bounds the lines of that header. Each takes about 100 bytes when it is parsed, however short it is.
+const maxHeaderLines = 128
+
 var (
 	requestStarts = []string{"GET ", "HEAD ", "POST ", "PUT ", "PATCH ", "DELETE ", "OPTIONS ", "CONNECT ", "TRACE "}
 	requestEnd    = []byte("\r\n\r\n")
@@ -67,6 +70,10 @@ func (c *Conn) handleHTTPHeaderBytes(b []byte) (rest []byte, ok bool) {
 	end += seen + len(requestEnd)
 	input := c.partial
 	c.partial = nil
+
+	if bytes.Count(input[:end], []byte{'\n'}) > maxHeaderLines {
+		return nil, c.closeWithHTTPError(http.StatusRequestHeaderFieldsTooLarge, "the request's header has more than 128 lines")
+	}
 
 	header := bufio.NewReaderSize(bytes.NewReader(input[:end]), end)
 	r, err := http.ReadRequest(header)

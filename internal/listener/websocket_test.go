@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/gobwas/ws"
+	"github.com/gobwas/ws/wsflate"
 
 	"gamed/protocol"
 )
@@ -186,6 +188,21 @@ func TestPostponedInputIsComplete(t *testing.T) {
 	p.expectClose(ws.StatusNormalClosure, "")
 }
 
+func TestAnInflaterIsUsedAgain(t *testing.T) {
+	var r any = reusableInflater{flate.NewReader(strings.NewReader("no deflate stream"))}
+	inflater, ok := r.(wsflate.ReadResetter)
+	if !ok {
+		t.Fatal("the library would make a new inflater for each message")
+	}
+
+	for _, want := range []string{"first", "second"} {
+		inflater.Reset(strings.NewReader(small(want) + "\x00\x00\xff\xff\x01\x00\x00\xff\xff"))
+		if got, err := io.ReadAll(r.(io.Reader)); err != nil || string(got) != want {
+			t.Fatalf("%q, %v; want %q", got, err, want)
+		}
+	}
+}
+
 func TestAClientThatStaysBehindIsDisconnected(t *testing.T) {
 	c := &Conn{web: &webSocket{}}
 	for now, mustStop := range []bool{false, false, true} {
@@ -313,6 +330,7 @@ func TestWebRequests(t *testing.T) {
 		"no HTTP":               {nil, []byte("GET me out of here\r\n\r\n"), 400},
 		"no key":                {nil, bytes.Replace(webRequest(), []byte("-Key"), []byte("-Kex"), 1), 400},
 		"too long":              {nil, webRequest("Cookie: " + strings.Repeat("x", maxRequest)), 431},
+		"too many lines":        {nil, webRequest(slices.Repeat([]string{"A: b"}, maxHeaderLines)...), 431},
 		"an offer out of reach": {nil, webRequest("Sec-WebSocket-Extensions: permessage-deflate; server_max_window_bits=99, x-other"), 101},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -176,7 +176,7 @@ func (c *Conn) handleWebSocketFrame(in *readState, calls []byte, h ws.Header, pa
 		return calls
 	}
 
-	w.inflation.bytesInTurn += len(s.bytes)
+	w.inflation.bytesInTurn += max(len(s.bytes), len(payload), minInflatedBytes)
 	return c.handleWebSocketMessage(in, calls, s.bytes)
 }
 

@@ -72,11 +72,16 @@ func (c *Conn) handleCommandLine(in *readState, calls, line []byte) (updatedCall
 }
 
 func (c *Conn) runHelpCommand(in *readState, _ string) *commandCall {
+	return c.replyUnlessRateLimited(in, c.srv.helpText)
+}
+
+// formatHelp is called once. Five bytes from a client must not cost the server a hundred times as much as others.
+func formatHelp(commands []textCommand) string {
 	var text strings.Builder
-	for _, w := range c.srv.commands {
+	for _, w := range commands {
 		fmt.Fprintf(&text, "\n  %-28s %s", strings.TrimSpace(w.name+" "+w.usage), w.help)
 	}
-	return c.replyUnlessRateLimited(in, "+ok commands:"+text.String())
+	return "+ok commands:" + text.String()
 }
 
 // runHelloCommand logs in. With authentication, args is the token, otherwise the name.

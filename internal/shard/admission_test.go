@@ -1,9 +1,30 @@
 package shard
 
 import (
+	"errors"
 	"testing"
 	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/shard/actor"
 )
+
+func TestAFullMailboxRefusesOnlyRepliesThatAreLongAndCanComeAgain(t *testing.T) {
+	ws := &Workers{opt: Options{Dispatch: Single, MailboxBytes: 100 << 10}, workers: []*Worker{{mailbox: actor.NewMailbox[mailboxItem]()}}}
+	post := func(attempt uint64, bytes int) error {
+		return ws.Post(&envelope.Envelope{Kind: envelope.Reply, Key: "player/ann", Attempt: attempt, Payload: make([]byte, bytes)})
+	}
+
+	if err := post(1, 120<<10); err != nil {
+		t.Fatalf("an empty mailbox: %v", err)
+	}
+	if err := post(2, longReplyBytes+1); !errors.Is(err, actor.ErrFull) {
+		t.Errorf("a long reply: %v", err)
+	}
+	if err := errors.Join(post(3, longReplyBytes), post(0, 60<<10)); err != nil {
+		t.Errorf("a short reply, or the result of a task: %v", err)
+	}
+}
 
 func TestAProbedWorkerHasAReserveForOneBurst(t *testing.T) {
 	now := time.Unix(1000, 0)

@@ -225,7 +225,7 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 			// All members of a dead gateway resume at once. Each counts for its player, so that they do not fill the room's share.
 			return w.mailbox.Put(it, xxhash.Sum64String(e.From))
 		}
-		return w.mailbox.PutSized(it, xxhash.Sum64String(e.Key), cap(b.bytes)+int(unsafe.Sizeof(it)), ws.mailboxBytesFor(e.Kind))
+		return w.mailbox.PutSized(it, xxhash.Sum64String(e.Key), cap(b.bytes)+int(unsafe.Sizeof(it)), ws.mailboxBytesFor(e))
 	})
 	if err != nil {
 		recycleBuffer(b)
@@ -233,11 +233,16 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 	return err
 }
 
-// mailboxBytesFor returns how full a mailbox may be for a message. Only what clients can send in any number is refused. The other kinds
-// finish work that has begun.
-func (ws *Workers) mailboxBytesFor(kind envelope.Kind) int {
-	isNewWork := kind == envelope.Frames || kind == envelope.Call || kind == envelope.Cast
-	if !isNewWork || ws.opt.MailboxBytes == 0 {
+// longReplyBytes is the size from which the answer to a request can be refused like the request itself, which is then sent again. Short
+// calls can ask for answers that are a hundred times as long.
+const longReplyBytes = 2 << 10
+
+// mailboxBytesFor returns how full a mailbox may be for a message. Only what clients can cause in any amount is refused. The rest finishes
+// work that has begun.
+func (ws *Workers) mailboxBytesFor(e *envelope.Envelope) int {
+	isNewWork := e.Kind == envelope.Frames || e.Kind == envelope.Call || e.Kind == envelope.Cast
+	isLongReply := e.Kind == envelope.Reply && e.Attempt != 0 && len(e.Payload) > longReplyBytes
+	if !isNewWork && !isLongReply || ws.opt.MailboxBytes == 0 {
 		return math.MaxInt
 	}
 	if ws.opt.Dispatch == PerPlayer {
