@@ -11,6 +11,7 @@ import (
 	"github.com/xuri/excelize/v2"
 
 	"gamed/test/testkit"
+	"gamed/test/testkit/tier"
 )
 
 const sheet = "Sheet1"
@@ -137,7 +138,9 @@ func TestBombsTakeLittleMemory(t *testing.T) {
 		_, _, err := Parse(file, "")
 		runtime.ReadMemStats(&after)
 
-		if allocated := (after.TotalAlloc - before.TotalAlloc) >> 20; allocated > 100 || !strings.Contains(fmt.Sprint(err), c.want) {
+		allocated := (after.TotalAlloc - before.TotalAlloc) >> 20
+		isTooMuch := allocated > 100 && !tier.IsRace // under the race detector sync.Pool drops values
+		if isTooMuch || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: %d MiB, %v", name, allocated, err)
 		}
 	}
