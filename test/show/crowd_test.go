@@ -77,7 +77,7 @@ func TestACrowd(t *testing.T) {
 
 	var results []result
 	for q := range crowdQuestions {
-		host.call(map[bool]string{true: "start", false: "next"}[q == 0], nil, nil)
+		host.openQuestion(q + 1)
 		begun := time.Now()
 		results = append(results, host.await("result").Stage.Result)
 		t.Logf("result %d came %v after the question's end", q+1, time.Since(begun)-crowdSeconds*time.Second)

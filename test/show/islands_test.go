@@ -131,7 +131,7 @@ func TestIslands(t *testing.T) {
 		if fault.before != nil {
 			fault.before()
 		}
-		host.call(map[bool]string{true: "start", false: "next"}[q == 0], nil, nil)
+		host.openQuestion(q + 1)
 		begun := time.Now()
 		fault.during()
 		results = append(results, host.await("result").Stage.Result)

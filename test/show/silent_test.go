@@ -69,6 +69,21 @@ func (m member) await(phase string) (s status) {
 	return s
 }
 
+// openQuestion asks for question q, and waits for it. During a stoppage it opens later than the host's call is answered.
+func (m member) openQuestion(q int) {
+	m.t.Helper()
+	event := "next"
+	if q == 1 {
+		event = "start"
+	}
+	m.call(event, nil, nil)
+
+	var s status
+	if !testkit.Within(3*time.Minute, func() bool { m.call("status", nil, &s); return s.Stage.Q == q }) {
+		m.t.Fatalf("no question %d: %+v", q, s.Stage)
+	}
+}
+
 // FAULTS row 35, without zones. Two of six nodes fall silent during a question, and have the owner and the copy of some players.
 func TestAShowBesideSilentMachines(t *testing.T) {
 	long(t)
@@ -104,7 +119,7 @@ func TestAShowBesideSilentMachines(t *testing.T) {
 		}
 	}
 
-	host.call("start", nil, nil)
+	host.openQuestion(1)
 	answerAll(1)
 	for _, name := range silent {
 		testkit.Must(t, nodes.Freeze(name))
@@ -126,7 +141,7 @@ func TestAShowBesideSilentMachines(t *testing.T) {
 	}
 
 	testkit.Must(t, nodes.AwaitHealthy(t.Context(), testkit.Timeout))
-	host.call("next", nil, nil)
+	host.openQuestion(2)
 	answerAll(2)
 	host.call("close", nil, nil)
 	host.await("result")
