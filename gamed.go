@@ -37,6 +37,9 @@ type Options struct {
 	// Name is the program's name in its help and errors; "": gamed. A node's name is the flag --node.
 	Name string
 
+	// Extensions add games together with their routes and commands. Package show is one.
+	Extensions []Extension
+
 	// Scenarios are load tests of the games. With any, [MainWith] has the command load. Package load explains how to write one.
 	Scenarios []load.Scenario
 
@@ -57,6 +60,9 @@ type Options struct {
 	// the client tries again, as it does after a timeout or a panic.
 	CheckToken func(ctx context.Context, token string) (Identity, error)
 }
+
+// Extension is a ready-made part of a server, such as the result of show.New. Only the server calls its methods.
+type Extension interface{ cli.Extension }
 
 // Identity is the holder of a token.
 type Identity struct {
@@ -86,6 +92,9 @@ func (o Options) toCLIProgram() cli.Program {
 	p := cli.Program{Name: o.Name, Games: catalog.Of(o.Games...), Routes: o.Routes, Metrics: o.Metrics, Extend: o.addCommands}
 	if o.CheckToken != nil {
 		p.CheckToken = o.checkToken
+	}
+	for _, extension := range o.Extensions {
+		extension.ExtendProgram(&p)
 	}
 	return p
 }

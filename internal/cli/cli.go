@@ -26,6 +26,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"gamed/game"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/part"
@@ -53,6 +54,13 @@ type Program struct {
 	Metrics    []prometheus.Collector
 	CheckToken node.TokenCheck
 	Extend     func(root *cobra.Command, e *Env) // adds commands; may be nil
+
+	PushTexts map[string]func(*game.Fields) string // by event; see DescribePush
+}
+
+// Extension is a package that adds games, routes and commands to a program.
+type Extension interface {
+	ExtendProgram(p *Program)
 }
 
 // Main runs the command line and returns the exit code. args does not contain the program's name. Main handles SIGINT, SIGTERM and

@@ -78,7 +78,7 @@ func play(ctx context.Context, e *Env, addrs []string, opt client.Options, topic
 	first := true
 	opt.OnPush = func(n client.Push) {
 		p.rememberLastPayload("push", n.Topic, n.Event, part.Payload(n.Payload))
-		p.printLine("%s", DescribePush(n.Topic, n.Event, n.Payload))
+		p.printLine("%s", e.DescribePush(n.Topic, n.Event, n.Payload))
 	}
 	opt.OnDisconnect = func(err error) { p.printLine("* connection lost (%v); looking for another node …", err) }
 

@@ -19,6 +19,7 @@ import (
 	"gamed/internal/node"
 	"gamed/internal/plug"
 	"gamed/internal/wait"
+	"gamed/show/autohost"
 )
 
 // showTopic returns the room in which the bots play. Islands need one with branches.
@@ -364,12 +365,12 @@ func (d *demo) hostShowsInLoop(ctx, allowNextShow context.Context) {
 		show := d.randomShow()
 		d.printLine("— show %d: %s, prize %d", i+1, admin.Plural(len(show.Questions), "question"), show.Prize)
 		enough := min(d.opt.bots, 1) + d.opt.bots*d.opt.islands // then each island has one. An island that comes later would only watch
-		h := &showHost{addrs: d.playerAddrs(i), topic: d.showTopic(), show: show, minPlayers: enough, waitTimeout: 10 * time.Second,
-			logf:    func(string, ...any) {},
-			onEvent: func(event string, p game.Payload) { d.printLine("%s", cli.DescribePush(d.showTopic(), event, p)) }}
-		h.opt.Name = "host"
-		h.opt.Dialer = d.dialRunningNode
-		if err := h.run(ctx); err != nil && ctx.Err() == nil {
+		h := &autohost.Host{Addrs: d.playerAddrs(i), Topic: d.showTopic(), Show: show, MinPlayers: enough, WaitTimeout: 10 * time.Second,
+			Logf:    func(string, ...any) {},
+			OnEvent: func(event string, p game.Payload) { d.printLine("%s", d.env.DescribePush(d.showTopic(), event, p)) }}
+		h.Login.Name = "host"
+		h.Login.Dialer = d.dialRunningNode
+		if err := h.Run(ctx); err != nil && ctx.Err() == nil {
 			d.printLine("the show broke off: %v", err)
 		}
 		wait.Sleep(allowNextShow, 2*d.opt.pause) // long enough to read who has won

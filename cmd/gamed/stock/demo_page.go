@@ -21,7 +21,7 @@ func (d *demo) startPageServer(ctx context.Context) (url string, err error) {
 
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", http.RedirectHandler("/trivia/?show="+d.showName(), http.StatusFound))
-	mux.HandleFunc("GET /qr.png", serveQRCode)
+	mux.Handle("GET /qr.png", d.env.Routes["GET /qr.png"])
 	node.MountPages(mux, d.env.Games, false)
 	mux.HandleFunc("GET /config.json", d.handlePageConfig)
 	mux.HandleFunc("POST /kill", d.handleKillRequest)

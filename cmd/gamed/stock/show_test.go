@@ -54,7 +54,7 @@ func TestShowRunHostsAShow(t *testing.T) {
 	in.Close()
 	var events []string
 	for line := range strings.Lines(host.out.String()) {
-		var l showLine
+		var l struct{ Event string }
 		if err := json.Unmarshal([]byte(line), &l); err != nil {
 			t.Fatalf("%q: %v", line, err)
 		}

@@ -3,25 +3,25 @@
 package stock
 
 import (
-	"net/http"
-
 	"github.com/spf13/cobra"
 
 	"gamed/games"
 	"gamed/internal/catalog"
 	"gamed/internal/cli"
+	"gamed/show"
 )
 
 // Program returns the server with the built-in games.
 func Program() cli.Program {
-	routes := map[string]http.Handler{"GET /qr.png": http.HandlerFunc(serveQRCode)}
-	return cli.Program{PublicGames: showGames, Games: catalog.Of(games.All()...), Extend: addCommands, Routes: routes}
+	p := cli.Program{PublicGames: []string{"trivia", "bank"}, Games: catalog.Of(games.All()...), Extend: addCommands}
+	show.New(show.Options{}).ExtendProgram(&p)
+	return p
 }
 
 func addCommands(root *cobra.Command, e *cli.Env) {
 	root.Example = "  gamed demo                                   # see a cluster of three play, kill a node, split it\n" +
 		"  gamed show start questions.csv               # host a quiz show tonight\n" + root.Example
-	for _, cmd := range []*cobra.Command{newDemo(e), newShow(e), newIngest(e)} {
+	for _, cmd := range []*cobra.Command{newDemo(e), newIngest(e)} {
 		cmd.GroupID = "play"
 		root.AddCommand(cmd)
 	}

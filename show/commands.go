@@ -1,4 +1,4 @@
-package stock
+package show
 
 import (
 	"cmp"
@@ -10,18 +10,20 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/cmd/gamed/stock/showfile"
 	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/cli"
 	"gamed/protocol"
+	"gamed/show/autohost"
+	"gamed/show/showfile"
 )
 
 func newShow(e *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "show",
-		Short: "Host a quiz show",
-		Args:  cli.RejectUnknownCommand,
+		Use:     "show",
+		GroupID: "play",
+		Short:   "Host a quiz show",
+		Args:    cli.RejectUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return cli.UsageError(fmt.Errorf("say what to do: gamed show start FILE (see %s --help)", cmd.CommandPath()))
 		},
@@ -143,16 +145,16 @@ results and winners as they come. It also reads the formats of "gamed show start
 		// There is no host to advance the show or to approve its results.
 		show.IsManual = false
 		show.NeedsApproval = false
-		h := &showHost{addrs: l.Addrs, opt: opt, topic: topic, show: show, minPlayers: *wait, waitTimeout: *timeout,
-			logf: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
-		h.onEvent = func(event string, p game.Payload) {
+		h := &autohost.Host{Addrs: l.Addrs, Login: opt, Topic: topic, Show: show, MinPlayers: *wait, WaitTimeout: *timeout,
+			Logf: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
+		h.OnEvent = func(event string, p game.Payload) {
 			if o.Format == "json" {
 				_ = cli.PrintJSON(e.Stdout, showLine{Topic: topic, Event: event, Payload: cli.JSONOf(p)})
 				return
 			}
-			fmt.Fprintln(cli.PlainWriter{Writer: e.Stdout}, cli.DescribePush(topic, event, p))
+			fmt.Fprintln(cli.PlainWriter{Writer: e.Stdout}, e.DescribePush(topic, event, p))
 		}
-		return h.run(ctx)
+		return h.Run(ctx)
 	})
 	return cmd
 }

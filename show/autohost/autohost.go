@@ -1,4 +1,5 @@
-package stock
+// Package autohost leads a show without a person: it opens and starts the show, and follows it to its end.
+package autohost
 
 import (
 	"cmp"
@@ -18,17 +19,16 @@ import (
 	"gamed/internal/wait"
 )
 
-// showHost runs one show, like a quizmaster.
-type showHost struct {
-	addrs      []string
-	opt        client.Options // with Name or Token set
-	topic      string
-	show       trivia.Show
-	onEvent    func(event string, p game.Payload) // called with each event of the show
-	logf       func(format string, args ...any)   // called with everything else that the user should know
-	minPlayers int                                // number of players to wait for before the start
-	// waitTimeout is how long to wait for these players; 0: until ctx ends.
-	waitTimeout time.Duration
+// Host runs one show, like a quizmaster.
+type Host struct {
+	Addrs       []string       // of nodes, as HOST:PORT
+	Login       client.Options // with Name or Token set
+	Topic       string         // such as "trivia:friday"
+	Show        trivia.Show
+	OnEvent     func(event string, p game.Payload) // called with each event of the show
+	Logf        func(format string, args ...any)   // called with everything else that the user should know
+	MinPlayers  int                                // number of players to wait for before the start
+	WaitTimeout time.Duration                      // how long to wait for them; 0: until ctx ends
 
 	lastQuestion int64 // the last question that was reported
 }
@@ -39,9 +39,9 @@ type showEvent struct {
 	payload game.Payload
 }
 
-// run opens and starts the show and follows it to its end. The host does not play: it enters the room only after the first question has
+// Run opens and starts the show and follows it to its end. The host does not play: it enters the room only after the first question has
 // opened. Every wait has a deadline.
-func (h *showHost) run(ctx context.Context) error {
+func (h *Host) Run(ctx context.Context) error {
 	if err := h.openShowAndAwaitPlayers(ctx); err != nil {
 		return err
 	}
@@ -53,8 +53,8 @@ func (h *showHost) run(ctx context.Context) error {
 	}
 	defer c.Close()
 
-	if _, err := c.Call(ctx, h.topic, "start", nil); err != nil {
-		return fmt.Errorf("start %s: %w", h.topic, err)
+	if _, err := c.Call(ctx, h.Topic, "start", nil); err != nil {
+		return fmt.Errorf("start %s: %w", h.Topic, err)
 	}
 
 	err = h.joinAndReportQuestion(ctx, c)
@@ -70,23 +70,23 @@ func (h *showHost) run(ctx context.Context) error {
 			if n.event == "winners" {
 				return nil
 			}
-		case <-time.After(maxEventGap(h.show)):
+		case <-time.After(maxEventGap(h.Show)):
 			if isSilent {
-				return fmt.Errorf("nothing came from %s for %v: the show is stuck or its node is gone", h.topic, 2*maxEventGap(h.show))
+				return fmt.Errorf("nothing came from %s for %v: the show is stuck or its node is gone", h.Topic, 2*maxEventGap(h.Show))
 			}
 			isSilent = true
 			err = h.joinAndReportQuestion(ctx, c)
 		case <-c.Done():
 			return fmt.Errorf("the server ended the host's session: %w", c.Err())
 		case <-ctx.Done():
-			return fmt.Errorf("%w: the show in %s goes on without its host", context.Cause(ctx), h.topic)
+			return fmt.Errorf("%w: the show in %s goes on without its host", context.Cause(ctx), h.Topic)
 		}
 	}
 	return err
 }
 
 // reportEvent reports an event. A question is reported only once, although the host sees it again when it joins the room again.
-func (h *showHost) reportEvent(event showEvent) {
+func (h *Host) reportEvent(event showEvent) {
 	if event.event == "question" {
 		f := event.payload.Fields()
 		q := f.IntOr("q", 0)
@@ -95,12 +95,12 @@ func (h *showHost) reportEvent(event showEvent) {
 		}
 		h.lastQuestion = q
 	}
-	h.onEvent(event.event, event.payload)
+	h.OnEvent(event.event, event.payload)
 }
 
 // dial logs in. pushes gets the events of the show, and an empty showEvent for each new session after the first.
-func (h *showHost) dial(ctx context.Context, pushes chan showEvent) (*client.Client, error) {
-	opt := h.opt
+func (h *Host) dial(ctx context.Context, pushes chan showEvent) (*client.Client, error) {
+	opt := h.Login
 	first := true
 	send := func(n showEvent) {
 		select {
@@ -111,13 +111,13 @@ func (h *showHost) dial(ctx context.Context, pushes chan showEvent) (*client.Cli
 
 	if pushes != nil {
 		opt.OnPush = func(p client.Push) {
-			if strings.HasPrefix(p.Topic, h.topic) && p.Offset > 0 && p.Event != "stage" {
+			if strings.HasPrefix(p.Topic, h.Topic) && p.Offset > 0 && p.Event != "stage" {
 				send(showEvent{p.Event, p.Payload})
 			}
 		}
 		opt.OnConnect = func(w client.Connected) {
 			if !first {
-				h.logf("connected again, to %s", w.Node)
+				h.Logf("connected again, to %s", w.Node)
 				if !w.Resumed || slices.Contains(slices.Collect(maps.Values(w.Missed)), true) {
 					send(showEvent{})
 				}
@@ -126,51 +126,51 @@ func (h *showHost) dial(ctx context.Context, pushes chan showEvent) (*client.Cli
 		}
 	}
 
-	opt.OnDisconnect = func(err error) { h.logf("connection lost: %v", err) }
-	c, err := client.Dial(ctx, h.addrs, opt)
+	opt.OnDisconnect = func(err error) { h.Logf("connection lost: %v", err) }
+	c, err := client.Dial(ctx, h.Addrs, opt)
 	if err != nil {
-		return nil, cli.LoginError(h.addrs, err)
+		return nil, cli.LoginError(h.Addrs, err)
 	}
 	return c, nil
 }
 
 // openShowAndAwaitPlayers opens the show and waits for players. The host has to join the room to see how many there are. Afterwards it
 // leaves with BYE, which takes effect before anything that the same player sends later.
-func (h *showHost) openShowAndAwaitPlayers(ctx context.Context) error {
+func (h *Host) openShowAndAwaitPlayers(ctx context.Context) error {
 	c, err := h.dial(ctx, nil)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 
-	if _, err := c.Call(ctx, h.topic, "open", h.show.Payload()); err != nil {
-		return fmt.Errorf("open %s: %w", h.topic, err)
+	if _, err := c.Call(ctx, h.Topic, "open", h.Show.Payload()); err != nil {
+		return fmt.Errorf("open %s: %w", h.Topic, err)
 	}
 
-	if h.waitTimeout > 0 {
+	if h.WaitTimeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, h.waitTimeout,
-			fmt.Errorf("fewer than %s came within %v", admin.Plural(h.minPlayers, "player"), h.waitTimeout))
+		ctx, cancel = context.WithTimeoutCause(ctx, h.WaitTimeout,
+			fmt.Errorf("fewer than %s came within %v", admin.Plural(h.MinPlayers, "player"), h.WaitTimeout))
 		defer cancel()
 	}
 
 	lastReported := int64(-1)
-	for h.minPlayers > 0 {
+	for h.MinPlayers > 0 {
 		p, err := h.joinOwnBranch(ctx, c)
 		if err != nil {
-			return fmt.Errorf("look into the lobby of %s: %w", h.topic, cmp.Or(context.Cause(ctx), err))
+			return fmt.Errorf("look into the lobby of %s: %w", h.Topic, cmp.Or(context.Cause(ctx), err))
 		}
 
 		f := p.Fields()
 		players := f.Int("players") - 1 // without the host itself
 		if f.Err() != nil {
-			return fmt.Errorf("look into the lobby of %s: %w", h.topic, f.Err())
+			return fmt.Errorf("look into the lobby of %s: %w", h.Topic, f.Err())
 		}
 		if players != lastReported {
-			h.logf("%d of %s", players, admin.Plural(h.minPlayers, "player"))
+			h.Logf("%d of %s", players, admin.Plural(h.MinPlayers, "player"))
 			lastReported = players
 		}
-		if players >= int64(h.minPlayers) {
+		if players >= int64(h.MinPlayers) {
 			return nil
 		}
 		if !wait.Sleep(ctx, 300*time.Millisecond) {
@@ -180,8 +180,8 @@ func (h *showHost) openShowAndAwaitPlayers(ctx context.Context) error {
 	return nil
 }
 
-func (h *showHost) joinOwnBranch(ctx context.Context, c *client.Client) (game.Payload, error) {
-	topic, err := c.Branch(ctx, h.topic)
+func (h *Host) joinOwnBranch(ctx context.Context, c *client.Client) (game.Payload, error) {
+	topic, err := c.Branch(ctx, h.Topic)
 	if err != nil {
 		return nil, err
 	}
@@ -189,10 +189,10 @@ func (h *showHost) joinOwnBranch(ctx context.Context, c *client.Client) (game.Pa
 }
 
 // joinAndReportQuestion enters the room and reports the question that is open now, if there is one.
-func (h *showHost) joinAndReportQuestion(ctx context.Context, c *client.Client) error {
+func (h *Host) joinAndReportQuestion(ctx context.Context, c *client.Client) error {
 	p, err := h.joinOwnBranch(ctx, c)
 	if err != nil {
-		return fmt.Errorf("join %s: %w", h.topic, err)
+		return fmt.Errorf("join %s: %w", h.Topic, err)
 	}
 
 	f := p.Fields()
