@@ -16,6 +16,7 @@ import (
 const (
 	maxOpenBytes   = 192 << 10 // of all open calls; the server refuses calls beyond 256 KiB
 	maxQueuedCalls = 1024      // with so many calls in the queue, casts fail with ErrOverflow
+	maxQueuedCasts = 64        // beyond that the oldest one is dropped, so that a call waits for about a second at most
 )
 
 // callOrigin says who made a call.
@@ -42,6 +43,7 @@ type Pending struct {
 	offsetAtSend      uint64 // the topic's last seen offset when the call was sent
 	isSent            bool   // the present connection has carried it, and no answer has come
 	isDone            bool   // the caller has a result. If the call is still in the queue, the server has it open
+	isInBatch         bool   // a cast that a newer one does not replace, see beginCastBatch
 	refusal           *Error // the last answer that may be retried
 	retryAt           time.Time
 	deadline          time.Time
@@ -115,7 +117,7 @@ func (c *Client) Branch(ctx context.Context, topic string) (string, error) {
 }
 
 // Cast sends an event that gets no answer. It keeps its position among the calls, and is lost if the connection breaks. The server executes
-// it at most once.
+// it at most once. If it has to wait, a newer cast of the same topic and event replaces it; see [Stats.StaleCasts].
 func (c *Client) Cast(topic, event string, payload any) error {
 	body, err := encodePayload(topic, event, payload)
 	c.mu.Lock()
@@ -130,11 +132,45 @@ func (c *Client) Cast(topic, event string, payload any) error {
 	case len(c.link.out) > maxUnwrittenBytes || len(c.calls) >= maxQueuedCalls:
 		err = ErrOverflow
 	default:
+		c.dropStaleCast(topic, event)
 		c.calls = append(c.calls, &Pending{topic: topic, event: event, payload: body, origin: byCast, isDone: true})
 		c.sendQueuedCalls()
 		return nil
 	}
 	return fmt.Errorf("cast %s %s: %w", topic, event, err)
+}
+
+// dropStaleCast makes way for a new cast. The caller holds the mutex.
+func (c *Client) dropStaleCast(topic, event string) {
+	stale := -1
+	casts := 0
+	for i, call := range slices.Backward(c.calls) {
+		if call.origin != byCast {
+			continue
+		}
+		casts++
+		isReplaced := !call.isInBatch && call.topic == topic && call.event == event
+		if isReplaced || casts == maxQueuedCasts {
+			stale = i
+			break
+		}
+	}
+
+	if stale >= 0 {
+		c.calls = slices.Delete(c.calls, stale, stale+1)
+		c.stats.StaleCasts++
+	}
+}
+
+// beginCastBatch is called before a cast is sent. Those that wait with it are not replaced any more. Otherwise an app that casts "move"
+// and "aim" in each frame would always have "move" in front, and never send "aim". The caller holds the mutex.
+func (c *Client) beginCastBatch() {
+	if slices.ContainsFunc(c.calls, func(call *Pending) bool { return call.isInBatch }) {
+		return
+	}
+	for _, call := range c.calls {
+		call.isInBatch = call.origin == byCast
+	}
 }
 
 // enqueueCall inserts a call into the queue and starts its deadline. The caller holds the mutex.
@@ -199,6 +235,7 @@ func (c *Client) sendQueuedCalls() {
 			c.scheduleSendAt(c.limiter.nextSendTime())
 			return
 		case call.origin == byCast:
+			c.beginCastBatch()
 			c.calls = slices.Delete(c.calls, i, i+1)
 			i--
 			c.sendCall(call, now)

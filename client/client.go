@@ -42,6 +42,7 @@ type Client struct {
 	token         string     // the token in the last HELLO
 	calls         []*Pending // calls without a final answer and casts that wait, in the app's order
 	rooms         map[string]*room
+	endedRooms    []*room // the oldest first, see maxEndedRooms
 	limiter       rateLimiter
 	sendTimer     *time.Timer // calls sendQueuedCalls at sendTimerAt
 	sendTimerAt   time.Time   // zero: the timer is not set
@@ -179,6 +180,7 @@ type Stats struct {
 	Retries    uint64 // calls sent again after a code of class retry
 	Resent     uint64 // calls sent again after a reconnect
 	Duplicates uint64 // pushes dropped because the client had seen them already
+	StaleCasts uint64 // casts that had to wait, and were dropped for newer ones
 	Gaps       uint64 // gaps reported to OnGap
 	Dropped    uint64 // connects, disconnects, errors and gaps that were not reported, because a callback was too slow
 }

@@ -271,7 +271,7 @@ func (c *Client) handleWelcome(l *link, w protocol.Welcome) error {
 	c.opts.Logger.Debug("logged in", "addr", l.addr, "node", w.Node, "player", w.Player, "resumed", resumed)
 	c.callbacks.enqueueOrDrop(bindCallback(c.opts.OnConnect,
 		Connected{Node: w.Node, Addr: l.addr, Resumed: w.Resumed, Degraded: w.Degraded, Missed: maps.Clone(missed)}))
-	c.rejoinRooms(resumed, missed)
+	c.rejoinRooms(resumed, missed, w.Ended)
 	c.sendQueuedCalls()
 	return nil
 }

@@ -29,6 +29,7 @@
 //     its topic.
 //   - When the session is lost, calls that were sent fail with [ErrSessionLost]: nobody knows whether the server executed them. The
 //     client repeats the app's joins, and then sends the calls that were not sent yet.
+//   - When the server ends a membership, [Options.OnTopicLost] gets the reason, and the client does not join again.
 //   - The pushes of one topic come in the order of their offsets, each once. If pushes are missing, the client says so: after a resume in
 //     [Connected.Missed], otherwise through [Options.OnGap].
 //   - While a call is open, or the game says that the player is in play, the client leaves a silent node within 6 s (docs/adr/0092).

@@ -19,6 +19,8 @@ var (
 	ErrNotConnected = errors.New("not connected")
 	// ErrOverflow says that too many bytes or calls wait to be written. The cast was not sent.
 	ErrOverflow = errors.New("too much waiting to be written")
+	// ErrMembershipEnded says that the server has ended the membership in a topic. See [TopicLost].
+	ErrMembershipEnded = errors.New("the membership is over")
 	// ErrPanic says that a callback or Options.Tokens panicked. Options.OnError gets it, with the stack.
 	ErrPanic = errors.New("a function of the app panicked")
 )

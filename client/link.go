@@ -228,6 +228,9 @@ func (c *Client) handleFrame(l *link, body []byte) error {
 func (c *Client) handlePush(f *protocol.Push) {
 	c.mu.Lock()
 	topic, fresh, missing := c.seen.recordPushOffset(f.Topic, f.Offset)
+	if c.findEndedRoom(topic) != nil {
+		delete(c.seen, topic)
+	}
 	isDuplicate := !fresh && string(f.Event) != "state" // a state may have the offset of the last push
 	if isDuplicate {
 		c.stats.Duplicates++
@@ -244,6 +247,9 @@ func (c *Client) handlePush(f *protocol.Push) {
 		payload := append([]byte(nil), f.Payload...)
 		c.callbacks.enqueuePushOrWait(c.ctx,
 			bindCallback(c.opts.OnPush, Push{Topic: topic, Offset: f.Offset, Event: string(f.Event), Payload: payload}))
+	}
+	if topic == "" && string(f.Event) == protocol.EventEnded {
+		c.handleEndedPush(f.Payload)
 	}
 	if string(f.Event) == delta.Event {
 		c.handleSyncPush(topic, f.Payload)

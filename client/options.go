@@ -34,7 +34,7 @@ type Options struct {
 	OnConnect    func(Connected) // after each WELCOME, before the pushes of that connection
 	OnDisconnect func(error)     // after the connection ended; the client reconnects, unless the error is a final *GoawayError
 	OnGap        func(Gap)       // pushes are missing and will not come any more; called before the next push of the topic
-	OnTopicLost  func(TopicLost) // the session was lost, and the topic does not let the player in again
+	OnTopicLost  func(TopicLost) // the player is no member of a topic any more, and the client does not join it again
 	OnError      func(error)     // an attempt to connect failed and will be repeated, or a callback panicked (ErrPanic)
 
 	NoRetry bool // return codes of class retry to the caller instead of retrying
@@ -72,10 +72,12 @@ type Connected struct {
 	Missed map[string]bool
 }
 
-// TopicLost says that the client could not join a topic again after a lost session. No further pushes of the topic will come.
+// TopicLost says that the server has ended a membership, or that the client could not join a topic again after a lost session.
+// The room's last pushes may still follow.
 type TopicLost struct {
-	Topic string
-	Err   error // an *Error with the server's code, or a timeout
+	Topic  string
+	Reason string // "removed", "closed", "expired", or "ended" if it is unknown; later servers may add some. "" after a failed join
+	Err    error  // wraps ErrMembershipEnded. After a failed join: an *Error with the server's code, or a timeout
 }
 
 // Gap is a range of missing pushes in a stream. From and To are both missing.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -9,15 +10,20 @@ import (
 	"gamed/protocol/delta"
 )
 
+// maxEndedRooms is how many rooms still get their last pushes after the membership has ended.
+const maxEndedRooms = 16
+
 // room is a topic that the player has joined, or is joining or leaving. The client's mutex guards it.
 type room struct {
+	topic       string
+	ending      error  // why the server has ended the membership
 	isWanted    bool   // the app's last request was join, not leave
 	isMember    bool   // as far as the server has answered
 	joinPayload []byte // the payload of the join that the server accepted, to be repeated in a new session
 
 	mirror      delta.Mirror
 	viewRequest *Pending      // the last call for the whole view
-	viewReady   chan struct{} // closed when the mirror has a view
+	viewReady   chan struct{} // closed when the mirror has a view, or ending is set
 }
 
 // recordJoinOrLeaveIntent records a join or leave when the app asks for it. So the app's newest request counts, whichever answers are still
@@ -28,7 +34,8 @@ func (c *Client) recordJoinOrLeaveIntent(call *Pending, hasPayload bool) {
 		return
 	}
 	if isJoin && c.rooms[call.topic] == nil {
-		c.rooms[call.topic] = &room{viewReady: make(chan struct{})}
+		c.endedRooms = slices.DeleteFunc(c.endedRooms, func(r *room) bool { return r.topic == call.topic })
+		c.rooms[call.topic] = &room{topic: call.topic, viewReady: make(chan struct{})}
 	}
 
 	call.room = c.rooms[call.topic]
@@ -74,6 +81,57 @@ func (c *Client) applyJoinOrLeaveResult(call *Pending, answer []byte, err error)
 	}
 }
 
+// findRoom returns the room of a topic, also shortly after the membership has ended, or nil.
+func (c *Client) findRoom(topic string) *room {
+	if r := c.rooms[topic]; r != nil {
+		return r
+	}
+	return c.findEndedRoom(topic)
+}
+
+func (c *Client) findEndedRoom(topic string) *room {
+	for _, r := range c.endedRooms {
+		if r.topic == topic {
+			return r
+		}
+	}
+	return nil
+}
+
+func (c *Client) handleEndedPush(payload game.Payload) {
+	fields := payload.Fields()
+	reason := fields.Text("reason")
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if r := c.rooms[fields.Text("topic")]; r != nil && reason != "" {
+		c.endMembership(r, reason)
+	}
+}
+
+// endMembership forgets a room whose membership the server has ended, and tells the app. If a join or leave is open, its answer decides.
+func (c *Client) endMembership(r *room, reason string) {
+	r.isMember = false
+	delete(c.seen, r.topic)
+	if c.hasPendingJoinOrLeave(r) {
+		return
+	}
+
+	delete(c.rooms, r.topic)
+	c.endedRooms = append(c.endedRooms, r)
+	if len(c.endedRooms) > maxEndedRooms {
+		c.endedRooms = slices.Delete(c.endedRooms, 0, 1)
+	}
+
+	r.ending = fmt.Errorf("%w: %s", ErrMembershipEnded, reason)
+	if !r.mirror.HasView() {
+		close(r.viewReady)
+	}
+	if r.isWanted {
+		c.callbacks.enqueueOrDrop(bindCallback(c.opts.OnTopicLost, TopicLost{Topic: r.topic, Reason: reason, Err: r.ending}))
+	}
+}
+
 // hasPendingJoinOrLeave reports whether a join or leave of the room is open.
 func (c *Client) hasPendingJoinOrLeave(r *room) bool {
 	return slices.ContainsFunc(c.calls, func(call *Pending) bool { return call.room == r })
@@ -115,11 +173,16 @@ func (c *Client) endCallsOfLostSession() {
 	}
 }
 
-// rejoinRooms makes the session of a new connection agree with the joins and leaves that the app has requested. sessionTopics has the
-// topics that the session is in.
-func (c *Client) rejoinRooms(isResumed bool, sessionTopics map[string]bool) {
+// rejoinRooms makes the session of a new connection agree with the joins and leaves that the app has requested. missed and ended are
+// those of WELCOME.
+func (c *Client) rejoinRooms(isResumed bool, missed map[string]bool, ended []string) {
 	for topic, r := range c.rooms {
-		_, r.isMember = sessionTopics[topic]
+		_, isMember := missed[topic]
+		isMember = isMember || slices.Contains(ended, topic) // until the push "ended", which follows
+		if r.isMember && !isMember && missed[""] {
+			c.endMembership(r, "ended") // that push is among those that the server does not have any more
+		}
+		r.isMember = isMember
 	}
 	if !isResumed {
 		c.endCallsOfLostSession()

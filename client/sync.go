@@ -20,7 +20,7 @@ type Sync struct {
 // State returns the synchronized state of a joined topic. Right after the join it waits for it, as long as a call would.
 func (c *Client) State(ctx context.Context, topic string) (game.Payload, error) {
 	c.mu.Lock()
-	r := c.rooms[topic]
+	r := c.findRoom(topic)
 	c.mu.Unlock()
 
 	if r == nil {
@@ -40,6 +40,9 @@ func (c *Client) State(ctx context.Context, topic string) (game.Payload, error) 
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if !r.mirror.HasView() {
+		return nil, fmt.Errorf("state of %s: %w", topic, r.ending)
+	}
 	return r.mirror.View(), nil
 }
 
@@ -55,20 +58,20 @@ func (c *Client) applySyncDelta(topic string, payload []byte) *Sync {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	r := c.rooms[topic]
+	r := c.findRoom(topic)
 	if r == nil || !r.isWanted {
 		return nil
 	}
 
 	hadView := r.mirror.HasView()
 	changes, err := r.mirror.Take(payload)
-	if err != nil && !slices.Contains(c.calls, r.viewRequest) {
+	if err != nil && r.ending == nil && !slices.Contains(c.calls, r.viewRequest) {
 		r.viewRequest = &Pending{topic: topic, event: delta.Event, payload: protocol.AppendMap(nil, 0), done: make(chan struct{})}
 		c.enqueueCall(c.ctx, r.viewRequest, len(c.calls))
 		c.sendQueuedCalls()
 	}
 
-	if !hadView && r.mirror.HasView() {
+	if !hadView && r.mirror.HasView() && r.ending == nil {
 		close(r.viewReady)
 	}
 	if changes == nil || c.opts.OnSync == nil {

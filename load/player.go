@@ -113,6 +113,9 @@ func (p *Player) completeOptions(given client.Options) client.Options {
 		meter.RecordEvent(measure.Sample{Kind: measure.Push, Topic: push.Topic, Event: push.Event, Code: "ok", Received: len(push.Payload)})
 	}, given.OnPush)
 	o.OnTopicLost = chainCallbacks(func(lost client.TopicLost) {
+		if errors.Is(lost.Err, client.ErrMembershipEnded) { // no join has failed
+			return
+		}
 		meter.RecordEvent(measure.Sample{Kind: measure.Call, Topic: lost.Topic, Event: "join", Code: crowd.OutcomeCode(lost.Err),
 			IsFailed: true, Err: lost.Err})
 	}, given.OnTopicLost)

@@ -159,7 +159,7 @@ func AppendSeen(dst []byte, seen []Seen) []byte {
 func AppendWelcome(dst []byte, w Welcome) []byte {
 	dst, at := beginFrame(dst)
 	dst = append(dst, 0x92, byte(KindWelcome))
-	dst = AppendMap(dst, 11)
+	dst = AppendMap(dst, 11+min(len(w.Ended), 1))
 	dst = appendTextField(dst, "player", w.Player)
 	dst = appendTextField(dst, "session", w.Session)
 	dst = appendTextField(dst, "node", w.Node)
@@ -170,6 +170,9 @@ func AppendWelcome(dst []byte, w Welcome) []byte {
 	for _, m := range w.Missed {
 		dst = AppendStr(dst, m.Topic)
 		dst = AppendBool(dst, m.Missed)
+	}
+	if len(w.Ended) > 0 {
+		dst = appendTextsField(dst, "ended", w.Ended)
 	}
 
 	dst = AppendStr(dst, "degraded")
@@ -208,10 +211,12 @@ func appendAddrsAndOwner(dst []byte, at int, addrs []string, owner string) []byt
 	return dst
 }
 
-func appendAddrs(dst []byte, addrs []string) []byte {
-	dst = AppendArray(AppendStr(dst, "addrs"), len(addrs))
-	for _, a := range addrs {
-		dst = AppendStr(dst, a)
+func appendAddrs(dst []byte, addrs []string) []byte { return appendTextsField(dst, "addrs", addrs) }
+
+func appendTextsField(dst []byte, key string, texts []string) []byte {
+	dst = AppendArray(AppendStr(dst, key), len(texts))
+	for _, text := range texts {
+		dst = AppendStr(dst, text)
 	}
 	return dst
 }

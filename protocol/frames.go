@@ -14,6 +14,9 @@ type Hello struct {
 	WantsPulse        bool   // the client understands PULSE
 }
 
+// EventEnded is the push in a player's own stream that says that the server has ended a membership: {"topic": …, "reason": …}.
+const EventEnded = "ended"
+
 // LastSession as Hello.Session resumes the player's last session, whatever its id is.
 const LastSession = "last"
 
@@ -28,6 +31,7 @@ type Welcome struct {
 	Player, Session, Node string
 	Resumed               bool
 	Missed                []Missed
+	Ended                 []string // the topics whose push EventEnded is among the missed pushes that follow
 	Degraded              bool
 	HeartbeatMS           int64
 	Limits                Limits

@@ -251,7 +251,7 @@ func ParseWelcome(body []byte) (f Welcome, ok bool) {
 	if !ok || !readInto(&c, fields{
 		"player": &f.Player, "session": &f.Session, "node": &f.Node, "resumed": &f.Resumed, "missed": &f.Missed, "degraded": &f.Degraded,
 		"heartbeat_ms": &f.HeartbeatMS, "limits": limits, "ref": &f.Ref, "session_ms": &f.SessionMS, "addrs": &f.Addrs,
-		"owner": &f.Owner,
+		"owner": &f.Owner, "ended": &f.Ended,
 	}) {
 		return Welcome{}, false
 	}

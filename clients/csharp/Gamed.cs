@@ -56,6 +56,8 @@ namespace Gamed {
         const int FrameBytes = 65500;      // the server takes 64 KiB, and ends the session of a client that sends more
         const int OpenBytes = 192 * 1024;  // of all open calls; the server refuses calls beyond 256 KiB
         const int MaxWaiting = 1024;       // with so many calls in the queue, casts are dropped
+        const int MaxWaitingCasts = 64;    // beyond that the oldest one is dropped, so that a call waits for about a second at most
+        const int MaxEndedRooms = 16;      // so many rooms still get their last pushes after the membership has ended
 
         // After these refusals all later calls wait. Any other refusal holds back only the calls of its topic: the bank may be down
         // while the chat goes on.
@@ -67,7 +69,7 @@ namespace Gamed {
             public long Ref;                         // 0: never sent
             public long Attempt;                     // the connection on which it was sent first
             public long RetryAt, Deadline;
-            public bool IsSent, IsCast, IsOutdated;
+            public bool IsSent, IsCast, IsInBatch, IsOutdated;
             public GamedException Refusal;           // the last answer that may be retried
             public Room Room;                        // of a join or leave
             public Map Joined;                       // the answer to a join that waits for the room's first view
@@ -126,6 +128,8 @@ namespace Gamed {
         /// <summary>Why the last connection or attempt failed; null while the client is connected.</summary>
         public GamedException LastError { get; private set; }
         public double LatencyMs { get; private set; }
+        /// <summary>How many waiting casts were dropped for newer ones.</summary>
+        public long StaleCasts { get; private set; }
         public DateTime ServerTime => Epoch.AddMilliseconds(Now + clock);
 
         static readonly DateTime Epoch = new DateTime(1970, 1, 1, 0, 0, 0, DateTimeKind.Utc);
@@ -140,6 +144,7 @@ namespace Gamed {
         readonly List<Pending> joins = new List<Pending>(); // those that are answered, and wait for the room's first view
         readonly Dictionary<string, long> seen = new Dictionary<string, long>(); // topic → offset of the last push
         readonly Dictionary<string, Room> rooms = new Dictionary<string, Room>();
+        readonly List<Room> endedRooms = new List<Room>(); // the oldest first
         readonly Queue<Action> callbacks = new Queue<Action>(); // the app's code runs only when the client's state is in order
         Link link;
         string expiredToken;
@@ -175,11 +180,13 @@ namespace Gamed {
         }
 
         /// <summary>Sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks.
+        /// If it has to wait, a newer cast of the same topic and event replaces it.
         /// Returns false if it was dropped at once: the client is reconnecting, or 1,024 calls wait.</summary>
         public bool Cast(string topic, string name, Map payload = null) {
             if (State == State.Reconnecting || HasEnded || calls.Count >= MaxWaiting) return false;
             var cast = Prepare(topic, name, payload);
             cast.IsCast = true;
+            DropStaleCast(cast);
             calls.Add(cast);
             Flush();
             return true;
@@ -187,7 +194,8 @@ namespace Gamed {
 
         /// <summary>Joins a topic. The handler gets each event and its payload. The event "state" has the topic's whole state:
         /// after the join, and again whenever pushes were missed. When the session was lost, the client repeats the join with its
-        /// payload. The event "lost" says that the topic refused that.
+        /// payload. The event "lost" says that the player is no member any more. Its "code" is "removed", "closed", "expired", "ended"
+        /// if the reason is unknown, or the code with which the topic refused the repeated join. The room's last pushes may follow.
         /// If the game synchronizes its state, StateOf follows it. After each change comes the event "sync" with the keys "state" and
         /// "changes". A change is the path to a value that was set or deleted; an empty one is the whole state.</summary>
         public Task<Map> Join(string topic, Action<string, Map> handler, Map payload = null) {
@@ -198,7 +206,7 @@ namespace Gamed {
 
         /// <summary>A joined topic's synchronized state, which Poll changes in place. In other games: what the last "state" event
         /// said. It is null before the join has ended.</summary>
-        public Map StateOf(string topic) => rooms.TryGetValue(topic, out var room) ? room.State : null;
+        public Map StateOf(string topic) => FindRoom(topic)?.State;
 
         /// <summary>Leaves a topic.</summary>
         public Task<Map> Leave(string topic) => Call(topic, "leave");
@@ -380,6 +388,7 @@ namespace Gamed {
             State = state;
             HangUp();
             rooms.Clear();
+            endedRooms.Clear();
             EndJoins(_ => true, why);
             foreach (var call in calls) callbacks.Enqueue(() => call.Answer?.SetException(why));
             calls.Clear();
@@ -501,7 +510,12 @@ namespace Gamed {
             foreach (var topic in seen.Keys.ToList()) {
                 if (!isResumed || !missed.ContainsKey(topic) || missed.Flag(topic)) seen.Remove(topic); // it goes on at another offset
             }
-            foreach (var room in rooms.Values.Reverse().ToList()) Restore(room, isResumed, missed.ContainsKey(room.Topic));
+            foreach (var room in rooms.Values.Reverse().ToList()) {
+                // The push "ended" follows for the topics in that list, unless the server does not have all own pushes any more.
+                bool isMember = missed.ContainsKey(room.Topic) || welcome.List("ended").Contains(room.Topic);
+                if (room.IsMember && !isMember && missed.Flag("")) EndMembership(room, "ended");
+                else Restore(room, isResumed, isMember);
+            }
             State = State.Connected;
             Ping();
             Flush();
@@ -516,7 +530,7 @@ namespace Gamed {
         }
 
         void Push(string topic, long offset, string name, Map payload) {
-            if (offset > 0) {
+            if (offset > 0 && FindEndedRoom(topic) == null) {
                 if (name != "state" && seen.TryGetValue(topic, out var last) && offset <= last) return; // a replay may overlap
                 seen[topic] = offset;
             }
@@ -526,8 +540,10 @@ namespace Gamed {
             }
             Raise(Pushed, handler => handler(topic, name, payload));
             // The player's own stream has the topic "". Its payload says which topic it is about.
-            if (!rooms.TryGetValue(topic != "" ? topic : payload.Text("topic"), out var room)) return;
+            var room = FindRoom(topic != "" ? topic : payload.Text("topic"));
+            if (room == null) return;
             if (topic != "" && name == "sync" && payload.ContainsKey("changes") && payload.ContainsKey("to")) Sync(room, payload);
+            else if (topic == "" && name == "ended" && payload.Text("reason") != "") EndMembership(room, payload.Text("reason"));
             else Deliver(room, name, payload);
         }
 
@@ -540,7 +556,7 @@ namespace Gamed {
         void Sync(Room room, Map push) {
             if (!room.IsWanted) return;
             if (!room.Mirror.Fits(push)) {
-                if (!calls.Contains(room.Asking)) calls.Add(room.Asking = Prepare(room.Topic, "sync", null));
+                if (!endedRooms.Contains(room) && !calls.Contains(room.Asking)) calls.Add(room.Asking = Prepare(room.Topic, "sync", null));
                 return;
             }
             var changes = room.Mirror.Take(push);
@@ -580,6 +596,7 @@ namespace Gamed {
                     bool isFull = open >= link.Outstanding || bytes + call.Body.Length > OpenBytes;
                     if (!pace.IsFree || isFull && !call.IsCast) return;
                     if (call.IsCast) {
+                        BeginCastBatch();
                         calls.RemoveAt(i--);
                     } else {
                         if (open++ == 0) link.Heard = Now; // silence counts from the first open call
@@ -591,6 +608,23 @@ namespace Gamed {
                 if (HoldsAll.Contains(call.Refusal.Code)) return;
                 heldTopics.Add(call.Topic);
             }
+        }
+
+        // Makes way for a new cast. Before the first WELCOME, a cast that waits is no sign of too many.
+        void DropStaleCast(Pending fresh) {
+            var casts = calls.FindAll(call => call.IsCast);
+            var replaced = casts.Find(cast => !cast.IsInBatch && cast.Topic == fresh.Topic && cast.Event == fresh.Event);
+            if (replaced != null && State == State.Connected) calls.Remove(replaced);
+            else if (casts.Count >= MaxWaitingCasts) calls.Remove(casts[0]);
+            else return;
+            StaleCasts++;
+        }
+
+        // When a cast is sent, those that wait with it are not replaced any more. Otherwise an app that casts "move" and "aim" in each
+        // frame would always have "move" in front, and never send "aim".
+        void BeginCastBatch() {
+            if (calls.Exists(call => call.IsInBatch)) return;
+            foreach (var call in calls) call.IsInBatch = call.IsCast;
         }
 
         void Transmit(Pending call) {
@@ -635,6 +669,7 @@ namespace Gamed {
         // Notes a join or leave when the app asks for it. So the app's newest wish counts, whichever answers are still on their way.
         void NoteWish(Pending call, bool hasPayload) {
             bool isJoin = call.Event == "join";
+            if (isJoin) endedRooms.Remove(FindEndedRoom(call.Topic));
             if (isJoin && !rooms.ContainsKey(call.Topic)) rooms[call.Topic] = new Room { Topic = call.Topic };
             if (!rooms.TryGetValue(call.Topic, out call.Room)) return;
             if (!isJoin) call.Room.Join = null;
@@ -656,6 +691,28 @@ namespace Gamed {
                 EndJoins(join => join.Room == room, error);
                 if (call.Answer == null) Deliver(room, "lost", new Map { { "code", error.Code } });
             }
+        }
+
+        Room FindRoom(string topic) => rooms.TryGetValue(topic, out var room) ? room : FindEndedRoom(topic);
+
+        Room FindEndedRoom(string topic) {
+            foreach (var room in endedRooms) {
+                if (room.Topic == topic) return room;
+            }
+            return null;
+        }
+
+        // Forgets a room whose membership the server has ended, and tells the app. If a join or leave is open, its answer decides.
+        void EndMembership(Room room, string reason) {
+            room.IsMember = false;
+            seen.Remove(room.Topic);
+            if (endedRooms.Contains(room) || calls.Exists(call => call.Room == room)) return;
+
+            rooms.Remove(room.Topic);
+            endedRooms.Add(room);
+            if (endedRooms.Count > MaxEndedRooms) endedRooms.RemoveAt(0);
+            EndJoins(join => join.Room == room, new GamedException(reason, "the membership in " + room.Topic + " is over"));
+            if (room.IsWanted) Deliver(room, "lost", new Map { { "code", reason } });
         }
 
         // Makes the session of a new connection agree with the app's wish for a room.

@@ -46,12 +46,15 @@ export class Client {
   readonly state: "connecting" | "connected" | "reconnecting" | "lost" | "closed";
   /** The round trip of the last PING in ms, NaN before the first one. */
   readonly latency: number;
+  /** How many waiting casts were dropped for newer ones. It grows while the app casts faster than the server allows. */
+  readonly staleCasts: number;
   /** The server's time in ms since 1970. */
   serverTime(): number;
   on<E extends keyof Events>(event: E, listener: (detail: Events[E]) => void): this;
   /** Resolves with the answer; rejects with a GamedError. The server executes the call once, whatever breaks meanwhile. */
   call(topic: string, event: string, payload?: Payload, timeout?: number): Promise<Payload>;
-  /** Sends an event that gets no answer and may be lost. False: it was dropped, because the client is reconnecting or 1,024 calls wait. */
+  /** Sends an event that gets no answer and may be lost. If it has to wait, a newer cast of the same topic and event replaces it.
+   * False: it was dropped, because the client is reconnecting or 1,024 calls wait. */
   cast(topic: string, event: string, payload?: Payload): boolean;
   /** Joins a topic. Each handler is named like its event; see {@link Handlers}. After a lost session the client repeats the join. */
   join(topic: string, handlers?: Handlers, payload?: Payload): Promise<Room>;
@@ -64,7 +67,8 @@ export interface Handlers {
   state?: (state: Payload) => void;
   /** The synchronized state has changed. Each change is the path to a value that was set or deleted; [] is the whole state. */
   sync?: (update: { state: Payload; changes: (string | number)[][] }) => void;
-  /** The session was lost, and the topic does not let the player in again. */
+  /** The player is no member any more, and the client does not join again. `code` is "removed", "closed", "expired", or "ended" if the
+   * reason is unknown. After a lost session it is the code with which the topic refused the join. The room's last pushes may follow. */
   lost?: (error: GamedError) => void;
   [event: string]: ((payload: Payload) => void) | undefined;
 }

@@ -29,6 +29,8 @@ const HELLO_BYTES = 15000; // for the token and the offsets; the server takes 16
 const FRAME_BYTES = 65500; // the server takes 64 KiB; the rest is for the ref
 const OPEN_BYTES = 192 * 1024; // of all open calls; the server refuses calls beyond 256 KiB
 const MAX_WAITING = 1024; // with so many calls in the queue, casts are dropped
+const MAX_WAITING_CASTS = 64; // beyond that the oldest one is dropped, so that a call waits for about a second at most
+const MAX_ENDED_ROOMS = 16; // so many rooms still get their last pushes after the membership has ended
 
 // After these refusals all later calls wait. Any other refusal holds back only the calls of its topic: the bank may be down while
 // the chat goes on.
@@ -75,6 +77,7 @@ export class Client {
     this.node = "";
     this.state = "connecting"; // then "connected", "reconnecting", and at the end "lost" or "closed"
     this.latency = NaN; // of the last PING, in ms
+    this.staleCasts = 0; // how many waiting casts were dropped for newer ones
     this._options = options;
     this._codec = options.msgpack ? msgpack : json;
     this._book = new AddressBook(addresses);
@@ -90,6 +93,7 @@ export class Client {
     this._calls = []; // calls without a final answer and casts that wait, in the app's order
     this._seen = new Map(); // topic → offset of the last push
     this._rooms = new Map();
+    this._endedRooms = new Map(); // the oldest first
     this._listeners = new Map();
     this._clock = Date.now() - now(); // the server's time minus now()
     this._hasClock = false; // a PONG has set it
@@ -121,12 +125,15 @@ export class Client {
     });
   }
 
-  /** Sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks. Returns false if it
-   * was dropped at once: the client is reconnecting, or 1,024 calls wait. */
+  /** Sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks. If it has to wait, a
+   * newer cast of the same topic and event replaces it.
+   * Returns false if it was dropped at once: the client is reconnecting, or 1,024 calls wait. */
   cast(topic, event, payload) {
     const isAway = this.state === "reconnecting" || this._hasEnded();
     if (isAway || this._calls.length >= MAX_WAITING) return false;
-    this._calls.push({ ...this._prepare(topic, event, payload), isCast: true });
+    const cast = { ...this._prepare(topic, event, payload), isCast: true };
+    this._dropStaleCast(cast);
+    this._calls.push(cast);
     this._flush();
     return true;
   }
@@ -253,6 +260,7 @@ export class Client {
     this._hangUp();
     for (const room of this._rooms.values()) room._endWaits(error);
     this._rooms.clear();
+    this._endedRooms.clear();
     for (const call of this._calls.splice(0)) call.reject(error);
     if (state === "lost") this._emit("lost", error);
   }
@@ -353,7 +361,7 @@ export class Client {
   }
 
   _welcome(welcome) {
-    const { resumed, missed, limits = {} } = welcome;
+    const { resumed, missed, ended = [], limits = {} } = welcome;
     const link = this._link;
     for (const topic of [...this._seen.keys()]) {
       if (!resumed || missed[topic] !== false) this._seen.delete(topic); // its stream goes on at another offset
@@ -366,10 +374,17 @@ export class Client {
     this._failure = null;
     this._pace.setLimits(limits);
     this._book.learn(welcome.addrs, link.address, welcome.owner);
-    for (const room of [...this._rooms.values()].reverse()) this._restore(room, resumed, room.topic in missed);
+    const endedUnseen = []; // their push "ended" is among those that the server does not have any more
+    for (const room of [...this._rooms.values()].reverse()) {
+      const isMember = room.topic in missed || ended.includes(room.topic); // until the push "ended", which follows
+      if (room._isMember && !isMember && missed[""]) endedUnseen.push(room);
+      else this._restore(room, resumed, isMember);
+    }
     this.state = "connected";
     this._ping();
     this._flush();
+    for (const room of endedUnseen) this._endMembership(room, "ended");
+    if (this._hasEnded()) return; // a handler has closed the client
     this._emit("connected", { resumed, node: welcome.node, degraded: welcome.degraded });
   }
 
@@ -382,7 +397,7 @@ export class Client {
   }
 
   _push(topic, offset, event, payload) {
-    if (offset > 0) {
+    if (offset > 0 && !this._endedRooms.has(topic)) {
       if (event !== "state" && offset <= this._seen.get(topic)) return; // a replay may overlap
       this._seen.set(topic, offset);
     }
@@ -394,9 +409,12 @@ export class Client {
     }
     this._emit("push", { topic, event, payload });
     // The player's own stream has the topic "". Its payload says which topic it is about.
-    const room = this._rooms.get(topic || (payload && payload.topic));
-    if (room && topic && isSyncPush(event, payload)) room._sync(payload);
-    else if (room) room._deliver(event, payload);
+    const subject = topic || (payload && payload.topic);
+    const room = this._rooms.get(subject) || this._endedRooms.get(subject);
+    if (!room) return;
+    if (topic && isSyncPush(event, payload)) room._sync(payload);
+    else if (!topic && event === "ended" && payload.reason) this._endMembership(room, payload.reason);
+    else room._deliver(event, payload);
   }
 
   _emit(event, detail) {
@@ -431,6 +449,7 @@ export class Client {
           wakeAt = Math.min(wakeAt, this._pace.freeAt());
           break;
         } else if (call.isCast) {
+          this._beginCastBatch();
           this._transmit(this._calls.splice(i--, 1)[0]);
         } else if (open.length >= this._link.outstanding || bytes + call.size > OPEN_BYTES) {
           break;
@@ -446,6 +465,22 @@ export class Client {
     }
     clearTimeout(this._flushTimer);
     if (wakeAt < Infinity) this._flushTimer = setTimeout(() => this._flush(), Math.ceil(wakeAt - now()));
+  }
+
+  // Makes way for a new cast. Before the first WELCOME, a cast that waits is no sign of too many.
+  _dropStaleCast({ topic, event }) {
+    const casts = this._calls.filter((call) => call.isCast);
+    const replaced = this.state === "connected" && casts.find((cast) => !cast.isInBatch && cast.topic === topic && cast.event === event);
+    if (!replaced && casts.length < MAX_WAITING_CASTS) return;
+    this._calls.splice(this._calls.indexOf(replaced || casts[0]), 1);
+    this.staleCasts++;
+  }
+
+  // When a cast is sent, those that wait with it are not replaced any more. Otherwise an app that casts "move" and "aim" in each frame
+  // would always have "move" in front, and never send "aim".
+  _beginCastBatch() {
+    if (this._calls.some((call) => call.isInBatch)) return;
+    for (const call of this._calls) call.isInBatch = call.isCast;
   }
 
   _transmit(call) {
@@ -478,6 +513,7 @@ export class Client {
   // Notes a join or leave when the app asks for it. So the app's newest wish counts, whichever answers are still on their way.
   _noteWish(call, hasPayload) {
     const isJoin = call.event === "join";
+    if (isJoin) this._endedRooms.delete(call.topic);
     if (isJoin && !this._rooms.has(call.topic)) this._rooms.set(call.topic, new Room(this, call.topic));
     const room = (call.room = this._rooms.get(call.topic));
     if (!room) return;
@@ -500,6 +536,21 @@ export class Client {
       room._endWaits(error);
       if (call.isRejoin) room._deliver("lost", error);
     }
+  }
+
+  // Forgets a room whose membership the server has ended, and tells the app. If a join or leave is open, its answer decides.
+  _endMembership(room, reason) {
+    if (this._rooms.get(room.topic) !== room) return;
+    room._isMember = false;
+    this._seen.delete(room.topic);
+    if (this._calls.some((call) => call.room === room)) return;
+
+    this._rooms.delete(room.topic);
+    this._endedRooms.set(room.topic, room);
+    if (this._endedRooms.size > MAX_ENDED_ROOMS) this._endedRooms.delete(this._endedRooms.keys().next().value);
+    room._ending = new GamedError(reason, `the membership in ${room.topic} is over: ${reason}`);
+    room._endWaits(room._ending);
+    if (room._isWanted) room._deliver("lost", room._ending);
   }
 
   // Makes the session of a new connection agree with the app's wish for a room.
@@ -531,6 +582,7 @@ export class Room {
     this._isWanted = true; // the app's last word was join, not leave
     this._isMember = false; // as far as the server has answered
     this._join = null; // the join that the server accepted, to be repeated in a new session
+    this._ending = null; // why the server has ended the membership
     this._mirror = new Mirror();
     this._isAsking = false; // for the whole view
     this._waits = []; // of joins, for the first view
@@ -566,7 +618,7 @@ export class Room {
   }
 
   _askForView() {
-    if (this._isAsking) return;
+    if (this._isAsking || this._ending) return;
     this._isAsking = true;
     const done = () => (this._isAsking = false);
     this.call("sync").then(done, done);
@@ -574,6 +626,7 @@ export class Room {
 
   _awaitView(timeout) {
     if (this._mirror.view || !this._isWanted) return undefined;
+    if (this._ending) throw this._ending;
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => reject(new GamedError("timeout", `the state of ${this.topic} did not come`)), timeout);
       this._waits.push((error) => {

@@ -45,6 +45,8 @@ RENEW_TIMEOUT = 2
 FRAME_BYTES = 65500  # the server takes 64 KiB, and ends the session of a client that sends more
 OPEN_BYTES = 192 << 10  # of all open calls; the server refuses calls beyond 256 KiB
 MAX_WAITING = 1024  # with so many calls in the queue, casts are dropped
+MAX_WAITING_CASTS = 64  # beyond that the oldest one is dropped, so that a call waits for about a second at most
+MAX_ENDED_ROOMS = 16  # so many rooms still get their last pushes after the membership has ended
 
 # After these refusals all later calls wait. Any other refusal holds back only the calls of its topic: the bank may be down while
 # the chat goes on.
@@ -94,6 +96,7 @@ class Client:
         self.node = ""
         self.state = "connecting"  # then "connected", "reconnecting", and at the end "lost" or "closed"
         self.latency = None  # of the last PING, in seconds
+        self.stale_casts = 0  # how many waiting casts were dropped for newer ones
         self._name, self._token, self._session, self._timeout = name, token, session, timeout
         self._tls = tls if isinstance(tls, ssl.SSLContext) else None
         self._on_status, self._on_error, self._on_push = on_status, on_error, on_push
@@ -109,6 +112,7 @@ class Client:
         self._calls = []  # calls without a final answer and casts that wait, in the app's order
         self._seen = {}  # topic → offset of the last push
         self._rooms = {}
+        self._ended_rooms = {}  # the oldest first
         self._clock = time.time() - _now()  # the server's time minus _now()
         self._has_clock = False  # a PONG has set it
         self._tasks = set()
@@ -150,12 +154,14 @@ class Client:
     def cast(self, topic, event, payload=None):
         """Sends an event that gets no answer. It keeps its place among the calls, and is lost if the connection breaks.
 
+        If it has to wait, a newer cast of the same topic and event replaces it.
         Returns False if it was dropped at once: the client is reconnecting, or 1,024 calls wait.
         """
         if self.state not in ("connecting", "connected") or len(self._calls) >= MAX_WAITING:
             return False
         cast = self._prepare(topic, event, payload)
         cast.is_cast = True
+        self._drop_stale_cast(cast)
         self._calls.append(cast)
         self._flush()
         return True
@@ -164,7 +170,10 @@ class Client:
         """Joins a topic and returns its Room. `on_event(event, payload)` is called for each of its events.
 
         The event "state" carries the topic's whole state: after the join, and again whenever pushes were missed. When the session
-        was lost, the client repeats the join with its payload. The event "lost" says that the topic refused that.
+        was lost, the client repeats the join with its payload.
+
+        The event "lost" brings a GamedError: the player is no member any more. Its code is "removed", "closed", "expired", "ended" if
+        the reason is unknown, or the code with which the topic refused the repeated join. The room's last pushes may follow.
 
         If the game synchronizes its state, `room.state` follows it. After each change comes the event "sync" with
         {"state": …, "changes": […]}. A change is the path to a value that was set or deleted; [] is the whole state.
@@ -292,6 +301,7 @@ class Client:
         for room in self._rooms.values():
             room._end_waits(error)
         self._rooms.clear()
+        self._ended_rooms.clear()
         calls, self._calls = self._calls, []
         for call in calls:
             call.finish(error, None)
@@ -417,7 +427,11 @@ class Client:
         # The streams of the other topics go on at another offset.
         self._seen = {topic: offset for topic, offset in self._seen.items() if resumed and missed.get(topic) is False}
         for room in reversed(list(self._rooms.values())):
-            self._restore(room, resumed, room.topic in missed)
+            is_member = room.topic in missed or room.topic in welcome.get("ended", ())  # until the push "ended", which follows
+            if room._is_member and not is_member and missed.get(""):
+                self._end_membership(room, "ended")  # that push is among those that the server does not have any more
+            else:
+                self._restore(room, resumed, is_member)
         self.state = "connected"
         self._ping()
         self._flush()
@@ -436,7 +450,7 @@ class Client:
         self._flush()
 
     def _push(self, topic, offset, event, payload):
-        if offset > 0:
+        if offset > 0 and topic not in self._ended_rooms:
             if event != "state" and offset <= self._seen.get(topic, 0):
                 return  # a replay may overlap
             self._seen[topic] = offset
@@ -447,9 +461,12 @@ class Client:
                     call.is_outdated = True
         _guard(self._on_push, topic, event, payload)
         # The player's own stream has the topic "". Its payload says which topic it is about.
-        room = self._rooms.get(topic or str(_field(payload, "topic")))
+        subject = topic or str(_field(payload, "topic"))
+        room = self._rooms.get(subject) or self._ended_rooms.get(subject)
         if room and topic and event == "sync" and isinstance(_field(payload, "changes"), list) and "to" in payload:
             room._sync(payload)
+        elif room and not topic and event == "ended" and payload.get("reason"):
+            self._end_membership(room, payload["reason"])
         elif room:
             room._deliver(event, payload)
 
@@ -497,6 +514,7 @@ class Client:
                 wake_at.append(self._pace.free_at())
                 break
             elif call.is_cast:
+                self._begin_cast_batch()
                 self._calls.remove(call)
                 self._transmit(call)
             elif len(sizes) >= self._link.outstanding or sum(sizes) + len(call.body) > OPEN_BYTES:
@@ -514,6 +532,27 @@ class Client:
             self._flush_timer.cancel()
         if wake_at:
             self._flush_timer = asyncio.get_running_loop().call_later(min(wake_at) - _now(), self._flush)
+
+    def _drop_stale_cast(self, new):
+        """Makes way for a new cast. Before the first WELCOME, a cast that waits is no sign of too many."""
+        casts = [call for call in self._calls if call.is_cast]
+        replaced = [cast for cast in casts if not cast.is_in_batch and (cast.topic, cast.event) == (new.topic, new.event)]
+        if replaced and self.state == "connected":
+            self._calls.remove(replaced[0])
+        elif len(casts) >= MAX_WAITING_CASTS:
+            self._calls.remove(casts[0])
+        else:
+            return
+        self.stale_casts += 1
+
+    def _begin_cast_batch(self):
+        """When a cast is sent, those that wait with it are not replaced any more.
+
+        Otherwise an app that casts "move" and "aim" in each frame would always have "move" in front, and never send "aim".
+        """
+        if not any(call.is_in_batch for call in self._calls):
+            for call in self._calls:
+                call.is_in_batch = call.is_cast
 
     def _transmit(self, call):
         if not call.ref and not call.is_cast:
@@ -549,6 +588,7 @@ class Client:
         """Notes a join or leave when the app asks for it. So the app's newest wish counts, whichever answers are still on their way."""
         is_join = call.event == "join"
         if is_join:
+            self._ended_rooms.pop(call.topic, None)
             self._rooms.setdefault(call.topic, Room(self, call.topic))
         room = call.room = self._rooms.get(call.topic)
         if not room:
@@ -576,6 +616,22 @@ class Client:
             room._end_waits(error)
             if not call.answer:  # the client's own join
                 room._deliver("lost", error)
+
+    def _end_membership(self, room, reason):
+        """Forgets a room whose membership the server has ended, and tells the app. If a join or leave is open, its answer decides."""
+        room._is_member = False
+        self._seen.pop(room.topic, None)
+        if room._has_ended or any(call.room is room for call in self._calls):
+            return
+
+        room._has_ended = True
+        self._ended_rooms[room.topic] = self._rooms.pop(room.topic)
+        if len(self._ended_rooms) > MAX_ENDED_ROOMS:
+            del self._ended_rooms[next(iter(self._ended_rooms))]
+        error = GamedError(reason, f"the membership in {room.topic} is over")
+        room._end_waits(error)
+        if room._is_wanted:
+            room._deliver("lost", error)
 
     def _restore(self, room, is_resumed, is_member):
         """Makes the session of a new connection agree with the app's wish for a room."""
@@ -611,6 +667,7 @@ class Room:
         self._is_wanted = True  # the app's last word was join, not leave
         self._is_member = False  # as far as the server has answered
         self._join = None  # the join that the server accepted, to be repeated in a new session
+        self._has_ended = False  # the server has ended the membership
         self._mirror = _Mirror()
         self._asking = None  # the last call for the whole view
         self._has_view = asyncio.Event()  # also set when no view will come any more
@@ -636,7 +693,7 @@ class Room:
         if not self._is_wanted:
             return
         if not self._mirror.fits(push):
-            if self._asking not in self._client._calls:
+            if not self._has_ended and self._asking not in self._client._calls:
                 self._asking = self._client._prepare(self.topic, "sync")
                 self._client._calls.append(self._asking)
                 self._client._flush()
@@ -728,7 +785,7 @@ class _Call:
         self.answer = None  # a future; None for casts and for the client's own joins
         self.room = None  # of a join or leave
         self.refusal, self.retry_at = None, 0.0  # the last answer that may be retried, and when
-        self.is_sent = self.is_cast = self.is_outdated = False
+        self.is_sent = self.is_cast = self.is_in_batch = self.is_outdated = False
 
     def finish(self, error, answer):
         if not self.answer or self.answer.done():

@@ -39,6 +39,21 @@ func (p *Entity) bufferOwnPushesForClient(frames [][]byte) {
 	}
 }
 
+// endedTopicsIn returns the topics whose membership these pushes end. WELCOME names them. Otherwise the client would take their joins for
+// lost, and repeat them before it has read the pushes.
+func endedTopicsIn(frames [][]byte) (topics []string) {
+	for _, frame := range frames {
+		push, _ := protocol.ParsePush(frame[protocol.LengthSize:])
+		if string(push.Event) != protocol.EventEnded {
+			continue
+		}
+		if fields := part.Payload(push.Payload).Fields(); fields.Text("reason") != "" {
+			topics = append(topics, fields.Text("topic"))
+		}
+	}
+	return topics
+}
+
 // askGatewayForPushOffset asks the gateway whether the socket is still open, and what it has of the own stream. New pushes wait for the
 // answer.
 func (p *Entity) askGatewayForPushOffset(now time.Time) {

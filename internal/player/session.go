@@ -273,7 +273,7 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 
 	f := protocol.AppendWelcome(nil, protocol.Welcome{Player: p.Name(), Session: s.id, Node: s.node.Name, Resumed: isResumed,
 		Missed: missedByTopic, Degraded: p.deps.Degraded(), HeartbeatMS: p.deps.HeartbeatMS, Limits: p.deps.Limits,
-		Ref: s.replies.highestRef, SessionMS: p.deps.SessionTTL.Milliseconds()})
+		Ref: s.replies.highestRef, SessionMS: p.deps.SessionTTL.Milliseconds(), Ended: endedTopicsIn(frames)})
 	s.resume = nil
 	s.isGatewayInPlay = false
 	e := envelope.NewOut(s.conn, envelope.FlagWelcome, f)

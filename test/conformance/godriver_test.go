@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -195,7 +196,7 @@ func (g *goClient) connect(c command) {
 	opt.OnPush = g.pushed
 	opt.OnSync = g.synced
 	opt.OnConnect = func(c client.Connected) { g.see("connected", map[string]any{"resumed": c.Resumed, "node": c.Node}) }
-	opt.OnTopicLost = func(lost client.TopicLost) { g.see("left", lost.Topic, codeOf(lost.Err)) }
+	opt.OnTopicLost = func(lost client.TopicLost) { g.see("left", lost.Topic, cmp.Or(lost.Reason, codeOf(lost.Err))) }
 
 	opt.OnError = func(err error) {
 		if o.Errors && !errors.Is(err, client.ErrPanic) {
