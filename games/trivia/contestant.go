@@ -6,10 +6,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"gamed/game"
 	"gamed/protocol"
@@ -34,7 +31,13 @@ type contestant struct {
 	Sheet      *scoreSheet `msgpack:",omitempty"` // nil in a show without any of the Rules
 
 	Ticket      *ticket `msgpack:",omitempty"` // see view
-	IsLockedOut bool    `msgpack:",omitempty"` // the player joined before this run, whose gate does not admit the ticket
+	IsLockedOut bool    `msgpack:",omitempty"` // the player joined before this run, whose gate does not admit the ticket; or IsAfterLock
+
+	IsAfterLock bool   `msgpack:",omitempty"` // the player came when the host had locked the show, and it is still locked
+	IsRenamed   bool   `msgpack:",omitempty"` // by the host
+	IsListed    bool   `msgpack:",omitempty"` // in the round "names"
+	AwaitedQ    int    `msgpack:",omitempty"` // the question whose awaitedSlot counts this player
+	Claim       string `msgpack:",omitempty"` // the claimCode of the last win. It outlasts the run: the next may open before the prize is claimed
 }
 
 // role is what a player is in a run.
@@ -120,6 +123,8 @@ func (p *contestant) handleAnswer(c *game.PlayerContext, in choice) (choice, err
 		return in, errors.New("choice: the open question has no such choice")
 	case isRepeat:
 		return choice{Q: in.Q, Choice: first}, nil
+	case p.IsAfterLock:
+		return in, game.Refuse(protocol.CodeForbidden, "the host has locked this show: ask the host to let you in")
 	case p.IsLockedOut:
 		return in, errLockedOut
 	case !p.Role.isStillInShow():
@@ -131,6 +136,7 @@ func (p *contestant) handleAnswer(c *game.PlayerContext, in choice) (choice, err
 	}
 
 	p.Chosen = setAt(p.Chosen, p.Q-1, byte(in.Choice+1))
+	p.updateAwaitedTally(c, false)
 	if p.Sheet != nil {
 		arrival := c.Now().Add(-c.Age()).Sub(time.UnixMilli(p.OpenedAt))
 		p.Sheet.Marks = setAt(p.Sheet.Marks, p.Q-1, answerScore{Took: p.claimedTime(in, arrival), Arrival: arrival, Span: p.Span})
@@ -182,7 +188,7 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s standing) {
 	if s.Run > p.Run {
 		p.applyPayout(c, s.Payouts)
 		if !c.IsMember() { // the player has left the last run, and has no part in this one
-			*p = contestant{Nick: p.Nick}
+			*p = contestant{Nick: p.Nick, Claim: p.Claim}
 			p.updateExpiry(c)
 			return
 		}
@@ -201,7 +207,14 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s standing) {
 		p.Role = banned
 	}
 
+	if nick := s.Renames.findNick(c.Player()); nick != "" && s.Phase < over {
+		p.Nick = nick
+		p.IsRenamed = true
+	}
+
 	p.scoreAnswers(c, s)
+	p.updateNamesTally(c, false)
+	p.updateAwaitedTally(c, s.AwaitsAll)
 	if s.Phase == ranking {
 		p.updateRankingTally(c, p.Role == playing && !p.IsLockedOut)
 	}
@@ -216,9 +229,10 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s standing) {
 
 	// The next standing repeats all of this. So the opening of a question is saved only with the answer, and a spectator's part not at all.
 	isOpening := s.Phase == asking && s.Q > before.Q
+	hasTallied := before.AwaitedQ != p.AwaitedQ || before.IsListed != p.IsListed
 	if before.Run != p.Run || before.Role != p.Role {
 		p.updateExpiry(c)
-	} else if isOpening || !p.Role.isStillInShow() {
+	} else if !hasTallied && (isOpening || !p.Role.isStillInShow()) {
 		c.SaveLater()
 	}
 }
@@ -231,7 +245,8 @@ func (p *contestant) followRoom(s standing) {
 	p.Choices = s.Choices
 	p.OpenedAt = s.OpenedAt
 	p.Span = s.Span
-	p.IsLockedOut = s.Gate != nil && s.Gate.checkTicket(*cmp.Or(p.Ticket, &ticket{})) != nil
+	p.IsAfterLock = p.IsAfterLock && s.IsLocked
+	p.IsLockedOut = p.IsAfterLock || s.Gate != nil && s.Gate.checkTicket(*cmp.Or(p.Ticket, &ticket{})) != nil
 }
 
 // becomeFinalist makes the player a finalist. If the round is closed, the room may open it again for this part: then the notice comes
@@ -259,7 +274,11 @@ func (p *contestant) addOwedPrizes(c *game.PlayerContext, prizes int64) {
 
 // resetForNewRun makes this the part of another run.
 func (p *contestant) resetForNewRun(s standing) {
-	*p = contestant{Nick: p.Nick, Ticket: p.Ticket, Run: s.Run, Phase: s.Phase, Judged: len(s.Keys)}
+	*p = contestant{Nick: p.Nick, Claim: p.Claim, Ticket: p.Ticket, Run: s.Run, Phase: s.Phase, Judged: len(s.Keys)}
+	p.IsAfterLock = s.IsLocked && s.IsForJoin
+	if s.blocksNickname(p.Nick) { // it was chosen before this show was opened
+		p.Nick = ""
+	}
 	if s.Phase >= judging || s.requiresFullAttendance() && p.Judged > 0 {
 		p.Role = watching
 	}
@@ -359,6 +378,9 @@ func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout) {
 		return
 	default:
 		p.Role = winner
+		if pay.ClaimKey != "" {
+			p.Claim = claimCode(pay.ClaimKey, c.Player())
+		}
 		if p.Sheet != nil {
 			p.Sheet.Prize = pay.Share
 		}
@@ -387,6 +409,7 @@ type welcome struct {
 
 func (p *contestant) syncStandingAndBuildWelcome(c *game.PlayerContext, v view) welcome {
 	p.Ticket = v.Ticket
+	v.Standing.IsForJoin = true
 	p.applyStanding(c, v.Standing)
 	c.ExpireAfter(0)
 
@@ -412,40 +435,21 @@ func (p contestant) isInUnfinishedShow() bool {
 	return p.Q > 0 && (p.Phase < paying || p.Role == finalist)
 }
 
-// updateExpiry keeps the part of a player who has left for as long as the player may win.
+func (p *contestant) handleLeave(c *game.PlayerContext) {
+	p.updateNamesTally(c, false)
+	p.updateExpiry(c)
+}
+
+// updateExpiry keeps the part of a player who has left for as long as the player may win, or claim a prize.
 func (p *contestant) updateExpiry(c *game.PlayerContext) {
 	mayWin := p.Role == finalist || p.Role == playing && len(p.Chosen) > 0
 	switch {
 	case c.IsMember():
-	case mayWin:
+	case mayWin || p.Claim != "":
 		c.ExpireAfter(roomExpiry)
 	default:
 		c.ExpireAfter(partExpiry)
 	}
-}
-
-type nickname struct {
-	Nick string `limit:"1..120"` // bytes
-}
-
-const maxNick = 30 // code points. A name in Devanagari needs two or three for each letter that people see
-
-// setNickname sets what others see of this player. Namesakes are different players.
-func (p *contestant) setNickname(_ *game.PlayerContext, in nickname) (nickname, error) {
-	in.Nick = strings.Join(strings.Fields(in.Nick), " ")
-	isVisible := func(r rune) bool { return unicode.In(r, unicode.L, unicode.N, unicode.So) }
-	isHarmful := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control) || r == utf8.RuneError }
-	switch {
-	case utf8.RuneCountInString(in.Nick) > maxNick:
-		return in, errors.New("nick: want at most 30 characters")
-	case !strings.ContainsFunc(in.Nick, isVisible) || strings.ContainsFunc(in.Nick, isHarmful):
-		return in, errors.New("nick: want a letter, a digit or an emoji, and no control characters")
-	case p.Nick != "" && len(p.Chosen) > 0 && p.Phase < over: // the host may be looking for this name, to ban it
-		return nickname{p.Nick}, nil
-	}
-
-	p.Nick = in.Nick
-	return in, nil
 }
 
 // self is what a player may know about their own part.
@@ -459,12 +463,14 @@ type self struct {
 	IsUncounted    bool `msgpack:"uncounted"`
 	Excused        int  `msgpack:",omitempty"`
 	Prize          int64
-	IsLockedOut    bool `msgpack:"locked_out,omitempty"`
+	IsLockedOut    bool   `msgpack:"locked_out,omitempty"`
+	IsAfterLock    bool   `msgpack:"after_lock,omitempty"`
+	Tag, Claim     string `msgpack:",omitempty"`
 }
 
 func (p contestant) readOwnStatus(c *game.PlayerContext, _ game.None) (self, error) {
 	me := self{Nick: p.Nick, Role: roleNames[p.Role], Q: len(p.Chosen), IsUncounted: p.IsExcused, Excused: p.Excused,
-		IsLockedOut: p.IsLockedOut}
+		IsLockedOut: p.IsLockedOut, IsAfterLock: p.IsAfterLock, Claim: p.Claim}
 	if choice, ok := p.choiceForQuestion(me.Q); ok {
 		me.Answer = &choice
 	}
@@ -477,6 +483,9 @@ func (p contestant) readOwnStatus(c *game.PlayerContext, _ game.None) (self, err
 	me.Points = s.Points
 	me.Lives = s.LivesLeft
 	me.Prize = s.Prize
+	if s.HasLobby {
+		me.Tag = playerTag(c.Player())
+	}
 
 	if me.Q > 0 && s.Marks[me.Q-1].IsRight {
 		me.Gained = s.Marks[me.Q-1].Worth

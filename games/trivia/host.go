@@ -51,14 +51,16 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 	*r = room{
 		Run: max(r.Run+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
 		Prize: show.Prize, Pause: seconds(show.Pause), Payouts: r.Payouts[max(0, len(r.Payouts)-maxUnpaid):],
-		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access,
+		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access, Pace: show.Pace,
 	}
 	c.Cancel("next") // a start that waits for the end of a stoppage
+	show.shuffleQuestions(c.Rand())
 	for i, q := range show.Questions {
 		questions(c).Put(strconv.Itoa(i+1), q)
 	}
 
 	boards(c).Delete("")
+	r.openLobby(c)
 	includeConnectedIslands(c)
 	r.enterPhase(c, lobby)
 	out.Questions = r.Of
@@ -98,7 +100,8 @@ func (r *room) advanceShow(c *game.RoomContext, in step) (none game.None, err er
 	return none, err
 }
 
-// pauseShow holds the show at the next result. An open question keeps its time: a stopped clock would let players look the answer up.
+// pauseShow holds the show at the next result, or before the choices. An open question keeps its time: a stopped clock would let players
+// look the answer up.
 func (r *room) pauseShow(c *game.RoomContext, _ game.None) (game.None, error) {
 	return r.setPaused(c, true)
 }
@@ -121,6 +124,12 @@ func (r *room) setPaused(c *game.RoomContext, isPaused bool) (none game.None, _ 
 
 // closeQuestionEarly ends the open question now. Players with a late video may answer until they see that.
 func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None, err error) {
+	if r.requireQuestionAndPhase(in, reading, "") == nil { // nobody could answer, so it must not count
+		c.Cancel("next")
+		r.Key = 0
+		r.startAnswering(c)
+	}
+
 	left := r.openQuestion(c).Left
 	if err = r.requireQuestionAndPhase(in, asking, "no question is open"); err != nil || left <= 0 {
 		return none, err
@@ -137,7 +146,7 @@ func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None,
 
 // skipQuestion voids and closes question Q if it is open, and leaves it out if it comes next.
 func (r *room) skipQuestion(c *game.RoomContext, in struct{ Q int }) (none game.None, err error) {
-	if r.Phase == asking && in.Q == r.Q {
+	if (r.Phase == asking || r.Phase == reading) && in.Q == r.Q {
 		r.Key = 0
 		return r.closeQuestionEarly(c, step{})
 	}
@@ -180,15 +189,11 @@ func (r *room) correctAnswerKey(c *game.RoomContext, in correction) (none game.N
 // banPlayer takes a player out of this run.
 func (r *room) banPlayer(c *game.RoomContext, in struct{ Player string }) (none game.None, _ error) {
 	c.Audit("player %.64s", in.Player)
-	switch {
-	case !protocol.ValidPlayer(in.Player):
-		return none, fmt.Errorf("player %.70q: want the name from the leaderboard or the export, not the nickname", in.Player)
-	case r.Run == 0 || r.Phase >= paying:
-		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
-	case r.Banned.contains(in.Player):
+	switch err := cmp.Or(checkPlayerName(in.Player), r.requireChangeablePlayers()); {
+	case r.Phase < paying && r.Banned.contains(in.Player):
 		return none, nil
-	case r.Phase == ranking || r.Phase == judging: // some nodes may have counted the player already
-		return none, game.Refuse(protocol.CodeBusy, "the scores are being counted")
+	case err != nil:
+		return none, err
 	case len(r.Banned.names()) == maxBans:
 		return none, game.Refuse(protocol.CodeConflict, "a show can ban %d players", maxBans)
 	}
@@ -202,7 +207,7 @@ func (r *room) banPlayer(c *game.RoomContext, in struct{ Player string }) (none 
 		b.Banned = r.Banned
 		r.saveLeaderboard(c, b)
 		r.determineWinners(c, false)
-	case lobby, asking, ranking, judging, paying, over:
+	case lobby, reading, asking, ranking, judging, paying, over:
 		r.enterPhase(c, r.Phase)
 	}
 	return none, nil
@@ -254,6 +259,8 @@ type status struct {
 
 	Code            string          `msgpack:",omitempty"`
 	SharedAddresses []sharedAddress `msgpack:",omitempty"` // during the approval
+	Names           []namedPlayer   `msgpack:",omitempty"` // the newest 100, the newest first
+	Claims          []namedPlayer   `msgpack:",omitempty"` // when the show is over
 }
 
 type island struct {
@@ -283,6 +290,10 @@ func (r room) readHostStatus(c *game.RoomContext, _ game.None) (status, error) {
 		Islands:         nil,
 		Code:            r.Code,
 		SharedAddresses: nil,
+		Claims:          r.listClaims(b),
+	}
+	if r.listsNames(c) {
+		s.Names, _ = newestNames(c).Get("")
 	}
 	if r.Phase == approving {
 		s.SharedAddresses = b.findSharedAddresses(r.winningScore(b))
@@ -302,7 +313,7 @@ func (r room) readHostStatus(c *game.RoomContext, _ game.None) (status, error) {
 		})
 	}
 
-	if r.Q < r.Of && r.Phase < judging {
+	if r.hasNextQuestion() {
 		next, _ := questions(c).Get(strconv.Itoa(r.Q + 1))
 		s.Next = &next
 	}

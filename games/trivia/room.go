@@ -15,7 +15,7 @@ type phase int
 const (
 	lobby     phase = iota
 	asking          // a question is open
-	_               // no longer in use; the numbers are stored
+	reading         // before asking: the stage has the question without its choices. The numbers are stored
 	ranking         // the parts know its key, and their scores are being collected
 	showing         // its result is announced
 	judging         // the finalists are being counted
@@ -30,6 +30,7 @@ type room struct {
 	Title string
 	Owner string // the host who opened the first run
 	Rules
+	Pace
 	Access
 	Prize       int64
 	Pause, Poll time.Duration
@@ -45,6 +46,13 @@ type room struct {
 	Span     time.Duration
 	OpenFor  time.Duration // Span, unless the host has closed it early
 	Answered int64
+
+	AwaitsAll   bool          `msgpack:",omitempty"` // see standing
+	IsFinishing bool          `msgpack:",omitempty"` // the host has left out the remaining questions
+	IsLocked    bool          `msgpack:",omitempty"`
+	Newest      []namedPlayer `msgpack:",omitempty"` // in the lobby. The screen of an island cannot read the lead's tables
+	Renames     renameList    `msgpack:",omitempty"`
+	ClaimKey    string        `msgpack:",omitempty"` // see claimCode
 
 	Keys      []byte
 	Stoppages stoppages
@@ -69,6 +77,7 @@ type board struct {
 	Ranking   game.Ranking
 	Uncounted game.Uncounted
 	Banned    banList // since the count
+	Namesakes []int   `msgpack:",omitempty"` // indexes of Best
 }
 
 // The questions and the board are in tables, so that a join does not encode them.
@@ -81,7 +90,7 @@ func boards(c *game.RoomContext) game.Table[board] { return game.TableOf[board](
 func (r room) isRunning() bool { return r.Phase != lobby && r.Phase != over }
 
 // isPrizeAtStake reports whether there is a prize, and no further question can change who gets it.
-func (r room) isPrizeAtStake() bool { return r.Prize > 0 && (r.Q == r.Of || r.Phase >= judging) }
+func (r room) isPrizeAtStake() bool { return r.Prize > 0 && !r.hasNextQuestion() }
 
 func (r room) tallyRoundName(suffix string) string { return roundName(r.Run, suffix) }
 
@@ -108,16 +117,31 @@ func (r *room) enterPhase(c *game.RoomContext, p phase) {
 func (r *room) askNextQuestion(c *game.RoomContext) {
 	r.Q++
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
-	r.Asked = asked{Q: r.Q, Of: r.Of, Text: q.Text, Choices: q.Choices, Picture: q.Picture, IsPoll: q.IsPoll, At: r.pushTimestamp(c)}
+	r.Asked = asked{Q: r.Q, Of: r.Of, Text: q.Text, Choices: q.Choices, Picture: q.Picture, Alt: q.Alt, IsPoll: q.IsPoll, At: r.pushTimestamp(c)}
 	r.Key, _ = answerKeyOf(q.Right(), len(q.Choices)) // openShow has checked it
 	r.Span = seconds(q.Seconds)
 	r.Answered = 0
 	r.OpenFor = r.Span
+	r.Newest = nil
+
+	if r.Reading > 0 {
+		r.startReading(c)
+	} else {
+		r.startAnswering(c)
+	}
+}
+
+// startAnswering shows the choices of question Q, and starts its clock.
+func (r *room) startAnswering(c *game.RoomContext) {
+	q, _ := questions(c).Get(strconv.Itoa(r.Q))
+	r.Asked.Choices = q.Choices
+	r.Asked.At = r.pushTimestamp(c)
+	r.AwaitsAll = r.ClosesWhenDone && c.Len() <= maxAwaited
 
 	c.OpenRound(r.questionRoundName(), r.Span+seconds(r.Delay))
 	r.enterPhase(c, asking)
 	questionPush.Broadcast(c, r.questionWithTimeLeft(c))
-	if r.HasPages {
+	if r.HasPages || r.AwaitsAll {
 		c.After("poll", peekEvery)
 	}
 }
@@ -161,7 +185,10 @@ func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 		r.handleFinalAnswerCount(c, t)
 	case is(asking, r.questionRoundName()):
 		r.Answered = sumCounts(t.Slots[:MaxChoices])
+		r.closeIfAllHaveAnswered(c, t)
 		c.After("poll", peekEvery)
+	case t.Round == r.tallyRoundName("names"):
+		r.saveNames(c, t.Best)
 	case is(ranking, r.tallyRoundName("in")):
 		r.saveLeaderboard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
 		r.Result.Alive = int64(t.Ranking.Len())
@@ -224,6 +251,7 @@ func (r *room) startRanking(c *game.RoomContext) {
 }
 
 func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
+	r.editNames(&b)
 	boards(c).Put("", b)
 	if r.Kind == Points {
 		c.Share(b)
@@ -240,7 +268,11 @@ func (r *room) broadcastResult(c *game.RoomContext) {
 }
 
 func (r *room) scheduleNextQuestion(c *game.RoomContext) {
-	if r.Phase == showing && !r.IsManual && !r.IsPaused {
+	switch {
+	case r.IsPaused:
+	case r.Phase == reading:
+		c.AfterPlay("next", r.readingTime())
+	case r.Phase == showing && !r.IsManual:
 		c.AfterPlay("next", r.Pause)
 	}
 }
@@ -259,8 +291,13 @@ func (r *room) goOnWhenClockRuns(c *game.RoomContext) {
 
 func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 	c.Cancel("next")
+	if r.Phase == reading {
+		r.startAnswering(c)
+		return
+	}
+
 	mayBeIn := r.Q == 0 || r.Result.Alive > 0 || r.Result.Uncounted > 0 || r.Kind == Points
-	if mayBeIn && r.Q < r.Of {
+	if mayBeIn && r.hasNextQuestion() {
 		r.askNextQuestion(c)
 		return
 	}
@@ -317,6 +354,7 @@ func (r *room) deleteCurrentPayout() {
 }
 
 func (r *room) startPayout(c *game.RoomContext, p payout) {
+	p.ClaimKey = r.ClaimKey
 	r.setPayout(p)
 	r.enterPhase(c, paying)
 	if p.Share > 0 || r.HasPages || r.HasExport {
@@ -387,6 +425,9 @@ func (r *room) handleJoin(c *game.RoomContext, in entryRequest) error {
 	if group := memberGroup(lateRound, codeHash); group != "" {
 		c.SetGroup(c.Player(), group)
 	}
+	if c.Len() <= 1 && !hasBranches(c) {
+		r.scheduleNamesPoll(c)
+	}
 	r.updateExpiry(c)
 	return nil
 }
@@ -408,7 +449,9 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 		Run: r.Run, Seq: r.Seq, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices), Span: r.Span,
 		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, Rules: r.Rules,
 		IsAtStake: r.isPrizeAtStake(), IsLate: lateRound == r.tallyRoundName("late"),
+		Renames: r.Renames, IsLocked: r.IsLocked, AwaitsAll: r.AwaitsAll,
 	}
+	s.hideReading()
 
 	if g := r.buildGate(); g != (gate{}) {
 		s.Gate = new(g)

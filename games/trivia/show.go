@@ -31,6 +31,7 @@ type Question struct {
 	Answers     []int  `msgpack:",omitempty"`                // instead of Answer: each of these choices is right
 	IsPoll      bool   `msgpack:"poll,omitempty"`            // no choice is right or wrong
 	Picture     string `msgpack:",omitempty" limit:"..2000"` // a URL
+	Alt         string `msgpack:",omitempty" limit:"..500"`  // describes the picture to players who cannot see it
 	Explanation string `msgpack:",omitempty" limit:"..2000"` // shown with the result
 }
 
@@ -41,6 +42,7 @@ type Show struct {
 	Pause     float64    `limit:"0..60"`                                   // seconds between a result and the next question
 	Title     string     `msgpack:",omitempty" limit:"..200"`
 	Rules
+	Pace
 	Access
 }
 
@@ -56,6 +58,11 @@ type Rules struct {
 	NeedsApproval bool `msgpack:"approval,omitempty"` // the prize is paid when the host has called approve
 	HasPages      bool `msgpack:"pages,omitempty"`    // the room pushes stage, which the web pages need
 	HasExport     bool `msgpack:"export,omitempty"`   // the players' answers are kept for export
+	IsFlat        bool `msgpack:"flat,omitempty"`     // every right answer gives 1,000 points
+	HasLobby      bool `msgpack:"lobby,omitempty"`    // the room lists the newest names, namesakes get tags, and winners get claim codes
+	HasFilter     bool `msgpack:"filter,omitempty"`   // nicknames with common insults are refused
+
+	BlockedWords string `msgpack:",omitempty" limit:"..500"` // are refused in nicknames too; with commas. "*word*" also matches inside a word
 }
 
 // requiresFullAttendance reports whether the show is "strict": a player who comes after the start only watches. Otherwise only the missed
@@ -67,7 +74,7 @@ func (r Rules) pointsForAnswer(took, span time.Duration) int32 {
 	switch {
 	case r.Kind != Points:
 		return 0
-	case r.Delay > 0 && !r.RewardsSpeed:
+	case r.IsFlat, r.Delay > 0 && !r.RewardsSpeed:
 		return 1000
 	}
 	return int32(1000 - 500*took/span)
@@ -96,6 +103,10 @@ func ReadShow(p game.Payload) (Show, error) {
 		return s, errors.New("lives: a show with points eliminates nobody")
 	case s.Kind != Points && s.RewardsSpeed:
 		return s, errors.New("speed: only a show with points rewards it")
+	case s.IsFlat && s.RewardsSpeed:
+		return s, errors.New("speed: flat points do not depend on it: leave one of them out")
+	case s.Reading > 0 && !s.HasPages:
+		return s, errors.New("read: only a show with pages has a stage to read from")
 	case s.Kind != Points && s.Places > 0:
 		return s, errors.New("places: only a show with points has them")
 	}

@@ -45,6 +45,9 @@ func Game() game.Game {
 		onHost("skip", (*room).skipQuestion),
 		onHost("correct", (*room).correctAnswerKey),
 		onHost("ban", (*room).banPlayer),
+		onHost("rename", (*room).renamePlayer),
+		onHost("lock", (*room).lockShow),
+		onHost("finish", (*room).finishEarly),
 		onHost("approve", (*room).approveWinners),
 		onHost("abort", (*room).abortShow),
 		onHost("give_up", (*room).excludeIsland),
@@ -60,6 +63,7 @@ func Game() game.Game {
 		game.OnReplay(stagePush, room.refreshReplayedStage),
 		game.OnTimer("next", (*room).askNextOrCountFinalists),
 		game.OnTimer("poll", (*room).pollTally),
+		game.OnTimer("names", (*room).pollNames),
 		game.OnPartialTally(tallyTimeout, (*room).handleTally),
 		game.OnStoppage((*room).handleStoppage),
 		game.Waits(room.describeWait),
@@ -85,7 +89,7 @@ func Game() game.Game {
 			game.Read("me", contestant.readOwnStatus, game.Members),
 			game.Read("best", contestant.readLeaderboard, game.Members),
 			game.OnView((*contestant).syncStandingAndBuildWelcome),
-			game.OnLeave((*contestant).updateExpiry),
+			game.OnLeave((*contestant).handleLeave),
 			game.Follow(contestant.isInUnfinishedShow),
 			game.OnNotice(standingNotice, (*contestant).applyStanding),
 			game.InPlay(func(p contestant) bool { return p.Phase < judging }), // also who is out: the clock waits for all members
@@ -125,6 +129,10 @@ type standing struct {
 	IsAtStake      bool          `msgpack:",omitempty"` // there is a prize, and no further question follows
 	IsLate         bool          `msgpack:",omitempty"` // only in an answer to one part: its player joined a strict show after the start
 	Gate           *gate         `msgpack:",omitempty"` // nil: anybody may enter
+	Renames        renameList    `msgpack:",omitempty"`
+	IsLocked       bool          `msgpack:",omitempty"`
+	IsForJoin      bool          `msgpack:",omitempty"` // set by the part: it came with the answer to join
+	AwaitsAll      bool          `msgpack:",omitempty"` // question Q closes when all have answered, see awaitedSlot
 	Rules
 }
 
@@ -165,6 +173,7 @@ type payout struct {
 	IsApproved bool
 	Banned     banList
 	Uncounted  game.Uncounted // they have no share, because the prize was divided without them
+	ClaimKey   string         `msgpack:",omitempty"` // see claimCode
 }
 
 // banList has names, each followed by a space. Every part decodes it with every notice, which is cheaper for one text than for a list.
@@ -178,6 +187,7 @@ func (b banList) names() []string { return strings.Fields(string(b)) }
 
 // A run has these tally rounds:
 //   - One for each question. The slot is the choice.
+//   - "names" has the nicknames, in a show with a lobby.
 //   - "in" has the scores of the players who are still in. Without points all scores are 0.
 //   - "win" has the same at the end.
 //   - "owed" counts the finalists whose prize is not settled, and the rows on their way to a ledger.

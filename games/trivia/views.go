@@ -2,7 +2,7 @@ package trivia
 
 import (
 	"cmp"
-	"strings"
+	"slices"
 	"time"
 
 	"gamed/game"
@@ -17,6 +17,7 @@ type asked struct {
 	Choices []string
 	Left    time.Duration `msgpack:"closes_in_ms"`
 	Picture string        `msgpack:",omitempty"`
+	Alt     string        `msgpack:",omitempty"`
 	IsPoll  bool          `msgpack:"poll,omitempty"`
 	At      int64         `msgpack:",omitempty"`
 }
@@ -64,6 +65,10 @@ type stage struct {
 	IsPausedByStoppage bool          `msgpack:"paused_by_stoppage,omitempty"`
 	Stoppage           time.Duration `msgpack:"stoppage_ms,omitempty"` // of the question asked last
 	IsManual           bool          `msgpack:"manual"`
+	IsLocked           bool          `msgpack:"locked,omitempty"`
+	IsFinishing        bool          `msgpack:"finishing,omitempty"`
+	Reading            time.Duration `msgpack:"reading_ms,omitempty"` // the whole time of that phase
+	Names              []namedPlayer `msgpack:",omitempty"`           // only in the answer to stage: a push to all players would be large
 	Entry              string        `msgpack:",omitempty"`
 	Question           *asked        `msgpack:",omitempty"`
 	ClosesAt           int64         `msgpack:",omitempty"`
@@ -75,7 +80,7 @@ type stage struct {
 // The phases as the answer to join names them, and as a stage does.
 var (
 	phaseNames = [...]string{"lobby", "question", "question", "question", "result", "result", "result", "result", "over"}
-	stageNames = [...]string{"lobby", "question", "counting", "counting", "result", "judging", "approval", "paying", "over"}
+	stageNames = [...]string{"lobby", "question", "reading", "counting", "result", "judging", "approval", "paying", "over"}
 )
 
 func (r room) pushTimestamp(c *game.RoomContext) int64 {
@@ -132,12 +137,14 @@ func rightChoicesOfKey(key byte) (right []int) {
 }
 
 func (b board) rankedEntries() (list []entry) {
-	for _, s := range b.Best {
+	for i, s := range b.Best {
 		if b.Banned.contains(s.Player) {
 			continue
 		}
-		nick, _, _ := strings.Cut(s.Label, labelSeparator)
-		e := entry{Rank: len(list) + 1, Player: s.Player, Nick: cmp.Or(nick, s.Player), Points: s.Score}
+		e := entry{Rank: len(list) + 1, Player: s.Player, Nick: nickOf(s), Points: s.Score}
+		if slices.Contains(b.Namesakes, i) {
+			e.Nick += " " + playerTag(s.Player)
+		}
 		if n := len(list); n > 0 && list[n-1].Points == e.Points {
 			e.Rank = list[n-1].Rank
 		}
@@ -164,12 +171,16 @@ func (b board) rankOfScore(score int32) (rank, of int) {
 func (r room) buildStage(c *game.RoomContext) stage {
 	s := stage{
 		Run: time.Unix(0, r.Run).UnixMilli(), At: c.Now().UnixMilli(), Title: r.Title, Kind: cmp.Or(r.Kind, Elimination),
-		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: c.Len(), Answered: r.Answered, Prize: r.Prize,
+		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: r.countPlayers(c), Answered: r.Answered, Prize: r.Prize,
 		Delay: seconds(r.Delay), Lag: c.Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual, Entry: r.Entry,
 		IsStopped: r.IsStopped && r.Phase < judging, IsPausedByStoppage: r.IsPausedByStoppage, Stoppage: r.Stoppages.ofQuestion(r.Asked.Q),
+		IsLocked: r.IsLocked, IsFinishing: r.IsFinishing,
 	}
 
 	switch r.Phase {
+	case reading:
+		s.Question = new(r.Asked)
+		s.Reading = r.readingTime()
 	case asking, ranking:
 		round := r.openQuestion(c)
 		s.Question = new(r.questionWithTimeLeft(c))
@@ -199,7 +210,10 @@ func (r room) readStage(c *game.RoomContext, in entryRequest) (stage, error) {
 	if !hasCode && !r.isLedBy(c.Player()) {
 		return stage{}, errNeedsCode
 	}
-	return r.buildStage(c), nil
+
+	s := r.buildStage(c)
+	s.Names = r.Newest
+	return s, nil
 }
 
 // broadcastStage pushes the stage. While the scores are collected, a page has nothing new to show.

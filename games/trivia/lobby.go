@@ -1,0 +1,225 @@
+package trivia
+
+import (
+	"cmp"
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// This file has the list of names, what the host can do about them, and the winners' claim codes. Like an answer, a name never travels to
+// the room. It is the label of a score in the round "names". The score is the time, so the best of that round are the newest.
+
+const (
+	namesOnStage = 40
+	maxRenames   = 50
+
+	// Each peek sorts all names on the nodes, so a crowd is asked less often.
+	namesPollPerMember = 100 * time.Microsecond
+	namesPollMax       = 10 * time.Second
+)
+
+// namedPlayer is a line in a list of names.
+type namedPlayer struct {
+	Player, Nick string
+	Claim        string `msgpack:",omitempty"` // only in the host's list of winners
+}
+
+// newestNames has the newest 100 under the key "".
+func newestNames(c *game.RoomContext) game.Table[[]namedPlayer] {
+	return game.TableOf[[]namedPlayer](c, "names")
+}
+
+// updateNamesTally puts the player's name into the round "names", or takes it out.
+func (p *contestant) updateNamesTally(c *game.PlayerContext, isNewName bool) {
+	if p.Sheet == nil || !p.Sheet.HasLobby || p.Phase >= judging {
+		return
+	}
+
+	isListed := p.Nick != "" && p.Role != banned && !p.IsLockedOut && c.IsMember()
+	switch {
+	case isListed && (isNewName || !p.IsListed):
+		sinceOpening := c.Now().Sub(time.Unix(0, p.Run)).Seconds() // finer scores would make the round's ranking large
+		c.TallyScore(roundName(p.Run, "names"), int32(min(max(sinceOpening, 0), math.MaxInt32)), p.Nick)
+	case !isListed && p.IsListed:
+		c.TallyScore(roundName(p.Run, "names"), -1, "")
+	}
+	p.IsListed = isListed
+}
+
+// listsNames reports whether the room follows the names. With branches it stops at the start: a sum between two questions would give up
+// a silent island earlier than the next question does.
+func (r room) listsNames(c *game.RoomContext) bool {
+	return r.HasLobby && (r.Phase == lobby || r.Phase < judging && !hasBranches(c))
+}
+
+func (r room) scheduleNamesPoll(c *game.RoomContext) {
+	if r.listsNames(c) {
+		c.After("names", min(peekEvery+time.Duration(c.Len())*namesPollPerMember, namesPollMax))
+	}
+}
+
+func (r *room) pollNames(c *game.RoomContext) {
+	if c.Len() == 0 {
+		r.saveNames(c, nil)
+	} else if r.listsNames(c) {
+		c.Peek(r.tallyRoundName("names"))
+	}
+
+	if c.Len() > 0 || hasBranches(c) { // otherwise the next join begins again. A lead does not see joins
+		r.scheduleNamesPoll(c)
+	}
+}
+
+func (r *room) saveNames(c *game.RoomContext, newest []game.Scored) {
+	b := board{Best: newest, Banned: r.Banned}
+	r.editNames(&b)
+	var names []namedPlayer
+	for _, e := range b.rankedEntries() {
+		names = append(names, namedPlayer{Player: e.Player, Nick: e.Nick})
+	}
+
+	if old, _ := newestNames(c).Get(""); !slices.Equal(old, names) {
+		newestNames(c).Put("", names)
+	}
+	if r.Phase == lobby {
+		r.Newest = firstN(namesOnStage, names)
+	}
+}
+
+// editNames gives a board the host's new names, which its count may lack, and marks the namesakes.
+func (r room) editNames(b *board) {
+	b.Best = slices.Clone(b.Best)
+	for i, s := range b.Best {
+		if nick := r.Renames.findNick(s.Player); nick != "" {
+			_, network, _ := strings.Cut(s.Label, labelSeparator)
+			b.Best[i].Label = nick + labelSeparator + network
+		}
+	}
+	if r.HasLobby {
+		b.Namesakes = findNamesakes(b.Best)
+	}
+}
+
+func nickOf(s game.Scored) string {
+	nick, _, _ := strings.Cut(s.Label, labelSeparator)
+	return cmp.Or(nick, s.Player)
+}
+
+// countPlayers leaves out the members that the host has removed from a lobby's list. A lead does not know whether they are still there.
+func (r room) countPlayers(c *game.RoomContext) int {
+	players := c.Len()
+	if !r.HasLobby || hasBranches(c) {
+		return players
+	}
+
+	for _, player := range r.Banned.names() {
+		if c.Has(player) {
+			players--
+		}
+	}
+	return players
+}
+
+// renameList has a line "player nickname" for each renaming, the newest first. It is one text for the same reason as banList.
+type renameList string
+
+// findNick returns "" for a player who was not renamed.
+func (list renameList) findNick(player string) string {
+	for line := range strings.SplitSeq(string(list), "\n") {
+		if name, nick, _ := strings.Cut(line, " "); name == player {
+			return nick
+		}
+	}
+	return ""
+}
+
+type renaming struct {
+	Player string
+	Nick   string `limit:"1..120"`
+}
+
+// renamePlayer gives a player a nickname that the player cannot change in this run.
+func (r *room) renamePlayer(c *game.RoomContext, in renaming) (none game.None, _ error) {
+	c.Audit("player %.64s", in.Player)
+	nick, err := cleanNickname(in.Nick)
+	if err = cmp.Or(err, checkPlayerName(in.Player), r.requireChangeablePlayers()); err != nil {
+		return none, err
+	}
+	if strings.Count(string(r.Renames), "\n") == maxRenames {
+		return none, game.Refuse(protocol.CodeConflict, "a show can rename %d times: ban the player, and lock the show", maxRenames)
+	}
+
+	r.Renames = renameList(in.Player+" "+nick+"\n") + r.Renames
+	if b, ok := boards(c).Get(""); ok {
+		r.saveLeaderboard(c, b)
+	}
+	r.enterPhase(c, r.Phase)
+	return none, nil
+}
+
+// lockShow keeps new players out. Their parts decide that: only a part knows whether its player is new, or comes back.
+func (r *room) lockShow(c *game.RoomContext, in struct{ Locked bool }) (none game.None, _ error) {
+	if err := r.requireChangeablePlayers(); err != nil {
+		return none, err
+	}
+	r.IsLocked = in.Locked
+	r.enterPhase(c, r.Phase)
+	return none, nil
+}
+
+func checkPlayerName(player string) error {
+	if !protocol.ValidPlayer(player) {
+		return fmt.Errorf("player %.70q: want the name from the leaderboard or the export, not the nickname", player)
+	}
+	return nil
+}
+
+func (r room) requireChangeablePlayers() error {
+	switch {
+	case r.Run == 0 || r.Phase >= paying:
+		return game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
+	case r.Phase == ranking || r.Phase == judging: // some nodes may have counted the player already
+		return game.Refuse(protocol.CodeBusy, "the scores are being counted")
+	}
+	return nil
+}
+
+// openLobby begins the list of names of a new run.
+func (r *room) openLobby(c *game.RoomContext) {
+	newestNames(c).Delete("")
+	if r.HasLobby {
+		r.ClaimKey = fmt.Sprintf("%x%x", c.Rand().Uint64(), c.Rand().Uint64())
+		r.scheduleNamesPoll(c)
+	}
+}
+
+// claimCode is what a winner shows to get a real prize, such as "7KQ2-M9XD". No client gets the key.
+func claimCode(key, player string) string {
+	mac := hmac.New(sha256.New, []byte(key))
+	mac.Write([]byte(player))
+	code := readableBase32.EncodeToString(mac.Sum(nil))
+	return code[:4] + "-" + code[4:8]
+}
+
+// listClaims returns the winners among the best 100, with their codes.
+func (r room) listClaims(b board) (claims []namedPlayer) {
+	if r.ClaimKey == "" || r.Phase != over || r.Winners.Count == 0 {
+		return nil
+	}
+
+	cutoff := r.winningScore(b)
+	for _, e := range b.rankedEntries() {
+		if e.Points >= cutoff {
+			claims = append(claims, namedPlayer{Player: e.Player, Nick: e.Nick, Claim: claimCode(r.ClaimKey, e.Player)})
+		}
+	}
+	return claims
+}

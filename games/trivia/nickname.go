@@ -1,0 +1,198 @@
+package trivia
+
+import (
+	"crypto/sha256"
+	_ "embed" // for the word list
+	"encoding/base32"
+	"errors"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// This file says which nicknames are allowed, and which ones look the same.
+
+type nickname struct {
+	Nick string `limit:"1..120"` // bytes
+}
+
+const (
+	maxNick         = 30 // code points. A name in Devanagari needs two or three for each letter that people see
+	maxStackedMarks = 4  // more accents on one letter would cover the lines above
+	playerTagLen    = 4
+)
+
+// setNickname sets what others see of this player. Namesakes are different players.
+func (p *contestant) setNickname(c *game.PlayerContext, in nickname) (nickname, error) {
+	nick, err := cleanNickname(in.Nick)
+	isFixed := p.IsRenamed || p.Nick != "" && len(p.Chosen) > 0 // the host may be looking for this name, to ban it
+	switch {
+	case err != nil:
+		return in, err
+	case isFixed && p.Phase < over:
+		return nickname{p.Nick}, nil
+	case p.Sheet != nil && p.Sheet.blocksNickname(nick):
+		return in, game.Refuse(protocol.CodeForbidden, "nick: this show does not allow that name: choose another one")
+	}
+
+	p.Nick = nick
+	p.updateNamesTally(c, true)
+	return nickname{nick}, nil
+}
+
+// cleanNickname returns a name with single spaces, or says why nobody could read it.
+func cleanNickname(nick string) (string, error) {
+	nick = strings.Join(strings.FieldsFunc(nick, isBlank), " ")
+	isHarmful := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control) || r == utf8.RuneError }
+	switch {
+	case utf8.RuneCountInString(nick) > maxNick:
+		return "", errors.New("nick: want at most 30 characters")
+	case !strings.ContainsFunc(nick, isVisible) || strings.ContainsFunc(nick, isHarmful):
+		return "", errors.New("nick: want a letter, a digit or an emoji, and no control characters")
+	case countStackedMarks(nick) > maxStackedMarks:
+		return "", errors.New("nick: want at most 4 accents on a letter")
+	}
+	return nick, nil
+}
+
+// blankSymbols are letters and symbols by their category, but fonts draw nothing for them.
+const blankSymbols = "\u2800\ufffc\U0001d159\U00013441\U00013442"
+
+func isBlank(r rune) bool {
+	return unicode.IsSpace(r) || unicode.Is(unicode.Other_Default_Ignorable_Code_Point, r) || strings.ContainsRune(blankSymbols, r)
+}
+
+func isVisible(r rune) bool { return unicode.In(r, unicode.L, unicode.N, unicode.So) }
+
+func countStackedMarks(text string) (most int) {
+	stacked := 0
+	for _, r := range text {
+		if unicode.In(r, unicode.Mn, unicode.Me) {
+			stacked++
+		} else if !unicode.Is(unicode.Cf, r) {
+			stacked = 0
+		}
+		most = max(most, stacked)
+	}
+	return most
+}
+
+// Cyrillic and Greek letters, digits and signs, and the Latin letters that people read in them.
+var (
+	lookalikes = []rune("авеікмнорстухѕјαβεικμνορτυχ013457@$")
+	latinTwins = []rune("abeikmhopctyxsjabeikmnoptyxoieastas")
+)
+
+// foldName returns only the letters that people read in a text: without case, accents, punctuation and lookalikes.
+func foldName(text string) string {
+	return strings.Map(func(r rune) rune {
+		if i := slices.Index(lookalikes, r); i >= 0 {
+			return latinTwins[i]
+		} else if isVisible(r) || unicode.Is(unicode.Mc, r) {
+			return r
+		}
+		return -1
+	}, strings.ToLower(norm.NFKD.String(text)))
+}
+
+//go:embed blocked_words.txt
+var blockedWordsFile string
+
+var builtInFilter = parseWordFilter(strings.Fields(blockedWordsFile))
+
+// wordFilter has folded words. Most must match a whole word of a name: Anushka and Yamashita are no insults.
+type wordFilter struct{ words, fragments []string }
+
+// parseWordFilter takes an entry with a * for a fragment, which also matches inside a word.
+func parseWordFilter(entries []string) (filter wordFilter) {
+	for _, entry := range entries {
+		switch folded := foldName(entry); {
+		case folded == "":
+		case strings.Contains(entry, "*"):
+			filter.fragments = append(filter.fragments, folded)
+		default:
+			filter.words = append(filter.words, folded)
+		}
+	}
+	return filter
+}
+
+// matchesWords also joins neighbouring words, because "s h i t" and "Sh1t" are split into several.
+func (f wordFilter) matchesWords(words []string) bool {
+	whole := strings.Join(words, "")
+	start := 0
+	for i, first := range words {
+		end := start
+		for _, last := range words[i:] {
+			end += len(last)
+			if slices.Contains(f.words, whole[start:end]) {
+				return true
+			}
+		}
+		start += len(first)
+	}
+	return slices.ContainsFunc(f.fragments, func(fragment string) bool { return strings.Contains(whole, fragment) })
+}
+
+// splitIntoFoldedWords splits where letters begin or end, and before the capital in "BigName". Digits at the end stay a number.
+func splitIntoFoldedWords(nick string) (words []string) {
+	start := 0
+	previous := ' '
+	for i, r := range nick {
+		if unicode.In(r, unicode.M, unicode.Cf) {
+			continue
+		}
+		isCapitalInside := unicode.IsLower(previous) && unicode.IsUpper(r)
+		if isCapitalInside || unicode.IsLetter(r) != unicode.IsLetter(previous) {
+			words = append(words, foldName(nick[start:i]))
+			start = i
+		}
+		previous = r
+	}
+
+	last := nick[start:]
+	if isNumber := unicode.IsDigit(previous) && len(last) > 2; isNumber {
+		return append(words, last)
+	}
+	return append(words, foldName(last))
+}
+
+func (r Rules) blocksNickname(nick string) bool {
+	if !r.HasFilter && r.BlockedWords == "" {
+		return false
+	}
+	words := splitIntoFoldedWords(nick)
+	return r.HasFilter && builtInFilter.matchesWords(words) || parseWordFilter(strings.Split(r.BlockedWords, ",")).matchesWords(words)
+}
+
+// readableBase32 is Crockford's alphabet, which has no letters that look like digits.
+var readableBase32 = base32.NewEncoding("0123456789ABCDEFGHJKMNPQRSTVWXYZ")
+
+// playerTag tells namesakes apart, such as "#7KQ2". It follows from the player, so no room has to know all names.
+func playerTag(player string) string {
+	sum := sha256.Sum256([]byte(player))
+	return "#" + readableBase32.EncodeToString(sum[:])[:playerTagLen]
+}
+
+// findNamesakes returns the indexes of the names that need their playerTag. A name with a # does, because it may imitate a tag.
+func findNamesakes(list []game.Scored) (indexes []int) {
+	folded := make([]string, len(list))
+	counts := map[string]int{}
+	for i, s := range list {
+		folded[i] = strings.ReplaceAll(foldName(nickOf(s)), "l", "i") // a capital I looks like l
+		counts[folded[i]]++
+	}
+
+	for i, s := range list {
+		if counts[folded[i]] > 1 || strings.Contains(nickOf(s), "#") {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
