@@ -69,12 +69,16 @@ type Rules struct {
 // questions count against a player.
 func (r Rules) requiresFullAttendance() bool { return r.Kind != Points && r.Lives == 0 && !r.HasPages }
 
+func (r Rules) hasFlatPoints() bool {
+	return r.Kind == Points && (r.IsFlat || r.Delay > 0 && !r.RewardsSpeed)
+}
+
 // pointsForAnswer returns what a right answer is worth that took this much of the question's span.
 func (r Rules) pointsForAnswer(took, span time.Duration) int32 {
 	switch {
 	case r.Kind != Points:
 		return 0
-	case r.IsFlat, r.Delay > 0 && !r.RewardsSpeed:
+	case r.hasFlatPoints():
 		return 1000
 	}
 	return int32(1000 - 500*took/span)

@@ -65,6 +65,7 @@ type stage struct {
 	IsPausedByStoppage bool          `msgpack:"paused_by_stoppage,omitempty"`
 	Stoppage           time.Duration `msgpack:"stoppage_ms,omitempty"` // of the question asked last
 	IsManual           bool          `msgpack:"manual"`
+	IsFlat             bool          `msgpack:"flat,omitempty"` // points do not depend on the time
 	IsLocked           bool          `msgpack:"locked,omitempty"`
 	IsFinishing        bool          `msgpack:"finishing,omitempty"`
 	Reading            time.Duration `msgpack:"reading_ms,omitempty"` // the whole time of that phase
@@ -174,7 +175,7 @@ func (r room) buildStage(c *game.RoomContext) stage {
 		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: r.countPlayers(c), Answered: r.Answered, Prize: r.Prize,
 		Delay: seconds(r.Delay), Lag: c.Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual, Entry: r.Entry,
 		IsStopped: r.IsStopped && r.Phase < judging, IsPausedByStoppage: r.IsPausedByStoppage, Stoppage: r.Stoppages.ofQuestion(r.Asked.Q),
-		IsLocked: r.IsLocked, IsFinishing: r.IsFinishing,
+		IsLocked: r.IsLocked, IsFinishing: r.IsFinishing, IsFlat: r.hasFlatPoints(),
 	}
 
 	switch r.Phase {

@@ -194,7 +194,8 @@ addEventListener("click", async () => {
 });
 
 /** Shows why the page cannot go on. */
-export function stop(why) {
+export function stop(why, action = t("continueHere")) {
+  write("back", action);
   $("why").textContent = why;
   $("back").onclick = () => location.reload();
   clock(null);
@@ -260,9 +261,55 @@ export function drawTitle(stage) {
   write("title", (document.title = stage?.title || t("title")));
 }
 
+function drawPicture({ picture, alt }) {
+  const image = $("picture");
+  if (!image || !isNew("picture", picture, alt)) return;
+  body.classList.toggle("pictured", Boolean(picture));
+  image.removeAttribute("src"); // otherwise the last picture stays until this one has loaded
+  Object.assign(image, { hidden: !picture, alt: alt || t("picture") });
+  if (!picture) return;
+
+  let retries = 3;
+  image.onerror = async () => {
+    await pauseBeforeRetry();
+    if (image.getAttribute("src") === picture && retries-- > 0) image.src = picture;
+  };
+  image.src = picture;
+}
+
+function runReadingBar(ms) {
+  const bar = $("readingBar");
+  bar?.getAnimations().forEach((animation) => animation.cancel());
+  if (ms && !isQuiet) bar?.animate([{ scale: "0 1" }, { scale: "1 1" }], ms);
+}
+
+/** Returns the elements of a name. The tag of a namesake is apart, so that it stays when a long name is cut. */
+export function buildName(nick) {
+  const [, name, tag] = nick.match(/^(.*?)(?: (#\w{4}))?$/s);
+  const whole = Object.assign(element("span", "", "name"), { dir: "ltr", title: nick });
+  whole.append(element("bdi", name), tag ? element("i", tag) : "");
+  return whole;
+}
+
+/** Draws a list of {player, nick}. Lines that stay are kept, with their focus. complete(line, entry) adds to a new line. */
+export function drawNames(id, entries, complete = () => {}) {
+  const keyOf = ({ player, nick, claim }) => `${player} ${claim} ${nick}`;
+  const wanted = new Map(entries.map((entry) => [keyOf(entry), entry]));
+  for (const line of [...$(id).children]) if (!wanted.delete(line.dataset.key)) line.remove();
+  $(id).prepend(
+    ...[...wanted].map(([key, entry]) => {
+      const line = Object.assign(element("li", ""), { dir: "ltr" });
+      line.dataset.key = key;
+      line.append(buildName(entry.nick));
+      complete(line, entry);
+      return line;
+    })
+  );
+}
+
 /** Draws the question, and the bars of its result. Returns the buttons of the choices. */
-export function drawChoices({ opened_at, question, result }) {
-  if (isNew("choices", opened_at, question.q)) {
+export function drawChoices({ opened_at, phase, question, result, reading_ms, paused, stopped }) {
+  if (isNew("choices", opened_at, question.q, question.choices)) {
     $("choices").replaceChildren(
       ...question.choices.map((text, i) => {
         const button = element("button", "");
@@ -272,11 +319,10 @@ export function drawChoices({ opened_at, question, result }) {
         return button;
       })
     );
-    if ($("picture")) {
-      $("picture").hidden = !question.picture;
-      if (question.picture) $("picture").src = question.picture;
-    }
   }
+  drawPicture(question);
+  body.classList.toggle("reading", phase === "reading");
+  if (isNew("reading", opened_at, question.q, phase === "reading" && !paused && !stopped)) runReadingBar(!paused && !stopped && reading_ms);
   write("question", question.text);
   body.classList.toggle("told", Boolean(result));
   const all = Math.max(1, ...(result?.counts || []));
@@ -299,7 +345,7 @@ export function drawBoard(id, entries, { hasPoints, me }) {
       const line = element("li", "", player === me ? "me" : "");
       line.dir = "ltr";
       line.style.setProperty("--i", i);
-      line.append(element("b", hasPoints ? rank : ""), element("span", nick), element("small", hasPoints ? points.toLocaleString(language) : ""));
+      line.append(element("b", hasPoints ? rank : ""), buildName(nick), element("small", hasPoints ? points.toLocaleString(language) : ""));
       return line;
     })
   );

@@ -1,13 +1,17 @@
 // The host's desk. The room has the whole state, so the same link continues the show on any device.
 import {
-  $, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, follow, isNew, keepAwake, letters, login, name, openStore, pageOf,
-  prizeOf, rightOf, show, stepOf, t, topic, write,
+  $, dotted, drawBoard, drawChoices, drawNames, drawTitle, element, explainWaiting, follow, isNew, keepAwake, letters, name, openStore,
+  pageOf, params, prizeOf, rightOf, show, stepOf, t, topic, write,
 } from "./common.js";
+import { buildNameButtons, callShow, drawLock, drawSteps, hasNextQuestion, loginAsHost } from "./lead.js";
 
-const game = await login(openStore("localStorage"), name === "show" ? "host" : `host ${name}`, { mayBeGuest: false });
+const game = await loginAsHost();
+const store = openStore("localStorage");
 let status;
 let marked = new Set(); // the choices that the host wants to be right
 
+// A laptop's display may be mirrored to the hall, so it shows solutions only when asked.
+$("reveal").checked = store.get("reveal") ? store.get("reveal") === "yes" : innerWidth < 900;
 follow(game, "status", draw);
 
 // ---- drawing ----
@@ -28,21 +32,33 @@ function draw(now) {
   drawStoppages(status.stoppages_ms || []);
   explainWaiting(stage, t("decide", { n: secondsOf(stage.stoppage_ms || 0) }));
   keepAwake(stage.phase !== "over");
-  $("coming").hidden = !next;
+  $("coming").hidden = !next || !$("reveal").checked;
   if (next) {
     const right = next.poll ? [] : next.answers || [next.answer];
     write("upcoming", next.text);
     write("solution", next.choices.map((text, i) => `${right.includes(i) ? "✓" : letters[i]} ${text}`).join("\n"));
   }
   $("standing").hidden = !best.length;
-  if (drawBoard("best", best, { hasPoints: stage.kind === "points" })) best.forEach(addBan);
+  if (drawBoard("best", best, { hasPoints: stage.kind === "points" })) {
+    best.forEach((entry, i) => $("best").children[i].append(...buildNameButtons(entry, order)));
+  }
+  drawArrivalsAndClaims(status);
   $("best").classList.toggle("final", ["paying", "over"].includes(stage.phase));
   show("desk", "dawn");
 }
 
+function drawArrivalsAndClaims({ names = [], claims = [], best }) {
+  const unranked = names.filter(({ player }) => !best.some((entry) => entry.player === player));
+  $("guests").hidden = !unranked.length;
+  drawNames("arrivals", unranked, (line, entry) => line.append(...buildNameButtons(entry, order)));
+  $("vouchers").hidden = !claims.length;
+  drawNames("claims", claims, (line, { claim }) => line.append(element("code", claim)));
+  $("claims").classList.toggle("covered", !$("reveal").checked);
+}
+
 function drawQuestion(stage) {
   const { question, result } = stage;
-  const right = result ? rightOf(result) : status.right;
+  const right = result ? rightOf(result) : $("reveal").checked && stage.phase !== "reading" ? status.right : [];
   if (isNew("marked", stage.opened_at, question.q, right)) marked = new Set(right);
   drawChoices(stage).forEach((button, i) => {
     button.classList.toggle("right", marked.has(i));
@@ -58,7 +74,8 @@ function drawQuestion(stage) {
   const answered = t("answeredOf", { n: stage.answered, of: stage.players });
   const closesIn = question.closes_in_ms || Math.min(0, stage.closes_at - game.serverTime()); // below 0 during the video delay
   const seconds = Math.ceil(Math.max(0, closesIn + stage.delay_ms) / 1000);
-  if (!result) write("progress", dotted(answered, stage.phase === "question" ? t("secondsLeft", { n: seconds }) : t("counting")));
+  if (stage.phase === "reading") write("progress", t("getReady"));
+  else if (!result) write("progress", dotted(answered, stage.phase === "question" ? t("secondsLeft", { n: seconds }) : t("counting")));
   else {
     write("progress", `${answered}.`, stage.kind !== "points" && t("stillIn", { n: result.alive }),
       result.uncounted && t("uncounted", { n: result.uncounted }), t("howToCorrect"));
@@ -77,27 +94,27 @@ function drawSummary({ phase, of, players, prize }) {
   if (isNew("amount", prize)) $("amount").value = prize;
 }
 
-function drawControls({ phase, q, of, result, paused }) {
-  const isPlaying = ["question", "counting", "result"].includes(phase);
+function drawControls(stage) {
+  const { phase, of, result, paused } = stage;
+  const isPlaying = ["reading", "question", "counting", "result"].includes(phase);
   const offered = {
-    start: phase === "lobby" && of > 0,
-    close: phase === "question",
-    next: phase === "result",
+    present: of > 0,
+    finish: isPlaying && hasNextQuestion(stage),
     approve: phase === "approval",
     raise: phase === "approval",
     export: status.export && ["approval", "over"].includes(phase),
     correct: result && String([...marked].sort()) !== String(rightOf(result)),
     pause: isPlaying && !paused,
     resume: isPlaying && paused,
-    skip: phase === "question" || (phase === "result" && q < of),
+    skip: ["reading", "question"].includes(phase) || (phase === "result" && hasNextQuestion(stage)),
     void: result?.answer >= 0,
     banByName: phase === "approval",
     abort: isPlaying || phase === "approval",
   };
   for (const [id, isOffered] of Object.entries(offered)) $(id).hidden = !isOffered;
-  const mayBeIn = result?.alive || result?.uncounted || status.stage.kind === "points";
-  write("next", t(q < of && mayBeIn ? "next" : "finish"));
-  write("skip", t(phase === "question" ? "skipThis" : "skipNext"));
+  write("skip", t(result ? "skipNext" : "skipThis"));
+  drawSteps(stage, order);
+  drawLock(stage, order);
 }
 
 function secondsOf(ms) {
@@ -139,13 +156,6 @@ function islandLine({ name }) {
   return line;
 }
 
-function addBan({ player, nick }, i) {
-  const button = element("button", t("ban"), "danger");
-  button.ariaLabel = `${t("ban")} ${nick}`;
-  button.onclick = () => confirm(t("confirmBan", { nick })) && order("ban", { player });
-  $("best").children[i].append(button);
-}
-
 // ---- what the host does ----
 
 async function attempt(action) {
@@ -157,18 +167,32 @@ async function attempt(action) {
   }
 }
 
-const order = (event, payload) => attempt(() => game.call(topic, event, payload));
+function order(event, payload) {
+  return attempt(() => callShow(game, event, payload));
+}
 
-for (const event of ["start", "pause", "resume"]) $(event).onclick = () => order(event);
-for (const event of ["close", "next"]) $(event).onclick = () => order(event, { q: status.stage.q });
-$("skip").onclick = () => order("skip", { q: status.stage.q + (status.stage.result ? 1 : 0) });
+for (const event of ["pause", "resume"]) $(event).onclick = () => order(event);
+$("skip").onclick = () => {
+  const q = status.stage.q + (status.stage.result ? 1 : 0);
+  if (confirm(t("confirmSkip", { q }))) order("skip", { q });
+};
+$("finish").onclick = () => confirm(t("confirmFinish")) && order("finish");
+$("reveal").onchange = () => store.set("reveal", $("reveal").checked ? "yes" : "no");
+$("present").onclick = () => {
+  const url = new URL($("screen").href);
+  url.searchParams.set("lead", "");
+  if (params.has("lang")) url.searchParams.set("lang", params.get("lang"));
+  store.set("reveal", "no");
+  url.hash = game.token || ""; // a browser without storage has it only in this page
+  location.assign(url);
+};
 $("banByName").onclick = () => {
   const player = prompt(t("banByName"))?.trim();
   if (player) order("ban", { player });
 };
 $("correct").onclick = () => order("correct", { q: status.stage.result.q, answers: [...marked] });
-$("void").onclick = () => order("correct", { q: status.stage.result.q, answers: [] });
-$("approve").onclick = () => order("approve", { prize: $("amount").valueAsNumber || 0 });
+$("void").onclick = () => confirm(t("confirmVoid")) && order("correct", { q: status.stage.result.q, answers: [] });
+$("approve").onclick = () => confirm(t("confirmApprove")) && order("approve", { prize: $("amount").valueAsNumber || 0 });
 $("abort").onclick = () => confirm(t("confirmAbort")) && order("abort");
 
 // A call is aborted if its island's bridge does not answer in time. A page may be asked for again.

@@ -1,7 +1,7 @@
 // The players' page. It draws the stage that the room pushes, and what the player's own part answers to "me".
 import {
-  $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, explainWaiting, fit, isNew, keepAwake, lagOf, letters, login,
-  openStore, params, prizeOf, rightOf, show, sleep, stepOf, stop, t, topic as room, write,
+  $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, fit, isNew, keepAwake, lagOf,
+  letters, login, openStore, params, prizeOf, rightOf, show, sleep, stepOf, stop, t, topic as room, write,
 } from "./common.js";
 
 const ANSWER_TIMEOUT_MS = 3600000; // the show waits during a fault, so the answer must not give up first
@@ -34,6 +34,7 @@ function drawGate(entry) {
     const leaving = game.call(topic, "leave").catch(() => {}); // the room reads a code only from a player who is no member
     if (code && entry === "code") return leaving.then(() => location.reload());
   }
+  if (entry === "locked") return stop(t("locked"), t("tryAgain"));
   if (entry !== "code") return stop(t("needsAccount"));
   write("wrongCode", code && t("wrongCode"));
   show("gate", "dawn");
@@ -81,13 +82,16 @@ function hold(next, at) {
   shown = shown.then(async () => {
     if (next?.question && next.question.at === stage?.question?.at) next.lag_ms = stage.lag_ms; // it keeps its time
     if (delayOf(next)) await sleep(Math.min(at + lagOf(next) + delayOf(next) - game.serverTime(), delayOf(next)));
-    if (!me || next?.phase !== "question" || next.opened_at !== stage?.opened_at) await refresh();
+    if (!me || !isQuestionOn(next) || next.opened_at !== stage?.opened_at) await refresh();
     stage = next;
     if (stage?.closes_at) updateTiming(closesIn, received);
     draw();
     if (stage?.kind === "points" && stage.best && !me.rank) setTimeout(() => refresh().then(draw), 1000);
   }).catch(console.error);
 }
+
+// A question must not wait for "me", and a crowd must not ask for it then. A change by the host shows with the result.
+const isQuestionOn = (next) => ["reading", "question"].includes(next?.phase);
 
 async function refresh() {
   const acknowledged = pick?.isAcknowledged && pick; // "me" cannot know of a later answer
@@ -130,11 +134,12 @@ function draw() {
   if (game.state === "lost" || !me) return;
   drawTitle(stage);
   const hasPoints = stage?.kind === "points";
-  write("score", me.nick && dotted(me.nick, hasPoints && t("points", { n: me.points }), me.lives > 0 && t("lives", { n: me.lives })));
+  const score = dotted(hasPoints && t("points", { n: me.points }), me.lives > 0 && t("lives", { n: me.lives }));
+  if (isNew("score", me.nick, score)) $("score").replaceChildren(element("bdi", me.nick), element("span", me.nick && dotted(me.tag, score)));
   if (isNew("clock", stage?.closes_at && Math.round(timing.deadline / 100))) clock(stage?.closes_at ? timeLeft() : null, draw);
   explainWaiting(stage);
   keepAwake(Boolean(me.nick && stage) && stage.phase !== "over");
-  if (me.locked_out && stage) drawGate(stage.entry);
+  if (me.locked_out && stage) drawGate(me.after_lock ? "locked" : stage.entry);
   else if (!me.nick) drawJoin();
   else if (stage?.question) drawQuestion();
   else if (stage?.winners) drawEnd(hasPoints);
@@ -144,14 +149,16 @@ function draw() {
 }
 
 function drawJoin() {
-  write("rules", stage && t(stage.kind === "points" ? "rulesOfPoints" : "rulesOfElimination"));
+  write("rules", stage && t(stage.kind !== "points" ? "rulesOfElimination" : stage.flat ? "rulesOfFlatPoints" : "rulesOfPoints"));
   show("join", "dawn");
 }
 
 function drawWait() {
   const text = stage ? { lobby: "soon", waiting: "waitForQuestion" }[stage.phase] : "noShow";
-  write("hello", text ? t("hello", me) : t("finding"));
-  write("soon", me.role === "banned" ? t("banned") : text && t(text));
+  write("hello", me.role === "banned" ? t("banned") : text ? t("hello", me) : t("finding"));
+  write("soon", me.role !== "banned" && text && t(text));
+  write("tag", me.role !== "banned" && text && me.tag && t("yourTag", me));
+  write("lastClaim", text && me.claim && t("lastClaim", me));
   $("late").hidden = !stage?.delay_ms;
   Object.assign($("delay"), { max: Math.ceil((stage?.delay_ms || 0) / 1000), value: delayOf(stage) / 1000 });
   write("lateness", t("lateness", { n: delayOf(stage) / 1000 }));
@@ -173,7 +180,7 @@ function drawQuestion() {
   write("step", dotted(stepOf(question), !isIn() && !result && t("watching"), stage.paused && t("paused")));
   write("explanation", result?.explanation);
   if (result) return drawResult(choice);
-  write("note", isPicked() ? pick.note : choice !== undefined ? t("sent") : !isOpen && t("timeIsUp"));
+  write("note", isPicked() ? pick.note : choice !== undefined ? t("sent") : !isOpen && t(stage.phase === "reading" ? "getReady" : "timeIsUp"));
   $("note").className = "";
   show("ask", "noon");
 }
@@ -203,6 +210,8 @@ function drawEnd(hasPoints) {
   const other = winners.aborted ? t("aborted") : me.uncounted && winners.islands ? t("cutOff") : me.rank ? t("rank", { rank: me.rank, of: me.ranked }) : t(winners.count ? "lost" : "noWinner");
   write("prize", prizeOf(winners));
   write("outcome", !hasWon ? (!winners.aborted && excuseNote()) || other : me.prize ? t("wonCoins", { n: me.prize }) : t("won"));
+  $("voucher").hidden = !hasWon || !me.claim;
+  write("claim", me.claim);
   drawBoard("best", best.slice(0, 5), { hasPoints, me: game.player });
   show("end", winners.count ? "morning" : "night");
   if (hasWon && isNew("confetti", stage.opened_at)) confetti();
@@ -219,7 +228,7 @@ $("enter").onsubmit = async (event) => {
     await refresh();
     draw();
   } catch (error) {
-    write("refused", error.code === "invalid" ? t("badName") : t("refused", { reason: error.message }));
+    write("refused", t({ invalid: "badName", forbidden: "blockedName" }[error.code] || "refused", { reason: error.message }));
   }
 };
 

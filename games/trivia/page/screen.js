@@ -1,11 +1,13 @@
 // The big screen of a hall or a stream. It knows nothing that the players do not know.
+// With ?lead it also has the host's main buttons, for a laptop whose display is mirrored.
 import {
-  $, clock, confetti, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, fit, follow, isNew, keepAwake, login, openStore, pageOf,
-  params, prizeOf, show, stepOf, t, write,
+  $, body, clock, confetti, dotted, drawBoard, drawChoices, drawNames, drawTitle, explainWaiting, fit, follow, isNew, keepAwake, login,
+  openStore, pageOf, params, prizeOf, show, stepOf, t, write,
 } from "./common.js";
+import { askToBan, callShow, drawLock, drawSteps, loginAsHost } from "./lead.js";
 
-const maxFaces = 240;
-const game = await login(openStore("sessionStorage"), "screen");
+const isLeading = params.has("lead");
+const game = await (isLeading ? loginAsHost() : login(openStore("sessionStorage"), "screen"));
 const code = params.get("code") || "";
 const address = pageOf("", code);
 
@@ -20,11 +22,43 @@ follow(game, "stage", (stage) => {
   drawClock(stage);
   explainWaiting(stage);
   keepAwake(stage.phase !== "over");
+  drawInvitation(stage);
+  if (isLeading) drawRemote(stage);
   if (stage.question) drawQuestion(stage);
   else if (stage.phase === "lobby") drawLobby(stage);
   else drawEnd(stage);
   fit();
 }, { payload: { code }, refusal: "screenNeedsCode" });
+
+// Latecomers find the lobby's code in a corner.
+function drawInvitation({ question, locked }) {
+  $("invitation").hidden = !question || Boolean(locked);
+  write("smallAddress", $("address").textContent);
+  $("smallCode").hidden = $("code").hidden;
+  if ($("smallCode").src !== $("code").src) $("smallCode").src = $("code").src;
+}
+
+function order(event, payload) {
+  write("refusal");
+  callShow(game, event, payload).catch((error) => write("refusal", t("refused", { reason: error.message })));
+}
+
+function drawRemote(stage) {
+  $("remote").hidden = false;
+  $("desk").onclick = () => location.assign(`${pageOf("host.html")}#${game.token || ""}`); // a link would show the token to the hall
+  write("desk", t(stage.phase === "approval" ? "approval" : "openDesk"));
+  $("desk").classList.toggle("go", stage.phase === "approval");
+  drawSteps(stage, order);
+  drawLock(stage, order);
+}
+
+// A presenter's clicker sends one of these keys.
+addEventListener("keydown", (event) => {
+  const isForButton = event.key === " " && event.target.matches("button:not([hidden])");
+  if (!isLeading || event.repeat || isForButton || ![" ", "ArrowRight", "PageDown"].includes(event.key)) return;
+  event.preventDefault();
+  document.querySelector(":is(#start, #next):not([hidden])")?.click();
+});
 
 // The screen shows the show's clock, which stands during a stoppage.
 function drawClock({ closes_at, stopped, question }) {
@@ -33,12 +67,10 @@ function drawClock({ closes_at, stopped, question }) {
   if (closes_at && stopped) write("clock", String(Math.ceil(question.closes_in_ms / 1000)));
 }
 
-function drawLobby({ of, players }) {
-  write("hello", t(of ? "scan" : "noShow"));
+function drawLobby({ of, players, locked, names = [] }) {
+  write("hello", t(!of ? "noShow" : locked ? "doorsClosed" : "scan"));
   write("count", t("crowd", { n: players }));
-  const faces = $("faces");
-  while (faces.children.length > players) faces.lastChild.remove();
-  while (faces.children.length < Math.min(players, maxFaces)) faces.append(element("i", ""));
+  drawNames("arrivals", names, (line, entry) => isLeading && (line.onclick = () => askToBan(entry, order)));
   show("wait", "dawn");
 }
 
@@ -51,6 +83,7 @@ function drawQuestion(stage) {
   write("note", result?.answer < 0 && !question.poll && t("voided"), result && !hasPoints && t("stillIn", { n: result.alive }),
     result?.uncounted && t("uncounted", { n: result.uncounted }));
   drawBoard("leaders", hasPoints ? best.filter((entry) => entry.points).slice(0, 5) : [], { hasPoints });
+  body.classList.toggle("ranked", $("leaders").children.length > 0);
   show("ask", result ? "morning" : "noon");
 }
 
