@@ -54,8 +54,14 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 	entry := f.String("entry", "", "who may enter: anybody, code (those who have the show's code) or accounts (no guests); default anybody")
 	code := f.String("code", "", "the show's `CODE`, at least 6 characters; implies --entry code (default with that: a random one)")
 	hosts := f.StringSlice("hosts", nil, "`PLAYERS` with the role host who may lead this show too")
+	hall := addHallFlags(cmd, isHostLed)
 	return func(path string) (trivia.Show, error) {
-		s, warnings, err := showfile.Read(path, e.Stdin)
+		defaults, err := hall.buildDefaults()
+		if err != nil {
+			return trivia.Show{}, cli.UsageError(err)
+		}
+
+		s, warnings, err := defaults.Read(path, e.Stdin)
 		for _, warning := range warnings {
 			fmt.Fprintln(e.Stderr, warning)
 		}
@@ -63,6 +69,7 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 			return s, cli.UsageError(err)
 		}
 
+		hall.overrideOptions(&s)
 		s.Title = cmp.Or(*title, s.Title)
 		s.Kind = cmp.Or(*kind, s.Kind)
 		s.Delay = cmp.Or(delay.Seconds(), s.Delay)

@@ -93,7 +93,7 @@ func (d *draft) parseGIFTQuestion(item string) {
 		text += "_____"
 	}
 
-	var pictures []string
+	var pictures []htmlPicture
 	d.Text, pictures = d.convertGIFTText(text+after, format)
 	d.Text = cmp.Or(d.Text, strings.TrimSpace(restoreEscapes.Replace(title)))
 	d.setGIFTPicture(pictures)
@@ -106,15 +106,16 @@ func (d *draft) parseGIFTQuestion(item string) {
 	d.parseGIFTChoices(strings.TrimSpace(choices), format)
 }
 
-func (d *draft) setGIFTPicture(pictures []string) {
+func (d *draft) setGIFTPicture(pictures []htmlPicture) {
 	switch {
 	case len(pictures) == 0:
 	case len(pictures) > 1:
 		d.markUnplayable("it has %d pictures, and a question can show one", len(pictures))
-	case pictures[0] == "" || strings.HasPrefix(pictures[0], "@@PLUGINFILE@@"):
-		d.markUnplayable("Moodle has not exported the picture %.60q: give its address, or a file beside the questions", pictures[0])
+	case pictures[0].address == "" || strings.HasPrefix(pictures[0].address, "@@PLUGINFILE@@"):
+		d.markUnplayable("Moodle has not exported the picture %.60q: give its address, or a file beside the questions", pictures[0].address)
 	default:
-		d.Picture = pictures[0]
+		d.Picture = pictures[0].address
+		d.Alt = pictures[0].alt
 	}
 }
 
@@ -215,7 +216,7 @@ func cutGIFTFormat(text, fallback string) (format, rest string) {
 }
 
 // convertGIFTText returns what players see of a text, and its pictures. A text without a mark has the format of its question.
-func (d *draft) convertGIFTText(text, questionFormat string) (plain string, pictures []string) {
+func (d *draft) convertGIFTText(text, questionFormat string) (plain string, pictures []htmlPicture) {
 	format, text := cutGIFTFormat(text, questionFormat)
 	text = strings.TrimSpace(restoreEscapes.Replace(text))
 	switch {

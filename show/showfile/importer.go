@@ -1,6 +1,7 @@
 package showfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -19,6 +20,7 @@ const (
 
 	maxSeconds          = 120  // the limit of trivia.Question.Seconds
 	maxExplanationBytes = 2000 // the limit of trivia.Question.Explanation
+	maxAltBytes         = 500  // the limit of trivia.Question.Alt
 
 	// One message opens a show. What the questions leave of it is for the title, the rules and the hosts.
 	maxQuestionsBytes  = maxShowBytes - 2048
@@ -79,7 +81,7 @@ type draft struct {
 	correct []int // indexes of Choices
 }
 
-func newDraft() *draft { return &draft{Question: trivia.Question{Seconds: defaultSeconds}} }
+func newDraft() *draft { return &draft{} }
 
 // markup matches what other programs draw, and our pages show letter by letter: LaTeX, HTML tags and HTML entities.
 var markup = regexp.MustCompile(`\$\$.+?\$\$|\$[^$]*[\\^_][^$]*\$|\\[(\[].+?\\[)\]]|</[a-zA-Z]\w*>|<(br|img)\b[^>]*>|` +
@@ -90,6 +92,10 @@ func (d *draft) checkQuestion() {
 	if len(d.Explanation) > maxExplanationBytes {
 		d.noteChange("the explanation is left out: it has %d bytes, and the limit is %d", len(d.Explanation), maxExplanationBytes)
 		d.Explanation = ""
+	}
+	if len(d.Alt) > maxAltBytes {
+		d.noteChange("the picture's description is left out: it has %d bytes, and the limit is %d", len(d.Alt), maxAltBytes)
+		d.Alt = ""
 	}
 	if err := setCorrectChoices(&d.Question, d.correct); err != nil {
 		d.markUnplayable("%v", err)
@@ -134,6 +140,7 @@ func setCorrectChoices(q *trivia.Question, correct []int) error {
 // importer collects the questions and the warnings of one file.
 type importer struct {
 	show            trivia.Show
+	seconds         float64 // see Defaults
 	warnings        []Warning
 	questionsBytes  int
 	questionsValues int
@@ -146,6 +153,7 @@ func (im *importer) addQuestion(location string, d *draft) {
 		return
 	}
 
+	d.Seconds = cmp.Or(d.Seconds, im.seconds, defaultSeconds)
 	d.checkQuestion()
 	size := len(game.Encode(d.Question))
 	if d.Picture != "" {

@@ -22,11 +22,18 @@ type jsonShow struct {
 	Lives, Places            int
 	Manual, Approval, Export bool
 	Pages, Speed             bool
-	ResponseCode             int `json:"response_code"`
+	Read, Seconds            float64
+	Flat, Lobby, Filter      bool
+	Shuffle                  bool
+	ShuffleChoices           bool   `json:"shuffle_choices"`
+	AutoClose                bool   `json:"auto_close"`
+	BlockedWords             string `json:"blocked_words"`
+	ResponseCode             int    `json:"response_code"`
 }
 
 type jsonQuestion struct {
 	Text, Picture, Explanation string
+	Alt                        string
 	Choices                    []string
 	Answer                     *int
 	Answers                    []int
@@ -37,7 +44,8 @@ type jsonQuestion struct {
 // readJSON reads our own format and that of Open Trivia DB. Ours is written for gamed, so nothing in it is skipped or changed: a mistake
 // is an error, and so is a misspelt key.
 func (im *importer) readJSON(text string) error {
-	f := jsonShow{Pause: trivia.DefaultPause}
+	s := im.show
+	f := jsonShow{Pause: s.Pause, Lobby: s.HasLobby, Filter: s.HasFilter, Read: s.Reading, AutoClose: s.ClosesWhenDone}
 	var v any = &f
 	if strings.HasPrefix(strings.TrimSpace(text), "[") {
 		v = &f.Questions
@@ -48,8 +56,11 @@ func (im *importer) readJSON(text string) error {
 
 	im.show = trivia.Show{Prize: f.Prize, Pause: f.Pause, Title: f.Title, Rules: trivia.Rules{
 		Kind: f.Kind, Lives: f.Lives, Places: f.Places, Delay: f.Delay, RewardsSpeed: f.Speed,
-		IsManual: f.Manual, NeedsApproval: f.Approval, HasPages: f.Pages, HasExport: f.Export,
+		IsManual: f.Manual, NeedsApproval: f.Approval, HasPages: f.Pages || s.HasPages, HasExport: f.Export,
+		IsFlat: f.Flat, HasLobby: f.Lobby, HasFilter: f.Filter, BlockedWords: f.BlockedWords,
 	}}
+	im.show.Pace = trivia.Pace{Reading: f.Read, ClosesWhenDone: f.AutoClose, Shuffles: f.Shuffle, ShufflesChoices: f.ShuffleChoices}
+	im.seconds = cmp.Or(im.seconds, f.Seconds)
 	if len(f.Questions) > 0 && len(f.Results) > 0 {
 		return errors.New(`the file has both "questions" and "results": put all questions into one list`)
 	}
@@ -69,7 +80,7 @@ func (im *importer) readJSON(text string) error {
 			continue
 		}
 
-		q, err := parseOwnQuestion(raw)
+		q, err := parseOwnQuestion(raw, cmp.Or(im.seconds, 10))
 		if err != nil {
 			return fmt.Errorf("%s: %w", location, err)
 		}
@@ -95,14 +106,15 @@ func decodeStrict(b []byte, v any) (offset int64, err error) {
 	return dec.InputOffset(), err
 }
 
-func parseOwnQuestion(raw []byte) (trivia.Question, error) {
+func parseOwnQuestion(raw []byte, seconds float64) (trivia.Question, error) {
 	var f jsonQuestion
 	if _, err := decodeStrict(raw, &f); err != nil {
 		return trivia.Question{}, err
 	}
 
 	q := trivia.Question{
-		Text: f.Text, Choices: f.Choices, Seconds: cmp.Or(f.Seconds, 10), IsPoll: f.Poll, Picture: f.Picture, Explanation: f.Explanation,
+		Text: f.Text, Choices: f.Choices, Seconds: cmp.Or(f.Seconds, seconds), IsPoll: f.Poll,
+		Alt: f.Alt, Picture: f.Picture, Explanation: f.Explanation,
 	}
 	if f.Answer != nil {
 		f.Answers = append(f.Answers, *f.Answer)

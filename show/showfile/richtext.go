@@ -86,11 +86,13 @@ type htmlConverter struct {
 	*findings
 	text     []byte
 	open     []htmlElement
-	pictures []string
+	pictures []htmlPicture
 }
 
-// convertHTML returns the text of a piece of HTML, and the addresses of its pictures.
-func (f *findings) convertHTML(source string) (text string, pictures []string) {
+type htmlPicture struct{ address, alt string }
+
+// convertHTML returns the text of a piece of HTML, and its pictures.
+func (f *findings) convertHTML(source string) (text string, pictures []htmlPicture) {
 	if len(source) > maxShowBytes {
 		f.markUnplayable("it has %d bytes of HTML, and the limit is %d: give pictures as addresses or files", len(source), maxShowBytes)
 		return "", nil
@@ -191,7 +193,7 @@ func (c *htmlConverter) openElement(token html.Token, raw string) {
 		c.text = append(bytes.TrimRight(c.text, " "), '\n')
 		return
 	case "img":
-		c.pictures = append(c.pictures, attributes["src"])
+		c.pictures = append(c.pictures, htmlPicture{address: attributes["src"], alt: attributes["alt"]})
 		return
 	case "li":
 		c.writeListMark()

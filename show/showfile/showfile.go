@@ -29,9 +29,23 @@ const (
 	defaultSeconds = 20 // in the formats of others. Our JSON has always had 10
 )
 
+// Defaults are the options of a show whose file does not name them. The zero value has those of the protocol.
+type Defaults struct {
+	IsForHall bool    // the show has pages, a lobby with a word filter and HallReading, and closes a question when all have answered
+	Seconds   float64 // of a question without a time limit; 0: 20, or 10 in gamed's own JSON
+}
+
+// HallReading is the default time to read a question in a hall, in seconds.
+const HallReading = 3
+
 // Read reads and checks a file; "-" is stdin. Unless its name ends in .csv, .tsv, .gift or .json, the content decides the format.
 // Show the warnings to the host, also if there is an error: they say why no question was left.
 func Read(path string, stdin io.Reader) (trivia.Show, []Warning, error) {
+	return Defaults{}.Read(path, stdin)
+}
+
+// Read is [Read] with these defaults.
+func (d Defaults) Read(path string, stdin io.Reader) (trivia.Show, []Warning, error) {
 	name := "standard input"
 	in := stdin
 	if path != "-" {
@@ -51,7 +65,7 @@ func Read(path string, stdin io.Reader) (trivia.Show, []Warning, error) {
 		return trivia.Show{}, nil, fmt.Errorf("%s is larger than 16 MiB: take its pictures out", name)
 	}
 
-	s, warnings, err := Parse(b, strings.ToLower(filepath.Ext(path)))
+	s, warnings, err := d.Parse(b, strings.ToLower(filepath.Ext(path)))
 	if err != nil {
 		return s, warnings, fmt.Errorf("%s: %w", name, err)
 	}
@@ -66,8 +80,16 @@ var (
 )
 
 // Parse is Read for the content of a file. ext, such as ".csv", may be empty.
-func Parse(b []byte, ext string) (trivia.Show, []Warning, error) {
-	im := &importer{show: trivia.Show{Pause: trivia.DefaultPause}}
+func Parse(b []byte, ext string) (trivia.Show, []Warning, error) { return Defaults{}.Parse(b, ext) }
+
+// Parse is [Parse] with these defaults.
+func (d Defaults) Parse(b []byte, ext string) (trivia.Show, []Warning, error) {
+	im := &importer{show: trivia.Show{Pause: trivia.DefaultPause}, seconds: d.Seconds}
+	if d.IsForHall {
+		im.show.Rules = trivia.Rules{HasPages: true, HasLobby: true, HasFilter: true}
+		im.show.Pace = trivia.Pace{Reading: HallReading, ClosesWhenDone: true}
+	}
+
 	if err := im.readFile(b, ext); err != nil {
 		return trivia.Show{}, im.warnings, err
 	}

@@ -49,6 +49,7 @@ var (
 		"correct": "correct", "correctanswer": "correct", "correctanswers": "correct", "correctoption": "correct", "answer": "correct",
 		"time": "time", "timelimit": "time", "timeinseconds": "time", "timelimitinseconds": "time", "seconds": "time",
 		"picture": "picture", "image": "picture", "imagelink": "picture", "imageurl": "picture", "questionimage": "picture",
+		"alt": "alt", "alttext": "alt", "picturedescription": "alt", "imagedescription": "alt",
 		"explanation": "explanation", "answerexplanation": "explanation",
 		"#": "number", "no": "number", "id": "number", "number": "number", "question#": "number", "questionnumber": "number",
 	}
@@ -152,9 +153,10 @@ func (im *importer) readTable(headerRow sheetRow, rows []sheetRow) {
 		d.Text = cells["question"]
 		d.Choices, _ = cells.listChoices()
 		d.Picture = cells["picture"]
+		d.Alt = cells["alt"]
 		d.Explanation = cells["explanation"]
 		d.setKind(cells["type"])
-		d.setSeconds(cells["time"])
+		d.setSeconds(cells["time"], im.seconds)
 		d.setCorrectCell(cells, style)
 		d.convertAllScriptTags()
 		im.addQuestion(row.location, d)
@@ -290,7 +292,7 @@ func (d *draft) setKind(cell string) {
 
 var timeLimit = regexp.MustCompile(`(?i)^(\d+(?:[.,]\d\d?)?)\s*(s|secs?|seconds?)?$`)
 
-func (d *draft) setSeconds(cell string) {
+func (d *draft) setSeconds(cell string, fallback float64) {
 	if cell == "" {
 		return
 	}
@@ -300,7 +302,7 @@ func (d *draft) setSeconds(cell string) {
 		seconds, _ = strconv.ParseFloat(strings.Replace(m[1], ",", ".", 1), 64)
 	}
 
-	d.Seconds = min(cmp.Or(seconds, defaultSeconds), maxSeconds)
+	d.Seconds = min(cmp.Or(seconds, fallback, defaultSeconds), maxSeconds)
 	if d.Seconds != seconds {
 		d.noteChange("the time limit is %v s instead of %.40q: want a number of seconds, at most %d", d.Seconds, cell, maxSeconds)
 	}

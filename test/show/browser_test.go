@@ -78,6 +78,13 @@ func (d *device) press(selector string) {
 	d.do(chromedp.Click(selector, chromedp.NodeVisible))
 }
 
+// confirm presses a button that asks first, and agrees.
+func (d *device) confirm(selector string) {
+	d.t.Helper()
+	d.text("confirm = () => true")
+	d.press(selector)
+}
+
 func (d *device) choose(n int) {
 	d.t.Helper()
 	d.press(fmt.Sprintf("#choices button:nth-child(%d)", n))
@@ -148,7 +155,7 @@ func TestAShowInBrowsers(t *testing.T) {
 	write(t, dir, "questions.csv", questions)
 	addr := func(node string) string { return nodes.Process(node).Players }
 	out := gamed(t, dir, "show", "start", "questions.csv", "--title", "Friday quiz", "--prize", "100",
-		"--addr", addr("a"), "--tls-ca", "ca.pem", "--token-file", "host.token", "--hosts", "producer")
+		"--addr", addr("a"), "--tls-ca", "ca.pem", "--token-file", "host.token", "--hosts", "producer", "--read", "0", "--auto-close=false")
 	link := func(label, node string) string {
 		return strings.Replace(regexp.MustCompile(label + ` +(\S+)`).FindStringSubmatch(out)[1], addr("a"), addr(node), 1)
 	}
@@ -219,7 +226,7 @@ func TestAShowInBrowsers(t *testing.T) {
 		d.shows("Your answer is in")
 	}
 
-	laptop.press("#close")
+	laptop.confirm("#close")
 	anu.shows("It was B")
 	laptop.shows("To correct it")
 	laptop.choose(1)
@@ -234,12 +241,12 @@ func TestAShowInBrowsers(t *testing.T) {
 	anu.choose(2)
 	anu.shows("Your answer is in")
 	look("7-poll", screen, anu)
-	laptop.press("#close")
+	laptop.confirm("#close")
 	laptop.press("#next")
 	laptop.shows("Check the winners", "1 winner")
 	anu.shows("winners are being found")
 	look("8-approval", laptop, screen, anu)
-	laptop.press("#approve")
+	laptop.confirm("#approve")
 	twin.shows("1 winner · 100 coins each", "You are number")
 	twin.do(chromedp.Reload())
 	twin.shows("1 winner · 100 coins each", "You are number")
@@ -314,7 +321,8 @@ func TestIslandsInBrowsers(t *testing.T) {
 		}
 	}
 
-	gamed(t, dir, "show", "start", "questions.csv", "--name", "show..8", "--addr", players(hub)[0], "--as", "producer")
+	gamed(t, dir, "show", "start", "questions.csv", "--name", "show..8", "--addr", players(hub)[0], "--as", "producer",
+		"--read", "0", "--auto-close=false")
 	host := visit(browser, t, "host", page(hub, "host.html"), 390, 664)
 	ann := phones[0]
 	bob := phones[1]
@@ -334,8 +342,7 @@ func TestIslandsInBrowsers(t *testing.T) {
 	host.shows("not connected")
 	console.shows("island i1: 1 players", "island i2: 1 players, not connected, counted")
 	look("islands-waiting", host, console)
-	host.text("confirm = () => true")
-	host.press("#islands li:nth-child(3) button")
+	host.confirm("#islands li:nth-child(3) button")
 	ann.shows("Right!", "number 1 of 1")
 	testkit.Must(t, bridge.Process.Signal(syscall.SIGCONT))
 	bob.shows("You are excused")
@@ -351,7 +358,7 @@ func TestCodesAndLinksInBrowsers(t *testing.T) {
 	write(t, dir, "questions.csv", questions)
 	node := nodes.Process("a")
 	out := gamed(t, dir, "show", "start", "questions.csv", "--code", "SESAME", "--prize", "100",
-		"--addr", node.Players, "--tls-ca", "ca.pem", "--token-file", "host.token")
+		"--addr", node.Players, "--tls-ca", "ca.pem", "--token-file", "host.token", "--read", "0", "--auto-close=false")
 	link := func(label string) string { return regexp.MustCompile(label + ` +(\S+)`).FindStringSubmatch(out)[1] }
 	withoutCode, _, _ := strings.Cut(link("Players"), "?")
 	browser := startBrowser(t)
@@ -389,7 +396,7 @@ func TestCodesAndLinksInBrowsers(t *testing.T) {
 	host.press("#close")
 	for _, next := range []string{"Arctic tern", "Do you like"} {
 		host.shows(next, "Skip the next")
-		host.press("#skip")
+		host.confirm("#skip")
 	}
 	testkit.Await(t, "the last question to be skipped", func() bool { return host.text(`document.getElementById("skip").hidden`) == "true" })
 	host.press("#next")

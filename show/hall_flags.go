@@ -1,0 +1,69 @@
+package show
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/games/trivia"
+	"gamed/show/showfile"
+)
+
+// hallFlags are the flags for a show's pace and names. One that is given replaces what the file says.
+type hallFlags struct {
+	cmd      *cobra.Command
+	defaults showfile.Defaults
+
+	timeLimit, reading time.Duration
+	pace               trivia.Pace
+	rules              trivia.Rules
+}
+
+func addHallFlags(cmd *cobra.Command, isHostLed bool) *hallFlags {
+	h := &hallFlags{cmd: cmd, defaults: showfile.Defaults{IsForHall: isHostLed}}
+	f := cmd.Flags()
+	if isHostLed {
+		f.DurationVar(&h.reading, "read", showfile.HallReading*time.Second,
+			"time to read a question before its choices come, up to three times as much for a long one; 0: none")
+	}
+
+	f.DurationVar(&h.timeLimit, "time", 0, "time limit of the questions that have none in the file (default 20s; in gamed's JSON 10s)")
+	f.BoolVar(&h.pace.ClosesWhenDone, "auto-close", isHostLed, "close a question when all have answered")
+	f.BoolVar(&h.pace.Shuffles, "shuffle", false, "ask the questions in a random order")
+	f.BoolVar(&h.pace.ShufflesChoices, "shuffle-choices", false, "put the choices into a random order, except those of polls")
+	f.BoolVar(&h.rules.IsFlat, "flat", false, "points without speed: every right answer gives 1,000")
+	f.BoolVar(&h.rules.HasFilter, "filter", isHostLed, "refuse nicknames with common insults")
+	f.StringVar(&h.rules.BlockedWords, "blocked-words", "", "refuse nicknames with these `WORDS`, such as troll,*spam*")
+	return h
+}
+
+// buildDefaults returns what a file gets where it says nothing.
+func (h *hallFlags) buildDefaults() (showfile.Defaults, error) {
+	defaults := h.defaults
+	defaults.Seconds = h.timeLimit.Seconds()
+	if h.cmd.Flags().Changed("time") && (defaults.Seconds < 0.5 || defaults.Seconds > 120) {
+		return defaults, fmt.Errorf("--time %v: want 0.5s to 2m", h.timeLimit)
+	}
+	return defaults, nil
+}
+
+func (h *hallFlags) overrideOptions(s *trivia.Show) {
+	isGiven := h.cmd.Flags().Changed
+	override := func(flag string, option *bool, value bool) {
+		if isGiven(flag) {
+			*option = value
+		}
+	}
+
+	override("auto-close", &s.ClosesWhenDone, h.pace.ClosesWhenDone)
+	override("shuffle", &s.Shuffles, h.pace.Shuffles)
+	override("shuffle-choices", &s.ShufflesChoices, h.pace.ShufflesChoices)
+	override("flat", &s.IsFlat, h.rules.IsFlat)
+	override("filter", &s.HasFilter, h.rules.HasFilter)
+	s.BlockedWords = cmp.Or(h.rules.BlockedWords, s.BlockedWords)
+	if isGiven("read") {
+		s.Reading = h.reading.Seconds()
+	}
+}
