@@ -41,6 +41,7 @@ func (l *lobby) Describe(api *part.API) {
 		Labels Labels `msgpack:",optional"`
 	}
 	if l.hasListings {
+		api.IsLobby = true
 		api.Calls["list"] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[struct{ Rooms []listedRoom }]()}
 		api.Calls["find"] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[struct{ Topic string }]()}
 	}

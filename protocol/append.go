@@ -64,6 +64,11 @@ func AppendFloat(dst []byte, v float64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, 0xcb), math.Float64bits(v))
 }
 
+// AppendFloat32 appends a 32-bit float. In JSON it gets only the digits that tell it from other 32-bit floats.
+func AppendFloat32(dst []byte, v float32) []byte {
+	return binary.BigEndian.AppendUint32(append(dst, 0xca), math.Float32bits(v))
+}
+
 // AppendBool appends true or false.
 func AppendBool(dst []byte, v bool) []byte {
 	if v {

@@ -15,7 +15,7 @@ var ErrKey = errors.New("protocol: a map key that JSON cannot have")
 // AppendJSON converts one msgpack value to JSON text and appends it:
 //
 //   - Integers keep all 64 bits.
-//   - Floats read back as the same float; whole ones get ".0". NaN and ±Inf become null.
+//   - Floats read back as the same float of their size, 32 or 64 bits; whole ones get ".0". NaN and ±Inf become null.
 //   - A bin becomes standard base64 with padding.
 //   - In a str, bytes that are not UTF-8 become U+FFFD. HTML is not escaped.
 //   - Keys that are numbers, booleans or nil become strings.
@@ -97,7 +97,7 @@ func appendScalar(dst []byte, c *Cursor, isKey bool) ([]byte, error) {
 	}
 
 	if v, ok := c.Float(); ok { // before the integers, because Int and Uint also accept whole floats
-		dst = appendFloatText(dst, v)
+		dst = appendFloatText(dst, v, first == 0xca)
 	} else if v, ok := c.Uint(); ok {
 		dst = strconv.AppendUint(dst, v, 10)
 	} else if v, ok := c.Int(); ok {
@@ -133,15 +133,20 @@ func nonScalarError(c *Cursor, isKey bool) error {
 }
 
 // appendFloatText writes a float as JavaScript does, but adds ".0" to whole numbers, so that they stay floats.
-func appendFloatText(dst []byte, v float64) []byte {
+func appendFloatText(dst []byte, v float64, isFloat32 bool) []byte {
+	bits := 64
+	if isFloat32 {
+		bits = 32
+	}
+
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return append(dst, "null"...)
 	}
 	if abs := math.Abs(v); abs != 0 && (abs < 1e-6 || abs >= 1e21) {
-		return strconv.AppendFloat(dst, v, 'e', -1, 64)
+		return strconv.AppendFloat(dst, v, 'e', -1, bits)
 	}
 
-	dst = strconv.AppendFloat(dst, v, 'f', -1, 64)
+	dst = strconv.AppendFloat(dst, v, 'f', -1, bits)
 	if v == math.Trunc(v) {
 		dst = append(dst, ".0"...)
 	}

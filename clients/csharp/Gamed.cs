@@ -109,7 +109,7 @@ namespace Gamed {
         public string Session;
         /// <summary>Use TLS for addresses of the form HOST:PORT.</summary>
         public bool Tls;
-        /// <summary>Speak msgpack instead of JSON: smaller frames, and a payload may hold a byte[]. Set it before the first call.</summary>
+        /// <summary>Speak msgpack instead of JSON, for smaller frames. Set it before the first call.</summary>
         public bool Msgpack;
         /// <summary>How long a call may take, reconnects included.</summary>
         public TimeSpan Timeout = TimeSpan.FromSeconds(30);
@@ -738,12 +738,14 @@ namespace Gamed {
         }
     }
 
-    /// <summary>A payload: null, bool, long, double, string, List&lt;object&gt; and Map. An absent key reads as 0, "" or empty.</summary>
+    /// <summary>A payload: null, bool, long (ulong beyond it), double, string, byte[], List&lt;object&gt; and Map.
+    /// An absent key reads as 0, "" or empty.</summary>
     public sealed class Map : Dictionary<string, object> {
         object Get(string key) => TryGetValue(key, out var v) ? v : null;
         public string Text(string key) => Get(key) as string ?? "";
-        public long Int(string key) => Get(key) is double d ? (long)d : Get(key) as long? ?? 0;
-        public double Number(string key) => Get(key) as double? ?? Int(key);
+        public long Int(string key) => Get(key) is double d ? (long)d : Get(key) is ulong n ? checked((long)n) : Get(key) as long? ?? 0;
+        public double Number(string key) => Get(key) as double? ?? (Get(key) is ulong n ? (double)n : Int(key));
+        public byte[] Bytes(string key) => Get(key) as byte[] ?? Convert.FromBase64String(Text(key));
         public bool Flag(string key) => Get(key) as bool? ?? false;
         public List<object> List(string key) => Get(key) as List<object> ?? new List<object>();
         public Map Sub(string key) => Get(key) as Map ?? new Map();
@@ -1135,6 +1137,7 @@ namespace Gamed {
             if (value == null) to.Append("null");
             else if (value is bool flag) to.Append(flag ? "true" : "false");
             else if (value is string words) WriteText(to, words);
+            else if (value is byte[] data) WriteText(to, Convert.ToBase64String(data));
             else if (value is IDictionary map) WriteMap(to, map);
             else if (value is IEnumerable list) WriteList(to, list);
             else WriteNumber(to, Codec.NumberOf(value));
@@ -1201,6 +1204,7 @@ namespace Gamed {
             if (word == "null") return null;
             if (word == "true" || word == "false") return word == "true";
             if (long.TryParse(word, NumberStyles.Integer, CultureInfo.InvariantCulture, out long n)) return n;
+            if (ulong.TryParse(word, NumberStyles.Integer, CultureInfo.InvariantCulture, out ulong large)) return large;
             return double.Parse(word, CultureInfo.InvariantCulture);
         }
 
@@ -1303,7 +1307,7 @@ namespace Gamed {
 
         long Unsigned(int size) => Take(size).Aggregate(0L, (n, next) => n << 8 | next);
 
-        static object Widest(long bits) => bits < 0 ? (object)(bits + Math.Pow(2, 64)) : bits; // a double beyond long, as from JSON
+        static object Widest(long bits) => bits < 0 ? (object)unchecked((ulong)bits) : bits; // a ulong beyond long, as from JSON
 
         long Signed(int size) => Unsigned(size) << (64 - 8 * size) >> (64 - 8 * size);
 

@@ -1,4 +1,4 @@
-/** The answer to a call, and what events carry. Games in the box use maps. */
+/** The answer to a call, and what events carry. Games in the box use maps. An integer beyond ±2⁵³ is a BigInt. */
 export type Payload = any;
 
 export interface Options {
@@ -9,7 +9,7 @@ export interface Options {
   token?: string | (() => string | Promise<string>);
   /** Play as a guest, on a server with --guests. Keep {@link Client.token} and pass it as `token` to be the same guest again. A login may renew it. */
   guest?: boolean;
-  /** Speak msgpack instead of JSON. Frames are smaller, and a payload may hold a Uint8Array. */
+  /** Speak msgpack instead of JSON. Frames are smaller, and bytes arrive as a Uint8Array, not as base64. */
   msgpack?: boolean;
   /** "last" continues the player's last session: for a page that was reloaded, an app that was restarted. */
   session?: "last";

@@ -859,7 +859,8 @@ function dialWebSocket(url, _codec, on) {
 
 async function nodeDialer(address) {
   const secure = isSecure(address);
-  const { connect } = await import(/* webpackIgnore: true */ /* @vite-ignore */ secure ? "node:tls" : "node:net");
+  const builtin = ["node", secure ? "tls" : "net"].join(":"); // a bundler for browsers must not find the name
+  const { connect } = await import(/* webpackIgnore: true */ /* @vite-ignore */ builtin);
   const url = parse(address);
   const host = url.hostname.replace(/^\[|\]$/g, ""); // IPv6
   return (_, codec, on) => {
@@ -888,10 +889,34 @@ const MAX_INPUT = 1 << 20; // bytes of one frame from the server
 const toUTF8 = (text) => new TextEncoder().encode(text);
 const byteLength = (data) => (typeof data === "string" ? toUTF8(data) : data).length;
 
+// A number holds every integer up to here. Larger ones are a BigInt.
+const MAX_EXACT = 2 ** 53;
+const narrow = (n) => (n >= -MAX_EXACT && n <= MAX_EXACT ? Number(n) : n);
+
+// JSON.parse and JSON.stringify cannot keep the digits of a number. So these pass through them as a string behind this mark.
+const DIGITS_MARK = "digits" + Math.random().toString(36).slice(2) + ":";
+const MARKED_DIGITS = new RegExp(`"${DIGITS_MARK}([^"]*)"`, "g");
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+function parseJSON(text) {
+  if (!/[^.\d]\d{16}/.test(text)) return JSON.parse(text);
+  const marked = text.replace(STRING_OR_NUMBER, (token) => (/^-?\d{16,}$/.test(token) ? `"${DIGITS_MARK}${token}"` : token));
+  const isMarked = (value) => typeof value === "string" && value.startsWith(DIGITS_MARK);
+  return JSON.parse(marked, (_, value) => (isMarked(value) ? narrow(BigInt(value.slice(DIGITS_MARK.length))) : value));
+}
+
+// The replacer for JSON.stringify. A large number may have been rounded, so it goes as a float, which the server takes for no integer.
+function replaceForJSON(key, value) {
+  const original = this[key]; // before toJSON, which Node's Buffer has
+  if (original instanceof Uint8Array) return btoa(Array.from(original, (byte) => String.fromCharCode(byte)).join(""));
+  if (typeof original === "bigint") return DIGITS_MARK + original;
+  return Number.isFinite(value) && Math.abs(value) > MAX_EXACT ? DIGITS_MARK + value.toExponential() : value;
+}
+
 const json = {
   encode: (frame) => JSON.stringify(frame),
-  decode: (text) => JSON.parse(text),
-  body: (...fields) => JSON.stringify(fields).slice(1),
+  decode: parseJSON,
+  body: (...fields) => JSON.stringify(fields, replaceForJSON).replace(MARKED_DIGITS, "$1").slice(1),
   call: (ref, body) => `[${CALL},${ref},${body}`,
   delimit: (text) => text + "\n",
   cut(bytes) {
@@ -915,11 +940,12 @@ const msgpack = {
   },
 };
 
-// Appends a value as msgpack to a list of bytes. It takes what JSON.stringify takes, and a Uint8Array as binary data.
+// Appends a value as msgpack to a list of bytes. It takes what JSON.stringify takes, a BigInt, and a Uint8Array as binary data.
 function pack(out, value) {
   if (value === null || value === undefined) out.push(0xc0);
   else if (typeof value === "boolean") out.push(value ? 0xc3 : 0xc2);
   else if (typeof value === "number") packDouble(out, value);
+  else if (typeof value === "bigint") packBigInt(out, value);
   else if (typeof value === "string") packBytes(out, toUTF8(value), 0xa0, 32, 0xda);
   else if (value instanceof Uint8Array) packBytes(out, value, 0, 0, 0xc5);
   else if (typeof value !== "object") throw new TypeError(`a payload cannot hold a ${typeof value}`);
@@ -938,6 +964,12 @@ function packDouble(out, n) {
   else if (Math.abs(n) < 2 ** 15) packNumber(out, "Int16", 2, n, 0xd1);
   else if (Math.abs(n) < 2 ** 31) packNumber(out, "Int32", 4, n, 0xd2);
   else packNumber(out, "BigInt64", 8, BigInt(n), 0xd3);
+}
+
+function packBigInt(out, n) {
+  if (n === BigInt.asIntN(64, n)) packNumber(out, "BigInt64", 8, n, 0xd3);
+  else if (n === BigInt.asUintN(64, n)) packNumber(out, "BigUint64", 8, n, 0xcf);
+  else throw new GamedError("invalid", "an integer has 64 bits at most");
 }
 
 function packNumber(out, type, size, n, ...head) {
@@ -985,7 +1017,7 @@ class Unpacker {
     if (code === 0xc2 || code === 0xc3) return code === 0xc3;
     if (!NUMBERED[code]) throw new Error(`msgpack code ${code}`);
     const [meaning, type, size] = NUMBERED[code];
-    const n = Number(new DataView(this.bytes(size).buffer)["get" + type](0));
+    const n = narrow(new DataView(this.bytes(size).buffer)["get" + type](0));
     return meaning === "self" ? n : this[meaning](n);
   }
 

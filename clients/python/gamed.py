@@ -72,7 +72,7 @@ def connect(*addresses, **options):
     guest      True: play as a guest, on a server with --guests. Pass `client.token` as token to be the same guest again
     session    "last" continues the player's last session, for apps that were restarted
     tls        True, or an ssl.SSLContext
-    msgpack    True: speak msgpack instead of JSON. Frames are smaller, and a payload may hold bytes
+    msgpack    True: speak msgpack instead of JSON. Frames are smaller, and bytes arrive as bytes, not as base64
     timeout    seconds that a call may take, reconnects included; also the limit of the first connect (asyncio.TimeoutError)
     on_status  called with ("connected", {"resumed": …, "node": …}), ("reconnecting", GamedError) and ("lost", GamedError)
     on_error   called with a GamedError when an attempt to connect has failed; the client tries again
@@ -1035,12 +1035,18 @@ class _WebSocket(_Socket):
 # `body` encodes what follows a call's ref, and `call` puts the ref in front. So the app may change its payload after the call.
 
 
+def _base64_of(value):
+    if not isinstance(value, (bytes, bytearray)):
+        raise TypeError(f"a payload cannot hold a {type(value).__name__}")
+    return base64.b64encode(value).decode()
+
+
 class _Json:
     decode = staticmethod(json.loads)
 
     @staticmethod
     def encode(frame):
-        return json.dumps(frame, separators=(",", ":"), allow_nan=False).encode()
+        return json.dumps(frame, separators=(",", ":"), allow_nan=False, default=_base64_of).encode()
 
     @staticmethod
     def body(*fields):

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -91,7 +92,11 @@ func (gen *typeGenerator) writeCSharpTopic(t *topicType) {
 	}
 
 	pushes := maps.Clone(t.pushes)
-	pushes["state"] = t.View
+	pushes["state"] = cmp.Or(t.Sync, t.View)
+	if pushes["lost"] == nil { // the library's own event
+		pushes["lost"] = reflect.TypeFor[struct{ Code string }]()
+	}
+
 	var cases strings.Builder
 	for _, event := range slices.Sorted(maps.Keys(pushes)) {
 		kind, read := gen.csharpTypeAndDecoder(pushes[event], t.name+"-"+event, "push", 0)

@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"encoding/base64"
 	"fmt"
 	"math"
 	"reflect"
@@ -14,6 +15,7 @@ import (
 
 var (
 	timeType     = reflect.TypeFor[time.Time]()
+	strictBase64 = base64.StdEncoding.Strict()
 	durationType = reflect.TypeFor[time.Duration]()
 )
 
@@ -92,9 +94,15 @@ func (c *Codec) compileUint(t reflect.Type) {
 	}
 }
 
+// float32Overflow is the smallest number that rounds to infinity. The short text of math.MaxFloat32 lies between the two.
+const float32Overflow = 1<<128 - 1<<103
+
 func (c *Codec) compileFloat(t reflect.Type, use Use) {
 	isFloat32 := t.Kind() == reflect.Float32
 	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte {
+		if isFloat32 && use != State { // all versions must save the same bytes, because Merge compares them
+			return protocol.AppendFloat32(b, *(*float32)(p))
+		}
 		if isFloat32 {
 			return protocol.AppendFloat(b, float64(*(*float32)(p)))
 		}
@@ -109,7 +117,7 @@ func (c *Codec) compileFloat(t reflect.Type, use Use) {
 			ok = whole
 		}
 
-		isTooLarge := math.IsInf(v, 0) || isFloat32 && math.Abs(v) > math.MaxFloat32
+		isTooLarge := math.IsInf(v, 0) || isFloat32 && math.Abs(v) >= float32Overflow
 		isUnfit := math.IsNaN(v) || isTooLarge
 		if !ok || use == Message && isUnfit {
 			return wantError("a number")
@@ -139,14 +147,23 @@ func (c *Codec) compileString(use Use) {
 	}
 }
 
+// compileBytes reads text as base64, because JSON clients get bytes in that form. Text that the game itself has written stays as it is:
+// the field was a string in an earlier version.
 func (c *Codec) compileBytes() {
 	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBin(b, *(*[]byte)(p)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
+		isBin := cur.Peek() >= 0xc4 && cur.Peek() <= 0xc6
 		v, ok := cur.Text()
-		if !ok {
-			return wantError("bytes")
+		if ok && (isBin || cur.mode == Unchecked) {
+			*(*[]byte)(p) = append([]byte{}, v...)
+			return nil
 		}
-		*(*[]byte)(p) = append([]byte{}, v...)
+
+		decoded, err := strictBase64.AppendDecode([]byte{}, v)
+		if !ok || err != nil {
+			return wantError("bytes, or their base64 with padding")
+		}
+		*(*[]byte)(p) = decoded
 		return nil
 	}
 }

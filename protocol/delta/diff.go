@@ -8,7 +8,6 @@ package delta
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 	"math"
@@ -231,8 +230,8 @@ func appendCompacted(b, value []byte) (_ []byte, values int) {
 	for c := protocol.NewCursor(value); len(c.Rest()) > 0; values++ {
 		rest := c.Rest()
 		f, isFloat := c.Float()
-		if isFloat && float64(float32(f)) == f {
-			b = binary.BigEndian.AppendUint32(append(b, 0xca), math.Float32bits(float32(f)))
+		if isFloat && isShortFloat(f) {
+			b = protocol.AppendFloat32(b, float32(f))
 			continue
 		}
 		if !isFloat && !skipHeaderOrScalar(&c) {
@@ -241,6 +240,14 @@ func appendCompacted(b, value []byte) (_ []byte, values int) {
 		b = append(b, rest[:len(rest)-len(c.Rest())]...)
 	}
 	return b, values
+}
+
+// isShortFloat reports whether f surely keeps its value as a float32, also in JSON, where a float32 has fewer digits.
+func isShortFloat(f float64) bool {
+	if math.Abs(f) < 4096 {
+		f *= 16
+	}
+	return f == math.Trunc(f) && math.Abs(f) <= 1<<24
 }
 
 // skipHeaderOrScalar moves behind the head of a list or map, or behind any other value.

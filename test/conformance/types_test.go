@@ -60,3 +60,17 @@ func TestGeneratedCSharp(t *testing.T) {
 		t.Errorf("it printed %q", got)
 	}
 }
+
+func TestJavaScriptKeepsLargeIntegersAndBytes(t *testing.T) {
+	tier.Require(t, tier.CI)
+	t.Parallel()
+	node := tier.RequireProgram(t, "node", "nodejs")
+	server := testkit.Serve(t, exec.CommandContext(t.Context(), testkit.Gamed(t)))
+	runIn(t, "testdata", node, "values.mjs", server.Players)
+}
+
+func TestJavaScriptBundlesWithoutFlags(t *testing.T) {
+	tier.Require(t, tier.CI)
+	t.Parallel()
+	runIn(t, "../../clients/js", tier.RequireProgram(t, "esbuild", "esbuild"), "gamed.js", "--bundle")
+}

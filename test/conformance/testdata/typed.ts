@@ -8,6 +8,9 @@ export async function play() {
   const balance: number = (await game.call("bank:", "balance")).balance;
   const found: string = (await game.call("duel:", "find")).topic;
   await game.call("duel:ranks", "top");
+  const duel = await game.join((await game.call("duel:", "find")).topic, { state: (view) => view.mates.length });
+  const listed = await game.join((await game.call("duel:", "list")).rooms[0].topic);
+  await game.join((await game.call("cards:", "wallet")).table, { state: (view) => view.hand });
 
   // @ts-expect-error: a misspelt event
   await room.call("sya", { text: "hello" });
@@ -19,6 +22,10 @@ export async function play() {
   await game.join("chat:lobby", { siad: () => {} });
   // @ts-expect-error: a key that the synchronized state lacks
   (await game.join("cards:1")).state.nothing;
+  // @ts-expect-error: a room that was found has types
+  await duel.call("mvoe");
+  // @ts-expect-error: so has one that was listed
+  await listed.call("mvoe");
   // @ts-expect-error: no such game
   await game.join("chess:1");
   return [offset, balance, found];

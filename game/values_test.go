@@ -1,0 +1,37 @@
+package game_test
+
+import (
+	"strings"
+	"testing"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/protocol"
+)
+
+func TestValuesComeBackAsTheyWent(t *testing.T) {
+	type slot struct {
+		Data  []byte `limit:"0..3"`
+		Short []float32
+		Long  []float64
+	}
+	w := gametest.New(t, game.Game{Name: "slot", Room: game.RoomOf(
+		game.Sync(func(s slot, _ *game.RoomContext) slot { return s }),
+		game.On("save", func(s *slot, _ *game.RoomContext, in slot) (slot, error) {
+			*s = in
+			return in, nil
+		}))})
+	ann := w.Player("ann")
+	ann.OK("slot:a", "join", nil)
+
+	const saved = `{"data":"AQLI","short":[0.1,3.4028235e+38],"long":[0.10000000149011612,4095.9375,1073741824.0]}`
+	if got := ann.OK("slot:a", "save", gametest.JSON(saved)).String(); got != saved {
+		t.Errorf("the answer is %s", got)
+	}
+	for _, want := range strings.Split(strings.Trim(saved, "{}"), `,"`) {
+		if got := ann.State("slot:a").String(); !strings.Contains(got, want) {
+			t.Errorf("the synchronized state %s lacks %s", got, want)
+		}
+	}
+	ann.Refused(protocol.CodeInvalid, "slot:a", "save", gametest.JSON(`{"data":"hi!","short":[],"long":[]}`))
+}
