@@ -548,7 +548,7 @@ components:
       type: object
       properties:
         level: {type: string, enum: [note, warning, critical]}
-        kind: {type: string, enum: [certificates, disk, memory, settings], description: "what gamed check --ignore takes; most have none"}
+        kind: {type: string, enum: [certificates, disk, memory, panics, settings], description: "what gamed check --ignore takes; most have none"}
         text: {type: string}
         todo: {type: string}
     Partition:

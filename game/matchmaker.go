@@ -22,6 +22,9 @@ type Ticket[T any] struct {
 // when all its players have named each other. Twice a second rule gets the tickets, oldest first, and returns matches. The server opens
 // a room for each and runs begin there, which may refuse or be nil. It reserves the seats for 30 s and pushes "matched" {topic}, or else
 // "unmatched" {topic, reason}. The room closes like one of a [Lobby]. A ticket ends with the session of any of its players.
+//
+// A ticket rests while one of its players has no socket. If rule panics, it runs again with fewer tickets. A ticket on which it panics
+// alone ends with "unmatched".
 func Matchmaker[S, T any](
 	rule func(waiting []Ticket[T]) [][]Ticket[T], begin func(*S, *RoomContext, []Ticket[T]) error,
 ) Handler[S, *RoomContext] {
@@ -83,9 +86,10 @@ const (
 
 // seeker is a player who waits. The player is a member of the lobby meanwhile, so the lobby learns when the session ends.
 type seeker struct {
-	Party []string // sorted, with the player
-	Wish  Payload
-	Since time.Time
+	Party  []string // sorted, with the player
+	Wish   Payload
+	Since  time.Time
+	IsAway bool // the player has no socket
 }
 
 func seekers(c *part.Context) Table[seeker] { return tableOf[seeker](c, seekersTable) }
@@ -106,7 +110,7 @@ func (m match) players() (all []string) {
 // matchmaker is the lobby's side of Matchmaker, without the type of the wishes.
 type matchmaker struct {
 	readWish map[string]func(Payload) (Payload, error) // by event
-	rule     func(waiting []encodedTicket) []match
+	rule     matchRule
 }
 
 func newMatchmaker[T any](rule func([]Ticket[T]) [][]Ticket[T]) *matchmaker {
@@ -123,8 +127,10 @@ func newMatchmaker[T any](rule func([]Ticket[T]) [][]Ticket[T]) *matchmaker {
 
 	return &matchmaker{
 		readWish: map[string]func(Payload) (Payload, error){queueEvent: reader(fromClients), wishEvent: reader(fromParts)},
-		rule: func(waiting []encodedTicket) []match {
-			return validateMatches(rule(decodeTickets(waiting, decode)), waiting)
+		rule: func(waiting []encodedTicket) ([]match, *part.Panic) {
+			var result [][]Ticket[T]
+			caught := catchPanic(func() { result = rule(decodeTickets(waiting, decode)) })
+			return validateMatches(result, waiting), caught
 		},
 	}
 }
@@ -219,10 +225,22 @@ func pushToPlayer(c *part.Context, player, event string, payload *part.Map) {
 // Left implements part.Leaver.
 func (l *lobby) Left(c *part.Context, player string) { l.cancelTicket(c, player) }
 
-// completeTickets returns the tickets whose parties are complete, oldest first.
+// Connected implements part.Connected.
+func (l *lobby) Connected(c *part.Context, player string, isConnected bool) {
+	if s, isWaiting := seekers(c).Get(player); isWaiting {
+		s.IsAway = !isConnected
+		seekers(c).putWithScore(player, -s.Since.UnixMilli(), s)
+	}
+}
+
+// completeTickets returns the tickets whose parties are complete and connected, oldest first.
 func completeTickets(c *part.Context) (tickets []encodedTicket) {
 	earlier := map[string]seeker{}
 	for name, last := range seekers(c).All() {
+		if last.IsAway {
+			continue
+		}
+
 		earlier[name] = last
 		t := encodedTicket{Players: last.Party, Waited: c.Now().Sub(last.Since)}
 		for _, mate := range last.Party {
@@ -239,7 +257,7 @@ func completeTickets(c *part.Context) (tickets []encodedTicket) {
 
 // makeMatches runs the rule, and sends each match to a new room.
 func (l *lobby) makeMatches(c *part.Context) {
-	for _, m := range l.matchmaker.rule(completeTickets(c)) {
+	for _, m := range l.matchmaker.rule.findMatches(c, completeTickets(c)) {
 		for _, player := range m.players() {
 			removeSeeker(c, player)
 		}

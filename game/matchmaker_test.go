@@ -39,6 +39,9 @@ func races(rule func([]game.Ticket[mode]) [][]game.Ticket[mode]) game.Game {
 	return game.Game{Name: "race", Room: game.RoomOf(
 		game.Matchmaker(rule, func(r *race, _ *game.RoomContext, match []game.Ticket[mode]) error {
 			r.Tickets = fmt.Sprint(match)
+			if match[0].Wishes[0].Mode == "fatal" {
+				panic("no such mode")
+			}
 			if match[0].Wishes[0].Mode == "wrong" {
 				return errors.New("no such mode")
 			}
@@ -70,12 +73,13 @@ func TestTicketsBecomeAMatchThroughCrashes(t *testing.T) {
 	queue(w, partyWish{"c", []string{"cat"}}, "eve") // cat has not agreed
 	w.Crash(game.Address{Topic: raceLobby})
 	queue(w, partyWish{"d", []string{"bob"}}, "ann")
-	ann.Drop()
 	lost := 0
 	w.Faults(func(gametest.Delivery) gametest.Fate {
 		lost++
 		return []gametest.Fate{gametest.Twice, gametest.LoseAnswer, gametest.Lose}[lost%3]
 	})
+	w.Advance(100 * time.Millisecond) // the rule has run
+	ann.Drop()
 	w.Advance(20 * time.Second)
 	ann.Resume()
 	topic := ann.Push("matched").Text("topic")
@@ -143,4 +147,68 @@ func TestARuleCannotMatchATicketTwice(t *testing.T) {
 	if w.Panics() == 0 || len(w.Player("ann").Pushes()) > 0 {
 		t.Errorf("%d panics", w.Panics())
 	}
+}
+
+func TestATicketRestsWhileAPlayerHasNoSocket(t *testing.T) {
+	w := gametest.New(t, races(threes))
+	queue(w, partyWish{"a", []string{"ann", "bob"}}, "ann", "bob")
+	w.Player("ann").Drop()
+	w.Crash(game.Address{Topic: raceLobby})
+	queue(w, partyWish{Mode: "a"}, "cat", "dan")
+	w.Advance(15 * time.Second)
+	if got := w.Player("bob").Pushes(); len(got) > 0 {
+		t.Fatalf("bob gets %v", got)
+	}
+
+	w.Player("ann").Resume()
+	w.Advance(time.Second)
+	w.Player("ann").Push("matched")
+	if got := fmt.Sprint(w.Members(raceLobby)); got != "[dan]" {
+		t.Errorf("%s wait", got)
+	}
+}
+
+func TestOneBadTicketCostsOnlyItself(t *testing.T) {
+	for _, panicsFrom := range []int{1, 2, 3} { // tickets
+		w := gametest.New(t, races(func(waiting []game.Ticket[mode]) [][]game.Ticket[mode] {
+			if len(waiting) >= panicsFrom && waiting[0].Wishes[0].Mode == "bad" {
+				panic("no such mode")
+			}
+			return threes(waiting)
+		}))
+		queue(w, partyWish{Mode: "bad"}, "eve")
+		for _, name := range []string{"ann", "bob", "cat"} {
+			w.Advance(10 * time.Second)
+			queue(w, partyWish{Mode: "a"}, name)
+		}
+
+		w.Advance(time.Second)
+		w.Player("ann").Push("matched")
+		if panicsFrom == 1 {
+			w.Player("eve").Push("unmatched")
+		}
+		if w.Panics() == 0 {
+			t.Error("the panic is not reported")
+		}
+	}
+}
+
+func TestATicketThatANewVersionCannotReadEnds(t *testing.T) {
+	type oldWish struct{ Mode int }
+	never := func([]game.Ticket[oldWish]) [][]game.Ticket[oldWish] { return nil }
+	w := gametest.New(t, game.Game{Name: "race", Room: game.RoomOf(game.Matchmaker[race](never, nil))})
+	w.Player("eve").OK(raceLobby, "queue", oldWish{7})
+	w.Restart(races(threes))
+	w.Player("eve").Resume()
+	queue(w, partyWish{Mode: "a"}, "ann", "bob", "cat")
+	w.Advance(time.Second)
+	w.Player("ann").Push("matched")
+	w.Player("eve").Push("unmatched")
+}
+
+func TestPlayersHearOfAMatchWhoseRoomPanics(t *testing.T) {
+	w := gametest.New(t, races(threes))
+	queue(w, partyWish{Mode: "fatal"}, "ann", "bob", "cat")
+	w.Advance(time.Second)
+	w.Player("cat").Push("unmatched")
 }

@@ -48,6 +48,7 @@ type World struct {
 	watchedWorkers map[workerID]*watchedWorker
 	lastID         uint64 // the last number of a connection or of a call of the test
 	panics         int
+	symptoms       symptoms
 	random         *rand.PCG
 
 	fate         func(Delivery) Fate
@@ -79,6 +80,8 @@ func New(t testing.TB, games ...game.Game) *World {
 	metrics := prometheus.NewRegistry()
 	pool := tasks.New(tasks.Options{Games: w.games}) // it only knows the tasks' limits: the World runs them, on its own clock
 	common := entity.Deps{Replica: policy, Games: w.games, Tasks: pool, Cluster: fakeNode{w}, OnDeadLetter: w.reportDeadLetter,
+		OnSymptom:     w.recordSymptom,
+		TimeTick:      w.timeTick,
 		OnQuarantined: func(string, time.Time) {},
 		Link:          func(envelope.NodeID) uint64 { return 0 },
 		Log:           log, Audit: w.auditAndRebuildPart, WatchHandler: newWatchdog(t).setHandlerRunning,
@@ -136,8 +139,12 @@ func (w *World) Seed(seed uint64) { w.random.Seed(seed, seed) }
 // SetCluster is the server's --cluster, and with any name but "gamed" also --island. Islands need different names.
 func (w *World) SetCluster(name string) { w.cluster = name }
 
-// Panics is the number of handlers that have panicked.
-func (w *World) Panics() int { return w.panics }
+// Panics is the number of handlers that have panicked. A tick or timer that panics until it is in quarantine fails the test at its end,
+// unless the test calls Panics afterwards.
+func (w *World) Panics() int {
+	w.symptoms.unseenLoop = ""
+	return w.panics
+}
 
 // Advance moves the clock forward by d. Timers fire, rooms tick and calls time out at their times, in order.
 func (w *World) Advance(d time.Duration) {

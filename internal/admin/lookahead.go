@@ -17,11 +17,12 @@ const (
 	KindCertificates FindingKind = "certificates"
 	KindDisk         FindingKind = "disk"
 	KindMemory       FindingKind = "memory"
+	KindPanics       FindingKind = "panics"
 	KindSettings     FindingKind = "settings"
 )
 
 // FindingKinds lists all values of FindingKind.
-var FindingKinds = []FindingKind{KindCertificates, KindDisk, KindMemory, KindSettings}
+var FindingKinds = []FindingKind{KindCertificates, KindDisk, KindMemory, KindPanics, KindSettings}
 
 // IgnoreWarnings turns the warnings of some kinds into notes. Critical findings stay.
 func (v *Verdict) IgnoreWarnings(kinds []FindingKind) {

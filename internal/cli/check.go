@@ -34,12 +34,12 @@ Lines with a dot are notes, such as repaired entities or refused strangers. They
 		Args: cobra.NoArgs,
 	}
 
-	names := cmd.Flags().StringSlice("ignore", nil, "show warnings of these `KINDS` as notes: certificates, disk, memory, settings")
+	names := cmd.Flags().StringSlice("ignore", nil, "show warnings of these `KINDS` as notes: certificates, disk, memory, panics, settings")
 	var ignored []admin.FindingKind
 	addPreRunCheck(cmd, func() error {
 		for _, name := range *names {
 			if !slices.Contains(admin.FindingKinds, admin.FindingKind(name)) {
-				return UsageError(fmt.Errorf("--ignore %q: want certificates, disk, memory or settings", name))
+				return UsageError(fmt.Errorf("--ignore %q: want certificates, disk, memory, panics or settings", name))
 			}
 			ignored = append(ignored, admin.FindingKind(name))
 		}

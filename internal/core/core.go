@@ -90,6 +90,7 @@ type Core struct {
 	Relays      *relay.Relays
 	Players     *player.Deps
 	Problems    entity.ProblemRegistry
+	Symptoms    *entity.SymptomRegistry
 	Watchlist   room.Watchlist
 
 	opt             Options
@@ -132,9 +133,10 @@ func New(opt Options) *Core {
 	c.Partitions = replica.NewPartitions(c.partitionsOptions())
 	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, OnDeadLetter: reportPanic, Log: opt.Log, Registerer: reg})
+	c.Symptoms = entity.NewSymptomRegistry(opt.Log, reg)
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: clusterInfo{c.Router, &c.opt},
 		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Problems, AuditLog: opt.AuditLog,
-		Link: opt.Cluster.Link, Memory: opt.Memory, Guests: opt.Guests}
+		Link: opt.Cluster.Link, Memory: opt.Memory, Guests: opt.Guests, OnSymptom: func(s entity.Symptom) { c.Symptoms.Record(time.Now(), s) }}
 	c.Players = &player.Deps{Deps: common, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,
 		PlaysCutOff: opt.PlaysCutOff}

@@ -1,6 +1,8 @@
 package entity
 
 import (
+	"time"
+
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -105,6 +107,11 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 
 // runAndRescheduleTick runs the part's tick and sets the next one. Ticks that a busy node has missed are left out.
 func (r *Runtime) runAndRescheduleTick(w *shard.Worker, p *Part, t actor.Timer) {
+	r.reportDroppedTicks(w.Now(), p, t)
+	if r.deps.TimeTick != nil && p != nil {
+		defer r.deps.TimeTick(p.Topic, t.Period, time.Now())
+	}
+
 	r.Timers.Repeat(t, w.Now())
 	if r.IsBusy() {
 		return

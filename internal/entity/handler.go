@@ -218,6 +218,9 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (f
 	}()
 
 	handle(c)
+	if caught := c.Outcome().Recovered; caught != nil {
+		r.publishPanic(p, actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: caught.Cause, Stack: caught.Stack})
+	}
 	if err := c.Judge(); err != nil {
 		r.deps.OnDeadLetter(actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: err.Error()})
 		return new(part.Failed(protocol.CodeInvalid, -1, err.Error()))
@@ -247,7 +250,7 @@ func (r *Runtime) reportPanic(w *shard.Worker, p *Part, cause any) {
 		deadLetter.QuarantinedUntil = r.Quarantine.Until()
 		r.ReportQuarantine()
 	}
-	r.deps.OnDeadLetter(deadLetter)
+	r.publishPanic(p, deadLetter)
 }
 
 // rollBackPart returns a part to its committed state. The effects of the handler have not been executed.

@@ -41,6 +41,7 @@ type Deps struct {
 	Cluster       part.Cluster
 	OnDeadLetter  func(actor.DeadLetter)
 	OnQuarantined func(key string, until time.Time) // reports a restored entity that is in quarantine
+	OnSymptom     func(Symptom)                     // may be nil. The texts are valid only during the call
 	Log           *slog.Logger
 	Problems      *ProblemRegistry
 	// Link returns the number of the link to a node. If it has changed, messages that were sent before may be lost.
@@ -50,9 +51,10 @@ type Deps struct {
 	Guests   Guests
 
 	// These are nil on a server.
-	Audit         func(p *Part, c *part.Context) // gametest checks the part after each handler that returned
-	WatchHandler  func(isRunning bool)           // gametest watches each handler while it runs
-	ReportMistake func(text string)              // fails the test
+	Audit         func(p *Part, c *part.Context)                            // gametest checks the part after each handler that returned
+	WatchHandler  func(isRunning bool)                                      // gametest watches each handler while it runs
+	TimeTick      func(topic string, period time.Duration, began time.Time) // gametest measures ticks in real time
+	ReportMistake func(text string)                                         // fails the test
 }
 
 // Local is shared by entities of one worker. The zero value is ready.

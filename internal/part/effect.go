@@ -91,7 +91,11 @@ type Outcome struct {
 	IsUnknown    bool // this version of the game has no handler for the message, timer or answer
 	HasDelivered bool // an effect is EffectDeliver
 	Effects      []Effect
+	Recovered    *Panic // the handler has caught it and gone on. It is reported, but leads to no quarantine
 }
+
+// Panic describes a panic of a game's code.
+type Panic struct{ Cause, Stack string }
 
 // Undone reports whether the runtime has to undo everything that the handler did, and only send its answer. m is the message; nil: there is
 // none. The reasons are:

@@ -402,11 +402,16 @@ func (p *Entity) failClientCall(ref uint64, code protocol.Code, retryAfter time.
 // enough money" is still on its way to the client.
 func (p *Entity) completeClientCall(ref uint64, a *part.Answer, isNotedByRoom bool) {
 	s := p.session
+	if ref == 0 && a.Code != protocol.CodeOK { // a cast is refused at once, so it is still in p.local.call
+		p.ReportCastAnswer(string(p.local.call.Topic), p.internEventName(p.local.call.Event), a)
+	}
 	if ref == 0 || s == nil {
 		return
 	}
 	if isCastRef(ref) {
-		s.removeOpenCall(ref)
+		if o, _ := s.removeOpenCall(ref); o.forwarded != nil {
+			p.ReportCastAnswer(o.forwarded.Topic, o.forwarded.Event, a)
+		}
 		return
 	}
 	if a.Code == protocol.CodeOK && !isNotedByRoom && p.tryFastReadReply(ref, a.Payload) {

@@ -32,13 +32,17 @@ const (
 	maxForwardedBytes      = 256 << 10              // bytes of payload that a session may have at rooms
 )
 
+var castCannotWait = part.Failed(protocol.CodeBusy, 0, "an earlier call waits for the room, and casts do not wait")
+
 // forwardToRoom sends the client's call to the room of the topic.
 func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string, payload []byte) {
 	s := p.session
 	s.history.add(ref, topic, event)
 	if ref == 0 {
 		e := p.newRoomEnvelope(w, envelope.Cast, topic, event, payload)
-		if !p.WouldOvertake(e.Key) { // otherwise it is dropped, because casts do not wait
+		if p.WouldOvertake(e.Key) {
+			p.ReportCastAnswer(topic, event, &castCannotWait)
+		} else {
 			p.Outbox.Route(&e)
 		}
 		return

@@ -285,3 +285,20 @@ func TestAnOlderSocketReplacesNobody(t *testing.T) {
 		}
 	})
 }
+
+func TestWelcomeNamesTheEndedMembershipsThatFollow(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		session := pushed(t, r, 1)
+		r.entity(func(w *shard.Worker, p *Entity) {
+			p.beginMessage()
+			for _, topic := range []string{"club:seen", "club:missed"} {
+				p.pushToOwnStream(protocol.EventEnded, part.NewMap().Text("topic", topic).Text("reason", "removed").Payload())
+			}
+			p.finishMessage(w)
+		})
+
+		if got := r.hello(2, session, protocol.Seen{Offset: 2}).Ended; len(got) != 1 || got[0] != "club:missed" {
+			t.Errorf("WELCOME names %v", got)
+		}
+	})
+}

@@ -121,6 +121,9 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 
+	if p.session.conn == 0 { // the socket ended before the player knew of this membership
+		p.tellRoomOfDroppedSocket(e.FromTopic, e.Node, e.Conn)
+	}
 	p.flushToClient()
 	p.forceClientResume(e.FromTopic)
 }

@@ -222,9 +222,7 @@ func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer
 func (p *Entity) markDisconnected(w *shard.Worker) {
 	s := p.session
 	for _, topic := range s.topics {
-		if p.roomWantsConnEvents(topic) {
-			p.Outbox.Route(envelope.Pack(envelope.RoomKey(topic), &membership.Dropped{Player: p.Key, Session: s.id, Node: s.node, Conn: s.conn}))
-		}
+		p.tellRoomOfDroppedSocket(topic, s.node, s.conn)
 	}
 
 	s.conn = 0
@@ -233,6 +231,12 @@ func (p *Entity) markDisconnected(w *shard.Worker) {
 	s.expiresAt = w.Now().Add(p.deps.SessionTTL)
 	s.disconnectedAtMS = p.deps.Clock.Of(w.Now()).UnixMilli()
 	p.dirty |= dirtySession
+}
+
+func (p *Entity) tellRoomOfDroppedSocket(topic string, node envelope.NodeID, conn uint64) {
+	if p.roomWantsConnEvents(topic) {
+		p.Outbox.Route(envelope.Pack(envelope.RoomKey(topic), &membership.Dropped{Player: p.Key, Session: p.session.id, Node: node, Conn: conn}))
+	}
 }
 
 // roomWantsConnEvents reports whether the room of a topic wants to know when members' sockets end or come back.

@@ -198,6 +198,7 @@ func (r *Entity) withStreamOffset(joinAnswer part.Payload, player string, isNewM
 // sendReply answers a call. The answer goes to the player's entity, which knows the client. It also tells the entity whether the player is
 // a member. A cast is answered only if it changed that.
 func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelope.Flags) {
+	r.reportIfRefusedCast(call, &a)
 	if call.Kind != envelope.Call && flags == 0 || call.From == "" {
 		return
 	}
@@ -228,12 +229,19 @@ func (r *Entity) completeAndSendReply(reply *envelope.Envelope) *member {
 // refuseAsBusy refuses a call because the copy is far behind. The answer bypasses the outbox, which waits for the copy, and says nothing of
 // the membership.
 func (r *Entity) refuseAsBusy(call *envelope.Envelope) {
+	a := part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
+	r.reportIfRefusedCast(call, &a)
 	if call.Kind != envelope.Call || call.From == "" {
 		r.deps.Metrics.Lost.Inc()
 		return
 	}
-	a := part.Failed(protocol.CodeBusy, 200*time.Millisecond, "the copy is behind")
 	_ = r.deps.Replica.Router.Route(new(call.Reply(a))) // if this is lost, the caller sends its call again
+}
+
+func (r *Entity) reportIfRefusedCast(e *envelope.Envelope, a *part.Answer) {
+	if e.Kind == envelope.Cast && e.Flags.Has(envelope.FlagClient) {
+		r.ReportCastAnswer(r.topic, e.Event, a)
+	}
 }
 
 // findMember returns the player's membership in this session, or nil.

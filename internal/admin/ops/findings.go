@@ -41,6 +41,7 @@ func (s *Service) diagnoseThisNode() []admin.Finding {
 // diagnoseSecretsGamesAndCluster returns the findings of the node's other components: its secrets, its games and its cluster.
 func (s *Service) diagnoseSecretsGamesAndCluster() []admin.Finding {
 	findings := append(s.opt.Findings(), s.diagnoseStatesAndDeliveries()...)
+	findings = append(findings, diagnoseSymptoms(s.core.Symptoms.Current(time.Now()), s.core.Players.Games)...)
 	findings = append(findings, s.diagnoseRepairs()...)
 	findings = append(findings, s.diagnoseMissingDisks()...)
 	for _, problem := range s.cluster.Status().Problems {

@@ -1,0 +1,39 @@
+package ops
+
+import (
+	"fmt"
+	"strings"
+
+	"gamed/internal/admin"
+	"gamed/internal/entity"
+	"gamed/internal/part"
+)
+
+const maxNotesPerSymptomKind = 5
+
+var symptomAdvice = map[entity.SymptomKind]string{
+	entity.RefusedCasts: "Clients do not hear of it. If a release has added a key to this input, make the key optional.",
+	entity.Panics:       "The log and gamed deadletters have the stack. Fix the game, or roll back.",
+	entity.DroppedTicks: "The game runs slow. Make its ticks cheaper or rarer, or add CPU; see gamed top.",
+}
+
+// diagnoseSymptoms warns only of a panic loop in a game without guests. A stranger may cause all else, and upgrades wait for a good
+// verdict.
+func diagnoseSymptoms(symptoms []entity.Symptom, games map[string]*part.Game) (findings []admin.Finding) {
+	notes := map[entity.SymptomKind]int{}
+	for _, s := range symptoms {
+		example := strings.TrimSpace(s.Topic + " " + s.Event)
+		text := fmt.Sprintf("game %s has %s: %d, such as %s: %s", s.Game, s.Kind, s.Count, example, s.Cause)
+		f := admin.Finding{Level: admin.Note, Text: text, Todo: symptomAdvice[s.Kind]}
+
+		notes[s.Kind]++
+		if g := games[s.Game]; g != nil && len(g.Guests) == 0 && !s.LoopsUntil.IsZero() {
+			f.Level = admin.Warning
+			f.Kind = admin.KindPanics
+		} else if notes[s.Kind] > maxNotesPerSymptomKind {
+			continue
+		}
+		findings = append(findings, f)
+	}
+	return findings
+}

@@ -1,0 +1,55 @@
+package ops
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/internal/admin"
+	"gamed/internal/entity"
+	"gamed/internal/part"
+	"gamed/protocol"
+)
+
+func TestOnlyALoopInAGameWithoutGuestsWarns(t *testing.T) {
+	var log strings.Builder
+	metrics := prometheus.NewRegistry()
+	symptoms := entity.NewSymptomRegistry(slog.New(slog.NewTextHandler(&log, nil)), metrics)
+	games := map[string]*part.Game{"open": {Guests: []string{"*"}}, "closed": {}}
+	now := time.Now()
+
+	for i := range 5000 {
+		text := fmt.Sprint(i, strings.Repeat("x", 1000))
+		symptoms.Record(now, entity.Symptom{Kind: entity.RefusedCasts, Game: "open", Topic: text, Event: text, Cause: text,
+			Code: protocol.CodeInvalid, IsMalformed: true, Count: 1})
+	}
+	symptoms.Record(now, entity.Symptom{Kind: entity.DroppedTicks, Game: "closed", Count: 10})
+	symptoms.Record(now, entity.Symptom{Kind: entity.DroppedTicks, Game: "open", Count: 9})
+	for name := range games {
+		symptoms.Record(now, entity.Symptom{Kind: entity.Panics, Game: name, Count: 5, LoopsUntil: now.Add(5 * time.Minute)})
+	}
+
+	families, err := metrics.Gather()
+	if err != nil || len(families[0].GetMetric()) != 1 || families[0].GetMetric()[0].GetCounter().GetValue() != 5000 {
+		t.Errorf("the metrics are %v, %v", families, err)
+	}
+	if log.Len() == 0 || log.Len() > 40_000 {
+		t.Errorf("the log has %d bytes", log.Len())
+	}
+
+	for step, want := range []int{8, 2, 0} {
+		findings := diagnoseSymptoms(symptoms.Current(now.Add(time.Duration(step)*4*time.Minute)), games)
+		if len(findings) != want {
+			t.Errorf("after %d minutes: %v", 4*step, findings)
+		}
+		for _, f := range findings {
+			if (f.Level == admin.Warning) != strings.HasPrefix(f.Text, "game closed has panics") {
+				t.Errorf("wrong level: %v", f)
+			}
+		}
+	}
+}
