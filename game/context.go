@@ -115,6 +115,7 @@ func (c *Context) Cancel(name string) { c.raw.Cancel(name) }
 func (c *Context) Durable() { c.raw.Durable() }
 
 // Close deletes the part after this handler, with its timers, tables and memberships. It first waits for each [Delivered] that is due.
+// A room's members get the push "ended" with the reason "closed".
 func (c *Context) Close() { c.raw.Close() }
 
 // ExpireAfter closes the part when it has been idle for d; see [Context.Close]. Each call, cast or delivered message starts the time anew,
@@ -198,8 +199,9 @@ func (c *RoomContext) Offset() uint64 { return c.raw.StreamOffset() }
 // Every makes the room run [OnTick] every d, at most every 5 ms. 0 stops the ticks. They continue after a crash or a move. Every panics
 // if the room has no OnTick.
 //
-// While a room ticks, the changes of ticks and of clients' casts reach the copies only once a second. So a crash may take back a second
-// of them. It never takes back the change of a call, a Broadcast without options, or a Deliver.
+// While a room ticks, a client's cast costs only its handler: its change is saved with the next tick, and its pushes leave then. That
+// holds for casts that only change the state and push. If one fails, the others since the last tick run again. If a tick panics, they
+// are undone with it. A crash or a move takes back nothing that a client has seen.
 func (c *RoomContext) Every(d time.Duration) {
 	c.requireHandler("OnTick", "")
 	c.raw.Every(d)
@@ -214,8 +216,9 @@ func (c *RoomContext) Len() int { return c.raw.Roster.Len() }
 // Has reports whether a player is a member.
 func (c *RoomContext) Has(player string) bool { return c.raw.Roster.Has(player) }
 
-// Remove ends a membership. It returns false if the player was not a member. The room's OnLeave does not run.
-func (c *RoomContext) Remove(player string) bool { return c.raw.Leave(player) }
+// Remove ends a membership. The player gets the push "ended" with the reason "removed", and the client libraries do not join again. To
+// keep the player out, refuse in [OnJoin]. Remove returns false if the player was not a member. The room's OnLeave does not run.
+func (c *RoomContext) Remove(player string) bool { return c.raw.Remove(player, part.EndRemoved) }
 
 // SetGroup puts a member into a group, such as a team. A member is in one group at most; "" is none. For a player who is not a member
 // it does nothing.

@@ -17,7 +17,8 @@ type Game struct {
 	Name string
 
 	// HasTopic reports whether a topic with this id exists. The id is what follows the colon. Calls to other topics are answered
-	// not_found. nil: clients may choose any well-formed id.
+	// not_found. nil: a game without rooms has one topic, whose id is empty, such as "bank:". In a game with rooms clients may choose
+	// any well-formed id, unless a [Lobby] or [Matchmaker] opens them.
 	HasTopic func(id string) bool
 
 	// Player creates the part that each player has for a topic. Make it with [PlayerOf]. nil: the game has no player part.
@@ -49,6 +50,9 @@ type Game struct {
 	// Pushes are the events that the game pushes to clients. Only the command types reads them, to generate typed clients.
 	Pushes Pushes
 }
+
+// AnyTopic is the [Game.HasTopic] that lets clients choose any id. A player gets a new part for each one, so it must give nothing away.
+func AnyTopic(string) bool { return true }
 
 // Room is one room, as the function from [RoomOf] creates it. Only the server calls its methods. To have rooms of several kinds, choose
 // among several such functions by the id.

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/codec"
 	"gamed/internal/part"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 // Handler is one function of a part whose state is S. Give it to [RoomOf] or [PlayerOf].
@@ -170,6 +171,7 @@ type handlers[S any, C AnyContext] struct {
 	onLobbyOpen                        func(*S, C, Labels) error // nil: the game has no lobby
 
 	appendSyncView func(dst []byte, s *S, c C) []byte
+	syncInterval   time.Duration
 	syncType       reflect.Type
 
 	matchmaker   *matchmaker
@@ -200,6 +202,10 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 		}
 		l.declared[h.id] = true
 		h.register(l)
+	}
+
+	if l.appendSyncView != nil && l.events[delta.Event] != nil {
+		panic("game: a part with Sync has the event sync already: choose another name")
 	}
 
 	blank := newPart(l)

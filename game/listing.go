@@ -37,8 +37,9 @@ func (l Labels) containsAll(wanted Labels) bool {
 //	list {labels?} → {rooms: [{topic, labels, players, free}]} // at most 50, fullest first
 //	find {labels?} → {topic}                                   // reserves a seat for 10 s; once in 2 s
 //
-// If no room has a seat, find opens one and runs open there, which may refuse. That room closes when its last player has left.
-// One that has had a Receive, has awaited a Delivered or was Durable may hold money, and closes only if it has [OnClose].
+// If no room has a seat, find opens one and runs open there, which may refuse. Rooms of this kind exist only so: other ids
+// are not_found. When its last player has left, a room waits 30 s for somebody to come back, and then closes. One that has had a Receive,
+// has awaited a Delivered or was Durable may hold money, and closes only if it has [OnClose].
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Lobby"}, func(l *handlers[S, *RoomContext]) { l.onLobbyOpen = open }}
 }
@@ -51,6 +52,28 @@ const (
 
 // lobbySeatTimeout is how long a room waits for a player that the lobby has sent.
 const lobbySeatTimeout = 10 * time.Second
+
+// A room that a lobby has opened waits for vacancyTimeout after its last player has left. Example: both players of a match reload their
+// pages, and each new session ends the old one's membership.
+const (
+	vacancyTimer   = ".vacant"
+	vacancyTimeout = 30 * time.Second
+)
+
+// needsOpening reports whether the room does not exist: only a lobby or matchmaker can open it, and none has.
+func (r *typedRoom[S]) needsOpening(c *part.Context) bool {
+	hasLobby := r.onLobbyOpen != nil || r.matchmaker != nil
+	return hasLobby && !c.HasState && c.Roster.Len() == 0
+}
+
+// opensRoom reports whether a message is the first one of a lobby or matchmaker to a room.
+func opensRoom(m *part.Message) bool {
+	if !m.Once || m.Event != reserveEvent {
+		return m.Once && m.Event == matchEvent
+	}
+	var in reservation
+	return m.Payload.Decode(&in) == nil && in.IsNew
+}
 
 // listing is what a room tells the lobby about itself.
 type listing struct {
@@ -72,19 +95,19 @@ type reservation struct {
 // ownListing is what a room remembers of its listing.
 type ownListing struct {
 	listing
-	ByLobby bool // the lobby has opened the room
-	IsSent  bool
+	ByLobby    bool // the lobby has opened the room
+	IsSent     bool
+	HadPlayers bool
+	IsVacant   bool // it has neither players nor reservations
 }
 
 func (c *RoomContext) listingTable() Table[ownListing] {
 	return tableOf[ownListing](c.raw, listingEvent)
 }
 
-// List shows the room in the [Lobby] until it has no players. It panics without a lobby, or if the labels are too large.
+// List shows the room in the [Lobby] while it has players. A room of another kind of the same game may do that too, such as one whose id
+// the players choose. If the game has no lobby, the listing is a dead letter. List panics if the labels are too large.
 func (c *RoomContext) List(labels Labels) {
-	if !c.declared[handlerID{kind: "Lobby"}] {
-		panic("game: List needs a lobby: add one with game.Lobby")
-	}
 	if err := labels.validate(); err != nil {
 		panic("game: List: " + err.Error())
 	}
@@ -144,7 +167,7 @@ func (c *RoomContext) syncListingToLobby() {
 		return
 	}
 
-	mayHoldMoney := c.updateMayHoldMoney()
+	c.updateMayHoldMoney()
 	players := c.seatedCount()
 	free := max(c.freeSeatCount(), 0)
 	if c.room.currentSeating().InviteOnly {
@@ -154,7 +177,10 @@ func (c *RoomContext) syncListingToLobby() {
 
 	// The entry's score has the numbers that were sent last, and Put resets it. So a tick need not decode the entry.
 	sent := int64(players+1)<<32 | int64(free)
-	if e.Score == sent && !isEmpty {
+	if isEmpty {
+		sent = vacantScore
+	}
+	if e.Score == sent {
 		return
 	}
 
@@ -162,19 +188,36 @@ func (c *RoomContext) syncListingToLobby() {
 	if own.IsListed || !own.IsSent {
 		own.Players = players
 		own.Free = free
-		own.IsListed = own.IsListed && !isEmpty
 		own.IsSent = true
+		shown := own.listing
+		shown.IsListed = own.IsListed && !isEmpty
 		name, _, _ := protocol.SplitTopic(c.Topic())
-		c.Deliver(Address{Topic: name + ":"}, listingEvent, own.listing)
+		c.Deliver(Address{Topic: name + ":"}, listingEvent, shown)
 	}
 
-	if !isEmpty {
-		c.listingTable().putWithScore("", sent, own)
-		return
+	wasVacant := own.IsVacant
+	own.IsVacant = isEmpty
+	own.HadPlayers = own.HadPlayers || players > 0
+	c.listingTable().putWithScore("", sent, own)
+	switch {
+	case isEmpty == wasVacant:
+	case !isEmpty:
+		c.raw.Cancel(vacancyTimer)
+	case own.ByLobby && own.HadPlayers:
+		c.raw.After(vacancyTimer, vacancyTimeout)
+	default: // it has waited for its reservations already
+		c.endListedRoom()
 	}
+}
 
+// vacantScore is the score of an empty room's listing.
+const vacantScore = -1
+
+// endListedRoom forgets the listing of an empty room, and closes the room if the lobby has opened it.
+func (c *RoomContext) endListedRoom() {
+	own, _ := c.listingTable().Get("")
 	c.listingTable().Delete("")
-	if own.ByLobby && (!mayHoldMoney || c.declared[handlerID{kind: "OnClose"}]) {
+	if own.ByLobby && (!c.updateMayHoldMoney() || c.declared[handlerID{kind: "OnClose"}]) {
 		c.Close()
 	}
 }

@@ -80,6 +80,12 @@ func (p *typedPart[S, C]) saveStateIfChanged(c *part.Context) {
 	if p.isStateless {
 		return
 	}
+	if c.IsInput { // the runtime asks for the state when it needs it
+		p.stateHash = 0
+		c.Changed()
+		return
+	}
+
 	contexts := contextsOf(c)
 	contexts.scratch = p.appendState(contexts.scratch[:0])
 	if hash := hashState(contexts.scratch); hash != p.stateHash || c.Outcome().Changed {

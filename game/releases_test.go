@@ -555,7 +555,8 @@ func TestAnItemWithAnIDKeepsOnlyItsOwnFields(t *testing.T) {
 
 // Otherwise messages to such a player would wait for ever, and fill the lobby or the show that sends them.
 func TestAPlayerWhoHasUsedUpAllTopicsStillGetsGifts(t *testing.T) {
-	w := gametest.New(t, gifts, game.Game{Name: "note", Player: game.PlayerOf(doing("add", func(s *coins, _ player) { s.Coins++ }))})
+	w := gametest.New(t, gifts, game.Game{Name: "note", HasTopic: game.AnyTopic,
+		Player: game.PlayerOf(doing("add", func(s *coins, _ player) { s.Coins++ }))})
 	bob := w.Player("bob")
 	for i := range 256 {
 		bob.OK(fmt.Sprint("note:", i), "add", nil)

@@ -6,17 +6,12 @@ import (
 	"gamed/internal/branch"
 	"gamed/internal/part"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 // RoomOf makes the room part. Its state S begins as the zero value, with its maps made. It panics if two handlers have the same event, or
 // a type cannot be encoded.
 func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 	l := newHandlers(list)
-	if l.appendSyncView != nil && l.events[delta.Event] != nil {
-		panic("game: a room with Sync has the event sync already: choose another name")
-	}
-
 	return func(id string) Room {
 		r := &typedRoom[S]{newPart(l)}
 		switch {
@@ -57,7 +52,10 @@ func (r *typedRoom[S]) currentSeating() Seating {
 func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 	ctx := r.prepareContext(c, m.From.Player)
 	switch {
-	case m.Once && m.Event == reserveEvent && r.onLobbyOpen != nil:
+	case r.needsOpening(c) && !opensRoom(m):
+		name, _, _ := protocol.SplitTopic(c.Me.Topic)
+		c.Fail(protocol.CodeNotFound, "%s is over, or was never opened: ask %s: for a room", c.Me.Topic, name)
+	case m.Once && m.Event == reserveEvent && (r.onLobbyOpen != nil || !opensRoom(m)):
 		r.createOrUpgradeState(ctx)
 		if err := r.handleReservation(ctx, Payload(m.Payload)); err != nil {
 			answerWithError(c, err, true)
@@ -143,7 +141,7 @@ func (r *typedRoom[S]) handleLeave(ctx *RoomContext, payload part.Payload) {
 	case fields.Err() != nil:
 		answerWithError(ctx.raw, fields.Err(), false)
 	default:
-		ctx.Remove(ctx.player)
+		ctx.raw.Leave(ctx.player)
 		r.runOnLeaveUnlessSpectator(ctx, ctx.Group(ctx.player))
 	}
 }
@@ -164,9 +162,12 @@ func (r *typedRoom[S]) Left(c *part.Context, player string) {
 // Timer implements part.Timed.
 func (r *typedRoom[S]) Timer(c *part.Context, name string) {
 	ctx := r.prepareContext(c, "")
-	if name == invitationsTable {
+	switch name {
+	case invitationsTable:
 		ctx.expireInvitations()
-	} else {
+	case vacancyTimer:
+		ctx.endListedRoom()
+	default:
 		r.runHandlerOrMarkUnknown(ctx, r.timers[name])
 	}
 	ctx.syncListingToLobby()

@@ -2,23 +2,39 @@ package game
 
 import (
 	"reflect"
+	"time"
 
 	"gamed/internal/codec"
 	"gamed/internal/part"
 	"gamed/protocol/delta"
 )
 
-// Sync keeps room.state in each member's client equal to the result of f, a struct or map of at most 4 MiB. After each handler the
-// server sends what has changed, and after a gap the whole. f must change nothing. It runs once for each member if it calls Player, once
-// for each group if it calls only OwnGroup, and otherwise once.
-func Sync[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
+// Sync keeps room.state in clients equal to the result of f, a struct or map. After each handler the server sends what has changed, and
+// after a gap the whole. f must change nothing.
+//
+// In a room each member gets a view of at most 4 MiB. f runs once for each member if it calls Player, once for each group if it calls only
+// OwnGroup, and otherwise once.
+//
+// In a player part only the own client gets it, when it has joined the topic. A session can join 16 such topics, with 128 KiB together. If
+// the game has rooms too, this holds for the topic without an id, whose room then gets no join.
+func Sync[S any, C AnyContext, Out any](f func(S, C) Out) Handler[S, C] {
 	if k := reflect.TypeFor[Out]().Kind(); k != reflect.Struct && k != reflect.Map {
 		panic("game: Sync must return a struct or a map, because room.state is one in the client libraries")
 	}
 	out := mustEncoder[Out]("Sync", codec.Message)
-	return Handler[S, *RoomContext]{handlerID{kind: "Sync"}, func(l *handlers[S, *RoomContext]) {
+	return Handler[S, C]{handlerID{kind: "Sync"}, func(l *handlers[S, C]) {
 		l.syncType = reflect.TypeFor[Out]()
-		l.appendSyncView = func(dst []byte, s *S, c *RoomContext) []byte { return codec.Append(out, dst, new(f(*s, c))) }
+		l.appendSyncView = func(dst []byte, s *S, c C) []byte { return codec.Append(out, dst, new(f(*s, c))) }
+	}}
+}
+
+// SyncEvery is [Sync] for a room that ticks more often than its clients need to hear. What ticks and casts change is sent once in each
+// interval, which is rounded to whole ticks. Other changes are sent at once.
+func SyncEvery[S, Out any](interval time.Duration, f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
+	sync := Sync(f)
+	return Handler[S, *RoomContext]{sync.id, func(l *handlers[S, *RoomContext]) {
+		sync.register(l)
+		l.syncInterval = interval
 	}}
 }
 
@@ -28,8 +44,21 @@ func (c *RoomContext) OwnGroup() string {
 	return c.Group(c.player)
 }
 
-// IsSynced implements part.Viewer.
-func (r *typedRoom[S]) IsSynced() bool { return r.appendSyncView != nil }
+// IsSynced implements part.Syncer.
+func (p *typedPart[S, C]) IsSynced() bool { return p.appendSyncView != nil }
+
+// SyncInterval implements part.Viewer.
+func (r *typedRoom[S]) SyncInterval() time.Duration { return r.syncInterval }
+
+// AppendSync implements part.Syncer.
+func (p *typedPlayer[S]) AppendSync(dst []byte, c *part.Context, _ string) ([]byte, part.Scope) {
+	return p.appendSyncView(dst, &p.state, p.prepareContext(c)), part.ScopeMember
+}
+
+// Upgrade implements part.Upgrader.
+func (p *typedPlayer[S]) Upgrade(c *part.Context) {
+	p.runHandlerAndSave(p.prepareContext(c), func(*S, *PlayerContext) {})
+}
 
 // AppendSync implements part.Viewer.
 func (r *typedRoom[S]) AppendSync(dst []byte, c *part.Context, player string) ([]byte, part.Scope) {

@@ -29,7 +29,7 @@ func (w *World) auditAndRebuildPart(p *entity.Part, c *part.Context) {
 
 	committed := before.Snapshot(nil)
 	p.Impl = p.NewImpl()
-	if !out.Changed && !bytes.Equal(state, committed) {
+	if !out.Changed && !c.IsInput && !bytes.Equal(state, committed) {
 		w.tb.Errorf("gametest: %v changed its state in a function that must only read it, such as that of Read or View", c.Me)
 		state = bytes.Clone(committed)
 	}

@@ -45,7 +45,8 @@ func (h hearing) Notice(c *part.Context, event string, p part.Payload) {
 func (h hearing) Left(c *part.Context, player string) { h.heard(c, "left "+player) }
 
 func players(call func(p *probe, c *part.Context, m *part.Message)) game.Game {
-	return game.Game{Name: "probe", Player: func(string) game.Player { return &probe{call: call} }}
+	return game.Game{Name: "probe", HasTopic: game.AnyTopic,
+		Player: func(string) game.Player { return &probe{call: call} }}
 }
 
 // tb is a testing.TB that records failures instead of failing.
@@ -250,21 +251,22 @@ func (g *guard) Down(c *part.Context, d part.Down) {
 
 func TestMonitors(t *testing.T) {
 	var kept uint64
-	g := game.Game{Name: "probe", Player: func(string) game.Player {
-		return &guard{probe{call: func(_ *probe, c *part.Context, m *part.Message) {
-			switch m.Event {
-			case "watch":
-				_, _ = c.Monitor(part.Address{Player: "bob"})
-				kept, _ = c.Monitor(part.Address{Player: "bob"})
-				_, _ = c.Monitor(part.Address{Player: "nobody"})
-				_, _ = c.MonitorNode("n1")
-				_, _ = c.MonitorWorker("n1", 1)
-				_, _ = c.MonitorWorker("n1", 2)
-			case "stop":
-				c.Demonitor(kept)
-			}
-		}}}
-	}}
+	g := game.Game{Name: "probe", HasTopic: game.AnyTopic,
+		Player: func(string) game.Player {
+			return &guard{probe{call: func(_ *probe, c *part.Context, m *part.Message) {
+				switch m.Event {
+				case "watch":
+					_, _ = c.Monitor(part.Address{Player: "bob"})
+					kept, _ = c.Monitor(part.Address{Player: "bob"})
+					_, _ = c.Monitor(part.Address{Player: "nobody"})
+					_, _ = c.MonitorNode("n1")
+					_, _ = c.MonitorWorker("n1", 1)
+					_, _ = c.MonitorWorker("n1", 2)
+				case "stop":
+					c.Demonitor(kept)
+				}
+			}}}
+		}}
 
 	w := New(t, g)
 	ann := w.Player("ann")

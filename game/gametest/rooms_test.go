@@ -56,18 +56,32 @@ func (d *den) do(c *game.RoomContext, in order) (object, error) {
 		"age": c.Age().Milliseconds()}, nil
 }
 
-var dens = game.Game{Name: "den", Room: game.RoomOf(
+var denHandlers = []game.Handler[den, *game.RoomContext]{
 	game.On("do", (*den).do),
 	game.Seats(func(d den) game.Seating { return game.Seating{Players: 2, Spectators: 1, InviteOnly: d.IsPrivate} }),
 	game.OnLeave(func(d *den, c *game.RoomContext) { d.Log = append(d.Log, c.Player()+" left "+c.Group(c.Player())) }),
 	game.OnConnection(func(d *den, c *game.RoomContext, is bool) { d.Log = append(d.Log, fmt.Sprint(c.Player(), " ", is)) }),
-	game.Lobby(func(_ *den, _ *game.RoomContext, labels game.Labels) error {
-		if labels["map"] == "moon" {
-			return errors.New("no such map")
-		}
-		return nil
-	}),
-)}
+}
+
+func (*den) open(_ *game.RoomContext, labels game.Labels) error {
+	if labels["map"] == "moon" {
+		return errors.New("no such map")
+	}
+	return nil
+}
+
+var (
+	namedDens  = game.RoomOf(denHandlers...)
+	openedDens = game.RoomOf(append(slices.Clone(denHandlers), game.Lobby((*den).open))...)
+)
+
+// Players may name the room "den:a". The lobby opens all others.
+var dens = game.Game{Name: "den", Room: func(id string) game.Room {
+	if id == "a" {
+		return namedDens(id)
+	}
+	return openedDens(id)
+}}
 
 func TestSeatsSpectatorsAndInvitations(t *testing.T) {
 	w := New(t, dens)
@@ -198,7 +212,7 @@ func TestACrowdFillsRoomsExactlyAndLeavesNothing(t *testing.T) {
 		p.End()
 	}
 
-	w.Advance(11 * time.Second)
+	w.Advance(41 * time.Second)
 	for topic := range rooms {
 		if list := w.Player("p0").OK("den:", "list", nil); w.State(game.Address{Topic: topic}) != nil || list.String() != `{"rooms":[]}` {
 			t.Errorf("%s is still there: %s", topic, list)

@@ -45,9 +45,8 @@ const maxRememberedOperations = 128
 // Game returns the game bank for the server.
 func Game() game.Game {
 	return game.Game{
-		Name:     "bank",
-		HasTopic: func(id string) bool { return id == "" },
-		Guests:   []string{"balance", "withdraw"},
+		Name:   "bank",
+		Guests: []string{"balance", "withdraw"},
 		Player: game.PlayerOf(
 			game.On("deposit", (*account).deposit, game.Role(Role)),
 			game.On("withdraw", (*account).withdraw),

@@ -45,7 +45,7 @@ func TestAGameThroughCrashes(t *testing.T) {
 	eve := w.Player("eve")
 	topic := sit(w, 50, players...)
 	eve.Refused(protocol.CodeForbidden, topic, "join", nil)
-	eve.Refused(protocol.CodeForbidden, "cards:invented", "join", gametest.JSON(`{"spectator":true}`))
+	eve.Refused(protocol.CodeNotFound, "cards:invented", "join", gametest.JSON(`{"spectator":true}`))
 	eve.OK(topic, "join", gametest.JSON(`{"spectator":true}`))
 
 	if got := walletOf(t, players[0]); got != (Wallet{950, 1500, topic}) {

@@ -81,7 +81,7 @@ func Game() game.Game {
 }
 
 type match struct {
-	Round    int // 0: the lobby has not opened this room
+	Round    int
 	Tick     int
 	Score    [2]int
 	Fighters []fighter
@@ -112,10 +112,6 @@ func (m *match) handleOpen(_ *game.RoomContext, labels game.Labels) error {
 }
 
 func (m *match) addFighter(c *game.RoomContext, _ game.None) error {
-	if m.Round == 0 {
-		return game.Refuse(protocol.CodeNotFound, "no such match: call find on %s", Lobby)
-	}
-
 	f := fighter{Name: c.Player()}
 	if c.GroupLen(teams[0]) > c.GroupLen(teams[1]) {
 		f.Team = 1

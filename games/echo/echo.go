@@ -9,7 +9,7 @@ const Topic = "echo:"
 
 // Game returns the game echo for the server.
 func Game() game.Game {
-	return game.Game{Name: "echo", Guests: []string{"*"}, Player: game.PlayerOf(game.OnOther(echoPayload))}
+	return game.Game{Name: "echo", HasTopic: game.AnyTopic, Guests: []string{"*"}, Player: game.PlayerOf(game.OnOther(echoPayload))}
 }
 
 // echoPayload returns the payload as it is. A client gets the same bytes back.

@@ -63,6 +63,11 @@ func (r *Runtime) FireTimer(w *shard.Worker, p *Part, name string) {
 	r.runDueTimers(w)
 }
 
+// RunTick runs a part's tick, which must be due, and no other timer.
+func (r *Runtime) RunTick(w *shard.Worker, p *Part) {
+	r.runAndRescheduleTick(w, p, r.Timers.Pop(p.Scope(), actor.Tick))
+}
+
 // runDueTimers calls the handlers of the timers that are due. If a handler fails, its timer fires again later. A timer that this
 // version of the game does not know waits for another version.
 func (r *Runtime) runDueTimers(w *shard.Worker) {
@@ -88,6 +93,7 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 			r.deletePartOrAwaitOutcomes(w, p)
 			continue
 		case t.Name == actor.Closing || t.Name == actor.Expiry:
+			p.HasExpired = p.HasExpired || t.Name == actor.Expiry && t.Period > 0
 			result = resultUnknown
 			if needsOnClose := t.Name == actor.Closing || r.Timers.Has(t.Scope, actor.NeedsOnClose); !needsOnClose || hasOnClose(p) {
 				result = r.closeAndDeletePart(w, p)
@@ -116,8 +122,10 @@ func (r *Runtime) runAndRescheduleTick(w *shard.Worker, p *Part, t actor.Timer) 
 	if r.IsBusy() {
 		return
 	}
+
+	r.isTicking = true
+	defer func() { r.isTicking = false }()
 	Invoke(r, w, p, func(h part.Ticker, c *part.Context) {
-		c.IsTick = true
 		h.Tick(c)
 		c.Changed()
 	})

@@ -26,6 +26,8 @@ func (r *Runtime) Begin(w *shard.Worker, p *Part) *part.Frame {
 	f := r.local.Context.Begin()
 	f.At = r.deps.Clock.Of(w.Now())
 	f.Me.Topic = p.Topic
+	f.IsTick = r.isTicking
+	f.HasState = p.HasSnapshot
 	f.Watches = r.Monitors.Len()
 	f.Tasks = r.deps.Tasks
 	f.Cluster = r.deps.Cluster
@@ -225,13 +227,16 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (f
 		r.deps.OnDeadLetter(actor.DeadLetter{At: w.Now(), Key: r.Key, What: p.Topic, Cause: err.Error()})
 		return new(part.Failed(protocol.CodeInvalid, -1, err.Error()))
 	}
+	if c.IsInput && !c.HasOnlyPushed() {
+		c.Changed() // its effects may follow from earlier inputs
+	}
 	if c.Entries != nil && c.Entries.HasEdits() {
 		c.Changed() // a room with entries has state, and a call that changed them must not be executed again
 	}
 	if r.deps.Audit != nil {
 		r.deps.Audit(p, c)
 	}
-	if c.Outcome().Changed {
+	if c.Outcome().Changed && !c.IsPendingInput() {
 		r.local.snapshot = p.Impl.Snapshot(r.local.snapshot[:0])
 	}
 	return nil

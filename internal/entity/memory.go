@@ -39,7 +39,7 @@ func (r *Runtime) vetoHandler(p *Part, out *part.Outcome, bytesBefore int) *part
 	}
 
 	growth := 0
-	if out.Changed {
+	if out.Changed && !r.local.Context.IsPendingInput() {
 		growth = r.stateBytes(r.local.snapshot) - bytesBefore
 	}
 	if refusal := r.host.Veto(p, out, growth); refusal != nil {

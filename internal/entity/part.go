@@ -19,6 +19,7 @@ type Part struct {
 	HasSnapshot bool
 
 	isRoom       bool
+	HasExpired   bool // it is being deleted because it was idle
 	isUnsent     bool // the copies have an older snapshot
 	IsSetBack    bool // only players: it has started from the store, and has not heard from its room since
 	isUnreadable bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
@@ -222,6 +223,7 @@ func (r *Runtime) deletePartOrAwaitOutcomes(w *shard.Worker, p *Part) {
 
 	r.host.Deleted(w, p)
 	p.Impl = p.NewImpl()
+	p.HasExpired = false
 	p.HasSnapshot = false
 	p.Snapshot = nil
 	r.local.Change.Delete(p.sectionName())

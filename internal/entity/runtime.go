@@ -117,6 +117,7 @@ type Runtime struct {
 	endsAt     int64             // in Unix seconds; 0: the entity lasts. See lifetime.go
 	dirty      sectionFlags
 	isRoom     bool
+	isTicking  bool // the next handler is a tick
 
 	hasHeldRequests bool // an attempt of a request may wait for the store
 	hasDurableState bool // a part has ever made a durable change

@@ -96,6 +96,9 @@ const (
 	// About the end of an entity of guests: messages.go of this package.
 	Lifetime
 
+	// Package membership.
+	RemovalSeen
+
 	kindCount // one past the last kind
 )
 
@@ -125,7 +128,7 @@ var kinds = [kindCount]struct {
 	AskAck: {"ask-ack", true}, Ack: {"ack", true},
 	Memory: {"memory", false}, Census: {"census", false},
 	AskBacklog: {"ask-backlog", false}, Backlog: {"backlog", true},
-	Lifetime: {"lifetime", true},
+	Lifetime: {"lifetime", true}, RemovalSeen: {"removal-seen", true},
 }
 
 func (k Kind) String() string {

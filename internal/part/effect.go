@@ -26,7 +26,7 @@ const (
 	EffectCancel                              // Name
 	EffectCollect                             // Name (round)
 	EffectJoined                              // Name: Roster.Join has added the member; the effect marks its position among the pushes
-	EffectLeft                                // Name: the same for Roster.Remove
+	EffectLeft                                // Name, Event (the EndReason): the same for Roster.Remove
 	EffectMonitor                             // Ref, Address; or Name (node)
 	EffectMonitorWorker                       // Ref, Name (node), Worker
 	EffectDemonitor                           // Ref

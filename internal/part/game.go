@@ -145,7 +145,13 @@ type (
 	Viewer interface {
 		// View returns the answer to join.
 		View(c *Context, player string) Payload
-		// IsSynced reports whether the room has synchronized state, which AppendSync encodes.
+		// SyncInterval is the shortest time between two ticks whose views are sent.
+		SyncInterval() time.Duration
+		Syncer
+	}
+	// Syncer keeps a view up to date in clients. Its methods must not change the state, and actions on c have no effect.
+	Syncer interface {
+		// IsSynced reports whether the part has synchronized state, which AppendSync encodes.
 		IsSynced() bool
 		AppendSync(dst []byte, c *Context, player string) ([]byte, Scope)
 	}
@@ -170,7 +176,7 @@ type (
 		HasOnClose() bool // false: Expiring runs no code of the game's author
 		Expiring(c *Context)
 	}
-	// Upgrader (room part) converts a state of an older version at once. Other handlers do that by themselves, but views cannot.
+	// Upgrader creates the state, or converts one of an older version, at once. Other handlers do that by themselves, but views cannot.
 	Upgrader interface {
 		Upgrade(c *Context)
 	}

@@ -15,12 +15,28 @@ func (c *Context) Join() bool {
 	return true
 }
 
-// Leave (room part) ends a player's membership. It returns false when the player was not a member.
-func (c *Context) Leave(player string) bool {
+// EndedEvent is the push {topic, reason} on a player's own stream by which the server ends a membership.
+const EndedEvent = "ended"
+
+// EndReason tells a client why the server has ended its membership.
+type EndReason string
+
+// The reasons.
+const (
+	EndRemoved EndReason = "removed" // the game has removed this member
+	EndClosed  EndReason = "closed"  // the game or an operator has closed the room
+	EndExpired EndReason = "expired" // the room was idle for too long
+)
+
+// Leave (room part) ends a membership whose end the client expects. It returns false when the player was not a member.
+func (c *Context) Leave(player string) bool { return c.Remove(player, "") }
+
+// Remove is Leave that pushes EndedEvent to the player, unless reason is "".
+func (c *Context) Remove(player string, reason EndReason) bool {
 	if !c.Roster.Remove(player) {
 		return false
 	}
-	c.addEffect(Effect{Kind: EffectLeft, Name: player})
+	c.addEffect(Effect{Kind: EffectLeft, Name: player, Event: string(reason)})
 	return true
 }
 
@@ -98,16 +114,25 @@ const MinTick = 5 * time.Millisecond
 
 // Every (room part) makes the room tick every d, at most every MinTick; see [Ticker]. 0 stops the ticks. They continue after a crash or a
 // move.
-//
-// While a room ticks, the changes of ticks and of clients' casts reach the copies only once a second. So a room that gets another owner may
-// be set back by a second. The state is committed at once when a call changes it, and when a handler does anything but send pushes outside
-// the stream. The change of a call, a plain Broadcast or a Deliver is therefore never taken back.
 func (c *Context) Every(d time.Duration) {
 	if d > 0 {
 		d = max(d, MinTick)
 	}
 	c.addEffect(Effect{Kind: EffectEvery, After: d})
 }
+
+// HasOnlyPushed (room part) reports whether the handler has done nothing but change the part's state and push.
+func (c *Context) HasOnlyPushed() bool {
+	for i := range c.out.Effects {
+		if kind := c.out.Effects[i].Kind; kind != EffectAnnounce && kind != EffectBroadcast {
+			return false
+		}
+	}
+	return !c.out.Durable && !c.Audit.IsWanted && !c.Entries.HasEdits()
+}
+
+// IsPendingInput reports whether the state need not be encoded after this handler, because the next tick does that.
+func (c *Context) IsPendingInput() bool { return c.IsInput && c.HasOnlyPushed() }
 
 // JoinEvent is the event with which a client joins a room, or asks for its state again.
 const JoinEvent = "join"

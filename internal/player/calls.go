@@ -14,6 +14,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 // openCall is a call of the client that was begun and has no answer yet.
@@ -210,6 +211,11 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 	}
 
 	event := p.internEventName(c.Event)
+	isViewEvent := event == joinEvent || event == leaveEvent || event == delta.Event
+	if isViewEvent && pt != nil && p.local.stateTopic == "" && hasOwnView(pt) {
+		p.handleViewCall(ref, pt.Topic, event)
+		return
+	}
 	if event == joinEvent && p.refuseJoinIfOverLimit(w.Now(), ref, string(c.Topic)) {
 		return
 	}

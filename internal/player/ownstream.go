@@ -35,7 +35,7 @@ func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
 func (p *Entity) bufferOwnPushesForClient(frames [][]byte) {
 	for _, f := range frames {
 		p.local.out = append(p.local.out, f...)
-		p.local.lastPushOffset = p.ownStream.Offset()
+		p.local.hasOwnPushes = true
 	}
 }
 
@@ -92,6 +92,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	}
 
 	s.offsetQueryAt = time.Time{}
+	s.scheduleFullViews()
 	s.isGatewayInPlay = false // that message may be lost too
 	p.bufferOwnPushesForClient(frames)
 }

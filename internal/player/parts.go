@@ -57,6 +57,10 @@ func (h host) Undo() {
 func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapshot []byte) {
 	p := h.player
 	p.updateEndBeforeCommit(w, out)
+	if out.Changed {
+		p.session.markViewDirty(pt.Topic)
+	}
+
 	isUnseen := len(out.Effects)+len(p.local.additions) == 0 && p.local.Context.Message == nil
 	if isLazy := out.IsLazy && out.Changed && !out.Durable; isLazy && isUnseen && pt.HasSnapshot {
 		pt.CommitLazily(snapshot)
@@ -102,6 +106,7 @@ func (h host) Reply(e *envelope.Envelope) { h.player.Outbox.Route(e) }
 
 // Deleted implements entity.Host. A membership belongs to the session, and stays.
 func (h host) Deleted(_ *shard.Worker, pt *entity.Part) {
+	h.player.session.markViewDirty(pt.Topic)
 	if p := h.player; !p.session.isMemberOf(pt.Topic) && p.local.topics[pt.Topic] != nil {
 		p.unsubscribeFromNotices(pt.Topic)
 	}

@@ -23,6 +23,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
 // Deps is shared by all players of a node. Only Shares changes.
@@ -51,7 +52,8 @@ type Local struct {
 	call              protocol.Call
 	msg               part.Message
 	out               []byte
-	lastPushOffset    uint64 // offset of the last push of the player's own stream in out; 0: out has none
+	hasOwnPushes      bool // out has pushes of the own stream, or of own views
+	differ            delta.Differ
 	partServices      partServices
 	lastRound         *tallyRoundKey // see internRoundKey
 	additions         []addition     // to tallies, while the current message is handled
@@ -189,7 +191,7 @@ func (p *Entity) Wake(w *shard.Worker) {
 // wake-up.
 func (p *Entity) beginMessage() {
 	p.local.out = p.local.out[:0]
-	p.local.lastPushOffset = 0
+	p.local.hasOwnPushes = false
 	p.local.framePart = nil
 	p.local.topicToOpen = ""
 	p.Start()
@@ -201,6 +203,7 @@ func (p *Entity) beginMessage() {
 func (p *Entity) finishMessage(w *shard.Worker) {
 	p.CloseIfAsked(w)
 	p.closePartsIfEnded(w)
+	p.sendDueViews(w)
 	if p.dirty != 0 {
 		p.putDirtySections(&p.local.Change, p.dirty)
 	}
@@ -252,14 +255,14 @@ func (p *Entity) flushToClient() {
 		p.flagIfHasOwnPushes(&e)
 		p.Outbox.ToNode(p.session.node, &e)
 		p.local.out = p.local.out[:0]
-		p.local.lastPushOffset = 0
+		p.local.hasOwnPushes = false
 	}
 }
 
 // flagIfHasOwnPushes marks an Out that has pushes of the own stream. Its key names the entity whose method HandleUnsentPushes is called if
 // it is not sent.
 func (p *Entity) flagIfHasOwnPushes(out *envelope.Envelope) {
-	if p.local.lastPushOffset != 0 {
+	if p.local.hasOwnPushes {
 		out.Key = p.Key
 		out.Flags = envelope.FlagOwnPushes
 	}

@@ -72,6 +72,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	}
 
 	p.session = s
+	s.views = parseViews(sections[viewsSection])
 	s.helloAt = now
 	s.internalRefs = uint64(now.UnixMilli()) // rooms may remember those of the last owner
 	p.deps.Metrics.sessions.Add(1)

@@ -39,6 +39,7 @@ type session struct {
 	history          commandHistory
 	unasked          *unaskedPushes
 	topics           []string
+	views            []ownView
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
 	callRate         handRate       // of all calls
 	urgentRate       handRate       // of those that were urgent
@@ -196,7 +197,10 @@ func (p *Entity) handleResumeAnswer(w *shard.Worker, topic string, a part.Answer
 	switch a.Code {
 	case protocol.CodeOK:
 		r.missed = append(r.missed, protocol.Missed{Topic: topic, Missed: hasMissed})
-	case protocol.CodeNotFound: // the room does not have the player as a member any more
+	case protocol.CodeNotFound:
+		if !p.session.isMemberOf(topic) { // the game has removed the player. Otherwise the room has lost its member, who joins again
+			break
+		}
 		p.removeMembership(w.Now(), topic)
 		p.notifyPartOfLeave(w, topic)
 		r.missed = append(r.missed, protocol.Missed{Topic: topic, Missed: true})
@@ -271,6 +275,12 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 		from = p.ownStream.Offset()
 	}
 
+	s.scheduleFullViews()
+	for _, view := range s.views {
+		if !slices.ContainsFunc(missedByTopic, func(m protocol.Missed) bool { return m.Topic == view.topic }) {
+			missedByTopic = append(missedByTopic, protocol.Missed{Topic: view.topic})
+		}
+	}
 	if isResumed {
 		missedByTopic = append([]protocol.Missed{{Topic: "", Missed: missed}}, missedByTopic...)
 	}
@@ -365,6 +375,9 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 	}
 
 	p.dirty |= dirtySession
+	if len(s.views) > 0 {
+		p.dirty |= dirtyViews
+	}
 	p.deleteReplySections(s)
 	p.deps.Metrics.sessions.Add(-1)
 	p.notifyPartsOfSession(w, false)

@@ -17,6 +17,7 @@ const (
 	dirtySession dirtyFlags = 1 << iota
 	dirtyState              // the message did something that must not be done twice, so its answer must be recorded too
 	dirtyOpenCalls
+	dirtyViews
 )
 
 // The sections of a player's state.
@@ -123,6 +124,9 @@ func (p *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 		}
 	}
 
+	if d&dirtyViews != 0 {
+		p.putViewsSection(c)
+	}
 	if d&dirtyOpenCalls != 0 && p.session != nil {
 		p.putOpenCallsSection(c)
 	}
@@ -132,6 +136,9 @@ func (p *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 func (p *Entity) putAllSections(c *state.Change) {
 	p.putDirtySections(c, dirtySession|dirtyOpenCalls)
 	p.Record(c)
+	if p.session != nil && len(p.session.views) > 0 {
+		p.putViewsSection(c)
+	}
 	if p.session != nil {
 		p.putRefWatermarksSection(c)
 		c.Grow(int(p.session.replies.usedBytes()))

@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
+	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -147,14 +148,35 @@ func (p *Entity) unsubscribeFromNotices(topic string) {
 
 // handleRemovedFromRoom handles the room's message that the membership ended without the client having asked for it.
 func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, wasRerouted bool) {
-	if p.session == nil || p.session.id != m.Session || !p.session.isMemberOf(m.Topic) {
+	isOfSession := p.session != nil && p.session.id == m.Session
+	p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.RemovalSeen{Player: p.Name(), Removed: *m}))
+	if !isOfSession || !p.session.isMemberOf(m.Topic) {
 		return
 	}
+
 	p.removeMembership(w.Now(), m.Topic)
+	p.cancelStateRequests(m.Topic)
 	p.notifyPartOfLeave(w, m.Topic)
+	if m.Reason != "" {
+		p.pushMembershipEnd(m.Topic, m.Reason)
+	}
 	if wasRerouted { // the player may have joined again meanwhile. Telling the room makes both agree
 		p.sendLeaveToRoom(w, m.Topic, m.Session)
 	}
+}
+
+func (p *Entity) pushMembershipEnd(topic string, reason part.EndReason) {
+	p.pushToOwnStream(part.EndedEvent, part.NewMap().Text("topic", topic).Text("reason", string(reason)).Payload())
+}
+
+// cancelStateRequests makes sure that the entity does not ask a room for its state. That is a join, and would undo a removal.
+func (p *Entity) cancelStateRequests(topic string) {
+	s := p.session
+	if s.resume != nil {
+		s.resume.missed = slices.DeleteFunc(s.resume.missed, func(m protocol.Missed) bool { return m.Topic == topic })
+	}
+	p.CancelRequests(func(q *entity.Request) bool { return q.Topic == topic && membership.IsStateRequest(&q.Envelope) })
+	s.openCalls = slices.DeleteFunc(s.openCalls, func(o openCall) bool { return o.stateTopic == topic })
 }
 
 func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {

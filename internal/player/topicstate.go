@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -18,12 +19,13 @@ import (
 const (
 	stateEvent = "state"
 	joinEvent  = "join"
+	leaveEvent = "leave"
 )
 
 // These are added to the refs of the calls that the entity makes in its client's name: for requestTopicState, and for a cast that needs the
 // room's answer. Clients count their refs from 1 and never get so far.
 const (
-	stateRefBase = 0xf1a7 << 48
+	stateRefBase = membership.StateRefBase
 	castRefBase  = 0xf1a8 << 48
 )
 
@@ -102,6 +104,9 @@ func (p *Entity) sendTopicState(topic string, a *part.Answer) {
 			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the state of " + topic + " cannot be told: resume", RetryMS: 1000}))
 	default: // a game without join has no state to tell
 		p.releaseHeldPushesAfterReply(topic, nil)
+		if !p.session.isMemberOf(topic) { // the room has lost the member, and does not take it back
+			p.pushMembershipEnd(topic, part.EndClosed)
+		}
 	}
 }
 

@@ -101,6 +101,9 @@ func (o *Outbox) queueMessage(e *envelope.Envelope, node envelope.NodeID, b Barr
 	o.needsFlush = o.needsFlush || b == AfterStore
 }
 
+// HasMessages reports whether the message being handled has sent anything.
+func (o *Outbox) HasMessages() bool { return o.batch != nil }
+
 // returnToPool gives the batch's memory to the next one.
 func (b *messageBatch) returnToPool() {
 	if b == nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -19,6 +20,7 @@ const soleMemberHistoryBytes = 1 << 10
 
 // handleCall handles a call or cast of a player, or of another room.
 func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
+	wasRemoved := r.removals != nil && e.Kind == envelope.Call && r.repeatRemovalToSender(e.From, e.Session)
 	if r.answerIfNoted(e) {
 		return
 	}
@@ -27,6 +29,8 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 	switch {
 	case r.game == nil:
 		refusal = &noTopic
+	case wasRemoved && membership.IsStateRequest(e):
+		refusal = &noMember
 	case r.IsLedgerFullFor(e):
 		refusal = &entity.LedgerFull
 	case e.Flags.Has(envelope.FlagClient) && !e.Flags.Has(envelope.FlagUrgent) && w.IsOverloaded(e.Flags.Has(envelope.FlagHeavy)):
@@ -38,17 +42,20 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 
-	m := new(entity.MessageOf(e))
 	if r.IsBusy() {
 		r.refuseAsBusy(e)
 		return
 	}
-	if r.views.isSynced && m.Client && m.Event == delta.Event {
+	if r.views.isSynced && e.Flags.Has(envelope.FlagClient) && e.Event == delta.Event {
 		r.sendReply(e, r.handleFullViewRequest(e), 0)
 		return
 	}
+	r.executeAndAnswerCall(w, e)
+}
 
-	answer, flags, deferred := r.executeCall(w, e, m)
+func (r *Entity) executeAndAnswerCall(w *shard.Worker, e *envelope.Envelope) {
+	r.local.message = entity.MessageOf(e)
+	answer, flags, deferred := r.executeCall(w, e, &r.local.message)
 	if !flags.Has(envelope.FlagJoined) { // so that the caller usually has the change before the answer
 		r.sendDueViews(w)
 	}
@@ -147,10 +154,18 @@ func (r *Entity) noteJoin(now time.Time, call *envelope.Envelope, isDurable bool
 
 // noteJoinOfLeaver is called for a member who is removed while the session goes on. Example: a client sends join and leave at once, and a
 // node dies with both answers. If the join were executed again, the player would stay a member.
-func (r *Entity) noteJoinOfLeaver(now time.Time, m *member) {
-	if m.joinRef != 0 {
-		r.AddNote(now, envelope.PlayerPrefix+m.name, m.joinNote(m.joinRef, false))
+//
+// If the server has ended the membership, a client that never got the answer must not believe that it is a member.
+func (r *Entity) noteJoinOfLeaver(now time.Time, m *member, reason part.EndReason) {
+	if m.joinRef == 0 {
+		return
 	}
+
+	note := m.joinNote(m.joinRef, false)
+	if reason != "" {
+		note.Answer = part.Failed(protocol.CodeAborted, -1, "you have joined, but the membership has ended: "+string(reason))
+	}
+	r.AddNote(now, envelope.PlayerPrefix+m.name, note)
 }
 
 func (m *member) joinNote(ref uint64, isDurable bool) outcome.Note {
@@ -160,7 +175,10 @@ func (m *member) joinNote(ref uint64, isDurable bool) outcome.Note {
 
 // prepareHandlerContext prepares the context for a call or cast.
 func (r *Entity) prepareHandlerContext(w *shard.Worker, e *envelope.Envelope, m *part.Message) {
+	r.beginsInput = r.isInput(e)
 	f := r.Begin(w, r.game)
+	r.beginsInput = false
+
 	r.members.currentCall = e
 	f.Message = m
 	f.To = part.ReplyTo{Key: strings.Clone(e.From), Ref: e.Ref, Session: e.Session, Client: m.Client}

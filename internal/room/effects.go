@@ -31,10 +31,18 @@ func (h host) Part(topic string) (*entity.Part, *part.Answer) {
 }
 
 // Prepare implements entity.Host.
-func (h host) Prepare(_ *shard.Worker, f *part.Frame) {
+func (h host) Prepare(w *shard.Worker, f *part.Frame) {
 	r := h.room
 	r.members.resetPerMessageState(nil)
+	f.IsInput = r.beginsInput
+	if !f.IsInput && !f.IsTick {
+		r.settlePendingInputs(w)
+	}
+
 	f.Offset = r.stream.Offset()
+	if r.inputs != nil {
+		f.Offset += r.inputs.streamPushes
+	}
 	f.Roster = &r.members
 	f.Entries = &r.entries
 	r.local.clock = clockReader{room: r, now: f.At}
@@ -45,6 +53,7 @@ func (h host) Prepare(_ *shard.Worker, f *part.Frame) {
 func (h host) Undo() {
 	h.room.members.undoChanges()
 	h.room.entries.Undo()
+	h.room.undoPendingInputs()
 }
 
 // Execute implements entity.Host.
@@ -54,7 +63,7 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 		r.attachNewMemberToStream(w.Now(), e.Name)
 		r.callChanges.joined = e.Name
 	case part.EffectLeft:
-		r.completeMemberRemoval(w.Now(), e.Name)
+		r.completeMemberRemoval(w.Now(), e.Name, part.EndReason(e.Event))
 	case part.EffectBroadcast:
 		r.broadcast(w, e.Event, e.Payload)
 	case part.EffectSkip:
@@ -96,12 +105,20 @@ func (host) Address(*envelope.Envelope) {}
 func (h host) Reply(e *envelope.Envelope) { h.room.completeAndSendReply(e) }
 
 // Deleted implements entity.Host. Only the position of the stream stays.
-func (h host) Deleted(w *shard.Worker, _ *entity.Part) {
+func (h host) Deleted(w *shard.Worker, game *entity.Part) {
 	r := h.room
+	reason := part.EndClosed
+	if game.HasExpired {
+		reason = part.EndExpired
+	}
+
+	r.settlePendingInputs(w)
+	r.inputs = nil
+	r.views.hasChanged = r.views.isSynced
 	r.sendDueViews(w) // the members see how it ended
 	r.entries.Reset(&r.local.Change)
 	r.RemoveEnd()
-	r.removeAllMembers(w.Now())
+	r.removeAllMembers(w.Now(), reason)
 	r.commitAt = time.Time{}
 	r.tallyCollections = nil
 	r.dirty |= dirtyRounds
@@ -128,14 +145,17 @@ func (h host) Life(isWatched bool) uint64 {
 func (h host) Record(c *state.Change) { h.room.putAllSections(c) }
 
 // completeMemberRemoval finishes the end of a membership that the handler has asked for.
-func (r *Entity) completeMemberRemoval(now time.Time, player string) {
+func (r *Entity) completeMemberRemoval(now time.Time, player string, reason part.EndReason) {
 	m := r.members.takeRemovedMember(player)
 	if m == nil {
 		return
 	}
 
-	r.noteJoinOfLeaver(now, m)
-	r.cleanUpLeftMember(m, r.members.callerName() != player)
+	r.noteJoinOfLeaver(now, m, reason)
+	r.cleanUpLeftMember(m)
+	if reason != "" || r.members.callerName() != player { // otherwise the answer says all
+		r.announceRemoval(now, m, reason)
+	}
 	r.callChanges.left = player
 }
 
@@ -151,6 +171,7 @@ func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
 	}
 
 	if m := r.members.byName[player]; m != nil {
+		r.forgetRemoval(player)
 		hold := envelope.Flags(0)
 		if r.repliesAtOnce {
 			hold = envelope.FlagHold
@@ -161,14 +182,11 @@ func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
 	}
 }
 
-// cleanUpLeftMember ends a member's stream. mustNotifyPlayer is set when the player's entity does not know yet that the membership ended.
-func (r *Entity) cleanUpLeftMember(m *member, mustNotifyPlayer bool) {
+// cleanUpLeftMember ends a member's stream.
+func (r *Entity) cleanUpLeftMember(m *member) {
 	r.detachSocketFromStream(m)
 	r.local.Change.Delete(memberSection + m.name)
 	r.views.hasChanged = r.views.isSynced
-	if mustNotifyPlayer {
-		r.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.Removed{Topic: r.topic, Session: m.session}))
-	}
 }
 
 func (r *Entity) broadcast(w *shard.Worker, event string, payload part.Payload) {
@@ -184,7 +202,7 @@ func (r *Entity) removeMemberOfEndedSession(w *shard.Worker, playerKey, session 
 	if m := r.findMember(playerKey, session); m != nil {
 		r.members.resetPerMessageState(nil)
 		r.members.deleteMember(m)
-		r.cleanUpLeftMember(m, false)
+		r.cleanUpLeftMember(m)
 		r.notifyGameOfLeave(w, m)
 	}
 }
@@ -218,21 +236,22 @@ func (r *Entity) handleSocketClosed(w *shard.Worker, closed *membership.Dropped)
 func (r *Entity) CloseRoom(w *shard.Worker) {
 	r.beginMessage()
 	defer r.finishMessage(w)
-	for _, m := range r.removeAllMembers(w.Now()) {
+	for _, m := range r.removeAllMembers(w.Now(), part.EndClosed) {
 		r.notifyGameOfLeave(w, m)
 	}
 	r.ReportEnd(part.DownClosed)
 }
 
 // removeAllMembers ends every membership and returns the former members.
-func (r *Entity) removeAllMembers(now time.Time) []*member {
+func (r *Entity) removeAllMembers(now time.Time, reason part.EndReason) []*member {
 	r.members.resetPerMessageState(nil)
 	r.members.compactMemberList()
 	all := slices.Clone(r.members.order)
 	for _, m := range all {
 		r.members.deleteMember(m)
-		r.noteJoinOfLeaver(now, m)
-		r.cleanUpLeftMember(m, true)
+		r.noteJoinOfLeaver(now, m, reason)
+		r.cleanUpLeftMember(m)
+		r.announceRemoval(now, m, reason)
 	}
 	return all
 }

@@ -120,6 +120,7 @@ type relayRetry struct {
 const relayRetryDelay = 200 * time.Millisecond
 
 func (r *Entity) resendFailedRelayMessages(w *shard.Worker) {
+	r.settlePendingInputs(w)
 	list := r.relayRetries
 	r.relayRetries = nil
 	for _, retry := range list {
@@ -163,11 +164,14 @@ func (r *Entity) sendDetach(gateway envelope.NodeID, player string, conn uint64)
 	r.Outbox.ToNode(gateway, new(r.relayMessageBuilderAfterFlush().Detach(player, gateway, conn)))
 }
 
+var noMember = part.Failed(protocol.CodeNotFound, -1, "no member")
+
 // handleResume continues a member's stream at another connection.
 func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *membership.Resume) {
 	m := r.findMember(e.From, request.Session)
 	if m == nil {
-		r.Outbox.Route(new(e.Reply(part.Failed(protocol.CodeNotFound, -1, "no member"))))
+		r.repeatRemovalToSender(e.From, request.Session)
+		r.Outbox.Route(new(e.Reply(noMember)))
 		return
 	}
 	reply := e.Reply(part.Answer{Set: true, Code: protocol.CodeOK})
@@ -186,6 +190,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 		return
 	}
 
+	r.settlePendingInputs(w)
 	r.detachSocketFromStream(m)
 	wasAway := m.isAway
 	m.node = request.Node
@@ -248,6 +253,7 @@ func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afte
 		return
 	}
 
+	r.settlePendingInputs(w)
 	frames, missed := r.stream.Since(afterOffset)
 	from := r.stream.Offset() - uint64(len(frames))
 	if missed {

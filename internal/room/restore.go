@@ -33,6 +33,7 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 
 	r.restoreMembers(sections)
+	r.restoreRemovals(w.Now(), sections)
 	r.restoreNotices(w, sections)
 	r.restoreClock(w, sections[clockSection])
 	r.restoreTallyCollections(w, sections[roundsSection])

@@ -40,10 +40,11 @@ type Deps struct {
 // Local is shared by the rooms of one worker. Only that worker uses it.
 type Local struct {
 	entity.Local
-	frames []byte // the pushes outside the stream that the current message sends
-	view   []byte // the view that was computed last
-	differ delta.Differ
-	clock  clockReader
+	frames  []byte       // the pushes outside the stream that the current message sends
+	message part.Message // that is being handled
+	view    []byte       // the view that was computed last
+	differ  delta.Differ
+	clock   clockReader
 }
 
 // Entity is the entity of one room.
@@ -62,6 +63,9 @@ type Entity struct {
 	replicatedSnapshot []byte // while commitAt is set: the snapshot that the copies have; nil: it is not known
 
 	members          roster
+	inputs           *inputLog   // nil: the room has had none
+	earlyTickEndedAt time.Time   // see runTickIfOverdue
+	removals         *removalLog // nil: all are confirmed
 	joinBatch        joinBatch
 	stream           stream.Stream
 	views            viewSync
@@ -84,6 +88,7 @@ type Entity struct {
 	dirty            dirtyFlags
 	// the client's call that is being handled gets its answer at once. If the player joins with it, the stream waits for the answer (FlagHold)
 	repliesAtOnce       bool
+	beginsInput         bool // the handler that is being prepared is that of an input
 	hasOwnerlessMembers bool // as of the last trackOwnerlessPartitions
 	watchesStoppages    bool // see part.StoppageWatcher
 }
@@ -100,8 +105,10 @@ func New(d *Deps, l *Local, key string) *Entity {
 
 	if g.HasTopic == nil || g.HasTopic(id) {
 		r.game = entity.NewRoomPart(g, r.topic)
-		viewer, ok := r.game.Impl.(part.Viewer)
-		r.views.isSynced = ok && viewer.IsSynced()
+		if viewer, ok := r.game.Impl.(part.Viewer); ok {
+			r.views.isSynced = viewer.IsSynced()
+			r.views.interval = viewer.SyncInterval()
+		}
 		watcher, ok := r.game.Impl.(part.StoppageWatcher)
 		r.watchesStoppages = ok && watcher.WatchesStoppages()
 	}
@@ -115,6 +122,7 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	r.executeBatchedJoins(w)
+	r.runTickIfOverdue(w)
 	r.beginMessage()
 	switch e.Kind {
 	case envelope.Call, envelope.Cast:
@@ -137,6 +145,8 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		})
 	case envelope.NoMember:
 		envelope.Open(e, func(m *membership.NoMember) { r.removeMemberOfEndedSession(w, m.Player, m.Session) })
+	case envelope.RemovalSeen:
+		envelope.Open(e, r.handleRemovalConfirmation)
 	case envelope.Dropped:
 		envelope.Open(e, func(m *membership.Dropped) { r.handleSocketClosed(w, m) })
 	case envelope.Probed:
@@ -162,6 +172,7 @@ func (r *Entity) beginMessage() {
 
 func (r *Entity) finishMessage(w *shard.Worker) {
 	r.CloseIfAsked(w)
+	r.finishInputs(w)
 	r.closeIfEnded(w)
 	r.sendDueViews(w)
 	r.resendPushesIfBusyAfterRestore(w)
@@ -174,6 +185,7 @@ func (r *Entity) finishMessage(w *shard.Worker) {
 	if r.dirty != 0 {
 		r.putDirtySections(&r.local.Change, r.dirty)
 	}
+	r.commitDeferredSnapshotIfNeeded(w.Now())
 	if r.HasChanged() {
 		r.changedAt = w.Now()
 	}
@@ -194,13 +206,11 @@ func (r *Entity) Wake(w *shard.Worker) {
 	r.executeBatchedJoins(w)
 	r.beginMessage()
 	r.RunDue(w)
-	if !r.commitAt.IsZero() && !r.commitAt.After(w.Now()) {
-		r.commitDeferredSnapshot()
-	}
 	if !r.sharedWith.resendAt.IsZero() && !r.sharedWith.resendAt.After(w.Now()) {
 		r.sendSharedValueToAll(w.Now())
 	}
 
+	r.repeatDueRemovals(w.Now())
 	r.retryTallyCollections(w, false)
 	if len(r.relayRetries) > 0 && !r.relayRetryAt.After(w.Now()) {
 		r.resendFailedRelayMessages(w)
@@ -223,6 +233,9 @@ func (r *Entity) Wake(w *shard.Worker) {
 
 func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	r.scheduleClockWakeUp(w)
+	if r.removals != nil {
+		w.WakeAt(r.removals.repeatAt)
+	}
 	for _, c := range r.tallyCollections {
 		w.WakeAt(c.retryAt)
 	}
@@ -254,7 +267,7 @@ func (r *Entity) CanEvict(w *shard.Worker) bool {
 
 // hasMembersOrWork reports whether the room has members, or something still has to happen in it.
 func (r *Entity) hasMembersOrWork() bool {
-	return r.members.Len() > 0 || len(r.tallyCollections) > 0 || r.hasCountdowns() || r.HasWork()
+	return r.members.Len() > 0 || r.removals != nil || len(r.tallyCollections) > 0 || r.hasCountdowns() || r.HasWork()
 }
 
 // hasNothingToReplicate reports whether the room has no state that the copy should have.

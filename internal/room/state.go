@@ -224,6 +224,7 @@ func (r *Entity) putAllSections(c *state.Change) {
 		r.notices.recent[i].putSection(c)
 	}
 
+	r.putRemovalSections(c)
 	r.stream.Record(c)
 	r.entries.Record(c)
 	r.putDirtySections(c, dirtyRounds|dirtyNotices|dirtyClock)
@@ -250,10 +251,10 @@ func (r *Entity) SnapshotCommitted(c *state.Change) bool {
 	return true
 }
 
-// IsActive reports whether a room's state has members, countdowns, or a round that is being collected. Such a room must run without a
-// message.
+// IsActive reports whether a room's state has members, unconfirmed removals, countdowns, or a round that is being collected. Such a room
+// must run without a message.
 func IsActive(s state.Sections) bool {
 	var stored storedRounds
 	hasRounds := s[roundsSection] != nil && envelope.Unmarshal(s[roundsSection], &stored) == nil && len(stored.Rounds) > 0
-	return hasRounds || hasStoredCountdowns(s[clockSection]) || s.HasPrefix(memberSection)
+	return hasRounds || hasStoredCountdowns(s[clockSection]) || s.HasPrefix(memberSection) || s.HasPrefix(removalSection)
 }

@@ -20,10 +20,12 @@ import (
 
 // viewSync says which members have to be sent something.
 type viewSync struct {
-	isSynced     bool      // the game has game.Sync
-	hasChanged   bool      // the view of any member may have changed
-	needFullView []*member // their views were forgotten
-	resumed      []*member // they may have missed a push outside the stream, and get "state"
+	isSynced     bool          // the game has game.Sync
+	hasChanged   bool          // the view of any member may have changed
+	needFullView []*member     // their views were forgotten
+	resumed      []*member     // they may have missed a push outside the stream, and get "state"
+	interval     time.Duration // see part.Viewer.SyncInterval
+	tickSentAt   time.Time     // when the views of a tick were last sent
 	transfers    []*viewTransfer
 }
 
@@ -40,18 +42,33 @@ const (
 	transferStepInterval = 25 * time.Millisecond
 )
 
-// maxFastTickPeriod is the longest period at which the changes of casts wait for the next tick. Otherwise 100 players who each steer 20
-// times a second would make the room compute 200,000 views a second.
-const maxFastTickPeriod = 100 * time.Millisecond
-
 // markViewsDirtyIfChanged records that a handler may have changed views.
-func (r *Entity) markViewsDirtyIfChanged(out *part.Outcome) {
-	if !r.views.isSynced || !out.Changed && len(out.Effects) == 0 {
-		return
-	}
-	isCast := r.isTickOrCastToTickingRoom() && !r.local.Context.IsTick
-	if !isCast || r.needsImmediateCommit(out) || r.Timers.Period("", actor.Tick) > maxFastTickPeriod {
+func (r *Entity) markViewsDirtyIfChanged(now time.Time, out *part.Outcome) {
+	switch c := &r.local.Context; {
+	case !r.views.isSynced || !out.Changed && len(out.Effects) == 0:
+	case c.IsTick && c.HasOnlyPushed():
+		r.markViewsDirtyAtSendRate(now)
+	case r.isCastBeforeFastTick(out):
+	default:
 		r.views.hasChanged = true
+	}
+}
+
+// isCastBeforeFastTick reports whether the views of a cast can wait for the next tick. Otherwise 100 players who each steer 20 times a
+// second would make the room compute 200,000 views a second.
+func (r *Entity) isCastBeforeFastTick(out *part.Outcome) bool {
+	c := &r.local.Context
+	period := r.tickPeriod()
+	changesTicks := slices.ContainsFunc(out.Effects, func(e part.Effect) bool { return e.Kind == part.EffectEvery && e.After != period })
+	return c.To.Client && !c.Wants && period > 0 && period <= maxInputDelay && !changesTicks
+}
+
+// markViewsDirtyAtSendRate records a change that a later tick can send as well.
+func (r *Entity) markViewsDirtyAtSendRate(now time.Time) {
+	v := &r.views
+	if now.Sub(v.tickSentAt) >= v.interval-r.tickPeriod()/2 {
+		v.tickSentAt = now
+		v.hasChanged = v.isSynced
 	}
 }
 

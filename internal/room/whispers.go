@@ -36,7 +36,7 @@ func (h host) Veto(_ *entity.Part, out *part.Outcome, _ int) *part.Answer {
 	}
 
 	receiver, bytes := findWhisper(out, c.Message.From.Player)
-	if receiver == "" {
+	if wasAdmitted := r.inputs != nil && r.inputs.isReplaying; receiver == "" || wasAdmitted {
 		return nil
 	}
 	if r.whispers == nil {

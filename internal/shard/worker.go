@@ -64,6 +64,17 @@ type entitySlot struct {
 // Now returns the time at which the worker took its current batch.
 func (w *Worker) Now() time.Time { return w.now }
 
+// ReadClock returns the present time, which is later than Now in a long batch. The time of a Stepper stands still.
+func (w *Worker) ReadClock() time.Time {
+	if w.mailbox == nil {
+		return w.now
+	}
+	return time.Now()
+}
+
+// AdvanceNow makes Now return a result of ReadClock for the rest of the batch.
+func (w *Worker) AdvanceNow(now time.Time) { w.now = now }
+
 // minWakeDelay is the shortest time until a wake-up. Without it, an entity that asks for a time in the past would keep the worker busy for
 // ever.
 const minWakeDelay = time.Millisecond
@@ -107,7 +118,8 @@ func (w *Worker) run() {
 
 	var alarmAt, idleSince time.Time
 	for ok := true; ok; {
-		w.now = time.Now()
+		began := time.Now()
+		w.now = began
 		if w.handleBatchAndTimers() {
 			return
 		}
@@ -122,10 +134,10 @@ func (w *Worker) run() {
 		}
 
 		w.cursor.markIdle()
-		slept := w.now.Sub(idleSince)
+		slept := began.Sub(idleSince)
 		idleSince = time.Now()
-		w.admission.finishBatch(idleSince, slept, idleSince.Sub(w.now))
-		if waker != nil && isQuiet(len(w.batch), slept, idleSince.Sub(w.now)) {
+		w.admission.finishBatch(idleSince, slept, idleSince.Sub(began))
+		if waker != nil && isQuiet(len(w.batch), slept, idleSince.Sub(began)) {
 			w.mailbox.WaitOnPoller(waker)
 		}
 

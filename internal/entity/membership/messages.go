@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 // NewCall makes the envelope of a Resume or a Leave, which the room answers with a Reply.
@@ -47,14 +48,33 @@ type Dropped struct {
 // Kind implements envelope.Message.
 func (*Dropped) Kind() envelope.Kind { return envelope.Dropped }
 
-// Removed tells a player that the room has ended the membership.
+// Removed tells a player that the room has ended the membership. The room repeats it until RemovalSeen comes.
 type Removed struct {
-	Topic   string `msgpack:"topic"`
-	Session string `msgpack:"session"`
+	Topic   string         `msgpack:"topic"`
+	Session string         `msgpack:"session"`
+	Reason  part.EndReason `msgpack:"reason,omitempty"`   // "": the client is not told
+	JoinRef uint64         `msgpack:"join_ref,omitempty"` // tells the memberships of one session apart
 }
 
 // Kind implements envelope.Message.
 func (*Removed) Kind() envelope.Kind { return envelope.Removed }
+
+// RemovalSeen confirms a Removed.
+type RemovalSeen struct {
+	Player  string  `msgpack:"player"` // the name
+	Removed Removed `msgpack:"removed"`
+}
+
+// Kind implements envelope.Message.
+func (*RemovalSeen) Kind() envelope.Kind { return envelope.RemovalSeen }
+
+// StateRefBase is added to the refs of the calls by which a player's entity asks for a room's state in its client's name.
+const StateRefBase = 0xf1a7 << 48
+
+// IsStateRequest reports whether a call is a join that only asks for the state. The client has not asked to be a member.
+func IsStateRequest(call *envelope.Envelope) bool {
+	return call.Event == part.JoinEvent && call.Ref>>48 == StateRefBase>>48
+}
 
 // AskMember asks a player whether it is a member. A member makes its client resume. Others answer NoMember.
 type AskMember struct {

@@ -46,6 +46,19 @@ func (t *Timers) Period(scope, name string) time.Duration {
 	return 0
 }
 
+// IsDue reports whether a timer is set, and its time has come.
+func (t *Timers) IsDue(scope, name string, now time.Time) bool {
+	i := t.indexOf(scope, name)
+	return i >= 0 && !t.list[i].isHeld && !t.list[i].At.After(now)
+}
+
+// Pop removes and returns a timer, which must be set.
+func (t *Timers) Pop(scope, name string) Timer {
+	timer := t.list[t.indexOf(scope, name)]
+	t.Cancel(scope, name)
+	return timer
+}
+
 func (t *Timers) indexOf(scope, name string) int {
 	return slices.IndexFunc(t.list, func(e Timer) bool { return e.Scope == scope && e.Name == name })
 }

@@ -1,0 +1,184 @@
+package player
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"gamed/internal/entity"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
+	"gamed/internal/state"
+	"gamed/protocol"
+	"gamed/protocol/delta"
+)
+
+// A player part with synchronized state looks like a room to its client: the client joins the topic, and gets the pushes "sync". The
+// session keeps the topics. What the client has is not saved: whenever a push may have been lost, it gets the whole view.
+
+// viewsSection has the topics of session.views, separated by spaces.
+const viewsSection = "v"
+
+// After a resume all views leave at once. Together they must fit into the queue of the socket.
+const (
+	maxOwnViews     = 16
+	maxOwnViewBytes = 128 << 10 // of all
+)
+
+var (
+	tooManyViews = part.Failed(protocol.CodeForbidden, -1, "you have joined 16 topics of your own state: leave one first")
+	notJoined    = part.Failed(protocol.CodeForbidden, -1, "join first")
+	viewJoined   = part.EmptyMap.With(delta.Marker, part.PayloadOf(true)).WithOffset(0)
+)
+
+// ownView is a part's view that the client has joined.
+type ownView struct {
+	topic   string
+	sent    *delta.View // nil: the client needs the whole view
+	isDirty bool        // it may differ from sent
+}
+
+func (s *session) viewIndex(topic string) int {
+	return slices.IndexFunc(s.views, func(v ownView) bool { return v.topic == topic })
+}
+
+// hasOwnView reports whether a part takes the place of a room for join, leave and sync.
+func hasOwnView(pt *entity.Part) bool {
+	syncer, ok := pt.Impl.(part.Syncer)
+	return ok && syncer.IsSynced() && (pt.Game().Room == nil || !hasID(pt.Topic))
+}
+
+// handleViewCall answers join, leave or sync for a part with a view.
+func (p *Entity) handleViewCall(ref uint64, topic, event string) {
+	s := p.session
+	answer := part.Answer{Set: true, Code: protocol.CodeOK}
+	if event == joinEvent {
+		answer.Payload = viewJoined
+	}
+
+	switch i := s.viewIndex(topic); {
+	case i >= 0 && event == leaveEvent:
+		s.views = slices.Delete(s.views, i, i+1)
+		p.dirty |= dirtyViews | dirtyState
+	case i >= 0:
+		s.views[i] = ownView{topic: topic, isDirty: true}
+	case event != joinEvent:
+		answer = notJoined
+	case len(s.views) >= maxOwnViews:
+		answer = tooManyViews
+	default:
+		s.views = append(s.views, ownView{topic: topic, isDirty: true})
+		p.dirty |= dirtyViews | dirtyState
+	}
+	p.completeClientCall(ref, &answer, false)
+}
+
+func (s *session) markViewDirty(topic string) {
+	if s == nil || len(s.views) == 0 {
+		return
+	}
+	if i := s.viewIndex(topic); i >= 0 {
+		s.views[i].isDirty = true
+	}
+}
+
+// scheduleFullViews is called when pushes may have been lost.
+func (s *session) scheduleFullViews() {
+	for i := range s.views {
+		s.views[i].sent = nil
+		s.views[i].isDirty = true
+	}
+}
+
+// sendDueViews runs at the end of each message. If the game fails to make a view, the client keeps the old one until the next change.
+func (p *Entity) sendDueViews(w *shard.Worker) {
+	s := p.session
+	if s == nil || len(s.views) == 0 || s.conn == 0 || s.resume != nil || !s.offsetQueryAt.IsZero() {
+		return
+	}
+	if left := p.Quarantine.Remaining(w.Now()); left > 0 {
+		w.WakeAt(w.Now().Add(left))
+		return
+	}
+
+	for i := range s.views {
+		if view := &s.views[i]; view.isDirty {
+			p.sendView(w, view)
+			view.isDirty = false
+		}
+	}
+}
+
+func (p *Entity) sendView(w *shard.Worker, view *ownView) {
+	pt := p.PartOf(view.topic)
+	if pt == nil || !hasOwnView(pt) { // another version of the game had it
+		return
+	}
+	if p.HasUnstoredParts() {
+		p.chooseBarrier(view.topic)
+	}
+	if view.sent == nil && !entity.Invoke(&p.Runtime, w, pt, part.Upgrader.Upgrade) {
+		return
+	}
+
+	var encoded []byte
+	p.Begin(w, pt)
+	failure := p.Run(w, pt, func(c *part.Context) {
+		defer host{p}.Undo() // views change nothing
+		encoded, _ = pt.Impl.(part.Syncer).AppendSync(nil, c, p.Name())
+		c.Again()
+	})
+	if failure != nil || view.sent != nil && bytes.Equal(view.sent.Bytes, encoded) {
+		return
+	}
+
+	if err := p.bufferViewDiff(view, &delta.View{Bytes: encoded, Version: delta.VersionOf(encoded)}); err != nil {
+		p.deps.OnDeadLetter(actor.DeadLetter{At: w.Now(), Key: p.Key, What: view.topic, Cause: "the game cannot send a view: " + err.Error()})
+	}
+}
+
+func (p *Entity) bufferViewDiff(view *ownView, current *delta.View) error {
+	total := len(current.Bytes)
+	for _, other := range p.session.views {
+		if other.sent != nil && other.topic != view.topic {
+			total += len(other.sent.Bytes)
+		}
+	}
+	if total > maxOwnViewBytes {
+		return fmt.Errorf("the player's own views have %d bytes, the limit is %d: offer the rest with game.Read", total, maxOwnViewBytes)
+	}
+
+	chunks, err := p.local.differ.Diff(view.sent, current)
+	if err != nil {
+		return err
+	}
+	for _, chunk := range chunks {
+		p.local.out = protocol.AppendPush(p.local.out, view.topic, 0, delta.Event, chunk)
+	}
+	p.local.hasOwnPushes = true
+	view.sent = current
+	return nil
+}
+
+func (p *Entity) putViewsSection(c *state.Change) {
+	if p.session == nil || len(p.session.views) == 0 {
+		c.Delete(viewsSection)
+		return
+	}
+
+	b := p.local.Scratch[:0]
+	for _, view := range p.session.views {
+		b = append(append(b, view.topic...), ' ')
+	}
+	p.local.Scratch = b
+	c.Put(viewsSection, b)
+}
+
+func parseViews(section []byte) (views []ownView) {
+	for topic := range strings.FieldsSeq(string(section)) {
+		views = append(views, ownView{topic: topic, isDirty: true})
+	}
+	return views
+}
