@@ -1,9 +1,11 @@
 package room
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"gamed/game"
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -18,36 +20,59 @@ func (r *club) Tick(c *part.Context) {
 	}
 }
 
-func TestTicksAreCommittedOnceASecondOrWhenTheyCount(t *testing.T) {
+func TestTheCopyHasEachTickThatAnybodyHasSeen(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		want := func(r *rig, here, copied int64) {
+		want := func(copied int64, why string) {
 			t.Helper()
-			_, f := r.ok("ann", "who", nil)
 			cur := protocol.NewCursor(r.copy()[entity.RoomSection])
-			if n, _ := cur.Int(); f.Int("n") != here || n != copied {
-				t.Errorf("the room is at %d and its copy at %d, want %d and %d", f.Int("n"), n, here, copied)
+			if n, _ := cur.Int(); n != copied {
+				t.Errorf("%s: the copy is at %d, want %d", why, n, copied)
 			}
 		}
 
 		r.ok("ann", "join", nil)
 		r.ok("ann", "tick", nil)
-		time.Sleep(510 * time.Millisecond)
-		r.as("ann", "boom", nil) // a failed call must not take the ticks back
-		want(r, 10, 0)
-		time.Sleep(750 * time.Millisecond)
-		want(r, 25, 21)
-		time.Sleep(350 * time.Millisecond)
-		want(r, 32, 30)
+		time.Sleep(260 * time.Millisecond)
+		want(0, "nobody has seen the ticks")
+		r.as("ann", "boom", nil)
+		want(5, "a failed call takes no tick back")
+		time.Sleep(1150 * time.Millisecond)
+		want(26, "a second has passed")
+		time.Sleep(200 * time.Millisecond)
+		want(30, "a tick has pushed")
+
 		cast := call("ann", 0, "step", nil)
 		cast.Kind = envelope.Cast
 		r.post(cast)
-		want(r, 33, 30)
-		r.ok("ann", "step", nil)
-		want(r, 34, 34)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		want(30, "nobody has seen the cast")
+		r.ok("ann", "who", nil)
+		want(33, "a call has read the state")
+	})
+}
 
-		time.Sleep(10 * time.Millisecond)
-		want(next, 35, 34)
+// A second's worth of inputs waits in the mailbox.
+func TestTicksGoBeforeInputs(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		var ticks atomic.Int64
+		r.games["club"].Room = forRuntime(game.RoomOf(
+			game.OnCreate(func(_ *world, c *game.RoomContext) { c.Every(50 * time.Millisecond) }),
+			game.OnTick(func(*world, *game.RoomContext) { ticks.Add(1) }),
+			game.On("step", func(*world, *game.RoomContext, game.None) (game.None, error) {
+				time.Sleep(5 * time.Millisecond)
+				return game.None{}, nil
+			}),
+		))
+		r.ok("ann", "join", nil)
+
+		cast := call("ann", 0, "step", nil)
+		cast.Kind = envelope.Cast
+		cast.Flags |= envelope.FlagUrgent
+		for range 200 {
+			r.post(cast)
+		}
+		time.Sleep(1010 * time.Millisecond)
+		if ticks.Load() != 20 {
+			t.Errorf("%d ticks in a second, want 20", ticks.Load())
+		}
 	})
 }

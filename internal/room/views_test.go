@@ -100,8 +100,8 @@ func TestATickCostsWhatHasMoved(t *testing.T) {
 		if client > 650 {
 			t.Errorf("a tick costs a client %d bytes", client)
 		}
-		// Only the distances between the moving things need longer numbers.
-		if moreGateway+moreCopied > gateway+copied+25 {
+		// Only the distances between the moving things need longer numbers: in the patch for the copy, two bytes for each.
+		if moreGateway > gateway+25 || moreCopied > copied+2*50 {
 			t.Error("the mesh pays for things that do not move")
 		}
 	}

@@ -29,6 +29,7 @@ const (
 	maxChunkBytes  = 16 << 10                 // of the changes in one push, unless one text is longer
 	maxChunkValues = protocol.MaxValues - 100 // the rest is for the frame and the payload's other keys
 	manyEntries    = 16                       // a list or map with more entries gets rows; see Differ.addRowToGroup
+	minRowObjects  = 3                        // so does one in which so many objects have changed
 	maxGroupRows   = 128
 	maxRowBytes    = 128 // of the values in one row
 	maxRowValues   = 16
@@ -328,7 +329,7 @@ func (d *Differ) alignAndEmitDeletions(before, after []entry, isMap bool) []entr
 func (d *Differ) diffAlignedEntries(before, after []entry) {
 	at := d.path
 	// Languages sort other characters than ASCII in different ways.
-	hasRows := len(after) > manyEntries && !slices.ContainsFunc(after, func(e entry) bool {
+	hasRows := areRowsShorter(before, after) && !slices.ContainsFunc(after, func(e entry) bool {
 		return slices.ContainsFunc(e.key, func(c byte) bool { return c >= utf8.RuneSelf })
 	})
 	var groups []rowGroup
@@ -352,6 +353,22 @@ func (d *Differ) diffAlignedEntries(before, after []entry) {
 		d.changes = append(protocol.AppendArray(d.changes, group.rows*(1+group.count)), group.values...)
 		d.finishChange(2 + len(group.fields) + group.rows*(1+group.count))
 	}
+}
+
+// areRowsShorter reports whether a list or map is large, or several objects in it have changed. Each field of theirs would repeat its path.
+func areRowsShorter(before, after []entry) bool {
+	if len(after) > manyEntries {
+		return true
+	}
+
+	changedObjects := 0
+	for i, e := range after {
+		c := protocol.NewCursor(before[i].value)
+		if _, isObject := c.Map(); isObject && !bytes.Equal(before[i].value, e.value) {
+			changedObjects++
+		}
+	}
+	return changedObjects >= minRowObjects
 }
 
 // row is the small values that differ in one entry.
