@@ -32,7 +32,7 @@ func TestAlerts(t *testing.T) {
 	}
 
 	tests := read("prometheus/alerts_test.yml")
-	runbook := read("../docs/runbook.md")
+	runbook := read("../docs/guides/runbook.md")
 	names := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(read("prometheus/alerts.yml"), -1)
 	if len(names) < 10 {
 		t.Fatalf("%d alerts found", len(names))
@@ -43,7 +43,7 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("%s fires in no test", n[1])
 		}
 		if !strings.Contains(runbook, "\n## "+n[1]+"\n\n**Players notice:** ") {
-			t.Errorf("%s has no entry in docs/runbook.md that begins with what players notice", n[1])
+			t.Errorf("%s has no entry in docs/guides/runbook.md that begins with what players notice", n[1])
 		}
 	}
 }

@@ -1,4 +1,4 @@
-# One show on a hub and two islands, on one machine. docs/islands.md explains it.
+# One show on a hub and two islands, on one machine. docs/guides/islands.md explains it.
 #
 #   docker build --tag gamed:dev . && docker compose -f deploy/docker-compose.islands.yml up --detach
 #   bin/gamed show start examples/questions.csv --name friday..4 --addr 127.0.0.1:7311

@@ -9,7 +9,7 @@ import (
 
 // Branched lets a game's rooms have millions of members. An id such as "friday..8" then spreads the room over 8 branches (1 to 64) in each
 // cluster. A client calls "branch" there for the topic that it joins. Only calls to "friday..8" itself may change the room, and its state
-// should stay below 32 KiB. docs/islands.md has the rules.
+// should stay below 32 KiB. docs/guides/islands.md has the rules.
 func Branched(g Game) Game {
 	room := g.Room
 	player := g.Player
@@ -36,7 +36,7 @@ func Branched(g Game) Game {
 // IsIsland reports whether the server runs with --island.
 func (c *Context) IsIsland() bool { return c.raw.Cluster.IsIsland() }
 
-// Island is a cluster that plays in a room with branches. docs/islands.md explains islands and their bridges.
+// Island is a cluster that plays in a room with branches. docs/guides/islands.md explains islands and their bridges.
 type Island struct {
 	Name      string        // of the cluster
 	Players   int           // the room's members there

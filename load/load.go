@@ -15,7 +15,7 @@
 //	}
 //
 // Give it to gamed.Options.Scenarios, and your server has the command load. That starts nodes or finds a running cluster, runs the function
-// once for each player, does the faults, and writes the report. docs/LOADTEST.md teaches it.
+// once for each player, does the faults, and writes the report. docs/guides/load-test.md teaches it.
 //
 // # Three phases
 //

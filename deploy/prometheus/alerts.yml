@@ -1,4 +1,4 @@
-# The alerts of gamed. Each alert has an entry in docs/runbook.md that begins with what players notice, and a test in alerts_test.yml.
+# The alerts of gamed. Each alert has an entry in docs/guides/runbook.md that begins with what players notice, and a test in alerts_test.yml.
 # `page` wakes somebody up, `ticket` waits until the morning. The join with gamed_build_info adds the label node: in containers,
 # instance is only an IP address.
 groups:
@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: 'No node answers'
           players: 'Nobody can play. Apps show "connecting".'
-          runbook: docs/runbook.md#clusterdown
+          runbook: docs/guides/runbook.md#clusterdown
 
       - alert: NodeDown
         expr: max by (member) (gamed_cluster_member_up) == 0 unless max by (member) (gamed_cluster_member_stopped) == 1
@@ -20,7 +20,7 @@ groups:
         annotations:
           summary: '{{ $labels.member }} is gone: no other node can reach it'
           players: 'Almost nothing: its players were connected to other nodes within a second, and no acknowledged change is lost. The next crash could hurt.'
-          runbook: docs/runbook.md#nodedown
+          runbook: docs/guides/runbook.md#nodedown
 
       - alert: NodeNotBack
         expr: max by (member) (gamed_cluster_member_up) == 0 and max by (member) (gamed_cluster_member_stopped) == 1
@@ -29,7 +29,7 @@ groups:
         annotations:
           summary: '{{ $labels.member }} was stopped, and has not come back'
           players: 'Nothing yet. The cluster still counts on this node, so the next stop or crash could hurt.'
-          runbook: docs/runbook.md#nodenotback
+          runbook: docs/guides/runbook.md#nodenotback
 
       - alert: NodeAiling
         expr: max by (member) (gamed_cluster_member_ailing) == 1
@@ -38,7 +38,7 @@ groups:
         annotations:
           summary: '{{ $labels.member }} makes no progress, and has lost its partitions'
           players: 'Calls were slow or failed for some seconds. Now the other nodes do its work.'
-          runbook: docs/runbook.md#nodeailing
+          runbook: docs/guides/runbook.md#nodeailing
 
       - alert: NodeCutOff
         expr: avg by (member) (gamed_cluster_member_up) <= 0.5 and max by (member) (gamed_cluster_member_up) == 1
@@ -47,7 +47,7 @@ groups:
         annotations:
           summary: '{{ $labels.member }} runs, but half of the nodes or more cannot reach it'
           players: 'The majority goes on. Players of this node are sent to other nodes; with `--policy available` they play on, without money.'
-          runbook: docs/runbook.md#nodecutoff
+          runbook: docs/guides/runbook.md#nodecutoff
 
       - alert: ClusterSplit
         # During an upgrade tables change faster than they are scraped. So different tables count only if nodes also disagree about a member,
@@ -59,7 +59,7 @@ groups:
         annotations:
           summary: 'The nodes have {{ $value }} different tables instead of one'
           players: 'The majority goes on. The other nodes send their players away; with `--policy available` they play on, without money, and their changes are dropped later.'
-          runbook: docs/runbook.md#clustersplit
+          runbook: docs/guides/runbook.md#clustersplit
 
       - alert: HalfTheClusterGone
         expr: count(max by (member) (gamed_cluster_member_up) == 0) >= count(max by (member) (gamed_cluster_member_up) == 1)
@@ -68,7 +68,7 @@ groups:
         annotations:
           summary: 'Half of the nodes or more are gone'
           players: 'Without a majority of the voters nobody is served. With one, the remaining nodes are overloaded, and players whose owner and copy died together may have to wait.'
-          runbook: docs/runbook.md#halftheclustergone
+          runbook: docs/guides/runbook.md#halftheclustergone
 
       - alert: NoCopies
         expr: sum(gamed_cluster_partitions_without_copy) > 0 and on () count(count by (member) (gamed_cluster_member_up)) > 1
@@ -77,7 +77,7 @@ groups:
         annotations:
           summary: '{{ $value }} partitions have no copy on another node'
           players: 'Nothing yet. If the owner of a partition without a copy crashes now, its players lose what happened since the last write to the store.'
-          runbook: docs/runbook.md#nocopies
+          runbook: docs/guides/runbook.md#nocopies
 
       - alert: CopyMissing
         expr: sum(gamed_cluster_partitions_under_replicated) > 0
@@ -86,7 +86,7 @@ groups:
         annotations:
           summary: '{{ $value }} partitions have had fewer copies than they should for ten minutes'
           players: 'Nothing yet. If another node with these partitions fails, their durable commands (purchases) fail until a copy is filled.'
-          runbook: docs/runbook.md#copymissing
+          runbook: docs/guides/runbook.md#copymissing
 
       - alert: NodeNotReady
         expr: (gamed_node_ready == 0 and on (instance) gamed_node_draining == 0)
@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} takes no players'
           players: 'Nobody connects to this node any more. Apps use another one.'
-          runbook: docs/runbook.md#nodenotready
+          runbook: docs/guides/runbook.md#nodenotready
 
       - alert: LinkDetour
         expr: (gamed_mesh_link_detour == 1)
@@ -106,7 +106,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} reaches {{ $labels.peer }} only over a third node'
           players: 'Nothing. Some messages take one more hop.'
-          runbook: docs/runbook.md#linkdetour
+          runbook: docs/guides/runbook.md#linkdetour
 
       - alert: TableUnstable
         expr: (increase(gamed_cluster_tables_installed_total[2m]) > 4)
@@ -116,7 +116,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} gets a new table again and again'
           players: 'Short delays, again and again.'
-          runbook: docs/runbook.md#tableunstable
+          runbook: docs/guides/runbook.md#tableunstable
 
       - alert: MessagesAreSlow
         expr: (histogram_quantile(0.99, sum by (instance, path, le) (rate(gamed_node_probe_seconds_bucket[1m]))) > 0.25)
@@ -126,7 +126,7 @@ groups:
         annotations:
           summary: 'Messages on {{ $labels.node }} wait longer than 250 ms ({{ $labels.path }})'
           players: 'Buttons react late.'
-          runbook: docs/runbook.md#messagesareslow
+          runbook: docs/guides/runbook.md#messagesareslow
 
       - alert: CallsFail
         expr: (sum by (instance) (rate(gamed_player_calls_failed_total[5m])) / sum by (instance) (rate(gamed_player_calls_total[5m])) > 0.05 and sum by (instance) (rate(gamed_player_calls_total[5m])) > 10)
@@ -136,7 +136,7 @@ groups:
         annotations:
           summary: 'More than one call in twenty fails on {{ $labels.node }}'
           players: 'Error messages in the app.'
-          runbook: docs/runbook.md#callsfail
+          runbook: docs/guides/runbook.md#callsfail
 
       - alert: HandlersFail
         expr: (rate(gamed_actor_dead_letters_total[5m]) > 0.1)
@@ -146,7 +146,7 @@ groups:
         annotations:
           summary: 'Game code panics on {{ $labels.node }}'
           players: 'Single actions fail with `internal`. Everything else goes on.'
-          runbook: docs/runbook.md#handlersfail
+          runbook: docs/guides/runbook.md#handlersfail
 
       - alert: StoreDown
         expr: (gamed_store_breaker > 0 or gamed_store_oldest_unsaved_seconds > 30)
@@ -156,7 +156,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} cannot write to the store'
           players: 'Almost nothing: the game goes on from memory. Only durable commands (purchases) fail, and players who were away for long cannot log in.'
-          runbook: docs/runbook.md#storedown
+          runbook: docs/guides/runbook.md#storedown
 
       - alert: StoreWentBack
         expr: (increase(gamed_store_went_back_total[10m]) > 0)
@@ -165,7 +165,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} found that the database has lost committed writes'
           players: 'Nothing if they are still in memory. Players who have been away for longer may have an older account.'
-          runbook: docs/runbook.md#storewentback
+          runbook: docs/guides/runbook.md#storewentback
 
       - alert: StoreRepaired
         expr: (gamed_store_repaired_total > 0 unless gamed_store_repaired_total == gamed_store_repaired_total offset 1h)
@@ -174,7 +174,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} has taken entities from other nodes, because its own files lacked them'
           players: 'Nothing.'
-          runbook: docs/runbook.md#storerepaired
+          runbook: docs/guides/runbook.md#storerepaired
 
       - alert: DiskNearlyFull
         expr: (gamed_node_disk_free_bytes < 0.05 * gamed_node_disk_bytes and gamed_node_disk_free_bytes < 2 * 1024 ^ 3
@@ -185,7 +185,7 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.node }} is nearly full'
           players: 'Nothing yet. When it is full, the node loses its partitions and cannot restart.'
-          runbook: docs/runbook.md#disknearlyfull
+          runbook: docs/guides/runbook.md#disknearlyfull
 
       - alert: SlowClients
         expr: (rate(gamed_listener_closed_total{reason="slow_consumer"}[5m]) > 1)
@@ -195,7 +195,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} closes players who read too slowly'
           players: 'Players with a bad network are reconnected often.'
-          runbook: docs/runbook.md#slowclients
+          runbook: docs/guides/runbook.md#slowclients
 
       - alert: PushesDropped
         expr: (sum by (instance, reason) (rate(gamed_listener_dropped_total{reason=~"conflated|droppable"}[5m])) > 100)
@@ -205,7 +205,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} drops pushes that clients do not read in time ({{ $labels.reason }})'
           players: 'Moving things jump instead of gliding.'
-          runbook: docs/runbook.md#pushesdropped
+          runbook: docs/guides/runbook.md#pushesdropped
 
       - alert: FramesDropped
         expr: (sum by (instance, reason) (rate(gamed_listener_dropped_total{reason=~"cast_over_rate|ping_over_rate"}[5m])) > 100)
@@ -215,7 +215,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} drops what clients send over their rate ({{ $labels.reason }})'
           players: 'Some input has no effect.'
-          runbook: docs/runbook.md#framesdropped
+          runbook: docs/guides/runbook.md#framesdropped
 
       - alert: NotInDialect
         expr: (increase(gamed_listener_dropped_total{reason="not_in_dialect"}[15m]) > 0)
@@ -224,7 +224,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} had frames that a JSON client cannot be shown'
           players: 'Players with a JSON client miss a message.'
-          runbook: docs/runbook.md#notindialect
+          runbook: docs/guides/runbook.md#notindialect
 
       - alert: ConnectionsRefused
         expr: (sum by (instance, reason) (rate(gamed_listener_refused_total[1m])) > 1)
@@ -234,7 +234,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} refuses connections ({{ $labels.reason }})'
           players: 'New players cannot connect, and get no message.'
-          runbook: docs/runbook.md#connectionsrefused
+          runbook: docs/guides/runbook.md#connectionsrefused
 
       - alert: ConnectionFlood
         expr: (sum by (instance) (rate(gamed_listener_closed_total{reason=~"hello_timeout|crowded|garbage|tls|proxy"}[1m])) > 200)
@@ -244,7 +244,7 @@ groups:
         annotations:
           summary: 'Hundreds of connections a second come to {{ $labels.node }} and never log in'
           players: 'Nothing, as long as the reason `crowded` is rare. Otherwise some logins need a second attempt.'
-          runbook: docs/runbook.md#connectionflood
+          runbook: docs/guides/runbook.md#connectionflood
 
       - alert: LoginsRefused
         expr: (sum by (instance) (rate(gamed_listener_closed_total{reason=~"bad_token|expired_token"}[5m])) > 10)
@@ -254,7 +254,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} refuses many tokens'
           players: 'Players cannot log in.'
-          runbook: docs/runbook.md#loginsrefused
+          runbook: docs/guides/runbook.md#loginsrefused
 
       - alert: NoFileDescriptors
         expr: (increase(gamed_listener_accept_errors_total[5m]) > 0 or process_open_fds{job="gamed"} / process_max_fds > 0.9)
@@ -263,7 +263,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} runs out of open files'
           players: 'New players are refused. Connected players stay connected.'
-          runbook: docs/runbook.md#nofiledescriptors
+          runbook: docs/guides/runbook.md#nofiledescriptors
 
       - alert: ShortOfMemory
         expr: (gamed_node_memory_pressure > 0)
@@ -273,7 +273,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} is short of memory and refuses players'
           players: 'New players are sent to other nodes. Connected players stay connected.'
-          runbook: docs/runbook.md#shortofmemory
+          runbook: docs/guides/runbook.md#shortofmemory
 
       - alert: LargeConsumersAreRefused
         expr: (rate(gamed_node_memory_refusals_total[2m]) > 0)
@@ -283,7 +283,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} refuses players to save memory'
           players: 'Those who hold most memory, or share an address with them, get busy. The others play on.'
-          runbook: docs/runbook.md#largeconsumersarerefused
+          runbook: docs/guides/runbook.md#largeconsumersarerefused
 
       - alert: NoMemoryForFailover
         # As in gamed check: the fullest node stops, and the others share its memory evenly. At 85 % a node refuses new players.
@@ -297,7 +297,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} would need {{ $value | humanize1024 }}B if another node stopped, and has too little memory for that'
           players: 'Nothing yet. After the next stop or crash this node refuses players, or is killed too.'
-          runbook: docs/runbook.md#nomemoryforfailover
+          runbook: docs/guides/runbook.md#nomemoryforfailover
 
       - alert: SettingsDiffer
         expr: count by (setting) (count by (setting, value) (gamed_node_setting_info)) > 1
@@ -306,7 +306,7 @@ groups:
         annotations:
           summary: 'The nodes have had {{ $value }} different values of {{ $labels.setting }} for an hour'
           players: 'It depends on the node: a login, a page or a game works at one and not at another.'
-          runbook: docs/runbook.md#settingsdiffer
+          runbook: docs/guides/runbook.md#settingsdiffer
 
       - alert: LogLinesLost
         expr: (increase(gamed_log_dropped_lines_total[5m]) > 0)
@@ -315,7 +315,7 @@ groups:
         annotations:
           summary: 'Nobody reads the log of {{ $labels.node }}'
           players: 'Nothing.'
-          runbook: docs/runbook.md#loglineslost
+          runbook: docs/guides/runbook.md#loglineslost
 
       - alert: StrangersAtTheCluster
         expr: (sum by (instance) (increase(gamed_cluster_gossip_refused_total[5m])) + sum by (instance) (increase(gamed_mesh_refused_total{by="us",reason="certificate"}[5m])) > 5)
@@ -325,7 +325,7 @@ groups:
         annotations:
           summary: 'Somebody without the keys of the cluster talks to {{ $labels.node }}'
           players: 'Nothing.'
-          runbook: docs/runbook.md#strangersatthecluster
+          runbook: docs/guides/runbook.md#strangersatthecluster
 
       - alert: CertificateEnds
         expr: (gamed_node_certificate_not_after_seconds - time() < 30 * 24 * 3600)
@@ -335,7 +335,7 @@ groups:
         annotations:
           summary: 'The {{ $labels.what }} of {{ $labels.node }} ends in less than 30 days'
           players: 'Nothing yet. When the certificate has expired, nobody can connect.'
-          runbook: docs/runbook.md#certificateends
+          runbook: docs/guides/runbook.md#certificateends
 
       - alert: SecretUnusable
         expr: (gamed_node_secret_unusable == 1)
@@ -345,4 +345,4 @@ groups:
         annotations:
           summary: '{{ $labels.node }} cannot use its newest {{ $labels.what }}'
           players: 'Nothing yet. The node may fail at its next restart, or when it needs a new link or a new key.'
-          runbook: docs/runbook.md#secretunusable
+          runbook: docs/guides/runbook.md#secretunusable

@@ -59,7 +59,7 @@ state of each entity, in whatever order the exports come.`,
 
 	sub("check", "Read every record and compare its checksum (exit code 1 when some are damaged)",
 		`Reads everything and names what is damaged. The bytes of damaged records stay in the store.
-In a cluster with files, start that node with an empty directory: the others fill it. Otherwise see docs/operating/state.md.`,
+In a cluster with files, start that node with an empty directory: the others fill it. Otherwise see docs/guides/storage.md.`,
 		accessRead, c.reportDamagedRecords)
 	sub("export", "Write all records to standard output, one JSON object a line",
 		`Each line has key, partition, term, count and state (base64), which import reads, and the

@@ -128,7 +128,7 @@ func (m *nodeMeta) whyIncompatible(self *nodeMeta) string {
 	case m.Config != self.Config:
 		return fmt.Sprintf("its configuration hash is %016x, here it is %016x: store, policy, partitions or hasher differ. "+
 			"Give all nodes the same --policy and the same kind of store (none, --data-dir or a database). "+
-			"To change the store, see docs/operating/state.md", m.Config, self.Config)
+			"To change the store, see docs/guides/storage.md", m.Config, self.Config)
 	}
 	return ""
 }

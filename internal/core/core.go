@@ -9,7 +9,7 @@
 //	c.Close()                     // after Run has returned
 //
 // A change of owner always works in the same way, whether the old owner crashed or was drained. The new owner builds the entities from its
-// copy, and every caller that waits for an answer sends its call again. docs/ARCHITECTURE.md has the ten rules.
+// copy, and every caller that waits for an answer sends its call again. docs/how-it-works/architecture.md has the ten rules.
 package core
 
 import (

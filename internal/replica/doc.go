@@ -1,5 +1,5 @@
 // Package replica keeps the state of every entity on several nodes and in the store, so that no crash loses what was acknowledged. It keeps
-// rules 1, 2, 4, 6 and 8 of docs/ARCHITECTURE.md.
+// rules 1, 2, 4, 6 and 8 of docs/how-it-works/architecture.md.
 //
 // [Partitions] is a node's share of all state. It is a step machine without a goroutine: tables, messages and ticks go in, messages and
 // batches for the store come out. [StoreWriter] does the reads and writes. Each running entity has an [Outbox], which is its way into

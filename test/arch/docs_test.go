@@ -84,7 +84,7 @@ func judgeTests(pkgs map[string]*pkg, file, text string) (found int, findings []
 }
 
 func TestArchitectureNamesWhatExists(t *testing.T) {
-	for _, file := range []string{"docs/ARCHITECTURE.md", "docs/internals.md"} {
+	for _, file := range []string{"docs/how-it-works/architecture.md", "docs/how-it-works/internals.md"} {
 		found, findings := judgeSymbols(parse(t, root), file, read(t, file))
 		report(t, findings)
 		if found < 10 {
@@ -95,12 +95,12 @@ func TestArchitectureNamesWhatExists(t *testing.T) {
 
 func TestDocumentsNameTestsThatExist(t *testing.T) {
 	pkgs := parse(t, root)
-	found, findings := judgeTests(pkgs, "docs/PROMISES.md", read(t, "docs/PROMISES.md"))
+	found, findings := judgeTests(pkgs, "docs/reference/promises.md", read(t, "docs/reference/promises.md"))
 	guards, more := judgeTests(pkgs, "SECURITY.md", read(t, "SECURITY.md"))
 	findings = append(findings, more...)
 
 	if found == 0 || guards == 0 {
-		t.Error("docs/PROMISES.md or SECURITY.md names no test: each promise names the one that proves it")
+		t.Error("docs/reference/promises.md or SECURITY.md names no test: each promise names the one that proves it")
 	}
 
 	docs, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))

@@ -44,7 +44,7 @@ func judgeTiers(file, source string, promised []string) (findings []string) {
 }
 
 func TestTestsKeepToTheTiers(t *testing.T) {
-	promised := mentions(read(t, "docs/PROMISES.md") + read(t, "SECURITY.md"))
+	promised := mentions(read(t, "docs/reference/promises.md") + read(t, "SECURITY.md"))
 	err := filepath.WalkDir(root, func(file string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(file, "_test.go") || strings.HasSuffix(filepath.ToSlash(file), "arch/tiers_test.go") {
 			return err

@@ -11,7 +11,7 @@ import (
 // writeModule writes a module whose only promise names TestPromised. It has a package for each folder, with these test functions.
 func writeModule(t *testing.T, functions map[string]string) string {
 	t.Helper()
-	files := map[string]string{"go.mod": "module sample\n\ngo 1.26\n", "docs/PROMISES.md": "`TestPromised`", "SECURITY.md": ""}
+	files := map[string]string{"go.mod": "module sample\n\ngo 1.26\n", "docs/reference/promises.md": "`TestPromised`", "SECURITY.md": ""}
 	for dir, source := range functions {
 		files[dir+"/sample_test.go"] = "package sample\n\nimport \"testing\"\n\n" + source
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // promisePages name the tests that must run.
-var promisePages = []string{"docs/PROMISES.md", "SECURITY.md"}
+var promisePages = []string{"docs/reference/promises.md", "SECURITY.md"}
 
 var quotedTest = regexp.MustCompile("`((?:Test|Fuzz)[A-Z]\\w*)`")
 

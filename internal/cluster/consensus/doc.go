@@ -1,5 +1,5 @@
 // Package consensus gives a cluster one history of tables: a Raft log (go.etcd.io/raft/v3). It decides which nodes are members, which of
-// them vote, and which have each partition. It keeps rules 3, 4, 6 and 7 of docs/ARCHITECTURE.md.
+// them vote, and which have each partition. It keeps rules 3, 4, 6 and 7 of docs/how-it-works/architecture.md.
 //
 // The package is a step machine: events go in, actions come out. It has no goroutine, no clock and no I/O, so the simulator runs it too.
 // Only one goroutine at a time may use a Machine.

@@ -118,7 +118,7 @@ func New(cfg Config) (*Machine, error) {
 		return nil, fmt.Errorf("%w, %q, and this node's is %q: check --cluster, or give the node an empty directory", ErrOtherCluster, saved.Name,
 			cfg.Name)
 	case saved.Store != cfg.Store:
-		return nil, fmt.Errorf("its cluster keeps its state in %s, and this node in %s: see docs/operating/state.md", saved.Store, cfg.Store)
+		return nil, fmt.Errorf("its cluster keeps its state in %s, and this node in %s: see docs/guides/storage.md", saved.Store, cfg.Store)
 	}
 
 	m.member = saved.Member

@@ -1,5 +1,5 @@
 // Package outcome keeps the outcomes of the calls that an entity has executed for other entities, so that none is executed twice. It is
-// the receiver's half of rule 5 in docs/ARCHITECTURE.md.
+// the receiver's half of rule 5 in docs/how-it-works/architecture.md.
 //
 //	room:  Add      in the same change as the handler's work
 //	room:  Find     the call comes again, and gets the same outcome
