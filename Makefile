@@ -6,7 +6,7 @@ MINUTES  ?= 10
 CASES    ?= quorum_(files|postgres)
 BENCH    ?= .
 RUNS     ?= 3
-TARGETS  ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
+RELEASER := v2.17.0
 LINT     := v2.15.0
 GOBIN    := $(shell go env GOPATH)/bin
 
@@ -28,16 +28,14 @@ build: ## the static binary bin/gamed
 	$(BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o bin/gamed ./cmd/gamed
 
 .PHONY: release
-release: ## archives for Linux, macOS and Windows in dist; needs tar and zip
-	rm -rf dist
-	set -e; for target in $(TARGETS); do \
-		os=$${target%/*} arch=$${target#*/}; name=gamed-$(VERSION)-$$os-$$arch; \
-		GOOS=$$os GOARCH=$$arch $(BUILD) -ldflags '-s -w -X main.version=$(VERSION)' -o dist/$$name/ ./cmd/gamed; \
-		cp LICENSE README.md CHANGELOG.md dist/$$name; \
-		if [ $$os = windows ]; then (cd dist && zip -qr $$name.zip $$name); else tar -C dist -czf dist/$$name.tar.gz $$name; fi; \
-		rm -r dist/$$name; \
-	done
-	cd dist && shasum -a 256 gamed-* >SHA256SUMS
+# A commit without a tag gets the changelog's version, marked as coming before it.
+release: export RELEASE ?= $(shell git describe --tags --exact-match 2>/dev/null || \
+	echo "$$(grep -om1 '[0-9]\+\.[0-9]\+\.[0-9]\+' CHANGELOG.md)-dev.g$$(git rev-parse --short HEAD)")
+release: $(GOBIN)/goreleaser ## archives for Linux, macOS and Windows, Debian packages and checksums, in dist
+	$(GOBIN)/goreleaser release --snapshot --clean --timeout 2h
+
+$(GOBIN)/goreleaser:
+	go install github.com/goreleaser/goreleaser/v2@$(RELEASER)
 
 .PHONY: rename
 # The module has no public address yet. Other texts that begin with its name, such as the label of gossip, must stay as they are.

@@ -44,7 +44,7 @@ type openAPI struct {
 
 func readOpenAPI(t *testing.T) (doc openAPI) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/openapi.yaml")
+	text, err := os.ReadFile("../../docs/reference/openapi.yaml")
 	if err := errors.Join(err, yaml.Unmarshal(text, &doc)); err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestOpenAPIHasAllRoutes(t *testing.T) {
 	slices.Sort(routes)
 	slices.Sort(described)
 	if !slices.Equal(routes, described) {
-		t.Errorf("the routes are\n%q\ndocs/openapi.yaml has\n%q", routes, described)
+		t.Errorf("the routes are\n%q\ndocs/reference/openapi.yaml has\n%q", routes, described)
 	}
 }
 

@@ -59,6 +59,7 @@ type Options struct {
 
 	Routes     map[string]http.Handler // more routes of the player port, by the patterns of http.ServeMux; see listener.Options.Routes
 	Metrics    []prometheus.Collector  // more metrics
+	Registry   *prometheus.Registry    // gets all metrics; nil: one of its own
 	CheckToken TokenCheck              // for tokens that are not the cluster's own; may be nil
 	Plug       *plug.Plug              // lets the demo silence the links to other nodes; may be nil
 
@@ -126,7 +127,7 @@ func New(opt Options) (_ *Node, err error) {
 	cfg := opt.Config
 	n := &Node{startedAt: time.Now(), opt: opt, log: opt.Log, clock: clock.New()}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	reg := prometheus.NewRegistry()
+	reg := cmp.Or(opt.Registry, prometheus.NewRegistry())
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 
 	undo := []func(){n.cancel}

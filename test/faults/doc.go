@@ -17,7 +17,7 @@
 // # Running
 //
 //	GAMED_TIER=ci go test ./test/faults   # short forms of the most important cases
-//	make test-full ONLY=test/faults       # all cases in full, with the times of docs/MEASUREMENTS.md; needs an idle machine
+//	make test-full ONLY=test/faults       # all cases in full, with the times of docs/reference/performance.md; needs an idle machine
 //	make soak MINUTES=30                  # TestSoak for so long
 //
 // Most tests need Linux, root, iproute2 and nftables, so the quick tier skips them. Those of disks also need loop devices, e2fsprogs and

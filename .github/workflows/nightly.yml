@@ -1,0 +1,15 @@
+name: Full tier
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  full:
+    uses: ./.github/workflows/run.yml
+    with:
+      tier: full

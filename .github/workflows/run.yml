@@ -1,0 +1,33 @@
+name: Run a tier
+
+on:
+  workflow_call:
+    inputs:
+      tier:
+        description: ci or full
+        type: string
+        required: true
+
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+      - run: sudo apt-get update -qq && sudo apt-get install -qq -y --no-install-recommends docker-compose
+      # The tests create networks and control groups, so they need root.
+      - run: sudo git config --global --add safe.directory "$PWD" && sudo env "PATH=$PATH" bash .ci/run "$TIER"
+        env:
+          TIER: ${{ inputs.tier }}
+      - if: always()
+        run: sudo chown -R "$USER" .
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs
+          path: bin/test-*

@@ -1,0 +1,117 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"gamed/cmd/gamed/stock"
+	"gamed/internal/node"
+	"gamed/loadtest/cluster"
+)
+
+// descriptionPattern matches prometheus.Desc.String, which is the only way to read a Desc.
+var descriptionPattern = regexp.MustCompile(
+	`fqName: "(\w+)", help: ("(?:[^"\\]|\\.)*").*constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}`)
+
+var labelValue = regexp.MustCompile(`="[^"]*"`)
+
+type metric struct{ name, kind, labels, help string }
+
+func writeMetrics(p *page) error {
+	metrics, err := listNodeMetrics()
+	if err != nil {
+		return err
+	}
+
+	p.addBlock("# Metrics")
+	p.addBlock("Each node serves these at `/metrics` of its admin port, beside Go's usual `go_` and `process_` metrics. A metric with labels\n" +
+		"may be missing until it has a value. No label is the name of a player or a room.")
+	section := ""
+	for _, m := range metrics {
+		if subsystem := strings.Split(m.name, "_")[1]; subsystem != section {
+			section = subsystem
+			p.addBlock("## " + section)
+			p.beginTable("metric", "type", "labels", "meaning")
+		}
+		p.addRow(quoteCode(m.name), m.kind, m.labels, m.help)
+	}
+	return nil
+}
+
+// listNodeMetrics returns the metrics of a node with a data directory, sorted by name.
+func listNodeMetrics() ([]metric, error) {
+	dir, err := os.MkdirTemp("", "gamed-reference")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+
+	program := stock.Program()
+	settings, err := program.ParseFlags(append([]string{"--data-dir", dir}, cluster.OnLoopback...))
+	if err != nil {
+		return nil, err
+	}
+
+	options := program.NodeOptions(settings, slog.New(slog.DiscardHandler))
+	options.LogDropped = func() uint64 { return 0 }
+	options.Registry = prometheus.NewRegistry()
+	n, err := node.New(options)
+	if err != nil {
+		return nil, err
+	}
+
+	metrics, err := listRegisteredMetrics(options.Registry)
+	n.Kill()
+	_ = n.Run(context.Background()) // it only closes the ports, and says that it was killed
+	return metrics, err
+}
+
+func listRegisteredMetrics(registry *prometheus.Registry) (metrics []metric, err error) {
+	families, err := registry.Gather()
+	if err != nil {
+		return nil, err
+	}
+	kinds := map[string]string{}
+	for _, family := range families {
+		kinds[family.GetName()] = strings.ToLower(family.GetType().String())
+	}
+
+	descriptions := make(chan *prometheus.Desc)
+	go func() {
+		registry.Describe(descriptions)
+		close(descriptions)
+	}()
+	for description := range descriptions {
+		match := descriptionPattern.FindStringSubmatch(description.String())
+		switch {
+		case match == nil:
+			err = fmt.Errorf("cannot read %s", description)
+		case strings.HasPrefix(match[1], "gamed_"):
+			help, _ := strconv.Unquote(match[2]) // the pattern has matched a quoted text
+			labels := strings.Trim(labelValue.ReplaceAllString(match[3], "")+","+match[4], ",")
+			metrics = append(metrics, metric{name: match[1], kind: kindOf(match[1], kinds), labels: labels, help: help})
+		}
+	}
+
+	slices.SortFunc(metrics, func(a, b metric) int { return strings.Compare(a.name, b.name) })
+	return slices.Compact(metrics), err
+}
+
+// kindOf returns a metric's type. The registry knows it only if the metric has a value; otherwise the name says it.
+func kindOf(name string, known map[string]string) string {
+	switch {
+	case known[name] != "":
+		return known[name]
+	case strings.HasSuffix(name, "_total"):
+		return "counter"
+	}
+	return "gauge"
+}
