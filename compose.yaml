@@ -49,7 +49,7 @@ x-node: &node
   networks:
     default:
       aliases: [gamed] # this name resolves to all nodes
-  # The node keeps a budget within this limit (docs/operating.md), so that the kernel need not kill it.
+  # The node keeps a budget within this limit (docs/guides/memory.md), so that the kernel need not kill it.
   mem_limit: ${GAMED_MEMORY:-1g}
   pids_limit: 512
   ulimits: *open-files

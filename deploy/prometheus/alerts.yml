@@ -1,6 +1,6 @@
-# The alerts of gamed. Each alert has an entry in docs/guides/runbook.md that begins with what players notice, and a test in alerts_test.yml.
-# `page` wakes somebody up, `ticket` waits until the morning. The join with gamed_build_info adds the label node: in containers,
-# instance is only an IP address.
+# The alerts of gamed. Each alert has an entry in docs/guides/runbook.md that begins with what players notice, and a test in
+# alerts_test.yml. `page` wakes somebody up, `ticket` waits until the morning. The join with gamed_build_info adds the label node: in
+# containers, instance is only an IP address.
 groups:
   - name: gamed
     rules:

@@ -7,9 +7,9 @@ import (
 	"gamed/internal/replica"
 )
 
-// After a durable change, only what follows from it waits for the store (rule 1 of docs/how-it-works/architecture.md). Example: Ann's deposit waits for
-// a database that hangs, and she goes on chatting. So a player remembers which parts have such a change. A room has one part, and always
-// waits.
+// After a durable change, only what follows from it waits for the store (rule 1 of docs/how-it-works/architecture.md). Example: Ann's
+// deposit waits for a database that hangs, and she goes on chatting. So a player remembers which parts have such a change. A room has one
+// part, and always waits.
 
 // Entries of Runtime.unstored that are no topics.
 const (

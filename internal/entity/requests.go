@@ -13,8 +13,8 @@ import (
 	"gamed/protocol"
 )
 
-// This file is the sender's half of rule 5 in docs/how-it-works/architecture.md; notes.go is the receiver's. An entity keeps each request until it has
-// the outcome. When the way to a receiver changes, it sends all of them again, in order.
+// This file is the sender's half of rule 5 in docs/how-it-works/architecture.md; notes.go is the receiver's. An entity keeps each request
+// until it has the outcome. When the way to a receiver changes, it sends all of them again, in order.
 
 // Request is a message to another entity that needs an answer: a client's call to a room, a part's call, a resume or a leave.
 type Request struct {

@@ -1,8 +1,8 @@
 // Package gateway connects the players' sockets on this node with the players' entities, which may be on any node.
 //
-// It keeps every HELLO and call until it is answered (rule 5 of docs/how-it-works/architecture.md). When the table names another term, or the link to
-// the owner was replaced, it sends them again in their old order. The entity recognizes refs that it has executed, so the client notices
-// nothing but a pause.
+// It keeps every HELLO and call until it is answered (rule 5 of docs/how-it-works/architecture.md). When the table names another term, or
+// the link to the owner was replaced, it sends them again in their old order. The entity recognizes refs that it has executed, so the
+// client notices nothing but a pause.
 //
 //	g.Hello(conn, hello)   // a client has connected
 //	g.Frames(conn, calls)  // the calls go to the player's owner

@@ -103,14 +103,11 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 		t.Error("docs/reference/promises.md or SECURITY.md names no test: each promise names the one that proves it")
 	}
 
-	docs, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	for _, file := range docs {
-		name := "docs/" + filepath.Base(file)
-		_, more := judgeTests(pkgs, name, read(t, name))
+	for name, text := range readPages(t) {
+		if !isManualPage(name) {
+			continue
+		}
+		_, more := judgeTests(pkgs, name, text)
 		findings = append(findings, more...)
 	}
 	report(t, findings)

@@ -215,7 +215,7 @@ func (w *world) logIn(count int) (players []*client.Client) {
 	return players
 }
 
-// TestStoreNumbers measures what docs/guides/storage.md says. It only prints, because the figures depend on the machine.
+// TestStoreNumbers measures the speed of the stores. It only prints, because the figures depend on the machine.
 func TestStoreNumbers(t *testing.T) {
 	tier.Require(t, tier.Full)
 	if tier.SoakTime() == 0 {

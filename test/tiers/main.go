@@ -8,7 +8,8 @@
 // The command compiles all tests first, so that no compiler runs beside real nodes. It goes on after a failure, a panic or a timeout. It
 // ends with one table, also when it is interrupted. The table and the logs are in a new folder under bin.
 //
-// The exit code is 1 if a test failed or did not run. A test that docs/reference/promises.md or SECURITY.md names also fails by being skipped.
+// The exit code is 1 if a test failed or did not run. A test that docs/reference/promises.md or SECURITY.md names also fails by being
+// skipped.
 package main
 
 import (

@@ -71,8 +71,8 @@ type Options struct {
 	MustExist bool // a directory that has lost its entities must not pass for a holder
 	// HasPeers says that other nodes have the same entities. Open then reads everything, and repairs damaged files as Repair does.
 	HasPeers bool
-	// MayLose says that no single disk is believed (rule 8 of docs/how-it-works/architecture.md). With HasPeers, Open then also accepts files that have
-	// lost something which it cannot name. See IsIncomplete.
+	// MayLose says that no single disk is believed (rule 8 of docs/how-it-works/architecture.md). With HasPeers, Open then also accepts
+	// files that have lost something which it cannot name. See IsIncomplete.
 	MayLose bool
 	// CacheBytes bounds the memory for recent writes and for blocks that were read. It is kept between 4 and 64 MiB; 0 means 64 MiB.
 	CacheBytes int

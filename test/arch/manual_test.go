@@ -1,0 +1,140 @@
+package arch
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+const manualIndex = "docs/README.md"
+
+var (
+	// linkTarget matches the end of "[text](target)", and the definition "[label]: target".
+	linkTarget  = regexp.MustCompile(`(?m)\]\(([^)\s]+)[^)]*\)|^\[[^\]^]+\]: +(\S+)`)
+	urlScheme   = regexp.MustCompile(`^[a-z]+:`)
+	heading     = regexp.MustCompile(`(?m)^#{1,6} +(.+)$`)
+	notInAnchor = regexp.MustCompile(`[^\pL\pN_ -]`)
+)
+
+// readPages returns the text of each Markdown file that git knows or would add, by its path from the root.
+func readPages(t *testing.T) map[string]string {
+	t.Helper()
+	list, err := exec.Command("git", "-C", root, "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.md").Output()
+	if err != nil {
+		t.Fatalf("list the pages: %v", err)
+	}
+
+	pages := map[string]string{}
+	for name := range strings.SplitSeq(strings.TrimSuffix(string(list), "\x00"), "\x00") {
+		if _, err := os.Stat(filepath.Join(root, name)); !os.IsNotExist(err) { // git lists a deleted file until that is staged
+			pages[name] = read(t, name)
+		}
+	}
+	return pages
+}
+
+// isManualPage reports whether a page belongs into the manual's index. Decisions have an index of their own.
+func isManualPage(name string) bool {
+	return strings.HasPrefix(name, "docs/") && !strings.HasPrefix(name, "docs/adr/0") && name != manualIndex
+}
+
+type pageLink struct {
+	file   string // from the root
+	anchor string // without "#"; may be empty
+}
+
+// findLinks returns the relative links and images of a page, except those in code.
+func findLinks(name, text string) (links []pageLink) {
+	prose := quoted.ReplaceAllString(fence.ReplaceAllString(text, ""), "code")
+	for _, match := range linkTarget.FindAllStringSubmatch(prose, -1) {
+		target := match[1] + match[2]
+		if urlScheme.MatchString(target) {
+			continue
+		}
+
+		file, anchor, _ := strings.Cut(target, "#")
+		if file == "" {
+			file = path.Base(name)
+		}
+		links = append(links, pageLink{file: path.Join(path.Dir(name), file), anchor: anchor})
+	}
+	return links
+}
+
+// findAnchors returns the anchors that GitHub gives to the headings of a page.
+func findAnchors(text string) (anchors []string) {
+	for _, match := range heading.FindAllStringSubmatch(fence.ReplaceAllString(text, ""), -1) {
+		title := strings.ToLower(linkTarget.ReplaceAllString(match[1], ""))
+		base := strings.ReplaceAll(notInAnchor.ReplaceAllString(title, ""), " ", "-")
+
+		anchor := base
+		for repeat := 1; slices.Contains(anchors, anchor); repeat++ {
+			anchor = fmt.Sprintf("%s-%d", base, repeat)
+		}
+		anchors = append(anchors, anchor)
+	}
+	return anchors
+}
+
+func judgeLinks(tree fs.FS, pages map[string]string) (findings []string) {
+	for name, text := range pages {
+		for _, link := range findLinks(name, text) {
+			if _, err := fs.Stat(tree, link.file); err != nil {
+				findings = append(findings, fmt.Sprintf("%s links to %s, which does not exist", name, link.file))
+			} else if link.anchor != "" && !slices.Contains(findAnchors(pages[link.file]), link.anchor) {
+				findings = append(findings, fmt.Sprintf("%s links to %s, which has no heading #%s", name, link.file, link.anchor))
+			}
+		}
+	}
+	return findings
+}
+
+func judgeIndex(pages map[string]string) (findings []string) {
+	listed := findLinks(manualIndex, pages[manualIndex])
+	for name := range pages {
+		if !isManualPage(name) {
+			continue
+		}
+		if !slices.Contains(listed, pageLink{file: name}) {
+			findings = append(findings, name+" is not in "+manualIndex+": add a link there")
+		}
+
+		stem := strings.TrimSuffix(name, "README.md")
+		if path.Dir(name) != "docs" && stem != strings.ToLower(stem) {
+			findings = append(findings, name+" needs a name in lower case")
+		}
+	}
+	return findings
+}
+
+func TestLinksResolve(t *testing.T) {
+	report(t, judgeLinks(os.DirFS(root), readPages(t)))
+}
+
+func TestTheIndexHasEveryPage(t *testing.T) {
+	report(t, judgeIndex(readPages(t)))
+}
+
+func TestManualRulesBite(t *testing.T) {
+	pages := map[string]string{
+		manualIndex: "[a](guides/a.md) [a](guides/a.md#use---join-1) [a](guides/a.md#comment) ![b](gone.png) `f[T](x)` [c](https://example.com)",
+
+		"docs/guides/a.md": "# Use `--join`\n## Use `--join`\n```sh\n# comment\n```\n[up](../README.md) [top](#use---join)\n[label]: lost.md",
+		"docs/guides/B.md": "",
+	}
+	tree := fstest.MapFS{}
+	for name := range pages {
+		tree[name] = &fstest.MapFile{}
+	}
+
+	want(t, judgeLinks(tree, pages), "docs/gone.png", "no heading #comment", "docs/guides/lost.md")
+	want(t, judgeIndex(pages), "B.md is not in", "B.md needs a name in lower case")
+}
