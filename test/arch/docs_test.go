@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 var (
@@ -136,7 +137,10 @@ func TestDocumentRulesBite(t *testing.T) {
 	want(t, findings, "`TestGone`")
 }
 
-// judgeDecision: a decision has its four parts, so that it can be weighed again.
+// decisionHead matches the first three lines of a decision. Its groups are the number, the title, the date and the status.
+var decisionHead = regexp.MustCompile(`^# (\d{4}) (.+)\n\nDate: (\S+)\. Status: (accepted|superseded (?:in part )?by \[\d{4}\]\(.+\))\.\n`)
+
+// judgeDecision: a decision has a date, a status and its four parts, so that it can be weighed again. The index agrees with it.
 func judgeDecision(name, text, index string) (findings []string) {
 	for _, part := range []string{"**Decision.**", "**Cost.**", "**Pay-off.**", "**Look again**"} {
 		if !strings.Contains(text, part) {
@@ -144,11 +148,17 @@ func judgeDecision(name, text, index string) (findings []string) {
 		}
 	}
 
-	if !strings.HasPrefix(text, "# "+name[:4]+" ") {
-		findings = append(findings, name+" does not begin with its number and title")
+	head := decisionHead.FindStringSubmatch(text)
+	if head == nil || head[1] != name[:4] {
+		return append(findings, name+` does not begin with "# NUMBER Title", an empty line, and "Date: YYYY-MM-DD. Status: accepted."`)
 	}
-	if !strings.Contains(index, "("+name+")") {
-		findings = append(findings, name+" is not in docs/adr/README.md")
+	if _, err := time.Parse(time.DateOnly, head[3]); err != nil {
+		findings = append(findings, fmt.Sprintf("%s has a wrong date: %v", name, err))
+	}
+
+	row := fmt.Sprintf("| [%s](%s) | %s | %s |", head[1], name, head[2], head[4])
+	if !strings.Contains(index, row) {
+		findings = append(findings, name+" is not in docs/adr/README.md as "+row)
 	}
 	return findings
 }
@@ -167,5 +177,10 @@ func TestDecisionsAreComplete(t *testing.T) {
 	}
 
 	want(t, judgeDecision("0001-a.md", "# 0002 A\n**Decision.** **Cost.** **Pay-off.**", ""),
-		"does not begin", "is not in", "lacks **Look again**")
+		"does not begin", "lacks **Look again**")
+
+	const parts = "**Decision.** **Cost.** **Pay-off.** **Look again**"
+	want(t, judgeDecision("0001-a.md", "# 0001 A\n\nDate: 2026-01-01. Status: superseded.\n"+parts, ""), "does not begin")
+	want(t, judgeDecision("0001-a.md", "# 0001 A\n\nDate: 2026-13-01. Status: accepted.\n"+parts, "| [0001](0001-a.md) | B | accepted |"),
+		"wrong date", "is not in")
 }
