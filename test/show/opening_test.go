@@ -24,13 +24,13 @@ func startLocalShow(t *testing.T, flags ...string) (links map[string]string) {
 	t.Helper()
 	dir := t.TempDir()
 	write(t, dir, "questions.csv", questions)
-	return startLocalShowIn(t, dir, flags...)
+	return startLocalShowIn(t, dir, "questions.csv", flags...)
 }
 
-// startLocalShowIn is startLocalShow for a folder that has a questions.csv.
-func startLocalShowIn(t *testing.T, dir string, flags ...string) (links map[string]string) {
+// startLocalShowIn is startLocalShow with a file of questions in a folder.
+func startLocalShowIn(t *testing.T, dir, file string, flags ...string) (links map[string]string) {
 	t.Helper()
-	args := append([]string{"show", "start", "questions.csv", "--listen", "127.0.0.1:0"}, flags...)
+	args := append([]string{"show", "start", file, "--listen", "127.0.0.1:0"}, flags...)
 	cmd := exec.CommandContext(t.Context(), testkit.Gamed(t), args...)
 	cmd.Dir = dir
 	cmd.Stderr = t.Output()

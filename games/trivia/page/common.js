@@ -287,7 +287,8 @@ function runReadingBar(ms) {
 export function buildName(nick) {
   const [, name, tag] = nick.match(/^(.*?)(?: (#\w{4}))?$/s);
   const whole = Object.assign(element("span", "", "name"), { dir: "ltr", title: nick });
-  whole.append(element("bdi", name), tag ? element("i", tag) : "");
+  const isLatin = /^[ -ÿ]*$/.test(name); // our font draws nothing for a letter that the device lacks. The system's draws a box
+  whole.append(element("bdi", name, isLatin ? "" : "systemFont"), tag ? element("i", tag) : "");
   return whole;
 }
 

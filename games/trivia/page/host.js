@@ -40,7 +40,7 @@ function draw(now) {
   }
   $("standing").hidden = !best.length;
   if (drawBoard("best", best, { hasPoints: stage.kind === "points" })) {
-    best.forEach((entry, i) => $("best").children[i].append(...buildNameButtons(entry, order)));
+    best.forEach((entry, i) => $("best").children[i].append(buildNameButtons(entry, order)));
   }
   drawArrivalsAndClaims(status);
   $("best").classList.toggle("final", ["paying", "over"].includes(stage.phase));
@@ -50,7 +50,7 @@ function draw(now) {
 function drawArrivalsAndClaims({ names = [], claims = [], best }) {
   const unranked = names.filter(({ player }) => !best.some((entry) => entry.player === player));
   $("guests").hidden = !unranked.length;
-  drawNames("arrivals", unranked, (line, entry) => line.append(...buildNameButtons(entry, order)));
+  drawNames("arrivals", unranked, (line, entry) => line.append(buildNameButtons(entry, order)));
   $("vouchers").hidden = !claims.length;
   drawNames("claims", claims, (line, { claim }) => line.append(element("code", claim)));
   $("claims").classList.toggle("covered", !$("reveal").checked);

@@ -52,5 +52,7 @@ function askToRename({ player, nick }, order) {
 export function buildNameButtons(entry, order) {
   const build = (key, className, ask) =>
     Object.assign(element("button", t(key), className), { ariaLabel: `${t(key)} ${entry.nick}`, onclick: () => ask(entry, order) });
-  return [build("rename", "rename", askToRename), build("ban", "danger", askToBan)];
+  const buttons = element("div", "", "actions");
+  buttons.append(build("rename", "", askToRename), build("ban", "danger", askToBan));
+  return buttons;
 }
