@@ -137,7 +137,8 @@ func TestPaceAndStageInBrowsers(t *testing.T) {
 	ann.addGuests(longName, strings.Repeat("W", 30), "Bo", "Quizzly Bears", "Zoë")
 	host.shows("Zoë")
 
-	host.text("start.click(), pause.click()") // the pause holds the reading time
+	// The pause holds the reading time. It is repeated, because a stoppage on a busy machine puts the start off.
+	host.text("start.click(), pause.click(), window.pausing = setInterval(() => resume.hidden ? pause.click() : clearInterval(pausing), 50)")
 	for _, d := range []*device{host, screen, ann} {
 		d.shows("Where is the sun?", "paused")
 		d.hides("Above")

@@ -83,10 +83,12 @@ function hold(next, at) {
     if (next?.question && next.question.at === stage?.question?.at) next.lag_ms = stage.lag_ms; // it keeps its time
     if (delayOf(next)) await sleep(Math.min(at + lagOf(next) + delayOf(next) - game.serverTime(), delayOf(next)));
     if (!me || !isQuestionOn(next) || next.opened_at !== stage?.opened_at) await refresh();
+    const mayBeRenamed = next?.phase === "lobby" && next.opened_at === stage?.opened_at;
     stage = next;
     if (stage?.closes_at) updateTiming(closesIn, received);
     draw();
-    if (stage?.kind === "points" && stage.best && !me.rank) setTimeout(() => refresh().then(draw), 1000);
+    const lacksRank = stage?.kind === "points" && stage.best && !me.rank;
+    if (lacksRank || mayBeRenamed) setTimeout(() => refresh().then(draw), 1000); // the push may have overtaken the news for this part
   }).catch(console.error);
 }
 
