@@ -100,5 +100,5 @@ func TestThePageOfCards(t *testing.T) {
 	v.until("/rating (1516|1484)/.test(document.body.innerText)")
 	v.shot("over")
 	v.do(chromedp.Navigate(pages + "cards/?watch=cards:invented"))
-	shows("spectators")
+	shows("was never opened")
 }
