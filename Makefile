@@ -125,7 +125,6 @@ bench: build ## measure next to C, Redis, PostgreSQL and Erlang, into docs; 8 mi
 	$(MAKE) -s -C loadtest/bench
 	$(BUILD) -o bin/faulty ./loadtest/bench/faulty
 	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --docs docs $(if $(FULL),--full)
-	go test ./test/faults -run '^$$' -bench Arena -benchtime 200x
 
 # The counts of a show, and RUNS (3) duels of each kind with C; fails when a limit is missed; 12 minutes, or 4 with RUNS=0.
 bench-check: build

@@ -22,6 +22,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/branch"
 	"gamed/internal/config"
+	"gamed/internal/logging/metric"
 	"gamed/internal/part"
 	"gamed/internal/wait"
 )
@@ -107,18 +108,19 @@ func endpointFromLogin(l *Login) (Endpoint, error) {
 	return Endpoint{l.Addrs, opt}, err
 }
 
+// RegisterMetrics adds the bridge's metrics to Metrics, and returns the counters. Run calls it.
+func (b *Bridge) RegisterMetrics() (bytes, errs *prometheus.CounterVec) {
+	group := metric.Of(b.Metrics, "bridge")
+	began := time.Now()
+	group.GaugeFunc("silence_seconds", "Time since both directions last worked.", func() float64 {
+		return min(b.timeSinceLastSuccess(), time.Since(began)).Seconds()
+	})
+	return group.Counters("bytes_total", "Bytes carried.", "direction"), group.Counters("errors_total", "Calls that failed.", "direction")
+}
+
 // Run works until ctx ends, or a cluster ends the bridge's session for good. It waits for a cluster that cannot be reached.
 func (b *Bridge) Run(ctx context.Context) error {
-	counter := func(name, help string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{"direction"})
-	}
-	bytes := counter("gamed_bridge_bytes_total", "Bytes carried.")
-	errs := counter("gamed_bridge_errors_total", "Calls that failed.")
-	silence := prometheus.GaugeOpts{Name: "gamed_bridge_silence_seconds", Help: "Time since both directions last worked."}
-	began := time.Now()
-	seconds := func() float64 { return min(b.timeSinceLastSuccess(), time.Since(began)).Seconds() }
-	b.Metrics.MustRegister(bytes, errs, prometheus.NewGaugeFunc(silence, seconds))
-
+	bytes, errs := b.RegisterMetrics()
 	hub, err := b.dialWithRetry(ctx, b.Hub)
 	if hub == nil {
 		return err

@@ -1,17 +1,19 @@
 #!/usr/bin/env -S python3 -B
 """performance: measures gamed next to C, Erlang, Redis and PostgreSQL, and writes the pages about that.
 
-  performance.py --gamed bin/gamed --faulty bin/faulty --docs docs       8 minutes; writes PERFORMANCE.md and DISPATCH.md
-  performance.py ... --full                                              25 minutes; more runs, and MEASUREMENTS.md too
-  performance.py ... --only job,duels,dispatch,connections,nodes,profile,crowd     prints these parts
+  performance.py --gamed bin/gamed --faulty bin/faulty --docs docs       8 minutes; writes performance.md, its chart, and dispatch.md
+  performance.py ... --full                                              25 minutes; more runs
+  performance.py ... --only job,duels,arena,dispatch,connections,nodes,profile,crowd     prints these parts
   performance.py --gamed bin/gamed --check 3         the counts of the job, then three runs of each duel; nothing is written
   performance.py --gamed bin/gamed --check 0         only the counts, which hold on a busy machine too: 4 minutes
 
 Exit: 0 fine, 1 a figure is over its must, 2 usage, 3 no valid figure.
 """
 import argparse
+import html
 import json
 import os
+import re
 import shutil
 import statistics
 import subprocess
@@ -36,7 +38,7 @@ JOB = [
     (show.watchers, 'watcher_messages', 'the same for a player who only watches', '', .5, .2),
     (show.counts, 'login_messages', 'the same for login and join', '', 9, 6),
     (show.files, 'files', 'one of ten questions with `--data-dir` ÷ without', '×', 1.15, 1.05),
-    (show.files, 'file_bytes', 'written to files for a question, by owner and copy', 'KB', 2, 1),
+    (show.files, 'file_bytes', 'written to files for a question, by owner and copies', 'KB', 2, 1),
     (show.island, 'island', 'a question with 8 branches on an island, with hub and bridge ÷ one room', '×', 1.1, 1.05),
     (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×', 4, 2),
     (deposit.deposit, 'postgres', 'the same ÷ PostgreSQL with a synchronous standby', '×', .5, .25),
@@ -140,11 +142,11 @@ def figure(v):
 
 # ---- the parts; each gives Markdown ----
 def job(a):
-    out = ['| | gamed | must | aim | |', '|---|---|---|---|---|']
-    for (_, _, words, unit, must, aim), each in measure_job(a.gamed, JOB, 3 if a.full else 1):
+    out = ['| | gamed |', '|---|---|']
+    for (_, _, words, unit, _, _), each in measure_job(a.gamed, JOB, 3 if a.full else 1):
         unit = ' KB' if unit == 'KB' else ''
         got = '**%.3g%s**' % (statistics.median(each), unit) if each else 'no valid figure'
-        out.append('| %s | %s | %g%s | %g%s | %s |' % (words, got, must, unit, aim, unit, 'missed' if each and statistics.median(each) > must else ''))
+        out.append('| %s | %s |' % (words, got))
     return out
 
 
@@ -181,19 +183,54 @@ def duels(a):
         got = [(s, measure(s)) for s in servers]
         return '; '.join('%s %s' % (names[s], show(v)) for s, v in got if v is not None) or 'no valid figure'
 
-    out = ['| | gamed | lowest–highest round | Erlang | must | aim | CPU-s per million messages: gamed, C |', '|---|---|---|---|---|---|---|']
-    for mode, words, servers, must, aim in MODES:
+    out = ['| | gamed | lowest–highest round | Erlang | CPU-s per million messages: gamed, C |', '|---|---|---|---|---|']
+    bars = []
+    for mode, words, servers, _, _ in MODES:
         g = one(mode, 'gamed')
+        if g:
+            bars.append((words, g['ratio']))
         e = erlang(servers if a.full else servers[-1:], lambda s: one(mode, s), lambda v: '%.2f' % v['ratio'])
         mine = ('**%.2f**' % g['ratio'], '%.2f–%.2f' % (g['low'], g['high'])) if g else ('no valid figure', '')
         cpu = '%.2f, %.2f' % (g['x'], g['c']) if g else ''
-        out.append('| %s (`%s`) | %s | %s | %s | %s | %s | %s |' % (words, mode, *mine, e, must, aim, cpu))
-    words, servers, must, aim = IDLE
+        out.append('| %s (`%s`) | %s | %s | %s | %s |' % (words, mode, *mine, e, cpu))
+    words, servers, _, _ = IDLE
     kb = lambda v: '%.1f KB' % (v / 1024)
     g = memory('gamed')
     e = erlang(servers if a.full else servers[:1], memory, kb)
-    out.append('| %s (`idle`) | **%s** | | %s (socket only) | %s | %s | |' % (words, kb(g) if g else 'no valid figure', e, kb(must), kb(aim)))
+    out.append('| %s (`idle`) | **%s** | | %s (socket only) | |' % (words, kb(g) if g else 'no valid figure', e))
+    if a.docs and bars:
+        draw_chart(os.path.join(a.docs, 'images', 'performance.svg'), bars)
+        out = ['![CPU time for a message, as a ratio to a C server](../images/performance.svg)', '', *out]
     return out
+
+
+def draw_chart(path, bars):
+    """Writes an SVG with a bar for each (label, ratio), and a line at 1."""
+    left, top, row = 390, 56, 30
+    scale = 330 / max(1, *(ratio for _, ratio in bars))
+    bottom = top + row * len(bars)
+    shapes = ['<rect width="100%" height="100%" fill="white"/>',
+              '<text x="16" y="26" font-weight="bold">CPU time for a message, as a ratio to a bare C server. Less is better.</text>']
+    for i, (label, ratio) in enumerate(bars):
+        y = top + row * i
+        shapes += ['<text x="%d" y="%d" text-anchor="end">%s</text>' % (left - 10, y + 15, html.escape(label)),
+                   '<rect x="%d" y="%d" width="%d" height="20" fill="#3b6fd4"/>' % (left, y, ratio * scale),
+                   '<text x="%d" y="%d">%.2f</text>' % (left + max(ratio, 1) * scale + 6, y + 15, ratio)]
+    shapes += ['<path d="M%d %dV%d" stroke="black" stroke-dasharray="4"/>' % (left + scale, top - 4, bottom),
+               '<text x="%d" y="%d" text-anchor="middle">C</text>' % (left + scale, top - 8)]
+    with open(path, 'w') as f:
+        f.write('<svg xmlns="http://www.w3.org/2000/svg" width="780" height="%d" font-family="sans-serif" font-size="13">\n%s\n</svg>\n'
+                % (bottom + 10, '\n'.join(shapes)))
+
+
+def arena(a):
+    r = subprocess.run(['go', 'test', './test/faults', '-run', '^$', '-bench', 'Arena', '-benchtime', '200x'], cwd=kit.HERE + '/../..',
+                       capture_output=True, text=True, preexec_fn=lambda: os.sched_setaffinity(0, {kit.SERVER_CPU, kit.LG_CPU}))
+    rows = re.findall(r'nodes=(\d+)/players=(\d+).*\s(\S+) bytes/tick\s+(\S+) cores\s+(\S+) ticks/s', r.stdout)
+    if r.returncode or not rows:
+        raise kit.Failed('BenchmarkArena: ' + (r.stdout + r.stderr)[-300:])
+    return ['| nodes | players | bytes of a tick for a client | cores of all nodes | ticks a second |', '|---|---|---|---|---|',
+            *('| %d | %d | %.0f | %.2f | %.1f |' % tuple(map(float, row)) for row in rows)]
 
 
 def dispatch(a):
@@ -325,6 +362,7 @@ PARTS = [
 A question includes its answers, result and verdicts. For the deposits 100 clients keep three nodes busy."""),
     ('duels', 'Next to C and Erlang', duels, """CPU per message as a ratio to a C epoll server, both on one core in one run, in turns of 150 ms. The reference of the routed rows is
 a *local* C echo. One worker, 1,000 players, payloads of 64 bytes, every answer checked."""),
+    ('arena', 'A game in real time', arena, """One room with 600 objects ticks 20 times a second. Each player steers 20 times a second, and has a view of a tenth of the world."""),
     ('dispatch', 'One worker, n workers, a goroutine each', dispatch, """The same load under the three settings of `--dispatch`; the server may use both cores, the load generator fills one of them
 besides."""),
     ('connections', 'From 100 to 19,000 connections', connections, """One node with one worker on one core."""),
@@ -337,10 +375,9 @@ copy are in the memory. Each has made one call."""),
 ]
 
 
-# File, title, and the parts of each page. The last one needs --full.
-PAGES = [('PERFORMANCE.md', 'What gamed costs', ['job', 'duels']),
-         ('DISPATCH.md', 'Why n workers run m players', ['dispatch']),
-         ('MEASUREMENTS.md', 'More measurements', ['connections', 'nodes', 'profile', 'crowd'])]
+# File, title, and the parts of each page.
+PAGES = [('reference/performance.md', 'Performance', ['job', 'duels', 'arena', 'connections', 'nodes']),
+         ('how-it-works/dispatch.md', 'Why n workers run m players', ['dispatch'])]
 
 
 def measure_parts(a, names):
@@ -360,7 +397,7 @@ def write_page(a, path, title, lines):
         by_hand = ''.join(f.read().partition(BY_HAND)[1:])
     origin = ['`make bench%s` measured this: %s, Linux %s, %d cores, of which other work took %.1f.' % (
         ' FULL=1' if a.full else '', version, os.uname().release, os.cpu_count(), statistics.median(a.other or [0])),
-        'Counts hold on other machines, and ratios roughly. Times and rates do not. [The kit](../loadtest/bench/README.md) says how it measures.']
+        'Counts hold on other machines, and ratios roughly. Times and rates do not. [The kit](../../loadtest/bench/README.md) says how it measures.']
     with open(path, 'w') as f:
         f.write('\n'.join(['# ' + title, '', *origin, *lines, '', by_hand]))
 
@@ -388,7 +425,7 @@ def main():
         if a.only:
             print('\n'.join(measure_parts(a, a.only.split(','))))
             return 0
-        for file, title, names in PAGES if a.full else PAGES[:-1]:
+        for file, title, names in PAGES:
             write_page(a, os.path.join(a.docs, file), title, measure_parts(a, names))
     except kit.Failed as e:
         say('performance FAILED: %s' % e)

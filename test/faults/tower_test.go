@@ -29,7 +29,7 @@ import (
 func serveTower() {
 	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
 		towerPart := func(string) *lookout { return &lookout{} }
-		all := append(catalog.Of(append(games.All(), tillGame, arenaGame)...), part.Game{Name: "tower",
+		all := append(catalog.Of(append(games.All(), tillGame, arenaGame, seasonGame)...), part.Game{Name: "tower",
 			Player: func(id string) part.Player { return towerPart(id) }, Room: func(id string) part.Room { return towerPart(id) }})
 		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}

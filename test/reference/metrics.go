@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/cmd/gamed/stock"
+	"gamed/internal/cli"
 	"gamed/internal/node"
 	"gamed/loadtest/cluster"
 )
@@ -33,7 +34,7 @@ func writeMetrics(p *page) error {
 
 	p.addBlock("# Metrics")
 	p.addBlock("Each node serves these at `/metrics` of its admin port, beside Go's usual `go_` and `process_` metrics. A metric with labels\n" +
-		"may be missing until it has a value. No label is the name of a player or a room.")
+		"may be missing until it has a value. No label is the name of a player or a room. Those under *bridge* come from `gamed bridge`.")
 	section := ""
 	for _, m := range metrics {
 		if subsystem := strings.Split(m.name, "_")[1]; subsystem != section {
@@ -46,7 +47,7 @@ func writeMetrics(p *page) error {
 	return nil
 }
 
-// listNodeMetrics returns the metrics of a node with a data directory, sorted by name.
+// listNodeMetrics returns the metrics of a node with a data directory and of a bridge, sorted by name.
 func listNodeMetrics() ([]metric, error) {
 	dir, err := os.MkdirTemp("", "gamed-reference")
 	if err != nil {
@@ -63,6 +64,7 @@ func listNodeMetrics() ([]metric, error) {
 	options := program.NodeOptions(settings, slog.New(slog.DiscardHandler))
 	options.LogDropped = func() uint64 { return 0 }
 	options.Registry = prometheus.NewRegistry()
+	(&cli.Bridge{Metrics: options.Registry}).RegisterMetrics()
 	n, err := node.New(options)
 	if err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"gamed/internal/core"
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
+	"gamed/internal/logging/metric"
 	"gamed/internal/node/memlimit"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -75,7 +76,8 @@ func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server) 
 	s.router = c.Router
 	s.workers = c.Workers
 	s.listener = l
-	s.opt.Registry.MustRegister(prometheus.CollectorFunc(s.collectMetrics))
+	s.opt.Registry.MustRegister(metric.Collector(s.collectMetrics, buildInfo, nodeReady, nodeDegraded, nodeDraining,
+		memberUp, memberStopped, memberAiling, tableID, withoutCopy, underReplicated, settingInfo))
 }
 
 // Receive handles a Query or an Answer of another node. It does not block. e is valid only during the call.

@@ -56,7 +56,7 @@ func (health *workerHealth) registerMetrics(reg prometheus.Registerer, s *Servic
 		list, _ := s.listQuarantined(time.Now())
 		return float64(len(list))
 	})
-	group.GaugeFunc("longest_handler_seconds", "For how long the slowest of what workers are with has been seen to run; 0 below 80 ms.",
+	group.GaugeFunc("longest_handler_seconds", "For how long the slowest handler that runs now has been running; 0 below 80 ms.",
 		func() float64 {
 			longest := time.Duration(0)
 			for _, w := range s.workers.Status() {

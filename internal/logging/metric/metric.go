@@ -51,3 +51,21 @@ func (g Group) CounterFunc(name, help string, value func() uint64) {
 func (g Group) GaugeFunc(name, help string, value func() float64) {
 	register(g, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: g.prefix + name, Help: help}, value))
 }
+
+// Collector makes a collector of metrics that are computed when Prometheus asks. Unlike prometheus.CollectorFunc, it also describes those
+// that have no value at the start.
+func Collector(collect func(chan<- prometheus.Metric), descriptions ...*prometheus.Desc) prometheus.Collector {
+	return &collector{CollectorFunc: collect, descriptions: descriptions}
+}
+
+type collector struct {
+	prometheus.CollectorFunc
+	descriptions []*prometheus.Desc
+}
+
+// Describe implements prometheus.Collector.
+func (c *collector) Describe(to chan<- *prometheus.Desc) {
+	for _, description := range c.descriptions {
+		to <- description
+	}
+}

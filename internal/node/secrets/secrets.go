@@ -101,7 +101,7 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 	if s.tokens != nil {
 		s.Authenticate = s.checkPlayerToken
 	}
-	return s, reg.Register(prometheus.CollectorFunc(s.collectMetrics))
+	return s, reg.Register(metric.Collector(s.collectMetrics, certificateEnd, secretUnusable))
 }
 
 // registerReloadOnChange remembers a secret, so that reload is called again when one of the files changes.
