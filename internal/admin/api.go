@@ -13,7 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// newHandler connects the paths with their handlers. withAccessControl is in front of all of them. docs/reference/openapi.yaml describes them.
+// newHandler connects the paths with their handlers. withAccessControl is in front of all of them.
+// docs/reference/openapi.yaml describes them.
 func (s *Server) newHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", s.serveLiveness)

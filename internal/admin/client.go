@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// Client asks the admin port of one node. Its methods are named after the operations in docs/reference/openapi.yaml, and may be called from any
-// goroutine. An error is a *StatusError if the node has refused. Otherwise it wraps ErrUnreachable.
+// Client asks the admin port of one node. Its methods are named after the operations in docs/reference/openapi.yaml, and may be called
+// from any goroutine. An error is a *StatusError if the node has refused. Otherwise it wraps ErrUnreachable.
 type Client struct {
 	URL   string       // such as http://127.0.0.1:7303
 	Token string       // "": send none

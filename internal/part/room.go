@@ -15,9 +15,6 @@ func (c *Context) Join() bool {
 	return true
 }
 
-// EndedEvent is the push {topic, reason} on a player's own stream by which the server ends a membership.
-const EndedEvent = "ended"
-
 // EndReason tells a client why the server has ended its membership.
 type EndReason string
 
@@ -31,7 +28,7 @@ const (
 // Leave (room part) ends a membership whose end the client expects. It returns false when the player was not a member.
 func (c *Context) Leave(player string) bool { return c.Remove(player, "") }
 
-// Remove is Leave that pushes EndedEvent to the player, unless reason is "".
+// Remove is Leave that pushes protocol.EventEnded to the player, unless reason is "".
 func (c *Context) Remove(player string, reason EndReason) bool {
 	if !c.Roster.Remove(player) {
 		return false

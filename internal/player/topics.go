@@ -166,7 +166,7 @@ func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, w
 }
 
 func (p *Entity) pushMembershipEnd(topic string, reason part.EndReason) {
-	p.pushToOwnStream(part.EndedEvent, part.NewMap().Text("topic", topic).Text("reason", string(reason)).Payload())
+	p.pushToOwnStream(protocol.EventEnded, part.NewMap().Text("topic", topic).Text("reason", string(reason)).Payload())
 }
 
 // cancelStateRequests makes sure that the entity does not ask a room for its state. That is a join, and would undo a removal.

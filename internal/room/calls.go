@@ -93,10 +93,10 @@ func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 	}
 
 	r.repliesAtOnce = e.Kind == envelope.Call && !out.Deferred
-	r.callChanges = membershipChanges{}
+	r.local.callChanges = membershipChanges{}
 	r.Execute(w, r.game, out)
 	r.repliesAtOnce = false
-	changes := r.callChanges
+	changes := r.local.callChanges
 
 	answer = out.Answer
 	switch {

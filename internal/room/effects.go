@@ -61,7 +61,7 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	switch r := h.room; e.Kind { // the runtime executes the others, or only players have them
 	case part.EffectJoined:
 		r.attachNewMemberToStream(w.Now(), e.Name)
-		r.callChanges.joined = e.Name
+		r.local.callChanges.joined = e.Name
 	case part.EffectLeft:
 		r.completeMemberRemoval(w.Now(), e.Name, part.EndReason(e.Event))
 	case part.EffectBroadcast:
@@ -156,7 +156,7 @@ func (r *Entity) completeMemberRemoval(now time.Time, player string, reason part
 	if reason != "" || r.members.callerName() != player { // otherwise the answer says all
 		r.announceRemoval(now, m, reason)
 	}
-	r.callChanges.left = player
+	r.local.callChanges.left = player
 }
 
 // attachNewMemberToStream gives a new member the stream from here on.

@@ -13,6 +13,11 @@ import (
 // A push to a group or to one member names its receivers, and relays know nothing of groups. If they did, one lost message about a change
 // of teams would show a player the other team's secrets.
 
+type memberGroup struct {
+	size      int
+	audiences []audience // see groupMembersByNode; nil: not known
+}
+
 // audience is some members of a group whose sockets are on one node.
 type audience struct {
 	node    envelope.NodeID
@@ -37,7 +42,12 @@ func (r *roster) Group(player string) string {
 }
 
 // GroupLen implements part.Roster.
-func (r *roster) GroupLen(group string) int { return r.groupSizes[group] }
+func (r *roster) GroupLen(group string) int {
+	if g := r.groups[group]; g != nil {
+		return g.size
+	}
+	return 0
+}
 
 // SetGroup implements part.Roster.
 func (r *roster) SetGroup(player, group string) bool {
@@ -62,29 +72,27 @@ func (r *roster) adjustGroupSize(group string, delta int) {
 	if group == "" {
 		return
 	}
-	if r.groupSizes == nil {
-		r.groupSizes = map[string]int{}
+	if r.groups == nil {
+		r.groups = map[string]*memberGroup{}
 	}
 
-	r.groupSizes[group] += delta
-	if r.groupSizes[group] == 0 {
-		delete(r.groupSizes, group)
+	if size := r.GroupLen(group) + delta; size == 0 {
+		delete(r.groups, group)
+	} else {
+		r.groups[group] = &memberGroup{size: size}
 	}
-	delete(r.audiences, group)
 }
 
 // groupMembersByNode returns the receivers of a push to a group. The result is cached, because ticks ask for it many times a second.
 func (r *roster) groupMembersByNode(group string) []audience {
-	list, cached := r.audiences[group]
-	if cached || r.groupSizes[group] == 0 {
-		return list
+	g := r.groups[group]
+	if g == nil {
+		return nil
 	}
-	list = splitIntoAudiences(slices.DeleteFunc(slices.Clone(r.order), func(m *member) bool { return m == nil || m.group != group }))
-	if r.audiences == nil {
-		r.audiences = map[string][]audience{}
+	if g.audiences == nil {
+		g.audiences = splitIntoAudiences(slices.DeleteFunc(slices.Clone(r.order), func(m *member) bool { return m == nil || m.group != group }))
 	}
-	r.audiences[group] = list
-	return list
+	return g.audiences
 }
 
 func splitIntoAudiences(members []*member) (list []audience) {

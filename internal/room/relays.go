@@ -75,7 +75,9 @@ func (r *Entity) markAttached(m *member) {
 	}
 	m.isAttached = true
 	r.socketsByGateway[m.node]++
-	delete(r.members.audiences, m.group)
+	if g := r.members.groups[m.group]; g != nil {
+		g.audiences = nil
+	}
 }
 
 // HandleUnsent handles an envelope that could not be sent. An Attach or Detach is sent again soon. A relay that did not get a push is soon

@@ -40,11 +40,12 @@ type Deps struct {
 // Local is shared by the rooms of one worker. Only that worker uses it.
 type Local struct {
 	entity.Local
-	frames  []byte       // the pushes outside the stream that the current message sends
-	message part.Message // that is being handled
-	view    []byte       // the view that was computed last
-	differ  delta.Differ
-	clock   clockReader
+	frames      []byte            // the pushes outside the stream that the current message sends
+	message     part.Message      // that is being handled
+	callChanges membershipChanges // of that message
+	view        []byte            // the view that was computed last
+	differ      delta.Differ
+	clock       clockReader
 }
 
 // Entity is the entity of one room.
@@ -81,10 +82,9 @@ type Entity struct {
 	memberQuery      querySchedule
 	absentQueryAt    time.Time // when to ask for the members whose gateway is gone; zero: there are none
 	restorePoint     restorePoint
-	whispers         *whisperLimiter   // nil: there has been none
-	writers          *writers          // nil: no player has changed the room, or memory has no limit
-	listedStatus     *Status           // what Deps.Watchlist has; nil: nothing
-	callChanges      membershipChanges // of the call being handled
+	whispers         *whisperLimiter // nil: there has been none
+	writers          *writers        // nil: no player has changed the room, or memory has no limit
+	listedStatus     *Status         // what Deps.Watchlist has; nil: nothing
 	dirty            dirtyFlags
 	// the client's call that is being handled gets its answer at once. If the player joins with it, the stream waits for the answer (FlagHold)
 	repliesAtOnce       bool

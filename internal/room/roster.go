@@ -59,8 +59,7 @@ type roster struct {
 	nodes []envelope.NodeID
 	size  int // bytes of the members' states
 
-	groupSizes map[string]int        // the number of members in each group
-	audiences  map[string][]audience // by group; see groupMembersByNode
+	groups map[string]*memberGroup // those that have members
 
 	currentCall *envelope.Envelope // the call being handled
 	undoLog     []func()           // functions that undo what this message changed; the last one runs first

@@ -117,7 +117,7 @@ var homes = map[string]struct {
 	"go.etcd.io/bbolt":                  {[]string{"internal/store/files"}, "the store is an interface"},
 	"github.com/vmihailenco/msgpack": {[]string{"internal/part", "internal/envelope", "games"},
 		"hostile bytes kill it, so they are scanned first"},
-	"github.com/spf13/cobra": {[]string{"internal/cli", "show", "cmd", ".", "loadtest/command", "loadtest/cmd"},
+	"github.com/spf13/cobra": {[]string{"internal/cli", "show", "cmd", ".", "loadtest/command", "loadtest/cmd", "test/reference"},
 		"packages are used by tests and other programs, which have no command line"},
 	"gopkg.in/yaml.v3": {nil, "the YAML library is goccy/go-yaml"},
 	"encoding/gob":     {nil, "what travels is msgpack with a hand-written codec"},

@@ -45,7 +45,8 @@ var seasonGame = game.Game{Name: "season", Room: game.RoomOf(
 	}, game.Anyone),
 	game.Read("describe", func(s season, c *game.RoomContext, _ game.None) (string, error) {
 		last, _ := game.TableOf[int](c, "last").Get(c.Player())
-		return fmt.Sprint(s.Began.Unix(), s.Weight, s.Badge, s.Laps[c.Player()], c.Board("points").Place(c.Player()).Rank, last), nil
+		rank := c.Board("points").Place(c.Player()).Rank
+		return fmt.Sprintf("%d %g %d %d %d %d", s.Began.Unix(), s.Weight, s.Badge, s.Laps[c.Player()], rank, last), nil
 	}, game.Anyone),
 )}
 
