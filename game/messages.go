@@ -44,6 +44,10 @@ func Delivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c 
 	}}
 }
 
+// KeepDeadLetter is for a [Delivered] that cannot repair a refusal. The message stays as a dead letter, until an operator sends it again
+// or drops it. Delivered does not run for it a second time. In other handlers, and without a refusal, KeepDeadLetter does nothing.
+func (c *Context) KeepDeadLetter() { c.raw.KeepDeadLetter() }
+
 // Ask sends a question to an [OnAsk] of another part. [OnAnswer] gets the answer, also if either part moves or its node
 // dies meanwhile. It gets unavailable if the other part cannot be reached for a minute.
 func (c *Context) Ask(to Address, event string, v any) {

@@ -215,17 +215,21 @@ func (r *Runtime) runOutcomeHandler(w *shard.Worker, m *deliver.Sent) deliver.Di
 	}
 
 	hasRunOnClose := r.isClosing(p) && r.Timers.Period(p.Scope(), actor.Closing) == 0
+	isKept := false
 	result := invokeEvenIfClosing(r, w, p, func(h part.Deliverer, c *part.Context) {
 		if m.IsDurable {
 			c.Durable()
 		}
 		h.Delivered(c, &m.Delivery)
+		isKept = c.Outcome().IsDeadLetter
 	})
 
 	isTakenBack := m.Code != protocol.CodeOK && !r.local.Context.Outcome().HasDelivered
 	switch {
 	case result != resultDone:
 		return deliver.RetrySoon
+	case isKept && m.Code != protocol.CodeOK:
+		return deliver.DeadLetter
 	case hasRunOnClose && isTakenBack: // into a state that is about to be deleted
 		return deliver.DeadLetter
 	}

@@ -229,6 +229,7 @@ func (c *Context) Again() *Frame {
 	o.Durable = false
 	o.Undo = false
 	o.HasDelivered = false
+	o.IsDeadLetter = false
 	c.streamPushes = 0
 	c.Audit = Audit{IsOn: c.Audit.IsOn}
 	return &c.Frame

@@ -89,6 +89,7 @@ type Outcome struct {
 	IsLazy       bool // the change need not reach the copies before the next one
 	Undo         bool // the answer refuses the message, and everything that the handler did has to be undone
 	IsUnknown    bool // this version of the game has no handler for the message, timer or answer
+	IsDeadLetter bool // the refused message of this handler stays for an operator
 	HasDelivered bool // an effect is EffectDeliver
 	Effects      []Effect
 	Recovered    *Panic // the handler has caught it and gone on. It is reported, but leads to no quarantine
@@ -139,6 +140,9 @@ const (
 	MaxDelivery   = 64 << 10 // bytes of a payload
 	MaxDeliveries = 256      // messages that may wait for one receiver; beyond it, commands that send it more are answered busy
 )
+
+// KeepDeadLetter makes the refused message whose outcome is being handled a dead letter.
+func (c *Context) KeepDeadLetter() { c.out.IsDeadLetter = true }
 
 // Deliver sends a message that another part executes exactly once, even if nodes crash, entities move or the network is cut. Use it for
 // money:
