@@ -55,7 +55,8 @@ type Program struct {
 	CheckToken node.TokenCheck
 	Extend     func(root *cobra.Command, e *Env) // adds commands; may be nil
 
-	PushTexts map[string]func(*game.Fields) string // by event; see DescribePush
+	NodeRoutes func(*node.Node) map[string]http.Handler // see node.Options
+	PushTexts  map[string]func(*game.Fields) string     // by event; see DescribePush
 }
 
 // Extension is a package that adds games, routes and commands to a program.

@@ -67,7 +67,7 @@ func Lookup(key string) (Field, bool) {
 // Settings by which nodes refuse each other, such as the policy, are not among them.
 func (c *Config) SharedSettings() map[string]string {
 	settings := map[string]string{"tls-cert": "none"}
-	if c.TLSCert != "" { // each node may have a file and a certificate of its own
+	if c.HasTLS() { // each node may have a file and a certificate of its own
 		settings["tls-cert"] = "set"
 	}
 

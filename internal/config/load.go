@@ -60,6 +60,10 @@ func Load(in Input) (*Loaded, error) {
 		l.Store = "files"
 		l.origin["store"] = l.Origin("data-dir")
 	}
+	if l.Domain != "" && l.origin["listen"] == "" {
+		l.Listen = "0.0.0.0:443"
+		l.origin["listen"] = l.Origin("domain")
+	}
 
 	if err := l.Validate(); err != nil {
 		if e, ok := errors.AsType[*Error](err); ok {

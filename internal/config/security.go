@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -17,7 +18,7 @@ func checkSecurity(c *Config) error {
 	if files := []string{c.MeshCA, c.MeshCert, c.MeshKey}; cmp.Or(files...) != "" && slices.Contains(files, "") {
 		return settingErrorf("mesh-ca", "--mesh-ca, --mesh-cert and --mesh-key go together: give all three or none")
 	}
-	if err := checkAuth(c); err != nil {
+	if err := cmp.Or(checkDomain(c), checkAuth(c)); err != nil {
 		return err
 	}
 
@@ -40,7 +41,7 @@ func checkSecurity(c *Config) error {
 		return settingErrorf("listen", "%s can be reached from other machines and players need not prove who they are: "+
 			"listen on 127.0.0.1, or say --insecure", c.Listen)
 	}
-	if !IsLoopback(c.Listen) && c.TLSCert == "" && len(c.ProxyNetworks) == 0 {
+	if !IsLoopback(c.Listen) && !c.HasTLS() && len(c.ProxyNetworks) == 0 {
 		return settingErrorf("listen", "%s can be reached from other machines and tokens would cross the network in the clear: "+
 			"add --tls-cert and --tls-key, or --proxy-networks of what ends TLS in front; or say --insecure", c.Listen)
 	}
@@ -58,6 +59,29 @@ func checkSecurity(c *Config) error {
 	}
 	return nil
 }
+
+var domainName = regexp.MustCompile(`^([a-z0-9][a-z0-9-]{0,62}\.)*[a-z][a-z0-9-]{0,62}$`)
+
+// checkDomain checks the settings for ACME.
+func checkDomain(c *Config) error {
+	switch {
+	case c.Domain == "":
+	case !domainName.MatchString(c.Domain):
+		return settingErrorf("domain", "%q: want a name in lower case such as play.example.com, without https:// and without a port", c.Domain)
+	case c.TLSCert != "":
+		return settingErrorf("domain", "gets a certificate by itself: leave out either it or --tls-cert")
+	case len(c.Join) > 0 || c.Expect > 1:
+		return settingErrorf("domain", "is for a single node: give a cluster --tls-cert, or end TLS at its load balancer")
+	case c.DataDir == "":
+		return settingErrorf("domain", "needs --data-dir DIR to keep the certificate: an authority issues only a few each week")
+	case !strings.HasPrefix(c.ACMEDirectory, "https://"):
+		return settingErrorf("acme-directory", "%q: want the https:// address of an ACME directory", c.ACMEDirectory)
+	}
+	return nil
+}
+
+// HasTLS reports whether the player port speaks TLS.
+func (c *Config) HasTLS() bool { return c.TLSCert != "" || c.Domain != "" }
 
 // checkAuth checks the settings for players' tokens.
 func checkAuth(c *Config) error {

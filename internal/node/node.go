@@ -63,6 +63,9 @@ type Options struct {
 	CheckToken TokenCheck              // for tokens that are not the cluster's own; may be nil
 	Plug       *plug.Plug              // lets the demo silence the links to other nodes; may be nil
 
+	// NodeRoutes returns more Routes, which need the node. It runs during New, when only HasGame works. May be nil.
+	NodeRoutes func(*Node) map[string]http.Handler
+
 	LogDropped func() uint64 // the number of log lines that were lost because they could not be written in time; may be nil
 }
 
@@ -285,6 +288,8 @@ func (n *Node) Run(ctx context.Context) error {
 	for _, loop := range []func(context.Context){n.core.Run, n.secrets.Watch, n.memory.Watch, n.ops.Run, n.disconnectPlayersWhenNotServing} {
 		n.wg.Go(func() { loop(inner) })
 	}
+
+	n.wg.Go(func() { n.redirectPlainHTTP(inner) })
 
 	var err error
 	timeout := maxCloseWait
@@ -522,6 +527,17 @@ func (n *Node) hasReturned() bool {
 		n.isBack.Store(true)
 	}
 	return n.isBack.Load()
+}
+
+// HasGame reports whether the node serves a game.
+func (n *Node) HasGame(name string) bool {
+	return slices.ContainsFunc(n.opt.Games, func(g part.Game) bool { return g.Name == name })
+}
+
+// ReadRoom returns a room's state and its rows with this key, from whichever node owns it. It creates nothing: the error for a room
+// without state is admin.ErrNotFound.
+func (n *Node) ReadRoom(ctx context.Context, topic, rowKey string) (admin.RoomState, error) {
+	return n.ops.RoomState(ctx, topic, rowKey)
 }
 
 // Cluster returns the node's cluster component, for tools and tests that cut links.

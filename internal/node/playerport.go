@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
 
@@ -64,7 +65,13 @@ func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*li
 	}
 	o.Routes = http.NewServeMux()
 	MountPages(o.Routes, n.opt.Games, cfg.HasAuthentication())
-	if err := mountRoutes(o.Routes, n.opt.Routes); err != nil {
+
+	routes := map[string]http.Handler{}
+	if n.opt.NodeRoutes != nil {
+		maps.Copy(routes, n.opt.NodeRoutes(n))
+	}
+	maps.Copy(routes, n.opt.Routes)
+	if err := mountRoutes(o.Routes, routes); err != nil {
 		return nil, err
 	}
 	return listener.New(o, socketHandler{n})

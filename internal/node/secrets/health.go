@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/admin"
+	"gamed/internal/node/secrets/acme"
 )
 
 // This file says whether the secrets are good now, and will be good after a restart and in a month.
@@ -38,6 +39,10 @@ func (s *Set) Findings() []admin.Finding {
 		}
 	}
 
+	if s.domain != nil && s.domain.IsFailing() {
+		findings = append(findings, admin.Finding{Level: admin.Warning, Kind: admin.KindCertificates,
+			Text: "cannot get, renew or store the certificate for --domain", Todo: "Its log has the error. " + acme.Advice})
+	}
 	if s.tokens != nil && s.tokens.ServiceError() != nil {
 		findings = append(findings, admin.Finding{Level: admin.Warning, Text: "cannot fetch the keys of the login service",
 			Todo: "Check --auth-jwks-url and the service; the node's log has the error. Tokens with a new key are refused meanwhile."})
@@ -90,6 +95,9 @@ func (s *Set) WhyNobodyCanLogIn() (reasons []string) {
 		}
 	}
 
+	if s.domain != nil && !s.domain.HasCertificate() {
+		reasons = append(reasons, "it has no valid certificate for --domain")
+	}
 	if s.needsServiceKeys && !s.tokens.HasKeys() {
 		reasons = append(reasons, "it has no keys of the login service yet (--auth-jwks-url), so it can check no token")
 	}
@@ -131,6 +139,9 @@ func (s *Set) collectMetrics(ch chan<- prometheus.Metric) {
 	for _, f := range s.files {
 		isRefusedByPeers := f.name == meshCertificateName && s.verifyMeshCertificate() != nil
 		report(f.name, f.isRejected.Load() || isRefusedByPeers)
+	}
+	if s.domain != nil {
+		report("players_certificate", s.domain.IsFailing())
 	}
 	report("auth_jwks", s.keysURL != "" && s.tokens.ServiceError() != nil)
 }

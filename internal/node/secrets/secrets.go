@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 	"gamed/internal/listener"
 	"gamed/internal/logging"
 	"gamed/internal/logging/metric"
+	"gamed/internal/node/secrets/acme"
 	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/protocol"
@@ -48,6 +50,7 @@ type Set struct {
 
 	playersCertificate, meshCertificate *auth.Certificate // nil: no TLS there
 	meshRoots                           *auth.Roots
+	domain                              *acme.Manager // nil without --domain
 
 	reads        *prometheus.CounterVec
 	certificates []certificate // only Load adds to it, and to files
@@ -86,6 +89,7 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 		{"auth-key-file", cfg.Auth == "jwt", s.loadAuthKeys},
 		{"guests", cfg.Guests, s.prepareGuestTokens},
 		{"tls-cert", cfg.TLSCert != "", s.loadPlayerPortTLS},
+		{"domain", cfg.Domain != "", s.loadDomainTLS},
 		{"mesh-cert", cfg.MeshCA != "", s.loadMeshTLS},
 		{"gossip-key-file", cfg.GossipKeyFile != "", s.loadGossipKeys},
 		{"admin-token-file", cfg.AdminTokenFile != "", s.loadAdminTokens},
@@ -178,6 +182,15 @@ func (s *Set) loadPlayerPortTLS(cfg *config.Config) error {
 		s.playersCertificate = c
 		s.PlayersTLS = c.ServerConfig()
 		s.registerCertificateReload("players_certificate", c.Reload, c.NotAfter, cfg.TLSCert, cfg.TLSKey)
+	}
+	return err
+}
+
+func (s *Set) loadDomainTLS(cfg *config.Config) (err error) {
+	dir := filepath.Join(cfg.DataDir, "acme")
+	s.domain, err = acme.New(acme.Options{Domain: cfg.Domain, DirectoryURL: cfg.ACMEDirectory, Dir: dir, Log: s.log})
+	if err == nil {
+		s.PlayersTLS = s.domain.ServerConfig()
 	}
 	return err
 }
@@ -277,11 +290,14 @@ func (s *Set) reloadFiles(includeUnchanged bool) error {
 	return errors.Join(errs...)
 }
 
-// Watch reads changed files and the keys of the login service until ctx ends.
+// Watch reads changed files and the keys of the login service, and renews the certificate of --domain, until ctx ends.
 func (s *Set) Watch(ctx context.Context) {
+	var following sync.WaitGroup
+	defer following.Wait()
+	if s.domain != nil {
+		following.Go(func() { s.domain.Run(ctx) })
+	}
 	if s.keysURL != "" {
-		var following sync.WaitGroup
-		defer following.Wait()
 		following.Go(func() { s.pollLoginServiceKeys(ctx) })
 	}
 
