@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,7 +19,7 @@ import (
 	"gamed/show/showfile"
 )
 
-func newShow(e *cli.Env) *cobra.Command {
+func newShow(e *cli.Env, opt Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "show",
 		GroupID: "play",
@@ -28,13 +29,46 @@ func newShow(e *cli.Env) *cobra.Command {
 			return cli.UsageError(fmt.Errorf("say what to do: gamed show start FILE (see %s --help)", cmd.CommandPath()))
 		},
 	}
-	cmd.AddCommand(newShowStart(e), newShowExport(e), newShowRun(e))
+	cmd.AddCommand(newShowStart(e, opt), newShowExport(e), newShowRun(e))
 	return cmd
+}
+
+// loadedShow is what a file and the flags say. Without a file it has no questions.
+type loadedShow struct {
+	trivia.Show
+	seconds  float64 // see showfile.Defaults
+	warnings []showfile.Warning
+	pictures map[string][]byte // by the name in Question.Picture
+}
+
+// loadShow reads a file, and prints its warnings. A show for a hall needs none: its path may be "".
+func loadShow(e *cli.Env, path string, defaults showfile.Defaults) (s loadedShow, err error) {
+	s = loadedShow{Show: defaults.NewShow(), seconds: defaults.Seconds}
+	if path == "" && defaults.IsForHall {
+		return s, nil
+	}
+
+	s.Show, s.warnings, err = defaults.Read(path, e.Stdin)
+	if err == nil && defaults.IsForHall {
+		s.loadPictures(filepath.Dir(path))
+	}
+	for _, warning := range s.warnings {
+		fmt.Fprintln(e.Stderr, warning)
+	}
+	return s, err
+}
+
+func (s *loadedShow) checkOptions() error {
+	if len(s.Questions) > 0 {
+		return showfile.Check(s.Show)
+	}
+	_, err := trivia.ReadSettings(s.Payload())
+	return err
 }
 
 // addShowFlags adds the flags that replace what a file of questions says, and returns the function that reads such a file. A show that is
 // led on the pages has other defaults than one that runs by itself.
-func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path string) (trivia.Show, error) {
+func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path string) (loadedShow, error) {
 	f := cmd.Flags()
 	kindHelp := trivia.Elimination
 	pauseHelp := "the file's, or 3s"
@@ -55,21 +89,18 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 	code := f.String("code", "", "the show's `CODE`, at least 6 characters; implies --entry code (default with that: a random one)")
 	hosts := f.StringSlice("hosts", nil, "`PLAYERS` with the role host who may lead this show too")
 	hall := addHallFlags(cmd, isHostLed)
-	return func(path string) (trivia.Show, error) {
+	return func(path string) (loadedShow, error) {
 		defaults, err := hall.buildDefaults()
 		if err != nil {
-			return trivia.Show{}, cli.UsageError(err)
+			return loadedShow{}, cli.UsageError(err)
 		}
 
-		s, warnings, err := defaults.Read(path, e.Stdin)
-		for _, warning := range warnings {
-			fmt.Fprintln(e.Stderr, warning)
-		}
+		s, err := loadShow(e, path, defaults)
 		if err != nil {
 			return s, cli.UsageError(err)
 		}
 
-		hall.overrideOptions(&s)
+		hall.overrideOptions(&s.Show)
 		s.Title = cmp.Or(*title, s.Title)
 		s.Kind = cmp.Or(*kind, s.Kind)
 		s.Delay = cmp.Or(delay.Seconds(), s.Delay)
@@ -98,7 +129,7 @@ func addShowFlags(cmd *cobra.Command, e *cli.Env, isHostLed bool) func(path stri
 			s.Kind = cmp.Or(s.Kind, map[bool]string{false: trivia.Points, true: trivia.Elimination}[s.Lives > 0])
 		}
 
-		if err := showfile.Check(s); err != nil {
+		if err := s.checkOptions(); err != nil {
 			return s, cli.UsageError(fmt.Errorf("--%w", err)) // the file was right, so it is a flag
 		}
 		return s, nil
@@ -152,7 +183,7 @@ results and winners as they come. It also reads the formats of "gamed show start
 		// There is no host to advance the show or to approve its results.
 		show.IsManual = false
 		show.NeedsApproval = false
-		h := &autohost.Host{Addrs: l.Addrs, Login: opt, Topic: topic, Show: show, MinPlayers: *wait, WaitTimeout: *timeout,
+		h := &autohost.Host{Addrs: l.Addrs, Login: opt, Topic: topic, Show: show.Show, MinPlayers: *wait, WaitTimeout: *timeout,
 			Logf: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
 		h.OnEvent = func(event string, p game.Payload) {
 			if o.Format == "json" {

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"gamed/client"
 	"gamed/game"
+	"gamed/games/trivia"
 	"gamed/internal/cli"
 	"gamed/internal/config/textfile"
 	"gamed/protocol"
@@ -21,7 +23,7 @@ func newShowExport(e *cli.Env) *cobra.Command {
 		Use:   "export",
 		Short: "Write every player's answers, times, points and prize as CSV",
 		Long: `Reads the results of a show that is over, or waits for the host's approval, from the running nodes. They keep them for a week, or
-until the next show of that name is opened. There is one row for each player, and four columns for each question.
+until the next show of that name is opened. There is one row for each player, the best first.
 
 On a cluster, use a token of another player than the host's page has: a second login replaces the first.`,
 		Example: `  gamed show export > results.csv
@@ -46,6 +48,17 @@ On a cluster, use a token of another player than the host's page has: a second l
 }
 
 func exportResults(ctx context.Context, c *client.Client, topic string, out io.Writer) error {
+	questions, err := readQuestions(ctx, c, topic)
+	if err != nil {
+		return err
+	}
+
+	claims, err := readClaimCodes(ctx, c, topic)
+	if err != nil {
+		return err
+	}
+
+	var exported strings.Builder
 	for next := game.Encode(game.None{}); len(next) > 0; {
 		var page struct {
 			CSV  string
@@ -56,12 +69,41 @@ func exportResults(ctx context.Context, c *client.Client, topic string, out io.W
 			return err
 		} else if err := answer.Decode(&page); err != nil {
 			return fmt.Errorf("export %s: %w", topic, err)
-		} else if _, err := io.WriteString(out, page.CSV); err != nil {
-			return fmt.Errorf("write the results: %w", err)
 		}
+		exported.WriteString(page.CSV)
 		next = page.Next
 	}
-	return nil
+	return writeRankedResults(out, exported.String(), questions, claims)
+}
+
+// readClaimCodes returns the winners' codes by player. The next show replaces them, and a winner may come for the prize after that.
+func readClaimCodes(ctx context.Context, c *client.Client, topic string) (map[string]string, error) {
+	var status struct {
+		Claims []struct{ Player, Claim string }
+	}
+	answer, err := c.Call(ctx, topic, "status", nil)
+	if err = errors.Join(err, answer.Decode(&status)); err != nil {
+		return nil, err
+	}
+
+	codes := map[string]string{}
+	for _, winner := range status.Claims {
+		codes[winner.Player] = winner.Claim
+	}
+	return codes, nil
+}
+
+func readQuestions(ctx context.Context, c *client.Client, topic string) (all []trivia.Question, _ error) {
+	for {
+		var page struct{ Questions []trivia.Question }
+		answer, err := c.Call(ctx, topic, "questions", struct{ After int }{len(all)})
+		if err != nil {
+			return nil, err
+		} else if err := answer.Decode(&page); err != nil || len(page.Questions) == 0 {
+			return all, err
+		}
+		all = append(all, page.Questions...)
+	}
 }
 
 // maxExportTries is how often a page is asked for. A call is aborted if its island's bridge does not answer in time.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"gamed/games/trivia"
 	"gamed/internal/cli"
 	"gamed/internal/cluster"
 	"gamed/internal/config"
@@ -19,7 +21,9 @@ import (
 
 // localNode is what the command line says about the node of "gamed show start".
 type localNode struct {
+	options    Options
 	listenAddr string
+	domain     string
 	siteURL    string   // "": players use the node's own address
 	flags      []string // of serve; they override what the command chooses
 }
@@ -31,8 +35,9 @@ var hallLimits = []string{"--connections-per-address=5000", "--new-connections-p
 func (t *showTarget) buildNodeSettings(program cli.Program, local localNode) (config.Config, error) {
 	flags := []string{
 		"--node=show", "--cluster=" + showCluster, "--data-dir=" + filepath.Join(t.dataDir, "node"), "--listen=" + local.listenAddr,
-		"--insecure", "--auth=jwt", "--auth-key-file=" + t.keyFilePath(), "--guests", "--games=" + strings.Join(showGames, ","),
-		"--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0", "--log-level=error",
+		"--insecure", "--auth=jwt", "--auth-key-file=" + t.keyFilePath(), "--guests",
+		"--games=" + strings.Join(listNeededGames(program.Games), ","),
+		"--mesh=127.0.0.1:0", "--gossip=127.0.0.1:0", "--admin=127.0.0.1:0", "--log-level=error", "--domain=" + local.domain,
 	}
 	settings, err := program.ParseFlags(slices.Concat(flags, hallLimits, local.flags))
 	if err != nil || local.siteURL == "" {
@@ -69,20 +74,27 @@ func (t *showTarget) dialOwnNode(ctx context.Context, addr string) (net.Conn, er
 	return conn, nil
 }
 
-// redirectToPlayersPage leads from a short address to the show. It does not add the show's code: the page asks for that.
-func (t *showTarget) redirectToPlayersPage(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	if t.name != defaultShow {
-		query.Set("show", t.name)
-	}
+// buildLocalProgram returns a server whose bare address leads to its one show, which so needs no PIN.
+func (t *showTarget) buildLocalProgram(program cli.Program, opt Options) cli.Program {
+	redirect := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { redirectToShow(w, r, t.name) })
+	program.Routes = maps.Clone(program.Routes)
+	program.Routes["GET /{$}"] = redirect
+	program.Routes["GET /trivia"] = redirect
+	program.Games = replaceTrivia(program.Games, trivia.Options{Prizes: opt.Prizes})
+	return program
+}
 
-	// http.Redirect would make the address absolute, and so lose the path under which a proxy serves the node.
-	w.Header().Set("Location", strings.TrimSuffix("trivia/?"+query.Encode(), "?"))
-	w.WriteHeader(http.StatusFound)
+// siteURLOf returns the address of a node's pages.
+func siteURLOf(settings config.Config, listenAddr string) string {
+	if settings.Domain == "" {
+		return schemeOf(settings) + reachableAddr(listenAddr)
+	}
+	_, port, _ := net.SplitHostPort(listenAddr)
+	return originOf("https://" + net.JoinHostPort(settings.Domain, port))
 }
 
 func schemeOf(settings config.Config) string {
-	if settings.TLSCert != "" {
+	if settings.HasTLS() {
 		return "https://"
 	}
 	return "http://"

@@ -3,13 +3,10 @@ package show
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
-	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -27,6 +24,7 @@ import (
 	"gamed/internal/node"
 	"gamed/internal/wait"
 	"gamed/protocol"
+	"gamed/show/showfile"
 )
 
 // showTarget is where the commands start and export find a show: on the node of "gamed show start", or with --addr on a cluster.
@@ -36,6 +34,7 @@ type showTarget struct {
 	name, dataDir string
 	isOwnNode     bool     // dialAsHost has used the key in dataDir
 	code          string   // of the show that is open; openShow sets it
+	siteURL       string   // under which players reach the pages
 	proxyNetworks []string // of the node that this command runs
 }
 
@@ -45,9 +44,6 @@ const (
 	pageHost     = "host" // the player of the host's page, on a node of this machine
 	hostTokenTTL = 7 * 24 * time.Hour
 )
-
-// showGames are the games that a show needs.
-var showGames = []string{"trivia", "bank"}
 
 func addShowTargetFlags(cmd *cobra.Command) *showTarget {
 	target := &showTarget{cmd: cmd, login: cli.AddLogin(cmd, "as", "host")}
@@ -94,12 +90,12 @@ func (t *showTarget) dialAsHost(ctx context.Context) (*client.Client, client.Opt
 	return c, opt, nil
 }
 
-func newShowStart(e *cli.Env) *cobra.Command {
+func newShowStart(e *cli.Env, opt Options) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "start FILE",
+		Use:   "start [FILE]",
 		Short: "Host a show: prints a QR code for the players and a link for you",
 		Long: `Opens a show with the questions of FILE, and serves three pages: for the players' phones, for a big screen, and for the host.
-You lead the show on the host's page. Players need no account.
+You lead the show on the host's page. Without FILE you upload or write the questions there. Players need no account.
 
 FILE is CSV or XLSX with the columns of Kahoot or Quizizz, GIFT, Aiken, JSON of Open Trivia DB, or the JSON of "gamed show run".
 Questions that had to be skipped or changed are listed on standard error, with their lines. The shortest file is:
@@ -110,8 +106,12 @@ Questions that had to be skipped or changed are listed on standard error, with t
 Without --addr this starts a node for your local network, without TLS, and runs until Ctrl-C. After a crash the same command continues the
 show. With --addr it opens the show on that cluster, whose nodes serve the pages, and ends. The cluster needs --guests.
 
+With --domain the node serves the internet on port 443. It gets a certificate from Let's Encrypt, whose terms you accept by that.
+
 Flags after -- go to the node on this machine: see "gamed serve --help".`,
-		Example: `  gamed show start questions.csv
+		Example: `  gamed show start
+  gamed show start questions.csv
+  gamed show start --domain quiz.example.com
   gamed show start questions.xlsx --kind elimination --lives 1 --prize 1000 --pause 5s
   gamed show start questions.csv --entry code   # only for those who get the link or its code from you
   gamed show start questions.csv --url https://quiz.example.com:7300 -- --tls-cert quiz.pem --tls-key quiz.key
@@ -123,10 +123,13 @@ Flags after -- go to the node on this machine: see "gamed serve --help".`,
 	readShow := addShowFlags(cmd, e, true)
 	listen := cmd.Flags().String("listen", "0.0.0.0:7300", "`HOST:PORT` of the node on this machine")
 	site := cmd.Flags().String("url", "", "`URL` under which players reach the node, such as https://play.example.com (default: its address)")
+	domain := cmd.Flags().String("domain", "", "this machine's `NAME` on the internet: serves port 443, and gets a certificate by itself")
+	cmd.MarkFlagsMutuallyExclusive("addr", "domain")
 	cmd.MarkFlagsMutuallyExclusive("addr", "listen")
 
 	cmd.RunE = e.Interruptible(func(ctx context.Context, args []string) error {
-		show, err := readShow(args[0])
+		files, nodeFlags := splitArgsAtDash(cmd, args)
+		show, err := readShow(cmp.Or(files...))
 		if err != nil {
 			return err
 		} else if !protocol.ValidTopic(target.showTopic()) || target.name == "" {
@@ -135,89 +138,59 @@ Flags after -- go to the node on this machine: see "gamed serve --help".`,
 			return cli.UsageError(fmt.Errorf("--url %q: want an address such as https://play.example.com or https://example.com/quiz", *site))
 		}
 
-		pictures, err := readPictures(&show, filepath.Dir(args[0]))
-		if err != nil {
-			return cli.UsageError(err)
+		if cmd.Flags().Changed("addr") {
+			return target.openShowOnCluster(ctx, e.Stdout, show, *site)
 		}
-
-		if !cmd.Flags().Changed("addr") {
-			return target.runLocalNode(ctx, e, show, localNode{listenAddr: *listen, siteURL: *site, flags: args[1:]}, pictures)
-		} else if len(pictures) > 0 {
-			return cli.UsageError(errors.New("a cluster does not serve files of this machine: give each picture as an https:// address"))
+		if *domain != "" && !cmd.Flags().Changed("listen") {
+			*listen = "0.0.0.0:443"
 		}
-
-		opt, err := target.openShow(ctx, e.Stdout, show)
-		if err != nil {
-			return err
-		}
-		if opt.TLS != nil {
-			return target.printPageLinks(e.Stdout, cmp.Or(*site, "https://"+strings.TrimSuffix(target.login.Addrs[0], ":443")), opt.Token)
-		}
-		return target.printPageLinks(e.Stdout, cmp.Or(*site, "http://"+target.login.Addrs[0]), opt.Token)
+		return target.runLocalNode(ctx, e, show, localNode{options: opt, listenAddr: *listen, domain: *domain, siteURL: *site, flags: nodeFlags})
 	})
 	return cmd
 }
 
 // checkShowStartArgs allows the flags of a node after "--", if the command starts one.
 func checkShowStartArgs(cmd *cobra.Command, args []string) error {
-	dash := cmd.ArgsLenAtDash()
-	if dash < 0 {
-		return cli.ArgsFromUsage(cmd, args)
-	}
-	if cmd.Flags().Changed("addr") {
+	if cmd.ArgsLenAtDash() >= 0 && cmd.Flags().Changed("addr") {
 		return cli.UsageError(errors.New("with --addr no node is started: give the flags after -- to the cluster's nodes"))
 	}
-	return cli.ArgsFromUsage(cmd, args[:dash])
-}
-
-// readPictures returns routes for the pictures that are files beside the questions, and puts their paths into the show. A path is the
-// hash of the picture, so nobody can look at one before its question.
-func readPictures(show *trivia.Show, dir string) (map[string]http.Handler, error) {
-	routes := map[string]http.Handler{}
-	for i, q := range show.Questions {
-		if q.Picture == "" || strings.Contains(q.Picture, "://") || strings.HasPrefix(q.Picture, "data:") {
-			continue
-		}
-		b, err := readFileWithin(dir, q.Picture)
-		if err != nil {
-			return nil, fmt.Errorf("the picture of question %d: %w", i+1, err)
-		}
-		kind := http.DetectContentType(b)
-		if !strings.HasPrefix(kind, "image/") {
-			return nil, fmt.Errorf("the picture of question %d: %s is %s: want PNG, JPEG, GIF or WebP", i+1, q.Picture, kind)
-		}
-		path := fmt.Sprintf("/pictures/%x", sha256.Sum256(b))
-		routes["GET "+path] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Cache-Control", "max-age=86400, immutable")
-			_, _ = w.Write(b)
-		})
-		show.Questions[i].Picture = ".." + path
+	if files, _ := splitArgsAtDash(cmd, args); len(files) > 0 {
+		return cli.ArgsFromUsage(cmd, files)
 	}
-	return routes, nil
+	return nil
 }
 
-// readFileWithin refuses a path that leaves the folder: a quiz from somebody else must not publish the host's other files.
-func readFileWithin(dir, path string) ([]byte, error) {
-	root, err := os.OpenRoot(dir)
+func splitArgsAtDash(cmd *cobra.Command, args []string) (files, nodeFlags []string) {
+	if dash := cmd.ArgsLenAtDash(); dash >= 0 {
+		return args[:dash], args[dash:]
+	}
+	return args, nil
+}
+
+func (t *showTarget) openShowOnCluster(ctx context.Context, out io.Writer, show loadedShow, siteURL string) error {
+	c, login, err := t.dialAsHost(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer root.Close()
-	return root.ReadFile(path)
+	defer c.Close()
+
+	t.siteURL = cmp.Or(siteURL, "http://"+t.login.Addrs[0])
+	if login.TLS != nil {
+		t.siteURL = cmp.Or(siteURL, "https://"+strings.TrimSuffix(t.login.Addrs[0], ":443"))
+	}
+	if err := t.openShow(ctx, c, out, show); err != nil {
+		return err
+	}
+	return t.printPageLinks(out, login.Token)
 }
 
 // runLocalNode runs the show on a node of its own until ctx ends.
-func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.Show, local localNode,
-	routes map[string]http.Handler) error {
+func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show loadedShow, local localNode) error {
 	if err := t.ensureKeyFile(); err != nil {
 		return fmt.Errorf("make a key in --data-dir: %w", err)
 	}
 
-	program := e.Program
-	routes["GET /{$}"] = http.HandlerFunc(t.redirectToPlayersPage)
-	routes["GET /trivia"] = http.HandlerFunc(t.redirectToPlayersPage)
-	maps.Copy(routes, program.Routes)
-	program.Routes = routes
+	program := t.buildLocalProgram(e.Program, local.options)
 	settings, err := t.buildNodeSettings(program, local)
 	if err != nil {
 		return cli.UsageError(err)
@@ -241,6 +214,10 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.S
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 
+	if settings.Domain != "" {
+		fmt.Fprintf(e.Stderr, "The links follow when the node has a certificate for %s.\n", settings.Domain)
+	}
+
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx); stop() }()
 	for isReady := false; !isReady; isReady, _ = n.Ready() {
@@ -249,11 +226,10 @@ func (t *showTarget) runLocalNode(ctx context.Context, e *cli.Env, show trivia.S
 		}
 	}
 
-	addr := reachableAddr(n.Addrs().Players)
-	t.login.Addrs = []string{addr}
+	t.login.Addrs = []string{reachableAddr(n.Addrs().Players)}
 	t.proxyNetworks = settings.ProxyNetworks
-	siteURL := cmp.Or(local.siteURL, schemeOf(settings)+addr)
-	if err = t.openShowOnLocalNode(ctx, e.Stdout, show, n.Addrs(), siteURL); err != nil {
+	t.siteURL = cmp.Or(local.siteURL, siteURLOf(settings, n.Addrs().Players))
+	if err = t.openShowOnLocalNode(ctx, e.Stdout, show, n.Addrs()); err != nil {
 		stop()
 	}
 	return errors.Join(err, <-ended)
@@ -270,13 +246,18 @@ func (t *showTarget) ensureKeyFile() error {
 	return auth.WriteKeys(t.keyFilePath(), []*auth.Key{key})
 }
 
-func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, show trivia.Show, addrs node.Addrs, siteURL string) error {
-	if _, err := t.openShow(ctx, out, show); err != nil {
+func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, show loadedShow, addrs node.Addrs) error {
+	c, _, err := t.dialAsHost(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if err := t.openShow(ctx, c, out, show); err != nil {
 		return err
 	}
 
 	token, err := t.mintHostToken(pageHost)
-	if err = errors.Join(err, t.printPageLinks(out, siteURL, token)); err == nil {
+	if err = errors.Join(err, t.printPageLinks(out, token)); err == nil {
 		fmt.Fprintf(out, "The console is at http://%s. Ctrl-C stops the node; %s keeps the show.\n", addrs.Admin, t.dataDir)
 		fmt.Fprintf(out, "If the host's link gets out: gamed revoke %s --admin %s, and start this command again.\n", pageHost, addrs.Admin)
 	}
@@ -284,55 +265,84 @@ func (t *showTarget) openShowOnLocalNode(ctx context.Context, out io.Writer, sho
 }
 
 // openShow opens the show, unless one is running. A new show replaces the results of the last one, so those are saved first.
-func (t *showTarget) openShow(ctx context.Context, out io.Writer, show trivia.Show) (client.Options, error) {
-	c, opt, err := t.dialAsHost(ctx)
-	if err != nil {
-		return opt, err
-	}
-	defer c.Close()
-
+func (t *showTarget) openShow(ctx context.Context, c *client.Client, out io.Writer, show loadedShow) error {
 	var old struct {
 		Export bool
 		Code   string
 		Stage  struct {
 			Phase    string
+			Of       int
 			OpenedAt time.Time
 		}
 	}
 
 	status, err := c.Call(ctx, t.showTopic(), "status", nil)
 	if err = errors.Join(err, status.Decode(&old)); err != nil {
-		return opt, fmt.Errorf("%w; the token needs the role host (gamed token --role host), and --name a show of your own", err)
+		return fmt.Errorf("%w; the token needs the role host (gamed token --role host), and --name a show of your own", err)
 	}
 	if old.Stage.Phase != "lobby" && old.Stage.Phase != "over" {
 		t.code = old.Code
 		fmt.Fprintln(out, "A show is under way, and goes on with its own questions. To begin another one, abort it on the host's page.")
-		return opt, nil
+		return nil
+	}
+
+	t.code = show.Code
+	if t.isOwnNode {
+		show.Hosts = append(show.Hosts, pageHost)
+	}
+
+	switch {
+	case len(show.Questions) > 0:
+	case old.Stage.Phase == "lobby" && old.Stage.Of > 0:
+		t.code = old.Code
+		fmt.Fprintln(out, "A show is open, and keeps its questions and options. To replace them, give a file.")
+		return nil
+	default:
+		fmt.Fprintln(out, "Open the host's link, and upload or write the questions there.")
+		return t.prepareEditor(ctx, c, trivia.Preparation{Settings: show.Payload(), Seconds: show.seconds})
 	}
 
 	if old.Stage.Phase == "over" && old.Export {
 		file := t.name + old.Stage.OpenedAt.Local().Format("-2006-01-02-150405") + ".csv"
 		if err := exportResultsToFile(ctx, c, t.showTopic(), file); err != nil {
-			return opt, fmt.Errorf("save the results of the last show: %w", err)
+			return fmt.Errorf("save the results of the last show: %w", err)
 		}
 		fmt.Fprintf(out, "The results of the last show are in %s.\n", file)
 	}
 
-	if t.isOwnNode {
-		show.Hosts = append(show.Hosts, pageHost)
+	if err := t.uploadPictures(ctx, c, show); err != nil {
+		return err
 	}
 	if _, err := c.Call(ctx, t.showTopic(), "open", show.Payload()); err != nil {
-		return opt, fmt.Errorf("open %s: %w", t.showTopic(), err)
+		return fmt.Errorf("open %s: %w", t.showTopic(), err)
 	}
 
-	t.code = show.Code
 	fmt.Fprintf(out, "The show is open: %s, %s.\n", admin.Plural(len(show.Questions), "question"), show.Kind)
-	return opt, nil
+	return t.prepareEditor(ctx, c, trivia.Preparation{Seconds: show.seconds, Warnings: shortenWarnings(show.warnings)})
+}
+
+func (t *showTarget) prepareEditor(ctx context.Context, c *client.Client, preparation trivia.Preparation) error {
+	if _, err := c.Call(ctx, t.showTopic(), "prepare", preparation); err != nil {
+		return fmt.Errorf("prepare the host's page of %s: %w", t.showTopic(), err)
+	}
+	return nil
+}
+
+// shortenWarnings returns what the room can keep of them.
+func shortenWarnings(warnings []showfile.Warning) (texts []string) {
+	for i, warning := range warnings {
+		if i == trivia.MaxWarnings-1 && len(warnings) > trivia.MaxWarnings {
+			return append(texts, fmt.Sprintf("… +%d", len(warnings)-i))
+		}
+		text := warning.String()
+		texts = append(texts, strings.ToValidUTF8(text[:min(len(text), trivia.MaxWarningBytes)], ""))
+	}
+	return texts
 }
 
 // printPageLinks prints the addresses of the three pages.
-func (t *showTarget) printPageLinks(out io.Writer, siteURL, hostToken string) error {
-	pages := strings.TrimSuffix(siteURL, "/") + "/trivia/"
+func (t *showTarget) printPageLinks(out io.Writer, hostToken string) error {
+	pages := strings.TrimSuffix(t.siteURL, "/") + "/trivia/"
 	query := url.Values{}
 	if t.name != defaultShow {
 		query.Set("show", t.name)
@@ -352,7 +362,7 @@ func (t *showTarget) printPageLinks(out io.Writer, siteURL, hostToken string) er
 	}
 	fmt.Fprintf(out, "  Players     %s\n  Big screen  %s\n  Host        %s\n\n", link(""), link("screen.html"), hostLink)
 	fmt.Fprintln(out, "Keep the host's link secret: it shows the solutions and leads the show.")
-	if !strings.HasPrefix(siteURL, "https:") {
+	if !strings.HasPrefix(t.siteURL, "https:") {
 		fmt.Fprintln(out, "This is without TLS: others in the same network can read along, and could take the host's link.")
 	}
 	return nil

@@ -90,7 +90,11 @@ type verdict struct {
 	IsUncounted    bool `msgpack:"uncounted,omitempty"`
 }
 
-type credit struct{ Amount, Run int64 }
+// Credit is the payload of the message that pays a prize. It is executed exactly once.
+type Credit struct {
+	Amount int64 // 1 to 2⁵³
+	Run    int64 // tells the shows of one topic apart
+}
 
 func (p contestant) choiceForQuestion(q int) (choice int, ok bool) {
 	if q < 1 || q > len(p.Chosen) || p.Chosen[q-1] == 0 {
@@ -179,14 +183,14 @@ func (s *scoreSheet) settleTime(mark *answerScore, stoppage time.Duration) {
 }
 
 // applyStanding updates this part from the room's standing. It may come twice, or after a newer one.
-func (p *contestant) applyStanding(c *game.PlayerContext, s standing) {
+func (p *contestant) applyStanding(c *game.PlayerContext, s standing, prizesTopic string) {
 	if s.Run < p.Run || s.Run == 0 {
 		return
 	}
 
 	before := *p
 	if s.Run > p.Run {
-		p.applyPayout(c, s.Payouts)
+		p.applyPayout(c, s.Payouts, prizesTopic)
 		if !c.IsMember() { // the player has left the last run, and has no part in this one
 			*p = contestant{Nick: p.Nick, Claim: p.Claim}
 			p.updateExpiry(c)
@@ -222,7 +226,7 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s standing) {
 		p.becomeFinalist(c)
 	}
 
-	p.applyPayout(c, s.Payouts)
+	p.applyPayout(c, s.Payouts, prizesTopic)
 	if isNewPhase && s.Phase >= approving {
 		p.deliverExportRow(c, s.Stoppages)
 	}
@@ -245,6 +249,9 @@ func (p *contestant) followRoom(s standing) {
 	p.Choices = s.Choices
 	p.OpenedAt = s.OpenedAt
 	p.Span = s.Span
+	if p.Sheet != nil {
+		p.Sheet.Of = s.Of // the host may add questions
+	}
 	p.IsAfterLock = p.IsAfterLock && s.IsLocked
 	p.IsLockedOut = p.IsAfterLock || s.Gate != nil && s.Gate.checkTicket(*cmp.Or(p.Ticket, &ticket{})) != nil
 }
@@ -363,7 +370,7 @@ func (p *contestant) updateRankingTally(c *game.PlayerContext, isRanked bool) {
 }
 
 // applyPayout pays a finalist who has won.
-func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout) {
+func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout, prizesTopic string) {
 	i := slices.IndexFunc(payouts, func(pay payout) bool { return pay.Run == p.Run })
 	if i < 0 || p.Role != finalist {
 		return
@@ -385,15 +392,19 @@ func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout) {
 			p.Sheet.Prize = pay.Share
 		}
 		if pay.Share > 0 {
-			creditMessage.Deliver(c, game.Address{Player: c.Player(), Topic: "bank:"}, credit{pay.Share, p.Run})
+			creditMessage.Deliver(c, game.Address{Player: c.Player(), Topic: prizesTopic}, Credit{Amount: pay.Share, Run: p.Run})
 			return
 		}
 	}
 	c.Tally(roundName(p.Run, "owed"), prizeSlot, -1)
 }
 
-// onPrizeCredited is called when the account has the prize. A full account refuses it; that settles the prize, too.
-func (*contestant) onPrizeCredited(c *game.PlayerContext, sent credit, _ error) {
+// onPrizeCredited is called when the account has the prize. A refused prize is left to an operator, so that the show can end.
+func (*contestant) onPrizeCredited(c *game.PlayerContext, sent Credit, refused error) {
+	if refused != nil {
+		c.KeepDeadLetter()
+		c.Tally(roundName(sent.Run, "owed"), refusedSlot, 1)
+	}
 	c.Tally(roundName(sent.Run, "owed"), prizeSlot, -1)
 }
 
@@ -407,10 +418,10 @@ type welcome struct {
 	Stage    *stage `msgpack:",omitempty"`
 }
 
-func (p *contestant) syncStandingAndBuildWelcome(c *game.PlayerContext, v view) welcome {
+func (p *contestant) syncStandingAndBuildWelcome(c *game.PlayerContext, v view, prizesTopic string) welcome {
 	p.Ticket = v.Ticket
 	v.Standing.IsForJoin = true
-	p.applyStanding(c, v.Standing)
+	p.applyStanding(c, v.Standing, prizesTopic)
 	c.ExpireAfter(0)
 
 	w := welcome{

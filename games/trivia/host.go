@@ -53,12 +53,15 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 		Prize: show.Prize, Pause: seconds(show.Pause), Payouts: r.Payouts[max(0, len(r.Payouts)-maxUnpaid):],
 		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access, Pace: show.Pace,
 	}
+	c.ExpireAfter(0) // see expireIfUnopened
 	c.Cancel("next") // a start that waits for the end of a stoppage
 	show.shuffleQuestions(c.Rand())
 	for i, q := range show.Questions {
 		questions(c).Put(strconv.Itoa(i+1), q)
 	}
 
+	rememberSettings(c, show)
+	keepPictures(c, show.Questions)
 	boards(c).Delete("")
 	r.openLobby(c)
 	includeConnectedIslands(c)

@@ -103,9 +103,7 @@ type ledger struct{}
 var ledgerRoom = game.RoomOf(
 	game.Receive(rowMessage, (*ledger).storeRow),
 	game.OnAsk(rowsRequest, ledger.readCSVPage),
-	game.OnJoin(func(*ledger, *game.RoomContext, game.None) error {
-		return game.Refuse(protocol.CodeForbidden, "this is no show")
-	}),
+	game.OnJoin(refuseJoin[ledger]),
 )
 
 func (*ledger) storeRow(c *game.RoomContext, in row) error {

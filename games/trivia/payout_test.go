@@ -216,7 +216,7 @@ func TestAFullAccountHoldsNobodyUp(t *testing.T) {
 	h.Player("bob").OK("bank:", "deposit", part.NewMap().Int("amount", bank.Max))
 	h.pause()
 	h.Advance(payoutPollMin)
-	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"]}` {
+	if got := h.winners(); got != `{"count":2,"share":50,"names":["ann","bob"],"unpaid":1}` {
 		t.Error(got)
 	}
 	h.holds("ann", 50)

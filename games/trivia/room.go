@@ -29,6 +29,8 @@ type room struct {
 	Seq   int
 	Title string
 	Owner string // the host who opened the first run
+	PIN   string `msgpack:",omitempty"`
+	Edits int    `msgpack:",omitempty"` // of this run's questions
 	Rules
 	Pace
 	Access
@@ -382,7 +384,7 @@ func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
 
 	isSettled := t.Slots[prizeSlot] <= 0 && (hasHoles || !r.LacksRows)
 	if r.Phase == paying && (isSettled || c.Now().Sub(r.OwedSince) >= payoutTimeout) {
-		r.Winners.Unpaid = max(t.Slots[prizeSlot], 0)
+		r.Winners.Unpaid = max(t.Slots[prizeSlot], 0) + t.Slots[refusedSlot]
 		r.announceWinnersAndEnd(c)
 	}
 

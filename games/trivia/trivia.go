@@ -8,6 +8,7 @@
 package trivia
 
 import (
+	"cmp"
 	"embed"
 	"errors"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/protocol"
 )
 
 const (
@@ -33,10 +35,35 @@ const (
 //go:embed page
 var page embed.FS
 
-// Game returns the game trivia for the server. It pays prizes into accounts of the game bank, so the server must have that, too.
-func Game() game.Game {
+// Options are the choices of a server's author. Package show adds the game together with its routes and commands.
+type Options struct {
+	// Prizes is the topic whose player part gets a winner's [Credit], in the message "credit"; "": "bank:". A prize that is refused, or
+	// whose game the server lacks, becomes a dead letter.
+	Prizes string
+
+	// HasPINs gives each show with pages a PIN. The server needs the routes of package show for that.
+	HasPINs bool
+}
+
+// Game is [New] without options.
+func Game() game.Game { return New(Options{}) }
+
+// New returns the game trivia. It panics if Prizes is no topic.
+func New(opt Options) game.Game {
+	opt.Prizes = cmp.Or(opt.Prizes, "bank:")
+	if !protocol.ValidTopic(opt.Prizes) {
+		panic("trivia: Prizes is " + strconv.Quote(opt.Prizes) + `: want a topic such as "wallet:"`)
+	}
+	prizesGame, _, _ := strings.Cut(opt.Prizes, ":")
+
 	show := game.RoomOf(
-		onHost("open", (*room).openShow),
+		onHost("open", opt.openShow),
+		onHost("prepare", (*room).prepareShow),
+		onHost("edit", (*room).editQuestion),
+		game.Read("questions", room.readQuestions, game.Role("host")),
+		onHost("upload", (*room).uploadChunk),
+		game.Delivered(chunkMessage, (*room).acknowledgeChunk),
+		game.Delivered(pinMessage, (*room).acceptPINOrRetry),
 		onHost("start", (*room).startShow),
 		onHost("next", (*room).advanceShow),
 		onHost("pause", (*room).pauseShow),
@@ -75,11 +102,16 @@ func Game() game.Game {
 		HasTopic: func(id string) bool { return id != "" },
 		Page:     page,
 		Guests:   []string{"join", "answer", "nick", "me", "best", "stage"},
-		Needs:    []string{"bank"},
+		Needs:    []string{prizesGame},
 		Pushes:   game.Pushes{questionPush, resultPush, winnersPush, stagePush},
 		Room: func(id string) game.Room {
-			if strings.HasPrefix(id, ledgerPrefix) {
+			switch {
+			case strings.HasPrefix(id, ledgerPrefix):
 				return ledgerRoom(id)
+			case strings.HasPrefix(id, filePrefix):
+				return fileRoom(id)
+			case strings.HasPrefix(id, pinPrefix):
+				return pinRoom(id)
 			}
 			return show(id)
 		},
@@ -88,10 +120,12 @@ func Game() game.Game {
 			game.On("nick", (*contestant).setNickname, game.Members),
 			game.Read("me", contestant.readOwnStatus, game.Members),
 			game.Read("best", contestant.readLeaderboard, game.Members),
-			game.OnView((*contestant).syncStandingAndBuildWelcome),
+			game.OnView(func(p *contestant, c *game.PlayerContext, v view) welcome {
+				return p.syncStandingAndBuildWelcome(c, v, opt.Prizes)
+			}),
 			game.OnLeave((*contestant).handleLeave),
 			game.Follow(contestant.isInUnfinishedShow),
-			game.OnNotice(standingNotice, (*contestant).applyStanding),
+			game.OnNotice(standingNotice, func(p *contestant, c *game.PlayerContext, s standing) { p.applyStanding(c, s, opt.Prizes) }),
 			game.InPlay(func(p contestant) bool { return p.Phase < judging }), // also who is out: the clock waits for all members
 			game.Delivered(creditMessage, (*contestant).onPrizeCredited),
 			game.Delivered(rowMessage, (*contestant).onExportRowDelivered),
@@ -108,7 +142,7 @@ const (
 	stagePush      game.Event[stage]     = "stage"
 	verdictPush    game.Event[verdict]   = "verdict"
 	standingNotice game.Event[standing]  = "standing"
-	creditMessage  game.Event[credit]    = "credit"
+	creditMessage  game.Event[Credit]    = "credit"
 	rowMessage     game.Event[row]       = "row"
 	rowsRequest    game.Event[rowsQuery] = "rows"
 )
@@ -197,6 +231,7 @@ func roundName(run int64, name string) string { return strconv.FormatInt(run, 36
 const (
 	prizeSlot = iota
 	rowSlot
+	refusedSlot // prizes that have become dead letters
 )
 
 func parseAnswer(args string, mem game.Memory) (game.Payload, error) {

@@ -39,7 +39,7 @@ type winners struct {
 	Names        []string
 	Uncounted    int      `msgpack:",omitempty"`
 	Islands      []string `msgpack:",omitempty"`
-	Unpaid       int64    `msgpack:",omitempty"` // prizes that were still on their way after payoutTimeout
+	Unpaid       int64    `msgpack:",omitempty"` // prizes that were refused, or still on their way after payoutTimeout
 	IsAborted    bool     `msgpack:"aborted,omitempty"`
 	At           int64    `msgpack:",omitempty"`
 }
@@ -70,6 +70,7 @@ type stage struct {
 	IsFinishing        bool          `msgpack:"finishing,omitempty"`
 	Reading            time.Duration `msgpack:"reading_ms,omitempty"` // the whole time of that phase
 	Names              []namedPlayer `msgpack:",omitempty"`           // only in the answer to stage: a push to all players would be large
+	PIN                string        `msgpack:"pin,omitempty"`
 	Entry              string        `msgpack:",omitempty"`
 	Question           *asked        `msgpack:",omitempty"`
 	ClosesAt           int64         `msgpack:",omitempty"`
@@ -175,7 +176,7 @@ func (r room) buildStage(c *game.RoomContext) stage {
 		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: r.countPlayers(c), Answered: r.Answered, Prize: r.Prize,
 		Delay: seconds(r.Delay), Lag: c.Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual, Entry: r.Entry,
 		IsStopped: r.IsStopped && r.Phase < judging, IsPausedByStoppage: r.IsPausedByStoppage, Stoppage: r.Stoppages.ofQuestion(r.Asked.Q),
-		IsLocked: r.IsLocked, IsFinishing: r.IsFinishing, IsFlat: r.hasFlatPoints(),
+		IsLocked: r.IsLocked, IsFinishing: r.IsFinishing, PIN: r.PIN, IsFlat: r.hasFlatPoints(),
 	}
 
 	switch r.Phase {

@@ -11,6 +11,7 @@ import (
 
 // readCSV takes the separator with which the file has a header. Excel writes semicolons in countries with a decimal comma.
 func (im *importer) readCSV(text string) error {
+	var likeliest []sheetRow
 	for _, separator := range ",;\t" {
 		rows, err := splitCSV(text, separator)
 		if err != nil {
@@ -20,8 +21,11 @@ func (im *importer) readCSV(text string) error {
 			im.readSheet(rows)
 			return nil
 		}
+		if rateTable(rows) >= rateTable(likeliest) { // texts have more commas than semicolons or tabs
+			likeliest = rows
+		}
 	}
-	return fmt.Errorf("line 1: %w", errNoHeader)
+	return im.readUnknownTable("line 1", likeliest)
 }
 
 func splitCSV(text string, separator rune) ([]sheetRow, error) {

@@ -140,7 +140,9 @@ func setCorrectChoices(q *trivia.Question, correct []int) error {
 // importer collects the questions and the warnings of one file.
 type importer struct {
 	show            trivia.Show
-	seconds         float64 // see Defaults
+	seconds         float64 // see Defaults, also for the next two
+	columns         []string
+	hasHeadings     bool
 	warnings        []Warning
 	questionsBytes  int
 	questionsValues int

@@ -33,6 +33,21 @@ const (
 type Defaults struct {
 	IsForHall bool    // the show has pages, a lobby with a word filter and HallReading, and closes a question when all have answered
 	Seconds   float64 // of a question without a time limit; 0: 20, or 10 in gamed's own JSON
+
+	// Columns are the meanings of the columns, from the left, in a table without a known header: "question", "choice", "right" (a choice
+	// that is the right one), "correct" (it names the right choice), "time", "explanation", "picture", "alt", or "" to leave one out.
+	Columns     []string
+	HasHeadings bool // the first row of such a table is no question
+}
+
+// NewShow returns a show with these options, and without questions.
+func (d Defaults) NewShow() trivia.Show {
+	show := trivia.Show{Pause: trivia.DefaultPause}
+	if d.IsForHall {
+		show.Rules = trivia.Rules{HasPages: true, HasLobby: true, HasFilter: true}
+		show.Pace = trivia.Pace{Reading: HallReading, ClosesWhenDone: true}
+	}
+	return show
 }
 
 // HallReading is the default time to read a question in a hall, in seconds.
@@ -84,12 +99,7 @@ func Parse(b []byte, ext string) (trivia.Show, []Warning, error) { return Defaul
 
 // Parse is [Parse] with these defaults.
 func (d Defaults) Parse(b []byte, ext string) (trivia.Show, []Warning, error) {
-	im := &importer{show: trivia.Show{Pause: trivia.DefaultPause}, seconds: d.Seconds}
-	if d.IsForHall {
-		im.show.Rules = trivia.Rules{HasPages: true, HasLobby: true, HasFilter: true}
-		im.show.Pace = trivia.Pace{Reading: HallReading, ClosesWhenDone: true}
-	}
-
+	im := &importer{show: d.NewShow(), seconds: d.Seconds, columns: d.Columns, hasHeadings: d.HasHeadings}
 	if err := im.readFile(b, ext); err != nil {
 		return trivia.Show{}, im.warnings, err
 	}

@@ -2,7 +2,6 @@ package showfile
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -17,10 +16,7 @@ const (
 	anyOneIsRight = "players pick one choice, and any of the right ones counts"
 )
 
-var (
-	errNoHeader     = errors.New("want a header such as Question,Answer 1,Answer 2,Answer 3,Answer 4,Time limit,Correct answer")
-	errTooManyCells = fmt.Errorf("the table has more than %d cells: take fewer questions", maxCells)
-)
+var errTooManyCells = fmt.Errorf("the table has more than %d cells: take fewer questions", maxCells)
 
 // sheetRow is a row of a CSV or XLSX file.
 type sheetRow struct {
@@ -134,7 +130,10 @@ func (im *importer) readTable(headerRow sheetRow, rows []sheetRow) {
 	for _, heading := range header.unread {
 		im.warnSkipped(headerRow.location, "the column %.40q: its heading is unknown, or another column has the same meaning", heading)
 	}
+	im.readRows(header, rows)
+}
 
+func (im *importer) readRows(header sheetHeader, rows []sheetRow) {
 	// "2" may be the second choice, or the choice with the text "2". The rows that allow only one reading say what the author does.
 	var style answerStyle
 	for _, row := range rows {

@@ -72,6 +72,7 @@ func (im *importer) readXLSX(b []byte) error {
 	}
 
 	hasTable := false
+	var unknownTable []sheetRow
 	for _, sheet := range sheets {
 		location := fmt.Sprintf("sheet %.40q", sheet.Name)
 		rows, err := w.readRows(links[sheet.ID])
@@ -84,13 +85,21 @@ func (im *importer) readXLSX(b []byte) error {
 		case isVisible && !hasTable && slices.ContainsFunc(rows, isHeader):
 			im.readSheet(rows)
 			hasTable = true
+		case isVisible && !hasTable && len(im.columns) > 0 && rateTable(rows) > 0:
+			if err := im.readUnknownTable(location, rows); err != nil {
+				return err
+			}
+			hasTable = true
 		case len(rows) > 0:
+			if isVisible && rateTable(unknownTable) == 0 {
+				unknownTable = rows
+			}
 			im.warnSkipped(location, "only the first visible sheet with a header is read")
 		}
 	}
 
 	if !hasTable {
-		return fmt.Errorf("row 1: %w", errNoHeader)
+		return im.readUnknownTable("row 1", unknownTable)
 	}
 	return nil
 }

@@ -80,8 +80,8 @@ func TestShowStart(t *testing.T) {
 		}
 	}
 
+	awaitPhase("question")
 	play("answer", map[string]int{"q": 1, "choice": 0})
-	host("close", nil)
 	awaitPhase("result")
 	guest.Close()
 	hostClient.Close()

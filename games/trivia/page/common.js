@@ -19,6 +19,11 @@ const language = wanted.find((tag) => Object.hasOwn(languages, tag)) || "en";
 const texts = { ...languages.en, ...languages[language] };
 const plurals = new Intl.PluralRules(language);
 
+/** Adds the texts of one page. They have the form of texts.js. */
+export function addTexts(more) {
+  Object.assign(texts, more.en, more[language]);
+}
+
 export function t(key, values = {}) {
   const text = typeof texts[key] === "string" ? texts[key] : texts[key][plurals.select(values.n)] || texts[key].other;
   // The marks around a name keep a script that runs from right to left from reordering the sentence.
@@ -196,6 +201,7 @@ addEventListener("click", async () => {
 /** Shows why the page cannot go on. */
 export function stop(why, action = t("continueHere")) {
   write("back", action);
+  for (const dialog of document.querySelectorAll("dialog[open]")) dialog.close();
   $("why").textContent = why;
   $("back").onclick = () => location.reload();
   clock(null);

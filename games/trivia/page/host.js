@@ -1,9 +1,11 @@
 // The host's desk. The room has the whole state, so the same link continues the show on any device.
 import {
-  $, dotted, drawBoard, drawChoices, drawNames, drawTitle, element, explainWaiting, follow, isNew, keepAwake, letters, name, openStore,
-  pageOf, params, prizeOf, rightOf, show, stepOf, t, topic, write,
+  $, dotted, drawBoard, drawChoices, drawNames, drawTitle, element, explainWaiting, follow, isNew, keepAwake, letters, openStore,
+  pageOf, params, prizeOf, rightOf, show, stepOf, t, write,
 } from "./common.js";
+import { drawEditor } from "./editor.js";
 import { buildNameButtons, callShow, drawLock, drawSteps, hasNextQuestion, loginAsHost } from "./lead.js";
+import { downloadResults } from "./results.js";
 
 const game = await loginAsHost();
 const store = openStore("localStorage");
@@ -44,6 +46,7 @@ function draw(now) {
   }
   drawArrivalsAndClaims(status);
   $("best").classList.toggle("final", ["paying", "over"].includes(stage.phase));
+  drawEditor(game, status);
   show("desk", "dawn");
 }
 
@@ -90,7 +93,7 @@ function drawSummary({ phase, of, players, prize }) {
   write("question", t(winners.aborted ? "aborted" : heading));
   const isTooSmall = phase === "approval" && !winners.share;
   write("progress", dotted(t("crowd", { n: players }), prizeOf(winners), winners.uncounted && t("uncounted", { n: winners.uncounted }),
-    isTooSmall && t("zeroShare")));
+    winners.unpaid && t("unpaid", { n: winners.unpaid }), isTooSmall && t("zeroShare")));
   if (isNew("amount", prize)) $("amount").value = prize;
 }
 
@@ -195,14 +198,4 @@ $("void").onclick = () => confirm(t("confirmVoid")) && order("correct", { q: sta
 $("approve").onclick = () => confirm(t("confirmApprove")) && order("approve", { prize: $("amount").valueAsNumber || 0 });
 $("abort").onclick = () => confirm(t("confirmAbort")) && order("abort");
 
-// A call is aborted if its island's bridge does not answer in time. A page may be asked for again.
-const exportPage = (cursor, tries = 5) =>
-  game.call(topic, "export", cursor).catch((e) => (e.code === "aborted" && tries > 1 ? exportPage(cursor, tries - 1) : Promise.reject(e)));
-
-$("export").onclick = () =>
-  attempt(async () => {
-    const parts = ["\ufeff"]; // tells Excel that the file is UTF-8
-    for (let page = { next: {} }; page.next; parts.push(page.csv)) page = await exportPage(page.next);
-    const href = URL.createObjectURL(new Blob(parts, { type: "text/csv" }));
-    Object.assign(document.createElement("a"), { href, download: `${name}.csv` }).click();
-  });
+$("export").onclick = () => attempt(() => downloadResults(game));

@@ -11,13 +11,13 @@ const game = await (isLeading ? loginAsHost() : login(openStore("sessionStorage"
 const code = params.get("code") || "";
 const address = pageOf("", code);
 
-write("address", address.replace(/^https?:\/\/|\/$/g, ""));
-$("code").onerror = () => ($("code").hidden = true); // only the stock server draws codes
+$("code").onerror = () => ($("code").hidden = true); // only a server with package show draws codes
 $("code").src = `../qr.png?text=${encodeURIComponent(address)}`;
 
 follow(game, "stage", (stage) => {
   if (!isNew("stage", { ...stage, at: 0, question: stage.question?.q, result: { ...stage.result, at: 0 } })) return;
   drawTitle(stage);
+  drawAddress(stage);
   write("crowd", dotted(stage.phase === "question" && t("answered", { n: stage.answered }), stage.q && t("crowd", { n: stage.players })));
   drawClock(stage);
   explainWaiting(stage);
@@ -29,6 +29,12 @@ follow(game, "stage", (stage) => {
   else drawEnd(stage);
   fit();
 }, { payload: { code }, refusal: "screenNeedsCode" });
+
+// With a PIN, players need to type only the bare address. A show's code is in the long one.
+function drawAddress({ pin }) {
+  const shown = pin && !code ? new URL("..", location.href).href : address;
+  write("address", dotted(shown.replace(/^https?:\/\/|\/$/g, ""), pin && `PIN\u00a0${pin}`));
+}
 
 // Latecomers find the lobby's code in a corner.
 function drawInvitation({ question, locked }) {

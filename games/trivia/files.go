@@ -1,0 +1,178 @@
+package trivia
+
+import (
+	"errors"
+	"path"
+	"regexp"
+	"strconv"
+	"time"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// This file has what hosts upload: pictures, and files of questions. Each file is a room of its own, so it has copies like all state, and
+// the show's room stays small. The show's room checks the host and the quota. Package show serves the files by HTTP.
+
+// Limits of uploads, in bytes.
+const (
+	ChunkBytes      = 32 << 10 // of all chunks of a file but the last
+	MaxPictureBytes = 512 << 10
+
+	maxUploadedBytes = 96 << 20 // of one show's files
+)
+
+// ChunksTable is the table in the room of a file. It has each [Chunk] under its index.
+const ChunksTable = "chunks"
+
+const (
+	filePrefix    = "file..x"
+	pictureExpiry = 30 * 24 * time.Hour // after the last show that was opened with it
+	draftExpiry   = 12 * time.Hour      // for so long a file may wait for its show
+
+	chunkMessage  game.Event[forwardedChunk] = "chunk"
+	keepMessage   game.Event[game.None]      = "keep"
+	deleteMessage game.Event[game.None]      = "delete"
+)
+
+// Chunk is a piece of a file, and the payload of upload.
+type Chunk struct {
+	File      string // 32 random hexadecimal digits, in lower case. Whoever knows them can read the file
+	Index     int    `limit:"0..511"`
+	Count     int    `limit:"1..512"`              // of the file's chunks
+	Data      string `limit:"..43692"`             // ChunkBytes in base64
+	IsPicture bool   `msgpack:"picture,omitempty"` // otherwise it has questions, and replaces the last such file
+}
+
+type forwardedChunk struct {
+	Chunk  Chunk
+	Caller game.Caller
+}
+
+var fileID = regexp.MustCompile(`^[0-9a-f]{32}$`)
+
+// FileTopic returns the room of a file. ok is false for a malformed id.
+func FileTopic(id string) (topic string, ok bool) {
+	return fileAddress(id).Topic, fileID.MatchString(id)
+}
+
+func fileAddress(id string) game.Address { return game.Address{Topic: "trivia:" + filePrefix + id} }
+
+// upload is what a show knows of one of its files.
+type upload struct {
+	Chunks    int
+	IsPicture bool
+	At        time.Time
+}
+
+func uploads(c *game.RoomContext) game.Table[upload] { return game.TableOf[upload](c, "uploads") }
+
+// uploadChunk answers when the file's room has the chunk.
+func (r *room) uploadChunk(c *game.RoomContext, in Chunk) (none game.None, _ error) {
+	known, isKnown := uploads(c).Get(in.File)
+	switch {
+	case !fileID.MatchString(in.File) || in.Index >= in.Count:
+		return none, errors.New("want 32 hexadecimal digits as file, and an index below count")
+	case in.IsPicture && in.Count*ChunkBytes > MaxPictureBytes:
+		return none, errors.New("a picture may have 512 KiB: scale it down")
+	case isKnown && (known.Chunks != in.Count || known.IsPicture != in.IsPicture):
+		return none, errors.New("want the same count and picture in all chunks of a file")
+	case !isKnown:
+		if err := r.reserveSpace(c, in); err != nil {
+			return none, err
+		}
+	}
+
+	r.expireIfUnopened(c)
+	chunkMessage.Deliver(c, fileAddress(in.File), forwardedChunk{Chunk: in, Caller: c.Defer()})
+	return none, nil
+}
+
+// reserveSpace enters a new file. If there is no space, it deletes the old files that no question has.
+func (r *room) reserveSpace(c *game.RoomContext, in Chunk) error {
+	isUsed := map[string]bool{}
+	for _, q := range r.listQuestions(c) {
+		isUsed[path.Base(q.Picture)] = true
+	}
+
+	excess := in.Count*ChunkBytes - maxUploadedBytes
+	for _, file := range uploads(c).All() {
+		excess += file.Chunks * ChunkBytes
+	}
+
+	for id, file := range uploads(c).All() {
+		isReplaced := !file.IsPicture && !in.IsPicture
+		isStale := !isUsed[id] && c.Now().Sub(file.At) > draftExpiry
+		if isReplaced || isStale && excess > 0 {
+			excess -= file.Chunks * ChunkBytes
+			uploads(c).Delete(id)
+			deleteMessage.Deliver(c, fileAddress(id), game.None{})
+		}
+	}
+
+	if excess > 0 {
+		return game.Refuse(protocol.CodeConflict, "a show can take 96 MiB of files in 12 hours: give pictures as addresses, or use another name")
+	}
+	uploads(c).Put(in.File, upload{Chunks: in.Count, IsPicture: in.IsPicture, At: c.Now()})
+	return nil
+}
+
+func (*room) acknowledgeChunk(c *game.RoomContext, sent forwardedChunk, refused error) {
+	c.Answer(sent.Caller, game.None{}, refused)
+}
+
+// keepPictures renews the expiry of the pictures that these questions have.
+func keepPictures(c *game.RoomContext, list []Question) {
+	isKept := map[string]bool{}
+	for _, q := range list {
+		id := path.Base(q.Picture)
+		if fileID.MatchString(id) && !isKept[id] {
+			isKept[id] = true
+			keepMessage.Deliver(c, fileAddress(id), game.None{})
+		}
+	}
+}
+
+// storedFile belongs to the show that has sent its first chunk. All players learn a picture's id, and one may be another show's host.
+type storedFile struct{ Show string }
+
+var fileRoom = game.RoomOf(
+	game.Receive(chunkMessage, (*storedFile).storeChunk),
+	game.Receive(keepMessage, (*storedFile).keepFile),
+	game.Receive(deleteMessage, (*storedFile).deleteFile),
+	game.OnJoin(refuseJoin[storedFile]),
+)
+
+func refuseJoin[S any](*S, *game.RoomContext, game.None) error {
+	return game.Refuse(protocol.CodeForbidden, "this is no show")
+}
+
+func (f *storedFile) storeChunk(c *game.RoomContext, in forwardedChunk) error {
+	if f.Show != "" && f.Show != c.From().Topic {
+		return game.Refuse(protocol.CodeForbidden, "this file belongs to another show: choose another id")
+	}
+
+	f.Show = c.From().Topic
+	game.TableOf[Chunk](c, ChunksTable).Put(strconv.Itoa(in.Chunk.Index), in.Chunk)
+	if in.Chunk.IsPicture {
+		c.ExpireAfter(pictureExpiry)
+	} else {
+		c.ExpireAfter(draftExpiry)
+	}
+	return nil
+}
+
+// keepFile has nothing to do for a file that exists: each message restarts its expiry.
+func (f *storedFile) keepFile(c *game.RoomContext, _ game.None) error {
+	if f.Show == "" {
+		c.Close()
+	}
+	return nil
+}
+
+func (f *storedFile) deleteFile(c *game.RoomContext, _ game.None) error {
+	if f.Show == "" || f.Show == c.From().Topic {
+		c.Close()
+	}
+	return nil
+}

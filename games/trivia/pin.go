@@ -1,0 +1,85 @@
+package trivia
+
+import (
+	"regexp"
+	"strconv"
+	"time"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// This file has a show's PIN: six digits that lead to it from a server's bare address. It is no secret, unlike Access.Code.
+// Each PIN is a room, so two shows cannot take the same one.
+
+// PINTable is the table in the room of a PIN. Its only row has the show's name.
+const PINTable = "show"
+
+const (
+	pinPrefix   = "pin..x"
+	pinExpiry   = 30 * 24 * time.Hour // after the last open
+	maxPINTries = 10
+
+	pinMessage game.Event[pinRequest] = "reserve"
+)
+
+type pinRequest struct {
+	PIN, Show string
+	Try       int
+}
+
+var pinPattern = regexp.MustCompile(`^[1-9]\d{5}$`)
+
+// PINTopic returns the room of a PIN. ok is false unless that has six digits.
+func PINTopic(pin string) (topic string, ok bool) {
+	return "trivia:" + pinPrefix + pin, pinPattern.MatchString(pin)
+}
+
+// openShow handles open.
+func (opt Options) openShow(r *room, c *game.RoomContext, in game.Payload) (struct{ Questions int }, error) {
+	pin := r.PIN
+	out, err := r.openShow(c, in)
+	if err == nil && opt.HasPINs && r.HasPages {
+		r.PIN = pin
+		r.requestPIN(c, 1)
+	}
+	return out, err
+}
+
+// requestPIN renews the show's PIN, or draws one. A show on islands has none, because the other clusters could not look it up.
+func (r *room) requestPIN(c *game.RoomContext, try int) {
+	if c.IsIsland() || try > maxPINTries {
+		return
+	}
+
+	pin := r.PIN
+	if pin == "" {
+		pin = strconv.Itoa(100_000 + c.Rand().IntN(900_000))
+	}
+	topic, _ := PINTopic(pin)
+	pinMessage.Deliver(c, game.Address{Topic: topic}, pinRequest{PIN: pin, Show: c.ID(), Try: try})
+}
+
+func (r *room) acceptPINOrRetry(c *game.RoomContext, sent pinRequest, refused error) {
+	if refused == nil {
+		r.PIN = sent.PIN
+		return
+	}
+	r.PIN = ""
+	r.requestPIN(c, sent.Try+1)
+}
+
+type pinEntry struct{}
+
+var pinRoom = game.RoomOf(game.Receive(pinMessage, (*pinEntry).reservePIN), game.OnJoin(refuseJoin[pinEntry]))
+
+func (*pinEntry) reservePIN(c *game.RoomContext, in pinRequest) error {
+	table := game.TableOf[string](c, PINTable)
+	if show, isTaken := table.Get("name"); isTaken && show != in.Show {
+		return game.Refuse(protocol.CodeConflict, "another show has this PIN")
+	}
+
+	table.Put("name", in.Show)
+	c.ExpireAfter(pinExpiry)
+	return nil
+}

@@ -1,0 +1,169 @@
+package show
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/sync/singleflight"
+
+	"gamed/games/trivia"
+	"gamed/internal/admin"
+)
+
+const (
+	readTimeout    = 10 * time.Second // of one row. It outlasts a failover
+	maxReads       = 8                // that a node makes at once. Anybody can cause one
+	maxCachedBytes = 16 << 20
+	cacheOverhead  = 256 // bytes that an entry counts beside its picture
+)
+
+// servingNode is what the routes need of their node.
+type servingNode interface {
+	ReadRoom(ctx context.Context, topic, rowKey string) (admin.RoomState, error)
+	Ready() (bool, []string)
+}
+
+// site has the routes of one node that read the rooms of the game.
+type site struct {
+	node    servingNode
+	reads   *semaphore.Weighted
+	imports *semaphore.Weighted // one at a time, which bounds their memory
+	loads   singleflight.Group  // a whole hall asks for a picture in the same moment
+
+	mu          sync.Mutex // guards the fields below
+	pictures    map[string][]byte
+	cachedIDs   []string // the oldest first
+	cachedBytes int
+}
+
+func newSite(n servingNode) *site {
+	return &site{node: n, reads: semaphore.NewWeighted(maxReads), imports: semaphore.NewWeighted(1), pictures: map[string][]byte{}}
+}
+
+// readRow decodes a row into v. The key "" is the table's first row.
+func (s *site) readRow(ctx context.Context, topic, table, key string, v any) error {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	if err := s.reads.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.reads.Release(1)
+
+	room, err := s.node.ReadRoom(ctx, topic, key)
+	if err != nil {
+		return err
+	}
+	rows := room.Tables[table].Rows
+	if len(rows) == 0 {
+		return admin.ErrNotFound
+	}
+	return json.Unmarshal(rows[0].Value, v)
+}
+
+// readChunk treats a file of the other kind as missing.
+func (s *site) readChunk(ctx context.Context, id string, index int, isPicture bool) (data []byte, count int, err error) {
+	topic, ok := trivia.FileTopic(id)
+	if !ok {
+		return nil, 0, admin.ErrNotFound
+	}
+
+	var chunk struct {
+		Data    string
+		Count   int
+		Picture bool
+	}
+	if err := s.readRow(ctx, topic, trivia.ChunksTable, strconv.Itoa(index), &chunk); err != nil {
+		return nil, 0, err
+	}
+
+	data, err = base64.StdEncoding.DecodeString(chunk.Data)
+	if err != nil || chunk.Picture != isPicture {
+		return nil, 0, admin.ErrNotFound
+	}
+	return data, chunk.Count, nil
+}
+
+func (s *site) readFile(ctx context.Context, id string, isPicture bool) ([]byte, error) {
+	content, count, err := s.readChunk(ctx, id, 0, isPicture)
+	for index := 1; index < count && err == nil; index++ {
+		var data []byte
+		data, _, err = s.readChunk(ctx, id, index, isPicture)
+		content = append(content, data...)
+	}
+	return content, err
+}
+
+func (s *site) servePicture(w http.ResponseWriter, r *http.Request) {
+	id := r.PathValue("id")
+	loaded, err, _ := s.loads.Do(id, func() (any, error) { return s.loadPicture(r.Context(), id) })
+	for errors.Is(err, context.Canceled) && r.Context().Err() == nil { // the client whose request did the reading has gone
+		loaded, err, _ = s.loads.Do(id, func() (any, error) { return s.loadPicture(r.Context(), id) })
+	}
+	if err != nil {
+		writeReadError(w, err)
+		return
+	}
+
+	picture := loaded.([]byte)
+	if !isPicture(picture) { // a page of one host could read the tokens of others
+		writeReadError(w, admin.ErrNotFound)
+		return
+	}
+	w.Header().Set("Content-Type", http.DetectContentType(picture))
+	w.Header().Set("Content-Length", strconv.Itoa(len(picture)))
+	w.Header().Set("Cache-Control", "max-age=86400, immutable")
+	_, _ = w.Write(picture)
+}
+
+// isPicture is false for SVG, which may have scripts.
+func isPicture(content []byte) bool {
+	return strings.HasPrefix(http.DetectContentType(content), "image/")
+}
+
+// loadPicture runs only once at a time for an id.
+func (s *site) loadPicture(ctx context.Context, id string) ([]byte, error) {
+	s.mu.Lock()
+	picture, isCached := s.pictures[id]
+	s.mu.Unlock()
+	if isCached {
+		return picture, nil
+	}
+
+	picture, err := s.readFile(ctx, id, true)
+	if err != nil {
+		return nil, errors.Join(err, ctx.Err())
+	}
+	s.cachePicture(strings.Clone(id), picture)
+	return picture, nil
+}
+
+func (s *site) cachePicture(id string, picture []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.pictures[id] = picture
+	s.cachedIDs = append(s.cachedIDs, id)
+	s.cachedBytes += len(picture) + cacheOverhead
+	for s.cachedBytes > maxCachedBytes {
+		s.cachedBytes -= len(s.pictures[s.cachedIDs[0]]) + cacheOverhead
+		delete(s.pictures, s.cachedIDs[0])
+		s.cachedIDs = s.cachedIDs[1:]
+	}
+}
+
+func writeReadError(w http.ResponseWriter, err error) {
+	w.Header().Set("Cache-Control", "no-store")
+	if errors.Is(err, admin.ErrNotFound) {
+		http.Error(w, "There is no such file: upload it again.", http.StatusNotFound)
+		return
+	}
+	http.Error(w, "The file cannot be read now: try again.", http.StatusServiceUnavailable)
+}

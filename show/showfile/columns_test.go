@@ -1,0 +1,48 @@
+package showfile
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/xuri/excelize/v2"
+
+	"gamed/test/testkit"
+)
+
+func TestTheHostChoosesTheColumns(t *testing.T) {
+	const rows = 50
+	book := excelize.NewFile()
+	defer book.Close()
+	for row := range rows {
+		testkit.Must(t, book.SetSheetRow("Sheet1", fmt.Sprint("A", row+1), &[]string{"One, two, or three?", "2", "1", "3", "B"}))
+	}
+	xlsx, err := book.WriteToBuffer()
+	testkit.Must(t, err)
+
+	for _, file := range [][]byte{xlsx.Bytes(), []byte(strings.Repeat("One, two, or three?;2;1;3;B\n", rows))} {
+		_, _, err := Defaults{}.Parse(file, "")
+		if unknown, ok := errors.AsType[*UnknownTableError](err); !ok || len(unknown.Rows) != previewRows || unknown.Rows[0][4] != "B" {
+			t.Fatalf("%v: %#v", err, unknown)
+		}
+
+		for columns, want := range map[string]string{"question,right,choice,choice,": "2", "question,choice,choice,choice,correct": "1"} {
+			show, warnings, err := Defaults{Columns: strings.Split(columns, ",")}.Parse(file, "")
+			if err != nil || len(warnings) > 0 || len(show.Questions) != rows {
+				t.Fatalf("%s: %d questions, %v, %v", columns, len(show.Questions), warnings, err)
+			}
+
+			places := map[int]bool{}
+			for _, q := range show.Questions {
+				places[q.Answer] = true
+				if q.Choices[q.Answer] != want {
+					t.Fatalf("%s: %+v", columns, q)
+				}
+			}
+			if isMoved := len(places) > 1; isMoved != strings.Contains(columns, "right") {
+				t.Errorf("%s: the right choices are at %v", columns, places)
+			}
+		}
+	}
+}
