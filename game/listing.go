@@ -60,10 +60,12 @@ const (
 	vacancyTimeout = 30 * time.Second
 )
 
+// IsOpenedByLobby implements part.Opened.
+func (r *typedRoom[S]) IsOpenedByLobby() bool { return r.onLobbyOpen != nil || r.matchmaker != nil }
+
 // needsOpening reports whether the room does not exist: only a lobby or matchmaker can open it, and none has.
 func (r *typedRoom[S]) needsOpening(c *part.Context) bool {
-	hasLobby := r.onLobbyOpen != nil || r.matchmaker != nil
-	return hasLobby && !c.HasState && c.Roster.Len() == 0
+	return r.IsOpenedByLobby() && !c.HasState && c.Roster.Len() == 0
 }
 
 // opensRoom reports whether a message is the first one of a lobby or matchmaker to a room.

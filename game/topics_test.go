@@ -20,13 +20,15 @@ func TestAGameWithoutRoomsHasOneTopic(t *testing.T) {
 }
 
 func TestARoomOfALobbyBeginsWaitsAndEnds(t *testing.T) {
-	w := gametest.New(t, game.Game{Name: "pub", Room: game.RoomOf(
+	w := gametest.New(t, game.Game{Name: "pub", Player: game.PlayerOf(doing("claim", func(*coins, player) {})), Room: game.RoomOf(
 		game.Lobby(func(*coins, room, game.Labels) error { return nil }),
 		game.View(func(s coins, _ room) coins { return s }),
 		doing("pay", func(s *coins, _ room) { s.Coins++ }),
 	)})
 	ann := w.Player("ann")
 	ann.Refused(protocol.CodeNotFound, "pub:mine", "join", nil)
+	ann.Refused(protocol.CodeNotFound, "pub:mine", "claim", nil)
+	ann.OK("pub:", "claim", nil)
 	topic := ann.OK("pub:", "find", nil).Text("topic")
 	isListed := func() bool { return ann.OK("pub:", "list", nil).String() != `{"rooms":[]}` }
 
@@ -36,6 +38,7 @@ func TestARoomOfALobbyBeginsWaitsAndEnds(t *testing.T) {
 		}
 		w.Advance(time.Minute)
 		ann.OK(topic, "pay", nil)
+		ann.OK(topic, "claim", nil)
 		ann.End()
 		w.Crash(game.Address{Topic: topic})
 		w.Advance(29 * time.Second)
@@ -59,7 +62,8 @@ func TestAMembershipEndsWithOnePush(t *testing.T) {
 	}
 
 	for _, reason := range []string{"removed", "closed", "expired"} {
-		for _, caller := range []string{"ann", "bob"} {
+		// After two minutes Bob's session is over.
+		for caller, absence := range map[string]time.Duration{"ann": 5 * time.Second, "bob": 5 * time.Second, "cat": 2 * time.Minute} {
 			w := gametest.New(t, pub)
 			bob := w.Player("bob")
 			for _, event := range []string{"join", "leave", "join"} {
@@ -69,7 +73,7 @@ func TestAMembershipEndsWithOnePush(t *testing.T) {
 			bob.Drop()
 			w.Player(caller).OK("pub:a", "join", nil)
 			w.Player(caller).OK("pub:a", reason, nil)
-			w.Advance(5 * time.Second)
+			w.Advance(absence)
 			bob.Resume()
 			got := endings(bob)
 			if len(got) != 1 || got[0].String() != `- ended {"topic":"pub:a","reason":"`+reason+`"}` {

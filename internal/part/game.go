@@ -155,6 +155,10 @@ type (
 		IsSynced() bool
 		AppendSync(dst []byte, c *Context, player string) ([]byte, Scope)
 	}
+	// Opened (room part) says whether rooms of its kind exist only when a lobby has opened them.
+	Opened interface {
+		IsOpenedByLobby() bool
+	}
 	// Greeter (player part of the topic without an id) learns that a session has begun or ended.
 	Greeter interface {
 		Session(c *Context, isOnline bool)

@@ -220,6 +220,11 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 		return
 	}
 
+	if pt != nil && event != joinEvent && p.mayBeInvented(pt) && hasOwnHandler(pt, event) {
+		p.refuseCallBeforeJoin(ref, pt.Topic)
+		return
+	}
+
 	if pt == nil {
 		if g.Room == nil || strings.HasPrefix(event, ".") { // such events come only from player parts
 			p.failClientCall(ref, protocol.CodeNotFound, -1, "no such event")
@@ -281,6 +286,35 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 		s.history.add(ref, pt.Topic, event)
 	}
 	p.Execute(w, pt, out)
+}
+
+// mayBeInvented reports whether only a lobby opens a part's topic, and nothing shows that it has. Its handlers must not run then.
+// Otherwise a client would get a new wallet for each id that it invents.
+func (p *Entity) mayBeInvented(pt *entity.Part) bool {
+	create := pt.Game().Room
+	if create == nil || pt.HasSnapshot || p.session.isMemberOf(pt.Topic) {
+		return false
+	}
+	_, id, _ := protocol.SplitTopic(pt.Topic)
+	room, ok := create(id).(part.Opened)
+	return ok && room.IsOpenedByLobby()
+}
+
+func (p *Entity) refuseCallBeforeJoin(ref uint64, topic string) {
+	if joining, _ := p.session.pendingJoinsAndLeaves(); slices.Contains(joining, topic) {
+		p.failClientCall(ref, protocol.CodeBusy, 50*time.Millisecond, "the room has not answered your join yet")
+		return
+	}
+	p.failClientCall(ref, protocol.CodeNotFound, -1, "you are in no such room: join one that the lobby has opened")
+}
+
+func hasOwnHandler(pt *entity.Part, event string) bool {
+	api := part.API{Calls: map[string]part.Signature{}}
+	if describer, ok := pt.Impl.(part.Describer); ok {
+		describer.Describe(&api)
+	}
+	_, hasHandler := api.Calls[event]
+	return hasHandler || api.IsOpen
 }
 
 func seesView(pt *entity.Part) bool {

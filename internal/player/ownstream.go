@@ -54,6 +54,42 @@ func endedTopicsIn(frames [][]byte) (topics []string) {
 	return topics
 }
 
+// sessionEndings has the pushes "ended" of a session that is over. It is not saved.
+type sessionEndings struct {
+	session string
+	pushes  []protocol.Push
+}
+
+func (p *Entity) rememberEndings(s *session) {
+	p.lastEndings = nil
+	var pushes []protocol.Push
+	for _, frame := range p.ownStream.Frames() {
+		if push, _ := protocol.ParsePush(frame[protocol.LengthSize:]); string(push.Event) == protocol.EventEnded && push.Offset > s.startOffset {
+			pushes = append(pushes, push)
+		}
+	}
+	if len(pushes) > 0 {
+		p.lastEndings = &sessionEndings{session: s.id, pushes: pushes}
+	}
+}
+
+// repeatUnseenEndings is for a client that has tried to resume a session that is over. It would join all its rooms again, also one that has
+// put it out meanwhile.
+func (p *Entity) repeatUnseenEndings(lostSession string, seen []protocol.Seen) {
+	endings := p.lastEndings
+	p.lastEndings = nil
+	if endings == nil || endings.session != lostSession {
+		return
+	}
+
+	offset, _ := seenOffset(seen, "")
+	for _, push := range endings.pushes {
+		if push.Offset > offset {
+			p.pushToOwnStream(protocol.EventEnded, push.Payload)
+		}
+	}
+}
+
 // askGatewayForPushOffset asks the gateway whether the socket is still open, and what it has of the own stream. New pushes wait for the
 // answer.
 func (p *Entity) askGatewayForPushOffset(now time.Time) {

@@ -102,8 +102,9 @@ type Entity struct {
 
 	deps          *Deps
 	local         *Local
-	session       *session    // nil: the player has no session
-	recentlyLeft  []leftTopic // oldest first. It outlives the session, because a new session leaves all topics at once
+	session       *session        // nil: the player has no session
+	recentlyLeft  []leftTopic     // oldest first. It outlives the session, because a new session leaves all topics at once
+	lastEndings   *sessionEndings // of the last session; nil: it had none
 	parts         []*entity.Part
 	ownStream     stream.Stream
 	pendingHellos []pendingHello // connections whose HELLO waits for their gateway's confirmation, in the order of arrival

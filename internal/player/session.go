@@ -147,6 +147,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	p.endResume(s)
 	s.resume = &pendingResume{seen: h.Seen, ownOffset: s.startOffset}
 	if !isResume {
+		p.repeatUnseenEndings(e.Session, h.Seen)
 		p.sendWelcome(w, false)
 		if !isRepeat {
 			p.notifyPartsOfSession(w, true)
@@ -369,6 +370,7 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 	}
 
 	p.rememberAddress()
+	p.rememberEndings(s)
 	p.session = nil
 	for _, topic := range rooms {
 		p.sendLeaveToRoom(w, topic, s.id)

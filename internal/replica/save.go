@@ -197,10 +197,17 @@ func (p *partition) queueChangeForWrite(r *Record, follows store.Version, change
 	if u.kind <= allChanges {
 		before := u.changes.Len()
 		u.changes.AddEncoded(change)
+		if len(change) >= minCompactedChange && before > 0 && before <= 8*len(change) { // so the work is in proportion to this change
+			u.changes.Compact()
+		}
 		u.version = r.version
 		p.parent.storeQueues.bytes.Add(int64(u.changes.Len() - before))
 	}
 }
+
+// minCompactedChange is the size in bytes from which a change replaces the older values in the queue. Otherwise a ticking room would queue
+// its state 20 times for each write.
+const minCompactedChange = 4 << 10
 
 // queueWholeStateForWrite records that the whole state of a record has to be written.
 func (p *partition) queueWholeStateForWrite(r *Record) {

@@ -30,7 +30,8 @@ func (h host) Commit(w *shard.Worker, game *entity.Part, out *part.Outcome, snap
 		r.releasePendingInputs(w) // the snapshot has their changes
 	}
 
-	switch isLazy := c.IsTick && !out.Durable; {
+	isCastBetweenTicks := c.To.Client && !c.Wants && r.tickPeriod() > 0
+	switch isLazy := (c.IsTick || isCastBetweenTicks) && !out.Durable; {
 	case !out.Changed:
 	case isLazy:
 		r.deferCommit(w.Now(), snapshot)

@@ -87,6 +87,27 @@ func (c *Change) AddEncoded(b []byte) {
 	c.pairs = append(c.pairs, cur.Rest()...)
 }
 
+// Compact drops the edits that a later one overwrites, without taking new memory for the values. The change must have no patches, and
+// extend nothing.
+func (c *Change) Compact() {
+	lastIndex := map[string]int{}
+	cur := protocol.NewCursor(c.pairs)
+	for i := range c.count {
+		name, _, _, _ := readEdit(&cur)
+		lastIndex[string(name)] = i
+	}
+
+	cur = protocol.NewCursor(c.pairs)
+	c.pairs = c.pairs[:0]
+	for i := range c.count {
+		rest := cur.Rest()
+		if name, _, _, _ := readEdit(&cur); lastIndex[string(name)] == i {
+			c.pairs = append(c.pairs, rest[:len(rest)-len(cur.Rest())]...)
+		}
+	}
+	c.count = len(lastIndex)
+}
+
 // Edit is what a change does to one section. Its name and value alias the change.
 type Edit struct {
 	Name   string
