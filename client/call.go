@@ -64,6 +64,7 @@ func (p *Pending) Wait() (game.Payload, error) {
 //
 // When the server refused the call, the error is an [*Error] with its code. With any other error the outcome is unknown, unless the text
 // says that the call was never sent.
+// By default a server takes frames of 64 KiB, 60 of them a second, and 64 open calls.
 func (c *Client) Call(ctx context.Context, topic, event string, payload any) (game.Payload, error) {
 	return c.Start(ctx, topic, event, payload).Wait()
 }
@@ -118,6 +119,8 @@ func (c *Client) Branch(ctx context.Context, topic string) (string, error) {
 
 // Cast sends an event that gets no answer. It keeps its position among the calls, and is lost if the connection breaks. The server executes
 // it at most once. If it has to wait, a newer cast of the same topic and event replaces it; see [Stats.StaleCasts].
+// The payload is as for [Client.Call]. After an error nothing was sent: the payload cannot be encoded, or the error wraps [ErrClosed],
+// [ErrNotConnected], or [ErrOverflow] when 1,024 calls or more than 1 MiB wait.
 func (c *Client) Cast(topic, event string, payload any) error {
 	body, err := encodePayload(topic, event, payload)
 	c.mu.Lock()

@@ -33,6 +33,7 @@ type Error struct {
 	HasRetry bool
 }
 
+// Error returns a text for people. Programs use [CodeOf].
 func (e *Error) Error() string {
 	if e.Message == "" {
 		return string(e.Code)
@@ -59,6 +60,7 @@ type GoawayError struct {
 	Addrs  []string      // players' addresses of the other nodes
 }
 
+// Error returns a text for people. Programs use [CodeOf].
 func (e *GoawayError) Error() string {
 	return fmt.Sprintf("server said goaway: %s: %s", e.Code, e.Reason)
 }

@@ -18,6 +18,7 @@ type Sync struct {
 }
 
 // State returns the synchronized state of a joined topic. Right after the join it waits for it, as long as a call would.
+// It fails if the topic is not joined, or if the membership, the client or ctx ends first. Without game.Sync it times out.
 func (c *Client) State(ctx context.Context, topic string) (game.Payload, error) {
 	c.mu.Lock()
 	r := c.findRoom(topic)

@@ -112,6 +112,7 @@ func (c *Context) After(name string, d time.Duration) {
 func (c *Context) Cancel(name string) { c.raw.Cancel(name) }
 
 // Durable makes the answer wait until the change is in the store, if there is one. What this handler Delivers is durable too.
+// While the store is down, the call is answered unavailable, and the client sends it again.
 func (c *Context) Durable() { c.raw.Durable() }
 
 // Close deletes the part after this handler, with its timers, tables and memberships. It first waits for each [Delivered] that is due.
@@ -237,4 +238,6 @@ func (c *PlayerContext) HasSession() bool { return c.raw.HasSession }
 func (c *PlayerContext) IsMember() bool { return c.raw.Membership.IsMember(c.Topic()) }
 
 // Push pushes to the player's client on the topic "". It survives a reconnect.
+// It has the limits of [RoomContext.Broadcast]. Pushes that other players cause may have 4 KiB a second in each game, and 32 KiB at once.
+// Beyond that the handler is undone, and a message of Deliver waits.
 func (c *PlayerContext) Push(event string, v any) { c.raw.Push(event, v) }

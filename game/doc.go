@@ -12,7 +12,8 @@
 //
 //	func main() { gamed.Main(buttons) }
 //
-// A client calls "join" and "press" on the topic "button:red". docs/games.md teaches the rest, and package gametest tests a game.
+// A client calls "join" and "press" on the topic "button:red".
+// docs/tutorials/write-a-game.md teaches the rest, and package gametest tests a game.
 //
 // # Parts
 //
@@ -24,6 +25,9 @@
 // A handler gets the part's state and a context. Afterwards the server saves the state, and then carries out what the handler asked for.
 // If the handler returns an error or panics, nothing of it happens. A handler must not block: slow work is a [Task]. It must not keep
 // its context.
+//
+// Five panics in ten seconds put the player or room into quarantine, where its calls are answered unavailable. That lasts 1 s, and
+// doubles up to 5 min if the panics go on. So no input may cause a panic.
 //
 // # Payloads
 //

@@ -38,6 +38,9 @@ const rolePrefix = "role "
 func Role(name string) Rule { return Rule(rolePrefix + name) }
 
 // On handles an event of clients. The result is the answer.
+// A payload that does not fit In is answered invalid, and f does not run. If f returns an error, its changes are undone, and the client
+// gets invalid or the code of [Refuse]. After a panic it gets internal. The answer has the limits of [RoomContext.Broadcast]. See [Rule]
+// for who may call.
 func On[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(*S, C, In) (Out, error), who ...Rule) Handler[S, C] {
 	return clientHandler(newEventHandler(string(event), fromClients, f), who)
 }
@@ -124,6 +127,7 @@ func OnTimer[S any, C AnyContext](name string, f func(*S, C)) Handler[S, C] {
 }
 
 // OnTick runs at each tick of [RoomContext.Every].
+// If f panics, the tick is undone together with the casts since the state was last saved.
 func OnTick[S any](f func(*S, *RoomContext)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnTick"}, func(l *handlers[S, *RoomContext]) { l.onTick = f }}
 }

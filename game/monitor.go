@@ -60,6 +60,7 @@ func (c *Context) Where(a Address) string {
 }
 
 // Find asks whether a player is online, without creating the player's state.
+// [OnFound] gets the answer.
 func (c *Context) Find(player string) {
 	c.requireHandler("OnFound", "")
 	c.raw.Find(player, encodeTag(handlerID{kind: "OnFound"}, Encode(player)))

@@ -35,6 +35,7 @@ func tableOf[V any](c *part.Context, name string) Table[V] {
 }
 
 // Get returns a copy of a value. Put it after a change.
+// The second result is false if the table lacks the key.
 func (t Table[V]) Get(key string) (V, bool) {
 	e, ok := t.entries.Get(t.name, key)
 	return t.decodeValue(e), ok
@@ -56,6 +57,7 @@ func (t Table[V]) decodeEntry(e part.Entry) (v V, hasUnknownFields bool) {
 }
 
 // Put sets the value of a key.
+// If the room's tables and boards would pass 128 MiB, the handler is undone, and its caller gets invalid.
 func (t Table[V]) Put(key string, v V) { t.putWithScore(key, 0, v) }
 
 func (t Table[V]) putWithScore(key string, score int64, v V) {
@@ -122,6 +124,7 @@ func (b Board) Delete(name string) { b.entries.Delete(b.name, name) }
 func (b Board) Len() int { return b.entries.Len(b.name) }
 
 // Place returns the rank and the score of a name.
+// The best has rank 1, and a name that is not on the board has rank 0.
 func (b Board) Place(name string) Place {
 	e, _ := b.entries.Get(b.name, name)
 	return Place{Rank: b.entries.Rank(b.name, name), Name: name, Score: e.Score}

@@ -67,7 +67,7 @@ func (c Class) String() string {
 	return "unknown"
 }
 
-// codeTable is the only list of codes. docs/PROTOCOL.md shows the same list, and a test compares them.
+// codeTable is the only list of codes. docs/reference/codes.md is generated from it.
 var codeTable = [...]struct {
 	code   Code
 	class  Class

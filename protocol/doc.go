@@ -1,4 +1,4 @@
-// Package protocol reads and writes the frames that clients and nodes exchange: the player protocol, version 1. docs/PROTOCOL.md
+// Package protocol reads and writes the frames that clients and nodes exchange: the player protocol, version 1. docs/reference/protocol.md
 // describes the same protocol for authors of clients in other languages.
 //
 // A frame is a 4-byte big-endian length and a body. The body is one msgpack array whose first element is the [Kind]. A client writes a

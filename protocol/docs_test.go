@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// docFiles are the documents with generated and checked parts. The first one contains the codes.
-var docFiles = []string{"../docs/PROTOCOL.md", "../docs/PROTOCOL-FRAMES.md", "../docs/PROTOCOL-WORDS.md"}
+// docFiles are the documents with generated and checked parts.
+var docFiles = []string{"../docs/reference/protocol.md", "../docs/reference/protocol-frames.md", "../docs/reference/protocol-words.md"}
 
 // block is a fenced block of a document.
 type block struct {
@@ -45,18 +45,6 @@ func readDocs(t *testing.T) (docs string, blocks []block) {
 	return docs, blocks
 }
 
-// codesSection matches the table of codes in the documents.
-var codesSection = regexp.MustCompile(`(?s)(<!-- codes:[^\n]*-->\n)(.*)(<!-- end of codes -->)`)
-
-func codesShown() string {
-	var w strings.Builder
-	w.WriteString("| code | class | what to do |\n|---|---|---|\n")
-	for _, c := range Codes() {
-		fmt.Fprintf(&w, "| `%s` | %s | %s |\n", c, c.Class(), c.Advice())
-	}
-	return w.String()
-}
-
 // TestUpdateDocs writes the generated parts of the documents when -update is set. Without it the tests below compare them.
 func TestUpdateDocs(t *testing.T) {
 	if !*update {
@@ -88,7 +76,6 @@ func updateDoc(t *testing.T, file string, shown map[string]string) {
 		doc = doc[:b.start] + text + doc[b.end:]
 	}
 
-	doc = codesSection.ReplaceAllString(doc, "${1}"+codesShown()+"${3}")
 	if err := os.WriteFile(file, []byte(doc), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -149,14 +136,6 @@ func TestDocsShowEveryGoldenFrame(t *testing.T) {
 
 	for name := range in {
 		t.Errorf("%s is shown, and no golden frame", name)
-	}
-}
-
-func TestDocsShowTheCodes(t *testing.T) {
-	doc, _ := readDocs(t)
-	m := codesSection.FindStringSubmatch(doc)
-	if m == nil || m[2] != codesShown() {
-		t.Errorf("the docs' table of codes differs; want\n%s", codesShown())
 	}
 }
 

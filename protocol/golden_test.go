@@ -13,7 +13,7 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// golden is an example frame, used by the tests and by docs/PROTOCOL.md.
+// golden is an example frame, used by the tests and by docs/reference/protocol-frames.md.
 type golden struct {
 	name  string
 	frame []byte

@@ -7,7 +7,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata/golden and the examples of docs/PROTOCOL*.md")
+var update = flag.Bool("update", false, "rewrite testdata/golden and the examples of docs/reference/protocol*.md")
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 

@@ -5,7 +5,7 @@
 //		Extensions: []gamed.Extension{show.New(show.Options{})},
 //	})
 //
-// docs/shows.md explains shows to hosts.
+// docs/guides/shows.md explains shows to hosts.
 package show
 
 import (

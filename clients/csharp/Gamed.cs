@@ -7,7 +7,7 @@
 //
 // Handlers run inside Poll, so they may touch the scene. The connection may break and the node may die. The client then resumes its
 // session on another node and sends its open calls again. The server executes each of them once, because a call keeps its number
-// (ref). docs/PROTOCOL.md has the details.
+// (ref). docs/reference/protocol.md has the details.
 using System;
 using System.Collections;
 using System.Collections.Concurrent;
@@ -752,7 +752,7 @@ namespace Gamed {
         internal static Map Of(object v) => v as Map ?? new Map { { "value", v } }; // a payload that is no map
     }
 
-    // The client's copy of a room's view. docs/PROTOCOL.md describes the pushes.
+    // The client's copy of a room's view. docs/reference/protocol.md describes the pushes.
     sealed class Mirror {
         readonly List<Map> parts = new List<Map>(); // the pushes of a sync whose last part has not come yet
         long version = -1;

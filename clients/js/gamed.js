@@ -5,7 +5,7 @@
 //   await room.call("say", { text: "hello" });
 //
 // The connection may break and the node may die. The client then resumes its session on another node and sends its open calls
-// again. The server executes each of them once, because a call keeps its number (ref). docs/PROTOCOL.md has the details.
+// again. The server executes each of them once, because a call keeps its number (ref). docs/reference/protocol.md has the details.
 
 const [HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE, PULSE] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
 
@@ -642,7 +642,7 @@ export class Room {
   }
 }
 
-// ---- synchronized state: see docs/PROTOCOL.md ----
+// ---- synchronized state: see docs/reference/protocol.md ----
 
 const isSynced = (answer) => Boolean(answer && answer[".sync"]);
 const isSyncPush = (event, payload) => event === "sync" && payload && Array.isArray(payload.changes) && "to" in payload;

@@ -5,7 +5,7 @@
         await room.call("say", {"text": "hello"})
 
 The connection may break and the node may die. The client then resumes its session on another node and sends its open calls
-again. The server executes each of them once, because a call keeps its number (ref). docs/PROTOCOL.md has the details.
+again. The server executes each of them once, because a call keeps its number (ref). docs/reference/protocol.md has the details.
 
 All methods belong to the event loop in which the client was entered. A callback that is a coroutine function runs as a task.
 """
@@ -723,7 +723,7 @@ class Room:
 
 
 class _Mirror:
-    """The client's copy of a room's view. docs/PROTOCOL.md describes the pushes."""
+    """The client's copy of a room's view. docs/reference/protocol.md describes the pushes."""
 
     def __init__(self):
         self.view = self._version = None

@@ -1,2 +1,3 @@
-// Package guide has the examples of docs/games.md as tests. One more test checks that the page shows them as they are.
+// Package guide has the examples of docs/tutorials/write-a-game.md and docs/guides/game-*.md as tests.
+// One more test checks that the pages show them as they are.
 package guide

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -276,16 +277,26 @@ func TestBank(t *testing.T) {
 	want(t, w.Player("bob").OK("bank:", "transfer", money{"ann", 1}), `{"balance":909}`)
 }
 
-func TestThePageShowsTheseExamples(t *testing.T) {
-	page, err := os.ReadFile("../../docs/games.md")
+// goExample matches a page's block of Go. Its group leaves out the package clause and the imports.
+var goExample = regexp.MustCompile("(?s)```go\n(?:package main\n\nimport \\(.*?\\)\n\n)?(.*?)```")
+
+func TestThePagesShowTheseExamples(t *testing.T) {
 	source, _ := os.ReadFile("guide_test.go")
-	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	if len(blocks) == 0 {
-		t.Fatal("no examples:", err)
+	guides, err := filepath.Glob("../../docs/guides/game-*.md")
+	if len(guides) == 0 {
+		t.Fatal("no guides:", err)
 	}
-	for _, block := range blocks {
-		if !strings.Contains(string(source), block[1]) {
-			t.Errorf("this example is not in guide_test.go:\n%s", block[1])
+
+	for _, name := range append(guides, "../../docs/tutorials/write-a-game.md") {
+		page, err := os.ReadFile(name)
+		blocks := goExample.FindAllStringSubmatch(string(page), -1)
+		if len(blocks) == 0 {
+			t.Errorf("no examples in %s: %v", name, err)
+		}
+		for _, block := range blocks {
+			if !strings.Contains(string(source), block[1]) {
+				t.Errorf("this example of %s is not in guide_test.go:\n%s", name, block[1])
+			}
 		}
 	}
 }

@@ -106,6 +106,7 @@ func (p *Player) Start(topic, event string, payload any) *Pending {
 }
 
 // Cast sends an event that gets no answer.
+// The payload is as for [Player.Call]. [World.RefusedCasts] reports a refusal.
 func (p *Player) Cast(topic, event string, payload any) {
 	p.world.tb.Helper()
 	p.Resume()

@@ -5,7 +5,7 @@
 //	react {kind}  → {}, and at most once per second the members get the push reactions {counts}
 //	who           → the same as join
 //	leave         → {}
-//	rules, mute   → {}; only for the role host, see docs/PROTOCOL.md
+//	rules, mute   → {}; only for the role host, see README.md
 //
 // Members also learn who comes and goes, by announcements outside the stream. In rooms of up to 1,000 members these are joined and left
 // with the player's name. In larger rooms it is count {count}, at most once per second: thousands of players who come at the same moment

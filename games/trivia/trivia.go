@@ -1,5 +1,5 @@
 // Package trivia is a live quiz show: a host asks, and everybody answers at the same time. The last players, or those with the most points,
-// share the prize. docs/shows.md explains it to hosts, and docs/PROTOCOL.md has the events of the topic "trivia:<show>".
+// share the prize. docs/guides/shows.md explains it to hosts, and README.md has the events of the topic "trivia:<show>".
 //
 // An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
 // questions, sends the parts its standing, and collects the tallies. So a million answers are a million small messages on all nodes.

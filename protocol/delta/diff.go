@@ -1,5 +1,5 @@
 // Package delta makes and reads the payloads of the push "sync", which keep a client's copy of a room's view up to date.
-// docs/PROTOCOL.md describes them.
+// docs/reference/protocol.md describes them.
 //
 //	chunks, err := differ.Diff(old, view) // in the room; old is nil for a client that has nothing
 //	changed, err := mirror.Take(chunk)    // in the client, for each chunk

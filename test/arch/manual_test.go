@@ -108,7 +108,7 @@ func judgeIndex(pages map[string]string) (findings []string) {
 		}
 
 		stem := strings.TrimSuffix(name, "README.md")
-		if path.Dir(name) != "docs" && stem != strings.ToLower(stem) {
+		if stem != strings.ToLower(stem) {
 			findings = append(findings, name+" needs a name in lower case")
 		}
 	}

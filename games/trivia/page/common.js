@@ -1,4 +1,4 @@
-// What the three pages share. Each draws the room's stage, which has all that the audience may know (docs/PROTOCOL.md, trivia). So a page
+// What the three pages share. Each draws the room's stage, which has all that the audience may know (games/trivia/README.md). So a page
 // keeps nothing that a reload could lose.
 import { connect, fetchConfig } from "../gamed.js";
 import { languages } from "./texts.js";
