@@ -64,6 +64,7 @@ var families = map[string]int{
 	"internal/cli":               15,
 	".":                          18,
 	"test":                       20,
+	"test/reference":             21,
 	"cmd":                        19,
 	"loadtest":                   15,
 	"show":                       16,
