@@ -217,7 +217,7 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s standing, prizesTopi
 	}
 
 	p.scoreAnswers(c, s)
-	p.updateNamesTally(c, false)
+	p.updateNamesTally(c, s.IsForJoin) // the nodes may have forgotten the round since the last join
 	p.updateAwaitedTally(c, s.AwaitsAll)
 	if s.Phase == ranking {
 		p.updateRankingTally(c, p.Role == playing && !p.IsLockedOut)
@@ -281,6 +281,10 @@ func (p *contestant) addOwedPrizes(c *game.PlayerContext, prizes int64) {
 
 // resetForNewRun makes this the part of another run.
 func (p *contestant) resetForNewRun(s standing) {
+	if p.Role == banned && s.HasLobby { // the name would be on the big screen again
+		p.Nick = ""
+	}
+
 	*p = contestant{Nick: p.Nick, Claim: p.Claim, Ticket: p.Ticket, Run: s.Run, Phase: s.Phase, Judged: len(s.Keys)}
 	p.IsAfterLock = s.IsLocked && s.IsForJoin
 	if s.blocksNickname(p.Nick) { // it was chosen before this show was opened

@@ -53,6 +53,11 @@ func TestTheLobbyListsTheNewestNames(t *testing.T) {
 	h.does("rename", `{"player":"p0","nick":"First"}`)
 	h.has(h.does("stage", "{}"), `"rank":1,"player":"p0","nick":"First"`)
 	h.me("p0", `"nick":"First"`, `"rank":1`)
+
+	h.does("abort", "{}")
+	h.Advance(time.Second)
+	h.host.OK(friday, "open", with(hallRules).Payload())
+	h.me("p109", `"nick":""`)
 }
 
 func TestNamesakesGetTags(t *testing.T) {
