@@ -103,9 +103,23 @@ func (s *site) readFile(ctx context.Context, id string, isPicture bool) ([]byte,
 
 func (s *site) servePicture(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
-	loaded, err, _ := s.loads.Do(id, func() (any, error) { return s.loadPicture(r.Context(), id) })
+	s.serveCached(w, r, "plain "+id, func() ([]byte, error) { return s.readPicture(r.Context(), id) })
+}
+
+func (s *site) readPicture(ctx context.Context, id string) ([]byte, error) {
+	picture, err := s.readFile(ctx, id, true)
+	if err == nil && !isPicture(picture) { // a page of one host could read the tokens of others
+		return nil, admin.ErrNotFound
+	}
+	return picture, err
+}
+
+// serveCached serves a picture from the cache, which read fills.
+func (s *site) serveCached(w http.ResponseWriter, r *http.Request, key string, read func() ([]byte, error)) {
+	load := func() (any, error) { return s.loadPicture(r.Context(), key, read) }
+	loaded, err, _ := s.loads.Do(key, load)
 	for errors.Is(err, context.Canceled) && r.Context().Err() == nil { // the client whose request did the reading has gone
-		loaded, err, _ = s.loads.Do(id, func() (any, error) { return s.loadPicture(r.Context(), id) })
+		loaded, err, _ = s.loads.Do(key, load)
 	}
 	if err != nil {
 		writeReadError(w, err)
@@ -113,11 +127,10 @@ func (s *site) servePicture(w http.ResponseWriter, r *http.Request) {
 	}
 
 	picture := loaded.([]byte)
-	if !isPicture(picture) { // a page of one host could read the tokens of others
-		writeReadError(w, admin.ErrNotFound)
-		return
+	w.Header().Set("Content-Type", "application/octet-stream")
+	if isPicture(picture) {
+		w.Header().Set("Content-Type", http.DetectContentType(picture))
 	}
-	w.Header().Set("Content-Type", http.DetectContentType(picture))
 	w.Header().Set("Content-Length", strconv.Itoa(len(picture)))
 	w.Header().Set("Cache-Control", "max-age=86400, immutable")
 	_, _ = w.Write(picture)
@@ -128,20 +141,20 @@ func isPicture(content []byte) bool {
 	return strings.HasPrefix(http.DetectContentType(content), "image/")
 }
 
-// loadPicture runs only once at a time for an id.
-func (s *site) loadPicture(ctx context.Context, id string) ([]byte, error) {
+// loadPicture runs only once at a time for a key.
+func (s *site) loadPicture(ctx context.Context, key string, read func() ([]byte, error)) ([]byte, error) {
 	s.mu.Lock()
-	picture, isCached := s.pictures[id]
+	picture, isCached := s.pictures[key]
 	s.mu.Unlock()
 	if isCached {
 		return picture, nil
 	}
 
-	picture, err := s.readFile(ctx, id, true)
+	picture, err := read()
 	if err != nil {
 		return nil, errors.Join(err, ctx.Err())
 	}
-	s.cachePicture(strings.Clone(id), picture)
+	s.cachePicture(key, picture)
 	return picture, nil
 }
 

@@ -110,8 +110,9 @@ func buildNodeRoutes(n *node.Node, hasHomePage bool) map[string]http.Handler {
 
 	s := newSite(n)
 	routes := map[string]http.Handler{
-		"GET /pictures/{id}":      http.HandlerFunc(s.servePicture),
-		"GET /trivia/import/{id}": http.HandlerFunc(s.serveImport),
+		"GET /pictures/{id}":         http.HandlerFunc(s.servePicture),
+		"GET /pictures/ahead/{hash}": http.HandlerFunc(s.serveEncryptedPicture),
+		"GET /trivia/import/{id}":    http.HandlerFunc(s.serveImport),
 	}
 	if !hasHomePage {
 		routes["GET /{$}"] = http.HandlerFunc(s.serveLandingPage)

@@ -1,10 +1,13 @@
 package trivia
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"path"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 
 	"gamed/game"
@@ -56,7 +59,36 @@ func FileTopic(id string) (topic string, ok bool) {
 	return fileAddress(id).Topic, fileID.MatchString(id)
 }
 
-func fileAddress(id string) game.Address { return game.Address{Topic: "trivia:" + filePrefix + id} }
+// FileTopicOfHash is [FileTopic] for the hash of an id, which ends a stage's address "preload".
+func FileTopicOfHash(hash string) (topic string, ok bool) {
+	return "trivia:" + filePrefix + hash, fileID.MatchString(hash)
+}
+
+func hashFileID(id string) string {
+	sum := sha256.Sum256([]byte(id))
+	return hex.EncodeToString(sum[:16])
+}
+
+func fileAddress(id string) game.Address {
+	topic, _ := FileTopicOfHash(hashFileID(id))
+	return game.Address{Topic: topic}
+}
+
+// preloadAddress returns where pages get the next question's picture, encrypted; "": nowhere. They load it only between questions,
+// when no answer needs the network. A branch does not have the questions.
+func (r room) preloadAddress(c *game.RoomContext) string {
+	isBetweenQuestions := r.Phase == lobby || r.Phase == showing
+	if !isBetweenQuestions || !r.hasNextQuestion() || hasBranches(c) {
+		return ""
+	}
+
+	next, _ := questions(c).Get(strconv.Itoa(r.Q + 1))
+	id, isUploaded := strings.CutPrefix(next.Picture, "../pictures/")
+	if !isUploaded {
+		return ""
+	}
+	return "../pictures/ahead/" + hashFileID(id)
+}
 
 // upload is what a show knows of one of its files.
 type upload struct {

@@ -71,6 +71,7 @@ type stage struct {
 	Reading            time.Duration `msgpack:"reading_ms,omitempty"` // the whole time of that phase
 	Names              []namedPlayer `msgpack:",omitempty"`           // only in the answer to stage: a push to all players would be large
 	PIN                string        `msgpack:"pin,omitempty"`
+	Preload            string        `msgpack:",omitempty"`
 	Entry              string        `msgpack:",omitempty"`
 	Question           *asked        `msgpack:",omitempty"`
 	ClosesAt           int64         `msgpack:",omitempty"`
@@ -176,7 +177,7 @@ func (r room) buildStage(c *game.RoomContext) stage {
 		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: r.countPlayers(c), Answered: r.Answered, Prize: r.Prize,
 		Delay: seconds(r.Delay), Lag: c.Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual, Entry: r.Entry,
 		IsStopped: r.IsStopped && r.Phase < judging, IsPausedByStoppage: r.IsPausedByStoppage, Stoppage: r.Stoppages.ofQuestion(r.Asked.Q),
-		IsLocked: r.IsLocked, IsFinishing: r.IsFinishing, PIN: r.PIN, IsFlat: r.hasFlatPoints(),
+		IsLocked: r.IsLocked, IsFinishing: r.IsFinishing, PIN: r.PIN, IsFlat: r.hasFlatPoints(), Preload: r.preloadAddress(c),
 	}
 
 	switch r.Phase {

@@ -137,6 +137,8 @@ func TestPaceAndStageInBrowsers(t *testing.T) {
 	ann.addGuests(longName, strings.Repeat("W", 30), "Bo", "Quizzly Bears", "Zoë")
 	host.shows("Zoë")
 
+	checkPictureIsLoadedAhead(ann)
+
 	// The pause holds the reading time. It is repeated, because a stoppage on a busy machine puts the start off.
 	host.text("start.click(), pause.click(), window.pausing = setInterval(() => resume.hidden ? pause.click() : clearInterval(pausing), 50)")
 	for _, d := range []*device{host, screen, ann} {
@@ -144,6 +146,7 @@ func TestPaceAndStageInBrowsers(t *testing.T) {
 		d.hides("Above")
 	}
 	ann.awaitTrue(`picture.naturalWidth > 0 && picture.alt === "A sun in the sky" && picture.offsetHeight > 180`)
+	ann.awaitTrue(`picture.src.startsWith("blob:")`)
 	screen.awaitTrue("picture.naturalWidth > 0 && picture.offsetWidth > 800")
 	lookAtAllSizes("2-reading", host, screen, ann)
 	host.press("#resume")
@@ -183,6 +186,16 @@ func TestPaceAndStageInBrowsers(t *testing.T) {
 	host.shows(ann.text(`claim.textContent.match(/\w{4}-\w{4}/)`))
 	screen.awaitTrue("podium.children.length === 3")
 	lookAtAllSizes("7-end", host, screen, ann)
+}
+
+// checkPictureIsLoadedAhead checks that a page has the next picture, and that neither these bytes nor their address show it.
+func checkPictureIsLoadedAhead(d *device) {
+	d.t.Helper()
+	d.awaitTrue(`Boolean(window.ahead = performance.getEntriesByType("resource").find(({ name }) => name.includes("/ahead/"))?.name)`)
+	d.text(`Promise.all([fetch(ahead).then((r) => r.text()), fetch(ahead.replace("/ahead", ""))]).then(([bytes, guess]) => {
+		window.isSecret = bytes.length > 1000 && !/IHDR|JFIF/.test(bytes) && guess.status === 404;
+	})`)
+	d.awaitTrue("window.isSecret")
 }
 
 func TestOneMirroredLaptop(t *testing.T) {

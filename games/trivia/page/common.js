@@ -1,6 +1,7 @@
 // What the three pages share. Each draws the room's stage, which has all that the audience may know (games/trivia/README.md). So a page
 // keeps nothing that a reload could lose.
 import { connect, fetchConfig } from "../gamed.js";
+import { findPictureSource } from "./preload.js";
 import { languages } from "./texts.js";
 
 export const $ = (id) => document.getElementById(id);
@@ -275,12 +276,13 @@ function drawPicture({ picture, alt }) {
   Object.assign(image, { hidden: !picture, alt: alt || t("picture") });
   if (!picture) return;
 
+  const source = findPictureSource(picture);
   let retries = 3;
   image.onerror = async () => {
     await pauseBeforeRetry();
-    if (image.getAttribute("src") === picture && retries-- > 0) image.src = picture;
+    if ([source, picture].includes(image.getAttribute("src")) && retries-- > 0) image.src = picture;
   };
-  image.src = picture;
+  image.src = source;
 }
 
 function runReadingBar(ms) {

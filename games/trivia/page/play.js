@@ -3,6 +3,7 @@ import {
   $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, fit, isNew, keepAwake, lagOf,
   letters, login, openStore, params, prizeOf, rightOf, show, sleep, stepOf, stop, t, topic as room, write,
 } from "./common.js";
+import { preloadPicture } from "./preload.js";
 
 const ANSWER_TIMEOUT_MS = 3600000; // the show waits during a fault, so the answer must not give up first
 const MAX_EXCUSED = 2; // a player who was excused from more questions cannot win an elimination
@@ -146,6 +147,7 @@ function draw() {
   else if (stage?.question) drawQuestion();
   else if (stage?.winners) drawEnd(hasPoints);
   else drawWait();
+  preloadPicture(stage?.preload);
   fit();
   if (isNew("focus", body.dataset.view, stage?.question?.q)) document.querySelector("section.on [tabindex]")?.focus({ preventScroll: true });
 }

@@ -4,6 +4,7 @@ import {
   $, body, clock, confetti, dotted, drawBoard, drawChoices, drawNames, drawTitle, explainWaiting, fit, follow, isNew, keepAwake, login,
   openStore, pageOf, params, prizeOf, show, stepOf, t, write,
 } from "./common.js";
+import { preloadPicture } from "./preload.js";
 import { askToBan, callShow, drawLock, drawSteps, loginAsHost } from "./lead.js";
 
 const isLeading = params.has("lead");
@@ -27,6 +28,7 @@ follow(game, "stage", (stage) => {
   if (stage.question) drawQuestion(stage);
   else if (stage.phase === "lobby") drawLobby(stage);
   else drawEnd(stage);
+  preloadPicture(stage.preload);
   fit();
 }, { payload: { code }, refusal: "screenNeedsCode" });
 
