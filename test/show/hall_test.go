@@ -23,7 +23,7 @@ import (
 var pageFiles = [][]string{
 	{"trivia/"},
 	{"trivia/spartan.woff2", "trivia/style.css", "trivia/play.js"},
-	{"trivia/common.js", "trivia/manrope.woff2"},
+	{"trivia/common.js", "trivia/preload.js", "trivia/manrope.woff2"},
 	{"gamed.js", "trivia/texts.js"},
 	{"config.json"},
 }

@@ -231,7 +231,20 @@ func TestOneMirroredLaptop(t *testing.T) {
 	laptop.press("#desk")
 	laptop.shows("Download results")
 	ann.shows("claim your prize")
-	laptop.hides(ann.text("claim.textContent"))
+	code := ann.text("claim.textContent")
+	laptop.hides(code)
+
+	laptop.text(`URL.createObjectURL = () => "#"`) // the next show downloads the results
+	for _, button := range []string{"#edit", "#reuse"} {
+		laptop.press(button)
+		laptop.awaitTrue("editor.open && !editorBody.disabled")
+	}
+	laptop.awaitTrue("showFlat.checked")
+	laptop.text("showFlat.click(), settings.requestSubmit()")
+	ann.shows("your last win", code)
+	ann.text("localStorage.clear()")
+	ann.do(chromedp.Reload())
+	ann.shows("The faster your right answer")
 }
 
 // The file is GIFT with an item that cannot be played. The elimination goes on by itself, and forgives one mistake.

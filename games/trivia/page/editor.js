@@ -240,17 +240,21 @@ $("readColumns").onclick = () => perform(async () => {
 
 // ---- opening the draft ----
 
-function drawSettings({ title = "", kind = "elimination", prize = 0, shuffle = false }) {
+function drawSettings({ title = "", kind = "elimination", prize = 0, shuffle = false, shuffle_choices = false, flat = false }) {
   $("showTitle").value = title;
   $("showKind").value = kind;
   $("showPrize").value = prize;
   $("showShuffle").checked = shuffle;
+  $("showShuffleChoices").checked = shuffle_choices;
+  $("showFlat").checked = flat;
 }
 
 $("settings").oninput = () => {
   Object.assign(draft.settings, {
     title: $("showTitle").value, kind: $("showKind").value, prize: $("showPrize").valueAsNumber || 0, shuffle: $("showShuffle").checked,
+    shuffle_choices: $("showShuffleChoices").checked, flat: $("showFlat").checked,
   });
+  if (draft.settings.flat) draft.settings.speed = false;
   saveDraft();
 };
 
