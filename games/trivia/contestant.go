@@ -37,7 +37,7 @@ type contestant struct {
 	IsRenamed   bool   `msgpack:",omitempty"` // by the host
 	IsListed    bool   `msgpack:",omitempty"` // in the round "names"
 	AwaitedQ    int    `msgpack:",omitempty"` // the question whose awaitedSlot counts this player
-	Claim       string `msgpack:",omitempty"` // the claimCode of the last win. It outlasts the run: the next may open before the prize is claimed
+	Claim       string `msgpack:",omitempty"` // the claimCode of the last win. The next run may open before the prize is claimed
 }
 
 // role is what a player is in a run.

@@ -119,7 +119,8 @@ func (r *room) enterPhase(c *game.RoomContext, p phase) {
 func (r *room) askNextQuestion(c *game.RoomContext) {
 	r.Q++
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
-	r.Asked = asked{Q: r.Q, Of: r.Of, Text: q.Text, Choices: q.Choices, Picture: q.Picture, Alt: q.Alt, IsPoll: q.IsPoll, At: r.pushTimestamp(c)}
+	r.Asked = asked{Q: r.Q, Of: r.Of, Text: q.Text, Choices: q.Choices, Picture: q.Picture, Alt: q.Alt, IsPoll: q.IsPoll}
+	r.Asked.At = r.pushTimestamp(c)
 	r.Key, _ = answerKeyOf(q.Right(), len(q.Choices)) // openShow has checked it
 	r.Span = seconds(q.Seconds)
 	r.Answered = 0
