@@ -64,9 +64,13 @@ func (r *Entity) isCastBeforeFastTick(out *part.Outcome) bool {
 }
 
 // markViewsDirtyAtSendRate records a change that a later tick can send as well.
+//
+// For each view that is sent, the copies build the whole snapshot anew. So that this garbage fits into their memory, a state of the
+// largest size is shown twice a second, and smaller ones more often in proportion.
 func (r *Entity) markViewsDirtyAtSendRate(now time.Time) {
 	v := &r.views
-	if now.Sub(v.tickSentAt) >= v.interval-r.tickPeriod()/2 {
+	intervalBySize := time.Second / 2 * time.Duration(len(r.game.Snapshot)) / time.Duration(max(r.deps.Memory.MaxStateBytes(true), 1))
+	if now.Sub(v.tickSentAt) >= max(v.interval, intervalBySize)-r.tickPeriod()/2 {
 		v.tickSentAt = now
 		v.hasChanged = v.isSynced
 	}
