@@ -68,6 +68,13 @@ func (r *typedRoom[S]) needsOpening(c *part.Context) bool {
 	return r.IsOpenedByLobby() && !c.HasState && c.Roster.Len() == 0
 }
 
+// takesReservation reports whether a message is a reservation that this kind of room handles. A kind without Lobby can be listed, but the
+// lobby cannot open it.
+func (r *typedRoom[S]) takesReservation(m *part.Message) bool {
+	isReservation := m.Once && m.Event == reserveEvent
+	return isReservation && (r.onLobbyOpen != nil || !opensRoom(m))
+}
+
 // opensRoom reports whether a message is the first one of a lobby or matchmaker to a room.
 func opensRoom(m *part.Message) bool {
 	if !m.Once || m.Event != reserveEvent {

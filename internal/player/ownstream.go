@@ -26,9 +26,14 @@ func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
 	p.local.Scratch = protocol.AppendPush(p.local.Scratch[:0], "", p.ownStream.Offset()+1, event, entity.ToMsgpack(payload))
 	frame := bytes.Clone(p.local.Scratch) // the history keeps it, so it must have no spare room
 	p.ownStream.Push(&p.local.Change, frame)
-	if s := p.session; s != nil && s.conn != 0 && s.resume == nil && s.offsetQueryAt.IsZero() {
+	if s := p.session; s != nil && s.canTakePushes() {
 		p.bufferOwnPushesForClient([][]byte{frame})
 	}
+}
+
+// canTakePushes reports whether the session has a socket that has got WELCOME, and whose position in the own stream is known.
+func (s *session) canTakePushes() bool {
+	return s.conn != 0 && s.resume == nil && s.offsetQueryAt.IsZero()
 }
 
 // bufferOwnPushesForClient sends the newest pushes of the own stream to the connection.

@@ -95,7 +95,7 @@ func (s *session) scheduleFullViews() {
 // sendDueViews runs at the end of each message. If the game fails to make a view, the client keeps the old one until the next change.
 func (p *Entity) sendDueViews(w *shard.Worker) {
 	s := p.session
-	if s == nil || len(s.views) == 0 || s.conn == 0 || s.resume != nil || !s.offsetQueryAt.IsZero() {
+	if s == nil || len(s.views) == 0 || !s.canTakePushes() {
 		return
 	}
 	if left := p.Quarantine.Remaining(w.Now()); left > 0 {

@@ -267,7 +267,9 @@ func (r *Entity) CanEvict(w *shard.Worker) bool {
 
 // hasMembersOrWork reports whether the room has members, or something still has to happen in it.
 func (r *Entity) hasMembersOrWork() bool {
-	return r.members.Len() > 0 || r.removals != nil || len(r.tallyCollections) > 0 || r.hasCountdowns() || r.HasWork()
+	hasMemberships := r.members.Len() > 0 || r.removals != nil
+	hasRounds := len(r.tallyCollections) > 0 || r.hasCountdowns()
+	return hasMemberships || hasRounds || r.HasWork()
 }
 
 // hasNothingToReplicate reports whether the room has no state that the copy should have.

@@ -256,5 +256,6 @@ func (r *Entity) SnapshotCommitted(c *state.Change) bool {
 func IsActive(s state.Sections) bool {
 	var stored storedRounds
 	hasRounds := s[roundsSection] != nil && envelope.Unmarshal(s[roundsSection], &stored) == nil && len(stored.Rounds) > 0
-	return hasRounds || hasStoredCountdowns(s[clockSection]) || s.HasPrefix(memberSection) || s.HasPrefix(removalSection)
+	hasMemberships := s.HasPrefix(memberSection) || s.HasPrefix(removalSection)
+	return hasRounds || hasStoredCountdowns(s[clockSection]) || hasMemberships
 }
