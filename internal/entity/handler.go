@@ -1,6 +1,7 @@
 package entity
 
 import (
+	"cmp"
 	"fmt"
 	"runtime/debug"
 	"time"
@@ -45,6 +46,23 @@ func (r *Runtime) QuarantineRefusal(w *shard.Worker) *part.Answer {
 	return nil
 }
 
+// sendingPlayer returns the player whose message a room is handling, or "". A panic counts against that player. If it counted against the
+// room, a client that has found a bug could stop the match for everybody.
+func (r *Runtime) sendingPlayer() string {
+	if m := r.local.Context.Message; r.isRoom && m != nil {
+		return m.From.Player
+	}
+	return ""
+}
+
+// senderQuarantineRefusal returns the answer for a player whom this room has put into quarantine, and otherwise nil.
+func (r *Runtime) senderQuarantineRefusal(w *shard.Worker) *part.Answer {
+	if until := r.senderQuarantines.Until(r.sendingPlayer()); until.After(w.Now()) {
+		return new(part.Failed(protocol.CodeUnavailable, until.Sub(w.Now()), "quarantined after repeated failures of your messages"))
+	}
+	return nil
+}
+
 // nextHandlerRetryTime returns when a handler that failed may run again.
 func (r *Runtime) nextHandlerRetryTime(w *shard.Worker) time.Time {
 	return w.Now().Add(max(RetryEvery, r.Quarantine.Remaining(w.Now())))
@@ -61,7 +79,7 @@ func (r *Runtime) Call(w *shard.Worker, p *Part) *part.Outcome {
 }
 
 func (r *Runtime) runAndCommitCall(w *shard.Worker, p *Part) *part.Outcome {
-	if refusal := r.QuarantineRefusal(w); refusal != nil {
+	if refusal := cmp.Or(r.QuarantineRefusal(w), r.senderQuarantineRefusal(w)); refusal != nil {
 		return r.failureOutcome(refusal)
 	}
 	if r.isClosing(p) {
@@ -251,7 +269,9 @@ func (r *Runtime) reportPanic(w *shard.Worker, p *Part, cause any) {
 	if why, ok := cause.(part.Unreadable); ok {
 		r.reportUnreadableState(p, string(why))
 	}
-	if r.Quarantine.RecordPanic(w.Now()) {
+	if player := r.sendingPlayer(); player != "" {
+		r.senderQuarantines.RecordPanic(player, w.Now())
+	} else if r.Quarantine.RecordPanic(w.Now()) {
 		deadLetter.QuarantinedUntil = r.Quarantine.Until()
 		r.ReportQuarantine()
 	}

@@ -104,20 +104,21 @@ type Runtime struct {
 	Quarantine actor.Quarantine
 	Monitors   *monitor.Set // nil: the entity neither watches nor is watched
 
-	deps       *Deps
-	local      *Local
-	host       Host
-	requests   *requestQueue   // nil: none is open
-	ledger     *outcome.Ledger // nil: no call of another entity is noted
-	tasks      actor.Calls[*awaitedAnswer]
-	failures   []scheduledFailure
-	deliveries *deliver.Endpoint // nil: the entity has neither sent nor received a message of Deliver
-	closing    *Part             // see CloseIfAsked
-	unstored   []string          // the topics of a player's parts with a durable change that the store may lack
-	endsAt     int64             // in Unix seconds; 0: the entity lasts. See lifetime.go
-	dirty      sectionFlags
-	isRoom     bool
-	isTicking  bool // the next handler is a tick
+	deps              *Deps
+	local             *Local
+	host              Host
+	requests          *requestQueue   // nil: none is open
+	ledger            *outcome.Ledger // nil: no call of another entity is noted
+	tasks             actor.Calls[*awaitedAnswer]
+	failures          []scheduledFailure
+	deliveries        *deliver.Endpoint // nil: the entity has neither sent nor received a message of Deliver
+	closing           *Part             // see CloseIfAsked
+	unstored          []string          // the topics of a player's parts with a durable change that the store may lack
+	endsAt            int64             // in Unix seconds; 0: the entity lasts. See lifetime.go
+	senderQuarantines actor.Quarantines // of a room, by player; see sendingPlayer
+	dirty             sectionFlags
+	isRoom            bool
+	isTicking         bool // the next handler is a tick
 
 	hasHeldRequests bool // an attempt of a request may wait for the store
 	hasDurableState bool // a part has ever made a durable change
@@ -240,7 +241,12 @@ func (r *Runtime) HasWork() bool {
 }
 
 // HasHistory reports whether the entity remembers a panic or a message of Deliver, which a new one would not know.
-func (r *Runtime) HasHistory() bool { return r.deliveries != nil || r.Quarantine.HasPanicked() }
+func (r *Runtime) HasHistory() bool { return r.deliveries != nil || r.HasPanicked() }
+
+// HasPanicked reports whether any panic is remembered. Then the entity must stay in memory, or no quarantine would ever be reached.
+func (r *Runtime) HasPanicked() bool {
+	return r.Quarantine.HasPanicked() || len(r.senderQuarantines) > 0
+}
 
 // TableChanged repeats the requests and messages that were on their way to old owners.
 func (r *Runtime) TableChanged(w *shard.Worker) {

@@ -157,7 +157,7 @@ func (r *Runtime) Record(c *state.Change) {
 // RecordReplacement adds what is needed only by an entity that replaces this one on the same worker.
 func (r *Runtime) RecordReplacement(c *state.Change) {
 	r.Monitors.RecordReplacement(c)
-	if b := r.Quarantine.Append(nil, time.Now()); len(b) > 0 {
+	if b := r.Quarantine.Append(r.senderQuarantines.Append(nil, time.Now()), time.Now()); len(b) > 0 {
 		c.Put(actor.QuarantineSection, b)
 	}
 }
@@ -165,7 +165,9 @@ func (r *Runtime) RecordReplacement(c *state.Change) {
 // Load continues from a saved state. The host must have loaded its own sections, because the copies may get the whole state now.
 func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 	now := w.Now()
-	r.Quarantine = actor.ParseQuarantine(sections[actor.QuarantineSection], now)
+	senders, own := actor.ParseQuarantines(sections[actor.QuarantineSection], now)
+	r.senderQuarantines = senders
+	r.Quarantine = actor.ParseQuarantine(own, now)
 	if r.Quarantine.Remaining(now) > 0 {
 		r.deps.OnQuarantined(r.Key, r.Quarantine.Until())
 	}

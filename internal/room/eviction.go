@@ -14,7 +14,7 @@ const vacantRoomTTL = 10 * time.Second
 func (r *Entity) evictIfVacant(w *shard.Worker) {
 	switch {
 	case r.members.Len() > 0 || r.hasCommittedState():
-	case r.Quarantine.HasPanicked():
+	case r.HasPanicked():
 	case r.changedAt.IsZero() && r.hasNothingToReplicate():
 		w.Evict()
 	case w.Now().Before(r.changedAt.Add(vacantRoomTTL)):

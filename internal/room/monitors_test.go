@@ -9,7 +9,6 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/shard/actor"
 )
 
 func watchBy(watcher string, ref, life uint64) envelope.Envelope {
@@ -82,11 +81,7 @@ func TestARoomInQuarantineIsDown(t *testing.T) {
 		r.ok("ann", "join", nil)
 		r.post(watchBy("player/zoe", 5, 0))
 		r.wantTold("")
-		for range actor.MaxPanics - 1 {
-			r.as("ann", "boom", nil)
-		}
-		r.ref++
-		r.post(call("ann", r.ref, "boom", nil))
+		r.panicUntilQuarantined()
 		r.wantTold(part.DownQuarantined)
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -276,9 +277,8 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 
 		_, f = r.ok("ann", "who", nil)
 		wantMembers(t, f, "ann", "cyn", "dan")
-		for range 4 {
-			r.as("eve", "boom", nil)
-		}
+		r.panicUntilQuarantined()
+		r.drain()
 		if _, a = r.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) {
 			t.Fatalf("in quarantine: %s", a.Event)
 		}
@@ -295,6 +295,40 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 		time.Sleep(time.Second)
 		r.ok("ann", "who", nil)
 		next.ok("ann", "who", nil)
+	})
+}
+
+// panicUntilQuarantined causes panics that no player is to blame for.
+func (r *rig) panicUntilQuarantined() {
+	for range actor.MaxPanics {
+		r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Event: "boom", From: "club/b", FromTopic: "club:b"})
+	}
+}
+
+func TestAPlayersPanicsDoNotStopTheRoom(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("ann", "join", nil)
+		for range 2 * actor.MaxPanics {
+			r.as("eve", "boom", nil)
+			r.as("mal", "boom", nil)
+			r.ok("ann", "who", nil)
+		}
+		if len(r.dead) != 2*actor.MaxPanics {
+			t.Fatalf("%d panics, want %d for each of two players", len(r.dead), actor.MaxPanics)
+		}
+
+		var whole state.Change
+		r.home(func(_ *shard.Worker, h *Entity) { h.Snapshot(&whole) })
+		next := r.successor(whole.Sections())
+		defer next.workers.Close()
+
+		next.ok("bob", "who", nil)
+		if _, a := next.as("eve", "who", nil); a.Event != string(protocol.CodeUnavailable) {
+			t.Fatalf("in quarantine, after a replacement: %s", a.Event)
+		}
+
+		time.Sleep(time.Second)
+		r.ok("eve", "who", nil)
 	})
 }
 

@@ -2,9 +2,6 @@ package shard
 
 import (
 	"errors"
-	"maps"
-	"strings"
-	"time"
 
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
@@ -13,45 +10,18 @@ import (
 // ErrQuarantined refuses a message for an entity that panicked too often. See actor.Quarantine.
 var ErrQuarantined = errors.New("quarantined after repeated failures")
 
-// maxQuarantines is the largest number of entities per worker whose panics are remembered.
-const maxQuarantines = 4096
-
 // recordPanic records a panic of an entity, and reports it as a dead letter.
 func (w *Worker) recordPanic(key, activity string, payloadBytes int, cause any) {
-	q := w.quarantines[key]
-	if q == nil {
-		if len(w.quarantines) >= maxQuarantines {
-			w.pruneOldPanicRecords()
-		}
-		q = &actor.Quarantine{}
-		if len(w.quarantines) < maxQuarantines {
-			w.quarantines[strings.Clone(key)] = q
-		}
-	}
-
 	l := actor.DeadLetter{At: w.now, Key: key, What: activity, Size: payloadBytes}
-	if q.RecordPanic(w.now) {
-		l.QuarantinedUntil = q.Until()
+	if w.quarantines.RecordPanic(key, w.now) {
+		l.QuarantinedUntil = w.quarantines.Until(key)
 	}
 	w.pool.reportPanic(l, cause)
 }
 
-// pruneOldPanicRecords forgets the entities whose last panic was long ago.
-func (w *Worker) pruneOldPanicRecords() {
-	maps.DeleteFunc(w.quarantines, func(_ string, q *actor.Quarantine) bool { return q.CanForget(w.now) })
-}
-
-// quarantinedUntil returns the end of an entity's quarantine. The time may have passed. It is zero when the entity was never in quarantine.
-func (w *Worker) quarantinedUntil(key string) (until time.Time) {
-	if q := w.quarantines[key]; q != nil {
-		return q.Until()
-	}
-	return until
-}
-
 // runEntityTimers wakes an entity. If the entity is in quarantine, it is woken when the quarantine ends.
 func (w *Worker) runEntityTimers(s *entitySlot) {
-	if until := w.quarantinedUntil(s.key); until.After(w.now) {
+	if until := w.quarantines.Until(s.key); until.After(w.now) {
 		w.wakes.schedule(s, until)
 		return
 	}
@@ -77,12 +47,12 @@ func (w *Worker) restartAfterPanic(s *entitySlot) {
 	if s.isRemoved {
 		return
 	}
-	if w.quarantinedUntil(s.key).After(w.now) {
+	if w.quarantines.Until(s.key).After(w.now) {
 		w.runCatchingPanic(s, "ban", func() { s.entity.OnQuarantined(w) })
 	}
 	s = w.recreateEntity(s, s.entity.Snapshot)
-	if s != nil && !s.isRemoved && w.quarantinedUntil(s.key).After(w.now) {
-		w.wakes.schedule(s, w.quarantinedUntil(s.key))
+	if s != nil && !s.isRemoved && w.quarantines.Until(s.key).After(w.now) {
+		w.wakes.schedule(s, w.quarantines.Until(s.key))
 	}
 }
 

@@ -128,7 +128,7 @@ func TestWhatIsRememberedOfPanicsIsBounded(t *testing.T) {
 			_ = ws.WithEntitySync("player/ann", waitFor, func(w *Worker, _ Entity) { n = len(w.quarantines) })
 			return n
 		}
-		for i := range maxQuarantines + 100 {
+		for i := range actor.MaxQuarantines + 100 {
 			e := message(keyIn(uint16(i%Partitions), "p"+string(rune('a'+i/Partitions))))
 			e.Ref = 13
 			_ = ws.Post(e)
@@ -137,8 +137,8 @@ func TestWhatIsRememberedOfPanicsIsBounded(t *testing.T) {
 			}
 		}
 
-		if n := remembered(); n != maxQuarantines {
-			t.Fatalf("%d remembered, want %d", n, maxQuarantines)
+		if n := remembered(); n != actor.MaxQuarantines {
+			t.Fatalf("%d remembered, want %d", n, actor.MaxQuarantines)
 		}
 
 		time.Sleep(10 * time.Minute)

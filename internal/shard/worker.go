@@ -36,7 +36,7 @@ type Worker struct {
 	lastSweepAt   time.Time
 	admission     admission
 
-	quarantines map[string]*actor.Quarantine // entities that panicked, by key
+	quarantines actor.Quarantines // entities that panicked, by key
 	cursor      batchCursor
 	waking      atomic.Pointer[entitySlot] // the entity that is being woken
 	handler     atomic.Pointer[entitySlot] // the entity whose handler was begun last, see BeginHandler
@@ -201,7 +201,7 @@ func (w *Worker) dispatchToEntity(it *mailboxItem) {
 		}
 	}
 
-	if len(w.quarantines) > 0 && w.quarantinedUntil(e.Key).After(w.now) {
+	if len(w.quarantines) > 0 && w.quarantines.Until(e.Key).After(w.now) {
 		w.pool.notifySenderOfRefusal(e, ErrQuarantined)
 		return
 	}
@@ -368,7 +368,7 @@ func (w *Worker) evictIdle() (workerHasEnded bool) {
 	}
 
 	w.lastSweepAt = w.now
-	w.pruneOldPanicRecords()
+	w.quarantines.Prune(w.now)
 	for _, s := range w.slots {
 		if w.now.Sub(s.lastUsedAt) > w.pool.opt.IdleTimeout {
 			w.evictIfPossible(s, s.entity.CanEvict)

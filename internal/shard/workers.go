@@ -184,8 +184,7 @@ func NewWorkers(opt Options) *Workers {
 var workerIDs atomic.Uint64
 
 func (ws *Workers) newWorker(mailbox *actor.Mailbox[mailboxItem]) *Worker {
-	w := &Worker{pool: ws, id: workerIDs.Add(1), mailbox: mailbox, slots: map[string]*entitySlot{}, loads: map[string]*[]mailboxItem{},
-		quarantines: map[string]*actor.Quarantine{}}
+	w := &Worker{pool: ws, id: workerIDs.Add(1), mailbox: mailbox, slots: map[string]*entitySlot{}, loads: map[string]*[]mailboxItem{}}
 	w.cursor.markIdle()
 	if ws.opt.Local != nil {
 		w.Local = ws.opt.Local()

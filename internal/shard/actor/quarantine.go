@@ -1,7 +1,9 @@
 package actor
 
 import (
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"gamed/protocol"
@@ -61,8 +63,8 @@ func (q *Quarantine) Remaining(now time.Time) time.Duration {
 // HasPanicked reports whether any panic is remembered. Then the entity must stay in memory, or it would never reach its quarantine.
 func (q *Quarantine) HasPanicked() bool { return len(q.panics) > 0 || !q.until.IsZero() }
 
-// QuarantineSection is the section of an entity's state with its Quarantine. The state has it only while the entity is replaced on its
-// worker; the copies do not get it.
+// QuarantineSection is the section of an entity's state with the Quarantines of its senders, and then its own Quarantine. The state has it
+// only while the entity is replaced on its worker; the copies do not get it.
 const QuarantineSection = "qq"
 
 // Append encodes the quarantine, with times relative to now. It appends nothing if there is nothing to remember.
@@ -102,4 +104,75 @@ func ParseQuarantine(b []byte, now time.Time) (q Quarantine) {
 		q.panics = append(q.panics, now.Add(-ago))
 	}
 	return q
+}
+
+// MaxQuarantines is the largest number of names whose panics one Quarantines remembers.
+const MaxQuarantines = 4096
+
+// Quarantines has a Quarantine for each name that has caused a panic. The zero value is empty.
+type Quarantines map[string]*Quarantine
+
+// RecordPanic records a panic. It reports whether the name goes into quarantine for it.
+func (qs *Quarantines) RecordPanic(name string, now time.Time) bool {
+	if q := (*qs)[name]; q != nil {
+		return q.RecordPanic(now)
+	}
+
+	if len(*qs) >= MaxQuarantines {
+		qs.Prune(now)
+	}
+	q := &Quarantine{}
+	qs.addUnlessFull(name, q)
+	return q.RecordPanic(now)
+}
+
+func (qs *Quarantines) addUnlessFull(name string, q *Quarantine) {
+	if *qs == nil {
+		*qs = Quarantines{}
+	}
+	if len(*qs) < MaxQuarantines {
+		(*qs)[strings.Clone(name)] = q
+	}
+}
+
+// Prune forgets the names whose last panic was long ago.
+func (qs Quarantines) Prune(now time.Time) {
+	maps.DeleteFunc(qs, func(_ string, q *Quarantine) bool { return q.CanForget(now) })
+}
+
+// Until returns when the last quarantine of a name ends or ended; zero if there was none.
+func (qs Quarantines) Until(name string) (until time.Time) {
+	if q := qs[name]; q != nil {
+		return q.Until()
+	}
+	return until
+}
+
+// Append encodes each name with its quarantine.
+func (qs Quarantines) Append(b []byte, now time.Time) []byte {
+	if len(qs) == 0 {
+		return b // sorting would allocate
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(qs)) {
+		if encoded := qs[name].Append(nil, now); len(encoded) > 0 {
+			b = protocol.AppendBin(protocol.AppendStr(b, name), encoded)
+		}
+	}
+	return b
+}
+
+// ParseQuarantines reads what Quarantines.Append wrote, and returns the bytes behind it.
+func ParseQuarantines(b []byte, now time.Time) (qs Quarantines, rest []byte) {
+	for {
+		c := protocol.NewCursor(b)
+		name, hasName := c.Text()
+		encoded, hasQuarantine := c.Text()
+		if !hasName || !hasQuarantine {
+			return qs, b
+		}
+
+		qs.addUnlessFull(string(name), new(ParseQuarantine(encoded, now)))
+		b = c.Rest()
+	}
 }
