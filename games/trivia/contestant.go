@@ -228,7 +228,7 @@ func (p *contestant) applyStanding(c *game.PlayerContext, s standing, prizesTopi
 
 	p.applyPayout(c, s.Payouts, prizesTopic)
 	if isNewPhase && s.Phase >= approving {
-		p.deliverExportRow(c, s.Stoppages)
+		p.deliverExportRow(c, s)
 	}
 
 	// The next standing repeats all of this. So the opening of a question is saved only with the answer, and a spectator's part not at all.

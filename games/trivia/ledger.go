@@ -40,7 +40,7 @@ type row struct {
 }
 
 // deliverExportRow delivers the player's row. It replaces an earlier one.
-func (p *contestant) deliverExportRow(c *game.PlayerContext, stoppageTimes stoppages) {
+func (p *contestant) deliverExportRow(c *game.PlayerContext, room standing) {
 	s := p.Sheet
 	if s == nil || !s.HasExport {
 		return
@@ -51,7 +51,7 @@ func (p *contestant) deliverExportRow(c *game.PlayerContext, stoppageTimes stopp
 		switch choice, ok := p.choiceForQuestion(q); {
 		case !ok:
 			cells = append(cells, "", "", "", "")
-		case q > p.Judged: // the show was aborted before the result
+		case q > len(room.Keys) || room.Keys[q-1] == 0: // the show was aborted before the result, or no choice is right, as in a poll
 			cells = append(cells, string(rune('A'+choice)), "", fmt.Sprint(s.Marks[q-1].Took.Milliseconds()), "")
 		case s.Marks[q-1].IsRight:
 			cells = append(cells, string(rune('A'+choice)), "1", fmt.Sprint(s.Marks[q-1].Took.Milliseconds()), fmt.Sprint(s.Marks[q-1].Worth))
@@ -60,7 +60,7 @@ func (p *contestant) deliverExportRow(c *game.PlayerContext, stoppageTimes stopp
 		}
 	}
 	for q := 1; q <= s.Of; q++ {
-		cells = append(cells, fmt.Sprint(stoppageTimes.ofQuestion(q).Milliseconds()))
+		cells = append(cells, fmt.Sprint(room.Stoppages.ofQuestion(q).Milliseconds()))
 	}
 
 	ledgerIndex := crc32.ChecksumIEEE([]byte(c.Player())) % ledgerCount(c.Topic())

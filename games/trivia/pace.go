@@ -75,7 +75,7 @@ func (p *contestant) updateAwaitedTally(c *game.PlayerContext, isCounting bool) 
 
 	_, hasAnswered := p.choiceForQuestion(p.Q)
 	_, hasAnsweredLast := p.choiceForQuestion(p.Q - 1)
-	mayBeHere := wasAwaited || hasAnsweredLast || c.IsMember()
+	mayBeHere := wasAwaited || hasAnsweredLast || c.IsMember() && !p.isIdleAtNameForm()
 	isAwaited := mayBeHere && !hasAnswered && p.Role == playing && !p.IsLockedOut
 	switch round := roundName(p.Run, strconv.Itoa(p.Q)); {
 	case isAwaited && !wasAwaited && c.Tally(round, awaitedSlot, 1):
@@ -83,6 +83,13 @@ func (p *contestant) updateAwaitedTally(c *game.PlayerContext, isCounting bool) 
 	case !isAwaited && wasAwaited && c.Tally(round, awaitedSlot, -1):
 		p.AwaitedQ = 0
 	}
+}
+
+// isIdleAtNameForm reports whether the player has let a question pass, and has neither a nickname nor an answer. Somebody has scanned the
+// code and put the phone away. The hall must not wait for that phone at each question.
+func (p *contestant) isIdleAtNameForm() bool {
+	needsNickname := p.Sheet != nil && p.Sheet.HasLobby && p.Nick == ""
+	return needsNickname && p.AwaitedQ > 0 && len(p.Chosen) == 0
 }
 
 // closeIfAllHaveAnswered believes only a sum that lacks nobody. It does not wait for the video delay, because no answer is left to come.

@@ -88,6 +88,23 @@ func TestAQuestionClosesWhenAllHaveAnswered(t *testing.T) {
 	h.isInPhaseAfter(time.Second, "result")
 }
 
+func TestAPhoneAtTheNameFormIsAwaitedOnce(t *testing.T) {
+	h := open(t, paced(Pace{ClosesWhenDone: true}), "ann", "idle")
+	h.start()
+	h.answer("ann", 1, 1)
+	h.isInPhaseAfter(2*time.Second, "question")
+	h.isInPhaseAfter(10*time.Second, "result")
+
+	h.does("next", "{}")
+	h.answer("ann", 2, 0)
+	h.isInPhaseAfter(2*time.Second, "result")
+
+	h.Player("idle").OK(friday, "nick", nickname{"Back"})
+	h.does("next", "{}")
+	h.answer("ann", 3, 0)
+	h.isInPhaseAfter(2*time.Second, "question")
+}
+
 func TestAQuestionDoesNotCloseOnUncountedPlayers(t *testing.T) {
 	h := open(t, paced(Pace{ClosesWhenDone: true}), "ann", "bob")
 	h.start()

@@ -145,7 +145,7 @@ func TestAnExportOfManyPages(t *testing.T) {
 }
 
 func TestLivesPollsAndSeveralRightChoices(t *testing.T) {
-	show := with(Rules{Lives: 1})
+	show := with(Rules{Lives: 1, HasExport: true})
 	show.Questions = append([]Question{
 		{Text: "like it?", Choices: []string{"a", "b"}, IsPoll: true, Seconds: 10},
 		{Text: "even?", Choices: []string{"1", "2", "4"}, Answers: []int{1, 2}, Seconds: 10, Explanation: "both"},
@@ -168,6 +168,9 @@ func TestLivesPollsAndSeveralRightChoices(t *testing.T) {
 	h.Advance(time.Minute)
 	h.me("cat", `"role":"eliminated"`)
 	h.has(h.last("cat", "winners"), `{"count":3,"share":33,"names":["ann","bob","late"]}`)
+	if row := h.exported()["ann"]; !strings.HasPrefix(row, ",winner,0,33,B,,") {
+		t.Errorf("the answer to a poll is neither right nor wrong: %s", row)
+	}
 }
 
 func TestTheHostLeads(t *testing.T) {
