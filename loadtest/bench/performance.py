@@ -159,7 +159,6 @@ def duels(a):
             say('%s %s: %s' % (mode, server, e))
             return None
         r = [x['cpu_pm'] / c['cpu_pm'] for c, x in rows]
-        a.other.append(statistics.median(x['other'] for _, x in rows))
         say('%s %s %.2f' % (mode, server, statistics.median(r)))
         return dict(ratio=statistics.median(r), low=min(r), high=max(r), c=statistics.median(c['cpu_pm'] for c, _ in rows),
                     x=statistics.median(x['cpu_pm'] for _, x in rows))
