@@ -17,7 +17,8 @@ func outcomeOf(status int) string {
 
 func (s *Server) registerMetrics() {
 	group := metric.Of(s.opt.Registerer, "admin")
-	s.requests = group.Counters("requests_total", "Requests to the admin port, by outcome.", "outcome")
+	s.requests = group.Counters("requests_total",
+		"Requests to the admin port. outcome is ok, refused (401, 403, 421), request (any other 4xx) or failed (5xx).", "outcome")
 	for _, outcome := range []string{"ok", "refused", "request", "failed"} {
 		s.requests.WithLabelValues(outcome)
 	}

@@ -78,7 +78,7 @@ func newGossip(o *Options, id shard.NodeID, in *inbox) (*gossip, error) {
 
 	c.Transport = g.transport
 	metric.Of(o.Registerer, "cluster").CounterFunc("gossip_streams_displaced_total",
-		"Streams of gossip closed because their address, or all together, had too many open.", g.transport.streamSlots.EvictedCount)
+		"Gossip connections closed because too many were open, from one address or in total.", g.transport.streamSlots.EvictedCount)
 	c.BindPort = g.transport.GetAutoBindPort()
 
 	switch {

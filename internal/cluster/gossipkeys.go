@@ -75,7 +75,7 @@ type gossipRefusalCounters struct{ key, label prometheus.Counter }
 // newGossipRefusalCounters registers the counters.
 func newGossipRefusalCounters(reg prometheus.Registerer) *gossipRefusalCounters {
 	vec := metric.Of(reg, "cluster").Counters("gossip_refused_total",
-		"Packets and streams of gossip refused: not encrypted with a key of ours, or of another cluster.", "reason")
+		"Gossip packets and connections refused, because of an unknown key or another cluster's name.", "reason")
 	return &gossipRefusalCounters{key: vec.WithLabelValues("key"), label: vec.WithLabelValues("cluster")}
 }
 

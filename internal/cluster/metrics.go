@@ -29,19 +29,19 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer, malformedMeta func() uint64) *metrics {
 	group := metric.Of(reg, "cluster")
 	m := &metrics{
-		term:      group.Gauge("table_term", "Term of the table installed."),
-		nodes:     group.Gauge("table_nodes", "Nodes in the table installed."),
+		term:      group.Gauge("table_term", "Version number of the partition table that this node uses."),
+		nodes:     group.Gauge("table_nodes", "Nodes in the partition table that this node uses."),
 		owned:     group.Gauge("partitions_owned", "Partitions that this node owns."),
 		copies:    group.Gauge("partitions_backed", "Partitions whose copy this node holds."),
 		leader:    group.Gauge("leader", "1 while this node is Raft's leader."),
-		ready:     group.Gauge("ready", "1 when this node is in the table."),
-		installed: group.Counter("tables_installed_total", "Tables installed."),
-		malformed: group.Counter("malformed_total", "Tables and states of other nodes that could not be read."),
-		refused:   group.Counter("refused_total", "Nodes refused for another configuration or wire version, as gossip tells."),
+		ready:     group.Gauge("ready", "1 while the cluster lets this node serve: it is a member, and holds a lease from the voters."),
+		installed: group.Counter("tables_installed_total", "New versions of the partition table that this node has applied."),
+		malformed: group.Counter("malformed_total", "Cluster messages from other nodes that could not be decoded, and were ignored."),
+		refused:   group.Counter("refused_total", "Nodes found by gossip and refused, because their settings or wire version do not fit."),
 		lost: group.Counter("partitions_lost_total",
-			"Partitions placed anew by a table of this node, because all nodes that had them are gone."),
+			"Partitions that lost their state, because all nodes that had it are gone. The node that reassigns them counts them."),
 		partial: group.Counter("partitions_partial_total",
-			"Partitions that continue from an older state by a table of this node, because their owner and all copies are dead."),
+			"Partitions that went back to an older state, because their owner and all copies died. The node that reassigns them counts them."),
 		overflow: group.Counter("overflow_total", "Messages about nodes that were dropped because there were too many nodes."),
 	}
 

@@ -183,7 +183,7 @@ func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	group := metric.Of(reg, "ownership")
 	c.partitionsGained = group.Counter("partitions_taken_total", "Partitions of which this node became the owner.")
 	c.partitionsLost = group.Counter("partitions_given_total", "Partitions of which this node stopped being the owner.")
-	c.evictedEarly = metric.Of(reg, "node").Counter("memory_evictions_total", "Idle entities that left early because memory was tight.")
+	c.evictedEarly = metric.Of(reg, "node").Counter("memory_evictions_total", "Idle players and rooms evicted early to free memory.")
 }
 
 // fillWindow is how many bytes may wait for a node before the next states are sent to it. Players' messages queue up behind these states.
@@ -192,7 +192,7 @@ const fillWindow = 256 << 10
 func (c *Core) partitionsOptions() replica.PartitionsOptions {
 	cluster := c.opt.Cluster
 	commits := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "gamed_replica_commit_seconds", NativeHistogramBucketFactor: 1.1,
-		Help:    "Time until all copies had confirmed a change. Each partition measures one change a second.",
+		Help:    "Seconds until all copies had confirmed a change. Each partition samples one change a second.",
 		Buckets: prometheus.ExponentialBuckets(.0001, 2, 17)})
 	c.opt.Registerer.MustRegister(commits)
 

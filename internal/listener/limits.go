@@ -77,7 +77,7 @@ func findSlowestPlayer(blocked []*Conn) (player string, queuedBytes int64) {
 // exportLimitMetrics registers the limits as metrics, next to the metrics that they bound.
 func (s *Server) exportLimitMetrics() {
 	vec := metric.Of(s.opt.Registerer, "listener").Gauges("limit",
-		"Bounds of the player port, each in the unit its name says; 0: none.", "limit")
+		"Configured limits of the player port. The label names the limit and its unit; 0: no limit.", "limit")
 	for _, l := range s.Limits() {
 		vec.WithLabelValues(l.Name).Set(float64(l.Limit))
 	}

@@ -24,19 +24,19 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
 		conns:       group.Gauge("connections", "Open player connections."),
 		preHello:    group.Gauge("connections_before_hello", "Open connections whose HELLO is not complete."),
-		blocked:     group.Gauge("connections_blocked", "Connections whose client does not read fast enough: bytes wait in the outbox."),
+		blocked:     group.Gauge("connections_blocked", "Connections whose client reads too slowly, so that data waits in the send queue."),
 		accepted:    group.Counter("accepted_total", "Connections accepted."),
 		acceptErrs:  group.Counter("accept_errors_total", "Failed accepts, for example because no file descriptor was free."),
 		framesIn:    group.Counter("frames_received_total", "Frames received from clients."),
-		bytesIn:     group.Counter("received_bytes_total", "Bytes received from clients, inside TLS."),
-		bytesOut:    group.Counter("sent_bytes_total", "Bytes written to the sockets or next to be, TLS included."),
+		bytesIn:     group.Counter("received_bytes_total", "Bytes received from clients, without the overhead of TLS."),
+		bytesOut:    group.Counter("sent_bytes_total", "Bytes sent or about to be sent to clients, with the overhead of TLS."),
 		rateLimited: group.Counter("calls_rate_limited_total", "Calls answered rate_limited."),
 		pulses:      group.Counter("pulses_total", "PULSE frames written, to players who are in play and got nothing else."),
 	}
 
-	refused := group.Counters("refused_total", "Connections closed at once after accept, and refused origins and guests.", "reason")
-	closed := group.Counters("closed_total", "Connections ended.", "reason")
-	dropped := group.Counters("dropped_total", "Frames thrown away while the connection lived on.", "reason")
+	refused := group.Counters("refused_total", "Connections, browser origins and new guests that the player port refused.", "reason")
+	closed := group.Counters("closed_total", "Player connections that ended, by reason.", "reason")
+	dropped := group.Counters("dropped_total", "Frames from or to a client that were dropped without closing its connection.", "reason")
 	for i := range m.refused {
 		m.refused[i] = refused.WithLabelValues(refusalReason(i).String())
 	}

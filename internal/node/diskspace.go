@@ -43,7 +43,8 @@ func registerDiskMetrics(reg prometheus.Registerer, dir string) {
 	}
 
 	group := metric.Of(reg, "node")
-	group.GaugeFunc("disk_bytes", "Size of the disk with the data directory.",
+	group.GaugeFunc("disk_bytes", "Size of the disk with the data directory, in bytes.",
 		func() float64 { return float64(files.MeasureSpace(dir).Total) })
-	group.GaugeFunc("disk_free_bytes", "What the node can still use of it.", func() float64 { return float64(files.MeasureSpace(dir).Free) })
+	group.GaugeFunc("disk_free_bytes", "Bytes that the node can still use on the disk with the data directory.",
+		func() float64 { return float64(files.MeasureSpace(dir).Free) })
 }

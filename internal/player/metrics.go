@@ -42,8 +42,8 @@ func (m *Metrics) countFailure(code protocol.Code) {
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	group := metric.Of(r, "player")
 	m := &Metrics{
-		Reads:          group.Counter("reads_total", "Reads of clients' sockets handled."),
-		Retries:        group.Counter("calls_again_total", "Calls that came again with the same ref and got the answer kept."),
+		Reads:          group.Counter("reads_total", "Batches of client frames handled. A batch is one read from a socket."),
+		Retries:        group.Counter("calls_again_total", "Repeated calls that were answered from the reply cache."),
 		Overloads:      group.Counter("overloads_total", "Calls, casts and logins refused because a worker could not do them in time."),
 		UnaskedRefused: group.Counter("unasked_pushes_refused_total", "Pushes that others caused, and that were over the receiver's limit."),
 	}
@@ -55,7 +55,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	}
 
 	m.failures[""] = byCode.WithLabelValues("other") // a game's own code
-	group.CounterFunc("calls_total", "Calls and casts of clients begun.", m.Count)
+	group.CounterFunc("calls_total", "Calls and casts of clients that this node began to handle.", m.Count)
 	group.GaugeFunc("sessions", "Sessions of players owned by this node, with or without a socket.",
 		func() float64 { return float64(m.Live()) })
 	return m

@@ -18,9 +18,10 @@ func newStoreMetrics(sw *StoreWriter) *storeMetrics {
 	group := metric.Of(sw.opt.Registerer, "store")
 	m := &storeMetrics{
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "store", Name: "seconds",
-			Help: "Time that one write of a batch, or one load, took.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15)}, []string{"op"}),
-		failures: group.Counters("failures_total", "Writes and loads that failed.", "op"),
-		written:  group.Counter("written_total", "Entities written."),
+			Help:    "Seconds that the store took to write one batch, or for one load.",
+			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15)}, []string{"op"}),
+		failures: group.Counters("failures_total", "Writes to the store and loads from it that failed.", "op"),
+		written:  group.Counter("written_total", "Records of players and rooms written to the store."),
 		wentBack: group.Counter("went_back_total", "Times that the database lacked writes which it had committed."),
 		refused:  group.Counter("late_total", "Batches that the database refused: it knows a newer owner, or has gone back."),
 	}
@@ -36,8 +37,8 @@ func newStoreMetrics(sw *StoreWriter) *storeMetrics {
 		Help: "Entities that were missing, older or damaged in this node's files, and were taken from those of another node."},
 		func() float64 { return float64(s.recovered.Load()) }))
 	group.GaugeFunc("unsaved", "Entities whose last change is not in the store yet.", func() float64 { return float64(s.records.Load()) })
-	group.GaugeFunc("unsaved_bytes", "Bytes of their changes.", func() float64 { return float64(s.bytes.Load()) })
-	group.GaugeFunc("oldest_unsaved_seconds", "How long the present write has been tried.",
+	group.GaugeFunc("unsaved_bytes", "Bytes of changes that are not in the store yet.", func() float64 { return float64(s.bytes.Load()) })
+	group.GaugeFunc("oldest_unsaved_seconds", "Seconds since the current write to the store was first tried; 0: no write is under way.",
 		func() float64 { return sw.currentWriteDuration().Seconds() })
 
 	group.GaugeFunc("breaker", "0: the store works; 2: it does not, and durable commands are refused.", func() float64 {

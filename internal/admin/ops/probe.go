@@ -38,7 +38,7 @@ const (
 func newProbes(reg prometheus.Registerer) *probes {
 	p := &probes{seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "gamed", Subsystem: "node",
 		Name: "probe_seconds",
-		Help: "How long test messages took. worker: until a worker of this node handled one. " +
+		Help: "Seconds that test messages took, by path. worker: until a worker of this node handled one. " +
 			"node: to another node and back, as calls of players on other nodes travel.",
 		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5}, NativeHistogramBucketFactor: 1.1},
 		[]string{"path"})}
@@ -119,21 +119,23 @@ func (p *probes) workerLatencyP99() time.Duration {
 // The metrics that alerts need: the state of the cluster, as this node sees it.
 var (
 	buildInfo = newMetricDesc("build_info",
-		"1. Joins the name of the node and its version to other series.", "node", "version", "goversion")
+		"Always 1. The labels give the node's name, its version and the version of Go.", "node", "version", "goversion")
 	nodeReady    = newMetricDesc("node_ready", "1 while this node takes players.")
 	nodeDegraded = newMetricDesc("node_degraded", "1 while this node says that it is degraded: a node is missing, or copies are.")
-	nodeDraining = newMetricDesc("node_draining", "1 while this node gives everything away, or has.")
+	nodeDraining = newMetricDesc("node_draining", "1 while this node is being drained, or has been drained.")
 	memberUp     = newMetricDesc("cluster_member_up",
 		"1 while this node has a link to the member, 0 while it has none. All members of the table are listed.", "member")
 	memberStopped = newMetricDesc("cluster_member_stopped", "1 while the member is down after a drain or an orderly stop.", "member")
 	memberAiling  = newMetricDesc("cluster_member_ailing",
 		"1 while the member gets no partitions, because its store or its links make no progress.", "member")
-	tableID     = newMetricDesc("cluster_table_id", "Differs when the tables of two nodes differ: they are on two sides of a split.")
+	tableID = newMetricDesc("cluster_table_id",
+		"Hash of this node's partition table. If nodes keep different values, the cluster is split.")
 	withoutCopy = newMetricDesc("cluster_partitions_without_copy",
-		"Partitions of this node of which no other node has all acknowledged changes.")
+		"Partitions that this node owns, and whose acknowledged changes no other node has in full.")
 	underReplicated = newMetricDesc("cluster_partitions_under_replicated",
 		"Partitions of this node with fewer copies than --copies and the number of members allow. Members that are down count.")
-	settingInfo = newMetricDesc("node_setting_info", "1. A setting that all nodes should have alike, and its value here.", "setting", "value")
+	settingInfo = newMetricDesc("node_setting_info",
+		"Always 1. The labels give a setting that should be equal on all nodes, and its value here.", "setting", "value")
 )
 
 func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {

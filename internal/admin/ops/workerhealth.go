@@ -38,25 +38,25 @@ func (health *workerHealth) registerMetrics(reg prometheus.Registerer, s *Servic
 	health.rare.To = s.opt.Log
 	group := metric.Of(reg, "actor")
 	health.slowHandlers = group.Counter("slow_handlers_total",
-		"Messages, timers and tasks that took a worker for 100 ms or more, or up to 20 ms less.")
+		"Messages, timers and tasks that occupied a worker for 100 ms or more. Some from 80 ms on are counted too.")
 	group.CounterFunc("dead_letters_total", "Messages whose handler panicked.", s.deadLetters.Total)
 	group.CounterFunc("quarantines_total", "How often an entity was put into quarantine because it kept panicking.", func() uint64 {
 		_, total := s.deadLetters.Quarantined(time.Now())
 		return total
 	})
 
-	group.CounterFunc("worker_restarts_total", "Workers that died outside of a handler and went on with their entities.", func() (sum uint64) {
+	group.CounterFunc("worker_restarts_total", "Restarts of workers that crashed outside a handler.", func() (sum uint64) {
 		for _, w := range s.workers.Status() {
 			sum += w.Restarts
 		}
 		return sum
 	})
 
-	group.GaugeFunc("quarantined", "Entities in quarantine.", func() float64 {
+	group.GaugeFunc("quarantined", "Players and rooms that are not run now, because they kept panicking.", func() float64 {
 		list, _ := s.listQuarantined(time.Now())
 		return float64(len(list))
 	})
-	group.GaugeFunc("longest_handler_seconds", "For how long the slowest handler that runs now has been running; 0 below 80 ms.",
+	group.GaugeFunc("longest_handler_seconds", "Seconds since the oldest running handler began; 0 below 80 ms.",
 		func() float64 {
 			longest := time.Duration(0)
 			for _, w := range s.workers.Status() {

@@ -55,27 +55,27 @@ type laneMetrics struct {
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	group := metric.Of(reg, "mesh")
-	closed := group.Counters("links_closed_total", "Links that ended, by reason.", "reason")
+	closed := group.Counters("links_closed_total", "Links to other nodes that ended, by reason.", "reason")
 	dials := group.Counters("dials_total", "Attempts to link to a peer, by result.", "result")
-	refused := group.Counters("refused_total", "Hellos refused, by the side that refused and the reason.", "by", "reason")
-	dropped := group.Counters("dropped_total", "Envelopes not carried, by lane and reason.", "lane", "reason")
+	refused := group.Counters("refused_total", "Handshakes between nodes that were refused, by refusing side and reason.", "by", "reason")
+	dropped := group.Counters("dropped_total", "Messages between nodes that were dropped, by lane and reason.", "lane", "reason")
 
 	m := &metrics{
-		opened:  group.Counter("links_opened_total", "Links that came up."),
+		opened:  group.Counter("links_opened_total", "Links to other nodes that were established."),
 		up:      group.Gauges("link_up", "1 while the link to the peer is up.", "peer"),
 		detour:  group.Gauges("link_detour", "1 while the link to the peer takes a detour over a third node.", "peer"),
 		tunnels: group.Gauge("tunnels", "Connections forwarded for the detours of other nodes."),
-		rtt:     group.Gauges("rtt_seconds", "Round trip of the last heartbeat.", "peer", "lane"),
+		rtt:     group.Gauges("rtt_seconds", "Round-trip time of the last heartbeat to the peer, in seconds.", "peer", "lane"),
 		queue:   group.Gauges("queue_bytes", "Bytes waiting for the peer, at the last heartbeat.", "peer", "lane"),
-		frames:  group.Counters("frames_total", "Envelopes carried.", "peer", "lane", "direction"),
-		bytes:   group.Counters("bytes_total", "Bytes carried.", "peer", "lane", "direction"),
-		reads:   group.Counters("reads_total", "Reads that brought bytes.", "peer", "lane"),
-		writes:  group.Counters("writes_total", "Writes to the connection.", "peer", "lane"),
+		frames:  group.Counters("frames_total", "Messages received from the peer (in) and sent to it (out).", "peer", "lane", "direction"),
+		bytes:   group.Counters("bytes_total", "Bytes received from the peer (in) and sent to it (out).", "peer", "lane", "direction"),
+		reads:   group.Counters("reads_total", "Reads from the connection to the peer that returned data.", "peer", "lane"),
+		writes:  group.Counters("writes_total", "Writes to the connection to the peer.", "peer", "lane"),
 	}
 
 	unknown := func(what string, count *atomic.Uint64) prometheus.Collector {
 		opts := prometheus.CounterOpts{Name: "gamed_mesh_unknown_total", ConstLabels: prometheus.Labels{"what": what},
-			Help: "Messages of a newer version of which this node has skipped the kind, some fields, or the payload."}
+			Help: "Messages from a newer version that this node skipped in whole or in part: an unknown kind, field or payload."}
 		return prometheus.NewCounterFunc(opts, func() float64 { return float64(count.Load()) })
 	}
 

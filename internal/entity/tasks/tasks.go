@@ -84,10 +84,10 @@ func New(opt Options) *Pool {
 	p := &Pool{opt: opt, nextStart: map[*part.Task]time.Time{}}
 	group := metric.Of(opt.Registerer, "task")
 	group.GaugeFunc("waiting", "Tasks of games that wait for their turn or their next try.", func() float64 { return p.stats().waiting })
-	group.GaugeFunc("running", "Tasks of games that run.", func() float64 { return p.stats().running })
-	group.GaugeFunc("left_behind", "Tasks of games that have not returned although their time was over.",
+	group.GaugeFunc("running", "Tasks of games that are running now.", func() float64 { return p.stats().running })
+	group.GaugeFunc("left_behind", "Tasks of games that ignored their timeout and still run. Nobody waits for their result.",
 		func() float64 { return p.stats().abandoned })
-	group.CounterFunc("ended_total", "Tasks of games that ended, well or not.", func() uint64 { return p.stats().ended })
+	group.CounterFunc("ended_total", "Tasks of games that ended, with or without an error.", func() uint64 { return p.stats().ended })
 	return p
 }
 

@@ -68,15 +68,16 @@ func New(reg prometheus.Registerer) *Watcher {
 	w.capacity = cmp.Or(limit, machineMemory("/proc/meminfo"))
 	w.budget.SetUsed(w.Used())
 	gauge := metric.Of(reg, "node").GaugeFunc
-	gauge("memory_limit_bytes", "What the process may use, by GOMEMLIMIT or its control group; 0: no limit.",
+	gauge("memory_limit_bytes", "Memory limit in bytes, from GOMEMLIMIT or the control group; 0: no limit.",
 		func() float64 { return float64(w.limit) })
-	gauge("memory_used_bytes", "What the process uses of it, garbage apart, and what the kernel holds for its sockets.",
+	gauge("memory_used_bytes", "Bytes of memory in use: the process without its garbage, plus the kernel's memory for its sockets.",
 		func() float64 { return float64(w.Used()) })
-	gauge("memory_capacity_bytes", "The limit, or without one the memory of the machine; 0: not known.",
+	gauge("memory_capacity_bytes", "Memory limit in bytes, or the machine's memory if there is no limit; 0: unknown.",
 		func() float64 { return float64(w.capacity) })
-	gauge("memory_level", "0: ample; 1: idle entities leave; 2, 3: large consumers are refused; 4: no new sessions; 5: no logins.",
+	gauge("memory_level",
+		"Memory shortage. 0: none; 1: idle entities are evicted; 2, 3: large consumers are refused; 4: no new sessions; 5: no logins.",
 		func() float64 { return float64(w.budget.OwnLevel()) })
-	gauge("memory_pressure", "0: none; 1: no new sessions; 2: no logins.",
+	gauge("memory_pressure", "Logins refused for lack of memory. 0: none; 1: those of new sessions; 2: all.",
 		func() float64 { return float64(max(w.budget.OwnLevel(), budget.Critical) - budget.Critical) })
 	metric.Of(reg, "node").CounterFunc("memory_refusals_total", "Calls, sessions and sockets that were refused to save memory.",
 		w.budget.Refusals)

@@ -118,9 +118,9 @@ func (s *Set) Fingerprints() map[string]string {
 
 var (
 	certificateEnd = prometheus.NewDesc("gamed_node_certificate_not_after_seconds",
-		"When the certificate in use is over, in seconds since 1970.", []string{"what"}, nil)
+		"When the certificate in use expires, in seconds since 1970.", []string{"what"}, nil)
 	secretUnusable = prometheus.NewDesc("gamed_node_secret_unusable",
-		"1 while the newest form of a secret cannot be read, fetched or used.", []string{"what"}, nil)
+		"1 while the newest version of a key, certificate or token file cannot be loaded or used.", []string{"what"}, nil)
 )
 
 func (s *Set) collectMetrics(ch chan<- prometheus.Metric) {

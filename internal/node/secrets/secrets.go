@@ -78,7 +78,7 @@ func Load(cfg *config.Config, log *slog.Logger, reg prometheus.Registerer) (*Set
 	s := &Set{log: log}
 	group := metric.Of(reg, "node")
 	s.reads = group.Counters("secret_reads_total",
-		"Times that keys, certificates and tokens were read again while the node ran, by what they are and whether they were good.",
+		"Reloads of keys, certificates and tokens while the node ran, by secret and result.",
 		"what", "result")
 
 	for _, secret := range []struct {
