@@ -32,6 +32,7 @@ import (
 
 // Options describe a server. Only Games is needed.
 type Options struct {
+	// Games are the games that the server can run, each with a name of its own. The flag --games chooses among them.
 	Games []game.Game
 
 	// Name is the program's name in its help and errors; "": gamed. A node's name is the flag --node.
@@ -85,7 +86,7 @@ type Command struct {
 // It handles SIGINT, SIGTERM and SIGHUP.
 func Main(games ...game.Game) { MainWith(Options{Games: games}) }
 
-// MainWith is [Main] with options.
+// MainWith is [Main] with options. It panics if one of the Commands has a name that is taken.
 func MainWith(opt Options) { os.Exit(opt.toCLIProgram().Main(os.Args[1:])) }
 
 func (o Options) toCLIProgram() cli.Program {

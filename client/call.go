@@ -59,8 +59,9 @@ func (p *Pending) Wait() (game.Payload, error) {
 	return p.answer, nil
 }
 
-// Call sends an event to a topic and waits for the answer. payload is a game.Payload, nil (an empty map), or anything that msgpack can
-// encode. The server limits the number of open calls and their rate. Further calls wait in the client, in their order.
+// Call sends an event to a topic and waits for the answer. payload is a game.Payload, nil (an empty map), or a value for [game.Encode]:
+// the fields of a struct become keys in snake case. Read the answer with [game.Payload.Decode].
+// The server limits the number of open calls and their rate. Further calls wait in the client, in their order.
 //
 // When the server refused the call, the error is an [*Error] with its code. With any other error the outcome is unknown, unless the text
 // says that the call was never sent.

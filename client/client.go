@@ -57,6 +57,9 @@ type Client struct {
 // DialTimeout ends. ctx limits only Dial: the client lives until Close or a final GOAWAY.
 //
 // An address is HOST:PORT, tls://HOST:PORT, or a URL such as wss://play.example.com/game for a WebSocket.
+//
+// If the server refuses the login for good, [CodeOf] finds its code in the error. After a timeout the error wraps the context's error, and
+// that of the last attempt.
 func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	o, err := o.withDefaults()
 	if err != nil {

@@ -60,7 +60,7 @@ func (c *serverClock) updateFromPong(pingPayload []byte, serverMS int64) {
 	c.isKnown = true
 }
 
-// ServerTime is the time on the server's clock, as estimated from the last PING.
+// ServerTime is the time on the server's clock, as estimated from the last PING. Before the first answer it is the local time.
 func (c *Client) ServerTime() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -55,6 +55,8 @@ func CountedTime(took, arrival, extra time.Duration) time.Duration {
 
 // AfterPlay is [Context.After] on the play clock: use it where a player loses something when the time is up. The timer also waits for the
 // calls that the nodes have received in that time. After, AfterPlay and Cancel share their names.
+//
+// AfterPlay panics if the room has no [OnTimer] of this name.
 func (c *RoomContext) AfterPlay(name string, d time.Duration) {
 	c.requireHandler("OnTimer", name)
 	c.raw.AfterPlay(name, d)

@@ -16,7 +16,7 @@ type AnyContext interface {
 	baseContext() *Context
 }
 
-// Context is what all handlers can do.
+// Context is what all handlers can do. It is valid only until the handler returns, and only in the handler's goroutine.
 type Context struct {
 	raw      *part.Context
 	declared map[handlerID]bool // the handlers of this part
@@ -64,7 +64,7 @@ func (c *Context) Player() string {
 	return c.player
 }
 
-// From is the part that sent the message, if there is one.
+// From is the part that sent the message. Without a message, as in a timer, it is the zero Address.
 func (c *Context) From() Address {
 	if c.raw.Message == nil {
 		return Address{}
@@ -135,6 +135,8 @@ func (c *Context) Defer() Caller {
 
 // Answer answers a deferred call with v, or refuses it if err is not nil. The answer is final: an error that would make the
 // client try again, such as that of a failed task, becomes aborted. Only the first answer counts.
+//
+// The client gets the text of err, so it must contain no secret. Answer panics if caller is not a result of [Context.Defer].
 func (c *Context) Answer(caller Caller, v any, err error) {
 	var to part.ReplyTo
 	var sessionAndKey string

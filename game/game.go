@@ -11,6 +11,9 @@ import (
 )
 
 // Game describes a game to the server. It needs a name and at least one of the two parts. Give it to gamed.Main, or to gametest.New.
+//
+// Each part handles one message at a time, but different players and rooms run at the same time. So handlers must not change variables
+// outside their part's state.
 type Game struct {
 	// Name is the part of a topic before the colon: "button" in "button:red". It has 1 to 32 of a-z, 0-9 and "-", and is not "player".
 	// No two games of a server may have the same name.

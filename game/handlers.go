@@ -26,7 +26,7 @@ func (h handlerID) String() string { return strings.TrimSpace("game." + h.kind +
 // Rule says who may send an event. The default is Members in a room, and Anyone in a player part.
 type Rule string
 
-// Members have joined the topic's room.
+// Anyone admits players who have not joined too. Members admits only those who have joined the topic's room.
 const (
 	Anyone  Rule = "*"
 	Members Rule = "members"
@@ -41,6 +41,8 @@ func Role(name string) Rule { return Rule(rolePrefix + name) }
 // A payload that does not fit In is answered invalid, and f does not run. If f returns an error, its changes are undone, and the client
 // gets invalid or the code of [Refuse]. After a panic it gets internal. The answer has the limits of [RoomContext.Broadcast]. See [Rule]
 // for who may call.
+//
+// On panics if the event is "join" or "leave" or begins with a dot, if there are several rules, or if In or Out cannot be encoded.
 func On[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(*S, C, In) (Out, error), who ...Rule) Handler[S, C] {
 	return clientHandler(newEventHandler(string(event), fromClients, f), who)
 }
@@ -92,6 +94,8 @@ func OnJoin[S, In any](f func(*S, *RoomContext, In) error) Handler[S, *RoomConte
 }
 
 // View makes the answer to "join", and the push "state" for a client that missed too much. The server adds the key offset.
+//
+// f must change nothing. View panics unless Out is a struct or a map.
 func View[S, Out any](f func(S, *RoomContext) Out) Handler[S, *RoomContext] {
 	mustBeMap[Out]("View")
 	h := newReadOnlyHandler("View", fromClients, func(s S, c *RoomContext, _ None) (Out, error) { return f(s, c), nil })
@@ -112,6 +116,8 @@ func mustBeMap[T any](kind string) {
 }
 
 // OnLeave runs when a membership has ended: by "leave", with the session, or by an operator.
+//
+// The room's OnLeave does not run for [Spectators], or after [RoomContext.Remove].
 func OnLeave[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnLeave"}, func(l *handlers[S, C]) { l.onLeave = f }}
 }

@@ -34,7 +34,7 @@ func (l Labels) containsAll(wanted Labels) bool {
 
 // Lobby makes the topic without an id, such as "duel:", a lobby. Clients call:
 //
-//	list {labels?} → {rooms: [{topic, labels, players, free}]} // at most 50, fullest first
+//	list {labels?} → {rooms: [{topic, labels, players, free}]} // at most 50; few free seats first, full rooms last
 //	find {labels?} → {topic}                                   // reserves a seat for 10 s; once in 2 s
 //
 // If no room has a seat, find opens one and runs open there, which may refuse. Rooms of this kind exist only so: other ids

@@ -25,6 +25,11 @@ type Ticket[T any] struct {
 //
 // A ticket rests while one of its players has no socket. If rule panics, it runs again with fewer tickets. A ticket on which it panics
 // alone ends with "unmatched".
+//
+// rule must have no side effects. It must return each ticket at most once, with its Players unchanged. One run makes up to 500 matches.
+//
+// queue is answered invalid for a party of more than 16 players or a wish of more than 256 bytes, and busy while 10,000 players wait.
+// cancel is answered too_late without a ticket. Matchmaker panics unless T is a struct without a field Party.
 func Matchmaker[S, T any](
 	rule func(waiting []Ticket[T]) [][]Ticket[T], begin func(*S, *RoomContext, []Ticket[T]) error,
 ) Handler[S, *RoomContext] {

@@ -50,6 +50,8 @@ func (c *Context) KeepDeadLetter() { c.raw.KeepDeadLetter() }
 
 // Ask sends a question to an [OnAsk] of another part. [OnAnswer] gets the answer, also if either part moves or its node
 // dies meanwhile. It gets unavailable if the other part cannot be reached for a minute.
+//
+// Ask panics if this part has no OnAnswer for the event.
 func (c *Context) Ask(to Address, event string, v any) {
 	c.requireHandler("OnAnswer", event)
 	p := part.OwnPayloadOf(v)

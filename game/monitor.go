@@ -29,8 +29,8 @@ func OnDown[S any, C AnyContext](f func(*S, C, Down)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnDown"}, func(l *handlers[S, C]) { l.onMonitorDown = f }}
 }
 
-// Monitor calls [OnDown] when a player's session ends, or a room has no members and state left. A move or a failover is no end.
-// It fails beyond 1,024 monitors.
+// Monitor calls [OnDown] when a player's session ends, or a room has no members and state left. A move or a failover is no end. It returns
+// the number for [Context.Demonitor] and [Down.Monitor]. It fails beyond 1,024 monitors, and panics if the part has no OnDown.
 func (c *Context) Monitor(a Address) (monitor uint64, err error) {
 	c.requireHandler("OnDown", "")
 	return c.raw.Monitor(part.Address(a))
@@ -59,8 +59,8 @@ func (c *Context) Where(a Address) string {
 	return node
 }
 
-// Find asks whether a player is online, without creating the player's state.
-// [OnFound] gets the answer.
+// Find asks whether a player is online, without creating the player's state. [OnFound] gets the answer. Find panics if the part has no
+// OnFound.
 func (c *Context) Find(player string) {
 	c.requireHandler("OnFound", "")
 	c.raw.Find(player, encodeTag(handlerID{kind: "OnFound"}, Encode(player)))

@@ -9,8 +9,11 @@ import (
 	"gamed/protocol"
 )
 
-// Spectators is the group of the members who joined with {spectator: true}. They take no seat and can only [Read]. The room's
-// OnJoin and OnLeave do not run for them.
+// Spectators is the group of the members who joined with {spectator: true}. They take no seat, and the room's OnJoin, OnLeave and
+// OnConnection do not run for them.
+//
+// Of the room's handlers for [Members] they can call only those of [Read]. That does not restrict handlers with [Anyone] or a [Role], or
+// those of the player part.
 const Spectators = "spectators"
 
 // Seating says who may join a room. Others are answered forbidden.
@@ -32,8 +35,8 @@ const invitationsTable = ".invitations"
 // maxInvitations limits the open invitations of one room.
 const maxInvitations = 256
 
-// Invite reserves a seat, and pushes "invited" {topic, by} to the player, if online. It fails for a malformed name, without a free
-// seat, and beyond 256 open invitations.
+// Invite reserves a seat for the time within, and pushes "invited" {topic, by} to the player, if online. The error is a [*Refusal]:
+// invalid for a malformed name, and forbidden without a free seat or with 256 open invitations.
 func (c *RoomContext) Invite(player string, within time.Duration) error {
 	if !protocol.ValidPlayer(player) {
 		return Refuse(protocol.CodeInvalid, "%.80q is not a player's name", player)

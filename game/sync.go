@@ -17,6 +17,8 @@ import (
 //
 // In a player part only the own client gets it, when it has joined the topic. A session can join 16 such topics, with 128 KiB together. If
 // the game has rooms too, this holds for the topic without an id, whose room then gets no join.
+//
+// A view may have 12 levels, and texts of 120 KiB. A view that breaks a limit is not sent. Sync panics unless Out is a struct or a map.
 func Sync[S any, C AnyContext, Out any](f func(S, C) Out) Handler[S, C] {
 	if k := reflect.TypeFor[Out]().Kind(); k != reflect.Struct && k != reflect.Map {
 		panic("game: Sync must return a struct or a map, because room.state is one in the client libraries")

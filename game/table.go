@@ -25,7 +25,8 @@ type Table[V any] struct {
 	codec   *codec.Codec
 }
 
-// TableOf returns a table. Always use the same V with a name.
+// TableOf returns the room's table of this name, which is empty at first. Always use the same V with a name. TableOf panics if the name
+// begins with a dot or contains NUL, or if V cannot be encoded.
 func TableOf[V any](c *RoomContext, name string) Table[V] {
 	return tableOf[V](c.raw, checkTableName(name))
 }
@@ -83,7 +84,8 @@ func (t Table[V]) All() iter.Seq2[string, V] {
 	}
 }
 
-// Board is a table of scores: the highest first, equal ones by name.
+// Board is a table of scores: the highest first. Equal scores are ordered by name, and have different ranks. A Board is valid only during
+// the handler, and counts towards the limit of [Table].
 type Board struct {
 	entries part.Entries
 	name    string
@@ -96,7 +98,8 @@ type Place struct {
 	Score int64
 }
 
-// Board returns a leaderboard. No table may have its name.
+// Board returns the room's leaderboard of this name, which is empty at first. No table may have the same name. Board panics if the name
+// begins with a dot or contains NUL.
 func (c *RoomContext) Board(name string) Board { return Board{c.raw.Entries, checkTableName(name)} }
 
 // Add adds points, up to the limits of int64, and returns the score.

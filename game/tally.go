@@ -48,15 +48,18 @@ func Brief[S, T any](event Event[T], f func(S, *RoomContext) T) Handler[S, *Room
 	}}
 }
 
-// CatchUp asks for the room's [Brief], at most once a second, and reports whether it did. Return then: a client's call runs again after
-// the notice.
+// CatchUp asks for the room's [Brief], at most once a second, and reports whether it did. If it did, return from the handler at once: the
+// server drops its answer, and runs a client's call again after the notice. The room must have a Brief.
 func (c *PlayerContext) CatchUp() bool { return c.raw.CatchUp() }
 
-// Share gives all members' player parts a value of at most 128 KiB to read with [Shared].
+// Share gives all members' player parts a value to read with [Shared]. It replaces the previous one, and clients do not get it. The value
+// has the limits of [RoomContext.Broadcast].
 func (c *RoomContext) Share(v any) { c.raw.Share(v) }
 
 // Shared returns the value of Share; do not change it. It is a cache: a millisecond old, up to 10 s after a fault. ok is false for
 // non-members, and until it has arrived.
+//
+// Shared panics if the value cannot be read as a T.
 func Shared[T any](c *PlayerContext) (v T, ok bool) {
 	s := c.raw.Membership.Shared(c.Topic())
 	if s == nil {
@@ -142,12 +145,15 @@ type Hole struct {
 	Partitions []byte // a bit for each partition that had no owner
 }
 
-// Tally adds n to a slot (0 to 31) of a round. It returns false if the round is closed. Rounds last 10 min after their last use.
+// Tally adds n to a slot of a round. It returns false if the round is closed, and panics unless slot is 0 to 31.
+//
+// A round lasts 10 min after its last use. A player's additions are saved for the last 16 rounds, of all topics together.
 func (c *PlayerContext) Tally(round string, slot int, n int64) bool {
 	return c.raw.Tally(checkRound(round), checkSlot(slot), n)
 }
 
-// TallyScore replaces the player's score in a round; a negative one removes it. The label has at most 128 bytes.
+// TallyScore replaces the player's score in a round; a negative one removes it. It returns false if the round is closed, and panics if the
+// label has more than 128 bytes.
 func (c *PlayerContext) TallyScore(round string, score int32, label string) bool {
 	if len(label) > part.MaxTallyLabel {
 		panic(fmt.Sprintf("game: the label of a score has %d bytes: want at most %d", len(label), part.MaxTallyLabel))
@@ -164,18 +170,21 @@ func (c *PlayerContext) WasLeftOut(u Uncounted) bool {
 
 // Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash. It first waits for the end of a stoppage, and
 // for the calls that the nodes have received; see [RoomContext.OpenRound].
+//
+// Collect panics if the room has no OnTally.
 func (c *RoomContext) Collect(round string) {
 	c.requireHandler("OnTally", "")
 	c.raw.Collect(checkRound(round))
 }
 
-// Peek gives the sum so far to [OnTally], and leaves the round open.
+// Peek gives the sum so far to [OnTally], and leaves the round open. It panics if the room has no OnTally.
 func (c *RoomContext) Peek(round string) {
 	c.requireHandler("OnTally", "")
 	c.raw.Collect(part.PeekPrefix + checkRound(round))
 }
 
-// OnTally gets the result of Collect and Peek.
+// OnTally gets the result of [RoomContext.OpenRound], [RoomContext.Collect] and [RoomContext.Peek]. A count waits until all members can be
+// counted; [OnPartialTally] limits that wait.
 func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return OnPartialTally(0, f)
 }

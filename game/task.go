@@ -31,7 +31,10 @@ type Task[In, Out any] struct {
 	Again bool
 }
 
-// Start runs the task when the handler's change is safe. It fails with busy if the queue is full, and with invalid above 16 KiB.
+// Start queues the task. It runs when the store has the handler's change, or, while the store is down, when the copies have it.
+//
+// The error is a [*Refusal]: busy if the queue is full, and invalid if in has more than 16 KiB when encoded. Start panics if the part has
+// no [OnResult] for the task.
 func (t *Task[In, Out]) Start(c AnyContext, in In) error {
 	ctx := c.baseContext()
 	arg := Event[In](t.Name).encodeForPart(in)
@@ -53,6 +56,8 @@ func (t *Task[In, Out]) Stop(c AnyContext, in In) {
 }
 
 // OnResult gets the result of a task. err is nil or a [*Refusal]: internal if Run failed, unavailable after a timeout or a crash.
+//
+// Only the text of Run's error is kept, not its type or code. Put outcomes that the handler must tell apart into Out.
 func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c C, in In, out Out, err error)) Handler[S, C] {
 	decode := mustDecoder[In](t.Name)
 	out := mustCodec[Out](t.Name, codec.Own)

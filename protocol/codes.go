@@ -60,6 +60,7 @@ const (
 
 var classNames = [...]string{"ok", "retry", "fix", "end"}
 
+// String returns "ok", "retry", "fix" or "end", and "unknown" for any other value.
 func (c Class) String() string {
 	if int(c) < len(classNames) {
 		return classNames[c]

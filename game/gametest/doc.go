@@ -1,5 +1,5 @@
 // Package gametest tests games without sockets, nodes or waiting. A test plays as several players in one [World], whose clock moves only
-// when the test says so:
+// when the test advances it or waits for an answer:
 //
 //	func TestGreet(t *testing.T) {
 //		w := gametest.New(t, greet.Game())

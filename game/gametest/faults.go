@@ -59,7 +59,8 @@ func (w *World) StoreDown(down bool) {
 }
 
 // Crash does to a part's player or room what the death of its node does. The entity is built anew from its state, with its timers and
-// memberships. Its open calls are sent again, and its tasks fail. The casts since a room's last tick are lost.
+// memberships. Its open calls are sent again, and its tasks fail unless they have Again.
+// The casts since a room's last tick are lost.
 func (w *World) Crash(who game.Address) {
 	w.runUntilIdle()
 	key := envelope.KeyOf(part.Address(who))

@@ -25,8 +25,8 @@ import (
 	"gamed/protocol"
 )
 
-// World is a node without a network. It has games, players, rooms and a clock that only [World.Advance] moves. It belongs to the goroutine
-// of its test.
+// World is a node without a network. It has games, players, rooms and a fake clock. The clock moves with [World.Advance], and while a call
+// waits for its answer; see [Pending.Wait]. A World belongs to the goroutine of its test.
 type World struct {
 	tb             testing.TB
 	cluster        string
@@ -204,7 +204,7 @@ func (w *World) Timers(who game.Address) []string {
 	return timers
 }
 
-// State returns a part's committed state. It is nil when the part has never changed.
+// State returns a part's committed state, encoded as the server saves it. It is nil when the part has never changed.
 func (w *World) State(who game.Address) []byte {
 	state, _ := w.partStateAndTimers(who)
 	return state
