@@ -115,8 +115,8 @@ func (b *Bridge) RegisterMetrics() (bytes, errs *prometheus.CounterVec) {
 	group.GaugeFunc("silence_seconds", "Seconds since the last successful exchange, in the direction that has waited longer.", func() float64 {
 		return min(b.timeSinceLastSuccess(), time.Since(began)).Seconds()
 	})
-	return group.Counters("bytes_total", "Payload bytes that the bridge carried, down from the hub or up from the island.",
-		"direction"), group.Counters("errors_total", "Exchanges between the hub and the island that failed.", "direction")
+	return group.Counters("bytes_total", "Payload bytes that the bridge carried, down from the hub or up from the island.", "direction"),
+		group.Counters("errors_total", "Exchanges between the hub and the island that failed.", "direction")
 }
 
 // Run works until ctx ends, or a cluster ends the bridge's session for good. It waits for a cluster that cannot be reached.

@@ -41,7 +41,7 @@ func newMetrics(reg prometheus.Registerer, malformedMeta func() uint64) *metrics
 		lost: group.Counter("partitions_lost_total",
 			"Partitions that lost their state, because all nodes that had it are gone. The node that reassigns them counts them."),
 		partial: group.Counter("partitions_partial_total",
-			"Partitions that went back to an older state, because their owner and all copies died. The node that reassigns them counts them."),
+			"Partitions that went back to an older state, because their owner and all copies were given up. Counted where they are reassigned."),
 		overflow: group.Counter("overflow_total", "Messages about nodes that were dropped because there were too many nodes."),
 	}
 

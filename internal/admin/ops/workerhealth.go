@@ -39,7 +39,8 @@ func (health *workerHealth) registerMetrics(reg prometheus.Registerer, s *Servic
 	group := metric.Of(reg, "actor")
 	health.slowHandlers = group.Counter("slow_handlers_total",
 		"Messages, timers and tasks that occupied a worker for 100 ms or more. Some from 80 ms on are counted too.")
-	group.CounterFunc("dead_letters_total", "Messages whose handler panicked.", s.deadLetters.Total)
+	group.CounterFunc("dead_letters_total", "Panics of handlers and tasks, and other errors of a game such as an oversized view.",
+		s.deadLetters.Total)
 	group.CounterFunc("quarantines_total", "How often an entity was put into quarantine because it kept panicking.", func() uint64 {
 		_, total := s.deadLetters.Quarantined(time.Now())
 		return total
