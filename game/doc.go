@@ -27,7 +27,7 @@
 // its context.
 //
 // Five panics in ten seconds put the player or room into quarantine, where its calls are answered unavailable. That lasts 1 s, and
-// doubles up to 5 min if the panics go on. So no input may cause a panic.
+// doubles up to 5 min if the panics go on. If a player's messages cause a room's panics, the room refuses only that player.
 //
 // # Payloads
 //

@@ -98,13 +98,13 @@ var codeTable = [...]struct {
 	{CodeAborted, ClassFix, "the game began the call and did not finish it; what it did so far stays: " +
 		"look at the present state, then use a new ref"},
 
-	{CodeBadFrame, ClassEnd, "the client broke the protocol: mend the client"},
-	{CodeFrameTooLarge, ClassEnd, "a frame is over the limit: mend the client"},
+	{CodeBadFrame, ClassEnd, "the client broke the protocol: fix the client"},
+	{CodeFrameTooLarge, ClassEnd, "a frame is over the limit: fix the client"},
 	{CodeBadVersion, ClassEnd, "the server does not speak this version: use another client"},
 	{CodeBadName, ClassEnd, "the name is missing or ill-formed: choose another"},
 	{CodeBadToken, ClassEnd, "the token is not accepted: get another"},
 	{CodeExpiredToken, ClassEnd, "the token is over its time: get a new one"},
-	{CodeHelloRequired, ClassEnd, "the first frame was not HELLO: mend the client"},
+	{CodeHelloRequired, ClassEnd, "the first frame was not HELLO: fix the client"},
 	{CodeReplaced, ClassEnd, "the player is connected elsewhere: do not reconnect by yourself"},
 	{CodeKicked, ClassEnd, "an operator ended the session: do not reconnect by yourself"},
 }

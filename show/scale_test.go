@@ -41,7 +41,7 @@ func TestHostilePicturesAreRefused(t *testing.T) {
 			t.Errorf("%q: %v", content, err)
 		}
 	}
-	if _, _, err := readPicture(".", "../docs/show.png"); err == nil {
+	if _, _, err := readPicture(".", "../docs/images/show.png"); err == nil {
 		t.Error("a picture outside the folder was read")
 	}
 }

@@ -452,10 +452,12 @@ func (r *reader) ask(c *game.PlayerContext, _ game.None) (game.None, error) {
 }
 
 func (r *reader) fetched(c *game.PlayerContext, in lookup, text string, err error) {
-	if err == nil {
-		r.Forecast = text
+	if err != nil { // its text has the URL, which is not for clients
+		c.Answer(in.Caller, nil, game.Refuse(protocol.CodeAborted, "there is no forecast now"))
+		return
 	}
-	c.Answer(in.Caller, *r, err)
+	r.Forecast = text
+	c.Answer(in.Caller, *r, nil)
 }
 
 var weather = game.Game{Name: "weather", Player: game.PlayerOf(game.On("ask", (*reader).ask), game.OnResult(fetch, (*reader).fetched))}

@@ -28,6 +28,7 @@ blocked is shown, too:
   resting   it died too often: the node drains itself
 
 An entity that panics five times in ten seconds is in quarantine for 1 s, then 2 s, 4 s, up to 5 min: its callers are told unavailable.
+If one player's messages cause a room's panics, the room refuses only that player, and is not listed here. See gamed deadletters.
 With --dispatch per-player only workers that are something to look at are shown. Exit code 1: there is something to look at.`,
 		Example: `  gamed supervision                 # the tree, once
   gamed supervision --watch 1s      # again and again
@@ -83,7 +84,7 @@ func newDeadLetters(e *Env) *cobra.Command {
 		Long: `Lists messages that have failed, of one node or of all, with the size of the payload (it may hold secrets).
 
 Those with an id were sent with Deliver, and are kept in their sender's state. Either the receiver has refused them and no handler took
-the refusal: mend the cause, then retry them. Or they wait for another version of a game, and go on by themselves after the upgrade.
+the refusal: fix the cause, then retry them. Or they wait for another version of a game, and go on by themselves after the upgrade.
 
 The others made a handler panic, and changed nothing. Each node keeps its last 1,000 in memory; -o json has the stacks of the newest.`,
 		Example: `  gamed deadletters                             # of all nodes
