@@ -59,6 +59,7 @@ func newStudio(t *testing.T) *studio {
 
 	s.build(t, ".", s.binary)
 	s.importBaseImage("first")
+	s.usesCompiler = false // the upgrades use the same Dockerfile, and each real build takes four minutes
 	return s
 }
 
