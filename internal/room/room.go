@@ -199,6 +199,7 @@ func (r *Entity) finishMessage(w *shard.Worker) {
 	r.Finish(w)
 	r.publishStatusForOperators(r.currentStatus(w))
 	r.scheduleWakeUps(w)
+	r.members.currentCall = nil // otherwise an idle room keeps its last payload in memory
 }
 
 // Wake implements shard.Entity: it does everything whose time has come.
