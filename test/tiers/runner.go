@@ -21,8 +21,8 @@ import (
 	"gamed/test/testkit/tier"
 )
 
-// jobTimeout ends a test binary that hangs.
-const jobTimeout = 20 * time.Minute
+// jobTimeout ends a test binary that hangs. The longest tests of the full tier take about 20 minutes.
+var jobTimeout = map[tier.Tier]time.Duration{tier.CI: 20 * time.Minute, tier.Full: time.Hour}
 
 // runner is one run of a tier.
 type runner struct {
@@ -125,7 +125,7 @@ func (r *runner) runJob(ctx context.Context, j job) {
 
 // execute runs the test binary, and writes its log. The log is never nil.
 func (r *runner) execute(ctx context.Context, j job) (*testLog, error) {
-	timeout := jobTimeout + time.Duration(len(j.tests))*tier.SoakTime()
+	timeout := jobTimeout[r.tier] + time.Duration(len(j.tests))*tier.SoakTime()
 	ctx, cancel := context.WithTimeout(ctx, timeout+time.Minute)
 	defer cancel()
 
