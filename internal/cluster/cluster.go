@@ -34,18 +34,19 @@ const (
 
 // Cluster is this node's membership in the cluster. See the package comment. Its methods may be called from any goroutine.
 type Cluster struct {
-	opt      Options
-	log      *slog.Logger
-	self     shard.NodeID
-	meta     nodeMeta // the metadata at the start
-	addrs    *advertisedAddrs
-	gossip   *gossip
-	mesh     *mesh.Mesh
-	listener net.Listener
-	metrics  *metrics
-	inbox    *inbox
-	seeds    *seedJoiner
-	machine  *consensus.Machine // only the loop uses it
+	opt         Options
+	log         *slog.Logger
+	self        shard.NodeID
+	meta        nodeMeta // the metadata at the start
+	addrs       *advertisedAddrs
+	gossip      *gossip
+	mesh        *mesh.Mesh
+	listener    net.Listener
+	metrics     *metrics
+	inbox       *inbox
+	peerReports reportCache
+	seeds       *seedJoiner
+	machine     *consensus.Machine // only the loop uses it
 
 	metaChanged chan struct{} // capacity 1: the metadata has changed
 	left        chan struct{} // closed when this node has said goodbye
@@ -332,8 +333,8 @@ func (c *Cluster) handleHeartbeatAck(from mesh.NodeID, state []byte, sentAt time
 }
 
 func (c *Cluster) enqueuePeerReport(from mesh.NodeID, encoded []byte, heartbeatSentAt time.Duration) {
-	r := new(consensus.Report)
-	if err := envelope.Unmarshal(encoded, r); err != nil {
+	r, err := c.peerReports.decodeReport(from.Name, encoded)
+	if err != nil {
 		c.reportMalformed(from, "a state could not be read", err)
 		return
 	}

@@ -325,9 +325,9 @@ func (m *Machine) isPeerInOtherCluster(r *Report) bool {
 // resolveClusterConflict decides what happens when two clusters with one name meet. They never merge (rule 7). A node that has nothing to
 // lose becomes blank. One with a store ends if it is clearly in the wrong cluster. Otherwise both go on, and report each other.
 func (m *Machine) resolveClusterConflict() {
-	own := m.Report()
 	isMisplaced := false
 	for _, s := range m.listStrangers() {
+		own := m.Report()
 		other := s.report
 		if m.shouldYieldToOtherCluster(own, other) {
 			m.resetToBlankNode(s.id)

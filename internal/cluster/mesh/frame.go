@@ -133,11 +133,19 @@ func (f *fieldReader) readBytes(maxLen int) []byte {
 func (f *fieldReader) readString() string { return string(f.readBytes(maxText)) }
 
 func appendPing(dst []byte, seq uint64, state []byte) []byte {
-	return appendFrame(dst, framePing, seq, state)
+	return appendHeartbeatFrame(dst, framePing, seq, state)
 }
 
 func appendPong(dst []byte, seq uint64, state []byte) []byte {
-	return appendFrame(dst, framePong, seq, state)
+	return appendHeartbeatFrame(dst, framePong, seq, state)
+}
+
+// appendHeartbeatFrame writes what appendFrame would, without an allocation.
+func appendHeartbeatFrame(dst []byte, kind byte, seq uint64, state []byte) []byte {
+	frame := protocol.AppendArray(append(dst, 0, 0, 0, 0, kind), 2)
+	frame = protocol.AppendUint(frame, seq)
+	frame = protocol.AppendBin(frame, state)
+	return finishFrame(frame, len(dst))
 }
 
 // appendEnvelope appends e as a frame. If e is too large it returns false and leaves dst as it was.
