@@ -197,7 +197,11 @@ func (l *eventLoop) isReplacedByOtherProcess(m *member) bool {
 
 // buildSeedView returns what the seedJoiner needs to know.
 func (l *eventLoop) buildSeedView(now time.Time) *seedView {
-	v := &seedView{alive: map[string]bool{}, isAlone: true, whyNotServing: l.status.WhyNotServing}
+	v := &seedView{alive: map[string]bool{}, isAlone: true}
+	if !l.meta.Draining { // a node that leaves needs no advice on how to join
+		v.whyNotServing = l.status.WhyNotServing
+	}
+
 	for _, m := range l.members {
 		if m.isAliveInGossip && m.incompatibility == "" {
 			v.isAlone = false
