@@ -4,7 +4,7 @@
 //	b := budget.New(limit)
 //	b.SetUsed(bytes)                       // ten times a second
 //	peer.SetPeerUsage(name, b.Usage())     // the other nodes act too, because this node has copies of their entities
-//	report := b.SetCensus(census)          // while memory is tight: what each player and address holds on this node
+//	report := b.SetCensus(census)          // while memory fills or is tight: what each player and address holds on this node
 //	peer.SetPeerReport(name, report)
 //	b.Refuses(address, bytes)              // a player's entity asks before it grows
 //

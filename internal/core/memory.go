@@ -24,6 +24,8 @@ const (
 	minSweepPause = 250 * time.Millisecond
 	maxShortPause = time.Second // while memory is short, a new census is worth more than that
 	sweepShare    = 20
+	// While memory is ample, a sweep only counts. It comes when the usage has grown by one censusStep-th of the limit.
+	censusStep = 8
 	// The first sweep evicts what has been idle for firstIdleLimit. Each further one halves that, so the oldest entities go first.
 	firstIdleLimit = 2 * time.Minute
 	lastIdleLimit  = time.Second
@@ -38,6 +40,7 @@ type memoryKeeper struct {
 	shortAt      time.Time // when memory was last short
 	idleLimit    time.Duration
 	sweptAt      time.Time
+	lowestUsed   uint64        // since the last sweep began, in bytes
 	sweepCost    time.Duration // of the last sweep, for the slowest worker
 	reportedAt   time.Time
 	reportedUsed uint64
@@ -73,9 +76,14 @@ func (c *Core) keepMemoryBudget(ctx context.Context) {
 			keeper.shortAt = now
 		}
 		memory.SetWasShort(now.Sub(keeper.shortAt) < refusalHold)
+
+		usage := memory.Usage()
+		keeper.lowestUsed = min(keeper.lowestUsed, usage.Used)
 		if level == budget.Ample {
 			keeper.idleLimit = firstIdleLimit
-		} else if keeper.isSweepDue(now, level) {
+		}
+		if keeper.isSweepDue(now, level, usage) {
+			keeper.lowestUsed = usage.Used
 			c.startMemorySweep(&keeper, level)
 		}
 	}
@@ -109,7 +117,9 @@ func (c *Core) startMemorySweep(keeper *memoryKeeper, level budget.Level) {
 	finish := sync.OnceFunc(func() { close(sweep.done) })
 	c.Workers.EachUnlessStuck(func(w *shard.Worker) {
 		began := time.Now()
-		c.evictedEarly.Add(float64(w.EvictEarly(idleLimit)))
+		if level >= budget.Tight {
+			c.evictedEarly.Add(float64(w.EvictEarly(idleLimit)))
+		}
 		census := trimAndCountEntities(w, level)
 
 		sweep.mu.Lock()
@@ -155,7 +165,14 @@ func (c *Core) finishMemorySweep(keeper *memoryKeeper) {
 	keeper.sweepCost = max(longest, time.Since(began))
 }
 
-func (k *memoryKeeper) isSweepDue(now time.Time, level budget.Level) bool {
+// isSweepDue also asks for a census while the memory is still filling. Nobody is refused without one, and a flooded worker needs seconds
+// for it. If the first one began when memory is tight, the flood could take the other half meanwhile.
+func (k *memoryKeeper) isSweepDue(now time.Time, level budget.Level, usage budget.Usage) bool {
+	if level == budget.Ample {
+		hasGrown := usage.Limit > 0 && usage.Used >= k.lowestUsed+usage.Limit/censusStep
+		return k.sweep == nil && hasGrown
+	}
+
 	pause := max(minSweepPause, sweepShare*k.sweepCost)
 	if level >= budget.Short {
 		pause = min(pause, max(maxShortPause, 2*k.sweepCost))

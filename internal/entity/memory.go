@@ -15,12 +15,12 @@ var (
 		"the server is short of memory, and you or your address hold much of it; nothing was changed")
 	stateTooLarge = part.Failed(protocol.CodeBusy, 10*time.Second,
 		"the state would be too large for the server's memory: delete something, or ask the operator for more; nothing was changed")
-	noMemory = part.Failed(protocol.CodeBusy, 2*time.Second, "the server has no memory for this change now; nothing was changed")
+	NoMemory = part.Failed(protocol.CodeBusy, 2*time.Second, "the server has no memory for this change now; nothing was changed")
 )
 
 // IsMemoryRefusal reports whether an answer is one of those.
 func IsMemoryRefusal(a *part.Answer) bool {
-	return a.Code == protocol.CodeBusy && slices.Contains([]string{HoldsTooMuch.Text, stateTooLarge.Text, noMemory.Text}, a.Text)
+	return a.Code == protocol.CodeBusy && slices.Contains([]string{HoldsTooMuch.Text, stateTooLarge.Text, NoMemory.Text}, a.Text)
 }
 
 // stateBytes returns the size of a part's committed state, and of the tables that its handler sees.
@@ -55,7 +55,7 @@ func (r *Runtime) vetoHandler(p *Part, out *part.Outcome, bytesBefore int) *part
 		r.deps.Memory.CountRefusal()
 		return &stateTooLarge
 	case !r.deps.Memory.TryGrow(growth):
-		return &noMemory
+		return &NoMemory
 	}
 	return nil
 }

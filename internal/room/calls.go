@@ -36,6 +36,8 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 	case e.Flags.Has(envelope.FlagClient) && !e.Flags.Has(envelope.FlagUrgent) && w.IsOverloaded(e.Flags.Has(envelope.FlagHeavy)):
 		refusal = &entity.Overloaded
 		r.deps.Metrics.Overloads.Inc()
+	case r.isFurtherRoomOfSender(e) && !r.deps.Memory.TryGrow(roomBytes):
+		refusal = &entity.NoMemory
 	}
 	if refusal != nil {
 		r.sendReply(e, *refusal, 0)

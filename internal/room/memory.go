@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"gamed/internal/budget"
+	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
@@ -74,3 +75,10 @@ func (r *Entity) CanEvictEarly(w *shard.Worker) bool { return r.hasCommittedStat
 
 // StateBytes implements entity.Host.
 func (h host) StateBytes() int { return len(h.room.game.Snapshot) + h.room.entries.Bytes() }
+
+// isFurtherRoomOfSender reports whether a client that is in many rooms brings this one into memory. The player has asked the budget, but
+// the call may have waited for seconds since then. A mailbox full of such calls makes rooms of many times its own size.
+func (r *Entity) isFurtherRoomOfSender(e *envelope.Envelope) bool {
+	isVacant := r.members.Len() == 0 && !r.hasCommittedState()
+	return isVacant && e.Flags.Has(envelope.FlagManyTopics) && !entity.IsPrivileged(e.Role)
+}

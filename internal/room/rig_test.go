@@ -48,6 +48,7 @@ const (
 // rig is a room without sockets. It has one worker, a router that records what is sent, and a copy that acknowledges.
 type rig struct {
 	watchlist *Watchlist
+	deps      *Deps
 
 	t       *testing.T
 	self    envelope.NodeID
@@ -86,6 +87,7 @@ func newRig(t *testing.T) *rig {
 	r := &rig{t: t, self: here, attempts: map[uint64]uint64{}, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
 	d := &Deps{Metrics: NewMetrics(prometheus.NewRegistry()), Watchlist: &Watchlist{}}
 	r.watchlist = d.Watchlist
+	r.deps = d
 	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: slog.New(slog.DiscardHandler),
 		Link:          func(envelope.NodeID) uint64 { return 0 },
 		OnDeadLetter:  func(l actor.DeadLetter) { r.dead = append(r.dead, l) },

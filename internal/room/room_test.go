@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/budget"
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
@@ -450,5 +451,26 @@ func TestNoSuchRoom(t *testing.T) {
 		if all := r.drain(); len(all) != 1 || all[0].Event != string(protocol.CodeNotFound) {
 			t.Fatalf("answer %+v", all)
 		}
+	})
+}
+
+func TestAWaitingJoinMakesNoRoomWhenMemoryIsShort(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		memory := budget.New(100 << 20)
+		memory.SetUsed(71 << 20)
+		r.deps.Memory = memory
+		joinAsHoarder := func(want protocol.Code) {
+			t.Helper()
+			join := call("eve", 1, "join", nil)
+			join.Flags |= envelope.FlagManyTopics
+			r.post(join)
+			if replies := r.of(envelope.Reply); len(replies) != 1 || replies[0].Event != string(want) {
+				t.Fatalf("%+v, want %s", replies, want)
+			}
+		}
+
+		joinAsHoarder(protocol.CodeBusy)
+		r.ok("ann", "join", nil)
+		joinAsHoarder(protocol.CodeOK)
 	})
 }
