@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -471,11 +472,13 @@ func TestSheddingUnderAMemoryLimit(t *testing.T) {
 	var crowd []*peer
 	turned := 0
 	for i := 0; i < 6000 && turned < 3; i++ {
-		p, err := connect(n.Players)
-		if err != nil {
-			t.Fatal(err)
-		}
+		// A crowd from one address would be refused as a large consumer, before the node sheds anybody.
+		dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 1, byte(1+i%200))}}
+		conn, err := dialer.DialContext(t.Context(), "tcp", n.Players)
+		testkit.Must(t, err)
 
+		testkit.Must(t, conn.SetDeadline(time.Now().Add(patience)))
+		p := wrapPeer(conn.(stream))
 		crowd = append(crowd, p)
 		name := fmt.Sprintf("crowd-%d", i)
 		if _, err = p.login(name, ""); err != nil {
