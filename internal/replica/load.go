@@ -313,6 +313,7 @@ func (p *partition) sendListingPage(f *follower, withEntries bool) {
 		}
 
 		f.page = pageSent
+		f.sentBeforePage = f.sent
 		f.waitingSince = p.parent.opt.Now()
 		if err == nil { // otherwise the stream ends by its timeout
 			_ = p.sendSyncMessage(f.node, &syncMessage{Round: id, Listing: &l})

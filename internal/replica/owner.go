@@ -76,6 +76,8 @@ type stream struct {
 	transfer    *transfer
 	listedUntil string // the follower has compared its files up to this key; lastKey: nothing is left to compare
 	page        pageState
+
+	sentBeforePage uint64 // the number of the last update before the listing that was sent
 }
 
 // pageState says where the next listing is.
@@ -389,8 +391,11 @@ func (p *partition) handleConfirmation(f *follower, c *confirmation) {
 		return
 	}
 	if c.number > f.acked {
+		// The same holds for a listing: only the updates before it excuse a late answer. A busy partition would never be filled.
+		if f.page != pageSent || f.acked < f.sentBeforePage {
+			f.waitingSince = p.parent.opt.Now()
+		}
 		f.acked = c.number
-		f.waitingSince = p.parent.opt.Now()
 	}
 
 	f.confirmed = confirmation{

@@ -228,6 +228,25 @@ func TestALostAnswerToACheckEndsTheRoundOfABusyPartition(t *testing.T) {
 	}
 }
 
+func TestALostListingEndsTheRoundOfABusyPartition(t *testing.T) {
+	w, owner, copy := copied()
+	f := owner.ps.partitions[simPart].owner.followers[0]
+	f.page = pageSent
+	f.sentBeforePage = f.sent
+	f.waitingSince = w.now
+
+	for ref := range uint64(3) {
+		w.send(owner, 1+ref)
+		w.now = w.now.Add(answerTimeout / 2)
+		w.feed(owner, copy)
+		owner.ps.Tick(w.now)
+	}
+
+	if f.page == pageSent {
+		t.Error("the owner still waits for the answer to its listing")
+	}
+}
+
 // Whatever another node sends, neither an owner nor a copy panics.
 func FuzzReceive(f *testing.F) {
 	_, owner, copy := copied()
