@@ -19,7 +19,8 @@ type openCalls struct {
 	hasResent    bool        // an open call may have been sent twice
 	hasPostponed bool        // an open call may have a client that was told unavailable
 	hasUnsent    bool        // an open call may be unsent
-	hasAgedRetry bool        // an open call is a retry, and has kept the age of its first attempt
+	hasAgedRetry bool        // the last read had a retry, which has kept the age of its first attempt
+	hasRejoined  bool        // the last read repeated a postponed call
 	buf          *callBuffer // nil if no call is open
 	bytes        int
 	closed       []closedCall // calls that were sent twice or have expired, oldest first. A further answer is not for the client
@@ -179,6 +180,8 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 			if i := c.indexOfClosed(ref); i >= 0 {
 				if c.closed[i].hash == xxhash.Sum64(frame) {
 					call.inheritedAge = now.Sub(c.closed[i].received)
+					call.wasResent = true // an earlier attempt may still be answered
+					c.hasResent = true
 					c.hasAgedRetry = true
 				}
 				c.closed = slices.Delete(c.closed, i, i+1)
@@ -205,7 +208,7 @@ func (c *openCalls) joinPostponedCall(sinceEpoch time.Duration, ref uint64, fram
 	}
 	c.open[i].phase = awaited
 	c.open[i].restartClock(sinceEpoch)
-	c.hasAgedRetry = true
+	c.hasRejoined = true
 	return true
 }
 
@@ -253,13 +256,32 @@ func (c *openCalls) collectForResend() (all []callBatch) {
 	c.hasResent = len(c.open) > 0
 	for i := range c.open {
 		call := &c.open[i]
-		if i == 0 || !c.firstReceivedAt(call).Equal(c.firstReceivedAt(&c.open[i-1])) {
-			all = append(all, callBatch{received: c.firstReceivedAt(call)})
-		}
-		b := &all[len(all)-1]
-		b.frames = append(b.frames, c.frameOf(call)...)
+		all = appendToBatches(all, c.frameOf(call), c.firstReceivedAt(call))
 		call.wasResent = true
 	}
+	return all
+}
+
+// splitByAge cuts the admitted frames of a read into batches of the same age. Their calls are the open ones from index first on.
+func (c *openCalls) splitByAge(now time.Time, frames []byte, first int) (all []callBatch) {
+	calls := c.open[first:]
+	for frame, rest := envelope.CutFrame(frames); frame != nil; frame, rest = envelope.CutFrame(rest) {
+		received := now
+		if len(calls) > 0 && bytes.Equal(frame, c.frameOf(&calls[0])) {
+			received = c.firstReceivedAt(&calls[0])
+			calls = calls[1:]
+		}
+		all = appendToBatches(all, frame, received)
+	}
+	return all
+}
+
+func appendToBatches(all []callBatch, frame []byte, received time.Time) []callBatch {
+	if len(all) == 0 || !all[len(all)-1].received.Equal(received) {
+		all = append(all, callBatch{received: received})
+	}
+	last := &all[len(all)-1]
+	last.frames = append(last.frames, frame...)
 	return all
 }
 

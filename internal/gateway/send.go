@@ -74,14 +74,21 @@ func (g *Gateway) Frames(c Conn, frames []byte) {
 	frames = sock.calls.admitCalls(now, frames, func(frame []byte) { sock.refuseCalls(frame, shard.ErrBusy) })
 	g.busy.add(sock)
 
-	if sock.calls.hasAgedRetry { // resendIfRouteChanged sends each call with its own time
-		sock.calls.hasAgedRetry = false
+	switch {
+	case sock.calls.hasRejoined: // that call has kept its place among the open ones, and may have been lost
 		sock.sentRoute = route{}
 		sock.queueRefusalsForOwner(shard.Refusals(frames))
 		g.resendIfRouteChanged(sock)
-	} else {
+	case sock.calls.hasAgedRetry:
+		// The other open calls must not be sent again. In an overload they would be refused, and their retries would do the same.
+		for _, b := range sock.calls.splitByAge(now, frames, earlier) {
+			g.sendToOwner(sock, b.frames, b.received)
+		}
+	default:
 		g.sendToOwner(sock, frames, now)
 	}
+	sock.calls.hasRejoined = false
+	sock.calls.hasAgedRetry = false
 
 	if sock.sentRoute.term == 0 {
 		sock.calls.markUnsent(earlier)

@@ -45,7 +45,7 @@ func (w *world) offerWork(clients []*client, perSecond int, d time.Duration) {
 func TestSimAnOverloadEndsWithTheSurge(t *testing.T) {
 	const capacity, surge = int(time.Second / workTime), 8 * time.Second
 	for _, hasFailover := range []bool{false, true} {
-		seeds(t, 1, 100, func(w *world) {
+		seeds(t, 3, 100, func(w *world) {
 			w.build(3, 1, true, "memory")
 			w.quiet = true
 			w.settle()
