@@ -53,7 +53,7 @@ test: ## the quick tier of the tests: go test ./...; needs only Go and git
 test-ci: bin/tiers ## the ci tier: every promised test, with few players; needs root and Docker
 	bin/tiers ci '$(value ONLY)'
 
-test-full: bin/tiers ## the full tier: large sizes, promised times; one idle hour; ONLY=regexp selects
+test-full: bin/tiers ## the full tier: large sizes, promised times; three idle hours; ONLY=regexp selects
 	bin/tiers full '$(value ONLY)'
 
 bin/tiers: FORCE
