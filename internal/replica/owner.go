@@ -391,7 +391,7 @@ func (p *partition) handleConfirmation(f *follower, c *confirmation) {
 		return
 	}
 	if c.number > f.acked {
-		// The same holds for a listing: only the updates before it excuse a late answer. A busy partition would never be filled.
+		// Updates that were sent after a listing must not extend its timeout. If the listing is lost, a busy partition would never be filled.
 		if f.page != pageSent || f.acked < f.sentBeforePage {
 			f.waitingSince = p.parent.opt.Now()
 		}
