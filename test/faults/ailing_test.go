@@ -33,7 +33,7 @@ const (
 	healthWindow = 10 * time.Second // that a report of a node covers
 )
 
-// TestASlowDiskStopsNoDeposit makes each sync of one node of three take 2 s. FAULTS row 45, as the next two.
+// TestASlowDiskStopsNoDeposit makes each sync of one node of three take 2 s. FAULTS row 45, as the next ones.
 func TestASlowDiskStopsNoDeposit(t *testing.T) {
 	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
@@ -80,6 +80,45 @@ func TestLostLargePacketsStopNoDeposit(t *testing.T) {
 		restore := func() { s.must(s.lab.Cut()) }
 		return restore, s.lab.Cut(netlab.Cut{From: "c", To: "a", LongerThan: 1400}, netlab.Cut{From: "c", To: "b", LongerThan: 1400})
 	})
+}
+
+// TestLostLargePacketsAreFoundOnAQuietLink has the same fault, but only the link between a and c carries long messages. Node b must
+// still learn that its link to c is bad, because one witness is not enough.
+func TestLostLargePacketsAreFoundOnAQuietLink(t *testing.T) {
+	tier.Require(t, tier.CI)
+	s := withStore(t, "files", 3, 0)
+	s.must(errors.Join(s.wake(), s.inMemory(0))) // from here on the links are quiet
+	ctx, stop := context.WithCancel(t.Context())
+	var talkers sync.WaitGroup
+	defer talkers.Wait()
+	defer stop()
+
+	name := "talker"
+	s.must(s.await(func() error {
+		name += "s"
+		owner, _, err := s.nodes.Locate(ctx, playerKey(name))
+		if owner != "c" {
+			return errors.Join(err, errors.New("no talker lives on c"))
+		}
+		return nil
+	}))
+
+	s.must(s.lab.Cut(netlab.Cut{From: "c", To: "a", LongerThan: 1400}, netlab.Cut{From: "c", To: "b", LongerThan: 1400}))
+	defer func() { s.must(s.lab.Cut()) }()
+	talkers.Go(func() { s.sendLongTexts(ctx, name, "a") })
+
+	at := time.Now()
+	s.must(s.await(func() error { return s.checkOwnsNothing("c", "a") }))
+	tier.CheckTime(t, "the others own everything", time.Since(at), ailingLimit)
+}
+
+// checkOwnsNothing returns an error unless the observer's table gives the node no partition.
+func (w *world) checkOwnsNothing(node, observer string) error {
+	view := w.nodes.FetchViews(w.t.Context(), observer)[0]
+	if view.Err != nil || slices.Contains(view.Owner, node) {
+		return errors.Join(view.Err, fmt.Errorf("node %s still owns partitions", node))
+	}
+	return nil
 }
 
 // sendLongTexts calls with texts that need more than one packet, until ctx ends. The calls may fail.
@@ -173,11 +212,7 @@ func (s *stored) checkOthersTakeOver(victim string, begin func() (restore func()
 	at := time.Now()
 	s.must(s.await(func() error {
 		s.must(s.wake()) // a node without work is not behind
-		view := s.nodes.FetchViews(s.t.Context(), others[0])[0]
-		if view.Err != nil || slices.Contains(view.Owner, victim) {
-			return errors.Join(view.Err, fmt.Errorf("node %s still owns partitions", victim))
-		}
-		return nil
+		return s.checkOwnsNothing(victim, others[0])
 	}))
 	s.must(s.wake())
 	tier.CheckTime(s.t, "the others serve everybody", time.Since(at), ailingLimit)

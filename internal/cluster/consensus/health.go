@@ -62,6 +62,11 @@ func (m *Machine) addHealthToReport(r *Report) {
 			r.Padding = ailingPadding
 		}
 	}
+
+	// One unsteady link does not say which end is at fault, and the other links may carry only short messages. So both ends test theirs.
+	if len(r.Unsteady) == 1 && len(m.table.Members) > 2 {
+		r.Padding = ailingPadding
+	}
 }
 
 // planHealth marks a member as ailing while most others are well, one at a time. It takes the mark away after recoveryTime.
