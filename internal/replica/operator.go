@@ -35,9 +35,6 @@ func (ps *Partitions) pollWhileOwner(ctx context.Context, partitionID uint16, is
 	}
 }
 
-// IsShared reports whether all nodes use this store.
-func (sw *StoreWriter) IsShared() bool { return sw.partitions.opt.Store == store.InDatabase }
-
 // Read returns what the store has of an entity that this node owns, and that is not in memory.
 func (sw *StoreWriter) Read(ctx context.Context, key string) (state.Sections, error) {
 	partitionID := shard.PartitionOf(key)

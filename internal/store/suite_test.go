@@ -182,3 +182,28 @@ func (s *subject) refusesOtherClusters() {
 	}
 	s.want("player/ann", "a:second")
 }
+
+// PostgreSQL keeps the plans of gamed_save. Those that it has made for an empty table must not read all of a large one.
+func TestSaveFindsRowsByTheirKeys(t *testing.T) {
+	server := storetest.StartPostgres(t)
+	url := server.URL(t)
+	opened, err := postgres.Open(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer opened.Close()
+	if _, err := opened.Claim(t.Context()); err != nil { // it creates the tables
+		t.Fatal(err)
+	}
+	server.SQL(t, url, "VACUUM ANALYZE")
+
+	const save = `PERFORM gamed_save(0, '{17}', '{1}', ARRAY[serial], '{0}', '{17}', '{1}', '{17}', '{2}', '{a}',
+		'{17}', '{3}', '{a}', '{b}', '{0}');`
+	got := server.SQL(t, url, `DO $$ DECLARE serial BIGINT := 1; BEGIN `+save+`
+		INSERT INTO gamed_sections SELECT 17, i, 'a', '', 0 FROM generate_series(4, 5000) i;
+		serial := 2; `+save+` END $$;
+		SELECT n_tup_upd, seq_tup_read + idx_tup_fetch < 10 FROM pg_stat_xact_user_tables WHERE relname = 'gamed_sections'`)
+	if got != "1|t" {
+		t.Errorf("rows updated, and whether few were read: %s", got)
+	}
+}

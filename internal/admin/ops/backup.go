@@ -232,13 +232,8 @@ func (s *Service) snapshotOnceStarted(backup *localBackup, id backupRequest) (sn
 }
 
 // backupSleepFactor is the pause after a page, as a multiple of the time that the page took. All nodes together use one processor at
-// most, or half of a database.
-func (s *Service) backupSleepFactor() int {
-	if s.core.StoreWriter.IsShared() {
-		return 2*len(s.router.Table().Nodes) - 1
-	}
-	return len(s.router.Table().Nodes)
-}
+// most. Longer pauses do not help PostgreSQL: it keeps every version of a row while the snapshot is open, so writes get slower with time.
+func (s *Service) backupSleepFactor() int { return len(s.router.Table().Nodes) }
 
 // writePages turns a snapshot into pages. After each it pauses for a multiple of the time that the page took.
 func (backup *localBackup) writePages(snapshot store.Scanner, owned shard.PartitionSet, sleepFactor int, reportDamage func(error)) error {

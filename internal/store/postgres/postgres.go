@@ -20,6 +20,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"gamed/internal/state"
@@ -317,25 +318,26 @@ func forEachRecord(rows pgx.Rows, each func(store.Record, error) error) error {
 		return each(r, damage)
 	}
 
+	var key, name pgtype.DriverBytes // valid until the next row
+	var value []byte
+	var sum int64
+	columns := []any{&key, &name, &value, &sum}
 	for rows.Next() {
-		var key string
-		var name, value []byte
-		var sum int64
-		if err := rows.Scan(&key, &name, &value, &sum); err != nil {
+		if err := rows.Scan(columns...); err != nil {
 			return err
 		}
 
-		if key != r.Key {
+		if string(key) != r.Key {
 			if err := finish(); err != nil {
 				return err
 			}
-			r = store.Record{Key: key, Sections: state.Sections{}}
+			r = store.Record{Key: string(key), Sections: state.Sections{}}
 			damage = nil
 		}
 
 		r.Sections[string(name)] = value
-		if checksum(key, string(name), value) != sum {
-			damage = &store.DamagedError{Key: key}
+		if checksum(r.Key, string(name), value) != sum {
+			damage = &store.DamagedError{Key: r.Key}
 		}
 	}
 
