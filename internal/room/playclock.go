@@ -52,6 +52,9 @@ const (
 	// minNoticeDelay doubles with each stoppage of a countdown. The game's push about one stoppage keeps the nodes of a large room busy,
 	// and would cause the next.
 	minNoticeDelay = time.Second
+	// noticeDelayPerMember is what the pushes about a stoppage's beginning and end may cost. In a crowd, writing a question is itself a
+	// stoppage. To announce it would triple the writes while the first answers come.
+	noticeDelayPerMember = 60 * time.Microsecond
 	// ownerlessTimeout is how long the clock waits for partitions without an owner, unless the game has a time for its tallies.
 	ownerlessTimeout = time.Minute
 )
@@ -433,6 +436,9 @@ func (r *Entity) announceStoppage(w *shard.Worker) {
 	}
 
 	noticeAfter := max(clock.noticeAfter, minNoticeDelay)
+	if r.hasOpenRound() { // otherwise the game may be about to open one, and has to know soon
+		noticeAfter = max(noticeAfter, min(time.Duration(r.members.Len())*noticeDelayPerMember, stoppage.LongStall))
+	}
 	isNoticed := clock.IsWaiting() || now.Sub(since) >= noticeAfter && clock.Delay(now) >= minNoticeDelay/2
 	if !isAnnounced && !isNoticed {
 		return

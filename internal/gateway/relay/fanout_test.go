@@ -16,15 +16,25 @@ func TestACrowdGetsOneWrite(t *testing.T) {
 		for i := range uint64(largeRoomMembers) {
 			all = append(all, batch.attach(fmt.Sprint("p", i), i+1, 0))
 		}
-		batch.push(1)
-		time.Sleep(coalesceDelay / 2)
-		batch.push(2)
+		for offset := range uint64(3) { // the burst lasts longer than one wait
+			batch.push(offset + 1)
+			time.Sleep(coalesceDelay * 3 / 4)
+		}
 		time.Sleep(coalesceDelay)
 		synctest.Wait()
 		if all[0].writes != 1 {
 			t.Errorf("%d writes to one socket, want 1", all[0].writes)
 		}
-		all[0].want(1, 2)
+		all[0].want(1, 2, 3)
+
+		for offset := range uint64(2 * maxCoalesceWaits) {
+			batch.push(offset + 4)
+			time.Sleep(coalesceDelay * 3 / 4)
+		}
+		synctest.Wait()
+		if all[0].writes != 1 {
+			t.Errorf("%d further writes, want 1: a burst without an end must not hold the pushes back", all[0].writes)
+		}
 	})
 }
 

@@ -62,10 +62,7 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 		if batch, ok = box.Take(batch, timer.C); !ok {
 			return
 		}
-		if len(batch) > 0 && r.isLargeBroadcast(&batch[len(batch)-1].env) {
-			time.Sleep(coalesceDelay)
-			batch = append(batch, box.Remove(func(*relayItem) bool { return true })...)
-		}
+		batch = r.awaitEndOfBurst(box, batch)
 		for i := 0; i < len(batch); {
 			i += r.handleNextItems(batch[i:])
 		}
@@ -82,17 +79,36 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 	}
 }
 
-// A push to a large room waits a moment for the pushes that follow it, such as the other lines of a chat's window. Each of them would cost
-// another write to every socket, and writing to so many takes 50 ms or more.
+// A push to a large room waits for the pushes that follow it, such as the other lines of a chat's window. A push that comes a moment too
+// late costs another write to every socket, and writing to so many takes 50 ms or more.
 const (
-	largeRoomMembers = 4096                 // members on this node
-	coalesceDelay    = 2 * time.Millisecond // a longer one lets the caches go cold
+	largeRoomMembers = 4096                  // members on this node
+	coalesceDelay    = 10 * time.Millisecond // without a push: the burst is over
+	maxCoalesceWaits = 4                     // so a push waits for less time than a second write would take
 )
 
-func (r *relayWorker) isLargeBroadcast(e *envelope.Envelope) bool {
-	rl := r.topics[e.Topic]
-	isForAll := e.Kind == envelope.Push && e.Receivers() == ""
-	return isForAll && rl != nil && len(rl.members) >= largeRoomMembers
+// awaitEndOfBurst appends further items to batch, for as long as pushes to large rooms keep coming.
+func (r *relayWorker) awaitEndOfBurst(box *actor.Mailbox[relayItem], batch []relayItem) []relayItem {
+	newest := batch
+	for waits := 0; waits < maxCoalesceWaits && r.hasLargeBroadcast(newest); waits++ {
+		time.Sleep(coalesceDelay)
+		newest = box.Remove(func(*relayItem) bool { return true })
+		batch = append(batch, newest...)
+	}
+	return batch
+}
+
+func (r *relayWorker) hasLargeBroadcast(items []relayItem) bool {
+	for i := range items {
+		e := &items[i].env
+		if e.Kind != envelope.Push || e.Receivers() != "" {
+			continue
+		}
+		if rl := r.topics[e.Topic]; rl != nil && len(rl.members) >= largeRoomMembers {
+			return true
+		}
+	}
+	return false
 }
 
 // handleNextItems handles the first item, together with the pushes of the same topic that follow it. It returns the number of items
