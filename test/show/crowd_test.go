@@ -210,8 +210,13 @@ func TestABlockOfTheCrowd(t *testing.T) {
 type skimming struct {
 	net.Conn
 	in   *bufio.Reader
-	left int // bytes of the present frame that are still to be passed on
+	sign string // what is still to be passed on of signOfLife
+	left int    // bytes of the present frame that are still to be passed on
 }
+
+// signOfLife is a frame of an unknown kind. It stands for the lines of one write: they keep the promise of the node's PULSE, so the library
+// must see that something came. Otherwise the whole crowd sends PING.
+const signOfLife = "\x00\x00\x00\x02\x91\x7f"
 
 func dialSkimming(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr)
@@ -219,7 +224,7 @@ func dialSkimming(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 func (s *skimming) Read(b []byte) (int, error) {
-	for s.left == 0 {
+	for s.left == 0 && s.sign == "" {
 		head, err := s.in.Peek(protocol.LengthSize)
 		if err != nil {
 			return 0, err
@@ -230,8 +235,17 @@ func (s *skimming) Read(b []byte) (int, error) {
 			if push, ok := protocol.ParsePush(frame[protocol.LengthSize:]); ok && string(push.Topic) == "chat:show" {
 				_, _ = s.in.Discard(s.left) // it is in the buffer
 				s.left = 0
+				if s.in.Buffered() == 0 {
+					s.sign = signOfLife
+				}
 			}
 		}
+	}
+
+	if s.sign != "" {
+		n := copy(b, s.sign)
+		s.sign = s.sign[n:]
+		return n, nil
 	}
 
 	n, err := s.in.Read(b[:min(len(b), s.left)])
