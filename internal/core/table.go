@@ -3,6 +3,7 @@ package core
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -74,6 +75,7 @@ func (c *Core) releaseLostPartitions(t *shard.Table, lost []uint16, nodesChanged
 
 // activateGainedPartitions builds the entities of partitions that this node has just got. Their timers have to run, and a tally needs all
 // players. It goes through the partitions of each worker one after the other. An entity that gets a message meanwhile is built at once.
+// Rooms come first: all members wait for a room, and only one person for a player.
 func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChange, nodesChanged bool) {
 	c.partitionsGained.Add(float64(len(change.Gained)))
 	queues := make([][]uint16, c.Workers.Len())
@@ -92,7 +94,7 @@ func (c *Core) activateGainedPartitions(t *shard.Table, change replica.TableChan
 		done = c.beginFailoverGracePeriod(len(queues))
 	}
 	for _, partitions := range queues {
-		c.activatePartitionsInOrder(partitions, t.Term, done)
+		c.activateRooms(partitions, func() { c.activatePlayers(partitions, t.Term, done) })
 	}
 }
 
@@ -129,19 +131,32 @@ func (c *Core) isFailingOver() bool {
 	return sinceEnd < 0 || sinceEnd < maxResumeWave && c.Gateway.HasResumedWithin(resumeWaveGap)
 }
 
-func (c *Core) activatePartitionsInOrder(partitions []uint16, term uint64, done func()) {
+func isPlayerKey(key string) bool { return strings.HasPrefix(key, envelope.PlayerPrefix) }
+
+func (c *Core) activateRooms(partitions []uint16, done func()) {
 	if len(partitions) == 0 {
 		done()
 		return
 	}
 
-	c.Workers.Activate(c.Partitions.Keys(partitions[0]), func() {
+	rooms := c.Partitions.Keys(partitions[0], func(key string) bool { return !isPlayerKey(key) })
+	c.Workers.Activate(rooms, func() { c.activateRooms(partitions[1:], done) })
+}
+
+// activatePlayers completes the partitions whose rooms are built.
+func (c *Core) activatePlayers(partitions []uint16, term uint64, done func()) {
+	if len(partitions) == 0 {
+		done()
+		return
+	}
+
+	c.Workers.Activate(c.Partitions.Keys(partitions[0], isPlayerKey), func() {
 		c.mu.Lock()
 		if c.building[partitions[0]] == term {
 			delete(c.building, partitions[0])
 		}
 		c.mu.Unlock()
-		c.activatePartitionsInOrder(partitions[1:], term, done)
+		c.activatePlayers(partitions[1:], term, done)
 	})
 }
 
@@ -194,14 +209,19 @@ func (c *Core) setDegraded(isDegraded bool) {
 //
 // It needs its own goroutine. Writing to all sockets can take a second, and the goroutine that installs tables also renews the lease.
 func (c *Core) broadcastDegradedStatusLoop(ctx context.Context) {
+	awaitFailover := func() {
+		for c.isFailingOver() && wait.Sleep(ctx, replica.SnapshotInterval) {
+		}
+	}
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.degradedChanged:
-			for c.isFailingOver() && wait.Sleep(ctx, replica.SnapshotInterval) {
-			}
-			c.Gateway.SendAll(ctx, protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", c.IsDegraded()).Payload()))
+			awaitFailover()
+			push := protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", c.IsDegraded()).Payload())
+			c.Gateway.SendAll(ctx, push, awaitFailover)
 		}
 	}
 }

@@ -109,8 +109,8 @@ func (g *Gateway) Conn(id uint64) Conn {
 }
 
 // SendAll sends frames that are not urgent to every client, until ctx ends. Unlike the other methods it blocks: it writes for a fifth
-// of the time, so that a node which is taking over players has time for them.
-func (g *Gateway) SendAll(ctx context.Context, frames []byte) {
+// of the time, so that a node which is taking over players has time for them. giveWay is called in each pause, and may extend it.
+func (g *Gateway) SendAll(ctx context.Context, frames []byte, giveWay func()) {
 	sent := 0
 	began := time.Now()
 	for sock := range g.allSockets {
@@ -120,6 +120,7 @@ func (g *Gateway) SendAll(ctx context.Context, frames []byte) {
 			if !wait.Sleep(ctx, min(4*time.Since(began), time.Second)) {
 				return
 			}
+			giveWay()
 			began = time.Now()
 		}
 	}

@@ -257,6 +257,9 @@ func (n *Node) handleMeshMessage(from shard.NodeID, e *envelope.Envelope) {
 // installTable makes a table take effect. One goroutine calls it for all tables in order.
 func (n *Node) installTable(t *shard.Table) {
 	old := n.router.Table()
+	if len(t.Nodes) < len(old.Nodes) {
+		n.wg.Go(memlimit.PostponeCollection)
+	}
 	n.core.Install(t)
 	triggerFaultPoints(old, t, n.router.Self())
 }

@@ -22,10 +22,7 @@ type pendingNotice struct {
 // Notify gives a room's notice to this worker's members of the topic, a batch at a time. In one piece, a notice to 80,000 members would
 // keep all other players of the worker waiting for most of a second. Notify runs on the worker and keeps m.
 func (l *Local) Notify(w *shard.Worker, m *membership.Notice) {
-	recipients := maps.Clone(l.topics[m.Topic])
-	if m.FirstSent != 0 && m.Number != 0 { // it comes again after each crash, and few members have missed it
-		maps.DeleteFunc(recipients, func(p *Entity, _ struct{}) bool { return !p.isMissingNotice(m.Topic, m.Number) })
-	}
+	recipients := l.findRecipients(m)
 	if len(recipients) == 0 {
 		return
 	}
@@ -41,6 +38,20 @@ func (l *Local) Notify(w *shard.Worker, m *membership.Notice) {
 		l.notices = slices.Delete(l.notices, len(l.notices)-1, len(l.notices))
 	}
 	l.scheduleNoticeBatch(w)
+}
+
+func (l *Local) findRecipients(m *membership.Notice) map[*Entity]struct{} {
+	if m.FirstSent == 0 || m.Number == 0 {
+		return maps.Clone(l.topics[m.Topic])
+	}
+
+	recipients := map[*Entity]struct{}{} // a notice comes again after each crash, and few members have missed it
+	for p := range l.topics[m.Topic] {
+		if p.isMissingNotice(m.Topic, m.Number) {
+			recipients[p] = struct{}{}
+		}
+	}
+	return recipients
 }
 
 // scheduleNoticeBatch puts the next batch at the end of the mailbox, unless one is there.

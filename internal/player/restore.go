@@ -157,8 +157,14 @@ func (p *Entity) restoreParts(sections state.Sections) {
 // OnTableChanged implements shard.Entity: the table has changed. A socket on a node that is not alive is gone, and the session waits for
 // its client.
 func (p *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
+	s := p.session
+	hasLostSocket := s != nil && s.conn != 0 && !alive(s.node)
+	if !hasLostSocket && !p.HasWork() { // most players. After a crash, all calls wait until the worker has been through them
+		return true
+	}
+
 	p.beginMessage()
-	if s := p.session; s != nil && s.conn != 0 && !alive(s.node) {
+	if hasLostSocket {
 		s.detachPoint = p.ownStream.DetachPoint()
 		p.markDisconnected(w)
 	}

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -222,11 +221,17 @@ func (p *partition) dropAllRecords(alsoFromFiles bool) {
 	p.blockReadsUntilWritten()
 }
 
-// Keys returns the keys of the entities of a partition, sorted.
-func (ps *Partitions) Keys(partitionID uint16) []string {
+// Keys returns the chosen keys of the entities of a partition, sorted. isChosen runs under the partition's lock.
+func (ps *Partitions) Keys(partitionID uint16, isChosen func(key string) bool) (keys []string) {
 	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.records)), func(key string) bool { return p.records[key].isEmpty() })
+	for key, r := range p.records {
+		if isChosen(key) && !r.isEmpty() {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 // Take returns the state of an entity that is about to run here, and for how long it has not changed. It is nil when the entity has none.

@@ -94,7 +94,7 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 // restoreMembers loads the members. Their relays are still there, and continue from where they are.
 func (r *Entity) restoreMembers(sections state.Sections) {
 	r.members.resetPerMessageState(nil)
-	var list []*member
+	list := make([]*member, 0, len(sections))
 	r.members.nodes = parseNodes(sections[nodesSection]) // unchanged, because the records on the copies refer to indexes in it
 
 	for name, b := range sections {
@@ -111,6 +111,7 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 
 	slices.SortFunc(list, func(a, b *member) int { return cmp.Compare(a.seq, b.seq) })
 	r.members.byName = make(map[string]*member, len(list))
+	r.members.order = make([]*member, 0, len(list))
 	for _, m := range list {
 		r.members.add(m)
 		if m.conn != 0 {

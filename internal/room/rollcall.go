@@ -51,7 +51,9 @@ func (r *Entity) sendMemberListsToRelays(includesNode func(envelope.NodeID) bool
 	}
 
 	for n, list := range byNode {
-		slices.SortFunc(list, func(a, b *member) int { return strings.Compare(a.name, b.name) })
+		if len(list) > rollCallPageSize { // a single page covers all names
+			slices.SortFunc(list, func(a, b *member) int { return strings.Compare(a.name, b.name) })
+		}
 		after := ""
 		for page := range slices.Chunk(list, rollCallPageSize) {
 			roll := stream.RollCall{After: after, Conns: make(map[string]uint64, len(page))}

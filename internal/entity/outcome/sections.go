@@ -2,7 +2,6 @@ package outcome
 
 import (
 	"bytes"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,17 +43,20 @@ func (l *Ledger) Record(c *state.Change) {
 
 // Load returns the ledger in an entity's state; nil if it has no note. damaged counts the sections that cannot be read.
 func Load(now time.Time, sections state.Sections) (l *Ledger, damaged int) {
-	if !sections.HasPrefix(SectionPrefix) {
+	var names []string // a room has a section for each member too, so only these are sorted
+	for section := range sections {
+		if strings.HasPrefix(section, SectionPrefix) {
+			names = append(names, section)
+		}
+	}
+	if len(names) == 0 {
 		return nil, 0
 	}
 
 	l = &Ledger{}
-	for _, section := range slices.Sorted(maps.Keys(sections)) {
-		name, isNote := strings.CutPrefix(section, SectionPrefix)
-		if !isNote {
-			continue
-		}
-		callerKey, note := parseNote(name, sections[section])
+	slices.Sort(names)
+	for _, section := range names {
+		callerKey, note := parseNote(section[len(SectionPrefix):], sections[section])
 		if note == nil {
 			damaged++
 			continue

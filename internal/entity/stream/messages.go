@@ -1,6 +1,9 @@
 package stream
 
-import "gamed/internal/envelope"
+import (
+	"gamed/internal/envelope"
+	"gamed/protocol"
+)
 
 // Source makes the messages of a room to its relays. Each join or push needs one, so they use the envelope's own fields.
 type Source struct {
@@ -56,16 +59,29 @@ func (s Source) RollCall(node envelope.NodeID, page *RollCall) *envelope.Envelop
 
 // RollCall names the members with sockets on one node, in a range of names.
 type RollCall struct {
-	After  string            `msgpack:"after"`
-	UpTo   string            `msgpack:"up_to"`  // the last name of the range; "": it has no end
-	Conns  map[string]uint64 `msgpack:"conns"`  // the socket of each member
-	Offset uint64            `msgpack:"offset"` // where the stream stands, if the node has no members or they are new
+	After  string      `msgpack:"after"`
+	UpTo   string      `msgpack:"up_to"`  // the last name of the range; "": it has no end
+	Conns  MemberConns `msgpack:"conns"`  // the socket of each member
+	Offset uint64      `msgpack:"offset"` // where the stream stands, if the node has no members or they are new
 
 	AreNew bool `msgpack:"new,omitempty"` // see Source.AttachAll
 }
 
 // Kind implements envelope.Message.
 func (*RollCall) Kind() envelope.Kind { return envelope.RollCall }
+
+// MemberConns has a socket for each member's name.
+type MemberConns map[string]uint64
+
+// MarshalMsgpack implements msgpack.Marshaler. Reflection would allocate twice for each member, while a room that was taken over waits.
+func (m MemberConns) MarshalMsgpack() ([]byte, error) {
+	const usualEntryBytes = 24
+	b := protocol.AppendMap(make([]byte, 0, usualEntryBytes*len(m)), len(m))
+	for name, conn := range m {
+		b = protocol.AppendUint(protocol.AppendStr(b, name), conn)
+	}
+	return b, nil
+}
 
 // Resend asks a room for the pushes that a relay lacks.
 type Resend struct {

@@ -37,10 +37,6 @@ type Watcher struct {
 	group    controlGroup
 }
 
-// gcPercent replaces Go's 100, unless GOGC is set. A node's heap is mostly players that stay, so it needs less room for garbage. That saves
-// a fifth of the heap, and costs 1 to 2 % of the CPU time.
-const gcPercent = 60
-
 // applyLimit returns the smaller of GOMEMLIMIT and the control group's limit, in bytes; 0: there is none. It keeps Go's own limit below
 // that of the group, which Go does not read by itself. A second node in the process must not take that for GOMEMLIMIT, so it runs only
 // once.
@@ -59,10 +55,7 @@ var applyLimit = sync.OnceValues(func() (uint64, controlGroup) {
 
 // New finds the limit and registers the metrics.
 func New(reg prometheus.Registerer) *Watcher {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-	}
-
+	setGCPercent(gcPercent)
 	limit, group := applyLimit()
 	w := &Watcher{limit: limit, budget: budget.New(limit), group: group}
 	w.capacity = cmp.Or(limit, machineMemory("/proc/meminfo"))
