@@ -76,7 +76,7 @@ type Stoppage struct {
 
 // OnStoppage runs when the play clock has stood still for about a second or waits for players, and again when it runs. Use it to tell the
 // players why they wait. Shorter stoppages only add time. With it, the room also watches its nodes for ten minutes after each change, so
-// that it knows of a stoppage before it begins a round. While a round is open in a room of more than 16,000, the second grows to three.
+// that it knows of a stoppage before it begins a round. In an open round of more than 16,000 members, it waits for up to 3 s.
 func OnStoppage[S any](f func(*S, *RoomContext, Stoppage)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnStoppage"}, func(l *handlers[S, *RoomContext]) { l.onStoppage = f }}
 }

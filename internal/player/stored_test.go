@@ -50,7 +50,7 @@ func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig,
 func (r *rig) evicted(db store.Database) state.Sections {
 	r.t.Helper()
 	time.Sleep(20 * time.Minute)
-	if r.copy() != nil || len(r.pair.Owner.Keys(shard.PartitionOf(ann))) > 0 {
+	if r.copy() != nil || len(r.pair.Owner.Keys(shard.PartitionOf(ann), func(string) bool { return true })) > 0 {
 		r.t.Fatal("ann is still in memory")
 	}
 	found, err := db.Load(r.t.Context(), shard.PartitionOf(ann), ann, 0)
