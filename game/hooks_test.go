@@ -308,6 +308,7 @@ func main() {}`
 }
 
 func TestTheDocumentationBeginsWithAGame(t *testing.T) {
+	t.Setenv("GOPROXY", "off") // go doc asks for all modules, and would wait for a network that is silent
 	out, err := exec.CommandContext(t.Context(), "go", "doc", "-all", ".").Output()
 	if err != nil {
 		t.Fatal(err)
