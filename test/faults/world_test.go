@@ -181,7 +181,7 @@ func (w *world) heal(ctx context.Context) error {
 	at := time.Now()
 	w.note("healed")
 	names := w.nodes.Alive()
-	if _, err := w.nodes.Await(ctx, testkit.Timeout, cluster.CheckMeshed, names...); err != nil {
+	if err := wait.Poll(ctx, testkit.Timeout, func() error { return w.checkLinks(ctx, names) }); err != nil {
 		return fmt.Errorf("full mesh: %w", err)
 	}
 
@@ -192,6 +192,21 @@ func (w *world) heal(ctx context.Context) error {
 
 	tier.CheckTime(w.t, "one owner each after the heal", time.Since(at), singleLimit)
 	return w.whole(ctx, at)
+}
+
+// checkLinks checks that each of these nodes has a link to all of them. It reads the metrics. The list of members would come up to 2 s
+// late, because it waits for the figures of a suspect node.
+func (w *world) checkLinks(ctx context.Context, names []string) error {
+	for _, name := range names {
+		alive, err := w.nodes.SumMetric(ctx, name, "gamed_cluster_members", `state="alive"`)
+		if err != nil {
+			return err
+		}
+		if int(alive) != len(names) {
+			return fmt.Errorf("node %s has %v living members, want %d", name, alive, len(names))
+		}
+	}
+	return nil
 }
 
 // whole waits until the cluster is complete again.
