@@ -28,7 +28,8 @@ type eventLoop struct {
 	peers     []mesh.Peer             // the list that was last given to the mesh
 	meta      nodeMeta                // the metadata that was last given to gossip
 
-	mustProbe bool // the report must be sent at once
+	mustProbe bool      // the report must be sent at once
+	tickedAt  time.Time // when the machine got its last Tick
 
 	mustPublish      bool      // something has happened that must be published at once
 	publishedAt      time.Time // when publishStatus was last called
@@ -61,13 +62,15 @@ func (l *eventLoop) run() {
 		case <-timer.C:
 		}
 		l.handleInboxBatch(l.cluster.inbox.takeBatch())
-		wake := l.machine.NextTickIn()
+		wake := time.Until(l.nextTickAt())
 		if l.isPublishPending {
 			wake = min(wake, publishInterval)
 		}
 		timer.Reset(wake)
 	}
 }
+
+func (l *eventLoop) nextTickAt() time.Time { return l.tickedAt.Add(l.machine.NextTickIn()) }
 
 // handleInboxBatch handles all reports in the inbox, lets the machine decide, and publishes what has changed.
 func (l *eventLoop) handleInboxBatch(in inboxBatch) {
@@ -86,12 +89,10 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 		l.updateAdvertisedHost()
 	}
 
-	for id, r := range in.reports {
-		if m := l.members[id]; m != nil && m.isDraining != r.Report.Draining {
-			m.isDraining = r.Report.Draining
-			l.refreshedAt = time.Time{}
-		}
-		l.stepWithSuspendCheck(r)
+	hasNews := len(in.gossip)+len(in.links)+len(in.events) > 0
+	for _, r := range in.reports {
+		isNew := l.handlePeerReport(r)
+		hasNews = hasNews || isNew
 	}
 
 	for _, ev := range in.events {
@@ -109,7 +110,12 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 		l.handleDuplicateProbeResult(id, alive)
 	}
 
-	l.stepWithSuspendCheck(consensus.Tick{})
+	// A tick looks at all members. One for each heartbeat would cost an idle node the square of the cluster's size.
+	if hasNews || !now.Before(l.nextTickAt()) {
+		l.tickedAt = now
+		l.stepWithSuspendCheck(consensus.Tick{})
+	}
+
 	l.probeNodesWithSameName(now)
 	if l.mustPublish || len(in.gossip)+len(in.links) > 0 {
 		l.mustPublish = true
@@ -122,6 +128,23 @@ func (l *eventLoop) handleInboxBatch(in inboxBatch) {
 		l.publishedAt = now
 		l.publishStatus(now)
 	}
+}
+
+// handlePeerReport gives the machine a peer's report. It returns false if that only repeats the peer's last one.
+func (l *eventLoop) handlePeerReport(r consensus.ReportReceived) (isNew bool) {
+	l.stepWithSuspendCheck(r)
+	m := l.members[r.From]
+	if m == nil {
+		return true
+	}
+
+	if m.isDraining != r.Report.Draining {
+		m.isDraining = r.Report.Draining
+		l.refreshedAt = time.Time{}
+	}
+	isNew = m.lastReport != r.Report
+	m.lastReport = r.Report
+	return isNew
 }
 
 // handleConsensusEvent gives the machine an event from the inbox, and records what it means for the members.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/shard"
 )
@@ -57,6 +58,8 @@ type member struct {
 	changedAt       time.Time // when its link, or gossip's report about it, last changed
 	state           memberState
 	stateSince      time.Time
+
+	lastReport *consensus.Report // reportCache gives a repeated report the same address
 }
 
 const (

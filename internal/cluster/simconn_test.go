@@ -197,6 +197,8 @@ func (c *simConn) take(s segment) {
 		})
 	case s.end:
 		c.ended = true
+	case len(c.in) == 0:
+		c.in = s.b // Write has copied it
 	default:
 		c.in = append(c.in, s.b...)
 	}

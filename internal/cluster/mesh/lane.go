@@ -36,6 +36,7 @@ type lane struct {
 	frames              int        // number of envelopes in buf
 	spare               []byte     // the second buffer, while it is not being written
 	heartbeats          []byte     // pings and pongs that wait; they are written first
+	spareHeartbeats     []byte     // their second buffer
 	inFlight            []byte     // the buffer that is being written
 	inFlightFrames      int        // number of envelopes in inFlight
 	isWritingHeartbeats bool       // inFlight contains pings and pongs
@@ -214,7 +215,8 @@ func (l *lane) takeWriteBuffer() []byte {
 		l.inFlight = l.heartbeats
 		l.inFlightFrames = 0
 		l.isWritingHeartbeats = true
-		l.heartbeats = nil
+		l.heartbeats = l.spareHeartbeats
+		l.spareHeartbeats = nil
 	case len(l.buf) > 0:
 		l.inFlight = l.buf
 		l.inFlightFrames = l.frames
@@ -234,7 +236,9 @@ func (l *lane) recycleWrittenBuffer() {
 	}
 
 	l.metrics.bytesOut.Add(float64(len(l.inFlight)))
-	if !l.isWritingHeartbeats {
+	if l.isWritingHeartbeats {
+		l.spareHeartbeats = l.inFlight[:0]
+	} else {
 		l.metrics.framesOut.Add(float64(l.inFlightFrames))
 		l.spare = l.inFlight[:0]
 		l.smallBatches++
