@@ -13,6 +13,11 @@ const (
 	// may use up the difference once. A tenth of the worker's idle time goes back into that reserve.
 	PromptBudget = 10 * time.Millisecond
 
+	// After burstBatches in a row have used up their budgets, the queue stands: it absorbs no burst any more, and only delays. Then
+	// standingBudget holds until a batch fits into it. The distinction is from CoDel (Nichols and Jacobson, 2012).
+	burstBatches   = 2
+	standingBudget = BatchBudget / 2
+
 	promptWindow   = 2 * time.Second // after a probe
 	callsPerSample = 8               // so many calls share one look at the clock
 )
@@ -21,12 +26,19 @@ const (
 type admission struct {
 	promptUntil time.Time
 	debt        time.Duration // how much of the reserve is used
+	overruns    int           // batches in a row that have used up their budgets, up to burstBatches
 	calls       uint32        // of this batch
 	elapsed     time.Duration // of this batch, at the last look at the clock
 }
 
 // finishBatch books a batch, and the idle time before it.
 func (a *admission) finishBatch(now time.Time, slept, worked time.Duration) {
+	if a.elapsed > a.batchBudget(false) {
+		a.overruns = min(a.overruns+1, burstBatches)
+	} else {
+		a.overruns = 0
+	}
+
 	a.calls = 0
 	a.elapsed = 0
 	if !now.Before(a.promptUntil) {
@@ -37,10 +49,14 @@ func (a *admission) finishBatch(now time.Time, slept, worked time.Duration) {
 }
 
 func (a *admission) batchBudget(isHeavy bool) time.Duration {
-	if isHeavy {
-		return BatchBudget - a.debt
+	budget := BatchBudget
+	if a.overruns == burstBatches {
+		budget = standingBudget
 	}
-	return BatchBudget
+	if isHeavy {
+		return min(budget, BatchBudget-a.debt)
+	}
+	return budget
 }
 
 // IsOverloaded reports whether a client's call or login that is not urgent has to be refused. Ask once for each. isHeavy says that the

@@ -48,3 +48,23 @@ func TestAProbedWorkerHasAReserveForOneBurst(t *testing.T) {
 		}
 	}
 }
+
+func TestAStandingQueueIsKeptShorterThanABurst(t *testing.T) {
+	var a admission
+	steps := []struct {
+		what           string
+		worked, budget time.Duration
+	}{
+		{"a burst", BatchBudget + 1, BatchBudget},
+		{"a second full batch", BatchBudget + 1, standingBudget},
+		{"a third one", standingBudget + 1, standingBudget},
+		{"a batch that fits", standingBudget, BatchBudget},
+	}
+	for _, s := range steps {
+		a.elapsed = s.worked
+		a.finishBatch(time.Unix(1000, 0), 0, s.worked)
+		if got := a.batchBudget(false); got != s.budget {
+			t.Errorf("after %s the budget is %v, want %v", s.what, got, s.budget)
+		}
+	}
+}
