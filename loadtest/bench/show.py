@@ -1,10 +1,11 @@
 #!/usr/bin/env -S python3 -B
 """show: what one player of a quiz show costs four nodes.
 
-  show.py floor files counts watchers island --gamed ./gamed
+  show.py floor files copies counts watchers island --gamed ./gamed
 
 floor     CPU next to cshow.c, which plays the same show at the same time
-files     CPU with data directories next to the same show without them, and the bytes that go to files
+files     CPU with data directories next to the same show without them, and the bytes that go to files; both have one copy
+copies    CPU with data directories and two copies, which is their default, next to one copy, and the bytes that go to files
 counts    messages between nodes, live heap, and system calls (those need perf, and the right to use tracepoints)
 watchers  messages between nodes when nearly all players are out
 island    CPU with 8 branches on an island, its hub and its bridge, next to one room, and by how many ms the last result comes later
@@ -154,11 +155,11 @@ def start_hub(fleet, gamed, island):
     return hub
 
 
-def play(gamed, begin, questions=3, with_files=False, with_hub=False, topic=TOPIC, with_counts=False, answering=PLAYERS):
+def play(gamed, begin, questions=3, with_files=False, with_hub=False, topic=TOPIC, with_counts=False, answering=PLAYERS, flags=()):
     """Plays a show on gamed, or on the floor if that is None. Returns what a player costs in (login and join, a question)."""
     wire.allow_many_sockets()
     with kit.Fleet() as fleet:
-        server = kit.start_cluster(fleet, gamed, NODES, with_files) if gamed else start_floor(fleet)
+        server = kit.start_cluster(fleet, gamed, NODES, with_files, *flags) if gamed else start_floor(fleet)
         hub = start_hub(fleet, gamed, server) if with_hub else None
         audience, meter = Audience(topic), Meter(server, with_counts)
         audience.wait_until(max(begin, time.monotonic() + 1))
@@ -228,8 +229,15 @@ def floor(gamed):
 
 def files(gamed):
     """So many questions that Pebble writes tables and compacts them, as it would in a real show."""
-    (_, without), (_, question) = together(dict(gamed=gamed, questions=10), dict(gamed=gamed, questions=10, with_files=True))
+    show = dict(gamed=gamed, questions=10, flags=['--copies=1'])
+    (_, without), (_, question) = together(show, dict(show, with_files=True))
     return dict(files=question['cpu'] / without['cpu'], file_bytes=question['written'] - without['written'])
+
+
+def copies(gamed):
+    show = dict(gamed=gamed, questions=10, with_files=True)
+    (_, one), (_, two) = together(dict(show, flags=['--copies=1']), show)
+    return dict(copies=two['cpu'] / one['cpu'], copies_bytes=two['written'])
 
 
 def counts(gamed):
@@ -251,4 +259,4 @@ def island(gamed):
 
 if __name__ == '__main__':
     ap = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    sys.exit(kit.print_figures(ap, [floor, files, counts, watchers, island]))
+    sys.exit(kit.print_figures(ap, [floor, files, copies, counts, watchers, island]))
