@@ -121,7 +121,7 @@ fuzz:
 	bash .ci/fuzz $(FUZZTIME)
 
 # It needs gcc and Python 3. With FULL=1 it takes 25 minutes.
-bench: build ## measure next to C, Redis, PostgreSQL and Erlang, into docs; 8 minutes, or FULL=1
+bench: build ## measure next to C, Redis, PostgreSQL and Erlang, into docs; 13 minutes, or FULL=1
 	$(MAKE) -s -C loadtest/bench
 	$(BUILD) -o bin/faulty ./loadtest/bench/faulty
 	loadtest/bench/performance.py --gamed bin/gamed --faulty bin/faulty --docs docs $(if $(FULL),--full)

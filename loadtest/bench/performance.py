@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """performance: measures gamed next to C, Erlang, Redis and PostgreSQL, and writes the pages about that.
 
-  performance.py --gamed bin/gamed --faulty bin/faulty --docs docs       8 minutes; writes performance.md, its chart, and dispatch.md
+  performance.py --gamed bin/gamed --faulty bin/faulty --docs docs       13 minutes; writes performance.md, its chart, and dispatch.md
   performance.py ... --full                                              25 minutes; more runs
   performance.py ... --only job,duels,arena,dispatch,connections,nodes,profile,crowd     prints these parts
   performance.py --gamed bin/gamed --check 3         the counts of the job, then three runs of each duel; nothing is written
