@@ -17,8 +17,8 @@ import (
 	"gamed"
 	"gamed/client"
 	"gamed/game"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // TestMain makes the test binary the server of ExampleMainWith when a test starts it.

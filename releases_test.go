@@ -15,7 +15,7 @@ import (
 	"gamed/client"
 	"gamed/game"
 	"gamed/internal/admin"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // pair is a cluster of two nodes, a and b, which may run different versions of the game "shop".

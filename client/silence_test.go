@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 func TestPlayerInPlayLeavesSilentNodesQuickly(t *testing.T) {

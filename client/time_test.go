@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // bubble runs f on a fake clock, with a client that is logged in.

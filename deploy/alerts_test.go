@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // TestAlerts checks that Prometheus accepts the rules, and that each alert fires in its own case and in no other. The runbook must have

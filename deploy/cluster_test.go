@@ -19,8 +19,8 @@ import (
 	"gamed/client"
 	"gamed/game"
 	"gamed/internal/part"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m, 5) } // the tests mostly wait

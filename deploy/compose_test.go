@@ -18,10 +18,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/port"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/test/testkit"
-	"gamed/test/testkit/port"
-	"gamed/test/testkit/tier"
 )
 
 // maxImage bounds the container image, in bytes, so that nothing gets into it by accident. The binary has about 42 MB.

@@ -18,8 +18,8 @@ import (
 
 	"gamed/internal/config"
 	"gamed/internal/node"
-	"gamed/test/testkit/port"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/port"
+	"gamed/internal/testkit/tier"
 )
 
 // TestDrills runs the operators' own script, with fewer players and shorter faults. The upgrade includes a node of the profile more.

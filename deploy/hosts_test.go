@@ -9,8 +9,8 @@ import (
 
 	"gamed/client"
 	"gamed/internal/part"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // TestComposeOnSeveralHosts follows the steps at the top of compose/host.yaml. Each host is a project with a network of its own, so the

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"testing"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // Tests download no image. They import stand-ins for the images of Go and HAProxy, which are made of this machine's programs.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // The commands at the top of docker-compose.islands.yml work: a player on each island wins half of the prize.

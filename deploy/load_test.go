@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/scenario"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 func (s *stack) testLoadProfile(t *testing.T) {

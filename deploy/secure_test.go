@@ -22,10 +22,10 @@ import (
 
 	"gamed/client"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // secureStack is a cluster with all security features.

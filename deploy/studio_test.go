@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"gamed/client"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // studio is a module that gamed new has written outside the repository, with its cluster.

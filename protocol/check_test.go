@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // nested returns n arrays inside each other. The innermost is empty.

@@ -12,7 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func TestJSONToMsgpack(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // parsers contains the Parse function of each kind. The values are only compared.

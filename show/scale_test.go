@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func TestAPhotoIsScaledUprightAndLosesItsMetadata(t *testing.T) {

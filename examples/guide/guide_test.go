@@ -21,8 +21,8 @@ import (
 	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/internal/admin"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 type auction struct {

@@ -8,7 +8,7 @@ import (
 	"gamed/game"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // lenient returns a world that runs a game exactly as a server does, without the audit.

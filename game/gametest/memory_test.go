@@ -10,8 +10,8 @@ import (
 
 	"gamed/games"
 	"gamed/internal/catalog"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 func heap() int {

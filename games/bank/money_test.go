@@ -9,8 +9,8 @@ import (
 
 	"gamed/game"
 	"gamed/game/gametest"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // Calls are lost, repeated or late, parts crash, and the database fails at times. At the end every account must hold what a simple model

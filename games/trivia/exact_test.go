@@ -11,8 +11,8 @@ import (
 	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // Random players answer, guess, repeat, leave, come late and crash, and calls between parts get lost. The results must match a model that

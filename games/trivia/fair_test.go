@@ -10,8 +10,8 @@ import (
 	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/internal/entity/stoppage"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"gamed/game"
 	"gamed/game/gametest"
 	"gamed/games/bank"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // archipelago is a hub and its islands, each a World, with the bridges between them.

@@ -12,8 +12,8 @@ import (
 	"gamed/games/bank"
 	"gamed/internal/branch"
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // stand is the player part of one member who answers for a whole stand of a stadium. Each answer is one addition to a real tally.

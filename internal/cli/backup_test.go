@@ -26,8 +26,8 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // testNode is a real node in the test's process.

@@ -9,7 +9,7 @@ import (
 	"gamed/game"
 	"gamed/internal/admin"
 	"gamed/internal/store/storetest"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 type names struct{ From, To int }

@@ -12,8 +12,8 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 func TestCheckNamesSettingsThatDiffer(t *testing.T) {

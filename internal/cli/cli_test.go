@@ -25,7 +25,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/catalog"
 	"gamed/internal/node"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")

@@ -11,7 +11,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/logging"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // openTerminal returns both sides of a terminal: the one at which a person types, and the one that a program has.

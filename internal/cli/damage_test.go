@@ -13,7 +13,7 @@ import (
 
 	"gamed/internal/shard"
 	"gamed/internal/store/files"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // eachTrader logs all traders in, and calls f for them at the same time.

@@ -8,7 +8,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/shard"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func (n *testNode) members(t *testing.T) (members []admin.Member) {

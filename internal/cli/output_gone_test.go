@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/port"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/port"
+	"gamed/internal/testkit/tier"
 )
 
 // Whatever happens to the programs that read its output, a node continues, accepts players and ends with exit code 0.

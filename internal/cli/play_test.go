@@ -12,8 +12,8 @@ import (
 	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/node"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // oneNode runs a node in this process until the test ends.

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"gamed/internal/child"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // serveProcess starts `gamed serve` on free ports and returns when it has printed its addresses.

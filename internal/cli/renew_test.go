@@ -13,7 +13,7 @@ import (
 	"gamed/client"
 	"gamed/internal/auth"
 	"gamed/internal/config"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // All certificates end in ten days, also the CA. The nodes share one.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"gamed/internal/store/archive"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func TestABackupGoesThroughAPipe(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 	"gamed/internal/cluster"
 	"gamed/internal/node"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // puppet is a server that does what the test says.

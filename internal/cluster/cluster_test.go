@@ -9,7 +9,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func TestThreeStartTogether(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 func (n *node) happened(kind string) bool {

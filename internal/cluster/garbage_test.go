@@ -10,7 +10,7 @@ import (
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func TestGossipLinesOfOneKind(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }

@@ -15,7 +15,7 @@ import (
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m, 8) } // the parallel tests mostly wait

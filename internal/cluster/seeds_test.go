@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/internal/logging"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 type contacted struct {

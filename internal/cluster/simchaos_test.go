@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // chaos injects random faults: cuts of all kinds, deaths, restarts and packet loss.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func cpuTime(t *testing.T) time.Duration {

@@ -19,7 +19,7 @@ import (
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // watched returns how long a test watches a cluster in which nothing may change: the first time, or the second in the full tier.

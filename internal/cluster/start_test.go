@@ -12,8 +12,8 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
-	"gamed/test/testkit"
-	"gamed/test/testkit/port"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/port"
 )
 
 func TestPortTaken(t *testing.T) {

@@ -17,9 +17,9 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 func keyed(o *Options) { o.GossipKeys = [][]byte{simGossipKey} }

@@ -9,8 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 type color string

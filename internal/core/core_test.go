@@ -16,8 +16,8 @@ import (
 	"gamed/internal/gateway"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // fakeCluster records the refs of the calls that are sent to other nodes, and the replies to their calls.

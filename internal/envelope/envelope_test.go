@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -6,8 +6,8 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // Pushes come twice, late or not at all. The client gets the stream without gaps, and each gap is reported.

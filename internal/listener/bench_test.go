@@ -10,8 +10,8 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // noListener is a listener that never accepts a connection.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 func TestEcho(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // ask sends one HTTP request on a new connection and returns the answer with its body. headers are further lines.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // TestHungUp: the listener knows that a client has closed the connection even before it has read the client's last input. Otherwise a

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func getRequest(path string, headers ...string) []byte {

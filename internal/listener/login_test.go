@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // undecided is a token whose key the test has not fetched yet.

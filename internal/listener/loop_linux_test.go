@@ -15,8 +15,8 @@ import (
 	"testing"
 	"unsafe"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 func needLoops(t *testing.T) {

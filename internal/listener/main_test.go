@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"gamed/internal/auth"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // Options.Loops and Options.TLS of the servers under test. With TLS, dial does the handshake.

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"gamed/internal/budget"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // Each socket stays far below its own limit, but together they would pass the budget.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // species returns good frames of each dialect, to be damaged.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // proxyHeader returns what a load balancer sends before the bytes of a client with this address.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"gamed/internal/budget"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // TestConnectingAnewGivesNothingBack: the rate belongs to the player. A client gets no more by using several connections, one after the

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // starved is a listener whose accept fails for a while, as it does when no file descriptor is free.

@@ -24,8 +24,8 @@ import (
 	"unsafe"
 
 	"gamed/internal/auth"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // writeCert writes a new self-signed certificate for name.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // sealer writes a TLS client's records itself, so that it can send what crypto/tls does not send: requests for new keys.

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // A slow client reads exactly the bytes that were sent, however the kernel cuts them.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func TestTheAuditLogIsBoundedAndHidesNoHolderOfARole(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // reader stands for the program that reads the log. It can stop reading, or be gone.

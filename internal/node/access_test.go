@@ -20,7 +20,7 @@ import (
 	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/listener"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // issuer makes the tokens of a test's cluster.

@@ -13,9 +13,9 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store/postgres"
 	"gamed/internal/store/storetest"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // stored returns the checksum of everything that a database has of a player.

@@ -12,9 +12,9 @@ import (
 
 	"gamed/internal/config"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // gifts is a game in which every player and every room has coins and gives them to others.

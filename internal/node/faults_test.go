@@ -10,8 +10,8 @@ import (
 
 	"gamed/internal/config"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // leftWith waits until the remaining nodes have a table without the lost one and all copies are complete.

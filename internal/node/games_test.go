@@ -14,8 +14,8 @@ import (
 	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // startWith runs one node that also has these games.

@@ -13,8 +13,8 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // crowded returns the state of a chat room with many members whose sockets are all gone.

@@ -10,8 +10,8 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // TestWordsWhoseLinkBreaks: players talk in a room while the link between two nodes breaks. Everybody hears each text once, and in the

@@ -15,8 +15,8 @@ import (
 	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/shard"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // size returns the first number, or the second in the full tier.

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"gamed/internal/config"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 func TestPlayersAreSentAwayOnce(t *testing.T) {

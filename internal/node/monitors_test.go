@@ -11,8 +11,8 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // tower is a game whose players and rooms monitor others and report what they hear.

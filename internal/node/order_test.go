@@ -7,8 +7,8 @@ import (
 
 	"gamed/internal/config"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // TestOrderHoldsWhileEverythingMoves: players talk without waiting for answers while partitions move to a new node and back.

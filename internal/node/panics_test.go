@@ -16,8 +16,8 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // panics makes handlers panic on a node's only worker. It returns for how long each one delayed the next message, sorted.

@@ -25,8 +25,8 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/listener"
 	"gamed/internal/shard"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // loginWith says HELLO with a token and returns the server's first line.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // raw is a connection that sends and receives frames directly, to do what package client never does.

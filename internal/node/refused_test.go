@@ -6,8 +6,8 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // deposit deposits 1 and returns the answer.

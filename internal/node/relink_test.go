@@ -8,8 +8,8 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // TestHelloWhoseLinkBreaks: the link between two nodes breaks while HELLOs and WELCOMEs are on it. None of them is lost for good, and the

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // TestSpeakersOutliveTheRoomsHome: players talk in a room when a node is killed. It is the room's owner, the players' owner, or both. The

@@ -10,8 +10,8 @@ import (
 	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // TestAShowAcrossASplit: a quiz show runs when the network splits. Both sides may continue it, or none if partitions are out of reach.

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // vigil is a game that reports what its rooms hear about their members' sockets.

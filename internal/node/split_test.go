@@ -7,8 +7,8 @@ import (
 
 	"gamed/internal/config"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // cut cuts all links between two sides, or restores them.

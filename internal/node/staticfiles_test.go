@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func TestPagesAreCompressedAndCached(t *testing.T) {

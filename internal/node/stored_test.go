@@ -15,9 +15,9 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/storetest"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // end waits until a node has ended.

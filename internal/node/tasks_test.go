@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // waiting counts the tasks that a test has started on all nodes and that wait, and lets them end.

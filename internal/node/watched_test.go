@@ -10,7 +10,7 @@ import (
 
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // TestAWorkerThatDiesTooOftenDrainsTheNode: the other nodes take over what it had, nothing acknowledged is lost, and only a restart makes

@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // TestAnswersAreTheLast compares the cached replies with a list that drops from its front.

@@ -16,8 +16,8 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // wholeState returns the state for the entity that replaces ann's after a panic or a split. A copy has less: no open calls.

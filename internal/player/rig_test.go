@@ -29,8 +29,8 @@ import (
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

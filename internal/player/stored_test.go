@@ -20,8 +20,8 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // runStored is run with a database that has a state of ann.

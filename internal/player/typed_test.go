@@ -7,8 +7,8 @@ import (
 	"gamed/game"
 	"gamed/internal/catalog"
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // The same game twice: with the raw API as its author would write it, and with the typed one.

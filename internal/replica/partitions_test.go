@@ -14,8 +14,8 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/state"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // A simulation of one partition on a few nodes under one seed. Tables come from a leader that keeps the rules; they reach nodes late and

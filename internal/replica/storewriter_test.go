@@ -14,7 +14,7 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 var firstOwner, heir = envelope.NodeID{Name: "owner", Boot: 1}, envelope.NodeID{Name: "heir", Boot: 2}

@@ -11,7 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 const (

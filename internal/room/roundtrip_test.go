@@ -14,7 +14,7 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 type op struct {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // A call is not executed if its caller no longer waits. The remaining time travels with the call.

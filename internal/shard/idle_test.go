@@ -11,7 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func owners(ws *Workers) int {

@@ -14,7 +14,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // leased are workers whose lease the test ends and renews.

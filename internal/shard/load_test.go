@@ -11,7 +11,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/state"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // reader is a store whose loads end when the test says so.

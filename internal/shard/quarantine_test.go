@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/shard/actor"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // An entity that panics at every message is put into quarantine for a time that doubles. Its messages are refused immediately during that

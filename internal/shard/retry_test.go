@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func TestTheWrongNodeSendsBackAndTheOriginRoutesAnew(t *testing.T) {

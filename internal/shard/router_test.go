@@ -12,7 +12,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // net connects the routers of a test. A message waits in the queue of its pair of nodes until deliver is called.

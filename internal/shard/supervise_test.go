@@ -10,7 +10,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // mortal makes workers die outside of all handlers, as long as the returned number is above 0. Each death decreases it.

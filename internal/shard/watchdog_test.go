@@ -9,7 +9,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // asks returns a call to a key.

@@ -9,7 +9,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/state"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // panicAt makes messages with Ref 13 panic.

@@ -13,7 +13,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 const waitFor = 20 * time.Second

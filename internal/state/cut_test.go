@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // Sections and pieces have any length. The pieces applied in order make the same state. None is much longer than requested.

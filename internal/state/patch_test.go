@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // follow applies a change as a follower does.

@@ -9,8 +9,8 @@ import (
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/check"
 	"gamed/loadtest/report/measure"
-	"gamed/test/testkit/tier"
 )
 
 // example returns the report of twenty seconds with a fault in the middle.

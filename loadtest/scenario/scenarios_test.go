@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m, 6) } // scenarios mostly wait, and those that share a fault must run at the same time

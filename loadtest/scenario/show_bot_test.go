@@ -8,10 +8,10 @@ import (
 	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/check"
 	"gamed/loadtest/crowd"
 	"gamed/loadtest/report/measure"
-	"gamed/test/testkit/tier"
 )
 
 // A bot's countdown is the latest that it was given, and ends with the result. Its time counts from when the question first appeared.

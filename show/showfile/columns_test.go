@@ -8,7 +8,7 @@ import (
 
 	"github.com/xuri/excelize/v2"
 
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func TestTheHostChoosesTheColumns(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"gamed/games/trivia"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func summary(s trivia.Show) string {

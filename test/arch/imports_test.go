@@ -11,8 +11,8 @@ import (
 // family (cluster, cluster/mesh) may import each other, as far as Go allows.
 var families = map[string]int{
 	"internal/config/textfile":   -1,
-	"test/testkit/port":          -1,
-	"test/testkit/tier":          -1,
+	"internal/testkit/port":      -1,
+	"internal/testkit/tier":      -1,
 	"internal/wait":              -2,
 	"internal/logging":           -1,
 	"protocol":                   0,
@@ -64,6 +64,7 @@ var families = map[string]int{
 	"internal/cli":               15,
 	".":                          18,
 	"test":                       20,
+	"internal/testkit":           19,
 	"test/reference":             21,
 	"cmd":                        19,
 	"loadtest":                   15,

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // TestReadmeCommands runs the blocks of README.md that are marked "sh run", each in one bash. They run in the tree, whose packages are

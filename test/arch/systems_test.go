@@ -13,7 +13,7 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // listed is a package as `go list` shows it.

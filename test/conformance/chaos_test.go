@@ -14,9 +14,9 @@ import (
 
 	"gamed/client"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 const (

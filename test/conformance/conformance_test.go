@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m, 4) }

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // TestBurstOnARealNode: in every library and dialect a guest makes more calls at once than the rate allows. All are executed in order. A

@@ -18,10 +18,10 @@ import (
 	"gamed/client"
 	"gamed/internal/auth"
 	"gamed/internal/child"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/port"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
-	"gamed/test/testkit/port"
-	"gamed/test/testkit/tier"
 )
 
 // proxy is a web proxy for which deploy/proxy has a file.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // waitingPlayer has joined a show that has not begun, and calls nothing.

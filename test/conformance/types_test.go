@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // generate writes the types of the games in the box, and a program that uses them, into a new directory.

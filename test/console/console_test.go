@@ -18,9 +18,9 @@ import (
 	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/node"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // start runs a node on free loopback ports until the test ends.

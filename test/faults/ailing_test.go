@@ -18,11 +18,11 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/internal/store/storetest"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // This file has the tests of rule 10: a node that answers heartbeats but makes no progress loses its partitions.

@@ -10,9 +10,9 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // TestBlockedHandlerHoldsUpItsWorkerOnly blocks a handler on node b, which has two workers. Everything else must continue:

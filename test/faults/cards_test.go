@@ -13,10 +13,10 @@ import (
 	"gamed/client"
 	"gamed/games/cards"
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // TestCards lets 60 bots play cards for coins. Meanwhile each node is killed, all lose their power, and all are upgraded to a version of

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"gamed/internal/shard"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/scenario"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // TestKill kills one of five nodes with 500 players, five times: Raft's leader, or another node. Its players must be served again within

@@ -12,12 +12,12 @@ import (
 
 	"gamed/client"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // TestManyEntities fills the memory of three nodes with 150,000 accounts. Then one node is killed and another one is drained, while 300

@@ -9,8 +9,8 @@ import (
 	"gamed/client"
 	"gamed/internal/admin"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
 	"gamed/internal/wait"
-	"gamed/test/testkit"
 )
 
 // servedOverDetour checks, right after the link between b and c was cut, that the players on both nodes are served.

@@ -14,8 +14,8 @@ import (
 
 	"gamed/client"
 	"gamed/internal/store/storetest"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit/tier"
 )
 
 // smallDisk mounts a file system of 24 MiB until the test ends, as directory b of the directory that it returns.

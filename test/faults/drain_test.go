@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
-	"gamed/test/testkit/tier"
 )
 
 // TestDrain stops a node with 5,000 players. The node must end within 2 s with exit code 0. Its players must continue on other nodes in

@@ -17,7 +17,7 @@ import (
 	"gamed/client"
 	"gamed/game"
 	"gamed/internal/child"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 var update = flag.Bool("update", false, "write testdata/releases/VERSION.zip for the changelog's newest version, unless it exists")

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"gamed/internal/store/storetest"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // onLoopback returns a cluster without nodes yet. A node joins only the nodes of its own cluster that are running.

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
-	"gamed/test/testkit/tier"
 )
 
 // TestLoss loses packets in all directions. At up to 10 % no node may be declared dead, and no partition may move. At any rate accounts

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 func TestMain(m *testing.M) {

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"gamed/internal/child"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // TestTwoNodesOfOneName starts a second node with the name of a running one. The new node must end with a clear message, and the cluster

@@ -13,8 +13,8 @@ import (
 	"gamed/client"
 	"gamed/internal/admin"
 	"gamed/internal/cluster/consensus"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // TestOwnerAndCopyDieTogether kills two of five nodes at the same moment, with --copies 1. All other players lose nothing. The accounts

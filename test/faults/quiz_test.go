@@ -7,10 +7,10 @@ import (
 	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // quiz is a show with one question. All players know the answer.

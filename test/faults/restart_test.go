@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // TestOneNodeRestarts kills one node of a cluster of 1, 2, 3 or 5 and starts it again: Raft's leader or another, with or without its disk,

@@ -9,8 +9,8 @@ import (
 
 	"gamed/client"
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit/tier"
 )
 
 // TestASilentMachine pauses a node without closing its connections, as when a machine loses its power. All its players must be served

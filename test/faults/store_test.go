@@ -18,10 +18,10 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/part"
 	"gamed/internal/store/storetest"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // stored is a cluster with a store.

@@ -23,10 +23,10 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store/archive"
 	"gamed/internal/store/storetest"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // socketURL makes a database for nodes in networks of their own: the URL leads to the server's Unix socket.

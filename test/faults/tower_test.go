@@ -19,10 +19,10 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // serveTower makes this test binary a gamed with the games till and tower. Players of tower monitor others and report what they are told.

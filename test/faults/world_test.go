@@ -15,14 +15,14 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/check"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/cluster/netlab"
 	"gamed/loadtest/report"
 	"gamed/loadtest/scenario"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // Promised time limits of the whole cluster.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // nuisance is a player who does one harmful thing as often as possible, with one connection at a time.

@@ -10,8 +10,8 @@ import (
 
 	"gamed/client"
 	"gamed/internal/part"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // TestTheCAIsReplaced replaces the mesh's certificate authority step by step, while the nodes run and a player deposits. A node that

@@ -14,8 +14,8 @@ import (
 	"gamed/client"
 	"gamed/game"
 	"gamed/internal/part"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // throttled is a connection that reads 512 kbit/s.

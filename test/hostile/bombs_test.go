@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // bombs are bytes that crash decoders that trust them. None is one well-formed value within the limits.

@@ -15,8 +15,8 @@ import (
 	"gamed/client"
 	"gamed/game"
 	"gamed/internal/part"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // startSmallCluster starts secured nodes with all games and data directories. The kernel kills each at its number of MiB.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"testing"
 
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // inControlGroup makes a command run where the kernel kills it at so many MiB. The limit is on the group above the process's own, as for

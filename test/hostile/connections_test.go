@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // TestConnectionFlood opens connections as fast as possible, more than the node may have open files, and leaves some open and silent. An

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"gamed/internal/part"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // TestOneClientCreatesLittle: a client creates as many rooms, accounts or waiting commands as its rate allows. The server's memory must

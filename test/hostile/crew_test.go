@@ -12,8 +12,8 @@ import (
 
 	"gamed/client"
 	"gamed/internal/part"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // crew is a group of honest players in one chat room.

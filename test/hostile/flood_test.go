@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // flooder sends 2,000 calls, 2,000 casts and 2,000 pings per second over one connection, and reads the answers.

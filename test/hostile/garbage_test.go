@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // flat is how much the process may grow, in MiB, however much garbage it gets. If the server believed a single false length, it would

@@ -12,9 +12,9 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/listener"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // guestToken asks for a new guest, or renews the token old.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // TestHalfOpenClient: a client disappears without closing its connection. The server must close it two heartbeats after its last frame.

@@ -13,9 +13,9 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // must calls an event and fails the test when the answer has another status.

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // pulse is a room that sends, for each word said, two values of which only the newest counts, and one tick that may be dropped.

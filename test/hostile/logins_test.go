@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // loginLimit is how long an honest login may take during an attack.

@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 func TestMain(m *testing.M) {

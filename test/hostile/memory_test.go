@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // resident is the process's present memory in bytes.

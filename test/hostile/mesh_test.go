@@ -15,9 +15,9 @@ import (
 	"gamed/internal/cluster"
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // The frames of a mesh link; see internal/cluster/mesh.

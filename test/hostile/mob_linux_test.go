@@ -14,8 +14,8 @@ import (
 
 	"gamed/internal/auth"
 	"gamed/internal/part"
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // abuse is one way to fill a server's memory within the rate limit.

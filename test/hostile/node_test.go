@@ -14,7 +14,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/child"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // node is one running gamed.

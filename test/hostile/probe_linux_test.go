@@ -13,8 +13,8 @@ import (
 	"time"
 	"unsafe"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // probe is a player who measures the server's response time. It begins just before the call is written. It ends when the kernel puts the

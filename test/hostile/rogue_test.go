@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // TestRogueNodes starts nodes that do not belong to the cluster. Each lacks something:

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // enter sends HELLO with a token on a new connection and returns the answer: WELCOME or GOAWAY.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 const blocked = "gamed_listener_connections_blocked"

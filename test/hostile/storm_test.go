@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // echoes lets connected players call echo at regular times, and returns all response times.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
 	"gamed/protocol"
-	"gamed/test/testkit"
 )
 
 // vault is a directory with the keys and certificates of a cluster. gamed's own commands create them.

@@ -23,10 +23,10 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/port"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/port"
+	"gamed/internal/testkit/tier"
 )
 
 const domain = "quiz.localhost" // Chromium resolves it by itself

@@ -18,10 +18,10 @@ import (
 	server "gamed"
 	"gamed/game"
 	"gamed/games/trivia"
+	"gamed/internal/testkit"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
 	shows "gamed/show"
-	"gamed/test/testkit"
 )
 
 // startEvening runs "gamed show start" without a file, with more environment variables. It returns the host's link.

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"gamed/client"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // pageFiles are what a browser loads for the players' page. It loads the files of one row at the same time.

@@ -22,11 +22,11 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/port"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
 	"gamed/protocol"
-	"gamed/test/testkit"
-	"gamed/test/testkit/port"
-	"gamed/test/testkit/tier"
 )
 
 const (

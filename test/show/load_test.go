@@ -4,7 +4,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // TestLoadTestsKeepTheirLimits runs make loadtest, which judges its latencies in the full tier.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m, 3) } // with few players the shows mostly wait

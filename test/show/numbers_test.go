@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/scenario"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 // TestShowNumbers reports what fairness and the third replica cost: how much longer than its time each question took, and the processor

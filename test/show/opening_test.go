@@ -15,8 +15,8 @@ import (
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/port"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/port"
 )
 
 // startLocalShow runs "gamed show start" with a node of its own. It returns the printed links by their labels.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"gamed/games/trivia"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // scriptedLibrary takes the place of gamed.js, so that a test decides what a page gets and when. It records answers and wake locks.

@@ -9,9 +9,9 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
 )
 
 const topic = "trivia:show"

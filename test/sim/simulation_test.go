@@ -22,8 +22,8 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/internal/store/storetest"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 var follow = flag.String("follow", "", "run one seed, and print its trace with the messages and holders of this key, for example player/p3")

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // status is the result of a test, as the table shows it.

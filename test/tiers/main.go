@@ -26,7 +26,7 @@ import (
 	"syscall"
 	"time"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 var (

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // exclusive are the packages that have the machine to themselves in the ci tier. They load it fully, or their nodes would lose leases

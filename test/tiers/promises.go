@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // promisePages name the tests that must run.

@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // jobTimeout ends a test binary that hangs. The longest tests of the full tier take about 20 minutes.

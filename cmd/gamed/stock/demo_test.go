@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // demoing runs `gamed demo`. Lines that are written to in are commands at its prompt.

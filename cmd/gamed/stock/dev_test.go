@@ -14,8 +14,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"gamed/client"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 // background runs a program until the test ends, and returns its output.

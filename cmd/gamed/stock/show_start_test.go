@@ -11,7 +11,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/cli"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // evening is a run of "gamed show start".

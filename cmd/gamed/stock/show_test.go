@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func TestShowRunHostsAShow(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 	"gamed/internal/child"
 	"gamed/internal/cli"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // TestMain makes this test binary behave like gamed when it is called by that name. So tests can start real processes.

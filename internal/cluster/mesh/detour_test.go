@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // triangle runs a test with three linked nodes that use TLS. Each node believes that the others reach every node.

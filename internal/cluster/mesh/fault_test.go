@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // bubble runs two meshes, a and z, that are linked over a simulated network.

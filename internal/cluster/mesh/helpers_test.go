@@ -17,7 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/envelope"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

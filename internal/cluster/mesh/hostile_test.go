@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // TestRefusals: every kind of refusal names its reason, and is counted and reported once on each side. Other links are not affected.

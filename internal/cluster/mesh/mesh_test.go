@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func greeting(self, to NodeID, lane Lane, seq uint64) *hello {

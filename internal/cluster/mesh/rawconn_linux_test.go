@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // The sender on a quiet node writes by itself. It must not wait for a peer that does not read, and the rest must follow in order.

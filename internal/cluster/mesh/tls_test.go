@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"gamed/internal/auth"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // authority is a CA for a test.

@@ -6,7 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // sections is a copy that applies changes.

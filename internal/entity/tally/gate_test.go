@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/part"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"gamed/internal/part"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -14,8 +14,8 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard/actor"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 // asker has a pool with one game, "x", and the answers that the pool sent.

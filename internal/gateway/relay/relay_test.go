@@ -19,8 +19,8 @@ import (
 	"gamed/internal/part"
 
 	"gamed/internal/envelope"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

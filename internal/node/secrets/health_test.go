@@ -18,7 +18,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/config"
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 func TestACertificateThatEndsIsAFinding(t *testing.T) {

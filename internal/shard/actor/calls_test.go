@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func TestCallsAreBounded(t *testing.T) {

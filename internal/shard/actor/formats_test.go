@@ -6,7 +6,7 @@ import (
 
 	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope/envelopetest"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func TestFormats(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func TestOneReceiverMayHave1024Waiting(t *testing.T) {

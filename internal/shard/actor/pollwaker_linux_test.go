@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // No item is missed, whether it comes before WaitOnPoller, at its beginning, or later.

@@ -8,8 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
-	"gamed/test/testkit/tier"
 )
 
 type timerKey struct{ scope, name string }

@@ -19,8 +19,8 @@ import (
 
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 func open(t *testing.T, dir string, opt Options) *Store {

@@ -20,8 +20,8 @@ import (
 
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 func compactAll(t testing.TB, s *Store) {

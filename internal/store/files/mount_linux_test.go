@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"testing"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // mountSmall mounts a file system of 3 MiB at dir until the test ends.

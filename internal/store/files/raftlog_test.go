@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"gamed/test/testkit"
+	"gamed/internal/testkit"
 )
 
 // A node that forgets its last write can vote twice, or lose a table that it has confirmed.

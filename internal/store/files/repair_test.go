@@ -14,8 +14,8 @@ import (
 
 	"gamed/internal/state"
 	"gamed/internal/store"
-	"gamed/test/testkit"
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
 )
 
 const (

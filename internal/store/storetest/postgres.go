@@ -20,9 +20,9 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/port"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/test/testkit/port"
-	"gamed/test/testkit/tier"
 )
 
 // Postgres is a server of its own, in a temporary directory, on a loopback port.

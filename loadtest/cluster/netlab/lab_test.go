@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

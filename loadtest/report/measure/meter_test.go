@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/test/testkit/tier"
+	"gamed/internal/testkit/tier"
 )
 
 // TestAStallCountsForEveryCall is the reason for due times: a server stands still for two seconds. Each call that was due meanwhile must

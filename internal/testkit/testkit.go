@@ -31,10 +31,10 @@ import (
 	"go.uber.org/goleak"
 
 	"gamed/internal/child"
+	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
 	"gamed/loadtest/report"
-	"gamed/test/testkit/tier"
 )
 
 // Timeout ends a wait for something that hangs. Only a test that fails waits so long.
