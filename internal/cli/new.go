@@ -84,7 +84,7 @@ To update gamed, replace that directory.`,
 const vendorDir = "third_party/gamed"
 
 // vendored are the files and directories of gamed that a server and its tests need.
-var vendored = []string{"go.mod", "go.sum", "LICENSE", "gamed.go", "client", "clients/js", "game", "games", "internal", "protocol",
+var vendored = []string{"go.mod", "go.sum", "LICENSE", "gamed.go", "client", "sdk/js", "game", "games", "internal", "protocol",
 	"show", "load", "loadtest/check", "loadtest/cluster", "loadtest/command", "loadtest/crowd", "loadtest/report"}
 
 // starterFiles returns the module's files by name. It takes over gamed's own requirements and checksums, so the module builds without

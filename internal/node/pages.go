@@ -5,8 +5,8 @@ import (
 	"io/fs"
 	"net/http"
 
-	"gamed/clients/js"
 	"gamed/internal/part"
+	"gamed/sdk/js"
 )
 
 // defaultPagePolicy lets a page run only its own files. So a nickname that a page shows carelessly cannot run as a script and read the

@@ -75,7 +75,7 @@ var families = map[string]int{
 	"loadtest/cmd":               19,
 	"loadtest/bench":             19,
 	"examples":                   19,
-	"clients/js":                 0,
+	"sdk/js":                     0,
 	"deploy":                     15,
 	"internal/child":             13,
 }

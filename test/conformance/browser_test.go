@@ -30,7 +30,7 @@ func browser(t *testing.T) *Driver {
 	chromium := tier.RequireProgram(t, "chromium", "chromium")
 	connected := make(chan net.Conn, 1)
 	files := http.NewServeMux()
-	files.Handle("/", http.FileServer(http.Dir("../../clients/js")))
+	files.Handle("/", http.FileServer(http.Dir("../../sdk/js")))
 	files.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
 		_, _ = io.WriteString(w, browserPage)

@@ -27,10 +27,10 @@ func libraries() []library {
 	all := []library{
 		{name: "go", hasBoth: true, start: goDriver},
 		{name: "python", hasBoth: true, start: func(t *testing.T) *Driver {
-			return program(t, tier.RequireProgram(t, "python3", "python3"), "-B", "../../clients/python/driver.py")
+			return program(t, tier.RequireProgram(t, "python3", "python3"), "-B", "../../sdk/python/driver.py")
 		}},
 		{name: "js", start: func(t *testing.T) *Driver {
-			return program(t, tier.RequireProgram(t, "node", "nodejs"), "../../clients/js/driver.js")
+			return program(t, tier.RequireProgram(t, "node", "nodejs"), "../../sdk/js/driver.js")
 		}},
 		{name: "browser", prefix: "ws://", start: browser},
 		{name: "csharp", hasBoth: true, start: func(t *testing.T) *Driver {
@@ -38,8 +38,8 @@ func libraries() []library {
 			mono := tier.RequireProgram(t, "mono", "mono-runtime")
 			exe := filepath.Join(t.TempDir(), "driver.exe")
 			out, err := exec.CommandContext(t.Context(), mcs, "-langversion:7", "-warnaserror", "-main:Driver", "-out:"+exe,
-				"../../clients/csharp/Driver.cs", "../../clients/csharp/Example.cs",
-				"../../clients/csharp/Gamed.cs").CombinedOutput()
+				"../../sdk/csharp/Driver.cs", "../../sdk/csharp/Example.cs",
+				"../../sdk/csharp/Gamed.cs").CombinedOutput()
 			if err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}

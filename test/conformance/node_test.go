@@ -76,7 +76,7 @@ func TestReadmes(t *testing.T) {
 	} {
 		t.Run(c.folder, func(t *testing.T) {
 			tier.RequireProgram(t, c.program, c.aptPackage)
-			folder, err := filepath.Abs("../../clients/" + c.folder)
+			folder, err := filepath.Abs("../../sdk/" + c.folder)
 			testkit.Must(t, err)
 			readme, err := os.ReadFile(filepath.Join(folder, "README.md"))
 			testkit.Must(t, err)

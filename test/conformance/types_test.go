@@ -38,7 +38,7 @@ func TestGeneratedTypeScript(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
 	tsc := tier.RequireProgram(t, "tsc", "node-typescript")
-	library, err := os.ReadFile("../../clients/js/gamed.d.ts")
+	library, err := os.ReadFile("../../sdk/js/gamed.d.ts")
 	testkit.Must(t, err)
 	dir := generate(t, "games.d.ts", "typed.ts", "--ts", "--import", "./gamed")
 	testkit.Must(t, os.WriteFile(filepath.Join(dir, "gamed.d.ts"), library, 0o600))
@@ -50,7 +50,7 @@ func TestGeneratedCSharp(t *testing.T) {
 	t.Parallel()
 	mcs := tier.RequireProgram(t, "mcs", "mono-mcs")
 	mono := tier.RequireProgram(t, "mono", "mono-runtime")
-	library, err := filepath.Abs("../../clients/csharp/Gamed.cs")
+	library, err := filepath.Abs("../../sdk/csharp/Gamed.cs")
 	testkit.Must(t, err)
 	dir := generate(t, "Games.cs", "Typed.cs", "--csharp")
 	runIn(t, dir, mcs, "-langversion:7", "-warnaserror", "Typed.cs", "Games.cs", library)
@@ -72,5 +72,5 @@ func TestJavaScriptKeepsLargeIntegersAndBytes(t *testing.T) {
 func TestJavaScriptBundlesWithoutFlags(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
-	runIn(t, "../../clients/js", tier.RequireProgram(t, "esbuild", "esbuild"), "gamed.js", "--bundle")
+	runIn(t, "../../sdk/js", tier.RequireProgram(t, "esbuild", "esbuild"), "gamed.js", "--bundle")
 }

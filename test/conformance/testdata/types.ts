@@ -1,5 +1,5 @@
 // The types of gamed.d.ts, used as an app would. The test compiles this file and does not run it.
-import { connect, GamedError, Room } from "../../../clients/js/gamed";
+import { connect, GamedError, Room } from "../../../sdk/js/gamed";
 async function f() {
   const game = connect(["ws://localhost:7300"], { token: async () => "x", session: "last" });
   game.on("connected", ({ resumed }) => console.log(resumed)).on("lost", (e: GamedError) => console.log(e.code));

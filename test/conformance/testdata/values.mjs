@@ -1,6 +1,6 @@
 // Sends values that JSON lacks to the game echo at the address in the first argument.
 import assert from "node:assert/strict";
-import { connect } from "../../../clients/js/gamed.js";
+import { connect } from "../../../sdk/js/gamed.js";
 
 for (const msgpack of [false, true]) {
   const game = connect(process.argv[2], { name: "ann-" + msgpack, msgpack });
