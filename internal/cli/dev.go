@@ -17,9 +17,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/internal/child"
 	"gamed/internal/config"
 	"gamed/internal/node"
+	"gamed/internal/subprocess"
 )
 
 func newDev(e *Env) *cobra.Command {
@@ -64,7 +64,7 @@ type devServer struct {
 	buildDir    string // the directory of the programs
 	playersAddr string // the address for players
 	version     int
-	node        atomic.Pointer[child.Process]
+	node        atomic.Pointer[subprocess.Process]
 }
 
 func (d *devServer) logf(format string, args ...any) {

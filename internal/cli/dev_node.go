@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"gamed/internal/admin"
-	"gamed/internal/child"
+	"gamed/internal/subprocess"
 	"gamed/internal/wait"
 )
 
@@ -19,15 +19,15 @@ import (
 const devNodeTimeout = 30 * time.Second
 
 // startNode runs a program as a node beside the present one, and waits until it is ready.
-func (d *devServer) startNode(ctx context.Context, executable string) (*child.Process, error) {
+func (d *devServer) startNode(ctx context.Context, executable string) (*subprocess.Process, error) {
 	d.version++
 	cmd := exec.Command(executable, d.nodeArgs()...)
 	cmd.Env = append([]string{"GAMED_LOG_LEVEL=warn"}, d.env.Environ...)
 	cmd.Stdout = d.env.Stderr
 	cmd.Stderr = d.env.Stderr
 
-	p, err := child.Serve(ctx, cmd)
-	if _, hasEnded := errors.AsType[*child.ExitError](err); hasEnded { // its log has been shown
+	p, err := subprocess.Serve(ctx, cmd)
+	if _, hasEnded := errors.AsType[*subprocess.ExitError](err); hasEnded { // its log has been shown
 		return nil, errors.New("the program ended at its start")
 	} else if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (d *devServer) nodeArgs() []string {
 }
 
 // stopNode drains a node and waits for its end.
-func stopNode(p *child.Process) {
+func stopNode(p *subprocess.Process) {
 	if p.Terminate(devNodeTimeout) != nil {
 		_ = p.Kill() // nothing else can be done
 	}

@@ -12,13 +12,13 @@ import (
 	"syscall"
 	"testing"
 
-	"gamed/internal/child"
+	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )
 
 // serveProcess starts `gamed serve` on free ports and returns when it has printed its addresses.
-func serveProcess(t *testing.T, args ...string) *child.Process {
+func serveProcess(t *testing.T, args ...string) *subprocess.Process {
 	t.Helper()
 	return testkit.Serve(t, exec.Command("gamed"), args...)
 }
@@ -42,7 +42,7 @@ func listArchive(t *testing.T, file string) (names string) {
 }
 
 // exitCode waits for the end of a process.
-func exitCode(t *testing.T, p *child.Process) int {
+func exitCode(t *testing.T, p *subprocess.Process) int {
 	t.Helper()
 	testkit.Await(t, p.Node+" ends", func() bool { return !p.IsAlive() })
 	return p.ExitCode()
@@ -100,7 +100,7 @@ func TestProcessesFormAClusterAndEnd(t *testing.T) {
 		t.Errorf("a second b: exit code %d\n%s", code, twin.Log())
 	}
 
-	for _, p := range []*child.Process{b, a} {
+	for _, p := range []*subprocess.Process{b, a} {
 		testkit.Must(t, p.Signal(syscall.SIGTERM))
 		if code := exitCode(t, p); code != exitOK {
 			t.Errorf("%s after SIGTERM: exit code %d", p.Node, code)

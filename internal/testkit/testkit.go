@@ -30,7 +30,7 @@ import (
 	"github.com/rogpeppe/go-internal/lockedfile"
 	"go.uber.org/goleak"
 
-	"gamed/internal/child"
+	"gamed/internal/subprocess"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/loadtest/cluster"
@@ -135,10 +135,10 @@ func Await(t testing.TB, what string, isTrue func() bool) {
 
 // Serve runs a gamed serve command on free loopback ports until the test ends. It adds the subcommand and args to the command. If the test
 // fails, it prints the node's log.
-func Serve(t testing.TB, cmd *exec.Cmd, args ...string) *child.Process {
+func Serve(t testing.TB, cmd *exec.Cmd, args ...string) *subprocess.Process {
 	t.Helper()
 	cmd.Args = slices.Concat(cmd.Args, []string{"serve"}, cluster.OnLoopback, args)
-	p, err := child.Serve(t.Context(), cmd)
+	p, err := subprocess.Serve(t.Context(), cmd)
 	Must(t, err)
 
 	t.Cleanup(func() {

@@ -6,7 +6,7 @@
 //	_, err = nodes.Kill("b")
 //	err = nodes.AwaitHealthy(ctx, time.Minute)
 //
-// [Nodes] is a cluster of processes (package child), on free loopback ports or in a network of its own (package netlab). It kills
+// [Nodes] is a cluster of processes (package subprocess), on free loopback ports or in a network of its own (package netlab). It kills
 // each by its pid, in Close at the latest. On Linux the nodes also die when the process that started them dies.
 //
 // [Nodes.FetchViews] asks each node how it sees the cluster. [CheckMeshed], [CheckSameTable] and [CheckHealthy] check the answers.

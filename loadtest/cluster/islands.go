@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"gamed/internal/child"
+	"gamed/internal/subprocess"
 )
 
 // IslandName returns the name of an island, counted from 1. Its nodes have the names of the hub's, with this before them.
@@ -39,7 +39,7 @@ func (n *Nodes) AddIsland(ctx context.Context) (*Nodes, error) {
 func (n *Nodes) Bridge(ctx context.Context, island *Nodes, topic string, flags ...string) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, n.opt.Binary, append([]string{"bridge", topic, "--hub-addr", strings.Join(n.playerPortAddrs(), ","),
 		"--addr", strings.Join(island.playerPortAddrs(), ",")}, flags...)...)
-	child.KillWithParent(cmd)
+	subprocess.KillWithParent(cmd)
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a bridge: %w", err)
 	}

@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"gamed/internal/child"
+	"gamed/internal/subprocess"
 	"gamed/loadtest/cluster/netlab"
 )
 
@@ -62,7 +62,7 @@ type Nodes struct {
 
 // process is one run of a node, with what the test has done to it.
 type process struct {
-	*child.Process
+	*subprocess.Process
 	isExitExpected atomic.Bool // the test has ended it, or is about to
 	isFrozen       atomic.Bool // it is paused with SIGSTOP
 }
@@ -169,7 +169,7 @@ func (n *Nodes) Start(ctx context.Context, name string, extra StartOptions) erro
 		cmd.Stderr = log
 	}
 
-	p, err := child.Serve(ctx, cmd)
+	p, err := subprocess.Serve(ctx, cmd)
 	if err != nil {
 		return fmt.Errorf("start node %s: %w", name, err)
 	}
@@ -248,7 +248,7 @@ func (n *Nodes) processes() []*process {
 }
 
 // Process returns the last process of a node, also when it has ended. It returns nil if the node has never run.
-func (n *Nodes) Process(name string) *child.Process {
+func (n *Nodes) Process(name string) *subprocess.Process {
 	for _, p := range n.processes() {
 		if p.Node == name {
 			return p.Process

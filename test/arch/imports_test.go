@@ -77,7 +77,7 @@ var families = map[string]int{
 	"examples":                   19,
 	"sdk/js":                     0,
 	"deploy":                     15,
-	"internal/child":             13,
+	"internal/subprocess":        13,
 }
 
 // only narrows what a family may import of ours, beyond its level.

@@ -17,7 +17,7 @@ import (
 
 	"gamed/client"
 	"gamed/internal/auth"
-	"gamed/internal/child"
+	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/port"
 	"gamed/internal/testkit/tier"
@@ -62,7 +62,7 @@ func (p proxy) start(t *testing.T, nodes *cluster.Nodes) string {
 
 	cmd := exec.CommandContext(t.Context(), tier.RequireProgram(t, p.program, p.aptPackage), p.args...)
 	cmd.Dir, cmd.Stderr = dir, t.Output()
-	child.KillWithParent(cmd)
+	subprocess.KillWithParent(cmd)
 	testkit.Must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context has killed it
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}

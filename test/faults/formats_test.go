@@ -16,7 +16,7 @@ import (
 
 	"gamed/client"
 	"gamed/game"
-	"gamed/internal/child"
+	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 )
 
@@ -87,11 +87,11 @@ func runItself(t *testing.T, args ...string) {
 	}
 }
 
-func serveDirectory(t *testing.T, dir string) *child.Process {
+func serveDirectory(t *testing.T, dir string) *subprocess.Process {
 	return testkit.Serve(t, exec.CommandContext(t.Context(), itself(t)), "--node", "a", "--data-dir", dir)
 }
 
-func dialAccount(t *testing.T, node *child.Process, number int) (call func(topic, event string, payload map[string]any) game.Payload) {
+func dialAccount(t *testing.T, node *subprocess.Process, number int) (call func(topic, event string, payload map[string]any) game.Payload) {
 	c, err := client.Dial(t.Context(), []string{node.Players}, client.Options{Name: fmt.Sprint("p", number), DialTimeout: testkit.Timeout})
 	testkit.Must(t, err)
 	t.Cleanup(c.Abort)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/child"
+	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/loadtest/cluster"
@@ -51,13 +51,13 @@ func TestARestartElsewhere(t *testing.T) {
 func (w *world) refused(nodes *cluster.Nodes, name string, with cluster.StartOptions, text string, want int) {
 	w.t.Helper()
 	err := nodes.Start(w.t.Context(), name, with)
-	exit, hasEnded := errors.AsType[*child.ExitError](err)
+	exit, hasEnded := errors.AsType[*subprocess.ExitError](err)
 	if !hasEnded {
 		w.must(err)
 		p := nodes.Process(name)
 		_, _ = nodes.ExpectExit(name) // fails only when it has ended already
 		testkit.Await(w.t, name+" ends", func() bool { return !p.IsAlive() })
-		exit = &child.ExitError{Code: p.ExitCode(), Log: p.Log()}
+		exit = &subprocess.ExitError{Code: p.ExitCode(), Log: p.Log()}
 	}
 
 	isRightCode := exit.Code == want || want == 0

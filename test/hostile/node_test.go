@@ -13,13 +13,13 @@ import (
 	"testing"
 
 	"gamed/internal/admin"
-	"gamed/internal/child"
+	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 )
 
 // node is one running gamed.
 type node struct {
-	*child.Process
+	*subprocess.Process
 	t        testing.TB
 	forgiven bool // the test expects errors in the log
 	panics   bool // the test expects handlers that panic

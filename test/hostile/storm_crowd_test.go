@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/child"
+	"gamed/internal/subprocess"
 )
 
 // stormVariable is an environment variable with the address of a server. With it this test binary attacks that address until its standard
@@ -165,7 +165,7 @@ func newStorm(t *testing.T, n *node) *raging {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), stormVariable+"="+n.Players)
 	cmd.Stderr = os.Stderr
-	child.KillWithParent(cmd)
+	subprocess.KillWithParent(cmd)
 
 	in, err := cmd.StdinPipe()
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"gamed/internal/child"
 	"gamed/internal/cli"
+	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 )
 
@@ -43,7 +43,7 @@ func newTerminal() *terminal {
 func (t *terminal) run(args ...string) int { return cli.Run(args, &t.Env) }
 
 // oneNode runs a node until the test ends.
-func oneNode(t *testing.T) *child.Process {
+func oneNode(t *testing.T) *subprocess.Process {
 	t.Helper()
 	p := testkit.Serve(t, exec.Command("gamed"))
 	testkit.Await(t, "the node", func() bool { return newTerminal().run("health", "--admin", p.Admin) == exitOK })

@@ -1,5 +1,5 @@
-// Package child runs gamed serve as a child process: for gamed dev, the load tool and tests. On Linux it dies with its parent.
-package child
+// Package subprocess runs gamed serve as a child process: for gamed dev, the load tool and tests. On Linux it dies with its parent.
+package subprocess
 
 import (
 	"bufio"
