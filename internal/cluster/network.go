@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"gamed/internal/plug"
+	"gamed/internal/blackhole"
 )
 
 // network is everything that this package uses to listen and to dial. Tests replace it and run whole clusters over a network in memory.
@@ -43,7 +43,7 @@ func (systemNetwork) listenGossip(ip string, port int, logger *log.Logger) (goss
 // pluggedNetwork is the real network for a node whose plug can be pulled. Gossip needs no plug: to it a closed port is as good as silence.
 type pluggedNetwork struct {
 	systemNetwork
-	plug *plug.Plug
+	plug *blackhole.Plug
 }
 
 func (n pluggedNetwork) listen(addr string) (net.Listener, error) { return n.plug.Listen(addr) }

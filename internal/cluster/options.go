@@ -14,10 +14,10 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/blackhole"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/envelope"
-	"gamed/internal/plug"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 	"gamed/protocol"
@@ -74,7 +74,7 @@ type Options struct {
 	OnTable func(*shard.Table) // gets every new table, in order, on one goroutine; may be nil
 	OnEvent func(Event)        // is called on the same goroutine as OnTable; may be nil
 
-	Plug *plug.Plug // lets the demo silence the node's links; may be nil
+	Plug *blackhole.Plug // lets the demo silence the node's links; may be nil
 
 	network network // nil: the real network of this machine
 }

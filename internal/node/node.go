@@ -27,6 +27,7 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/admin/ops"
+	"gamed/internal/blackhole"
 	"gamed/internal/budget"
 	"gamed/internal/cluster"
 	"gamed/internal/cluster/clock"
@@ -40,7 +41,6 @@ import (
 	"gamed/internal/node/secrets"
 	"gamed/internal/part"
 	"gamed/internal/player"
-	"gamed/internal/plug"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -61,7 +61,7 @@ type Options struct {
 	Metrics    []prometheus.Collector  // more metrics
 	Registry   *prometheus.Registry    // gets all metrics; nil: one of its own
 	CheckToken TokenCheck              // for tokens that are not the cluster's own; may be nil
-	Plug       *plug.Plug              // lets the demo silence the links to other nodes; may be nil
+	Plug       *blackhole.Plug         // lets the demo silence the links to other nodes; may be nil
 
 	// NodeRoutes returns more Routes, which need the node. It runs during New, when only HasGame works. May be nil.
 	NodeRoutes func(*Node) map[string]http.Handler

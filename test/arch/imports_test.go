@@ -17,7 +17,7 @@ var families = map[string]int{
 	"internal/logging":           -1,
 	"protocol":                   0,
 	"internal/config":            0,
-	"internal/plug":              0,
+	"internal/blackhole":         0,
 	"internal/limit":             0,
 	"internal/budget":            1,
 	"internal/wsclient":          1,

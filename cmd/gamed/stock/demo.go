@@ -14,10 +14,10 @@ import (
 	"gamed/game"
 	"gamed/games/quizzes"
 	"gamed/internal/admin"
+	"gamed/internal/blackhole"
 	"gamed/internal/cli"
 	"gamed/internal/config"
 	"gamed/internal/node"
-	"gamed/internal/plug"
 	"gamed/internal/wait"
 	"gamed/show/autohost"
 )
@@ -123,7 +123,7 @@ type demoNode struct {
 	number    int // its number at the prompt
 	addrs     node.Addrs
 	server    *node.Node
-	plug      *plug.Plug
+	plug      *blackhole.Plug
 	cancel    context.CancelFunc
 	done      chan struct{} // closed after Run has returned
 	err       error         // returned by Run; read it only after done is closed
@@ -272,7 +272,7 @@ func (d *demo) gossipAddrs() (addrs []string) {
 const anyPort = "127.0.0.1:0"
 
 func (d *demo) startNode(cluster, name, playersAddr string, expectedNodes int, joinAddrs []string) (*demoNode, error) {
-	power := &plug.Plug{}
+	power := &blackhole.Plug{}
 	players, err := power.Listen(playersAddr)
 	if err != nil {
 		return nil, fmt.Errorf("start node %s: %w", name, err)

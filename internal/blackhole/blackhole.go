@@ -1,8 +1,8 @@
-// Package plug makes the sockets of a node fall silent, as those of a machine that has lost its power.
+// Package blackhole makes the sockets of a node fall silent, as those of a machine that has lost its power.
 //
 // A node that is killed closes its sockets, so its peers and players learn of its end at once. The demo's nodes share one process, and
 // cannot be stopped by a signal. Their sockets pass through a [Plug] instead.
-package plug
+package blackhole
 
 import (
 	"io"
