@@ -5,13 +5,13 @@ package main
 import (
 	"os"
 
-	"gamed/cmd/gamed/stock"
 	"gamed/internal/cli"
+	"gamed/internal/demo"
 )
 
 var version string // set with -ldflags "-X main.version=…"
 
 func main() {
 	cli.Version = version
-	os.Exit(stock.Program().Main(os.Args[1:]))
+	os.Exit(demo.Program().Main(os.Args[1:]))
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"gamed/cmd/gamed/stock"
 	"gamed/internal/cli"
 	"gamed/internal/config"
+	"gamed/internal/demo"
 )
 
 func writeCommands(p *page) error {
 	var root *cobra.Command
-	program := stock.Program()
+	program := demo.Program()
 	extend := program.Extend
 	program.Extend = func(command *cobra.Command, e *cli.Env) {
 		extend(command, e)

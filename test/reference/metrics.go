@@ -12,8 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"gamed/cmd/gamed/stock"
 	"gamed/internal/cli"
+	"gamed/internal/demo"
 	"gamed/internal/node"
 	"gamed/loadtest/cluster"
 )
@@ -56,7 +56,7 @@ func listNodeMetrics() ([]metric, error) {
 	}
 	defer os.RemoveAll(dir)
 
-	program := stock.Program()
+	program := demo.Program()
 	settings, err := program.ParseFlags(append([]string{"--data-dir", dir}, cluster.OnLoopback...))
 	if err != nil {
 		return nil, err

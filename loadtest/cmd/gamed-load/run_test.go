@@ -13,10 +13,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	"gamed/cmd/gamed/stock"
 	"gamed/games"
 	"gamed/internal/catalog"
 	"gamed/internal/config"
+	"gamed/internal/demo"
 	"gamed/internal/node"
 	"gamed/loadtest/check"
 	"gamed/loadtest/command"
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	case os.Args[1] == "generator":
 		main()
 	default:
-		os.Exit(stock.Program().Main(os.Args[1:]))
+		os.Exit(demo.Program().Main(os.Args[1:]))
 	}
 }
 

@@ -1,4 +1,4 @@
-package stock
+package demo
 
 import (
 	"bytes"
@@ -91,7 +91,7 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 
 	dir := filepath.Join(t.TempDir(), "duel")
 	for _, want := range []int{exitOK, exitUsage} { // the second time it must not overwrite
-		if code, _, errs := gamed(t, "new", dir, "--source", "../../.."); code != want {
+		if code, _, errs := gamed(t, "new", dir, "--source", "../.."); code != want {
 			t.Fatalf("exit code %d: %s", code, errs)
 		}
 	}
@@ -102,7 +102,7 @@ func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
 	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", "{{if not .Standard}}{{.Dir}}{{end}}")
 	list.Dir = dir
 
-	checkout, _ := filepath.Abs("../../..")
+	checkout, _ := filepath.Abs("../..")
 	if out, err := list.Output(); err != nil || bytes.Contains(out, []byte(checkout+"/")) || bytes.Contains(out, []byte("gamed/games")) {
 		t.Fatalf("the module needs the checkout, or links a game of the box (%v):\n%s", err, out)
 	}

@@ -1,6 +1,6 @@
-// Package stock is the program gamed: the built-in games, and the commands that belong to them (demo, show, ingest). A server with other
+// Package demo is the program gamed: the built-in games, and the commands that belong to them (demo, show, ingest). A server with other
 // games does not link it.
-package stock
+package demo
 
 import (
 	"github.com/spf13/cobra"
