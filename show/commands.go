@@ -14,9 +14,9 @@ import (
 	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/cli"
+	"gamed/internal/show/autohost"
+	"gamed/internal/show/showfile"
 	"gamed/protocol"
-	"gamed/show/autohost"
-	"gamed/show/showfile"
 )
 
 func newShow(e *cli.Env, opt Options) *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"gamed/games/trivia"
-	"gamed/show/showfile"
+	"gamed/internal/show/showfile"
 )
 
 // hallFlags are the flags for a show's pace and names. One that is given replaces what the file says.

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"gamed/internal/cli"
-	"gamed/show/showfile"
+	"gamed/internal/show/showfile"
 )
 
 // importResult is what the host's page learns about a file of questions.

@@ -14,8 +14,8 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/show/showfile"
 	"gamed/protocol"
-	"gamed/show/showfile"
 )
 
 const maxPictureFileBytes = 64 << 20 // before scaling

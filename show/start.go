@@ -22,9 +22,9 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/logging"
 	"gamed/internal/node"
+	"gamed/internal/show/showfile"
 	"gamed/internal/wait"
 	"gamed/protocol"
-	"gamed/show/showfile"
 )
 
 // showTarget is where the commands start and export find a show: on the node of "gamed show start", or with --addr on a cluster.

@@ -18,8 +18,8 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/config"
 	"gamed/internal/node"
+	"gamed/internal/show/autohost"
 	"gamed/internal/wait"
-	"gamed/show/autohost"
 )
 
 // showTopic returns the room in which the bots play. Islands need one with branches.

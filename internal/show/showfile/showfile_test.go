@@ -252,7 +252,7 @@ func TestErrorsNameTheLine(t *testing.T) {
 }
 
 func TestTheExampleOfTheREADME(t *testing.T) {
-	if s, warnings, err := Read("../../examples/questions.csv", nil); err != nil || len(warnings) > 0 || len(s.Questions) != 5 {
+	if s, warnings, err := Read("../../../examples/questions.csv", nil); err != nil || len(warnings) > 0 || len(s.Questions) != 5 {
 		t.Errorf("%s, %v", summary(s), err)
 	}
 }
