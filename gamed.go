@@ -23,10 +23,10 @@ import (
 	"gamed/internal/catalog"
 	"gamed/internal/cli"
 	"gamed/internal/listener"
+	"gamed/internal/loadtest/command"
 	"gamed/internal/node"
 	"gamed/internal/wait"
-	"gamed/load"
-	"gamed/loadtest/command"
+	"gamed/loadtest"
 	"gamed/protocol"
 )
 
@@ -41,8 +41,8 @@ type Options struct {
 	// Extensions add games together with their routes and commands. Package show is one.
 	Extensions []Extension
 
-	// Scenarios are load tests of the games. With any, [MainWith] has the command load. Package load explains how to write one.
-	Scenarios []load.Scenario
+	// Scenarios are load tests of the games. With any, [MainWith] has the command load. Package loadtest explains how to write one.
+	Scenarios []loadtest.Scenario
 
 	// Commands are further commands of [MainWith].
 	Commands []Command
@@ -114,7 +114,7 @@ func (o Options) addCommands(root *cobra.Command, e *cli.Env) {
 }
 
 // newLoadCommand returns the command load. It has flags, signals and exit codes of its own, which it shares with gamed-load.
-func newLoadCommand(name string, scenarios []load.Scenario) *cobra.Command {
+func newLoadCommand(name string, scenarios []loadtest.Scenario) *cobra.Command {
 	program := command.Program{Name: name, IsServer: true,
 		Example: `  PROGRAM --players 2000 --fault '5s:kill n2; 10s:start n2'   # three nodes of this program; one dies and comes back
   PROGRAM --stages '30s:0-5000, 2m:5000' --html report.html   # up to 5,000 turns a second, and a page with charts

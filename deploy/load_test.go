@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/scenario"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/scenario"
 )
 
 func (s *stack) testLoadProfile(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -85,7 +86,10 @@ const vendorDir = "third_party/gamed"
 
 // vendored are the files and directories of gamed that a server and its tests need.
 var vendored = []string{"go.mod", "go.sum", "LICENSE", "gamed.go", "client", "sdk/js", "game", "games", "internal", "protocol",
-	"show", "load", "loadtest/check", "loadtest/cluster", "loadtest/command", "loadtest/crowd", "loadtest/report"}
+	"show", "loadtest"}
+
+// notVendored are the directories below those that only gamed's own programs and tests need.
+var notVendored = []string{"internal/demo", "internal/loadtest/scenario", "internal/testkit", "loadtest/bench", "loadtest/cmd"}
 
 // starterFiles returns the module's files by name. It takes over gamed's own requirements and checksums, so the module builds without
 // `go mod tidy`.
@@ -119,7 +123,8 @@ func readSources(checkout fs.FS, root string, files map[string]string) error {
 		if err != nil {
 			return err
 		}
-		isLeftOut := entry.Name() == "testdata" || entry.Name()[0] == '.' || strings.HasSuffix(file, "_test.go")
+		isLeftOut := entry.Name() == "testdata" || entry.Name()[0] == '.' || strings.HasSuffix(file, "_test.go") ||
+			slices.Contains(notVendored, file)
 		switch {
 		case isLeftOut && entry.IsDir():
 			return fs.SkipDir

@@ -30,11 +30,11 @@ import (
 	"github.com/rogpeppe/go-internal/lockedfile"
 	"go.uber.org/goleak"
 
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/report"
 	"gamed/internal/subprocess"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/report"
 )
 
 // Timeout ends a wait for something that hangs. Only a test that fails waits so long.

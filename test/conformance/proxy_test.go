@@ -17,11 +17,11 @@ import (
 
 	"gamed/client"
 	"gamed/internal/auth"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/port"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // proxy is a web proxy for which deploy/proxy has a file.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // waitingPlayer has joined a show that has not begun, and calls nothing.

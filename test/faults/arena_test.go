@@ -16,10 +16,10 @@ import (
 
 	"gamed/client"
 	"gamed/game"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 

@@ -8,11 +8,11 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // TestBlockedHandlerHoldsUpItsWorkerOnly blocks a handler on node b, which has two workers. Everything else must continue:

@@ -12,10 +12,10 @@ import (
 
 	"gamed/client"
 	"gamed/games/cards"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 

@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/scenario"
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/check"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/scenario"
 )
 
 // TestKill kills one of five nodes with 500 players, five times: Raft's leader, or another node. Its players must be served again within

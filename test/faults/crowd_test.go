@@ -11,13 +11,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"gamed/client"
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/report"
+	"gamed/internal/loadtest/scenario"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/report"
-	"gamed/loadtest/scenario"
 )
 
 // TestManyEntities fills the memory of three nodes with 150,000 accounts. Then one node is killed and another one is drained, while 300

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // TestFlippedBitsLoseNoBalance kills all three nodes again and again. Each time one random bit flips in one node's files. All balances must

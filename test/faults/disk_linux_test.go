@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"gamed/client"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // smallDisk mounts a file system of 24 MiB until the test ends, as directory b of the directory that it returns.

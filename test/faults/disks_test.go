@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // This file has the faults of disks: power cuts that drop what was not synced, flipped bits, and slow syncs.

@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/report"
+	"gamed/internal/loadtest/scenario"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/check"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/report"
-	"gamed/loadtest/scenario"
 )
 
 // TestDrain stops a node with 5,000 players. The node must end within 2 s with exit code 0. Its players must continue on other nodes in

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // onLoopback returns a cluster without nodes yet. A node joins only the nodes of its own cluster that are running.

@@ -10,19 +10,19 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"gamed/client"
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/report"
+	"gamed/internal/loadtest/scenario"
 	"gamed/internal/part"
 	"gamed/internal/wait"
-	"gamed/load"
-	"gamed/loadtest/check"
-	"gamed/loadtest/report"
-	"gamed/loadtest/scenario"
+	"gamed/loadtest"
 	"gamed/protocol"
 )
 
 // teller is a player who deposits, withdraws and reads its balance, up to three calls at a time. Now and then it moves to another node. It
 // records every call, and the history must be linearizable.
 type teller struct {
-	*load.Player
+	*loadtest.Player
 	account     string // its topic
 	durableOnly bool   // a node that is cut off may answer reads and refusals from old state, so they are not recorded
 
@@ -37,7 +37,7 @@ const maxDoubts = 6
 // playLedger plays the tellers. With hasTills, two of three have their account in a room of the game till.
 func playLedger(ctx context.Context, site scenario.Site, durableOnly, hasTills bool) (*report.Report, error) {
 	tellers := make([]teller, site.Players)
-	play := func(ctx context.Context, p *load.Player) error {
+	play := func(ctx context.Context, p *loadtest.Player) error {
 		if err := p.Login(ctx, client.Options{}); err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func playLedger(ctx context.Context, site scenario.Site, durableOnly, hasTills b
 		return nil
 	}
 
-	r, err := load.Scenario{Name: "ledger", Play: play, MayLoseSessions: true}.Run(ctx, site)
+	r, err := loadtest.Scenario{Name: "ledger", Play: play, MayLoseSessions: true}.Run(ctx, site)
 	for i := 0; err == nil && i < len(tellers); i++ {
 		if t := &tellers[i]; t.Player != nil { // otherwise the report says that it could not log in
 			r.AddViolations(JudgeAccount(t.Name, t.history)...)

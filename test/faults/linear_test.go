@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"gamed/loadtest/check"
+	"gamed/internal/loadtest/check"
 
 	"github.com/anishathalye/porcupine"
 )

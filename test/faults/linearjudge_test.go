@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"gamed/loadtest/check"
+	"gamed/internal/loadtest/check"
 )
 
 // during returns an operation between two times in seconds.

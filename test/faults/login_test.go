@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 

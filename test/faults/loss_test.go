@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/cluster/netlab"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/cluster/netlab"
 )
 
 // TestLoss loses packets in all directions. At up to 10 % no node may be declared dead, and no partition may move. At any rate accounts

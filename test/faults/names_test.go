@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // TestTwoNodesOfOneName starts a second node with the name of a running one. The new node must end with a clear message, and the cluster

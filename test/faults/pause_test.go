@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
 )
 
 // TestPause pauses a process. After a second it continues as if nothing had happened. After a longer pause other nodes have replaced it,

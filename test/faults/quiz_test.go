@@ -6,11 +6,11 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
 )
 
 // quiz is a show with one question. All players know the answer.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 

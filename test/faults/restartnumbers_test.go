@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // TestRestartNumbers stops one of three nodes that have a million idle accounts, and starts it again. What it receives then is compared

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // TestASilentMachine pauses a node without closing its connections, as when a machine loses its power. All its players must be served

@@ -12,11 +12,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/cluster/netlab"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/cluster/netlab"
 )
 
 // TestSoak breaks a cluster of five nodes again and again, two faults at a time, while players deposit, withdraw, transfer and talk. Under

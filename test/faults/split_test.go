@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/cluster/netlab"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/cluster/netlab"
 	"gamed/protocol"
 )
 

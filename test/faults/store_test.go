@@ -16,12 +16,12 @@ import (
 
 	"gamed/client"
 	"gamed/internal/admin"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
 )
 
 // stored is a cluster with a store.

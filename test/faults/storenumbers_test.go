@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"gamed/client"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/store/archive"
@@ -26,7 +27,6 @@ import (
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
 )
 
 // socketURL makes a database for nodes in networks of their own: the URL leads to the server's Unix socket.

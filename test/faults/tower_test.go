@@ -17,11 +17,11 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/catalog"
 	"gamed/internal/cli"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 

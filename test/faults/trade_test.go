@@ -8,12 +8,12 @@ import (
 
 	"gamed/client"
 	"gamed/game"
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/report"
+	"gamed/internal/loadtest/scenario"
 	"gamed/internal/part"
 	"gamed/internal/wait"
-	"gamed/load"
-	"gamed/loadtest/check"
-	"gamed/loadtest/report"
-	"gamed/loadtest/scenario"
+	"gamed/loadtest"
 )
 
 // trade is a group of players who send each other money while something is broken. At the end each balance must be exactly what was
@@ -31,10 +31,10 @@ const (
 
 func playTrade(ctx context.Context, site scenario.Site) (*report.Report, error) {
 	t := &trade{names: make([]string, site.Players), due: make([]atomic.Int64, site.Players)}
-	return load.Scenario{Name: "trade", Play: t.play, MayLoseSessions: true}.Run(ctx, site)
+	return loadtest.Scenario{Name: "trade", Play: t.play, MayLoseSessions: true}.Run(ctx, site)
 }
 
-func (t *trade) play(ctx context.Context, v *load.Player) error {
+func (t *trade) play(ctx context.Context, v *loadtest.Player) error {
 	t.names[v.Number] = v.Name
 	if err := v.Login(ctx, client.Options{}); err != nil {
 		return err
@@ -52,7 +52,7 @@ func (t *trade) play(ctx context.Context, v *load.Player) error {
 	return nil
 }
 
-func (t *trade) transfer(ctx context.Context, v *load.Player) {
+func (t *trade) transfer(ctx context.Context, v *loadtest.Player) {
 	to, amount := (v.Number+1+v.Random.IntN(len(t.names)-1))%len(t.names), 1+v.Random.Int64N(99)
 	if err := t.insist(ctx, v, "transfer", part.NewMap().Int("amount", amount).Text("to", t.names[to])); err != nil {
 		v.Fail(string(check.CallRefused), "transfer of %d: %v", amount, err)
@@ -63,7 +63,7 @@ func (t *trade) transfer(ctx context.Context, v *load.Player) {
 }
 
 // insist sends one operation with the same id until it is acknowledged, or refused for good.
-func (t *trade) insist(ctx context.Context, v *load.Player, event string, operation *part.Map) error {
+func (t *trade) insist(ctx context.Context, v *loadtest.Player, event string, operation *part.Map) error {
 	payload := operation.Text("id", fmt.Sprint(t.ids.Add(1))).Payload()
 	for {
 		_, err := v.Call(ctx, "bank:", event, payload)
@@ -80,7 +80,7 @@ func (t *trade) insist(ctx context.Context, v *load.Player, event string, operat
 }
 
 // audit compares a balance with the acknowledged operations.
-func (t *trade) audit(ctx context.Context, v *load.Player) {
+func (t *trade) audit(ctx context.Context, v *loadtest.Player) {
 	kind, due := check.CallUnanswered, t.due[v.Number].Load()
 	err := wait.Poll(ctx, arrivalLimit, func() error {
 		has, err := balanceOf(v.Call(ctx, "bank:", "balance", nil))

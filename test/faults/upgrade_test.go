@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 // TestRollingUpgrade replaces the nodes one after the other, under load, with a build that has a new kind of message and new fields.

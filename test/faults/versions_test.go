@@ -9,9 +9,9 @@ import (
 	"time"
 
 	internal "gamed/internal/cluster"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
 )
 
 // TestTwoVersions runs nodes of different versions in one cluster, under load. They work together if both support a common version of the

@@ -15,14 +15,14 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/cluster/netlab"
+	"gamed/internal/loadtest/report"
+	"gamed/internal/loadtest/scenario"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/check"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/cluster/netlab"
-	"gamed/loadtest/report"
-	"gamed/loadtest/scenario"
 )
 
 // Promised time limits of the whole cluster.

@@ -14,8 +14,8 @@ import (
 
 	"gamed/internal/cli"
 	"gamed/internal/demo"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/node"
-	"gamed/loadtest/cluster"
 )
 
 // descriptionPattern matches prometheus.Desc.String, which is the only way to read a Desc.

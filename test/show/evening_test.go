@@ -18,8 +18,8 @@ import (
 	server "gamed"
 	"gamed/game"
 	"gamed/games/trivia"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
-	"gamed/loadtest/cluster"
 	"gamed/protocol"
 	shows "gamed/show"
 )

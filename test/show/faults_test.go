@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"gamed/games/trivia"
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/cluster/netlab"
+	"gamed/internal/loadtest/scenario"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/cluster/netlab"
-	"gamed/loadtest/scenario"
 )
 
 // faultKind is a fault with its time line for cluster.ParseFaults. In it, BEGIN and END stand for times, LENGTH for the time between them,

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"gamed/games/trivia"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
 )
 
 // flood is what hostile players send, each within the limit of 60 frames a second.

@@ -22,10 +22,10 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/port"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 	"gamed/protocol"
 )
 

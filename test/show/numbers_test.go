@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/scenario"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/scenario"
 )
 
 // TestShowNumbers reports what fairness and the third replica cost: how much longer than its time each question took, and the processor

@@ -9,9 +9,9 @@ import (
 
 	"gamed/client"
 	"gamed/games/trivia"
+	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
-	"gamed/loadtest/cluster"
 )
 
 const topic = "trivia:show"

@@ -21,7 +21,7 @@ var exclusive = []string{"deploy", "test/faults", "test/hostile", "test/show"}
 
 // realTime are the packages whose tests run one at a time in the full tier. They judge real time, or put load on real nodes.
 var realTime = slices.Concat(exclusive,
-	[]string{"loadtest/scenario", "internal/node", "test/console", "test/conformance", "internal/demo"})
+	[]string{"internal/loadtest/scenario", "internal/node", "test/console", "test/conformance", "internal/demo"})
 
 // sharedWidth is how many of the other packages run at once in the ci tier. Many of their tests only wait.
 const sharedWidth = 4

@@ -21,8 +21,8 @@ import (
 	"gamed/games/echo"
 	"gamed/internal/catalog"
 	"gamed/internal/cli"
+	"gamed/internal/loadtest/report/measure"
 	"gamed/internal/part"
-	"gamed/loadtest/report/measure"
 )
 
 const (

@@ -17,9 +17,9 @@ import (
 
 	"gamed/client"
 	"gamed/internal/config"
+	"gamed/internal/loadtest/command"
+	"gamed/internal/loadtest/report"
 	"gamed/internal/part"
-	"gamed/loadtest/command"
-	"gamed/loadtest/report"
 )
 
 // exact runs the tool and returns its report. The exit code must be 0.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/loadtest/command"
-	"gamed/loadtest/scenario"
+	"gamed/internal/loadtest/command"
+	"gamed/internal/loadtest/scenario"
 )
 
 func main() { os.Exit(newProgram().Main(os.Args[1:])) }

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/loadtest/scenario/recording"
 	"gamed/internal/wait"
-	"gamed/loadtest/cluster"
-	"gamed/loadtest/scenario/recording"
 )
 
 func newRecordCommand(stop <-chan struct{}) *cobra.Command {

@@ -17,11 +17,11 @@ import (
 	"gamed/internal/catalog"
 	"gamed/internal/config"
 	"gamed/internal/demo"
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/command"
+	"gamed/internal/loadtest/report"
+	"gamed/internal/loadtest/scenario"
 	"gamed/internal/node"
-	"gamed/loadtest/check"
-	"gamed/loadtest/command"
-	"gamed/loadtest/report"
-	"gamed/loadtest/scenario"
 )
 
 // TestMain also lets the test binary stand in for gamed and for generators, so that nothing has to be built.

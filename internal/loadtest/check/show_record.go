@@ -1,0 +1,226 @@
+package check
+
+import (
+	"time"
+
+	"gamed/client"
+	"gamed/internal/loadtest/report/measure"
+	"gamed/protocol"
+)
+
+// ShowRecord is everything that the players saw in a show.
+type ShowRecord struct {
+	Topic string
+	Show  Show // the show as the host opened it
+	Bots  []*BotRecord
+	Ended bool    // every bot got the winners
+	Kill  *Killed // nil: no node was killed
+	// HasPowerCut says that all holders of some partitions died, and started from the store. That may undo the last second, so pushes may be
+	// missing or come again, and young sessions may be lost. It excuses nothing else.
+	HasPowerCut bool
+	Resumes     int // how often the host resumed the show after a long stoppage
+	// Stopped contains the nodes that were paused for a while.
+	Stopped []string
+	// Late is how late the generators woke up. When they are late, the times in the record are late too.
+	Late measure.Latency
+}
+
+// Killed describes the killed node.
+type Killed struct {
+	Node     string    `json:"node"`
+	Question int       `json:"question"`
+	At       time.Time `json:"at"`
+	Home     bool      `json:"home"` // the node owned the show's room
+}
+
+// BotRecord is what one player sent and received.
+type BotRecord struct {
+	Name    string
+	Problem string // why the player could not take part; "": it did
+	Joined  uint64 // offset of the stream when the player joined
+	Pushes  []Received
+	Answers []Answer
+	Turns   []Turn // one for each question of the show, also for those that the player never saw
+
+	Connections []Connection
+
+	Sessions   uint64 // sessions begun; more than one means that one was lost
+	Duplicates uint64 // pushes that came twice
+	Ended      string // why the server ended the session; "": it did not
+
+	Balance    int64
+	HasBalance bool
+
+	// What the event "me" said at the end.
+	HasStatus bool
+	Role      string
+	Points    int64
+	Excused   int // number of questions
+
+	OnKilled    bool // the player was connected to the killed node
+	Unprobed    bool // the player did not measure Recovered, see maxProbes
+	Reconnected time.Duration
+	Recovered   time.Duration // from the kill until a call succeeded that was begun after it; 0: never, or there was no kill
+}
+
+// roleWinner is the role of a player who has won.
+const roleWinner = "winner"
+
+// Turn is what a player who is still in wants to do in one question, and what came of it. Times count from when the question appeared.
+type Turn struct {
+	Choices []int64       // what the player presses first: nothing, one choice, or two at the same moment
+	Planned time.Duration // how long the player needs
+
+	Offered   time.Duration // how long the countdown ran; 0: the player never saw the question open
+	IsPressed bool
+	Took      time.Duration // until the press, or until the player found the question closed; above Planned if the generator was late
+	// GeneratorLag is how long the question and the answer may have waited inside the generator, unseen by the player and by the server.
+	GeneratorLag time.Duration
+}
+
+// pressTime returns when the player pressed, or would have.
+func (t Turn) pressTime() time.Duration { return max(t.Took, t.Planned) }
+
+// connectedNodeAt returns the node that the bot was connected to at a time.
+func (b *BotRecord) connectedNodeAt(then time.Time) (node string) {
+	for _, c := range b.Connections {
+		if !c.At.After(then) {
+			node = c.Node
+		}
+	}
+	return node
+}
+
+// RecordKillImpact adds how the kill of a node affected the player.
+func (b *BotRecord) RecordKillImpact(k *Killed) {
+	b.OnKilled = b.connectedNodeAt(k.At) == k.Node
+	for _, c := range b.Connections {
+		if b.OnKilled && b.Reconnected == 0 && c.Resumed && c.At.After(k.At) {
+			b.Reconnected = c.At.Sub(k.At)
+		}
+	}
+}
+
+// Received is a push and the time when it arrived.
+type Received struct {
+	client.Push
+	At time.Time
+}
+
+// Unknown is the code of a call whose outcome is unknown.
+const Unknown = "unknown"
+
+// Answer is one attempt to answer a question.
+type Answer struct {
+	Q      int
+	Choice int64
+	Sent   time.Time
+	Done   time.Time
+	Code   string // "ok", the server's code, or Unknown
+	Got    int64  // with ok: the choice that counts
+	GotQ   int
+	Err    string
+}
+
+// isInDoubt reports whether the answer may or may not count. A gateway says unavailable after 10 s, also when a slow owner has the answer.
+func (a *Answer) isInDoubt() bool {
+	return a.Code == Unknown || a.Code == string(protocol.CodeUnavailable)
+}
+
+// Stoppage says how much a question was delayed. Times are in ms.
+type Stoppage struct {
+	Question int   `json:"q"`
+	Stopped  int64 `json:"stoppage_ms"` // as the result says
+	Longer   int64 `json:"longer_ms"`   // from the first player who got the question to the first who got the result, less the question's time
+}
+
+// Stoppages returns an entry for each question whose opening and result a player has heard.
+func (r *ShowRecord) Stoppages() (list []Stoppage) {
+	type key struct {
+		event    string
+		question int
+	}
+	first := map[key]Received{}
+	for _, b := range r.Bots {
+		for _, v := range b.Pushes {
+			if v.Topic != r.Topic {
+				continue
+			}
+			f := v.Payload.Fields()
+			k := key{v.Event, int(f.IntOr("q", 0))}
+			if seen, known := first[k]; !known || v.At.Before(seen.At) {
+				first[k] = v
+			}
+		}
+	}
+
+	for q := 1; q <= len(r.Show.Questions); q++ {
+		question, wasAsked := first[key{"question", q}]
+		result, hasResult := first[key{"result", q}]
+		if wasAsked && hasResult {
+			f := result.Payload.Fields()
+			longer := result.At.Sub(question.At) - r.questionTime(q)
+			list = append(list, Stoppage{Question: q, Stopped: f.IntOr("stoppage_ms", 0), Longer: max(longer.Milliseconds(), 0)})
+		}
+	}
+	return list
+}
+
+// Summary returns what the players heard: the number of questions, the winners, and how far apart two players get the same push.
+func (r *ShowRecord) Summary() (questions int, winners, share int64, spread measure.Latency) {
+	type key struct { // after a power cut an offset may have had two pushes
+		event  string
+		offset uint64
+	}
+	spans := map[key]*Span{}
+	for _, b := range r.Bots {
+		for _, v := range b.Pushes {
+			if v.Topic != r.Topic || v.Event == "state" {
+				continue
+			}
+
+			k := key{v.Event, v.Offset}
+			s := spans[k]
+			if s == nil {
+				s = &Span{v.At, v.At}
+				spans[k] = s
+				switch t := decodeShowPush(v.Event, v.Payload); v.Event {
+				case "result":
+					questions = max(questions, int(t.question))
+				case "winners":
+					winners = t.count
+					share = t.share
+				}
+			}
+
+			if v.At.Before(s.From) {
+				s.From = v.At
+			}
+			if v.At.After(s.To) {
+				s.To = v.At
+			}
+		}
+	}
+
+	spreads := measure.NewHistogram()
+	for _, s := range spans {
+		spreads.Add(s.To.Sub(s.From))
+	}
+	return questions, winners, share, spreads.Latency()
+}
+
+// Show is what the judge knows of a show. It is not the game's own type, so that a server with a load test does not link the game.
+type Show struct {
+	Questions   []Question
+	Prize       int64
+	IsForPoints bool // otherwise it is an elimination
+	Places      int  // with points: the best so many share the prize
+}
+
+// Question is one question of a show.
+type Question struct {
+	Text    string
+	Choices []string
+	Answer  int     // index of the right choice, from 0
+	Seconds float64 // how long it is open
+}

@@ -1,0 +1,111 @@
+package command
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"gamed/internal/auth"
+	"gamed/internal/loadtest/crowd"
+)
+
+// tokenLifetime is how long the players' tokens are valid: longer than any test.
+const tokenLifetime = 7 * 24 * time.Hour
+
+// accessOptions say how players get into a secured cluster.
+type accessOptions struct {
+	keyFile, cluster, tokenFile string
+	tls, webSocket              bool
+	caFile                      string
+}
+
+func (o *accessOptions) registerFlags(f *pflag.FlagSet) {
+	f.StringVar(&o.keyFile, "auth-key-file", "", "make a token for each player with the signing key in this `FILE`, see gamed token")
+	f.StringVar(&o.cluster, "cluster", "gamed", "`NAME` of the cluster that these tokens are for")
+	f.StringVar(&o.tokenFile, "token-file", "",
+		"take the players' tokens from this `FILE`, one in each line; a show needs one more, of a host, after those of the players")
+	f.BoolVar(&o.tls, "tls", false, "connect by TLS")
+	f.StringVar(&o.caFile, "ca", "", "check the nodes' certificates with the authorities in this PEM `FILE`; implies --tls "+
+		"(default: those of the system)")
+	f.BoolVar(&o.webSocket, "websocket", false, "connect by WebSocket instead of plain TCP")
+}
+
+// applyToLoad adds the options to the load.
+func (o *accessOptions) applyToLoad(l *crowd.Load, players int) error {
+	l.WebSocket = o.webSocket
+	if o.tls || o.caFile != "" {
+		l.TLS = &tls.Config{}
+	}
+
+	if o.caFile != "" {
+		roots, err := auth.LoadRoots(o.caFile, nil)
+		if err != nil {
+			return fmt.Errorf("--ca: %w", err)
+		}
+		l.TLS.RootCAs = roots.Pool()
+	}
+
+	switch {
+	case o.keyFile != "" && o.tokenFile != "":
+		return errors.New("--auth-key-file and --token-file exclude each other")
+	case o.keyFile != "":
+		return o.useMintedTokens(l)
+	case o.tokenFile != "":
+		return o.useTokensFromFile(l, players)
+	}
+	return nil
+}
+
+// useMintedTokens makes a token whenever a player needs one.
+func (o *accessOptions) useMintedTokens(l *crowd.Load) error {
+	keys, err := auth.ReadKeys(o.keyFile)
+	if err != nil {
+		return fmt.Errorf("--auth-key-file: %w", err)
+	}
+
+	i := slices.IndexFunc(keys, (*auth.Key).CanSign)
+	if i < 0 {
+		return fmt.Errorf("--auth-key-file: %s has no key that signs; the half that only checks is for nodes", o.keyFile)
+	}
+
+	l.Identify = func(_ int, name, role string) (string, string) {
+		now := time.Now()
+		token, _ := auth.Mint(keys[i], o.cluster, auth.Claims{Player: name, Role: role}, now, now.Add(tokenLifetime)) // the key can sign
+		return name, token
+	}
+	return nil
+}
+
+// useTokensFromFile takes the tokens from a file. A token contains the player's name.
+func (o *accessOptions) useTokensFromFile(l *crowd.Load, players int) error {
+	text, err := os.ReadFile(o.tokenFile)
+	if err != nil {
+		return fmt.Errorf("--token-file: %w", err)
+	}
+
+	tokens := strings.Fields(string(text))
+	if len(tokens) < players {
+		return fmt.Errorf("--token-file: %s has %d tokens for %d players", o.tokenFile, len(tokens), players)
+	}
+
+	names := make([]string, len(tokens))
+	for i, token := range tokens {
+		if names[i], err = auth.PlayerNamedIn(token); err != nil {
+			return fmt.Errorf("--token-file: line %d of %s: %w", i+1, o.tokenFile, err)
+		}
+	}
+
+	l.Identify = func(number int, name, _ string) (string, string) {
+		if number >= len(tokens) {
+			return name, ""
+		}
+		return names[number], tokens[number]
+	}
+	return nil
+}

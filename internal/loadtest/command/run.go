@@ -1,0 +1,172 @@
+// Package command is the command line of a load test: of gamed-load, and of the command load in a server with scenarios. It starts or finds
+// the nodes, spreads the players over processes, and writes the reports.
+//
+// Exit codes: 0 all is well, 1 a promise was broken or a limit was exceeded, 2 wrong usage, 3 no node could be reached, 130 interrupted.
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/loadtest/cluster"
+)
+
+// The exit codes.
+const (
+	ExitOK          = 0
+	ExitBroken      = 1
+	ExitUsage       = 2
+	ExitConnect     = 3
+	ExitInterrupted = 130
+)
+
+// Errors that only choose the exit code. The report has the details.
+var (
+	errBroken      = errors.New("a promise was broken, or a limit was exceeded")
+	errInterrupted = errors.New("interrupted")
+)
+
+// Program is a load tool.
+type Program struct {
+	Name      string // in help and errors, such as "mygame load"
+	Example   string // for the help; PROGRAM stands for Name
+	Scenarios []Scenario
+
+	// IsServer says that the executable is a server, and this its command load. The nodes are then started from it, and the first scenario
+	// is the default.
+	IsServer bool
+	// Commands returns further commands; it may be nil. They must end when stop is closed.
+	Commands func(stop <-chan struct{}) []*cobra.Command
+}
+
+// Main runs the command line, and returns the exit code. The first SIGINT or SIGTERM ends the load, so that the results so far can be
+// judged. The second one ends the process.
+func (p Program) Main(args []string) int {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	stop := make(chan struct{})
+	go func() {
+		<-signals
+		close(stop)
+		for first := time.Now(); time.Since(first) < time.Second; { // timeout(1) and make send one signal twice
+			<-signals
+		}
+		os.Exit(ExitInterrupted)
+	}()
+	return p.Run(context.Background(), args, stop, os.Stdout, os.Stderr)
+}
+
+// Run executes the command line and returns the exit code. args does not contain the program's name. When stop is closed, the load ends
+// early and the results so far are reported.
+func (p Program) Run(ctx context.Context, args []string, stop <-chan struct{}, stdout, stderr io.Writer) int {
+	root := p.newRootCommand(args, stdout, stderr, func(ctx context.Context, o *options) error { return o.playAndReport(ctx, args, stop) })
+	root.AddCommand(newCompareCommand(stdout), p.newAgentCommand(stop, stdout, stderr), p.newGeneratorCommand(stderr))
+	if p.Commands != nil {
+		root.AddCommand(p.Commands(stop)...)
+	}
+
+	checkCommandNames(root)
+	err := root.ExecuteContext(ctx)
+	switch {
+	case err == nil:
+		return ExitOK
+	case errors.Is(err, errBroken):
+		return ExitBroken
+	case errors.Is(err, errInterrupted):
+		return ExitInterrupted
+	}
+
+	fmt.Fprintf(stderr, "%s: %v\n", p.Name, err)
+	if errors.Is(err, cluster.ErrConnect) {
+		return ExitConnect
+	}
+	return ExitUsage
+}
+
+// checkCommandNames panics if two commands have the same name. Otherwise a scenario called verify would silently hide that command.
+func checkCommandNames(root *cobra.Command) {
+	isTaken := map[string]bool{"help": true}
+	for _, c := range root.Commands() {
+		if isTaken[c.Name()] {
+			panic("gamed: the command load has a scenario or command " + c.Name() + " already: choose another name")
+		}
+		isTaken[c.Name()] = true
+	}
+}
+
+// newRootCommand returns the command with all scenarios. It calls play with the options of the scenario that args name.
+func (p Program) newRootCommand(args []string, stdout, stderr io.Writer, play func(context.Context, *options) error) *cobra.Command {
+	newCommand := func(s Scenario) *cobra.Command {
+		return newScenarioCommand(&options{program: p, scenario: s, stdout: stdout, stderr: stderr}, play)
+	}
+
+	scenarios := append(slices.Clone(p.Scenarios), newVerifyScenario())
+	const long = "Load a cluster with players, and judge what they saw. Without --addr or --compose it starts nodes of its own."
+	root := &cobra.Command{Long: long}
+	if p.IsServer {
+		root = newCommand(scenarios[0])
+		root.Long = long + "\nWithout a command it plays the scenario " + scenarios[0].Name + "."
+	}
+
+	root.Use = "load"
+	root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: p.Name}
+	root.Example = strings.ReplaceAll(p.Example, "PROGRAM", p.Name)
+	root.SilenceUsage = true
+	root.SilenceErrors = true
+	root.CompletionOptions.DisableDefaultCmd = p.IsServer
+	root.SetArgs(append([]string{}, args...)) // for nil, cobra would take those of the process
+	root.SetOut(stdout)
+	root.SetErr(stderr)
+
+	for _, s := range scenarios {
+		root.AddCommand(newCommand(s))
+	}
+	return root
+}
+
+// generatorArgs returns the arguments that make the executable a generator.
+func (p Program) generatorArgs() []string {
+	if p.IsServer {
+		return []string{"load", "generator"}
+	}
+	return []string{"generator"}
+}
+
+// newScenarioCommand returns the command of a scenario.
+func newScenarioCommand(o *options, play func(context.Context, *options) error) *cobra.Command {
+	s := o.scenario
+	cmd := &cobra.Command{Use: s.Name, Short: s.Short, Args: cobra.NoArgs}
+	if s.Read != nil {
+		cmd.Use = s.Name + " FILE"
+		cmd.Args = cobra.ExactArgs(1)
+	}
+
+	o.registerFlags(cmd.Flags())
+	cmd.MarkFlagsMutuallyExclusive("addr", "compose", "demo")
+	if s.Flags != nil {
+		s.Flags(cmd.Flags())
+	}
+
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if s.Read != nil {
+			players, err := s.Read(args[0])
+			if err != nil {
+				return err
+			}
+			o.players = cmp.Or(o.players, players)
+		}
+		return play(cmd.Context(), o)
+	}
+	return cmd
+}

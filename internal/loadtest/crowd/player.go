@@ -1,0 +1,135 @@
+package crowd
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"net"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"gamed/client"
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/report"
+	"gamed/protocol"
+)
+
+// VirtualPlayer is the identity and the connections of one player. Only one goroutine at a time may call Login.
+type VirtualPlayer struct {
+	*client.Client // nil before the first login
+	Name           string
+	Number         int    // in this process, from 0
+	Island         string // "": the player is on the site's own cluster
+
+	crowd  *Crowd
+	token  string
+	random *rand.Rand
+
+	mu           sync.Mutex // guards the fields below
+	connections  []check.Connection
+	dialingSince time.Time // when the first attempt after the last WELCOME began; zero: there was none
+}
+
+// NewPlayer returns a player who has not logged in yet. name is a suggestion: with tokens from a file, the token decides.
+func (c *Crowd) NewPlayer(number int, name, role string) *VirtualPlayer {
+	v := &VirtualPlayer{crowd: c, Name: name, Number: number, random: c.NewRandom(uint64(number))}
+	if c.Load.Identify != nil {
+		v.Name, v.token = c.Load.Identify(number, name, role)
+	}
+	return v
+}
+
+// ClientOptions returns the options of the player's client.
+func (v *VirtualPlayer) ClientOptions() client.Options {
+	o := client.Options{Name: v.Name, Dialer: v.Dial, OnConnect: v.recordConnection,
+		CallTimeout: 15 * time.Second, DialTimeout: 30 * time.Second, BackoffMax: 500 * time.Millisecond}
+	if v.crowd.Load.generator != nil {
+		o.ConnectTimeout = 20 * time.Second // with the wait for its turn, see maxConcurrentDials. The connect itself has 3 s
+	}
+	if v.token != "" {
+		o.Name = ""
+		o.Token = v.token
+	}
+	return o
+}
+
+// Dial opens a connection for the player's client.
+func (v *VirtualPlayer) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	v.mu.Lock()
+	if v.dialingSince.IsZero() {
+		v.dialingSince = time.Now()
+	}
+	v.mu.Unlock()
+
+	return v.crowd.dialNode(ctx, addr)
+}
+
+// recordConnection records a WELCOME.
+func (v *VirtualPlayer) recordConnection(w client.Connected) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	now := time.Now()
+	took := now.Sub(cmp.Or(v.dialingSince, now)) // it is zero if the call for the WELCOME before came after this connection had begun
+	v.dialingSince = time.Time{}
+	v.crowd.Meter.RecordWelcome(took, w.Resumed)
+	v.connections = append(v.connections, check.Connection{At: now, Node: w.Node, Resumed: w.Resumed, Missed: w.Missed, Took: took})
+}
+
+// Connections returns the player's connections so far, the oldest first.
+func (v *VirtualPlayer) Connections() []check.Connection {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.Clone(v.connections)
+}
+
+// Login begins a new session. It tries the nodes in random order. Otherwise all players of a killed node would go to the same neighbour.
+// After an error the player keeps the client that it had.
+func (v *VirtualPlayer) Login(ctx context.Context, o client.Options) error {
+	first := slices.Clone(v.crowd.At)
+	rest := slices.Clone(v.crowd.Addrs)
+	rest = slices.DeleteFunc(rest, func(addr string) bool { return slices.Contains(first, addr) })
+	v.random.Shuffle(len(first), reflect.Swapper(first))
+	v.random.Shuffle(len(rest), reflect.Swapper(rest))
+
+	addrs := append(first, rest...)
+	for i := range addrs {
+		addrs[i] = v.Island + addrs[i]
+	}
+
+	c, err := client.Dial(ctx, addrs, o)
+	if err == nil {
+		v.Client = c
+	}
+	return err
+}
+
+// Logout ends the player's session, if it has one.
+func (v *VirtualPlayer) Logout() {
+	if v.Client != nil {
+		_ = v.Close() // always nil
+	}
+}
+
+// Probe returns nil if the cluster serves a client's player. It works whichever games the server has: the refusal of a server without the
+// game echo comes from the player's entity too.
+func Probe(ctx context.Context, c *client.Client) error {
+	_, err := c.Call(ctx, "echo:", "probe", nil)
+	if report.IsError(OutcomeCode(err)) {
+		return err
+	}
+	return nil
+}
+
+// OutcomeCode is the code of a call for the record.
+func OutcomeCode(err error) string {
+	if err == nil {
+		return string(protocol.CodeOK)
+	}
+	if code, known := client.CodeOf(err); known {
+		return string(code)
+	}
+	return check.Unknown
+}

@@ -1,0 +1,98 @@
+package report
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/report/measure"
+)
+
+// Limits decide whether a load test passes, besides the promises.
+type Limits struct {
+	P99    time.Duration // of the calls; 0: any
+	Errors float64       // in percent of the calls; below 0: any
+	Lost   int64         // how many things may be lost
+
+	isErrorsChosen bool // the user has set Errors
+}
+
+// The values of Report.TooSlow.
+const (
+	GeneratorTooSlow = "generator" // it woke up late for its calls, so its machine was busy
+	ClusterTooSlow   = "cluster"   // the generator was on time, and waited for answers
+)
+
+// SetErrors reads the limit for errors, such as 0.1%.
+func (l *Limits) SetErrors(text string) (err error) {
+	if l.Errors, err = strconv.ParseFloat(strings.TrimSuffix(text, "%"), 64); err != nil || !(l.Errors >= 0 && l.Errors <= 100) {
+		return fmt.Errorf("%q: want a percentage such as 0.1%%", text)
+	}
+	l.isErrorsChosen = true
+	return nil
+}
+
+// CheckLimits compares the report with the limits. What is exceeded makes the report not OK.
+//
+// Turns that were never sent count as failed calls. If the generator itself was late, they say nothing about the cluster, and the verdict
+// says that the speed is not judged. But a limit that the user has set is only held by a run that had the whole load.
+func (r *Report) CheckLimits(l Limits) {
+	r.Exceeded = nil
+	r.TooSlow = r.findWhoWasTooSlow()
+	excused := int64(0)
+	if hasOwnLimit := l.P99 > 0 || l.isErrorsChosen; r.TooSlow == GeneratorTooSlow && !hasOwnLimit {
+		excused = r.Codes[measure.Unsent]
+	}
+
+	exceeded := func(format string, args ...any) { r.Exceeded = append(r.Exceeded, fmt.Sprintf(format, args...)) }
+	if p99 := time.Duration(r.Answer.P99 * float64(time.Millisecond)); l.P99 > 0 && p99 > l.P99 {
+		exceeded("99 of 100 calls took up to %s, the limit is %v", measure.FormatMillis(r.Answer.P99), l.P99)
+	}
+	if failed := r.failedPercent(excused); l.Errors >= 0 && failed > l.Errors {
+		exceeded("%.3f%% of the calls failed, the limit is %v%%", failed, l.Errors)
+	}
+
+	tolerated := l.Lost > 0 && r.Lost <= l.Lost
+	for _, v := range r.Violations {
+		tolerated = tolerated && v.Kind.Class() == check.Lost
+	}
+	r.OK = len(r.Exceeded) == 0 && (len(r.Violations) == 0 || tolerated)
+}
+
+func (r *Report) findWhoWasTooSlow() string {
+	switch {
+	case r.Codes[measure.Unsent] == 0:
+		return ""
+	case r.Late.P99 > maxLatenessMS:
+		return GeneratorTooSlow
+	}
+	return ClusterTooSlow
+}
+
+// ExplainUnsentTurns says why the players have not made all their turns, and what to do. It returns "" if they have.
+// Call CheckLimits first.
+func (r *Report) ExplainUnsentTurns() string {
+	unsent := fmt.Sprintf("%s of %s calls were never sent", formatCount(r.Codes[measure.Unsent]), formatCount(r.Calls))
+	switch r.TooSlow {
+	case GeneratorTooSlow:
+		return unsent + ", and the generator's machine was busy. Use an idle one, more machines (--agents), or lower --players or --stages"
+	case ClusterTooSlow:
+		return unsent + ": their players still waited for earlier answers. Give the nodes more cores, or lower --players or --stages"
+	}
+	return ""
+}
+
+// failedPercent returns the share of the calls that failed: of those in the stages or of all, whichever is greater. Only the first has the
+// calls that were never sent, and only the second has logins and the calls before and after the stages. The excused ones are left out.
+func (r *Report) failedPercent(excused int64) float64 {
+	var failed, all int64
+	for _, e := range r.Events {
+		if e.Kind != measure.Push && e.Kind != measure.Timing {
+			failed += e.Failed
+			all += e.Count
+		}
+	}
+	return 100 * max(float64(r.Errors-excused)/float64(max(r.Calls-excused, 1)), float64(failed)/float64(max(all, 1)))
+}

@@ -1,0 +1,324 @@
+// Package report has the result of a scenario, and writes it as text, as JSON, or as one HTML file with charts. Package measure below it
+// collects the figures.
+package report
+
+import (
+	"cmp"
+	"encoding/json"
+	"io"
+	"slices"
+	"time"
+
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/report/measure"
+	"gamed/protocol"
+)
+
+// Version is the version of the report in JSON. It changes when a field gets another meaning or disappears.
+const Version = 2
+
+// Report is the result of a scenario. OK means that no promise was broken and no limit was exceeded.
+type Report struct {
+	Version     int     `json:"version"`
+	Scenario    string  `json:"scenario"`
+	OK          bool    `json:"ok"`
+	Interrupted bool    `json:"interrupted,omitempty"` // the test was ended early
+	Seed        uint64  `json:"seed"`
+	Nodes       int     `json:"nodes"`
+	Players     int     `json:"players"`
+	Generators  int     `json:"generators,omitempty"` // processes that shared the players; 0: the tool played alone
+	Seconds     float64 `json:"seconds"`              // duration of the whole run
+
+	Calls     int64            `json:"calls"`
+	PerSecond float64          `json:"calls_per_second"`
+	Errors    int64            `json:"errors"` // calls that the cluster did not answer as it should; see IsError
+	Codes     map[string]int64 `json:"codes"`  // how often each outcome of a call came
+	Answer    measure.Latency  `json:"answer"` // from the moment when a call was due, including retries and reconnects
+	Late      measure.Latency  `json:"generator_late"`
+	TooSlow   string           `json:"too_slow,omitempty"` // who has kept players from making all their turns: "generator" or "cluster"
+
+	Sent     int64   `json:"bytes_sent"`     // by all players, with TLS and WebSocket, without the headers of TCP
+	Received int64   `json:"bytes_received"` // likewise
+	Events   []Event `json:"events,omitempty"`
+	Checks   []Check `json:"checks,omitempty"` // the scenario's own, by name
+
+	Expectations []Expectation `json:"-"` // what the scenario has verified, for a later run
+
+	Login           measure.Latency  `json:"login"`
+	LoginsPerSecond float64          `json:"logins_per_second,omitempty"` // only where all players log in at once
+	Resume          *measure.Latency `json:"resume,omitempty"`            // from the first attempt to connect until the session was resumed
+	Faults          []Outage         `json:"faults,omitempty"`
+
+	Questions int              `json:"questions,omitempty"` // questions that have a result
+	Winners   int64            `json:"winners,omitempty"`
+	Share     int64            `json:"share,omitempty"`
+	Spread    *measure.Latency `json:"push_spread,omitempty"` // from the first player who gets a push to the last
+	Stoppages []check.Stoppage `json:"stoppages,omitempty"`
+	Resumes   int              `json:"host_resumes,omitempty"` // how often the show paused after a long stoppage
+	Excused   int64            `json:"excused,omitempty"`      // players that the server excused from a question
+	NotJudged map[string]int64 `json:"not_judged,omitempty"`   // by check: cases that were skipped because the generator was late
+
+	Deposits *Deposits `json:"deposits,omitempty"`
+	Words    *Words    `json:"words,omitempty"`
+	Roamed   *Roamed   `json:"roamed,omitempty"`
+
+	Savers []*check.SaverRecord `json:"-"` // what each player of the bank did, for further checks
+	Lossy  []check.Span         `json:"-"` // when the faults may have cost changes that are not durable
+	Show   *check.ShowRecord    `json:"-"` // what each player of a show saw
+
+	Killed []check.Killed `json:"killed,omitempty"`
+	// players who were connected to the killed node: time until the session was resumed
+	Reconnect *measure.Latency `json:"reconnect,omitempty"`
+	Recovery  *measure.Latency `json:"recovery,omitempty"` // time until a call succeeded that was begun after the kill
+
+	Lost       int64             `json:"lost"`
+	Doubled    int64             `json:"doubled"`
+	Wrong      int64             `json:"wrong"`
+	Wronged    int64             `json:"wronged"` // players of a show who lost a life, points or a prize that they had earned
+	Violations []check.Violation `json:"violations"`
+	Exceeded   []string          `json:"exceeded,omitempty"` // limits that were not held, see [Limits]
+	LogErrors  int               `json:"log_errors"`         // lines of level error in the logs of the nodes that the test started
+
+	Percentiles []measure.Percentile `json:"percentiles,omitempty"` // of the calls
+	Timeline    []Row                `json:"timeline,omitempty"`
+}
+
+// Event is one row of the table of events. It also counts what happened before and after the stages.
+type Event struct {
+	measure.Event                 // without its bins
+	Latency       measure.Latency `json:"latency"`
+}
+
+// Check says how often a check of the scenario passed and failed. Each failure is also a violation.
+type Check struct {
+	Name   string `json:"name"`
+	Passed int64  `json:"passed"`
+	Failed int64  `json:"failed"`
+}
+
+// Expectation is a call and the answer that it must get. Payload and Want are JSON.
+type Expectation struct {
+	Player  string          `json:"player"`
+	Topic   string          `json:"topic"`
+	Event   string          `json:"event"`
+	Payload json.RawMessage `json:"payload"`
+	Want    json.RawMessage `json:"want"`
+}
+
+// SetEvents computes the table of events.
+func (r *Report) SetEvents(events []measure.Event) {
+	r.Events = nil
+	for _, e := range events {
+		latency := e.Took.Histogram().Latency()
+		e.Took = nil
+		r.Events = append(r.Events, Event{Event: e, Latency: latency})
+	}
+}
+
+// AddChecks adds counts to those of the same name. The checks stay sorted by name.
+func (r *Report) AddChecks(checks ...Check) {
+	for _, c := range checks {
+		i, found := slices.BinarySearchFunc(r.Checks, c, func(a, b Check) int { return cmp.Compare(a.Name, b.Name) })
+		if !found {
+			r.Checks = slices.Insert(r.Checks, i, Check{Name: c.Name})
+		}
+		r.Checks[i].Passed += c.Passed
+		r.Checks[i].Failed += c.Failed
+	}
+}
+
+// Deposits is the summary of a bank scenario.
+type Deposits struct {
+	Acknowledged int64 `json:"acknowledged"`
+	Repeated     int64 `json:"repeated"` // deposits sent again with the same id, because the outcome was unknown
+	Broken       int64 `json:"broken"`   // connections broken by the test
+	Left         int64 `json:"left"`     // sessions that the test abandoned without BYE
+	Connects     int64 `json:"connects"` // WELCOMEs, including the first ones
+	Sessions     int64 `json:"sessions"` // sessions begun
+}
+
+// Words is the summary of a chat scenario.
+type Words struct {
+	Slow  int64 `json:"slow_closed,omitempty"` // how often the server closed the connection of a member who did not read
+	Said  int64 `json:"said"`                  // acknowledged words
+	Heard int64 `json:"heard"`                 // pushes received by all members
+}
+
+// Roamed is the summary of a roam scenario.
+type Roamed struct {
+	Closed    int64 `json:"closed"`          // connections that the test closed normally
+	Reset     int64 `json:"reset"`           // … closed with a reset
+	InCall    int64 `json:"cut_in_call"`     // … closed in the middle of a frame from the client
+	InAnswer  int64 `json:"cut_in_answer"`   // … reset in the middle of an answer
+	Elsewhere int64 `json:"on_another_node"` // resumes on another node than before
+	Resent    int64 `json:"calls_resent"`    // calls that the client sent again after a resume, with the same ref
+	// words that the server acknowledged before the listener's connection began, so they were replayed
+	Replayed int64 `json:"words_replayed"`
+}
+
+// Outage says how players felt a fault.
+type Outage struct {
+	At      int             `json:"t"` // seconds since the begin
+	Fault   string          `json:"fault"`
+	Players int64           `json:"players"`  // players who waited for an answer or a push longer than noticeable
+	Waited  measure.Latency `json:"unserved"` // the longest wait of each of them
+}
+
+// noticeableWait is how long a player waits before it counts as affected by a fault.
+const noticeableWait = 100 * time.Millisecond
+
+// Row is one second of the timeline.
+type Row struct {
+	At       int              `json:"t"`
+	Players  int              `json:"players"`
+	Calls    int64            `json:"calls"`
+	Errors   int64            `json:"errors"`
+	P50      float64          `json:"p50_ms"`
+	P99      float64          `json:"p99_ms"`
+	Max      float64          `json:"max_ms"`
+	Sent     int64            `json:"bytes_sent"`
+	Received int64            `json:"bytes_received"`
+	Nodes    map[string]int64 `json:"nodes,omitempty"`
+	Faults   []string         `json:"faults,omitempty"`
+	Heat     []measure.Bin    `json:"heat,omitempty"` // calls by latency; see measure.Bins.Heat
+}
+
+// IsError reports whether a call with this code failed because of the cluster. A refusal by the rules of a game, such as too_late, is none.
+func IsError(code string) bool {
+	switch code {
+	case check.Unknown, measure.Unsent, string(protocol.CodeSessionLost):
+		return true
+	}
+	class := protocol.Code(code).Class()
+	return class == protocol.ClassRetry || class == protocol.ClassEnd
+}
+
+// NewRow computes the figures of a second.
+func NewRow(s *measure.Second) Row {
+	took := s.Took.Histogram().Latency()
+	r := Row{At: s.At, Players: s.Players, P50: took.P50, P99: took.P99, Max: took.Max,
+		Nodes: s.Nodes, Faults: s.Faults, Heat: s.Took.Heat(), Sent: s.Sent, Received: s.Received}
+	for code, n := range s.Codes {
+		r.Calls += n
+		if IsError(code) {
+			r.Errors += n
+		}
+	}
+	return r
+}
+
+// AddMeasurements adds the measurements. waits has the players' waiting times after each fault.
+func (r *Report) AddMeasurements(t *measure.Timeline, waits []measure.Bins) {
+	sum := t.Sum()
+	took := sum.Took.Histogram()
+	r.Answer = took.Latency()
+	r.Percentiles = took.Percentiles()
+	r.Codes = sum.Codes
+	r.Sent = sum.Sent
+	r.Received = sum.Received
+	r.Late = sum.Late.Histogram().Latency()
+	r.Login = sum.Logins.Histogram().Latency()
+
+	if resumes := sum.Resumes.Histogram().Latency(); resumes.Count > 0 {
+		r.Resume = &resumes
+	}
+
+	r.Timeline = nil
+	r.Faults = nil
+	r.Calls = 0
+	r.Errors = 0
+
+	var fullSeconds, callsInFullSeconds int64 // seconds between the first and the last call, both left out, and their calls
+	for i := range t.Seconds {
+		row := NewRow(&t.Seconds[i])
+		r.Timeline = append(r.Timeline, row)
+		r.Calls += row.Calls
+		r.Errors += row.Errors
+
+		if row.Calls > 0 && r.Calls > row.Calls && i+1 < len(t.Seconds) {
+			fullSeconds++
+			callsInFullSeconds += row.Calls
+		}
+
+		for _, f := range row.Faults {
+			o := Outage{At: row.At, Fault: f}
+			if n := len(r.Faults); n < len(waits) {
+				o.Waited = waits[n].Over(noticeableWait).Histogram().Latency()
+				o.Players = o.Waited.Count
+			}
+			r.Faults = append(r.Faults, o)
+		}
+	}
+
+	r.PerSecond = float64(r.Calls)
+	if fullSeconds > 0 {
+		r.PerSecond = float64(callsInFullSeconds) / float64(fullSeconds)
+	}
+}
+
+// AddViolations adds violations to those that the report has, and sets the verdict.
+func (r *Report) AddViolations(list ...check.Violation) {
+	var all check.Findings
+	all.Merge(slices.Concat(r.Violations, list)...)
+	r.Violations = all.List()
+	r.OK = len(r.Violations) == 0
+	r.Lost = check.Sum(r.Violations, check.Lost)
+	r.Doubled = check.Sum(r.Violations, check.Doubled)
+	r.Wrong = check.Sum(r.Violations, check.Wrong)
+	r.Wronged = check.Sum(r.Violations, check.Wronged)
+}
+
+// JudgeShow judges the record of a show and computes the summary.
+func (r *Report) JudgeShow() {
+	r.Show.Late = r.Late
+	verdict := check.JudgeShow(r.Show)
+	r.AddViolations(verdict.Violations...)
+	r.Excused = verdict.Excused
+	r.NotJudged = verdict.NotJudged
+	r.Stoppages = r.Show.Stoppages()
+	r.Resumes = r.Show.Resumes
+	r.Spread = &measure.Latency{}
+	r.Questions, r.Winners, r.Share, *r.Spread = r.Show.Summary()
+
+	if kill := r.Show.Kill; kill != nil {
+		reconnect := measure.NewHistogram()
+		recovery := measure.NewHistogram()
+		for _, b := range r.Show.Bots {
+			if b.Reconnected > 0 {
+				reconnect.Add(b.Reconnected)
+			}
+			if b.Recovered > 0 {
+				recovery.Add(b.Recovered)
+			}
+		}
+		r.Killed = []check.Killed{*kill}
+		r.Reconnect = new(reconnect.Latency())
+		r.Recovery = new(recovery.Latency())
+	}
+}
+
+// Add adds the counters and violations of one generator's report.
+func (r *Report) Add(other *Report) {
+	r.AddViolations(other.Violations...)
+	r.AddChecks(other.Checks...)
+	r.Players += other.Players
+	r.LoginsPerSecond += other.LoginsPerSecond
+	if a, b := cmp.Or(r.Deposits, &Deposits{}), other.Deposits; b != nil {
+		r.Deposits = &Deposits{Acknowledged: a.Acknowledged + b.Acknowledged, Repeated: a.Repeated + b.Repeated, Broken: a.Broken + b.Broken,
+			Left: a.Left + b.Left, Connects: a.Connects + b.Connects, Sessions: a.Sessions + b.Sessions}
+	}
+	if a, b := cmp.Or(r.Words, &Words{}), other.Words; b != nil {
+		r.Words = &Words{Slow: a.Slow + b.Slow, Said: a.Said + b.Said, Heard: a.Heard + b.Heard}
+	}
+	if a, b := cmp.Or(r.Roamed, &Roamed{}), other.Roamed; b != nil {
+		r.Roamed = &Roamed{Closed: a.Closed + b.Closed, Reset: a.Reset + b.Reset, InCall: a.InCall + b.InCall, InAnswer: a.InAnswer + b.InAnswer,
+			Elsewhere: a.Elsewhere + b.Elsewhere, Resent: a.Resent + b.Resent, Replayed: a.Replayed + b.Replayed}
+	}
+}
+
+// WriteJSON writes the report as one JSON object.
+func (r *Report) WriteJSON(w io.Writer) error {
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	return e.Encode(r)
+}

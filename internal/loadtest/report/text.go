@@ -1,0 +1,232 @@
+package report
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"gamed/internal/loadtest/report/measure"
+)
+
+// maxLatenessMS is how late the generator may begin calls. Above it, the latencies say more about the generator than about the cluster.
+const maxLatenessMS = 10 // ms, 99th percentile
+
+// WriteText writes the report for people.
+func (r *Report) WriteText(w io.Writer) error {
+	var b strings.Builder
+	line := func(name, format string, args ...any) {
+		fmt.Fprintf(&b, "%-10s %s\n", name, fmt.Sprintf(format, args...))
+	}
+	line(r.Scenario, "%s players, %d nodes, %.0f s, seed %d", formatCount(int64(r.Players)), r.Nodes, r.Seconds, r.Seed)
+	if r.Generators > 0 {
+		line("generators", "%d processes", r.Generators)
+	}
+
+	line("calls", "%s, %s a second; %v", formatCount(r.Calls), formatCount(int64(r.PerSecond)), r.Answer)
+	if len(r.Codes) > 1 || r.Errors > 0 {
+		var codes []string
+		for _, code := range slices.Sorted(maps.Keys(r.Codes)) {
+			codes = append(codes, code+" "+formatCount(r.Codes[code]))
+		}
+		line("", "%s", strings.Join(codes, ", "))
+	}
+
+	line("offered", "%s asked for, %s sent", formatCount(r.Calls), formatCount(r.Calls-r.Codes[measure.Unsent]))
+	line("bytes", "%s sent, %s received", formatBytes(r.Sent), formatBytes(r.Received))
+	r.writeEvents(line)
+	for _, c := range r.Checks {
+		line("check", "%s: %s passed, %s failed", c.Name, formatCount(c.Passed), formatCount(c.Failed))
+	}
+
+	r.writeScenarioDetails(line)
+	for _, f := range r.Faults {
+		line("fault", "%s at %d s: %s players waited longer than %v: %v", f.Fault, f.At, formatCount(f.Players), noticeableWait, f.Waited)
+	}
+	if r.Reconnect != nil {
+		line("reconnect", "%v", *r.Reconnect)
+	}
+	if r.Recovery != nil {
+		line("recovery", "%v", *r.Recovery)
+	}
+	if r.Late.P99 > maxLatenessMS {
+		line("WARNING", "the generator itself was late (p99 %s): its machine is busy, so latencies look worse than they are. "+
+			"Use more machines (--agents)", measure.FormatMillis(r.Late.P99))
+	}
+	if r.TooSlow != "" {
+		line("TOO SLOW", "%s", r.ExplainUnsentTurns())
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.NotJudged)) {
+		line("not judged", "%s: %s, because the generator itself was late", name, formatCount(r.NotJudged[name]))
+	}
+	if r.LogErrors > 0 {
+		line("WARNING", "%d lines of level error in the nodes' logs; --log-dir keeps them", r.LogErrors)
+	}
+
+	for _, v := range r.Violations {
+		line("VIOLATION", "%v: %d", v.Kind, v.Count)
+		for _, e := range v.Examples {
+			line("", "%s", strings.ReplaceAll(e, "\n", "\n           "))
+		}
+	}
+
+	for _, limit := range r.Exceeded {
+		line("LIMIT", "%s", limit)
+	}
+
+	line("verdict", "%s", r.Verdict())
+	if _, err := io.WriteString(w, b.String()); err != nil {
+		return fmt.Errorf("write report: %w", err)
+	}
+	return nil
+}
+
+// Verdict is the result in a few words.
+func (r *Report) Verdict() string {
+	counts := fmt.Sprintf("lost %d, doubled %d, wrong %d", r.Lost, r.Doubled, r.Wrong)
+	if r.Scenario == "show" {
+		counts += fmt.Sprintf(", wronged %d", r.Wronged)
+	}
+
+	notJudged := int64(0)
+	for _, n := range r.NotJudged {
+		notJudged += n
+	}
+	if notJudged > 0 {
+		counts += fmt.Sprintf("; not judged %d", notJudged)
+	}
+
+	switch r.TooSlow {
+	case GeneratorTooSlow:
+		counts += "; SPEED NOT JUDGED: the generator was too slow"
+	case ClusterTooSlow:
+		counts += "; the cluster was too slow for this load"
+	}
+
+	switch {
+	case len(r.Violations) > 0 && r.Lost+r.Doubled+r.Wrong+r.Wronged == 0:
+		return fmt.Sprintf("BROKEN: %v; %s", r.Violations[0].Kind, counts)
+	case len(r.Violations) > 0 && !r.OK:
+		return "BROKEN: " + counts
+	case len(r.Exceeded) > 0:
+		return "OVER THE LIMIT, but " + counts
+	case r.Interrupted && r.Scenario == "show":
+		return "interrupted, not judged"
+	case r.Interrupted:
+		return "interrupted; exact until then"
+	}
+	return "exact: " + counts
+}
+
+// writeEvents writes the table of events, and the first failure of each.
+func (r *Report) writeEvents(writeLine func(name, format string, args ...any)) {
+	if len(r.Events) == 0 {
+		return
+	}
+
+	var b strings.Builder
+	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprint(table, "\tcount\tfailed\tp50\tp90\tp99\tmax\tsent\treceived\n")
+	for _, e := range r.Events {
+		fmt.Fprintf(table, "%s %s\t%s\t%s\t", e.Kind, e.Name, formatCount(e.Count), formatCount(e.Failed))
+		for _, ms := range []float64{e.Latency.P50, e.Latency.P90, e.Latency.P99, e.Latency.Max} {
+			text := "-"
+			if e.Latency.Count > 0 {
+				text = measure.FormatMillis(ms)
+			}
+			fmt.Fprint(table, text, "\t")
+		}
+		fmt.Fprintf(table, "%s\t%s\n", formatBytes(e.Sent), formatBytes(e.Received))
+	}
+	_ = table.Flush() // a strings.Builder never fails
+
+	name := "events"
+	for row := range strings.Lines(b.String()) {
+		writeLine(name, "%s", strings.TrimSuffix(row, "\n"))
+		name = ""
+	}
+	for _, e := range r.Events {
+		if e.Example != "" {
+			writeLine("failed", "%s times, first: %s", formatCount(e.Failed), e.Example)
+		}
+	}
+}
+
+// formatBytes writes 1234567 as 1.2 MB.
+func formatBytes(n int64) string {
+	switch {
+	case n >= 1e9:
+		return fmt.Sprintf("%.1f GB", float64(n)/1e9)
+	case n >= 1e6:
+		return fmt.Sprintf("%.1f MB", float64(n)/1e6)
+	case n >= 1e3:
+		return fmt.Sprintf("%.1f kB", float64(n)/1e3)
+	}
+	return fmt.Sprint(n, " B")
+}
+
+// writeScenarioDetails writes what only some scenarios have.
+func (r *Report) writeScenarioDetails(writeLine func(name, format string, args ...any)) {
+	if r.Login.Count > 0 {
+		perSecond := ""
+		if r.LoginsPerSecond > 0 {
+			perSecond = formatCount(int64(r.LoginsPerSecond)) + " a second, "
+		}
+		writeLine("logins", "%s%v", perSecond, r.Login)
+	}
+
+	if r.Questions > 0 {
+		writeLine("show", "%d questions, %s winners, %s each; the last player got each push within %s of the first (p99)",
+			r.Questions, formatCount(r.Winners), formatCount(r.Share), measure.FormatMillis(r.Spread.P99))
+	}
+	r.writeStoppages(writeLine)
+	if d := r.Deposits; d != nil {
+		writeLine("deposits", "%s acknowledged, %s sent again; %s connections broken, %s sessions left",
+			formatCount(d.Acknowledged), formatCount(d.Repeated), formatCount(d.Broken), formatCount(d.Left))
+	}
+
+	if w := r.Words; w != nil {
+		writeLine("words", "%s acknowledged, %s heard", formatCount(w.Said), formatCount(w.Heard))
+		if w.Slow > 0 {
+			writeLine("slow", "the server closed connections of members who did not read %s times", formatCount(w.Slow))
+		}
+	}
+
+	if m := r.Roamed; m != nil {
+		writeLine("endings", "%d closed, %d reset, %d cut in a call, %d cut in an answer", m.Closed, m.Reset, m.InCall, m.InAnswer)
+		writeLine("resumed", "%d on another node; %d calls sent again, %d words replayed", m.Elsewhere, m.Resent, m.Replayed)
+	}
+	if r.Resume != nil {
+		writeLine("resumes", "%s, %v", formatCount(r.Resume.Count), *r.Resume)
+	}
+}
+
+// writeStoppages writes how long a show waited, by question, and for whom it did not.
+func (r *Report) writeStoppages(writeLine func(name, format string, args ...any)) {
+	var stopped, longer []string
+	for _, s := range r.Stoppages {
+		stopped = append(stopped, fmt.Sprintf("%.1f", float64(s.Stopped)/1000))
+		longer = append(longer, fmt.Sprintf("%.1f", float64(s.Longer)/1000))
+	}
+
+	if len(stopped) > 0 {
+		writeLine("stoppages", "%s s; the questions took %s s longer than their time", strings.Join(stopped, ", "), strings.Join(longer, ", "))
+	}
+	if r.Resumes > 0 {
+		writeLine("paused", "%d times after a long stoppage; the host resumed the show", r.Resumes)
+	}
+	if r.Excused > 0 {
+		writeLine("excused", "%s players, from one question or more", formatCount(r.Excused))
+	}
+}
+
+// formatCount writes 1234567 as 1,234,567.
+func formatCount(n int64) string {
+	text := fmt.Sprint(n)
+	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
+}

@@ -1,0 +1,106 @@
+package scenario
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"gamed/internal/loadtest/cluster"
+	"gamed/protocol"
+)
+
+// ends returns both ends of a connection that a playerDialer has dialled.
+func ends(t *testing.T) (*playerDialer, *breakableConn, net.Conn) {
+	t.Helper()
+	listen, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listen.Close()
+
+	l := &playerDialer{connect: cluster.Dial}
+	c, err := l.dial(t.Context(), listen.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	server, err := listen.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, conn := range []net.Conn{c, server} {
+		t.Cleanup(func() { _ = conn.Close() })
+		_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+	}
+	return l, c.(*breakableConn), server
+}
+
+// TestCutInACall: the server must get all frames before the last one, and only a part of the last one.
+func TestCutInACall(t *testing.T) {
+	l, c, server := ends(t)
+	first := protocol.AppendCall(nil, 1, "echo:", "e", nil)
+	if _, err := c.Write(first); err != nil {
+		t.Fatal(err)
+	}
+
+	l.breakConnection(disconnectInCall)
+	if _, err := c.Write(append(bytes.Clone(first), first...)); err == nil {
+		t.Error("nothing was cut")
+	}
+
+	got, err := io.ReadAll(server)
+	if err != nil || len(got) <= 2*len(first) || len(got) >= 3*len(first) {
+		t.Errorf("%d bytes of 3 frames of %d: %v", len(got), len(first), err)
+	}
+	if l.disconnects[disconnectInCall].Load() != 1 {
+		t.Error("it is not counted")
+	}
+}
+
+// TestCutInAnAnswer: the client must get everything before the first answer, a part of that answer, and nothing more.
+func TestCutInAnAnswer(t *testing.T) {
+	for range 20 {
+		l, c, server := ends(t)
+		push := protocol.AppendPush(nil, "chat:x", 1, "said", protocol.AppendStr(nil, "hi"))
+		reply := protocol.AppendReply(nil, 1, protocol.AppendStr(nil, "ok"))
+		l.breakConnection(disconnectInAnswer)
+
+		text := append(append(append(bytes.Clone(push), push...), reply...), push...)
+		if _, err := server.Write(text[:3]); err != nil {
+			t.Fatal(err)
+		}
+
+		one := make([]byte, 3)
+		if _, err := io.ReadFull(c, one); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := server.Write(text[3:]); err != nil {
+			t.Fatal(err)
+		}
+
+		got, err := io.ReadAll(c)
+		if n := len(got) + 3; err == nil || n <= 2*len(push)+protocol.LengthSize || n >= 2*len(push)+len(reply) {
+			t.Fatalf("%d bytes of two pushes of %d and an answer of %d: %v", n, len(push), len(reply), err)
+		}
+		if _, err := io.ReadAll(server); err == nil || l.disconnects[disconnectInAnswer].Load() != 1 {
+			t.Fatalf("no reset: %v", err)
+		}
+	}
+}
+
+// TestEndings: the other side must see a normal end after a close and an error after a reset. Each connection ends only once.
+func TestEndings(t *testing.T) {
+	for _, mode := range []disconnectMode{disconnectClose, disconnectReset} {
+		l, _, server := ends(t)
+		l.breakConnection(mode)
+		l.breakConnection(mode)
+		if _, err := io.ReadAll(server); (err != nil) != (mode == disconnectReset) {
+			t.Errorf("ending %d: %v", mode, err)
+		}
+		if l.disconnects[mode].Load() != 1 {
+			t.Errorf("ending %d: %d times", mode, l.disconnects[mode].Load())
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package scenario
+
+import (
+	"testing"
+	"time"
+
+	"gamed/client"
+	"gamed/game"
+	"gamed/games/trivia"
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/crowd"
+	"gamed/internal/loadtest/report/measure"
+	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
+)
+
+// A bot's countdown is the latest that it was given, and ends with the result. Its time counts from when the question first appeared.
+func TestBotPressesOnlyWhileItsCountdownRuns(t *testing.T) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		meter := measure.NewMeter(nil)
+		b := &bot{VirtualPlayer: &crowd.VirtualPlayer{}, schedule: meter.NewPlayer(nil), topic: "trivia:t", onPush: func(string, int) {},
+			show:    trivia.Show{Questions: []trivia.Question{{Choices: []string{"a", "b"}, Seconds: 10}}},
+			screens: make([]questionScreen, 1), rec: check.BotRecord{Turns: make([]check.Turn, 1)}, isEliminated: true}
+		for len(b.plan.attemptsForQuestion(1, 0, 2, 10*time.Second, true)) > 0 { // the test presses, not the plan
+			b.plan.seed++
+		}
+
+		push := func(event string, closesInMS int64) {
+			payload := game.Encode(part.NewMap().Int("q", 1).Int("closes_in_ms", closesInMS))
+			b.handlePush(t.Context(), client.Push{Topic: b.topic, Event: event, Payload: payload})
+		}
+		pressAfter := func(d time.Duration, want bool) {
+			t.Helper()
+			time.Sleep(d)
+			if got := b.pressIfOpen(1, []answerAttempt{{}}); got != want {
+				t.Errorf("after %v: pressed %v, want %v", b.rec.Turns[0].Took, got, want)
+			}
+		}
+
+		push("question", 2000)
+		meter.RecordFault("stop")
+		pressAfter(3*time.Second, false)
+		push("question", 8000)
+		push("question", 1000)
+		pressAfter(2*time.Second, true)
+		if took := b.screens[0].pressed.took; took != 5*time.Second {
+			t.Errorf("took %v, want 5s", took)
+		}
+
+		push("result", 0)
+		pressAfter(time.Second, false)
+		if waited := meter.FaultWaits()[0].Histogram().Latency(); waited.Count != 1 || waited.Max < 2000 {
+			t.Errorf("the result was due after 2.5 s and came after 5 s, but the bot waited %v", waited)
+		}
+	})
+}
+
+func TestLagCountsOnlyNearTheMoment(t *testing.T) {
+	p := &lagProbe{began: time.Now()}
+	for due := time.Duration(0); due < 5*time.Second; due += lagProbeEvery {
+		if due >= time.Second && due < 2*time.Second { // the process stands still
+			p.arrived = append(p.arrived, 2*time.Second)
+		} else {
+			p.arrived = append(p.arrived, due)
+		}
+	}
+
+	for at, want := range map[time.Duration]time.Duration{500 * time.Millisecond: 0, 2 * time.Second: 2 * time.Second, 3 * time.Second: 0} {
+		if got := p.lagAround(p.began.Add(at)); got != want {
+			t.Errorf("at %v: %v, want %v", at, got, want)
+		}
+	}
+}

@@ -1,0 +1,111 @@
+package loadtest
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/report"
+	"gamed/internal/wait"
+	"gamed/protocol"
+)
+
+// Verify repeats its call so often and for so long, because a message of Deliver may still be on its way.
+const (
+	verifyEvery   = 500 * time.Millisecond
+	verifyTimeout = 10 * time.Second
+)
+
+// Check counts a check of your own, and returns hasPassed. A failure fails the run, and the report has the texts of the first five. The
+// player goes on. Use few names, such as "bids rise", and put the values into the text.
+func (p *Player) Check(name string, hasPassed bool, format string, args ...any) bool {
+	name = p.run.countCheck(name, hasPassed)
+	if !hasPassed {
+		p.Fail(name, format, args...)
+	}
+	return hasPassed
+}
+
+// Fail fails the run like a Check, for a failure that has no passes to count. The player goes on.
+func (p *Player) Fail(name, format string, args ...any) {
+	p.run.addViolation(check.Kind(name), "%s: %s", p.Name, fmt.Sprintf(format, args...))
+}
+
+// Verify checks what the cluster has kept: it makes a call that changes nothing, and compares the answer with want. want is encoded like a
+// payload. Keys of the answer that it lacks do not matter. Verify tries for 10 s, and returns an error if the check has failed.
+//
+// --save-checks FILE writes the calls of Verify to a file, and "load verify FILE" repeats them later, for example after a restore. The
+// player is in no room then.
+func (p *Player) Verify(ctx context.Context, topic, event string, payload, want any) error {
+	expected := report.Expectation{Player: p.Name, Topic: topic, Event: event}
+	var err error
+	if expected.Payload, err = encodeAsJSON(game.Encode(payload)); err != nil {
+		return fmt.Errorf("verify %s %s: payload: %w", topic, event, err)
+	}
+	if expected.Want, err = encodeAsJSON(game.Encode(want)); err != nil {
+		return fmt.Errorf("verify %s %s: want: %w", topic, event, err)
+	}
+
+	p.run.mu.Lock()
+	p.run.expectations = append(p.run.expectations, expected)
+	p.run.mu.Unlock()
+
+	gameName, _, _ := strings.Cut(topic, ":")
+	name := "verify " + gameName + " " + event
+	for end := time.Now().Add(verifyTimeout); ; {
+		answer, err := p.Call(ctx, topic, event, payload)
+		if err != nil {
+			p.Check(name, false, "%v", err)
+			return reportedError{err}
+		}
+
+		got, err := encodeAsJSON(answer)
+		isMatch := err == nil && containsValue(decodeJSON(got), decodeJSON(expected.Want))
+		if !isMatch && time.Now().Before(end) && wait.Sleep(ctx, verifyEvery) {
+			continue
+		}
+
+		if p.Check(name, isMatch, "%s %s answers %s, want %s", topic, event, got, expected.Want) {
+			return nil
+		}
+		return reportedError{fmt.Errorf("%s %s answers %s, want %s", topic, event, got, expected.Want)}
+	}
+}
+
+func encodeAsJSON(payload game.Payload) (json.RawMessage, error) {
+	msgpack, err := protocol.Normalize(payload)
+	if err != nil {
+		return nil, err
+	}
+	return protocol.AppendJSON(nil, msgpack)
+}
+
+// decodeJSON keeps numbers as they are written: a float would round a large balance.
+func decodeJSON(text []byte) (value any) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	_ = d.Decode(&value) // encodeAsJSON has written it
+	return value
+}
+
+// containsValue reports whether got equals want. If both are maps, and want is not empty, got may have further keys at the top.
+func containsValue(got, want any) bool {
+	gotMap, _ := got.(map[string]any)
+	wantMap, _ := want.(map[string]any)
+	if len(wantMap) == 0 {
+		return reflect.DeepEqual(got, want)
+	}
+
+	for key, value := range wantMap {
+		if !reflect.DeepEqual(gotMap[key], value) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,267 @@
+package loadtest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gamed/client"
+	"gamed/game"
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/crowd"
+	"gamed/internal/loadtest/report"
+	"gamed/internal/loadtest/report/measure"
+	"gamed/protocol"
+)
+
+// maxOpenCasts is how many casts of a player may wait for their outcome.
+const maxOpenCasts = 256
+
+// Player is one player of a load test. Its methods may be called from any goroutine until Play returns.
+type Player struct {
+	Name   string     // new in each run, unless --token-file decides it
+	Number int        // from 0, over all processes
+	Random *rand.Rand // --seed repeats its numbers. Only one goroutine at a time may use it
+
+	run                    *run
+	virtual                *crowd.VirtualPlayer
+	arrival                *turn // when the player is due; nil without MeasuresArrivals
+	leaveSetup, leaveTurns func()
+	hasLooped              atomic.Bool
+
+	loginMu sync.Mutex // held during a login
+	client  atomic.Pointer[client.Client]
+
+	castsMu   sync.Mutex    // held by awaitCasts
+	castSlots chan struct{} // has a value for each cast that waits for its outcome
+}
+
+// reportedError is an error that is in the report as a violation already.
+type reportedError struct{ error }
+
+func (e reportedError) Unwrap() error { return e.error }
+
+// loginError is the error of Login.
+type loginError struct{ error }
+
+func (e loginError) Unwrap() error { return e.error }
+
+// Login begins a session on a random node. Call it first. A second Login abandons the session before it, as a crashed app does. The run
+// ends the last session.
+//
+// Set the callbacks that you need in the options, such as OnPush or OnSync. The run sets the identity. By default a login may take 30 s,
+// and a call 15 s with all its retries.
+func (p *Player) Login(ctx context.Context, options client.Options) error {
+	p.loginMu.Lock()
+	defer p.loginMu.Unlock()
+
+	if old := p.Client(); old != nil {
+		old.Abort()
+	}
+
+	// Thousands of logins at once would measure only each other. In a turn, the schedule says when they come.
+	arrival := p.arrival
+	if arrival == nil && turnOf(ctx) == nil {
+		p.run.logins <- struct{}{} // each holder ends with its DialTimeout or its context
+		defer func() { <-p.run.logins }()
+	}
+
+	began := arrival.takeDueTime()
+	err := p.virtual.Login(ctx, p.completeOptions(options))
+	if err == nil {
+		p.client.Store(p.virtual.Client)
+	}
+
+	code := crowd.OutcomeCode(err)
+	p.run.crowd.Meter.RecordEvent(measure.Sample{Kind: measure.Login, Code: code, Took: time.Since(began), IsFailed: err != nil, Err: err})
+	arrival.countCall(began, code, p.Client())
+	if err != nil {
+		return loginError{err}
+	}
+	return nil
+}
+
+// completeOptions adds the identity, the defaults and the measurements to a scenario's options.
+func (p *Player) completeOptions(given client.Options) client.Options {
+	ours := p.virtual.ClientOptions()
+	meter := p.run.crowd.Meter
+	o := given
+	if o.Token == "" && o.Tokens == nil && !o.Guest {
+		o.Name = ours.Name
+		o.Token = ours.Token
+	}
+	if o.Dialer == nil {
+		o.Dialer = p.Dial
+	}
+
+	o.CallTimeout = cmp.Or(o.CallTimeout, ours.CallTimeout)
+	o.DialTimeout = cmp.Or(o.DialTimeout, ours.DialTimeout)
+	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, ours.ConnectTimeout)
+	o.BackoffMax = cmp.Or(o.BackoffMax, ours.BackoffMax)
+
+	o.OnConnect = chainCallbacks(ours.OnConnect, given.OnConnect)
+	o.OnPush = chainCallbacks(func(push client.Push) {
+		meter.RecordEvent(measure.Sample{Kind: measure.Push, Topic: push.Topic, Event: push.Event, Code: "ok", Received: len(push.Payload)})
+	}, given.OnPush)
+	o.OnTopicLost = chainCallbacks(func(lost client.TopicLost) {
+		if errors.Is(lost.Err, client.ErrMembershipEnded) { // no join has failed
+			return
+		}
+		meter.RecordEvent(measure.Sample{Kind: measure.Call, Topic: lost.Topic, Event: "join", Code: crowd.OutcomeCode(lost.Err),
+			IsFailed: true, Err: lost.Err})
+	}, given.OnTopicLost)
+	o.OnError = chainCallbacks(func(err error) {
+		if errors.Is(err, client.ErrPanic) {
+			p.reportReturnedError(err)
+		}
+	}, given.OnError)
+	return o
+}
+
+func chainCallbacks[T any](first, second func(T)) func(T) {
+	if second == nil {
+		return first
+	}
+	return func(v T) {
+		first(v)
+		second(v)
+	}
+}
+
+// Call is [client.Client.Call], measured and judged. A refusal fails the run, unless its code is one of allowed: name there what your
+// rules may answer, such as [protocol.CodeTooLate]. Call returns an allowed refusal as an error too.
+//
+// With the context of a turn, the first call counts from the moment when the turn was due, and so do its repeats after a failure of the
+// cluster. All other calls count from their start. A call to a game that the server does not have ends the run with the exit code 2.
+func (p *Player) Call(ctx context.Context, topic, event string, payload any, allowed ...protocol.Code) (game.Payload, error) {
+	return p.startCall(ctx, measure.Call, topic, event, payload, allowed)()
+}
+
+// Join is Call with the event join. It returns the room's view. If the game synchronizes its state, [client.Client.State] has that.
+func (p *Player) Join(ctx context.Context, topic string, allowed ...protocol.Code) (game.Payload, error) {
+	return p.Call(ctx, topic, "join", nil, allowed...)
+}
+
+// Cast is Call without waiting. Casts and calls keep their order. Cast blocks only while 256 casts of the player have no outcome.
+//
+// A server never tells a client that it has refused a real cast. So this one asks for an answer, and costs the server as much as a call.
+// To measure the cost of real casts, use the Cast of [Player.Client], which is neither counted nor judged, and verify their effect.
+func (p *Player) Cast(ctx context.Context, topic, event string, payload any, allowed ...protocol.Code) {
+	if payload != nil {
+		payload = game.Encode(payload) // it may panic, which must not leave a slot taken
+	}
+
+	p.castSlots <- struct{}{} // each holder ends with its CallTimeout
+	outlivesTurn := context.WithValue(p.run.ctx, turnKey{}, turnOf(ctx))
+	awaitOutcome := p.startCall(outlivesTurn, measure.Cast, topic, event, payload, allowed)
+	go func() {
+		_, _ = awaitOutcome() // it is in the report
+		<-p.castSlots
+	}()
+}
+
+// awaitCasts waits until all casts so far have their outcome. It takes all slots, because a callback may cast meanwhile.
+func (p *Player) awaitCasts() {
+	p.castsMu.Lock()
+	defer p.castsMu.Unlock()
+
+	for range maxOpenCasts {
+		p.castSlots <- struct{}{}
+	}
+	for range maxOpenCasts {
+		<-p.castSlots
+	}
+}
+
+// startCall sends a call. The result waits for the outcome and records it.
+func (p *Player) startCall(
+	ctx context.Context, kind measure.EventKind, topic, event string, payload any, allowed []protocol.Code,
+) func() (game.Payload, error) {
+	c := p.Client()
+	sample := measure.Sample{Kind: kind, Topic: topic, Event: event}
+	if payload != nil {
+		encoded := game.Encode(payload)
+		sample.Sent = len(encoded)
+		payload = encoded
+	}
+
+	turn := turnOf(ctx)
+	began := turn.takeDueTime()
+	awaitAnswer := func() (game.Payload, error) {
+		return nil, fmt.Errorf("call %s %s: the player has not logged in", topic, event)
+	}
+	if c != nil {
+		awaitAnswer = c.Start(ctx, topic, event, payload).Wait
+	}
+
+	return func() (game.Payload, error) {
+		answer, err := awaitAnswer()
+		sample.Took = time.Since(began)
+		sample.Code = crowd.OutcomeCode(err)
+		sample.Received = len(answer)
+		sample.IsFailed = err != nil && !slices.Contains(allowed, protocol.Code(sample.Code))
+		sample.Err = err
+		p.run.crowd.Meter.RecordEvent(sample)
+		turn.countCall(began, sample.Code, c)
+
+		if sample.IsFailed && !report.IsError(sample.Code) {
+			return nil, p.reportRefusal(topic, err)
+		}
+		return answer, err
+	}
+}
+
+func (p *Player) reportRefusal(topic string, err error) error {
+	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.Message == "no such game" {
+		name, _, _ := strings.Cut(topic, ":")
+		p.run.abort(fmt.Errorf("%w %q, which this scenario plays. A server with games of its own has its own command load: see "+
+			"docs/guides/load-test.md", errNoGame, name))
+	}
+	p.Fail(string(check.CallRefused), "%v", err)
+	return reportedError{err}
+}
+
+func (p *Player) reportReturnedError(err error) {
+	kind := check.ScenarioFailed
+	if _, ok := errors.AsType[loginError](err); ok {
+		kind = check.LoginFailed
+	}
+	p.Fail(string(kind), "%v", err)
+}
+
+// Group returns a name that size players share, for the id of their room. It is new in each run. The last group of a process may be
+// smaller.
+func (p *Player) Group(size int) string {
+	return p.run.crowd.RunID + "-" + strconv.Itoa(p.virtual.Number/max(size, 1))
+}
+
+// Observe adds a duration that you have measured yourself, such as the wait for a match. The report has its percentiles under this name.
+func (p *Player) Observe(name string, d time.Duration) {
+	p.run.crowd.Meter.RecordEvent(measure.Sample{Kind: measure.Timing, Event: name, Code: "ok", Took: d})
+}
+
+// Client returns the client of the last Login, or nil before it. Calls that you make with it are neither counted nor judged.
+func (p *Player) Client() *client.Client { return p.client.Load() }
+
+// Dial opens a connection as the flags of the run say. Call it in a [client.Options.Dialer] that slows down or breaks connections.
+func (p *Player) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return p.virtual.Dial(ctx, addr)
+}
+
+// Connections returns when and where the player was connected, the oldest connection first.
+func (p *Player) Connections() []check.Connection { return p.virtual.Connections() }
+
+func (p *Player) logout() {
+	if c := p.Client(); c != nil {
+		_ = c.Close() // always nil
+	}
+}

@@ -1,0 +1,250 @@
+package loadtest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gamed/client"
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/crowd"
+	"gamed/internal/loadtest/report"
+	"gamed/internal/wait"
+)
+
+const (
+	setupTimeout          = 2 * time.Minute
+	setupTimeoutPerPlayer = 10 * time.Millisecond
+	// abandonAfter is how long a run waits for a Play whose context has ended.
+	abandonAfter = 5 * time.Second
+	// maxCheckNames bounds the rows of a report, in case that a scenario puts an id into the names of its checks.
+	maxCheckNames = 200
+)
+
+// run is a scenario while the players of this process play it.
+type run struct {
+	scenario Scenario
+	crowd    *crowd.Crowd
+	ctx      context.Context         // of all players
+	abort    context.CancelCauseFunc // ends ctx
+	logins   chan struct{}           // has a value for each login outside the turns that is running
+
+	inSetup, inTurns, running sync.WaitGroup // players
+	failed                    atomic.Int64   // players whose Play has returned an error
+
+	started   chan struct{}   // closed when the stages begin; the two fields below are set before
+	finishing context.Context // ends when the last turn has taken too long
+	stop      <-chan struct{} // closed when no further turn may begin
+	over      chan struct{}   // closed when all players have had their last turn
+
+	mu           sync.Mutex // guards the fields below
+	findings     check.Findings
+	checks       map[string]*report.Check
+	expectations []report.Expectation
+}
+
+// errNoGame ends a run at once: it says nothing about the cluster.
+var errNoGame = errors.New("the server has no game")
+
+// Run plays the scenario in this process. The command load calls it; a Go test that has started its own nodes may too. The site decides
+// the number of players and the stages. The error says why nothing could be played. What went wrong in the test is in the report.
+func (s Scenario) Run(ctx context.Context, site crowd.Site) (*report.Report, error) {
+	c, err := crowd.New(ctx, site, "player")
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", s.Name, err)
+	}
+
+	r := &run{scenario: s, crowd: c, logins: make(chan struct{}, crowd.MaxConcurrentLogins), started: make(chan struct{}),
+		over: make(chan struct{}), checks: map[string]*report.Check{}}
+	r.ctx, r.abort = context.WithCancelCause(ctx)
+	players := r.newPlayers()
+	defer crowd.ForEachParallel(players, (*Player).logout)
+
+	err = r.playPhases(players)
+	if cause := context.Cause(r.ctx); errors.Is(cause, errNoGame) {
+		err = cause
+	}
+
+	r.abort(nil)
+	awaitGroup(context.Background(), &r.running, abandonAfter)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", s.Name, err)
+	}
+	return r.buildReport(), nil
+}
+
+func (r *run) newPlayers() (players []*Player) {
+	for _, v := range r.crowd.All {
+		players = append(players, &Player{
+			Name: v.Name, Number: r.crowd.FirstPlayer() + v.Number, Random: r.crowd.NewRandom(1<<43 | uint64(v.Number)),
+			run: r, virtual: v, castSlots: make(chan struct{}, maxOpenCasts),
+			leaveSetup: sync.OnceFunc(r.inSetup.Done), leaveTurns: sync.OnceFunc(r.inTurns.Done),
+		})
+	}
+	return players
+}
+
+// playPhases leads the players through the setup, the turns and the final checks.
+func (r *run) playPhases(players []*Player) error {
+	if !r.scenario.MeasuresArrivals {
+		for _, p := range players {
+			r.startPlayer(p)
+		}
+	}
+
+	limit := setupTimeout + time.Duration(r.crowd.TotalPlayers())*setupTimeoutPerPlayer
+	if !awaitGroup(r.ctx, &r.inSetup, limit) {
+		return cmp.Or(r.ctx.Err(), fmt.Errorf("after %v not all players have reached their loop: does one wait for the turn of another?", limit))
+	}
+	if r.failed.Load() == int64(len(players)) && !r.crowd.IsGenerator() { // nobody is left to feel the stages and the faults
+		r.crowd.Duration = 0
+		r.crowd.InjectFaults = nil
+	}
+
+	return r.crowd.PlayStages(r.ctx, func(finishing context.Context, stop <-chan struct{}) {
+		r.finishing = finishing
+		r.stop = stop
+		close(r.started)
+		if r.scenario.MeasuresArrivals {
+			r.startPlayersOnSchedule(players)
+		}
+
+		<-stop
+		if !awaitGroup(r.ctx, &r.inTurns, crowd.FinishTimeout+abandonAfter) {
+			r.addViolation(check.Stalled, "a turn has not ended, although its context has")
+		}
+	}, r.awaitFinalChecks)
+}
+
+// startPlayersOnSchedule starts one player after the other, each when it is due.
+func (r *run) startPlayersOnSchedule(players []*Player) {
+	schedule := r.crowd.NewCallSchedule(0, 1)
+	for _, p := range players {
+		due, ok := schedule.Next(r.finishing, r.stop)
+		if !ok {
+			return
+		}
+		p.arrival = newTurn(schedule, due)
+		r.startPlayer(p)
+	}
+}
+
+// awaitFinalChecks ends the loops of all players, and waits until their functions have returned.
+func (r *run) awaitFinalChecks() {
+	close(r.over)
+	if !awaitGroup(r.ctx, &r.running, crowd.FinishTimeout) {
+		r.addViolation(check.Stalled, "not all players had finished %v after their last turn", crowd.FinishTimeout)
+	}
+}
+
+func (r *run) startPlayer(p *Player) {
+	ctx := r.ctx
+	r.inSetup.Add(1)
+	r.inTurns.Add(1)
+	r.running.Go(func() {
+		err := r.playCatchingPanic(ctx, p)
+		if _, isReported := errors.AsType[reportedError](err); err != nil && !isReported {
+			p.reportReturnedError(err)
+		}
+
+		if err != nil {
+			r.failed.Add(1)
+		}
+
+		p.awaitCasts()
+		p.leaveSetup()
+		p.leaveTurns()
+		if err == nil && p.awaitSignal(ctx, r.over) {
+			r.checkSession(ctx, p)
+		}
+	})
+}
+
+func (r *run) playCatchingPanic(ctx context.Context, p *Player) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
+		}
+	}()
+	return r.scenario.Play(ctx, p)
+}
+
+// checkSession checks that a player is still served, and in the same session.
+func (r *run) checkSession(ctx context.Context, p *Player) {
+	c := p.Client()
+	if c == nil {
+		return
+	}
+
+	_, wasSentAway := errors.AsType[*client.GoawayError](c.Err())
+	if wait.IsClosed(c.Done()) && !wasSentAway {
+		return // the scenario has ended the client
+	}
+
+	if err := crowd.Probe(ctx, c); err != nil {
+		p.Fail(string(check.CallUnanswered), "at the end: %v", err)
+	}
+	if n := c.Stats().Sessions; n > 1 && !r.scenario.MayLoseSessions {
+		p.Fail(string(check.SessionLost), "had %d sessions", n)
+	}
+}
+
+func (r *run) addViolation(kind check.Kind, format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.findings.Add(kind, format, args...)
+}
+
+// countCheck counts the outcome of a check, and returns the name that it has in the report.
+func (r *run) countCheck(name string, hasPassed bool) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.checks[name] == nil && len(r.checks) >= maxCheckNames {
+		name = "others"
+	}
+	if r.checks[name] == nil {
+		r.checks[name] = &report.Check{Name: name}
+	}
+
+	if hasPassed {
+		r.checks[name].Passed++
+	} else {
+		r.checks[name].Failed++
+	}
+	return name
+}
+
+func (r *run) buildReport() *report.Report {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	result := r.crowd.BuildReport(r.scenario.Name, r.findings.List()...)
+	result.Expectations = r.expectations
+	for _, c := range r.checks {
+		result.AddChecks(*c)
+	}
+	return result
+}
+
+// awaitGroup reports whether the group was done before the limit and before the end of ctx.
+func awaitGroup(ctx context.Context, group *sync.WaitGroup, limit time.Duration) bool {
+	done := make(chan struct{})
+	go func() {
+		group.Wait()
+		close(done)
+	}()
+
+	select {
+	case <-done:
+		return true
+	case <-time.After(limit):
+	case <-ctx.Done():
+	}
+	return false
+}

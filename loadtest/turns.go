@@ -1,0 +1,138 @@
+package loadtest
+
+import (
+	"context"
+	"iter"
+	"sync/atomic"
+	"time"
+
+	"gamed/client"
+	"gamed/internal/loadtest/check"
+	"gamed/internal/loadtest/report"
+	"gamed/internal/loadtest/report/measure"
+)
+
+// Turns is the player's loop. It yields each time when the player is due to act; give the context to the calls of that turn. The pauses
+// are random, and all players together have the rate of --stages. A turn that is late begins at once, and its delay counts as latency.
+//
+// The loop ends for all players together, see the package comment. A break ends it at once. A player has one loop: a second one panics.
+func (p *Player) Turns(ctx context.Context) iter.Seq[context.Context] {
+	return func(yield func(context.Context) bool) {
+		p.runLoop(ctx, func(ctx context.Context) bool {
+			if p.arrival != nil {
+				return true
+			}
+
+			schedule := p.run.crowd.NewCallSchedule(p.virtual.Number, p.run.crowd.Players)
+			for {
+				due, ok := schedule.Next(ctx, p.run.stop)
+				if !ok {
+					return true
+				}
+				if !yield(context.WithValue(ctx, turnKey{}, newTurn(schedule, due))) {
+					return false
+				}
+			}
+		})
+	}
+}
+
+// TurnsAt is Turns for a player with a script. Turn i is due times[i] after the stages began; the times must be sorted. The rates of the
+// stages do not matter. Their length does not end the script: only an interrupt does, or a script that runs a minute longer.
+func (p *Player) TurnsAt(ctx context.Context, times []time.Duration) iter.Seq2[int, context.Context] {
+	return func(yield func(int, context.Context) bool) {
+		p.runLoop(ctx, func(ctx context.Context) bool {
+			c := p.run.crowd
+			schedule := c.Meter.NewPlayer(nil)
+			for i, at := range times {
+				due := c.PlayStart.Add(at)
+				if !schedule.Wait(ctx, c.Load.Stop, due) {
+					if ctx.Err() != nil {
+						p.Fail(string(check.Stalled), "its script was cut off after %d of %d turns", i, len(times))
+					}
+					return true
+				}
+				if !yield(i, context.WithValue(ctx, turnKey{}, newTurn(schedule, due))) {
+					return false
+				}
+			}
+			return true
+		})
+	}
+}
+
+// runLoop calls playTurns when the stages begin. If that returns true, it then waits for the last turns of all other players.
+func (p *Player) runLoop(ctx context.Context, playTurns func(context.Context) (isComplete bool)) {
+	if p.hasLooped.Swap(true) {
+		panic("load: a player has only one loop over Turns")
+	}
+
+	p.leaveSetup()
+	if !p.awaitSignal(ctx, p.run.started) {
+		return
+	}
+
+	turns, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(p.run.finishing, cancel)()
+
+	isComplete := playTurns(turns)
+	p.awaitCasts()
+	p.leaveTurns()
+	if isComplete {
+		p.awaitSignal(ctx, p.run.over)
+	}
+}
+
+// awaitSignal reports whether the channel was closed before the end of ctx.
+func (p *Player) awaitSignal(ctx context.Context, signal <-chan struct{}) bool {
+	select {
+	case <-signal:
+		return true
+	case <-ctx.Done():
+	case <-p.run.ctx.Done():
+	}
+	return false
+}
+
+// turn is one moment at which a player is due to act. Its methods accept nil, which stands for a call outside the turns.
+type turn struct {
+	schedule   *measure.Player
+	due        time.Time
+	isDueTaken atomic.Bool // a call that counts from due is running, or was answered
+}
+
+type turnKey struct{}
+
+func newTurn(schedule *measure.Player, due time.Time) *turn {
+	return &turn{schedule: schedule, due: due}
+}
+
+func turnOf(ctx context.Context) *turn {
+	t, _ := ctx.Value(turnKey{}).(*turn)
+	return t
+}
+
+// takeDueTime returns the moment from which a call counts that begins now.
+func (t *turn) takeDueTime() time.Time {
+	if t == nil || t.isDueTaken.Swap(true) {
+		return time.Now()
+	}
+	return t.due
+}
+
+// countCall adds a call to the time line. If the first call has failed, the player still waits, so the next one counts from due too.
+func (t *turn) countCall(began time.Time, code string, c *client.Client) {
+	if t == nil {
+		return
+	}
+	if began.Equal(t.due) && report.IsError(code) {
+		t.isDueTaken.Store(false)
+	}
+
+	node := ""
+	if c != nil {
+		node = c.Node()
+	}
+	t.schedule.Done(began, code, node)
+}
