@@ -47,7 +47,7 @@ rename: ## give the module a new path: make rename MODULE=example.com/studio/gam
 		s{(["\s])\Q$(OLD)\E/(?=cmd/|internal/|client\b|games?\b)}{$${1}$(MODULE)/}g'
 	gofmt -w .
 
-test: ## the quick tier of the tests: go test ./...; needs only Go and git
+test: ## the quick tier of the tests: go test ./...; needs only Go
 	go test ./...
 
 test-ci: bin/tiers ## the ci tier: every promised test, with few players; needs root and Docker
@@ -59,7 +59,7 @@ test-full: bin/tiers ## the full tier: large sizes, promised times; three idle h
 bin/tiers: FORCE
 	go build -o $@ ./test/tiers
 
-RACE := -race -tags pebblegozstd
+RACE := -race -tags integration,pebblegozstd
 
 # .ci/run fills the build cache with this while other tests wait.
 .PHONY: race-build
@@ -72,11 +72,11 @@ race-build:
 NO_RACE := %/deploy %/scenario %/gamed-load %/faults %/hostile %/show %/console %/arch %/tiers %/conformance %/consensus %/placement %/deliver
 race:
 	GAMED_TIER=$${GAMED_TIER:-ci} CGO_ENABLED=1 go test -p 2 -parallel 2 $(RACE) -vet=off -skip '^TestSim' \
-		$(filter-out $(NO_RACE) $(shell go list -m)/games/%,$(shell go list ./...))
+		$(filter-out $(NO_RACE) $(shell go list -m)/games/%,$(shell go list -tags integration ./...))
 
 soak: ## MINUTES (10) of random faults under load; prints its seed and timeline
 	GAMED_TIER=full GAMED_MINUTES=$(MINUTES) GAMED_SEED=$${GAMED_SEED:-$$(date +%s)} \
-		go test -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$/$(CASES)'
+		go test -tags integration -count=1 -v -timeout 0 ./test/faults -run '^TestSoak$$/$(CASES)'
 
 bin/gamed-load: build FORCE
 	$(BUILD) -o $@ ./loadtest/cmd/gamed-load
@@ -105,7 +105,7 @@ big-show: bin/gamed-load ## 100,000 players on 8 nodes, one of them killed; writ
 
 lint: $(GOBIN)/golangci-lint ## gofmt, go vet, golangci-lint
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'lint: run make format'; exit 1; }
-	go vet ./...
+	go vet -tags integration ./...
 	$(GOBIN)/golangci-lint run
 
 $(GOBIN)/golangci-lint:
@@ -129,7 +129,7 @@ bench: build ## measure next to C, Redis, PostgreSQL and Erlang, into docs; 13 m
 # The counts of a show, and RUNS (3) duels of each kind with C; fails when a limit is missed; 12 minutes, or 4 with RUNS=0.
 bench-check: build
 	$(MAKE) -s -C loadtest/bench
-	GAMED_TIER=full go test -count=1 -v ./internal/player -run CostsLittle
+	GAMED_TIER=full go test -tags integration -count=1 -v ./internal/player -run CostsLittle
 	loadtest/bench/performance.py --gamed bin/gamed --check $(RUNS)
 
 .PHONY: pgo

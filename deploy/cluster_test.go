@@ -1,3 +1,5 @@
+//go:build integration
+
 package deploy
 
 import (
@@ -20,7 +22,6 @@ import (
 	"gamed/game"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m, 5) } // the tests mostly wait
@@ -39,7 +40,6 @@ type table struct {
 // TestComposeCluster tests the first hour of an operator. Three nodes start and form one cluster. Players on different nodes play
 // together, up to the end of a show. Then a node is killed, and its players continue on the others.
 func TestComposeCluster(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	s := startStack(t)
 	s.runSteps([]step{

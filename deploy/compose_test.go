@@ -1,3 +1,5 @@
+//go:build integration
+
 // Package deploy contains the files for running gamed in production, and tests them. Its main tests start the cluster of compose.yaml in
 // real containers.
 package deploy
@@ -35,7 +37,7 @@ var composeCommand = sync.OnceValue(func() []string {
 	return []string{"docker-compose"}
 })
 
-// needDocker skips the test in the quick tier. In the others it fails the test if Docker does not work.
+// needDocker fails the test if Docker does not work.
 func needDocker(t *testing.T) {
 	t.Helper()
 	tier.RequireProgram(t, composeCommand()[0], "docker-compose")

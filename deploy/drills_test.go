@@ -1,3 +1,5 @@
+//go:build integration
+
 package deploy
 
 import (
@@ -37,7 +39,6 @@ func TestDrills(t *testing.T) {
 
 // TestAlertsInARealPrometheus covers the failures that the drills leave out. Exactly the expected alerts must fire.
 func TestAlertsInARealPrometheus(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	var nodes []*node.Node
 	var targets, join []string

@@ -1,3 +1,5 @@
+//go:build integration
+
 package deploy
 
 import (
@@ -10,13 +12,11 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
 
 // TestComposeOnSeveralHosts follows the steps at the top of compose/host.yaml. Each host is a project with a network of its own, so the
 // nodes reach each other only through published ports, and none of those is the inner one.
 func TestComposeOnSeveralHosts(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	addr := bridgeAddress(t)
 	image := serverImage(t)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package deploy
 
 import (
@@ -10,12 +12,10 @@ import (
 
 	"gamed/client"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
 
 // The commands at the top of docker-compose.islands.yml work: a player on each island wins half of the prize.
 func TestComposeIslands(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	s := newStack(t, ".", "COMPOSE_FILE=docker-compose.islands.yml")
 	hub := s.choosePort("GAMED_PORT_1")

@@ -1,3 +1,5 @@
+//go:build integration
+
 package deploy
 
 import (
@@ -23,7 +25,6 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/protocol"
 )
@@ -50,7 +51,6 @@ func bridgeAddress(t *testing.T) string {
 // TestComposeSecure checks that an address beyond loopback is all that "docker compose up" needs for a cluster with all security features.
 // Then it runs the commands of the second day on that cluster.
 func TestComposeSecure(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	bind := bridgeAddress(t)
 	s := &secureStack{startStack(t, "GAMED_BIND="+bind, "GAMED_HOSTS=play.example.com"), t.TempDir()}

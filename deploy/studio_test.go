@@ -1,3 +1,5 @@
+//go:build integration
+
 package deploy
 
 import (
@@ -28,7 +30,6 @@ type studio struct {
 // TestAStudiosWholeWay goes from gamed new to a restore. Players earn points between the steps, and every account must stay exact.
 // In the full tier the images are built by the real compiler.
 func TestAStudiosWholeWay(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	s := newStudio(t)
 	s.runSteps([]step{

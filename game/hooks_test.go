@@ -4,11 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -285,36 +281,5 @@ func TestAnActionWithoutItsHandlerFails(t *testing.T) {
 		if code, _ := w.Player("ann").Call("x:", "do", nil); code != protocol.CodeInternal {
 			t.Errorf("%s: %s", name, code)
 		}
-	}
-}
-
-func TestAWrongPayloadDoesNotCompile(t *testing.T) {
-	const source = `package main
-import "gamed/game"
-const paid game.Event[int] = "paid"
-func push(c *game.PlayerContext) { paid.Push(c, "ten") }
-var _ = game.Receive(paid, func(*int, *game.PlayerContext, string) error { return nil })
-func main() {}`
-
-	file := filepath.Join(t.TempDir(), "main.go")
-	if err := os.WriteFile(file, []byte(source), 0o600); err != nil {
-		t.Fatal(err)
-	}
-
-	out, _ := exec.CommandContext(t.Context(), "go", "build", "-o", os.DevNull, file).CombinedOutput()
-	if text := string(out); !strings.Contains(text, "main.go:4:") || !strings.Contains(text, "main.go:5:") {
-		t.Errorf("want errors in lines 4 and 5, got:\n%s", out)
-	}
-}
-
-func TestTheDocumentationBeginsWithAGame(t *testing.T) {
-	t.Setenv("GOPROXY", "off") // go doc asks for all modules, and would wait for a network that is silent
-	out, err := exec.CommandContext(t.Context(), "go", "doc", "-all", ".").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	lines := strings.Split(string(out), "\n")
-	if first := strings.Join(lines[:20], "\n"); !strings.Contains(first, "func main()") {
-		t.Errorf("no whole game in:\n%s", first)
 	}
 }

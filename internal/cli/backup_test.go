@@ -1,3 +1,5 @@
+//go:build integration
+
 package cli
 
 import (
@@ -77,21 +79,6 @@ func (n *testNode) awaitWell(t *testing.T) {
 func (n *testNode) ask(t *testing.T, code int, args ...string) string {
 	t.Helper()
 	return expect(t, code, append(args, "--admin", n.Addrs().Admin)...)
-}
-
-func expect(t *testing.T, code int, args ...string) string {
-	t.Helper()
-	return expectWithInput(t, code, "", args...)
-}
-
-func expectWithInput(t *testing.T, code int, input string, args ...string) string {
-	t.Helper()
-	tm := newTerminal()
-	tm.Stdin = strings.NewReader(input)
-	if got := tm.run(args...); got != code {
-		t.Fatalf("%v: exit code %d, want %d: %s", args, got, code, tm.err.String())
-	}
-	return tm.out.String()
 }
 
 type account struct {
@@ -303,7 +290,6 @@ func TestOperatorsFollowAPartitionThatMoves(t *testing.T) {
 }
 
 func TestAnExportOnlyReadsItsDatabase(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)

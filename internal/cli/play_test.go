@@ -1,90 +1,14 @@
 package cli
 
 import (
-	"io"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"gamed/games"
-	"gamed/internal/catalog"
-	"gamed/internal/config"
-	"gamed/internal/node"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )
-
-// oneNode runs a node in this process until the test ends.
-func oneNode(t *testing.T) node.Addrs {
-	t.Helper()
-	tier.SkipUnderRace(t, "it runs a node in real time")
-	cfg := config.Default()
-	cfg.Node = "a"
-	cfg.Listen = "127.0.0.1:0"
-	cfg.Mesh = "127.0.0.1:0"
-	cfg.Gossip = "127.0.0.1:0"
-	cfg.Admin = "127.0.0.1:0"
-
-	s, err := node.New(Program{Games: catalog.Of(games.All()...)}.NodeOptions(cfg, slog.New(slog.DiscardHandler)))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	done := make(chan error, 1)
-	go func() { done <- s.Run(t.Context()) }()
-	t.Cleanup(func() { // the test's context has ended already
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
-
-	testkit.Await(t, "the node", func() bool { ok, _ := s.Ready(); return ok })
-	return s.Addrs()
-}
-
-func TestPlayInTheTerminal(t *testing.T) {
-	a := oneNode(t)
-	tm := newTerminal()
-	r, in := io.Pipe()
-	tm.Stdin = r
-	code := make(chan int, 1)
-	go func() { code <- tm.run("play", "--addr", a.Players, "--as", "ann") }()
-
-	for _, line := range []string{"help", "say hi", "join", "join chat:lobby", "say hi there", "deposit 5", "balance",
-		`call echo: anything {"a":[1,"b"]}`,
-		"call", "dance", "answer 1", "join trivia:friday..2"} {
-		say(t, in, line)
-	}
-
-	testkit.Await(t, "the own push", tm.has("[chat:lobby] ann: hi there"))
-	say(t, in, "bye")
-	if c := <-code; c != exitOK {
-		t.Fatalf("exit code %d: %s", c, tm.err.String())
-	}
-
-	in.Close()
-	out := tm.out.String()
-	for _, want := range []string{"* connected to a", "deposit <amount>", "join a topic first", "join what?", `"members":["ann"]`,
-		`+ {"balance":5}`, `+ {"a":[1,"b"]}`, "call what?", `there is no command "dance"`, `"phase":"lobby"`} {
-		if !strings.Contains(out, want) {
-			t.Errorf("no %q in\n%s", want, out)
-		}
-	}
-}
-
-func TestPlayFromAScriptSeesItsPushes(t *testing.T) {
-	a := oneNode(t)
-	testkit.Await(t, "a push that comes while play lingers", func() bool {
-		tm := newTerminal()
-		tm.Stdin = strings.NewReader("join chat:lobby\nsay hi\n")
-		if code := tm.run("play", "--addr", a.Players, "--as", "bob"); code != exitOK {
-			t.Fatalf("exit code %d: %s%s", code, tm.out.String(), tm.err.String())
-		}
-		return tm.has("[chat:lobby] bob: hi")()
-	})
-}
 
 func TestPlayCannotConnect(t *testing.T) {
 	t.Parallel()

@@ -5,7 +5,6 @@ import (
 	"net/netip"
 	"testing"
 
-	"gamed/internal/envelope"
 	"gamed/internal/shard"
 )
 
@@ -63,20 +62,5 @@ func TestPlaces(t *testing.T) {
 	if m.Mesh != "node.example:7301" || m.Players != "127.0.0.1:7300" || m.Gossip != "" ||
 		p.correctGuessedHost([]netip.Addr{lan}) {
 		t.Errorf("--advertise is no guess: %+v", m)
-	}
-}
-
-// Behind a NAT, other nodes must dial the published ports.
-func TestPublishedPortsAreAdvertised(t *testing.T) {
-	c, err := New(Options{Name: "a", Cluster: "test", MeshAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", AdvertiseHost: "127.0.0.9",
-		PublicMeshPort: 17301, PublicGossipPort: 17302, Receive: func(shard.NodeID, *envelope.Envelope) {}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Kill()
-
-	gossip, err := c.gossip.advertiseAddr()
-	if err != nil || gossip.String() != "127.0.0.9:17302" || c.meta.Mesh != "127.0.0.9:17301" {
-		t.Errorf("gossip %v, mesh %s: %v", gossip, c.meta.Mesh, err)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package cluster
 
 import (
@@ -10,7 +12,6 @@ import (
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/shard"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
 
 func (n *node) happened(kind string) bool {
@@ -43,7 +44,6 @@ func cutOff(alone *node, others []*node, on bool) {
 
 // A dead node is given up by the majority. Without a majority that is refused, and only a recovery lets the last node go on.
 func TestForgetAndRecover(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	nodes := startN(t, 4, nil)
 	first, ctx := nodes[0], context.Background()

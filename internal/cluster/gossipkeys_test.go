@@ -7,9 +7,6 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
 
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
@@ -37,55 +34,6 @@ func TestKeysAreExchanged(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestNoFirstKeyWhileRunning(t *testing.T) {
-	a := start(t, "gamed-1", nil)
-	if err := a.SetGossipKeys([][]byte{key(1)}); err == nil {
-		t.Error("a cluster without a key got one")
-	}
-}
-
-// TestKeyRotation changes the gossip key step by step. No node may be lost. A node that has only the old key can no longer join afterwards,
-// and it is counted.
-func TestKeyRotation(t *testing.T) {
-	tier.Require(t, tier.CI)
-	t.Parallel()
-	old := key(1)
-	fresh := key(2)
-	reg := prometheus.NewRegistry()
-	a := start(t, "gamed-1", func(o *Options) {
-		o.GossipKeys = [][]byte{old}
-		o.Registerer = reg
-	})
-	b := start(t, "gamed-2", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
-	testkit.Await(t, "one table", func() bool { return agreed(a, b) })
-
-	for _, keys := range [][][]byte{{old, fresh}, {fresh, old}, {fresh}} {
-		for _, n := range []*node{a, b} {
-			if err := n.SetGossipKeys(keys); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-
-	c := start(t, "gamed-3", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{fresh} })
-	testkit.Await(t, "the one with the new key is in", func() bool { return agreed(a, b, c) })
-	late := start(t, "gamed-4", func(o *Options) { joining(a)(o); o.GossipKeys = [][]byte{old} })
-	keyless := start(t, "gamed-6", joining(a))
-	testkit.Await(t, "the one without a key stays outside", keyless.lost)
-	testkit.Await(t, "the one with the old key stays outside", late.lost)
-	testkit.Await(t, "it is counted", func() bool { return refused(t, reg, "key") > 0 })
-
-	other := start(t, "gamed-5", func(o *Options) {
-		joining(a)(o)
-		o.GossipKeys = [][]byte{fresh}
-		o.Cluster = "other"
-	})
-
-	testkit.Await(t, "the one of another cluster stays outside", other.lost)
-	testkit.Await(t, "it is counted", func() bool { return refused(t, reg, "cluster") > 0 })
-	testkit.Await(t, "a table without strangers", func() bool { return agreed(a, b, c) })
 }
 
 func refused(t *testing.T, reg *prometheus.Registry, reason string) float64 {

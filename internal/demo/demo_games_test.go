@@ -1,3 +1,5 @@
+//go:build integration
+
 package demo
 
 import (
@@ -8,12 +10,9 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
-
-	"gamed/internal/testkit/tier"
 )
 
 func TestThePagesOfDuelAndOdds(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
 	pages := printed(t, out, `(http\S+/)duel/`)
@@ -66,7 +65,6 @@ func TestThePagesOfDuelAndOdds(t *testing.T) {
 }
 
 func TestThePageOfCards(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	out := background(t, t.TempDir(), "gamed", "dev", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0")
 	pages := printed(t, out, `(http\S+/)cards/`)

@@ -1,9 +1,10 @@
+//go:build integration
+
 package demo
 
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,12 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"gamed/client"
-	"gamed/games/quizzes"
-	"gamed/internal/cli"
-
 	"github.com/chromedp/chromedp"
 
+	"gamed/client"
+	"gamed/games/quizzes"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )
@@ -123,7 +122,6 @@ func (v *visitor) hears(text string) {
 // A visitor plays a whole show in a browser and reloads the page in the middle. While the second question is open, the visitor unplugs the
 // node to which the page is connected, and then answers. The answer counts, and the visitor wins.
 func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	tm, in, code := demoing(t, "--questions", "2", "--seconds", "2m", "--pause", "1m") // the test moves the show on, not the clock
 	t.Cleanup(func() {
@@ -175,29 +173,5 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 
 	if won := v.text("#outcome"); !strings.HasPrefix(won, "You won ") {
 		t.Errorf("two right answers, and the page says: %s", won)
-	}
-}
-
-func TestQuizPageRefusesOtherHostNames(t *testing.T) {
-	url, err := (&demo{env: &cli.Env{Program: Program()}}).startPageServer(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	for host, want := range map[string]int{"localhost:80": 200, "127.0.0.1:80": 200, "evil.example:80": 404} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
-		if err != nil {
-			t.Fatal(err)
-		}
-		req.Host = host
-		req.Close = true
-		res, err := http.DefaultClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		res.Body.Close()
-		if res.StatusCode != want {
-			t.Errorf("%s: %s, want %d", host, res.Status, want)
-		}
 	}
 }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package demo
 
 import (
@@ -16,20 +18,7 @@ import (
 	"time"
 
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
-
-// demoing runs `gamed demo`. Lines that are written to in are commands at its prompt.
-func demoing(t *testing.T, args ...string) (tm *terminal, in *io.PipeWriter, code chan int) {
-	t.Helper()
-	tier.SkipUnderRace(t, "it runs clusters in real time")
-	tm = newTerminal()
-	r, in := io.Pipe()
-	tm.Stdin = r
-	code = make(chan int, 1)
-	go func() { code <- tm.run(append([]string{"demo", "--log-level", "warn"}, args...)...) }()
-	return tm, in, code
-}
 
 // The example in the README: a cluster plays a show. One node is killed in the middle of it, another one joins, and one is drained.
 func TestDemoPlaysOnThroughKillAddAndDrain(t *testing.T) {
@@ -189,50 +178,5 @@ func TestTheFirstShowOfADemoHasAllIslands(t *testing.T) {
 	_ = in.Close() // so there is only one show
 	if <-code != exitOK || !strings.Contains(tm.out.String(), "was right") || strings.Contains(tm.out.String(), "Not counted") {
 		t.Errorf("output:\n%s\nlog:\n%s", tm.out.String(), tm.err.String())
-	}
-}
-
-func TestDemoWithoutInputShowsOneShow(t *testing.T) {
-	t.Parallel()
-	tm, in, code := demoing(t, "--nodes", "1", "--bots", "5", "--questions", "2", "--seconds", "500ms", "--pause", "0s")
-	in.Close()
-
-	select {
-	case c := <-code:
-		if c != exitOK || strings.Count(tm.out.String(), "The show is over") != 1 {
-			t.Errorf("exit code %d:\n%s\n%s", c, tm.out.String(), tm.err.String())
-		}
-	case <-time.After(testkit.Timeout):
-		t.Fatalf("does not end:\n%s", tm.out.String())
-	}
-}
-
-func TestOrdersOfTheDemo(t *testing.T) {
-	for line, want := range map[string]string{
-		"kill 2": "{kill 2 []}", " KILL  demo-3 ": "{kill 3 []}", "drain 1": "{drain 1 []}", "unplug 2": "{unplug 2 []}",
-		"split 1|23": "{split 0 [[1] [2 3]]}", "split 1 | 2,3": "{split 0 [[1] [2 3]]}", "split 2|3": "{split 0 [[2] [3 1]]}",
-		"split 1|2|3": "{split 0 [[1] [2] [3]]}",
-		"heal":        "{heal 0 []}", "add": "{add 0 []}", "status": "{status 0 []}", "help": "{help 0 []}", "": "{ 0 []}", "quit": "{quit 0 []}",
-		"exit": "{quit 0 []}",
-	} {
-		o, err := parseDemoCommand(line, 3)
-		if got := fmt.Sprint(o); err != nil || got != want {
-			t.Errorf("%q: %s, %v, want %s", line, got, err, want)
-		}
-	}
-
-	for line, want := range map[string]string{
-		"kill": "kill which node? 1 to 3", "kill 4": "1 to 3", "kill two": "1 to 3", "drain 0": "drain which node",
-		"split": "for example: split 1|23", "split 123": "for example", "split 1|": "for example", "split 1|4": `"4" is no node`,
-		"split 1|12": "in two groups",
-		"heal 2":     "heal stands alone", "explode": `"explode"; help lists them`,
-	} {
-		if o, err := parseDemoCommand(line, 3); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, %v, want %q", line, o, err, want)
-		}
-	}
-
-	if o, err := parseDemoCommand("split 1,10|2", 11); err != nil || fmt.Sprint(o.groups) != "[[1 10] [2 3 4 5 6 7 8 9 11]]" {
-		t.Errorf("of eleven: %v, %v", o.groups, err)
 	}
 }

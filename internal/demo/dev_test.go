@@ -1,3 +1,5 @@
+//go:build integration
+
 package demo
 
 import (
@@ -85,7 +87,6 @@ func testPageOfANewGame(t *testing.T, url string) {
 }
 
 func TestANewGameKeepsItsStateWhileItsCodeChanges(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	tier.SkipUnderRace(t, "it only watches other processes")
 

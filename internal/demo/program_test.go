@@ -5,7 +5,6 @@ import (
 	"flag"
 	"io"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -13,7 +12,6 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"gamed/internal/cli"
-	"gamed/internal/subprocess"
 	"gamed/internal/testkit"
 )
 
@@ -41,14 +39,6 @@ func newTerminal() *terminal {
 }
 
 func (t *terminal) run(args ...string) int { return cli.Run(args, &t.Env) }
-
-// oneNode runs a node until the test ends.
-func oneNode(t *testing.T) *subprocess.Process {
-	t.Helper()
-	p := testkit.Serve(t, exec.Command("gamed"))
-	testkit.Await(t, "the node", func() bool { return newTerminal().run("health", "--admin", p.Admin) == exitOK })
-	return p
-}
 
 func TestUsageErrors(t *testing.T) {
 	for _, tc := range []struct {
@@ -113,15 +103,4 @@ func say(t *testing.T, in io.Writer, line string) {
 
 func (t *terminal) has(text string) func() bool {
 	return func() bool { return strings.Contains(t.out.String(), text) }
-}
-
-// gamed runs a command and returns its exit code and output.
-func gamed(t *testing.T, args ...string) (code int, out, errs string) {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "gamed", args...)
-	var stdout, stderr buffer
-	cmd.Stdout = &stdout
-	cmd.Stderr = &stderr
-	_ = cmd.Run() // the exit code says whether it failed
-	return cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()
 }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package node
 
 import (
@@ -14,7 +16,6 @@ import (
 	"gamed/internal/store/postgres"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -75,7 +76,6 @@ func TestAFailoverToAStandbyThatLags(t *testing.T) {
 }
 
 func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 
@@ -102,7 +102,6 @@ func TestALockedRowStopsOnlyItsPartition(t *testing.T) {
 
 // A node with an old password is not ready, and takes no partition. It joins when its password file is replaced.
 func TestTheLeastRightsAndANewPassword(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	owner := db.URL(t)

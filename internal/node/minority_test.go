@@ -1,34 +1,15 @@
+//go:build integration
+
 package node
 
 import (
 	"testing"
-	"time"
 
 	"gamed/internal/config"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
-
-func TestPlayersAreSentAwayOnce(t *testing.T) {
-	var m minorityDetector
-	now := time.Now()
-	steps := []struct {
-		at   time.Duration
-		held bool
-		away bool
-	}{
-		{0, false, false}, {900 * time.Millisecond, false, false}, {950 * time.Millisecond, true, false},
-		{time.Second, false, false}, {1900 * time.Millisecond, false, false}, {2 * time.Second, false, true},
-		{3 * time.Second, false, false}, {4 * time.Second, true, false}, {5 * time.Second, false, false}, {6 * time.Second, false, true},
-	}
-
-	for _, s := range steps {
-		if got := m.shouldDisconnectPlayers(now.Add(s.at), s.held); got != s.away {
-			t.Fatalf("at %v: sent away %v", s.at, got)
-		}
-	}
-}
 
 // TestUnderQuorumTheMajorityKeepsItsPlayers: one node is cut off. No other node may take over its partitions until its lease has ended.
 // Players of the other nodes wait that long. Their sockets stay open, and they need not repeat anything.

@@ -1,3 +1,5 @@
+//go:build integration
+
 package node
 
 import (
@@ -33,7 +35,6 @@ func (r *running) end(t *testing.T) {
 // The database hangs and later answers again. Durable commands are refused, or their outcome is unknown at first; in the end each counts
 // once. Everything else continues.
 func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)
@@ -127,7 +128,6 @@ func TestTheGameGoesOnWithoutItsDatabase(t *testing.T) {
 
 // The owner dies while the database hangs. The next owner has the deposit and its answer, and must not give that answer yet.
 func TestTheNextOwnerWaitsForTheStore(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	db := storetest.StartPostgres(t)
 	url := db.URL(t)

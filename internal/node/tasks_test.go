@@ -1,3 +1,5 @@
+//go:build integration
+
 package node
 
 import (
@@ -10,7 +12,6 @@ import (
 
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -88,7 +89,6 @@ func TestTasksWhenTheirNodeIsKilled(t *testing.T) {
 
 // TestTasksAcrossASplit: a task that both sides of a split have run has a single outcome after the split has healed.
 func TestTasksAcrossASplit(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	w := newWaiting()
 	nodes := startCluster(t, 3, playsOn)

@@ -2,12 +2,10 @@ package player
 
 import (
 	"testing"
-	"time"
 
 	"gamed/game"
 	"gamed/internal/catalog"
 	"gamed/internal/part"
-	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -85,31 +83,4 @@ func BenchmarkAPI(b *testing.B) {
 			}
 		})
 	}
-}
-
-// TestATypedCallCostsLittle: a call of the typed API takes at most 30 % longer than one of the raw API. Other programs disturb the clock,
-// so the fastest of many short rounds count, and the test ends as soon as they are close enough.
-func TestATypedCallCostsLittle(t *testing.T) {
-	tier.Require(t, tier.Full)
-	raw := depositor(t, rawGame)
-	typed := depositor(t, typedGame)
-
-	fastest := func(r *reader, before time.Duration) time.Duration {
-		begun := time.Now()
-		for range 500 {
-			r.next()
-		}
-		return min(before, time.Since(begun))
-	}
-
-	a := time.Hour
-	b := time.Hour
-	for round := range 2000 {
-		a, b = fastest(raw, a), fastest(typed, b)
-		if round >= 20 && b <= a*13/10 {
-			t.Logf("typed %v, raw %v for 500 calls", b, a)
-			return
-		}
-	}
-	t.Errorf("500 typed calls take %v, raw ones %v", b, a)
 }

@@ -10,7 +10,6 @@ import (
 	"gamed/internal/state"
 	"gamed/internal/store"
 	"gamed/internal/store/files"
-	"gamed/internal/store/postgres"
 	"gamed/internal/store/storetest"
 )
 
@@ -27,19 +26,19 @@ type subject struct {
 	versions map[string]store.Version // of the last write to each key
 }
 
-// TestStores holds the real stores and the simulated ones to the same rules.
+type opener func(*testing.T) (store.Store, error)
+
 func TestStores(t *testing.T) {
-	pooled := func(t *testing.T) (store.Store, error) {
-		server := storetest.StartPostgres(t)
-		return postgres.Open(server.Pooled(t, server.URL(t)))
-	}
-	for name, open := range map[string]func(*testing.T) (store.Store, error){
+	checkStores(t, map[string]opener{
 		"files":              func(t *testing.T) (store.Store, error) { return files.Open(t.TempDir(), files.Options{}) },
-		"database":           func(t *testing.T) (store.Store, error) { return postgres.Open(storetest.StartPostgres(t).URL(t)) },
-		"behind a pooler":    pooled,
 		"simulated files":    func(*testing.T) (store.Store, error) { return storetest.NewFiles(), nil },
 		"simulated database": func(*testing.T) (store.Store, error) { return storetest.NewDatabase(), nil },
-	} {
+	})
+}
+
+// checkStores runs the same checks against real and simulated stores.
+func checkStores(t *testing.T, stores map[string]opener) {
+	for name, open := range stores {
 		t.Run(name, func(t *testing.T) {
 			opened, err := open(t)
 			if err != nil {
@@ -181,29 +180,4 @@ func (s *subject) refusesOtherClusters() {
 		s.t.Errorf("a write without the claim: %v", err)
 	}
 	s.want("player/ann", "a:second")
-}
-
-// PostgreSQL keeps the plans of gamed_save. Those that it has made for an empty table must not read all of a large one.
-func TestSaveFindsRowsByTheirKeys(t *testing.T) {
-	server := storetest.StartPostgres(t)
-	url := server.URL(t)
-	opened, err := postgres.Open(url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer opened.Close()
-	if _, err := opened.Claim(t.Context()); err != nil { // it creates the tables
-		t.Fatal(err)
-	}
-	server.SQL(t, url, "VACUUM ANALYZE")
-
-	const save = `PERFORM gamed_save(0, '{17}', '{1}', ARRAY[serial], '{0}', '{17}', '{1}', '{17}', '{2}', '{a}',
-		'{17}', '{3}', '{a}', '{b}', '{0}');`
-	got := server.SQL(t, url, `DO $$ DECLARE serial BIGINT := 1; BEGIN `+save+`
-		INSERT INTO gamed_sections SELECT 17, i, 'a', '', 0 FROM generate_series(4, 5000) i;
-		serial := 2; `+save+` END $$;
-		SELECT n_tup_upd, seq_tup_read + idx_tup_fetch < 10 FROM pg_stat_xact_user_tables WHERE relname = 'gamed_sections'`)
-	if got != "1|t" {
-		t.Errorf("rows updated, and whether few were read: %s", got)
-	}
 }

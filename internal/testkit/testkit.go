@@ -77,7 +77,7 @@ func Run(m *testing.M) (exitCode int) {
 }
 
 // TakeTurn waits until no other test process of this user has the turn, and takes it. The turn ends with the process, even if that
-// crashes. Call it before Main in a package that loads the whole machine. `go test ./...` runs packages in parallel, and the load of one
+// crashes. Call it before Main in a package that loads the whole machine. go test runs packages in parallel, and the load of one
 // would look like a slow node in another.
 func TakeTurn() {
 	var err error

@@ -184,3 +184,21 @@ func TestDecisionsAreComplete(t *testing.T) {
 	want(t, judgeDecision("0001-a.md", "# 0001 A\n\nDate: 2026-13-01. Status: accepted.\n"+parts, "| [0001](0001-a.md) | B | accepted |"),
 		"wrong date", "is not in")
 }
+
+// TestAGameIsShort: a game, its test and a server that plays it take less than 40 lines. README.md shows them as they are in
+// examples/button, where they are tested, and its commands make a module of them.
+func TestAGameIsShort(t *testing.T) {
+	readme := read(t, "README.md")
+	lines := 0
+	for _, file := range []string{"button.go", "button_test.go"} {
+		text := read(t, "examples/button/"+file)
+		lines += strings.Count(text, "\n")
+		if !strings.Contains(readme, "```go\n"+text+"```\n") {
+			t.Errorf("README.md does not show %s as it is", file)
+		}
+	}
+
+	if lines >= 40 {
+		t.Errorf("%d lines", lines)
+	}
+}

@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,21 +22,31 @@ var (
 	notInAnchor = regexp.MustCompile(`[^\pL\pN_ -]`)
 )
 
-// readPages returns the text of each Markdown file that git knows or would add, by its path from the root.
-func readPages(t *testing.T) map[string]string {
-	t.Helper()
-	list, err := exec.Command("git", "-C", root, "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.md").Output()
-	if err != nil {
-		t.Fatalf("list the pages: %v", err)
-	}
+// readPages returns the text of each Markdown file, by its path from the root.
+func readPages(t *testing.T) map[string]string { return readFiles(t, ".md") }
 
-	pages := map[string]string{}
-	for name := range strings.SplitSeq(strings.TrimSuffix(string(list), "\x00"), "\x00") {
-		if _, err := os.Stat(filepath.Join(root, name)); !os.IsNotExist(err) { // git lists a deleted file until that is staged
-			pages[name] = read(t, name)
+// readFiles returns the text of each file whose name has the suffix, by its path from the root. It skips hidden folders and build output.
+func readFiles(t *testing.T, suffix string) map[string]string {
+	t.Helper()
+	files := map[string]string{}
+	err := fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || name == "." {
+			return err
 		}
+
+		isIgnored := name == "bin" || name == "dist" || strings.HasPrefix(entry.Name(), ".")
+		if entry.IsDir() && isIgnored {
+			return fs.SkipDir
+		}
+		if strings.HasSuffix(name, suffix) {
+			files[name] = read(t, name)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
-	return pages
+	return files
 }
 
 // isManualPage reports whether a page belongs into the manual's index. Decisions have an index of their own.

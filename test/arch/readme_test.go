@@ -1,3 +1,5 @@
+//go:build integration
+
 package arch
 
 import (
@@ -12,8 +14,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"gamed/internal/testkit/tier"
 )
 
 // TestReadmeCommands runs the blocks of README.md that are marked "sh run", each in one bash. They run in the tree, whose packages are
@@ -157,7 +157,6 @@ func newWorkspace(t *testing.T) string {
 }
 
 func TestReadmeCommands(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	readme := read(t, "README.md")
 	report(t, judgeTargets(readme, read(t, "Makefile")))
@@ -192,24 +191,6 @@ func TestReadmeCommands(t *testing.T) {
 	}
 }
 
-// TestAGameIsShort: a game, its test and a server that plays it take less than 40 lines. README.md shows them as they are in
-// examples/button, where they are tested, and its commands make a module of them.
-func TestAGameIsShort(t *testing.T) {
-	readme := read(t, "README.md")
-	lines := 0
-	for _, file := range []string{"button.go", "button_test.go"} {
-		text := read(t, "examples/button/"+file)
-		lines += strings.Count(text, "\n")
-		if !strings.Contains(readme, "```go\n"+text+"```\n") {
-			t.Errorf("README.md does not show %s as it is", file)
-		}
-	}
-
-	if lines >= 40 {
-		t.Errorf("%d lines", lines)
-	}
-}
-
 func TestReadmeRulesBite(t *testing.T) {
 	text := "```sh run\nmake build\nexit 3\n```\n```sh\nmake nowhere\n$ make check\n```\n```json\nmake neither\n```\n"
 	blocks := shells(text)
@@ -232,11 +213,10 @@ func TestReadmeRulesBite(t *testing.T) {
 
 // The go command must find every import after the renaming, and nothing may still name a package by the old path.
 func TestRenameTheModule(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	const script = `git init -q && git add -A && make -s rename MODULE=example.com/studio/arena
 		test "$(go list -m)" = example.com/studio/arena
-		go list -deps -test ./... >/dev/null
+		go list -tags integration -deps -test ./... >/dev/null
 		git grep -q 'c.Label = "gamed/"'
 		if git grep -nE '"` + module + `/(cmd|internal|game)' -- '*.go' '*.md'; then exit 1; fi`
 	if err := (shell{text: script}).run(t.Context(), clone(t)); err != nil {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package arch
 
 import (
@@ -12,8 +14,6 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"testing"
-
-	"gamed/internal/testkit/tier"
 )
 
 // listed is a package as `go list` shows it.
@@ -36,7 +36,6 @@ func (p *listed) Import(path string) (*types.Package, error) {
 
 // gamed has files for single systems. Checking their types takes seconds. Building all libraries for each system would take minutes.
 func TestOtherSystemsCompile(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // nearly all that the test allocates stays in use
 

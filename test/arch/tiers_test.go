@@ -63,7 +63,7 @@ func TestTierRulesBite(t *testing.T) {
 	source := "var long = flag.Bool(\"long\", false, \"\")\n" +
 		"func TestA(t *testing.T) {\n\tt.Skip()\n}\n" +
 		"func TestB(t *testing.T) {\n\ttier.Require(t, tier.Full)\n}\n" +
-		"func TestC(t *testing.T) {\n\ttier.Require(t, tier.CI)\n}\n" +
+		"func TestC(t *testing.T) {\n}\n" +
 		"func TestD(t *testing.T) {\n\tt.Skip()\n\tsynctest.Test(t, f)\n}\n"
 	want(t, judgeTiers("a_test.go", source, []string{"TestA", "TestB", "TestC"}),
 		"hides a skip", "the switch long", "TestA skips", "TestB skips")

@@ -1,3 +1,5 @@
+//go:build integration
+
 package conformance
 
 import (
@@ -146,7 +148,6 @@ func (g *guest) heardAtLeast(n int) {
 // TestChaos lets all client libraries play together on three real nodes: one chat room, one bank, one show. Connections break all the
 // time, often with an answer on them, and one node is killed. Nothing may be lost, come twice or in another order.
 func TestChaos(t *testing.T) {
-	tier.Require(t, tier.CI)
 	tier.SkipUnderRace(t, "it starts three nodes")
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: -1})
 	var bad atomic.Bool

@@ -1,3 +1,5 @@
+//go:build integration
+
 package conformance
 
 import (
@@ -24,7 +26,7 @@ func TestBurstOnARealNode(t *testing.T) {
 	defer libs.Wait()
 
 	for _, lib := range libraries() {
-		together(t, &libs, lib.name, func(t *testing.T) { // the quick tier skips a library that needs more than Go
+		together(t, &libs, lib.name, func(t *testing.T) {
 			var all sync.WaitGroup
 			defer all.Wait()
 
@@ -66,7 +68,6 @@ func TestBurstOnARealNode(t *testing.T) {
 
 // TestReadmes runs the lines with which each library's README begins. JavaScript finds the library through its package.json.
 func TestReadmes(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	node := testkit.Serve(t, exec.Command(testkit.Gamed(t)))
 	for _, c := range []struct{ folder, file, program, aptPackage, script string }{

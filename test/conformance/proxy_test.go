@@ -1,3 +1,5 @@
+//go:build integration
+
 package conformance
 
 import (
@@ -92,7 +94,6 @@ const visit = `(async () => {
 // TestProxies runs the files of deploy/proxy with a browser. One node is drained, and another one is killed. The players are back within
 // 2 s, in their old sessions.
 func TestProxies(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	for _, p := range proxies {
 		t.Run(p.program, func(t *testing.T) {

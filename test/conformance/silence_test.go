@@ -1,3 +1,5 @@
+//go:build integration
+
 package conformance
 
 import (
@@ -78,7 +80,6 @@ func silenceNode(t *testing.T, nodes *cluster.Nodes, players []*waitingPlayer) (
 // TestSilentNode freezes a node under idle players who are in play, also behind each proxy. Without a proxy a second node follows: by then
 // the players have other sockets, and many have other owners.
 func TestSilentNode(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	for _, p := range append([]proxy{{program: "direct"}}, proxies...) {
 		t.Run(p.program, func(t *testing.T) {

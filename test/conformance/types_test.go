@@ -1,3 +1,5 @@
+//go:build integration
+
 package conformance
 
 import (
@@ -35,7 +37,6 @@ func runIn(t *testing.T, dir, program string, args ...string) string {
 
 // The program contains mistakes that the generated types must find.
 func TestGeneratedTypeScript(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	tsc := tier.RequireProgram(t, "tsc", "node-typescript")
 	library, err := os.ReadFile("../../sdk/js/gamed.d.ts")
@@ -46,7 +47,6 @@ func TestGeneratedTypeScript(t *testing.T) {
 }
 
 func TestGeneratedCSharp(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	mcs := tier.RequireProgram(t, "mcs", "mono-mcs")
 	mono := tier.RequireProgram(t, "mono", "mono-runtime")
@@ -62,7 +62,6 @@ func TestGeneratedCSharp(t *testing.T) {
 }
 
 func TestJavaScriptKeepsLargeIntegersAndBytes(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	node := tier.RequireProgram(t, "node", "nodejs")
 	server := testkit.Serve(t, exec.CommandContext(t.Context(), testkit.Gamed(t)))
@@ -70,7 +69,6 @@ func TestJavaScriptKeepsLargeIntegersAndBytes(t *testing.T) {
 }
 
 func TestJavaScriptBundlesWithoutFlags(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	runIn(t, "../../sdk/js", tier.RequireProgram(t, "esbuild", "esbuild"), "gamed.js", "--bundle")
 }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package console
 
 import (
@@ -142,7 +144,6 @@ func look(ctx context.Context, t *testing.T, name string) {
 
 // The page must show the state of the whole cluster: when all is well, after a kill, and in a split.
 func TestConsoleShowsTheCluster(t *testing.T) {
-	tier.Require(t, tier.CI)
 	first := start(t, "gamed-1")
 	nodes := []*node.Node{first}
 	for _, name := range []string{"gamed-2", "gamed-3", "gamed-4", "gamed-5"} {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -35,7 +37,6 @@ const (
 
 // TestASlowDiskStopsNoDeposit makes each sync of one node of three take 2 s. FAULTS row 45, as the next ones.
 func TestASlowDiskStopsNoDeposit(t *testing.T) {
-	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
 	s.checkOthersTakeOver("c", func() (func(), error) { return s.slowDownSyncs("c", 2*time.Second) })
 }
@@ -43,7 +44,6 @@ func TestASlowDiskStopsNoDeposit(t *testing.T) {
 // TestANodeWhoseDiskHangsSendsItsPlayersAway lets no sync of one node of three return. That node cannot install the table that leaves it
 // out. A player who is connected to it must still be served again, by another node.
 func TestANodeWhoseDiskHangsSendsItsPlayersAway(t *testing.T) {
-	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
 	player, err := client.Dial(t.Context(), []string{"c", "a", "b"}, client.Options{Name: "ann", Dialer: s.nodes.Dial})
 	s.must(err)
@@ -66,7 +66,6 @@ func TestANodeWhoseDiskHangsSendsItsPlayersAway(t *testing.T) {
 
 // TestLostLargePacketsStopNoDeposit drops the packets above 1,400 bytes that one node of three sends to the others, as a wrong MTU does.
 func TestLostLargePacketsStopNoDeposit(t *testing.T) {
-	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
 	ctx, stop := context.WithCancel(t.Context())
 	var talkers sync.WaitGroup
@@ -85,7 +84,6 @@ func TestLostLargePacketsStopNoDeposit(t *testing.T) {
 // TestLostLargePacketsAreFoundOnAQuietLink has the same fault, but only the link between a and c carries long messages. Node b must
 // still learn that its link to c is bad, because one witness is not enough.
 func TestLostLargePacketsAreFoundOnAQuietLink(t *testing.T) {
-	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
 	s.must(errors.Join(s.wake(), s.inMemory(0))) // from here on the links are quiet
 	ctx, stop := context.WithCancel(t.Context())
@@ -136,7 +134,6 @@ func (w *world) sendLongTexts(ctx context.Context, name string, nodes ...string)
 
 // TestANodeWithoutItsDatabaseStopsNoDeposit lets the way from one node of three to the database fall silent.
 func TestANodeWithoutItsDatabaseStopsNoDeposit(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	s := &stored{db: storetest.StartPostgres(t)}
 	address, err := url.Parse(s.db.URL(t))

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -18,7 +20,6 @@ import (
 	"gamed/game"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 	"gamed/protocol"
 )
@@ -136,7 +137,6 @@ func playArena(t testing.TB, nodes *cluster.Nodes, number int, o client.Options)
 
 // Each node is replaced in order, and then each is killed. No client sees an earlier tick after a later one, or two versions of one tick.
 func TestNoTickIsTakenBack(t *testing.T) {
-	tier.Require(t, tier.CI)
 	timed(t)
 	w := run(t, 3, cluster.NodesOptions{Binary: itself(t), Args: []string{"--data-dir", filepath.Join(t.TempDir(), "{node}")}})
 	var ownerOfTick, owners sync.Map

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -23,7 +25,6 @@ import (
 //   - the list of players works,
 //   - b stops within its drain timeout.
 func TestBlockedHandlerHoldsUpItsWorkerOnly(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	const drain = 10 * time.Second
 	w := towerOnLoopback(t, 3, "--workers", "2", "--drain-timeout", drain.String())
@@ -109,7 +110,6 @@ func towerOnLoopback(t *testing.T, count int, args ...string) *world {
 // TestPoisonousCommand blocks a handler for good. After 30 s the node must end with exit code 1, and the copy must serve the player
 // without executing that command.
 func TestPoisonousCommand(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	w := towerOnLoopback(t, 3)
 	ann, err := client.Dial(t.Context(), []string{"a"},

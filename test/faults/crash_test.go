@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -82,7 +84,6 @@ func killOften(t *testing.T, isLeader bool) {
 // TestTwoCopiesSurviveTwoKills kills two of five nodes at the same moment, under load. They are the owner and one copy of many
 // accounts. With --copies 2 every account must stay exact.
 func TestTwoCopiesSurviveTwoKills(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	w := run(t, 5, cluster.NodesOptions{Args: []string{"--copies", "2"}})
 	w.under(workload{savers: 60, pause: 100 * time.Millisecond, silent: true}, func(ctx context.Context) error {

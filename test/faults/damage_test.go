@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -14,7 +16,6 @@ import (
 // TestFlippedBitsLoseNoBalance kills all three nodes again and again. Each time one random bit flips in one node's files. All balances must
 // be right after each start, and the cluster must become whole again. GAMED_MINUTES ends it earlier.
 func TestFlippedBitsLoseNoBalance(t *testing.T) {
-	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
 	s.must(s.wake())
 
@@ -43,7 +44,6 @@ func TestFlippedBitsLoseNoBalance(t *testing.T) {
 // TestOldEntitiesOnOneDiskUndoNothing puts the entities of one node back to an earlier day. Those files are intact, so only the other disks
 // can tell. Afterwards that node alone must have every account. FAULTS row 43.
 func TestOldEntitiesOnOneDiskUndoNothing(t *testing.T) {
-	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
 	entities := filepath.Join(s.dataDir("a"), "entities")
 	old := t.TempDir()
@@ -65,7 +65,6 @@ func TestOldEntitiesOnOneDiskUndoNothing(t *testing.T) {
 // TestACrashDuringAnOrderlyRestart stops one of three nodes, and then kills another. When the first is back, these two serve everybody
 // without an operator. That needs the vote of the stopped node, and its files. FAULTS row 44.
 func TestACrashDuringAnOrderlyRestart(t *testing.T) {
-	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
 	s.must(s.wake())
 	s.must(s.terminate("a"))

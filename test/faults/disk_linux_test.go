@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -15,13 +17,11 @@ import (
 	"gamed/client"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/store/storetest"
-	"gamed/internal/testkit/tier"
 )
 
 // smallDisk mounts a file system of 24 MiB until the test ends, as directory b of the directory that it returns.
 func smallDisk(t *testing.T) string {
 	t.Helper()
-	tier.Require(t, tier.CI)
 	dir := t.TempDir()
 	disk := filepath.Join(dir, "b")
 	if err := errors.Join(os.Mkdir(disk, 0o700), os.Chmod(filepath.Dir(dir), 0o755)); err != nil { // PostgreSQL runs as another user

@@ -16,12 +16,11 @@
 //
 // # Running
 //
-//	GAMED_TIER=ci go test ./test/faults   # short forms of the most important cases
+//	make test-ci ONLY=test/faults         # short forms of the most important cases
 //	make test-full ONLY=test/faults       # all cases in full, with the times of docs/reference/performance.md; needs an idle machine
 //	make soak MINUTES=30                  # TestSoak for so long
 //
-// Most tests need Linux, root, iproute2 and nftables, so the quick tier skips them. Those of disks also need loop devices, e2fsprogs and
-// strace.
+// Most tests need Linux, root, iproute2 and nftables. Those of disks also need loop devices, e2fsprogs and strace.
 //
 //   - GAMED_BINARY is the path of a binary to test. Without it the tests build one from the tree.
 //   - GAMED_SEED repeats the random choices of a run. A failed test prints its seed.

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -72,7 +74,6 @@ func TestDrain(t *testing.T) {
 // Clients prefer the newer half of the nodes. So they are moved at most twice if the oldest node is restarted first, and otherwise up to
 // three times. Nodes that start at once have no known order, so these start one by one.
 func TestRollingRestart(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	for kind, args := range map[string][]string{"memory": nil, "files": {"--idle", "1s", "--data-dir", filepath.Join(t.TempDir(), "{node}")}} {
 		o := cluster.NodesOptions{Args: append(args, "--new-connections-per-address", "off")}

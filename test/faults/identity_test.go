@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -12,7 +14,6 @@ import (
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
 
 // onLoopback returns a cluster without nodes yet. A node joins only the nodes of its own cluster that are running.
@@ -52,7 +53,6 @@ func TestADiskOfAnotherCluster(t *testing.T) {
 
 // TestADiskFromBeforeARestore restores a cluster from an export. That makes a new cluster, so the old disk must be refused.
 func TestADiskFromBeforeARestore(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	dir := t.TempDir()
 	s := onLoopback(t, "--data-dir", filepath.Join(dir, "{node}"))
@@ -75,7 +75,6 @@ func TestADiskFromBeforeARestore(t *testing.T) {
 // TestADatabaseHasOneCluster: a second cluster must not use the database of a running one, and a node must not bring another database into
 // a cluster.
 func TestADatabaseHasOneCluster(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	db := storetest.StartPostgres(t)
 	ours := db.URL(t)
@@ -100,7 +99,6 @@ func TestADatabaseHasOneCluster(t *testing.T) {
 // TestTakingTheClaimEndsTheOldCluster pauses a whole cluster. After 15 s a new one of the same name may take its database. When the old one
 // wakes up, it must acknowledge nothing, end, and say why.
 func TestTakingTheClaimEndsTheOldCluster(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	url := storetest.StartPostgres(t).URL(t)
 	old := onLoopback(t, "--store", url)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -16,7 +18,6 @@ import (
 // TestTwoNodesOfOneName starts a second node with the name of a running one. The new node must end with a clear message, and the cluster
 // must not notice it.
 func TestTwoNodesOfOneName(t *testing.T) {
-	tier.Require(t, tier.CI)
 	w := build(t, 3, 1, cluster.NodesOptions{})
 	before := w.nodes.FetchViews(t.Context(), "a")[0]
 	twin := testkit.StartNodes(t, cluster.NodesOptions{Count: -1, Lab: w.lab})

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -109,7 +111,6 @@ func (q *quiz) result() {
 // TestClocksThatAreWrong kills the node that asked a question. The nodes that take over have clocks that are an hour slow and five
 // seconds fast. The question must still be open for exactly the announced time.
 func TestClocksThatAreWrong(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	w := run(t, -1, cluster.NodesOptions{})
 	for _, n := range []struct{ name, fault string }{{"a", ""}, {"b", "clock:-1h"}, {"c", "clock:5s"}} {

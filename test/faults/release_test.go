@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -12,7 +14,6 @@ import (
 	"gamed/client"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 )
 
@@ -54,7 +55,6 @@ func buildShop(t *testing.T, source string) string {
 // TestTwoVersionsOfAGame upgrades one node of three. Its players use what is new, and it crashes. It comes back with the old version, and
 // later all nodes are upgraded. No field, timer or message may be lost.
 func TestTwoVersionsOfAGame(t *testing.T) {
-	tier.Require(t, tier.CI) // builds gamed twice
 	const players = 40
 	one := buildShop(t, shopOne)
 	two := buildShop(t, shopTwo)

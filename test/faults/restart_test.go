@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -143,7 +145,6 @@ func (s *stored) awaitSaved() (err error) {
 // TestPlayersDoNotComeBack cuts the power of all nodes, and one machine stays silent. The players of a chat and of a match never return.
 // Their sessions must end, and the rooms must learn it.
 func TestPlayersDoNotComeBack(t *testing.T) {
-	tier.Require(t, tier.CI)
 	bothStores(t, func(t *testing.T, kind string) {
 		s := withStore(t, strings.Replace(kind, "postgres", "both", 1), 3, 0, "--session-ttl", "2s")
 		call := func(c *client.Client, topic, event string) string {
@@ -187,7 +188,6 @@ func TestPlayersDoNotComeBack(t *testing.T) {
 // TestOnlyAMajorityComesBack cuts the power of three nodes. One alone serves nobody. Two serve everybody, without an operator. The third
 // comes much later, and its files undo nothing.
 func TestOnlyAMajorityComesBack(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	for _, kind := range []string{"files", "both"} {
 		t.Run(kind, func(t *testing.T) {
@@ -259,7 +259,6 @@ func (w *world) recover(node string) error {
 // TestRecover loses two of three machines for good. The third serves nobody until an operator recovers it. Then it has every account,
 // because it held a copy of each. The old cluster is over: its disks are refused, and empty nodes join.
 func TestRecover(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	for _, kind := range []string{"files", "both"} {
 		t.Run(kind, func(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -63,7 +65,6 @@ func TestASilentMachine(t *testing.T) {
 // TestNodesStoppedTogether stops two of three nodes at the same moment. Both must end within seconds with exit code 0. The third node
 // must then have every account.
 func TestNodesStoppedTogether(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	for range size(1, 12) {
 		w := run(t, 3, cluster.NodesOptions{})
@@ -86,7 +87,6 @@ func TestNodesStoppedTogether(t *testing.T) {
 
 // TestPowerLossInADrain drains one node while another one has just fallen silent for good. The third node must get every account.
 func TestPowerLossInADrain(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	w := run(t, 3, cluster.NodesOptions{})
 	check := openAccounts(t, w)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -27,7 +29,6 @@ import (
 //
 // With GAMED_MINUTES it runs for so long, and has a case for every store. make soak selects some of them.
 func TestSoak(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 
 	kinds := []string{"files", "postgres"}

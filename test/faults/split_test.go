@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -24,7 +26,6 @@ const slow = 300 * time.Millisecond
 // TestLongSplit cuts one of three nodes off while 300 players make ten deposits a second each. Afterwards every account must be exact.
 // The split lasts two minutes in the full tier, or as long as GAMED_MINUTES says.
 func TestLongSplit(t *testing.T) {
-	tier.Require(t, tier.CI)
 	lasting := max(size(30*time.Second, 2*time.Minute), tier.SoakTime())
 	w := build(t, 3, 0, cluster.NodesOptions{Args: []string{"--policy", "available"}})
 	w.under(workload{savers: size(60, 300), pause: 100 * time.Millisecond, calm: true}, func(ctx context.Context) error {
@@ -193,7 +194,6 @@ func checkNotDegraded(views []cluster.NodeView) error {
 // TestCuts breaks only some links. Nothing may be lost, and partitions must not move to and fro between owners. If a third node
 // reaches both ends of the broken link, no partition moves, all players are served, and gamed check names the detour.
 func TestCuts(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	names := cluster.HostNames(5)
 
@@ -240,7 +240,6 @@ func TestCuts(t *testing.T) {
 
 // TestFlap breaks and repairs a link again and again. A partition may move at most once in ten seconds.
 func TestFlap(t *testing.T) {
-	tier.Require(t, tier.CI)
 	w := build(t, size(3, 5), 0, cluster.NodesOptions{})
 	var changes []change
 	w.under(workload{savers: 40, pause: slow}, func(ctx context.Context) error {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -16,7 +18,6 @@ import (
 // TestKillAtEachStepOfAMove lets a node join, so that partitions move. One process dies at a chosen step of these moves: a node that
 // gives partitions away, or the new node. At the end live nodes must own everything, and nothing may be lost or doubled.
 func TestKillAtEachStepOfAMove(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	for _, c := range []struct {
 		who    string // c gives partitions to the new node; d is the new node

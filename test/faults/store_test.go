@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -20,7 +22,6 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/store/storetest"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 )
 
@@ -250,7 +251,6 @@ func (s *stored) checkBalances() error {
 // TestIdleAccountsMoveWithTheirPartition replaces all nodes while no account is in memory. After a power cut the old nodes start first,
 // with their old files.
 func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
-	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 2, 2)
 	s.must(s.wake())
 	s.must(s.inMemory(0))
@@ -267,7 +267,6 @@ func TestIdleAccountsMoveWithTheirPartition(t *testing.T) {
 // TestDamagedFiles changes a byte in the middle of each file with entities on one node. The node must repair its files, and say so. No
 // account may go back, because the copies have them all. FAULTS row 37.
 func TestDamagedFiles(t *testing.T) {
-	tier.Require(t, tier.CI)
 	s := withStore(t, "files", 3, 0)
 	s.must(errors.Join(s.wake(), s.wake(), s.cutPower("a", "b", "c")))
 	files, err := filepath.Glob(filepath.Join(s.dataDir("a"), "entities", "0*"))

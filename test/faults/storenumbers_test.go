@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -72,7 +74,6 @@ func importSleepers(t *testing.T, kind string, players int) (arg string) {
 
 // TestEagerRestore starts from a store with many accounts. All must come into memory without a message.
 func TestEagerRestore(t *testing.T) {
-	tier.Require(t, tier.CI)
 	bothStores(t, func(t *testing.T, kind string) {
 		players := 500
 		if tier.IsFull() {

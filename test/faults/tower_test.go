@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -196,7 +198,6 @@ func (p *watcher) told(want ...string) {
 // TestMonitors checks that a part is told once that a monitored entity has ended, even if a node is paused or killed: the node of the
 // part, or that of the monitored entity.
 func TestMonitors(t *testing.T) {
-	tier.Require(t, tier.CI)
 	w := tower(t, 3, cluster.NodesOptions{})
 	roomKey := func(name string) string { return "tower/" + name }
 	ann := w.watcher(w.named("ann", "b", "c", playerKey), "c")
@@ -267,7 +268,6 @@ func TestMonitors(t *testing.T) {
 // TestMonitorsInASplit checks monitors in a split. The part on the side of the player's client is told once, and nothing more comes after
 // the heal.
 func TestMonitorsInASplit(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	for _, policy := range []string{"available", "quorum"} {
 		t.Run(policy, func(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -71,10 +73,9 @@ func alone(t *testing.T, count, spare int, o cluster.NodesOptions) *world {
 
 var checkLab = sync.OnceValue(netlab.Check)
 
-// newLab creates a private network that lasts until the test ends. That needs root, so the quick tier skips the test.
+// newLab creates a private network that lasts until the test ends. That needs root.
 func newLab(t testing.TB, hosts ...string) *netlab.Lab {
 	t.Helper()
-	tier.Require(t, tier.CI)
 	if missing := checkLab(); missing != nil {
 		t.Fatal(missing)
 	}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package faults
 
 import (
@@ -15,7 +17,6 @@ import (
 // TestAZoneFallsSilent runs six nodes in three zones. No zone may have all holders of a partition, or a majority of the voters. So when the
 // leader's zone falls silent, every player is served within 5 s.
 func TestAZoneFallsSilent(t *testing.T) {
-	tier.Require(t, tier.CI)
 	queue(t)
 	s := &stored{world: run(t, -1, cluster.NodesOptions{})}
 	zoneOf := map[string]string{}

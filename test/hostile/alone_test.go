@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -159,7 +161,6 @@ const sharing = 250 * time.Microsecond
 // time. The p99 is compared between windows with and without the attack. Windows without the attack also differ among themselves. This
 // difference is allowed in addition, or the constant sharing if that is larger: on shared processors the test cannot see smaller effects.
 func TestOneBadClient(t *testing.T) {
-	tier.Require(t, tier.CI)
 	rounds := 4
 	length := 500 * time.Millisecond
 	list := nuisances

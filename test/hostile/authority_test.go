@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -11,14 +13,12 @@ import (
 	"gamed/client"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
 
 // TestTheCAIsReplaced replaces the mesh's certificate authority step by step, while the nodes run and a player deposits. A node that
 // missed the steps loses its links at the last step, however long it has been linked. It can join again when it has the new files. So can
 // a new node.
 func TestTheCAIsReplaced(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	v := newVault(t, "a", "b", "late")
 	next := filepath.Join(v.dir, "next")

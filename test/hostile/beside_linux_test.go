@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -47,7 +49,6 @@ func dialThrottled(ctx context.Context, addr string) (net.Conn, error) {
 // TestAFloodedChatBesideAShow: one member says as much as the limits allow, which is twice what a player with 512 kbit/s can read. That
 // player must get each question at most a second after a fast one, and must win.
 func TestAFloodedChatBesideAShow(t *testing.T) {
-	tier.Require(t, tier.CI)
 	const chat, show = "chat:hall", "trivia:hall"
 	questions := tier.Pick(6, 6, 15)
 	n := start(t)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -150,7 +152,6 @@ func logMemory(t *testing.T, nodes []*node) {
 // TestAThousandHostilePlayersKillNoNode: they come from one address, have valid tokens, and fill the memory in all ways at once. The kernel
 // must kill no node, and others must log in and play a fair show meanwhile. The full tier also tries each way alone. FAULTS row 48.
 func TestAThousandHostilePlayersKillNoNode(t *testing.T) {
-	tier.Require(t, tier.CI)
 	run := func(t *testing.T, kinds []abuse, mibs ...int) {
 		v := newVault(t, "unused")
 		nodes := startSmallCluster(t, v, mibs...)
@@ -187,7 +188,6 @@ func TestAThousandHostilePlayersKillNoNode(t *testing.T) {
 // TestIdlePlayersMakeRoomForAFailover: players with large states come and go, until their states are more than any node can hold. Then a
 // node is killed, and an empty one is filled in its place. No other node may be killed, and every state must be there. FAULTS row 48.
 func TestIdlePlayersMakeRoomForAFailover(t *testing.T) {
-	tier.Require(t, tier.CI)
 	const stateBytes, mib = 100_000, 192
 	players := mib << 20 / stateBytes
 	v := newVault(t, "unused")

@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -13,7 +15,6 @@ import (
 // TestOneClientCreatesLittle: a client creates as many rooms, accounts or waiting commands as its rate allows. The server's memory must
 // grow by at most 1 MiB, in the full tier after ten minutes. FAULTS row 6.
 func TestOneClientCreatesLittle(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		isInWords bool

@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -82,7 +84,6 @@ func (f *flooder) read(p *peer) {
 // TestFlood sends a hundred times as many frames as allowed. The server must answer rate_limited with a time for the retry, and close the
 // connection with GOAWAY after ten seconds. The other players must notice nothing.
 func TestFlood(t *testing.T) {
-	tier.Require(t, tier.CI)
 	n := start(t)
 	w := hire(t, n, 6, "chat:calm")
 

@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -13,7 +15,6 @@ import (
 	"gamed/internal/listener"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -65,7 +66,6 @@ func (n *node) hasState(name string) bool {
 // TestWhatAGuestLeftEndsWithTheLastToken: that holds in memory, and for state that only the store has. A guest who renews the token
 // without logging in keeps everything, and so does a room that an account has changed.
 func TestWhatAGuestLeftEndsWithTheLastToken(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	for where, idle := range map[string]string{"in memory": "1h", "in the store": "1s"} {
 		t.Run(where, func(t *testing.T) {
@@ -116,7 +116,6 @@ func TestWhatAGuestLeftEndsWithTheLastToken(t *testing.T) {
 // TestStrangersDoNotCloseASlowSocket: a player reads nothing for a while, and a stranger sends her gifts. Even within the limit for
 // strangers they would fill her socket in the end. So they must stop while she is behind, and all arrive when she reads again.
 func TestStrangersDoNotCloseASlowSocket(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	n := startAs(t, hoardCommand())
 	ann, _ := mustLogin(t, n.Players, "ann", "")

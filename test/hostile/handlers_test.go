@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -118,7 +120,6 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 // TestPanicLoop: an entity panics at every message. It must get into quarantine, and each quarantine must last twice as long as the one
 // before. The answer must say how long. A timer that panics for ever must cost almost no processor time, and others must play on.
 func TestPanicLoop(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	n := startFaulty(t)
 	bad, _ := mustLogin(t, n.Players, "bad", "")
@@ -212,7 +213,6 @@ func onWorker(worker uint16, name string) string {
 //   - After ten seconds the node must say that it is not ready, until the handler returns.
 //   - The players of the other worker must notice nothing.
 func TestBlockedHandler(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	n := startFaulty(t, "--workers", "2")
 	blocks, _ := mustLogin(t, n.Players, onWorker(0, "blocks-"), "")

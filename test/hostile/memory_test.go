@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -41,7 +43,6 @@ func (n *node) resident() int {
 //   - A connection that sends the longest HELLO without its end costs at most 1.5 times what it has sent.
 //   - A TLS handshake that does not continue costs more. So the server keeps only a few of them, at most 12 MiB in all.
 func TestMemoryBeforeWelcome(t *testing.T) {
-	tier.Require(t, tier.CI)
 	cert, key := certificate(t)
 	begins := clientHello(t)
 	for _, tc := range []struct {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -16,7 +18,6 @@ import (
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
@@ -45,7 +46,6 @@ func mustEnd(t *testing.T, c net.Conn, limit time.Duration, what string) {
 // TestMeshGarbage sends garbage, bombs and half frames instead of a hello to the ports of mesh and gossip. The node must close each
 // connection and continue.
 func TestMeshGarbage(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	n := start(t)
 	before := n.memory()
@@ -210,7 +210,6 @@ func greet(addr string, hello []byte) (net.Conn, error) {
 // with a key that belongs to nobody, must harm at most its own key. The honest players must notice nothing. The intruder does not send
 // messages in their names, because a real node may do that.
 func TestMeshIntruder(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	n := start(t)
 	w := hire(t, n, 2, "chat:calm")

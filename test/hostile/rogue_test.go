@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -19,7 +21,6 @@ import (
 //
 // None may ever be linked to the honest nodes or appear in their table. The metrics must count each.
 func TestRogueNodes(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	v := newVault(t, "a", "b", "r1")
 	foreign := newVault(t, "r2", "r3")

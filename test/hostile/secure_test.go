@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -340,7 +342,6 @@ func TestSecretsAreNeverShown(t *testing.T) {
 // TestEverythingOn tests a cluster with all security features. The nodes are linked by TLS. A player moves from one node to the other and
 // back. The gossip key is replaced, and no node may lose the others.
 func TestEverythingOn(t *testing.T) {
-	tier.Require(t, tier.CI)
 	t.Parallel()
 	v := newVault(t, "a", "b")
 	a := start(t, append(v.cluster("a"), v.players()...)...)

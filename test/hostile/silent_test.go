@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -149,7 +151,6 @@ func dialTLS(t *testing.T, addr string) net.Conn {
 // TestSilentCrowd: thousands of connections send nothing, or one byte per second. An honest login must still work, and after five seconds
 // all of them must be closed.
 func TestSilentCrowd(t *testing.T) {
-	tier.Require(t, tier.CI)
 	size := 5000
 	if !tier.IsFull() {
 		size = 500

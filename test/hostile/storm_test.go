@@ -1,3 +1,5 @@
+//go:build integration
+
 package hostile
 
 import (
@@ -47,7 +49,6 @@ func echoes(t *testing.T, players []*probe, length, period time.Duration) []time
 // Real attackers have processors of their own. Here they share the server's. So the server gets priority where that is permitted. Its
 // players then wait mostly for the server itself, whatever else runs on the machine.
 func TestStorm(t *testing.T) {
-	tier.Require(t, tier.CI)
 	const length = 5 * time.Second
 	if got := openFiles(); got < stormDrips+1000 {
 		t.Fatalf("only %d files may be open", got)

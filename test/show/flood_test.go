@@ -1,3 +1,5 @@
+//go:build integration
+
 package show
 
 import (
@@ -78,7 +80,6 @@ func (m member) awaitCalmly(isReached func(status) bool) (s status) {
 
 // Members of a show flood its node during a question. That must neither cost an honest player her answer, nor buy a cheater time.
 func TestAFloodDoesNotStopTheClock(t *testing.T) {
-	tier.Require(t, tier.CI)
 	for _, f := range floods {
 		t.Run(f.name, func(t *testing.T) {
 			f.sockets = tier.Pick(f.sockets/10, f.sockets/10, f.sockets)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package show
 
 import (
@@ -84,11 +86,10 @@ func scanAndJoin(t *testing.T, addr string) error {
 
 // A hundred phones a second scan the code. A browser does not ask again for a file that it did not get.
 func TestAHallBehindOneAddress(t *testing.T) {
-	tier.Require(t, tier.CI)
 	players, err := url.Parse(startLocalShow(t, "--", "--proxy-networks", "127.0.0.0/8")["Players"])
 	testkit.Must(t, err)
 
-	count := tier.Pick(0, 300, 1000)
+	count := tier.Pick(300, 300, 1000)
 	arrivals := rate.NewLimiter(100, 10)
 	loadingPhones := make(chan struct{}, 50) // on a busy machine the phones come more slowly
 	var phones sync.WaitGroup

@@ -1,3 +1,5 @@
+//go:build integration
+
 package show
 
 import (
@@ -17,7 +19,6 @@ func TestMain(m *testing.M) { testkit.Main(m, 3) } // with few players the shows
 // long begins a test that plays a whole show in real time. In the full tier it has the machine to itself.
 func long(t *testing.T) {
 	t.Helper()
-	tier.Require(t, tier.CI)
 	if !tier.IsFull() {
 		t.Parallel()
 	}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package show
 
 import (
@@ -10,7 +12,6 @@ import (
 
 	"gamed/games/trivia"
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
 
 // scriptedLibrary takes the place of gamed.js, so that a test decides what a page gets and when. It records answers and wake locks.
@@ -59,7 +60,6 @@ func (d *device) awaitTrue(expression string) {
 
 // The question reaches the player long after its closes_at. Then the servers lose the answer, stand still, and excuse the player.
 func TestPagesDuringAStoppage(t *testing.T) {
-	tier.Require(t, tier.CI)
 	pages := serveScriptedPages(t)
 	browser := startBrowser(t)
 	ann := visit(browser, t, "ann", pages+"#token", 390, 664)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package show
 
 import (
@@ -12,7 +14,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"gamed/internal/testkit"
-	"gamed/internal/testkit/tier"
 )
 
 const longName = "Maximiliane von Wolkenstein-Ow"
@@ -290,7 +291,6 @@ func TestAPageWaitsForItsVideo(t *testing.T) {
 }
 
 func TestLanguagesInBrowsers(t *testing.T) {
-	tier.Require(t, tier.CI)
 	pages := serveScriptedPages(t)
 	d := visit(startBrowser(t), t, "host", "about:blank", 320, 568)
 	d.openAfterScript(`Object.defineProperty(navigator, "languages", { value: ["fr-CA"] })`, pages+"#token")

@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -13,7 +15,7 @@ func writeModule(t *testing.T, functions map[string]string) string {
 	t.Helper()
 	files := map[string]string{"go.mod": "module sample\n\ngo 1.26\n", "docs/reference/promises.md": "`TestPromised`", "SECURITY.md": ""}
 	for dir, source := range functions {
-		files[dir+"/sample_test.go"] = "package sample\n\nimport \"testing\"\n\n" + source
+		files[dir+"/sample_test.go"] = "//go:build integration\n\npackage sample\n\nimport \"testing\"\n\n" + source
 	}
 
 	root := t.TempDir()

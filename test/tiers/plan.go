@@ -15,6 +15,9 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
+// tagsFlag adds the integration tests to those of the quick tier.
+const tagsFlag = "-tags=integration"
+
 // exclusive are the packages that have the machine to themselves in the ci tier. They load it fully, or their nodes would lose leases
 // under the load of others. The containers of deploy change the machine's network interfaces, and Chromium then aborts its requests.
 var exclusive = []string{"deploy", "test/faults", "test/hostile", "test/show"}
@@ -57,7 +60,7 @@ var testFunc = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w*)\(\w+ \*testing\.
 
 // listPackages returns the module's packages that have tests on this system.
 func listPackages(ctx context.Context, root string) ([]testPackage, error) {
-	cmd := exec.CommandContext(ctx, "go", "list", "-e", "-json=Dir,ImportPath,Module,TestGoFiles,XTestGoFiles", "./...")
+	cmd := exec.CommandContext(ctx, "go", "list", "-e", tagsFlag, "-json=Dir,ImportPath,Module,TestGoFiles,XTestGoFiles", "./...")
 	cmd.Dir = root
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()

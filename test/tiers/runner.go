@@ -76,7 +76,8 @@ func (r *runner) compileInto(ctx context.Context, target string, packages []stri
 		return
 	}
 
-	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"test", "-c", "-vet=off", "-ldflags=-s -w", "-o", target}, packages)...)
+	args := []string{"test", "-c", tagsFlag, "-vet=off", "-ldflags=-s -w", "-o", target}
+	cmd := exec.CommandContext(ctx, "go", append(args, packages...)...)
 	cmd.Dir = r.root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		fmt.Fprintf(r.out, "%sgo test -c: %v\n", out, err)

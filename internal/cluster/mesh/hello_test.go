@@ -5,8 +5,6 @@ import (
 	"errors"
 	"reflect"
 	"testing"
-
-	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 )
 
 func TestHelloRoundTrip(t *testing.T) {
@@ -90,32 +88,6 @@ func TestNamesAreComplete(t *testing.T) {
 	}
 }
 
-// TestEveryReasonHasItsSeries: the metrics of all reasons exist with the value zero before the reasons first occur.
-func TestEveryReasonHasItsSeries(t *testing.T) {
-	n := start(t, id("a", 1), nil)
-	for c := CloseReason(0); c < closeReasonCount; c++ {
-		if _, ok := n.metric("links_closed_total", c.String()); !ok {
-			t.Errorf("no series for close %s", c)
-		}
-	}
-
-	for r := Refusal(0); r < refusalCount; r++ {
-		for _, by := range refuserNames {
-			if _, ok := n.metric("refused_total", by, r.String()); !ok {
-				t.Errorf("no series for refusal %s by %s", r, by)
-			}
-		}
-	}
-
-	for d := DropReason(0); d < dropReasonCount; d++ {
-		for _, lane := range laneNames {
-			if _, ok := n.metric("dropped_total", lane, d.String()); !ok {
-				t.Errorf("no series for drop %s", d)
-			}
-		}
-	}
-}
-
 func TestSettling(t *testing.T) {
 	m := &Mesh{opt: Options{Self: id("m", 1), Heartbeat: 1}}
 	p := &peer{}
@@ -138,18 +110,5 @@ func TestSettling(t *testing.T) {
 		if _, _, ok := m.mayReplaceLink(&hello{Node: c.peer, Seq: c.seq, Seen: c.seen}, p, c.cur); ok != c.want {
 			t.Errorf("%s: %v", name, ok)
 		}
-	}
-}
-
-func TestMetricNames(t *testing.T) {
-	n := start(t, id("a", 1), nil)
-	n.SetPeers([]Peer{{id("z", 2), "127.0.0.1:1"}})
-	families, err := n.reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	problems, err := promlint.NewWithMetricFamilies(families).Lint()
-	if err != nil || len(problems) > 0 {
-		t.Errorf("%v %v", problems, err)
 	}
 }

@@ -240,3 +240,12 @@ func (n *node) refusals(by string, r Refusal) float64 {
 func text(ref uint64, s string) *envelope.Envelope {
 	return &envelope.Envelope{Kind: envelope.Cast, Key: "player/ann", Ref: ref, Payload: []byte(s)}
 }
+
+func isRefusal(err error, want Refusal) bool {
+	r, ok := err.(*RefusedError)
+	return ok && r.Reason == want
+}
+
+func greeting(self, to NodeID, lane Lane, seq uint64) *hello {
+	return &hello{WireMin: 1, WireMax: 1, Cluster: "test", Config: 7, Node: self, Lane: lane, To: to, Seq: seq}
+}

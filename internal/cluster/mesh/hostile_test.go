@@ -1,3 +1,5 @@
+//go:build integration
+
 package mesh
 
 import (
@@ -64,11 +66,6 @@ func TestRefusals(t *testing.T) {
 			}
 		})
 	}
-}
-
-func isRefusal(err error, want Refusal) bool {
-	r, ok := err.(*RefusedError)
-	return ok && r.Reason == want
 }
 
 func connect(t *testing.T, n *node) net.Conn {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package mesh
 
 import (
@@ -11,10 +13,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/testkit"
 )
-
-func greeting(self, to NodeID, lane Lane, seq uint64) *hello {
-	return &hello{WireMin: 1, WireMax: 1, Cluster: "test", Config: 7, Node: self, Lane: lane, To: to, Seq: seq}
-}
 
 func TestTwo(t *testing.T) {
 	a := start(t, id("a", 1), func(o *Options) { o.LocalState = func() []byte { return []byte("state of a") } })

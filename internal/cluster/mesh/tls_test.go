@@ -9,9 +9,7 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"math/big"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -75,73 +73,6 @@ func (a *authority) configFor(name string, uses ...x509.ExtKeyUsage) func() *tls
 
 func fixed(c *tls.Config) func() *tls.Config { return func() *tls.Config { return c } }
 
-func TestTLS(t *testing.T) {
-	ca := newAuthority(t)
-	with := func(name string) func(*Options) { return func(o *Options) { o.TLS = ca.config(name) } }
-	a := start(t, id("node_A.1", 1), with("node_A.1"))
-	z := start(t, id("z", 2), with("z"))
-	know(a, z)
-	awaitLinks(t, a, z)
-
-	const n = 2000
-	for i := range n {
-		testkit.Await(t, "room", func() bool { return a.Send(z.self(), text(uint64(i+1), "x")) == nil })
-	}
-
-	testkit.Await(t, "all", func() bool { return len(z.messages()) == n })
-	for i, m := range z.messages() {
-		if m.ref != uint64(i+1) {
-			t.Fatalf("message %d has ref %d", i, m.ref)
-		}
-	}
-
-	z.stop()
-	testkit.Await(t, "end", func() bool { return a.counted("down") == 1 })
-}
-
-// TestRogues: a process without a certificate of our CA for its name gets no link, whichever side dials.
-func TestRogues(t *testing.T) {
-	ca := newAuthority(t)
-	other := newAuthority(t)
-	z := start(t, id("z", 2), func(o *Options) { o.TLS = ca.config("z") })
-	for name, rogue := range map[string]func(*Options){
-		"no TLS":                           nil,
-		"another CA":                       func(o *Options) { o.TLS = other.config("m") },
-		"it trusts us not":                 func(o *Options) { o.TLS = ca.config("m"); o.TLS().RootCAs = other.pool },
-		"another's name":                   func(o *Options) { o.TLS = ca.config("k") },
-		"a certificate of the player port": func(o *Options) { o.TLS = ca.configFor("m", x509.ExtKeyUsageServerAuth) },
-		"a certificate of a client":        func(o *Options) { o.TLS = ca.configFor("m", x509.ExtKeyUsageClientAuth) },
-		"another wildcard":                 func(o *Options) { o.TLS = ca.config("*.gamed.internal") },
-		"the name in capitals": func(o *Options) {
-			o.TLS = ca.config("M")
-		},
-		"no certificate": func(o *Options) {
-			o.TLS = ca.config("m")
-			c := o.TLS()
-			c.Certificates = nil
-			c.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, nil }
-			c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &tls.Certificate{}, nil }
-		},
-	} {
-		before := z.refusals("us", RefusedCertificate)
-		m := start(t, id("m", 9), rogue)
-		m.SetPeers([]Peer{z.peerOf()})
-		z.SetPeers([]Peer{m.peerOf()})
-		testkit.Await(t, name+" is refused: "+m.logged(), func() bool { return z.refusals("us", RefusedCertificate) >= before+2 })
-		if z.counted("up") > 0 || m.counted("up") > 0 {
-			t.Errorf("%s: linked", name)
-		}
-		testkit.Await(t, name+" knows why", func() bool { p := m.Peers(); return len(p) == 1 && p[0].DialError != "" })
-		z.SetPeers(nil)
-		m.stop()
-	}
-
-	testkit.Await(t, "peers to go", func() bool { return len(z.Peers()) == 0 })
-	if !strings.Contains(z.logged(), "certificate") {
-		t.Errorf("log %s", z.logged())
-	}
-}
-
 // The dialer checks the other side itself, so each reason for a refusal is tried against a server that accepts everybody.
 func TestADialerChecksTheCertificate(t *testing.T) {
 	ca := newAuthority(t)
@@ -178,76 +109,4 @@ func TestADialerChecksTheCertificate(t *testing.T) {
 		_ = port.Close()
 		server.Wait()
 	}
-}
-
-func TestTLSNeedsItsOwnCA(t *testing.T) {
-	z := start(t, id("z", 2), nil)
-	for _, c := range []*tls.Config{{}, {RootCAs: x509.NewCertPool()}} {
-		o := z.opt
-		o.TLS = fixed(c)
-		if _, err := New(o); err == nil || !strings.Contains(err.Error(), "TLS") {
-			t.Errorf("New: %v", err)
-		}
-	}
-}
-
-// TestAnotherCA replaces the CA in steps: first both CAs are trusted, then the nodes get new certificates, then only the new CA is trusted.
-// Links survive until the last step. That ends the links whose certificates come from the old CA, and no such certificate is accepted
-// again.
-func TestAnotherCA(t *testing.T) {
-	old := newAuthority(t)
-	other := newAuthority(t)
-	both := x509.NewCertPool()
-	both.AddCert(old.cert)
-	both.AddCert(other.cert)
-
-	var configs [3]atomic.Pointer[tls.Config] // of a, m, z
-	names := []string{"a", "m", "z"}
-	use := func(i int, from *authority, roots *x509.CertPool) {
-		c := from.config(names[i])()
-		c.RootCAs = roots
-		configs[i].Store(c)
-	}
-
-	var all []*node
-	for i, name := range names {
-		use(i, old, old.pool)
-		all = append(all, start(t, id(name, uint64(i+1)), func(o *Options) { o.TLS = configs[i].Load }))
-	}
-
-	know(all...)
-	awaitLinks(t, all...)
-	for _, step := range []func(i int){func(i int) { use(i, old, both) }, func(i int) { use(i, other, both) }} {
-		for i := range names[:2] { // the operator of z forgets to do it
-			step(i)
-			all[i].RecheckCertificates()
-		}
-	}
-
-	for i, n := range all {
-		if ups := n.counted("up"); ups != 2 || n.counted("down") > 0 {
-			t.Fatalf("%s: %d ups, %d downs before the old CA is gone", names[i], ups, n.counted("down"))
-		}
-	}
-
-	for i := range names[:2] {
-		use(i, other, other.pool)
-		all[i].RecheckCertificates()
-	}
-
-	a := all[0]
-	m := all[1]
-	z := all[2]
-	testkit.Await(t, "a and m have a new link, without z", func() bool {
-		return a.up(m.self()) && m.up(a.self()) && !a.up(z.self()) && !m.up(z.self()) && !z.up(a.self()) && a.counted("up") >= 3
-	})
-	refused := a.refusals("us", RefusedCertificate)
-	testkit.Await(t, "z tries again", func() bool { return a.refusals("us", RefusedCertificate) > refused })
-
-	if a.up(z.self()) || !strings.Contains(a.logged(), "reason=certificate") {
-		t.Errorf("log %s", a.logged())
-	}
-
-	use(2, other, other.pool)
-	awaitLinks(t, all...)
 }

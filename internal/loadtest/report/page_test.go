@@ -3,7 +3,6 @@ package report
 import (
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -12,7 +11,6 @@ import (
 
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report/measure"
-	"gamed/internal/testkit/tier"
 )
 
 // example returns the report of twenty seconds with a fault in the middle.
@@ -52,34 +50,5 @@ func TestPageNeedsNothingElse(t *testing.T) {
 	}
 	if strings.Contains(string(b), "</script><b>") || !strings.Contains(string(b), "Copyright (c)") {
 		t.Error("a text of the cluster is part of the page, or the licence of the charts is missing")
-	}
-}
-
-// TestPageDraws opens the page in a browser.
-func TestPageDraws(t *testing.T) {
-	tier.RequireProgram(t, "chromium", "chromium")
-	file := filepath.Join(t.TempDir(), "report.html")
-	if err := example().WritePageFile(file); err != nil {
-		t.Fatal(err)
-	}
-
-	out, err := exec.CommandContext(t.Context(), "chromium", "--headless", "--no-sandbox", "--disable-gpu",
-		"--disable-background-networking", "--disable-component-update", "--disable-extensions", "--no-first-run",
-		"--virtual-time-budget=2000", "--dump-dom", "file://"+file).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	_, dom, _ := strings.Cut(string(out), "<body>")
-	dom, _, _ = strings.Cut(dom, "<script") // the scripts stand at the end
-	if n := strings.Count(dom, "<canvas"); n != 6 {
-		t.Errorf("%d charts, want 6", n)
-	}
-
-	for _, want := range []string{"BROKEN", "<dd>20,030</dd>", "<td>kill b</td><td>0:10</td><td>40</td>",
-		"&lt;b&gt;ann", "<td>busy</td><td>30</td>"} {
-		if !strings.Contains(dom, want) {
-			t.Errorf("%q is missing in %s", want, dom)
-		}
 	}
 }

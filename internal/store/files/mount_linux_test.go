@@ -1,16 +1,15 @@
+//go:build integration
+
 package files
 
 import (
 	"syscall"
 	"testing"
-
-	"gamed/internal/testkit/tier"
 )
 
 // mountSmall mounts a file system of 3 MiB at dir until the test ends.
 func mountSmall(t *testing.T, dir string) {
 	t.Helper()
-	tier.Require(t, tier.CI) // it needs root
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=3m"); err != nil {
 		t.Fatalf("needs the right to mount a small file system: %v", err)
 	}

@@ -21,7 +21,6 @@ import (
 	"time"
 
 	"gamed/internal/testkit/port"
-	"gamed/internal/testkit/tier"
 	"gamed/internal/wait"
 )
 
@@ -35,10 +34,9 @@ type Postgres struct {
 	dbs  atomic.Int32
 }
 
-// StartPostgres starts a server that ends with the test. The quick tier skips the test. The others fail it without PostgreSQL.
+// StartPostgres starts a server that ends with the test. It fails the test if PostgreSQL is not installed.
 func StartPostgres(t testing.TB) *Postgres {
 	t.Helper()
-	tier.Require(t, tier.CI)
 	p := newServer(t)
 	p.runProgram(t, "initdb", "--pgdata", p.dataDir(), "--username", "gamed", "--auth", "trust",
 		"--no-sync", "--encoding", "UTF8", "--locale", "C")

@@ -72,7 +72,8 @@ func Seeds(t testing.TB, count int, atLeast time.Duration) iter.Seq[uint64] {
 // Replay returns a sentence with the command that runs a test again with a seed.
 func Replay(t testing.TB, seed uint64) string {
 	name, _, _ := strings.Cut(t.Name(), "/")
-	return fmt.Sprintf("to replay, run in this package: GAMED_TIER=%s GAMED_SEED=%d go test -count=1 -run '^%s$'", Current(), seed, name)
+	return fmt.Sprintf("to replay, run in this package: GAMED_TIER=%s GAMED_SEED=%d go test -tags integration -count=1 -run '^%s$'",
+		Current(), seed, name)
 }
 
 var rapidOnce sync.Once

@@ -1,9 +1,10 @@
 // Package tier tells a test how much to do. It imports only the standard library, so the tests of every package can use it.
 //
-// GAMED_TIER selects the tier:
+// The build tag "integration" selects which tests are compiled. A test needs the tag if it runs a node in real time, starts a process or
+// calls the compiler. GAMED_TIER selects the sizes:
 //
-//   - quick, the default, needs only Go.
-//   - ci also needs root, Docker, a browser, PostgreSQL and other tools. It runs every test that a promise names.
+//   - quick, the default, has the smallest sizes.
+//   - ci has more seeds and cases. With the tag, it runs every test that a promise names.
 //   - full has the large sizes. It is the only tier that judges real time, so it needs an idle machine.
 //
 // GAMED_SEED is the seed of all random choices; the default is 1. GAMED_MINUTES makes the soak and the simulations run for so long.
@@ -79,7 +80,8 @@ func IsFull() bool { return Current() == Full }
 // Pick returns the value for the tier of this run.
 func Pick[T any](quick, ci, full T) T { return []T{quick, ci, full}[Current()] }
 
-// Require skips a test in the tiers below lowest. A test that a promise names may leave some of its cases to Full, but not all.
+// Require skips a test in the tiers below lowest. Use it for Full: the build tag already separates the other two tiers.
+// A test that a promise names may leave some of its cases to Full, but not all.
 func Require(t testing.TB, lowest Tier) {
 	t.Helper()
 	if Current() < lowest {
@@ -88,12 +90,9 @@ func Require(t testing.TB, lowest Tier) {
 	}
 }
 
-// RequireProgram returns the path of a program that Go does not bring. The quick tier skips the test. In the others a missing program
-// fails it.
+// RequireProgram returns the path of a program that an integration test needs. It fails the test if the program is missing.
 func RequireProgram(t testing.TB, program, aptPackage string) string {
 	t.Helper()
-	Require(t, CI)
-
 	for _, name := range []string{program, "/usr/sbin/" + program} { // only root has /usr/sbin in its path
 		if path, err := exec.LookPath(name); err == nil {
 			return path

@@ -34,8 +34,7 @@ func TestOnlyTheFullTierJudgesTime(t *testing.T) {
 	}
 }
 
-func TestAMissingProgramFailsInCI(t *testing.T) {
-	t.Setenv("GAMED_TIER", "ci")
+func TestRequireProgram_FailsIfMissing(t *testing.T) {
 	r := &recorder{TB: t}
 	RequireProgram(r, "no-such-program", "none")
 	if !r.hasFailed || r.isSkipped {

@@ -1,0 +1,42 @@
+//go:build integration
+
+package game_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestAWrongPayloadDoesNotCompile(t *testing.T) {
+	const source = `package main
+import "gamed/game"
+const paid game.Event[int] = "paid"
+func push(c *game.PlayerContext) { paid.Push(c, "ten") }
+var _ = game.Receive(paid, func(*int, *game.PlayerContext, string) error { return nil })
+func main() {}`
+
+	file := filepath.Join(t.TempDir(), "main.go")
+	if err := os.WriteFile(file, []byte(source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	out, _ := exec.CommandContext(t.Context(), "go", "build", "-o", os.DevNull, file).CombinedOutput()
+	if text := string(out); !strings.Contains(text, "main.go:4:") || !strings.Contains(text, "main.go:5:") {
+		t.Errorf("want errors in lines 4 and 5, got:\n%s", out)
+	}
+}
+
+func TestTheDocumentationBeginsWithAGame(t *testing.T) {
+	t.Setenv("GOPROXY", "off") // go doc asks for all modules, and would wait for a network that is silent
+	out, err := exec.CommandContext(t.Context(), "go", "doc", "-all", ".").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(string(out), "\n")
+	if first := strings.Join(lines[:20], "\n"); !strings.Contains(first, "func main()") {
+		t.Errorf("no whole game in:\n%s", first)
+	}
+}

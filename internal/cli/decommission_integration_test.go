@@ -1,0 +1,86 @@
+//go:build integration
+
+package cli
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"gamed/internal/admin"
+	"gamed/internal/shard"
+	"gamed/internal/testkit"
+)
+
+func (n *testNode) members(t *testing.T) (members []admin.Member) {
+	t.Helper()
+	testkit.Must(t, json.Unmarshal([]byte(n.ask(t, exitOK, "members", "-o", "json")), &members))
+	return members
+}
+
+func TestADrainIsUndone(t *testing.T) {
+	t.Parallel()
+	nodes := runCluster(t, 2, t.TempDir(), "")
+	for range 2 { // the second drain must begin anew
+		nodes[1].ask(t, exitOK, "drain", "n0")
+		testkit.Await(t, "the closed player port", func() bool { return nodes[1].members(t)[0].IsEmpty })
+		if !nodes[1].says("gamed undrain n0") {
+			t.Error("check does not say how to undo the drain")
+		}
+
+		nodes[1].ask(t, exitOK, "undrain", "n0")
+		testkit.Await(t, "partitions for n0", func() bool { return nodes[1].countParts(isOwnedByN0) > shard.Partitions/3 })
+		nodes[0].awaitWell(t)
+		ann := nodes[0].login(t, "ann")
+		if ann.Node() != "n0" {
+			t.Errorf("a new player was sent to %s", ann.Node())
+		}
+		_ = ann.Close()
+	}
+}
+
+// One node runs when it is removed, and one has crashed before.
+func TestDecommissionLosesNothing(t *testing.T) {
+	t.Parallel()
+	nodes := runCluster(t, 4, t.TempDir(), "")
+	first := nodes[0]
+	eachTrader(t, first, func(a account) { a.bank("deposit", "", 5) })
+	ann := nodes[3].login(t, "ann")
+
+	if said := first.ask(t, exitOK, "decommission", "n3"); !strings.Contains(said, "n3 can be switched off now") {
+		t.Errorf("it said: %s", said)
+	}
+	testkit.Await(t, "ann at another node", func() bool { return ann.Node() != "n3" && ann.Node() != "" })
+	first.ask(t, exitProblem, "undrain", "n3")
+	nodes[3].kill()
+	first.awaitWell(t)
+
+	nodes[2].kill()
+	testkit.Await(t, "the advice", func() bool { return first.says("gamed decommission n2") })
+	if said := first.ask(t, exitOK, "decommission", "n2", "-o", "json"); !strings.Contains(said, `"done":true`) {
+		t.Errorf("it said: %s", said)
+	}
+	first.awaitWell(t)
+	// The table has dropped both. Gossip lists a killed process until it has found it dead.
+	testkit.Await(t, "two members", func() bool { return len(first.members(t)) == 2 })
+
+	first.ask(t, exitProblem, "decommission", "n2")
+	for i := range traders {
+		if state := first.ask(t, exitOK, "state", trader(i), "bank:"); !strings.Contains(state, "5") {
+			t.Errorf("%s has %s", trader(i), state)
+		}
+	}
+}
+
+// Without a majority no table can mark them as missing, and gossip lists no node that has said goodbye.
+func TestCheckCountsStoppedNodes(t *testing.T) {
+	t.Parallel()
+	nodes := runCluster(t, 3, t.TempDir(), "")
+	testkit.Must(t, nodes[2].Cluster().Leave(t.Context()))
+	nodes[2].kill()
+	testkit.Await(t, "the finding", func() bool { return nodes[0].says("node n2 was stopped, and is not back") })
+
+	testkit.Must(t, nodes[1].Cluster().Leave(t.Context()))
+	nodes[1].kill()
+	testkit.Await(t, "the title", func() bool { return nodes[0].says("Only 1 of 3 nodes left") })
+}

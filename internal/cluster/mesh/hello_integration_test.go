@@ -1,0 +1,48 @@
+//go:build integration
+
+package mesh
+
+import (
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+)
+
+// TestEveryReasonHasItsSeries: the metrics of all reasons exist with the value zero before the reasons first occur.
+func TestEveryReasonHasItsSeries(t *testing.T) {
+	n := start(t, id("a", 1), nil)
+	for c := CloseReason(0); c < closeReasonCount; c++ {
+		if _, ok := n.metric("links_closed_total", c.String()); !ok {
+			t.Errorf("no series for close %s", c)
+		}
+	}
+
+	for r := Refusal(0); r < refusalCount; r++ {
+		for _, by := range refuserNames {
+			if _, ok := n.metric("refused_total", by, r.String()); !ok {
+				t.Errorf("no series for refusal %s by %s", r, by)
+			}
+		}
+	}
+
+	for d := DropReason(0); d < dropReasonCount; d++ {
+		for _, lane := range laneNames {
+			if _, ok := n.metric("dropped_total", lane, d.String()); !ok {
+				t.Errorf("no series for drop %s", d)
+			}
+		}
+	}
+}
+
+func TestMetricNames(t *testing.T) {
+	n := start(t, id("a", 1), nil)
+	n.SetPeers([]Peer{{id("z", 2), "127.0.0.1:1"}})
+	families, err := n.reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	problems, err := promlint.NewWithMetricFamilies(families).Lint()
+	if err != nil || len(problems) > 0 {
+		t.Errorf("%v %v", problems, err)
+	}
+}

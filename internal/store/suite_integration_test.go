@@ -1,0 +1,46 @@
+//go:build integration
+
+package store_test
+
+import (
+	"testing"
+
+	"gamed/internal/store"
+	"gamed/internal/store/postgres"
+	"gamed/internal/store/storetest"
+)
+
+func TestStores_Postgres(t *testing.T) {
+	checkStores(t, map[string]opener{
+		"database": func(t *testing.T) (store.Store, error) { return postgres.Open(storetest.StartPostgres(t).URL(t)) },
+		"behind a pooler": func(t *testing.T) (store.Store, error) {
+			server := storetest.StartPostgres(t)
+			return postgres.Open(server.Pooled(t, server.URL(t)))
+		},
+	})
+}
+
+// PostgreSQL keeps the plans of gamed_save. Those that it has made for an empty table must not read all of a large one.
+func TestSaveFindsRowsByTheirKeys(t *testing.T) {
+	server := storetest.StartPostgres(t)
+	url := server.URL(t)
+	opened, err := postgres.Open(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer opened.Close()
+	if _, err := opened.Claim(t.Context()); err != nil { // it creates the tables
+		t.Fatal(err)
+	}
+	server.SQL(t, url, "VACUUM ANALYZE")
+
+	const save = `PERFORM gamed_save(0, '{17}', '{1}', ARRAY[serial], '{0}', '{17}', '{1}', '{17}', '{2}', '{a}',
+		'{17}', '{3}', '{a}', '{b}', '{0}');`
+	got := server.SQL(t, url, `DO $$ DECLARE serial BIGINT := 1; BEGIN `+save+`
+		INSERT INTO gamed_sections SELECT 17, i, 'a', '', 0 FROM generate_series(4, 5000) i;
+		serial := 2; `+save+` END $$;
+		SELECT n_tup_upd, seq_tup_read + idx_tup_fetch < 10 FROM pg_stat_xact_user_tables WHERE relname = 'gamed_sections'`)
+	if got != "1|t" {
+		t.Errorf("rows updated, and whether few were read: %s", got)
+	}
+}
