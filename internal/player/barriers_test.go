@@ -39,8 +39,8 @@ func TestOnlyThePartWithADurableChangeWaitsForTheStore(t *testing.T) {
 		wantN(t, r.call(1, 5, "probe:a", "add", nil), 2)
 		wantCode(t, r.call(1, 6, "solo:", "get", nil), protocol.CodeUnavailable)
 		wantCode(t, r.call(1, 1, "solo:", "save", nil), protocol.CodeUnavailable)
-		r.drain()
-		r.post(envelope.Envelope{Kind: envelope.Call, From: "rooms/b", Ref: 9, Topic: "solo:", Event: "get"})
+		r.Drain()
+		r.Post(envelope.Envelope{Kind: envelope.Call, From: "rooms/b", Ref: 9, Topic: "solo:", Event: "get"})
 		if slices.ContainsFunc(r.routed(), func(s sent) bool { return s.Kind == envelope.Reply }) {
 			t.Error("another entity has seen the change")
 		}
@@ -59,7 +59,7 @@ func TestAPushBehindADurableChangeIsNotSentEarly(t *testing.T) {
 		r.hello(1, "")
 		db.(*storetest.Memory).SetDown(true)
 		r.send(1, frames{}.call(1, "solo:", "save", nil).call(2, "solo:", "push", nil))
-		r.post(envelope.Envelope{Kind: envelope.Seen, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Seen, Conn: 1, Node: far})
 		if h := r.send(1, frames{}.call(3, "probe:a", "push", nil)); len(h.pushes) > 0 {
 			t.Errorf("the client got %+v", h.pushes)
 		}
@@ -71,7 +71,7 @@ func TestADurableOutcomeIsAcknowledgedWhenTheStoreHasIt(t *testing.T) {
 		session := r.hello(1, "").Session
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		db.(*storetest.Memory).SetDown(true)
-		r.post(notedReply(r.routed()[0]))
+		r.Post(notedReply(r.routed()[0]))
 		wantCode(t, r.conn(1).reply(t, 1), protocol.CodeOK)
 		if got := r.acknowledged(outcome.AskAck{Session: session, Refs: []uint64{1}, IsDurable: true}); len(got) > 0 {
 			t.Fatalf("acknowledged %v", got)
@@ -95,7 +95,7 @@ func TestAnUnsavedMessageCausesNoDurableChange(t *testing.T) {
 			endpoint.Add(new(state.Change), time.Now(), "rooms:a", &effect, deliver.Terms{})
 			endpoint.Flush(new(state.Change), time.Now(), sender, outbox(func(e *envelope.Envelope) {
 				e.Flags = flags
-				r.post(*e)
+				r.Post(*e)
 			}))
 		}
 

@@ -18,6 +18,7 @@ import (
 	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
 	"gamed/internal/store"
+	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
 
@@ -53,7 +54,7 @@ func newReader(t testing.TB, n, depth int) *reader {
 }
 
 func newReaderOf(t testing.TB, n, depth int, g part.Game, call protocol.Call) *reader {
-	r := &reader{t: t, call: call, out: sink{table: tableOf(here, envelope.NodeID{})}, depth: depth}
+	r := &reader{t: t, call: call, out: sink{table: entitytest.NewTable(1, here, envelope.NodeID{})}, depth: depth}
 	d := &Deps{SessionTTL: time.Minute, Metrics: NewMetrics(prometheus.NewRegistry()),
 		Degraded: func() bool { return false }}
 	d.Deps = entity.Deps{Games: map[string]*part.Game{g.Name: &g}, Log: slog.New(slog.DiscardHandler),

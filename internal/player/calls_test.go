@@ -161,7 +161,7 @@ func TestSixtyFourCallsMayBeOpen(t *testing.T) {
 
 		wantCode(t, h.reply(t, MaxOpenCalls+1), protocol.CodeBusy)
 		wantCode(t, r.call(1, 100, "solo:", "get", nil), protocol.CodeBusy)
-		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "release"})
+		r.Post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "release"})
 		h = r.conn(1)
 		if len(h.replies) != MaxOpenCalls {
 			t.Fatalf("%d deferred answers", len(h.replies))
@@ -173,8 +173,8 @@ func TestSixtyFourCallsMayBeOpen(t *testing.T) {
 func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
-		r.drain()
-		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far,
+		r.Drain()
+		r.Post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far,
 			Payload: frames{}.call(5, "rooms:a", "say", part.NewMap().Text("x", "y").Payload())})
 		out := r.routed()
 		if len(out) != 1 {
@@ -193,16 +193,16 @@ func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
 		other := answer
 		other.Session = "another"
 		other.Attempt = e.Attempt + 1
-		r.post(other)
+		r.Post(other)
 
 		if h := r.conn(1); len(h.replies) != 0 {
 			t.Fatalf("an answer of another session: %+v", h.replies)
 		}
 
-		r.post(answer)
+		r.Post(answer)
 		h := r.conn(1)
 		wantN(t, h.reply(t, 5), 9)
-		r.post(answer) // the answer comes a second time
+		r.Post(answer) // the answer comes a second time
 
 		if h := r.conn(1); len(h.replies) != 0 {
 			t.Fatalf("answered twice: %+v", h.replies)
@@ -214,11 +214,11 @@ func TestAForwardedCallIsAnsweredByTheRoom(t *testing.T) {
 func TestTheRoomCannotBeReached(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.drain()
-		r.reach("rooms/a", false)
+		r.Drain()
+		r.SetReachable("rooms/a", false)
 		r.send(1, frames{}.call(1, "rooms:a", "say", []byte{1}).call(2, "rooms:a", "say", []byte{2}))
 		time.Sleep(unreachableRoomTimeout/2 - roomRetryDelay/2)
-		r.reach("rooms/a", true)
+		r.SetReachable("rooms/a", true)
 
 		if h := r.send(1, frames{}.call(3, "rooms:a", "say", []byte{3}).call(4, "rooms:b", "say", nil)); len(h.replies) != 0 {
 			t.Fatalf("answered: %+v", h.replies)
@@ -239,7 +239,7 @@ func TestTheRoomCannotBeReached(t *testing.T) {
 			}
 		}
 
-		r.reach("rooms/c", false)
+		r.SetReachable("rooms/c", false)
 		r.send(1, frames{}.call(11, "rooms:c", "say", nil))
 		time.Sleep(unreachableRoomTimeout - 2*roomRetryDelay)
 		if h := r.conn(1); len(h.replies) != 0 {
@@ -249,7 +249,7 @@ func TestTheRoomCannotBeReached(t *testing.T) {
 		time.Sleep(3 * roomRetryDelay)
 		h := r.conn(1)
 		wantCode(t, h.reply(t, 11), protocol.CodeUnavailable)
-		r.reach("rooms/c", true)
+		r.SetReachable("rooms/c", true)
 		r.routed()
 		r.send(1, frames{}.call(11, "rooms:c", "say", nil))
 
@@ -289,8 +289,8 @@ func TestAHandlerPanics(t *testing.T) {
 		if sum := r.tallies.Sum(time.Now(), "probe:a", "r"); sum.Slots[1] != 0 {
 			t.Fatalf("its tally counts: %+v", sum)
 		}
-		if len(r.dead) != 1 || r.dead[0].Key != ann || r.dead[0].What != "probe:a boom" || r.dead[0].Cause != "boom" {
-			t.Fatalf("dead letters %+v", r.dead)
+		if len(r.DeadLetters) != 1 || r.DeadLetters[0].Key != ann || r.DeadLetters[0].What != "probe:a boom" || r.DeadLetters[0].Cause != "boom" {
+			t.Fatalf("dead letters %+v", r.DeadLetters)
 		}
 
 		wantN(t, r.call(1, 2, "probe:a", "add", nil), 2) // internal keeps the ref open
@@ -305,12 +305,12 @@ func TestAHandlerPanics(t *testing.T) {
 		}
 
 		next := r.successor(r.wholeState()) // a replacement does not end the quarantine
-		defer next.workers.Close()
+		defer next.Close()
 
 		next.hello(2, "")
 		wantCode(t, next.call(2, 1, "probe:a", "get", nil), protocol.CodeUnavailable)
-		if !slices.Equal(next.banned, []string{ann}) {
-			t.Fatalf("told of %q", next.banned)
+		if !slices.Equal(next.Quarantined, []string{ann}) {
+			t.Fatalf("told of %q", next.Quarantined)
 		}
 
 		time.Sleep(time.Second)
@@ -392,7 +392,7 @@ func TestARefusedPlayerGetsNoFurtherParts(t *testing.T) {
 func TestDialects(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		tagged := part.Payload(protocol.AppendTaggedJSON(nil, []byte(`{"a":1}`)))
-		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: far, Flags: envelope.FlagText})
+		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 1, Node: far, Flags: envelope.FlagText})
 		h := r.conn(1)
 		got := r.call(1, 1, "solo:", "count", tagged)
 		if !bytes.Equal(got.Payload, tagged) {
@@ -401,7 +401,7 @@ func TestDialects(t *testing.T) {
 
 		wantN(t, r.call(1, 2, "solo:", "add", tagged), 2)
 		r.call(1, 3, "solo:", "push", tagged)
-		copied := r.copy()
+		copied := r.Copy()
 		r.hello(2, h.welcome.Session) // the client continues in binary
 
 		got = r.call(2, 1, "solo:", "count", part.NewMap().Int("a", 1).Payload()) // the same, in the other dialect
@@ -440,9 +440,8 @@ func TestReadsAreNotKept(t *testing.T) {
 
 		wantN(t, r.call(1, last, "solo:", "add", nil), 1)
 		wantN(t, r.call(1, last, "solo:", "add", nil), 1)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
-		defer next.pool.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		wantN(t, next.call(1, last, "solo:", "add", nil), 1)
 		wantN(t, next.call(1, last-1, "solo:", "get", nil), 1) // no stale ref
@@ -469,9 +468,9 @@ func TestOperatorsSeeTheLastCommands(t *testing.T) {
 func TestARoomAsks(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 90, Session: id, FromTopic: "rooms:a", Event: "ok", Flags: envelope.FlagJoined})
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 90, Session: id, FromTopic: "rooms:a", Event: "ok", Flags: envelope.FlagJoined})
 		ask := func(topic string) {
-			r.post(*envelope.Pack(ann, &membership.AskMember{Topic: topic}))
+			r.Post(*envelope.Pack(ann, &membership.AskMember{Topic: topic}))
 		}
 		ask("rooms:b")
 
@@ -493,9 +492,9 @@ func TestARoomAsks(t *testing.T) {
 			t.Error("what was said first may be lost")
 		}
 
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		ask("rooms:a")
-		if got := r.drain(); len(got) > 0 {
+		if got := r.Drain(); len(got) > 0 {
 			t.Errorf("there is nobody to be told, and yet %+v", got)
 		}
 		r.resume(2, id, map[string]bool{"rooms:a": false})

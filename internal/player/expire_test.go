@@ -35,17 +35,17 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 			t.Error("the wrong ones were forgotten")
 		}
 
-		for name, b := range r.copy() {
+		for name, b := range r.Copy() {
 			if name == entity.PlayerSection+"probe:gone" || name == actor.TimersSection && strings.Contains(string(b), "probe:gone") {
 				t.Errorf("the copy still has %s", name)
 			}
 		}
 
-		next := r.successor(r.copy()) // the timer continues there
-		defer next.workers.Close()
+		next := r.successor(r.Copy()) // the timer continues there
+		defer next.Close()
 
 		time.Sleep(1100 * time.Millisecond)
-		for name := range next.copy() {
+		for name := range next.Copy() {
 			if name == entity.PlayerSection+"probe:later" {
 				t.Error("it was not forgotten after a crash")
 			}
@@ -59,10 +59,10 @@ func TestAPlayerWithoutStateLeavesMemory(t *testing.T) {
 		r.hello(1, "")
 		r.call(1, 1, "probe:a", "push", nil)
 		r.call(1, 2, "probe:a", "expire", part.NewMap().Int("ms", 1000).Payload())
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		time.Sleep(11 * time.Minute)
-		if n, _ := r.workers.Entities(); n != 0 || len(r.copy()) > 0 {
-			t.Errorf("%d in memory, the copy has %d sections", n, len(r.copy()))
+		if n, _ := r.Workers.Entities(); n != 0 || len(r.Copy()) > 0 {
+			t.Errorf("%d in memory, the copy has %d sections", n, len(r.Copy()))
 		}
 		r.hello(2, "")
 		r.entity(func(_ *shard.Worker, p *Entity) {

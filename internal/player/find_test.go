@@ -13,8 +13,8 @@ func TestAPlayerIsFoundWhileHeHasASession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		want := func(code protocol.Code, socket bool) {
 			t.Helper()
-			r.drain()
-			r.post(envelope.Envelope{Kind: envelope.Call, From: "player/zoe", FromTopic: "probe:a", Ref: 5, Event: "find", TTL: time.Second})
+			r.Drain()
+			r.Post(envelope.Envelope{Kind: envelope.Call, From: "player/zoe", FromTopic: "probe:a", Ref: 5, Event: "find", TTL: time.Second})
 			list := r.routed()
 			if len(list) != 1 || list[0].Kind != envelope.Reply || list[0].Key != "player/zoe" || list[0].Event != string(code) {
 				t.Fatalf("answered %+v, want %s", list, code)
@@ -27,7 +27,7 @@ func TestAPlayerIsFoundWhileHeHasASession(t *testing.T) {
 		want(protocol.CodeNotFound, false)
 		r.hello(1, "")
 		want(protocol.CodeOK, true)
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		want(protocol.CodeOK, false)
 		time.Sleep(time.Minute + time.Second)
 		want(protocol.CodeNotFound, false)

@@ -32,8 +32,8 @@ func TestALostSessionExecutesNothingAgain(t *testing.T) {
 		wantCode(t, r.call(1, 41, "solo:", "add", nil), protocol.CodeSessionLost)
 		wantCode(t, r.call(1, 1, "solo:", "add", nil), protocol.CodeSessionLost)
 		wantN(t, r.call(1, 42, "solo:", "add", nil), 1)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 		wantCode(t, next.call(1, 41, "solo:", "add", nil), protocol.CodeSessionLost)
 		if v := next.helloWith(2, h.welcome.Session, protocol.Hello{Ref: 42}); !v.welcome.Resumed || v.welcome.Ref != 42 {
 			t.Fatalf("%+v", v.welcome)
@@ -51,7 +51,7 @@ func TestTheLastSession(t *testing.T) {
 		}
 		wantN(t, r.call(1, 1, "solo:", "add", nil), 1)
 		r.call(1, 7, "solo:", "get", nil)
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		v := r.helloWith(2, protocol.LastSession, protocol.Hello{})
 		if !v.welcome.Resumed || v.welcome.Session != h.welcome.Session || v.welcome.Ref != 7 {
 			t.Fatalf("%+v", v.welcome)
@@ -75,7 +75,7 @@ func TestALateHelloReplacesNothing(t *testing.T) {
 		}
 
 		wantN(t, r.call(3, 1, "solo:", "add", nil), 1)
-		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 4, Node: far, Session: s,
+		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 4, Node: far, Session: s,
 			Payload: helloPayload(protocol.Hello{Attempt: 4})})
 		if h := r.conn(4); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("a later one need not wait until the end of the one before is known: %+v", h)
@@ -95,8 +95,8 @@ func TestAResumeIsNoLogin(t *testing.T) {
 		laptop := r.helloWith(1, "", protocol.Hello{}).welcome.Session
 		tablet := r.helloWith(2, "", protocol.Hello{}).welcome.Session
 		phone := r.helloWith(3, "", protocol.Hello{}).welcome.Session
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		refused := func(conn uint64, session string) {
 			t.Helper()
@@ -109,7 +109,7 @@ func TestAResumeIsNoLogin(t *testing.T) {
 		refused(4, laptop)
 		refused(5, tablet)
 		wantN(t, next.call(3, 1, "solo:", "add", nil), 1)
-		next.post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far}) // the phone is in a tunnel
+		next.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far}) // the phone is in a tunnel
 		refused(6, laptop)
 
 		if h := next.helloWith(7, phone, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
@@ -122,10 +122,10 @@ func TestAResumeIsNoLogin(t *testing.T) {
 func TestSessionsThatWereNotReplaced(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		first := r.helloWith(1, "", protocol.Hello{}).welcome.Session
-		older := r.successor(r.copy())
-		defer older.workers.Close()
+		older := r.successor(r.Copy())
+		defer older.Close()
 
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		time.Sleep(2 * time.Minute)
 		isNew := func(what string, h heard) {
 			t.Helper()
@@ -149,8 +149,8 @@ func TestADelayedHelloIsNoLaterLogin(t *testing.T) {
 		delayed.Received = uint64(time.Now().UnixMilli())
 		time.Sleep(5 * time.Second)
 		session := r.hello(2, "").Session
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
-		r.post(delayed)
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
+		r.Post(delayed)
 		if h := r.helloWith(3, session, protocol.Hello{}); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("the client has lost its session: %+v", h)
 		}

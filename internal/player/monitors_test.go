@@ -12,6 +12,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
+	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
 
@@ -127,18 +128,18 @@ func TestTheEndOfWhatIsMonitoredIsToldOnce(t *testing.T) {
 			t.Fatalf("asked %+v", bob)
 		}
 
-		r.post(down(bob, 7, ""))
+		r.Post(down(bob, 7, ""))
 		time.Sleep(30*time.Second + 500*time.Millisecond)
 		if again := r.asked(); len(again) != 1 || again[0].Life != 7 {
 			t.Fatalf("after half a minute: %+v", again)
 		}
 
-		r.post(down(bob, 7, ""))
+		r.Post(down(bob, 7, ""))
 		wantDowns(t, r.soon().downs())
-		r.post(down(bob, 6, part.DownEnded)) // of an earlier life; the message was delayed
+		r.Post(down(bob, 6, part.DownEnded)) // of an earlier life; the message was delayed
 		wantDowns(t, r.soon().downs())
-		r.post(down(bob, 7, part.DownEnded))
-		r.post(down(bob, 7, part.DownEnded))
+		r.Post(down(bob, 7, part.DownEnded))
+		r.Post(down(bob, 7, part.DownEnded))
 		wantDowns(t, r.soon().downs(), "bob ended")
 		time.Sleep(2 * time.Minute)
 
@@ -164,12 +165,12 @@ func TestADemonitoredEntityIsNotHeardOf(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
-		r.post(down(bob, 7, ""))
+		r.Post(down(bob, 7, ""))
 		r.call(1, 2, "warden:", "stop", part.NewMap().Int("ref", int64(bob.Ref)).Payload())
 		if list := r.asked(); len(list) != 1 || !list[0].IsOver {
 			t.Errorf("bob is told %+v", list)
 		}
-		r.post(down(bob, 7, part.DownEnded))
+		r.Post(down(bob, 7, part.DownEnded))
 		wantDowns(t, r.soon().downs())
 	})
 }
@@ -178,18 +179,18 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
-		r.post(down(bob, 7, ""))
+		r.Post(down(bob, 7, ""))
 		cyn := r.watches(2, part.NewMap().Text("player", "cyn"))
-		r.post(down(cyn, 8, part.DownQuarantined))
+		r.Post(down(cyn, 8, part.DownQuarantined))
 		r.call(1, 3, "warden:", "node", part.NewMap().Text("node", "copy").Payload())
 		wantDowns(t, r.soon().downs(), "cyn quarantined")
 
-		if _, bad := monitor.Load(time.Now(), r.copy()); bad > 0 {
+		if _, bad := monitor.Load(time.Now(), r.Copy()); bad > 0 {
 			t.Fatalf("%d sections of others are taken for monitors", bad)
 		}
 
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		list := next.asked()
 		if len(list) != 1 || list[0].Key != "player/bob" || list[0].Life != 7 || list[0].Ref != bob.Ref {
@@ -197,18 +198,18 @@ func TestMonitorsGoOnElsewhere(t *testing.T) {
 		}
 
 		next.hello(1, r.session())
-		next.post(down(bob, 7, part.DownEnded))
+		next.Post(down(bob, 7, part.DownEnded))
 		wantDowns(t, next.soon().downs(), "bob ended")
 
-		last := r.successor(next.copy())
-		defer last.workers.Close()
+		last := r.successor(next.Copy())
+		defer last.Close()
 
-		alone := &shard.Table{Term: 2, Nodes: []envelope.NodeID{last.self, far}}
+		alone := &shard.Table{Term: 2, Nodes: []envelope.NodeID{last.Self(), far}}
 		for p := range shard.Partitions {
 			alone.PartitionTerm[p] = 1
 		}
 
-		last.install(alone)
+		last.SetTable(alone)
 		last.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, alone.Has) })
 		last.hello(1, r.session())
 		wantDowns(t, last.soon().downs(), "copy ended")
@@ -221,27 +222,21 @@ func (r *rig) session() (id string) {
 	return id
 }
 
-func (r *rig) install(t *shard.Table) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.table = t
-}
-
 func TestWhatNobodyOwnsIsDown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
-		r.post(down(bob, 7, ""))
+		r.Post(down(bob, 7, ""))
 		r.call(1, 2, "warden:", "node", part.NewMap().Text("node", "copy").Payload())
 		r.call(1, 3, "warden:", "node", part.NewMap().Text("node", "nowhere").Payload())
 		wantDowns(t, r.soon().downs(), "nowhere noproc")
 
-		cut := tableOf(here, envelope.NodeID{})
+		cut := entitytest.NewTable(1, here, envelope.NodeID{})
 		cut.Term = 2
 		cut.Nodes = []envelope.NodeID{here, far}
 		cut.Missing = []shard.Missing{{ID: copyNode}}
 		cut.Owner[shard.PartitionOf("player/bob")] = shard.None
-		r.install(cut)
+		r.SetTable(cut)
 		r.entity(func(w *shard.Worker, p *Entity) { p.OnTableChanged(w, cut.Has) })
 
 		got := r.soon().downs()
@@ -278,13 +273,13 @@ func TestAnEndWhoseHandlerFailsIsToldAgain(t *testing.T) {
 		r.hello(1, "")
 		bob := r.watches(1, part.NewMap().Text("player", "bob"))
 		r.refuse.Store(true)
-		r.post(down(bob, 7, part.DownEnded))
+		r.Post(down(bob, 7, part.DownEnded))
 		wantDowns(t, r.soon().downs())
 		r.refuse.Store(false)
 		time.Sleep(2 * time.Second)
 		wantDowns(t, r.soon().downs(), "bob ended")
-		if len(r.dead) != 1 {
-			t.Errorf("%d dead letters", len(r.dead))
+		if len(r.DeadLetters) != 1 {
+			t.Errorf("%d dead letters", len(r.DeadLetters))
 		}
 	})
 }
@@ -318,10 +313,10 @@ func (r *rig) wantTold(want ...part.DownReason) monitor.Down {
 func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		watch := watchBy("chat/a", 5, 0)
-		r.post(watch)
+		r.Post(watch)
 		r.wantTold(part.DownNoProc)
 		r.hello(1, "")
-		r.post(watch)
+		r.Post(watch)
 
 		first := r.wantTold("")
 		if first.Ref != 5 || first.Life == 0 {
@@ -331,7 +326,7 @@ func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 		r.hello(2, r.session()) // the same session
 		r.wantTold()
 		next := r.successor(r.wholeState()) // a replacement
-		defer next.workers.Close()
+		defer next.Close()
 
 		next.hello(3, "") // another session
 		if told := next.wantTold(part.DownEnded); told.Life != first.Life {
@@ -339,10 +334,10 @@ func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 		}
 
 		watch = watchBy("chat/a", 5, first.Life)
-		next.post(watch)
+		next.Post(watch)
 		next.wantTold(part.DownEnded)
 		watch = watchBy("chat/a", 5, 0)
-		next.post(watch)
+		next.Post(watch)
 		next.wantTold("")
 		next.entity(func(w *shard.Worker, p *Entity) { p.Kick(w, "out") })
 		next.wantTold(part.DownClosed)
@@ -352,17 +347,17 @@ func TestAPlayerIsThereWhileHeHasASession(t *testing.T) {
 func TestAPlayerInQuarantineIsDown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.post(watchBy("chat/a", 5, 0))
+		r.Post(watchBy("chat/a", 5, 0))
 		r.wantTold("")
 		for i := range actor.MaxPanics {
 			r.call(1, uint64(i+1), "warden:", "boom", nil)
 		}
 		r.wantTold(part.DownQuarantined)
-		r.post(watchBy("chat/a", 6, 0))
+		r.Post(watchBy("chat/a", 6, 0))
 		r.wantTold(part.DownQuarantined)
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		r.post(watchBy("chat/a", 7, 0))
+		r.Post(watchBy("chat/a", 7, 0))
 		r.wantTold("")
 	})
 }

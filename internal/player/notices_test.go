@@ -28,7 +28,7 @@ func TestARefusedBriefIsAskedForAgain(t *testing.T) {
 			if len(asked) != 1 || asked[0].Event != part.BriefEvent || asked[0].Age != time.Duration(i)*roomRetryDelay {
 				t.Fatalf("the room got %+v", asked)
 			}
-			r.post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
+			r.Post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
 			time.Sleep(roomRetryDelay)
 			synctest.Wait()
 		}
@@ -43,7 +43,7 @@ func TestNoCallOvertakesOneThatWaitsForTheBrief(t *testing.T) {
 			t.Fatalf("before the brief: %+v", got)
 		}
 		for _, asked := range r.routed() {
-			r.post(asked.Reply(part.Answer{Set: true, Code: protocol.CodeOK}))
+			r.Post(asked.Reply(part.Answer{Set: true, Code: protocol.CodeOK}))
 		}
 		if got := r.conn(1).replies; len(got) != 2 || got[0].Ref != 1 || got[1].Status != protocol.CodeOK {
 			t.Errorf("after the brief: %+v", got)
@@ -56,13 +56,13 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
 		r.call(1, 1, "probe:a", "add", nil)
-		r.post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
 		var member state.Change
 		r.entity(func(_ *shard.Worker, p *Entity) { p.Snapshot(&member) })
 
 		const others = 3 * noticeBatchSize
 		for i := range others {
-			if err := r.workers.Restore(fmt.Sprint("player/", i), member.Sections()); err != nil {
+			if err := r.Workers.Restore(fmt.Sprint("player/", i), member.Sections()); err != nil {
 				t.Fatal(err)
 			}
 		}

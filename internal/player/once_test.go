@@ -17,15 +17,15 @@ func TestTheNextOwnerSendsNoAnsweredCallToARoom(t *testing.T) {
 		talk := func(r *rig, conn, first uint64) {
 			for ref := first; ref < first+100; ref++ {
 				r.send(conn, frames{}.call(ref, "rooms:a", "say", nil))
-				r.post(envelope.Envelope{Kind: envelope.Reply, Key: "player/ann", Ref: ref, Event: string(protocol.CodeOK), Payload: part.EmptyMap,
+				r.Post(envelope.Envelope{Kind: envelope.Reply, Key: "player/ann", Ref: ref, Event: string(protocol.CodeOK), Payload: part.EmptyMap,
 					Flags: envelope.FlagClient | envelope.FlagNoted, Session: session, FromTopic: "rooms:a"})
 				r.conn(conn).reply(t, ref)
 			}
 		}
 
 		talk(r, 1, 1)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		next.hello(2, session)
 		talk(next, 2, 101)
@@ -46,14 +46,14 @@ func TestALongAnswerToJoinIsNotKept(t *testing.T) {
 			if asked := r.routed(); len(asked) != 1 || asked[0].Event != "join" {
 				t.Fatalf("the room heard %+v", asked)
 			}
-			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: "ok", Payload: long, Session: session, FromTopic: "rooms:a",
+			r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: "ok", Payload: long, Session: session, FromTopic: "rooms:a",
 				Flags: envelope.FlagClient | envelope.FlagJoined | flags})
 			if got := r.conn(1).reply(t, 1).Payload; !bytes.Equal(got, long) {
 				t.Fatalf("the client got %q", got)
 			}
 		}
 
-		if n := r.copy().Change().Len(); n > maxCachedJoinBytes {
+		if n := r.Copy().Change().Len(); n > maxCachedJoinBytes {
 			t.Errorf("the copy has %d bytes", n)
 		}
 

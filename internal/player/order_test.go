@@ -11,6 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
 
@@ -28,10 +29,10 @@ func (r *rig) refs(topic string) (refs []uint64) {
 func TestACastDoesNotOvertake(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.drain()
-		r.reach("rooms/a", false)
+		r.Drain()
+		r.SetReachable("rooms/a", false)
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
-		r.reach("rooms/a", true)
+		r.SetReachable("rooms/a", true)
 		r.send(1, frames{}.call(0, "rooms:a", "say", nil))
 		time.Sleep(2 * roomRetryDelay)
 		r.send(1, frames{}.call(0, "rooms:a", "say", nil))
@@ -46,7 +47,7 @@ func TestOrderWhileATableComes(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		part := shard.PartitionOf("rooms/a")
 		install := func(owner envelope.NodeID, term uint64) {
-			table := tableOf(here, copyNode)
+			table := entitytest.NewTable(1, here, copyNode)
 			table.Term = term
 			if owner != copyNode {
 				table.Nodes = append(table.Nodes, owner)
@@ -54,14 +55,12 @@ func TestOrderWhileATableComes(t *testing.T) {
 			table.OwnerTerm = term
 			table.Owner[part] = uint16(slices.Index(table.Nodes, owner))
 			table.PartitionTerm[part] = term
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.table = table
+			r.SetTable(table)
 		}
 
 		install(envelope.NodeID{Name: "home", Boot: 4}, 1)
 		r.hello(1, "")
-		r.drain()
+		r.Drain()
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		r.refs("rooms:a")
 		install(copyNode, 2)
@@ -79,10 +78,10 @@ func TestOrderWhileATableComes(t *testing.T) {
 func TestOrderOverTheNextLink(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.drain()
+		r.Drain()
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		r.refs("rooms:a")
-		r.links.Add(1)
+		r.BreakLinks()
 		r.send(1, frames{}.call(2, "rooms:a", "say", nil))
 		time.Sleep(2 * roomRetryDelay)
 		if got := r.refs("rooms:a"); !slices.Equal(got, []uint64{1, 2}) {
@@ -95,13 +94,13 @@ func TestOrderOverTheNextLink(t *testing.T) {
 func TestByeBehindCalls(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far})
 		r.send(2, frames{}.call(1, "solo:", "add", nil))
-		r.drain()
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far, Flags: envelope.FlagBye})
+		r.Drain()
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far, Flags: envelope.FlagBye})
 
 		var answered, closed bool
-		for _, s := range r.drain() {
+		for _, s := range r.Drain() {
 			if s.Conn == 2 && s.Flags&envelope.FlagClose != 0 {
 				closed = true
 			} else if s.Conn == 2 && len(s.Payload) > protocol.LengthSize {
@@ -121,14 +120,14 @@ func TestByeBehindCalls(t *testing.T) {
 func TestNobodyWaitsForWhatDidNotMove(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
-		r.reach("rooms/a", false)
+		r.SetReachable("rooms/a", false)
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil)) // waits for the room
-		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: here, Session: session})
+		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: here, Session: session})
 
 		// waits for the gateway's confirmation
-		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 2, Node: here, Payload: frames{}.call(2, "solo:", "add", nil)})
+		r.Post(envelope.Envelope{Kind: envelope.Frames, Conn: 2, Node: here, Payload: frames{}.call(2, "solo:", "add", nil)})
 		next := r.successor(r.wholeState())
-		defer next.workers.Close()
+		defer next.Close()
 
 		for conn := range uint64(2) {
 			h := r.conn(conn + 1)
@@ -137,7 +136,7 @@ func TestNobodyWaitsForWhatDidNotMove(t *testing.T) {
 			}
 		}
 
-		next.drain()
+		next.Drain()
 		next.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		if got := next.refs("rooms:a"); !slices.Equal(got, []uint64{1}) {
 			t.Errorf("sent again it came to %v", got)
@@ -150,10 +149,10 @@ func TestNobodyWaitsForWhatDidNotMove(t *testing.T) {
 func TestAnOwnerKnowsNotHowNewASocketIs(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		next := r.successor(r.copy())
-		defer next.workers.Close()
-		next.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Role: part.AnyRole})
-		out := next.drain()
+		next := r.successor(r.Copy())
+		defer next.Close()
+		next.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Role: part.AnyRole})
+		out := next.Drain()
 		if !slices.ContainsFunc(out, func(s sent) bool { return s.Conn == 2 && s.Kind == envelope.AskOpen && s.TTL == probeDelay }) {
 			t.Errorf("asked %+v", out)
 		}
@@ -175,7 +174,7 @@ func TestARefusedCallStaysRefused(t *testing.T) {
 			e.Kind = envelope.Frames
 			e.Conn = 1
 			e.Node = far
-			r.post(e)
+			r.Post(e)
 			if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeInvalid {
 				t.Fatalf("attempt %d: %+v", i+1, h.reply(t, 1))
 			}
@@ -212,8 +211,8 @@ func TestTheLastAttemptAtARoomCounts(t *testing.T) {
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		time.Sleep(repeatDelay + roomRetryDelay)
 		attempts := r.routed()
-		r.post(attempts[0].Reply(part.Failed(protocol.CodeForbidden, -1, "")))
-		r.post(attempts[1].Reply(okAnswer))
+		r.Post(attempts[0].Reply(part.Failed(protocol.CodeForbidden, -1, "")))
+		r.Post(attempts[1].Reply(okAnswer))
 		if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeOK {
 			t.Error("the client got the refusal")
 		}
@@ -225,23 +224,23 @@ func TestARoomsLateRefusalDoesNotAnswerARetry(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session, call := r.hello(1, "").Session, frames{}.call(1, "rooms:a", "say", nil)
 		r.send(1, call)
-		first := r.drain()[0].Attempt
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: string(protocol.CodeBusy), Session: session, Flags: envelope.FlagClient})
+		first := r.Drain()[0].Attempt
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: string(protocol.CodeBusy), Session: session, Flags: envelope.FlagClient})
 
 		if h := r.conn(1); h.reply(t, 1).Status.Class() != protocol.ClassRetry {
 			t.Fatalf("the call was not given up: %+v", h.reply(t, 1))
 		}
 
-		r.drain()
+		r.Drain()
 		r.send(1, call)
-		second := r.drain()[0].Attempt
+		second := r.Drain()[0].Attempt
 		reply := envelope.Envelope{Kind: envelope.Reply, Ref: 1, Session: session, Flags: envelope.FlagClient}
 		reply.Event = string(protocol.CodeForbidden)
 		reply.Attempt = first
-		r.post(reply)
+		r.Post(reply)
 		reply.Event = string(protocol.CodeOK)
 		reply.Attempt = second
-		r.post(reply)
+		r.Post(reply)
 
 		if h := r.conn(1); h.reply(t, 1).Status != protocol.CodeOK {
 			t.Error("the client got the refusal")
@@ -265,7 +264,7 @@ func TestAPlayerThatWaitsIsNotAtRest(t *testing.T) {
 		r.send(1, frames{}.call(1, "rooms:a", "say", nil))
 		expect("with a call at a room", false)
 		r.hush()
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: "ok", Session: session, Flags: envelope.FlagClient | envelope.FlagNoted})
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Event: "ok", Session: session, Flags: envelope.FlagClient | envelope.FlagNoted})
 		expect("with an answer that waits for the copy", false)
 		r.speak()
 		expect("after the answer", true)
@@ -281,7 +280,7 @@ func TestACallIsGivenUpOnlyWhenAllAttemptsHaveComeBack(t *testing.T) {
 			if len(r.conn(1).replies) > 0 {
 				t.Fatalf("the call has ended, although attempt %d may arrive", i+1)
 			}
-			r.post(*envelope.Pack(ann, &shard.Returned{Attempt: attempt.Attempt}))
+			r.Post(*envelope.Pack(ann, &shard.Returned{Attempt: attempt.Attempt}))
 			time.Sleep(roomRetryDelay)
 		}
 		wantCode(t, r.conn(1).reply(t, 1), protocol.CodeUnavailable)
@@ -292,13 +291,13 @@ func TestALateResumeOfAnOldSocketIsNoticed(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(2, "")
 		for _, conn := range []uint64{2, 1} {
-			r.drain()
+			r.Drain()
 			r.entity(func(w *shard.Worker, p *Entity) {
 				p.session.topics = []string{"rooms:a"}
 				p.Handle(w, &envelope.Envelope{Kind: envelope.Reply, FromTopic: "rooms:a", Event: "ok", Conn: conn, Node: p.session.node})
 			})
 			closed := false
-			for _, e := range r.drain() {
+			for _, e := range r.Drain() {
 				closed = closed || e.Kind == envelope.Out && e.Flags&envelope.FlagClose != 0
 			}
 			if closed != (conn == 1) {
@@ -313,9 +312,9 @@ func TestARepeatedHelloAsksTheRoomsOnlyOverANewLink(t *testing.T) {
 		r.hello(1, "")
 		r.entity(func(_ *shard.Worker, p *Entity) { p.session.topics = []string{"rooms:a"} })
 		for i, want := range []int{1, 0, 1} {
-			r.drain()
+			r.Drain()
 			if i == 2 {
-				r.links.Add(1)
+				r.BreakLinks()
 			}
 			r.entity(func(w *shard.Worker, p *Entity) {
 				p.HandleNewLink(w)
@@ -331,7 +330,7 @@ func TestARepeatedHelloAsksTheRoomsOnlyOverANewLink(t *testing.T) {
 func TestCallsThatWaitForARoomFailTogether(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.reach("rooms/a", false)
+		r.SetReachable("rooms/a", false)
 		for ref := range uint64(2) {
 			r.send(1, frames{}.call(ref+1, "rooms:a", "say", nil))
 			time.Sleep(unreachableRoomTimeout/2 + roomRetryDelay)
@@ -347,9 +346,9 @@ func TestAStateForAnOldSocketIsDropped(t *testing.T) {
 		session := r.hello(1, "").Session
 		r.entity(func(w *shard.Worker, p *Entity) { p.requestTopicState(w, "rooms:a") })
 		r.hello(2, session)
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: stateRefBase + 1, Event: "ok", Session: session, Flags: envelope.FlagClient,
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: stateRefBase + 1, Event: "ok", Session: session, Flags: envelope.FlagClient,
 			Payload: part.EmptyMap})
-		if slices.ContainsFunc(r.drain(), func(s sent) bool { return s.Kind == envelope.Out && s.Topic == "rooms:a" }) {
+		if slices.ContainsFunc(r.Drain(), func(s sent) bool { return s.Kind == envelope.Out && s.Topic == "rooms:a" }) {
 			t.Error("the new socket gets a state that is older than its stream")
 		}
 	})

@@ -14,7 +14,7 @@ import (
 // says makes the gateway say what the socket has of the own stream.
 func (r *rig) says(conn, offset uint64) heard {
 	r.t.Helper()
-	r.post(envelope.Envelope{Kind: envelope.Seen, Conn: conn, Node: far, Offset: offset})
+	r.Post(envelope.Envelope{Kind: envelope.Seen, Conn: conn, Node: far, Offset: offset})
 	return r.conn(conn)
 }
 
@@ -51,8 +51,8 @@ func pushed(t *testing.T, r *rig, n uint64) (session string) {
 func TestANewOwnerSendsWhatTheSocketDoesNotHave(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		pushed(t, r, 3)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 		if h := next.conn(1); h.probes != 1 || len(h.pushes) > 0 {
 			t.Fatalf("asked %d times, sent %d pushes", h.probes, len(h.pushes))
 		}
@@ -86,8 +86,8 @@ func TestASocketWhoseNodeWasTakenForGoneMustResume(t *testing.T) {
 func TestTheGatewayIsAskedUntilItAnswers(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		pushed(t, r, 1)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 		time.Sleep(4*offsetQueryInterval + offsetQueryInterval/2)
 		if h := next.conn(1); h.probes != 5 {
 			t.Fatalf("asked %d times", h.probes)
@@ -121,12 +121,12 @@ func TestASocketThatCannotBeServedOnMustResume(t *testing.T) {
 func TestPushesFollowWelcome(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := pushed(t, r, 3)
-		r.drain()
+		r.Drain()
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: session,
 			Payload: helloPayload(protocol.Hello{Seen: []protocol.Seen{{Topic: "", Offset: 1}}})})
 
 		var welcomed bool
-		for _, s := range r.drain() {
+		for _, s := range r.Drain() {
 			switch {
 			case s.Kind != envelope.Out || s.Conn != 2:
 			case s.Flags&envelope.FlagWelcome != 0:
@@ -148,8 +148,8 @@ func TestPushesFollowWelcome(t *testing.T) {
 func TestTheSameHelloTwiceIsOneSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := pushed(t, r, 2)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 		if w := next.hello(1, ""); w.Session != session || w.Resumed {
 			t.Fatalf("welcome %+v, the session was %s", w, session)
 		}
@@ -163,11 +163,11 @@ func TestTheSameHelloTwiceIsOneSession(t *testing.T) {
 func TestPushesThatCannotBeSentAreAskedFor(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		pushed(t, r, 1)
-		r.drain()
-		r.reach(far.Name, false)
+		r.Drain()
+		r.SetReachable(far.Name, false)
 		r.send(1, frames{}.call(5, "probe:a", "push", nil))
 		r.entity(func(w *shard.Worker, p *Entity) { p.HandleUnsentPushes(w, 1) })
-		r.reach(far.Name, true)
+		r.SetReachable(far.Name, true)
 		time.Sleep(offsetQueryInterval)
 		if h := r.conn(1); h.probes != 1 {
 			t.Fatalf("asked %d times", h.probes)
@@ -217,7 +217,7 @@ func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
 		}
 
 		r.call(1, 1, "probe:a", "add", nil)
-		r.post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
 		if !heard(3) || heard(4) {
 			t.Fatal("she is a member since the third")
 		}
@@ -255,7 +255,7 @@ func TestTheEndOfASocketWhoseLinkBroke(t *testing.T) {
 			time.Sleep(offsetQueryInterval)
 		}
 
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		r.entity(func(w *shard.Worker, p *Entity) {
 			if p.IsConnectedVia(far.Name) {
 				t.Error("the socket is for ever")
@@ -263,7 +263,7 @@ func TestTheEndOfASocketWhoseLinkBroke(t *testing.T) {
 			p.HandleLinkUp(w)
 		})
 
-		r.drain()
+		r.Drain()
 		time.Sleep(10 * offsetQueryInterval)
 		if r.conn(1).probes != 0 {
 			t.Error("asked for ever")
@@ -278,7 +278,7 @@ func TestAnOlderSocketReplacesNobody(t *testing.T) {
 		r.hello(1, "")
 		time.Sleep(5 * time.Second)
 		for age, want := range map[uint64]protocol.Code{1000: protocol.CodeUnavailable, 9000: protocol.CodeReplaced} {
-			r.post(envelope.Envelope{Kind: envelope.Seen, Conn: 2, Node: far, Age: time.Duration(age) * time.Millisecond})
+			r.Post(envelope.Envelope{Kind: envelope.Seen, Conn: 2, Node: far, Age: time.Duration(age) * time.Millisecond})
 			if h := r.conn(2); h.goaway == nil || h.goaway.Code != want {
 				t.Errorf("a socket of %d ms heard %+v", age, h.goaway)
 			}

@@ -30,7 +30,7 @@ func notedReply(call sent) envelope.Envelope {
 // acknowledged asks ann as a room does, and returns the refs that she acknowledges at once.
 func (r *rig) acknowledged(ask outcome.AskAck) (refs []uint64) {
 	ask.Receiver = "rooms/a"
-	r.post(*envelope.Pack(ann, &ask))
+	r.Post(*envelope.Pack(ann, &ask))
 	return r.acks()
 }
 
@@ -45,13 +45,13 @@ func (r *rig) acks() (refs []uint64) {
 
 // The next owner sends a part's call again under its name, and the part gets the answer.
 func TestACallOfAPartSurvivesACrash(t *testing.T) {
-	for story, give := range map[string]func(*rig) state.Sections{"a replacement": (*rig).wholeState, "a crash": (*rig).copy} {
+	for story, give := range map[string]func(*rig) state.Sections{"a replacement": (*rig).wholeState, "a crash": (*rig).Copy} {
 		run(t, func(t *testing.T, r *rig) {
 			r.hello(1, "")
 			r.send(1, frames{}.call(1, "probe:a", "ask", nil))
 			asked := r.routed()
 			next := r.successor(give(r))
-			defer next.workers.Close()
+			defer next.Close()
 
 			time.Sleep(10 * time.Millisecond)
 			again := next.routed()
@@ -59,7 +59,7 @@ func TestACallOfAPartSurvivesACrash(t *testing.T) {
 				t.Fatalf("%s: asked %+v, then %+v", story, asked, again)
 			}
 
-			next.post(again[0].Reply(okAnswer))
+			next.Post(again[0].Reply(okAnswer))
 			next.entity(func(_ *shard.Worker, p *Entity) {
 				if pushes := p.ownStream.Frames(); len(pushes) != 1 || !bytes.HasSuffix(pushes[0], []byte("ok")) {
 					t.Errorf("%s: the part heard %q", story, pushes)
@@ -80,13 +80,13 @@ func TestNoClockEndsACallAtARoom(t *testing.T) {
 			t.Fatalf("it may have met a full queue, and the room heard %v", got)
 		}
 
-		r.reach("rooms/a", false)
+		r.SetReachable("rooms/a", false)
 		time.Sleep(10 * time.Minute)
 		if h := r.send(1, call); len(h.replies) > 0 {
 			t.Fatalf("the client got %+v", h.replies)
 		}
 
-		r.post(notedReply(first))
+		r.Post(notedReply(first))
 		wantCode(t, r.conn(1).reply(t, 1), protocol.CodeOK)
 	})
 }
@@ -118,7 +118,7 @@ func TestOnlyOutcomesThatTheCopyHasAreAcknowledged(t *testing.T) {
 		calls := r.routed()
 		ask := outcome.AskAck{Session: session, Refs: []uint64{1, 2}}
 		r.hush()
-		r.post(notedReply(calls[0]))
+		r.Post(notedReply(calls[0]))
 		if got := r.acknowledged(ask); len(got) > 0 {
 			t.Fatalf("acknowledged %v before the copy had it", got)
 		}
@@ -128,13 +128,13 @@ func TestOnlyOutcomesThatTheCopyHasAreAcknowledged(t *testing.T) {
 			t.Fatalf("acknowledged %v", got)
 		}
 
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 		if got := next.acknowledged(ask); !slices.Equal(got, []uint64{1}) {
 			t.Fatalf("the client may send call 2 again, and the next owner acknowledged %v", got)
 		}
 
-		next.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+		next.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		if got := next.acknowledged(ask); !slices.Equal(got, []uint64{1, 2}) {
 			t.Fatalf("after the session: %v", got)
 		}
@@ -145,10 +145,10 @@ func TestALeaveIsSentUntilItArrives(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.entity(func(_ *shard.Worker, p *Entity) { p.session.topics = []string{"rooms:a"} })
-		r.reach("rooms/a", false)
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+		r.SetReachable("rooms/a", false)
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		time.Sleep(10 * time.Minute)
-		r.reach("rooms/a", true)
+		r.SetReachable("rooms/a", true)
 		time.Sleep(time.Second)
 		if got := r.routed(); len(got) != 1 || got[0].Kind != envelope.Leave {
 			t.Errorf("the room heard %+v", got)
@@ -160,10 +160,10 @@ func TestACallOfAnotherEntityIsDoneOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		add := envelope.Envelope{Kind: envelope.Call, From: "rooms/a", Ref: 9, Topic: "solo:", Event: "add"}
-		r.post(add)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
-		next.post(add)
+		r.Post(add)
+		next := r.successor(r.Copy())
+		defer next.Close()
+		next.Post(add)
 		wantN(t, next.call(1, 1, "solo:", "get", nil), 1)
 	})
 }

@@ -103,7 +103,7 @@ func (l *life) do(o op) {
 			r.t.Errorf("session %s became %s", l.session, w.Session)
 		}
 	case "gone":
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: l.conn, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: l.conn, Node: far})
 		l.do(op{kind: "hello"})
 	case "many":
 		for i := range uint64(o.n) {
@@ -119,7 +119,7 @@ func (l *life) do(o op) {
 		if o.kind == "leave" {
 			e.Flags = envelope.FlagLeft
 		}
-		r.post(e)
+		r.Post(e)
 	default:
 		l.call(o.ref, o.kind, nil)
 	}
@@ -128,7 +128,7 @@ func (l *life) do(o op) {
 // remembers makes another node continue from the state that this one left. It checks that this node behaves as if ann had never moved.
 func (l *life) remembers(what string, s state.Sections, tallied int64) {
 	next := l.r.successor(s)
-	defer next.workers.Close()
+	defer next.Close()
 
 	m := &life{r: next, conn: l.conn + 1}
 	m.begin(l.session)
@@ -196,7 +196,7 @@ func (r *rig) shape() (s string) {
 // leaks returns the sections in which the copy differs from the player's state.
 func (r *rig) leaks() (found []string) {
 	var c state.Change
-	kept := r.copy()
+	kept := r.Copy()
 	stale := 0
 	r.entity(func(_ *shard.Worker, p *Entity) {
 		forget := len(p.session.replies.pendingDeletes)
@@ -250,7 +250,7 @@ func TestStateGoesRound(t *testing.T) {
 					t.Errorf("the copy: %q", found)
 				}
 
-				s := r.copy()
+				s := r.Copy()
 				if !crash {
 					s = maps.Clone(r.wholeState())
 				}
@@ -282,17 +282,17 @@ func TestADeferredChangeIsNotMadeAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		r.send(1, frames{}.call(1, "solo:", "defer", nil))
-		next := r.successor(r.copy()) // the owner dies
-		defer next.workers.Close()
+		next := r.successor(r.Copy()) // the owner dies
+		defer next.Close()
 		h := next.send(1, frames{}.call(1, "solo:", "defer", nil).call(2, "solo:", "get", nil))
 		wantN(t, h.reply(t, 2), 1)
 		if len(h.replies) != 1 {
 			t.Fatalf("replies %+v", h.replies)
 		}
-		next.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "release"})
+		next.Post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "release"})
 		wantN(t, next.conn(1).reply(t, 1), 2)
-		last := next.successor(next.copy())
-		defer last.workers.Close()
+		last := next.successor(next.Copy())
+		defer last.Close()
 		wantN(t, last.call(1, 1, "solo:", "defer", nil), 2) // the answer is kept
 		wantCode(t, last.call(1, 1, "solo:", "add", nil), protocol.CodeConflict)
 	})
@@ -301,12 +301,12 @@ func TestADeferredChangeIsNotMadeAgain(t *testing.T) {
 func TestARestoredSessionAsksForItsSocket(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 		if h := next.conn(1); h.probes != 1 {
 			t.Fatalf("asked %d times", h.probes)
 		}
-		next.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far}) // the gateway says that the socket has ended
+		next.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far}) // the gateway says that the socket has ended
 		time.Sleep(2 * time.Minute)
 		if v := next.hello(2, w.Session); v.Resumed {
 			t.Fatal("the session lived on")
@@ -353,7 +353,7 @@ func TestAnUnreadableStateIsKept(t *testing.T) {
 			s := r.wholeState()
 			s["p/probe:a"] = []byte(snapshot)
 			next := r.successor(s)
-			defer next.workers.Close()
+			defer next.Close()
 			if got := next.call(1, 1, "probe:a", "add", nil); got.Status != protocol.CodeUnavailable {
 				t.Errorf("add: %+v", got)
 			}

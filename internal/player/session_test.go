@@ -15,6 +15,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
 
@@ -22,8 +23,8 @@ import (
 func (r *rig) joinRoom(conn, ref uint64, session, topic string) {
 	r.t.Helper()
 	r.send(conn, frames{}.call(ref, topic, "pass", nil))
-	r.drain()
-	r.post(envelope.Envelope{Kind: envelope.Reply, Ref: ref, Flags: envelope.FlagClient | envelope.FlagJoined, Session: session,
+	r.Drain()
+	r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: ref, Flags: envelope.FlagClient | envelope.FlagJoined, Session: session,
 		FromTopic: topic, Event: "ok"})
 	wantCode(r.t, r.conn(conn).reply(r.t, ref), protocol.CodeOK)
 }
@@ -47,7 +48,7 @@ func (r *rig) resume(conn uint64, session string, rooms map[string]bool, seen ..
 		case missed:
 			a.Flags = envelope.FlagMissed
 		}
-		r.post(a)
+		r.Post(a)
 		asked = append(asked, r.routedOfKind(envelope.Resume)...)
 	}
 
@@ -66,7 +67,7 @@ func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
 			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 		})
 		for range 2 {
-			r.post(envelope.NewCall(envelope.Cast, "player/bob", "probe:a", part.Address{Player: "ann", Topic: "probe:a"}, "push", nil))
+			r.Post(envelope.NewCall(envelope.Cast, "player/bob", "probe:a", part.Address{Player: "ann", Topic: "probe:a"}, "push", nil))
 		}
 		for i, seen := range []uint64{1, 1, 2} { // the first WELCOME is lost
 			if w := r.hello(uint64(2+i), session, protocol.Seen{Offset: seen}); missedOf(w)[""] != (seen == 1) {
@@ -109,8 +110,8 @@ func TestANewSession(t *testing.T) {
 func TestASocketThatEndedTakesNothingOver(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far})
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far}) // the gateway says that the socket has ended
+		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far}) // the gateway says that the socket has ended
 		if h := r.conn(1); h.goaway != nil {
 			t.Fatalf("the live socket got %+v", h.goaway)
 		}
@@ -136,8 +137,8 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 		w := r.hello(1, "")
 		r.send(1, push(1))
 		r.send(1, push(2))
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
-		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "push"})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "push"})
 
 		check := func(conn uint64, want []uint64, missed bool, seen ...protocol.Seen) {
 			t.Helper()
@@ -175,7 +176,7 @@ func TestResumeReplaysTheOwnStream(t *testing.T) {
 		check(7, nil, true, protocol.Seen{Topic: "", Offset: 3}) // the history does not reach so far, so nothing is replayed
 
 		v := r.hello(8, "")
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 8, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 8, Node: far})
 		w = v
 		check(9, nil, false) // the numbers go on across sessions
 
@@ -191,7 +192,7 @@ func TestResumeAsksTheRooms(t *testing.T) {
 		r.joinRoom(1, 1, w.Session, "rooms:a")
 		r.joinRoom(1, 2, w.Session, "rooms:b")
 		r.joinRoom(1, 3, w.Session, "probe:c")
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 
 		got, asked := r.resume(2, w.Session, map[string]bool{"rooms:a": false, "rooms:b": true}, protocol.Seen{Topic: "rooms:a", Offset: 7})
 		if len(asked) != 3 {
@@ -224,8 +225,8 @@ func TestAResumeAsksOnlyAFewRoomsAtATime(t *testing.T) {
 		for i := range uint64(topics) {
 			r.joinRoom(1, i+1, w.Session, fmt.Sprint("rooms:", i))
 		}
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
-		r.drain()
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Drain()
 
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Payload: helloPayload(protocol.Hello{})})
 		answered := map[string]bool{}
@@ -235,7 +236,7 @@ func TestAResumeAsksOnlyAFewRoomsAtATime(t *testing.T) {
 			}
 			for _, s := range asked {
 				answered[s.Topic] = true
-				r.post(s.Reply(part.Answer{Set: true, Code: protocol.CodeOK}))
+				r.Post(s.Reply(part.Answer{Set: true, Code: protocol.CodeOK}))
 			}
 		}
 
@@ -267,12 +268,12 @@ func TestAHoardOfMembershipsGivesWay(t *testing.T) {
 		r.entity(setAddress)
 		memory.SetUsed(limit * 55 / 100)
 		wantCode(t, r.call(1, 100, "rooms:more", "join", nil), protocol.CodeBusy)
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		r.resume(2, session, rooms)
 
 		r.entity(setAddress)
 		memory.SetUsed(limit * 70 / 100)
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far})
 		r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 3, Node: far, Session: session, Payload: helloPayload(protocol.Hello{})})
 		if asked := r.routedOfKind(envelope.Resume); len(asked) > 0 || r.conn(3).goaway == nil {
 			t.Fatalf("the resume was not refused; %d rooms were asked", len(asked))
@@ -287,7 +288,7 @@ func TestAResumeWaitsForARoomThatFailsOver(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "rooms:a")
-		r.reach("rooms/a", false)
+		r.SetReachable("rooms/a", false)
 		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session}
 		r.sayHello(e)
 		time.Sleep(2 * time.Second)
@@ -296,19 +297,19 @@ func TestAResumeWaitsForARoomThatFailsOver(t *testing.T) {
 			t.Fatalf("while it fails over: %+v", h)
 		}
 
-		r.reach("rooms/a", true)
+		r.SetReachable("rooms/a", true)
 		time.Sleep(roomRetryDelay)
 		asked := r.routed()
 		if len(asked) != 1 {
 			t.Fatalf("asked %+v", asked)
 		}
 
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, FromTopic: "rooms:a", Event: "ok"})
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("then: %+v", h)
 		}
 
-		r.reach("rooms/a", false)
+		r.SetReachable("rooms/a", false)
 		e.Conn = 3
 		r.sayHello(e)
 		time.Sleep(resumeTimeout + time.Second)
@@ -330,13 +331,13 @@ func TestAResumeSparesABusyRoom(t *testing.T) {
 			if len(asked) != 1 {
 				t.Fatalf("before the pause of %d ms: asked %+v", pause, asked)
 			}
-			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, FromTopic: "rooms:a", Event: "busy"})
+			r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: asked[0].Ref, FromTopic: "rooms:a", Event: "busy"})
 			time.Sleep(time.Duration(pause) * time.Millisecond)
 		}
 
 		last := r.routed()
 		time.Sleep(resumeTimeout - time.Second) // the room has done the work, so a late answer is better than a new connection
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: last[0].Ref, FromTopic: "rooms:a", Event: "ok"})
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: last[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		if h := r.conn(2); h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("%+v", h)
 		}
@@ -347,14 +348,14 @@ func TestASessionOutlivesItsSocketByTheTTL(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "probe:a")
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		time.Sleep(time.Minute - time.Second)
 
 		if r.metrics.Live() != 1 {
 			t.Fatal("the session ended early")
 		}
 
-		r.drain()
+		r.Drain()
 		time.Sleep(2 * time.Second)
 		if r.metrics.Live() != 0 {
 			t.Fatal("the session did not end")
@@ -393,7 +394,7 @@ func TestRoomsHearOfTheSocket(t *testing.T) {
 		r.joinRoom(1, 2, w.Session, "probe:a") // its room does not want to know
 		r.wantHeard(1, 3, "")
 		gone := envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far}
-		r.post(gone)
+		r.Post(gone)
 
 		told := r.routed()
 		dropped := membership.Dropped{Player: ann, Session: w.Session, Node: far, Conn: 1}
@@ -401,7 +402,7 @@ func TestRoomsHearOfTheSocket(t *testing.T) {
 			t.Fatalf("the rooms heard %+v", told)
 		}
 
-		r.post(gone)
+		r.Post(gone)
 		if again := r.routed(); len(again) != 0 {
 			t.Fatalf("told again: %+v", again)
 		}
@@ -416,12 +417,12 @@ func TestRoomsHearOfTheSocket(t *testing.T) {
 		r.wantHeard(2, 4, "")
 		r.resume(3, w.Session, rooms) // the old socket still looks open
 		r.wantHeard(3, 5, "")
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far}) // now the old socket ends, and it does not matter any more
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far}) // now the old socket ends, and it does not matter any more
 		r.wantHeard(3, 6, "")
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 3, Node: far})
 		time.Sleep(30 * time.Second)
 		next := r.successor(r.wholeState())
-		defer next.workers.Close()
+		defer next.Close()
 
 		time.Sleep(2 * time.Minute)
 		if next.metrics.Live() != 0 {
@@ -449,10 +450,10 @@ func TestPartsHearOfEveryEnd(t *testing.T) {
 		want string
 	}{
 		"BYE": {func(r *rig) {
-			r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+			r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		}, "left ann;"},
 		"expired": {func(r *rig) {
-			r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+			r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 			time.Sleep(time.Minute + time.Second)
 		}, "left ann;"},
 		"kicked":   {func(r *rig) { r.entity(func(w *shard.Worker, p *Entity) { p.Kick(w, "") }) }, "left ann;"},
@@ -482,12 +483,10 @@ func TestASessionOfASilentGatewayOutlivesASplit(t *testing.T) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "probe:a")
 		gateway := func(m ...shard.Missing) {
-			next := tableOf(here, copyNode)
+			next := entitytest.NewTable(1, here, copyNode)
 			next.Term = r.Table().Term + 1
 			next.Missing = m
-			r.mu.Lock()
-			r.table = next
-			r.mu.Unlock()
+			r.SetTable(next)
 			r.entity(func(w *shard.Worker, p *Entity) {
 				p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 			})
@@ -512,11 +511,11 @@ func TestAMoveDoesNotStartTheTimeOfASessionAgain(t *testing.T) {
 	for away, left := range map[time.Duration]time.Duration{20 * time.Second: 40 * time.Second, time.Hour: 15 * time.Second} {
 		run(t, func(t *testing.T, r *rig) {
 			r.hello(1, "")
-			r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
-			saved := r.copy()
+			r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+			saved := r.Copy()
 			time.Sleep(away)
 			next := r.successor(saved)
-			defer next.workers.Close()
+			defer next.Close()
 			time.Sleep(left - time.Second)
 			before := next.metrics.Live()
 			time.Sleep(2 * time.Second)
@@ -531,12 +530,10 @@ func TestAMoveDoesNotStartTheTimeOfASessionAgain(t *testing.T) {
 func TestASessionOfASilentGatewayEndsUnderQuorum(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		next := tableOf(here, copyNode)
+		next := entitytest.NewTable(1, here, copyNode)
 		next.Term = r.Table().Term + 1
 		next.Missing = []shard.Missing{{ID: far}}
-		r.mu.Lock()
-		r.table = next
-		r.mu.Unlock()
+		r.SetTable(next)
 		r.entity(func(w *shard.Worker, p *Entity) {
 			p.deps.PlaysCutOff = false
 			p.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
@@ -553,17 +550,17 @@ func TestByeEndsTheSession(t *testing.T) {
 		w := r.hello(1, "")
 		r.call(1, 1, "solo:", "add", nil)
 		r.joinRoom(1, 2, w.Session, "probe:a")
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 7, Node: far, Flags: envelope.FlagBye}) // of another connection
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 7, Node: far, Flags: envelope.FlagBye}) // of another connection
 
 		if r.metrics.Live() != 1 {
 			t.Fatal("another connection's bye")
 		}
 
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		if r.metrics.Live() != 0 {
 			t.Fatal("the session did not end")
 		}
-		if s := r.copy(); s[sessionSection] != nil || s[replySectionName(1)] != nil || s[refsSection] != nil {
+		if s := r.Copy(); s[sessionSection] != nil || s[replySectionName(1)] != nil || s[refsSection] != nil {
 			t.Fatalf("the copy still has %v", s)
 		}
 
@@ -579,11 +576,11 @@ func TestARoomHearsThatASessionEnded(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "rooms:a")
-		r.reach("rooms/a", false)
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+		r.SetReachable("rooms/a", false)
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		time.Sleep(10 * time.Second)
-		r.drain()
-		r.reach("rooms/a", true)
+		r.Drain()
+		r.SetReachable("rooms/a", true)
 		time.Sleep(2 * entity.RetryEvery)
 
 		left := r.routed()
@@ -591,7 +588,7 @@ func TestARoomHearsThatASessionEnded(t *testing.T) {
 			t.Fatalf("the room heard %+v", left)
 		}
 
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: left[0].Ref, FromTopic: "rooms:a", Event: "ok"})
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: left[0].Ref, FromTopic: "rooms:a", Event: "ok"})
 		time.Sleep(20 * time.Second)
 		if left := r.routed(); len(left) != 0 {
 			t.Fatalf("told again: %+v", left)
@@ -603,14 +600,14 @@ func TestAJoinThatOutlivesItsSession(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		r.send(1, frames{}.call(1, "rooms:a", "join", nil))
-		r.drain()
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
+		r.Drain()
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far, Flags: envelope.FlagBye})
 		left := r.routed() // the room is told at once, because the answer to the join may be lost
 		if len(left) != 1 || leftSession(left[0]) != w.Session {
 			t.Fatalf("the room heard %+v", left)
 		}
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: left[0].Ref, FromTopic: "rooms:a", Event: "ok"})
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: left[0].Ref, FromTopic: "rooms:a", Event: "ok"})
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 1, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
 			FromTopic: "rooms:a", Event: "ok"})
 		left = r.routed() // the room executed the join after that
 		if len(left) != 1 || leftSession(left[0]) != w.Session {
@@ -624,14 +621,14 @@ func TestTheRoomEndsTheMembership(t *testing.T) {
 		w := r.hello(1, "")
 		r.joinRoom(1, 1, w.Session, "probe:a")
 		e := membership.Removed{Topic: "probe:a", Session: "another"}
-		r.post(*envelope.Pack(ann, &e))
+		r.Post(*envelope.Pack(ann, &e))
 
 		if h := r.conn(1); len(h.pushes) != 0 {
 			t.Fatal("of another session")
 		}
 
 		e.Session = w.Session
-		r.post(*envelope.Pack(ann, &e))
+		r.Post(*envelope.Pack(ann, &e))
 		if h := r.conn(1); len(h.pushes) != 1 || string(h.pushes[0].Event) != "left" {
 			t.Fatalf("the part heard %+v", h.pushes)
 		}
@@ -665,8 +662,8 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 		time.Sleep(600 * time.Millisecond)
 		synctest.Wait()
 
-		if len(r.dead) != 1 {
-			t.Fatalf("%d dead letters", len(r.dead))
+		if len(r.DeadLetters) != 1 {
+			t.Fatalf("%d dead letters", len(r.DeadLetters))
 		}
 		for ref := uint64(2); ref < 5; ref++ {
 			r.call(1, ref, "solo:", "add", nil)
@@ -676,8 +673,8 @@ func TestTimersOutliveAHandlerThatFails(t *testing.T) {
 		if h := r.conn(1); len(h.pushes) != 1 || string(h.pushes[0].Event) != "rang" {
 			t.Fatalf("pushes %+v", h.pushes)
 		}
-		if len(r.dead) != 1 {
-			t.Fatalf("%d dead letters", len(r.dead))
+		if len(r.DeadLetters) != 1 {
+			t.Fatalf("%d dead letters", len(r.DeadLetters))
 		}
 	})
 }
@@ -686,7 +683,7 @@ func TestEveryCallOfAPartIsAnswered(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
 		const many = 5000
-		r.post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "ask",
+		r.Post(envelope.Envelope{Kind: envelope.Cast, From: "rooms/x", Topic: "solo:", Event: "ask",
 			Payload: part.NewMap().Int("times", many).Payload()})
 		time.Sleep(10 * time.Millisecond)
 		if h := r.conn(1); len(h.pushes) != many-4096 {
@@ -706,7 +703,7 @@ func TestAnAnswerToAPart(t *testing.T) {
 			t.Fatalf("asked %+v", out)
 		}
 		for range 2 {
-			r.post(envelope.Envelope{Kind: envelope.Reply, Ref: out[0].Ref, Event: "forbidden"})
+			r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: out[0].Ref, Event: "forbidden"})
 		}
 
 		h := r.conn(1)
@@ -731,7 +728,7 @@ func TestNoticesComeOnce(t *testing.T) {
 		r.send(1, frames{}.call(1, "probe:a", "get", nil))
 		notice(1) // not a member
 		r.send(1, frames{}.call(2, "probe:a", "pass", nil))
-		r.post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
 			FromTopic: "probe:a", Event: "ok", Notice: 4})
 		r.conn(1)
 
@@ -742,12 +739,12 @@ func TestNoticesComeOnce(t *testing.T) {
 			t.Fatalf("heard %d notices, want 5 and 6", len(h.pushes))
 		}
 
-		next := r.successor(r.copy())
+		next := r.successor(r.Copy())
 		next.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, news(6)) })
 		if h := next.conn(1); len(h.pushes) != 0 {
 			t.Fatal("heard again on another node")
 		}
-		next.workers.Close()
+		next.Close()
 	})
 }
 
@@ -758,18 +755,18 @@ func TestAHelloThatIsSaidAgain(t *testing.T) {
 		w := r.hello(1, "")
 		hello := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session, Role: part.AnyRole,
 			Payload: helloPayload(protocol.Hello{})}
-		r.post(hello)
+		r.Post(hello)
 		if h := r.send(2, frames{}.call(7, "solo:", "get", nil)); !h.asked || len(h.replies) > 0 {
 			t.Fatalf("the first: %+v", h)
 		}
 
-		r.post(hello)
+		r.Post(hello)
 		if h := r.conn(2); !h.asked || h.welcome != nil {
 			t.Fatalf("again: %+v", h)
 		}
 
 		hello.Flags, hello.Ref = envelope.FlagConfirm, uint64(time.Now().UnixMicro())
-		r.post(hello)
+		r.Post(hello)
 		h := r.conn(2)
 		if h.welcome == nil || !h.welcome.Resumed {
 			t.Fatalf("confirmed: %+v", h)
@@ -788,23 +785,23 @@ func TestTwoHellosAtOnce(t *testing.T) {
 			Payload: helloPayload(protocol.Hello{})}
 	}
 
-	gone := func(r *rig, conn uint64) { r.post(envelope.Envelope{Kind: envelope.Gone, Conn: conn, Node: far}) }
+	gone := func(r *rig, conn uint64) { r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: conn, Node: far}) }
 	for _, c := range []struct {
 		name string
 		then func(r *rig) // at the beginning connection 1 has the session, and 2 waits for its gateway's confirmation
 	}{
-		{"which finds the session free", func(r *rig) { gone(r, 1); r.post(hello(3, 0)) }},
-		{"whose gateway says first that it is there", func(r *rig) { r.post(hello(3, 0)); r.post(hello(3, envelope.FlagConfirm)) }},
+		{"which finds the session free", func(r *rig) { gone(r, 1); r.Post(hello(3, 0)) }},
+		{"whose gateway says first that it is there", func(r *rig) { r.Post(hello(3, 0)); r.Post(hello(3, envelope.FlagConfirm)) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			run(t, func(t *testing.T, r *rig) {
 				r.hello(1, "")
-				r.post(hello(2, 0))
+				r.Post(hello(2, 0))
 				word := hello(2, envelope.FlagConfirm)
 				time.Sleep(time.Millisecond)
 				c.then(r)
-				r.post(word)
-				r.post(word) // it answers the first question, so it is no answer to the second one
+				r.Post(word)
+				r.Post(word) // it answers the first question, so it is no answer to the second one
 				if h := r.conn(3); h.welcome == nil || h.goaway != nil {
 					t.Errorf("who has the session: %+v", h)
 				}
@@ -819,9 +816,9 @@ func TestTwoHellosAtOnce(t *testing.T) {
 	t.Run("also when one that ended comes behind it", func(t *testing.T) {
 		run(t, func(t *testing.T, r *rig) {
 			r.hello(1, "")
-			r.post(hello(3, 0))
-			r.post(hello(2, 0)) // its gateway says only that its socket has ended
-			r.post(hello(3, envelope.FlagConfirm))
+			r.Post(hello(3, 0))
+			r.Post(hello(2, 0)) // its gateway says only that its socket has ended
+			r.Post(hello(3, envelope.FlagConfirm))
 			gone(r, 2)
 			if h := r.conn(3); h.welcome == nil || h.goaway != nil {
 				t.Errorf("who has the session: %+v", h)
@@ -834,8 +831,8 @@ func TestTwoHellosAtOnce(t *testing.T) {
 func TestByeRightBehindHello(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		session := r.hello(1, "").Session
-		r.post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: session})
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far, Flags: envelope.FlagBye})
+		r.Post(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: session})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 2, Node: far, Flags: envelope.FlagBye})
 		if g := r.conn(1).goaway; g == nil || g.Code != protocol.CodeReplaced {
 			t.Errorf("the old socket heard %+v", g)
 		}
@@ -875,7 +872,7 @@ func TestAnEndMayBeBehindItsHello(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		question := func(conn uint64, want time.Duration) {
 			t.Helper()
-			out := r.drain()
+			out := r.Drain()
 			i := slices.IndexFunc(out, func(s sent) bool { return s.Conn == conn && s.Kind == envelope.AskOpen })
 			if i < 0 || out[i].TTL != want {
 				t.Errorf("connection %d is to be there after %v: %+v", conn, want, out)
@@ -884,15 +881,15 @@ func TestAnEndMayBeBehindItsHello(t *testing.T) {
 
 		r.hello(1, "")
 		e := envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Payload: helloPayload(protocol.Hello{})}
-		r.post(e)
+		r.Post(e)
 		question(2, probeDelay)
 		e.Age = time.Millisecond // its socket was opened 1 ms ago, before that of the current connection
-		r.post(e)
+		r.Post(e)
 		question(2, olderSocketProbeDelay)
 		time.Sleep(youngConnAge)
-		r.post(e)
+		r.Post(e)
 		question(2, 0)
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		question(2, 0)
 	})
 }
@@ -902,7 +899,7 @@ func TestAnEndMayBeBehindItsHello(t *testing.T) {
 func TestASocketThatIsNotKnownAnyMore(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+		r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 		if h := r.send(1, frames{}.call(1, "solo:", "get", nil)); h.probes != 1 {
 			t.Fatalf("its gateway is not asked: %+v", h)
 		}
@@ -926,13 +923,13 @@ func TestAJoinOverASocketThatHasEnded(t *testing.T) {
 			}
 
 			r.send(1, frames{}.call(1, "rooms:a", "join", nil))
-			r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
-			r.drain()
+			r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+			r.Drain()
 			r.sayHello(envelope.Envelope{Kind: envelope.Hello, Conn: 2, Node: far, Session: w.Session})
 			joined := envelope.Envelope{Kind: envelope.Reply, Ref: 1, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
 				FromTopic: "rooms:a", Event: "ok",
 				Conn: c.conn, Node: far}
-			r.post(joined)
+			r.Post(joined)
 			h := r.conn(2)
 			wantCode(t, h.reply(t, 1), protocol.CodeOK)
 
@@ -943,7 +940,7 @@ func TestAJoinOverASocketThatHasEnded(t *testing.T) {
 			if c.other {
 				asked := r.routed()
 				for _, s := range asked {
-					r.post(envelope.Envelope{Kind: envelope.Reply, Ref: s.Ref, FromTopic: s.Topic, Event: "ok"})
+					r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: s.Ref, FromTopic: s.Topic, Event: "ok"})
 				}
 				if h := r.conn(2); len(asked) != 2 || asked[1].Key != "rooms/a" || resumeOf(asked[1]).Seen == nil || h.welcome == nil ||
 					len(h.welcome.Missed) != 3 {
@@ -951,7 +948,7 @@ func TestAJoinOverASocketThatHasEnded(t *testing.T) {
 				}
 			}
 
-			r.post(joined)
+			r.Post(joined)
 			if r.conn(2).goaway != nil {
 				t.Errorf("%+v: an answer that comes late sent him away", c)
 			}

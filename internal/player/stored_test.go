@@ -30,15 +30,14 @@ func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig,
 	tier.InFakeTime(t, func(t *testing.T) {
 		db := storetest.NewDatabase()
 		r := newRigWith(t, store.InDatabase)
-		defer r.workers.Close()
-		defer r.pool.Close()
+		defer r.Close()
 		_, claimErr := db.SwapClaim(t.Context(), store.Claim{}, store.Claim{Cluster: 1})
 		write := store.Write{Key: ann, IsWhole: true, Edits: stored.Change().Edits()}
 		_, err := db.Save(t.Context(), 1, []store.Batch{{Partition: shard.PartitionOf(ann), Serial: 1, Writes: []store.Write{write}}})
 		if err := errors.Join(claimErr, err); err != nil {
 			t.Fatal(err)
 		}
-		go replica.NewStoreWriter(r.pair.Owner, replica.StoreWriterOptions{Store: db,
+		go replica.NewStoreWriter(r.Pair.Owner, replica.StoreWriterOptions{Store: db,
 			IsNeeded: func(string, state.Sections) bool { return false },
 			Log:      r.deps.Log, Registerer: prometheus.NewRegistry()}).Run(t.Context())
 		time.Sleep(time.Second)
@@ -50,7 +49,7 @@ func runStored(t *testing.T, stored state.Sections, f func(t *testing.T, r *rig,
 func (r *rig) evicted(db store.Database) state.Sections {
 	r.t.Helper()
 	time.Sleep(20 * time.Minute)
-	if r.copy() != nil || len(r.pair.Owner.Keys(shard.PartitionOf(ann), func(string) bool { return true })) > 0 {
+	if r.Copy() != nil || len(r.Pair.Owner.Keys(shard.PartitionOf(ann), func(string) bool { return true })) > 0 {
 		r.t.Fatal("ann is still in memory")
 	}
 	found, err := db.Load(r.t.Context(), shard.PartitionOf(ann), ann, 0)
@@ -64,7 +63,7 @@ func (r *rig) evicted(db store.Database) state.Sections {
 func (r *rig) playOnce(topic, event string, payload part.Payload) protocol.Code {
 	r.hello(1, "")
 	code := r.call(1, 1, topic, event, payload).Status
-	r.post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
+	r.Post(envelope.Envelope{Kind: envelope.Gone, Conn: 1, Node: far})
 	return code
 }
 
@@ -115,7 +114,7 @@ func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
 
 		nextBatch := func() deliver.Batch {
 			for range 1000 {
-				for _, s := range r.drain() {
+				for _, s := range r.Drain() {
 					if s.Kind == envelope.Deliver {
 						return envelopetest.As[deliver.Batch](&s.Envelope)
 					}
@@ -131,7 +130,7 @@ func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
 			return err != nil || deliver.HasPending(found.Sections)
 		}
 		r.hello(1, "")
-		r.post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Payload: frames{}.call(1, "gift:", "give", nil)})
+		r.Post(envelope.Envelope{Kind: envelope.Frames, Conn: 1, Node: far, Payload: frames{}.call(1, "gift:", "give", nil)})
 		message := nextBatch()
 
 		if !isPending() {
@@ -139,7 +138,7 @@ func TestTheEndOfADurableMessageIsStoredBeforeItIsConfirmed(t *testing.T) {
 		}
 
 		new(deliver.Endpoint).Receive(new(state.Change), time.Now(), envelope.PlayerPrefix+"bob", &message,
-			outbox(func(e *envelope.Envelope) { r.post(*e) }), func(*deliver.Incoming) part.Answer { return part.Answer{Code: protocol.CodeOK} })
+			outbox(func(e *envelope.Envelope) { r.Post(*e) }), func(*deliver.Incoming) part.Answer { return part.Answer{Code: protocol.CodeOK} })
 		if confirmation := nextBatch(); confirmation.First() != nil || isPending() {
 			t.Errorf("ann sends %v, and the store still has the message: %t", confirmation, isPending())
 		}

@@ -117,8 +117,8 @@ func TestATaskThatPanicsOrStaysIsNoHarm(t *testing.T) {
 		r.hello(1, "")
 		r.work = func(context.Context, part.Payload) (part.Payload, error) { panic("boom") }
 		wantDowns(t, r.begin(1, "thrice", 1), "thrice0 internal")
-		if len(r.dead) != 1 || r.dead[0].What != "task worker: thrice" {
-			t.Errorf("dead letters %+v", r.dead)
+		if len(r.DeadLetters) != 1 || r.DeadLetters[0].What != "task worker: thrice" {
+			t.Errorf("dead letters %+v", r.DeadLetters)
 		}
 		r.work = func(ctx context.Context, _ part.Payload) (part.Payload, error) { <-ctx.Done(); return nil, ctx.Err() }
 		r.call(1, 2, "worker:", "once", nil)
@@ -149,7 +149,7 @@ func TestTasksAreBoundedAndKeepTheirRate(t *testing.T) {
 			t.Errorf("%d were refused: %q", len(busy), busy)
 		}
 
-		r.pool.Cancel(ann)
+		r.Deps.Tasks.Cancel(ann)
 		synctest.Wait()
 		r.work = func(context.Context, part.Payload) (part.Payload, error) { begun.Add(1); return nil, nil }
 		got := r.begin(3, "slowly", 30)
@@ -186,9 +186,8 @@ func TestAPartStopsItsTasks(t *testing.T) {
 			t.Errorf("%d ended", ended.Load())
 		}
 
-		next := r.successor(r.copy())
-		defer next.workers.Close()
-		defer next.pool.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		time.Sleep(61 * time.Second)
 		wantDowns(t, r.own(), "surely1 unavailable")
@@ -209,13 +208,11 @@ func TestTasksWhenTheirEntityLeaves(t *testing.T) {
 
 		r.call(1, 1, "worker:", "long", nil)
 		r.call(1, 2, "worker:", "surely", nil)
-		killed := r.successor(r.copy()) // from the copy
-		defer killed.workers.Close()
-		defer killed.pool.Close()
+		killed := r.successor(r.Copy()) // from the copy
+		defer killed.Close()
 
 		moved := r.successor(r.wholeState())
-		defer moved.workers.Close()
-		defer moved.pool.Close()
+		defer moved.Close()
 
 		synctest.Wait()
 		if begun.Load() != 2 || ended.Load() != 2 {

@@ -1,7 +1,6 @@
 package room
 
 import (
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
 
@@ -60,7 +60,7 @@ func (r *rig) askedAgain() (asked []sent) {
 	r.t.Helper()
 	begun := 0
 	told := 0
-	for _, s := range r.drain() {
+	for _, s := range r.Drain() {
 		switch {
 		case s.Kind == envelope.Notice && envelopetest.As[membership.Notice](&s.Envelope).Event == "retold":
 			if begun == 3 { // otherwise it belongs to an earlier attempt
@@ -81,19 +81,10 @@ func (r *rig) askedAgain() (asked []sent) {
 // answerProbesFor answers the room's probes at once, for some time. All other messages stay in the rig.
 func (r *rig) answerProbesFor(d time.Duration) {
 	for end := time.Now().Add(d); !time.Now().After(end); time.Sleep(5 * time.Millisecond) { // on the fake clock of synctest
-		var probes []sent
-		synctest.Wait()
-		r.set(func() {
-			r.sent = slices.DeleteFunc(r.sent, func(s sent) bool {
-				if s.Kind == envelope.Probe {
-					probes = append(probes, s)
-				}
-				return s.Kind == envelope.Probe
-			})
-		})
+		probes := r.Take(func(s sent) bool { return s.Kind == envelope.Probe })
 
 		for _, probe := range probes {
-			r.post(nothingLeft(probe))
+			r.Post(nothingLeft(probe))
 		}
 	}
 }
@@ -103,10 +94,10 @@ func (r *rig) collects() (asked []sent) {
 	r.t.Helper()
 	r.ok("ann", "join", nil)
 	r.ref++
-	r.post(call("ann", r.ref, "collect", nil))
+	r.Post(call("ann", r.ref, "collect", nil))
 
 	for _, s := range r.of(envelope.Probe) {
-		r.post(nothingLeft(s))
+		r.Post(nothingLeft(s))
 	}
 
 	asked = r.of(envelope.Collect)
@@ -119,26 +110,26 @@ func (r *rig) collects() (asked []sent) {
 // nothingLeft is a node's answer to a probe: it is well, and no call is on its way.
 func nothingLeft(probe sent) envelope.Envelope {
 	number := envelopetest.As[stoppage.Probe](&probe.Envelope).Number
-	return *envelope.Pack(key, &stoppage.Probed{Node: probe.node, Number: number, ReadUntil: time.Now().UnixNano()})
+	return *envelope.Pack(key, &stoppage.Probed{Node: probe.To, Number: number, ReadUntil: time.Now().UnixNano()})
 }
 
 func TestCollect(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()
-		r.post(tallied(asked[0], 1, third(0), 1, "a"))
-		r.post(tallied(asked[0], 1, third(0), 1, "a")) // duplicated
-		r.post(tallied(asked[0], 1, third(1), 10, "b"))
+		r.Post(tallied(asked[0], 1, third(0), 1, "a"))
+		r.Post(tallied(asked[0], 1, third(0), 1, "a")) // duplicated
+		r.Post(tallied(asked[0], 1, third(1), 10, "b"))
 
 		if n := r.summed(); n != -1 {
 			t.Fatalf("told %d before all answered", n)
 		}
 
-		r.post(tallied(asked[0], 1, third(2), 100, "c"))
+		r.Post(tallied(asked[0], 1, third(2), 100, "c"))
 		if n := r.summed(); n != 111 {
 			t.Fatalf("sum %d", n)
 		}
 
-		r.post(tallied(asked[0], 1, third(2), 100, "c"))
+		r.Post(tallied(asked[0], 1, third(2), 100, "c"))
 		time.Sleep(5 * time.Second)
 		if all := r.of(envelope.Collect); len(all) != 0 {
 			t.Fatal("asked for a round that was told")
@@ -151,17 +142,17 @@ func TestASumOutlivesAHandlerThatFails(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		all := func(asked []sent) {
 			for i, n := range []int64{1, 2, 10} {
-				r.post(tallied(asked[0], 1, third(i), n, "a"))
+				r.Post(tallied(asked[0], 1, third(i), n, "a"))
 			}
 		}
 
 		all(r.collects())
-		if n := r.summed(); n != -1 || len(r.dead) != 1 {
-			t.Fatalf("told %d, %d dead letters", n, len(r.dead))
+		if n := r.summed(); n != -1 || len(r.DeadLetters) != 1 {
+			t.Fatalf("told %d, %d dead letters", n, len(r.DeadLetters))
 		}
 
 		r.ok("ann", "say", nil)
-		r.drain()
+		r.Drain()
 		time.Sleep(entity.RetryEvery + time.Millisecond)
 		again := r.of(envelope.Collect)
 		if len(again) == 0 {
@@ -178,8 +169,8 @@ func TestASumOutlivesAHandlerThatFails(t *testing.T) {
 func TestALostAnswerIsAskedForAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		first := r.collects()
-		r.post(tallied(first[0], 1, third(0), 1, "a"))
-		r.post(tallied(first[0], 1, third(1), 10, "b"))
+		r.Post(tallied(first[0], 1, third(0), 1, "a"))
+		r.Post(tallied(first[0], 1, third(1), 10, "b"))
 		time.Sleep(collectTimeout + time.Millisecond)
 
 		again := r.askedAgain()
@@ -187,14 +178,14 @@ func TestALostAnswerIsAskedForAgain(t *testing.T) {
 			t.Fatalf("asked again %+v", again)
 		}
 
-		r.post(tallied(first[0], 1, third(2), 100, "c")) // it belongs to the first attempt, whose sums were thrown away
-		r.post(tallied(again[0], 1, third(0), 1, "a"))
-		r.post(tallied(again[0], 1, third(1), 10, "b"))
+		r.Post(tallied(first[0], 1, third(2), 100, "c")) // it belongs to the first attempt, whose sums were thrown away
+		r.Post(tallied(again[0], 1, third(0), 1, "a"))
+		r.Post(tallied(again[0], 1, third(1), 10, "b"))
 		if n := r.summed(); n != -1 {
 			t.Fatalf("mixed attempts: %d", n)
 		}
 
-		r.post(tallied(again[0], 1, third(2), 200, "c"))
+		r.Post(tallied(again[0], 1, third(2), 200, "c"))
 		if n := r.summed(); n != 211 {
 			t.Fatalf("sum %d", n)
 		}
@@ -204,23 +195,23 @@ func TestALostAnswerIsAskedForAgain(t *testing.T) {
 func TestSumsOfDifferentTablesAreNotMixed(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		first := r.collects()
-		r.post(tallied(first[0], 1, third(0), 1, "a"))
-		r.post(tallied(first[0], 2, third(1), 10, "b")) // that node has a newer table, so a player may have moved meanwhile
-		r.post(tallied(first[0], 1, third(2), 100, "c"))
+		r.Post(tallied(first[0], 1, third(0), 1, "a"))
+		r.Post(tallied(first[0], 2, third(1), 10, "b")) // that node has a newer table, so a player may have moved meanwhile
+		r.Post(tallied(first[0], 1, third(2), 100, "c"))
 
 		if n := r.summed(); n != -1 {
 			t.Fatalf("sum %d", n)
 		}
 
-		next := tableOf(2, here, copyNode, far)
-		r.set(func() { r.table = next })
+		next := entitytest.NewTable(2, here, copyNode, far)
+		r.SetTable(next)
 		r.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
 		again := r.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number == collectOf(first[0]).Attempt.Number {
 			t.Fatalf("the new table makes it ask again: %+v", again)
 		}
 		for i := range 3 {
-			r.post(tallied(again[0], 2, third(i), 1, "a"))
+			r.Post(tallied(again[0], 2, third(i), 1, "a"))
 		}
 		if n := r.summed(); n != 3 {
 			t.Fatalf("sum %d", n)
@@ -235,10 +226,10 @@ func TestADamagedSumIsNotCounted(t *testing.T) {
 		for n := range e.Payload {
 			bad := e
 			bad.Payload = e.Payload[:n]
-			r.post(bad)
+			r.Post(bad)
 		}
 		for i := range 3 {
-			r.post(tallied(asked[0], 1, third(i), 1, "a"))
+			r.Post(tallied(asked[0], 1, third(i), 1, "a"))
 		}
 		if n := r.summed(); n != 3 {
 			t.Fatalf("sum %d", n)
@@ -249,8 +240,8 @@ func TestADamagedSumIsNotCounted(t *testing.T) {
 func TestASuccessorAsksAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		first := r.collects()
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		next.answerProbesFor(stoppage.FineInterval)
 		again := next.askedAgain()
@@ -258,16 +249,16 @@ func TestASuccessorAsksAgain(t *testing.T) {
 			t.Fatalf("asked again %+v after %d", again, collectOf(first[0]).Attempt.Number)
 		}
 
-		last := next.successor(next.copy()) // that node dies too, before it has the sum
-		defer last.workers.Close()
+		last := next.successor(next.Copy()) // that node dies too, before it has the sum
+		defer last.Close()
 
 		last.answerProbesFor(stoppage.FineInterval)
 		if asked := last.askedAgain(); len(asked) != 3 || collectOf(asked[0]).Attempt.Number <= collectOf(again[0]).Attempt.Number+1000 {
 			t.Fatalf("asked a third time %+v after %d", asked, collectOf(again[0]).Attempt.Number)
 		}
 		for i := range 3 {
-			next.post(tallied(first[0], 1, third(i), 7, "a")) // an answer to the old owner
-			next.post(tallied(again[0], 1, third(i), 1, "a"))
+			next.Post(tallied(first[0], 1, third(i), 7, "a")) // an answer to the old owner
+			next.Post(tallied(again[0], 1, third(i), 1, "a"))
 		}
 		if n := next.summed(); n != 3 {
 			t.Fatalf("sum %d", n)
@@ -279,10 +270,10 @@ func TestASuccessorAsksAgain(t *testing.T) {
 func TestEverySuccessorReopensAClosedRound(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.collects()
-		next := r.successor(r.copy())
-		defer next.workers.Close()
-		last := next.successor(next.copy())
-		defer last.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
+		last := next.successor(next.Copy())
+		defer last.Close()
 
 		last.answerProbesFor(stoppage.FineInterval)
 		if asked := last.askedAgain(); len(asked) != 3 {
@@ -295,10 +286,10 @@ func TestEverySuccessorReopensAClosedRound(t *testing.T) {
 func TestARestoredRoomUsesNoNumberOfANoticeAgain(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		old := r.copy()
+		old := r.Copy()
 		_, lost := r.as("ann", "news", nil)
 		next := r.successor(old)
-		defer next.workers.Close()
+		defer next.Close()
 		if _, a := next.as("ann", "news", nil); a.Notice <= lost.Notice {
 			t.Errorf("notice %d follows notice %d", a.Notice, lost.Notice)
 		}
@@ -325,14 +316,14 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 		}
 
 		r.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
-		if got := numbers(r.drain()); len(got) != 2 || got[0] != 1 || got[1] != 2 {
+		if got := numbers(r.Drain()); len(got) != 2 || got[0] != 1 || got[1] != 2 {
 			t.Fatalf("told again %v", got)
 		}
 
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 
-		if got := numbers(next.drain()); len(got) != 2 {
+		if got := numbers(next.Drain()); len(got) != 2 {
 			t.Fatalf("the successor told %v", got)
 		}
 
@@ -345,7 +336,7 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 		}
 
 		n := 0
-		for name := range next.copy() {
+		for name := range next.Copy() {
 			if len(name) > 2 && name[:2] == noticeSection {
 				n++
 			}
@@ -357,10 +348,10 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 
 		time.Sleep(2 * noticeResendWindow)
 		synctest.Wait()
-		next.drain()
+		next.Drain()
 		next.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
 
-		if got := numbers(next.drain()); len(got) != 0 {
+		if got := numbers(next.Drain()); len(got) != 0 {
 			t.Fatalf("old news: %v", got)
 		}
 	})
@@ -369,9 +360,9 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 func TestWhatIsOnItsWayIsAskedForSoon(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()
-		r.post(tallied(asked[0], 1, third(0), 1, "a"))
-		r.post(tallied(asked[0], 1, third(1), 10, "b"))
-		r.post(tallied(asked[0], 1, shard.PartitionSet{}, 0, "c"))
+		r.Post(tallied(asked[0], 1, third(0), 1, "a"))
+		r.Post(tallied(asked[0], 1, third(1), 10, "b"))
+		r.Post(tallied(asked[0], 1, shard.PartitionSet{}, 0, "c"))
 		time.Sleep(collectRetryDelay + 2*time.Millisecond)
 		if again := r.askedAgain(); len(again) != 3 {
 			t.Fatalf("asked again %+v", again)
@@ -399,7 +390,7 @@ func TestWhoTakesLongIsGivenLonger(t *testing.T) {
 		}
 
 		for i := range 3 {
-			r.post(tallied(asked[0], 1, third(i), 1, "a"))
+			r.Post(tallied(asked[0], 1, third(i), 1, "a"))
 		}
 		if n := r.summed(); n != 3 {
 			t.Fatalf("sum %d", n)

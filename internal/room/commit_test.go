@@ -24,7 +24,7 @@ func TestTheCopyHasEachTickThatAnybodyHasSeen(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		want := func(copied int64, why string) {
 			t.Helper()
-			cur := protocol.NewCursor(r.copy()[entity.RoomSection])
+			cur := protocol.NewCursor(r.Copy()[entity.RoomSection])
 			if n, _ := cur.Int(); n != copied {
 				t.Errorf("%s: the copy is at %d, want %d", why, n, copied)
 			}
@@ -43,7 +43,7 @@ func TestTheCopyHasEachTickThatAnybodyHasSeen(t *testing.T) {
 
 		cast := call("ann", 0, "step", nil)
 		cast.Kind = envelope.Cast
-		r.post(cast)
+		r.Post(cast)
 		want(30, "nobody has seen the cast")
 		r.ok("ann", "who", nil)
 		want(33, "a call has read the state")
@@ -68,7 +68,7 @@ func TestTicksGoBeforeInputs(t *testing.T) {
 		cast.Kind = envelope.Cast
 		cast.Flags |= envelope.FlagUrgent
 		for range 200 {
-			r.post(cast)
+			r.Post(cast)
 		}
 		time.Sleep(1010 * time.Millisecond)
 		if ticks.Load() != 20 {

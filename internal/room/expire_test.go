@@ -15,9 +15,9 @@ import (
 func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.post(call("ann", 50, "after", part.NewMap().Int("ms", 500_000).Payload()))
-		r.post(watchBy("player/zoe", 5, 0))
-		r.post(call("ann", 51, "expire", part.NewMap().Int("ms", 1000).Payload()))
+		r.Post(call("ann", 50, "after", part.NewMap().Int("ms", 500_000).Payload()))
+		r.Post(watchBy("player/zoe", 5, 0))
+		r.Post(call("ann", 51, "expire", part.NewMap().Int("ms", 1000).Payload()))
 		time.Sleep(900 * time.Millisecond)
 
 		if _, f := r.ok("bob", "who", nil); f.Int("n") != 1 {
@@ -25,12 +25,12 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 		}
 
 		time.Sleep(900 * time.Millisecond) // the call has started the time anew
-		r.drain()
+		r.Drain()
 		time.Sleep(200 * time.Millisecond)
 
 		left := 0
 		ended := 0
-		for _, s := range r.drain() {
+		for _, s := range r.Drain() {
 			switch {
 			case s.Kind == envelope.Removed && s.Key == "player/ann":
 				left++
@@ -45,7 +45,7 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 		if _, f := r.ok("bob", "who", nil); f.Int("n") != 0 {
 			t.Errorf("n = %d after", f.Int("n"))
 		}
-		if kept := r.copy(); kept[entity.RoomSection] != nil || len(kept[actor.TimersSection]) > 0 {
+		if kept := r.Copy(); kept[entity.RoomSection] != nil || len(kept[actor.TimersSection]) > 0 {
 			t.Errorf("the copy still has %v", kept)
 		}
 	})

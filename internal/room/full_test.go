@@ -13,7 +13,7 @@ import (
 func TestACopyThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.pair.Mute(true)
+		r.Pair.Mute(true)
 		said := 0
 		refused := sent{}
 		for refused.Kind == 0 {
@@ -22,8 +22,8 @@ func TestACopyThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
 				t.Fatal("takes more and more")
 			}
 			r.ref++
-			r.post(call("ann", r.ref, "say", text("hi")))
-			for _, s := range r.drain() {
+			r.Post(call("ann", r.ref, "say", text("hi")))
+			for _, s := range r.Drain() {
 				if s.Kind == envelope.Reply && s.Ref == r.ref {
 					refused = s
 				}
@@ -34,14 +34,14 @@ func TestACopyThatIsFarBehindMakesTheRoomBusy(t *testing.T) {
 			t.Fatalf("answered %+v", refused.Envelope)
 		}
 
-		r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Event: "say", From: "player/bob", Payload: text("hi")})
-		for _, s := range r.drain() {
+		r.Post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Event: "say", From: "player/bob", Payload: text("hi")})
+		for _, s := range r.Drain() {
 			t.Errorf("sent %+v", s.Envelope)
 		}
 
-		r.pair.Mute(false)
+		r.Pair.Mute(false)
 		time.Sleep(5 * time.Second)
-		r.drain()
+		r.Drain()
 		if _, f := r.ok("ann", "say", text("hi")); f.Int("offset") != int64(said) {
 			t.Fatalf("offset %d after %d", f.Int("offset"), said-1)
 		}

@@ -19,7 +19,7 @@ func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
 			t.Helper()
 			for range n {
 				players++
-				r.post(call(fmt.Sprint("p", players), 1, "join", nil))
+				r.Post(call(fmt.Sprint("p", players), 1, "join", nil))
 			}
 			if got := len(r.of(envelope.Reply)); got != answers {
 				t.Fatalf("%s: %d answers, want %d", why, got, answers)
@@ -32,13 +32,13 @@ func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
 		join(joinBatchSize-1, 0, "a rush")
 		join(1, joinBatchSize, "enough for one change")
 
-		if r.copy()[memberSection+fmt.Sprint("p", players-1)] == nil {
+		if r.Copy()[memberSection+fmt.Sprint("p", players-1)] == nil {
 			t.Error("the copy lacks a member")
 		}
 
-		r.post(call("ann", 1, "join", nil))
-		r.post(leave("ann", 2))
-		if got := r.of(envelope.Reply); len(got) != 2 || got[0].Ref != 1 || r.copy()[memberSection+"ann"] != nil {
+		r.Post(call("ann", 1, "join", nil))
+		r.Post(leave("ann", 2))
+		if got := r.of(envelope.Reply); len(got) != 2 || got[0].Ref != 1 || r.Copy()[memberSection+"ann"] != nil {
 			t.Fatalf("the next call has overtaken the join: %+v", got)
 		}
 
@@ -56,13 +56,13 @@ func TestNoPushOvertakesTheMembersOfARush(t *testing.T) {
 		for i := range minMembersForBatching + joinBatchSize {
 			if i == minMembersForBatching {
 				r.home(func(_ *shard.Worker, h *Entity) { h.deps.JoinBatchWait = time.Minute })
-				r.drain()
+				r.Drain()
 			}
-			r.post(call(fmt.Sprint("p", i), 1, "join", nil))
+			r.Post(call(fmt.Sprint("p", i), 1, "join", nil))
 		}
 
 		attached := 0
-		for _, s := range r.drain() {
+		for _, s := range r.Drain() {
 			if s.Kind == envelope.RollCall {
 				envelope.Open(&s.Envelope, func(page *stream.RollCall) { attached += len(page.Conns) })
 			}

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
+	"gamed/internal/testkit/entitytest"
 	"gamed/internal/testkit/tier"
 )
 
@@ -78,14 +79,14 @@ func newTallyWorld(r *rig, seed uint64) *tallyWorld {
 		ids = append(ids, envelope.NodeID{Name: fmt.Sprint("n", len(ids)), Boot: 1})
 	}
 
-	t := tableOf(1, ids...)
+	t := entitytest.NewTable(1, ids...)
 	for p := range uint16(shard.Partitions) {
 		if p != shard.PartitionOf(key) {
 			t.Owner[p] = p % simNodes
 		}
 	}
 
-	r.set(func() { r.table = t })
+	r.SetTable(t)
 	for _, id := range ids {
 		gate := tally.NewGate()
 		w.nodes[id] = &simNode{gate: gate, set: tally.NewSet(gate), table: t}
@@ -101,7 +102,7 @@ func (w *tallyWorld) answer(player int) {
 
 	part := uint16(player % shard.Partitions)
 	value := 1 + w.random.Int64N(1<<30)
-	id, _ := w.table.OwnerOf(part)
+	id, _ := w.Table().OwnerOf(part)
 	n := w.install(id)
 	n.set.Begin()
 
@@ -116,11 +117,11 @@ func (w *tallyWorld) answer(player int) {
 
 // crash removes a node with its counters, and gives its partitions to others.
 func (w *tallyWorld) crash() {
-	old := w.table
+	old := w.Table()
 	dead := 3 + w.random.IntN(len(old.Nodes)-3)
 	delete(w.nodes, old.Nodes[dead])
 
-	t := tableOf(old.Term+1, slices.Delete(slices.Clone(old.Nodes), dead, dead+1)...)
+	t := entitytest.NewTable(old.Term+1, slices.Delete(slices.Clone(old.Nodes), dead, dead+1)...)
 	for p, owner := range old.Owner {
 		t.Owner[p] = owner
 		t.PartitionTerm[p] = old.PartitionTerm[p]
@@ -132,15 +133,15 @@ func (w *tallyWorld) crash() {
 			t.Owner[p]--
 		}
 	}
-	w.set(func() { w.table = t })
+	w.SetTable(t)
 	w.home(func(worker *shard.Worker, room *Entity) { room.OnTableChanged(worker, t.Has) })
 }
 
 // install gives a node the newest table. It builds the players of its new partitions from their copies.
 func (w *tallyWorld) install(id envelope.NodeID) *simNode {
 	n := w.nodes[id]
-	for p := 0; p < shard.Partitions && n.table != w.table; p++ {
-		if owner, _ := w.table.OwnerOf(uint16(p)); owner != id || w.table.PartitionTerm[p] <= n.table.Term {
+	for p := 0; p < shard.Partitions && n.table != w.Table(); p++ {
+		if owner, _ := w.Table().OwnerOf(uint16(p)); owner != id || w.Table().PartitionTerm[p] <= n.table.Term {
 			continue
 		}
 		for player := p; player < simPlayers; player += shard.Partitions {
@@ -148,19 +149,19 @@ func (w *tallyWorld) install(id envelope.NodeID) *simNode {
 		}
 	}
 
-	n.table = w.table
+	n.table = w.Table()
 	return n
 }
 
 // collect plays the network until the room has the sum. The faults end after some rounds of messages.
 func (w *tallyWorld) collect() int64 {
 	w.ref++
-	w.post(call("ann", w.ref, "collect", nil))
+	w.Post(call("ann", w.ref, "collect", nil))
 	var replies []envelope.Envelope
 	for troubled, end := 6, time.Now().Add(5*time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		batch := w.drain()
+		batch := w.Drain()
 		if slices.ContainsFunc(batch, func(s sent) bool { return s.Kind == envelope.Push && s.Offset > 0 }) {
-			w.set(func() { w.sent = batch })
+			w.PutBack(batch)
 			return w.summed()
 		}
 
@@ -181,7 +182,7 @@ func (w *tallyWorld) collect() int64 {
 			fate := w.random.IntN(100)
 			if fate > 0 || troubled <= 0 {
 				w.toHome++
-				w.post(e)
+				w.Post(e)
 			}
 			return fate < 90 // the others come again
 		})
@@ -193,12 +194,12 @@ func (w *tallyWorld) collect() int64 {
 
 // handle returns a node's answers to a message of the room.
 func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
-	n := w.nodes[s.node]
+	n := w.nodes[s.To]
 	if n == nil || !slices.Contains([]envelope.Kind{envelope.Probe, envelope.Reopen, envelope.Collect}, s.Kind) {
 		return nil
 	}
 	if !mayLag || w.random.IntN(100) > 0 {
-		w.install(s.node)
+		w.install(s.To)
 	}
 	if s.Kind == envelope.Probe {
 		return []envelope.Envelope{nothingLeft(s)}
@@ -217,7 +218,7 @@ func (w *tallyWorld) handle(s sent, mayLag bool) []envelope.Envelope {
 
 	var have shard.PartitionSet
 	for p := range uint16(shard.Partitions) {
-		if owner, _ := n.table.OwnerOf(p); owner == s.node {
+		if owner, _ := n.table.OwnerOf(p); owner == s.To {
 			have.Add(p)
 		}
 	}

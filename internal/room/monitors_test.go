@@ -35,17 +35,17 @@ func (r *rig) wantTold(why ...part.DownReason) (last monitor.Down) {
 func TestARoomIsThereWhileItHasMembersOrState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		watch := watchBy("player/zoe", 5, 0)
-		r.post(watch)
+		r.Post(watch)
 		r.wantTold(part.DownNoProc)
 		r.ok("ann", "join", nil)
-		r.post(watch)
+		r.Post(watch)
 		first := r.wantTold("")
 		r.as("ann", "leave", nil)
-		r.post(watch) // the question crosses the message that the room has ended
+		r.Post(watch) // the question crosses the message that the room has ended
 		r.wantTold(part.DownNoProc)
 		watch = watchBy("player/zoe", 5, first.Life)
 		r.ok("ann", "join", nil)
-		r.post(watch)
+		r.Post(watch)
 		r.wantTold(part.DownEnded)
 	})
 }
@@ -53,23 +53,23 @@ func TestARoomIsThereWhileItHasMembersOrState(t *testing.T) {
 func TestTheEndOfARoomIsTold(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.post(watchBy("player/zoe", 5, 0))
+		r.Post(watchBy("player/zoe", 5, 0))
 		first := r.wantTold("")
-		next := r.successor(r.copy()) // the watchers ask the new owner again
-		defer next.workers.Close()
+		next := r.successor(r.Copy()) // the watchers ask the new owner again
+		defer next.Close()
 
-		next.post(watchBy("player/zoe", 5, first.Life))
+		next.Post(watchBy("player/zoe", 5, first.Life))
 		if again := next.wantTold(""); again.Life != first.Life {
 			t.Fatalf("the life is %d, was %d", again.Life, first.Life)
 		}
 
-		next.post(call("ann", 50, "leave", nil))
+		next.Post(call("ann", 50, "leave", nil))
 		if told := next.wantTold(part.DownEnded); told.Ref != 5 || told.Life != first.Life {
 			t.Fatalf("told %+v", told)
 		}
 
 		next.ok("ann", "say", nil) // from now on the room has state
-		next.post(watchBy("player/zoe", 6, 0))
+		next.Post(watchBy("player/zoe", 6, 0))
 		next.wantTold("")
 		next.home(func(w *shard.Worker, h *Entity) { w.WithEntity(key, func(shard.Entity) { h.CloseRoom(w) }) })
 		next.wantTold(part.DownClosed)
@@ -79,7 +79,7 @@ func TestTheEndOfARoomIsTold(t *testing.T) {
 func TestARoomInQuarantineIsDown(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.post(watchBy("player/zoe", 5, 0))
+		r.Post(watchBy("player/zoe", 5, 0))
 		r.wantTold("")
 		r.panicUntilQuarantined()
 		r.wantTold(part.DownQuarantined)
@@ -89,23 +89,23 @@ func TestARoomInQuarantineIsDown(t *testing.T) {
 func TestARoomIsToldOfEnds(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
-		r.post(call("ann", 50, "watch", part.NewMap().Text("text", "zoe").Payload()))
+		r.Post(call("ann", 50, "watch", part.NewMap().Text("text", "zoe").Payload()))
 		asked := r.of(envelope.Watch)
 		if len(asked) != 1 || asked[0].Key != "player/zoe" {
 			t.Fatalf("asked %+v", asked)
 		}
 
 		watch := envelopetest.As[monitor.Watch](&asked[0].Envelope)
-		r.post(*envelope.Pack(watch.Watcher, &monitor.Down{Ref: watch.Ref, Life: 7}))
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		r.Post(*envelope.Pack(watch.Watcher, &monitor.Down{Ref: watch.Ref, Life: 7}))
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		want := monitor.Watch{Watcher: key, Ref: watch.Ref, Life: 7}
 		if again := next.of(envelope.Watch); len(again) != 1 || envelopetest.As[monitor.Watch](&again[0].Envelope) != want {
 			t.Fatalf("asked again %+v", again)
 		}
 		for range 2 {
-			next.post(*envelope.Pack(key, &monitor.Down{Ref: watch.Ref, Life: 7, Reason: part.DownEnded}))
+			next.Post(*envelope.Pack(key, &monitor.Down{Ref: watch.Ref, Life: 7, Reason: part.DownEnded}))
 		}
 
 		time.Sleep(time.Second)

@@ -15,13 +15,13 @@ import (
 
 // The next owner sends a room's call again under its name, and the game gets the answer.
 func TestACallOfARoomSurvivesACrash(t *testing.T) {
-	for story, give := range map[string]func(*rig) state.Sections{"a replacement": (*rig).wholeState, "a crash": (*rig).copy} {
+	for story, give := range map[string]func(*rig) state.Sections{"a replacement": (*rig).wholeState, "a crash": (*rig).Copy} {
 		run(t, func(t *testing.T, r *rig) {
 			r.ok("ann", "join", nil)
-			r.post(call("ann", 7, "ask", part.NewMap().Int("times", 1).Payload()))
+			r.Post(call("ann", 7, "ask", part.NewMap().Int("times", 1).Payload()))
 			asked := r.of(envelope.Call)
 			next := r.successor(give(r))
-			defer next.workers.Close()
+			defer next.Close()
 
 			time.Sleep(10 * time.Millisecond)
 			again := next.of(envelope.Call)
@@ -29,7 +29,7 @@ func TestACallOfARoomSurvivesACrash(t *testing.T) {
 				t.Fatalf("%s: asked %+v, then %+v", story, asked, again)
 			}
 
-			next.post(again[0].Reply(part.Answer{Code: protocol.CodeOK, Payload: part.EmptyMap}))
+			next.Post(again[0].Reply(part.Answer{Code: protocol.CodeOK, Payload: part.EmptyMap}))
 			next.home(func(_ *shard.Worker, h *Entity) {
 				frames := h.stream.Frames()
 				if len(frames) != 1 || !bytes.HasSuffix(frames[0], []byte("ok")) {
@@ -46,7 +46,7 @@ func TestMembersKeepTheirGatewayOverTwoMoves(t *testing.T) {
 		via := func(r *rig, player string, ref uint64, event string) {
 			e := call(player, ref, event, nil)
 			e.Node = envelope.NodeID{Name: "gateway-of-" + player, Boot: 1}
-			r.post(e)
+			r.Post(e)
 		}
 
 		for i := range 2 * nodeSlotReuseThreshold {
@@ -57,12 +57,12 @@ func TestMembersKeepTheirGatewayOverTwoMoves(t *testing.T) {
 		via(r, "ann", 1, "join")
 		via(r, "bob", 1, "join")
 		via(r, "ann", 2, "leave")
-		record := r.copy()[memberSection+"bob"]
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		record := r.Copy()[memberSection+"bob"]
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		via(next, "cid", 1, "join")
-		nodes := parseNodes(next.copy()[nodesSection])
+		nodes := parseNodes(next.Copy()[nodesSection])
 		if m, _ := parseMember("bob", record, nodes); m.node.Name != "gateway-of-bob" || len(nodes) > nodeSlotReuseThreshold {
 			t.Errorf("bob is at %q, one of %d nodes", m.node.Name, len(nodes))
 		}

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
+	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
 
@@ -22,8 +23,8 @@ func ack(player string, refs ...uint64) envelope.Envelope {
 // answerTo sends a call, and returns its answer.
 func (r *rig) answerTo(e envelope.Envelope) sent {
 	r.t.Helper()
-	r.drain()
-	r.post(e)
+	r.Drain()
+	r.Post(e)
 	answers := r.of(envelope.Reply)
 	if len(answers) != 1 {
 		r.t.Fatalf("answers to %s: %+v", e.Event, answers)
@@ -43,14 +44,14 @@ func TestADeferredCallIsDoneOnce(t *testing.T) {
 	for answer, want := range map[protocol.Code]protocol.Code{"": protocol.CodeOK, protocol.CodeUnavailable: protocol.CodeAborted} {
 		run(t, func(t *testing.T, r *rig) {
 			owe := call("ann", 70, "owe", nil)
-			r.post(owe)
-			r.post(owe)
-			next := r.successor(r.copy())
-			defer next.workers.Close()
+			r.Post(owe)
+			r.Post(owe)
+			next := r.successor(r.Copy())
+			defer next.Close()
 
-			next.drain()
+			next.Drain()
 			owe.Attempt = 9
-			next.post(owe)
+			next.Post(owe)
 			if all := next.of(envelope.Reply); len(all) != 0 {
 				t.Fatalf("answered %+v", all)
 			}
@@ -71,7 +72,7 @@ func TestADeferredCallIsDoneOnce(t *testing.T) {
 func TestADeferredCallThatIsNeverAnsweredIsAborted(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		owe := call("ann", 70, "owe", nil)
-		r.post(owe)
+		r.Post(owe)
 		time.Sleep(part.DeferTimeout - time.Millisecond)
 		if all := r.of(envelope.Reply); len(all) != 0 {
 			t.Fatalf("answered early: %+v", all)
@@ -92,8 +93,8 @@ func TestADeferredCallThatIsNeverAnsweredIsAborted(t *testing.T) {
 
 func TestAnOutcomeStaysUntilItIsAcknowledged(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		r.post(call("ann", 1, "step", nil))
-		r.post(call("ann", 2, "save", nil))
+		r.Post(call("ann", 1, "step", nil))
+		r.Post(call("ann", 2, "save", nil))
 		time.Sleep(outcome.AskDelay)
 		asks := r.of(envelope.AskAck)
 		if len(asks) != 1 {
@@ -104,15 +105,15 @@ func TestAnOutcomeStaysUntilItIsAcknowledged(t *testing.T) {
 		}
 
 		time.Sleep(time.Hour)
-		r.post(call("ann", 1, "step", nil))
+		r.Post(call("ann", 1, "step", nil))
 		r.wantExecutions(2)
-		r.post(ack("zed", 1, 2))
-		r.post(ack("ann", 1))
-		r.post(call("ann", 2, "save", nil))
+		r.Post(ack("zed", 1, 2))
+		r.Post(ack("ann", 1))
+		r.Post(call("ann", 2, "save", nil))
 		r.wantExecutions(2)
 
-		r.post(ack("ann", 2))
-		if r.copy().HasPrefix(outcome.SectionPrefix) {
+		r.Post(ack("ann", 2))
+		if r.Copy().HasPrefix(outcome.SectionPrefix) {
 			t.Error("the copy still has notes")
 		}
 	})
@@ -122,7 +123,7 @@ func TestAnOutcomeStaysUntilItIsAcknowledged(t *testing.T) {
 func TestARefusalIsNoted(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		try := call("ann", 70, "try", nil)
-		r.post(try)
+		r.Post(try)
 		r.ok("bob", "step", nil)
 		if a := r.answerTo(try); a.Event != string(protocol.CodeInvalid) || !a.Flags.Has(envelope.FlagNoted) {
 			t.Errorf("again: %+v", a)
@@ -133,7 +134,7 @@ func TestARefusalIsNoted(t *testing.T) {
 func TestAFullLedgerSaysBusy(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		for ref := range uint64(outcome.MaxPerCaller) {
-			r.post(call("ann", 1001+ref, "step", nil))
+			r.Post(call("ann", 1001+ref, "step", nil))
 		}
 		oneMore := call("ann", 5000, "step", nil)
 		if a := r.answerTo(oneMore); a.Event != string(protocol.CodeBusy) {
@@ -144,8 +145,8 @@ func TestAFullLedgerSaysBusy(t *testing.T) {
 		}
 
 		r.ok("zed", "step", nil)
-		r.post(ack("ann", 1001))
-		r.post(oneMore)
+		r.Post(ack("ann", 1001))
+		r.Post(oneMore)
 		r.wantExecutions(outcome.MaxPerCaller + 2)
 	})
 }
@@ -153,13 +154,13 @@ func TestAFullLedgerSaysBusy(t *testing.T) {
 // The player's old owner was paused with a call. The new one has sent it too, and has acknowledged its outcome.
 func TestACallOfAFormerOwnerIsDropped(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		r.set(func() { r.table = tableOf(2, here, copyNode, far) })
+		r.SetTable(entitytest.NewTable(2, here, copyNode, far))
 		step := call("ann", 70, "step", nil)
 		step.FromTerm = 2
-		r.post(step)
-		r.post(ack("ann", 70))
+		r.Post(step)
+		r.Post(ack("ann", 70))
 		step.FromTerm = 1
-		r.post(step)
+		r.Post(step)
 		r.wantExecutions(1)
 	})
 }
@@ -168,13 +169,13 @@ func TestACallOfAFormerOwnerIsDropped(t *testing.T) {
 func TestAJoinThatComesAgainAfterAKickIsNotExecuted(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		join := call("ann", 70, "join", nil)
-		r.post(join)
-		if r.copy().HasPrefix(outcome.SectionPrefix) {
+		r.Post(join)
+		if r.Copy().HasPrefix(outcome.SectionPrefix) {
 			t.Error("a join costs a note")
 		}
 
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 		next.ok("bob", "kick", text("ann"))
 		if a := next.answerTo(join); a.Event != string(protocol.CodeOK) || a.Flags.Has(envelope.FlagJoined) {
 			t.Errorf("again: %+v", a)

@@ -12,11 +12,11 @@ func TestARemovalIsRepeatedUntilItIsConfirmed(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		r.ok("ann", "kick", text("bob")) // the node dies before the message leaves
-		if !IsActive(r.copy()) {
+		if !IsActive(r.Copy()) {
 			t.Error("the room would not run without a message")
 		}
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		time.Sleep(1500 * time.Millisecond)
 		repeats := next.of(envelope.Removed)
@@ -25,17 +25,17 @@ func TestARemovalIsRepeatedUntilItIsConfirmed(t *testing.T) {
 		}
 
 		for _, request := range []envelope.Envelope{resume("bob", 7, nil, 0), call("bob", membership.StateRefBase+1, "join", nil)} {
-			next.post(request)
-			if got := next.drain(); kinds(got) != "[removed→player/bob reply→player/bob]" || got[1].Event != "not_found" {
+			next.Post(request)
+			if got := next.Drain(); kinds(got) != "[removed→player/bob reply→player/bob]" || got[1].Event != "not_found" {
 				t.Errorf("%v is answered by %+v", request.Kind, got)
 			}
 		}
 
 		envelope.Open(&repeats[0].Envelope, func(m *membership.Removed) {
-			next.post(*envelope.Pack(key, &membership.RemovalSeen{Player: "bob", Removed: *m}))
+			next.Post(*envelope.Pack(key, &membership.RemovalSeen{Player: "bob", Removed: *m}))
 		})
 		time.Sleep(3 * time.Second)
-		if got := next.of(envelope.Removed); len(got) > 0 || IsActive(next.copy()) {
+		if got := next.of(envelope.Removed); len(got) > 0 || IsActive(next.Copy()) {
 			t.Errorf("the room keeps a confirmed removal, and sends %s", kinds(got))
 		}
 	})

@@ -1,33 +1,24 @@
 package room
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
-	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
-	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
-	"gamed/internal/replica"
-	"gamed/internal/replica/replicatest"
 	"gamed/internal/shard"
-	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/internal/store"
+	"gamed/internal/testkit/entitytest"
 	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
@@ -35,9 +26,9 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var (
-	here     = envelope.NodeID{Name: "here", Boot: 1}
-	copyNode = envelope.NodeID{Name: "copy", Boot: 2}
-	far      = envelope.NodeID{Name: "far", Boot: 3} // a gateway
+	here     = entitytest.OwnerNode
+	copyNode = entitytest.CopyNode
+	far      = entitytest.GatewayNode
 )
 
 const (
@@ -45,181 +36,64 @@ const (
 	key   = "club/a"
 )
 
-// rig is a room without sockets. It has one worker, a router that records what is sent, and a copy that acknowledges.
+// rig runs the room club:a.
 type rig struct {
+	*entitytest.Harness
+
+	t         *testing.T
 	watchlist *Watchlist
 	deps      *Deps
-
-	t       *testing.T
-	self    envelope.NodeID
-	workers *shard.Workers
-	pair    *replicatest.Pair
-	pool    *tasks.Pool
-	games   map[string]*part.Game // a test may change them before its first message
-	ref     uint64                // the ref of the last call that the method as made
-
-	mu     sync.Mutex // guards what follows
-	table  *shard.Table
-	sent   []sent
-	down   map[envelope.NodeID]bool
-	dead   []actor.DeadLetter
-	banned []string
-
-	attempts map[uint64]uint64 // the last one of each request, by its ref. A Reply without an attempt gets it
+	games     map[string]*part.Game // a test may change them before its first message
+	ref       uint64                // the ref of the last call that the method as made
 }
 
-type sent struct {
-	node envelope.NodeID // zero: it was sent by key
-	envelope.Envelope
-}
+type sent = entitytest.Sent
 
 func run(t *testing.T, f func(t *testing.T, r *rig)) {
 	t.Helper()
 	tier.InFakeTime(t, func(t *testing.T) {
 		r := newRig(t)
-		defer r.workers.Close()
-		defer r.pool.Close()
+		defer r.Close()
 		f(t, r)
 	})
 }
 
 func newRig(t *testing.T) *rig {
-	r := &rig{t: t, self: here, attempts: map[uint64]uint64{}, down: map[envelope.NodeID]bool{}, table: tableOf(1, here, copyNode, far)}
-	d := &Deps{Metrics: NewMetrics(prometheus.NewRegistry()), Watchlist: &Watchlist{}}
-	r.watchlist = d.Watchlist
-	r.deps = d
-	d.Deps = entity.Deps{Games: map[string]*part.Game{}, Log: slog.New(slog.DiscardHandler),
-		Link:          func(envelope.NodeID) uint64 { return 0 },
-		OnDeadLetter:  func(l actor.DeadLetter) { r.dead = append(r.dead, l) },
-		OnQuarantined: func(key string, _ time.Time) { r.banned = append(r.banned, key) }}
 	g := part.Game{Name: "club", Room: func(string) part.Room { return &club{} }}
-	d.Games[g.Name] = &g
-	d.Tasks = tasks.New(tasks.Options{Games: d.Games, Answer: func(e *envelope.Envelope) error { return r.workers.Post(e) },
-		OnDeadLetter: d.OnDeadLetter, Log: d.Log})
-	r.pool = d.Tasks
-	r.games = d.Games
+	r := &rig{t: t, watchlist: &Watchlist{}, games: map[string]*part.Game{g.Name: &g}}
 	local := &Local{}
 
-	refused := func(e *envelope.Envelope, _ error) {
-		if e.Kind < envelope.Push || e.Kind > envelope.RollCall {
-			return
-		}
-		c := *e
-		c.Payload = slices.Clone(e.Payload)
-		_ = r.workers.WithEntity(key, func(w *shard.Worker, ent shard.Entity) { ent.(*Entity).HandleUnsent(w, &c) })
-	}
-
-	r.pair = replicatest.NewPair(key, store.InMemory, func(e *envelope.Envelope, n envelope.NodeID) {
-		send := r.Route
-		if !n.IsZero() {
-			send = func(e *envelope.Envelope) error { return r.ToNode(n, e) }
-		}
-		if err := send(e); err != nil {
-			refused(e, err)
-		}
-	}, func(key string, f func(*state.Change)) { r.workers.WithCommittedState(key, f) })
-
-	d.Replica = &replica.Policy{Router: r, Partitions: r.pair.Owner}
-	r.workers = shard.NewWorkers(shard.Options{Dispatch: shard.Single,
-		New:      func(_ *shard.Worker, key string) shard.Entity { return New(d, local, key) },
-		Panicked: func(l actor.DeadLetter) { t.Errorf("a panic escaped: %s: %s\n%s", l.What, l.Cause, l.Stack) }})
+	r.Harness = entitytest.New(t, entitytest.Options{
+		Key:       key,
+		Games:     r.games,
+		Table:     entitytest.NewTable(1, here, copyNode, far),
+		Store:     store.InMemory,
+		NewEntity: func(key string) shard.Entity { return New(r.deps, local, key) },
+		OnUnsent:  r.returnUnsent,
+	})
+	r.deps = &Deps{Deps: r.Deps, Metrics: NewMetrics(prometheus.NewRegistry()), Watchlist: r.watchlist}
 	return r
 }
 
-// tableOf returns a table in which the first node owns everything and the second is the copy.
-func tableOf(term uint64, nodes ...envelope.NodeID) *shard.Table {
-	t := &shard.Table{Term: term, OwnerTerm: term, Nodes: nodes}
-	for p := range shard.Partitions {
-		t.Owner[p] = 0
-		t.PartitionTerm[p] = term
-	}
-	return t
-}
-
-// Self implements replica.Router, like the next three methods.
-func (r *rig) Self() envelope.NodeID { return r.self }
-
-func (r *rig) Table() *shard.Table {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.table
-}
-
-func (r *rig) Route(e *envelope.Envelope) error {
-	r.note(envelope.NodeID{}, e)
-	return nil
-}
-
-func (r *rig) ToNode(n envelope.NodeID, e *envelope.Envelope) error {
-	r.mu.Lock()
-	down := r.down[n]
-	r.mu.Unlock()
-
-	if down {
-		return shard.ErrNoLink
+// returnUnsent tells the room about a message that did not reach its relay.
+func (r *rig) returnUnsent(e *envelope.Envelope, _ error) {
+	if e.Kind < envelope.Push || e.Kind > envelope.RollCall {
+		return
 	}
 
-	switch e.Kind {
-	case envelope.StartTask:
-		envelope.Open(e, r.pool.Start)
-	case envelope.StopTask:
-		envelope.Open(e, r.pool.Stop)
-	default:
-		r.note(n, e)
-	}
-	return nil
-}
-
-func (r *rig) note(n envelope.NodeID, e *envelope.Envelope) {
-	c := *e
-	c.Payload = slices.Clone(e.Payload)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if c.Kind.IsCall() {
-		c.Ref = cmp.Or(c.Ref, c.Attempt) // so that a test can answer any request by a ref
-		r.attempts[c.Ref] = c.Attempt
-	}
-	r.sent = append(r.sent, sent{n, c})
-}
-
-func (r *rig) set(f func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f()
-}
-
-// drain returns and removes everything that was sent so far.
-func (r *rig) drain() []sent {
-	synctest.Wait()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	out := r.sent
-	r.sent = nil
-	return out
+	unsent := *e
+	unsent.Payload = slices.Clone(e.Payload)
+	_ = r.Workers.WithEntity(key, func(w *shard.Worker, room shard.Entity) { room.(*Entity).HandleUnsent(w, &unsent) })
 }
 
 // of returns everything that was sent of one kind, and drops the rest.
 func (r *rig) of(kind envelope.Kind) (out []sent) {
-	for _, s := range r.drain() {
+	for _, s := range r.Drain() {
 		if s.Kind == kind {
 			out = append(out, s)
 		}
 	}
 	return out
-}
-
-func (r *rig) post(e envelope.Envelope) {
-	r.t.Helper()
-	e.Key, e.Partition = key, shard.PartitionOf(key)
-	if e.Kind == envelope.Reply {
-		r.mu.Lock()
-		e.Attempt = cmp.Or(e.Attempt, r.attempts[e.Ref])
-		r.mu.Unlock()
-	}
-	if err := r.workers.Post(&e); err != nil {
-		r.t.Fatal(err)
-	}
-	synctest.Wait()
 }
 
 // call makes a client's call to the room, in the form in which the player's entity forwards it.
@@ -247,9 +121,9 @@ func connOf(player string) uint64 { return uint64(player[0]) }
 func (r *rig) as(player, event string, payload part.Payload) ([]sent, sent) {
 	r.t.Helper()
 	r.ref++
-	r.post(call(player, r.ref, event, payload))
+	r.Post(call(player, r.ref, event, payload))
 
-	all := r.drain()
+	all := r.Drain()
 	for _, s := range all {
 		if s.Kind == envelope.Reply && s.Key == envelope.PlayerPrefix+player && s.Ref == r.ref {
 			return all, s
@@ -275,37 +149,17 @@ func text(s string) part.Payload { return part.NewMap().Text("text", s).Payload(
 // home runs f with the room's entity on its worker.
 func (r *rig) home(f func(w *shard.Worker, h *Entity)) {
 	r.t.Helper()
-	if err := r.workers.WithEntitySync(key, time.Second, func(w *shard.Worker, e shard.Entity) { f(w, e.(*Entity)) }); err != nil {
-		r.t.Fatal(err)
-	}
-	synctest.Wait()
+	r.WithEntity(func(w *shard.Worker, e shard.Entity) { f(w, e.(*Entity)) })
 }
 
 // successor returns another node, which continues with the room.
 func (r *rig) successor(s state.Sections) *rig {
 	r.t.Helper()
 	next := newRig(r.t)
-	next.self.Boot = boots.Add(1)
-	next.table = tableOf(1, next.self, copyNode, far)
 	next.ref = r.ref
-	if err := next.workers.Restore(key, s); err != nil {
-		r.t.Fatal(err)
-	}
-	synctest.Wait()
+	next.TakeOver(s)
 	return next
 }
-
-// copy returns the other node's copy of the room.
-func (r *rig) copy() state.Sections {
-	synctest.Wait()
-	s, _ := r.pair.Copy.Peek(key)
-	return s
-}
-
-// boots counts the boot ids of successors.
-var boots atomic.Uint64
-
-func init() { boots.Store(100) }
 
 // offsets returns the offsets of the numbered pushes in frames.
 func offsets(t *testing.T, frames []byte) (out []uint64) {
@@ -325,7 +179,7 @@ func offsets(t *testing.T, frames []byte) (out []uint64) {
 func kinds(list []sent) string {
 	var out []string
 	for _, s := range list {
-		out = append(out, fmt.Sprintf("%v→%s%s", s.Kind, s.node.Name, s.Key))
+		out = append(out, fmt.Sprintf("%v→%s%s", s.Kind, s.To.Name, s.Key))
 	}
 	return fmt.Sprint(out)
 }

@@ -11,6 +11,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/shard"
+	"gamed/internal/testkit/entitytest"
 )
 
 func pageOf(s sent) stream.RollCall { return envelopetest.As[stream.RollCall](&s.Envelope) }
@@ -23,14 +24,14 @@ func TestASuccessorCallsTheRoll(t *testing.T) {
 			r.ok("ann", "say", text("x"))
 		}
 
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		var rolls []string
 		for _, s := range next.of(envelope.RollCall) {
 			page := pageOf(s)
 			for _, name := range slices.Sorted(maps.Keys(page.Conns)) {
-				rolls = append(rolls, fmt.Sprintf("%s %s %d %q %q", s.node.Name, name, page.Conns[name], page.After, page.UpTo))
+				rolls = append(rolls, fmt.Sprintf("%s %s %d %q %q", s.To.Name, name, page.Conns[name], page.After, page.UpTo))
 			}
 		}
 
@@ -40,8 +41,8 @@ func TestASuccessorCallsTheRoll(t *testing.T) {
 		}
 
 		ask := func(player string, conn uint64) []sent {
-			next.post(*envelope.Pack(key, &stream.AskAttach{Member: player, Conn: conn, Node: far}))
-			return next.drain()
+			next.Post(*envelope.Pack(key, &stream.AskAttach{Member: player, Conn: conn, Node: far}))
+			return next.Drain()
 		}
 		got := ask("bob", connOf("bob"))
 		if len(got) != 1 || got[0].Kind != envelope.Attach || got[0].Conn != connOf("bob") || got[0].Offset != 3 ||
@@ -50,7 +51,7 @@ func TestASuccessorCallsTheRoll(t *testing.T) {
 		}
 
 		for _, no := range [][]sent{ask("bob", 77), ask("cyn", 5)} {
-			if len(no) != 1 || no[0].Kind != envelope.Detach || no[0].node != far {
+			if len(no) != 1 || no[0].Kind != envelope.Detach || no[0].To != far {
 				t.Fatalf("no member: %+v", no)
 			}
 		}
@@ -62,8 +63,8 @@ func TestTheRollIsCalledWhenALinkIsBack(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		linked := func(name string) (rolls []sent) {
-			r.drain()
-			if err := r.workers.WithEntity(key, func(w *shard.Worker, e shard.Entity) { e.(*Entity).HandleLinkUp(w, name) }); err != nil {
+			r.Drain()
+			if err := r.Workers.WithEntity(key, func(w *shard.Worker, e shard.Entity) { e.(*Entity).HandleLinkUp(w, name) }); err != nil {
 				t.Fatal(err)
 			}
 			return r.of(envelope.RollCall)
@@ -74,7 +75,7 @@ func TestTheRollIsCalledWhenALinkIsBack(t *testing.T) {
 		}
 
 		got := linked(far.Name)
-		if len(got) != 1 || got[0].node != far {
+		if len(got) != 1 || got[0].To != far {
 			t.Fatalf("the relay got %+v", got)
 		}
 		if conns := pageOf(got[0]).Conns; conns["bob"] != connOf("bob") {
@@ -87,10 +88,10 @@ func TestTheRollComesInPages(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		const n = rollCallPageSize + 5
 		for i := range n {
-			r.post(call(fmt.Sprintf("p%05d", i), 1, "join", nil))
+			r.Post(call(fmt.Sprintf("p%05d", i), 1, "join", nil))
 		}
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 		pages := next.of(envelope.RollCall)
 		slices.SortFunc(pages, func(a, b sent) int { return len(b.Payload) - len(a.Payload) })
 		last := fmt.Sprintf("p%05d", rollCallPageSize-1)
@@ -107,25 +108,26 @@ func TestWhoHasLeftHearsNothingMore(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		_, _ = r.ok("ann", "join", nil)
 		_, _ = r.ok("bob", "join", nil)
-		r.set(func() { r.down[far] = true })
+		r.SetReachable(far.Name, false)
 		_, _ = r.ok("ann", "leave", nil)
 		_, _ = r.ok("bob", "leave", nil)
 		_, _ = r.ok("bob", "join", nil)
-		r.set(func() { r.down[far] = false })
+		r.SetReachable(far.Name, true)
 		time.Sleep(relayRetryDelay)
 
-		if got := r.of(envelope.Detach); len(got) != 1 || got[0].From != "ann" || got[0].Conn != connOf("ann") || got[0].node != far {
+		if got := r.of(envelope.Detach); len(got) != 1 || got[0].From != "ann" || got[0].Conn != connOf("ann") || got[0].To != far {
 			t.Errorf("told %+v", got)
 		}
 
-		r.set(func() { r.down[far] = true })
+		r.SetReachable(far.Name, false)
 		_, _ = r.ok("bob", "leave", nil)
-		r.set(func() { r.down[far] = false; r.table = tableOf(2, here, copyNode) }) // the node is believed to be gone
+		r.SetReachable(far.Name, true)
+		r.SetTable(entitytest.NewTable(2, here, copyNode)) // the node is believed to be gone
 		time.Sleep(time.Minute)
-		r.drain()
-		r.post(*envelope.Pack(key, &stream.Resend{Node: far}))
+		r.Drain()
+		r.Post(*envelope.Pack(key, &stream.Resend{Node: far}))
 
-		if got := r.drain(); len(got) != 1 || len(pageOf(got[0]).Conns) > 0 || got[0].node != far {
+		if got := r.Drain(); len(got) != 1 || len(pageOf(got[0]).Conns) > 0 || got[0].To != far {
 			t.Errorf("told %+v", got)
 		}
 	})
@@ -138,12 +140,12 @@ func TestABusyNewHomeSendsTheOldPushesAgain(t *testing.T) {
 		r.ok("ann", "say", text("last"))
 		var last uint64
 		r.home(func(_ *shard.Worker, h *Entity) { last = h.stream.Offset() })
-		next := r.successor(r.copy())
+		next := r.successor(r.Copy())
 		times := 0
-		defer next.workers.Close()
+		defer next.Close()
 
 		for ref := range uint64(2 * stream.MaxPushes) {
-			next.post(call("ann", 100+ref, "say", text("new")))
+			next.Post(call("ann", 100+ref, "say", text("new")))
 		}
 
 		for _, e := range next.of(envelope.Push) {
@@ -164,7 +166,7 @@ func TestSocketsOfANodeThatIsBackAreAskedFor(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		asked := func() (n int) {
-			for _, s := range r.drain() {
+			for _, s := range r.Drain() {
 				if s.Key == "player/ann" && s.Kind == envelope.AskMember {
 					n++
 				}
@@ -211,11 +213,11 @@ func TestALateAttachWaitsForTheState(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
 		r.resume("bob", 50, -1)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 		for name, home := range map[string]*rig{"the home": r, "its successor": next} {
-			home.drain()
-			home.post(*envelope.Pack(key, &stream.AskAttach{Member: "bob", Conn: 50, Node: far}))
+			home.Drain()
+			home.Post(*envelope.Pack(key, &stream.AskAttach{Member: "bob", Conn: 50, Node: far}))
 			if got := home.of(envelope.Attach); len(got) != 1 || got[0].Flags != envelope.FlagHold|envelope.FlagMissed {
 				t.Errorf("%s does not hold the stream: %+v", name, got)
 			}

@@ -61,7 +61,7 @@ func TestJoin(t *testing.T) {
 		}
 
 		all, _ = r.ok("ann", "say", text("2"))
-		if p := all[0]; p.Kind != envelope.Push || p.Offset != 2 || p.node != far {
+		if p := all[0]; p.Kind != envelope.Push || p.Offset != 2 || p.To != far {
 			t.Fatalf("push %+v", p)
 		}
 
@@ -132,29 +132,29 @@ func TestARoomHearsOfMembersSockets(t *testing.T) {
 		} {
 			e := gone
 			other(&e)
-			r.post(*envelope.Pack(key, &e))
+			r.Post(*envelope.Pack(key, &e))
 			want(r)
 		}
 
-		r.post(*envelope.Pack(key, &gone))
+		r.Post(*envelope.Pack(key, &gone))
 		want(r, "dropped ann")
-		r.post(*envelope.Pack(key, &gone))
+		r.Post(*envelope.Pack(key, &gone))
 		want(r)
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		resume := resume("ann", 50, nil, 0)
-		next.post(resume)
+		next.Post(resume)
 		want(next, "resumed ann")
-		next.post(resume) // its answer was lost, so it comes again
-		next.post(*envelope.Pack(key, &gone))
+		next.Post(resume) // its answer was lost, so it comes again
+		next.Post(*envelope.Pack(key, &gone))
 		want(next)
 		gone.Conn = 50
-		next.post(*envelope.Pack(key, &gone))
+		next.Post(*envelope.Pack(key, &gone))
 		want(next, "dropped ann")
-		next.post(leave("ann", 10))
+		next.Post(leave("ann", 10))
 		want(next, "left ann")
-		next.post(*envelope.Pack(key, &gone))
+		next.Post(*envelope.Pack(key, &gone))
 		want(next)
 	})
 }
@@ -194,8 +194,8 @@ func TestInAndOutWithinOneMessage(t *testing.T) {
 		if a.Flags&envelope.FlagJoined == 0 || kinds(all) != "[detach→far attach→far reply→player/bob]" {
 			t.Fatalf("sent %s", kinds(all))
 		}
-		next := r.successor(r.copy())
-		defer next.workers.Close()
+		next := r.successor(r.Copy())
+		defer next.Close()
 		_, f := next.ok("bob", "who", nil)
 		wantMembers(t, f, "bob")
 	})
@@ -207,16 +207,16 @@ func TestANewSessionReplacesAMember(t *testing.T) {
 		e := call("ann", 7, "join", nil)
 		e.Session = "another"
 		e.Conn = 99
-		r.post(e)
+		r.Post(e)
 
-		all := r.drain()
+		all := r.Drain()
 		if got := kinds(all); got != "[detach→far attach→far push→far reply→player/ann]" || all[0].Conn != connOf("ann") || all[1].Conn != 99 {
 			t.Fatalf("sent %s", got)
 		}
 
 		// the leave of the old session
-		r.post(leave("ann", 3))
-		if all := r.drain(); kinds(all) != "[reply→player/ann]" {
+		r.Post(leave("ann", 3))
+		if all := r.Drain(); kinds(all) != "[reply→player/ann]" {
 			t.Fatalf("the old session's leave: %s", kinds(all))
 		}
 
@@ -230,9 +230,9 @@ func TestASessionEnds(t *testing.T) {
 		r.ok("ann", "join", nil)
 		r.ok("bob", "join", nil)
 		e := leave("ann", 3)
-		r.post(e)
+		r.Post(e)
 
-		all := r.drain()
+		all := r.Drain()
 		if got := kinds(all); got != "[detach→far push→far reply→player/ann]" {
 			t.Fatalf("sent %s", got)
 		}
@@ -240,11 +240,11 @@ func TestASessionEnds(t *testing.T) {
 			t.Fatalf("announced %s", p.Event)
 		}
 
-		r.post(e)
-		if all := r.drain(); kinds(all) != "[reply→player/ann]" || all[0].Event != "ok" {
+		r.Post(e)
+		if all := r.Drain(); kinds(all) != "[reply→player/ann]" || all[0].Event != "ok" {
 			t.Fatalf("told again: %s", kinds(all))
 		}
-		if s := r.copy(); s["m/ann"] != nil || s["m/bob"] == nil {
+		if s := r.Copy(); s["m/ann"] != nil || s["m/bob"] == nil {
 			t.Fatalf("the copy has %v", s)
 		}
 	})
@@ -267,8 +267,8 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 		if f.Int("n") != 1 || f.Int("offset") != 1 {
 			t.Fatalf("n %d offset %d", f.Int("n"), f.Int("offset"))
 		}
-		if len(r.dead) != 1 || r.dead[0].Key != key || r.dead[0].What != topic+" boom" {
-			t.Fatalf("dead letters %+v", r.dead)
+		if len(r.DeadLetters) != 1 || r.DeadLetters[0].Key != key || r.DeadLetters[0].What != topic+" boom" {
+			t.Fatalf("dead letters %+v", r.DeadLetters)
 		}
 
 		all, _ = r.ok("bob", "leave", nil) // the positions in the roster are right too
@@ -279,7 +279,7 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 		_, f = r.ok("ann", "who", nil)
 		wantMembers(t, f, "ann", "cyn", "dan")
 		r.panicUntilQuarantined()
-		r.drain()
+		r.Drain()
 		if _, a = r.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) {
 			t.Fatalf("in quarantine: %s", a.Event)
 		}
@@ -287,10 +287,10 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 		var whole state.Change
 		r.home(func(_ *shard.Worker, h *Entity) { h.Snapshot(&whole) })
 		next := r.successor(whole.Sections()) // a replacement does not end the quarantine
-		defer next.workers.Close()
+		defer next.Close()
 
-		if _, a = next.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) || !slices.Equal(next.banned, []string{key}) {
-			t.Fatalf("in quarantine, after a replacement: %s, told of %q", a.Event, next.banned)
+		if _, a = next.as("ann", "who", nil); a.Event != string(protocol.CodeUnavailable) || !slices.Equal(next.Quarantined, []string{key}) {
+			t.Fatalf("in quarantine, after a replacement: %s, told of %q", a.Event, next.Quarantined)
 		}
 
 		time.Sleep(time.Second)
@@ -302,7 +302,7 @@ func TestAHandlerThatFailsChangesNothing(t *testing.T) {
 // panicUntilQuarantined causes panics that no player is to blame for.
 func (r *rig) panicUntilQuarantined() {
 	for range actor.MaxPanics {
-		r.post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Event: "boom", From: "club/b", FromTopic: "club:b"})
+		r.Post(envelope.Envelope{Kind: envelope.Cast, Topic: topic, Event: "boom", From: "club/b", FromTopic: "club:b"})
 	}
 }
 
@@ -314,14 +314,14 @@ func TestAPlayersPanicsDoNotStopTheRoom(t *testing.T) {
 			r.as("mal", "boom", nil)
 			r.ok("ann", "who", nil)
 		}
-		if len(r.dead) != 2*actor.MaxPanics {
-			t.Fatalf("%d panics, want %d for each of two players", len(r.dead), actor.MaxPanics)
+		if len(r.DeadLetters) != 2*actor.MaxPanics {
+			t.Fatalf("%d panics, want %d for each of two players", len(r.DeadLetters), actor.MaxPanics)
 		}
 
 		var whole state.Change
 		r.home(func(_ *shard.Worker, h *Entity) { h.Snapshot(&whole) })
 		next := r.successor(whole.Sections())
-		defer next.workers.Close()
+		defer next.Close()
 
 		next.ok("bob", "who", nil)
 		if _, a := next.as("eve", "who", nil); a.Event != string(protocol.CodeUnavailable) {
@@ -338,18 +338,18 @@ func TestACallThatComesAgainIsDoneOnce(t *testing.T) {
 		r.ok("ann", "join", nil)
 		_, first := r.as("ann", "say", text("1"))
 		_, left := r.as("ann", "leave", nil)
-		next := r.successor(r.copy()) // the owners of the player and of the room died together
-		defer next.workers.Close()
+		next := r.successor(r.Copy()) // the owners of the player and of the room died together
+		defer next.Close()
 
 		again := func(a sent, event string, payload part.Payload) {
 			t.Helper()
-			next.drain()
-			next.post(call("ann", a.Ref, "who", payload))
-			if all := next.drain(); len(all) != 1 || all[0].Event != string(protocol.CodeConflict) {
+			next.Drain()
+			next.Post(call("ann", a.Ref, "who", payload))
+			if all := next.Drain(); len(all) != 1 || all[0].Event != string(protocol.CodeConflict) {
 				t.Fatalf("another call with the ref of %s: %+v", event, all)
 			}
-			next.post(call("ann", a.Ref, event, payload))
-			all := next.drain()
+			next.Post(call("ann", a.Ref, event, payload))
+			all := next.Drain()
 			if len(all) != 1 || !bytes.Equal(all[0].Payload, a.Payload) || all[0].Event != a.Event {
 				t.Fatalf("%s again: %+v, was %+v", event, all, a)
 			}
@@ -372,7 +372,7 @@ func TestACallThatComesAgainIsDoneOnce(t *testing.T) {
 
 		// Another session may use the same ref.
 		e := call("bob", second.Ref, "say", text("3"))
-		next.post(e)
+		next.Post(e)
 		if all := next.of(envelope.Reply); len(all) != 1 || bytes.Equal(all[0].Payload, second.Payload) {
 			t.Fatalf("another player's call with the same ref: %+v", all)
 		}
@@ -445,10 +445,10 @@ func TestNoSuchRoom(t *testing.T) {
 		e := call("ann", 1, "join", nil)
 		e.Key = "nogame/x"
 		e.Partition = shard.PartitionOf(e.Key)
-		if err := r.workers.Post(&e); err != nil {
+		if err := r.Workers.Post(&e); err != nil {
 			t.Fatal(err)
 		}
-		if all := r.drain(); len(all) != 1 || all[0].Event != string(protocol.CodeNotFound) {
+		if all := r.Drain(); len(all) != 1 || all[0].Event != string(protocol.CodeNotFound) {
 			t.Fatalf("answer %+v", all)
 		}
 	})
@@ -463,7 +463,7 @@ func TestAWaitingJoinMakesNoRoomWhenMemoryIsShort(t *testing.T) {
 			t.Helper()
 			join := call("eve", 1, "join", nil)
 			join.Flags |= envelope.FlagManyTopics
-			r.post(join)
+			r.Post(join)
 			if replies := r.of(envelope.Reply); len(replies) != 1 || replies[0].Event != string(want) {
 				t.Fatalf("%+v, want %s", replies, want)
 			}

@@ -31,7 +31,7 @@ func (r *rig) leaks() (found []string) {
 		r.t.Fatal(err)
 	}
 
-	kept := r.copy()
+	kept := r.Copy()
 	if kept == nil {
 		return nil
 	}
@@ -75,15 +75,15 @@ func TestStateGoesRound(t *testing.T) {
 				for _, o := range ops {
 					switch o.what {
 					case "end":
-						r.post(leave(o.who, 1))
+						r.Post(leave(o.who, 1))
 					case "resume":
 						r.resume(o.who, o.ref, 0)
 					case "ask":
-						r.post(call(o.who, o.ref, o.what, part.NewMap().Int("times", 1).Payload()))
+						r.Post(call(o.who, o.ref, o.what, part.NewMap().Int("times", 1).Payload()))
 					case "after", "expire":
-						r.post(call(o.who, o.ref, o.what, part.NewMap().Int("ms", 100_000).Payload()))
+						r.Post(call(o.who, o.ref, o.what, part.NewMap().Int("ms", 100_000).Payload()))
 					default:
-						r.post(call(o.who, o.ref, o.what, text("x")))
+						r.Post(call(o.who, o.ref, o.what, text("x")))
 					}
 				}
 
@@ -93,13 +93,13 @@ func TestStateGoesRound(t *testing.T) {
 					t.Errorf("the copy: %q", found)
 				}
 
-				s := r.copy()
+				s := r.Copy()
 				if move {
 					s = r.wholeState()
 				}
 
 				next := r.successor(s)
-				defer next.workers.Close()
+				defer next.Close()
 
 				_, want := r.as("zed", "who", nil)
 				_, got := next.as("zed", "who", nil)
@@ -108,14 +108,14 @@ func TestStateGoesRound(t *testing.T) {
 				}
 
 				for _, o := range ops {
-					r.drain()
-					next.drain()
+					r.Drain()
+					next.Drain()
 					e := call(o.who, o.ref, "who", nil) // the payload of the first call does not matter
 					if o.what == "join" || o.what == "again" || o.what == "boom" || o.what == "turn" {
 						continue
 					}
-					r.post(e)
-					next.post(e)
+					r.Post(e)
+					next.Post(e)
 					a := r.of(envelope.Reply)
 					b := next.of(envelope.Reply)
 					if len(a) != 1 || len(b) != 1 || !bytes.Equal(a[0].Payload, b[0].Payload) || a[0].Event != b[0].Event || a[0].Flags != b[0].Flags {

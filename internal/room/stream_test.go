@@ -25,9 +25,9 @@ func (r *rig) resume(player string, conn uint64, seen int64) (answer sent, attac
 		e = resume(player, conn, new(uint64(seen)), 0)
 	}
 
-	r.drain()
-	r.post(e)
-	for _, s := range r.drain() {
+	r.Drain()
+	r.Post(e)
+	for _, s := range r.Drain() {
 		switch s.Kind {
 		case envelope.Reply:
 			answer = s
@@ -95,8 +95,8 @@ func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
 		run(t, func(t *testing.T, r *rig) {
 			r.ok("bob", "join", nil)
 			r.ok("ann", "say", text("kept"))
-			next := r.successor(r.copy())
-			defer next.workers.Close()
+			next := r.successor(r.Copy())
+			defer next.Close()
 			next.home(func(w *shard.Worker, h *Entity) {
 				h.OnTableChanged(w, func(n envelope.NodeID) bool { return n != far })
 			})
@@ -115,16 +115,16 @@ func TestAResumeBehindLostPushesHasMissed(t *testing.T) {
 func TestALateGatewayGetsWhatItMissed(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "say", text("1"))
-		r.set(func() { r.down[far] = true })
+		r.SetReachable(far.Name, false)
 		r.as("bob", "join", nil)
 		r.ok("ann", "say", text("2"))
 		time.Sleep(time.Second)
-		r.drain()
-		r.set(func() { r.down[far] = false })
+		r.Drain()
+		r.SetReachable(far.Name, true)
 		time.Sleep(2 * relayRetryDelay)
 
 		var at []sent
-		for _, s := range r.drain() {
+		for _, s := range r.Drain() {
 			if s.Kind == envelope.Attach {
 				at = append(at, s)
 			}
@@ -138,12 +138,12 @@ func TestALateGatewayGetsWhatItMissed(t *testing.T) {
 
 func TestALateGatewayThatMissedTooMuchIsSentAway(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
-		r.set(func() { r.down[far] = true })
+		r.SetReachable(far.Name, false)
 		r.as("bob", "join", nil)
 		for range 70 {
 			r.ok("ann", "say", text("x"))
 		}
-		r.set(func() { r.down[far] = false })
+		r.SetReachable(far.Name, true)
 		time.Sleep(2 * relayRetryDelay)
 		if out := r.of(envelope.Out); len(out) != 1 || out[0].Flags&envelope.FlagClose == 0 || out[0].Conn != connOf("bob") {
 			t.Fatalf("sent away: %+v", out)
@@ -154,11 +154,11 @@ func TestALateGatewayThatMissedTooMuchIsSentAway(t *testing.T) {
 func TestRelaysAreToldWhereTheStreamIs(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("bob", "join", nil)
-		r.set(func() { r.down[far] = true })
+		r.SetReachable(far.Name, false)
 		r.as("ann", "say", text("lost"))
 		time.Sleep(time.Second)
-		r.drain()
-		r.set(func() { r.down[far] = false })
+		r.Drain()
+		r.SetReachable(far.Name, true)
 		time.Sleep(time.Second)
 
 		told := r.of(envelope.Position)
@@ -166,8 +166,8 @@ func TestRelaysAreToldWhereTheStreamIs(t *testing.T) {
 			t.Fatalf("told %+v", told)
 		}
 
-		r.post(*envelope.Pack(key, &stream.Resend{Node: far}))
-		got := r.drain()
+		r.Post(*envelope.Pack(key, &stream.Resend{Node: far}))
+		got := r.Drain()
 		if len(got) != 2 || got[0].Kind != envelope.Skip || got[0].Offset != 0 || got[1].Offset != 1 || len(got[1].Payload) == 0 {
 			t.Fatalf("the rest: %+v", got)
 		}
@@ -228,15 +228,15 @@ func TestARoomGoesOnElsewhere(t *testing.T) {
 				r.ok("ann", "join", nil)
 				r.ok("ann", "after", part.NewMap().Int("ms", 5000).Payload())
 
-				s := r.copy()
+				s := r.Copy()
 				if how == "replacement" {
 					s = r.wholeState()
 				}
 
 				next := r.successor(s)
-				defer next.workers.Close()
+				defer next.Close()
 
-				if got := next.of(envelope.Position); len(got) != 1 || got[0].Offset != 70 || got[0].node != far {
+				if got := next.of(envelope.Position); len(got) != 1 || got[0].Offset != 70 || got[0].To != far {
 					t.Fatalf("the relays are told %+v", got)
 				}
 
@@ -271,9 +271,9 @@ func TestAnEmptyRoomIsNotKept(t *testing.T) {
 			rooms int
 		}{{"who", 0, 0}, {"join", time.Hour, 1}, {"leave", 9 * time.Second, 1}, {"who", 3 * time.Second, 0}} {
 			r.ok("ann", step.event, nil)
-			r.post(ack("ann", r.ref-1, r.ref))
+			r.Post(ack("ann", r.ref-1, r.ref))
 			time.Sleep(step.wait)
-			if n, _ := r.workers.Entities(); n != step.rooms {
+			if n, _ := r.Workers.Entities(); n != step.rooms {
 				t.Errorf("%v after %s: %d rooms in memory", step.wait, step.event, n)
 			}
 		}
@@ -289,9 +289,9 @@ func TestAPlayerInManyRoomsMayLimitAReplay(t *testing.T) {
 		}
 
 		ask := func(conn, most uint64) (missed bool, got []uint64) {
-			r.drain()
-			r.post(resume("bob", conn, new(uint64(0)), int(most)))
-			for _, s := range r.drain() {
+			r.Drain()
+			r.Post(resume("bob", conn, new(uint64(0)), int(most)))
+			for _, s := range r.Drain() {
 				switch s.Kind {
 				case envelope.Reply:
 					missed = s.Flags.Has(envelope.FlagMissed)
@@ -325,7 +325,7 @@ func TestAnEmptyRoomKeepsNoHistory(t *testing.T) {
 				t.Errorf("%d pushes are kept, the stream is at %d", n, h.stream.Offset())
 			}
 		})
-		for name := range r.copy() {
+		for name := range r.Copy() {
 			if strings.HasPrefix(name, stream.PushSection) {
 				t.Errorf("the copy has %q", name)
 			}

@@ -20,22 +20,21 @@ func TestARoomHearsOfItsTasks(t *testing.T) {
 			return out
 		}
 
-		r.post(call("ann", 50, "go", part.NewMap().Text("text", "echo").Payload()))
+		r.Post(call("ann", 50, "go", part.NewMap().Text("text", "echo").Payload()))
 		if got := statuses(r); len(got) != 1 || got[0] != "ok" {
 			t.Fatalf("heard %q", got)
 		}
 
-		r.post(call("ann", 60, "go", part.NewMap().Text("text", "late").Payload()))
-		r.post(call("ann", 61, "stop", nil))
+		r.Post(call("ann", 60, "go", part.NewMap().Text("text", "late").Payload()))
+		r.Post(call("ann", 61, "stop", nil))
 		time.Sleep(time.Minute)
 		if got := statuses(r); len(got) != 0 {
 			t.Fatalf("of a task that it stopped: %q", got)
 		}
 
-		r.post(call("ann", 51, "go", part.NewMap().Text("text", "late").Payload()))
-		next := r.successor(r.copy())
-		defer next.workers.Close()
-		defer next.pool.Close()
+		r.Post(call("ann", 51, "go", part.NewMap().Text("text", "late").Payload()))
+		next := r.successor(r.Copy())
+		defer next.Close()
 
 		time.Sleep(5 * time.Millisecond)
 		if got := statuses(next); len(got) != 1 || got[0] != "le" { // unavailable

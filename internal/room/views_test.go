@@ -76,14 +76,14 @@ func tickCosts(t *testing.T, count int, isMap bool) (client, gateway, copied int
 		r.ok("ann", "join", nil)
 		r.ok("ann", "start", nil)
 		time.Sleep(time.Second + time.Millisecond)
-		r.drain()
-		copied = -r.pair.Bytes()
+		r.Drain()
+		copied = -r.Pair.Bytes()
 		time.Sleep(ticks * 50 * time.Millisecond)
 		pushes := r.of(envelope.Push)
 		for _, e := range pushes {
 			client, gateway = max(client, len(e.Payload)), gateway+len(e.Append(nil))
 		}
-		copied += r.pair.Bytes()
+		copied += r.Pair.Bytes()
 		if len(pushes) != ticks {
 			t.Errorf("%d ticks send %s", ticks, kinds(pushes))
 		}
@@ -111,9 +111,9 @@ func TestAfterALossTheWholeViewComes(t *testing.T) {
 	step := func(r *rig) { r.ok("ann", "step", nil) }
 	for name, lose := range map[string]func(r *rig){
 		"the link is full": func(r *rig) {
-			r.set(func() { r.down[far] = true })
+			r.SetReachable(far.Name, false)
 			step(r)
-			r.set(func() { r.down[far] = false })
+			r.SetReachable(far.Name, true)
 		},
 		"the link breaks": func(r *rig) {
 			step(r)
@@ -121,7 +121,7 @@ func TestAfterALossTheWholeViewComes(t *testing.T) {
 		},
 		"the relay is full": func(r *rig) {
 			step(r)
-			r.post(*envelope.Pack(key, &stream.Resend{Node: far, HasLostNamed: true}))
+			r.Post(*envelope.Pack(key, &stream.Resend{Node: far, HasLostNamed: true}))
 		},
 	} {
 		run(t, func(t *testing.T, r *rig) {
@@ -154,7 +154,7 @@ func TestAChangeBackToTheZeroStateIsSaved(t *testing.T) {
 			})))
 		r.ok("ann", "join", nil)
 		r.ok("ann", "hit", nil)
-		if saved := r.copy()[entity.RoomSection]; string(saved) != "\x00" {
+		if saved := r.Copy()[entity.RoomSection]; string(saved) != "\x00" {
 			t.Errorf("the copy has %x lives", saved)
 		}
 	})

@@ -37,14 +37,14 @@ func TestACountThatWaitsSaysForWhat(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		asked := r.collects()
 		began := time.Now()
-		r.post(tallied(asked[0], 1, third(0), 1, "a"))
+		r.Post(tallied(asked[0], 1, third(0), 1, "a"))
 		r.answerProbesFor(4 * collectTimeout) // two attempts fail
 		if got := r.watched()[topic]; got.WaitsFor != "node here" || !got.WaitingSince.Equal(began.Add(collectTimeout)) {
 			t.Fatalf("%+v", got)
 		}
 		asked = r.askedAgain()
 		for n := range 3 {
-			r.post(tallied(asked[len(asked)-1], 1, third(n), 1, strconv.Itoa(n)))
+			r.Post(tallied(asked[len(asked)-1], 1, third(n), 1, strconv.Itoa(n)))
 		}
 		if all := r.watched(); len(all) > 0 {
 			t.Fatalf("after the count: %v", all)
