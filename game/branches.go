@@ -10,7 +10,14 @@ import (
 // Branched lets a game's rooms have millions of members. An id such as "friday..8" then spreads the room over 8 branches (1 to 64) in each
 // cluster. A client calls "branch" there for the topic that it joins. Only calls to "friday..8" itself may change the room, and its state
 // should stay below 32 KiB. docs/guides/islands.md has the rules.
+//
+// Branched panics if the game has no room part. A [Lobby] or [Matchmaker] opens no rooms with branches, and a server does not start with
+// that combination.
 func Branched(g Game) Game {
+	if g.Room == nil {
+		panic("game: Branched needs a room part: set Game.Room of " + g.Name)
+	}
+
 	room := g.Room
 	player := g.Player
 	if player == nil {
@@ -19,14 +26,14 @@ func Branched(g Game) Game {
 
 	g.Room = func(id string) Room {
 		if location, ok := branch.ParseTopic(g.Name + ":" + id); ok {
-			return branch.NewRoom(location, room(id).(branch.RoomPart))
+			return branch.RoomKind{Inner: room(id), Location: location}
 		}
 		return room(id)
 	}
 
 	g.Player = func(id string) Player {
 		if location, ok := branch.ParseTopic(g.Name + ":" + id); ok {
-			return &branch.Player{PlayerPart: player(id).(branch.PlayerPart), Location: location}
+			return branch.PlayerKind{Inner: player(id), Location: location}
 		}
 		return player(id)
 	}
@@ -88,7 +95,7 @@ func Prize[S any](f func(S) int64) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Prize"}, func(l *handlers[S, *RoomContext]) { l.prize = f }}
 }
 
-// Prize implements branch.RoomPart.
+// Prize implements part.Room.
 func (r *typedRoom[S]) Prize() int64 {
 	if r.prize == nil {
 		return 0

@@ -18,34 +18,34 @@ type AnyEvent interface {
 // Declared implements [AnyEvent].
 func (e Event[T]) Declared() (string, reflect.Type) { return string(e), reflect.TypeFor[T]() }
 
-// Describe implements part.Describer.
-func (p *typedPart[S, C]) Describe(api *part.API) {
-	for event, h := range p.events {
+// describe returns what clients can call in a part with these handlers.
+func (l *handlers[S, C]) describe() part.API {
+	api := part.API{Calls: map[string]part.Signature{}, Sync: l.syncType, IsOpen: l.onOther != nil}
+	for event, h := range l.events {
 		api.Calls[event] = h.signature
 	}
-	if p.onJoin != nil {
-		api.Join = p.onJoin.signature.In
+	if l.onJoin != nil {
+		api.Join = l.onJoin.signature.In
 	}
-	if p.view != nil {
-		api.View = p.view.signature.Out
+	if l.view != nil {
+		api.View = l.view.signature.Out
 	}
-	if p.syncType != nil {
-		api.Sync = p.syncType
-	}
-	api.IsOpen = api.IsOpen || p.onOther != nil
+	return api
 }
 
-// Describe implements part.Describer.
-func (l *lobby) Describe(api *part.API) {
+// describe returns what clients can call in the lobby.
+func (l *lobby) describe() part.API {
 	type wish struct {
 		Labels Labels `msgpack:",optional"`
 	}
+
+	api := part.API{Calls: map[string]part.Signature{}, IsLobby: l.hasListings}
 	if l.hasListings {
-		api.IsLobby = true
 		api.Calls["list"] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[struct{ Rooms []listedRoom }]()}
 		api.Calls["find"] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[struct{ Topic string }]()}
 	}
 	if l.matchmaker != nil {
 		api.Calls[queueEvent], api.Calls["cancel"] = part.Signature{In: reflect.TypeFor[Payload]()}, part.Signature{}
 	}
+	return api
 }

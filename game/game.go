@@ -24,10 +24,10 @@ type Game struct {
 	// any well-formed id, unless a [Lobby] or [Matchmaker] opens them.
 	HasTopic func(id string) bool
 
-	// Player creates the part that each player has for a topic. Make it with [PlayerOf]. nil: the game has no player part.
+	// Player selects the part that each player has for a topic. Make it with [PlayerOf]. nil: the game has no player part.
 	Player func(id string) Player
 
-	// Room creates the part that all players of a topic share. Make it with [RoomOf]. nil: the game has no rooms.
+	// Room selects the part that all players of a topic share. Make it with [RoomOf]. nil: the game has no rooms.
 	Room func(id string) Room
 
 	// Guests are the events that guests may send, such as {"join", "press"}. Other events are answered forbidden, so by default guests
@@ -57,13 +57,13 @@ type Game struct {
 // AnyTopic is the [Game.HasTopic] that lets clients choose any id. A player gets a new part for each one, so it must give nothing away.
 func AnyTopic(string) bool { return true }
 
-// Room is one room, as the function from [RoomOf] creates it. Only the server calls its methods. To have rooms of several kinds, choose
-// among several such functions by the id.
-type Room interface{ part.Room }
+// Room is a kind of room, as the function from [RoomOf] returns it. Only the server calls its methods. To have rooms of several kinds,
+// choose among several such functions by the id.
+type Room interface{ part.RoomKind }
 
-// Player is one player's part for one topic, as the function from [PlayerOf] creates it. Only the server calls its methods. To have parts
-// of several kinds, choose among several such functions by the id.
-type Player interface{ part.Player }
+// Player is a kind of player part, as the function from [PlayerOf] returns it. Only the server calls its methods. To have parts of
+// several kinds, choose among several such functions by the id.
+type Player interface{ part.PlayerKind }
 
 // Address names a part: Address{Topic: t} is a room, and Address{Player: p, Topic: t} is a player part.
 type Address struct {

@@ -11,7 +11,7 @@ func InPlay[S any](f func(S) bool) Handler[S, *PlayerContext] {
 	return Handler[S, *PlayerContext]{handlerID{kind: "InPlay"}, func(l *handlers[S, *PlayerContext]) { l.isInPlay = f }}
 }
 
-// IsInPlay implements part.InPlayer.
+// IsInPlay implements part.Player.
 func (p *typedPlayer[S]) IsInPlay() bool {
 	if p.isInPlay == nil {
 		return false

@@ -60,12 +60,11 @@ const (
 	vacancyTimeout = 30 * time.Second
 )
 
-// IsOpenedByLobby implements part.Opened.
-func (r *typedRoom[S]) IsOpenedByLobby() bool { return r.onLobbyOpen != nil || r.matchmaker != nil }
+func (l *handlers[S, C]) isOpenedByLobby() bool { return l.onLobbyOpen != nil || l.matchmaker != nil }
 
 // needsOpening reports whether the room does not exist: only a lobby or matchmaker can open it, and none has.
 func (r *typedRoom[S]) needsOpening(c *part.Context) bool {
-	return r.IsOpenedByLobby() && !c.HasState && c.Roster.Len() == 0
+	return r.isOpenedByLobby() && !c.HasState && c.Roster.Len() == 0
 }
 
 // takesReservation reports whether a message is a reservation that this kind of room handles. A kind without Lobby can be listed, but the

@@ -12,11 +12,25 @@ import (
 // lobby is the room that lists the other rooms of a game; see [Lobby]. It only proposes a room. The room itself gives the seat, because
 // players may also join without the lobby. The lobby also has the tickets of a [Matchmaker].
 type lobby struct {
+	part.NoHooks
+
 	seatsPerRoom int   // of a new room
 	lastRoomID   int64 // the id of the room that was opened last
 
 	hasListings bool        // the game has Lobby
 	matchmaker  *matchmaker // nil: the game has none
+}
+
+// newLobbyKind returns the lobby that opens rooms with these handlers.
+func newLobbyKind[S any](rooms *handlers[S, *RoomContext]) Room {
+	blank := lobby{hasListings: rooms.onLobbyOpen != nil, matchmaker: rooms.matchmaker}
+	caps := part.Capabilities{API: blank.describe(), CheckOutcome: part.AllOutcomes, OpensRooms: true, WatchesConnections: true}
+
+	return part.NewKind(caps, func() part.Room {
+		l := blank
+		l.seatsPerRoom = rooms.seatingOf(rooms.initialState()).capacity()
+		return &l
+	})
 }
 
 // lobbyEntry is a room in the lobby's table.
@@ -167,7 +181,7 @@ func (l *lobby) allocateRoomTopic(c *part.Context) string {
 	return c.Me.Topic + strconv.FormatInt(l.lastRoomID, 36)
 }
 
-// Delivered implements part.Deliverer: a room has given seats, or has refused them.
+// Delivered implements part.Room: a room has given seats, or has refused them.
 func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 	if d.Event == matchEvent && d.Code != protocol.CodeOK {
 		pushUnmatched(c, d)
@@ -200,7 +214,7 @@ func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
 	l.sendReservation(c, r)
 }
 
-// Timer implements part.Timed.
+// Timer implements part.Room.
 func (l *lobby) Timer(c *part.Context, name string) {
 	switch {
 	case name == findersTable:
@@ -212,8 +226,8 @@ func (l *lobby) Timer(c *part.Context, name string) {
 	}
 }
 
-// Snapshot implements part.Stater.
+// Snapshot implements part.Room.
 func (l *lobby) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.lastRoomID) }
 
-// Restore implements part.Stater.
+// Restore implements part.Room.
 func (l *lobby) Restore(b []byte) error { return Payload(b).Decode(&l.lastRoomID) }

@@ -227,10 +227,10 @@ func pushToPlayer(c *part.Context, player, event string, payload *part.Map) {
 	c.Deliver(part.Address{Player: player, Topic: part.PushTopic}, event, payload)
 }
 
-// Left implements part.Leaver.
+// Left implements part.Room.
 func (l *lobby) Left(c *part.Context, player string) { l.cancelTicket(c, player) }
 
-// Connected implements part.Connected.
+// Connected implements part.Room.
 func (l *lobby) Connected(c *part.Context, player string, isConnected bool) {
 	if s, isWaiting := seekers(c).Get(player); isWaiting {
 		s.IsAway = !isConnected

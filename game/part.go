@@ -3,7 +3,6 @@ package game
 import (
 	"cmp"
 	"hash/maphash"
-	"math"
 	"strings"
 
 	"gamed/internal/codec"
@@ -24,16 +23,20 @@ type typedPart[S any, C AnyContext] struct {
 }
 
 func newPart[S any, C AnyContext](l *handlers[S, C]) typedPart[S, C] {
-	p := typedPart[S, C]{handlers: l, stateHash: l.zeroStateHash}
-	codec.Init(l.stateCodec, &p.state)
-	return p
+	return typedPart[S, C]{handlers: l, state: l.initialState(), stateHash: l.zeroStateHash}
+}
+
+// initialState returns the zero state, with its maps made.
+func (l *handlers[S, C]) initialState() (state S) {
+	codec.Init(l.stateCodec, &state)
+	return state
 }
 
 var hashSeed = maphash.MakeSeed()
 
 func hashState(b []byte) uint64 { return maphash.Bytes(hashSeed, b) }
 
-// Snapshot implements part.Stater.
+// Snapshot implements part.Part.
 func (p *typedPart[S, C]) Snapshot(dst []byte) []byte {
 	if b := p.encoded; b != nil {
 		p.encoded = nil
@@ -42,7 +45,7 @@ func (p *typedPart[S, C]) Snapshot(dst []byte) []byte {
 	return p.appendState(dst)
 }
 
-// Restore implements part.Stater.
+// Restore implements part.Part.
 func (p *typedPart[S, C]) Restore(b []byte) error {
 	s, foreign, err := p.decodeState(b)
 	if err == nil {
@@ -54,9 +57,6 @@ func (p *typedPart[S, C]) Restore(b []byte) error {
 	}
 	return err
 }
-
-// Task implements part.Tasker.
-func (p *typedPart[S, C]) Task(name string) *part.Task { return p.tasks[name] }
 
 // createOrUpgradeState runs OnCreate if the part is new, and Upgrade if its state is old. It comes before each of the author's functions.
 func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
@@ -145,35 +145,6 @@ func (p *typedPart[S, C]) handleDurableMessage(ctx C, m *part.Message) {
 	c.raw.Outcome().IsUnknown = true
 	c.raw.Fail(protocol.CodeNotFound, "%s has no event %q that other parts may send", c.Topic(), m.Event)
 }
-
-var modeOfOrigin = [...]codec.Mode{part.AnyVersion: codec.Lenient, part.ThisVersion: codec.Strict, part.Backend: codec.Explicit}
-
-// Receives implements part.Reader.
-func (p *typedPart[S, C]) Receives(event string, payload part.Payload, origin part.Origin) (ignored int, err error) {
-	switch read := p.payloadCheckers[handlerID{"Receive", event}]; {
-	case read != nil:
-		return read(Payload(payload), modeOfOrigin[origin])
-	case strings.HasPrefix(event, "."): // the server's own
-		return 0, nil
-	}
-	return 0, part.ErrNoEvent
-}
-
-// Hears implements part.Reader.
-func (p *typedPart[S, C]) Hears(event string, sent part.Payload) (ignored int, ok bool) {
-	read := p.payloadCheckers[handlerID{"Delivered", event}]
-	if read == nil {
-		return 0, false
-	}
-	ignored, err := read(Payload(sent), codec.Unchecked)
-	if err != nil { // all keys are lost. In the version that sent it, the handler runs and panics with the error
-		ignored = math.MaxInt32
-	}
-	return ignored, true
-}
-
-// HasOnClose implements part.Expirer.
-func (p *typedPart[S, C]) HasOnClose() bool { return p.onClose != nil }
 
 // runHandlerOrMarkUnknown is runHandlerAndSave for something that a handler has asked for. If this version lacks the function, the runtime
 // keeps it for another one.

@@ -3,7 +3,6 @@ package game
 import (
 	"strings"
 
-	"gamed/internal/branch"
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -12,21 +11,14 @@ import (
 // PlayerOf makes the player part, whose state is S. A client's events that it has no handler for go to the room. It panics like [RoomOf].
 func PlayerOf[S any](list ...Handler[S, *PlayerContext]) func(id string) Player {
 	l := newHandlers(list)
-	return func(string) Player {
-		p := &typedPlayer[S]{newPart(l)}
-		if l.onSession != nil {
-			return sessionPlayer[S]{p}
-		}
-		return p
-	}
+	var player Player = part.NewKind(l.capabilities(), func() part.Player { return &typedPlayer[S]{typedPart: newPart(l)} })
+	return func(string) Player { return player }
 }
 
 // typedPlayer is a player part that PlayerOf made.
 type typedPlayer[S any] struct {
 	typedPart[S, *PlayerContext]
 }
-
-var _ branch.PlayerPart = (*typedPlayer[None])(nil)
 
 func (p *typedPlayer[S]) prepareContext(c *part.Context) *PlayerContext {
 	ctx := &contextsOf(c).player
@@ -77,10 +69,7 @@ func (p *typedPlayer[S]) handleCallFromPart(ctx *PlayerContext, m *part.Message)
 	}
 }
 
-// SeesView implements part.Joiner.
-func (p *typedPlayer[S]) SeesView() bool { return p.view != nil }
-
-// Joined implements part.Joiner.
+// Joined implements part.Player.
 func (p *typedPlayer[S]) Joined(c *part.Context, view part.Payload) {
 	if p.view == nil {
 		return
@@ -92,22 +81,19 @@ func (p *typedPlayer[S]) Joined(c *part.Context, view part.Payload) {
 	}
 }
 
-// Notice implements part.Noticed.
+// Notice implements part.Player.
 func (p *typedPlayer[S]) Notice(c *part.Context, event string, payload part.Payload) {
 	if f := p.notices[event]; f != nil {
 		p.runHandlerAndSave(p.prepareContext(c), func(s *S, ctx *PlayerContext) { f(s, ctx, Payload(payload)) })
 	}
 }
 
-// CanFollow implements part.Follower.
-func (p *typedPlayer[S]) CanFollow() bool { return p.isFollowing != nil }
-
-// IsFollowing implements part.Follower.
+// IsFollowing implements part.Player.
 func (p *typedPlayer[S]) IsFollowing() bool { return p.isFollowing != nil && p.isFollowing(p.state) }
 
 var decodeBrief = mustDecoder[notice]("Brief")
 
-// Answered implements part.Answered.
+// Answered implements part.Player.
 func (p *typedPlayer[S]) Answered(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
 	switch {
 	case tag != part.BriefEvent:
@@ -120,35 +106,32 @@ func (p *typedPlayer[S]) Answered(c *part.Context, tag string, status protocol.C
 	}
 }
 
-// Timer implements part.Timed.
+// Timer implements part.Player.
 func (p *typedPlayer[S]) Timer(c *part.Context, name string) {
 	p.runHandlerOrMarkUnknown(p.prepareContext(c), p.timers[name])
 }
 
-// Delivered implements part.Deliverer.
+// Delivered implements part.Player.
 func (p *typedPlayer[S]) Delivered(c *part.Context, d *part.Delivery) {
 	p.handleDeliveryOutcome(p.prepareContext(c), d)
 }
 
-// Down implements part.Downed.
+// Down implements part.Player.
 func (p *typedPlayer[S]) Down(c *part.Context, d part.Down) {
 	p.handleMonitorDown(p.prepareContext(c), d)
 }
 
-// Left implements part.Leaver.
+// Left implements part.Player.
 func (p *typedPlayer[S]) Left(c *part.Context, _ string) {
 	p.runHandlerAndSave(p.prepareContext(c), p.onLeave)
 }
 
-// Expiring implements part.Expirer.
+// Expiring implements part.Player.
 func (p *typedPlayer[S]) Expiring(c *part.Context) {
 	p.runHandlerAndSave(p.prepareContext(c), p.onClose)
 }
 
-// sessionPlayer is a player part with OnSession. It is a type of its own, because the runtime creates such a part at each login.
-type sessionPlayer[S any] struct{ *typedPlayer[S] }
-
-// Session implements part.Greeter.
-func (p sessionPlayer[S]) Session(c *part.Context, isOnline bool) {
+// Session implements part.Player.
+func (p *typedPlayer[S]) Session(c *part.Context, isOnline bool) {
 	p.runHandlerAndSave(p.prepareContext(c), func(s *S, ctx *PlayerContext) { p.onSession(s, ctx, isOnline) })
 }

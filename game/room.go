@@ -1,9 +1,6 @@
 package game
 
 import (
-	"time"
-
-	"gamed/internal/branch"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
@@ -12,15 +9,18 @@ import (
 // a type cannot be encoded.
 func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 	l := newHandlers(list)
+	caps := l.capabilities()
+	var room Room = part.NewKind(caps, func() part.Room { return &typedRoom[S]{typedPart: newPart(l)} })
+	root := room
+	if caps.OpenedByLobby {
+		root = newLobbyKind(l)
+	}
+
 	return func(id string) Room {
-		r := &typedRoom[S]{newPart(l)}
-		switch {
-		case id == "" && (l.onLobbyOpen != nil || l.matchmaker != nil):
-			return &lobby{seatsPerRoom: r.currentSeating().capacity(), hasListings: l.onLobbyOpen != nil, matchmaker: l.matchmaker}
-		case l.onConnection != nil:
-			return connectionRoom[S]{r}
+		if id == "" {
+			return root
 		}
-		return r
+		return room
 	}
 }
 
@@ -32,21 +32,13 @@ type typedRoom[S any] struct {
 	typedPart[S, *RoomContext]
 }
 
-// The runtime finds a part's optional methods by type assertions, and would silently skip one with a wrong signature.
-var _ branch.RoomPart = (*typedRoom[None])(nil)
-
 func (r *typedRoom[S]) prepareContext(c *part.Context, player string) *RoomContext {
 	ctx := &contextsOf(c).room
 	*ctx = RoomContext{Context{raw: c, declared: r.declared, player: player}, r}
 	return ctx
 }
 
-func (r *typedRoom[S]) currentSeating() Seating {
-	if r.seating == nil {
-		return Seating{}
-	}
-	return r.seating(r.state)
-}
+func (r *typedRoom[S]) currentSeating() Seating { return r.seatingOf(r.state) }
 
 // Call implements part.Room.
 func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
@@ -152,14 +144,14 @@ func (r *typedRoom[S]) runOnLeaveUnlessSpectator(ctx *RoomContext, group string)
 	}
 }
 
-// Left implements part.Leaver.
+// Left implements part.Room.
 func (r *typedRoom[S]) Left(c *part.Context, player string) {
 	ctx := r.prepareContext(c, player)
 	r.runOnLeaveUnlessSpectator(ctx, ctx.Group(player))
 	ctx.syncListingToLobby()
 }
 
-// Timer implements part.Timed.
+// Timer implements part.Room.
 func (r *typedRoom[S]) Timer(c *part.Context, name string) {
 	ctx := r.prepareContext(c, "")
 	switch name {
@@ -173,35 +165,35 @@ func (r *typedRoom[S]) Timer(c *part.Context, name string) {
 	ctx.syncListingToLobby()
 }
 
-// Tick implements part.Ticker.
+// Tick implements part.Room.
 func (r *typedRoom[S]) Tick(c *part.Context) {
 	ctx := r.prepareContext(c, "")
 	r.runHandlerAndSave(ctx, r.onTick)
 	ctx.syncListingToLobby()
 }
 
-// Delivered implements part.Deliverer.
+// Delivered implements part.Room.
 func (r *typedRoom[S]) Delivered(c *part.Context, d *part.Delivery) {
 	ctx := r.prepareContext(c, "")
 	r.handleDeliveryOutcome(ctx, d)
 	ctx.syncListingToLobby()
 }
 
-// Answered implements part.Answered.
+// Answered implements part.Room.
 func (r *typedRoom[S]) Answered(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
 	ctx := r.prepareContext(c, "")
 	r.handleAnswer(ctx, tag, status, answer)
 	ctx.syncListingToLobby()
 }
 
-// Down implements part.Downed.
+// Down implements part.Room.
 func (r *typedRoom[S]) Down(c *part.Context, d part.Down) {
 	ctx := r.prepareContext(c, "")
 	r.handleMonitorDown(ctx, d)
 	ctx.syncListingToLobby()
 }
 
-// Collected implements part.Collected.
+// Collected implements part.Room.
 func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, missing part.Uncounted) {
 	if r.onTally == nil { // the code has changed since the round was collected
 		return
@@ -211,10 +203,7 @@ func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, mis
 	ctx.syncListingToLobby()
 }
 
-// Patience implements part.Impatient.
-func (r *typedRoom[S]) Patience() time.Duration { return r.tallyTimeout }
-
-// Retell implements part.Reteller. A part that came from a dead node may have received the last notice while the round was closed for it.
+// Retell implements part.Room. A part that came from a dead node may have received the last notice while the round was closed for it.
 // A peek closes nothing, and needs no new notice.
 func (r *typedRoom[S]) Retell(c *part.Context, round string) {
 	if _, isPeek := part.Peeked(round); r.makeBrief != nil && !isPeek {
@@ -223,28 +212,22 @@ func (r *typedRoom[S]) Retell(c *part.Context, round string) {
 	}
 }
 
-// BriefEvent implements part.Briefer.
-func (r *typedRoom[S]) BriefEvent() string { return r.briefEvent }
-
-// Brief implements part.Briefer.
+// Brief implements part.Room.
 func (r *typedRoom[S]) Brief(c *part.Context) part.Payload {
 	return part.Payload(r.makeBrief(&r.state, r.prepareContext(c, "")).Value)
 }
 
-// WatchesStoppages implements part.StoppageWatcher.
-func (r *typedRoom[S]) WatchesStoppages() bool { return r.onStoppage != nil }
+// HoldsClock implements part.Room. An author's room cannot stop the play clock.
+func (*typedRoom[S]) HoldsClock() bool { return false }
 
-// Stoppage implements part.StoppageWatcher.
+// Stoppage implements part.Room.
 func (r *typedRoom[S]) Stoppage(c *part.Context, stoppage part.Stoppage) {
-	if r.onStoppage == nil {
-		return
-	}
 	ctx := r.prepareContext(c, "")
 	r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onStoppage(s, ctx, Stoppage(stoppage)) })
 	ctx.syncListingToLobby()
 }
 
-// Status implements part.Watched.
+// Status implements part.Room.
 func (r *typedRoom[S]) Status() (status part.Status) {
 	if r.describeWait != nil {
 		status.WaitingSince, status.WaitsFor = r.describeWait(r.state)
@@ -252,7 +235,7 @@ func (r *typedRoom[S]) Status() (status part.Status) {
 	return status
 }
 
-// Replay implements part.Replayer.
+// Replay implements part.Room.
 func (r *typedRoom[S]) Replay(c *part.Context, offset uint64, event string, old part.Payload) part.Payload {
 	if f := r.replays[event]; f != nil {
 		return part.Payload(f(&r.state, r.prepareContext(c, ""), Payload(old), offset == c.StreamOffset()))
@@ -260,7 +243,7 @@ func (r *typedRoom[S]) Replay(c *part.Context, offset uint64, event string, old 
 	return old
 }
 
-// Expiring implements part.Expirer.
+// Expiring implements part.Room.
 func (r *typedRoom[S]) Expiring(c *part.Context) {
 	ctx := r.prepareContext(c, "")
 	r.runHandlerAndSave(ctx, r.onClose)
@@ -268,12 +251,8 @@ func (r *typedRoom[S]) Expiring(c *part.Context) {
 	ctx.syncListingToLobby()
 }
 
-// connectionRoom is a room with OnConnection. It is a type of its own, because the runtime sends a message for each broken connection to
-// every room that has this method.
-type connectionRoom[S any] struct{ *typedRoom[S] }
-
-// Connected implements part.Connected.
-func (r connectionRoom[S]) Connected(c *part.Context, player string, isConnected bool) {
+// Connected implements part.Room.
+func (r *typedRoom[S]) Connected(c *part.Context, player string, isConnected bool) {
 	if ctx := r.prepareContext(c, player); ctx.Group(player) != Spectators {
 		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onConnection(s, ctx, isConnected) })
 		ctx.syncListingToLobby()

@@ -28,6 +28,13 @@ func Seats[S any](f func(S) Seating) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Seats"}, func(l *handlers[S, *RoomContext]) { l.seating = f }}
 }
 
+func (l *handlers[S, C]) seatingOf(state S) Seating {
+	if l.seating == nil {
+		return Seating{}
+	}
+	return l.seating(state)
+}
+
 // invitationsTable names the table of the reserved seats, and the timer that frees them. An entry's score is the negative time of its end
 // in milliseconds, so the first entry ends next.
 const invitationsTable = ".invitations"

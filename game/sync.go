@@ -46,30 +46,24 @@ func (c *RoomContext) OwnGroup() string {
 	return c.Group(c.player)
 }
 
-// IsSynced implements part.Syncer.
-func (p *typedPart[S, C]) IsSynced() bool { return p.appendSyncView != nil }
-
-// SyncInterval implements part.Viewer.
-func (r *typedRoom[S]) SyncInterval() time.Duration { return r.syncInterval }
-
-// AppendSync implements part.Syncer.
+// AppendSync implements part.Player.
 func (p *typedPlayer[S]) AppendSync(dst []byte, c *part.Context, _ string) ([]byte, part.Scope) {
 	return p.appendSyncView(dst, &p.state, p.prepareContext(c)), part.ScopeMember
 }
 
-// Upgrade implements part.Upgrader.
+// Upgrade implements part.Player.
 func (p *typedPlayer[S]) Upgrade(c *part.Context) {
 	p.runHandlerAndSave(p.prepareContext(c), func(*S, *PlayerContext) {})
 }
 
-// AppendSync implements part.Viewer.
+// AppendSync implements part.Room.
 func (r *typedRoom[S]) AppendSync(dst []byte, c *part.Context, player string) ([]byte, part.Scope) {
 	ctx := r.prepareContext(c, player)
 	dst = r.appendSyncView(dst, &r.state, ctx)
 	return dst, ctx.scope
 }
 
-// View implements part.Viewer.
+// View implements part.Room.
 func (r *typedRoom[S]) View(c *part.Context, player string) part.Payload {
 	var view Payload
 	if r.view != nil {

@@ -29,7 +29,7 @@ func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Ol
 	}}
 }
 
-// Upgrade implements part.Upgrader.
+// Upgrade implements part.Room.
 func (r *typedRoom[S]) Upgrade(c *part.Context) {
 	if r.foreign != nil && r.foreign.convert != nil {
 		ctx := r.prepareContext(c, "")

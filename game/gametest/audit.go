@@ -21,14 +21,14 @@ func (w *World) auditAndRebuildPart(p *entity.Part, c *part.Context) {
 		}
 	}
 
-	state := p.Impl.Snapshot(nil)
-	before := p.NewImpl()
+	state := p.Impl().Snapshot(nil)
+	p.Reset()
 	if p.HasSnapshot && !out.Changed {
-		_ = before.Restore(p.Snapshot) // it was read before. Another version may have written it, with other bytes
+		_ = p.Impl().Restore(p.Snapshot) // it was read p.Impl(). Another version may have written it, with other bytes
 	}
 
-	committed := before.Snapshot(nil)
-	p.Impl = p.NewImpl()
+	committed := p.Impl().Snapshot(nil)
+	p.Reset()
 	if !out.Changed && !c.IsInput && !bytes.Equal(state, committed) {
 		w.tb.Errorf("gametest: %v changed its state in a function that must only read it, such as that of Read or View", c.Me)
 		state = bytes.Clone(committed)
@@ -36,7 +36,7 @@ func (w *World) auditAndRebuildPart(p *entity.Part, c *part.Context) {
 	if !out.Changed && !p.HasSnapshot {
 		return
 	}
-	if err := p.Impl.Restore(state); err != nil {
+	if err := p.Impl().Restore(state); err != nil {
 		w.tb.Errorf("gametest: %v cannot restore its own state: %v", c.Me, err)
 	}
 	overwriteWithGarbage(state)

@@ -12,10 +12,15 @@ import (
 
 // gifts is a game in which players and rooms give each other coins. Each part counts its own coins.
 func gifts() game.Game {
-	return game.Game{Name: "gifts", Player: func(string) game.Player { return &purse{} }, Room: func(string) game.Room { return &purse{} }}
+	return game.Game{Name: "gifts",
+		Player: playerKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Player { return &purse{} }),
+		Room:   roomKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return &purse{} })}
 }
 
-type purse struct{ coins int64 }
+type purse struct {
+	part.NoHooks
+	coins int64
+}
 
 func (p *purse) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.coins) }
 

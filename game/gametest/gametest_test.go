@@ -16,6 +16,7 @@ import (
 
 // probe is a game whose handlers are functions of the test.
 type probe struct {
+	part.NoHooks
 	call   func(p *probe, c *part.Context, m *part.Message)
 	n      int64
 	secret int64 // not in the snapshot
@@ -29,7 +30,7 @@ func (p *probe) Restore(b []byte) error {
 	return part.Payload(b).Decode(&p.n)
 }
 
-// hearing is a probe with all optional interfaces of a player part.
+// hearing is a probe that reports the calls of its hooks.
 type hearing struct {
 	*probe
 	heard func(c *part.Context, what string)
@@ -44,9 +45,21 @@ func (h hearing) Notice(c *part.Context, event string, p part.Payload) {
 }
 func (h hearing) Left(c *part.Context, player string) { h.heard(c, "left "+player) }
 
+// playerKind is game.PlayerOf for a hand-written part.
+func playerKind(caps part.Capabilities, create func() part.Player) func(string) game.Player {
+	kind := part.NewKind(caps, create)
+	return func(string) game.Player { return kind }
+}
+
+// roomKind is game.RoomOf for a hand-written part.
+func roomKind(caps part.Capabilities, create func() part.Room) func(string) game.Room {
+	kind := part.NewKind(caps, create)
+	return func(string) game.Room { return kind }
+}
+
 func players(call func(p *probe, c *part.Context, m *part.Message)) game.Game {
 	return game.Game{Name: "probe", HasTopic: game.AnyTopic,
-		Player: func(string) game.Player { return &probe{call: call} }}
+		Player: playerKind(part.Capabilities{}, func() part.Player { return &probe{call: call} })}
 }
 
 // tb is a testing.TB that records failures instead of failing.
@@ -150,7 +163,7 @@ func TestAPanicCostsOneMessage(t *testing.T) {
 }
 
 func TestAPanicUndoesMembership(t *testing.T) {
-	g := game.Game{Name: "probe", Room: func(string) game.Room {
+	g := game.Game{Name: "probe", Room: roomKind(part.Capabilities{}, func() part.Room {
 		return &probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			c.Roster.Each(func(name string) bool { return c.Leave(name) })
 			c.Join()
@@ -158,7 +171,7 @@ func TestAPanicUndoesMembership(t *testing.T) {
 				panic("on purpose")
 			}
 		}}
-	}}
+	})}
 
 	w := New(t, g)
 	w.Player("ann").OK("probe:x", "a", nil)
@@ -176,7 +189,7 @@ func TestAPanicUndoesMembership(t *testing.T) {
 func TestCallsEndByTheirDeadline(t *testing.T) {
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) game.Player {
+	g.Player = playerKind(part.Capabilities{}, func() part.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			switch m.Event {
 			case "never":
@@ -188,7 +201,7 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 				c.Call(part.Address{Player: "bob", Topic: "probe:x"}, m.Event[5:], nil, "tag")
 			}
 		}}, func(_ *part.Context, what string) { heard = append(heard, what) }}
-	}
+	})
 
 	w := New(t, g)
 	ann := w.Player("ann")
@@ -216,7 +229,7 @@ func TestCallsEndByTheirDeadline(t *testing.T) {
 func TestTimersFireInOrder(t *testing.T) {
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) game.Player {
+	g.Player = playerKind(part.Capabilities{}, func() part.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, _ *part.Message) {
 			c.After("b", 2*time.Second)
 			c.After("a", time.Second)
@@ -230,7 +243,7 @@ func TestTimersFireInOrder(t *testing.T) {
 				c.After("a2", time.Second)
 			}
 		}}
-	}
+	})
 
 	w := New(t, g)
 	w.Player("ann").OK("probe:x", "a", nil)
@@ -252,7 +265,7 @@ func (g *guard) Down(c *part.Context, d part.Down) {
 func TestMonitors(t *testing.T) {
 	var kept uint64
 	g := game.Game{Name: "probe", HasTopic: game.AnyTopic,
-		Player: func(string) game.Player {
+		Player: playerKind(part.Capabilities{}, func() part.Player {
 			return &guard{probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 				switch m.Event {
 				case "watch":
@@ -266,7 +279,7 @@ func TestMonitors(t *testing.T) {
 					c.Demonitor(kept)
 				}
 			}}}
-		}}
+		})}
 
 	w := New(t, g)
 	ann := w.Player("ann")
@@ -292,7 +305,7 @@ func TestTasks(t *testing.T) {
 	tries := 0
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) game.Player {
+	g.Player = playerKind(part.Capabilities{}, func() part.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) {
 			if m.Event == "stop" {
 				c.StopTask("flaky")
@@ -302,7 +315,7 @@ func TestTasks(t *testing.T) {
 				c.Fail(protocol.CodeNotFound, "%v", err)
 			}
 		}}, func(_ *part.Context, what string) { heard = append(heard, what) }}
-	}
+	})
 
 	tasks := map[string]*part.Task{
 		"flaky": {Tries: 3, Pause: time.Second, Run: func(_ context.Context, arg part.Payload) (part.Payload, error) {
@@ -315,7 +328,7 @@ func TestTasks(t *testing.T) {
 		"broken": {Run: func(context.Context, part.Payload) (part.Payload, error) { panic("on purpose") }},
 	}
 
-	g.Room = func(string) game.Room { return taskList{tasks: tasks} }
+	g.Room = roomKind(part.Capabilities{Tasks: tasks}, func() part.Room { return part.Stateless{} })
 	w := New(t, g)
 	ann := w.Player("ann")
 	ann.Refused(protocol.CodeNotFound, "probe:x", "nothing", nil)
@@ -344,7 +357,7 @@ func TestTasks(t *testing.T) {
 }
 
 func TestExpiry(t *testing.T) {
-	g := game.Game{Name: "probe", Room: func(string) game.Room {
+	g := game.Game{Name: "probe", Room: roomKind(part.Capabilities{}, func() part.Room {
 		return &probe{call: func(p *probe, c *part.Context, m *part.Message) {
 			p.n++
 			c.Changed()
@@ -352,7 +365,7 @@ func TestExpiry(t *testing.T) {
 			c.ExpireAfter(time.Minute)
 			c.Reply(part.NewMap().Int("n", p.n))
 		}}
-	}}
+	})}
 
 	w := New(t, g)
 	ann := w.Player("ann")
@@ -378,11 +391,3 @@ func TestUnknownTopics(t *testing.T) {
 		ann.Refused(protocol.CodeNotFound, topic, "x", nil)
 	}
 }
-
-// taskList is a part that only has tasks.
-type taskList struct {
-	part.Room
-	tasks map[string]*part.Task
-}
-
-func (l taskList) Task(name string) *part.Task { return l.tasks[name] }

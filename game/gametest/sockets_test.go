@@ -19,7 +19,8 @@ func (attentive) Connected(c *part.Context, player string, isConnected bool) {
 func (attentive) Left(c *part.Context, player string) { c.Broadcast("left", nil, part.Except(player)) }
 
 func TestSockets(t *testing.T) {
-	w := New(t, game.Game{Name: "probe", Room: func(string) game.Room { return attentive{} }})
+	w := New(t, game.Game{Name: "probe",
+		Room: roomKind(part.Capabilities{WatchesConnections: true}, func() part.Room { return attentive{} })})
 	ann := w.Player("ann")
 	bob := w.Player("bob")
 	ann.OK("probe:x", "join", nil)
@@ -41,10 +42,10 @@ func TestSockets(t *testing.T) {
 func TestFind(t *testing.T) {
 	var heard []string
 	g := players(nil)
-	g.Player = func(string) game.Player {
+	g.Player = playerKind(part.Capabilities{}, func() part.Player {
 		return hearing{&probe{call: func(_ *probe, c *part.Context, m *part.Message) { c.Find(m.Event, m.Event) }},
 			func(_ *part.Context, what string) { heard = append(heard, what) }}
-	}
+	})
 	w := New(t, g)
 	ann := w.Player("ann")
 	bob := w.Player("bob")

@@ -150,7 +150,7 @@ func TestTimersAndOutcomesWaitForAVersionThatCanReadTheState(t *testing.T) {
 	w.Faults(nil)
 
 	for _, version := range []func(string) game.Room{game.RoomOf[string](), good} {
-		w.games["r"].Room = func(id string) part.Room { return version(id) }
+		w.games["r"].Room = func(id string) part.RoomKind { return version(id) }
 		w.Crash(game.Address{Topic: "r:"})
 		w.Advance(time.Minute)
 	}

@@ -22,7 +22,6 @@ import (
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
-	"gamed/protocol"
 )
 
 // World is a node without a network. It has games, players, rooms and a fake clock. The clock moves with [World.Advance], and while a call
@@ -68,7 +67,7 @@ type scheduledEvent struct {
 // maxSteps stops a test in which messages cause each other for ever.
 const maxSteps = 5_000_000
 
-// New creates a world with these games. The test fails when two games have the same name, or one has a name that the server refuses.
+// New creates a world with these games. The test fails if a server would not start with them, for example because two have the same name.
 func New(t testing.TB, games ...game.Game) *World {
 	t.Helper()
 	w := &World{tb: t, cluster: "gamed", games: map[string]*part.Game{}, gate: tally.NewGate(), players: map[string]*Player{},
@@ -112,8 +111,11 @@ func (w *World) setGames(games []game.Game) {
 	w.tb.Helper()
 	clear(w.games)
 	for _, g := range catalog.Of(games...) {
-		if !protocol.ValidGame(g.Name) || g.Name == "player" || w.games[g.Name] != nil {
-			w.tb.Fatalf("gametest: game %q needs a name of its own: 1–32 of a-z, 0-9 and -, and not player", g.Name)
+		if err := g.Validate(); err != nil {
+			w.tb.Fatalf("gametest: %v", err)
+		}
+		if w.games[g.Name] != nil {
+			w.tb.Fatalf("gametest: game %q is registered twice", g.Name)
 		}
 		w.games[g.Name] = &g
 	}

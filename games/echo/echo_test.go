@@ -44,7 +44,7 @@ func TestAllocatesNothing(t *testing.T) {
 	c := new(part.Context)
 	m := &part.Message{Event: "x", Payload: part.NewMap().Int("a", 1).Payload(), From: part.Address{Player: "ann", Topic: Topic}, Client: true}
 	var n int
-	echo := g.Player("")
+	echo := g.Player("").New()
 	got := testing.AllocsPerRun(1000, func() {
 		*c.Begin() = part.Frame{Message: m, Wants: true}
 		echo.Call(c, m)

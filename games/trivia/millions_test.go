@@ -10,7 +10,6 @@ import (
 
 	"gamed/game"
 	"gamed/games/bank"
-	"gamed/internal/branch"
 	"gamed/internal/part"
 	"gamed/internal/testkit/tier"
 	"gamed/protocol"
@@ -56,7 +55,11 @@ func withStands() game.Game {
 	g := Game()
 	stands := game.Branched(game.Game{Name: g.Name, Room: g.Room, Player: game.PlayerOf(game.On("roar", (*stand).roar))})
 	contestants := g.Player
-	g.Player = func(id string) game.Player { return &either{contestants(id).(branch.PlayerPart), stands.Player(id)} }
+	g.Player = func(id string) game.Player {
+		return part.NewKind(*contestants(id).Capabilities(), func() part.Player {
+			return &either{Player: contestants(id).New(), stand: stands.Player(id).New()}
+		})
+	}
 	return g
 }
 
@@ -203,7 +206,7 @@ func simulate(t *testing.T, seed uint64, branches, size int) {
 
 // either is a contestant, but lets a stand handle the event roar.
 type either struct {
-	branch.PlayerPart
+	part.Player
 	stand part.Player
 }
 
@@ -211,6 +214,6 @@ func (e *either) Call(c *part.Context, m *part.Message) {
 	if m.Event == "roar" {
 		e.stand.Call(c, m)
 	} else {
-		e.PlayerPart.Call(c, m)
+		e.Player.Call(c, m)
 	}
 }

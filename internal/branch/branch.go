@@ -16,11 +16,9 @@ package branch
 
 import (
 	"strconv"
-	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
-	"gamed/internal/part"
 	"gamed/protocol"
 )
 
@@ -46,48 +44,4 @@ func (p Location) branchTopic(branch int) string { return p.Lead + "." + strconv
 
 func (p Location) branchOfPlayer(player string) int {
 	return int(xxhash.Sum64String(player) % uint64(p.Branches))
-}
-
-// branchQueryEvent is the event with which a client asks for the topic of its branch.
-const branchQueryEvent = "branch"
-
-// PlayerPart is what a Player needs of the game's player part.
-type PlayerPart interface {
-	part.Player
-	part.Reader
-	part.Tasker
-	part.Joiner
-	part.InPlayer
-	part.Noticed
-	part.Follower
-	part.Answered
-	part.Timed
-	part.Deliverer
-	part.Downed
-	part.Leaver
-	part.Expirer
-	part.Describer
-}
-
-// Player runs the game's player part only in the player's own branch. Otherwise a player would have one try in each.
-type Player struct {
-	PlayerPart
-	Location Location
-}
-
-// Call implements part.Player.
-func (p *Player) Call(c *part.Context, m *part.Message) {
-	own := p.Location.branchOfPlayer(c.Me.Player)
-	isForLead := m.Client && !p.Location.isBranch() && m.Event != part.JoinEvent
-	switch {
-	case m.Client && m.Event == branchQueryEvent:
-		c.Reply(part.NewMap().Text("topic", p.Location.branchTopic(own)))
-	case own == p.Location.Branch:
-		p.PlayerPart.Call(c, m)
-	case isForLead && !strings.HasPrefix(m.Event, "."):
-		c.Forward()
-	default:
-		c.Fail(protocol.CodeForbidden, "this room has branches: your topic is %s, as the event %s tells",
-			p.Location.branchTopic(own), branchQueryEvent)
-	}
 }

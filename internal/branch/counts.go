@@ -116,7 +116,7 @@ func (r *Room) handleSumRequest(c *part.Context, followerName string, request *s
 	return true
 }
 
-// Collected implements part.Collected.
+// Collected implements part.Room.
 func (r *Room) Collected(c *part.Context, key string, t part.Tally, missing part.Uncounted) {
 	n, ok := loadFromTable[pendingSum](c, pendingSumsTable, key)
 	switch {
@@ -253,7 +253,7 @@ func (r *Room) excludeTimedOutFollowers(c *part.Context, n *pendingSum) {
 	waited := time.Duration(n.Waited) * beatInterval
 	for _, name := range r.awaitedFollowers(n) {
 		p := r.Followers[name]
-		timeout := r.Patience()
+		timeout := r.innerCaps.TallyTimeout
 		if c.At.Sub(p.Seen) <= timeout { // this island may be waiting for silent partitions, and then for a branch
 			timeout *= 3
 		}
@@ -296,7 +296,7 @@ func (r *Room) deliverFinishedSum(c *part.Context, n *pendingSum) {
 	c.Outcome().FlushFirst = c.Outcome().FlushFirst || !n.Request.IsPeek // as in a room without branches
 	if r.isLeadOfRoomTree() {
 		r.TotalMembers = r.countSubtreeMembers(c)
-		r.runGameHandler(c, func() { r.RoomPart.Collected(c, n.Request.pendingSumKey(), n.Tally, n.Missing) })
+		r.runGameHandler(c, func() { r.inner.Collected(c, n.Request.pendingSumKey(), n.Tally, n.Missing) })
 		return
 	}
 	r.queueReportToParent(c, report{Sum: &n.roundSum})

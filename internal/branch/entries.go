@@ -15,7 +15,7 @@ func (r *Room) replicateHandlerEffects(c *part.Context, firstEffect int) {
 	out := c.Outcome()
 	var entry logEntry
 	if out.Changed {
-		r.Game = r.RoomPart.Snapshot(nil)
+		r.Game = r.inner.Snapshot(nil)
 		entry.State = r.Game
 	}
 
@@ -101,7 +101,7 @@ func (r *Room) appendLogEntry(c *part.Context, entry logEntry) {
 // ensureSnapshotEntry makes the log end with a snapshot. It returns the position before it, where a follower continues after a gap.
 func (r *Room) ensureSnapshotEntry(c *part.Context) (positionBefore int64) {
 	if r.SnapshotRange[1] != r.EntryLog.endPosition() || len(r.EntryLog.IDs) == 0 {
-		entry := logEntry{IsSnapshot: true, State: r.RoomPart.Snapshot(nil)}
+		entry := logEntry{IsSnapshot: true, State: r.inner.Snapshot(nil)}
 		if value, ok := loadFromTable[[]byte](c, lastTable, "share"); ok {
 			entry.Steps = []step{{Share: value}}
 		}
@@ -213,12 +213,11 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 }
 
 // noticeForOwnMembers makes a notice anew if it is the game's brief. Only this branch knows when its round opened, on its players' clock.
-func (r *Room) noticeForOwnMembers(c *part.Context, notice *push) (payload part.Payload) {
-	if notice.Event != r.BriefEvent() {
+func (r *Room) noticeForOwnMembers(c *part.Context, notice *push) part.Payload {
+	if notice.Event != r.innerCaps.BriefEvent {
 		return notice.Payload
 	}
-	r.withGlobalRosterAndClock(c, func() { payload = r.Brief(c) })
-	return payload
+	return r.Brief(c)
 }
 
 // rejectRoomWideChangesOnFollower undoes a follower's handler that did more than concern its own members. The next log entry would

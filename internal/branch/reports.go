@@ -63,7 +63,7 @@ func (r *Room) passForwardedMessageToGame(c *part.Context, m *part.Message) erro
 	forwarded, err := decode[forwardedMessage](m.Payload)
 	if err == nil {
 		c.Message = &part.Message{Event: forwarded.Event, Payload: forwarded.Payload, From: forwarded.From, Once: true}
-		r.runGameHandler(c, func() { r.RoomPart.Call(c, c.Message) })
+		r.runGameHandler(c, func() { r.inner.Call(c, c.Message) })
 	}
 	return err
 }
@@ -87,7 +87,7 @@ func (r *Room) passIslandReplyToGame(c *part.Context, m *part.Message) error {
 	a, err := decode[islandReply](m.Payload)
 	if call := r.PendingCalls[a.ID]; call.Answer != nil {
 		c.Message = nil // an answer has none
-		r.runGameHandler(c, func() { r.RoomPart.Answered(c, string(call.Tag), call.Answer.Code, call.Answer.Payload) })
+		r.runGameHandler(c, func() { r.inner.Answered(c, string(call.Tag), call.Answer.Code, call.Answer.Payload) })
 		c.Message = m
 		c.Outcome().IsUnknown = false
 	}
@@ -155,7 +155,7 @@ func describeIsland(name string, p *peer) part.Island {
 	return part.Island{Name: name, Players: p.Members, Delay: p.Delay, Seen: p.Seen, IsCounted: p.isCounted()}
 }
 
-// Status implements part.Watched.
+// Status implements part.Room.
 func (r *Room) Status() part.Status {
 	if r.location.isBranch() {
 		return part.Status{}
@@ -163,7 +163,7 @@ func (r *Room) Status() part.Status {
 
 	status := part.Status{WaitingSince: r.WaitingSince, WaitsFor: r.WaitsFor}
 	if r.isLeadOfRoomTree() && r.WaitingSince.IsZero() {
-		status = r.RoomPart.Status()
+		status = r.inner.Status()
 	}
 	status.Members = r.TotalMembers
 	status.Islands = r.listIslands()

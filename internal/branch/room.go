@@ -8,50 +8,48 @@ import (
 	"gamed/protocol"
 )
 
-// RoomPart is what a Room needs of the game's room part.
-type RoomPart interface {
-	part.Room
-	part.Reader
-	part.Tasker
-	part.Viewer
-	part.Timed
-	part.Ticker
-	part.Answered
-	part.Deliverer
-	part.Downed
-	part.Leaver
-	part.Collected
-	part.Impatient
-	part.Reteller
-	part.Briefer
-	part.StoppageWatcher
-	part.Watched
-	part.Replayer
-	part.Expirer
-	part.Upgrader
-	part.Describer
+// RoomKind wraps a game's kind of room, for a topic with branches.
+type RoomKind struct {
+	Inner    part.RoomKind
+	Location Location
+}
 
-	// Prize returns the most money that the room's state promises.
-	Prize() int64
+// Capabilities implements part.Kind. It starts from a copy of the game's capabilities, so it cannot omit one.
+func (k RoomKind) Capabilities() *part.Capabilities {
+	inner := k.Inner.Capabilities()
+	caps := *inner
+	caps.IsBranched = true
+	caps.WatchesStoppages = true // a follower reports them to its parent
+	caps.HasOnClose = inner.HasOnClose && !k.Location.isBranch()
+	caps.CheckOutcome = func(event string, sent part.Payload) (ignored int, ok bool) {
+		if inner.CheckOutcome != nil {
+			ignored, ok = inner.CheckOutcome(event, sent)
+		}
+		return ignored, ok || event == answerEvent
+	}
+	return &caps
+}
+
+// New implements part.Kind.
+func (k RoomKind) New() part.Room {
+	inner := k.Inner.New()
+	if k.Location.isBranch() { // so that OnCreate does not run here. Until the first log entry a branch has the zero state
+		_ = inner.Restore(inner.Snapshot(nil)) // a part can read its own snapshot
+	}
+	return &Room{
+		inner:     inner,
+		innerCaps: k.Inner.Capabilities(),
+		location:  k.Location,
+		state:     state{Followers: map[string]*peer{}, PendingCalls: map[int64]pendingIslandCall{}},
+	}
 }
 
 // Room is a lead, a head or a branch. The topic says whether it is a branch. A bridge makes a head of a lead that has not begun.
 type Room struct {
-	RoomPart
-	location Location
+	inner     part.Room // not embedded, so that a new hook does not compile until Room handles it
+	innerCaps *part.Capabilities
+	location  Location
 	state
-}
-
-// NewRoom wraps a room part without state.
-func NewRoom(location Location, game RoomPart) *Room {
-	if location.isBranch() { // so that OnCreate does not run here. Until the first log entry a branch has the zero state
-		_ = game.Restore(game.Snapshot(nil)) // a part can read its own snapshot
-	}
-	return &Room{
-		RoomPart: game,
-		location: location,
-		state:    state{Followers: map[string]*peer{}, PendingCalls: map[int64]pendingIslandCall{}},
-	}
 }
 
 // state is what a Room saves. Its keys are stored, so a renamed field keeps its old key in a tag.
@@ -117,10 +115,10 @@ const (
 	followerExpiry    = 7 * 24 * time.Hour // a follower that gets no log entry for so long is deleted
 )
 
-// Snapshot implements part.Stater.
+// Snapshot implements part.Room.
 func (r *Room) Snapshot(dst []byte) []byte { return append(dst, encode(&r.state)...) }
 
-// Restore implements part.Stater.
+// Restore implements part.Room.
 func (r *Room) Restore(b []byte) (err error) {
 	if r.state, err = decode[state](b); err != nil || len(r.Game) == 0 {
 		return err
@@ -131,10 +129,10 @@ func (r *Room) Restore(b []byte) (err error) {
 // restoreGameState restores the state twice. Another version may have written other bytes for it. A follower's next handler would then seem
 // to have changed it, and be refused.
 func (r *Room) restoreGameState(snapshot []byte) error {
-	if err := r.RoomPart.Restore(snapshot); err != nil {
+	if err := r.inner.Restore(snapshot); err != nil {
 		return err
 	}
-	return r.RoomPart.Restore(r.RoomPart.Snapshot(nil))
+	return r.inner.Restore(r.inner.Snapshot(nil))
 }
 
 func (r *Room) isLeadOfRoomTree() bool { return !r.location.isBranch() && r.Origin == 0 }
@@ -143,6 +141,8 @@ func (r *Room) isLeadOfRoomTree() bool { return !r.location.isBranch() && r.Orig
 func (r *Room) Call(c *part.Context, m *part.Message) {
 	var err error
 	switch fromRoom := m.From.Player == ""; {
+	case r.innerCaps.OpenedByLobby: // this wrapper's own state would make the room look opened
+		err = codedError{code: protocol.CodeNotFound, text: "only a lobby opens rooms of this kind, and it opens none with branches"}
 	case m.Event == batchEvent && fromRoom:
 		err = r.handleBatchFromPeer(c, m)
 	case m.Client && !r.location.isBranch() && strings.HasPrefix(m.Event, bridgePrefix):
@@ -154,7 +154,7 @@ func (r *Room) Call(c *part.Context, m *part.Message) {
 	case m.Once && m.Event == answerEvent && fromRoom:
 		err = r.passIslandReplyToGame(c, m)
 	default:
-		r.runGameHandler(c, func() { r.RoomPart.Call(c, m) })
+		r.runGameHandler(c, func() { r.inner.Call(c, m) })
 		if c.Outcome().Undone(m) {
 			return
 		}
@@ -220,7 +220,7 @@ func (r *Room) runGameHandlerAndFlush(c *part.Context, handle func()) {
 	r.flushToPeers(c)
 }
 
-// Timer implements part.Timed.
+// Timer implements part.Room.
 func (r *Room) Timer(c *part.Context, name string) {
 	switch name {
 	case beatTimer:
@@ -232,7 +232,7 @@ func (r *Room) Timer(c *part.Context, name string) {
 		r.beginTallySum(c, sumRequest{Round: r.OpenRound, IsPeek: true})
 	case retryTimer:
 	default:
-		r.runGameHandler(c, func() { r.RoomPart.Timer(c, name) })
+		r.runGameHandler(c, func() { r.inner.Timer(c, name) })
 	}
 	r.flushToPeers(c)
 }
@@ -302,81 +302,86 @@ func (p *peer) liveMemberCount(now time.Time) int {
 	return p.Members
 }
 
-// Tick implements part.Ticker.
-func (r *Room) Tick(c *part.Context) { r.runGameHandlerAndFlush(c, func() { r.RoomPart.Tick(c) }) }
+// Tick implements part.Room.
+func (r *Room) Tick(c *part.Context) { r.runGameHandlerAndFlush(c, func() { r.inner.Tick(c) }) }
 
-// Hears implements part.Reader.
-func (r *Room) Hears(event string, sent part.Payload) (ignored int, ok bool) {
-	ignored, ok = r.RoomPart.Hears(event, sent)
-	return ignored, ok || event == answerEvent
-}
-
-// Delivered implements part.Deliverer.
+// Delivered implements part.Room.
 func (r *Room) Delivered(c *part.Context, d *part.Delivery) {
 	if d.Event != answerEvent {
-		r.runGameHandlerAndFlush(c, func() { r.RoomPart.Delivered(c, d) })
+		r.runGameHandlerAndFlush(c, func() { r.inner.Delivered(c, d) })
 	} else if a, err := decode[islandReply](d.Payload); err == nil { // the call ends, also if the game's handler has failed
 		delete(r.PendingCalls, a.ID)
 		c.Changed()
 	}
 }
 
-// Down implements part.Downed.
+// Down implements part.Room.
 func (r *Room) Down(c *part.Context, d part.Down) {
-	r.runGameHandlerAndFlush(c, func() { r.RoomPart.Down(c, d) })
+	r.runGameHandlerAndFlush(c, func() { r.inner.Down(c, d) })
 }
 
-// Left implements part.Leaver.
+// Left implements part.Room.
 func (r *Room) Left(c *part.Context, player string) {
-	r.runGameHandlerAndFlush(c, func() { r.RoomPart.Left(c, player) })
+	r.runGameHandlerAndFlush(c, func() { r.inner.Left(c, player) })
 }
 
-// HasOnClose implements part.Expirer. Only the lead may pay out what the room owes.
-func (r *Room) HasOnClose() bool { return r.isLeadOfRoomTree() && r.RoomPart.HasOnClose() }
+// Connected implements part.Room.
+func (r *Room) Connected(c *part.Context, player string, isConnected bool) {
+	r.runGameHandlerAndFlush(c, func() { r.inner.Connected(c, player, isConnected) })
+}
 
-// Expiring implements part.Expirer.
+// Expiring implements part.Room. Only the lead may pay out what the room owes.
 func (r *Room) Expiring(c *part.Context) {
 	if r.isLeadOfRoomTree() {
-		r.runGameHandlerAndFlush(c, func() { r.RoomPart.Expiring(c) })
+		r.runGameHandlerAndFlush(c, func() { r.inner.Expiring(c) })
 	}
 }
 
-// Upgrade implements part.Upgrader. A follower converts its copy of the state, and leaves all else to the lead.
+// Upgrade implements part.Room. A follower converts its copy of the state, and leaves all else to the lead.
 func (r *Room) Upgrade(c *part.Context) {
 	if r.isLeadOfRoomTree() {
-		r.runGameHandlerAndFlush(c, func() { r.RoomPart.Upgrade(c) })
+		r.runGameHandlerAndFlush(c, func() { r.inner.Upgrade(c) })
 		return
 	}
 
 	out := c.Outcome()
 	firstEffect := len(out.Effects)
-	r.withGlobalRosterAndClock(c, func() { r.RoomPart.Upgrade(c) })
+	r.withGlobalRosterAndClock(c, func() { r.inner.Upgrade(c) })
 	out.Effects = out.Effects[:firstEffect]
 
 	if out.Changed {
-		r.Game = r.RoomPart.Snapshot(nil)
+		r.Game = r.inner.Snapshot(nil)
 	}
 }
 
-// Retell implements part.Reteller.
+// Retell implements part.Room.
 func (r *Room) Retell(c *part.Context, round string) {
-	r.withGlobalRosterAndClock(c, func() { r.RoomPart.Retell(c, round) })
+	r.withGlobalRosterAndClock(c, func() { r.inner.Retell(c, round) })
 }
 
-// View implements part.Viewer.
+// View implements part.Room.
 func (r *Room) View(c *part.Context, player string) (view part.Payload) {
-	r.withGlobalRosterAndClock(c, func() { view = r.RoomPart.View(c, player) })
+	r.withGlobalRosterAndClock(c, func() { view = r.inner.View(c, player) })
 	return view
 }
 
-// AppendSync implements part.Viewer.
+// AppendSync implements part.Room.
 func (r *Room) AppendSync(dst []byte, c *part.Context, player string) (b []byte, scope part.Scope) {
-	r.withGlobalRosterAndClock(c, func() { b, scope = r.RoomPart.AppendSync(dst, c, player) })
+	r.withGlobalRosterAndClock(c, func() { b, scope = r.inner.AppendSync(dst, c, player) })
 	return b, scope
 }
 
-// Replay implements part.Replayer.
+// Replay implements part.Room.
 func (r *Room) Replay(c *part.Context, offset uint64, event string, old part.Payload) (now part.Payload) {
-	r.withGlobalRosterAndClock(c, func() { now = r.RoomPart.Replay(c, offset, event, old) })
+	r.withGlobalRosterAndClock(c, func() { now = r.inner.Replay(c, offset, event, old) })
 	return now
 }
+
+// Brief implements part.Room.
+func (r *Room) Brief(c *part.Context) (notice part.Payload) {
+	r.withGlobalRosterAndClock(c, func() { notice = r.inner.Brief(c) })
+	return notice
+}
+
+// Prize implements part.Room.
+func (r *Room) Prize() int64 { return r.inner.Prize() }

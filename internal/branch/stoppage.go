@@ -13,13 +13,13 @@ import (
 // reportTTL is how long a parent believes that a follower is stopped, or still playing. The follower may be lost meanwhile.
 const reportTTL = 3 * beatInterval
 
-// WatchesStoppages implements part.StoppageWatcher.
-func (*Room) WatchesStoppages() bool { return true }
-
-// Stoppage implements part.StoppageWatcher.
+// Stoppage implements part.Room.
 func (r *Room) Stoppage(c *part.Context, s part.Stoppage) {
 	if r.isLeadOfRoomTree() {
-		r.runGameHandlerAndFlush(c, func() { r.RoomPart.Stoppage(c, s) })
+		if r.innerCaps.WatchesStoppages {
+			r.runGameHandler(c, func() { r.inner.Stoppage(c, s) })
+		}
+		r.flushToPeers(c)
 		return
 	}
 	r.IsStopped = !s.IsOver
@@ -27,8 +27,8 @@ func (r *Room) Stoppage(c *part.Context, s part.Stoppage) {
 	r.flushToPeers(c)
 }
 
-// HoldsClock implements part.ClockHolder: a follower's clock stands, or a sum is overdue.
-func (r *Room) HoldsClock() bool { return r.IsHeld }
+// HoldsClock implements part.Room: a follower's clock stands, or a sum is overdue.
+func (r *Room) HoldsClock() bool { return r.IsHeld || r.inner.HoldsClock() }
 
 func (r *Room) updateClockHold(c *part.Context) {
 	isHeld := !r.WaitingSince.IsZero()

@@ -43,7 +43,7 @@ func (r *Room) nextBatchFor(c *part.Context, peerName string, at logPosition) ch
 	})
 }
 
-// Answered implements part.Answered.
+// Answered implements part.Room.
 func (r *Room) Answered(c *part.Context, tag string, status protocol.Code, p part.Payload) {
 	switch kind, name, _ := strings.Cut(tag, " "); kind {
 	case batchEvent:
@@ -52,7 +52,7 @@ func (r *Room) Answered(c *part.Context, tag string, status protocol.Code, p par
 		id, _ := strconv.ParseInt(name, 10, 64) // this room has written it
 		r.queueReportToParent(c, report{Answer: &islandReply{ID: id, Code: status, Payload: p}})
 	default:
-		r.runGameHandler(c, func() { r.RoomPart.Answered(c, tag, status, p) })
+		r.runGameHandler(c, func() { r.inner.Answered(c, tag, status, p) })
 	}
 	r.flushToPeers(c)
 }

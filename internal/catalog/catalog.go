@@ -23,10 +23,10 @@ func convertGame(g game.Game) part.Game {
 		converted.HasTopic = func(id string) bool { return id == "" }
 	}
 	if g.Player != nil {
-		converted.Player = func(id string) part.Player { return g.Player(id) }
+		converted.Player = func(id string) part.PlayerKind { return g.Player(id) }
 	}
 	if g.Room != nil {
-		converted.Room = func(id string) part.Room { return g.Room(id) }
+		converted.Room = func(id string) part.RoomKind { return g.Room(id) }
 	}
 
 	for _, w := range g.Words {

@@ -86,7 +86,7 @@ func newTypeGenerator(games []part.Game, topics []string) (*typeGenerator, error
 }
 
 func (gen *typeGenerator) addTopic(g *part.Game, id, nameSuffix string, hasAnyID bool) (isAdded bool) {
-	if g.HasTopic != nil && !g.HasTopic(id) {
+	if !g.TopicExists(id) {
 		return false
 	}
 

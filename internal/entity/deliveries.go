@@ -33,7 +33,7 @@ func (r *Runtime) queueDurableMessage(w *shard.Worker, p *Part, e *part.Effect, 
 
 // receiverCompatibilityTerms finds out whether the receiver could execute a message if it ran on this node.
 func (r *Runtime) receiverCompatibilityTerms(e *part.Effect) deliver.Terms {
-	receiver := r.deps.newPartAt(e.Address)
+	receiver := r.deps.capabilitiesAt(e.Address)
 	ignored, err := checkReceivable(receiver, e.Event, e.Payload, part.ThisVersion)
 	if r.deps.ReportMistake != nil && errors.Is(err, part.ErrNoEvent) {
 		r.deps.ReportMistake(fmt.Sprintf("Deliver of %q to %v: %v: check the name, or add a game.Receive", e.Event, e.Address, err))
@@ -41,41 +41,40 @@ func (r *Runtime) receiverCompatibilityTerms(e *part.Effect) deliver.Terms {
 	return deliver.Terms{MayWait: receiver != nil && err == nil, ReceiverIgnores: ignored}
 }
 
-// newPartAt returns a blank part of this version of the game; nil: it has none at this address.
-func (d *Deps) newPartAt(a part.Address) part.Stater {
+// capabilitiesAt returns the capabilities of the part at an address, or nil if this version of the game has no part there.
+func (d *Deps) capabilitiesAt(a part.Address) *part.Capabilities {
 	name, id, _ := protocol.SplitTopic(a.Topic)
 	switch g := d.Games[name]; {
-	case g == nil || g.HasTopic != nil && !g.HasTopic(id):
+	case g == nil || !g.TopicExists(id):
 	case a.Player == "" && g.Room != nil:
-		return g.Room(id)
+		return g.RoomCapabilities(id)
 	case a.Player != "" && g.Player != nil:
-		return g.Player(id)
+		return g.PlayerCapabilities(id)
 	}
 	return nil
 }
 
 // CountIgnoredKeys returns how many keys in the payload of a message of Deliver would be lost if this version of the game executed it.
 func (d *Deps) CountIgnoredKeys(to part.Address, event string, payload part.Payload) int {
-	ignored, err := checkReceivable(d.newPartAt(to), event, payload, part.Backend)
+	ignored, err := checkReceivable(d.capabilitiesAt(to), event, payload, part.Backend)
 	if err != nil { // it would be refused
 		return 0
 	}
 	return ignored
 }
 
-func checkReceivable(impl part.Stater, event string, p part.Payload, origin part.Origin) (ignored int, err error) {
-	if reader, ok := impl.(part.Reader); ok {
-		return reader.Receives(event, p, origin)
+func checkReceivable(receiver *part.Capabilities, event string, p part.Payload, origin part.Origin) (ignored int, err error) {
+	if receiver == nil || receiver.CheckDelivery == nil {
+		return 0, nil
 	}
-	return 0, nil
+	return receiver.CheckDelivery(event, p, origin)
 }
 
 func hasOutcomeHandler(p *Part, event string, sent part.Payload) (ignored int, ok bool) {
-	if reader, ok := p.Impl.(part.Reader); ok {
-		return reader.Hears(event, sent)
+	if p.Caps.CheckOutcome == nil {
+		return 0, false
 	}
-	_, ok = p.Impl.(part.Deliverer)
-	return 0, ok
+	return p.Caps.CheckOutcome(event, sent)
 }
 
 // flushDurableMessages sends the messages that are due, and shows the stuck messages to operators.
@@ -130,7 +129,7 @@ func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, i
 	}
 
 	f := r.Begin(w, p)
-	ignored, err := checkReceivable(p.Impl, m.Event, m.Payload, origin)
+	ignored, err := checkReceivable(p.Caps, m.Event, m.Payload, origin)
 	switch {
 	case p.isUnreadable:
 		return cannotRead, true
@@ -216,11 +215,11 @@ func (r *Runtime) runOutcomeHandler(w *shard.Worker, m *deliver.Sent) deliver.Di
 
 	hasRunOnClose := r.isClosing(p) && r.Timers.Period(p.Scope(), actor.Closing) == 0
 	isKept := false
-	result := invokeEvenIfClosing(r, w, p, func(h part.Deliverer, c *part.Context) {
+	result := r.invokeEvenIfClosing(w, p, func(c *part.Context) {
 		if m.IsDurable {
 			c.Durable()
 		}
-		h.Delivered(c, &m.Delivery)
+		p.Impl().Delivered(c, &m.Delivery)
 		isKept = c.Outcome().IsDeadLetter
 	})
 

@@ -95,11 +95,11 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 		case t.Name == actor.Closing || t.Name == actor.Expiry:
 			p.HasExpired = p.HasExpired || t.Name == actor.Expiry && t.Period > 0
 			result = resultUnknown
-			if needsOnClose := t.Name == actor.Closing || r.Timers.Has(t.Scope, actor.NeedsOnClose); !needsOnClose || hasOnClose(p) {
+			if needsOnClose := t.Name == actor.Closing || r.Timers.Has(t.Scope, actor.NeedsOnClose); !needsOnClose || p.Caps.HasOnClose {
 				result = r.closeAndDeletePart(w, p)
 			}
 		case !r.deliveries.IsFull():
-			result = invoke(r, w, p, func(h part.Timed, c *part.Context) { h.Timer(c, t.Name) })
+			result = r.invoke(w, p, func(c *part.Context) { p.Impl().Timer(c, t.Name) })
 		}
 
 		if result != resultDone {
@@ -125,8 +125,8 @@ func (r *Runtime) runAndRescheduleTick(w *shard.Worker, p *Part, t actor.Timer) 
 
 	r.isTicking = true
 	defer func() { r.isTicking = false }()
-	Invoke(r, w, p, func(h part.Ticker, c *part.Context) {
-		h.Tick(c)
+	r.Invoke(w, p, func(c *part.Context) {
+		p.Room.Tick(c)
 		c.Changed()
 	})
 }

@@ -90,7 +90,7 @@ func (r *Runtime) runAndCommitCall(w *shard.Worker, p *Part) *part.Outcome {
 	}
 
 	bytesBefore := r.stateBytes(p.Snapshot)
-	if failure := r.Run(w, p, func(c *part.Context) { p.Impl.Call(c, c.Message) }); failure != nil {
+	if failure := r.Run(w, p, func(c *part.Context) { p.Impl().Call(c, c.Message) }); failure != nil {
 		return r.failureOutcome(failure)
 	}
 
@@ -163,13 +163,15 @@ const (
 	resultUnknown               // this version of the game lacks the handler, or cannot read the state
 )
 
-// Invoke runs a handler of the interface T, for example part.Timed, and carries out its effects. It returns false if the handler failed
-// or cannot run; nothing was changed then. It returns true if p is nil, has been closed, or does not implement T.
-func Invoke[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) bool {
-	return invoke(r, w, p, handle) == resultDone
+// Invoke runs a hook that has no caller, and executes its effects. It returns false if the hook failed or cannot run; nothing was changed
+// then. It skips the hook and returns true if p is nil or has been closed.
+//
+// handle must read p.Player or p.Room itself, and not be a method value: a pending close or rollback replaces them before it runs.
+func (r *Runtime) Invoke(w *shard.Worker, p *Part, handle func(*part.Context)) bool {
+	return r.invoke(w, p, handle) == resultDone
 }
 
-func invoke[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) handlerResult {
+func (r *Runtime) invoke(w *shard.Worker, p *Part, handle func(*part.Context)) handlerResult {
 	if p == nil {
 		return resultDone
 	}
@@ -177,22 +179,19 @@ func invoke[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Co
 	if r.isClosing(p) { // OnClose pays out. A member who leaves now must not be paid again
 		return resultDone
 	}
-	return invokeEvenIfClosing(r, w, p, handle)
+	return r.invokeEvenIfClosing(w, p, handle)
 }
 
-func invokeEvenIfClosing[T any](r *Runtime, w *shard.Worker, p *Part, handle func(T, *part.Context)) handlerResult {
-	impl, ok := p.Impl.(T)
+func (r *Runtime) invokeEvenIfClosing(w *shard.Worker, p *Part, handle func(*part.Context)) handlerResult {
 	switch {
 	case p.isUnreadable:
 		return resultUnknown
-	case !ok:
-		return resultDone
 	case r.Quarantine.Remaining(w.Now()) > 0:
 		return resultFailed
 	}
 
 	r.Begin(w, p)
-	if r.Run(w, p, func(c *part.Context) { handle(impl, c) }) != nil {
+	if r.Run(w, p, handle) != nil {
 		return resultFailed
 	}
 
@@ -255,7 +254,7 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (f
 		r.deps.Audit(p, c)
 	}
 	if c.Outcome().Changed && !c.IsPendingInput() {
-		r.local.snapshot = p.Impl.Snapshot(r.local.snapshot[:0])
+		r.local.snapshot = p.Impl().Snapshot(r.local.snapshot[:0])
 	}
 	return nil
 }
@@ -281,7 +280,7 @@ func (r *Runtime) reportPanic(w *shard.Worker, p *Part, cause any) {
 // rollBackPart returns a part to its committed state. The effects of the handler have not been executed.
 func (r *Runtime) rollBackPart(p *Part) {
 	r.host.Undo()
-	p.Impl = p.NewImpl()
+	p.Reset()
 	if p.HasSnapshot {
 		r.RestorePart(p, p.Snapshot)
 	}

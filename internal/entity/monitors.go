@@ -45,7 +45,9 @@ func (r *Runtime) runDueDownHandlers(w *shard.Worker) {
 		if !ok {
 			return
 		}
-		switch invoke(r, w, r.PartOf(scope), func(h part.Downed, c *part.Context) { h.Down(c, d) }) {
+
+		p := r.PartOf(scope)
+		switch r.invoke(w, p, func(c *part.Context) { p.Impl().Down(c, d) }) {
 		case resultFailed:
 			r.Monitors.Requeue(&r.local.Change, scope, d, r.nextHandlerRetryTime(w))
 		case resultUnknown:

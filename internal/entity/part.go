@@ -14,8 +14,10 @@ import (
 // Part is a game's code and state inside an entity, for example the player's side of `trivia:friday`.
 type Part struct {
 	Topic       string
-	Impl        part.Player // a part.Room has the same methods
-	Snapshot    []byte      // the committed state, if HasSnapshot
+	Player      part.Player // nil in a room
+	Room        part.Room   // nil in a player
+	Caps        *part.Capabilities
+	Snapshot    []byte // the committed state, if HasSnapshot
 	HasSnapshot bool
 
 	isRoom       bool
@@ -33,40 +35,72 @@ type Part struct {
 // NewPlayerPart makes a player part without state.
 func NewPlayerPart(g *part.Game, topic string) *Part {
 	p := &Part{Topic: topic, game: g}
-	p.Impl = p.NewImpl()
+	p.Reset()
 	return p
 }
 
 // NewRoomPart makes a room part without state.
 func NewRoomPart(g *part.Game, topic string) *Part {
 	p := &Part{Topic: topic, game: g, isRoom: true}
-	p.Impl = p.NewImpl()
+	p.Reset()
 	return p
 }
 
 // NewPlaceholderPart makes the part for a saved state whose game or topic this version lacks. It keeps the state for a version that has
 // them.
 func NewPlaceholderPart(topic string, isRoom bool) *Part {
-	return &Part{Topic: topic, Impl: placeholderCode{}, game: &part.Game{}, isRoom: isRoom, isUnreadable: true}
+	p := &Part{Topic: topic, game: &part.Game{}, isRoom: isRoom}
+	p.markUnreadable()
+	return p
 }
 
-// placeholderCode is the code of a part that is unreadable.
-type placeholderCode struct{ part.Stateless }
-
-func (placeholderCode) Call(*part.Context, *part.Message) {}
+// markUnreadable replaces the game's code with a part that does nothing.
+func (p *Part) markUnreadable() {
+	p.isUnreadable = true
+	p.Caps = part.NoCapabilities
+	if p.isRoom {
+		p.Room = part.Stateless{}
+	} else {
+		p.Player = part.Stateless{}
+	}
+}
 
 var cannotRead = part.Failed(protocol.CodeUnavailable, -1, "this version of the game cannot read the saved state")
 
 // Game returns the part's game.
 func (p *Part) Game() *part.Game { return p.game }
 
-// NewImpl returns a new instance of the game's code, without state.
-func (p *Part) NewImpl() part.Player {
-	_, id, _ := protocol.SplitTopic(p.Topic)
+// Impl returns Player or Room, whichever the part is.
+func (p *Part) Impl() part.Part {
 	if p.isRoom {
-		return p.game.Room(id)
+		return p.Room
 	}
-	return p.game.Player(id)
+	return p.Player
+}
+
+// Reset replaces Player or Room with a new instance without state. It does not change Snapshot.
+func (p *Part) Reset() {
+	if p.isRoom {
+		kind := p.game.Room(p.id())
+		p.Room = kind.New()
+		p.Caps = kind.Capabilities()
+		return
+	}
+
+	kind := p.game.Player(p.id())
+	p.Player = kind.New()
+	p.Caps = kind.Capabilities()
+}
+
+// RoomCaps returns the capabilities of the room part of the same topic.
+func (p *Part) RoomCaps() *part.Capabilities { return p.game.RoomCapabilities(p.id()) }
+
+// PlayerCaps returns the capabilities of the player parts of the same topic.
+func (p *Part) PlayerCaps() *part.Capabilities { return p.game.PlayerCapabilities(p.id()) }
+
+func (p *Part) id() string {
+	_, id, _ := protocol.SplitTopic(p.Topic)
+	return id
 }
 
 // Scope names the part among the entity's timers and monitors. A room has one part, and so needs no name for it.
@@ -126,16 +160,15 @@ func (p *Part) Record(c *state.Change) {
 // RestorePart gives a blank part its saved state, and keeps snapshot. If the game cannot read it, the part refuses all calls, and the
 // state stays as it is.
 func (r *Runtime) RestorePart(p *Part, snapshot []byte) {
-	if err := restoreOrRecover(p.Impl, snapshot); err != nil {
-		p.Impl = placeholderCode{}
-		p.isUnreadable = true
+	if err := restoreOrRecover(p.Impl(), snapshot); err != nil {
+		p.markUnreadable()
 		r.reportUnreadableState(p, err.Error())
 	}
 	p.Snapshot = snapshot
 	p.HasSnapshot = true
 }
 
-func restoreOrRecover(impl part.Stater, snapshot []byte) (err error) {
+func restoreOrRecover(impl part.Part, snapshot []byte) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("panic: %v", cause)
@@ -174,13 +207,13 @@ func (r *Runtime) closeAndDeletePart(w *shard.Worker, p *Part) handlerResult {
 	switch {
 	case r.isClosing(p):
 		return resultDone
-	case hasOnClose(p) && r.deliveries.AwaitsOutcome(p.Topic):
+	case p.Caps.HasOnClose && r.deliveries.AwaitsOutcome(p.Topic):
 		r.Timers.CancelAll(p.Scope())
 		r.Timers.Hold(actor.Timer{Scope: p.Scope(), Name: actor.Closing, At: w.Now(), Period: RetryEvery})
 		return resultDone
 	}
 
-	result := invoke(r, w, p, part.Expirer.Expiring)
+	result := r.invoke(w, p, func(c *part.Context) { p.Impl().Expiring(c) })
 	r.closing = nil
 	if result == resultDone {
 		r.deletePartOrAwaitOutcomes(w, p)
@@ -188,17 +221,12 @@ func (r *Runtime) closeAndDeletePart(w *shard.Worker, p *Part) handlerResult {
 	return result
 }
 
-func hasOnClose(p *Part) bool {
-	last, ok := p.Impl.(part.Expirer)
-	return ok && last.HasOnClose()
-}
-
 // updateNeedsOnCloseMarker keeps the timer actor.NeedsOnClose up to date. It marks an expiring part that has an OnClose. Otherwise, after a
 // rollback to a version without OnClose, the part would expire and never pay out.
 func (r *Runtime) updateNeedsOnCloseMarker(w *shard.Worker, p *Part) {
 	const never = 100 * 365 * 24 * time.Hour
 	switch expires, hasMarker := r.Timers.Has(p.Scope(), actor.Expiry), r.Timers.Has(p.Scope(), actor.NeedsOnClose); {
-	case expires && !hasMarker && hasOnClose(p):
+	case expires && !hasMarker && p.Caps.HasOnClose:
 		r.Timers.Set(p.Scope(), actor.NeedsOnClose, w.Now().Add(never))
 		r.dirty |= dirtyTimers
 	case hasMarker && !expires:
@@ -222,7 +250,7 @@ func (r *Runtime) deletePartOrAwaitOutcomes(w *shard.Worker, p *Part) {
 	}
 
 	r.host.Deleted(w, p)
-	p.Impl = p.NewImpl()
+	p.Reset()
 	p.HasExpired = false
 	p.HasSnapshot = false
 	p.Snapshot = nil

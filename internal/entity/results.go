@@ -103,8 +103,8 @@ func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a 
 		return
 	}
 	p := r.PartOf(awaited.topic)
-	handle := func(h part.Answered, c *part.Context) { h.Answered(c, awaited.tag, a.Code, envelope.AnswerPayload(a)) }
-	if p == nil || invoke(r, w, p, handle) == resultUnknown {
+	handle := func(c *part.Context) { p.Impl().Answered(c, awaited.tag, a.Code, envelope.AnswerPayload(a)) }
+	if p == nil || r.invoke(w, p, handle) == resultUnknown {
 		r.scheduleFailure(w.Now().Add(upgradeRetryDelay), awaited)
 	}
 }

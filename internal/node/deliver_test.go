@@ -21,10 +21,15 @@ import (
 
 // gifts is a game in which every player and every room has coins and gives them to others.
 func gifts() part.Game {
-	return part.Game{Name: "gifts", Player: func(string) part.Player { return &purse{} }, Room: func(string) part.Room { return &purse{} }}
+	return part.Game{Name: "gifts",
+		Player: part.SingleKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Player { return &purse{} }),
+		Room:   part.SingleKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return &purse{} })}
 }
 
-type purse struct{ coins int64 }
+type purse struct {
+	part.NoHooks
+	coins int64
+}
 
 func (p *purse) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, p.coins) }
 

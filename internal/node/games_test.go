@@ -72,7 +72,10 @@ func (c *caller) eventsUntil(last string) (events string) {
 }
 
 // naive makes the mistakes of an author in good faith. It counts the calls that were not undone.
-type naive struct{ calls int64 }
+type naive struct {
+	part.NoHooks
+	calls int64
+}
 
 func (n *naive) Call(c *part.Context, m *part.Message) {
 	n.calls++
@@ -106,8 +109,10 @@ func (n *naive) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, n.c
 func (n *naive) Restore(b []byte) error     { return part.Payload(b).Decode(&n.calls) }
 
 func TestTheMistakesOfAGameDoNotReachItsClients(t *testing.T) {
-	n := startWith(t, part.Game{Name: "room", Room: func(string) part.Room { return &naive{} }},
-		part.Game{Name: "part", Player: func(string) part.Player { return &naive{calls: 1} }})
+	n := startWith(t, part.Game{Name: "room",
+		Room: part.SingleKind(part.Capabilities{}, func() part.Room { return &naive{} })},
+		part.Game{Name: "part",
+			Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &naive{calls: 1} })})
 	for _, topic := range []string{"room:", "part:"} {
 		ann := &caller{raw: rawDial(t, n, protocol.Hello{Name: topic[:4]})}
 		if topic == "room:" && !ann.want(protocol.CodeOK, topic, "join", nil).Has("offset") {

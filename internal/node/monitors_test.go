@@ -19,12 +19,15 @@ import (
 
 // tower is a game whose players and rooms monitor others and report what they hear.
 func tower() part.Game {
-	return part.Game{Name: "tower", Player: func(string) part.Player { return &lookout{} }, Room: func(string) part.Room { return &lookout{} }}
+	return part.Game{Name: "tower",
+		Player: part.SingleKind(part.Capabilities{Tasks: towerTasks}, func() part.Player { return &lookout{} }),
+		Room:   part.SingleKind(part.Capabilities{Tasks: towerTasks}, func() part.Room { return &lookout{} })}
 }
 
-type lookout struct{ heard int64 }
-
-func (*lookout) Task(name string) *part.Task { return towerTasks[name] }
+type lookout struct {
+	part.NoHooks
+	heard int64
+}
 
 func (l *lookout) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()

@@ -114,13 +114,11 @@ func New(opt Options) (_ *Node, err error) {
 	var words []part.Word
 	for i := range opt.Games {
 		g := &opt.Games[i]
-		switch {
-		case !protocol.ValidGame(g.Name) || g.Name == "player":
-			return nil, fmt.Errorf("game %q: the name must be 1–32 of a-z, 0-9 and -, and not player", g.Name)
-		case games[g.Name] != nil:
+		if err := g.Validate(); err != nil {
+			return nil, err
+		}
+		if games[g.Name] != nil {
 			return nil, fmt.Errorf("game %q is registered twice", g.Name)
-		case g.Player == nil && g.Room == nil:
-			return nil, fmt.Errorf("game %q has neither a player part nor a room part", g.Name)
 		}
 		games[g.Name] = g
 		words = append(words, g.Words...)

@@ -1,6 +1,10 @@
 package part
 
-import "reflect"
+import (
+	"cmp"
+	"maps"
+	"reflect"
+)
 
 // API describes what clients can do in a topic, for generated types. A nil type stands for an empty map.
 type API struct {
@@ -14,19 +18,29 @@ type API struct {
 // Signature has the types of a call's payload and answer.
 type Signature struct{ In, Out reflect.Type }
 
-// Describer is a part that knows its API.
-type Describer interface{ Describe(*API) }
-
 // Push is a push with the type of its payload. game.Event is one.
 type Push interface{ Declared() (string, reflect.Type) }
 
-// APIOf returns the API of a game's topic.
+// Handles reports whether there is a handler for a client's event.
+func (a *API) Handles(event string) bool {
+	_, ok := a.Calls[event]
+	return ok || a.IsOpen
+}
+
+// APIOf returns the API of a game's topic. The player part takes precedence, because it sees a client's events first.
 func APIOf(g *Game, id string) API {
-	api := API{Calls: map[string]Signature{}}
-	for _, p := range g.newParts(id) {
-		if d, ok := p.(Describer); ok {
-			d.Describe(&api)
-		}
+	room := g.RoomCapabilities(id).API
+	player := g.PlayerCapabilities(id).API
+
+	calls := map[string]Signature{}
+	maps.Copy(calls, room.Calls)
+	maps.Copy(calls, player.Calls)
+	return API{
+		Calls:   calls,
+		Join:    room.Join,
+		View:    cmp.Or(player.View, room.View),
+		Sync:    cmp.Or(player.Sync, room.Sync),
+		IsLobby: room.IsLobby,
+		IsOpen:  player.IsOpen,
 	}
-	return api
 }

@@ -29,19 +29,6 @@ type Stoppage struct {
 	Duration time.Duration // so far
 }
 
-// Optional interfaces of a room part, for the play clock.
-type (
-	// StoppageWatcher learns of the stoppages that players notice. The server then also watches the nodes between two countdowns.
-	StoppageWatcher interface {
-		WatchesStoppages() bool // false: Stoppage does nothing
-		Stoppage(c *Context, s Stoppage)
-	}
-	// ClockHolder stops the play clock for reasons of its own. The server asks after each message.
-	ClockHolder interface {
-		HoldsClock() bool
-	}
-)
-
 // AfterPlay (room part) is After on the play clock. The timer fires when d has been played, and the calls of that time are answered.
 func (c *Context) AfterPlay(name string, d time.Duration) {
 	c.addEffect(Effect{Kind: EffectPlayTimer, Name: name, After: d})

@@ -37,7 +37,7 @@ type Frame struct {
 	Rand       *rand.Rand
 	HasSession bool // player parts: the player is logged in
 	HasState   bool // the part has a committed state
-	IsTick     bool // the handler is Ticker.Tick
+	IsTick     bool // the handler is Room.Tick
 	IsInput    bool // the message is a client's cast to a room that ticks. The part's state may be ahead of its snapshot
 	IsUnsaved  bool // the store may lack the change that sent the message of Deliver
 	Cluster    Cluster

@@ -161,8 +161,8 @@ func (c *Context) KeepDeadLetter() { c.out.IsDeadLetter = true }
 //   - The receiver's version of the game does not know the message, but the sender's does: the message waits for an upgrade.
 //   - Any other code is a refusal. A panic counts as a refusal with [protocol.CodeInternal].
 //
-// A sender that is a [Deliverer] learns whether the message was executed or refused. After a refusal it can take the money back. For
-// other senders a refusal becomes a dead letter.
+// A sender with [Capabilities.CheckOutcome] learns whether the message was executed or refused. After a refusal it can take the money
+// back. For other senders a refusal becomes a dead letter.
 //
 // Messages to an unreachable receiver are limited, so that they do not fill the memory. When MaxDeliveries messages wait for it, a
 // command that would add one is answered busy, and all its changes are undone. Deliver panics when the payload is longer than
@@ -249,8 +249,8 @@ const MaxMonitors = 1024
 // ErrMonitors says that the entity has MaxMonitors monitors already.
 var ErrMonitors = errors.New("too many monitors")
 
-// Monitor tells the part once, through Downed, when another entity is down. A player is down when the session ends, whatever the topic of
-// the address. A room is down when it has no members, no state and no timers any more. Both are also down when an operator ends them,
+// Monitor tells the part once, through Part.Down, when another entity is down. A player is down when the session ends, whatever the topic
+// of the address. A room is down when it has no members, no state and no timers any more. Both are also down when an operator ends them,
 // when they are in quarantine, and when no node has their state any more. If the entity does not exist, it is down at once.
 //
 // An entity is not down when it moves, restarts after a panic, loses its worker, or when its copy takes over from a dead node. The
@@ -287,7 +287,7 @@ func (c *Context) addMonitorEffect(e Effect) (uint64, error) {
 	return e.Ref, nil
 }
 
-// Demonitor removes a monitor of this part. Downed is not called for it any more.
+// Demonitor removes a monitor of this part. Part.Down is not called for it any more.
 func (c *Context) Demonitor(ref uint64) { c.addEffect(Effect{Kind: EffectDemonitor, Ref: ref}) }
 
 func (c *Context) addEffect(e Effect) { c.out.Effects = append(c.out.Effects, e) }

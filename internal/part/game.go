@@ -1,6 +1,7 @@
 package part
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -16,11 +17,10 @@ type Game struct {
 	// HasTopic reports whether a topic with this id exists; the id is what follows the colon. nil: every well-formed id exists. Calls to
 	// other topics are answered not_found.
 	HasTopic func(id string) bool
-	// Player creates the part that runs in a player's entity for one topic. It must be cheap: a part that never calls Context.Changed is
-	// dropped after each message and created again for the next one.
-	Player func(id string) Player
-	// Room creates the part that all players of one topic share. It runs on one node.
-	Room func(id string) Room
+	// Player returns the kind of part that runs in a player's entity for one topic.
+	Player func(id string) PlayerKind
+	// Room returns the kind of part that all players of one topic share.
+	Room func(id string) RoomKind
 	// Guests are the events that a client with GuestRole may send; "*": all.
 	Guests []string
 	// Needs are the names of the games that this one sends messages to.
@@ -35,25 +35,28 @@ type Game struct {
 	Pushes []Push
 }
 
-// newParts returns new parts of a topic. The player part is the last one, because it sees a client's events first.
-func (g *Game) newParts(topicID string) (parts []Stater) {
-	if g.Room != nil {
-		parts = append(parts, g.Room(topicID))
+// TopicExists reports whether the game has a topic with this id.
+func (g *Game) TopicExists(id string) bool { return g.HasTopic == nil || g.HasTopic(id) }
+
+// PlayerCapabilities returns the capabilities of a topic's player part, or NoCapabilities if the game has no player part.
+func (g *Game) PlayerCapabilities(id string) *Capabilities {
+	if g.Player == nil {
+		return NoCapabilities
 	}
-	if g.Player != nil {
-		parts = append(parts, g.Player(topicID))
+	return g.Player(id).Capabilities()
+}
+
+// RoomCapabilities returns the capabilities of a topic's room part, or NoCapabilities if the game has no rooms.
+func (g *Game) RoomCapabilities(id string) *Capabilities {
+	if g.Room == nil {
+		return NoCapabilities
 	}
-	return parts
+	return g.Room(id).Capabilities()
 }
 
 // TaskOf returns the task of this name that one of the game's parts can start, or nil.
 func TaskOf(g *Game, id, name string) *Task {
-	for _, p := range g.newParts(id) {
-		if tasker, ok := p.(Tasker); ok && tasker.Task(name) != nil {
-			return tasker.Task(name)
-		}
-	}
-	return nil
+	return cmp.Or(g.RoomCapabilities(id).Tasks[name], g.PlayerCapabilities(id).Tasks[name])
 }
 
 // Task is a kind of slow work that runs outside the handlers: I/O, waiting, long computations. A node runs 64 tasks at a time and queues
@@ -81,173 +84,6 @@ type Task struct {
 	Again bool
 }
 
-// Player is a game's part in one player's entity, for one topic.
-type Player interface {
-	// Call handles a call or cast from the player's own client (m.Client) or from another entity. If the handler does not answer, fail,
-	// forward or defer, the caller gets an empty map.
-	Call(c *Context, m *Message)
-	Stater
-}
-
-// Room is the part of a game that all players of one topic share. It runs on one node, one message at a time.
-type Room interface {
-	Call(c *Context, m *Message)
-	Stater
-}
-
-// Stater is a part whose state the server can save and restore. The server sends the state to other nodes and to the
-// database, and restores it after a panic.
-type Stater interface {
-	// Snapshot appends the state to dst and returns the result. It must not keep dst.
-	Snapshot(dst []byte) []byte
-	// Restore replaces the state with one that Snapshot returned. It must not keep b.
-	Restore(b []byte) error
-}
-
-// Stateless is for parts without state: embed it instead of writing Snapshot and Restore.
-type Stateless struct{}
-
-// Snapshot appends nothing.
-func (Stateless) Snapshot(dst []byte) []byte { return dst }
-
-// Restore accepts anything.
-func (Stateless) Restore([]byte) error { return nil }
-
-// Optional interfaces of a part. A part that uses a Context method named here must implement the interface.
-type (
-	// Answered gets the answer to a call of Context.Call, or the result of a task of Context.Go. status is CodeOK, or why the call
-	// failed; p is then the failure. Every call gets an answer: at its deadline at the latest, with CodeUnavailable.
-	Answered interface {
-		Answered(c *Context, tag string, status protocol.Code, p Payload)
-	}
-	// Deliverer learns the outcome of each message that the part sent with Context.Deliver: once per message, and for one receiver in the
-	// order of sending. Without this method a refusal is a dead letter. When Delivered panics, the server calls it again a little later.
-	Deliverer interface {
-		Delivered(c *Context, d *Delivery)
-	}
-	// Reader says how this version of a part reads the payloads of Context.Deliver. ignored counts the keys whose values it would lose.
-	Reader interface {
-		// Receives is about a message to the part. The error is ErrNoEvent, or names a wrong value or a missing key.
-		Receives(event string, p Payload, origin Origin) (ignored int, err error)
-		// Hears is about the outcome of a message from the part. ok says that the part has a handler for it.
-		Hears(event string, sent Payload) (ignored int, ok bool)
-	}
-	// Tasker has the tasks that the part starts with Context.Go. A name must always give the same pointer, and nil if it is unknown.
-	Tasker interface {
-		Task(name string) *Task
-	}
-	// Joiner (player part) sees the room's answer to the client's join. If it answers, the client gets that instead.
-	Joiner interface {
-		SeesView() bool // false: Joined does nothing
-		Joined(c *Context, view Payload)
-	}
-	// Viewer (room part) shows a member the room's state. Its methods must not change the state, and actions on c have no effect.
-	Viewer interface {
-		// View returns the answer to join.
-		View(c *Context, player string) Payload
-		// SyncInterval is the shortest time between two ticks whose views are sent.
-		SyncInterval() time.Duration
-		Syncer
-	}
-	// Syncer keeps a view up to date in clients. Its methods must not change the state, and actions on c have no effect.
-	Syncer interface {
-		// IsSynced reports whether the part has synchronized state, which AppendSync encodes.
-		IsSynced() bool
-		AppendSync(dst []byte, c *Context, player string) ([]byte, Scope)
-	}
-	// Opened (room part) says whether rooms of its kind exist only when a lobby has opened them.
-	Opened interface {
-		IsOpenedByLobby() bool
-	}
-	// Greeter (player part of the topic without an id) learns that a session has begun or ended.
-	Greeter interface {
-		Session(c *Context, isOnline bool)
-	}
-	// InPlayer (player part) says whether the client must notice a silent node within seconds. It must not change the state.
-	InPlayer interface {
-		IsInPlay() bool
-	}
-	// Timed gets the timers that the part set with Context.After.
-	Timed interface {
-		Timer(c *Context, name string)
-	}
-	// Ticker (room part) gets the ticks of Context.Every. Tick need not call Context.Changed.
-	Ticker interface {
-		Tick(c *Context)
-	}
-	// Expirer can send last messages before Context.Close or Context.ExpireAfter deletes the part. If it fails, the deletion waits.
-	Expirer interface {
-		HasOnClose() bool // false: Expiring runs no code of the game's author
-		Expiring(c *Context)
-	}
-	// Upgrader creates the state, or converts one of an older version, at once. Other handlers do that by themselves, but views cannot.
-	Upgrader interface {
-		Upgrade(c *Context)
-	}
-	// Downed learns that something that the part monitors is down: see Context.Monitor, Context.MonitorNode and Context.MonitorWorker. It
-	// is called once per monitor. After a split, the state that does not continue may have had its call too.
-	Downed interface {
-		Down(c *Context, d Down)
-	}
-	// Noticed (player part) gets what the topic's room sent with Context.Notify: each event once, in order.
-	Noticed interface {
-		Notice(c *Context, event string, p Payload)
-	}
-	// Follower (player part) hears the room's notices also after the membership has ended, while IsFollowing is true. The server asks
-	// when the membership ends, and after each notice.
-	Follower interface {
-		CanFollow() bool // false: IsFollowing is never true
-		IsFollowing() bool
-	}
-	// Briefer (room part) makes the notice with all that the player parts must know now: the answer to BriefEvent.
-	Briefer interface {
-		BriefEvent() string // "": the room has no such notice
-		Brief(c *Context) Payload
-	}
-	// Leaver learns that a membership ended. A player part always does. A room does if it has not called Context.Leave:
-	// when an operator closes the room, and when the player's session ends:
-	//
-	//   - the client said BYE,
-	//   - the client did not reconnect within a minute,
-	//   - an operator ended the session,
-	//   - the player started another session.
-	Leaver interface {
-		Left(c *Context, player string)
-	}
-	// Connected (room part) learns that a member's connection broke while the session continues, and later that the client is back.
-	//
-	// Use it for what other members see, such as a grey name, not for what counts: the player is still a member. A room is not told when
-	// the message is lost with a dying node, or when the client came back first. Left still comes when the session ends. A client that
-	// reconnects while its old connection still looks open was not dropped.
-	Connected interface {
-		Connected(c *Context, player string, isConnected bool)
-	}
-	// Replayer (room part) updates old pushes for a member that reconnects. The server calls Replay for each push that it sends to the
-	// member again. Replay returns the payload to send, or p itself when it is still right. Example: a question of a quiz gets the
-	// seconds that are left now.
-	//
-	// Replay must not change the state, and actions on c have no effect.
-	Replayer interface {
-		Replay(c *Context, offset uint64, event string, p Payload) Payload
-	}
-	// Reteller (room part) repeats a notice before a round is collected again. That happens when a node died or partitions moved during
-	// the collection. Some player parts may not have got the notice yet, so Retell sends it again with Context.Notify. Others get it
-	// twice. Retell must not change the room's state, nor call Collect.
-	Reteller interface {
-		Retell(c *Context, round string)
-	}
-	// Collected (room part) gets the result of Context.Collect: the exact sum over all partitions. When it panics, the server calls it
-	// again with the same result.
-	Collected interface {
-		Collected(c *Context, round string, t Tally, missing Uncounted)
-	}
-	// Impatient (room part) accepts a sum that lacks the partitions without an owner, once they have been missing for Patience. With 0
-	// it waits for ever.
-	Impatient interface {
-		Patience() time.Duration
-	}
-)
-
 // Scope says which members are sure to have the same view as the one for whom it was made.
 type Scope uint8
 
@@ -258,7 +94,7 @@ const (
 	ScopeMember
 )
 
-// ErrNoEvent is an error of Reader.Receives.
+// ErrNoEvent is an error of Capabilities.CheckDelivery.
 var ErrNoEvent = errors.New("the receiver has no handler for it")
 
 // Unreadable is the value of a handler's panic when this version of the game cannot read something that was saved.

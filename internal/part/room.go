@@ -109,8 +109,8 @@ func (c *Context) SetGroup(player, group string) {
 // MinTick is the shortest time between two ticks.
 const MinTick = 5 * time.Millisecond
 
-// Every (room part) makes the room tick every d, at most every MinTick; see [Ticker]. 0 stops the ticks. They continue after a crash or a
-// move.
+// Every (room part) makes the room tick every d, at most every MinTick; see [Room.Tick]. 0 stops the ticks. They continue after a crash or
+// a move.
 func (c *Context) Every(d time.Duration) {
 	if d > 0 {
 		d = max(d, MinTick)
@@ -171,6 +171,3 @@ type Status struct {
 	WaitsFor     string    // for people
 	Islands      []Island
 }
-
-// Watched is a room part that knows more of its Status than the runtime.
-type Watched interface{ Status() Status }

@@ -220,7 +220,7 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 		return
 	}
 
-	if pt != nil && event != joinEvent && p.mayBeInvented(pt) && hasOwnHandler(pt, event) {
+	if pt != nil && event != joinEvent && p.mayBeInvented(pt) && pt.Caps.API.Handles(event) {
 		p.refuseCallBeforeJoin(ref, pt.Topic)
 		return
 	}
@@ -267,7 +267,7 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 		p.parkCallUntilRoomSnapshot(w, c)
 	case out.Rewritten != nil:
 		p.forwardRewrittenCall(w, c, out.Rewritten.Event, out.Rewritten.Payload)
-	case out.Forward && ref == 0 && event == joinEvent && seesView(pt):
+	case out.Forward && ref == 0 && event == joinEvent && pt.Caps.AmendsView:
 		if p.giveRefToCast(c) {
 			p.forwardToRoom(w, c.Ref, pt.Topic, event, c.Payload)
 		}
@@ -291,13 +291,7 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 // mayBeInvented reports whether only a lobby opens a part's topic, and nothing shows that it has. Its handlers must not run then.
 // Otherwise a client would get a new wallet for each id that it invents.
 func (p *Entity) mayBeInvented(pt *entity.Part) bool {
-	create := pt.Game().Room
-	if create == nil || pt.HasSnapshot || p.session.isMemberOf(pt.Topic) {
-		return false
-	}
-	_, id, _ := protocol.SplitTopic(pt.Topic)
-	room, ok := create(id).(part.Opened)
-	return ok && room.IsOpenedByLobby()
+	return !pt.HasSnapshot && !p.session.isMemberOf(pt.Topic) && pt.RoomCaps().OpenedByLobby
 }
 
 func (p *Entity) refuseCallBeforeJoin(ref uint64, topic string) {
@@ -306,20 +300,6 @@ func (p *Entity) refuseCallBeforeJoin(ref uint64, topic string) {
 		return
 	}
 	p.failClientCall(ref, protocol.CodeNotFound, -1, "you are in no such room: join one that the lobby has opened")
-}
-
-func hasOwnHandler(pt *entity.Part, event string) bool {
-	api := part.API{Calls: map[string]part.Signature{}}
-	if describer, ok := pt.Impl.(part.Describer); ok {
-		describer.Describe(&api)
-	}
-	_, hasHandler := api.Calls[event]
-	return hasHandler || api.IsOpen
-}
-
-func seesView(pt *entity.Part) bool {
-	joiner, ok := pt.Impl.(part.Joiner)
-	return ok && joiner.SeesView()
 }
 
 // fingerprintOf hashes a call, to recognize it when it comes again.
@@ -372,7 +352,7 @@ func (p *Entity) findOrCreatePart(topic []byte) (pt *entity.Part, g *part.Game, 
 	if g == nil {
 		return nil, nil, &noGame
 	}
-	if g.HasTopic != nil && !g.HasTopic(string(id)) {
+	if !g.TopicExists(string(id)) {
 		return nil, nil, &noTopic
 	}
 	if g.Player == nil {

@@ -128,8 +128,8 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 		return
 	case pt == nil:
 	case o.forwarded.blockedCall != nil:
-		entity.Invoke(&p.Runtime, w, pt, func(h part.Answered, c *part.Context) {
-			h.Answered(c, part.BriefEvent, a.Code, envelope.AnswerPayload(a))
+		p.Invoke(w, pt, func(c *part.Context) {
+			pt.Player.Answered(c, part.BriefEvent, a.Code, envelope.AnswerPayload(a))
 		})
 		if a.Code == protocol.CodeOK {
 			pt.IsSetBack = false
@@ -149,12 +149,12 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 	p.completeClientCall(o.ref, &a, isNoted)
 }
 
-// letPartAmendJoinAnswer returns the answer to join as the player part wants it, see part.Joiner.
+// letPartAmendJoinAnswer returns the answer to join as the player part wants it, see part.Player.Joined.
 func (p *Entity) letPartAmendJoinAnswer(w *shard.Worker, pt *entity.Part, roomAnswer part.Answer) part.Answer {
 	var partAnswer part.Answer
-	isDone := entity.Invoke(&p.Runtime, w, pt, func(h part.Joiner, c *part.Context) {
+	isDone := p.Invoke(w, pt, func(c *part.Context) {
 		c.To.Client = true // so that the answer is checked against the limits of a frame
-		h.Joined(c, roomAnswer.Payload)
+		pt.Player.Joined(c, roomAnswer.Payload)
 		partAnswer = c.Outcome().Answer
 	})
 

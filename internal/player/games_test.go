@@ -13,17 +13,26 @@ import (
 
 // testGames has a game with both parts, one with rooms only, and one with players only.
 func testGames() []part.Game {
+	probes := part.SingleKind(part.Capabilities{}, func() part.Player { return &probe{} })
+	watchers := part.SingleKind(part.Capabilities{}, func() part.Player { return &watcher{} })
+	rooms := func(caps part.Capabilities) func(string) part.RoomKind {
+		return part.SingleKind(caps, func() part.Room { panic("a player must not create a room part") })
+	}
+
 	return []part.Game{
-		{Name: "probe", Player: func(string) part.Player { return &probe{} }, Room: func(string) part.Room { return nil }},
-		{Name: "rooms", Room: func(string) part.Room { return nil }},
-		{Name: "sums", Player: func(string) part.Player { return &probe{} }, Room: func(string) part.Room { return nil }},
-		{Name: "watch", Player: func(string) part.Player { return &watcher{} }, Room: func(string) part.Room { return sensitive{} }},
-		{Name: "solo", HasTopic: func(id string) bool { return id == "" }, Player: func(string) part.Player { return &probe{} }},
+		{Name: "probe", Player: probes, Room: rooms(part.Capabilities{})},
+		{Name: "rooms", Room: rooms(part.Capabilities{})},
+		{Name: "sums", Player: probes, Room: rooms(part.Capabilities{})},
+		{Name: "watch", Player: watchers, Room: rooms(part.Capabilities{WatchesConnections: true})},
+		{Name: "solo", HasTopic: func(id string) bool { return id == "" }, Player: probes},
 	}
 }
 
 // watcher records what it is told of its player's session.
-type watcher struct{ heard string }
+type watcher struct {
+	part.NoHooks
+	heard string
+}
 
 func (p *watcher) Call(c *part.Context, m *part.Message) {
 	if m.Event == "pass" {
@@ -45,14 +54,9 @@ func (p *watcher) Restore(b []byte) error {
 	return part.Payload(b).Decode(&p.heard)
 }
 
-// sensitive is a room that wants to be told when sockets end.
-type sensitive struct{ part.Stateless }
-
-func (sensitive) Call(*part.Context, *part.Message)     {}
-func (sensitive) Connected(*part.Context, string, bool) {}
-
 // probe does what the event says.
 type probe struct {
+	part.NoHooks
 	n        int64 // how often something was done
 	waiting  []part.ReplyTo
 	isInPlay bool // not saved

@@ -6,7 +6,6 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
-	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )
@@ -43,9 +42,8 @@ func (p *Entity) isInPlay(w *shard.Worker, topic string) (isInPlay bool) {
 	}()
 
 	for _, pt = range p.parts {
-		game, ok := pt.Impl.(part.InPlayer)
 		isChosen := topic == "" || topic == pt.Topic
-		if !ok || !isChosen || !game.IsInPlay() {
+		if !isChosen || !pt.Player.IsInPlay() {
 			continue
 		}
 		isOwnTopic := pt.HasSnapshot && strings.IndexByte(pt.Topic, ':') == len(pt.Topic)-1

@@ -236,11 +236,11 @@ func (p *Entity) HandleNotice(w *shard.Worker, m *membership.Notice) {
 	}
 
 	p.beginMessage()
-	done := entity.Invoke(&p.Runtime, w, pt, func(h part.Noticed, c *part.Context) {
+	done := p.Invoke(w, pt, func(c *part.Context) {
 		if m.FirstSent != 0 {
 			c.Age = max(c.At.Sub(time.UnixMilli(m.FirstSent)), time.Nanosecond)
 		}
-		h.Notice(c, m.Event, m.Payload)
+		pt.Player.Notice(c, m.Event, m.Payload)
 	})
 
 	if seq != 0 {

@@ -45,18 +45,17 @@ type Local struct {
 	notices     []*pendingNotice // oldest first
 	isNotifying bool             // the next batch of them is in the mailbox
 
-	Tallies           *tally.Set
-	greeterTopics     []string        // see notifyPartsOfSession; nil: not known yet
-	ignoresConnEvents map[string]bool // some results of roomWantsConnEvents, which is asked for all players of a dead gateway at once
-	hasCaughtUp       bool            // the call being handled has waited for the room's snapshot
-	call              protocol.Call
-	msg               part.Message
-	out               []byte
-	hasOwnPushes      bool // out has pushes of the own stream, or of own views
-	differ            delta.Differ
-	partServices      partServices
-	lastRound         *tallyRoundKey // see internRoundKey
-	additions         []addition     // to tallies, while the current message is handled
+	Tallies       *tally.Set
+	sessionTopics []string // see notifyPartsOfSession; nil: not known yet
+	hasCaughtUp   bool     // the call being handled has waited for the room's snapshot
+	call          protocol.Call
+	msg           part.Message
+	out           []byte
+	hasOwnPushes  bool // out has pushes of the own stream, or of own views
+	differ        delta.Differ
+	partServices  partServices
+	lastRound     *tallyRoundKey // see internRoundKey
+	additions     []addition     // to tallies, while the current message is handled
 	// players that added to tallies of a topic, while the copy does not have these additions yet
 	unreplicated  map[*Entity]string
 	topicsMu      sync.Mutex                      // held while a topic is added to topics or removed, for HasMemberOf
@@ -78,13 +77,12 @@ type Local struct {
 // NewLocal makes the shared state of one worker's players.
 func NewLocal(tallies *tally.Set) *Local {
 	return &Local{Tallies: tallies, topics: map[string]map[*Entity]struct{}{}, eventNames: map[string]string{},
-		unreplicated: map[*Entity]string{}, ignoresConnEvents: map[string]bool{}}
+		unreplicated: map[*Entity]string{}}
 }
 
 // GamesChanged forgets what the worker knows of Deps.Games. Only gametest changes them.
 func (l *Local) GamesChanged() {
-	l.greeterTopics = nil
-	l.ignoresConnEvents = map[string]bool{}
+	l.sessionTopics = nil
 }
 
 // Bounds of one player.

@@ -6,7 +6,7 @@ import (
 )
 
 // pushGame has the part of part.PushTopic. No game of an author may have its name.
-var pushGame = part.Game{Name: "player", Player: func(string) part.Player { return pusher{} }}
+var pushGame = part.Game{Name: "player", Player: part.SingleKind(part.Capabilities{}, func() part.Player { return pusher{} })}
 
 // pusher pushes messages of Deliver to the player's client. So a room can tell a player something although the game has no player part.
 type pusher struct{ part.Stateless }

@@ -74,10 +74,12 @@ func newRigWith(t *testing.T, kind store.Kind) *rig {
 		games[g.Name] = &g
 	}
 
-	games["warden"] = &part.Game{Name: "warden", Player: func(string) part.Player { return &warden{refuse: &r.refuse} }}
+	games["warden"] = &part.Game{Name: "warden",
+		Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &warden{refuse: &r.refuse} })}
 	r.work = func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }
 	known := taskGames(r)
-	games["worker"] = &part.Game{Name: "worker", Player: func(string) part.Player { return &tasker{tasks: known} }}
+	games["worker"] = &part.Game{Name: "worker",
+		Player: part.SingleKind(part.Capabilities{Tasks: known}, func() part.Player { return &tasker{} })}
 
 	r.Harness = entitytest.New(t, entitytest.Options{
 		Key:       ann,

@@ -248,17 +248,7 @@ func (p *Entity) tellRoomOfDroppedSocket(topic string, node envelope.NodeID, con
 func (p *Entity) roomWantsConnEvents(topic string) bool {
 	name, id, _ := protocol.SplitTopic(topic)
 	g := p.deps.Games[name]
-	if g == nil || g.Room == nil || p.local.ignoresConnEvents[topic] {
-		return false
-	}
-
-	_, wantsEvents := g.Room(id).(part.Connected)
-	if len(p.local.ignoresConnEvents) >= maxTopics {
-		clear(p.local.ignoresConnEvents)
-	}
-
-	p.local.ignoresConnEvents[topic] = !wantsEvents
-	return wantsEvents
+	return g != nil && g.RoomCapabilities(id).WatchesConnections
 }
 
 // sendWelcome sends WELCOME to the session's connection, and then the pushes of the own stream that the client missed. If the client missed
@@ -385,24 +375,22 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 	p.notifyPartsOfSession(w, false)
 }
 
-// notifyPartsOfSession tells the parts that implement part.Greeter that a session has begun or ended.
+// notifyPartsOfSession tells the parts that watch the session that it has begun or ended.
 func (p *Entity) notifyPartsOfSession(w *shard.Worker, isOnline bool) {
-	if p.local.greeterTopics == nil {
-		p.local.greeterTopics = findGreeterTopics(p.deps.Games)
+	if p.local.sessionTopics == nil {
+		p.local.sessionTopics = findSessionTopics(p.deps.Games)
 	}
-	for _, topic := range p.local.greeterTopics {
-		entity.Invoke(&p.Runtime, w, p.PartOf(topic), func(g part.Greeter, c *part.Context) { g.Session(c, isOnline) })
+	for _, topic := range p.local.sessionTopics {
+		pt := p.PartOf(topic)
+		p.Invoke(w, pt, func(c *part.Context) { pt.Player.Session(c, isOnline) })
 	}
 }
 
-// findGreeterTopics returns the topics whose player parts implement part.Greeter, sorted.
-func findGreeterTopics(games map[string]*part.Game) []string {
+// findSessionTopics returns the topics whose player parts watch the session, sorted.
+func findSessionTopics(games map[string]*part.Game) []string {
 	topics := []string{}
 	for name, g := range games {
-		if g.Player == nil {
-			continue
-		}
-		if _, ok := g.Player("").(part.Greeter); ok {
+		if g.TopicExists("") && g.PlayerCapabilities("").WatchesSession {
 			topics = append(topics, name+":")
 		}
 	}

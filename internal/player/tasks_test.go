@@ -29,12 +29,7 @@ func taskGames(r *rig) map[string]*part.Task {
 }
 
 // tasker begins tasks, and pushes their results.
-type tasker struct {
-	part.Stateless
-	tasks map[string]*part.Task
-}
-
-func (d *tasker) Task(name string) *part.Task { return d.tasks[name] }
+type tasker struct{ part.Stateless }
 
 func (d *tasker) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()

@@ -181,17 +181,16 @@ func (p *Entity) cancelStateRequests(topic string) {
 
 func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {
 	pt := p.findPart(topic)
-	entity.Invoke(&p.Runtime, w, pt, func(h part.Leaver, c *part.Context) { h.Left(c, p.Name()) })
+	p.Invoke(w, pt, func(c *part.Context) { pt.Player.Left(c, p.Name()) })
 	if pt != nil && p.isFollowing(pt) {
 		p.subscribeToNotices(topic)
 	}
 }
 
-// isFollowing reports whether a part wants the room's notices without a membership, see part.Follower. It needs a timer, such as its
+// isFollowing reports whether a part wants the room's notices without a membership. It needs a timer, such as its
 // expiry: only then does it stay in memory, and is it built again after a restart.
 func (p *Entity) isFollowing(pt *entity.Part) bool {
-	follower, ok := pt.Impl.(part.Follower)
-	return ok && follower.IsFollowing() && p.Timers.InScope(pt.Scope())
+	return pt.Player.IsFollowing() && p.Timers.InScope(pt.Scope())
 }
 
 // resumeFollowing lets the restored parts of former members hear their rooms again. They ask for what they may have missed.
@@ -202,20 +201,10 @@ func (p *Entity) resumeFollowing(w *shard.Worker, sections state.Sections) {
 		}
 		pt.LastNotice = parseUint(sections[noticeSection+pt.Topic])
 		p.subscribeToNotices(pt.Topic)
-		if hasBrief(pt) {
-			entity.Invoke(&p.Runtime, w, pt, func(_ part.Follower, c *part.Context) { c.CatchUp() })
+		if pt.RoomCaps().BriefEvent != "" {
+			p.Invoke(w, pt, func(c *part.Context) { c.CatchUp() })
 		}
 	}
-}
-
-func hasBrief(pt *entity.Part) bool {
-	create := pt.Game().Room
-	if create == nil {
-		return false
-	}
-	_, id, _ := protocol.SplitTopic(pt.Topic)
-	briefer, ok := create(id).(part.Briefer)
-	return ok && briefer.BriefEvent() != ""
 }
 
 func (p *Entity) unsubscribeFromAllNotices() {

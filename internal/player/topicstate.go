@@ -64,7 +64,7 @@ func (p *Entity) markPartsIfSetBack() {
 
 	for _, topic := range p.session.topics {
 		if pt := p.findPart(topic); pt != nil {
-			pt.IsSetBack = hasBrief(pt)
+			pt.IsSetBack = pt.RoomCaps().BriefEvent != ""
 			p.forceClientResume(topic)
 		}
 	}

@@ -11,7 +11,10 @@ import (
 
 // The same game twice: with the raw API as its author would write it, and with the typed one.
 
-type rawAccount struct{ balance, deposits int64 }
+type rawAccount struct {
+	part.NoHooks
+	balance, deposits int64
+}
 
 func (a *rawAccount) Call(c *part.Context, m *part.Message) {
 	if m.Event != "deposit" {
@@ -64,7 +67,8 @@ func (a *typedAccount) deposit(_ *game.PlayerContext, in deposit) (typedAccount,
 }
 
 var (
-	rawGame   = part.Game{Name: "raw", Player: func(string) part.Player { return &rawAccount{} }}
+	rawGame = part.Game{Name: "raw",
+		Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &rawAccount{} })}
 	typedGame = catalog.Of(game.Game{Name: "typed", Player: game.PlayerOf(game.On("deposit", (*typedAccount).deposit))})[0]
 )
 

@@ -46,8 +46,7 @@ func (s *session) viewIndex(topic string) int {
 
 // hasOwnView reports whether a part takes the place of a room for join, leave and sync.
 func hasOwnView(pt *entity.Part) bool {
-	syncer, ok := pt.Impl.(part.Syncer)
-	return ok && syncer.IsSynced() && (pt.Game().Room == nil || !hasID(pt.Topic))
+	return pt.Caps.IsSynced && (pt.Game().Room == nil || !hasID(pt.Topic))
 }
 
 // handleViewCall answers join, leave or sync for a part with a view.
@@ -119,7 +118,7 @@ func (p *Entity) sendView(w *shard.Worker, view *ownView) {
 	if p.HasUnstoredParts() {
 		p.chooseBarrier(view.topic)
 	}
-	if view.sent == nil && !entity.Invoke(&p.Runtime, w, pt, part.Upgrader.Upgrade) {
+	if view.sent == nil && !p.Invoke(w, pt, func(c *part.Context) { pt.Player.Upgrade(c) }) {
 		return
 	}
 
@@ -127,7 +126,7 @@ func (p *Entity) sendView(w *shard.Worker, view *ownView) {
 	p.Begin(w, pt)
 	failure := p.Run(w, pt, func(c *part.Context) {
 		defer host{p}.Undo() // views change nothing
-		encoded, _ = pt.Impl.(part.Syncer).AppendSync(nil, c, p.Name())
+		encoded, _ = pt.Player.AppendSync(nil, c, p.Name())
 		c.Again()
 	})
 	if failure != nil || view.sent != nil && bytes.Equal(view.sent.Bytes, encoded) {

@@ -111,7 +111,7 @@ func (r *Entity) retryTallyCollections(w *shard.Worker, includeNotDue bool) {
 			r.Outbox.ToNode(n, envelope.Pack("", &tally.Reopen{Topic: r.topic, Round: round, Number: r.lastAttempt + 1}))
 		}
 
-		entity.Invoke(&r.Runtime, w, r.game, func(game part.Reteller, ctx *part.Context) { game.Retell(ctx, round) })
+		r.Invoke(w, r.game, func(ctx *part.Context) { r.game.Room.Retell(ctx, round) })
 
 		// A new owner has not confirmed the round's end yet. And players who come back may have to send their answers again.
 		if cd := r.findRound(round); cd != nil && (!cd.IsExpired || r.clock.IsAwaitingPlayers()) {
@@ -178,7 +178,7 @@ func (r *Entity) giveSumToGame(w *shard.Worker, round string, c *tallyCollection
 		missing.Players += r.members.countByPartition[partition]
 	}
 
-	if entity.Invoke(&r.Runtime, w, r.game, func(game part.Collected, ctx *part.Context) { game.Collected(ctx, round, c.sum, missing) }) {
+	if r.Invoke(w, r.game, func(ctx *part.Context) { r.game.Room.Collected(ctx, round, c.sum, missing) }) {
 		return
 	}
 
@@ -189,8 +189,8 @@ func (r *Entity) giveSumToGame(w *shard.Worker, round string, c *tallyCollection
 	}
 }
 
-// isTallyReadyForGame reports whether the game gets the sum now. It does if the sum has all partitions. A game that implements
-// part.Impatient also gets a sum that lacks only partitions without an owner, and learns who was not counted. A node that is merely slow is
+// isTallyReadyForGame reports whether the game gets the sum now. It does if the sum has all partitions. A game with a
+// TallyTimeout also gets a sum that lacks only partitions without an owner, and learns who was not counted. A node that is merely slow is
 // always waited for.
 func (r *Entity) isTallyReadyForGame(now time.Time, c *tallyCollection) bool {
 	ownerless := r.trackOwnerlessPartitions(now)
@@ -226,9 +226,7 @@ func (r *Entity) trackOwnerlessPartitions(now time.Time) (ownerless shard.Partit
 
 func (r *Entity) tallyWaitForOwnerlessPartitions() time.Duration {
 	if r.game != nil {
-		if game, ok := r.game.Impl.(part.Impatient); ok {
-			return game.Patience()
-		}
+		return r.game.Caps.TallyTimeout
 	}
 	return 0
 }

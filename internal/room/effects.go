@@ -209,9 +209,9 @@ func (r *Entity) removeMemberOfEndedSession(w *shard.Worker, playerKey, session 
 
 // notifyGameOfLeave tells the game that a membership ended.
 func (r *Entity) notifyGameOfLeave(w *shard.Worker, m *member) {
-	entity.Invoke(&r.Runtime, w, r.game, func(game part.Leaver, c *part.Context) {
+	r.Invoke(w, r.game, func(c *part.Context) {
 		r.members.removed = append(r.members.removed, m) // so that the game can ask for the group
-		game.Left(c, m.name)
+		r.game.Room.Left(c, m.name)
 	})
 }
 
@@ -225,7 +225,7 @@ func (r *Entity) handleSocketClosed(w *shard.Worker, closed *membership.Dropped)
 		return
 	}
 
-	isNotified := entity.Invoke(&r.Runtime, w, r.game, func(game part.Connected, c *part.Context) { game.Connected(c, m.name, false) })
+	isNotified := !r.game.Caps.WatchesConnections || r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Connected(c, m.name, false) })
 	if r.members.byName[m.name] == m && isNotified {
 		m.isAway = true
 		r.putMemberSection(m)

@@ -94,7 +94,7 @@ func (r *Entity) settlePendingInputs(w *shard.Worker) {
 		return
 	}
 
-	r.local.Scratch = r.game.Impl.Snapshot(r.local.Scratch[:0])
+	r.local.Scratch = r.game.Room.Snapshot(r.local.Scratch[:0])
 	r.deferCommit(w.Now(), r.local.Scratch)
 	r.releasePendingInputs(w)
 	if r.tickPeriod() > maxInputDelay {

@@ -10,7 +10,6 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/shard"
 	"gamed/internal/state"
-	"gamed/protocol"
 )
 
 // noticeLog has the messages that the room sent to its members' player parts lately. An owner may die, or a partition move, with a notice
@@ -69,7 +68,7 @@ func (r *Entity) sendNoticeToMemberNodes(item *notice) {
 // nodesForNotices returns the nodes whose player parts may want the notices. The room does not know where those are that follow it
 // without a membership.
 func (r *Entity) nodesForNotices(t *shard.Table) map[envelope.NodeID]bool {
-	if !r.mayHaveFollowers() {
+	if !r.game.PlayerCaps().CanFollow {
 		return r.nodesOwningMembers(t)
 	}
 
@@ -78,16 +77,6 @@ func (r *Entity) nodesForNotices(t *shard.Table) map[envelope.NodeID]bool {
 		all[n] = true
 	}
 	return all
-}
-
-func (r *Entity) mayHaveFollowers() bool {
-	create := r.game.Game().Player
-	if create == nil {
-		return false
-	}
-	_, id, _ := protocol.SplitTopic(r.topic)
-	follower, ok := create(id).(part.Follower)
-	return ok && follower.CanFollow()
 }
 
 // nodesOwningMembers returns the nodes that own members.
@@ -106,7 +95,7 @@ func (r *Entity) nodesOwningMembers(t *shard.Table) map[envelope.NodeID]bool {
 func (r *Entity) resendNotices(now time.Time) {
 	for i := range r.notices.recent {
 		item := &r.notices.recent[i]
-		isNeeded := item.Number == r.notices.lastNumber && (len(r.tallyCollections) > 0 || r.mayHaveFollowers())
+		isNeeded := item.Number == r.notices.lastNumber && (len(r.tallyCollections) > 0 || r.game.PlayerCaps().CanFollow)
 		if isNeeded || now.Sub(item.sentAt) < noticeResendWindow {
 			r.sendNoticeToMemberNodes(item)
 		}

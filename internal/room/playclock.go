@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"gamed/internal/entity"
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -47,7 +46,7 @@ const (
 	probeResendDelay         = 250 * time.Millisecond
 	probesPerSave            = 5 // the next owner counts the time since the last save as stoppage
 
-	// idleWatchTime is how long the nodes are watched after the room's last change, for a game with part.StoppageWatcher.
+	// idleWatchTime is how long the nodes are watched after the room's last change, for a game that watches stoppages.
 	idleWatchTime = 10 * time.Minute
 	// minNoticeDelay doubles with each stoppage of a countdown. The game's push about one stoppage keeps the nodes of a large room busy,
 	// and would cause the next.
@@ -207,11 +206,7 @@ func (r *Entity) isWatchedWhileIdle(now time.Time) bool {
 }
 
 func (r *Entity) isClockHeldByGame() bool {
-	if r.game == nil {
-		return false
-	}
-	holder, ok := r.game.Impl.(part.ClockHolder)
-	return ok && holder.HoldsClock()
+	return r.game != nil && r.game.Room.HoldsClock()
 }
 
 // describeClockBlock says what stops the clock although all nodes may answer; "": nothing does.
@@ -445,7 +440,7 @@ func (r *Entity) announceStoppage(w *shard.Worker) {
 	}
 
 	news := part.Stoppage{IsOver: isAnnounced, Duration: now.Sub(cmp.Or(since, clock.announcedSince))}
-	if entity.Invoke(&r.Runtime, w, r.game, func(game part.StoppageWatcher, c *part.Context) { game.Stoppage(c, news) }) {
+	if r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Stoppage(c, news) }) {
 		clock.noticeAfter = min(2*noticeAfter, time.Minute)
 	}
 	clock.announcedSince = since // also if the handler has failed: it would run again after each message

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
@@ -224,21 +223,14 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	r.putMemberSection(m)
 	r.attachSocketToStream(m.name, replay, 0)
 	r.Outbox.Route(&reply)
-	if wasAway {
-		entity.Invoke(&r.Runtime, w, r.game, func(reply part.Connected, c *part.Context) { reply.Connected(c, m.name, true) })
+	if wasAway && r.game.Caps.WatchesConnections {
+		r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Connected(c, m.name, true) })
 	}
 }
 
 // mayPlayerPartAmendJoinAnswer reports whether the game's player part may change the answer to join. Then the room cannot push "state" by
 // itself.
-func (r *Entity) mayPlayerPartAmendJoinAnswer() bool {
-	_, id, _ := protocol.SplitTopic(r.topic)
-	if create := r.game.Game().Player; create != nil {
-		joiner, ok := create(id).(part.Joiner)
-		return ok && joiner.SeesView()
-	}
-	return false
-}
+func (r *Entity) mayPlayerPartAmendJoinAnswer() bool { return r.game.PlayerCaps().AmendsView }
 
 func totalBytes(frames [][]byte) (size int) {
 	for _, f := range frames {

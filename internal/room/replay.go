@@ -17,11 +17,6 @@ func (r *Entity) rewritePushesForReplay(w *shard.Worker, frames [][]byte, afterO
 	}
 
 	r.Begin(w, r.game)
-	replayer, ok := r.game.Impl.(part.Replayer)
-	if !ok {
-		return frames
-	}
-
 	out := make([][]byte, 0, len(frames))
 	if r.Run(w, r.game, func(c *part.Context) {
 		for i, f := range frames {
@@ -31,7 +26,7 @@ func (r *Entity) rewritePushesForReplay(w *shard.Worker, frames [][]byte, afterO
 				continue
 			}
 			offset := afterOffset + uint64(i) + 1
-			payload := replayer.Replay(c, offset, string(p.Event), part.Payload(p.Payload))
+			payload := r.game.Room.Replay(c, offset, string(p.Event), part.Payload(p.Payload))
 			if protocol.CheckPayload(payload, len(r.topic)+len(p.Event)) != nil {
 				payload = p.Payload
 			}

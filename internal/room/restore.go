@@ -51,7 +51,7 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	r.views.hasChanged = r.views.isSynced
 
 	if r.members.Len() > 0 {
-		entity.Invoke(&r.Runtime, w, r.game, part.Upgrader.Upgrade)
+		r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Upgrade(c) })
 	}
 	if r.stream.Offset() > 0 {
 		r.restorePoint = restorePoint{r.stream.Offset(), w.Now()}

@@ -59,7 +59,8 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 }
 
 func newRig(t *testing.T) *rig {
-	g := part.Game{Name: "club", Room: func(string) part.Room { return &club{} }}
+	g := part.Game{Name: "club",
+		Room: part.SingleKind(part.Capabilities{Tasks: clubTasks, WatchesConnections: true}, func() part.Room { return &club{} })}
 	r := &rig{t: t, watchlist: &Watchlist{}, games: map[string]*part.Game{g.Name: &g}}
 	local := &Local{}
 
@@ -186,6 +187,7 @@ func kinds(list []sent) string {
 
 // club is a room that does what the event says.
 type club struct {
+	part.NoHooks
 	n    int64
 	owes part.ReplyTo
 }
@@ -195,8 +197,6 @@ var clubTasks = map[string]*part.Task{
 		Timeout: time.Second},
 	"echo": {Run: func(_ context.Context, arg part.Payload) (part.Payload, error) { return arg, nil }},
 }
-
-func (r *club) Task(name string) *part.Task { return clubTasks[name] }
 
 func (r *club) Call(c *part.Context, m *part.Message) {
 	f := m.Payload.Fields()

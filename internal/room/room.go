@@ -90,7 +90,7 @@ type Entity struct {
 	repliesAtOnce       bool
 	beginsInput         bool // the handler that is being prepared is that of an input
 	hasOwnerlessMembers bool // as of the last trackOwnerlessPartitions
-	watchesStoppages    bool // see part.StoppageWatcher
+	watchesStoppages    bool // see part.Capabilities.WatchesStoppages
 }
 
 // New makes the entity of a room's key.
@@ -103,14 +103,11 @@ func New(d *Deps, l *Local, key string) *Entity {
 		return r
 	}
 
-	if g.HasTopic == nil || g.HasTopic(id) {
+	if g.TopicExists(id) {
 		r.game = entity.NewRoomPart(g, r.topic)
-		if viewer, ok := r.game.Impl.(part.Viewer); ok {
-			r.views.isSynced = viewer.IsSynced()
-			r.views.interval = viewer.SyncInterval()
-		}
-		watcher, ok := r.game.Impl.(part.StoppageWatcher)
-		r.watchesStoppages = ok && watcher.WatchesStoppages()
+		r.views.isSynced = r.game.Caps.IsSynced
+		r.views.interval = r.game.Caps.SyncInterval
+		r.watchesStoppages = r.game.Caps.WatchesStoppages
 	}
 	return r
 }

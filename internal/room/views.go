@@ -24,7 +24,7 @@ type viewSync struct {
 	hasChanged   bool          // the view of any member may have changed
 	needFullView []*member     // their views were forgotten
 	resumed      []*member     // they may have missed a push outside the stream, and get "state"
-	interval     time.Duration // see part.Viewer.SyncInterval
+	interval     time.Duration // see part.Capabilities.SyncInterval
 	tickSentAt   time.Time     // when the views of a tick were last sent
 	transfers    []*viewTransfer
 }
@@ -151,19 +151,20 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 	v.hasChanged = false
 	v.needFullView = nil
 	v.resumed = nil
-	game, ok := r.game.Impl.(part.Viewer)
-	if !ok || r.members.Len() == 0 {
+	if r.members.Len() == 0 {
 		return
 	}
 
 	r.Run(w, r.game, func(c *part.Context) {
 		defer r.entries.Undo() // views change nothing
 		for _, m := range resumed {
-			r.sendStatePush(w, m, game.View(c, m.name))
+			if view := r.game.Room.View(c, m.name); view != nil {
+				r.sendStatePush(w, m, view)
+			}
 		}
 		r.sendViewDiffs(w, members, func(m *member) part.Scope {
 			var scope part.Scope
-			r.local.view, scope = game.AppendSync(r.local.view[:0], c, m.name)
+			r.local.view, scope = r.game.Room.AppendSync(r.local.view[:0], c, m.name)
 			return scope
 		})
 		c.Again() // drops what the game has asked for

@@ -160,6 +160,6 @@ func TestAChangeBackToTheZeroStateIsSaved(t *testing.T) {
 	})
 }
 
-func forRuntime(create func(string) game.Room) func(string) part.Room {
+func forRuntime(create func(string) game.Room) func(string) part.RoomKind {
 	return catalog.Of(game.Game{Room: create})[0].Room
 }

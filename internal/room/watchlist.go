@@ -29,9 +29,7 @@ func (l *Watchlist) All(yield func(string, Status) bool) {
 
 func (r *Entity) currentStatus(w *shard.Worker) (s Status) {
 	if r.game != nil {
-		if game, ok := r.game.Impl.(part.Watched); ok {
-			s = game.Status()
-		}
+		s = r.game.Room.Status()
 	}
 
 	noteWait := func(since time.Time, waitsFor string) {

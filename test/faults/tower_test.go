@@ -30,15 +30,18 @@ import (
 // serveTower makes this test binary a gamed with the games till and tower. Players of tower monitor others and report what they are told.
 func serveTower() {
 	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
-		towerPart := func(string) *lookout { return &lookout{} }
 		all := append(catalog.Of(append(games.All(), tillGame, arenaGame, seasonGame)...), part.Game{Name: "tower",
-			Player: func(id string) part.Player { return towerPart(id) }, Room: func(id string) part.Room { return towerPart(id) }})
+			Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &lookout{} }),
+			Room:   part.SingleKind(part.Capabilities{}, func() part.Room { return &lookout{} })})
 		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}
 }
 
 // lookout counts the Downs that it gets.
-type lookout struct{ heard int64 }
+type lookout struct {
+	part.NoHooks
+	heard int64
+}
 
 // Call implements part.Player and part.Room.
 func (l *lookout) Call(c *part.Context, m *part.Message) {
@@ -68,17 +71,17 @@ func (l *lookout) Call(c *part.Context, m *part.Message) {
 	}
 }
 
-// Down implements part.Downed.
+// Down implements part.Part.
 func (l *lookout) Down(c *part.Context, d part.Down) {
 	l.heard++
 	c.Changed()
 	c.Push("down", part.NewMap().Text("of", d.Of.Player+d.Of.Topic+d.Node).Text("reason", string(d.Reason)).Int("n", l.heard))
 }
 
-// Snapshot implements part.Stater.
+// Snapshot implements part.Part.
 func (l *lookout) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, l.heard) }
 
-// Restore implements part.Stater.
+// Restore implements part.Part.
 func (l *lookout) Restore(b []byte) error {
 	return part.Payload(b).Decode(&l.heard)
 }

@@ -22,8 +22,10 @@ const faultyVariable = "HOSTILE_FAULTY"
 // serveFaulty runs gamed if the variable is set.
 func serveFaulty() {
 	if os.Getenv(faultyVariable) != "" {
-		all := append(catalog.Of(games.All()...), part.Game{Name: "faulty", Player: func(string) part.Player { return &faulty{} }},
-			part.Game{Name: "pulse", Room: func(string) part.Room { return &pulse{} }})
+		all := append(catalog.Of(games.All()...), part.Game{Name: "faulty",
+			Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &faulty{} })},
+			part.Game{Name: "pulse",
+				Room: part.SingleKind(part.Capabilities{}, func() part.Room { return &pulse{} })})
 		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))
 	}
 }
@@ -40,7 +42,10 @@ func startFaulty(t testing.TB, args ...string) *node {
 }
 
 // faulty is a player part that counts. Its handlers can fail in all ways.
-type faulty struct{ n int64 }
+type faulty struct {
+	part.NoHooks
+	n int64
+}
 
 // Call implements part.Player.
 func (f *faulty) Call(c *part.Context, m *part.Message) {
@@ -62,13 +67,13 @@ func (f *faulty) Call(c *part.Context, m *part.Message) {
 // blockHere has its own name so that the test can find it in the logged stack.
 func blockHere(d time.Duration) { time.Sleep(d) }
 
-// Timer implements part.Timed.
+// Timer implements part.Part.
 func (f *faulty) Timer(*part.Context, string) { panic("alarm") }
 
-// Snapshot implements part.Stater.
+// Snapshot implements part.Part.
 func (f *faulty) Snapshot(dst []byte) []byte { return protocol.AppendInt(dst, f.n) }
 
-// Restore implements part.Stater.
+// Restore implements part.Part.
 func (f *faulty) Restore(b []byte) error {
 	return part.Payload(b).Decode(&f.n)
 }

@@ -33,12 +33,17 @@ import (
 
 // BackendAPIGame is the built-in game behind the backend API. Clients and other games cannot call it.
 // It also has the room RevocationsTopic.
-var BackendAPIGame = part.Game{Name: part.BackendGame, Room: func(id string) part.Room {
+var BackendAPIGame = part.Game{Name: part.BackendGame, Room: func(id string) part.RoomKind {
 	if id == revocationsID {
-		return &revocationsRoom{}
+		return revocationsKind
 	}
-	return backendRoom{}
+	return backendKind
 }}
+
+var (
+	backendKind     = part.NewKind(part.Capabilities{CheckOutcome: part.AllOutcomes}, func() part.Room { return backendRoom{} })
+	revocationsKind = part.NewKind(part.Capabilities{}, func() part.Room { return &revocationsRoom{} })
+)
 
 const (
 	backendRoomCount = 256                 // it must never change, or a key would be looked for in another room
@@ -132,7 +137,7 @@ func (backendRoom) Call(c *part.Context, m *part.Message) {
 	c.Durable()
 }
 
-// Delivered implements part.Deliverer. Equal messages get their outcomes in order, so this one belongs to the oldest of their keys.
+// Delivered implements part.Room. Equal messages get their outcomes in order, so this one belongs to the oldest of their keys.
 func (backendRoom) Delivered(c *part.Context, d *part.Delivery) {
 	done := idempotencyEntry{Digest: messageDigest(d.To, d.Event, d.Payload), Status: d.Code, Reason: d.Text}
 	c.Entries.Each(pendingKeysTable, func(e part.Entry) bool {

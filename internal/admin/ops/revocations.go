@@ -82,7 +82,10 @@ type revocationsUpdate struct {
 	List    *revocationList
 }
 
-type revocationsRoom struct{ list revocationList }
+type revocationsRoom struct {
+	part.NoHooks
+	list revocationList
+}
 
 // Call implements part.Room.
 func (r *revocationsRoom) Call(c *part.Context, m *part.Message) {
@@ -98,13 +101,13 @@ func (r *revocationsRoom) Call(c *part.Context, m *part.Message) {
 	}
 }
 
-// Snapshot implements part.Stater.
+// Snapshot implements part.Room.
 func (r *revocationsRoom) Snapshot(dst []byte) []byte {
 	text, _ := json.Marshal(&r.list) // it has only strings and numbers
 	return protocol.AppendStr(dst, string(text))
 }
 
-// Restore implements part.Stater.
+// Restore implements part.Room.
 func (r *revocationsRoom) Restore(b []byte) error {
 	c := protocol.NewCursor(b)
 	text, _ := c.Text() // no text is no JSON

@@ -32,7 +32,8 @@ func pool(t *testing.T, list map[string]*part.Task, f func(a *asker)) {
 	t.Helper()
 	tier.InFakeTime(t, func(*testing.T) {
 		a := &asker{answers: map[uint64]protocol.Code{}}
-		g := &part.Game{Name: "x", Room: func(string) part.Room { return taskList{tasks: list} }}
+		g := &part.Game{Name: "x",
+			Room: part.SingleKind(part.Capabilities{Tasks: list}, func() part.Room { return part.Stateless{} })}
 		a.Pool = New(Options{Games: map[string]*part.Game{"x": g}, Log: slog.New(slog.DiscardHandler),
 			OnDeadLetter: func(actor.DeadLetter) { a.dead.Add(1) }, Answer: func(e *envelope.Envelope) error {
 				a.mu.Lock()
@@ -221,11 +222,3 @@ func TestATaskIsEnded(t *testing.T) {
 		}
 	})
 }
-
-// taskList is a part that only has tasks.
-type taskList struct {
-	part.Room
-	tasks map[string]*part.Task
-}
-
-func (l taskList) Task(name string) *part.Task { return l.tasks[name] }

@@ -42,7 +42,8 @@ func main() {
 		}
 		return
 	}
-	faulty := part.Game{Name: "faulty", Player: func(string) part.Player { return faultyPart{} }}
+	faulty := part.Game{Name: "faulty",
+		Player: part.SingleKind(part.Capabilities{}, func() part.Player { return faultyPart{} })}
 	os.Exit(cli.Program{Games: append(catalog.Of(games.All()...), faulty)}.Main(os.Args[1:]))
 }
 

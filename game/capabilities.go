@@ -1,0 +1,59 @@
+package game
+
+import (
+	"math"
+	"strings"
+
+	"gamed/internal/codec"
+	"gamed/internal/part"
+)
+
+// capabilities declares to the runtime what a part with these handlers can do.
+func (l *handlers[S, C]) capabilities() part.Capabilities {
+	return part.Capabilities{
+		API:           l.describe(),
+		Tasks:         l.tasks,
+		CheckDelivery: l.checkDelivery,
+		CheckOutcome:  l.checkOutcome,
+		HasOnClose:    l.onClose != nil,
+		IsSynced:      l.appendSyncView != nil,
+
+		AmendsView:     l.declared[handlerID{kind: "OnView"}],
+		HandlesNotices: len(l.notices) > 0,
+		CanFollow:      l.isFollowing != nil,
+		WatchesSession: l.onSession != nil,
+
+		OpenedByLobby:      l.isOpenedByLobby(),
+		WatchesConnections: l.onConnection != nil,
+		WatchesStoppages:   l.onStoppage != nil,
+		BriefEvent:         l.briefEvent,
+		SyncInterval:       l.syncInterval,
+		TallyTimeout:       l.tallyTimeout,
+	}
+}
+
+var modeOfOrigin = [...]codec.Mode{part.AnyVersion: codec.Lenient, part.ThisVersion: codec.Strict, part.Backend: codec.Explicit}
+
+// checkDelivery is part.Capabilities.CheckDelivery.
+func (l *handlers[S, C]) checkDelivery(event string, payload part.Payload, origin part.Origin) (ignored int, err error) {
+	switch read := l.payloadCheckers[handlerID{"Receive", event}]; {
+	case read != nil:
+		return read(Payload(payload), modeOfOrigin[origin])
+	case strings.HasPrefix(event, "."): // the server's own
+		return 0, nil
+	}
+	return 0, part.ErrNoEvent
+}
+
+// checkOutcome is part.Capabilities.CheckOutcome.
+func (l *handlers[S, C]) checkOutcome(event string, sent part.Payload) (ignored int, ok bool) {
+	read := l.payloadCheckers[handlerID{"Delivered", event}]
+	if read == nil {
+		return 0, false
+	}
+	ignored, err := read(Payload(sent), codec.Unchecked)
+	if err != nil { // all keys are lost. In the version that sent it, the handler runs and panics with the error
+		ignored = math.MaxInt32
+	}
+	return ignored, true
+}

@@ -1,0 +1,91 @@
+package part
+
+import "time"
+
+// Capabilities declares what all parts of one [Kind] can do. It is read-only, and all workers share it.
+type Capabilities struct {
+	// API lists the events that the part handles for clients.
+	API API
+	// Tasks are the tasks that Context.Go can start, by name.
+	Tasks map[string]*Task
+	// CheckDelivery reports whether this version of the part can read a message of Context.Deliver. ignored counts the keys whose values
+	// it would lose. The error is ErrNoEvent, or names a wrong value or a missing key. If it is nil, Part.Call gets every message.
+	CheckDelivery func(event string, p Payload, origin Origin) (ignored int, err error)
+	// CheckOutcome reports whether Part.Delivered handles the outcome of a message that the part sent, and how many keys it would lose.
+	// If it is nil or reports false, a rejected message becomes a dead letter.
+	CheckOutcome func(event string, sent Payload) (ignored int, ok bool)
+	// HasOnClose means that Part.Expiring may pay out, so it must wait for the outcomes of earlier messages.
+	HasOnClose bool
+	// IsSynced enables Part.AppendSync.
+	IsSynced bool
+
+	// Player parts only.
+
+	// AmendsView means that Player.Joined may replace the reply to join, so the room cannot send its view to the client directly.
+	AmendsView bool
+	// HandlesNotices means that Player.Notice has a handler for at least one event.
+	HandlesNotices bool
+	// CanFollow means that Player.IsFollowing may be true, so the room also sends its notices to nodes without members.
+	CanFollow bool
+	// WatchesSession enables Player.Session. The runtime then creates the part at each login.
+	WatchesSession bool
+
+	// Room parts only.
+
+	// OpensRooms marks a lobby or matchmaker.
+	OpensRooms bool
+	// OpenedByLobby means that a room exists only when a lobby or matchmaker has opened it.
+	OpenedByLobby bool
+	// IsBranched marks a lead, head or branch.
+	IsBranched bool
+	// WatchesConnections enables Room.Connected. Each broken connection then costs a message to the room.
+	WatchesConnections bool
+	// WatchesStoppages enables Room.Stoppage. The room then also probes its nodes between two countdowns.
+	WatchesStoppages bool
+	// BriefEvent is the event of the notice that Room.Brief returns, or "" if the room has none.
+	BriefEvent string
+	// SyncInterval is the shortest time between two ticks whose views are sent.
+	SyncInterval time.Duration
+	// TallyTimeout is how long a sum waits for partitions without an owner. With 0 it waits forever.
+	TallyTimeout time.Duration
+}
+
+// NoCapabilities stands in for the capabilities of a part that does not exist or cannot run.
+var NoCapabilities = &Capabilities{}
+
+// AllOutcomes is the Capabilities.CheckOutcome of a part that handles the outcome of every message.
+func AllOutcomes(string, Payload) (ignored int, ok bool) { return 0, true }
+
+// Kind is a factory for parts that have the same handlers. Its methods are safe for concurrent use.
+type Kind[P Part] interface {
+	// Capabilities returns what the parts can do.
+	Capabilities() *Capabilities
+	// New returns a part without state. It must be cheap: a player part that never calls Context.Changed may be dropped after a message.
+	New() P
+}
+
+// The kinds of the two parts.
+type (
+	PlayerKind = Kind[Player]
+	RoomKind   = Kind[Room]
+)
+
+// NewKind returns a kind whose parts come from create.
+func NewKind[P Part](caps Capabilities, create func() P) Kind[P] {
+	return &kind[P]{caps: caps, create: create}
+}
+
+// SingleKind returns the Game.Player or Game.Room of a game that has the same kind of part in all topics.
+func SingleKind[P Part](caps Capabilities, create func() P) func(id string) Kind[P] {
+	only := NewKind(caps, create)
+	return func(string) Kind[P] { return only }
+}
+
+type kind[P Part] struct {
+	caps   Capabilities
+	create func() P
+}
+
+func (k *kind[P]) Capabilities() *Capabilities { return &k.caps }
+
+func (k *kind[P]) New() P { return k.create() }

@@ -1,0 +1,88 @@
+package part
+
+import "gamed/protocol"
+
+// Part has the methods that player parts and room parts share.
+type Part interface {
+	// Snapshot appends the state to dst and returns the result. It must not retain dst. The runtime replicates and stores the state,
+	// and restores it after a panic.
+	Snapshot(dst []byte) []byte
+	// Restore replaces the state with one that Snapshot returned. It must not retain b.
+	Restore(b []byte) error
+	// Upgrade creates the state, or migrates one of an older version. Other hooks do that by themselves, but views cannot.
+	Upgrade(c *Context)
+
+	// Call handles a call or cast from a client (m.Client) or from another entity. If it does not reply, fail, forward or defer, the
+	// caller gets an empty map.
+	Call(c *Context, m *Message)
+	// Answered handles the reply to Context.Call, or the result of Context.Go. Unless status is CodeOK, p is the failure. A call that
+	// times out gets CodeUnavailable.
+	Answered(c *Context, tag string, status protocol.Code, p Payload)
+	// Delivered handles the outcome of Context.Deliver: once per message, and for one receiver in the order of sending. It runs only for
+	// the messages that Capabilities.CheckOutcome accepts. After a panic it is retried.
+	Delivered(c *Context, d *Delivery)
+	// Timer handles a timer of Context.After or Context.AfterPlay.
+	Timer(c *Context, name string)
+	// Down runs once for each monitor whose target is down. After a network partition, the state that is discarded may have seen it too.
+	Down(c *Context, d Down)
+	// Left runs when a membership has ended. In a room it does not run after the room's own Context.Leave, only when the player's
+	// session ends or an operator closes the room.
+	Left(c *Context, player string)
+	// Expiring can send last messages before Context.Close or Context.ExpireAfter deletes the part. If it fails, the deletion waits.
+	Expiring(c *Context)
+
+	// AppendSync appends a player's synchronized state to dst. It runs only with Capabilities.IsSynced. It must not change the state,
+	// and its effects are dropped.
+	AppendSync(dst []byte, c *Context, player string) ([]byte, Scope)
+}
+
+// Player is a game's part in one player's entity, for one topic.
+type Player interface {
+	Part
+
+	// Session runs when a session begins or ends, in the topic without an id. It runs only with Capabilities.WatchesSession.
+	Session(c *Context, isOnline bool)
+	// Joined sees the room's reply to the client's join. With Capabilities.AmendsView it may reply in the room's place.
+	Joined(c *Context, view Payload)
+	// Notice handles what the topic's room sent with Context.Notify: each event once, in order.
+	Notice(c *Context, event string, p Payload)
+
+	// IsFollowing reports whether the part wants notices although its membership has ended. That requires Capabilities.CanFollow.
+	// The runtime asks when the membership ends, and after each notice.
+	IsFollowing() bool
+	// IsInPlay reports whether the client must detect a silent node within seconds.
+	IsInPlay() bool
+}
+
+// Room is the part of a game that all players of one topic share. It runs on one node, one message at a time.
+type Room interface {
+	Part
+
+	// Tick handles a tick of Context.Every. It need not call Context.Changed.
+	Tick(c *Context)
+	// Connected runs when a member's connection breaks while the session continues, and when the client is back. It runs only with
+	// Capabilities.WatchesConnections. The event is lost if its node dies, or if the client reconnects first.
+	Connected(c *Context, player string, isConnected bool)
+	// Collected handles the result of Context.Collect: the exact sum over all partitions. After a panic it is retried.
+	Collected(c *Context, round string, t Tally, missing Uncounted)
+	// Retell repeats a notice before a round is collected again, because a node died or partitions moved. Some player parts may have
+	// missed the notice, and the others get it twice. Retell must not change the state or call Context.Collect.
+	Retell(c *Context, round string)
+	// Stoppage runs when a stoppage that players notice begins or ends. It runs only with Capabilities.WatchesStoppages.
+	Stoppage(c *Context, s Stoppage)
+
+	// The methods below must not change the state, and their effects are dropped.
+
+	// View returns the reply to join, for a member who may have missed a push. It returns nil if the room has no view.
+	View(c *Context, player string) Payload
+	// Replay updates a push that a reconnecting member gets late, such as the seconds left for a question. It may return p itself.
+	Replay(c *Context, offset uint64, event string, p Payload) Payload
+	// Brief returns the notice with all that the player parts must know now. It runs only with Capabilities.BriefEvent.
+	Brief(c *Context) Payload
+	// HoldsClock reports whether the part stops the play clock. The runtime asks after each message.
+	HoldsClock() bool
+	// Status returns what the part adds to the status that operators see.
+	Status() Status
+	// Prize returns the most money that the state promises.
+	Prize() int64
+}

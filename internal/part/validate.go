@@ -1,0 +1,55 @@
+package part
+
+import (
+	"errors"
+	"fmt"
+
+	"gamed/protocol"
+)
+
+// sampleIDs has one id of each shape: none, an ordinary one, and one with branches. A game chooses its kinds with a function, so they
+// cannot be listed. Validate misses a kind that only other ids have, and the runtime must stay safe with it.
+var sampleIDs = []string{"", "1", "1..1"}
+
+// Validate returns an error if the game is malformed, or combines hooks that cannot work together.
+func (g *Game) Validate() error {
+	switch {
+	case !protocol.ValidGame(g.Name) || g.Name == "player":
+		return fmt.Errorf("game %q: the name must be 1–32 of a-z, 0-9 and -, and not player", g.Name)
+	case g.Player == nil && g.Room == nil:
+		return fmt.Errorf("game %q has neither a player part nor a room part", g.Name)
+	}
+
+	for _, id := range sampleIDs {
+		if err := g.validateTopic(id); err != nil {
+			return fmt.Errorf("game %q: %w", g.Name, err)
+		}
+	}
+	return nil
+}
+
+func (g *Game) validateTopic(id string) error {
+	if !g.TopicExists(id) {
+		return nil
+	}
+
+	room := g.RoomCapabilities(id)
+	player := g.PlayerCapabilities(id)
+	hasRoot := g.TopicExists("")
+	needsRoom := player.AmendsView || player.HandlesNotices || player.CanFollow
+
+	switch {
+	case room.OpenedByLobby && room.IsBranched:
+		return errors.New("a Lobby or Matchmaker cannot open rooms with branches: " +
+			"remove Branched, or let HasTopic allow ids with branches only for other kinds of rooms")
+	case room.OpenedByLobby && (!hasRoot || !g.RoomCapabilities("").OpensRooms):
+		return errors.New(`a Lobby or Matchmaker runs in the topic without an id: allow the id "" in HasTopic, and use the same RoomOf for it`)
+	case player.WatchesSession && (!hasRoot || !g.PlayerCapabilities("").WatchesSession):
+		return errors.New(`OnSession runs only in the topic without an id: allow the id "" in HasTopic, and give OnSession to its player part`)
+	case player.IsSynced && g.Room != nil && !hasRoot:
+		return errors.New(`in a game with rooms, a player part's Sync runs only in the topic without an id: allow the id "" in HasTopic`)
+	case needsRoom && g.Room == nil:
+		return errors.New("OnView, OnNotice and Follow need a room part: set Game.Room, or remove them")
+	}
+	return nil
+}
