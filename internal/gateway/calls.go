@@ -69,9 +69,10 @@ func (call *openCall) restartClock(sinceEpoch time.Duration) {
 // callBuffer has the frames of a connection's open calls. When the last one is answered, the buffer goes to another connection. So quiet
 // connections hold none.
 type callBuffer struct {
-	epoch  time.Time
-	list   []openCall
-	frames []byte // the frames of the calls in their order. Between them are frames that were answered meanwhile, or were no calls
+	epoch      time.Time
+	highestRef uint64 // no open call has a higher ref, so a new call needs no search
+	list       []openCall
+	frames     []byte // the frames of the calls in their order. Between them are frames that were answered meanwhile, or were no calls
 }
 
 var callBuffers = sync.Pool{New: func() any { return new(callBuffer) }}
@@ -85,6 +86,7 @@ func (c *openCalls) ensureBuffer(now time.Time) (sinceEpoch time.Duration) {
 	if c.buf == nil {
 		c.buf = callBuffers.Get().(*callBuffer)
 		c.buf.epoch = now
+		c.buf.highestRef = 0
 		c.open = c.buf.list[:0]
 	}
 	return now.Sub(c.buf.epoch)
@@ -162,6 +164,11 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 			continue
 		}
 
+		// The owner replies once to a call that is repeated while it runs. A second entry would stay open, and so would its topic's round.
+		if c.isOpen(ref) {
+			continue
+		}
+
 		if len(c.open) >= maxOpenCalls || c.bytes+len(frame) > maxOpenBytes {
 			refuse(frame)
 			refused = append(refused, ref)
@@ -175,6 +182,7 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 		call := c.appendEmptyCall()
 		*call = openCall{ref: ref, arrivedAt: since, frameStart: uint32(stored + from), size: uint32(len(frame))}
 		c.bytes += len(frame)
+		c.buf.highestRef = max(c.buf.highestRef, ref)
 
 		if len(c.closed) > 0 {
 			if i := c.indexOfClosed(ref); i >= 0 {
@@ -198,6 +206,10 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 		ref, _ := protocol.Ref(body, protocol.KindCall)
 		return slices.Contains(refused, ref)
 	})
+}
+
+func (c *openCalls) isOpen(ref uint64) bool {
+	return ref <= c.buf.highestRef && slices.ContainsFunc(c.open, func(call openCall) bool { return call.ref == ref })
 }
 
 // joinPostponedCall reports whether a frame repeats an open call whose client was told unavailable. That call is awaited again then.

@@ -154,3 +154,18 @@ func TestACallThatComesAgainKeepsItsAge(t *testing.T) {
 		t.Errorf("the same call must keep its time, and another one must not: %v", all)
 	}
 }
+
+func TestOpenCalls_KeepsRepeatedRefOnce(t *testing.T) {
+	var open openCalls
+	for range 2 {
+		open.admitCalls(time.Now(), calls(7, 7, 3, 7, 3), func([]byte) { t.Error("a call was rejected") })
+	}
+	if got, want := openRefs(&open), []uint64{7, 3}; !slices.Equal(got, want) {
+		t.Errorf("open refs = %v, want %v", got, want)
+	}
+
+	open.closeAnsweredCalls(replies(3, 7))
+	if !open.isIdle(time.Now()) {
+		t.Errorf("open refs = %v after one reply to each, want none", openRefs(&open))
+	}
+}
