@@ -101,15 +101,23 @@ func (p *Entity) pendingHelloIndex(e *envelope.Envelope) int {
 	return slices.IndexFunc(p.pendingHellos, func(a pendingHello) bool { return a.conn == e.Conn && a.node == node })
 }
 
-// bufferCallsBehindHello keeps the calls of a connection whose HELLO waits, up to maxPendingFrameBytes. It refuses calls beyond that.
+// bufferCallsBehindHello buffers the calls of a connection whose HELLO waits, up to maxPendingFrameBytes, and rejects the rest.
+//
+// That limit is the connection's own, so the rejections do not carry envelope.FlagRefused, which reports an overloaded node. They are
+// buffered in place of the calls, so that the session accepts a retry under the same ref.
 func (p *Entity) bufferCallsBehindHello(pending *pendingHello, e *envelope.Envelope) {
-	if len(pending.frames)+len(e.Payload) > maxPendingFrameBytes {
-		if refusal, _, ok := shard.Refuse(e, shard.ErrBusy); ok {
-			p.Outbox.ToNode(pending.node, &refusal)
-		}
+	if len(pending.frames)+len(e.Payload) <= maxPendingFrameBytes {
+		pending.frames = append(pending.frames, e.Payload...)
 		return
 	}
-	pending.frames = append(pending.frames, e.Payload...)
+
+	rejections := shard.RefuseFrames(nil, e.Payload, shard.ErrBusy)
+	if len(rejections) > 0 {
+		p.sendToConn(pending.node, pending.conn, 0, rejections)
+	}
+	if len(pending.frames)+len(rejections) <= 2*maxPendingFrameBytes {
+		pending.frames = append(pending.frames, rejections...)
+	}
 }
 
 // closeEarlierHellosAndRunCalls runs after a HELLO has got the session. It closes the connections whose HELLO came earlier and still waits,
