@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/sched"
 )
 
 // pendingSum is a round that a room is adding up.
@@ -73,7 +74,7 @@ func (r *Room) chooseFollowersForSum(c *part.Context) (names []string) {
 
 // readmitConnectedIslands counts the islands again that were excluded and are back.
 func (r *Room) readmitConnectedIslands(c *part.Context) {
-	for name, p := range r.Followers {
+	for name, p := range sched.Range(r.Followers) {
 		if p.Origin != 0 && describeIsland(name, p).IsConnected(c.At) {
 			p.IsExcluded = false
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/protocol"
 )
 
@@ -123,7 +124,7 @@ func (a *Audience) Lag() time.Duration { return a.room.Lag }
 func (a *Audience) Islands(now time.Time) []part.Island {
 	own := part.Island{Seen: now, IsCounted: true}
 	own.Name, _ = a.cluster.Island()
-	for _, p := range a.room.Followers {
+	for _, p := range sched.Range(a.room.Followers) {
 		if p.Origin == 0 {
 			own.Players += p.Members
 			own.Delay = max(own.Delay, p.Delay)

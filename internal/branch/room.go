@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/protocol"
 )
 
@@ -288,7 +289,7 @@ func (r *Room) ensureFollower(name string) *peer {
 // countSubtreeMembers returns the number of members in this room and below it.
 func (r *Room) countSubtreeMembers(c *part.Context) int {
 	n := c.Roster.Len()
-	for _, p := range r.Followers {
+	for _, p := range sched.Range(r.Followers) {
 		n += p.liveMemberCount(c.At)
 	}
 	return n

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/sched"
 )
 
 // Each branch has its own play clock, and closes a round by it. So an island that gets a question late has its whole time. A follower whose
@@ -32,7 +33,7 @@ func (r *Room) HoldsClock() bool { return r.IsHeld || r.inner.HoldsClock() }
 
 func (r *Room) updateClockHold(c *part.Context) {
 	isHeld := !r.WaitingSince.IsZero()
-	for _, p := range r.Followers {
+	for _, p := range sched.Range(r.Followers) {
 		isHeld = isHeld || p.isCounted() && p.StoppedUntil.After(c.At)
 	}
 	if isHeld != r.IsHeld {

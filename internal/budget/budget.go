@@ -15,6 +15,8 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
+
+	"gamed/internal/sched"
 )
 
 // Level says how short of memory a node is. Each level includes the measures of those below it.
@@ -87,7 +89,7 @@ func (b *Budget) Usage() Usage {
 func (b *Budget) updateClusterLevel() {
 	level := b.own.level()
 	smallest := b.limit
-	for _, peer := range b.peers {
+	for _, peer := range sched.Range(b.peers) {
 		level = max(level, peer.level())
 		if smallest == 0 || peer.Limit > 0 && peer.Limit < smallest {
 			smallest = peer.Limit

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"gamed/internal/limit"
+	"gamed/internal/sched"
 )
 
 // Census adds up for whom one node holds memory. All sizes are estimates in bytes. The zero value is empty. It belongs to one goroutine.
@@ -41,10 +42,10 @@ func (c *Census) AddRoomShare(player string, bytes int) {
 func (c *Census) Merge(other *Census) {
 	c.players += other.players
 	c.total += other.total
-	for address, bytes := range other.byAddress {
+	for address, bytes := range sched.Range(other.byAddress) {
 		c.byAddress = addTo(c.byAddress, address, bytes)
 	}
-	for player, bytes := range other.inRooms {
+	for player, bytes := range sched.Range(other.inRooms) {
 		c.inRooms = addTo(c.inRooms, player, bytes)
 	}
 }
@@ -97,7 +98,7 @@ func (u Usage) headroom() int64 {
 }
 
 func largestConsumers[K comparable](sums map[K]int64, n int, nameOf func(K) string) (list []Consumer) {
-	keys := slices.DeleteFunc(slices.Collect(maps.Keys(sums)), func(key K) bool { return sums[key] < minReportedBytes })
+	keys := slices.DeleteFunc(slices.Collect(sched.Keys(sums)), func(key K) bool { return sums[key] < minReportedBytes })
 	slices.SortFunc(keys, func(a, b K) int { return cmp.Compare(sums[b], sums[a]) })
 	for _, key := range keys[:min(len(keys), n)] {
 		list = append(list, Consumer{Name: nameOf(key), Bytes: sums[key]})
@@ -111,7 +112,7 @@ func (b *Budget) SetCensus(c *Census) Report {
 		InRooms: largestConsumers(c.inRooms, maxReportedPlayers, func(player string) string { return player })}
 
 	b.mu.Lock()
-	nodes := append(slices.Collect(maps.Values(b.peers)), nodeState{Usage: b.own, Report: own})
+	nodes := append(slices.Collect(sched.Values(b.peers)), nodeState{Usage: b.own, Report: own})
 	b.mu.Unlock()
 
 	b.ranking.Store(rankConsumers(nodes, b.smallestLimit.Load()))
@@ -146,7 +147,7 @@ func (b *Budget) SetPeerUsage(node string, u Usage) {
 // leastPeerHeadroom returns the headroom of the other node that has least. The caller holds the lock.
 func (b *Budget) leastPeerHeadroom() int64 {
 	least := int64(math.MaxInt64)
-	for _, peer := range b.peers {
+	for _, peer := range sched.Range(b.peers) {
 		least = min(least, peer.headroom())
 	}
 	return least
@@ -245,7 +246,7 @@ func (b *Budget) Refuses(address netip.Addr, bytes int) bool {
 
 // LargestAddress returns the large address that holds most. Its name is "" if no address is large.
 func (b *Budget) LargestAddress() (largest Consumer) {
-	for address, bytes := range b.ranking.Load().largeAddresses {
+	for address, bytes := range sched.Range(b.ranking.Load().largeAddresses) {
 		if bytes > largest.Bytes {
 			largest = Consumer{Name: address.String(), Bytes: bytes}
 		}

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -18,7 +19,7 @@ import (
 // that is in the sum.
 func (l localNode) startTallyCollection(m *tally.Collect) {
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(max(collectTimeout, m.Wait))}
-	time.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
+	sched.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
 }
 
 // tallyCollection is the work on one Collect. The sum must count each partition once, so it is made with one table. If the table changes
@@ -54,7 +55,7 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 	c.table = c.ownersTable.Load()
 	c.unbuilt = c.Building()
 	if c.table == nil { // a table is just being installed
-		time.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
+		sched.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
 		return
 	}
 
@@ -72,9 +73,9 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 			switch {
 			case c.isExpiredOrTableChanged():
 			case lacksNotice.Load():
-				time.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
+				sched.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
 			case c.gate.Close(time.Now(), c.Topic, c.Round, c.Number, c.table.OwnerTerm, c.unbuilt):
-				time.AfterFunc(0, c.sumWorkerTalliesAndSend) // on another goroutine: this one may hold a worker's lock
+				sched.AfterFunc(0, c.sumWorkerTalliesAndSend) // on another goroutine: this one may hold a worker's lock
 			}
 		})
 	})
@@ -115,9 +116,9 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 			switch {
 			case c.isExpiredOrTableChanged():
 			case !isReplicated:
-				time.AfterFunc(collectInterval, c.sumWorkerTalliesAndSend)
+				sched.AfterFunc(collectInterval, c.sumWorkerTalliesAndSend)
 			default:
-				time.AfterFunc(0, func() { c.sendSumOnceFlushed(&sum) })
+				sched.AfterFunc(0, func() { c.sendSumOnceFlushed(&sum) })
 			}
 		})
 	})
@@ -136,7 +137,7 @@ func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
 	case isPeek || c.flush.IsDone():
 		c.sendSumToRoom(sum)
 	default:
-		time.AfterFunc(collectInterval, func() { c.sendSumOnceFlushed(sum) })
+		sched.AfterFunc(collectInterval, func() { c.sendSumOnceFlushed(sum) })
 	}
 }
 

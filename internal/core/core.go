@@ -36,6 +36,7 @@ import (
 	"gamed/internal/player"
 	"gamed/internal/replica"
 	"gamed/internal/room"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -223,7 +224,7 @@ const tickInterval = 100 * time.Millisecond
 
 // Run does the regular work until ctx ends.
 func (c *Core) Run(ctx context.Context) {
-	var wg sync.WaitGroup
+	var wg sched.WaitGroup
 	defer wg.Wait()
 
 	wg.Go(func() { c.broadcastDegradedStatusLoop(ctx) })
@@ -237,21 +238,20 @@ func (c *Core) Run(ctx context.Context) {
 	tick := time.NewTimer(tickInterval)
 	defer tick.Stop()
 
-	var more <-chan time.Time
+	more := sched.AfterFunc(replica.SnapshotInterval, func() { wait.TrySignal(c.snapshotsDue) })
+	defer more.Stop()
+
 	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
+		switch sched.Await(ctx.Done(), c.snapshotsDue, tick.C) {
+		case sched.Received:
+			if c.Partitions.SendSnapshots() {
+				more.Reset(replica.SnapshotInterval)
+			}
+		case sched.TimedOut:
 			tick.Reset(wait.AlignToGrid(tickInterval))
 			c.runPeriodicChecks(time.Now())
-			continue
-		case <-c.snapshotsDue:
-		case <-more:
-			more = nil
-		}
-		if c.Partitions.SendSnapshots() && more == nil {
-			more = time.After(replica.SnapshotInterval)
+		default:
+			return
 		}
 	}
 }

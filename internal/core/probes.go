@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"gamed/internal/entity/stoppage"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -41,7 +42,7 @@ func (c *Core) scheduleProbePass() {
 	queue := &c.probes
 	if !queue.isPassing && len(queue.byTopic) > 0 && !c.closed.Load() {
 		queue.isPassing = true
-		time.AfterFunc(minPassInterval-time.Since(queue.beganAt), c.runProbePass)
+		sched.AfterFunc(minPassInterval-time.Since(queue.beganAt), c.runProbePass)
 	}
 }
 
@@ -58,7 +59,7 @@ func (c *Core) runProbePass() {
 		var once sync.Once
 		// A blocked worker does not stop every clock. The calls that it has are open or refused, and the answer tells of both.
 		c.Workers.EachUnlessStuck((*shard.Worker).KeepPrompt, func([]*shard.Worker) {
-			once.Do(func() { time.AfterFunc(0, func() { c.finishProbePass(probes, readUntil) }) })
+			once.Do(func() { sched.AfterFunc(0, func() { c.finishProbePass(probes, readUntil) }) })
 		})
 	}
 
@@ -66,12 +67,12 @@ func (c *Core) runProbePass() {
 		passWorkers()
 		return
 	}
-	c.opt.AfterInput(func() { time.AfterFunc(0, passWorkers) })
+	c.opt.AfterInput(func() { sched.AfterFunc(0, passWorkers) })
 }
 
 func (c *Core) finishProbePass(probes map[string]*stoppage.Probe, readUntil time.Time) {
 	var oldestCalls map[string]time.Time
-	for topic, probe := range probes {
+	for topic, probe := range sched.Range(probes) {
 		if probe.WantsCalls && oldestCalls == nil {
 			oldestCalls = c.Gateway.OldestOpenCalls(func(topic string) bool { return probes[topic] != nil })
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -77,7 +78,7 @@ func (early *earlyMessages) deliverOrQueueUntilTable(c *Core, from shard.NodeID,
 func (early *earlyMessages) deliverReadyOrExpire(c *Core, now time.Time) {
 	early.mu.Lock()
 	defer early.mu.Unlock()
-	for k, q := range early.queues {
+	for k, q := range sched.Range(early.queues) {
 		isExpired := q[0].NewestTerm() > c.Router.Table().Term && now.Sub(q[0].arrivedAt) > earlyTimeout
 		for ; len(q) > 0 && (isExpired || q[0].NewestTerm() <= c.Router.Table().Term); q = q[1:] {
 			if isExpired {

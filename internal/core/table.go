@@ -13,6 +13,7 @@ import (
 	"gamed/internal/player"
 	"gamed/internal/replica"
 	"gamed/internal/room"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/wait"
@@ -214,15 +215,10 @@ func (c *Core) broadcastDegradedStatusLoop(ctx context.Context) {
 		}
 	}
 
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-c.degradedChanged:
-			awaitFailover()
-			push := protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", c.IsDegraded()).Payload())
-			c.Gateway.SendAll(ctx, push, awaitFailover)
-		}
+	for sched.Await(ctx.Done(), c.degradedChanged, nil) == sched.Received {
+		awaitFailover()
+		push := protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", c.IsDegraded()).Payload())
+		c.Gateway.SendAll(ctx, push, awaitFailover)
 	}
 }
 

@@ -1,13 +1,13 @@
 package entity
 
 import (
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
@@ -121,7 +121,7 @@ func (r *Runtime) enqueueRequest(w *shard.Worker, q *Request) {
 	if list := r.requests.list; len(list) > 0 {
 		q.sequence = max(q.sequence, list[len(list)-1].sequence+1)
 	}
-	q.firstAttempt = 1 + rand.Uint64N(1<<62)
+	q.firstAttempt = 1 + sched.Rand().Uint64N(1<<62)
 	q.Attempt = q.firstAttempt - 1
 	q.repeatAt = w.Now()
 	r.requests.list = append(r.requests.list, q)
@@ -334,7 +334,7 @@ func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) 
 
 	q := &Request{Envelope: r.envelopeForEffect(envelope.Call, p, effect), tag: effect.Name}
 	q.Payload = slices.Clone(q.Payload)
-	q.Ref = 1 + rand.Uint64N(1<<62)
+	q.Ref = 1 + sched.Rand().Uint64N(1<<62)
 	q.GiveUpAt = w.Now().Add(part.CallTimeout)
 	q.IsRead = true
 	q.IsStored = true

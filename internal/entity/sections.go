@@ -13,6 +13,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
@@ -72,7 +73,7 @@ func (q *Request) putSection(c *state.Change) {
 // loadRequests continues the stored requests. They are sent at the next wake-up.
 func (r *Runtime) loadRequests(w *shard.Worker, sections state.Sections) {
 	var list []*Request
-	for name, b := range sections {
+	for name, b := range sched.Range(sections) {
 		number, ok := strings.CutPrefix(name, requestSection)
 		if !ok {
 			continue

@@ -14,6 +14,7 @@ import (
 
 	"gamed/internal/logging/metric"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
@@ -143,7 +144,7 @@ func (r *SymptomRegistry) Current(now time.Time) (list []Symptom) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	for _, sum := range r.sums {
+	for _, sum := range sched.Range(r.sums) {
 		if now.Sub(sum.LoopsUntil) > symptomTTL {
 			sum.LoopsUntil = time.Time{}
 		}

@@ -1,9 +1,8 @@
 package gateway
 
 import (
-	"time"
-
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 )
 
 // backlogReporter is a Conn that knows how far its client is behind.
@@ -28,5 +27,5 @@ func (g *Gateway) reportBacklog(sock *socket) {
 	}
 
 	_ = g.router.RouteToPartition(new(envelope.NewBacklog(sock.key, sock.id)), sock.partition) // the next one replaces a lost one
-	time.AfterFunc(envelope.BacklogInterval, func() { g.reportBacklog(sock) })
+	sched.AfterFunc(envelope.BacklogInterval, func() { g.reportBacklog(sock) })
 }

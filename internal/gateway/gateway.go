@@ -21,6 +21,7 @@ import (
 	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -91,7 +92,7 @@ type pendingHello struct {
 
 // New returns a gateway without sockets. links returns the number of the current mesh link to a node.
 func New(router *shard.Router, clock *clock.Clock, links func(envelope.NodeID) uint64) *Gateway {
-	g := &Gateway{router: router, clock: clock, links: links, createdAt: time.Now(), busy: socketsWithOpenCalls{all: map[*socket]struct{}{}}}
+	g := &Gateway{router: router, clock: clock, links: links, createdAt: time.Now(), busy: socketsWithOpenCalls{all: map[uint64]*socket{}}}
 	for i := range g.shards {
 		g.shards[i].conns = map[uint64]*socket{}
 	}
@@ -236,7 +237,7 @@ const notifyTimeout = time.Minute
 // sendSocketEndedWithRetry tells the player's owner that the socket has ended. It tries again until the owner can be reached.
 func (g *Gateway) sendSocketEndedWithRetry(e envelope.Envelope, deadline time.Time) {
 	if err := g.router.Route(&e); err != nil && time.Now().Before(deadline) {
-		time.AfterFunc(retryInterval, func() { g.sendSocketEndedWithRetry(e, deadline) })
+		sched.AfterFunc(retryInterval, func() { g.sendSocketEndedWithRetry(e, deadline) })
 	}
 }
 
@@ -251,7 +252,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 	case e.Kind == envelope.AskOpen:
 		if e.TTL > 0 {
 			ref := e.Ref // the caller reuses the envelope
-			time.AfterFunc(e.TTL, func() { g.resendHelloIfStillOpen(sock, ref) })
+			sched.AfterFunc(e.TTL, func() { g.resendHelloIfStillOpen(sock, ref) })
 		} else {
 			g.resendHelloIfStillOpen(sock, e.Ref)
 		}
@@ -384,7 +385,7 @@ func (g *Gateway) reportStreamOffsetWithRetry(sock *socket, deadline time.Time) 
 	sock.mu.Lock()
 	defer sock.mu.Unlock()
 	if err := g.reportStreamOffsetToOwner(sock); err != nil && time.Now().Before(deadline) {
-		time.AfterFunc(retryInterval, func() { g.reportStreamOffsetWithRetry(sock, deadline) })
+		sched.AfterFunc(retryInterval, func() { g.reportStreamOffsetWithRetry(sock, deadline) })
 	}
 }
 

@@ -2,12 +2,11 @@ package gateway
 
 import (
 	"context"
-	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
+	"gamed/internal/sched"
 	"gamed/internal/wait"
 	"gamed/protocol"
 )
@@ -54,14 +53,14 @@ func (g *Gateway) removeSocket(sock *socket) {
 func (m *socketMap) list() []*socket {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return slices.Collect(maps.Values(m.conns))
+	return slices.Collect(sched.Values(m.conns))
 }
 
 // socketsWithOpenCalls are the connections with open calls. Only these are checked regularly: of 100,000 players, most are silent at any
 // moment.
 type socketsWithOpenCalls struct {
 	mu  sync.Mutex // guards all; locked after a socket's mutex, never before it
-	all map[*socket]struct{}
+	all map[uint64]*socket
 }
 
 // add records that a socket has open calls. The caller holds the socket's mutex.
@@ -72,7 +71,7 @@ func (b *socketsWithOpenCalls) add(sock *socket) {
 	sock.isBusy = true
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.all[sock] = struct{}{}
+	b.all[sock.id] = sock
 }
 
 // remove records that a socket has no open call any more. The caller holds the socket's mutex.
@@ -80,13 +79,13 @@ func (b *socketsWithOpenCalls) remove(sock *socket) {
 	sock.isBusy = false
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	delete(b.all, sock)
+	delete(b.all, sock.id)
 }
 
 func (b *socketsWithOpenCalls) list() []*socket {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Collect(maps.Keys(b.all))
+	return slices.Collect(sched.Values(b.all))
 }
 
 // allSockets yields every socket. It holds no lock meanwhile.
@@ -133,7 +132,7 @@ func (g *Gateway) GoawayAll(code protocol.Code, reason string, minRetryMS int64)
 		sock.wasSentAway = true
 		sock.mu.Unlock()
 
-		sock.conn.Goaway(code, reason, minRetryMS+rand.Int64N(1500))
+		sock.conn.Goaway(code, reason, minRetryMS+sched.Rand().Int64N(1500))
 		sock.mu.Lock()
 		// the client sends them again
 		sock.hello = nil

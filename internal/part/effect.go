@@ -3,10 +3,10 @@ package part
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"time"
 
+	"gamed/internal/sched"
 	"gamed/protocol"
 )
 
@@ -282,7 +282,7 @@ func (c *Context) addMonitorEffect(e Effect) (uint64, error) {
 		return 0, ErrMonitors
 	}
 	c.Watches++
-	e.Ref = 1 + rand.Uint64N(1<<53-1)
+	e.Ref = 1 + sched.Rand().Uint64N(1<<53-1)
 	c.addEffect(e)
 	return e.Ref, nil
 }

@@ -1,11 +1,11 @@
 package player
 
 import (
-	"math/rand/v2"
 	"time"
 
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -65,7 +65,7 @@ func (p *Entity) refuseLoginIfOverloaded(w *shard.Worker, hello *envelope.Envelo
 		return false
 	}
 	p.deps.Metrics.Overloads.Inc()
-	retry := entity.Overloaded.Retry + rand.N(time.Second) // so that a crowd does not come back at once
+	retry := entity.Overloaded.Retry + sched.Jitter(time.Second) // so that a crowd does not come back at once
 	goaway := protocol.Goaway{Code: protocol.CodeBusy, Reason: entity.Overloaded.Text, RetryMS: retry.Milliseconds()}
 	p.sendToConn(p.gatewayOf(hello), hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
 	return true

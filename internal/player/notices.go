@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"gamed/internal/entity/membership"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -32,7 +33,7 @@ func (l *Local) Notify(w *shard.Worker, m *membership.Notice) {
 
 	l.notices = append(l.notices, &pendingNotice{m, recipients})
 	if len(l.topics[m.Topic]) <= noticeBatchSize { // a small room does not wait behind a large one
-		for p := range l.notices[len(l.notices)-1].members {
+		for p := range sched.Range(l.notices[len(l.notices)-1].members) {
 			l.deliverPendingNotices(w, p)
 		}
 		l.notices = slices.Delete(l.notices, len(l.notices)-1, len(l.notices))
@@ -46,7 +47,7 @@ func (l *Local) findRecipients(m *membership.Notice) map[*Entity]struct{} {
 	}
 
 	recipients := map[*Entity]struct{}{} // a notice comes again after each crash, and few members have missed it
-	for p := range l.topics[m.Topic] {
+	for p := range sched.Range(l.topics[m.Topic]) {
 		if p.isMissingNotice(m.Topic, m.Number) {
 			recipients[p] = struct{}{}
 		}
@@ -70,7 +71,7 @@ func (l *Local) scheduleNoticeBatch(w *shard.Worker) {
 // deliverNoticeBatch continues with the oldest notice. There must be one.
 func (l *Local) deliverNoticeBatch(w *shard.Worker) {
 	remaining := noticeBatchSize
-	for p := range l.notices[0].members {
+	for p := range sched.Range(l.notices[0].members) {
 		remaining--
 		if remaining < 0 {
 			return

@@ -123,6 +123,9 @@ func New(d *Deps, l *Local, key string) *Entity {
 // Name returns the player's name.
 func (p *Entity) Name() string { return p.Key[len(envelope.PlayerPrefix):] }
 
+// String returns the entity's key.
+func (p *Entity) String() string { return p.Key }
+
 // Handle implements shard.Entity.
 func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	if p.IsFromFormerOwner(e) {

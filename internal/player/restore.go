@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -23,7 +24,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.restoreSession(now, sections)
 	p.restoreParts(sections)
 
-	for name, b := range sections {
+	for name, b := range sched.Range(sections) {
 		if key, ok := strings.CutPrefix(name, tallySection); ok {
 			p.restoreTallyContribution(now, key, b)
 		}
@@ -82,7 +83,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	}
 
 	replies := make([]cachedReply, 0, min(len(sections), maxCachedReplies))
-	for name, b := range sections {
+	for name, b := range sched.Range(sections) {
 		ref, isAnswer := strings.CutPrefix(name, replySection)
 		if !isAnswer {
 			continue
@@ -129,7 +130,7 @@ func (p *Entity) remainingSessionTTL(now time.Time, s *session) time.Duration {
 }
 
 func (p *Entity) restoreParts(sections state.Sections) {
-	for name, snap := range sections {
+	for name, snap := range sched.Range(sections) {
 		topic, ok := strings.CutPrefix(name, entity.PlayerSection)
 		if !ok {
 			continue

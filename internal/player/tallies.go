@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/entity/tally"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -115,7 +116,7 @@ func (p *Entity) trackUnreplicatedTallies() {
 
 // AreTalliesReplicated reports whether the copies have everything that this worker's players added to tallies of a topic.
 func (l *Local) AreTalliesReplicated(topic string) bool {
-	for p, t := range l.unreplicated {
+	for p, t := range sched.Range(l.unreplicated) {
 		if !p.Outbox.MustHold() {
 			delete(l.unreplicated, p)
 		} else if (t == topic || t == allTopics) && p.WouldHold(topic) {
@@ -131,7 +132,7 @@ func (l *Local) AreTalliesReplicated(topic string) bool {
 
 // HaveMembersReceivedNotice reports whether this worker's members of a topic have heard the room's notices up to this number.
 func (l *Local) HaveMembersReceivedNotice(topic string, number uint64) bool {
-	for p := range l.topics[topic] {
+	for p := range sched.Range(l.topics[topic]) {
 		if p.isMissingNotice(topic, number) {
 			return false
 		}
@@ -149,7 +150,7 @@ func (l *Local) HasMemberOf(topic string) bool {
 // MembersMissingNotice returns the keys of this worker's members of a topic that have a player part and have not heard the notice of this
 // number. If the number is 0, it returns all members with a player part.
 func (l *Local) MembersMissingNotice(topic string, number uint64) (keys []string) {
-	for p := range l.topics[topic] {
+	for p := range sched.Range(l.topics[topic]) {
 		if number == 0 || p.isMissingNotice(topic, number) {
 			keys = append(keys, p.Key)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -154,7 +155,7 @@ func (p *partition) handleVersionCheck(c pendingVersionCheck, check *versionChec
 		p.copy.awaitingSnapshot[key] = struct{}{}
 		keys = protocol.AppendStr(keys, key)
 	}
-	for key, version := range ownerVersions {
+	for key, version := range sched.Range(ownerVersions) {
 		r := p.records[key]
 		if r != nil && r.hasVersion(renewed[key]) {
 			p.renewVersion(r, version)
@@ -167,7 +168,7 @@ func (p *partition) handleVersionCheck(c pendingVersionCheck, check *versionChec
 		}
 	}
 
-	for key, r := range p.records {
+	for key, r := range sched.Range(p.records) {
 		switch _, isListed := ownerVersions[key]; {
 		case isListed:
 		case p.parent.opt.Store == store.InFiles: // the owner's files may have another state than the files here

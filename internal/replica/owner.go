@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -166,7 +167,7 @@ func (p *partition) becomeOwner(isCutOff bool) {
 	*o = ownerState{term: p.assignment.OwnerTerm, firstPosition: p.lastPosition, isCutOff: isCutOff, waiting: o.waiting}
 	p.resetWriteProgress()
 
-	for _, r := range p.records {
+	for _, r := range sched.Range(p.records) {
 		isNew := r.version.IsZero() && !isCutOff
 		if isNew {
 			r.version = p.currentVersion()
@@ -240,7 +241,7 @@ func (p *partition) giveUpOwnership() {
 		r.held = nil
 		r.isWaiting = false
 	}
-	for _, r := range p.records {
+	for _, r := range sched.Range(p.records) {
 		r.mustHold.Store(true)
 	}
 

@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/budget"
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -210,7 +211,7 @@ func (ps *Partitions) Install(t *shard.Table) (c TableChange) {
 
 // dropAllRecords forgets all entities. With erase, the files lose them too.
 func (p *partition) dropAllRecords(alsoFromFiles bool) {
-	for _, r := range p.records {
+	for _, r := range sched.Range(p.records) {
 		p.removeRecord(r)
 	}
 	p.records = nil
@@ -225,7 +226,7 @@ func (p *partition) dropAllRecords(alsoFromFiles bool) {
 func (ps *Partitions) Keys(partitionID uint16, isChosen func(key string) bool) (keys []string) {
 	p := ps.lockPartition(partitionID)
 	defer p.mu.Unlock()
-	for key, r := range p.records {
+	for key, r := range sched.Range(p.records) {
 		if isChosen(key) && !r.isEmpty() {
 			keys = append(keys, key)
 		}
@@ -271,7 +272,7 @@ func (ps *Partitions) Put(key string, partitionID uint16, s state.Sections) {
 func (ps *Partitions) Released(partitionIDs []uint16) {
 	for _, partitionID := range partitionIDs {
 		p := ps.lockPartition(partitionID)
-		for _, r := range p.records {
+		for _, r := range sched.Range(p.records) {
 			if r.phase == running && p.owner == nil { // its entity had ended in a panic
 				p.removeRecord(r)
 			}
@@ -299,7 +300,7 @@ func (ps *Partitions) Count(prefix string, chosen func(partitionID uint16) bool)
 		if p.owner == nil || !chosen(p.number) {
 			continue
 		}
-		for key := range p.records {
+		for key := range sched.Range(p.records) {
 			if strings.HasPrefix(key, prefix) {
 				n++
 			}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -454,7 +455,7 @@ func (ps *Partitions) handleWriteResult(b *sealedBatch, refusal *store.Refusal) 
 
 // queueAllRecordsForWrite writes all entities in memory again. A database that went back may lack any of them.
 func (p *partition) queueAllRecordsForWrite() {
-	for _, r := range p.records {
+	for _, r := range sched.Range(p.records) {
 		p.queueWholeStateForWrite(r)
 	}
 	p.writes.mustRewriteTerm = true

@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/internal/store"
@@ -80,7 +80,7 @@ func NewStoreWriter(partitions *Partitions, opt StoreWriterOptions) *StoreWriter
 // A sync costs as much CPU as dozens of changes. So under load, writes begin up to maxGather apart, and more changes share one. A lone
 // client never waits for that.
 func (sw *StoreWriter) Run(ctx context.Context) {
-	var wg sync.WaitGroup
+	var wg sched.WaitGroup
 	defer wg.Wait()
 
 	for range readers {
@@ -109,13 +109,9 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 	serial := uint64(0)
 	last := uint16(0)
 	for ctx.Err() == nil {
-		all := false
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
-			all = true
+		all := sched.Await(ctx.Done(), sw.partitions.storeQueues.wake, tick.C) == sched.TimedOut
+		if all {
 			tick.Reset(wait.AlignToGrid(writeInterval))
-		case <-sw.partitions.storeQueues.wake:
 		}
 
 		if batches := sw.partitions.takeBatchesToWrite(all, last); len(batches) > 0 {
@@ -164,19 +160,22 @@ func runEvery(ctx context.Context, d time.Duration, f func(context.Context)) {
 // writeWithRetries tries the same batches until the store answers.
 func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBatch) {
 	sw.writingSince.Store(&sealed[0].takenAt)
-	_, err := backoff.Retry(ctx, func() (struct{}, error) {
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		err := sw.writeOnce(ctx, sealed)
-		if err != nil && ctx.Err() == nil {
+		if err == nil {
+			break
+		}
+		if ctx.Err() == nil {
 			sw.setErrorAndUpdateHealth(&sw.writeError, err)
 		}
-		return struct{}{}, err
-	}, backoff.WithMaxElapsedTime(0), backoff.WithBackOff(&backoff.ExponentialBackOff{
-		InitialInterval: 50 * time.Millisecond, RandomizationFactor: 0.5, Multiplier: 2, MaxInterval: time.Second}))
-	if err == nil {
-		sw.isSlow.Store(time.Since(sealed[0].takenAt) > slowWrite)
-		sw.writingSince.Store(nil)
-		sw.setErrorAndUpdateHealth(&sw.writeError, nil)
+		if !wait.Sleep(ctx, pause/2+sched.Jitter(pause)) {
+			return
+		}
 	}
+
+	sw.isSlow.Store(time.Since(sealed[0].takenAt) > slowWrite)
+	sw.writingSince.Store(nil)
+	sw.setErrorAndUpdateHealth(&sw.writeError, nil)
 }
 
 // writeOnce gives batches to the store once. Unless it returns an error, it passes the answers on to the partitions.
@@ -213,15 +212,15 @@ func (sw *StoreWriter) writeOnce(ctx context.Context, sealed []*sealedBatch) err
 
 func (sw *StoreWriter) serveReads(ctx context.Context) {
 	for {
-		select {
-		case <-ctx.Done():
+		r, chosen := sched.Select(ctx.Done(), sw.partitions.storeQueues.reads, nil)
+		if chosen == sched.Stopped {
 			return
-		case r := <-sw.partitions.storeQueues.reads:
-			err := sw.runRead(ctx, &r)
-			r.partition.mu.Lock()
-			r.done(err)
-			r.partition.mu.Unlock()
 		}
+
+		err := sw.runRead(ctx, &r)
+		r.partition.mu.Lock()
+		r.done(err)
+		r.partition.mu.Unlock()
 	}
 }
 
@@ -335,7 +334,10 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 			entities++
 			sw.partitions.addRestoredRecord(partitionID, owner, &r)
 			sw.opt.Build(r.Key)
-			return limit.Wait(scan)
+			if pause := limit.Reserve().Delay(); pause > 0 {
+				wait.Sleep(scan, pause)
+			}
+			return scan.Err()
 		})
 
 		cancel()

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/protocol"
 )
 
@@ -101,7 +102,7 @@ func splitIntoAudiences(members []*member) (list []audience) {
 		byNode[m.node] = append(byNode[m.node], m)
 	}
 
-	for node, members := range byNode {
+	for node, members := range sched.Range(byNode) {
 		for page := range slices.Chunk(members, maxAudienceNames) {
 			names := make([]string, len(page))
 			for i, m := range page {

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -88,7 +89,7 @@ func (b *joinBatch) queueAttach(m *member) {
 
 // flushQueuedAttaches sends one message to each relay with new members. It must leave before any other message to a relay.
 func (r *Entity) flushQueuedAttaches() {
-	for node, connByMember := range r.joinBatch.unattached {
+	for node, connByMember := range sched.Range(r.joinBatch.unattached) {
 		r.Outbox.ToNode(node, stream.Source{Topic: r.topic, Term: r.ownerTerm()}.AttachAll(node, connByMember, r.joinBatch.offset))
 	}
 	clear(r.joinBatch.unattached)

@@ -6,6 +6,7 @@ import (
 	"gamed/internal/budget"
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -53,7 +54,7 @@ func (r *Entity) CountMemory(_ *shard.Worker, census *budget.Census) {
 
 	held := roomBytes + r.game.HeldBytes() + 2*r.entries.Bytes() + r.stream.Bytes() + r.DeliveryBytes()
 	heldPerByte := min(float64(held)/float64(r.writers.total), 2) // what the room had before is not their doing
-	for player, written := range r.writers.byPlayer {
+	for player, written := range sched.Range(r.writers.byPlayer) {
 		census.AddRoomShare(player, int(heldPerByte*float64(written)))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )
@@ -60,7 +61,7 @@ func (n *noticeLog) add(item notice, onEvict func(notice)) {
 // sendNoticeToMemberNodes sends one notice to the owners of the members.
 func (r *Entity) sendNoticeToMemberNodes(item *notice) {
 	e := envelope.Pack("", &item.Notice)
-	for n := range r.nodesForNotices(r.deps.Replica.Router.Table()) {
+	for n := range sched.Range(r.nodesForNotices(r.deps.Replica.Router.Table())) {
 		r.Outbox.ToNode(n, e)
 	}
 }
@@ -82,7 +83,7 @@ func (r *Entity) nodesForNotices(t *shard.Table) map[envelope.NodeID]bool {
 // nodesOwningMembers returns the nodes that own members.
 func (r *Entity) nodesOwningMembers(t *shard.Table) map[envelope.NodeID]bool {
 	all := map[envelope.NodeID]bool{}
-	for partition := range r.members.countByPartition {
+	for partition := range sched.Range(r.members.countByPartition) {
 		if n, ok := t.OwnerOf(partition); ok {
 			all[n] = true
 		}

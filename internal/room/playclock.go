@@ -10,6 +10,7 @@ import (
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -398,7 +399,7 @@ func (r *Entity) applyTableToClock(w *shard.Worker) {
 	r.trackOwnerlessPartitions(w.Now())
 	table := r.deps.Replica.Router.Table()
 	var restarted shard.PartitionSet
-	for partition := range r.members.countByPartition {
+	for partition := range sched.Range(r.members.countByPartition) {
 		if table.Assignments[partition].StartTerm > clock.tableTerm {
 			restarted.Add(partition)
 		}
@@ -465,7 +466,7 @@ func (r *Entity) describeStoppage(w *shard.Worker) (since time.Time, waitsFor st
 	}
 
 	var names []string
-	for node := range r.clock.probe.pending {
+	for node := range sched.Range(r.clock.probe.pending) {
 		names = append(names, "node "+node.Name)
 	}
 	slices.Sort(names)

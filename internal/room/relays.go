@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -25,7 +26,7 @@ func (r *Entity) scheduleStreamOffsetBroadcast(at time.Time) {
 
 // sendToRelays sends to every node that has members' sockets.
 func (r *Entity) sendToRelays(e *envelope.Envelope) {
-	for n := range r.socketsByGateway {
+	for n := range sched.Range(r.socketsByGateway) {
 		r.Outbox.ToNode(n, e)
 	}
 }

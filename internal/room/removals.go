@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/state"
 )
 
@@ -114,13 +115,13 @@ func (r *Entity) putRemovalSections(c *state.Change) {
 	if r.removals == nil {
 		return
 	}
-	for player, removal := range r.removals.byPlayer {
+	for player, removal := range sched.Range(r.removals.byPlayer) {
 		c.Put(removalSection+player, envelope.Marshal(removal))
 	}
 }
 
 func (r *Entity) restoreRemovals(now time.Time, sections state.Sections) {
-	for name, b := range sections {
+	for name, b := range sched.Range(sections) {
 		player, ok := strings.CutPrefix(name, removalSection)
 		if !ok {
 			continue

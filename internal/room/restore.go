@@ -11,6 +11,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -86,7 +87,7 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 	}
 
 	r.restorePoint = restorePoint{}
-	for n := range r.socketsByGateway {
+	for n := range sched.Range(r.socketsByGateway) {
 		r.resendPushesToRelay(w, n, r.stream.First()-1)
 	}
 }
@@ -97,7 +98,7 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 	list := make([]*member, 0, len(sections))
 	r.members.nodes = parseNodes(sections[nodesSection]) // unchanged, because the records on the copies refer to indexes in it
 
-	for name, b := range sections {
+	for name, b := range sched.Range(sections) {
 		if player, ok := strings.CutPrefix(name, memberSection); ok {
 			m, good := parseMember(player, b, r.members.nodes)
 			if !good {
@@ -128,7 +129,7 @@ func (r *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
 
 	r.notices.minNextNumber = uint64(r.deps.Clock.Of(w.Now()).UnixMicro())
 	var list []notice
-	for name, b := range sections {
+	for name, b := range sched.Range(sections) {
 		number, ok := strings.CutPrefix(name, noticeSection)
 		if !ok {
 			continue
@@ -176,12 +177,12 @@ func (r *Entity) restoreTallyCollections(w *shard.Worker, section []byte) {
 // the stream again when they resume. Messages that were on their way to the old owners of partitions are sent again.
 func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
 	r.beginMessage()
-	for n := range r.socketsByGateway {
+	for n := range sched.Range(r.socketsByGateway) {
 		if alive(n) {
 			continue
 		}
 		delete(r.socketsByGateway, n)
-		for _, m := range r.members.byName {
+		for _, m := range sched.Range(r.members.byName) {
 			if m.isAttached && m.node == n {
 				m.isAttached = false
 				m.conn = 0

@@ -8,6 +8,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -30,7 +31,7 @@ func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 	}
 
 	isLinkedNode := func(n envelope.NodeID) bool { return n.Name == nodeName }
-	for n := range r.socketsByGateway {
+	for n := range sched.Range(r.socketsByGateway) {
 		if isLinkedNode(n) {
 			r.beginMessage()
 			defer r.finishMessage(w)
@@ -50,7 +51,7 @@ func (r *Entity) sendMemberListsToRelays(includesNode func(envelope.NodeID) bool
 		}
 	}
 
-	for n, list := range byNode {
+	for n, list := range sched.Range(byNode) {
 		if len(list) > rollCallPageSize { // a single page covers all names
 			slices.SortFunc(list, func(a, b *member) int { return strings.Compare(a.name, b.name) })
 		}
@@ -72,7 +73,7 @@ func (r *Entity) sendMemberListsToRelays(includesNode func(envelope.NodeID) bool
 // scheduleMemberListResend records a page that has met a full queue.
 func (r *Entity) scheduleMemberListResend(node envelope.NodeID, unsentPage *stream.RollCall) {
 	if unsentPage.AreNew {
-		for name, conn := range unsentPage.Conns {
+		for name, conn := range sched.Range(unsentPage.Conns) {
 			r.relayRetries = append(r.relayRetries, relayRetry{name: name, conn: conn, fromOffset: unsentPage.Offset})
 		}
 	} else if l := (relayRetry{rollCallNode: node}); !slices.Contains(r.relayRetries, l) {

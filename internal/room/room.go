@@ -23,6 +23,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/room/keyed"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -234,7 +235,7 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	if r.removals != nil {
 		w.WakeAt(r.removals.repeatAt)
 	}
-	for _, c := range r.tallyCollections {
+	for _, c := range sched.Range(r.tallyCollections) {
 		w.WakeAt(c.retryAt)
 	}
 	for _, t := range r.views.transfers {

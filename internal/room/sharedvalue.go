@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 )
 
 // sharedTable is the table whose only entry is the value of part.Context.Share.
@@ -31,7 +32,7 @@ func (r *Entity) sendSharedValueToAll(now time.Time) {
 	if r.entries.Len(sharedTable) == 0 {
 		return
 	}
-	for partition := range r.members.countByPartition {
+	for partition := range sched.Range(r.members.countByPartition) {
 		r.sendSharedValueToPartitionOwner(now, partition)
 	}
 }

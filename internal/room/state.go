@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -186,7 +187,7 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 func (r *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 	if d&dirtyRounds != 0 {
 		stored := storedRounds{Attempt: r.lastAttempt}
-		for round := range r.tallyCollections {
+		for round := range sched.Range(r.tallyCollections) {
 			stored.Rounds = envelope.AppendItem(stored.Rounds, round)
 		}
 		c.Put(roundsSection, envelope.Marshal(&stored))

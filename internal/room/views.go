@@ -196,6 +196,7 @@ func (r *Entity) sendViewDiffs(w *shard.Worker, members []*member, computeView f
 	byGroup := map[string]*delta.View{}
 	byVersion := map[uint32]*delta.View{}
 	receivers := map[viewChange][]*member{}
+	changes := make([]viewChange, 0, 8) // the keys of receivers, in the order of the members
 	for _, m := range members {
 		if m == nil || !m.isAttached || m.transfer != nil {
 			continue
@@ -222,10 +223,16 @@ func (r *Entity) sendViewDiffs(w *shard.Worker, members []*member, computeView f
 			m.view = current
 			continue
 		}
-		receivers[viewChange{m.view, current}] = append(receivers[viewChange{m.view, current}], m)
+
+		change := viewChange{old: m.view, current: current}
+		if receivers[change] == nil {
+			changes = append(changes, change)
+		}
+		receivers[change] = append(receivers[change], m)
 	}
 
-	for change, list := range receivers {
+	for _, change := range changes {
+		list := receivers[change]
 		chunks, err := r.local.differ.Diff(change.old, change.current)
 		if err != nil {
 			r.reportViewError(w, err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -38,7 +39,7 @@ func (r *Entity) currentStatus(w *shard.Worker) (s Status) {
 			s.WaitsFor = waitsFor
 		}
 	}
-	for _, c := range r.tallyCollections {
+	for _, c := range sched.Range(r.tallyCollections) {
 		noteWait(c.failedAt, c.waitsFor)
 	}
 	noteWait(r.describeStoppage(w))

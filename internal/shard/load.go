@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 )
 
@@ -70,7 +71,7 @@ func (w *Worker) handleMessagesAfterLoad(key string, waiting *[]mailboxItem, loa
 // cancelLoadsOfLostPartitions forgets the loads for partitions that this node no longer owns, and routes their messages. The new owner
 // reads the entity itself.
 func (w *Worker) cancelLoadsOfLostPartitions(isOwned func(partition uint16) bool) {
-	for key, waiting := range w.loads {
+	for key, waiting := range sched.Range(w.loads) {
 		if isOwned(PartitionOf(key)) {
 			continue
 		}

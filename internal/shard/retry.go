@@ -1,11 +1,11 @@
 package shard
 
 import (
-	"math/rand/v2"
 	"sync"
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 )
 
 // retryQueue has the messages that this node sent to another one, and that came back because that node does not own their key. Each is sent
@@ -43,7 +43,7 @@ func (q *retryQueue) add(encoded []byte) {
 		return
 	}
 
-	delay := retryDelay*time.Duration(min(max(e.Hops, 1), maxHops)) + rand.N(retryJitter)
+	delay := retryDelay*time.Duration(min(max(e.Hops, 1), maxHops)) + sched.Jitter(retryJitter)
 	if e.TTL > 0 {
 		e.TTL = max(e.TTL-delay, 1)
 	}
@@ -59,7 +59,7 @@ func (q *retryQueue) add(encoded []byte) {
 	q.queue = append(q.queue, pendingRetry{message: e, size: len(encoded), due: due})
 	q.bytes += len(encoded)
 	if q.timer == nil {
-		q.timer = time.AfterFunc(time.Until(due), q.sendDue)
+		q.timer = sched.AfterFunc(time.Until(due), q.sendDue)
 	}
 	q.mu.Unlock()
 }

@@ -79,10 +79,7 @@ func (w *Worker) pauseAndRefuseCalls(d time.Duration) {
 	defer w.isRefusing.Store(false)
 	for end := time.Now().Add(d); time.Until(end) > 0 && !wait.IsClosed(w.pool.stop); {
 		w.refuseQueuedCalls()
-		select {
-		case <-w.pool.stop:
-		case <-time.After(min(time.Until(end), refuseInterval)):
-		}
+		wait.ForClose(w.pool.stop, min(time.Until(end), refuseInterval))
 	}
 }
 

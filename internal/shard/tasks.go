@@ -3,10 +3,12 @@ package shard
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"gamed/internal/sched"
 	"gamed/internal/state"
 )
 
@@ -53,14 +55,43 @@ func (ws *Workers) EachUnlessStuck(f func(w *Worker), done func(stuck []*Worker)
 		b.pending[w] = false
 	}
 
-	ws.allWorkersTasks.Store(b, nil)
-	finish := countDown(len(all), func() { ws.allWorkersTasks.Delete(b) })
+	finish := countDown(len(all), ws.allWorkersTasks.add(b))
 	for _, w := range all {
 		w.enqueueTask(f, func() {
 			finish()
 			b.markFinished(w)
 		})
 	}
+}
+
+// runningTasks lists the calls of EachUnlessStuck that are in progress. It is safe for concurrent use.
+type runningTasks struct {
+	mu     sync.Mutex
+	lastID uint64
+	byID   map[uint64]*allWorkersTask
+}
+
+func (r *runningTasks) add(task *allWorkersTask) (remove func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.byID == nil {
+		r.byID = map[uint64]*allWorkersTask{}
+	}
+
+	r.lastID++
+	id := r.lastID
+	r.byID[id] = task
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.byID, id)
+	}
+}
+
+func (r *runningTasks) list() []*allWorkersTask {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(sched.Values(r.byID))
 }
 
 // allWorkersTask is one call of EachUnlessStuck that is still in progress.
@@ -91,7 +122,7 @@ func (b *allWorkersTask) markStuck(w *Worker) {
 
 func (b *allWorkersTask) callDoneIfOnlyStuckRemain() {
 	var stuck []*Worker
-	for w, isStuck := range b.pending {
+	for w, isStuck := range sched.Range(b.pending) {
 		if !isStuck {
 			return
 		}
@@ -133,15 +164,14 @@ func (ws *Workers) WithEntitySync(key string, timeout time.Duration, f func(w *W
 		return err
 	}
 
-	select {
-	case ok := <-done:
-		if !ok {
-			return fmt.Errorf("worker of %s: %w", key, ErrPanic)
-		}
-		return nil
-	case <-time.After(timeout):
+	ok, chosen := sched.Select(nil, done, time.After(timeout))
+	if chosen == sched.TimedOut {
 		return fmt.Errorf("worker of %s did not answer within %v", key, timeout)
 	}
+	if !ok {
+		return fmt.Errorf("worker of %s: %w", key, ErrPanic)
+	}
+	return nil
 }
 
 // ErrPanic reports that the function given to WithEntitySync panicked.

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"maps"
 	"runtime/pprof"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/internal/wait"
 )
@@ -74,10 +74,8 @@ func (d *watchdog) run(ws *Workers) {
 	d.clock = last
 
 	for timer := time.NewTimer(interval); ; timer.Reset(wait.AlignToGrid(interval)) {
-		select {
-		case <-ws.stop:
+		if sched.Await(ws.stop, nil, timer.C) == sched.Stopped {
 			return
-		case <-timer.C:
 		}
 		now := time.Now()
 		d.advanceClock(now.Sub(last), interval)
@@ -100,7 +98,7 @@ func (d *watchdog) advanceClock(elapsed, interval time.Duration) {
 func (ws *Workers) allWorkers() []*Worker {
 	ws.mu.RLock()
 	defer ws.mu.RUnlock()
-	return slices.AppendSeq(slices.Clone(ws.workers), maps.Values(ws.dedicated))
+	return slices.AppendSeq(slices.Clone(ws.workers), sched.Values(ws.dedicated))
 }
 
 // checkWorker reports a new level of a worker, and acts when the worker is stuck.
@@ -131,8 +129,8 @@ func (d *watchdog) checkWorker(now time.Time, w *Worker) {
 	if level < actor.Stuck {
 		return
 	}
-	for s := range w.pool.allWorkersTasks.Range {
-		s.(*allWorkersTask).markStuck(w)
+	for _, task := range w.pool.allWorkersTasks.list() {
+		task.markStuck(w)
 	}
 	if now.Sub(w.observation.lastRefusedAt) >= refuseInterval {
 		w.observation.lastRefusedAt = now

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 )
@@ -60,6 +61,9 @@ type entitySlot struct {
 
 	isAtRest bool // OnTableChanged has said so, and the entity has not run since
 }
+
+// String returns the worker's name for operators.
+func (w *Worker) String() string { return w.pool.displayName(w) }
 
 // Now returns the time at which the worker took its current batch.
 func (w *Worker) Now() time.Time { return w.now }
@@ -267,7 +271,7 @@ func (w *Worker) restoreSavedEntity(key string, partition uint16) *entitySlot {
 // tables or more, and to notify all entities of each would stall the worker for seconds.
 func (w *Worker) Release(isOwned func(partition uint16) bool, alive func(NodeID) bool, nodesChanged bool,
 	put func(key string, partition uint16, committed *state.Change)) {
-	for key, s := range w.slots {
+	for key, s := range sched.Range(w.slots) {
 		if isOwned(s.partition) {
 			if nodesChanged || !s.isAtRest {
 				w.notifyTableChanged(s, alive)
@@ -335,7 +339,7 @@ func (w *Worker) MailboxLen() int { return w.mailbox.Len() }
 
 // EachEntity calls f for every entity in memory until f returns false. f must not change anything.
 func (w *Worker) EachEntity(f func(key string, e Entity) bool) {
-	for k, s := range w.slots {
+	for k, s := range sched.Range(w.slots) {
 		if !f(k, s.entity) {
 			return
 		}
@@ -369,7 +373,7 @@ func (w *Worker) evictIdle() (workerHasEnded bool) {
 
 	w.lastSweepAt = w.now
 	w.quarantines.Prune(w.now)
-	for _, s := range w.slots {
+	for _, s := range sched.Range(w.slots) {
 		if w.now.Sub(s.lastUsedAt) > w.pool.opt.IdleTimeout {
 			w.evictIfPossible(s, s.entity.CanEvict)
 		}
@@ -402,7 +406,7 @@ func (w *Worker) EvictEarly(idle time.Duration) (evicted int) {
 	}
 
 	before := len(w.slots)
-	for _, s := range w.slots {
+	for _, s := range sched.Range(w.slots) {
 		if e, ok := s.entity.(EarlyEvicter); ok && w.now.Sub(s.lastUsedAt) >= idle {
 			w.evictIfPossible(s, e.CanEvictEarly)
 		}

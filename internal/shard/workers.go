@@ -16,6 +16,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/internal/wait"
@@ -116,10 +117,10 @@ type Workers struct {
 	opt     Options
 	workers []*Worker // Sharded, Single: all workers; PerPlayer: only workers[0], for tasks that concern all
 
-	wg   sync.WaitGroup // the workers' goroutines, and the watchdog's
-	stop chan struct{}  // closed by Close
+	wg   sched.WaitGroup // the workers' goroutines, and the watchdog's
+	stop chan struct{}   // closed by Close
 
-	allWorkersTasks sync.Map // the keys are the *allWorkersTask of each EachUnlessStuck in progress
+	allWorkersTasks runningTasks
 
 	mu        sync.RWMutex       // guards dedicated, and is held to close stop
 	dedicated map[string]*Worker // PerPlayer: the worker of each entity, by key

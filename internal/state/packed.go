@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"gamed/internal/sched"
 	"gamed/protocol"
 )
 
@@ -21,7 +22,7 @@ const maxPacked = 4 << 10
 
 // Pack takes over sections. The caller must not change them any more.
 func Pack(s Sections) (p Packed) {
-	for name, value := range s {
+	for name, value := range sched.Range(s) {
 		if len(p.pairs)+len(name)+len(value) > maxPacked {
 			return Packed{large: s}
 		}

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"unsafe"
 
+	"gamed/internal/sched"
 	"gamed/protocol"
 )
 
@@ -23,7 +24,7 @@ type Sections map[string][]byte
 
 // HasPrefix reports whether the name of a section begins with prefix.
 func (s Sections) HasPrefix(prefix string) bool {
-	for name := range s {
+	for name := range sched.Range(s) {
 		if strings.HasPrefix(name, prefix) {
 			return true
 		}
@@ -187,7 +188,7 @@ func (c *Change) Append(dst []byte) []byte {
 func (s Sections) Change() *Change {
 	names := make([]string, 0, len(s))
 	size := 0
-	for name, value := range s {
+	for name, value := range sched.Range(s) {
 		names = append(names, name)
 		size += len(name) + len(value) + 2*maxHeaderBytes
 	}

@@ -5,16 +5,16 @@ import (
 	"context"
 	"iter"
 	"time"
+
+	"gamed/internal/sched"
 )
 
 // Sleep waits for a time. It returns false if ctx ended first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+func Sleep(ctx context.Context, d time.Duration) bool { return !ForClose(ctx.Done(), d) }
+
+// ForClose waits until a channel is closed. It returns false if the timeout expired first.
+func ForClose(c <-chan struct{}, timeout time.Duration) bool {
+	return sched.Await(c, nil, time.After(timeout)) == sched.Stopped
 }
 
 // TimerGrid is the interval to which periodic timers are aligned. Timers that fire together wake an idle process only once.
@@ -34,15 +34,10 @@ func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
 		tick := time.NewTimer(AlignToGrid(d))
 		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
+		for sched.Await(ctx.Done(), nil, tick.C) == sched.TimedOut {
+			tick.Reset(AlignToGrid(d))
+			if !yield(time.Now()) {
 				return
-			case now := <-tick.C:
-				tick.Reset(AlignToGrid(d))
-				if !yield(now) {
-					return
-				}
 			}
 		}
 	}
@@ -61,13 +56,10 @@ func TrySignal(c chan<- struct{}) bool {
 // UntilClosed returns a context that also ends when stop is closed.
 func UntilClosed(ctx context.Context, stop <-chan struct{}) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	go func() {
-		select {
-		case <-stop:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
+	sched.Go(func() {
+		sched.Await(ctx.Done(), stop, nil)
+		cancel()
+	})
 	return ctx, cancel
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 )
@@ -143,7 +144,7 @@ func (m *Machine) shouldFoundCluster() bool {
 
 // haveAllKnownPeersReported reports whether all nodes that gossip knows have reported. One of them may know a cluster.
 func (m *Machine) haveAllKnownPeersReported() bool {
-	for _, p := range m.peers {
+	for _, p := range sched.Range(m.peers) {
 		hasReported := p.id.Name == m.cfg.Self.Name || slices.ContainsFunc(m.linkedPeers(), func(o *peer) bool { return o.id.Name == p.id.Name })
 		if p.isAliveInGossip && p.state != peerLeft && !hasReported {
 			return false

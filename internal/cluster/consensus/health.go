@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -109,7 +110,7 @@ func (d *tableDraft) describeAilment(member *shard.Member, reports map[shard.Mem
 
 // countWitnesses returns how many members report their link to a member as unsteady, without the ignored one.
 func countWitnesses(member *shard.Member, reports map[shard.MemberID]*Report, ignored shard.MemberID) (count int) {
-	for id, r := range reports {
+	for id, r := range sched.Range(reports) {
 		count += boolToInt(id != ignored && r != nil && slices.Contains(r.Unsteady, ShortID(member.Node)))
 	}
 	return count

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 )
@@ -46,7 +47,7 @@ func (m *Machine) recordHeartbeatAck(p *peer, sentAt time.Duration) {
 }
 
 func (m *Machine) clearHeartbeatAcks() {
-	for _, p := range m.peers {
+	for _, p := range sched.Range(m.peers) {
 		p.ackedSentAt = 0
 		p.pendingAck = heartbeatAck{}
 	}

@@ -3,7 +3,6 @@ package consensus
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"gamed/internal/cluster/placement"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/store"
 )
@@ -101,7 +101,7 @@ func New(cfg Config) (*Machine, error) {
 		cfg.Place = placement.Compute
 	}
 	if cfg.Random == nil {
-		cfg.Random = rand.Uint64
+		cfg.Random = sched.Rand().Uint64
 	}
 
 	m := &Machine{cfg: cfg, table: shard.Initial(), serving: shard.Initial(), peers: map[shard.NodeID]*peer{}}

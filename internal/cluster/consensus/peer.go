@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -125,7 +126,7 @@ func (r *Report) hasUrgentChange(later *Report) bool {
 // resetTimersAfterPause runs after this process was paused. The silence of other nodes means nothing then, and they may have gone on
 // without this one.
 func (m *Machine) resetTimersAfterPause() {
-	for _, p := range m.peers {
+	for _, p := range sched.Range(m.peers) {
 		p.linkedAt = m.now
 		p.lastContact = m.now
 		p.expectedTable = 0
@@ -144,7 +145,7 @@ func (m *Machine) resetTimersAfterPause() {
 func (m *Machine) linkedPeers() []*peer {
 	if m.linkedCache == nil {
 		m.linkedCache = []*peer{}
-		for _, p := range m.peers {
+		for _, p := range sched.Range(m.peers) {
 			if p.state == peerLinked && p.report != nil {
 				m.linkedCache = append(m.linkedCache, p)
 			}

@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -181,7 +182,7 @@ func (p *Endpoint) scheduleHistoryCheck(h *senderHistory) {
 // forgets senders that have been silent for long.
 func (p *Endpoint) resendOrExpireDueHistories(c *state.Change, now time.Time, ownKey string, out Outbox) {
 	p.nextCheck = now.Add(historyTTL)
-	for _, h := range p.histories {
+	for _, h := range sched.Range(p.histories) {
 		if !h.nextCheck.After(now) {
 			p.resendOutcomesOrExpireHistory(c, h, now, ownKey, out)
 		}

@@ -1,11 +1,11 @@
 package deliver
 
 import (
-	"math/rand/v2"
 	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/state"
 )
 
@@ -57,7 +57,7 @@ func (p *Endpoint) Add(c *state.Change, now time.Time, topic string, effect *par
 	q := p.ensureQueue(envelope.KeyOf(effect.Address))
 	m := message{
 		Number:    p.allocateMessageNumber(now),
-		ID:        rand.Uint64(),
+		ID:        sched.Rand().Uint64(),
 		FromTopic: topic,
 		Player:    effect.Address.Player,
 		Topic:     effect.Address.Topic,
@@ -112,7 +112,7 @@ func (p *Endpoint) sendReadyQueues(now time.Time, ownKey string, out Outbox) {
 // resendOverdueQueues sends the queues whose receivers have not answered, or were busy, for long enough.
 func (p *Endpoint) resendOverdueQueues(now time.Time, ownKey string, out Outbox) {
 	p.nextResend = now.Add(maxResendDelay)
-	for _, q := range p.queues {
+	for _, q := range sched.Range(p.queues) {
 		if !q.resendAt.After(now) {
 			p.sendBatch(q, now, ownKey, out)
 		}
@@ -145,7 +145,7 @@ func (p *Endpoint) TableChanged() {
 	if p == nil {
 		return
 	}
-	for _, q := range p.queues {
+	for _, q := range sched.Range(p.queues) {
 		q.tries = 0
 		p.markQueueReady(q)
 	}

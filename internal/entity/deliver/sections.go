@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -48,20 +49,20 @@ func (p *Endpoint) Record(c *state.Change) {
 		return
 	}
 
-	for _, q := range p.queues {
+	for _, q := range sched.Range(p.queues) {
 		for i := range q.list {
 			q.list[i].writeSection(c)
 		}
 	}
 
-	for _, l := range p.parked {
+	for _, l := range sched.Range(p.parked) {
 		l.writeSection(c)
 	}
 	if p.maxExpiredNumber != 0 {
 		p.writeMaxExpiredNumberSection(c)
 	}
 
-	for _, h := range p.histories {
+	for _, h := range sched.Range(p.histories) {
 		for _, k := range h.chunks {
 			k.writeSection(c, h.key)
 		}
@@ -76,7 +77,7 @@ func Load(now time.Time, sections state.Sections) (p *Endpoint, damaged int) {
 	loaded.maxExpiredNumber, _ = cur.Uint()
 
 	var messages []message
-	for name, b := range sections {
+	for name, b := range sched.Range(sections) {
 		isValid := true
 		if strings.HasPrefix(name, messageSection) {
 			var m message
@@ -108,7 +109,7 @@ func Load(now time.Time, sections state.Sections) (p *Endpoint, damaged int) {
 		loaded.lastNumber = m.Number
 	}
 
-	for _, h := range loaded.histories {
+	for _, h := range sched.Range(loaded.histories) {
 		slices.SortFunc(h.chunks, func(a, b *outcomeChunk) int { return cmp.Compare(a.index, b.index) })
 	}
 	if loaded.IsEmpty() && loaded.maxExpiredNumber == 0 {

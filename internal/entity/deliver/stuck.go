@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -46,7 +47,7 @@ func (p *Endpoint) StuckMessages() (list []StuckMessage, hasChanged bool) {
 		return len(list) < maxListed
 	}
 
-	for _, l := range p.parked {
+	for _, l := range sched.Range(p.parked) {
 		cause := string(l.Code) + ": " + l.Text
 		if !l.isDeadLetter() {
 			cause = "this version of the sender cannot handle the outcome " + string(l.Code)
@@ -56,7 +57,7 @@ func (p *Endpoint) StuckMessages() (list []StuckMessage, hasChanged bool) {
 		}
 	}
 
-	for _, q := range p.queues {
+	for _, q := range sched.Range(p.queues) {
 		if q.blockedReason != "" && !add(&q.list[0], q.blockedReason, false) {
 			break
 		}
@@ -129,13 +130,13 @@ func (p *Endpoint) AwaitsOutcome(topic string) bool {
 	}
 
 	isAwaited := func(m message) bool { return m.FromTopic == topic && !m.LacksOutcomeHandler }
-	for _, q := range p.queues {
+	for _, q := range sched.Range(p.queues) {
 		if slices.ContainsFunc(q.list, isAwaited) {
 			return true
 		}
 	}
 
-	for _, l := range p.parked {
+	for _, l := range sched.Range(p.parked) {
 		if isAwaited(l.Message) {
 			return true
 		}
@@ -166,7 +167,7 @@ func (p *Endpoint) StopWaiting(c *state.Change, id uint64) bool {
 		return true
 	}
 
-	for _, q := range p.queues {
+	for _, q := range sched.Range(p.queues) {
 		if q.blockedReason != "" && q.list[0].ID == id {
 			q.list[0].IsRecalled = true
 			q.list[0].writeSection(c)

@@ -14,12 +14,12 @@
 package monitor
 
 import (
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 )
@@ -292,7 +292,7 @@ func (s *Set) TableChanged(c *state.Change, t *shard.Table) {
 // ReportEnd.
 func (s *Set) Life(c *state.Change) uint64 {
 	if s.incarnation == 0 {
-		s.incarnation = 1 + rand.Uint64N(1<<62)
+		s.incarnation = 1 + sched.Rand().Uint64N(1<<62)
 		s.writeIncarnationSection(c)
 	}
 	return s.incarnation

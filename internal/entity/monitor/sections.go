@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -57,7 +58,7 @@ func (s *Set) RecordReplacement(c *state.Change) {
 // Load makes the set from an entity's state; nil if the state has none. damaged is the number of damaged watches, which are lost.
 func Load(now time.Time, sections state.Sections) (s *Set, damaged int) {
 	loaded := Set{}
-	for name, b := range sections {
+	for name, b := range sched.Range(sections) {
 		number, isWatch := strings.CutPrefix(name, watchSection)
 		if !isWatch {
 			continue

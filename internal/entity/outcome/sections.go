@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -44,7 +45,7 @@ func (l *Ledger) Record(c *state.Change) {
 // Load returns the ledger in an entity's state; nil if it has no note. damaged counts the sections that cannot be read.
 func Load(now time.Time, sections state.Sections) (l *Ledger, damaged int) {
 	var names []string // a room has a section for each member too, so only these are sorted
-	for section := range sections {
+	for section := range sched.Range(sections) {
 		if strings.HasPrefix(section, SectionPrefix) {
 			names = append(names, section)
 		}

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/protocol"
 )
 
@@ -77,7 +78,7 @@ type MemberConns map[string]uint64
 func (m MemberConns) MarshalMsgpack() ([]byte, error) {
 	const usualEntryBytes = 24
 	b := protocol.AppendMap(make([]byte, 0, usualEntryBytes*len(m)), len(m))
-	for name, conn := range m {
+	for name, conn := range sched.Range(m) {
 		b = protocol.AppendUint(protocol.AppendStr(b, name), conn)
 	}
 	return b, nil

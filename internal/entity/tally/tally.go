@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/sched"
 )
 
 // Set holds the counters of one worker's partitions.
@@ -154,7 +155,7 @@ func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 
 	r.usedAt = now
 	if r.isStale {
-		r.sum.SetScores(slices.AppendSeq(make([]part.Scored, 0, len(r.scores)), maps.Values(r.scores)))
+		r.sum.SetScores(slices.AppendSeq(make([]part.Scored, 0, len(r.scores)), sched.Values(r.scores)))
 		r.isStale = false
 	}
 	return r.sum

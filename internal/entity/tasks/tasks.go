@@ -26,7 +26,9 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/logging/metric"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -56,7 +58,7 @@ type Options struct {
 // Pool runs the tasks of one node. Its methods may be called from any goroutine. Only Close blocks.
 type Pool struct {
 	opt Options
-	wg  sync.WaitGroup
+	wg  sched.WaitGroup
 
 	mu        sync.Mutex               // guards what follows
 	waiting   []*job                   // the earliest first
@@ -225,7 +227,7 @@ func (p *Pool) startDueJobs() {
 	}
 
 	if in := p.waiting[next].startAt.Sub(now); p.timer == nil {
-		p.timer = time.AfterFunc(in, func() {
+		p.timer = sched.AfterFunc(in, func() {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			p.startDueJobs()
@@ -247,22 +249,19 @@ func (p *Pool) runOneTry(j *job) {
 	ctx, cancel := context.WithTimeout(j.ctx, tryTimeout(j.task))
 	defer cancel()
 
-	go func() {
+	sched.Go(func() {
 		defer close(returned)
 		a, mayRetry = Try(ctx, j.task, j.Arg, reportDeadLetter)
-	}()
-	select {
-	case <-returned:
-	case <-time.After(tryTimeout(j.task) + abandonGrace):
-		if p.tryAdjustAbandonedTaskCount(1) {
-			defer p.tryAdjustAbandonedTaskCount(-1)
-			reportDeadLetter("it does not return, and is left behind", "")
-			p.retryOrCompleteJob(j, taskTimedOut, false)
-			<-returned
-			return
-		}
-		<-returned
+	})
+	if !wait.ForClose(returned, tryTimeout(j.task)+abandonGrace) && p.tryAdjustAbandonedTaskCount(1) {
+		defer p.tryAdjustAbandonedTaskCount(-1)
+		reportDeadLetter("it does not return, and is left behind", "")
+		p.retryOrCompleteJob(j, taskTimedOut, false)
+		sched.Await(returned, nil, nil)
+		return
 	}
+
+	sched.Await(returned, nil, nil)
 	p.retryOrCompleteJob(j, a, mayRetry)
 }
 
@@ -332,7 +331,7 @@ func (p *Pool) sendResult(m *Start, a part.Answer, maxSendTries int) {
 		if maxSendTries <= 0 || p.stats().isClosed {
 			return
 		}
-		time.Sleep(sendPause)
+		sched.Sleep(sendPause)
 	}
 }
 
@@ -387,14 +386,12 @@ func (p *Pool) Close() {
 
 	p.cancelJobs(func(*job) bool { return true })
 	ended := make(chan struct{})
-	go func() {
+	sched.Go(func() {
 		p.wg.Wait()
 		close(ended)
-	}()
+	})
 
-	select {
-	case <-ended:
-	case <-time.After(closeWait):
+	if !wait.ForClose(ended, closeWait) {
 		p.opt.Log.Warn("tasks do not end, and are left behind")
 	}
 }

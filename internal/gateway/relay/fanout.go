@@ -1,14 +1,13 @@
 package relay
 
 import (
-	"math/rand/v2"
 	"runtime"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 )
 
 const (
@@ -42,9 +41,9 @@ func (batch *pushBatch) writeToMembers(topic string, members []*subscriber) {
 // each socket gets its pushes in order, and the members need no lock. It begins at a random position, so that nobody is always last.
 func (batch *pushBatch) writeParallel(rl *topicRelay, writers int) {
 	chunks := (len(rl.order) + socketsPerYield - 1) / socketsPerYield
-	first := rand.N(chunks)
+	first := sched.Rand().IntN(chunks)
 	var taken atomic.Int64
-	var all sync.WaitGroup
+	var all sched.WaitGroup
 	for range writers {
 		all.Go(func() {
 			local := *batch

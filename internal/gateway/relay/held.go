@@ -1,11 +1,13 @@
 package relay
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 	"gamed/protocol"
 )
 
@@ -15,6 +17,7 @@ import (
 
 // heldPushes has the pushes of a stream that is held back for one client.
 type heldPushes struct {
+	topic  string
 	frames []byte
 	until  time.Time
 }
@@ -24,6 +27,9 @@ const (
 	holdTimeout  = 3 * time.Second
 	maxHeldBytes = 192 << 10 // bytes of one stream, for one client: the first 150 ms of a large view, and less than a socket's queue
 )
+
+// String identifies a subscriber whose stream is held back.
+func (sub *subscriber) String() string { return fmt.Sprint(sub.held.topic, " ", sub.conn) }
 
 // sendOrHold sends frames to the member's socket, or keeps them while the stream is held back.
 func (sub *subscriber) sendOrHold(frames []byte, marks []envelope.Mark) {
@@ -56,7 +62,7 @@ func (r *relayWorker) holdPushesUntilJoinReply(sub *subscriber, e *envelope.Enve
 	}
 
 	if e.Flags.Has(envelope.FlagHold) {
-		sub.held = &heldPushes{until: time.Now().Add(holdTimeout)}
+		sub.held = &heldPushes{topic: e.Topic, until: time.Now().Add(holdTimeout)}
 		r.holds[sub] = true
 	}
 }
@@ -103,7 +109,7 @@ func (r *relayWorker) releaseOverdueHeldPushes() {
 	}
 
 	now := time.Now()
-	for sub := range r.holds {
+	for sub := range sched.Range(r.holds) {
 		if now.Before(sub.held.until) {
 			continue
 		}

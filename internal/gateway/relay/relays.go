@@ -21,6 +21,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
@@ -50,7 +51,7 @@ type Relays struct {
 	cores     int // how many goroutines may write the pushes of one topic
 	pushes    atomic.Uint64
 	mailboxes []*actor.Mailbox[relayItem]
-	wg        sync.WaitGroup
+	wg        sched.WaitGroup
 
 	mu   sync.Mutex      // guards gaps
 	gaps map[string]bool // by topic; true: one of the lost pushes named its receivers

@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/sched"
 )
 
 // A room sends a roll call, the list of its members' sockets, when it and its relays may disagree on who is a member.
@@ -22,7 +23,7 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 	rl := r.topics[source.Topic]
 	named := page.Conns
 	if page.AreNew {
-		for name, conn := range named {
+		for name, conn := range sched.Range(named) {
 			r.attachMember(new(source.Attach(name, conn, page.Offset, nil, envelope.FlagHold)))
 		}
 		return
@@ -34,7 +35,7 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 	}
 
 	if rl != nil {
-		for name, sub := range rl.members {
+		for name, sub := range sched.Range(rl.members) {
 			if name <= page.After || page.UpTo != "" && name > page.UpTo || named[name] == sub.conn {
 				continue
 			}
@@ -43,7 +44,7 @@ func (r *relayWorker) reconcileMembers(source stream.Source, page *stream.RollCa
 		}
 	}
 
-	for name, conn := range named {
+	for name, conn := range sched.Range(named) {
 		if r.relays.lookup(conn) != nil && (rl == nil || rl.members[name] == nil) {
 			r.absent[absentMember{topic: strings.Clone(topic), name: name, conn: conn}] = true
 		}
@@ -58,7 +59,7 @@ func (r *relayWorker) requestAttachOfMissingMembers() {
 	}
 
 	r.attachRequestedAt = time.Now()
-	for sub := range r.absent {
+	for sub := range sched.Range(r.absent) {
 		if r.relays.lookup(sub.conn) == nil {
 			delete(r.absent, sub)
 			continue

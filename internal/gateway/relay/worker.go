@@ -8,6 +8,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
 )
@@ -42,6 +43,8 @@ type topicRelay struct {
 	order []*subscriber
 }
 
+func (rl *topicRelay) String() string { return rl.topic }
+
 type subscriber struct {
 	name            string
 	index           int // in relay.order
@@ -66,7 +69,7 @@ func (r *relayWorker) run(box *actor.Mailbox[relayItem]) {
 		for i := 0; i < len(batch); {
 			i += r.handleNextItems(batch[i:])
 		}
-		for rl := range r.behind { // asked again and again, because a request or its answer may be lost
+		for rl := range sched.Range(r.behind) { // asked again and again, because a request or its answer may be lost
 			r.requestResendFromRoom(rl)
 		}
 
@@ -91,7 +94,7 @@ const (
 func (r *relayWorker) awaitEndOfBurst(box *actor.Mailbox[relayItem], batch []relayItem) []relayItem {
 	newest := batch
 	for waits := 0; waits < maxCoalesceWaits && r.hasLargeBroadcast(newest); waits++ {
-		time.Sleep(coalesceDelay)
+		sched.Sleep(coalesceDelay)
 		newest = box.Remove(func(*relayItem) bool { return true })
 		batch = append(batch, newest...)
 	}
@@ -130,7 +133,7 @@ func (r *relayWorker) handleNextItems(items []relayItem) (handled int) {
 	case it.releasedConn != 0:
 		r.releaseHoldOrRememberOffset(it.releasedConn, it.env.Topic, it.env.Offset)
 	case it.resendFilter != nil:
-		for topic, rl := range r.topics {
+		for topic, rl := range sched.Range(r.topics) {
 			if it.resendFilter(topic) {
 				r.requestResendFromRoom(rl)
 			}
@@ -229,7 +232,7 @@ func (r *relayWorker) attachMember(e *envelope.Envelope) {
 // disconnectAllAfterStreamReset closes the connections that know the stream which was there before. The room's owner and all copies were
 // lost, so the room's stream began again.
 func (rl *topicRelay) disconnectAllAfterStreamReset() {
-	for _, sub := range rl.members {
+	for _, sub := range sched.Range(rl.members) {
 		sub.sink.Goaway(protocol.CodeUnavailable, rl.topic+" began anew: resume to be told so", 0)
 	}
 }
@@ -279,7 +282,7 @@ func (r *relayWorker) detachMember(topic, member string, conn uint64) {
 			r.detachedOffsets[conn] = offsets
 		}
 
-		for old := range offsets {
+		for old := range sched.Range(offsets) {
 			if len(offsets) < maxRememberedTopics {
 				break
 			}
@@ -449,7 +452,7 @@ func (r *relayWorker) skipGapAndDisconnectMembers(rl *topicRelay, upTo uint64) {
 		return
 	}
 	r.markDeliveredUpTo(rl, upTo)
-	for _, sub := range rl.members {
+	for _, sub := range sched.Range(rl.members) {
 		if sub.hasUpTo < upTo {
 			r.noteEndedSocket(rl.topic, sub.name, sub.conn, true)
 			sub.sink.Goaway(protocol.CodeUnavailable, "pushes of "+rl.topic+" were lost on the way: resume to be told what", 0)

@@ -8,11 +8,11 @@ package keyed
 
 import (
 	"iter"
-	"maps"
 	"slices"
 	"strings"
 
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -75,7 +75,7 @@ func (s *Set) Range(name string, rank, n int) []part.Entry {
 }
 
 // Names returns the names of the tables that have entries.
-func (s *Set) Names() iter.Seq[string] { return maps.Keys(s.tables) }
+func (s *Set) Names() iter.Seq[string] { return sched.Keys(s.tables) }
 
 // Len implements part.Entries.
 func (s *Set) Len(name string) int {
@@ -176,22 +176,22 @@ func (s *Set) Commit(c *state.Change) {
 
 // Reset deletes all tables, also on the copies.
 func (s *Set) Reset(c *state.Change) {
-	for name, t := range s.tables {
+	for name, t := range sched.Range(s.tables) {
 		deleteTableSections(c, name, t)
 	}
 	*s = Set{}
 }
 
 func deleteTableSections(c *state.Change, name string, t *table) {
-	for key := range t.byKey {
+	for key := range sched.Range(t.byKey) {
 		c.Delete(sectionName(name, key))
 	}
 }
 
 // Record adds all entries to a change.
 func (s *Set) Record(c *state.Change) {
-	for name, t := range s.tables {
-		for _, e := range t.byKey {
+	for name, t := range sched.Range(s.tables) {
+		for _, e := range sched.Range(t.byKey) {
 			recordEntry(c, name, e)
 		}
 	}
@@ -206,7 +206,7 @@ func recordEntry(c *state.Change, name string, e *part.Entry) {
 
 // Load reads the entries in a saved state, and keeps their bytes. It returns how many were damaged.
 func (s *Set) Load(sections state.Sections) (damaged int) {
-	for id, b := range sections {
+	for id, b := range sched.Range(sections) {
 		id, isEntry := strings.CutPrefix(id, sectionPrefix)
 		if !isEntry {
 			continue

@@ -1,9 +1,10 @@
 package actor
 
 import (
-	"math/rand/v2"
 	"slices"
 	"time"
+
+	"gamed/internal/sched"
 )
 
 // Calls has the calls whose answers an entity waits for. The zero value is empty. It belongs to one goroutine.
@@ -31,7 +32,7 @@ func (c *Calls[T]) Add(value T, deadline time.Time) (ref uint64, ok bool) {
 	}
 	if c.open == nil {
 		c.open = make(map[uint64]pendingCall[T])
-		c.lastRef = rand.Uint64N(1 << 62)
+		c.lastRef = sched.Rand().Uint64N(1 << 62)
 	}
 	c.lastRef++
 	c.open[c.lastRef] = pendingCall[T]{value, deadline}
@@ -64,7 +65,7 @@ func (c *Calls[T]) Expired(now time.Time) []uint64 {
 
 	var refs []uint64
 	c.earliestDeadline = time.Time{}
-	for ref, o := range c.open {
+	for ref, o := range sched.Range(c.open) {
 		c.updateEarliestDeadline(o.deadline)
 		if !o.deadline.After(now) {
 			refs = append(refs, ref)
@@ -81,7 +82,7 @@ func (c *Calls[T]) Next() (at time.Time, ok bool) { return c.earliestDeadline, l
 
 // Each calls f with every open call, in no order.
 func (c *Calls[T]) Each(f func(value T)) {
-	for _, o := range c.open {
+	for _, o := range sched.Range(c.open) {
 		f(o.value)
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"gamed/internal/sched"
 )
 
 // ErrFull is returned by Put if the mailbox, or the receiver's share of it, is full. Put never blocks.
@@ -153,10 +155,7 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 	m.releaseQuotaOfLastBatch()
 	if len(m.items) == 0 && !m.closed {
 		m.mu.Unlock()
-		select {
-		case <-m.ready:
-		case <-alarm:
-		}
+		sched.Await(nil, m.ready, alarm)
 		m.mu.Lock()
 	}
 
