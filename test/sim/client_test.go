@@ -36,7 +36,7 @@ type client struct {
 	words     map[string]bool
 	said      []string // words that were acknowledged
 	refused   uint64   // calls up to this ref may be out of order, because one was refused and sent again
-	busy      uint64   // the last call that met a full queue. Its refusal may meet one too. Guarded by world.mu
+	busy      uint64   // the last call that met a full queue. Its refusal may meet one too.
 	missed    bool
 	isVisitor bool  // it says goodbye after its calls, and comes back later
 	deposits  int64 // that were acknowledged
@@ -93,9 +93,8 @@ func (k *conn) Goaway(code protocol.Code, reason string, _ int64) {
 }
 
 func (k *conn) write(to *[]byte, b []byte) {
-	k.c.w.mu.Lock()
-	defer k.c.w.mu.Unlock()
 	if !k.closed.Load() {
+		k.c.w.record(k.node.id.Name, k.c.name, b)
 		*to = append(*to, b...)
 	}
 }
@@ -204,14 +203,12 @@ func (c *client) connect(n *node) {
 func (c *client) read() {
 	w := c.w
 	k := c.conn
-	w.mu.Lock()
 	b := k.frames
 
 	welcome := k.welcome
 	if welcome != nil {
 		k.frames = nil
 	}
-	w.mu.Unlock()
 
 	if welcome == nil {
 		return
@@ -322,9 +319,7 @@ func (c *client) pushed(p protocol.Push) {
 	name, number, _ := strings.Cut(word, " ")
 	ref, _ := strconv.ParseUint(number, 10, 64)
 	speaker := w.clients[slices.IndexFunc(w.clients, func(o *client) bool { return o.name == name })]
-	w.mu.Lock()
 	refused := max(speaker.refused, speaker.busy)
-	w.mu.Unlock()
 
 	if c.words[word] || ref < c.heard[name] && ref > refused {
 		w.fail("%s hears %q after %d; twice: %v", c.name, word, c.heard[name], c.words[word])

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -14,7 +15,7 @@ import (
 const workTime = 10 * time.Millisecond
 
 var workGame = game.Game{Name: "work", Player: game.PlayerOf(game.On("work", func(n *int, _ *game.PlayerContext, _ game.None) (int, error) {
-	time.Sleep(workTime)
+	sched.Sleep(workTime)
 	*n++
 	return *n, nil
 }))}

@@ -9,6 +9,8 @@ import (
 
 	"gamed/game"
 	"gamed/internal/part"
+	"gamed/internal/sched"
+	"gamed/internal/wait"
 	"gamed/protocol"
 )
 
@@ -37,10 +39,7 @@ type (
 )
 
 var shipping = &game.Task[errand, bool]{Name: "ship", Timeout: 30 * time.Second, Run: func(ctx context.Context, in errand) (bool, error) {
-	select {
-	case <-time.After(time.Duration(in.Seconds) * time.Second):
-	case <-ctx.Done():
-	}
+	wait.Sleep(ctx, time.Duration(in.Seconds)*time.Second)
 	if in.Seconds == 1 {
 		return false, errors.New("the service is down")
 	}
@@ -166,7 +165,7 @@ func (c *client) wrongInShop() string {
 		}
 	}
 
-	for name, code := range c.answers {
+	for name, code := range sched.Range(c.answers) {
 		want, isKnown := map[protocol.Code]int{protocol.CodeOK: 1, "aborted": 1, protocol.CodeInvalid: 0}[code]
 		if isKnown && counts[name] != want || !isKnown && code != protocol.CodeSessionLost {
 			return fmt.Sprintf("%q was answered %s, and has taken effect %d times", name, code, counts[name])

@@ -13,8 +13,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"go.uber.org/goleak"
 
 	"gamed/internal/cluster/consensus"
@@ -28,9 +30,12 @@ import (
 
 var follow = flag.String("follow", "", "run one seed, and print its trace with the messages and holders of this key, for example player/p3")
 
+// followAll is the value of -follow that prints every byte that is sent.
+const followAll = "all"
+
 func TestMain(m *testing.M) {
-	if !tier.IsFull() {
-		runtime.GOMAXPROCS(1) // a short run saves the time for waking a second thread in each step
+	if os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(1) // only one goroutine runs at a time, so a second thread would only cost wake-ups
 	}
 	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m)
@@ -41,16 +46,7 @@ func seeds(t *testing.T, usual, share int, f func(w *world)) {
 	t.Helper()
 	count := tier.Pick(usual, usual, max(usual, 60/share))
 	for seed := range tier.Seeds(t, count, tier.SoakTime()/time.Duration(share)) {
-		w := &world{rnd: rand.New(rand.NewPCG(seed, 1)), noise: rand.New(rand.NewPCG(seed, 2)), slow: 2 * step, cuts: map[[2]int]bool{}}
-		tier.InFakeTime(t, func(*testing.T) {
-			w.began = time.Now()
-			f(w)
-			w.judge()
-			for _, n := range w.slots {
-				n.stop()
-			}
-		})
-
+		w := simulate(t, seed, f)
 		if i := slices.IndexFunc(w.trace, func(l string) bool { return strings.Contains(l, "FAILED") }); i >= 0 {
 			t.Errorf("seed %d: %s", seed, w.trace[i])
 		}
@@ -59,6 +55,26 @@ func seeds(t *testing.T, usual, share int, f func(w *world)) {
 			return
 		}
 	}
+}
+
+// simulate plays a scenario, ends all faults and checks the invariants. The same seed always gives the same trace.
+func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
+	stream := func(number uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, number)) }
+	w := &world{rnd: stream(1), noise: stream(2), slow: 2 * step, cuts: map[[2]int]bool{}, digest: xxhash.New()}
+	tier.InFakeTime(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts, session ids and the games' generators
+		w.scheduler = startScheduler(stream(3))
+		defer w.scheduler.close()
+
+		w.began = time.Now()
+		scenario(w)
+		w.judge()
+		w.logf("digest of all traffic: %016x, after %d context switches", w.digest.Sum64(), w.scheduler.tickets)
+		for _, n := range w.slots {
+			n.kill(false)
+		}
+	})
+	return w
 }
 
 // The kinds of cluster.
@@ -268,7 +284,6 @@ func (w *world) do(line string) {
 	case "pause":
 		d, _ := time.ParseDuration(words[2])
 		at(1).wakes = w.now() + d
-		at(1).isPaused.Store(true)
 	case "split", "reset":
 		w.resets = words[0] == "reset"
 		w.guesses = w.guesses || w.resets
@@ -287,11 +302,9 @@ func (w *world) do(line string) {
 			e.close(consensus.LinkDown{Closed: true})
 		}
 	case "clog":
-		w.mu.Lock()
 		for _, e := range at(1).ends {
 			e.full = w.now() + 2*time.Second
 		}
-		w.mu.Unlock()
 	case "mend":
 		clear(w.cuts)
 		for _, d := range w.disks {

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"log/slog"
 	"math/bits"
@@ -9,10 +10,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
-	"testing/synctest"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"gamed/games"
@@ -24,6 +24,7 @@ import (
 	"gamed/internal/core"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/internal/store"
@@ -36,7 +37,7 @@ const (
 	silence   = 1500 * time.Millisecond // after which a link is given up
 )
 
-// world is a cluster and its clients in a synctest bubble. One goroutine drives it; the cores have goroutines of their own.
+// world is a cluster and its clients in a synctest bubble. The scheduler runs one goroutine at a time, so it needs no locks.
 type world struct {
 	rnd         *rand.Rand // for faults
 	noise       *rand.Rand // for delays
@@ -59,9 +60,10 @@ type world struct {
 	workAnswers []workAnswer
 	quiet       bool // clients begin nothing new
 
-	mu     sync.Mutex // guards what the cores' goroutines touch: the fields below, links, and the queues of nodes and connections
-	trace  []string
-	failed bool
+	scheduler *scheduler
+	digest    *xxhash.Digest // of every message and frame so far, with its time
+	trace     []string
+	failed    bool
 }
 
 // disk is a data directory.
@@ -80,18 +82,17 @@ func (w *world) newDisk() *disk {
 
 // node is one life of a node. It implements core.Cluster.
 type node struct {
-	w        *world
-	slot     int
-	id       shard.NodeID
-	machine  *consensus.Machine
-	core     *core.Core
-	stop     func()
-	ends     map[shard.NodeID]*end
-	events   []consensus.Event
-	lease    atomic.Int64
-	isPaused atomic.Bool
-	jobs     []frame       // writes of its log and questions to the database, in order
-	leaves   time.Duration // when it ends after its goodbye; 0: it has said none
+	w       *world
+	slot    int
+	id      shard.NodeID
+	machine *consensus.Machine
+	core    *core.Core
+	stop    func()
+	ends    map[shard.NodeID]*end
+	events  []consensus.Event
+	lease   time.Duration // when it expires
+	jobs    []frame       // writes of its log and questions to the database, in order
+	leaves  time.Duration // when it ends after its goodbye; 0: it has said none
 
 	dead, dark, draining bool          // dark: it died without closing its sockets
 	wakes, ticks, beats  time.Duration // when a pause ends, and when the next tick and heartbeat are due
@@ -124,19 +125,25 @@ type frame struct {
 func (w *world) now() time.Duration { return time.Since(w.began) }
 
 func (w *world) logf(format string, args ...any) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	w.trace = append(w.trace, fmt.Sprintf("%8.3f ", w.now().Seconds())+fmt.Sprintf(format, args...))
 }
 
 func (w *world) fail(format string, args ...any) {
 	w.logf("FAILED: "+format, args...)
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	w.failed = true
 }
 
-func (n *node) runs() bool { return !n.dead && n.w.now() >= n.wakes }
+// record adds bytes that were sent to the digest.
+func (w *world) record(from, to string, b []byte) {
+	_, _ = w.digest.Write(binary.BigEndian.AppendUint64([]byte(from+to), uint64(w.now())))
+	_, _ = w.digest.Write(b)
+	if *follow == followAll {
+		w.logf("  %s to %s: %q", from, to, b)
+	}
+}
+
+func (n *node) isPaused() bool { return !n.dead && n.w.now() < n.wakes }
+func (n *node) runs() bool     { return !n.dead && n.w.now() >= n.wakes }
 
 // placements caches the placement for each list of names, for all seeds. Computing them would take a tenth of the time.
 var placements = map[string]*placement.Assignment{}
@@ -144,6 +151,7 @@ var placements = map[string]*placement.Assignment{}
 func (w *world) start(slot int) {
 	w.numbers++
 	n := &node{w: w, slot: slot, id: shard.NodeID{Name: fmt.Sprint("n", slot+1), Boot: w.numbers << 32}, ends: map[shard.NodeID]*end{}}
+	defer w.scheduler.enter(n)()
 	w.logf("start %s", n.id.Name)
 	w.disks[slot].restore = w.disks[slot].files.Backup()
 	cfg := w.cfg
@@ -176,11 +184,11 @@ func (w *world) start(slot int) {
 		SessionTTL: 10 * time.Minute, Heartbeat: time.Minute,
 		Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: time.Second,
-			HasLease: func(time.Time) bool { return !n.isPaused.Load() && int64(w.now()) < n.lease.Load() },
+			HasLease: func(time.Time) bool { return w.now() < n.lease },
 			Panicked: func(l actor.DeadLetter) { w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack) }}})
 
 	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
+	var wg sched.WaitGroup
 	wg.Go(func() { n.core.Run(ctx) })
 	if n.core.StoreWriter != nil {
 		wg.Go(func() { n.core.StoreWriter.Run(ctx) })
@@ -195,25 +203,19 @@ func (n *node) kill(dark bool) {
 		return
 	}
 	n.w.logf("kill %s, dark %v", n.id.Name, dark)
-	n.w.mu.Lock()
 	n.dead = true
 	n.dark = dark
 	n.ends = nil
-	n.w.mu.Unlock()
 	n.stop()
 }
 
 func (n *node) Self() shard.NodeID                  { return n.id }
 func (n *node) Backlog(to shard.NodeID) (int, bool) { return 0, n.Link(to) != 0 }
 func (n *node) Submit(ev consensus.Event) {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
 	n.events = append(n.events, ev)
 }
 
 func (n *node) Link(to shard.NodeID) uint64 {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
 	if e := n.ends[to]; e != nil {
 		return e.link.number
 	}
@@ -226,6 +228,7 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 	}
 
 	b := e.Append(nil)
+	n.w.record(n.id.Name, to.Name, b)
 	return n.carry(to, func(o *node) {
 		var e envelope.Envelope
 		if err := e.Decode(b); err != nil {
@@ -240,8 +243,6 @@ func (n *node) Send(to shard.NodeID, e *envelope.Envelope) error {
 }
 
 func (n *node) isClogged(to shard.NodeID, m *envelope.Envelope) bool {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
 
 	e := n.ends[to]
 	if e == nil || n.w.now() >= e.full {
@@ -263,13 +264,11 @@ func (n *node) isClogged(to shard.NodeID, m *envelope.Envelope) bool {
 
 // carry runs do on another node after the link's delay, unless the link breaks first.
 func (n *node) carry(to shard.NodeID, do func(o *node)) error {
-	n.w.mu.Lock()
-	defer n.w.mu.Unlock()
 	e := n.ends[to]
 	if e == nil {
 		return mesh.ErrNoLink
 	}
-	e.other.queue = append(e.other.queue, frame{max(n.w.now(), n.wakes) + e.delay, func() { do(e.other.node) }})
+	e.other.queue = append(e.other.queue, frame{n.w.now() + e.delay, func() { do(e.other.node) }})
 	return nil
 }
 
@@ -284,7 +283,7 @@ func (n *node) report(answers time.Duration) consensus.ReportReceived {
 func (n *node) beat() {
 	r := n.report(0)
 	sent := n.w.now()
-	for id := range n.ends {
+	for id := range sched.Range(n.ends) {
 		_ = n.carry(id, func(o *node) {
 			o.step(r)
 			o.tell(n.id, o.report(sent))
@@ -303,7 +302,7 @@ func (n *node) step(ev consensus.Event) {
 		case consensus.Send:
 			n.tell(a.To, consensus.MessageReceived{From: n.id, Message: a.Message})
 		case consensus.Lease:
-			n.lease.Store(int64(a.Until))
+			n.lease = a.Until
 		case consensus.Probe:
 			n.beat()
 		case consensus.Save:
@@ -384,9 +383,7 @@ func (w *world) dial(a, b *node) {
 
 	for i, n := range nodes {
 		o := nodes[1-i]
-		w.mu.Lock()
 		n.ends[o.id] = &l.ends[i]
-		w.mu.Unlock()
 		n.step(consensus.GossipUpdate{ID: o.id, IsAlive: true})
 		n.step(consensus.LinkUp{ID: o.id, IsDetour: l.via != nil})
 	}
@@ -399,11 +396,9 @@ func (w *world) dial(a, b *node) {
 
 func (e *end) close(ev consensus.LinkDown) {
 	n := e.node
-	n.w.mu.Lock()
 	e.closed = true
 	ev.ID = e.other.node.id
 	delete(n.ends, ev.ID)
-	n.w.mu.Unlock()
 	n.step(ev)
 	n.step(consensus.GossipUpdate{ID: ev.ID})
 }
@@ -419,8 +414,8 @@ func (e *end) receive() {
 		return
 	}
 
+	defer w.scheduler.enter(n)()
 	passes := w.passes(n, o, e.link.via) && !o.dark
-	w.mu.Lock()
 	due := 0
 	for passes && due < len(e.queue) && e.queue[due].at < w.now() {
 		due++
@@ -428,7 +423,6 @@ func (e *end) receive() {
 
 	frames := e.queue[:due]
 	e.queue = e.queue[due:]
-	w.mu.Unlock()
 
 	for _, f := range frames {
 		e.heard = w.now()
@@ -451,7 +445,7 @@ func (e *end) receive() {
 // act does what a process does by itself.
 func (n *node) act() {
 	w := n.w
-	defer n.isPaused.Store(false)
+	defer w.scheduler.enter(n)()
 
 	for len(n.jobs) > 0 && n.jobs[0].at <= w.now() {
 		job := n.jobs[0]
@@ -459,10 +453,8 @@ func (n *node) act() {
 		job.do()
 	}
 
-	w.mu.Lock()
 	events := n.events
 	n.events = nil
-	w.mu.Unlock()
 
 	for _, ev := range events {
 		n.step(ev)
@@ -489,8 +481,8 @@ func (n *node) act() {
 // run lets time pass, until done returns true if it is not nil. It reports whether that happened.
 func (w *world) run(d time.Duration, done func() bool) bool {
 	for until := w.now() + d; w.now() < until && !w.failed; {
-		time.Sleep(step) // the bubble's clock
-		synctest.Wait()
+		sched.Sleep(step)
+		w.scheduler.runUntilIdle()
 		for i, n := range w.slots {
 			if n.runs() {
 				n.act()
@@ -508,12 +500,12 @@ func (w *world) run(d time.Duration, done func() bool) bool {
 		}
 
 		w.links = slices.DeleteFunc(w.links, func(l *link) bool { return l.ends[0].closed && l.ends[1].closed })
-		synctest.Wait()
+		w.scheduler.runUntilIdle()
 		for _, c := range w.clients {
 			c.act()
 		}
 
-		synctest.Wait()
+		w.scheduler.runUntilIdle()
 		if done != nil && done() {
 			return true
 		}
