@@ -13,6 +13,7 @@ var families = map[string]int{
 	"internal/config/textfile":    -1,
 	"internal/testkit/port":       -1,
 	"internal/testkit/tier":       -1,
+	"internal/sched":              -9,
 	"internal/wait":               -2,
 	"internal/logging":            -1,
 	"protocol":                    0,
@@ -100,7 +101,7 @@ var only = map[string]struct {
 		"they show what a module of its own can do, which cannot import internal packages"},
 	"internal/auth": {[]string{"protocol", "internal/config/textfile", "internal/wait"},
 		"who may play is decided by keys and tokens alone"},
-	"internal/shard/actor": {[]string{"internal/cluster/clock", "internal/envelope", "protocol"}, "it knows no games and no network"},
+	"internal/shard/actor": {[]string{"internal/cluster/clock", "internal/envelope", "internal/sched", "protocol"}, "it knows no games and no network"},
 	"internal/admin": {[]string{"internal/config", "internal/limit", "internal/logging", "internal/wait", "protocol"},
 		"it is HTTP only and declares the interface it needs"},
 }

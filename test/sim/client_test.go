@@ -42,6 +42,10 @@ type client struct {
 	deposits  int64 // that were acknowledged
 	unknown   int64 // deposits whose session was lost before their answer
 
+	connects    int
+	degraded    []bool // the values of the push "degraded", in order
+	memberCount int64  // of the lobby, from the last reply to "who"
+
 	want, balance int64 // what the account must have, and what the server said last
 }
 
@@ -134,11 +138,7 @@ func (c *client) act() {
 	}
 
 	if k.closed.Load() || k.node.dead || w.now()-k.heard > 6*time.Second {
-		k.Close()
-		if !k.node.dead {
-			k.node.core.ConnClosed(k)
-		}
-		c.conn, c.next = nil, w.now()+100*time.Millisecond
+		c.disconnect(100 * time.Millisecond)
 		return
 	}
 
@@ -158,7 +158,7 @@ func (c *client) act() {
 		case what == 0 && to != c:
 			c.call("bank:", "transfer", part.NewMap().Text("to", to.name).Int("amount", transferred).Payload(), -transferred, to)
 		case what < 3:
-			c.call(lobby, "say", part.NewMap().Text("text", fmt.Sprint(c.name, " ", c.ref+1)).Payload(), 0, nil)
+			c.say()
 		default:
 			c.call("bank:", "deposit", part.NewMap().Int("amount", 1).Payload(), 1, nil)
 		}
@@ -173,18 +173,33 @@ func (c *client) act() {
 	}
 }
 
+func (c *client) say() {
+	c.call(lobby, "say", part.NewMap().Text("text", fmt.Sprint(c.name, " ", c.ref+1)).Payload(), 0, nil)
+}
+
+func (c *client) isWaiting() bool { return len(c.open) > 0 || c.conn == nil || !c.conn.welcomed }
+
 func (c *client) leave() {
-	if k := c.conn; len(c.open) == 0 {
-		k.node.core.Gateway.Bye(k)
-		k.Close()
-		k.node.core.ConnClosed(k)
-		c.conn, c.session, c.next = nil, "", c.w.now()+time.Duration(c.rnd.Int64N(int64(6*time.Second)))
+	if len(c.open) == 0 {
+		c.conn.node.core.Gateway.Bye(c.conn)
+		c.session = ""
+		c.disconnect(time.Duration(c.rnd.Int64N(int64(6 * time.Second))))
 	}
+}
+
+// disconnect closes the socket. The client reconnects after the pause.
+func (c *client) disconnect(pause time.Duration) {
+	c.conn.Close()
+	if !c.conn.node.dead {
+		c.conn.node.core.ConnClosed(c.conn)
+	}
+	c.conn, c.next = nil, c.w.now()+pause
 }
 
 func (c *client) connect(n *node) {
 	w := c.w
 	w.numbers++
+	c.connects++
 	c.logf("connects to %s", n.id.Name)
 	c.conn = &conn{c: c, node: n, id: w.numbers, opened: w.now(), heard: w.now()}
 
@@ -230,6 +245,9 @@ func (c *client) read() {
 			c.answered(r)
 		} else if p, ok := protocol.ParsePush(b[protocol.LengthSize:n]); ok && string(p.Topic) == lobby {
 			c.pushed(p)
+		} else if ok && string(p.Event) == "degraded" {
+			fields := part.Payload(p.Payload).Fields()
+			c.degraded = append(c.degraded, fields.Bool("on"))
 		}
 		b = b[n:]
 	}
@@ -254,6 +272,10 @@ func (c *client) answered(r protocol.Reply) {
 	}
 
 	c.open = slices.Delete(c.open, i, i+1)
+	if o.event == "who" {
+		c.memberCount = f.Int("count")
+		return
+	}
 	if c.noteShopAnswer(o, r) {
 		return
 	}

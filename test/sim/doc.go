@@ -7,6 +7,6 @@
 //	GAMED_SEED=4711 go test ./test/sim -run 'TestSim$' -v -follow player/p3   one seed, with its trace and the messages of one key
 //	GAMED_MINUTES=30 go test ./test/sim -timeout 0                            many seeds
 //
-// A seed fixes the faults, the delays and what clients do. It does not fix the order of goroutines within a step of 5 ms, so a rare failure
-// may need -count to come again.
+// One seed gives one history, on the same commit and Go version. It fixes the faults, the delays, what clients do, and through package
+// sched the order of goroutines, selects and maps. A failure prints the command that replays it.
 package sim

@@ -177,9 +177,7 @@ func (c *client) wrongInShop() string {
 // sleep closes a client's socket without reading its answers, as a phone does. It comes back after d.
 func (c *client) sleep(d time.Duration) {
 	if k := c.conn; k != nil && k.node.runs() {
-		k.Close()
-		k.node.core.ConnClosed(k)
-		c.conn, c.next = nil, c.w.now()+d
+		c.disconnect(d)
 		c.refused = c.ref
 		c.missed = true
 	}

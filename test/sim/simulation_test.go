@@ -60,7 +60,8 @@ func seeds(t *testing.T, usual, share int, f func(w *world)) {
 // simulate plays a scenario, ends all faults and checks the invariants. The same seed always gives the same trace.
 func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
 	stream := func(number uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, number)) }
-	w := &world{rnd: stream(1), noise: stream(2), slow: 2 * step, cuts: map[[2]int]bool{}, digest: xxhash.New()}
+	w := &world{rnd: stream(1), noise: stream(2), slow: 2 * step, cuts: map[[2]int]bool{}, digest: xxhash.New(),
+		sessionTTL: 10 * time.Minute}
 	tier.InFakeTime(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts, session ids and the games' generators
 		w.scheduler = startScheduler(stream(3))
@@ -80,8 +81,8 @@ func simulate(t *testing.T, seed uint64, scenario func(w *world)) *world {
 // The kinds of cluster.
 var kinds = []string{"memory", "files", "database", "database+dirs"}
 
-// build starts a cluster, and clients that have money. Most of them stay in the lobby; the others come and go, so they leave memory.
-func (w *world) build(nodes, copies int, quorum bool, kind string) {
+// startNodes starts the nodes of a new cluster.
+func (w *world) startNodes(nodes, copies int, quorum bool, kind string) {
 	w.logf("%d nodes, %d copies, quorum %v, %s", nodes, copies, quorum, kind)
 	w.cfg = consensus.Config{Name: "sim", HasSeeds: true, Expect: nodes, Copies: copies, ServesWhenCutOff: !quorum,
 		HasDir:       strings.HasSuffix(kind, "s"),
@@ -93,22 +94,44 @@ func (w *world) build(nodes, copies int, quorum bool, kind string) {
 		w.database.Delay = time.Duration(w.rnd.Int64N(int64(4 * step)))
 	}
 
-	w.slots = make([]*node, nodes)
 	w.quiet = true
-	for slot := range nodes {
-		w.disks = append(w.disks, w.newDisk())
-		w.start(slot)
+	for range nodes {
+		w.addNode()
 	}
+}
 
+// buildCluster starts a cluster without clients, and waits until it serves.
+func (w *world) buildCluster(nodes, copies int, quorum bool, kind string) {
+	w.startNodes(nodes, copies, quorum, kind)
+	w.settle()
+}
+
+func (w *world) addNode() *node {
+	slot := len(w.slots)
+	w.slots = append(w.slots, nil)
+	w.disks = append(w.disks, w.newDisk())
+	w.start(slot)
+	return w.slots[slot]
+}
+
+// addClient adds a client that has money.
+func (w *world) addClient(name string) *client {
+	c := &client{w: w, rnd: rand.New(rand.NewPCG(w.rnd.Uint64(), 3)), name: name, heard: map[string]uint64{},
+		words: map[string]bool{}, customer: customer{answers: map[string]protocol.Code{}}}
+	c.call("bank:", "deposit", part.NewMap().Int("amount", 1000*transferred).Payload(), 1000*transferred, nil)
+	w.clients = append(w.clients, c)
+	return c
+}
+
+// build starts a cluster, and clients that play at random. Most of them stay in the lobby; the others come and go, so they are evicted.
+func (w *world) build(nodes, copies int, quorum bool, kind string) {
+	w.startNodes(nodes, copies, quorum, kind)
 	for i := range 14 {
-		c := &client{w: w, rnd: rand.New(rand.NewPCG(w.rnd.Uint64(), 3)), name: fmt.Sprint("p", i), heard: map[string]uint64{},
-			words: map[string]bool{}, customer: customer{answers: map[string]protocol.Code{}}}
-		c.call("bank:", "deposit", part.NewMap().Int("amount", 1000*transferred).Payload(), 1000*transferred, nil)
+		c := w.addClient(fmt.Sprint("p", i))
 		c.isVisitor = i >= 8
 		if !c.isVisitor {
 			c.call(lobby, "join", nil, 0, nil)
 		}
-		w.clients = append(w.clients, c)
 	}
 
 	w.settle()
@@ -140,7 +163,7 @@ func (w *world) unsettled() string {
 	}
 
 	for _, c := range w.clients {
-		if len(c.open) > 0 || c.conn == nil || !c.conn.welcomed {
+		if c.isWaiting() {
 			return c.name + " is not served"
 		}
 	}

@@ -42,6 +42,7 @@ type world struct {
 	rnd         *rand.Rand // for faults
 	noise       *rand.Rand // for delays
 	cfg         consensus.Config
+	sessionTTL  time.Duration
 	slow        time.Duration // the longest delay of a link
 	forks       bool          // changes that are not durable may have been lost: in a power cut, or by a node that was cut off
 	guesses     bool          // a live node may have been taken for dead, which allows stale reads
@@ -181,7 +182,7 @@ func (w *world) start(slot int) {
 
 	stores := map[store.Kind]store.Store{store.InFiles: w.disks[slot].files, store.InDatabase: w.database}
 	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Store: stores[cfg.Store], StoreKind: cfg.Store,
-		SessionTTL: 10 * time.Minute, Heartbeat: time.Minute,
+		SessionTTL: w.sessionTTL, Heartbeat: time.Minute,
 		Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: time.Second,
 			HasLease: func(time.Time) bool { return w.now() < n.lease },

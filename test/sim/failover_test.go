@@ -1,0 +1,200 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+)
+
+// The random scenarios accept any retry or reconnect. These check the stricter promise for a single fault: clients hardly notice it.
+
+// ownerOf returns the node that owns a key according to the first node's table.
+func (w *world) ownerOf(key string) *node {
+	owner, _ := w.slots[0].machine.Table().OwnerOf(shard.PartitionOf(key))
+	return w.slots[owner.Name[1]-'1']
+}
+
+// addMembers adds a member of the lobby for each pair of gateway and owner.
+func (w *world) addMembers(gateways ...*node) (members []*client) {
+	for _, gateway := range gateways {
+		for _, owner := range w.slots {
+			name := fmt.Sprint("m", len(w.clients))
+			for w.ownerOf(envelope.PlayerPrefix+name) != owner {
+				name += "x"
+			}
+
+			member := w.addClient(name)
+			member.call(lobby, "join", nil, 0, nil)
+			member.connect(gateway)
+			members = append(members, member)
+		}
+	}
+	w.settle()
+	return members
+}
+
+func (w *world) nodesExcept(n *node) []*node {
+	return slices.Delete(slices.Clone(w.slots), n.slot, n.slot+1)
+}
+
+// pipeline makes the clients talk and deposit for a time, with up to 8 calls in flight each.
+func (w *world) pipeline(clients []*client, d time.Duration) {
+	w.run(d, func() bool {
+		if c := clients[w.rnd.IntN(len(clients))]; len(c.open) < 8 {
+			c.say()
+			c.call("bank:", "deposit", part.NewMap().Int("amount", 1).Payload(), 1, nil)
+		}
+		return false
+	})
+}
+
+// checkUndisturbed fails the run if a client had to reconnect, to retry a call or to reload the lobby.
+func (w *world) checkUndisturbed(clients []*client) {
+	for _, c := range clients {
+		if c.connects != 1 || c.refused != 0 || c.missed {
+			w.fail("%s: %d connections, last retried ref %d, missed pushes: %v; want 1, 0, false", c.name, c.connects, c.refused, c.missed)
+		}
+	}
+}
+
+// Each node is the victim once, so it is the room's owner, the speaker's owner, both, and Raft's leader.
+func TestSimFailover_IsInvisibleOnOtherNodes(t *testing.T) {
+	for _, fault := range []string{"kill V", "drain V", "split V|A,B", "lose V A"} {
+		for victim := range 3 {
+			t.Run(fmt.Sprint(strings.Fields(fault)[0], victim+1), func(t *testing.T) {
+				seeds(t, 1, 20, func(w *world) {
+					w.buildCluster(3, 1, true, "memory")
+					others := w.nodesExcept(w.slots[victim])
+					members := w.addMembers(others...)
+
+					w.pipeline(members, 500*time.Millisecond)
+					w.do(strings.NewReplacer("V", fmt.Sprint(victim+1), "A", others[0].id.Name[1:], "B", others[1].id.Name[1:]).Replace(fault))
+					w.pipeline(members, 6*time.Second)
+					w.do("mend")
+					w.settle()
+					w.checkUndisturbed(members)
+				})
+			})
+		}
+	}
+}
+
+func TestSimFailover_ClientsOfLostGatewayResume(t *testing.T) {
+	for _, fault := range []string{"kill 2", "drain 2"} {
+		seeds(t, 1, 20, func(w *world) {
+			w.buildCluster(3, 1, true, "memory")
+			members := w.addMembers(w.slots[1])
+			w.pipeline(members, 500*time.Millisecond)
+			w.do(fault)
+			w.pipeline(members, 5*time.Second)
+			w.settle()
+
+			for _, c := range members { // the client itself checks that it has kept its session
+				if c.connects < 2 || c.missed {
+					w.fail("%s: %d connections, missed pushes: %v; want a resume without a gap", c.name, c.connects, c.missed)
+				}
+			}
+		})
+	}
+}
+
+// The link breaks while HELLOs, WELCOMEs or replayed pushes are on it.
+func TestSimFailover_LinkBreaksDuringResume(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.buildCluster(2, 1, true, "memory")
+		members := w.addMembers(w.slots...)
+		for steps := range time.Duration(10) {
+			members[0].say()
+			for _, c := range members[1:] {
+				gateway := c.conn.node
+				c.disconnect(0)
+				c.connect(gateway)
+			}
+			w.run(steps*step, nil)
+			w.do("lose 1 2")
+			if !w.run(5*time.Second, func() bool { return !slices.ContainsFunc(members, (*client).isWaiting) }) {
+				w.fail("a client is not served 5 s after the link broke")
+			}
+			w.run(time.Second, nil)
+		}
+
+		if slices.ContainsFunc(members, func(c *client) bool { return c.missed }) {
+			w.fail("a client has missed pushes")
+		}
+	})
+}
+
+// A node joins under load. While partitions move to it, it fails, or a node that they come from.
+func TestSimFailover_WhileNodeJoins(t *testing.T) {
+	for _, fault := range []string{"mend", "kill 4", "kill 2", "drain 4", "drain 2"} {
+		seeds(t, 1, 20, func(w *world) {
+			w.buildCluster(3, 1, true, "memory")
+			members := w.addMembers(w.slots[0])
+			joiner := w.addNode()
+			for deadline := w.now() + 10*time.Second; !w.failed && !joiner.ownsPartitions(); w.pipeline(members, step) {
+				if w.now() > deadline {
+					w.fail("the new node owns nothing after 10 s")
+				}
+			}
+
+			w.do(fault)
+			w.pipeline(members, 2*time.Second)
+			w.settle()
+			w.checkUndisturbed(members)
+		})
+	}
+}
+
+func (n *node) ownsPartitions() bool {
+	for partition := range uint16(shard.Partitions) {
+		if n.core.Router.Owns(partition) {
+			return true
+		}
+	}
+	return false
+}
+
+func TestSimFailover_PushesDegradedToAll(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.buildCluster(3, 1, true, "memory")
+		members := w.addMembers(w.slots[0])
+		expect := func(want ...bool) {
+			w.run(2*time.Second, nil)
+			for _, c := range members {
+				if !slices.Equal(c.degraded, want) {
+					w.fail("%s got the pushes degraded = %v, want %v", c.name, c.degraded, want)
+				}
+			}
+		}
+
+		w.do("kill 2")
+		expect(true)
+		w.settle()
+		expect(true, false)
+	})
+}
+
+// No node is left to report the end of a socket whose gateway was also the player's owner.
+func TestSimFailover_SessionsOfLostGatewayExpire(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.sessionTTL = 5 * time.Second
+		w.buildCluster(3, 1, true, "memory")
+		staying := w.addMembers(w.slots[0])
+		w.addMembers(w.slots[1])
+		w.do("kill 2")
+		w.clients = staying
+		w.run(2*w.sessionTTL, nil)
+
+		staying[0].call(lobby, "who", nil, 0, nil)
+		w.settle()
+		if got := staying[0].memberCount; got != int64(len(staying)) {
+			w.fail("the lobby has %d members, want %d", got, len(staying))
+		}
+	})
+}
