@@ -4,7 +4,6 @@ package node
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"gamed/internal/config"
@@ -55,8 +54,8 @@ func TestOrderHoldsWhileEverythingMoves(t *testing.T) {
 	}
 }
 
-// speak says the numbers up to n. At most 16 of them have no answer at a time. A status other than ok and allowed is an error.
-func (r *raw) speak(topic string, n int, allowed ...protocol.Code) error {
+// speak says the numbers up to n. At most 16 of them have no answer at a time. A status other than ok is an error.
+func (r *raw) speak(topic string, n int) error {
 	open := 0
 	next := 0
 	for next < n || open > 0 {
@@ -75,7 +74,7 @@ func (r *raw) speak(topic string, n int, allowed ...protocol.Code) error {
 		}
 
 		if p, ok := protocol.ParseReply(body); ok {
-			if p.Status != protocol.CodeOK && !slices.Contains(allowed, p.Status) {
+			if p.Status != protocol.CodeOK {
 				return fmt.Errorf("say %d: %s %s", p.Ref-100, p.Status, p.Payload)
 			}
 			open--
