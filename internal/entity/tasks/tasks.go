@@ -253,7 +253,9 @@ func (p *Pool) runOneTry(j *job) {
 		defer close(returned)
 		a, mayRetry = Try(ctx, j.task, j.Arg, reportDeadLetter)
 	})
-	if !wait.ForClose(returned, tryTimeout(j.task)+abandonGrace) && p.tryAdjustAbandonedTaskCount(1) {
+	// The grace period has its own timer, so that a task still gets it when the whole process was paused beyond the timeout.
+	hasReturned := wait.ForClose(returned, tryTimeout(j.task)) || wait.ForClose(returned, abandonGrace)
+	if !hasReturned && p.tryAdjustAbandonedTaskCount(1) {
 		defer p.tryAdjustAbandonedTaskCount(-1)
 		reportDeadLetter("it does not return, and is left behind", "")
 		p.retryOrCompleteJob(j, taskTimedOut, false)
