@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"os"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync"
@@ -69,11 +70,15 @@ func Seeds(t testing.TB, count int, atLeast time.Duration) iter.Seq[uint64] {
 	}
 }
 
-// Replay returns a sentence with the command that runs a test again with a seed.
+// Replay returns a sentence with the command that runs a test again with a seed, from any folder of the module.
 func Replay(t testing.TB, seed uint64) string {
 	name, _, _ := strings.Cut(t.Name(), "/")
-	return fmt.Sprintf("to replay, run in this package: GAMED_TIER=%s GAMED_SEED=%d go test -tags integration -count=1 -run '^%s$'",
-		Current(), seed, name)
+	importPath := "."
+	if build, ok := debug.ReadBuildInfo(); ok {
+		importPath = strings.TrimSuffix(build.Path, ".test")
+	}
+	return fmt.Sprintf("to replay, run: GAMED_TIER=%s GAMED_SEED=%d go test -tags integration -count=1 %s -run '^%s$'",
+		Current(), seed, importPath, name)
 }
 
 var rapidOnce sync.Once
