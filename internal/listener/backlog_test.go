@@ -29,7 +29,7 @@ func (v *valve) write(b []byte) (int, error) {
 // stuck returns a connection whose client does not read. Only the rest of one push is on its way.
 func stuck(t testing.TB, outbox int) (*Conn, *valve) {
 	t.Helper()
-	s, err := New(Options{Listener: noListener{}, SendQueueBytes: outbox}, &mirror{})
+	s, err := newInFakeTime(Options{Listener: noListener{}, SendQueueBytes: outbox}, &mirror{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,9 +44,6 @@ func (p *tape) queryTCPState() tcpState     { return tcpState{} }
 func (p *tape) closeWrite()                 {}
 func (p *tape) close()                      { p.closed = true }
 
-// skip moves a clock on that is not running.
-func (w *timerWheel) skip(d time.Duration) { w.start = w.start.Add(-d) }
-
 // play runs a connection on a tape until its end. No clock is running, so deadlines pass at once.
 func play(c *Conn, all bool) {
 	buf := make([]byte, 256)
@@ -118,7 +115,7 @@ func FuzzBytes(f *testing.F) {
 	f.Add(uint64(6), []byte{0x16, 3, 1})
 
 	f.Fuzz(func(t *testing.T, seed uint64, b []byte) {
-		s, err := New(Options{Listener: noListener{}, Words: testWords}, &strict{})
+		s, err := newInFakeTime(Options{Listener: noListener{}, Words: testWords}, &strict{})
 		if err != nil {
 			t.Fatal(err)
 		}

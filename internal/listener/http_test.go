@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"gamed/internal/testkit"
 	"gamed/protocol"
@@ -123,9 +122,9 @@ func TestLongAnswers(t *testing.T) {
 		t.Fatalf("%d of %d bytes", len(got), len(long))
 	}
 
-	s := start(t, newEcho(), func(o *Options) { route(o); o.WriteTimeout = short })
+	s := start(t, newEcho(), route)
 	dial(t, s).send([]byte("GET / HTTP/1.0\r\n\r\n"))
-	testkit.Await(t, "the handler has ended", func() bool { return len(results) == 1 })
+	s.clock.advanceUntil(t, "the handler has ended", func() bool { return len(results) == 1 })
 	if <-results == nil {
 		t.Fatal("16 MiB were taken for a client that does not read")
 	}
@@ -159,13 +158,10 @@ func TestSlowHTTPClients(t *testing.T) {
 
 func TestRequestsThatAreNeverCompleted(t *testing.T) {
 	t.Parallel()
-	s := start(t, newEcho(), func(o *Options) {
-		o.HelloTimeout = roomy
-		o.FrameTimeout = roomy
-	})
+	s := start(t, newEcho(), func(o *Options) { o.FrameTimeout = tick }) // net/http enforces this one, in real time
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost:"))
 	dial(t, s).send([]byte("POST /guest HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n1"))
-	testkit.Await(t, "both are closed", func() bool { return value(t, s.metrics.accepted) == 2 && s.Count() == 0 })
+	s.clock.advanceUntil(t, "both are closed", func() bool { return value(t, s.metrics.accepted) == 2 && s.Count() == 0 })
 }
 
 func TestGuests(t *testing.T) {
@@ -182,14 +178,13 @@ func TestGuests(t *testing.T) {
 	}
 
 	admitted := 0
-	began := time.Now()
 	for i := range 4 * guestBurst { // the client invents the first address, and owns a whole IPv6 network
 		if r, _ := ask(t, s, "POST", "/guest", fmt.Sprintf("X-Forwarded-For: 10.0.0.%d, 2001:db8::%d", i, i)); r.StatusCode == http.StatusOK {
 			admitted++
 		}
 	}
 
-	if most := guestBurst + 1 + int(time.Since(began).Seconds()); admitted < guestBurst || admitted > most {
+	if admitted != guestBurst {
 		t.Errorf("%d guests of one address", admitted)
 	}
 	if r, _ := ask(t, s, "POST", "/game/guest", "X-Forwarded-For: 203.0.113.9"); r.StatusCode != http.StatusOK {

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"gamed/internal/testkit"
 )
@@ -16,13 +15,11 @@ func getRequest(path string, headers ...string) []byte {
 	return []byte(strings.Join(lines, "\r\n") + "\r\n\r\n")
 }
 
-// startPathEcho starts a server that answers each request with its path. No idle connection times out.
+// startPathEcho starts a server that answers each request with its path.
 func startPathEcho(t *testing.T, change func(*Options)) *Server {
 	t.Helper()
 	return start(t, newEcho(), func(o *Options) {
 		withRoute("/", func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.URL.Path) })(o)
-		o.HelloTimeout = time.Hour
-		o.WriteTimeout = time.Hour
 		if change != nil {
 			change(o)
 		}
@@ -128,7 +125,5 @@ func TestRequestsOnOneConnectionCountAgainstTheRateOfItsAddress(t *testing.T) {
 func TestInputDuringARequestIsBounded(t *testing.T) {
 	s := startPathEcho(t, withRoute("/", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	dial(t, s).send(getRequest("/a"), make([]byte, maxRequest+1))
-	if !testkit.Within(exchangeTimeout-time.Second, func() bool { return value(t, s.metrics.closed[ReasonHTTP]) == 1 }) {
-		t.Error("only the timeout of the request would close the connection")
-	}
+	testkit.Await(t, "the connection is closed without a timeout", func() bool { return value(t, s.metrics.closed[ReasonHTTP]) == 1 })
 }

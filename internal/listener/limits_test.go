@@ -11,11 +11,6 @@ import (
 	"gamed/protocol"
 )
 
-const (
-	short = 150 * time.Millisecond // a timeout that a test lets pass
-	roomy = time.Second            // one that the client must meet first, also on a busy machine
-)
-
 func TestSilenceBeforeHello(t *testing.T) {
 	t.Parallel()
 	for name, first := range map[string]string{"nothing": "", "half a header": "\x00\x00", "half a hello": "\x00\x00\x00\x09\x92",
@@ -23,25 +18,12 @@ func TestSilenceBeforeHello(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			h := newEcho()
-			s := start(t, h, func(o *Options) { o.HelloTimeout = roomy })
-			begun := time.Now()
+			s := start(t, h, nil)
 			p := dial(t, s)
-			p.send([]byte(first))
+			p.sendAndAwaitRead(s, []byte(first))
+			expectTimeout(t, awaitConn(t, s), s.opt.HelloTimeout)
 
-			var got []byte
-			buf := make([]byte, 1000)
-			for {
-				n, err := p.r.Read(buf)
-				got = append(got, buf[:n]...)
-				if err != nil {
-					break
-				}
-			}
-
-			if d := time.Since(begun); d < roomy-tick {
-				t.Fatalf("closed after %v", d)
-			}
-
+			got := p.frameOrEnd()
 			said := strings.Contains(string(got), string(protocol.CodeHelloTimeout))
 			if knows := first != "" && first != "GE"; said != knows {
 				t.Fatalf("got %q", got)
@@ -56,38 +38,13 @@ func TestSilenceBeforeHello(t *testing.T) {
 // The time for HELLO does not get longer when a client sends one byte at a time.
 func TestDrippedHello(t *testing.T) {
 	t.Parallel()
-	s := start(t, newEcho(), func(o *Options) { o.HelloTimeout = roomy })
-	begun := time.Now()
+	s := start(t, newEcho(), nil)
 	p := dial(t, s)
-	p.send([]byte{0, 0, 4, 0})
-	p.drip()
+	c := awaitConn(t, s)
+	p.sendAndAwaitRead(s, []byte{0, 0, 4, 0})
+	p.drip(s, s.opt.HelloTimeout-time.Second)
+	expectTimeout(t, c, time.Second)
 	p.expectGoaway(protocol.CodeHelloTimeout)
-	if d := time.Since(begun); d < roomy-tick {
-		t.Fatalf("closed after %v", d)
-	}
-}
-
-// drip sends one byte now and then until the connection or the test ends.
-func (p *peer) drip() {
-	stop := make(chan struct{})
-	done := make(chan struct{})
-	p.t.Cleanup(func() { close(stop); <-done })
-
-	go func() {
-		defer close(done)
-		tick := time.NewTicker(5 * time.Millisecond)
-		defer tick.Stop()
-		for {
-			select {
-			case <-stop:
-				return
-			case <-tick.C:
-				if _, err := p.Write([]byte("x")); err != nil {
-					return
-				}
-			}
-		}
-	}()
 }
 
 // frameOrEnd reads the next frame, or nothing if the connection has ended.
@@ -106,9 +63,10 @@ func (p *peer) frameOrEnd() []byte {
 func TestNoWelcome(t *testing.T) {
 	h := newEcho()
 	h.mute = func(*Conn) bool { return true }
-	s := start(t, h, func(o *Options) { o.WelcomeTimeout = short })
+	s := start(t, h, nil)
 	p := dial(t, s)
 	p.send(helloFrame("ann"))
+	expectTimeout(t, h.only(t), s.opt.WelcomeTimeout)
 
 	if g := p.expectGoaway(protocol.CodeUnavailable); g.RetryMS < retrySoon || g.RetryMS >= 2*retrySoon {
 		t.Fatalf("retry %d", g.RetryMS)
@@ -122,26 +80,29 @@ func TestUnfinishedFrame(t *testing.T) {
 	t.Parallel()
 	for _, hello := range []string{"", "[1,{\"v\":1,\"name\":\"ann\"}]\n", "hello ann\n"} {
 		h := newEcho()
-		s := start(t, h, func(o *Options) { o.FrameTimeout = roomy })
+		s := start(t, h, nil)
 		p := dial(t, s)
-		begun := time.Now()
+		expectFrameTimeout := func() {
+			c := h.only(t)
+			testkit.Await(t, "a partial frame", func() bool { return c.partialSince.Load() > 0 })
+			expectTimeout(t, c, s.opt.FrameTimeout)
+		}
 
 		if hello == "" {
 			p.hello("ann")
 			p.send(call(1, "whole"), call(2, "cut short")[:9])
 			p.expectReply(1, "whole")
+			expectFrameTimeout()
 			p.expectGoaway(protocol.CodeIdle)
 		} else {
 			p.send([]byte(hello + "[3"))
+			expectFrameTimeout()
 			if got := string(p.frameOrEnd()); !strings.Contains(got, "idle") {
 				t.Fatalf("got %q", got)
 			}
 			_ = p.Close()
 		}
 
-		if d := time.Since(begun); d < roomy-tick {
-			t.Fatalf("closed after %v", d)
-		}
 		if r := h.reason(t); r != Reason(protocol.CodeIdle) {
 			t.Fatalf("reason %v", r)
 		}
@@ -151,32 +112,34 @@ func TestUnfinishedFrame(t *testing.T) {
 func TestHeartbeat(t *testing.T) {
 	t.Parallel()
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.Heartbeat = roomy })
+	s := start(t, h, nil)
 	p := dial(t, s)
-	begun := time.Now()
 	p.hello("ann")
+	c := h.only(t)
 
-	var last time.Time
-	for range 2 { // each answer to a PING keeps the connection open
+	expectPing := func() []byte {
+		t.Helper()
+		s.clock.advance(s.opt.Heartbeat - tick)
+		c.Send(protocol.AppendReply(nil, 1, protocol.AppendStr(nil, "no PING yet")))
+		p.expectReply(1, "no PING yet")
+
+		s.clock.advance(2 * tick)
 		v, ok := protocol.ParsePing(p.frame())
 		if !ok {
 			t.Fatal("want PING")
 		}
-		last = time.Now()
-		p.send(protocol.AppendPong(nil, v))
+		return v
 	}
 
-	if d := time.Since(begun); d < 2*roomy-2*tick {
-		t.Fatalf("2 pings in %v", d)
+	for range 2 { // each answer to a PING keeps the connection open
+		p.send(protocol.AppendPong(nil, expectPing()))
+		testkit.Await(t, "the server has read PONG", func() bool { return c.lastFrameAt.Load() == s.clock.now() })
 	}
-	if _, ok := protocol.ParsePing(p.frame()); !ok {
-		t.Fatal("want PING")
-	}
+
+	expectPing()
+	expectTimeout(t, c, s.opt.Heartbeat-tick)
 	if g := p.expectGoaway(protocol.CodeIdle); g.RetryMS < 0 {
 		t.Fatalf("retry %d", g.RetryMS)
-	}
-	if d := time.Since(last); d < 2*roomy-3*tick {
-		t.Fatalf("idle after %v", d)
 	}
 	if r := h.reason(t); r != Reason(protocol.CodeIdle) {
 		t.Fatalf("reason %v", r)
@@ -187,11 +150,12 @@ func TestHeartbeat(t *testing.T) {
 func TestBytesAreNoLife(t *testing.T) {
 	t.Parallel()
 	h := newEcho()
-	s := start(t, h, func(o *Options) { o.Heartbeat = roomy })
+	s := start(t, h, func(o *Options) { o.FrameTimeout = time.Hour })
 	p := dial(t, s)
 	p.hello("ann")
-	p.send(call(1, strings.Repeat("x", 60_000))[:10])
-	p.drip()
+	p.sendAndAwaitRead(s, call(1, strings.Repeat("x", 60_000))[:10])
+	p.drip(s, 2*s.opt.Heartbeat-time.Second)
+	expectTimeout(t, h.only(t), time.Second)
 	if r := h.reason(t); r != Reason(protocol.CodeIdle) {
 		t.Fatalf("reason %v", r)
 	}
@@ -200,19 +164,13 @@ func TestBytesAreNoLife(t *testing.T) {
 func TestIdleWords(t *testing.T) {
 	t.Parallel()
 	h := newEcho()
-	s := start(t, h, func(o *Options) {
-		o.IdleWord = 4 * short
-		o.Heartbeat = short
-	})
+	s := start(t, h, nil)
 	p := dial(t, s)
-	begun := time.Now()
 	p.send([]byte("hello ann\n"))
 	p.line()
+	expectTimeout(t, h.only(t), s.opt.IdleWord)
 	p.expectLine("-idle nothing was heard for too long") // and no PING came before it
 
-	if d := time.Since(begun); d < 4*short-2*tick {
-		t.Fatalf("after %v", d)
-	}
 	p.expectEnd()
 }
 
@@ -252,6 +210,7 @@ func TestRefusedCallsAreToldOf(t *testing.T) {
 		answer()
 	}
 	for p.send(call(21, "x")); !answer(); {
+		s.clock.advance(tick)
 		p.send(call(21, "x"))
 	}
 
@@ -380,21 +339,18 @@ func TestSlowClientByBytes(t *testing.T) {
 
 func TestSlowClientByTime(t *testing.T) {
 	h := newEcho()
-	s := start(t, h, func(o *Options) { slowOptions(o); o.WriteTimeout = short; o.SendQueueBytes = 8 << 20 })
+	s := start(t, h, func(o *Options) { slowOptions(o); o.SendQueueBytes = 8 << 20 })
 	p := dial(t, s)
 	_ = p.tcp.SetReadBuffer(64 << 10)
 	p.hello("ann")
 	c := h.only(t)
-	begun := time.Now()
 	c.Send(make([]byte, 1<<20)) // a single write into an empty send queue may exceed its limit
+	expectTimeout(t, c, s.opt.WriteTimeout)
 
 	if r := h.reason(t); r != ReasonSlowConsumer {
 		t.Fatalf("reason %v", r)
 	}
-	if d := time.Since(begun); d < short-tick {
-		t.Fatalf("closed after %v", d)
-	}
-	testkit.Await(t, "closed", func() bool { return s.Count() == 0 })
+	s.clock.advanceUntil(t, "closed", func() bool { return s.Count() == 0 })
 }
 
 // A client that reads slowly gets everything in order through the send queue.

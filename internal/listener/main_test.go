@@ -197,7 +197,7 @@ func (e *echo) reason(t testing.TB) (r Reason) {
 	return r
 }
 
-// start runs a server until the test ends.
+// start runs a server until the test ends. Except in benchmarks, its clock stands still until the test advances it.
 func start(t testing.TB, h Handler, change func(*Options)) *Server {
 	t.Helper()
 	o := DefaultOptions()
@@ -211,7 +211,11 @@ func start(t testing.TB, h Handler, change func(*Options)) *Server {
 		change(&o)
 	}
 
-	s, err := New(o, h)
+	create := newInFakeTime
+	if _, isBenchmark := t.(*testing.B); isBenchmark {
+		create = New
+	}
+	s, err := create(o, h)
 	if err != nil {
 		t.Fatal(err)
 	}

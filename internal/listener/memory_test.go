@@ -17,7 +17,6 @@ func TestSendQueuesShareABudget(t *testing.T) {
 	handler := newEcho()
 	s := start(t, handler, func(o *Options) {
 		o.Memory = budget.New(queueShare * allQueues)
-		o.WriteTimeout = 10 * patience
 	})
 
 	var peers []*peer

@@ -111,7 +111,7 @@ func (p *sink) close()                      { p.over = true }
 // breed feeds connections with damaged frames until all goroutines together have fed enough. It returns what went wrong, or "".
 func breed(seed, worker uint64, fed *atomic.Int64, enough int64, known [4][][]byte) string {
 	h := &strict{}
-	s, err := New(Options{Listener: noListener{}, Words: testWords}, h)
+	s, err := newInFakeTime(Options{Listener: noListener{}, Words: testWords}, h)
 	if err != nil {
 		return err.Error()
 	}

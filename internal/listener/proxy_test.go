@@ -196,7 +196,7 @@ func TestTLSOnly(t *testing.T) {
 		true}, {"10.0.0.1:1", proxyRead, false}} {
 		for _, first := range [][]byte{helloFrame("ann"), []byte(`[1,{"v":1,"name":"ann"}]` + "\n"), []byte("hello ann\n")} {
 			h := &strict{}
-			s, err := New(Options{Listener: noListener{}, TLSOnly: true}, h)
+			s, err := newInFakeTime(Options{Listener: noListener{}, TLSOnly: true}, h)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -216,7 +216,7 @@ func TestMissingSettingsAreExplained(t *testing.T) {
 	for first, setting := range map[string]string{"PROXY TCP4 203.0.113.7 10.0.0.1 4711 7300\r\n": "--proxy-networks",
 		string(proxyHeader("203.0.113.7:4711")): "--proxy-networks", "\x16\x03\x01": "--tls-cert"} {
 		var log strings.Builder
-		s, err := New(Options{Listener: noListener{}, Logger: slog.New(slog.NewTextHandler(&log, nil))}, &strict{})
+		s, err := newInFakeTime(Options{Listener: noListener{}, Logger: slog.New(slog.NewTextHandler(&log, nil))}, &strict{})
 		if err != nil {
 			t.Fatal(err)
 		}

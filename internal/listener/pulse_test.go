@@ -30,26 +30,32 @@ func TestPulseIsWrittenOnlyIntoSilence(t *testing.T) {
 	t.Parallel()
 	h := slowLogin{newEcho(), make(chan *Conn, 1)}
 	p := dial(t, start(t, h, nil))
-	_ = p.SetDeadline(time.Now().Add(time.Minute))
 	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
+	c := <-h.hellos
+	clock := c.srv.clock
+	clock.advance(loginPulseDelay + tick)
 	p.expectPulse(0) // WELCOME is late
 
-	c := <-h.hellos
 	c.Welcome(welcomeFrame("ann"))
 	p.frame()
 	c.SetInPlay(true)
 	p.expectPulse(4000)
 
-	time.Sleep(time.Second) // the silence before the answer, which must not count
-	asked := time.Now()
+	clock.advance(time.Second) // the silence before the answer, which must not count
 	p.send(call(1, "x"))
 	p.expectReply(1, "x")
-	p.expectPulse(4000)
-	if silence := time.Since(asked); silence < pulseInterval-(pulseSpreadTicks+1)*tick {
-		t.Errorf("PULSE came %v after an answer", silence)
+
+	const spread = (pulseSpreadTicks + 1) * tick
+	before := value(t, c.srv.metrics.pulses)
+	clock.advance(pulseInterval - spread)
+	if value(t, c.srv.metrics.pulses) != before {
+		t.Errorf("PULSE came within %v of a reply", pulseInterval-spread)
 	}
+	clock.advance(spread)
+	p.expectPulse(4000)
 
 	c.SetInPlay(false)
+	clock.advance(pulseInterval)
 	p.expectPulse(0)
 	if next := c.sendPulseIfDue(); next != 0 {
 		t.Error("another PULSE is planned")
@@ -91,16 +97,17 @@ func TestAnOverloadedNodePromisesLess(t *testing.T) {
 	t.Parallel()
 	h := slowLogin{newEcho(), make(chan *Conn, 1)}
 	p := dial(t, start(t, h, nil))
-	_ = p.SetDeadline(time.Now().Add(time.Minute))
 	p.send(protocol.AppendHello(nil, protocol.Hello{V: 1, Name: "ann", HasName: true, WantsPulse: true}))
-	p.expectPulse(0)
 	c := <-h.hellos
+	clock := c.srv.clock
+	clock.advance(loginPulseDelay + tick)
+	p.expectPulse(0)
+
 	c.Welcome(welcomeFrame("ann"))
 	p.frame()
 	c.SetInPlay(true)
 	p.expectPulse(4000)
 
-	clock := c.srv.clock
 	clock.overloadedUntil.Store(clock.now() + int64(time.Hour))
 	next := c.sendPulseIfDue() // the old promise has not run out, but the client must know before it does
 	p.expectPulse(14000)

@@ -2,7 +2,6 @@ package listener
 
 import (
 	"testing"
-	"time"
 
 	"gamed/internal/budget"
 	"gamed/internal/testkit"
@@ -18,7 +17,6 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 				o.Rate = 1
 				o.Burst = 10
 			})
-			begun := time.Now()
 			passed := 0
 			var last *peer
 			for range 6 {
@@ -43,8 +41,8 @@ func TestConnectingAnewGivesNothingBack(t *testing.T) {
 				}
 			}
 
-			if most := 11 + int(time.Since(begun)/time.Second); passed < 10 || passed > most {
-				t.Errorf("%d of 60 frames passed, %d may", passed, most)
+			if passed != 10 {
+				t.Errorf("%d of 60 frames passed, want the burst of 10", passed)
 			}
 
 			other := dial(t, s)
@@ -70,7 +68,7 @@ func TestTabsAreForgotten(t *testing.T) {
 		_ = p.Close()
 	}
 
-	testkit.Await(t, "nothing is left", func() bool {
+	s.clock.advanceUntil(t, "nothing is left", func() bool {
 		s.playerRateUsage.mu.Lock()
 		defer s.playerRateUsage.mu.Unlock()
 		s.playerRateUsage.evictExpired(s.clock.now())
@@ -113,5 +111,5 @@ func TestShedding(t *testing.T) {
 		in.send(call(1, "x"))
 		in.expectReply(1, "x")
 	}
-	testkit.Await(t, "all three are counted", func() bool { return value(t, s.metrics.closed[ReasonShed]) == 3 })
+	s.clock.advanceUntil(t, "all three are counted", func() bool { return value(t, s.metrics.closed[ReasonShed]) == 3 })
 }

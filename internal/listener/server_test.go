@@ -148,7 +148,7 @@ func TestShutdownIsBounded(t *testing.T) {
 	s := start(t, h, nil)
 	p := dial(t, s)
 	p.hello("ann")
-	ctx, cancel := context.WithTimeout(context.Background(), short)
+	ctx, cancel := context.WithTimeout(context.Background(), tick)
 	defer cancel()
 	if err := s.Shutdown(ctx, protocol.CodeShutdown, "bye", func() int64 { return 1 }); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("a client that does not close lingers, so: %v", err)
@@ -220,8 +220,18 @@ func TestEverythingAtOnce(t *testing.T) {
 		})
 	}
 
-	clients.Wait()
-	testkit.Await(t, "all are gone", func() bool { return s.Count() == 0 })
+	var areClientsDone atomic.Bool
+	others.Go(func() {
+		clients.Wait()
+		areClientsDone.Store(true)
+	})
+	testkit.Await(t, "the clients are done", func() bool {
+		if value(t, s.metrics.preHello) == 0 {
+			s.clock.advance(tick)
+		}
+		return areClientsDone.Load()
+	})
+	s.clock.advanceUntil(t, "all are gone", func() bool { return s.Count() == 0 })
 	close(stop)
 	others.Wait()
 	h.mu.Lock()

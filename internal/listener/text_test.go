@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -319,9 +318,11 @@ func TestWordByeWaitsForAnswers(t *testing.T) {
 // A client waits for an answer that never comes. The connection ends at the write deadline, and the handler hears of BYE only once.
 func TestWordByeDoesNotWaitForEver(t *testing.T) {
 	h := &leaver{collector: collector{got: make(chan uint64, 8)}, bye: make(chan struct{}, 2)}
-	p := dial(t, start(t, h, func(o *Options) { o.WriteTimeout = 50 * time.Millisecond }))
+	s := start(t, h, nil)
+	p := dial(t, s)
 	p.send([]byte("hello ann\ncall a: one\nbye\n"))
 	p.line()
+	s.clock.advanceUntil(t, "the connection is closing", s.listConns()[0].isClosing)
 	p.expectEnd()
 	<-h.bye
 	if len(h.bye) != 0 {
@@ -421,7 +422,7 @@ func (*deaf) Frames(*Conn, []byte) {}
 
 // Answers wait until earlier commands have theirs. A client that sends many commands meanwhile must not fill the memory.
 func TestWordsThatWaitAreBounded(t *testing.T) {
-	s, err := New(Options{Listener: noListener{}}, &deaf{})
+	s, err := newInFakeTime(Options{Listener: noListener{}}, &deaf{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package listener
 
 import (
 	"context"
+	"iter"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,10 +23,23 @@ const (
 	overloadMemory = 30 * time.Second
 )
 
+// timeSource drives the timerWheel. Tests replace it, because package synctest cannot fake the time of goroutines that wait for sockets.
+type timeSource interface {
+	elapsed() time.Duration
+	ticks(ctx context.Context) iter.Seq[time.Time]
+}
+
+// systemTime is the system's monotonic clock.
+type systemTime struct{ start time.Time }
+
+func (s *systemTime) elapsed() time.Duration { return time.Since(s.start) }
+
+func (*systemTime) ticks(ctx context.Context) iter.Seq[time.Time] { return wait.Ticks(ctx, tick) }
+
 // timerWheel is the only source of time for all connections. It is called the clock in this package. It says when to check which
 // connection, so a connection needs no timer of its own.
 type timerWheel struct {
-	start time.Time
+	source timeSource
 
 	overloadedUntil atomic.Int64
 	caughtUp        atomic.Pointer[chan struct{}] // set while the clock is late for a crowd; it is closed afterwards
@@ -36,7 +50,7 @@ type timerWheel struct {
 }
 
 func newTimerWheel() *timerWheel {
-	w := &timerWheel{start: time.Now()}
+	w := &timerWheel{source: &systemTime{start: time.Now()}}
 	for i := range w.slots {
 		w.slots[i].kind = inWheel
 	}
@@ -44,7 +58,7 @@ func newTimerWheel() *timerWheel {
 }
 
 // now returns the nanoseconds since the start. It is never 0.
-func (w *timerWheel) now() int64 { return max(int64(time.Since(w.start)), 1) }
+func (w *timerWheel) now() int64 { return max(int64(w.source.elapsed()), 1) }
 
 // scheduleCheck makes the clock check c at this time or a little later. An earlier time that is already set stays.
 func (w *timerWheel) scheduleCheck(c *Conn, deadline int64) {
@@ -98,9 +112,9 @@ func (w *timerWheel) collectDue(now time.Duration, due []*Conn) []*Conn {
 // for never.
 func (w *timerWheel) run(ctx context.Context, checkDeadlines func(*Conn, int64) int64) {
 	var due []*Conn
-	for range wait.Ticks(ctx, tick) {
+	for range w.source.ticks(ctx) {
 		dueSince := (w.lastTick + 1) * int64(tick) // only this goroutine writes it
-		due = w.collectDue(time.Since(w.start), due[:0])
+		due = w.collectDue(w.source.elapsed(), due[:0])
 		w.checkConns(due, dueSince, checkDeadlines)
 		clear(due)
 		if cap(due) > 1<<16 {

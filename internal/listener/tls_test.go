@@ -189,7 +189,7 @@ func TestTLSRefusals(t *testing.T) {
 	p := dial(t, s)
 	p.send([]byte("\x16garbage that is no handshake"))
 	_ = p.frameOrEnd()
-	testkit.Await(t, "all failed", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 3 })
+	s.clock.advanceUntil(t, "all failed", func() bool { return value(t, s.metrics.closed[ReasonTLS]) == 3 })
 	inner, _ := dialTLS(t, s, nil)
 	inner.send([]byte{0x16}) // a TLS handshake inside TLS
 	inner.expectClosed()
@@ -200,18 +200,20 @@ func TestTLSRefusals(t *testing.T) {
 func TestTLSSilence(t *testing.T) {
 	t.Parallel()
 	plainOnly(t)
-	s, _ := startTLS(t, newEcho(), func(o *Options) { o.HelloTimeout = roomy })
-	begun := time.Now()
+	s, _ := startTLS(t, newEcho(), nil)
 	p := dial(t, s)
-	p.send([]byte{0x16, 3, 1, 0x3f, 0})
-	p.drip()
+	c := awaitConn(t, s)
+	p.sendAndAwaitRead(s, []byte{0x16, 3, 1, 0x3f, 0})
+	for range s.opt.HelloTimeout/time.Second - 1 {
+		s.clock.advance(time.Second)
+		p.send([]byte("x"))
+	}
+	expectTimeout(t, c, time.Second)
 	_ = p.frameOrEnd()
 
-	if d := time.Since(begun); d < roomy-tick {
-		t.Fatalf("closed after %v", d)
-	}
-
+	s, _ = startTLS(t, newEcho(), nil)
 	quiet, _ := dialTLS(t, s, nil)
+	expectTimeout(t, awaitConn(t, s), s.opt.HelloTimeout)
 	quiet.expectClosed()
 }
 
@@ -277,7 +279,7 @@ func TestTLSKeepsNoBuffers(t *testing.T) {
 // Only a limited number of handshakes may wait for their clients.
 func TestTLSHandshakesAreBounded(t *testing.T) {
 	plainOnly(t)
-	s, _ := startTLS(t, newEcho(), func(o *Options) { o.HelloTimeout = time.Minute })
+	s, _ := startTLS(t, newEcho(), nil)
 	hello := clientHello(t)
 	var all []*peer
 	for range maxHandshakes + 10 {

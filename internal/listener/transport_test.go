@@ -23,7 +23,6 @@ func TestDrainIsByteExact(t *testing.T) {
 	s := start(t, h, func(o *Options) {
 		o.SendBuffer = 64 << 10
 		o.SendQueueBytes = 8 << 20
-		o.WriteTimeout = 10 * patience
 	})
 
 	p := dial(t, s)
