@@ -1,20 +1,17 @@
 package client
 
 import (
-	"runtime"
 	"testing"
-	"time"
+	"testing/synctest"
 )
 
 // awaitOpen waits until n calls are open.
 func awaitOpen(t *testing.T, c *Client, n int) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); runtime.Gosched() {
-		if queued(c) == n {
-			return
-		}
+	synctest.Wait()
+	if got := queued(c); got != n {
+		t.Fatalf("%d calls are open, want %d", got, n)
 	}
-	t.Fatalf("never %d calls open", n)
 }
 
 // queued returns how many calls are in the client's queue.

@@ -3,33 +3,35 @@ package client
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
 // flooded returns a client whose queue is full of pushes. f runs in its first callback.
 func flooded(t *testing.T, f func(c *Client)) (c *Client, p *peer) {
 	t.Helper()
-	s := serveTCP(t)
+	s, dialer := servePipe(t)
 	ready := make(chan struct{})
 	var once sync.Once
-	got := dial(t, Options{PushQueue: 4, OnPush: func(Push) { once.Do(func() { <-ready; f(c) }) }}, s.addr)
+	got := dial(t, Options{Dialer: dialer, PushQueue: 4, OnPush: func(Push) { once.Do(func() { <-ready; f(c) }) }}, s.addr)
 	p = s.accept()
 	p.welcome("s1", false)
 	c = <-got
 
+	var pushes []byte
 	for i := range uint64(20) {
-		p.push("chat:x", i+1)
+		pushes = protocol.AppendPush(pushes, "chat:x", i+1, "said", nil)
 	}
+	go p.conn.Write(pushes) // a pipe has no buffer, so this blocks if the client stops reading
+	synctest.Wait()
 
-	for full := false; !full; runtime.Gosched() {
-		c.callbacks.mu.Lock()
-		full = c.callbacks.pushes == 4
-		c.callbacks.mu.Unlock()
+	if c.callbacks.pushes != 4 {
+		t.Fatalf("%d pushes are queued, want 4", c.callbacks.pushes)
 	}
 
 	close(ready)
@@ -46,55 +48,61 @@ func within(t *testing.T, what string, done <-chan struct{}) {
 }
 
 func TestCloseWithAFullQueue(t *testing.T) {
-	closed := make(chan struct{})
-	flooded(t, func(c *Client) { c.Close(); close(closed) })
-	within(t, "Close from a callback hangs", closed)
+	tier.InFakeTime(t, func(t *testing.T) {
+		closed := make(chan struct{})
+		flooded(t, func(c *Client) { c.Close(); close(closed) })
+		within(t, "Close from a callback hangs", closed)
 
-	running := make(chan struct{})
-	release := make(chan struct{})
-	c, _ := flooded(t, func(*Client) { close(running); <-release })
-	<-running
-	closed = make(chan struct{})
-	go func() { c.Close(); close(closed) }()
-	within(t, "Close hangs while a callback runs", closed)
-	close(release)
+		running := make(chan struct{})
+		release := make(chan struct{})
+		c, _ := flooded(t, func(*Client) { close(running); <-release })
+		<-running
+		closed = make(chan struct{})
+		go func() { c.Close(); close(closed) }()
+		within(t, "Close hangs while a callback runs", closed)
+		close(release)
+	})
 }
 
 func TestCallFromACallback(t *testing.T) {
-	took := make(chan error, 1)
-	c, p := flooded(t, func(c *Client) {
-		ctx, stop := context.WithTimeout(context.Background(), 5*time.Second)
-		defer stop()
-		_, err := c.Call(ctx, "echo:", "x", nil)
-		took <- err
-	})
-	defer c.Abort()
+	tier.InFakeTime(t, func(t *testing.T) {
+		took := make(chan error, 1)
+		c, p := flooded(t, func(c *Client) {
+			ctx, stop := context.WithTimeout(context.Background(), 5*time.Second)
+			defer stop()
+			_, err := c.Call(ctx, "echo:", "x", nil)
+			took <- err
+		})
+		defer c.Abort()
 
-	p.ok(p.call().Ref, nil)
-	if err := <-took; err != nil {
-		t.Error(err)
-	}
+		p.ok(p.call().Ref, nil)
+		if err := <-took; err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // A token may expire after an hour, but the player goes on playing.
 func TestTokensAreRenewed(t *testing.T) {
-	s := serveTCP(t)
-	n := 0
-	got := dial(t, Options{Tokens: func(context.Context) (string, error) { n++; return fmt.Sprint("token ", min(n, 2)), nil }}, s.addr)
-	p := s.accept()
-	if h := p.hello(); h.Token != "token 1" {
-		t.Fatalf("%+v", h)
-	}
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		n := 0
+		got := dial(t, Options{Dialer: dialer, Tokens: func(context.Context) (string, error) { n++; return fmt.Sprint("token ", min(n, 2)), nil }}, s.addr)
+		p := s.accept()
+		if h := p.hello(); h.Token != "token 1" {
+			t.Fatalf("%+v", h)
+		}
 
-	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
-	p = s.accept()
-	if h := p.welcome("s1", false); h.Token != "token 2" || h.Attempt != 2 {
-		t.Fatalf("%+v", h)
-	}
+		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
+		p = s.accept()
+		if h := p.welcome("s1", false); h.Token != "token 2" || h.Attempt != 2 {
+			t.Fatalf("%+v", h)
+		}
 
-	c := <-got
-	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeDraining}))
-	p = s.accept()
-	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
-	within(t, "a token that stays expired does not end the client", c.Done())
+		c := <-got
+		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeDraining}))
+		p = s.accept()
+		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeExpiredToken, RetryMS: -1}))
+		within(t, "a token that stays expired does not end the client", c.Done())
+	})
 }

@@ -20,33 +20,9 @@ type fakeServer struct {
 	t     *testing.T
 	addr  string
 	peers chan *peer
-	stop  func()
 }
 
-// serveTCP returns a server on a real socket.
-func serveTCP(t *testing.T) *fakeServer {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	s := &fakeServer{t: t, addr: l.Addr().String(), peers: make(chan *peer, 16), stop: func() { l.Close() }}
-	go func() {
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			s.peers <- newPeer(t, conn)
-		}
-	}()
-
-	t.Cleanup(s.stop)
-	return s
-}
-
-// servePipe returns a server without sockets, for tests with a fake clock (synctest). Clients reach it through the returned Dialer.
+// servePipe returns a server without sockets, for a test in fake time. Clients reach it through the returned Dialer.
 func servePipe(t *testing.T) (*fakeServer, func(context.Context, string) (net.Conn, error)) {
 	s := &fakeServer{t: t, addr: "pipe", peers: make(chan *peer, 16)}
 	return s, func(context.Context, string) (net.Conn, error) {
@@ -120,7 +96,7 @@ func (p *peer) read() []byte {
 			p.t.Fatal("the connection ended")
 		}
 		return b
-	case <-time.After(10 * time.Minute): // fake time inside a synctest bubble; elsewhere the test's own timeout comes first
+	case <-time.After(10 * time.Minute):
 		p.t.Fatal("no frame came")
 		return nil
 	}

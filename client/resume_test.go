@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,280 +11,284 @@ import (
 	"time"
 
 	"gamed/internal/part"
+	"gamed/internal/testkit/tier"
 	"gamed/protocol"
 )
 
 func TestOpenCallsAreSentAgainUnderTheirRefs(t *testing.T) {
-	s := serveTCP(t)
-	up := make(chan Connected, 4)
-	got := dial(t, Options{OnConnect: func(c Connected) { up <- c }}, s.addr)
-	p := s.accept()
-	p.welcome("s1", false)
-	c := <-got
-	defer c.Abort()
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		up := make(chan Connected, 4)
+		got := dial(t, Options{Dialer: dialer, OnConnect: func(c Connected) { up <- c }}, s.addr)
+		p := s.accept()
+		p.welcome("s1", false)
+		c := <-got
+		defer c.Abort()
 
-	<-up
-	a := goCall(t.Context(), c, "a")
-	first := p.call()
-	b := goCall(t.Context(), c, "b")
-	second := p.call()
-	p.conn.Close()
+		<-up
+		a := goCall(t.Context(), c, "a")
+		first := p.call()
+		b := goCall(t.Context(), c, "b")
+		second := p.call()
+		p.conn.Close()
 
-	p = s.accept()
-	if h := p.welcome("s1", true, protocol.Missed{Topic: ""}); h.Session != "s1" {
-		t.Fatalf("resumed with session %q", h.Session)
-	}
-	if u := <-up; !u.Resumed || u.Missed[""] || len(u.Missed) != 1 {
-		t.Fatalf("connected %+v", u)
-	}
-
-	for _, want := range []protocol.Call{first, second} {
-		if again := p.call(); again.Ref != want.Ref || string(again.Event) != string(want.Event) {
-			t.Fatalf("sent again: %d %s, want %d %s", again.Ref, again.Event, want.Ref, want.Event)
+		p = s.accept()
+		if h := p.welcome("s1", true, protocol.Missed{Topic: ""}); h.Session != "s1" {
+			t.Fatalf("resumed with session %q", h.Session)
 		}
-	}
-
-	p.ok(first.Ref, []byte{1})
-	p.ok(second.Ref, []byte{2})
-	for _, r := range []chan result{a, b} {
-		if out := <-r; out.err != nil {
-			t.Fatal(out.err)
+		if u := <-up; !u.Resumed || u.Missed[""] || len(u.Missed) != 1 {
+			t.Fatalf("connected %+v", u)
 		}
-	}
 
-	if n := c.Stats().Resent; n != 2 {
-		t.Fatalf("resent %d", n)
-	}
+		for _, want := range []protocol.Call{first, second} {
+			if again := p.call(); again.Ref != want.Ref || string(again.Event) != string(want.Event) {
+				t.Fatalf("sent again: %d %s, want %d %s", again.Ref, again.Event, want.Ref, want.Event)
+			}
+		}
+
+		p.ok(first.Ref, []byte{1})
+		p.ok(second.Ref, []byte{2})
+		for _, r := range []chan result{a, b} {
+			if out := <-r; out.err != nil {
+				t.Fatal(out.err)
+			}
+		}
+
+		if n := c.Stats().Resent; n != 2 {
+			t.Fatalf("resent %d", n)
+		}
+	})
 }
 
 func TestLostSessionFailsWhatWasSentAndSendsWhatWasNot(t *testing.T) {
-	s := serveTCP(t)
-	down := make(chan error, 4)
-	got := dial(t, Options{OnDisconnect: func(err error) { down <- err }}, s.addr)
-	p := s.accept()
-	p.welcome("s1", false)
-	c := <-got
-	defer c.Abort()
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		down := make(chan error, 4)
+		got := dial(t, Options{Dialer: dialer, OnDisconnect: func(err error) { down <- err }}, s.addr)
+		p := s.accept()
+		p.welcome("s1", false)
+		c := <-got
+		defer c.Abort()
 
-	sent := goCall(t.Context(), c, "sent")
-	p.call()
-	p.conn.Close()
-	<-down
-	p = s.accept()
-	unsent := goCall(t.Context(), c, "unsent")
-	awaitOpen(t, c, 2)
+		sent := goCall(t.Context(), c, "sent")
+		p.call()
+		p.conn.Close()
+		<-down
+		p = s.accept()
+		unsent := goCall(t.Context(), c, "unsent")
+		awaitOpen(t, c, 2)
 
-	if h := p.welcome("s2", false); h.Session != "s1" {
-		t.Fatalf("asked for session %q", h.Session)
-	}
+		if h := p.welcome("s2", false); h.Session != "s1" {
+			t.Fatalf("asked for session %q", h.Session)
+		}
 
-	wantErr(t, (<-sent).err, ErrSessionLost)
-	call := p.call()
-	if string(call.Event) != "unsent" {
-		t.Fatalf("got %s", call.Event)
-	}
+		wantErr(t, (<-sent).err, ErrSessionLost)
+		call := p.call()
+		if string(call.Event) != "unsent" {
+			t.Fatalf("got %s", call.Event)
+		}
 
-	p.ok(call.Ref, []byte{1})
-	if r := <-unsent; r.err != nil {
-		t.Fatal(r.err)
-	}
-	if c.Session() != "s2" || c.Stats().Sessions != 2 {
-		t.Fatalf("session %q, stats %+v", c.Session(), c.Stats())
-	}
+		p.ok(call.Ref, []byte{1})
+		if r := <-unsent; r.err != nil {
+			t.Fatal(r.err)
+		}
+		if c.Session() != "s2" || c.Stats().Sessions != 2 {
+			t.Fatalf("session %q, stats %+v", c.Session(), c.Stats())
+		}
+	})
 }
 
 // The player is in six topics, and the server allows four open calls. After a lost session the client sends the six joins before the call
 // of the app, and never has more than four calls open.
 func TestLostSessionJoinsAgain(t *testing.T) {
-	s := serveTCP(t)
-	lost := make(chan TopicLost, 9)
-	states := make(chan string, 9)
-	down := make(chan error, 9)
-	got := dial(t, Options{OnTopicLost: func(l TopicLost) { lost <- l }, OnPush: func(p Push) { states <- p.Event + " " + p.Topic },
-		OnDisconnect: func(err error) { down <- err }}, s.addr)
-	p := s.accept()
-	p.welcome("s1", false)
-	c := <-got
-	defer c.Abort()
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		lost := make(chan TopicLost, 9)
+		states := make(chan string, 9)
+		down := make(chan error, 9)
+		got := dial(t, Options{Dialer: dialer, OnTopicLost: func(l TopicLost) { lost <- l }, OnPush: func(p Push) { states <- p.Event + " " + p.Topic },
+			OnDisconnect: func(err error) { down <- err }}, s.addr)
+		p := s.accept()
+		p.welcome("s1", false)
+		c := <-got
+		defer c.Abort()
 
-	state := part.NewMap().Int("offset", 7).Payload()
-	for i := range 6 {
-		done := make(chan error, 1)
-		go func() { _, err := c.Join(t.Context(), "chat:"+strconv.Itoa(i)); done <- err }()
-		p.ok(p.call().Ref, state)
-		if err := <-done; err != nil {
-			t.Fatal(err)
+		state := part.NewMap().Int("offset", 7).Payload()
+		for i := range 6 {
+			done := make(chan error, 1)
+			go func() { _, err := c.Join(t.Context(), "chat:"+strconv.Itoa(i)); done <- err }()
+			p.ok(p.call().Ref, state)
+			if err := <-done; err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
 
-	p.conn.Close()
-	<-down
-	p = s.accept()
-	said := goCall(t.Context(), c, "say")
-	awaitOpen(t, c, 1)
-	p.welcome("s2", false)
+		p.conn.Close()
+		<-down
+		p = s.accept()
+		said := goCall(t.Context(), c, "say")
+		awaitOpen(t, c, 1)
+		p.welcome("s2", false)
 
-	var open []protocol.Call
-	for range 4 {
-		open = append(open, p.call())
-	}
-
-	select {
-	case <-p.frames:
-		t.Fatal("a fifth open call")
-	case <-time.After(20 * time.Millisecond):
-	}
-
-	for i := range 7 {
-		call := open[0]
-		if want := "join chat:" + strconv.Itoa(i); i < 6 && string(call.Event)+" "+string(call.Topic) != want {
-			t.Fatalf("got %s %s, want %s", call.Event, call.Topic, want)
-		}
-		if i == 2 {
-			p.send(protocol.AppendReplyError(nil, call.Ref, protocol.CodeForbidden, "closed", -1))
-		} else {
-			p.ok(call.Ref, state)
-		}
-		open = open[1:]
-		if i < 3 {
+		var open []protocol.Call
+		for range 4 {
 			open = append(open, p.call())
 		}
-	}
 
-	if r := <-said; r.err != nil {
-		t.Fatal(r.err)
-	}
-
-	l := <-lost
-	wantCode(t, l.Err, protocol.CodeForbidden)
-	if l.Topic != "chat:2" {
-		t.Fatalf("lost %s", l.Topic)
-	}
-
-	for _, i := range []string{"0", "1", "3", "4", "5"} {
-		if got := <-states; got != "state chat:"+i {
-			t.Fatalf("got %s, want the state of chat:%s", got, i)
+		select {
+		case <-p.frames:
+			t.Fatal("a fifth open call")
+		case <-time.After(20 * time.Millisecond):
 		}
-	}
 
-	if n := queued(c); n != 0 {
-		t.Fatalf("%d slots still taken", n)
-	}
+		for i := range 7 {
+			call := open[0]
+			if want := "join chat:" + strconv.Itoa(i); i < 6 && string(call.Event)+" "+string(call.Topic) != want {
+				t.Fatalf("got %s %s, want %s", call.Event, call.Topic, want)
+			}
+			if i == 2 {
+				p.send(protocol.AppendReplyError(nil, call.Ref, protocol.CodeForbidden, "closed", -1))
+			} else {
+				p.ok(call.Ref, state)
+			}
+			open = open[1:]
+			if i < 3 {
+				open = append(open, p.call())
+			}
+		}
+
+		if r := <-said; r.err != nil {
+			t.Fatal(r.err)
+		}
+
+		l := <-lost
+		wantCode(t, l.Err, protocol.CodeForbidden)
+		if l.Topic != "chat:2" {
+			t.Fatalf("lost %s", l.Topic)
+		}
+
+		for _, i := range []string{"0", "1", "3", "4", "5"} {
+			if got := <-states; got != "state chat:"+i {
+				t.Fatalf("got %s, want the state of chat:%s", got, i)
+			}
+		}
+
+		if n := queued(c); n != 0 {
+			t.Fatalf("%d slots still taken", n)
+		}
+	})
 }
 
 func TestGivenUpCallKeepsItsSlotUntilAnswered(t *testing.T) {
-	s := serveTCP(t)
-	got := dial(t, Options{}, s.addr)
-	p := s.accept()
-	p.welcome("s1", false)
-	c := <-got
-	defer c.Abort()
-
-	var refs []uint64
-	for range 4 {
-		ctx, cancel := context.WithCancel(t.Context())
-		r := goCall(ctx, c, "x")
-		refs = append(refs, p.call().Ref)
-		cancel()
-		if err := (<-r).err; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "outcome unknown") {
-			t.Fatalf("given up: %v", err)
+	bubble(t, Options{}, func(t *testing.T, c *Client, s *fakeServer, p *peer) {
+		var refs []uint64
+		for range 4 {
+			ctx, cancel := context.WithCancel(t.Context())
+			r := goCall(ctx, c, "x")
+			refs = append(refs, p.call().Ref)
+			cancel()
+			if err := (<-r).err; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "outcome unknown") {
+				t.Fatalf("given up: %v", err)
+			}
 		}
-	}
 
-	if n := queued(c); n != 4 {
-		t.Fatalf("%d slots taken, want 4: the server has the calls open", n)
-	}
+		if n := queued(c); n != 4 {
+			t.Fatalf("%d slots taken, want 4: the server has the calls open", n)
+		}
 
-	p.ok(refs[0], []byte{1})
-	r := goCall(t.Context(), c, "next")
-	call := p.call()
-	p.conn.Close() // the slots of the abandoned calls are free again, and the client does not send these calls again
+		p.ok(refs[0], []byte{1})
+		r := goCall(t.Context(), c, "next")
+		call := p.call()
+		p.conn.Close() // the slots of the abandoned calls are free again, and the client does not send these calls again
 
-	p = s.accept()
-	p.welcome("s1", true)
-	if again := p.call(); again.Ref != call.Ref {
-		t.Fatalf("ref %d sent again, want %d alone", again.Ref, call.Ref)
-	}
+		p = s.accept()
+		p.welcome("s1", true)
+		if again := p.call(); again.Ref != call.Ref {
+			t.Fatalf("ref %d sent again, want %d alone", again.Ref, call.Ref)
+		}
 
-	p.ok(call.Ref, []byte{1})
-	if a := <-r; a.err != nil {
-		t.Fatal(a.err)
-	}
-	if n := queued(c); n != 0 {
-		t.Fatalf("%d slots still taken", n)
-	}
+		p.ok(call.Ref, []byte{1})
+		if a := <-r; a.err != nil {
+			t.Fatal(a.err)
+		}
+		if n := queued(c); n != 0 {
+			t.Fatalf("%d slots still taken", n)
+		}
+	})
 }
 
 func TestStreamsDropDuplicatesTellGapsAndResume(t *testing.T) {
-	s := serveTCP(t)
-	pushes := make(chan Push, 64)
-	gaps := make(chan Gap, 64)
-	got := dial(t, Options{OnPush: func(p Push) { pushes <- p }, OnGap: func(g Gap) { gaps <- g }}, s.addr)
-	p := s.accept()
-	p.welcome("s1", false)
-	c := <-got
-	defer c.Abort()
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		pushes := make(chan Push, 64)
+		gaps := make(chan Gap, 64)
+		got := dial(t, Options{Dialer: dialer, OnPush: func(p Push) { pushes <- p }, OnGap: func(g Gap) { gaps <- g }}, s.addr)
+		p := s.accept()
+		p.welcome("s1", false)
+		c := <-got
+		defer c.Abort()
 
-	join := func(topic string, offset int64) {
-		t.Helper()
-		done := make(chan error, 1)
-		go func() { _, err := c.Join(t.Context(), topic); done <- err }()
-		call := p.call()
-		if string(call.Event) != "join" || string(call.Topic) != topic {
-			t.Fatalf("join: %s %s", call.Topic, call.Event)
+		join := func(topic string, offset int64) {
+			t.Helper()
+			done := make(chan error, 1)
+			go func() { _, err := c.Join(t.Context(), topic); done <- err }()
+			call := p.call()
+			if string(call.Event) != "join" || string(call.Topic) != topic {
+				t.Fatalf("join: %s %s", call.Topic, call.Event)
+			}
+			p.ok(call.Ref, part.NewMap().Int("offset", offset).Payload())
+			if err := <-done; err != nil {
+				t.Fatal(err)
+			}
 		}
-		p.ok(call.Ref, part.NewMap().Int("offset", offset).Payload())
-		if err := <-done; err != nil {
-			t.Fatal(err)
+
+		next := func(topic string, offset uint64) {
+			t.Helper()
+			if got := <-pushes; got.Topic != topic || got.Offset != offset {
+				t.Fatalf("push %s %d, want %s %d", got.Topic, got.Offset, topic, offset)
+			}
 		}
-	}
 
-	next := func(topic string, offset uint64) {
-		t.Helper()
-		if got := <-pushes; got.Topic != topic || got.Offset != offset {
-			t.Fatalf("push %s %d, want %s %d", got.Topic, got.Offset, topic, offset)
+		join("chat:a", 5)
+		p.push("chat:a", 5) // not new: it is the offset of the join
+		p.push("chat:a", 6)
+		p.push("chat:a", 6)
+		p.push("chat:a", 0)
+		p.push("", 3)
+		next("chat:a", 6)
+		next("chat:a", 0)
+		next("", 3)
+		p.push("chat:a", 9)
+
+		if g := <-gaps; g != (Gap{Topic: "chat:a", From: 7, To: 8}) {
+			t.Fatalf("gap %+v", g)
 		}
-	}
 
-	join("chat:a", 5)
-	p.push("chat:a", 5) // not new: it is the offset of the join
-	p.push("chat:a", 6)
-	p.push("chat:a", 6)
-	p.push("chat:a", 0)
-	p.push("", 3)
-	next("chat:a", 6)
-	next("chat:a", 0)
-	next("", 3)
-	p.push("chat:a", 9)
+		next("chat:a", 9)
+		join("chat:b", 0)
+		p.conn.Close()
 
-	if g := <-gaps; g != (Gap{Topic: "chat:a", From: 7, To: 8}) {
-		t.Fatalf("gap %+v", g)
-	}
+		p = s.accept()
+		h := p.welcome("s1", true, protocol.Missed{Topic: ""}, protocol.Missed{Topic: "chat:a"}, protocol.Missed{Topic: "chat:b", Missed: true})
+		slices.SortFunc(h.Seen, func(a, b protocol.Seen) int { return strings.Compare(a.Topic, b.Topic) })
+		if want := []protocol.Seen{{Topic: "", Offset: 3}, {Topic: "chat:a", Offset: 9}, {Topic: "chat:b", Offset: 0}}; !slices.Equal(h.Seen,
+			want) {
+			t.Fatalf("seen %v, want %v", h.Seen, want)
+		}
 
-	next("chat:a", 9)
-	join("chat:b", 0)
-	p.conn.Close()
+		p.push("chat:a", 9)
+		p.push("chat:a", 10)
+		p.push("chat:b", 44) // after missed pushes any offset is accepted, and it is not a gap
+		next("chat:a", 10)
+		next("chat:b", 44)
+		join("chat:b", 2) // lower than the last offset: the room's stream has started again
+		p.push("chat:b", 3)
+		next("chat:b", 3)
 
-	p = s.accept()
-	h := p.welcome("s1", true, protocol.Missed{Topic: ""}, protocol.Missed{Topic: "chat:a"}, protocol.Missed{Topic: "chat:b", Missed: true})
-	slices.SortFunc(h.Seen, func(a, b protocol.Seen) int { return strings.Compare(a.Topic, b.Topic) })
-	if want := []protocol.Seen{{Topic: "", Offset: 3}, {Topic: "chat:a", Offset: 9}, {Topic: "chat:b", Offset: 0}}; !slices.Equal(h.Seen,
-		want) {
-		t.Fatalf("seen %v, want %v", h.Seen, want)
-	}
-
-	p.push("chat:a", 9)
-	p.push("chat:a", 10)
-	p.push("chat:b", 44) // after missed pushes any offset is accepted, and it is not a gap
-	next("chat:a", 10)
-	next("chat:b", 44)
-	join("chat:b", 2) // lower than the last offset: the room's stream has started again
-	p.push("chat:b", 3)
-	next("chat:b", 3)
-
-	if n := c.Stats(); n.Gaps != 1 || n.Duplicates != 3 || len(gaps) != 0 {
-		t.Fatalf("stats %+v", n)
-	}
+		if n := c.Stats(); n.Gaps != 1 || n.Duplicates != 3 || len(gaps) != 0 {
+			t.Fatalf("stats %+v", n)
+		}
+	})
 }
 
 func TestPushesBeforeTheJoinsAnswer(t *testing.T) {
@@ -324,60 +329,72 @@ func (s topicOffsets) anyTopic() string {
 }
 
 func TestGoawayEndsOrMoves(t *testing.T) {
-	a := serveTCP(t)
-	b := serveTCP(t)
-	got := dial(t, Options{}, a.addr)
-	p := a.accept()
-	p.welcome("s1", false)
-	c := <-got
-	defer c.Abort()
+	tier.InFakeTime(t, func(t *testing.T) {
+		a, dialA := servePipe(t)
+		b, dialB := servePipe(t)
+		b.addr = "other:7300"
+		dialer := func(ctx context.Context, addr string) (net.Conn, error) {
+			if addr == b.addr {
+				return dialB(ctx, addr)
+			}
+			return dialA(ctx, addr)
+		}
 
-	open := goCall(t.Context(), c, "x")
-	p.call()
-	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeDraining, Reason: "drain", RetryMS: 1, Addrs: []string{b.addr}}))
-	a.accept().conn.Close() // the given address comes first, because it may be a proxy
-	p = b.accept()
-	p.welcome("s1", true)
-	p.ok(p.call().Ref, []byte{1})
+		got := dial(t, Options{Dialer: dialer}, a.addr)
+		p := a.accept()
+		p.welcome("s1", false)
+		c := <-got
+		defer c.Abort()
 
-	if r := <-open; r.err != nil {
-		t.Fatal(r.err)
-	}
+		open := goCall(t.Context(), c, "x")
+		p.call()
+		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeDraining, Reason: "drain", RetryMS: 1, Addrs: []string{b.addr}}))
+		a.accept().conn.Close() // the given address comes first, because it may be a proxy
+		p = b.accept()
+		p.welcome("s1", true)
+		p.ok(p.call().Ref, []byte{1})
 
-	open = goCall(t.Context(), c, "y")
-	p.call()
-	p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "elsewhere", RetryMS: -1}))
-	err := (<-open).err
-	wantErr(t, err, ErrClosed)
-	wantCode(t, err, protocol.CodeReplaced)
-	<-c.Done()
-	wantCode(t, c.Err(), protocol.CodeReplaced)
+		if r := <-open; r.err != nil {
+			t.Fatal(r.err)
+		}
+
+		open = goCall(t.Context(), c, "y")
+		p.call()
+		p.send(protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeReplaced, Reason: "elsewhere", RetryMS: -1}))
+		err := (<-open).err
+		wantErr(t, err, ErrClosed)
+		wantCode(t, err, protocol.CodeReplaced)
+		<-c.Done()
+		wantCode(t, c.Err(), protocol.CodeReplaced)
+	})
 }
 
 func TestCloseFromACallbackAndNoCallbackAfterIt(t *testing.T) {
-	s := serveTCP(t)
-	var c *Client
-	ready := make(chan struct{})
-	calls := make(chan int, 8)
-	got := dial(t, Options{OnPush: func(p Push) {
-		<-ready
-		calls <- int(p.Offset)
-		c.Close()
-	}}, s.addr)
+	tier.InFakeTime(t, func(t *testing.T) {
+		s, dialer := servePipe(t)
+		var c *Client
+		ready := make(chan struct{})
+		calls := make(chan int, 8)
+		got := dial(t, Options{Dialer: dialer, OnPush: func(p Push) {
+			<-ready
+			calls <- int(p.Offset)
+			c.Close()
+		}}, s.addr)
 
-	p := s.accept()
-	p.welcome("s1", false)
-	c = <-got
-	p.push("", 1)
-	p.push("", 2)
-	r := goCall(t.Context(), c, "x")
-	p.call() // the client reads these pushes before the answer to the call
-	p.send(protocol.AppendReply(nil, 1, []byte{1}))
-	<-r
-	close(ready)
-	<-c.Done()
+		p := s.accept()
+		p.welcome("s1", false)
+		c = <-got
+		p.push("", 1)
+		p.push("", 2)
+		r := goCall(t.Context(), c, "x")
+		p.call() // the client reads these pushes before the answer to the call
+		p.send(protocol.AppendReply(nil, 1, []byte{1}))
+		<-r
+		close(ready)
+		<-c.Done()
 
-	if n := <-calls; n != 1 || len(calls) != 0 {
-		t.Fatalf("callbacks after Close: %d", len(calls))
-	}
+		if n := <-calls; n != 1 || len(calls) != 0 {
+			t.Fatalf("callbacks after Close: %d", len(calls))
+		}
+	})
 }
