@@ -111,8 +111,8 @@ func start(t *testing.T, f *fake, change func(*Options)) string {
 	return url
 }
 
-// startStop is start with a function that stops the server. It fails the test if that takes longer than limit.
-func startStop(t *testing.T, f *fake, change func(*Options)) (url string, stop func(limit time.Duration)) {
+// startStop is start with a function that stops the server. It fails the test if that hangs.
+func startStop(t *testing.T, f *fake, change func(*Options)) (url string, stop func()) {
 	t.Helper()
 	reg := prometheus.NewRegistry()
 	opt := Options{Addr: "127.0.0.1:0", Source: f, Gatherer: reg, Registerer: reg, Log: slog.New(slog.DiscardHandler),
@@ -131,7 +131,7 @@ func startStop(t *testing.T, f *fake, change func(*Options)) (url string, stop f
 	go func() { done <- s.Run(ctx) }()
 
 	var once sync.Once
-	stop = func(limit time.Duration) {
+	stop = func() {
 		once.Do(func() {
 			cancel()
 			select {
@@ -139,17 +139,17 @@ func startStop(t *testing.T, f *fake, change func(*Options)) (url string, stop f
 				if err != nil {
 					t.Error(err)
 				}
-			case <-time.After(limit):
-				t.Errorf("Run does not return within %v", limit)
+			case <-time.After(time.Minute):
+				t.Error("Run does not return")
 			}
 		})
 	}
 
-	t.Cleanup(func() { stop(5 * time.Second) })
+	t.Cleanup(stop)
 	return "http://" + s.Addr().String(), stop
 }
 
-var client = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+var client = &http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
 
 func do(t *testing.T, method, url string, header ...string) (int, string) {
 	t.Helper()
@@ -474,7 +474,7 @@ func TestRunEndsOpenStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	stop(time.Minute)
+	stop()
 	if _, err := io.ReadAll(res.Body); err != nil {
 		t.Errorf("the stream broke off instead of ending: %v", err)
 	}

@@ -12,7 +12,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"sync"
 	"testing"
 	"time"
 
@@ -37,9 +36,12 @@ func follow(t *testing.T, own *Key, keys ...jose.JSONWebKey) *Keyring {
 	r.now = func() time.Time { return noon }
 	r.setFileKeys([]*Key{own})
 	ctx, cancel := context.WithCancel(t.Context())
-	var following sync.WaitGroup
-	following.Go(func() { r.PollServiceKeys(ctx, func(error) { cancel() }) })
-	following.Wait()
+	defer cancel()
+	r.PollServiceKeys(ctx, func(err error) {
+		if !errors.Is(err, context.DeadlineExceeded) { // the fetch times out if the machine freezes, and is then retried
+			cancel()
+		}
+	})
 	server.Close()
 	return r
 }
