@@ -50,6 +50,11 @@ rename: ## give the module a new path: make rename MODULE=example.com/studio/gam
 test: ## the quick tier of the tests: go test ./...; needs only Go
 	go test ./...
 
+.PHONY: test-frozen
+# The quick tier without its smoke test, RUNS (3) times, while each test process is stopped for 4 s in every 10.
+test-frozen:
+	for run in $$(seq $(RUNS)); do go test -count=1 -exec "bash '$(CURDIR)/.ci/freeze'" -skip '^TestSmoke$$' ./... || exit; done
+
 test-ci: bin/tiers ## the ci tier: every promised test, with few players; needs root and Docker
 	bin/tiers ci '$(value ONLY)'
 
