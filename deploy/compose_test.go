@@ -1,4 +1,4 @@
-//go:build integration
+//go:build integration && unix
 
 // Package deploy contains the files for running gamed in production, and tests them. Its main tests start the cluster of compose.yaml in
 // real containers.

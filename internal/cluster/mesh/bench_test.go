@@ -1,4 +1,4 @@
-//go:build integration
+//go:build integration && unix
 
 package mesh
 
@@ -16,11 +16,6 @@ func cpu() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
-func hot() *envelope.Envelope {
-	return &envelope.Envelope{Kind: envelope.Frames, Partition: 77, Term: 3, Conn: 12345, Key: "player/player-00001",
-		Payload: make([]byte, 85)}
 }
 
 // BenchmarkRoundTrip sends a batch of n envelopes over loopback, and the other side sends each of them back. Then the next batch follows.

@@ -382,3 +382,8 @@ func TestAllocations(t *testing.T) {
 		t.Errorf("%v allocations for one envelope", allocs)
 	}
 }
+
+func hot() *envelope.Envelope {
+	return &envelope.Envelope{Kind: envelope.Frames, Partition: 77, Term: 3, Conn: 12345, Key: "player/player-00001",
+		Payload: make([]byte, 85)}
+}

@@ -28,15 +28,22 @@ import (
 type Postgres struct {
 	dir  string
 	port int
-	cred *syscall.Credential // nil: this process's own user
+	cred *account // nil: this process's own user
 	cmd  *exec.Cmd
 	done chan struct{} // closed when cmd has ended
 	dbs  atomic.Int32
 }
 
+// account is a user of the operating system.
+type account struct{ uid, gid uint32 }
+
 // StartPostgres starts a server that ends with the test. It fails the test if PostgreSQL is not installed.
 func StartPostgres(t testing.TB) *Postgres {
 	t.Helper()
+	if !isSupported {
+		t.Skip("NOT TESTED: controlling PostgreSQL needs Unix signals")
+	}
+
 	p := newServer(t)
 	p.runProgram(t, "initdb", "--pgdata", p.dataDir(), "--username", "gamed", "--auth", "trust",
 		"--no-sync", "--encoding", "UTF8", "--locale", "C")
@@ -105,7 +112,7 @@ func must(t testing.TB, err error) {
 func (p *Postgres) chownToServerUser(t testing.TB, path string) {
 	t.Helper()
 	if p.cred != nil {
-		must(t, os.Chown(path, int(p.cred.Uid), int(p.cred.Gid)))
+		must(t, os.Chown(path, int(p.cred.uid), int(p.cred.gid)))
 	}
 }
 
@@ -125,7 +132,7 @@ func (p *Postgres) runProgram(t testing.TB, name string, args ...string) {
 func (p *Postgres) dataDir() string { return filepath.Join(p.dir, "data") }
 
 // unprivilegedUser returns another user when this one is root, because PostgreSQL refuses to run as root.
-func unprivilegedUser(t testing.TB) *syscall.Credential {
+func unprivilegedUser(t testing.TB) *account {
 	if os.Geteuid() != 0 {
 		return nil
 	}
@@ -138,7 +145,7 @@ func unprivilegedUser(t testing.TB) *syscall.Credential {
 		uid, err1 := strconv.ParseUint(u.Uid, 10, 32)
 		gid, err2 := strconv.ParseUint(u.Gid, 10, 32)
 		if err1 == nil && err2 == nil {
-			return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+			return &account{uid: uint32(uid), gid: uint32(gid)}
 		}
 	}
 
@@ -163,7 +170,7 @@ func (p *Postgres) newCommand(t testing.TB, program string, args ...string) *exe
 
 	cmd := exec.Command(path, args...)
 	cmd.Dir = p.dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: p.cred, Setpgid: true}
+	cmd.SysProcAttr = processAttributes(p.cred)
 	return cmd
 }
 
@@ -234,22 +241,22 @@ func (p *Postgres) signalAllProcesses(t testing.TB, s syscall.Signal) {
 
 	pid := p.cmd.Process.Pid
 	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid)) // none when it has ended
-	if err := syscall.Kill(pid, s); err != nil && !errors.Is(err, syscall.ESRCH) {
+	if err := kill(pid, s); err != nil && !errors.Is(err, syscall.ESRCH) {
 		t.Error(err)
 	}
 
 	for _, child := range strings.Fields(string(children)) {
 		if n, err := strconv.Atoi(child); err == nil {
-			_ = syscall.Kill(n, s) // it may have ended
+			_ = kill(n, s) // it may have ended
 		}
 	}
 }
 
 // Pause stops the server as if its machine hung: connections stay open and nothing answers.
-func (p *Postgres) Pause(t testing.TB) { p.signalAllProcesses(t, syscall.SIGSTOP) }
+func (p *Postgres) Pause(t testing.TB) { p.signalAllProcesses(t, pauseSignal) }
 
 // Resume lets a paused server go on.
-func (p *Postgres) Resume(t testing.TB) { p.signalAllProcesses(t, syscall.SIGCONT) }
+func (p *Postgres) Resume(t testing.TB) { p.signalAllProcesses(t, resumeSignal) }
 
 // Stop ends the server in order.
 func (p *Postgres) Stop(t testing.TB) {
