@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/game"
+	"gamed/internal/limit"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )
@@ -235,8 +236,8 @@ func (c *Client) sendQueuedCalls() {
 		case call.isSent || slices.Contains(heldTopics, call.topic):
 		case call.retryAt.After(now):
 			c.scheduleSendAt(call.retryAt)
-		case c.limiter.nextSendTime().After(now):
-			c.scheduleSendAt(c.limiter.nextSendTime())
+		case c.limiter.delay(now) > 0:
+			c.scheduleSendAt(now.Add(c.limiter.delay(now)))
 			return
 		case call.origin == byCast:
 			c.beginCastBatch()
@@ -393,27 +394,27 @@ func (c *Client) completeCall(call *Pending, answer []byte, err error) {
 
 // rateLimiter keeps the client below the server's rate. It uses half of the burst, because the network may deliver frames closer together.
 type rateLimiter struct {
-	interval, window time.Duration
-	usedUntil        time.Time
+	rate   limit.Rate
+	bucket limit.Bucket
+	epoch  time.Time // the zero of the bucket's clock: the time of its first use
 }
 
 func (r *rateLimiter) setLimits(limits protocol.Limits) {
-	r.interval = 0
-	if limits.Rate > 0 {
-		r.interval = time.Second / time.Duration(limits.Rate)
+	r.rate = limit.PerSecond(int(limits.Rate), int(limits.Burst/2))
+}
+
+func (r *rateLimiter) clock(now time.Time) int64 {
+	if r.epoch.IsZero() {
+		r.epoch = now
 	}
-	r.window = r.interval * time.Duration(max(limits.Burst/2-1, 0))
+	return int64(now.Sub(r.epoch))
 }
 
-func (r *rateLimiter) nextSendTime() time.Time { return r.usedUntil.Add(-r.window) }
+func (r *rateLimiter) delay(now time.Time) time.Duration { return r.bucket.Delay(r.clock(now), r.rate) }
 
-func (r *rateLimiter) recordSend(now time.Time) {
-	r.usedUntil = laterTime(r.usedUntil, now).Add(r.interval)
-}
+func (r *rateLimiter) recordSend(now time.Time) { r.bucket.Charge(r.clock(now), r.rate, 1) }
 
-func (r *rateLimiter) exhaustBurst(now time.Time) {
-	r.usedUntil = laterTime(r.usedUntil, now.Add(r.window+r.interval))
-}
+func (r *rateLimiter) exhaustBurst(now time.Time) { r.bucket.Drain(r.clock(now), r.rate) }
 
 func laterTime(a, b time.Time) time.Time {
 	if a.After(b) {

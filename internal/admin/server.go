@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/time/rate"
 
 	"gamed/internal/config"
 	"gamed/internal/limit"
@@ -47,7 +46,7 @@ type Server struct {
 	crossOrigin     *http.CrossOriginProtection
 	history         atomic.Pointer[[]Sample]
 	audit           *slog.Logger
-	refusalLogLimit *rate.Limiter // so that nobody can fill the disk with log lines about refused changes; the metric counts all
+	refusalLogLimit *limit.Limiter // so that nobody can fill the disk with log lines about refused changes; the metric counts all
 
 	stop context.CancelFunc
 	base context.Context
@@ -78,7 +77,7 @@ func New(opt Options) (*Server, error) {
 
 	s.history.Store(&[]Sample{})
 	s.crossOrigin = http.NewCrossOriginProtection()
-	s.refusalLogLimit = rate.NewLimiter(10, 100)
+	s.refusalLogLimit = limit.NewLimiter(limit.PerSecond(10, 100))
 	s.connSlots = limit.NewSlots(maxConns, maxConnsPerAddr)
 	s.registerMetrics()
 	s.base, s.stop = context.WithCancel(context.Background())

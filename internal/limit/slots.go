@@ -1,4 +1,14 @@
-// Package limit bounds the connections of a port whose clients are not authenticated yet.
+package limit
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// Slots bounds the connections of a port whose clients are not authenticated yet. It is safe for concurrent use.
 //
 // Refusing new connections when a port is full would let silent ones keep everybody out. So a new connection always gets a slot. To
 // make room, the address with the most connections loses its oldest one. An honest client needs its slot only for milliseconds, and a
@@ -14,17 +24,6 @@
 //			handshake(c)
 //		}()
 //	}
-package limit
-
-import (
-	"net"
-	"net/netip"
-	"slices"
-	"sync"
-	"sync/atomic"
-)
-
-// Slots counts the connections of one port. Its methods may be called from any goroutine.
 type Slots struct {
 	total, perAddr int
 

@@ -12,7 +12,7 @@ import (
 // is the /64 network, because one customer usually owns all of it.
 type addrLimiter struct {
 	maxConns int
-	rate     rateLimit
+	rate     limit.Rate
 
 	mu      sync.Mutex // guards the fields below
 	addrs   map[netip.Addr]*addrUsage
@@ -22,10 +22,10 @@ type addrLimiter struct {
 // addrUsage is what the limiter knows of one address.
 type addrUsage struct {
 	conns  int
-	bucket tokenBucket
+	bucket limit.Bucket
 }
 
-func newAddrLimiter(maxConns int, rate rateLimit) *addrLimiter {
+func newAddrLimiter(maxConns int, rate limit.Rate) *addrLimiter {
 	return &addrLimiter{maxConns: maxConns, rate: rate, addrs: map[netip.Addr]*addrUsage{}}
 }
 
@@ -41,7 +41,7 @@ func (l *addrLimiter) tryAddConn(a netip.Addr, now int64) (reason refusalReason,
 	defer l.mu.Unlock()
 
 	usage := l.getOrCreateUsage(a, now)
-	if ok, _, _ := usage.bucket.tryTake(now, l.rate); !ok {
+	if !usage.bucket.Take(now, l.rate) {
 		return refuseAddrRate, false
 	}
 	if usage.conns >= l.maxConns {
@@ -56,8 +56,7 @@ func (l *addrLimiter) tryAddConn(a netip.Addr, now int64) (reason refusalReason,
 func (l *addrLimiter) allowRequest(a netip.Addr, now int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	ok, _, _ := l.getOrCreateUsage(a, now).bucket.tryTake(now, l.rate)
-	return ok
+	return l.getOrCreateUsage(a, now).bucket.Take(now, l.rate)
 }
 
 // hasRoomForIdleConn reports whether the address uses at most half of its connections. Beyond that, idle HTTP connections would take the
@@ -113,5 +112,5 @@ func (l *addrLimiter) evictIdle(now int64) {
 		return
 	}
 	l.sweptAt = now
-	maps.DeleteFunc(l.addrs, func(_ netip.Addr, usage *addrUsage) bool { return usage.conns == 0 && usage.bucket.fullAt <= now })
+	maps.DeleteFunc(l.addrs, func(_ netip.Addr, usage *addrUsage) bool { return usage.conns == 0 && usage.bucket.IsFull(now) })
 }

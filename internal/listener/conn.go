@@ -67,8 +67,8 @@ type Conn struct {
 	lastFrameAt atomic.Int64 // when the last complete frame came
 	acceptedAt  int64        // never changes
 
-	bucket             tokenBucket
-	inheritedRateUsage atomic.Int64 // allowance that the player's earlier connections used; the reader adds it to bucket
+	limiter            frameLimiter
+	inheritedRateUsage atomic.Int64 // allowance that the player's earlier connections used; the reader adds it to limiter
 
 	pingedFor uint32      // used by the clock alone: the low half of lastFrameAt at the time of the last PING
 	remote    compactAddr // does not change after the first bytes were read

@@ -50,7 +50,7 @@ func (c *Conn) dispatchFrameByKind(in *readState, body []byte) (isCallForHandler
 // frames over the rate are dropped and counted.
 func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (isAllowed bool) {
 	c.chargeInheritedRateUsage(in.now)
-	ok, wait, sustained := c.bucket.tryTake(in.now, c.srv.rate)
+	ok, wait, sustained := c.limiter.tryTake(in.now, c.srv.rate)
 	if ok {
 		return true
 	}
@@ -68,7 +68,7 @@ func (c *Conn) chargeRateLimit(in *readState, kind protocol.Kind, ref uint64) (i
 		own := in.replyBuffer()
 		ms := (wait + int64(time.Millisecond) - 1) / int64(time.Millisecond)
 		own.bytes = protocol.AppendReplyError(own.bytes, ref, protocol.CodeRateLimited, "too many frames a second", ms)
-		if o := c.bucket.overrun; len(o.refusedReplies) < maxRefusedBytes {
+		if o := c.limiter.overrun; len(o.refusedReplies) < maxRefusedBytes {
 			before := o.refusedReplies
 			o.refusedReplies = protocol.AppendReplyError(before, ref, protocol.CodeRateLimited, "", -1)
 			if bytes.HasSuffix(before, o.refusedReplies[len(before):]) { // the client repeats one call without a pause: one entry is enough
@@ -85,7 +85,7 @@ const maxRefusedBytes = 16 << 10
 // notifyHandlerOfRateLimitedCalls tells the handler which calls were refused because of the rate. It does so only together with the next
 // calls that pass, or at the end. So a flood of calls costs the handler nothing.
 func (c *Conn) notifyHandlerOfRateLimitedCalls() {
-	if o := c.bucket.overrun; o != nil && len(o.refusedReplies) > 0 {
+	if o := c.limiter.overrun; o != nil && len(o.refusedReplies) > 0 {
 		batch := o.refusedReplies
 		o.refusedReplies = nil
 		c.srv.handler.Frames(c, batch)

@@ -60,7 +60,7 @@ func (c *Conn) serveOnce(buf []byte, readUntilEmpty bool) serveResult {
 		}
 
 		switch {
-		case err == nil && c.wastedFrames >= maxWastedFrames && c.srv.rate.interval > 0:
+		case err == nil && c.wastedFrames >= maxWastedFrames && c.srv.rate.IsLimited():
 			c.scheduleReaderWakeup(int64(tick))
 			return serveWait
 		case isPostponed && (err == nil || err == io.EOF): // TLS may report its end early. The socket's end follows
@@ -224,7 +224,7 @@ func (c *Conn) beginClose(readErr error, buf []byte) serveResult {
 	c.srv.removeFromPreHelloList(c)
 	if c.hasHello {
 		c.srv.loggedIn.Add(-1)
-		if c.srv.rate.interval > 0 {
+		if c.srv.rate.IsLimited() {
 			c.srv.playerRateUsage.saveUsageOnClose(c, c.srv.clock.now())
 		}
 		c.notifyHandlerOfRateLimitedCalls()

@@ -147,7 +147,7 @@ func (c *Conn) acceptOrRefuseLogin(in *readState, h protocol.Hello, code protoco
 
 	c.hasHello = true
 	c.srv.loggedIn.Add(1)
-	if c.srv.rate.interval > 0 {
+	if c.srv.rate.IsLimited() {
 		c.srv.playerRateUsage.restoreUsageOnLogin(c, in.now)
 	}
 

@@ -3,20 +3,23 @@ package listener
 import (
 	"maps"
 	"sync"
+	"time"
+
+	"gamed/internal/limit"
 )
 
 // playerRateUsage remembers how much of the rate a player has used, from one connection to the next. Otherwise a client could reconnect to
 // get a new allowance. Each node counts for itself.
 type playerRateUsage struct {
-	mu      sync.Mutex       // guards the fields below
-	conns   map[string]*Conn // the newest connection of each player
-	fullAt  map[string]int64 // players without a connection: when their whole allowance is available again, on the clock
+	mu      sync.Mutex              // guards the fields below
+	conns   map[string]*Conn        // the newest connection of each player
+	buckets map[string]limit.Bucket // of the players without a connection
 	sweptAt int64
 }
 
 func (d *playerRateUsage) init() {
 	d.conns = map[string]*Conn{}
-	d.fullAt = map[string]int64{}
+	d.buckets = map[string]limit.Bucket{}
 }
 
 // restoreUsageOnLogin makes c the player's newest connection, and charges it for what earlier ones have used.
@@ -24,9 +27,9 @@ func (d *playerRateUsage) restoreUsageOnLogin(c *Conn, now int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.evictExpired(now)
-	if until, ok := d.fullAt[c.player]; ok {
-		delete(d.fullAt, c.player)
-		c.addInheritedRateUsage(until - now)
+	if bucket, ok := d.buckets[c.player]; ok {
+		delete(d.buckets, c.player)
+		c.addInheritedRateUsage(bucket.Debt(now))
 	}
 	d.conns[c.player] = c
 }
@@ -44,12 +47,14 @@ func (d *playerRateUsage) saveUsageOnClose(c *Conn, now int64) {
 		delete(d.conns, c.player)
 	}
 
-	switch left := c.bucket.fullAt - now; {
+	switch left := c.limiter.bucket.Debt(now); {
 	case left <= 0:
 	case newest != nil:
 		newest.addInheritedRateUsage(left)
 	default:
-		d.fullAt[c.player] = max(d.fullAt[c.player], now) + left
+		bucket := d.buckets[c.player]
+		bucket.AddDebt(now, left)
+		d.buckets[c.player] = bucket
 	}
 }
 
@@ -59,19 +64,19 @@ func (d *playerRateUsage) evictExpired(now int64) {
 		return
 	}
 	d.sweptAt = now
-	maps.DeleteFunc(d.fullAt, func(_ string, until int64) bool { return until <= now })
+	maps.DeleteFunc(d.buckets, func(_ string, b limit.Bucket) bool { return b.IsFull(now) })
 }
 
 // addInheritedRateUsage charges c for what another connection of the player has used. It takes effect with the next frame.
-func (c *Conn) addInheritedRateUsage(usedNanos int64) {
-	if usedNanos > 0 {
-		c.inheritedRateUsage.Add(usedNanos)
+func (c *Conn) addInheritedRateUsage(debt time.Duration) {
+	if debt > 0 {
+		c.inheritedRateUsage.Add(int64(debt))
 	}
 }
 
 // chargeInheritedRateUsage charges the bucket for what other connections of the player have used. Only the reader calls it.
 func (c *Conn) chargeInheritedRateUsage(now int64) {
 	if c.inheritedRateUsage.Load() != 0 {
-		c.bucket.fullAt = max(c.bucket.fullAt, now) + c.inheritedRateUsage.Swap(0)
+		c.limiter.bucket.AddDebt(now, time.Duration(c.inheritedRateUsage.Swap(0)))
 	}
 }

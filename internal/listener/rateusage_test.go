@@ -72,7 +72,7 @@ func TestTabsAreForgotten(t *testing.T) {
 		s.playerRateUsage.mu.Lock()
 		defer s.playerRateUsage.mu.Unlock()
 		s.playerRateUsage.evictExpired(s.clock.now())
-		return len(s.playerRateUsage.fullAt) == 0 && len(s.playerRateUsage.conns) == 0
+		return len(s.playerRateUsage.buckets) == 0 && len(s.playerRateUsage.conns) == 0
 	})
 }
 

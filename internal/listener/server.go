@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"gamed/internal/limit"
 	"gamed/internal/logging"
 	"gamed/internal/wait"
@@ -53,8 +51,8 @@ type Server struct {
 	lastRefusals [numRefusalReasons]atomic.Pointer[lastRefusal]
 
 	clock           *timerWheel
-	rate            rateLimit
-	acceptLimiter   *rate.Limiter
+	rate            limit.Rate
+	acceptLimiter   *limit.Limiter
 	connLimiter     *addrLimiter
 	playerRateUsage playerRateUsage
 	handshakes      handshakeLimiter
@@ -99,10 +97,10 @@ func New(o Options, h Handler) (*Server, error) {
 	}
 
 	s := &Server{opt: o, handler: h, port: p, log: o.Logger, rareLog: logging.Throttle{To: o.Logger}, clock: newTimerWheel(),
-		rate:          newRateLimit(o.Rate, o.Burst),
-		acceptLimiter: rate.NewLimiter(rate.Limit(o.AcceptRate), max(o.AcceptRate/acceptBurstDivisor, 1)), commands: words}
-	s.connLimiter = newAddrLimiter(o.PerAddrConns, newRateLimit(o.PerAddrRate, o.PerAddrRate))
-	s.guestLimiter = newAddrLimiter(0, newRateLimit(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
+		rate:          limit.PerSecond(o.Rate, o.Burst),
+		acceptLimiter: limit.NewLimiter(limit.PerSecond(o.AcceptRate, o.AcceptRate/acceptBurstDivisor)), commands: words}
+	s.connLimiter = newAddrLimiter(o.PerAddrConns, limit.PerSecond(o.PerAddrRate, o.PerAddrRate))
+	s.guestLimiter = newAddrLimiter(0, limit.PerSecond(o.GuestRate, guestBurst*min(o.GuestRate, NoLimit/guestBurst)))
 	s.helpText = formatHelp(words)
 	s.closingHTTP = s.newHTTPServer(false)
 	s.keepAliveHTTP = s.newHTTPServer(true)

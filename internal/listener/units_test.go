@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	dto "github.com/prometheus/client_model/go"
 
+	"gamed/internal/limit"
 	"gamed/protocol"
 )
 
@@ -25,9 +26,9 @@ func value(t testing.TB, c prometheus.Metric) float64 {
 }
 
 func TestBucket(t *testing.T) {
-	r := newRateLimit(60, 120)
+	r := limit.PerSecond(60, 120)
 	sec := int64(time.Second)
-	var b tokenBucket
+	var b frameLimiter
 	pass := func(from, to, perSecond int64) (passed, refused int, sustained bool) {
 		for i := from * perSecond; i < to*perSecond; i++ {
 			ok, wait, s := b.tryTake(i*sec/perSecond+1, r)
@@ -36,7 +37,7 @@ func TestBucket(t *testing.T) {
 				passed++
 			default:
 				refused++
-				if wait <= 0 || wait > r.window {
+				if wait <= 0 || wait > sec/60 {
 					t.Fatalf("wait %v", wait)
 				}
 			}
@@ -58,7 +59,7 @@ func TestBucket(t *testing.T) {
 		t.Fatal("ten seconds over without pause")
 	}
 
-	b = tokenBucket{}
+	b = frameLimiter{}
 	for i := range 121 {
 		ok, wait, _ := b.tryTake(5*sec, r)
 		if ok != (i < 120) {
@@ -74,7 +75,7 @@ func TestBucket(t *testing.T) {
 		}
 	}
 
-	if ok, _, _ := (&tokenBucket{}).tryTake(1, rateLimit{}); !ok {
+	if ok, _, _ := (&frameLimiter{}).tryTake(1, limit.Rate{}); !ok {
 		t.Fatal("the zero rate limits nothing")
 	}
 }
@@ -145,7 +146,7 @@ func TestWheel(t *testing.T) {
 }
 
 func TestGate(t *testing.T) {
-	g := newAddrLimiter(5, newRateLimit(10, 10))
+	g := newAddrLimiter(5, limit.PerSecond(10, 10))
 	a := netip.MustParseAddr("192.0.2.1")
 	now := int64(time.Second)
 	for i := range 5 {

@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
+	"gamed/internal/limit"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -13,28 +14,15 @@ import (
 // An overloaded worker refuses new logins and ordinary calls, see shard.Worker.IsOverloaded. It goes on with resumes, and with the calls of
 // a player who is in play. A session has only a few of those, or everybody who enters a show could flood it.
 
-// handRate counts calls against what a person does by hand: two a second, and eight at once. It is the time at which the whole allowance
-// is there again, in Unix nanoseconds (GCRA).
-type handRate int64
+// handBurst is the number of calls that a person may make at once.
+const handBurst = 8
 
-const (
-	handInterval = 500 * time.Millisecond
-	handBurst    = 8
-)
-
-// tryTake counts a call, unless it is over the rate.
-func (r *handRate) tryTake(now time.Time) bool {
-	usedUntil := max(int64(*r), now.UnixNano()) + int64(handInterval)
-	if usedUntil > now.UnixNano()+int64(handBurst*handInterval) {
-		return false
-	}
-	*r = handRate(usedUntil)
-	return true
-}
+// handRate is the rate of calls that a person makes by hand.
+var handRate = limit.PerSecond(2, handBurst)
 
 // markIfUrgent gives the call being handled envelope.FlagUrgent, if it has earned it.
 func (p *Entity) markIfUrgent(w *shard.Worker, topic string) {
-	if !p.local.priority.Has(envelope.FlagUrgent) && p.isInPlay(w, topic) && p.session.urgentRate.tryTake(w.Now()) {
+	if !p.local.priority.Has(envelope.FlagUrgent) && p.isInPlay(w, topic) && p.session.urgentBucket.Take(w.Now().UnixNano(), handRate) {
 		p.local.priority = envelope.FlagUrgent
 	}
 }
@@ -42,7 +30,7 @@ func (p *Entity) markIfUrgent(w *shard.Worker, topic string) {
 // refuseCallIfOverloaded answers busy, or drops a cast.
 func (p *Entity) refuseCallIfOverloaded(w *shard.Worker, c *protocol.Call) (isRefused bool) {
 	p.local.priority = 0
-	isHeavy := !p.session.callRate.tryTake(w.Now())
+	isHeavy := !p.session.callBucket.Take(w.Now().UnixNano(), handRate)
 	if isHeavy {
 		p.local.priority = envelope.FlagHeavy
 	}

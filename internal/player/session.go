@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/outcome"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
@@ -41,8 +42,8 @@ type session struct {
 	topics           []string
 	views            []ownView
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
-	callRate         handRate       // of all calls
-	urgentRate       handRate       // of those that were urgent
+	callBucket       limit.Bucket   // counts all calls against handRate
+	urgentBucket     limit.Bucket   // counts the urgent calls against handRate
 	startTerm        uint64         // see isSetBack
 	resume           *pendingResume // set while rooms still have to say what the client missed
 	offsetQueryAt    time.Time      // set while the gateway has not said which pushes of the own stream the socket has: when to ask again

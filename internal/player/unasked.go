@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
@@ -22,6 +23,8 @@ const (
 	backlogPause      = 3 * envelope.BacklogInterval
 )
 
+var unaskedRate = limit.PerSecond(unaskedPerSecond, unaskedBurstBytes)
+
 var tooManyPushes = part.Failed(protocol.CodeBusy, time.Second, "the player gets too many pushes from others")
 
 // unaskedPushes limits the unasked pushes of one session. Most sessions have none.
@@ -33,16 +36,17 @@ type unaskedPushes struct {
 
 // pushBucket is a token bucket of bytes. One push may overdraw it.
 type pushBucket struct {
-	game     string
-	bytes    int
-	filledAt time.Time
+	limit.Bucket
+	game   string
+	clock  int64 // in nanoseconds. It stops while the player has no socket, so the bucket does not refill then
+	usedAt time.Time
 }
 
 func (u *unaskedPushes) bucketOf(game string, now time.Time) *pushBucket {
 	i := slices.IndexFunc(u.buckets, func(b pushBucket) bool { return b.game == game })
 	if i < 0 {
 		i = len(u.buckets)
-		u.buckets = append(u.buckets, pushBucket{game: strings.Clone(game), bytes: unaskedBurstBytes, filledAt: now})
+		u.buckets = append(u.buckets, pushBucket{game: strings.Clone(game), usedAt: now})
 	}
 	return &u.buckets[i]
 }
@@ -58,18 +62,17 @@ func (p *Entity) admitUnaskedPush(now time.Time, senderTopic string, bytes int) 
 	bucket := s.unasked.bucketOf(game, now)
 	if s.conn == 0 {
 		bytes = max(bytes, awayPushBytes)
-		bucket.filledAt = now
-	} else if earned := int(now.Sub(bucket.filledAt).Seconds() * unaskedPerSecond); earned > 0 {
-		bucket.bytes = min(bucket.bytes+earned, unaskedBurstBytes)
-		bucket.filledAt = now
+	} else {
+		bucket.clock += int64(max(now.Sub(bucket.usedAt), 0))
 	}
+	bucket.usedAt = now
 
-	if bucket.bytes <= 0 || now.Before(s.unasked.pausedUntil) {
+	if bucket.Delay(bucket.clock, unaskedRate) > 0 || now.Before(s.unasked.pausedUntil) {
 		p.deps.Metrics.UnaskedRefused.Inc()
 		return false
 	}
 
-	bucket.bytes -= bytes
+	bucket.Charge(bucket.clock, unaskedRate, bytes)
 	s.unasked.sinceQuery += bytes
 	if s.conn != 0 && s.unasked.sinceQuery >= backlogQueryBytes {
 		s.unasked.sinceQuery = 0

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"gamed/internal/entity"
+	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/protocol"
 )
@@ -14,16 +15,19 @@ import (
 // for all that a crowd may aim at one member. So each member takes only so many. See docs/adr/0108.
 
 const (
-	whisperTimePerByte   = time.Second / (8 << 10)
-	whisperBurst         = 4 * time.Second
+	whisperPruneInterval = 4 * time.Second
 	whisperOverheadBytes = 64 // so that empty pushes are not free
 )
 
+// whisperRate is the rate in bytes at which one member receives whispers.
+var whisperRate = limit.PerSecond(8<<10, 32<<10)
+
 var tooManyWhispers = part.Failed(protocol.CodeBusy, time.Second, "the player gets too many pushes from others")
 
-// whisperLimiter is a leaky bucket for each member who has got whispers lately.
+// whisperLimiter has a token bucket for each member who has got whispers lately.
 type whisperLimiter struct {
-	emptyAt  map[string]time.Time // by player
+	buckets  map[string]limit.Bucket // by player
+	epoch    time.Time               // the zero of the buckets' clock
 	prunedAt time.Time
 }
 
@@ -40,7 +44,7 @@ func (h host) Veto(_ *entity.Part, out *part.Outcome, _ int) *part.Answer {
 		return nil
 	}
 	if r.whispers == nil {
-		r.whispers = &whisperLimiter{emptyAt: map[string]time.Time{}}
+		r.whispers = &whisperLimiter{buckets: map[string]limit.Bucket{}, epoch: c.At}
 	}
 	if r.whispers.admitWhisper(c.At, receiver, bytes) {
 		return nil
@@ -65,15 +69,17 @@ func findWhisper(out *part.Outcome, caller string) (receiver string, bytes int) 
 }
 
 func (l *whisperLimiter) admitWhisper(now time.Time, receiver string, bytes int) bool {
-	if now.Sub(l.prunedAt) > whisperBurst {
+	clock := int64(max(now.Sub(l.epoch), 0))
+	if now.Sub(l.prunedAt) > whisperPruneInterval {
 		l.prunedAt = now
-		maps.DeleteFunc(l.emptyAt, func(_ string, at time.Time) bool { return at.Before(now) })
+		maps.DeleteFunc(l.buckets, func(_ string, b limit.Bucket) bool { return b.IsFull(clock) })
 	}
 
-	backlog := max(l.emptyAt[receiver].Sub(now), 0)
-	if backlog >= whisperBurst {
+	bucket := l.buckets[receiver]
+	if bucket.Delay(clock, whisperRate) > 0 {
 		return false
 	}
-	l.emptyAt[strings.Clone(receiver)] = now.Add(backlog + time.Duration(bytes)*whisperTimePerByte)
+	bucket.Charge(clock, whisperRate, bytes)
+	l.buckets[strings.Clone(receiver)] = bucket
 	return true
 }

@@ -95,7 +95,7 @@ var only = map[string]struct {
 		"authors see no server in what they write against"},
 	"games": {[]string{"game", "protocol"},
 		"the games in the box are examples and must use nothing that an author does not have"},
-	"client": {[]string{"game", "protocol", "internal/wsclient", "internal/wait"},
+	"client": {[]string{"game", "protocol", "internal/limit", "internal/wsclient", "internal/wait"},
 		"a player's program must not carry the server"},
 	"examples": {[]string{"game", "protocol", "game/gametest", "games", "client", "loadtest", "show", "."},
 		"they show what a module of its own can do, which cannot import internal packages"},
@@ -126,8 +126,9 @@ var homes = map[string]struct {
 	"github.com/spf13/cobra": {[]string{"internal/cli", "internal/demo", "show", ".", "internal/loadtest/command",
 		"loadtest/cmd", "test/reference"},
 		"packages are used by tests and other programs, which have no command line"},
-	"gopkg.in/yaml.v3": {nil, "the YAML library is goccy/go-yaml"},
-	"encoding/gob":     {nil, "what travels is msgpack with a hand-written codec"},
+	"golang.org/x/time": {[]string{"internal/replica"}, "the rate limiter is internal/limit"},
+	"gopkg.in/yaml.v3":  {nil, "the YAML library is goccy/go-yaml"},
+	"encoding/gob":      {nil, "what travels is msgpack with a hand-written codec"},
 	"github.com/prometheus/client_golang/prometheus/promauto": {nil, "it registers globally; several nodes share a test process"},
 }
 

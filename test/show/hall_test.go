@@ -14,9 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"gamed/client"
+	"gamed/internal/limit"
 	"gamed/internal/testkit"
 	"gamed/internal/testkit/tier"
 )
@@ -90,7 +89,7 @@ func TestAHallBehindOneAddress(t *testing.T) {
 	testkit.Must(t, err)
 
 	count := tier.Pick(300, 300, 1000)
-	arrivals := rate.NewLimiter(100, 10)
+	arrivals := limit.NewLimiter(limit.PerSecond(100, 10))
 	loadingPhones := make(chan struct{}, 50) // on a busy machine the phones come more slowly
 	var phones sync.WaitGroup
 	began := time.Now()
