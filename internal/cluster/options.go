@@ -25,8 +25,8 @@ import (
 
 // The versions of the protocol between nodes that this build supports.
 const (
-	WireMin = 3
-	WireMax = 3
+	WireMin = 4
+	WireMax = 4
 )
 
 // The policies for a split network.

@@ -7,5 +7,7 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &queryMessage{}, &answerMessage{}, &idempotencyEntry{})
+	envelopetest.Golden(t, &queryMessage{}, &answerMessage{}, &idempotencyEntry{},
+		&statsRequest{}, &playersRequest{}, &deadLettersRequest{}, &playerRequest{}, &roomRequest{}, &roomStateRequest{}, &letterRequest{},
+		&revokeRequest{}, &revocationsRequest{}, &backupRequest{}, &backendRequest{}, &extendRequest{})
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"gamed/internal/admin"
@@ -50,12 +48,4 @@ func (s *Service) handleExtendGuest(ctx context.Context, r extendRequest) (none,
 		}
 	}
 	return none{}, fmt.Errorf("%w: the guest's state is not extended: %w", admin.ErrUnavailable, errors.Join(err, ctx.Err()))
-}
-
-func (r extendRequest) encode() string { return r.Guest.Player + " " + strconv.FormatInt(r.Until, 10) }
-
-func (extendRequest) decode(text string) (extendRequest, error) {
-	name, digits, _ := strings.Cut(text, " ")
-	until, err := strconv.ParseInt(digits, 10, 64)
-	return extendRequest{Guest: playerRequest{Player: name}, Until: until}, err
 }

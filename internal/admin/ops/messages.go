@@ -6,7 +6,7 @@ import "gamed/internal/envelope"
 type queryMessage struct {
 	Ref     uint64 `msgpack:"ref"`
 	Name    string `msgpack:"what"`
-	Request string `msgpack:"arg"` // see requestwire.go
+	Request []byte `msgpack:"arg"` // the request, as msgpack
 }
 
 func (*queryMessage) Kind() envelope.Kind { return envelope.Query }

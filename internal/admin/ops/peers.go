@@ -31,7 +31,7 @@ func newPeers(s *Service) *peers {
 }
 
 // roundTrip sends an encoded request to a node, which may be this one, and returns the encoded response.
-func (p *peers) roundTrip(ctx context.Context, to shard.NodeID, name, request string) (response []byte, err error) {
+func (p *peers) roundTrip(ctx context.Context, to shard.NodeID, name string, request []byte) (response []byte, err error) {
 	q := queryMessage{Name: name, Request: request}
 	if to == p.service.router.Self() {
 		return p.runHandler(ctx, &q).unpack()

@@ -11,8 +11,8 @@ import (
 
 // The queries between nodes. The signature of a handler gives the types of the request and the response.
 //
-// The names of the queries, the texts of their requests (requestwire.go) and the fields of their responses are on the wire. During an
-// upgrade gamed check needs the answers of older nodes, so none of them may change. A new request with several fields should be JSON.
+// The names of the queries and the field names of their requests (msgpack) and responses (JSON) are on the wire. During an upgrade,
+// gamed check needs the responses of older nodes, so add fields but do not rename them.
 var (
 	pingQuery        = newQuery("ping", (*Service).handlePing)
 	debugQuery       = newQuery("debug", (*Service).handleDebugFilesQuery)
@@ -81,16 +81,6 @@ type playerRequest struct{ Player string }
 func (r playerRequest) entityKey() string { return envelope.PlayerPrefix + r.Player }
 
 func (r playerRequest) validate() error { return validateKey(r.entityKey()) }
-
-// playerKeyRequest names the player that a query is about by its key.
-type playerKeyRequest struct{ Key string }
-
-func (r playerKeyRequest) validate() error {
-	if !strings.HasPrefix(r.Key, envelope.PlayerPrefix) {
-		return fmt.Errorf("key %.80q: want player/NAME", r.Key)
-	}
-	return validateKey(r.Key)
-}
 
 // roomRequest names the room that a query is about.
 type roomRequest struct{ Topic string }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"gamed/internal/admin"
+	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/wait"
 )
@@ -17,27 +18,23 @@ import (
 const queryTimeout = 2 * time.Second
 
 // query is something that one node can ask another one, or itself. queries.go declares all of them.
-type query[Request requestOf[Request], Response any] struct{ name string }
+type query[Request validator, Response any] struct{ name string }
 
-// requestOf is the request of a query. The node that answers decodes and validates it, so a handler never sees a wrong one.
-type requestOf[Request any] interface {
-	encode() string
-	decode(text string) (Request, error) // ignores its receiver
-	validate() error
-}
+// validator is the request of a query. The node that answers decodes and validates it, so a handler never sees a wrong one.
+type validator interface{ validate() error }
 
 // queryHandlers has the handler of each query, by the query's name. Only newQuery writes it, when the program starts.
-var queryHandlers = map[string]func(s *Service, ctx context.Context, request string) (response any, err error){}
+var queryHandlers = map[string]func(s *Service, ctx context.Context, request []byte) (response any, err error){}
 
 // newQuery declares a query, and registers its handler.
-func newQuery[Request requestOf[Request], Response any](
+func newQuery[Request validator, Response any](
 	name string, handle func(*Service, context.Context, Request) (Response, error),
 ) query[Request, Response] {
 	if queryHandlers[name] != nil {
 		panic("ops: two queries are called " + name)
 	}
 
-	queryHandlers[name] = func(s *Service, ctx context.Context, encoded string) (any, error) {
+	queryHandlers[name] = func(s *Service, ctx context.Context, encoded []byte) (any, error) {
 		request, err := decodeRequest[Request](encoded)
 		if err != nil {
 			return nil, fmt.Errorf("%w: query %s: %w", admin.ErrInvalid, name, err)
@@ -47,9 +44,8 @@ func newQuery[Request requestOf[Request], Response any](
 	return query[Request, Response]{name: name}
 }
 
-func decodeRequest[Request requestOf[Request]](encoded string) (request Request, err error) {
-	request, err = request.decode(encoded)
-	if err != nil {
+func decodeRequest[Request validator](encoded []byte) (request Request, err error) {
+	if err := envelope.Unmarshal(encoded, &request); err != nil {
 		return request, err
 	}
 	return request, request.validate()
@@ -58,7 +54,7 @@ func decodeRequest[Request requestOf[Request]](encoded string) (request Request,
 // ask sends the query to a node, which may be this one, and waits for the response until ctx ends.
 func (q query[Request, Response]) ask(ctx context.Context, s *Service, node shard.NodeID, request Request) (Response, error) {
 	var response, zero Response
-	body, err := s.peers.roundTrip(ctx, node, q.name, request.encode())
+	body, err := s.peers.roundTrip(ctx, node, q.name, envelope.Marshal(&request))
 	if err != nil {
 		return zero, err
 	}

@@ -1,9 +1,7 @@
 package ops
 
 import (
-	"encoding/json"
 	"errors"
-	"reflect"
 	"strings"
 	"testing"
 
@@ -28,7 +26,7 @@ func answerTo(t *testing.T, message any) (response []byte, err error) {
 
 func TestEveryQueryRefusesAMalformedRequest(t *testing.T) {
 	for name := range queryHandlers {
-		_, err := answerTo(t, &queryMessage{Ref: 7, Name: name, Request: "{?"})
+		_, err := answerTo(t, &queryMessage{Ref: 7, Name: name, Request: []byte("{?")})
 		if !errors.Is(err, admin.ErrInvalid) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -36,22 +34,26 @@ func TestEveryQueryRefusesAMalformedRequest(t *testing.T) {
 }
 
 func TestAWrongValueDoesNotReachTheHandler(t *testing.T) {
-	for _, c := range []struct{ name, request, want string }{
-		{name: playersQuery.name, request: "0 ", want: `limit 0`},
-		{name: playersQuery.name, request: "2000000000 ", want: `want 1 to`},
-		{name: playersQuery.name, request: "1 a b", want: `cursor "a b"`},
-		{name: deadLettersQuery.name, request: "-1", want: `limit -1`},
-		{name: kickQuery.name, request: "", want: `key "player/"`},
-		{name: eraseQuery.name, request: "player/a b", want: `key "player/a b"`},
-		{name: closeRoomQuery.name, request: "no colon", want: `topic "no colon"`},
-		{name: roomStateQuery.name, request: "", want: `query room-state`},
-		{name: dropLetterQuery.name, request: "@1", want: `key ""`},
-		{name: backupHoldQuery.name, request: "x", want: `Ownership`},
-		{name: deliverQuery.name, request: `{"Key":"k","Event":"e"}`, want: `topic ""`},
+	for _, c := range []struct {
+		name    string
+		request any
+		want    string
+	}{
+		{name: playersQuery.name, request: playersRequest{}, want: `limit 0`},
+		{name: playersQuery.name, request: playersRequest{Limit: 2_000_000_000}, want: `want 1 to`},
+		{name: playersQuery.name, request: playersRequest{Limit: 1, Cursor: "a b"}, want: `cursor "a b"`},
+		{name: deadLettersQuery.name, request: deadLettersRequest{Limit: -1}, want: `limit -1`},
+		{name: kickQuery.name, request: playerRequest{}, want: `key "player/"`},
+		{name: eraseQuery.name, request: playerRequest{Player: "a b"}, want: `key "player/a b"`},
+		{name: closeRoomQuery.name, request: roomRequest{Topic: "no colon"}, want: `topic "no colon"`},
+		{name: roomStateQuery.name, request: roomStateRequest{}, want: `query room-state`},
+		{name: dropLetterQuery.name, request: letterRequest{Number: 1}, want: `key ""`},
+		{name: backupHoldQuery.name, request: backupRequest{ID: "x"}, want: `Ownership`},
+		{name: deliverQuery.name, request: backendRequest{Key: "k", Event: "e"}, want: `topic ""`},
 	} {
-		_, err := answerTo(t, &queryMessage{Ref: 7, Name: c.name, Request: c.request})
+		_, err := answerTo(t, &queryMessage{Ref: 7, Name: c.name, Request: envelope.Marshal(c.request)})
 		if !errors.Is(err, admin.ErrInvalid) || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s %s: got %v, want %s", c.name, c.request, err, c.want)
+			t.Errorf("%s %+v: got %v, want %s", c.name, c.request, err, c.want)
 		}
 	}
 }
@@ -68,28 +70,10 @@ func TestAQueryOfAnotherVersionGetsAnError(t *testing.T) {
 	}
 }
 
-func checkWireText[Request requestOf[Request]](t *testing.T, request Request, text string) {
-	t.Helper()
-	decoded, err := decodeRequest[Request](text)
-	if request.encode() != text || err != nil || !reflect.DeepEqual(decoded, request) {
-		t.Errorf("%+v is sent as %q; %q is read as %+v, %v", request, request.encode(), text, decoded, err)
-	}
-}
-
-// Nodes of other versions send and expect these texts.
-func TestRequestsKeepTheirTextsOnTheWire(t *testing.T) {
-	checkWireText(t, none{}, "")
-	checkWireText(t, statsRequest{WithHealth: true}, "health")
-	checkWireText(t, playersRequest{Limit: 100, Cursor: "ann"}, "100 ann")
-	checkWireText(t, deadLettersRequest{Limit: 5}, "5")
-	checkWireText(t, playerRequest{Player: "ann"}, "ann")
-	checkWireText(t, playerKeyRequest{Key: "player/ann"}, "player/ann")
-	checkWireText(t, roomRequest{Topic: "chat:a"}, "chat:a")
-	checkWireText(t, roomStateRequest{Room: roomRequest{Topic: "chat:a"}, RowKey: "b \xff"}, "chat/a b \xff")
-	checkWireText(t, letterRequest{SenderKey: "player/ann", Number: 36}, "player/ann@10")
-	checkWireText(t, backupRequest{ID: "X", Ownership: "7 f3"}, "7 f3 X")
-
-	if body, err := json.Marshal(none{}); string(body) != "null" {
-		t.Errorf("the empty response is %s, %v", body, err)
+func TestQuery_KeepsBinaryRowKey(t *testing.T) {
+	want := roomStateRequest{Room: roomRequest{Topic: "chat:a"}, RowKey: "b \xff"}
+	got, err := decodeRequest[roomStateRequest](envelope.Marshal(&want))
+	if got != want || err != nil {
+		t.Errorf("decodeRequest = %+v, %v, want %+v", got, err, want)
 	}
 }

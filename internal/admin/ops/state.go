@@ -9,7 +9,6 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/entity/deliver"
-	"gamed/internal/envelope"
 	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/room/keyed"
@@ -21,8 +20,8 @@ import (
 
 // PlayerState implements admin.Source.
 func (s *Service) PlayerState(ctx context.Context, name string) (parts map[string]json.RawMessage, err error) {
-	request := playerKeyRequest{Key: envelope.PlayerPrefix + name}
-	return playerStateQuery.askOwner(ctx, s, request.Key, request)
+	request := playerRequest{Player: name}
+	return playerStateQuery.askOwner(ctx, s, request.entityKey(), request)
 }
 
 // RoomState implements admin.Source.
@@ -62,8 +61,8 @@ func newNothingStoredError(key string) error {
 	return fmt.Errorf("%w: no game has stored anything for %s", admin.ErrNotFound, key)
 }
 
-func (s *Service) handlePlayerState(ctx context.Context, r playerKeyRequest) (map[string]json.RawMessage, error) {
-	key := r.Key
+func (s *Service) handlePlayerState(ctx context.Context, r playerRequest) (map[string]json.RawMessage, error) {
+	key := r.entityKey()
 	var running state.Sections
 	sections, err := s.visitEntityOrReadState(ctx, key, func(e shard.Entity) { running = committedSections(e) })
 	if err != nil {
@@ -146,13 +145,13 @@ func committedSections(e shard.Entity) state.Sections {
 
 // Erase implements admin.Source.
 func (s *Service) Erase(ctx context.Context, name string) error {
-	request := playerKeyRequest{Key: envelope.PlayerPrefix + name}
-	_, err := eraseQuery.askOwner(ctx, s, request.Key, request)
+	request := playerRequest{Player: name}
+	_, err := eraseQuery.askOwner(ctx, s, request.entityKey(), request)
 	return err
 }
 
-func (s *Service) handleErase(ctx context.Context, r playerKeyRequest) (none, error) {
-	return none{}, s.erasePlayer(ctx, r.Key)
+func (s *Service) handleErase(ctx context.Context, r playerRequest) (none, error) {
+	return none{}, s.erasePlayer(ctx, r.entityKey())
 }
 
 // erasePlayer deletes a player that this node owns, and waits until the store has that.

@@ -38,10 +38,9 @@ func (s Source) Attach(member string, conn, offset uint64, replay []byte, flags 
 		From: member, Conn: conn, Offset: offset, Payload: replay, Flags: flags}
 }
 
-// AttachAll is an Attach with FlagHold for each of several members. It is a page of the roll call with an empty range, so that a node of
-// an older version asks for them one by one. Until then they get only the numbered pushes, which are replayed.
+// AttachAll is an Attach with FlagHold for each of several members. It travels as a page of the roll call.
 func (s Source) AttachAll(node envelope.NodeID, conns map[string]uint64, offset uint64) *envelope.Envelope {
-	return s.RollCall(node, &RollCall{After: "\x7f", Conns: conns, Offset: offset, AreNew: true})
+	return s.RollCall(node, &RollCall{Conns: conns, Offset: offset, AreNew: true})
 }
 
 // Detach ends the stream to a member's socket.

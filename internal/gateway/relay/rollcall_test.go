@@ -148,32 +148,24 @@ func TestAMemberThatARollCallRemovedGetsNothingTwice(t *testing.T) {
 }
 
 func TestTheNewMembersOfARushAreAttachedTogether(t *testing.T) {
-	for _, isOlder := range []bool{false, true} { // a relay of an older version does not know the field AreNew
-		relayed(t, func(t *testing.T, batch *gate) {
-			ann := batch.attach("ann", 1, 4)
-			bob := &socket{t: t}
-			batch.mu.Lock()
-			batch.sockets[2] = bob
-			batch.mu.Unlock()
+	relayed(t, func(t *testing.T, batch *gate) {
+		ann := batch.attach("ann", 1, 4)
+		bob := &socket{t: t}
+		batch.mu.Lock()
+		batch.sockets[2] = bob
+		batch.mu.Unlock()
 
-			home := stream.Source{Topic: topic, Term: 1}
-			e := home.AttachAll(far, map[string]uint64{"bob": 2, "cyn": 3}, 4)
-			envelope.Open(e, func(page *stream.RollCall) {
-				page.AreNew = !isOlder
-				batch.relays.Handle(home.RollCall(far, page))
-			})
-			batch.relays.Handle(new(home.Push(5, protocol.AppendPush(nil, topic, 5, "said", nil))))
-			ann.want(5)
-			bob.want() // the answer to join comes first
+		home := stream.Source{Topic: topic, Term: 1}
+		batch.relays.Handle(home.AttachAll(far, map[string]uint64{"bob": 2, "cyn": 3}, 4))
+		batch.relays.Handle(new(home.Push(5, protocol.AppendPush(nil, topic, 5, "said", nil))))
+		ann.want(5)
+		bob.want() // the answer to join comes first
 
-			if asked := batch.askedFor(); isOlder != (len(asked) == 1) {
-				t.Fatalf("older: %v; asked for %v", isOlder, asked)
-			}
+		if asked := batch.askedFor(); len(asked) > 0 {
+			t.Fatalf("asked for %v, want nobody", asked)
+		}
 
-			batch.relays.ReleaseStream(2, topic, 4)
-			if !isOlder {
-				bob.want(5)
-			}
-		})
-	}
+		batch.relays.ReleaseStream(2, topic, 4)
+		bob.want(5)
+	})
 }
