@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"gamed/game"
 	"gamed/internal/limit"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -32,7 +31,7 @@ const (
 // Pending is a call that has been started. See [Client.Start].
 type Pending struct {
 	done   chan struct{} // closed when answer and err are set
-	answer game.Payload
+	answer Payload
 	err    error
 
 	// The client's mutex guards the fields below.
@@ -52,7 +51,7 @@ type Pending struct {
 }
 
 // Wait waits for the end of the call and returns what [Client.Call] would return.
-func (p *Pending) Wait() (game.Payload, error) {
+func (p *Pending) Wait() (Payload, error) {
 	<-p.done
 	if p.err != nil {
 		return nil, fmt.Errorf("call %s %s: %w", p.topic, p.event, p.err)
@@ -60,14 +59,14 @@ func (p *Pending) Wait() (game.Payload, error) {
 	return p.answer, nil
 }
 
-// Call sends an event to a topic and waits for the answer. payload is a game.Payload, nil (an empty map), or a value for [game.Encode]:
-// the fields of a struct become keys in snake case. Read the answer with [game.Payload.Decode].
+// Call sends an event to a topic and waits for the answer. payload is a Payload, nil (an empty map), or a value for [payload.Encode]:
+// the fields of a struct become keys in snake case. Read the answer with [payload.Payload.Decode].
 // The server limits the number of open calls and their rate. Further calls wait in the client, in their order.
 //
 // When the server refused the call, the error is an [*Error] with its code. With any other error the outcome is unknown, unless the text
 // says that the call was never sent.
 // By default a server takes frames of 64 KiB, 60 of them a second, and 64 open calls.
-func (c *Client) Call(ctx context.Context, topic, event string, payload any) (game.Payload, error) {
+func (c *Client) Call(ctx context.Context, topic, event string, payload any) (Payload, error) {
 	return c.Start(ctx, topic, event, payload).Wait()
 }
 
@@ -101,7 +100,7 @@ func (c *Client) Start(ctx context.Context, topic, event string, payload any) *P
 // event. If the session is lost later, the client repeats the join with its payload, and OnPush gets the new answer as the event "state".
 //
 // If the game synchronizes its state, Join also waits until [Client.State] has it.
-func (c *Client) Join(ctx context.Context, topic string) (game.Payload, error) {
+func (c *Client) Join(ctx context.Context, topic string) (Payload, error) {
 	answer, err := c.Call(ctx, topic, "join", nil)
 	if fields := answer.Fields(); fields.Has(delta.Marker) {
 		_, err = c.State(ctx, topic)
@@ -421,27 +420,4 @@ func laterTime(a, b time.Time) time.Time {
 		return a
 	}
 	return b
-}
-
-// encodePayload makes the payload's bytes and checks the limits of the frame. The server would close the connection after a frame that it
-// does not accept.
-func encodePayload(topic, event string, payload any) (body []byte, err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("encode payload: %v", r)
-		}
-	}()
-
-	if body, err = protocol.Normalize(game.Encode(payload)); err != nil {
-		return nil, fmt.Errorf("encode payload: %w", err)
-	}
-
-	frame := protocol.AppendCall(nil, 1<<63, topic, event, body)[4:]
-	if len(frame) > protocol.MaxFrameIn {
-		return nil, fmt.Errorf("frame of %d bytes, the limit is %d", len(frame), protocol.MaxFrameIn)
-	}
-	if err := protocol.CheckFrame(frame); err != nil {
-		return nil, fmt.Errorf("encode payload: %w", err)
-	}
-	return body, nil
 }

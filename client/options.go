@@ -9,7 +9,6 @@ import (
 	"net"
 	"time"
 
-	"gamed/game"
 	"gamed/protocol"
 )
 
@@ -58,7 +57,7 @@ type Push struct {
 	Topic   string // "" is the player's own stream
 	Offset  uint64 // position in the topic's stream; 0: not part of the stream
 	Event   string
-	Payload game.Payload // a copy: the callback may keep it
+	Payload Payload // a copy: the callback may keep it
 }
 
 // Connected describes a new connection.

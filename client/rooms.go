@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"gamed/game"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )
@@ -98,7 +97,7 @@ func (c *Client) findEndedRoom(topic string) *room {
 	return nil
 }
 
-func (c *Client) handleEndedPush(payload game.Payload) {
+func (c *Client) handleEndedPush(payload Payload) {
 	fields := payload.Fields()
 	reason := fields.Text("reason")
 	c.mu.Lock()
@@ -138,7 +137,7 @@ func (c *Client) hasPendingJoinOrLeave(r *room) bool {
 }
 
 func parseJoinOffset(answer []byte) (offset uint64, ok bool) {
-	f := game.Payload(answer).Fields()
+	f := Payload(answer).Fields()
 	n := f.Int("offset")
 	return uint64(n), f.Err() == nil && n >= 0
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"gamed/game"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )
@@ -13,13 +12,13 @@ import (
 // Sync says that the synchronized state of a room has changed.
 type Sync struct {
 	Topic   string
-	State   game.Payload // the whole state after the change; the callback may keep it
+	State   Payload      // the whole state after the change; the callback may keep it
 	Changes []delta.Path // the values that were set or deleted. After a join or a gap it is one empty path: the whole state
 }
 
 // State returns the synchronized state of a joined topic. Right after the join it waits for it, as long as a call would.
 // It fails if the topic is not joined, or if the membership, the client or ctx ends first. Without game.Sync it times out.
-func (c *Client) State(ctx context.Context, topic string) (game.Payload, error) {
+func (c *Client) State(ctx context.Context, topic string) (Payload, error) {
 	c.mu.Lock()
 	r := c.findRoom(topic)
 	c.mu.Unlock()

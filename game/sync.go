@@ -77,5 +77,5 @@ func completeView(view part.Payload, offset uint64, isSynced bool) part.Payload 
 	if isSynced {
 		view = view.With(delta.Marker, part.PayloadOf(true))
 	}
-	return view.WithOffset(offset)
+	return part.WithOffset(view, offset)
 }

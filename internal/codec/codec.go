@@ -195,7 +195,7 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 	m.codecs[t] = c
 	var err error
 	switch {
-	case IsPayload(t):
+	case isPayload(t):
 		c.compileRawPayload()
 	case t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
 		c.compileBytes()

@@ -179,14 +179,14 @@ func AppendRaw(b, value []byte) []byte {
 // module is the path of this module, with a slash at its end.
 var module = strings.TrimSuffix(reflect.TypeFor[Codec]().PkgPath(), "internal/codec")
 
-// IsPayload reports whether t is game.Payload or part.Payload. It goes by their names, because both packages import this one.
-func IsPayload(t reflect.Type) bool {
+// isPayload reports whether t is payload.Payload. It compares names, because that package imports this one.
+func isPayload(t reflect.Type) bool {
 	if t.Kind() != reflect.Slice || t.Name() != "Payload" {
 		return false
 	}
 
 	folder, isOurs := strings.CutPrefix(t.PkgPath(), module)
-	return isOurs && (folder == "game" || folder == "internal/part")
+	return isOurs && folder == "protocol/payload"
 }
 
 // compileRawPayload compiles a game.Payload: a value that stays encoded.

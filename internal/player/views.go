@@ -30,7 +30,7 @@ const (
 var (
 	tooManyViews = part.Failed(protocol.CodeForbidden, -1, "you have joined 16 topics of your own state: leave one first")
 	notJoined    = part.Failed(protocol.CodeForbidden, -1, "join first")
-	viewJoined   = part.EmptyMap.With(delta.Marker, part.PayloadOf(true)).WithOffset(0)
+	viewJoined   = part.WithOffset(part.EmptyMap.With(delta.Marker, part.PayloadOf(true)), 0)
 )
 
 // ownView is a part's view that the client has joined.

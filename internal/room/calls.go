@@ -172,7 +172,7 @@ func (r *Entity) noteJoinOfLeaver(now time.Time, m *member, reason part.EndReaso
 
 func (m *member) joinNote(ref uint64, isDurable bool) outcome.Note {
 	return outcome.Note{Name: outcome.Name{Session: m.session, Ref: ref}, Phase: outcome.Joined, IsDurable: isDurable,
-		Answer: part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.EmptyMap.WithOffset(m.joinOffset)}}
+		Answer: part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.WithOffset(part.EmptyMap, m.joinOffset)}}
 }
 
 // prepareHandlerContext prepares the context for a call or cast.
@@ -209,7 +209,7 @@ func (r *Entity) withStreamOffset(joinAnswer part.Payload, player string, isNewM
 	if isNewMember {
 		offset = r.members.byName[player].joinOffset
 	}
-	if p := entity.ToMsgpack(joinAnswer).WithOffset(offset); protocol.CheckPayload(p, len(r.topic)+len("state")) == nil {
+	if p := part.WithOffset(entity.ToMsgpack(joinAnswer), offset); protocol.CheckPayload(p, len(r.topic)+len("state")) == nil {
 		return p
 	}
 	return joinAnswer

@@ -119,3 +119,18 @@ func (private) G(part.Game)
 	want(t, judgePublicTypes(parse(t, dir)), "game/a.go: A exposes the internal type part.Game", "B exposes the internal type other.Mode",
 		"C exposes the internal type part.Word", "C.D exposes the internal type part.Player")
 }
+
+// A program that only plays must not link the server, not even through another package.
+func TestClient_ImportsNothingOfTheServer(t *testing.T) {
+	allowed := []string{"client", "protocol", "protocol/delta", "protocol/payload",
+		"internal/codec", "internal/limit", "internal/wait", "internal/wsclient"}
+
+	pkgs := parse(t, root)
+	for _, name := range allowed {
+		for imported, files := range pkgs[name].imports {
+			if target, isOurs := strings.CutPrefix(imported, module+"/"); isOurs && !slices.Contains(allowed, target) {
+				t.Errorf("%s imports %s, but the Go client may depend only on %v", files[0], imported, allowed)
+			}
+		}
+	}
+}

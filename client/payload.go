@@ -1,0 +1,34 @@
+package client
+
+import (
+	"fmt"
+
+	"gamed/protocol"
+	"gamed/protocol/payload"
+)
+
+// Payload is an encoded reply, push or state. Read it with [payload.Payload.Decode] or [payload.Payload.Fields].
+type Payload = payload.Payload
+
+// encodePayload makes the payload's bytes and checks the limits of the frame. The server would close the connection after a frame that it
+// does not accept.
+func encodePayload(topic, event string, v any) (body []byte, err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("encode payload: %v", r)
+		}
+	}()
+
+	if body, err = protocol.Normalize(payload.Encode(v)); err != nil {
+		return nil, fmt.Errorf("encode payload: %w", err)
+	}
+
+	frame := protocol.AppendCall(nil, 1<<63, topic, event, body)[4:]
+	if len(frame) > protocol.MaxFrameIn {
+		return nil, fmt.Errorf("frame of %d bytes, the limit is %d", len(frame), protocol.MaxFrameIn)
+	}
+	if err := protocol.CheckFrame(frame); err != nil {
+		return nil, fmt.Errorf("encode payload: %w", err)
+	}
+	return body, nil
+}
