@@ -257,8 +257,23 @@ func (p *Player) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return p.virtual.Dial(ctx, addr)
 }
 
+// Connection describes one login of a player.
+type Connection struct {
+	At      time.Time       // when WELCOME arrived
+	Node    string          // the node that accepted the connection
+	Resumed bool            // the previous session continued
+	Missed  map[string]bool // the topics whose pushes could not be replayed
+	Took    time.Duration   // from the first attempt to connect until WELCOME; 0 if unknown
+}
+
 // Connections returns when and where the player was connected, the oldest connection first.
-func (p *Player) Connections() []check.Connection { return p.virtual.Connections() }
+func (p *Player) Connections() []Connection {
+	var connections []Connection
+	for _, c := range p.virtual.Connections() {
+		connections = append(connections, Connection(c))
+	}
+	return connections
+}
 
 func (p *Player) logout() {
 	if c := p.Client(); c != nil {

@@ -51,7 +51,7 @@ type run struct {
 // errNoGame ends a run at once: it says nothing about the cluster.
 var errNoGame = errors.New("the server has no game")
 
-// Run plays the scenario in this process. The command load calls it; a Go test that has started its own nodes may too. The site decides
+// Run plays the scenario in this process. It is exported for the command load, and is not for other modules. The site decides
 // the number of players and the stages. The error says why nothing could be played. What went wrong in the test is in the report.
 func (s Scenario) Run(ctx context.Context, site crowd.Site) (*report.Report, error) {
 	c, err := crowd.New(ctx, site, "player")

@@ -9,19 +9,47 @@ import (
 	"testing"
 )
 
+// publicPackages are the packages that users import or run. Each is a promise of compatibility.
+var publicPackages = []string{
+	".", "show", "game", "game/gametest",
+	"games", "games/bank", "games/cards", "games/chat", "games/duel", "games/echo", "games/odds", "games/quizzes", "games/trivia",
+	"client", "sdk/js", "protocol", "protocol/delta", "protocol/payload",
+	"loadtest", "cmd/gamed", "loadtest/cmd/gamed-load", "loadtest/bench/faulty",
+}
+
+func TestPublicPackages_AreListed(t *testing.T) {
+	pkgs := parse(t, root)
+	for _, p := range pkgs {
+		top, _, _ := strings.Cut(p.path, "/")
+		isPublic := len(p.files) > 0 && !slices.Contains([]string{"internal", "test", "examples"}, top)
+		if isPublic && !slices.Contains(publicPackages, p.path) {
+			t.Errorf("%s is public: move it to internal, or add it to publicPackages if users import or run it", p.path)
+		}
+	}
+
+	for _, name := range publicPackages {
+		if pkgs[name] == nil {
+			t.Errorf("the public package %s is missing: record that in the changelog, and remove it from publicPackages", name)
+		}
+	}
+}
+
 // judgePublicTypes finds internal types in the API of a public package: behind an alias or a defined type, in an exported field, and in the
 // signature of an exported function. go doc shows neither the fields nor the methods of such a type. An interface may embed an internal
 // one: authors only pass such a value on.
 func judgePublicTypes(pkgs map[string]*pkg) (findings []string) {
 	for _, p := range pkgs {
 		top, _, _ := strings.Cut(p.path, "/")
-		if slices.Contains([]string{"internal", "cmd", "test", "loadtest"}, top) {
+		if slices.Contains([]string{"internal", "cmd", "test"}, top) {
 			continue
 		}
 
 		for name, file := range p.files {
 			internal := internalImports(file)
 			for symbol, typ := range exportedTypes(file) {
+				if p.path == "loadtest" && symbol == "Scenario.Run" { // the command load is in another package, and has to call it
+					continue
+				}
 				for _, found := range typesFrom(internal, typ) {
 					findings = append(findings,
 						fmt.Sprintf("%s: %s exposes the internal type %s: declare a type here, so that go doc shows it", name, symbol, found))
@@ -123,7 +151,7 @@ func (private) G(part.Game)
 // A program that only plays must not link the server, not even through another package.
 func TestClient_ImportsNothingOfTheServer(t *testing.T) {
 	allowed := []string{"client", "protocol", "protocol/delta", "protocol/payload",
-		"internal/codec", "internal/limit", "internal/wait", "internal/wsclient"}
+		"internal/codec", "internal/limit", "internal/sched", "internal/wait", "internal/wsclient"}
 
 	pkgs := parse(t, root)
 	for _, name := range allowed {

@@ -12,8 +12,8 @@ import (
 	"gamed/loadtest"
 )
 
-// Scenario is one command of a [Program]. [ScenarioOf] makes it of a loadtest.Scenario. Fill it yourself to add to the report, or to change the
-// site before the players come.
+// Scenario is one command of a [Program]. [ScenarioOf] makes it of a loadtest.Scenario. Fill it yourself to add to the report, or to
+// change the site before the players come.
 type Scenario struct {
 	Name    string
 	Short   string // one line of help

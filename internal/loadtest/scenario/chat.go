@@ -340,7 +340,10 @@ func (t *talker) logoutAndRecordStats() {
 	_ = c.Close() // always nil
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.rec.Connections = t.Connections()
+	t.rec.Connections = nil
+	for _, c := range t.Connections() {
+		t.rec.Connections = append(t.rec.Connections, check.Connection(c))
+	}
 	t.rec.Sessions += s.Sessions
 	t.rec.Duplicates += s.Duplicates
 }
