@@ -1,7 +1,6 @@
 package player
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 
@@ -10,11 +9,6 @@ import (
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )
-
-// This file decides which calls a token allows. It does so before a part or a room exists, so a refused call leaves nothing behind.
-
-// isRestricted reports whether the client's token is not good for every call.
-func (s *session) isRestricted() bool { return s.role == part.GuestRole || s.identity.Topics != "" }
 
 // isWithinScope reports whether a login may resume the session. With a token for other topics it would get the session's pushes and
 // answers.
@@ -29,28 +23,6 @@ func (p *Entity) sessionIdentity() *part.Identity {
 		return nil
 	}
 	return &p.session.identity
-}
-
-// refuseIfNotAllowed refuses a call that is outside the token's topics, or that the game does not offer to guests.
-func (p *Entity) refuseIfNotAllowed(c *protocol.Call) (isRefused bool) {
-	s := p.session
-	if s.identity.Topics != "" && !s.identity.AllowsTopic(string(c.Topic)) {
-		p.AuditScopeRefusal(p.Name(), s.role, c)
-		p.failClientCall(c.Ref, protocol.CodeForbidden, -1, "your token is only for "+s.identity.Topics)
-		return true
-	}
-	if s.role != part.GuestRole {
-		return false
-	}
-
-	name, _, _ := protocol.SplitTopic(c.Topic)
-	g := p.deps.Games[string(name)]
-	if g == nil || isOpenToGuests(g, p.internEventName(c.Event)) { // without a game the call is not_found, as for everybody
-		return false
-	}
-	p.failClientCall(c.Ref, protocol.CodeForbidden, -1,
-		fmt.Sprintf("guests may not send %.64q. To allow it, add it to the field Guests of the game.Game %q", c.Event, g.Name))
-	return true
 }
 
 func isOpenToGuests(g *part.Game, event string) bool {

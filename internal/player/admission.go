@@ -1,24 +1,120 @@
 package player
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/limit"
+	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
+	"gamed/protocol/delta"
 )
 
-// An overloaded worker refuses new logins and ordinary calls, see shard.Worker.IsOverloaded. It goes on with resumes, and with the calls of
-// a player who is in play. A session has only a few of those, or everybody who enters a show could flood it.
+// admission decides whether one call of the client may run. It lives on the stack. Each check returns true, or the result of reject.
+type admission struct {
+	player *Entity
+	worker *shard.Worker
+	call   *protocol.Call
+	// isNew is false for a call that was parked, and for one that the entity makes for its client. Such a call is never shed.
+	isNew bool
+
+	// resolveTarget sets these fields.
+	part         *entity.Part // nil if the game has only a room
+	event        string
+	isForOwnView bool // the runtime handles the call, which is about the part's synchronized state
+
+	rejection      part.Answer
+	bypassesOutbox bool // the outbox is the bottleneck, so the rejection must not wait in it
+}
+
+// admit runs all checks that precede a handler, and stops at the first that fails. Their order matters:
+//
+//  1. Load is shed first, because that must be cheap.
+//  2. Access and memory are checked before resolveTarget creates a part, so that these rejections leave nothing behind.
+//  3. The remaining checks depend on the target.
+//
+// Retries of executed calls do not get here: they get their first reply. host.Veto checks what only a handler's outcome can show.
+func (a *admission) admit() bool {
+	return a.checkBackpressure() &&
+		a.checkOverload() &&
+		a.checkTokenScope() &&
+		a.checkGuestAccess() &&
+		a.checkVetoPause() &&
+		a.checkTopicMemory() &&
+		a.resolveTarget() &&
+		a.checkJoinLimit() &&
+		a.checkLobbyTopic() &&
+		a.checkRoomMemory()
+}
+
+// reject records the reply for the client, and returns false.
+func (a *admission) reject(reply part.Answer) bool {
+	a.rejection = reply
+	return false
+}
+
+// sendRejection replies to a call that admit has rejected. A cast gets no reply.
+func (a *admission) sendRejection() {
+	p := a.player
+	if a.bypassesOutbox {
+		p.session.replies.allowRetry(a.call.Ref)
+		p.refuseBypassingOutbox(a.call.Ref, &a.rejection)
+		return
+	}
+	p.completeClientCall(a.call.Ref, &a.rejection, false)
+}
+
+// checkBackpressure rejects a call while the copies or the store are behind, or too many calls are open. Casts pass.
+func (a *admission) checkBackpressure() bool {
+	if !a.isNew || a.call.Ref == 0 {
+		return true
+	}
+	if reply := a.player.Refusal(); reply != nil {
+		a.bypassesOutbox = true
+		return a.reject(*reply)
+	}
+	if len(a.player.session.openCalls) >= MaxOpenCalls {
+		return a.reject(part.Failed(protocol.CodeBusy, 100*time.Millisecond, "64 calls are open"))
+	}
+	return true
+}
 
 // handBurst is the number of calls that a person may make at once.
 const handBurst = 8
 
 // handRate is the rate of calls that a person makes by hand.
 var handRate = limit.PerSecond(2, handBurst)
+
+// checkOverload sets the call's priority, and sheds the call if the worker is overloaded. Calls of a player who is in play are not shed,
+// up to handRate. Without that bound, everybody who enters a show could flood it.
+func (a *admission) checkOverload() bool {
+	if !a.isNew {
+		return true
+	}
+
+	p := a.player
+	p.local.priority = 0
+	isHeavy := !p.session.callBucket.Take(a.worker.Now().UnixNano(), handRate)
+	if isHeavy {
+		p.local.priority = envelope.FlagHeavy
+	}
+	if !a.worker.IsOverloaded(isHeavy) {
+		return true
+	}
+
+	p.markIfUrgent(a.worker, string(a.call.Topic))
+	if p.local.priority.Has(envelope.FlagUrgent) {
+		return true
+	}
+	p.deps.Metrics.Overloads.Inc()
+	return a.reject(entity.Overloaded)
+}
 
 // markIfUrgent gives the call being handled envelope.FlagUrgent, if it has earned it.
 func (p *Entity) markIfUrgent(w *shard.Worker, topic string) {
@@ -27,34 +123,174 @@ func (p *Entity) markIfUrgent(w *shard.Worker, topic string) {
 	}
 }
 
-// refuseCallIfOverloaded answers busy, or drops a cast.
-func (p *Entity) refuseCallIfOverloaded(w *shard.Worker, c *protocol.Call) (isRefused bool) {
-	p.local.priority = 0
-	isHeavy := !p.session.callBucket.Take(w.Now().UnixNano(), handRate)
-	if isHeavy {
-		p.local.priority = envelope.FlagHeavy
+// checkTokenScope rejects a call that is outside the token's topics.
+func (a *admission) checkTokenScope() bool {
+	s := a.player.session
+	if s.identity.Topics == "" || s.identity.AllowsTopic(string(a.call.Topic)) {
+		return true
 	}
-	if !w.IsOverloaded(isHeavy) {
-		return false
+	a.player.AuditScopeRefusal(a.player.Name(), s.role, a.call)
+	return a.reject(part.Failed(protocol.CodeForbidden, -1, "your token is only for "+s.identity.Topics))
+}
+
+// checkGuestAccess rejects an event that the game does not offer to guests.
+func (a *admission) checkGuestAccess() bool {
+	p := a.player
+	if p.session.role != part.GuestRole {
+		return true
 	}
 
-	p.markIfUrgent(w, string(c.Topic))
-	if p.local.priority.Has(envelope.FlagUrgent) {
-		return false
+	name, _, _ := protocol.SplitTopic(a.call.Topic)
+	g := p.deps.Games[string(name)]
+	if g == nil || isOpenToGuests(g, p.internEventName(a.call.Event)) { // without a game the call is not_found, as for everybody
+		return true
 	}
-	p.deps.Metrics.Overloads.Inc()
-	p.completeClientCall(c.Ref, &entity.Overloaded, false)
+	return a.reject(part.Failed(protocol.CodeForbidden, -1,
+		fmt.Sprintf("guests may not send %.64q. To allow it, add it to the field Guests of the game.Game %q", a.call.Event, g.Name)))
+}
+
+// checkVetoPause rejects a call that ignores the retry delay of a memory veto. To run and undo its handler would cost as much CPU time as
+// the call itself. The player's other rooms are not affected.
+func (a *admission) checkVetoPause() bool {
+	p := a.player
+	f := p.footprint
+	if f == nil || !a.worker.Now().Before(f.vetoedUntil) || p.local.stateTopic != "" {
+		return true
+	}
+
+	isOtherRoom := string(a.call.Topic) != f.vetoedTopic && p.session.isMemberOf(string(a.call.Topic))
+	if isOtherRoom || string(a.call.Event) == leaveEvent {
+		return true
+	}
+	p.deps.Memory.CountRefusal()
+	return a.reject(part.Failed(protocol.CodeBusy, f.vetoedUntil.Sub(a.worker.Now()), entity.HoldsTooMuch.Text))
+}
+
+// checkTopicMemory rejects a new topic while the player is over the memory budget. A topic's part takes memory even if its handler only
+// reads, or is undone.
+func (a *admission) checkTopicMemory() bool {
+	p := a.player
+	if !p.isRefusedByBudget(a.worker.Now()) && !p.hoardsMemberships() {
+		return true
+	}
+
+	topic := string(a.call.Topic)
+	if !hasID(topic) || p.findPart(topic) != nil || p.session.isMemberOf(topic) {
+		return true
+	}
+	p.deps.Memory.CountRefusal()
+	return a.reject(entity.HoldsTooMuch)
+}
+
+// resolveTarget finds or creates the topic's part. It rejects a call that neither a part nor a room can handle.
+func (a *admission) resolveTarget() bool {
+	p := a.player
+	pt, g, reply := p.findOrCreatePart(a.call.Topic)
+	if reply != nil {
+		return a.reject(*reply)
+	}
+
+	a.part = pt
+	a.event = p.internEventName(a.call.Event)
+	if pt == nil && (g.Room == nil || strings.HasPrefix(a.event, ".")) { // such events come only from player parts
+		return a.reject(noEvent)
+	}
+
+	isViewEvent := a.event == joinEvent || a.event == leaveEvent || a.event == delta.Event
+	a.isForOwnView = isViewEvent && pt != nil && p.local.stateTopic == "" && hasOwnView(pt)
 	return true
 }
 
-// refuseLoginIfOverloaded sends a client away that has no session to resume.
-func (p *Entity) refuseLoginIfOverloaded(w *shard.Worker, hello *envelope.Envelope) (isRefused bool) {
-	if p.session != nil || hello.Session != "" || !w.IsOverloaded(false) {
-		return false
+// checkJoinLimit rejects a join if the player occupies too many rooms. Those that the player has just left count too.
+// Otherwise a client that joins and leaves at its full rate would keep 300 more rooms in memory.
+//
+// Joins and leaves that the rooms have not answered yet count as done. So the limit also holds for calls that come in one write.
+func (a *admission) checkJoinLimit() bool {
+	if a.event != joinEvent || a.isForOwnView {
+		return true
 	}
-	p.deps.Metrics.Overloads.Inc()
-	retry := entity.Overloaded.Retry + sched.Jitter(time.Second) // so that a crowd does not come back at once
-	goaway := protocol.Goaway{Code: protocol.CodeBusy, Reason: entity.Overloaded.Text, RetryMS: retry.Milliseconds()}
-	p.sendToConn(p.gatewayOf(hello), hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
+
+	p := a.player
+	now := a.worker.Now()
+	topic := string(a.call.Topic)
+	p.recentlyLeft = slices.DeleteFunc(p.recentlyLeft, func(l leftTopic) bool {
+		return !l.expiresAt.After(now) || p.session.isMemberOf(l.topic)
+	})
+	joining, leaving := p.session.pendingJoinsAndLeaves()
+	if p.session.isMemberOf(topic) || slices.Contains(joining, topic) {
+		return true
+	}
+
+	occupied := len(p.session.topics) + len(joining)
+	wait := leftTopicTTL
+	if occupied-len(leaving) >= maxTopics {
+		return a.reject(tooManyTopics)
+	}
+
+	for _, l := range p.recentlyLeft {
+		if l.topic == topic {
+			return true
+		}
+		if !slices.Contains(joining, l.topic) {
+			occupied++
+			wait = min(wait, l.expiresAt.Sub(now))
+		}
+	}
+
+	if occupied >= maxTopics {
+		return a.reject(part.Failed(protocol.CodeBusy, wait, "you were in 128 topics within 10 s: wait before you join another"))
+	}
+	if a.call.Ref == 0 { // a cast is no open call, so nothing else would count its room
+		p.rememberLeftTopic(now, topic)
+	}
 	return true
+}
+
+// checkLobbyTopic rejects a call to a part whose topic only a lobby may open, unless the player is a member or has state there. Otherwise
+// a client would get a new wallet for each id that it invents.
+func (a *admission) checkLobbyTopic() bool {
+	pt := a.part
+	if pt == nil || a.event == joinEvent || a.isForOwnView {
+		return true
+	}
+
+	s := a.player.session
+	mayBeInvented := !pt.HasSnapshot && !s.isMemberOf(pt.Topic) && pt.RoomCaps().OpenedByLobby
+	if !mayBeInvented || !pt.Caps.API.Handles(a.event) {
+		return true
+	}
+	if joining, _ := s.pendingJoinsAndLeaves(); slices.Contains(joining, pt.Topic) {
+		return a.reject(part.Failed(protocol.CodeBusy, 50*time.Millisecond, "the room has not answered your join yet"))
+	}
+	return a.reject(part.Failed(protocol.CodeNotFound, -1, "you are in no such room: join one that the lobby has opened"))
+}
+
+// checkRoomMemory applies the memory budget to a call that goes straight to a room. host.Veto does so for one that a part forwards.
+func (a *admission) checkRoomMemory() bool {
+	if a.part != nil {
+		return true
+	}
+	if reply := a.player.vetoCallToRoom(a.worker.Now(), string(a.call.Topic), a.event); reply != nil {
+		return a.reject(*reply)
+	}
+	return true
+}
+
+// admitLogin decides whether a HELLO may begin or resume a session. An overloaded worker rejects only new sessions. Under memory pressure
+// a session that hoards memberships cannot resume either: it expires unless the memory recovers, and that frees its rooms.
+func (p *Entity) admitLogin(w *shard.Worker, hello *envelope.Envelope) (rejection protocol.Goaway, ok bool) {
+	if p.session == nil && hello.Session == "" && w.IsOverloaded(false) {
+		p.deps.Metrics.Overloads.Inc()
+		delay := entity.Overloaded.Retry + sched.Jitter(time.Second) // so that a crowd does not come back at once
+		return protocol.Goaway{Code: protocol.CodeBusy, Reason: entity.Overloaded.Text, RetryMS: delay.Milliseconds()}, false
+	}
+
+	isOverBudget := p.session == nil && !entity.IsPrivileged(hello.Role) && p.deps.Memory.RefusesAddress(hello.Identity().Network)
+	isNewResume := p.session != nil && hello.Session != "" && !p.isFromSessionConn(hello)
+	if isOverBudget || isNewResume && p.deps.Memory.IsRefusing() && p.hoardsMemberships() {
+		p.deps.Memory.CountRefusal()
+		return protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the server is short of memory, and your address holds much of it",
+			RetryMS: envelope.RetryMS(entity.HoldsTooMuch)}, false
+	}
+	return protocol.Goaway{}, true
 }

@@ -14,7 +14,6 @@ import (
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 	"gamed/protocol"
-	"gamed/protocol/delta"
 )
 
 // openCall is a call of the client that was begun and has no answer yet.
@@ -118,19 +117,8 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 			return
 		}
 		s.replies.raiseHighestRef(ref)
-		if a := p.Refusal(); a != nil {
-			s.replies.allowRetry(ref)
-			p.refuseBypassingOutbox(ref, a)
-			return
-		}
-		if len(s.openCalls) >= MaxOpenCalls {
-			p.failClientCall(ref, protocol.CodeBusy, 100*time.Millisecond, "64 calls are open")
-			return
-		}
 	}
-	if !p.refuseCallIfOverloaded(w, c) {
-		p.dispatchCall(w, c)
-	}
+	p.dispatchCall(w, c, true)
 }
 
 // chooseBarrier lets a call wait for the store only if its own part has to, whatever came before it in the same read.
@@ -191,53 +179,25 @@ func (p *Entity) handleIfDuplicateCall(c *protocol.Call) (isHandled bool) {
 	return true
 }
 
-// dispatchCall lets the topic's game part or room handle a call.
-func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
+// dispatchCall admits a call, and passes it to the topic's part or room. For isNew see [admission].
+func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call, isNew bool) {
+	a := admission{player: p, worker: w, call: c, isNew: isNew}
+	switch {
+	case !a.admit():
+		a.sendRejection()
+	case a.isForOwnView:
+		p.handleViewCall(c.Ref, a.part.Topic, a.event)
+	case a.part == nil:
+		p.forwardToRoom(w, c.Ref, string(c.Topic), a.event, c.Payload)
+	default:
+		p.callPart(w, c, a.part, a.event)
+	}
+}
+
+// callPart runs the handler of an admitted call, and executes its outcome.
+func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, event string) {
 	s := p.session
 	ref := c.Ref
-	if s.isRestricted() && p.refuseIfNotAllowed(c) || p.refuseIfJustVetoed(w.Now(), c) {
-		return
-	}
-
-	if refusal := p.vetoNewTopic(w.Now(), c.Topic); refusal != nil {
-		p.completeClientCall(ref, refusal, false)
-		return
-	}
-
-	pt, g, refusal := p.findOrCreatePart(c.Topic)
-	if refusal != nil {
-		p.completeClientCall(ref, refusal, false)
-		return
-	}
-
-	event := p.internEventName(c.Event)
-	isViewEvent := event == joinEvent || event == leaveEvent || event == delta.Event
-	if isViewEvent && pt != nil && p.local.stateTopic == "" && hasOwnView(pt) {
-		p.handleViewCall(ref, pt.Topic, event)
-		return
-	}
-	if event == joinEvent && p.refuseJoinIfOverLimit(w.Now(), ref, string(c.Topic)) {
-		return
-	}
-
-	if pt != nil && event != joinEvent && p.mayBeInvented(pt) && pt.Caps.API.Handles(event) {
-		p.refuseCallBeforeJoin(ref, pt.Topic)
-		return
-	}
-
-	if pt == nil {
-		if g.Room == nil || strings.HasPrefix(event, ".") { // such events come only from player parts
-			p.failClientCall(ref, protocol.CodeNotFound, -1, "no such event")
-			return
-		}
-		if refusal := p.vetoCallToRoom(w.Now(), string(c.Topic), event); refusal != nil {
-			p.completeClientCall(ref, refusal, false)
-			return
-		}
-		p.forwardToRoom(w, ref, string(c.Topic), event, c.Payload)
-		return
-	}
-
 	needsRoomSnapshot := pt.IsSetBack && event != joinEvent
 	if needsRoomSnapshot || len(s.openCalls) > 0 && p.isAwaitingRoomSnapshot(pt.Topic) {
 		p.parkCallUntilRoomSnapshot(w, c)
@@ -261,8 +221,8 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 	out := p.Call(w, pt)
 	p.pauseIfVetoed(w.Now(), pt, &out.Answer)
 	switch {
-	case out.Forward && g.Room == nil:
-		p.failClientCall(ref, protocol.CodeNotFound, -1, "no such event")
+	case out.Forward && pt.Game().Room == nil:
+		p.completeClientCall(ref, &noEvent, false)
 	case out.CatchUp:
 		p.parkCallUntilRoomSnapshot(w, c)
 	case out.Rewritten != nil:
@@ -286,20 +246,6 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call) {
 		s.history.add(ref, pt.Topic, event)
 	}
 	p.Execute(w, pt, out)
-}
-
-// mayBeInvented reports whether only a lobby opens a part's topic, and nothing shows that it has. Its handlers must not run then.
-// Otherwise a client would get a new wallet for each id that it invents.
-func (p *Entity) mayBeInvented(pt *entity.Part) bool {
-	return !pt.HasSnapshot && !p.session.isMemberOf(pt.Topic) && pt.RoomCaps().OpenedByLobby
-}
-
-func (p *Entity) refuseCallBeforeJoin(ref uint64, topic string) {
-	if joining, _ := p.session.pendingJoinsAndLeaves(); slices.Contains(joining, topic) {
-		p.failClientCall(ref, protocol.CodeBusy, 50*time.Millisecond, "the room has not answered your join yet")
-		return
-	}
-	p.failClientCall(ref, protocol.CodeNotFound, -1, "you are in no such room: join one that the lobby has opened")
 }
 
 // fingerprintOf hashes a call, to recognize it when it comes again.
@@ -327,6 +273,7 @@ func (p *Entity) refuseWithoutCaching(ref uint64, a part.Answer) {
 var (
 	noTopic      = part.Failed(protocol.CodeNotFound, -1, "no such topic")
 	noGame       = part.Failed(protocol.CodeNotFound, -1, "no such game")
+	noEvent      = part.Failed(protocol.CodeNotFound, -1, "no such event")
 	noPart       = part.Failed(protocol.CodeNotFound, -1, "the game has no player part")
 	tooManyParts = part.Failed(protocol.CodeBusy, time.Second, "you are in too many topics")
 )

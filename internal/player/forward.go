@@ -137,7 +137,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 			p.local.call = *o.forwarded.blockedCall
 			p.local.callAge = o.forwarded.ageAt(w.Now())
 			p.local.hasCaughtUp = true
-			p.dispatchCall(w, &p.local.call)
+			p.dispatchCall(w, &p.local.call, false)
 			return
 		}
 		if a.Code.Class() == protocol.ClassRetry { // the client retries soon, and the part must not validate that call by what it knew before

@@ -6,10 +6,8 @@ import (
 
 	"gamed/internal/budget"
 	"gamed/internal/entity"
-	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/protocol"
 )
 
 // This file says how much memory a player holds, and what the player may not do while the budget refuses it. A refused player can still
@@ -33,7 +31,7 @@ const touchHalfLife = time.Minute
 type footprint struct {
 	touchedBytes int
 	halvedAt     time.Time
-	vetoedUntil  time.Time // see refuseIfJustVetoed
+	vetoedUntil  time.Time // see admission.checkVetoPause
 	vetoedTopic  string
 	lastAddress  netip.Addr // of the last session
 }
@@ -130,21 +128,6 @@ func (p *Entity) hoardsMemberships() bool {
 	return p.deps.Memory.Level() >= budget.Tight && p.deps.Memory.IsLargeAddress(s.identity.Network)
 }
 
-// vetoNewTopic returns the answer if the client may not name a further topic now, and otherwise nil. A topic's part takes memory even if
-// its handler only reads, or is undone.
-func (p *Entity) vetoNewTopic(now time.Time, name []byte) *part.Answer {
-	if !p.isRefusedByBudget(now) && !p.hoardsMemberships() {
-		return nil
-	}
-
-	topic := string(name)
-	if !hasID(topic) || p.findPart(topic) != nil || p.session.isMemberOf(topic) {
-		return nil
-	}
-	p.deps.Memory.CountRefusal()
-	return &entity.HoldsTooMuch
-}
-
 // vetoCallToRoom returns the answer if the client may not call a room now, and otherwise nil. The room does not know who is refused, so
 // the player decides. A refused player plays on in its rooms as long as it holds little there.
 func (p *Entity) vetoCallToRoom(now time.Time, topic, event string) *part.Answer {
@@ -211,24 +194,6 @@ func (p *Entity) pauseIfVetoed(now time.Time, pt *entity.Part, answer *part.Answ
 	}
 }
 
-// refuseIfJustVetoed refuses a call that comes before the time that a veto has told the client to wait. To run and undo its handler would
-// cost as much processor time as the call itself. The player's other rooms are not affected.
-func (p *Entity) refuseIfJustVetoed(now time.Time, c *protocol.Call) (isRefused bool) {
-	f := p.footprint
-	if f == nil || !now.Before(f.vetoedUntil) || p.local.stateTopic != "" {
-		return false
-	}
-
-	isOtherRoom := string(c.Topic) != f.vetoedTopic && p.session.isMemberOf(string(c.Topic))
-	if isOtherRoom || string(c.Event) == "leave" {
-		return false
-	}
-
-	p.deps.Memory.CountRefusal()
-	p.failClientCall(c.Ref, protocol.CodeBusy, f.vetoedUntil.Sub(now), entity.HoldsTooMuch.Text)
-	return true
-}
-
 // countMessagesToOthers counts the effects that take memory outside the entity.
 func countMessagesToOthers(out *part.Outcome) (messages, payloadBytes int) {
 	for i := range out.Effects {
@@ -240,20 +205,4 @@ func countMessagesToOthers(out *part.Outcome) (messages, payloadBytes int) {
 		}
 	}
 	return messages, payloadBytes
-}
-
-// rejectIfAddressHoldsTooMuch refuses a HELLO that would begin another session for an address that the budget refuses, or resume a hoard
-// of memberships. Such a session expires unless the memory recovers, and that frees its rooms.
-func (p *Entity) rejectIfAddressHoldsTooMuch(e *envelope.Envelope) (isRejected bool) {
-	isRefusedLogin := p.session == nil && !entity.IsPrivileged(e.Role) && p.deps.Memory.RefusesAddress(e.Identity().Network)
-	isNewResume := p.session != nil && e.Session != "" && !p.isFromSessionConn(e)
-	isRefusedResume := isNewResume && p.deps.Memory.IsRefusing() && p.hoardsMemberships()
-	if !isRefusedLogin && !isRefusedResume {
-		return false
-	}
-
-	p.deps.Memory.CountRefusal()
-	p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeUnavailable,
-		Reason: "the server is short of memory, and your address holds much of it", RetryMS: envelope.RetryMS(entity.HoldsTooMuch)}))
-	return true
 }

@@ -90,7 +90,7 @@ const (
 	maxParts = 256 // game parts in memory, each for one topic
 	// beyond so many topics, a room in which the player is alone keeps a short history; see envelope.FlagManyTopics
 	fewTopics     = 4
-	maxTopics     = 128             // topics whose room has the session as a member; see also refuseJoinIfOverLimit
+	maxTopics     = 128             // topics whose room has the session as a member; see also admission.checkJoinLimit
 	resumeTimeout = 5 * time.Second // how long a resume tries rooms that are busy or cannot be reached
 )
 

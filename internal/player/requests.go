@@ -94,7 +94,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 		}
 	case e.Flags.Has(envelope.FlagJoined):
 		isOnOldSocket = e.Conn != 0 && !p.session.isMemberOf(e.FromTopic) && !p.isFromSessionConn(e)
-		// a room can take a player in by any event, which refuseJoinIfOverLimit cannot foresee
+		// a room can take a player in by any event, which admission.checkJoinLimit cannot foresee
 		p.addMembership(w, e.FromTopic, e.Notice)
 		if !p.session.isMemberOf(e.FromTopic) {
 			a = tooManyTopics

@@ -81,7 +81,8 @@ func (s *session) isMemberOf(topic string) bool { return s != nil && slices.Cont
 // handleHello begins a session, or resumes the one that the client names.
 func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	h, _ := protocol.ParseHello(e.Payload) // the gateway made it. If it is damaged, the client simply named nothing
-	if p.refuseLoginIfOverloaded(w, e) || p.rejectIfAddressHoldsTooMuch(e) {
+	if rejection, ok := p.admitLogin(w, e); !ok {
+		p.sendToConn(p.gatewayOf(e), e.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, rejection))
 		return
 	}
 	if p.rejectIfSupersededLogin(e) || p.rejectIfOutdatedHello(e, &h) || p.deferHelloIfUnconfirmed(w, e, &h) {

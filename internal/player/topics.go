@@ -26,46 +26,6 @@ type leftTopic struct {
 // tooManyTopics answers a join beyond maxTopics.
 var tooManyTopics = part.Failed(protocol.CodeForbidden, -1, "you are in 128 topics: leave one first")
 
-// refuseJoinIfOverLimit answers a join with an error if the player occupies too many rooms. Those that the player has just left count too.
-// Otherwise a client that joins and leaves at its full rate would keep 300 more rooms in memory.
-//
-// Joins and leaves that the rooms have not answered yet count as done. So the limit also holds for calls that come in one write.
-func (p *Entity) refuseJoinIfOverLimit(now time.Time, ref uint64, topic string) bool {
-	p.recentlyLeft = slices.DeleteFunc(p.recentlyLeft, func(l leftTopic) bool {
-		return !l.expiresAt.After(now) || p.session.isMemberOf(l.topic)
-	})
-	joining, leaving := p.session.pendingJoinsAndLeaves()
-	if p.session.isMemberOf(topic) || slices.Contains(joining, topic) {
-		return false
-	}
-
-	occupied := len(p.session.topics) + len(joining)
-	wait := leftTopicTTL
-	if occupied-len(leaving) >= maxTopics {
-		p.completeClientCall(ref, &tooManyTopics, false)
-		return true
-	}
-
-	for _, l := range p.recentlyLeft {
-		if l.topic == topic {
-			return false
-		}
-		if !slices.Contains(joining, l.topic) {
-			occupied++
-			wait = min(wait, l.expiresAt.Sub(now))
-		}
-	}
-
-	if occupied >= maxTopics {
-		p.failClientCall(ref, protocol.CodeBusy, wait, "you were in 128 topics within 10 s: wait before you join another")
-		return true
-	}
-	if ref == 0 { // a cast is no open call, so nothing else would count its room
-		p.rememberLeftTopic(now, topic)
-	}
-	return false
-}
-
 // pendingJoinsAndLeaves returns the topics that the session enters with its open calls, and those that it has left after them.
 func (s *session) pendingJoinsAndLeaves() (joining, leaving []string) {
 	for i := range s.openCalls {

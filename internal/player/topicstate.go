@@ -83,7 +83,7 @@ func (p *Entity) requestTopicState(w *shard.Worker, topic string) {
 	p.session.internalRefs++
 	p.local.stateTopic = topic
 	p.dispatchCall(w, &protocol.Call{Ref: stateRefBase + p.session.internalRefs, Topic: []byte(topic), Event: []byte(joinEvent),
-		Payload: part.EmptyMap})
+		Payload: part.EmptyMap}, false)
 	p.local.stateTopic = ""
 }
 

@@ -25,6 +25,19 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 
+	if !r.admit(w, e, wasRemoved) {
+		return
+	}
+	if r.views.isSynced && e.Flags.Has(envelope.FlagClient) && e.Event == delta.Event {
+		r.sendReply(e, r.handleFullViewRequest(e), 0)
+		return
+	}
+	r.executeAndAnswerCall(w, e)
+}
+
+// admit runs the checks that precede a room's handler. If one fails, it sends the rejection and returns false. A client's call has already
+// passed the admission of its player.
+func (r *Entity) admit(w *shard.Worker, e *envelope.Envelope, wasRemoved bool) bool {
 	refusal := r.QuarantineRefusal(w)
 	switch {
 	case r.game == nil:
@@ -41,18 +54,14 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 	}
 	if refusal != nil {
 		r.sendReply(e, *refusal, 0)
-		return
+		return false
 	}
 
 	if r.IsBusy() {
 		r.refuseAsBusy(e)
-		return
+		return false
 	}
-	if r.views.isSynced && e.Flags.Has(envelope.FlagClient) && e.Event == delta.Event {
-		r.sendReply(e, r.handleFullViewRequest(e), 0)
-		return
-	}
-	r.executeAndAnswerCall(w, e)
+	return true
 }
 
 func (r *Entity) executeAndAnswerCall(w *shard.Worker, e *envelope.Envelope) {
