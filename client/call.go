@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"gamed/internal/limit"
+	"gamed/internal/sched"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )
@@ -350,7 +350,7 @@ func (c *Client) retryOrFailCall(call *Pending, refusal *Error) {
 		c.limiter.exhaustBurst(now)
 	}
 	call.refusal = refusal
-	call.retryAt = now.Add(refusal.Retry + rand.N(refusal.Retry/4+time.Millisecond))
+	call.retryAt = now.Add(refusal.Retry + sched.Jitter(refusal.Retry/4+time.Millisecond))
 	mayRetry := refusal.HasRetry && refusal.Code != protocol.CodeInternal && !c.opts.NoRetry
 	if !mayRetry || call.isDone || !call.retryAt.Before(call.deadline) {
 		c.dequeueAndCompleteCall(call, nil, refusal)

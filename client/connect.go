@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"os"
 	"sync"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
-
+	"gamed/internal/retry"
+	"gamed/internal/sched"
 	"gamed/internal/wait"
 	"gamed/protocol"
 )
@@ -23,12 +22,23 @@ const (
 	defaultHeartbeat    = 15 * time.Second
 )
 
+// reconnectDelay is the exponential backoff between connection attempts.
+type reconnectDelay struct {
+	backoff retry.Backoff
+	last    time.Duration
+}
+
+// next returns the next delay. Its upper half is random, so that clients do not all reconnect at the same moment.
+func (d *reconnectDelay) next() time.Duration {
+	d.last = d.backoff.Next(d.last)
+	return d.last/2 + sched.Jitter(d.last/2+1)
+}
+
+func (d *reconnectDelay) reset() { d.last = 0 }
+
 // run is the client's main loop: connect, serve until the connection ends, pause, repeat. It returns why the client ends.
 func (c *Client) run() error {
-	// The pause doubles after each failure. Its upper half is random, so that clients do not all reconnect at the same moment.
-	middle := func(d time.Duration) time.Duration { return d - d/4 }
-	pause := &backoff.ExponentialBackOff{InitialInterval: middle(c.opts.BackoffMin), MaxInterval: middle(c.opts.BackoffMax),
-		Multiplier: 2, RandomizationFactor: 1.0 / 3}
+	pause := &reconnectDelay{backoff: retry.Backoff{Min: c.opts.BackoffMin, Max: c.opts.BackoffMax}}
 	wasSilent := false
 	for {
 		l, err := c.connectWithRetry(pause, wasSilent)
@@ -45,9 +55,9 @@ func (c *Client) run() error {
 
 		// One busy topic can end a slow connection every few seconds. Growing pauses would delay all other topics.
 		if code, _ := CodeOf(err); code == protocol.CodeSlowConsumer || time.Since(l.connectedAt) > c.opts.BackoffMax {
-			pause.Reset()
+			pause.reset()
 		}
-		if !wait.Sleep(c.ctx, max(pause.NextBackOff(), goawayRetryDelay(err))) {
+		if !wait.Sleep(c.ctx, max(pause.next(), goawayRetryDelay(err))) {
 			return ErrClosed
 		}
 	}
@@ -55,7 +65,7 @@ func (c *Client) run() error {
 
 // connectWithRetry tries the addresses of one pass, then pauses and tries again, until a node accepts the player. It returns an error only
 // when trying again is useless. wasSilent says that the last connection ended because its node did not answer.
-func (c *Client) connectWithRetry(pause backoff.BackOff, wasSilent bool) (*link, error) {
+func (c *Client) connectWithRetry(pause *reconnectDelay, wasSilent bool) (*link, error) {
 	for ; ; wasSilent = false {
 		var requestedDelay time.Duration
 		for addr := range c.book.dialCandidates(wasSilent) {
@@ -79,7 +89,7 @@ func (c *Client) connectWithRetry(pause backoff.BackOff, wasSilent bool) (*link,
 			c.callbacks.enqueueOrDrop(queuedCallback{deliver: bindCallback(c.opts.OnError, err).deliver, isError: true})
 		}
 
-		if !wait.Sleep(c.ctx, max(pause.NextBackOff(), requestedDelay)) {
+		if !wait.Sleep(c.ctx, max(pause.next(), requestedDelay)) {
 			return nil, ErrClosed
 		}
 	}
@@ -91,7 +101,7 @@ func goawayRetryDelay(err error) time.Duration {
 	if !ok || g.Retry <= 0 {
 		return 0
 	}
-	return g.Retry + rand.N(g.Retry/4+1)
+	return g.Retry + sched.Jitter(g.Retry/4+1)
 }
 
 // dialAndLogin connects to one address and logs in there.

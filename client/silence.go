@@ -3,6 +3,8 @@ package client
 import (
 	"errors"
 	"time"
+
+	"gamed/internal/retry"
 )
 
 var errSilent = errors.New("server is silent, and does not answer a ping")
@@ -69,7 +71,8 @@ func (c *Client) firstFrameDeadline() time.Time {
 	if !c.wasInPlay {
 		return time.Time{}
 	}
-	return time.Now().Add(firstFrameTimeout << min(c.silentAttempts, 8))
+	backoff := retry.Backoff{Min: firstFrameTimeout, Max: 256 * firstFrameTimeout}
+	return time.Now().Add(backoff.Delay(c.silentAttempts))
 }
 
 // earlierDeadline returns the earlier of two deadlines. optional is zero if there is none.

@@ -12,13 +12,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
 	"github.com/spf13/cobra"
 
 	"gamed/internal/admin"
 	"gamed/internal/config/textfile"
 	"gamed/internal/logging"
 	"gamed/internal/store/archive"
+	"gamed/internal/wait"
 )
 
 // A backup that fails, because a node has died or partitions have moved, begins again after a pause.
@@ -226,25 +226,26 @@ func (p *backupPipe) rewind() error {
 }
 
 func (a *adminClient) downloadBackup(ctx context.Context, sink backupSink) (archive.Summary, error) {
-	attempt := func() (archive.Summary, error) {
-		summary, err := a.downloadBackupOnce(ctx, sink)
+	for attempt := 1; ; attempt++ {
+		summary, mayRetry, err := a.downloadBackupOnce(ctx, sink)
 		if err == nil {
 			return summary, nil
 		}
 		if notRewound := sink.rewind(); notRewound != nil {
-			return summary, backoff.Permanent(fmt.Errorf("%s; %w", Printable(err.Error()), notRewound))
+			return summary, fmt.Errorf("%s; %w", Printable(err.Error()), notRewound)
 		}
-		return summary, err
-	}
+		if !mayRetry || attempt == maxBackupAttempts || ctx.Err() != nil {
+			return summary, err
+		}
 
-	return backoff.Retry(ctx, attempt, backoff.WithBackOff(backoff.NewConstantBackOff(backupRetryDelay)),
-		backoff.WithMaxTries(maxBackupAttempts), backoff.WithMaxElapsedTime(0),
-		backoff.WithNotify(func(err error, _ time.Duration) {
-			fmt.Fprintln(a.env.Stderr, "beginning again:", Printable(err.Error()))
-		}))
+		fmt.Fprintln(a.env.Stderr, "beginning again:", Printable(err.Error()))
+		if !wait.Sleep(ctx, backupRetryDelay) {
+			return summary, context.Cause(ctx)
+		}
+	}
 }
 
-func (a *adminClient) downloadBackupOnce(ctx context.Context, to io.Writer) (s archive.Summary, err error) {
+func (a *adminClient) downloadBackupOnce(ctx context.Context, to io.Writer) (s archive.Summary, mayRetry bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -253,10 +254,10 @@ func (a *adminClient) downloadBackupOnce(ctx context.Context, to io.Writer) (s a
 
 	body, err := a.Backup(ctx)
 	if refusal, ok := errors.AsType[*admin.StatusError](err); ok && refusal.Status == http.StatusServiceUnavailable {
-		return s, err
+		return s, true, err
 	}
 	if err != nil {
-		return s, backoff.Permanent(err)
+		return s, false, err
 	}
 	defer body.Close()
 
@@ -268,9 +269,9 @@ func (a *adminClient) downloadBackupOnce(ctx context.Context, to io.Writer) (s a
 		return nil
 	})
 	if out.err != nil {
-		return s, backoff.Permanent(out.err)
+		return s, false, out.err
 	}
-	return s, err
+	return s, true, err
 }
 
 // errorRecorder remembers that a write has failed. A reader behind io.TeeReader may take that for the end of its input.

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"time"
 
+	"gamed/internal/retry"
 	"gamed/internal/wait"
 )
 
@@ -49,7 +50,7 @@ func (s *Server) acceptLoop(ctx context.Context) error {
 			s.log.Warn("cannot accept connections for now", "err", err)
 		}
 
-		pause = min(max(2*pause, acceptPauseMin), acceptPauseMax)
+		pause = retry.Backoff{Min: acceptPauseMin, Max: acceptPauseMax}.Next(pause)
 		if !wait.Sleep(ctx, pause) {
 			return nil
 		}

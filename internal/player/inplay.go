@@ -17,7 +17,7 @@ import (
 // sent even without frames.
 func (p *Entity) inPlayFlag(w *shard.Worker) (flag envelope.Flags, isNews bool) {
 	s := p.session
-	if s.resume != nil || !s.offsetQueryAt.IsZero() { // the socket is not ready, or may be gone
+	if s.resume != nil || s.offsetQuery.IsSet() { // the socket is not ready, or may be gone
 		return 0, false
 	}
 

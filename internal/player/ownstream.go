@@ -33,7 +33,7 @@ func (p *Entity) pushToOwnStream(event string, payload part.Payload) {
 
 // canTakePushes reports whether the session has a socket that has got WELCOME, and whose position in the own stream is known.
 func (s *session) canTakePushes() bool {
-	return s.conn != 0 && s.resume == nil && s.offsetQueryAt.IsZero()
+	return s.conn != 0 && s.resume == nil && !s.offsetQuery.IsSet()
 }
 
 // bufferOwnPushesForClient sends the newest pushes of the own stream to the connection.
@@ -99,7 +99,7 @@ func (p *Entity) repeatUnseenEndings(lostSession string, seen []protocol.Seen) {
 // answer.
 func (p *Entity) askGatewayForPushOffset(now time.Time) {
 	s := p.session
-	s.offsetQueryAt = now.Add(offsetQueryInterval)
+	s.offsetQuery.Set(now.Add(offsetQueryInterval))
 	p.Outbox.ToNode(s.node, new(envelope.NewAskSeen(p.Key, s.conn)))
 }
 
@@ -128,11 +128,11 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	if missed { // the gateway is asked again, in case this message is lost
 		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil,
 			protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "pushes were lost on the way: resume to be told so", RetryMS: 0}))
-		s.offsetQueryAt = w.Now().Add(offsetQueryInterval)
+		s.offsetQuery.Set(w.Now().Add(offsetQueryInterval))
 		return
 	}
 
-	s.offsetQueryAt = time.Time{}
+	s.offsetQuery.Stop()
 	s.scheduleFullViews()
 	s.isGatewayInPlay = false // that message may be lost too
 	p.bufferOwnPushesForClient(frames)
@@ -141,9 +141,9 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 // HandleUnsentPushes handles pushes that could not be sent to the gateway of this connection. The gateway is asked what its socket has, and
 // gets the rest then.
 func (p *Entity) HandleUnsentPushes(w *shard.Worker, conn uint64) {
-	if s := p.session; s != nil && s.conn == conn && s.resume == nil && s.offsetQueryAt.IsZero() {
-		s.offsetQueryAt = w.Now().Add(offsetQueryInterval)
-		w.WakeAt(s.offsetQueryAt)
+	if s := p.session; s != nil && s.conn == conn && s.resume == nil && !s.offsetQuery.IsSet() {
+		s.offsetQuery.Set(w.Now().Add(offsetQueryInterval))
+		s.offsetQuery.Schedule(w)
 	}
 }
 

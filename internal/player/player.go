@@ -183,7 +183,7 @@ func (p *Entity) Wake(w *shard.Worker) {
 	now := w.Now()
 	p.RunDue(w)
 	p.handleSessionTimeouts(w)
-	if s := p.session; s != nil && !s.offsetQueryAt.IsZero() && !s.offsetQueryAt.After(now) {
+	if s := p.session; s != nil && s.offsetQuery.IsDue(now) {
 		p.askGatewayForPushOffset(now)
 	}
 	p.finishMessage(w)
@@ -222,8 +222,8 @@ func (p *Entity) finishMessage(w *shard.Worker) {
 		p.local.out = nil
 		p.local.outEnvelope.Payload = nil
 	}
-	if p.session != nil && !p.session.offsetQueryAt.IsZero() {
-		w.WakeAt(p.session.offsetQueryAt)
+	if p.session != nil {
+		p.session.offsetQuery.Schedule(w)
 	}
 	if at, ok := p.nextSessionDeadline(); ok {
 		w.WakeAt(at)

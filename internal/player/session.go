@@ -12,6 +12,7 @@ import (
 	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/internal/replica"
+	"gamed/internal/retry"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -46,7 +47,7 @@ type session struct {
 	urgentBucket     limit.Bucket   // counts the urgent calls against handRate
 	startTerm        uint64         // see isSetBack
 	resume           *pendingResume // set while rooms still have to say what the client missed
-	offsetQueryAt    time.Time      // set while the gateway has not said which pushes of the own stream the socket has: when to ask again
+	offsetQuery      retry.Timer    // set while the gateway has not said which pushes of the own stream the socket has: when to ask again
 }
 
 // pendingResume collects the answers of the rooms. WELCOME is sent when all have answered.
@@ -145,7 +146,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 		s.replies.convertJSONToMsgpack()
 	}
 
-	s.offsetQueryAt = time.Time{}
+	s.offsetQuery.Stop()
 	p.endResume(s)
 	s.resume = &pendingResume{seen: h.Seen, ownOffset: s.startOffset}
 	if !isResume {
@@ -234,7 +235,7 @@ func (p *Entity) markDisconnected(w *shard.Worker) {
 
 	s.conn = 0
 	p.endResume(s)
-	s.offsetQueryAt = time.Time{}
+	s.offsetQuery.Stop()
 	s.expiresAt = w.Now().Add(p.deps.SessionTTL)
 	s.disconnectedAtMS = p.deps.Clock.Of(w.Now()).UnixMilli()
 	p.dirty |= dirtySession

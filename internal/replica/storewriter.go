@@ -12,8 +12,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/time/rate"
 
+	"gamed/internal/limit"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -160,7 +161,8 @@ func runEvery(ctx context.Context, d time.Duration, f func(context.Context)) {
 // writeWithRetries tries the same batches until the store answers.
 func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBatch) {
 	sw.writingSince.Store(&sealed[0].takenAt)
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	backoff := retry.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
+	for pause := backoff.Min; ; pause = backoff.Next(pause) {
 		err := sw.writeOnce(ctx, sealed)
 		if err == nil {
 			break
@@ -315,7 +317,7 @@ func (sw *StoreWriter) currentWriteDuration() time.Duration {
 // restorePartitions reads the partitions that have started from the store, and builds the entities that are needed. Example: a transfer
 // that a power cut has interrupted must not wait until its sender logs in again.
 func (sw *StoreWriter) restorePartitions(ctx context.Context) {
-	limit := rate.NewLimiter(restoreRate, 256)
+	limiter := limit.NewLimiter(limit.PerSecond(restoreRate, 256))
 	began := time.Now()
 	loggedAt := time.Now()
 	entities := 0
@@ -334,10 +336,7 @@ func (sw *StoreWriter) restorePartitions(ctx context.Context) {
 			entities++
 			sw.partitions.addRestoredRecord(partitionID, owner, &r)
 			sw.opt.Build(r.Key)
-			if pause := limit.Reserve().Delay(); pause > 0 {
-				wait.Sleep(scan, pause)
-			}
-			return scan.Err()
+			return limiter.Wait(scan)
 		})
 
 		cancel()

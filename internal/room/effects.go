@@ -69,7 +69,7 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 	case part.EffectSkip:
 		r.stream.Skip(&r.local.Change)
 		r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Skip(r.stream.Offset())))
-		r.scheduleStreamOffsetBroadcast(w.Now().Add(positionDelay))
+		r.positionTimer.SetIfEarlier(w.Now().Add(positionDelay))
 	case part.EffectAnnounce:
 		r.sendPushOutsideStream(e)
 	case part.EffectGroup:
@@ -194,7 +194,7 @@ func (r *Entity) broadcast(w *shard.Worker, event string, payload part.Payload) 
 	r.stream.Push(&r.local.Change, frame)
 	r.deps.Metrics.Broadcasts.Inc()
 	r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Push(r.stream.Offset(), frame)))
-	r.scheduleStreamOffsetBroadcast(w.Now().Add(positionDelay))
+	r.positionTimer.SetIfEarlier(w.Now().Add(positionDelay))
 }
 
 // removeMemberOfEndedSession removes a player whose session has ended.

@@ -10,6 +10,7 @@ import (
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
@@ -36,7 +37,7 @@ type openProbe struct {
 	pending    map[envelope.NodeID]bool
 	findings   stoppage.Findings
 	isRefusing bool
-	resendAt   time.Time
+	resend     retry.Timer
 }
 
 const (
@@ -185,7 +186,7 @@ func (r *Entity) runClock(w *shard.Worker) {
 	switch at, isScheduled := clock.NextProbe(); {
 	case isScheduled && !at.After(now):
 		r.beginProbe(w)
-	case clock.probe.pending != nil && !clock.probe.resendAt.After(w.Now()):
+	case clock.probe.pending != nil && clock.probe.resend.IsDue(w.Now()):
 		r.resendProbe(w)
 	}
 }
@@ -197,7 +198,7 @@ func (r *Entity) scheduleClockWakeUp(w *shard.Worker) {
 	if at, isScheduled := r.clock.NextProbe(); isScheduled {
 		w.WakeAt(w.Now().Add(at.Sub(r.clusterTime(w))))
 	} else if r.clock.probe.pending != nil {
-		w.WakeAt(r.clock.probe.resendAt)
+		r.clock.probe.resend.Schedule(w)
 	}
 }
 
@@ -260,14 +261,14 @@ func (r *Entity) hasOpenRound() bool {
 
 func (r *Entity) resendProbe(w *shard.Worker) {
 	if r.Outbox.WouldHold(r.Outbox.Barrier) { // further probes would only pile up behind the first
-		r.clock.probe.resendAt = w.Now().Add(probeResendDelay)
+		r.clock.probe.resend.Set(w.Now().Add(probeResendDelay))
 		return
 	}
 	r.sendProbeToPendingNodes(w.Now())
 }
 
 func (r *Entity) sendProbeToPendingNodes(now time.Time) {
-	r.clock.probe.resendAt = now.Add(probeResendDelay)
+	r.clock.probe.resend.Set(now.Add(probeResendDelay))
 	for _, node := range r.deps.Replica.Router.Table().Nodes { // in this order, so that a simulation can be repeated
 		if r.clock.probe.pending[node] {
 			r.sendProbe(node)
@@ -442,7 +443,7 @@ func (r *Entity) announceStoppage(w *shard.Worker) {
 
 	news := part.Stoppage{IsOver: isAnnounced, Duration: now.Sub(cmp.Or(since, clock.announcedSince))}
 	if r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Stoppage(c, news) }) {
-		clock.noticeAfter = min(2*noticeAfter, time.Minute)
+		clock.noticeAfter = retry.Backoff{Min: minNoticeDelay, Max: time.Minute}.Next(noticeAfter)
 	}
 	clock.announcedSince = since // also if the handler has failed: it would run again after each message
 	r.dirty |= dirtyClock

@@ -18,12 +18,6 @@ import (
 // push shows the gap; this message does.
 const positionDelay = time.Second
 
-func (r *Entity) scheduleStreamOffsetBroadcast(at time.Time) {
-	if r.positionAt.IsZero() || at.Before(r.positionAt) {
-		r.positionAt = at
-	}
-}
-
 // sendToRelays sends to every node that has members' sockets.
 func (r *Entity) sendToRelays(e *envelope.Envelope) {
 	for n := range sched.Range(r.socketsByGateway) {
@@ -87,7 +81,7 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 	switch e.Kind {
 	case envelope.Push, envelope.Position, envelope.Skip:
 		if e.Offset != 0 {
-			r.scheduleStreamOffsetBroadcast(w.Now().Add(relayRetryDelay))
+			r.positionTimer.SetIfEarlier(w.Now().Add(relayRetryDelay))
 		} else if e.Class == part.ClassKept {
 			r.scheduleDelayedFullViews(w.Now(), e.Receivers())
 		}

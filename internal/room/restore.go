@@ -56,7 +56,7 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 	if r.stream.Offset() > 0 {
 		r.restorePoint = restorePoint{r.stream.Offset(), w.Now()}
-		r.scheduleStreamOffsetBroadcast(w.Now().Add(positionDelay))
+		r.positionTimer.SetIfEarlier(w.Now().Add(positionDelay))
 	}
 	r.finishMessage(w)
 }

@@ -22,6 +22,7 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/room/keyed"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -78,8 +79,8 @@ type Entity struct {
 	lastAttempt      uint64     // the number of the last probe or attempt to collect
 	notices          noticeLog
 	relayRetries     []relayRetry
-	relayRetryAt     time.Time
-	positionAt       time.Time // when to tell the relays the stream's position; zero: they know it
+	relayRetryTimer  retry.Timer
+	positionTimer    retry.Timer // when to tell the relays the stream's position; stopped: they know it
 	memberQuery      querySchedule
 	absentQueryAt    time.Time // when to ask for the members whose gateway is gone; zero: there are none
 	restorePoint     restorePoint
@@ -205,18 +206,18 @@ func (r *Entity) Wake(w *shard.Worker) {
 	r.executeBatchedJoins(w)
 	r.beginMessage()
 	r.RunDue(w)
-	if !r.sharedWith.resendAt.IsZero() && !r.sharedWith.resendAt.After(w.Now()) {
+	if r.sharedWith.resend.IsDue(w.Now()) {
 		r.sendSharedValueToAll(w.Now())
 	}
 
 	r.repeatDueRemovals(w.Now())
 	r.retryTallyCollections(w, false)
-	if len(r.relayRetries) > 0 && !r.relayRetryAt.After(w.Now()) {
+	if len(r.relayRetries) > 0 && !r.relayRetryTimer.IsWaiting(w.Now()) {
 		r.resendFailedRelayMessages(w)
-		r.relayRetryAt = w.Now().Add(relayRetryDelay)
+		r.relayRetryTimer.Set(w.Now().Add(relayRetryDelay))
 	}
-	if !r.positionAt.IsZero() && !r.positionAt.After(w.Now()) {
-		r.positionAt = time.Time{}
+	if r.positionTimer.IsDue(w.Now()) {
+		r.positionTimer.Stop()
 		r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Position(r.stream.Offset())))
 	}
 	if !r.memberQuery.at.IsZero() && !r.memberQuery.at.After(w.Now()) {
@@ -232,6 +233,8 @@ func (r *Entity) Wake(w *shard.Worker) {
 
 func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	r.scheduleClockWakeUp(w)
+	r.positionTimer.Schedule(w)
+	r.sharedWith.resend.Schedule(w)
 	if r.removals != nil {
 		w.WakeAt(r.removals.repeatAt)
 	}
@@ -242,17 +245,17 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 		w.WakeAt(t.nextAt)
 	}
 
-	for _, at := range [...]time.Time{r.positionAt, r.memberQuery.at, r.absentQueryAt, r.commitAt, r.sharedWith.resendAt} {
+	for _, at := range [...]time.Time{r.memberQuery.at, r.absentQueryAt, r.commitAt} {
 		if !at.IsZero() {
 			w.WakeAt(at)
 		}
 	}
 
 	if len(r.relayRetries) > 0 {
-		if !r.relayRetryAt.After(w.Now()) {
-			r.relayRetryAt = w.Now().Add(relayRetryDelay)
+		if !r.relayRetryTimer.IsWaiting(w.Now()) {
+			r.relayRetryTimer.Set(w.Now().Add(relayRetryDelay))
 		}
-		w.WakeAt(r.relayRetryAt)
+		r.relayRetryTimer.Schedule(w)
 	}
 }
 

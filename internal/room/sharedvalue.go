@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 )
 
@@ -15,8 +16,8 @@ const sharedTable = ".shared"
 
 // sharedValueRecipients remembers which nodes were sent the room's shared value.
 type sharedValueRecipients struct {
-	nodes    map[envelope.NodeID]bool
-	resendAt time.Time // when to send it again; zero: there is no value, or there are no members
+	nodes  map[envelope.NodeID]bool
+	resend retry.Timer // when to send it again; stopped: there is no value, or there are no members
 }
 
 func (r *Entity) setSharedValue(now time.Time, value part.Payload) {
@@ -45,7 +46,8 @@ func (r *Entity) sendSharedValueToPartitionOwner(now time.Time, partition uint16
 		return
 	}
 	if r.sharedWith.nodes == nil {
-		r.sharedWith = sharedValueRecipients{map[envelope.NodeID]bool{}, now.Add(membership.ShareEvery)}
+		r.sharedWith.nodes = map[envelope.NodeID]bool{}
+		r.sharedWith.resend.Set(now.Add(membership.ShareEvery))
 	}
 	r.sharedWith.nodes[node] = true
 	r.Outbox.ToNode(node, envelope.Pack("", &membership.Share{Topic: r.topic, Term: r.ownerTerm(), Value: value.Value}))

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"time"
 
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 )
 
@@ -86,7 +87,8 @@ func Poll(ctx context.Context, limit time.Duration, try func() error) (err error
 // Within is Poll for a condition. It reports whether the condition became true.
 func Within(ctx context.Context, limit time.Duration, isTrue func() bool) bool {
 	end := time.Now().Add(limit)
-	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
+	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: 50 * time.Millisecond}
+	for pause := backoff.Min; ; pause = backoff.Next(pause) {
 		began := time.Now()
 		if isTrue() {
 			return true

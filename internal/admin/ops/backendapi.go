@@ -13,6 +13,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/room"
 	"gamed/internal/shard"
 	"gamed/protocol"
@@ -180,7 +181,8 @@ func (s *Service) deliverAndAwaitOutcome(ctx context.Context, r backendRequest) 
 	defer cancel()
 
 	err = s.router.Route(new(envelope.NewCall(envelope.Cast, "", "", part.Address{Topic: r.idempotencyRoomTopic()}, "", request)))
-	for pause := time.Millisecond; err == nil && ctx.Err() == nil; pause = min(2*pause, 20*time.Millisecond) {
+	backoff := retry.Backoff{Min: time.Millisecond, Max: 20 * time.Millisecond}
+	for pause := backoff.Min; err == nil && ctx.Err() == nil; pause = backoff.Next(pause) {
 		time.Sleep(pause)
 		entry, isKnown, lookErr := s.storedIdempotencyEntry(key, r.Key)
 		err = lookErr

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
 	"gamed/internal/player"
+	"gamed/internal/retry"
 	"gamed/internal/shard"
 	"gamed/internal/wait"
 )
@@ -37,7 +38,8 @@ func (s *Service) handleExtendGuest(ctx context.Context, r extendRequest) (none,
 	defer cancel()
 
 	err := s.router.Route(new(envelope.NewLifetime(key, until)))
-	for pause := time.Millisecond; err == nil && wait.Sleep(ctx, pause); pause = min(2*pause, 50*time.Millisecond) {
+	backoff := retry.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
+	for pause := backoff.Min; err == nil && wait.Sleep(ctx, pause); pause = backoff.Next(pause) {
 		isExtended := false
 		err = s.workers.WithEntitySync(key, queryTimeout/2, func(_ *shard.Worker, e shard.Entity) {
 			p, isLoaded := e.(*player.Entity)

@@ -47,6 +47,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/state"
 )
 
@@ -82,14 +83,17 @@ const (
 	maxHistories        = 64 << 10 // senders whose messages are remembered
 )
 
+var (
+	// resendBackoff applies to an envelope that got no reply.
+	resendBackoff = retry.Backoff{Min: time.Second, Max: 8 * time.Second}
+	// busyBackoff applies when the receiver was busy.
+	busyBackoff = retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
+	// ackBackoff applies when a receiver asks a sender to acknowledge the outcomes.
+	ackBackoff = retry.Backoff{Min: 5 * time.Second, Max: time.Minute}
+)
+
 // Times.
 const (
-	minResendDelay   = time.Second            // an envelope without an answer is sent again after this time, then after twice as long
-	maxResendDelay   = 8 * time.Second        // the longest time between two tries
-	minBusyDelay     = 100 * time.Millisecond // the first pause when the receiver was busy; then twice as long
-	maxBusyDelay     = 5 * time.Second
-	minAckWait       = 5 * time.Second // after this time a receiver asks a sender that has not confirmed the outcomes
-	maxAckWait       = time.Minute
 	freshWindow      = time.Minute     // a message that was numbered within this time and is not known was not executed before
 	historyTTL       = 2 * time.Minute // how long a sender is remembered; longer than freshWindow, by more than the clocks of nodes differ
 	minCheckInterval = time.Second     // the pause between two checks of all histories, because there may be many

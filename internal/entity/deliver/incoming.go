@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -12,13 +13,12 @@ import (
 
 // senderHistory has the messages that were executed for one sender.
 type senderHistory struct {
-	key         string
-	maxNumber   uint64 // a message numbered up to here that is not in the history may have been executed long ago
-	ackedBelow  uint64 // the sender has the outcomes of all messages numbered below
-	chunks      []*outcomeChunk
-	nextCheck   time.Time // when to check this history again
-	keepUntil   time.Time // the history is not forgotten before this time
-	ackRequests int       // how often the sender was asked for a confirmation of the outcomes
+	key        string
+	maxNumber  uint64 // a message numbered up to here that is not in the history may have been executed long ago
+	ackedBelow uint64 // the sender has the outcomes of all messages numbered below
+	chunks     []*outcomeChunk
+	check      retry.Timer // when to check this history again
+	keepUntil  time.Time   // the history is not forgotten before this time
 }
 
 // outcomeChunk has a few executed messages. Each chunk is a section of its own in the entity's state. So recording one more message writes
@@ -105,8 +105,8 @@ func (p *Endpoint) Receive(c *state.Change, now time.Time, ownKey string, b *Bat
 	h.ackedBelow = max(h.ackedBelow, b.AckedBelow)
 	h.dropAckedChunks(c)
 	if len(h.chunks) > 0 {
-		h.nextCheck = now.Add(minAckWait)
-		h.ackRequests = 0
+		h.check.Set(now.Add(ackBackoff.Min))
+		h.check.ResetAttempts()
 		p.scheduleHistoryCheck(h)
 	}
 	out.Route(envelope.Pack(h.key, &reply))
@@ -173,8 +173,8 @@ func (h *senderHistory) dropAckedChunks(c *state.Change) {
 }
 
 func (p *Endpoint) scheduleHistoryCheck(h *senderHistory) {
-	if p.nextCheck.IsZero() || h.nextCheck.Before(p.nextCheck) || len(p.histories) == 1 {
-		p.nextCheck = h.nextCheck
+	if p.nextCheck.IsZero() || h.check.Deadline().Before(p.nextCheck) || len(p.histories) == 1 {
+		p.nextCheck = h.check.Deadline()
 	}
 }
 
@@ -183,11 +183,11 @@ func (p *Endpoint) scheduleHistoryCheck(h *senderHistory) {
 func (p *Endpoint) resendOrExpireDueHistories(c *state.Change, now time.Time, ownKey string, out Outbox) {
 	p.nextCheck = now.Add(historyTTL)
 	for _, h := range sched.Range(p.histories) {
-		if !h.nextCheck.After(now) {
+		if !h.check.IsWaiting(now) {
 			p.resendOutcomesOrExpireHistory(c, h, now, ownKey, out)
 		}
-		if h.nextCheck.Before(p.nextCheck) {
-			p.nextCheck = h.nextCheck
+		if h.check.Deadline().Before(p.nextCheck) {
+			p.nextCheck = h.check.Deadline()
 		}
 	}
 
@@ -211,12 +211,11 @@ func (p *Endpoint) resendOutcomesOrExpireHistory(c *state.Change, h *senderHisto
 			}
 		}
 		out.Route(envelope.Pack(h.key, &reply))
-		h.nextCheck = now.Add(min(minAckWait<<min(h.ackRequests, 8), maxAckWait))
-		h.ackRequests++
+		h.check.BackOff(now, ackBackoff)
 	case h.keepUntil.After(now):
-		h.nextCheck = now.Add(historyTTL / 4)
+		h.check.Set(now.Add(historyTTL / 4))
 	case h.maxNumber >= timeToNumber(now.Add(-historyTTL)):
-		h.nextCheck = time.UnixMicro(int64(h.maxNumber)).Add(historyTTL + time.Millisecond) //nolint:gosec // microseconds since 1970
+		h.check.Set(time.UnixMicro(int64(h.maxNumber)).Add(historyTTL + time.Millisecond)) //nolint:gosec // microseconds since 1970
 	default:
 		for _, k := range h.chunks {
 			c.Delete(k.sectionName(h.key))

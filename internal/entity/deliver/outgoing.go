@@ -5,6 +5,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/state"
 )
@@ -14,10 +15,9 @@ type sendQueue struct {
 	key        string
 	list       []message
 	bytes      int
-	resendAt   time.Time // when the queue is sent again
-	tries      int       // tries since the last outcome
-	isReady    bool      // the queue is in Endpoint.ready
-	isInFlight bool      // an envelope is under way, and has no answer yet
+	resend     retry.Timer // when the queue is sent again; an outcome resets the backoff
+	isReady    bool        // the queue is in Endpoint.ready
+	isInFlight bool        // an envelope is under way, and has no answer yet
 
 	blockedReason string // why the receiver's version cannot execute the first message; "": it has not said so
 }
@@ -111,9 +111,9 @@ func (p *Endpoint) sendReadyQueues(now time.Time, ownKey string, out Outbox) {
 
 // resendOverdueQueues sends the queues whose receivers have not answered, or were busy, for long enough.
 func (p *Endpoint) resendOverdueQueues(now time.Time, ownKey string, out Outbox) {
-	p.nextResend = now.Add(maxResendDelay)
+	p.nextResend = now.Add(resendBackoff.Max)
 	for _, q := range sched.Range(p.queues) {
-		if !q.resendAt.After(now) {
+		if !q.resend.IsWaiting(now) {
 			p.sendBatch(q, now, ownKey, out)
 		}
 		p.scheduleResend(q)
@@ -121,8 +121,8 @@ func (p *Endpoint) resendOverdueQueues(now time.Time, ownKey string, out Outbox)
 }
 
 func (p *Endpoint) scheduleResend(q *sendQueue) {
-	if p.nextResend.IsZero() || q.resendAt.Before(p.nextResend) {
-		p.nextResend = q.resendAt
+	if p.nextResend.IsZero() || q.resend.Deadline().Before(p.nextResend) {
+		p.nextResend = q.resend.Deadline()
 	}
 }
 
@@ -134,8 +134,7 @@ func (p *Endpoint) sendBatch(q *sendQueue, now time.Time, ownKey string, out Out
 	}
 	out.Route(envelope.Pack(q.key, &Batch{Sender: ownKey, Messages: q.list[:n], AckedBelow: q.list[0].Number, IsClosing: p.IsClosing}))
 	q.isInFlight = true
-	q.resendAt = now.Add(min(minResendDelay<<min(q.tries, 8), maxResendDelay))
-	q.tries++
+	q.resend.BackOff(now, resendBackoff)
 	p.scheduleResend(q)
 }
 
@@ -146,7 +145,7 @@ func (p *Endpoint) TableChanged() {
 		return
 	}
 	for _, q := range sched.Range(p.queues) {
-		q.tries = 0
+		q.resend.ResetAttempts()
 		p.markQueueReady(q)
 	}
 }
@@ -226,7 +225,7 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 		q.bytes -= len(m.Payload)
 		p.waiting--
 		p.bytes -= len(m.Payload)
-		q.tries = 0
+		q.resend.ResetAttempts()
 	}
 
 	switch {
@@ -248,8 +247,7 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 
 // backOffQueue schedules a queue again after a short pause, because the receiver or the sending part was busy.
 func (p *Endpoint) backOffQueue(q *sendQueue, now time.Time) {
-	q.resendAt = now.Add(min(minBusyDelay<<min(q.tries, 8), maxBusyDelay))
-	q.tries++
+	q.resend.BackOff(now, busyBackoff)
 	p.scheduleResend(q)
 }
 

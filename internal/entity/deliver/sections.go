@@ -128,9 +128,10 @@ func (p *Endpoint) loadHistoryChunk(now time.Time, name string, encoded []byte) 
 
 	h := p.histories[key]
 	if h == nil {
-		h = &senderHistory{key: strings.Clone(key), nextCheck: now.Add(minAckWait), keepUntil: now.Add(historyTTL)}
+		h = &senderHistory{key: strings.Clone(key), keepUntil: now.Add(historyTTL)}
+		h.check.Set(now.Add(ackBackoff.Min))
 		p.addHistory(h)
-		p.nextCheck = h.nextCheck
+		p.nextCheck = h.check.Deadline()
 	}
 
 	h.maxNumber = max(h.maxNumber, k.maxMessageNumber())

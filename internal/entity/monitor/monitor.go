@@ -19,6 +19,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -37,10 +38,9 @@ type watch struct {
 	storedWatch
 	ref uint64
 
-	owner      shard.NodeID // the owner of the watched entity when it answered last, or when it was asked first; zero: not known
-	term       uint64       // the term of its partition when it was asked last
-	unanswered int          // probes since the last answer
-	dueAt      time.Time
+	owner shard.NodeID // the owner of the watched entity when it answered last, or when it was asked first; zero: not known
+	term  uint64       // the term of its partition when it was asked last
+	timer retry.Timer  // delays the next probe or report; if it is stopped, that happens at once
 }
 
 // storedWatch is the section of a watch.
@@ -168,11 +168,11 @@ func (s *Set) SendDueProbes(c *state.Change, now time.Time, tables TableSource, 
 	s.nextDue = now.Add(renewEvery)
 	for _, w := range s.watches {
 		needsProbes := w.needsProbes()
-		if needsProbes && !w.dueAt.After(now) {
+		if needsProbes && !w.timer.IsWaiting(now) {
 			w.probeTarget(c, now, t, key, out)
 		}
-		if (needsProbes || w.Reason != "") && w.dueAt.Before(s.nextDue) {
-			s.nextDue = w.dueAt
+		if (needsProbes || w.Reason != "") && w.timer.Deadline().Before(s.nextDue) {
+			s.nextDue = w.timer.Deadline()
 		}
 	}
 	return s.nextDue, true
@@ -183,7 +183,7 @@ func (w *watch) probeTarget(c *state.Change, now time.Time, t *shard.Table, watc
 		owner, ok := t.OwnerOf(w.targetPartition())
 		if !ok {
 			w.markTargetDown(c, part.DownNoConnection)
-			w.dueAt = now
+			w.timer.Set(now)
 			return
 		}
 		if w.owner.IsZero() && w.Life == 0 {
@@ -192,14 +192,13 @@ func (w *watch) probeTarget(c *state.Change, now time.Time, t *shard.Table, watc
 		w.term = t.PartitionTerm[w.targetPartition()]
 	}
 
-	w.dueAt = now.Add(min(minProbeDelay<<min(w.unanswered, 8), renewEvery))
-	w.unanswered++
+	w.timer.BackOff(now, retry.Backoff{Min: minProbeDelay, Max: renewEvery})
 	w.sendWatchMessage(watcherKey, false, out)
 }
 
 func (w *watch) markTargetDown(c *state.Change, reason part.DownReason) {
 	w.Reason = reason
-	w.dueAt = time.Time{}
+	w.timer.Stop()
 	w.writeSection(c)
 }
 
@@ -227,8 +226,8 @@ func (s *Set) HandleDown(c *state.Change, now time.Time, tables TableSource, m *
 		w.markTargetDown(c, reason)
 		s.nextDue = time.Time{}
 	default:
-		w.unanswered = 0
-		w.dueAt = now.Add(renewEvery)
+		w.timer.ResetAttempts()
+		w.timer.Set(now.Add(renewEvery))
 		if !w.OnWorker {
 			w.owner, _ = t.OwnerOf(w.targetPartition())
 		}
@@ -246,7 +245,7 @@ func (s *Set) TakeDue(c *state.Change, now time.Time) (scope string, d part.Down
 		return "", d, false
 	}
 	for i, w := range s.watches {
-		if w.Reason != "" && !w.dueAt.After(now) {
+		if w.Reason != "" && !w.timer.IsWaiting(now) {
 			s.removeWatch(c, i)
 			return w.Scope, part.Down{Ref: w.ref, Of: w.targetAddress(), Node: w.Node.Name, Worker: w.Worker, Reason: w.Reason}, true
 		}
@@ -256,8 +255,9 @@ func (s *Set) TakeDue(c *state.Change, now time.Time) (scope string, d part.Down
 
 // Requeue puts a watch back whose part could not be told. TakeDue returns it again at the time at.
 func (s *Set) Requeue(c *state.Change, scope string, d part.Down, at time.Time) {
-	w := &watch{ref: d.Ref, dueAt: at, storedWatch: storedWatch{Scope: scope, Player: d.Of.Player, Topic: d.Of.Topic,
+	w := &watch{ref: d.Ref, storedWatch: storedWatch{Scope: scope, Player: d.Of.Player, Topic: d.Of.Topic,
 		Node: envelope.NodeID{Name: d.Node}, Worker: d.Worker, OnWorker: d.Worker != 0, Reason: d.Reason}}
+	w.timer.Set(at)
 	s.watches = append(s.watches, w)
 	w.writeSection(c)
 }
@@ -274,8 +274,7 @@ func (s *Set) TableChanged(c *state.Change, t *shard.Table) {
 		case w.Reason != "":
 		case w.Node.Name == "":
 			if _, isOwned := t.OwnerOf(w.targetPartition()); !isOwned || w.term != t.PartitionTerm[w.targetPartition()] {
-				w.dueAt = time.Time{}
-				w.unanswered = 0
+				w.timer.Stop()
 			}
 		case !t.Has(w.Node):
 			reason := part.DownEnded

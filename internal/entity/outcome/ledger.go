@@ -18,6 +18,7 @@ import (
 
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/state"
 )
 
@@ -64,9 +65,8 @@ type caller struct {
 	key       string
 	notes     []*Note // oldest first
 	bytes     int
-	unasked   int // notes that were added since the caller was asked
-	asks      int // since its last Ack
-	dueAt     time.Time
+	unasked   int         // notes that were added since the caller was asked
+	timer     retry.Timer // when to ask the caller; its Ack resets the backoff
 	heapIndex int
 }
 
@@ -137,7 +137,8 @@ func (l *Ledger) Add(change *state.Change, now time.Time, callerKey string, note
 func (l *Ledger) insertNote(now time.Time, callerKey string, note *Note) {
 	c := l.callers[callerKey]
 	if c == nil {
-		c = &caller{key: strings.Clone(callerKey), dueAt: now.Add(AskDelay)}
+		c = &caller{key: strings.Clone(callerKey)}
+		c.timer.Set(now.Add(AskDelay))
 		if l.callers == nil {
 			l.callers = map[string]*caller{}
 		}
@@ -158,8 +159,8 @@ func (l *Ledger) insertNote(now time.Time, callerKey string, note *Note) {
 	if c.unasked >= askEvery || c.bytes >= maxBytesPerCaller/4 {
 		dueAt = now
 	}
-	if dueAt.Before(c.dueAt) {
-		c.dueAt = dueAt
+	if dueAt.Before(c.timer.Deadline()) {
+		c.timer.Set(dueAt)
 		heap.Fix(&l.due, c.heapIndex)
 	}
 }
@@ -171,7 +172,7 @@ func (l *Ledger) Forget(change *state.Change, callerKey string, ack *Ack) {
 	}
 
 	c := l.callers[callerKey]
-	c.asks = 0
+	c.timer.ResetAttempts()
 	slices.Sort(ack.Refs)
 	l.removeNotes(change, c, func(n *Note) bool {
 		_, isNamed := slices.BinarySearch(ack.Refs, n.Ref)
@@ -202,7 +203,7 @@ func (l *Ledger) Next() (at time.Time, ok bool) {
 	if l.Len() == 0 {
 		return at, false
 	}
-	return l.due[0].dueAt, true
+	return l.due[0].timer.Deadline(), true
 }
 
 // Due is what has to be done for one caller.
@@ -221,16 +222,15 @@ func (l *Ledger) PopDue(now time.Time, isWorking bool) (due Due, ok bool) {
 	c := l.due[0]
 	due.Caller = c.key
 	c.unasked = 0
-	c.dueAt = now.Add(min(AskDelay<<min(c.asks, 8), maxAskDelay))
-	c.asks++
+	c.timer.BackOff(now, retry.Backoff{Min: AskDelay, Max: maxAskDelay})
 	for _, n := range c.notes {
 		switch {
 		case n.Phase != Running:
 			due.addQuestion(n)
 		case !n.deferral.Extend(now, isWorking):
 			due.Unanswered = append(due.Unanswered, n.Name)
-		case n.deferral.Until.Before(c.dueAt):
-			c.dueAt = n.deferral.Until
+		case n.deferral.Until.Before(c.timer.Deadline()):
+			c.timer.Set(n.deferral.Until)
 		}
 	}
 
@@ -253,7 +253,7 @@ func (d *Due) addQuestion(n *Note) {
 type callerHeap []*caller
 
 func (h callerHeap) Len() int           { return len(h) }
-func (h callerHeap) Less(i, j int) bool { return h[i].dueAt.Before(h[j].dueAt) }
+func (h callerHeap) Less(i, j int) bool { return h[i].timer.Deadline().Before(h[j].timer.Deadline()) }
 
 func (h callerHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]

@@ -26,6 +26,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/logging/metric"
 	"gamed/internal/part"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/internal/wait"
@@ -159,7 +160,7 @@ func tryTimeout(t *part.Task) time.Duration {
 // retryDelay returns the pause after a failed try.
 func retryDelay(t *part.Task, try int) time.Duration {
 	first := cmp.Or(max(t.Pause, 0), 200*time.Millisecond)
-	return min(min(first, 10*time.Second)<<try, 10*time.Second)
+	return retry.Backoff{Min: first, Max: 10 * time.Second}.Delay(try)
 }
 
 // Start queues a task. It keeps m.

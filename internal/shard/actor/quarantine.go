@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"gamed/internal/retry"
 	"gamed/protocol"
 )
 
@@ -36,7 +37,7 @@ func (q *Quarantine) RecordPanic(now time.Time) bool {
 		q.duration = 0
 	}
 
-	q.duration = min(max(2*q.duration, firstQuarantine), longestQuarantine)
+	q.duration = retry.Backoff{Min: firstQuarantine, Max: longestQuarantine}.Next(q.duration)
 	q.until = now.Add(q.duration)
 	q.panics = nil
 	return true

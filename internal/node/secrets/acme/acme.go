@@ -28,6 +28,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"gamed/internal/config/textfile"
+	"gamed/internal/retry"
 	"gamed/internal/wait"
 )
 
@@ -118,7 +119,7 @@ func (m *Manager) Run(ctx context.Context) {
 			continue
 		}
 		wait.Sleep(ctx, retryPause) // also after a success: with a wrong clock each new certificate is due at once
-		retryPause = min(4*retryPause, maxRetryPause)
+		retryPause = retry.Backoff{Min: firstRetryPause, Max: maxRetryPause, Factor: 4}.Next(retryPause)
 	}
 }
 
