@@ -20,7 +20,7 @@ const soleMemberHistoryBytes = 1 << 10
 
 // handleCall handles a call or cast of a player, or of another room.
 func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
-	wasRemoved := r.removals != nil && e.Kind == envelope.Call && r.repeatRemovalToSender(e.From, e.Session)
+	wasRemoved := !r.removals.isEmpty() && e.Kind == envelope.Call && r.removals.remind(e.From, e.Session)
 	if r.answerIfNoted(e) {
 		return
 	}

@@ -154,7 +154,7 @@ func (r *Entity) completeMemberRemoval(now time.Time, player string, reason part
 	r.noteJoinOfLeaver(now, m, reason)
 	r.cleanUpLeftMember(m)
 	if reason != "" || r.members.callerName() != player { // otherwise the answer says all
-		r.announceRemoval(now, m, reason)
+		r.removals.announce(now, r.topic, m, reason)
 	}
 	r.local.callChanges.left = player
 }
@@ -171,7 +171,7 @@ func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
 	}
 
 	if m := r.members.byName[player]; m != nil {
-		r.forgetRemoval(player)
+		r.removals.forget(player)
 		hold := envelope.Flags(0)
 		if r.repliesAtOnce {
 			hold = envelope.FlagHold
@@ -251,7 +251,7 @@ func (r *Entity) removeAllMembers(now time.Time, reason part.EndReason) []*membe
 		r.members.deleteMember(m)
 		r.noteJoinOfLeaver(now, m, reason)
 		r.cleanUpLeftMember(m)
-		r.announceRemoval(now, m, reason)
+		r.removals.announce(now, r.topic, m, reason)
 	}
 	return all
 }

@@ -166,7 +166,7 @@ var noMember = part.Failed(protocol.CodeNotFound, -1, "no member")
 func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *membership.Resume) {
 	m := r.findMember(e.From, request.Session)
 	if m == nil {
-		r.repeatRemovalToSender(e.From, request.Session)
+		r.removals.remind(e.From, request.Session)
 		r.Outbox.Route(new(e.Reply(noMember)))
 		return
 	}

@@ -9,12 +9,11 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/replica"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/state"
 )
-
-// A room keeps each removal in its state until the player's entity has confirmed it. Otherwise a crash could lose the message. The entity
-// would then believe that the room has lost a member, and make a player join again whom the game has put out.
 
 // removalSection + player has a membership.Removed.
 const removalSection = "rm/"
@@ -24,103 +23,104 @@ const (
 	maxRemovalsPerRepeat = 1000 // their confirmations have to fit into the room's mailbox
 )
 
-// removalLog has the removals that are not confirmed.
-type removalLog struct {
+// removals tells players that the room has ended their membership. It persists and retries each removal until the player's entity confirms
+// it. If a crash lost the message, that entity would assume that the room has lost a member, and would join again.
+type removals struct {
+	outbox *replica.Outbox
+	change *state.Change // the change of the message that the room is handling
+
 	byPlayer map[string]*membership.Removed
-	queue    []string // the players who are still to get their removal again in this pass
-	repeatAt time.Time
+	queue    []string    // the players whom the current pass of retries has not reached yet
+	timer    retry.Timer // set while any removal is unconfirmed
 }
 
-// announceRemoval tells a player's entity that the room has ended the membership.
-func (r *Entity) announceRemoval(now time.Time, m *member, reason part.EndReason) {
-	removal := &membership.Removed{Topic: r.topic, Session: m.session, Reason: reason, JoinRef: m.joinRef}
-	r.addRemoval(m.name, removal, now.Add(removalRetryDelay))
-	r.local.Change.Put(removalSection+m.name, envelope.Marshal(removal))
-	r.sendRemovalIfUnconfirmed(m.name)
+func (rs *removals) isEmpty() bool { return len(rs.byPlayer) == 0 }
+
+// announce persists and sends the removal of a member.
+func (rs *removals) announce(now time.Time, topic string, m *member, reason part.EndReason) {
+	removal := &membership.Removed{Topic: topic, Session: m.session, Reason: reason, JoinRef: m.joinRef}
+	rs.add(m.name, removal, now.Add(removalRetryDelay))
+	rs.change.Put(removalSection+m.name, envelope.Marshal(removal))
+	rs.send(m.name)
 }
 
-func (r *Entity) addRemoval(player string, removal *membership.Removed, repeatAt time.Time) {
-	if r.removals == nil {
-		r.removals = &removalLog{byPlayer: map[string]*membership.Removed{}, repeatAt: repeatAt}
+func (rs *removals) add(player string, removal *membership.Removed, retryAt time.Time) {
+	if rs.isEmpty() {
+		rs.byPlayer = map[string]*membership.Removed{}
+		rs.timer.Set(retryAt)
 	}
-	r.removals.byPlayer[player] = removal
+	rs.byPlayer[player] = removal
 }
 
-// findRemoval returns a player's unconfirmed removal, or nil.
-func (r *Entity) findRemoval(player string) *membership.Removed {
-	if r.removals == nil {
-		return nil
-	}
-	return r.removals.byPlayer[player]
-}
-
-func (r *Entity) sendRemovalIfUnconfirmed(player string) {
-	if removal := r.findRemoval(player); removal != nil {
-		r.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+player, removal))
+// send does nothing if the player has confirmed the removal.
+func (rs *removals) send(player string) {
+	if removal := rs.byPlayer[player]; removal != nil {
+		rs.outbox.Route(envelope.Pack(envelope.PlayerPrefix+player, removal))
 	}
 }
 
-// repeatRemovalToSender goes before the answer to a player's entity, which thus knows why the player is no member. It reports whether the
-// sender's session was removed.
-func (r *Entity) repeatRemovalToSender(playerKey, session string) (wasRemoved bool) {
+// remind sends a session's removal again, and reports whether there is one. Call it before replying to a player's entity, so that the
+// entity knows why the player is no member.
+func (rs *removals) remind(playerKey, session string) (wasRemoved bool) {
 	player, _ := envelope.PlayerOf(playerKey)
-	removal := r.findRemoval(player)
+	removal := rs.byPlayer[player]
 	if removal == nil || removal.Session != session {
 		return false
 	}
-	r.sendRemovalIfUnconfirmed(player)
+	rs.send(player)
 	return true
 }
 
-func (r *Entity) handleRemovalConfirmation(m *membership.RemovalSeen) {
-	if removal := r.findRemoval(m.Player); removal != nil && *removal == m.Removed {
-		r.forgetRemoval(m.Player)
+func (rs *removals) confirm(m *membership.RemovalSeen) {
+	if removal := rs.byPlayer[m.Player]; removal != nil && *removal == m.Removed {
+		rs.forget(m.Player)
 	}
 }
 
-func (r *Entity) forgetRemoval(player string) {
-	if r.findRemoval(player) == nil {
+func (rs *removals) forget(player string) {
+	if rs.byPlayer[player] == nil {
 		return
 	}
 
-	r.local.Change.Delete(removalSection + player)
-	delete(r.removals.byPlayer, player)
-	if len(r.removals.byPlayer) == 0 {
-		r.removals = nil
+	rs.change.Delete(removalSection + player)
+	delete(rs.byPlayer, player)
+	if rs.isEmpty() {
+		*rs = removals{outbox: rs.outbox, change: rs.change}
 	}
 }
 
-func (r *Entity) repeatDueRemovals(now time.Time) {
-	log := r.removals
-	if log == nil || log.repeatAt.After(now) {
+// retry sends the next batch if it is due. A busy room skips the attempt, because the previous batch has not left its outbox.
+func (rs *removals) retry(now time.Time, isBusy func() bool) {
+	if !rs.timer.IsDue(now) {
 		return
 	}
 
-	log.repeatAt = now.Add(removalRetryDelay)
-	if r.IsBusy() { // the last ones have not left yet
+	rs.timer.Set(now.Add(removalRetryDelay))
+	if isBusy() {
 		return
 	}
-	if len(log.queue) == 0 {
-		log.queue = slices.Sorted(maps.Keys(log.byPlayer))
+	if len(rs.queue) == 0 {
+		rs.queue = slices.Sorted(maps.Keys(rs.byPlayer))
 	}
 
-	count := min(len(log.queue), maxRemovalsPerRepeat)
-	for _, player := range log.queue[:count] {
-		r.sendRemovalIfUnconfirmed(player)
+	count := min(len(rs.queue), maxRemovalsPerRepeat)
+	for _, player := range rs.queue[:count] {
+		rs.send(player)
 	}
-	log.queue = log.queue[count:]
+	rs.queue = rs.queue[count:]
 }
 
-func (r *Entity) putRemovalSections(c *state.Change) {
-	if r.removals == nil {
-		return
-	}
-	for player, removal := range sched.Range(r.removals.byPlayer) {
+func (rs *removals) schedule(w retry.Waker) { rs.timer.Schedule(w) }
+
+// record adds all removals to a snapshot of the room.
+func (rs *removals) record(c *state.Change) {
+	for player, removal := range sched.Range(rs.byPlayer) {
 		c.Put(removalSection+player, envelope.Marshal(removal))
 	}
 }
 
-func (r *Entity) restoreRemovals(now time.Time, sections state.Sections) {
+// load restores the removals, which are then due at once. It returns the players whose removal could not be decoded.
+func (rs *removals) load(now time.Time, sections state.Sections) (damaged []string) {
 	for name, b := range sched.Range(sections) {
 		player, ok := strings.CutPrefix(name, removalSection)
 		if !ok {
@@ -129,9 +129,10 @@ func (r *Entity) restoreRemovals(now time.Time, sections state.Sections) {
 
 		removal := new(membership.Removed)
 		if envelope.Unmarshal(b, removal) != nil {
-			r.deps.Log.Error("a removal from the copy is damaged and lost", "key", r.Key, "player", player)
+			damaged = append(damaged, player)
 			continue
 		}
-		r.addRemoval(player, removal, now)
+		rs.add(player, removal, now)
 	}
+	return damaged
 }

@@ -34,7 +34,10 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 
 	r.restoreMembers(sections)
-	r.restoreRemovals(w.Now(), sections)
+	for _, player := range r.removals.load(w.Now(), sections) {
+		r.deps.Log.Error("a removal from the copy is damaged and lost", "key", r.Key, "player", player)
+	}
+
 	r.restoreNotices(w, sections)
 	r.restoreClock(w, sections[clockSection])
 	r.restoreTallyCollections(w, sections[roundsSection])

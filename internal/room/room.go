@@ -66,9 +66,9 @@ type Entity struct {
 	replicatedSnapshot []byte // while commitAt is set: the snapshot that the copies have; nil: it is not known
 
 	members          roster
-	inputs           *inputLog   // nil: the room has had none
-	earlyTickEndedAt time.Time   // see runTickIfOverdue
-	removals         *removalLog // nil: all are confirmed
+	inputs           *inputLog // nil: the room has had none
+	earlyTickEndedAt time.Time // see runTickIfOverdue
+	removals         removals
 	joinBatch        joinBatch
 	stream           stream.Stream
 	views            viewSync
@@ -99,6 +99,8 @@ type Entity struct {
 func New(d *Deps, l *Local, key string) *Entity {
 	r := &Entity{deps: d, local: l, topic: envelope.TopicOf(key)}
 	r.Init(&d.Deps, &l.Local, key, host{r})
+	r.removals = removals{outbox: &r.Outbox, change: &l.Change}
+
 	name, id, _ := protocol.SplitTopic(r.topic)
 	g := d.Games[name]
 	if g == nil || g.Room == nil {
@@ -145,7 +147,7 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.NoMember:
 		envelope.Open(e, func(m *membership.NoMember) { r.removeMemberOfEndedSession(w, m.Player, m.Session) })
 	case envelope.RemovalSeen:
-		envelope.Open(e, r.handleRemovalConfirmation)
+		envelope.Open(e, r.removals.confirm)
 	case envelope.Dropped:
 		envelope.Open(e, func(m *membership.Dropped) { r.handleSocketClosed(w, m) })
 	case envelope.Probed:
@@ -210,7 +212,7 @@ func (r *Entity) Wake(w *shard.Worker) {
 		r.sendSharedValueToAll(w.Now())
 	}
 
-	r.repeatDueRemovals(w.Now())
+	r.removals.retry(w.Now(), r.IsBusy)
 	r.retryTallyCollections(w, false)
 	if len(r.relayRetries) > 0 && !r.relayRetryTimer.IsWaiting(w.Now()) {
 		r.resendFailedRelayMessages(w)
@@ -235,9 +237,7 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	r.scheduleClockWakeUp(w)
 	r.positionTimer.Schedule(w)
 	r.sharedWith.resend.Schedule(w)
-	if r.removals != nil {
-		w.WakeAt(r.removals.repeatAt)
-	}
+	r.removals.schedule(w)
 	for _, c := range sched.Range(r.tallyCollections) {
 		w.WakeAt(c.retryAt)
 	}
@@ -269,7 +269,7 @@ func (r *Entity) CanEvict(w *shard.Worker) bool {
 
 // hasMembersOrWork reports whether the room has members, or something still has to happen in it.
 func (r *Entity) hasMembersOrWork() bool {
-	hasMemberships := r.members.Len() > 0 || r.removals != nil
+	hasMemberships := r.members.Len() > 0 || !r.removals.isEmpty()
 	hasRounds := len(r.tallyCollections) > 0 || r.hasCountdowns()
 	return hasMemberships || hasRounds || r.HasWork()
 }

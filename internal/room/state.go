@@ -225,7 +225,7 @@ func (r *Entity) putAllSections(c *state.Change) {
 		r.notices.recent[i].putSection(c)
 	}
 
-	r.putRemovalSections(c)
+	r.removals.record(c)
 	r.stream.Record(c)
 	r.entries.Record(c)
 	r.putDirtySections(c, dirtyRounds|dirtyNotices|dirtyClock)
