@@ -86,7 +86,7 @@ func (r *Entity) HandleUnsent(w *shard.Worker, e *envelope.Envelope) {
 			r.scheduleDelayedFullViews(w.Now(), e.Receivers())
 		}
 	case envelope.RollCall:
-		envelope.Open(e, func(page *stream.RollCall) { r.scheduleMemberListResend(e.Node, page) })
+		envelope.Open(e, func(page *stream.RollCall) { r.rollCall.handleUnsent(e.Node, page) })
 	case envelope.Attach:
 		replayed := uint64(0)
 		for b := e.Payload; len(b) >= protocol.LengthSize; replayed++ {
@@ -121,7 +121,7 @@ func (r *Entity) resendFailedRelayMessages(w *shard.Worker) {
 	r.relayRetries = nil
 	for _, retry := range list {
 		if !retry.rollCallNode.IsZero() {
-			r.sendMemberListsToRelays(func(n envelope.NodeID) bool { return n == retry.rollCallNode })
+			r.rollCall.send(func(n envelope.NodeID) bool { return n == retry.rollCallNode })
 			continue
 		}
 
@@ -255,4 +255,35 @@ func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afte
 	for i, f := range frames {
 		r.Outbox.ToNode(node, new(r.relayMessageBuilderAfterFlush().Push(from+uint64(i)+1, f)))
 	}
+}
+
+// HandleLinkUp is called when there is a link to a node again. It sends that node its requests again, and a roll call.
+func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
+	if r.HasRequestsTo(nodeName) {
+		r.beginMessage()
+		r.RepeatRequests(w)
+		r.finishMessage(w)
+	}
+
+	isLinkedNode := func(n envelope.NodeID) bool { return n.Name == nodeName }
+	for n := range sched.Range(r.socketsByGateway) {
+		if isLinkedNode(n) {
+			r.beginMessage()
+			defer r.finishMessage(w)
+			r.rollCall.send(isLinkedNode)
+			r.scheduleFullViewsOnNodes(isLinkedNode)
+			return
+		}
+	}
+}
+
+// ownerTerm returns the fencing token of the room's owner. Relays obey the owner with the largest term.
+func (r *Entity) ownerTerm() uint64 {
+	return r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(r.Key)]
+}
+
+// relayMessageBuilderAfterFlush returns the maker of the next message to a relay. The queued attaches must leave before that message.
+func (r *Entity) relayMessageBuilderAfterFlush() stream.Source {
+	r.flushQueuedAttaches()
+	return stream.Source{Topic: r.topic, Term: r.ownerTerm()}
 }

@@ -48,10 +48,10 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 		r.resendNotices(w.Now())
 	}
 
-	r.queryMembershipOfSocketless(w.Now(), r.deps.Replica.Router.Table().Has, 0)
+	r.rollCall.restartQueries(w.Now(), r.deps.Replica.Router.Table().Has)
 	r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Position(r.stream.Offset()))) // relays that are behind ask for the rest
 	r.sendSharedValueToAll(w.Now())
-	r.sendMemberListsToRelays(func(envelope.NodeID) bool { return true })
+	r.rollCall.send(func(envelope.NodeID) bool { return true })
 	r.views.hasChanged = r.views.isSynced
 
 	if r.members.Len() > 0 {
@@ -198,7 +198,7 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 	r.TableChanged(w)
 	r.applyTableToClock(w)
 	r.sendSharedValueToAll(w.Now())
-	r.queryMembershipOfSocketless(w.Now(), alive, 0)
+	r.rollCall.restartQueries(w.Now(), alive)
 	r.retryTallyCollections(w, true)
 
 	if len(r.tallyCollections) == 0 {

@@ -8,42 +8,29 @@ import (
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
+	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
-// The roll call makes a room and its relays agree on who is a member. They can disagree in two cases:
+// rollCall makes a room and its relays agree on who is a member. They can disagree in two cases:
 //   - The old owner died. Its copy had a join of which the gateway had not heard yet.
 //   - The link to a gateway's node broke with an Attach or Detach on its way.
 //
 // So the room tells each node with members' sockets who they are. The relay asks for members that it lacks, and removes those that are not
-// named.
+// named. About a member without a socket, the room queries the player's entity instead.
+type rollCall struct {
+	room       *Entity
+	socketless retry.Timer // the next query about members without a socket whose gateway is alive
+	absent     retry.Timer // the next query about members whose gateway is gone
+}
 
 // rollCallPageSize is the number of members in one message. Each takes two of its protocol.MaxValues values.
 const rollCallPageSize = 2000
 
-// HandleLinkUp is called when there is a link to a node again. It sends that node its requests again, and a roll call.
-func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
-	if r.HasRequestsTo(nodeName) {
-		r.beginMessage()
-		r.RepeatRequests(w)
-		r.finishMessage(w)
-	}
-
-	isLinkedNode := func(n envelope.NodeID) bool { return n.Name == nodeName }
-	for n := range sched.Range(r.socketsByGateway) {
-		if isLinkedNode(n) {
-			r.beginMessage()
-			defer r.finishMessage(w)
-			r.sendMemberListsToRelays(isLinkedNode)
-			r.scheduleFullViewsOnNodes(isLinkedNode)
-			return
-		}
-	}
-}
-
-// sendMemberListsToRelays tells each of the chosen nodes which of its sockets are members', in pages sorted by name.
-func (r *Entity) sendMemberListsToRelays(includesNode func(envelope.NodeID) bool) {
+// send tells each of the chosen nodes which of its sockets are members', in pages sorted by name.
+func (rc *rollCall) send(includesNode func(envelope.NodeID) bool) {
+	r := rc.room
 	byNode := map[envelope.NodeID][]*member{}
 	for _, m := range r.members.order {
 		if m != nil && m.isAttached && includesNode(m.node) {
@@ -70,8 +57,9 @@ func (r *Entity) sendMemberListsToRelays(includesNode func(envelope.NodeID) bool
 	}
 }
 
-// scheduleMemberListResend records a page that has met a full queue.
-func (r *Entity) scheduleMemberListResend(node envelope.NodeID, unsentPage *stream.RollCall) {
+// handleUnsent records a page that has met a full queue.
+func (rc *rollCall) handleUnsent(node envelope.NodeID, unsentPage *stream.RollCall) {
+	r := rc.room
 	if unsentPage.AreNew {
 		for name, conn := range sched.Range(unsentPage.Conns) {
 			r.relayRetries = append(r.relayRetries, relayRetry{name: name, conn: conn, fromOffset: unsentPage.Offset})
@@ -81,19 +69,9 @@ func (r *Entity) scheduleMemberListResend(node envelope.NodeID, unsentPage *stre
 	}
 }
 
-// ownerTerm returns the fencing token of the room's owner. Relays obey the owner with the largest term.
-func (r *Entity) ownerTerm() uint64 {
-	return r.deps.Replica.Router.Table().PartitionTerm[shard.PartitionOf(r.Key)]
-}
-
-// relayMessageBuilderAfterFlush returns the maker of the next message to a relay. The queued attaches must leave before that message.
-func (r *Entity) relayMessageBuilderAfterFlush() stream.Source {
-	r.flushQueuedAttaches()
-	return stream.Source{Topic: r.topic, Term: r.ownerTerm()}
-}
-
 // handleAttachRequest answers a relay that lacks a member: it attaches the socket again, or says that it is no member's.
-func (r *Entity) handleAttachRequest(w *shard.Worker, request *stream.AskAttach) {
+func (rc *rollCall) handleAttachRequest(w *shard.Worker, request *stream.AskAttach) {
+	r := rc.room
 	if m := r.members.byName[request.Member]; m == nil || m.conn != request.Conn || m.node != request.Node {
 		r.sendDetach(request.Node, request.Member, request.Conn)
 	} else {
@@ -102,57 +80,72 @@ func (r *Entity) handleAttachRequest(w *shard.Worker, request *stream.AskAttach)
 	}
 }
 
-// The pauses between two questions to a member's entity whether the player is a member. The question or its answer may be lost. Each pause
-// is twice as long as the one before.
-const (
-	minMemberQueryDelay = time.Second
-	maxMemberQueryDelay = time.Minute
-)
+// memberQueryBackoff spaces the queries about members without a socket. A query or its reply may be lost.
+var memberQueryBackoff = retry.Backoff{Min: time.Second, Max: time.Minute}
 
-// querySchedule is the time of the next question to members' entities.
-type querySchedule struct {
-	at    time.Time // zero: no member has to be asked
-	delay time.Duration
+// restartQueries queries the members without a socket now, and resets the backoff.
+func (rc *rollCall) restartQueries(now time.Time, isAlive func(envelope.NodeID) bool) {
+	rc.socketless.ResetAttempts()
+	rc.querySocketless(now, isAlive)
 }
 
-// queryMembershipOfSocketless asks the entities of members without a socket whether they are members, if their gateway is alive. Example:
-// the gateway could not be reached for a while, so the room took the sockets away. If the player's socket is still open there, the client
-// does not know that it gets nothing from the room. lastDelay is the pause before this question; 0: the members were not asked yet.
-func (r *Entity) queryMembershipOfSocketless(now time.Time, isAlive func(envelope.NodeID) bool, lastDelay time.Duration) {
-	r.memberQuery = querySchedule{}
-	for _, m := range r.members.order {
+// retry repeats the queries that are due.
+func (rc *rollCall) retry(now time.Time) {
+	if rc.socketless.IsDue(now) {
+		rc.querySocketless(now, rc.room.deps.Replica.Router.Table().Has)
+	}
+	if rc.absent.IsDue(now) {
+		rc.queryAbsent(now)
+	}
+}
+
+func (rc *rollCall) schedule(w retry.Waker) {
+	rc.socketless.Schedule(w)
+	rc.absent.Schedule(w)
+}
+
+// querySocketless queries the members without a socket whose gateway is alive. Example: the gateway was unreachable for a while, so the
+// room detached its sockets. If a socket is still open, its client does not know that it gets nothing from the room.
+func (rc *rollCall) querySocketless(now time.Time, isAlive func(envelope.NodeID) bool) {
+	hasQueried := false
+	for _, m := range rc.room.members.order {
 		switch {
 		case m == nil || m.conn != 0:
 		case isAlive(m.node):
-			r.sendMembershipQuery(m)
-			next := min(max(minMemberQueryDelay, 2*lastDelay), maxMemberQueryDelay)
-			r.memberQuery = querySchedule{now.Add(next), next}
-		case r.absentQueryAt.IsZero():
-			r.scheduleAbsentMemberQuery(now)
+			rc.query(m)
+			hasQueried = true
+		case !rc.absent.IsSet():
+			rc.awaitAbsent(now)
 		}
 	}
-}
 
-// scheduleAbsentMemberQuery gives the members whose gateway is gone the time to resume, or to leave when their sessions end.
-func (r *Entity) scheduleAbsentMemberQuery(now time.Time) {
-	if ttl := r.deps.SessionTTL; ttl > 0 {
-		r.absentQueryAt = now.Add(ttl + ttl/4)
+	if hasQueried {
+		rc.socketless.BackOff(now, memberQueryBackoff)
+	} else {
+		rc.socketless.Stop()
 	}
 }
 
-// queryMembershipOfAbsent asks the entities of the members that have neither resumed nor left in that time. Example: before a power cut,
+// awaitAbsent gives the members whose gateway is gone the time to resume, or to leave when their sessions end.
+func (rc *rollCall) awaitAbsent(now time.Time) {
+	if ttl := rc.room.deps.SessionTTL; ttl > 0 {
+		rc.absent.Set(now.Add(ttl + ttl/4))
+	}
+}
+
+// queryAbsent asks the entities of the members that have neither resumed nor left in that time. Example: before a power cut,
 // the room's disk got Ann's join, and the disk of her entity did not. She has no session that could end, and would keep her seat for ever.
-func (r *Entity) queryMembershipOfAbsent(now time.Time) {
-	r.absentQueryAt = time.Time{}
-	for _, m := range r.members.order {
+func (rc *rollCall) queryAbsent(now time.Time) {
+	rc.absent.Stop()
+	for _, m := range rc.room.members.order {
 		if m != nil && m.conn == 0 {
-			r.sendMembershipQuery(m)
-			r.scheduleAbsentMemberQuery(now)
+			rc.query(m)
+			rc.awaitAbsent(now)
 		}
 	}
 }
 
-// sendMembershipQuery asks a player's entity whether the player is a member.
-func (r *Entity) sendMembershipQuery(m *member) {
-	r.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.AskMember{Topic: r.topic, Session: m.session}))
+// query asks a player's entity whether the player is a member.
+func (rc *rollCall) query(m *member) {
+	rc.room.Outbox.Route(envelope.Pack(envelope.PlayerPrefix+m.name, &membership.AskMember{Topic: rc.room.topic, Session: m.session}))
 }

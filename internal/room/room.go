@@ -81,8 +81,7 @@ type Entity struct {
 	relayRetries     []relayRetry
 	relayRetryTimer  retry.Timer
 	positionTimer    retry.Timer // when to tell the relays the stream's position; stopped: they know it
-	memberQuery      querySchedule
-	absentQueryAt    time.Time // when to ask for the members whose gateway is gone; zero: there are none
+	rollCall         rollCall
 	restorePoint     restorePoint
 	whispers         *whisperLimiter // nil: there has been none
 	writers          *writers        // nil: no player has changed the room, or memory has no limit
@@ -100,6 +99,7 @@ func New(d *Deps, l *Local, key string) *Entity {
 	r := &Entity{deps: d, local: l, topic: envelope.TopicOf(key)}
 	r.Init(&d.Deps, &l.Local, key, host{r})
 	r.removals = removals{outbox: &r.Outbox, change: &l.Change}
+	r.rollCall = rollCall{room: r}
 
 	name, id, _ := protocol.SplitTopic(r.topic)
 	g := d.Games[name]
@@ -129,7 +129,7 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.Call, envelope.Cast:
 		r.handleCall(w, e)
 	case envelope.AskAttach:
-		envelope.Open(e, func(m *stream.AskAttach) { r.handleAttachRequest(w, m) })
+		envelope.Open(e, func(m *stream.AskAttach) { r.rollCall.handleAttachRequest(w, m) })
 	case envelope.Resend:
 		envelope.Open(e, func(m *stream.Resend) {
 			r.resendPushesToRelay(w, m.Node, m.After)
@@ -222,12 +222,7 @@ func (r *Entity) Wake(w *shard.Worker) {
 		r.positionTimer.Stop()
 		r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Position(r.stream.Offset())))
 	}
-	if !r.memberQuery.at.IsZero() && !r.memberQuery.at.After(w.Now()) {
-		r.queryMembershipOfSocketless(w.Now(), r.deps.Replica.Router.Table().Has, r.memberQuery.delay)
-	}
-	if !r.absentQueryAt.IsZero() && !r.absentQueryAt.After(w.Now()) {
-		r.queryMembershipOfAbsent(w.Now())
-	}
+	r.rollCall.retry(w.Now())
 
 	r.finishMessage(w)
 	r.evictIfVacant(w)
@@ -238,17 +233,15 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	r.positionTimer.Schedule(w)
 	r.sharedWith.resend.Schedule(w)
 	r.removals.schedule(w)
+	r.rollCall.schedule(w)
 	for _, c := range sched.Range(r.tallyCollections) {
 		w.WakeAt(c.retryAt)
 	}
 	for _, t := range r.views.transfers {
 		w.WakeAt(t.nextAt)
 	}
-
-	for _, at := range [...]time.Time{r.memberQuery.at, r.absentQueryAt, r.commitAt} {
-		if !at.IsZero() {
-			w.WakeAt(at)
-		}
+	if !r.commitAt.IsZero() {
+		w.WakeAt(r.commitAt)
 	}
 
 	if len(r.relayRetries) > 0 {
