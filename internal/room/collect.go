@@ -2,6 +2,7 @@ package room
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -10,8 +11,17 @@ import (
 	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/retry"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
+
+// collector collects the sums of a room's rounds from all nodes, and retries until each is complete. It does not decide when a round
+// ends: the play clock does, and then calls start.
+type collector struct {
+	room    *Entity
+	byRound map[string]*tallyCollection
+}
 
 // tallyCollection is the collection of one round's sum from all nodes. It is complete when the sum contains every partition exactly once.
 type tallyCollection struct {
@@ -23,7 +33,7 @@ type tallyCollection struct {
 	replies   int
 	startedAt time.Time
 	timeout   time.Duration // the time that the nodes have for their answers
-	retryAt   time.Time     // when to ask all nodes again, unless the sum is complete
+	timer     retry.Timer   // when to ask all nodes again, unless the sum is complete
 
 	failedAt time.Time // see Status; both fields outlive an attempt
 	waitsFor string
@@ -40,44 +50,67 @@ const (
 // number of the old owner, so it goes on far behind it.
 const attemptGap = 1 << 32
 
+func (co *collector) isEmpty() bool { return len(co.byRound) == 0 }
+
+// add registers a round for which no node has been asked yet.
+func (co *collector) add(round string, dueAt time.Time) {
+	if co.byRound == nil {
+		co.byRound = map[string]*tallyCollection{}
+	}
+	co.byRound[round] = &tallyCollection{}
+	co.byRound[round].timer.Set(dueAt)
+}
+
+// clear abandons all collections.
+func (co *collector) clear() { co.byRound = nil }
+
+func (co *collector) schedule(w retry.Waker) {
+	for _, c := range sched.Range(co.byRound) {
+		c.timer.Schedule(w)
+	}
+}
+
+// reportWaits passes on since when each collection has been overdue, and what it waits for. The time is zero if it is not overdue.
+func (co *collector) reportWaits(report func(since time.Time, waitsFor string)) {
+	for _, c := range sched.Range(co.byRound) {
+		report(c.failedAt, c.waitsFor)
+	}
+}
+
 // collectOrPeek begins a peek at once. A round that is to close first waits on the play clock, see stoppage.Clock.Confirm. Example: Ann
 // answers a question in time, but the node that owns her is paused, or died a moment ago. Her answer still has to count.
 func (r *Entity) collectOrPeek(w *shard.Worker, round string) {
 	if _, isPeek := part.Peeked(round); isPeek {
-		r.startTallyCollection(w, round)
+		r.collector.start(w, round)
 		return
 	}
 	r.openRound(w, round, 0)
 	r.shortenRound(w, round, 0)
 }
 
-func (r *Entity) startTallyCollection(w *shard.Worker, round string) {
-	if r.tallyCollections == nil {
-		r.tallyCollections = map[string]*tallyCollection{}
-	}
-	if r.tallyCollections[round] == nil {
-		r.tallyCollections[round] = &tallyCollection{}
-		r.dirty |= dirtyRounds
-		r.requestTallySumsFromNodes(w, round, collectTimeout)
+// start begins to collect a round, unless that is in progress.
+func (co *collector) start(w *shard.Worker, round string) {
+	if co.byRound[round] == nil {
+		co.add(round, w.Now())
+		co.room.dirty |= dirtyRounds
+		co.request(w, round, collectTimeout)
 	}
 }
 
-func (r *Entity) currentTallyAttempt(round string) tally.Attempt {
-	return tally.Attempt{Topic: r.topic, Round: round, Number: r.lastAttempt}
-}
-
-// requestTallySumsFromNodes begins a new attempt: it asks every node for its sum. A node closes the round when it is asked for the first
+// request begins a new attempt: it asks every node for its sum. A node closes the round when it is asked for the first
 // time. If an attempt is not complete in time, its sums are thrown away and all nodes are asked again.
-func (r *Entity) requestTallySumsFromNodes(w *shard.Worker, round string, timeout time.Duration) {
+func (co *collector) request(w *shard.Worker, round string, timeout time.Duration) {
+	r := co.room
 	r.lastAttempt++
-	c := r.tallyCollections[round]
+	c := co.byRound[round]
 	t := r.deps.Replica.Router.Table()
-	*c = tallyCollection{attempt: r.lastAttempt, term: t.OwnerTerm, startedAt: w.Now(), timeout: timeout, retryAt: w.Now().Add(timeout),
+	*c = tallyCollection{attempt: r.lastAttempt, term: t.OwnerTerm, startedAt: w.Now(), timeout: timeout,
 		failedAt: c.failedAt, waitsFor: c.waitsFor}
+	c.timer.Set(w.Now().Add(timeout))
 
 	getsNotices := r.nodesForNotices(t)
 	for _, n := range t.Nodes {
-		m := tally.Collect{Attempt: r.currentTallyAttempt(round), Wait: timeout - timeout/10}
+		m := tally.Collect{Attempt: tally.Attempt{Topic: r.topic, Round: round, Number: c.attempt}, Wait: timeout - timeout/10}
 		if getsNotices[n] {
 			m.Notice = r.notices.lastNumber
 		}
@@ -85,18 +118,19 @@ func (r *Entity) requestTallySumsFromNodes(w *shard.Worker, round string, timeou
 	}
 }
 
-// retryTallyCollections begins another attempt for the rounds that are due, or for all rounds. First it sends the room's notices again. The
+// retry begins another attempt for the rounds that are due, or for all rounds. First it sends the room's notices again. The
 // reason: a player's owner may have died or moved with a notice on its way, or with additions that had no copy. The player part can then
 // make up for it before the round closes.
-func (r *Entity) retryTallyCollections(w *shard.Worker, includeNotDue bool) {
-	if len(r.tallyCollections) == 0 { // sorting allocates, and each tick comes here
+func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
+	if co.isEmpty() { // sorting allocates, and each tick comes here
 		return
 	}
 
+	r := co.room
 	hasResentNotices := false
-	for _, round := range slices.Sorted(maps.Keys(r.tallyCollections)) {
-		c := r.tallyCollections[round]
-		if c == nil || !includeNotDue && c.retryAt.After(w.Now()) {
+	for _, round := range slices.Sorted(maps.Keys(co.byRound)) {
+		c := co.byRound[round]
+		if c == nil || !includeNotDue && c.timer.IsWaiting(w.Now()) {
 			continue
 		}
 		if c.timeout > 0 { // otherwise this owner has not asked yet
@@ -115,28 +149,29 @@ func (r *Entity) retryTallyCollections(w *shard.Worker, includeNotDue bool) {
 
 		// A new owner has not confirmed the round's end yet. And players who come back may have to send their answers again.
 		if cd := r.findRound(round); cd != nil && (!cd.IsExpired || r.clock.IsAwaitingPlayers()) {
-			delete(r.tallyCollections, round)
+			delete(co.byRound, round)
 			r.clock.Reopen(r.clusterTime(w), cd)
 			continue
 		}
 
 		timeout := max(c.timeout, collectTimeout)
 		if c.timeout > 0 && w.Now().Sub(c.startedAt) >= c.timeout {
-			timeout = min(2*timeout, maxCollectTimeout)
+			timeout = retry.Backoff{Min: collectTimeout, Max: maxCollectTimeout}.Next(timeout)
 		}
-		r.requestTallySumsFromNodes(w, round, timeout)
+		co.request(w, round, timeout)
 	}
 }
 
-// mergeNodeTallySum handles a node's sum. Only sums by the room's own table count each player exactly once, so others are not used.
-func (r *Entity) mergeNodeTallySum(w *shard.Worker, m *tally.Tallied) {
+// merge handles a node's sum. Only sums by the room's own table count each player exactly once, so others are not used.
+func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
+	r := co.room
 	round := m.Attempt.Round
-	c := r.tallyCollections[round]
+	c := co.byRound[round]
 	if c == nil || c.attempt != m.Attempt.Number || r.Quarantine.Remaining(w.Now()) > 0 {
 		return
 	}
 	if m.OwnerTerm != c.term || r.deps.Replica.Router.Table().OwnerTerm != c.term {
-		c.retryAt = earlier(c.retryAt, w.Now().Add(collectRetryDelay))
+		c.timer.SetIfEarlier(w.Now().Add(collectRetryDelay))
 		return
 	}
 	if c.covered.Overlaps(&m.Covers) {
@@ -147,20 +182,21 @@ func (r *Entity) mergeNodeTallySum(w *shard.Worker, m *tally.Tallied) {
 	c.sum.Merge(m.Sum)
 	c.replies++
 
-	if !r.isTallyReadyForGame(w.Now(), c) {
+	if !co.isComplete(w.Now(), c) {
 		if c.replies >= len(r.deps.Replica.Router.Table().Nodes) { // the missing partitions are being moved, or have no owner
-			c.retryAt = earlier(c.retryAt, w.Now().Add(collectRetryDelay))
+			c.timer.SetIfEarlier(w.Now().Add(collectRetryDelay))
 		}
 		return
 	}
 
-	r.giveSumToGame(w, round, c)
+	co.finish(w, round, c)
 }
 
-// giveSumToGame ends a collection. The game's answer to a closed round, such as a solution, leaves only when a power cut cannot open the
+// finish ends a collection. The game's answer to a closed round, such as a solution, leaves only when a power cut cannot open the
 // round again.
-func (r *Entity) giveSumToGame(w *shard.Worker, round string, c *tallyCollection) {
-	delete(r.tallyCollections, round)
+func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
+	r := co.room
+	delete(co.byRound, round)
 	r.dirty |= dirtyRounds
 	cd := r.findRound(round)
 	if cd != nil {
@@ -183,17 +219,18 @@ func (r *Entity) giveSumToGame(w *shard.Worker, round string, c *tallyCollection
 	}
 
 	// The game has not heard the sum, so another attempt may replace it.
-	r.tallyCollections[round] = &tallyCollection{retryAt: w.Now().Add(entity.RetryEvery)}
+	co.add(round, w.Now().Add(entity.RetryEvery))
 	if cd != nil {
 		r.clock.PutBack(cd)
 	}
 }
 
-// isTallyReadyForGame reports whether the game gets the sum now. It does if the sum has all partitions. A game with a
+// isComplete reports whether the game gets the sum now. It does if the sum has all partitions. A game with a
 // TallyTimeout also gets a sum that lacks only partitions without an owner, and learns who was not counted. A node that is merely slow is
 // always waited for.
-func (r *Entity) isTallyReadyForGame(now time.Time, c *tallyCollection) bool {
-	ownerless := r.trackOwnerlessPartitions(now)
+func (co *collector) isComplete(now time.Time, c *tallyCollection) bool {
+	r := co.room
+	ownerless := r.ownerless.update(now, r.deps.Replica.Router.Table(), &r.members)
 	for p := range uint16(shard.Partitions) {
 		if !c.covered.Has(p) && !ownerless.Has(p) {
 			return false
@@ -201,39 +238,51 @@ func (r *Entity) isTallyReadyForGame(now time.Time, c *tallyCollection) bool {
 	}
 
 	c.leftOut = ownerless
-	timeout := r.tallyWaitForOwnerlessPartitions()
-	return ownerless.Empty() || timeout > 0 && now.Sub(r.ownerlessSince) >= timeout
+	timeout := co.ownerlessTimeout()
+	return ownerless.Empty() || timeout > 0 && now.Sub(r.ownerless.since) >= timeout
 }
 
-// trackOwnerlessPartitions returns the partitions without an owner, and notes since when there are any.
-func (r *Entity) trackOwnerlessPartitions(now time.Time) (ownerless shard.PartitionSet) {
-	table := r.deps.Replica.Router.Table()
-	r.hasOwnerlessMembers = false
-	for p := range uint16(shard.Partitions) {
-		if table.Owner[p] == shard.None {
-			ownerless.Add(p)
-			r.hasOwnerlessMembers = r.hasOwnerlessMembers || r.members.countByPartition[p] > 0
-		}
-	}
-
-	if ownerless.Empty() {
-		r.ownerlessSince = time.Time{}
-	} else {
-		r.ownerlessSince = cmp.Or(r.ownerlessSince, now)
-	}
-	return ownerless
-}
-
-func (r *Entity) tallyWaitForOwnerlessPartitions() time.Duration {
-	if r.game != nil {
-		return r.game.Caps.TallyTimeout
+// ownerlessTimeout returns how long a sum waits for partitions without an owner. 0 means forever.
+func (co *collector) ownerlessTimeout() time.Duration {
+	if co.room.game != nil {
+		return co.room.game.Caps.TallyTimeout
 	}
 	return 0
 }
 
-func earlier(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
+// load restores the rounds that the previous owner was collecting. They are due at once.
+func (co *collector) load(w *shard.Worker, section []byte) {
+	if section == nil {
+		return
 	}
-	return a
+
+	r := co.room
+	var stored storedRounds
+	err := envelope.Unmarshal(section, &stored)
+	rounds, listErr := envelope.Items[string](stored.Rounds)
+	if err = errors.Join(err, listErr); err != nil {
+		r.deps.Log.Error("rounds from the copy are damaged and lost", "key", r.Key, "err", err)
+	}
+
+	r.lastAttempt = stored.Attempt + attemptGap
+	r.dirty |= dirtyRounds
+	for _, round := range append(rounds, r.roundsWithoutTimeLeft()...) {
+		if _, isPeek := part.Peeked(round); !isPeek { // the clock begins the collection again, see retry
+			r.openRound(w, round, 0)
+		}
+		co.add(round, w.Now())
+	}
+}
+
+type storedRounds struct {
+	Attempt uint64 `msgpack:"attempt"` // the number of the last one
+	Rounds  []byte `msgpack:"rounds"`  // the names of those that are being collected, see envelope.Items
+}
+
+func (co *collector) encode() []byte {
+	stored := storedRounds{Attempt: co.room.lastAttempt}
+	for round := range sched.Range(co.byRound) {
+		stored.Rounds = envelope.AppendItem(stored.Rounds, round)
+	}
+	return envelope.Marshal(&stored)
 }

@@ -120,7 +120,7 @@ func (h host) Deleted(w *shard.Worker, game *entity.Part) {
 	r.RemoveEnd()
 	r.removeAllMembers(w.Now(), reason)
 	r.commitAt = time.Time{}
-	r.tallyCollections = nil
+	r.collector.clear()
 	r.dirty |= dirtyRounds
 	if r.clock != nil {
 		r.clock = nil

@@ -96,7 +96,7 @@ func (r *Entity) nodesOwningMembers(t *shard.Table) map[envelope.NodeID]bool {
 func (r *Entity) resendNotices(now time.Time) {
 	for i := range r.notices.recent {
 		item := &r.notices.recent[i]
-		isNeeded := item.Number == r.notices.lastNumber && (len(r.tallyCollections) > 0 || r.game.PlayerCaps().CanFollow)
+		isNeeded := item.Number == r.notices.lastNumber && (!r.collector.isEmpty() || r.game.PlayerCaps().CanFollow)
 		if isNeeded || now.Sub(item.sentAt) < noticeResendWindow {
 			r.sendNoticeToMemberNodes(item)
 		}

@@ -213,12 +213,12 @@ func (r *Entity) isClockHeldByGame() bool {
 
 // describeClockBlock says what stops the clock although all nodes may answer; "": nothing does.
 func (r *Entity) describeClockBlock(now time.Time) string {
-	ownerlessWait := cmp.Or(r.tallyWaitForOwnerlessPartitions(), ownerlessTimeout)
+	ownerlessWait := cmp.Or(r.collector.ownerlessTimeout(), ownerlessTimeout)
 	isRefusing := !r.clock.refusingSince.IsZero() && now.Sub(r.clock.refusingSince) < stoppage.InputTimeout
 	switch {
 	case r.deps.Replica.Router.Table().IsCutOff: // the majority plays on, and this side must not give a solution away
 		return "a majority"
-	case r.hasOwnerlessMembers && now.Sub(r.ownerlessSince) < ownerlessWait:
+	case r.ownerless.hasMembers && now.Sub(r.ownerless.since) < ownerlessWait:
 		return "partitions without an owner"
 	case isRefusing:
 		return "nodes that are overloaded"
@@ -233,7 +233,7 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 	clock := r.clock
 	now := r.clusterTime(w)
 	table := r.deps.Replica.Router.Table()
-	ownerless := r.trackOwnerlessPartitions(w.Now())
+	ownerless := r.ownerless.update(w.Now(), table, &r.members)
 	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
 
 	r.lastAttempt++
@@ -337,7 +337,7 @@ func (r *Entity) confirmProbe(w *shard.Worker) {
 	for _, cd := range expired {
 		if cd.IsRound {
 			r.dirty |= dirtyClock // see roundsWithoutTimeLeft
-			r.startTallyCollection(w, cd.Name)
+			r.collector.start(w, cd.Name)
 		} else {
 			r.removeCountdown(cd.Key)
 			r.FireTimer(w, r.game, cd.Name)
@@ -397,7 +397,7 @@ func (r *Entity) applyTableToClock(w *shard.Worker) {
 		return
 	}
 
-	r.trackOwnerlessPartitions(w.Now())
+	r.ownerless.update(w.Now(), r.deps.Replica.Router.Table(), &r.members)
 	table := r.deps.Replica.Router.Table()
 	var restarted shard.PartitionSet
 	for partition := range sched.Range(r.members.countByPartition) {

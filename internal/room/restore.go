@@ -2,7 +2,6 @@ package room
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -40,11 +39,11 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 
 	r.restoreNotices(w, sections)
 	r.restoreClock(w, sections[clockSection])
-	r.restoreTallyCollections(w, sections[roundsSection])
+	r.collector.load(w, sections[roundsSection])
 	r.Load(w, sections)
-	r.retryTallyCollections(w, true)
+	r.collector.retry(w, true)
 
-	if len(r.tallyCollections) == 0 {
+	if r.collector.isEmpty() {
 		r.resendNotices(w.Now())
 	}
 
@@ -151,31 +150,6 @@ func (r *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
 	}
 }
 
-func (r *Entity) restoreTallyCollections(w *shard.Worker, section []byte) {
-	if section == nil {
-		return
-	}
-
-	var stored storedRounds
-	err := envelope.Unmarshal(section, &stored)
-	rounds, listErr := envelope.Items[string](stored.Rounds)
-	if err = errors.Join(err, listErr); err != nil {
-		r.deps.Log.Error("rounds from the copy are damaged and lost", "key", r.Key, "err", err)
-	}
-
-	r.lastAttempt = stored.Attempt + attemptGap
-	r.dirty |= dirtyRounds
-	for _, round := range append(rounds, r.roundsWithoutTimeLeft()...) {
-		if _, isPeek := part.Peeked(round); !isPeek { // the clock begins the collection again, see retryTallyCollections
-			r.openRound(w, round, 0)
-		}
-		if r.tallyCollections == nil {
-			r.tallyCollections = map[string]*tallyCollection{}
-		}
-		r.tallyCollections[round] = &tallyCollection{}
-	}
-}
-
 // OnTableChanged implements shard.Entity: the table has changed. Sockets on nodes that are not alive are gone; their members stay, and get
 // the stream again when they resume. Messages that were on their way to the old owners of partitions are sent again.
 func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
@@ -199,9 +173,9 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 	r.applyTableToClock(w)
 	r.sendSharedValueToAll(w.Now())
 	r.rollCall.restartQueries(w.Now(), alive)
-	r.retryTallyCollections(w, true)
+	r.collector.retry(w, true)
 
-	if len(r.tallyCollections) == 0 {
+	if r.collector.isEmpty() {
 		r.resendNotices(w.Now())
 	}
 

@@ -24,7 +24,6 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/retry"
 	"gamed/internal/room/keyed"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 	"gamed/protocol/delta"
@@ -73,10 +72,10 @@ type Entity struct {
 	stream           stream.Stream
 	views            viewSync
 	socketsByGateway map[envelope.NodeID]int // the number of members' sockets on each gateway
-	tallyCollections map[string]*tallyCollection
+	collector        collector
 	clock            *playClock // nil: the room has not needed one
-	ownerlessSince   time.Time  // since when partitions have no owner. It spans rounds, so nobody waits for them twice
-	lastAttempt      uint64     // the number of the last probe or attempt to collect
+	ownerless        ownerlessPartitions
+	lastAttempt      uint64 // the number of the last probe or attempt to collect
 	notices          noticeLog
 	relayRetries     []relayRetry
 	relayRetryTimer  retry.Timer
@@ -88,10 +87,9 @@ type Entity struct {
 	listedStatus     *Status         // what Deps.Watchlist has; nil: nothing
 	dirty            dirtyFlags
 	// the client's call that is being handled gets its answer at once. If the player joins with it, the stream waits for the answer (FlagHold)
-	repliesAtOnce       bool
-	beginsInput         bool // the handler that is being prepared is that of an input
-	hasOwnerlessMembers bool // as of the last trackOwnerlessPartitions
-	watchesStoppages    bool // see part.Capabilities.WatchesStoppages
+	repliesAtOnce    bool
+	beginsInput      bool // the handler that is being prepared is that of an input
+	watchesStoppages bool // see part.Capabilities.WatchesStoppages
 }
 
 // New makes the entity of a room's key.
@@ -100,6 +98,7 @@ func New(d *Deps, l *Local, key string) *Entity {
 	r.Init(&d.Deps, &l.Local, key, host{r})
 	r.removals = removals{outbox: &r.Outbox, change: &l.Change}
 	r.rollCall = rollCall{room: r}
+	r.collector = collector{room: r}
 
 	name, id, _ := protocol.SplitTopic(r.topic)
 	g := d.Games[name]
@@ -153,7 +152,7 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	case envelope.Probed:
 		envelope.Open(e, func(m *stoppage.Probed) { r.handleProbeAnswer(w, m) })
 	case envelope.Tallied:
-		envelope.Open(e, func(m *tally.Tallied) { r.mergeNodeTallySum(w, m) })
+		envelope.Open(e, func(m *tally.Tallied) { r.collector.merge(w, m) })
 	default:
 		r.HandleCommon(w, e)
 	}
@@ -213,7 +212,7 @@ func (r *Entity) Wake(w *shard.Worker) {
 	}
 
 	r.removals.retry(w.Now(), r.IsBusy)
-	r.retryTallyCollections(w, false)
+	r.collector.retry(w, false)
 	if len(r.relayRetries) > 0 && !r.relayRetryTimer.IsWaiting(w.Now()) {
 		r.resendFailedRelayMessages(w)
 		r.relayRetryTimer.Set(w.Now().Add(relayRetryDelay))
@@ -234,9 +233,7 @@ func (r *Entity) scheduleWakeUps(w *shard.Worker) {
 	r.sharedWith.resend.Schedule(w)
 	r.removals.schedule(w)
 	r.rollCall.schedule(w)
-	for _, c := range sched.Range(r.tallyCollections) {
-		w.WakeAt(c.retryAt)
-	}
+	r.collector.schedule(w)
 	for _, t := range r.views.transfers {
 		w.WakeAt(t.nextAt)
 	}
@@ -263,7 +260,7 @@ func (r *Entity) CanEvict(w *shard.Worker) bool {
 // hasMembersOrWork reports whether the room has members, or something still has to happen in it.
 func (r *Entity) hasMembersOrWork() bool {
 	hasMemberships := r.members.Len() > 0 || !r.removals.isEmpty()
-	hasRounds := len(r.tallyCollections) > 0 || r.hasCountdowns()
+	hasRounds := !r.collector.isEmpty() || r.hasCountdowns()
 	return hasMemberships || hasRounds || r.HasWork()
 }
 
@@ -286,7 +283,7 @@ func (r *Entity) hasCommittedState() bool { return r.game != nil && r.game.HasSn
 
 // isAliveForMonitors reports whether the room exists for its watchers: it has members, state, timers or rounds.
 func (r *Entity) isAliveForMonitors() bool {
-	return r.hasCommittedState() || r.hasCountdowns() || r.members.Len()+r.Timers.Len()+len(r.tallyCollections) > 0
+	return r.hasCommittedState() || r.hasCountdowns() || r.members.Len()+r.Timers.Len() > 0 || !r.collector.isEmpty()
 }
 
 // OnQuarantined implements shard.Entity.

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"gamed/internal/envelope"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -29,11 +28,6 @@ const (
 	roundsSection     = "c"  // see storedRounds
 	clockSection      = "ck" // see storedClock
 )
-
-type storedRounds struct {
-	Attempt uint64 `msgpack:"attempt"` // the number of the last one
-	Rounds  []byte `msgpack:"rounds"`  // the names of those that are being collected, see envelope.Items
-}
 
 func (r *Entity) putMemberSection(m *member) {
 	if r.members.addNodeIfNew(m.node) {
@@ -186,11 +180,7 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 // putDirtySections adds the dirty sections to a change.
 func (r *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 	if d&dirtyRounds != 0 {
-		stored := storedRounds{Attempt: r.lastAttempt}
-		for round := range sched.Range(r.tallyCollections) {
-			stored.Rounds = envelope.AppendItem(stored.Rounds, round)
-		}
-		c.Put(roundsSection, envelope.Marshal(&stored))
+		c.Put(roundsSection, r.collector.encode())
 	}
 
 	if d&dirtyClock != 0 && r.clock != nil {

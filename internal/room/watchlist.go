@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"gamed/internal/part"
-	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
 
@@ -39,9 +38,7 @@ func (r *Entity) currentStatus(w *shard.Worker) (s Status) {
 			s.WaitsFor = waitsFor
 		}
 	}
-	for _, c := range sched.Range(r.tallyCollections) {
-		noteWait(c.failedAt, c.waitsFor)
-	}
+	r.collector.reportWaits(noteWait)
 	noteWait(r.describeStoppage(w))
 
 	s.Members += r.members.Len()
