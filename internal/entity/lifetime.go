@@ -13,9 +13,6 @@ import (
 // Guests cost nothing, so nothing of theirs may last for ever. A guest's player has an end, and so has a room that only guests have
 // changed. The end is no timer, because a timer keeps its entity in memory. See docs/adr/0109.
 
-// endSection has the end in Unix seconds.
-const endSection = "z"
-
 // Guests says how a cluster treats guests. The zero value says that it has none.
 type Guests struct {
 	TokenTTL time.Duration
@@ -31,7 +28,7 @@ func (g *Guests) LatestExpiry(now time.Time) time.Time {
 
 // EndOf returns the end of a stored entity. It is zero if the entity lasts.
 func EndOf(s state.Sections) time.Time {
-	c := protocol.NewCursor(s[endSection])
+	c := protocol.NewCursor(s[state.ExpirySection])
 	if seconds, _ := c.Int(); seconds != 0 {
 		return time.Unix(seconds, 0)
 	}
@@ -63,13 +60,13 @@ func (r *Runtime) ExtendLifeForGuests(w *shard.Worker) {
 func (r *Runtime) RemoveEnd() {
 	if r.HasEnd() {
 		r.endsAt = 0
-		r.local.Change.Delete(endSection)
+		r.local.Change.Delete(state.ExpirySection)
 	}
 }
 
 func (r *Runtime) recordEnd(c *state.Change) {
 	if r.HasEnd() {
-		c.Put(endSection, protocol.AppendInt(nil, r.endsAt))
+		c.Put(state.ExpirySection, protocol.AppendInt(nil, r.endsAt))
 	}
 }
 

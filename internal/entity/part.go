@@ -111,17 +111,11 @@ func (p *Part) Scope() string {
 	return p.Topic
 }
 
-// The sections with the snapshots of parts.
-const (
-	RoomSection   = "g"
-	PlayerSection = "p/" // + topic
-)
-
 func (p *Part) sectionName() string {
 	if p.isRoom {
-		return RoomSection
+		return state.RoomPartSection
 	}
-	return PlayerSection + p.Topic
+	return state.PlayerPartPrefix + p.Topic
 }
 
 // SetSnapshot makes a copy of snapshot the state that a failed handler returns to.

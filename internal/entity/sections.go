@@ -29,16 +29,6 @@ const (
 	dirtyDurable
 )
 
-// The sections of what an entity waits for.
-const (
-	callsSection   = "q"  // a list of storedCall: answers that will not come if the entity gets another owner
-	tasksSection   = "gt" // a list of storedCall: the tasks that the next owner starts again
-	requestSection = "q/" // + sequence: a storedRequest
-)
-
-// durableSection is there if Runtime.hasDurableState is set.
-const durableSection = "d"
-
 // storedCall is an awaitedAnswer.
 type storedCall struct {
 	Topic string `msgpack:"topic"`
@@ -59,7 +49,9 @@ type storedRequest struct {
 	IsFence   bool          `msgpack:"fence"`
 }
 
-func (q *Request) sectionName() string { return requestSection + strconv.FormatUint(q.sequence, 10) }
+func (q *Request) sectionName() string {
+	return state.RequestPrefix + strconv.FormatUint(q.sequence, 10)
+}
 
 func (q *Request) putSection(c *state.Change) {
 	to := part.Address{Topic: q.Topic}
@@ -74,7 +66,7 @@ func (q *Request) putSection(c *state.Change) {
 func (r *Runtime) loadRequests(w *shard.Worker, sections state.Sections) {
 	var list []*Request
 	for name, b := range sched.Range(sections) {
-		number, ok := strings.CutPrefix(name, requestSection)
+		number, ok := strings.CutPrefix(name, state.RequestPrefix)
 		if !ok {
 			continue
 		}
@@ -115,16 +107,16 @@ func (c *awaitedAnswer) sectionFlag() sectionFlags {
 func (r *Runtime) putDirtySections(c *state.Change, dirty sectionFlags) {
 	if dirty&dirtyTimers != 0 {
 		r.local.Scratch = r.Timers.Append(r.local.Scratch[:0], r.deps.Clock)
-		c.Put(actor.TimersSection, r.local.Scratch)
+		c.Put(state.TimersSection, r.local.Scratch)
 	}
 	if dirty&dirtyCalls != 0 {
-		c.Put(callsSection, r.encodeOpenCalls(dirtyCalls))
+		c.Put(state.CallsSection, r.encodeOpenCalls(dirtyCalls))
 	}
 	if dirty&dirtyTasks != 0 {
-		c.Put(tasksSection, r.encodeOpenCalls(dirtyTasks))
+		c.Put(state.TasksSection, r.encodeOpenCalls(dirtyTasks))
 	}
 	if dirty&dirtyDurable != 0 && r.hasDurableState {
-		c.Put(durableSection, []byte{1})
+		c.Put(state.DurableSection, []byte{1})
 	}
 }
 
@@ -159,14 +151,14 @@ func (r *Runtime) Record(c *state.Change) {
 func (r *Runtime) RecordReplacement(c *state.Change) {
 	r.Monitors.RecordReplacement(c)
 	if b := r.Quarantine.Append(r.senderQuarantines.Append(nil, time.Now()), time.Now()); len(b) > 0 {
-		c.Put(actor.QuarantineSection, b)
+		c.Put(state.QuarantineSection, b)
 	}
 }
 
 // Load continues from a saved state. The host must have loaded its own sections, because the copies may get the whole state now.
 func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 	now := w.Now()
-	senders, own := actor.ParseQuarantines(sections[actor.QuarantineSection], now)
+	senders, own := actor.ParseQuarantines(sections[state.QuarantineSection], now)
 	r.senderQuarantines = senders
 	r.Quarantine = actor.ParseQuarantine(own, now)
 	if r.Quarantine.Remaining(now) > 0 {
@@ -177,14 +169,14 @@ func (r *Runtime) Load(w *shard.Worker, sections state.Sections) {
 		r.endsAt = end.Unix()
 	}
 
-	r.Timers = actor.ParseTimers(sections[actor.TimersSection], now, r.deps.Clock)
-	r.hasDurableState = len(sections[durableSection]) > 0
+	r.Timers = actor.ParseTimers(sections[state.TimersSection], now, r.deps.Clock)
+	r.hasDurableState = len(sections[state.DurableSection]) > 0
 	r.Outbox.Barrier = replica.AfterDurable // nobody knows yet what the store has
 	r.loadRequests(w, sections)
-	for _, k := range r.decodeStoredCalls(sections[callsSection]) {
+	for _, k := range r.decodeStoredCalls(sections[state.CallsSection]) {
 		r.failures = append(r.failures, scheduledFailure{now, &awaitedAnswer{topic: k.Topic, tag: k.Tag}})
 	}
-	for _, k := range r.decodeStoredCalls(sections[tasksSection]) {
+	for _, k := range r.decodeStoredCalls(sections[state.TasksSection]) {
 		if isUnknown := r.deps.Tasks.MaxDuration(k.Topic, k.Task) == 0; isUnknown {
 			r.scheduleFailure(now.Add(upgradeRetryDelay), &awaitedAnswer{topic: k.Topic, tag: k.Tag, task: k.Task, arg: k.Arg})
 			continue
@@ -218,7 +210,7 @@ func (r *Runtime) decodeStoredCalls(section []byte) []storedCall {
 
 // HasWork reports whether an entity with this state has something to do although no message comes for it.
 func HasWork(s state.Sections) bool {
-	waiting := len(s[actor.TimersSection]) + len(s[tasksSection]) + len(s[callsSection])
-	hasCalls := waiting > 0 || s.HasPrefix(requestSection) || s.HasPrefix(outcome.SectionPrefix)
+	waiting := len(s[state.TimersSection]) + len(s[state.TasksSection]) + len(s[state.CallsSection])
+	hasCalls := waiting > 0 || s.HasPrefix(state.RequestPrefix) || s.HasPrefix(state.OutcomePrefix)
 	return hasCalls || deliver.HasPending(s) || monitor.HasWatches(s)
 }

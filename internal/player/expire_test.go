@@ -5,11 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/shard/actor"
+	"gamed/internal/state"
 )
 
 func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
@@ -36,7 +35,7 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 		}
 
 		for name, b := range r.Copy() {
-			if name == entity.PlayerSection+"probe:gone" || name == actor.TimersSection && strings.Contains(string(b), "probe:gone") {
+			if name == state.PlayerPartPrefix+"probe:gone" || name == state.TimersSection && strings.Contains(string(b), "probe:gone") {
 				t.Errorf("the copy still has %s", name)
 			}
 		}
@@ -46,7 +45,7 @@ func TestAPartIsForgottenWhenItSaidSo(t *testing.T) {
 
 		time.Sleep(1100 * time.Millisecond)
 		for name := range next.Copy() {
-			if name == entity.PlayerSection+"probe:later" {
+			if name == state.PlayerPartPrefix+"probe:later" {
 				t.Error("it was not forgotten after a crash")
 			}
 		}

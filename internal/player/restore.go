@@ -25,7 +25,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.restoreParts(sections)
 
 	for name, b := range sched.Range(sections) {
-		if key, ok := strings.CutPrefix(name, tallySection); ok {
+		if key, ok := strings.CutPrefix(name, state.TallyPrefix); ok {
 			p.restoreTallyContribution(now, key, b)
 		}
 	}
@@ -61,7 +61,7 @@ func parseUintList(b []byte) (list []uint64) {
 }
 
 func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
-	b := sections[sessionSection]
+	b := sections[state.SessionSection]
 	if b == nil {
 		return
 	}
@@ -73,7 +73,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	}
 
 	p.session = s
-	s.views = parseViews(sections[viewsSection])
+	s.views = parseViews(sections[state.ViewsSection])
 	s.helloAt = now
 	s.internalRefs = uint64(now.UnixMilli()) // rooms may remember those of the last owner
 	p.deps.Metrics.sessions.Add(1)
@@ -84,7 +84,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 
 	replies := make([]cachedReply, 0, min(len(sections), maxCachedReplies))
 	for name, b := range sched.Range(sections) {
-		ref, isAnswer := strings.CutPrefix(name, replySection)
+		ref, isAnswer := strings.CutPrefix(name, state.ReplyPrefix)
 		if !isAnswer {
 			continue
 		}
@@ -100,7 +100,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 	}
 
 	cache := &s.replies
-	if refs := parseUintList(sections[refsSection]); len(refs) >= 2 {
+	if refs := parseUintList(sections[state.RefsSection]); len(refs) >= 2 {
 		cache.highestRef = refs[0]
 		cache.highestEvicted = refs[1]
 		cache.retryRefs = refs[2:]
@@ -111,7 +111,7 @@ func (p *Entity) restoreSession(now time.Time, sections state.Sections) {
 		cache.convertJSONToMsgpack()
 	}
 
-	for _, ref := range parseUintList(sections[openCallsSection]) {
+	for _, ref := range parseUintList(sections[state.DeferredCallsSection]) {
 		s.openCalls = append(s.openCalls, openCall{ref: ref, deferral: outcome.NewDeferral(now)})
 		cache.raiseHighestRef(ref)
 		cache.removeRetryRef(ref)
@@ -131,7 +131,7 @@ func (p *Entity) remainingSessionTTL(now time.Time, s *session) time.Duration {
 
 func (p *Entity) restoreParts(sections state.Sections) {
 	for name, snap := range sched.Range(sections) {
-		topic, ok := strings.CutPrefix(name, entity.PlayerSection)
+		topic, ok := strings.CutPrefix(name, state.PlayerPartPrefix)
 		if !ok {
 			continue
 		}
@@ -149,7 +149,7 @@ func (p *Entity) restoreParts(sections state.Sections) {
 
 	for _, topic := range p.session.topics { // also parts without state of their own
 		if pt := p.PartOf(topic); pt != nil {
-			pt.LastNotice = parseUint(sections[noticeSection+topic])
+			pt.LastNotice = parseUint(sections[state.SeenNoticePrefix+topic])
 		}
 		p.subscribeToNotices(topic)
 	}

@@ -14,7 +14,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/internal/testkit/tier"
 	"gamed/protocol"
@@ -212,8 +211,8 @@ func (r *rig) leaks() (found []string) {
 	for name, b := range kept {
 		switch v, ok := all[name]; {
 		// refs of calls that changed nothing; times are rounded; what is changed here goes along only with all of it
-		case name == refsSection, name == actor.TimersSection:
-		case !ok && strings.HasPrefix(name, replySection) && stale > 0:
+		case name == state.RefsSection, name == state.TimersSection:
+		case !ok && strings.HasPrefix(name, state.ReplyPrefix) && stale > 0:
 			stale--
 		case !ok:
 			found = append(found, "too much: "+name)
@@ -223,7 +222,7 @@ func (r *rig) leaks() (found []string) {
 	}
 
 	for name, b := range all {
-		if _, ok := kept[name]; !ok && len(b) > 0 && name != refsSection && !strings.HasPrefix(name, replySection) {
+		if _, ok := kept[name]; !ok && len(b) > 0 && name != state.RefsSection && !strings.HasPrefix(name, state.ReplyPrefix) {
 			found = append(found, "missing: "+name)
 		}
 	}
@@ -263,7 +262,7 @@ func TestStateGoesRound(t *testing.T) {
 				if !crash {
 					tallied = 0
 					for name, b := range s {
-						if strings.HasPrefix(name, tallySection) {
+						if strings.HasPrefix(name, state.TallyPrefix) {
 							var g tallyContribution
 							g.decode(b, "ann")
 							tallied += g.Slots[1]

@@ -15,6 +15,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
@@ -560,7 +561,7 @@ func TestByeEndsTheSession(t *testing.T) {
 		if r.metrics.Live() != 0 {
 			t.Fatal("the session did not end")
 		}
-		if s := r.Copy(); s[sessionSection] != nil || s[replySectionName(1)] != nil || s[refsSection] != nil {
+		if s := r.Copy(); s[state.SessionSection] != nil || s[replySectionName(1)] != nil || s[state.RefsSection] != nil {
 			t.Fatalf("the copy still has %v", s)
 		}
 

@@ -20,17 +20,7 @@ const (
 	dirtyViews
 )
 
-// The sections of a player's state.
-const (
-	sessionSection   = "s"  // see session.appendEncoded
-	refsSection      = "k"  // the highest ref and the highest evicted one, then the refs that are never stale
-	replySection     = "a/" // + ref: seq, fingerprint of the call, the REPLY frame
-	openCallsSection = "w"  // refs of the calls whose answers are deferred
-	noticeSection    = "n/" // + topic: the number of the room's last notice
-	tallySection     = "y/" // + topic + NUL + round: what was added
-)
-
-func replySectionName(ref uint64) string { return replySection + strconv.FormatUint(ref, 10) }
+func replySectionName(ref uint64) string { return state.ReplyPrefix + strconv.FormatUint(ref, 10) }
 
 // putReplyAndWatermarkSections adds the cached reply at ringOffset to the message's change.
 func (p *Entity) putReplyAndWatermarkSections(ringOffset uint32) {
@@ -63,7 +53,7 @@ func (p *Entity) putRefWatermarksSection(c *state.Change) {
 	cache := &p.session.replies
 	watermarks := protocol.AppendUint(protocol.AppendUint(p.local.Scratch[:0], cache.highestRef), cache.highestEvicted)
 	p.local.Scratch = p.appendOldRefsStillRetryable(watermarks)
-	c.Put(refsSection, p.local.Scratch)
+	c.Put(state.RefsSection, p.local.Scratch)
 }
 
 // appendOldRefsStillRetryable appends the refs up to replyCache.highestEvicted that are not stale, because the client has no final answer
@@ -92,7 +82,7 @@ func (p *Entity) putOpenCallsSection(c *state.Change) {
 		}
 	}
 	p.local.Scratch = b
-	c.Put(openCallsSection, b)
+	c.Put(state.DeferredCallsSection, b)
 }
 
 // deleteReplySections deletes the answers of a session that ended from the copy.
@@ -104,23 +94,23 @@ func (p *Entity) deleteReplySections(ended *session) {
 	for _, ref := range ended.replies.pendingDeletes {
 		c.Delete(replySectionName(ref))
 	}
-	c.Delete(refsSection)
-	c.Delete(openCallsSection)
+	c.Delete(state.RefsSection)
+	c.Delete(state.DeferredCallsSection)
 }
 
 func (p *Entity) putLastNoticeSection(pt *entity.Part) {
 	p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.LastNotice)
-	p.local.Change.Put(noticeSection+pt.Topic, p.local.Scratch)
+	p.local.Change.Put(state.SeenNoticePrefix+pt.Topic, p.local.Scratch)
 }
 
 // putDirtySections adds the dirty sections to a change.
 func (p *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 	if d&dirtySession != 0 {
 		if p.session == nil {
-			c.Delete(sessionSection)
+			c.Delete(state.SessionSection)
 		} else {
 			p.local.Scratch = p.session.appendEncoded(p.local.Scratch[:0])
-			c.Put(sessionSection, p.local.Scratch)
+			c.Put(state.SessionSection, p.local.Scratch)
 		}
 	}
 
@@ -151,7 +141,7 @@ func (p *Entity) putAllSections(c *state.Change) {
 		pt.Record(c)
 		if pt.LastNotice > 0 {
 			p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.LastNotice)
-			c.Put(noticeSection+pt.Topic, p.local.Scratch)
+			c.Put(state.SeenNoticePrefix+pt.Topic, p.local.Scratch)
 		}
 	}
 
@@ -251,4 +241,4 @@ func parseSession(b []byte) (*session, bool) {
 }
 
 // HasSession reports whether a player's state has a session. It must end in time, also if its client never comes back.
-func HasSession(s state.Sections) bool { return s[sessionSection] != nil }
+func HasSession(s state.Sections) bool { return s[state.SessionSection] != nil }

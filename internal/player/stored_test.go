@@ -10,7 +10,6 @@ import (
 
 	"gamed/game"
 	"gamed/internal/catalog"
-	"gamed/internal/entity"
 	"gamed/internal/entity/deliver"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
@@ -79,7 +78,7 @@ func TestOldTalliesKeepNoPlayerInMemory(t *testing.T) {
 		if r.mayLeave() {
 			t.Error("ann may leave memory while her round can be collected")
 		}
-		if s := r.evicted(db); s[entity.PlayerSection+"solo:"] == nil {
+		if s := r.evicted(db); s[state.PlayerPartPrefix+"solo:"] == nil {
 			t.Errorf("the store has %q", s)
 		}
 	})
@@ -88,11 +87,11 @@ func TestOldTalliesKeepNoPlayerInMemory(t *testing.T) {
 // After a rollback a node may lack a game. The player's state of that game must be there after the next upgrade.
 func TestStateOfAnUnknownGameStaysInTheStore(t *testing.T) {
 	gold := []byte("gold")
-	runStored(t, state.Sections{entity.PlayerSection + "newer:": gold}, func(t *testing.T, r *rig, db store.Database) {
+	runStored(t, state.Sections{state.PlayerPartPrefix + "newer:": gold}, func(t *testing.T, r *rig, db store.Database) {
 		if r.playOnce("newer:", "add", nil) == protocol.CodeOK {
 			t.Error("a call to the unknown game was executed")
 		}
-		if s := r.evicted(db); !bytes.Equal(s[entity.PlayerSection+"newer:"], gold) {
+		if s := r.evicted(db); !bytes.Equal(s[state.PlayerPartPrefix+"newer:"], gold) {
 			t.Errorf("the store has %q", s)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -207,7 +208,9 @@ func (p *Entity) Contribution(topic, round string) tally.Contribution {
 	return tally.Contribution{}
 }
 
-func (t *tallyContribution) sectionName() string { return tallySection + t.topic + "\x00" + t.round }
+func (t *tallyContribution) sectionName() string {
+	return state.TallyPrefix + t.topic + "\x00" + t.round
+}
 
 // encodeTallyContribution encodes into the worker's scratch buffer: useSeq, the list of slots, and the score with its label if there is
 // one.

@@ -159,7 +159,7 @@ func (p *Entity) resumeFollowing(w *shard.Worker, sections state.Sections) {
 		if p.session.isMemberOf(pt.Topic) || !p.isFollowing(pt) {
 			continue
 		}
-		pt.LastNotice = parseUint(sections[noticeSection+pt.Topic])
+		pt.LastNotice = parseUint(sections[state.SeenNoticePrefix+pt.Topic])
 		p.subscribeToNotices(pt.Topic)
 		if pt.RoomCaps().BriefEvent != "" {
 			p.Invoke(w, pt, func(c *part.Context) { c.CatchUp() })

@@ -18,9 +18,6 @@ import (
 // A player part with synchronized state looks like a room to its client: the client joins the topic, and gets the pushes "sync". The
 // session keeps the topics. What the client has is not saved: whenever a push may have been lost, it gets the whole view.
 
-// viewsSection has the topics of session.views, separated by spaces.
-const viewsSection = "v"
-
 // After a resume all views leave at once. Together they must fit into the queue of the socket.
 const (
 	maxOwnViews     = 16
@@ -163,7 +160,7 @@ func (p *Entity) bufferViewDiff(view *ownView, current *delta.View) error {
 
 func (p *Entity) putViewsSection(c *state.Change) {
 	if p.session == nil || len(p.session.views) == 0 {
-		c.Delete(viewsSection)
+		c.Delete(state.ViewsSection)
 		return
 	}
 
@@ -172,7 +169,7 @@ func (p *Entity) putViewsSection(c *state.Change) {
 		b = append(append(b, view.topic...), ' ')
 	}
 	p.local.Scratch = b
-	c.Put(viewsSection, b)
+	c.Put(state.ViewsSection, b)
 }
 
 func parseViews(section []byte) (views []ownView) {

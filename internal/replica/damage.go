@@ -79,16 +79,16 @@ func (ps *Partitions) repairInBackground(damage *store.DamagedError) {
 	}
 }
 
-// sendDamagedPlaceholder gives a follower store.DamagedSection in place of an entity that no replica has. So one entity does not keep its
+// sendDamagedPlaceholder gives a follower state.DamagedSection in place of an entity that no replica has. So one entity does not keep its
 // partition from being copied and moved.
 func (p *partition) sendDamagedPlaceholder(f *follower, damage *store.DamagedError) {
 	mark := &Record{key: damage.Key, version: cmp.Or(damage.Version, p.currentVersion())}
-	p.startSnapshotTransfer(f, mark, state.Sections{store.DamagedSection: {1}}.Change())
+	p.startSnapshotTransfer(f, mark, state.Sections{state.DamagedSection: {1}}.Change())
 	p.sendUpdate(f, &update{action: evict, key: damage.Key})
 }
 
 // isDamaged reports whether a record is only the mark of a damaged entity.
-func (r *Record) isDamaged() bool { return r.sections.Get(store.DamagedSection) != nil }
+func (r *Record) isDamaged() bool { return r.sections.Get(state.DamagedSection) != nil }
 
 // maxDamaged bounds the damaged entities that a StoreWriter remembers. It learns of the others again when somebody asks for them.
 const maxDamaged = 1000

@@ -35,7 +35,7 @@ type Outbox struct {
 	partition      *partition    // nil until the entity has handled something
 	record         *Record       // nil: the entity has no state
 	batch          *messageBatch // of the message being handled; nil: it has sent nothing
-	poisonCommands []byte        // see poisonSection
+	poisonCommands []byte        // see state.PoisonSection
 	isDurable      bool          // the message being handled has changed something durable
 	flushesFirst   bool          // see FlushFirst
 	needsFlush     bool          // the message being handled has sent something with AfterStore
@@ -306,7 +306,7 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 	defer p.mu.Unlock()
 
 	o.partition = p
-	o.poisonCommands = s[poisonSection]
+	o.poisonCommands = s[state.PoisonSection]
 	r := p.records[key]
 	if r == nil && o.mayCommit(key) {
 		r = p.addRecord(key)

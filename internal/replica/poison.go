@@ -11,10 +11,6 @@ import (
 	"gamed/protocol"
 )
 
-// poisonSection lists the commands of an entity whose handlers never returned, 8 bytes each. Without the list, the gateway would send such
-// a command to the next owner, and so end one node after the other.
-const poisonSection = "!"
-
 // Poison tells the copies that a command has blocked its worker. The worker cannot do that itself.
 func (ps *Partitions) Poison(key string, command uint64) {
 	p := ps.lockPartition(shard.PartitionOf(key))
@@ -36,7 +32,7 @@ func (ps *Partitions) Poison(key string, command uint64) {
 	var c state.Change
 	r.phase = running
 	r.poisonCommands = binary.BigEndian.AppendUint64(slices.Clip(r.poisonCommands), command)
-	c.Put(poisonSection, r.poisonCommands)
+	c.Put(state.PoisonSection, r.poisonCommands)
 	p.commitChange(r, &c, edit, false)
 }
 
@@ -54,6 +50,6 @@ func (o *Outbox) PoisonAnswer(command uint64) *part.Answer {
 // AddOwnSections adds the outbox's own sections to the entity's whole state.
 func (o *Outbox) AddOwnSections(c *state.Change) {
 	if len(o.poisonCommands) > 0 {
-		c.Put(poisonSection, o.poisonCommands)
+		c.Put(state.PoisonSection, o.poisonCommands)
 	}
 }

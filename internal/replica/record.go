@@ -16,7 +16,7 @@ type Record struct {
 	durable        store.Version // that of its last durable change
 	changedAt      int64         // when it last changed, see Partitions.now
 	sections       state.Packed  // the state, unless the phase is running
-	poisonCommands []byte        // see poisonSection
+	poisonCommands []byte        // see state.PoisonSection
 	phase          phase
 	base           followerBase
 

@@ -249,7 +249,7 @@ func (p *partition) takeEntries(start *fileStart, from envelope.NodeID, entries 
 	for i, e := range entries {
 		switch {
 		case e.IsDamaged:
-			p.writeToOwnFiles(&store.Record{Key: e.Key, Version: e.Version, Sections: state.Sections{store.DamagedSection: {1}}}, e.isRepair)
+			p.writeToOwnFiles(&store.Record{Key: e.Key, Version: e.Version, Sections: state.Sections{state.DamagedSection: {1}}}, e.isRepair)
 		case e.IsDeleted:
 			p.writeToOwnFiles(&store.Record{Key: e.Key, Version: e.Version}, e.isRepair)
 		default:

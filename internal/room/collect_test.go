@@ -13,6 +13,7 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
@@ -337,7 +338,7 @@ func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
 
 		n := 0
 		for name := range next.Copy() {
-			if len(name) > 2 && name[:2] == noticeSection {
+			if len(name) > 2 && name[:2] == state.NoticePrefix {
 				n++
 			}
 		}

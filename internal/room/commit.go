@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 )
 
 // A room may tick 60 times a second, and show its members every third tick. The copies need a state only when something leaves the room
@@ -68,6 +69,6 @@ func (r *Entity) commitDeferredSnapshotIfNeeded(now time.Time) {
 }
 
 func (r *Entity) commitDeferredSnapshot() {
-	r.local.Change.Replace(entity.RoomSection, r.replicatedSnapshot, r.game.Snapshot)
+	r.local.Change.Replace(state.RoomPartSection, r.replicatedSnapshot, r.game.Snapshot)
 	r.commitAt = time.Time{}
 }

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"gamed/game"
-	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
+	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -24,7 +24,7 @@ func TestTheCopyHasEachTickThatAnybodyHasSeen(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		want := func(copied int64, why string) {
 			t.Helper()
-			cur := protocol.NewCursor(r.Copy()[entity.RoomSection])
+			cur := protocol.NewCursor(r.Copy()[state.RoomPartSection])
 			if n, _ := cur.Int(); n != copied {
 				t.Errorf("%s: the copy is at %d, want %d", why, n, copied)
 			}

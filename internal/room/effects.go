@@ -124,7 +124,7 @@ func (h host) Deleted(w *shard.Worker, game *entity.Part) {
 	r.dirty |= dirtyRounds
 	if r.clock != nil {
 		r.clock = nil
-		r.local.Change.Delete(clockSection)
+		r.local.Change.Delete(state.ClockSection)
 	}
 }
 
@@ -167,7 +167,7 @@ func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
 			break
 		}
 		r.detachSocketFromStream(old)
-		r.local.Change.Delete(memberSection + old.name)
+		r.local.Change.Delete(state.MemberPrefix + old.name)
 	}
 
 	if m := r.members.byName[player]; m != nil {
@@ -185,7 +185,7 @@ func (r *Entity) attachNewMemberToStream(now time.Time, player string) {
 // cleanUpLeftMember ends a member's stream.
 func (r *Entity) cleanUpLeftMember(m *member) {
 	r.detachSocketFromStream(m)
-	r.local.Change.Delete(memberSection + m.name)
+	r.local.Change.Delete(state.MemberPrefix + m.name)
 	r.views.hasChanged = r.views.isSynced
 }
 

@@ -4,12 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"gamed/internal/entity"
 	"gamed/internal/entity/monitor"
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
-	"gamed/internal/shard/actor"
+	"gamed/internal/state"
 )
 
 func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
@@ -45,7 +44,7 @@ func TestARoomIsForgottenWhenItSaidSo(t *testing.T) {
 		if _, f := r.ok("bob", "who", nil); f.Int("n") != 0 {
 			t.Errorf("n = %d after", f.Int("n"))
 		}
-		if kept := r.Copy(); kept[entity.RoomSection] != nil || len(kept[actor.TimersSection]) > 0 {
+		if kept := r.Copy(); kept[state.RoomPartSection] != nil || len(kept[state.TimersSection]) > 0 {
 			t.Errorf("the copy still has %v", kept)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 )
 
 func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
@@ -32,13 +33,13 @@ func TestJoinsOfACrowdWaitForEachOther(t *testing.T) {
 		join(joinBatchSize-1, 0, "a rush")
 		join(1, joinBatchSize, "enough for one change")
 
-		if r.Copy()[memberSection+fmt.Sprint("p", players-1)] == nil {
+		if r.Copy()[state.MemberPrefix+fmt.Sprint("p", players-1)] == nil {
 			t.Error("the copy lacks a member")
 		}
 
 		r.Post(call("ann", 1, "join", nil))
 		r.Post(leave("ann", 2))
-		if got := r.of(envelope.Reply); len(got) != 2 || got[0].Ref != 1 || r.Copy()[memberSection+"ann"] != nil {
+		if got := r.of(envelope.Reply); len(got) != 2 || got[0].Ref != 1 || r.Copy()[state.MemberPrefix+"ann"] != nil {
 			t.Fatalf("the next call has overtaken the join: %+v", got)
 		}
 

@@ -57,12 +57,12 @@ func TestMembersKeepTheirGatewayOverTwoMoves(t *testing.T) {
 		via(r, "ann", 1, "join")
 		via(r, "bob", 1, "join")
 		via(r, "ann", 2, "leave")
-		record := r.Copy()[memberSection+"bob"]
+		record := r.Copy()[state.MemberPrefix+"bob"]
 		next := r.successor(r.Copy())
 		defer next.Close()
 
 		via(next, "cid", 1, "join")
-		nodes := parseNodes(next.Copy()[nodesSection])
+		nodes := parseNodes(next.Copy()[state.GatewaysSection])
 		if m, _ := parseMember("bob", record, nodes); m.node.Name != "gateway-of-bob" || len(nodes) > nodeSlotReuseThreshold {
 			t.Errorf("bob is at %q, one of %d nodes", m.node.Name, len(nodes))
 		}

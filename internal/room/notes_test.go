@@ -10,6 +10,7 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
+	"gamed/internal/state"
 	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
@@ -113,7 +114,7 @@ func TestAnOutcomeStaysUntilItIsAcknowledged(t *testing.T) {
 		r.wantExecutions(2)
 
 		r.Post(ack("ann", 2))
-		if r.Copy().HasPrefix(outcome.SectionPrefix) {
+		if r.Copy().HasPrefix(state.OutcomePrefix) {
 			t.Error("the copy still has notes")
 		}
 	})
@@ -170,7 +171,7 @@ func TestAJoinThatComesAgainAfterAKickIsNotExecuted(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		join := call("ann", 70, "join", nil)
 		r.Post(join)
-		if r.Copy().HasPrefix(outcome.SectionPrefix) {
+		if r.Copy().HasPrefix(state.OutcomePrefix) {
 			t.Error("a join costs a note")
 		}
 

@@ -103,7 +103,7 @@ func (r *Entity) resendNotices(now time.Time) {
 	}
 }
 
-func noticeSectionName(seq uint64) string { return noticeSection + strconv.FormatUint(seq, 10) }
+func noticeSectionName(seq uint64) string { return state.NoticePrefix + strconv.FormatUint(seq, 10) }
 
 func (n *notice) putSection(c *state.Change) {
 	c.Put(noticeSectionName(n.Number), envelope.Marshal(&n.Notice))

@@ -15,9 +15,6 @@ import (
 	"gamed/internal/state"
 )
 
-// removalSection + player has a membership.Removed.
-const removalSection = "rm/"
-
 const (
 	removalRetryDelay    = time.Second
 	maxRemovalsPerRepeat = 1000 // their confirmations have to fit into the room's mailbox
@@ -40,7 +37,7 @@ func (rs *removals) isEmpty() bool { return len(rs.byPlayer) == 0 }
 func (rs *removals) announce(now time.Time, topic string, m *member, reason part.EndReason) {
 	removal := &membership.Removed{Topic: topic, Session: m.session, Reason: reason, JoinRef: m.joinRef}
 	rs.add(m.name, removal, now.Add(removalRetryDelay))
-	rs.change.Put(removalSection+m.name, envelope.Marshal(removal))
+	rs.change.Put(state.RemovalPrefix+m.name, envelope.Marshal(removal))
 	rs.send(m.name)
 }
 
@@ -82,7 +79,7 @@ func (rs *removals) forget(player string) {
 		return
 	}
 
-	rs.change.Delete(removalSection + player)
+	rs.change.Delete(state.RemovalPrefix + player)
 	delete(rs.byPlayer, player)
 	if rs.isEmpty() {
 		*rs = removals{outbox: rs.outbox, change: rs.change}
@@ -115,14 +112,14 @@ func (rs *removals) schedule(w retry.Waker) { rs.timer.Schedule(w) }
 // record adds all removals to a snapshot of the room.
 func (rs *removals) record(c *state.Change) {
 	for player, removal := range sched.Range(rs.byPlayer) {
-		c.Put(removalSection+player, envelope.Marshal(removal))
+		c.Put(state.RemovalPrefix+player, envelope.Marshal(removal))
 	}
 }
 
 // load restores the removals, which are then due at once. It returns the players whose removal could not be decoded.
 func (rs *removals) load(now time.Time, sections state.Sections) (damaged []string) {
 	for name, b := range sched.Range(sections) {
-		player, ok := strings.CutPrefix(name, removalSection)
+		player, ok := strings.CutPrefix(name, state.RemovalPrefix)
 		if !ok {
 			continue
 		}

@@ -22,7 +22,7 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	if r.game == nil {
 		r.game = entity.NewPlaceholderPart(r.topic, true)
 	}
-	if snap := sections[entity.RoomSection]; snap != nil {
+	if snap := sections[state.RoomPartSection]; snap != nil {
 		r.RestorePart(r.game, snap)
 	}
 
@@ -38,8 +38,8 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	}
 
 	r.restoreNotices(w, sections)
-	r.restoreClock(w, sections[clockSection])
-	r.collector.load(w, sections[roundsSection])
+	r.restoreClock(w, sections[state.ClockSection])
+	r.collector.load(w, sections[state.RoundsSection])
 	r.Load(w, sections)
 	r.collector.retry(w, true)
 
@@ -98,10 +98,10 @@ func (r *Entity) resendPushesIfBusyAfterRestore(w *shard.Worker) {
 func (r *Entity) restoreMembers(sections state.Sections) {
 	r.members.resetPerMessageState(nil)
 	list := make([]*member, 0, len(sections))
-	r.members.nodes = parseNodes(sections[nodesSection]) // unchanged, because the records on the copies refer to indexes in it
+	r.members.nodes = parseNodes(sections[state.GatewaysSection]) // unchanged, because the records on the copies refer to indexes in it
 
 	for name, b := range sched.Range(sections) {
-		if player, ok := strings.CutPrefix(name, memberSection); ok {
+		if player, ok := strings.CutPrefix(name, state.MemberPrefix); ok {
 			m, good := parseMember(player, b, r.members.nodes)
 			if !good {
 				r.deps.Log.Error("a member from the copy is damaged and lost", "key", r.Key, "player", player)
@@ -124,7 +124,7 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 }
 
 func (r *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
-	if b := sections[lastNoticeSection]; b != nil {
+	if b := sections[state.LastNoticeSection]; b != nil {
 		c := protocol.NewCursor(b)
 		r.notices.lastNumber, _ = c.Uint()
 	}
@@ -132,7 +132,7 @@ func (r *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
 	r.notices.minNextNumber = uint64(r.deps.Clock.Of(w.Now()).UnixMicro())
 	var list []notice
 	for name, b := range sched.Range(sections) {
-		number, ok := strings.CutPrefix(name, noticeSection)
+		number, ok := strings.CutPrefix(name, state.NoticePrefix)
 		if !ok {
 			continue
 		}

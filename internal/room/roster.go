@@ -10,6 +10,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/protocol/delta"
 )
 
@@ -156,7 +157,7 @@ const maxRosterBytes = replica.MaxState / 8 * 7
 
 // updateMemberSize records the length of a member's state.
 func (r *roster) updateMemberSize(m *member, encodedBytes int) {
-	size := len(memberSection) + len(m.name) + encodedBytes
+	size := len(state.MemberPrefix) + len(m.name) + encodedBytes
 	r.size += size - m.size
 	m.size = size
 }

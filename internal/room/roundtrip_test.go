@@ -8,11 +8,9 @@ import (
 
 	"pgregory.net/rapid"
 
-	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/internal/testkit/tier"
 )
@@ -39,7 +37,7 @@ func (r *rig) leaks() (found []string) {
 	for name, b := range kept {
 		switch v, ok := all[name]; {
 		// times are rounded, attempts go on; what is changed here goes along only with all of it
-		case name == actor.TimersSection, name == roundsSection:
+		case name == state.TimersSection, name == state.RoundsSection:
 		case !ok:
 			found = append(found, "too much: "+name)
 		case !bytes.Equal(v, b):
@@ -48,7 +46,7 @@ func (r *rig) leaks() (found []string) {
 	}
 
 	for name, b := range all {
-		if _, ok := kept[name]; !ok && len(b) > 0 && name != roundsSection && name != lastNoticeSection && name != stream.OffsetSection {
+		if _, ok := kept[name]; !ok && len(b) > 0 && name != state.RoundsSection && name != state.LastNoticeSection && name != state.OffsetSection {
 			found = append(found, "missing: "+name)
 		}
 	}

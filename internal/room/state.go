@@ -19,23 +19,13 @@ const (
 	dirtyClock
 )
 
-// The sections of a room's state.
-const (
-	memberSection     = "m/" // + player: see putMemberSection
-	nodesSection      = "n"  // the nodes of members' sockets. Members name their node by its index in this list
-	noticeSection     = "x/" // + number: a notice
-	lastNoticeSection = "x"  // the number of the last notice
-	roundsSection     = "c"  // see storedRounds
-	clockSection      = "ck" // see storedClock
-)
-
 func (r *Entity) putMemberSection(m *member) {
 	if r.members.addNodeIfNew(m.node) {
 		r.local.Scratch = r.members.appendEncodedNodes(r.local.Scratch[:0])
-		r.local.Change.Put(nodesSection, r.local.Scratch)
+		r.local.Change.Put(state.GatewaysSection, r.local.Scratch)
 	}
 	r.local.Scratch = m.appendEncoded(r.local.Scratch[:0], r.members.nodes)
-	r.local.Change.Put(memberSection+m.name, r.local.Scratch)
+	r.local.Change.Put(state.MemberPrefix+m.name, r.local.Scratch)
 	r.members.updateMemberSize(m, len(r.local.Scratch))
 }
 
@@ -180,16 +170,16 @@ func parseMember(name string, b []byte, nodes []envelope.NodeID) (*member, bool)
 // putDirtySections adds the dirty sections to a change.
 func (r *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 	if d&dirtyRounds != 0 {
-		c.Put(roundsSection, r.collector.encode())
+		c.Put(state.RoundsSection, r.collector.encode())
 	}
 
 	if d&dirtyClock != 0 && r.clock != nil {
-		c.Put(clockSection, r.clock.encode())
+		c.Put(state.ClockSection, r.clock.encode())
 	}
 
 	if d&dirtyNotices != 0 {
 		r.local.Scratch = protocol.AppendUint(r.local.Scratch[:0], r.notices.lastNumber)
-		c.Put(lastNoticeSection, r.local.Scratch)
+		c.Put(state.LastNoticeSection, r.local.Scratch)
 	}
 }
 
@@ -201,13 +191,13 @@ func (r *Entity) putAllSections(c *state.Change) {
 	}
 	if len(r.members.nodes) > 0 {
 		r.local.Scratch = r.members.appendEncodedNodes(r.local.Scratch[:0])
-		c.Put(nodesSection, r.local.Scratch)
+		c.Put(state.GatewaysSection, r.local.Scratch)
 	}
 
 	for _, m := range r.members.order {
 		if m != nil {
 			r.local.Scratch = m.appendEncoded(r.local.Scratch[:0], r.members.nodes)
-			c.Put(memberSection+m.name, r.local.Scratch)
+			c.Put(state.MemberPrefix+m.name, r.local.Scratch)
 		}
 	}
 
@@ -246,7 +236,7 @@ func (r *Entity) SnapshotCommitted(c *state.Change) bool {
 // must run without a message.
 func IsActive(s state.Sections) bool {
 	var stored storedRounds
-	hasRounds := s[roundsSection] != nil && envelope.Unmarshal(s[roundsSection], &stored) == nil && len(stored.Rounds) > 0
-	hasMemberships := s.HasPrefix(memberSection) || s.HasPrefix(removalSection)
-	return hasRounds || hasStoredCountdowns(s[clockSection]) || hasMemberships
+	hasRounds := s[state.RoundsSection] != nil && envelope.Unmarshal(s[state.RoundsSection], &stored) == nil && len(stored.Rounds) > 0
+	hasMemberships := s.HasPrefix(state.MemberPrefix) || s.HasPrefix(state.RemovalPrefix)
+	return hasRounds || hasStoredCountdowns(s[state.ClockSection]) || hasMemberships
 }

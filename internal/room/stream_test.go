@@ -326,7 +326,7 @@ func TestAnEmptyRoomKeepsNoHistory(t *testing.T) {
 			}
 		})
 		for name := range r.Copy() {
-			if strings.HasPrefix(name, stream.PushSection) {
+			if strings.HasPrefix(name, state.PushPrefix) {
 				t.Errorf("the copy has %q", name)
 			}
 		}

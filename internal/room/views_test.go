@@ -8,11 +8,11 @@ import (
 
 	"gamed/game"
 	"gamed/internal/catalog"
-	"gamed/internal/entity"
 	"gamed/internal/entity/stream"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
+	"gamed/internal/state"
 	"gamed/protocol"
 	"gamed/protocol/delta"
 )
@@ -154,7 +154,7 @@ func TestAChangeBackToTheZeroStateIsSaved(t *testing.T) {
 			})))
 		r.ok("ann", "join", nil)
 		r.ok("ann", "hit", nil)
-		if saved := r.Copy()[entity.RoomSection]; string(saved) != "\x00" {
+		if saved := r.Copy()[state.RoomPartSection]; string(saved) != "\x00" {
 			t.Errorf("the copy has %x lives", saved)
 		}
 	})

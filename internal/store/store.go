@@ -57,7 +57,7 @@ type Entry struct {
 	Key       string
 	Version   Version // zero: it is not known
 	IsDeleted bool    // only a tombstone is left, see TombstoneTTL
-	IsDamaged bool    // the files have DamagedSection in place of the state
+	IsDamaged bool    // the files have state.DamagedSection in place of the state
 }
 
 // TombstoneTTL is how long files remember the version of a deletion. Without it, a disk that has missed the deletion would bring the entity
@@ -180,24 +180,22 @@ var (
 type DamagedError struct {
 	Key      string
 	Version  Version // that the entity should have; zero: it is not known
-	IsMarked bool    // these files are intact: they have DamagedSection instead of the entity
+	IsMarked bool    // these files are intact: they have state.DamagedSection instead of the entity
 }
-
-// DamagedSection is the only section of an entity that could not be read when its files were rewritten, or when a node got its partition.
-// Without it, that node would take the entity for a new one, and serve an empty account.
-const DamagedSection = "!damaged"
 
 func (e *DamagedError) Error() string {
 	return fmt.Sprintf("the stored state of %s is damaged: see gamed store check", e.Key)
 }
 
-// DamageMark returns the write that puts DamagedSection in place of an entity.
+// DamageMark returns the write that puts state.DamagedSection in place of an entity.
 func DamageMark(key string, v Version) Write {
-	return Write{Key: key, Version: v, IsWhole: true, Edits: []state.Edit{{Name: DamagedSection, Value: []byte{1}}}}
+	return Write{Key: key, Version: v, IsWhole: true, Edits: []state.Edit{{Name: state.DamagedSection, Value: []byte{1}}}}
 }
 
 // IsDamageMark reports whether w is a DamageMark.
-func (w *Write) IsDamageMark() bool { return len(w.Edits) == 1 && w.Edits[0].Name == DamagedSection }
+func (w *Write) IsDamageMark() bool {
+	return len(w.Edits) == 1 && w.Edits[0].Name == state.DamagedSection
+}
 
 // IsDeletion reports whether w deletes its entity.
 func (w *Write) IsDeletion() bool { return w.IsWhole && len(w.Edits) == 0 }

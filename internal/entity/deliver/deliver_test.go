@@ -190,7 +190,7 @@ func TestMessagesAreExecutedOnceAndInOrder(t *testing.T) {
 		}
 
 		for _, e := range list {
-			delete(e.sections, maxExpiredNumberSection)
+			delete(e.sections, state.ExpiredNumberSection)
 			if len(e.sections) > 0 {
 				t.Fatalf("seed %d: %s keeps %d sections", seed, e.key, len(e.sections))
 			}

@@ -13,26 +13,20 @@ import (
 	"gamed/protocol"
 )
 
-// The sections of an entity's state.
-const (
-	messageSection          = "d/"  // + number: a message without an outcome
-	historySection          = "e/"  // + sender's key, NUL, number: a chunk of executed messages
-	parkedSection           = "dl/" // + id: a parkedMessage
-	maxExpiredNumberSection = "e"   // see Endpoint.maxExpiredNumber
-)
-
-func (m *message) sectionName() string { return messageSection + strconv.FormatUint(m.Number, 36) }
+func (m *message) sectionName() string {
+	return state.DeliveryPrefix + strconv.FormatUint(m.Number, 36)
+}
 
 func (m *message) writeSection(c *state.Change) { c.Put(m.sectionName(), envelope.Marshal(m)) }
 
 func (l *parkedMessage) sectionName() string {
-	return parkedSection + strconv.FormatUint(l.Message.ID, 36)
+	return state.ParkedDeliveryPrefix + strconv.FormatUint(l.Message.ID, 36)
 }
 
 func (l *parkedMessage) writeSection(c *state.Change) { c.Put(l.sectionName(), envelope.Marshal(l)) }
 
 func (k *outcomeChunk) sectionName(senderKey string) string {
-	return historySection + senderKey + "\x00" + strconv.FormatUint(k.index, 36)
+	return state.ExecutedPrefix + senderKey + "\x00" + strconv.FormatUint(k.index, 36)
 }
 
 func (k *outcomeChunk) writeSection(c *state.Change, senderKey string) {
@@ -40,7 +34,7 @@ func (k *outcomeChunk) writeSection(c *state.Change, senderKey string) {
 }
 
 func (p *Endpoint) writeMaxExpiredNumberSection(c *state.Change) {
-	c.Put(maxExpiredNumberSection, protocol.AppendUint(nil, p.maxExpiredNumber))
+	c.Put(state.ExpiredNumberSection, protocol.AppendUint(nil, p.maxExpiredNumber))
 }
 
 // Record puts everything into a change.
@@ -73,26 +67,26 @@ func (p *Endpoint) Record(c *state.Change) {
 // number of damaged sections, which are lost.
 func Load(now time.Time, sections state.Sections) (p *Endpoint, damaged int) {
 	loaded := Endpoint{}
-	cur := protocol.NewCursor(sections[maxExpiredNumberSection])
+	cur := protocol.NewCursor(sections[state.ExpiredNumberSection])
 	loaded.maxExpiredNumber, _ = cur.Uint()
 
 	var messages []message
 	for name, b := range sched.Range(sections) {
 		isValid := true
-		if strings.HasPrefix(name, messageSection) {
+		if strings.HasPrefix(name, state.DeliveryPrefix) {
 			var m message
 			isValid = envelope.Unmarshal(b, &m) == nil
 			if isValid {
 				messages = append(messages, m)
 			}
-		} else if strings.HasPrefix(name, parkedSection) {
+		} else if strings.HasPrefix(name, state.ParkedDeliveryPrefix) {
 			l := new(parkedMessage)
 			isValid = envelope.Unmarshal(b, l) == nil
 			if isValid {
 				loaded.addParkedInMemory(l)
 				loaded.RetryPostponedAt = now
 			}
-		} else if chunk, ok := strings.CutPrefix(name, historySection); ok {
+		} else if chunk, ok := strings.CutPrefix(name, state.ExecutedPrefix); ok {
 			isValid = loaded.loadHistoryChunk(now, chunk, b)
 		}
 
@@ -141,5 +135,5 @@ func (p *Endpoint) loadHistoryChunk(now time.Time, name string, encoded []byte) 
 
 // HasPending reports whether a state has messages without an outcome, or parked ones.
 func HasPending(s state.Sections) bool {
-	return s.HasPrefix(messageSection) || s.HasPrefix(parkedSection)
+	return s.HasPrefix(state.DeliveryPrefix) || s.HasPrefix(state.ParkedDeliveryPrefix)
 }

@@ -348,7 +348,7 @@ func (s *Set) ReportEnd(c *state.Change, life uint64, reason part.DownReason, se
 	s.watchers = nil
 	if s.incarnation != 0 {
 		s.incarnation = 0
-		c.Delete(incarnationSection)
+		c.Delete(state.IncarnationSection)
 	}
 }
 

@@ -12,21 +12,14 @@ import (
 	"gamed/protocol"
 )
 
-// The sections of an entity's state.
-const (
-	watchSection       = "u/" // + ref: a watch
-	incarnationSection = "ul" // the present life, then those of other sides
-	watcherSection     = "uh" // only for a replacement on the same worker: the watchers
-)
-
-func sectionOf(ref uint64) string { return watchSection + strconv.FormatUint(ref, 36) }
+func sectionOf(ref uint64) string { return state.WatchPrefix + strconv.FormatUint(ref, 36) }
 
 func (w *watch) writeSection(c *state.Change) {
 	c.Put(sectionOf(w.ref), envelope.Marshal(&w.storedWatch))
 }
 
 func (s *Set) writeIncarnationSection(c *state.Change) {
-	c.Put(incarnationSection, protocol.AppendUint(nil, s.incarnation))
+	c.Put(state.IncarnationSection, protocol.AppendUint(nil, s.incarnation))
 }
 
 // Record adds all watches and the life to a change.
@@ -52,14 +45,14 @@ func (s *Set) RecordReplacement(c *state.Change) {
 	for _, w := range s.watchers {
 		b = envelope.AppendItem(b, &w)
 	}
-	c.Put(watcherSection, b)
+	c.Put(state.WatchersSection, b)
 }
 
 // Load makes the set from an entity's state; nil if the state has none. damaged is the number of damaged watches, which are lost.
 func Load(now time.Time, sections state.Sections) (s *Set, damaged int) {
 	loaded := Set{}
 	for name, b := range sched.Range(sections) {
-		number, isWatch := strings.CutPrefix(name, watchSection)
+		number, isWatch := strings.CutPrefix(name, state.WatchPrefix)
 		if !isWatch {
 			continue
 		}
@@ -73,9 +66,9 @@ func Load(now time.Time, sections state.Sections) (s *Set, damaged int) {
 	}
 
 	slices.SortFunc(loaded.watches, func(a, b *watch) int { return strings.Compare(sectionOf(a.ref), sectionOf(b.ref)) })
-	life := protocol.NewCursor(sections[incarnationSection])
+	life := protocol.NewCursor(sections[state.IncarnationSection])
 	loaded.incarnation, _ = life.Uint()
-	loaded.watchers, _ = envelope.Items[watcher](sections[watcherSection]) // a lost watcher asks again
+	loaded.watchers, _ = envelope.Items[watcher](sections[state.WatchersSection]) // a lost watcher asks again
 
 	for i := range loaded.watchers {
 		loaded.watchers[i].expiresAt = now.Add(watcherTTL)
@@ -87,4 +80,4 @@ func Load(now time.Time, sections state.Sections) (s *Set, damaged int) {
 }
 
 // HasWatches reports whether an entity with this state watches something.
-func HasWatches(s state.Sections) bool { return s.HasPrefix(watchSection) }
+func HasWatches(s state.Sections) bool { return s.HasPrefix(state.WatchPrefix) }

@@ -31,7 +31,7 @@ func TestALedgerIsLoadedAsItWasRecorded(t *testing.T) {
 	l.Add(new(state.Change), start, "player/ann", done)
 	l.Record(&c)
 	sections := c.Sections()
-	sections[SectionPrefix+"9//shop/a"] = []byte{1}
+	sections[state.OutcomePrefix+"9//shop/a"] = []byte{1}
 
 	loaded, damaged := Load(start, sections)
 	if got := loaded.Find("player/ann", done.Name); damaged != 1 || !reflect.DeepEqual(got, &done) {

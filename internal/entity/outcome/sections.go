@@ -13,11 +13,8 @@ import (
 	"gamed/protocol"
 )
 
-// SectionPrefix begins the section of each note. The ref, the session and the caller's key follow, with slashes between them.
-const SectionPrefix = "done/"
-
 func sectionName(callerKey string, name Name) string {
-	return SectionPrefix + strconv.FormatUint(name.Ref, 10) + "/" + name.Session + "/" + callerKey
+	return state.OutcomePrefix + strconv.FormatUint(name.Ref, 10) + "/" + name.Session + "/" + callerKey
 }
 
 func putSection(c *state.Change, callerKey string, n *Note) {
@@ -46,7 +43,7 @@ func (l *Ledger) Record(c *state.Change) {
 func Load(now time.Time, sections state.Sections) (l *Ledger, damaged int) {
 	var names []string // a room has a section for each member too, so only these are sorted
 	for section := range sched.Range(sections) {
-		if strings.HasPrefix(section, SectionPrefix) {
+		if strings.HasPrefix(section, state.OutcomePrefix) {
 			names = append(names, section)
 		}
 	}
@@ -57,7 +54,7 @@ func Load(now time.Time, sections state.Sections) (l *Ledger, damaged int) {
 	l = &Ledger{}
 	slices.Sort(names)
 	for _, section := range names {
-		callerKey, note := parseNote(section[len(SectionPrefix):], sections[section])
+		callerKey, note := parseNote(section[len(state.OutcomePrefix):], sections[section])
 		if note == nil {
 			damaged++
 			continue

@@ -4,13 +4,8 @@ import (
 	"slices"
 	"strconv"
 
+	"gamed/internal/state"
 	"gamed/protocol"
-)
-
-// The sections of an entity's state that hold its stream.
-const (
-	OffsetSection = "o"  // the position
-	PushSection   = "o/" // + offset: a PUSH frame
 )
 
 // Change receives the sections. A state.Change is one.
@@ -29,7 +24,7 @@ func (s *Stream) Push(c Change, frame []byte) {
 	for ; first < s.First() && first < s.offset; first++ {
 		c.Delete(pushSectionName(first))
 	}
-	c.Put(OffsetSection, protocol.AppendUint(nil, s.offset))
+	c.Put(state.OffsetSection, protocol.AppendUint(nil, s.offset))
 }
 
 // Record adds the whole stream to a change.
@@ -37,7 +32,7 @@ func (s *Stream) Record(c Change) {
 	if s.Offset() == 0 {
 		return
 	}
-	c.Put(OffsetSection, protocol.AppendUint(nil, s.offset))
+	c.Put(state.OffsetSection, protocol.AppendUint(nil, s.offset))
 	for i, f := range s.frames {
 		c.Put(pushSectionName(s.First()+uint64(i)), f)
 	}
@@ -56,7 +51,7 @@ func (s *Stream) ClearHistory(c Change) {
 func (s *Stream) Skip(c Change) {
 	s.ClearHistory(c)
 	s.offset++
-	c.Put(OffsetSection, protocol.AppendUint(nil, s.offset))
+	c.Put(state.OffsetSection, protocol.AppendUint(nil, s.offset))
 }
 
 // Trim drops the oldest pushes until the history has at most so many bytes.
@@ -69,7 +64,7 @@ func (s *Stream) Trim(c Change, bytes int) {
 
 // Load restores the stream from an entity's state. If a push is missing, the history begins behind it.
 func (s *Stream) Load(sections map[string][]byte) {
-	c := protocol.NewCursor(sections[OffsetSection])
+	c := protocol.NewCursor(sections[state.OffsetSection])
 	offset, _ := c.Uint()
 	var frames [][]byte
 	for at := offset; at > 0 && len(frames) < MaxPushes; at-- {
@@ -84,7 +79,7 @@ func (s *Stream) Load(sections map[string][]byte) {
 	s.Restore(offset, frames)
 }
 
-func pushSectionName(offset uint64) string { return PushSection + strconv.FormatUint(offset, 10) }
+func pushSectionName(offset uint64) string { return state.PushPrefix + strconv.FormatUint(offset, 10) }
 
 // DetachPoint is where a stream stood when a reader's gateway was lost. A reader that comes back from further on has pushes that a power
 // cut undid, and newer pushes reuse their numbers. The zero value says that no gateway was lost.

@@ -17,9 +17,6 @@ import (
 	"gamed/protocol"
 )
 
-// sectionPrefix begins the name of an entry's section. The table's name, a NUL and the key follow.
-const sectionPrefix = "k/"
-
 // Set has the tables of one room. It implements part.Entries. The zero value is empty. It belongs to one goroutine.
 type Set struct {
 	tables map[string]*table
@@ -197,7 +194,7 @@ func (s *Set) Record(c *state.Change) {
 	}
 }
 
-func sectionName(name, key string) string { return sectionPrefix + name + "\x00" + key }
+func sectionName(name, key string) string { return state.EntryPrefix + name + "\x00" + key }
 
 func recordEntry(c *state.Change, name string, e *part.Entry) {
 	var buf [128]byte
@@ -207,7 +204,7 @@ func recordEntry(c *state.Change, name string, e *part.Entry) {
 // Load reads the entries in a saved state, and keeps their bytes. It returns how many were damaged.
 func (s *Set) Load(sections state.Sections) (damaged int) {
 	for id, b := range sched.Range(sections) {
-		id, isEntry := strings.CutPrefix(id, sectionPrefix)
+		id, isEntry := strings.CutPrefix(id, state.EntryPrefix)
 		if !isEntry {
 			continue
 		}

@@ -64,10 +64,6 @@ func (q *Quarantine) Remaining(now time.Time) time.Duration {
 // HasPanicked reports whether any panic is remembered. Then the entity must stay in memory, or it would never reach its quarantine.
 func (q *Quarantine) HasPanicked() bool { return len(q.panics) > 0 || !q.until.IsZero() }
 
-// QuarantineSection is the section of an entity's state with the Quarantines of its senders, and then its own Quarantine. The state has it
-// only while the entity is replaced on its worker; the copies do not get it.
-const QuarantineSection = "qq"
-
 // Append encodes the quarantine, with times relative to now. It appends nothing if there is nothing to remember.
 func (q *Quarantine) Append(b []byte, now time.Time) []byte {
 	if q.CanForget(now) {

@@ -214,6 +214,3 @@ func (t *Timers) Names(scope string) (names []string) {
 	slices.Sort(names)
 	return names
 }
-
-// TimersSection is the section of an entity's state that has what Timers.Append wrote.
-const TimersSection = "t"

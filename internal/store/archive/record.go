@@ -60,13 +60,13 @@ func ParseLine(text []byte) (store.Write, error) {
 }
 
 // RoomPart is the name of a room's only part.
-const RoomPart = "g"
+const RoomPart = state.RoomPartSection
 
 // Readable decodes the states of an entity's game parts. A player's parts are named by their topics.
 func Readable(sections state.Sections) map[string]json.RawMessage {
 	parts := map[string]json.RawMessage{}
 	for name, b := range sections {
-		topic, isPart := strings.CutPrefix(name, "p/")
+		topic, isPart := strings.CutPrefix(name, state.PlayerPartPrefix)
 		if !isPart && name != RoomPart {
 			continue
 		}

@@ -474,7 +474,7 @@ func loadRecord(from pebble.Reader, partition uint16, key string) (store.Record,
 
 	isUnreadable := isMissing || pebble.IsCorruptionError(err) || errors.Is(err, state.ErrFormat)
 	isStale := err == nil && indexErr == nil && r.Version != indexed.Version
-	if _, isMarked := r.Sections[store.DamagedSection]; isMarked || isUnreadable || isStale {
+	if _, isMarked := r.Sections[state.DamagedSection]; isMarked || isUnreadable || isStale {
 		return store.Record{Key: key}, &store.DamagedError{Key: key, Version: indexed.Version, IsMarked: isMarked}
 	}
 	return r, err

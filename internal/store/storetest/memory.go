@@ -167,7 +167,7 @@ func (m *Memory) Load(_ context.Context, partitionID uint16, key string, term ui
 		}
 		r = m.partitions[partitionID].records[key]
 		r.Key = key
-		if r.Sections[store.DamagedSection] != nil {
+		if r.Sections[state.DamagedSection] != nil {
 			damage := &store.DamagedError{Key: key, Version: r.Version, IsMarked: true}
 			r = store.Record{Key: key}
 			return damage
@@ -185,7 +185,7 @@ func (m *Memory) List(_ context.Context, partitionID uint16, after string, limit
 		for _, key := range slices.Sorted(maps.Keys(records)) {
 			if key > after && len(entries) < limit {
 				r := records[key]
-				isDamaged := r.Sections[store.DamagedSection] != nil
+				isDamaged := r.Sections[state.DamagedSection] != nil
 				entries = append(entries, store.Entry{Key: key, Version: r.Version, IsDeleted: len(r.Sections) == 0, IsDamaged: isDamaged})
 			}
 		}
