@@ -121,7 +121,8 @@ func shortenJoinReply(frame []byte, ref uint64, answer part.Payload) []byte {
 	if len(frame) <= maxCachedJoinBytes {
 		return frame
 	}
-	return protocol.AppendReply(nil, ref, part.WithOffset(part.EmptyMap, streamOffsetOf(answer)).With(shortenedKey, protocol.AppendBool(nil, true)))
+	shortened := part.WithOffset(part.EmptyMap, streamOffsetOf(answer)).With(shortenedKey, protocol.AppendBool(nil, true))
+	return protocol.AppendReply(nil, ref, shortened)
 }
 
 // canReexecuteJoin reports whether a call that came again is a join whose answer was shortened, and the game can tell its state again. That

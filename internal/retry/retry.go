@@ -18,11 +18,11 @@ type Backoff struct {
 
 // Next returns the delay that follows the previous one. Next(0) is the first delay.
 func (b Backoff) Next(previous time.Duration) time.Duration {
-	factor := time.Duration(cmp.Or(b.Factor, 2))
-	if previous > b.Max/factor { // the product could overflow
+	factor := cmp.Or(b.Factor, 2)
+	if previous > b.Max/time.Duration(factor) { // the product could overflow
 		return b.Max
 	}
-	return min(max(previous*factor, b.Min), b.Max)
+	return min(max(previous*time.Duration(factor), b.Min), b.Max)
 }
 
 // Delay returns the delay after an attempt. The first attempt has the number 0.
