@@ -16,6 +16,9 @@ func Upgrade[S any, C AnyContext, Old any](version int, f func(s *S, c C, old Ol
 	if version < 1 || reflect.TypeFor[S]().Kind() != reflect.Struct || reflect.TypeFor[Old]().Kind() != reflect.Struct {
 		panic("game: Upgrade needs a version from 1 on, and converts a struct into a struct")
 	}
+	if codec.IsMarshaled(reflect.TypeFor[S](), codec.State) || codec.IsMarshaled(reflect.TypeFor[Old](), codec.State) {
+		panic("game: Upgrade cannot convert a state that has its own marshaler: migrate in its unmarshal method, or remove the marshaler")
+	}
 
 	oldCodec := mustCodec[Old]("Upgrade", codec.State)
 	return Handler[S, C]{handlerID{"Upgrade", strconv.Itoa(version)}, func(l *handlers[S, C]) {

@@ -32,6 +32,7 @@ type Codec struct {
 	isWriteOnly bool                         // there is an interface inside, which can be written but not read
 
 	fields []field // of a struct
+	legacy *Codec  // of a marshaled type: reads values that were written without the marshaler
 }
 
 type cacheKey struct {
@@ -116,6 +117,9 @@ type reader struct {
 	mode    Mode
 	unknown int // keys without a field so far
 }
+
+// isAtBin reports whether the next value is a msgpack bin.
+func (r *reader) isAtBin() bool { return r.Peek() >= 0xc4 && r.Peek() <= 0xc6 }
 
 // Read decodes one value into *v, which must be zero. An error names the field and what is expected there. unknown counts the keys that
 // have no field. Outside a State, those with a zero value do not count: nothing is lost with them. But see Explicit.
@@ -203,6 +207,8 @@ func (m *compiler) compile(t reflect.Type) (*Codec, error) {
 		c.compileTime(m.use)
 	case t == durationType:
 		c.compileDuration(m.use)
+	case IsMarshaled(t, m.use):
+		m.compileMarshaled(c, t)
 	default:
 		err = m.compileByKind(c, t)
 	}

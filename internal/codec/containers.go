@@ -34,10 +34,11 @@ func (m *compiler) compileContainer(c *Codec, t reflect.Type) error {
 	case reflect.Pointer:
 		c.compilePointer(t, elem)
 	default:
-		if key := reflect.Zero(t.Key()); key.Kind() != reflect.String && !key.CanInt() && !key.CanUint() {
-			return fmt.Errorf("%s cannot be encoded: the keys must be text or whole numbers", t)
+		keys, err := m.compileKeys(t)
+		if err != nil {
+			return err
 		}
-		c.compileMap(t, elem, m.use)
+		c.compileMap(t, keys, elem, m.use)
 	}
 	return nil
 }
@@ -185,11 +186,11 @@ func (m *compiler) compileInterface(c *Codec, t reflect.Type) error {
 	return nil
 }
 
-// compileMap compiles a map. Its keys are texts or whole numbers, and always texts on the wire: JSON has no others.
-func (c *Codec) compileMap(t reflect.Type, elem *Codec, use Use) {
+// compileMap compiles a map. Its keys are always texts on the wire: JSON has no others.
+func (c *Codec) compileMap(t reflect.Type, keys keyCodec, elem *Codec, use Use) {
 	c.init = func(p unsafe.Pointer) { reflect.NewAt(t, p).Elem().Set(reflect.MakeMap(t)) }
 	c.write = func(b []byte, p unsafe.Pointer, depth int) []byte {
-		return appendMap(b, reflect.NewAt(t, p).Elem(), elem, c.incrementDepthOrPanic(depth))
+		return appendMap(b, reflect.NewAt(t, p).Elem(), keys, elem, c.incrementDepthOrPanic(depth))
 	}
 	c.read = func(cur *reader, p unsafe.Pointer) error {
 		n, ok := cur.Map()
@@ -202,7 +203,7 @@ func (c *Codec) compileMap(t reflect.Type, elem *Codec, use Use) {
 			name, ok := cur.Text()
 			key := reflect.New(t.Key()).Elem()
 			isText := ok && (use != Message || utf8.Valid(name))
-			if !isText || !parseKey(key, string(name)) {
+			if !isText || !keys.parse(key, string(name)) {
 				return wantError("a map with other keys")
 			}
 			value := reflect.New(t.Elem())
@@ -233,6 +234,27 @@ func checkMap(v reflect.Value, elem *Codec) error {
 	return nil
 }
 
+// keyCodec reads and writes the keys of a map. key is addressable.
+type keyCodec struct {
+	write func(b []byte, key reflect.Value) []byte
+	parse func(key reflect.Value, s string) bool
+}
+
+func (m *compiler) compileKeys(mapType reflect.Type) (keyCodec, error) {
+	if key := reflect.Zero(mapType.Key()); key.Kind() == reflect.String || key.CanInt() || key.CanUint() {
+		return keyCodec{write: appendKey, parse: parseKey}, nil
+	}
+
+	own, ok := marshalerOf(mapType.Key())
+	if !ok || m.use == Message {
+		return keyCodec{}, fmt.Errorf("%s cannot be encoded: the keys must be text or whole numbers, or in a state have a marshaler", mapType)
+	}
+	return keyCodec{
+		write: func(b []byte, key reflect.Value) []byte { return protocol.AppendStr(b, own.marshalText(key.Addr())) },
+		parse: func(key reflect.Value, s string) bool { return own.unmarshalText(key.Addr(), []byte(s)) == nil },
+	}, nil
+}
+
 func parseKey(key reflect.Value, s string) bool {
 	switch {
 	case key.Kind() == reflect.String:
@@ -260,7 +282,7 @@ func appendKey(b []byte, key reflect.Value) []byte {
 }
 
 // appendMap writes the pairs in the order in which Go has them, and then sorts their bytes. That needs no list of keys.
-func appendMap(b []byte, v reflect.Value, elem *Codec, depth int) []byte {
+func appendMap(b []byte, v reflect.Value, keys keyCodec, elem *Codec, depth int) []byte {
 	b = protocol.AppendMap(b, v.Len())
 	if v.Len() == 0 {
 		return b
@@ -275,7 +297,7 @@ func appendMap(b []byte, v reflect.Value, elem *Codec, depth int) []byte {
 		key.SetIterKey(i)
 		value.Elem().SetIterValue(i)
 		start := len(b)
-		b = elem.write(appendKey(b, key), value.UnsafePointer(), depth)
+		b = elem.write(keys.write(b, key), value.UnsafePointer(), depth)
 		pairs = append(pairs, span{start - first, len(b) - first})
 	}
 

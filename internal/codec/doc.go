@@ -10,6 +10,8 @@
 // A struct is a map whose keys are the fields' names in snake case: RetryMS becomes retry_ms. Package game describes the tags. [Use] says
 // which fields there are, and [Mode] which of their keys a value must have.
 //
+// Outside messages for clients, a type with a binary or text marshaler is encoded with it; see [IsMarshaled].
+//
 // Equal values always have the same bytes, because the keys of maps are sorted. By that the server notices whether a handler changed
 // something.
 package codec

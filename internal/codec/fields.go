@@ -127,6 +127,10 @@ func (m *compiler) compileStruct(c *Codec, t reflect.Type) error {
 	return nil
 }
 
+// embeddedPrefix and the name of its type are the key of an embedded struct that has a marshaler. It differs from the keys of the
+// struct's own fields, which a value that was written without the marshaler has in its place.
+const embeddedPrefix = "+"
+
 // collectFields returns the fields to encode. Those of an embedded struct count as fields of the struct around it, as in Go.
 func (m *compiler) collectFields(t reflect.Type, offset uintptr, isHidden bool) (list []field, err error) {
 	for f := range t.Fields() {
@@ -142,7 +146,11 @@ func (m *compiler) collectFields(t reflect.Type, offset uintptr, isHidden bool) 
 			continue
 		}
 
-		if hasFields := f.Type.Kind() == reflect.Struct && f.Type != timeType; hasFields && f.Anonymous && f.Tag.Get("msgpack") == "" {
+		hasFields := f.Type.Kind() == reflect.Struct && f.Type != timeType
+		isEmbedded := hasFields && f.Anonymous && f.Tag.Get("msgpack") == ""
+		if isEmbedded && IsMarshaled(f.Type, m.use) {
+			tag.name = embeddedPrefix + f.Name
+		} else if isEmbedded {
 			inner, err := m.collectFields(f.Type, offset+f.Offset, tag.isHidden)
 			if err != nil {
 				return nil, err
@@ -156,6 +164,9 @@ func (m *compiler) collectFields(t reflect.Type, offset uintptr, isHidden bool) 
 			return nil, fmt.Errorf("%s.%s: %w", t, f.Name, err)
 		}
 
+		if isEmbedded { // its exported fields are visible also if its type is not
+			next.isHidden = tag.isHidden
+		}
 		next.offset = offset + f.Offset
 		list = append(list, next)
 	}
@@ -205,6 +216,7 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 	}
 
 	isRead := append(make([]bool, 0, 64), make([]bool, len(c.fields))...)
+	var flattened [][]pair // by the index of an embedded struct
 	next := 0
 	for range n {
 		key, isText := cur.Text()
@@ -217,6 +229,13 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 			value, ok := cur.Raw()
 			if !ok {
 				return protocol.ErrTruncated
+			}
+			if owner := c.embeddedOwnerOf(key); owner >= 0 {
+				if flattened == nil {
+					flattened = make([][]pair, len(c.fields))
+				}
+				flattened[owner] = append(flattened[owner], pair{key: string(key), value: value})
+				continue
 			}
 			isChosen := cur.mode == Explicit && string(value) != "\xc0"
 			if use == State || isChosen || !isZero(value) {
@@ -236,7 +255,37 @@ func (c *Codec) readFields(cur *reader, p unsafe.Pointer, use Use) error {
 		}
 		isRead[i] = true
 	}
+
+	if err := c.readFlattened(cur.mode, p, flattened, isRead); err != nil {
+		return err
+	}
 	return c.checkRequiredFields(cur.mode, isRead)
+}
+
+// embeddedOwnerOf returns the index of the embedded struct with a marshaler that has a field with this key, or -1.
+func (c *Codec) embeddedOwnerOf(key []byte) int {
+	return slices.IndexFunc(c.fields, func(f field) bool {
+		isEmbedded := f.legacy != nil && strings.HasPrefix(f.name, embeddedPrefix)
+		return isEmbedded && (f.legacy.fieldIndex(key, 0) >= 0 || f.legacy.embeddedOwnerOf(key) >= 0)
+	})
+}
+
+// readFlattened reads the embedded structs that were written without their marshalers. If a value has both forms, because Merge has
+// carried the old keys over, the marshaled one is newer.
+func (c *Codec) readFlattened(mode Mode, p unsafe.Pointer, flattened [][]pair, isRead []bool) error {
+	for i, pairs := range flattened {
+		f := &c.fields[i]
+		isForbidden := f.isHidden && mode == Public
+		if pairs == nil || isRead[i] || isForbidden {
+			continue
+		}
+
+		if _, err := f.decodeAndValidate(appendPairs(nil, pairs), unsafe.Add(p, f.offset), mode); err != nil {
+			return err
+		}
+		isRead[i] = true
+	}
+	return nil
 }
 
 // fieldIndex returns the index of a key's field, or -1. Most clients send the keys in the order of the fields, so the search begins at

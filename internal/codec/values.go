@@ -152,7 +152,7 @@ func (c *Codec) compileString(use Use) {
 func (c *Codec) compileBytes() {
 	c.write = func(b []byte, p unsafe.Pointer, _ int) []byte { return protocol.AppendBin(b, *(*[]byte)(p)) }
 	c.read = func(cur *reader, p unsafe.Pointer) error {
-		isBin := cur.Peek() >= 0xc4 && cur.Peek() <= 0xc6
+		isBin := cur.isAtBin()
 		v, ok := cur.Text()
 		if ok && (isBin || cur.mode == Unchecked) {
 			*(*[]byte)(p) = append([]byte{}, v...)
