@@ -109,7 +109,7 @@ func TestAnOperatorSeesLettersAndSendsThemAgain(t *testing.T) {
 			c.Deliver(game.Address{Player: in.To, Topic: "shop:"}, "gift", purse{5})
 			return *s, nil
 		}),
-		game.Receive("gift", func(s *purse, _ *game.PlayerContext, in purse) error {
+		game.OnDeliver("gift", func(s *purse, _ *game.PlayerContext, in purse) error {
 			s.Coins += in.Coins
 			if !isOpen.Load() {
 				return errors.New("closed today")

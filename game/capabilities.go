@@ -36,7 +36,7 @@ var modeOfOrigin = [...]codec.Mode{part.AnyVersion: codec.Lenient, part.ThisVers
 
 // checkDelivery is part.Capabilities.CheckDelivery.
 func (l *handlers[S, C]) checkDelivery(event string, payload part.Payload, origin part.Origin) (ignored int, err error) {
-	switch read := l.payloadCheckers[handlerID{"Receive", event}]; {
+	switch read := l.payloadCheckers[handlerID{"OnDeliver", event}]; {
 	case read != nil:
 		return read(Payload(payload), modeOfOrigin[origin])
 	case strings.HasPrefix(event, "."): // the server's own
@@ -47,7 +47,7 @@ func (l *handlers[S, C]) checkDelivery(event string, payload part.Payload, origi
 
 // checkOutcome is part.Capabilities.CheckOutcome.
 func (l *handlers[S, C]) checkOutcome(event string, sent part.Payload) (ignored int, ok bool) {
-	read := l.payloadCheckers[handlerID{"Delivered", event}]
+	read := l.payloadCheckers[handlerID{"OnDelivered", event}]
 	if read == nil {
 		return 0, false
 	}

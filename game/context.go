@@ -115,7 +115,7 @@ func (c *Context) Cancel(name string) { c.raw.Cancel(name) }
 // While the store is down, the call is answered unavailable, and the client sends it again.
 func (c *Context) Durable() { c.raw.Durable() }
 
-// Close deletes the part after this handler, with its timers, tables and memberships. It first waits for each [Delivered] that is due.
+// Close deletes the part after this handler, with its timers, tables and memberships. It first waits for each [OnDelivered] that is due.
 // A room's members get the push "ended" with the reason "closed".
 func (c *Context) Close() { c.raw.Close() }
 
@@ -123,25 +123,25 @@ func (c *Context) Close() { c.raw.Close() }
 // and may add a sixteenth to it. Timers and ticks do not. With 0, the default, the part stays for ever.
 func (c *Context) ExpireAfter(d time.Duration) { c.raw.ExpireAfter(d) }
 
-// Caller is a call that waits for [Context.Answer]. Keep it in the state, or in the argument of a task.
+// Caller is a call that waits for [Context.Reply]. Keep it in the state, or in the argument of a task.
 type Caller string
 
-// Defer drops the result of this handler. The call stays open until [Context.Answer], and is never executed again. Without an answer it
+// Defer drops the result of this handler. The call stays open until [Context.Reply], and is never executed again. Without an answer it
 // ends with the code aborted: after 30 s, or after up to 15 minutes while tasks, questions or messages are under way.
 func (c *Context) Defer() Caller {
 	to := c.raw.Defer()
 	return Caller(fmt.Sprintf("%d %t %s", to.Ref, to.Client, to.Session+"/"+to.Key))
 }
 
-// Answer answers a deferred call with v, or refuses it if err is not nil. The answer is final: an error that would make the
+// Reply completes a deferred call with v, or rejects it if err is not nil. The answer is final: an error that would make the
 // client try again, such as that of a failed task, becomes aborted. Only the first answer counts.
 //
-// The client gets the text of err, so it must contain no secret. Answer panics if caller is not a result of [Context.Defer].
-func (c *Context) Answer(caller Caller, v any, err error) {
+// The client gets the text of err, so it must contain no secret. Reply panics if caller is not a result of [Context.Defer].
+func (c *Context) Reply(caller Caller, v any, err error) {
 	var to part.ReplyTo
 	var sessionAndKey string
 	if _, scanErr := fmt.Sscanf(string(caller), "%d %t %s", &to.Ref, &to.Client, &sessionAndKey); scanErr != nil {
-		panic(fmt.Sprintf("game: Answer: %.80q is not a result of Defer", caller))
+		panic(fmt.Sprintf("game: Reply: %.80q is not a result of Defer", caller))
 	}
 
 	to.Session, to.Key, _ = strings.Cut(sessionAndKey, "/")
@@ -199,13 +199,13 @@ func (c *RoomContext) Send(player, event string, v any, options ...Option) {
 // Offset is the number of the last push in the stream.
 func (c *RoomContext) Offset() uint64 { return c.raw.StreamOffset() }
 
-// Every makes the room run [OnTick] every d, at most every 5 ms. 0 stops the ticks. They continue after a crash or a move. Every panics
-// if the room has no OnTick.
+// SetTickInterval makes the room run [OnTick] every d, at most every 5 ms. 0 stops the ticks. They continue after a crash or a move. It
+// panics if the room has no OnTick.
 //
 // While a room ticks, a client's cast costs only its handler: its change is saved with the next tick, and its pushes leave then. That
 // holds for casts that only change the state and push. If one fails, the others since the last tick run again. If a tick panics, they
 // are undone with it. A crash or a move takes back nothing that a client has seen.
-func (c *RoomContext) Every(d time.Duration) {
+func (c *RoomContext) SetTickInterval(d time.Duration) {
 	c.requireHandler("OnTick", "")
 	c.raw.Every(d)
 }
@@ -213,11 +213,11 @@ func (c *RoomContext) Every(d time.Duration) {
 // Members returns the members in the order of joining.
 func (c *RoomContext) Members() iter.Seq[string] { return c.raw.Roster.Each }
 
-// Len is the number of members.
-func (c *RoomContext) Len() int { return c.raw.Roster.Len() }
+// MemberCount returns the number of members, including spectators.
+func (c *RoomContext) MemberCount() int { return c.raw.Roster.Len() }
 
-// Has reports whether a player is a member.
-func (c *RoomContext) Has(player string) bool { return c.raw.Roster.Has(player) }
+// HasMember reports whether a player has joined, also as a spectator.
+func (c *RoomContext) HasMember(player string) bool { return c.raw.Roster.Has(player) }
 
 // Remove ends a membership. The player gets the push "ended" with the reason "removed", and the client libraries do not join again. To
 // keep the player out, refuse in [OnJoin]. Remove returns false if the player was not a member. The room's OnLeave does not run.

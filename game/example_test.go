@@ -49,7 +49,7 @@ func ExampleTask() {
 		Receipt string
 		Buyer   game.Caller
 	}
-	verify := &game.Task[purchase, int]{Name: "verify", Tries: 3, Run: func(_ context.Context, p purchase) (gems int, err error) {
+	verify := &game.Task[purchase, int]{Name: "verify", MaxAttempts: 3, Run: func(_ context.Context, p purchase) (gems int, err error) {
 		if p.Receipt != "good" { // a real task would call the app store here
 			return 0, errors.New("unknown receipt")
 		}
@@ -64,7 +64,7 @@ func ExampleTask() {
 			err = game.Refuse(protocol.CodeForbidden, "%v", err)
 		}
 		w.Gems += gems
-		c.Answer(p.Buyer, *w, err)
+		c.Reply(p.Buyer, *w, err)
 	}
 
 	w := gametest.New(t, game.Game{Name: "shop", Player: game.PlayerOf(game.On("buy", buy), game.OnResult(verify, verified))})
@@ -158,7 +158,7 @@ func ExampleOnClose() {
 	w := gametest.New(t, game.Game{
 		Name:   "pot",
 		Room:   game.RoomOf(game.OnCreate(create), game.On("play", play, game.Anyone), game.OnClose(payOut)),
-		Player: game.PlayerOf(game.Receive(prize, paid)),
+		Player: game.PlayerOf(game.OnDeliver(prize, paid)),
 	})
 
 	w.Player("ann").OK("pot:one", "play", nil)

@@ -38,8 +38,8 @@ type Game struct {
 	// Needs are the games that this one sends messages to, such as "bank". The flag --games cannot leave them out.
 	Needs []string
 
-	// Words are the commands that the game adds to word mode, in which people play with nc and plain text.
-	Words []Word
+	// TextCommands are the commands that the game adds to word mode, in which people play with nc and plain text.
+	TextCommands []TextCommand
 
 	// Page has the files of a web page that plays the game, with index.html in a directory named page. The player port serves it
 	// under /NAME/. nil: the game has no page.
@@ -71,8 +71,8 @@ type Address struct {
 	Topic  string // "game:id", such as "button:red"; the id may be empty
 }
 
-// Word is a command of word mode. It turns a line such as "deposit 5" into a call.
-type Word struct {
+// TextCommand is a command of word mode. It turns a line such as "deposit 5" into a call.
+type TextCommand struct {
 	Name  string // the first word of the line, such as "deposit"
 	Usage string // its arguments, for the help, such as "<amount>"
 	Help  string // one line that says what it does
@@ -81,11 +81,11 @@ type Word struct {
 
 	// Parse builds the call's payload from the rest of the line, usually with [Encode]. The person sees the text of its error.
 	// nil: the command takes no arguments, and its payload is empty.
-	Parse func(args string, mem Memory) (Payload, error)
+	Parse func(args string, history TextHistory) (Payload, error)
 }
 
-// Memory lets a [Word] use what the connection has seen before in the word's topic, such as the number of the open question.
-type Memory interface {
+// TextHistory lets a [TextCommand] use what the connection has seen before in the command's topic, such as the number of the open question.
+type TextHistory interface {
 	// Pushed returns the payload of the topic's last push with this event, or nil if there was none.
 	Pushed(event string) Payload
 	// Replied returns the payload of the topic's last ok answer to this event, or nil if there was none.

@@ -77,7 +77,7 @@ func OnCreate[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 }
 
 // OnClose runs before Close or ExpireAfter deletes the part. It may Deliver what the part still owes. If it panics, the deletion waits.
-// Each [Delivered] of an earlier message runs before it.
+// Each [OnDelivered] of an earlier message runs before it.
 func OnClose[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnClose"}, func(l *handlers[S, C]) { l.onClose = f }}
 }
@@ -132,7 +132,7 @@ func OnTimer[S any, C AnyContext](name string, f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{"OnTimer", name}, func(l *handlers[S, C]) { l.timers[name] = f }}
 }
 
-// OnTick runs at each tick of [RoomContext.Every].
+// OnTick runs at each tick of [RoomContext.SetTickInterval].
 // If f panics, the tick is undone together with the casts since the state was last saved.
 func OnTick[S any](f func(*S, *RoomContext)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnTick"}, func(l *handlers[S, *RoomContext]) { l.onTick = f }}
@@ -157,7 +157,7 @@ type handlers[S any, C AnyContext] struct {
 	receivers       map[string]*eventHandler[S, C]
 	askHandlers     map[string]*eventHandler[S, C]
 	outcomes        map[handlerID]func(s *S, c C, sent, answer Payload, err error) // of Deliver, Ask and tasks
-	payloadCheckers map[handlerID]payloadChecker                                   // of Receive and Delivered
+	payloadCheckers map[handlerID]payloadChecker                                   // of OnDeliver and OnDelivered
 	notices         map[string]func(*S, C, Payload)
 	replays         map[string]func(s *S, c C, old Payload, isNewest bool) Payload
 	timers          map[string]func(*S, C)

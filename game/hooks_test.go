@@ -243,7 +243,7 @@ func TestPeekLeavesARoundOpen(t *testing.T) {
 func TestTasksAfterACrash(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		tries := 0
-		task := &game.Task[int, int]{Name: "double", Tries: 2, Pause: time.Second, Again: again,
+		task := &game.Task[int, int]{Name: "double", MaxAttempts: 2, Backoff: time.Second, RestartOnFailover: again,
 			Run: func(_ context.Context, n int) (int, error) {
 				tries++
 				if tries == 1 {

@@ -50,7 +50,7 @@ func (tolerant) Errorf(string, ...any) {}
 
 func joinTrack(t testing.TB, period, interval time.Duration) (*gametest.World, *gametest.Player) {
 	w := gametest.New(t, game.Game{Name: "track", Room: game.RoomOf(
-		game.OnCreate(func(_ *track, c room) { c.Every(period) }),
+		game.OnCreate(func(_ *track, c room) { c.SetTickInterval(period) }),
 		game.OnTick((*track).tick),
 		game.On("steer", (*track).steer),
 		game.Read("look", func(s track, _ room, _ game.None) (track, error) { return s, nil }),

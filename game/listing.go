@@ -38,8 +38,8 @@ func (l Labels) containsAll(wanted Labels) bool {
 //	find {labels?} → {topic}                                   // reserves a seat for 10 s; once in 2 s
 //
 // If no room has a seat, find opens one and runs open there, which may refuse. Rooms of this kind exist only so: other ids
-// are not_found. When its last player has left, a room waits 30 s for somebody to come back, and then closes. One that has had a Receive,
-// has awaited a Delivered or was Durable may hold money, and closes only if it has [OnClose].
+// are not_found. When its last player has left, a room waits 30 s for somebody to come back, and then closes. One that has had an
+// OnDeliver, has awaited an OnDelivered or was Durable may hold money, and closes only if it has [OnClose].
 func Lobby[S any](open func(*S, *RoomContext, Labels) error) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "Lobby"}, func(l *handlers[S, *RoomContext]) { l.onLobbyOpen = open }}
 }
@@ -231,7 +231,7 @@ func (c *RoomContext) endListedRoom() {
 }
 
 // updateMayHoldMoney reports whether this handler or an earlier one was durable, has executed a message of Deliver, or
-// has sent one whose outcome goes to a Delivered handler. It saves a flag, so that later handlers know it too.
+// has sent one whose outcome goes to an OnDelivered handler. It saves a flag, so that later handlers know it too.
 func (c *RoomContext) updateMayHoldMoney() bool {
 	const key = "money"
 	_, isFlagged := c.raw.Entries.Get(listingEvent, key)
@@ -239,7 +239,7 @@ func (c *RoomContext) updateMayHoldMoney() bool {
 	isPayment := m != nil && m.Once && !strings.HasPrefix(m.Event, ".")
 	out := c.raw.Outcome()
 	isPayment = isPayment || slices.ContainsFunc(out.Effects, func(e part.Effect) bool {
-		return e.Kind == part.EffectDeliver && c.declared[handlerID{"Delivered", e.Event}]
+		return e.Kind == part.EffectDeliver && c.declared[handlerID{"OnDelivered", e.Event}]
 	})
 	if !isFlagged && (isPayment || out.Durable) {
 		c.raw.Entries.Put(listingEvent, part.Entry{Key: key})

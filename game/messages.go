@@ -8,19 +8,20 @@ import (
 	"gamed/protocol"
 )
 
-// Deliver sends a message that a [Receive] executes exactly once, even if nodes crash, parts move or the network is cut. Use it for money.
+// Deliver sends a message that an [OnDeliver] executes exactly once, even if nodes crash, parts move or the network is cut. Use it for
+// money.
 //
 // The message belongs to this part's state as soon as the handler returns. The server sends it again until the receiver has executed or
-// refused it. One receiver executes this part's messages in the order in which they were sent. [Delivered] gets the outcome.
+// refused it. One receiver executes this part's messages in the order in which they were sent. [OnDelivered] gets the outcome.
 //
 // Deliver panics if the payload has more than 64 KiB. While 256 messages wait for one receiver, a call that would add one is answered
 // busy, and all its changes are undone.
 func (c *Context) Deliver(to Address, event string, v any) { c.raw.Deliver(part.Address(to), event, v) }
 
-// Receive handles a message of Deliver, which clients cannot send. An error refuses it; after busy or unavailable it comes again.
-func Receive[S any, C AnyContext, In any, E Name[In]](event E, f func(*S, C, In) error) Handler[S, C] {
+// OnDeliver handles a message of Deliver, which clients cannot send. An error refuses it; after busy or unavailable it comes again.
+func OnDeliver[S any, C AnyContext, In any, E Name[In]](event E, f func(*S, C, In) error) Handler[S, C] {
 	h := newEventHandler(string(event), fromParts, func(s *S, c C, in In) (None, error) { return None{}, f(s, c, in) })
-	key := handlerID{"Receive", h.event}
+	key := handlerID{"OnDeliver", h.event}
 	return Handler[S, C]{key, func(l *handlers[S, C]) {
 		l.receivers[h.event], l.payloadCheckers[key] = h, newPayloadChecker[In](h.event)
 	}}
@@ -34,9 +35,9 @@ func newPayloadChecker[T any](event string) payloadChecker {
 	return func(p Payload, mode codec.Mode) (int, error) { return decodePayload(c, p, new(T), mode) }
 }
 
-// Delivered tells the sender the outcome of Deliver, once. After a refusal, take the money back. Without it a refusal is a dead letter.
-func Delivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c C, sent In, refused error)) Handler[S, C] {
-	key := handlerID{"Delivered", string(event)}
+// OnDelivered tells the sender the outcome of Deliver, once. After a refusal, take the money back. Without it a refusal is a dead letter.
+func OnDelivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c C, sent In, refused error)) Handler[S, C] {
+	key := handlerID{"OnDelivered", string(event)}
 	decode := mustDecoder[In](string(event))
 	return Handler[S, C]{key, func(l *handlers[S, C]) {
 		l.payloadCheckers[key] = newPayloadChecker[In](key.name)
@@ -44,18 +45,18 @@ func Delivered[S any, C AnyContext, In any, E Name[In]](event E, f func(s *S, c 
 	}}
 }
 
-// KeepDeadLetter is for a [Delivered] that cannot repair a refusal. The message stays as a dead letter, until an operator sends it again
-// or drops it. Delivered does not run for it a second time. In other handlers, and without a refusal, KeepDeadLetter does nothing.
+// KeepDeadLetter is for an [OnDelivered] that cannot repair a refusal. The message stays as a dead letter, until an operator sends it again
+// or drops it. OnDelivered does not run for it a second time. In other handlers, and without a refusal, KeepDeadLetter does nothing.
 func (c *Context) KeepDeadLetter() { c.raw.KeepDeadLetter() }
 
-// Ask sends a question to an [OnAsk] of another part. [OnAnswer] gets the answer, also if either part moves or its node
+// Ask sends a question to an [OnAsk] of another part. [OnReply] gets the answer, also if either part moves or its node
 // dies meanwhile. It gets unavailable if the other part cannot be reached for a minute.
 //
-// Ask panics if this part has no OnAnswer for the event.
+// Ask panics if this part has no OnReply for the event.
 func (c *Context) Ask(to Address, event string, v any) {
-	c.requireHandler("OnAnswer", event)
+	c.requireHandler(replyKind, event)
 	p := part.OwnPayloadOf(v)
-	c.raw.Call(part.Address(to), event, p, encodeTag(handlerID{"OnAnswer", event}, Payload(p)))
+	c.raw.Call(part.Address(to), event, p, encodeTag(handlerID{replyKind, event}, Payload(p)))
 }
 
 // OnAsk answers a question of Ask, which clients cannot send. It must change nothing.
@@ -64,9 +65,9 @@ func OnAsk[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(S, C, I
 	return Handler[S, C]{handlerID{"OnAsk", h.event}, func(l *handlers[S, C]) { l.askHandlers[h.event] = h }}
 }
 
-// OnAnswer gets the answer to Ask. err is nil or a [*Refusal].
-func OnAnswer[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(s *S, c C, asked In, answer Out, err error)) Handler[S, C] {
-	return answerHandler(handlerID{"OnAnswer", string(event)}, codec.Lenient, f)
+// OnReply gets the answer to Ask. err is nil or a [*Refusal].
+func OnReply[S any, C AnyContext, In, Out any, E Name[In]](event E, f func(s *S, c C, asked In, answer Out, err error)) Handler[S, C] {
+	return answerHandler(handlerID{replyKind, string(event)}, codec.Lenient, f)
 }
 
 // answerHandler makes the handler for the answer to a question, or for the result of a task.
@@ -85,13 +86,25 @@ func answerHandler[S any, C AnyContext, In, Out any](key handlerID, mode codec.M
 	return Handler[S, C]{key, func(l *handlers[S, C]) { l.outcomes[key] = handle }}
 }
 
+// The kind of OnReply's handlers, and its spelling in stored tags. That is the hook's name in 0.1.0, and must not change.
+const (
+	replyKind       = "OnReply"
+	storedReplyKind = "OnAnswer"
+)
+
 // encodeTag makes the tag of a call or task. The runtime saves the tag, so the handler gets what was sent even after a crash.
 func encodeTag(handler handlerID, sent Payload) string {
+	if handler.kind == replyKind {
+		handler.kind = storedReplyKind
+	}
 	return handler.kind + " " + handler.name + "\x00" + string(sent)
 }
 
 func parseTag(tag string) (handler handlerID, sent Payload) {
 	head, tail, _ := strings.Cut(tag, "\x00")
 	handler.kind, handler.name, _ = strings.Cut(head, " ")
+	if handler.kind == storedReplyKind {
+		handler.kind = replyKind
+	}
 	return handler, Payload(tail)
 }

@@ -27,7 +27,7 @@ func TestAHiddenFieldIsSavedAndReachesOtherPartsButNoClient(t *testing.T) {
 			c.Deliver(game.Address{Topic: "deck:other"}, "passed", *h)
 			return game.None{}, nil
 		}),
-		game.Receive("passed", func(_ *hand, _ *game.RoomContext, in hand) error { passed = in.Cards; return nil }))})
+		game.OnDeliver("passed", func(_ *hand, _ *game.RoomContext, in hand) error { passed = in.Cards; return nil }))})
 
 	ann := w.Player("ann")
 	ann.OK("deck:", "join", nil)

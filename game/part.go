@@ -154,7 +154,7 @@ func (p *typedPart[S, C]) runHandlerOrMarkUnknown(ctx C, f func(*S, C)) {
 }
 
 func (p *typedPart[S, C]) handleDeliveryOutcome(ctx C, d *part.Delivery) {
-	p.runOutcomeHandler(ctx, handlerID{"Delivered", d.Event}, Payload(d.Payload), part.Answer{Code: d.Code, Text: d.Text})
+	p.runOutcomeHandler(ctx, handlerID{"OnDelivered", d.Event}, Payload(d.Payload), part.Answer{Code: d.Code, Text: d.Text})
 }
 
 func (p *typedPart[S, C]) handleAnswer(ctx C, tag string, status protocol.Code, answer part.Payload) {

@@ -152,7 +152,7 @@ func TestUpgradeConvertsAStateOnce(t *testing.T) {
 
 func TestTimersTablesAndTasksWaitForAVersionThatKnowsThem(t *testing.T) {
 	type log struct{ Rings, Results int }
-	task := &game.Task[int, int]{Name: "slow", Again: true, Tries: 2, Pause: 5 * time.Second}
+	task := &game.Task[int, int]{Name: "slow", RestartOnFailover: true, MaxAttempts: 2, Backoff: 5 * time.Second}
 	isUp := false
 	task.Run = func(_ context.Context, n int) (int, error) {
 		if !isUp {
@@ -212,7 +212,7 @@ func TestUnreadableStateIsNeitherOverwrittenNorExpired(t *testing.T) {
 }
 
 // gifts takes gifts of up to 500 coins.
-var gifts = shop(game.Receive("gift", func(s *coins, _ player, in coins) error {
+var gifts = shop(game.OnDeliver("gift", func(s *coins, _ player, in coins) error {
 	s.Coins += in.Coins
 	if in.Coins > 500 {
 		return errors.New("too much")
@@ -221,7 +221,7 @@ var gifts = shop(game.Receive("gift", func(s *coins, _ player, in coins) error {
 }))
 
 func TestAMessageWaitsForAVersionThatKnowsItAndItsKeys(t *testing.T) {
-	take := game.Receive("gift", func(s *coinsAndGems, _ player, in coinsAndGems) error { *s = in; return nil })
+	take := game.OnDeliver("gift", func(s *coinsAndGems, _ player, in coinsAndGems) error { *s = in; return nil })
 	type prize struct{ Coins, Gems, Round int } // no version reads Round, and its zero must not excuse the loss of Gems
 	v2 := shop(take, doing("give", func(_ *coinsAndGems, c player) { c.Deliver(bobsShop, "gift", prize{Coins: 1, Gems: 2}) }))
 	w := gametest.New(t, v2)
@@ -247,13 +247,13 @@ func TestAMessageMayHaveKeysForItsSenderAndLackNewOnes(t *testing.T) {
 	w.Faults(loseAll)
 	w.Player("ann").OK("hall:", "give", nil)
 	w.Faults(nil)
-	w.Restart(giver, shop(game.Receive("gift", func(s *coins, _ player, in coinsAndGems) error { s.Coins += in.Coins; return nil })))
+	w.Restart(giver, shop(game.OnDeliver("gift", func(s *coins, _ player, in coinsAndGems) error { s.Coins += in.Coins; return nil })))
 	expect(t, w.Player("bob"), "shop:", "get", `{"coins":10}`)
 }
 
 func TestAnOutcomeWaitsForTheVersionThatHandlesIt(t *testing.T) {
 	v2 := hall(doing("give", func(s *coins, c room) { s.Coins -= 600; c.Deliver(bobsShop, "gift", coins{600}) }),
-		game.Delivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins += sent.Coins }))
+		game.OnDelivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins += sent.Coins }))
 	w := gametest.New(t, v2, gifts)
 	w.Faults(loseAll)
 	w.Player("ann").OK("hall:", "give", nil)
@@ -270,7 +270,7 @@ func TestAnOutcomeWaitsForTheVersionThatHandlesIt(t *testing.T) {
 func TestARoomThatIsPlayedAgainPaysEachPrize(t *testing.T) {
 	heard := 0
 	w := gametest.New(t, gifts, hall(doing("win", func(_ *game.None, c room) { c.Deliver(bobsShop, "gift", coins{100}); c.Close() }),
-		game.Delivered("gift", func(*game.None, room, coins, error) { heard++ })))
+		game.OnDelivered("gift", func(*game.None, room, coins, error) { heard++ })))
 	for _, pause := range []time.Duration{0, 20 * time.Second, time.Hour} {
 		w.Advance(pause)
 		w.Player("ann").OK("hall:", "win", nil)
@@ -291,7 +291,7 @@ func TestAClosedRoomWaitsForWhatItOwes(t *testing.T) {
 		doing("end", func(s *pot, c room) { *s = pot{600, "cat"}; c.Close() }),
 		game.OnClose(func(s *pot, c room) { c.Deliver(bobsShop, "gift", coins{s.Coins}) }),
 		game.OnLeave(func(*pot, room) { t.Error("OnLeave ran after OnClose") }),
-		game.Delivered("gift", func(s *pot, c room, _ coins, refused error) {
+		game.OnDelivered("gift", func(s *pot, c room, _ coins, refused error) {
 			if refused != nil {
 				c.Deliver(game.Address{Player: s.Second, Topic: "shop:"}, "gift", coins{s.Coins - 100})
 			}
@@ -317,7 +317,7 @@ func TestRoomsThatPayEachOtherWhenTheyCloseAreDeleted(t *testing.T) {
 			c.Deliver(game.Address{Topic: map[string]string{"a": "hall:b", "b": "hall:a"}[c.ID()]}, "gift", *s)
 			c.Close()
 		}),
-		game.Receive("gift", func(*coins, room, coins) error { return nil }), game.Delivered("gift", func(*coins, room, coins, error) {})))
+		game.OnDeliver("gift", func(*coins, room, coins) error { return nil }), game.OnDelivered("gift", func(*coins, room, coins, error) {})))
 
 	w.Faults(loseAll)
 	w.Player("ann").OK("hall:a", "end", nil)
@@ -330,7 +330,7 @@ func TestRoomsThatPayEachOtherWhenTheyCloseAreDeleted(t *testing.T) {
 
 func TestALobbysRoomIsNotDeletedWithItsPot(t *testing.T) {
 	w := gametest.New(t, hall(game.Lobby(func(*coins, room, game.Labels) error { return nil }),
-		game.Receive("stake", func(s *coins, _ room, in coins) error { s.Coins += in.Coins; return nil })))
+		game.OnDeliver("stake", func(s *coins, _ room, in coins) error { s.Coins += in.Coins; return nil })))
 	ann := w.Player("ann")
 	topic := ann.OK("hall:", "find", nil).Text("topic")
 	ann.OK(topic, "join", nil)
@@ -344,7 +344,7 @@ func TestALobbysRoomIsNotDeletedWithItsPot(t *testing.T) {
 func TestGametestFailsForMessagesThatNobodyTakes(t *testing.T) {
 	for want, send := range map[string]func(room){
 		`"gfit" to {bob shop:}: the receiver has no handler`: func(c room) { c.Deliver(bobsShop, "gfit", coins{1}) },
-		"(too much), and hall: has no game.Delivered":        func(c room) { c.Deliver(bobsShop, "gift", coins{501}) },
+		"(too much), and hall: has no game.OnDelivered":      func(c room) { c.Deliver(bobsShop, "gift", coins{501}) },
 		"coins: want a value":                                func(c room) { c.Deliver(bobsShop, "gift", struct{ Cions int }{1}) },
 	} {
 		r := &recorder{TB: t}
@@ -380,7 +380,7 @@ func TestGametestFailsForAHandlerThatBlocks(t *testing.T) {
 func TestOnCloseWaitsForEarlierOutcomes(t *testing.T) {
 	isBroken := true
 	end := doing("end", func(_ *coins, c room) { c.Deliver(bobsShop, "gift", coins{-50}); c.Close() })
-	staked := game.Delivered("gift", func(s *coins, c room, sent coins, _ error) { s.Coins -= sent.Coins; c.Close() })
+	staked := game.OnDelivered("gift", func(s *coins, c room, sent coins, _ error) { s.Coins -= sent.Coins; c.Close() })
 	v2 := hall(end, staked, game.OnClose(func(s *coins, c room) {
 		if isBroken {
 			panic("a bug")
@@ -435,7 +435,7 @@ func TestAnExpiryWaitsForTheVersionThatPaysOut(t *testing.T) {
 func TestALobbysRoomIsNotDeletedWithTheStakesThatItFetched(t *testing.T) {
 	w := gametest.New(t, gifts, hall(game.Lobby(func(*coins, room, game.Labels) error { return nil }),
 		game.OnJoin(func(_ *coins, c room, _ game.None) error { c.Deliver(bobsShop, "gift", coins{-50}); return nil }),
-		game.Delivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins -= sent.Coins })))
+		game.OnDelivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins -= sent.Coins })))
 	ann := w.Player("ann")
 	topic := ann.OK("hall:", "find", nil).Text("topic")
 	ann.OK(topic, "join", nil)
@@ -446,12 +446,12 @@ func TestALobbysRoomIsNotDeletedWithTheStakesThatItFetched(t *testing.T) {
 
 func TestAnOutcomeWaitsForAVersionThatCanReadWhatWasSent(t *testing.T) {
 	v2 := hall(doing("give", func(s *coins, c room) { s.Coins -= 600; c.Deliver(bobsShop, "gift", coins{600}) }),
-		game.Delivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins += sent.Coins }))
+		game.OnDelivered("gift", func(s *coins, _ room, sent coins, _ error) { s.Coins += sent.Coins }))
 	w := gametest.New(t, v2, gifts)
 	w.Faults(loseAll)
 	w.Player("ann").OK("hall:", "give", nil)
 	w.Faults(nil)
-	w.Restart(hall(game.Delivered("gift", func(*coins, room, struct{ Coins string }, error) {})), gifts)
+	w.Restart(hall(game.OnDelivered("gift", func(*coins, room, struct{ Coins string }, error) {})), gifts)
 	w.Advance(time.Minute)
 
 	if w.Panics() > 0 {

@@ -86,7 +86,7 @@ func (r *typedRoom[S]) handlePlayerCall(ctx *RoomContext, m *part.Message) {
 	}
 
 	switch needsSeat := h.rule == "" || h.rule == Members; {
-	case needsSeat && !ctx.Has(ctx.player):
+	case needsSeat && !ctx.HasMember(ctx.player):
 		answerWithError(ctx.raw, errJoinFirst, false)
 	case needsSeat && !h.isReadOnly && ctx.Group(ctx.player) == Spectators:
 		ctx.raw.Fail(protocol.CodeForbidden, "spectators only watch")
@@ -105,7 +105,7 @@ func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 	}
 
 	r.createOrUpgradeState(ctx)
-	wasMember := ctx.Has(ctx.player)
+	wasMember := ctx.HasMember(ctx.player)
 	oldGroup := ctx.Group(ctx.player)
 	if c.Join() {
 		if wasMember { // a new session has overtaken the end of the old one
@@ -128,7 +128,7 @@ func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 // handleLeave handles the event leave.
 func (r *typedRoom[S]) handleLeave(ctx *RoomContext, payload part.Payload) {
 	switch fields := payload.Fields(); {
-	case !ctx.Has(ctx.player):
+	case !ctx.HasMember(ctx.player):
 		answerWithError(ctx.raw, errJoinFirst, false)
 	case fields.Err() != nil:
 		answerWithError(ctx.raw, fields.Err(), false)

@@ -63,7 +63,7 @@ func (c *RoomContext) Invite(player string, within time.Duration) error {
 var errNoSeat = Refuse(protocol.CodeForbidden, "all seats are taken")
 
 func (c *RoomContext) reserveSeat(player string, within time.Duration) error {
-	if c.Has(player) && c.Group(player) != Spectators {
+	if c.HasMember(player) && c.Group(player) != Spectators {
 		return nil
 	}
 	c.raw.Entries.Delete(invitationsTable, player)
@@ -89,7 +89,7 @@ func (c *RoomContext) expireInvitations() {
 }
 
 // seatedCount is the number of members who are not spectators.
-func (c *RoomContext) seatedCount() int { return c.Len() - c.GroupLen(Spectators) }
+func (c *RoomContext) seatedCount() int { return c.MemberCount() - c.GroupLen(Spectators) }
 
 func (c *RoomContext) freeSeatCount() int {
 	return c.room.currentSeating().capacity() - c.seatedCount() - c.raw.Entries.Len(invitationsTable)

@@ -30,7 +30,7 @@ type sight struct {
 func boards(keyOf func(*game.RoomContext) string, more ...game.Handler[board, *game.RoomContext]) game.Game {
 	return game.Game{Name: "board", Room: game.RoomOf(append(more,
 		game.Sync(func(b board, c *game.RoomContext) sight {
-			return sight{b.Round, c.Len(), b.Secrets[keyOf(c)], b.Filler}
+			return sight{b.Round, c.MemberCount(), b.Secrets[keyOf(c)], b.Filler}
 		}),
 		game.On("hide", func(b *board, _ *game.RoomContext, in secret) (game.None, error) {
 			b.Secrets[in.For] = in.Text
@@ -170,7 +170,7 @@ func TestALargeViewComesInStepsAndCatchesUp(t *testing.T) {
 func TestTheChangesOfCastsWaitForAFastTick(t *testing.T) {
 	for period, want := range map[time.Duration]int64{50 * time.Millisecond: 0, time.Second: 1} {
 		w := gametest.New(t, boards((*game.RoomContext).Player, game.OnTick(func(*board, *game.RoomContext) {}),
-			game.OnCreate(func(_ *board, c *game.RoomContext) { c.Every(period) })))
+			game.OnCreate(func(_ *board, c *game.RoomContext) { c.SetTickInterval(period) })))
 		ann := atBoard(w, "ann")[0]
 		ann.Cast(boardTopic, "next", "")
 		before := ann.State(boardTopic).Int("round")

@@ -17,18 +17,18 @@ type Task[In, Out any] struct {
 	// Run does the work. It must return when ctx ends: after Timeout, when the node stops, when the part leaves the node, and by Stop.
 	// It must not touch the part's state, because the part's handlers run at the same time. [OnResult] gets its result.
 	Run func(ctx context.Context, in In) (Out, error)
-	// Timeout limits one try: default 10 s, at most 1 min. A try that takes longer fails with unavailable.
+	// Timeout limits one attempt: default 10 s, at most 1 min. An attempt that takes longer fails with unavailable.
 	Timeout time.Duration
-	// Tries is how often the server runs the task until it returns no error: default 1, at most 10.
-	Tries int
-	// Pause is the time between the first two tries: default 200 ms. It doubles with each further try, up to 10 s.
-	Pause time.Duration
-	// PerSecond limits how many tries a node starts per second for one kind of part; 0: no limit. When more than 30 seconds' worth of
-	// tries wait, Start fails with busy.
+	// MaxAttempts is how often the server runs the task until it returns no error: default 1, at most 10.
+	MaxAttempts int
+	// Backoff is the time between the first two attempts: default 200 ms. It doubles with each further attempt, up to 10 s.
+	Backoff time.Duration
+	// PerSecond limits how many attempts a node starts per second for one kind of part; 0: no limit. When more than 30 seconds' worth of
+	// attempts wait, Start fails with busy.
 	PerSecond float64
-	// Again restarts the task when the part moves or its node dies. The task may then run twice. Without Again, OnResult gets unavailable
-	// instead, and does not know whether the work was done.
-	Again bool
+	// RestartOnFailover restarts the task when the part moves or its node dies. The task may then run twice. Without it, OnResult gets
+	// unavailable instead, and does not know whether the work was done.
+	RestartOnFailover bool
 }
 
 // Start queues the task. It runs when the store has the handler's change, or, while the store is down, when the copies have it.
@@ -61,7 +61,13 @@ func (t *Task[In, Out]) Stop(c AnyContext, in In) {
 func OnResult[S any, C AnyContext, In, Out any](t *Task[In, Out], f func(s *S, c C, in In, out Out, err error)) Handler[S, C] {
 	decode := mustDecoder[In](t.Name)
 	out := mustCodec[Out](t.Name, codec.Own)
-	raw := &part.Task{Timeout: t.Timeout, Tries: t.Tries, Pause: t.Pause, PerSecond: t.PerSecond, Again: t.Again}
+	raw := &part.Task{
+		Timeout:           t.Timeout,
+		MaxAttempts:       t.MaxAttempts,
+		Backoff:           t.Backoff,
+		PerSecond:         t.PerSecond,
+		RestartOnFailover: t.RestartOnFailover,
+	}
 	raw.Run = func(ctx context.Context, arg part.Payload) (part.Payload, error) {
 		result, err := t.Run(ctx, decode(Payload(arg)))
 		if err != nil {

@@ -15,7 +15,7 @@ func TestAWrongPayloadDoesNotCompile(t *testing.T) {
 import "gamed/game"
 const paid game.Event[int] = "paid"
 func push(c *game.PlayerContext) { paid.Push(c, "ten") }
-var _ = game.Receive(paid, func(*int, *game.PlayerContext, string) error { return nil })
+var _ = game.OnDeliver(paid, func(*int, *game.PlayerContext, string) error { return nil })
 func main() {}`
 
 	file := filepath.Join(t.TempDir(), "main.go")

@@ -26,7 +26,7 @@ func TestNamesAndWordsAreUnique(t *testing.T) {
 		if !protocol.ValidTopic(g.Name + ":") {
 			t.Errorf("%q is no game's name", g.Name)
 		}
-		for _, w := range g.Words {
+		for _, w := range g.TextCommands {
 			if words[w.Name] != "" {
 				t.Errorf("the word %q of %s is taken by %s", w.Name, g.Name, words[w.Name])
 			}

@@ -28,7 +28,7 @@ const gameName = "trivia"
 
 // Options are the choices of a server's author.
 type Options struct {
-	// Prizes is the topic that pays the winners, such as "wallet:". Its player part needs a game.Receive for "credit" with a
+	// Prizes is the topic that pays the winners, such as "wallet:". Its player part needs a game.OnDeliver for "credit" with a
 	// [trivia.Credit]. A prize that it refuses becomes a dead letter. "": the game bank, which is added if the server has none.
 	Prizes string
 }

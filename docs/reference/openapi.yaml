@@ -142,7 +142,7 @@ paths:
   /api/v1/deliver:
     post:
       operationId: Deliver
-      summary: "Run a handler of game.Receive in a player or room, exactly once for each key. Needs the role backend or admin."
+      summary: "Run a handler of game.OnDeliver in a player or room, exactly once for each key. Needs the role backend or admin."
       description: |
         The change is durable. The same key gets the same outcome for 14 days, from any node. After 503, or without an answer, send the same
         request again. 409: the key was used for another message.
@@ -346,7 +346,7 @@ components:
       properties:
         player: {type: string, description: "without it, the message is for the room of the topic"}
         topic: {type: string, description: "such as shop:"}
-        event: {type: string, description: "the name of the game.Receive"}
+        event: {type: string, description: "the name of the game.OnDeliver"}
         payload: {description: "the handler's argument. The whole body may have 64 KiB"}
     Outcome:
       type: object

@@ -77,7 +77,7 @@ func (g *tug) join(c *game.RoomContext, _ game.None) error {
 	}
 	c.SetGroup(c.Player(), team)
 	c.Send(c.Player(), "team", team)
-	c.Every(50 * time.Millisecond)
+	c.SetTickInterval(50 * time.Millisecond)
 	c.ExpireAfter(time.Minute)
 	return nil
 }
@@ -185,8 +185,8 @@ var bank = game.Game{
 	Name: "bank",
 	Player: game.PlayerOf(
 		game.On("transfer", (*account).transfer),
-		game.Receive("credit", (*account).credit),
-		game.Delivered("credit", (*account).credited),
+		game.OnDeliver("credit", (*account).credit),
+		game.OnDelivered("credit", (*account).credited),
 	),
 }
 
@@ -430,7 +430,7 @@ type lookup struct {
 	Caller game.Caller
 }
 
-var fetch = &game.Task[lookup, string]{Name: "fetch", Tries: 3, Run: func(ctx context.Context, in lookup) (string, error) {
+var fetch = &game.Task[lookup, string]{Name: "fetch", MaxAttempts: 3, Run: func(ctx context.Context, in lookup) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, in.URL, nil)
 	if err != nil {
 		return "", err
@@ -450,11 +450,11 @@ func (r *reader) ask(c *game.PlayerContext, _ game.None) (game.None, error) {
 
 func (r *reader) fetched(c *game.PlayerContext, in lookup, text string, err error) {
 	if err != nil { // its text has the URL, which is not for clients
-		c.Answer(in.Caller, nil, game.Refuse(protocol.CodeAborted, "there is no forecast now"))
+		c.Reply(in.Caller, nil, game.Refuse(protocol.CodeAborted, "there is no forecast now"))
 		return
 	}
 	r.Forecast = text
-	c.Answer(in.Caller, *r, nil)
+	c.Reply(in.Caller, *r, nil)
 }
 
 var weather = game.Game{Name: "weather", Player: game.PlayerOf(game.On("ask", (*reader).ask), game.OnResult(fetch, (*reader).fetched))}
@@ -556,7 +556,7 @@ func (b *backpack) grant(c *game.PlayerContext, in purchase) error {
 	return nil
 }
 
-var shop = game.Game{Name: "shop", Player: game.PlayerOf(game.Receive("grant", (*backpack).grant))}
+var shop = game.Game{Name: "shop", Player: game.PlayerOf(game.OnDeliver("grant", (*backpack).grant))}
 
 // paid returns the status for the payment service, which repeats its webhook until it gets 200.
 func paid(ctx context.Context, adminURL, token, orderID, player, item string) int {

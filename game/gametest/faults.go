@@ -59,7 +59,7 @@ func (w *World) StoreDown(down bool) {
 }
 
 // Crash does to a part's player or room what the death of its node does. The entity is built anew from its state, with its timers and
-// memberships. Its open calls are sent again, and its tasks fail unless they have Again.
+// memberships. Its open calls are sent again, and its tasks fail unless they have RestartOnFailover.
 // The casts since a room's last tick are lost.
 func (w *World) Crash(who game.Address) {
 	w.runUntilIdle()

@@ -318,7 +318,7 @@ func TestTasks(t *testing.T) {
 	})
 
 	tasks := map[string]*part.Task{
-		"flaky": {Tries: 3, Pause: time.Second, Run: func(_ context.Context, arg part.Payload) (part.Payload, error) {
+		"flaky": {MaxAttempts: 3, Backoff: time.Second, Run: func(_ context.Context, arg part.Payload) (part.Payload, error) {
 			tries++
 			if tries < 3 {
 				return nil, errors.New("not yet")

@@ -66,10 +66,10 @@ func TestAMessageBeyondItsLimitComesBack(t *testing.T) {
 			c.Deliver(game.Address{Topic: "r:other"}, "pay", coins{11})
 			c.Ask(game.Address{Topic: "r:other"}, "has", coins{100})
 		}),
-		game.Receive("pay", func(*game.None, *game.RoomContext, coins) error { return nil }),
-		game.Delivered("pay", func(_ *game.None, _ *game.RoomContext, sent coins, err error) { refund(sent, err) }),
+		game.OnDeliver("pay", func(*game.None, *game.RoomContext, coins) error { return nil }),
+		game.OnDelivered("pay", func(_ *game.None, _ *game.RoomContext, sent coins, err error) { refund(sent, err) }),
 		game.OnAsk("has", func(game.None, *game.RoomContext, coins) (bool, error) { return true, nil }),
-		game.OnAnswer("has", func(_ *game.None, _ *game.RoomContext, sent coins, _ bool, err error) { refund(sent, err) }),
+		game.OnReply("has", func(_ *game.None, _ *game.RoomContext, sent coins, _ bool, err error) { refund(sent, err) }),
 	).OK("r:", "send", nil)
 
 	if back != 111 {
@@ -113,7 +113,7 @@ func TestNothingHappensInAClosedRoom(t *testing.T) {
 		}
 
 		ann := joined(t, doing("call", sell), game.OnTimer("a", sell), game.OnTimer("b", sell),
-			game.Receive("buy", func(s *bool, c *game.RoomContext, _ game.None) error { sell(s, c); return nil }),
+			game.OnDeliver("buy", func(s *bool, c *game.RoomContext, _ game.None) error { sell(s, c); return nil }),
 			doing("timers", func(_ *bool, c *game.RoomContext) { c.After("a", 0); c.After("b", 0) }),
 			doing("deliveries", func(_ *bool, c *game.RoomContext) {
 				c.Deliver(game.Address{Topic: "r:"}, "buy", nil)
@@ -139,9 +139,9 @@ func TestTimersAndOutcomesWaitForAVersionThatCanReadTheState(t *testing.T) {
 			c.After("end", time.Second)
 			c.Deliver(game.Address{Topic: "r:other"}, "pay", nil)
 		}),
-		game.Receive("pay", func(*int, *game.RoomContext, game.None) error { return nil }),
+		game.OnDeliver("pay", func(*int, *game.RoomContext, game.None) error { return nil }),
 		game.OnTimer("end", func(*int, *game.RoomContext) { rings++ }),
-		game.Delivered("pay", func(*int, *game.RoomContext, game.None, error) { outcomes++ }))
+		game.OnDelivered("pay", func(*int, *game.RoomContext, game.None, error) { outcomes++ }))
 
 	w := lenient(t, game.Game{Name: "r", Room: good})
 	w.Faults(func(Delivery) Fate { return Lose })

@@ -72,7 +72,7 @@ type look struct {
 	Last    string
 }
 
-func (r table) look(c *game.RoomContext) look { return look{c.Len(), r.Last} }
+func (r table) look(c *game.RoomContext) look { return look{c.MemberCount(), r.Last} }
 
 func tables() game.Game {
 	return game.Game{Name: "table", Room: game.RoomOf(
@@ -199,8 +199,8 @@ func purses() game.Game {
 	return game.Game{Name: "purse", Player: game.PlayerOf(
 		game.On("earn", (*purse).earn),
 		game.On("pay", (*purse).pay),
-		game.Receive("paid", (*purse).paid),
-		game.Delivered("paid", (*purse).settled),
+		game.OnDeliver("paid", (*purse).paid),
+		game.OnDelivered("paid", (*purse).settled),
 	)}
 }
 

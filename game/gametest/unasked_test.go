@@ -24,7 +24,7 @@ func notes(name string) game.Game {
 				noteEvent.Deliver(c, game.Address{Player: in.To, Topic: name + ":"}, in)
 				return game.None{}, nil
 			}),
-			game.Receive(noteEvent, func(_ *game.None, c *game.PlayerContext, in note) error {
+			game.OnDeliver(noteEvent, func(_ *game.None, c *game.PlayerContext, in note) error {
 				noteEvent.Push(c, in)
 				return nil
 			})),

@@ -52,15 +52,15 @@ func Game() game.Game {
 			game.On("withdraw", (*account).withdraw),
 			game.On("transfer", (*account).transfer),
 			game.Read("balance", account.readBalance),
-			game.Receive(creditMessage, (*account).receiveCredit),
-			game.Delivered(creditMessage, (*account).onCreditDelivered),
-			game.Receive(openedMessage, (*account).countOpenedAccount),
+			game.OnDeliver(creditMessage, (*account).receiveCredit),
+			game.OnDelivered(creditMessage, (*account).onCreditDelivered),
+			game.OnDeliver(openedMessage, (*account).countOpenedAccount),
 			game.OnAsk(existsRequest, account.reportExistence),
-			game.OnAnswer(existsRequest, (*account).sendOrRefundPayment),
+			game.OnReply(existsRequest, (*account).sendOrRefundPayment),
 			game.OnAsk(isLocalRequest, account.reportExistenceOnIsland),
-			game.OnAnswer(isLocalRequest, (*account).executeOrRefuseTransfer),
+			game.OnReply(isLocalRequest, (*account).executeOrRefuseTransfer),
 		),
-		Words: []game.Word{
+		TextCommands: []game.TextCommand{
 			{Name: "deposit", Usage: "<amount>", Help: "add to your account", Topic: Topic, Event: "deposit", Parse: parseAmount},
 			{Name: "withdraw", Usage: "<amount>", Help: "take from your account", Topic: Topic, Event: "withdraw", Parse: parseAmount},
 			{Name: "transfer", Usage: "<player> <amount>", Help: "give to another player", Topic: Topic, Event: "transfer", Parse: parseTransfer},
@@ -69,7 +69,7 @@ func Game() game.Game {
 	}
 }
 
-func parseAmount(args string, _ game.Memory) (game.Payload, error) {
+func parseAmount(args string, _ game.TextHistory) (game.Payload, error) {
 	n, err := parseWholeNumber(strings.TrimSpace(args))
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func parseAmount(args string, _ game.Memory) (game.Payload, error) {
 	return game.Encode(amount{Amount: n}), nil
 }
 
-func parseTransfer(args string, _ game.Memory) (game.Payload, error) {
+func parseTransfer(args string, _ game.TextHistory) (game.Payload, error) {
 	to, rest, _ := strings.Cut(strings.TrimSpace(args), " ")
 	n, err := parseWholeNumber(strings.TrimSpace(rest))
 	if err != nil {

@@ -67,11 +67,11 @@ func (a account) reportExistenceOnIsland(c *game.PlayerContext, _ pendingTransfe
 func (a *account) executeOrRefuseTransfer(c *game.PlayerContext, p pendingTransfer, isReceiverOnIsland bool, err error) {
 	switch {
 	case err != nil:
-		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeAborted, "to: the player's account does not answer; nothing was sent"))
+		c.Reply(p.Caller, nil, game.Refuse(protocol.CodeAborted, "to: the player's account does not answer; nothing was sent"))
 	case !isReceiverOnIsland && !a.IDs.hasID(p.Transfer.ID): // another attempt with this id may have been executed meanwhile
-		c.Answer(p.Caller, nil, game.Refuse(protocol.CodeNotFound, "to: this island has no such player, and money cannot leave an island"))
+		c.Reply(p.Caller, nil, game.Refuse(protocol.CodeNotFound, "to: this island has no such player, and money cannot leave an island"))
 	default:
 		reply, err := a.executeOperation(c, p.Transfer)
-		c.Answer(p.Caller, reply, err)
+		c.Reply(p.Caller, reply, err)
 	}
 }

@@ -51,7 +51,7 @@ func Game() game.Game {
 			game.OnTimer("poll", (*room).pollReactions),
 			game.OnTally((*room).broadcastReactionCounts),
 		),
-		Words: []game.Word{
+		TextCommands: []game.TextCommand{
 			{Name: "say", Usage: "<text>", Help: "say something in the room joined last", Event: "say", Parse: parseSay},
 			{Name: "who", Help: "who is in the room joined last", Event: "who"},
 			{Name: "leave", Help: "leave the topic joined last", Event: "leave"},
@@ -59,7 +59,7 @@ func Game() game.Game {
 	}
 }
 
-func parseSay(args string, _ game.Memory) (game.Payload, error) {
+func parseSay(args string, _ game.TextHistory) (game.Payload, error) {
 	if strings.TrimSpace(args) == "" {
 		return nil, errors.New("say what?")
 	}
@@ -108,7 +108,7 @@ type room struct {
 }
 
 func (r *room) handleJoin(c *game.RoomContext, _ game.None) error {
-	if c.Len() == 1 && (r.WasLarge || r.Rules != nil) {
+	if c.MemberCount() == 1 && (r.WasLarge || r.Rules != nil) {
 		c.ExpireAfter(0)
 		r.pollReactions(c)
 	}
@@ -123,7 +123,7 @@ func (r *room) handleLeave(c *game.RoomContext) {
 
 func (r *room) expireIfEmpty(c *game.RoomContext) {
 	switch {
-	case c.Len() > 0:
+	case c.MemberCount() > 0:
 	case r.Rules != nil:
 		c.ExpireAfter(hostedRoomExpiry)
 	case r.WasLarge:
@@ -135,7 +135,7 @@ func (r *room) expireIfEmpty(c *game.RoomContext) {
 // count a little later.
 func (r *room) announcePresence(c *game.RoomContext, event game.Event[presence]) {
 	switch {
-	case c.Len() <= MaxListed:
+	case c.MemberCount() <= MaxListed:
 		event.Broadcast(c, presence{c.Player()}, game.Except(c.Player()))
 	case !r.IsCounting:
 		r.IsCounting = true
@@ -146,7 +146,7 @@ func (r *room) announcePresence(c *game.RoomContext, event game.Event[presence])
 
 func (r *room) broadcastMemberCount(c *game.RoomContext) {
 	r.IsCounting = false
-	countPush.Broadcast(c, count{c.Len()}, game.Latest("count"))
+	countPush.Broadcast(c, count{c.MemberCount()}, game.Latest("count"))
 }
 
 func (r *room) handleSay(c *game.RoomContext, in line) (position, error) {
@@ -172,12 +172,12 @@ func (r room) handleWho(c *game.RoomContext, _ game.None) (listing, error) {
 }
 
 func (room) listMembers(c *game.RoomContext) listing {
-	members := make([]string, 0, min(c.Len(), MaxListed))
+	members := make([]string, 0, min(c.MemberCount(), MaxListed))
 	for player := range c.Members() {
 		members = append(members, player)
 		if len(members) == MaxListed {
 			break
 		}
 	}
-	return listing{Members: members, Count: c.Len(), Offset: c.Offset()}
+	return listing{Members: members, Count: c.MemberCount(), Offset: c.Offset()}
 }

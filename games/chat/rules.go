@@ -128,14 +128,14 @@ func windowMS(members int) int64 { return int64(min(max(members/8, 1000), 5000))
 // trySpendBudget reports whether a line fits into the budget, and counts it if so. The sample is the first lines of each window. So they
 // reach a socket in one or two writes, and a dropped line changes nothing that the copy must get.
 func (r *room) trySpendBudget(c *game.RoomContext, bytes int) (fits bool) {
-	maxLines, maxBytes := r.budgetPerWindow(c.Len())
+	maxLines, maxBytes := r.budgetPerWindow(c.MemberCount())
 	if min(maxLines, maxBytes) == math.MaxInt {
 		return true
 	}
 
 	w := r.Window
 	if now := c.Now().UnixMilli(); now >= w.UntilMS {
-		w = window{UntilMS: now + windowMS(c.Len()) + c.Rand().Int64N(100)} // random, so that a script cannot aim at the next window
+		w = window{UntilMS: now + windowMS(c.MemberCount()) + c.Rand().Int64N(100)} // random, so that a script cannot aim at the next window
 	}
 	if w.Lines >= maxLines || w.Bytes+bytes > maxBytes {
 		return false
@@ -176,7 +176,7 @@ func (r *room) setReactionsEnabled(c *game.RoomContext, isOn bool) {
 
 // pollReactions asks for the sum. In an empty room the polling ends, and handleJoin begins it again.
 func (r *room) pollReactions(c *game.RoomContext) {
-	if r.Round != "" && c.Len() > 0 {
+	if r.Round != "" && c.MemberCount() > 0 {
 		c.Peek(r.Round)
 	}
 }

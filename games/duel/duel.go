@@ -65,7 +65,7 @@ func Game() game.Game {
 		game.On("invite", (*match).invitePlayer),
 	)
 
-	ranks := game.RoomOf(game.Receive(wonEvent, addWin), game.Read("top", readLeaderboard, game.Anyone))
+	ranks := game.RoomOf(game.OnDeliver(wonEvent, addWin), game.Read("top", readLeaderboard, game.Anyone))
 	return game.Game{
 		Name:   "duel",
 		Page:   page,
@@ -121,7 +121,7 @@ func (m *match) addFighter(c *game.RoomContext, _ game.None) error {
 	f.X = f.spawnX()
 	f.Y = c.GroupLen(teams[f.Team]) * arenaSize / 6
 	m.Fighters = append(m.Fighters, f)
-	c.Every(tickEvery)
+	c.SetTickInterval(tickEvery)
 	return nil
 }
 

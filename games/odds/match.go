@@ -78,7 +78,7 @@ func (m *match) handleJoin(c *game.RoomContext, _ game.None) error {
 	if m.Version == 0 {
 		return game.Refuse(protocol.CodeNotFound, "the feed has not begun this match")
 	}
-	c.Every(publishEvery)
+	c.SetTickInterval(publishEvery)
 	return nil
 }
 
@@ -91,8 +91,8 @@ func (m *match) publishOdds(c *game.RoomContext) {
 		m.Published = m.Version
 		oddsPush.Broadcast(c, m.Quote, game.Latest("odds"))
 	}
-	if c.Len() == 0 {
-		c.Every(0)
+	if c.MemberCount() == 0 {
+		c.SetTickInterval(0)
 	}
 }
 

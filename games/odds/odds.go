@@ -40,17 +40,17 @@ func Game() game.Game {
 		Player: game.PlayerOf(
 			game.On("bet", (*slip).placeBet),
 			game.Read("slip", slip.readSummary),
-			game.Delivered(betMessage, (*slip).onBetAcceptedOrRefused),
-			game.Receive(payoutMessage, (*slip).receiveWinnings),
+			game.OnDelivered(betMessage, (*slip).onBetAcceptedOrRefused),
+			game.OnDeliver(payoutMessage, (*slip).receiveWinnings),
 		),
 		Room: game.RoomOf(
 			game.On("event", (*match).applyFeedEvent, game.Role("feed")),
 			game.OnJoin((*match).handleJoin),
 			game.View(match.currentQuote),
 			game.OnTick((*match).publishOdds),
-			game.Receive(betMessage, (*match).acceptBet),
+			game.OnDeliver(betMessage, (*match).acceptBet),
 			game.OnTimer("pay", (*match).queuePayoutBatch),
-			game.Receive(payBatchMessage, (*match).payNextBatch),
+			game.OnDeliver(payBatchMessage, (*match).payNextBatch),
 		),
 	}
 }

@@ -150,7 +150,7 @@ func (r *room) reserveSpace(c *game.RoomContext, in Chunk) error {
 }
 
 func (*room) acknowledgeChunk(c *game.RoomContext, sent forwardedChunk, refused error) {
-	c.Answer(sent.Caller, game.None{}, refused)
+	c.Reply(sent.Caller, game.None{}, refused)
 }
 
 // keepPictures renews the expiry of the pictures that these questions have.
@@ -169,9 +169,9 @@ func keepPictures(c *game.RoomContext, list []Question) {
 type storedFile struct{ Show string }
 
 var fileRoom = game.RoomOf(
-	game.Receive(chunkMessage, (*storedFile).storeChunk),
-	game.Receive(keepMessage, (*storedFile).keepFile),
-	game.Receive(deleteMessage, (*storedFile).deleteFile),
+	game.OnDeliver(chunkMessage, (*storedFile).storeChunk),
+	game.OnDeliver(keepMessage, (*storedFile).keepFile),
+	game.OnDeliver(deleteMessage, (*storedFile).deleteFile),
 	game.OnJoin(refuseJoin[storedFile]),
 )
 

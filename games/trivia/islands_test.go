@@ -713,7 +713,7 @@ func TestLettersReachTheLeadOnce(t *testing.T) {
 		Room: game.RoomOf(
 			game.On("open", func(*notes, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }, game.Role("host")),
 			game.Read("read", func(s notes, _ *game.RoomContext, _ game.None) (notes, error) { return s, nil }, game.Anyone),
-			game.Receive(posted, func(s *notes, c *game.RoomContext, text string) error {
+			game.OnDeliver(posted, func(s *notes, c *game.RoomContext, text string) error {
 				s.All = append(s.All, c.From().Player+text[:2])
 				c.Share(struct{ Text string }{strings.Repeat(text, 4)}) // three chunks
 				return nil
@@ -770,7 +770,7 @@ func TestAQuestionToAnIsland(t *testing.T) {
 			}
 			return in, nil
 		}),
-		game.OnAnswer("where", func(s *answers, _ *game.RoomContext, _, answer place, err error) {
+		game.OnReply("where", func(s *answers, _ *game.RoomContext, _, answer place, err error) {
 			s.All = append(s.All, fmt.Sprint(answer.Island, " ", err))
 		}),
 		game.Read("read", func(s answers, _ *game.RoomContext, _ game.None) (answers, error) { return s, nil }, game.Anyone))})
@@ -861,9 +861,9 @@ func TestAnAnswerThatPanicsBlocksNothing(t *testing.T) {
 			return game.None{}, nil
 		}, game.Anyone),
 		game.OnAsk("where", func(game.None, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }),
-		game.OnAnswer("where", func(*game.None, *game.RoomContext, game.None, game.None, error) { panic("always") }),
+		game.OnReply("where", func(*game.None, *game.RoomContext, game.None, game.None, error) { panic("always") }),
 		game.Read("len", func(_ game.None, c *game.RoomContext, _ game.None) (struct{ N int }, error) {
-			return struct{ N int }{c.Len()}, nil
+			return struct{ N int }{c.MemberCount()}, nil
 		}, game.Anyone))}))
 
 	a.pass(time.Second)
@@ -884,7 +884,7 @@ func TestADurableLetterSurvivesARestartOfItsFeed(t *testing.T) {
 	type till struct{ N int }
 	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall",
 		Room: game.RoomOf(
-			game.Receive(paid, func(s *till, _ *game.RoomContext, _ game.None) error { s.N++; return nil }),
+			game.OnDeliver(paid, func(s *till, _ *game.RoomContext, _ game.None) error { s.N++; return nil }),
 			game.Read("read", func(s till, _ *game.RoomContext, _ game.None) (till, error) { return s, nil }, game.Anyone)),
 		Player: game.PlayerOf(game.On("pay", func(_ *game.None, c *game.PlayerContext, _ game.None) (game.None, error) {
 			c.Durable()

@@ -101,7 +101,7 @@ func escapeFormula(cell string) string { return formula.ReplaceAllString(cell, "
 type ledger struct{}
 
 var ledgerRoom = game.RoomOf(
-	game.Receive(rowMessage, (*ledger).storeRow),
+	game.OnDeliver(rowMessage, (*ledger).storeRow),
 	game.OnAsk(rowsRequest, ledger.readCSVPage),
 	game.OnJoin(refuseJoin[ledger]),
 )
@@ -192,7 +192,7 @@ func (*room) replyWithExportPage(c *game.RoomContext, asked rowsQuery, page csvP
 	if page.Next == nil || page.Next.Ledger >= ledgerCount(c.Topic()) {
 		page.Next = nextIslandCursor(c, asked.cursor)
 	}
-	c.Answer(asked.Caller, page, err)
+	c.Reply(asked.Caller, page, err)
 }
 
 // nextIslandCursor returns the beginning of the next island's rows; nil after the last.

@@ -62,18 +62,18 @@ func (r room) listsNames(c *game.RoomContext) bool {
 
 func (r room) scheduleNamesPoll(c *game.RoomContext) {
 	if r.listsNames(c) {
-		c.After("names", min(peekEvery+time.Duration(c.Len())*namesPollPerMember, namesPollMax))
+		c.After("names", min(peekEvery+time.Duration(c.MemberCount())*namesPollPerMember, namesPollMax))
 	}
 }
 
 func (r *room) pollNames(c *game.RoomContext) {
-	if c.Len() == 0 {
+	if c.MemberCount() == 0 {
 		r.saveNames(c, nil)
 	} else if r.listsNames(c) {
 		c.Peek(r.tallyRoundName("names"))
 	}
 
-	if c.Len() > 0 || hasBranches(c) { // otherwise the next join begins again. A lead does not see joins
+	if c.MemberCount() > 0 || hasBranches(c) { // otherwise the next join begins again. A lead does not see joins
 		r.scheduleNamesPoll(c)
 	}
 }
@@ -115,13 +115,13 @@ func nickOf(s game.Scored) string {
 
 // countPlayers leaves out the members that the host has removed from a lobby's list. A lead does not know whether they are still there.
 func (r room) countPlayers(c *game.RoomContext) int {
-	players := c.Len()
+	players := c.MemberCount()
 	if !r.HasLobby || hasBranches(c) {
 		return players
 	}
 
 	for _, player := range r.Banned.names() {
-		if c.Has(player) {
+		if c.HasMember(player) {
 			players--
 		}
 	}

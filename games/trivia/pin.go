@@ -71,7 +71,7 @@ func (r *room) acceptPINOrRetry(c *game.RoomContext, sent pinRequest, refused er
 
 type pinEntry struct{}
 
-var pinRoom = game.RoomOf(game.Receive(pinMessage, (*pinEntry).reservePIN), game.OnJoin(refuseJoin[pinEntry]))
+var pinRoom = game.RoomOf(game.OnDeliver(pinMessage, (*pinEntry).reservePIN), game.OnJoin(refuseJoin[pinEntry]))
 
 func (*pinEntry) reservePIN(c *game.RoomContext, in pinRequest) error {
 	table := game.TableOf[string](c, PINTable)

@@ -139,7 +139,7 @@ func (r *room) startAnswering(c *game.RoomContext) {
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
 	r.Asked.Choices = q.Choices
 	r.Asked.At = r.pushTimestamp(c)
-	r.AwaitsAll = r.ClosesWhenDone && c.Len() <= maxAwaited
+	r.AwaitsAll = r.ClosesWhenDone && c.MemberCount() <= maxAwaited
 
 	c.OpenRound(r.questionRoundName(), r.Span+seconds(r.Delay))
 	r.enterPhase(c, asking)
@@ -428,7 +428,7 @@ func (r *room) handleJoin(c *game.RoomContext, in entryRequest) error {
 	if group := memberGroup(lateRound, codeHash); group != "" {
 		c.SetGroup(c.Player(), group)
 	}
-	if c.Len() <= 1 && !hasBranches(c) {
+	if c.MemberCount() <= 1 && !hasBranches(c) {
 		r.scheduleNamesPoll(c)
 	}
 	r.updateExpiry(c)
@@ -439,9 +439,9 @@ func (r *room) handleJoin(c *game.RoomContext, in entryRequest) error {
 func (r *room) updateExpiry(c *game.RoomContext) {
 	switch {
 	case r.Run == 0: // there is no state to forget
-	case c.Len() == 0 && !r.isRunning(), hasBranches(c): // a lead is not notified when members leave
+	case c.MemberCount() == 0 && !r.isRunning(), hasBranches(c): // a lead is not notified when members leave
 		c.ExpireAfter(roomExpiry)
-	case c.Len() <= 1:
+	case c.MemberCount() <= 1:
 		c.ExpireAfter(0)
 	}
 }

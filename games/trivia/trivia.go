@@ -62,8 +62,8 @@ func New(opt Options) game.Game {
 		onHost("edit", (*room).editQuestion),
 		game.Read("questions", room.readQuestions, game.Role("host")),
 		onHost("upload", (*room).uploadChunk),
-		game.Delivered(chunkMessage, (*room).acknowledgeChunk),
-		game.Delivered(pinMessage, (*room).acceptPINOrRetry),
+		game.OnDelivered(chunkMessage, (*room).acknowledgeChunk),
+		game.OnDelivered(pinMessage, (*room).acceptPINOrRetry),
 		onHost("start", (*room).startShow),
 		onHost("next", (*room).advanceShow),
 		onHost("pause", (*room).pauseShow),
@@ -80,7 +80,7 @@ func New(opt Options) game.Game {
 		onHost("give_up", (*room).excludeIsland),
 		game.Read("status", room.readHostStatus, game.Role("host")),
 		onHost("export", (*room).requestExportPage),
-		game.OnAnswer(rowsRequest, (*room).replyWithExportPage),
+		game.OnReply(rowsRequest, (*room).replyWithExportPage),
 		game.Read("stage", room.readStage, game.Anyone),
 		game.OnJoin((*room).handleJoin),
 		game.OnLeave((*room).updateExpiry),
@@ -127,10 +127,10 @@ func New(opt Options) game.Game {
 			game.Follow(contestant.isInUnfinishedShow),
 			game.OnNotice(standingNotice, func(p *contestant, c *game.PlayerContext, s standing) { p.applyStanding(c, s, opt.Prizes) }),
 			game.InPlay(func(p contestant) bool { return p.Phase < judging }), // also who is out: the clock waits for all members
-			game.Delivered(creditMessage, (*contestant).onPrizeCredited),
-			game.Delivered(rowMessage, (*contestant).onExportRowDelivered),
+			game.OnDelivered(creditMessage, (*contestant).onPrizeCredited),
+			game.OnDelivered(rowMessage, (*contestant).onExportRowDelivered),
 		),
-		Words: []game.Word{{Name: "answer", Usage: "<n>", Help: "the n-th choice of the open question, counted from 1",
+		TextCommands: []game.TextCommand{{Name: "answer", Usage: "<n>", Help: "the n-th choice of the open question, counted from 1",
 			Event: "answer", Parse: parseAnswer}},
 	})
 }
@@ -234,7 +234,7 @@ const (
 	refusedSlot // prizes that have become dead letters
 )
 
-func parseAnswer(args string, mem game.Memory) (game.Payload, error) {
+func parseAnswer(args string, mem game.TextHistory) (game.Payload, error) {
 	n, err := strconv.Atoi(strings.TrimSpace(args))
 	if err != nil || n < 1 {
 		return nil, errors.New("answer: want the number of a choice, 1 for the first")

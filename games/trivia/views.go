@@ -237,7 +237,7 @@ type view struct {
 }
 
 func (r room) buildJoinView(c *game.RoomContext) view {
-	v := view{Standing: r.buildStanding(c), Players: c.Len(), Offset: c.Offset()}
+	v := view{Standing: r.buildStanding(c), Players: c.MemberCount(), Offset: c.Offset()}
 	if _, codeHash := splitMemberGroup(c); codeHash != "" || c.IsGuest() {
 		v.Ticket = &ticket{CodeHash: codeHash, IsGuest: c.IsGuest()}
 	}

@@ -138,7 +138,7 @@ func (c *Client) Erase(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/erase", nil)
 }
 
-// Deliver runs a handler of game.Receive once for each key, and returns its outcome, which may be a refusal. After ErrUnreachable or
+// Deliver runs a handler of game.OnDeliver once for each key, and returns its outcome, which may be a refusal. After ErrUnreachable or
 // the status 503, call it again with the same key.
 func (c *Client) Deliver(ctx context.Context, key string, m Message) (out Outcome, err error) {
 	body, err := json.Marshal(m)

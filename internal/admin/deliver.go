@@ -14,7 +14,7 @@ import (
 	"gamed/protocol"
 )
 
-// Message is what a studio's backend sends to a handler of game.Receive.
+// Message is what a studio's backend sends to a handler of game.OnDeliver.
 type Message struct {
 	Player  string          `json:"player,omitempty"` // "": the message is for the room of the topic
 	Topic   string          `json:"topic"`
@@ -79,7 +79,7 @@ func readMessage(r *http.Request, key string) (m Message, err error) {
 	case m.Topic == "" || !protocol.ValidTopic(m.Topic):
 		return m, fmt.Errorf("topic %.80q: want GAME:ID, such as shop:main", m.Topic)
 	case m.Event == "" || len(m.Event) > maxNameBytes || m.Event[0] == '.': // those with a dot are the server's own
-		return m, fmt.Errorf("event %.80q: want the name of a game.Receive", m.Event)
+		return m, fmt.Errorf("event %.80q: want the name of a game.OnDeliver", m.Event)
 	case len(m.Payload) > 0:
 		m.Payload, err = sortKeys(m.Payload)
 	}

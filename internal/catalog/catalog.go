@@ -29,7 +29,7 @@ func convertGame(g game.Game) part.Game {
 		converted.Room = func(id string) part.RoomKind { return g.Room(id) }
 	}
 
-	for _, w := range g.Words {
+	for _, w := range g.TextCommands {
 		converted.Words = append(converted.Words, convertWord(w))
 	}
 	for _, push := range g.Pushes {
@@ -38,7 +38,7 @@ func convertGame(g game.Game) part.Game {
 	return converted
 }
 
-func convertWord(w game.Word) part.Word {
+func convertWord(w game.TextCommand) part.Word {
 	converted := part.Word{Name: w.Name, Usage: w.Usage, Help: w.Help, Topic: w.Topic, Event: w.Event}
 	if w.Parse != nil {
 		converted.Parse = func(args string, mem part.Memory) (part.Payload, error) {
@@ -49,7 +49,7 @@ func convertWord(w game.Word) part.Word {
 	return converted
 }
 
-// memoryAdapter implements game.Memory.
+// memoryAdapter implements game.TextHistory.
 type memoryAdapter struct{ raw part.Memory }
 
 func (m memoryAdapter) Pushed(event string) game.Payload { return game.Payload(m.raw.Pushed(event)) }

@@ -11,11 +11,11 @@ import (
 
 // A field that is added to one of two twin types must not be forgotten in the other, or in the conversion.
 func TestEveryFieldIsConverted(t *testing.T) {
-	parse := func(string, game.Memory) (game.Payload, error) { return nil, nil }
-	word := game.Word{Name: "n", Usage: "u", Help: "h", Topic: "t", Event: "e", Parse: parse}
+	parse := func(string, game.TextHistory) (game.Payload, error) { return nil, nil }
+	word := game.TextCommand{Name: "n", Usage: "u", Help: "h", Topic: "t", Event: "e", Parse: parse}
 	g := game.Game{Guests: []string{"join"}, Needs: []string{"bank"}, PagePolicy: "default-src *",
 		Name: "g", HasTopic: func(string) bool { return true }, Player: game.PlayerOf[game.None](),
-		Room: game.RoomOf[game.None](), Words: []game.Word{word}, Page: fstest.MapFS{}, Pushes: game.Pushes{game.Event[int]("e")}}
+		Room: game.RoomOf[game.None](), TextCommands: []game.TextCommand{word}, Page: fstest.MapFS{}, Pushes: game.Pushes{game.Event[int]("e")}}
 	converted := Of(g)[0]
 
 	for _, twins := range [][2]any{{g, converted}, {word, converted.Words[0]}} {
@@ -34,7 +34,7 @@ func TestEveryFieldIsConverted(t *testing.T) {
 }
 
 func TestWhatIsNilStaysNil(t *testing.T) {
-	g := Of(game.Game{Words: []game.Word{{}}})[0]
+	g := Of(game.Game{TextCommands: []game.TextCommand{{}}})[0]
 	if g.Player != nil || g.Room != nil || g.Words[0].Parse != nil {
 		t.Errorf("converted to %+v", g)
 	}

@@ -30,8 +30,8 @@ func (p *purse) grant(in grant) error {
 }
 
 var shop = game.Game{Name: "shop",
-	Player: game.PlayerOf(game.Receive("grant", func(p *purse, _ *game.PlayerContext, in grant) error { return p.grant(in) })),
-	Room:   game.RoomOf(game.Receive("grant", func(p *purse, _ *game.RoomContext, in grant) error { return p.grant(in) })),
+	Player: game.PlayerOf(game.OnDeliver("grant", func(p *purse, _ *game.PlayerContext, in grant) error { return p.grant(in) })),
+	Room:   game.RoomOf(game.OnDeliver("grant", func(p *purse, _ *game.RoomContext, in grant) error { return p.grant(in) })),
 }
 
 func gems(player string, n int) admin.Message {

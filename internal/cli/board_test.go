@@ -19,13 +19,13 @@ type names struct{ From, To int }
 func racer(i int) string { return fmt.Sprintf("racer-%030d", i) } // as long as a UUID
 
 var league = game.Game{Name: "league", Room: game.RoomOf(
-	game.Receive("score", func(_ *game.None, c *game.RoomContext, in names) error {
+	game.OnDeliver("score", func(_ *game.None, c *game.RoomContext, in names) error {
 		for i := in.From; i < in.To; i++ {
 			c.Board("season").Add(racer(i), int64(i))
 		}
 		return nil
 	}),
-	game.Receive("clear", func(_ *game.None, c *game.RoomContext, _ game.None) error {
+	game.OnDeliver("clear", func(_ *game.None, c *game.RoomContext, _ game.None) error {
 		c.Board("season").Clear()
 		c.Board("season").Set("ann", 1)
 		return nil

@@ -36,7 +36,7 @@ func (r *Runtime) receiverCompatibilityTerms(e *part.Effect) deliver.Terms {
 	receiver := r.deps.capabilitiesAt(e.Address)
 	ignored, err := checkReceivable(receiver, e.Event, e.Payload, part.ThisVersion)
 	if r.deps.ReportMistake != nil && errors.Is(err, part.ErrNoEvent) {
-		r.deps.ReportMistake(fmt.Sprintf("Deliver of %q to %v: %v: check the name, or add a game.Receive", e.Event, e.Address, err))
+		r.deps.ReportMistake(fmt.Sprintf("Deliver of %q to %v: %v: check the name, or add a game.OnDeliver", e.Event, e.Address, err))
 	}
 	return deliver.Terms{MayWait: receiver != nil && err == nil, ReceiverIgnores: ignored}
 }
@@ -190,7 +190,7 @@ func (r *Runtime) reportOutcomeOrDeadLetter(w *shard.Worker, m *deliver.Sent) de
 	case m.Code != protocol.CodeOK:
 		disposition = deliver.DeadLetter
 		if r.deps.ReportMistake != nil {
-			r.deps.ReportMistake(fmt.Sprintf("%v refused %q (%s), and %s has no game.Delivered for it", m.To, m.Event, m.Text, m.Topic))
+			r.deps.ReportMistake(fmt.Sprintf("%v refused %q (%s), and %s has no game.OnDelivered for it", m.To, m.Event, m.Text, m.Topic))
 		}
 	}
 

@@ -225,7 +225,7 @@ const MaxTaskArg = 16 << 10
 
 // Go starts a task of the part's game, as soon as the handler's changes are safe. The result comes to Answered with the tag, like the
 // answer to a call. Its status is CodeBusy when too many tasks came at once. When the entity leaves the node, its tasks end: see
-// Task.Again.
+// Task.RestartOnFailover.
 //
 // Go returns ErrNoTask, ErrTasks or ErrTaskArg when it does not start the task.
 func (c *Context) Go(task string, arg any, tag string) error {

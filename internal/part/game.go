@@ -72,16 +72,16 @@ type Task struct {
 	Run func(ctx context.Context, arg Payload) (Payload, error)
 	// Timeout limits one try: default 10 s, at most 1 min. A try that takes longer gives CodeUnavailable.
 	Timeout time.Duration
-	// Tries is how often the server runs the task until it returns no error: default 1, at most 10.
-	Tries int
-	// Pause is the time between the first two tries: default 200 ms. It doubles with each further try, up to 10 s.
-	Pause time.Duration
+	// MaxAttempts is how often the server runs the task until it returns no error: default 1, at most 10.
+	MaxAttempts int
+	// Backoff is the time between the first two tries: default 200 ms. It doubles with each further try, up to 10 s.
+	Backoff time.Duration
 	// PerSecond limits how many tries a node starts per second; 0: no limit. When more than 30 seconds' worth of tries wait, Context.Go
 	// returns ErrTasks.
 	PerSecond float64
-	// Again makes the next owner restart the task when the entity moves or its node dies. The task may then run twice. Without Again the
-	// part gets CodeUnavailable instead, and does not know whether the work was done.
-	Again bool
+	// RestartOnFailover makes the next owner restart the task when the entity moves or its node dies. The task may then run twice. Without
+	// RestartOnFailover the part gets CodeUnavailable instead, and does not know whether the work was done.
+	RestartOnFailover bool
 }
 
 // Scope says which members are sure to have the same view as the one for whom it was made.

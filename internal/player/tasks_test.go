@@ -21,9 +21,9 @@ func taskGames(r *rig) map[string]*part.Task {
 	run := func(ctx context.Context, arg part.Payload) (part.Payload, error) { return r.work(ctx, arg) }
 	return map[string]*part.Task{
 		"once":   {Run: run, Timeout: time.Second},
-		"thrice": {Run: run, Tries: 3, Pause: time.Second, Timeout: time.Second},
+		"thrice": {Run: run, MaxAttempts: 3, Backoff: time.Second, Timeout: time.Second},
 		"slowly": {Run: run, PerSecond: 10},
-		"surely": {Run: run, Again: true, Timeout: time.Minute},
+		"surely": {Run: run, RestartOnFailover: true, Timeout: time.Minute},
 		"long":   {Run: run, Timeout: time.Minute},
 	}
 }

@@ -55,7 +55,7 @@ func TestTicksGoBeforeInputs(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		var ticks atomic.Int64
 		r.games["club"].Room = forRuntime(game.RoomOf(
-			game.OnCreate(func(_ *world, c *game.RoomContext) { c.Every(50 * time.Millisecond) }),
+			game.OnCreate(func(_ *world, c *game.RoomContext) { c.SetTickInterval(50 * time.Millisecond) }),
 			game.OnTick(func(*world, *game.RoomContext) { ticks.Add(1) }),
 			game.On("step", func(*world, *game.RoomContext, game.None) (game.None, error) {
 				time.Sleep(5 * time.Millisecond)

@@ -51,7 +51,7 @@ func worldOf(count int, isMap bool) func(string) game.Room {
 			}
 		}),
 		game.On("start", func(_ *world, c *game.RoomContext, _ game.None) (game.None, error) {
-			c.Every(50 * time.Millisecond)
+			c.SetTickInterval(50 * time.Millisecond)
 			return game.None{}, nil
 		}),
 		game.OnTick(func(w *world, _ *game.RoomContext) {

@@ -102,7 +102,7 @@ var arenaGame = game.Game{Name: "arena", Room: game.RoomOf(
 		for range arenaFood {
 			a.Food = append(a.Food, spawnBody(c))
 		}
-		c.Every(arenaPeriod)
+		c.SetTickInterval(arenaPeriod)
 	}),
 	game.OnJoin(func(a *arena, c *game.RoomContext, _ game.None) error {
 		a.Cells[c.Player()] = spawnBody(c)

@@ -40,7 +40,7 @@ var shop = game.PlayerOf(
 		return *s, nil
 	}),
 	game.OnTimer("bonus", func(s *purse, _ *game.PlayerContext) { s.Rung++ }),
-	game.Receive("gift", func(s *purse, _ *game.PlayerContext, _ game.None) error { s.Gifts++; return nil }))
+	game.OnDeliver("gift", func(s *purse, _ *game.PlayerContext, _ game.None) error { s.Gifts++; return nil }))
 `
 )
 

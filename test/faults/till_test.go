@@ -34,13 +34,14 @@ type (
 	}
 )
 
-var printReceipt = &game.Task[tillReceipt, bool]{Name: "print", Again: true, Run: func(ctx context.Context, _ tillReceipt) (bool, error) {
-	select {
-	case <-time.After(400 * time.Millisecond):
-	case <-ctx.Done():
-	}
-	return true, ctx.Err()
-}}
+var printReceipt = &game.Task[tillReceipt, bool]{Name: "print", RestartOnFailover: true,
+	Run: func(ctx context.Context, _ tillReceipt) (bool, error) {
+		select {
+		case <-time.After(400 * time.Millisecond):
+		case <-ctx.Done():
+		}
+		return true, ctx.Err()
+	}}
 
 func (t *till) add(c *game.RoomContext, in tillAmount) (tillBalance, error) {
 	c.Durable()
@@ -64,7 +65,7 @@ func (t *till) add(c *game.RoomContext, in tillAmount) (tillBalance, error) {
 }
 
 func (*till) answerWithReceipt(c *game.RoomContext, r tillReceipt, _ bool, err error) {
-	c.Answer(r.Caller, tillBalance{r.Balance}, err)
+	c.Reply(r.Caller, tillBalance{r.Balance}, err)
 }
 
 var tillGame = game.Game{Name: "till",
@@ -76,7 +77,7 @@ var tillGame = game.Game{Name: "till",
 		game.Read("balance", func(t till, _ *game.RoomContext, _ game.None) (tillBalance, error) {
 			return tillBalance{t.Balance}, nil
 		}, game.Anyone),
-		game.OnAnswer("audit", (*till).answerWithReceipt),
+		game.OnReply("audit", (*till).answerWithReceipt),
 		game.OnResult(printReceipt, (*till).answerWithReceipt)),
 	Player: game.PlayerOf(game.OnAsk("audit", func(game.None, *game.PlayerContext, tillReceipt) (bool, error) { return true, nil })),
 }

@@ -62,12 +62,12 @@ func hoardGame() game.Game {
 				giftEvent.Deliver(c, game.Address{Player: in.To, Topic: "hoard:"}, in)
 				return game.None{}, nil
 			}),
-			game.Receive(giftEvent, func(h *hoard, c *game.PlayerContext, in gift) error {
+			game.OnDeliver(giftEvent, func(h *hoard, c *game.PlayerContext, in gift) error {
 				h.Bytes = []byte(in.Text)
 				giftEvent.Push(c, in)
 				return nil
 			}),
-			game.Delivered(giftEvent, func(*hoard, *game.PlayerContext, gift, error) {}),
+			game.OnDelivered(giftEvent, func(*hoard, *game.PlayerContext, gift, error) {}),
 		),
 		Room: game.RoomOf(
 			game.On("store", func(_ *game.None, c *game.RoomContext, in growth) (game.None, error) {

@@ -281,7 +281,7 @@ func TestAShowOnAServerOfYourOwn(t *testing.T) {
 	long(t)
 	repaired := make(chan struct{}, 1)
 	wallets := game.Game{Name: "wallet", Player: game.PlayerOf(
-		game.Receive("credit", func(w *wallet, _ *game.PlayerContext, in trivia.Credit) error {
+		game.OnDeliver("credit", func(w *wallet, _ *game.PlayerContext, in trivia.Credit) error {
 			if len(repaired) == 0 {
 				return game.Refuse(protocol.CodeForbidden, "the wallet is frozen")
 			}

@@ -73,11 +73,11 @@ func (w *world) shop() game.Game {
 				c.Ask(game.Address{Player: "supplier", Topic: shopPurse}, "stock", errand{Caller: c.Defer()})
 				return game.None{}, nil
 			}, game.Anyone),
-			game.OnAnswer("stock", func(_ *effects, c *game.RoomContext, in errand, _ bool, err error) {
+			game.OnReply("stock", func(_ *effects, c *game.RoomContext, in errand, _ bool, err error) {
 				if err != nil && !w.hasOutages {
 					w.fail("an Ask has failed: %v", err)
 				}
-				c.Answer(in.Caller, game.None{}, err)
+				c.Reply(in.Caller, game.None{}, err)
 			}),
 			game.On("open", func(e *effects, c *game.RoomContext, in named) (game.None, error) {
 				if slices.Contains(e.Names, in.Name) {
@@ -94,7 +94,7 @@ func (w *world) shop() game.Game {
 				return game.None{}, shipping.Start(c, errand{c.Defer(), []int{0, 1, 12}[c.Rand().IntN(3)]})
 			}),
 			game.OnResult(shipping, func(_ *effects, c *game.PlayerContext, in errand, _ bool, err error) {
-				c.Answer(in.Caller, game.None{}, err)
+				c.Reply(in.Caller, game.None{}, err)
 			}),
 			game.On("mail", func(_ *effects, c *game.PlayerContext, in named) (game.None, error) {
 				c.Defer()
@@ -107,7 +107,7 @@ func (w *world) shop() game.Game {
 				return game.None{}, nil
 			}),
 			game.OnAsk("stock", func(effects, *game.PlayerContext, errand) (bool, error) { return true, nil }),
-			game.Receive("prize", func(e *effects, c *game.PlayerContext, in named) error {
+			game.OnDeliver("prize", func(e *effects, c *game.PlayerContext, in named) error {
 				e.record(&c.Context, in.Name)
 				return nil
 			}),

@@ -96,7 +96,7 @@ func TestARetryHoldsNobodyUp(t *testing.T) {
 		return nil, nil
 	}
 
-	pool(t, map[string]*part.Task{"call": {Run: run, Tries: 2, Pause: 10 * time.Second, PerSecond: 10}}, func(a *asker) {
+	pool(t, map[string]*part.Task{"call": {Run: run, MaxAttempts: 2, Backoff: 10 * time.Second, PerSecond: 10}}, func(a *asker) {
 		fail.Store(true)
 		first := a.begin("call")
 		fail.Store(false)
@@ -143,7 +143,7 @@ func TestTasksThatNeverReturn(t *testing.T) {
 	end := make(chan struct{})
 	deaf := func(context.Context, part.Payload) (part.Payload, error) { <-end; return nil, nil }
 	quick := func(context.Context, part.Payload) (part.Payload, error) { return nil, nil }
-	pool(t, map[string]*part.Task{"deaf": {Run: deaf, Timeout: time.Second, Tries: 3}, "quick": {Run: quick}}, func(a *asker) {
+	pool(t, map[string]*part.Task{"deaf": {Run: deaf, Timeout: time.Second, MaxAttempts: 3}, "quick": {Run: quick}}, func(a *asker) {
 		end = make(chan struct{}) // a channel that belongs to the bubble
 		for range maxRunning {
 			a.begin("deaf")

@@ -1,7 +1,7 @@
 // Package tasks runs the slow work of games, such as an HTTP request, outside the workers, so that no player waits for it.
 //
 //	room:  the handler calls Context.Go. When the store has the room's state, its node gives the task to Pool.Start
-//	pool:  the task waits for a free slot and for its own rate limit, then runs. If it fails, the pool retries it up to Task.Tries times
+//	pool:  the task waits for a free slot and for its own rate limit, then runs. If it fails, it is retried; see Task.MaxAttempts
 //	room:  the result comes back as the answer to a call
 //
 // A [Pool] limits how many tasks wait, and how many run at a time. An entity gets a further place only while it has fewer than are free, so
@@ -148,10 +148,10 @@ func (p *Pool) MaxDuration(topic, name string) time.Duration {
 // RestartsAfterMove reports whether the next owner of its entity starts a task again.
 func (p *Pool) RestartsAfterMove(topic, name string) bool {
 	t := p.findTask(topic, name)
-	return t != nil && t.Again
+	return t != nil && t.RestartOnFailover
 }
 
-func maxTries(t *part.Task) int { return min(max(t.Tries, 1), 10) }
+func maxTries(t *part.Task) int { return min(max(t.MaxAttempts, 1), 10) }
 
 func tryTimeout(t *part.Task) time.Duration {
 	return min(cmp.Or(max(t.Timeout, 0), 10*time.Second), time.Minute)
@@ -159,7 +159,7 @@ func tryTimeout(t *part.Task) time.Duration {
 
 // retryDelay returns the pause after a failed try.
 func retryDelay(t *part.Task, try int) time.Duration {
-	first := cmp.Or(max(t.Pause, 0), 200*time.Millisecond)
+	first := cmp.Or(max(t.Backoff, 0), 200*time.Millisecond)
 	return retry.Backoff{Min: first, Max: 10 * time.Second}.Delay(try)
 }
 
