@@ -40,53 +40,61 @@ func Branched(g Game) Game {
 	return g
 }
 
-// IsIsland reports whether the server runs with --island.
-func (c *Context) IsIsland() bool { return c.raw.Cluster.IsIsland() }
-
 // Island is a cluster that plays in a room with branches. docs/guides/islands.md explains islands and their bridges.
 type Island struct {
 	Name      string        // of the cluster
 	Players   int           // the room's members there
 	Delay     time.Duration // from the last request for a sum until its answer
 	Seen      time.Time     // when a bridge last came from there
-	IsCounted bool          // tallies include it; see [RoomContext.CountIsland]
+	IsCounted bool          // tallies include it; see [Islands.SetCounted]
 }
 
 // IsConnected reports whether a bridge has come within the 3 s before now. One that works comes every second.
 func (i Island) IsConnected(now time.Time) bool { return part.Island(i).IsConnected(now) }
 
-// Islands returns the room's own cluster, and then those with a bridge. A room without branches has none.
-func (c *RoomContext) Islands() []Island {
-	if audience, ok := c.raw.Roster.(*branch.Audience); ok {
-		return convertEach(audience.Islands(c.Now()), func(i part.Island) Island { return Island(i) })
-	}
-	return nil
+// Islands is a handle for the clusters that play in a room with branches. It is valid only during the handler.
+type Islands struct {
+	ctx      *Context
+	audience *branch.Audience // nil if the room has no branches
 }
 
-// CountIsland gives an island up, or takes that back for the tallies that begin later. It returns false if there is none of that name. An
-// island that has only failed to answer in time is counted again by itself, when it is back.
-func (c *RoomContext) CountIsland(name string, isCounted bool) bool {
-	audience, ok := c.raw.Roster.(*branch.Audience)
-	ok = ok && audience.SetIslandCounted(name, isCounted)
-	if ok {
-		c.raw.Changed()
-	}
-	return ok
+// Islands returns the handle for the room's islands.
+func (c *RoomContext) Islands() Islands {
+	audience, _ := c.raw.Roster.(*branch.Audience)
+	return Islands{ctx: &c.Context, audience: audience}
 }
 
-// AskIsland is Ask for a part in one of the Islands.
-func (c *RoomContext) AskIsland(island string, to Address, event string, v any) {
-	c.Ask(to, event, v)
-	effects := c.raw.Outcome().Effects
+// All returns the room's own cluster, followed by those with a bridge. It returns nil in a room without branches.
+func (s Islands) All() []Island {
+	if s.audience == nil {
+		return nil
+	}
+	return convertEach(s.audience.Islands(s.ctx.Now()), func(i part.Island) Island { return Island(i) })
+}
+
+// SetCounted excludes an island from tallies, or includes it again in those that begin later. It returns false if there is no such island.
+// An island that has merely timed out is included again automatically when it is back.
+func (s Islands) SetCounted(island string, isCounted bool) bool {
+	if s.audience == nil || !s.audience.SetIslandCounted(island, isCounted) {
+		return false
+	}
+	s.ctx.raw.Changed()
+	return true
+}
+
+// Ask is [Context.Ask] for a part on one of the islands. [OnReply] gets unavailable if another island does not reply within 5 s.
+func (s Islands) Ask(island string, to Address, event string, v any) {
+	s.ctx.Ask(to, event, v)
+	effects := s.ctx.raw.Outcome().Effects
 	effects[len(effects)-1].Island = island
 }
 
-// Lag is how far Now is behind the clock that clients see, in a branch that got the last notice late.
-func (c *RoomContext) Lag() time.Duration {
-	if audience, ok := c.raw.Roster.(*branch.Audience); ok {
-		return audience.Lag()
+// Lag returns how far [Context.Now] is behind the clock that clients see, in a branch that got the last notice late. Elsewhere it is 0.
+func (s Islands) Lag() time.Duration {
+	if s.audience == nil {
+		return 0
 	}
-	return 0
+	return s.audience.Lag()
 }
 
 // Prize says how much money a room with branches promises, at most, for a given state. An island believes the states that its bridge

@@ -13,42 +13,9 @@ import (
 // NetworkAllowance is how much longer a round is open than its players are told: the way of the push to a device, and of the answer back.
 const NetworkAllowance = part.NetworkAllowance
 
-// OpenRound is [RoomContext.Collect] after d of play time and the [NetworkAllowance]. Call it before the pushes and notices that announce
-// the round. Until it closes, [PlayerContext.Tally] accepts additions, so a player part needs no deadline of its own.
-//
-// Every call that a node has received in that time is executed before the round closes. With a store that works, the opening is stored
-// before the pushes leave, and all additions are before [OnTally]'s do. With branches, each counts the time by itself, from when it got the
-// round. OpenRound does nothing if the round is open, and panics if the room has no OnTally.
-func (c *RoomContext) OpenRound(round string, d time.Duration) {
-	c.requireHandler("OnTally", "")
-	c.raw.OpenRound(checkRound(round), max(d, 0)+NetworkAllowance)
-}
-
-// ShortenRound reduces the play time of an open round to d, counted from its opening. It never adds time.
-func (c *RoomContext) ShortenRound(round string, d time.Duration) {
-	c.raw.ShortenRound(round, max(d, 0)+NetworkAllowance)
-}
-
-// Round is where a round of [RoomContext.OpenRound] stands. The zero value is a round that is not open.
-type Round struct {
-	IsOpen   bool
-	OpenedAt time.Time     // on the clock of the members' player parts
-	Left     time.Duration // play time, without the NetworkAllowance; negative when the players' time is up
-	Stoppage time.Duration // so far
-}
-
-// Round returns where a round stands. A player who gets it late has Left for it: put that into [View] and [OnReplay].
-func (c *RoomContext) Round(round string) Round {
-	cd, isOpen := c.raw.Round(round)
-	if !isOpen {
-		return Round{}
-	}
-	return Round{IsOpen: true, OpenedAt: cd.StartedAt, Left: cd.Left - NetworkAllowance, Stoppage: cd.Stoppage}
-}
-
 // CountedTime returns the time that counts for an answer. took is what the client says that its player needed. arrival is the time from
-// [Round.OpenedAt] until a node had the answer. The client is believed within an allowance: the [NetworkAllowance] plus extra, which is the
-// round's [Tally.Stoppage] and any delay that the game grants. So a liar gains the allowance, and no more.
+// [RoundStatus.OpenedAt] until a node had the answer. The client is believed within an allowance: the [NetworkAllowance] plus extra, which
+// is the round's [Tally.Stoppage] and any delay that the game grants. So a liar gains the allowance, and no more.
 func CountedTime(took, arrival, extra time.Duration) time.Duration {
 	return max(took, arrival-NetworkAllowance-extra, 0)
 }

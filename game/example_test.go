@@ -77,12 +77,12 @@ func ExampleTask() {
 }
 
 // Each player's part counts its vote. The room gets only the sum, however many players there are.
-func ExampleRoomContext_Collect() {
+func ExampleRound_Collect() {
 	type ballot struct {
 		Choice int `limit:"0..1"`
 	}
 	vote := func(hasVoted *bool, c *game.PlayerContext, in ballot) (game.None, error) {
-		if *hasVoted || !c.Tally("tea", in.Choice, 1) {
+		if *hasVoted || !c.Round("tea").Add(in.Choice, 1) {
 			return game.None{}, game.Refuse(protocol.CodeTooLate, "you have voted, or the vote is over")
 		}
 		*hasVoted = true
@@ -90,7 +90,7 @@ func ExampleRoomContext_Collect() {
 	}
 
 	end := func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
-		c.Collect("tea")
+		c.Round("tea").Collect()
 		return game.None{}, nil
 	}
 	announce := func(_ *game.None, c *game.RoomContext, sum game.Tally) { c.Broadcast("result", sum.Slots[:2]) }
@@ -114,9 +114,9 @@ func ExampleRoomContext_Collect() {
 }
 
 // A player learns when a friend's session ends.
-func ExampleContext_Monitor() {
+func ExampleMonitors_Watch() {
 	follow := func(_ *game.None, c *game.PlayerContext, friend string) (game.None, error) {
-		_, err := c.Monitor(game.Address{Player: friend})
+		_, err := c.Monitors().Watch(game.Address{Player: friend})
 		return game.None{}, err
 	}
 	gone := func(_ *game.None, c *game.PlayerContext, d game.Down) { c.Push("gone", d.Of.Player+" "+d.Reason) }

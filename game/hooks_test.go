@@ -155,7 +155,7 @@ func TestAPlayerPartLearnsEveryEndOfItsMembership(t *testing.T) {
 
 func TestFind(t *testing.T) {
 	w := gametest.New(t, game.Game{Name: "x", Player: game.PlayerOf(
-		act("find", func(c *game.PlayerContext) { c.Find("bob") }),
+		act("find", func(c *game.PlayerContext) { c.Cluster().Find("bob") }),
 		game.OnFound(func(_ *counter, c *game.PlayerContext, player string, isConnected bool, err error) {
 			c.Push(player, []bool{err == nil, isConnected})
 		}),
@@ -223,10 +223,10 @@ func TestCatchUpCostsTheRoomOneCallPerSecond(t *testing.T) {
 func TestPeekLeavesARoundOpen(t *testing.T) {
 	w := gametest.New(t, game.Game{
 		Name:   "x",
-		Player: game.PlayerOf(act("vote", func(c *game.PlayerContext) { c.Push("counts", c.Tally("r", 3, 2)) })),
+		Player: game.PlayerOf(act("vote", func(c *game.PlayerContext) { c.Push("counts", c.Round("r").Add(3, 2)) })),
 		Room: game.RoomOf(
-			act("peek", func(c *game.RoomContext) { c.Peek("r") }),
-			act("collect", func(c *game.RoomContext) { c.Collect("r") }),
+			act("peek", func(c *game.RoomContext) { c.Round("r").Peek() }),
+			act("collect", func(c *game.RoomContext) { c.Round("r").Collect() }),
 			game.OnTally(func(_ *counter, c *game.RoomContext, t game.Tally) {
 				c.Broadcast(t.Round, []any{t.Slots[3], t.IsFinal})
 			}),
@@ -272,8 +272,8 @@ func TestTasksAfterACrash(t *testing.T) {
 func TestAnActionWithoutItsHandlerFails(t *testing.T) {
 	task := &game.Task[int, int]{Name: "t"}
 	for name, action := range map[string]func(c *game.RoomContext){
-		"Collect": func(c *game.RoomContext) { c.Collect("r") },
-		"Monitor": func(c *game.RoomContext) { _, _ = c.Monitor(game.Address{Player: "bob"}) },
+		"Collect": func(c *game.RoomContext) { c.Round("r").Collect() },
+		"Monitor": func(c *game.RoomContext) { _, _ = c.Monitors().Watch(game.Address{Player: "bob"}) },
 		"Ask":     func(c *game.RoomContext) { c.Ask(game.Address{Topic: "x:other"}, "q", nil) },
 		"Start":   func(c *game.RoomContext) { _ = task.Start(c, 1) },
 	} {

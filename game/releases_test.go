@@ -506,7 +506,7 @@ func TestTicketsWaitForAVersionWithAMatchmaker(t *testing.T) {
 }
 
 func TestADownWaitsForTheVersionThatHandlesIt(t *testing.T) {
-	v2 := hall(doing("watch", func(_ *coins, c room) { _, _ = c.Monitor(bobsShop) }),
+	v2 := hall(doing("watch", func(_ *coins, c room) { _, _ = c.Monitors().Watch(bobsShop) }),
 		game.OnDown(func(s *coins, _ room, _ game.Down) { s.Coins++ }))
 	w := gametest.New(t, v2)
 	bob := w.Player("bob")

@@ -1,7 +1,6 @@
 package game
 
 import (
-	"fmt"
 	"time"
 
 	"gamed/internal/branch"
@@ -79,12 +78,12 @@ func Shared[T any](c *PlayerContext) (v T, ok bool) {
 
 // Tally is the exact sum of what player parts added to a round.
 type Tally struct {
-	Round     string    // the name that Collect or Peek got
-	Slots     [32]int64 // the sums of [PlayerContext.Tally], by slot
-	Best      []Scored  // the highest 100 of [PlayerContext.TallyScore], the highest first; equal scores by player
+	Round     string    // the name of the round
+	Slots     [32]int64 // the sums of [PlayerRound.Add], by slot
+	Best      []Scored  // the highest 100 of [PlayerRound.SetScore], the highest first; equal scores by player
 	Ranking   Ranking   // of all scores
 	Uncounted Uncounted // the members that the sum lacks; see [OnPartialTally]
-	IsFinal   bool      // it comes from Collect or OpenRound, not from Peek
+	IsFinal   bool      // the round is closed; false after [Round.Peek]
 
 	Stoppage time.Duration // for which the play clock stood still while the round was open; with branches the longest
 }
@@ -92,13 +91,13 @@ type Tally struct {
 func newTally(name string, sum *part.Tally, missing part.Uncounted) Tally {
 	round, isPeek := part.Peeked(name)
 	best := convertEach(sum.Best, func(s part.Scored) Scored { return Scored(s) })
-	holes := convertEach(missing.Holes, func(h part.Hole) Hole { return Hole(h) })
-	uncounted := Uncounted{Players: missing.Players, Partitions: missing.Partitions, Islands: missing.Islands, Holes: holes}
+	shards := missingShards{Partitions: missing.Partitions, Holes: missing.Holes}
+	uncounted := Uncounted{Players: missing.Players, Islands: missing.Islands, missingShards: shards}
 	return Tally{Round: round, Slots: sum.Slots, Best: best, Ranking: Ranking(sum.Ranking), Uncounted: uncounted, IsFinal: !isPeek,
 		Stoppage: sum.Stoppage}
 }
 
-// Scored is a player's score in a round, as [PlayerContext.TallyScore] has set it.
+// Scored is a player's score in a round, as [PlayerRound.SetScore] has set it.
 type Scored struct {
 	Player string
 	Label  string // such as a nickname; at most 128 bytes
@@ -116,74 +115,33 @@ func (r Ranking) Len() int { return part.Ranking(r).Len() }
 // different scores. All lower scores share the last rank.
 func (r Ranking) Above(score int32) int { return part.Ranking(r).Above(score) }
 
-// Uncounted describes the members that a [Tally] lacks, because their nodes or their island did not answer in time. The zero value lacks
-// nobody. Send it to the player parts as it is: each can ask [PlayerContext.WasLeftOut] whether its player is one of them.
+// Uncounted describes the members who are missing from a [Tally], because their nodes or their island did not reply in time. In the zero
+// value nobody is missing. Who they are is opaque: store the value or send it to the player parts, which call [Uncounted.Includes].
 type Uncounted struct {
-	// Players is the number of members that the sum lacks.
+	// Players is the number of missing members.
 	Players int
-	// Partitions has a bit for each partition that had no owner, in a room without branches; nil: there was none.
-	Partitions []byte
-	// Islands names the clusters that were counted, with spaces between them; "": the room has no branches.
+	// Islands names the clusters that were counted, separated by spaces. It is "" if the room has no branches.
 	Islands string `msgpack:",omitempty"`
-	// Holes says what the sum lacks of the clusters that were counted, in a room with branches.
-	Holes []Hole `msgpack:",omitempty"`
+
+	missingShards
 }
 
-// HasHoles reports whether the sum lacks players of a cluster that was counted. A whole island that was not counted is no hole.
-func (u Uncounted) HasHoles() bool { return len(u.Partitions)+len(u.Holes) > 0 }
-
-// toRuntime allocates only if there are Holes, which takes a failure.
-func (u Uncounted) toRuntime() part.Uncounted {
-	holes := convertEach(u.Holes, func(h Hole) part.Hole { return part.Hole(h) })
-	return part.Uncounted{Players: u.Players, Partitions: u.Partitions, Islands: u.Islands, Holes: holes}
+// missingShards says where the missing members are. Its fields are exported for the codec, and their keys are stored in games' states.
+type missingShards struct {
+	Partitions []byte
+	Holes      []part.Hole `msgpack:",omitempty"`
 }
 
-// Hole is what a sum over branches lacks of one cluster.
-type Hole struct {
-	Island     string // the name of the cluster
-	Branches   []int  // the numbers of the branches that are missing as a whole
-	Partitions []byte // a bit for each partition that had no owner
-}
-
-// Tally adds n to a slot of a round. It returns false if the round is closed, and panics unless slot is 0 to 31.
-//
-// A round lasts 10 min after its last use. A player's additions are saved for the last 16 rounds, of all topics together.
-func (c *PlayerContext) Tally(round string, slot int, n int64) bool {
-	return c.raw.Tally(checkRound(round), checkSlot(slot), n)
-}
-
-// TallyScore replaces the player's score in a round; a negative one removes it. It returns false if the round is closed, and panics if the
-// label has more than 128 bytes.
-func (c *PlayerContext) TallyScore(round string, score int32, label string) bool {
-	if len(label) > part.MaxTallyLabel {
-		panic(fmt.Sprintf("game: the label of a score has %d bytes: want at most %d", len(label), part.MaxTallyLabel))
-	}
-	return c.raw.Tallies.Score(c.Topic(), checkRound(round), part.Scored{Player: c.Player(), Label: label, Score: score})
-}
-
-// WasLeftOut reports whether a tally was closed without this player, because the player's node or island did not answer in time. Do not
-// count that round against the player.
-func (c *PlayerContext) WasLeftOut(u Uncounted) bool {
-	missing := u.toRuntime()
+// Includes reports whether the part's player is missing from the tally. Do not count that round against the player.
+func (u Uncounted) Includes(c *PlayerContext) bool {
+	missing := part.Uncounted{Players: u.Players, Partitions: u.Partitions, Islands: u.Islands, Holes: u.Holes}
 	return c.raw.Tallies.WasLeftOut(missing) || branch.IsLeftOutOfSum(c.raw, missing)
 }
 
-// Collect closes a round on all nodes, and gives the sum to [OnTally], even if nodes crash. It first waits for the end of a stoppage, and
-// for the calls that the nodes have received; see [RoomContext.OpenRound].
-//
-// Collect panics if the room has no OnTally.
-func (c *RoomContext) Collect(round string) {
-	c.requireHandler("OnTally", "")
-	c.raw.Collect(checkRound(round))
-}
+// HasPartialCluster reports whether a cluster was counted only in part. An island that is missing as a whole does not make it true.
+func (u Uncounted) HasPartialCluster() bool { return len(u.Partitions)+len(u.Holes) > 0 }
 
-// Peek gives the sum so far to [OnTally], and leaves the round open. It panics if the room has no OnTally.
-func (c *RoomContext) Peek(round string) {
-	c.requireHandler("OnTally", "")
-	c.raw.Collect(part.PeekPrefix + checkRound(round))
-}
-
-// OnTally gets the result of [RoomContext.OpenRound], [RoomContext.Collect] and [RoomContext.Peek]. A count waits until all members can be
+// OnTally gets the result of [Round.Open], [Round.Collect] and [Round.Peek]. A count waits until all members can be
 // counted; [OnPartialTally] limits that wait.
 func OnTally[S any](f func(*S, *RoomContext, Tally)) Handler[S, *RoomContext] {
 	return OnPartialTally(0, f)
@@ -196,19 +154,4 @@ func OnPartialTally[S any](wait time.Duration, f func(*S, *RoomContext, Tally)) 
 		l.onTally = f
 		l.tallyTimeout = wait
 	}}
-}
-
-func checkRound(round string) string {
-	if _, isPeek := part.Peeked(round); isPeek {
-		panic(fmt.Sprintf("game: round %q: choose a name that is valid text", round))
-	}
-	return round
-}
-
-// checkSlot panics, because the runtime's false would look like a closed round.
-func checkSlot(slot int) int {
-	if slot < 0 || slot >= part.TallySlots {
-		panic(fmt.Sprintf("game: slot %d of a tally: want 0 to %d", slot, part.TallySlots-1))
-	}
-	return slot
 }

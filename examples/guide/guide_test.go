@@ -384,7 +384,7 @@ type motion struct{ Number int }
 
 func (m *motion) open(c *game.RoomContext, _ game.None) (motion, error) {
 	m.Number++
-	c.OpenRound(strconv.Itoa(m.Number), 10*time.Second)
+	c.Round(strconv.Itoa(m.Number)).Open(10 * time.Second)
 	opened.Notify(c, *m)
 	return *m, nil
 }
@@ -404,7 +404,7 @@ func (v *voter) vote(c *game.PlayerContext, in ballot) (game.None, error) {
 	if in.Motion > v.Open && c.CatchUp() {
 		return game.None{}, nil // the server runs this call again after the room's brief
 	}
-	if in.Motion != v.Open || v.Voted == v.Open || !c.Tally(strconv.Itoa(v.Open), in.Choice, 1) {
+	if in.Motion != v.Open || v.Voted == v.Open || !c.Round(strconv.Itoa(v.Open)).Add(in.Choice, 1) {
 		return game.None{}, game.Refuse(protocol.CodeTooLate, "you have voted, or this motion is not open")
 	}
 	v.Voted = v.Open

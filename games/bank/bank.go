@@ -134,7 +134,7 @@ func (a *account) transfer(c *game.PlayerContext, in transfer) (answer, error) {
 		return answer{}, errors.New("to: want another player's name")
 	}
 	op := operation{Kind: "transfer", Amount: in.Amount, To: in.To, ID: in.ID}
-	if c.IsIsland() && !a.IDs.hasID(op.ID) {
+	if c.Cluster().IsIsland() && !a.IDs.hasID(op.ID) {
 		c.Durable() // so that it is refused at once while the store is down
 		isLocalRequest.Ask(c, payment{To: in.To}.receiverAddress(), pendingTransfer{Transfer: op, Caller: c.Defer()})
 		return answer{}, nil

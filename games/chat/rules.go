@@ -156,7 +156,7 @@ type totals struct{ Counts []int64 }
 
 // react is the only handler of the player part. The room shares the name of the round; "": reactions are off.
 func react(_ *game.None, c *game.PlayerContext, in reaction) (game.None, error) {
-	if round, _ := game.Shared[string](c); round == "" || !c.Tally(round, in.Kind, 1) {
+	if round, _ := game.Shared[string](c); round == "" || !c.Round(round).Add(in.Kind, 1) {
 		return game.None{}, game.Refuse(protocol.CodeForbidden, "the host has not switched reactions on")
 	}
 	return game.None{}, nil
@@ -177,7 +177,7 @@ func (r *room) setReactionsEnabled(c *game.RoomContext, isOn bool) {
 // pollReactions asks for the sum. In an empty room the polling ends, and handleJoin begins it again.
 func (r *room) pollReactions(c *game.RoomContext) {
 	if r.Round != "" && c.MemberCount() > 0 {
-		c.Peek(r.Round)
+		c.Round(r.Round).Peek()
 	}
 }
 

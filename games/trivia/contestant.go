@@ -135,7 +135,7 @@ func (p *contestant) handleAnswer(c *game.PlayerContext, in choice) (choice, err
 		return in, game.Refuse(protocol.CodeOut, "you are watching")
 	case isOpen && p.isLateByOwnWord(in):
 		return in, game.Refuse(protocol.CodeTooLate, "took_ms is more than the question's time")
-	case !isOpen || in.Q != p.Q || !c.Tally(roundName(p.Run, strconv.Itoa(p.Q)), in.Choice, 1):
+	case !isOpen || in.Q != p.Q || !c.Round(roundName(p.Run, strconv.Itoa(p.Q))).Add(in.Choice, 1):
 		return in, game.Refuse(protocol.CodeTooLate, "this question is not open")
 	}
 
@@ -264,7 +264,7 @@ func (p *contestant) becomeFinalist(c *game.PlayerContext) {
 	switch {
 	case p.Phase > judging || isIdle || isElimination && p.Excused > maxExcused:
 		p.Role = watching
-	case c.TallyScore(roundName(p.Run, "win"), p.totalPoints(), p.finalistLabel()):
+	case c.Round(roundName(p.Run, "win")).SetScore(p.totalPoints(), p.finalistLabel()):
 		p.Role = finalist
 		p.addOwedPrizes(c, 1)
 	}
@@ -273,7 +273,7 @@ func (p *contestant) becomeFinalist(c *game.PlayerContext) {
 // addOwedPrizes adds to the prizes that are owed, in a change that decides who shares the prize. The count then waits until the store has
 // it. Otherwise a power cut could leave a counted winner unpaid, or pay one who was not counted.
 func (p *contestant) addOwedPrizes(c *game.PlayerContext, prizes int64) {
-	c.Tally(roundName(p.Run, "owed"), prizeSlot, prizes)
+	c.Round(roundName(p.Run, "owed")).Add(prizeSlot, prizes)
 	if p.IsAtStake {
 		c.Durable()
 	}
@@ -310,7 +310,7 @@ func (p *contestant) scoreAnswers(c *game.PlayerContext, s standing) {
 	for i, key := range s.Keys {
 		q := i + 1
 		isAsked := key != 0 && lives >= 0
-		p.IsExcused = isAsked && len(s.Gaps) > 0 && c.WasLeftOut(s.Gaps.ofQuestion(q))
+		p.IsExcused = isAsked && len(s.Gaps) > 0 && s.Gaps.ofQuestion(q).Includes(c)
 		choice, hasAnswered := p.choiceForQuestion(q)
 		isRight := isAsked && !p.IsExcused && hasAnswered && key&(1<<choice) != 0
 		if p.Sheet != nil && hasAnswered {
@@ -366,10 +366,10 @@ func (s *scoreSheet) markAnswer(q int, isRight bool, stoppage time.Duration) int
 func (p *contestant) updateRankingTally(c *game.PlayerContext, isRanked bool) {
 	if isRanked {
 		p.Ranked = p.Seq
-		c.TallyScore(roundName(p.Run, "in"), p.totalPoints(), p.Nick)
+		c.Round(roundName(p.Run, "in")).SetScore(p.totalPoints(), p.Nick)
 	} else if p.Ranked > 0 {
 		p.Ranked = 0
-		c.TallyScore(roundName(p.Run, "in"), -1, "")
+		c.Round(roundName(p.Run, "in")).SetScore(-1, "")
 	}
 }
 
@@ -383,7 +383,7 @@ func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout, prizes
 	switch pay := payouts[i]; {
 	case pay.Banned.contains(c.Player()):
 		p.Role = banned
-	case p.totalPoints() < pay.Cutoff || c.WasLeftOut(pay.Uncounted):
+	case p.totalPoints() < pay.Cutoff || pay.Uncounted.Includes(c):
 		p.Role = placed
 	case !pay.IsApproved:
 		return
@@ -400,16 +400,16 @@ func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout, prizes
 			return
 		}
 	}
-	c.Tally(roundName(p.Run, "owed"), prizeSlot, -1)
+	c.Round(roundName(p.Run, "owed")).Add(prizeSlot, -1)
 }
 
 // onPrizeCredited is called when the account has the prize. A refused prize is left to an operator, so that the show can end.
 func (*contestant) onPrizeCredited(c *game.PlayerContext, sent Credit, refused error) {
 	if refused != nil {
 		c.KeepDeadLetter()
-		c.Tally(roundName(sent.Run, "owed"), refusedSlot, 1)
+		c.Round(roundName(sent.Run, "owed")).Add(refusedSlot, 1)
 	}
-	c.Tally(roundName(sent.Run, "owed"), prizeSlot, -1)
+	c.Round(roundName(sent.Run, "owed")).Add(prizeSlot, -1)
 }
 
 type welcome struct {

@@ -81,16 +81,16 @@ func (r *room) startShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 
 // includeConnectedIslands gives the islands that were given up in an earlier show, or in the lobby, a new chance.
 func includeConnectedIslands(c *game.RoomContext) {
-	for _, island := range c.Islands() {
+	for _, island := range c.Islands().All() {
 		if island.IsConnected(c.Now()) {
-			c.CountIsland(island.Name, true)
+			c.Islands().SetCounted(island.Name, true)
 		}
 	}
 }
 
 // excludeIsland lets the show go on without an island. If half of them cannot be reached, the show waits for that.
 func (*room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
-	if !c.CountIsland(in.Island, false) {
+	if !c.Islands().SetCounted(in.Island, false) {
 		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q", in.Island)
 	}
 	return none, nil
@@ -142,7 +142,7 @@ func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None,
 	}
 
 	r.OpenFor -= left
-	c.ShortenRound(r.questionRoundName(), r.OpenFor+seconds(r.Delay))
+	c.Round(r.questionRoundName()).Shorten(r.OpenFor + seconds(r.Delay))
 	r.broadcastStage(c)
 	return none, nil
 }
@@ -238,7 +238,7 @@ func (r *room) abortShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 	if r.Run == 0 || r.Phase >= paying {
 		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
 	}
-	c.ShortenRound(r.questionRoundName(), 0)
+	c.Round(r.questionRoundName()).Shorten(0)
 	c.Cancel("next")
 	r.Winners = winners{IsAborted: true}
 	r.Top = nil
@@ -306,7 +306,7 @@ func (r room) readHostStatus(c *game.RoomContext, _ game.None) (status, error) {
 		s.Stoppages = append(s.Stoppages, r.Stoppages.ofQuestion(q))
 	}
 
-	for _, i := range c.Islands() {
+	for _, i := range c.Islands().All() {
 		s.Islands = append(s.Islands, island{
 			Name:        i.Name,
 			Players:     i.Players,

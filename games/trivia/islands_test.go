@@ -760,7 +760,7 @@ func TestAQuestionToAnIsland(t *testing.T) {
 	asked := 0
 	wall := game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.On("ask", func(_ *answers, c *game.RoomContext, in place) (game.None, error) {
-			c.AskIsland(in.Island, game.Address{Topic: "wall:plain"}, "where", in)
+			c.Islands().Ask(in.Island, game.Address{Topic: "wall:plain"}, "where", in)
 			return game.None{}, nil
 		}, game.Anyone),
 		game.OnAsk("where", func(_ answers, _ *game.RoomContext, in place) (place, error) {
@@ -857,7 +857,7 @@ func TestAnAnswerThatPanicsBlocksNothing(t *testing.T) {
 	a := newArchipelago(t, 1, 1, game.Branched(game.Game{Name: "wall", Room: game.RoomOf(
 		game.On("ask", func(_ *game.None, c *game.RoomContext, _ game.None) (game.None, error) {
 			c.Broadcast("asking", nil) // a branch reports its members after its first cue
-			c.AskIsland("a", game.Address{Topic: "wall:plain"}, "where", game.None{})
+			c.Islands().Ask("a", game.Address{Topic: "wall:plain"}, "where", game.None{})
 			return game.None{}, nil
 		}, game.Anyone),
 		game.OnAsk("where", func(game.None, *game.RoomContext, game.None) (game.None, error) { return game.None{}, nil }),

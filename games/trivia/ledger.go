@@ -65,11 +65,11 @@ func (p *contestant) deliverExportRow(c *game.PlayerContext, room standing) {
 
 	ledgerIndex := crc32.ChecksumIEEE([]byte(c.Player())) % ledgerCount(c.Topic())
 	rowMessage.Deliver(c, ledgerAddress(c.Topic(), p.Run, ledgerIndex), row{p.Run, csvLine(cells)})
-	c.Tally(roundName(p.Run, "owed"), rowSlot, 1)
+	c.Round(roundName(p.Run, "owed")).Add(rowSlot, 1)
 }
 
 func (*contestant) onExportRowDelivered(c *game.PlayerContext, sent row, _ error) {
-	c.Tally(roundName(sent.Run, "owed"), rowSlot, -1)
+	c.Round(roundName(sent.Run, "owed")).Add(rowSlot, -1)
 }
 
 func csvHeader(questions int) string {
@@ -176,7 +176,7 @@ func (r *room) requestExportPage(c *game.RoomContext, in cursor) (csvPage, error
 	}
 
 	isLost := func(i game.Island) bool { return i.Name == in.Island && !i.IsCounted && !i.IsConnected(c.Now()) }
-	if slices.ContainsFunc(c.Islands(), isLost) {
+	if slices.ContainsFunc(c.Islands().All(), isLost) {
 		cells := make([]string, 5+5*r.Of)
 		cells[0] = "(island " + in.Island + ")"
 		cells[2] = "unreachable"
@@ -184,7 +184,7 @@ func (r *room) requestExportPage(c *game.RoomContext, in cursor) (csvPage, error
 	}
 
 	from.Caller = c.Defer()
-	c.AskIsland(in.Island, ledgerAddress(c.Topic(), r.Run, in.Ledger), string(rowsRequest), from)
+	c.Islands().Ask(in.Island, ledgerAddress(c.Topic(), r.Run, in.Ledger), string(rowsRequest), from)
 	return csvPage{}, nil
 }
 
@@ -197,7 +197,7 @@ func (*room) replyWithExportPage(c *game.RoomContext, asked rowsQuery, page csvP
 
 // nextIslandCursor returns the beginning of the next island's rows; nil after the last.
 func nextIslandCursor(c *game.RoomContext, after cursor) *cursor {
-	for i, island := range c.Islands() {
+	for i, island := range c.Islands().All() {
 		if i > 0 && island.Name > after.Island {
 			return &cursor{Run: after.Run, Island: island.Name}
 		}

@@ -47,9 +47,9 @@ func (p *contestant) updateNamesTally(c *game.PlayerContext, isNewName bool) {
 	switch {
 	case isListed && (isNewName || !p.IsListed):
 		sinceOpening := c.Now().Sub(time.Unix(0, p.Run)).Seconds() // finer scores would make the round's ranking large
-		c.TallyScore(roundName(p.Run, "names"), int32(min(max(sinceOpening, 0), math.MaxInt32)), p.Nick)
+		c.Round(roundName(p.Run, "names")).SetScore(int32(min(max(sinceOpening, 0), math.MaxInt32)), p.Nick)
 	case !isListed && p.IsListed:
-		c.TallyScore(roundName(p.Run, "names"), -1, "")
+		c.Round(roundName(p.Run, "names")).SetScore(-1, "")
 	}
 	p.IsListed = isListed
 }
@@ -70,7 +70,7 @@ func (r *room) pollNames(c *game.RoomContext) {
 	if c.MemberCount() == 0 {
 		r.saveNames(c, nil)
 	} else if r.listsNames(c) {
-		c.Peek(r.tallyRoundName("names"))
+		c.Round(r.tallyRoundName("names")).Peek()
 	}
 
 	if c.MemberCount() > 0 || hasBranches(c) { // otherwise the next join begins again. A lead does not see joins

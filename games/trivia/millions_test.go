@@ -28,7 +28,7 @@ func (*stand) roar(c *game.PlayerContext, in roar) (out struct{ Counts [2]int64 
 	random := rand.New(rand.NewPCG(in.Seed, 0))
 	for range in.Size {
 		choice := random.IntN(2)
-		if !c.Tally(in.Round, choice, 1) {
+		if !c.Round(in.Round).Add(choice, 1) {
 			return out, game.Refuse(protocol.CodeTooLate, "closed")
 		}
 		out.Counts[choice]++

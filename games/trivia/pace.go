@@ -78,9 +78,9 @@ func (p *contestant) updateAwaitedTally(c *game.PlayerContext, isCounting bool) 
 	mayBeHere := wasAwaited || hasAnsweredLast || c.IsMember() && !p.isIdleAtNameForm()
 	isAwaited := mayBeHere && !hasAnswered && p.Role == playing && !p.IsLockedOut
 	switch round := roundName(p.Run, strconv.Itoa(p.Q)); {
-	case isAwaited && !wasAwaited && c.Tally(round, awaitedSlot, 1):
+	case isAwaited && !wasAwaited && c.Round(round).Add(awaitedSlot, 1):
 		p.AwaitedQ = p.Q
-	case !isAwaited && wasAwaited && c.Tally(round, awaitedSlot, -1):
+	case !isAwaited && wasAwaited && c.Round(round).Add(awaitedSlot, -1):
 		p.AwaitedQ = 0
 	}
 }
@@ -94,9 +94,9 @@ func (p *contestant) isIdleAtNameForm() bool {
 
 // closeIfAllHaveAnswered believes only a sum that lacks nobody. It does not wait for the video delay, because no answer is left to come.
 func (r *room) closeIfAllHaveAnswered(c *game.RoomContext, t game.Tally) {
-	isComplete := !r.IsStopped && t.Uncounted.Players == 0 && !t.Uncounted.HasHoles()
+	isComplete := !r.IsStopped && t.Uncounted.Players == 0 && !t.Uncounted.HasPartialCluster()
 	if r.AwaitsAll && isComplete && r.Answered > 0 && t.Slots[awaitedSlot] == 0 {
-		c.ShortenRound(r.questionRoundName(), 0)
+		c.Round(r.questionRoundName()).Shorten(0)
 	}
 }
 

@@ -48,7 +48,7 @@ func (opt Options) openShow(r *room, c *game.RoomContext, in game.Payload) (stru
 
 // requestPIN renews the show's PIN, or draws one. A show on islands has none, because the other clusters could not look it up.
 func (r *room) requestPIN(c *game.RoomContext, try int) {
-	if c.IsIsland() || try > maxPINTries {
+	if c.Cluster().IsIsland() || try > maxPINTries {
 		return
 	}
 

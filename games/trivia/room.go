@@ -141,7 +141,7 @@ func (r *room) startAnswering(c *game.RoomContext) {
 	r.Asked.At = r.pushTimestamp(c)
 	r.AwaitsAll = r.ClosesWhenDone && c.MemberCount() <= maxAwaited
 
-	c.OpenRound(r.questionRoundName(), r.Span+seconds(r.Delay))
+	c.Round(r.questionRoundName()).Open(r.Span + seconds(r.Delay))
 	r.enterPhase(c, asking)
 	questionPush.Broadcast(c, r.questionWithTimeLeft(c))
 	if r.HasPages || r.AwaitsAll {
@@ -149,7 +149,7 @@ func (r *room) startAnswering(c *game.RoomContext) {
 	}
 }
 
-func hasBranches(c *game.RoomContext) bool { return c.Islands() != nil }
+func hasBranches(c *game.RoomContext) bool { return c.Islands().All() != nil }
 
 // handleStoppage tells the pages why they wait. After a long stoppage the show pauses: the audience may have left, or looked the answer up.
 func (r *room) handleStoppage(c *game.RoomContext, s game.Stoppage) {
@@ -174,9 +174,9 @@ func (r *room) pauseAfterLongStoppage(c *game.RoomContext, stoppage time.Duratio
 
 func (r *room) pollTally(c *game.RoomContext) {
 	if r.Phase == asking {
-		c.Peek(r.questionRoundName())
+		c.Round(r.questionRoundName()).Peek()
 	} else if r.Phase >= approving {
-		c.Peek(r.tallyRoundName("owed"))
+		c.Round(r.tallyRoundName("owed")).Peek()
 	}
 }
 
@@ -221,11 +221,11 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 	if t.Stoppage > 0 {
 		r.Stoppages = setAt(r.Stoppages, r.Q-1, t.Stoppage)
 	}
-	if t.Uncounted.HasHoles() || t.Uncounted.Islands != r.Gaps.ofQuestion(r.Q).Islands {
+	if t.Uncounted.HasPartialCluster() || t.Uncounted.Islands != r.Gaps.ofQuestion(r.Q).Islands {
 		r.Gaps = append(r.Gaps, gap{Q: r.Q, Uncounted: t.Uncounted})
 	}
 
-	mayOthersBeIn := !r.requiresFullAttendance() || r.Key == 0 || t.Uncounted.HasHoles()
+	mayOthersBeIn := !r.requiresFullAttendance() || r.Key == 0 || t.Uncounted.HasPartialCluster()
 	if mayOthersBeIn || r.Banned != "" {
 		r.startRanking(c)
 		return
@@ -240,7 +240,7 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 
 // countedIslands returns the clusters that the last count had, if the show has several.
 func (r room) countedIslands(c *game.RoomContext) []string {
-	if len(c.Islands()) < 2 {
+	if len(c.Islands().All()) < 2 {
 		return nil
 	}
 	return strings.Fields(r.Islands)
@@ -250,7 +250,7 @@ func (r room) countedIslands(c *game.RoomContext) []string {
 func (r *room) startRanking(c *game.RoomContext) {
 	c.Cancel("next")
 	r.enterPhase(c, ranking)
-	c.Peek(r.tallyRoundName("in"))
+	c.Round(r.tallyRoundName("in")).Peek()
 }
 
 func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
@@ -305,7 +305,7 @@ func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 		return
 	}
 	r.enterPhase(c, judging)
-	c.Collect(r.tallyRoundName("win"))
+	c.Round(r.tallyRoundName("win")).Collect()
 }
 
 // winningScore returns the lowest score that wins.
@@ -378,7 +378,7 @@ func (r *room) startPollingOwedPrizes(c *game.RoomContext) {
 // handleOwedPrizesTally announces the winners when their accounts have the prize, and the ledgers have all rows. If partitions are silent,
 // it waits only for the prizes of the others, and in any case only for payoutTimeout. It goes on checking then, for the operators.
 func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
-	hasHoles := t.Uncounted.HasHoles()
+	hasHoles := t.Uncounted.HasPartialCluster()
 	isOwed := hasHoles || t.Slots[prizeSlot] > 0
 	r.HasUnpaid = isOwed || t.Uncounted.Islands != r.Islands // an island that comes back finds its payout in the standing
 	r.LacksRows = hasHoles || t.Slots[rowSlot] > 0
@@ -469,9 +469,9 @@ func (r room) buildStanding(c *game.RoomContext) standing {
 }
 
 // openQuestion returns the round of the open question. Its Left is that of a player without delay.
-func (r room) openQuestion(c *game.RoomContext) (round game.Round) {
+func (r room) openQuestion(c *game.RoomContext) (round game.RoundStatus) {
 	if r.Phase == asking {
-		round = c.Round(r.questionRoundName())
+		round = c.Round(r.questionRoundName()).Status()
 	}
 	if round.IsOpen {
 		round.Left -= seconds(r.Delay)

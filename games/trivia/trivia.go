@@ -3,7 +3,7 @@
 //
 // An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
 // questions, sends the parts its standing, and collects the tallies. So a million answers are a million small messages on all nodes.
-// The server closes a question, by a clock that stands still while the servers are in the way (game.RoomContext.OpenRound).
+// The server closes a question, by a clock that stands still while the servers are in the way (game.Round.Open).
 // Ranks come from tallies too, and the rows of the export go to rooms of their own (ledger.go).
 package trivia
 

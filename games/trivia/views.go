@@ -108,7 +108,7 @@ func (r room) refreshReplayedQuestion(c *game.RoomContext, old asked, isNewest b
 }
 
 func (r room) refreshReplayedStage(c *game.RoomContext, old stage, _ bool) stage {
-	old.Lag = c.Lag()
+	old.Lag = c.Islands().Lag()
 	if old.Question != nil {
 		old.Question = new(r.refreshReplayedQuestion(c, *old.Question, false))
 	}
@@ -175,7 +175,7 @@ func (r room) buildStage(c *game.RoomContext) stage {
 	s := stage{
 		Run: time.Unix(0, r.Run).UnixMilli(), At: c.Now().UnixMilli(), Title: r.Title, Kind: cmp.Or(r.Kind, Elimination),
 		Phase: stageNames[r.Phase], Q: r.Q, Of: r.Of, Players: r.countPlayers(c), Answered: r.Answered, Prize: r.Prize,
-		Delay: seconds(r.Delay), Lag: c.Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual, Entry: r.Entry,
+		Delay: seconds(r.Delay), Lag: c.Islands().Lag(), IsPaused: r.IsPaused, IsManual: r.IsManual, Entry: r.Entry,
 		IsStopped: r.IsStopped && r.Phase < judging, IsPausedByStoppage: r.IsPausedByStoppage, Stoppage: r.Stoppages.ofQuestion(r.Asked.Q),
 		IsLocked: r.IsLocked, IsFinishing: r.IsFinishing, PIN: r.PIN, IsFlat: r.hasFlatPoints(), Preload: r.preloadAddress(c),
 	}

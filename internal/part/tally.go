@@ -50,9 +50,6 @@ type Uncounted struct {
 	Holes   []Hole `msgpack:",omitempty"`
 }
 
-// HasHoles reports whether the sum lacks players of a cluster that was counted.
-func (u Uncounted) HasHoles() bool { return len(u.Partitions)+len(u.Holes) > 0 }
-
 // Hole is what a sum over branches lacks of one cluster.
 type Hole struct {
 	Island     string

@@ -1,0 +1,102 @@
+package game
+
+import (
+	"fmt"
+	"time"
+
+	"gamed/internal/part"
+)
+
+// Round is a room's handle for counting a crowd, such as the answers to one question. The player parts add to the round on all nodes in
+// parallel (see [PlayerRound]), and the room gets the exact sum in [OnTally]. The handle is valid only during the handler.
+type Round struct {
+	ctx  *Context
+	name string
+}
+
+// Round returns the round of this name. The name must be valid UTF-8.
+func (c *RoomContext) Round(name string) Round { return Round{ctx: &c.Context, name: checkRound(name)} }
+
+// Open starts the round's countdown, and collects it after d of play time plus the [NetworkAllowance]. Call it before the pushes and
+// notices that announce the round. [PlayerRound.Add] succeeds until the round closes, so a player part needs no deadline of its own.
+//
+// Every call that a node has received in that time is executed before the round closes. With a healthy store, the opening is stored
+// before the pushes leave, and all additions are stored before those of [OnTally] do. Each branch counts the time from when it got the
+// round. Open does nothing if the round is open, and panics if the room has no OnTally.
+func (r Round) Open(d time.Duration) {
+	r.ctx.requireHandler("OnTally", "")
+	r.ctx.raw.OpenRound(r.name, max(d, 0)+NetworkAllowance)
+}
+
+// Shorten reduces the play time of an open round to d, counted from its opening. It never adds time.
+func (r Round) Shorten(d time.Duration) { r.ctx.raw.ShortenRound(r.name, max(d, 0)+NetworkAllowance) }
+
+// Collect closes the round on all nodes and passes the sum to [OnTally], even if nodes crash. It first waits for the end of a stoppage, and
+// for the calls that the nodes have received. The round need not have been opened. Collect panics if the room has no OnTally.
+func (r Round) Collect() {
+	r.ctx.requireHandler("OnTally", "")
+	r.ctx.raw.Collect(r.name)
+}
+
+// Peek passes the sum so far to [OnTally], and leaves the round open. It panics if the room has no OnTally.
+func (r Round) Peek() {
+	r.ctx.requireHandler("OnTally", "")
+	r.ctx.raw.Collect(part.PeekPrefix + r.name)
+}
+
+// RoundStatus describes the countdown that [Round.Open] has started. The zero value is a round that is not open.
+type RoundStatus struct {
+	IsOpen   bool
+	OpenedAt time.Time     // on the clock of the members' player parts
+	Left     time.Duration // play time, without the NetworkAllowance; negative when the players' time is up
+	Stoppage time.Duration // how long the play clock has stood still since the opening
+}
+
+// Status returns the round's countdown. A player who gets the round late has Left for it: put that into [View] and [OnReplay].
+func (r Round) Status() RoundStatus {
+	countdown, isOpen := r.ctx.raw.Round(r.name)
+	if !isOpen {
+		return RoundStatus{}
+	}
+	return RoundStatus{IsOpen: true, OpenedAt: countdown.StartedAt, Left: countdown.Left - NetworkAllowance, Stoppage: countdown.Stoppage}
+}
+
+// PlayerRound is a player part's handle for a [Round] of its room. It is valid only during the handler.
+//
+// A round expires 10 min after its last use. A player's additions are saved for the last 16 rounds, of all topics together.
+type PlayerRound struct {
+	ctx  *Context
+	name string
+}
+
+// Round returns the room's round of this name. The name must be valid UTF-8.
+func (c *PlayerContext) Round(name string) PlayerRound {
+	return PlayerRound{ctx: &c.Context, name: checkRound(name)}
+}
+
+// Add adds n to one of the round's counters; see [Tally.Slots]. It returns false if the round is closed, and panics unless slot is 0 to 31.
+func (r PlayerRound) Add(slot int, n int64) bool { return r.ctx.raw.Tally(r.name, checkSlot(slot), n) }
+
+// SetScore replaces the player's score in the round; a negative score removes it. It returns false if the round is closed, and panics if
+// the label has more than 128 bytes.
+func (r PlayerRound) SetScore(score int32, label string) bool {
+	if len(label) > part.MaxTallyLabel {
+		panic(fmt.Sprintf("game: the label of a score has %d bytes: want at most %d", len(label), part.MaxTallyLabel))
+	}
+	return r.ctx.raw.Tallies.Score(r.ctx.Topic(), r.name, part.Scored{Player: r.ctx.Player(), Label: label, Score: score})
+}
+
+func checkRound(round string) string {
+	if _, isPeek := part.Peeked(round); isPeek {
+		panic(fmt.Sprintf("game: round %q: choose a name that is valid text", round))
+	}
+	return round
+}
+
+// checkSlot panics, because the runtime's false would look like a closed round.
+func checkSlot(slot int) int {
+	if slot < 0 || slot >= part.TallySlots {
+		panic(fmt.Sprintf("game: slot %d of a tally: want 0 to %d", slot, part.TallySlots-1))
+	}
+	return slot
+}
