@@ -83,7 +83,7 @@ func (s Islands) SetCounted(island string, isCounted bool) bool {
 }
 
 // Ask is [Context.Ask] for a part on one of the islands. [OnReply] gets unavailable if another island does not reply within 5 s.
-func (s Islands) Ask(island string, to Address, event string, v any) {
+func (s Islands) Ask(island string, to Address, event AnyName, v any) {
 	s.ctx.Ask(to, event, v)
 	effects := s.ctx.raw.Outcome().Effects
 	effects[len(effects)-1].Island = island

@@ -184,16 +184,16 @@ func (b *optionBuffer) toRuntime(options []Option) []part.Option {
 // Broadcast pushes an event to all members, in order. Members who reconnect get what they missed, unless the push has an [Option].
 //
 // A push or an answer may have 128 KiB, 4,090 values and 15 levels. A handler that sends more is undone, and its caller gets invalid.
-func (c *RoomContext) Broadcast(event string, v any, options ...Option) {
+func (c *RoomContext) Broadcast(event AnyName, v any, options ...Option) {
 	var buffer optionBuffer
-	c.raw.Broadcast(event, v, buffer.toRuntime(options)...)
+	c.raw.Broadcast(eventName(event, v), v, buffer.toRuntime(options)...)
 }
 
 // Send pushes an event to one member, in order with the room's other pushes. For a player who is not a member it does nothing. The push
 // is outside the stream: a member who may have missed it gets the [View] after reconnecting. It has the limits of Broadcast.
-func (c *RoomContext) Send(player, event string, v any, options ...Option) {
+func (c *RoomContext) Send(player string, event AnyName, v any, options ...Option) {
 	var buffer optionBuffer
-	c.raw.Send(player, event, v, buffer.toRuntime(options)...)
+	c.raw.Send(player, eventName(event, v), v, buffer.toRuntime(options)...)
 }
 
 // Offset is the number of the last push in the stream.
@@ -242,4 +242,4 @@ func (c *PlayerContext) IsMember() bool { return c.raw.Membership.IsMember(c.Top
 // Push pushes to the player's client on the topic "". It survives a reconnect.
 // It has the limits of [RoomContext.Broadcast]. Pushes that other players cause may have 4 KiB a second in each game, and 32 KiB at once.
 // Beyond that the handler is undone, and a message of Deliver waits.
-func (c *PlayerContext) Push(event string, v any) { c.raw.Push(event, v) }
+func (c *PlayerContext) Push(event AnyName, v any) { c.raw.Push(eventName(event, v), v) }

@@ -1,18 +1,49 @@
 package game
 
 import (
+	"fmt"
+	"reflect"
+
 	"gamed/internal/codec"
 )
 
-// Event is a name with the type of its payload. Declare it once, and a wrong name or payload does not compile:
+// Event is a name with the type of its payload. Declare it once, and use it wherever a plain name is accepted:
 //
 //	const pressed game.Event[button] = "pressed"
 //
-//	pressed.Broadcast(c, *b)
+//	c.Broadcast(pressed, *b)
+//
+// A misspelled event, or a handler for another type, does not compile. Sending a value that is not a T panics, which undoes the handler.
 type Event[T any] string
 
-// Name is an [Event] or a plain string.
+// Name is an [Event] or a plain string, in the declaration of a handler.
 type Name[T any] interface{ string | Event[T] }
+
+// AnyName is an [Event] or a plain string, in a method that sends. The method panics on any other type.
+type AnyName any
+
+// typedEvent is an Event with any type of payload.
+type typedEvent interface {
+	nameFor(payload any) string
+}
+
+// eventName returns the name under which a payload is sent. It checks types at run time, because methods cannot have type parameters.
+func eventName(event AnyName, payload any) string {
+	switch event := event.(type) {
+	case string:
+		return event
+	case typedEvent:
+		return event.nameFor(payload)
+	}
+	panic(fmt.Sprintf("game: the event is a %T: want a string or a game.Event", event))
+}
+
+func (e Event[T]) nameFor(payload any) string {
+	if _, ok := payload.(T); !ok {
+		panic(fmt.Sprintf("game: the payload of %s is a %T: want %v", string(e), payload, reflect.TypeFor[T]()))
+	}
+	return string(e)
+}
 
 func (e Event[T]) encodeForClient(v T) Payload {
 	return encodePayload(mustEncoder[T](string(e), codec.Message), &v)
@@ -21,29 +52,6 @@ func (e Event[T]) encodeForClient(v T) Payload {
 // encodeForPart is encode for another part.
 func (e Event[T]) encodeForPart(v T) Payload {
 	return encodePayload(mustEncoder[T](string(e), codec.Own), &v)
-}
-
-// Broadcast is [RoomContext.Broadcast].
-func (e Event[T]) Broadcast(c *RoomContext, v T, options ...Option) {
-	c.Broadcast(string(e), e.encodeForClient(v), options...)
-}
-
-// Send is [RoomContext.Send].
-func (e Event[T]) Send(c *RoomContext, player string, v T, options ...Option) {
-	c.Send(player, string(e), e.encodeForClient(v), options...)
-}
-
-// Push is [PlayerContext.Push].
-func (e Event[T]) Push(c *PlayerContext, v T) { c.Push(string(e), e.encodeForClient(v)) }
-
-// Deliver is [Context.Deliver].
-func (e Event[T]) Deliver(c AnyContext, to Address, v T) {
-	c.baseContext().Deliver(to, string(e), e.encodeForPart(v))
-}
-
-// Ask is [Context.Ask].
-func (e Event[T]) Ask(c AnyContext, to Address, v T) {
-	c.baseContext().Ask(to, string(e), e.encodeForPart(v))
 }
 
 // OnReplay updates a broadcast that a reconnecting member gets late, such as the seconds left. It must change nothing.

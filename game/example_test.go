@@ -28,7 +28,7 @@ func Example() {
 	const pressed game.Event[button] = "pressed"
 	press := func(b *button, c *game.RoomContext, _ game.None) (button, error) {
 		b.Presses++
-		pressed.Broadcast(c, *b)
+		c.Broadcast(pressed, *b)
 		return *b, nil
 	}
 
@@ -146,7 +146,7 @@ func ExampleOnClose() {
 		return game.None{}, nil
 	}
 	payOut := func(s *table, c *game.RoomContext) {
-		prize.Deliver(c, game.Address{Player: s.Last, Topic: "pot:"}, s.Pot)
+		c.Deliver(game.Address{Player: s.Last, Topic: "pot:"}, prize, s.Pot)
 	}
 
 	paid := func(coins *int, c *game.PlayerContext, amount int) error {

@@ -16,7 +16,9 @@ import (
 //
 // Deliver panics if the payload has more than 64 KiB. While 256 messages wait for one receiver, a call that would add one is answered
 // busy, and all its changes are undone.
-func (c *Context) Deliver(to Address, event string, v any) { c.raw.Deliver(part.Address(to), event, v) }
+func (c *Context) Deliver(to Address, event AnyName, v any) {
+	c.raw.Deliver(part.Address(to), eventName(event, v), v)
+}
 
 // OnDeliver handles a message of Deliver, which clients cannot send. An error refuses it; after busy or unavailable it comes again.
 func OnDeliver[S any, C AnyContext, In any, E Name[In]](event E, f func(*S, C, In) error) Handler[S, C] {
@@ -53,10 +55,11 @@ func (c *Context) KeepDeadLetter() { c.raw.KeepDeadLetter() }
 // dies meanwhile. It gets unavailable if the other part cannot be reached for a minute.
 //
 // Ask panics if this part has no OnReply for the event.
-func (c *Context) Ask(to Address, event string, v any) {
-	c.requireHandler(replyKind, event)
+func (c *Context) Ask(to Address, event AnyName, v any) {
+	name := eventName(event, v)
+	c.requireHandler(replyKind, name)
 	p := part.OwnPayloadOf(v)
-	c.raw.Call(part.Address(to), event, p, encodeTag(handlerID{replyKind, event}, Payload(p)))
+	c.raw.Call(part.Address(to), name, p, encodeTag(handlerID{replyKind, name}, Payload(p)))
 }
 
 // OnAsk answers a question of Ask, which clients cannot send. It must change nothing.

@@ -341,7 +341,7 @@ type emote struct {
 }
 
 func show(_ *game.None, c *game.RoomContext, in emote) (game.None, error) {
-	emoted.Broadcast(c, emote{c.Player(), in.Face})
+	c.Broadcast(emoted, emote{c.Player(), in.Face})
 	return game.None{}, nil
 }
 

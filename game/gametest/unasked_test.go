@@ -21,16 +21,16 @@ func notes(name string) game.Game {
 	return game.Game{Name: name,
 		Player: game.PlayerOf(
 			game.On("send", func(_ *game.None, c *game.PlayerContext, in note) (game.None, error) {
-				noteEvent.Deliver(c, game.Address{Player: in.To, Topic: name + ":"}, in)
+				c.Deliver(game.Address{Player: in.To, Topic: name + ":"}, noteEvent, in)
 				return game.None{}, nil
 			}),
 			game.OnDeliver(noteEvent, func(_ *game.None, c *game.PlayerContext, in note) error {
-				noteEvent.Push(c, in)
+				c.Push(noteEvent, in)
 				return nil
 			})),
 		Room: game.RoomOf(
 			game.On("whisper", func(_ *game.None, c *game.RoomContext, in note) (game.None, error) {
-				noteEvent.Send(c, in.To, in)
+				c.Send(in.To, noteEvent, in)
 				return game.None{}, nil
 			}),
 			game.On("invite", func(_ *game.None, c *game.RoomContext, in note) (game.None, error) {

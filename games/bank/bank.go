@@ -136,7 +136,7 @@ func (a *account) transfer(c *game.PlayerContext, in transfer) (answer, error) {
 	op := operation{Kind: "transfer", Amount: in.Amount, To: in.To, ID: in.ID}
 	if c.Cluster().IsIsland() && !a.IDs.hasID(op.ID) {
 		c.Durable() // so that it is refused at once while the store is down
-		isLocalRequest.Ask(c, payment{To: in.To}.receiverAddress(), pendingTransfer{Transfer: op, Caller: c.Defer()})
+		c.Ask(payment{To: in.To}.receiverAddress(), isLocalRequest, pendingTransfer{Transfer: op, Caller: c.Defer()})
 		return answer{}, nil
 	}
 	return a.executeOperation(c, op)
@@ -163,7 +163,7 @@ func (a *account) executeOperation(c *game.PlayerContext, op operation) (answer,
 func (a *account) receiveCredit(c *game.PlayerContext, in amount) error {
 	c.Durable()
 	if from := c.From(); from.Topic == Topic && !a.hasHadMoneyOrIsOnline(c) {
-		openedMessage.Deliver(c, from, game.None{})
+		c.Deliver(from, openedMessage, game.None{})
 	}
 	return a.addToBalance(in.Amount)
 }

@@ -18,7 +18,7 @@ type payment struct {
 func (p payment) receiverAddress() game.Address { return game.Address{Player: p.To, Topic: Topic} }
 
 func (p payment) deliverCredit(c *game.PlayerContext) {
-	creditMessage.Deliver(c, p.receiverAddress(), amount{Amount: p.Amount})
+	c.Deliver(p.receiverAddress(), creditMessage, amount{Amount: p.Amount})
 }
 
 // sendPayment sends a payment. An account at the limit asks first, because a receiver would remember even a refused credit for minutes.
@@ -26,7 +26,7 @@ func (a *account) sendPayment(c *game.PlayerContext, p payment) {
 	if a.Opened < MaxOpened {
 		p.deliverCredit(c)
 	} else {
-		existsRequest.Ask(c, p.receiverAddress(), p)
+		c.Ask(p.receiverAddress(), existsRequest, p)
 	}
 }
 

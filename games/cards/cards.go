@@ -172,7 +172,7 @@ func (t *Table) seatPlayersAndRequestStakes(c *game.RoomContext, match []ticket)
 	for _, ticket := range match {
 		for i, name := range ticket.Players {
 			t.Seats = append(t.Seats, Seat{Name: name, Rating: ticket.Wishes[i].Rating})
-			stakeEvent.Deliver(c, game.Address{Player: name, Topic: Lobby}, payment{Player: name, Coins: ticket.Wishes[i].Stake})
+			c.Deliver(game.Address{Player: name, Topic: Lobby}, stakeEvent, payment{Player: name, Coins: ticket.Wishes[i].Stake})
 		}
 	}
 
@@ -191,7 +191,7 @@ func (t *Table) onStakeDelivered(c *game.RoomContext, p payment, refused error) 
 	case refused != nil:
 		t.cancelAndRefundStakes(c)
 	case t.Phase != "staking":
-		payoutEvent.Deliver(c, game.Address{Player: p.Player, Topic: Lobby}, p)
+		c.Deliver(game.Address{Player: p.Player, Topic: Lobby}, payoutEvent, p)
 	default:
 		t.Seats[slices.IndexFunc(t.Seats, func(s Seat) bool { return s.Name == p.Player })].Pot = p.Coins
 	}
@@ -268,8 +268,8 @@ func (t *Table) finishAndPayWinner(c *game.RoomContext) {
 	loser.Pot = 0
 	t.Phase = "over"
 	t.Stopped = false
-	payoutEvent.Deliver(c, game.Address{Player: winner.Name, Topic: Lobby}, payment{Coins: winner.Won, Points: points})
-	payoutEvent.Deliver(c, game.Address{Player: loser.Name, Topic: Lobby}, payment{Points: -points})
+	c.Deliver(game.Address{Player: winner.Name, Topic: Lobby}, payoutEvent, payment{Coins: winner.Won, Points: points})
+	c.Deliver(game.Address{Player: loser.Name, Topic: Lobby}, payoutEvent, payment{Points: -points})
 	c.Cancel("turn")
 }
 
@@ -277,7 +277,7 @@ func (t *Table) finishAndPayWinner(c *game.RoomContext) {
 func (t *Table) cancelAndRefundStakes(c *game.RoomContext) {
 	for i, seat := range t.Seats {
 		if seat.Pot > 0 {
-			payoutEvent.Deliver(c, game.Address{Player: seat.Name, Topic: Lobby}, payment{Coins: seat.Pot})
+			c.Deliver(game.Address{Player: seat.Name, Topic: Lobby}, payoutEvent, payment{Coins: seat.Pot})
 		}
 		if t.Phase != "over" {
 			t.Seats[i].Pot = 0

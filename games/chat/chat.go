@@ -136,7 +136,7 @@ func (r *room) expireIfEmpty(c *game.RoomContext) {
 func (r *room) announcePresence(c *game.RoomContext, event game.Event[presence]) {
 	switch {
 	case c.MemberCount() <= MaxListed:
-		event.Broadcast(c, presence{c.Player()}, game.Except(c.Player()))
+		c.Broadcast(event, presence{c.Player()}, game.Except(c.Player()))
 	case !r.IsCounting:
 		r.IsCounting = true
 		r.WasLarge = true
@@ -146,7 +146,7 @@ func (r *room) announcePresence(c *game.RoomContext, event game.Event[presence])
 
 func (r *room) broadcastMemberCount(c *game.RoomContext) {
 	r.IsCounting = false
-	countPush.Broadcast(c, count{c.MemberCount()}, game.Latest("count"))
+	c.Broadcast(countPush, count{c.MemberCount()}, game.Latest("count"))
 }
 
 func (r *room) handleSay(c *game.RoomContext, in line) (position, error) {
@@ -163,7 +163,7 @@ func (r *room) handleSay(c *game.RoomContext, in line) (position, error) {
 		muteFor(c, c.Player(), r.Rules.SlowSeconds)
 	}
 
-	saidPush.Broadcast(c, message{c.Player(), in.Text})
+	c.Broadcast(saidPush, message{c.Player(), in.Text})
 	return position{Offset: c.Offset()}, nil
 }
 

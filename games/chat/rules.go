@@ -184,7 +184,7 @@ func (r *room) pollReactions(c *game.RoomContext) {
 func (r *room) broadcastReactionCounts(c *game.RoomContext, t game.Tally) {
 	if t.Round == r.Round && !slices.Equal(r.Counts, t.Slots[:reactionKinds]) {
 		r.Counts = slices.Clone(t.Slots[:reactionKinds])
-		reactionsPush.Broadcast(c, totals{r.Counts}, game.Latest("reactions"))
+		c.Broadcast(reactionsPush, totals{r.Counts}, game.Latest("reactions"))
 	}
 	c.After("poll", countEvery)
 }

@@ -184,7 +184,7 @@ func (m *match) advanceTick(c *game.RoomContext) {
 		_, m.Fighters[i].Near = m.nearestEnemy(&m.Fighters[i])
 	}
 	for _, team := range teams {
-		tickEvent.Broadcast(c, Tick{Tick: m.Tick, AtUS: c.Now().UnixMicro(), Mates: m.fightersOfTeam(team)}, game.To(team), game.Latest("tick"))
+		c.Broadcast(tickEvent, Tick{Tick: m.Tick, AtUS: c.Now().UnixMicro(), Mates: m.fightersOfTeam(team)}, game.To(team), game.Latest("tick"))
 	}
 }
 
@@ -228,7 +228,7 @@ func (m *match) strikeNearestEnemy(c *game.RoomContext, _ game.None) (struck, er
 	enemy.X = enemy.spawnX()
 	enemy.Y = (enemy.Y + arenaSize/2) % arenaSize
 	m.Score[f.Team]++
-	hitEvent.Broadcast(c, hit{By: f.Name, Victim: enemy.Name, Score: m.Score})
+	c.Broadcast(hitEvent, hit{By: f.Name, Victim: enemy.Name, Score: m.Score})
 
 	if m.Score[f.Team] == hitsToWin {
 		m.announceWinAndResetScore(c, f.Team)
@@ -241,8 +241,8 @@ func (m *match) announceWinAndResetScore(c *game.RoomContext, team int) {
 	for _, f := range m.fightersOfTeam(v.Team) {
 		v.Players = append(v.Players, f.Name)
 	}
-	wonEvent.Broadcast(c, v)
-	wonEvent.Deliver(c, game.Address{Topic: Ranks}, v)
+	c.Broadcast(wonEvent, v)
+	c.Deliver(game.Address{Topic: Ranks}, wonEvent, v)
 	m.Round++
 	m.Score = [2]int{}
 }

@@ -89,7 +89,7 @@ func (m *match) publishOdds(c *game.RoomContext) {
 	m.Ticks++
 	if m.Published != m.Version || m.Ticks%10 == 0 {
 		m.Published = m.Version
-		oddsPush.Broadcast(c, m.Quote, game.Latest("odds"))
+		c.Broadcast(oddsPush, m.Quote, game.Latest("odds"))
 	}
 	if c.MemberCount() == 0 {
 		c.SetTickInterval(0)
@@ -116,7 +116,7 @@ func (m *match) acceptBet(c *game.RoomContext, in placedBet) error {
 // queuePayoutBatch pays in a message to the room itself. That waits while the store is down; a durable timer would hold the whole room
 // back.
 func (*match) queuePayoutBatch(c *game.RoomContext) {
-	payBatchMessage.Deliver(c, game.Address{Topic: c.Topic()}, game.None{})
+	c.Deliver(game.Address{Topic: c.Topic()}, payBatchMessage, game.None{})
 }
 
 func (m *match) payNextBatch(c *game.RoomContext, _ game.None) error {
@@ -136,6 +136,6 @@ func (m *match) payPlayer(c *game.RoomContext, player string, returnsByOutcome [
 	c.Durable() // otherwise a power cut could restore the row, and the player would be paid twice
 	returns(c).Delete(player)
 	if won := returnsByOutcome[outcome(m.Goals[0], m.Goals[1])]; won > 0 {
-		payoutMessage.Deliver(c, game.Address{Player: player, Topic: c.Topic()}, won)
+		c.Deliver(game.Address{Player: player, Topic: c.Topic()}, payoutMessage, won)
 	}
 }

@@ -114,7 +114,7 @@ func (s *slip) placeBet(c *game.PlayerContext, in Bet) (receipt, error) {
 
 	s.Gain -= in.Stake
 	s.Bets++
-	betMessage.Deliver(c, game.Address{Topic: c.Topic()}, placedBet{Bet: in, Number: s.Bets, AtMS: at})
+	c.Deliver(game.Address{Topic: c.Topic()}, betMessage, placedBet{Bet: in, Number: s.Bets, AtMS: at})
 	c.ExpireAfter(retention)
 	return receipt{s.Bets, Chips + s.Gain}, nil
 }
@@ -125,7 +125,7 @@ func (s *slip) onBetAcceptedOrRefused(c *game.PlayerContext, bet placedBet, refu
 		s.Gain = s.Gain + bet.Stake
 		why = refused.Error()
 	}
-	verdictPush.Push(c, Verdict{Topic: c.Topic(), Bet: bet.Number, Refused: why, Chips: Chips + s.Gain})
+	c.Push(verdictPush, Verdict{Topic: c.Topic(), Bet: bet.Number, Refused: why, Chips: Chips + s.Gain})
 }
 
 type payment struct {
@@ -136,7 +136,7 @@ type payment struct {
 func (s *slip) receiveWinnings(c *game.PlayerContext, won int64) error {
 	s.Gain += won
 	c.Durable()
-	paidPush.Push(c, payment{Topic: c.Topic(), Won: won, Chips: Chips + s.Gain})
+	c.Push(paidPush, payment{Topic: c.Topic(), Won: won, Chips: Chips + s.Gain})
 	return nil
 }
 

@@ -326,7 +326,7 @@ func (p *contestant) scoreAnswers(c *game.PlayerContext, s standing) {
 
 		last = verdict{Topic: c.Topic(), Q: q, Correct: isRight, Alive: lives >= 0, IsUncounted: p.IsExcused}
 		if isAsked && q > p.Judged && p.Role <= eliminated {
-			verdictPush.Push(c, last)
+			c.Push(verdictPush, last)
 		}
 	}
 
@@ -337,7 +337,7 @@ func (p *contestant) scoreAnswers(c *game.PlayerContext, s standing) {
 			p.Role = eliminated
 		}
 		if isCorrected := p.Role != before && p.Judged == len(s.Keys); isCorrected {
-			verdictPush.Push(c, last)
+			c.Push(verdictPush, last)
 		}
 	}
 
@@ -396,7 +396,7 @@ func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout, prizes
 			p.Sheet.Prize = pay.Share
 		}
 		if pay.Share > 0 {
-			creditMessage.Deliver(c, game.Address{Player: c.Player(), Topic: prizesTopic}, Credit{Amount: pay.Share, Run: p.Run})
+			c.Deliver(game.Address{Player: c.Player(), Topic: prizesTopic}, creditMessage, Credit{Amount: pay.Share, Run: p.Run})
 			return
 		}
 	}

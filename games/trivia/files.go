@@ -116,7 +116,7 @@ func (r *room) uploadChunk(c *game.RoomContext, in Chunk) (none game.None, _ err
 	}
 
 	r.expireIfUnopened(c)
-	chunkMessage.Deliver(c, fileAddress(in.File), forwardedChunk{Chunk: in, Caller: c.Defer()})
+	c.Deliver(fileAddress(in.File), chunkMessage, forwardedChunk{Chunk: in, Caller: c.Defer()})
 	return none, nil
 }
 
@@ -138,7 +138,7 @@ func (r *room) reserveSpace(c *game.RoomContext, in Chunk) error {
 		if isReplaced || isStale && excess > 0 {
 			excess -= file.Chunks * ChunkBytes
 			uploads(c).Delete(id)
-			deleteMessage.Deliver(c, fileAddress(id), game.None{})
+			c.Deliver(fileAddress(id), deleteMessage, game.None{})
 		}
 	}
 
@@ -160,7 +160,7 @@ func keepPictures(c *game.RoomContext, list []Question) {
 		id := path.Base(q.Picture)
 		if fileID.MatchString(id) && !isKept[id] {
 			isKept[id] = true
-			keepMessage.Deliver(c, fileAddress(id), game.None{})
+			c.Deliver(fileAddress(id), keepMessage, game.None{})
 		}
 	}
 }

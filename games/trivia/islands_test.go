@@ -720,7 +720,7 @@ func TestLettersReachTheLeadOnce(t *testing.T) {
 			})),
 		Player: game.PlayerOf(
 			game.On("post", func(_ *game.None, c *game.PlayerContext, in struct{ Text string }) (game.None, error) {
-				posted.Deliver(c, game.Address{Topic: c.Topic()}, in.Text+strings.Repeat(".", 30_000))
+				c.Deliver(game.Address{Topic: c.Topic()}, posted, in.Text+strings.Repeat(".", 30_000))
 				return game.None{}, nil
 			}),
 			game.Read("last", func(_ game.None, c *game.PlayerContext, _ game.None) (struct{ Text string }, error) {
@@ -888,7 +888,7 @@ func TestADurableLetterSurvivesARestartOfItsFeed(t *testing.T) {
 			game.Read("read", func(s till, _ *game.RoomContext, _ game.None) (till, error) { return s, nil }, game.Anyone)),
 		Player: game.PlayerOf(game.On("pay", func(_ *game.None, c *game.PlayerContext, _ game.None) (game.None, error) {
 			c.Durable()
-			paid.Deliver(c, game.Address{Topic: c.Topic()}, game.None{})
+			c.Deliver(game.Address{Topic: c.Topic()}, paid, game.None{})
 			return game.None{}, nil
 		}))}))
 

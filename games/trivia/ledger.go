@@ -64,7 +64,7 @@ func (p *contestant) deliverExportRow(c *game.PlayerContext, room standing) {
 	}
 
 	ledgerIndex := crc32.ChecksumIEEE([]byte(c.Player())) % ledgerCount(c.Topic())
-	rowMessage.Deliver(c, ledgerAddress(c.Topic(), p.Run, ledgerIndex), row{p.Run, csvLine(cells)})
+	c.Deliver(ledgerAddress(c.Topic(), p.Run, ledgerIndex), rowMessage, row{p.Run, csvLine(cells)})
 	c.Round(roundName(p.Run, "owed")).Add(rowSlot, 1)
 }
 
@@ -184,7 +184,7 @@ func (r *room) requestExportPage(c *game.RoomContext, in cursor) (csvPage, error
 	}
 
 	from.Caller = c.Defer()
-	c.Islands().Ask(in.Island, ledgerAddress(c.Topic(), r.Run, in.Ledger), string(rowsRequest), from)
+	c.Islands().Ask(in.Island, ledgerAddress(c.Topic(), r.Run, in.Ledger), rowsRequest, from)
 	return csvPage{}, nil
 }
 

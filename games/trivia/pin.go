@@ -57,7 +57,7 @@ func (r *room) requestPIN(c *game.RoomContext, try int) {
 		pin = strconv.Itoa(100_000 + c.Rand().IntN(900_000))
 	}
 	topic, _ := PINTopic(pin)
-	pinMessage.Deliver(c, game.Address{Topic: topic}, pinRequest{PIN: pin, Show: c.ID(), Try: try})
+	c.Deliver(game.Address{Topic: topic}, pinMessage, pinRequest{PIN: pin, Show: c.ID(), Try: try})
 }
 
 func (r *room) acceptPINOrRetry(c *game.RoomContext, sent pinRequest, refused error) {

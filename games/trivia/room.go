@@ -143,7 +143,7 @@ func (r *room) startAnswering(c *game.RoomContext) {
 
 	c.Round(r.questionRoundName()).Open(r.Span + seconds(r.Delay))
 	r.enterPhase(c, asking)
-	questionPush.Broadcast(c, r.questionWithTimeLeft(c))
+	c.Broadcast(questionPush, r.questionWithTimeLeft(c))
 	if r.HasPages || r.AwaitsAll {
 		c.After("poll", peekEvery)
 	}
@@ -266,7 +266,7 @@ func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
 func (r *room) broadcastResult(c *game.RoomContext) {
 	r.Phase = showing
 	r.Result.At = r.pushTimestamp(c)
-	resultPush.Broadcast(c, r.lastQuestionResult())
+	c.Broadcast(resultPush, r.lastQuestionResult())
 	r.scheduleNextQuestion(c)
 }
 
@@ -410,7 +410,7 @@ func (r room) describeWait() (since time.Time, what string) {
 
 func (r *room) announceWinnersAndEnd(c *game.RoomContext) {
 	r.Winners.At = r.pushTimestamp(c)
-	winnersPush.Broadcast(c, r.Winners)
+	c.Broadcast(winnersPush, r.Winners)
 	r.enterPhase(c, over)
 }
 

@@ -222,7 +222,7 @@ func (r room) readStage(c *game.RoomContext, in entryRequest) (stage, error) {
 // broadcastStage pushes the stage. While the scores are collected, a page has nothing new to show.
 func (r room) broadcastStage(c *game.RoomContext) {
 	if r.HasPages && r.Phase != ranking {
-		stagePush.Broadcast(c, r.buildStage(c))
+		c.Broadcast(stagePush, r.buildStage(c))
 	}
 }
 

@@ -59,12 +59,12 @@ func hoardGame() game.Game {
 				return game.None{}, nil
 			}),
 			game.On("give", func(_ *hoard, c *game.PlayerContext, in gift) (game.None, error) {
-				giftEvent.Deliver(c, game.Address{Player: in.To, Topic: "hoard:"}, in)
+				c.Deliver(game.Address{Player: in.To, Topic: "hoard:"}, giftEvent, in)
 				return game.None{}, nil
 			}),
 			game.OnDeliver(giftEvent, func(h *hoard, c *game.PlayerContext, in gift) error {
 				h.Bytes = []byte(in.Text)
-				giftEvent.Push(c, in)
+				c.Push(giftEvent, in)
 				return nil
 			}),
 			game.OnDelivered(giftEvent, func(*hoard, *game.PlayerContext, gift, error) {}),
