@@ -15,6 +15,42 @@
 // A client calls "join" and "press" on the topic "button:red".
 // docs/tutorials/write-a-game.md teaches the rest, and package gametest tests a game.
 //
+// # A first game
+//
+// Most games need only these:
+//
+//   - Declare the game: [Game], [RoomOf], [PlayerOf].
+//   - Handle a client's call: [On], or [Read] if it changes nothing. [Context.Player] is the caller, and [Refuse] rejects the call.
+//   - Admit players: [Seats], [OnJoin], [OnLeave], [RoomContext.Members].
+//   - Show state to clients: [Sync]. Push an event: [RoomContext.Broadcast], [RoomContext.Send].
+//   - Use time and chance: [Context.After] with [OnTimer], [Context.Now], [Context.Rand].
+//   - End a room: [Context.Close], [Context.ExpireAfter].
+//
+// # Hooks by purpose
+//
+// A hook turns one of your functions into a [Handler], for RoomOf or PlayerOf.
+//
+//   - Calls of clients: [On], [Read], [OnOther].
+//   - Life cycle: [OnCreate], [OnClose], [OnSession], [Upgrade].
+//   - Members: [Seats], [OnJoin], [OnLeave], [OnConnection].
+//   - What clients see: [Sync], [SyncEvery], [View], [OnView], [OnReplay].
+//   - Time: [OnTimer], [OnTick], [OnStoppage], [InPlay].
+//   - Matchmaking: [Lobby], [Matchmaker], [OnQueue].
+//   - Exactly-once messages ([Context.Deliver]): [OnDeliver], [OnDelivered].
+//   - Queries to other parts ([Context.Ask]): [OnAsk], [OnReply].
+//   - Slow work ([Task]): [OnResult].
+//   - Crowds: [OnTally], [OnPartialTally], [OnNotice], [Brief], [Follow]; with [Branched] also [Prize].
+//   - Monitoring: [OnDown], [OnFound], [Waits].
+//
+// # Handles
+//
+// Features that few games need are behind handles, which come from the context:
+//
+//   - [Board] and [Table] store leaderboards and large maps.
+//   - [Round] and [PlayerRound] count the answers of a crowd.
+//   - [Islands] manages the clusters of a very large room.
+//   - [Monitors] watches players, rooms and nodes, and [Cluster] locates them.
+//
 // # Parts
 //
 // The room part ([RoomOf]) exists once for each topic, and handles one message at a time. The player part ([PlayerOf]) exists once for each
@@ -39,4 +75,11 @@
 //	Gift *item  `msgpack:",omitempty"`    // not sent when nil, zero or empty
 //	Hand []card `json:"-"`                // hidden from clients; saved, and sent to other parts
 //	Gold int    `was:"coins"`             // renamed; the tag stays for ever
+//
+// # State
+//
+// The server saves every field of a state, also the unexported ones. A type that implements [encoding.BinaryMarshaler] or
+// [encoding.TextMarshaler], and the matching unmarshaler, is saved with those methods, also as a map key. So a state, a table or a message
+// to another part can hold a library's types, such as netip.Addr or big.Int. Equal values must marshal to equal bytes, and an error undoes
+// the handler. Numbers, strings and bytes are saved as they are, and payloads for clients never use marshalers.
 package game
