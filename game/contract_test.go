@@ -1,0 +1,387 @@
+package game_test
+
+import (
+	"context"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/game/gametest"
+	"gamed/internal/branch"
+	"gamed/internal/catalog"
+	"gamed/protocol"
+)
+
+type (
+	roomHooks   = []game.Handler[counter, *game.RoomContext]
+	playerHooks = []game.Handler[counter, *game.PlayerContext]
+)
+
+const news game.Event[counter] = "news"
+
+// hookCase is a game that uses one hook. The test joins ann to a room, calls the events "player" and "room" if the game has them, runs
+// trigger, and waits. The hook must have run by then.
+type hookCase struct {
+	room    roomHooks
+	player  playerHooks
+	trigger func(s *scene)
+
+	needsBranches bool // the hook has no purpose in a plain room
+	hasLobby      bool // ann joins nothing, and the game must not start with branches
+}
+
+// scene is a hookCase that is being played.
+type scene struct {
+	*gametest.World
+	ann    *gametest.Player
+	lead   string // the topic in which calls may change the room
+	joined string // the topic that ann has joined
+	hasRun bool
+}
+
+// sharedHookCases returns the hooks that both parts can have. The event provokes them.
+func sharedHookCases[C game.AnyContext](
+	event game.Event[game.None], base func(C) *game.Context, ran func(),
+) map[string][]game.Handler[counter, C] {
+	on := func(f func(c *game.Context, self game.Address)) game.Handler[counter, C] {
+		return act(event, func(c C) {
+			self := game.Address{Topic: base(c).Topic()}
+			if event == "player" {
+				self.Player = base(c).Player()
+			}
+			f(base(c), self)
+		})
+	}
+	change := on(func(*game.Context, game.Address) {})
+	deliver := on(func(c *game.Context, self game.Address) { c.Deliver(self, news, counter{}) })
+	ask := on(func(c *game.Context, self game.Address) { c.Ask(self, news, counter{}) })
+	task := &game.Task[int, int]{Name: "task", Run: func(context.Context, int) (int, error) { return 0, nil }}
+	hook := func(*counter, C) { ran() }
+	ranUnless := func(err error) {
+		if err == nil {
+			ran()
+		}
+	}
+
+	return map[string][]game.Handler[counter, C]{
+		"On":        {act(event, func(C) { ran() })},
+		"Read":      {game.Read(event, func(counter, C, game.None) (int, error) { return after(ran, 0), nil }, game.Anyone)},
+		"OnCreate":  {change, game.OnCreate(hook)},
+		"OnClose":   {on(func(c *game.Context, _ game.Address) { c.Close() }), game.OnClose(hook)},
+		"OnTimer":   {on(func(c *game.Context, _ game.Address) { c.After("t", time.Second) }), game.OnTimer("t", hook)},
+		"OnDeliver": {deliver, game.OnDeliver(news, func(*counter, C, counter) error { return after[error](ran, nil) })},
+		"OnDelivered": {
+			deliver,
+			game.OnDeliver(news, func(*counter, C, counter) error { return nil }),
+			game.OnDelivered(news, func(_ *counter, _ C, _ counter, err error) { ranUnless(err) }),
+		},
+		"OnAsk": {
+			ask,
+			game.OnAsk(news, func(counter, C, counter) (int, error) { return after(ran, 0), nil }),
+			game.OnReply(news, func(*counter, C, counter, int, error) {}),
+		},
+		"OnReply": {
+			ask,
+			game.OnAsk(news, func(counter, C, counter) (int, error) { return 0, nil }),
+			game.OnReply(news, func(_ *counter, _ C, _ counter, _ int, err error) { ranUnless(err) }),
+		},
+		"OnResult": {
+			act(event, func(c C) { _ = task.Start(c, 0) }),
+			game.OnResult(task, func(_ *counter, _ C, _, _ int, err error) { ranUnless(err) }),
+		},
+		"OnDown": {
+			on(func(c *game.Context, _ game.Address) { _, _ = c.Monitors().Watch(game.Address{Player: "nobody"}) }),
+			game.OnDown(func(*counter, C, game.Down) { ran() }),
+		},
+		"OnFound": {
+			on(func(c *game.Context, _ game.Address) { c.Cluster().Find("ann") }),
+			game.OnFound(func(_ *counter, _ C, _ string, _ bool, err error) { ranUnless(err) }),
+		},
+	}
+}
+
+func roomHookCases(ran func()) map[string]hookCase {
+	type ctx = *game.RoomContext
+	view := func(s counter, _ ctx) counter { return after(ran, s) }
+	admit := func(*counter, ctx, game.None) error { return after[error](ran, nil) }
+	tally := func(*counter, ctx, game.Tally) { ran() }
+	openRound := act("room", func(c ctx) { c.Round("r").Open(time.Second) })
+	change := act("room", func(ctx) {})
+
+	return map[string]hookCase{
+		"OnJoin":       {room: roomHooks{game.OnJoin(admit)}},
+		"OnLeave":      {room: roomHooks{game.OnLeave(func(*counter, ctx) { ran() })}, trigger: func(s *scene) { s.ann.End() }},
+		"OnConnection": {room: roomHooks{game.OnConnection(func(*counter, ctx, bool) { ran() })}, trigger: func(s *scene) { s.ann.Drop() }},
+		"Seats":        {room: roomHooks{game.Seats(func(counter) game.Seating { return after(ran, game.Seating{}) })}},
+		"View":         {room: roomHooks{game.View(view)}},
+		"Sync":         {room: roomHooks{game.Sync(view)}},
+		"SyncEvery":    {room: roomHooks{game.SyncEvery(time.Second, view)}},
+		"OnTick": {
+			room: roomHooks{act("room", func(c ctx) { c.SetTickInterval(time.Second) }), game.OnTick(func(*counter, ctx) { ran() })},
+		},
+		"OnTally":        {room: roomHooks{openRound, game.OnTally(tally)}},
+		"OnPartialTally": {room: roomHooks{openRound, game.OnPartialTally(time.Second, tally)}},
+		"Waits":          {room: roomHooks{change, game.Waits(func(counter) (time.Time, string) { return time.Time{}, after(ran, "") })}},
+		"Brief": {
+			room:   roomHooks{game.Brief(news, view)},
+			player: playerHooks{act("player", func(c *game.PlayerContext) { c.CatchUp() })},
+		},
+		"OnStoppage": {
+			room: roomHooks{
+				openRound,
+				game.OnTally(func(*counter, ctx, game.Tally) {}),
+				game.OnStoppage(func(*counter, ctx, game.Stoppage) { ran() }),
+			},
+			trigger: func(s *scene) { s.LoseSockets("ann") },
+		},
+		"OnReplay": {
+			room: roomHooks{
+				act("push", func(c ctx) { c.Broadcast(news, counter{}) }),
+				game.OnReplay(news, func(_ counter, _ ctx, old counter, _ bool) counter { return after(ran, old) }),
+			},
+			trigger: func(s *scene) {
+				s.Player("bob").OK(s.lead, "push", nil)
+				s.ann.Drop()
+				s.Player("bob").OK(s.lead, "push", nil)
+				s.hasRun = false // a branch also passes live broadcasts through the hook
+				s.ann.Resume()
+			},
+		},
+		"Upgrade": {
+			room: roomHooks{change},
+			trigger: func(s *scene) {
+				s.restartWith(hookCase{room: roomHooks{game.Upgrade(1, func(*counter, ctx, counter) { ran() })}})
+			},
+		},
+		"Prize": {room: roomHooks{change, game.Prize(func(counter) int64 { return after[int64](ran, 0) })}, needsBranches: true},
+		"Lobby": {
+			room:     roomHooks{game.Lobby(func(*counter, ctx, game.Labels) error { return after[error](ran, nil) })},
+			trigger:  func(s *scene) { s.ann.OK("x:", "find", nil) },
+			hasLobby: true,
+		},
+		"Matchmaker": {
+			room:     roomHooks{game.Matchmaker(matchAll, func(*counter, ctx, []game.Ticket[game.None]) error { return after[error](ran, nil) })},
+			trigger:  func(s *scene) { s.ann.OK("x:", "queue", nil) },
+			hasLobby: true,
+		},
+	}
+}
+
+func playerHookCases(ran func()) map[string]hookCase {
+	type ctx = *game.PlayerContext
+	notify := roomHooks{act("room", func(c *game.RoomContext) { news.Notify(c, counter{}) })}
+	onNotice := game.OnNotice(news, func(*counter, ctx, counter) { ran() })
+	change := act("player", func(c ctx) { c.ExpireAfter(time.Hour) })
+	onOther := func(*counter, ctx, string, game.Payload) (game.Payload, error) {
+		return after(ran, game.Encode(nil)), nil
+	}
+
+	return map[string]hookCase{
+		"OnSession": {player: playerHooks{game.OnSession(func(*counter, ctx, bool) { ran() })}},
+		"OnView":    {player: playerHooks{game.OnView(func(s *counter, _ ctx, _ game.None) counter { return after(ran, *s) })}},
+		"OnLeave":   {player: playerHooks{game.OnLeave(func(*counter, ctx) { ran() })}, trigger: func(s *scene) { s.ann.End() }},
+		"OnOther":   {player: playerHooks{game.OnOther(onOther)}},
+		"InPlay":    {player: playerHooks{game.InPlay(func(counter) bool { return after(ran, true) })}},
+		"OnNotice":  {room: notify, player: playerHooks{onNotice}},
+		"Follow": {
+			room:   notify,
+			player: playerHooks{change, onNotice, game.Follow(func(counter) bool { return true })},
+			trigger: func(s *scene) {
+				s.ann.OK(s.joined, "leave", nil)
+				s.hasRun = false // only a notice after the leave counts
+				s.ann.OK(s.lead, "room", nil)
+			},
+		},
+		"Sync": {
+			player:  playerHooks{game.Sync(func(s counter, _ ctx) counter { return after(ran, s) })},
+			trigger: func(s *scene) { s.ann.OK("x:", "join", nil) },
+		},
+		"Upgrade": {
+			player: playerHooks{change},
+			trigger: func(s *scene) {
+				s.restartWith(hookCase{player: playerHooks{change, game.Upgrade(1, func(*counter, ctx, counter) { ran() })}})
+				s.ann.OK(s.joined, "player", nil)
+			},
+		},
+		"OnQueue": {
+			room:     roomHooks{game.Matchmaker[counter](matchAll, nil)},
+			player:   playerHooks{game.OnQueue(func(_ counter, _ ctx, in game.None) (game.None, error) { return after(ran, in), nil })},
+			trigger:  func(s *scene) { s.ann.OK("x:", "queue", nil) },
+			hasLobby: true,
+		},
+	}
+}
+
+// hookCases returns all cases, under names such as "OnTimer/room". Their hooks call ran.
+func hookCases(ran func()) map[string]hookCase {
+	cases := map[string]hookCase{}
+	for name, c := range roomHookCases(ran) {
+		cases[name+"/room"] = c
+	}
+	for name, c := range playerHookCases(ran) {
+		cases[name+"/player"] = c
+	}
+	for name, hooks := range sharedHookCases("room", func(c *game.RoomContext) *game.Context { return &c.Context }, ran) {
+		cases[name+"/room"] = hookCase{room: hooks}
+	}
+	for name, hooks := range sharedHookCases("player", func(c *game.PlayerContext) *game.Context { return &c.Context }, ran) {
+		cases[name+"/player"] = hookCase{player: hooks}
+	}
+	return cases
+}
+
+// after calls f and returns result.
+func after[T any](f func(), result T) T {
+	f()
+	return result
+}
+
+func matchAll(waiting []game.Ticket[game.None]) [][]game.Ticket[game.None] {
+	return [][]game.Ticket[game.None]{waiting}
+}
+
+func (s *scene) isBranched() bool {
+	_, ok := branch.ParseTopic(s.lead)
+	return ok
+}
+
+func (s *scene) gameOf(c hookCase) game.Game {
+	g := game.Game{Name: "x", Room: game.RoomOf(c.room...), Player: game.PlayerOf(c.player...)}
+	if s.isBranched() {
+		return game.Branched(g)
+	}
+	return g
+}
+
+func (s *scene) restartWith(c hookCase) { s.Restart(s.gameOf(c)) }
+
+func (s *scene) play(t *testing.T, name string) {
+	c := hookCases(func() { s.hasRun = true })[name]
+	if c.hasLobby && s.isBranched() {
+		wantInvalid(t, s.gameOf(c), "cannot open rooms with branches")
+		return
+	}
+
+	s.World = gametest.New(t, s.gameOf(c))
+	s.ann = s.Player("ann")
+	if !c.hasLobby {
+		s.ann.OK(s.joined, "join", nil)
+		s.ann.Call(s.joined, "player", nil)
+		s.ann.Call(s.lead, "room", nil)
+	}
+	if c.trigger != nil {
+		c.trigger(s)
+	}
+	s.Advance(10 * time.Second)
+
+	if want := s.isBranched() || !c.needsBranches; s.hasRun != want || s.Panics() > 0 {
+		t.Errorf("hook has run = %v with %d panics, want %v with none", s.hasRun, s.Panics(), want)
+	}
+}
+
+func TestHooks_RunPlainAndBranched(t *testing.T) {
+	for _, name := range slices.Sorted(maps.Keys(hookCases(nil))) {
+		t.Run(name+"/plain", func(t *testing.T) { (&scene{lead: "x:a", joined: "x:a"}).play(t, name) })
+		t.Run(name+"/branched", func(t *testing.T) { (&scene{lead: "x:a..1", joined: "x:a..1.0"}).play(t, name) })
+	}
+}
+
+// declaredHooks returns the result types of the package's exported functions that return a Handler, by the function's name.
+func declaredHooks(t *testing.T) map[string]string {
+	t.Helper()
+	hooks := map[string]string{}
+	paths, _ := filepath.Glob("*.go") // the pattern is valid
+	for _, path := range paths {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, decl := range file.Decls {
+			f, ok := decl.(*ast.FuncDecl)
+			if !ok || !f.Name.IsExported() || f.Type.Results == nil {
+				continue
+			}
+			if result := types.ExprString(f.Type.Results.List[0].Type); strings.HasPrefix(result, "Handler[") {
+				hooks[f.Name.Name] = result
+			}
+		}
+	}
+	return hooks
+}
+
+func TestHooks_EachHasACase(t *testing.T) {
+	cases := hookCases(nil)
+	for hook, result := range declaredHooks(t) {
+		for part, otherContext := range map[string]string{"room": "PlayerContext", "player": "RoomContext"} {
+			name := hook + "/" + part
+			if _, ok := cases[name]; !ok && !strings.Contains(result, otherContext) {
+				t.Errorf("hookCases has no case %s", name)
+			}
+			delete(cases, name)
+		}
+	}
+
+	for name := range cases {
+		t.Errorf("the case %s belongs to no hook", name)
+	}
+}
+
+func TestHooks_EachIsInPackageComment(t *testing.T) {
+	doc, err := os.ReadFile("doc.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for hook := range declaredHooks(t) {
+		if !strings.Contains(string(doc), "["+hook+"]") {
+			t.Errorf("doc.go does not list [%s]", hook)
+		}
+	}
+}
+
+func wantInvalid(t *testing.T, g game.Game, want string) {
+	t.Helper()
+	g.Name = "x"
+	if err := catalog.Of(g)[0].Validate(); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("Validate = %v, want an error with %q", err, want)
+	}
+}
+
+func TestValidate_RejectsHooksThatCannotRun(t *testing.T) {
+	cases := hookCases(nil)
+	playerWith := func(hook string) func(string) game.Player { return game.PlayerOf(cases[hook+"/player"].player...) }
+	needsID := func(id string) bool { return id != "" }
+
+	wantInvalid(t, game.Game{HasTopic: needsID, Room: game.RoomOf(cases["Lobby/room"].room...)}, "runs in the topic without an id")
+	wantInvalid(t, game.Game{HasTopic: needsID, Player: playerWith("OnSession")}, "OnSession runs only")
+	wantInvalid(t, game.Game{HasTopic: needsID, Player: playerWith("Sync"), Room: game.RoomOf[counter]()}, "Sync runs only")
+	for _, hook := range []string{"OnView", "OnNotice", "Follow"} {
+		wantInvalid(t, game.Game{Player: playerWith(hook)}, "need a room part")
+	}
+}
+
+// HasTopic hides the combination from the check at startup, so the runtime has to reject the rooms.
+func TestBranched_InventedLobbyRoomRunsNoHandler(t *testing.T) {
+	const invented = "x:match..1.0"
+	w := gametest.New(t, game.Branched(game.Game{
+		Name:     "x",
+		HasTopic: func(id string) bool { return id != "1..1" },
+		Room:     game.RoomOf(game.Lobby(func(*counter, *game.RoomContext, game.Labels) error { return nil })),
+		Player:   game.PlayerOf(act("bonus", func(*game.PlayerContext) { t.Error("the bonus was paid in a room that nobody has opened") })),
+	}))
+
+	if code := w.Deliver(game.Address{Topic: "x:"}, game.Address{Topic: invented}, "gift", nil); code != protocol.CodeNotFound {
+		t.Errorf("Deliver = %v, want not_found", code)
+	}
+	w.Player("ann").Refused(protocol.CodeNotFound, invented, "join", nil)
+	w.Player("ann").Refused(protocol.CodeNotFound, invented, "bonus", nil)
+}
