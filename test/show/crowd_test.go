@@ -261,34 +261,48 @@ func (m member) chat() {
 	time.AfterFunc(time.Minute, m.chat)
 }
 
-// play does what the players' page does, and chats.
+// play does what the players' page does, and chats. Like the page, it fetches its rank in the background. Otherwise a slow reply would use
+// up the time of the next question.
 func (mine *card) play(m member, pushes <-chan client.Push) {
-	ctx := m.t.Context()
+	var fetches sync.WaitGroup
+	defer fetches.Wait()
+
 	q := 0
 	for p := range pushes {
-		if p.Event != "question" {
-			for mine.Rank = 0; mine.Rank == 0; {
-				time.Sleep(rand.N(2 * time.Second))
-				if me, err := m.Call(ctx, topic, "me", nil); err == nil {
-					_ = me.Decode(mine) // a failure leaves the rank at 0
-				}
+		switch p.Event {
+		case "question":
+			q++
+			if q == 1 {
+				time.AfterFunc(rand.N(time.Minute), m.chat)
 			}
-			if p.Event == "winners" {
-				return
-			}
-			continue
+			mine.answer(m, q)
+		case "winners":
+			mine.fetchRank(m)
+			return
+		default:
+			fetches.Go(func() { new(card).fetchRank(m) })
 		}
+	}
+}
 
-		q++
-		if q == 1 {
-			time.AfterFunc(rand.N(time.Minute), m.chat)
-		}
+func (mine *card) answer(m member, q int) {
+	time.Sleep(rand.N(crowdSeconds * time.Second * 3 / 4))
+	choice := max(0, rand.N(7)-3)
+	begun := time.Now()
+	if _, err := m.Call(m.t.Context(), topic, "answer", map[string]int{"q": q, "choice": choice}); err != nil {
+		fmt.Fprintf(os.Stderr, "%s, question %d: %v after %v\n", mine.Name, q, err, time.Since(begun))
+		return
+	}
 
-		time.Sleep(rand.N(crowdSeconds * time.Second * 3 / 4))
-		choice := max(0, rand.N(7)-3)
-		begun := time.Now()
-		if _, err := m.Call(ctx, topic, "answer", map[string]int{"q": q, "choice": choice}); err == nil {
-			mine.Answers[q-1], mine.Took = string(rune('A'+choice)), append(mine.Took, time.Since(begun))
+	mine.Answers[q-1] = string(rune('A' + choice))
+	mine.Took = append(mine.Took, time.Since(begun))
+}
+
+func (mine *card) fetchRank(m member) {
+	for mine.Rank == 0 {
+		time.Sleep(rand.N(2 * time.Second))
+		if me, err := m.Call(m.t.Context(), topic, "me", nil); err == nil {
+			_ = me.Decode(mine) // a failure leaves the rank at 0
 		}
 	}
 }

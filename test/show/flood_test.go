@@ -9,9 +9,11 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/testkit"
@@ -78,13 +80,29 @@ func (m member) awaitCalmly(isReached func(status) bool) (s status) {
 	return s
 }
 
+// dialPlayer logs a player in. wasAsked reports whether a question has been pushed to it. Polling the status instead could miss the whole
+// question, because a flooded node rejects or delays those calls.
+func dialPlayer(t *testing.T, addr, name string) (m member, wasAsked func() bool) {
+	t.Helper()
+	var hasQuestion atomic.Bool
+	c, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: name, CallTimeout: 2 * time.Minute, OnPush: func(p client.Push) {
+		if p.Event == "question" {
+			hasQuestion.Store(true)
+		}
+	}})
+	testkit.Must(t, err)
+	t.Cleanup(func() { c.Close() })
+	return member{Client: c, t: t, topic: topic}, hasQuestion.Load
+}
+
 // Members of a show flood its node during a question. That must neither cost an honest player her answer, nor buy a cheater time.
 func TestAFloodDoesNotStopTheClock(t *testing.T) {
 	for _, f := range floods {
 		t.Run(f.name, func(t *testing.T) {
 			f.sockets = tier.Pick(f.sockets/10, f.sockets/10, f.sockets)
 			addr := testkit.StartNodes(t, cluster.NodesOptions{Count: 1}).Process("a").Players
-			host, ann := dial(t, addr, "host"), dial(t, addr, "ann")
+			host := dial(t, addr, "host")
+			ann, wasAsked := dialPlayer(t, addr, "ann")
 			question := trivia.Question{Text: "?", Choices: []string{"yes", "no", "ann's"}, Seconds: tier.Pick(3.0, 3, 10)}
 			host.call("open", trivia.Show{Questions: []trivia.Question{question}, Rules: trivia.Rules{IsManual: true}}.Payload(), nil)
 			ann.call("join", nil, nil)
@@ -102,7 +120,8 @@ func TestAFloodDoesNotStopTheClock(t *testing.T) {
 
 			host.call("start", nil, nil)
 			close(begin)
-			host.awaitCalmly(func(s status) bool { return s.Stage.Phase == "question" })
+			testkit.Await(t, "Ann gets the question", wasAsked)
+			time.Sleep(500 * time.Millisecond) // her reaction time, in which the flood builds up
 			ann.call("answer", map[string]int{"q": 1, "choice": 2}, nil)
 			got := host.awaitCalmly(func(s status) bool { return s.Stage.Phase == "result" }).Stage.Result
 			if got.Counts[2] != 1 {

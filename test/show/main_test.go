@@ -14,7 +14,12 @@ import (
 	"gamed/internal/testkit/tier"
 )
 
-func TestMain(m *testing.M) { testkit.Main(m, 3) } // with few players the shows mostly wait
+func TestMain(m *testing.M) {
+	if os.Getenv("GAMED_BLOCK") == "" { // a process of players runs within the turn of its parent
+		testkit.TakeTurn()
+	}
+	testkit.Main(m, 3) // with few players the shows mostly wait
+}
 
 // long begins a test that plays a whole show in real time. In the full tier it has the machine to itself.
 func long(t *testing.T) {
