@@ -66,18 +66,18 @@ bin/tiers: FORCE
 
 RACE := -race -tags integration,pebblegozstd
 
-# .ci/run fills the build cache with this while other tests wait.
-.PHONY: race-build
-race-build:
-	CGO_ENABLED=1 go build $(RACE) ./...
-
 # Without the simulations: most use a single goroutine, so they have no races. Those of whole clusters in one synctest bubble crashed the
 # race detector's runtime (Go 1.26.8). The games, consensus, placement and deliver start no goroutine.
 # A node needs several times the CPU time here. If many run at once, they miss their heartbeats.
 NO_RACE := %/deploy %/scenario %/gamed-load %/faults %/hostile %/show %/console %/arch %/tiers %/conformance %/consensus %/placement %/deliver
+RACE_PACKAGES = $(filter-out $(NO_RACE) $(shell go list -m)/games/%,$(shell go list -tags integration ./...))
 race:
-	GAMED_TIER=$${GAMED_TIER:-ci} CGO_ENABLED=1 go test -p 2 -parallel 2 $(RACE) -vet=off -skip '^TestSim' \
-		$(filter-out $(NO_RACE) $(shell go list -m)/games/%,$(shell go list -tags integration ./...))
+	GAMED_TIER=$${GAMED_TIER:-ci} CGO_ENABLED=1 go test -p 2 -parallel 2 $(RACE) -vet=off -skip '^TestSim' $(RACE_PACKAGES)
+
+# .ci/run fills the build cache with this while other tests wait. It compiles the packages and their tests, and links nothing.
+.PHONY: race-build
+race-build:
+	CGO_ENABLED=1 go list -export -deps -test $(RACE) $(RACE_PACKAGES) >/dev/null
 
 soak: ## MINUTES (10) of random faults under load; prints its seed and timeline
 	GAMED_TIER=full GAMED_MINUTES=$(MINUTES) GAMED_SEED=$${GAMED_SEED:-$$(date +%s)} \

@@ -26,6 +26,9 @@ var exclusive = []string{"deploy", "test/faults", "test/hostile", "test/show"}
 var realTime = slices.Concat(exclusive,
 	[]string{"internal/loadtest/scenario", "internal/node", "test/console", "test/conformance", "internal/demo"})
 
+// slowest are the packages that begin first. If one of them began last, the stage would wait for it with idle processors.
+var slowest = []string{"test/sim", "test/conformance"}
+
 // sharedWidth is how many of the other packages run at once in the ci tier. Many of their tests only wait.
 const sharedWidth = 4
 
@@ -117,6 +120,8 @@ func plan(level tier.Tier, packages []testPackage, selection *regexp.Regexp) []s
 			}
 		case slices.Contains(exclusive, p.dir):
 			alone.jobs = append(alone.jobs, all)
+		case slices.Contains(slowest, p.dir):
+			shared.jobs = slices.Insert(shared.jobs, 0, all)
 		default:
 			shared.jobs = append(shared.jobs, all)
 		}
