@@ -236,7 +236,7 @@ func (c *RoomContext) GroupLen(group string) int { return c.raw.Roster.GroupLen(
 // HasSession reports whether the player is logged in.
 func (c *PlayerContext) HasSession() bool { return c.raw.HasSession }
 
-// IsMember reports whether the player has joined the topic's room.
+// IsMember reports whether the player has joined the topic's room, also as a spectator.
 func (c *PlayerContext) IsMember() bool { return c.raw.Membership.IsMember(c.Topic()) }
 
 // Push pushes to the player's client on the topic "". It survives a reconnect.

@@ -135,6 +135,10 @@ func roomHookCases(ran func()) map[string]hookCase {
 			room:   roomHooks{game.Brief(news, view)},
 			player: playerHooks{act("player", func(c *game.PlayerContext) { c.CatchUp() })},
 		},
+		"OnSpectate": {
+			room:    roomHooks{openToSpectators, game.OnSpectate(admit)},
+			trigger: func(s *scene) { s.Player("eve").OK(s.joined, "join", entry{Spectator: true}) },
+		},
 		"OnStoppage": {
 			room: roomHooks{
 				openRound,

@@ -1,6 +1,7 @@
 package game
 
 import (
+	"cmp"
 	"reflect"
 
 	"gamed/internal/part"
@@ -24,8 +25,8 @@ func (l *handlers[S, C]) describe() part.API {
 	for event, h := range l.events {
 		api.Calls[event] = h.signature
 	}
-	if l.onJoin != nil {
-		api.Join = l.onJoin.signature.In
+	if join := cmp.Or(l.onJoin, l.onSpectate); join != nil {
+		api.Join = join.signature.In
 	}
 	if l.view != nil {
 		api.View = l.view.signature.Out

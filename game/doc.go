@@ -32,7 +32,7 @@
 //
 //   - Calls of clients: [On], [Read], [OnOther].
 //   - Life cycle: [OnCreate], [OnClose], [OnSession], [Upgrade].
-//   - Members: [Seats], [OnJoin], [OnLeave], [OnConnection].
+//   - Members: [Seats], [OnJoin], [OnSpectate], [OnLeave], [OnConnection].
 //   - What clients see: [Sync], [SyncEvery], [View], [OnView], [OnReplay].
 //   - Time: [OnTimer], [OnTick], [OnStoppage], [InPlay].
 //   - Matchmaking: [Lobby], [Matchmaker], [OnQueue].

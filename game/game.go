@@ -109,7 +109,10 @@ func Refuse(code protocol.Code, format string, args ...any) error {
 // Error returns Text.
 func (r *Refusal) Error() string { return r.Text }
 
-var errJoinFirst = Refuse(protocol.CodeForbidden, "join first")
+var (
+	errJoinFirst = Refuse(protocol.CodeForbidden, "join first")
+	errSpectator = Refuse(protocol.CodeForbidden, "spectators only watch")
+)
 
 // errorAnswer returns the answer for an error.
 func errorAnswer(err error) part.Answer {

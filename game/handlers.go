@@ -26,7 +26,8 @@ func (h handlerID) String() string { return strings.TrimSpace("game." + h.kind +
 // Rule says who may send an event. The default is Members in a room, and Anyone in a player part.
 type Rule string
 
-// Anyone admits players who have not joined too. Members admits only those who have joined the topic's room.
+// Anyone admits players who have not joined too. Members admits only those who have joined the topic's room, and [Spectators] only to the
+// handlers of [Read]. Both mean the same in a room and in a player part.
 const (
 	Anyone  Rule = "*"
 	Members Rule = "members"
@@ -87,10 +88,15 @@ func OnSession[S any](f func(s *S, c *PlayerContext, isOnline bool)) Handler[S, 
 	return Handler[S, *PlayerContext]{handlerID{kind: "OnSession"}, func(l *handlers[S, *PlayerContext]) { l.onSession = f }}
 }
 
-// OnJoin runs when a player has become a member. An error keeps the player out. Every room has the events "join" and "leave".
+// OnJoin runs when a player has taken a seat. An error keeps the player out. Spectators go through [OnSpectate] instead. Every room has the
+// events "join" and "leave".
 func OnJoin[S, In any](f func(*S, *RoomContext, In) error) Handler[S, *RoomContext] {
-	h := newEventHandler(joinEvent, fromClients, func(s *S, c *RoomContext, in In) (None, error) { return None{}, f(s, c, in) })
+	h := newJoinHandler(f)
 	return Handler[S, *RoomContext]{handlerID{kind: "OnJoin"}, func(l *handlers[S, *RoomContext]) { l.onJoin = h }}
+}
+
+func newJoinHandler[S, In any](f func(*S, *RoomContext, In) error) *eventHandler[S, *RoomContext] {
+	return newEventHandler(joinEvent, fromClients, func(s *S, c *RoomContext, in In) (None, error) { return None{}, f(s, c, in) })
 }
 
 // View makes the answer to "join", and the push "state" for a client that missed too much. The server adds the key offset.
@@ -163,7 +169,7 @@ type handlers[S any, C AnyContext] struct {
 	timers          map[string]func(*S, C)
 	tasks           map[string]*part.Task
 
-	onJoin, view                       *eventHandler[S, C]
+	onJoin, onSpectate, view           *eventHandler[S, C]
 	onCreate, onClose, onLeave, onTick func(*S, C)
 	onSession, onConnection            func(*S, C, bool)
 	isInPlay                           func(S) bool
@@ -217,6 +223,9 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 	if l.appendSyncView != nil && l.events[delta.Event] != nil {
 		panic("game: a part with Sync has the event sync already: choose another name")
 	}
+	if l.onSpectate != nil && l.seating == nil {
+		panic("game: OnSpectate needs Seats, because a room takes no spectators by default")
+	}
 
 	blank := newPart(l)
 	l.zeroStateHash = hashState(blank.appendState(nil))
@@ -231,6 +240,17 @@ type eventHandler[S any, C AnyContext] struct {
 	isReadOnly bool
 
 	signature part.Signature
+}
+
+// checkMember applies the rule Members to a caller.
+func (h *eventHandler[S, C]) checkMember(isMember, isSpectator bool) error {
+	switch {
+	case !isMember:
+		return errJoinFirst
+	case isSpectator && !h.isReadOnly:
+		return errSpectator
+	}
+	return nil
 }
 
 // payloadSource says where the payloads of an eventHandler come from.

@@ -34,10 +34,8 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 	switch h := p.events[m.Event]; {
 	case !m.Client:
 		p.handleCallFromPart(ctx, m)
-	case h != nil && h.rule == Members && !ctx.IsMember():
-		answerWithError(c, errJoinFirst, false)
 	case h != nil:
-		p.runHandlerAndReply(ctx, m.Payload, h)
+		p.handleClientCall(ctx, m, h)
 	case p.onOther != nil:
 		p.createOrUpgradeState(ctx)
 		c.Outcome().MayChange = !p.isStateless
@@ -53,6 +51,16 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 	default:
 		c.Forward()
 	}
+}
+
+func (p *typedPlayer[S]) handleClientCall(ctx *PlayerContext, m *part.Message, h *eventHandler[S, *PlayerContext]) {
+	if h.rule == Members {
+		if err := h.checkMember(ctx.IsMember(), ctx.IsSpectator()); err != nil {
+			answerWithError(ctx.raw, err, false)
+			return
+		}
+	}
+	p.runHandlerAndReply(ctx, m.Payload, h)
 }
 
 // handleCallFromPart handles a message of another part.

@@ -85,14 +85,13 @@ func (r *typedRoom[S]) handlePlayerCall(ctx *RoomContext, m *part.Message) {
 		return
 	}
 
-	switch needsSeat := h.rule == "" || h.rule == Members; {
-	case needsSeat && !ctx.HasMember(ctx.player):
-		answerWithError(ctx.raw, errJoinFirst, false)
-	case needsSeat && !h.isReadOnly && ctx.Group(ctx.player) == Spectators:
-		ctx.raw.Fail(protocol.CodeForbidden, "spectators only watch")
-	default:
-		r.runHandlerAndReply(ctx, m.Payload, h)
+	if h.rule == "" || h.rule == Members {
+		if err := h.checkMember(ctx.HasMember(ctx.player), ctx.Group(ctx.player) == Spectators); err != nil {
+			answerWithError(ctx.raw, err, false)
+			return
+		}
 	}
+	r.runHandlerAndReply(ctx, m.Payload, h)
 }
 
 // handleJoin adds the player to the room and answers with the room's view. A player who is a member already only gets the view: the client
@@ -115,7 +114,7 @@ func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 			answerWithError(c, err, true)
 			return
 		}
-		if r.onJoin != nil && ctx.Group(ctx.player) != Spectators && !r.runHandlerAndReply(ctx, payload, r.onJoin) {
+		if h := r.joinHandlerFor(ctx.Group(ctx.player)); h != nil && !r.runHandlerAndReply(ctx, payload, h) {
 			return
 		}
 	} else if !wasMember { // if the room is full, the runtime says so
@@ -123,6 +122,14 @@ func (r *typedRoom[S]) handleJoin(ctx *RoomContext, payload part.Payload) {
 		return
 	}
 	c.Outcome().Answer = part.Answer{Set: true, Code: protocol.CodeOK, Payload: r.View(c, ctx.player)}
+}
+
+// joinHandlerFor returns the hook that admits a new member of a group, or nil.
+func (r *typedRoom[S]) joinHandlerFor(group string) *eventHandler[S, *RoomContext] {
+	if group == Spectators {
+		return r.onSpectate
+	}
+	return r.onJoin
 }
 
 // handleLeave handles the event leave.

@@ -9,12 +9,22 @@ import (
 	"gamed/protocol"
 )
 
-// Spectators is the group of the members who joined with {spectator: true}. They take no seat, and the room's OnJoin, OnLeave and
-// OnConnection do not run for them.
+// Spectators is the group of the members who joined with {spectator: true}. They take no seat. The room's [OnSpectate] runs for them, and
+// its OnJoin, OnLeave and OnConnection do not. [RoomContext.SetGroup] can move a member into or out of the group. The member's player part
+// learns that a moment later, before the room's next reply.
 //
-// Of the room's handlers for [Members] they can call only those of [Read]. That does not restrict handlers with [Anyone] or a [Role], or
-// those of the player part.
-const Spectators = "spectators"
+// Of the handlers for [Members], in either part, spectators can call only those of [Read]. Handlers for [Anyone] or a [Role] admit them.
+const Spectators = part.SpectatorGroup
+
+// OnSpectate is [OnJoin] for [Spectators]: it gets the payload of "join", and an error keeps the spectator out. Without it, anybody may
+// watch while [Seating] has room, also a player whom OnJoin would reject. [RoomOf] panics if the room has OnSpectate but no [Seats].
+func OnSpectate[S, In any](f func(*S, *RoomContext, In) error) Handler[S, *RoomContext] {
+	h := newJoinHandler(f)
+	return Handler[S, *RoomContext]{handlerID{kind: "OnSpectate"}, func(l *handlers[S, *RoomContext]) { l.onSpectate = h }}
+}
+
+// IsSpectator reports whether the player is one of the [Spectators] of the topic's room.
+func (c *PlayerContext) IsSpectator() bool { return c.raw.Membership.IsSpectator(c.Topic()) }
 
 // Seating says who may join a room. Others are answered forbidden.
 type Seating struct {
@@ -104,7 +114,7 @@ func (c *RoomContext) assignSeatOrRefuse(isSpectator bool) error {
 		if c.GroupLen(Spectators) >= seats.Spectators {
 			return Refuse(protocol.CodeForbidden, "the room takes %d spectators", seats.Spectators)
 		}
-		c.SetGroup(c.Player(), Spectators)
+		c.raw.Roster.SetGroup(c.Player(), Spectators) // no effect is needed: the join saves the member, and its reply tells the player part
 		return nil
 	}
 

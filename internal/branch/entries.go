@@ -239,7 +239,7 @@ func (r *Room) rejectRoomWideChangesOnFollower(c *part.Context, firstEffect int)
 }
 
 func affectsWholeRoom(e part.Effect) bool {
-	isMembers := slices.Contains([]part.EffectKind{part.EffectJoined, part.EffectLeft, part.EffectGroup}, e.Kind)
+	isMembers := slices.Contains([]part.EffectKind{part.EffectJoined, part.EffectLeft, part.EffectGroup, part.EffectSeat}, e.Kind)
 	return !isMembers && (e.Kind != part.EffectAnnounce || e.Address.Player == "")
 }
 

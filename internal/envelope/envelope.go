@@ -60,6 +60,7 @@ const (
 	FlagUrgent                       // Call, Cast: an overloaded worker does not refuse it
 	FlagHeavy                        // Call, Cast: it refuses it first, because the client sends much
 	FlagGuests                       // Call, Cast: the sender is a guest, or a room that only guests have changed
+	FlagSpectator                    // Reply with FlagJoined: the member has no seat
 )
 
 // Has reports whether any of these flags is set.

@@ -30,7 +30,7 @@ func TestFormats(t *testing.T) {
 		envelope.FlagText, envelope.FlagConfirm, envelope.FlagBye, envelope.FlagUnsaved, envelope.FlagWelcome, envelope.FlagClose,
 		envelope.FlagOwnPushes, envelope.FlagRefused, envelope.FlagState, envelope.FlagClient, envelope.FlagManyTopics, envelope.FlagJoined,
 		envelope.FlagLeft, envelope.FlagNoted, envelope.FlagAttached, envelope.FlagMissed, envelope.FlagHold, envelope.FlagInterleave,
-		envelope.FlagInPlay, envelope.FlagNotInPlay, envelope.FlagUrgent, envelope.FlagHeavy, envelope.FlagGuests,
+		envelope.FlagInPlay, envelope.FlagNotInPlay, envelope.FlagUrgent, envelope.FlagHeavy, envelope.FlagGuests, envelope.FlagSpectator,
 	} {
 		flags = fmt.Appendf(flags, "%x ", f)
 	}

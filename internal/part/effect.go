@@ -42,6 +42,7 @@ const (
 	EffectPlayTimer                           // Name, After
 	EffectOpenRound                           // Name (round), After
 	EffectShortenRound                        // Name (round), After
+	EffectSeat                                // Name: the member has entered or left SpectatorGroup
 )
 
 // Class says what may happen to a push outside the stream while its client does not read.

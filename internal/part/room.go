@@ -101,10 +101,19 @@ func (c *Context) pushOutsideStream(player, event string, v any, options []Optio
 // SetGroup (room part) puts a member into a group, for example a team. A member is in one group at most; "" is none. For a player who is
 // not a member it does nothing.
 func (c *Context) SetGroup(player, group string) {
-	if c.Roster.SetGroup(player, group) {
-		c.addEffect(Effect{Kind: EffectGroup, Name: player})
+	wasSpectator := c.Roster.Group(player) == SpectatorGroup
+	if !c.Roster.SetGroup(player, group) {
+		return
+	}
+
+	c.addEffect(Effect{Kind: EffectGroup, Name: player})
+	if wasSpectator || group == SpectatorGroup {
+		c.addEffect(Effect{Kind: EffectSeat, Name: player})
 	}
 }
+
+// SpectatorGroup is the group of the members without a seat. It is the only group that player parts know of; see Membership.
+const SpectatorGroup = "spectators"
 
 // MinTick is the shortest time between two ticks.
 const MinTick = 5 * time.Millisecond

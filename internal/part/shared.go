@@ -5,6 +5,8 @@ import "sync/atomic"
 // Membership is what a player part knows about the room of its topic.
 type Membership interface {
 	IsMember(topic string) bool
+	// IsSpectator reports whether the player is a member in SpectatorGroup.
+	IsSpectator(topic string) bool
 	// Shared returns the last value that the room shared with this node; nil: there is none.
 	Shared(topic string) *SharedValue
 	// MayCatchUp returns true at most once a second, so that a client cannot make its part flood the room.

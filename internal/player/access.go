@@ -33,12 +33,8 @@ func isOpenToGuests(g *part.Game, event string) bool {
 	return isPartOfMembership && slices.Contains(g.Guests, part.JoinEvent)
 }
 
-// appendIdentity adds the last elements of a stored session. It adds none for the zero value.
+// appendIdentity encodes the identity of a stored session.
 func appendIdentity(b []byte, i *part.Identity) []byte {
-	if *i == (part.Identity{}) {
-		return b
-	}
-
 	b = protocol.AppendBool(b, i.IsGuest)
 	b = protocol.AppendInt(b, i.ExpiresAt)
 	b = protocol.AppendStr(b, i.Topics)

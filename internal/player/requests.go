@@ -96,6 +96,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 		isOnOldSocket = e.Conn != 0 && !p.session.isMemberOf(e.FromTopic) && !p.isFromSessionConn(e)
 		// a room can take a player in by any event, which admission.checkJoinLimit cannot foresee
 		p.addMembership(w, e.FromTopic, e.Notice)
+		p.setSpectator(e.FromTopic, e.Flags.Has(envelope.FlagSpectator))
 		if !p.session.isMemberOf(e.FromTopic) {
 			a = tooManyTopics
 		}

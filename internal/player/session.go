@@ -41,6 +41,7 @@ type session struct {
 	history          commandHistory
 	unasked          *unaskedPushes
 	topics           []string
+	spectating       []string // the topics in which the player is a spectator
 	views            []ownView
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
 	callBucket       limit.Bucket   // counts all calls against handRate
@@ -78,6 +79,10 @@ func (s *session) removeOpenCall(ref uint64) (o openCall, ok bool) {
 }
 
 func (s *session) isMemberOf(topic string) bool { return s != nil && slices.Contains(s.topics, topic) }
+
+func (s *session) isSpectatorOf(topic string) bool {
+	return s != nil && slices.Contains(s.spectating, topic)
+}
 
 // handleHello begins a session, or resumes the one that the client names.
 func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
@@ -344,6 +349,7 @@ func (p *Entity) endSession(w *shard.Worker, reason part.DownReason) {
 	p.ReportEnd(reason)
 	topics := s.topics
 	s.topics = nil
+	s.spectating = nil
 
 	p.endResume(s)
 	p.CancelRequests(func(q *entity.Request) bool { return s.openCallOf(q) != nil && !q.MayHaveArrived() })

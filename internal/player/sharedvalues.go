@@ -58,6 +58,9 @@ func (s *SharedValueCache) unexpiredValue(now time.Time, topic string) *cachedSh
 // IsMember implements part.Membership.
 func (ps *partServices) IsMember(topic string) bool { return ps.player.session.isMemberOf(topic) }
 
+// IsSpectator implements part.Membership.
+func (ps *partServices) IsSpectator(topic string) bool { return ps.player.session.isSpectatorOf(topic) }
+
 // MayCatchUp implements part.Membership.
 func (ps *partServices) MayCatchUp(topic string) bool {
 	pt := ps.player.findPart(topic)

@@ -183,17 +183,31 @@ func (s *session) appendEncoded(b []byte) []byte {
 	b = protocol.AppendUint(b, s.startOffset)
 	b = protocol.AppendUint(b, s.highestLostRef)
 	b = protocol.AppendUint(b, s.attempt)
-	b = protocol.AppendArray(b, len(s.topics))
-	for _, t := range s.topics {
-		b = protocol.AppendStr(b, t)
-	}
+	b = appendTopics(b, s.topics)
 	if s.conn == 0 {
 		b = protocol.AppendInt(b, s.disconnectedAtMS)
 	}
-	if s.startTerm != 0 || s.identity != (part.Identity{}) {
+
+	// Each of the remaining values is omitted if it and all later ones are zero.
+	needsIdentity := s.identity != (part.Identity{}) || len(s.spectating) > 0
+	if s.startTerm != 0 || needsIdentity {
 		b = protocol.AppendUint(b, s.startTerm)
 	}
-	return appendIdentity(b, &s.identity)
+	if needsIdentity {
+		b = appendIdentity(b, &s.identity)
+	}
+	if len(s.spectating) > 0 {
+		b = appendTopics(b, s.spectating)
+	}
+	return b
+}
+
+func appendTopics(b []byte, topics []string) []byte {
+	b = protocol.AppendArray(b, len(topics))
+	for _, topic := range topics {
+		b = protocol.AppendStr(b, topic)
+	}
+	return b
 }
 
 func parseSession(b []byte) (*session, bool) {
@@ -237,6 +251,9 @@ func parseSession(b []byte) (*session, bool) {
 	}
 	s.startTerm, _ = c.Uint()
 	s.identity = readIdentity(&c)
+	for left, _ := c.Array(); left > 0 && good; left-- {
+		s.spectating = append(s.spectating, text())
+	}
 	return s, good && len(s.id) >= 6 && !slices.Contains(s.topics, "")
 }
 

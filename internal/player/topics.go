@@ -71,6 +71,21 @@ func (p *Entity) addMembership(w *shard.Worker, topic string, lastNotice uint64)
 	}
 }
 
+// setSpectator records whether the player is a spectator in a room. It does nothing unless the player is a member.
+func (p *Entity) setSpectator(topic string, isSpectator bool) {
+	s := p.session
+	if s.isSpectatorOf(topic) == isSpectator || !s.isMemberOf(topic) {
+		return
+	}
+
+	if isSpectator {
+		s.spectating = append(s.spectating, topic)
+	} else {
+		s.spectating = slices.DeleteFunc(s.spectating, func(t string) bool { return t == topic })
+	}
+	p.dirty |= dirtySession | dirtyState
+}
+
 // subscribeToNotices adds the player to the worker's list of members of a topic, so that the player part hears the room's notices.
 func (p *Entity) subscribeToNotices(topic string) {
 	if p.findPart(topic) == nil {
@@ -89,6 +104,7 @@ func (p *Entity) subscribeToNotices(topic string) {
 
 func (p *Entity) removeMembership(now time.Time, topic string) {
 	if i := slices.Index(p.session.topics, topic); i >= 0 {
+		p.setSpectator(topic, false)
 		p.session.topics = slices.Delete(p.session.topics, i, i+1)
 		p.dirty |= dirtySession | dirtyState
 		p.unsubscribeFromNotices(topic)
@@ -106,11 +122,15 @@ func (p *Entity) unsubscribeFromNotices(topic string) {
 	}
 }
 
-// handleRemovedFromRoom handles the room's message that the membership ended without the client having asked for it.
+// handleRemovedFromRoom handles the room's message that the membership ended or changed without the client having asked for it.
 func (p *Entity) handleRemovedFromRoom(w *shard.Worker, m *membership.Removed, wasRerouted bool) {
 	isOfSession := p.session != nil && p.session.id == m.Session
 	p.Outbox.Route(envelope.Pack(envelope.RoomKey(m.Topic), &membership.RemovalSeen{Player: p.Name(), Removed: *m}))
 	if !isOfSession || !p.session.isMemberOf(m.Topic) {
+		return
+	}
+	if m.IsMove() {
+		p.setSpectator(m.Topic, m.IsSpectator)
 		return
 	}
 

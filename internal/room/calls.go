@@ -250,6 +250,9 @@ func (r *Entity) completeAndSendReply(reply *envelope.Envelope) *member {
 		reply.Flags = reply.Flags&^envelope.FlagLeft | envelope.FlagJoined
 		reply.Conn = m.conn
 		reply.Node = m.node
+		if m.group == part.SpectatorGroup {
+			reply.Flags |= envelope.FlagSpectator
+		}
 	}
 	r.Outbox.Route(reply)
 	return m

@@ -76,6 +76,10 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 		if m := r.members.byName[e.Name]; m != nil {
 			r.putMemberSection(m)
 		}
+	case part.EffectSeat:
+		if m := r.members.byName[e.Name]; m != nil {
+			r.removals.announceMove(w.Now(), r.topic, m)
+		}
 	case part.EffectShare:
 		r.setSharedValue(w.Now(), e.Payload)
 	case part.EffectNotify:

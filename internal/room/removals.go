@@ -22,6 +22,8 @@ const (
 
 // removals tells players that the room has ended their membership. It persists and retries each removal until the player's entity confirms
 // it. If a crash lost the message, that entity would assume that the room has lost a member, and would join again.
+//
+// A move between a seat and the spectators is announced in the same way. If it were lost, an eliminated player could go on voting.
 type removals struct {
 	outbox *replica.Outbox
 	change *state.Change // the change of the message that the room is handling
@@ -35,7 +37,19 @@ func (rs *removals) isEmpty() bool { return len(rs.byPlayer) == 0 }
 
 // announce persists and sends the removal of a member.
 func (rs *removals) announce(now time.Time, topic string, m *member, reason part.EndReason) {
-	removal := &membership.Removed{Topic: topic, Session: m.session, Reason: reason, JoinRef: m.joinRef}
+	rs.persistAndSend(now, m, &membership.Removed{Topic: topic, Session: m.session, Reason: reason, JoinRef: m.joinRef})
+}
+
+// announceMove persists and sends whether a member is a spectator now. It replaces an unconfirmed move.
+func (rs *removals) announceMove(now time.Time, topic string, m *member) {
+	move := &membership.Removed{Topic: topic, Session: m.session, Move: now.UnixNano(), IsSpectator: m.group == part.SpectatorGroup}
+	if previous := rs.byPlayer[m.name]; previous != nil {
+		move.Move = max(move.Move, previous.Move+1)
+	}
+	rs.persistAndSend(now, m, move)
+}
+
+func (rs *removals) persistAndSend(now time.Time, m *member, removal *membership.Removed) {
 	rs.add(m.name, removal, now.Add(removalRetryDelay))
 	rs.change.Put(state.RemovalPrefix+m.name, envelope.Marshal(removal))
 	rs.send(m.name)
@@ -61,7 +75,7 @@ func (rs *removals) send(player string) {
 func (rs *removals) remind(playerKey, session string) (wasRemoved bool) {
 	player, _ := envelope.PlayerOf(playerKey)
 	removal := rs.byPlayer[player]
-	if removal == nil || removal.Session != session {
+	if removal == nil || removal.Session != session || removal.IsMove() {
 		return false
 	}
 	rs.send(player)

@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
+	"gamed/internal/part"
 )
 
 func TestARemovalIsRepeatedUntilItIsConfirmed(t *testing.T) {
@@ -37,6 +38,35 @@ func TestARemovalIsRepeatedUntilItIsConfirmed(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		if got := next.of(envelope.Removed); len(got) > 0 || IsActive(next.Copy()) {
 			t.Errorf("the room keeps a confirmed removal, and sends %s", kinds(got))
+		}
+	})
+}
+
+func TestRemovals_NewestMoveSurvivesFailover(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.ok("bob", "join", nil)
+		r.ok("ann", "set_bobs_group", text(part.SpectatorGroup))
+		next := r.successor(r.Copy())
+		defer next.Close()
+
+		awaitRetry := func() (move membership.Removed) {
+			time.Sleep(removalRetryDelay)
+			for _, sent := range next.of(envelope.Removed) {
+				envelope.Open(&sent.Envelope, func(m *membership.Removed) { move = *m })
+			}
+			return move
+		}
+		first := awaitRetry()
+		if !first.IsMove() || !first.IsSpectator {
+			t.Fatalf("the next owner sent %+v, want a move to the spectators", first)
+		}
+
+		next.ok("ann", "set_bobs_group", text("red"))
+		next.ok("ann", "set_bobs_group", text(part.SpectatorGroup))
+		next.Post(*envelope.Pack(key, &membership.RemovalSeen{Player: "bob", Removed: first}))
+		next.Drain()
+		if got := awaitRetry(); !got.IsSpectator {
+			t.Errorf("retry after a late confirmation = %+v, want the newest move", got)
 		}
 	})
 }

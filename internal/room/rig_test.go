@@ -211,6 +211,8 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 	case "leave":
 		c.Leave(me)
 		c.Reply(r.state(c))
+	case "set_bobs_group":
+		c.SetGroup("bob", f.Text("text"))
 	case "kick":
 		c.Leave(f.Text("text"))
 	case "turn": // in and out within one message

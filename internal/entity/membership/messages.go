@@ -48,13 +48,21 @@ type Dropped struct {
 // Kind implements envelope.Message.
 func (*Dropped) Kind() envelope.Kind { return envelope.Dropped }
 
-// Removed tells a player that the room has ended the membership. The room repeats it until RemovalSeen comes.
+// Removed tells a player that the room has ended the membership. With Move, the player stays a member, and is only removed from a seat or
+// from the spectators. The room repeats the message until RemovalSeen comes.
 type Removed struct {
 	Topic   string         `msgpack:"topic"`
 	Session string         `msgpack:"session"`
 	Reason  part.EndReason `msgpack:"reason,omitempty"`   // "": the client is not told
 	JoinRef uint64         `msgpack:"join_ref,omitempty"` // tells the memberships of one session apart
+
+	// Move is 0 if the membership has ended. Otherwise it is unique, so that a late RemovalSeen cannot confirm a newer move.
+	Move        int64 `msgpack:"move,omitempty"`
+	IsSpectator bool  `msgpack:"is_spectator,omitempty"` // after the move
 }
+
+// IsMove reports whether the player is still a member.
+func (m *Removed) IsMove() bool { return m.Move != 0 }
 
 // Kind implements envelope.Message.
 func (*Removed) Kind() envelope.Kind { return envelope.Removed }
