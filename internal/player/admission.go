@@ -41,16 +41,24 @@ type admission struct {
 //
 // Retries of executed calls do not get here: they get their first reply. host.Veto checks what only a handler's outcome can show.
 func (a *admission) admit() bool {
-	return a.checkBackpressure() &&
-		a.checkOverload() &&
-		a.checkTokenScope() &&
-		a.checkGuestAccess() &&
-		a.checkVetoPause() &&
-		a.checkTopicMemory() &&
-		a.resolveTarget() &&
-		a.checkJoinLimit() &&
-		a.checkLobbyTopic() &&
-		a.checkRoomMemory()
+	p := a.player
+	switch { // the conditions are here, so that an ordinary call does not pay for entering each check
+	case a.isNew && a.call.Ref != 0 && !a.checkBackpressure():
+	case a.isNew && !a.checkOverload():
+	case p.session.identity.Topics != "" && !a.checkTokenScope():
+	case p.session.role == part.GuestRole && !a.checkGuestAccess():
+	case p.footprint != nil && !a.checkVetoPause():
+	case !a.checkTopicMemory():
+	case !a.resolveTarget():
+	case a.isForOwnView:
+		return true
+	case a.event == joinEvent && !a.checkJoinLimit():
+	case a.event != joinEvent && a.part != nil && a.part.Game().Room != nil && !a.checkLobbyTopic():
+	case a.part == nil && !a.checkRoomMemory():
+	default:
+		return true
+	}
+	return false
 }
 
 // reject records the reply for the client, and returns false.
@@ -70,11 +78,8 @@ func (a *admission) sendRejection() {
 	p.completeClientCall(a.call.Ref, &a.rejection, false)
 }
 
-// checkBackpressure rejects a call while the copies or the store are behind, or too many calls are open. Casts pass.
+// checkBackpressure rejects a call while the copies or the store are behind, or too many calls are open.
 func (a *admission) checkBackpressure() bool {
-	if !a.isNew || a.call.Ref == 0 {
-		return true
-	}
 	if reply := a.player.Refusal(); reply != nil {
 		a.bypassesOutbox = true
 		return a.reject(*reply)
@@ -94,10 +99,6 @@ var handRate = limit.PerSecond(2, handBurst)
 // checkOverload sets the call's priority, and sheds the call if the worker is overloaded. Calls of a player who is in play are not shed,
 // up to handRate. Without that bound, everybody who enters a show could flood it.
 func (a *admission) checkOverload() bool {
-	if !a.isNew {
-		return true
-	}
-
 	p := a.player
 	p.local.priority = 0
 	isHeavy := !p.session.callBucket.Take(a.worker.Now().UnixNano(), handRate)
@@ -126,7 +127,7 @@ func (p *Entity) markIfUrgent(w *shard.Worker, topic string) {
 // checkTokenScope rejects a call that is outside the token's topics.
 func (a *admission) checkTokenScope() bool {
 	s := a.player.session
-	if s.identity.Topics == "" || s.identity.AllowsTopic(string(a.call.Topic)) {
+	if s.identity.AllowsTopic(string(a.call.Topic)) {
 		return true
 	}
 	a.player.AuditScopeRefusal(a.player.Name(), s.role, a.call)
@@ -136,10 +137,6 @@ func (a *admission) checkTokenScope() bool {
 // checkGuestAccess rejects an event that the game does not offer to guests.
 func (a *admission) checkGuestAccess() bool {
 	p := a.player
-	if p.session.role != part.GuestRole {
-		return true
-	}
-
 	name, _, _ := protocol.SplitTopic(a.call.Topic)
 	g := p.deps.Games[string(name)]
 	if g == nil || isOpenToGuests(g, p.internEventName(a.call.Event)) { // without a game the call is not_found, as for everybody
@@ -154,7 +151,7 @@ func (a *admission) checkGuestAccess() bool {
 func (a *admission) checkVetoPause() bool {
 	p := a.player
 	f := p.footprint
-	if f == nil || !a.worker.Now().Before(f.vetoedUntil) || p.local.stateTopic != "" {
+	if !a.worker.Now().Before(f.vetoedUntil) || p.local.stateTopic != "" {
 		return true
 	}
 
@@ -206,10 +203,6 @@ func (a *admission) resolveTarget() bool {
 //
 // Joins and leaves that the rooms have not answered yet count as done. So the limit also holds for calls that come in one write.
 func (a *admission) checkJoinLimit() bool {
-	if a.event != joinEvent || a.isForOwnView {
-		return true
-	}
-
 	p := a.player
 	now := a.worker.Now()
 	topic := string(a.call.Topic)
@@ -250,10 +243,6 @@ func (a *admission) checkJoinLimit() bool {
 // a client would get a new wallet for each id that it invents.
 func (a *admission) checkLobbyTopic() bool {
 	pt := a.part
-	if pt == nil || a.event == joinEvent || a.isForOwnView {
-		return true
-	}
-
 	s := a.player.session
 	mayBeInvented := !pt.HasSnapshot && !s.isMemberOf(pt.Topic) && pt.RoomCaps().OpenedByLobby
 	if !mayBeInvented || !pt.Caps.API.Handles(a.event) {
@@ -267,9 +256,6 @@ func (a *admission) checkLobbyTopic() bool {
 
 // checkRoomMemory applies the memory budget to a call that goes straight to a room. host.Veto does so for one that a part forwards.
 func (a *admission) checkRoomMemory() bool {
-	if a.part != nil {
-		return true
-	}
 	if reply := a.player.vetoCallToRoom(a.worker.Now(), string(a.call.Topic), a.event); reply != nil {
 		return a.reject(*reply)
 	}
