@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
+	"gamed/protocol/payload"
 )
 
 func TestMain(m *testing.M) { testkit.Main(m, 5) } // the tests mostly wait
@@ -278,7 +278,7 @@ func logIn(t *testing.T, addr, name string, pushes chan client.Push) *client.Cli
 }
 
 // call calls an event and fails the test when the answer is not ok.
-func call(t *testing.T, c *client.Client, topic, event string, payload any) *game.Fields {
+func call(t *testing.T, c *client.Client, topic, event string, payload any) *payload.Fields {
 	t.Helper()
 	p, err := c.Call(t.Context(), topic, event, payload)
 	if err != nil {

@@ -4,15 +4,27 @@ import "gamed/protocol/payload"
 
 // Payload is one value that is still encoded: msgpack, or JSON as it came from a client. Use it as a handler's argument or as a field
 // for a value that the game only passes on, or whose type depends on another field. [Encode] makes one.
-// Read it with [payload.Payload.Decode] or [payload.Payload.Fields].
-type Payload = payload.Payload
+type Payload []byte
 
 // Encode makes a payload of a value, as a client would get it. nil becomes an empty map, and a Payload stays as it is. Encode panics if
 // clients cannot get the value, such as a channel.
-func Encode(v any) Payload { return payload.Encode(v) }
+func Encode(v any) Payload { return Payload(payload.Encode(v)) }
 
-// Fields reads the values of a map by key. [payload.Fields] has its methods and an example.
-type Fields = payload.Fields
+// Decode reads the payload into what v points to. The keys of a map are the names of a struct's fields in snake case, as the package
+// comment describes. A field without a key keeps its value. Decode fails if the payload is malformed, or a value has the wrong type.
+func (p Payload) Decode(v any) error { return payload.Payload(p).Decode(v) }
+
+// Fields reads the payload as a map, key by key; see [payload.Fields].
+func (p Payload) Fields() payload.Fields { return payload.Payload(p).Fields() }
+
+// Clone returns a copy. Use it to keep the payload of [OnOther] after the handler has returned.
+func (p Payload) Clone() Payload { return Payload(payload.Payload(p).Clone()) }
+
+// With returns a copy of a map with one more key. It returns p itself if p has the key already, or is no map. Both p and value must be
+// msgpack, as [Encode] makes it.
+func (p Payload) With(key string, value Payload) Payload {
+	return Payload(payload.Payload(p).With(key, payload.Payload(value)))
+}
 
 // convertEach converts a list between a type of the runtime and that of this package. nil stays nil.
 func convertEach[From, To any](list []From, convert func(From) To) []To {

@@ -9,9 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"gamed/game"
+	"gamed/client"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
+	"gamed/internal/part"
 	"gamed/internal/wait"
 	"gamed/protocol"
 )
@@ -45,10 +46,10 @@ func (p *Player) Fail(name, format string, args ...any) {
 func (p *Player) Verify(ctx context.Context, topic, event string, payload, want any) error {
 	expected := report.Expectation{Player: p.Name, Topic: topic, Event: event}
 	var err error
-	if expected.Payload, err = encodeAsJSON(game.Encode(payload)); err != nil {
+	if expected.Payload, err = encodeAsJSON(part.PayloadOf(payload)); err != nil {
 		return fmt.Errorf("verify %s %s: payload: %w", topic, event, err)
 	}
-	if expected.Want, err = encodeAsJSON(game.Encode(want)); err != nil {
+	if expected.Want, err = encodeAsJSON(part.PayloadOf(want)); err != nil {
 		return fmt.Errorf("verify %s %s: want: %w", topic, event, err)
 	}
 
@@ -78,7 +79,7 @@ func (p *Player) Verify(ctx context.Context, topic, event string, payload, want 
 	}
 }
 
-func encodeAsJSON(payload game.Payload) (json.RawMessage, error) {
+func encodeAsJSON(payload client.Payload) (json.RawMessage, error) {
 	msgpack, err := protocol.Normalize(payload)
 	if err != nil {
 		return nil, err

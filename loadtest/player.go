@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/report/measure"
+	"gamed/internal/part"
 	"gamed/protocol"
 )
 
@@ -142,12 +142,12 @@ func chainCallbacks[T any](first, second func(T)) func(T) {
 //
 // With the context of a turn, the first call counts from the moment when the turn was due, and so do its repeats after a failure of the
 // cluster. All other calls count from their start. A call to a game that the server does not have ends the run with the exit code 2.
-func (p *Player) Call(ctx context.Context, topic, event string, payload any, allowed ...protocol.Code) (game.Payload, error) {
+func (p *Player) Call(ctx context.Context, topic, event string, payload any, allowed ...protocol.Code) (client.Payload, error) {
 	return p.startCall(ctx, measure.Call, topic, event, payload, allowed)()
 }
 
 // Join is Call with the event join. It returns the room's view. If the game synchronizes its state, [client.Client.State] has that.
-func (p *Player) Join(ctx context.Context, topic string, allowed ...protocol.Code) (game.Payload, error) {
+func (p *Player) Join(ctx context.Context, topic string, allowed ...protocol.Code) (client.Payload, error) {
 	return p.Call(ctx, topic, "join", nil, allowed...)
 }
 
@@ -157,7 +157,7 @@ func (p *Player) Join(ctx context.Context, topic string, allowed ...protocol.Cod
 // To measure the cost of real casts, use the Cast of [Player.Client], which is neither counted nor judged, and verify their effect.
 func (p *Player) Cast(ctx context.Context, topic, event string, payload any, allowed ...protocol.Code) {
 	if payload != nil {
-		payload = game.Encode(payload) // it may panic, which must not leave a slot taken
+		payload = part.PayloadOf(payload) // it may panic, which must not leave a slot taken
 	}
 
 	p.castSlots <- struct{}{} // each holder ends with its CallTimeout
@@ -185,25 +185,25 @@ func (p *Player) awaitCasts() {
 // startCall sends a call. The result waits for the outcome and records it.
 func (p *Player) startCall(
 	ctx context.Context, kind measure.EventKind, topic, event string, payload any, allowed []protocol.Code,
-) func() (game.Payload, error) {
+) func() (client.Payload, error) {
 	c := p.Client()
 	sample := measure.Sample{Kind: kind, Topic: topic, Event: event}
 	if payload != nil {
-		encoded := game.Encode(payload)
+		encoded := part.PayloadOf(payload)
 		sample.Sent = len(encoded)
 		payload = encoded
 	}
 
 	turn := turnOf(ctx)
 	began := turn.takeDueTime()
-	awaitAnswer := func() (game.Payload, error) {
+	awaitAnswer := func() (client.Payload, error) {
 		return nil, fmt.Errorf("call %s %s: the player has not logged in", topic, event)
 	}
 	if c != nil {
 		awaitAnswer = c.Start(ctx, topic, event, payload).Wait
 	}
 
-	return func() (game.Payload, error) {
+	return func() (client.Payload, error) {
 		answer, err := awaitAnswer()
 		sample.Took = time.Since(began)
 		sample.Code = crowd.OutcomeCode(err)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/game"
+	"gamed/client"
 	"gamed/games/trivia"
 	"gamed/internal/cli"
 	"gamed/internal/show/autohost"
@@ -185,7 +185,7 @@ results and winners as they come. It also reads the formats of "gamed show start
 		show.NeedsApproval = false
 		h := &autohost.Host{Addrs: l.Addrs, Login: opt, Topic: topic, Show: show.Show, MinPlayers: *wait, WaitTimeout: *timeout,
 			Logf: func(format string, args ...any) { fmt.Fprintf(e.Stderr, format+"\n", args...) }}
-		h.OnEvent = func(event string, p game.Payload) {
+		h.OnEvent = func(event string, p client.Payload) {
 			if o.Format == "json" {
 				_ = cli.PrintJSON(e.Stdout, showLine{Topic: topic, Event: event, Payload: cli.JSONOf(p)})
 				return

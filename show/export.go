@@ -16,6 +16,7 @@ import (
 	"gamed/internal/cli"
 	"gamed/internal/config/textfile"
 	"gamed/protocol"
+	"gamed/protocol/payload"
 )
 
 func newShowExport(e *cli.Env) *cobra.Command {
@@ -59,10 +60,10 @@ func exportResults(ctx context.Context, c *client.Client, topic string, out io.W
 	}
 
 	var exported strings.Builder
-	for next := game.Encode(game.None{}); len(next) > 0; {
+	for next := payload.Encode(game.None{}); len(next) > 0; {
 		var page struct {
 			CSV  string
-			Next game.Payload
+			Next client.Payload
 		}
 		answer, err := readExportPage(ctx, c, topic, next)
 		if err != nil {
@@ -109,7 +110,7 @@ func readQuestions(ctx context.Context, c *client.Client, topic string) (all []t
 // maxExportTries is how often a page is asked for. A call is aborted if its island's bridge does not answer in time.
 const maxExportTries = 5
 
-func readExportPage(ctx context.Context, c *client.Client, topic string, cursor game.Payload) (game.Payload, error) {
+func readExportPage(ctx context.Context, c *client.Client, topic string, cursor client.Payload) (client.Payload, error) {
 	for try := 1; ; try++ {
 		answer, err := c.Call(ctx, topic, "export", cursor)
 		refusal, isRefused := errors.AsType[*client.Error](err)

@@ -4,20 +4,20 @@ import (
 	"fmt"
 	"strings"
 
-	"gamed/game"
 	"gamed/internal/admin"
 	"gamed/internal/cli"
+	"gamed/protocol/payload"
 )
 
 // pushTexts make sentences of a show's pushes, for the commands play and show run.
-var pushTexts = map[string]func(*game.Fields) string{
+var pushTexts = map[string]func(*payload.Fields) string{
 	"question": describeQuestion,
 	"result":   describeResult,
 	"winners":  describeWinners,
 	"verdict":  describeVerdict,
 }
 
-func describeQuestion(f *game.Fields) string {
+func describeQuestion(f *payload.Fields) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Question %d of %d (%.1f s): %s", f.Int("q"), f.Int("of"), float64(f.IntOr("closes_in_ms", 0))/1000,
 		cli.Printable(f.Text("text")))
@@ -27,7 +27,7 @@ func describeQuestion(f *game.Fields) string {
 	return b.String()
 }
 
-func describeResult(f *game.Fields) string {
+func describeResult(f *payload.Fields) string {
 	var counts []string
 	for i, n := range decodeList[int64](f, "counts") {
 		counts = append(counts, fmt.Sprintf("%d) %d", i+1, n))
@@ -45,7 +45,7 @@ func describeResult(f *game.Fields) string {
 	return text
 }
 
-func describeWinners(f *game.Fields) string {
+func describeWinners(f *payload.Fields) string {
 	count := f.Int("count")
 	share := f.Int("share")
 	names := decodeList[string](f, "names")
@@ -58,7 +58,7 @@ func describeWinners(f *game.Fields) string {
 	return fmt.Sprintf("The show is over: %s, %d each: %s", admin.Plural(count, "winner"), share, cli.Printable(strings.Join(names, ", ")))
 }
 
-func describeVerdict(f *game.Fields) string {
+func describeVerdict(f *payload.Fields) string {
 	switch {
 	case f.Bool("correct"):
 		return fmt.Sprintf("Right! You are still in %s", cli.Printable(f.Text("topic")))
@@ -68,7 +68,7 @@ func describeVerdict(f *game.Fields) string {
 	return "You are out of " + cli.Printable(f.Text("topic"))
 }
 
-func decodeList[T any](f *game.Fields, key string) (list []T) {
+func decodeList[T any](f *payload.Fields, key string) (list []T) {
 	_ = f.Raw(key).Decode(&list) // the other keys show whether the push is the one that its name suggests
 	return list
 }

@@ -3,7 +3,7 @@ package show
 import (
 	"testing"
 
-	"gamed/game"
+	"gamed/client"
 	"gamed/internal/cli"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -40,7 +40,7 @@ func TestPushesInWords(t *testing.T) {
 		{"", "verdict", part.NewMap().Text("topic", "trivia:x").Int("q", 1).Bool("correct", false).Bool("alive", false),
 			"You are out of trivia:x"},
 	} {
-		if got := (cli.Program{PushTexts: pushTexts}).DescribePush(tc.topic, tc.event, game.Payload(tc.p.Payload())); got != tc.want {
+		if got := (cli.Program{PushTexts: pushTexts}).DescribePush(tc.topic, tc.event, client.Payload(tc.p.Payload())); got != tc.want {
 			t.Errorf("%s %s: %q\nwant %q", tc.topic, tc.event, got, tc.want)
 		}
 	}

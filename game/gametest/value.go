@@ -5,6 +5,7 @@ import (
 
 	"gamed/game"
 	"gamed/protocol"
+	"gamed/protocol/payload"
 )
 
 // Value is a payload whose methods fail the test when a key is missing or has another type.
@@ -22,7 +23,7 @@ func (v Value) String() string {
 	return string(b)
 }
 
-func readField[T any](v Value, key string, get func(*game.Fields, string) T) T {
+func readField[T any](v Value, key string, get func(*payload.Fields, string) T) T {
 	v.tb.Helper()
 	f := v.Payload.Fields()
 	x := get(&f, key)
@@ -33,19 +34,24 @@ func readField[T any](v Value, key string, get func(*game.Fields, string) T) T {
 }
 
 // Has reports whether the key exists and is not nil.
-func (v Value) Has(key string) bool { return readField(v, key, (*game.Fields).Has) }
+func (v Value) Has(key string) bool { return readField(v, key, (*payload.Fields).Has) }
 
 // Int reads a whole number.
-func (v Value) Int(key string) int64 { v.tb.Helper(); return readField(v, key, (*game.Fields).Int) }
+func (v Value) Int(key string) int64 { v.tb.Helper(); return readField(v, key, (*payload.Fields).Int) }
 
 // Text reads a text.
-func (v Value) Text(key string) string { v.tb.Helper(); return readField(v, key, (*game.Fields).Text) }
+func (v Value) Text(key string) string {
+	v.tb.Helper()
+	return readField(v, key, (*payload.Fields).Text)
+}
 
 // Bool reads true or false.
-func (v Value) Bool(key string) bool { v.tb.Helper(); return readField(v, key, (*game.Fields).Bool) }
+func (v Value) Bool(key string) bool { v.tb.Helper(); return readField(v, key, (*payload.Fields).Bool) }
 
 // Value reads a map inside the map.
-func (v Value) Value(key string) Value { return Value{v.tb, readField(v, key, (*game.Fields).Raw)} }
+func (v Value) Value(key string) Value {
+	return Value{v.tb, game.Payload(readField(v, key, (*payload.Fields).Raw))}
+}
 
 // Ints reads a list of whole numbers.
 func (v Value) Ints(key string) []int64 {
@@ -61,7 +67,7 @@ func (v Value) Texts(key string) []string {
 
 func readList[T any](v Value, key, want string, next func(*protocol.Cursor) (T, bool)) (list []T) {
 	v.tb.Helper()
-	for _, p := range readField(v, key, (*game.Fields).List) {
+	for _, p := range readField(v, key, (*payload.Fields).List) {
 		item, ok := next(new(protocol.NewCursor(p)))
 		if !ok {
 			v.tb.Errorf("%s: want %s in %s", key, want, v)

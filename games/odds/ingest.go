@@ -9,12 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"gamed/game"
+	"gamed/protocol/payload"
 )
 
 // Caller calls the cluster as a player with the role "feed". A *client.Client is one.
 type Caller interface {
-	Call(ctx context.Context, topic, event string, payload any) (game.Payload, error)
+	Call(ctx context.Context, topic, event string, v any) (payload.Payload, error)
 }
 
 // Limits of the ingest port.

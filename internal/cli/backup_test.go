@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games"
 	"gamed/internal/catalog"
 	"gamed/internal/config"
@@ -104,7 +103,7 @@ func (a account) bank(event, to string, amount int64) int64 {
 	if err != nil {
 		a.t.Errorf("%s: %v", event, err)
 	}
-	fields := game.Payload(answer).Fields()
+	fields := client.Payload(answer).Fields()
 	return fields.IntOr("balance", 0)
 }
 

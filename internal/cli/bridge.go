@@ -18,7 +18,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/admin"
 	"gamed/internal/branch"
 	"gamed/internal/config"
@@ -138,7 +137,7 @@ func (b *Bridge) Run(ctx context.Context) error {
 	for i, events := range [][2]string{{branch.TakeEntries, branch.GetEntries}, {branch.GetReports, branch.TakeReports}} {
 		direction := [...]string{"down", "up"}[i]
 		both.Go(func() error {
-			var message game.Payload
+			var message client.Payload
 			for last := errors.New("not begun"); ctx.Err() == nil; {
 				var err error
 				if message, err = island.Call(ctx, b.Topic, events[0], message); err == nil {

@@ -26,10 +26,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"gamed/game"
 	"gamed/internal/config"
 	"gamed/internal/node"
 	"gamed/internal/part"
+	"gamed/protocol/payload"
 )
 
 // Version is the version that `gamed version` shows and that nodes tell each other. Set it before Main. If it is empty, the version of
@@ -56,7 +56,7 @@ type Program struct {
 	Extend     func(root *cobra.Command, e *Env) // adds commands; may be nil
 
 	NodeRoutes func(*node.Node) map[string]http.Handler // see node.Options
-	PushTexts  map[string]func(*game.Fields) string     // by event; see DescribePush
+	PushTexts  map[string]func(*payload.Fields) string  // by event; see DescribePush
 }
 
 // Extension is a package that adds games, routes and commands to a program.

@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"gamed/game"
+	"gamed/client"
 	"gamed/protocol"
 )
 
 // JSONOf returns a payload as JSON.
-func JSONOf(p game.Payload) json.RawMessage {
+func JSONOf(p []byte) json.RawMessage {
 	if len(p) == 0 {
 		return json.RawMessage("null")
 	}
@@ -22,7 +22,7 @@ func JSONOf(p game.Payload) json.RawMessage {
 }
 
 // DescribePush returns a push as a sentence for people. Events that it does not know look as in word mode.
-func (p Program) DescribePush(topic, event string, payload game.Payload) string {
+func (p Program) DescribePush(topic, event string, payload client.Payload) string {
 	f := payload.Fields()
 	var text string
 	switch event {

@@ -3,7 +3,7 @@ package cli
 import (
 	"testing"
 
-	"gamed/game"
+	"gamed/client"
 	"gamed/internal/part"
 )
 
@@ -19,7 +19,7 @@ func TestPushesInWords(t *testing.T) {
 		{"", "strange", part.NewMap().Int("a", 1), `< - strange {"a":1}`},
 		{"chat:x", "said", part.NewMap().Int("from", 1), `< chat:x said {"from":1}`},
 	} {
-		if got := (Program{}).DescribePush(tc.topic, tc.event, game.Payload(tc.p.Payload())); got != tc.want {
+		if got := (Program{}).DescribePush(tc.topic, tc.event, client.Payload(tc.p.Payload())); got != tc.want {
 			t.Errorf("%s %s: %q\nwant %q", tc.topic, tc.event, got, tc.want)
 		}
 	}

@@ -179,14 +179,14 @@ func AppendRaw(b, value []byte) []byte {
 // module is the path of this module, with a slash at its end.
 var module = strings.TrimSuffix(reflect.TypeFor[Codec]().PkgPath(), "internal/codec")
 
-// isPayload reports whether t is payload.Payload. It compares names, because that package imports this one.
+// isPayload reports whether t is payload.Payload or game.Payload. It compares names, because both packages import this one.
 func isPayload(t reflect.Type) bool {
 	if t.Kind() != reflect.Slice || t.Name() != "Payload" {
 		return false
 	}
 
 	folder, isOurs := strings.CutPrefix(t.PkgPath(), module)
-	return isOurs && folder == "protocol/payload"
+	return isOurs && (folder == "protocol/payload" || folder == "game")
 }
 
 // compileRawPayload compiles a game.Payload: a value that stays encoded.

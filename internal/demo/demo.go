@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"gamed/game"
+	"gamed/client"
 	"gamed/games/quizzes"
 	"gamed/internal/admin"
 	"gamed/internal/blackhole"
@@ -367,7 +367,7 @@ func (d *demo) hostShowsInLoop(ctx, allowNextShow context.Context) {
 		enough := min(d.opt.bots, 1) + d.opt.bots*d.opt.islands // then each island has one. An island that comes later would only watch
 		h := &autohost.Host{Addrs: d.playerAddrs(i), Topic: d.showTopic(), Show: show, MinPlayers: enough, WaitTimeout: 10 * time.Second,
 			Logf:    func(string, ...any) {},
-			OnEvent: func(event string, p game.Payload) { d.printLine("%s", d.env.DescribePush(d.showTopic(), event, p)) }}
+			OnEvent: func(event string, p client.Payload) { d.printLine("%s", d.env.DescribePush(d.showTopic(), event, p)) }}
 		h.Login.Name = "host"
 		h.Login.Dialer = d.dialRunningNode
 		if err := h.Run(ctx); err != nil && ctx.Err() == nil {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/quizzes"
 	"gamed/games/trivia"
 	"gamed/internal/part"
@@ -52,9 +51,9 @@ func (b *bot) connectedNodeName() string {
 
 // run plays until ctx ends.
 func (b *bot) run(ctx context.Context) {
-	questions := make(chan game.Payload, 8) // if more questions wait, the bot is so far behind that they are closed anyway
-	newSession := make(chan struct{}, 1)    // there is a new session: join the room again
-	offer := func(p game.Payload) {
+	questions := make(chan client.Payload, 8) // if more questions wait, the bot is so far behind that they are closed anyway
+	newSession := make(chan struct{}, 1)      // there is a new session: join the room again
+	offer := func(p client.Payload) {
 		select {
 		case questions <- p:
 		default:
@@ -131,7 +130,7 @@ func (b *bot) dialWithRetry(ctx context.Context, opt client.Options) *client.Cli
 }
 
 // answerQuestion waits like a player who thinks, and answers a question.
-func (b *bot) answerQuestion(ctx context.Context, c *client.Client, question game.Payload) {
+func (b *bot) answerQuestion(ctx context.Context, c *client.Client, question client.Payload) {
 	f := question.Fields()
 	number := f.Int("q")
 	closes := f.IntOr("closes_in_ms", 0)

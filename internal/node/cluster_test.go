@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -116,7 +115,7 @@ func (p *gambler) wellTreated() {
 }
 
 // try makes a call and repeats it after errors that allow that.
-func (p *gambler) try(topic, event string, payload any) (game.Fields, error) {
+func (p *gambler) try(topic, event string, payload any) (part.Fields, error) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), testkit.Timeout)
 	defer cancel()
 	b, err := p.Call(ctx, topic, event, payload)
@@ -124,7 +123,7 @@ func (p *gambler) try(topic, event string, payload any) (game.Fields, error) {
 }
 
 // call makes a call and fails the test if it is refused.
-func (p *gambler) call(topic, event string, payload any) game.Fields {
+func (p *gambler) call(topic, event string, payload any) part.Fields {
 	p.t.Helper()
 	f, err := p.try(topic, event, payload)
 	if err != nil {

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/part"
 	"gamed/internal/testkit"
@@ -85,7 +84,7 @@ func answering(t *testing.T, players []*gambler) {
 }
 
 // last returns the last push of an event, or an empty one.
-func (p *gambler) last(event string) (f game.Fields) {
+func (p *gambler) last(event string) (f part.Fields) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, x := range p.pushes {

@@ -95,7 +95,7 @@ var only = map[string]struct {
 	"internal/config": {[]string{"internal/config/textfile"}, "it is a leaf, so that every command and test can have it"},
 	"game": {[]string{"protocol", "protocol/payload", "internal/codec", "internal/part", "internal/branch"},
 		"authors see no server in what they write against"},
-	"games": {[]string{"game", "protocol"},
+	"games": {[]string{"game", "protocol", "protocol/payload"},
 		"the games in the box are examples and must use nothing that an author does not have"},
 	"client": {[]string{"protocol", "protocol/payload", "internal/limit", "internal/retry", "internal/sched",
 		"internal/wsclient", "internal/wait"},

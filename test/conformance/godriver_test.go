@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/part"
 	"gamed/protocol"
 	"gamed/protocol/delta"
+	"gamed/protocol/payload"
 )
 
 // goDriver runs the driver of the Go client inside the test.
@@ -92,7 +92,7 @@ func (c command) payload(i int) any {
 		_ = json.Unmarshal(c[i], &floats)
 		return floats
 	}
-	return game.Payload(b)
+	return client.Payload(b)
 }
 
 func (d *goClients) report(what ...any) {
@@ -100,7 +100,7 @@ func (d *goClients) report(what ...any) {
 	defer d.mu.Unlock()
 
 	for i := range what {
-		if p, ok := what[i].(game.Payload); ok {
+		if p, ok := what[i].(client.Payload); ok {
 			text, err := protocol.AppendJSON(nil, p)
 			if err != nil {
 				text = fmt.Appendf(nil, "%q", err)
@@ -255,7 +255,7 @@ func (g *goClient) synced(s client.Sync) {
 		g.see("state", s.Topic, s.State)
 	}
 	push := part.NewMap().Raw("state", part.Payload(s.State)).Raw("changes", part.PayloadOf(s.Changes))
-	g.see("push", s.Topic, "sync", game.Encode(push))
+	g.see("push", s.Topic, "sync", payload.Encode(push))
 }
 
 // answer starts a call, and reports its outcome in the background.

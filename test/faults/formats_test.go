@@ -93,11 +93,11 @@ func serveDirectory(t *testing.T, dir string) *subprocess.Process {
 	return testkit.Serve(t, exec.CommandContext(t.Context(), itself(t)), "--node", "a", "--data-dir", dir)
 }
 
-func dialAccount(t *testing.T, node *subprocess.Process, number int) (call func(topic, event string, payload map[string]any) game.Payload) {
+func dialAccount(t *testing.T, node *subprocess.Process, number int) func(topic, event string, payload map[string]any) client.Payload {
 	c, err := client.Dial(t.Context(), []string{node.Players}, client.Options{Name: fmt.Sprint("p", number), DialTimeout: testkit.Timeout})
 	testkit.Must(t, err)
 	t.Cleanup(c.Abort)
-	return func(topic, event string, payload map[string]any) game.Payload {
+	return func(topic, event string, payload map[string]any) client.Payload {
 		t.Helper()
 		answer, err := c.Call(t.Context(), topic, event, payload)
 		testkit.Must(t, err)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/scenario"
@@ -101,7 +100,7 @@ func (t *trade) audit(ctx context.Context, v *loadtest.Player) {
 }
 
 // balanceOf reads the answer to a call of the bank.
-func balanceOf(answer game.Payload, err error) (int64, error) {
+func balanceOf(answer client.Payload, err error) (int64, error) {
 	if err != nil {
 		return 0, err
 	}

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/part"
+	"gamed/protocol/payload"
 )
 
 // fate is what a player did in a question of ten seconds whose right choice is 0, and what the server made of it.
@@ -64,7 +64,7 @@ func showOfOne(kind string, points int64, fates ...fate) *ShowRecord {
 
 		f.own[ann]++
 		verdict := part.NewMap().Text("topic", f.r.Topic).Int("q", q).Bool("correct", isCorrect).Bool("alive", alive > 0)
-		ann.Pushes = append(ann.Pushes, Received{Push: client.Push{Offset: f.own[ann], Event: "verdict", Payload: game.Encode(verdict)}})
+		ann.Pushes = append(ann.Pushes, Received{Push: client.Push{Offset: f.own[ann], Event: "verdict", Payload: payload.Encode(verdict)}})
 	}
 
 	if alive == 0 || ann.Excused > maxExcused || kind == trivia.Points && points == 0 {
@@ -154,7 +154,7 @@ func TestJudgeAcrossAPowerCut(t *testing.T) {
 	judged(t, "an expert lost", play(true, func(ann, _ *BotRecord) { ann.Role = "eliminated" }), []Kind{WrongedPrize})
 	judged(t, "a fool won", play(true, func(_, cid *BotRecord) { cid.Role = roleWinner }), []Kind{Unearned})
 	judged(t, "another result", play(true, func(ann, _ *BotRecord) {
-		ann.Pushes[index(ann, "result", 1)].Payload = game.Encode(counts(2, 0, 1, 1, 1, 0))
+		ann.Pushes[index(ann, "result", 1)].Payload = payload.Encode(counts(2, 0, 1, 1, 1, 0))
 	}), []Kind{StreamDiffers})
 }
 

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"gamed/game"
+	"gamed/client"
 )
 
 // showPush is a decoded push of the room's stream.
@@ -24,7 +24,7 @@ type showPush struct {
 	err      error
 }
 
-func decodeShowPush(event string, p game.Payload) *showPush {
+func decodeShowPush(event string, p client.Payload) *showPush {
 	f := p.Fields()
 	t := &showPush{event: event}
 	switch event {
@@ -61,7 +61,7 @@ func (j *showJudge) checkAndMergeStreams() {
 	type first struct {
 		*showPush
 		key, by string
-		payload game.Payload
+		payload client.Payload
 	}
 
 	room := map[uint64]first{}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/part"
+	"gamed/protocol/payload"
 )
 
 // forge creates records of a show that a perfect server has played.
@@ -78,14 +78,14 @@ func (f *forge) tell(event string, m *part.Map) {
 	f.room++
 	p := m.Payload()
 	for _, b := range f.r.Bots {
-		b.Pushes = append(b.Pushes, Received{client.Push{Topic: f.r.Topic, Offset: f.room, Event: event, Payload: game.Payload(p)}, f.now})
+		b.Pushes = append(b.Pushes, Received{client.Push{Topic: f.r.Topic, Offset: f.room, Event: event, Payload: client.Payload(p)}, f.now})
 	}
 }
 
 func (f *forge) verdict(b *BotRecord, q int, right bool) {
 	f.own[b]++
 	b.Pushes = append(b.Pushes, Received{client.Push{Offset: f.own[b], Event: "verdict",
-		Payload: game.Encode(part.NewMap().Text("topic", f.r.Topic).Int("q", int64(q)).Bool("correct", right).Bool("alive", right))}, f.now})
+		Payload: payload.Encode(part.NewMap().Text("topic", f.r.Topic).Int("q", int64(q)).Bool("correct", right).Bool("alive", right))}, f.now})
 }
 
 // index returns the position of the n-th push of an event in a bot's record. n counts from 0.
@@ -105,7 +105,7 @@ func index(b *BotRecord, event string, n int) int {
 func everywhere(r *ShowRecord, event string, n int, m *part.Map) {
 	p := m.Payload()
 	for _, b := range r.Bots {
-		b.Pushes[index(b, event, n)].Payload = game.Payload(p)
+		b.Pushes[index(b, event, n)].Payload = client.Payload(p)
 	}
 }
 
@@ -150,11 +150,11 @@ func TestJudgeShow(t *testing.T) {
 			f.verdict(cid, 2, false)
 		}, []Kind{VerdictDoubled}},
 		{"wrong verdict", func(_, cid, _ *BotRecord, _ *ShowRecord) {
-			cid.Pushes[index(cid, "verdict", 1)].Payload = game.Encode(part.NewMap().Text("topic", "trivia:t").Int("q",
+			cid.Pushes[index(cid, "verdict", 1)].Payload = payload.Encode(part.NewMap().Text("topic", "trivia:t").Int("q",
 				2).Bool("correct", true).Bool("alive", true))
 		}, []Kind{VerdictWrong, Unearned}},
 		{"a verdict at odds with itself", func(_, cid, _ *BotRecord, _ *ShowRecord) {
-			cid.Pushes[index(cid, "verdict", 1)].Payload = game.Encode(part.NewMap().Text("topic", "trivia:t").Int("q",
+			cid.Pushes[index(cid, "verdict", 1)].Payload = payload.Encode(part.NewMap().Text("topic", "trivia:t").Int("q",
 				2).Bool("correct", false).Bool("alive", true))
 		}, []Kind{VerdictWrong, VerdictLost}},
 		{"a verdict for one who is out", func(_, _, eve *BotRecord, r *ShowRecord) {
@@ -167,7 +167,7 @@ func TestJudgeShow(t *testing.T) {
 			eve.Pushes = append(eve.Pushes, eve.Pushes[index(eve, "winners", 0)])
 		}, []Kind{StreamDoubled}},
 		{"another text", func(_, _, eve *BotRecord, _ *ShowRecord) {
-			eve.Pushes[index(eve, "result", 0)].Payload = game.Payload(counts(1, 1, 3, 0, 4).Payload())
+			eve.Pushes[index(eve, "result", 0)].Payload = client.Payload(counts(1, 1, 3, 0, 4).Payload())
 		}, []Kind{StreamDiffers}},
 		{"a question without its text", func(_, _, _ *BotRecord, r *ShowRecord) {
 			everywhere(r, "question", 0, part.NewMap().Int("q", 1).Int("of", 2).Text("text",

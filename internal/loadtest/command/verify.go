@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/loadtest/crowd"
 	"gamed/internal/loadtest/report"
 	"gamed/internal/loadtest/report/measure"
@@ -75,8 +74,8 @@ func newVerifyScenario() Scenario {
 		}
 
 		for _, e := range byPlayer[p.Name] {
-			payload := game.Payload(protocol.AppendTaggedJSON(nil, e.Payload))
-			if err := p.Verify(ctx, e.Topic, e.Event, payload, game.Payload(protocol.AppendTaggedJSON(nil, e.Want))); err != nil {
+			payload := client.Payload(protocol.AppendTaggedJSON(nil, e.Payload))
+			if err := p.Verify(ctx, e.Topic, e.Event, payload, client.Payload(protocol.AppendTaggedJSON(nil, e.Want))); err != nil {
 				return err
 			}
 		}

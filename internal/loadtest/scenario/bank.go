@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/bank"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/command"
@@ -223,7 +222,7 @@ func (d *depositor) recordFinalBalance(ctx context.Context) {
 	}
 }
 
-func parseBalance(answer game.Payload, err error) (int64, error) {
+func parseBalance(answer client.Payload, err error) (int64, error) {
 	f := answer.Fields()
 	balance := f.Int("balance")
 	return balance, cmp.Or(err, f.Err())

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/report"
 	"gamed/loadtest"
+	"gamed/protocol/payload"
 )
 
 // Echo sends calls of the size --payload. The game echo answers with the same bytes.
@@ -17,14 +17,14 @@ func Echo() command.Scenario {
 	return command.Scenario{
 		Name: "echo", Short: "Calls of a chosen size: the pure way through the cluster", Players: 200, Stages: "15s:2000",
 		Play: func(ctx context.Context, s Site) (*report.Report, error) {
-			sent := game.Encode(map[string]string{"data": strings.Repeat("x", max(s.Load.Payload, 16))})
+			sent := payload.Encode(map[string]string{"data": strings.Repeat("x", max(s.Load.Payload, 16))})
 			play := func(ctx context.Context, p *loadtest.Player) error { return playEcho(ctx, p, sent) }
 			return loadtest.Scenario{Name: "echo", Play: play}.Run(ctx, s)
 		},
 	}
 }
 
-func playEcho(ctx context.Context, p *loadtest.Player, sent game.Payload) error {
+func playEcho(ctx context.Context, p *loadtest.Player, sent client.Payload) error {
 	if err := p.Login(ctx, client.Options{}); err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/command"
 	"gamed/internal/loadtest/report"
@@ -77,11 +76,11 @@ func replaySession(ctx context.Context, p *loadtest.Player, calls recording.Sess
 		topic := strings.ReplaceAll(c.Topic, "$player", p.Name)
 		expected := protocol.Code(cmp.Or(c.Expect, string(protocol.CodeOK)))
 		if c.Cast {
-			p.Cast(turn, topic, c.Event, game.Payload(payload), expected)
+			p.Cast(turn, topic, c.Event, client.Payload(payload), expected)
 			continue
 		}
 
-		_, err = p.Call(turn, topic, c.Event, game.Payload(payload), expected)
+		_, err = p.Call(turn, topic, c.Event, client.Payload(payload), expected)
 		if err == nil && expected != protocol.CodeOK {
 			reportViolation(p, check.ReplyWrong, "%s %s at %v ms: got ok, want %s", topic, c.Event, c.AtMS, expected)
 		}

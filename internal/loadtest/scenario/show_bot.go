@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/crowd"
@@ -76,7 +75,7 @@ func (b *bot) loginAndJoin(ctx, answering context.Context) {
 		return
 	}
 
-	var p game.Payload
+	var p client.Payload
 	var err error
 	if b.branchTopic, err = b.Branch(ctx, b.topic); err == nil {
 		p, err = b.Join(ctx, b.branchTopic)
@@ -169,7 +168,7 @@ func (b *bot) recordPushWait(nextDue time.Time) {
 
 // showQuestion starts the countdown, or extends it if the question has come before. It returns nil if the question is not open. The caller
 // holds the mutex.
-func (b *bot) showQuestion(ctx context.Context, question game.Payload, at time.Time) *questionScreen {
+func (b *bot) showQuestion(ctx context.Context, question client.Payload, at time.Time) *questionScreen {
 	f := question.Fields()
 	q := int(f.Int("q"))
 	left := time.Duration(f.Int("closes_in_ms")) * time.Millisecond
@@ -210,7 +209,7 @@ func (b *bot) showResult(q int, at time.Time) {
 
 // showState takes over the state that replaces missed pushes, and sends an answer again that a power cut has undone. The caller holds the
 // mutex.
-func (b *bot) showState(ctx context.Context, state game.Payload, at time.Time) {
+func (b *bot) showState(ctx context.Context, state client.Payload, at time.Time) {
 	f := state.Fields()
 	b.isEliminated = !f.Bool("alive")
 	if f.Text("phase") == "over" {
@@ -290,7 +289,7 @@ func (b *bot) sendAnswersWhenDue(ctx context.Context, q int, appeared time.Time,
 // sendAndRecordAnswer sends one answer, which was due at a time, and records the result.
 func (b *bot) sendAndRecordAnswer(ctx context.Context, answer press, due time.Time) {
 	a := check.Answer{Q: answer.question, Choice: answer.choice, Sent: time.Now()}
-	payload := game.Payload(part.NewMap().Int("q", int64(a.Q)).Int("choice", a.Choice).Int("took_ms", answer.took.Milliseconds()).Payload())
+	payload := client.Payload(part.NewMap().Int("q", int64(a.Q)).Int("choice", a.Choice).Int("took_ms", answer.took.Milliseconds()).Payload())
 	p, err := b.Call(ctx, b.branchTopic, "answer", payload)
 	if wait.IsClosed(b.stop) {
 		return // the test was interrupted, which is no error of the cluster

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/loadtest/check"
 	"gamed/internal/loadtest/crowd"
@@ -26,7 +25,7 @@ func TestBotPressesOnlyWhileItsCountdownRuns(t *testing.T) {
 		}
 
 		push := func(event string, closesInMS int64) {
-			payload := game.Encode(part.NewMap().Int("q", 1).Int("closes_in_ms", closesInMS))
+			payload := part.PayloadOf(part.NewMap().Int("q", 1).Int("closes_in_ms", closesInMS))
 			b.handlePush(t.Context(), client.Push{Topic: b.topic, Event: event, Payload: payload})
 		}
 		pressAfter := func(d time.Duration, want bool) {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"gamed/client"
-	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/admin"
 	"gamed/internal/cli"
@@ -25,10 +24,10 @@ type Host struct {
 	Login       client.Options // with Name or Token set
 	Topic       string         // such as "trivia:friday"
 	Show        trivia.Show
-	OnEvent     func(event string, p game.Payload) // called with each event of the show
-	Logf        func(format string, args ...any)   // called with everything else that the user should know
-	MinPlayers  int                                // number of players to wait for before the start
-	WaitTimeout time.Duration                      // how long to wait for them; 0: until ctx ends
+	OnEvent     func(event string, p client.Payload) // called with each event of the show
+	Logf        func(format string, args ...any)     // called with everything else that the user should know
+	MinPlayers  int                                  // number of players to wait for before the start
+	WaitTimeout time.Duration                        // how long to wait for them; 0: until ctx ends
 
 	lastQuestion int64 // the last question that was reported
 }
@@ -36,7 +35,7 @@ type Host struct {
 // showEvent is a message from the client's callbacks to the host's goroutine.
 type showEvent struct {
 	event   string // "": the session was lost, and there is a new one
-	payload game.Payload
+	payload client.Payload
 }
 
 // Run opens and starts the show and follows it to its end. The host does not play: it enters the room only after the first question has
@@ -180,7 +179,7 @@ func (h *Host) openShowAndAwaitPlayers(ctx context.Context) error {
 	return nil
 }
 
-func (h *Host) joinOwnBranch(ctx context.Context, c *client.Client) (game.Payload, error) {
+func (h *Host) joinOwnBranch(ctx context.Context, c *client.Client) (client.Payload, error) {
 	topic, err := c.Branch(ctx, h.Topic)
 	if err != nil {
 		return nil, err
