@@ -87,7 +87,11 @@ func TestTokensAreRenewed(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
 		s, dialer := servePipe(t)
 		n := 0
-		got := dial(t, Options{Dialer: dialer, Tokens: func(context.Context) (string, error) { n++; return fmt.Sprint("token ", min(n, 2)), nil }}, s.addr)
+		tokens := func(context.Context) (string, error) {
+			n++
+			return fmt.Sprint("token ", min(n, 2)), nil
+		}
+		got := dial(t, Options{Dialer: dialer, Tokens: tokens}, s.addr)
 		p := s.accept()
 		if h := p.hello(); h.Token != "token 1" {
 			t.Fatalf("%+v", h)

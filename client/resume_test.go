@@ -106,7 +106,8 @@ func TestLostSessionJoinsAgain(t *testing.T) {
 		lost := make(chan TopicLost, 9)
 		states := make(chan string, 9)
 		down := make(chan error, 9)
-		got := dial(t, Options{Dialer: dialer, OnTopicLost: func(l TopicLost) { lost <- l }, OnPush: func(p Push) { states <- p.Event + " " + p.Topic },
+		got := dial(t, Options{Dialer: dialer, OnTopicLost: func(l TopicLost) { lost <- l },
+			OnPush:       func(p Push) { states <- p.Event + " " + p.Topic },
 			OnDisconnect: func(err error) { down <- err }}, s.addr)
 		p := s.accept()
 		p.welcome("s1", false)

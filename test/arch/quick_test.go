@@ -24,7 +24,7 @@ var integrationCalls = []struct {
 	call   *regexp.Regexp
 	effect string
 }{
-	{call: regexp.MustCompile(`\b(exec\.Command\w*|os\.StartProcess|testscript\.Run|subprocess\.(Serve|Start))\(`), effect: "starts a process"},
+	{call: regexp.MustCompile(`\b(exec\.Command\w*|os\.StartProcess|testscript\.Run|subprocess\.\w+)\(`), effect: "starts a process"},
 	{call: regexp.MustCompile(`\b(testkit\.Serve|StartNodes|StartPostgres|tier\.RequireProgram|demoing)\(`), effect: "starts a process"},
 	{call: regexp.MustCompile(`\b(testkit\.Gamed|cluster\.Build|packages\.Load)\(`), effect: "calls the compiler"},
 	{call: regexp.MustCompile(`\b(gamed|node)\.New\(`), effect: "runs a node in real time"},
