@@ -64,11 +64,11 @@ type Kind[P Part] interface {
 	New() P
 }
 
-// The kinds of the two parts.
-type (
-	PlayerKind = Kind[Player]
-	RoomKind   = Kind[Room]
-)
+// PlayerKind is a kind of player part.
+type PlayerKind = Kind[Player]
+
+// RoomKind is a kind of room part.
+type RoomKind = Kind[Room]
 
 // NewKind returns a kind whose parts come from create.
 func NewKind[P Part](caps Capabilities, create func() P) Kind[P] {
