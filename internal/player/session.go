@@ -13,6 +13,7 @@ import (
 	"gamed/internal/part"
 	"gamed/internal/replica"
 	"gamed/internal/retry"
+	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/protocol"
 )
@@ -398,7 +399,7 @@ func (p *Entity) notifyPartsOfSession(w *shard.Worker, isOnline bool) {
 // findSessionTopics returns the topics whose player parts watch the session, sorted.
 func findSessionTopics(games map[string]*part.Game) []string {
 	topics := []string{}
-	for name, g := range games {
+	for name, g := range sched.Range(games) {
 		if g.TopicExists("") && g.PlayerCapabilities("").WatchesSession {
 			topics = append(topics, name+":")
 		}
