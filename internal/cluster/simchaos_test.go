@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/simnet"
 	"gamed/internal/testkit/tier"
 )
 
@@ -29,11 +30,11 @@ func (c *chaos) step() string {
 	j := c.some(5)
 	switch c.some(10) {
 	case 0:
-		what := []simCut{cutPackets, cutStreams, cutAll}[c.some(3)]
+		what := []simnet.Traffic{simnet.Packets, simnet.Streams, simnet.All}[c.some(3)]
 		c.oneWay([]int{i}, []int{j}, what)
 		return fmt.Sprintf("cut %d from %d to %d", what, i+1, j+1)
 	case 1:
-		c.part([]int{i}, []int{j}, cutAll)
+		c.part([]int{i}, []int{j}, simnet.All)
 		return fmt.Sprintf("cut %d and %d", i+1, j+1)
 	case 2:
 		a := []int{}
@@ -45,14 +46,14 @@ func (c *chaos) step() string {
 				b = append(b, k)
 			}
 		}
-		c.part(a, b, cutAll)
+		c.part(a, b, simnet.All)
 		return fmt.Sprintf("split %v %v", a, b)
 	case 3, 4:
 		c.calm()
 		return "heal"
 	case 5:
-		c.net.become(weather{delay: c.span(20 * time.Millisecond), jitter: 1 + c.span(100*time.Millisecond), loss: c.chance.Float64() / 4,
-			double: c.chance.Float64() / 10, late: c.chance.Float64() / 5})
+		c.net.SetWeather(simnet.Weather{Delay: c.span(20 * time.Millisecond), Jitter: 1 + c.span(100*time.Millisecond),
+			Loss: c.chance.Float64() / 4, Double: c.chance.Float64() / 10, Late: c.chance.Float64() / 5})
 		return "bad weather"
 	case 6, 7:
 		if n := c.nodes[i]; n == nil || n.over() {
@@ -70,7 +71,7 @@ func (c *chaos) step() string {
 		return fmt.Sprintf("fell %d", i+1)
 	}
 
-	c.net.sever(hostOf(i), hostOf(j))
+	c.net.Sever(hostOf(i), hostOf(j))
 	return fmt.Sprintf("reset %d and %d", i+1, j+1)
 }
 
@@ -78,7 +79,7 @@ func (c *chaos) step() string {
 func (c *chaos) calm() {
 	all := []int{0, 1, 2, 3, 4}
 	c.part(all, all, 0)
-	c.net.become(weather{delay: time.Millisecond, jitter: time.Millisecond})
+	c.net.SetWeather(simnet.Weather{Delay: time.Millisecond, Jitter: time.Millisecond})
 }
 
 // Soon after the last fault there must be one table that contains all running nodes. Terms may only have grown. Under quorum, two nodes
@@ -93,7 +94,7 @@ func TestSimChaos(t *testing.T) {
 		for seed := tier.FirstSeed(); seed < tier.FirstSeed()+seeds; seed++ {
 			t.Run(fmt.Sprintf("%s %d", policy, seed), func(t *testing.T) {
 				simulate(t, func(w *world) {
-					w.net.seed = seed
+					w.seed = seed
 					c := &chaos{world: w, chance: rand.New(rand.NewPCG(seed, 2)), change: playsOn, least: 1}
 					if policy == Quorum {
 						c.change = quorate

@@ -13,13 +13,14 @@ import (
 	"time"
 
 	"gamed/internal/shard"
+	"gamed/internal/testkit/simnet"
 )
 
 // oneWay cuts the traffic from some nodes to others, given by their numbers. With 0 it ends the cut.
-func (w *world) oneWay(from, to []int, what simCut) {
+func (w *world) oneWay(from, to []int, what simnet.Traffic) {
 	for _, i := range from {
 		for _, j := range to {
-			w.net.cut(hostOf(i), hostOf(j), what)
+			w.net.Cut(hostOf(i), hostOf(j), what)
 		}
 	}
 }
@@ -51,7 +52,7 @@ func (w *world) checkFlapping(since time.Time) {
 		which := uint16(0)
 		for p, at := range times {
 			if len(at) > all {
-				w.t.Errorf("seed %d: %s: partition %d moved %d times in %v", w.net.seed, n.self, p, len(at), time.Since(since))
+				w.t.Errorf("seed %d: %s: partition %d moved %d times in %v", w.seed, n.self, p, len(at), time.Since(since))
 				return
 			}
 			for i := range at {
@@ -68,7 +69,7 @@ func (w *world) checkFlapping(since time.Time) {
 
 		w.t.Logf("%s: at most %d moves a minute", n.self, most)
 		if most > 10 {
-			w.t.Errorf("seed %d: %s: partition %d moved %d times in a minute", w.net.seed, n.self, which, most)
+			w.t.Errorf("seed %d: %s: partition %d moved %d times in a minute", w.seed, n.self, which, most)
 		}
 	}
 }
@@ -78,22 +79,22 @@ func (w *world) checkFlapping(since time.Time) {
 func TestSimLinkFails(t *testing.T) {
 	all := []int{0, 1, 2, 3, 4}
 	for name, c := range map[string]struct {
-		cut   func(*world, simCut) // 0 ends the cut
-		what  simCut
+		cut   func(*world, simnet.Traffic) // 0 ends the cut
+		what  simnet.Traffic
 		found bool // the link between 1 and 3 takes a detour
 	}{
-		"one way":            {func(w *world, c simCut) { w.oneWay([]int{1}, []int{3}, c) }, cutAll, true},
-		"the other way":      {func(w *world, c simCut) { w.oneWay([]int{3}, []int{1}, c) }, cutAll, true},
-		"both ways":          {func(w *world, c simCut) { w.part([]int{1}, []int{3}, c) }, cutAll, true},
-		"the leader's":       {func(w *world, c simCut) { w.part([]int{0, 1}, []int{3}, c) }, cutAll, true},
-		"one bridge":         {func(w *world, c simCut) { w.part([]int{0, 1}, []int{3, 4}, c) }, cutAll, true},
-		"a link's TCP":       {func(w *world, c simCut) { w.part([]int{1}, []int{3}, c) }, cutStreams, true},
-		"a link's TCP, once": {func(w *world, c simCut) { w.oneWay([]int{1}, []int{3}, c) }, cutStreams, true},
-		"a link's UDP":       {func(w *world, c simCut) { w.part([]int{1}, []int{3}, c) }, cutPackets, false},
-		"a node's UDP":       {func(w *world, c simCut) { w.part([]int{1}, []int{0, 2, 3, 4}, c) }, cutPackets, false},
-		"a node's UDP, in":   {func(w *world, c simCut) { w.oneWay([]int{0, 2, 3, 4}, []int{1}, c) }, cutPackets, false},
-		"a node's UDP, out":  {func(w *world, c simCut) { w.oneWay([]int{1}, []int{0, 2, 3, 4}, c) }, cutPackets, false},
-		"all UDP":            {func(w *world, c simCut) { w.part(all, all, c) }, cutPackets, false},
+		"one way":            {func(w *world, c simnet.Traffic) { w.oneWay([]int{1}, []int{3}, c) }, simnet.All, true},
+		"the other way":      {func(w *world, c simnet.Traffic) { w.oneWay([]int{3}, []int{1}, c) }, simnet.All, true},
+		"both ways":          {func(w *world, c simnet.Traffic) { w.part([]int{1}, []int{3}, c) }, simnet.All, true},
+		"the leader's":       {func(w *world, c simnet.Traffic) { w.part([]int{0, 1}, []int{3}, c) }, simnet.All, true},
+		"one bridge":         {func(w *world, c simnet.Traffic) { w.part([]int{0, 1}, []int{3, 4}, c) }, simnet.All, true},
+		"a link's TCP":       {func(w *world, c simnet.Traffic) { w.part([]int{1}, []int{3}, c) }, simnet.Streams, true},
+		"a link's TCP, once": {func(w *world, c simnet.Traffic) { w.oneWay([]int{1}, []int{3}, c) }, simnet.Streams, true},
+		"a link's UDP":       {func(w *world, c simnet.Traffic) { w.part([]int{1}, []int{3}, c) }, simnet.Packets, false},
+		"a node's UDP":       {func(w *world, c simnet.Traffic) { w.part([]int{1}, []int{0, 2, 3, 4}, c) }, simnet.Packets, false},
+		"a node's UDP, in":   {func(w *world, c simnet.Traffic) { w.oneWay([]int{0, 2, 3, 4}, []int{1}, c) }, simnet.Packets, false},
+		"a node's UDP, out":  {func(w *world, c simnet.Traffic) { w.oneWay([]int{1}, []int{0, 2, 3, 4}, c) }, simnet.Packets, false},
+		"all UDP":            {func(w *world, c simnet.Traffic) { w.part(all, all, c) }, simnet.Packets, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
@@ -131,7 +132,7 @@ func TestSimDeathBehindADetour(t *testing.T) {
 	for limit, end := range map[time.Duration]func(*world, int){time.Second: (*world).kill, 3500 * time.Millisecond: (*world).fell} {
 		simulate(t, func(w *world) {
 			w.form(4, func(o *Options) { o.Expect = 4 })
-			w.part([]int{0}, []int{1}, cutAll)
+			w.part([]int{0}, []int{1}, simnet.All)
 			w.within(5*time.Second, "detour", func() bool { return w.nodes[0].via(w.nodes[1]) != "" })
 			end(w, 1)
 			t.Log(w.within(limit, "table of the rest", w.whole))
@@ -166,8 +167,9 @@ func TestSimABrokenDetourIsNoDeath(t *testing.T) {
 		b := w.nodes[1]
 		began := time.Now()
 		on.Store(true)
-		w.net.become(weather{delay: 4 * time.Millisecond, jitter: time.Millisecond}) // a detour takes longer than the table after a crash
-		w.net.sever(hostOf(0), hostOf(1))
+		// A detour takes longer than the table after a crash.
+		w.net.SetWeather(simnet.Weather{Delay: 4 * time.Millisecond, Jitter: time.Millisecond})
+		w.net.Sever(hostOf(0), hostOf(1))
 		time.Sleep(time.Second)
 
 		for range 2 {
@@ -200,7 +202,7 @@ func TestSimResets(t *testing.T) {
 		for range 20 {
 			for i := range 5 {
 				for j := range i {
-					w.net.sever(hostOf(i), hostOf(j))
+					w.net.Sever(hostOf(i), hostOf(j))
 				}
 			}
 			w.within(time.Second, "full mesh", w.whole)
@@ -222,18 +224,18 @@ func TestSimResets(t *testing.T) {
 func TestSimNodeCutOff(t *testing.T) {
 	others := []int{0, 1, 3, 4}
 	for name, c := range map[string]struct {
-		cut  func(*world, simCut)
-		what simCut
+		cut  func(*world, simnet.Traffic)
+		what simnet.Traffic
 	}{
-		"deaf":        {func(w *world, c simCut) { w.oneWay(others, []int{2}, c) }, cutAll},
-		"mute":        {func(w *world, c simCut) { w.oneWay([]int{2}, others, c) }, cutAll},
-		"cut off":     {func(w *world, c simCut) { w.part([]int{2}, others, c) }, cutAll},
-		"without TCP": {func(w *world, c simCut) { w.part([]int{2}, others, c) }, cutStreams},
-		"TCP one way": {func(w *world, c simCut) { w.oneWay([]int{2}, others, c) }, cutStreams},
-		"but for UDP in": {func(w *world, c simCut) {
+		"deaf":        {func(w *world, c simnet.Traffic) { w.oneWay(others, []int{2}, c) }, simnet.All},
+		"mute":        {func(w *world, c simnet.Traffic) { w.oneWay([]int{2}, others, c) }, simnet.All},
+		"cut off":     {func(w *world, c simnet.Traffic) { w.part([]int{2}, others, c) }, simnet.All},
+		"without TCP": {func(w *world, c simnet.Traffic) { w.part([]int{2}, others, c) }, simnet.Streams},
+		"TCP one way": {func(w *world, c simnet.Traffic) { w.oneWay([]int{2}, others, c) }, simnet.Streams},
+		"but for UDP in": {func(w *world, c simnet.Traffic) {
 			w.part([]int{2}, others, c)
-			w.oneWay(others, []int{2}, c&cutStreams)
-		}, cutAll},
+			w.oneWay(others, []int{2}, c&simnet.Streams)
+		}, simnet.All},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
@@ -320,7 +322,7 @@ func (w *world) checkLeases() {
 				oa, _ := ta.OwnerOf(p)
 				ob, _ := tb.OwnerOf(p)
 				if oa == a.self && ob == b.self {
-					w.t.Errorf("seed %d, %v: partition %d is served by %s (term %d of %s) and %s (term %d of %s)", w.net.seed, time.Since(w.began), p,
+					w.t.Errorf("seed %d, %v: partition %d is served by %s (term %d of %s) and %s (term %d of %s)", w.seed, time.Since(w.began), p,
 						a.self, ta.Term, ta.Cluster, b.self, tb.Term, tb.Cluster)
 					return
 				}
@@ -370,7 +372,7 @@ func (w *world) split(policy string, length time.Duration, few []int) {
 		}
 	}
 
-	w.part(many, few, cutAll)
+	w.part(many, few, simnet.All)
 	if length > 10*time.Second {
 		t.Logf("majority's table after %v", w.within(5*time.Second, "the majority's table", func() bool { return oneTable(majority...) }))
 		if policy == Available {
@@ -403,9 +405,9 @@ func TestSimFlapping(t *testing.T) {
 				w.form(5, nil)
 				time.Sleep(20 * time.Second)
 				began := time.Now()
-				chance := rand.New(rand.NewPCG(w.net.seed, 1))
+				chance := rand.New(rand.NewPCG(w.seed, 1))
 				for time.Since(began) < min(quietTime(40*time.Second), time.Hour) {
-					w.part([]int{2}, c.others, cutAll)
+					w.part([]int{2}, c.others, simnet.All)
 					time.Sleep(time.Duration(chance.Int64N(int64(6 * time.Second))))
 					w.part([]int{2}, c.others, 0)
 					time.Sleep(time.Duration(chance.Int64N(int64(6 * time.Second))))
@@ -432,7 +434,7 @@ func TestSimFlapping(t *testing.T) {
 func TestSimSuspendedMachine(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.form(3, nil)
-		w.part([]int{0}, []int{1, 2}, cutAll)
+		w.part([]int{0}, []int{1, 2}, simnet.All)
 		synctest.Wait()
 		lease := w.live()[0].Lease()
 		lease.skew.Add(-int64(time.Minute))

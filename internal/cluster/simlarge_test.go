@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/simnet"
 	"gamed/internal/testkit/tier"
 )
 
@@ -45,7 +46,7 @@ func TestSimLarge(t *testing.T) {
 		}
 
 		table := w.nodes[0].Table()
-		w.part([]int{0}, []int{last}, cutAll)
+		w.part([]int{0}, []int{last}, simnet.All)
 		time.Sleep(5 * time.Second)
 		if !w.whole() || w.nodes[0].Table() != table {
 			t.Fatalf("after one dead link: %s", w.state())

@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/cluster/mesh"
 	"gamed/internal/envelope"
+	"gamed/internal/testkit/simnet"
 )
 
 // quietTime returns how long nothing may happen. With GAMED_MINUTES=24 that is 24 hours.
@@ -20,15 +21,15 @@ func quietTime(short time.Duration) time.Duration {
 
 // Up to a tenth of all packets are lost, delayed, doubled and reordered. No node may leave, and no owner may change.
 func TestSimLoss(t *testing.T) {
-	for name, rain := range map[string]weather{
-		"none": {delay: time.Millisecond, jitter: time.Millisecond},
-		"5 %":  {delay: 5 * time.Millisecond, jitter: 20 * time.Millisecond, loss: 0.05, double: 0.02, late: 0.05},
-		"10 %": {delay: 20 * time.Millisecond, jitter: 20 * time.Millisecond, loss: 0.1, double: 0.05, late: 0.1},
+	for name, rain := range map[string]simnet.Weather{
+		"none": {Delay: time.Millisecond, Jitter: time.Millisecond},
+		"5 %":  {Delay: 5 * time.Millisecond, Jitter: 20 * time.Millisecond, Loss: 0.05, Double: 0.02, Late: 0.05},
+		"10 %": {Delay: 20 * time.Millisecond, Jitter: 20 * time.Millisecond, Loss: 0.1, Double: 0.05, Late: 0.1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
 				w.form(5, nil)
-				w.net.become(rain)
+				w.net.SetWeather(rain)
 				began := time.Now()
 				time.Sleep(quietTime(30 * time.Second))
 
@@ -44,11 +45,11 @@ func TestSimLoss(t *testing.T) {
 					downs += len(n.eventsOf(began, EventLinkDown))
 				}
 
-				if rain.loss == 0 && downs > 0 {
+				if rain.Loss == 0 && downs > 0 {
 					t.Errorf("%d links down in fine weather", downs)
 				}
 
-				t.Logf("%v: %d packets and segments lost, %d ends of links", time.Since(began), w.net.losses(), downs)
+				t.Logf("%v: %d packets and segments lost, %d ends of links", time.Since(began), w.net.Losses(), downs)
 				w.within(5*time.Second, "full mesh", w.whole)
 			})
 		})
@@ -106,9 +107,9 @@ func TestSimHeavyLoss(t *testing.T) {
 		w.form(5, nil)
 		stop := w.talk()
 		began := time.Now()
-		w.net.become(weather{delay: 10 * time.Millisecond, jitter: 100 * time.Millisecond, loss: 0.3, double: 0.1, late: 0.2})
+		w.net.SetWeather(simnet.Weather{Delay: 10 * time.Millisecond, Jitter: 100 * time.Millisecond, Loss: 0.3, Double: 0.1, Late: 0.2})
 		time.Sleep(min(quietTime(2*time.Minute), time.Hour))
-		w.net.become(weather{delay: time.Millisecond, jitter: time.Millisecond})
+		w.net.SetWeather(simnet.Weather{Delay: time.Millisecond, Jitter: time.Millisecond})
 		t.Logf("one table %v after the storm", w.within(15*time.Second, "one table", w.whole))
 		stop()
 		w.within(20*time.Second, "partitions in place", w.placed)

@@ -230,7 +230,7 @@ func TestSimInventedTwins(t *testing.T) {
 		for i := range 20 {
 			claims.Node = shard.NodeID{Name: "gamed-3", Boot: uint64(100 + i)}
 			claims.Mesh = fmt.Sprintf("10.0.9.%d:7301", i) // no host answers there, not even to refuse
-			w.net.crash(netip.MustParseAddr(fmt.Sprintf("10.0.9.%d", i)))
+			w.net.Crash(netip.MustParseAddr(fmt.Sprintf("10.0.9.%d", i)))
 			w.claim(8, w.gossip(8), claims, func() {
 				if i == 19 {
 					w.start(2, 3, ca.secured)

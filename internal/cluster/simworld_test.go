@@ -19,6 +19,7 @@ import (
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
+	"gamed/internal/testkit/simnet"
 	"gamed/internal/testkit/tier"
 )
 
@@ -38,7 +39,8 @@ func simHours() float64 { return tier.SoakTime().Minutes() }
 // exactly, because memberlist and the scheduler make random choices of their own. So tests check bounds, not exact values.
 type world struct {
 	t     *testing.T
-	net   *simNet
+	net   *simnet.Network
+	seed  uint64
 	all   []*simNode
 	began time.Time
 	boots uint64
@@ -81,7 +83,8 @@ func simulate(t *testing.T, test func(*world)) {
 
 	tier.InFakeTime(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2026, time.July, 1, 0, 0, 0, 0, time.UTC))) // bubbles begin in the year 2000
-		w := &world{t: t, net: newSimNet(tier.FirstSeed()), began: time.Now()}
+		w := &world{t: t, net: simnet.New(tier.FirstSeed()), seed: tier.FirstSeed(), began: time.Now()}
+		w.net.SetWeather(simnet.Weather{Delay: time.Millisecond, Jitter: time.Millisecond})
 		defer w.close()
 		test(w)
 	})
@@ -101,7 +104,7 @@ func (w *world) close() {
 		return
 	}
 
-	w.t.Logf("%s (chances of the scheduler are not replayed)", tier.Replay(w.t, w.net.seed))
+	w.t.Logf("%s (chances of the scheduler are not replayed)", tier.Replay(w.t, w.seed))
 	for _, s := range w.story {
 		w.t.Log(s)
 	}
@@ -131,7 +134,7 @@ func (w *world) start(i, count int, change func(*Options)) *simNode {
 func (w *world) startOn(host netip.Addr, i, count int, change func(*Options)) *simNode {
 	w.t.Helper()
 	n := &simNode{host: &simHost{w.net, host}, done: make(chan struct{}), got: map[string][]uint64{}}
-	w.net.boot(host)
+	w.net.Boot(host)
 	w.boots++
 
 	o := Options{Name: fmt.Sprintf("gamed-%d", i+1), Cluster: "sim", Boot: w.boots * 0x9e3779b97f4a7c15, Version: "v1", network: n.host,
@@ -262,7 +265,7 @@ func (w *world) within(limit time.Duration, what string, ok func() bool) time.Du
 	began := time.Now()
 	for !ok() {
 		if time.Since(began) > limit {
-			w.t.Fatalf("seed %d, %v: no %s within %v: %s", w.net.seed, time.Since(w.began), what, limit, w.state())
+			w.t.Fatalf("seed %d, %v: no %s within %v: %s", w.seed, time.Since(w.began), what, limit, w.state())
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -354,11 +357,11 @@ func (w *world) placed() bool {
 }
 
 // part cuts the network between two groups of nodes, given by their numbers. If what is 0, it ends the cut.
-func (w *world) part(a, b []int, what simCut) {
+func (w *world) part(a, b []int, what simnet.Traffic) {
 	for _, i := range a {
 		for _, j := range b {
-			w.net.cut(hostOf(i), hostOf(j), what)
-			w.net.cut(hostOf(j), hostOf(i), what)
+			w.net.Cut(hostOf(i), hostOf(j), what)
+			w.net.Cut(hostOf(j), hostOf(i), what)
 		}
 	}
 }
@@ -373,7 +376,7 @@ func (w *world) kill(i int) {
 
 // fell cuts the power of a node.
 func (w *world) fell(i int) {
-	w.net.crash(w.nodes[i].host.addr)
+	w.net.Crash(w.nodes[i].host.addr)
 	w.kill(i)
 }
 
@@ -401,7 +404,7 @@ func (w *world) checkOrder() {
 		tables := n.tablesSince(w.began)
 		for i, t := range tables {
 			if i > 0 && t.Cluster == tables[i-1].Cluster && t.Term < tables[i-1].Term {
-				w.t.Errorf("seed %d: %s: term %d after term %d", w.net.seed, n.self, t.Term, tables[i-1].Term)
+				w.t.Errorf("seed %d: %s: term %d after term %d", w.seed, n.self, t.Term, tables[i-1].Term)
 			}
 			if t.IsCutOff {
 				continue
@@ -409,7 +412,7 @@ func (w *world) checkOrder() {
 			first := cmp.Or(seen[t.Hash()], t.Table)
 			seen[t.Hash()] = first
 			if first.Owner != t.Owner || !slices.Equal(first.Members, t.Members) {
-				w.t.Errorf("seed %d: %s has another table %d", w.net.seed, n.self, t.Term)
+				w.t.Errorf("seed %d: %s has another table %d", w.seed, n.self, t.Term)
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 var families = map[string]int{
 	"internal/config/textfile":    -1,
 	"internal/testkit/port":       -1,
+	"internal/testkit/simnet":     -1,
 	"internal/testkit/tier":       -1,
 	"internal/sched":              -9,
 	"internal/retry":              -3,

@@ -6,16 +6,17 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/testkit/simnet"
 	"gamed/internal/testkit/tier"
 )
 
 // triangle runs a test with three linked nodes that use TLS. Each node believes that the others reach every node.
-func triangle(t *testing.T, test func(t *testing.T, s *simNet, a, b, c *node)) {
+func triangle(t *testing.T, test func(t *testing.T, s *simnet.Network, a, b, c *node)) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		s := newSimNet(t)
+		s := simnet.New(tier.FirstSeed())
 		ca := newAuthority(t)
 		set := func(o *Options) {
-			s.use(o)
+			onNetwork(t, s)(o)
 			o.TLS, o.HasDirectLink = ca.config(o.Self.Name), func([]byte, NodeID) bool { return true }
 		}
 		a := start(t, id("a", 1), set)
@@ -40,8 +41,8 @@ func checkRoute(t *testing.T, a, b *node, via string) {
 }
 
 func TestDetourAndBack(t *testing.T) {
-	triangle(t, func(t *testing.T, s *simNet, a, b, c *node) {
-		s.lose("a", "b", true)
+	triangle(t, func(t *testing.T, s *simnet.Network, a, b, c *node) {
+		s.Cut(hostOf("a"), hostOf("b"), simnet.All)
 		time.Sleep(3 * time.Second)
 		checkRoute(t, a, b, "c")
 		link := a.Link(b.self())
@@ -55,7 +56,7 @@ func TestDetourAndBack(t *testing.T) {
 			t.Errorf("%v tunnels; b got %v, c got %v; links: %v", tunnels, b.messages(), c.messages(), a.history())
 		}
 
-		s.lose("a", "b", false)
+		s.Cut(hostOf("a"), hostOf("b"), 0)
 		time.Sleep(6 * time.Second)
 		checkRoute(t, a, b, "")
 		if tunnels, _ := c.metric("tunnels"); tunnels != 0 || a.Link(b.self()) == link {
@@ -65,9 +66,9 @@ func TestDetourAndBack(t *testing.T) {
 }
 
 func TestALinkThatFlapsStaysOnItsDetour(t *testing.T) {
-	triangle(t, func(t *testing.T, s *simNet, a, b, _ *node) {
+	triangle(t, func(t *testing.T, s *simnet.Network, a, b, _ *node) {
 		for i := range 30 {
-			s.lose("a", "b", i%2 == 0)
+			s.Cut(hostOf("a"), hostOf("b"), []simnet.Traffic{simnet.All, 0}[i%2])
 			time.Sleep(10 * time.Second)
 		}
 		checkRoute(t, a, b, "c")
@@ -78,7 +79,7 @@ func TestALinkThatFlapsStaysOnItsDetour(t *testing.T) {
 }
 
 func TestTunnelsAreBoundedAndForNeighbours(t *testing.T) {
-	triangle(t, func(t *testing.T, _ *simNet, a, b, c *node) {
+	triangle(t, func(t *testing.T, _ *simnet.Network, a, b, c *node) {
 		refused := func(what string, to NodeID) {
 			_, err := a.openConn(t.Context(), to, route{c.addr, c.self(), time.Second})
 			if no := new(RefusedError); !errors.As(err, &no) || no.Reason != RefusedNoRoute {

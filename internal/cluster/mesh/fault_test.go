@@ -1,7 +1,10 @@
 package mesh
 
 import (
+	"context"
 	"io"
+	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -11,15 +14,35 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/testkit/simnet"
 	"gamed/internal/testkit/tier"
 )
 
+// hostOf returns the simulated host of a node whose name is one letter.
+func hostOf(name string) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, name[0]}) }
+
+func addrOf(name string) string { return netip.AddrPortFrom(hostOf(name), 7301).String() }
+
+// onNetwork makes a mesh listen and dial on a simulated network.
+func onNetwork(t *testing.T, network *simnet.Network) func(*Options) {
+	return func(o *Options) {
+		listener, err := network.Listen(addrOf(o.Self.Name))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		host := hostOf(o.Self.Name)
+		o.Listen = listener
+		o.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, host, addr) }
+	}
+}
+
 // bubble runs two meshes, a and z, that are linked over a simulated network.
-func bubble(t *testing.T, set func(*Options), test func(t *testing.T, net *simNet, a, z *node)) {
+func bubble(t *testing.T, set func(*Options), test func(t *testing.T, network *simnet.Network, a, z *node)) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		net := newSimNet(t)
+		network := simnet.New(tier.FirstSeed())
 		with := func(o *Options) {
-			net.use(o)
+			onNetwork(t, network)(o)
 			if set != nil {
 				set(o)
 			}
@@ -31,7 +54,7 @@ func bubble(t *testing.T, set func(*Options), test func(t *testing.T, net *simNe
 		if !a.up(z.self()) || !z.up(a.self()) {
 			t.Fatalf("not linked: %v %v\n%s\n%s", a.history(), z.history(), a.logged(), z.logged())
 		}
-		test(t, net, a, z)
+		test(t, network, a, z)
 	})
 }
 
@@ -52,10 +75,10 @@ func TestSilenceIsFound(t *testing.T) {
 		"one way": {{"a", "z"}}, "the other way": {{"z", "a"}}, "both ways": {{"a", "z"}, {"z", "a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, nil, func(t *testing.T, net *simNet, a, z *node) {
+			bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
 				began := time.Now()
 				for _, c := range cut {
-					net.lose(c[0], c[1], true)
+					network.Cut(hostOf(c[0]), hostOf(c[1]), simnet.All)
 				}
 
 				time.Sleep(10 * time.Second)
@@ -69,7 +92,7 @@ func TestSilenceIsFound(t *testing.T) {
 				}
 
 				for _, c := range cut {
-					net.lose(c[0], c[1], false)
+					network.Cut(hostOf(c[0]), hostOf(c[1]), 0)
 				}
 
 				time.Sleep(5 * time.Second)
@@ -89,12 +112,10 @@ func (n *node) other(a, b *node) *node {
 }
 
 func TestShortSilenceIsNot(t *testing.T) {
-	bubble(t, nil, func(t *testing.T, net *simNet, a, z *node) {
+	bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
 		for range 20 {
-			net.held.Store(true)
-			time.Sleep(time.Second)
-			net.held.Store(false)
-			time.Sleep(time.Second)
+			network.Stall(time.Second)
+			time.Sleep(2 * time.Second)
 		}
 		if h := slices.Concat(a.history(), z.history()); len(h) != 2 {
 			t.Errorf("links that stall for a second at a time: %v", h)
@@ -103,7 +124,7 @@ func TestShortSilenceIsNot(t *testing.T) {
 }
 
 func TestAnHourOfQuiet(t *testing.T) {
-	bubble(t, nil, func(t *testing.T, _ *simNet, a, z *node) {
+	bubble(t, nil, func(t *testing.T, _ *simnet.Network, a, z *node) {
 		time.Sleep(time.Hour)
 		if h := slices.Concat(a.history(), z.history()); len(h) != 2 {
 			t.Errorf("links moved: %v", h)
@@ -123,7 +144,7 @@ func TestSlowCallbackIsNotSilence(t *testing.T) {
 		}
 	}
 
-	bubble(t, slow, func(t *testing.T, _ *simNet, a, z *node) {
+	bubble(t, slow, func(t *testing.T, _ *simnet.Network, a, z *node) {
 		for i := range 20 {
 			if err := a.Send(z.self(), text(uint64(i+1), "x")); err != nil {
 				t.Fatal(err)
@@ -143,10 +164,8 @@ func TestSlowCallbackIsNotSilence(t *testing.T) {
 // TestDataDoesNotDelayControl sends 8 MiB through a data lane of 1 MiB/s. That must not delay heartbeats and the control lane. The link
 // must stay up, although the data lane's own pings wait for seconds.
 func TestDataDoesNotDelayControl(t *testing.T) {
-	bubble(t, nil, func(t *testing.T, net *simNet, a, z *node) {
-		net.mu.Lock()
-		net.rate["a"] = 1 << 20
-		net.mu.Unlock()
+	bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
+		network.Throttle(hostOf("a"), hostOf("z"), 1<<20)
 
 		chunk := strings.Repeat("x", 64<<10)
 		sent := 0
@@ -202,10 +221,15 @@ func TestDataDoesNotDelayControl(t *testing.T) {
 
 func TestDialBackoff(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		net := newSimNet(t)
-		var refused atomic.Int64
+		network := simnet.New(tier.FirstSeed())
+		var dialed, refused atomic.Int64
 		a := start(t, id("a", 1), func(o *Options) {
-			net.use(o)
+			onNetwork(t, network)(o)
+			dial := o.Dial
+			o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				dialed.Add(1)
+				return dial(ctx, addr)
+			}
 			o.OnDialError = func(_ NodeID, r bool, err error) {
 				if r {
 					refused.Add(1)
@@ -213,11 +237,9 @@ func TestDialBackoff(t *testing.T) {
 			}
 		})
 
-		a.SetPeers([]Peer{{id("z", 2), "z"}})
+		a.SetPeers([]Peer{{id("z", 2), addrOf("z")}})
 		time.Sleep(time.Minute)
-		net.mu.Lock()
-		dials := net.dials["a"]
-		net.mu.Unlock()
+		dials := int(dialed.Load())
 
 		if dials < 30 || dials > 70 {
 			t.Errorf("%d dials in a minute, want about one each 1 to 2 s", dials)
@@ -229,7 +251,7 @@ func TestDialBackoff(t *testing.T) {
 			t.Errorf("told %d times that the dial failed", n)
 		}
 
-		z := start(t, id("z", 2), net.use)
+		z := start(t, id("z", 2), onNetwork(t, network))
 		time.Sleep(3 * time.Second)
 		if !a.up(z.self()) {
 			t.Errorf("not linked to a peer that came: %s", a.logged())
@@ -237,17 +259,29 @@ func TestDialBackoff(t *testing.T) {
 	})
 }
 
+// failingListener has run out of file descriptors for its first calls.
+type failingListener struct {
+	net.Listener
+	failures int
+}
+
+func (l *failingListener) Accept() (net.Conn, error) {
+	if l.failures > 0 {
+		l.failures--
+		return nil, syscall.EMFILE
+	}
+	return l.Listener.Accept()
+}
+
 func TestAcceptSurvivesErrors(t *testing.T) {
 	tier.InFakeTime(t, func(t *testing.T) {
-		net := newSimNet(t)
+		network := simnet.New(tier.FirstSeed())
 		a := start(t, id("a", 1), func(o *Options) {
-			net.use(o)
-			for range 8 {
-				net.listeners["a"].errs <- syscall.EMFILE
-			}
+			onNetwork(t, network)(o)
+			o.Listen = &failingListener{Listener: o.Listen, failures: 8}
 		})
 
-		z := start(t, id("z", 2), net.use)
+		z := start(t, id("z", 2), onNetwork(t, network))
 		z.SetPeers([]Peer{a.peerOf()})
 		time.Sleep(10 * time.Second)
 		if !a.up(z.self()) {
@@ -260,9 +294,9 @@ func TestAcceptSurvivesErrors(t *testing.T) {
 }
 
 func TestHalfALink(t *testing.T) {
-	bubble(t, nil, func(t *testing.T, net *simNet, a, z *node) {
+	bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
 		// A node sends a hello on the control lane and never opens the data lane. It must not block the link for ever.
-		c, err := net.dial(t.Context(), "m", "z")
+		c, err := network.Dial(t.Context(), hostOf("m"), addrOf("z"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -288,11 +322,11 @@ func TestHalfALink(t *testing.T) {
 
 // TestDeafPeer: a peer sends heartbeats but never answers ours. It does not hear us, so the link must end.
 func TestDeafPeer(t *testing.T) {
-	bubble(t, nil, func(t *testing.T, net *simNet, a, z *node) {
+	bubble(t, nil, func(t *testing.T, network *simnet.Network, a, z *node) {
 		began := time.Now()
 		var conns [laneCount]io.Writer
 		for _, lane := range []Lane{Control, Data} {
-			c, err := net.dial(t.Context(), "m", "z")
+			c, err := network.Dial(t.Context(), hostOf("m"), addrOf("z"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -345,7 +379,7 @@ func TestOldLinkEndsFirst(t *testing.T) {
 		}
 	}
 
-	bubble(t, slow, func(t *testing.T, _ *simNet, a, z *node) {
+	bubble(t, slow, func(t *testing.T, _ *simnet.Network, a, z *node) {
 		if err := a.Send(z.self(), text(1, "x")); err != nil {
 			t.Fatal(err)
 		}

@@ -1,23 +1,24 @@
-package cluster
+package simnet
 
 import (
 	"io"
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
 )
 
-// simConn is one end of a connection over a simNet. Each write is one segment. A lost segment is sent again as Linux does it: a probe soon,
+// conn is one end of a connection over a Network. Each write is one segment. A lost segment is sent again as Linux does it: a probe soon,
 // then with growing pauses. All later segments wait behind it.
 //
 // While a path is cut, its segments wait for the next attempt, including ends and resets. So the other side is half-open. A host that has
 // lost the connection answers with a reset.
-type simConn struct {
-	net           *simNet
-	peer          *simConn
+type conn struct {
+	net           *Network
+	peer          *conn
 	local, remote netip.AddrPort
 	changed       sync.Cond // uses net.mu, which guards what follows
 
@@ -26,8 +27,8 @@ type simConn struct {
 	failed     error // reset by the peer
 	closed     bool
 	gone       bool // the host has forgotten the connection
-	read       simDeadline
-	write      simDeadline
+	read       deadline
+	write      deadline
 	out        []segment
 	bytes      int           // of out
 	armed      bool          // a timer is set that handles out
@@ -36,35 +37,36 @@ type simConn struct {
 }
 
 type segment struct {
-	at  time.Time // when it arrives
-	b   []byte
-	end bool // the last segment
-	rst bool
+	at   time.Time // when it arrives
+	data []byte
+	end  bool // the last segment
+	rst  bool
 }
 
 const (
-	connBuffer = 1 << 20 // bytes that are in flight or not read yet
-	tailProbe  = 10 * time.Millisecond
-	rtoMin     = 200 * time.Millisecond
-	rtoMax     = 2 * time.Minute
-	orphanMax  = time.Minute // after this time a host gives up a closed connection
+	connBuffer     = 1 << 20 // bytes that are in flight or not read yet
+	maxUnthrottled = 2048    // bytes of one write
+	tailProbe      = 10 * time.Millisecond
+	rtoMin         = 200 * time.Millisecond
+	rtoMax         = 2 * time.Minute
+	orphanMax      = time.Minute // after this time a host gives up a closed connection
 )
 
-func newSimPair(s *simNet, from, to netip.AddrPort) (near, far *simConn) {
-	near = &simConn{net: s, local: from, remote: to}
-	far = &simConn{net: s, local: to, remote: from}
+func newPair(s *Network, from, to netip.AddrPort) (near, far *conn) {
+	near = &conn{net: s, local: from, remote: to}
+	far = &conn{net: s, local: to, remote: from}
 	near.peer, far.peer = far, near
-	for _, c := range []*simConn{near, far} {
+	for _, c := range []*conn{near, far} {
 		c.changed.L = &s.mu
 		s.conns[c] = true
 	}
 	return near, far
 }
 
-func (c *simConn) LocalAddr() net.Addr  { return net.TCPAddrFromAddrPort(c.local) }
-func (c *simConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.remote) }
+func (c *conn) LocalAddr() net.Addr  { return net.TCPAddrFromAddrPort(c.local) }
+func (c *conn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.remote) }
 
-func (c *simConn) Read(b []byte) (int, error) {
+func (c *conn) Read(b []byte) (int, error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	for {
@@ -92,7 +94,27 @@ func (c *simConn) Read(b []byte) (int, error) {
 	}
 }
 
-func (c *simConn) Write(b []byte) (int, error) {
+func (c *conn) path() path { return path{from: c.local.Addr(), to: c.remote.Addr()} }
+
+func (c *conn) Write(b []byte) (written int, err error) {
+	c.net.mu.Lock()
+	rate := c.net.rates[c.path()]
+	c.net.mu.Unlock()
+
+	if rate == 0 || len(b) <= maxUnthrottled {
+		return c.writeSegment(b)
+	}
+	for chunk := range slices.Chunk(b, 2*maxUnthrottled) {
+		time.Sleep(time.Duration(len(chunk)) * time.Second / time.Duration(rate))
+		if _, err := c.writeSegment(chunk); err != nil {
+			return written, err
+		}
+		written += len(chunk)
+	}
+	return written, nil
+}
+
+func (c *conn) writeSegment(b []byte) (int, error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	for {
@@ -106,7 +128,7 @@ func (c *simConn) Write(b []byte) (int, error) {
 		case c.finishing:
 			return 0, syscall.EPIPE
 		case c.bytes+len(c.peer.in) < connBuffer:
-			c.send(segment{b: append([]byte(nil), b...)})
+			c.send(segment{data: append([]byte(nil), b...)})
 			return len(b), nil
 		}
 		c.changed.Wait()
@@ -114,13 +136,13 @@ func (c *simConn) Write(b []byte) (int, error) {
 }
 
 // send puts a segment on its way. net.mu must be held.
-func (c *simConn) send(s segment) {
+func (c *conn) send(s segment) {
 	if c.gone {
 		return
 	}
 
 	now := time.Now()
-	s.at = now.Add(c.net.travel())
+	s.at = now.Add(max(c.net.travel(), c.net.stalledUntil.Sub(now)))
 	pause := tailProbe
 	for c.net.lose() && pause < rtoMax {
 		s.at = s.at.Add(pause)
@@ -131,12 +153,12 @@ func (c *simConn) send(s segment) {
 	}
 
 	c.out = append(c.out, s)
-	c.bytes += len(s.b)
+	c.bytes += len(s.data)
 	c.pump()
 }
 
 // pump delivers the segments that have arrived. net.mu must be held.
-func (c *simConn) pump() {
+func (c *conn) pump() {
 	for len(c.out) > 0 && !c.gone {
 		if d := time.Until(c.out[0].at); d > 0 {
 			if !c.armed {
@@ -151,7 +173,7 @@ func (c *simConn) pump() {
 			return
 		}
 
-		if !c.net.passes(c.local.Addr(), c.remote.Addr(), cutStreams) {
+		if !c.net.passes(c.local.Addr(), c.remote.Addr(), Streams) || !c.net.fits(c.path(), c.out[0].data) {
 			c.retransmit = min(max(rtoMin, 2*c.retransmit), rtoMax)
 			if c.closed && c.retransmit > orphanMax {
 				c.vanish()
@@ -168,7 +190,7 @@ func (c *simConn) pump() {
 		c.retransmit = 0
 		s := c.out[0]
 		c.out = c.out[1:]
-		c.bytes -= len(s.b)
+		c.bytes -= len(s.data)
 		c.peer.take(s)
 
 		if c.closed && len(c.out) == 0 {
@@ -182,25 +204,25 @@ func (c *simConn) pump() {
 }
 
 // take handles a segment from the peer. net.mu must be held.
-func (c *simConn) take(s segment) {
+func (c *conn) take(s segment) {
 	switch {
 	case s.rst:
 		c.reset()
-	case c.gone, c.closed && len(s.b) > 0:
+	case c.gone, c.closed && len(s.data) > 0:
 		peer := c.peer
 		time.AfterFunc(c.net.travel(), func() {
 			c.net.mu.Lock()
 			defer c.net.mu.Unlock()
-			if c.net.passes(c.local.Addr(), c.remote.Addr(), cutStreams) {
+			if c.net.passes(c.local.Addr(), c.remote.Addr(), Streams) {
 				peer.reset()
 			}
 		})
 	case s.end:
 		c.ended = true
 	case len(c.in) == 0:
-		c.in = s.b // Write has copied it
+		c.in = s.data // Write has copied it
 	default:
-		c.in = append(c.in, s.b...)
+		c.in = append(c.in, s.data...)
 	}
 
 	c.changed.Broadcast()
@@ -208,7 +230,7 @@ func (c *simConn) take(s segment) {
 }
 
 // reset handles the peer's answer that it has no such connection. net.mu must be held.
-func (c *simConn) reset() {
+func (c *conn) reset() {
 	c.failed = syscall.ECONNRESET
 	c.in = nil
 	c.out = nil
@@ -218,7 +240,7 @@ func (c *simConn) reset() {
 }
 
 // Close ends the connection after all written bytes. If there are unread bytes it resets the connection, as TCP does.
-func (c *simConn) Close() error {
+func (c *conn) Close() error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 
@@ -248,7 +270,7 @@ func (c *simConn) Close() error {
 }
 
 // CloseWrite ends one direction.
-func (c *simConn) CloseWrite() error {
+func (c *conn) CloseWrite() error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	if c.closed || c.finishing {
@@ -260,7 +282,7 @@ func (c *simConn) CloseWrite() error {
 }
 
 // abort resets the connection.
-func (c *simConn) abort() {
+func (c *conn) abort() {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	c.closed = true
@@ -271,31 +293,31 @@ func (c *simConn) abort() {
 }
 
 // vanish simulates the loss of the host: nothing is sent any more. net.mu must be held.
-func (c *simConn) vanish() {
+func (c *conn) vanish() {
 	c.gone = true
 	c.out = nil
 	c.bytes = 0
 	delete(c.net.conns, c)
 }
 
-func (c *simConn) SetDeadline(t time.Time) error {
+func (c *conn) SetDeadline(t time.Time) error {
 	_ = c.SetReadDeadline(t)
 	return c.SetWriteDeadline(t)
 }
 
-func (c *simConn) SetReadDeadline(t time.Time) error { return c.set(&c.read, t) }
+func (c *conn) SetReadDeadline(t time.Time) error { return c.set(&c.read, t) }
 
-func (c *simConn) SetWriteDeadline(t time.Time) error { return c.set(&c.write, t) }
+func (c *conn) SetWriteDeadline(t time.Time) error { return c.set(&c.write, t) }
 
-// simDeadline is one of a connection's two deadlines.
-type simDeadline struct {
+// deadline is one of a connection's two deadlines.
+type deadline struct {
 	at    time.Time
 	timer *time.Timer
 }
 
-func (d *simDeadline) over() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
+func (d *deadline) over() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
 
-func (c *simConn) set(d *simDeadline, t time.Time) error {
+func (c *conn) set(d *deadline, t time.Time) error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 
