@@ -6,9 +6,7 @@ import (
 	"gamed/internal/part"
 )
 
-// This file has the room's play clock. It stands still while the servers are in the players' way: while a node with members is dead,
-// silent, paused, restarting, without a majority, or behind. It runs again when that node's players are back, or 15 s after they could be.
-// The time that it stood still is the stoppage time. Only the servers' own knowledge stops it, never a client.
+// This file has the room's play clock. docs/how-it-works/fairness.md explains its stoppage time and cut-offs.
 
 // NetworkAllowance is how much longer a round is open than its players are told: the way of the push to a device, and of the answer back.
 const NetworkAllowance = part.NetworkAllowance
@@ -21,7 +19,7 @@ func CountedTime(took, arrival, extra time.Duration) time.Duration {
 }
 
 // AfterPlay is [Context.After] on the play clock: use it where a player loses something when the time is up. The timer also waits for the
-// calls that the nodes have received in that time. After, AfterPlay and Cancel share their names.
+// calls that the nodes have received in that time, and later calls run after it. After, AfterPlay and Cancel share their names.
 //
 // AfterPlay panics if the room has no [OnTimer] of this name.
 func (c *RoomContext) AfterPlay(name string, d time.Duration) {
@@ -41,9 +39,9 @@ type Stoppage struct {
 	Duration time.Duration // from when all nodes were last known to be well, until now
 }
 
-// OnStoppage runs when the play clock has stood still for about a second or waits for players, and again when it runs. Use it to tell the
-// players why they wait. Shorter stoppages only add time. With it, the room also watches its nodes for ten minutes after each change, so
-// that it knows of a stoppage before it begins a round. In an open round of more than 16,000 members, it waits for up to 3 s.
+// OnStoppage runs when an outage of the servers has stopped the play clock for a second or makes it wait for players, and again when the
+// clock runs. Use it to tell the players why they wait. It never runs for lag, which only adds time. With it, the room also watches its
+// nodes for ten minutes after each change, so that it knows of an outage before it opens a round.
 func OnStoppage[S any](f func(*S, *RoomContext, Stoppage)) Handler[S, *RoomContext] {
 	return Handler[S, *RoomContext]{handlerID{kind: "OnStoppage"}, func(l *handlers[S, *RoomContext]) { l.onStoppage = f }}
 }

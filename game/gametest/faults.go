@@ -148,7 +148,7 @@ func (w *World) fateOf(e *envelope.Envelope) (fate Fate) {
 
 	switch {
 	case w.fate == nil:
-	case (e.Kind == envelope.Call || e.Kind == envelope.Cast) && e.Flags == 0:
+	case (e.Kind == envelope.Call || e.Kind == envelope.Cast) && e.Flags&^envelope.FlagUrgent == 0:
 		return w.fate(Delivery{From: address(e.From, e.FromTopic), To: address(e.Key, e.Topic), Event: e.Event})
 	case e.Kind == envelope.Deliver:
 		envelope.Open(e, func(b *deliver.Batch) {

@@ -7,9 +7,15 @@ import (
 	"gamed/internal/envelope"
 )
 
-// Stall makes the rooms believe, from now on and for d, that their members' node is paused or behind. So their play clocks stand still,
-// from up to one probe earlier: 0.1 s while a round is open, and at most 2 s otherwise. Stall does not move the clock, and calls go on.
-func (w *World) Stall(d time.Duration) { w.stalledUntil = w.Now().Add(d) }
+// Stall makes the rooms believe, from now on and for d, that their members' node stands still. Below 3 s that is lag, of which a countdown
+// adds only the longest. From 3 s on it is an outage: play clocks stop, until 2 s after its end. Both count from up to one probe earlier:
+// 0.1 s while a round is open, and at most 2 s otherwise. Stall does not move the clock, and calls go on.
+func (w *World) Stall(d time.Duration) {
+	w.silentUntil = w.Now().Add(min(d, stoppage.LongStall))
+	if d >= stoppage.LongStall {
+		w.outageUntil = w.Now().Add(d + stoppage.RetryGrace)
+	}
+}
 
 // LoseSockets ends the connections of these players through a fault of the servers, as a drain or a crash of their node does. The play
 // clocks of their rooms stand still until all of them have called [Player.Resume] or anything else, or for 15 s. After [Player.Drop], which
@@ -23,12 +29,14 @@ func (w *World) LoseSockets(players ...string) {
 }
 
 func (w *World) answerProbe(node envelope.NodeID, probe *stoppage.Probe) {
-	if left := w.stalledUntil.Sub(w.Now()); left > 0 {
+	if left := w.silentUntil.Sub(w.Now()); left > 0 {
 		w.scheduleAfter(left, func() { w.answerProbe(node, probe) })
 		return
 	}
 
+	probe.ApplyCutOffs(w.Now(), w.gate)
 	answer := stoppage.Probed{Node: node, Number: probe.Number, ReadUntil: w.Now().UnixNano(), EndedUpTo: uint64(len(w.sentAway))}
+	answer.HasStalled = w.Now().Before(w.outageUntil)
 	for _, socket := range w.sentAway[probe.EndedAfter:] {
 		answer.Ended = envelope.AppendItem(answer.Ended, &socket)
 	}

@@ -42,6 +42,7 @@ func (w *World) handleCollect(to envelope.NodeID, m *tally.Collect) {
 	a := m.Attempt
 	answer := tally.Tallied{Attempt: a, OwnerTerm: w.table.OwnerTerm}
 	if to == localNode {
+		w.gate.SetCutOff(w.Now(), a.Topic, a.Round, a.Number, m.CutOff)
 		moving, attemptFails := w.injectCollectFault(a.Round)
 		isNoticeMissing := m.Notice > 0 && len(slices.DeleteFunc(w.local.MembersMissingNotice(a.Topic, m.Notice), w.isSilenced)) > 0
 		if !attemptFails && isNoticeMissing { // the room sends its notices again, and asks again

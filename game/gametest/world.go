@@ -50,12 +50,12 @@ type World struct {
 	symptoms       symptoms
 	random         *rand.PCG
 
-	fate         func(Delivery) Fate
-	loseNotice   func(player, event string) bool
-	failCollect  func(round string) (moved func(player string) bool, yes bool)
-	partitions   *replica.Partitions
-	stalledUntil time.Time              // see Stall
-	sentAway     []stoppage.EndedSocket // see LoseSockets
+	fate                     func(Delivery) Fate
+	loseNotice               func(player, event string) bool
+	failCollect              func(round string) (moved func(player string) bool, yes bool)
+	partitions               *replica.Partitions
+	silentUntil, outageUntil time.Time              // see Stall
+	sentAway                 []stoppage.EndedSocket // see LoseSockets
 }
 
 // scheduledEvent is something that will happen at a later time.

@@ -18,6 +18,7 @@ import (
 // the sum to the room. It first waits until all members here have received the room's earlier notices, and until the copies have everything
 // that is in the sum.
 func (l localNode) startTallyCollection(m *tally.Collect) {
+	l.gate.SetCutOff(time.Now(), m.Attempt.Topic, m.Attempt.Round, m.Attempt.Number, m.CutOff)
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(max(collectTimeout, m.Wait))}
 	sched.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
 }
@@ -27,11 +28,12 @@ func (l localNode) startTallyCollection(m *tally.Collect) {
 type tallyCollection struct {
 	*Core
 	tally.Attempt
-	lastNotice uint64
-	deadline   time.Time
-	table      *shard.Table
-	flush      *replica.Flush  // nil: it has not begun
-	unbuilt    map[uint16]bool // partitions that were still being built at the beginning; the sum does not contain them
+	lastNotice  uint64
+	deadline    time.Time
+	table       *shard.Table
+	flush       *replica.Flush       // nil: it has not begun
+	uncommitted []replica.Checkpoint // the states behind the sum that a crash could still undo
+	unbuilt     map[uint16]bool      // partitions that were still being built at the beginning; the sum does not contain them
 }
 
 // collectTimeout is how long a node waits for its members and copies, unless the room allows more. After that it does not answer, and the
@@ -97,7 +99,7 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 
 	var mu sync.Mutex // guards the variables below
 	var sum part.Tally
-	isReplicated := true
+	var uncommitted []replica.Checkpoint
 	var once sync.Once
 	c.Workers.EachUnlessStuck(func(w *shard.Worker) {
 		l := w.Local.(*workerState)
@@ -105,7 +107,7 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 		mu.Lock()
 		defer mu.Unlock()
 		sum.Merge(t)
-		isReplicated = isReplicated && l.player.AreTalliesReplicated(c.Topic)
+		uncommitted = append(uncommitted, l.player.UncommittedTallies(c.Topic)...)
 	}, func(blocked []*shard.Worker) {
 		if c.anyHasTallyOrMembers(blocked) {
 			return
@@ -113,13 +115,8 @@ func (c *tallyCollection) sumWorkerTalliesAndSend() {
 		once.Do(func() {
 			mu.Lock()
 			defer mu.Unlock()
-			switch {
-			case c.isExpiredOrTableChanged():
-			case !isReplicated:
-				sched.AfterFunc(collectInterval, c.sumWorkerTalliesAndSend)
-			default:
-				sched.AfterFunc(0, func() { c.sendSumOnceFlushed(&sum) })
-			}
+			c.uncommitted = uncommitted
+			sched.AfterFunc(0, func() { c.sendSumOnceFlushed(&sum) })
 		})
 	})
 }
@@ -132,9 +129,13 @@ func (c *tallyCollection) sendSumOnceFlushed(sum *part.Tally) {
 		c.flush = c.Partitions.BeginFlush()
 	}
 
+	for len(c.uncommitted) > 0 && c.uncommitted[0].IsCommitted() {
+		c.uncommitted = c.uncommitted[1:]
+	}
+
 	switch {
 	case c.isExpiredOrTableChanged():
-	case isPeek || c.flush.IsDone():
+	case len(c.uncommitted) == 0 && (isPeek || c.flush.IsDone()):
 		c.sendSumToRoom(sum)
 	default:
 		sched.AfterFunc(collectInterval, func() { c.sendSumOnceFlushed(sum) })

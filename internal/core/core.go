@@ -25,6 +25,7 @@ import (
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/entity"
+	"gamed/internal/entity/stoppage"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
@@ -101,6 +102,7 @@ type Core struct {
 	workerMonitors  workerMonitors
 	early           earlyMessages
 	probes          probeQueue
+	stalls          stoppage.StallDetector
 	backupHold      backupHold
 	snapshotsDue    chan struct{} // capacity 1: there are snapshots to send
 	degradedChanged chan struct{} // capacity 1: degraded has changed
@@ -227,6 +229,7 @@ func (c *Core) Run(ctx context.Context) {
 	var wg sched.WaitGroup
 	defer wg.Wait()
 
+	wg.Go(func() { c.watchForStalls(ctx) })
 	wg.Go(func() { c.broadcastDegradedStatusLoop(ctx) })
 	if c.opt.Store != nil && c.opt.Guests.TokenTTL > 0 {
 		wg.Go(func() { c.endStoredGuests(ctx) })
@@ -267,7 +270,7 @@ func (c *Core) Close() {
 
 // ConnClosed reports the end of a player's connection.
 func (c *Core) ConnClosed(conn gateway.Conn) {
-	wasSentAway := c.Gateway.Closed(conn)
+	wasSentAway := c.Gateway.Closed(conn) || c.observeStall()
 	c.Relays.RemoveConn(conn.ID(), wasSentAway)
 }
 

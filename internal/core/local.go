@@ -122,6 +122,8 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		envelope.Open(e, func(m *membership.Share) { l.Players.Shares.Put(time.Now(), m) })
 	case envelope.Probe:
 		envelope.Open(e, l.queueProbe)
+	case envelope.BarrierPassed:
+		envelope.Open(e, l.Gateway.HandleBarrierPassed)
 	case envelope.Reopen:
 		envelope.Open(e, func(m *tally.Reopen) { l.gate.Begin(time.Now(), m.Topic, m.Round, m.Number) })
 	case envelope.Collect:

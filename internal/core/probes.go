@@ -1,12 +1,14 @@
 package core
 
 import (
+	"context"
 	"sync"
 	"time"
 
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
+	"gamed/internal/wait"
 )
 
 // A probe asks whether this node is behind with a room's input or pushes. It goes the way that they go, and is answered at the end:
@@ -27,6 +29,8 @@ type probeQueue struct {
 const minPassInterval = 5 * time.Millisecond
 
 func (c *Core) queueProbe(m *stoppage.Probe) {
+	m.ApplyCutOffs(time.Now(), c.gate)
+
 	queue := &c.probes
 	queue.mu.Lock()
 	defer queue.mu.Unlock()
@@ -57,7 +61,7 @@ func (c *Core) runProbePass() {
 	passWorkers := func() {
 		readUntil := time.Now()
 		var once sync.Once
-		// A blocked worker does not stop every clock. The calls that it has are open or refused, and the answer tells of both.
+		// A blocked worker does not stop every clock. The urgent calls that it has stay open, and the reply reports them.
 		c.Workers.EachUnlessStuck((*shard.Worker).KeepPrompt, func([]*shard.Worker) {
 			once.Do(func() { sched.AfterFunc(0, func() { c.finishProbePass(probes, readUntil) }) })
 		})
@@ -74,11 +78,11 @@ func (c *Core) finishProbePass(probes map[string]*stoppage.Probe, readUntil time
 	var oldestCalls map[string]time.Time
 	for topic, probe := range sched.Range(probes) {
 		if probe.WantsCalls && oldestCalls == nil {
-			oldestCalls = c.Gateway.OldestOpenCalls(func(topic string) bool { return probes[topic] != nil })
+			oldestCalls = c.Gateway.OldestOpenCalls(func(topic string) bool { return probes[topic] != nil && probes[topic].WantsCalls })
 		}
 
 		answer := &stoppage.Probed{Node: c.Router.Self(), Number: probe.Number, ReadUntil: c.opt.Clock.Of(readUntil).UnixNano(),
-			IsRefusing: c.Gateway.HasJustRefused(topic)}
+			HasStalled: c.observeStall()}
 		if at, isOpen := oldestCalls[topic]; isOpen {
 			answer.OldestOpenCall = c.opt.Clock.Of(at).UnixNano()
 		}
@@ -89,4 +93,18 @@ func (c *Core) finishProbePass(probes map[string]*stoppage.Probe, readUntil time
 	defer c.probes.mu.Unlock()
 	c.probes.isPassing = false
 	c.scheduleProbePass()
+}
+
+// observeStall reports whether this node has an outage, see stoppage.StallDetector.
+func (c *Core) observeStall() bool {
+	now := time.Now()
+	hasLease := c.opt.Workers.HasLease
+	return c.stalls.Observe(now, hasLease == nil || hasLease(now))
+}
+
+// watchForStalls runs on a goroutine of its own, so that no work for clients delays it.
+func (c *Core) watchForStalls(ctx context.Context) {
+	for range wait.Ticks(ctx, stoppage.FineInterval) {
+		c.observeStall()
+	}
 }

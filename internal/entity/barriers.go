@@ -70,8 +70,10 @@ func (r *Runtime) markDurable(topic string) {
 	r.MarkDependent(topic)
 }
 
-// WouldHold reports whether a message that shows the state of a part would have to wait now.
-func (r *Runtime) WouldHold(topic string) bool { return r.Outbox.WouldHold(r.barrierOf(topic)) }
+// Checkpoint returns what a message that shows the state of a part would wait for now, see replica.Outbox.Checkpoint.
+func (r *Runtime) Checkpoint(topic string) replica.Checkpoint {
+	return r.Outbox.Checkpoint(r.barrierOf(topic))
+}
 
 // deliveryOutbox sends the envelopes of Deliver. They leave when the store has the entity's state: the other side may make a durable
 // change because of them, which must not outlive its cause. While the store does not work they leave without that, and say so.

@@ -126,6 +126,7 @@ var (
 	noStore = part.Failed(protocol.CodeUnavailable, time.Second,
 		"the store is not available, and this change must be in it; nothing was changed")
 	cutOff       = part.Failed(protocol.CodeUnavailable, time.Second, "this node is cut off, and cannot know whether the call was executed")
+	afterCutOff  = part.Failed(protocol.CodeBusy, 0, "the round is being counted")
 	receiverFull = part.Failed(protocol.CodeBusy, time.Second, "too many messages wait for a player or room that cannot be reached")
 	beingDeleted = part.Failed(protocol.CodeBusy, 100*time.Millisecond, "it was closed, and waits until its last messages have arrived")
 )
@@ -134,6 +135,8 @@ var (
 func (r *Runtime) errorReplyIfRollbackNeeded(out *part.Outcome) *part.Answer {
 	m := r.local.Context.Message
 	switch {
+	case out.IsAfterCutOff:
+		return &afterCutOff
 	case out.Durable && (r.local.Context.IsUnsaved || r.deps.Replica.CheckStorable(r.Key) != nil):
 		return &noStore
 	case r.isRefusalInDoubt(out):

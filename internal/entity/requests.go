@@ -110,8 +110,19 @@ func (r *Runtime) WouldOvertake(key string) bool {
 		if q.Key != key {
 			return false
 		}
-		return q.IsFence || q.route == route{} || q.route != r.routeTo(key)
+		return q.IsFence || !r.IsUnderWay(q)
 	})
+}
+
+// IsUnderWay reports whether a request was sent along the current route to its receiver.
+func (r *Runtime) IsUnderWay(q *Request) bool {
+	return q.route != route{} && q.route == r.routeTo(q.Key)
+}
+
+// SendBehindRequests sends a message that arrives after the requests that are under way to its receiver, or not at all.
+func (r *Runtime) SendBehindRequests(e *envelope.Envelope) {
+	r.addressByRoute(e, r.routeTo(e.Key))
+	r.Outbox.Route(e)
 }
 
 func (r *Runtime) enqueueRequest(w *shard.Worker, q *Request) {
@@ -343,6 +354,9 @@ func (r *Runtime) sendCallOfPart(w *shard.Worker, p *Part, effect *part.Effect) 
 
 func (r *Runtime) envelopeForEffect(kind envelope.Kind, p *Part, effect *part.Effect) envelope.Envelope {
 	e := envelope.NewCall(kind, r.Key, p.Topic, effect.Address, effect.Event, ToMsgpack(effect.Payload))
+	if r.isRoom && e.IsRuntimeCall() { // a flood of a branch must not cut it off from its lead
+		e.Flags |= envelope.FlagUrgent
+	}
 	if r.sendsForGuests(p) {
 		e.Flags |= envelope.FlagGuests
 	}

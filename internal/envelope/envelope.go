@@ -57,7 +57,7 @@ const (
 	FlagInterleave                   // Out: the session is in several rooms, which must not delay each other on a slow socket
 	FlagInPlay                       // Out: the player is in play, see game.InPlay
 	FlagNotInPlay                    // Out: the player is not. An Out with neither flag changes nothing
-	FlagUrgent                       // Call, Cast: an overloaded worker does not refuse it
+	FlagUrgent                       // Frames, Call, Cast, Reply: it is never shed
 	FlagHeavy                        // Call, Cast: it refuses it first, because the client sends much
 	FlagGuests                       // Call, Cast: the sender is a guest, or a room that only guests have changed
 	FlagSpectator                    // Reply with FlagJoined: the member has no seat
@@ -83,7 +83,7 @@ type Envelope struct {
 	FromTerm uint64        // of a request or Ack: the term of the sender's partition; 0: it has none
 	TTL      time.Duration // the time left for a Resume. It is relative, so clocks need not agree. Encoded in milliseconds, rounded up
 	Age      time.Duration // of a client's call, or of the socket in Hello and Seen. Encoded in milliseconds, rounded down
-	Received uint64        // when the gateway read Frames or Hello, in milliseconds of the cluster's clock
+	Received uint64        // when the gateway read Frames, Hello or a client's call, in milliseconds of the cluster's clock
 	Offset   uint64        // a position in the stream of Topic; for Topic "" in the player's own stream
 	Notice   uint64        // the number of the room's last notice, in its Reply
 

@@ -99,6 +99,10 @@ const (
 	// Package membership.
 	RemovalSeen
 
+	// Package stoppage.
+	Barrier
+	BarrierPassed
+
 	kindCount // one past the last kind
 )
 
@@ -129,6 +133,7 @@ var kinds = [kindCount]struct {
 	Memory: {"memory", false}, Census: {"census", false},
 	AskBacklog: {"ask-backlog", false}, Backlog: {"backlog", true},
 	Lifetime: {"lifetime", true}, RemovalSeen: {"removal-seen", true},
+	Barrier: {"barrier", true}, BarrierPassed: {"barrier-passed", false},
 }
 
 func (k Kind) String() string {

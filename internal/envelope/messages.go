@@ -2,6 +2,7 @@ package envelope
 
 import (
 	"encoding/binary"
+	"strings"
 	"time"
 
 	"gamed/internal/part"
@@ -93,11 +94,17 @@ func NewReply(caller string, ref uint64, a part.Answer) Envelope {
 func (e *Envelope) Reply(a part.Answer) Envelope {
 	r := NewReply(e.From, e.Ref, a)
 	r.Flags = e.Flags & FlagClient
+	if e.IsRuntimeCall() {
+		r.Flags |= FlagUrgent
+	}
 	r.Attempt = e.Attempt
 	r.Session = e.Session
 	r.FromTopic = e.Topic
 	return r
 }
+
+// IsRuntimeCall reports whether a Call has an event of the runtime, not of a game. Rounds wait for the replies to these.
+func (e *Envelope) IsRuntimeCall() bool { return strings.HasPrefix(e.Event, ".") }
 
 // Answer returns the answer in a Reply.
 func (e *Envelope) Answer() part.Answer { return AnswerOf(e.Event, e.Payload) }

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"bytes"
-	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -35,15 +34,26 @@ type closedCall struct {
 	retryExpectedUntil time.Time // until then it still counts as open for that topic
 }
 
+// ageForRetry returns 0 unless the call expired for want of an owner. A client can provoke any other rejection. It could then prepare an
+// early answer for each choice, and retry the right one later.
+func (call *closedCall) ageForRetry(now time.Time) time.Duration {
+	if call.retryExpectedUntil.IsZero() {
+		return 0
+	}
+	return now.Sub(call.received)
+}
+
 type openCall struct {
-	ref          uint64
-	arrivedAt    time.Duration // when the call came, as time after buf.epoch
-	inheritedAge time.Duration // how long before that the client sent it for the first time
-	frameStart   uint32        // where the call's frame begins in buf.frames
-	size         uint32        // length of the frame
-	wasResent    bool          // it was sent more than once
-	isOverdue    bool          // expireOldCalls has reported it
-	phase        callPhase
+	ref            uint64
+	arrivedAt      time.Duration // when the call came, as time after buf.epoch
+	inheritedAge   time.Duration // how long before that the client sent it for the first time
+	nextBarrierAge time.Duration // the age from which it gets another barrier
+	frameStart     uint32        // where the call's frame begins in buf.frames
+	size           uint32        // length of the frame
+	wasResent      bool          // it was sent more than once
+	isOverdue      bool          // expireOldCalls has reported it
+	isHandled      bool          // a barrier has shown that it has reached its handler
+	phase          callPhase
 }
 
 // callPhase says who waits for an open call. No clock ends a call that was sent on: unavailable only tells the client "not yet". The call
@@ -187,7 +197,7 @@ func (c *openCalls) admitCalls(now time.Time, batch []byte, refuse func([]byte))
 		if len(c.closed) > 0 {
 			if i := c.indexOfClosed(ref); i >= 0 {
 				if c.closed[i].hash == xxhash.Sum64(frame) {
-					call.inheritedAge = now.Sub(c.closed[i].received)
+					call.inheritedAge = c.closed[i].ageForRetry(now)
 					call.wasResent = true // an earlier attempt may still be answered
 					c.hasResent = true
 					c.hasAgedRetry = true
@@ -295,25 +305,6 @@ func appendToBatches(all []callBatch, frame []byte, received time.Time) []callBa
 	last := &all[len(all)-1]
 	last.frames = append(last.frames, frame...)
 	return all
-}
-
-// unanswered yields the topic of each call that is open or expected again, and when it first came.
-func (c *openCalls) unanswered(now time.Time) iter.Seq2[string, time.Time] {
-	return func(yield func(string, time.Time) bool) {
-		for i := range c.open {
-			var p protocol.Call
-			call := &c.open[i]
-			if call.phase != abandoned && p.Parse(c.frameOf(call)[protocol.LengthSize:]) && !yield(string(p.Topic), c.firstReceivedAt(call)) {
-				return
-			}
-		}
-
-		for _, call := range c.closed {
-			if now.Before(call.retryExpectedUntil) && !yield(call.topic, call.received) {
-				return
-			}
-		}
-	}
 }
 
 // hasWaitedFor reports whether a client has waited for an answer for longer than d.

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -145,7 +144,7 @@ func TestACallThatComesAgainKeepsItsAge(t *testing.T) {
 	c.markUnsent(0)
 	c.expireOldCalls(now, noOwnerTimeout, func(uint64) {})
 
-	if !maps.Collect(c.unanswered(now))["echo:"].Equal(first) || len(maps.Collect(c.unanswered(now.Add(retryWindow)))) > 0 {
+	if c.isIdle(now) || !c.isIdle(now.Add(retryWindow)) {
 		t.Error("a count must wait a moment for calls that were given up")
 	}
 

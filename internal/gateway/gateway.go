@@ -20,6 +20,7 @@ import (
 
 	"gamed/internal/cluster/clock"
 	"gamed/internal/envelope"
+	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -54,8 +55,7 @@ type Gateway struct {
 	shards      [64]socketMap
 	socketCache [1 << 14]atomic.Pointer[socket] // cache of sockets found last, by the low bits of the connection's ID
 	busy        socketsWithOpenCalls
-	refused     refusedTopics // see HasJustRefused
-	resumedAt   atomic.Int64  // when a client last named a session in its HELLO, as time since createdAt
+	resumedAt   atomic.Int64 // when a client last named a session in its HELLO, as time since createdAt
 	createdAt   time.Time
 	isLeaving   atomic.Bool  // see MarkLeaving
 	lastTable   *shard.Table // the newest table that had this node in it; used by TableChanged alone
@@ -77,6 +77,7 @@ type socket struct {
 	isInterleaved   bool          // see Conn.Interleave
 	isInPlay        bool          // see Conn.SetInPlay
 	hello           *pendingHello // nil once HELLO has been answered
+	urgentReads     limit.Bucket
 	calls           openCalls
 	sentRoute       route  // the route by which hello and calls were sent; zero: they have to be sent
 	refusals        []byte // to send before the next calls, see refuseCalls
@@ -116,6 +117,11 @@ func lastReceivedAt(c Conn) time.Time {
 	}
 }
 
+// clusterMillis converts a local time to the unit of envelope.Envelope.Received.
+func (g *Gateway) clusterMillis(local time.Time) uint64 {
+	return uint64(max(g.clock.Of(local).UnixMilli(), 0))
+}
+
 // Hello begins a connection.
 func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	key := envelope.PlayerPrefix + c.Player()
@@ -128,7 +134,7 @@ func (g *Gateway) Hello(c Conn, h protocol.Hello) {
 	}
 
 	// If this process was paused, the HELLO has waited in the kernel, and its client may have logged in elsewhere since. That login is later.
-	e.Received = uint64(g.clock.Of(lastReceivedAt(c)).UnixMilli()) //nolint:gosec // after 1970
+	e.Received = g.clusterMillis(lastReceivedAt(c))
 	if c.Text() {
 		e.Flags |= envelope.FlagText
 	}
@@ -291,11 +297,6 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 			frames, hasGap = sock.own.dropDuplicateAndEarlyPushes(frames)
 		}
 
-		isRefusedByNode := e.Flags.Has(envelope.FlagRefused)
-		if isRefusedByNode {
-			g.noteRefusedCalls(sock)
-		}
-
 		if e.Flags.Has(envelope.FlagInterleave) && !sock.isInterleaved {
 			sock.isInterleaved = true
 			sock.conn.Interleave()
@@ -310,7 +311,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		if e.Flags.Has(envelope.FlagInPlay|envelope.FlagNotInPlay) && sock.hello == nil {
 			sock.setInPlay(e.Flags.Has(envelope.FlagInPlay))
 		}
-		if isRefusedByNode {
+		if e.Flags.Has(envelope.FlagRefused) {
 			sock.queueRefusalsForOwner(frames)
 		}
 		if hasGap || e.Kind == envelope.AskSeen { // a gap: pushes were lost on the way

@@ -111,7 +111,10 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 		*e = envelope.NewFrames(sock.key, sock.id, frames)
 		e.Term = sock.sentRoute.term
 		e.Link = uint32(sock.sentRoute.link) + 1
-		e.Received = uint64(g.clock.Of(received).UnixMilli()) //nolint:gosec // after 1970
+		e.Received = g.clusterMillis(received)
+		if sock.isInPlay && len(frames) <= shard.MaxUrgentBytes && sock.urgentReads.Take(time.Now().UnixNano(), shard.HandRate) {
+			e.Flags |= envelope.FlagUrgent
+		}
 		err = g.router.RouteToPartition(e, sock.partition)
 		e.Payload = nil
 		envelopes.Put(e)
@@ -123,7 +126,6 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 
 	sock.queueRefusalsForOwner(shard.Refusals(frames))
 	if errors.Is(err, actor.ErrFull) { // the owner is this node; another owner would send the refusals itself
-		g.noteRefusedCalls(sock)
 		sock.sendRefusalsToClient(sock.calls.closeAnsweredCalls(shard.RefuseFrames(nil, frames, err)))
 	} else {
 		sock.sentRoute = route{}
@@ -169,44 +171,6 @@ func (g *Gateway) resendOrExpireOpenCalls(sock *socket, now time.Time) {
 		sock.sentRoute = route{}
 		g.resendIfRouteChanged(sock)
 	}
-}
-
-// OldestOpenCalls returns when the oldest call without an answer was received, for each of the chosen topics that has one. It leaves out
-// the players who have no owner: their calls may stay open for as long as that lasts.
-func (g *Gateway) OldestOpenCalls(isChosen func(topic string) bool) map[string]time.Time {
-	oldest := map[string]time.Time{}
-	table := g.router.Table()
-	now := time.Now()
-	for _, sock := range g.busy.list() {
-		if _, hasOwner := table.OwnerOf(sock.partition); !hasOwner {
-			continue
-		}
-
-		sock.mu.Lock()
-		for topic, received := range sock.calls.unanswered(now) {
-			if at, ok := oldest[topic]; isChosen(topic) && (!ok || received.Before(at)) {
-				oldest[topic] = received
-			}
-		}
-		sock.mu.Unlock()
-	}
-	return oldest
-}
-
-// noteRefusedCalls records that a node is too busy for a socket's open calls. The caller holds the socket's mutex.
-func (g *Gateway) noteRefusedCalls(sock *socket) {
-	if _, hasOwner := g.router.Table().OwnerOf(sock.partition); !hasOwner {
-		return
-	}
-	now := time.Now()
-	for topic := range sock.calls.unanswered(now) {
-		g.refused.addTopic(topic, now)
-	}
-}
-
-// HasJustRefused reports whether a node has turned a call of this topic away, and its client may be about to send it again.
-func (g *Gateway) HasJustRefused(topic string) bool {
-	return g.refused.hasRecentTopic(topic, time.Now())
 }
 
 // refuseCalls tells the client that its calls were not executed. The player's entity must know that too, because the client may use their

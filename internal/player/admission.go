@@ -8,7 +8,6 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/envelope"
-	"gamed/internal/limit"
 	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -90,18 +89,12 @@ func (a *admission) checkBackpressure() bool {
 	return true
 }
 
-// handBurst is the number of calls that a person may make at once.
-const handBurst = 8
-
-// handRate is the rate of calls that a person makes by hand.
-var handRate = limit.PerSecond(2, handBurst)
-
 // checkOverload sets the call's priority, and sheds the call if the worker is overloaded. Calls of a player who is in play are not shed,
-// up to handRate. Without that bound, everybody who enters a show could flood it.
+// up to shard.HandRate. Without that bound, everybody who enters a show could flood it.
 func (a *admission) checkOverload() bool {
 	p := a.player
 	p.local.priority = 0
-	isHeavy := !p.session.callBucket.Take(a.worker.Now().UnixNano(), handRate)
+	isHeavy := !p.session.callBucket.Take(a.worker.Now().UnixNano(), shard.HandRate)
 	if isHeavy {
 		p.local.priority = envelope.FlagHeavy
 	}
@@ -119,7 +112,12 @@ func (a *admission) checkOverload() bool {
 
 // markIfUrgent gives the call being handled envelope.FlagUrgent, if it has earned it.
 func (p *Entity) markIfUrgent(w *shard.Worker, topic string) {
-	if !p.local.priority.Has(envelope.FlagUrgent) && p.isInPlay(w, topic) && p.session.urgentBucket.Take(w.Now().UnixNano(), handRate) {
+	if p.local.priority.Has(envelope.FlagUrgent) {
+		return
+	}
+
+	isEntitled := entity.IsPrivileged(p.session.role) || p.isInPlay(w, topic) // a host must be able to void a question
+	if isEntitled && p.session.urgentBucket.Take(w.Now().UnixNano(), shard.HandRate) {
 		p.local.priority = envelope.FlagUrgent
 	}
 }

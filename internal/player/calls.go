@@ -8,6 +8,7 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/outcome"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
@@ -28,6 +29,10 @@ type openCall struct {
 // isReplicated reports whether the copies know the call. The next owner must not execute a deferred call again. A forwarded one is noted by
 // its room.
 func (o *openCall) isReplicated() bool { return o.forwarded == nil && o.stateTopic == "" }
+
+func (o *openCall) isParkedIn(topic string) bool {
+	return o.forwarded != nil && o.forwarded.blockedCall != nil && o.forwarded.Topic == topic
+}
 
 // handleClientFrames handles the frames that the gateway read from the client's socket in one piece.
 func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
@@ -50,7 +55,6 @@ func (p *Entity) handleClientFrames(w *shard.Worker, e *envelope.Envelope) {
 		return
 	}
 
-	p.local.callAge = 0
 	if e.Received > 0 {
 		p.local.callAge = max(p.deps.Clock.Of(w.Now()).Sub(time.UnixMilli(int64(e.Received))), 0) // an absurd time only makes the call look old
 	}
@@ -198,9 +202,8 @@ func (p *Entity) dispatchCall(w *shard.Worker, c *protocol.Call, isNew bool) {
 func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, event string) {
 	s := p.session
 	ref := c.Ref
-	needsRoomSnapshot := pt.IsSetBack && event != joinEvent
-	if needsRoomSnapshot || len(s.openCalls) > 0 && p.isAwaitingRoomSnapshot(pt.Topic) {
-		p.parkCallUntilRoomSnapshot(w, c)
+	if awaited := p.eventToAwait(pt, event); awaited != "" {
+		p.parkCall(w, c, awaited)
 		return
 	}
 
@@ -217,6 +220,7 @@ func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, ev
 	f.Wants = ref != 0
 	f.To.Ref = ref
 	f.Age = p.local.callAge
+	p.local.partServices.closedRound = ""
 
 	out := p.Call(w, pt)
 	p.pauseIfVetoed(w.Now(), pt, &out.Answer)
@@ -224,7 +228,9 @@ func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, ev
 	case out.Forward && pt.Game().Room == nil:
 		p.completeClientCall(ref, &noEvent, false)
 	case out.CatchUp:
-		p.parkCallUntilRoomSnapshot(w, c)
+		p.parkCall(w, c, part.BriefEvent)
+	case p.local.partServices.closedRound != "":
+		p.parkCall(w, c, tally.PollEvent(p.local.partServices.closedRound))
 	case out.Rewritten != nil:
 		p.forwardRewrittenCall(w, c, out.Rewritten.Event, out.Rewritten.Payload)
 	case out.Forward && ref == 0 && event == joinEvent && pt.Caps.AmendsView:

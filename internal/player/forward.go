@@ -6,6 +6,7 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -19,7 +20,7 @@ type forwardedCall struct {
 	entity.Request
 	beganAt     time.Time      // when the player's entity began it
 	firstAge    time.Duration  // of the call at that time
-	blockedCall *protocol.Call // of part.BriefEvent: the client's call that is executed again after the answer
+	blockedCall *protocol.Call // of parkCall: the client's call that is executed again after the answer
 }
 
 func (f *forwardedCall) ageAt(now time.Time) time.Duration {
@@ -63,7 +64,8 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 	call.Envelope = p.newRoomEnvelope(w, envelope.Call, topic, event, slices.Clone(payload))
 	call.Ref = ref
 	call.GiveUpAt = w.Now().Add(unreachableRoomTimeout)
-	if event == part.BriefEvent { // the client's ref is the name of the call that follows
+	_, call.IsFence = tally.ParsePollEvent(event) // one poll at a time is enough
+	if event == part.BriefEvent || call.IsFence { // the client's ref is the name of the call that follows
 		s.internalRefs++
 		call.Ref = stateRefBase + s.internalRefs
 	}
@@ -93,38 +95,62 @@ func (p *Entity) forwardRewrittenCall(w *shard.Worker, original *protocol.Call, 
 	return &p.session.openCalls[i]
 }
 
-// parkCallUntilRoomSnapshot asks the room for its snapshot under the ref of a client's call, see part.Context.CatchUp.
-func (p *Entity) parkCallUntilRoomSnapshot(w *shard.Worker, blockedCall *protocol.Call) {
+// parkCall keeps a client's call until the room has replied to an event: part.BriefEvent or a tally.PollEvent.
+func (p *Entity) parkCall(w *shard.Worker, blockedCall *protocol.Call, event string) {
 	ref := blockedCall.Ref
 	if !p.giveRefToCast(blockedCall) {
 		return
 	}
 
 	// the request carries the payload, so that maxForwardedBytes bounds it
-	if o := p.forwardRewrittenCall(w, blockedCall, part.BriefEvent, blockedCall.Payload); o != nil {
+	if o := p.forwardRewrittenCall(w, blockedCall, event, blockedCall.Payload); o != nil {
 		o.forwarded.blockedCall = &protocol.Call{Ref: ref, Topic: slices.Clone(blockedCall.Topic),
 			Event: slices.Clone(blockedCall.Event), Payload: o.forwarded.Payload}
 	}
 }
 
-// isAwaitingRoomSnapshot reports whether a new call of the client has to follow an earlier one that waits for the room's snapshot. Example:
-// after a crash the gateway sends two answers to a question again. The second must neither overtake the first, nor meet a part that is
-// behind.
-func (p *Entity) isAwaitingRoomSnapshot(topic string) bool {
+// eventToAwait returns the event for parkCall if a client's call cannot run yet, and otherwise "". A new call follows one that is parked.
+// For example, after a crash the gateway retries two answers to a question. The second must not overtake the first.
+func (p *Entity) eventToAwait(pt *entity.Part, event string) string {
+	if pt.IsSetBack && event != joinEvent {
+		return part.BriefEvent
+	}
+
 	isNew := !p.local.hasCaughtUp && p.local.stateTopic == ""
-	return isNew && slices.ContainsFunc(p.session.openCalls, func(o openCall) bool {
-		return o.forwarded != nil && o.forwarded.blockedCall != nil && o.forwarded.Topic == topic
-	})
+	for i := len(p.session.openCalls) - 1; i >= 0 && isNew; i-- {
+		if o := &p.session.openCalls[i]; o.isParkedIn(pt.Topic) {
+			return o.forwarded.Event
+		}
+	}
+	return ""
+}
+
+func (p *Entity) runParkedCall(w *shard.Worker, o openCall) {
+	p.session.removeOpenCall(o.ref)
+	p.local.call = *o.forwarded.blockedCall
+	p.local.callAge = o.forwarded.ageAt(w.Now())
+	p.local.priority = o.forwarded.Flags & (envelope.FlagUrgent | envelope.FlagHeavy)
+	p.local.hasCaughtUp = true
+	p.dispatchCall(w, &p.local.call, false)
 }
 
 // handleRoomAnswer handles the room's answer to an open call of the client. The player part may act on it, or change it, before the client
 // gets it.
 func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, isNoted bool) {
 	p.DependOn(o.forwarded.Topic)
+	round, isPoll := tally.ParsePollEvent(o.forwarded.Event)
 	switch pt := p.findPart(o.forwarded.Topic); {
 	case a.Code == protocol.CodeConflict && !isNoted && o.ref < stateRefBase: // the other call with this ref may still come again
 		p.session.removeOpenCall(o.ref)
 		p.refuseWithoutCaching(o.ref, a)
+		return
+	case isPoll && o.forwarded.blockedCall != nil:
+		if a.Code == protocol.CodeOK {
+			p.local.Tallies.Gate().MarkFinal(w.Now(), o.forwarded.Topic, round)
+		} else if !p.isRoundReopened(&o.forwarded.Request) {
+			break
+		}
+		p.runCallsParkedWith(w, o.forwarded)
 		return
 	case pt == nil:
 	case o.forwarded.blockedCall != nil:
@@ -133,11 +159,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 		})
 		if a.Code == protocol.CodeOK {
 			pt.IsSetBack = false
-			p.session.removeOpenCall(o.ref)
-			p.local.call = *o.forwarded.blockedCall
-			p.local.callAge = o.forwarded.ageAt(w.Now())
-			p.local.hasCaughtUp = true
-			p.dispatchCall(w, &p.local.call, false)
+			p.runParkedCall(w, o)
 			return
 		}
 		if a.Code.Class() == protocol.ClassRetry { // the client retries soon, and the part must not validate that call by what it knew before
@@ -176,6 +198,7 @@ func (p *Entity) newRoomEnvelope(w *shard.Worker, kind envelope.Kind, topic, eve
 	e.Node = s.node
 	e.Conn = s.conn
 	e.Session = s.id
+	e.Received = p.callReceived(w.Now())
 	if len(s.topics) > fewTopics {
 		e.Flags |= envelope.FlagManyTopics
 	}

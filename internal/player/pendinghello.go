@@ -102,22 +102,14 @@ func (p *Entity) pendingHelloIndex(e *envelope.Envelope) int {
 }
 
 // bufferCallsBehindHello buffers the calls of a connection whose HELLO waits, up to maxPendingFrameBytes, and rejects the rest.
-//
-// That limit is the connection's own, so the rejections do not carry envelope.FlagRefused, which reports an overloaded node. They are
-// buffered in place of the calls, so that the session accepts a retry under the same ref.
 func (p *Entity) bufferCallsBehindHello(pending *pendingHello, e *envelope.Envelope) {
-	if len(pending.frames)+len(e.Payload) <= maxPendingFrameBytes {
-		pending.frames = append(pending.frames, e.Payload...)
+	if len(pending.frames)+len(e.Payload) > maxPendingFrameBytes {
+		if refusal, _, ok := shard.Refuse(e, shard.ErrBusy); ok {
+			p.Outbox.ToNode(pending.node, &refusal)
+		}
 		return
 	}
-
-	rejections := shard.RefuseFrames(nil, e.Payload, shard.ErrBusy)
-	if len(rejections) > 0 {
-		p.sendToConn(pending.node, pending.conn, 0, rejections)
-	}
-	if len(pending.frames)+len(rejections) <= 2*maxPendingFrameBytes {
-		pending.frames = append(pending.frames, rejections...)
-	}
+	pending.frames = append(pending.frames, e.Payload...)
 }
 
 // closeEarlierHellosAndRunCalls runs after a HELLO has got the session. It closes the connections whose HELLO came earlier and still waits,

@@ -151,6 +151,8 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		p.handleReply(w, e)
 	case envelope.Removed:
 		envelope.Open(e, func(m *membership.Removed) { p.handleRemovedFromRoom(w, m, e.Hops > 0) })
+	case envelope.Barrier:
+		envelope.Open(e, p.passBarrier)
 	case envelope.Lifetime:
 		p.handleLifetime(e)
 	case envelope.Backlog:
@@ -164,9 +166,10 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	p.finishMessage(w)
 	isFromRoom := e.Kind == envelope.Removed || e.Kind == envelope.AskMember || e.Kind == envelope.AskAck
 	isFromEntity := e.Kind == envelope.Call || e.Kind == envelope.Cast || isFromRoom
+	isFromGateway := e.Kind == envelope.Hello || e.Kind == envelope.Barrier
 
 	// clients choose the names that games ask about, and a login may have been refused
-	if (isFromEntity || e.Kind == envelope.Hello) && p.isPristine() {
+	if (isFromEntity || isFromGateway) && p.isPristine() {
 		w.Evict()
 	}
 }
@@ -200,6 +203,7 @@ func (p *Entity) beginMessage() {
 	p.dirty = 0
 	p.local.hasCaughtUp = false
 	p.local.priority = 0
+	p.local.callAge = 0
 }
 
 func (p *Entity) finishMessage(w *shard.Worker) {

@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -33,7 +34,10 @@ func (h host) Refresh(w *shard.Worker, q *entity.Request) {
 // RetryDelay implements entity.Requester.
 func (h host) RetryDelay(w *shard.Worker, q *entity.Request, a part.Answer) time.Duration {
 	remaining := q.GiveUpAt.Sub(w.Now())
+	_, isPoll := tally.ParsePollEvent(q.Event)
 	switch {
+	case isPoll && !h.player.isRoundReopened(q):
+		return roomRetryDelay
 	case q.Kind == envelope.Leave:
 		return entity.RetryEvery
 	case q.Kind == envelope.Resume && remaining > resumeRetryDelay:

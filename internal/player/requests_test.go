@@ -177,15 +177,15 @@ func TestAnOverloadedWorkerServesOnlyWhatIsUrgent(t *testing.T) {
 		for ref := range uint64(16) {
 			f = f.call(100+ref, "probe:a", "sleep", nil)
 		}
-		for ref := range uint64(2 * handBurst) {
+		for ref := range uint64(2 * shard.HandBurst) {
 			f = f.call(200+ref, "solo:", "add", nil)
 		}
 
 		r.send(1, f)
 		time.Sleep(16 * shard.BatchBudget)
 		h := r.conn(1)
-		for ref, want := range map[uint64]protocol.Code{100: protocol.CodeOK, 115: protocol.CodeBusy, 199 + handBurst: protocol.CodeOK,
-			200 + handBurst: protocol.CodeBusy} {
+		for ref, want := range map[uint64]protocol.Code{100: protocol.CodeOK, 115: protocol.CodeBusy, 199 + shard.HandBurst: protocol.CodeOK,
+			200 + shard.HandBurst: protocol.CodeBusy} {
 			wantCode(t, h.reply(t, ref), want)
 		}
 		wantCode(t, r.call(1, 115, "probe:a", "get", nil), protocol.CodeOK)

@@ -45,8 +45,8 @@ type session struct {
 	spectating       []string // the topics in which the player is a spectator
 	views            []ownView
 	internalRefs     uint64         // counts the calls that the entity makes in its client's name, see stateRefBase and castRefBase
-	callBucket       limit.Bucket   // counts all calls against handRate
-	urgentBucket     limit.Bucket   // counts the urgent calls against handRate
+	callBucket       limit.Bucket   // counts all calls against shard.HandRate
+	urgentBucket     limit.Bucket   // counts the urgent calls against shard.HandRate
 	startTerm        uint64         // see isSetBack
 	resume           *pendingResume // set while rooms still have to say what the client missed
 	offsetQuery      retry.Timer    // set while the gateway has not said which pushes of the own stream the socket has: when to ask again

@@ -7,6 +7,7 @@ import (
 
 	"gamed/internal/entity/tally"
 	"gamed/internal/part"
+	"gamed/internal/replica"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
@@ -36,13 +37,15 @@ const maxContributions = 16
 
 // partServices implements part.Tallies and part.Membership for the player whose message the worker handles.
 type partServices struct {
-	player *Entity
-	now    time.Time
+	player      *Entity
+	now         time.Time
+	closedRound string // the round for which the client's call has to be parked, or ""
 }
 
 // Add implements part.Tallies.
 func (ps *partServices) Add(topic, round string, slot int, n int64) bool {
 	if !ps.player.local.Tallies.Add(ps.now, ps.tallyOrigin(), topic, round, slot, n) {
+		ps.parkUnlessFinal(topic, round)
 		return false
 	}
 	ps.player.local.additions = append(ps.player.local.additions, addition{tallyRoundKey: tallyRoundKey{topic, round}, slot: slot, amount: n})
@@ -52,6 +55,7 @@ func (ps *partServices) Add(topic, round string, slot int, n int64) bool {
 // Score implements part.Tallies.
 func (ps *partServices) Score(topic, round string, s part.Scored) bool {
 	if !ps.player.local.Tallies.Score(ps.now, ps.tallyOrigin(), topic, round, s) {
+		ps.parkUnlessFinal(topic, round)
 		return false
 	}
 	ps.player.local.additions = append(ps.player.local.additions, addition{tallyRoundKey: tallyRoundKey{topic, round}, score: &s})
@@ -64,9 +68,34 @@ func (ps *partServices) WasLeftOut(u part.Uncounted) bool {
 	return copy(set[:], u.Partitions) > 0 && set.Has(ps.tallyOrigin().Partition)
 }
 
+func (ps *partServices) isInClientCall() bool {
+	m := ps.player.local.Context.Message
+	return m != nil && m.Client
+}
+
+// parkUnlessFinal is called when a round has rejected an addition, see cutoff.go.
+func (ps *partServices) parkUnlessFinal(topic, round string) {
+	if local := ps.player.local; ps.isInClientCall() && local.Tallies.Gate().MayReopen(topic, round) {
+		ps.closedRound = round
+		local.Context.Outcome().IsAfterCutOff = true
+	}
+}
+
 func (ps *partServices) tallyOrigin() tally.Origin {
-	partition := shard.PartitionOf(ps.player.Key)
-	return tally.Origin{Partition: partition, Term: ps.player.deps.Replica.Router.Table().PartitionTerm[partition]}
+	if ps.isInClientCall() {
+		return ps.player.tallyOrigin(ps.player.callReceived(ps.now))
+	}
+	return ps.player.tallyOrigin(0)
+}
+
+func (p *Entity) tallyOrigin(received uint64) tally.Origin {
+	partition := shard.PartitionOf(p.Key)
+	return tally.Origin{Partition: partition, Term: p.deps.Replica.Router.Table().PartitionTerm[partition], Received: received}
+}
+
+// callReceived returns envelope.Envelope.Received of the client's call that is being handled.
+func (p *Entity) callReceived(now time.Time) uint64 {
+	return uint64(max(p.deps.Clock.Of(now).Add(-p.local.callAge).UnixMilli(), 0))
 }
 
 // setTallyUndoPoint marks the point that a failed handler returns to.
@@ -100,7 +129,7 @@ func (p *Entity) commitTallyAdditions() {
 // allTopics stands for several topics. No topic has this name.
 const allTopics = "*"
 
-// trackUnreplicatedTallies remembers which players have additions that the copy does not have yet. While there are any, no sum is reported:
+// trackUnreplicatedTallies remembers which players have additions that the copy does not have yet. A sum that includes them waits:
 // a crash could take them back.
 func (p *Entity) trackUnreplicatedTallies() {
 	switch {
@@ -115,20 +144,20 @@ func (p *Entity) trackUnreplicatedTallies() {
 	p.addedTopic = ""
 }
 
-// AreTalliesReplicated reports whether the copies have everything that this worker's players added to tallies of a topic.
-func (l *Local) AreTalliesReplicated(topic string) bool {
+// UncommittedTallies returns the states that have to be committed before this worker's present sums of a topic are safe from a crash.
+func (l *Local) UncommittedTallies(topic string) (pending []replica.Checkpoint) {
 	for p, t := range sched.Range(l.unreplicated) {
 		if !p.Outbox.MustHold() {
 			delete(l.unreplicated, p)
-		} else if (t == topic || t == allTopics) && p.WouldHold(topic) {
-			return false
+		} else if t == topic || t == allTopics {
+			pending = append(pending, p.Checkpoint(topic))
 		}
 	}
 
 	if len(l.unreplicated) == 0 {
 		l.unreplicated = map[*Entity]string{} // a map never shrinks
 	}
-	return true
+	return pending
 }
 
 // HaveMembersReceivedNotice reports whether this worker's members of a topic have heard the room's notices up to this number.

@@ -187,6 +187,17 @@ func (o *Outbox) Refusal() error {
 	return nil
 }
 
+// CanHoldUrgent reports whether an urgent call can wait for the copies although Refusal rejects others. The rest of maxHeldEver is
+// reserved for messages that no call has caused.
+func (o *Outbox) CanHoldUrgent() bool {
+	if !errors.Is(o.Refusal(), ErrCopyBehind) {
+		return false
+	}
+	o.partition.mu.Lock()
+	defer o.partition.mu.Unlock()
+	return len(o.record.held) < maxHeldEver/2
+}
+
 // attachToPartition connects the outbox of a new entity to its partition, and to the empty record that waits for it, if there is one.
 func (o *Outbox) attachToPartition(ps *Partitions, key string) {
 	p := ps.lockPartition(shard.PartitionOf(key))

@@ -7,6 +7,7 @@ import (
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/entity/outcome"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -26,6 +27,16 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	if !r.admit(w, e, wasRemoved) {
+		return
+	}
+	if round, isPoll := tally.ParsePollEvent(e.Event); isPoll {
+		r.replyToPoll(e, round)
+		return
+	}
+	if r.clock.isLate(e) {
+		if !r.clock.late.add(r.Key, e) {
+			r.sendReply(e, beingCounted, 0)
+		}
 		return
 	}
 	if r.views.isSynced && e.Flags.Has(envelope.FlagClient) && e.Event == delta.Event {
@@ -57,7 +68,7 @@ func (r *Entity) admit(w *shard.Worker, e *envelope.Envelope, wasRemoved bool) b
 		return false
 	}
 
-	if r.IsBusy() {
+	if r.IsBusy() && (!e.Flags.Has(envelope.FlagUrgent) || !r.Outbox.CanHoldUrgent()) {
 		r.refuseAsBusy(e)
 		return false
 	}

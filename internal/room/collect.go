@@ -97,6 +97,12 @@ func (co *collector) start(w *shard.Worker, round string) {
 	}
 }
 
+// restart is start for a new cut-off. It discards the sums from before one that was canceled.
+func (co *collector) restart(w *shard.Worker, round string) {
+	delete(co.byRound, round)
+	co.start(w, round)
+}
+
 // request begins a new attempt: it asks every node for its sum. A node closes the round when it is asked for the first
 // time. If an attempt is not complete in time, its sums are thrown away and all nodes are asked again.
 func (co *collector) request(w *shard.Worker, round string, timeout time.Duration) {
@@ -111,6 +117,9 @@ func (co *collector) request(w *shard.Worker, round string, timeout time.Duratio
 	getsNotices := r.nodesForNotices(t)
 	for _, n := range t.Nodes {
 		m := tally.Collect{Attempt: tally.Attempt{Topic: r.topic, Round: round, Number: c.attempt}, Wait: timeout - timeout/10}
+		if cd := r.findRound(round); cd != nil {
+			m.CutOff = cd.CutOffMS()
+		}
 		if getsNotices[n] {
 			m.Notice = r.notices.lastNumber
 		}
@@ -148,9 +157,8 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 		r.Invoke(w, r.game, func(ctx *part.Context) { r.game.Room.Retell(ctx, round) })
 
 		// A new owner has not confirmed the round's end yet. And players who come back may have to send their answers again.
-		if cd := r.findRound(round); cd != nil && (!cd.IsExpired || r.clock.IsAwaitingPlayers()) {
+		if cd := r.findRound(round); cd != nil && !cd.IsExpired() {
 			delete(co.byRound, round)
-			r.clock.Reopen(r.clusterTime(w), cd)
 			continue
 		}
 
@@ -168,6 +176,9 @@ func (co *collector) merge(w *shard.Worker, m *tally.Tallied) {
 	round := m.Attempt.Round
 	c := co.byRound[round]
 	if c == nil || c.attempt != m.Attempt.Number || r.Quarantine.Remaining(w.Now()) > 0 {
+		return
+	}
+	if cd := r.findRound(round); cd != nil && !cd.IsExpired() { // an outage has canceled the cut-off
 		return
 	}
 	if m.OwnerTerm != c.term || r.deps.Replica.Router.Table().OwnerTerm != c.term {

@@ -244,7 +244,7 @@ func TestASuccessorAsksAgain(t *testing.T) {
 		next := r.successor(r.Copy())
 		defer next.Close()
 
-		next.answerProbesFor(stoppage.FineInterval)
+		next.answerProbesFor(3 * stoppage.FineInterval)
 		again := next.askedAgain()
 		if len(again) != 3 || collectOf(again[0]).Attempt.Number <= collectOf(first[0]).Attempt.Number+1000 {
 			t.Fatalf("asked again %+v after %d", again, collectOf(first[0]).Attempt.Number)
@@ -253,7 +253,7 @@ func TestASuccessorAsksAgain(t *testing.T) {
 		last := next.successor(next.Copy()) // that node dies too, before it has the sum
 		defer last.Close()
 
-		last.answerProbesFor(stoppage.FineInterval)
+		last.answerProbesFor(3 * stoppage.FineInterval)
 		if asked := last.askedAgain(); len(asked) != 3 || collectOf(asked[0]).Attempt.Number <= collectOf(again[0]).Attempt.Number+1000 {
 			t.Fatalf("asked a third time %+v after %d", asked, collectOf(again[0]).Attempt.Number)
 		}
@@ -276,7 +276,7 @@ func TestEverySuccessorReopensAClosedRound(t *testing.T) {
 		last := next.successor(next.Copy())
 		defer last.Close()
 
-		last.answerProbesFor(stoppage.FineInterval)
+		last.answerProbesFor(3 * stoppage.FineInterval)
 		if asked := last.askedAgain(); len(asked) != 3 {
 			t.Fatalf("asked %+v", asked)
 		}

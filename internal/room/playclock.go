@@ -1,6 +1,7 @@
 package room
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -21,23 +22,21 @@ import (
 type playClock struct {
 	stoppage.Clock
 
-	probe         openProbe
-	endedUpTo     map[envelope.NodeID]uint64 // see stoppage.Probe.EndedAfter
-	sinceSaved    int                        // probes since the copies got the clock
-	refusingSince time.Time                  // since when nodes turn the members' calls away; zero: they do not
-	tableTerm     uint64                     // of the last table that was searched for partitions that start from the store
+	probe      openProbe
+	endedUpTo  map[envelope.NodeID]uint64 // see stoppage.Probe.EndedAfter
+	sinceSaved int                        // probes since the copies got the clock
+	late       lateCalls
+	tableTerm  uint64 // of the last table that was searched for partitions that start from the store
 
-	announcedSince time.Time     // the beginning of the stoppage that the game knows of; zero: it knows of none
-	noticeAfter    time.Duration // the game learns of a late probe after this time; 0: minNoticeDelay
+	announcedSince time.Time // the beginning of the stoppage that the game knows of; zero: it knows of none
 }
 
 // openProbe is a probe that some nodes have not answered yet. The zero value is none.
 type openProbe struct {
 	stoppage.Probe
-	pending    map[envelope.NodeID]bool
-	findings   stoppage.Findings
-	isRefusing bool
-	resend     retry.Timer
+	pending  map[envelope.NodeID]bool
+	findings stoppage.Findings
+	resend   retry.Timer
 }
 
 const (
@@ -50,12 +49,8 @@ const (
 
 	// idleWatchTime is how long the nodes are watched after the room's last change, for a game that watches stoppages.
 	idleWatchTime = 10 * time.Minute
-	// minNoticeDelay doubles with each stoppage of a countdown. The game's push about one stoppage keeps the nodes of a large room busy,
-	// and would cause the next.
+	// minNoticeDelay is how long an outage must last before the game hears of it, unless the clock waits for something.
 	minNoticeDelay = time.Second
-	// noticeDelayPerMember is what the pushes about a stoppage's beginning and end may cost. In a crowd, writing a question is itself a
-	// stoppage. To announce it would triple the writes while the first answers come.
-	noticeDelayPerMember = 60 * time.Microsecond
 	// ownerlessTimeout is how long the clock waits for partitions without an owner, unless the game has a time for its tallies.
 	ownerlessTimeout = time.Minute
 )
@@ -96,7 +91,6 @@ func (c *clockReader) Read(name string, isRound bool) (_ part.Countdown, ok bool
 
 func (r *Entity) startCountdown(w *shard.Worker, key stoppage.Key, length time.Duration) {
 	r.ensureClock().Start(r.clusterTime(w), key, length)
-	r.clock.noticeAfter = 0
 	r.dirty |= dirtyClock
 }
 
@@ -109,6 +103,7 @@ func (r *Entity) openRound(w *shard.Worker, round string, length time.Duration) 
 	}
 
 	r.startCountdown(w, key, length)
+	r.dirty |= dirtyRounds // the next owner must number its probes above ours, to cancel a cut-off
 	if length > 0 {
 		r.Outbox.FlushFirst()
 	}
@@ -139,7 +134,7 @@ func (r *Entity) roundsWithoutTimeLeft() (rounds []string) {
 		return nil
 	}
 	for _, cd := range r.clock.Countdowns() {
-		if cd.IsRound && cd.Played >= cd.Length {
+		if cd.IsRound && (cd.WasCutOff || cd.Played >= cd.Length) {
 			rounds = append(rounds, cd.Name)
 		}
 	}
@@ -214,14 +209,11 @@ func (r *Entity) isClockHeldByGame() bool {
 // describeClockBlock says what stops the clock although all nodes may answer; "": nothing does.
 func (r *Entity) describeClockBlock(now time.Time) string {
 	ownerlessWait := cmp.Or(r.collector.ownerlessTimeout(), ownerlessTimeout)
-	isRefusing := !r.clock.refusingSince.IsZero() && now.Sub(r.clock.refusingSince) < stoppage.InputTimeout
 	switch {
 	case r.deps.Replica.Router.Table().IsCutOff: // the majority plays on, and this side must not give a solution away
 		return "a majority"
 	case r.ownerless.hasMembers && now.Sub(r.ownerless.since) < ownerlessWait:
 		return "partitions without an owner"
-	case isRefusing:
-		return "nodes that are overloaded"
 	case r.isClockHeldByGame():
 		return "its branches"
 	}
@@ -243,8 +235,12 @@ func (r *Entity) beginProbe(w *shard.Worker) {
 		findings: stoppage.Findings{Ownerless: ownerless},
 	}
 
+	if !table.IsCutOff { // the majority may have published the solution
+		clock.probe.CutOffs = clock.CutOffs()
+	}
+
 	// A player need not be a member to add to a round, and may be connected to any node then.
-	asksAll := clock.probe.WantsCalls && r.hasOpenRound()
+	asksAll := clock.probe.WantsCalls && r.hasOpenRound() || len(clock.probe.CutOffs) > 0
 	for _, node := range table.Nodes {
 		if asksAll || r.socketsByGateway[node] > 0 || node == r.deps.Replica.Router.Self() {
 			clock.probe.pending[node] = true
@@ -288,6 +284,10 @@ func (r *Entity) handleProbeAnswer(w *shard.Worker, m *stoppage.Probed) {
 		return
 	}
 
+	if m.HasStalled {
+		r.clock.RecordOutage(r.clusterTime(w))
+	}
+
 	probe := &r.clock.probe
 	isNews := r.handleEndedSockets(w, m)
 	if m.HasMore {
@@ -305,7 +305,6 @@ func (r *Entity) handleProbeAnswer(w *shard.Worker, m *stoppage.Probed) {
 		found.OldestOpenCall = at
 	}
 
-	probe.isRefusing = probe.isRefusing || m.IsRefusing
 	delete(probe.pending, m.Node)
 	if len(probe.pending) == 0 {
 		r.confirmProbe(w)
@@ -317,14 +316,11 @@ func (r *Entity) confirmProbe(w *shard.Worker) {
 	now := r.clusterTime(w)
 	probe := clock.probe
 	clock.probe = openProbe{}
-	if probe.isRefusing {
-		clock.refusingSince = cmp.Or(clock.refusingSince, w.Now())
-	} else {
-		clock.refusingSince = time.Time{}
-	}
-
 	clock.SetBlocked(now, r.describeClockBlock(w.Now()) != "")
 	expired := clock.Confirm(now, &probe.findings, r.probeInterval())
+	if !bytes.Equal(clock.CutOffs(), probe.CutOffs) { // the next owner has to cancel a cut-off that nodes know of
+		r.dirty |= dirtyClock
+	}
 	if !clock.IsAwaitingPlayers() {
 		r.members.stopAwaitingAll()
 	}
@@ -335,12 +331,16 @@ func (r *Entity) confirmProbe(w *shard.Worker) {
 	}
 
 	for _, cd := range expired {
+		if r.clock != clock || clock.Find(cd.Key) != cd { // an earlier handler has canceled it
+			continue
+		}
 		if cd.IsRound {
 			r.dirty |= dirtyClock // see roundsWithoutTimeLeft
-			r.collector.start(w, cd.Name)
+			r.collector.restart(w, cd.Name)
 		} else {
 			r.removeCountdown(cd.Key)
 			r.FireTimer(w, r.game, cd.Name)
+			r.runLateCalls(w)
 		}
 	}
 }
@@ -365,14 +365,13 @@ func (r *Entity) handleEndedSockets(w *shard.Worker, answer *stoppage.Probed) (i
 	}
 	clock.endedUpTo[answer.Node] = answer.EndedUpTo
 
-	stall := clock.Delay(r.clusterTime(w))
 	sockets, _ := envelope.Items[stoppage.EndedSocket](answer.Ended) // if the list is damaged, those before the damage count
 	for _, socket := range sockets {
 		m := r.members.byName[socket.Member]
 		isCurrent := m != nil && m.node == answer.Node && m.conn == socket.Conn
-		switch isLostInStall := stall >= stoppage.LongStall && socket.Age <= stall; {
+		switch {
 		case !isCurrent:
-		case socket.WasSentAway || isLostInStall:
+		case socket.WasSentAway:
 			r.awaitMember(w, m)
 		case m.attendance == present:
 			r.members.setAttendance(m, absent)
@@ -415,6 +414,12 @@ func (r *Entity) applyTableToClock(w *shard.Worker) {
 		}
 	}
 
+	for node := range sched.Range(clock.probe.pending) {
+		if !table.Has(node) {
+			clock.RecordOutage(r.clusterTime(w))
+		}
+	}
+
 	maps.DeleteFunc(clock.endedUpTo, func(node envelope.NodeID, _ uint64) bool { return table.MemberOf(node) == nil })
 	clock.SetBlocked(r.clusterTime(w), r.describeClockBlock(w.Now()) != "")
 	if clock.probe.pending != nil {
@@ -422,42 +427,37 @@ func (r *Entity) applyTableToClock(w *shard.Worker) {
 	}
 }
 
-// announceStoppage tells the game of a stoppage that players notice, and of its end.
+// announceStoppage tells the game of an outage that players notice, and of its end. Lag is never announced: the pushes about it would
+// add to it.
 func (r *Entity) announceStoppage(w *shard.Worker) {
 	clock := r.clock
 	now := r.clusterTime(w)
-	since := clock.StoppedSince(now)
+	since := clock.StoppedSince()
 	isAnnounced := !clock.announcedSince.IsZero()
 	if !r.watchesStoppages || isAnnounced == !since.IsZero() {
 		return
 	}
 
-	noticeAfter := max(clock.noticeAfter, minNoticeDelay)
-	if r.hasOpenRound() { // otherwise the game may be about to open one, and has to know soon
-		noticeAfter = max(noticeAfter, min(time.Duration(r.members.Len())*noticeDelayPerMember, stoppage.LongStall))
-	}
-	isNoticed := clock.IsWaiting() || now.Sub(since) >= noticeAfter && clock.Delay(now) >= minNoticeDelay/2
+	isNoticed := clock.IsWaiting() || now.Sub(since) >= minNoticeDelay
 	if !isAnnounced && !isNoticed {
 		return
 	}
 
 	news := part.Stoppage{IsOver: isAnnounced, Duration: now.Sub(cmp.Or(since, clock.announcedSince))}
-	if r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Stoppage(c, news) }) {
-		clock.noticeAfter = retry.Backoff{Min: minNoticeDelay, Max: time.Minute}.Next(noticeAfter)
-	}
+	r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Stoppage(c, news) })
 	clock.announcedSince = since // also if the handler has failed: it would run again after each message
 	r.dirty |= dirtyClock
 }
 
-// describeStoppage says since when the clock has stood still, and for what; zero: it runs, or nothing depends on it.
+// describeStoppage says since when a countdown has been held up, and by what; zero if none is.
 func (r *Entity) describeStoppage(w *shard.Worker) (since time.Time, waitsFor string) {
 	if !r.hasCountdowns() {
 		return since, ""
 	}
 
 	now := r.clusterTime(w)
-	since = r.clock.StoppedSince(now)
-	if since.IsZero() || now.Sub(since) < minNoticeDelay {
+	since = cmp.Or(r.clock.StoppedSince(), r.clock.WaitingSince(now))
+	if now.Sub(since) < minNoticeDelay {
 		return time.Time{}, ""
 	}
 

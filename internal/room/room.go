@@ -151,6 +151,8 @@ func (r *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 		envelope.Open(e, func(m *membership.Dropped) { r.handleSocketClosed(w, m) })
 	case envelope.Probed:
 		envelope.Open(e, func(m *stoppage.Probed) { r.handleProbeAnswer(w, m) })
+	case envelope.Barrier:
+		envelope.Open(e, func(m *stoppage.Barrier) { r.Outbox.ToNode(m.Gateway, envelope.Pack("", (*stoppage.BarrierPassed)(m))) })
 	case envelope.Tallied:
 		envelope.Open(e, func(m *tally.Tallied) { r.collector.merge(w, m) })
 	default:
@@ -172,11 +174,13 @@ func (r *Entity) beginMessage() {
 
 func (r *Entity) finishMessage(w *shard.Worker) {
 	r.CloseIfAsked(w)
+	r.runLateCalls(w)
 	r.finishInputs(w)
 	r.closeIfEnded(w)
 	r.sendDueViews(w)
 	r.resendPushesIfBusyAfterRestore(w)
 	r.runClock(w)
+	r.runLateCalls(w) // an outage may have canceled their cut-off
 	r.CloseIfAsked(w) // the game may have heard of a stoppage
 	r.sendDueViews(w)
 	if r.dirty&dirtyClock != 0 && r.clock != nil {

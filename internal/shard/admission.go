@@ -1,6 +1,10 @@
 package shard
 
-import "time"
+import (
+	"time"
+
+	"gamed/internal/limit"
+)
 
 // Admission by delay. A worker takes all that waits as one batch, and a batch has a budget of time. When that is used up, the rest of the
 // batch's ordinary work is refused, which takes almost no time. So no message waits for much more than two budgets, however much comes,
@@ -21,6 +25,12 @@ const (
 	promptWindow   = 2 * time.Second // after a probe
 	callsPerSample = 8               // so many calls share one look at the clock
 )
+
+// HandBurst is the number of calls that a person may make at once.
+const HandBurst = 8
+
+// HandRate is the rate of calls that a person makes by hand. Within it, the calls of a player in play are never shed.
+var HandRate = limit.PerSecond(2, HandBurst)
 
 // admission is a step machine for one worker.
 type admission struct {

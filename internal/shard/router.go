@@ -176,7 +176,7 @@ func (r *Router) Close() { r.retries.close() }
 
 // isResentBySender reports whether e belongs to calls. Their sender names the term, and sends them again when it changes.
 func isResentBySender(e *envelope.Envelope) bool {
-	return e.Kind == envelope.Frames || e.Kind == envelope.Ack || e.Kind.IsCall()
+	return e.Kind == envelope.Frames || e.Kind == envelope.Barrier || e.Kind == envelope.Ack || e.Kind.IsCall()
 }
 
 // canReroute reports whether a message that missed its owner may be sent on to the new one.

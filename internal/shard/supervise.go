@@ -90,15 +90,16 @@ const refuseInterval = time.Second
 // refuseQueuedCalls removes the messages from the mailbox whose callers wait for an answer, and tells the callers that the worker is busy.
 // It may be called from any goroutine.
 func (w *Worker) refuseQueuedCalls() {
-	refused := w.mailbox.Remove(func(it *mailboxItem) bool { return it.buf != nil && expectsAnswer(it.env.Kind) })
+	refused := w.mailbox.Remove(func(it *mailboxItem) bool { return it.buf != nil && isSheddable(&it.env) })
 	for i := range refused {
 		w.refuseAndFree(&refused[i], actor.ErrFull)
 	}
 }
 
-// expectsAnswer reports whether the sender of such a message waits for an answer.
-func expectsAnswer(k envelope.Kind) bool {
-	return k == envelope.Frames || k == envelope.Hello || k.IsCall()
+// isSheddable reports whether a blocked worker rejects a message, because its sender waits for a reply.
+func isSheddable(e *envelope.Envelope) bool {
+	expectsReply := e.Kind == envelope.Frames || e.Kind == envelope.Hello || e.Kind.IsCall()
+	return expectsReply && !isUrgent(e)
 }
 
 // notifySenderOfRefusal calls Options.Refuse, so that a caller that waits for an answer learns that there will be none. It may run on any

@@ -182,7 +182,7 @@ func (w *Worker) inspectAndRemoveBlockedCalls(cursorPosition uint64, level actor
 			e.Payload = slices.Clone(e.Payload)
 			found.key = e.Key
 			found.activity = fmt.Sprintf("%v %s %s", e.Kind, e.Topic, e.Event)
-			if level == actor.Blocked && expectsAnswer(e.Kind) {
+			if level == actor.Blocked && isSheddable(&e) {
 				found.timedOut = &e
 			}
 		case s != nil:
@@ -195,7 +195,7 @@ func (w *Worker) inspectAndRemoveBlockedCalls(cursorPosition uint64, level actor
 		}
 
 		for i := range rest {
-			if it := &rest[i]; it.buf != nil && expectsAnswer(it.env.Kind) {
+			if it := &rest[i]; it.buf != nil && isSheddable(&it.env) {
 				found.removedCalls = append(found.removedCalls, *it)
 				*it = mailboxItem{}
 			}

@@ -218,8 +218,11 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 	it.env.Key = unsafe.String(unsafe.SliceData(b.bytes[len(e.Payload):]), len(e.Key))
 
 	err := ws.withWorkerForKey(e.Key, e.Partition, func(w *Worker) error {
-		if w.isRefusing.Load() && expectsAnswer(e.Kind) {
+		if w.isRefusing.Load() && isSheddable(e) {
 			return actor.ErrFull
+		}
+		if isUrgent(e) {
+			return w.mailbox.PutUrgent(it)
 		}
 		if e.Kind == envelope.Resume {
 			// All members of a dead gateway resume at once. Each counts for its player, so that they do not fill the room's share.
@@ -231,6 +234,21 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 		recycleBuffer(b)
 	}
 	return err
+}
+
+// MaxUrgentBytes is the largest payload of a client that envelope.FlagUrgent protects from being shed.
+const MaxUrgentBytes = 2 << 10
+
+// isUrgent reports whether a play clock depends on a message. Such a message bypasses the quotas of a mailbox, or a flood could keep a
+// round open, or an honest answer out of it. The senders limit their rate.
+func isUrgent(e *envelope.Envelope) bool {
+	switch e.Kind {
+	case envelope.Probed, envelope.Tallied, envelope.Barrier:
+		return true
+	default:
+		isClientCall := e.Flags.Has(envelope.FlagClient) && e.Kind != envelope.Reply
+		return e.Flags.Has(envelope.FlagUrgent) && (!isClientCall || len(e.Payload) <= MaxUrgentBytes)
+	}
 }
 
 // longReplyBytes is the size from which the answer to a request can be refused like the request itself, which is then sent again. Short

@@ -1,59 +1,58 @@
-// Package stoppage has a room's play clock, which stands still while the servers are in the players' way. Football calls the time that
-// is added for it stoppage time. docs/adr/0095 has the reasons.
+// Package stoppage implements a room's play clock, which does not count the time that players lose through the servers. Football calls
+// that stoppage time. docs/how-it-works/fairness.md explains the rules.
 //
-// The room probes the nodes of its members. A node answers when it has read its sockets and written the room's earlier pushes. The time
-// between two probes counts as played only if the second one was answered promptly:
+// The room probes the nodes of its members, one probe at a time. A node replies when it has read its sockets and written the room's earlier
+// pushes. Stoppage time has two parts:
 //
-//	probes   |  |  |  |··············|  |  |  |
-//	clock    played   ^   stoppage   ^  played
-//	         last known to be well   answered
+//   - Outages stop the clock, and add up. Only the table and a node's own [StallDetector] are evidence of one.
+//   - Any other delay is lag. Clients can cause it, so it counts only twice: the probe behind the opening, and the slowest later one.
 //
-// A [Clock] is a step machine without goroutines, for one room. All its times are on the cluster's clock.
+// A [Clock] is a state machine without goroutines, for one room. All its times are on the cluster's clock.
 package stoppage
 
 import (
 	"slices"
 	"time"
 
+	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 )
 
 const (
-	// Tolerance is the longest time from when a probe is due to its last answer, without a stoppage.
+	// Tolerance is the longest delay of a probe that does not count as lag.
 	Tolerance = 100 * time.Millisecond
 	// FineInterval is the shortest pause between two probes. A delay below FineInterval + Tolerance may go unnoticed, and
 	// part.NetworkAllowance covers it.
 	FineInterval = 100 * time.Millisecond
-	// ReturnTimeout is how long the clock waits for players whose sockets the servers have lost. It runs only while the nodes are well.
+	// ReturnTimeout is how long the clock waits for players whose sockets the servers have lost.
 	ReturnTimeout = 15 * time.Second
-	// LongStall is a delay of a probe after which clients may have given up their sockets and calls.
+	// LongStall is how long a node must stand still for an outage. By then clients may have given up their sockets and calls.
 	LongStall = 3 * time.Second
-	// InputTimeout is how long the clock waits for calls that a node has not answered. It is above the 30 s after which the players of a
+	// RetryGrace is how long an outage lasts beyond a LongStall, for clients to retry the calls that have failed.
+	RetryGrace = 2 * time.Second
+	// InputTimeout is how long a countdown waits for the calls from before its cut-off. It exceeds the 30 s after which the players of a
 	// blocked worker are served elsewhere.
 	InputTimeout = 45 * time.Second
 
 	returnGrace    = 500 * time.Millisecond // for the last player who is back to get the state, and send an answer again
-	retryGrace     = 2 * time.Second        // after a LongStall, for clients to repeat the calls that have failed
 	settleInterval = 25 * time.Millisecond  // between two probes while a countdown waits only for open calls
 )
 
 // Clock is the play clock of one room. The zero value runs, and has no countdown.
 type Clock struct {
-	countdowns   []*Countdown
-	bookedUntil  time.Time // all time before is booked, as played or as stoppage
-	stoppedSince time.Time // zero: the clock runs
-	graceEndsAt  time.Time // a probe that leaves earlier cannot end a stoppage
-	isBlocked    bool      // see SetBlocked
+	countdowns     []*Countdown
+	bookedUntil    time.Time // when the last probe completed. All earlier time is booked, as played or as stoppage
+	stoppedSince   time.Time // the beginning of the outage; zero if there is none
+	graceEndsAt    time.Time // only a probe that leaves later can end the outage
+	returnDeadline time.Time // zero if no player is awaited
+	isBlocked      bool      // see SetBlocked
 
-	returnTimeLeft time.Duration // 0: no player is awaited
-
-	phase      probePhase
-	dueAt      time.Time // when the next probe has to leave, or the open one had to
-	sentAt     time.Time // of the open probe
-	answeredAt time.Time // when the last probe was complete
-	wasLate    bool      // the last probe
-	hasNews    bool      // a countdown has changed since the open probe left, so the next one follows at once
+	phase     probePhase
+	dueAt     time.Time     // when the next probe has to leave, or the open one had to
+	sentAt    time.Time     // of the open probe
+	lastDelay time.Duration // of the last probe that completed
+	hasNews   bool          // a countdown has changed since the open probe left, so the next one follows at once
 }
 
 type probePhase uint8
@@ -62,7 +61,6 @@ const (
 	idle probePhase = iota // nobody watches the nodes
 	scheduled
 	open
-	openForCalls // the open probe also asks for open calls, because a countdown ends with it
 )
 
 // Key names a countdown. Timers and rounds have separate names.
@@ -78,9 +76,62 @@ type Countdown struct {
 	Length           time.Duration
 	Played, Stoppage time.Duration      // up to the time that the clock has booked
 	Excused          shard.PartitionSet // partitions that had no owner while time was played
-	IsExpired        bool               // Clock.Confirm has returned it
+	CutOff           time.Time          // calls that a gateway has read later do not count; zero if there is no cut-off in force
+	WasCutOff        bool               // it has had a cut-off, so nodes may still enforce one that was canceled
 
-	callsBefore time.Time // it is due, and waits for the calls that came before this moment; zero: it is not due
+	phase                  countdownPhase
+	openingLag, slowestLag time.Duration // both are included in Stoppage
+}
+
+type countdownPhase uint8
+
+const (
+	started countdownPhase = iota // no probe has left since
+	opening                       // the first probe is under way
+	running
+	closing  // the time is up, and the probe that sets the cut-off is under way
+	settling // it waits for the calls from before the cut-off
+	expired
+)
+
+// IsExpired reports whether Clock.Confirm has returned the countdown, and no outage has canceled that.
+func (cd *Countdown) IsExpired() bool { return cd.phase == expired }
+
+// CutOffMS returns CutOff in the unit of envelope.Envelope.Received, or 0.
+func (cd *Countdown) CutOffMS() uint64 { return uint64(max(cd.CutOff.UnixMilli(), 0)) }
+
+// play books time without an outage, of which lag was spent waiting for a probe.
+func (cd *Countdown) play(elapsed, lag time.Duration) {
+	before := cd.openingLag + cd.slowestLag
+	switch cd.phase {
+	case started, opening:
+		cd.openingLag = max(cd.openingLag, min(lag, elapsed))
+	case running, closing:
+		cd.slowestLag = max(cd.slowestLag, min(lag, elapsed))
+	case settling, expired: // no answer that counts can be delayed any more
+	}
+
+	added := cd.openingLag + cd.slowestLag - before
+	cd.Stoppage += added
+	cd.Played += elapsed - added
+}
+
+// advance takes the findings of a probe that met no outage.
+func (cd *Countdown) advance(now time.Time, found *Findings) {
+	cd.Excused.AddAll(&found.Ownerless)
+	if cd.phase == opening {
+		cd.phase = running
+	}
+	if cd.phase == closing {
+		cd.phase = settling
+		cd.CutOff = found.ReadUntil
+		cd.WasCutOff = true
+	}
+
+	hasOpenCall := !found.OldestOpenCall.IsZero() && !found.OldestOpenCall.After(cd.CutOff)
+	if cd.phase == settling && (!hasOpenCall || now.Sub(cd.CutOff) >= InputTimeout) {
+		cd.phase = expired
+	}
 }
 
 // Start begins a countdown, in place of one with the same key.
@@ -96,13 +147,6 @@ func (c *Clock) Shorten(now time.Time, key Key, length time.Duration) {
 		cd.Length = max(length, 0)
 		c.probeAtOnce(now)
 	}
-}
-
-// Reopen makes an expired countdown wait once more for the players and their calls.
-func (c *Clock) Reopen(now time.Time, cd *Countdown) {
-	cd.IsExpired = false
-	cd.callsBefore = time.Time{}
-	c.probeAtOnce(now)
 }
 
 // Remove deletes a countdown, and reports whether there was one.
@@ -128,30 +172,50 @@ func (c *Clock) Find(key Key) *Countdown {
 // Countdowns returns all countdowns, the oldest first. The caller must not change the slice.
 func (c *Clock) Countdowns() []*Countdown { return c.countdowns }
 
-// Read returns where a countdown stands. The time since the last probe is provisional: a late answer turns it into stoppage.
+// Read returns where a countdown stands. The time since the last probe is provisional: it may still turn out to be an outage.
 func (c *Clock) Read(now time.Time, cd *Countdown) part.Countdown {
-	reading := part.Countdown{StartedAt: cd.StartedAt, Left: cd.Length - cd.Played, Stoppage: cd.Stoppage}
-	if c.StoppedSince(now).IsZero() {
-		reading.Left -= c.unbookedTime(cd, now)
+	preview := *cd
+	c.book(now, &preview)
+	return part.Countdown{StartedAt: cd.StartedAt, Left: preview.Length - preview.Played, Stoppage: preview.Stoppage}
+}
+
+// book adds the time since the last probe to a countdown.
+func (c *Clock) book(now time.Time, cd *Countdown) {
+	elapsed := max(min(now.Sub(c.bookedUntil), now.Sub(cd.StartedAt)), 0)
+	if c.stoppedSince.IsZero() {
+		cd.play(elapsed, c.lag(now))
 	} else {
-		reading.Stoppage += c.unbookedTime(cd, now)
+		cd.Stoppage += elapsed
 	}
-	return reading
 }
 
-func (c *Clock) unbookedTime(cd *Countdown, until time.Time) time.Duration {
-	return max(min(until.Sub(c.bookedUntil), until.Sub(cd.StartedAt)), 0)
-}
-
-// StoppedSince returns when the present stoppage began; zero: the clock runs.
-func (c *Clock) StoppedSince(now time.Time) time.Time {
-	if c.stoppedSince.IsZero() && c.Delay(now) > Tolerance {
-		return c.bookedUntil
+// lag returns for how long the servers may have held up a push or a call, judging by the probe that is due.
+func (c *Clock) lag(now time.Time) time.Duration {
+	switch delay := c.Delay(now); {
+	case delay <= Tolerance:
+		return 0
+	case delay > c.lastDelay+Tolerance: // a sudden delay may have begun right after the last probe
+		return now.Sub(c.bookedUntil)
+	default:
+		return delay
 	}
-	return c.stoppedSince
 }
 
-// Delay returns for how long the answer to a probe has been due.
+// StoppedSince returns when the current outage began, or zero.
+func (c *Clock) StoppedSince() time.Time { return c.stoppedSince }
+
+// WaitingSince returns since when the clock has waited for a probe, or for the calls from before a cut-off. Otherwise it returns now.
+func (c *Clock) WaitingSince(now time.Time) time.Time {
+	since := now.Add(-c.Delay(now))
+	for _, cd := range c.countdowns {
+		if cd.phase == settling {
+			since = earlier(since, cd.CutOff)
+		}
+	}
+	return since
+}
+
+// Delay returns for how long the reply to a probe has been due.
 func (c *Clock) Delay(now time.Time) time.Duration {
 	if c.phase == idle {
 		return 0
@@ -159,19 +223,33 @@ func (c *Clock) Delay(now time.Time) time.Duration {
 	return max(now.Sub(c.dueAt), 0)
 }
 
+// RecordOutage records that a node has failed at some time since the last probe.
+func (c *Clock) RecordOutage(now time.Time) {
+	c.stop(now)
+	c.extendGrace(now)
+	if c.Delay(now) < LongStall {
+		return
+	}
+
+	c.extendGrace(now.Add(RetryGrace))
+	if c.IsAwaitingPlayers() { // they could not return meanwhile
+		c.returnDeadline = now.Add(ReturnTimeout)
+	}
+}
+
 // AwaitPlayers stops the clock until PlayersAreBack, or for ReturnTimeout.
 func (c *Clock) AwaitPlayers(now time.Time) {
-	c.returnTimeLeft = ReturnTimeout
-	c.stop(now)
+	c.returnDeadline = now.Add(ReturnTimeout)
+	c.RecordOutage(now)
 }
 
 // IsAwaitingPlayers reports whether AwaitPlayers is in force.
-func (c *Clock) IsAwaitingPlayers() bool { return c.returnTimeLeft > 0 }
+func (c *Clock) IsAwaitingPlayers() bool { return !c.returnDeadline.IsZero() }
 
 // PlayersAreBack ends AwaitPlayers.
 func (c *Clock) PlayersAreBack(now time.Time) {
 	if c.IsAwaitingPlayers() {
-		c.returnTimeLeft = 0
+		c.returnDeadline = time.Time{}
 		c.extendGrace(now.Add(returnGrace))
 	}
 }
@@ -191,10 +269,17 @@ func (c *Clock) SetBlocked(now time.Time, isBlocked bool) {
 // IsWaiting reports whether the clock stands for AwaitPlayers or SetBlocked.
 func (c *Clock) IsWaiting() bool { return c.isBlocked || c.IsAwaitingPlayers() }
 
+// stop begins an outage, and cancels the cut-offs: players who come back send their answers again.
 func (c *Clock) stop(now time.Time) {
-	if c.stoppedSince.IsZero() {
-		c.probeAtOnce(now)
-		c.stoppedSince = c.bookedUntil
+	if !c.stoppedSince.IsZero() {
+		return
+	}
+
+	c.probeAtOnce(now)
+	c.stoppedSince = c.bookedUntil
+	for _, cd := range c.countdowns {
+		cd.phase = min(cd.phase, running)
+		cd.CutOff = time.Time{}
 	}
 }
 
@@ -224,12 +309,11 @@ func (c *Clock) probeAtOnce(now time.Time) {
 		c.phase = scheduled
 		c.dueAt = now
 		c.bookedUntil = now
-		c.answeredAt = now
 	case scheduled:
 		if now.Before(c.dueAt) {
 			c.dueAt = now
 		}
-	case open, openForCalls:
+	case open:
 		c.hasNews = true
 	}
 }
@@ -242,11 +326,24 @@ func (c *Clock) BeginProbe(now time.Time) (wantsCalls bool) {
 	c.sentAt = now
 	c.hasNews = false
 	c.phase = open
-	isEnding := func(cd *Countdown) bool { return !cd.IsExpired && cd.Played+c.unbookedTime(cd, now) >= cd.Length }
-	if !c.IsWaiting() && slices.ContainsFunc(c.countdowns, isEnding) {
-		c.phase = openForCalls
+	for _, cd := range c.countdowns {
+		if c.stoppedSince.IsZero() && cd.phase < closing && c.Read(now, cd).Left <= 0 {
+			cd.phase = closing
+		}
+		cd.phase = max(cd.phase, opening)
+		wantsCalls = wantsCalls || cd.phase == closing || cd.phase == settling
 	}
-	return c.phase == openForCalls
+	return wantsCalls
+}
+
+// CutOffs returns what a probe has to tell the nodes about the rounds that have had a cut-off, and are not being collected.
+func (c *Clock) CutOffs() (list []byte) {
+	for _, cd := range c.countdowns {
+		if cd.IsRound && cd.WasCutOff && cd.phase != expired {
+			list = envelope.AppendItem(list, &CutOff{Round: cd.Name, At: cd.CutOffMS()})
+		}
+	}
+	return list
 }
 
 // Findings are what all nodes together have answered to a probe.
@@ -256,123 +353,50 @@ type Findings struct {
 	Ownerless      shard.PartitionSet // the partitions that no node could answer for
 }
 
-// Confirm records that all nodes have answered the open probe, and schedules the next one, at most interval later. It returns the
-// countdowns that have expired: their time is played, and every call that came in that time is answered. They stay until Remove.
-func (c *Clock) Confirm(now time.Time, found *Findings, interval time.Duration) (expired []*Countdown) {
-	isLate := c.Delay(now) > Tolerance
-	if c.Delay(now) >= LongStall {
-		c.extendGrace(now.Add(retryGrace))
+// Confirm records that all nodes have replied to the open probe, and schedules the next one, at most interval later. It returns the
+// countdowns that have expired, in the order of their cut-offs: every call from before has its outcome. They stay until Remove.
+func (c *Clock) Confirm(now time.Time, found *Findings, interval time.Duration) (due []*Countdown) {
+	if c.sentAt.After(c.returnDeadline) {
+		c.returnDeadline = time.Time{}
 	}
-
-	isWaiting := c.IsWaiting() || c.sentAt.Before(c.graceEndsAt)
-	c.bookProbe(now, isWaiting, isLate)
-	c.spendReturnTime(now, isLate)
-	c.wasLate = isLate
-	c.answeredAt = now
-
-	for _, cd := range c.countdowns {
-		switch {
-		case cd.IsExpired:
-		case isWaiting:
-			cd.callsBefore = time.Time{} // those who come back send their calls again
-		default:
-			cd.Excused.AddAll(&found.Ownerless)
-			if cd.IsExpired = c.hasExpired(cd, found); cd.IsExpired {
-				expired = append(expired, cd)
-			}
-		}
-	}
-
-	c.scheduleNextProbe(now, interval)
-	return expired
-}
-
-// bookProbe books the time that the answered probe accounts for.
-func (c *Clock) bookProbe(now time.Time, isWaiting, isLate bool) {
-	if !isWaiting && !isLate {
+	if !c.IsWaiting() && c.sentAt.After(c.graceEndsAt) {
 		c.stoppedSince = time.Time{}
-		c.bookPlay(c.sentAt)
-		return
 	}
 
-	c.stop(now)
-	if c.wasLate && !isWaiting { // otherwise a node that is always behind would stop the clock for good
-		c.bookStoppage(now.Add(-Tolerance))
-		c.bookPlay(now)
-	}
-	c.bookStoppage(now)
-}
-
-func (c *Clock) bookPlay(until time.Time) {
 	for _, cd := range c.countdowns {
-		cd.Played += c.unbookedTime(cd, until)
+		c.book(now, cd)
+		if !c.stoppedSince.IsZero() || cd.IsExpired() {
+			continue
+		}
+		cd.advance(now, found)
+		if cd.IsExpired() {
+			due = append(due, cd)
+		}
 	}
-	c.advanceBookedTime(until)
-}
+	slices.SortStableFunc(due, func(a, b *Countdown) int { return a.CutOff.Compare(b.CutOff) })
 
-func (c *Clock) bookStoppage(until time.Time) {
-	for _, cd := range c.countdowns {
-		cd.Stoppage += c.unbookedTime(cd, until)
-	}
-	c.advanceBookedTime(until)
-}
-
-func (c *Clock) advanceBookedTime(until time.Time) {
-	if until.After(c.bookedUntil) {
-		c.bookedUntil = until
-	}
-}
-
-// spendReturnTime counts the time in which awaited players could have come back. They could not while a node was behind.
-func (c *Clock) spendReturnTime(now time.Time, isLate bool) {
-	spent := min(now.Sub(c.answeredAt), FineInterval+Tolerance)
-	if isLate {
-		spent = Tolerance
-	}
-	c.returnTimeLeft = max(c.returnTimeLeft-spent, 0)
-}
-
-func (c *Clock) hasExpired(cd *Countdown, found *Findings) bool {
-	isConfirmed := c.phase == openForCalls && !cd.StartedAt.After(c.sentAt)
-	if !isConfirmed || cd.Played < cd.Length {
-		return false
-	}
-	if cd.callsBefore.IsZero() {
-		cd.callsBefore = found.ReadUntil
-	}
-
-	hasOpenCall := !found.OldestOpenCall.IsZero() && !found.OldestOpenCall.After(cd.callsBefore)
-	return !hasOpenCall || cd.Played-cd.Length >= InputTimeout
-}
-
-func (c *Clock) scheduleNextProbe(now time.Time, interval time.Duration) {
-	next := c.sentAt.Add(interval)
-	switch {
-	case c.wasLate || c.hasNews:
-		next = now
-	case !c.stoppedSince.IsZero():
-		next = c.sentAt.Add(FineInterval)
-	default:
-		next = c.earliestEnd(next)
-	}
-
+	c.lastDelay = c.Delay(now)
+	c.bookedUntil = now
+	c.dueAt = now.Add(max(c.nextProbeAt(interval).Sub(now), 0))
 	c.phase = scheduled
-	c.dueAt = next
-	if next.Before(now) {
-		c.dueAt = now
-	}
+	return due
 }
 
-// earliestEnd returns when the first countdown may expire, or limit if that is earlier.
-func (c *Clock) earliestEnd(limit time.Time) time.Time {
+func (c *Clock) nextProbeAt(interval time.Duration) time.Time {
+	if c.hasNews {
+		return c.bookedUntil
+	}
+	if !c.stoppedSince.IsZero() {
+		return c.sentAt.Add(FineInterval)
+	}
+
+	next := c.sentAt.Add(interval)
 	for _, cd := range c.countdowns {
-		end := c.bookedUntil.Add(cd.Length - cd.Played)
-		if cd.Played >= cd.Length {
-			end = c.sentAt.Add(settleInterval)
-		}
-		if !cd.IsExpired && end.Before(limit) {
-			limit = end
+		if cd.phase == settling {
+			next = earlier(next, c.sentAt.Add(settleInterval))
+		} else if cd.phase != expired {
+			next = earlier(next, c.bookedUntil.Add(cd.Length-cd.Played))
 		}
 	}
-	return limit
+	return next
 }

@@ -74,38 +74,6 @@ func TestWithoutAFaultNoTimeIsAdded(t *testing.T) {
 	}
 }
 
-func TestAStoppageBeginsWhenTheNodesWereLastKnownToBeWell(t *testing.T) {
-	r := newRig(t, 10*time.Second)
-	r.playFor(2 * time.Second)
-	lastWell := r.now
-	r.BeginProbe(lastWell.Add(FineInterval))
-
-	if since := r.StoppedSince(lastWell.Add(FineInterval + Tolerance)); !since.IsZero() {
-		t.Errorf("within the tolerance the clock stands since %v", since)
-	}
-
-	r.now = lastWell.Add(2 * time.Second)
-	reading := r.Read(r.now, r.Find(question))
-	if !r.StoppedSince(r.now).Equal(lastWell) || reading.Left != 8*time.Second || reading.Stoppage != 2*time.Second {
-		t.Errorf("the clock stands since %v, with %+v", r.StoppedSince(r.now), reading)
-	}
-
-	r.Confirm(r.now, &r.found, FineInterval)
-	r.expectExpiry(0, 12*time.Second, 12*time.Second)
-}
-
-func TestAfterALongStallClientsGetTimeToRetry(t *testing.T) {
-	r := newRig(t, time.Second)
-	r.probe(LongStall)
-	want := time.Second + LongStall + retryGrace
-	r.expectExpiry(0, want-FineInterval, want)
-}
-
-func TestANodeThatIsAlwaysBehindOnlySlowsTheClock(t *testing.T) {
-	r := newRig(t, time.Second)
-	r.expectExpiry(5*Tolerance, 5*time.Second, 6*time.Second)
-}
-
 func TestTheClockWaitsForPlayers(t *testing.T) {
 	t.Run("until they are back", func(t *testing.T) {
 		r := newRig(t, time.Second)
@@ -125,9 +93,9 @@ func TestTheClockWaitsForPlayers(t *testing.T) {
 	t.Run("and a stall does not use their time up", func(t *testing.T) {
 		r := newRig(t, time.Second)
 		r.AwaitPlayers(r.now)
-		r.probe(time.Minute)
+		r.outage(time.Minute)
 		want := time.Second + time.Minute + ReturnTimeout
-		r.expectExpiry(0, want-FineInterval, want)
+		r.expectExpiry(0, want, want+FineInterval)
 	})
 }
 
@@ -236,7 +204,96 @@ func TestAnIdleClockSendsNoProbes(t *testing.T) {
 
 	r.Remove(question)
 	r.StopWatching()
-	if _, ok := r.NextProbe(); ok || !r.StoppedSince(r.now.Add(time.Hour)).IsZero() {
+	if _, ok := r.NextProbe(); ok || !r.StoppedSince().IsZero() {
 		t.Error("an idle clock wants a probe, or stands still")
+	}
+}
+
+// outage completes a probe after d, with the reply of a node that has stood still.
+func (r *rig) outage(d time.Duration) {
+	r.BeginProbe(r.now)
+	r.now = r.now.Add(d)
+	r.RecordOutage(r.now)
+	r.Confirm(r.now, &r.found, FineInterval)
+}
+
+func (r *rig) expectStoppage(want time.Duration) {
+	r.t.Helper()
+	if got := r.Read(r.now, r.Find(question)).Stoppage; got != want {
+		r.t.Errorf("stoppage = %v, want %v", got, want)
+	}
+}
+
+func TestClock_LagCountsOnceInEachDirection(t *testing.T) {
+	for _, lag := range []time.Duration{300 * time.Millisecond, 2 * LongStall} {
+		r := newRig(t, time.Minute)
+		r.expectExpiry(lag, time.Minute+2*lag, time.Minute+4*lag)
+		r.expectStoppage(2 * lag)
+	}
+}
+
+func TestClock_ShortPausesDoNotAddUp(t *testing.T) {
+	r := newRig(t, time.Minute)
+	for _, pause := range []time.Duration{time.Second, 2 * time.Second, time.Second} {
+		r.playFor(time.Second)
+		r.probe(pause)
+		if !r.StoppedSince().IsZero() {
+			t.Errorf("a probe of %v is an outage", pause)
+		}
+	}
+	r.expectStoppage(2*time.Second + FineInterval)
+}
+
+func TestClock_OutagesAddUp(t *testing.T) {
+	r := newRig(t, time.Minute)
+	for range 3 {
+		r.outage(4 * time.Second)
+		r.playFor(5 * time.Second)
+	}
+	r.expectStoppage(3 * (4*time.Second + RetryGrace))
+}
+
+func TestClock_LagSurvivesFailover(t *testing.T) {
+	r := newRig(t, time.Minute)
+	for range 3 {
+		r.probe(time.Second)
+		r.probe(time.Second)
+		if err := r.Restore(r.now, new(r.Record())); err != nil {
+			t.Fatal(err)
+		}
+		r.probe(0)
+	}
+	r.expectStoppage(2*time.Second + FineInterval)
+}
+
+func TestClock_OutageCancelsCutOff(t *testing.T) {
+	r := newRig(t, time.Second)
+	r.expectExpiry(0, time.Second, time.Second)
+	r.outage(time.Second)
+	if cd := r.Find(question); cd.IsExpired() || cd.CutOffMS() != 0 || len(r.CutOffs()) == 0 {
+		t.Errorf("after an outage: %+v, want a cancellation for the nodes", cd)
+	}
+	r.expectExpiry(0, 2*time.Second, 2*time.Second+FineInterval)
+}
+
+func TestStallDetector_NeedsLongStall(t *testing.T) {
+	var detector StallDetector
+	now := time.Unix(1_000_000, 0)
+	for i, step := range []struct {
+		after          time.Duration
+		hasLease, want bool
+	}{
+		{after: 0},
+		{after: time.Minute, hasLease: true}, // the node has started
+		{after: LongStall - 1, hasLease: true},
+		{after: LongStall, hasLease: true, want: true},
+		{after: RetryGrace, hasLease: true},
+		{after: LongStall / 2},
+		{after: LongStall / 2, want: true},
+	} {
+		now = now.Add(step.after)
+		if got := detector.Observe(now, step.hasLease); got != step.want {
+			t.Errorf("step %d: Observe = %v, want %v", i, got, step.want)
+		}
 	}
 }

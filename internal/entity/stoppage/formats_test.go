@@ -7,5 +7,5 @@ import (
 )
 
 func TestFormats(t *testing.T) {
-	envelopetest.Golden(t, &Probe{}, &Probed{}, &EndedSocket{}, &Record{}, &countdownRecord{})
+	envelopetest.Golden(t, &Probe{}, &Probed{}, &EndedSocket{}, &Record{}, &countdownRecord{}, &CutOff{}, &Barrier{}, &BarrierPassed{})
 }

@@ -14,10 +14,30 @@ type Probe struct {
 	Offset     uint64 `msgpack:"offset"`
 	WantsCalls bool   `msgpack:"wants_calls"` // see Probed.OldestOpenCall
 	EndedAfter uint64 `msgpack:"ended_after"` // the room has the node's ended sockets up to this number
+	CutOffs    []byte `msgpack:"cut_offs"`    // see envelope.Items and CutOff
+}
+
+// CutOff tells a node which calls may still add to a round. Every probe repeats it, so a lost one needs no repair.
+type CutOff struct {
+	Round string `msgpack:"round"`
+	At    uint64 `msgpack:"at"` // in the unit of envelope.Envelope.Received; 0 if an outage has canceled it
 }
 
 // Kind implements envelope.Message.
 func (*Probe) Kind() envelope.Kind { return envelope.Probe }
+
+// Gate enforces cut-offs on a node; tally.Gate implements it.
+type Gate interface {
+	SetCutOff(now time.Time, topic, round string, number, cutOff uint64)
+}
+
+// ApplyCutOffs passes the probe's cut-offs to the gate of the node that has received it.
+func (p *Probe) ApplyCutOffs(now time.Time, gate Gate) {
+	cutOffs, _ := envelope.Items[CutOff](p.CutOffs) // the next probe repeats a damaged list
+	for _, cutOff := range cutOffs {
+		gate.SetCutOff(now, p.Topic, cutOff.Round, p.Number, cutOff.At)
+	}
+}
 
 // Probed answers Probe. Times are Unix nanoseconds of the cluster's clock.
 type Probed struct {
@@ -25,7 +45,7 @@ type Probed struct {
 	Number         uint64          `msgpack:"number"`
 	ReadUntil      int64           `msgpack:"read_until"`       // the node has read all that its sockets had then
 	OldestOpenCall int64           `msgpack:"oldest_open_call"` // when the topic's oldest call without an answer came; 0: there is none
-	IsRefusing     bool            `msgpack:"refusing"`         // it has turned calls of the topic away, and expects them again
+	HasStalled     bool            `msgpack:"stalled"`          // see StallDetector
 
 	Ended     []byte `msgpack:"ended"`       // members' sockets that have ended, see envelope.Items and EndedSocket
 	EndedUpTo uint64 `msgpack:"ended_up_to"` // the number of the last of them
@@ -41,9 +61,27 @@ type EndedSocket struct {
 
 	Member      string
 	Conn        uint64
-	Age         time.Duration // since the end
-	WasSentAway bool          // the node has ended it for a reason of its own, such as a drain. No client can cause that
+	WasSentAway bool // it ended through a drain or an outage of the node
 }
 
 // MaxEndedSockets is the number of EndedSockets in one Probed.
 const MaxEndedSockets = 2000
+
+// Barrier finds out whether a socket's open calls have reached their handlers. A client can keep a call open, for example one that the game
+// defers, but it cannot hold up a barrier. The barrier follows the calls through the same queues: to the player, on to the room if calls
+// were forwarded, and back to the gateway as BarrierPassed.
+type Barrier struct {
+	Gateway envelope.NodeID `msgpack:"gateway"`
+	Conn    uint64          `msgpack:"conn"`
+	Topic   string          `msgpack:"topic"`
+	Before  uint64          `msgpack:"before"` // it covers the calls with a lower envelope.Envelope.Received
+}
+
+// Kind implements envelope.Message.
+func (*Barrier) Kind() envelope.Kind { return envelope.Barrier }
+
+// BarrierPassed tells the gateway that no countdown has to wait for the calls that a Barrier covers.
+type BarrierPassed Barrier
+
+// Kind implements envelope.Message.
+func (*BarrierPassed) Kind() envelope.Kind { return envelope.BarrierPassed }

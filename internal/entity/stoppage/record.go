@@ -21,6 +21,10 @@ type countdownRecord struct {
 	Played    time.Duration `msgpack:"played"`
 	Stoppage  time.Duration `msgpack:"stoppage"`
 	Excused   []byte        `msgpack:"excused"` // empty: no partition
+
+	OpeningLag time.Duration `msgpack:"opening_lag"`
+	SlowestLag time.Duration `msgpack:"slowest_lag"`
+	WasCutOff  bool          `msgpack:"was_cut_off"`
 }
 
 // Record returns the state to save.
@@ -33,7 +37,8 @@ func (c *Clock) Record() (r Record) {
 	}
 
 	for _, cd := range c.countdowns {
-		saved := countdownRecord{Key: cd.Key, StartedAt: cd.StartedAt.UnixNano(), Length: cd.Length, Played: cd.Played, Stoppage: cd.Stoppage}
+		saved := countdownRecord{Key: cd.Key, StartedAt: cd.StartedAt.UnixNano(), Length: cd.Length, Played: cd.Played, Stoppage: cd.Stoppage,
+			OpeningLag: cd.openingLag, SlowestLag: cd.slowestLag, WasCutOff: cd.WasCutOff}
 		if !cd.Excused.Empty() {
 			saved.Excused = cd.Excused[:]
 		}
@@ -42,7 +47,7 @@ func (c *Clock) Record() (r Record) {
 	return r
 }
 
-// Restore continues from a Record. Nobody knows what happened since it was made, so the first probe has been due since then. A countdown
+// Restore continues from a Record. Nobody knows what happened since it was made, so that time counts as an outage. A countdown
 // that had expired waits for the players' calls once more: a power cut may have undone them. After an error the clock has the countdowns
 // before the damage.
 func (c *Clock) Restore(now time.Time, r *Record) error {
@@ -55,7 +60,7 @@ func (c *Clock) Restore(now time.Time, r *Record) error {
 	c.phase = scheduled
 	c.bookedUntil = earlier(time.Unix(0, r.BookedUntil), now) // after a restart of all nodes, the cluster's clock may be behind
 	c.dueAt = c.bookedUntil
-	c.answeredAt = now
+	c.RecordOutage(now)
 	if r.StoppedSince != 0 {
 		c.stoppedSince = earlier(time.Unix(0, r.StoppedSince), now)
 	}
@@ -64,7 +69,8 @@ func (c *Clock) Restore(now time.Time, r *Record) error {
 		var excused shard.PartitionSet
 		copy(excused[:], saved.Excused)
 		c.countdowns = append(c.countdowns, &Countdown{Key: saved.Key, StartedAt: earlier(time.Unix(0, saved.StartedAt), now),
-			Length: saved.Length, Played: saved.Played, Stoppage: saved.Stoppage, Excused: excused})
+			Length: saved.Length, Played: saved.Played, Stoppage: saved.Stoppage, Excused: excused,
+			openingLag: saved.OpeningLag, slowestLag: saved.SlowestLag, WasCutOff: saved.WasCutOff})
 	}
 	return err
 }

@@ -26,6 +26,8 @@ type roundStatus struct {
 	isReopened bool            // the attempt has begun and is not closed yet: partitions that came since the last Close may add
 	term       uint64          // the term of the table by which the round was closed
 	incoming   map[uint16]bool // partitions that were on their way to this node when the round was closed
+	isFinal    bool            // see MarkFinal
+	cutOff     uint64          // see SetCutOff
 	usedAt     time.Time
 }
 
@@ -33,6 +35,7 @@ type roundStatus struct {
 type Origin struct {
 	Partition uint16
 	Term      uint64
+	Received  uint64 // envelope.Envelope.Received of the client's call that adds; 0 in other handlers
 }
 
 // NewGate makes a gate with every round open.
@@ -50,6 +53,20 @@ func (g *Gate) Begin(now time.Time, topic, name string, attempt uint64) {
 	}
 }
 
+// SetCutOff makes a round reject the calls that a gateway has read after cutOff, in milliseconds of the cluster's clock. 0 cancels the
+// cut-off and opens the round again. number orders it among the attempts: an older one changes nothing.
+func (g *Gate) SetCutOff(now time.Time, topic, name string, number, cutOff uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if c := g.ensureRound(now, topic, name); number >= c.attempt {
+		c.attempt = number
+		c.cutOff = cutOff
+		c.isFinal = false
+		c.isClosed = c.isClosed && cutOff != 0
+		c.usedAt = now
+	}
+}
+
 // Close closes a round for all partitions of the node, according to the table of this term. incoming are the partitions that are on their
 // way to the node. Close returns false if a newer attempt has begun; then this one must not be answered.
 func (g *Gate) Close(now time.Time, topic, name string, attempt, term uint64, incoming map[uint16]bool) bool {
@@ -59,7 +76,7 @@ func (g *Gate) Close(now time.Time, topic, name string, attempt, term uint64, in
 	if attempt < c.attempt {
 		return false
 	}
-	*c = roundStatus{attempt: attempt, isClosed: true, term: term, incoming: incoming, usedAt: now}
+	*c = roundStatus{attempt: attempt, isClosed: true, term: term, incoming: incoming, cutOff: c.cutOff, usedAt: now}
 	return true
 }
 
@@ -68,10 +85,30 @@ func (g *Gate) Accepts(topic, name string, from Origin) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	c := g.rounds[roundKey{topic, name}]
-	if c == nil || !c.isClosed {
+	switch {
+	case c == nil:
+		return true
+	case c.cutOff != 0 && from.Received > c.cutOff:
+		return false
+	case !c.isClosed:
 		return true
 	}
 	return c.isReopened && (from.Term > c.term || c.incoming[from.Partition])
+}
+
+// MarkFinal records that the room has stored the sum of a round.
+func (g *Gate) MarkFinal(now time.Time, topic, name string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.ensureRound(now, topic, name).isFinal = true
+}
+
+// MayReopen reports whether a round has a cut-off that an outage could still cancel, as far as this node knows.
+func (g *Gate) MayReopen(topic, name string) bool {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	c := g.rounds[roundKey{topic, name}]
+	return c != nil && !c.isFinal
 }
 
 func (g *Gate) ensureRound(now time.Time, topic, roundName string) *roundStatus {

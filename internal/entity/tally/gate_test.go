@@ -14,9 +14,9 @@ import (
 
 func TestWhatCameSinceIsOpenForTheNextAttemptOnly(t *testing.T) {
 	g := NewGate()
-	old := Origin{1, 3}
-	moved := Origin{2, 6}
-	incoming := Origin{3, 5}
+	old := Origin{Partition: 1, Term: 3}
+	moved := Origin{Partition: 2, Term: 6}
+	incoming := Origin{Partition: 3, Term: 5}
 	takes := func(want ...bool) {
 		t.Helper()
 		for i, p := range []Origin{old, moved, incoming} {
@@ -109,7 +109,7 @@ func TestARoundIsCollectedOnce(t *testing.T) {
 		attempt := uint64(0)
 		var members []*member
 		for i := range 6 {
-			members = append(members, &member{name: "p" + strconv.Itoa(i), node: nodes[i%4], place: Origin{uint16(i), 1}})
+			members = append(members, &member{name: "p" + strconv.Itoa(i), node: nodes[i%4], place: Origin{Partition: uint16(i), Term: 1}})
 		}
 
 		living := func() (list []*clusterNode) {

@@ -1,6 +1,7 @@
 package tally
 
 import (
+	"strings"
 	"time"
 
 	"gamed/internal/envelope"
@@ -28,7 +29,8 @@ func (*Reopen) Kind() envelope.Kind { return envelope.Reopen }
 type Collect struct {
 	Attempt Attempt       `msgpack:"attempt"`
 	Wait    time.Duration `msgpack:"wait"`
-	Notice  uint64        `msgpack:"notice"` // the node's members must have handled the notice of this number first
+	Notice  uint64        `msgpack:"notice"`  // the node's members must have handled the notice of this number first
+	CutOff  uint64        `msgpack:"cut_off"` // see Gate.SetCutOff; 0 for a peek
 }
 
 // Kind implements envelope.Message.
@@ -44,3 +46,13 @@ type Tallied struct {
 
 // Kind implements envelope.Message.
 func (*Tallied) Kind() envelope.Kind { return envelope.Tallied }
+
+const pollPrefix = ".round "
+
+// PollEvent returns the event of the call with which a player asks a room whether the sum of a round is final.
+func PollEvent(round string) string { return pollPrefix + round }
+
+// ParsePollEvent is the inverse of PollEvent.
+func ParsePollEvent(event string) (round string, isPoll bool) {
+	return strings.CutPrefix(event, pollPrefix)
+}

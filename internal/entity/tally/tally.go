@@ -67,6 +67,9 @@ const (
 // NewSet makes the empty set of a worker. gate is that of the worker's node.
 func NewSet(gate *Gate) *Set { return &Set{gate: gate, rounds: map[roundKey]*round{}} }
 
+// Gate returns the gate of the worker's node.
+func (s *Set) Gate() *Gate { return s.gate }
+
 // Begin marks the point that Undo returns to.
 func (s *Set) Begin() { s.undo = s.undo[:0] }
 

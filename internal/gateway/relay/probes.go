@@ -40,7 +40,7 @@ const (
 // AnswerProbe completes the answer to a probe and sends it, when the relay has written the room's pushes up to the probe's offset.
 func (rs *Relays) AnswerProbe(probe *stoppage.Probe, answer *stoppage.Probed) {
 	hash := xxhash.Sum64String(probe.Topic)
-	_ = rs.mailboxes[hash%uint64(len(rs.mailboxes))].Put(relayItem{probe: &pendingProbe{probe, answer}}, hash) // the room asks again
+	_ = rs.mailboxes[hash%uint64(len(rs.mailboxes))].PutAlways(relayItem{probe: &pendingProbe{probe, answer}}) // fails only after Close
 }
 
 func (r *relayWorker) answerProbe(p *pendingProbe) {
@@ -55,7 +55,7 @@ func (r *relayWorker) answerProbe(p *pendingProbe) {
 	unknown := ended.list[len(ended.list)-int(min(ended.lastNumber-min(p.EndedAfter, ended.lastNumber), uint64(len(ended.list)))):]
 	page := unknown[:min(len(unknown), stoppage.MaxEndedSockets)]
 	for _, s := range page {
-		item := stoppage.EndedSocket{Member: s.member, Conn: s.conn, Age: now.Sub(s.endedAt), WasSentAway: s.wasSentAway}
+		item := stoppage.EndedSocket{Member: s.member, Conn: s.conn, WasSentAway: s.wasSentAway}
 		p.answer.Ended = envelope.AppendItem(p.answer.Ended, &item)
 	}
 

@@ -88,6 +88,14 @@ func (m *Mailbox[T]) PutSized(item T, hash uint64, bytes, maxBytes int) error {
 // ErrClosed.
 func (m *Mailbox[T]) PutAlways(item T) error { return m.enqueue(&item, uncounted, 0, 0) }
 
+// PutUrgent appends an item regardless of the quotas. It returns ErrFull only when about twice PerMailbox items wait.
+func (m *Mailbox[T]) PutUrgent(item T) error {
+	if m.Len() >= 2*PerMailbox {
+		return ErrFull
+	}
+	return m.enqueue(&item, uncounted, 0, 0)
+}
+
 func (m *Mailbox[T]) enqueue(item *T, quotaIndex uint16, bytes, maxBytes int) error {
 	m.mu.Lock()
 	switch {

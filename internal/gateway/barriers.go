@@ -1,0 +1,106 @@
+package gateway
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"gamed/internal/entity/stoppage"
+	"gamed/internal/envelope"
+	"gamed/protocol"
+)
+
+// barrierDelay is the age from which an open call gets a barrier. Most calls have their reply sooner. Barriers can be lost, so it gets
+// another one in each barrierInterval.
+const (
+	barrierDelay    = 200 * time.Millisecond
+	barrierInterval = time.Second
+)
+
+// OldestOpenCalls returns, for each chosen topic, when the oldest call was received that may not have reached its handler. It sends
+// barriers behind such calls, so repeated use makes progress whatever the clients do. It leaves out players without an owner.
+func (g *Gateway) OldestOpenCalls(isChosen func(topic string) bool) map[string]time.Time {
+	oldest := map[string]time.Time{}
+	include := func(topic string, received time.Time) {
+		if at, exists := oldest[topic]; isChosen(topic) && (!exists || received.Before(at)) {
+			oldest[topic] = received
+		}
+	}
+
+	table := g.router.Table()
+	now := time.Now()
+	for _, sock := range g.busy.list() {
+		if _, hasOwner := table.OwnerOf(sock.partition); !hasOwner {
+			continue
+		}
+
+		sock.mu.Lock()
+		for topic, call := range sock.calls.unhandled() {
+			include(topic, sock.calls.firstReceivedAt(call))
+		}
+		for _, call := range sock.calls.closed {
+			if now.Before(call.retryExpectedUntil) {
+				include(call.topic, call.received)
+			}
+		}
+		g.sendDueBarriers(sock, now, isChosen)
+		sock.mu.Unlock()
+	}
+	return oldest
+}
+
+// sendDueBarriers sends at most one barrier for each topic. The caller holds the socket's mutex.
+func (g *Gateway) sendDueBarriers(sock *socket, now time.Time, isChosen func(topic string) bool) {
+	if sock.sentRoute.term == 0 {
+		return
+	}
+
+	var topics []string
+	for topic, call := range sock.calls.unhandled() {
+		age := now.Sub(sock.calls.firstReceivedAt(call))
+		if age >= max(call.nextBarrierAge, barrierDelay) && isChosen(topic) {
+			call.nextBarrierAge = age + barrierInterval
+			topics = append(topics, topic)
+		}
+	}
+
+	slices.Sort(topics)
+	for _, topic := range slices.Compact(topics) {
+		e := envelope.Pack(sock.key, &stoppage.Barrier{Gateway: g.router.Self(), Conn: sock.id, Topic: topic, Before: g.clusterMillis(now)})
+		e.Term = sock.sentRoute.term
+		e.Link = uint32(sock.sentRoute.link) + 1
+		_ = g.router.RouteToPartition(e, sock.partition) // see barrierDelay
+	}
+}
+
+// HandleBarrierPassed excludes the calls that a barrier covers from OldestOpenCalls.
+func (g *Gateway) HandleBarrierPassed(m *stoppage.BarrierPassed) {
+	sock := g.findSocket(m.Conn)
+	if sock == nil {
+		return
+	}
+
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+	for topic, call := range sock.calls.unhandled() {
+		if topic == m.Topic {
+			call.isHandled = g.clusterMillis(sock.calls.firstReceivedAt(call)) < m.Before
+			call.nextBarrierAge = 0
+		}
+	}
+}
+
+// unhandled yields the open calls that a countdown may have to wait for, with their topics.
+func (c *openCalls) unhandled() iter.Seq2[string, *openCall] {
+	return func(yield func(string, *openCall) bool) {
+		for i := range c.open {
+			call := &c.open[i]
+			if call.phase == abandoned || call.isHandled {
+				continue
+			}
+			if parsed, ok := protocol.ParseCall(c.frameOf(call)[protocol.LengthSize:]); ok && !yield(string(parsed.Topic), call) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package room
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"gamed/internal/entity/stoppage"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// lateCalls queues the clients' calls that were read after the cut-off of a play timer, so that they run after the timer. They are as safe
+// here as in the mailbox: their senders retry until they have a reply.
+type lateCalls struct {
+	queue []envelope.Envelope
+	bytes int
+}
+
+const (
+	maxLateBytes     = 1 << 20
+	lateCallOverhead = 512 // bytes, beside the payload
+	cutOffRetryDelay = 250 * time.Millisecond
+)
+
+var beingCounted = part.Failed(protocol.CodeBusy, cutOffRetryDelay, "the time is up, and the room waits for earlier calls")
+
+// add returns false if the queue is full.
+func (l *lateCalls) add(roomKey string, e *envelope.Envelope) bool {
+	if l.bytes >= maxLateBytes {
+		return false
+	}
+
+	call := *e
+	call.Key = roomKey
+	call.Payload = bytes.Clone(e.Payload)
+	l.queue = append(l.queue, call)
+	l.bytes += lateCallOverhead + len(e.Payload)
+	return true
+}
+
+// take removes and returns the calls that are no longer late.
+func (l *lateCalls) take(isLate func(*envelope.Envelope) bool) (ready []envelope.Envelope) {
+	waiting := l.queue[:0]
+	for i := range l.queue {
+		if call := &l.queue[i]; isLate(call) {
+			waiting = append(waiting, *call)
+		} else {
+			ready = append(ready, *call)
+			l.bytes -= lateCallOverhead + len(call.Payload)
+		}
+	}
+
+	clear(l.queue[len(waiting):])
+	l.queue = waiting
+	return ready
+}
+
+// isLate reports whether a call was read after the cut-off of a timer that has not fired yet. The clock may be nil.
+func (c *playClock) isLate(call *envelope.Envelope) bool {
+	return c != nil && slices.ContainsFunc(c.Countdowns(), func(cd *stoppage.Countdown) bool {
+		return !cd.IsRound && !cd.CutOff.IsZero() && call.Received > cd.CutOffMS()
+	})
+}
+
+// runLateCalls runs the calls whose timer has fired, was canceled, or has lost its cut-off in an outage.
+func (r *Entity) runLateCalls(w *shard.Worker) {
+	if r.clock == nil {
+		return
+	}
+
+	ready := r.clock.late.take(r.clock.isLate)
+	for i := range ready {
+		if !r.IsFromFormerOwner(&ready[i]) {
+			r.handleCall(w, &ready[i])
+			r.CloseIfAsked(w)
+		}
+	}
+}
+
+// replyToPoll tells a player with a parked call whether the sum of a round is final. The reply waits in the outbox until it is stored.
+func (r *Entity) replyToPoll(poll *envelope.Envelope, round string) {
+	reply := part.Answer{Set: true, Code: protocol.CodeOK}
+	if r.findRound(round) != nil {
+		reply = beingCounted
+	}
+	r.sendReply(poll, reply, 0)
+}
