@@ -73,7 +73,8 @@ func (s Islands) All() []Island {
 }
 
 // SetCounted excludes an island from tallies, or includes it again in those that begin later. It returns false if there is no such island.
-// An island that has merely timed out is included again automatically when it is back.
+// An island that has merely timed out is included again automatically when it is back. One that can be reached never times out.
+// The name of the room's own cluster stands for those of its branches whose sums are overdue.
 func (s Islands) SetCounted(island string, isCounted bool) bool {
 	if s.audience == nil || !s.audience.SetIslandCounted(island, isCounted) {
 		return false

@@ -231,9 +231,8 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 		}
 
 		n.Beats++
-		if r.isAnyStillPlaying(c, r.awaitedFollowers(n)) {
-			n.Waited = 0
-		} else if r.hasMajorityReported(c, n) {
+		r.stopClockForSilentFollowers(c, n)
+		if r.hasMajorityReported(c, n) {
 			n.Waited++
 			r.excludeTimedOutFollowers(c, n)
 		}
@@ -249,16 +248,24 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 	})
 }
 
-// excludeTimedOutFollowers stops waiting for the followers whose time is up.
+// stopClockForSilentFollowers makes an outage of a follower that has ignored a repeated request. One that is merely slow is none.
+func (r *Room) stopClockForSilentFollowers(c *part.Context, n *pendingSum) {
+	const silentBeats = repeatEveryBeats + 2
+	for _, name := range r.awaitedFollowers(n) {
+		if p := r.Followers[name]; n.Beats >= silentBeats && c.At.Sub(p.Seen) >= silentBeats*beatInterval {
+			p.StoppedUntil = c.At.Add(reportTTL)
+		}
+	}
+}
+
+// excludeTimedOutFollowers stops waiting for the followers that cannot be reached. Only the game gives up one that is merely slow.
+// Otherwise players who have answered wrongly could slow their branch down, and be excused.
 func (r *Room) excludeTimedOutFollowers(c *part.Context, n *pendingSum) {
 	waited := time.Duration(n.Waited) * beatInterval
 	for _, name := range r.awaitedFollowers(n) {
 		p := r.Followers[name]
 		timeout := r.innerCaps.TallyTimeout
-		if c.At.Sub(p.Seen) <= timeout { // this island may be waiting for silent partitions, and then for a branch
-			timeout *= 3
-		}
-		p.IsExcluded = timeout > 0 && waited > timeout
+		p.IsExcluded = timeout > 0 && waited > timeout && c.At.Sub(p.Seen) > max(timeout, 2*reportTTL)
 	}
 }
 

@@ -74,7 +74,6 @@ type islandCall struct {
 type report struct {
 	Members   int               // of the follower
 	IsStopped bool              `msgpack:",omitempty"` // its play clock stands still
-	IsPlaying bool              `msgpack:",omitempty"` // a round is still open there, after stoppage time
 	Sum       *roundSum         `msgpack:",omitempty"`
 	Answer    *islandReply      `msgpack:",omitempty"`
 	Message   *forwardedMessage `msgpack:"letter,omitempty"`

@@ -3,6 +3,7 @@ package branch
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"gamed/internal/part"
@@ -15,7 +16,6 @@ func (r *Room) queueReportToParent(c *part.Context, m report) {
 	r.SentMembers = r.countSubtreeMembers(c)
 	m.Members = r.SentMembers
 	m.IsStopped = r.IsStopped
-	m.IsPlaying = r.isPlayingStoppageTime(c)
 	r.ReportLog.appendMessage(c, encode(&m))
 	c.Changed()
 }
@@ -135,12 +135,29 @@ func (a *Audience) Islands(now time.Time) []part.Island {
 
 // SetIslandCounted decides whether sums wait for an island and include it. It returns false if there is no such island.
 func (a *Audience) SetIslandCounted(name string, isCounted bool) bool {
+	if own, _ := a.cluster.Island(); name == own {
+		return a.room.setOwnBranchesCounted(isCounted)
+	}
+
 	p := a.room.Followers[name]
 	if p == nil || p.Origin == 0 {
 		return false
 	}
 	p.IsGivenUp = !isCounted
 	return true
+}
+
+// setOwnBranchesCounted gives up this cluster's branches whose sums are overdue, or counts all of them again. It returns false if there
+// is none to give up.
+func (r *Room) setOwnBranchesCounted(isCounted bool) (ok bool) {
+	overdue := strings.Split(r.WaitsFor, ", ")
+	for name, p := range sched.Range(r.Followers) {
+		if p.Origin == 0 && (isCounted || slices.Contains(overdue, name)) {
+			p.IsGivenUp = !isCounted
+			ok = true
+		}
+	}
+	return ok || isCounted
 }
 
 func (r *Room) listIslands() (list []part.Island) {

@@ -88,13 +88,12 @@ type peer struct {
 	NextCall     time.Time     // in a cluster: until then a call is open, or the last one has failed
 	Members      int           `msgpack:",omitempty"`
 	IsExcluded   bool          `msgpack:"is_out,omitempty"` // it has not answered in time, and sums do not wait for it until it is back
-	IsGivenUp    bool          `msgpack:",omitempty"`       // islands: sums do not wait for it until the game says so
+	IsGivenUp    bool          `msgpack:",omitempty"`       // sums do not wait for it until the game says so
 	StoppedUntil time.Time     `msgpack:",omitempty"`       // its clock counts as stopped until then, unless it reports again
-	PlayingUntil time.Time     `msgpack:",omitempty"`       // the same for report.IsPlaying
 	Delay        time.Duration `msgpack:",omitempty"`       // of its last sum
 	LastDurable  int64         `msgpack:"letter,omitempty"` // the number of its last durable message
 	Origin       int64         `msgpack:",omitempty"`       // islands only
-	Seen         time.Time     // islands only
+	Seen         time.Time     // when it last replied, or its bridge came
 }
 
 // Events, tags and timers. A game cannot have those that begin with a dot.
@@ -245,7 +244,7 @@ func (r *Room) runPeriodicUpkeep(c *part.Context) {
 	r.retryOrTimeOutSums(c)
 	r.expireIslandCalls(c)
 
-	switch isDelayed := !r.isLeadOfRoomTree() && (r.IsStopped || r.isPlayingStoppageTime(c)); {
+	switch isDelayed := !r.isLeadOfRoomTree() && r.IsStopped; {
 	case r.countSubtreeMembers(c) == r.SentMembers && !isDelayed:
 	case r.isLeadOfRoomTree():
 		r.appendLogEntry(c, logEntry{})

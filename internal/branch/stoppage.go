@@ -1,7 +1,6 @@
 package branch
 
 import (
-	"slices"
 	"time"
 
 	"gamed/internal/part"
@@ -11,7 +10,7 @@ import (
 // Each branch has its own play clock, and closes a round by it. So an island that gets a question late has its whole time. A follower whose
 // clock stands reports that once a beat. Its parent's clock then stands too, and on the lead the game learns of it.
 
-// reportTTL is how long a parent believes that a follower is stopped, or still playing. The follower may be lost meanwhile.
+// reportTTL is how long a parent believes that a follower is stopped. The follower may be lost meanwhile.
 const reportTTL = 3 * beatInterval
 
 // Stoppage implements part.Room.
@@ -28,11 +27,11 @@ func (r *Room) Stoppage(c *part.Context, s part.Stoppage) {
 	r.flushToPeers(c)
 }
 
-// HoldsClock implements part.Room: a follower's clock stands, or a sum is overdue.
+// HoldsClock implements part.Room: a follower's clock stands, or a sum waits for one that is silent.
 func (r *Room) HoldsClock() bool { return r.IsHeld || r.inner.HoldsClock() }
 
 func (r *Room) updateClockHold(c *part.Context) {
-	isHeld := !r.WaitingSince.IsZero()
+	isHeld := false
 	for _, p := range sched.Range(r.Followers) {
 		isHeld = isHeld || p.isCounted() && p.StoppedUntil.After(c.At)
 	}
@@ -45,27 +44,7 @@ func (r *Room) updateClockHold(c *part.Context) {
 // noteClockState records what a follower's report says of its clock.
 func (p *peer) noteClockState(now time.Time, m *report) {
 	p.StoppedUntil = time.Time{}
-	p.PlayingUntil = time.Time{}
 	if m.IsStopped {
 		p.StoppedUntil = now.Add(reportTTL)
 	}
-	if m.IsPlaying {
-		p.PlayingUntil = now.Add(reportTTL)
-	}
-}
-
-// isPlayingStoppageTime reports whether a round is open for longer than its time, here or below. The parent must not give up on its sum.
-func (r *Room) isPlayingStoppageTime(c *part.Context) (isPlaying bool) {
-	eachPendingSum(c, func(n *pendingSum) {
-		if !r.location.isBranch() {
-			isPlaying = isPlaying || r.isAnyStillPlaying(c, r.awaitedFollowers(n))
-		} else if round, isOpen := c.Round(n.Request.Round); isOpen && c.At.After(n.dueAt()) {
-			isPlaying = isPlaying || round.Left > 0 || r.IsStopped
-		}
-	})
-	return isPlaying
-}
-
-func (r *Room) isAnyStillPlaying(c *part.Context, followerNames []string) bool {
-	return slices.ContainsFunc(followerNames, func(name string) bool { return r.Followers[name].PlayingUntil.After(c.At) })
 }

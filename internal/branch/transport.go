@@ -73,6 +73,7 @@ func (r *Room) handleBatchReply(c *part.Context, peerTopic string, status protoc
 
 	p.Acked = at.After
 	p.NextCall = c.At
+	p.Seen = c.At
 	p.IsExcluded = false // a branch that is back counts in the next sum
 	if r.location.isBranch() {
 		r.ReportLog.dropAckedChunks(c, at.After)
