@@ -30,6 +30,7 @@ func addHallFlags(cmd *cobra.Command, isHostLed bool) *hallFlags {
 	}
 
 	f.DurationVar(&h.timeLimit, "time", 0, "time limit of the questions that have none in the file (default 20s; in gamed's JSON 10s)")
+	f.Float64Var(&h.pace.Grace, "grace", trivia.DefaultGrace, "`seconds` for which answers from slow networks still count, 0.3 to 2")
 	f.BoolVar(&h.pace.ClosesWhenDone, "auto-close", isHostLed, "close a question when all have answered")
 	f.BoolVar(&h.pace.Shuffles, "shuffle", false, "ask the questions in a random order")
 	f.BoolVar(&h.pace.ShufflesChoices, "shuffle-choices", false, "put the choices into a random order, except those of polls")
@@ -63,6 +64,9 @@ func (h *hallFlags) overrideOptions(s *trivia.Show) {
 	override("flat", &s.IsFlat, h.rules.IsFlat)
 	override("filter", &s.HasFilter, h.rules.HasFilter)
 	s.BlockedWords = cmp.Or(h.rules.BlockedWords, s.BlockedWords)
+	if isGiven("grace") {
+s.Grace = h.pace.Grace
+}
 	if isGiven("read") {
 		s.Reading = h.reading.Seconds()
 	}

@@ -310,9 +310,11 @@ func (p *contestant) scoreAnswers(c *game.PlayerContext, s standing) {
 	for i, key := range s.Keys {
 		q := i + 1
 		isAsked := key != 0 && lives >= 0
-		p.IsExcused = isAsked && len(s.Gaps) > 0 && s.Gaps.ofQuestion(q).Includes(c)
 		choice, hasAnswered := p.choiceForQuestion(q)
-		isRight := isAsked && !p.IsExcused && hasAnswered && key&(1<<choice) != 0
+		isWrong := hasAnswered && key&(1<<choice) == 0 // an accepted answer stands, also if the count has missed it
+		isLeftOut := len(s.Gaps) > 0 && s.Gaps.ofQuestion(q).Includes(c)
+		p.IsExcused = isAsked && isLeftOut && !isWrong
+		isRight := isAsked && !isLeftOut && hasAnswered && !isWrong
 		if p.Sheet != nil && hasAnswered {
 			points += p.Sheet.markAnswer(q, isRight, s.Stoppages.ofQuestion(q))
 		}

@@ -128,6 +128,7 @@ type sweptShow struct {
 func startSweptShow(t *testing.T, kind string, f fault) *sweptShow {
 	question := Question{Text: "?", Choices: []string{"right", "wrong"}, Seconds: sweptSeconds}
 	show := Show{Questions: []Question{question, question}, Prize: 1200, Pause: sweptPause, Rules: Rules{Kind: kind}}
+	show.Grace = three.Grace
 	if kind == Points {
 		show.Places = 4
 	}
@@ -307,7 +308,8 @@ func TestALateQuestionHasTheTimeOfTheStoppedClock(t *testing.T) {
 	h.Advance(19 * time.Second)
 	h.has(h.last("ann", "stage"), `"stopped":true`)
 	h.has(h.Player("bob").OK(friday, "join", nil), `"closes_in_ms":8000`)
-	h.host.Refused(protocol.CodeBusy, friday, "close", nil)
+	h.does("close", "{}") // the others have had the whole time, so it shortens nothing
+	h.has(h.Player("bob").OK(friday, "join", nil), `"closes_in_ms":8000`)
 
 	h.Advance(5 * time.Second)
 	if stage := h.last("ann", "stage"); stage.Has("stopped") {
@@ -362,4 +364,49 @@ func TestAStoppageGivesNobodyMoreTimeToThink(t *testing.T) {
 	h.Advance(5 * time.Second)
 	h.Player("quick").OK(friday, "answer", choice{Q: 1, Choice: 1, TookMS: new(9900.0)})
 	h.Player("slow").Refused(protocol.CodeTooLate, friday, "answer", choice{Q: 1, Choice: 1, TookMS: new(12_000.0)})
+}
+
+func TestGrace_CostsPointsButAcceptsAnswer(t *testing.T) {
+	show := with(Rules{Kind: Points})
+	show.Grace = 0
+	h := open(t, show, "slow", "late")
+	h.start()
+	h.has(h.last("slow", "question"), `"closes_in_ms":10000`)
+	h.Advance(11900 * time.Millisecond)
+	h.Player("slow").OK(friday, "answer", choice{Q: 1, Choice: 1, TookMS: new(1000.0)})
+	h.Advance(100 * time.Millisecond)
+	h.refused(protocol.CodeTooLate, "late", 1, 1)
+	h.me("slow", `"points":500`)
+}
+
+func TestGrace_IsSkippedWhenAllHaveAnswered(t *testing.T) {
+	show := three
+	show.Grace = 0
+	h := open(t, show, "ann")
+	h.start()
+	h.answer("ann", 1, 1)
+	h.Advance(10 * time.Second)
+	h.status(`"phase":"question"`)
+	h.Advance(game.NetworkAllowance)
+	h.status(`"phase":"result"`)
+}
+
+// A branch replies to its lead, but never has its sum.
+func TestSlowBranch_IsNotExcusedWithoutHost(t *testing.T) {
+	for event, payload := range map[string]string{"skip": `{"q":1}`, "give_up": `{"island":"hub"}`} {
+		a := newArchipelago(t, 3, 0)
+		a.host.OK(a.topic, "open", with(Rules{IsManual: true}).Payload())
+		cheater := a.join(a.hub, "cheater")
+		a.ask("start")
+		cheater.answer(1, 0)
+		a.hub.Faults(func(d gametest.Delivery) gametest.Fate {
+			return map[bool]gametest.Fate{true: gametest.Lose}[d.From.Topic == cheater.topic]
+		})
+
+		a.pass(longStoppage + 11*time.Second)
+		a.has(a.stage(), `"phase":"counting"`, `"paused":true,"paused_by_stoppage":true`)
+		a.does(event, payload)
+		a.await("result")
+		a.has(cheater.me(), map[string]string{"skip": `"role":"playing"`, "give_up": `"role":"eliminated"`}[event])
+	}
 }

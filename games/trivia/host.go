@@ -91,7 +91,7 @@ func includeConnectedIslands(c *game.RoomContext) {
 // excludeIsland lets the show go on without an island. If half of them cannot be reached, the show waits for that.
 func (*room) excludeIsland(c *game.RoomContext, in struct{ Island string }) (none game.None, _ error) {
 	if !c.Islands().SetCounted(in.Island, false) {
-		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q", in.Island)
+		return none, game.Refuse(protocol.CodeNotFound, "the show has no island %.70q that it could give up", in.Island)
 	}
 	return none, nil
 }
@@ -133,16 +133,18 @@ func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None,
 		r.startAnswering(c)
 	}
 
-	left := r.openQuestion(c).Left
+	round := r.openQuestion(c)
+	left := round.Left
+	if r.IsStopped && r.Key != 0 { // players who are cut off get as much time as the others have had
+		left -= round.Stoppage
+	}
 	if err = r.requireQuestionAndPhase(in, asking, "no question is open"); err != nil || left <= 0 {
 		return none, err
 	}
-	if r.IsStopped && r.Key != 0 {
-		return none, game.Refuse(protocol.CodeBusy, "not all players have the question yet")
-	}
 
 	r.OpenFor -= left
-	c.Round(r.questionRoundName()).Shorten(r.OpenFor + seconds(r.Delay))
+	r.SkipsGrace = r.SkipsGrace || r.Key == 0 && !r.Asked.IsPoll
+	c.Round(r.questionRoundName()).Shorten(r.OpenFor + r.extraTime())
 	r.broadcastStage(c)
 	return none, nil
 }
@@ -151,6 +153,10 @@ func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None,
 func (r *room) skipQuestion(c *game.RoomContext, in struct{ Q int }) (none game.None, err error) {
 	if (r.Phase == asking || r.Phase == reading) && in.Q == r.Q {
 		r.Key = 0
+		if r.Phase == asking && r.IsPausedByStoppage {
+			r.voidWithoutCount(c)
+			return none, nil
+		}
 		return r.closeQuestionEarly(c, step{})
 	}
 	if isNext := r.Phase == showing && in.Q == r.Q+1; !isNext || in.Q > r.Of {
@@ -239,6 +245,7 @@ func (r *room) abortShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
 	}
 	c.Round(r.questionRoundName()).Shorten(0)
+	c.Cancel("overdue")
 	c.Cancel("next")
 	r.Winners = winners{IsAborted: true}
 	r.Top = nil

@@ -366,6 +366,8 @@ func TestTheShowGoesOnWithoutAnIsland(t *testing.T) {
 
 		a.playOn(fans[0], fans[2])
 		a.does("next", "{}")
+		a.await("approval") // finalists are uncounted
+		a.does("approve", "{}")
 		a.await("over")
 		if file := a.exported(); !strings.Contains(file, "(island b),,unreachable") || strings.Count(file, "winner") != 8 {
 			t.Errorf("the export:\n%s", file)
@@ -531,7 +533,7 @@ func TestABranchWithoutAnOwnerIsVoid(t *testing.T) {
 	a.has(a.stage(), `"alive":12`)
 }
 
-// A branch that is back before the count has not had the question's time.
+// A branch that is back before the count gets the question's whole time.
 func TestABranchThatComesBackLate(t *testing.T) {
 	a := newArchipelago(t, 3, 1)
 	fans := a.begin(Rules{})[0]
@@ -543,6 +545,8 @@ func TestABranchThatComesBackLate(t *testing.T) {
 	a.ask("next")
 	a.pass(tallyTimeout + 4*time.Second)
 	a.islands[0].Faults(nil)
+	a.pass(10 * time.Second)
+	fans[0].answer(2, 0)
 	a.await("result")
 	a.has(a.stage(), `"islands":["hub","a"]`)
 	a.has(fans[0].me(), `"role":"playing"`)

@@ -1,6 +1,7 @@
 package trivia
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -20,6 +21,8 @@ const (
 	// maxAwaited is the largest audience for which a question closes by itself. It costs each player one more saved change for each
 	// question, and in a larger crowd somebody never answers.
 	maxAwaited = 10_000
+	// maxAwaitedForGrace is the same for a show without auto_close, where only the grace period is saved.
+	maxAwaitedForGrace = 500
 	// awaitedSlot of a question's round counts the players who may still answer.
 	awaitedSlot = MaxChoices
 )
@@ -31,6 +34,20 @@ type Pace struct {
 	ClosesWhenDone  bool    `msgpack:"auto_close,omitempty"`      // a question closes when all of at most 10,000 players have answered
 	Shuffles        bool    `msgpack:"shuffle,omitempty"`         // open puts the questions into a random order
 	ShufflesChoices bool    `msgpack:"shuffle_choices,omitempty"` // and the choices, except those of polls
+
+	// Grace is the seconds for which answers are still accepted after a question's time, for slow networks: 0.3 to 2. 0 means DefaultGrace.
+	Grace float64 `msgpack:",omitempty" limit:"0..2"`
+}
+
+// DefaultGrace is the grace period in seconds, unless the host lowers it.
+const DefaultGrace = 2
+
+// extraTime returns how much longer a question's round is open than its players are told, beyond the allowance that every round has.
+func (r room) extraTime() time.Duration {
+	if r.SkipsGrace {
+		return seconds(r.Delay)
+	}
+	return seconds(r.Delay) + seconds(cmp.Or(r.Grace, DefaultGrace)) - game.NetworkAllowance
 }
 
 func (r room) readingTime() time.Duration {
@@ -93,10 +110,17 @@ func (p *contestant) isIdleAtNameForm() bool {
 }
 
 // closeIfAllHaveAnswered believes only a sum that lacks nobody. It does not wait for the video delay, because no answer is left to come.
+// Without auto_close the question keeps its time, and only skips the grace period.
 func (r *room) closeIfAllHaveAnswered(c *game.RoomContext, t game.Tally) {
 	isComplete := !r.IsStopped && t.Uncounted.Players == 0 && !t.Uncounted.HasPartialCluster()
-	if r.AwaitsAll && isComplete && r.Answered > 0 && t.Slots[awaitedSlot] == 0 {
+	haveAllAnswered := r.AwaitsAll && isComplete && r.Answered > 0 && t.Slots[awaitedSlot] == 0
+	switch {
+	case !haveAllAnswered:
+	case r.ClosesWhenDone:
 		c.Round(r.questionRoundName()).Shorten(0)
+	case !r.SkipsGrace:
+		r.SkipsGrace = true
+		c.Round(r.questionRoundName()).Shorten(r.OpenFor + r.extraTime())
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 func paced(pace Pace) Show {
 	show := with(hallRules)
 	show.Pace = pace
+	show.Grace = three.Grace
 	return show
 }
 

@@ -15,7 +15,7 @@ import (
 // toWinners plays a show of one question, which all players answer correctly, until just before the prizes.
 func toWinners(t *testing.T, prize int64, players ...string) hall {
 	t.Helper()
-	h := open(t, Show{Questions: three.Questions[:1], Prize: prize, Pause: 3}, players...)
+	h := open(t, Show{Pace: three.Pace, Questions: three.Questions[:1], Prize: prize, Pause: 3}, players...)
 	h.join("watcher")
 	h.start()
 	for _, name := range players {
@@ -227,7 +227,7 @@ func TestPrizesOfTwoShowsAddUp(t *testing.T) {
 	h := toWinners(t, 100, "ann")
 	h.pause()
 	h.Advance(payoutPollMin)
-	h.host.OK(friday, "open", Show{Questions: three.Questions[:1], Prize: 7}.Payload())
+	h.host.OK(friday, "open", Show{Pace: three.Pace, Questions: three.Questions[:1], Prize: 7}.Payload())
 	h.start()
 	h.answer("ann", 1, 1)
 	h.result()

@@ -50,6 +50,7 @@ type room struct {
 	Answered int64
 
 	AwaitsAll   bool          `msgpack:",omitempty"` // see standing
+	SkipsGrace  bool          `msgpack:",omitempty"` // the open question is void, or all have answered it
 	IsFinishing bool          `msgpack:",omitempty"` // the host has left out the remaining questions
 	IsLocked    bool          `msgpack:",omitempty"`
 	Newest      []namedPlayer `msgpack:",omitempty"` // in the lobby. The screen of an island cannot read the lead's tables
@@ -139,9 +140,12 @@ func (r *room) startAnswering(c *game.RoomContext) {
 	q, _ := questions(c).Get(strconv.Itoa(r.Q))
 	r.Asked.Choices = q.Choices
 	r.Asked.At = r.pushTimestamp(c)
-	r.AwaitsAll = r.ClosesWhenDone && c.MemberCount() <= maxAwaited
+	r.SkipsGrace = false
+	maySkipGrace := r.extraTime() > seconds(r.Delay) && c.MemberCount() <= maxAwaitedForGrace
+	r.AwaitsAll = maySkipGrace || r.ClosesWhenDone && c.MemberCount() <= maxAwaited
 
-	c.Round(r.questionRoundName()).Open(r.Span + seconds(r.Delay))
+	c.Round(r.questionRoundName()).Open(r.Span + r.extraTime())
+	c.After("overdue", r.Span+r.extraTime()+longStoppage)
 	r.enterPhase(c, asking)
 	c.Broadcast(questionPush, r.questionWithTimeLeft(c))
 	if r.HasPages || r.AwaitsAll {
@@ -170,6 +174,27 @@ func (r *room) pauseAfterLongStoppage(c *game.RoomContext, stoppage time.Duratio
 		r.IsPausedByStoppage = true
 		c.Cancel("next")
 	}
+}
+
+// pauseIfOverdue runs when a question has no result a minute after its planned end. The host waits, voids it, or gives up an island.
+func (r *room) pauseIfOverdue(c *game.RoomContext) {
+	if r.Phase == asking || r.Phase == ranking {
+		r.IsPaused = true
+		r.IsPausedByStoppage = true
+		r.broadcastStage(c)
+	}
+}
+
+// voidWithoutCount ends an overdue question. A void question changes nobody's score, so its result needs no sum.
+func (r *room) voidWithoutCount(c *game.RoomContext) {
+	c.Round(r.questionRoundName()).Shorten(0)
+	r.Keys = append(r.Keys, 0)
+	if r.Result.Q == 0 {
+		r.Result.Alive = int64(c.MemberCount())
+	}
+	r.Result = result{Q: r.Q, Counts: make([]int64, len(r.Asked.Choices)), Alive: r.Result.Alive, Uncounted: r.Result.Uncounted}
+	r.broadcastResult(c)
+	r.enterPhase(c, showing)
 }
 
 func (r *room) pollTally(c *game.RoomContext) {
@@ -202,7 +227,8 @@ func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 	case is(judging, r.tallyRoundName("win")):
 		r.saveLeaderboard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
 		r.Islands = t.Uncounted.Islands
-		r.determineWinners(c, !r.NeedsApproval)
+		lacksFinalists := t.Uncounted.Players > 0 || t.Uncounted.HasPartialCluster()
+		r.determineWinners(c, !r.NeedsApproval && !lacksFinalists)
 	case r.Phase >= approving && t.Round == r.tallyRoundName("owed"):
 		r.handleOwedPrizesTally(c, t)
 	}
@@ -264,6 +290,7 @@ func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
 
 // broadcastResult pushes the result of the question asked last.
 func (r *room) broadcastResult(c *game.RoomContext) {
+	c.Cancel("overdue")
 	r.Phase = showing
 	r.Result.At = r.pushTimestamp(c)
 	c.Broadcast(resultPush, r.lastQuestionResult())
@@ -474,7 +501,7 @@ func (r room) openQuestion(c *game.RoomContext) (round game.RoundStatus) {
 		round = c.Round(r.questionRoundName()).Status()
 	}
 	if round.IsOpen {
-		round.Left -= seconds(r.Delay)
+		round.Left -= r.extraTime()
 	}
 	return round
 }

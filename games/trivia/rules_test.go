@@ -312,6 +312,9 @@ func TestPlayersWhoCannotBeCounted(t *testing.T) {
 	h.result()
 	h.Silence("bob")
 	h.Advance(time.Minute)
+	h.holds("ann", 0) // a finalist is uncounted, so the host decides
+	h.does("approve", "{}")
+	h.Advance(time.Minute)
 	h.has(h.last("ann", "winners"), `{"count":2,"share":50,"names":["ann","gone"],"uncounted":1}`)
 	h.Silence()
 	h.join("bob")

@@ -109,6 +109,8 @@ func ReadShow(p game.Payload) (Show, error) {
 		return s, errors.New("speed: only a show with points rewards it")
 	case s.IsFlat && s.RewardsSpeed:
 		return s, errors.New("speed: flat points do not depend on it: leave one of them out")
+	case s.Grace > 0 && seconds(s.Grace) < game.NetworkAllowance:
+		return s, fmt.Errorf("grace is %v: want 0.3 to 2 seconds", s.Grace)
 	case s.Reading > 0 && !s.HasPages:
 		return s, errors.New("read: only a show with pages has a stage to read from")
 	case s.Kind != Points && s.Places > 0:

@@ -119,7 +119,7 @@ func TestOpenAndStartInTheirPlace(t *testing.T) {
 	h.joinSees("ann", `{"phase":"lobby","players":1,"alive":true,"offset":0}`)
 	h.host.OK(friday, "open", three.Payload())
 
-	one := Show{Questions: three.Questions[1:2], Pause: 0}
+	one := Show{Pace: three.Pace, Questions: three.Questions[1:2], Pause: 0}
 	if got := h.host.OK(friday, "open", one.Payload()).Int("questions"); got != 1 { // replaces the show in the lobby
 		t.Errorf("%d questions", got)
 	}
@@ -145,7 +145,7 @@ func TestOpenAndStartInTheirPlace(t *testing.T) {
 }
 
 func TestAfterTheEndEverybodyIsAliveAgain(t *testing.T) {
-	h := open(t, Show{Questions: three.Questions[:1], Pause: 3}, "ann", "bob")
+	h := open(t, Show{Pace: three.Pace, Questions: three.Questions[:1], Pause: 3}, "ann", "bob")
 	h.start()
 	h.answer("ann", 1, 0)
 	h.answer("bob", 1, 1)

@@ -90,6 +90,7 @@ func New(opt Options) game.Game {
 		game.OnReplay(stagePush, room.refreshReplayedStage),
 		game.OnTimer("next", (*room).askNextOrCountFinalists),
 		game.OnTimer("poll", (*room).pollTally),
+		game.OnTimer("overdue", (*room).pauseIfOverdue),
 		game.OnTimer("names", (*room).pollNames),
 		game.OnPartialTally(tallyTimeout, (*room).handleTally),
 		game.OnStoppage((*room).handleStoppage),

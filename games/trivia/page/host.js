@@ -30,7 +30,7 @@ function draw(now) {
   if (stage.question) drawQuestion(stage);
   else drawSummary(stage);
   drawControls(stage);
-  drawIslands(status.islands || []);
+  drawIslands(status.islands || [], stage.paused_by_stoppage && stage.phase === "counting");
   drawStoppages(status.stoppages_ms || []);
   explainWaiting(stage, t("decide", { n: secondsOf(stage.stoppage_ms || 0) }));
   keepAwake(stage.phase !== "over");
@@ -138,16 +138,16 @@ function drawSharedAddresses(groups, best) {
   $("shared").replaceChildren(...groups.map(line));
 }
 
-// The first one is the hub.
-function drawIslands(islands) {
-  $("archipelago").hidden = islands.length < 2;
+// The first one is the hub. While a count is overdue, the host can give up the hub's branches that it waits for.
+function drawIslands(islands, isOverdue) {
+  $("archipelago").hidden = islands.length < (isOverdue ? 1 : 2);
   if (isNew("islands", islands.map(({ name }) => name))) $("islands").replaceChildren(...islands.map(islandLine));
   islands.forEach(({ players, delay_ms, connected, counted }, i) => {
     const [, facts, button] = $("islands").children[i].children;
     const link = connected ? t("islandDelay", { n: delay_ms }) : t("islandSilent");
     facts.textContent = dotted(t("crowd", { n: players }), link, t(counted ? "islandCounted" : "islandOut"));
     facts.className = connected && counted ? "" : "danger";
-    button.hidden = i === 0 || !counted;
+    button.hidden = (i === 0 && !isOverdue) || !counted;
   });
 }
 

@@ -25,7 +25,8 @@ type jsonShow struct {
 	Read, Seconds            float64
 	Flat, Lobby, Filter      bool
 	Shuffle                  bool
-	ShuffleChoices           bool   `json:"shuffle_choices"`
+	ShuffleChoices           bool `json:"shuffle_choices"`
+	Grace                    float64
 	AutoClose                bool   `json:"auto_close"`
 	BlockedWords             string `json:"blocked_words"`
 	ResponseCode             int    `json:"response_code"`
@@ -59,7 +60,8 @@ func (im *importer) readJSON(text string) error {
 		IsManual: f.Manual, NeedsApproval: f.Approval, HasPages: f.Pages || s.HasPages, HasExport: f.Export,
 		IsFlat: f.Flat, HasLobby: f.Lobby, HasFilter: f.Filter, BlockedWords: f.BlockedWords,
 	}}
-	im.show.Pace = trivia.Pace{Reading: f.Read, ClosesWhenDone: f.AutoClose, Shuffles: f.Shuffle, ShufflesChoices: f.ShuffleChoices}
+	im.show.Pace = trivia.Pace{Reading: f.Read, ClosesWhenDone: f.AutoClose, Shuffles: f.Shuffle, ShufflesChoices: f.ShuffleChoices,
+		Grace: f.Grace}
 	im.seconds = cmp.Or(im.seconds, f.Seconds)
 	if len(f.Questions) > 0 && len(f.Results) > 0 {
 		return errors.New(`the file has both "questions" and "results": put all questions into one list`)
