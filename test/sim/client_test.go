@@ -64,7 +64,9 @@ type call struct {
 
 // conn implements gateway.Conn.
 type conn struct {
-	c             *client
+	w             *world
+	player        string
+	isBlocked     bool // the client does not read
 	node          *node
 	id            uint64
 	opened, heard time.Duration
@@ -74,15 +76,20 @@ type conn struct {
 	closed        atomic.Bool
 }
 
+func (w *world) newConn(player string, n *node) *conn {
+	w.numbers++
+	return &conn{w: w, player: player, node: n, id: w.numbers, opened: w.now(), heard: w.now()}
+}
+
 func (k *conn) ID() uint64                       { return k.id }
-func (k *conn) Player() string                   { return k.c.name }
+func (k *conn) Player() string                   { return k.player }
 func (k *conn) Identity() part.Identity          { return part.Identity{} }
 func (k *conn) Role() string                     { return part.AnyRole }
 func (k *conn) Text() bool                       { return false }
-func (k *conn) Age() time.Duration               { return k.c.w.now() - k.opened }
+func (k *conn) Age() time.Duration               { return k.w.now() - k.opened }
 func (k *conn) HungUp() bool                     { return k.closed.Load() }
 func (k *conn) Silence() time.Duration           { return 0 }
-func (k *conn) IsBlocked() bool                  { return false }
+func (k *conn) IsBlocked() bool                  { return k.isBlocked }
 func (k *conn) SetInPlay(bool)                   {}
 func (k *conn) Interleave()                      {}
 func (k *conn) Close()                           { k.closed.Store(true) }
@@ -92,20 +99,22 @@ func (k *conn) Welcome(b []byte)                 { k.write(&k.welcome, b) }
 
 func (k *conn) Goaway(code protocol.Code, reason string, _ int64) {
 	if !k.closed.Swap(true) {
-		k.c.logf("GOAWAY %s: %s", code, reason)
+		k.w.logFor(k.player, "GOAWAY %s: %s", code, reason)
 	}
 }
 
 func (k *conn) write(to *[]byte, b []byte) {
 	if !k.closed.Load() {
-		k.c.w.record(k.node.id.Name, k.c.name, b)
+		k.w.record(k.node.id.Name, k.player, b)
 		*to = append(*to, b...)
 	}
 }
 
-func (c *client) logf(format string, args ...any) {
-	if *follow == envelope.PlayerPrefix+c.name {
-		c.w.logf("  "+c.name+": "+format, args...)
+func (c *client) logf(format string, args ...any) { c.w.logFor(c.name, format, args...) }
+
+func (w *world) logFor(player, format string, args ...any) {
+	if *follow == envelope.PlayerPrefix+player {
+		w.logf("  "+player+": "+format, args...)
 	}
 }
 
@@ -198,10 +207,9 @@ func (c *client) disconnect(pause time.Duration) {
 
 func (c *client) connect(n *node) {
 	w := c.w
-	w.numbers++
 	c.connects++
 	c.logf("connects to %s", n.id.Name)
-	c.conn = &conn{c: c, node: n, id: w.numbers, opened: w.now(), heard: w.now()}
+	c.conn = w.newConn(c.name, n)
 
 	h := protocol.Hello{Session: c.session, Attempt: w.numbers}
 	if c.session != "" {

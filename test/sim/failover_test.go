@@ -20,16 +20,19 @@ func (w *world) ownerOf(key string) *node {
 	return w.slots[owner.Name[1]-'1']
 }
 
+// nameOwnedBy extends a name until the player of that name belongs to a node.
+func (w *world) nameOwnedBy(name string, owner *node) string {
+	for w.ownerOf(envelope.PlayerPrefix+name) != owner {
+		name += "x"
+	}
+	return name
+}
+
 // addMembers adds a member of the lobby for each pair of gateway and owner.
 func (w *world) addMembers(gateways ...*node) (members []*client) {
 	for _, gateway := range gateways {
 		for _, owner := range w.slots {
-			name := fmt.Sprint("m", len(w.clients))
-			for w.ownerOf(envelope.PlayerPrefix+name) != owner {
-				name += "x"
-			}
-
-			member := w.addClient(name)
+			member := w.addClient(w.nameOwnedBy(fmt.Sprint("m", len(w.clients)), owner))
 			member.call(lobby, "join", nil, 0, nil)
 			member.connect(gateway)
 			members = append(members, member)

@@ -55,6 +55,8 @@ type world struct {
 	slots       []*node // the latest life of each node
 	cuts        map[[2]int]bool
 	links       []*link
+	actors      []func()      // further clients; each acts once in a step
+	minDelay    time.Duration // added to the delay of each link
 	clients     []*client
 	numbers     uint64 // of boots, links and connections
 	tables      int    // installed so far, on any node
@@ -83,17 +85,18 @@ func (w *world) newDisk() *disk {
 
 // node is one life of a node. It implements core.Cluster.
 type node struct {
-	w       *world
-	slot    int
-	id      shard.NodeID
-	machine *consensus.Machine
-	core    *core.Core
-	stop    func()
-	ends    map[shard.NodeID]*end
-	events  []consensus.Event
-	lease   time.Duration // when it expires
-	jobs    []frame       // writes of its log and questions to the database, in order
-	leaves  time.Duration // when it ends after its goodbye; 0: it has said none
+	w          *world
+	slot       int
+	id         shard.NodeID
+	machine    *consensus.Machine
+	core       *core.Core
+	stop       func()
+	ends       map[shard.NodeID]*end
+	events     []consensus.Event
+	lease      time.Duration // when it expires
+	afterInput []func()      // to run when the clients have acted
+	jobs       []frame       // writes of its log and questions to the database, in order
+	leaves     time.Duration // when it ends after its goodbye; 0: it has said none
 
 	dead, dark, draining bool          // dark: it died without closing its sockets
 	wakes, ticks, beats  time.Duration // when a pause ends, and when the next tick and heartbeat are due
@@ -171,7 +174,7 @@ func (w *world) start(slot int) {
 	}
 
 	all := map[string]*part.Game{}
-	for _, g := range catalog.Of(append(games.All(), w.shop(), workGame)...) {
+	for _, g := range catalog.Of(append(games.All(), w.shop(), workGame, auctionGame)...) {
 		all[g.Name] = &g
 	}
 
@@ -183,7 +186,8 @@ func (w *world) start(slot int) {
 	stores := map[store.Kind]store.Store{store.InFiles: w.disks[slot].files, store.InDatabase: w.database}
 	n.core = core.New(core.Options{Cluster: n, Games: all, Clock: clock.New(), Store: stores[cfg.Store], StoreKind: cfg.Store,
 		SessionTTL: w.sessionTTL, Heartbeat: time.Minute,
-		Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		AfterInput: func(done func()) { n.afterInput = append(n.afterInput, done) },
+		Log:        slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		Workers: shard.Options{Dispatch: shard.Sharded, Workers: 2, IdleTimeout: time.Second,
 			HasLease: func(time.Time) bool { return w.now() < n.lease },
 			Panicked: func(l actor.DeadLetter) { w.fail("panic in %s: %s\n%s", l.Key, l.Cause, l.Stack) }}})
@@ -269,7 +273,7 @@ func (n *node) carry(to shard.NodeID, do func(o *node)) error {
 	if e == nil {
 		return mesh.ErrNoLink
 	}
-	e.other.queue = append(e.other.queue, frame{n.w.now() + e.delay, func() { do(e.other.node) }})
+	e.other.queue = append(e.other.queue, frame{n.w.now() + n.w.minDelay + e.delay, func() { do(e.other.node) }})
 	return nil
 }
 
@@ -448,11 +452,7 @@ func (n *node) act() {
 	w := n.w
 	defer w.scheduler.enter(n)()
 
-	for len(n.jobs) > 0 && n.jobs[0].at <= w.now() {
-		job := n.jobs[0]
-		n.jobs = n.jobs[1:]
-		job.do()
-	}
+	w.deliverDue(&n.jobs)
 
 	events := n.events
 	n.events = nil
@@ -476,6 +476,15 @@ func (n *node) act() {
 	case n.leaves == 0 && n.draining && n.machine.Status().IsDrainComplete && w.sparable(n):
 		n.leaves = w.now() + 100*time.Millisecond
 		n.step(consensus.Leave{})
+	}
+}
+
+func (n *node) finishInput() {
+	for n.runs() && len(n.afterInput) > 0 {
+		leave := n.w.scheduler.enter(n)
+		n.afterInput[0]()
+		n.afterInput = n.afterInput[1:]
+		leave()
 	}
 }
 
@@ -504,6 +513,12 @@ func (w *world) run(d time.Duration, done func() bool) bool {
 		w.scheduler.runUntilIdle()
 		for _, c := range w.clients {
 			c.act()
+		}
+		for _, act := range w.actors {
+			act()
+		}
+		for _, n := range w.slots {
+			n.finishInput()
 		}
 
 		w.scheduler.runUntilIdle()

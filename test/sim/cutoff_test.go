@@ -1,0 +1,148 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/sched"
+	"gamed/protocol"
+)
+
+const auctionTopic = "auction:x"
+
+// auction has a round and a play timer of one second each, and records the order of its events.
+type auction struct {
+	Events  []string
+	Waiting []game.Caller
+}
+
+func onAuction(event string, handle func(*auction, *game.RoomContext)) game.Handler[auction, *game.RoomContext] {
+	return game.On(event, func(a *auction, c *game.RoomContext, _ game.None) (auction, error) {
+		handle(a, c)
+		return auction{Events: a.Events}, nil
+	})
+}
+
+func onBidder(event string, handle func(*game.PlayerContext) bool) game.Handler[int, *game.PlayerContext] {
+	return game.On(event, func(_ *int, c *game.PlayerContext, _ game.None) (none game.None, _ error) {
+		if !handle(c) {
+			return none, game.Refuse(protocol.CodeTooLate, "the round is closed")
+		}
+		return none, nil
+	})
+}
+
+var auctionGame = game.Game{
+	Name: "auction",
+	Room: game.RoomOf(
+		onAuction("open", func(_ *auction, c *game.RoomContext) { c.Round("r").Open(time.Second) }),
+		onAuction("turn", func(_ *auction, c *game.RoomContext) { c.AfterPlay("turn", time.Second) }),
+		onAuction("move", func(a *auction, c *game.RoomContext) { a.Events = append(a.Events, c.Player()) }),
+		onAuction("await", func(a *auction, c *game.RoomContext) { a.Waiting = append(a.Waiting, c.Defer()) }),
+		onAuction("events", func(*auction, *game.RoomContext) {}),
+		game.OnTimer("turn", func(a *auction, _ *game.RoomContext) { a.Events = append(a.Events, "timer") }),
+		game.OnTally(func(a *auction, c *game.RoomContext, t game.Tally) {
+			a.Events = append(a.Events, fmt.Sprint("sum ", t.Slots[0]))
+			for _, caller := range a.Waiting {
+				c.Reply(caller, game.None{}, nil)
+			}
+		})),
+	Player: game.PlayerOf(
+		game.InPlay(func(int) bool { return true }),
+		onBidder("bid", func(c *game.PlayerContext) bool { return c.Round("r").Add(0, 1) }),
+		onBidder("defer", func(c *game.PlayerContext) bool {
+			c.Defer()
+			return true
+		}),
+		onBidder("block", func(*game.PlayerContext) bool {
+			sched.Sleep(8 * time.Second)
+			return true
+		})),
+}
+
+// startAuction returns two members. They and the room are on three different nodes, and both sockets are on the room's.
+func (w *world) startAuction() (early, late *phone) {
+	w.buildCluster(3, 0, true, "files")
+	roomOwner := w.ownerOf(envelope.RoomKey(auctionTopic))
+	var phones []*phone
+	for _, owner := range w.nodesExcept(roomOwner) {
+		p := w.addPhone(w.nameOwnedBy("bidder", owner), auctionTopic, 0)
+		p.connect(roomOwner)
+		phones = append(phones, p)
+	}
+	w.callAll("join", nil, phones...)
+	return phones[0], phones[1]
+}
+
+// start makes a call. The result is empty until the reply has come.
+func (p *phone) start(event string) *protocol.Code {
+	result := new(protocol.Code)
+	p.call(event, nil, func(code protocol.Code, _ part.Payload) { *result = code })
+	return result
+}
+
+func (p *phone) expectEvents(want ...string) {
+	var got auction
+	if err := game.Payload(p.w.callAll("events", nil, p)[0]).Decode(&got); err != nil || !slices.Equal(got.Events, want) {
+		p.w.fail("events = %q, %v; want %q", got.Events, err, want)
+	}
+}
+
+func TestSimCutOff_IgnoresDeferredCalls(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		ann, bob := w.startAuction()
+		w.callAll("open", nil, ann)
+		bob.start("defer")
+		reply := ann.start("await")
+		if !w.run(2*time.Second, func() bool { return *reply == protocol.CodeOK }) {
+			w.fail("OnTally has not replied 2 s after a round of 1 s was opened")
+		}
+	})
+}
+
+// The first bid waits behind a blocked worker, and the room waits for it. The second comes after the cut-off.
+func TestSimCutOff_LateCallWaits(t *testing.T) {
+	for _, hasOutage := range []bool{false, true} {
+		seeds(t, 1, 20, func(w *world) {
+			early, late := w.startAuction()
+			early.start("block")
+			w.run(1500*time.Millisecond, nil)
+			w.callAll("open", nil, late)
+			first := early.start("bid")
+			w.run(3*time.Second, nil)
+			second := late.start("bid")
+			if w.run(time.Second, func() bool { return *second != "" || early.retries+late.retries > 0 }) {
+				w.fail("a bid was rejected before the sum was stored")
+			}
+
+			want, sum := protocol.CodeTooLate, "sum 1"
+			if hasOutage {
+				want, sum = protocol.CodeOK, "sum 2"
+				w.do("kill " + late.conn.node.id.Name[1:])
+			}
+			w.run(10*time.Second, nil)
+			if *first != protocol.CodeOK || *second != want {
+				w.fail("the bids got %q and %q, want ok and %s", *first, *second, want)
+			}
+			late.expectEvents(sum)
+		})
+	}
+}
+
+func TestSimCutOff_LateCallRunsAfterTimer(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		early, late := w.startAuction()
+		early.start("block")
+		w.run(1500*time.Millisecond, nil)
+		w.callAll("turn", nil, late)
+		early.start("move")
+		w.run(4*time.Second, nil)
+		w.callAll("move", nil, late)
+		late.expectEvents(early.name, "timer", late.name)
+	})
+}
