@@ -116,6 +116,10 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 		p.chooseBarrier(string(c.Topic))
 	}
 
+	if ref>>48 == stateRefBase>>48 || isCastRef(ref) { // such a call would get no reply, so its gateway would retry it later with its first age
+		p.refuseWithoutCaching(ref, reservedRef)
+		return
+	}
 	if ref != 0 {
 		if (ref <= s.replies.highestRef || ref <= s.highestLostRef || len(s.openCalls) > 0) && p.handleIfDuplicateCall(c) {
 			return
@@ -263,10 +267,11 @@ func isDifferentCall(fingerprint uint64, c *protocol.Call) bool {
 	return fingerprint != 0 && fingerprint != fingerprintOf(c)
 }
 
-// Answers to calls that are not executed because their ref was used before.
+// Answers to calls that are not executed because their ref was used before, or is reserved.
 var (
-	staleRef = part.Failed(protocol.CodeStaleRef, -1, "this ref is older than the answers kept")
-	lostRef  = part.Failed(protocol.CodeSessionLost, -1, "this ref was used in a session that is gone")
+	staleRef    = part.Failed(protocol.CodeStaleRef, -1, "this ref is older than the answers kept")
+	reservedRef = part.Failed(protocol.CodeInvalid, -1, "this ref is reserved for the server: count refs from 1")
+	lostRef     = part.Failed(protocol.CodeSessionLost, -1, "this ref was used in a session that is gone")
 )
 
 // refuseWithoutCaching answers a call that is not executed. It leaves the reply that is cached under the ref unchanged.

@@ -500,3 +500,13 @@ func TestARoomAsks(t *testing.T) {
 		r.resume(2, id, map[string]bool{"rooms:a": false})
 	})
 }
+
+func TestCall_RejectsReservedRefs(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.helloWith(1, "", protocol.Hello{})
+		for _, ref := range []uint64{stateRefBase + 1, castRefBase + 1} {
+			wantCode(t, r.call(1, ref, "solo:", "add", nil), protocol.CodeInvalid)
+		}
+		wantN(t, r.call(1, 1, "solo:", "add", nil), 1)
+	})
+}

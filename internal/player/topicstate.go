@@ -23,7 +23,7 @@ const (
 )
 
 // These are added to the refs of the calls that the entity makes in its client's name: for requestTopicState, and for a cast that needs the
-// room's answer. Clients count their refs from 1 and never get so far.
+// room's answer. A client's call with such a ref is rejected.
 const (
 	stateRefBase = membership.StateRefBase
 	castRefBase  = 0xf1a8 << 48
