@@ -234,6 +234,14 @@ func (c *openCalls) joinPostponedCall(sinceEpoch time.Duration, ref uint64, fram
 	return true
 }
 
+// resetAges makes the open calls count as received now, at WELCOME. A client can delay its own login. It could otherwise leave an early
+// answer for each choice on a socket of its own, and later let the right one log in.
+func (c *openCalls) resetAges(now time.Time) {
+	for i := range c.open {
+		c.open[i].inheritedAge = -c.ageOf(now, i)
+	}
+}
+
 // markUnsent records that there is no way to the owner for the calls from an index on.
 func (c *openCalls) markUnsent(from int) {
 	for i := from; i < len(c.open); i++ {

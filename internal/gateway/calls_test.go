@@ -168,3 +168,23 @@ func TestOpenCalls_KeepsRepeatedRefOnce(t *testing.T) {
 		t.Errorf("open refs = %v after one reply to each, want none", openRefs(&open))
 	}
 }
+
+func TestOpenCalls_ClientCannotBackdateCall(t *testing.T) {
+	first := time.Now()
+	later := first.Add(5 * time.Second)
+	for name, delay := range map[string]func(*openCalls){
+		"behind a slow login": func(c *openCalls) { c.resetAges(later) },
+		"by a retry after a reply": func(c *openCalls) {
+			c.collectForResend()
+			c.closeAnsweredCalls(replies(1))
+			c.admitCalls(later, calls(1), nil)
+		},
+	} {
+		var open openCalls
+		open.admitCalls(first, calls(1), nil)
+		delay(&open)
+		if got := open.collectForResend()[0].received; !got.Equal(later) {
+			t.Errorf("%s: the call counts as %v older", name, later.Sub(got))
+		}
+	}
+}

@@ -267,6 +267,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		first := sock.hello != nil
 		if first {
 			sock.hello = nil
+			sock.calls.resetAges(time.Now())
 			sock.own.setStartOffsetOnce(e.Offset)
 		}
 		sock.mu.Unlock()

@@ -105,6 +105,10 @@ func (g *Gateway) sendToOwner(sock *socket, frames []byte, received time.Time) {
 		return
 	}
 
+	if sock.hello != nil { // see openCalls.resetAges
+		received = time.Now()
+	}
+
 	err := shard.ErrNoOwner
 	if sock.sentRoute.term != 0 {
 		e := envelopes.Get().(*envelope.Envelope)
