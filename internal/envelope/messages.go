@@ -94,7 +94,7 @@ func NewReply(caller string, ref uint64, a part.Answer) Envelope {
 func (e *Envelope) Reply(a part.Answer) Envelope {
 	r := NewReply(e.From, e.Ref, a)
 	r.Flags = e.Flags & FlagClient
-	if e.IsRuntimeCall() {
+	if e.IsRuntimeCall() && !e.Flags.Has(FlagHeavy) {
 		r.Flags |= FlagUrgent
 	}
 	r.Attempt = e.Attempt

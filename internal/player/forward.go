@@ -55,6 +55,11 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 			bytes += len(q.Payload)
 		}
 	}
+	for i := range s.openCalls {
+		if call := s.openCalls[i].forwarded; call != nil && call.blockedCall != nil {
+			bytes += len(call.blockedCall.Payload)
+		}
+	}
 	if bytes > maxForwardedBytes || !p.HasRoomForRequest() {
 		p.failClientCall(ref, protocol.CodeBusy, 100*time.Millisecond, "too much waits for rooms")
 		return
@@ -64,7 +69,10 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 	call.Envelope = p.newRoomEnvelope(w, envelope.Call, topic, event, slices.Clone(payload))
 	call.Ref = ref
 	call.GiveUpAt = w.Now().Add(unreachableRoomTimeout)
-	_, call.IsFence = tally.ParsePollEvent(event) // one poll at a time is enough
+	if _, isPoll := tally.ParsePollEvent(event); isPoll {
+		call.IsFence = true // one poll at a time is enough
+		call.Flags &^= envelope.FlagUrgent
+	}
 	if event == part.BriefEvent || call.IsFence { // the client's ref is the name of the call that follows
 		s.internalRefs++
 		call.Ref = stateRefBase + s.internalRefs
@@ -102,10 +110,9 @@ func (p *Entity) parkCall(w *shard.Worker, blockedCall *protocol.Call, event str
 		return
 	}
 
-	// the request carries the payload, so that maxForwardedBytes bounds it
-	if o := p.forwardRewrittenCall(w, blockedCall, event, blockedCall.Payload); o != nil {
+	if o := p.forwardRewrittenCall(w, blockedCall, event, nil); o != nil {
 		o.forwarded.blockedCall = &protocol.Call{Ref: ref, Topic: slices.Clone(blockedCall.Topic),
-			Event: slices.Clone(blockedCall.Event), Payload: o.forwarded.Payload}
+			Event: slices.Clone(blockedCall.Event), Payload: slices.Clone(blockedCall.Payload)}
 	}
 }
 

@@ -36,8 +36,8 @@ func (h host) RetryDelay(w *shard.Worker, q *entity.Request, a part.Answer) time
 	remaining := q.GiveUpAt.Sub(w.Now())
 	_, isPoll := tally.ParsePollEvent(q.Event)
 	switch {
-	case isPoll && !h.player.isRoundReopened(q):
-		return roomRetryDelay
+	case isPoll && h.player.session.openCallOf(q) != nil && !h.player.isRoundReopened(q):
+		return min(max(roomRetryDelay, unreachableRoomTimeout-remaining), time.Second) // backs off with the time that it has waited
 	case q.Kind == envelope.Leave:
 		return entity.RetryEvery
 	case q.Kind == envelope.Resume && remaining > resumeRetryDelay:

@@ -221,14 +221,18 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 		if w.isRefusing.Load() && isSheddable(e) {
 			return actor.ErrFull
 		}
-		if isUrgent(e) {
-			return w.mailbox.PutUrgent(it)
+		if e.Kind == envelope.Probed || e.Kind == envelope.Tallied { // the room has asked for each of these
+			return w.mailbox.PutAlways(it)
+		}
+		bytes := cap(b.bytes) + int(unsafe.Sizeof(it))
+		if isUrgent(e) && w.mailbox.PutUrgent(it, bytes, min(ws.mailboxShare(), maxUrgentQueueBytes)) == nil {
+			return nil
 		}
 		if e.Kind == envelope.Resume {
 			// All members of a dead gateway resume at once. Each counts for its player, so that they do not fill the room's share.
 			return w.mailbox.Put(it, xxhash.Sum64String(e.From))
 		}
-		return w.mailbox.PutSized(it, xxhash.Sum64String(e.Key), cap(b.bytes)+int(unsafe.Sizeof(it)), ws.mailboxBytesFor(e))
+		return w.mailbox.PutSized(it, xxhash.Sum64String(e.Key), bytes, ws.mailboxBytesFor(e))
 	})
 	if err != nil {
 		recycleBuffer(b)
@@ -239,16 +243,17 @@ func (ws *Workers) Post(e *envelope.Envelope) error {
 // MaxUrgentBytes is the largest payload of a client that envelope.FlagUrgent protects from being shed.
 const MaxUrgentBytes = 2 << 10
 
+// maxUrgentQueueBytes bounds the urgent messages that wait for one worker. Further ones are subject to the usual quotas.
+const maxUrgentQueueBytes = 128 << 20
+
 // isUrgent reports whether a play clock depends on a message. Such a message bypasses the quotas of a mailbox, or a flood could keep a
 // round open, or an honest answer out of it. The senders limit their rate.
 func isUrgent(e *envelope.Envelope) bool {
-	switch e.Kind {
-	case envelope.Probed, envelope.Tallied, envelope.Barrier:
+	if e.Kind == envelope.Barrier {
 		return true
-	default:
-		isClientCall := e.Flags.Has(envelope.FlagClient) && e.Kind != envelope.Reply
-		return e.Flags.Has(envelope.FlagUrgent) && (!isClientCall || len(e.Payload) <= MaxUrgentBytes)
 	}
+	isClientCall := e.Flags.Has(envelope.FlagClient) && e.Kind != envelope.Reply
+	return e.Flags.Has(envelope.FlagUrgent) && (!isClientCall || len(e.Payload) <= MaxUrgentBytes)
 }
 
 // longReplyBytes is the size from which the answer to a request can be refused like the request itself, which is then sent again. Short
@@ -260,7 +265,15 @@ const longReplyBytes = 2 << 10
 func (ws *Workers) mailboxBytesFor(e *envelope.Envelope) int {
 	isNewWork := e.Kind == envelope.Frames || e.Kind == envelope.Call || e.Kind == envelope.Cast
 	isLongReply := e.Kind == envelope.Reply && e.Attempt != 0 && len(e.Payload) > longReplyBytes
-	if !isNewWork && !isLongReply || ws.opt.MailboxBytes == 0 {
+	if !isNewWork && !isLongReply {
+		return math.MaxInt
+	}
+	return ws.mailboxShare()
+}
+
+// mailboxShare returns one worker's part of Options.MailboxBytes.
+func (ws *Workers) mailboxShare() int {
+	if ws.opt.MailboxBytes == 0 {
 		return math.MaxInt
 	}
 	if ws.opt.Dispatch == PerPlayer {

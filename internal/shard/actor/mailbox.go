@@ -43,8 +43,9 @@ const uncounted = ^uint16(0)
 // Mailbox is a queue from many goroutines to one. It keeps the order of each sender, and hands out a batch at a time. Use NewMailbox; the
 // zero value does not work.
 type Mailbox[T any] struct {
-	ready chan struct{}             // has one token while items wait
-	waker atomic.Pointer[PollWaker] // set during WaitOnPoller
+	ready       chan struct{}             // has one token while items wait
+	waker       atomic.Pointer[PollWaker] // set during WaitOnPoller
+	urgentBytes atomic.Int64              // offered to PutUrgent since the last Take
 
 	mu                sync.Mutex // guards what follows
 	items             []T
@@ -88,9 +89,9 @@ func (m *Mailbox[T]) PutSized(item T, hash uint64, bytes, maxBytes int) error {
 // ErrClosed.
 func (m *Mailbox[T]) PutAlways(item T) error { return m.enqueue(&item, uncounted, 0, 0) }
 
-// PutUrgent appends an item regardless of the quotas. It returns ErrFull only when about twice PerMailbox items wait.
-func (m *Mailbox[T]) PutUrgent(item T) error {
-	if m.Len() >= 2*PerMailbox {
+// PutUrgent appends an item regardless of the quotas of PutSized. Urgent items have maxBytes of their own in each batch.
+func (m *Mailbox[T]) PutUrgent(item T, bytes, maxBytes int) error {
+	if m.urgentBytes.Add(int64(bytes)) > int64(maxBytes) {
 		return ErrFull
 	}
 	return m.enqueue(&item, uncounted, 0, 0)
@@ -181,6 +182,7 @@ func (m *Mailbox[T]) Take(spare []T, alarm <-chan time.Time) (batch []T, ok bool
 	m.taken, m.hashes = m.hashes, m.taken
 	m.takenBytes = m.bytes
 	m.bytes = 0
+	m.urgentBytes.Store(0)
 	ok = len(batch) > 0 || !m.closed
 	m.mu.Unlock()
 	return batch, ok
