@@ -42,7 +42,7 @@ func (p *Entity) isInPlay(w *shard.Worker, topic string) (isInPlay bool) {
 	}()
 
 	for _, pt = range p.parts {
-		isChosen := topic == "" || topic == pt.Topic
+		isChosen := topic == "" || topic == pt.Topic || p.speaksForRoom(pt, topic)
 		if !isChosen || !pt.Player.IsInPlay() {
 			continue
 		}
@@ -52,4 +52,9 @@ func (p *Entity) isInPlay(w *shard.Worker, topic string) (isInPlay bool) {
 		}
 	}
 	return false
+}
+
+// speaksForRoom reports whether pt is a game's part without an id, such as a wallet, and the player is in this room of that game.
+func (p *Entity) speaksForRoom(pt *entity.Part, topic string) bool {
+	return !hasID(pt.Topic) && strings.HasPrefix(topic, pt.Topic) && p.session.isMemberOf(topic)
 }
