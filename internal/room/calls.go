@@ -22,7 +22,7 @@ const soleMemberHistoryBytes = 1 << 10
 // handleCall handles a call or cast of a player, or of another room.
 func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 	wasRemoved := !r.removals.isEmpty() && e.Kind == envelope.Call && r.removals.remind(e.From, e.Session)
-	if r.answerIfNoted(e) {
+	if r.answerIfNoted(e) || r.clock != nil && r.clock.late.absorbRetry(e) {
 		return
 	}
 

@@ -27,9 +27,22 @@ const (
 
 var beingCounted = part.Failed(protocol.CodeBusy, cutOffRetryDelay, "the time is up, and the room waits for earlier calls")
 
-// add returns false if the queue is full.
+// absorbRetry reports whether e repeats a queued call. A rejection of the retry would tell the client that the call will not run.
+func (l *lateCalls) absorbRetry(e *envelope.Envelope) bool {
+	for i := range l.queue {
+		queued := &l.queue[i]
+		isSameSender := queued.From == e.From && queued.Session == e.Session && queued.FromTerm == e.FromTerm
+		if e.Kind == envelope.Call && queued.Ref == e.Ref && isSameSender {
+			queued.Attempt = e.Attempt
+			return true
+		}
+	}
+	return false
+}
+
+// add returns false if the queue is full. Half of it is reserved for urgent calls.
 func (l *lateCalls) add(roomKey string, e *envelope.Envelope) bool {
-	if l.bytes >= maxLateBytes {
+	if l.bytes >= maxLateBytes || l.bytes >= maxLateBytes/2 && !e.Flags.Has(envelope.FlagUrgent) {
 		return false
 	}
 
