@@ -248,11 +248,16 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 	})
 }
 
-// stopClockForSilentFollowers makes an outage of a follower that has ignored a repeated request. One that is merely slow is none.
+// stopClockForSilentFollowers makes an outage of an island without a bridge, and of a branch without an owner. A slow one is none.
 func (r *Room) stopClockForSilentFollowers(c *part.Context, n *pendingSum) {
-	const silentBeats = repeatEveryBeats + 2
 	for _, name := range r.awaitedFollowers(n) {
-		if p := r.Followers[name]; n.Beats >= silentBeats && c.At.Sub(p.Seen) >= silentBeats*beatInterval {
+		p := r.Followers[name]
+		isSilent := !describeIsland(name, p).IsConnected(c.At)
+		if p.Origin == 0 {
+			owner, _ := c.Cluster.Where(part.Address{Topic: name})
+			isSilent = owner == ""
+		}
+		if isSilent {
 			p.StoppedUntil = c.At.Add(reportTTL)
 		}
 	}

@@ -64,6 +64,9 @@ func (r *Room) handleBatchReply(c *part.Context, peerTopic string, status protoc
 	}
 
 	c.Changed()
+	if status != protocol.CodeUnavailable {
+		p.Seen = c.At
+	}
 	at, err := decode[logPosition](answer)
 	if status != protocol.CodeOK || err != nil {
 		p.NextCall = c.At.Add(retryAfter)
@@ -73,7 +76,6 @@ func (r *Room) handleBatchReply(c *part.Context, peerTopic string, status protoc
 
 	p.Acked = at.After
 	p.NextCall = c.At
-	p.Seen = c.At
 	p.IsExcluded = false // a branch that is back counts in the next sum
 	if r.location.isBranch() {
 		r.ReportLog.dropAckedChunks(c, at.After)
@@ -89,6 +91,9 @@ func (r *Room) handleBatchFromPeer(c *part.Context, m *part.Message) error {
 	b, err := decode[chunkBatch](m.Payload)
 	if err != nil {
 		return err
+	}
+	if from.isBranch() {
+		r.ensureFollower(m.From.Topic).Seen = c.At
 	}
 	return r.applyAndAckBatch(c, m.From.Topic, &b, logPosition{})
 }
