@@ -397,6 +397,7 @@ func TestSlowBranch_IsNotExcusedWithoutHost(t *testing.T) {
 		a := newArchipelago(t, 3, 0)
 		a.host.OK(a.topic, "open", with(Rules{IsManual: true}).Payload())
 		cheater := a.join(a.hub, "cheater")
+		a.pass(3 * time.Second) // the lead learns how many members each branch has
 		a.ask("start")
 		cheater.answer(1, 0)
 		a.hub.Faults(func(d gametest.Delivery) gametest.Fate {
@@ -405,8 +406,16 @@ func TestSlowBranch_IsNotExcusedWithoutHost(t *testing.T) {
 
 		a.pass(longStoppage + 11*time.Second)
 		a.has(a.stage(), `"phase":"counting"`, `"paused":true,"paused_by_stoppage":true`)
+		a.does("resume", "{}")
 		a.does(event, payload)
 		a.await("result")
 		a.has(cheater.me(), map[string]string{"skip": `"role":"playing"`, "give_up": `"role":"eliminated"`}[event])
+
+		a.hub.Faults(nil)
+		a.ask("next")
+		a.await("result")
+		if result := a.stage().Value("result"); result.Has("uncounted") {
+			t.Errorf("after %s, the branch is left out of the next question: %s", event, result)
+		}
 	}
 }

@@ -151,12 +151,12 @@ func (r *room) closeQuestionEarly(c *game.RoomContext, in step) (none game.None,
 
 // skipQuestion voids and closes question Q if it is open, and leaves it out if it comes next.
 func (r *room) skipQuestion(c *game.RoomContext, in struct{ Q int }) (none game.None, err error) {
+	if r.IsOverdue && in.Q == r.Q {
+		r.voidWithoutCount(c)
+		return none, nil
+	}
 	if (r.Phase == asking || r.Phase == reading) && in.Q == r.Q {
 		r.Key = 0
-		if r.Phase == asking && r.IsPausedByStoppage {
-			r.voidWithoutCount(c)
-			return none, nil
-		}
 		return r.closeQuestionEarly(c, step{})
 	}
 	if isNext := r.Phase == showing && in.Q == r.Q+1; !isNext || in.Q > r.Of {
@@ -246,6 +246,7 @@ func (r *room) abortShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 	}
 	c.Round(r.questionRoundName()).Shorten(0)
 	c.Cancel("overdue")
+	r.IsOverdue = false
 	c.Cancel("next")
 	r.Winners = winners{IsAborted: true}
 	r.Top = nil

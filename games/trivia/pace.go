@@ -35,12 +35,16 @@ type Pace struct {
 	Shuffles        bool    `msgpack:"shuffle,omitempty"`         // open puts the questions into a random order
 	ShufflesChoices bool    `msgpack:"shuffle_choices,omitempty"` // and the choices, except those of polls
 
-	// Grace is the seconds for which answers are still accepted after a question's time, for slow networks: 0.3 to 2. 0 means DefaultGrace.
-	Grace float64 `msgpack:",omitempty" limit:"0..2"`
+	// Grace is the seconds for which answers are still accepted after a question's time, for slow networks: 0.3 to 2. If absent, DefaultGrace.
+	Grace float64 `msgpack:",omitempty"`
 }
 
 // DefaultGrace is the grace period in seconds, unless the host lowers it.
 const DefaultGrace = 2
+
+func isValidGrace(grace float64) bool {
+	return grace >= game.NetworkAllowance.Seconds() && grace <= DefaultGrace
+}
 
 // extraTime returns how much longer a question's round is open than its players are told, beyond the allowance that every round has.
 func (r room) extraTime() time.Duration {

@@ -41,7 +41,8 @@ type room struct {
 	IsPaused           bool
 	IsStopped          bool // the play clock stands still
 	IsPausedByStoppage bool
-	Q, Of              int // the question asked or skipped last, from 1, and the number of questions
+	IsOverdue          bool `msgpack:",omitempty"` // see pauseIfOverdue
+	Q, Of              int  // the question asked or skipped last, from 1, and the number of questions
 
 	Asked    asked // the question asked last
 	Key      byte  // its answer key
@@ -179,6 +180,7 @@ func (r *room) pauseAfterLongStoppage(c *game.RoomContext, stoppage time.Duratio
 // pauseIfOverdue runs when a question has no result a minute after its planned end. The host waits, voids it, or gives up an island.
 func (r *room) pauseIfOverdue(c *game.RoomContext) {
 	if r.Phase == asking || r.Phase == ranking {
+		r.IsOverdue = true
 		r.IsPaused = true
 		r.IsPausedByStoppage = true
 		r.broadcastStage(c)
@@ -188,8 +190,9 @@ func (r *room) pauseIfOverdue(c *game.RoomContext) {
 // voidWithoutCount ends an overdue question. A void question changes nobody's score, so its result needs no sum.
 func (r *room) voidWithoutCount(c *game.RoomContext) {
 	c.Round(r.questionRoundName()).Shorten(0)
-	r.Keys = append(r.Keys, 0)
-	if r.Result.Q == 0 {
+	r.Key = 0
+	r.Keys = setAt(r.Keys, r.Q-1, 0)
+	if r.Result.Q == 0 || r.Phase == ranking { // there is no earlier count of the players who are in
 		r.Result.Alive = int64(c.MemberCount())
 	}
 	r.Result = result{Q: r.Q, Counts: make([]int64, len(r.Asked.Choices)), Alive: r.Result.Alive, Uncounted: r.Result.Uncounted}
@@ -291,6 +294,7 @@ func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
 // broadcastResult pushes the result of the question asked last.
 func (r *room) broadcastResult(c *game.RoomContext) {
 	c.Cancel("overdue")
+	r.IsOverdue = false
 	r.Phase = showing
 	r.Result.At = r.pushTimestamp(c)
 	c.Broadcast(resultPush, r.lastQuestionResult())
@@ -324,6 +328,10 @@ func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 	if r.Phase == reading {
 		r.startAnswering(c)
 		return
+	}
+
+	if islands := c.Islands().All(); islands != nil { // the hub's own branches are given up for one question only
+		c.Islands().SetCounted(islands[0].Name, true)
 	}
 
 	mayBeIn := r.Q == 0 || r.Result.Alive > 0 || r.Result.Uncounted > 0 || r.Kind == Points

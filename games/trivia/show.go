@@ -89,7 +89,10 @@ func (s Show) Payload() game.Payload { return game.Encode(s) }
 
 // ReadShow decodes and checks the payload of open.
 func ReadShow(p game.Payload) (Show, error) {
-	var list struct{ Questions []game.Payload }
+	var list struct {
+		Questions []game.Payload
+		Grace     *float64 // an explicit 0 must not select the default
+	}
 	_ = p.Decode(&list) // the second Decode reports the error
 	for i, raw := range list.Questions {
 		if err := CheckQuestion(raw); err != nil {
@@ -109,7 +112,7 @@ func ReadShow(p game.Payload) (Show, error) {
 		return s, errors.New("speed: only a show with points rewards it")
 	case s.IsFlat && s.RewardsSpeed:
 		return s, errors.New("speed: flat points do not depend on it: leave one of them out")
-	case s.Grace > 0 && seconds(s.Grace) < game.NetworkAllowance:
+	case list.Grace != nil && !isValidGrace(*list.Grace):
 		return s, fmt.Errorf("grace is %v: want 0.3 to 2 seconds", s.Grace)
 	case s.Reading > 0 && !s.HasPages:
 		return s, errors.New("read: only a show with pages has a stage to read from")
