@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"gamed/game"
 	"gamed/games/trivia"
 	"gamed/internal/show/showfile"
 )
@@ -19,6 +20,7 @@ type hallFlags struct {
 	timeLimit, reading time.Duration
 	pace               trivia.Pace
 	rules              trivia.Rules
+	grace              time.Duration
 }
 
 func addHallFlags(cmd *cobra.Command, isHostLed bool) *hallFlags {
@@ -30,7 +32,7 @@ func addHallFlags(cmd *cobra.Command, isHostLed bool) *hallFlags {
 	}
 
 	f.DurationVar(&h.timeLimit, "time", 0, "time limit of the questions that have none in the file (default 20s; in gamed's JSON 10s)")
-	f.Float64Var(&h.pace.Grace, "grace", trivia.DefaultGrace, "`seconds` for which answers from slow networks still count, 0.3 to 2")
+	f.DurationVar(&h.grace, "grace", trivia.DefaultGrace*time.Second, "how late an answer may arrive over a slow network, 0.3s to 2s")
 	f.BoolVar(&h.pace.ClosesWhenDone, "auto-close", isHostLed, "close a question when all have answered")
 	f.BoolVar(&h.pace.Shuffles, "shuffle", false, "ask the questions in a random order")
 	f.BoolVar(&h.pace.ShufflesChoices, "shuffle-choices", false, "put the choices into a random order, except those of polls")
@@ -46,6 +48,9 @@ func (h *hallFlags) buildDefaults() (showfile.Defaults, error) {
 	defaults.Seconds = h.timeLimit.Seconds()
 	if h.cmd.Flags().Changed("time") && (defaults.Seconds < 0.5 || defaults.Seconds > 120) {
 		return defaults, fmt.Errorf("--time %v: want 0.5s to 2m", h.timeLimit)
+	}
+	if h.grace < game.NetworkAllowance || h.grace > trivia.DefaultGrace*time.Second {
+		return defaults, fmt.Errorf("--grace %v: want 0.3s to 2s", h.grace)
 	}
 	return defaults, nil
 }
@@ -65,8 +70,8 @@ func (h *hallFlags) overrideOptions(s *trivia.Show) {
 	override("filter", &s.HasFilter, h.rules.HasFilter)
 	s.BlockedWords = cmp.Or(h.rules.BlockedWords, s.BlockedWords)
 	if isGiven("grace") {
-s.Grace = h.pace.Grace
-}
+		s.Grace = h.grace.Seconds()
+	}
 	if isGiven("read") {
 		s.Reading = h.reading.Seconds()
 	}

@@ -74,6 +74,9 @@ func (h *Host) Run(ctx context.Context) error {
 				return fmt.Errorf("nothing came from %s for %v: the show is stuck or its node is gone", h.Topic, 2*maxEventGap(h.Show))
 			}
 			isSilent = true
+			if h.approveIfAsked(ctx, c) {
+				continue
+			}
 			err = h.joinAndReportQuestion(ctx, c)
 		case <-c.Done():
 			return fmt.Errorf("the server ended the host's session: %w", c.Err())
@@ -82,6 +85,18 @@ func (h *Host) Run(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// approveIfAsked divides the prize of a show that waits for its host because finalists are uncounted. No person is there to decide.
+func (h *Host) approveIfAsked(ctx context.Context, c *client.Client) bool {
+	if h.Show.NeedsApproval {
+		return false
+	}
+	if _, err := c.Call(ctx, h.Topic, "approve", nil); err != nil { // conflict in any other phase
+		return false
+	}
+	h.Logf("some players could not be counted: the prize is divided among the other winners")
+	return true
 }
 
 // reportEvent reports an event. A question is reported only once, although the host sees it again when it joins the room again.
@@ -210,5 +225,5 @@ func maxEventGap(s trivia.Show) time.Duration {
 	for _, q := range s.Questions {
 		most = max(most, q.Seconds)
 	}
-	return time.Duration((s.Pause+most+s.Delay)*float64(time.Second)) + 10*time.Second
+	return time.Duration((s.Pause+most+s.Delay+trivia.DefaultGrace)*float64(time.Second)) + 10*time.Second
 }
