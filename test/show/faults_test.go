@@ -58,12 +58,53 @@ func TestRandomFaultsWrongNobody(t *testing.T) {
 		turn := int((seed - 1) % uint64(2*len(faultKinds)))
 		fault := faultKinds[turn%len(faultKinds)]
 		kind := []string{trivia.Elimination, trivia.Points}[(turn+turn/len(faultKinds))%2]
-		t.Run(fmt.Sprintf("seed %d, %s, %s", seed, fault.name, kind), func(t *testing.T) { playShowWithFault(t, seed, fault, kind) })
+		t.Run(fmt.Sprintf("seed %d, %s, %s", seed, fault.name, kind), func(t *testing.T) {
+			playShowWithFault(t, seed, fault, tier.Pick(200, 200, 3000), scenario.ShowOptions{Kind: kind})
+		})
 	}
 }
 
-func playShowWithFault(t *testing.T, seed uint64, fault faultKind, kind string) {
-	show := scenario.ShowOptions{Kind: kind, Questions: tier.Pick(2, 2, 3), Seconds: tier.Pick(4.0, 4, 10), Pause: 2}
+// TestCheaters_WithoutFaults has the tightest limits, because only lag can explain a delay.
+func TestCheaters_WithoutFaults(t *testing.T) {
+	long(t)
+	for _, show := range []scenario.ShowOptions{
+		{Kind: trivia.Points, Questions: 2, Seconds: 3, Cheaters: 16},
+		{Kind: trivia.Elimination, Questions: 2, Seconds: 3, Cheaters: 16, Branches: 2},
+	} {
+		t.Run(show.Kind, func(t *testing.T) {
+			site := scenario.Site{Seed: tier.Seed(t), Nodes: testkit.StartNodes(t, cluster.NodesOptions{Count: 3}), Players: 80}
+			report, err := scenario.PlayShow(t.Context(), site, show)
+			testkit.Exact(t, report, err)
+			if c := report.Cheating; c.Accepted == 0 || c.Accepted == c.Sent {
+				t.Errorf("%d of the cheaters' %d answers were accepted, want some but not all", c.Accepted, c.Sent)
+			}
+		})
+	}
+}
+
+// TestCheaters_WithRandomFaults plays shows in which a tenth of the players cheat. The seeds vary the fault, the kind of show, the branches
+// and the grace period.
+func TestCheaters_WithRandomFaults(t *testing.T) {
+	long(t)
+	players := tier.Pick(80, 80, 300)
+	for seed := range tier.Seeds(t, tier.Pick(1, 1, 10), 0) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		fault := faultKinds[seed%uint64(len(faultKinds))]
+		show := scenario.ShowOptions{
+			Cheaters: players / 10,
+			Kind:     []string{trivia.Elimination, trivia.Points}[random.IntN(2)],
+			Branches: []int{0, 4}[random.IntN(2)],
+			Grace:    []float64{0.3, 2}[random.IntN(2)],
+		}
+		name := fmt.Sprintf("seed %d, %s, %s, %d branches", seed, fault.name, show.Kind, show.Branches)
+		t.Run(name, func(t *testing.T) { playShowWithFault(t, seed, fault, players, show) })
+	}
+}
+
+func playShowWithFault(t *testing.T, seed uint64, fault faultKind, players int, show scenario.ShowOptions) {
+	show.Questions = tier.Pick(2, 2, 3)
+	show.Seconds = tier.Pick(4.0, 4, 10)
+	show.Pause = 2
 	showTime := time.Duration(float64(show.Questions) * (show.Seconds + show.Pause) * float64(time.Second))
 	timeLine := fault.drawTimeLine(rand.New(rand.NewPCG(seed, 0)), showTime)
 	t.Log(timeLine)
@@ -82,7 +123,7 @@ func playShowWithFault(t *testing.T, seed uint64, fault faultKind, kind string) 
 	nodes := testkit.StartNodes(t, cluster.NodesOptions{Count: fault.nodes, Args: args, Lab: lab, AtOnce: true})
 	faults.Nodes = nodes
 
-	site := scenario.Site{Seed: seed, Nodes: nodes, Players: tier.Pick(200, 200, 3000), Faults: faults}
+	site := scenario.Site{Seed: seed, Nodes: nodes, Players: players, Faults: faults}
 	report, err := scenario.PlayShow(t.Context(), site, show)
 	testkit.Exact(t, report, err)
 }

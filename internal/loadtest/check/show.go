@@ -64,12 +64,14 @@ func JudgeShow(r *ShowRecord) ShowVerdict {
 		j.checkQuestion(q)
 	}
 
+	contenders := j.contenders()
 	if r.Show.IsForPoints {
-		j.keepBestPlayers()
+		j.keepBestPlayers(contenders)
 	}
 
-	j.checkWinnersAndBalances()
+	j.checkWinnersAndBalances(contenders)
 	j.checkFairness()
+	j.checkCheating()
 	j.checkRecoveryTimes()
 	return ShowVerdict{Violations: j.List(), Excused: j.excused, NotJudged: j.notJudged}
 }
@@ -202,7 +204,8 @@ func (j *showJudge) checkQuestion(question int) {
 	result := j.results[question-1]
 	counts := make([]int64, len(asked.Choices))
 	doubts := make([]int64, len(asked.Choices))
-	var alive, maybeAlive int64
+	alive := int64(0)
+	maybeAlive := j.countCheaters(question, counts, doubts)
 	for _, p := range j.players {
 		choice := p.accepted[question]
 		if choice != noChoice && !p.isAlive {
@@ -260,8 +263,15 @@ func (j *showJudge) doubtfulChoices(p *playerState, q int) []int64 {
 		return p.inDoubt[q]
 	case p.isExcused[q] || j.mayBeLate(p, q):
 		return []int64{p.accepted[q]}
+	case j.hasUncounted(q) && p.accepted[q] != int64(j.Show.Questions[q-1].Answer): // an uncounted wrong answer is not excused
+		return []int64{p.accepted[q]}
 	}
 	return nil
+}
+
+// hasUncounted reports whether the result of question q leaves players out.
+func (j *showJudge) hasUncounted(q int) bool {
+	return q <= len(j.results) && j.results[q-1] != nil && j.results[q-1].uncounted > 0
 }
 
 // survives reports whether a player is in after a question, and whether its result must say so.
@@ -351,26 +361,26 @@ func (j *showJudge) recordQuestionCloseTimes(b *BotRecord) {
 }
 
 // keepBestPlayers leaves those in who must win a show with points.
-func (j *showJudge) keepBestPlayers() {
+func (j *showJudge) keepBestPlayers(contenders []*playerState) {
 	var points []int64
-	for _, p := range j.players {
+	for _, p := range contenders {
 		points = append(points, p.Points)
 	}
 	slices.Sort(points)
 
-	for _, p := range j.players {
+	for _, p := range contenders {
 		p.isAlive = p.Points >= max(points[max(len(points)-max(j.Show.Places, 1), 0)], 1)
 	}
 }
 
 // checkWinnersAndBalances checks who won, and what the accounts contain.
-func (j *showJudge) checkWinnersAndBalances() {
+func (j *showJudge) checkWinnersAndBalances(contenders []*playerState) {
 	if j.winnersPush == nil && (!j.HasPowerCut || !j.Ended) { // after a power cut all players may learn of the end from a state
 		return
 	}
 
 	names := map[string]bool{}
-	for _, p := range j.players {
+	for _, p := range contenders {
 		p.isAlive = p.isAlive && (p.Excused <= maxExcused || j.Show.IsForPoints)
 		if p.isAlive {
 			names[p.Name] = true
@@ -384,7 +394,7 @@ func (j *showJudge) checkWinnersAndBalances() {
 	if j.winnersPush != nil {
 		j.checkWinnersPush(names, share)
 	}
-	j.checkBalances(share)
+	j.checkBalances(contenders, share)
 }
 
 // maxExcused is from how many questions the winner of an elimination may have been excused.
@@ -409,8 +419,8 @@ func (j *showJudge) checkWinnersPush(names map[string]bool, share int64) {
 	}
 }
 
-func (j *showJudge) checkBalances(share int64) {
-	for _, p := range j.players {
+func (j *showJudge) checkBalances(contenders []*playerState, share int64) {
+	for _, p := range contenders {
 		expected := int64(0)
 		if p.isAlive {
 			expected = share

@@ -29,6 +29,11 @@ func (r *ShowRecord) questionTime(q int) time.Duration {
 	return time.Duration(r.Show.Questions[q-1].Seconds * float64(time.Second))
 }
 
+// pointsAt returns what a correct answer to question q is worth after a time.
+func (r *ShowRecord) pointsAt(q int, took time.Duration) float64 {
+	return 1000 - 500*min(max(took.Seconds()/r.questionTime(q).Seconds(), 0), 1)
+}
+
 // mayBeLate reports whether a fair server may take an answer for late, because of the player or because of the generator.
 func (j *showJudge) mayBeLate(p *playerState, q int) bool {
 	turn := p.Turns[q-1]
@@ -133,17 +138,14 @@ func (j *showJudge) checkPoints(p *playerState) {
 		}
 
 		turn := p.Turns[q-1]
-		pointsAt := func(took time.Duration) float64 {
-			return 1000 - 500*min(max(took.Seconds()/j.questionTime(q).Seconds(), 0), 1)
-		}
-		most += pointsAt(turn.pressTime()-pressTolerance) + 1 // the server rounds
+		most += j.pointsAt(q, turn.pressTime()-pressTolerance) + 1 // the server rounds
 		if earned == earnedEither && !isCorrect {
 			continue
 		}
 
-		least += pointsAt(turn.pressTime()+pressTolerance) - 1
+		least += j.pointsAt(q, turn.pressTime()+pressTolerance) - 1
 		if isCorrect || !j.mayBeLate(p, q) {
-			leastWithLag += pointsAt(turn.pressTime()+pressTolerance+turn.GeneratorLag) - 1
+			leastWithLag += j.pointsAt(q, turn.pressTime()+pressTolerance+turn.GeneratorLag) - 1
 		}
 		if !isCorrect {
 			reason = j.describeTurn(p, q)

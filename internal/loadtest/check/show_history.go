@@ -67,6 +67,13 @@ func (r *ShowRecord) WriteHistory(w io.Writer) error {
 			bot.Sessions, bot.Duplicates, bot.Balance, bot.Problem, bot.Ended)
 	}
 
+	for _, c := range r.Cheaters {
+		for _, a := range c.Answers {
+			fmt.Fprintf(b, "%s %s cheats: question %d, choice %d, stored %v\n", c.Name, a.Sent.Format("15:04:05.000000"), a.Q, a.Choice, a.IsStored)
+		}
+		fmt.Fprintf(b, "%s at the end: %s, %d points, excused %d times, balance %d\n", c.Name, c.Role, c.Points, c.Excused, c.Balance)
+	}
+
 	if err := b.Flush(); err != nil {
 		return fmt.Errorf("write history: %w", err)
 	}

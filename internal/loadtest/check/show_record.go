@@ -23,6 +23,10 @@ type ShowRecord struct {
 	Stopped []string
 	// Late is how late the generators woke up. When they are late, the times in the record are late too.
 	Late measure.Latency
+
+	Cheaters   []*CheaterRecord // they are not among Bots
+	Faults     *Span            // from the first injected fault until the cluster had recovered from the last; nil: there was none
+	LagSamples []Span           // calls of honest players, from when each was due until its reply; only in a show with cheaters
 }
 
 // Killed describes the killed node.
@@ -37,6 +41,7 @@ type Killed struct {
 type BotRecord struct {
 	Name    string
 	Problem string // why the player could not take part; "": it did
+	Branch  string // the island and the topic that the player joined
 	Joined  uint64 // offset of the stream when the player joined
 	Pushes  []Received
 	Answers []Answer
@@ -63,8 +68,11 @@ type BotRecord struct {
 	Recovered   time.Duration // from the kill until a call succeeded that was begun after it; 0: never, or there was no kill
 }
 
-// roleWinner is the role of a player who has won.
-const roleWinner = "winner"
+// The roles of the finalists after a show.
+const (
+	roleWinner = "winner"
+	rolePlaced = "placed"
+)
 
 // Turn is what a player who is still in wants to do in one question, and what came of it. Times count from when the question appeared.
 type Turn struct {
@@ -136,6 +144,18 @@ type Stoppage struct {
 
 // Stoppages returns an entry for each question whose opening and result a player has heard.
 func (r *ShowRecord) Stoppages() (list []Stoppage) {
+	timings := r.timings()
+	for q := 1; q <= len(r.Show.Questions); q++ {
+		if t, isKnown := timings[q]; isKnown {
+			longer := t.closed.Sub(t.opened) - r.questionTime(q)
+			list = append(list, Stoppage{Question: q, Stopped: t.stoppage.Milliseconds(), Longer: max(longer.Milliseconds(), 0)})
+		}
+	}
+	return list
+}
+
+// timings returns the questions whose opening and result a player has received, by number.
+func (r *ShowRecord) timings() map[int]questionTiming {
 	type key struct {
 		event    string
 		question int
@@ -154,16 +174,20 @@ func (r *ShowRecord) Stoppages() (list []Stoppage) {
 		}
 	}
 
+	timings := map[int]questionTiming{}
+	var previous time.Time // a fault may delay a question's push, but the question has not opened before the previous result
 	for q := 1; q <= len(r.Show.Questions); q++ {
 		question, wasAsked := first[key{"question", q}]
 		result, hasResult := first[key{"result", q}]
 		if wasAsked && hasResult {
 			f := result.Payload.Fields()
-			longer := result.At.Sub(question.At) - r.questionTime(q)
-			list = append(list, Stoppage{Question: q, Stopped: f.IntOr("stoppage_ms", 0), Longer: max(longer.Milliseconds(), 0)})
+			t := questionTiming{opened: question.At, closed: result.At, stoppage: time.Duration(f.IntOr("stoppage_ms", 0)) * time.Millisecond}
+			t.outage, t.probe = r.explainDelay(Span{From: previous, To: result.At})
+			timings[q] = t
+			previous = result.At
 		}
 	}
-	return list
+	return timings
 }
 
 // Summary returns what the players heard: the number of questions, the winners, and how far apart two players get the same push.
@@ -213,6 +237,7 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 type Show struct {
 	Questions   []Question
 	Prize       int64
+	Grace       time.Duration
 	IsForPoints bool // otherwise it is an elimination
 	Places      int  // with points: the best so many share the prize
 }

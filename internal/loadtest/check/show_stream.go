@@ -10,18 +10,19 @@ import (
 
 // showPush is a decoded push of the room's stream.
 type showPush struct {
-	event    string
-	question int64
-	of       int64
-	text     string
-	choices  []string
-	answer   int64
-	counts   []int64
-	alive    int64
-	count    int64
-	share    int64
-	names    []string
-	err      error
+	event     string
+	question  int64
+	of        int64
+	text      string
+	choices   []string
+	answer    int64
+	counts    []int64
+	alive     int64
+	uncounted int64
+	count     int64
+	share     int64
+	names     []string
+	err       error
 }
 
 func decodeShowPush(event string, p client.Payload) *showPush {
@@ -40,6 +41,7 @@ func decodeShowPush(event string, p client.Payload) *showPush {
 		t.question = f.Int("q")
 		t.answer = f.Int("answer")
 		t.alive = f.Int("alive")
+		t.uncounted = f.IntOr("uncounted", 0)
 		t.err = f.Raw("counts").Decode(&t.counts)
 	case "winners":
 		t.count = f.Int("count")

@@ -46,6 +46,11 @@ const (
 	WrongedPoints   Kind = "wronged_points"   // … has fewer points than the player's own times give
 	WrongedPrize    Kind = "wronged_prize"    // … has earned a share of the prize, and got none
 	Unearned        Kind = "unearned"         // a wrong, late or missing answer kept a player in, or gave points
+
+	ClockStopped        Kind = "clock_stopped"         // a question has more stoppage time than faults and lag explain
+	HeldOpen            Kind = "held_open"             // a question took longer than they explain
+	ExcusedWithoutFault Kind = "excused_without_fault" // a result leaves players out although no fault was injected
+	CheaterGained       Kind = "cheater_gained"        // a cheater got a life, points or a prize beyond the documented limits
 )
 
 // Class groups the kinds by their effect: something was lost, doubled or wrong, a player was wronged, or the scenario failed.

@@ -134,6 +134,14 @@ func (f *Faults) Has(action string) bool {
 	return slices.ContainsFunc(f.steps, func(s faultStep) bool { return s.action == action })
 }
 
+// FirstAt returns the time of the first fault, and whether there is one. f may be nil.
+func (f *Faults) FirstAt() (at time.Duration, ok bool) {
+	if f == nil || len(f.steps) == 0 {
+		return 0, false
+	}
+	return f.steps[0].at, true
+}
+
 // recopyTime is how long a cluster may need to replace the copies of a dead node.
 const recopyTime = 5 * time.Second
 

@@ -150,6 +150,19 @@ func (p *packedShow) unpackRecord(clockOffset time.Duration) *check.ShowRecord {
 		}
 	}
 
+	for _, c := range p.Record.Cheaters {
+		for i, a := range c.Answers {
+			c.Answers[i].Sent = a.Sent.Add(-clockOffset)
+		}
+	}
+
+	shift := func(s *check.Span) { *s = check.Span{From: s.From.Add(-clockOffset), To: s.To.Add(-clockOffset)} }
+	for i := range p.Record.LagSamples {
+		shift(&p.Record.LagSamples[i])
+	}
+	if p.Record.Faults != nil {
+		shift(p.Record.Faults)
+	}
 	if k := p.Record.Kill; k != nil {
 		k.At = k.At.Add(-clockOffset)
 	}

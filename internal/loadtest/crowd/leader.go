@@ -226,6 +226,8 @@ func (l *leader) mergeResults() *report.Report {
 			r.Show = show
 		} else {
 			r.Show.Bots = append(r.Show.Bots, show.Bots...)
+			r.Show.Cheaters = append(r.Show.Cheaters, show.Cheaters...)
+			r.Show.LagSamples = append(r.Show.LagSamples, show.LagSamples...)
 			r.Show.Ended = r.Show.Ended && show.Ended
 		}
 	}

@@ -54,6 +54,7 @@ type Report struct {
 	Share     int64            `json:"share,omitempty"`
 	Spread    *measure.Latency `json:"push_spread,omitempty"` // from the first player who gets a push to the last
 	Stoppages []check.Stoppage `json:"stoppages,omitempty"`
+	Cheating  *check.Cheating  `json:"cheating,omitempty"`
 	Resumes   int              `json:"host_resumes,omitempty"` // how often the show paused after a long stoppage
 	Excused   int64            `json:"excused,omitempty"`      // players that the server excused from a question
 	NotJudged map[string]int64 `json:"not_judged,omitempty"`   // by check: cases that were skipped because the generator was late
@@ -276,6 +277,7 @@ func (r *Report) JudgeShow() {
 	r.Excused = verdict.Excused
 	r.NotJudged = verdict.NotJudged
 	r.Stoppages = r.Show.Stoppages()
+	r.Cheating = r.Show.Cheating()
 	r.Resumes = r.Show.Resumes
 	r.Spread = &measure.Latency{}
 	r.Questions, r.Winners, r.Share, *r.Spread = r.Show.Summary()

@@ -214,6 +214,10 @@ func (r *Report) writeStoppages(writeLine func(name, format string, args ...any)
 	if len(stopped) > 0 {
 		writeLine("stoppages", "%s s; the questions took %s s longer than their time", strings.Join(stopped, ", "), strings.Join(longer, ", "))
 	}
+	if c := r.Cheating; c != nil {
+		writeLine("cheaters", "%s; %s of their %s answers were accepted, the latest %.1f s after the countdown",
+			formatCount(c.Cheaters), formatCount(c.Accepted), formatCount(c.Sent), float64(c.Latest)/1000)
+	}
 	if r.Resumes > 0 {
 		writeLine("paused", "%d times after a long stoppage; the host resumed the show", r.Resumes)
 	}

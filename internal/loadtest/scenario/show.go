@@ -36,6 +36,9 @@ func Show() command.Scenario {
 			f.IntVar(&o.Questions, "questions", 10, "how many of them")
 			f.Float64Var(&o.Seconds, "seconds", 1.5, "how long each question is open")
 			f.Float64Var(&o.Pause, "pause", 0.1, "seconds between a result and the next question")
+			f.Float64Var(&o.Grace, "grace", defaultGrace, "seconds for which answers are accepted after the countdown, 0.3 to 2")
+			f.IntVar(&o.Cheaters, "cheaters", 0, "how many of the players attack the show and lie about their times")
+			f.StringSliceVar(&o.Attacks, "attacks", nil, "`LIST` of the cheaters' attacks: "+attackNames()+" (default: all)")
 			f.Int64Var(&o.Prize, "prize", 1_000_000, "what the winners share")
 			f.IntVar(&o.Branches, "branches", 0, "spread the room over so many branches in each cluster, up to 64")
 			f.IntVar(&o.Islands, "islands", 0, "start so many more clusters with bridges, and let the players play there; --fault hits the hub")
@@ -69,9 +72,16 @@ type ShowOptions struct {
 	Branches  int     // default none, or 1 with islands
 	Islands   int     // the site must have them, see command.Scenario.Prepare
 
+	Grace    float64  // the grace period, default 0.3 s
+	Cheaters int      // how many of the site's players are hostile, at most half
+	Attacks  []string // the names of their attacks; default all
+
 	// injectFaults replaces the site's faults by a function that follows the show. Both begin with the first question.
 	injectFaults func(context.Context, *showScenario) error
 }
+
+// defaultGrace is the shortest grace period, in seconds. A longer one could hide that the servers have delayed an answer.
+const defaultGrace = 0.3
 
 // topic returns the show's topic. Bridges must know it before the run has a name.
 func (o ShowOptions) topic(runID string) string {
@@ -133,6 +143,7 @@ func (o ShowOptions) buildShow() (trivia.Show, error) {
 
 	show.Questions = show.Questions[:cmp.Or(o.Questions, len(show.Questions))]
 	show.Prize = cmp.Or(o.Prize, 1_000_000)
+	show.Grace = cmp.Or(o.Grace, defaultGrace)
 	show.Pause = max(cmp.Or(o.Pause, 0.1), 0)
 	for i := range show.Questions {
 		show.Questions[i].Seconds = cmp.Or(o.Seconds, 1.5)
@@ -148,15 +159,26 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 		return nil, fmt.Errorf("show: %w", err)
 	}
 
+	selected, err := selectAttacks(o.Attacks)
+	if err != nil {
+		return nil, fmt.Errorf("show: %w", err)
+	}
+
 	c, err := crowd.New(ctx, site, "bot")
 	if err != nil {
 		return nil, fmt.Errorf("show: %w", err)
+	}
+	if o.Cheaters < 0 || o.Cheaters > c.TotalPlayers()/2 {
+		return nil, fmt.Errorf("show: %d cheaters: want 0 to %d, which is half of the players", o.Cheaters, c.TotalPlayers()/2)
 	}
 
 	running := &showScenario{
 		Crowd:        c,
 		injectFaults: o.injectFaults,
 		show:         show,
+		grace:        time.Duration(show.Grace * float64(time.Second)),
+		cheaterCount: o.Cheaters,
+		attacks:      selected,
 		topic:        o.topic(c.SharedRunID()), // all generators play in one room
 		firstPush:    map[showEvent]chan struct{}{},
 		progress:     make(chan struct{}, 1),
@@ -192,6 +214,7 @@ type showScenario struct {
 	*crowd.Crowd
 	injectFaults func(context.Context, *showScenario) error
 	show         trivia.Show
+	grace        time.Duration
 	topic        string
 	firstPush    map[showEvent]chan struct{} // closed when the first player gets the push; the map itself does not change
 	firstPushMu  sync.Mutex                  // guards the closing of the channels in firstPush
@@ -208,6 +231,12 @@ type showScenario struct {
 	bots          []*bot
 	joined        []*bot // those that got into the room
 	hasEnded      bool
+
+	cheaterCount int // in all generators
+	attacks      []attack
+	cheaters     []*cheater
+	faults       *check.Span // see check.ShowRecord
+	lagSamples   []check.Span
 }
 
 // stepTimeout is how long the logins, each question and the last calls may take once the faults are over. The show as a whole has no limit,
@@ -256,8 +285,8 @@ const lobbyTime = 1500 * time.Millisecond
 
 // playToEnd starts the show, runs the faults, and waits for the winners.
 func (s *showScenario) playToEnd(ctx context.Context) error {
-	var hosting sync.WaitGroup
-	defer hosting.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
 
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -265,11 +294,20 @@ func (s *showScenario) playToEnd(ctx context.Context) error {
 	if s.hasPowerCut {
 		wait.Sleep(ctx, lobbyTime)
 	}
+	if s.cheaterCount > 0 {
+		background.Go(func() { s.sampleLag(ctx) })
+	}
+	for _, c := range s.cheaters {
+		if c.rec.Problem == "" {
+			background.Go(func() { c.play(ctx) })
+		}
+	}
+
 	if s.host != nil {
 		if _, err := s.host.Call(ctx, s.topic, "start", nil); err != nil {
 			return fmt.Errorf("host: start: %w", err)
 		}
-		hosting.Go(func() { s.keepShowGoing(ctx) })
+		background.Go(func() { s.keepShowGoing(ctx) })
 	}
 
 	if err := s.runFaultsFromFirstQuestion(ctx); err != nil {
@@ -277,6 +315,32 @@ func (s *showScenario) playToEnd(ctx context.Context) error {
 	}
 	s.hasEnded = s.awaitWinners(ctx)
 	return nil
+}
+
+// lagSampleInterval is the time between two calls that measure the servers' lag.
+const lagSampleInterval = 50 * time.Millisecond
+
+// sampleLag lets the honest players call their room in turn, until ctx ends. Such a call passes a gateway, a player and the room, so the
+// slowest one bounds the lag that the room may report.
+func (s *showScenario) sampleLag(ctx context.Context) {
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	defer calls.Wait()
+
+	for i := 0; len(s.joined) > 0; i++ {
+		due := time.Now().Add(lagSampleInterval)
+		if !wait.Sleep(ctx, lagSampleInterval) {
+			return
+		}
+
+		b := s.joined[i%len(s.joined)]
+		calls.Go(func() {
+			_, _ = b.Call(ctx, b.branchTopic, "stage", nil) // only the time matters
+			mu.Lock()
+			defer mu.Unlock()
+			s.lagSamples = append(s.lagSamples, check.Span{From: due, To: time.Now()})
+		})
+	}
 }
 
 func (s *showScenario) loginRate() float64 {
@@ -296,6 +360,11 @@ func (s *showScenario) runFaultsFromFirstQuestion(ctx context.Context) error {
 		return err
 	}
 	defer s.probing.Wait()
+
+	if first, ok := s.Faults.FirstAt(); ok || s.injectFaults != nil {
+		s.faults = &check.Span{From: time.Now().Add(first)}
+		defer func() { s.faults.To = time.Now() }()
+	}
 
 	if s.injectFaults != nil {
 		return s.injectFaults(ctx, s)
@@ -339,8 +408,8 @@ func (s *showScenario) openShow(ctx context.Context) error {
 	return nil
 }
 
-// keepShowGoing does what a host does who watches the show, until ctx ends. It resumes the show after a long stoppage, and starts it again
-// if a power cut has undone the start. After a failed call it tries again a second later.
+// keepShowGoing does what a host does who watches the show, until ctx ends. It resumes the show after a long stoppage, approves the prize
+// if finalists are uncounted, and starts again if a power cut has undone the start. After a failed call it tries again a second later.
 func (s *showScenario) keepShowGoing(ctx context.Context) {
 	for range wait.Ticks(ctx, time.Second) {
 		stage, err := s.host.Call(ctx, s.topic, "stage", nil)
@@ -351,6 +420,8 @@ func (s *showScenario) keepShowGoing(ctx context.Context) {
 			if _, err := s.host.Call(ctx, s.topic, "resume", nil); err == nil {
 				s.resumes++
 			}
+		case f.Text("phase") == "approval":
+			_, _ = s.host.Call(ctx, s.topic, "approve", nil)
 		case s.hasPowerCut && f.Text("phase") == "lobby":
 			_, _ = s.host.Call(ctx, s.topic, "start", nil)
 		}
@@ -373,12 +444,18 @@ func (s *showScenario) signalFirstPush(event showEvent) {
 // buildRecord collects everything that the judge may see.
 func (s *showScenario) buildRecord() *check.ShowRecord {
 	r := &check.ShowRecord{Topic: s.topic, Show: describeShow(s.show), Ended: s.hasEnded, Kill: s.kill, Stopped: s.stopped,
-		HasPowerCut: s.hasPowerCut, Resumes: s.resumes}
+		HasPowerCut: s.hasPowerCut, Resumes: s.resumes, Faults: s.faults, LagSamples: s.lagSamples}
+	r.Show.Grace = s.grace
+	for _, c := range s.cheaters {
+		c.rec.Branch = c.Island + c.topic
+		r.Cheaters = append(r.Cheaters, &c.rec)
+	}
 	for _, b := range s.bots {
 		b.mu.Lock()
 		b.completeTurns(s.lag)
 		rec := b.rec
 		rec.Name = b.Name
+		rec.Branch = b.Island + b.branchTopic
 		rec.Connections = b.Connections()
 		b.mu.Unlock()
 		if s.kill != nil {
@@ -420,7 +497,13 @@ func (s *showScenario) joinBots(ctx, answering context.Context) {
 
 	onPush := func(event string, q int) { s.signalFirstPush(showEvent{event, q}) }
 	for _, v := range s.All {
-		b := &bot{VirtualPlayer: v, show: s.show, topic: s.topic, onPush: onPush, done: make(chan struct{}),
+		if index, isCheater := cheaterIndex(s.FirstPlayer()+v.Number, s.TotalPlayers(), s.cheaterCount); isCheater {
+			s.cheaters = append(s.cheaters, &cheater{VirtualPlayer: v, scenario: s, index: index, random: s.NewRandom(1<<43 | uint64(index)),
+				rec: check.CheaterRecord{Name: v.Name}})
+			continue
+		}
+
+		b := &bot{VirtualPlayer: v, show: s.show, grace: s.grace, topic: s.topic, onPush: onPush, done: make(chan struct{}),
 			meter: s.Meter, schedule: s.Meter.NewPlayer(nil), stop: s.Load.Stop,
 			plan:    botPlan{seed: s.Seed, bot: uint64(s.FirstPlayer() + v.Number), hasOneChoice: s.hasPowerCut},
 			screens: make([]questionScreen, len(s.show.Questions))}
@@ -431,6 +514,11 @@ func (s *showScenario) joinBots(ctx, answering context.Context) {
 	}
 
 	crowd.ForEachParallel(s.bots, func(b *bot) { b.loginAndJoin(ctx, answering) })
+	crowd.ForEachParallel(s.cheaters, func(c *cheater) {
+		if err := c.join(ctx); err != nil {
+			c.rec.Problem = "join: " + err.Error()
+		}
+	})
 	s.joined = slices.DeleteFunc(slices.Clone(s.bots), func(b *bot) bool { return b.rec.Problem != "" })
 }
 
@@ -494,6 +582,11 @@ func (s *showScenario) recordOutcomes(ctx context.Context) {
 		b.recordFinalStatus(ctx)
 		b.recordFinalBalance(ctx)
 	})
+	crowd.ForEachParallel(s.cheaters, func(c *cheater) {
+		if err := c.recordOutcome(ctx); err != nil {
+			c.rec.Problem = cmp.Or(c.rec.Problem, "read the outcome: "+err.Error())
+		}
+	})
 }
 
 // logoutBots ends all sessions. After some seconds the rest just hang up: an overloaded cluster takes a second for each goodbye, and the
@@ -503,13 +596,13 @@ func (s *showScenario) logoutBots(ctx context.Context) {
 	defer stop()
 
 	crowd.ForEachParallel(s.joined, (*bot).recordClientStats)
-	crowd.ForEachParallel(s.bots, func(b *bot) {
+	crowd.ForEachParallel(s.All, func(v *crowd.VirtualPlayer) {
 		switch {
-		case b.Client == nil:
+		case v.Client == nil:
 		case ctx.Err() == nil:
-			b.Logout()
+			v.Logout()
 		default:
-			b.Abort()
+			v.Abort()
 		}
 	})
 }

@@ -23,6 +23,7 @@ import (
 type bot struct {
 	*crowd.VirtualPlayer
 	show        trivia.Show
+	grace       time.Duration
 	topic       string
 	branchTopic string // the topic of the bot's branch; without branches the same
 	plan        botPlan
@@ -182,7 +183,7 @@ func (b *bot) showQuestion(ctx context.Context, question client.Payload, at time
 	}
 	if left > 0 && screen.appeared.IsZero() {
 		screen.appeared = at
-		b.recordPushWait(screen.closes.Add(countingTime))
+		b.recordPushWait(screen.closes.Add(b.grace + countingTime))
 		b.scheduleAnswer(ctx, q, at)
 	}
 	return screen
