@@ -20,7 +20,7 @@ func newCheck(e *Env) *cobra.Command {
 		Short: "Is the cluster well? (exit code 1 when not)",
 		Long: `Asks a node whether everything is well, as the console does. If not, it lists the reasons and what to do: nodes that are dead or
 cannot be reached, partitions without an owner or a copy, limits that are nearly reached, a show whose count waits. Then it shows the
-largest rooms, the limits of that node, and which player's connection has most data waiting.
+largest rooms. --limits adds the limits of that node, and which player's connection has most data waiting.
 
 It also looks ahead, and warns of:
   certificates   one that ends within 30 days
@@ -35,6 +35,7 @@ Lines with a dot are notes, such as repaired entities or refused strangers. They
 	}
 
 	names := cmd.Flags().StringSlice("ignore", nil, "show warnings of these `KINDS` as notes: certificates, disk, memory, panics, settings")
+	showsLimits := cmd.Flags().Bool("limits", false, "also print the node's limits, and how much of each is used")
 	var ignored []admin.FindingKind
 	addPreRunCheck(cmd, func() error {
 		for _, name := range *names {
@@ -51,7 +52,14 @@ Lines with a dot are notes, such as repaired entities or refused strangers. They
 		c.IgnoreWarnings(ignored)
 		return c, err
 	}
-	return checkCommand(e, cmd, ask, printCheck, func(c checkResult) bool { return c.Level != admin.Well })
+	printResult := func(out io.Writer, c checkResult) {
+		printCheck(out, c)
+		if *showsLimits {
+			fmt.Fprintln(out)
+			printLimits(out, c.limits)
+		}
+	}
+	return checkCommand(e, cmd, ask, printResult, func(c checkResult) bool { return c.Level != admin.Well })
 }
 
 // checkResult is the answer of gamed check. Scripts may search its JSON as text, so the keys keep their order.
@@ -98,9 +106,6 @@ func printCheck(out io.Writer, c checkResult) {
 				i.DelayMS, i.IsConnected, i.IsCounted)
 		}
 	}
-
-	fmt.Fprintln(out)
-	printLimits(out, c.limits)
 }
 
 func newHealth(e *Env) *cobra.Command {

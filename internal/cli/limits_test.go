@@ -20,6 +20,11 @@ func TestCheckShowsLimits(t *testing.T) {
 	} {
 		tm := newTerminal("GAMED_SERVER=" + adminPort(t, &source{ready: true, limits: tc.limits}))
 		tm.run("check")
+		if strings.Contains(tm.out.String(), "LIMIT") {
+			t.Errorf("%s: the limits are printed without --limits:\n%s", name, tm.out.String())
+		}
+
+		tm.run("check", "--limits")
 		text := tm.out.String()
 		if found := strings.Contains(text, "! "+tc.limits[0].Name+":"); found != tc.found {
 			t.Errorf("%s: found %v:\n%s", name, found, text)

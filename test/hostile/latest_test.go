@@ -194,7 +194,7 @@ func TestDeafMembersGetTheLatest(t *testing.T) {
 
 // check returns the output of "gamed check".
 func (n *node) check() string {
-	cmd := exec.Command(testkit.Gamed(n.t), "check", "--admin", n.Admin)
+	cmd := exec.Command(testkit.Gamed(n.t), "check", "--limits", "--admin", n.Admin)
 	cmd.Env = append(os.Environ(), "NO_COLOR=1")
 	b, err := cmd.CombinedOutput()
 	if err != nil {
