@@ -114,11 +114,14 @@ services:
     entrypoint: [haproxy, -W, -db, -f, /etc/gamed/haproxy.cfg]
     environment:
       GAMED_BIND: ${GAMED_BIND:-127.0.0.1}
-    volumes: ["./deploy/compose/haproxy.cfg:/etc/gamed/haproxy.cfg:ro"]
+      # Enough for five full nodes. It is no ulimit, because a container does not start with more than the host allows.
+      GAMED_PROXY_NOFILE: ${GAMED_PROXY_NOFILE:-201000}
+    volumes:
+      - ./deploy/compose/haproxy.cfg:/etc/gamed/haproxy.cfg:ro
+      - ./deploy/compose/capacity.lua:/etc/gamed/capacity.lua:ro
     ports:
       - "${GAMED_BIND:-127.0.0.1}:${GAMED_PORT:-7300}:7300"
       - "127.0.0.1:${GAMED_CONSOLE_PORT:-7303}:7303"
-    ulimits: *open-files
     stop_signal: SIGTERM # the image's own signal waits until all players have left
 
   # The operators' commands, with the admin's token: docker compose run --rm cli members

@@ -48,6 +48,7 @@ func TestComposeCluster(t *testing.T) {
 		{"alerts and dashboards name metrics that exist", s.testMetrics},
 		{"sockets, WebSockets, pages and the console behind one address", s.testOneAddress},
 		{"the console avoids a node that is not ready", s.testConsoleIsReady},
+		{"operators get through a full proxy", s.testFullProxy},
 		{"chat across nodes", s.testChat},
 		{"a show", s.testShow},
 		{"a killed node", s.testKill},

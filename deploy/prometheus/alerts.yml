@@ -265,6 +265,14 @@ groups:
           players: 'New players are refused. Connected players stay connected.'
           runbook: docs/guides/runbook.md#nofiledescriptors
 
+      - alert: ProxyFull
+        expr: haproxy_process_current_connections{job="gamed-proxy"} / haproxy_process_max_connections > 0.85
+        labels: {severity: page}
+        annotations:
+          summary: 'The proxy uses more than 85% of its connections'
+          players: 'New players are rejected when it is full. Connected players stay connected.'
+          runbook: docs/guides/runbook.md#proxyfull
+
       - alert: ShortOfMemory
         expr: (gamed_node_memory_pressure > 0)
           * on (instance) group_left (node) gamed_build_info

@@ -755,3 +755,16 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="SecretUnusable"}', value: 1}]
+  - name: "ProxyFull"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x90'}
+      - {series: 'haproxy_process_max_connections{job="gamed-proxy",instance="p"}', values: '10000x90'}
+      - {series: 'haproxy_process_current_connections{job="gamed-proxy",instance="p"}', values: '8000x9 9000x80'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="ProxyFull"}', value: 1}]

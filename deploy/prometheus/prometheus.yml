@@ -17,3 +17,9 @@ scrape_configs:
         type: A
         port: 7303
         refresh_interval: 5s
+
+  - job_name: gamed-proxy
+    params:
+      scope: [global]
+    static_configs:
+      - targets: ["proxy:8405"]

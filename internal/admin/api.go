@@ -53,8 +53,8 @@ func (s *Server) newHandler() http.Handler {
 	mux.HandleFunc("GET /api/v1/stats", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.opt.Source.Stats(), nil }))
 	mux.HandleFunc("GET /api/v1/verdict", s.jsonHandler(s.computeHealthVerdict))
 	mux.HandleFunc("GET /api/v1/history", s.jsonHandler(func(context.Context, *http.Request) (any, error) { return s.history.Load(), nil }))
-	mux.HandleFunc("GET /api/v1/limits", s.jsonHandler(func(context.Context, *http.Request) (any, error) {
-		return emptyIfNil(s.opt.Source.Limits()), nil
+	mux.HandleFunc("GET /api/v1/limits", s.jsonHandler(func(_ context.Context, r *http.Request) (any, error) {
+		return emptyIfNil(s.limits(r)), nil
 	}))
 	mux.HandleFunc("GET /api/v1/events/stream", s.streamEvents)
 	mux.HandleFunc("GET /api/v1/stats/stream", s.streamStats)

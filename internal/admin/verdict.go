@@ -57,10 +57,10 @@ func NotableRooms(rooms []Room) []Room {
 	return rooms[:min(len(rooms), 5)]
 }
 
-func (s *Server) computeHealthVerdict(ctx context.Context, _ *http.Request) (any, error) {
+func (s *Server) computeHealthVerdict(ctx context.Context, r *http.Request) (any, error) {
 	ok, reasons, degraded := s.opt.Source.Ready()
 	return NewVerdict(Readiness{Ready: ok, Reasons: reasons, Degraded: degraded}, s.opt.Source.Members(ctx), s.opt.Source.Table(),
-		s.opt.Source.Limits()), nil
+		s.limits(r)), nil
 }
 
 // NewVerdict checks everything that an operator should know about.
@@ -235,6 +235,8 @@ func describeNearlyFullLimit(l Limit) Finding {
 	f := Finding{Level: Warning, Text: fmt.Sprintf("%s: %d of %d are taken", l.Name, l.Used, l.Limit), Todo: "Raise the limit or add a node."}
 	switch l.Name {
 	case "connections":
+	case proxyLimitName:
+		f.Todo = "Give the proxy more open files: see Capacity in docs/guides/compose.md. More nodes do not help."
 	case "memory_bytes":
 		f.Kind = KindMemory
 	default:
