@@ -6,13 +6,14 @@ usage() {
 	cat <<'END'
 Usage: ./cluster.sh COMMAND
 
-  check                       is everything well? Any other command of the server works too: members, top, drain NODE, token PLAYER
+  check [--limits]            check the cluster's health. Any other command of the server works too: members, top, drain NODE, token PLAYER
   scale 5|3                   add two nodes, or move their state to the others and remove them
   upgrade [IMAGE]             build this directory, or take IMAGE, and replace one node after the other. If a node fails, all go back
   rollback                    go back to the image before the last upgrade, also after an interrupted one
   restart                     start the nodes that do not run, then replace one after the other with the settings of .env and compose.yaml
   backup FILE|-               write all accounts and rooms to a file, or to standard output
-  restore [--replace] FILE|-  start a new cluster from a backup. --replace deletes the present state, once the backup is checked
+  restore [--replace] FILE|-  start a new cluster from a backup. --replace asks, saves the present state here, and deletes it.
+                              --replace --yes does not ask
   renew [FILE]                renew the certificates. FILE has a certificate of your own for players, with its chain and key
   secret NAME                 print admin.token, operator.token, viewer.token, backup.token or ca.pem
   export-secrets              write all keys and tokens to standard output, as a tar archive
@@ -25,7 +26,8 @@ END
 root=$(cd "$(dirname "$0")" && pwd)
 wait_seconds=${WAIT_SECONDS:-600}
 spool=
-trap 'rm -f "$spool"' EXIT
+lock=
+trap 'rm -f "$spool" "$lock"' EXIT
 
 say() { echo "$*" >&2; }
 
@@ -37,6 +39,16 @@ fail() {
 usage_error() {
 	say "cluster.sh: $*; see ./cluster.sh --help"
 	exit 2
+}
+
+# take_lock keeps two runs from changing the cluster at once. Each could stop a node, and together they would stop the majority.
+take_lock() {
+	local file=$root/.cluster${COMPOSE_PROJECT_NAME:+-$COMPOSE_PROJECT_NAME}.lock
+	if ! (set -o noclobber && echo "$1, process $$" >"$file") 2>/dev/null; then
+		[ -e "$file" ] || fail "cannot create $file"
+		fail "another run is changing the cluster ($(<"$file")). If that process no longer exists, delete $file"
+	fi
+	lock=$file
 }
 
 if docker compose version >/dev/null 2>&1; then
@@ -317,8 +329,38 @@ has_state() {
 	return $status
 }
 
+# confirm_replace asks on the terminal, because standard input may be the backup.
+confirm_replace() {
+	local reply
+	[ -t 2 ] || fail "nothing was changed: there is no terminal to ask on. To replace the state, use restore --replace --yes FILE"
+	read -r -p "Replace all accounts and rooms of $project with this backup? [y/N] " reply </dev/tty || true
+	[[ ${reply:-} == [yY] || ${reply:-} == yes ]] || fail "nothing was changed"
+}
+
+# save_state NODE… saves what a restore is about to delete. A broken cluster cannot take a backup, so its data directories are copied.
+save_state() {
+	local name node id status=0
+	name=before-restore-$(date -u +%Y%m%dT%H%M%SZ)
+	if (umask 077 && run_once cli backup - >"$name.gamed"); then
+		say "the present state is saved in $name.gamed"
+		return
+	fi
+
+	rm -f "$name.gamed"
+	say "the cluster cannot take a backup: stopping the nodes to copy their data directories"
+	containers --quiet --filter label=gamed.role=node | while read -r id; do docker stop -t 0 "$id" >/dev/null; done
+	for node; do
+		id=$(docker create --volume "${project}_$node:/data" "$image")
+		(umask 077 && docker cp "$id:/data" - >"$name-$node.tar") || status=1
+		docker rm "$id" >/dev/null
+		((status == 0)) || fail "cannot write $name-$node.tar. Nothing was deleted: ./cluster.sh restart starts the nodes again"
+		say "the data directory of $node is saved in $name-$node.tar"
+	done
+}
+
+# restore keep|ask|replace FILE starts a new cluster from a backup. The first argument says what to do if nodes have state.
 restore() {
-	local may_replace=$1 file=$2 node all_nodes=(gamed-{1..5})
+	local mode=$1 file=$2 node all_nodes=(gamed-{1..5}) used_nodes=()
 	if [ ! -f "$file" ]; then # a pipe can be read only once
 		[ "$file" = - ] || [ -r "$file" ] || usage_error "cannot read $file"
 		spool=$(mktemp)
@@ -330,20 +372,24 @@ restore() {
 	read_project
 	# One old volume is enough for the old cluster to come back instead of the backup.
 	for node in "${all_nodes[@]}"; do
-		if ! $may_replace && has_state "$node"; then
-			fail "$node has state, and a restore makes a new cluster. To delete the state of all nodes, add --replace"
-		fi
+		has_state "$node" || continue
+		[ "$mode" != keep ] || fail "$node has state, and a restore makes a new cluster. To delete the state of all nodes, add --replace"
+		used_nodes+=("$node")
 	done
 	run_once cli backup --check - <"$file" >&2 || fail "the backup is not good; nothing was changed"
+	if ((${#used_nodes[@]} > 0)); then
+		[ "$mode" = replace ] || confirm_replace
+		save_state "${used_nodes[@]}"
+	fi
 
 	containers --quiet --filter label=gamed.role=node | while read -r node; do docker rm --force "$node" >/dev/null; done
-	if $may_replace; then
+	if [ "$mode" != keep ]; then
 		for node in "${all_nodes[@]}"; do
 			delete_node "$node"
 		done
 	fi
 	run_once init >&2
-	run_once gamed-1 restore - --data-dir /data <"$file" >/dev/null || fail "the restore has failed. Run it again with --replace"
+	run_once gamed-1 restore - --data-dir /data <"$file" >&2 || fail "the restore has failed. Run it again with --replace"
 	# Of five nodes, three empty ones could found a cluster without the first.
 	compose up --detach --no-build gamed-1 gamed-2 gamed-3 >&2
 	await_ready gamed-1 || fail "the backup is restored, but the nodes are not ready: see ./cluster.sh check"
@@ -369,6 +415,7 @@ secret() {
 
 export_secrets() {
 	[ ! -t 1 ] || usage_error "send the archive to a file: ./cluster.sh export-secrets >secrets.tar"
+	[ ! -f /dev/fd/1 ] || chmod 600 /dev/fd/1
 	read_project
 	docker cp "$init_container:/secrets/." -
 }
@@ -381,6 +428,10 @@ import_secrets() {
 	docker cp - "$init_container:/secrets"
 }
 
+case ${1:-} in
+scale | upgrade | rollback | restart | restore | renew | import-secrets) take_lock "$1" ;;
+esac
+
 # The first word is the command, and the number after the colon says how many arguments follow.
 case "${1:---help}:$(($# - 1))" in
 -h:* | --help:* | help:0) usage ;;
@@ -388,10 +439,14 @@ scale:1 | upgrade:[01] | rollback:0 | restart:0 | backup:1 | renew:[01] | secret
 	[[ ${2:-} != -?* ]] || usage_error "$1 has no flag $2"
 	"$@"
 	;;
-restore:1) restore false "$2" ;;
+restore:1) restore keep "$2" ;;
 restore:2)
 	[ "$2" = --replace ] || usage_error "want restore FILE, or restore --replace FILE"
-	restore true "$3"
+	restore ask "$3"
+	;;
+restore:3)
+	[[ "$2 $3" == "--replace --yes" || "$2 $3" == "--yes --replace" ]] || usage_error "want restore --replace --yes FILE"
+	restore replace "$4"
 	;;
 export-secrets:0) export_secrets ;;
 import-secrets:0) import_secrets ;;

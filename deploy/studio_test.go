@@ -213,7 +213,15 @@ func (s *studio) testRestore(t *testing.T) {
 	s.shell("./cluster.sh backup - | gzip >monday.gz")
 	s.mustFail("./cluster.sh restore monday.gamed", "--replace")
 	s.mustFail("head -c 2000 monday.gamed | ./cluster.sh restore --replace -", "nothing was changed")
+	s.mustFail("./cluster.sh restore --replace monday.gamed", "--yes")
+	s.mustFail("echo n | script -qec './cluster.sh restore --replace monday.gamed' /dev/null", "nothing was changed")
+	// The restore holds the lock while it waits for its input.
+	s.mustFail("(until [ -s .cluster*.lock ]; do sleep 0.1; done; ./cluster.sh restart) | ./cluster.sh restore -", "another run")
 	s.awaitWell(3)
+
+	if mode := s.shell("./cluster.sh export-secrets >secrets.tar && stat -c %a secrets.tar"); mode != "600" {
+		t.Errorf("the exported secrets have mode %s, want 600", mode)
+	}
 
 	s.compose("down", "--volumes")
 	if left := s.run("docker", "volume", "ls", "--quiet", "--filter", "name="+s.project); left != "" {
@@ -224,8 +232,16 @@ func (s *studio) testRestore(t *testing.T) {
 	s.shell("gunzip <monday.gz | ./cluster.sh restore -")
 	s.expectAccounts(t, 3)
 
+	replaced := s.points
 	s.points = saved
-	s.shell("./cluster.sh restore --replace monday.gamed")
+	t.Log(s.shell("echo y | script -qec './cluster.sh restore --replace monday.gamed' /dev/null"))
+	s.expectAccounts(t, 3)
+
+	// The restore can be undone, also while the cluster is down.
+	s.points = replaced
+	s.compose("kill")
+	s.shell("./cluster.sh restore --replace --yes before-restore-*.gamed")
+	s.shell("tar -tf before-restore-*-gamed-3.tar data/raft.db")
 	s.expectAccounts(t, 3)
 
 	// The players of the load test have not played since the kill.

@@ -56,7 +56,7 @@ func addDeployFiles(checkout fs.FS, name, module string, files map[string]string
 		files[edit.file] = strings.ReplaceAll(files[edit.file], edit.old, edit.replacement)
 	}
 
-	files[".gitignore"] += "/.env\n/secrets/\ngamed-show/\n*.gamed\n*.tar\n"
+	files[".gitignore"] += "/.env\n/secrets/\ngamed-show/\n*.gamed\n*.tar\n/.cluster*.lock\n"
 	return nil
 }
 

@@ -42,7 +42,7 @@ type importer struct {
 
 func (c *storeCommand) newImporter() *importer {
 	return &importer{storeCommand: c, preexisting: map[string]bool{}, imported: map[string]store.Version{}, skipped: map[string]bool{},
-		pending: map[string]store.Write{}, progress: progressCounter{out: c.env.Stderr, label: "records imported"}}
+		pending: map[string]store.Write{}, progress: progressCounter{out: c.env.Stderr, label: "records imported so far"}}
 }
 
 // importFromStdin imports the lines that exportRecords has written.
