@@ -248,7 +248,7 @@ func (d *demo) run(ctx context.Context) error {
 
 // addHubNode starts a node. expectedNodes is the number of nodes that a new cluster waits for.
 func (d *demo) addHubNode(expectedNodes int) (*demoNode, error) {
-	node, err := d.startNode("demo", fmt.Sprint("demo-", len(d.nodes)+1), anyPort, expectedNodes, d.gossipAddrs())
+	node, err := d.startNode("demo", fmt.Sprint("demo-", len(d.nodes)+1), anyPorts, expectedNodes, d.gossipAddrs())
 	if err != nil {
 		return nil, err
 	}
@@ -271,9 +271,13 @@ func (d *demo) gossipAddrs() (addrs []string) {
 // anyPort is a free port of this machine.
 const anyPort = "127.0.0.1:0"
 
-func (d *demo) startNode(cluster, name, playersAddr string, expectedNodes int, joinAddrs []string) (*demoNode, error) {
+// anyPorts are the addresses of a node that starts for the first time.
+var anyPorts = node.Addrs{Players: anyPort, Admin: anyPort}
+
+// startNode starts a node whose players and console use the given addresses.
+func (d *demo) startNode(cluster, name string, addrs node.Addrs, expectedNodes int, joinAddrs []string) (*demoNode, error) {
 	power := &blackhole.Plug{}
-	players, err := power.Listen(playersAddr)
+	players, err := power.Listen(addrs.Players)
 	if err != nil {
 		return nil, fmt.Errorf("start node %s: %w", name, err)
 	}
@@ -287,7 +291,7 @@ func (d *demo) startNode(cluster, name, playersAddr string, expectedNodes int, j
 	cfg.Listen = anyPort
 	cfg.Mesh = anyPort
 	cfg.Gossip = anyPort
-	cfg.Admin = anyPort
+	cfg.Admin = addrs.Admin
 	cfg.Guests = true
 	cfg.Join = joinAddrs
 	cfg.IsIsland = d.opt.islands > 0

@@ -178,6 +178,9 @@ func (d *demo) randomShow() trivia.Show {
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	show := trivia.Show{Questions: all[:min(d.opt.questions, len(all))], Prize: 1000, Pause: d.opt.pause.Seconds()}
 	show.HasPages = true
+	show.Kind = trivia.Points // a visitor who comes late or answers wrongly plays on
+	show.Places = 3
+	show.Grace = 0.3 // all players are on this machine
 	for i := range show.Questions {
 		show.Questions[i].Seconds = d.opt.answerTime.Seconds()
 	}

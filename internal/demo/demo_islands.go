@@ -20,7 +20,7 @@ type island struct {
 func (d *demo) startIslands(ctx context.Context) error {
 	for i := range d.opt.islands {
 		name := fmt.Sprint("island-", i+1)
-		node, err := d.startNode(name, name, anyPort, 1, nil)
+		node, err := d.startNode(name, name, anyPorts, 1, nil)
 		if err != nil {
 			return err
 		}

@@ -119,11 +119,12 @@ func (v *visitor) hears(text string) {
 	v.until(fmt.Sprintf("document.querySelector('#note')?.innerText.startsWith(%q)", text))
 }
 
-// A visitor plays a whole show in a browser and reloads the page in the middle. While the second question is open, the visitor unplugs the
+// A visitor misses the first question, answers the second wrongly, and reloads the page. While the third is open, the visitor unplugs the
 // node to which the page is connected, and then answers. The answer counts, and the visitor wins.
 func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 	t.Parallel()
-	tm, in, code := demoing(t, "--questions", "2", "--seconds", "2m", "--pause", "1m") // the test moves the show on, not the clock
+	// The test moves the show on, not the clock. With two bots, any points are enough for one of the three places.
+	tm, in, code := demoing(t, "--bots", "2", "--questions", "3", "--seconds", "2m", "--pause", "1m")
 	t.Cleanup(func() {
 		say(t, in, "quit")
 		<-code
@@ -133,7 +134,7 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 		}
 	})
 
-	testkit.Await(t, "the first question", tm.has("Question 1 of 2"))
+	testkit.Await(t, "the first question", tm.has("Question 1 of 3"))
 	addr := regexp.MustCompile(`--addr (\S+)`).FindStringSubmatch(tm.out.String())[1]
 	director, err := client.Dial(t.Context(), []string{addr}, client.Options{Name: "director"})
 	testkit.Must(t, err)
@@ -145,20 +146,24 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 		testkit.Must(t, err)
 	}
 
+	order("close")
+	testkit.Await(t, "the first result", tm.has("Question 1: "))
+	order("next")
+
 	v := visit(t, regexp.MustCompile(`in your browser: (\S+)`).FindStringSubmatch(tm.out.String())[1], 390, 844)
 	v.until("document.body.dataset.view == 'join'")
 	v.shot("join")
 	v.do(chromedp.SendKeys("#name", "ann"), chromedp.Click("#enter button"))
-	v.until("document.querySelector('#step').innerText == 'Question 1 of 2'")
+	v.until("document.querySelector('#step').innerText == 'Question 2 of 3'")
 	v.shot("asked")
-	v.choose(true)
+	v.choose(false)
 	v.hears("Your answer is in")
 	v.shot("answered")
 	order("close")
-	v.hears("Right!")
+	v.until("document.querySelector('#note').className == 'bad'")
 	order("next")
 	v.do(chromedp.Reload()) // the page finds the session again, and the player is still in the show
-	v.until("document.querySelector('#step').innerText == 'Question 2 of 2'")
+	v.until("document.querySelector('#step').innerText == 'Question 3 of 3'")
 	before := v.text("#where")
 	v.do(chromedp.Click("#kill"))
 	v.choose(true)
@@ -172,6 +177,6 @@ func TestQuizPagePlaysOnWhileItsNodeIsKilled(t *testing.T) {
 	v.shot("winners")
 
 	if won := v.text("#outcome"); !strings.HasPrefix(won, "You won ") {
-		t.Errorf("two right answers, and the page says: %s", won)
+		t.Errorf("the last answer was right, and the page says: %s", won)
 	}
 }

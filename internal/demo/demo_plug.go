@@ -41,7 +41,8 @@ func relayPlayer(player net.Conn, nodeAddr string) {
 	_, _ = io.Copy(player, node)
 }
 
-// plugNodeIn starts an unplugged node again, with its name and its players' address. Its memory is empty, and its old connections end.
+// plugNodeIn starts an unplugged node again, with its name and its addresses for players and the console. Its memory is empty,
+// and its old connections end.
 func (d *demo) plugNodeIn(ctx context.Context, old *demoNode) {
 	if old.endReason != unplugged {
 		d.printLine("node %d is not unplugged; try: unplug %d", old.number, old.number)
@@ -56,7 +57,7 @@ func (d *demo) plugNodeIn(ctx context.Context, old *demoNode) {
 
 	old.plug.Release()
 	d.startNodeAndReport(ctx, func() (*demoNode, error) {
-		n, err := d.startNode("demo", old.addrs.Node, old.addrs.Players, 0, d.gossipAddrs())
+		n, err := d.startNode("demo", old.addrs.Node, old.addrs, 0, d.gossipAddrs())
 		if err != nil {
 			return nil, err
 		}

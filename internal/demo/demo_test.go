@@ -107,6 +107,9 @@ func TestDemoPlugSilencesANode(t *testing.T) {
 
 	testkit.Await(t, "the node's return", tm.has("node 1 owned"))
 	dialAndLogIn(t, addr)
+	if console := find(addr + ` +http://([\d.:]+)`); newTerminal().run("members", "--admin", console) != exitOK {
+		t.Errorf("the console has not returned at %s", console)
+	}
 	if strings.Contains(tm.out.String(), "NOT within") {
 		t.Error("something did not happen in time")
 	}
