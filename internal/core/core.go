@@ -108,6 +108,7 @@ type Core struct {
 	degradedChanged chan struct{} // capacity 1: degraded has changed
 	closed          atomic.Bool
 	degraded        atomic.Bool
+	recoveredAt     atomic.Pointer[time.Time] // when degraded last became false; nil: never
 	isCutOff        atomic.Bool
 	sent            atomic.Uint64
 	ownersTable     atomic.Pointer[shard.Table] // the last table that changed an owner; nil while the workers are told of it
@@ -133,6 +134,7 @@ func New(opt Options) *Core {
 	c.registerMetrics(reg)
 	c.Router = shard.NewRouter(opt.Cluster.Self(), localNode{c}, localNode{c})
 	c.Gateway = gateway.New(c.Router, opt.Clock, opt.Cluster.Link)
+	c.Gateway.AfterWelcome = c.correctDegradedStatus
 	c.Partitions = replica.NewPartitions(c.partitionsOptions())
 	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
 	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, OnDeadLetter: reportPanic, Log: opt.Log, Registerer: reg})

@@ -9,6 +9,7 @@ import (
 
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/envelope"
+	"gamed/internal/gateway"
 	"gamed/internal/part"
 	"gamed/internal/player"
 	"gamed/internal/replica"
@@ -200,6 +201,9 @@ func (c *Core) runPeriodicChecks(now time.Time) {
 
 // setDegraded changes the state, and wakes broadcastDegradedStatusLoop.
 func (c *Core) setDegraded(isDegraded bool) {
+	if !isDegraded && c.IsDegraded() {
+		c.recoveredAt.Store(new(time.Now()))
+	}
 	if c.degraded.Swap(isDegraded) != isDegraded {
 		wait.TrySignal(c.degradedChanged)
 	}
@@ -217,8 +221,23 @@ func (c *Core) broadcastDegradedStatusLoop(ctx context.Context) {
 
 	for sched.Await(ctx.Done(), c.degradedChanged, nil) == sched.Received {
 		awaitFailover()
-		push := protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", c.IsDegraded()).Payload())
-		c.Gateway.SendAll(ctx, push, awaitFailover)
+		c.Gateway.SendAll(ctx, degradedPush(c.IsDegraded()), awaitFailover)
+	}
+}
+
+func degradedPush(isDegraded bool) []byte {
+	return protocol.AppendPush(nil, "", 0, "degraded", part.NewMap().Bool("on", isDegraded).Payload())
+}
+
+// correctDegradedStatus pushes this node's status to a new connection that may assume another one. WELCOME has the status of the player's
+// owner, which may recover later than this node; no broadcast would follow then. A client that resumes may have missed the last broadcast.
+func (c *Core) correctDegradedStatus(conn gateway.Conn, welcome protocol.Welcome) {
+	recoveredAt := c.recoveredAt.Load()
+	mayHaveMissedRecovery := welcome.Resumed && recoveredAt != nil && time.Since(*recoveredAt) < c.opt.SessionTTL
+	assumed := welcome.Degraded || mayHaveMissedRecovery && !c.IsDegraded()
+	for assumed != c.IsDegraded() { // checks again, because a concurrent broadcast may overtake the push
+		assumed = !assumed
+		conn.Send(degradedPush(assumed))
 	}
 }
 

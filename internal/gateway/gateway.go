@@ -49,6 +49,9 @@ type Conn interface {
 
 // Gateway has the sockets of one node. Its methods do not block, and any goroutine may call them.
 type Gateway struct {
+	// AfterWelcome, if not nil, is called when a connection has got its WELCOME. It must not block. Set it before the first Hello.
+	AfterWelcome func(c Conn, w protocol.Welcome)
+
 	router      *shard.Router
 	clock       *clock.Clock
 	links       func(envelope.NodeID) uint64
@@ -247,6 +250,16 @@ func (g *Gateway) sendSocketEndedWithRetry(e envelope.Envelope, deadline time.Ti
 	}
 }
 
+func (g *Gateway) welcome(c Conn, frame []byte) {
+	c.Welcome(frame)
+	if g.AfterWelcome == nil || len(frame) <= protocol.LengthSize {
+		return
+	}
+	if w, ok := protocol.ParseWelcome(frame[protocol.LengthSize:]); ok {
+		g.AfterWelcome(c, w)
+	}
+}
+
 // Write handles a message of a player's entity to a connection: Out, AskSeen or AskOpen.
 func (g *Gateway) Write(e *envelope.Envelope) {
 	sock := g.findSocket(e.Conn)
@@ -272,7 +285,7 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		}
 		sock.mu.Unlock()
 		if first {
-			sock.conn.Welcome(e.Payload)
+			g.welcome(sock.conn, e.Payload)
 		}
 		if e.Flags.Has(envelope.FlagInterleave) { // after the replay, which would otherwise fill the outbox
 			sock.conn.Interleave()

@@ -42,9 +42,10 @@ type client struct {
 	deposits  int64 // that were acknowledged
 	unknown   int64 // deposits whose session was lost before their answer
 
-	connects    int
-	degraded    []bool // the values of the push "degraded", in order
-	memberCount int64  // of the lobby, from the last reply to "who"
+	connects     int
+	degraded     []bool // the values of the push "degraded", in order
+	seesDegraded bool   // by the last WELCOME or push
+	memberCount  int64  // of the lobby, from the last reply to "who"
 
 	want, balance int64 // what the account must have, and what the server said last
 }
@@ -243,6 +244,7 @@ func (c *client) read() {
 			w.fail("%s has lost its session", c.name)
 		}
 		k.welcomed = true
+		c.seesDegraded = f.Degraded
 		c.session = f.Session
 	}
 
@@ -255,7 +257,8 @@ func (c *client) read() {
 			c.pushed(p)
 		} else if ok && string(p.Event) == "degraded" {
 			fields := part.Payload(p.Payload).Fields()
-			c.degraded = append(c.degraded, fields.Bool("on"))
+			c.seesDegraded = fields.Bool("on")
+			c.degraded = append(c.degraded, c.seesDegraded)
 		}
 		b = b[n:]
 	}

@@ -183,6 +183,48 @@ func TestSimFailover_PushesDegradedToAll(t *testing.T) {
 	})
 }
 
+// A client that is disconnected while the cluster recovers misses the broadcast.
+func TestSimFailover_PushesRecoveryAfterResume(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.buildCluster(3, 1, true, "memory")
+		members := w.addMembers(w.slots[0])
+		w.do("kill 2")
+		w.run(2*time.Second, nil)
+		for _, c := range members {
+			c.disconnect(0)
+		}
+
+		w.clients = nil
+		w.settle()
+		w.run(2*time.Second, nil)
+		w.clients = members
+		for _, c := range members {
+			c.connect(w.slots[0])
+		}
+		w.run(2*time.Second, nil)
+		for _, c := range members {
+			if want := []bool{true, false}; !slices.Equal(c.degraded, want) {
+				w.fail("%s got the pushes degraded = %v, want %v", c.name, c.degraded, want)
+			}
+		}
+	})
+}
+
+func TestSimSplit_ClientsLearnOfRecovery(t *testing.T) {
+	seeds(t, 1, 10, func(w *world) {
+		w.play("nodes 5 available files default\n0s split 1,2|3,4,5\n20s mend")
+		w.quiet = true
+		w.settle()
+		w.run(2*time.Second, nil)
+		for _, c := range w.clients {
+			isLastPushOn := len(c.degraded) > 0 && c.degraded[len(c.degraded)-1]
+			if c.seesDegraded || isLastPushOn && !c.isVisitor { // a visitor may have begun a new session
+				w.fail("%s still takes the cluster for degraded; pushes: %v", c.name, c.degraded)
+			}
+		}
+	})
+}
+
 // No node is left to report the end of a socket whose gateway was also the player's owner.
 func TestSimFailover_SessionsOfLostGatewayExpire(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
