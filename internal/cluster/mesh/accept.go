@@ -157,7 +157,7 @@ func (m *Mesh) acceptDataLane(h *hello, c, raw net.Conn, wireVersion uint16) {
 }
 
 func (m *Mesh) sendWelcome(c net.Conn, wireVersion uint16) error {
-	w := welcome{Node: m.opt.Self, Wire: wireVersion, State: m.localStatePayload(), PlayersAddr: m.opt.PlayersAddr()}
+	w := welcome{Node: m.opt.Self, Wire: wireVersion, State: m.localStatePayload(), PlayersAddr: m.opt.PlayersAddr(), Padding: paddingSize}
 	if _, err := c.Write(w.appendTo(nil)); err != nil {
 		return fmt.Errorf("write welcome: %w", err)
 	}

@@ -65,6 +65,35 @@ func TestDetourAndBack(t *testing.T) {
 	})
 }
 
+func TestDetour_LastsWhileLargePacketsAreLost(t *testing.T) {
+	for _, paths := range [][]string{{"ab"}, {"ba"}, {"ab", "ba"}} {
+		triangle(t, func(t *testing.T, s *simnet.Network, a, b, _ *node) {
+			setMTU := func(size int) {
+				for _, path := range paths {
+					s.SetMTU(hostOf(path[:1]), hostOf(path[1:]), size)
+				}
+			}
+			setMTU(4000) // the TLS handshake passes
+			large := text(1, string(make([]byte, 32<<10)))
+			if err := errors.Join(a.Send(b.self(), large), b.Send(a.self(), large)); err != nil {
+				t.Fatal(err)
+			}
+
+			time.Sleep(10 * time.Second)
+			checkRoute(t, a, b, "c")
+			link := a.Link(b.self())
+			time.Sleep(2 * time.Minute)
+			if a.Link(b.self()) != link {
+				t.Errorf("MTU on %v: the detour was closed: %v", paths, a.history())
+			}
+
+			setMTU(0)
+			time.Sleep(10 * time.Second)
+			checkRoute(t, a, b, "")
+		})
+	}
+}
+
 func TestALinkThatFlapsStaysOnItsDetour(t *testing.T) {
 	triangle(t, func(t *testing.T, s *simnet.Network, a, b, _ *node) {
 		for i := range 30 {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"syscall"
 	"time"
 )
@@ -231,12 +232,16 @@ func (m *Mesh) clientHandshake(c net.Conn, h hello) (net.Conn, *welcome, error) 
 	h.Node = m.opt.Self
 	h.State = m.localStatePayload()
 	h.PlayersAddr = m.opt.PlayersAddr()
+	h.Padding = paddingSize
 
 	if _, err := c.Write(h.appendTo(nil)); err != nil {
 		return nil, nil, fmt.Errorf("write hello: %w", err)
 	}
 
 	body, err := readFrame(c)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return nil, nil, fmt.Errorf("read the answer to hello (if the peer runs, check the MTU): %w", err)
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the answer to hello: %w", err)
 	}

@@ -26,10 +26,14 @@ const (
 
 const (
 	headerSize = 4
-	maxHello   = MaxState + 1024 // largest frame before the welcome, in bytes
-	maxText    = 256             // longest name or reason in such a frame, in bytes
+	maxHello   = MaxState + paddingSize + 1024 // largest frame before the welcome, in bytes
+	maxText    = 256                           // longest name or reason in such a frame, in bytes
 	magic      = "gamed-mesh"
 )
+
+// paddingSize makes a hello and a welcome larger than a jumbo frame. So a route with a wrong MTU fails during the handshake, in either
+// direction, and never carries traffic.
+const paddingSize = 9 << 10
 
 var errFrame = errors.New("malformed frame")
 

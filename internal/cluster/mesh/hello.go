@@ -21,13 +21,14 @@ type hello struct {
 	Via              string // name of the third node, if the connection runs through a tunnel
 	Target           NodeID // if set, the dialer asks for a tunnel to this node instead of a link
 	PlayersAddr      string
+	Padding          int // bytes that the receiver ignores, see paddingSize
 }
 
 const maxUint = 1<<64 - 1
 
 func (h *hello) appendTo(dst []byte) []byte {
 	return appendFrame(dst, frameHello, magic, h.WireMin, h.WireMax, h.Cluster, h.Config, h.Node.Name, h.Node.Boot, uint8(h.Lane),
-		h.To.Name, h.To.Boot, h.Seq, h.Seen, h.State, h.Via, h.Target.Name, h.Target.Boot, h.PlayersAddr)
+		h.To.Name, h.To.Boot, h.Seq, h.Seen, h.State, h.Via, h.Target.Name, h.Target.Boot, h.PlayersAddr, make([]byte, h.Padding))
 }
 
 func parseHello(body []byte) (*hello, error) {
@@ -71,10 +72,11 @@ type welcome struct {
 	Wire        uint16 // the wire version that both sides use
 	State       []byte
 	PlayersAddr string
+	Padding     int // as in hello
 }
 
 func (w *welcome) appendTo(dst []byte) []byte {
-	return appendFrame(dst, frameWelcome, w.Node.Name, w.Node.Boot, w.Wire, w.State, w.PlayersAddr)
+	return appendFrame(dst, frameWelcome, w.Node.Name, w.Node.Boot, w.Wire, w.State, w.PlayersAddr, make([]byte, w.Padding))
 }
 
 // RefusedError is a refusal by the peer.

@@ -28,6 +28,7 @@ func serverTLS(base *tls.Config) *tls.Config {
 	c.ClientCAs = c.RootCAs
 	c.SessionTicketsDisabled = true
 	c.NextProtos = nil
+	c.DynamicRecordSizingDisabled = true // small first records would hide a wrong MTU, see paddingSize
 	return c
 }
 
@@ -37,6 +38,7 @@ func clientTLS(base *tls.Config, name string) *tls.Config {
 	c.MinVersion = tls.VersionTLS13
 	c.ServerName = name
 	c.NextProtos = nil
+	c.DynamicRecordSizingDisabled = true // small first records would hide a wrong MTU, see paddingSize
 
 	// The check of package tls would refuse a certificate that all nodes share. verifyNodeCertificate takes its place in the handshake.
 	c.InsecureSkipVerify = true
