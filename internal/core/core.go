@@ -103,6 +103,7 @@ type Core struct {
 	early           earlyMessages
 	probes          probeQueue
 	stalls          stoppage.StallDetector
+	peerHealth      peerHealth
 	backupHold      backupHold
 	snapshotsDue    chan struct{} // capacity 1: there are snapshots to send
 	degradedChanged chan struct{} // capacity 1: degraded has changed
@@ -128,7 +129,7 @@ type Core struct {
 // New starts the workers of a node that has no table yet.
 func New(opt Options) *Core {
 	c := &Core{opt: opt, gate: tally.NewGate(), snapshotsDue: make(chan struct{}, 1), degradedChanged: make(chan struct{}, 1),
-		building: map[uint16]uint64{}}
+		building: map[uint16]uint64{}, peerHealth: peerHealth{epoch: time.Now()}}
 	reg := opt.Registerer
 	reportPanic := opt.Workers.Panicked
 	c.registerMetrics(reg)
@@ -254,6 +255,7 @@ func (c *Core) Run(ctx context.Context) {
 			}
 		case sched.TimedOut:
 			tick.Reset(wait.AlignToGrid(tickInterval))
+			c.probePeers()
 			c.runPeriodicChecks(time.Now())
 		default:
 			return

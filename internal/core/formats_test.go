@@ -9,7 +9,9 @@ import (
 	"gamed/internal/envelope/envelopetest"
 )
 
-func TestFormats(t *testing.T) { envelopetest.Golden(t, &memoryUsage{}, &memoryReport{}) }
+func TestFormats(t *testing.T) {
+	envelopetest.Golden(t, &memoryUsage{}, &memoryReport{}, &healthProbe{}, &healthReply{})
+}
 
 func TestALongMemoryReportArrives(t *testing.T) {
 	sent := budget.Report{Players: 3, Total: 4, Addresses: []budget.Consumer{{Name: "192.0.2.1", Bytes: 5}}}

@@ -1,10 +1,30 @@
 package core
 
 import (
+	"time"
+
 	"gamed/internal/budget"
 	"gamed/internal/envelope"
 	"gamed/protocol"
 )
+
+// healthProbe is a health.Probe. It waits in the same queue as the changes for copies.
+type healthProbe struct {
+	SentAt  time.Duration `msgpack:"sent_at"`
+	Padding []byte        `msgpack:"padding"`
+}
+
+// Kind implements envelope.Message.
+func (*healthProbe) Kind() envelope.Kind { return envelope.HealthProbe }
+
+// healthReply is the reply to a healthProbe.
+type healthReply struct {
+	SentAt       time.Duration `msgpack:"sent_at"` // of the probe
+	StoreLatency time.Duration `msgpack:"store_latency"`
+}
+
+// Kind implements envelope.Message.
+func (*healthReply) Kind() envelope.Kind { return envelope.HealthReply }
 
 // memoryUsage is a budget.Usage. A node with a limit sends it to all others. It goes ahead of the players' messages.
 type memoryUsage struct {

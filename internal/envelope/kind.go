@@ -103,6 +103,10 @@ const (
 	Barrier
 	BarrierPassed
 
+	// Package core.
+	HealthProbe
+	HealthReply
+
 	kindCount // one past the last kind
 )
 
@@ -134,6 +138,7 @@ var kinds = [kindCount]struct {
 	AskBacklog: {"ask-backlog", false}, Backlog: {"backlog", true},
 	Lifetime: {"lifetime", true}, RemovalSeen: {"removal-seen", true},
 	Barrier: {"barrier", true}, BarrierPassed: {"barrier-passed", false},
+	HealthProbe: {"health-probe", false}, HealthReply: {"health-reply", false},
 }
 
 func (k Kind) String() string {

@@ -31,6 +31,8 @@ type StoreWriter struct {
 
 	writingSince atomic.Pointer[time.Time] // when the first attempt of the current write began; nil: there is none
 	isSlow       atomic.Bool               // the last write took longer than slowWrite
+	latency      atomic.Int64              // see Latency
+	measuredAt   time.Time                 // when the latency of files was last measured; only Run uses it
 	watching     sync.Mutex                // held by checkDatabaseForLostWrites, so that it counts each loss once
 
 	mu          sync.Mutex // guards what follows
@@ -61,6 +63,8 @@ const (
 	maxGather        = 5 * time.Millisecond   // see Run
 	probeInterval    = 250 * time.Millisecond
 	slowWrite        = time.Second     // durable commands are refused while a write takes longer
+	latencyInterval  = time.Second     // files get a test write when their latency is older
+	smallWriteBytes  = 64 << 10        // the time of a larger write depends on the load
 	writeTimeout     = 5 * time.Second // for one attempt, and a second more for each MiB
 	scanTimeout      = 5 * time.Minute // for one partition
 	largeReadTimeout = time.Minute     // for one entity that has taken longer than readTimeout
@@ -130,6 +134,9 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 		} else if all && sw.isSlow.Load() {
 			sw.trySlowStore(ctx)
 		}
+		if all && sw.isTestWriteDue() {
+			sw.testWrite(ctx)
+		}
 	}
 }
 
@@ -139,12 +146,45 @@ func (sw *StoreWriter) trySlowStore(ctx context.Context) {
 	began := time.Now()
 	works := false
 	if sw.partitions.opt.Store == store.InFiles {
-		_, err := sw.opt.Store.Save(ctx, 0, nil)
-		works = err == nil
+		works = sw.testWrite(ctx)
 	} else {
 		works = sw.probeStore(ctx)
 	}
 	sw.isSlow.Store(!works || time.Since(began) > slowWrite)
+}
+
+// isTestWriteDue reports whether peers need a newer value of Latency.
+func (sw *StoreWriter) isTestWriteDue() bool {
+	hasPeers := len(sw.partitions.table.Load().Members) > 1
+	return sw.partitions.opt.Store == store.InFiles && hasPeers && time.Since(sw.measuredAt) >= latencyInterval
+}
+
+// testWrite syncs the files without changing an entity.
+func (sw *StoreWriter) testWrite(ctx context.Context) (works bool) {
+	began := time.Now()
+	sw.writingSince.Store(&began)
+	_, err := sw.opt.Store.Save(ctx, 0, nil)
+	sw.writingSince.Store(nil)
+
+	sw.recordSyncLatency(began)
+	if err != nil || time.Since(began) > slowWrite {
+		sw.isSlow.Store(true)
+	}
+	return err == nil
+}
+
+func (sw *StoreWriter) recordSyncLatency(began time.Time) {
+	sw.measuredAt = time.Now()
+	sw.latency.Store(int64(sw.measuredAt.Sub(began)))
+}
+
+// Latency returns the time of the last small write to the files. For a database it is the time of the last test read, because only the
+// route to it differs between nodes. A nil StoreWriter returns 0.
+func (sw *StoreWriter) Latency() time.Duration {
+	if sw == nil {
+		return 0
+	}
+	return time.Duration(sw.latency.Load())
 }
 
 // IsBehind reports whether the store fails, or takes more than a second for a write. A nil StoreWriter is never behind.
@@ -160,6 +200,11 @@ func runEvery(ctx context.Context, d time.Duration, f func(context.Context)) {
 
 // writeWithRetries tries the same batches until the store answers.
 func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBatch) {
+	bytes := 0
+	for _, b := range sealed {
+		bytes += b.byteSize()
+	}
+
 	sw.writingSince.Store(&sealed[0].takenAt)
 	backoff := retry.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
 	for pause := backoff.Min; ; pause = backoff.Next(pause) {
@@ -175,6 +220,9 @@ func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBat
 		}
 	}
 
+	if sw.partitions.opt.Store == store.InFiles && bytes <= smallWriteBytes {
+		sw.recordSyncLatency(sealed[0].takenAt)
+	}
 	sw.isSlow.Store(time.Since(sealed[0].takenAt) > slowWrite)
 	sw.writingSince.Store(nil)
 	sw.setErrorAndUpdateHealth(&sw.writeError, nil)
@@ -261,7 +309,12 @@ func (sw *StoreWriter) probeStore(outer context.Context) (works bool) {
 	ctx, cancel := context.WithTimeout(outer, readTimeout)
 	defer cancel()
 
+	began := time.Now()
 	_, err := sw.opt.Store.Load(ctx, shard.PartitionOf(key), key, 0)
+	if sw.partitions.opt.Store == store.InDatabase {
+		sw.latency.Store(int64(time.Since(began)))
+	}
+
 	if err == nil {
 		sw.unmarkKeyAsDamaged(key)
 	} else if damage, isDamaged := errors.AsType[*store.DamagedError](err); isDamaged {

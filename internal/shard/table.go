@@ -81,7 +81,9 @@ type Member struct {
 	Voter    bool
 	Draining bool    // it has asked to give its partitions away, or an operator has decommissioned it
 	Absence  Absence // while it is Draining: for how long
-	IsAiling bool    // it makes no progress, so the leader keeps partitions away from it (rule 10)
+	IsAiling bool    // it is slow, so the leader prefers other members for partitions (rule 10)
+
+	AilingCount uint8 // how often it has become ailing since its last healthy hour, at most 5
 }
 
 // Absence says for how long a member gives its partitions away (rule 9).

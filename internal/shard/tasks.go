@@ -22,6 +22,26 @@ func (ws *Workers) Each(f func(w *Worker), done func()) {
 	}
 }
 
+// OnFirstFree offers f to two random workers, and runs it on the first that gets to it. So no single worker can delay f. If there is only
+// one numbered worker, the caller runs f.
+func (ws *Workers) OnFirstFree(f func()) {
+	count := len(ws.workers)
+	if count < 2 {
+		f()
+		return
+	}
+
+	var isTaken atomic.Bool
+	task := func(*Worker) {
+		if !isTaken.Swap(true) {
+			f()
+		}
+	}
+	first := sched.Rand().IntN(count)
+	ws.workers[first].Later(task)
+	ws.workers[(first+1)%count].Later(task)
+}
+
 // countDown returns a function whose nth call calls done, unless that is nil.
 func countDown(n int, done func()) func() {
 	var calls atomic.Int64

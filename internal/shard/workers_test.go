@@ -185,6 +185,26 @@ func TestCloseDrainsAndRefuses(t *testing.T) {
 	})
 }
 
+func TestOnFirstFree_PassesBlockedWorker(t *testing.T) {
+	everyDispatch(t, func(t *testing.T, d Dispatch) {
+		ws := NewWorkers(newTrace().options(d))
+		defer ws.Close()
+		release := make(chan struct{})
+		defer close(release)
+		ws.workers[0].Later(func(*Worker) { <-release })
+
+		for range 100 {
+			done := make(chan struct{})
+			ws.OnFirstFree(func() { close(done) })
+			select {
+			case <-done:
+			case <-time.After(time.Minute):
+				t.Fatal("OnFirstFree waits for the blocked worker")
+			}
+		}
+	})
+}
+
 func TestEachIsABarrier(t *testing.T) {
 	everyDispatch(t, func(t *testing.T, d Dispatch) {
 		tr := newTrace()

@@ -364,7 +364,7 @@ func TestASlowStoreCostsItsPartitions(t *testing.T) {
 	}
 
 	w.step(slow, StoreHealth{})
-	w.never(recoveryTime, "it is filled too early", isHolder)
+	w.never(time.Minute, "it is filled too early", isHolder)
 	w.within(20*time.Second, "it to be filled again", isHolder)
 }
 

@@ -3,6 +3,7 @@ package consensus
 import (
 	"time"
 
+	"gamed/internal/cluster/health"
 	"gamed/internal/envelope"
 	"gamed/internal/shard"
 	"gamed/internal/store"
@@ -32,9 +33,8 @@ type Report struct {
 	Filled     []byte   `msgpack:"filled"`   // a shard.PartitionSet: its partitions whose filling node has everything
 	FilledTerm uint64   `msgpack:"filled_by"`
 
-	StoreBehind int      `msgpack:"store_behind"` // percent of the last ten seconds in which its store has failed, or been a second behind
-	Unsteady    []uint32 `msgpack:"unsteady"`     // the processes whose links to it have failed for most of that time
-	Padding     []byte   `msgpack:"padding"`      // see ailingPadding
+	StoreBehind int                  `msgpack:"store_behind"` // see health.Report
+	SlowPeers   []health.Observation `msgpack:"slow_peers"`
 }
 
 // ShortID returns the upper half of a boot id by which reports name a process.
@@ -121,6 +121,8 @@ type (
 
 	// StoreHealth says whether this node's store fails, or is a second behind. It holds until the next one.
 	StoreHealth struct{ IsBehind bool }
+	// PeerHealth has the observations of this node's health.Prober. It holds until the next one.
+	PeerHealth struct{ SlowPeers []health.Observation }
 
 	// Drain says whether this node should give away its partitions, and whether that is because its process is about to end.
 	Drain struct{ On, IsStop bool }
@@ -178,7 +180,7 @@ const (
 	FromStore NoticeKind = "from_store" // partitions start from the store
 	Partial   NoticeKind = "partial"    // partitions go on from an older state, because all their holders were given up
 	Lost      NoticeKind = "lost"       // partitions begin empty
-	Ailing    NoticeKind = "ailing"     // a member makes no progress and loses its partitions, or gets them back
+	Ailing    NoticeKind = "ailing"     // a member is slow and loses its partitions, or gets them back
 	Malformed NoticeKind = "malformed"  // another node has sent something impossible, which was ignored
 )
 

@@ -184,12 +184,14 @@ type Status struct {
 	Peers    []shard.NodeID // the linked nodes of its cluster
 	Foreign  []shard.NodeID // the linked nodes of other clusters with the same name
 	Problems []string       // for operators
+
+	Slow map[string]string // the evidence for each member that is slow now, by name. Do not modify it
 }
 
 // Status returns how this node stands in its cluster.
 func (m *Machine) Status() Status {
 	s := Status{WhyNotServing: m.whyNotServing(), HasServed: m.lease.hasServed, IsDrainComplete: m.isDrainComplete(),
-		HasQuorum: m.hasQuorumByNewestTable(), HasLeft: m.isLeaving && !m.mustReleaseDatabaseClaim()}
+		HasQuorum: m.hasQuorumByNewestTable(), HasLeft: m.isLeaving && !m.mustReleaseDatabaseClaim(), Slow: m.describeSlowMembers()}
 	if leader := m.table.Member(m.leaderID()); leader != nil {
 		s.Leader = leader.Node.Name
 	}

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"gamed/internal/cluster/health"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
@@ -296,6 +297,10 @@ func (m *Machine) isLogSaveStuck() bool {
 func (m *Machine) reconcileClusterState() {
 	m.updatePeerLiveness()
 	m.sampleStoreHealth()
+	if m.leaderID() != m.member {
+		m.health.detector = health.Detector{}
+	}
+
 	m.reconcileClusterMembership()
 	if m.log != nil && m.now-m.tickedAt >= raftTickInterval && !m.isLogSaveStuck() {
 		m.tickedAt = max(m.tickedAt+raftTickInterval, m.now-raftTickInterval)
@@ -458,8 +463,8 @@ func (m *Machine) Report() *Report {
 	r := &Report{Member: m.member, Cluster: t.Cluster, Parent: t.Parent, WantedCluster: m.join.wantedCluster, Table: t.Term,
 		Applied: m.applied, Stage: t.Stage,
 		Members: len(t.Members), Imported: t.Imported, HasMajority: m.isLinkedToQuorum(), Zone: m.cfg.Zone, Draining: m.isDraining,
-		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing, Absence: m.absence}
-	m.addHealthToReport(r)
+		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing, Absence: m.absence,
+		StoreBehind: m.health.storeBehind(), SlowPeers: m.health.slowPeers}
 	if m.claim.isKnown {
 		r.ClaimCounter = m.claim.last.Counter
 	}

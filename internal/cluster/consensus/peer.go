@@ -23,8 +23,6 @@ type peer struct {
 	expectedTable uint64 // a table that it did not have at expectedSince
 	expectedSince time.Duration
 
-	linkEnds [unsteadyLinkEnds]time.Duration // when its last links ended, the oldest first; 0: there were fewer
-
 	ackedSentAt time.Duration // when this node sent the last heartbeat whose answer backs its lease; 0: none
 	pendingAck  heartbeatAck
 }
@@ -81,8 +79,6 @@ func (ev LinkDown) apply(m *Machine) {
 
 	p.state = peerSilent
 	p.report = nil
-	copy(p.linkEnds[:], p.linkEnds[1:])
-	p.linkEnds[len(p.linkEnds)-1] = m.now
 	if ev.Closed { // the other side may guess that this process has ended, and not wait for its lease
 		p.state = peerClosed
 		p.ackedSentAt = 0

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"gamed/internal/cluster/health"
 	"gamed/internal/cluster/placement"
 	"gamed/internal/shard"
 	"gamed/internal/store"
@@ -47,6 +48,7 @@ type tableDraft struct {
 	standby   shard.MemberID   // see chooseStandby; 0: there is none
 	isUrgent  bool             // a member has gone
 	movesLeft int              // how many more owners may change for balance
+	health    health.View
 	notices   map[Notice]int
 }
 
@@ -75,6 +77,10 @@ func (m *Machine) proposeNextTable() {
 	d := m.newTableDraft()
 	d.planMembers()
 	d.planHealth()
+	if !d.isUrgent && d.transferLeadership() {
+		return
+	}
+
 	d.planCopies()
 	d.planVoters()
 	haveMembersChanged := !slices.Equal(d.Members, m.table.Members)
@@ -154,22 +160,36 @@ func (d *tableDraft) computeTargetPlacement() {
 	}
 }
 
-// chooseStandby returns a drained member that has to hold copies, because a fault has left only one member available. A lone holder would
-// refuse durable calls (rule 8).
+// chooseStandby returns a drained or ailing member that has to hold copies, because a fault has left only one member available. A lone
+// holder would refuse durable calls (rule 8), or lose its memory in the next crash.
 func (d *tableDraft) chooseStandby() shard.MemberID {
 	hasFailed := func(m shard.Member) bool { return m.Presence != shard.Up || m.IsAiling }
 	needsTwoDisks := d.machine.cfg.Store == store.InFiles && d.WantCopies >= 2
-	if !needsTwoDisks || len(d.available) != 1 || !slices.ContainsFunc(d.Members, hasFailed) {
+	if len(d.available) != 1 || !slices.ContainsFunc(d.Members, hasFailed) {
 		return 0
 	}
 
 	for _, member := range d.Members {
-		isDrained := member.Draining && member.Absence == shard.Drained
-		if isDrained && !hasFailed(member) && member.ID != d.available[0] {
+		canLendDisk := needsTwoDisks && member.Draining && member.Absence == shard.Drained
+		if canLendDisk && !hasFailed(member) && member.ID != d.available[0] {
+			return member.ID
+		}
+	}
+
+	for _, member := range d.Members {
+		isStaying := member.Presence == shard.Up && !member.Draining
+		isUseful := needsTwoDisks || !d.hasFailingDisk(member.ID)
+		if isStaying && isUseful && member.ID != d.available[0] { // it is not available, so it is ailing
 			return member.ID
 		}
 	}
 	return 0
+}
+
+// keepsCopies reports whether the copies of a member will stay for now.
+func (d *tableDraft) keepsCopies(id shard.MemberID) bool {
+	member := d.members[id]
+	return !member.Draining && (!member.IsAiling || id == d.standby)
 }
 
 // isExpectedBack reports whether a member keeps its place although it is away (rule 9). Its files have nearly everything, so a restart
@@ -503,7 +523,7 @@ func (a *assignmentDraft) matchesTargetsIgnoringSpares() bool {
 // countNonDrainingCopies returns the number of copies that will stay for now.
 func (a *assignmentDraft) countNonDrainingCopies() (n int) {
 	for _, s := range a.replicas {
-		n += boolToInt(s.Role == shard.Copy && !a.members[s.Member].IsGivingAway())
+		n += boolToInt(s.Role == shard.Copy && a.keepsCopies(s.Member))
 	}
 	return n
 }
@@ -557,7 +577,7 @@ func (a *assignmentDraft) tryHandOverOwnership(owner shard.MemberID) (isHandover
 // if the cluster is recovered from their table, a node that takes itself for a filling one would not count.
 func (a *assignmentDraft) dropSurplusCopies() {
 	isUnaware := func(s shard.Replica) bool {
-		return s.IsHolder() && !a.members[s.Member].IsGivingAway() && !a.memberHasTable(s.Member, a.old.Term)
+		return s.IsHolder() && a.keepsCopies(s.Member) && !a.memberHasTable(s.Member, a.old.Term)
 	}
 	if slices.ContainsFunc(a.replicas, isUnaware) {
 		return
@@ -565,6 +585,7 @@ func (a *assignmentDraft) dropSurplusCopies() {
 
 	isComplete := a.areAllTargetsHolders()
 	copies := a.countNonDrainingCopies()
+	hasTwoHolders := copies+boolToInt(!a.members[ownerOf(a.replicas)].Draining) >= 2
 	a.demoteOrRemoveReplicas(func(s shard.Replica) bool {
 		switch member := a.members[s.Member]; {
 		case s.Role != shard.Copy || slices.Contains(a.targetIDs, s.Member):
@@ -572,8 +593,10 @@ func (a *assignmentDraft) dropSurplusCopies() {
 		case !a.memberHasTable(s.Member, a.old.OwnerTerm):
 			// It may be the former owner, and still answer reads. As a copy it keeps the new one from acknowledging changes (rule 3).
 			return false
-		case member.IsAiling:
+		case member.IsAiling && (hasTwoHolders || a.hasFailingDisk(s.Member)):
 			return true
+		case member.IsAiling && !member.Draining:
+			return isComplete
 		case member.Draining && member.Absence == shard.Stopping && a.machine.cfg.Store == store.InFiles:
 			return copies > 0 // otherwise its disk is the second one, when all nodes start again
 		case isComplete:

@@ -42,6 +42,8 @@ type storedMember struct {
 	Draining bool           `msgpack:"draining"`
 	Absence  shard.Absence  `msgpack:"absence"`
 	IsAiling bool           `msgpack:"ailing"`
+
+	AilingCount uint8 `msgpack:"ailing_count"`
 }
 
 // encodeTable returns about 12 KB.
@@ -52,15 +54,16 @@ func encodeTable(t *shard.Table) []byte {
 	for i, m := range t.Members {
 		index[m.ID] = uint64(i)
 		s.Members = append(s.Members, storedMember{
-			ID:       m.ID,
-			Name:     m.Node.Name,
-			Boot:     m.Node.Boot,
-			Zone:     m.Zone,
-			Presence: m.Presence,
-			Voter:    m.Voter,
-			Draining: m.Draining,
-			Absence:  m.Absence,
-			IsAiling: m.IsAiling,
+			ID:          m.ID,
+			Name:        m.Node.Name,
+			Boot:        m.Node.Boot,
+			Zone:        m.Zone,
+			Presence:    m.Presence,
+			Voter:       m.Voter,
+			Draining:    m.Draining,
+			Absence:     m.Absence,
+			IsAiling:    m.IsAiling,
+			AilingCount: m.AilingCount,
 		})
 	}
 
@@ -109,7 +112,8 @@ func decodeTable(b []byte) (*shard.Table, error) {
 			return nil, fmt.Errorf("%w: member %q", errMalformedTable, m.Name)
 		}
 		t.Members = append(t.Members, shard.Member{ID: m.ID, Node: shard.NodeID{Name: m.Name, Boot: m.Boot}, Zone: m.Zone, Presence: m.Presence,
-			Voter: m.Voter, Draining: m.Draining, Absence: min(m.Absence, shard.Decommissioned), IsAiling: m.IsAiling})
+			Voter: m.Voter, Draining: m.Draining, Absence: min(m.Absence, shard.Decommissioned), IsAiling: m.IsAiling,
+			AilingCount: m.AilingCount})
 	}
 
 	if len(t.Voters()) == 0 {

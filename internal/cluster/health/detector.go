@@ -1,0 +1,165 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"gamed/internal/shard"
+)
+
+// A member is slow above slowPercent of the Window, and healthy up to healthyPercent. Between the two it keeps its state.
+const (
+	slowPercent    = 50
+	healthyPercent = 20
+)
+
+const (
+	minWitnesses    = 2 // one observer cannot tell a slow peer from a slow link
+	maxAilingCount  = 5 // its probation is 16 minutes
+	resetCountAfter = time.Hour
+)
+
+// Probation returns how long an ailing member must be healthy before it gets partitions again: 1 minute, doubled by each relapse, up to 16.
+func Probation(m *shard.Member) time.Duration {
+	return time.Minute << (min(max(m.AilingCount, 1), maxAilingCount) - 1)
+}
+
+// Report is what one member has measured in the last Window.
+type Report struct {
+	StoreBehind int // percent of the time in which its own store failed, or was a second behind
+	SlowPeers   []Observation
+}
+
+// HasHealthyStore reports whether the member's store has worked for nearly all of the Window.
+func (r Report) HasHealthyStore() bool { return r.StoreBehind <= healthyPercent }
+
+// View is a cluster as one node sees it.
+type View struct {
+	Members []shard.Member
+	Reports map[shard.MemberID]Report // of the members that the node reaches, including itself
+}
+
+// Evidence tells operators why a member is slow, also if that is not enough to mark it. It is empty if the member is not slow.
+func (v View) Evidence(m *shard.Member) string { return v.evidence(m, 1) }
+
+func (v View) evidence(m *shard.Member, requiredWitnesses int) string {
+	report, isReached := v.Reports[m.ID]
+	if !isReached {
+		return ""
+	}
+	if report.StoreBehind > slowPercent && v.areOtherStoresHealthy(m) {
+		return fmt.Sprintf("its store failed or was a second behind for %d%% of the last %v", min(report.StoreBehind, 100), Window)
+	}
+	if accounts := v.witnesses(m, slowPercent); len(accounts) >= requiredWitnesses {
+		return "a test write takes " + strings.Join(accounts, ", ")
+	}
+	return ""
+}
+
+// witnesses describes the observations by which a member was slow for more than a percentage of the Window. It returns nil unless most
+// of the member's observers agree.
+func (v View) witnesses(m *shard.Member, percent int) (accounts []string) {
+	observers := 0
+	for _, neighbour := range Targets(v.Members, m.Node) { // probing is mutual
+		report, isReached := v.Reports[neighbour.Member]
+		if !isReached {
+			continue
+		}
+
+		observers++
+		isSlow := func(o Observation) bool { return o.Member == m.ID && o.SlowSeconds*100/windowSeconds > percent }
+		if i := slices.IndexFunc(report.SlowPeers, isSlow); i >= 0 {
+			o := report.SlowPeers[i]
+			accounts = append(accounts, fmt.Sprintf("%d ms from %s (elsewhere %d ms)", o.Latency.Milliseconds(), neighbour.Node.Name,
+				o.Baseline.Milliseconds()))
+		}
+	}
+
+	if 2*len(accounts) <= observers {
+		return nil
+	}
+	return accounts
+}
+
+// areOtherStoresHealthy tells one bad store from a database that is down for all.
+func (v View) areOtherStoresHealthy(suspect *shard.Member) bool {
+	others, healthy := 0, 0
+	for _, m := range v.Members {
+		if report, isReached := v.Reports[m.ID]; isReached && m.ID != suspect.ID {
+			others++
+			if report.HasHealthyStore() {
+				healthy++
+			}
+		}
+	}
+	return 2*healthy > others
+}
+
+func (v View) isHealthy(m *shard.Member) bool {
+	report, isReached := v.Reports[m.ID]
+	return isReached && report.HasHealthyStore() && v.witnesses(m, healthyPercent) == nil
+}
+
+// hasSuccessor reports whether another member can take over a member's partitions.
+func (v View) hasSuccessor(m *shard.Member) bool {
+	return slices.ContainsFunc(v.Members, func(other shard.Member) bool {
+		isStaying := other.Presence == shard.Up && !other.Draining
+		return other.ID != m.ID && isStaying && v.isHealthy(&other)
+	})
+}
+
+// Detector decides which members are ailing. The zero value is ready to use. A new leader starts with a new one, so an election can only
+// lengthen a probation.
+type Detector struct {
+	healthySince map[shard.MemberID]time.Duration // of the members that have been ailing
+}
+
+// Step updates IsAiling and AilingCount of v.Members in place, and describes the changes for operators. The caller may discard the result;
+// the next Step then decides again.
+func (d *Detector) Step(now time.Duration, v View) (changes []string) {
+	isStillSlow := func(m shard.Member) bool { return m.IsAiling && m.Presence == shard.Up && !v.isHealthy(&m) }
+	if !slices.ContainsFunc(v.Members, isStillSlow) {
+		changes = v.markFirstSlowMember()
+	}
+
+	// A probation ends early when another member is slow. Otherwise load that follows the partitions could mark all members in turn.
+	isNeeded := slices.ContainsFunc(v.Members, isStillSlow)
+	healthySince := map[shard.MemberID]time.Duration{}
+	for i := range v.Members {
+		m := &v.Members[i]
+		if hasBeenAiling := m.IsAiling || m.AilingCount > 0; !hasBeenAiling || !v.isHealthy(m) {
+			continue
+		}
+
+		since, wasHealthy := d.healthySince[m.ID]
+		if !wasHealthy {
+			since = now
+		}
+		healthySince[m.ID] = since
+
+		if m.IsAiling && (isNeeded || now-since >= Probation(m)) {
+			m.IsAiling = false
+			changes = append(changes, fmt.Sprintf("node %s is healthy again, and gets its partitions back", m.Node.Name))
+		}
+		if now-since >= resetCountAfter {
+			m.AilingCount = 0
+		}
+	}
+
+	d.healthySince = healthySince
+	return changes
+}
+
+func (v View) markFirstSlowMember() (changes []string) {
+	for i := range v.Members {
+		m := &v.Members[i]
+		if why := v.evidence(m, minWitnesses); why != "" && !m.IsAiling && v.hasSuccessor(m) {
+			m.IsAiling = true
+			m.AilingCount = min(m.AilingCount, maxAilingCount-1) + 1
+			return []string{fmt.Sprintf("node %s gives its partitions to the others, because %s", m.Node.Name, why)}
+		}
+	}
+	return nil
+}

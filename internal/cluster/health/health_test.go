@@ -1,0 +1,161 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"gamed/internal/shard"
+)
+
+const ms = time.Millisecond
+
+// harness connects the probers of all members to one detector.
+type harness struct {
+	View
+	now      time.Duration
+	probers  []Prober
+	detector Detector
+}
+
+func newHarness(size int) *harness {
+	h := &harness{probers: make([]Prober, size)}
+	for i := range size {
+		node := shard.NodeID{Name: fmt.Sprint("n", i), Boot: uint64(i)}
+		h.Members = append(h.Members, shard.Member{ID: shard.MemberID(i + 1), Node: node, Presence: shard.Up})
+	}
+	return h
+}
+
+// latencies returns the time of a probe between two members, by their indexes.
+type latencies func(from, to int) time.Duration
+
+// byNode gives the first members these latencies, and the others 1 ms.
+func byNode(first ...time.Duration) latencies {
+	return func(_, to int) time.Duration {
+		if to < len(first) {
+			return first[to]
+		}
+		return ms
+	}
+}
+
+// run lets time pass, and returns the indexes of the ailing members.
+func (h *harness) run(d time.Duration, latency latencies) (ailing []int) {
+	for end := h.now + d; h.now < end; h.now += time.Second {
+		h.Reports = map[shard.MemberID]Report{}
+		for i, m := range h.Members {
+			if m.Presence == shard.Up {
+				h.Reports[m.ID] = h.probe(i, latency)
+			}
+		}
+		h.detector.Step(h.now, h.View)
+	}
+
+	for i, m := range h.Members {
+		if m.IsAiling {
+			ailing = append(ailing, i)
+		}
+	}
+	return ailing
+}
+
+func (h *harness) probe(from int, latency latencies) Report {
+	targets := Targets(h.Members, h.Members[from].Node)
+	for i, target := range targets {
+		if h.Members[target.Node.Boot].Presence == shard.Up {
+			targets[i].Link = 1
+		}
+	}
+
+	p := &h.probers[from]
+	for _, probe := range p.Tick(h.now, targets, ms) {
+		p.HandleReply(h.now, probe.To, probe.SentAt, latency(from, int(probe.To.Boot)))
+	}
+	return Report{SlowPeers: p.Observations()}
+}
+
+func TestDetector_MarksOnlyOutliers(t *testing.T) {
+	slowLink := func(from, to int) time.Duration {
+		if from+to == 1 {
+			return time.Second
+		}
+		return ms
+	}
+	for name, c := range map[string]struct {
+		size    int
+		latency latencies
+		want    []int
+	}{
+		"one of three":       {size: 3, latency: byNode(300 * ms), want: []int{0}},
+		"one of thirty":      {size: 30, latency: byNode(300 * ms), want: []int{0}},
+		"one at a time":      {size: 5, latency: byNode(300*ms, 300*ms), want: []int{0}},
+		"below the limit":    {size: 3, latency: byNode(240 * ms)},
+		"three times slower": {size: 3, latency: byNode(900*ms, 300*ms, 300*ms)},
+		"one slow link":      {size: 3, latency: slowLink},
+		"one observer":       {size: 2, latency: byNode(time.Second)},
+	} {
+		if got := newHarness(c.size).run(time.Minute, c.latency); !slices.Equal(got, c.want) {
+			t.Errorf("%s: ailing = %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestDetector_IgnoresShortSpell(t *testing.T) {
+	h := newHarness(3)
+	h.run(5*time.Second, byNode(time.Second))
+	if got := h.run(Window, byNode()); got != nil {
+		t.Errorf("ailing = %v, want none", got)
+	}
+}
+
+func TestDetector_RelapsesDoubleProbation(t *testing.T) {
+	h := newHarness(3)
+	checkProbation := func(want time.Duration) {
+		t.Helper()
+		h.run(Window, byNode(time.Second))
+		before := h.run(want, byNode())
+		after := h.run(2*Window, byNode())
+		if before == nil || after != nil {
+			t.Fatalf("ailing = %v after %v and %v soon afterwards, want [0] and none", before, want, after)
+		}
+	}
+
+	for _, minutes := range []int{1, 2, 4, 8, 16, 16} {
+		checkProbation(time.Duration(minutes) * time.Minute)
+	}
+	h.run(time.Hour, byNode())
+	checkProbation(time.Minute)
+}
+
+func TestDetector_OnlyLiveSlowMemberBlocksOthers(t *testing.T) {
+	for presence, want := range map[shard.Presence][]int{shard.Ended: {0, 1}, shard.Up: {1}} {
+		h := newHarness(5)
+		h.run(Window, byNode(time.Second))
+		h.Members[0].Presence = presence
+		if got := h.run(2*Window, byNode(ms, time.Second)); !slices.Equal(got, want) {
+			t.Errorf("presence %v: ailing = %v, want %v", presence, got, want)
+		}
+	}
+}
+
+func TestEvidence_NamesMemberThatCannotBeMarked(t *testing.T) {
+	h := newHarness(2)
+	h.run(Window, byNode(800*ms))
+	if got, want := h.Evidence(&h.Members[0]), "a test write takes 800 ms from n1 (elsewhere 1 ms)"; got != want {
+		t.Errorf("Evidence = %q, want %q", got, want)
+	}
+}
+
+func TestProber_CountsMissingRepliesOnlyWhileLinked(t *testing.T) {
+	for link, want := range []int{0, 1} {
+		var p Prober
+		for now := time.Duration(0); now < time.Minute; now += 100 * ms {
+			p.Tick(now, []Target{{Member: 1, Link: uint64(link)}}, 0)
+		}
+		if got := p.Observations(); len(got) != want {
+			t.Errorf("link %d: observations = %v, want %d", link, got, want)
+		}
+	}
+}

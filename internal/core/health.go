@@ -1,0 +1,67 @@
+package core
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"gamed/internal/cluster/consensus"
+	"gamed/internal/cluster/health"
+	"gamed/internal/envelope"
+	"gamed/internal/shard"
+)
+
+// peerHealth is the shell around this node's health.Prober (rule 10).
+type peerHealth struct {
+	epoch time.Time // the zero of the prober's clock
+
+	mu       sync.Mutex // guards what follows
+	prober   health.Prober
+	reported []health.Observation // the last value of consensus.PeerHealth
+}
+
+// probePadding fills three Ethernet packets, so that a link with a wrong MTU fails even while it is idle.
+var probePadding = make([]byte, 4000)
+
+// probePeers sends the health probes that are due, and passes new observations on to the consensus.
+func (c *Core) probePeers() {
+	cluster := c.opt.Cluster
+	targets := health.Targets(c.Router.Table().Members, cluster.Self())
+	if len(targets) == 0 {
+		return
+	}
+	for i := range targets {
+		targets[i].Link = cluster.Link(targets[i].Node)
+	}
+
+	h := &c.peerHealth
+	h.mu.Lock()
+	probes := h.prober.Tick(time.Since(h.epoch), targets, c.StoreWriter.Latency())
+	observations := h.prober.Observations()
+	hasChanged := !slices.Equal(observations, h.reported)
+	h.reported = observations
+	h.mu.Unlock()
+
+	if hasChanged {
+		cluster.Submit(consensus.PeerHealth{SlowPeers: observations})
+	}
+	for _, probe := range probes {
+		m := &healthProbe{SentAt: probe.SentAt}
+		if probe.IsLarge {
+			m.Padding = probePadding
+		}
+		_ = cluster.Send(probe.To, envelope.Pack("", m)) // a probe that meets a full queue counts as unanswered
+	}
+}
+
+// handleHealthProbe replies from a worker. One busy worker does not delay the reply: a hot room would be just as slow on another node.
+func (c *Core) handleHealthProbe(from shard.NodeID, m *healthProbe) {
+	reply := &healthReply{SentAt: m.SentAt, StoreLatency: c.StoreWriter.Latency()}
+	c.Workers.OnFirstFree(func() { _ = c.opt.Cluster.Send(from, envelope.Pack("", reply)) })
+}
+
+func (h *peerHealth) handleReply(from shard.NodeID, m *healthReply) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.prober.HandleReply(time.Since(h.epoch), from, m.SentAt, m.StoreLatency)
+}
