@@ -36,9 +36,18 @@ groups:
         for: 15s
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.member }} makes no progress, and has lost its partitions'
+          summary: '{{ $labels.member }} is or was slow, and gives its partitions away'
           players: 'Calls were slow or failed for some seconds. Now the other nodes do its work.'
           runbook: docs/guides/runbook.md#nodeailing
+
+      - alert: NodeSlow
+        expr: max by (member) (gamed_cluster_member_slow) == 1 unless max by (member) (gamed_cluster_member_ailing) == 1
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.member }} takes over 0.25 s for a test write, or its store fails, and it cannot be taken out'
+          players: 'Calls are slow, because changes wait for this node.'
+          runbook: docs/guides/runbook.md#nodeslow
 
       - alert: NodeCutOff
         expr: avg by (member) (gamed_cluster_member_up) <= 0.5 and max by (member) (gamed_cluster_member_up) == 1

@@ -601,6 +601,16 @@ tests:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 3m30s
         exp_samples: [{labels: '{alertname="NodeAiling"}', value: 1}]
+  - name: "NodeSlow"
+    interval: 5s
+    input_series:
+      - {series: 'up{job="gamed",instance="a"}', values: '1x1500'}
+      - {series: 'gamed_build_info{instance="a",node="gamed-a"}', values: '1x1500'}
+      - {series: 'gamed_cluster_member_slow{instance="a",member="c"}', values: '1x48'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m30s
+        exp_samples: [{labels: '{alertname="NodeSlow"}', value: 1}]
   - name: "repairs before the first scrape fire for an hour"
     interval: 5s
     input_series:

@@ -397,7 +397,8 @@ components:
         absence: {type: string, enum: [drained, stopping, leaving, decommissioned],
           description: "why the table keeps partitions away from it; it stays when the process has ended"}
         empty: {type: boolean, description: "it drains, has handed everything over, and has no connections"}
-        ailing: {type: boolean, description: "it gets no partitions, because its store or its links make no progress"}
+        ailing: {type: boolean, description: "it gives its partitions away, because it is or was slow"}
+        slow: {type: string, description: "the evidence, while it is much slower than the other nodes"}
         left_out: {type: boolean, description: "the table lists it as silent; its process may still answer, for example when its disk hangs"}
         asked: {type: boolean, description: "it is the node that gives this answer"}
         memory: {type: integer, description: "bytes that the process needs"}
@@ -477,7 +478,7 @@ components:
         kind:
           type: string
           description: |
-            For example member_joined or table_installed. ailing: a node loses its partitions because it makes no progress, or gets them
+            For example member_joined or table_installed. ailing: a node loses its partitions because it is slow, or gets them
             back; only the leader has this event. repaired: this node has taken entities from the files of others.
         node: {type: string, description: "the node that the event is about"}
         text: {type: string}

@@ -125,7 +125,8 @@ type Member struct {
 	Holds    int     `json:"holds,omitempty"` // number of partitions of which it is the owner or a copy
 	Absence  Absence `json:"absence,omitempty"`
 	IsEmpty  bool    `json:"empty,omitempty"`  // it drains, has handed everything over, and has no connections
-	IsAiling bool    `json:"ailing,omitempty"` // it gets no partitions, because its store or its links make no progress
+	IsAiling bool    `json:"ailing,omitempty"` // it gives its partitions away, because it is or was slow
+	Slow     string  `json:"slow,omitempty"`   // the evidence, while it is much slower than the other nodes
 	IsAsked  bool    `json:"asked,omitempty"`  // it is the node that gives this answer
 
 	// IsLeftOut says that the table lists the node as silent. Its process may still answer, for example when its disk hangs.

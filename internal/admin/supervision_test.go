@@ -70,6 +70,17 @@ func TestVerdictNamesRooms(t *testing.T) {
 }
 
 // The other nodes do its work, so no player is affected, whichever node is asked.
+func TestVerdict_ShowsEvidenceForSlowNode(t *testing.T) {
+	for _, isAiling := range []bool{true, false} {
+		var text string
+		members := []Member{{Node: "c", State: "alive", IsAiling: isAiling, Slow: "800 ms"}}
+		addMemberFindings(members, func(_ Level, _, format string, args ...any) { text += fmt.Sprintf(format, args...) })
+		if !strings.HasPrefix(text, "node c is") || !strings.HasSuffix(text, "800 ms") {
+			t.Errorf("ailing %v: finding = %q, want the node and the evidence", isAiling, text)
+		}
+	}
+}
+
 func TestVerdictNamesAnAilingNode(t *testing.T) {
 	table := Table{Partitions: []Partition{{Owner: "a", Copies: []string{"b"}}}}
 	members := []Member{{Node: "a", State: "alive"}, {Node: "b", State: "alive"},

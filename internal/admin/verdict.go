@@ -267,6 +267,8 @@ func (m *Member) isUp() bool { return m.State == "alive" || m.State == "draining
 // isRelieved reports whether the other nodes do this node's work on purpose, so that its troubles reach no player.
 func (m *Member) isRelieved() bool { return m.Partitions == 0 && (m.IsAiling || m.Absence != "") }
 
+const adviceForSlowNode = "Check its disk, its CPU, its database connection and its network."
+
 // addMemberFindings adds a finding for each node that needs attention. It returns how many nodes can be reached, and the names of the dead.
 func addMemberFindings(members []Member, addFinding func(Level, string, string, ...any)) (alive int, dead []string) {
 	for _, m := range members {
@@ -283,13 +285,16 @@ func addMemberFindings(members []Member, addFinding func(Level, string, string, 
 		case m.State == "dead": // addDeadNodesFinding handles it
 			dead = append(dead, m.Node)
 		case m.IsAiling:
-			addFinding(Warning, "Check its disk, its database connection and its network (MTU). It is filled again after a good minute.",
-				"node %s is ailing: its store or its links make no progress, so the others take its partitions", m.Node)
+			addFinding(Warning, adviceForSlowNode+" It gets its partitions back after a healthy minute, or up to 16 after relapses.",
+				"node %s is ailing, so the others take its partitions: %s", m.Node, cmp.Or(m.Slow, "it was slow, and is on probation"))
+		case m.Slow != "":
+			addFinding(Warning, adviceForSlowNode, "node %s is slow, and cannot be taken out automatically: %s", m.Node, m.Slow)
 		case m.State == "draining":
 			addFinding(Warning, "It can be stopped when it has no partitions left. To use it again: gamed undrain "+m.Node,
 				"node %s is draining", m.Node)
 		case m.State == "suspect":
-			addFinding(Warning, "Check that it runs, and that its mesh port can be reached.", "node %s is suspect: its link is down", m.Node)
+			addFinding(Warning, "Check that it runs, and that its mesh port can be reached, also by large packets (MTU).",
+				"node %s is suspect: its link is down", m.Node)
 		case m.Error != "":
 			addFinding(Warning, "", "node %s (%s): %s", m.Node, m.State, m.Error)
 		case len(m.Detours) > 0:

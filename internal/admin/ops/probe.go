@@ -127,7 +127,9 @@ var (
 		"1 while this node has a link to the member, 0 while it has none. All members of the table are listed.", "member")
 	memberStopped = newMetricDesc("cluster_member_stopped", "1 while the member is down after a drain or an orderly stop.", "member")
 	memberAiling  = newMetricDesc("cluster_member_ailing",
-		"1 while the member gets no partitions, because its store or its links make no progress.", "member")
+		"1 while the member gives its partitions away, because it is or was slow.", "member")
+	memberSlow = newMetricDesc("cluster_member_slow",
+		"1 while the member is much slower than the others, whether or not it can give its partitions away.", "member")
 	tableID = newMetricDesc("cluster_table_id",
 		"Hash of this node's partition table. If nodes keep different values, the cluster is split.")
 	withoutCopy = newMetricDesc("cluster_partitions_without_copy",
@@ -171,6 +173,7 @@ func (s *Service) collectMetrics(ch chan<- prometheus.Metric) {
 
 		gauge(memberUp, is(isUp), m.Node.Name)
 		gauge(memberStopped, is(!isUp && listed != nil && listed.Draining), m.Node.Name)
+		gauge(memberSlow, is(s.cluster.Status().Slow[m.Node.Name] != ""), m.Node.Name)
 		gauge(memberAiling, is(listed != nil && listed.IsAiling), m.Node.Name)
 	}
 

@@ -89,6 +89,7 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 		out[i].Memory = st.Memory
 		out[i].MemoryCapacity = st.MemoryCapacity
 		out[i].IsAsked = m.Node == s.router.Self()
+		out[i].Slow = s.cluster.Status().Slow[m.Node.Name]
 		describeMembership(&out[i], table)
 		if out[i].IsAsked { // the verdict looks at this node's readiness and limits directly
 			out[i].Findings = append(admin.NodeFindings(nil, s.core.StoreWriter.Problems(), nil), s.diagnoseSecretsGamesAndCluster()...)
