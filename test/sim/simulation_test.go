@@ -142,7 +142,7 @@ func (w *world) build(nodes, copies int, quorum bool, kind string) {
 // settle waits until all nodes have one table with all copies, and every call is answered.
 func (w *world) settle() {
 	why := ""
-	if !w.run(2*time.Minute, func() bool { why = w.unsettled(); return why == "" }) {
+	if !w.run(2*time.Minute+w.extraProbation(), func() bool { why = w.unsettled(); return why == "" }) {
 		w.fail("two minutes after the last fault %s", why)
 	}
 }
@@ -297,6 +297,8 @@ func (w *world) do(line string) {
 		}
 	case "spoil":
 		w.spoilDisk(at(1), words[2])
+	case "gray":
+		w.setGrayFault(at(1).slot, words[2])
 	case "slow-disk":
 		w.disks[at(1).slot].files.SetSlow(3 * time.Second)
 	case "drain", "stop":
@@ -333,6 +335,7 @@ func (w *world) do(line string) {
 		for _, d := range w.disks {
 			d.files.SetDown(false)
 			d.files.SetSlow(0)
+			d.gray = grayFault{}
 		}
 		w.resets = false
 		if w.database != nil {
@@ -402,6 +405,7 @@ func (w *world) makeFaults(menu []string, faults int) {
 //	4s          stop 2       the same, but the cluster expects it back
 //	4s          spoil 2 loses  it ends, and its files lose entities; see spoilings
 //	4s          slow-disk 2  each write of its files takes 3 s
+//	4s          gray 2 lossy its machine is slow in this way; see grayFaults
 //	4s          pause 2 9s
 //	4s          split 1|2,3  the sides; clients reach all of them. With reset, connections are refused
 //	4s          cut 1 3      nothing gets from node 1 to node 3, until uncut 1 3

@@ -73,6 +73,7 @@ type world struct {
 type disk struct {
 	log   []byte
 	files *storetest.Memory
+	gray  grayFault // of its machine
 
 	restore func() // takes the files back to the last start of their node
 }
@@ -273,7 +274,8 @@ func (n *node) carry(to shard.NodeID, do func(o *node)) error {
 	if e == nil {
 		return mesh.ErrNoLink
 	}
-	e.other.queue = append(e.other.queue, frame{n.w.now() + n.w.minDelay + e.delay, func() { do(e.other.node) }})
+	delay := n.w.minDelay + e.delay + n.grayDelay() + e.other.node.grayDelay()
+	e.other.queue = append(e.other.queue, frame{n.w.now() + delay, func() { do(e.other.node) }})
 	return nil
 }
 
@@ -339,6 +341,7 @@ func (n *node) save(log []byte) {
 		n.w.disks[n.slot].log = log
 		n.Submit(consensus.Saved{})
 	})
+	n.jobs[len(n.jobs)-1].at += n.gray().syncTime
 }
 
 func describe(t *shard.Table) string {
@@ -494,6 +497,7 @@ func (w *world) run(d time.Duration, done func() bool) bool {
 		sched.Sleep(step)
 		w.scheduler.runUntilIdle()
 		for i, n := range w.slots {
+			n.throttle()
 			if n.runs() {
 				n.act()
 			}

@@ -1,0 +1,180 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/internal/cluster/health"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+)
+
+// grayFault makes a machine slow without stopping it. It outlasts restarts. The zero value is a healthy machine.
+type grayFault struct {
+	syncTime  time.Duration // added to each write of the files and of the Raft log
+	distance  time.Duration // added to each frame from or to the machine
+	isLossy   bool          // a fifth of its packets are lost
+	isStarved bool          // its process runs for a quarter of the time
+}
+
+var grayFaults = map[string]grayFault{
+	"disk":    {syncTime: 800 * time.Millisecond},
+	"stalled": {syncTime: 1500 * time.Millisecond},
+	"lossy":   {isLossy: true},
+	"starved": {isStarved: true},
+	"distant": {distance: 30 * time.Millisecond},
+	"healthy": {},
+}
+
+// slowingFaults are the gray faults that must cost a node its partitions.
+var slowingFaults = []string{"disk", "stalled", "lossy", "starved"}
+
+func (w *world) setGrayFault(slot int, name string) {
+	fault, ok := grayFaults[name]
+	if !ok {
+		w.fail("no such gray fault: %s", name)
+	}
+	w.disks[slot].gray = fault
+	w.disks[slot].files.SetSlow(fault.syncTime)
+}
+
+func (n *node) gray() grayFault { return n.w.disks[n.slot].gray }
+
+// grayDelay returns the extra time of one frame from or to n. TCP retransmits with exponential backoff, and later frames wait.
+func (n *node) grayDelay() time.Duration {
+	delay := n.gray().distance
+	for timeout := 200 * time.Millisecond; n.gray().isLossy && timeout < time.Second && n.w.noise.IntN(5) == 0; timeout *= 2 {
+		delay += timeout
+	}
+	return delay
+}
+
+// throttle pauses a starved node when it has used up its time slice.
+func (n *node) throttle() {
+	const slice = 150 * time.Millisecond
+	if n.gray().isStarved && n.runs() && n.w.now() >= n.wakes+slice {
+		n.wakes = n.w.now() + 2*slice + time.Duration(n.w.noise.Int64N(int64(2*slice)))
+	}
+}
+
+// extraProbation returns the time that relapses add to the usual minute for which an ailing member stays without partitions.
+func (w *world) extraProbation() (extra time.Duration) {
+	for _, n := range w.slots {
+		for _, m := range n.machine.Table().Members {
+			extra = max(extra, health.Probation(&m)-time.Minute)
+		}
+	}
+	return extra
+}
+
+// checkLiveness is the liveness invariant. Call it when a majority with two healthy disks is connected. 30 s later, durable calls must be
+// fast for all clients of the healthy nodes.
+func (w *world) checkLiveness() {
+	const fast = 250 * time.Millisecond
+	w.run(20*time.Second, nil)
+	w.quiet = true
+	w.run(10*time.Second, nil)
+
+	for range 10 {
+		deposits := map[*client]*call{}
+		for _, c := range w.clients {
+			if c.conn == nil || c.conn.node.gray() == (grayFault{}) {
+				c.call("bank:", "deposit", part.NewMap().Int("amount", 1).Payload(), 1, nil)
+				deposits[c] = c.open[len(c.open)-1]
+			}
+		}
+
+		w.run(fast, nil)
+		for _, c := range w.clients {
+			if slices.Contains(c.open, deposits[c]) {
+				w.fail("liveness: 30 s after the last fault, a deposit of %s takes longer than %v", c.name, fast)
+				return
+			}
+		}
+	}
+	w.quiet = false
+}
+
+func TestSimGray_StaysLive(t *testing.T) {
+	for name, story := range map[string]string{
+		"crash after a slow disk":     "nodes 3 quorum files default\n0s gray 3 stalled\n12s gray 3 healthy\n24s kill 2",
+		"stop after a slow disk":      "nodes 3 quorum files default\n0s gray 3 stalled\n12s gray 3 healthy\n24s stop 2",
+		"ailing node is switched off": "nodes 5 quorum files default\n0s gray 3 stalled\n20s kill 3\n22s gray 2 stalled",
+		"one slow disk after another": "nodes 3 quorum files default\n0s gray 3 disk\n20s gray 3 healthy\n20s gray 2 disk",
+	} {
+		t.Run(name, func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) {
+				w.play(story)
+				w.checkLiveness()
+			})
+		})
+	}
+}
+
+func TestSimGray_SlowLeaderHandsOver(t *testing.T) {
+	for _, fault := range slowingFaults {
+		t.Run(fault, func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) {
+				w.build(3, 0, true, "files")
+				leader := w.slots[0].machine.Status().Leader
+				w.do("gray " + leader[1:] + " " + fault)
+				w.checkLiveness()
+
+				observer := w.slots[(leader[1]-'0')%3].machine
+				if observer.Status().Leader == leader || !observer.Table().MemberByName(leader).Voter {
+					w.fail("the slow node %s still leads, or has lost its vote", leader)
+				}
+			})
+		})
+	}
+}
+
+func TestSimGray_NothingMovesWithoutOutlier(t *testing.T) {
+	for _, faults := range []string{"disk disk disk", "lossy lossy lossy", "starved starved starved", "distant"} {
+		t.Run(faults, func(t *testing.T) {
+			seeds(t, 1, 20, func(w *world) {
+				w.build(3, 0, true, "files")
+				for slot, fault := range strings.Fields(faults) {
+					w.do(fmt.Sprint("gray ", slot+1, " ", fault))
+				}
+
+				owners := w.slots[0].machine.Table().OwnerTerm
+				hasMoved := func() bool {
+					table := w.slots[0].machine.Table()
+					return table.OwnerTerm != owners || slices.ContainsFunc(table.Members, func(m shard.Member) bool { return m.IsAiling })
+				}
+				if w.run(30*time.Second, hasMoved) {
+					w.fail("a node is ailing, or partitions have moved")
+				}
+			})
+		})
+	}
+}
+
+// Gray faults overlap with crashes, restarts and drains. Then all but one node are repaired, which stays slow or crashes.
+func TestSimGray_RandomFaults(t *testing.T) {
+	seeds(t, 1, 2, func(w *world) {
+		menu := []string{"kill A", "kill A dark", "stop A", "drain A", "gray A healthy"}
+		for _, fault := range slowingFaults {
+			menu = append(menu, "gray A "+fault)
+		}
+		w.build(3+w.rnd.IntN(3), 0, true, []string{"files", "files", "database+dirs"}[w.rnd.IntN(3)])
+		w.makeFaults(menu, 10)
+
+		w.do("mend")
+		for _, n := range w.slots {
+			if n.draining {
+				n.kill(false)
+			}
+			w.do(fmt.Sprint("start ", n.slot+1))
+		}
+		w.run(10*time.Second, nil)
+
+		last := []string{"kill A dark", "gray A disk", "gray A lossy", "gray A starved"}
+		w.makeFaults(last, 1)
+		w.checkLiveness()
+	})
+}
