@@ -6,7 +6,8 @@
 //   - Restarts: TestOneNodeRestarts, TestPowerCut, TestOnlyAMajorityComesBack, TestANodeThatIsBehind, TestRecover
 //   - Planned stops: TestDrain, TestRollingRestart, TestMovesStallNobody, TestACrashDuringAnOrderlyRestart
 //   - Bad disks: TestDamagedFiles, TestFlippedBitsLoseNoBalance, TestOldEntitiesOnOneDiskUndoNothing, TestStoreOutage
-//   - Ailing nodes: TestASlowDiskStopsNoDeposit, TestLostLargePacketsStopNoDeposit, TestANodeWithoutItsDatabaseStopsNoDeposit
+//   - Ailing nodes: TestASlowDiskStopsNoDeposit, TestLostLargePacketsStopNoDeposit, TestANodeWithoutItsDatabaseStopsNoDeposit,
+//     TestSlowNode_LatencyRecovers
 //   - Paused processes: TestPause, TestASilentMachine, TestAZoneFallsSilent
 //   - Broken networks: TestSplit, TestCutOff, TestCuts, TestFlap
 //   - Strangers: TestADiskOfAnotherCluster, TestADiskFromBeforeARestore, TestADatabaseHasOneCluster

@@ -26,6 +26,7 @@ import (
 // must be whole again in time, without an operator. The test prints a timeline while it runs.
 //
 // Each restart is a power cut that drops what was not synced. With files, bits flip on one disk at a time, and syncs become slow.
+// With any store, single nodes lose packets or get too little CPU.
 //
 // With GAMED_MINUTES it runs for so long, and has a case for every store. make soak selects some of them.
 func TestSoak(t *testing.T) {
@@ -42,7 +43,7 @@ func TestSoak(t *testing.T) {
 			t.Run(policy+" "+kind, func(t *testing.T) {
 				alwaysOnly(t, policy+" "+kind, "quorum files", "available postgres")
 				s := &soak{stored: withDisks(t, kind, 5, 1, "--policy", policy), kind: kind, length: length, random: random(t, 0),
-					done: map[string]int{}}
+					done: map[string]int{}, slowSpells: map[string]int{}}
 				s.note("seed %d", tier.Seed(t))
 				s.under(workload{savers: 40, pause: slow}, s.run)
 				s.note("done: %v", s.done)
@@ -59,12 +60,14 @@ type soak struct {
 	random *rand.Rand
 	done   map[string]int
 
+	slowSpells map[string]int // by node: how often it has been slowed down
+
 	// What the present pair of faults has left to undo.
 	members  []string
 	paused   []string
 	draining []string
 	drains   *errgroup.Group
-	slowed   map[string]func() // by node: what makes its syncs fast again
+	slowed   map[string]func() // by node: what makes it fast again
 	flipped  struct{ node, file string }
 }
 
@@ -80,6 +83,7 @@ func (s *soak) faults(isFirst bool) []fault {
 	list := []fault{
 		{"pause", s.pause}, {"drain", s.drain}, {"join", s.join}, {"dead link", s.deadLink},
 		{"split by silence", s.splits("silence")}, {"split by reset", s.splits("reset")},
+		{"packet loss", s.losePackets}, {"starved CPU", s.starveCPU},
 	}
 	if isFirst {
 		list = append(list, fault{"restart of one without its disk", s.replace})
@@ -116,7 +120,7 @@ func (s *soak) run(ctx context.Context) error {
 }
 
 // openingFaults are the first pairs of a soak, as far as its store has them. Promises name the soak for them, however short it is.
-var openingFaults = []string{"pause", "split by silence", "restart of one with a flipped bit", "slow syncs"}
+var openingFaults = []string{"pause", "split by silence", "restart of one with a flipped bit", "slow syncs", "packet loss", "starved CPU"}
 
 // breakTwice makes two faults, and lets each last for up to 8 s.
 func (s *soak) breakTwice(ctx context.Context) error {
@@ -174,7 +178,12 @@ func (s *soak) repair(ctx context.Context) error {
 	err = errors.Join(err, s.nodes.StartAll(ctx, without(s.members, s.nodes.Alive()...)...))
 	if len(s.slowed) > 0 { // the node may be ailing, or become so as long as its reports cover the slow time
 		wait.Sleep(ctx, healthWindow)
-		_, failed := s.nodes.Await(ctx, recoveryTime+testkit.Deadline(fullLimit), checkNotDegraded, s.nodes.Alive()...)
+		probation := recoveryTime
+		for name := range s.slowed {
+			probation = max(probation, recoveryTime<<min(s.slowSpells[name], 4)) // each relapse doubles it
+			s.slowSpells[name]++
+		}
+		_, failed := s.nodes.Await(ctx, probation+testkit.Deadline(fullLimit), checkNotDegraded, s.nodes.Alive()...)
 		err = errors.Join(err, failed)
 	}
 	if err = errors.Join(err, s.whole(ctx, time.Now()), s.awaitCompleteDisks()); err != nil {
@@ -218,6 +227,24 @@ func (s *soak) slowDown(_ context.Context, names []string) error {
 		return nil
 	}
 	restore, err := s.slowDownSyncs(names[0], s.some(100*time.Millisecond, 3*time.Second))
+	if err == nil {
+		s.slowed[names[0]] = restore
+	}
+	return err
+}
+
+func (s *soak) losePackets(_ context.Context, names []string) error {
+	if s.slowed[names[0]] == nil {
+		s.slowed[names[0]] = func() {} // repair removes all cuts
+	}
+	return s.cut(lossyLinks(names[0], s.members)...)
+}
+
+func (s *soak) starveCPU(_ context.Context, names []string) error {
+	if s.slowed[names[0]] != nil {
+		return nil
+	}
+	restore, err := s.starve(names[0])
 	if err == nil {
 		s.slowed[names[0]] = restore
 	}
