@@ -233,20 +233,24 @@ func (s *soak) slowDown(_ context.Context, names []string) error {
 	return err
 }
 
-func (s *soak) losePackets(_ context.Context, names []string) error {
+// losePackets and starveCPU last long enough for the others to take the node out.
+func (s *soak) losePackets(ctx context.Context, names []string) error {
 	if s.slowed[names[0]] == nil {
 		s.slowed[names[0]] = func() {} // repair removes all cuts
 	}
-	return s.cut(lossyLinks(names[0], s.members)...)
+	err := s.cut(lossyLinks(names[0], s.members)...)
+	wait.Sleep(ctx, healthWindow)
+	return err
 }
 
-func (s *soak) starveCPU(_ context.Context, names []string) error {
+func (s *soak) starveCPU(ctx context.Context, names []string) error {
 	if s.slowed[names[0]] != nil {
 		return nil
 	}
 	restore, err := s.starve(names[0])
 	if err == nil {
 		s.slowed[names[0]] = restore
+		wait.Sleep(ctx, healthWindow)
 	}
 	return err
 }
