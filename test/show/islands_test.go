@@ -207,8 +207,10 @@ func judgeIslands(t *testing.T, tickets [][]ticket, results []result, winners, s
 	paid := int64(0)
 	for i, island := range tickets {
 		for _, p := range island {
-			isExcused := i == 2 && p.Answers[islandQuestions-2].isRight()
-			isWinner := isExcused || p.Answers[islandQuestions-1].isRight()
+			last := p.Answers[islandQuestions-1]
+			isWrong := !last.Sent.IsZero() && last.Err == "" && !last.isRight() // an accepted answer stands
+			isExcused := i == 2 && p.Answers[islandQuestions-2].isRight() && !isWrong
+			isWinner := isExcused || last.isRight()
 			paid += p.Balance
 			if p.Balance != map[bool]int64{true: share}[isWinner] || p.IsUncounted != isExcused {
 				t.Fatalf("the share is %d; a player on island %d: %+v", share, i+1, p)
