@@ -138,11 +138,6 @@ func (p *gambler) deposit(n int64) int64 {
 	return f.Int("balance")
 }
 
-func (p *gambler) say(topic, text string) {
-	p.t.Helper()
-	p.call(topic, "say", part.NewMap().Text("text", text))
-}
-
 // named returns a name whose key belongs to owner. If copyNode is not nil, that node has the copy.
 func named(t *testing.T, key func(name string) string, owner, copyNode *running) string {
 	t.Helper()

@@ -116,7 +116,7 @@ func (p *Entity) handleClientCall(w *shard.Worker, c *protocol.Call) {
 		p.chooseBarrier(string(c.Topic))
 	}
 
-	if ref>>48 == stateRefBase>>48 || isCastRef(ref) { // such a call would get no reply, so its gateway would retry it later with its first age
+	if ref>>48 == stateRefBase>>48 || isCastRef(ref) { // it would get no reply, so its gateway would retry it with its first age
 		p.refuseWithoutCaching(ref, reservedRef)
 		return
 	}

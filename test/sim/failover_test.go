@@ -112,14 +112,14 @@ func TestSimFailover_LinkBreaksDuringResume(t *testing.T) {
 	seeds(t, 1, 20, func(w *world) {
 		w.buildCluster(2, 1, true, "memory")
 		members := w.addMembers(w.slots...)
-		for steps := range time.Duration(10) {
+		for delay := time.Duration(0); delay < 10*step; delay += step {
 			members[0].say()
 			for _, c := range members[1:] {
 				gateway := c.conn.node
 				c.disconnect(0)
 				c.connect(gateway)
 			}
-			w.run(steps*step, nil)
+			w.run(delay, nil)
 			w.do("lose 1 2")
 			if !w.run(5*time.Second, func() bool { return !slices.ContainsFunc(members, (*client).isWaiting) }) {
 				w.fail("a client is not served 5 s after the link broke")

@@ -80,7 +80,7 @@ func TestSimShow_CheatersAndFaults(t *testing.T) {
 }
 
 func (w *world) playShow(faults int) {
-	w.minDelay = []time.Duration{0, 0, 30, 70, 140}[w.rnd.IntN(5)] * time.Millisecond
+	w.minDelay = time.Duration([]int{0, 0, 30, 70, 140}[w.rnd.IntN(5)]) * time.Millisecond
 	w.buildCluster(3, 0, true, []string{"files", "database+dirs"}[w.rnd.IntN(2)])
 	w.actors = append(w.actors, w.dismissPlayersWithoutLease)
 
@@ -118,7 +118,7 @@ func (w *world) openShow(kind, topic string) *liveShow {
 		Rules: trivia.Rules{Kind: kind, HasPages: true}}, s.host)
 
 	for i := range 9 {
-		latency := []time.Duration{0, 50, 300}[i%3] * time.Millisecond
+		latency := time.Duration([]int{0, 50, 300}[i%3]) * time.Millisecond
 		c := &contestant{phone: w.addPhone(fmt.Sprint("fan", i), topic, latency), show: s, isLiar: i >= 6, choice: i / 8}
 		c.onPush = c.handlePush
 		s.players = append(s.players, c)
