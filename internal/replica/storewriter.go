@@ -131,8 +131,8 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 			if pause := min(time.Duration(len(batches)-1)*time.Millisecond, maxGather) - time.Since(now); pause > 0 {
 				wait.Sleep(ctx, pause)
 			}
-		} else if all && sw.isSlow.Load() {
-			sw.trySlowStore(ctx)
+		} else if all && sw.isSlow.Load() && sw.partitions.opt.Store == store.InFiles {
+			sw.retestSlowFiles(ctx)
 		}
 		if all && sw.isTestWriteDue() {
 			sw.testWrite(ctx)
@@ -140,16 +140,11 @@ func (sw *StoreWriter) Run(ctx context.Context) {
 	}
 }
 
-// trySlowStore finds out whether a store that has nothing to write is still slow. A node that has lost its partitions for that gets them
-// back only when it is not.
-func (sw *StoreWriter) trySlowStore(ctx context.Context) {
+// retestSlowFiles finds out whether files that have nothing to write are still slow. A node that has lost its partitions for that gets
+// them back only when they are not.
+func (sw *StoreWriter) retestSlowFiles(ctx context.Context) {
 	began := time.Now()
-	works := false
-	if sw.partitions.opt.Store == store.InFiles {
-		works = sw.testWrite(ctx)
-	} else {
-		works = sw.probeStore(ctx)
-	}
+	works := sw.testWrite(ctx)
 	sw.isSlow.Store(!works || time.Since(began) > slowWrite)
 }
 
@@ -187,9 +182,19 @@ func (sw *StoreWriter) Latency() time.Duration {
 	return time.Duration(sw.latency.Load())
 }
 
-// IsBehind reports whether the store fails, or takes more than a second for a write. A nil StoreWriter is never behind.
+// IsBehind reports whether the store fails, or files take more than a second for a write. Slow commits of a database do not count: only
+// the nodes that write notice them, and their successors would be as slow. A nil StoreWriter is never behind.
 func (sw *StoreWriter) IsBehind() bool {
-	return sw != nil && (sw.isSlow.Load() || sw.partitions.StoreFailure() != nil)
+	if sw == nil {
+		return false
+	}
+	if sw.partitions.opt.Store == store.InFiles {
+		return sw.isSlow.Load() || sw.partitions.StoreFailure() != nil
+	}
+
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	return cmp.Or(sw.writeError, sw.readError, sw.rightsError) != nil
 }
 
 func runEvery(ctx context.Context, d time.Duration, f func(context.Context)) {
