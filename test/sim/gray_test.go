@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/cluster/consensus"
 	"gamed/internal/cluster/health"
+	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
 )
@@ -176,5 +178,54 @@ func TestSimGray_RandomFaults(t *testing.T) {
 		last := []string{"kill A dark", "gray A disk", "gray A lossy", "gray A starved"}
 		w.makeFaults(last, 1)
 		w.checkLiveness()
+	})
+}
+
+// The operator drains an ailing node, as the runbook advises. Its disk recovers, and another node crashes.
+func TestSimGray_DrainedAilingNodeIsSecondDisk(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.play("nodes 3 quorum files default\n0s gray 3 stalled\n12s gray 3 healthy")
+		w.slots[2].step(consensus.Drain{On: true})
+		w.run(5*time.Second, nil)
+		w.do("kill 2")
+		w.checkLiveness()
+		w.slots[2].step(consensus.Drain{})
+	})
+}
+
+func TestSimGray_StopWaitsForAilingNodeToCatchUp(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.play("nodes 3 quorum files default\n0s gray 3 disk\n25s stop 2")
+		if !w.run(time.Minute, func() bool { return w.slots[1].dead }) {
+			w.fail("node 2 has not stopped")
+		}
+
+		table := w.slots[0].machine.Table()
+		isOnAilingNode := func(r shard.Replica) bool { return r.IsHolder() && table.Member(r.Member).IsAiling }
+		if slices.ContainsFunc(table.Assignments[:], func(a shard.Assignment) bool { return !slices.ContainsFunc(a.Replicas, isOnAilingNode) }) {
+			w.fail("node 2 has left a partition with one holder")
+		}
+	})
+}
+
+// Only one node writes, so only that one notices that commits are slow.
+func TestSimGray_SlowDatabaseMovesNothing(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		w.buildCluster(3, 0, true, "database")
+		writer := w.addClient(w.nameOwnedBy("writer", w.ownerOf(envelope.RoomKey(lobby))))
+		writer.call(lobby, "join", nil, 0, nil)
+		w.settle()
+		w.run(5*time.Second, nil)
+
+		owners := w.slots[0].machine.Table().OwnerTerm
+		w.database.SetSlow(1500 * time.Millisecond)
+		for range 60 {
+			writer.say()
+			w.run(500*time.Millisecond, nil)
+		}
+		if w.slots[0].machine.Table().OwnerTerm != owners {
+			w.fail("partitions have moved")
+		}
+		w.database.SetSlow(0)
 	})
 }

@@ -288,6 +288,15 @@ func (m *Machine) mustHandOverPartitions(self *shard.Member) bool {
 		available += boolToInt(m.table.Members[i].IsAvailable())
 	}
 
+	reports := m.healthView(m.table).Reports
+	canCatchUp := func(other shard.Member) bool {
+		isStaying := other.Presence == shard.Up && !other.Draining
+		return isStaying && other.IsAiling && reports[other.ID].HasHealthyStore()
+	}
+	if available == 1 && slices.ContainsFunc(m.table.Members, canCatchUp) { // it becomes the second holder, see chooseStandby
+		available++
+	}
+
 	if staysCopy := m.cfg.Store == store.InFiles && self.Absence == shard.Stopping && available < 2; staysCopy {
 		return available > 0 && m.table.OwnedBy(self.Node).Len() > 0
 	}

@@ -177,7 +177,8 @@ func (d *tableDraft) chooseStandby() shard.MemberID {
 	}
 
 	for _, member := range d.Members {
-		isStaying := member.Presence == shard.Up && !member.Draining
+		canLendDisk := needsTwoDisks && member.Absence == shard.Drained
+		isStaying := member.Presence == shard.Up && (!member.Draining || canLendDisk)
 		isUseful := needsTwoDisks || !d.hasFailingDisk(member.ID)
 		if isStaying && isUseful && member.ID != d.available[0] { // it is not available, so it is ailing
 			return member.ID
@@ -593,7 +594,9 @@ func (a *assignmentDraft) dropSurplusCopies() {
 		case !a.memberHasTable(s.Member, a.old.OwnerTerm):
 			// It may be the former owner, and still answer reads. As a copy it keeps the new one from acknowledging changes (rule 3).
 			return false
-		case member.IsAiling && (hasTwoHolders || a.hasFailingDisk(s.Member)):
+		case member.IsAiling && hasTwoHolders:
+			return true
+		case member.IsAiling && a.WantCopies < 2 && a.hasFailingDisk(s.Member): // one disk is enough, and this one would block it
 			return true
 		case member.IsAiling && !member.Draining:
 			return isComplete
