@@ -101,7 +101,7 @@ func NewVerdict(ready Readiness, members []Member, table Table, limits []Limit) 
 	}
 	for _, m := range members {
 		for _, f := range m.Findings {
-			if f.Level == Critical && m.IsAiling && m.isRelieved() {
+			if f.Level == Critical && m.IsAiling && m.isRelieved() && m.Holds == 0 {
 				f.Level = Warning
 			}
 			f.Text = "node " + m.Node + ": " + f.Text
