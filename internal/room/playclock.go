@@ -385,6 +385,7 @@ func (r *Entity) awaitMember(w *shard.Worker, m *member) {
 	if r.clock != nil && m.attendance == present {
 		r.members.setAttendance(m, awaited)
 		r.clock.AwaitPlayers(r.clusterTime(w))
+		r.dirty |= dirtyClock
 	}
 }
 
@@ -501,6 +502,12 @@ func (r *Entity) restoreClock(w *shard.Worker, section []byte) {
 	clock := r.ensureClock()
 	if err := cmp.Or(envelope.Unmarshal(section, &stored), clock.Restore(r.clusterTime(w), &stored.Clock)); err != nil {
 		r.deps.Log.Error("countdowns from the copy are damaged and lost", "key", r.Key, "err", err)
+	}
+
+	for _, m := range r.members.order { // a room may move while it waits for players, for example back to a node that has restarted
+		if clock.IsAwaitingPlayers() && m != nil && !m.isAttached {
+			r.members.setAttendance(m, awaited)
+		}
 	}
 
 	if len(clock.Countdowns()) > 0 {

@@ -12,6 +12,8 @@ type Record struct {
 	BookedUntil  int64  `msgpack:"booked_until"`
 	StoppedSince int64  `msgpack:"stopped_since"` // 0: the clock runs
 	Countdowns   []byte `msgpack:"countdowns"`    // see envelope.Items
+
+	ReturnTimeLeft time.Duration `msgpack:"return_time_left"` // from BookedUntil on; 0 if no player is awaited
 }
 
 type countdownRecord struct {
@@ -31,6 +33,9 @@ type countdownRecord struct {
 func (c *Clock) Record() (r Record) {
 	if !c.stoppedSince.IsZero() {
 		r.StoppedSince = c.stoppedSince.UnixNano()
+	}
+	if c.IsAwaitingPlayers() {
+		r.ReturnTimeLeft = c.returnDeadline.Sub(c.bookedUntil)
 	}
 	if len(c.countdowns) > 0 || r.StoppedSince != 0 {
 		r.BookedUntil = c.bookedUntil.UnixNano()
@@ -60,6 +65,9 @@ func (c *Clock) Restore(now time.Time, r *Record) error {
 	c.phase = scheduled
 	c.bookedUntil = earlier(time.Unix(0, r.BookedUntil), now) // after a restart of all nodes, the cluster's clock may be behind
 	c.dueAt = c.bookedUntil
+	if r.ReturnTimeLeft > 0 {
+		c.returnDeadline = c.bookedUntil.Add(r.ReturnTimeLeft)
+	}
 	c.RecordOutage(now)
 	if r.StoppedSince != 0 {
 		c.stoppedSince = earlier(time.Unix(0, r.StoppedSince), now)
