@@ -128,6 +128,8 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 		envelope.Open(e, l.queueProbe)
 	case envelope.BarrierPassed:
 		envelope.Open(e, l.Gateway.HandleBarrierPassed)
+	case envelope.Closed:
+		envelope.Open(e, func(m *tally.Closed) { l.gate.CloseIfMissed(time.Now(), m) })
 	case envelope.Reopen:
 		envelope.Open(e, func(m *tally.Reopen) { l.gate.Begin(time.Now(), m.Topic, m.Round, m.Number) })
 	case envelope.Collect:

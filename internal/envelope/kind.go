@@ -107,6 +107,9 @@ const (
 	HealthProbe
 	HealthReply
 
+	// Package tally.
+	Closed
+
 	kindCount // one past the last kind
 )
 
@@ -125,8 +128,8 @@ var kinds = [kindCount]struct {
 	Removed: {"removed", true}, AskMember: {"ask-member", true}, NoMember: {"no-member", true}, Notice: {"notice", false},
 	Share:  {"share", false},
 	Reopen: {"reopen", false}, Collect: {"collect", false},
-	Tallied: {"tallied", true},
-	Watch:   {"watch", true}, WatchWorker: {"watch-worker", false}, Down: {"down", true},
+	Tallied: {"tallied", true}, Closed: {"closed", false},
+	Watch: {"watch", true}, WatchWorker: {"watch-worker", false}, Down: {"down", true},
 	StartTask: {"start-task", false}, StopTask: {"stop-task", false},
 	Deliver: {"deliver", true}, Delivered: {"delivered", true},
 	Replicate: {"replicate", false}, Sync: {"sync", false}, Confirm: {"confirm", false},

@@ -21,6 +21,7 @@ import (
 type collector struct {
 	room    *Entity
 	byRound map[string]*tallyCollection
+	closed  closedRounds
 }
 
 // tallyCollection is the collection of one round's sum from all nodes. It is complete when the sum contains every partition exactly once.
@@ -62,7 +63,7 @@ func (co *collector) add(round string, dueAt time.Time) {
 }
 
 // clear abandons all collections.
-func (co *collector) clear() { co.byRound = nil }
+func (co *collector) clear() { *co = collector{room: co.room} }
 
 func (co *collector) schedule(w retry.Waker) {
 	for _, c := range sched.Range(co.byRound) {
@@ -226,6 +227,9 @@ func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 	}
 
 	if r.Invoke(w, r.game, func(ctx *part.Context) { r.game.Room.Collected(ctx, round, c.sum, missing) }) {
+		if cd != nil {
+			co.closed.add(r.clusterTime(w), tally.Attempt{Topic: r.topic, Round: round, Number: c.attempt})
+		}
 		return
 	}
 
@@ -271,7 +275,9 @@ func (co *collector) load(w *shard.Worker, section []byte) {
 	var stored storedRounds
 	err := envelope.Unmarshal(section, &stored)
 	rounds, listErr := envelope.Items[string](stored.Rounds)
-	if err = errors.Join(err, listErr); err != nil {
+	closed, closedErr := envelope.Items[closedRound](stored.Closed)
+	co.closed = closed
+	if err = errors.Join(err, listErr, closedErr); err != nil {
 		r.deps.Log.Error("rounds from the copy are damaged and lost", "key", r.Key, "err", err)
 	}
 
@@ -288,12 +294,16 @@ func (co *collector) load(w *shard.Worker, section []byte) {
 type storedRounds struct {
 	Attempt uint64 `msgpack:"attempt"` // the number of the last one
 	Rounds  []byte `msgpack:"rounds"`  // the names of those that are being collected, see envelope.Items
+	Closed  []byte `msgpack:"closed"`  // a list of closedRound
 }
 
 func (co *collector) encode() []byte {
 	stored := storedRounds{Attempt: co.room.lastAttempt}
 	for round := range sched.Range(co.byRound) {
 		stored.Rounds = envelope.AppendItem(stored.Rounds, round)
+	}
+	for _, round := range co.closed {
+		stored.Closed = envelope.AppendItem(stored.Closed, &round)
 	}
 	return envelope.Marshal(&stored)
 }

@@ -171,6 +171,7 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 
 	r.TableChanged(w)
 	r.applyTableToClock(w)
+	r.collector.closed.announce(r.clusterTime(w), r)
 	r.sendSharedValueToAll(w.Now())
 	r.rollCall.restartQueries(w.Now(), alive)
 	r.collector.retry(w, true)

@@ -146,3 +146,29 @@ func TestSimCutOff_LateCallRunsAfterTimer(t *testing.T) {
 		late.expectEvents(early.name, "timer", late.name)
 	})
 }
+
+func TestSimCutOff_HoldsOnRestartedNode(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		ann, _ := w.startAuction()
+		w.callAll("open", nil, ann)
+		w.run(2*time.Second, nil)
+		w.do("kill " + w.ownerOf(envelope.PlayerPrefix + ann.name).id.Name[1:])
+		w.settle()
+
+		reply := ann.start("bid")
+		if !w.run(time.Second, func() bool { return *reply == protocol.CodeTooLate }) {
+			w.fail("a bid after the sum got %q, want too_late", *reply)
+		}
+	})
+}
+
+// The room's node loses power and restarts at once. The room moves away and back before the players have noticed.
+func TestSimCutOff_WaitForPlayersSurvivesMove(t *testing.T) {
+	seeds(t, 1, 20, func(w *world) {
+		ann, _ := w.startAuction()
+		w.callAll("open", nil, ann)
+		w.do("kill " + ann.conn.node.id.Name[1:] + " dark")
+		w.settle()
+		w.callAll("bid", nil, ann)
+	})
+}

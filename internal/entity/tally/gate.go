@@ -96,6 +96,15 @@ func (g *Gate) Accepts(topic, name string, from Origin) bool {
 	return c.isReopened && (from.Term > c.term || c.incoming[from.Partition])
 }
 
+// CloseIfMissed closes a round for good, unless this node has taken part in that attempt or a later one.
+func (g *Gate) CloseIfMissed(now time.Time, m *Closed) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if c := g.ensureRound(now, m.Topic, m.Round); m.Number > c.attempt {
+		*c = roundStatus{attempt: m.Number, isClosed: true, isFinal: true, usedAt: now}
+	}
+}
+
 // MarkFinal records that the room has stored the sum of a round.
 func (g *Gate) MarkFinal(now time.Time, topic, name string) {
 	g.mu.Lock()
@@ -126,5 +135,5 @@ func (g *Gate) expireIdleRounds(now time.Time) {
 		return
 	}
 	g.sweptAt = now
-	maps.DeleteFunc(g.rounds, func(_ roundKey, c *roundStatus) bool { return now.Sub(c.usedAt) > roundTTL })
+	maps.DeleteFunc(g.rounds, func(_ roundKey, c *roundStatus) bool { return now.Sub(c.usedAt) > RoundTTL })
 }

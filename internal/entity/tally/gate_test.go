@@ -71,10 +71,10 @@ func TestClosedRoundsAreForgottenInTheEnd(t *testing.T) {
 		now = now.Add(time.Second)
 		g.Close(now, "t", strconv.Itoa(i), 1, 5, nil)
 	}
-	if limit := int((roundTTL + sweepEvery) / time.Second); len(g.rounds) > limit+1 {
+	if limit := int((RoundTTL + sweepEvery) / time.Second); len(g.rounds) > limit+1 {
 		t.Fatalf("%d rounds are kept of one a second", len(g.rounds))
 	}
-	if g.Accepts("t", strconv.Itoa(5000-int(roundTTL/time.Second)), here) {
+	if g.Accepts("t", strconv.Itoa(5000-int(RoundTTL/time.Second)), here) {
 		t.Fatal("a round was forgotten before its time")
 	}
 }

@@ -36,6 +36,12 @@ type Collect struct {
 // Kind implements envelope.Message.
 func (*Collect) Kind() envelope.Kind { return envelope.Collect }
 
+// Closed tells a node that this attempt has closed a round for good.
+type Closed Attempt
+
+// Kind implements envelope.Message.
+func (*Closed) Kind() envelope.Kind { return envelope.Closed }
+
 // Tallied answers Collect.
 type Tallied struct {
 	Attempt   Attempt            `msgpack:"attempt"`

@@ -57,11 +57,11 @@ type Contribution struct {
 // NoScore is the score that removes a player from the ranking.
 const NoScore = -1
 
-// roundTTL is how long a round is remembered after its last use. No collector asks again after so long. Old rounds are removed at most once
+// RoundTTL is how long a round is remembered after its last use. No collector asks again after so long. Old rounds are removed at most once
 // in sweepEvery.
 const (
-	roundTTL   = 10 * time.Minute
-	sweepEvery = roundTTL / 20
+	RoundTTL   = 10 * time.Minute
+	sweepEvery = RoundTTL / 20
 )
 
 // NewSet makes the empty set of a worker. gate is that of the worker's node.
@@ -167,7 +167,7 @@ func (s *Set) Sum(now time.Time, topic, name string) part.Tally {
 // IsOver reports whether no collector will ask for a round any more. It decides that for a player that has been idle for the given time.
 func (s *Set) IsOver(now time.Time, topic, name string, idle time.Duration) bool {
 	r := s.rounds[roundKey{topic, name}]
-	return r == nil || idle > roundTTL && now.Sub(r.addedAt) > roundTTL
+	return r == nil || idle > RoundTTL && now.Sub(r.addedAt) > RoundTTL
 }
 
 // Has reports whether anything was added to a round. Any goroutine may call it, even while the worker is blocked.
@@ -200,5 +200,5 @@ func (s *Set) expireIdleRounds(now time.Time) {
 	s.sweptAt = now
 	s.roundsMu.Lock()
 	defer s.roundsMu.Unlock()
-	maps.DeleteFunc(s.rounds, func(_ roundKey, r *round) bool { return now.Sub(r.usedAt) > roundTTL })
+	maps.DeleteFunc(s.rounds, func(_ roundKey, r *round) bool { return now.Sub(r.usedAt) > RoundTTL })
 }

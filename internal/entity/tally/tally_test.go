@@ -79,10 +79,10 @@ func TestOldRoundsAreForgotten(t *testing.T) {
 		}
 	}
 
-	if limit := int((roundTTL + sweepEvery) / time.Second); len(s.rounds) > limit+1 {
+	if limit := int((RoundTTL + sweepEvery) / time.Second); len(s.rounds) > limit+1 {
 		t.Fatalf("%d rounds are kept of one a second", len(s.rounds))
 	}
-	if sum := s.collect(now, "t", strconv.Itoa(10000-int(roundTTL/time.Second))); sum.Slots[0] != 1 {
+	if sum := s.collect(now, "t", strconv.Itoa(10000-int(RoundTTL/time.Second))); sum.Slots[0] != 1 {
 		t.Fatal("a round was forgotten before its time")
 	}
 }
@@ -94,7 +94,7 @@ func TestARoundInUseIsKept(t *testing.T) {
 		if !s.Add(now, here, "t", "long", 0, 1) {
 			t.Fatal("refused")
 		}
-		now = now.Add(roundTTL - time.Second)
+		now = now.Add(RoundTTL - time.Second)
 		s.Add(now, here, "t", now.String(), 0, 1)
 	}
 
