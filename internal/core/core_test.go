@@ -23,7 +23,8 @@ import (
 // fakeCluster records the refs of the calls that are sent to other nodes, and the replies to their calls.
 type fakeCluster struct {
 	Cluster
-	link, nextLink uint64 // nextLink replaces link right after the next call of Link
+	linkMu         sync.Mutex // the core's prober calls Link too
+	link, nextLink uint64     // nextLink replaces link right after the next call of Link
 	refs           []uint64
 	replies        chan protocol.Code
 }
@@ -33,6 +34,8 @@ func (*fakeCluster) Self() shard.NodeID { return shard.NodeID{Name: "gateway", B
 func (*fakeCluster) Submit(consensus.Event) {}
 
 func (f *fakeCluster) Link(shard.NodeID) (link uint64) {
+	f.linkMu.Lock()
+	defer f.linkMu.Unlock()
 	link, f.link = f.link, f.nextLink
 	return link
 }
