@@ -192,7 +192,7 @@ func (c *Core) runPeriodicChecks(now time.Time) {
 
 	c.early.deliverReadyOrExpire(c, now)
 	switch t := c.Router.Table(); {
-	case c.Partitions.StoreFailure() != nil:
+	case c.Partitions.StoreFailure() != nil || c.StoreWriter.IsWriteOverdue():
 		c.setDegraded(true)
 	case c.IsDegraded() && !t.IsCutOff:
 		c.setDegraded(t.IsDegraded() || !t.IsFullyReplicated())

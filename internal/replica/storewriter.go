@@ -29,11 +29,11 @@ type StoreWriter struct {
 	opt        StoreWriterOptions
 	metrics    *storeMetrics
 
-	writingSince atomic.Pointer[time.Time] // when the first attempt of the current write began; nil: there is none
-	isSlow       atomic.Bool               // the last write took longer than slowWrite
-	latency      atomic.Int64              // see Latency
-	measuredAt   time.Time                 // when the latency of files was last measured; only Run uses it
-	watching     sync.Mutex                // held by checkDatabaseForLostWrites, so that it counts each loss once
+	writing    atomic.Pointer[pendingWrite] // nil: no write is in progress
+	isSlow     atomic.Bool                  // the last write was slow for its size
+	latency    atomic.Int64                 // see Latency
+	measuredAt time.Time                    // when the latency of files was last measured; only Run uses it
+	watching   sync.Mutex                   // held by checkDatabaseForLostWrites, so that it counts each loss once
 
 	mu          sync.Mutex // guards what follows
 	writeError  error
@@ -62,16 +62,35 @@ const (
 	writeInterval    = 600 * time.Millisecond // so that a change is on disk within a second
 	maxGather        = 5 * time.Millisecond   // see Run
 	probeInterval    = 250 * time.Millisecond
-	slowWrite        = time.Second     // durable commands are refused while a write takes longer
+	slowWrite        = time.Second     // a write is slow after this time and its allowance
 	latencyInterval  = time.Second     // files get a test write when their latency is older
 	smallWriteBytes  = 64 << 10        // the time of a larger write depends on the load
-	writeTimeout     = 5 * time.Second // for one attempt, and a second more for each MiB
+	writeTimeout     = 5 * time.Second // an attempt has failed after this time and its allowance
 	scanTimeout      = 5 * time.Minute // for one partition
 	largeReadTimeout = time.Minute     // for one entity that has taken longer than readTimeout
 	readers          = 8
 	restoreRate      = 20_000 // entities that one node builds per second, so that players who are back already are served meanwhile
 	reportFor        = 10 * time.Minute
 )
+
+// pendingWrite is a write that the store has not completed yet.
+type pendingWrite struct {
+	began     time.Time     // of the first attempt
+	allowance time.Duration // see allowanceFor
+}
+
+// exceeds reports whether the write has taken longer than a limit and its allowance. It is false for nil.
+func (w *pendingWrite) exceeds(limit time.Duration) bool {
+	return w != nil && time.Since(w.began) > limit+w.allowance
+}
+
+// allowanceFor returns the extra time that a busy store may need for batches: a second for each MiB, and for each 1,000 entities.
+func allowanceFor(batches []*sealedBatch) (allowance time.Duration) {
+	for _, b := range batches {
+		allowance += time.Duration(b.byteSize())*time.Second>>20 + time.Duration(len(b.records))*time.Millisecond
+	}
+	return allowance
+}
 
 // NewStoreWriter returns the store writer of partitions that have a store.
 func NewStoreWriter(partitions *Partitions, opt StoreWriterOptions) *StoreWriter {
@@ -157,9 +176,9 @@ func (sw *StoreWriter) isTestWriteDue() bool {
 // testWrite syncs the files without changing an entity.
 func (sw *StoreWriter) testWrite(ctx context.Context) (works bool) {
 	began := time.Now()
-	sw.writingSince.Store(&began)
+	sw.writing.Store(&pendingWrite{began: began})
 	_, err := sw.opt.Store.Save(ctx, 0, nil)
-	sw.writingSince.Store(nil)
+	sw.writing.Store(nil)
 
 	sw.recordSyncLatency(began)
 	if err != nil || time.Since(began) > slowWrite {
@@ -189,7 +208,7 @@ func (sw *StoreWriter) IsBehind() bool {
 		return false
 	}
 	if sw.partitions.opt.Store == store.InFiles {
-		return sw.isSlow.Load() || sw.partitions.StoreFailure() != nil
+		return sw.isSlow.Load() || sw.IsWriteOverdue() || sw.partitions.StoreFailure() != nil
 	}
 
 	sw.mu.Lock()
@@ -210,7 +229,8 @@ func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBat
 		bytes += b.byteSize()
 	}
 
-	sw.writingSince.Store(&sealed[0].takenAt)
+	write := &pendingWrite{began: sealed[0].takenAt, allowance: allowanceFor(sealed)}
+	sw.writing.Store(write)
 	backoff := retry.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
 	for pause := backoff.Min; ; pause = backoff.Next(pause) {
 		err := sw.writeOnce(ctx, sealed)
@@ -228,21 +248,19 @@ func (sw *StoreWriter) writeWithRetries(ctx context.Context, sealed []*sealedBat
 	if sw.partitions.opt.Store == store.InFiles && bytes <= smallWriteBytes {
 		sw.recordSyncLatency(sealed[0].takenAt)
 	}
-	sw.isSlow.Store(time.Since(sealed[0].takenAt) > slowWrite)
-	sw.writingSince.Store(nil)
+	sw.isSlow.Store(write.exceeds(slowWrite))
+	sw.writing.Store(nil)
 	sw.setErrorAndUpdateHealth(&sw.writeError, nil)
 }
 
 // writeOnce gives batches to the store once. Unless it returns an error, it passes the answers on to the partitions.
 func (sw *StoreWriter) writeOnce(ctx context.Context, sealed []*sealedBatch) error {
 	batches := make([]store.Batch, len(sealed))
-	wait := writeTimeout
 	for i, b := range sealed {
 		batches[i] = b.toStoreBatch()
-		wait += time.Duration(b.byteSize()) * time.Second >> 20
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, wait)
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout+allowanceFor(sealed))
 	defer cancel()
 
 	began := time.Now()
@@ -350,8 +368,8 @@ func (sw *StoreWriter) updateStoreHealth() {
 	if disk, ok := sw.opt.Store.(interface{ Failure() error }); ok && err == nil {
 		err = disk.Failure()
 	}
-	if err == nil && sw.currentWriteDuration() > slowWrite {
-		err = fmt.Errorf("a write takes longer than %v", slowWrite)
+	if write, limit := sw.writing.Load(), sw.stallLimit(); err == nil && write.exceeds(limit) {
+		err = fmt.Errorf("a write takes longer than %v", (limit + write.allowance).Truncate(time.Second))
 	}
 
 	switch before := sw.partitions.StoreFailure(); {
@@ -365,9 +383,23 @@ func (sw *StoreWriter) updateStoreHealth() {
 	sw.partitions.SetStoreFailure(err)
 }
 
+// stallLimit returns the time after which a small write counts as a failure. Files report their errors, and a sync on a busy disk can take
+// seconds. A database that is unreachable only stays silent.
+func (sw *StoreWriter) stallLimit() time.Duration {
+	if sw.partitions.opt.Store == store.InFiles {
+		return writeTimeout
+	}
+	return slowWrite
+}
+
+// IsWriteOverdue reports whether the write in progress is slow for its size. It is false for a nil StoreWriter.
+func (sw *StoreWriter) IsWriteOverdue() bool {
+	return sw != nil && sw.writing.Load().exceeds(slowWrite)
+}
+
 func (sw *StoreWriter) currentWriteDuration() time.Duration {
-	if since := sw.writingSince.Load(); since != nil {
-		return time.Since(*since)
+	if write := sw.writing.Load(); write != nil {
+		return time.Since(write.began)
 	}
 	return 0
 }
@@ -423,6 +455,8 @@ func (sw *StoreWriter) Problems() (why []string) {
 	if err := sw.partitions.StoreFailure(); err != nil {
 		unsaved := sw.partitions.storeQueues.records.Load()
 		why = append(why, fmt.Sprintf("the store does not work, %d changed entities wait in memory: %v", unsaved, err))
+	} else if sw.IsWriteOverdue() {
+		why = append(why, fmt.Sprintf("the store is slow: a write takes longer than %v, and durable commands wait for it", slowWrite))
 	}
 
 	fenced := 0

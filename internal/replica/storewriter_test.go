@@ -47,11 +47,13 @@ func runKeeperWith(t *testing.T, db store.Store, table *shard.Table, opt Partiti
 }
 
 // deposit gives simKeys[0] a state, as a durable change.
-func (sw *StoreWriter) deposit() {
+func (sw *StoreWriter) deposit() { sw.commitDurably([]byte{5}) }
+
+func (sw *StoreWriter) commitDurably(coins []byte) {
 	p := sw.partitions.lockPartition(simPart)
 	defer p.mu.Unlock()
 	r := p.addRecord(simKeys[0])
-	r.sections = state.Pack(state.Sections{"coins": {5}})
+	r.sections = state.Pack(state.Sections{"coins": coins})
 	p.commitChange(r, r.wholeState(), whole, true)
 }
 
@@ -182,4 +184,43 @@ func TestACopyReportsItsDiskOnlyWhenThatMatters(t *testing.T) {
 			t.Error("a durable call without a change still waits for the change before it")
 		}
 	})
+}
+
+func TestStoreWriter_FailsOnlyWithoutProgress(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind                    store.Kind
+		bytes                   int
+		delay                   time.Duration
+		wantOverdue, wantFailed bool
+	}{
+		"busy files":       {kind: store.InFiles, bytes: 6 << 20, delay: 6 * time.Second},
+		"slow files":       {kind: store.InFiles, bytes: 1, delay: 3 * time.Second, wantOverdue: true},
+		"hanging files":    {kind: store.InFiles, bytes: 1, delay: time.Hour, wantOverdue: true, wantFailed: true},
+		"busy database":    {kind: store.InDatabase, bytes: 6 << 20, delay: 6 * time.Second},
+		"hanging database": {kind: store.InDatabase, bytes: 1, delay: time.Hour, wantOverdue: true, wantFailed: true},
+	} {
+		tier.InFakeTime(t, func(t *testing.T) {
+			db := storetest.NewFiles()
+			if c.kind == store.InDatabase {
+				db = claimedDatabase(t)
+			}
+			sw := runKeeperWith(t, db, shard.TableOf(1, firstOwner), PartitionsOptions{Self: firstOwner, Store: c.kind})
+			time.Sleep(time.Second)
+			db.SetSlow(c.delay)
+			sw.commitDurably(make([]byte, c.bytes))
+
+			var wasOverdue, hasFailed bool
+			for range 70 {
+				time.Sleep(100 * time.Millisecond)
+				wasOverdue = wasOverdue || sw.IsWriteOverdue()
+				hasFailed = hasFailed || sw.partitions.StoreFailure() != nil
+			}
+			if wasOverdue != c.wantOverdue || hasFailed != c.wantFailed {
+				t.Errorf("%s: overdue = %v, failed = %v, want %v and %v", name, wasOverdue, hasFailed, c.wantOverdue, c.wantFailed)
+			}
+			if isStored := hasDeposit(t, db); isStored == c.wantFailed {
+				t.Errorf("%s: stored = %v, want %v", name, isStored, !isStored)
+			}
+		})
+	}
 }
