@@ -118,9 +118,9 @@ type Core struct {
 	partitionsGained, partitionsLost prometheus.Counter
 	evictedEarly                     prometheus.Counter
 
-	installing    sync.Mutex // held by Install and by runPeriodicChecks
-	entities      int        // the last value of consensus.Load; guarded by installing
-	isStoreBehind bool       // the last value of consensus.StoreHealth; guarded by installing
+	installing     sync.Mutex      // held by Install and by runPeriodicChecks
+	entities       int             // the last value of consensus.Load; guarded by installing
+	storeCondition store.Condition // the last value of consensus.StoreHealth; guarded by installing
 
 	mu       sync.Mutex        // guards building
 	building map[uint16]uint64 // partitions of this node whose entities are not all built yet, with the term in which it got them

@@ -185,9 +185,9 @@ func (c *Core) runPeriodicChecks(now time.Time) {
 		c.opt.Cluster.Submit(consensus.Load{Entities: entities})
 	}
 
-	if isBehind := c.StoreWriter.IsBehind(); isBehind != c.isStoreBehind {
-		c.isStoreBehind = isBehind
-		c.opt.Cluster.Submit(consensus.StoreHealth{IsBehind: isBehind})
+	if condition := c.StoreWriter.Condition(); condition != c.storeCondition {
+		c.storeCondition = condition
+		c.opt.Cluster.Submit(consensus.StoreHealth{Condition: condition})
 	}
 
 	c.early.deliverReadyOrExpire(c, now)

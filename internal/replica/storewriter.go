@@ -201,19 +201,23 @@ func (sw *StoreWriter) Latency() time.Duration {
 	return time.Duration(sw.latency.Load())
 }
 
-// IsBehind reports whether the store fails, or files take more than a second for a write. Slow commits of a database do not count: only
-// the nodes that write notice them, and their successors would be as slow. A nil StoreWriter is never behind.
-func (sw *StoreWriter) IsBehind() bool {
-	if sw == nil {
-		return false
+// Condition returns the state of this node's store for rule 10. Slow commits of a database do not count: only the nodes that write notice
+// them, and their successors would be as slow. A nil StoreWriter is healthy.
+func (sw *StoreWriter) Condition() store.Condition {
+	switch {
+	case sw == nil:
+	case sw.partitions.opt.Store == store.InDatabase:
+		sw.mu.Lock()
+		defer sw.mu.Unlock()
+		if cmp.Or(sw.writeError, sw.readError, sw.rightsError) != nil {
+			return store.Failing
+		}
+	case sw.partitions.StoreFailure() != nil:
+		return store.Failing
+	case sw.isSlow.Load() || sw.IsWriteOverdue():
+		return store.Slow
 	}
-	if sw.partitions.opt.Store == store.InFiles {
-		return sw.isSlow.Load() || sw.IsWriteOverdue() || sw.partitions.StoreFailure() != nil
-	}
-
-	sw.mu.Lock()
-	defer sw.mu.Unlock()
-	return cmp.Or(sw.writeError, sw.readError, sw.rightsError) != nil
+	return store.Healthy
 }
 
 func runEvery(ctx context.Context, d time.Duration, f func(context.Context)) {

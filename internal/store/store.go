@@ -30,6 +30,16 @@ const (
 	InDatabase Kind = "a database"
 )
 
+// Condition says how well a node's store works.
+type Condition uint8
+
+// The conditions, from the best to the worst.
+const (
+	Healthy Condition = iota
+	Slow              // writes succeed, but durable calls wait more than a second for them
+	Failing           // writes fail or hang, and durable calls are rejected
+)
+
 // Version identifies one state of an entity, or its deletion. Between running nodes, versions are only equal or different: a higher one may
 // be a change that was never acknowledged. Only a start from files asks which is higher. The zero version equals no other.
 type Version struct {

@@ -356,7 +356,7 @@ func TestASlowStoreCostsItsPartitions(t *testing.T) {
 	nodes := w.form("", "", "")
 	slow := nodes[1]
 	isHolder := func() bool { return holdsAnyPartition(nodes[0].table, slow.member) }
-	w.step(slow, StoreHealth{IsBehind: true})
+	w.step(slow, StoreHealth{Condition: store.Slow})
 	w.never(4*time.Second, "a short delay costs partitions", func() bool { return !isHolder() })
 	w.within(10*time.Second, "the others to take over", func() bool { return !isHolder() })
 	if len(nodes[0].table.Voters()) != 3 {
@@ -369,11 +369,42 @@ func TestASlowStoreCostsItsPartitions(t *testing.T) {
 }
 
 func TestStoresThatAreAllSlowCostNothing(t *testing.T) {
-	w := newWorld(t, withFiles)
-	nodes := w.form("", "", "")
-	for _, n := range nodes {
-		w.step(n, StoreHealth{IsBehind: true})
+	for _, condition := range []store.Condition{store.Slow, store.Failing} {
+		w := newWorld(t, withFiles)
+		nodes := w.form("", "", "")
+		for _, n := range nodes {
+			w.step(n, StoreHealth{Condition: condition})
+		}
+		term := nodes[0].table.Term
+		w.never(time.Minute, "the table changes", func() bool { return nodes[0].table.Term != term })
 	}
-	term := nodes[0].table.Term
-	w.never(time.Minute, "the table changes", func() bool { return nodes[0].table.Term != term })
+}
+
+// A failed store blocks all durable calls, so slow nodes must take over from it, including one that is ailing already.
+func TestHealth_FailedStoreLeavesBesideSlowOnes(t *testing.T) {
+	for _, c := range []struct {
+		size, slow int
+		headStart  time.Duration // of the slow stores
+	}{
+		{size: 2, slow: 1},
+		{size: 2, slow: 1, headStart: 15 * time.Second},
+		{size: 3, slow: 1},
+		{size: 3, slow: 1, headStart: 15 * time.Second},
+		{size: 3, slow: 2},
+	} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			w := newWorld(t, withFiles)
+			nodes := w.form(make([]string, c.size)...)
+			for _, n := range nodes[1 : 1+c.slow] {
+				w.step(n, StoreHealth{Condition: store.Slow})
+			}
+			w.run(c.headStart, func() bool { return false })
+
+			w.step(nodes[0], StoreHealth{Condition: store.Failing})
+			isHolder := func() bool { return holdsAnyPartition(nodes[1].table, nodes[0].member) }
+			w.within(10*time.Second, "the slow nodes to take over", func() bool { return !isHolder() && w.isSettled() })
+			term := nodes[1].table.Term
+			w.never(20*time.Second, "the table changes again", func() bool { return nodes[1].table.Term != term })
+		})
+	}
 }

@@ -34,6 +34,7 @@ type Report struct {
 	FilledTerm uint64   `msgpack:"filled_by"`
 
 	StoreBehind int                  `msgpack:"store_behind"` // see health.Report
+	StoreFailed int                  `msgpack:"store_failed"` // see health.Report
 	SlowPeers   []health.Observation `msgpack:"slow_peers"`
 }
 
@@ -119,8 +120,8 @@ type (
 	// Load is the average number of entities in this node's partitions. It decides how many owners one table changes.
 	Load struct{ Entities int }
 
-	// StoreHealth says whether this node's store fails, or is a second behind. It holds until the next one.
-	StoreHealth struct{ IsBehind bool }
+	// StoreHealth reports the condition of this node's store. It holds until the next one.
+	StoreHealth struct{ Condition store.Condition }
 	// PeerHealth has the observations of this node's health.Prober. It holds until the next one.
 	PeerHealth struct{ SlowPeers []health.Observation }
 

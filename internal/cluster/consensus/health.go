@@ -15,42 +15,48 @@ import (
 const transferInterval = 5 * time.Second
 
 type healthState struct {
-	isStoreBehind bool
-	samples       []time.Duration // of the last health.Window: the ticks in which the store was behind
-	slowPeers     []health.Observation
+	condition store.Condition
+	behind    tickWindow // the store was slow or failing
+	failed    tickWindow // the store was failing
+	slowPeers []health.Observation
 
 	detector       health.Detector // used while this node is the leader
 	nextTransferAt time.Duration
 }
 
-func (ev StoreHealth) apply(m *Machine) { m.health.isStoreBehind = ev.IsBehind }
+func (ev StoreHealth) apply(m *Machine) { m.health.condition = ev.Condition }
 func (ev PeerHealth) apply(m *Machine)  { m.health.slowPeers = ev.SlowPeers }
 
 func (m *Machine) sampleStoreHealth() {
 	h := &m.health
-	for len(h.samples) > 0 && m.now-h.samples[0] > health.Window {
-		h.samples = h.samples[1:]
+	h.behind.sample(m.now, h.condition != store.Healthy || m.isLogSaveStuck())
+	h.failed.sample(m.now, h.condition == store.Failing)
+}
+
+// tickWindow holds the ticks of the last health.Window in which a condition was true.
+type tickWindow struct{ ticks []time.Duration }
+
+func (w *tickWindow) sample(now time.Duration, isTrue bool) {
+	for len(w.ticks) > 0 && now-w.ticks[0] > health.Window {
+		w.ticks = w.ticks[1:]
 	}
 
-	tick := m.now.Truncate(raftTickInterval)
-	isSampled := len(h.samples) > 0 && h.samples[len(h.samples)-1] == tick
-	if !isSampled && (h.isStoreBehind || m.isLogSaveStuck()) {
-		h.samples = append(h.samples, tick)
+	tick := now.Truncate(raftTickInterval)
+	if isSampled := len(w.ticks) > 0 && w.ticks[len(w.ticks)-1] == tick; isTrue && !isSampled {
+		w.ticks = append(w.ticks, tick)
 	}
 }
 
-// storeBehind returns Report.StoreBehind.
-func (h *healthState) storeBehind() int {
-	return len(h.samples) * 100 / int(health.Window/raftTickInterval)
-}
+func (w *tickWindow) percent() int { return len(w.ticks) * 100 / int(health.Window/raftTickInterval) }
 
 func (r *Report) health() health.Report {
-	return health.Report{StoreBehind: r.StoreBehind, SlowPeers: r.SlowPeers}
+	return health.Report{StoreBehind: r.StoreBehind, StoreFailed: r.StoreFailed, SlowPeers: r.SlowPeers}
 }
 
 // healthView includes the reports of members that lag behind the table: a slow disk is slow with tables too.
 func (m *Machine) healthView(t *shard.Table) health.View {
-	reports := map[shard.MemberID]health.Report{m.member: {StoreBehind: m.health.storeBehind(), SlowPeers: m.health.slowPeers}}
+	own := health.Report{StoreBehind: m.health.behind.percent(), StoreFailed: m.health.failed.percent(), SlowPeers: m.health.slowPeers}
+	reports := map[shard.MemberID]health.Report{m.member: own}
 	for _, p := range m.linkedPeers() {
 		if member := t.MemberOf(p.id); member != nil && p.report.Cluster == t.Cluster {
 			reports[member.ID] = p.report.health()
@@ -62,7 +68,7 @@ func (m *Machine) healthView(t *shard.Table) health.View {
 // describeSlowMembers returns Status.Slow.
 func (m *Machine) describeSlowMembers() map[string]string {
 	hasSymptoms := func(p *peer) bool { return p.report.StoreBehind > 0 || len(p.report.SlowPeers) > 0 }
-	if len(m.health.samples) == 0 && len(m.health.slowPeers) == 0 && !slices.ContainsFunc(m.linkedPeers(), hasSymptoms) {
+	if len(m.health.behind.ticks) == 0 && len(m.health.slowPeers) == 0 && !slices.ContainsFunc(m.linkedPeers(), hasSymptoms) {
 		return nil // the usual case, and Status is called often
 	}
 

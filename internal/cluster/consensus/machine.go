@@ -464,7 +464,7 @@ func (m *Machine) Report() *Report {
 		Applied: m.applied, Stage: t.Stage,
 		Members: len(t.Members), Imported: t.Imported, HasMajority: m.isLinkedToQuorum(), Zone: m.cfg.Zone, Draining: m.isDraining,
 		Started: m.cfg.Started, Lapsed: m.lapsed, Refusing: m.refusing, Absence: m.absence,
-		StoreBehind: m.health.storeBehind(), SlowPeers: m.health.slowPeers}
+		StoreBehind: m.health.behind.percent(), StoreFailed: m.health.failed.percent(), SlowPeers: m.health.slowPeers}
 	if m.claim.isKnown {
 		r.ClaimCounter = m.claim.last.Counter
 	}

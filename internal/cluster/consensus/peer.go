@@ -128,7 +128,7 @@ func (m *Machine) resetTimersAfterPause() {
 		p.expectedTable = 0
 	}
 
-	m.health.samples = nil
+	m.health.behind.ticks = nil
 	m.lease.resumedAt = m.now
 	m.lease.noQuorumSince = 0
 	m.join.wrongClusterSince = 0

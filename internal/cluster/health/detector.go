@@ -29,11 +29,15 @@ func Probation(m *shard.Member) time.Duration {
 // Report is what one member has measured in the last Window.
 type Report struct {
 	StoreBehind int // percent of the time in which its own store failed, or was a second behind
+	StoreFailed int // percent of the time in which it failed
 	SlowPeers   []Observation
 }
 
 // HasHealthyStore reports whether the member's store has worked for nearly all of the Window.
 func (r Report) HasHealthyStore() bool { return r.StoreBehind <= healthyPercent }
+
+// hasWorkingStore is like HasHealthyStore, but accepts a slow store.
+func (r Report) hasWorkingStore() bool { return r.StoreFailed <= healthyPercent }
 
 // View is a cluster as one node sees it.
 type View struct {
@@ -49,7 +53,10 @@ func (v View) evidence(m *shard.Member, requiredWitnesses int) string {
 	if !isReached {
 		return ""
 	}
-	if report.StoreBehind > slowPercent && v.areOtherStoresHealthy(m) {
+	if v.failsAlone(m) {
+		return fmt.Sprintf("its store failed for %d%% of the last %v", min(report.StoreFailed, 100), Window)
+	}
+	if report.StoreBehind > slowPercent && v.holdsForMostOthers(m, Report.HasHealthyStore) {
 		return fmt.Sprintf("its store failed or was a second behind for %d%% of the last %v", min(report.StoreBehind, 100), Window)
 	}
 	if accounts := v.witnesses(m, slowPercent); len(accounts) >= requiredWitnesses {
@@ -83,13 +90,17 @@ func (v View) witnesses(m *shard.Member, percent int) (accounts []string) {
 	return accounts
 }
 
-// areOtherStoresHealthy tells one bad store from a database that is down for all.
-func (v View) areOtherStoresHealthy(suspect *shard.Member) bool {
+// failsAlone tells one failed store from a database that is down for all.
+func (v View) failsAlone(m *shard.Member) bool {
+	return v.Reports[m.ID].StoreFailed > slowPercent && v.holdsForMostOthers(m, Report.hasWorkingStore)
+}
+
+func (v View) holdsForMostOthers(suspect *shard.Member, isHealthy func(Report) bool) bool {
 	others, healthy := 0, 0
 	for _, m := range v.Members {
 		if report, isReached := v.Reports[m.ID]; isReached && m.ID != suspect.ID {
 			others++
-			if report.HasHealthyStore() {
+			if isHealthy(report) {
 				healthy++
 			}
 		}
@@ -102,11 +113,38 @@ func (v View) isHealthy(m *shard.Member) bool {
 	return isReached && report.HasHealthyStore() && v.witnesses(m, healthyPercent) == nil
 }
 
-// hasSuccessor reports whether another member can take over a member's partitions.
-func (v View) hasSuccessor(m *shard.Member) bool {
+func (v View) hasWorkingStore(m *shard.Member) bool {
+	report, isReached := v.Reports[m.ID]
+	return isReached && report.hasWorkingStore()
+}
+
+// canReplace reports whether a member is clearly better than a suspect. A failed store blocks all durable calls, so even a slow member is
+// better than that.
+func (v View) canReplace(m, suspect *shard.Member) bool {
+	isBetter := v.isHealthy(m) || v.failsAlone(suspect) && v.hasWorkingStore(m)
+	return isBetter && m.ID != suspect.ID
+}
+
+// mayMark reports whether another member can take over a suspect's partitions, and no ailing member is as bad as the suspect.
+func (v View) mayMark(suspect *shard.Member) (hasSuccessor bool) {
+	for i := range v.Members {
+		switch m := &v.Members[i]; {
+		case m.Presence != shard.Up:
+		case v.canReplace(m, suspect):
+			hasSuccessor = hasSuccessor || !m.Draining
+		case m.IsAiling:
+			return false
+		}
+	}
+	return hasSuccessor
+}
+
+// isNeeded reports whether an ailing member must return early, because another one is worse. Otherwise load that follows the partitions
+// could mark all members in turn.
+func (v View) isNeeded(m *shard.Member) bool {
 	return slices.ContainsFunc(v.Members, func(other shard.Member) bool {
-		isStaying := other.Presence == shard.Up && !other.Draining
-		return other.ID != m.ID && isStaying && v.isHealthy(&other)
+		isStillSlow := other.IsAiling && other.Presence == shard.Up && !v.isHealthy(&other)
+		return isStillSlow && v.canReplace(m, &other)
 	})
 }
 
@@ -119,16 +157,14 @@ type Detector struct {
 // Step updates IsAiling and AilingCount of v.Members in place, and describes the changes for operators. The caller may discard the result;
 // the next Step then decides again.
 func (d *Detector) Step(now time.Duration, v View) (changes []string) {
-	isStillSlow := func(m shard.Member) bool { return m.IsAiling && m.Presence == shard.Up && !v.isHealthy(&m) }
-	if !slices.ContainsFunc(v.Members, isStillSlow) {
-		changes = v.markFirstSlowMember()
-	}
-
-	// A probation ends early when another member is slow. Otherwise load that follows the partitions could mark all members in turn.
-	isNeeded := slices.ContainsFunc(v.Members, isStillSlow)
+	changes = v.markFirstSlowMember()
 	healthySince := map[shard.MemberID]time.Duration{}
 	for i := range v.Members {
 		m := &v.Members[i]
+		if m.IsAiling && v.isNeeded(m) {
+			m.IsAiling = false
+			changes = append(changes, fmt.Sprintf("node %s gets its partitions back, because another node is in a worse state", m.Node.Name))
+		}
 		if hasBeenAiling := m.IsAiling || m.AilingCount > 0; !hasBeenAiling || !v.isHealthy(m) {
 			continue
 		}
@@ -139,7 +175,7 @@ func (d *Detector) Step(now time.Duration, v View) (changes []string) {
 		}
 		healthySince[m.ID] = since
 
-		if m.IsAiling && (isNeeded || now-since >= Probation(m)) {
+		if m.IsAiling && now-since >= Probation(m) {
 			m.IsAiling = false
 			changes = append(changes, fmt.Sprintf("node %s is healthy again, and gets its partitions back", m.Node.Name))
 		}
@@ -155,7 +191,7 @@ func (d *Detector) Step(now time.Duration, v View) (changes []string) {
 func (v View) markFirstSlowMember() (changes []string) {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if why := v.evidence(m, minWitnesses); why != "" && !m.IsAiling && v.hasSuccessor(m) {
+		if why := v.evidence(m, minWitnesses); why != "" && !m.IsAiling && v.mayMark(m) {
 			m.IsAiling = true
 			m.AilingCount = min(m.AilingCount, maxAilingCount-1) + 1
 			return []string{fmt.Sprintf("node %s gives its partitions to the others, because %s", m.Node.Name, why)}
