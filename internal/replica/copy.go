@@ -192,7 +192,8 @@ func (p *partition) handleUpdate(u *update) {
 	}
 
 	if u.stream != c.stream || u.number != c.applied+1 || !p.applyUpdate(u) {
-		if c.gapReportedIn != u.stream && p.earlyCheck == nil {
+		isNewGap := c.gapReportedIn != u.stream && p.earlyCheck == nil
+		if isNewGap || u.action == progressOnly { // a probe always gets a reply, because the first request may have been lost
 			c.gapReportedIn = u.stream
 			_ = p.sendSyncMessage(p.ownerNode, &syncMessage{Round: u.stream, Restart: &restartRequest{}})
 		}

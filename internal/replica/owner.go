@@ -56,7 +56,7 @@ type follower struct {
 	node      envelope.NodeID
 	status    followerStatus
 	promoteAt uint64
-	retries   uint8        // streams that ended by timeout since it last had everything
+	retries   uint8        // timeouts since it last had everything
 	confirmed confirmation // the highest values that it has confirmed, in any stream
 
 	stream
@@ -91,8 +91,8 @@ const (
 )
 
 const (
-	answerTimeout = time.Second // a follower that is silent for so long gets a new stream
-	maxRetries    = 3           // how often that time doubles. Otherwise every answer of an overloaded node would come too late for its stream
+	answerTimeout = time.Second // a follower that is silent for so long is probed
+	maxRetries    = 3           // how often that time doubles. An overloaded node should get few probes
 )
 
 // applyTableAsOwner applies a table that names this node as the owner. old is the partition's assignment in the table before.
@@ -285,7 +285,7 @@ func (f *follower) owesAnswer() bool {
 	return f.phase == streamChecking || f.acked < f.sent || f.page == pageSent
 }
 
-// retryOrUpdateFollowers starts a new stream with the followers that have not answered in time, and tells the others what is new.
+// retryOrUpdateFollowers restarts broken streams, probes the followers that are silent, and tells the others what is new.
 func (p *partition) retryOrUpdateFollowers(now time.Time) {
 	if p.stored.Term == p.owner.term { // all copies have the new versions
 		p.owner.renewed = nil
@@ -298,13 +298,24 @@ func (p *partition) retryOrUpdateFollowers(now time.Time) {
 			p.restartReplicationStream(f)
 		case f.owesAnswer():
 			if silent >= answerTimeout<<f.retries {
-				f.retries = min(f.retries+1, maxRetries)
-				p.restartReplicationStream(f)
+				p.handleSilence(f, now)
 			}
 		case f.phase == streamLive && p.needsProgressUpdate(f, silent):
 			p.sendUpdate(f, &update{action: progressOnly})
 		}
 	}
+}
+
+// handleSilence probes a follower with an empty update. A busy follower confirms it after the others, and one that has missed a message
+// asks for a new stream. A restart would discard the confirmations in flight, and add load to a node that is overloaded already.
+func (p *partition) handleSilence(f *follower, now time.Time) {
+	f.retries = min(f.retries+1, maxRetries)
+	if isListingLost := f.page == pageSent && f.acked > f.sentBeforePage; isListingLost {
+		p.restartReplicationStream(f)
+		return
+	}
+	f.waitingSince = now
+	p.sendUpdate(f, &update{action: progressOnly})
 }
 
 // needsProgressUpdate reports whether a follower should get an update although nothing has changed.
@@ -387,8 +398,11 @@ func (p *partition) finishCatchUpIfDone(f *follower) bool {
 
 // handleConfirmation handles a follower's confirmation.
 func (p *partition) handleConfirmation(f *follower, c *confirmation) {
-	// If the answer to the check was lost, confirmations must not keep the stream alive. A busy partition would never answer again.
-	if f.phase == streamChecking || c.number > f.sent || c.memory > f.lastProgress.position {
+	if f.phase == streamChecking { // the reply to the check was sent before this confirmation, so it is lost
+		f.phase = streamBroken
+		return
+	}
+	if c.number > f.sent || c.memory > f.lastProgress.position {
 		return
 	}
 	if c.number > f.acked {

@@ -3,6 +3,7 @@ package replica
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"gamed/internal/budget"
 	"gamed/internal/envelope"
@@ -244,6 +245,61 @@ func TestALostListingEndsTheRoundOfABusyPartition(t *testing.T) {
 
 	if f.page == pageSent {
 		t.Error("the owner still waits for the answer to its listing")
+	}
+}
+
+// stall lets time pass for an owner, while no message arrives anywhere.
+func (w *partWorld) stall(owner *partNode, d time.Duration) {
+	for end := w.now.Add(d); w.now.Before(end); {
+		w.now = w.now.Add(100 * time.Millisecond)
+		owner.ps.Tick(w.now)
+	}
+}
+
+func TestStream_SurvivesBusyFollower(t *testing.T) {
+	for _, isChecking := range []bool{false, true} {
+		w, owner, copy := copied()
+		w.send(owner, 1)
+		if isChecking {
+			owner.ps.LinkOpened(copy.id.Name)
+		}
+
+		p := &owner.ps.partitions[simPart]
+		before := p.streamCount
+		for range 2 {
+			w.stall(owner, 10*time.Second)
+			w.pass(owner, copy)
+			w.stall(owner, 10*time.Second)
+			w.pass(copy, owner)
+		}
+		if restarts := p.streamCount - before; restarts > 0 || len(w.open) > 0 {
+			t.Errorf("checking %v: %d restarts and %d open commands, want none", isChecking, restarts, len(w.open))
+		}
+	}
+}
+
+// Each bit of the pattern loses what one side has sent in one exchange: updates, probes, checks, or the replies to them.
+func TestStream_RecoversFromAnyLoss(t *testing.T) {
+	w, owner, copy := copied()
+	for pattern := range uint64(1 << 8) {
+		w.send(owner, 1+pattern)
+		for bit := range 16 {
+			if pattern&(1<<bit) != 0 {
+				clear(w.links)
+			}
+			if bit%2 == 0 {
+				w.pass(owner, copy)
+				continue
+			}
+			w.pass(copy, owner)
+			w.now = w.now.Add(answerTimeout << maxRetries)
+			owner.ps.Tick(w.now)
+		}
+
+		w.feed(owner, copy)
+		if !slices.Contains(copy.held(simKeys[0]), 1+pattern) || len(w.open) > 0 {
+			t.Fatalf("losses %08b: the command is not replicated and acknowledged", pattern)
+		}
 	}
 }
 
