@@ -266,7 +266,7 @@ func (p *partition) applyUpdate(u *update) bool {
 func (p *partition) applyEdit(r *Record, u *update) bool {
 	err := r.sections.Apply(u.body)
 	if errors.Is(err, state.ErrPatches) {
-		if u.body, err = r.sections.Sections().Resolve(u.body); err == nil {
+		if u.body, err = r.sections.Resolve(u.body); err == nil {
 			err = r.sections.Apply(u.body)
 		}
 	}

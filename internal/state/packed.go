@@ -80,11 +80,14 @@ func (p *Packed) findSection(name string) (start, end int, value []byte) {
 
 // Apply applies an encoded change. If it returns an error, the state has not changed.
 func (p *Packed) Apply(change []byte) error {
-	isPlain := true
-	if err := forEachEdit(change, func(_, _ []byte, action Action) { isPlain = isPlain && action <= Deletes }); err != nil {
+	highest := Puts
+	if err := forEachEdit(change, func(_, _ []byte, action Action) { highest = max(highest, action) }); err != nil {
 		return err
 	}
-	if p.large == nil && (!isPlain || len(p.pairs)+len(change) > maxPacked) {
+	if highest == patches {
+		return ErrPatches
+	}
+	if p.large == nil && (highest == Extends || len(change) > maxPacked) {
 		*p = Packed{large: p.Sections()}
 	}
 	if p.large != nil {
@@ -104,6 +107,10 @@ func (p *Packed) Apply(change []byte) error {
 			p.pairs = append(slices.Grow([]byte(nil), max(size, len(change))), p.pairs...)
 		}
 		p.pairs = slices.Replace(p.pairs, from, to, encoded...)
+	}
+
+	if len(p.pairs) > maxPacked {
+		*p = Packed{large: p.Sections()}
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (c *Change) Replace(name string, old, value []byte) {
 // HasPatches reports whether AppendPatched differs from Append.
 func (c *Change) HasPatches() bool { return c.patchedUpTo > 0 }
 
-// AppendPatched encodes the change with patches. Its receiver needs [Sections.Resolve].
+// AppendPatched encodes the change with patches. Its receiver needs [Packed.Resolve].
 func (c *Change) AppendPatched(dst []byte) []byte {
 	return append(append(protocol.AppendUint(dst, uint64(c.count)), c.patched...), c.pairs[c.patchedUpTo:]...)
 }
@@ -106,14 +106,14 @@ func commonPrefix(a, b []byte) (n int) {
 	return n
 }
 
-// ErrPatches says that a change cannot be applied before [Sections.Resolve] has replaced its patches.
+// ErrPatches says that a change cannot be applied before [Packed.Resolve] has replaced its patches.
 var ErrPatches = errors.New("state: the change has patches")
 
 // maxResolved limits the bytes that the patches of one change make. A few bytes of a hostile patch could ask for terabytes.
 const maxResolved = 1 << 30
 
 // Resolve returns an encoded change with whole values instead of its patches. It fails if a patch was made for another old value.
-func (s Sections) Resolve(change []byte) ([]byte, error) {
+func (p *Packed) Resolve(change []byte) ([]byte, error) {
 	var whole Change
 	// one message may change a section several times
 	changed := Sections{}
@@ -121,7 +121,7 @@ func (s Sections) Resolve(change []byte) ([]byte, error) {
 	err := forEachEdit(change, func(name, value []byte, action Action) {
 		old, isChanged := changed[string(name)]
 		if !isChanged {
-			old = s[string(name)]
+			old = p.Get(string(name))
 		}
 		if action == patches && isGood {
 			value, isGood = applyPatch(old, value, maxResolved-whole.Len())

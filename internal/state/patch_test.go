@@ -13,7 +13,9 @@ import (
 )
 
 // follow applies a change as a follower does.
-func follow(s Sections, c *Change) error {
+func follow(s Sections, c *Change) error { return followPacked(&Packed{large: s}, c) }
+
+func followPacked(s *Packed, c *Change) error {
 	b := c.AppendPatched(nil)
 	err := s.Apply(b)
 	if errors.Is(err, ErrPatches) {
@@ -71,6 +73,21 @@ func TestAPatchForAnotherValueIsRefused(t *testing.T) {
 	for _, other := range [][]byte{nil, things(2)} {
 		if s := (Sections{"g": other}); follow(s, &c) == nil || !bytes.Equal(s["g"], other) {
 			t.Errorf("applied to %d other bytes", len(other))
+		}
+	}
+}
+
+func TestPacked_StaysPackedAfterPatch(t *testing.T) {
+	for _, size := range []int{minPatched, maxPacked - 100} {
+		old, value := things(0)[:size], things(1)[:size]
+		p := Pack(Sections{"g": old})
+		var c Change
+		c.Replace("g", old, value)
+		if err := followPacked(&p, &c); err != nil || !c.HasPatches() || !bytes.Equal(p.Get("g"), value) {
+			t.Fatalf("%d bytes: the patch was not applied: %v", size, err)
+		}
+		if p.large != nil {
+			t.Errorf("a state of %d bytes has become a map", size)
 		}
 	}
 }
