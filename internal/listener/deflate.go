@@ -8,7 +8,6 @@ import (
 	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/gobwas/httphead"
 	"github.com/gobwas/ws/wsflate"
@@ -108,39 +107,18 @@ func negotiateDeflate(offer httphead.Option) (answer httphead.Option, window int
 // unlimitedWindow is the window of a client that sets no limit.
 const unlimitedWindow = math.MaxInt32
 
-// deflateCache remembers the last compressed message: a push to a room goes to many clients, one after the other.
-type deflateCache struct {
-	last atomic.Pointer[deflatedMessage]
-}
-
-type deflatedMessage struct {
-	plain, compressed []byte
-	window            int
-}
-
-// compress deflates message. The result is shared with later callers. It is empty if the message does not become shorter.
+// deflate appends the compressed message to dst.
 //
 // The window of compress/flate cannot be set. So each piece of the window's size is compressed by itself, and refers to nothing before it.
-func (c *deflateCache) compress(message []byte, windowBytes int) []byte {
-	if l := c.last.Load(); l != nil && l.window == windowBytes && bytes.Equal(l.plain, message) {
-		return l.compressed
-	}
-
+func deflate(dst, message []byte, windowBytes int) []byte {
 	w := deflaters.Get().(*flate.Writer)
 	defer deflaters.Put(w)
 
-	var out bytes.Buffer
+	out := bytes.NewBuffer(dst)
 	for piece := range slices.Chunk(message, windowBytes) {
-		w.Reset(&out)
+		w.Reset(out)
 		_, _ = w.Write(piece) // a bytes.Buffer does not fail
 		_ = w.Flush()
 	}
-
-	compressed := bytes.TrimSuffix(out.Bytes(), []byte{0, 0, 0xff, 0xff}) // RFC 7692, section 7.2.1
-	if len(compressed) >= len(message) {
-		compressed = nil
-	}
-
-	c.last.Store(&deflatedMessage{plain: bytes.Clone(message), compressed: compressed, window: windowBytes})
-	return compressed
+	return bytes.TrimSuffix(out.Bytes(), []byte{0, 0, 0xff, 0xff}) // RFC 7692, section 7.2.1
 }

@@ -50,11 +50,11 @@ func (c *Conn) appendInDialect(dst, frames []byte) []byte {
 		)
 		switch c.dialect {
 		case dialectJSON:
-			next, err = protocol.FrameToJSON(dst, body)
+			next, err = c.srv.frameCache.appendFrame(dst, body, wireFormat{dialect: dialectJSON})
 		case dialectWords:
 			next, err = c.words.appendFrameAsText(dst, body)
 		case dialectWebJSON, dialectWebBinary:
-			next, err = c.appendAsWebSocketMessage(dst, body)
+			next, err = c.srv.frameCache.appendFrame(dst, body, wireFormat{dialect: c.dialect, window: c.web.window})
 		default:
 			continue
 		}

@@ -57,7 +57,7 @@ type Server struct {
 	playerRateUsage playerRateUsage
 	handshakes      handshakeLimiter
 	commands        []textCommand
-	deflateCache    deflateCache
+	frameCache      frameCache
 	helpText        string
 	queueMemory     queueMemory
 

@@ -262,30 +262,6 @@ func (c *Conn) handleWebSocketControl(in *readState, op ws.OpCode, payload []byt
 	}
 }
 
-// appendAsWebSocketMessage appends a frame of the protocol as a WebSocket message. c.mu is held.
-func (c *Conn) appendAsWebSocketMessage(dst, body []byte) ([]byte, error) {
-	if c.dialect == dialectWebBinary {
-		return c.appendMaybeCompressed(dst, ws.OpBinary, body), nil
-	}
-	s := getBuffer()
-	defer putBuffer(s)
-	var err error
-	if s.bytes, err = protocol.FrameToJSON(s.bytes, body); err != nil {
-		return dst, err
-	}
-	return c.appendMaybeCompressed(dst, ws.OpText, s.bytes[:len(s.bytes)-1]), nil
-}
-
-// appendMaybeCompressed appends a message. It is compressed if both sides agreed to that and it becomes shorter.
-func (c *Conn) appendMaybeCompressed(dst []byte, op ws.OpCode, message []byte) []byte {
-	if c.web.allowsCompression() && len(message) >= deflateMin {
-		if compressed := c.srv.deflateCache.compress(message, c.web.window); len(compressed) > 0 {
-			return appendWebSocketFrame(dst, op, true, compressed)
-		}
-	}
-	return appendWebSocketFrame(dst, op, false, message)
-}
-
 // appendWebSocketFrame appends a message as one frame. Servers send frames without a mask.
 func appendWebSocketFrame(dst []byte, op ws.OpCode, isCompressed bool, b []byte) []byte {
 	first := 0x80 | byte(op)
