@@ -128,7 +128,7 @@ func (m *Machine) resetTimersAfterPause() {
 		p.expectedTable = 0
 	}
 
-	m.health.behind.ticks = nil
+	m.health.behind.ticks = nil // a pause explains a slow store, but not one that keeps failing
 	m.lease.resumedAt = m.now
 	m.lease.noQuorumSince = 0
 	m.join.wrongClusterSince = 0

@@ -34,7 +34,7 @@ type Report struct {
 }
 
 // HasHealthyStore reports whether the member's store has worked for nearly all of the Window.
-func (r Report) HasHealthyStore() bool { return r.StoreBehind <= healthyPercent }
+func (r Report) HasHealthyStore() bool { return max(r.StoreBehind, r.StoreFailed) <= healthyPercent }
 
 // hasWorkingStore is like HasHealthyStore, but accepts a slow store.
 func (r Report) hasWorkingStore() bool { return r.StoreFailed <= healthyPercent }
