@@ -2,7 +2,9 @@
 // `cshow PORT NEXT` serves players on PORT, and uses the cshow on port NEXT as its copy. One thread, level-triggered epoll.
 //   HELLO, CALL  a record goes to the copy and back; then the player gets WELCOME or REPLY
 //   RECORD       goes back to its sender
-//   ASK, REVEAL  every player gets a question, or a result and a verdict in one write
+//   CALL of "me" is a read, and gets its REPLY at once
+//   READ         every player gets a stage
+//   ASK, REVEAL  every player gets a stage, and in the same write a question, or a result and a verdict
 // Frames are about as long as those of gamed. All records of one turn leave in one write.
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -15,7 +17,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { HELLO = 1, WELCOME, CALL, REPLY, PUSH, RECORD = 32, ASK, REVEAL };
+enum { HELLO = 1, WELCOME, CALL, REPLY, PUSH, RECORD = 32, ASK, REVEAL, READ };
 #define TURN 256  // sockets that one turn reads
 #define MAX_PLAYERS 65536
 
@@ -38,9 +40,11 @@ static uint8_t *frame(uint8_t *b, int n, int kind, const char *text) {
 }
 
 static void on_frame(int fd, int kind) {
-    uint8_t push[256], *end;
-    if (kind == ASK || kind == REVEAL) {
-        end = kind == ASK ? frame(push, 160, PUSH, "\xa8question") : frame(frame(push, 76, PUSH, "\xa6result"), 64, PUSH, "verdict");
+    uint8_t push[2048], *end;
+    if (kind == ASK || kind == REVEAL || kind == READ) {
+        end = frame(push, kind == REVEAL ? 900 : 350, PUSH, "stage");
+        if (kind == ASK) end = frame(end, 160, PUSH, "\xa8question");
+        if (kind == REVEAL) end = frame(frame(end, 76, PUSH, "\xa6result"), 64, PUSH, "verdict");
         for (int i = 0; i < nplayers; i++) send(players[i], push, end - push, MSG_NOSIGNAL);
         return;
     }
@@ -57,6 +61,7 @@ static void on_readable(int fd, int copy) {
     uint8_t *b = (uint8_t *)in, answer[256];
     int n = recv(fd, b, sizeof in, 0);
     if (n < 6) { close(fd); return; }
+    if (b[5] == CALL && memmem(b, n, "\xa2me", 3)) { send(fd, answer, frame(answer, 96, REPLY, "\x01\xa2ok") - answer, MSG_NOSIGNAL); return; }
     if (b[5] != RECORD) { on_frame(fd, b[5]); return; }
     if (n % sizeof *in) n += recv(fd, b + n, sizeof *in - n % sizeof *in, MSG_WAITALL);
     if (fd != copy) { send(fd, b, n, MSG_NOSIGNAL); return; }

@@ -32,15 +32,18 @@ KB = 1024
 # The main job: measurement, name of its figure, description, unit, must, aim. A ratio has the unit '×'. All others are counts.
 JOB = [
     (show.floor, 'question', 'a question of a show ÷ C with the same sockets and one copy', '×', 3.3, 2),
-    (show.floor, 'login', 'login and join ÷ the same', '×', 3.5, 2.5),
+    (show.floor, 'login', 'login, join and nickname ÷ the same', '×', 3.5, 2.5),
     (show.counts, 'system_calls', 'system calls for a question', '', 30, 18),
     (show.counts, 'question_messages', 'messages between nodes for a question', '', 6.5, 4),
     (show.watchers, 'watcher_messages', 'the same for a player who only watches', '', .5, .2),
-    (show.counts, 'login_messages', 'the same for login and join', '', 9, 6),
+    (show.counts, 'login_messages', 'the same for login, join and nickname', '', 9, 6),
     (show.files, 'files', 'one of ten questions with `--data-dir` ÷ without, both with one copy', '×', 1.15, 1.05),
     (show.files, 'file_bytes', 'written to files for a question, by the owner and one copy', 'KB', 2, 1),
     (show.copies, 'copies', 'such a question with two copies, the default with `--data-dir` ÷ with one', '×', 1.3, 1.2),
     (show.copies, 'copies_bytes', 'written to files for it, by the owner and two copies', 'KB', 3, 1.5),
+    (show.floor, 'finale', 'the finale with its export ÷ a question', '×', 3, 2),
+    (show.counts, 'finale_messages', 'messages between nodes for the finale', '', 25, 12),
+    (show.copies, 'finale_bytes', 'written to files for it, by the owner and two copies', 'KB', 6, 3),
     (show.island, 'island', 'a question with 8 branches on an island, with hub and bridge ÷ one room', '×', 1.1, 1.05),
     (deposit.deposit, 'redis', 'a durable deposit ÷ Redis with fsync and a replica', '×', 4, 2),
     (deposit.deposit, 'postgres', 'the same ÷ PostgreSQL with a synchronous standby', '×', .5, .25),
@@ -360,7 +363,7 @@ def count(x):
 
 PARTS = [
     ('job', 'The main job', job, """CPU time, counts and memory for one player, summed over all nodes. A show has 6,000 players on four nodes, without TLS and tokens.
-A question includes its answers, result and verdicts. For the deposits 100 clients keep three nodes busy."""),
+It has the pages, lobby, approval and export of `gamed show start`. A question includes its stages, answers, result and verdicts. For the deposits 100 clients keep three nodes busy."""),
     ('duels', 'Next to C and Erlang', duels, """CPU per message as a ratio to a C epoll server, both on one core in one run, in turns of 150 ms. The reference of the routed rows is
 a *local* C echo. One worker, 1,000 players, payloads of 64 bytes, every answer checked."""),
     ('arena', 'A game in real time', arena, """One room with 600 objects ticks 20 times a second. Each player steers 20 times a second, and has a view of a tenth of the world."""),

@@ -10,12 +10,14 @@ counts    messages between nodes, live heap, and system calls (those need perf, 
 watchers  messages between nodes when nearly all players are out
 island    CPU with 8 branches on an island, its hub and its bridge, next to one room, and by how many ms the last result comes later
 
+The show is that of `gamed show start --auto-close=false`, and the players make the calls of its page. The finale includes the export.
 A question is everything from its push to the next one: the answers, the count, the result and the verdicts. The CPU time of idle nodes is
 subtracted. Their messages and system calls are not.
 """
 import argparse
 import collections
 import concurrent.futures
+import json
 import random
 import re
 import select
@@ -32,7 +34,9 @@ import wire
 NODES, PLAYERS, LOGINS_PER_S = 4, 6000, 1000
 OPEN_S, PAUSE_S, PATIENCE_S = 6.0, 1.5, 20
 TOPIC, LEAD = 'trivia:bench', 'trivia:bench..8'
-ASK, REVEAL = 33, 34  # orders to cshow
+ASK, REVEAL, READ = 33, 34, 35  # orders to cshow
+RULES = dict(title='Friday quiz', prize=1_000_000, manual=True, pages=True, lobby=True, filter=True, approval=True, export=True, read=.1, grace=.3)
+ENTRY = [('join', {}), ('nick', dict(nick='Otter')), ('me', {})]  # the calls of the page before the first question
 QUESTION = dict(text='Which of these planets takes the longest to turn once on its axis?', choices=['Venus', 'Mars', 'Saturn'], answer=0,
                 seconds=OPEN_S)
 
@@ -44,6 +48,7 @@ class Audience:
         self.topics = collections.defaultdict(lambda: topic)  # by socket
         self.poller, self.sockets, self.unread, self.last_call = select.epoll(), {}, {}, {}
         self.got, self.retries = collections.Counter(), collections.deque()
+        self.refs, self.entry_calls = collections.Counter(), collections.defaultdict(lambda: iter(ENTRY))  # by socket
 
     def login(self, port, name):
         s = wire.dial(port)
@@ -51,23 +56,32 @@ class Audience:
         self.poller.register(s, select.EPOLLIN)
         s.send(wire.hello(name))
 
-    def call(self, fd, frame):
-        self.last_call[fd] = frame
-        self.sockets[fd].send(frame)
+    def call(self, fd, event, payload):
+        self.refs[fd] += 1
+        self.last_call[fd] = wire.call(self.refs[fd], self.topics[fd], event, **payload)
+        self.sockets[fd].send(self.last_call[fd])
+
+    def continue_entry(self, fd):
+        if step := next(self.entry_calls[fd], None):
+            self.call(fd, *step)
 
     def receive(self, fd, body):
         kind = body[1]
-        if kind == wire.WELCOME:
-            self.call(fd, wire.call(1, self.topics[fd], 'branch' if self.topics[fd] == LEAD else 'join'))
+        if kind == wire.WELCOME and self.topics[fd] == LEAD:
+            self.call(fd, 'branch', {})
+        elif kind == wire.WELCOME:
+            self.continue_entry(fd)
         elif kind == wire.REPLY and self.topics[fd] == LEAD and (branch := re.search(rb'%b\.\d' % LEAD.encode(), body)):
             self.topics[fd] = branch[0].decode()
-            self.call(fd, wire.call(2, self.topics[fd], 'join'))
+            self.continue_entry(fd)
         elif kind == wire.PING:
             self.sockets[fd].send(wire.framed(bytes([body[0], wire.PONG]) + body[2:]))
         elif kind == wire.PUSH:
-            self.got.update(event for event in ('question', 'result') if wire.msgpack(event) in body[:32])
+            is_of_room = body[2:3] != wire.msgpack('')
+            self.got.update(event for event in ('question', 'result', 'winners') if is_of_room and wire.msgpack(event) in body[:32])
         elif kind == wire.REPLY and body[3:6] == wire.OK:
             self.got['ok'] += 1
+            self.continue_entry(fd)
         elif kind == wire.REPLY and b'retry_ms' in body:
             self.retries.append((time.monotonic() + .2, fd))
         else:
@@ -81,7 +95,7 @@ class Audience:
                 self.receive(fd, body)
         while self.retries and self.retries[0][0] < time.monotonic():
             _, fd = self.retries.popleft()
-            self.call(fd, self.last_call[fd])
+            self.sockets[fd].send(self.last_call[fd])
 
     def wait_until(self, moment):
         while (left := moment - time.monotonic()) > 0:
@@ -100,6 +114,39 @@ class Audience:
         for offset, item in sorted((random.uniform(0, seconds), item) for item in items):
             self.wait_until(begin + offset)
             yield item
+
+
+class Host:
+    """Leads a show on gamed. Each call has a connection of its own, so that no heartbeat is needed."""
+
+    def __init__(self, port, topic, audience):
+        self.port, self.topic, self.audience = port, topic, audience
+
+    def call(self, event, **payload):
+        frames = [wire.HELLO, dict(v=1, name='host')], [wire.CALL, 1, self.topic, event, payload]
+        end = time.monotonic() + PATIENCE_S
+        while True:
+            with wire.dial(self.port) as s, s.makefile() as lines:
+                s.settimeout(PATIENCE_S)
+                s.sendall(''.join(json.dumps(frame) + '\n' for frame in frames).encode())
+                status, reply = next((frame[2:4] for frame in map(json.loads, lines) if frame[0] == wire.REPLY), ('closed', {}))
+            if status == 'ok':
+                return reply
+            if status not in ('busy', 'unavailable', 'conflict') or time.monotonic() > end:  # conflict: the phase has not come yet
+                raise kit.Failed('%s: the host got %s %r' % (event, status, reply))
+            self.audience.wait_until(time.monotonic() + .2)
+
+    def play_finale(self):
+        self.call('next')
+        self.call('approve')
+        self.audience.expect('winners', PLAYERS)
+        rows, cursor = -1, {}  # the first line is the header
+        while cursor is not None:
+            page = self.call('export', **cursor)
+            rows, cursor = rows + page['csv'].count('\n'), page.get('next')
+        if rows != PLAYERS:
+            raise kit.Failed('the export has %d rows, not %d' % (rows, PLAYERS))
+        self.audience.wait_until(time.monotonic() + .7)  # for the files
 
 
 class Meter:
@@ -156,13 +203,16 @@ def start_hub(fleet, gamed, island):
 
 
 def play(gamed, begin, questions=3, with_files=False, with_hub=False, topic=TOPIC, with_counts=False, answering=PLAYERS, flags=()):
-    """Plays a show on gamed, or on the floor if that is None. Returns what a player costs in (login and join, a question)."""
+    """Plays a show on gamed, or on the floor if that is None. Returns what a player costs in (login and entry, a question, the finale)."""
     wire.allow_many_sockets()
     with kit.Fleet() as fleet:
         server = kit.start_cluster(fleet, gamed, NODES, with_files, *flags) if gamed else start_floor(fleet)
         hub = start_hub(fleet, gamed, server) if with_hub else None
         audience, meter = Audience(topic), Meter(server, with_counts)
         audience.wait_until(max(begin, time.monotonic() + 1))
+        host = Host((hub if topic == LEAD else server).ports[0], topic, audience) if gamed else None
+        if host:  # only an elimination has watchers
+            host.call('open', questions=[QUESTION] * questions, kind='points' if answering == PLAYERS else 'elimination', **RULES)
         before = meter.read()
         time.sleep(2)
         empty = meter.read()
@@ -175,44 +225,47 @@ def play(gamed, begin, questions=3, with_files=False, with_hub=False, topic=TOPI
 
         for i in audience.spread(range(PLAYERS), PLAYERS / LOGINS_PER_S):
             audience.login(server.ports[i % NODES], 'fan%d' % i)
-        audience.expect('ok', PLAYERS)
+        audience.expect('ok', len(ENTRY) * PLAYERS)
         audience.wait_until(time.monotonic() + .7)  # for the files
         joined = meter.read()
 
-        hosts = [wire.dial(port) for port in ((hub if topic == LEAD else server).ports[:1] if gamed else server.ports)]
+        floors = [] if gamed else [wire.dial(port) for port in server.ports]
 
         def order_floor(kind):
-            for host in [] if gamed else hosts:
-                host.send(wire.framed(wire.msgpack([kind])))
+            for s in floors:
+                s.send(wire.framed(wire.msgpack([kind])))
 
-        if gamed:  # one more question than is played, so that no prize is paid
-            hosts[0].send(wire.hello('host') + wire.call(1, topic, 'open', questions=[QUESTION] * (questions + 1), prize=1000, pause=PAUSE_S))
         audience.wait_until(time.monotonic() + 1)
         first, measured, delays = meter.read(), questions, []
         calls = SystemCalls(fleet, server) if with_counts else None
         audience.wait_until(time.monotonic() + .3)
-        if gamed:
-            hosts[0].send(wire.call(2, topic, 'start'))
         for q in range(1, questions + 1):
+            if host:
+                host.call('next' if q > 1 else 'start')
+            order_floor(READ)
+            audience.wait_until(time.monotonic() + .2)
             order_floor(ASK)
             audience.expect('question', (q - 1) * PLAYERS + 1)
             asked = time.monotonic()
             audience.wait_until(asked + 1)
             for fd in audience.spread(list(audience.sockets)[:answering], OPEN_S - 2):
-                audience.call(fd, wire.call(2 + q, audience.topics[fd], 'answer', q=q, choice=0))
+                audience.call(fd, 'answer', dict(q=q, choice=0, took_ms=int(1000 * (time.monotonic() - asked))))
             audience.wait_until(asked + OPEN_S)
             order_floor(REVEAL)
             audience.expect('result', (q - 1) * PLAYERS + 1)
             revealed = time.monotonic()
             audience.expect('result', q * PLAYERS)
             delays.append(time.monotonic() - asked - OPEN_S)
-            audience.wait_until(revealed + PAUSE_S - (.5 if gamed else 0))
+            audience.wait_until(revealed + PAUSE_S)
             if q == 1 and answering < PLAYERS:  # the silent players are watchers only from now on
                 first, measured = meter.read(), questions - 1
-        audience.expect('ok', PLAYERS + questions * answering)
+        audience.expect('ok', len(ENTRY) * PLAYERS + questions * answering)
         count = calls and calls.stop()
-        question = cost(first, meter.read(), measured)
-        return cost(empty, joined, 1), dict(question, calls=count and count / questions / PLAYERS, delay=statistics.median(delays))
+        played = meter.read()
+        question = dict(cost(first, played, measured), calls=count and count / questions / PLAYERS, delay=statistics.median(delays))
+        if host:
+            host.play_finale()
+        return cost(empty, joined, 1), question, cost(played, meter.read(), 1)
 
 
 def together(*shows):
@@ -223,37 +276,37 @@ def together(*shows):
 
 
 def floor(gamed):
-    (login, question), (c_login, c_question) = together(dict(gamed=gamed), dict(gamed=None))
-    return dict(question=question['cpu'] / c_question['cpu'], login=login['cpu'] / c_login['cpu'])
+    (login, question, finale), (c_login, c_question, _) = together(dict(gamed=gamed), dict(gamed=None))
+    return dict(question=question['cpu'] / c_question['cpu'], login=login['cpu'] / c_login['cpu'], finale=finale['cpu'] / question['cpu'])
 
 
 def files(gamed):
     """So many questions that Pebble writes tables and compacts them, as it would in a real show."""
     show = dict(gamed=gamed, questions=10, flags=['--copies=1'])
-    (_, without), (_, question) = together(show, dict(show, with_files=True))
+    (_, without, _), (_, question, _) = together(show, dict(show, with_files=True))
     return dict(files=question['cpu'] / without['cpu'], file_bytes=question['written'] - without['written'])
 
 
 def copies(gamed):
     show = dict(gamed=gamed, questions=10, with_files=True)
-    (_, one), (_, two) = together(dict(show, flags=['--copies=1']), show)
-    return dict(copies=two['cpu'] / one['cpu'], copies_bytes=two['written'])
+    (_, one, _), (_, two, finale) = together(dict(show, flags=['--copies=1']), show)
+    return dict(copies=two['cpu'] / one['cpu'], copies_bytes=two['written'], finale_bytes=finale['written'])
 
 
 def counts(gamed):
-    (login, question), = together(dict(gamed=gamed, questions=4, with_counts=True))
+    (login, question, finale), = together(dict(gamed=gamed, questions=4, with_counts=True))
     return dict(system_calls=question['calls'], question_messages=question['messages'], login_messages=login['messages'],
-                join_heap=login['heap'], question_heap=question['heap'])
+                join_heap=login['heap'], question_heap=question['heap'], finale_messages=finale['messages'])
 
 
 def watchers(gamed):
-    (_, question), = together(dict(gamed=gamed, answering=PLAYERS // 50))
+    (_, question, _), = together(dict(gamed=gamed, answering=PLAYERS // 50))
     return dict(watcher_messages=question['messages'])
 
 
 def island(gamed):
     """The one room has an idle hub and bridge too. They cost a fifth of a question, so an error in subtracting them would hide the rest."""
-    (_, room), (_, tree) = together(*(dict(gamed=gamed, questions=6, with_hub=True, topic=topic) for topic in (TOPIC, LEAD)))
+    (_, room, _), (_, tree, _) = together(*(dict(gamed=gamed, questions=6, with_hub=True, topic=topic) for topic in (TOPIC, LEAD)))
     return dict(island=tree['cpu'] / room['cpu'], island_delay=1000 * (tree['delay'] - room['delay']))
 
 
