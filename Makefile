@@ -95,7 +95,7 @@ P99 = $(if $(filter full,$(GAMED_TIER)),--max-p99 $(1))
 LOAD := bin/gamed-load
 loadtest: bin/gamed-load ## short load tests: a show and deposits with a kill, chat, logins
 	$(LOAD) show --gamed bin/gamed --players 500 --generators 2 --questions 4 --fault '2s:kill n2' $(call P99,1s) --max-errors 0.1% $(LOAD_FLAGS)
-	$(LOAD) show --gamed bin/gamed --players 300 --islands 2 --branches 4 --questions 2 --fault '1s:kill n2' --max-errors 0.1% $(LOAD_FLAGS)
+	$(LOAD) show --gamed bin/gamed --kind elimination --players 300 --islands 2 --branches 4 --questions 2 --fault '1s:kill n2' --max-errors 0.1% $(LOAD_FLAGS)
 	$(LOAD) bank --gamed bin/gamed --stages '1s:0-1000, 4s:1000' --fault '2s:kill n2' $(call P99,1s) --max-errors 0.1% $(LOAD_FLAGS)
 	$(LOAD) chat --gamed bin/gamed --stages 4s:200 $(call P99,250ms) --max-errors 0.1% $(LOAD_FLAGS)
 	$(LOAD) connect-storm --gamed bin/gamed --players 1000 --stages 2s:500 $(call P99,500ms) --max-errors 0.1% $(LOAD_FLAGS)

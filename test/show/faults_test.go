@@ -59,7 +59,7 @@ func TestRandomFaultsWrongNobody(t *testing.T) {
 		fault := faultKinds[turn%len(faultKinds)]
 		kind := []string{trivia.Elimination, trivia.Points}[(turn+turn/len(faultKinds))%2]
 		t.Run(fmt.Sprintf("seed %d, %s, %s", seed, fault.name, kind), func(t *testing.T) {
-			playShowWithFault(t, seed, fault, tier.Pick(200, 200, 3000), scenario.ShowOptions{Kind: kind})
+			playShowWithFault(t, seed, fault, tier.Pick(200, 200, 3000), scenario.ShowOptions{Kind: kind, IsBare: seed%3 == 0})
 		})
 	}
 }

@@ -70,6 +70,7 @@ func JudgeShow(r *ShowRecord) ShowVerdict {
 	}
 
 	j.checkWinnersAndBalances(contenders)
+	j.checkExport()
 	j.checkFairness()
 	j.checkCheating()
 	j.checkRecoveryTimes()

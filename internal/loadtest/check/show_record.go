@@ -22,7 +22,8 @@ type ShowRecord struct {
 	// Stopped contains the nodes that were paused for a while.
 	Stopped []string
 	// Late is how late the generators woke up. When they are late, the times in the record are late too.
-	Late measure.Latency
+	Late   measure.Latency
+	Export *Export // nil: the host has not asked for it
 
 	Cheaters   []*CheaterRecord // they are not among Bots
 	Faults     *Span            // from the first injected fault until the cluster had recovered from the last; nil: there was none
@@ -40,6 +41,7 @@ type Killed struct {
 // BotRecord is what one player sent and received.
 type BotRecord struct {
 	Name    string
+	Nick    string // "": the player has not entered one
 	Problem string // why the player could not take part; "": it did
 	Branch  string // the island and the topic that the player joined
 	Joined  uint64 // offset of the stream when the player joined
@@ -163,7 +165,7 @@ func (r *ShowRecord) timings() map[int]questionTiming {
 	first := map[key]Received{}
 	for _, b := range r.Bots {
 		for _, v := range b.Pushes {
-			if v.Topic != r.Topic {
+			if v.Topic != r.Topic || v.Event == "stage" {
 				continue
 			}
 			f := v.Payload.Fields()
@@ -233,11 +235,32 @@ func (r *ShowRecord) Summary() (questions int, winners, share int64, spread meas
 	return questions, winners, share, spreads.Latency()
 }
 
+// Finale returns the time from the first player who got the last result to the last player who got the winners. It includes the pause
+// after that result, and is 0 if nobody got these pushes.
+func (r *ShowRecord) Finale() (took time.Duration) {
+	var lastResult time.Time
+	for _, t := range r.timings() {
+		if t.closed.After(lastResult) {
+			lastResult = t.closed
+		}
+	}
+
+	for _, b := range r.Bots {
+		for _, v := range b.Pushes {
+			if v.Event == "winners" && !lastResult.IsZero() {
+				took = max(took, v.At.Sub(lastResult))
+			}
+		}
+	}
+	return took
+}
+
 // Show is what the judge knows of a show. It is not the game's own type, so that a server with a load test does not link the game.
 type Show struct {
 	Questions   []Question
 	Prize       int64
 	Grace       time.Duration
+	HasPages    bool // the room pushes stages
 	IsForPoints bool // otherwise it is an elimination
 	Places      int  // with points: the best so many share the prize
 }

@@ -22,8 +22,13 @@ type showPush struct {
 	count     int64
 	share     int64
 	names     []string
+	phase     string // of a stage
+	repeats   string // the result or the winners that a stage shows, formatted with fmt.Sprint
 	err       error
 }
+
+// repeatedInPhase names the push whose content a stage repeats.
+var repeatedInPhase = map[string]string{"result": "result", "over": "winners"}
 
 func decodeShowPush(event string, p client.Payload) *showPush {
 	f := p.Fields()
@@ -47,6 +52,12 @@ func decodeShowPush(event string, p client.Payload) *showPush {
 		t.count = f.Int("count")
 		t.share = f.Int("share")
 		t.err = f.Raw("names").Decode(&t.names)
+	case "stage":
+		t.question = f.Int("q")
+		t.phase = f.Text("phase")
+		if repeated, ok := repeatedInPhase[t.phase]; ok {
+			t.repeats = fmt.Sprint(*decodeShowPush(repeated, f.Raw(repeated)))
+		}
 	default:
 		t.err = fmt.Errorf("unknown event %q", event)
 	}
@@ -117,11 +128,20 @@ func (j *showJudge) checkAndMergeStreams() {
 func (j *showJudge) checkEventSequence() {
 	q := 0
 	open := false
+	var last showPush // that was not a stage
 	for _, t := range j.stream {
+		if t.event != "stage" {
+			last = *t
+		}
+
 		n := int64(len(j.Show.Questions))
 		switch {
 		case t.err != nil:
 			j.Add(EventWrong, "%s: %v", t.event, t.err)
+		case t.event == "stage" && j.Show.HasPages:
+			if t.repeats != "" && t.repeats != fmt.Sprint(last) {
+				j.Add(EventWrong, "a stage shows %s after the push %v", t.repeats, last)
+			}
 		case j.winnersPush != nil:
 			j.Add(EventWrong, "%s after winners", t.event)
 		case t.event == "question" && !open && int(t.question) == q+1 && t.question <= n && t.of == n:
@@ -180,6 +200,10 @@ func (j *showJudge) checkPushesAcrossPowerCut() {
 
 			isChecked[string(v.Payload)] = true
 			t := decodeShowPush(v.Event, v.Payload)
+			if t.event == "stage" && t.err == nil && j.Show.HasPages {
+				continue // a question has several stages
+			}
+
 			name := fmt.Sprint(t.event, " ", t.question)
 			content := fmt.Sprint(*t)
 			if before, known := contents[name]; known && before != content {

@@ -30,6 +30,7 @@ const (
 	AliveWrong      Kind = "alive_wrong"      // a result contains a wrong number of players who are still in
 	EventWrong      Kind = "event_wrong"      // a question, a result or the winners with wrong content or in the wrong order
 	WinnersWrong    Kind = "winners_wrong"    // wrong number, share or names of the winners
+	ExportWrong     Kind = "export_wrong"     // a row of the export is missing, repeated, or differs from what its player saw
 	MoneyLost       Kind = "money_lost"       // an account has less than was acknowledged
 	MoneyExtra      Kind = "money_extra"      // … has more
 	ReplyWrong      Kind = "reply_wrong"      // the answer to a deposit contains a wrong balance

@@ -53,6 +53,8 @@ type Report struct {
 	Winners   int64            `json:"winners,omitempty"`
 	Share     int64            `json:"share,omitempty"`
 	Spread    *measure.Latency `json:"push_spread,omitempty"` // from the first player who gets a push to the last
+	FinaleMS  int64            `json:"finale_ms,omitempty"`   // see check.ShowRecord.Finale
+	ExportMS  int64            `json:"export_ms,omitempty"`   // for the host's download of the results
 	Stoppages []check.Stoppage `json:"stoppages,omitempty"`
 	Cheating  *check.Cheating  `json:"cheating,omitempty"`
 	Resumes   int              `json:"host_resumes,omitempty"` // how often the show paused after a long stoppage
@@ -281,6 +283,10 @@ func (r *Report) JudgeShow() {
 	r.Resumes = r.Show.Resumes
 	r.Spread = &measure.Latency{}
 	r.Questions, r.Winners, r.Share, *r.Spread = r.Show.Summary()
+	r.FinaleMS = r.Show.Finale().Milliseconds()
+	if export := r.Show.Export; export != nil {
+		r.ExportMS = export.Took.Milliseconds()
+	}
 
 	if kill := r.Show.Kill; kill != nil {
 		reconnect := measure.NewHistogram()

@@ -181,6 +181,12 @@ func (r *Report) writeScenarioDetails(writeLine func(name, format string, args .
 		writeLine("show", "%d questions, %s winners, %s each; the last player got each push within %s of the first (p99)",
 			r.Questions, formatCount(r.Winners), formatCount(r.Share), measure.FormatMillis(r.Spread.P99))
 	}
+	if r.FinaleMS > 0 {
+		writeLine("finale", "%s from the last result until all players had the winners", measure.FormatMillis(float64(r.FinaleMS)))
+	}
+	if r.ExportMS > 0 {
+		writeLine("export", "read in %s", measure.FormatMillis(float64(r.ExportMS)))
+	}
 	r.writeStoppages(writeLine)
 	if d := r.Deposits; d != nil {
 		writeLine("deposits", "%s acknowledged, %s sent again; %s connections broken, %s sessions left",

@@ -70,10 +70,11 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 	for _, c := range []struct {
 		whom     string
 		atResult bool
+		isBare   bool
 		long     bool
 		args     []string
 	}{
-		{whom: "home"}, {whom: "copy", atResult: true, args: []string{"--dispatch=per-player"}},
+		{whom: "home"}, {whom: "copy", atResult: true, isBare: true, args: []string{"--dispatch=per-player"}},
 		{whom: "copy", long: true}, {whom: "other", long: true}, {whom: "home", atResult: true, long: true},
 		{whom: "other", atResult: true, long: true},
 	} {
@@ -89,7 +90,7 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 
 			t.Parallel()
 			site := Site{Seed: tier.Seed(t), Nodes: startNodes(t, 3, c.args...), Players: 200}
-			o := ShowOptions{Questions: 2, Seconds: 3, injectFaults: killInShow(c.whom, c.atResult)}
+			o := ShowOptions{Questions: 2, Seconds: 3, IsBare: c.isBare, injectFaults: killInShow(c.whom, c.atResult)}
 			if c.atResult {
 				o.Questions = 1
 				o.Seconds = 3
@@ -104,6 +105,9 @@ func TestShowIsExactThroughAKill(t *testing.T) {
 			site.Seed = seedWithLateAnswers(site.Players, time.Duration(o.Seconds*float64(time.Second)))
 			r, err := PlayShow(t.Context(), site, o)
 			testkit.Exact(t, r, err)
+			if hasExport := r.Show.Export != nil; hasExport == c.isBare {
+				t.Errorf("the export was checked: %v, want %v", hasExport, !hasExport)
+			}
 			if len(r.Killed) != 1 || r.Killed[0].Home != (c.whom == "home") || len(site.Nodes.Alive()) != 2 ||
 				r.Recovery.Count != int64(site.Players) {
 				t.Errorf("killed: %+v, alive: %v, %v recovered", r.Killed, site.Nodes.Alive(), r.Recovery)

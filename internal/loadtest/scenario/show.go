@@ -32,7 +32,8 @@ func Show() command.Scenario {
 		HasOwnSchedule: true, ToleratesErrors: true,
 		Flags: func(f *pflag.FlagSet) {
 			f.StringVar(&o.Set, "set", "general", "built-in `SET` of questions")
-			f.StringVar(&o.Kind, "kind", trivia.Elimination, "`KIND` of show: elimination, or points, where the best ten share the prize")
+			f.StringVar(&o.Kind, "kind", trivia.Points, "`KIND` of show: points, where the best ten share the prize, or elimination")
+			f.BoolVar(&o.IsBare, "bare", false, "play as gamed show run does: without pages, lobby, nicknames, approval and export")
 			f.IntVar(&o.Questions, "questions", 10, "how many of them")
 			f.Float64Var(&o.Seconds, "seconds", 1.5, "how long each question is open")
 			f.Float64Var(&o.Pause, "pause", 0.1, "seconds between a result and the next question")
@@ -71,6 +72,7 @@ type ShowOptions struct {
 	Prize     int64   // default 1,000,000
 	Branches  int     // default none, or 1 with islands
 	Islands   int     // the site must have them, see command.Scenario.Prepare
+	IsBare    bool    // without what gamed show start adds, see addHostedRules
 
 	Grace    float64  // the grace period, default 0.3 s
 	Cheaters int      // how many of the site's players are hostile, at most half
@@ -148,6 +150,9 @@ func (o ShowOptions) buildShow() (trivia.Show, error) {
 	for i := range show.Questions {
 		show.Questions[i].Seconds = cmp.Or(o.Seconds, 1.5)
 	}
+	if !o.IsBare {
+		addHostedRules(&show)
+	}
 	return show, nil
 }
 
@@ -182,6 +187,7 @@ func PlayShow(ctx context.Context, site Site, o ShowOptions) (*report.Report, er
 		topic:        o.topic(c.SharedRunID()), // all generators play in one room
 		firstPush:    map[showEvent]chan struct{}{},
 		progress:     make(chan struct{}, 1),
+		approvalDue:  make(chan struct{}, 1),
 		hasPowerCut:  c.HasPowerCut(),
 	}
 	for i := 0; o.Islands > 0 && i < len(c.All); i++ {
@@ -220,6 +226,9 @@ type showScenario struct {
 	firstPushMu  sync.Mutex                  // guards the closing of the channels in firstPush
 	progress     chan struct{}               // gets a value when a channel in firstPush is closed
 	hasPowerCut  bool                        // see check.ShowRecord
+	approvalDue  chan struct{}               // gets a value when the stage asks the host for approval
+	payloads     sharedPayloads
+	export       *check.Export
 	lag          *lagProbe
 	host         *crowd.VirtualPlayer // nil in all generators but the first
 	resumes      int                  // how often the host resumed the show
@@ -276,6 +285,9 @@ func (s *showScenario) run(ctx context.Context) error {
 
 	s.finishAnswers(abandonAnswers)
 	s.recordOutcomes(ctx)
+	if s.host != nil && s.show.HasExport && s.hasEnded {
+		s.export = s.downloadExport(ctx)
+	}
 	s.AwaitGenerators(ctx) // players who leave are load, which must not fall into the show of another generator
 	return nil
 }
@@ -408,10 +420,19 @@ func (s *showScenario) openShow(ctx context.Context) error {
 	return nil
 }
 
-// keepShowGoing does what a host does who watches the show, until ctx ends. It resumes the show after a long stoppage, approves the prize
-// if finalists are uncounted, and starts again if a power cut has undone the start. After a failed call it tries again a second later.
+// keepShowGoing does what a host does who watches the show, until ctx ends. It resumes the show after a long stoppage, approves the prize,
+// and starts again if a power cut has undone the start. After a failed call it tries again a second later.
 func (s *showScenario) keepShowGoing(ctx context.Context) {
-	for range wait.Ticks(ctx, time.Second) {
+	approvalDue := s.approvalDue
+	for {
+		select {
+		case <-time.After(time.Second):
+		case <-approvalDue:
+			approvalDue = nil // every player signals it
+		case <-ctx.Done():
+			return
+		}
+
 		stage, err := s.host.Call(ctx, s.topic, "stage", nil)
 		f := stage.Fields()
 		switch {
@@ -444,7 +465,7 @@ func (s *showScenario) signalFirstPush(event showEvent) {
 // buildRecord collects everything that the judge may see.
 func (s *showScenario) buildRecord() *check.ShowRecord {
 	r := &check.ShowRecord{Topic: s.topic, Show: describeShow(s.show), Ended: s.hasEnded, Kill: s.kill, Stopped: s.stopped,
-		HasPowerCut: s.hasPowerCut, Resumes: s.resumes, Faults: s.faults, LagSamples: s.lagSamples}
+		HasPowerCut: s.hasPowerCut, Resumes: s.resumes, Faults: s.faults, LagSamples: s.lagSamples, Export: s.export}
 	r.Show.Grace = s.grace
 	for _, c := range s.cheaters {
 		c.rec.Branch = c.Island + c.topic
@@ -469,7 +490,7 @@ func (s *showScenario) buildRecord() *check.ShowRecord {
 
 // describeShow returns what the judge needs to know of a show.
 func describeShow(show trivia.Show) check.Show {
-	described := check.Show{Prize: show.Prize, IsForPoints: show.Kind == trivia.Points, Places: show.Places}
+	described := check.Show{Prize: show.Prize, IsForPoints: show.Kind == trivia.Points, Places: show.Places, HasPages: show.HasPages}
 	for _, q := range show.Questions {
 		described.Questions = append(described.Questions, check.Question{Text: q.Text, Choices: q.Choices, Answer: q.Answer, Seconds: q.Seconds})
 	}
@@ -504,7 +525,7 @@ func (s *showScenario) joinBots(ctx, answering context.Context) {
 		}
 
 		b := &bot{VirtualPlayer: v, show: s.show, grace: s.grace, topic: s.topic, onPush: onPush, done: make(chan struct{}),
-			meter: s.Meter, schedule: s.Meter.NewPlayer(nil), stop: s.Load.Stop,
+			meter: s.Meter, schedule: s.Meter.NewPlayer(nil), stop: s.Load.Stop, approvalDue: s.approvalDue, payloads: &s.payloads,
 			plan:    botPlan{seed: s.Seed, bot: uint64(s.FirstPlayer() + v.Number), hasOneChoice: s.hasPowerCut},
 			screens: make([]questionScreen, len(s.show.Questions))}
 		for i, question := range s.show.Questions {

@@ -29,6 +29,8 @@ type bot struct {
 	plan        botPlan
 	onPush      func(event string, q int) // called for each push of the room
 	done        chan struct{}             // closed when the winners are known, or the bot cannot continue
+	approvalDue chan struct{}             // see showScenario
+	payloads    *sharedPayloads
 
 	meter    *measure.Meter
 	schedule *measure.Player
@@ -96,6 +98,13 @@ func (b *bot) loginAndJoin(ctx, answering context.Context) {
 	b.mu.Lock()
 	b.rec.Joined = uint64(offset)
 	b.mu.Unlock()
+
+	if !b.show.HasPages {
+		return
+	}
+	if err := b.enterNickname(ctx); err != nil {
+		b.recordFailure("enter a nickname: %v", err)
+	}
 }
 
 func (b *bot) recordFailure(format string, args ...any) {
@@ -129,6 +138,7 @@ func (b *bot) handlePush(ctx context.Context, p client.Push) {
 	q := int(f.IntOr("q", 0))
 	if p.Topic == b.topic {
 		b.onPush(p.Event, q)
+		p.Payload = b.payloads.intern(p.Payload)
 	}
 
 	b.mu.Lock()
@@ -145,7 +155,9 @@ func (b *bot) handlePush(ctx context.Context, p client.Push) {
 		b.showResult(q, at)
 	case p.Event == "state":
 		b.showState(ctx, p.Payload, at)
-	case p.Event == "winners":
+	case p.Event == "stage" && f.Text("phase") == "approval":
+		wait.TrySignal(b.approvalDue)
+	case p.Event == "stage" && f.Text("phase") == "over", p.Event == "winners" && !b.show.HasPages: // the last push of the show
 		b.recordPushWait(time.Time{})
 		b.stopAnswering()
 	}
@@ -204,6 +216,8 @@ func (b *bot) showResult(q int, at time.Time) {
 	next := at.Add(time.Duration(b.show.Pause*float64(time.Second)) + countingTime)
 	if q == len(b.screens) {
 		next = next.Add(payingTime)
+	} else if b.show.Reading > 0 {
+		next = next.Add(maxReadingTime)
 	}
 	b.recordPushWait(next)
 }
