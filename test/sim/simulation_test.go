@@ -142,7 +142,9 @@ func (w *world) build(nodes, copies int, quorum bool, kind string) {
 // settle waits until all nodes have one table with all copies, and every call is answered.
 func (w *world) settle() {
 	why := ""
-	if !w.run(2*time.Minute+w.extraProbation(), func() bool { why = w.unsettled(); return why == "" }) {
+	isSettled := func() bool { why = w.unsettled(); return why == "" }
+	// A relapse can be detected seconds after its fault has ended, so the probation is not known at the start.
+	if !w.run(2*time.Minute, isSettled) && !w.run(w.extraProbation(), isSettled) {
 		w.fail("two minutes after the last fault %s", why)
 	}
 }
