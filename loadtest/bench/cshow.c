@@ -2,7 +2,6 @@
 // `cshow PORT NEXT` serves players on PORT, and uses the cshow on port NEXT as its copy. One thread, level-triggered epoll.
 //   HELLO, CALL  a record goes to the copy and back; then the player gets WELCOME or REPLY
 //   RECORD       goes back to its sender
-//   CALL of "me" is a read, and gets its REPLY at once
 //   READ         every player gets a stage
 //   ASK, REVEAL  every player gets a stage, and in the same write a question, or a result and a verdict
 // Frames are about as long as those of gamed. All records of one turn leave in one write.
@@ -61,7 +60,6 @@ static void on_readable(int fd, int copy) {
     uint8_t *b = (uint8_t *)in, answer[256];
     int n = recv(fd, b, sizeof in, 0);
     if (n < 6) { close(fd); return; }
-    if (b[5] == CALL && memmem(b, n, "\xa2me", 3)) { send(fd, answer, frame(answer, 96, REPLY, "\x01\xa2ok") - answer, MSG_NOSIGNAL); return; }
     if (b[5] != RECORD) { on_frame(fd, b[5]); return; }
     if (n % sizeof *in) n += recv(fd, b + n, sizeof *in - n % sizeof *in, MSG_WAITALL);
     if (fd != copy) { send(fd, b, n, MSG_NOSIGNAL); return; }

@@ -36,7 +36,7 @@ OPEN_S, PAUSE_S, PATIENCE_S = 6.0, 1.5, 20
 TOPIC, LEAD = 'trivia:bench', 'trivia:bench..8'
 ASK, REVEAL, READ = 33, 34, 35  # orders to cshow
 RULES = dict(title='Friday quiz', prize=1_000_000, manual=True, pages=True, lobby=True, filter=True, approval=True, export=True, read=.1, grace=.3)
-ENTRY = [('join', {}), ('nick', dict(nick='Otter')), ('me', {})]  # the calls of the page before the first question
+ENTRY = [('join', {}), ('nick', dict(nick='Otter'))]  # the calls of the page before the first question
 QUESTION = dict(text='Which of these planets takes the longest to turn once on its axis?', choices=['Venus', 'Mars', 'Saturn'], answer=0,
                 seconds=OPEN_S)
 
@@ -210,9 +210,6 @@ def play(gamed, begin, questions=3, with_files=False, with_hub=False, topic=TOPI
         hub = start_hub(fleet, gamed, server) if with_hub else None
         audience, meter = Audience(topic), Meter(server, with_counts)
         audience.wait_until(max(begin, time.monotonic() + 1))
-        host = Host((hub if topic == LEAD else server).ports[0], topic, audience) if gamed else None
-        if host:  # only an elimination has watchers
-            host.call('open', questions=[QUESTION] * questions, kind='points' if answering == PLAYERS else 'elimination', **RULES)
         before = meter.read()
         time.sleep(2)
         empty = meter.read()
@@ -223,6 +220,9 @@ def play(gamed, begin, questions=3, with_files=False, with_hub=False, topic=TOPI
             used['cpu'] -= idle_cores * used['seconds']
             return {key: v / times / PLAYERS for key, v in used.items()}
 
+        host = Host((hub if topic == LEAD else server).ports[0], topic, audience) if gamed else None
+        if host:  # only an elimination has watchers
+            host.call('open', questions=[QUESTION] * questions, kind='points' if answering == PLAYERS else 'elimination', **RULES)
         for i in audience.spread(range(PLAYERS), PLAYERS / LOGINS_PER_S):
             audience.login(server.ports[i % NODES], 'fan%d' % i)
         audience.expect('ok', len(ENTRY) * PLAYERS)

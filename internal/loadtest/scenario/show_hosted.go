@@ -39,7 +39,7 @@ func nicknameOf(bot uint64) string {
 	return fmt.Sprintf("%s %c.", names[bot/26%uint64(len(names))], 'A'+bot%26)
 }
 
-// enterNickname makes the calls of the player's page between the join and the first question.
+// enterNickname makes the only call of the player's page between the join and the first question.
 func (b *bot) enterNickname(ctx context.Context) error {
 	nick := nicknameOf(b.plan.bot)
 	if _, err := b.Call(ctx, b.branchTopic, "nick", part.NewMap().Text("nick", nick)); err != nil {
@@ -48,9 +48,7 @@ func (b *bot) enterNickname(ctx context.Context) error {
 	b.mu.Lock()
 	b.rec.Nick = nick
 	b.mu.Unlock()
-
-	_, err := b.Call(ctx, b.branchTopic, "me", nil)
-	return err
+	return nil
 }
 
 // downloadExport reads all pages of the export. After an error it starts again, as a host would.
