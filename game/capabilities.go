@@ -19,14 +19,15 @@ func (l *handlers[S, C]) capabilities() part.Capabilities {
 		IsSynced:      l.appendSyncView != nil,
 
 		AmendsView:     l.declared[handlerID{kind: "OnView"}],
-		HandlesNotices: len(l.notices) > 0,
-		CanFollow:      l.isFollowing != nil,
+		FollowsRoom:    l.onStanding != nil || len(l.queries) > 0,
+		DerivesPushes:  l.derivePushes != nil,
+		NeedsStanding:  l.onStanding != nil || l.derivePushes != nil,
 		WatchesSession: l.onSession != nil,
 
 		OpenedByLobby:      l.isOpenedByLobby(),
 		WatchesConnections: l.onConnection != nil,
 		WatchesStoppages:   l.onStoppage != nil,
-		BriefEvent:         l.briefEvent,
+		HasStanding:        l.encodeStanding != nil,
 		SyncInterval:       l.syncInterval,
 		TallyTimeout:       l.tallyTimeout,
 	}

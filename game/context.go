@@ -95,7 +95,7 @@ func (c *Context) ID() string {
 // taken from time.Now would be wrong after a move to another node. In gametest the clock is a fake one.
 func (c *Context) Now() time.Time { return c.raw.At }
 
-// Age is how long ago the client's call reached a node, or a repeated notice was first sent. Judge deadlines by Now minus Age.
+// Age is how long ago the client's call reached a node. Judge deadlines by Now minus Age.
 func (c *Context) Age() time.Duration { return c.raw.Age }
 
 // Rand returns a generator that players cannot predict. In gametest it has a fixed seed.
@@ -235,6 +235,10 @@ func (c *RoomContext) GroupLen(group string) int { return c.raw.Roster.GroupLen(
 
 // HasSession reports whether the player is logged in.
 func (c *PlayerContext) HasSession() bool { return c.raw.HasSession }
+
+// OfflineSince returns when the player's connection broke, while the session waits for the client to resume. It is zero if the client is
+// connected, and if there is no session.
+func (c *PlayerContext) OfflineSince() time.Time { return c.raw.Membership.OfflineSince() }
 
 // IsMember reports whether the player has joined the topic's room, also as a spectator.
 func (c *PlayerContext) IsMember() bool { return c.raw.Membership.IsMember(c.Topic()) }

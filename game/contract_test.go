@@ -28,6 +28,8 @@ type (
 
 const news game.Event[counter] = "news"
 
+var startQuery = act("room", func(c *game.RoomContext) { c.Query(news, counter{}) })
+
 // hookCase is a game that uses one hook. The test joins ann to a room, calls the events "player" and "room" if the game has them, runs
 // trigger, and waits. The hook must have run by then.
 type hookCase struct {
@@ -131,9 +133,9 @@ func roomHookCases(ran func()) map[string]hookCase {
 		"OnTally":        {room: roomHooks{openRound, game.OnTally(tally)}},
 		"OnPartialTally": {room: roomHooks{openRound, game.OnPartialTally(time.Second, tally)}},
 		"Waits":          {room: roomHooks{change, game.Waits(func(counter) (time.Time, string) { return time.Time{}, after(ran, "") })}},
-		"Brief": {
-			room:   roomHooks{game.Brief(news, view)},
-			player: playerHooks{act("player", func(c *game.PlayerContext) { c.CatchUp() })},
+		"Standing":       {room: roomHooks{game.Standing(view)}},
+		"OnQueryResult": {
+			room: roomHooks{startQuery, game.OnQueryResult(news, func(*counter, ctx, counter, game.QueryResult) { ran() })},
 		},
 		"OnSpectate": {
 			room:    roomHooks{openToSpectators, game.OnSpectate(admit)},
@@ -182,26 +184,32 @@ func roomHookCases(ran func()) map[string]hookCase {
 
 func playerHookCases(ran func()) map[string]hookCase {
 	type ctx = *game.PlayerContext
-	notify := roomHooks{act("room", func(c *game.RoomContext) { news.Notify(c, counter{}) })}
-	onNotice := game.OnNotice(news, func(*counter, ctx, counter) { ran() })
+	notify := roomHooks{
+		act("room", (*game.RoomContext).PublishStanding),
+		game.Standing(func(s counter, _ *game.RoomContext) counter { return s }),
+	}
 	change := act("player", func(c ctx) { c.ExpireAfter(time.Hour) })
 	onOther := func(*counter, ctx, string, game.Payload) (game.Payload, error) {
 		return after(ran, game.Encode(nil)), nil
 	}
 
 	return map[string]hookCase{
-		"OnSession": {player: playerHooks{game.OnSession(func(*counter, ctx, bool) { ran() })}},
-		"OnView":    {player: playerHooks{game.OnView(func(s *counter, _ ctx, _ game.None) counter { return after(ran, *s) })}},
-		"OnLeave":   {player: playerHooks{game.OnLeave(func(*counter, ctx) { ran() })}, trigger: func(s *scene) { s.ann.End() }},
-		"OnOther":   {player: playerHooks{game.OnOther(onOther)}},
-		"InPlay":    {player: playerHooks{game.InPlay(func(counter) bool { return after(ran, true) })}},
-		"OnNotice":  {room: notify, player: playerHooks{onNotice}},
-		"Follow": {
+		"OnSession":     {player: playerHooks{game.OnSession(func(*counter, ctx, bool) { ran() })}},
+		"OnView":        {player: playerHooks{game.OnView(func(s *counter, _ ctx, _ game.None) counter { return after(ran, *s) })}},
+		"OnLeave":       {player: playerHooks{game.OnLeave(func(*counter, ctx) { ran() })}, trigger: func(s *scene) { s.ann.End() }},
+		"OnOther":       {player: playerHooks{game.OnOther(onOther)}},
+		"InPlay":        {player: playerHooks{game.InPlay(func(counter) bool { return after(ran, true) })}},
+		"DerivedPushes": {room: notify, player: playerHooks{game.DerivedPushes(func(_ counter, _ ctx, _, _ *counter) { ran() })}},
+		"OnQuery": {
+			room:   roomHooks{startQuery, game.OnQueryResult(news, func(*counter, *game.RoomContext, counter, game.QueryResult) {})},
+			player: playerHooks{game.OnQuery(news, func(counter, ctx, counter, game.Accumulator) { ran() })},
+		},
+		"OnStanding": {
 			room:   notify,
-			player: playerHooks{change, onNotice, game.Follow(func(counter) bool { return true })},
+			player: playerHooks{change, game.OnStanding(func(*counter, ctx, *counter) { ran() })},
 			trigger: func(s *scene) {
 				s.ann.OK(s.joined, "leave", nil)
-				s.hasRun = false // only a notice after the leave counts
+				s.hasRun = false // only a standing after the leave counts
 				s.ann.OK(s.lead, "room", nil)
 			},
 		},
@@ -368,7 +376,7 @@ func TestValidate_RejectsHooksThatCannotRun(t *testing.T) {
 	wantInvalid(t, game.Game{HasTopic: needsID, Room: game.RoomOf(cases["Lobby/room"].room...)}, "runs in the topic without an id")
 	wantInvalid(t, game.Game{HasTopic: needsID, Player: playerWith("OnSession")}, "OnSession runs only")
 	wantInvalid(t, game.Game{HasTopic: needsID, Player: playerWith("Sync"), Room: game.RoomOf[counter]()}, "Sync runs only")
-	for _, hook := range []string{"OnView", "OnNotice", "Follow"} {
+	for _, hook := range []string{"OnView", "OnStanding", "OnQuery"} {
 		wantInvalid(t, game.Game{Player: playerWith(hook)}, "need a room part")
 	}
 }

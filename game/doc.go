@@ -39,7 +39,8 @@
 //   - Exactly-once messages ([Context.Deliver]): [OnDeliver], [OnDelivered].
 //   - Queries to other parts ([Context.Ask]): [OnAsk], [OnReply].
 //   - Slow work ([Task]): [OnResult].
-//   - Crowds: [OnTally], [OnPartialTally], [OnNotice], [Brief], [Follow]; with [Branched] also [Prize].
+//   - Crowds: [OnTally], [OnPartialTally], [Standing], [OnStanding], [DerivedPushes], [OnQuery], [OnQueryResult];
+//     with [Branched] also [Prize].
 //   - Monitoring: [OnDown], [OnFound], [Waits].
 //
 // # Handles

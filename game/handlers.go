@@ -164,7 +164,8 @@ type handlers[S any, C AnyContext] struct {
 	askHandlers     map[string]*eventHandler[S, C]
 	outcomes        map[handlerID]func(s *S, c C, sent, answer Payload, err error) // of Deliver, Ask and tasks
 	payloadCheckers map[handlerID]payloadChecker                                   // of OnDeliver and OnDelivered
-	notices         map[string]func(*S, C, Payload)
+	queries         map[string]func(*S, C, *part.SharedValue, Accumulator)
+	queryResults    map[string]func(*S, C, Payload, QueryResult)
 	replays         map[string]func(s *S, c C, old Payload, isNewest bool) Payload
 	timers          map[string]func(*S, C)
 	tasks           map[string]*part.Task
@@ -177,11 +178,11 @@ type handlers[S any, C AnyContext] struct {
 	onMonitorDown                      func(*S, C, Down)
 	onTally                            func(*S, C, Tally)
 	tallyTimeout                       time.Duration // of OnPartialTally
-	makeBrief                          func(*S, C) notice
-	briefEvent                         string
+	encodeStanding                     func(*S, C) Payload
+	onStanding                         func(*S, C)
+	derivePushes                       func(s *S, c C, since *part.SharedValue)
 	onStoppage                         func(*S, C, Stoppage)
 	describeWait                       func(S) (since time.Time, what string)
-	isFollowing                        func(S) bool
 	prize                              func(S) int64
 	seating                            func(S) Seating
 	onLobbyOpen                        func(*S, C, Labels) error // nil: the game has no lobby
@@ -206,7 +207,8 @@ func newHandlers[S any, C AnyContext](list []Handler[S, C]) *handlers[S, C] {
 		receivers:       map[string]*eventHandler[S, C]{},
 		askHandlers:     map[string]*eventHandler[S, C]{},
 		outcomes:        map[handlerID]func(*S, C, Payload, Payload, error){},
-		notices:         map[string]func(*S, C, Payload){},
+		queries:         map[string]func(*S, C, *part.SharedValue, Accumulator){},
+		queryResults:    map[string]func(*S, C, Payload, QueryResult){},
 		replays:         map[string]func(*S, C, Payload, bool) Payload{},
 		timers:          map[string]func(*S, C){},
 		tasks:           map[string]*part.Task{},

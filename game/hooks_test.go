@@ -187,21 +187,19 @@ func TestRandFollowsTheSeed(t *testing.T) {
 }
 
 func TestCatchUpCostsTheRoomOneCallPerSecond(t *testing.T) {
-	const standing game.Event[counter] = "standing"
-	briefs := 0
+	requests := 0
 	w := gametest.New(t, game.Game{
 		Name: "x",
-		Room: game.RoomOf(act("add", func(*game.RoomContext) {}), game.Brief(standing, func(s counter, _ *game.RoomContext) counter {
-			briefs++
+		Room: game.RoomOf(act("add", func(*game.RoomContext) {}), game.Standing(func(s counter, _ *game.RoomContext) counter {
+			requests++
 			return s
 		})),
 		Player: game.PlayerOf(
-			game.OnNotice(standing, func(s *counter, _ *game.PlayerContext, in counter) { *s = in }),
-			game.On("get", func(s *counter, c *game.PlayerContext, _ game.None) (counter, error) {
+			game.On("get", func(_ *counter, c *game.PlayerContext, _ game.None) (counter, error) {
 				if c.CatchUp() {
 					return counter{-1}, nil
 				}
-				return counter{s.Count + int(c.Age().Seconds())}, nil
+				return counter{game.ReadStanding[counter](c).Count + int(c.Age().Seconds())}, nil
 			}),
 		),
 	})
@@ -215,8 +213,8 @@ func TestCatchUpCostsTheRoomOneCallPerSecond(t *testing.T) {
 		got = append(got, ann.OK("x:", "get", nil).Int("count"))
 	}
 
-	if want := []int64{101, 101, 101, 104}; !slices.Equal(got, want) || briefs != 2 {
-		t.Errorf("got %v with %d briefs, want %v with 2", got, briefs, want)
+	if want := []int64{101, 101, 101, 104}; !slices.Equal(got, want) || requests != 2 {
+		t.Errorf("got %v with %d requests, want %v with 2", got, requests, want)
 	}
 }
 

@@ -46,7 +46,7 @@ func (p *typedPlayer[S]) Call(c *part.Context, m *part.Message) {
 		}
 		c.ReplyPayload(part.Payload(answer))
 		p.saveStateIfChanged(c)
-	case strings.HasPrefix(m.Event, "."): // otherwise a client could ask for the room's Brief
+	case strings.HasPrefix(m.Event, "."): // the server's own events
 		c.Fail(protocol.CodeNotFound, "%s has no event %q", c.Me.Topic, m.Event)
 	default:
 		c.Forward()
@@ -89,29 +89,9 @@ func (p *typedPlayer[S]) Joined(c *part.Context, view part.Payload) {
 	}
 }
 
-// Notice implements part.Player.
-func (p *typedPlayer[S]) Notice(c *part.Context, event string, payload part.Payload) {
-	if f := p.notices[event]; f != nil {
-		p.runHandlerAndSave(p.prepareContext(c), func(s *S, ctx *PlayerContext) { f(s, ctx, Payload(payload)) })
-	}
-}
-
-// IsFollowing implements part.Player.
-func (p *typedPlayer[S]) IsFollowing() bool { return p.isFollowing != nil && p.isFollowing(p.state) }
-
-var decodeBrief = mustDecoder[notice]("Brief")
-
 // Answered implements part.Player.
 func (p *typedPlayer[S]) Answered(c *part.Context, tag string, status protocol.Code, answer part.Payload) {
-	switch {
-	case tag != part.BriefEvent:
-		p.handleAnswer(p.prepareContext(c), tag, status, answer)
-	case status == protocol.CodeOK:
-		brief := decodeBrief(Payload(answer))
-		p.Notice(c, brief.Event, part.Payload(brief.Value))
-	case status == protocol.CodeNotFound:
-		panic("game: CatchUp needs game.Brief in the room part")
-	}
+	p.handleAnswer(p.prepareContext(c), tag, status, answer)
 }
 
 // Timer implements part.Player.

@@ -25,7 +25,10 @@ func RoomOf[S any](list ...Handler[S, *RoomContext]) func(id string) Room {
 }
 
 // anyRoom is a typedRoom, whatever its state.
-type anyRoom interface{ currentSeating() Seating }
+type anyRoom interface {
+	currentSeating() Seating
+	currentStanding(*RoomContext) part.Payload
+}
 
 // typedRoom is a room that RoomOf made. Each of its handlers ends with RoomContext.syncListingToLobby.
 type typedRoom[S any] struct {
@@ -65,9 +68,6 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 		r.runHandlerAndReply(ctx, m.Payload, r.askHandlers[m.Event])
 	case m.From.Player == "" || m.From.Topic != c.Me.Topic:
 		c.Fail(protocol.CodeForbidden, "only players may do this")
-	case m.Event == part.BriefEvent && r.makeBrief != nil:
-		r.createOrUpgradeState(ctx)
-		c.Reply(r.makeBrief(&r.state, ctx))
 	case m.Event == joinEvent:
 		r.handleJoin(ctx, m.Payload)
 	case m.Event == leaveEvent:
@@ -200,28 +200,17 @@ func (r *typedRoom[S]) Down(c *part.Context, d part.Down) {
 	ctx.syncListingToLobby()
 }
 
-// Collected implements part.Room.
+// Collected implements part.Room. The handler is missing if the code has changed since the collection began.
 func (r *typedRoom[S]) Collected(c *part.Context, name string, t part.Tally, missing part.Uncounted) {
-	if r.onTally == nil { // the code has changed since the round was collected
-		return
-	}
 	ctx := r.prepareContext(c, "")
-	r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onTally(s, ctx, newTally(name, &t, missing)) })
-	ctx.syncListingToLobby()
-}
-
-// Retell implements part.Room. A part that came from a dead node may have received the last notice while the round was closed for it.
-// A peek closes nothing, and needs no new notice.
-func (r *typedRoom[S]) Retell(c *part.Context, round string) {
-	if _, isPeek := part.Peeked(round); r.makeBrief != nil && !isPeek {
-		brief := r.makeBrief(&r.state, r.prepareContext(c, ""))
-		c.Notify(brief.Event, brief.Value)
+	switch q := part.ParseQuery(name); {
+	case q == nil && r.onTally != nil:
+		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.onTally(s, ctx, newTally(name, &t, missing)) })
+	case q != nil && r.queryResults[q.Event] != nil:
+		result := newQueryResult(q, &t, missing)
+		r.runHandlerAndSave(ctx, func(s *S, ctx *RoomContext) { r.queryResults[q.Event](s, ctx, Payload(q.Arg.Payload), result) })
 	}
-}
-
-// Brief implements part.Room.
-func (r *typedRoom[S]) Brief(c *part.Context) part.Payload {
-	return part.Payload(r.makeBrief(&r.state, r.prepareContext(c, "")).Value)
+	ctx.syncListingToLobby()
 }
 
 // HoldsClock implements part.Room. An author's room cannot stop the play clock.

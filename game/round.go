@@ -2,6 +2,7 @@ package game
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"gamed/internal/part"
@@ -18,7 +19,7 @@ type Round struct {
 func (c *RoomContext) Round(name string) Round { return Round{ctx: &c.Context, name: checkRound(name)} }
 
 // Open starts the round's countdown, and collects it after d of play time plus the [NetworkAllowance]. Call it before the pushes and
-// notices that announce the round. [PlayerRound.Add] succeeds until the round closes, so a player part needs no deadline of its own.
+// the standing that announce the round. [PlayerRound.Add] succeeds until the round closes, so a player part needs no deadline of its own.
 //
 // Every call that a node has received in that time is executed before the round closes. With a healthy store, the opening is stored
 // before the pushes leave, and all additions are stored before those of [OnTally] do. Each branch counts the time from when it got the
@@ -63,7 +64,8 @@ func (r Round) Status() RoundStatus {
 
 // PlayerRound is a player part's handle for a [Round] of its room. It is valid only during the handler.
 //
-// A round expires 10 min after its last use. A player's additions are saved for the last 16 rounds, of all topics together.
+// A round expires 10 min after its last use. A player's additions survive failovers until the round is closed, for at most a week.
+// A player can add to 256 open rounds, of all topics together; more are reported as dead letters.
 type PlayerRound struct {
 	ctx  *Context
 	name string
@@ -80,15 +82,19 @@ func (r PlayerRound) Add(slot int, n int64) bool { return r.ctx.raw.Tally(r.name
 // SetScore replaces the player's score in the round; a negative score removes it. It returns false if the round is closed, and panics if
 // the label has more than 128 bytes.
 func (r PlayerRound) SetScore(score int32, label string) bool {
+	return r.ctx.raw.Tallies.Score(r.ctx.Topic(), r.name, part.Scored{Player: r.ctx.Player(), Label: checkLabel(label), Score: score})
+}
+
+func checkLabel(label string) string {
 	if len(label) > part.MaxTallyLabel {
 		panic(fmt.Sprintf("game: the label of a score has %d bytes: want at most %d", len(label), part.MaxTallyLabel))
 	}
-	return r.ctx.raw.Tallies.Score(r.ctx.Topic(), r.name, part.Scored{Player: r.ctx.Player(), Label: label, Score: score})
+	return label
 }
 
 func checkRound(round string) string {
-	if _, isPeek := part.Peeked(round); isPeek {
-		panic(fmt.Sprintf("game: round %q: choose a name that is valid text", round))
+	if _, isPeek := part.Peeked(round); isPeek || strings.HasPrefix(round, part.QueryPrefix) {
+		panic(fmt.Sprintf("game: round %q: choose a name that is valid text, and does not begin with a dot", round))
 	}
 	return round
 }

@@ -7,52 +7,9 @@ import (
 	"gamed/internal/part"
 )
 
-// This file has the messages between a room and the player parts of all its members. The room sends or gets one for each node.
-
-// Notify sends a notice to the [OnNotice] of all members' player parts. After a crash a part may miss a notice, but has the newest
-// before Collect or Peek counts. So send the whole state, not a step.
-func (e Event[T]) Notify(c *RoomContext, v T) { c.raw.Notify(string(e), e.encodeForPart(v)) }
-
-// OnNotice gets a notice of the room.
-func OnNotice[S, T any](event Event[T], f func(*S, *PlayerContext, T)) Handler[S, *PlayerContext] {
-	decode := mustDecoder[T](string(event))
-	return Handler[S, *PlayerContext]{handlerID{"OnNotice", string(event)}, func(l *handlers[S, *PlayerContext]) {
-		l.notices[string(event)] = func(s *S, c *PlayerContext, p Payload) { f(s, c, decode(p)) }
-	}}
-}
-
-// Follow lets the part of a player who is no longer a member go on hearing the room's notices, and so be in its tallies. A score then
-// belongs to the game, not to a session. The server asks f after [OnLeave], and after each notice. The part also needs a timer, usually
-// that of [Context.ExpireAfter]: it stays in memory while it follows.
-func Follow[S any](f func(S) bool) Handler[S, *PlayerContext] {
-	return Handler[S, *PlayerContext]{handlerID{kind: "Follow"}, func(l *handlers[S, *PlayerContext]) { l.isFollowing = f }}
-}
-
-// SaveLater lets the change of an OnNotice wait for the next one, unless the handler does anything else. A crash or move may undo it.
-func (c *PlayerContext) SaveLater() { c.raw.Outcome().IsLazy = true }
-
-// notice is an encoded result of Brief.
-type notice struct {
-	Event string
-	Value Payload
-}
-
-// Brief makes the room's present notice, which the server sends for CatchUp and when a crash interrupts Collect. So a part may get a
-// notice twice, or after a newer one. A part that has started from the store gets it before its client's next call. A branch sends it in
-// place of each notice of the same event.
-func Brief[S, T any](event Event[T], f func(S, *RoomContext) T) Handler[S, *RoomContext] {
-	return Handler[S, *RoomContext]{handlerID{kind: "Brief"}, func(l *handlers[S, *RoomContext]) {
-		l.briefEvent = string(event)
-		l.makeBrief = func(s *S, c *RoomContext) notice { return notice{string(event), event.encodeForPart(f(*s, c))} }
-	}}
-}
-
-// CatchUp asks for the room's [Brief], at most once a second, and reports whether it did. If it did, return from the handler at once: the
-// server drops its answer, and runs a client's call again after the notice. The room must have a Brief.
-func (c *PlayerContext) CatchUp() bool { return c.raw.CatchUp() }
-
 // Share gives all members' player parts a value to read with [Shared]. It replaces the previous one, and clients do not get it. The value
-// has the limits of [RoomContext.Broadcast].
+// has the limits of [RoomContext.Broadcast]. Sharing costs nothing per member, so it suits values that are large or change often. What
+// decides whether a call counts belongs in the [Standing].
 func (c *RoomContext) Share(v any) { c.raw.Share(v) }
 
 // Shared returns the value of Share; do not change it. It is a cache: a millisecond old, up to 10 s after a fault. ok is false for
@@ -65,15 +22,20 @@ func Shared[T any](c *PlayerContext) (v T, ok bool) {
 		return v, false
 	}
 
+	return *decodeShared[T](s), true
+}
+
+// decodeShared decodes a value once for all parts of a node.
+func decodeShared[T any](s *part.SharedValue) *T {
 	if cached := s.Decoded.Load(); cached != nil {
-		if v, ok = (*cached).(T); ok {
-			return v, true
+		if v, ok := (*cached).(*T); ok {
+			return v
 		}
 	}
 
-	fresh := mustDecoder[T]("the shared value of " + c.Topic())(Payload(s.Payload))
-	s.Decoded.Store(new(any(fresh)))
-	return fresh, true
+	v := new(mustDecoder[T]("the room's value")(Payload(s.Payload)))
+	s.Decoded.Store(new(any(v)))
+	return v
 }
 
 // Tally is the exact sum of what player parts added to a round.

@@ -14,7 +14,7 @@ func TestAWrongPayloadDoesNotCompile(t *testing.T) {
 	const source = `package main
 import "gamed/game"
 const paid game.Event[int] = "paid"
-func notify(c *game.RoomContext) { paid.Notify(c, "ten") }
+var _ = game.OnQuery(paid, func(int, *game.PlayerContext, string, game.Accumulator) {})
 var _ = game.OnDeliver(paid, func(*int, *game.PlayerContext, string) error { return nil })
 func main() {}`
 

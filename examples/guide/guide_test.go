@@ -378,36 +378,33 @@ func TestKarts(t *testing.T) {
 	w.Player("dan").OK(w.Player("dan").Push("matched").Text("topic"), "join", nil)
 }
 
-const opened game.Event[motion] = "opened"
-
 type motion struct{ Number int }
 
 func (m *motion) open(c *game.RoomContext, _ game.None) (motion, error) {
 	m.Number++
 	c.Round(strconv.Itoa(m.Number)).Open(10 * time.Second)
-	opened.Notify(c, *m)
+	c.PublishStanding()
 	return *m, nil
 }
 
 func (m *motion) counted(c *game.RoomContext, t game.Tally) { c.Broadcast("result", t.Slots[:2]) }
 
-type voter struct{ Open, Voted int }
+type voter struct{ Voted int }
 
 type ballot struct {
 	Motion int
 	Choice int `limit:"0..1"`
 }
 
-func (v *voter) hear(_ *game.PlayerContext, m motion) { v.Open = max(v.Open, m.Number) }
-
 func (v *voter) vote(c *game.PlayerContext, in ballot) (game.None, error) {
-	if in.Motion > v.Open && c.CatchUp() {
-		return game.None{}, nil // the server runs this call again after the room's brief
+	open := game.ReadStanding[motion](c).Number
+	if in.Motion > open && c.CatchUp() {
+		return game.None{}, nil // the server runs this call again with the current standing
 	}
-	if in.Motion != v.Open || v.Voted == v.Open || !c.Round(strconv.Itoa(v.Open)).Add(in.Choice, 1) {
+	if in.Motion != open || v.Voted == open || !c.Round(strconv.Itoa(open)).Add(in.Choice, 1) {
 		return game.None{}, game.Refuse(protocol.CodeTooLate, "you have voted, or this motion is not open")
 	}
-	v.Voted = v.Open
+	v.Voted = open
 	return game.None{}, nil
 }
 
@@ -416,9 +413,9 @@ var votes = game.Game{
 	Room: game.RoomOf(
 		game.On("open", (*motion).open, game.Role("host")),
 		game.OnTally((*motion).counted),
-		game.Brief(opened, func(m motion, _ *game.RoomContext) motion { return m }),
+		game.Standing(func(m motion, _ *game.RoomContext) motion { return m }),
 	),
-	Player: game.PlayerOf(game.OnNotice(opened, (*voter).hear), game.On("vote", (*voter).vote, game.Members)),
+	Player: game.PlayerOf(game.On("vote", (*voter).vote, game.Members)),
 }
 
 var weatherURL string

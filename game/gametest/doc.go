@@ -29,6 +29,6 @@
 // # Promises
 //
 // Messages are handled one at a time, in the order of sending. A World belongs to one test goroutine.
-// Faults happen only when the test asks for them: [World.Faults], [World.StoreDown], [World.LoseNotices], [World.Crash],
+// Faults happen only when the test asks for them: [World.Faults], [World.StoreDown], [World.LoseStandings], [World.Crash],
 // [World.Restart], [World.Stall], [World.LoseSockets].
 package gametest

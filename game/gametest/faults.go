@@ -38,9 +38,9 @@ const lateDelay = 5*time.Second + time.Millisecond
 // notices and tallies.
 func (w *World) Faults(fate func(Delivery) Fate) { w.fate = fate }
 
-// LoseNotices sets a function that decides which notices from a room to a player's part are lost. nil: none. In a real cluster this can
-// happen when the player's node dies. A room that collects a round sends its last notice again each second, until all members have it.
-func (w *World) LoseNotices(lose func(player, event string) bool) { w.loseNotice = lose }
+// LoseStandings sets a function that decides which players' parts miss a standing that their room publishes. nil: none. In a real cluster
+// this can happen when a link breaks. A room that collects a round or a query repeats its standing until all parts have it.
+func (w *World) LoseStandings(lose func(player string) bool) { w.loseNotice = lose }
 
 // InVain sets a function that decides which attempts to collect a round fail, as when a node dies during the collection. nil: none. The
 // World then collects the round again. Before that, the players for which moved returns true may add to the round again: they stand for

@@ -39,10 +39,7 @@ type hearing struct {
 func (h hearing) Answered(c *part.Context, tag string, code protocol.Code, p part.Payload) {
 	h.heard(c, fmt.Sprintf("answered %s %s %s", tag, code, Value{nil, game.Payload(p)}))
 }
-func (h hearing) Timer(c *part.Context, name string) { h.heard(c, "timer "+name) }
-func (h hearing) Notice(c *part.Context, event string, p part.Payload) {
-	h.heard(c, "notice "+event)
-}
+func (h hearing) Timer(c *part.Context, name string)  { h.heard(c, "timer "+name) }
 func (h hearing) Left(c *part.Context, player string) { h.heard(c, "left "+player) }
 
 // playerKind is game.PlayerOf for a hand-written part.

@@ -113,6 +113,8 @@ func (w *World) handleNodeMessage(to envelope.NodeID, e *envelope.Envelope) {
 		envelope.Open(e, func(m *membership.Share) { w.playerDeps.Shares.Put(w.Now(), m) })
 	case envelope.Probe:
 		envelope.Open(e, func(m *stoppage.Probe) { w.answerProbe(to, m) })
+	case envelope.Closed:
+		envelope.Open(e, func(m *tally.Closed) { w.gate.Finish(w.Now(), m) })
 	case envelope.Reopen:
 		envelope.Open(e, func(m *tally.Reopen) { w.gate.Begin(w.Now(), m.Topic, m.Round, m.Number) })
 	case envelope.Collect:

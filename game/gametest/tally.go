@@ -14,6 +14,7 @@ import (
 
 // deliverNotice gives a room's notice to the player parts of its members, in the order in which they joined, and then to its followers.
 func (w *World) deliverNotice(m *membership.Notice) {
+	standing := w.playerDeps.Standings.Intern(w.Now(), m)
 	members := w.Members(m.Topic)
 	listeners := map[string]bool{}
 	for _, key := range w.local.MembersMissingNotice(m.Topic, 0) {
@@ -25,15 +26,12 @@ func (w *World) deliverNotice(m *membership.Notice) {
 	}
 
 	for _, name := range append(members, slices.Sorted(maps.Keys(listeners))...) {
-		if w.isSilenced(envelope.PlayerPrefix+name) || w.loseNotice != nil && w.loseNotice(name, m.Event) {
+		if w.isSilenced(envelope.PlayerPrefix+name) || w.loseNotice != nil && w.loseNotice(name) {
 			continue
 		}
-		own := *m
-		own.Payload = slices.Clone(m.Payload)
 		w.worker.WithEntity(envelope.PlayerPrefix+name, func(p shard.Entity) {
-			p.(*player.Entity).HandleNotice(w.worker.Worker, &own)
+			p.(*player.Entity).HandleNotice(w.worker.Worker, m.Topic, standing)
 		})
-		overwriteWithGarbage(own.Payload)
 	}
 }
 
@@ -89,6 +87,15 @@ func (w *World) isSilenced(entityKey string) bool {
 }
 
 func (w *World) sumWithoutSilencedPlayers(a tally.Attempt) part.Tally {
+	if query := part.ParseQuery(a.Round); query != nil {
+		run := w.local.StartQuery(a.Topic, query)
+		run.Skip(w.isSilenced)
+		for isDone := false; !isDone; {
+			isDone = run.Step(w.worker.Worker)
+		}
+		return run.Tally()
+	}
+
 	round, _ := part.Peeked(a.Round)
 	for _, p := range w.players {
 		if w.isSilenced(p.entityKey()) {

@@ -157,10 +157,10 @@ func networkTag(run int64, network netip.Addr) string {
 const labelSeparator = "\n"
 
 func (p *contestant) finalistLabel() string {
-	if p.Sheet == nil || p.Sheet.Network == "" {
+	if p.Network == "" {
 		return p.Nick
 	}
-	return p.Nick + labelSeparator + p.Sheet.Network
+	return p.Nick + labelSeparator + p.Network
 }
 
 // sharedAddress is a group of finalists who have answered from one address.

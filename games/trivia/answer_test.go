@@ -147,7 +147,7 @@ func TestAnAnswerAheadOfTheNextShow(t *testing.T) {
 	h.answer("ann", 1, 0)
 	h.answer("bob", 1, 2)
 	h.result()
-	h.LoseNotices(func(player, _ string) bool { return player == "ann" })
+	h.LoseStandings(func(player string) bool { return player == "ann" })
 	h.host.OK(friday, "open", three.Payload())
 	h.start()
 	h.answer("ann", 1, 1)
@@ -179,12 +179,12 @@ func TestWords(t *testing.T) {
 
 func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 	h := open(t, three, "ann")
-	for _, event := range []string{"standing", "credit", part.BriefEvent} {
+	for _, event := range []string{"standing", "credit", part.StandingEvent} {
 		h.Player("ann").Refused(protocol.CodeNotFound, friday, event, nil)
 	}
 
 	for _, from := range []game.Address{{Topic: "chat:x"}, {Player: "ann", Topic: "trivia:other"}} {
-		for _, event := range []string{"join", "leave", part.BriefEvent, "open", "start"} {
+		for _, event := range []string{"join", "leave", part.StandingEvent, "open", "start"} {
 			if code, _ := h.Call(from, room0, event, nil); code != protocol.CodeForbidden {
 				t.Errorf("%v may %s: %s", from, event, code)
 			}
@@ -199,23 +199,23 @@ func TestClientsAndStrangersAreKeptOut(t *testing.T) {
 // A client may get the push of a question before its player part gets the notice.
 func TestAnAnswerAheadOfTheNotice(t *testing.T) {
 	h := open(t, three, "ann", "bob")
-	deaf := func(player, _ string) bool { return player == "ann" }
-	h.LoseNotices(deaf)
+	deaf := func(player string) bool { return player == "ann" }
+	h.LoseStandings(deaf)
 	h.start()
 	h.answer("ann", 1, 1)
 	h.answer("bob", 1, 1)
-	h.LoseNotices(func(player, _ string) bool {
+	h.LoseStandings(func(player string) bool {
 		return player == "ann" && len(h.Timers(room0)) > 0 && h.Timers(room0)[0] == "next"
 	})
 	h.result()
 	h.Advance(time.Second) // the room has to send the question's notice again; ann's part then misses that of the result
-	h.LoseNotices(deaf)
+	h.LoseStandings(deaf)
 	h.pause()
 	h.forget("ann")
 	h.refused(protocol.CodeInvalid, "ann", 2, 5)
 	h.sees("ann", `- verdict {"topic":"trivia:friday","q":1,"correct":true,"alive":true}`)
 	h.answer("ann", 2, 0)
-	h.LoseNotices(nil)
+	h.LoseStandings(nil)
 	h.result()
 	h.Advance(time.Second)
 
@@ -232,19 +232,19 @@ func TestAnAnswerAheadOfTheNotice(t *testing.T) {
 func TestAForgottenQuestionKeepsItsClock(t *testing.T) {
 	for _, isRepeated := range []bool{true, false} {
 		h := open(t, with(Rules{Kind: Points}), "ann", "bob", "cat", "dan")
-		h.LoseNotices(func(string, string) bool { return true }) // as a crash undoes it
+		h.LoseStandings(func(string) bool { return true }) // as a crash undoes it
 		h.start()
 		h.Advance(5 * time.Second)
 
 		if isRepeated {
-			h.LoseNotices(func(player, _ string) bool { return player == "dan" })
+			h.LoseStandings(func(player string) bool { return player == "dan" })
 			h.Crash(room0)
 		}
 
 		h.answer("ann", 1, 1)
 		h.Advance(5*time.Second + game.NetworkAllowance/2) // bob got the question later than the room sent it
 		h.answer("bob", 1, 1)
-		h.LoseNotices(nil)
+		h.LoseStandings(nil)
 		h.Advance(2 * time.Second)
 		h.refused(protocol.CodeTooLate, "cat", 1, 1)
 		h.me("ann", `"points":750`)

@@ -38,7 +38,7 @@ func TestCountsAreExact(t *testing.T) {
 
 		h.join(names...)
 		h.Faults(func(d gametest.Delivery) gametest.Fate {
-			if d.Event == "credit" || d.Event == part.BriefEvent {
+			if d.Event == "credit" || d.Event == part.StandingEvent {
 				return rapid.SampledFrom([]gametest.Fate{gametest.Deliver, gametest.Lose, gametest.LoseAnswer, gametest.Twice}).Draw(rt, "fate")
 			}
 			return gametest.Deliver

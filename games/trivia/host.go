@@ -14,9 +14,6 @@ import (
 // This file has the host's events. They need a token with the role host and the name of one of the show's hosts. Everything that they
 // change is in the room, so a host can go on from any device.
 
-// maxUnpaid is the number of earlier runs whose unreached winners are still paid when they come back.
-const maxUnpaid = 8
-
 // step is the payload of an event that depends on where the show is. With Q, a second press on a slow line cannot skip a question.
 type step struct{ Q *int }
 
@@ -44,13 +41,10 @@ func (r *room) openShow(c *game.RoomContext, in game.Payload) (out struct{ Quest
 	if r.isRunning() {
 		return out, game.Refuse(protocol.CodeConflict, "a show is under way")
 	}
-	if !r.HasUnpaid {
-		r.deleteCurrentPayout()
-	}
 
 	*r = room{
 		Run: max(r.Run+1, c.Now().UnixNano()), Title: show.Title, Rules: show.Rules, Of: len(show.Questions),
-		Prize: show.Prize, Pause: seconds(show.Pause), Payouts: r.Payouts[max(0, len(r.Payouts)-maxUnpaid):],
+		Prize: show.Prize, Pause: seconds(show.Pause), settlement: r.carryOver(r.Run),
 		IsStopped: r.IsStopped, Owner: cmp.Or(r.Owner, c.Player()), Access: show.Access, Pace: show.Pace,
 	}
 	c.ExpireAfter(0) // see expireIfUnopened
@@ -101,28 +95,6 @@ func (r *room) advanceShow(c *game.RoomContext, in step) (none game.None, err er
 		r.goOnWhenClockRuns(c)
 	}
 	return none, err
-}
-
-// pauseShow holds the show at the next result, or before the choices. An open question keeps its time: a stopped clock would let players
-// look the answer up.
-func (r *room) pauseShow(c *game.RoomContext, _ game.None) (game.None, error) {
-	return r.setPaused(c, true)
-}
-
-func (r *room) resumeShow(c *game.RoomContext, _ game.None) (game.None, error) {
-	return r.setPaused(c, false)
-}
-
-func (r *room) setPaused(c *game.RoomContext, isPaused bool) (none game.None, _ error) {
-	if r.Phase == lobby || r.Phase >= judging {
-		return none, game.Refuse(protocol.CodeConflict, "no question is being played")
-	}
-	r.IsPaused = isPaused
-	r.IsPausedByStoppage = false
-	c.Cancel("next")
-	r.scheduleNextQuestion(c)
-	r.broadcastStage(c)
-	return none, nil
 }
 
 // closeQuestionEarly ends the open question now. Players with a late video may answer until they see that.
@@ -245,13 +217,11 @@ func (r *room) abortShow(c *game.RoomContext, _ game.None) (none game.None, _ er
 		return none, game.Refuse(protocol.CodeConflict, "there is no show, or its prize has been paid")
 	}
 	c.Round(r.questionRoundName()).Shorten(0)
-	c.Cancel("overdue")
-	r.IsOverdue = false
+	r.endOverdue(c)
 	c.Cancel("next")
 	r.Winners = winners{IsAborted: true}
 	r.Top = nil
-	r.IsPaused = false
-	r.IsPausedByStoppage = false
+	r.pauseState.setByHost(false)
 	r.startPayout(c, payout{Run: r.Run, Cutoff: math.MaxInt32, IsApproved: true})
 	return none, nil
 }
@@ -265,7 +235,7 @@ type status struct {
 	Banned    []string
 	Winners   winners   // before the approval: as they would be
 	HasExport bool      `msgpack:"export"`
-	Stoppages stoppages `msgpack:"stoppages_ms,omitempty"` // by question
+	Stoppages durations `msgpack:"stoppages_ms,omitempty"` // by question
 	Islands   []island  `msgpack:",omitempty"`             // with branches: the hub, and then the others
 
 	Code            string          `msgpack:",omitempty"`

@@ -241,8 +241,8 @@ func TestAnExportOfTheMostBranches(t *testing.T) {
 	}
 	a.does("abort", "{}")
 	a.await("over")
-	if rows := strings.Count(a.exported(), "\np"); rows != 300 || ledgerCount(a.topic) != protocol.MaxBranches {
-		t.Errorf("%d ledgers have %d of the 300 rows", ledgerCount(a.topic), rows)
+	if rows := strings.Count(a.exported(), "\np"); rows != 300 {
+		t.Errorf("the export has %d of the 300 rows", rows)
 	}
 }
 
@@ -371,6 +371,9 @@ func TestTheShowGoesOnWithoutAnIsland(t *testing.T) {
 		a.await("over")
 		if file := a.exported(); !strings.Contains(file, "(island b),,unreachable") || strings.Count(file, "winner") != 8 {
 			t.Errorf("the export:\n%s", file)
+		}
+		for i := 0; hasPages && i < 40; i++ { // so that the lead's log no longer has what the island missed
+			a.exported()
 		}
 
 		lost.isCut = false

@@ -15,16 +15,32 @@ import (
 )
 
 // This file has the list of names, what the host can do about them, and the winners' claim codes. Like an answer, a name never travels to
-// the room. It is the label of a score in the round "names". The score is the time, so the best of that round are the newest.
+// the room. It is the label of a score in the query "names". The score is the time, so the best are the newest.
 
 const (
 	namesOnStage = 40
 	maxRenames   = 50
 
-	// Each peek sorts all names on the nodes, so a crowd is asked less often.
+	// Each query sorts all names on the nodes, so a crowd is asked less often.
 	namesPollPerMember = 100 * time.Microsecond
 	namesPollMax       = 10 * time.Second
 )
+
+// lobbyState is what a room stores about its players' names and admission.
+type lobbyState struct {
+	IsLocked bool          `msgpack:",omitempty"`
+	Newest   []namedPlayer `msgpack:",omitempty"` // before the start. The screen of an island cannot read the lead's tables
+	Renames  renameList    `msgpack:",omitempty"`
+	ClaimKey string        `msgpack:",omitempty"` // see claimCode
+}
+
+func (l *lobbyState) rename(player, nick string) error {
+	if strings.Count(string(l.Renames), "\n") == maxRenames {
+		return game.Refuse(protocol.CodeConflict, "a show can rename %d times: ban the player, and lock the show", maxRenames)
+	}
+	l.Renames = renameList(player+" "+nick+"\n") + l.Renames
+	return nil
+}
 
 // namedPlayer is a line in a list of names.
 type namedPlayer struct {
@@ -37,21 +53,13 @@ func newestNames(c *game.RoomContext) game.Table[[]namedPlayer] {
 	return game.TableOf[[]namedPlayer](c, "names")
 }
 
-// updateNamesTally puts the player's name into the round "names", or takes it out.
-func (p *contestant) updateNamesTally(c *game.PlayerContext, isNewName bool) {
-	if p.Sheet == nil || !p.Sheet.HasLobby || p.Phase >= judging {
-		return
+// addName lists a member who has a nickname.
+func (p contestant) addName(c *game.PlayerContext, _ int64, sum game.Accumulator) {
+	s := game.ReadStanding[standing](c)
+	if isPresentable := p.Nick != "" && p.Role != banned; isPresentable && p.isAdmitted(s) && c.IsMember() {
+		sinceOpening := p.NamedAt - time.Unix(0, p.Run).Unix() // finer scores would make the ranking large
+		sum.AddScore(int32(min(max(sinceOpening, 0), math.MaxInt32)), p.Nick)
 	}
-
-	isListed := p.Nick != "" && p.Role != banned && !p.IsLockedOut && c.IsMember()
-	switch {
-	case isListed && (isNewName || !p.IsListed):
-		sinceOpening := c.Now().Sub(time.Unix(0, p.Run)).Seconds() // finer scores would make the round's ranking large
-		c.Round(roundName(p.Run, "names")).SetScore(int32(min(max(sinceOpening, 0), math.MaxInt32)), p.Nick)
-	case !isListed && p.IsListed:
-		c.Round(roundName(p.Run, "names")).SetScore(-1, "")
-	}
-	p.IsListed = isListed
 }
 
 // listsNames reports whether the room follows the names. With branches it stops at the start: a sum between two questions would give up
@@ -70,7 +78,7 @@ func (r *room) pollNames(c *game.RoomContext) {
 	if c.MemberCount() == 0 {
 		r.saveNames(c, nil)
 	} else if r.listsNames(c) {
-		c.Round(r.tallyRoundName("names")).Peek()
+		c.Query(namesQuery, r.Run)
 	}
 
 	if c.MemberCount() > 0 || hasBranches(c) { // otherwise the next join begins again. A lead does not see joins
@@ -78,9 +86,15 @@ func (r *room) pollNames(c *game.RoomContext) {
 	}
 }
 
+func (r *room) handleNames(c *game.RoomContext, run int64, result game.QueryResult) {
+	if run == r.Run {
+		r.saveNames(c, result.Best)
+	}
+}
+
 func (r *room) saveNames(c *game.RoomContext, newest []game.Scored) {
 	b := board{Best: newest, Banned: r.Banned}
-	r.editNames(&b)
+	r.editNames(&b, r.HasLobby)
 	var names []namedPlayer
 	for _, e := range b.rankedEntries() {
 		names = append(names, namedPlayer{Player: e.Player, Nick: e.Nick})
@@ -95,15 +109,15 @@ func (r *room) saveNames(c *game.RoomContext, newest []game.Scored) {
 }
 
 // editNames gives a board the host's new names, which its count may lack, and marks the namesakes.
-func (r room) editNames(b *board) {
+func (l *lobbyState) editNames(b *board, marksNamesakes bool) {
 	b.Best = slices.Clone(b.Best)
 	for i, s := range b.Best {
-		if nick := r.Renames.findNick(s.Player); nick != "" {
+		if nick := l.Renames.findNick(s.Player); nick != "" {
 			_, network, _ := strings.Cut(s.Label, labelSeparator)
 			b.Best[i].Label = nick + labelSeparator + network
 		}
 	}
-	if r.HasLobby {
+	if marksNamesakes {
 		b.Namesakes = findNamesakes(b.Best)
 	}
 }
@@ -128,7 +142,7 @@ func (r room) countPlayers(c *game.RoomContext) int {
 	return players
 }
 
-// renameList has a line "player nickname" for each renaming, the newest first. It is one text for the same reason as banList.
+// renameList has a line "player nickname" for each renaming, the newest first.
 type renameList string
 
 // findNick returns "" for a player who was not renamed.
@@ -153,11 +167,10 @@ func (r *room) renamePlayer(c *game.RoomContext, in renaming) (none game.None, _
 	if err = cmp.Or(err, checkPlayerName(in.Player), r.requireChangeablePlayers()); err != nil {
 		return none, err
 	}
-	if strings.Count(string(r.Renames), "\n") == maxRenames {
-		return none, game.Refuse(protocol.CodeConflict, "a show can rename %d times: ban the player, and lock the show", maxRenames)
+	if err := r.rename(in.Player, nick); err != nil {
+		return none, err
 	}
 
-	r.Renames = renameList(in.Player+" "+nick+"\n") + r.Renames
 	if b, ok := boards(c).Get(""); ok {
 		r.saveLeaderboard(c, b)
 	}

@@ -31,18 +31,20 @@ const (
 // setNickname sets what others see of this player. Namesakes are different players.
 func (p *contestant) setNickname(c *game.PlayerContext, in nickname) (nickname, error) {
 	nick, err := cleanNickname(in.Nick)
-	isFixed := p.IsRenamed || p.Nick != "" && len(p.Chosen) > 0 // the host may be looking for this name, to ban it
+	s := game.ReadStanding[standing](c)
+	isRenamed := s.Renames.findNick(c.Player()) != ""
+	isFixed := isRenamed || p.Nick != "" && len(p.Answers) > 0 // the host may be looking for this name, to ban it
 	switch {
 	case err != nil:
 		return in, err
-	case isFixed && p.Phase < over:
+	case isFixed && s.Phase < over:
 		return nickname{p.Nick}, nil
-	case p.Sheet != nil && p.Sheet.blocksNickname(nick):
+	case s.blocksNickname(nick):
 		return in, game.Refuse(protocol.CodeForbidden, "nick: this show does not allow that name: choose another one")
 	}
 
 	p.Nick = nick
-	p.updateNamesTally(c, true)
+	p.NamedAt = c.Now().Unix()
 	return nickname{nick}, nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -18,13 +17,8 @@ const (
 	readingPerCharacter = 60 * time.Millisecond // about 170 words a minute
 	maxReadingFactor    = 3                     // a long question gets at most so many times Pace.Reading
 
-	// maxAwaited is the largest audience for which a question closes by itself. It costs each player one more saved change for each
-	// question, and in a larger crowd somebody never answers.
+	// maxAwaited is the largest audience for which the room checks whether all have answered. In a larger one somebody never does.
 	maxAwaited = 10_000
-	// maxAwaitedForGrace is the same for a show without auto_close, where only the grace period is saved.
-	maxAwaitedForGrace = 500
-	// awaitedSlot of a question's round counts the players who may still answer.
-	awaitedSlot = MaxChoices
 )
 
 // Pace are the options of a show that only its room needs. With the zero value each question opens at once, for its whole time.
@@ -60,7 +54,7 @@ func (r room) readingTime() time.Duration {
 	return min(max(byLength, least), maxReadingFactor*least)
 }
 
-// startReading shows the question. Its choices stay on the server, so a client that lies gains nothing. The parts get no notice.
+// startReading shows the question. Its choices stay on the server, so a client that lies gains nothing. The parts get no standing.
 func (r *room) startReading(c *game.RoomContext) {
 	r.Phase = reading
 	r.Asked.Choices = make([]string, len(r.Asked.Choices))
@@ -69,7 +63,7 @@ func (r *room) startReading(c *game.RoomContext) {
 	r.updateExpiry(c)
 }
 
-// hideReading makes a standing that of before the question. A part then still catches up if an answer overtakes the opening's notice.
+// hideReading makes a standing that of before the question. A part then still catches up if an answer overtakes the opening's standing.
 func (s *standing) hideReading() {
 	if s.Phase != reading {
 		return
@@ -82,42 +76,52 @@ func (s *standing) hideReading() {
 	}
 }
 
-// updateAwaitedTally counts the player in awaitedSlot for as long as an answer may come. To compare the answers with the number of members
-// would not do: guests who answer and leave could close the question for all others.
-func (p *contestant) updateAwaitedTally(c *game.PlayerContext, isCounting bool) {
-	if p.OpenedAt == 0 {
+// addProgress counts a player who may still answer the open question. To compare the answers with the number of members would not do:
+// guests who answer and leave could close the question for all others.
+func (p contestant) addProgress(c *game.PlayerContext, _ string, sum game.Accumulator) {
+	s := game.ReadStanding[standing](c)
+	if p.Answers.has(s.Q) || !p.isAdmitted(s) || p.roleAt(p.scoreBy(c, s, s.Keys)) != playing {
 		return
 	}
-
-	wasAwaited := p.AwaitedQ == p.Q
-	if !isCounting && !wasAwaited {
-		return
-	}
-
-	_, hasAnswered := p.choiceForQuestion(p.Q)
-	_, hasAnsweredLast := p.choiceForQuestion(p.Q - 1)
-	mayBeHere := wasAwaited || hasAnsweredLast || c.IsMember() && !p.isIdleAtNameForm()
-	isAwaited := mayBeHere && !hasAnswered && p.Role == playing && !p.IsLockedOut
-	switch round := roundName(p.Run, strconv.Itoa(p.Q)); {
-	case isAwaited && !wasAwaited && c.Round(round).Add(awaitedSlot, 1):
-		p.AwaitedQ = p.Q
-	case !isAwaited && wasAwaited && c.Round(round).Add(awaitedSlot, -1):
-		p.AwaitedQ = 0
+	if !p.isIdleAtNameForm(s) && !p.hasLeftBeforeOpening(c, s) {
+		sum.Add(0, 1)
 	}
 }
 
 // isIdleAtNameForm reports whether the player has let a question pass, and has neither a nickname nor an answer. Somebody has scanned the
 // code and put the phone away. The hall must not wait for that phone at each question.
-func (p *contestant) isIdleAtNameForm() bool {
-	needsNickname := p.Sheet != nil && p.Sheet.HasLobby && p.Nick == ""
-	return needsNickname && p.AwaitedQ > 0 && len(p.Chosen) == 0
+func (p *contestant) isIdleAtNameForm(s *standing) bool {
+	needsNickname := s.HasLobby && p.Nick == ""
+	return needsNickname && s.Q > p.Missed+1 && len(p.Answers) == 0
 }
 
-// closeIfAllHaveAnswered believes only a sum that lacks nobody. It does not wait for the video delay, because no answer is left to come.
-// Without auto_close the question keeps its time, and only skips the grace period.
-func (r *room) closeIfAllHaveAnswered(c *game.RoomContext, t game.Tally) {
+// hasLeftBeforeOpening reports whether the player closed the tab before the question opened, and is not back.
+func (p *contestant) hasLeftBeforeOpening(c *game.PlayerContext, s *standing) bool {
+	offlineSince := c.OfflineSince()
+	if c.IsMember() {
+		return !offlineSince.IsZero() && offlineSince.UnixMilli() <= s.OpenedAt
+	}
+	isReloading := c.HasSession() && offlineSince.IsZero() && p.Answers.has(s.Q-1)
+	return p.LeftAt <= s.OpenedAt && !isReloading
+}
+
+// checkProgress handles a peek at the open question. It asks the parts who is still to answer, which costs a little for each player. So
+// it does not while that could change nothing yet.
+func (r *room) checkProgress(c *game.RoomContext, answered int64) {
+	r.Answered = answered
+	c.After("poll", peekEvery)
+	isGraceNear := !r.SkipsGrace && r.openQuestion(c).Left <= 2*peekEvery
+	if mayEnd := r.ClosesWhenDone || isGraceNear; mayEnd && r.AwaitsAll && answered > 0 {
+		c.Query(progressQuery, r.questionRoundName())
+	}
+}
+
+// handleProgress closes a question that all have answered. It believes only a sum that lacks nobody, and does not wait for the video delay,
+// because no answer is left to come. Without auto_close the question keeps its time, and only skips the grace period.
+func (r *room) handleProgress(c *game.RoomContext, round string, t game.QueryResult) {
+	isCurrent := r.Phase == asking && round == r.questionRoundName()
 	isComplete := !r.IsStopped && t.Uncounted.Players == 0 && !t.Uncounted.HasPartialCluster()
-	haveAllAnswered := r.AwaitsAll && isComplete && r.Answered > 0 && t.Slots[awaitedSlot] == 0
+	haveAllAnswered := isCurrent && isComplete && t.Slots[0] == 0
 	switch {
 	case !haveAllAnswered:
 	case r.ClosesWhenDone:

@@ -80,8 +80,9 @@ func TestAQuestionClosesWhenAllHaveAnswered(t *testing.T) {
 	h.isInPhaseAfter(time.Second, "result")
 	h.status(`"counts":[4,2,0]`)
 
-	h.Player("bob").End() // he is waited for, but not those who are out
 	h.does("next", "{}")
+	h.Advance(time.Second)
+	h.Player("bob").End() // he is waited for, but not those who are out
 	h.answer("ann", 2, 0)
 	h.isInPhaseAfter(2*time.Second, "question")
 	h.join("bob")
@@ -167,4 +168,19 @@ func TestShufflingKeepsTheRightChoices(t *testing.T) {
 	if slices.IsSorted(texts) || len(slices.Compact(slices.Sorted(slices.Values(texts)))) != 10 || len(places) < 3 {
 		t.Errorf("the questions are %v, and the right choices at %v", texts, places)
 	}
+}
+
+func TestAutoClose_IgnoresTabsClosedBeforeOpening(t *testing.T) {
+	h := open(t, paced(Pace{ClosesWhenDone: true}), "ann", "closed", "gone", "tunnel")
+	h.Player("closed").Drop()
+	h.Player("gone").End()
+	h.start()
+	h.Advance(time.Second)
+	h.Player("tunnel").Drop()
+	h.answer("ann", 1, 1)
+	h.isInPhaseAfter(2*time.Second, "question")
+
+	h.Player("tunnel").Resume()
+	h.answer("tunnel", 1, 1)
+	h.isInPhaseAfter(time.Second, "result")
 }

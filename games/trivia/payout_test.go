@@ -253,7 +253,7 @@ func TestTheStoreIsDownDuringThePrizes(t *testing.T) {
 func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob", "cat")
 	notices := 0
-	h.LoseNotices(func(player, _ string) bool {
+	h.LoseStandings(func(player string) bool {
 		if player == "ann" {
 			notices++
 		}
@@ -266,7 +266,7 @@ func TestWinnersThatMissTheirShareGetItLater(t *testing.T) {
 	h.holds("ann", 0)
 	h.holds("cat", 33)
 	h.noWinnersYet()
-	h.LoseNotices(nil)
+	h.LoseStandings(nil)
 	h.Advance(5 * time.Second)
 	h.holds("ann", 33)
 	h.holds("bob", 33)
@@ -282,7 +282,7 @@ func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
 	h := toWinners(t, 100, "ann", "bob", "cat")
 	lost := true
 	attempts := 0
-	h.LoseNotices(func(player, _ string) bool { return lost && player == "bob" })
+	h.LoseStandings(func(player string) bool { return lost && player == "bob" })
 
 	h.InVain(func(string) (func(string) bool, bool) {
 		lost = false
@@ -300,24 +300,6 @@ func TestWinnersOfADeadNodeAreCountedInTheNextAttempt(t *testing.T) {
 	}
 }
 
-// Two worlds stand for one room before and after a power cut, which has undone its last standings.
-func TestAStandingIsNewerThanThoseThatWereLost(t *testing.T) {
-	seqAfter := func(wait time.Duration, bans ...string) int64 {
-		h := open(t, with(Rules{}), "ann")
-		h.start()
-		h.Advance(wait)
-		for _, name := range bans {
-			h.host.OK(friday, "ban", gametest.JSON(`{"player":"`+name+`"}`))
-		}
-		part := game.Payload(h.State(part0("ann"))).Fields()
-		return part.Int("seq")
-	}
-
-	if lost, next := seqAfter(time.Second, "a", "b", "c"), seqAfter(2*time.Second, "a"); next <= lost {
-		t.Errorf("a part that has heard standing %d would ignore %d", lost, next)
-	}
-}
-
 // From the last question on, a part saves durably what decides about its share.
 func TestThePrizeIsAtStakeFromTheLastQuestion(t *testing.T) {
 	show := with(Rules{})
@@ -327,7 +309,9 @@ func TestThePrizeIsAtStakeFromTheLastQuestion(t *testing.T) {
 
 	for q, right := range []int64{1, 0} {
 		h.answer("ann", int64(q+1), right)
-		if part := game.Payload(h.State(part0("ann"))).Fields(); part.Bool("is_at_stake") != (q == 1) {
+		stored := game.Payload(h.State(room0)).Fields()
+		r := room{Prize: stored.Int("prize"), Q: int(stored.Int("q")), Of: int(stored.Int("of"))}
+		if r.isPrizeAtStake() != (q == 1) {
 			t.Errorf("question %d: at stake: %v", q+1, q != 1)
 		}
 		h.result()

@@ -1,7 +1,6 @@
 package trivia
 
 import (
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,15 +33,12 @@ type room struct {
 	Rules
 	Pace
 	Access
-	Prize       int64
-	Pause, Poll time.Duration
+	Prize int64
+	Pause time.Duration
 
-	Phase              phase
-	IsPaused           bool
-	IsStopped          bool // the play clock stands still
-	IsPausedByStoppage bool
-	IsOverdue          bool `msgpack:",omitempty"` // see pauseIfOverdue
-	Q, Of              int  // the question asked or skipped last, from 1, and the number of questions
+	Phase     phase
+	IsStopped bool // the play clock stands still
+	Q, Of     int  // the question asked or skipped last, from 1, and the number of questions
 
 	Asked    asked // the question asked last
 	Key      byte  // its answer key
@@ -50,30 +46,29 @@ type room struct {
 	OpenFor  time.Duration // Span, unless the host has closed it early
 	Answered int64
 
-	AwaitsAll   bool          `msgpack:",omitempty"` // see standing
-	SkipsGrace  bool          `msgpack:",omitempty"` // the open question is void, or all have answered it
-	IsFinishing bool          `msgpack:",omitempty"` // the host has left out the remaining questions
-	IsLocked    bool          `msgpack:",omitempty"`
-	Newest      []namedPlayer `msgpack:",omitempty"` // in the lobby. The screen of an island cannot read the lead's tables
-	Renames     renameList    `msgpack:",omitempty"`
-	ClaimKey    string        `msgpack:",omitempty"` // see claimCode
+	AwaitsAll   bool `msgpack:",omitempty"` // the room polls for players who may still answer
+	SkipsGrace  bool `msgpack:",omitempty"` // the open question is void, or all have answered it
+	IsFinishing bool `msgpack:",omitempty"` // the host has left out the remaining questions
 
 	Keys      []byte
-	Stoppages stoppages
+	Spans     durations `msgpack:",omitempty"` // the time limits of the questions that were asked
+	Stoppages durations
 	Gaps      gaps
 	Islands   string // those that the last count had
 	Result    result
 	Top       []entry // the best ten
 	Banned    banList
 	Winners   winners
-	Payouts   []payout // of this run, and of earlier ones with winners that could not be reached
+	JudgedAt  time.Time // when the questions were over. The parts of players who have left expire roomExpiry later
 
-	HasUnpaid bool      // some winners of this run may not have their prize yet
-	LacksRows bool      // the ledgers may not have all rows yet
-	OwedSince time.Time // since when the room has been polling for one of these; zero: it does not
+	WasPlayedByV1 bool `msgpack:",omitempty"` // so the export may lack rows
+	announced
+	lobbyState
+	pauseState
+	settlement
 }
 
-// board is the outcome of the round "in" or "win". Parts read their ranks from it.
+// board is the outcome of the query "scores", or of the round "win". Parts read their ranks from it.
 type board struct {
 	Run       int64
 	Seq       int
@@ -104,16 +99,21 @@ func (r room) questionRoundName() string { return r.tallyRoundName(strconv.Itoa(
 // back, so after a power cut the room must not decide again.
 func (r *room) enterPhase(c *game.RoomContext, p phase) {
 	r.Phase = p
+	if p >= judging && r.JudgedAt.IsZero() {
+		r.JudgedAt = c.Now()
+	}
+
 	isFinal := p >= judging && p != over
 	isCorrection := p >= ranking && c.Player() != ""
 	if r.isPrizeAtStake() && (isFinal || isCorrection) {
 		c.Durable()
 	}
 
-	r.Seq = max(r.Seq+1, int(c.Now().UnixMilli())) // a power cut may have undone standings that the parts have received
-	all := r.buildStanding(c)
-	all.IsLate = false // that would be about the host
-	standingNotice.Notify(c, all)
+	r.Seq = max(r.Seq+1, int(c.Now().UnixMilli())) // a power cut may have undone leaderboards that the nodes have received
+	if p == ranking {
+		r.RankedSeq = r.Seq
+	}
+	c.PublishStanding()
 	r.broadcastStage(c)
 	r.updateExpiry(c)
 }
@@ -125,6 +125,7 @@ func (r *room) askNextQuestion(c *game.RoomContext) {
 	r.Asked.At = r.pushTimestamp(c)
 	r.Key, _ = answerKeyOf(q.Right(), len(q.Choices)) // openShow has checked it
 	r.Span = seconds(q.Seconds)
+	r.Spans = setAt(r.Spans, r.Q-1, r.Span)
 	r.Answered = 0
 	r.OpenFor = r.Span
 	r.Newest = nil
@@ -142,8 +143,8 @@ func (r *room) startAnswering(c *game.RoomContext) {
 	r.Asked.Choices = q.Choices
 	r.Asked.At = r.pushTimestamp(c)
 	r.SkipsGrace = false
-	maySkipGrace := r.extraTime() > seconds(r.Delay) && c.MemberCount() <= maxAwaitedForGrace
-	r.AwaitsAll = maySkipGrace || r.ClosesWhenDone && c.MemberCount() <= maxAwaited
+	hasGrace := r.extraTime() > seconds(r.Delay)
+	r.AwaitsAll = (hasGrace || r.ClosesWhenDone) && c.MemberCount() <= maxAwaited
 
 	c.Round(r.questionRoundName()).Open(r.Span + r.extraTime())
 	c.After("overdue", r.Span+r.extraTime()+longStoppage)
@@ -155,37 +156,6 @@ func (r *room) startAnswering(c *game.RoomContext) {
 }
 
 func hasBranches(c *game.RoomContext) bool { return c.Islands().All() != nil }
-
-// handleStoppage tells the pages why they wait. After a long stoppage the show pauses: the audience may have left, or looked the answer up.
-func (r *room) handleStoppage(c *game.RoomContext, s game.Stoppage) {
-	if r.Run == 0 {
-		return
-	}
-
-	r.IsStopped = !s.IsOver
-	if r.isRunning() && r.Phase < judging {
-		r.pauseAfterLongStoppage(c, s.Duration)
-		r.broadcastStage(c)
-	}
-}
-
-func (r *room) pauseAfterLongStoppage(c *game.RoomContext, stoppage time.Duration) {
-	if stoppage > longStoppage {
-		r.IsPaused = true
-		r.IsPausedByStoppage = true
-		c.Cancel("next")
-	}
-}
-
-// pauseIfOverdue runs when a question has no result a minute after its planned end. The host waits, voids it, or gives up an island.
-func (r *room) pauseIfOverdue(c *game.RoomContext) {
-	if r.Phase == asking || r.Phase == ranking {
-		r.IsOverdue = true
-		r.IsPaused = true
-		r.IsPausedByStoppage = true
-		r.broadcastStage(c)
-	}
-}
 
 // voidWithoutCount ends an overdue question. A void question changes nobody's score, so its result needs no sum.
 func (r *room) voidWithoutCount(c *game.RoomContext) {
@@ -215,18 +185,7 @@ func (r *room) handleTally(c *game.RoomContext, t game.Tally) {
 	case is(asking, r.questionRoundName()) && t.IsFinal:
 		r.handleFinalAnswerCount(c, t)
 	case is(asking, r.questionRoundName()):
-		r.Answered = sumCounts(t.Slots[:MaxChoices])
-		r.closeIfAllHaveAnswered(c, t)
-		c.After("poll", peekEvery)
-	case t.Round == r.tallyRoundName("names"):
-		r.saveNames(c, t.Best)
-	case is(ranking, r.tallyRoundName("in")):
-		r.saveLeaderboard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
-		r.Result.Alive = int64(t.Ranking.Len())
-		r.Result.Uncounted = max(r.Result.Uncounted, t.Uncounted.Players)
-		r.Islands = t.Uncounted.Islands
-		r.broadcastResult(c)
-		r.broadcastStage(c) // the parts know all of it already
+		r.checkProgress(c, sumCounts(t.Slots[:MaxChoices]))
 	case is(judging, r.tallyRoundName("win")):
 		r.saveLeaderboard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted, Banned: ""})
 		r.Islands = t.Uncounted.Islands
@@ -245,7 +204,7 @@ func (r *room) handleFinalAnswerCount(c *game.RoomContext, t game.Tally) {
 	r.Result.Stoppage = t.Stoppage
 	r.Islands = t.Uncounted.Islands
 	r.Result.Islands = r.countedIslands(c)
-	r.pauseAfterLongStoppage(c, t.Stoppage)
+	r.pauseState.afterStoppage(c, t.Stoppage)
 
 	if t.Stoppage > 0 {
 		r.Stoppages = setAt(r.Stoppages, r.Q-1, t.Stoppage)
@@ -279,11 +238,25 @@ func (r room) countedIslands(c *game.RoomContext) []string {
 func (r *room) startRanking(c *game.RoomContext) {
 	c.Cancel("next")
 	r.enterPhase(c, ranking)
-	c.Round(r.tallyRoundName("in")).Peek()
+	c.Query(scoresQuery, r.RankedSeq)
+}
+
+// handleScores announces the result, now that the leaderboard is known.
+func (r *room) handleScores(c *game.RoomContext, seq int, t game.QueryResult) {
+	if r.Phase != ranking || seq != r.RankedSeq {
+		return
+	}
+
+	r.saveLeaderboard(c, board{Run: r.Run, Seq: r.Seq, Best: t.Best, Ranking: t.Ranking, Uncounted: t.Uncounted})
+	r.Result.Alive = int64(t.Ranking.Len())
+	r.Result.Uncounted = max(r.Result.Uncounted, t.Uncounted.Players)
+	r.Islands = t.Uncounted.Islands
+	r.broadcastResult(c)
+	r.enterPhase(c, showing)
 }
 
 func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
-	r.editNames(&b)
+	r.editNames(&b, r.HasLobby)
 	boards(c).Put("", b)
 	if r.Kind == Points {
 		c.Share(b)
@@ -293,9 +266,10 @@ func (r *room) saveLeaderboard(c *game.RoomContext, b board) {
 
 // broadcastResult pushes the result of the question asked last.
 func (r *room) broadcastResult(c *game.RoomContext) {
-	c.Cancel("overdue")
-	r.IsOverdue = false
+	r.endOverdue(c)
 	r.Phase = showing
+	r.Results++
+	r.ShownKeys = slices.Clone(r.Keys)
 	r.Result.At = r.pushTimestamp(c)
 	c.Broadcast(resultPush, r.lastQuestionResult())
 	r.scheduleNextQuestion(c)
@@ -313,8 +287,7 @@ func (r *room) scheduleNextQuestion(c *game.RoomContext) {
 
 // goOnWhenClockRuns does what the host has asked for: now, or at the end of a stoppage.
 func (r *room) goOnWhenClockRuns(c *game.RoomContext) {
-	r.IsPaused = false
-	r.IsPausedByStoppage = false
+	r.pauseState.setByHost(false)
 	if r.IsStopped {
 		c.AfterPlay("next", 0)
 		r.broadcastStage(c)
@@ -341,112 +314,6 @@ func (r *room) askNextOrCountFinalists(c *game.RoomContext) {
 	}
 	r.enterPhase(c, judging)
 	c.Round(r.tallyRoundName("win")).Collect()
-}
-
-// winningScore returns the lowest score that wins.
-func (r room) winningScore(b board) int32 {
-	if r.Kind != Points {
-		return 0
-	}
-	if placed := firstN(max(r.Places, 1), b.rankedEntries()); len(placed) > 0 {
-		return max(1, placed[len(placed)-1].Points)
-	}
-	return math.MaxInt32
-}
-
-// determineWinners finds the winners on the board. Without a prize there is nothing to approve.
-func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
-	b, _ := boards(c).Get("")
-	cutoff := r.winningScore(b)
-	r.Winners = winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players, Islands: r.countedIslands(c)}
-	for _, s := range b.Best {
-		switch {
-		case s.Score < cutoff:
-		case r.Banned.contains(s.Player):
-			r.Winners.Count--
-		case len(r.Winners.Names) < 20:
-			r.Winners.Names = append(r.Winners.Names, s.Player)
-		}
-	}
-
-	if r.Winners.Count > 0 {
-		r.Winners.Share = r.Prize / r.Winners.Count
-	}
-	if isApproved || r.Prize == 0 || r.Winners.Count == 0 {
-		r.startPayout(c, payout{Run: r.Run, Share: r.Winners.Share, Cutoff: cutoff, IsApproved: true, Banned: r.Banned, Uncounted: b.Uncounted})
-		return
-	}
-
-	r.setPayout(payout{Run: r.Run, Cutoff: b.Best[len(b.Best)-1].Score}) // bans may promote any of the best
-	r.enterPhase(c, approving)
-	r.startPollingOwedPrizes(c)
-}
-
-func (r *room) setPayout(p payout) {
-	r.deleteCurrentPayout()
-	r.Payouts = append(r.Payouts, p)
-}
-
-func (r *room) deleteCurrentPayout() {
-	r.Payouts = slices.DeleteFunc(r.Payouts, func(p payout) bool { return p.Run == r.Run })
-}
-
-func (r *room) startPayout(c *game.RoomContext, p payout) {
-	p.ClaimKey = r.ClaimKey
-	r.setPayout(p)
-	r.enterPhase(c, paying)
-	if p.Share > 0 || r.HasPages || r.HasExport {
-		r.startPollingOwedPrizes(c)
-	} else {
-		r.announceWinnersAndEnd(c)
-	}
-}
-
-func (r *room) startPollingOwedPrizes(c *game.RoomContext) {
-	r.HasUnpaid = true
-	r.LacksRows = true
-	r.OwedSince = c.Now()
-	r.Poll = payoutPollMin
-	c.After("poll", r.Poll)
-}
-
-// handleOwedPrizesTally announces the winners when their accounts have the prize, and the ledgers have all rows. If partitions are silent,
-// it waits only for the prizes of the others, and in any case only for payoutTimeout. It goes on checking then, for the operators.
-func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
-	hasHoles := t.Uncounted.HasPartialCluster()
-	isOwed := hasHoles || t.Slots[prizeSlot] > 0
-	r.HasUnpaid = isOwed || t.Uncounted.Islands != r.Islands // an island that comes back finds its payout in the standing
-	r.LacksRows = hasHoles || t.Slots[rowSlot] > 0
-
-	isSettled := t.Slots[prizeSlot] <= 0 && (hasHoles || !r.LacksRows)
-	if r.Phase == paying && (isSettled || c.Now().Sub(r.OwedSince) >= payoutTimeout) {
-		r.Winners.Unpaid = max(t.Slots[prizeSlot], 0) + t.Slots[refusedSlot]
-		r.announceWinnersAndEnd(c)
-	}
-
-	r.Poll = min(2*r.Poll, payoutPollMax)
-	switch {
-	case r.Phase == approving && !r.LacksRows:
-		r.OwedSince = time.Time{}
-		c.After("poll", time.Minute) // the nodes forget a round that nobody uses
-	case isOwed || r.LacksRows:
-		c.After("poll", r.Poll)
-	default:
-		r.OwedSince = time.Time{}
-	}
-}
-
-func (r room) describeWait() (since time.Time, what string) {
-	if r.Phase == approving || !r.HasUnpaid {
-		return r.OwedSince, "the rows of its export"
-	}
-	return r.OwedSince, "prizes to reach the winners' accounts"
-}
-
-func (r *room) announceWinnersAndEnd(c *game.RoomContext) {
-	r.Winners.At = r.pushTimestamp(c)
-	c.Broadcast(winnersPush, r.Winners)
-	r.enterPhase(c, over)
 }
 
 // handleJoin checks the player's ticket. The member's group keeps its code, and whether it came after the start of a strict show.
@@ -482,18 +349,13 @@ func (r *room) updateExpiry(c *game.RoomContext) {
 }
 
 func (r room) buildStanding(c *game.RoomContext) standing {
-	lateRound, _ := splitMemberGroup(c)
 	s := standing{
-		Run: r.Run, Seq: r.Seq, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices), Span: r.Span,
-		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, Rules: r.Rules,
-		IsAtStake: r.isPrizeAtStake(), IsLate: lateRound == r.tallyRoundName("late"),
-		Renames: r.Renames, IsLocked: r.IsLocked, AwaitsAll: r.AwaitsAll,
+		Run: r.Run, At: r.Result.At, Phase: r.Phase, Q: r.Q, Of: r.Of, Choices: len(r.Asked.Choices), Spans: r.Spans,
+		Keys: r.Keys, Gaps: r.Gaps, Banned: r.Banned, Payouts: r.Payouts, IsAtStake: r.isPrizeAtStake(),
+		Gate: r.buildGate(), Renames: r.Renames, IsLocked: r.IsLocked, announced: r.announced, Rules: r.Rules,
 	}
 	s.hideReading()
 
-	if g := r.buildGate(); g != (gate{}) {
-		s.Gate = new(g)
-	}
 	if r.Kind == Points || r.HasExport {
 		s.Stoppages = r.Stoppages
 	}
@@ -522,3 +384,10 @@ func sumCounts(counts []int64) (sum int64) {
 }
 
 func firstN[T any](n int, list []T) []T { return list[:min(n, len(list))] }
+
+// setAt sets an element of a list, which grows as needed.
+func setAt[S ~[]E, E any](list S, index int, value E) S {
+	list = append(list, make(S, max(index+1-len(list), 0))...)
+	list[index] = value
+	return list
+}

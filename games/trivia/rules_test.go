@@ -101,7 +101,9 @@ func TestPointsRanksAndExport(t *testing.T) {
 	h.has(h.Player("cat").OK(friday, "best", nil), `{"rank":1,"player":"bob"`,
 		`{"rank":2,"player":"ann","nick":"अनुष्का शर्मा","points":1000}`,
 		`{"rank":2,"player":"late"`)
-	h.host.Refused(protocol.CodeConflict, friday, "export", nil)
+	if got, want := h.exported()["dan"], ",playing,750,0,B,1,5000,750,,,,,,,,,0,0,0"; got != want {
+		t.Errorf("during the show, dan's row = %s, want %s", got, want)
+	}
 	h.pause()
 	h.Advance(2 * time.Second)
 	h.answer("late", 3, 2)
@@ -136,8 +138,9 @@ func TestAnExportOfManyPages(t *testing.T) {
 	h.start()
 	h.does("abort", "{}")
 	h.Advance(time.Second)
-	if h.does("export", "{}").Value("next").Int("row") == 0 {
-		t.Error("a ledger fits into one page, so the test proves nothing")
+	all := cursor{Cursor: game.Cursor{Width: 1 << 50}, Version: h.does("questions", "{}").Text("version")}
+	if !h.host.OK(friday, "export", all).Has("next") {
+		t.Error("all rows fit into one page, so the test proves nothing")
 	}
 	if rows := h.exported(); len(rows) != 3501 {
 		t.Errorf("%d rows with the header", len(rows))
@@ -339,23 +342,18 @@ func TestAWinnerWhoCannotBeReachedIsPaidAfterTheNextShow(t *testing.T) {
 	h.holds("ann", 50)
 }
 
-func TestSilentLedgersDoNotHoldTheWinnersBack(t *testing.T) {
+func TestExport_SaysThatItIsIncomplete(t *testing.T) {
 	h := open(t, Show{Questions: three.Questions[:1], Prize: 100, Rules: Rules{NeedsApproval: true, HasExport: true}}, "ann", "gone")
-	h.Faults(func(d gametest.Delivery) gametest.Fate {
-		return map[bool]gametest.Fate{true: gametest.Lose, false: gametest.Deliver}[d.Event == "row"]
-	})
 	h.start()
 	h.answer("ann", 1, 1)
 	h.answer("gone", 1, 1)
 	h.Advance(time.Minute)
-	h.host.Refused(protocol.CodeBusy, friday, "export", nil)
 	h.Silence("gone")
 	h.does("approve", "{}")
 	h.Advance(10 * time.Minute)
 	h.has(h.last("ann", "winners"), `"count":2`)
-	h.host.Refused(protocol.CodeBusy, friday, "export", nil)
+	h.has(h.does("export", "{}"), `"incomplete":true`, "(players whose nodes did not reply),,unreachable")
 	h.Silence()
-	h.Faults(nil)
 	h.Advance(time.Minute)
 	h.holds("gone", 50)
 

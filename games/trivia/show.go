@@ -81,7 +81,7 @@ func (r Rules) pointsForAnswer(took, span time.Duration) int32 {
 	case r.hasFlatPoints():
 		return 1000
 	}
-	return int32(1000 - 500*took/span)
+	return int32(1000 - 500*took/max(span, 1))
 }
 
 // Payload returns the show as the payload of open.

@@ -4,14 +4,14 @@
 // An answer never travels to the room. The player's own part (contestant.go) checks it and adds it to a tally. The room (room.go) asks the
 // questions, sends the parts its standing, and collects the tallies. So a million answers are a million small messages on all nodes.
 // The server closes a question, by a clock that stands still while the servers are in the way (game.Round.Open).
-// Ranks come from tallies too, and the rows of the export go to rooms of their own (ledger.go).
+// A part stores only its choices and times. Points and lives follow from those and the standing (score.go), and the room reads ranks,
+// names and the export with queries.
 package trivia
 
 import (
 	"cmp"
 	"embed"
 	"errors"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -80,12 +80,15 @@ func New(opt Options) game.Game {
 		onHost("give_up", (*room).excludeIsland),
 		game.Read("status", room.readHostStatus, game.Role("host")),
 		onHost("export", (*room).requestExportPage),
-		game.OnReply(rowsRequest, (*room).replyWithExportPage),
+		game.OnQueryResult(rowsQuery, (*room).replyWithExportPage),
+		game.OnQueryResult(scoresQuery, (*room).handleScores),
+		game.OnQueryResult(namesQuery, (*room).handleNames),
+		game.OnQueryResult(progressQuery, (*room).handleProgress),
 		game.Read("stage", room.readStage, game.Anyone),
 		game.OnJoin((*room).handleJoin),
 		game.OnLeave((*room).updateExpiry),
 		game.View(room.buildJoinView),
-		game.Brief(standingNotice, room.buildStanding),
+		game.Standing(room.buildStanding),
 		game.OnReplay(questionPush, room.refreshReplayedQuestion),
 		game.OnReplay(stagePush, room.refreshReplayedStage),
 		game.OnTimer("next", (*room).askNextOrCountFinalists),
@@ -95,6 +98,7 @@ func New(opt Options) game.Game {
 		game.OnPartialTally(tallyTimeout, (*room).handleTally),
 		game.OnStoppage((*room).handleStoppage),
 		game.Waits(room.describeWait),
+		game.Upgrade(1, (*room).upgradeFromV1),
 		game.Prize(room.largestPrize),
 	)
 
@@ -122,14 +126,18 @@ func New(opt Options) game.Game {
 			game.Read("me", contestant.readOwnStatus, game.Members),
 			game.Read("best", contestant.readLeaderboard, game.Members),
 			game.OnView(func(p *contestant, c *game.PlayerContext, v view) welcome {
-				return p.syncStandingAndBuildWelcome(c, v, opt.Prizes)
+				return p.enterAndBuildWelcome(c, v, opt.Prizes)
 			}),
 			game.OnLeave((*contestant).handleLeave),
-			game.Follow(contestant.isInUnfinishedShow),
-			game.OnNotice(standingNotice, func(p *contestant, c *game.PlayerContext, s standing) { p.applyStanding(c, s, opt.Prizes) }),
-			game.InPlay(func(p contestant) bool { return p.Phase < judging }), // also who is out: the clock waits for all members
+			game.OnStanding(func(p *contestant, c *game.PlayerContext, s *standing) { p.applyStanding(c, s, opt.Prizes) }),
+			game.DerivedPushes(contestant.pushNews),
+			game.OnQuery(scoresQuery, contestant.addScore),
+			game.OnQuery(namesQuery, contestant.addName),
+			game.OnQuery(progressQuery, contestant.addProgress),
+			game.OnQuery(rowsQuery, contestant.addRow),
+			game.InPlay(func(p contestant) bool { return !p.IsJudged }), // also who is out: the clock waits for all members
 			game.OnDelivered(creditMessage, (*contestant).onPrizeCredited),
-			game.OnDelivered(rowMessage, (*contestant).onExportRowDelivered),
+			game.Upgrade(1, (*contestant).upgradeFromV1),
 		),
 		TextCommands: []game.TextCommand{{Name: "answer", Usage: "<n>", Help: "the n-th choice of the open question, counted from 1",
 			Event: "answer", Parse: parseAnswer}},
@@ -137,48 +145,56 @@ func New(opt Options) game.Game {
 }
 
 const (
-	questionPush   game.Event[asked]     = "question"
-	resultPush     game.Event[result]    = "result"
-	winnersPush    game.Event[winners]   = "winners"
-	stagePush      game.Event[stage]     = "stage"
-	verdictPush    game.Event[verdict]   = "verdict"
-	standingNotice game.Event[standing]  = "standing"
-	creditMessage  game.Event[Credit]    = "credit"
-	rowMessage     game.Event[row]       = "row"
-	rowsRequest    game.Event[rowsQuery] = "rows"
+	questionPush  game.Event[asked]      = "question"
+	resultPush    game.Event[result]     = "result"
+	winnersPush   game.Event[winners]    = "winners"
+	stagePush     game.Event[stage]      = "stage"
+	verdictPush   game.Event[verdict]    = "verdict"
+	mePush        game.Event[pushedSelf] = "me"
+	creditMessage game.Event[Credit]     = "credit"
+
+	scoresQuery   game.Event[int]         = "scores"   // the argument is room.RankedSeq
+	namesQuery    game.Event[int64]       = "names"    // the argument is the run
+	progressQuery game.Event[string]      = "progress" // the argument is the question's round
+	rowsQuery     game.Event[pageRequest] = "rows"
 )
 
-// standing is what the player parts must know about the room. They get it in notices, and in the brief (game.Brief) when they catch up.
+// standing is what the player parts must know about the room.
 type standing struct {
 	Run            int64
-	Seq            int // grows with each standing
+	At             int64 `msgpack:",omitempty"` // of the last result, see views.go
 	Phase          phase
 	Q, Of, Choices int
-	Span           time.Duration // the whole time of question Q
-	OpenedAt       int64         // of question Q, in Unix milliseconds; 0: it is not open
-	Keys           []byte        // of the questions that have a result, see answerKeyOf
-	Stoppages      stoppages     `msgpack:",omitempty"`
-	Gaps           gaps          `msgpack:",omitempty"`
-	Banned         banList       `msgpack:",omitempty"`
-	Payouts        []payout      `msgpack:",omitempty"`
-	IsAtStake      bool          `msgpack:",omitempty"` // there is a prize, and no further question follows
-	IsLate         bool          `msgpack:",omitempty"` // only in an answer to one part: its player joined a strict show after the start
-	Gate           *gate         `msgpack:",omitempty"` // nil: anybody may enter
-	Renames        renameList    `msgpack:",omitempty"`
-	IsLocked       bool          `msgpack:",omitempty"`
-	IsForJoin      bool          `msgpack:",omitempty"` // set by the part: it came with the answer to join
-	AwaitsAll      bool          `msgpack:",omitempty"` // question Q closes when all have answered, see awaitedSlot
+	OpenedAt       int64  // of question Q, in Unix milliseconds; 0: it is not open
+	Keys           []byte // of the questions that are closed, see answerKeyOf
+	Spans          durations
+	Stoppages      durations `msgpack:",omitempty"`
+	Gaps           gaps      `msgpack:",omitempty"`
+	Banned         banList   `msgpack:",omitempty"`
+	Payouts        []payout  `msgpack:",omitempty"`
+	IsAtStake      bool      `msgpack:",omitempty"` // there is a prize, and no further question follows
+	Gate           gate
+	Renames        renameList `msgpack:",omitempty"`
+	IsLocked       bool       `msgpack:",omitempty"`
+	announced
 	Rules
 }
 
-// stoppages has the stoppage time of each question. It may end early: the other questions had none.
-type stoppages []time.Duration
+// announced describes the results that the audience has been told.
+type announced struct {
+	Results   int    `msgpack:",omitempty"` // how often the room has pushed one, including corrections
+	ShownKeys []byte `msgpack:",omitempty"` // the answer keys as of the last push
+	RankedSeq int    `msgpack:",omitempty"` // a leaderboard with a lower Seq is outdated
+}
 
-func (s stoppages) ofQuestion(q int) time.Duration {
-	if q < 1 || q > len(s) {
+// durations has a time for each question. It may end early: the other questions have 0.
+type durations []time.Duration
+
+func (d durations) ofQuestion(q int) time.Duration {
+	if q < 1 || q > len(d) {
 		return 0
 	}
-	return s[q-1]
+	return d[q-1]
 }
 
 // gaps name the players that the counts of questions lack. They are excused from these questions.
@@ -201,37 +217,27 @@ func (list gaps) ofQuestion(q int) (u game.Uncounted) {
 	return u
 }
 
-// payout says which finalists of a run have won.
-type payout struct {
-	Run, Share int64
-	Cutoff     int32 // the lowest score that wins. Before the approval: that may still win
-	IsApproved bool
-	Banned     banList
-	Uncounted  game.Uncounted // they have no share, because the prize was divided without them
-	ClaimKey   string         `msgpack:",omitempty"` // see claimCode
-}
-
-// banList has names, each followed by a space. Every part decodes it with every notice, which is cheaper for one text than for a list.
+// banList has names, each followed by a space.
 type banList string
 
 const maxBans = 100
 
-func (b banList) contains(player string) bool { return b != "" && slices.Contains(b.names(), player) }
+func (b banList) contains(player string) bool {
+	return b != "" && (strings.HasPrefix(string(b), player+" ") || strings.Contains(string(b), " "+player+" "))
+}
 
 func (b banList) names() []string { return strings.Fields(string(b)) }
 
 // A run has these tally rounds:
 //   - One for each question. The slot is the choice.
-//   - "names" has the nicknames, in a show with a lobby.
-//   - "in" has the scores of the players who are still in. Without points all scores are 0.
-//   - "win" has the same at the end.
-//   - "owed" counts the finalists whose prize is not settled, and the rows on their way to a ledger.
+//   - "win" has the scores of the finalists. Without points all scores are 0.
+//   - "owed" counts the finalists whose prize is not settled.
 func roundName(run int64, name string) string { return strconv.FormatInt(run, 36) + "/" + name }
 
 // The slots of the round "owed".
 const (
-	prizeSlot = iota
-	rowSlot
+	prizeSlot   = iota
+	_           // version 0.1 has counted rows here
 	refusedSlot // prizes that have become dead letters
 )
 

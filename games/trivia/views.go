@@ -228,7 +228,7 @@ func (r room) broadcastStage(c *game.RoomContext) {
 
 // view is what the room sends to the part of a player who joins.
 type view struct {
-	Standing standing
+	IsLate   bool `msgpack:",omitempty"` // the player has joined a strict show after the start
 	Players  int
 	Question *asked
 	Stage    *stage `msgpack:",omitempty"`
@@ -237,8 +237,9 @@ type view struct {
 }
 
 func (r room) buildJoinView(c *game.RoomContext) view {
-	v := view{Standing: r.buildStanding(c), Players: c.MemberCount(), Offset: c.Offset()}
-	if _, codeHash := splitMemberGroup(c); codeHash != "" || c.IsGuest() {
+	lateRound, codeHash := splitMemberGroup(c)
+	v := view{IsLate: lateRound == r.tallyRoundName("late"), Players: c.MemberCount(), Offset: c.Offset()}
+	if codeHash != "" || c.IsGuest() {
 		v.Ticket = &ticket{CodeHash: codeHash, IsGuest: c.IsGuest()}
 	}
 	if r.Phase == asking {

@@ -33,10 +33,12 @@ func (q sumRequest) pendingSumKey() string {
 	return q.Round
 }
 
+func (q sumRequest) isScan() bool { return part.ParseQuery(q.Round).IsScan() }
+
 func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 	_, isRunning := c.Entries.Get(pendingSumsTable, request.pendingSumKey())
 	saveToTable(c, pendingSumsTable, request.pendingSumKey(),
-		pendingSum{roundSum: roundSum{Request: request}, Begun: c.Clock.Now(), Asked: r.chooseFollowersForSum(c), IsStale: isRunning})
+		pendingSum{roundSum: roundSum{Request: request}, Begun: c.Clock.Now(), Asked: r.chooseFollowersForSum(c, request), IsStale: isRunning})
 	switch {
 	case !r.location.isBranch():
 		return
@@ -47,6 +49,9 @@ func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 		c.Collect(request.pendingSumKey())
 	}
 
+	if part.ParseQuery(request.Round) != nil { // it has no counters to keep alive
+		return
+	}
 	c.Cancel(keepAliveTimer)
 	if request.IsPeek {
 		r.OpenRound = request.Round
@@ -55,7 +60,7 @@ func (r *Room) beginTallySum(c *part.Context, request sumRequest) {
 }
 
 // chooseFollowersForSum returns the followers that a new sum waits for.
-func (r *Room) chooseFollowersForSum(c *part.Context) (names []string) {
+func (r *Room) chooseFollowersForSum(c *part.Context, request sumRequest) (names []string) {
 	if r.location.isBranch() {
 		return nil
 	}
@@ -64,10 +69,14 @@ func (r *Room) chooseFollowersForSum(c *part.Context) (names []string) {
 	}
 
 	r.readmitConnectedIslands(c)
+	isScan := request.isScan()
 	for _, name := range slices.Sorted(maps.Keys(r.Followers)) {
-		if r.Followers[name].isCounted() {
+		if r.Followers[name].isCounted() || isScan {
 			names = append(names, name)
 		}
+	}
+	if isScan {
+		names = slices.DeleteFunc(names, func(name string) bool { return r.isUnreachable(c, name) })
 	}
 	return names
 }
@@ -188,7 +197,10 @@ func (n *pendingSum) ensureUncountedEntryForCluster(c *part.Context) *part.Hole 
 
 // awaitedFollowers returns the followers that a pending sum waits for.
 func (r *Room) awaitedFollowers(n *pendingSum) []string {
-	isNotAwaited := func(name string) bool { return !r.Followers[name].isCounted() || slices.Contains(n.From, name) }
+	isScan := n.Request.isScan()
+	isNotAwaited := func(name string) bool {
+		return !isScan && !r.Followers[name].isCounted() || slices.Contains(n.From, name)
+	}
 	return slices.DeleteFunc(slices.Clone(n.Asked), isNotAwaited)
 }
 
@@ -231,11 +243,7 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 		}
 
 		n.Beats++
-		r.stopClockForSilentFollowers(c, n)
-		if r.hasMajorityReported(c, n) {
-			n.Waited++
-			r.excludeTimedOutFollowers(c, n)
-		}
+		r.handleSilentFollowers(c, n)
 		if r.finishSumIfComplete(c, n) || n.Beats < repeatEveryBeats {
 			return
 		}
@@ -248,19 +256,32 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 	})
 }
 
-// stopClockForSilentFollowers makes an outage of an island without a bridge, and of a branch without an owner. A slow one is none.
-func (r *Room) stopClockForSilentFollowers(c *part.Context, n *pendingSum) {
+// handleSilentFollowers makes an outage of the followers that a sum cannot reach. A scan leaves them out instead, and includes those that
+// were given up: an export must neither change a show nor depend on it.
+func (r *Room) handleSilentFollowers(c *part.Context, n *pendingSum) {
+	if n.Request.isScan() {
+		n.Asked = slices.DeleteFunc(n.Asked, func(name string) bool { return r.isUnreachable(c, name) })
+		return
+	}
+
 	for _, name := range r.awaitedFollowers(n) {
-		p := r.Followers[name]
-		isSilent := !describeIsland(name, p).IsConnected(c.At)
-		if p.Origin == 0 {
-			owner, _ := c.Cluster.Where(part.Address{Topic: name})
-			isSilent = owner == ""
-		}
-		if isSilent {
-			p.StoppedUntil = c.At.Add(reportTTL)
+		if r.isUnreachable(c, name) {
+			r.Followers[name].StoppedUntil = c.At.Add(reportTTL)
 		}
 	}
+	if r.hasMajorityReported(c, n) {
+		n.Waited++
+		r.excludeTimedOutFollowers(c, n)
+	}
+}
+
+// isUnreachable reports whether a follower is an island without a bridge, or a branch without an owner. A slow one is reachable.
+func (r *Room) isUnreachable(c *part.Context, name string) bool {
+	if p := r.Followers[name]; p.Origin != 0 {
+		return !describeIsland(name, p).IsConnected(c.At)
+	}
+	owner, _ := c.Cluster.Where(part.Address{Topic: name})
+	return owner == ""
 }
 
 // excludeTimedOutFollowers stops waiting for the followers that cannot be reached. Only the game gives up one that is merely slow.

@@ -36,8 +36,8 @@ func (r *Room) addEffectToEntry(c *part.Context, entry *logEntry, e *part.Effect
 		if e.Kind == part.EffectAnnounce {
 			s.Push.Options = &pushOptions{Player: e.Address.Player, Group: e.Group, Except: e.Name, Class: e.Class, Key: e.Key}
 		}
-	case e.Kind == part.EffectNotify:
-		s.Notice = &push{Event: e.Event, Payload: e.Payload}
+	case e.Kind == part.EffectStanding:
+		s.IsStanding = true
 		r.NoticeAt = c.At.UnixNano()
 	case e.Kind == part.EffectShare:
 		mustFitInFrame(r.location, e)
@@ -126,6 +126,10 @@ func (r *Room) applyEntryFromParent(c *part.Context, entry logEntry) error {
 		return nil
 	}
 
+	if r.Origin != 0 && slices.ContainsFunc(entry.Steps, func(s step) bool { return s.NoticeV1 != nil }) {
+		return codedError{protocol.CodeUnavailable, "the hub runs gamed 0.1, which cannot lead this island: upgrade the hub, and use a new topic"}
+	}
+
 	if len(entry.State) > 0 {
 		if err := r.restoreGameState(entry.State); err != nil {
 			return codedError{protocol.CodeUnavailable, "this version of the game cannot read the lead's state: " + err.Error()}
@@ -195,8 +199,8 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 				Address: part.Address{Player: to.Player}, Group: to.Group, Name: to.Except, Class: to.Class, Key: to.Key})
 		case s.Push != nil: // it may be late, like one that a reconnecting member gets
 			c.Broadcast(s.Push.Event, r.Replay(c, c.StreamOffset(), s.Push.Event, s.Push.Payload))
-		case s.Notice != nil:
-			c.Notify(s.Notice.Event, r.noticeForOwnMembers(c, s.Notice))
+		case s.IsStanding: // only this branch knows when its round opened, on its players' clock
+			c.PublishStanding(r.Standing(c))
 		case s.Shorten != nil:
 			r.shortenRound(c, s.Shorten)
 		case len(s.Share) > 0:
@@ -206,18 +210,12 @@ func (r *Room) executeLogEntryEffects(c *part.Context, entry logEntry) {
 		}
 	}
 
+	if entry.IsSnapshot && r.innerCaps.HasStanding {
+		c.PublishStanding(r.Standing(c))
+	}
 	if entry.IsSnapshot {
-		r.Retell(c, "")
 		c.SkipPushes()
 	}
-}
-
-// noticeForOwnMembers makes a notice anew if it is the game's brief. Only this branch knows when its round opened, on its players' clock.
-func (r *Room) noticeForOwnMembers(c *part.Context, notice *push) part.Payload {
-	if notice.Event != r.innerCaps.BriefEvent {
-		return notice.Payload
-	}
-	return r.Brief(c)
 }
 
 // rejectRoomWideChangesOnFollower undoes a follower's handler that did more than concern its own members. The next log entry would

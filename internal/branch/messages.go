@@ -24,15 +24,16 @@ type logEntry struct {
 
 // step is one thing that the lead's handler asked for. One of its fields is set.
 type step struct {
-	Push    *push        `msgpack:",omitempty"`
-	Notice  *push        `msgpack:",omitempty"`
-	Share   []byte       `msgpack:",omitempty"`
-	Count   *sumRequest  `msgpack:",omitempty"`
-	Call    *islandCall  `msgpack:"question,omitempty"`
-	Shorten *roundLength `msgpack:",omitempty"`
+	Push       *push        `msgpack:",omitempty"`
+	IsStanding bool         `msgpack:",omitempty"` // each branch publishes its own
+	Share      []byte       `msgpack:",omitempty"`
+	Count      *sumRequest  `msgpack:",omitempty"`
+	Call       *islandCall  `msgpack:"question,omitempty"`
+	Shorten    *roundLength `msgpack:",omitempty"`
+	NoticeV1   *push        `msgpack:"notice,omitempty"` // only a hub of version 0.1 sends it
 }
 
-// push is a push or a notice.
+// push is a push to members.
 type push struct {
 	Event   string
 	Payload []byte

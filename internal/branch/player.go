@@ -86,12 +86,17 @@ func (p *Player) Session(c *part.Context, isOnline bool) { p.inner.Session(c, is
 func (p *Player) Joined(c *part.Context, view part.Payload) { p.inner.Joined(c, view) }
 
 // Notice implements part.Player.
-func (p *Player) Notice(c *part.Context, event string, payload part.Payload) {
-	p.inner.Notice(c, event, payload)
+func (p *Player) Notice(c *part.Context) { p.inner.Notice(c) }
+
+// DerivePushes implements part.Player.
+func (p *Player) DerivePushes(c *part.Context, since *part.SharedValue) {
+	p.inner.DerivePushes(c, since)
 }
 
-// IsFollowing implements part.Player.
-func (p *Player) IsFollowing() bool { return p.inner.IsFollowing() }
+// Query implements part.Player.
+func (p *Player) Query(c *part.Context, q *part.Query, result *part.QueryResult) {
+	p.inner.Query(c, q, result)
+}
 
 // IsInPlay implements part.Player.
 func (p *Player) IsInPlay() bool { return p.inner.IsInPlay() }

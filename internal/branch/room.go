@@ -354,11 +354,6 @@ func (r *Room) Upgrade(c *part.Context) {
 	}
 }
 
-// Retell implements part.Room.
-func (r *Room) Retell(c *part.Context, round string) {
-	r.withGlobalRosterAndClock(c, func() { r.inner.Retell(c, round) })
-}
-
 // View implements part.Room.
 func (r *Room) View(c *part.Context, player string) (view part.Payload) {
 	r.withGlobalRosterAndClock(c, func() { view = r.inner.View(c, player) })
@@ -377,10 +372,10 @@ func (r *Room) Replay(c *part.Context, offset uint64, event string, old part.Pay
 	return now
 }
 
-// Brief implements part.Room.
-func (r *Room) Brief(c *part.Context) (notice part.Payload) {
-	r.withGlobalRosterAndClock(c, func() { notice = r.inner.Brief(c) })
-	return notice
+// Standing implements part.Room.
+func (r *Room) Standing(c *part.Context) (standing part.Payload) {
+	r.withGlobalRosterAndClock(c, func() { standing = r.inner.Standing(c) })
+	return standing
 }
 
 // Prize implements part.Room.

@@ -18,8 +18,10 @@ import (
 // the sum to the room. It first waits until all members here have received the room's earlier notices, and until the copies have everything
 // that is in the sum.
 func (l localNode) startTallyCollection(m *tally.Collect) {
-	l.gate.SetCutOff(time.Now(), m.Attempt.Topic, m.Attempt.Round, m.Attempt.Number, m.CutOff)
 	c := &tallyCollection{Core: l.Core, Attempt: m.Attempt, lastNotice: m.Notice, deadline: time.Now().Add(max(collectTimeout, m.Wait))}
+	if c.query = part.ParseQuery(c.Round); c.query == nil {
+		l.gate.SetCutOff(time.Now(), c.Topic, c.Round, c.Number, m.CutOff)
+	}
 	sched.AfterFunc(0, c.closeRoundOnceMembersNotified) // on another goroutine: this one may hold a partition's lock
 }
 
@@ -28,6 +30,7 @@ func (l localNode) startTallyCollection(m *tally.Collect) {
 type tallyCollection struct {
 	*Core
 	tally.Attempt
+	query       *part.Query // nil for a round
 	lastNotice  uint64
 	deadline    time.Time
 	table       *shard.Table
@@ -76,6 +79,8 @@ func (c *tallyCollection) closeRoundOnceMembersNotified() {
 			case c.isExpiredOrTableChanged():
 			case lacksNotice.Load():
 				sched.AfterFunc(collectInterval, c.closeRoundOnceMembersNotified)
+			case c.query != nil:
+				sched.AfterFunc(0, (&nodeQuery{tallyCollection: c}).start)
 			case c.gate.Close(time.Now(), c.Topic, c.Round, c.Number, c.table.OwnerTerm, c.unbuilt):
 				sched.AfterFunc(0, c.sumWorkerTalliesAndSend) // on another goroutine: this one may hold a worker's lock
 			}

@@ -129,7 +129,7 @@ func (l localNode) HandleForNode(from envelope.NodeID, e *envelope.Envelope) {
 	case envelope.BarrierPassed:
 		envelope.Open(e, l.Gateway.HandleBarrierPassed)
 	case envelope.Closed:
-		envelope.Open(e, func(m *tally.Closed) { l.gate.CloseIfMissed(time.Now(), m) })
+		envelope.Open(e, func(m *tally.Closed) { l.gate.Finish(time.Now(), m) })
 	case envelope.Reopen:
 		envelope.Open(e, func(m *tally.Reopen) { l.gate.Begin(time.Now(), m.Topic, m.Round, m.Number) })
 	case envelope.Collect:
@@ -204,8 +204,9 @@ func (l localNode) sendRefusalToCaller(from envelope.NodeID, e *envelope.Envelop
 
 // deliverNoticeToMembers delivers a room's notice to the members on this node that have not received it yet.
 func (l localNode) deliverNoticeToMembers(m *membership.Notice) {
+	standing := l.Players.Standings.Intern(time.Now(), m)
 	l.Workers.Each(func(w *shard.Worker) {
-		w.Local.(*workerState).player.Notify(w, m)
+		w.Local.(*workerState).player.Notify(w, m.Topic, standing)
 	}, nil)
 }
 

@@ -322,3 +322,14 @@ func ToMsgpack(p part.Payload) part.Payload {
 	}
 	return b
 }
+
+// RunReadOnly runs a hook that must change nothing, and reports whether it returned. Its effects are not executed; they stay in the
+// context until the next handler.
+func (r *Runtime) RunReadOnly(w *shard.Worker, p *Part, handle func(*part.Context)) bool {
+	r.Begin(w, p)
+	if r.Run(w, p, handle) != nil {
+		return false
+	}
+	r.host.Undo()
+	return true
+}

@@ -22,19 +22,34 @@ type Part struct {
 
 	isRoom       bool
 	HasExpired   bool // it is being deleted because it was idle
-	isUnsent     bool // the copies have an older snapshot
-	IsSetBack    bool // only players: it has started from the store, and has not heard from its room since
+	HasStanding  bool // only players: the topic's room has a standing
 	isUnreadable bool // this version of the game cannot read the snapshot, or lacks the part. No handler runs, and nothing is deleted
 	game         *part.Game
 
 	// Only players use these.
-	LastNotice uint64 // the number of the room's last notice that the part has handled
-	CaughtUpAt int64  // when the part last asked for the room's game.Brief, in Unix nanoseconds
+	Standing       *Standing // nil until the room has sent one. It is never persisted
+	PushedStanding *Standing // the client has the derived pushes up to this one; nil if it may have missed some
+	CaughtUpAt     int64     // when the part last asked for the standing, in Unix nanoseconds
+}
+
+// Standing is one version of what a room has published for its player parts. All parts on a node share it, and it is immutable.
+type Standing struct {
+	part.SharedValue
+	Number uint64 // see membership.Notice
+}
+
+// Value returns the standing for a game's handler. s may be nil.
+func (s *Standing) Value() *part.SharedValue {
+	if s == nil {
+		return nil
+	}
+	return &s.SharedValue
 }
 
 // NewPlayerPart makes a player part without state.
 func NewPlayerPart(g *part.Game, topic string) *Part {
 	p := &Part{Topic: topic, game: g}
+	p.HasStanding = p.RoomCaps().HasStanding
 	p.Reset()
 	return p
 }
@@ -129,19 +144,8 @@ func (p *Part) SetSnapshot(snapshot []byte) {
 
 // Commit makes a copy of snapshot the committed state, and adds it to a change. The copies get only what differs.
 func (p *Part) Commit(c *state.Change, snapshot []byte) {
-	if p.isUnsent {
-		c.Put(p.sectionName(), snapshot)
-	} else {
-		c.Replace(p.sectionName(), p.Snapshot, snapshot)
-	}
+	c.Replace(p.sectionName(), p.Snapshot, snapshot)
 	p.SetSnapshot(snapshot)
-	p.isUnsent = false
-}
-
-// CommitLazily is Commit that leaves the snapshot to the part's next change.
-func (p *Part) CommitLazily(snapshot []byte) {
-	p.SetSnapshot(snapshot)
-	p.isUnsent = true
 }
 
 // Record adds the part's committed state to a change, if it has one.

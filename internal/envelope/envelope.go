@@ -61,6 +61,7 @@ const (
 	FlagHeavy                        // Call, Cast: it refuses it first, because the client sends much
 	FlagGuests                       // Call, Cast: the sender is a guest, or a room that only guests have changed
 	FlagSpectator                    // Reply with FlagJoined: the member has no seat
+	FlagStanding                     // Reply: the payload is a membership.JoinReply
 )
 
 // Has reports whether any of these flags is set.

@@ -22,7 +22,7 @@ type Context struct {
 // Frame is the runtime's part of a Context: what the server knows about the message that is being handled.
 type Frame struct {
 	At         time.Time     // now, on the entity's clock
-	Age        time.Duration // since a node first received the client's call, or a repeated notice was first sent
+	Age        time.Duration // since a node first received the client's call
 	Me         Address
 	Message    *Message   // nil when the handler is not Call
 	To         ReplyTo    // the caller that gets the answer
@@ -171,23 +171,17 @@ func (c *Context) ForwardAs(event string, p Payload) {
 	c.out.Rewritten = &Message{Event: event, Payload: p}
 }
 
-// BriefEvent is the event with which CatchUp asks the room, and the tag with which Answered gets the answer.
-const BriefEvent = ".brief"
+// StandingEvent is the event with which a player's entity asks a room for its standing.
+const StandingEvent = ".standing"
 
-// CatchUp (player part) asks the room what its members' parts should know, unless the part did so within a second. It reports whether it
-// asks. In a client's call the runtime then drops the handler's answer, and executes the call again after Answered.
+// CatchUp (player part) makes a client's call run again with the room's current standing, and reports whether it will. The runtime then
+// drops the handler's reply. It works once a second.
 func (c *Context) CatchUp() bool {
-	isClients := c.Message != nil && c.Message.Client
-	if !c.Membership.MayCatchUp(c.Me.Topic) {
+	if c.Message == nil || !c.Message.Client || !c.Membership.MayCatchUp(c.Me.Topic) {
 		return false
 	}
-
-	if isClients {
-		c.out.Forward = true
-		c.out.CatchUp = true
-	} else {
-		c.Call(Address{Topic: c.Me.Topic}, BriefEvent, nil, BriefEvent)
-	}
+	c.out.Forward = true
+	c.out.CatchUp = true
 	return true
 }
 
@@ -218,7 +212,6 @@ func (c *Context) Again() *Frame {
 	o.Answer = Answer{}
 	o.IsUnknown = false
 	o.MayChange = false
-	o.IsLazy = false
 	o.FlushFirst = false
 	o.Rewritten = nil
 	o.Recovered = nil

@@ -21,7 +21,7 @@ const (
 	EffectCast                                // Address, Event, Payload
 	EffectBroadcast                           // Event, Payload: push to the room's stream
 	EffectAnnounce                            // Event, Payload, Name (except), Class, Key, Group, Address (only receiver): push with offset 0
-	EffectNotify                              // Event, Payload: send to the player parts of all members
+	EffectStanding                            // Payload: send to the player parts
 	EffectTimer                               // Name, After
 	EffectCancel                              // Name
 	EffectCollect                             // Name (round)
@@ -82,13 +82,12 @@ type Outcome struct {
 	Deferred      bool
 	Forward       bool
 	IsAfterCutOff bool     // the handler has met a closed round that may reopen, so it is rolled back and runs again later
-	CatchUp       bool     // with Forward: the room gets BriefEvent instead of the call
+	CatchUp       bool     // with Forward: the room gets StandingEvent instead of the call
 	Rewritten     *Message // with Forward: the room gets this event and payload; nil: those of the call
 	Changed       bool
 	MayChange     bool // the handler could have changed something, so it must not run again for this call
 	Durable       bool
 	FlushFirst    bool // the store gets the change before anything leaves, as long as the store works
-	IsLazy        bool // the change need not reach the copies before the next one
 	Undo          bool // the answer refuses the message, and everything that the handler did has to be undone
 	IsUnknown     bool // this version of the game has no handler for the message, timer or answer
 	IsDeadLetter  bool // the refused message of this handler stays for an operator
@@ -178,10 +177,10 @@ func (c *Context) Deliver(to Address, event string, v any) {
 	c.out.HasDelivered = true
 }
 
-// Notify (room part) sends an event to the player parts of all members, not to their clients. It has no order relative to the pushes of
-// Broadcast. A Collect after Notify includes everything that the player parts did when they got the event.
-func (c *Context) Notify(event string, v any) {
-	c.addEffect(Effect{Kind: EffectNotify, Event: event, Payload: PayloadOf(v)})
+// PublishStanding (room part) sends the result of Room.Standing to the player parts, not to their clients. It has no order relative to the
+// pushes of Broadcast. A later Collect includes everything that the parts did when they got it.
+func (c *Context) PublishStanding(standing Payload) {
+	c.addEffect(Effect{Kind: EffectStanding, Payload: standing})
 }
 
 // Tally (player part) adds n to a counter of the topic's round. slot is 0 to TallySlots-1. It returns false when the round is already

@@ -23,10 +23,12 @@ type Capabilities struct {
 
 	// AmendsView means that Player.Joined may replace the reply to join, so the room cannot send its view to the client directly.
 	AmendsView bool
-	// HandlesNotices means that Player.Notice has a handler for at least one event.
-	HandlesNotices bool
-	// CanFollow means that Player.IsFollowing may be true, so the room also sends its notices to nodes without members.
-	CanFollow bool
+	// FollowsRoom means that a part with a timer still gets standings and queries after its membership has ended.
+	FollowsRoom bool
+	// DerivesPushes enables Player.DerivePushes.
+	DerivesPushes bool
+	// NeedsStanding means that the part has hooks that run only in a room with HasStanding.
+	NeedsStanding bool
 	// WatchesSession enables Player.Session. The runtime then creates the part at each login.
 	WatchesSession bool
 
@@ -42,8 +44,8 @@ type Capabilities struct {
 	WatchesConnections bool
 	// WatchesStoppages enables Room.Stoppage. The room then also probes its nodes between two countdowns.
 	WatchesStoppages bool
-	// BriefEvent is the event of the notice that Room.Brief returns, or "" if the room has none.
-	BriefEvent string
+	// HasStanding enables Room.Standing.
+	HasStanding bool
 	// SyncInterval is the shortest time between two ticks whose views are sent.
 	SyncInterval time.Duration
 	// TallyTimeout is how long a sum waits for partitions without an owner. With 0 it waits forever.

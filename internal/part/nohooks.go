@@ -49,10 +49,13 @@ func (NoHooks) Session(*Context, bool) {}
 func (NoHooks) Joined(*Context, Payload) {}
 
 // Notice does nothing.
-func (NoHooks) Notice(*Context, string, Payload) {}
+func (NoHooks) Notice(*Context) {}
 
-// IsFollowing returns false.
-func (NoHooks) IsFollowing() bool { return false }
+// DerivePushes does nothing.
+func (NoHooks) DerivePushes(*Context, *SharedValue) {}
+
+// Query adds nothing.
+func (NoHooks) Query(*Context, *Query, *QueryResult) {}
 
 // IsInPlay returns false.
 func (NoHooks) IsInPlay() bool { return false }
@@ -66,9 +69,6 @@ func (NoHooks) Connected(*Context, string, bool) {}
 // Collected does nothing.
 func (NoHooks) Collected(*Context, string, Tally, Uncounted) {}
 
-// Retell does nothing.
-func (NoHooks) Retell(*Context, string) {}
-
 // Stoppage does nothing.
 func (NoHooks) Stoppage(*Context, Stoppage) {}
 
@@ -78,8 +78,8 @@ func (NoHooks) View(*Context, string) Payload { return nil }
 // Replay returns p.
 func (NoHooks) Replay(_ *Context, _ uint64, _ string, p Payload) Payload { return p }
 
-// Brief returns nil.
-func (NoHooks) Brief(*Context) Payload { return nil }
+// Standing returns nil.
+func (NoHooks) Standing(*Context) Payload { return nil }
 
 // HoldsClock returns false.
 func (NoHooks) HoldsClock() bool { return false }

@@ -44,12 +44,16 @@ type Player interface {
 	Session(c *Context, isOnline bool)
 	// Joined sees the room's reply to the client's join. With Capabilities.AmendsView it may reply in the room's place.
 	Joined(c *Context, view Payload)
-	// Notice handles what the topic's room sent with Context.Notify: each event once, in order.
-	Notice(c *Context, event string, p Payload)
+	// Notice runs when the part has got a standing of its room; see Membership.Standing.
+	Notice(c *Context)
 
-	// IsFollowing reports whether the part wants notices although its membership has ended. That requires Capabilities.CanFollow.
-	// The runtime asks when the membership ends, and after each notice.
-	IsFollowing() bool
+	// The methods below must not change the state.
+
+	// DerivePushes pushes what follows from the standing. since is the standing of the last run whose pushes the client is known to get,
+	// or nil. It runs only with Capabilities.DerivesPushes, and its other effects are dropped.
+	DerivePushes(c *Context, since *SharedValue)
+	// Query adds the player to the result of a query. Its effects are dropped.
+	Query(c *Context, q *Query, result *QueryResult)
 	// IsInPlay reports whether the client must detect a silent node within seconds.
 	IsInPlay() bool
 }
@@ -65,9 +69,6 @@ type Room interface {
 	Connected(c *Context, player string, isConnected bool)
 	// Collected handles the result of Context.Collect: the exact sum over all partitions. After a panic it is retried.
 	Collected(c *Context, round string, t Tally, missing Uncounted)
-	// Retell repeats a notice before a round is collected again, because a node died or partitions moved. Some player parts may have
-	// missed the notice, and the others get it twice. Retell must not change the state or call Context.Collect.
-	Retell(c *Context, round string)
 	// Stoppage runs when a stoppage that players notice begins or ends. It runs only with Capabilities.WatchesStoppages.
 	Stoppage(c *Context, s Stoppage)
 
@@ -77,8 +78,8 @@ type Room interface {
 	View(c *Context, player string) Payload
 	// Replay updates a push that a reconnecting member gets late, such as the seconds left for a question. It may return p itself.
 	Replay(c *Context, offset uint64, event string, p Payload) Payload
-	// Brief returns the notice with all that the player parts must know now. It runs only with Capabilities.BriefEvent.
-	Brief(c *Context) Payload
+	// Standing returns all that the player parts must know now. It runs only with Capabilities.HasStanding.
+	Standing(c *Context) Payload
 	// HoldsClock reports whether the part stops the play clock. The runtime asks after each message.
 	HoldsClock() bool
 	// Status returns what the part adds to the status that operators see.

@@ -1,6 +1,9 @@
 package part
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // Membership is what a player part knows about the room of its topic.
 type Membership interface {
@@ -9,11 +12,15 @@ type Membership interface {
 	IsSpectator(topic string) bool
 	// Shared returns the last value that the room shared with this node; nil: there is none.
 	Shared(topic string) *SharedValue
+	// Standing returns the room's standing as the part knows it, or nil.
+	Standing(topic string) *SharedValue
+	// OfflineSince returns when the session's last socket closed, on the cluster's clock. It is zero if there is a socket, or no session.
+	OfflineSince() time.Time
 	// MayCatchUp returns true at most once a second, so that a client cannot make its part flood the room.
 	MayCatchUp(topic string) bool
 }
 
-// SharedValue is one value of [Context.Share] on one node. All workers read it at the same time.
+// SharedValue is a value that many player parts read, such as that of [Context.Share]. It is safe for concurrent use.
 type SharedValue struct {
 	Payload Payload             // nobody may change these bytes
 	Decoded atomic.Pointer[any] // the value as the last reader decoded it

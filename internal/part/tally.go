@@ -23,6 +23,9 @@ type Tally struct {
 	Ranking Ranking
 
 	Stoppage time.Duration `msgpack:",omitempty"` // while the round was open; over branches the longest
+
+	Failed int  `msgpack:",omitempty"` // queries only: the parts whose handler failed
+	Page   Page // scans only
 }
 
 // Scored is a player's score in a round.
@@ -109,6 +112,8 @@ func (t *Tally) Merge(o Tally) {
 		t.Slots[i] += n
 	}
 
+	t.Failed += o.Failed
+	t.Page = t.Page.merged(o.Page)
 	t.Stoppage = max(t.Stoppage, o.Stoppage)
 	t.Best = slices.Concat(t.Best, o.Best)
 	slices.SortFunc(t.Best, CompareScored)

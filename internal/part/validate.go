@@ -36,7 +36,7 @@ func (g *Game) validateTopic(id string) error {
 	room := g.RoomCapabilities(id)
 	player := g.PlayerCapabilities(id)
 	hasRoot := g.TopicExists("")
-	needsRoom := player.AmendsView || player.HandlesNotices || player.CanFollow
+	needsRoom := player.AmendsView || player.FollowsRoom
 
 	switch {
 	case room.OpenedByLobby && room.IsBranched:
@@ -49,7 +49,9 @@ func (g *Game) validateTopic(id string) error {
 	case player.IsSynced && g.Room != nil && !hasRoot:
 		return errors.New(`in a game with rooms, a player part's Sync runs only in the topic without an id: allow the id "" in HasTopic`)
 	case needsRoom && g.Room == nil:
-		return errors.New("OnView, OnNotice and Follow need a room part: set Game.Room, or remove them")
+		return errors.New("OnView, OnStanding and OnQuery need a room part: set Game.Room, or remove them")
+	case player.NeedsStanding && !room.HasStanding && !room.OpensRooms:
+		return errors.New("OnStanding and DerivedPushes need a room part with game.Standing")
 	}
 	return nil
 }

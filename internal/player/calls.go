@@ -232,7 +232,7 @@ func (p *Entity) callPart(w *shard.Worker, c *protocol.Call, pt *entity.Part, ev
 	case out.Forward && pt.Game().Room == nil:
 		p.completeClientCall(ref, &noEvent, false)
 	case out.CatchUp:
-		p.parkCall(w, c, part.BriefEvent)
+		p.parkCall(w, c, part.StandingEvent)
 	case p.local.partServices.closedRound != "":
 		p.parkCall(w, c, tally.PollEvent(p.local.partServices.closedRound))
 	case out.Rewritten != nil:

@@ -73,7 +73,7 @@ func (p *Entity) forwardToRoom(w *shard.Worker, ref uint64, topic, event string,
 		call.IsFence = true // one poll at a time is enough
 		call.Flags &^= envelope.FlagUrgent
 	}
-	if event == part.BriefEvent || call.IsFence { // the client's ref is the name of the call that follows
+	if event == part.StandingEvent || call.IsFence { // the client's ref is the name of the call that follows
 		s.internalRefs++
 		call.Ref = stateRefBase + s.internalRefs
 	}
@@ -103,7 +103,7 @@ func (p *Entity) forwardRewrittenCall(w *shard.Worker, original *protocol.Call, 
 	return &p.session.openCalls[i]
 }
 
-// parkCall keeps a client's call until the room has replied to an event: part.BriefEvent or a tally.PollEvent.
+// parkCall keeps a client's call until the room has replied to an event: part.StandingEvent or a tally.PollEvent.
 func (p *Entity) parkCall(w *shard.Worker, blockedCall *protocol.Call, event string) {
 	ref := blockedCall.Ref
 	if !p.giveRefToCast(blockedCall) {
@@ -119,8 +119,9 @@ func (p *Entity) parkCall(w *shard.Worker, blockedCall *protocol.Call, event str
 // eventToAwait returns the event for parkCall if a client's call cannot run yet, and otherwise "". A new call follows one that is parked.
 // For example, after a crash the gateway retries two answers to a question. The second must not overtake the first.
 func (p *Entity) eventToAwait(pt *entity.Part, event string) string {
-	if pt.IsSetBack && event != joinEvent {
-		return part.BriefEvent
+	lacksStanding := pt.HasStanding && pt.Standing == nil && p.session.isMemberOf(pt.Topic)
+	if lacksStanding && event != joinEvent {
+		return part.StandingEvent
 	}
 
 	isNew := !p.local.hasCaughtUp && p.local.stateTopic == ""
@@ -161,11 +162,13 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 		return
 	case pt == nil:
 	case o.forwarded.blockedCall != nil:
-		p.Invoke(w, pt, func(c *part.Context) {
-			pt.Player.Answered(c, part.BriefEvent, a.Code, envelope.AnswerPayload(a))
-		})
 		if a.Code == protocol.CodeOK {
-			pt.IsSetBack = false
+			var notice membership.Notice
+			if envelope.Unmarshal(a.Payload, &notice) != nil {
+				a = entity.HandlerFailed
+				break
+			}
+			p.adoptStanding(w, pt, p.deps.Standings.Intern(w.Now(), &notice))
 			p.runParkedCall(w, o)
 			return
 		}
@@ -191,7 +194,6 @@ func (p *Entity) letPartAmendJoinAnswer(w *shard.Worker, pt *entity.Part, roomAn
 	case !isDone:
 		return entity.HandlerFailed
 	case partAnswer.Set:
-		pt.IsSetBack = false // it has seen the room's state
 		return partAnswer
 	}
 	return roomAnswer

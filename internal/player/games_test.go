@@ -21,6 +21,7 @@ func testGames() []part.Game {
 
 	return []part.Game{
 		{Name: "probe", Player: probes, Room: rooms(part.Capabilities{})},
+		{Name: "quiz", Player: probes, Room: rooms(part.Capabilities{HasStanding: true})},
 		{Name: "rooms", Room: rooms(part.Capabilities{})},
 		{Name: "sums", Player: probes, Room: rooms(part.Capabilities{})},
 		{Name: "watch", Player: watchers, Room: rooms(part.Capabilities{WatchesConnections: true})},
@@ -157,9 +158,9 @@ func (p *probe) Timer(c *part.Context, name string) {
 	c.Push("rang", nil)
 }
 
-func (p *probe) Notice(c *part.Context, event string, _ part.Payload) {
+func (p *probe) Notice(c *part.Context) {
 	p.done(c)
-	c.Push(event, nil)
+	c.Push("news", nil)
 }
 
 func (p *probe) Left(c *part.Context, player string) {

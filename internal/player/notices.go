@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"gamed/internal/entity/membership"
+	"gamed/internal/entity"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 )
@@ -16,14 +16,15 @@ const (
 
 // pendingNotice is a room's notice that some members on this worker have not heard yet.
 type pendingNotice struct {
-	*membership.Notice
-	members map[*Entity]struct{}
+	topic    string
+	standing *entity.Standing
+	members  map[*Entity]struct{}
 }
 
-// Notify gives a room's notice to this worker's members of the topic, a batch at a time. In one piece, a notice to 80,000 members would
-// keep all other players of the worker waiting for most of a second. Notify runs on the worker and keeps m.
-func (l *Local) Notify(w *shard.Worker, m *membership.Notice) {
-	recipients := l.findRecipients(m)
+// Notify gives a room's standing to this worker's members of the topic, a batch at a time. In one piece, a notice to 80,000 members would
+// keep all other players of the worker waiting for most of a second. Notify runs on the worker.
+func (l *Local) Notify(w *shard.Worker, topic string, standing *entity.Standing) {
+	recipients := l.findRecipients(topic, standing.Number)
 	if len(recipients) == 0 {
 		return
 	}
@@ -31,8 +32,8 @@ func (l *Local) Notify(w *shard.Worker, m *membership.Notice) {
 		l.deliverNoticeBatch(w)
 	}
 
-	l.notices = append(l.notices, &pendingNotice{m, recipients})
-	if len(l.topics[m.Topic]) <= noticeBatchSize { // a small room does not wait behind a large one
+	l.notices = append(l.notices, &pendingNotice{topic: topic, standing: standing, members: recipients})
+	if len(l.topics[topic]) <= noticeBatchSize { // a small room does not wait behind a large one
 		for p := range sched.Range(l.notices[len(l.notices)-1].members) {
 			l.deliverPendingNotices(w, p)
 		}
@@ -41,17 +42,9 @@ func (l *Local) Notify(w *shard.Worker, m *membership.Notice) {
 	l.scheduleNoticeBatch(w)
 }
 
-func (l *Local) findRecipients(m *membership.Notice) map[*Entity]struct{} {
-	if m.FirstSent == 0 || m.Number == 0 {
-		return maps.Clone(l.topics[m.Topic])
-	}
-
-	recipients := map[*Entity]struct{}{} // a notice comes again after each crash, and few members have missed it
-	for p := range sched.Range(l.topics[m.Topic]) {
-		if p.isMissingNotice(m.Topic, m.Number) {
-			recipients[p] = struct{}{}
-		}
-	}
+func (l *Local) findRecipients(topic string, number uint64) map[*Entity]struct{} {
+	recipients := maps.Clone(l.topics[topic])
+	maps.DeleteFunc(recipients, func(p *Entity, _ struct{}) bool { return !p.isMissingNotice(topic, number) })
 	return recipients
 }
 
@@ -90,7 +83,7 @@ func (l *Local) deliverPendingNotices(w *shard.Worker, p *Entity) {
 		}
 		delete(n.members, p)
 		w.WithEntity(p.Key, func(e shard.Entity) { // by key: the entity may have left, or was replaced after a panic
-			e.(*Entity).HandleNotice(w, n.Notice)
+			e.(*Entity).HandleNotice(w, n.topic, n.standing)
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -14,18 +15,14 @@ import (
 	"gamed/protocol"
 )
 
-func news(number uint64) *membership.Notice {
-	return &membership.Notice{Topic: "probe:a", Event: "news", Number: number}
-}
-
 // After a failover many parts ask for the snapshot at once, and the room may be busy. The call must keep the time of its arrival.
-func TestARefusedBriefIsAskedForAgain(t *testing.T) {
+func TestStanding_RequestIsRetried(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		r.send(1, frames(protocol.AppendCall(nil, 1, "probe:a", "catch up", part.EmptyMap)))
+		r.send(1, frames(protocol.AppendCall(nil, 1, "quiz:a", "catch up", part.EmptyMap)))
 		for i := range 3 {
 			asked := r.routed()
-			if len(asked) != 1 || asked[0].Event != part.BriefEvent || asked[0].Age != time.Duration(i)*roomRetryDelay {
+			if len(asked) != 1 || asked[0].Event != part.StandingEvent || asked[0].Age != time.Duration(i)*roomRetryDelay {
 				t.Fatalf("the room got %+v", asked)
 			}
 			r.Post(asked[0].Reply(part.Failed(protocol.CodeBusy, 0, "the mailbox is full")))
@@ -35,18 +32,18 @@ func TestARefusedBriefIsAskedForAgain(t *testing.T) {
 	})
 }
 
-func TestNoCallOvertakesOneThatWaitsForTheBrief(t *testing.T) {
+func TestStanding_NoCallOvertakesParkedCall(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.hello(1, "")
-		both := protocol.AppendCall(protocol.AppendCall(nil, 1, "probe:a", "catch up", part.EmptyMap), 2, "probe:a", "add", part.EmptyMap)
+		both := protocol.AppendCall(protocol.AppendCall(nil, 1, "quiz:a", "catch up", part.EmptyMap), 2, "quiz:a", "add", part.EmptyMap)
 		if got := r.send(1, frames(both)).replies; len(got) > 0 {
-			t.Fatalf("before the brief: %+v", got)
+			t.Fatalf("before the standing: %+v", got)
 		}
 		for _, asked := range r.routed() {
-			r.Post(asked.Reply(part.Answer{Set: true, Code: protocol.CodeOK}))
+			r.Post(asked.Reply(part.Answer{Set: true, Code: protocol.CodeOK, Payload: envelope.Marshal(&membership.Notice{})}))
 		}
 		if got := r.conn(1).replies; len(got) != 2 || got[0].Ref != 1 || got[1].Status != protocol.CodeOK {
-			t.Errorf("after the brief: %+v", got)
+			t.Errorf("after the standing: %+v", got)
 		}
 	})
 }
@@ -55,8 +52,8 @@ func TestNoCallOvertakesOneThatWaitsForTheBrief(t *testing.T) {
 func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		id := r.hello(1, "").Session
-		r.call(1, 1, "probe:a", "add", nil)
-		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
+		r.call(1, 1, "quiz:a", "add", nil)
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "quiz:a", Flags: envelope.FlagJoined, Event: "ok"})
 		var member state.Change
 		r.entity(func(_ *shard.Worker, p *Entity) { p.Snapshot(&member) })
 
@@ -69,14 +66,14 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 
 		synctest.Wait()
 		want := func(number uint64, deaf int) {
-			if got := len(r.local.MembersMissingNotice("probe:a", number)); got != deaf {
+			if got := len(r.local.MembersMissingNotice("quiz:a", number)); got != deaf {
 				t.Errorf("%d members have not heard notice %d, want %d", got, number, deaf)
 			}
 		}
 
 		r.entity(func(w *shard.Worker, p *Entity) {
-			r.local.Notify(w, news(4))
-			r.local.Notify(w, news(5))
+			r.local.Notify(w, "quiz:a", &entity.Standing{Number: 4})
+			r.local.Notify(w, "quiz:a", &entity.Standing{Number: 5})
 			p.Handle(w, &envelope.Envelope{Kind: envelope.Gone, Conn: 99})
 			want(5, others)
 			w.Later(func(*shard.Worker) { want(4, others-noticeBatchSize) })
@@ -85,4 +82,19 @@ func TestANoticeToALargeRoomComesInSlices(t *testing.T) {
 		synctest.Wait()
 		want(5, 0)
 	})
+}
+
+// A node that was cut off has an old standing, in which a closed question is still open.
+func TestStandingCache_RestoredPartNeedsConfirmedStanding(t *testing.T) {
+	var cache StandingCache
+	notice := membership.Notice{Topic: "quiz:a", Number: 1, OwnerTerm: 5, Payload: part.EmptyMap}
+	first := cache.Intern(time.Now(), &notice)
+	if cache.confirmed("quiz:a", 6) != nil {
+		t.Error("a standing of term 5 counts as confirmed in term 6")
+	}
+
+	notice.OwnerTerm = 6
+	if cache.Intern(time.Now(), &notice) != first || cache.confirmed("quiz:a", 6) != first {
+		t.Error("the repeated standing is not shared, or not confirmed")
+	}
 }

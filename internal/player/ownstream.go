@@ -133,7 +133,7 @@ func (p *Entity) resendPushesAfterGatewayOffset(w *shard.Worker, e *envelope.Env
 	}
 
 	s.offsetQuery.Stop()
-	s.scheduleFullViews()
+	p.repeatUnsavedPushes()
 	s.isGatewayInPlay = false // that message may be lost too
 	p.bufferOwnPushesForClient(frames)
 }

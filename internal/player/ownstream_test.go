@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"gamed/internal/entity"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/replica"
@@ -217,7 +218,8 @@ func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
 		}
 
 		r.call(1, 1, "probe:a", "add", nil)
-		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Notice: 3, Event: "ok"})
+		r.Post(envelope.Envelope{Kind: envelope.Reply, Session: id, FromTopic: "probe:a", Flags: envelope.FlagJoined, Event: "ok"})
+		r.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, "probe:a", &entity.Standing{Number: 3}) })
 		if !heard(3) || heard(4) {
 			t.Fatal("she is a member since the third")
 		}
@@ -230,7 +232,7 @@ func TestWhoHasNotHeardANoticeIsKnown(t *testing.T) {
 			t.Fatal("she is to be told the fourth, and what has no number")
 		}
 
-		r.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, news(4)) })
+		r.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, "probe:a", &entity.Standing{Number: 4}) })
 		if !heard(4) || heard(5) || len(deaf(4)) != 0 {
 			t.Fatal("she has heard the fourth")
 		}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"gamed/internal/entity"
-	"gamed/internal/entity/membership"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
@@ -61,11 +60,6 @@ func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 		p.session.markViewDirty(pt.Topic)
 	}
 
-	isUnseen := len(out.Effects)+len(p.local.additions) == 0 && p.local.Context.Message == nil
-	if isLazy := out.IsLazy && out.Changed && !out.Durable; isLazy && isUnseen && pt.HasSnapshot {
-		pt.CommitLazily(snapshot)
-		return
-	}
 	if out.Changed {
 		pt.Commit(&p.local.Change, snapshot)
 	}
@@ -75,7 +69,7 @@ func (h host) Commit(w *shard.Worker, pt *entity.Part, out *part.Outcome, snapsh
 	if len(out.Effects) > 0 {
 		p.local.framePart = nil // the effects may change what the frame says, or close the part
 	}
-	p.commitTallyAdditions()
+	p.commitTallyAdditions(w.Now())
 }
 
 // Execute implements entity.Host.
@@ -221,37 +215,4 @@ func (p *Entity) presenceAnswer() part.Answer {
 		return part.Failed(protocol.CodeNotFound, -1, "the player is not here")
 	}
 	return part.Answer{Set: true, Code: protocol.CodeOK, Payload: part.NewMap().Bool("socket", p.session.conn != 0).Payload()}
-}
-
-// HandleNotice tells the player part what a room told its members. A part hears each notice once, unless its number is 0.
-func (p *Entity) HandleNotice(w *shard.Worker, m *membership.Notice) {
-	pt := p.findPart(m.Topic)
-	seq := m.Number
-	if pt == nil || seq != 0 && seq <= pt.LastNotice {
-		return
-	}
-	if !p.session.isMemberOf(m.Topic) && !p.isFollowing(pt) {
-		p.unsubscribeFromNotices(m.Topic)
-		return
-	}
-
-	p.beginMessage()
-	done := p.Invoke(w, pt, func(c *part.Context) {
-		if m.FirstSent != 0 {
-			c.Age = max(c.At.Sub(time.UnixMilli(m.FirstSent)), time.Nanosecond)
-		}
-		pt.Player.Notice(c, m.Event, m.Payload)
-	})
-
-	if seq != 0 {
-		pt.LastNotice = seq
-		// otherwise the notice changed nothing, or its handler failed, and the part may hear it again on another node
-		if done && p.dirty&dirtyState != 0 {
-			p.putLastNoticeSection(pt)
-		}
-	}
-	if !p.session.isMemberOf(m.Topic) && !p.isFollowing(pt) {
-		p.unsubscribeFromNotices(m.Topic)
-	}
-	p.finishMessage(w)
 }

@@ -26,7 +26,7 @@ import (
 	"gamed/protocol/delta"
 )
 
-// Deps is shared by all players of a node. Only Shares changes.
+// Deps is shared by all players of a node. Only its caches change.
 type Deps struct {
 	entity.Deps
 	SessionTTL  time.Duration
@@ -36,6 +36,7 @@ type Deps struct {
 	PlaysCutOff bool // a node without a majority keeps its sockets: the split policy is "available"
 	Metrics     *Metrics
 	Shares      SharedValueCache
+	Standings   StandingCache
 }
 
 // Local is shared by the players of one worker. Only that worker uses it.
@@ -210,6 +211,7 @@ func (p *Entity) finishMessage(w *shard.Worker) {
 	p.CloseIfAsked(w)
 	p.closePartsIfEnded(w)
 	p.sendDueViews(w)
+	p.sendDerivedPushes(w)
 	if p.dirty != 0 {
 		p.putDirtySections(&p.local.Change, p.dirty)
 	}

@@ -43,7 +43,7 @@ func (h host) RetryDelay(w *shard.Worker, q *entity.Request, a part.Answer) time
 	case q.Kind == envelope.Resume && remaining > resumeRetryDelay:
 		pause := resumeTimeout - remaining // it doubles each time, because each refusal makes a busy room slower
 		return min(max(resumeRetryDelay, pause), remaining)
-	case q.Event == part.BriefEvent && a.Code == protocol.CodeBusy && remaining > 0:
+	case q.Event == part.StandingEvent && a.Code == protocol.CodeBusy && remaining > 0:
 		return roomRetryDelay // if the client had to call again, its call would be that much later, and perhaps too late
 	}
 	return 0
@@ -88,6 +88,10 @@ func (p *Entity) endResume(s *session) {
 // handleReply handles the answer to a call, of the client or of the entity's own.
 func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	a := e.Answer()
+	if e.Flags.Has(envelope.FlagStanding) {
+		a.Payload = p.unwrapJoinReply(w, e.FromTopic, a.Payload)
+	}
+
 	isOnOldSocket := false // the player joined or resumed over a socket that has been replaced since
 	switch {
 	case e.Session == "":
@@ -99,7 +103,7 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	case e.Flags.Has(envelope.FlagJoined):
 		isOnOldSocket = e.Conn != 0 && !p.session.isMemberOf(e.FromTopic) && !p.isFromSessionConn(e)
 		// a room can take a player in by any event, which admission.checkJoinLimit cannot foresee
-		p.addMembership(w, e.FromTopic, e.Notice)
+		p.addMembership(w, e.FromTopic)
 		p.setSpectator(e.FromTopic, e.Flags.Has(envelope.FlagSpectator))
 		if !p.session.isMemberOf(e.FromTopic) {
 			a = tooManyTopics
@@ -114,6 +118,9 @@ func (p *Entity) handleReply(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	p.HandleReply(w, e, a)
+	if pt := p.findPart(e.FromTopic); pt != nil && e.Flags.Has(envelope.FlagStanding) { // after Joined, which knows more about a newcomer
+		p.adoptStanding(w, pt, pt.Standing)
+	}
 	if !isOnOldSocket || !p.session.isMemberOf(e.FromTopic) {
 		return
 	}

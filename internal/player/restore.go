@@ -1,6 +1,7 @@
 package player
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,17 +28,19 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	for name, b := range sched.Range(sections) {
 		if key, ok := strings.CutPrefix(name, state.TallyPrefix); ok {
 			p.restoreTallyContribution(now, key, b)
+		} else if strings.HasPrefix(name, state.SeenNoticePrefix) {
+			p.local.Change.Delete(name)
 		}
 	}
 
-	slices.SortFunc(p.contributions, func(a, b *tallyContribution) int { return int(a.useSeq) - int(b.useSeq) })
+	slices.SortFunc(p.contributions, func(a, b *tallyContribution) int { return cmp.Compare(a.usedAt, b.usedAt) })
 	p.Load(w, sections)
 	if p.session != nil && p.session.conn != 0 { // if the socket has ended, its gateway says so
 		p.askGatewayForPushOffset(now)
 	}
 
-	p.resumeFollowing(w, sections)
-	p.markPartsIfSetBack()
+	p.restoreStandings(w)
+	p.forceResumeIfSetBack()
 	p.finishMessage(w)
 }
 
@@ -148,10 +151,7 @@ func (p *Entity) restoreParts(sections state.Sections) {
 	}
 
 	for _, topic := range p.session.topics { // also parts without state of their own
-		if pt := p.PartOf(topic); pt != nil {
-			pt.LastNotice = parseUint(sections[state.SeenNoticePrefix+topic])
-		}
-		p.subscribeToNotices(topic)
+		p.PartOf(topic)
 	}
 }
 

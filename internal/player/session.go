@@ -135,6 +135,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	s.identity = e.Identity()
 	p.updateEndAtLogin(w)
 	s.expiresAt = time.Time{}
+	s.disconnectedAtMS = 0
 
 	if !isRepeat {
 		// a state for the old socket is too old for this one
@@ -275,7 +276,7 @@ func (p *Entity) sendWelcome(w *shard.Worker, isResumed bool) {
 		from = p.ownStream.Offset()
 	}
 
-	s.scheduleFullViews()
+	p.repeatUnsavedPushes()
 	for _, view := range s.views {
 		if !slices.ContainsFunc(missedByTopic, func(m protocol.Missed) bool { return m.Topic == view.topic }) {
 			missedByTopic = append(missedByTopic, protocol.Missed{Topic: view.topic})

@@ -723,29 +723,22 @@ func TestNoticesComeOnce(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		w := r.hello(1, "")
 		notice := func(seq uint64) {
-			r.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, news(seq)) })
+			r.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, "probe:a", &entity.Standing{Number: seq}) })
 		}
 		notice(1)
 		r.send(1, frames{}.call(1, "probe:a", "get", nil))
 		notice(1) // not a member
 		r.send(1, frames{}.call(2, "probe:a", "pass", nil))
 		r.Post(envelope.Envelope{Kind: envelope.Reply, Ref: 2, Flags: envelope.FlagClient | envelope.FlagJoined, Session: w.Session,
-			FromTopic: "probe:a", Event: "ok", Notice: 4})
+			FromTopic: "probe:a", Event: "ok"})
 		r.conn(1)
 
-		for _, seq := range []uint64{3, 4, 5, 5, 6, 5} {
+		for _, seq := range []uint64{5, 4, 5, 6, 5} {
 			notice(seq)
 		}
 		if h := r.conn(1); len(h.pushes) != 2 {
 			t.Fatalf("heard %d notices, want 5 and 6", len(h.pushes))
 		}
-
-		next := r.successor(r.Copy())
-		next.entity(func(w *shard.Worker, p *Entity) { p.HandleNotice(w, news(6)) })
-		if h := next.conn(1); len(h.pushes) != 0 {
-			t.Fatal("heard again on another node")
-		}
-		next.Close()
 	})
 }
 

@@ -64,6 +64,10 @@ func (ps *partServices) IsSpectator(topic string) bool { return ps.player.sessio
 // MayCatchUp implements part.Membership.
 func (ps *partServices) MayCatchUp(topic string) bool {
 	pt := ps.player.findPart(topic)
+	if !pt.HasStanding {
+		panic("game: CatchUp needs game.Standing in the room part")
+	}
+
 	now := ps.player.deps.Clock.Of(ps.now).UnixNano()
 	if ps.player.local.hasCaughtUp || now-pt.CaughtUpAt < int64(time.Second) {
 		return false

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strconv"
 
-	"gamed/internal/entity"
 	"gamed/internal/part"
 	"gamed/internal/state"
 	"gamed/protocol"
@@ -98,11 +97,6 @@ func (p *Entity) deleteReplySections(ended *session) {
 	c.Delete(state.DeferredCallsSection)
 }
 
-func (p *Entity) putLastNoticeSection(pt *entity.Part) {
-	p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.LastNotice)
-	p.local.Change.Put(state.SeenNoticePrefix+pt.Topic, p.local.Scratch)
-}
-
 // putDirtySections adds the dirty sections to a change.
 func (p *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 	if d&dirtySession != 0 {
@@ -139,10 +133,6 @@ func (p *Entity) putAllSections(c *state.Change) {
 
 	for _, pt := range p.parts {
 		pt.Record(c)
-		if pt.LastNotice > 0 {
-			p.local.Scratch = protocol.AppendUint(p.local.Scratch[:0], pt.LastNotice)
-			c.Put(state.SeenNoticePrefix+pt.Topic, p.local.Scratch)
-		}
 	}
 
 	p.ownStream.Record(c)

@@ -1,6 +1,7 @@
 package player
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"gamed/internal/replica"
 	"gamed/internal/sched"
 	"gamed/internal/shard"
+	"gamed/internal/shard/actor"
 	"gamed/internal/state"
 	"gamed/protocol"
 )
@@ -29,11 +31,14 @@ type addition struct {
 type tallyContribution struct {
 	*tallyRoundKey // shared with other players, see Local.internRoundKey
 	tally.Contribution
-	useSeq uint64 // counts up; the round that was used last has the largest
+	usedAt uint64 // Unix seconds. Version 0.1 has stored a small counter
 }
 
-// maxContributions is the number of rounds, of all topics, whose additions by the player are remembered: those used last.
-const maxContributions = 16
+// A player's additions to a round are persisted until the room has its sum. These limits are for rounds that a game never closes.
+const (
+	maxContributions = 256 // of all topics
+	contributionTTL  = 7 * 24 * time.Hour
+)
 
 // partServices implements part.Tallies and part.Membership for the player whose message the worker handles.
 type partServices struct {
@@ -106,9 +111,9 @@ func (p *Entity) setTallyUndoPoint() {
 
 // commitTallyAdditions records in the player's state what the handler added to tallies. If the player's partition gets a new owner, that
 // owner counts it there.
-func (p *Entity) commitTallyAdditions() {
+func (p *Entity) commitTallyAdditions(now time.Time) {
 	for _, c := range p.local.additions {
-		total := p.findOrAddTallyContribution(c.tallyRoundKey)
+		total := p.findOrAddTallyContribution(now, c.tallyRoundKey)
 		if c.score != nil {
 			total.Score = c.score
 		} else {
@@ -190,33 +195,46 @@ func (l *Local) MembersMissingNotice(topic string, number uint64) (keys []string
 
 func (p *Entity) isMissingNotice(topic string, number uint64) bool {
 	pt := p.findPart(topic)
-	return pt != nil && pt.LastNotice < number
+	isExpected := pt != nil && number != 0
+	return isExpected && (pt.Standing == nil || pt.Standing.Number < number)
 }
 
-// findOrAddTallyContribution returns what the player added to a round, and makes it the last in the list. If the round is new and the list
-// is full, it replaces the round that was not used for longest.
-func (p *Entity) findOrAddTallyContribution(key tallyRoundKey) *tallyContribution {
-	i := slices.IndexFunc(p.contributions, func(total *tallyContribution) bool { return *total.tallyRoundKey == key })
+// findOrAddTallyContribution returns what the player added to a round, and makes it the last in the list.
+func (p *Entity) findOrAddTallyContribution(now time.Time, key tallyRoundKey) *tallyContribution {
 	var total *tallyContribution
-	switch {
-	case i >= 0:
+	if i := slices.IndexFunc(p.contributions, func(total *tallyContribution) bool { return *total.tallyRoundKey == key }); i >= 0 {
 		total = p.contributions[i]
 		p.contributions = slices.Delete(p.contributions, i, i+1)
-	default:
-		if len(p.contributions) >= maxContributions {
-			p.local.Change.Delete(p.contributions[0].sectionName())
-			p.contributions = slices.Delete(p.contributions, 0, 1)
-		}
+	} else {
+		p.pruneContributions(now)
 		total = &tallyContribution{tallyRoundKey: p.local.internRoundKey(key)}
 	}
 
-	total.useSeq = 1
-	if n := len(p.contributions); n > 0 {
-		total.useSeq = p.contributions[n-1].useSeq + 1
-	}
-
+	total.usedAt = uint64(now.Unix())
 	p.contributions = append(p.contributions, total)
 	return total
+}
+
+// pruneContributions deletes the contributions that no sum needs any more, and makes room for another one.
+func (p *Entity) pruneContributions(now time.Time) {
+	tallies := p.local.Tallies
+	p.contributions = slices.DeleteFunc(p.contributions, func(total *tallyContribution) bool {
+		isOld := now.Sub(time.Unix(int64(total.usedAt), 0)) > contributionTTL
+		isObsolete := isOld || !tallies.Has(total.topic, total.round) || tallies.Gate().IsFinal(total.topic, total.round)
+		if isObsolete {
+			p.local.Change.Delete(total.sectionName())
+		}
+		return isObsolete
+	})
+
+	if len(p.contributions) >= maxContributions {
+		oldest := p.contributions[0]
+		p.deps.OnDeadLetter(actor.DeadLetter{At: now, Key: p.Key, What: oldest.topic, Cause: fmt.Sprintf(
+			"the player has added to more than %d open rounds, so a failover would lose the additions to %q: close rounds with Collect",
+			maxContributions, oldest.round)})
+		p.local.Change.Delete(oldest.sectionName())
+		p.contributions = slices.Delete(p.contributions, 0, 1)
+	}
 }
 
 // internRoundKey returns a copy of a round's name that must not be changed. The players of a crowd come one after the other, and get the
@@ -241,10 +259,10 @@ func (t *tallyContribution) sectionName() string {
 	return state.TallyPrefix + t.topic + "\x00" + t.round
 }
 
-// encodeTallyContribution encodes into the worker's scratch buffer: useSeq, the list of slots, and the score with its label if there is
+// encodeTallyContribution encodes into the worker's scratch buffer: usedAt, the list of slots, and the score with its label if there is
 // one.
 func (p *Entity) encodeTallyContribution(total *tallyContribution) []byte {
-	b := protocol.AppendArray(protocol.AppendUint(p.local.Scratch[:0], total.useSeq), len(total.Slots))
+	b := protocol.AppendArray(protocol.AppendUint(p.local.Scratch[:0], total.usedAt), len(total.Slots))
 	for _, n := range total.Slots {
 		b = protocol.AppendInt(b, n)
 	}
@@ -269,7 +287,7 @@ func (p *Entity) restoreTallyContribution(now time.Time, key string, section []b
 
 func (t *tallyContribution) decode(b []byte, player string) (ok bool) {
 	c := protocol.NewCursor(b)
-	if t.useSeq, ok = c.Uint(); !ok {
+	if t.usedAt, ok = c.Uint(); !ok {
 		return false
 	}
 

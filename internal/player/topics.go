@@ -10,7 +10,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -49,9 +48,8 @@ func (p *Entity) rememberLeftTopic(now time.Time, topic string) {
 	p.recentlyLeft = append(p.recentlyLeft, leftTopic{strings.Clone(topic), now.Add(leftTopicTTL)})
 }
 
-// addMembership records that the room of topic has taken the player in as a member. The player part hears the room's notices after
-// lastNotice.
-func (p *Entity) addMembership(w *shard.Worker, topic string, lastNotice uint64) {
+// addMembership records that the room of topic has taken the player in as a member.
+func (p *Entity) addMembership(w *shard.Worker, topic string) {
 	if p.session.isMemberOf(topic) {
 		return
 	}
@@ -65,10 +63,6 @@ func (p *Entity) addMembership(w *shard.Worker, topic string, lastNotice uint64)
 	p.session.topics = append(p.session.topics, topic)
 	p.dirty |= dirtySession | dirtyState
 	p.subscribeToNotices(topic)
-	if pt := p.findPart(topic); pt != nil && lastNotice != pt.LastNotice {
-		pt.LastNotice = lastNotice
-		p.putLastNoticeSection(pt)
-	}
 }
 
 // setSpectator records whether the player is a spectator in a room. It does nothing unless the player is a member.
@@ -162,28 +156,8 @@ func (p *Entity) cancelStateRequests(topic string) {
 func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {
 	pt := p.findPart(topic)
 	p.Invoke(w, pt, func(c *part.Context) { pt.Player.Left(c, p.Name()) })
-	if pt != nil && p.isFollowing(pt) {
+	if pt != nil && p.getsNotices(pt) {
 		p.subscribeToNotices(topic)
-	}
-}
-
-// isFollowing reports whether a part wants the room's notices without a membership. It needs a timer, such as its
-// expiry: only then does it stay in memory, and is it built again after a restart.
-func (p *Entity) isFollowing(pt *entity.Part) bool {
-	return pt.Player.IsFollowing() && p.Timers.InScope(pt.Scope())
-}
-
-// resumeFollowing lets the restored parts of former members hear their rooms again. They ask for what they may have missed.
-func (p *Entity) resumeFollowing(w *shard.Worker, sections state.Sections) {
-	for _, pt := range slices.Clone(p.parts) {
-		if p.session.isMemberOf(pt.Topic) || !p.isFollowing(pt) {
-			continue
-		}
-		pt.LastNotice = parseUint(sections[state.SeenNoticePrefix+pt.Topic])
-		p.subscribeToNotices(pt.Topic)
-		if pt.RoomCaps().BriefEvent != "" {
-			p.Invoke(w, pt, func(c *part.Context) { c.CatchUp() })
-		}
 	}
 }
 

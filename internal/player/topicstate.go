@@ -43,8 +43,7 @@ func (p *Entity) giveRefToCast(c *protocol.Call) bool {
 }
 
 // A partition that starts from the store may lack the last second before a power cut. The session is then "set back": its player parts may
-// have lost calls that were acknowledged, and notices. So each part hears from its room before the client's next call, and the client gets
-// the state of these topics.
+// have lost calls that were acknowledged. So the client gets the state of these topics.
 
 func (p *Entity) startTerm() uint64 {
 	return p.deps.Replica.Router.Table().Assignments[shard.PartitionOf(p.Key)].StartTerm
@@ -56,15 +55,14 @@ func (p *Entity) needsStateAfterSetBack(topic string) bool {
 	return p.findPart(topic) != nil && p.isSetBack()
 }
 
-// markPartsIfSetBack is called for a restored entity. A client whose socket is still open has to resume, to get the states.
-func (p *Entity) markPartsIfSetBack() {
+// forceResumeIfSetBack is called for a restored entity. A client whose socket is still open has to resume, to get the states.
+func (p *Entity) forceResumeIfSetBack() {
 	if !p.isSetBack() {
 		return
 	}
 
 	for _, topic := range p.session.topics {
-		if pt := p.findPart(topic); pt != nil {
-			pt.IsSetBack = pt.RoomCaps().BriefEvent != ""
+		if p.findPart(topic) != nil {
 			p.forceClientResume(topic)
 		}
 	}

@@ -33,6 +33,10 @@ func (r *Entity) handleCall(w *shard.Worker, e *envelope.Envelope) {
 		r.replyToPoll(e, round)
 		return
 	}
+	if r.standing.isEnabled() && membership.IsStandingRequest(e) {
+		r.sendReply(e, r.standing.reply(w), 0)
+		return
+	}
 	if r.clock.isLate(e) {
 		if !r.clock.late.add(r.Key, e) {
 			r.sendReply(e, beingCounted, 0)
@@ -81,9 +85,16 @@ func (r *Entity) executeAndAnswerCall(w *shard.Worker, e *envelope.Envelope) {
 	if !flags.Has(envelope.FlagJoined) { // so that the caller usually has the change before the answer
 		r.sendDueViews(w)
 	}
+	if r.standing.isEnabled() && isAcceptedJoin(e, answer) {
+		flags |= r.standing.attachToJoinReply(w, &answer)
+	}
 	if !deferred {
 		r.sendReply(e, answer, flags)
 	}
+}
+
+func isAcceptedJoin(call *envelope.Envelope, answer part.Answer) bool {
+	return call.Flags.Has(envelope.FlagClient) && call.Event == part.JoinEvent && answer.Code == protocol.CodeOK
 }
 
 // answerIfNoted handles a call that was executed before. It returns false if the call has to be executed.
@@ -134,7 +145,7 @@ func (r *Entity) executeCall(w *shard.Worker, e *envelope.Envelope,
 		r.trimPushHistoryIfSoleMember(e.From, e.Session)
 	}
 
-	isJoin := m.Client && m.Event == part.JoinEvent && answer.Code == protocol.CodeOK && r.members.Has(caller)
+	isJoin := isAcceptedJoin(e, answer) && r.members.Has(caller)
 	if isJoin {
 		answer.Payload = r.withStreamOffset(answer.Payload, caller, changes.joined == caller)
 		if changes.joined != caller {
@@ -255,7 +266,6 @@ func (r *Entity) sendReply(call *envelope.Envelope, a part.Answer, flags envelop
 // socket by now. It returns the member, or nil.
 func (r *Entity) completeAndSendReply(reply *envelope.Envelope) *member {
 	reply.FromTopic = r.topic
-	reply.Notice = r.notices.lastNumber
 	m := r.findMember(reply.Key, reply.Session)
 	if m != nil {
 		reply.Flags = reply.Flags&^envelope.FlagLeft | envelope.FlagJoined

@@ -24,7 +24,8 @@ func (l *closedRounds) add(now time.Time, attempt tally.Attempt) {
 	*l = slices.Delete(*l, 0, max(len(*l)-maxClosedRounds, 0))
 }
 
-// announce sends the list to all nodes. A node is a member for several tables before it owns a partition.
+// announce sends the list to all nodes, whose players then drop their contributions.
+// A node is a member for several tables before it owns a partition.
 func (l closedRounds) announce(now time.Time, r *Entity) {
 	for _, round := range l {
 		if now.Sub(time.Unix(round.At, 0)) >= tally.RoundTTL {

@@ -115,20 +115,17 @@ func (co *collector) request(w *shard.Worker, round string, timeout time.Duratio
 		failedAt: c.failedAt, waitsFor: c.waitsFor}
 	c.timer.Set(w.Now().Add(timeout))
 
-	getsNotices := r.nodesForNotices(t)
 	for _, n := range t.Nodes {
 		m := tally.Collect{Attempt: tally.Attempt{Topic: r.topic, Round: round, Number: c.attempt}, Wait: timeout - timeout/10}
 		if cd := r.findRound(round); cd != nil {
 			m.CutOff = cd.CutOffMS()
 		}
-		if getsNotices[n] {
-			m.Notice = r.notices.lastNumber
-		}
+		m.Notice = r.standing.number
 		r.Outbox.ToNode(n, envelope.Pack("", &m))
 	}
 }
 
-// retry begins another attempt for the rounds that are due, or for all rounds. First it sends the room's notices again. The
+// retry begins another attempt for the rounds that are due, or for all rounds. First it sends the room's standing again. The
 // reason: a player's owner may have died or moved with a notice on its way, or with additions that had no copy. The player part can then
 // make up for it before the round closes.
 func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
@@ -137,7 +134,6 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 	}
 
 	r := co.room
-	hasResentNotices := false
 	for _, round := range slices.Sorted(maps.Keys(co.byRound)) {
 		c := co.byRound[round]
 		if c == nil || !includeNotDue && c.timer.IsWaiting(w.Now()) {
@@ -147,15 +143,15 @@ func (co *collector) retry(w *shard.Worker, includeNotDue bool) {
 			c.failedAt = cmp.Or(c.failedAt, w.Now())
 			c.waitsFor = describeMissingPartitions(&c.covered, r.deps.Replica.Router.Table())
 		}
-		if !hasResentNotices {
-			r.resendNotices(w.Now())
-			hasResentNotices = true
-		}
 		for _, n := range r.deps.Replica.Router.Table().Nodes {
 			r.Outbox.ToNode(n, envelope.Pack("", &tally.Reopen{Topic: r.topic, Round: round, Number: r.lastAttempt + 1}))
 		}
 
-		r.Invoke(w, r.game, func(ctx *part.Context) { r.game.Room.Retell(ctx, round) })
+		if _, isPeek := part.Peeked(round); isPeek {
+			r.standing.resend(w)
+		} else {
+			r.standing.republish(w)
+		}
 
 		// A new owner has not confirmed the round's end yet. And players who come back may have to send their answers again.
 		if cd := r.findRound(round); cd != nil && !cd.IsExpired() {
@@ -218,7 +214,7 @@ func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 		r.Outbox.FlushFirst()
 	}
 
-	var missing part.Uncounted
+	missing := part.Uncounted{Players: c.sum.Failed}
 	if !c.leftOut.Empty() {
 		missing.Partitions = c.leftOut[:]
 	}
@@ -229,6 +225,7 @@ func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 	if r.Invoke(w, r.game, func(ctx *part.Context) { r.game.Room.Collected(ctx, round, c.sum, missing) }) {
 		if cd != nil {
 			co.closed.add(r.clusterTime(w), tally.Attempt{Topic: r.topic, Round: round, Number: c.attempt})
+			co.closed[len(co.closed)-1:].announce(r.clusterTime(w), r)
 		}
 		return
 	}

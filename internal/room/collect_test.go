@@ -1,8 +1,8 @@
 package room
 
 import (
+	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gamed/internal/entity"
@@ -13,7 +13,6 @@ import (
 	"gamed/internal/envelope/envelopetest"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/internal/testkit/entitytest"
 	"gamed/protocol"
 )
@@ -56,24 +55,20 @@ func (r *rig) summed() int64 {
 }
 
 // askedAgain returns the questions of another attempt, one for each node. Before them, all nodes must have been told that the attempt
-// begins, and the room must have told its notices again.
+// begins.
 func (r *rig) askedAgain() (asked []sent) {
 	r.t.Helper()
 	begun := 0
-	told := 0
 	for _, s := range r.Drain() {
-		switch {
-		case s.Kind == envelope.Notice && envelopetest.As[membership.Notice](&s.Envelope).Event == "retold":
-			if begun == 3 { // otherwise it belongs to an earlier attempt
-				told++
-			}
-		case s.Kind == envelope.Reopen:
+		switch s.Kind {
+		case envelope.Reopen:
 			begun++
-		case s.Kind == envelope.Collect:
+		case envelope.Collect:
 			asked = append(asked, s)
-			if told == 0 {
-				r.t.Error("asked again before all was told again")
+			if begun < 3 {
+				r.t.Error("asked again before all nodes were told of the attempt")
 			}
+		default:
 		}
 	}
 	return asked
@@ -283,78 +278,48 @@ func TestEverySuccessorReopensAClosedRound(t *testing.T) {
 	})
 }
 
-// A power cut sets the room back behind a notice that members have heard. They would skip the next one if it had the same number.
-func TestARestoredRoomUsesNoNumberOfANoticeAgain(t *testing.T) {
+func standingNumbers(list []sent) (numbers []uint64) {
+	for _, s := range list {
+		if s.Kind == envelope.Notice {
+			numbers = append(numbers, envelopetest.As[membership.Notice](&s.Envelope).Number)
+		}
+	}
+	return slices.Compact(numbers)
+}
+
+// A power cut rolls the room back behind a standing that members have. They would skip the next one if it had the same number.
+func TestStanding_NumberGrowsAfterRollback(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		old := r.Copy()
-		_, lost := r.as("ann", "news", nil)
+		lost, _ := r.ok("ann", "news", nil)
+		time.Sleep(time.Millisecond)
 		next := r.successor(old)
 		defer next.Close()
-		if _, a := next.as("ann", "news", nil); a.Notice <= lost.Notice {
-			t.Errorf("notice %d follows notice %d", a.Notice, lost.Notice)
+		if later, _ := next.ok("ann", "news", nil); standingNumbers(later)[0] <= standingNumbers(lost)[0] {
+			t.Errorf("standing %d follows standing %d", standingNumbers(later), standingNumbers(lost))
 		}
 	})
 }
 
-func TestNoticesAreToldAgainWhenTheTableChanges(t *testing.T) {
+func TestStanding_ResentAfterFaults(t *testing.T) {
 	run(t, func(t *testing.T, r *rig) {
 		r.ok("ann", "join", nil)
 		r.ok("ann", "news", nil)
-		_, a := r.as("bob", "join", nil)
-		if a.Notice != 1 {
-			t.Fatalf("bob is told that he hears notices after %d", a.Notice)
-		}
-
-		r.ok("ann", "news", nil)
-		numbers := func(list []sent) (out []uint64) {
-			for _, s := range list {
-				if s.Kind == envelope.Notice {
-					out = append(out, envelopetest.As[membership.Notice](&s.Envelope).Number)
-				}
+		last, _ := r.ok("ann", "news", nil)
+		wantResent := func(fault string, messages []sent) {
+			if got, want := standingNumbers(messages), standingNumbers(last); len(got) != 1 || got[0] != want[0] {
+				t.Errorf("after %s the room sent the standings %v, want %v", fault, got, want)
 			}
-			return out
 		}
 
 		r.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
-		if got := numbers(r.Drain()); len(got) != 2 || got[0] != 1 || got[1] != 2 {
-			t.Fatalf("told again %v", got)
-		}
-
+		wantResent("a new table", r.Drain())
+		r.home(func(w *shard.Worker, h *Entity) { h.HandleLinkUp(w, "other") })
+		wantResent("a new link", r.Drain())
 		next := r.successor(r.Copy())
 		defer next.Close()
-
-		if got := numbers(next.Drain()); len(got) != 2 {
-			t.Fatalf("the successor told %v", got)
-		}
-
-		next.ok("ann", "news", nil)
-		for range 2 * maxNotices {
-			all, _ := next.ok("ann", "news", nil)
-			if got := numbers(all); len(got) != 1 {
-				t.Fatalf("told %v", got)
-			}
-		}
-
-		n := 0
-		for name := range next.Copy() {
-			if len(name) > 2 && name[:2] == state.NoticePrefix {
-				n++
-			}
-		}
-
-		if n != maxNotices {
-			t.Fatalf("%d notices on the copy", n)
-		}
-
-		time.Sleep(2 * noticeResendWindow)
-		synctest.Wait()
-		next.Drain()
-		next.home(func(w *shard.Worker, h *Entity) { h.OnTableChanged(w, func(envelope.NodeID) bool { return true }) })
-
-		if got := numbers(next.Drain()); len(got) != 0 {
-			t.Fatalf("old news: %v", got)
-		}
+		wantResent("a failover", next.Drain())
 	})
 }
 

@@ -82,8 +82,8 @@ func (h host) Execute(w *shard.Worker, _ *entity.Part, e *part.Effect) bool {
 		}
 	case part.EffectShare:
 		r.setSharedValue(w.Now(), e.Payload)
-	case part.EffectNotify:
-		r.publishNotice(w.Now(), e.Event, e.Payload)
+	case part.EffectStanding:
+		r.standing.publish(w, e.Payload)
 	case part.EffectCollect:
 		r.collectOrPeek(w, e.Name)
 	case part.EffectOpenRound:

@@ -522,3 +522,14 @@ func hasStoredCountdowns(section []byte) bool {
 	var stored storedClock
 	return section != nil && envelope.Unmarshal(section, &stored) == nil && len(stored.Clock.Countdowns) > 0
 }
+
+// nodesOwningMembers returns the nodes that own members.
+func (r *Entity) nodesOwningMembers(t *shard.Table) map[envelope.NodeID]bool {
+	all := map[envelope.NodeID]bool{}
+	for partition := range sched.Range(r.members.countByPartition) {
+		if n, ok := t.OwnerOf(partition); ok {
+			all[n] = true
+		}
+	}
+	return all
+}

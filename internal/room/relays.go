@@ -257,11 +257,19 @@ func (r *Entity) resendPushesToRelay(w *shard.Worker, node envelope.NodeID, afte
 	}
 }
 
-// HandleLinkUp is called when there is a link to a node again. It sends that node its requests again, and a roll call.
+// HandleLinkUp is called when there is a link to a node again. It sends that node its requests and its standing again,
+// and a roll call.
 func (r *Entity) HandleLinkUp(w *shard.Worker, nodeName string) {
 	if r.HasRequestsTo(nodeName) {
 		r.beginMessage()
 		r.RepeatRequests(w)
+		r.finishMessage(w)
+	}
+
+	if r.standing.number != 0 {
+		r.beginMessage()
+		r.sendSharedValueToAll(w.Now())
+		r.standing.resend(w)
 		r.finishMessage(w)
 	}
 

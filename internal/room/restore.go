@@ -13,7 +13,6 @@ import (
 	"gamed/internal/sched"
 	"gamed/internal/shard"
 	"gamed/internal/state"
-	"gamed/protocol"
 )
 
 // Restore implements shard.Entity: the room continues on this node, from a copy, from the store, or from the entity that it replaces.
@@ -37,15 +36,10 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 		r.deps.Log.Error("a removal from the copy is damaged and lost", "key", r.Key, "player", player)
 	}
 
-	r.restoreNotices(w, sections)
+	r.standing.load(sections)
 	r.restoreClock(w, sections[state.ClockSection])
 	r.collector.load(w, sections[state.RoundsSection])
 	r.Load(w, sections)
-	r.collector.retry(w, true)
-
-	if r.collector.isEmpty() {
-		r.resendNotices(w.Now())
-	}
 
 	r.rollCall.restartQueries(w.Now(), r.deps.Replica.Router.Table().Has)
 	r.sendToRelays(new(r.relayMessageBuilderAfterFlush().Position(r.stream.Offset()))) // relays that are behind ask for the rest
@@ -53,9 +47,12 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	r.rollCall.send(func(envelope.NodeID) bool { return true })
 	r.views.hasChanged = r.views.isSynced
 
-	if r.members.Len() > 0 {
+	if r.members.Len() > 0 || r.standing.number != 0 {
 		r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Upgrade(c) })
 	}
+	r.collector.closed.announce(r.clusterTime(w), r)
+	r.standing.resend(w)
+	r.collector.retry(w, true)
 	if r.stream.Offset() > 0 {
 		r.restorePoint = restorePoint{r.stream.Offset(), w.Now()}
 		r.positionTimer.SetIfEarlier(w.Now().Add(positionDelay))
@@ -123,33 +120,6 @@ func (r *Entity) restoreMembers(sections state.Sections) {
 	}
 }
 
-func (r *Entity) restoreNotices(w *shard.Worker, sections state.Sections) {
-	if b := sections[state.LastNoticeSection]; b != nil {
-		c := protocol.NewCursor(b)
-		r.notices.lastNumber, _ = c.Uint()
-	}
-
-	r.notices.minNextNumber = uint64(r.deps.Clock.Of(w.Now()).UnixMicro())
-	var list []notice
-	for name, b := range sched.Range(sections) {
-		number, ok := strings.CutPrefix(name, state.NoticePrefix)
-		if !ok {
-			continue
-		}
-		item := notice{sentAt: w.Now()}
-		if envelope.Unmarshal(b, &item.Notice) != nil {
-			r.deps.Log.Error("a notice from the copy is damaged and lost", "key", r.Key, "number", number)
-			continue
-		}
-		list = append(list, item)
-	}
-
-	slices.SortFunc(list, func(a, b notice) int { return cmp.Compare(a.Number, b.Number) })
-	for _, n := range list {
-		r.notices.add(n, func(notice) {})
-	}
-}
-
 // OnTableChanged implements shard.Entity: the table has changed. Sockets on nodes that are not alive are gone; their members stay, and get
 // the stream again when they resume. Messages that were on their way to the old owners of partitions are sent again.
 func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) bool) (isAtRest bool) {
@@ -174,11 +144,8 @@ func (r *Entity) OnTableChanged(w *shard.Worker, alive func(envelope.NodeID) boo
 	r.collector.closed.announce(r.clusterTime(w), r)
 	r.sendSharedValueToAll(w.Now())
 	r.rollCall.restartQueries(w.Now(), alive)
+	r.standing.resend(w)
 	r.collector.retry(w, true)
-
-	if r.collector.isEmpty() {
-		r.resendNotices(w.Now())
-	}
 
 	r.finishMessage(w)
 	return false // its members may have moved

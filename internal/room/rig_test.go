@@ -60,7 +60,8 @@ func run(t *testing.T, f func(t *testing.T, r *rig)) {
 
 func newRig(t *testing.T) *rig {
 	g := part.Game{Name: "club",
-		Room: part.SingleKind(part.Capabilities{Tasks: clubTasks, WatchesConnections: true}, func() part.Room { return &club{} })}
+		Room: part.SingleKind(part.Capabilities{Tasks: clubTasks, WatchesConnections: true, HasStanding: true},
+			func() part.Room { return &club{} })}
 	r := &rig{t: t, watchlist: &Watchlist{}, games: map[string]*part.Game{g.Name: &g}}
 	local := &Local{}
 
@@ -127,6 +128,9 @@ func (r *rig) as(player, event string, payload part.Payload) ([]sent, sent) {
 	all := r.Drain()
 	for _, s := range all {
 		if s.Kind == envelope.Reply && s.Key == envelope.PlayerPrefix+player && s.Ref == r.ref {
+			if reply := (membership.JoinReply{}); s.Flags.Has(envelope.FlagStanding) && envelope.Unmarshal(s.Payload, &reply) == nil {
+				s.Payload = reply.View
+			}
 			return all, s
 		}
 	}
@@ -254,7 +258,7 @@ func (r *club) Call(c *part.Context, m *part.Message) {
 	case "droppable":
 		c.Broadcast("tick", nil, part.Droppable(), part.Except(me))
 	case "news":
-		c.Notify("news", nil)
+		c.PublishStanding(r.Standing(c))
 	case "collect":
 		c.Collect("r")
 	case "ask":
@@ -324,9 +328,7 @@ func (r *club) Timer(c *part.Context, _ string) {
 
 func (r *club) Down(c *part.Context, d part.Down) { c.Cast(d.Of, string(d.Reason), nil) }
 
-func (r *club) Retell(c *part.Context, round string) {
-	c.Notify("retold", part.NewMap().Text("round", round))
-}
+func (*club) Standing(*part.Context) part.Payload { return part.EmptyMap }
 
 func (r *club) Collected(c *part.Context, round string, t part.Tally, missing part.Uncounted) {
 	if t.Slots[0] == 13 && r.n == 0 {

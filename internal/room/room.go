@@ -76,7 +76,7 @@ type Entity struct {
 	clock            *playClock // nil: the room has not needed one
 	ownerless        ownerlessPartitions
 	lastAttempt      uint64 // the number of the last probe or attempt to collect
-	notices          noticeLog
+	standing         standingPublisher
 	relayRetries     []relayRetry
 	relayRetryTimer  retry.Timer
 	positionTimer    retry.Timer // when to tell the relays the stream's position; stopped: they know it
@@ -99,6 +99,7 @@ func New(d *Deps, l *Local, key string) *Entity {
 	r.removals = removals{outbox: &r.Outbox, change: &l.Change}
 	r.rollCall = rollCall{room: r}
 	r.collector = collector{room: r}
+	r.standing = standingPublisher{room: r}
 
 	name, id, _ := protocol.SplitTopic(r.topic)
 	g := d.Games[name]

@@ -15,7 +15,7 @@ type dirtyFlags uint8
 
 const (
 	dirtyRounds dirtyFlags = 1 << iota
-	dirtyNotices
+	dirtyStanding
 	dirtyClock
 )
 
@@ -177,8 +177,8 @@ func (r *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 		c.Put(state.ClockSection, r.clock.encode())
 	}
 
-	if d&dirtyNotices != 0 {
-		r.local.Scratch = protocol.AppendUint(r.local.Scratch[:0], r.notices.lastNumber)
+	if d&dirtyStanding != 0 {
+		r.local.Scratch = protocol.AppendUint(r.local.Scratch[:0], r.standing.number)
 		c.Put(state.LastNoticeSection, r.local.Scratch)
 	}
 }
@@ -201,14 +201,10 @@ func (r *Entity) putAllSections(c *state.Change) {
 		}
 	}
 
-	for i := range r.notices.recent {
-		r.notices.recent[i].putSection(c)
-	}
-
 	r.removals.record(c)
 	r.stream.Record(c)
 	r.entries.Record(c)
-	r.putDirtySections(c, dirtyRounds|dirtyNotices|dirtyClock)
+	r.putDirtySections(c, dirtyRounds|dirtyStanding|dirtyClock)
 	r.Record(c)
 }
 

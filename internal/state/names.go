@@ -29,7 +29,7 @@ const (
 	RefsSection          = "k"  // the highest ref, the highest evicted one, and the refs that may be retried
 	ReplyPrefix          = "a/" // + ref: sequence number, fingerprint of the call, and REPLY frame
 	DeferredCallsSection = "w"  // the refs of the calls whose replies are deferred
-	SeenNoticePrefix     = "n/" // + topic: the number of the last notice from that room
+	SeenNoticePrefix     = "n/" // written by 0.1, and deleted on restore
 	TallyPrefix          = "y/" // + topic, NUL, round: the player's contribution
 	ViewsSection         = "v"  // the topics whose player part is synchronized, separated by spaces
 )
@@ -41,8 +41,8 @@ const (
 	MemberPrefix      = "m/"  // + player: a member
 	GatewaysSection   = "n"   // the nodes of members' sockets; a member stores an index into this list
 	RemovalPrefix     = "rm/" // + player: an unconfirmed removal
-	NoticePrefix      = "x/"  // + number: a notice
-	LastNoticeSection = "x"   // the number of the last notice
+	NoticePrefix      = "x/"  // written by 0.1, and deleted on restore
+	LastNoticeSection = "x"   // the number of the last standing
 	RoundsSection     = "c"   // the rounds that are being collected
 	ClockSection      = "ck"  // the play clock
 )

@@ -13,7 +13,7 @@ import (
 // new bytes, and then the offset and the length of a range of the old value.
 
 const (
-	minPatched = 512 // a shorter value is sent whole
+	minPatched = 192 // a shorter value is sent whole
 	blockSize  = 16  // the shortest range that a step takes from the old value
 )
 

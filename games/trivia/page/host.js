@@ -105,7 +105,7 @@ function drawControls(stage) {
     finish: isPlaying && hasNextQuestion(stage),
     approve: phase === "approval",
     raise: phase === "approval",
-    export: status.export && ["approval", "over"].includes(phase),
+    export: status.export && phase !== "lobby",
     correct: result && String([...marked].sort()) !== String(rightOf(result)),
     pause: isPlaying && !paused,
     resume: isPlaying && paused,

@@ -1,4 +1,5 @@
-// The players' page. It draws the stage that the room pushes, and what the player's own part answers to "me".
+// The players' page. It draws the stage that the room pushes, and what the player's own part pushes as "me".
+// No push causes a call: a million pages would make it at the same moment.
 import {
   $, body, clock, config, confetti, dotted, drawBoard, drawChoices, drawTitle, element, explainWaiting, fit, isNew, keepAwake, lagOf,
   letters, login, openStore, params, prizeOf, rightOf, show, sleep, stepOf, stop, t, topic as room, write,
@@ -16,11 +17,12 @@ let timing = null; // {opened_at, q, closes_at, appeared, deadline, latest}: the
 let pushed = null; // the last push "question", with the time at which it was received
 let delay = Number(params.get("delay") ?? store.get("delay") ?? Infinity); // seconds by which this player's video is late
 let shown = Promise.resolve(); // when all stages so far have been shown
+let ownShown = Promise.resolve(); // the same for the pushes "me"
 
 const game = await login(store, "player");
 const topic = await ownBranch();
 const code = params.get("code") || "";
-game.join(topic, { state: joined, question: asked, stage: (next) => hold(next, next.at) }, { code }).catch(async (error) => {
+game.join(topic, { state: joined, question: asked, me: holdOwnStatus, stage: (next) => hold(next, next.at) }, { code }).catch(async (error) => {
   if (game.state === "lost") return;
   const entry = error.code === "forbidden" && (await askForEntry());
   if (entry) drawGate(entry);
@@ -57,10 +59,10 @@ async function ownBranch() {
 // ---- news ----
 
 // After the join, and after the page has missed pushes.
-function joined({ stage: now, question, answer }) {
+function joined({ stage: now, question, answer, me: own }) {
   if (question && answer === undefined && pick?.opened_at === now?.opened_at && pick?.q === question.q) resendAnswer();
   if (now?.delay_ms && now.q && !stage) hold({ ...now, phase: "waiting", question: null, winners: null }, 0);
-  shown = shown.then(refresh);
+  shown = shown.then(() => (own ? (me = own) : refresh())); // before a show is opened, the reply has no "me"
   hold(now || null, (now?.result || now?.winners || now?.question)?.at || 0);
 }
 
@@ -83,25 +85,24 @@ function hold(next, at) {
   shown = shown.then(async () => {
     if (next?.question && next.question.at === stage?.question?.at) next.lag_ms = stage.lag_ms; // it keeps its time
     if (delayOf(next)) await sleep(Math.min(at + lagOf(next) + delayOf(next) - game.serverTime(), delayOf(next)));
-    if (!me || !isQuestionOn(next) || next.opened_at !== stage?.opened_at) await refresh();
-    const mayBeRenamed = next?.phase === "lobby" && next.opened_at === stage?.opened_at;
     stage = next;
     if (stage?.closes_at) updateTiming(closesIn, received);
     draw();
-    const lacksRank = stage?.kind === "points" && stage.best && !me.rank;
-    if (lacksRank || mayBeRenamed) setTimeout(() => refresh().then(draw), 1000); // the push may have overtaken the news for this part
   }).catch(console.error);
 }
 
-// A question must not wait for "me", and a crowd must not ask for it then. A change by the host shows with the result.
-const isQuestionOn = (next) => ["reading", "question"].includes(next?.phase);
+// The points would give the result away, so they wait for the video too. They must not hold up a stage that is due earlier.
+function holdOwnStatus(own) {
+  ownShown = ownShown.then(async () => {
+    await shown;
+    if (delayOf(stage)) await sleep(Math.min((own.at || 0) + lagOf(stage) + delayOf(stage) - game.serverTime(), delayOf(stage)));
+    me = { ...own, nick: own.nick || (own.at && me?.nick) || "" }; // a latecomer may have chosen a name meanwhile
+    draw();
+  }).catch(console.error);
+}
 
 async function refresh() {
-  const acknowledged = pick?.isAcknowledged && pick; // "me" cannot know of a later answer
-  const now = await game.call(topic, "me").catch(() => null);
-  me = now || me;
-  const isMissing = now && acknowledged === pick && pick && now.q !== pick.q;
-  if (isMissing && stage?.phase === "question" && isPicked()) resendAnswer();
+  me = await game.call(topic, "me").catch(() => me);
 }
 
 // ---- the player's time, which runs on this device ----
@@ -145,7 +146,7 @@ function draw() {
   if (me.locked_out && stage) drawGate(me.after_lock ? "locked" : stage.entry);
   else if (!me.nick) drawJoin();
   else if (stage?.question) drawQuestion();
-  else if (stage?.winners) drawEnd(hasPoints);
+  else if (stage?.winners && !["playing", "finalist"].includes(me.role)) drawEnd(hasPoints);
   else drawWait();
   preloadPicture(stage?.preload);
   fit();
@@ -228,8 +229,8 @@ $("hint").hidden = $("kill").hidden = !config.demo;
 $("enter").onsubmit = async (event) => {
   event.preventDefault();
   try {
-    await game.call(topic, "nick", { nick: $("name").value });
-    await refresh();
+    const { nick } = await game.call(topic, "nick", { nick: $("name").value });
+    me.nick = nick;
     draw();
   } catch (error) {
     write("refused", t({ invalid: "badName", forbidden: "blockedName" }[error.code] || "refused", { reason: error.message }));

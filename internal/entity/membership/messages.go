@@ -84,6 +84,11 @@ func IsStateRequest(call *envelope.Envelope) bool {
 	return call.Event == part.JoinEvent && call.Ref>>48 == StateRefBase>>48
 }
 
+// IsStandingRequest reports whether a player's entity asks for the standing. A client cannot, because the ref is reserved.
+func IsStandingRequest(call *envelope.Envelope) bool {
+	return call.Event == part.StandingEvent && call.Ref>>48 == StateRefBase>>48
+}
+
 // AskMember asks a player whether it is a member. A member makes its client resume. Others answer NoMember.
 type AskMember struct {
 	Topic   string `msgpack:"topic"`
@@ -102,14 +107,18 @@ type NoMember struct {
 // Kind implements envelope.Message.
 func (*NoMember) Kind() envelope.Kind { return envelope.NoMember }
 
-// Notice goes to each node that owns members, for their player parts. The room also keeps its last notices in its state.
+// Notice carries a room's standing: to all nodes, or to one player in a reply.
 type Notice struct {
-	Topic   string `msgpack:"topic"`
-	Number  uint64 `msgpack:"number"`
-	Event   string `msgpack:"event"`
-	Payload []byte `msgpack:"payload"`
-	// in a notice that is sent again: when it was sent first, in milliseconds of the cluster's clock
-	FirstSent int64 `msgpack:"first_sent,omitempty"`
+	Topic     string `msgpack:"topic"`
+	Number    uint64 `msgpack:"number"`     // grows each time the game publishes; 0 if it never has
+	OwnerTerm uint64 `msgpack:"owner_term"` // of the room's table when it computed the standing
+	Payload   []byte `msgpack:"payload"`
+}
+
+// JoinReply is the payload of a successful reply to a client's join, if the Reply has FlagStanding.
+type JoinReply struct {
+	View   []byte `msgpack:"view"`
+	Notice Notice `msgpack:"notice"`
 }
 
 // Kind implements envelope.Message.

@@ -96,13 +96,21 @@ func (g *Gate) Accepts(topic, name string, from Origin) bool {
 	return c.isReopened && (from.Term > c.term || c.incoming[from.Partition])
 }
 
-// CloseIfMissed closes a round for good, unless this node has taken part in that attempt or a later one.
-func (g *Gate) CloseIfMissed(now time.Time, m *Closed) {
+// Finish closes a round for good, also on a node that has missed its collection. It does nothing if a later attempt has begun.
+func (g *Gate) Finish(now time.Time, m *Closed) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if c := g.ensureRound(now, m.Topic, m.Round); m.Number > c.attempt {
+	if c := g.ensureRound(now, m.Topic, m.Round); m.Number >= c.attempt {
 		*c = roundStatus{attempt: m.Number, isClosed: true, isFinal: true, usedAt: now}
 	}
+}
+
+// IsFinal reports whether the room has stored the sum of a round, as far as this node knows.
+func (g *Gate) IsFinal(topic, name string) bool {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	c := g.rounds[roundKey{topic, name}]
+	return c != nil && c.isFinal
 }
 
 // MarkFinal records that the room has stored the sum of a round.

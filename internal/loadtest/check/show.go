@@ -179,6 +179,7 @@ func (j *showJudge) collectVerdicts(p *playerState) {
 		switch {
 		case f.Err() != nil || q < 1 || q > int64(n) || !isConsistent:
 			j.Add(VerdictWrong, "%s: verdict on question %d: correct %v, alive %v (%v)", p.Name, q, correct, alive, f.Err())
+		case !isExcused && v.Offset == 0 && slices.Contains(p.verdicts[q], correct): // repeated after a resume or a failover
 		case !isExcused:
 			p.verdicts[q] = append(p.verdicts[q], correct)
 		case !p.isExcused[q]:

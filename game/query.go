@@ -1,0 +1,127 @@
+package game
+
+import (
+	"cmp"
+	"fmt"
+
+	"gamed/internal/codec"
+	"gamed/internal/part"
+)
+
+// Query runs the [OnQuery] of all player parts of the room, on all nodes in parallel, and passes the sum to [OnQueryResult]. Unlike a
+// [Round] it stores nothing per player, so use it for what the parts can derive, such as a leaderboard.
+//
+// The sum has each part exactly once, also if nodes crash, and each has the last [Standing] that was published. For nodes that are down it
+// waits as [OnTally] or [OnPartialTally] does. A query that equals one in progress joins it. Query panics if the room has no OnQueryResult
+// for the event, or if the encoded argument has more than 512 bytes.
+func (c *RoomContext) Query(event AnyName, arg any) { c.startQuery(&part.Query{}, event, arg) }
+
+// Scan is [RoomContext.Query] for one page of the players, who add rows with [Accumulator.AddRow]. Begin with the zero Cursor, and
+// continue with [QueryResult.Next]. The pages have each player once, in no useful order, and are not a snapshot of one moment.
+// A scan does not wait for islands without a bridge, and reads those that were given up.
+func (c *RoomContext) Scan(event AnyName, arg any, at Cursor) {
+	from := min(at.From, part.ScanEnd-1)
+	width := min(cmp.Or(at.Width, firstScanWidth), part.ScanEnd-from)
+	c.startQuery(&part.Query{From: from, To: from + width}, event, arg)
+}
+
+const (
+	maxQueryArgBytes = 512
+	firstScanWidth   = part.ScanEnd / 256
+	maxScanGrowth    = 16
+)
+
+func (c *RoomContext) startQuery(q *part.Query, event AnyName, arg any) {
+	q.Event = eventName(event, arg)
+	q.Arg.Payload = part.OwnPayloadOf(arg)
+	c.requireHandler("OnQueryResult", q.Event)
+	if len(q.Arg.Payload) > maxQueryArgBytes {
+		panic(fmt.Sprintf("game: the argument of the query %s has %d bytes: want at most %d", q.Event, len(q.Arg.Payload), maxQueryArgBytes))
+	}
+	c.raw.Collect(q.Round())
+}
+
+// Cursor is a position in a [RoomContext.Scan]. The zero value is the beginning. Its fields are opaque, and a client may hold it.
+type Cursor struct {
+	From, Width uint64 `msgpack:",omitempty"`
+}
+
+// QueryResult is the sum of what the player parts added to their [Accumulator]. Parts whose handler panicked are in Uncounted.Players.
+type QueryResult struct {
+	Tally
+	Rows []string // of a scan: up to 2,000, with 96 KiB together
+	Next *Cursor  // of a scan: the next page, or nil after the last one
+}
+
+func newQueryResult(q *part.Query, sum *part.Tally, missing part.Uncounted) QueryResult {
+	result := QueryResult{Tally: newTally(part.PeekPrefix, sum, missing)}
+	bytes := 1
+	for _, row := range sum.Page.Rows {
+		result.Rows = append(result.Rows, row.Text)
+		bytes += len(row.Text)
+	}
+
+	if end := cmp.Or(sum.Page.CutAt, q.To); q.IsScan() && end < part.ScanEnd {
+		growth := min(0.9*part.MaxPageBytes/float64(bytes), maxScanGrowth) // so that the next page is nearly full
+		result.Next = &Cursor{From: end, Width: 1 + uint64(growth*float64(end-q.From))}
+	}
+	return result
+}
+
+// OnQueryResult gets the result of [RoomContext.Query] and [RoomContext.Scan], with the query's argument.
+func OnQueryResult[S, In any, E Name[In]](event E, f func(*S, *RoomContext, In, QueryResult)) Handler[S, *RoomContext] {
+	decode := mustDecoder[In](string(event))
+	return Handler[S, *RoomContext]{handlerID{"OnQueryResult", string(event)}, func(l *handlers[S, *RoomContext]) {
+		l.queryResults[string(event)] = func(s *S, c *RoomContext, arg Payload, result QueryResult) { f(s, c, decode(arg), result) }
+	}}
+}
+
+// OnQuery adds a player to the result of [RoomContext.Query] or [RoomContext.Scan]. f must change and send nothing. It runs for all
+// members, and for a player who has left while the part has a timer, usually that of [Context.ExpireAfter].
+func OnQuery[S, In any, E Name[In]](event E, f func(S, *PlayerContext, In, Accumulator)) Handler[S, *PlayerContext] {
+	mustCodec[In](string(event), codec.Own)
+	return Handler[S, *PlayerContext]{handlerID{"OnQuery", string(event)}, func(l *handlers[S, *PlayerContext]) {
+		l.queries[string(event)] = func(s *S, c *PlayerContext, arg *part.SharedValue, sum Accumulator) {
+			f(*s, c, *decodeShared[In](arg), sum)
+		}
+	}}
+}
+
+// Query implements part.Player.
+func (p *typedPlayer[S]) Query(c *part.Context, q *part.Query, result *part.QueryResult) {
+	f := p.queries[q.Event]
+	if f == nil { // another version of the game has asked
+		result.Failed++
+		return
+	}
+
+	f(&p.state, p.prepareContext(c), &q.Arg, Accumulator{result: result, player: c.Me.Player})
+	if len(c.Outcome().Effects) > 0 {
+		panic("game: OnQuery " + q.Event + " may only read: use OnStanding for pushes, timers and messages")
+	}
+}
+
+// Accumulator takes what one player adds to a query. It is valid only during the handler.
+type Accumulator struct {
+	result *part.QueryResult
+	player string
+}
+
+// Add adds n to one of [Tally.Slots]. It panics unless slot is 0 to 31.
+func (a Accumulator) Add(slot int, n int64) { a.result.Slots[checkSlot(slot)] += n }
+
+// AddScore ranks the player in [Tally.Best] and [Tally.Ranking], unless score is negative. Call it at most once. It panics if the label
+// has more than 128 bytes.
+func (a Accumulator) AddScore(score int32, label string) {
+	if score >= 0 {
+		a.result.Scores = append(a.result.Scores, part.Scored{Player: a.player, Label: checkLabel(label), Score: score})
+	}
+}
+
+// AddRow adds the player's row to a scan. Call it at most once. It panics if the row has more than 64 KiB.
+func (a Accumulator) AddRow(text string) {
+	if len(text) > part.MaxRowBytes {
+		panic(fmt.Sprintf("game: the row has %d bytes: want at most %d", len(text), part.MaxRowBytes))
+	}
+	a.result.Rows = append(a.result.Rows, part.Row{Position: part.ScanPosition(a.player), Text: text})
+}

@@ -1,0 +1,55 @@
+package game_test
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/game/gametest"
+)
+
+func TestScan_HasEachPlayerOnce(t *testing.T) {
+	const players = 300
+	for _, topics := range [][2]string{{"x:a", "x:a"}, {"x:a..1", "x:a..1.0"}} {
+		seen := map[string]int{}
+		failed := 0
+		w := gametest.New(t, game.Branched(game.Game{
+			Name: "x",
+			Room: game.RoomOf(
+				act("scan", func(c *game.RoomContext) { c.Scan("rows", 3000, game.Cursor{Width: math.MaxUint64}) }),
+				game.OnQueryResult("rows", func(_ *counter, c *game.RoomContext, size int, page game.QueryResult) {
+					failed += page.Uncounted.Players
+					for _, row := range page.Rows {
+						seen[strings.TrimSpace(row)]++
+					}
+					if len(page.Rows)*size > 96<<10 {
+						t.Errorf("a page has %d rows of %d bytes", len(page.Rows), size)
+					}
+					if page.Next != nil {
+						c.Scan("rows", size, *page.Next)
+					}
+				}),
+			),
+			Player: game.PlayerOf(game.OnQuery("rows", func(_ counter, c *game.PlayerContext, size int, sum game.Accumulator) {
+				sum.AddRow(fmt.Sprintf("%*s", size, c.Player()))
+				if c.Player() == "p7" {
+					panic("a bug")
+				}
+			})),
+		}))
+
+		for i := range players {
+			w.Player(fmt.Sprint("p", i)).OK(topics[1], "join", nil)
+		}
+		w.Player("host").OK(topics[0], "scan", nil)
+		w.Advance(time.Second)
+		if len(seen) != players-1 || slices.Max(slices.Collect(maps.Values(seen))) != 1 || failed == 0 {
+			t.Errorf("%s: %d failed, rows by player: %v; want each player but p7 once", topics[0], failed, seen)
+		}
+	}
+}

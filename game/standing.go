@@ -1,0 +1,97 @@
+package game
+
+import (
+	"slices"
+
+	"gamed/internal/codec"
+	"gamed/internal/part"
+)
+
+// Standing declares what a room's player parts must know about it, such as the open question. They read it with [ReadStanding], and need
+// not store it: each node holds and decodes it once. Clients do not get it.
+//
+// Call [RoomContext.PublishStanding] after each change. The server also calls f for a player who joins, and after a fault. f must change
+// nothing, and its result is the same for all members. Keep it to a few KiB.
+func Standing[S, T any](f func(S, *RoomContext) T) Handler[S, *RoomContext] {
+	out := mustCodec[T]("Standing", codec.Own)
+	return Handler[S, *RoomContext]{handlerID{kind: "Standing"}, func(l *handlers[S, *RoomContext]) {
+		l.encodeStanding = func(s *S, c *RoomContext) Payload { return encodePayload(out, new(f(*s, c))) }
+	}}
+}
+
+// PublishStanding sends the [Standing], as it is at this point of the handler, to the player parts. It costs one message per node, and
+// no write per player. All parts have it before a later round or query is counted. It panics if the room has no Standing.
+func (c *RoomContext) PublishStanding() {
+	c.requireHandler("Standing", "")
+	c.raw.PublishStanding(c.room.currentStanding(c))
+}
+
+func (r *typedRoom[S]) currentStanding(c *RoomContext) part.Payload {
+	return part.Payload(r.encodeStanding(&r.state, c))
+}
+
+// Standing implements part.Room.
+func (r *typedRoom[S]) Standing(c *part.Context) part.Payload {
+	return r.currentStanding(r.prepareContext(c, ""))
+}
+
+// ReadStanding returns the room's [Standing]. All players of a node share it, so do not change it.
+//
+// A member's call always has one: after a failover it waits until the room has confirmed the standing. Other handlers, such as timers and
+// OnLeave, get the zero value in that moment, and so do players who have never joined. ReadStanding panics if the standing is not a T.
+func ReadStanding[T any](c *PlayerContext) *T {
+	if s := c.raw.Membership.Standing(c.Topic()); s != nil {
+		return decodeShared[T](s)
+	}
+	return new(T)
+}
+
+// CatchUp is for a client's call that is ahead of the standing, because a broadcast has overtaken it. If it returns true, return from the
+// handler at once: the server drops the reply, asks the room, and runs the call again. It works once a second, and only in a client's call.
+// It panics if the room has no [Standing].
+func (c *PlayerContext) CatchUp() bool { return c.raw.CatchUp() }
+
+// OnStanding runs when a player part gets a [Standing]. Use it for the few steps that must be persisted, such as paying a winner, and
+// derive everything else. A part may skip standings, and get one again after a failover, so f must be idempotent.
+//
+// It also runs for a player who has left, while the part has a timer, usually that of [Context.ExpireAfter].
+func OnStanding[S, T any](f func(*S, *PlayerContext, *T)) Handler[S, *PlayerContext] {
+	mustCodec[T]("OnStanding", codec.Own)
+	return Handler[S, *PlayerContext]{handlerID{kind: "OnStanding"}, func(l *handlers[S, *PlayerContext]) {
+		l.onStanding = func(s *S, c *PlayerContext) { f(s, c, ReadStanding[T](c)) }
+	}}
+}
+
+// Notice implements part.Player.
+func (p *typedPlayer[S]) Notice(c *part.Context) {
+	if p.onStanding == nil && p.foreign != nil { // the read-only hooks that follow cannot migrate the state
+		p.Upgrade(c)
+	}
+	p.runHandlerAndSave(p.prepareContext(c), p.onStanding)
+}
+
+// DerivedPushes tells a connected client what a new [Standing] means for its player, such as "your answer was correct", without a write.
+// f may only call [PlayerContext.Push]. Its pushes have the offset 0 and are not stored.
+//
+// since is the standing for which f ran last, or that of the join. It is nil if pushes may have been lost, as after a resume or a failover.
+// Then f should repeat what still matters, so clients must tolerate duplicates.
+func DerivedPushes[S, T any](f func(s S, c *PlayerContext, since, now *T)) Handler[S, *PlayerContext] {
+	mustCodec[T]("DerivedPushes", codec.Own)
+	return Handler[S, *PlayerContext]{handlerID{kind: "DerivedPushes"}, func(l *handlers[S, *PlayerContext]) {
+		l.derivePushes = func(s *S, c *PlayerContext, encoded *part.SharedValue) {
+			var since *T
+			if encoded != nil {
+				since = decodeShared[T](encoded)
+			}
+			f(*s, c, since, ReadStanding[T](c))
+		}
+	}}
+}
+
+// DerivePushes implements part.Player.
+func (p *typedPlayer[S]) DerivePushes(c *part.Context, since *part.SharedValue) {
+	p.derivePushes(&p.state, p.prepareContext(c), since)
+	if slices.ContainsFunc(c.Outcome().Effects, func(e part.Effect) bool { return e.Kind != part.EffectPush }) {
+		panic("game: DerivedPushes may only push: use OnStanding for timers and messages")
+	}
+}

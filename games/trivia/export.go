@@ -1,0 +1,153 @@
+package trivia
+
+import (
+	"encoding/csv"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// This file has the export. Nothing is stored for it: when the host asks for a page, the room scans the player parts, and each derives
+// its row of CSV.
+
+// cursor is a position in the export. The zero value is the beginning.
+type cursor struct {
+	game.Cursor
+	Version string `msgpack:",optional" limit:"..64"` // of the questions, because they determine the columns
+	HasGap  bool   `msgpack:"gap,omitempty"`          // an earlier page has said that rows are missing
+}
+
+// pageRequest is the argument of the scan for one page.
+type pageRequest struct {
+	Run       int64
+	Questions int
+	At        cursor
+	Caller    game.Caller
+}
+
+type csvPage struct {
+	CSV          string
+	Next         *cursor `msgpack:",omitempty"` // the payload for the next page; nil after the last
+	IsIncomplete bool    `msgpack:"incomplete,omitempty"`
+}
+
+func (r *room) requestExportPage(c *game.RoomContext, in cursor) (csvPage, error) {
+	switch {
+	case !r.HasExport:
+		return csvPage{}, game.Refuse(protocol.CodeConflict, "there is no show that was opened with export")
+	case in != cursor{} && in.Version != r.questionsVersion():
+		return csvPage{}, errExportOutdated
+	}
+
+	in.Version = r.questionsVersion()
+	c.Scan(rowsQuery, pageRequest{Run: r.Run, Questions: r.Of, At: in, Caller: c.Defer()}, in.Cursor)
+	return csvPage{}, nil
+}
+
+var errExportOutdated = game.Refuse(protocol.CodeInvalid, "the show was replaced or edited during the export: export again")
+
+func (r *room) replyWithExportPage(c *game.RoomContext, asked pageRequest, result game.QueryResult) {
+	if asked.Run != r.Run {
+		c.Reply(asked.Caller, nil, errExportOutdated)
+		return
+	}
+
+	gaps := r.describeExportGaps(c, result.Uncounted)
+	page := csvPage{CSV: strings.Join(result.Rows, ""), IsIncomplete: asked.At.HasGap || len(gaps) > 0}
+	if asked.At.From == 0 {
+		page.CSV = csvHeader(asked.Questions) + page.CSV
+	}
+	for i := 0; i < len(gaps) && !asked.At.HasGap; i++ {
+		page.CSV += csvLine(append([]string{"(" + gaps[i] + ")", "", "unreachable"}, make([]string, 2+5*asked.Questions)...))
+	}
+	if result.Next != nil {
+		page.Next = &cursor{Cursor: *result.Next, Version: asked.At.Version, HasGap: page.IsIncomplete}
+	}
+	c.Reply(asked.Caller, page, nil)
+}
+
+// describeExportGaps names the groups of players whose rows may be missing. Each becomes a row, so that the file itself says so.
+func (r room) describeExportGaps(c *game.RoomContext, missing game.Uncounted) (gaps []string) {
+	for _, island := range c.Islands().All() {
+		if !slices.Contains(strings.Fields(missing.Islands), island.Name) {
+			gaps = append(gaps, "island "+island.Name)
+		}
+	}
+	if missing.HasPartialCluster() || missing.Players > 0 && len(gaps) == 0 {
+		gaps = append(gaps, "players whose nodes did not reply")
+	}
+	if r.WasPlayedByV1 {
+		gaps = append(gaps, "times and players from before the upgrade to 0.2")
+	}
+	if !r.JudgedAt.IsZero() && c.Now().Sub(r.JudgedAt) >= roomExpiry {
+		gaps = append(gaps, "players whose results have expired")
+	}
+	return gaps
+}
+
+// addRow adds the player's row. It leaves out the open question, whose times are not final.
+func (p contestant) addRow(c *game.PlayerContext, asked pageRequest, sum game.Accumulator) {
+	s := game.ReadStanding[standing](c)
+	if !p.isInRun(s) {
+		return
+	}
+
+	me := p.describe(c, s)
+	cells := []string{escapeFormula(c.Player()), escapeFormula(p.Nick), me.Role, fmt.Sprint(me.Points), fmt.Sprint(p.Prize)}
+	sc := score{lives: s.Lives}
+	for q := 1; q <= asked.Questions; q++ {
+		var key byte
+		if q <= len(s.Keys) {
+			key = s.Keys[q-1]
+		}
+		sc = sc.next(c, s, p.Answers, key)
+		a, hasAnswered := p.Answers.get(q)
+		letter := string(rune('A' + a.choice))
+		took := strconv.FormatInt(s.countedTime(q, a).Milliseconds(), 10)
+
+		switch {
+		case !hasAnswered || q == s.Q && s.Phase == asking:
+			cells = append(cells, "", "", "", "")
+		case key == 0: // the show was aborted before the result, or no choice is right, as in a poll
+			cells = append(cells, letter, "", took, "")
+		case sc.mark == markCorrect:
+			cells = append(cells, letter, "1", took, fmt.Sprint(sc.gained))
+		default:
+			cells = append(cells, letter, "0", took, "0")
+		}
+	}
+	for q := 1; q <= asked.Questions; q++ {
+		cells = append(cells, strconv.FormatInt(s.Stoppages.ofQuestion(q).Milliseconds(), 10))
+	}
+	sum.AddRow(csvLine(cells))
+}
+
+func csvHeader(questions int) string {
+	cells := []string{"player", "nickname", "role", "points", "prize"}
+	for q := 1; q <= questions; q++ {
+		for _, name := range []string{"answer", "right", "ms", "points"} {
+			cells = append(cells, "q"+strconv.Itoa(q)+"_"+name)
+		}
+	}
+	for q := 1; q <= questions; q++ {
+		cells = append(cells, "q"+strconv.Itoa(q)+"_stoppage_ms")
+	}
+	return csvLine(cells)
+}
+
+func csvLine(cells []string) string {
+	var b strings.Builder
+	_ = csv.NewWriter(&b).WriteAll([][]string{cells}) // a Builder cannot fail
+	return b.String()
+}
+
+// formula matches where a spreadsheet would begin one. In some countries it also begins a cell at each semicolon.
+var formula = regexp.MustCompile(`(^|;)([ "]*[=+@-])`)
+
+// escapeFormula keeps a spreadsheet from running a player's name as a formula.
+func escapeFormula(cell string) string { return formula.ReplaceAllString(cell, "$1'$2") }

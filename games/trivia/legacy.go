@@ -1,0 +1,67 @@
+package trivia
+
+import (
+	"slices"
+	"time"
+
+	"gamed/game"
+)
+
+// This file reads what version 0.1 has stored.
+
+// contestantV1 has the fields that were removed from contestant.
+type contestantV1 struct {
+	Seq, Q, Choices, Judged, Excused, Ranked, AwaitedQ     int
+	IsExcused, IsAtStake, IsLockedOut, IsRenamed, IsListed bool
+
+	Phase    phase
+	OpenedAt int64
+	Span     time.Duration
+	Chosen   []byte // by question: the choice + 1
+	Sheet    *struct {
+		HasExport bool `msgpack:"export"`
+		Marks     []struct {
+			Took time.Duration `msgpack:"ms"`
+		}
+		Points  int32
+		Prize   int64
+		Network string
+	}
+}
+
+func (p *contestant) upgradeFromV1(_ *game.PlayerContext, old contestantV1) {
+	p.IsJudged = old.Phase >= judging && p.Role != playing
+	if p.Role == eliminated && !p.IsJudged {
+		p.Role = playing
+	}
+	if old.Sheet != nil {
+		p.IsExported = old.Sheet.HasExport
+		p.Points = old.Sheet.Points
+		p.Prize = old.Sheet.Prize
+		p.Network = old.Sheet.Network
+	}
+
+	for i, chosen := range old.Chosen {
+		a := answer{choice: int(chosen) - 1}
+		if old.Sheet != nil && i < len(old.Sheet.Marks) {
+			a.took = old.Sheet.Marks[i].Took
+		}
+		if chosen != 0 {
+			p.Answers.set(i+1, len(old.Chosen), a)
+		}
+	}
+}
+
+// The ledgers had the rows of an export. They keep them for "gamed store export" until they expire, a week after their show.
+const ledgerPrefix = "ledger.."
+
+type ledger struct{}
+
+var ledgerRoom = game.RoomOf(game.OnJoin(refuseJoin[ledger]))
+
+// upgradeFromV1 also keeps islands of version 0.1 out of a show, whose queries they would ignore: they cannot read the new state.
+func (r *room) upgradeFromV1(_ *game.RoomContext, _ struct{ LacksRows bool }) {
+	r.ShownKeys = slices.Clone(r.Keys)
+	r.Spans = slices.Repeat(durations{r.Span}, r.Q)
+	r.WasPlayedByV1 = r.Q > 0
+}

@@ -1,0 +1,81 @@
+package trivia
+
+import (
+	"time"
+
+	"gamed/game"
+	"gamed/protocol"
+)
+
+// pauseState says whether a show is held at its next result, and why.
+type pauseState struct {
+	IsPaused           bool
+	IsPausedByStoppage bool
+	IsOverdue          bool `msgpack:",omitempty"` // the question has no result a minute after its planned end
+}
+
+// setByHost pauses or resumes.
+func (p *pauseState) setByHost(isPaused bool) {
+	p.IsPaused = isPaused
+	p.IsPausedByStoppage = false
+}
+
+// afterStoppage pauses if a stoppage was long: the audience may have left, or looked the answer up.
+func (p *pauseState) afterStoppage(c *game.RoomContext, stoppage time.Duration) {
+	if stoppage > longStoppage {
+		p.IsPaused = true
+		p.IsPausedByStoppage = true
+		c.Cancel("next")
+	}
+}
+
+func (p *pauseState) beginOverdue() {
+	*p = pauseState{IsPaused: true, IsPausedByStoppage: true, IsOverdue: true}
+}
+
+func (p *pauseState) endOverdue(c *game.RoomContext) {
+	c.Cancel("overdue")
+	p.IsOverdue = false
+}
+
+// handleStoppage tells the pages why they wait.
+func (r *room) handleStoppage(c *game.RoomContext, s game.Stoppage) {
+	if r.Run == 0 {
+		return
+	}
+
+	r.IsStopped = !s.IsOver
+	if r.isRunning() && r.Phase < judging {
+		r.pauseState.afterStoppage(c, s.Duration)
+		r.broadcastStage(c)
+	}
+}
+
+// pauseIfOverdue runs when a question has no result a minute after its planned end. The host waits, voids it, or gives up an island.
+func (r *room) pauseIfOverdue(c *game.RoomContext) {
+	if r.Phase == asking || r.Phase == ranking {
+		r.beginOverdue()
+		r.broadcastStage(c)
+	}
+}
+
+// pauseShow holds the show at the next result, or before the choices. An open question keeps its time: a stopped clock would let players
+// look the answer up.
+func (r *room) pauseShow(c *game.RoomContext, _ game.None) (game.None, error) {
+	return r.setPaused(c, true)
+}
+
+func (r *room) resumeShow(c *game.RoomContext, _ game.None) (game.None, error) {
+	return r.setPaused(c, false)
+}
+
+func (r *room) setPaused(c *game.RoomContext, isPaused bool) (none game.None, _ error) {
+	if r.Phase == lobby || r.Phase >= judging {
+		return none, game.Refuse(protocol.CodeConflict, "no question is being played")
+	}
+	r.pauseState.setByHost(isPaused)
+	c.Cancel("next")
+	r.scheduleNextQuestion(c)
+	r.broadcastStage(c)
+	return none, nil
+}

@@ -1,0 +1,212 @@
+package trivia
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"gamed/game"
+)
+
+// This file has the finale: the parts enter the round "win", the room publishes a payout, and each winner's part pays itself.
+
+// Credit is the payload of the message that pays a prize. It is executed exactly once.
+type Credit struct {
+	Amount int64 // 1 to 2⁵³
+	Run    int64 // tells the shows of one topic apart
+}
+
+// payout says which finalists of a run have won.
+type payout struct {
+	Run, Share int64
+	Cutoff     int32 // the lowest score that wins. Before the approval: that may still win
+	IsApproved bool
+	Banned     banList
+	Uncounted  game.Uncounted // they have no share, because the prize was divided without them
+	ClaimKey   string         `msgpack:",omitempty"` // see claimCode
+}
+
+// maxUnpaid is the number of earlier runs whose unreached winners are still paid when they come back.
+const maxUnpaid = 8
+
+// settlement tracks a room's payouts until the winners have their prizes.
+type settlement struct {
+	Payouts   []payout      // of this run, and of earlier ones with winners that could not be reached
+	HasUnpaid bool          // some winners of this run may not have their prize yet
+	OwedSince time.Time     // since when the room has been polling for those prizes; zero: it does not
+	Poll      time.Duration // the current interval
+}
+
+func (s *settlement) put(p payout) { s.Payouts = append(s.without(p.Run), p) }
+
+func (s *settlement) without(run int64) []payout {
+	return slices.DeleteFunc(slices.Clone(s.Payouts), func(p payout) bool { return p.Run == run })
+}
+
+// carryOver returns what the next run inherits from this one.
+func (s *settlement) carryOver(run int64) settlement {
+	unpaid := s.Payouts
+	if !s.HasUnpaid {
+		unpaid = s.without(run)
+	}
+	return settlement{Payouts: unpaid[max(0, len(unpaid)-maxUnpaid):]}
+}
+
+func (s *settlement) startPolling(c *game.RoomContext) {
+	s.HasUnpaid = true
+	s.OwedSince = c.Now()
+	s.Poll = payoutPollMin
+	c.After("poll", s.Poll)
+}
+
+func (s *settlement) pollAgain(c *game.RoomContext) {
+	s.Poll = min(2*s.Poll, payoutPollMax)
+	c.After("poll", s.Poll)
+}
+
+// winningScore returns the lowest score that wins.
+func (r room) winningScore(b board) int32 {
+	if r.Kind != Points {
+		return 0
+	}
+	if placed := firstN(max(r.Places, 1), b.rankedEntries()); len(placed) > 0 {
+		return max(1, placed[len(placed)-1].Points)
+	}
+	return math.MaxInt32
+}
+
+// determineWinners finds the winners on the board. Without a prize there is nothing to approve.
+func (r *room) determineWinners(c *game.RoomContext, isApproved bool) {
+	b, _ := boards(c).Get("")
+	cutoff := r.winningScore(b)
+	r.Winners = winners{Count: int64(b.Ranking.Above(cutoff - 1)), Uncounted: b.Uncounted.Players, Islands: r.countedIslands(c)}
+	for _, s := range b.Best {
+		switch {
+		case s.Score < cutoff:
+		case r.Banned.contains(s.Player):
+			r.Winners.Count--
+		case len(r.Winners.Names) < 20:
+			r.Winners.Names = append(r.Winners.Names, s.Player)
+		}
+	}
+
+	if r.Winners.Count > 0 {
+		r.Winners.Share = r.Prize / r.Winners.Count
+	}
+	if isApproved || r.Prize == 0 || r.Winners.Count == 0 {
+		r.startPayout(c, payout{Run: r.Run, Share: r.Winners.Share, Cutoff: cutoff, IsApproved: true, Banned: r.Banned, Uncounted: b.Uncounted})
+		return
+	}
+
+	r.settlement.put(payout{Run: r.Run, Cutoff: b.Best[len(b.Best)-1].Score}) // bans may promote any of the best
+	r.enterPhase(c, approving)
+	c.After("poll", roundKeepAlive)
+}
+
+func (r *room) startPayout(c *game.RoomContext, p payout) {
+	p.ClaimKey = r.ClaimKey
+	r.settlement.put(p)
+	r.enterPhase(c, paying)
+	if p.Share > 0 || r.HasPages || r.HasExport {
+		r.settlement.startPolling(c)
+	} else {
+		r.announceWinnersAndEnd(c)
+	}
+}
+
+// roundKeepAlive is how often the room peeks at the round "owed" during the approval. Nodes forget a round that nobody uses.
+const roundKeepAlive = time.Minute
+
+// handleOwedPrizesTally announces the winners when their accounts have the prize. If partitions are silent, it waits only for the prizes of
+// the others, and in any case only for payoutTimeout. It goes on checking then, for the operators.
+func (r *room) handleOwedPrizesTally(c *game.RoomContext, t game.Tally) {
+	if r.Phase == approving {
+		c.After("poll", roundKeepAlive)
+		return
+	}
+
+	isOwed := t.Uncounted.HasPartialCluster() || t.Slots[prizeSlot] > 0
+	r.HasUnpaid = isOwed || t.Uncounted.Islands != r.Islands // an island that comes back finds its payout in the standing
+	if r.Phase == paying && (t.Slots[prizeSlot] <= 0 || c.Now().Sub(r.OwedSince) >= payoutTimeout) {
+		r.Winners.Unpaid = max(t.Slots[prizeSlot], 0) + t.Slots[refusedSlot]
+		r.announceWinnersAndEnd(c)
+	}
+
+	if isOwed {
+		r.settlement.pollAgain(c)
+	} else {
+		r.OwedSince = time.Time{}
+	}
+}
+
+func (r room) describeWait() (since time.Time, what string) {
+	return r.OwedSince, "prizes to reach the winners' accounts"
+}
+
+func (r *room) announceWinnersAndEnd(c *game.RoomContext) {
+	r.Winners.At = r.pushTimestamp(c)
+	c.Broadcast(winnersPush, r.Winners)
+	r.enterPhase(c, over)
+}
+
+// storeOutcome freezes the player's points and role, and makes a player who is still in a finalist.
+func (p *contestant) storeOutcome(c *game.PlayerContext, s *standing) {
+	sc := p.scoreBy(c, s, s.Keys)
+	isIdle := len(p.Answers) == 0 && (!s.requiresFullAttendance() || p.isLockedOut(s)) // with enough lives a forgotten window would win
+	isExcusedTooOften := s.Kind != Points && sc.excused > maxExcused
+
+	switch role := p.roleAt(sc); {
+	case role != playing:
+		p.Role = role
+	case s.Phase > judging || isIdle || isExcusedTooOften:
+		p.Role = watching
+	case !c.Round(roundName(p.Run, "win")).SetScore(sc.points, p.finalistLabel()):
+		return // if the room reopens the round for this part, it publishes the standing again
+	default:
+		p.Role = finalist
+		c.Round(roundName(p.Run, "owed")).Add(prizeSlot, 1)
+		if s.IsAtStake { // otherwise a power cut could leave a counted winner unpaid, or pay one who was not counted
+			c.Durable()
+		}
+	}
+	p.IsJudged = true
+	p.Points = sc.points
+}
+
+// applyPayout pays a finalist who has won.
+func (p *contestant) applyPayout(c *game.PlayerContext, payouts []payout, prizesTopic string) {
+	i := slices.IndexFunc(payouts, func(pay payout) bool { return pay.Run == p.Run })
+	if i < 0 || p.Role != finalist {
+		return
+	}
+
+	switch pay := payouts[i]; {
+	case pay.Banned.contains(c.Player()):
+		p.Role = banned
+	case p.Points < pay.Cutoff || pay.Uncounted.Includes(c):
+		p.Role = placed
+	case !pay.IsApproved:
+		return
+	default:
+		p.Role = winner
+		if pay.ClaimKey != "" {
+			p.Claim = claimCode(pay.ClaimKey, c.Player())
+		}
+		p.Prize = pay.Share
+		if pay.Share > 0 {
+			c.Deliver(game.Address{Player: c.Player(), Topic: prizesTopic}, creditMessage, Credit{Amount: pay.Share, Run: p.Run})
+			return
+		}
+	}
+	c.Round(roundName(p.Run, "owed")).Add(prizeSlot, -1)
+}
+
+// onPrizeCredited is called when the account has the prize. A refused prize is left to an operator, so that the show can end.
+func (p *contestant) onPrizeCredited(c *game.PlayerContext, sent Credit, refused error) {
+	if refused != nil {
+		c.KeepDeadLetter()
+		p.IsPrizeRejected = p.IsPrizeRejected || sent.Run == p.Run
+		c.Round(roundName(sent.Run, "owed")).Add(refusedSlot, 1)
+	}
+	c.Round(roundName(sent.Run, "owed")).Add(prizeSlot, -1)
+}

@@ -1,0 +1,142 @@
+package trivia
+
+import (
+	"encoding/binary"
+	"time"
+
+	"gamed/game"
+)
+
+// answer is all that a player stores for a question.
+type answer struct {
+	choice  int
+	took    time.Duration // by the client's word
+	arrival time.Duration // after the question opened
+}
+
+// answerSheet has 6 bytes for each question: the choice + 1, or 0 without an answer, and both times in milliseconds.
+type answerSheet []byte
+
+const (
+	answerBytes = 6
+	tookBits    = 17 // 131 s, more than any question has
+	arrivalBits = 27 // 37 h
+	sheetGrowth = 32 // questions. An answer overwrites its bytes in place, so the copies get a small patch
+)
+
+func (s answerSheet) get(q int) (a answer, ok bool) {
+	if q < 1 || q > len(s)/answerBytes {
+		return a, false
+	}
+
+	var word [8]byte
+	copy(word[:answerBytes], s[(q-1)*answerBytes:])
+	bits := binary.LittleEndian.Uint64(word[:])
+	a.arrival = time.Duration(bits&(1<<arrivalBits-1)) * time.Millisecond
+	a.took = time.Duration(bits>>arrivalBits&(1<<tookBits-1)) * time.Millisecond
+	a.choice = int(bits>>(arrivalBits+tookBits)) - 1
+	return a, a.choice >= 0
+}
+
+// set records the answer to question q of a show with so many questions.
+func (s *answerSheet) set(q, questions int, a answer) {
+	if q*answerBytes > len(*s) {
+		size := max(q, min(q-1+sheetGrowth, questions)) * answerBytes
+		*s = append(*s, make([]byte, size-len(*s))...)
+	}
+
+	clamp := func(d time.Duration, bits int) uint64 { return uint64(min(max(d.Milliseconds(), 0), 1<<bits-1)) }
+	bits := uint64(a.choice+1)<<(arrivalBits+tookBits) | clamp(a.took, tookBits)<<arrivalBits | clamp(a.arrival, arrivalBits)
+	var word [8]byte
+	binary.LittleEndian.PutUint64(word[:], bits)
+	copy((*s)[(q-1)*answerBytes:], word[:answerBytes])
+}
+
+func (s answerSheet) has(q int) bool {
+	_, ok := s.get(q)
+	return ok
+}
+
+// last returns the last question with an answer, or 0.
+func (s answerSheet) last() int {
+	q := len(s) / answerBytes
+	for q > 0 && !s.has(q) {
+		q--
+	}
+	return q
+}
+
+// mark is the outcome of one question for one player.
+type mark int
+
+const (
+	markNone  mark = iota // the question is void or a poll, or the player was eliminated before
+	markWrong             // also without an answer
+	markCorrect
+	markExcused // the count has missed the player
+)
+
+// score is where a player stands after a question. It is derived, and never stored.
+type score struct {
+	q              int
+	mark           mark
+	gained, points int32
+	lives          int // negative: eliminated
+	excused        int // questions so far
+}
+
+// next returns the score after the following question. It is the one place where answers are judged.
+func (sc score) next(c *game.PlayerContext, s *standing, sheet answerSheet, key byte) score {
+	sc.q++
+	sc.gained = 0
+	a, hasAnswered := sheet.get(sc.q)
+	isWrong := hasAnswered && key&(1<<a.choice) == 0 // an accepted answer stands, also if the count has missed it
+
+	switch {
+	case key == 0 || sc.lives < 0:
+		sc.mark = markNone
+	case !isWrong && len(s.Gaps) > 0 && s.Gaps.ofQuestion(sc.q).Includes(c):
+		sc.mark = markExcused
+		sc.excused++
+	case hasAnswered && !isWrong:
+		sc.mark = markCorrect
+		sc.gained = s.pointsForAnswer(s.countedTime(sc.q, a), s.Spans.ofQuestion(sc.q))
+		sc.points += sc.gained
+	default:
+		sc.mark = markWrong
+		if s.Kind != Points {
+			sc.lives--
+		}
+	}
+	return sc
+}
+
+// scoreBy returns the player's score after the questions with these answer keys.
+func (p *contestant) scoreBy(c *game.PlayerContext, s *standing, keys []byte) score {
+	sc := score{lives: s.Lives}
+	for _, key := range keys {
+		sc = sc.next(c, s, p.Answers, key)
+	}
+	return sc
+}
+
+// countedTime returns the time that counts for an answer. It is final once the question's stoppage time is known.
+func (s *standing) countedTime(q int, a answer) time.Duration {
+	return min(game.CountedTime(a.took, a.arrival, seconds(s.Delay)+s.Stoppages.ofQuestion(q)), s.Spans.ofQuestion(q))
+}
+
+// roleAt returns the player's role, given the current score.
+func (p *contestant) roleAt(sc score) role {
+	if p.Role == playing && sc.lives < 0 {
+		return eliminated
+	}
+	return p.Role
+}
+
+// addScore ranks a player who is still in.
+func (p contestant) addScore(c *game.PlayerContext, _ int, sum game.Accumulator) {
+	s := game.ReadStanding[standing](c)
+	if sc := p.scoreBy(c, s, s.Keys); p.isAdmitted(s) && p.roleAt(sc) == playing {
+		sum.AddScore(sc.points, p.Nick)
+	}
+}

@@ -1,0 +1,65 @@
+package core
+
+import (
+	"sync"
+
+	"gamed/internal/part"
+	"gamed/internal/player"
+	"gamed/internal/replica"
+	"gamed/internal/sched"
+	"gamed/internal/shard"
+)
+
+// nodeQuery runs a room's query on all workers of this node, and sends the sum. It is safe for concurrent use.
+type nodeQuery struct {
+	*tallyCollection
+
+	mu      sync.Mutex
+	sum     part.Tally
+	pending []replica.Checkpoint // a show must not close early for an answer that a crash could still undo
+	running int                  // the workers that are still reading, plus 1 until all have started
+}
+
+func (q *nodeQuery) start() {
+	q.running = 1
+	var once sync.Once
+	q.Workers.EachUnlessStuck(func(w *shard.Worker) {
+		players := w.Local.(*workerState).player
+		if !players.HasMemberOf(q.Topic) {
+			return
+		}
+		q.mu.Lock()
+		q.running++
+		q.mu.Unlock()
+		q.step(w, players.StartQuery(q.Topic, q.query))
+	}, func(blocked []*shard.Worker) {
+		if !q.anyHasTallyOrMembers(blocked) {
+			once.Do(func() { q.finish(part.Tally{}) })
+		}
+	})
+}
+
+func (q *nodeQuery) step(w *shard.Worker, run *player.QueryRun) {
+	switch {
+	case q.isExpiredOrTableChanged(): // the room asks again
+	case run.Step(w):
+		q.mu.Lock()
+		q.pending = append(q.pending, w.Local.(*workerState).player.UncommittedTallies(q.Topic)...)
+		q.mu.Unlock()
+		q.finish(run.Tally())
+	default:
+		w.Later(func(w *shard.Worker) { q.step(w, run) })
+	}
+}
+
+func (q *nodeQuery) finish(partial part.Tally) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.sum.Merge(partial)
+	q.running--
+	if sum := q.sum; q.running == 0 {
+		collection := *q.tallyCollection
+		collection.uncommitted = q.pending
+		sched.AfterFunc(0, func() { collection.sendSumOnceFlushed(&sum) }) // on another goroutine: this one may hold a worker's lock
+	}
+}

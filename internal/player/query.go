@@ -1,0 +1,64 @@
+package player
+
+import (
+	"slices"
+
+	"gamed/internal/part"
+	"gamed/internal/sched"
+	"gamed/internal/shard"
+)
+
+// queryBatchSize is the number of parts that a query reads before the worker turns to its mailbox again: about a millisecond.
+const queryBatchSize = 512
+
+// QueryRun reads one worker's parts of a topic for a query, a batch at a time. It belongs to that worker.
+type QueryRun struct {
+	topic   string
+	query   *part.Query
+	pending []string // the keys of the players
+	result  part.QueryResult
+}
+
+// StartQuery selects the members and former members that a query reads.
+func (l *Local) StartQuery(topic string, query *part.Query) *QueryRun {
+	run := &QueryRun{topic: topic, query: query}
+	for p := range sched.Range(l.topics[topic]) {
+		if query.Selects(p.Name()) {
+			run.pending = append(run.pending, p.Key)
+		}
+	}
+	return run
+}
+
+// Skip leaves out the players whose key matches.
+func (r *QueryRun) Skip(matches func(key string) bool) {
+	r.pending = slices.DeleteFunc(r.pending, matches)
+}
+
+// Step reads the next batch, and reports whether all parts have been read.
+func (r *QueryRun) Step(w *shard.Worker) (isDone bool) {
+	batch := r.pending[:min(len(r.pending), queryBatchSize)]
+	r.pending = r.pending[len(batch):]
+	for _, key := range batch {
+		w.WithEntity(key, func(e shard.Entity) { r.read(w, e.(*Entity)) })
+	}
+	return len(r.pending) == 0
+}
+
+func (r *QueryRun) read(w *shard.Worker, p *Entity) {
+	pt := p.findPart(r.topic)
+	if pt == nil || !p.getsNotices(pt) {
+		return
+	}
+
+	before := r.result
+	p.beginMessage()
+	if !p.RunReadOnly(w, pt, func(c *part.Context) { pt.Player.Query(c, r.query, &r.result) }) {
+		r.result = before
+		r.result.Failed++
+		p.finishMessage(w) // a panic may have started a quarantine
+	}
+}
+
+// Tally returns the sum of the parts that have been read.
+func (r *QueryRun) Tally() part.Tally { return r.result.Tally() }

@@ -1,0 +1,177 @@
+package player
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/entity/membership"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// StandingCache has the latest standings that rooms have sent to this node, so that each is stored and decoded once. The zero value is
+// empty. It is safe for concurrent use.
+type StandingCache struct {
+	mu      sync.Mutex
+	byTopic map[string]cachedStanding
+	sweptAt time.Time
+}
+
+type cachedStanding struct {
+	*entity.Standing
+	ownerTerm uint64 // see membership.Notice
+	usedAt    time.Time
+}
+
+// standingTTL is how long the cache keeps a standing for parts that are yet to be restored. The others have their own pointer.
+const standingTTL = 5 * time.Minute
+
+// Intern returns the shared form of a notice's standing. It does not retain m.
+func (c *StandingCache) Intern(now time.Time, m *membership.Notice) *entity.Standing {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byTopic == nil {
+		c.byTopic = map[string]cachedStanding{}
+	}
+	if now.Sub(c.sweptAt) > standingTTL {
+		c.sweptAt = now
+		maps.DeleteFunc(c.byTopic, func(_ string, s cachedStanding) bool { return now.Sub(s.usedAt) > standingTTL })
+	}
+
+	old, isCached := c.byTopic[m.Topic]
+	standing := old.Standing
+	if !isCached || old.Number != m.Number || !bytes.Equal(old.Payload, m.Payload) {
+		standing = &entity.Standing{SharedValue: part.SharedValue{Payload: bytes.Clone(m.Payload)}, Number: m.Number}
+	}
+	isLatest := !isCached || m.Number >= old.Number
+	if isLatest && m.Number != 0 { // clients can join any number of rooms that have published nothing
+		c.byTopic[m.Topic] = cachedStanding{Standing: standing, ownerTerm: m.OwnerTerm, usedAt: now}
+	}
+	return standing
+}
+
+// confirmed returns a topic's standing if the room has sent it since the owners last changed, and otherwise nil. An older one is unsafe for
+// a restored part: this node may have been cut off while the room closed a question and revealed the correct answer.
+func (c *StandingCache) confirmed(topic string, ownerTerm uint64) *entity.Standing {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s := c.byTopic[topic]; s.ownerTerm >= ownerTerm {
+		return s.Standing
+	}
+	return nil
+}
+
+// HandleNotice gives the player's part a standing that its room has published.
+func (p *Entity) HandleNotice(w *shard.Worker, topic string, standing *entity.Standing) {
+	if !p.isMissingNotice(topic, standing.Number) {
+		return
+	}
+
+	pt := p.findPart(topic)
+	if !p.getsNotices(pt) {
+		p.unsubscribeFromNotices(topic)
+		return
+	}
+	p.beginMessage()
+	p.adoptStanding(w, pt, standing)
+	p.finishMessage(w)
+}
+
+func (p *Entity) adoptStanding(w *shard.Worker, pt *entity.Part, standing *entity.Standing) {
+	if setStandingUnlessOlder(pt, standing) {
+		p.Invoke(w, pt, func(c *part.Context) { pt.Player.Notice(c) })
+	}
+}
+
+func setStandingUnlessOlder(pt *entity.Part, standing *entity.Standing) bool {
+	if standing == nil || pt.Standing != nil && standing.Number < pt.Standing.Number {
+		return false
+	}
+	pt.Standing = standing
+	return true
+}
+
+// getsNotices reports whether a part belongs to its room's audience. That of a former member needs a timer, such as its expiry: only then
+// does it stay in memory, and is it restored after a restart.
+func (p *Entity) getsNotices(pt *entity.Part) bool {
+	return p.session.isMemberOf(pt.Topic) || pt.Caps.FollowsRoom && p.Timers.InScope(pt.Scope())
+}
+
+// restoreStandings subscribes the restored parts. If this node has no confirmed standing yet, the room's is on its way.
+func (p *Entity) restoreStandings(w *shard.Worker) {
+	for _, pt := range slices.Clone(p.parts) {
+		if p.getsNotices(pt) {
+			p.subscribeToNotices(pt.Topic)
+			p.adoptStanding(w, pt, p.deps.Standings.confirmed(pt.Topic, p.deps.Replica.Router.Table().OwnerTerm))
+		}
+	}
+}
+
+// unwrapJoinReply gives the part the standing of a membership.JoinReply, and returns the view.
+func (p *Entity) unwrapJoinReply(w *shard.Worker, topic string, payload part.Payload) (view part.Payload) {
+	var reply membership.JoinReply
+	pt := p.findPart(topic)
+	if envelope.Unmarshal(payload, &reply) == nil && pt != nil {
+		setStandingUnlessOlder(pt, p.deps.Standings.Intern(w.Now(), &reply.Notice))
+		if !p.session.isMemberOf(topic) { // the view says all
+			pt.PushedStanding = pt.Standing
+		}
+	}
+	return reply.View
+}
+
+// sendDerivedPushes runs at the end of each message. The pushes are not persisted: whenever one may have been lost, the part derives
+// them again.
+func (p *Entity) sendDerivedPushes(w *shard.Worker) {
+	for _, pt := range p.parts {
+		isDue := pt.Standing != pt.PushedStanding && pt.Caps.DerivesPushes
+		if !isDue || p.session == nil || !p.session.canTakePushes() {
+			continue
+		}
+
+		since := pt.PushedStanding.Value()
+		pt.PushedStanding = pt.Standing
+		if p.HasUnstoredParts() {
+			p.chooseBarrier(pt.Topic)
+		}
+		if !p.RunReadOnly(w, pt, func(c *part.Context) { pt.Player.DerivePushes(c, since) }) {
+			continue
+		}
+		for i, effects := 0, p.local.Context.Outcome().Effects; i < len(effects); i++ {
+			if e := &effects[i]; e.Kind == part.EffectPush {
+				p.local.out = protocol.AppendPush(p.local.out, "", 0, e.Event, entity.ToMsgpack(e.Payload))
+				p.local.hasOwnPushes = true
+			}
+		}
+	}
+}
+
+// repeatUnsavedPushes is called when views or derived pushes may have been lost.
+func (p *Entity) repeatUnsavedPushes() {
+	p.session.scheduleFullViews()
+	for _, pt := range p.parts {
+		pt.PushedStanding = nil
+	}
+}
+
+// Standing implements part.Membership.
+func (ps *partServices) Standing(topic string) *part.SharedValue {
+	if pt := ps.player.findPart(topic); pt != nil {
+		return pt.Standing.Value()
+	}
+	return nil
+}
+
+// OfflineSince implements part.Membership.
+func (ps *partServices) OfflineSince() time.Time {
+	if s := ps.player.session; s != nil && s.conn == 0 && s.disconnectedAtMS != 0 {
+		return time.UnixMilli(s.disconnectedAtMS)
+	}
+	return time.Time{}
+}
