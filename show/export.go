@@ -1,6 +1,7 @@
 package show
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,8 +24,9 @@ func newShowExport(e *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "Write every player's answers, times, points and prize as CSV",
-		Long: `Reads the results of a show that is over, or waits for the host's approval, from the running nodes. They keep them for a week, or
-until the next show of that name is opened. There is one row for each player, the best first.
+		Long: `Reads the results of a show from the running nodes, also while it is being played. They keep them for a week, or
+until the next show of that name is opened. There is one row for each player, the best first. If nodes or islands do not reply,
+the file has a row with the role "unreachable", and the command fails after writing it.
 
 On a cluster, use a token of another player than the host's page has: a second login replaces the first.`,
 		Example: `  gamed show export > results.csv
@@ -60,10 +62,12 @@ func exportResults(ctx context.Context, c *client.Client, topic string, out io.W
 	}
 
 	var exported strings.Builder
+	isIncomplete := false
 	for next := payload.Encode(game.None{}); len(next) > 0; {
 		var page struct {
-			CSV  string
-			Next client.Payload
+			CSV        string
+			Next       client.Payload
+			Incomplete bool `msgpack:",optional"`
 		}
 		answer, err := readExportPage(ctx, c, topic, next)
 		if err != nil {
@@ -73,9 +77,16 @@ func exportResults(ctx context.Context, c *client.Client, topic string, out io.W
 		}
 		exported.WriteString(page.CSV)
 		next = page.Next
+		isIncomplete = page.Incomplete
 	}
-	return writeRankedResults(out, exported.String(), questions, claims)
+
+	if err := writeRankedResults(out, exported.String(), questions, claims); err != nil || !isIncomplete {
+		return err
+	}
+	return errIncomplete
 }
+
+var errIncomplete = errors.New(`the export is incomplete: its last rows say who is missing. Export again when "gamed check" is green`)
 
 // readClaimCodes returns the winners' codes by player. The next show replaces them, and a winner may come for the prize after that.
 func readClaimCodes(ctx context.Context, c *client.Client, topic string) (map[string]string, error) {
@@ -120,10 +131,15 @@ func readExportPage(ctx context.Context, c *client.Client, topic string, cursor 
 	}
 }
 
-// exportResultsToFile gives the file its name only when it is complete.
+// exportResultsToFile gives the file its name only when all pages have been read.
 func exportResultsToFile(ctx context.Context, c *client.Client, topic, name string) error {
-	return textfile.Replace(name, func(f *os.File) error {
-		_, err := f.WriteString("\ufeff")
-		return errors.Join(err, exportResults(ctx, c, topic, f))
-	})
+	var results bytes.Buffer
+	exportErr := exportResults(ctx, c, topic, &results)
+	if exportErr != nil && !errors.Is(exportErr, errIncomplete) {
+		return exportErr
+	}
+	return errors.Join(exportErr, textfile.Replace(name, func(f *os.File) error {
+		_, err := io.Copy(f, io.MultiReader(strings.NewReader("\ufeff"), &results))
+		return err
+	}))
 }

@@ -2,12 +2,14 @@ package player
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"gamed/internal/entity"
 	"gamed/internal/entity/membership"
+	"gamed/internal/entity/tally"
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
@@ -97,4 +99,37 @@ func TestStandingCache_RestoredPartNeedsConfirmedStanding(t *testing.T) {
 	if cache.Intern(time.Now(), &notice) != first || cache.confirmed("quiz:a", 6) != first {
 		t.Error("the repeated standing is not shared, or not confirmed")
 	}
+}
+
+func TestContributions_KeptUntilRoundIsFinal(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		const rounds = 40
+		stored := func() (n int) {
+			for name := range r.Copy() {
+				if strings.HasPrefix(name, state.TallyPrefix) {
+					n++
+				}
+			}
+			return n
+		}
+		add := func(round uint64) {
+			r.call(1, round, "probe:a", "tally", part.NewMap().Text("round", fmt.Sprint(round)).Int("slot", 1).Payload())
+		}
+
+		r.hello(1, "")
+		for round := range uint64(rounds) {
+			add(round + 1)
+		}
+		if stored() != rounds {
+			t.Errorf("the copy has %d contributions, want %d", stored(), rounds)
+		}
+
+		for round := range rounds {
+			r.local.Tallies.Gate().Finish(time.Now(), &tally.Closed{Topic: "probe:a", Round: fmt.Sprint(round + 1), Number: 1})
+		}
+		add(rounds + 1)
+		if stored() != 1 {
+			t.Errorf("the copy has %d contributions after the rounds were closed, want 1", stored())
+		}
+	})
 }

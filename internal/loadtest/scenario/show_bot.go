@@ -404,11 +404,11 @@ func (b *bot) hasAllVerdicts() bool {
 		}
 	}
 
-	verdicts := 0
+	verdicts := map[int64]bool{} // by question, because a resume repeats some
 	for _, p := range b.rec.Pushes {
-		if p.Event == "verdict" {
-			verdicts++
+		if f := p.Payload.Fields(); p.Event == "verdict" {
+			verdicts[f.Int("q")] = true
 		}
 	}
-	return b.isEliminated || verdicts >= questions
+	return b.isEliminated || len(verdicts) >= questions
 }
