@@ -304,7 +304,9 @@ func (t *showTarget) openShow(ctx context.Context, c *client.Client, out io.Writ
 
 	if old.Stage.Phase == "over" && old.Export {
 		file := t.name + old.Stage.OpenedAt.Local().Format("-2006-01-02-150405") + ".csv"
-		if err := exportResultsToFile(ctx, c, t.showTopic(), file); err != nil {
+		if err := exportResultsToFile(ctx, c, t.showTopic(), file); errors.Is(err, errIncomplete) {
+			fmt.Fprintln(out, "Warning: some players are missing from the results of the last show. The last rows say which.")
+		} else if err != nil {
 			return fmt.Errorf("save the results of the last show: %w", err)
 		}
 		fmt.Fprintf(out, "The results of the last show are in %s.\n", file)
