@@ -84,6 +84,9 @@ type Command struct {
 
 // Main runs the command line of a server with these games, and ends the process with the command's exit code.
 // It handles SIGINT, SIGTERM and SIGHUP.
+//
+// On Linux a node starts its own executable once more, as a crash reporter. That process may run the init functions of imported packages,
+// but not main. The node calls [runtime/debug.SetCrashOutput], and limits stacks to 32 MiB unless main has set another limit.
 func Main(games ...game.Game) { MainWith(Options{Games: games}) }
 
 // MainWith is [Main] with options. It panics if one of the Commands has a name that is taken.
@@ -152,7 +155,7 @@ type Addrs struct{ Node, Players, Mesh, Gossip, Admin string }
 
 // New creates a node and binds its ports. Call Run afterwards, which also closes them. flags are those of "gamed serve", for example
 // "--listen=127.0.0.1:0" for a free port. New reads no settings from the environment, and handles no signals. The node logs to
-// [slog.Default].
+// [slog.Default]. It has no crash reporter, so a stack overflow in a game can take down several nodes; prefer [Main] for servers.
 //
 // The error names a wrong flag, a port that is in use, or a mistake in the options. Nothing is left open then.
 func New(opt Options, flags ...string) (*Node, error) {

@@ -10,7 +10,14 @@ import (
 
 // capabilities declares to the runtime what a part with these handlers can do.
 func (l *handlers[S, C]) capabilities() part.Capabilities {
+	names := map[string]bool{}
+	for h := range l.declared {
+		names[h.name] = true
+	}
+
 	return part.Capabilities{
+		Names:         names,
+		HasStatus:     l.isInPlay != nil || l.describeWait != nil,
 		API:           l.describe(),
 		Tasks:         l.tasks,
 		CheckDelivery: l.checkDelivery,

@@ -66,6 +66,8 @@
 // Five panics in ten seconds put the player or room into quarantine, where its calls are answered unavailable. That lasts 1 s, and
 // doubles up to 5 min if the panics go on. If a player's messages cause a room's panics, the room refuses only that player.
 //
+// A stack overflow or an endless loop takes down one node. That handler is then quarantined in that player or room until a new build runs.
+//
 // # Payloads
 //
 // A struct is a map with its fields in snake case: RetryMS becomes retry_ms. Times and durations are milliseconds. A client's payload that

@@ -64,15 +64,23 @@ func (p *typedPart[S, C]) createOrUpgradeState(ctx C) {
 		// not each caller commits, and the next handler may return to the zero state
 		p.isCreated = true
 		p.stateHash = 0
-		p.onCreate(&p.state, ctx)
+		p.runShared(ctx, part.OnCreate, p.onCreate)
 		ctx.baseContext().raw.Changed()
 	}
 
 	if h := p.foreign; h != nil && h.convert != nil {
-		h.convert(&p.state, ctx)
+		p.runShared(ctx, part.OnUpgrade, h.convert)
 		h.convert = nil
 		ctx.baseContext().raw.Changed()
 	}
+}
+
+// runShared calls a function that several handlers run; see part.Context.EnterShared.
+func (p *typedPart[S, C]) runShared(ctx C, kind part.HandlerKind, f func(*S, C)) {
+	c := ctx.baseContext().raw
+	c.EnterShared(kind)
+	f(&p.state, ctx)
+	c.LeaveShared()
 }
 
 // saveStateIfChanged saves the state if the handler has changed it.

@@ -146,8 +146,8 @@ func (r *typedRoom[S]) handleLeave(ctx *RoomContext, payload part.Payload) {
 }
 
 func (r *typedRoom[S]) runOnLeaveUnlessSpectator(ctx *RoomContext, group string) {
-	if group != Spectators {
-		r.runHandlerAndSave(ctx, r.onLeave)
+	if group != Spectators && r.onLeave != nil {
+		r.runHandlerAndSave(ctx, func(*S, *RoomContext) { r.runShared(ctx, part.OnLeave, r.onLeave) })
 	}
 }
 

@@ -67,7 +67,9 @@ func (r *typedRoom[S]) AppendSync(dst []byte, c *part.Context, player string) ([
 func (r *typedRoom[S]) View(c *part.Context, player string) part.Payload {
 	var view Payload
 	if r.view != nil {
+		c.EnterShared(part.OnView)
 		view, _, _ = r.view.call(&r.state, r.prepareContext(c, player), nil) // View has no error
+		c.LeaveShared()
 	}
 	return completeView(part.Payload(view), c.StreamOffset(), r.appendSyncView != nil)
 }

@@ -169,6 +169,15 @@ paths:
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
         default: {$ref: "#/components/responses/Failure"}
+  /api/v1/entities/{id}/release:
+    post:
+      operationId: Release
+      summary: "Let the handlers of a room or player run again that are quarantined because they killed a node. 404 if there is none."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "A topic, or a player's name."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
   /api/v1/nodes/{id}/drain:
     post:
       operationId: Drain

@@ -80,6 +80,7 @@ func (s *Server) newHandler() http.Handler {
 	mux.HandleFunc("GET /api/v1/backup", s.serveBackup)
 	mux.HandleFunc("POST /api/v1/deliver", s.serveBackendMessage)
 	mux.HandleFunc("POST /api/v1/rooms/{id}/close", s.auditedActionHandler("close", http.StatusOK, s.opt.Source.CloseRoom))
+	mux.HandleFunc("POST /api/v1/entities/{id}/release", s.auditedActionHandler("release", http.StatusOK, s.opt.Source.Release))
 	mux.HandleFunc("/api/", func(w http.ResponseWriter, r *http.Request) {
 		writeFailure(w, http.StatusNotFound, "no such resource, or not with "+r.Method+": "+r.URL.Path, "resources are under /api/v1: "+
 			"members, table, locate, players, supervision, deadletters, events, stats, limits, verdict, history, recovery")

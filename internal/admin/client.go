@@ -217,6 +217,11 @@ func (c *Client) CloseRoom(ctx context.Context, topic string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/rooms/"+url.PathEscape(topic)+"/close", nil)
 }
 
+// Release lets the quarantined handlers of a room or player run again.
+func (c *Client) Release(ctx context.Context, topicOrPlayer string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/entities/"+url.PathEscape(topicOrPlayer)+"/release", nil)
+}
+
 // Backup begins to download a backup of the cluster. It has no time limit but ctx. The caller must close the result.
 func (c *Client) Backup(ctx context.Context) (io.ReadCloser, error) {
 	return c.sendAndOpenBody(ctx, request{method: http.MethodGet, path: "/api/v1/backup"})

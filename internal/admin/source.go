@@ -61,6 +61,8 @@ type Source interface {
 	Unrevoke(ctx context.Context, player string) error
 	Revocations() []Revocation
 	CloseRoom(ctx context.Context, topic string) error
+	// Release lets the quarantined handlers of a room or player run again.
+	Release(ctx context.Context, topicOrPlayer string) error
 	// Backup writes a backup of the whole cluster. If it fails after its first write, the backup's last line has the reason.
 	Backup(ctx context.Context, to io.Writer) error
 	// PlayerState returns the state of each of a player's parts, by topic.

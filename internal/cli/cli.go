@@ -70,7 +70,8 @@ func (p Program) Main(args []string) int {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
-	return Run(args, &Env{Program: p, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(), Signals: signals})
+	return Run(args, &Env{Program: p, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(), Signals: signals,
+		ownsProcess: true})
 }
 
 // Env contains everything that a command uses of its surroundings. Tests replace it.
@@ -81,8 +82,9 @@ type Env struct {
 	Environ        []string
 	Signals        <-chan os.Signal
 
-	newServer func(node.Options) (Server, error) // nil: a real node
-	atExit    func()                             // writes buffered output
+	newServer   func(node.Options) (Server, error) // nil: a real node
+	ownsProcess bool                               // false in tests, which run many commands in one process
+	atExit      func()                             // writes buffered output
 }
 
 func (e *Env) programName() string { return cmp.Or(e.Name, "gamed") }
@@ -235,7 +237,7 @@ Without a command it serves: "gamed --listen 127.0.0.1:7300" is "gamed serve --l
 	addToGroup(root, "look", newMembers(e), newTable(e), newLocate(e), newPlayers(e), newPlayer(e), newState(e), newEvents(e),
 		newSupervision(e), newDeadLetters(e), newTop(e), newCheck(e), newHealth(e), newDebug(e))
 	addToGroup(root, "act", newDrain(e), newUndrain(e), newDecommission(e), newForget(e), newRecover(e), newKick(e), newRevoke(e),
-		newErase(e), newClose(e))
+		newErase(e), newClose(e), newRelease(e))
 
 	if e.Extend != nil {
 		e.Extend(root, e)

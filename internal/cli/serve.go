@@ -91,6 +91,7 @@ func serve(e *Env, in config.Input, l *config.Loaded) error {
 	}
 
 	options := e.NodeOptions(cfg, log)
+	options.OwnsProcess = e.ownsProcess
 	options.LogDropped = errs.Dropped
 	n, err := e.newServer(options)
 	if err != nil {

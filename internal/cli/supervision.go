@@ -139,3 +139,15 @@ func printDeadLetters(out io.Writer, page admin.DeadLettersPage) {
 		fmt.Fprintln(out, "incomplete:", Printable(e))
 	}
 }
+
+func newRelease(e *Env) *cobra.Command {
+	cmd := postCommand(e, "release TOPIC|PLAYER", "Let a quarantined handler of a room or player run again",
+		`A handler that has killed a node is quarantined, and gamed check names it. A new build releases it by itself, as soon as all nodes
+run that build and none is missing. Use this command if the cause was outside the code, for example a service or too little memory.
+
+If the cause is still there, another node dies. So release one room or player at a time, and run gamed check in between.
+It needs the role operator, and is logged.`,
+		(*admin.Client).Release)
+	cmd.Example = "  gamed release paint:cat\n  gamed release ann"
+	return cmd
+}

@@ -38,6 +38,7 @@ type transport struct {
 	ended       chan struct{} // closed when the wrapped transport has ended
 	done        sync.WaitGroup
 
+	intercept     atomic.Pointer[func(packet []byte) bool] // see Cluster.InterceptPackets
 	cut           atomic.Pointer[cutSet]
 	addrOverrides sync.Map // maps a name in gossip to an address, for nodes that first announced a wrong one
 
@@ -84,6 +85,9 @@ func (t *transport) filterPacketsLoop() {
 	for t.ctx.Err() == nil {
 		select {
 		case p := <-in:
+			if intercept := t.intercept.Load(); intercept != nil && (*intercept)(p.Buf) {
+				continue
+			}
 			if cut := t.cut.Load(); len(cut.addrs) > 0 && cut.addrs[p.From.String()] || !t.filter.allowsPacket(p.Buf) {
 				continue
 			}

@@ -178,6 +178,12 @@ func (c *Cluster) Link(to shard.NodeID) uint64 { return c.mesh.Link(to) }
 // Backlog returns how many bytes for a node wait in this process. It returns false when there is no link.
 func (c *Cluster) Backlog(to shard.NodeID) (bytes int, up bool) { return c.mesh.Backlog(to) }
 
+// InterceptPackets shows each UDP packet of the gossip port to take. Gossip does not get those for which it returns true. Anybody may have
+// sent them. take must not block.
+func (c *Cluster) InterceptPackets(take func(packet []byte) bool) {
+	c.gossip.transport.intercept.Store(&take)
+}
+
 // MeshAddr returns the address on which this node listens for the mesh, with the real port if port 0 was configured.
 func (c *Cluster) MeshAddr() net.Addr { return c.listener.Addr() }
 

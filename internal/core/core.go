@@ -25,6 +25,7 @@ import (
 	"gamed/internal/cluster/clock"
 	"gamed/internal/cluster/consensus"
 	"gamed/internal/entity"
+	"gamed/internal/entity/handlers"
 	"gamed/internal/entity/stoppage"
 	"gamed/internal/entity/tally"
 	"gamed/internal/entity/tasks"
@@ -35,6 +36,7 @@ import (
 	"gamed/internal/logging/metric"
 	"gamed/internal/part"
 	"gamed/internal/player"
+	"gamed/internal/poison"
 	"gamed/internal/replica"
 	"gamed/internal/room"
 	"gamed/internal/sched"
@@ -77,6 +79,7 @@ type Options struct {
 	AuditLog   *logging.Audit // may be nil
 	Registerer prometheus.Registerer
 
+	Guard        *poison.Guard // may be nil
 	Guests       entity.Guests
 	Memory       *budget.Budget              // nil: memory is never short
 	CountSockets func(census *budget.Census) // adds the sockets' buffers to a census; may be nil
@@ -94,6 +97,7 @@ type Core struct {
 	Problems    entity.ProblemRegistry
 	Symptoms    *entity.SymptomRegistry
 	Watchlist   room.Watchlist
+	Handlers    handlers.Registry
 
 	opt             Options
 	rooms           *room.Deps
@@ -138,10 +142,12 @@ func New(opt Options) *Core {
 	c.Gateway.AfterWelcome = c.correctDegradedStatus
 	c.Partitions = replica.NewPartitions(c.partitionsOptions())
 	policy := &replica.Policy{Router: c.Router, Partitions: c.Partitions}
-	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, OnDeadLetter: reportPanic, Log: opt.Log, Registerer: reg})
+	c.tasks = tasks.New(tasks.Options{Games: opt.Games, Answer: c.Router.Route, OnDeadLetter: reportPanic, Log: opt.Log, Registerer: reg,
+		Handlers: &c.Handlers, Guard: opt.Guard})
 	c.Symptoms = entity.NewSymptomRegistry(opt.Log, reg)
 	common := entity.Deps{Replica: policy, Clock: opt.Clock, Games: opt.Games, Tasks: c.tasks, Cluster: clusterInfo{c.Router, &c.opt},
 		OnDeadLetter: reportPanic, OnQuarantined: opt.Banned, Log: opt.Log, Problems: &c.Problems, AuditLog: opt.AuditLog,
+		Handlers: &c.Handlers, Guard: opt.Guard,
 		Link: opt.Cluster.Link, Memory: opt.Memory, Guests: opt.Guests, OnSymptom: func(s entity.Symptom) { c.Symptoms.Record(time.Now(), s) }}
 	c.Players = &player.Deps{Deps: common, Metrics: player.NewMetrics(reg),
 		SessionTTL: opt.SessionTTL, HeartbeatMS: opt.Heartbeat.Milliseconds(), Limits: opt.Limits, Degraded: c.IsDegraded,

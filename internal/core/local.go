@@ -33,6 +33,8 @@ func (c *Core) newWorkerState() any {
 
 func (c *Core) newEntity(w *shard.Worker, key string) shard.Entity {
 	l := w.Local.(*workerState)
+	l.player.Thread = &w.Thread
+	l.room.Thread = &w.Thread
 	if strings.HasPrefix(key, envelope.PlayerPrefix) {
 		return player.New(c.Players, l.player, key)
 	}

@@ -215,7 +215,7 @@ func (r *Runtime) runOutcomeHandler(w *shard.Worker, m *deliver.Sent) deliver.Di
 
 	hasRunOnClose := r.isClosing(p) && r.Timers.Period(p.Scope(), actor.Closing) == 0
 	isKept := false
-	result := r.invokeEvenIfClosing(w, p, func(c *part.Context) {
+	result := r.invokeEvenIfClosing(w, p, part.Handler{Kind: part.OnDelivered, Name: m.Event}, func(c *part.Context) {
 		if m.IsDurable {
 			c.Durable()
 		}

@@ -99,13 +99,13 @@ func (r *Runtime) runDueTimers(w *shard.Worker) {
 				result = r.closeAndDeletePart(w, p)
 			}
 		case !r.deliveries.IsFull():
-			result = r.invoke(w, p, func(c *part.Context) { p.Impl().Timer(c, t.Name) })
+			result = r.invoke(w, p, part.Handler{Kind: part.OnTimer, Name: t.Name}, func(c *part.Context) { p.Impl().Timer(c, t.Name) })
 		}
 
 		if result != resultDone {
 			r.Timers.Hold(t)
 		}
-		if result == resultFailed { // the timer keeps its period
+		if result == resultFailed || result == resultHeld { // the timer keeps its period
 			r.Timers.Set(t.Scope, t.Name, r.nextHandlerRetryTime(w))
 		}
 	}
@@ -125,7 +125,7 @@ func (r *Runtime) runAndRescheduleTick(w *shard.Worker, p *Part, t actor.Timer) 
 
 	r.isTicking = true
 	defer func() { r.isTicking = false }()
-	r.Invoke(w, p, func(c *part.Context) {
+	r.Invoke(w, p, part.Handler{Kind: part.OnTick}, func(c *part.Context) {
 		p.Room.Tick(c)
 		c.Changed()
 	})

@@ -90,7 +90,7 @@ func (r *Runtime) runAndCommitCall(w *shard.Worker, p *Part) *part.Outcome {
 	}
 
 	bytesBefore := r.stateBytes(p.Snapshot)
-	if failure := r.Run(w, p, func(c *part.Context) { p.Impl().Call(c, c.Message) }); failure != nil {
+	if failure := r.Run(w, p, handlerOf(r.local.Context.Message), func(c *part.Context) { p.Impl().Call(c, c.Message) }); failure != nil {
 		return r.failureOutcome(failure)
 	}
 
@@ -113,6 +113,13 @@ func (r *Runtime) runAndCommitCall(w *shard.Worker, p *Part) *part.Outcome {
 		out.Answer.Code = protocol.CodeOK
 	}
 	return out
+}
+
+func handlerOf(m *part.Message) part.Handler {
+	if m.Once {
+		return part.Handler{Kind: part.OnDeliver, Name: m.Event}
+	}
+	return part.Handler{Kind: part.OnCall, Name: m.Event}
 }
 
 func (r *Runtime) failureOutcome(a *part.Answer) *part.Outcome {
@@ -163,6 +170,7 @@ type handlerResult uint8
 const (
 	resultDone    handlerResult = iota
 	resultFailed                // it panicked, or the entity is in quarantine
+	resultHeld                  // the handler has killed a node, or may be about to; see package poison
 	resultUnknown               // this version of the game lacks the handler, or cannot read the state
 )
 
@@ -170,11 +178,11 @@ const (
 // then. It skips the hook and returns true if p is nil or has been closed.
 //
 // handle must read p.Player or p.Room itself, and not be a method value: a pending close or rollback replaces them before it runs.
-func (r *Runtime) Invoke(w *shard.Worker, p *Part, handle func(*part.Context)) bool {
-	return r.invoke(w, p, handle) == resultDone
+func (r *Runtime) Invoke(w *shard.Worker, p *Part, h part.Handler, handle func(*part.Context)) bool {
+	return r.invoke(w, p, h, handle) == resultDone
 }
 
-func (r *Runtime) invoke(w *shard.Worker, p *Part, handle func(*part.Context)) handlerResult {
+func (r *Runtime) invoke(w *shard.Worker, p *Part, h part.Handler, handle func(*part.Context)) handlerResult {
 	if p == nil {
 		return resultDone
 	}
@@ -182,10 +190,10 @@ func (r *Runtime) invoke(w *shard.Worker, p *Part, handle func(*part.Context)) h
 	if r.isClosing(p) { // OnClose pays out. A member who leaves now must not be paid again
 		return resultDone
 	}
-	return r.invokeEvenIfClosing(w, p, handle)
+	return r.invokeEvenIfClosing(w, p, h, handle)
 }
 
-func (r *Runtime) invokeEvenIfClosing(w *shard.Worker, p *Part, handle func(*part.Context)) handlerResult {
+func (r *Runtime) invokeEvenIfClosing(w *shard.Worker, p *Part, h part.Handler, handle func(*part.Context)) handlerResult {
 	switch {
 	case p.isUnreadable:
 		return resultUnknown
@@ -194,7 +202,11 @@ func (r *Runtime) invokeEvenIfClosing(w *shard.Worker, p *Part, handle func(*par
 	}
 
 	r.Begin(w, p)
-	if r.Run(w, p, handle) != nil {
+	switch r.Run(w, p, h, handle) {
+	case nil:
+	case &handlerQuarantined, &handlerStuck:
+		return resultHeld
+	default:
 		return resultFailed
 	}
 
@@ -216,14 +228,16 @@ func (r *Runtime) PartOf(topic string) *Part {
 
 // Run calls a handler after Begin, and commits nothing. If the handler panics or passes a limit, Run undoes it and returns the answer for
 // its caller.
-func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (failure *part.Answer) {
+func (r *Runtime) Run(w *shard.Worker, p *Part, h part.Handler, handle func(c *part.Context)) (failure *part.Answer) {
 	c := &r.local.Context
-	if a := r.Outbox.PoisonAnswer(w.BeginHandler(&c.Frame)); a != nil {
-		return a
-	}
 	if p.isUnreadable {
 		return &cannotRead
 	}
+	if refusal := r.local.supervisor.enter(r, p, h); refusal != nil {
+		return refusal
+	}
+	defer r.local.supervisor.leave()
+
 	if r.deps.WatchHandler != nil {
 		r.deps.WatchHandler(true)
 		defer r.deps.WatchHandler(false)
@@ -231,7 +245,11 @@ func (r *Runtime) Run(w *shard.Worker, p *Part, handle func(c *part.Context)) (f
 
 	failure = &HandlerFailed
 	defer func() {
-		if cause := recover(); cause != nil {
+		switch cause := recover().(type) {
+		case nil:
+		case notAdmitted:
+			failure = cause.reply
+		default:
 			r.reportPanic(w, p, cause)
 		}
 		if failure != nil { // also when the handler called runtime.Goexit
@@ -285,7 +303,7 @@ func (r *Runtime) rollBackPart(p *Part) {
 	r.host.Undo()
 	p.Reset()
 	if p.HasSnapshot {
-		r.RestorePart(p, p.Snapshot)
+		r.decodePart(p, p.Snapshot)
 	}
 }
 
@@ -325,9 +343,9 @@ func ToMsgpack(p part.Payload) part.Payload {
 
 // RunReadOnly runs a hook that must change nothing, and reports whether it returned. Its effects are not executed; they stay in the
 // context until the next handler.
-func (r *Runtime) RunReadOnly(w *shard.Worker, p *Part, handle func(*part.Context)) bool {
+func (r *Runtime) RunReadOnly(w *shard.Worker, p *Part, kind part.HandlerKind, handle func(*part.Context)) bool {
 	r.Begin(w, p)
-	if r.Run(w, p, handle) != nil {
+	if r.Run(w, p, part.Handler{Kind: kind}, handle) != nil {
 		return false
 	}
 	r.host.Undo()

@@ -158,6 +158,16 @@ func (p *Part) Record(c *state.Change) {
 // RestorePart gives a blank part its saved state, and keeps snapshot. If the game cannot read it, the part refuses all calls, and the
 // state stays as it is.
 func (r *Runtime) RestorePart(p *Part, snapshot []byte) {
+	pass, refusal := r.admit(r.describe(p, part.Handler{Kind: part.OnRestore}))
+	defer pass.Leave()
+
+	if refusal == &handlerQuarantined { // a state that is only slow to decode must stay readable
+		p.markUnreadable()
+	}
+	r.decodePart(p, snapshot)
+}
+
+func (r *Runtime) decodePart(p *Part, snapshot []byte) {
 	if err := restoreOrRecover(p.Impl(), snapshot); err != nil {
 		p.markUnreadable()
 		r.reportUnreadableState(p, err.Error())
@@ -211,7 +221,7 @@ func (r *Runtime) closeAndDeletePart(w *shard.Worker, p *Part) handlerResult {
 		return resultDone
 	}
 
-	result := r.invoke(w, p, func(c *part.Context) { p.Impl().Expiring(c) })
+	result := r.invoke(w, p, part.Handler{Kind: part.OnClose}, func(c *part.Context) { p.Impl().Expiring(c) })
 	r.closing = nil
 	if result == resultDone {
 		r.deletePartOrAwaitOutcomes(w, p)

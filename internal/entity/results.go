@@ -1,6 +1,7 @@
 package entity
 
 import (
+	"strings"
 	"time"
 
 	"gamed/internal/entity/tasks"
@@ -102,11 +103,25 @@ func (r *Runtime) reportAnswerToPart(w *shard.Worker, awaited *awaitedAnswer, a 
 		r.scheduleFailure(w.Now().Add(left), awaited)
 		return
 	}
-	p := r.PartOf(awaited.topic)
-	handle := func(c *part.Context) { p.Impl().Answered(c, awaited.tag, a.Code, envelope.AnswerPayload(a)) }
-	if p == nil || r.invoke(w, p, handle) == resultUnknown {
-		r.scheduleFailure(w.Now().Add(upgradeRetryDelay), awaited)
+
+	result := resultUnknown
+	if p := r.PartOf(awaited.topic); p != nil {
+		result = r.invoke(w, p, awaited.handler(), func(c *part.Context) { p.Impl().Answered(c, awaited.tag, a.Code, envelope.AnswerPayload(a)) })
 	}
+	switch result {
+	case resultUnknown:
+		r.scheduleFailure(w.Now().Add(upgradeRetryDelay), awaited)
+	case resultHeld:
+		r.scheduleFailure(r.nextHandlerRetryTime(w), awaited)
+	case resultDone, resultFailed:
+	}
+}
+
+// handler reads the name from a tag of package game: the kind of handler, a space, the name, NUL, and the argument.
+func (c *awaitedAnswer) handler() part.Handler {
+	head, _, _ := strings.Cut(c.tag, "\x00")
+	_, name, _ := strings.Cut(head, " ")
+	return part.Handler{Kind: part.OnResult, Name: name}
 }
 
 // reportDueFailures fails the tasks whose deadline has passed, and reports the scheduled failures that are due.

@@ -19,12 +19,14 @@ import (
 	"gamed/internal/budget"
 	"gamed/internal/cluster/clock"
 	"gamed/internal/entity/deliver"
+	"gamed/internal/entity/handlers"
 	"gamed/internal/entity/monitor"
 	"gamed/internal/entity/outcome"
 	"gamed/internal/entity/tasks"
 	"gamed/internal/envelope"
 	"gamed/internal/logging"
 	"gamed/internal/part"
+	"gamed/internal/poison"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -49,6 +51,8 @@ type Deps struct {
 	AuditLog *logging.Audit // nil without authentication
 	Memory   *budget.Budget // nil: memory is never short
 	Guests   Guests
+	Handlers *handlers.Registry // nil: handlers are neither guarded nor measured
+	Guard    *poison.Guard      // may be nil
 
 	// These are nil on a server.
 	Audit         func(p *Part, c *part.Context)                            // gametest checks the part after each handler that returned
@@ -62,7 +66,11 @@ type Local struct {
 	Context part.Context
 	Change  state.Change // what the message being handled has changed
 	Scratch []byte
-	Rand    *rand.Rand // nil: Begin seeds one
+	Rand    *rand.Rand     // nil: Begin seeds one
+	Thread  *poison.Thread // the worker's; required with Deps.Guard
+
+	supervisor     supervisor
+	recentHandlers [part.HandlerKinds]*handlers.Info // spares most look-ups in Deps.Handlers
 
 	snapshot []byte       // the state that a handler left behind, before it is committed
 	failure  part.Outcome // of a handler that did not run, or was undone

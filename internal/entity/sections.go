@@ -136,7 +136,6 @@ func (r *Runtime) encodeOpenCalls(section sectionFlags) []byte {
 func (r *Runtime) Record(c *state.Change) {
 	r.putDirtySections(c, dirtyTimers|dirtyCalls|dirtyTasks|dirtyDurable)
 	r.recordEnd(c)
-	r.Outbox.AddOwnSections(c)
 	r.Monitors.Record(c)
 	r.deliveries.Record(c)
 	r.ledger.Record(c)

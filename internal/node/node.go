@@ -41,6 +41,7 @@ import (
 	"gamed/internal/node/secrets"
 	"gamed/internal/part"
 	"gamed/internal/player"
+	"gamed/internal/poison"
 	"gamed/internal/replica"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
@@ -65,6 +66,8 @@ type Options struct {
 
 	// NodeRoutes returns more Routes, which need the node. It runs during New, when only HasGame works. May be nil.
 	NodeRoutes func(*Node) map[string]http.Handler
+
+	OwnsProcess bool // the process is there only for this node, which then starts a crash reporter
 
 	LogDropped func() uint64 // the number of log lines that were lost because they could not be written in time; may be nil
 }
@@ -92,6 +95,7 @@ type Node struct {
 	core      *core.Core
 	router    *shard.Router
 	ops       *ops.Service
+	guard     *poison.Guard
 	secrets   *secrets.Set
 	audit     *logging.Audit // nil without authentication
 	memory    *memlimit.Watcher
@@ -183,8 +187,11 @@ func New(opt Options) (_ *Node, err error) {
 	undo = append(undo, n.cluster.Kill)
 	n.secrets.OnGossipKeys = n.cluster.SetGossipKeys
 	n.secrets.OnRoots = n.cluster.RecheckCertificates
+	n.guard = poison.New(poison.Options{Node: n.cluster.Self().Name, Dir: cfg.DataDir, Log: n.log,
+		HasReporter: opt.OwnsProcess, OnLoop: n.ops.HandleLoop})
+	n.cluster.InterceptPackets(n.guard.HandlePacket)
 	n.createCore(games, reg)
-	n.ops.Attach(n.cluster, n.core, n.listener)
+	n.ops.Attach(n.cluster, n.core, n.listener, n.guard)
 	undo = append(undo, n.core.Close)
 
 	for _, own := range opt.Metrics {
@@ -214,7 +221,7 @@ func (n *Node) createCore(games map[string]*part.Game, reg prometheus.Registerer
 			Outstanding: player.MaxOpenCalls},
 		AfterInput: func(done func()) { n.listener.AfterInput(done) }, // the listener is made later
 		Banned:     n.ops.RecordQuarantine, Log: n.log, AuditLog: n.audit, Registerer: reg,
-		Memory: n.memory.Budget(), CountSockets: n.listener.CountAndLimitBuffers, Guests: n.guestRules(),
+		Memory: n.memory.Budget(), CountSockets: n.listener.CountAndLimitBuffers, Guests: n.guestRules(), Guard: n.guard,
 		Workers: shard.Options{Dispatch: shard.Dispatch(cfg.Dispatch), Workers: cmp.Or(cfg.Workers, shard.DefaultOptions().Workers),
 			IdleTimeout: cfg.Idle, HasLease: n.cluster.Lease().HeldAt, Panicked: n.ops.RecordPanic, Delayed: n.ops.HandleDelay,
 			Exhausted: n.ops.HandleExhaustedWorker}}
@@ -290,6 +297,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.wg.Go(func() { loop(inner) })
 	}
 
+	n.wg.Go(func() { n.guard.Run(inner) })
 	n.wg.Go(func() { n.redirectPlainHTTP(inner) })
 
 	var err error
@@ -548,6 +556,7 @@ func (n *Node) Cluster() *cluster.Cluster { return n.cluster }
 func (n *Node) handleClusterEvent(e cluster.Event) {
 	if e.Kind == cluster.EventLinkUp {
 		n.core.Linked(e.Node)
+		n.ops.Linked()
 	}
 	n.ops.RecordEvent(e.Kind, e.Node, e.Text)
 }

@@ -16,7 +16,8 @@ type Context struct {
 	Frame
 	out          Outcome
 	streamPushes uint64
-	Typed        any // belongs to package game, which keeps its own contexts here between messages
+	Supervisor   Supervisor // nil outside the runtime
+	Typed        any        // belongs to package game, which keeps its own contexts here between messages
 }
 
 // Frame is the runtime's part of a Context: what the server knows about the message that is being handled.

@@ -6,6 +6,10 @@ import "time"
 type Capabilities struct {
 	// API lists the events that the part handles for clients.
 	API API
+	// Names has the events, timers and tasks for which the part has a handler. See Declares.
+	Names map[string]bool
+	// HasStatus means that Player.IsInPlay or Room.Status runs a function of the game's author.
+	HasStatus bool
 	// Tasks are the tasks that Context.Go can start, by name.
 	Tasks map[string]*Task
 	// CheckDelivery reports whether this version of the part can read a message of Context.Deliver. ignored counts the keys whose values

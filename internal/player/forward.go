@@ -184,7 +184,7 @@ func (p *Entity) handleRoomAnswer(w *shard.Worker, o openCall, a part.Answer, is
 // letPartAmendJoinAnswer returns the answer to join as the player part wants it, see part.Player.Joined.
 func (p *Entity) letPartAmendJoinAnswer(w *shard.Worker, pt *entity.Part, roomAnswer part.Answer) part.Answer {
 	var partAnswer part.Answer
-	isDone := p.Invoke(w, pt, func(c *part.Context) {
+	isDone := p.Invoke(w, pt, part.Handler{Kind: part.OnView}, func(c *part.Context) {
 		c.To.Client = true // so that the answer is checked against the limits of a frame
 		pt.Player.Joined(c, roomAnswer.Payload)
 		partAnswer = c.Outcome().Answer

@@ -43,7 +43,11 @@ func (p *Entity) isInPlay(w *shard.Worker, topic string) (isInPlay bool) {
 
 	for _, pt = range p.parts {
 		isChosen := topic == "" || topic == pt.Topic || p.speaksForRoom(pt, topic)
-		if !isChosen || !pt.Player.IsInPlay() {
+		isPartInPlay := false
+		if isChosen {
+			p.ReadStatus(pt, func() { isPartInPlay = pt.Player.IsInPlay() })
+		}
+		if !isPartInPlay {
 			continue
 		}
 		isOwnTopic := pt.HasSnapshot && strings.IndexByte(pt.Topic, ':') == len(pt.Topic)-1

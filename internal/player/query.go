@@ -53,7 +53,7 @@ func (r *QueryRun) read(w *shard.Worker, p *Entity) {
 
 	before := r.result
 	p.beginMessage()
-	if !p.RunReadOnly(w, pt, func(c *part.Context) { pt.Player.Query(c, r.query, &r.result) }) {
+	if !p.RunReadOnly(w, pt, part.OnQuery, func(c *part.Context) { pt.Player.Query(c, r.query, &r.result) }) {
 		r.result = before
 		r.result.Failed++
 		p.finishMessage(w) // a panic may have started a quarantine

@@ -393,7 +393,7 @@ func (p *Entity) notifyPartsOfSession(w *shard.Worker, isOnline bool) {
 	}
 	for _, topic := range p.local.sessionTopics {
 		pt := p.PartOf(topic)
-		p.Invoke(w, pt, func(c *part.Context) { pt.Player.Session(c, isOnline) })
+		p.Invoke(w, pt, part.Handler{Kind: part.OnSession}, func(c *part.Context) { pt.Player.Session(c, isOnline) })
 	}
 }
 

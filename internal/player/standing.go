@@ -85,7 +85,7 @@ func (p *Entity) HandleNotice(w *shard.Worker, topic string, standing *entity.St
 
 func (p *Entity) adoptStanding(w *shard.Worker, pt *entity.Part, standing *entity.Standing) {
 	if setStandingUnlessOlder(pt, standing) {
-		p.Invoke(w, pt, func(c *part.Context) { pt.Player.Notice(c) })
+		p.Invoke(w, pt, part.Handler{Kind: part.OnNotice}, func(c *part.Context) { pt.Player.Notice(c) })
 	}
 }
 
@@ -140,7 +140,7 @@ func (p *Entity) sendDerivedPushes(w *shard.Worker) {
 		if p.HasUnstoredParts() {
 			p.chooseBarrier(pt.Topic)
 		}
-		if !p.RunReadOnly(w, pt, func(c *part.Context) { pt.Player.DerivePushes(c, since) }) {
+		if !p.RunReadOnly(w, pt, part.OnPushes, func(c *part.Context) { pt.Player.DerivePushes(c, since) }) {
 			continue
 		}
 		for i, effects := 0, p.local.Context.Outcome().Effects; i < len(effects); i++ {

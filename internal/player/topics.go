@@ -155,7 +155,7 @@ func (p *Entity) cancelStateRequests(topic string) {
 
 func (p *Entity) notifyPartOfLeave(w *shard.Worker, topic string) {
 	pt := p.findPart(topic)
-	p.Invoke(w, pt, func(c *part.Context) { pt.Player.Left(c, p.Name()) })
+	p.Invoke(w, pt, part.Handler{Kind: part.OnLeave}, func(c *part.Context) { pt.Player.Left(c, p.Name()) })
 	if pt != nil && p.getsNotices(pt) {
 		p.subscribeToNotices(topic)
 	}

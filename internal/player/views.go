@@ -115,13 +115,13 @@ func (p *Entity) sendView(w *shard.Worker, view *ownView) {
 	if p.HasUnstoredParts() {
 		p.chooseBarrier(view.topic)
 	}
-	if view.sent == nil && !p.Invoke(w, pt, func(c *part.Context) { pt.Player.Upgrade(c) }) {
+	if view.sent == nil && !p.Invoke(w, pt, part.Handler{Kind: part.OnUpgrade}, func(c *part.Context) { pt.Player.Upgrade(c) }) {
 		return
 	}
 
 	var encoded []byte
 	p.Begin(w, pt)
-	failure := p.Run(w, pt, func(c *part.Context) {
+	failure := p.Run(w, pt, part.Handler{Kind: part.OnView}, func(c *part.Context) {
 		defer host{p}.Undo() // views change nothing
 		encoded, _ = pt.Player.AppendSync(nil, c, p.Name())
 		c.Again()

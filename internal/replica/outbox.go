@@ -32,13 +32,12 @@ type Outbox struct {
 	// Barrier is what the messages wait for that are sent from now on.
 	Barrier Barrier
 
-	partition      *partition    // nil until the entity has handled something
-	record         *Record       // nil: the entity has no state
-	batch          *messageBatch // of the message being handled; nil: it has sent nothing
-	poisonCommands []byte        // see state.PoisonSection
-	isDurable      bool          // the message being handled has changed something durable
-	flushesFirst   bool          // see FlushFirst
-	needsFlush     bool          // the message being handled has sent something with AfterStore
+	partition    *partition    // nil until the entity has handled something
+	record       *Record       // nil: the entity has no state
+	batch        *messageBatch // of the message being handled; nil: it has sent nothing
+	isDurable    bool          // the message being handled has changed something durable
+	flushesFirst bool          // see FlushFirst
+	needsFlush   bool          // the message being handled has sent something with AfterStore
 }
 
 // Barrier says what a message waits for, besides the copies. Messages with the same barrier leave in order. Others may overtake them.
@@ -317,7 +316,6 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 	defer p.mu.Unlock()
 
 	o.partition = p
-	o.poisonCommands = s[state.PoisonSection]
 	r := p.records[key]
 	if r == nil && o.mayCommit(key) {
 		r = p.addRecord(key)
@@ -332,7 +330,6 @@ func (o *Outbox) Restored(policy *Policy, key string, s state.Sections, whole fu
 	o.record = r
 	r.phase = running
 	r.sections = state.Packed{}
-	r.poisonCommands = o.poisonCommands
 
 	if isOwnState && (r.base == shared || p.owner == nil) {
 		return

@@ -11,14 +11,13 @@ import (
 
 // Record is the committed state of one entity. Its partition's lock guards it.
 type Record struct {
-	key            string
-	version        store.Version // zero: no other node knows this state, because it was made while cut off, or after this node was replaced
-	durable        store.Version // that of its last durable change
-	changedAt      int64         // when it last changed, see Partitions.now
-	sections       state.Packed  // the state, unless the phase is running
-	poisonCommands []byte        // see state.PoisonSection
-	phase          phase
-	base           followerBase
+	key       string
+	version   store.Version // zero: no other node knows this state, because it was made while cut off, or after this node was replaced
+	durable   store.Version // that of its last durable change
+	changedAt int64         // when it last changed, see Partitions.now
+	sections  state.Packed  // the state, unless the phase is running
+	phase     phase
+	base      followerBase
 
 	mustHold atomic.Bool   // messages of the entity must not leave at once. Its worker reads this without the lock
 	held     []heldMessage // on the owner: the messages that wait, in order

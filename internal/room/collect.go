@@ -222,7 +222,7 @@ func (co *collector) finish(w *shard.Worker, round string, c *tallyCollection) {
 		missing.Players += r.members.countByPartition[partition]
 	}
 
-	if r.Invoke(w, r.game, func(ctx *part.Context) { r.game.Room.Collected(ctx, round, c.sum, missing) }) {
+	if r.Invoke(w, r.game, part.Handler{Kind: part.OnTally}, func(ctx *part.Context) { r.game.Room.Collected(ctx, round, c.sum, missing) }) {
 		if cd != nil {
 			co.closed.add(r.clusterTime(w), tally.Attempt{Topic: r.topic, Round: round, Number: c.attempt})
 			co.closed[len(co.closed)-1:].announce(r.clusterTime(w), r)

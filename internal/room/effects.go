@@ -213,7 +213,7 @@ func (r *Entity) removeMemberOfEndedSession(w *shard.Worker, playerKey, session 
 
 // notifyGameOfLeave tells the game that a membership ended.
 func (r *Entity) notifyGameOfLeave(w *shard.Worker, m *member) {
-	r.Invoke(w, r.game, func(c *part.Context) {
+	r.Invoke(w, r.game, part.Handler{Kind: part.OnLeave}, func(c *part.Context) {
 		r.members.removed = append(r.members.removed, m) // so that the game can ask for the group
 		r.game.Room.Left(c, m.name)
 	})
@@ -229,7 +229,8 @@ func (r *Entity) handleSocketClosed(w *shard.Worker, closed *membership.Dropped)
 		return
 	}
 
-	isNotified := !r.game.Caps.WatchesConnections || r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Connected(c, m.name, false) })
+	isNotified := !r.game.Caps.WatchesConnections ||
+		r.Invoke(w, r.game, part.Handler{Kind: part.OnConnection}, func(c *part.Context) { r.game.Room.Connected(c, m.name, false) })
 	if r.members.byName[m.name] == m && isNotified {
 		m.isAway = true
 		r.putMemberSection(m)

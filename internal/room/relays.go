@@ -219,7 +219,7 @@ func (r *Entity) handleResume(w *shard.Worker, e *envelope.Envelope, request *me
 	r.attachSocketToStream(m.name, replay, 0)
 	r.Outbox.Route(&reply)
 	if wasAway && r.game.Caps.WatchesConnections {
-		r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Connected(c, m.name, true) })
+		r.Invoke(w, r.game, part.Handler{Kind: part.OnConnection}, func(c *part.Context) { r.game.Room.Connected(c, m.name, true) })
 	}
 }
 

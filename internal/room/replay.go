@@ -18,7 +18,7 @@ func (r *Entity) rewritePushesForReplay(w *shard.Worker, frames [][]byte, afterO
 
 	r.Begin(w, r.game)
 	out := make([][]byte, 0, len(frames))
-	if r.Run(w, r.game, func(c *part.Context) {
+	if r.Run(w, r.game, part.Handler{Kind: part.OnReplay}, func(c *part.Context) {
 		for i, f := range frames {
 			p, ok := protocol.ParsePush(f[protocol.LengthSize:])
 			if !ok {

@@ -48,7 +48,7 @@ func (r *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	r.views.hasChanged = r.views.isSynced
 
 	if r.members.Len() > 0 || r.standing.number != 0 {
-		r.Invoke(w, r.game, func(c *part.Context) { r.game.Room.Upgrade(c) })
+		r.Invoke(w, r.game, part.Handler{Kind: part.OnUpgrade}, func(c *part.Context) { r.game.Room.Upgrade(c) })
 	}
 	r.collector.closed.announce(r.clusterTime(w), r)
 	r.standing.resend(w)

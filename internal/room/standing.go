@@ -57,7 +57,7 @@ func (s *standingPublisher) republish(w *shard.Worker) {
 // current asks the game for its standing. It must not run among the effects of another handler.
 func (s *standingPublisher) current(w *shard.Worker) (notice membership.Notice, ok bool) {
 	r := s.room
-	ok = r.RunReadOnly(w, r.game, func(c *part.Context) { notice = s.notice(r.game.Room.Standing(c)) })
+	ok = r.RunReadOnly(w, r.game, part.OnStanding, func(c *part.Context) { notice = s.notice(r.game.Room.Standing(c)) })
 	return notice, ok
 }
 

@@ -155,7 +155,7 @@ func (r *Entity) sendDueViews(w *shard.Worker) {
 		return
 	}
 
-	r.Run(w, r.game, func(c *part.Context) {
+	r.Run(w, r.game, part.Handler{Kind: part.OnView}, func(c *part.Context) {
 		defer r.entries.Undo() // views change nothing
 		for _, m := range resumed {
 			if view := r.game.Room.View(c, m.name); view != nil {

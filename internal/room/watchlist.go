@@ -29,7 +29,7 @@ func (l *Watchlist) All(yield func(string, Status) bool) {
 
 func (r *Entity) currentStatus(w *shard.Worker) (s Status) {
 	if r.game != nil {
-		s = r.game.Room.Status()
+		r.ReadStatus(r.game, func() { s = r.game.Room.Status() })
 	}
 
 	noteWait := func(since time.Time, waitsFor string) {

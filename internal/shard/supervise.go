@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/poison"
 	"gamed/internal/shard/actor"
 	"gamed/internal/wait"
 )
@@ -21,6 +22,7 @@ const workerLabel = "worker"
 // worker that dies repeatedly pauses for a time that doubles. During the pause its callers get "busy".
 func (ws *Workers) supervise(w *Worker) {
 	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels(workerLabel, w.profileLabel())))
+	w.Thread = poison.Thread{}
 	ended := false
 	defer func() {
 		if ended {

@@ -3,17 +3,13 @@ package shard
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"runtime/pprof"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"gamed/internal/envelope"
-	"gamed/internal/part"
 	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/internal/wait"
@@ -21,14 +17,13 @@ import (
 
 // Delay reports a message that occupies its worker for long.
 type Delay struct {
-	Worker  string
-	Level   actor.Level   // the level reached; actor.Fine: the message has ended
-	Was     actor.Level   // the level before
-	Key     string        // the entity; "" when no entity is running
-	What    string        // the message's kind, topic and event
-	For     time.Duration // the time so far, or the whole time once the message has ended; the true time may be watchInterval longer
-	Command uint64        // at actor.Poisoned: what Worker.BeginHandler returned for the handler; 0: the worker is in no handler
-	Stack   string        // stack of the worker when it became slow; "" if the last stack was taken less than a second before
+	Worker string
+	Level  actor.Level   // the level reached; actor.Fine: the message has ended
+	Was    actor.Level   // the level before
+	Key    string        // the entity; "" when no entity is running
+	What   string        // the message's kind, topic and event
+	For    time.Duration // the time so far, or the whole time once the message has ended; the true time may be watchInterval longer
+	Stack  string        // stack of the worker when it became slow; "" if the last stack was taken less than a second before
 }
 
 // WorkerStatus describes a worker as the watchdog sees it, without asking the worker.
@@ -114,7 +109,6 @@ func (d *watchdog) checkWorker(now time.Time, w *Worker) {
 	delay.Was = was
 	delay.For = lasted
 	delay.Stack = ""
-	delay.Command = w.command.Load()
 
 	if level > was {
 		d.diagnoseSlowWorkerAndShedCalls(now, w, position, &delay)
@@ -147,9 +141,6 @@ func (d *watchdog) diagnoseSlowWorkerAndShedCalls(now time.Time, w *Worker, posi
 	found := w.inspectAndRemoveBlockedCalls(position, delay.Level)
 	delay.Key = found.key
 	delay.What = found.activity
-	if h := w.handler.Load(); h != nil && delay.Level == actor.Poisoned {
-		delay.Key = h.key
-	}
 	if found.timedOut != nil {
 		w.pool.notifySenderOfRefusal(found.timedOut, ErrNoOwner)
 	}
@@ -246,27 +237,4 @@ func (ws *Workers) Status() (list []WorkerStatus) {
 		list = append(list, st)
 	}
 	return list
-}
-
-// BeginHandler records that the running entity begins a handler, in case the handler never returns. It returns a number that identifies the
-// work on any node:
-//   - a client's call by its session and ref,
-//   - any other message by its content,
-//   - timers, notices and answers by their topic alone.
-func (w *Worker) BeginHandler(f *part.Frame) (command uint64) {
-	switch m := f.Message; {
-	case m == nil:
-		command = xxhash.Sum64String(f.Me.Topic)
-	case f.To.Client && f.To.Ref != 0 && len(f.To.Session) >= 8: // sessions are random, so the hot path needs no hash
-		command = binary.LittleEndian.Uint64([]byte(f.To.Session[:8])) ^ f.To.Ref*0x9e3779b97f4a7c15
-	default:
-		command = actor.Fingerprint(f.Me.Topic, m.Event, m.Payload) ^ f.Delivery
-	}
-
-	if w.handler.Load() != w.running {
-		w.handler.Store(w.running)
-	}
-
-	w.command.Store(command)
-	return command
 }

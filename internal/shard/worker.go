@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"gamed/internal/envelope"
+	"gamed/internal/poison"
 	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
 	"gamed/internal/state"
@@ -18,6 +19,8 @@ import (
 type Worker struct {
 	// Local is shared by the entities of this worker.
 	Local any
+	// Thread identifies the worker's goroutine in breadcrumbs.
+	Thread poison.Thread
 
 	pool          *Workers
 	id            uint64 // unique in the process
@@ -40,9 +43,7 @@ type Worker struct {
 	quarantines actor.Quarantines // entities that panicked, by key
 	cursor      batchCursor
 	waking      atomic.Pointer[entitySlot] // the entity that is being woken
-	handler     atomic.Pointer[entitySlot] // the entity whose handler was begun last, see BeginHandler
-	command     atomic.Uint64
-	isRefusing  atomic.Bool // callers are told that the worker is busy
+	isRefusing  atomic.Bool                // callers are told that the worker is busy
 	crashes     actor.Quarantine
 	restarts    atomic.Uint64
 	observation observation           // belongs to the watchdog
@@ -309,7 +310,6 @@ func (w *Worker) createEntity(key string) *entitySlot {
 }
 
 func (w *Worker) restoreEntity(key string, sections state.Sections) *entitySlot {
-	w.command.Store(0)
 	s := w.createEntity(key)
 	if s != nil && !w.runCatchingPanic(s, "restore", func() { s.entity.Restore(w, sections) }) {
 		w.removeEntity(s)

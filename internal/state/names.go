@@ -55,9 +55,9 @@ const (
 
 // Sections that replicas and stores write.
 const (
-	// PoisonSection lists the commands of an entity whose handlers never returned, 8 bytes each. Without the list, the gateway would
-	// send such a command to the next owner, and so end one node after the other.
-	PoisonSection = "!"
+	// RetiredPoisonSection is ignored. Version 0.1.0 listed commands in it whose handlers never returned.
+	RetiredPoisonSection = "!"
+
 	// DamagedSection is the only section of an entity that could not be read when its files were rewritten, or when a node got
 	// its partition. Without it, that node would take the entity for a new one, and serve an empty account.
 	DamagedSection = "!damaged"

@@ -36,6 +36,8 @@ var families = map[string]int{
 	"internal/auth":               6,
 	"internal/cluster/clock":      6,
 	"internal/envelope":           6,
+	"internal/poison":             6,
+	"internal/entity/handlers":    7,
 	"internal/state":              6,
 	"internal/entity/stream":      7,
 	"internal/entity/membership":  7,

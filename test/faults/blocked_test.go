@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"gamed/client"
 	"gamed/internal/admin"
 	"gamed/internal/loadtest/cluster"
 	"gamed/internal/part"
@@ -105,39 +104,4 @@ func towerOnLoopback(t *testing.T, count int, args ...string) *world {
 	t.Helper()
 	w := run(t, count, cluster.NodesOptions{Binary: itself(t), Args: args})
 	return w
-}
-
-// TestPoisonousCommand blocks a handler for good. After 30 s the node must end with exit code 1, and the copy must serve the player
-// without executing that command.
-func TestPoisonousCommand(t *testing.T) {
-	queue(t)
-	w := towerOnLoopback(t, 3)
-	ann, err := client.Dial(t.Context(), []string{"a"},
-		client.Options{Name: w.named("ann", "b", "", playerKey), Dialer: w.nodes.Dial, CallTimeout: time.Minute})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ann.Close()
-
-	ended, err := w.nodes.ExpectExit("b")
-	if _, e := ann.Call(t.Context(), "bank:", "deposit", part.NewMap().Int("amount", 5)); e != nil || err != nil {
-		t.Fatal(e, err)
-	}
-
-	_, err = ann.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 90_000))
-	w.note("answered: %v", err)
-	if !strings.Contains(fmt.Sprint(err), "invalid") {
-		t.Fatal("want invalid")
-	}
-
-	account, err := ann.Call(t.Context(), "bank:", "balance", nil)
-	if f := account.Fields(); err != nil || f.Int("balance") != 5 {
-		t.Errorf("the account has %d: %v", f.Int("balance"), err)
-	}
-
-	select {
-	case <-ended:
-	case <-time.After(testkit.Timeout):
-		t.Error("b has not ended")
-	}
 }

@@ -30,7 +30,7 @@ import (
 // serveTower makes this test binary a gamed with the games till and tower. Players of tower monitor others and report what they are told.
 func serveTower() {
 	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
-		all := append(catalog.Of(append(games.All(), tillGame, arenaGame, seasonGame)...), part.Game{Name: "tower",
+		all := append(catalog.Of(append(games.All(), tillGame, arenaGame, seasonGame, mineGame)...), part.Game{Name: "tower",
 			Player: part.SingleKind(part.Capabilities{}, func() part.Player { return &lookout{} }),
 			Room:   part.SingleKind(part.Capabilities{}, func() part.Room { return &lookout{} })})
 		os.Exit(cli.Program{Games: all}.Main(os.Args[1:]))

@@ -42,6 +42,11 @@ func (s *Service) diagnoseThisNode() []admin.Finding {
 func (s *Service) diagnoseSecretsGamesAndCluster() []admin.Finding {
 	findings := append(s.opt.Findings(), s.diagnoseStatesAndDeliveries()...)
 	findings = append(findings, diagnoseSymptoms(s.core.Symptoms.Current(time.Now()), s.core.Players.Games)...)
+	if s.guard.IsReporterDown() {
+		findings = append(findings, admin.Finding{Level: admin.Note,
+			Text: "its crash reporter is not running, so a stack overflow in a game can take down several nodes",
+			Todo: "The log says why. The node must be allowed to start its own executable."})
+	}
 	findings = append(findings, s.diagnoseRepairs()...)
 	findings = append(findings, s.diagnoseMissingDisks()...)
 	for _, problem := range s.cluster.Status().Problems {

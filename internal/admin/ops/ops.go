@@ -16,6 +16,7 @@ import (
 	"gamed/internal/listener"
 	"gamed/internal/logging/metric"
 	"gamed/internal/node/memlimit"
+	"gamed/internal/poison"
 	"gamed/internal/shard"
 	"gamed/internal/shard/actor"
 )
@@ -47,6 +48,7 @@ type Service struct {
 	router   *shard.Router
 	workers  *shard.Workers
 	listener *listener.Server
+	guard    *poison.Guard
 
 	peers       *peers
 	events      eventLog
@@ -56,13 +58,14 @@ type Service struct {
 	backups     localBackups
 	repairs     repairLog
 	revocations revocations
-	poisoned    chan error // capacity 1
+	linked      chan struct{} // capacity 1: there is a new link
+	poisoned    chan error    // capacity 1
 }
 
 // New creates the service and registers its metrics. ctx ends when the node stops.
 func New(ctx context.Context, opt Options) *Service {
 	reg := opt.Registry
-	s := &Service{opt: opt, ctx: ctx, poisoned: make(chan error, 1)}
+	s := &Service{opt: opt, ctx: ctx, poisoned: make(chan error, 1), linked: make(chan struct{}, 1)}
 	s.revocations.loaded = make(chan struct{})
 	s.peers, s.probes = newPeers(s), newProbes(reg)
 	s.health.registerMetrics(reg, s)
@@ -70,7 +73,8 @@ func New(ctx context.Context, opt Options) *Service {
 }
 
 // Attach gives the service the components of its node. They are created later, because they report to it.
-func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server) {
+func (s *Service) Attach(cl *cluster.Cluster, c *core.Core, l *listener.Server, guard *poison.Guard) {
+	s.guard = guard
 	s.cluster = cl
 	s.core = c
 	s.router = c.Router

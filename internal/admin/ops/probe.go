@@ -58,6 +58,7 @@ func (s *Service) Run(ctx context.Context) {
 	defer background.Wait()
 
 	background.Go(func() { s.drainWhenDecommissioned(ctx) })
+	background.Go(func() { s.exchangeMarks(ctx) })
 	background.Go(func() { s.recordRepairs(ctx) })
 	if s.opt.Config.HasAuthentication() {
 		background.Go(func() { s.followRevocations(ctx) })

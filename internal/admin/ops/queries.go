@@ -20,6 +20,7 @@ var (
 	supervisionQuery = newQuery("supervision", (*Service).handleWorkerStatusQuery)
 	drainQuery       = newQuery("drain", (*Service).handleDrain)
 	undrainQuery     = newQuery("undrain", (*Service).handleUndrain)
+	marksQuery       = newQuery("marks", (*Service).handleMarks)
 
 	playersQuery     = newQuery("players", (*Service).handleListPlayers)
 	playerQuery      = newQuery("player", (*Service).handlePlayerSessionQuery)

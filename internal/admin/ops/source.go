@@ -93,6 +93,7 @@ func (s *Service) Members(ctx context.Context) []admin.Member {
 		describeMembership(&out[i], table)
 		if out[i].IsAsked { // the verdict looks at this node's readiness and limits directly
 			out[i].Findings = append(admin.NodeFindings(nil, s.core.StoreWriter.Problems(), nil), s.diagnoseSecretsGamesAndCluster()...)
+			out[i].Findings = append(out[i].Findings, s.diagnoseQuarantines()...) // all nodes know the same
 		}
 	}
 

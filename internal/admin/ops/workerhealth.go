@@ -57,6 +57,8 @@ func (health *workerHealth) registerMetrics(reg prometheus.Registerer, s *Servic
 		list, _ := s.listQuarantined(time.Now())
 		return float64(len(list))
 	})
+	group.GaugeFunc("fatal_handlers", "Handlers of players and rooms in the whole cluster that are quarantined because they killed a node.",
+		func() float64 { return float64(len(s.diagnoseQuarantines())) })
 	group.GaugeFunc("longest_handler_seconds", "Seconds since the oldest running handler began; 0 below 80 ms.",
 		func() float64 {
 			longest := time.Duration(0)
@@ -103,17 +105,6 @@ func (s *Service) HandleDelay(d shard.Delay) {
 		health.rare.Warn("slow "+d.Key+" "+d.What, "a handler is slow", append(args, "stack", d.Stack)...)
 	case actor.Stuck:
 		s.opt.Log.Warn("a worker is stuck: its callers are told that it is busy", args...)
-	case actor.Poisoned:
-		// without other nodes, ending would lose all state; without a known command, the next owner would block too
-		if d.Command == 0 || !s.cluster.HasOtherMembers() {
-			return
-		}
-		s.core.Partitions.Poison(d.Key, d.Command)
-		select {
-		case s.poisoned <- fmt.Errorf("a handler of %s has not returned for %v: its stack is in the log; fix the game and start the node again",
-			d.Key, actor.PoisonedAfter):
-		default:
-		}
 	case actor.Blocked:
 		s.opt.Log.Error("a worker is blocked: the node is not ready", args...)
 		s.RecordEvent("worker_blocked", s.router.Self().Name, fmt.Sprintf("worker %s is blocked by %s (%s)", d.Worker, d.Key, d.What))

@@ -23,9 +23,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"gamed/internal/entity/handlers"
 	"gamed/internal/envelope"
 	"gamed/internal/logging/metric"
 	"gamed/internal/part"
+	"gamed/internal/poison"
 	"gamed/internal/retry"
 	"gamed/internal/sched"
 	"gamed/internal/shard/actor"
@@ -54,6 +56,8 @@ type Options struct {
 	Log          *slog.Logger
 	// Registerer receives the metrics; nil: there are none.
 	Registerer prometheus.Registerer
+	Handlers   *handlers.Registry // nil: one of its own
+	Guard      *poison.Guard      // may be nil
 }
 
 // Pool runs the tasks of one node. Its methods may be called from any goroutine. Only Close blocks.
@@ -84,6 +88,7 @@ type job struct {
 
 // New makes a pool.
 func New(opt Options) *Pool {
+	opt.Handlers = cmp.Or(opt.Handlers, new(handlers.Registry))
 	p := &Pool{opt: opt, nextStart: map[*part.Task]time.Time{}}
 	group := metric.Of(opt.Registerer, "task")
 	group.GaugeFunc("waiting", "Tasks of games that wait for their turn or their next try.", func() float64 { return p.stats().waiting })
@@ -100,6 +105,13 @@ func (p *Pool) findTask(topic, name string) *part.Task {
 		return part.TaskOf(p.opt.Games[g], id, name)
 	}
 	return nil
+}
+
+// handlerOf describes a task that exists. Package game puts "room/" or "player/" in front of its name.
+func (p *Pool) handlerOf(topic, name string) *handlers.Info {
+	game, _, _ := strings.Cut(topic, ":")
+	name, isRoom := strings.CutPrefix(strings.TrimPrefix(name, "player/"), "room/")
+	return p.opt.Handlers.Get(handlers.ID{Handler: part.Handler{Kind: part.OnTask, Name: name}, Game: p.opt.Games[game].Name, IsRoom: isRoom})
 }
 
 // Room implements part.Tasks. It returns nil if the pool would accept the task now, otherwise the reason why not.
@@ -244,6 +256,7 @@ func (p *Pool) runOneTry(j *job) {
 		p.opt.OnDeadLetter(actor.DeadLetter{At: time.Now(), Key: j.Key, What: "task " + j.Topic + " " + j.Name, Size: len(j.Arg), Cause: cause,
 			Stack: stack})
 	}
+	handler := p.handlerOf(j.Topic, j.Name)
 	a := taskFailed
 	mayRetry := false
 	returned := make(chan struct{})
@@ -252,7 +265,11 @@ func (p *Pool) runOneTry(j *job) {
 
 	sched.Go(func() {
 		defer close(returned)
-		a, mayRetry = Try(ctx, j.task, j.Arg, reportDeadLetter)
+		pass, admission := p.opt.Guard.Enter(&poison.Thread{IsTask: true}, poison.Site{Handler: handler.Name, Entity: j.Key})
+		defer pass.Leave()
+		if admission == poison.Admitted {
+			a, mayRetry = Try(ctx, j.task, j.Arg, reportDeadLetter)
+		}
 	})
 	// The grace period has its own timer, so that a task still gets it when the whole process was paused beyond the timeout.
 	hasReturned := wait.ForClose(returned, tryTimeout(j.task)) || wait.ForClose(returned, abandonGrace)

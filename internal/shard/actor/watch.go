@@ -7,32 +7,28 @@ type Level uint8
 
 // The levels, each reached after a longer time.
 const (
-	Fine     Level = iota
-	Slow           // after SlowAfter, or one check earlier: the node logs the worker's stack
-	Stuck          // after StuckAfter: senders to this worker are told that it is busy
-	Blocked        // after BlockedAfter: the node reports that it is not ready
-	Poisoned       // after PoisonedAfter: the node gives its partitions to the copies, and ends
+	Fine    Level = iota
+	Slow          // after SlowAfter, or one check earlier: the node logs the worker's stack
+	Stuck         // after StuckAfter: senders to this worker are told that it is busy
+	Blocked       // after BlockedAfter: the node reports that it is not ready
 )
 
-// The times after which a message is slow, and its worker stuck, blocked and given up.
+// The times after which a message is slow, and its worker stuck and blocked.
 const (
-	SlowAfter     = 100 * time.Millisecond
-	StuckAfter    = time.Second
-	BlockedAfter  = 10 * time.Second
-	PoisonedAfter = 30 * time.Second
+	SlowAfter    = 100 * time.Millisecond
+	StuckAfter   = time.Second
+	BlockedAfter = 10 * time.Second
 )
 
 // CheckInterval is the time between two checks of a worker.
 const CheckInterval = 25 * time.Millisecond
 
-var levelNames = [...]string{Fine: "fine", Slow: "slow", Stuck: "stuck", Blocked: "blocked", Poisoned: "blocked"}
+var levelNames = [...]string{Fine: "fine", Slow: "slow", Stuck: "stuck", Blocked: "blocked"}
 
 func (l Level) String() string { return levelNames[l] }
 
 func levelAfter(d time.Duration) Level {
 	switch {
-	case d >= PoisonedAfter:
-		return Poisoned
 	case d >= BlockedAfter:
 		return Blocked
 	case d >= StuckAfter:

@@ -1,0 +1,79 @@
+package part
+
+// Handler names a piece of a game's code in quarantines, logs, metrics and traces.
+type Handler struct {
+	Kind HandlerKind
+	Name string // the event, timer or task, if the kind has one
+}
+
+// HandlerKind says what makes a handler run.
+type HandlerKind uint8
+
+// The kinds of handlers.
+const (
+	OnCall HandlerKind = iota // or cast
+	OnDeliver
+	OnDelivered
+	OnResult // of a task or a call
+	OnTimer
+	OnTick
+	OnNotice
+	OnTally
+	OnStoppage
+	OnDown
+	OnSession
+	OnConnection
+	OnCreate
+	OnLeave
+	OnClose
+	OnUpgrade
+	OnView
+	OnReplay
+	OnStanding
+	OnPushes // that follow from a standing
+	OnQuery
+	OnRestore // the decoding of a saved state
+	OnStatus  // see Capabilities.HasStatus
+	OnTask
+
+	HandlerKinds = iota // their number
+)
+
+var handlerKindNames = [HandlerKinds]string{
+	OnCall: "call", OnDeliver: "deliver", OnDelivered: "delivered", OnResult: "result", OnTimer: "timer", OnTick: "tick",
+	OnNotice: "notice", OnTally: "tally", OnStoppage: "stoppage", OnDown: "down", OnSession: "session", OnConnection: "connection",
+	OnCreate: "create", OnLeave: "leave", OnClose: "close", OnUpgrade: "upgrade", OnView: "view", OnReplay: "replay",
+	OnStanding: "standing", OnPushes: "pushes", OnQuery: "query", OnRestore: "restore", OnStatus: "status", OnTask: "task",
+}
+
+func (k HandlerKind) String() string { return handlerKindNames[k] }
+
+// Declares reports whether the part's code has the name of an event, timer or task. Any other name may be a client's invention.
+func (c *Capabilities) Declares(name string) bool {
+	if c.Names[name] || name == JoinEvent || name == "leave" {
+		return true
+	}
+	_, isCall := c.API.Calls[name]
+	return isCall
+}
+
+// Supervisor is the runtime's side of the handler that is running.
+type Supervisor interface {
+	EnterShared(kind HandlerKind)
+	LeaveShared()
+}
+
+// EnterShared precedes a function that many handlers run, such as a migration. If that is fatal, it is quarantined by itself. Otherwise
+// it would kill one node for each of those handlers. EnterShared aborts the handler if the function is quarantined. Calls must not nest.
+func (c *Context) EnterShared(kind HandlerKind) {
+	if c.Supervisor != nil {
+		c.Supervisor.EnterShared(kind)
+	}
+}
+
+// LeaveShared follows that function, unless it panics.
+func (c *Context) LeaveShared() {
+	if c.Supervisor != nil {
+		c.Supervisor.LeaveShared()
+	}
+}

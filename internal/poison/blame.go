@@ -1,0 +1,134 @@
+package poison
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// A death without proof looks like kill -9, so it only adds strikes to the sites that were running. A site that survives its probation
+// loses them all.
+const (
+	maxStrikes          = 5 // so many quarantine a site
+	handlerTrialStrikes = 4 // for a death during a suspect's first run, while no other suspect ran
+	taskTrialStrikes    = 2 // the same for a task. It may wait for seconds, so a second kill can hit it by chance
+
+	maxSuspects = 64 // of one death
+)
+
+// death describes the end of a node.
+type death struct {
+	node, build string
+	traceback
+}
+
+// traceback is the beginning of what Go prints when a process crashes. It is zero if nothing was printed.
+type traceback struct {
+	goroutine  uint64
+	isOverflow bool
+	source     string
+}
+
+// blame returns the marks that follow from a death.
+func (d death) blame(running map[uint64]activity) (marks []Mark) {
+	if a, ok := running[d.goroutine]; ok && d.isOverflow {
+		return []Mark{d.mark(&a, maxStrikes, "stack overflow")}
+	}
+
+	var suspects, suspectHandlers int
+	for _, a := range running {
+		if a.strikes > 0 {
+			suspects++
+		}
+		if a.strikes > 0 && !a.isTask {
+			suspectHandlers++
+		}
+	}
+
+	const cause = "repeated exits while it ran (os.Exit, log.Fatal, a fatal error or out of memory)"
+	for _, a := range running {
+		strikes := uint8(1)
+		switch {
+		case a.isFirstRun && !a.isTask && suspectHandlers == 1:
+			strikes = handlerTrialStrikes
+		case a.isFirstRun && suspects == 1:
+			strikes = taskTrialStrikes
+		case a.isTask && suspectHandlers > 0:
+			continue
+		}
+
+		if m := d.mark(&a, a.strikes+strikes, cause); a.isTask {
+			marks = append(marks, m)
+		} else {
+			marks = slices.Insert(marks, 0, m) // hundreds of waiting tasks must not displace it
+		}
+	}
+	slices.SortStableFunc(marks, func(a, b Mark) int { return cmp.Compare(b.Strikes, a.Strikes) })
+	return marks[:min(len(marks), maxSuspects)]
+}
+
+func (d death) mark(a *activity, strikes uint8, cause string) Mark {
+	m := Mark{Site: a.site(), Phase: Suspect, Releases: a.releases, Version: nextVersion(a.version), Strikes: strikes,
+		Node: d.node, Build: d.build, Cause: cause}
+	if strikes >= maxStrikes {
+		m.Phase = Quarantined
+	}
+	if a.goroutine == d.goroutine {
+		m.Source = d.source
+	}
+	return m
+}
+
+// maxFrames is below the 50 frames after which Go pauses to count the rest of a deep stack.
+const maxFrames = 48
+
+// readTraceback reads up to the first goroutine's innermost frames.
+func readTraceback(r io.Reader) (t traceback) {
+	lines := bufio.NewScanner(r)
+	var previous string
+	for t.goroutine == 0 && lines.Scan() {
+		line := lines.Text()
+		if strings.HasPrefix(previous, "runtime.throw(") && strings.HasPrefix(line, "runtime.newstack(") {
+			t.isOverflow = true
+		}
+		if !strings.HasPrefix(line, "\t") {
+			previous = line
+		}
+		t.goroutine = parseGoroutine(line)
+	}
+
+	var frames []string
+	for len(frames) < maxFrames && lines.Scan() && lines.Text() != "" {
+		if location, ok := strings.CutPrefix(lines.Text(), "\t"); ok {
+			location, _, _ = strings.Cut(location, " +0x")
+			location, _, _ = strings.Cut(location, " fp=")
+			function := previous[:max(strings.LastIndexByte(previous, '('), 0)]
+			frames = append(frames, fmt.Sprintf("%.120s at %s", function, location[max(len(location)-160, 0):]))
+		}
+		previous = lines.Text()
+	}
+	t.source = chooseFrame(frames, t.isOverflow)
+	return t
+}
+
+// chooseFrame prefers the innermost frame of the program's own code. In an overflow it must also recur.
+func chooseFrame(frames []string, mustRecur bool) string {
+	for i, frame := range frames {
+		if !isStandardLibrary(frame) && (!mustRecur || slices.Contains(frames[i+1:], frame)) {
+			return frame
+		}
+	}
+	return cmp.Or(frames...)
+}
+
+// standardPackages are the roots of the packages in which a runaway handler is usually found. A module's name need not have a dot, so
+// there is no general rule.
+var standardPackages = strings.Fields("bufio bytes cmp container context crypto database encoding errors fmt hash internal io iter " +
+	"log maps math net os panic reflect regexp runtime slices sort strconv strings sync syscall time unicode")
+
+func isStandardLibrary(frame string) bool {
+	return slices.Contains(standardPackages, frame[:strings.IndexAny(frame, "./ ")])
+}

@@ -1,0 +1,138 @@
+package poison
+
+import (
+	"runtime"
+	"strconv"
+	"strings"
+	"sync/atomic"
+)
+
+// Thread is the state of one goroutine that runs game code. The zero value is ready, and only that goroutine may use it.
+type Thread struct {
+	IsTask bool // it may block for long, so it is not watched for loops
+
+	goroutine uint64 // its id in tracebacks
+	runs      uint64
+}
+
+func currentGoroutine() uint64 {
+	var header [40]byte
+	return parseGoroutine(string(header[:runtime.Stack(header[:], false)]))
+}
+
+// parseGoroutine returns the id in a line such as "goroutine 7 [running]:", or 0 for any other line.
+func parseGoroutine(line string) uint64 {
+	rest, ok := strings.CutPrefix(line, "goroutine ")
+	if !ok {
+		return 0
+	}
+	number, _, _ := strings.Cut(rest, " ")
+	id, _ := strconv.ParseUint(number, 10, 64) // 0 after an error
+	return id
+}
+
+// MaxHandlerBytes is the longest Site.Handler. An entity's key is always shorter.
+const MaxHandlerBytes = 174
+
+// breadcrumb describes a handler that is running. Other processes read it, so it has no pointers.
+type breadcrumb struct {
+	goroutine uint64
+	history
+	handlerLen, entityLen uint8
+	handler, entity       [MaxHandlerBytes]byte
+}
+
+// history is what a witness needs to know of a site's mark.
+type history struct {
+	version    int64
+	releases   uint32
+	strikes    uint8
+	isFirstRun bool // of a suspect
+}
+
+func (b *breadcrumb) site() Site {
+	return Site{
+		Handler: string(b.handler[:min(b.handlerLen, MaxHandlerBytes)]),
+		Entity:  string(b.entity[:min(b.entityLen, MaxHandlerBytes)]),
+	}
+}
+
+// slot fills six cache lines, so workers do not share one.
+type slot struct {
+	run atomic.Uint64 // Thread.runs; 0: the slot is free
+	breadcrumb
+}
+
+// slotsPerClass limits the handlers that have a breadcrumb at one time, and likewise the tasks. Further ones run without.
+const slotsPerClass = 512
+
+// table has the slots of handlers, and then those of tasks.
+type table [2 * slotsPerClass]slot
+
+// claim writes a breadcrumb. It returns nil if no slot is free.
+func (t *table) claim(thread *Thread, site Site, past history) *slot {
+	slots := t[:slotsPerClass]
+	if thread.IsTask {
+		slots = t[slotsPerClass:]
+	}
+
+	for i := range uint64(slotsPerClass) {
+		s := &slots[(2*thread.goroutine+i)%slotsPerClass] // the gap is for a nested handler
+		if s.run.CompareAndSwap(0, thread.runs) {
+			s.goroutine = thread.goroutine
+			s.history = past
+			s.handlerLen = uint8(copy(s.handler[:], site.Handler))
+			s.entityLen = uint8(copy(s.entity[:], site.Entity))
+			return s
+		}
+	}
+	return nil
+}
+
+func (s *slot) free() {
+	if s != nil {
+		s.run.Store(0)
+	}
+}
+
+// activity is what one goroutine is doing.
+type activity struct {
+	breadcrumb        // of the innermost handler
+	innerRun   uint64 // identifies that handler's run
+	outerRun   uint64
+	isTask     bool
+}
+
+// read copies a slot without stopping its writer. A breadcrumb that is being written may be torn. That names a site which does not exist,
+// or makes a healthy one suspect. Neither does harm.
+//
+//go:norace
+//go:noinline
+func (s *slot) read() breadcrumb { return s.breadcrumb }
+
+// activities returns what is running, by goroutine.
+func (t *table) activities() map[uint64]activity {
+	found := map[uint64]activity{}
+	for i := range t {
+		run := t[i].run.Load()
+		if run == 0 {
+			continue
+		}
+		crumb := t[i].read()
+		if t[i].run.Load() != run {
+			continue
+		}
+
+		a, isNested := found[crumb.goroutine]
+		if !isNested || run < a.outerRun {
+			a.outerRun = run
+		}
+		if run > a.innerRun {
+			a.breadcrumb = crumb
+			a.innerRun = run
+		}
+		a.isTask = i >= slotsPerClass
+		found[crumb.goroutine] = a
+	}
+	return found
+}

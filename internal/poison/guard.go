@@ -1,0 +1,259 @@
+package poison
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gamed/internal/wait"
+)
+
+// Options configure a Guard. Only Dir and HasReporter are optional.
+type Options struct {
+	Node string
+	Dir  string // the data directory
+	Log  *slog.Logger
+	// HasReporter starts the reporter process. That takes over debug.SetCrashOutput and lowers Go's limit for stacks, so the node must be
+	// the only one in its process.
+	HasReporter bool
+
+	OnLoop func(Mark) // a handler of this node has not returned for LoopTimeout. It must not block
+}
+
+// Guard decides which handlers a node may run. It is safe for concurrent use.
+type Guard struct {
+	opt      Options
+	build    string
+	key      []byte // decrypts the reports for this node
+	crumbs   *table
+	journal  atomic.Pointer[table] // a second table, in a file; usually nil
+	reporter *reporter             // may be nil
+	peers    atomic.Pointer[[]Peer]
+	holds    holds
+
+	marks           atomic.Pointer[markSet] // written under mu
+	unsent, unsaved chan struct{}           // capacity 1: the marks have changed
+	handlerTurn     chan struct{}           // capacity 1: held during the first run of a suspect handler
+	taskTurn        chan struct{}           // the same for tasks
+
+	mu         sync.Mutex
+	survivedAt map[Site]time.Time // when a site on probation first returned on this node
+}
+
+// New returns a guard with the marks that the data directory has. Call Run afterwards.
+func New(opt Options) *Guard {
+	g := &Guard{opt: opt, build: buildID(), key: newKey(), survivedAt: map[Site]time.Time{},
+		unsent: make(chan struct{}, 1), unsaved: make(chan struct{}, 1),
+		handlerTurn: make(chan struct{}, 1), taskTurn: make(chan struct{}, 1)}
+	g.marks.Store(newMarkSet(nil))
+	g.peers.Store(new([]Peer))
+	if opt.HasReporter {
+		g.attachReporter()
+	}
+	if g.crumbs == nil {
+		g.crumbs = new(table)
+	}
+	if opt.Dir != "" {
+		g.load()
+	}
+	return g
+}
+
+// Admission is the result of Enter.
+type Admission uint8
+
+// The admissions.
+const (
+	Admitted  Admission = iota
+	Denied              // the site is quarantined, or its handler is disabled
+	Postponed           // the entity's former owner is still in this handler, which may be a loop
+)
+
+// Pass is one run of a handler.
+type Pass struct {
+	slot, journalSlot *slot
+	endTrial          func()
+}
+
+// Enter must precede game code. If that is admitted, call Pass.Leave after it, also after a panic. Calls may nest. A nil Guard admits
+// everything. Enter blocks only before a suspect's first run, for at most maxTurnWait.
+func (g *Guard) Enter(thread *Thread, site Site) (pass Pass, _ Admission) {
+	if g == nil {
+		return pass, Admitted
+	}
+
+	if g.holds.has(site, g.opt.Node) {
+		return pass, Postponed
+	}
+
+	var past history
+	marks := g.marks.Load()
+	if killedIn, hasMarks := marks.killedIn[site.Handler]; hasMarks {
+		m := marks.get(site)
+		switch {
+		case m.Phase == Quarantined, killedIn >= disablingEntities && m.Phase != Released:
+			return pass, Denied
+		case m.isOnProbation():
+			pass.endTrial = g.beginTrial(thread, site)
+		}
+		past = history{version: m.Version, releases: m.Releases, strikes: m.Strikes, isFirstRun: pass.endTrial != nil}
+	}
+
+	if thread.goroutine == 0 {
+		thread.goroutine = currentGoroutine()
+	}
+	thread.runs++
+	pass.slot = g.crumbs.claim(thread, site, past)
+	if journal := g.journal.Load(); journal != nil {
+		pass.journalSlot = journal.claim(thread, site, past)
+	}
+	return pass, Admitted
+}
+
+// Leave records that the handler has ended.
+func (p Pass) Leave() {
+	p.slot.free()
+	p.journalSlot.free()
+	if p.endTrial != nil {
+		p.endTrial()
+	}
+}
+
+// maxTurnWait keeps a slow suspect from blocking the workers of the others.
+const maxTurnWait = 500 * time.Millisecond
+
+// beginTrial lets the first runs of suspects take turns, so that another death points at one of them. It returns nil for a later run.
+func (g *Guard) beginTrial(thread *Thread, site Site) (end func()) {
+	g.mu.Lock()
+	_, hasSurvived := g.survivedAt[site]
+	g.mu.Unlock()
+	if hasSurvived {
+		return nil
+	}
+
+	turn := g.handlerTurn
+	if thread.IsTask {
+		turn = g.taskTurn
+	}
+	hasTurn := false
+	select {
+	case turn <- struct{}{}:
+		hasTurn = true
+	case <-time.After(maxTurnWait):
+	}
+
+	return func() {
+		if hasTurn {
+			<-turn
+		}
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.survivedAt[site] = time.Now()
+	}
+}
+
+// Marks returns all marks, the quarantines first. The caller must not change them.
+func (g *Guard) Marks() []Mark { return g.marks.Load().list }
+
+// IsDisabled reports whether a handler is disabled in all entities.
+func (g *Guard) IsDisabled(handler string) bool {
+	return g.marks.Load().killedIn[handler] >= disablingEntities
+}
+
+// Changed receives a value when there are marks that other nodes may not have.
+func (g *Guard) Changed() <-chan struct{} { return g.unsent }
+
+// Build identifies this node's executable.
+func (g *Guard) Build() string { return g.build }
+
+// Merge adopts the marks that are later than this node's.
+func (g *Guard) Merge(marks ...Mark) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	for _, m := range marks[:min(len(marks), maxMarks)] {
+		old := g.marks.Load().get(m.Site)
+		if !m.isValid() || !m.replaces(old) {
+			continue
+		}
+		next := g.marks.Load().with(m)
+		if next.get(m.Site) == old { // it has expired, or the set is full
+			continue
+		}
+
+		g.marks.Store(next)
+		wait.TrySignal(g.unsent)
+		wait.TrySignal(g.unsaved)
+		if m.Strikes != old.Strikes {
+			delete(g.survivedAt, m.Site)
+		}
+		if m.Phase != old.Phase {
+			g.logPhase(m)
+		}
+	}
+}
+
+func (g *Guard) logPhase(m Mark) {
+	log := g.opt.Log.With("handler", m.Site.Handler, "key", m.Site.Entity)
+	switch m.Phase {
+	case Quarantined:
+		log.Error("a handler is quarantined", "cause", m.Cause, "on", m.Node, "at", m.Source)
+	case Released:
+		log.Info("a handler is released from quarantine")
+	case Suspect:
+		log.Debug("a handler is on probation", "died", m.Node)
+	case Cleared:
+		log.Debug("a handler has passed its probation")
+	}
+}
+
+// Release ends the quarantines of one entity. It reports whether there was one.
+func (g *Guard) Release(entity string) (isFound bool) {
+	for _, m := range g.Marks() {
+		if m.Phase == Quarantined && m.Site.Entity == entity {
+			g.release(m)
+			isFound = true
+		}
+	}
+	return isFound
+}
+
+func (g *Guard) release(m Mark) {
+	m.Releases++
+	m.Strikes = 1
+	g.Merge(m.withPhase(Released))
+}
+
+// releaseInterval gives a released timer or tick the time to run, and to crash or get stuck, before the next release.
+const releaseInterval = 5 * time.Second
+
+// AdvanceRelease releases one site that was quarantined under another build. A handler that has also killed this build stays quarantined.
+// One node calls it regularly, while no node is missing and all have the same build.
+func (g *Guard) AdvanceRelease() {
+	marks := g.Marks()
+	isUndecided := func(m Mark) bool {
+		return m.Phase == Released && (m.age() < releaseInterval || g.holds.has(m.Site, ""))
+	}
+	if slices.ContainsFunc(marks, isUndecided) {
+		return
+	}
+
+	isStillFatal := map[string]bool{}
+	for _, m := range marks {
+		if m.Phase == Quarantined && m.Build == g.build {
+			isStillFatal[m.Site.Handler] = true
+		}
+	}
+	for _, m := range marks {
+		switch {
+		case isStillFatal[m.Site.Handler]:
+		case m.Phase == Quarantined:
+			g.release(m)
+			return
+		case m.Phase == Released: // nobody has called it. The other entities must not wait for ever
+			g.Merge(m.withPhase(Suspect))
+		}
+	}
+}

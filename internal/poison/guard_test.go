@@ -1,0 +1,256 @@
+package poison
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/internal/testkit/tier"
+)
+
+var (
+	cat   = Site{Handler: "paint room call fill", Entity: "paint/cat"}
+	dog   = Site{Handler: cat.Handler, Entity: "paint/dog"}
+	fox   = Site{Handler: cat.Handler, Entity: "paint/fox"}
+	other = Site{Handler: "paint room call dot", Entity: cat.Entity}
+)
+
+func newGuard(dir string) *Guard {
+	return New(Options{Node: "a", Dir: dir, Log: slog.New(slog.DiscardHandler), OnLoop: func(Mark) {}})
+}
+
+func withRunningGuard(t *testing.T, f func(t *testing.T, g *Guard)) {
+	tier.InFakeTime(t, func(t *testing.T) {
+		g := newGuard("")
+		go g.Run(t.Context())
+		f(t, g)
+	})
+}
+
+// expect runs each site once, if it is admitted.
+func expect(t *testing.T, g *Guard, want Admission, sites ...Site) {
+	t.Helper()
+	for _, site := range sites {
+		pass, got := g.Enter(new(Thread), site)
+		pass.Leave()
+		if got != want {
+			t.Fatalf("Enter(%v) = %d, want %d; marks: %+v", site, got, want, g.Marks())
+		}
+	}
+}
+
+// dieIn tells g of a death while the sites run, on the goroutines 1, 2 and so on.
+func dieIn(g *Guard, d death, sites ...Site) {
+	var passes []Pass
+	for i, site := range sites {
+		pass, _ := g.Enter(&Thread{goroutine: uint64(i + 1)}, site)
+		passes = append(passes, pass)
+	}
+	marks := d.blame(g.crumbs.activities())
+	for _, pass := range passes {
+		pass.Leave()
+	}
+	g.Merge(marks...)
+}
+
+func overflowIn(build string) death {
+	return death{build: build, traceback: traceback{goroutine: 1, isOverflow: true}}
+}
+
+func TestOverflow_QuarantinesOneSiteAndThenTheHandler(t *testing.T) {
+	g := newGuard("")
+	dieIn(g, overflowIn(""), cat, dog)
+	expect(t, g, Denied, cat)
+	expect(t, g, Admitted, dog, other)
+
+	dieIn(g, overflowIn(""), dog)
+	expect(t, g, Denied, fox)
+	expect(t, g, Admitted, other)
+}
+
+func TestOverflow_BlamesTheInnermostHandler(t *testing.T) {
+	g := newGuard("")
+	thread := &Thread{goroutine: 1}
+	g.Enter(thread, other)
+	g.Enter(thread, cat)
+	g.Merge(overflowIn("").blame(g.crumbs.activities())...)
+	expect(t, g, Denied, cat)
+	expect(t, g, Admitted, other)
+}
+
+func TestCrash_WithoutProofQuarantinesNothing(t *testing.T) {
+	for _, trace := range []traceback{{}, {goroutine: 1}, {goroutine: 9, isOverflow: true}} {
+		g := newGuard("")
+		dieIn(g, death{traceback: trace}, cat)
+		expect(t, g, Admitted, cat)
+	}
+}
+
+func TestSuspect_IsClearedByItsProbation(t *testing.T) {
+	withRunningGuard(t, func(t *testing.T, g *Guard) {
+		for range 3 * maxStrikes {
+			dieIn(g, death{}, cat)
+			expect(t, g, Admitted, cat)
+			time.Sleep(probation + time.Second)
+		}
+	})
+}
+
+func TestSuspect_IsQuarantinedByADeathInItsOwnTrial(t *testing.T) {
+	withRunningGuard(t, func(t *testing.T, g *Guard) {
+		dieIn(g, death{}, cat, other)
+		dieIn(g, death{}, cat, other) // the first was too slow to be waited for
+		dieIn(g, death{}, cat, dog)
+		expect(t, g, Denied, cat)
+		expect(t, g, Admitted, other, dog)
+	})
+}
+
+func TestSuspect_CannotHideBehindHealthyCalls(t *testing.T) {
+	g := newGuard("")
+	for range maxStrikes {
+		expect(t, g, Admitted, cat)
+		dieIn(g, death{}, cat)
+	}
+	expect(t, g, Denied, cat)
+}
+
+func TestLoop_IsHeldAndThenQuarantined(t *testing.T) {
+	withRunningGuard(t, func(t *testing.T, g *Guard) {
+		thread := new(Thread)
+		for range 3 { // slow handlers do not add up
+			pass, _ := g.Enter(thread, cat)
+			time.Sleep(LoopTimeout - time.Second)
+			if !g.holds.has(cat, "") {
+				t.Error("a slow handler is not held")
+			}
+			pass.Leave()
+		}
+		time.Sleep(time.Second)
+		if g.holds.has(cat, "") {
+			t.Error("the hold has outlived the handler")
+		}
+
+		g.Enter(thread, cat)
+		g.Enter(&Thread{IsTask: true, goroutine: 1 << 40}, other)
+		time.Sleep(LoopTimeout + time.Second)
+		expect(t, g, Denied, cat)
+		expect(t, g, Admitted, other)
+		if source := g.Marks()[0].Source; !strings.Contains(source, "guard_test.go:") {
+			t.Errorf("Source = %q, want a line of this file", source)
+		}
+	})
+}
+
+func TestRelease_GoesOneEntityAtATime(t *testing.T) {
+	for _, isFixed := range []bool{true, false} {
+		withRunningGuard(t, func(t *testing.T, g *Guard) {
+			dieIn(g, overflowIn("old"), dog)
+			time.Sleep(time.Second)
+			dieIn(g, overflowIn("old"), cat)
+			stale := g.Marks()
+
+			g.AdvanceRelease()
+			g.AdvanceRelease()
+			g.Merge(stale...)
+			expect(t, g, Denied, dog, fox)
+			want := Admitted
+			if !isFixed {
+				dieIn(g, death{build: g.build}, cat)
+				want = Denied
+			}
+
+			for range 3 {
+				time.Sleep(releaseInterval + time.Second)
+				g.AdvanceRelease()
+			}
+			expect(t, g, want, fox, cat, dog)
+			if got := g.Release(dog.Entity); got == isFixed {
+				t.Errorf("Release = %t with isFixed = %t", got, isFixed)
+			}
+			expect(t, g, Admitted, dog)
+		})
+	}
+}
+
+func TestMarks_AreBoundedAndExpire(t *testing.T) {
+	withRunningGuard(t, func(t *testing.T, g *Guard) {
+		dieIn(g, overflowIn(""), cat)
+		for i := range maxMarks + 10 {
+			time.Sleep(time.Millisecond)
+			g.Merge(Mark{Site: Site{Handler: "h", Entity: fmt.Sprint(i)}}.withPhase(Suspect))
+		}
+		full := len(g.Marks())
+		time.Sleep(markTTL + time.Second)
+		if left := len(g.Marks()); full != maxMarks || left != 1 {
+			t.Errorf("%d marks, and %d later; want %d and 1", full, left, maxMarks)
+		}
+		expect(t, g, Denied, cat)
+	})
+}
+
+func TestReport_NeedsTheReceiversKey(t *testing.T) {
+	g := newGuard("")
+	r := report{Marks: []Mark{Mark{Site: cat}.withPhase(Quarantined)}}
+	forged, _ := r.seal(newKey())
+	genuine, _ := r.seal(g.Key())
+	g.HandlePacket(forged)
+	for n := range genuine {
+		g.HandlePacket(genuine[:n])
+	}
+	expect(t, g, Admitted, cat)
+
+	g.HandlePacket(genuine)
+	expect(t, g, Denied, cat)
+}
+
+func TestJournal_EndsACrashLoopWithoutAReporter(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has the journal")
+	}
+
+	dir := t.TempDir()
+	for range 3 { // unseen, suspect, quarantined
+		if _, admission := newGuard(dir).Enter(new(Thread), cat); admission != Admitted {
+			t.Fatal("quarantined too early")
+		}
+	}
+
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	newGuard(dir).Run(stopped)
+	if files, _ := os.ReadDir(dir); len(files) != 1 {
+		t.Errorf("a clean stop has left %v, want only %s", files, marksFile)
+	}
+	expect(t, newGuard(dir), Denied, cat)
+}
+
+func TestGuard_DoesNotAllocate(t *testing.T) {
+	g := newGuard("")
+	dieIn(g, overflowIn(""), dog)
+	thread := new(Thread)
+	if n := testing.AllocsPerRun(100, func() {
+		pass, _ := g.Enter(thread, cat)
+		pass.Leave()
+	}); n != 0 {
+		t.Errorf("%v allocations, want 0", n)
+	}
+}
+
+func TestHold_ExpiresAndCannotBeReplayed(t *testing.T) {
+	withRunningGuard(t, func(t *testing.T, g *Guard) {
+		packet, _ := newReport("b", []Site{cat}).seal(g.Key())
+		g.HandlePacket(packet)
+		expect(t, g, Postponed, cat)
+		expect(t, g, Admitted, dog, other)
+
+		time.Sleep(holdTTL + time.Second)
+		g.HandlePacket(packet)
+		expect(t, g, Admitted, cat)
+	})
+}

@@ -1,0 +1,69 @@
+package poison
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A handler that has been running for stuckAfter may be about to kill its node. If its entity moves meanwhile, the new owner must not
+// start the same handler. So the node keeps renewing a hold with its peers.
+const (
+	stuckAfter = 300 * time.Millisecond // far below the silence that causes a failover
+	holdTTL    = 3 * time.Second
+	maxHeld    = 8 // sites of one node
+)
+
+// holds has each node's last report of its stuck handlers. The zero value is empty. It is safe for concurrent use.
+type holds struct {
+	active atomic.Pointer[[]hold] // those with sites; usually nil
+
+	mu     sync.Mutex
+	byNode map[string]hold
+}
+
+type hold struct {
+	report
+	receivedAt time.Time
+}
+
+// update returns false for a report that is repeated or overtaken.
+func (h *holds) update(r report) (isNew bool) {
+	h.mu.Lock()
+	if h.byNode == nil {
+		h.byNode = map[string]hold{}
+	}
+	isNew = r.SentAt > h.byNode[r.Node].SentAt
+	if isNew {
+		h.byNode[r.Node] = hold{report: r, receivedAt: time.Now()}
+	}
+	h.mu.Unlock()
+
+	h.refresh()
+	return isNew
+}
+
+// refresh lets old holds expire.
+func (h *holds) refresh() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	maps.DeleteFunc(h.byNode, func(_ string, old hold) bool { return time.Since(old.receivedAt) > markTTL })
+	active := slices.DeleteFunc(slices.Collect(maps.Values(h.byNode)), func(old hold) bool {
+		return len(old.Stuck) == 0 || time.Since(old.receivedAt) > holdTTL
+	})
+	if len(active) == 0 {
+		h.active.Store(nil)
+	} else {
+		h.active.Store(new(active))
+	}
+}
+
+func (h *holds) has(site Site, exceptNode string) bool {
+	active := h.active.Load()
+	return active != nil && slices.ContainsFunc(*active, func(one hold) bool {
+		return one.Node != exceptNode && slices.Contains(one.Stuck, site)
+	})
+}

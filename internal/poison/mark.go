@@ -1,0 +1,119 @@
+package poison
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// Site is one handler in one entity.
+type Site struct {
+	Handler string // game, part, kind and name, such as "paint room call fill"
+	Entity  string // the key
+}
+
+// Phase says whether a site may run. The numbers are stored and sent.
+type Phase uint8
+
+// The phases.
+const (
+	Cleared     Phase = iota // it runs normally. The mark only overrides older ones
+	Suspect                  // it was running when a node died. It runs on probation
+	Released                 // it was quarantined. It runs on probation, even if its handler is disabled in other entities
+	Quarantined              // it does not run
+)
+
+// Mark is what the cluster knows about a site.
+type Mark struct {
+	Site     Site
+	Phase    Phase
+	Releases uint32 // how often the site has been released
+	Version  int64  // when the mark was made, in Unix milliseconds, but later than the mark that it replaces
+	Strikes  uint8  // the evidence against a suspect; see maxStrikes
+
+	Node   string // the node that died
+	Build  string // identifies that node's executable
+	Cause  string
+	Source string // function, file and line; "" without a traceback
+}
+
+const (
+	maxMarks    = 256 // all marks must fit into one message between nodes
+	markTTL     = time.Hour
+	releasedTTL = 30 * 24 * time.Hour // a node that was switched off during a release must not bring the quarantine back
+
+	disablingEntities = 2 // a handler that has killed nodes from so many entities is disabled in all
+)
+
+func nextVersion(previous int64) int64 { return max(previous+1, time.Now().UnixMilli()) }
+
+// withPhase returns the mark that replaces m.
+func (m Mark) withPhase(phase Phase) Mark {
+	m.Phase = phase
+	m.Version = nextVersion(m.Version)
+	return m
+}
+
+// replaces orders the marks of one site. Only a release ends a quarantine, whatever the nodes' clocks say.
+func (m Mark) replaces(old Mark) bool {
+	return cmp.Or(cmp.Compare(m.Releases, old.Releases), compareImportance(m, old), cmp.Compare(m.Phase, old.Phase)) > 0
+}
+
+func compareImportance(a, b Mark) int {
+	if (a.Phase == Quarantined) != (b.Phase == Quarantined) {
+		return cmp.Compare(a.Phase, b.Phase)
+	}
+	return cmp.Compare(a.Version, b.Version)
+}
+
+func (m Mark) age() time.Duration { return time.Since(time.UnixMilli(m.Version)) }
+
+func (m Mark) isExpired() bool {
+	if m.Releases > 0 {
+		return m.Phase != Quarantined && m.age() > releasedTTL
+	}
+	return m.Phase != Quarantined && m.age() > markTTL
+}
+
+func (m Mark) isOnProbation() bool { return m.Phase == Suspect || m.Phase == Released }
+
+func (m Mark) isValid() bool {
+	textBytes := len(m.Site.Handler) + len(m.Site.Entity) + len(m.Node) + len(m.Build) + len(m.Cause) + len(m.Source)
+	return m.Phase <= Quarantined && m.Site.Handler != "" && textBytes <= 1024
+}
+
+// markSet is immutable, so that workers read it without a lock.
+type markSet struct {
+	list     []Mark // the most important first
+	bySite   map[Site]*Mark
+	killedIn map[string]int // for each handler with a mark: the number of entities in which it is quarantined or just released
+}
+
+func newMarkSet(list []Mark) *markSet {
+	list = slices.DeleteFunc(list, Mark.isExpired)
+	slices.SortStableFunc(list, func(a, b Mark) int { return compareImportance(b, a) })
+	s := &markSet{list: list[:min(len(list), maxMarks)], bySite: map[Site]*Mark{}, killedIn: map[string]int{}}
+	for i, m := range s.list {
+		s.bySite[m.Site] = &s.list[i]
+		count := s.killedIn[m.Site.Handler]
+		if m.Phase >= Released {
+			count++
+		}
+		s.killedIn[m.Site.Handler] = count
+	}
+	return s
+}
+
+// get returns the mark of a site, or a blank one.
+func (s *markSet) get(site Site) Mark {
+	if m := s.bySite[site]; m != nil {
+		return *m
+	}
+	return Mark{Site: site}
+}
+
+// with returns the set in which m replaces its site's mark.
+func (s *markSet) with(m Mark) *markSet {
+	others := slices.DeleteFunc(slices.Clone(s.list), func(old Mark) bool { return old.Site == m.Site })
+	return newMarkSet(append(others, m))
+}

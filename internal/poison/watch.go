@@ -1,0 +1,122 @@
+package poison
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"gamed/internal/wait"
+)
+
+const (
+	// LoopTimeout is how long a handler may run before it counts as an endless loop.
+	LoopTimeout = 30 * time.Second
+
+	watchInterval = 200 * time.Millisecond
+	// probation begins with a suspect's first return. It covers the retry of a fatal call that healthy ones have overtaken, and the ticks
+	// between the last replicated state and the fatal one.
+	probation = 3 * time.Second
+)
+
+// Run watches for loops, stores the marks and keeps the reporter running, until ctx ends.
+func (g *Guard) Run(ctx context.Context) {
+	var background sync.WaitGroup
+	defer background.Wait()
+
+	if g.reporter != nil {
+		background.Go(func() { g.reporter.supervise(ctx) })
+	}
+	if g.opt.Dir != "" {
+		background.Go(func() { g.persist(ctx) })
+	}
+
+	var watch stopwatch
+	for range wait.Ticks(ctx, watchInterval) {
+		for _, a := range watch.observe(g.crumbs.activities()) {
+			end := death{node: g.opt.Node, build: g.build, traceback: tracebackOf(a.goroutine)}
+			m := end.mark(&a, maxStrikes, fmt.Sprintf("no return within %v", LoopTimeout))
+			g.Merge(m)
+			g.opt.OnLoop(m)
+		}
+		if watch.hasNews {
+			r := newReport(g.opt.Node, watch.stuck)
+			g.holds.update(r)
+			send(*g.peers.Load(), r)
+		}
+
+		g.holds.refresh()
+		g.Merge(g.expire()...)
+	}
+}
+
+// expire deletes old marks. It returns the marks that clear the sites whose probation is over.
+func (g *Guard) expire() (cleared []Mark) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	if slices.ContainsFunc(g.Marks(), Mark.isExpired) {
+		g.marks.Store(newMarkSet(slices.Clone(g.Marks())))
+		wait.TrySignal(g.unsaved)
+	}
+
+	for site, at := range g.survivedAt {
+		if m := g.marks.Load().get(site); !m.isOnProbation() {
+			delete(g.survivedAt, site)
+		} else if time.Since(at) >= probation {
+			m.Strikes = 0
+			cleared = append(cleared, m.withPhase(Cleared))
+		}
+	}
+	return cleared
+}
+
+// stopwatch times single handlers. The workers' watchdog times messages, and a client can put many slow calls into one of those.
+type stopwatch struct {
+	stuck   []Site
+	hasNews bool // stuck is not empty, or has just become empty
+
+	observedAt time.Time
+	lasted     map[runID]time.Duration
+}
+
+type runID struct{ goroutine, run uint64 }
+
+// observe returns the handlers that have just reached LoopTimeout. Call it every watchInterval.
+func (s *stopwatch) observe(running map[uint64]activity) (loops []activity) {
+	elapsed := min(time.Since(s.observedAt), 2*watchInterval) // no handler is to blame for the time in which the process stood still
+	next := stopwatch{observedAt: time.Now(), lasted: map[runID]time.Duration{}}
+	for goroutine, a := range running {
+		id := runID{goroutine: goroutine, run: a.outerRun}
+		before, isKnown := s.lasted[id]
+		if !isKnown || a.isTask {
+			next.lasted[id] = 0
+			continue
+		}
+
+		next.lasted[id] = before + elapsed
+		if next.lasted[id] >= stuckAfter && len(next.stuck) < maxHeld {
+			next.stuck = append(next.stuck, a.site())
+		}
+		if before < LoopTimeout && next.lasted[id] >= LoopTimeout {
+			loops = append(loops, a)
+		}
+	}
+
+	next.hasNews = len(s.stuck)+len(next.stuck) > 0
+	*s = next
+	return loops
+}
+
+func tracebackOf(goroutine uint64) traceback {
+	all := make([]byte, 4<<20)
+	all = all[:runtime.Stack(all, true)]
+	start := bytes.Index(all, fmt.Appendf(nil, "\ngoroutine %d ", goroutine))
+	if start < 0 {
+		return traceback{}
+	}
+	return readTraceback(bytes.NewReader(all[start:]))
+}

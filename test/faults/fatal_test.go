@@ -1,0 +1,231 @@
+//go:build integration
+
+package faults
+
+import (
+	"bytes"
+	"context"
+	"debug/elf"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"gamed/game"
+	"gamed/internal/loadtest/cluster"
+	"gamed/internal/part"
+	"gamed/internal/testkit"
+	"gamed/internal/wait"
+)
+
+// mine is a room with a fatal bug, unless the environment says that it is fixed.
+type mine struct {
+	Bug, Place      string
+	Coins, Survived int
+}
+
+const fixedVariable = "MINE_IS_FIXED"
+
+func recurse(depth int) int {
+	if depth < 0 {
+		return 0
+	}
+	return recurse(depth+1) + 1
+}
+
+func (m *mine) step(place string) {
+	if place != m.Place {
+		return
+	}
+
+	for os.Getenv(fixedVariable) == "" {
+		switch m.Bug {
+		case "overflow":
+			recurse(0)
+		case "exit":
+			os.Exit(3)
+		default:
+			time.Sleep(time.Millisecond) // an endless loop that leaves the processors to other tests
+		}
+	}
+	m.Survived++
+}
+
+var mineTask = &game.Task[mine, int]{Name: "dig", RestartOnFailover: true, Run: func(_ context.Context, m mine) (int, error) {
+	m.step("task")
+	return m.Survived, nil
+}}
+
+var mineGame = game.Game{Name: "mine", Room: game.RoomOf(
+	game.On("plant", func(m *mine, c *game.RoomContext, in struct{ Bug, Place string }) (game.None, error) {
+		*m = mine{Bug: in.Bug, Place: in.Place, Coins: 5}
+		c.Durable()
+		return game.None{}, nil
+	}, game.Anyone),
+	game.On("step", func(m *mine, c *game.RoomContext, _ game.None) (game.None, error) {
+		m.step("call")
+		c.After("fuse", 300*time.Millisecond)
+		c.SetTickInterval(300 * time.Millisecond)
+		c.Deliver(game.Address{Topic: c.Topic()}, "parcel", game.None{})
+		return game.None{}, mineTask.Start(c, *m)
+	}, game.Anyone),
+	game.Read("read", func(m mine, _ *game.RoomContext, _ game.None) (mine, error) { return m, nil }, game.Anyone),
+	game.OnTimer("fuse", func(m *mine, _ *game.RoomContext) { m.step("timer") }),
+	game.OnTick(func(m *mine, _ *game.RoomContext) { m.step("tick") }),
+	game.OnDeliver("parcel", func(m *mine, _ *game.RoomContext, _ game.None) error {
+		m.step("deliver")
+		return nil
+	}),
+	game.OnResult(mineTask, func(m *mine, _ *game.RoomContext, _ mine, survived int, _ error) { m.Survived += survived }),
+)}
+
+// writeProgram lets another process write the executable. A file that this one has open for writing is inherited by the children of
+// parallel tests, and cannot be executed meanwhile.
+func writeProgram(t *testing.T, content []byte) string {
+	path := filepath.Join(t.TempDir(), "gamed")
+	install := exec.Command("sh", "-c", `cat >"$0" && chmod +x "$0"`, path)
+	install.Stdin = bytes.NewReader(content)
+	testkit.Must(t, install.Run())
+	return path
+}
+
+// nextBuild returns a copy of the test binary with another build ID.
+func nextBuild(t *testing.T) string {
+	program, err := os.ReadFile(itself(t))
+	testkit.Must(t, err)
+	file, err := elf.NewFile(bytes.NewReader(program))
+	testkit.Must(t, err)
+	program[file.Section(".note.go.buildid").Offset+20]++
+	return writeProgram(t, program)
+}
+
+// asFirstProcess wraps a program so that it has the process id 1, as in a container: all its children die with it.
+func asFirstProcess(t *testing.T, program string) string {
+	return writeProgram(t, fmt.Appendf(nil, "#!/bin/sh\nexec unshare --pid --fork --kill-child %q \"$@\"\n", program))
+}
+
+// TestFatalBug_StaysInItsRoom plants a bug, restarts the nodes that die as systemd would, and then deploys a fixed build.
+func TestFatalBug_StaysInItsRoom(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"loop call", "loop tick", "loop timer",
+		"overflow call", "overflow tick", "overflow timer", "overflow deliver", "overflow task", "overflow call container",
+		"exit call", "exit tick", "exit timer", "exit task", "exit timer container"} {
+		t.Run(name, func(t *testing.T) {
+			alwaysOnly(t, name, "loop call", "overflow call container", "overflow tick", "exit timer")
+			queue(t)
+			words := strings.Fields(name)
+			testFatalBug(t, words[0], words[1], len(words) > 2)
+		})
+	}
+}
+
+func testFatalBug(t *testing.T, bug, place string, isInContainer bool) {
+	binary := itself(t)
+	if isInContainer {
+		binary = asFirstProcess(t, binary)
+	}
+	w := run(t, 3, cluster.NodesOptions{Binary: binary, Args: []string{"--data-dir", filepath.Join(t.TempDir(), "{node}")}})
+	topic := "mine:" + w.named("shaft", "b", "", func(id string) string { return "mine/" + id })
+	ann := w.watcher(w.named("ann", "a", "", playerKey), "a", "b", "c")
+	ann.call(topic, "plant", part.NewMap().Text("bug", bug).Text("place", place))
+	go func() { _, _ = ann.Call(t.Context(), topic, "step", part.EmptyMap) }() // it may fail, or time out
+
+	deaths, finding := w.restartUntilQuarantine()
+	w.note("%d deaths; %s", deaths, finding)
+	if !strings.Contains(finding, "mine room "+place) || !strings.Contains(finding, topic) {
+		t.Errorf("the finding does not name the %s of %s", place, topic)
+	}
+	if bug != "exit" && (deaths != 1 || !strings.Contains(finding, "fatal_test.go:")) {
+		t.Fatal("want one death, and the source line")
+	}
+
+	bob := w.watcher("bob", "a", "b", "c")
+	bob.call("mine:other", "step", nil)
+	w.must(w.await(func() error { return checkMine(bob, topic, false) }))
+	if place == "call" {
+		if _, err := bob.Call(t.Context(), topic, "step", part.EmptyMap); !strings.Contains(fmt.Sprint(err), "quarantined") {
+			t.Errorf("another player's call = %v, want it rejected as quarantined", err)
+		}
+	}
+
+	fixed := cluster.StartOptions{Binary: nextBuild(t), Env: []string{fixedVariable + "=1"}}
+	for _, node := range w.nodes.Names() {
+		if alive := w.nodes.Alive(); len(alive) != 3 {
+			t.Fatalf("only %v are alive after the quarantine", alive)
+		}
+		w.must(w.says("quarantined", true))
+		_, err := w.nodes.Kill(node)
+		w.must(err)
+		w.must(w.await(func() error { return w.nodes.Start(t.Context(), node, fixed) })) // a container's node may still lock its directory
+		w.must(w.whole(t.Context(), time.Now()))
+	}
+
+	w.must(w.says("quarantined", false))
+	cat := w.watcher("cat", "a", "b", "c")
+	w.must(w.await(func() error {
+		if place != "timer" && place != "tick" { // those have waited
+			_, _ = cat.Call(t.Context(), topic, "step", part.EmptyMap) // checkMine sees whether it worked
+		}
+		return checkMine(cat, topic, true)
+	}))
+}
+
+// restartUntilQuarantine returns when a node has died, a handler is quarantined, and the cluster is complete again.
+func (w *world) restartUntilQuarantine() (deaths int, finding string) {
+	ctx := w.t.Context()
+	w.must(wait.Poll(ctx, 4*testkit.Timeout, func() error {
+		for _, node := range without(w.nodes.Names(), w.nodes.Alive()...) {
+			deaths++
+			if err := w.nodes.Start(ctx, node, cluster.StartOptions{}); err != nil {
+				return err
+			}
+		}
+
+		verdict, err := w.nodes.Admin("a").Verdict(ctx)
+		for _, f := range verdict.Findings {
+			if deaths > 0 && strings.Contains(f.Text, "quarantined") {
+				finding = f.Text
+				if err = w.nodes.AwaitHealthy(ctx, time.Second); err == nil && len(w.nodes.Alive()) == 3 {
+					return nil
+				}
+			}
+		}
+		return errors.Join(err, fmt.Errorf("after %d deaths the findings are %v", deaths, verdict.Findings))
+	}))
+	return deaths, finding
+}
+
+func checkMine(p *watcher, topic string, hasSurvived bool) error {
+	reply, err := p.Call(p.t.Context(), topic, "read", part.EmptyMap)
+	if f := reply.Fields(); err == nil && (f.Int("coins") != 5 || f.Int("survived") > 0 != hasSurvived) {
+		return fmt.Errorf("%s has %d coins and has survived %d steps, want 5 and %t", topic, f.Int("coins"), f.Int("survived"), hasSurvived)
+	}
+	return err
+}
+
+func TestKill_InAHandlerQuarantinesNothing(t *testing.T) {
+	queue(t)
+	w := towerOnLoopback(t, 3, "--log-level", "debug")
+	ann := w.watcher(w.named("ann", "b", "", playerKey), "a")
+	logs := func(node, text string) func() bool {
+		return func() bool { return strings.Contains(w.nodes.Process(node).Log(), text) }
+	}
+
+	go func() { _, _ = ann.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 6000)) }() // the log shows its retry
+	testkit.Await(t, "b runs the handler", func() bool { return logs("b", "lookout")() || logs("b", "a worker is stuck")() })
+	_, err := w.nodes.Kill("b")
+	w.must(err)
+
+	testkit.Await(t, "a has the crash report", logs("a", "is on probation"))
+	testkit.Await(t, "the handler is cleared", func() bool {
+		_, err := ann.Call(t.Context(), "tower:", "block", part.NewMap().Int("ms", 1))
+		return err == nil && logs("a", "has passed its probation")()
+	})
+	if logs("a", "quarantined")() {
+		t.Error("a single kill has quarantined a handler")
+	}
+}
