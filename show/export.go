@@ -2,6 +2,7 @@ package show
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -138,8 +139,9 @@ func exportResultsToFile(ctx context.Context, c *client.Client, topic, name stri
 	if exportErr != nil && !errors.Is(exportErr, errIncomplete) {
 		return exportErr
 	}
-	return errors.Join(exportErr, textfile.Replace(name, func(f *os.File) error {
+	writeErr := textfile.Replace(name, func(f *os.File) error {
 		_, err := io.Copy(f, io.MultiReader(strings.NewReader("\ufeff"), &results))
 		return err
-	}))
+	})
+	return cmp.Or(writeErr, exportErr)
 }

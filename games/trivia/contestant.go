@@ -35,10 +35,11 @@ type participation struct {
 	IsExported  bool `msgpack:",omitempty"` // the host can export the answers, so the part outlives the show
 
 	// The outcome is stored, because a winner whose node is down may be paid after the next run has replaced the answer keys.
-	IsJudged        bool  `msgpack:",omitempty"`
-	Points          int32 `msgpack:",omitempty"`
-	Prize           int64 `msgpack:",omitempty"`
-	IsPrizeRejected bool  `msgpack:",omitempty"`
+	IsJudged        bool    `msgpack:",omitempty"`
+	Points          int32   `msgpack:",omitempty"`
+	Prize           int64   `msgpack:",omitempty"`
+	PlayedAs        *string `msgpack:",omitempty"` // the nickname in the export, if the player has changed it since
+	IsPrizeRejected bool    `msgpack:",omitempty"`
 }
 
 // role is what a player is in a run.
@@ -157,7 +158,7 @@ func (p *contestant) beginRun(c *game.PlayerContext, s *standing) {
 		return
 	}
 
-	p.participation = participation{Run: s.Run, Missed: len(s.Keys), IsExported: s.HasExport}
+	p.participation = participation{Run: s.Run, Missed: len(s.Keys), IsExported: s.HasExport && s.Phase < judging}
 	if s.blocksNickname(p.Nick) { // it was chosen before this show was opened
 		p.Nick = ""
 	}
@@ -173,6 +174,7 @@ func (p *contestant) applyHostDecisions(c *game.PlayerContext, s *standing) {
 	}
 	if nick := s.Renames.findNick(c.Player()); nick != "" && s.Phase < over {
 		p.Nick = nick
+		p.PlayedAs = nil
 	}
 }
 
@@ -193,6 +195,9 @@ func (p *contestant) enterAndBuildWelcome(c *game.PlayerContext, v view, prizesT
 	isEntering := isNewToRun || p.IsAbsent
 	if p.LeftAt != 0 || isEntering {
 		p.NamedAt = c.Now().Unix()
+	}
+	if p.IsAbsent && s.Phase >= judging {
+		p.IsExported = false
 	}
 	p.Ticket = v.Ticket
 	p.IsAbsent = false

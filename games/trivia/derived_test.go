@@ -3,6 +3,7 @@ package trivia
 import (
 	"bytes"
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -117,4 +118,30 @@ func TestAnswerSheet_RoundTrip(t *testing.T) {
 	if sheet.has(1) || sheet.has(3) {
 		t.Error("an answer has spilled into another question")
 	}
+}
+
+func TestExport_ClientsCannotChangeItAfterTheShow(t *testing.T) {
+	h := open(t, with(hosted), "ann")
+	h.Player("ann").OK(friday, "nick", nickname{"Ann"})
+	h.start()
+	h.answer("ann", 1, 1)
+	h.Advance(time.Minute)
+	want := h.exported()
+
+	h.Player("ann").OK(friday, "nick", nickname{"Rude"})
+	h.join("late")
+	if got := h.exported(); !maps.Equal(got, want) {
+		t.Errorf("export = %v, want %v", got, want)
+	}
+}
+
+func TestVerdict_RevivalReachesClientThatWasAway(t *testing.T) {
+	h := open(t, with(Rules{IsManual: true}), "ann")
+	h.start()
+	h.result()
+	h.has(h.last("ann", "verdict"), `"alive":false`)
+	h.Player("ann").Drop()
+	h.does("correct", `{"q":1,"answers":[]}`)
+	h.Player("ann").Resume()
+	h.has(h.last("ann", "verdict"), `"alive":true`)
 }

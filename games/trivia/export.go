@@ -1,6 +1,7 @@
 package trivia
 
 import (
+	"cmp"
 	"encoding/csv"
 	"fmt"
 	"regexp"
@@ -93,12 +94,13 @@ func (r room) describeExportGaps(c *game.RoomContext, missing game.Uncounted) (g
 // addRow adds the player's row. It leaves out the open question, whose times are not final.
 func (p contestant) addRow(c *game.PlayerContext, asked pageRequest, sum game.Accumulator) {
 	s := game.ReadStanding[standing](c)
-	if !p.isInRun(s) {
+	if !p.isInRun(s) || !p.IsExported {
 		return
 	}
 
+	nick := *cmp.Or(p.PlayedAs, &p.Nick)
 	me := p.describe(c, s)
-	cells := []string{escapeFormula(c.Player()), escapeFormula(p.Nick), me.Role, fmt.Sprint(me.Points), fmt.Sprint(p.Prize)}
+	cells := []string{escapeFormula(c.Player()), escapeFormula(nick), me.Role, fmt.Sprint(me.Points), fmt.Sprint(p.Prize)}
 	sc := score{lives: s.Lives}
 	for q := 1; q <= asked.Questions; q++ {
 		var key byte

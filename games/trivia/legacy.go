@@ -1,6 +1,7 @@
 package trivia
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -60,8 +61,10 @@ type ledger struct{}
 var ledgerRoom = game.RoomOf(game.OnJoin(refuseJoin[ledger]))
 
 // upgradeFromV1 also keeps islands of version 0.1 out of a show, whose queries they would ignore: they cannot read the new state.
-func (r *room) upgradeFromV1(_ *game.RoomContext, _ struct{ LacksRows bool }) {
+func (r *room) upgradeFromV1(c *game.RoomContext, _ struct{ LacksRows bool }) {
 	r.ShownKeys = slices.Clone(r.Keys)
-	r.Spans = slices.Repeat(durations{r.Span}, r.Q)
+	for _, q := range firstN(r.Q, r.listQuestions(c)) {
+		r.Spans = append(r.Spans, cmp.Or(seconds(q.Seconds), r.Span)) // a branch has no questions
+	}
 	r.WasPlayedByV1 = r.Q > 0
 }

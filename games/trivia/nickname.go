@@ -43,6 +43,9 @@ func (p *contestant) setNickname(c *game.PlayerContext, in nickname) (nickname, 
 		return in, game.Refuse(protocol.CodeForbidden, "nick: this show does not allow that name: choose another one")
 	}
 
+	if p.IsJudged && p.PlayedAs == nil {
+		p.PlayedAs = new(p.Nick)
+	}
 	p.Nick = nick
 	p.NamedAt = c.Now().Unix()
 	return nickname{nick}, nil

@@ -269,6 +269,11 @@ func (r *room) broadcastResult(c *game.RoomContext) {
 	r.endOverdue(c)
 	r.Phase = showing
 	r.Results++
+	if q := r.Result.Q; q > len(r.ShownKeys) {
+		r.CorrectedQ = 0
+	} else if r.ShownKeys[q-1] != r.Keys[q-1] {
+		r.CorrectedQ = q
+	}
 	r.ShownKeys = slices.Clone(r.Keys)
 	r.Result.At = r.pushTimestamp(c)
 	c.Broadcast(resultPush, r.lastQuestionResult())

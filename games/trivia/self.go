@@ -128,7 +128,8 @@ func (p *contestant) pushVerdicts(c *game.PlayerContext, since, now *standing) {
 		sc = sc.next(c, now, p.Answers, key)
 		isNew := sc.q > max(told, p.Missed) && sc.mark != markNone
 		isCorrected := isSameRun && sc.q == told && (sc.lives < 0) != (p.scoreBy(c, now, since.ShownKeys).lives < 0)
-		if isNew || isCorrected {
+		mayBeRevived := since == nil && sc.q == now.CorrectedQ && sc.lives >= 0
+		if isNew || isCorrected || mayBeRevived {
 			c.Push(verdictPush, sc.verdict(c.Topic()))
 		}
 	}

@@ -182,9 +182,10 @@ type standing struct {
 
 // announced describes the results that the audience has been told.
 type announced struct {
-	Results   int    `msgpack:",omitempty"` // how often the room has pushed one, including corrections
-	ShownKeys []byte `msgpack:",omitempty"` // the answer keys as of the last push
-	RankedSeq int    `msgpack:",omitempty"` // a leaderboard with a lower Seq is outdated
+	Results    int    `msgpack:",omitempty"` // how often the room has pushed one, including corrections
+	ShownKeys  []byte `msgpack:",omitempty"` // the answer keys as of the last push
+	CorrectedQ int    `msgpack:",omitempty"` // the question of the last result, if the host has corrected it
+	RankedSeq  int    `msgpack:",omitempty"` // a leaderboard with a lower Seq is outdated
 }
 
 // durations has a time for each question. It may end early: the other questions have 0.

@@ -256,11 +256,14 @@ func (r *Room) retryOrTimeOutSums(c *part.Context) {
 	})
 }
 
+// maxScanBeats is how long a page waits for a follower that is reachable but stuck. A deferred call is aborted after 30 s.
+const maxScanBeats = 25
+
 // handleSilentFollowers makes an outage of the followers that a sum cannot reach. A scan leaves them out instead, and includes those that
 // were given up: an export must neither change a show nor depend on it.
 func (r *Room) handleSilentFollowers(c *part.Context, n *pendingSum) {
 	if n.Request.isScan() {
-		n.Asked = slices.DeleteFunc(n.Asked, func(name string) bool { return r.isUnreachable(c, name) })
+		n.Asked = slices.DeleteFunc(n.Asked, func(name string) bool { return n.Beats > maxScanBeats || r.isUnreachable(c, name) })
 		return
 	}
 

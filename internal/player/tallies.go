@@ -281,6 +281,9 @@ func (p *Entity) restoreTallyContribution(now time.Time, key string, section []b
 		p.deps.Log.Error("what a player added to a tally is damaged and lost", "key", p.Key, "topic", topic, "round", round)
 		return
 	}
+	if isCounterOfV1 := total.usedAt < 1<<30; isCounterOfV1 {
+		total.usedAt = uint64(now.Unix())
+	}
 	p.contributions = append(p.contributions, total)
 	p.local.Tallies.Restore(now, topic, round, total.Contribution)
 }
