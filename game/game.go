@@ -106,6 +106,12 @@ func Refuse(code protocol.Code, format string, args ...any) error {
 	return &Refusal{code, fmt.Sprintf(format, args...)}
 }
 
+// IsNotFound reports whether err is a [*Refusal] with the code not_found. [OnDelivered] gets that when the receiver was erased.
+func IsNotFound(err error) bool {
+	r, ok := errors.AsType[*Refusal](err)
+	return ok && r.Code == protocol.CodeNotFound
+}
+
 // Error returns Text.
 func (r *Refusal) Error() string { return r.Text }
 

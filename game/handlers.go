@@ -79,6 +79,8 @@ func OnCreate[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 
 // OnClose runs before Close or ExpireAfter deletes the part. It may Deliver what the part still owes. If it panics, the deletion waits.
 // Each [OnDelivered] of an earlier message runs before it.
+//
+// In a player part that has state, it also runs when the player is erased, or expires as a guest. Take the name off your boards there.
 func OnClose[S any, C AnyContext](f func(*S, C)) Handler[S, C] {
 	return Handler[S, C]{handlerID{kind: "OnClose"}, func(l *handlers[S, C]) { l.onClose = f }}
 }

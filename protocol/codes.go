@@ -45,6 +45,7 @@ const (
 	CodeHelloRequired Code = "hello_required"
 	CodeReplaced      Code = "replaced"
 	CodeKicked        Code = "kicked"
+	CodeBanned        Code = "banned"
 )
 
 // Class says what a client should do after a code.
@@ -107,6 +108,7 @@ var codeTable = [...]struct {
 	{CodeHelloRequired, ClassEnd, "the first frame was not HELLO: fix the client"},
 	{CodeReplaced, ClassEnd, "the player is connected elsewhere: do not reconnect by yourself"},
 	{CodeKicked, ClassEnd, "an operator ended the session: do not reconnect by yourself"},
+	{CodeBanned, ClassEnd, "the player is banned: show the reason, and do not reconnect by yourself"},
 }
 
 var codeIndex = func() map[Code]int {

@@ -55,7 +55,7 @@ func TestCodes(t *testing.T) {
 	want := map[Class]string{
 		ClassRetry: "busy unavailable moved degraded rate_limited draining shutdown slow_consumer hello_timeout idle internal",
 		ClassFix:   "not_found forbidden invalid too_late out stale_ref conflict session_lost aborted",
-		ClassEnd:   "bad_frame frame_too_large bad_version bad_name bad_token expired_token hello_required replaced kicked",
+		ClassEnd:   "bad_frame frame_too_large bad_version bad_name bad_token expired_token hello_required replaced kicked banned",
 	}
 
 	n := 0

@@ -113,11 +113,51 @@ paths:
   /api/v1/players/{id}/erase:
     post:
       operationId: Erase
-      summary: "Delete a player from memory, copies and store. Needs the role admin."
+      summary: "Run OnClose in each of a player's games, and delete the player. Needs the role admin or backend."
+      description: |
+        After 503, send the request again. An erasure that has begun continues by itself.
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name."}
       responses:
         "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/players/{id}/ban:
+    post:
+      operationId: Ban
+      summary: "End a player's session, and reject logins with any token. Needs the role operator or backend."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name, or that of its linked account."}
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Ban"}}}}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/players/{id}/unban:
+    post:
+      operationId: Unban
+      summary: "Lift a ban. Needs the role operator or backend."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name, or that of its linked account."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Done"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/players/{id}/account:
+    get:
+      operationId: Account
+      summary: "Whether a player is linked, erased or banned. Needs the role operator or backend."
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string}, description: "The player's name, or that of its linked account."}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Account"}}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /api/v1/link:
+    post:
+      operationId: Link
+      summary: "Link a guest to an empty account. Needs the role operator or backend."
+      description: |
+        After 503, send the request again. 400: a token is not valid. 409: the account has state or is banned, or either has another link.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Link"}}}}
+      responses:
+        "200": {description: OK, content: {application/json: {schema: {$ref: "#/components/schemas/Account"}}}}
         default: {$ref: "#/components/responses/Failure"}
   /api/v1/players/{id}/state:
     get:
@@ -362,6 +402,26 @@ components:
       properties:
         status: {type: string, description: "ok, or the code with which it was refused"}
         reason: {type: string, description: "of a refusal, for people"}
+    Account:
+      type: object
+      properties:
+        player: {type: string, description: "the name that games see. For a linked account it is the guest's"}
+        account: {type: string, description: "the account that is linked to the player"}
+        status: {type: string, description: "active, linking, erasing or erased"}
+        erased_at: {type: string, format: date-time, description: "tokens that were issued up to then are rejected"}
+        ban: {$ref: "#/components/schemas/Ban"}
+    Ban:
+      type: object
+      required: [reason]
+      properties:
+        reason: {type: string, description: "the player sees it; 1 to 200 bytes"}
+        until: {type: string, format: date-time, description: "without it, the ban does not expire"}
+    Link:
+      type: object
+      required: [guest, account]
+      properties:
+        guest: {type: string, description: "the guest's token. Without authentication, the name"}
+        account: {type: string, description: "the account's token. Without authentication, the name"}
     Revocation:
       type: object
       properties:

@@ -66,6 +66,9 @@ func (w *World) Deliver(from, to game.Address, event string, payload any) protoc
 
 	handleOutcomes := func(m *deliver.Outcomes) {
 		endpoint.HandleOutcomes(&change, w.Now(), key, m, out, func(d *deliver.Sent) deliver.Disposition {
+			if d.Code == deliver.CodeRedirect {
+				return deliver.Redirected
+			}
 			code = d.Code
 			return deliver.Handled
 		})

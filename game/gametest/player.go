@@ -17,7 +17,9 @@ import (
 // Player is a player with a client that records every push.
 type Player struct {
 	world        *World
-	name         string
+	login        string          // the name with which the client logs in
+	name         string          // differs from login after a link
+	goaway       protocol.Goaway // why the server has closed the last connection
 	role         string
 	identity     part.Identity
 	session      string              // "": there is none
@@ -44,14 +46,15 @@ func (w *World) Player(name string) *Player {
 		w.tb.Fatalf("gametest: %q is no player's name", name)
 	}
 
-	p := &Player{world: w, name: name, role: part.AnyRole, lastPushes: map[string]game.Payload{}, lastReplies: map[string]game.Payload{},
+	p := &Player{world: w, login: name, name: name, role: part.AnyRole,
+		lastPushes: map[string]game.Payload{}, lastReplies: map[string]game.Payload{},
 		calls: map[uint64]*Pending{}, offsets: map[string]uint64{}, mirrors: map[string]*delta.Mirror{}}
 	w.players[name] = p
 	p.Resume()
 	return p
 }
 
-// Name is the player's name.
+// Name is the player's name. For an account that has logged in after [World.Link], it is the guest's.
 func (p *Player) Name() string { return p.name }
 
 // SetRole sets the role in the player's token; "" for none. With "guest" the player gets only the events in [game.Game.Guests].
@@ -88,14 +91,17 @@ func (p *Player) Call(topic, event string, payload any) (protocol.Code, game.Pay
 	return code, answer
 }
 
-// Start sends a call and does not wait for the answer. A client without a connection connects first.
+// Start sends a call and does not wait for the answer. A client without a connection connects first. If that login is rejected,
+// the call gets its code and reason.
 func (p *Player) Start(topic, event string, payload any) *Pending {
 	p.world.tb.Helper()
 	p.Resume()
 	p.lastRef++
 
 	call := &Pending{world: p.world, deadline: p.world.Now().Add(part.CallTimeout)}
-	if err := p.enqueueCall(p.lastRef, topic, event, payload); err != nil {
+	if p.conn == 0 {
+		call.code, call.payload = p.goaway.Code, protocol.AppendFailure(nil, p.goaway.Reason, -1)
+	} else if err := p.enqueueCall(p.lastRef, topic, event, payload); err != nil {
 		call.code, call.payload = protocol.CodeInvalid, protocol.AppendFailure(nil, err.Error(), -1)
 	} else {
 		p.calls[p.lastRef] = call
@@ -185,20 +191,40 @@ func (p *Player) disconnect(flags envelope.Flags) {
 // Resume reconnects the client. It gets the pushes that it missed, or the push "state" if they were too many. If the session has ended, a
 // new one begins.
 func (p *Player) Resume() {
-	if p.conn == 0 {
-		p.world.lastID++
-		p.conn, p.world.sockets[p.world.lastID] = p.world.lastID, p
-		p.sendHello()
+	if p.conn != 0 {
+		return
+	}
+
+	p.connect()
+	if p.goaway.Code == protocol.CodeKicked || p.goaway.Code == protocol.CodeReplaced { // after an erasure or a link, a new login is needed
+		p.session = ""
+		p.connect()
 	}
 }
 
+func (p *Player) connect() {
+	p.name = p.login
+	p.goaway = protocol.Goaway{}
+	p.world.lastID++
+	p.conn, p.world.sockets[p.world.lastID] = p.world.lastID, p
+	p.sendHello()
+}
+
 func (p *Player) sendHello() {
+	if rival := p.world.lastLogins[p.name]; rival != nil && rival != p && rival.name == p.name { // a guest and its account take turns
+		rival.disconnect(0)
+	}
+	p.world.lastLogins[p.name] = p
+
 	h := protocol.Hello{Session: p.session}
 	for topic, offset := range p.offsets {
 		h.Seen = append(h.Seen, protocol.Seen{Topic: topic, Offset: offset})
 	}
 	e := envelope.NewHello(p.entityKey(), localNode, p.conn, p.role, h)
 	e.SetIdentity(p.identity)
+	if p.name != p.login {
+		e.SetAlias(p.login)
+	}
 	e.Flags = envelope.FlagText
 	p.sendToEntity(e)
 	p.world.runUntilIdle()
@@ -215,7 +241,13 @@ func (p *Player) End() {
 // handleEntityOutput handles a message of the player's entity to the connection.
 func (p *Player) handleEntityOutput(e *envelope.Envelope) {
 	switch {
+	case e.Flags.Has(envelope.FlagRedirect):
+		p.name = string(e.Payload)
+		p.sendHello()
 	case e.Flags.Has(envelope.FlagClose):
+		if len(e.Payload) > protocol.LengthSize {
+			p.goaway, _ = protocol.ParseGoaway(e.Payload[protocol.LengthSize:])
+		}
 		p.disconnect(0)
 	case e.Kind != envelope.Out:
 		p.sendToEntity(envelope.NewSeen(p.entityKey(), p.conn, p.offsets[""], 0))

@@ -40,6 +40,7 @@ type World struct {
 	queue          []func()                                  // messages on their way
 	events         []scheduledEvent                          // in the order of their times
 	players        map[string]*Player
+	lastLogins     map[string]*Player            // by the name of the entity
 	sockets        map[uint64]*Player            // open connections
 	streams        map[string]map[uint64]*Player // by topic: the connections that get its pushes
 	interceptors   map[answerID]func(*envelope.Envelope)
@@ -72,7 +73,7 @@ func New(t testing.TB, games ...game.Game) *World {
 	t.Helper()
 	w := &World{tb: t, cluster: "gamed", games: map[string]*part.Game{}, gate: tally.NewGate(), players: map[string]*Player{},
 		sockets: map[uint64]*Player{}, streams: map[string]map[uint64]*Player{}, interceptors: map[answerID]func(*envelope.Envelope){},
-		runningTasks: map[answerID]*runningTask{}, watchedWorkers: map[workerID]*watchedWorker{}}
+		runningTasks: map[answerID]*runningTask{}, watchedWorkers: map[workerID]*watchedWorker{}, lastLogins: map[string]*Player{}}
 	w.setGames(games)
 	policy := w.newSingleNodePolicy()
 	log := slog.New(slog.DiscardHandler)

@@ -55,6 +55,7 @@ func Game() game.Game {
 			game.OnDeliver(creditMessage, (*account).receiveCredit),
 			game.OnDelivered(creditMessage, (*account).onCreditDelivered),
 			game.OnDeliver(openedMessage, (*account).countOpenedAccount),
+			game.OnDelivered(openedMessage, func(*account, *game.PlayerContext, game.None, error) {}), // the payer may have been erased
 			game.OnAsk(existsRequest, account.reportExistence),
 			game.OnReply(existsRequest, (*account).sendOrRefundPayment),
 			game.OnAsk(isLocalRequest, account.reportExistenceOnIsland),

@@ -54,6 +54,7 @@ func Game() game.Game {
 		game.Seats(func(t Table) game.Seating { return game.Seating{Spectators: 50 * len(t.Seats), InviteOnly: true} }),
 		game.Sync(Table.viewForMember),
 		game.OnDelivered(stakeEvent, (*Table).onStakeDelivered),
+		game.OnDelivered(payoutEvent, (*Table).onPayoutDelivered),
 		game.On("play", (*Table).handlePlayCard),
 		game.OnTimer("turn", func(t *Table, c *game.RoomContext) { t.applyCard(c, t.playableCards(t.Turn)[0]) }),
 		game.OnStoppage((*Table).showStoppage),
@@ -203,6 +204,13 @@ func (t *Table) onStakeDelivered(c *game.RoomContext, p payment, refused error) 
 		}
 		t.Phase = "playing"
 		t.beginTurn(c, c.Rand().IntN(2))
+	}
+}
+
+// onPayoutDelivered lets an erased player's coins go with the rest of the wallet. Any other refusal needs an operator.
+func (*Table) onPayoutDelivered(c *game.RoomContext, _ payment, refused error) {
+	if !game.IsNotFound(refused) {
+		c.KeepDeadLetter()
 	}
 }
 

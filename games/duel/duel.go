@@ -65,12 +65,18 @@ func Game() game.Game {
 		game.On("invite", (*match).invitePlayer),
 	)
 
-	ranks := game.RoomOf(game.OnDeliver(wonEvent, addWin), game.Read("top", readLeaderboard, game.Anyone))
+	ranks := game.RoomOf(
+		game.OnDeliver(wonEvent, addWin),
+		game.OnDelivered(rankedEvent, removeWinnerIfErased),
+		game.OnDeliver(forgetEvent, removeSender),
+		game.Read("top", readLeaderboard, game.Anyone),
+	)
 	return game.Game{
 		Name:   "duel",
 		Page:   page,
 		Guests: []string{"list", "find", "join", "move", "strike", "invite", "top"},
 		Pushes: game.Pushes{tickEvent, hitEvent, wonEvent},
+		Player: game.PlayerOf(game.OnDeliver(rankedEvent, (*career).markRanked), game.OnClose((*career).leaveLeaderboard)),
 		Room: func(id string) game.Room {
 			if Lobby+id == Ranks {
 				return ranks(id)
@@ -249,20 +255,4 @@ func (m *match) announceWinAndResetScore(c *game.RoomContext, team int) {
 
 func (m *match) invitePlayer(c *game.RoomContext, in struct{ Player string }) (game.None, error) {
 	return game.None{}, c.Invite(in.Player, 30*time.Second)
-}
-
-func addWin(_ *game.None, c *game.RoomContext, v victory) error {
-	for _, name := range v.Players {
-		c.Board("wins").Add(name, 1)
-	}
-	return nil
-}
-
-type ranking struct {
-	Top []game.Place
-	You game.Place
-}
-
-func readLeaderboard(_ game.None, c *game.RoomContext, _ game.None) (ranking, error) {
-	return ranking{c.Board("wins").Top(10), c.Board("wins").Place(c.Player())}, nil
 }

@@ -90,3 +90,13 @@ func TestTheWinnerEntersTheRanks(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestRanks_ForgetErasedPlayers(t *testing.T) {
+	w := gametest.New(t, Game())
+	w.Erase("ann")
+	w.Deliver(game.Address{Topic: "duel:match"}, game.Address{Topic: Ranks}, "won", victory{Players: []string{"ann", "bob", "cat"}})
+	w.Erase("bob")
+	if got := w.Player("cat").OK(Ranks, "top", nil).Value("top").String(); got != `[{"rank":1,"name":"cat","score":1}]` {
+		t.Error(got)
+	}
+}

@@ -139,3 +139,10 @@ func (m *match) payPlayer(c *game.RoomContext, player string, returnsByOutcome [
 		c.Deliver(game.Address{Player: player, Topic: c.Topic()}, payoutMessage, won)
 	}
 }
+
+// onPayoutDelivered lets an erased player's winnings go with the rest of the slip. Any other refusal needs an operator.
+func (*match) onPayoutDelivered(c *game.RoomContext, _ int64, refused error) {
+	if !game.IsNotFound(refused) {
+		c.KeepDeadLetter()
+	}
+}

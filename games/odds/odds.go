@@ -51,6 +51,7 @@ func Game() game.Game {
 			game.OnDeliver(betMessage, (*match).acceptBet),
 			game.OnTimer("pay", (*match).queuePayoutBatch),
 			game.OnDeliver(payBatchMessage, (*match).payNextBatch),
+			game.OnDelivered(payoutMessage, (*match).onPayoutDelivered),
 		),
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -71,6 +72,8 @@ func (s *Server) authorize(r *http.Request) (who Bearer, status int, hint string
 	case isKnown && who.Role.includes(need), isPublic(r), s.opt.Who == nil, s.isLoopback && need == Viewer && !hasToken:
 		// a withdrawn token is refused everywhere
 		return who, 0, ""
+	case isKnown && who.Role == Backend && isAccountRequest(r):
+		return who, 0, ""
 	case isKnown:
 		return who, http.StatusForbidden, "the token's role is " + who.Role.String() + ", this needs " + need.String()
 	}
@@ -89,10 +92,23 @@ func requiredRole(r *http.Request) Role {
 		return Backup
 	case path == deliverPath:
 		return Backend
-	case isReadOnly(r) && !strings.HasSuffix(path, "/state"):
+	case isReadOnly(r) && !strings.HasSuffix(path, "/state") && !isAccountRequest(r):
 		return Viewer
 	}
 	return Operator
+}
+
+// isAccountRequest reports whether a request is about a player's link, erasure or ban. It splits the path as http.ServeMux does.
+func isAccountRequest(r *http.Request) bool {
+	segments := strings.Split(r.URL.EscapedPath(), "/")
+	for i, escaped := range segments {
+		segments[i], _ = url.PathUnescape(escaped) // EscapedPath returns a valid encoding
+	}
+
+	if len(segments) == 6 && slices.Equal(segments[:4], []string{"", "api", "v1", "players"}) {
+		return slices.Contains([]string{"account", "erase", "ban", "unban"}, segments[5])
+	}
+	return r.URL.Path == linkPath
 }
 
 func isReadOnly(r *http.Request) bool {

@@ -75,6 +75,10 @@ func (s *Server) newHandler() http.Handler {
 		return emptyIfNil(s.opt.Source.Revocations()), nil
 	}))
 	mux.HandleFunc("POST /api/v1/players/{id}/erase", s.auditedActionHandler("erase", http.StatusOK, s.opt.Source.Erase))
+	mux.HandleFunc("POST /api/v1/players/{id}/ban", s.jsonHandler(s.banPlayer))
+	mux.HandleFunc("POST /api/v1/players/{id}/unban", s.auditedActionHandler("unban", http.StatusOK, s.opt.Source.Unban))
+	mux.HandleFunc("GET /api/v1/players/{id}/account", s.jsonHandler(s.readAccount))
+	mux.HandleFunc("POST /api/v1/link", s.jsonHandler(s.linkPlayer))
 	mux.HandleFunc("GET /api/v1/players/{id}/state", s.jsonHandler(s.readPlayerState))
 	mux.HandleFunc("GET /api/v1/rooms/{id}/state", s.jsonHandler(s.readRoomState))
 	mux.HandleFunc("GET /api/v1/backup", s.serveBackup)

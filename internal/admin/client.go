@@ -138,6 +138,27 @@ func (c *Client) Erase(ctx context.Context, player string) error {
 	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/erase", nil)
 }
 
+// Account says whether a player is linked, erased or banned.
+func (c *Client) Account(ctx context.Context, player string) (Account, error) {
+	return getJSON[Account](ctx, c, "/api/v1/players/"+url.PathEscape(player)+"/account")
+}
+
+// Link links a guest to an account.
+func (c *Client) Link(ctx context.Context, tokens Link) (account Account, err error) {
+	err = c.postJSON(ctx, linkPath, tokens, &account)
+	return account, err
+}
+
+// Ban ends a player's session, and rejects further logins.
+func (c *Client) Ban(ctx context.Context, player string, ban Ban) error {
+	return c.postJSON(ctx, "/api/v1/players/"+url.PathEscape(player)+"/ban", ban, nil)
+}
+
+// Unban lifts a ban.
+func (c *Client) Unban(ctx context.Context, player string) error {
+	return c.Do(ctx, http.MethodPost, "/api/v1/players/"+url.PathEscape(player)+"/unban", nil)
+}
+
 // Deliver runs a handler of game.OnDeliver once for each key, and returns its outcome, which may be a refusal. After ErrUnreachable or
 // the status 503, call it again with the same key.
 func (c *Client) Deliver(ctx context.Context, key string, m Message) (out Outcome, err error) {
@@ -265,6 +286,14 @@ func (c *Client) sendAndDecode(ctx context.Context, r request, into any) error {
 		err = json.Unmarshal(b, into)
 	}
 	return c.wrapUnreachable(err)
+}
+
+func (c *Client) postJSON(ctx context.Context, path string, value, into any) error {
+	body, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return c.sendAndDecode(ctx, request{method: http.MethodPost, path: path, body: body}, into)
 }
 
 func getJSON[T any](ctx context.Context, c *Client, path string) (v T, err error) {

@@ -7,10 +7,10 @@ type Role string
 
 // The roles.
 const (
-	Backend  Role = "backend"  // send messages to games, and nothing else
+	Backend  Role = "backend"  // send messages to games; link, erase and ban players
 	Backup   Role = "backup"   // take backups, and nothing else
 	Viewer   Role = "viewer"   // read
-	Operator Role = "operator" // also drain nodes, kick players, close rooms, and read what games have stored
+	Operator Role = "operator" // also drain nodes, kick, link and ban players, close rooms, and read what games have stored
 	Admin    Role = "admin"    // also take profiles and backups, erase players, and drop dead letters
 )
 

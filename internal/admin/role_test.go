@@ -118,6 +118,11 @@ func TestRoleNames(t *testing.T) {
 func (f *fake) Backup(context.Context, io.Writer) error { return nil }
 func (f *fake) Erase(context.Context, string) error     { return nil }
 
+func (f *fake) Account(context.Context, string) (Account, error) { return Account{}, nil }
+func (f *fake) Link(context.Context, Link) (Account, error)      { return Account{}, nil }
+func (f *fake) Ban(context.Context, string, Ban) error           { return nil }
+func (f *fake) Unban(context.Context, string) error              { return nil }
+
 func (f *fake) RoomState(context.Context, string, string) (RoomState, error) {
 	return RoomState{}, nil
 }
@@ -139,6 +144,11 @@ func TestPlayersDataNeedsARole(t *testing.T) {
 		{"GET", "players/ann/state", "watch", "operate", "action=state target=ann by=otto"},
 		{"GET", "rooms/chat:a/state", "watch", "operate", "action=state target=chat:a by=otto"},
 		{"POST", "players/ann/erase", "operate", "s3cret", "action=erase target=ann by=ada"},
+		{"POST", "players/bob/erase", "nightly", "shop", "action=erase target=bob"},
+		{"POST", "players/ann/unban", "watch", "shop", "action=unban target=ann"},
+		{"GET", "players/ann/account", "watch", "shop", "action=account target=ann"},
+		{"GET", "%70layers/bob/%61ccount", "watch", "operate", "action=account target=bob"},
+		{"GET", "players/account/state", "shop", "operate", "action=state target=account"},
 		{"GET", "backup", "operate", "s3cret", `action=backup target="" by=ada`},
 		{"GET", "backup", "shop", "nightly", `action=backup target="" by=cron`},
 	} {

@@ -69,7 +69,12 @@ type Source interface {
 	PlayerState(ctx context.Context, player string) (map[string]json.RawMessage, error)
 	// RoomState returns a room's state with the first rows of its tables. If key is not "", it has the rows with that key instead.
 	RoomState(ctx context.Context, topic, key string) (RoomState, error)
-	// Erase deletes a player, and returns when the copies and the store have followed.
+	// Account describes the life cycle of a player. Like Erase, Ban and Unban, it takes either name of a linked player.
+	Account(ctx context.Context, player string) (Account, error)
+	// Link, Ban, Unban and Erase are idempotent, and return when the copies and the store have the change.
+	Link(ctx context.Context, tokens Link) (Account, error)
+	Ban(ctx context.Context, player string, ban Ban) error
+	Unban(ctx context.Context, player string) error
 	Erase(ctx context.Context, player string) error
 	// Deliver executes a message once for each key, and returns its outcome. It returns ErrConflict if the key had another message.
 	Deliver(ctx context.Context, key string, m Message) (Outcome, error)

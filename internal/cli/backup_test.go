@@ -262,6 +262,13 @@ func TestSupportLooksAndErases(t *testing.T) {
 	}
 
 	nodes[0].ask(t, exitProblem, "state", "ann", "chat:lobby")
+	nodes[0].ask(t, exitOK, "link", "bob", "robert")
+	nodes[0].ask(t, exitProblem, "link", "bob", "ann")
+	nodes[0].ask(t, exitOK, "ban", "robert", "--reason", "spam", "--for", "1h")
+	if got := nodes[1].ask(t, exitOK, "account", "bob"); !regexp.MustCompile(`(?s)robert.*spam.*until`).MatchString(got) {
+		t.Errorf("Bob's account: %s", got)
+	}
+
 	nodes[1].ask(t, exitOK, "erase", "ann")
 	nodes[0].ask(t, exitProblem, "state", "ann")
 	for _, n := range nodes {
@@ -269,7 +276,8 @@ func TestSupportLooksAndErases(t *testing.T) {
 	}
 
 	for _, n := range nodes {
-		if got := expect(t, exitOK, "store", "export", "--data-dir", n.cfg.DataDir); strings.Contains(got, "player/ann") || got == "" {
+		got := expect(t, exitOK, "store", "export", "--data-dir", n.cfg.DataDir)
+		if !regexp.MustCompile(`"player/ann".*"state":"[^"]{1,100}"}\n`).MatchString(got) { // only a tombstone is so short
 			t.Errorf("node %s has: %s", n.cfg.Node, got)
 		}
 	}

@@ -88,13 +88,6 @@ func newKick(e *Env) *cobra.Command {
 		(*admin.Client).Kick)
 }
 
-func newErase(e *Env) *cobra.Command {
-	return postCommand(e, "erase PLAYER", "Delete a player for good",
-		`Ends the player's session, and deletes the account from memory, copies and store. It needs the role admin, and is logged.
-It is refused while money of the player is on its way. Backups, and what rooms have kept of the player, do not change.`,
-		(*admin.Client).Erase)
-}
-
 func newState(e *Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "state PLAYER [TOPIC] | ROOM [KEY]",

@@ -65,6 +65,7 @@ type Config struct {
 	GuestKeyFile     string        `key:"guest-key-file" arg:"FILE" doc:"keys that sign only the tokens of guests, so that --auth-key-file needs none that signs (default: a key derived from one that does)"`
 	GuestTTL         time.Duration `key:"guest-ttl" shared:"true" arg:"TIME" default:"720h" doc:"how long the token of a guest lasts, unless it is renewed. With --auth jwt, what the guest has left is deleted then"`
 	GuestRate        int           `key:"guests-per-address" shared:"true" arg:"N|off" default:"10" off:"0" doc:"guests that one IP address gets each second; ten times as many at once"`
+	SelfErase        bool          `key:"self-erase" shared:"true" doc:"let players erase themselves from inside the app. A player who comes back starts anew, also with what a game gives to newcomers"`
 	TLSCert          string        `key:"tls-cert" arg:"FILE" doc:"certificate for players' TLS"`
 	TLSKey           string        `key:"tls-key" arg:"FILE" doc:"private key of --tls-cert"`
 	Domain           string        `key:"domain" arg:"NAME" doc:"get and renew a certificate for this name by ACME, and agree to the authority's terms. For a single node with --data-dir; --listen then defaults to port 443 of all addresses"`

@@ -114,6 +114,11 @@ func (r *Runtime) receiveDurableMessages(w *shard.Worker, batch *deliver.Batch, 
 
 // executeIncomingMessage executes one message. isUnknown says that another version of the game might not refuse it.
 func (r *Runtime) executeIncomingMessage(w *shard.Worker, m *deliver.Incoming, isUnsaved bool) (a part.Answer, isUnknown bool) {
+	if !r.isRoom {
+		if outcome := r.host.(AccountHost).InterceptDelivery(w, m); outcome != nil {
+			return *outcome, false
+		}
+	}
 	if refusal := r.QuarantineRefusal(w); refusal != nil {
 		return *refusal, false
 	}
@@ -185,6 +190,10 @@ func (r *Runtime) reportOutcomeOrDeadLetter(w *shard.Worker, m *deliver.Sent) de
 
 	disposition := deliver.Handled
 	switch {
+	case m.Code == deliver.CodeRedirect:
+		disposition = deliver.Redirected
+	case m.Topic == AccountTopic:
+		r.host.(AccountHost).AccountDelivered(m)
 	case !m.LacksOutcomeHandler:
 		disposition = r.runOutcomeHandler(w, m)
 	case m.Code != protocol.CodeOK:

@@ -259,6 +259,10 @@ func (r *Runtime) deletePartOrAwaitOutcomes(w *shard.Worker, p *Part) {
 
 	r.host.Deleted(w, p)
 	p.Reset()
+	r.deletePartState(p)
+}
+
+func (r *Runtime) deletePartState(p *Part) {
 	p.HasExpired = false
 	p.HasSnapshot = false
 	p.Snapshot = nil

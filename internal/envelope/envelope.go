@@ -62,6 +62,7 @@ const (
 	FlagGuests                       // Call, Cast: the sender is a guest, or a room that only guests have changed
 	FlagSpectator                    // Reply with FlagJoined: the member has no seat
 	FlagStanding                     // Reply: the payload is a membership.JoinReply
+	FlagRedirect                     // Out: the player is an alias, and the payload is the name that it stands for
 )
 
 // Has reports whether any of these flags is set.

@@ -11,6 +11,7 @@ func (e *Envelope) SetIdentity(i part.Identity) {
 	e.Topic = i.Topics
 	e.Event = string(i.Network.AsSlice())
 	e.Offset = uint64(max(i.ExpiresAt, 0))
+	e.Attempt = uint64(max(i.IssuedAt, 0))
 	if i.IsGuest {
 		e.Notice = 1
 	}
@@ -19,5 +20,11 @@ func (e *Envelope) SetIdentity(i part.Identity) {
 // Identity returns the identity in a Hello.
 func (e *Envelope) Identity() part.Identity {
 	network, _ := netip.AddrFromSlice([]byte(e.Event))
-	return part.Identity{IsGuest: e.Notice == 1, ExpiresAt: int64(e.Offset), Topics: e.Topic, Network: network}
+	return part.Identity{IsGuest: e.Notice == 1, ExpiresAt: int64(e.Offset), IssuedAt: int64(e.Attempt), Topics: e.Topic, Network: network}
 }
+
+// SetAlias records in a Hello which account has redirected it.
+func (e *Envelope) SetAlias(account string) { e.FromTopic = account }
+
+// Alias returns the account that has redirected a Hello, or that sends a redirect. It is "" for a direct login.
+func (e *Envelope) Alias() string { return e.FromTopic }

@@ -48,6 +48,11 @@ func NewOut(conn uint64, flags Flags, frames []byte) Envelope {
 	return Envelope{Kind: Out, Conn: conn, Flags: flags, Payload: frames}
 }
 
+// NewRedirect says that a socket has logged in with an alias, and belongs to another player.
+func NewRedirect(conn uint64, alias, player string) Envelope {
+	return Envelope{Kind: Out, Conn: conn, Flags: FlagRedirect, FromTopic: alias, Payload: []byte(player)}
+}
+
 // OpenTopic makes an Out continue a stream that the relay holds back (FlagHold). The client knows the topic's state up to offset.
 func (e *Envelope) OpenTopic(topic string, offset uint64) {
 	e.Topic = topic

@@ -26,6 +26,8 @@ func (g *Gateway) reportBacklog(sock *socket) {
 		return
 	}
 
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
 	_ = g.router.RouteToPartition(new(envelope.NewBacklog(sock.key, sock.id)), sock.partition) // the next one replaces a lost one
 	sched.AfterFunc(envelope.BacklogInterval, func() { g.reportBacklog(sock) })
 }

@@ -30,11 +30,12 @@ func (g *Gateway) OldestOpenCalls(isChosen func(topic string) bool) map[string]t
 	table := g.router.Table()
 	now := time.Now()
 	for _, sock := range g.busy.list() {
+		sock.mu.Lock()
 		if _, hasOwner := table.OwnerOf(sock.partition); !hasOwner {
+			sock.mu.Unlock()
 			continue
 		}
 
-		sock.mu.Lock()
 		for topic, call := range sock.calls.unhandled() {
 			include(topic, sock.calls.firstReceivedAt(call))
 		}

@@ -66,15 +66,15 @@ type Gateway struct {
 
 // socket is one connection, and what it has sent that is not answered yet.
 type socket struct {
-	conn      Conn
-	id        uint64
-	key       string
-	partition uint16
+	conn Conn
+	id   uint64
 
 	isBacklogWatched atomic.Bool // see WatchBacklog
 
 	mu              sync.Mutex // guards the fields below
-	isBusy          bool       // it is in Gateway.busy
+	key             string     // of the player; see redirect
+	partition       uint16
+	isBusy          bool // it is in Gateway.busy
 	hasEnded        bool
 	wasSentAway     bool          // by GoawayAll
 	isInterleaved   bool          // see Conn.Interleave
@@ -233,7 +233,10 @@ func (g *Gateway) reportStreamOffsetsToOwners(matches func(owner envelope.NodeID
 	t := g.router.Table()
 	until := time.Now().Add(notifyTimeout)
 	for sock := range g.allSockets {
-		if owner, ok := t.OwnerOf(sock.partition); ok && matches(owner) {
+		sock.mu.Lock()
+		owner, ok := t.OwnerOf(sock.partition)
+		sock.mu.Unlock()
+		if ok && matches(owner) {
 			g.reportStreamOffsetWithRetry(sock, until)
 		}
 	}
@@ -275,6 +278,8 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		} else {
 			g.resendHelloIfStillOpen(sock, e.Ref)
 		}
+	case e.Flags.Has(envelope.FlagRedirect):
+		g.redirect(sock, e.Alias(), string(e.Payload))
 	case e.Flags.Has(envelope.FlagWelcome):
 		sock.mu.Lock()
 		first := sock.hello != nil
@@ -331,6 +336,25 @@ func (g *Gateway) Write(e *envelope.Envelope) {
 		if hasGap || e.Kind == envelope.AskSeen { // a gap: pushes were lost on the way
 			_ = g.reportStreamOffsetToOwner(sock)
 		}
+	}
+}
+
+// redirect gives a socket that has logged in with a linked account to the former guest, and resends its HELLO and calls there.
+func (g *Gateway) redirect(sock *socket, alias, player string) {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+
+	switch {
+	case sock.key != envelope.PlayerPrefix+alias: // a duplicate
+	case sock.hello == nil:
+		sock.conn.Goaway(protocol.CodeUnavailable, "the account was linked: say hello again", 100)
+	default:
+		sock.key = envelope.PlayerPrefix + player
+		sock.partition = shard.PartitionOf(sock.key)
+		sock.hello.Key = sock.key
+		sock.hello.SetAlias(alias)
+		sock.sentRoute = route{}
+		g.resendIfRouteChanged(sock)
 	}
 }
 

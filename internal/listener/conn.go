@@ -121,14 +121,14 @@ func (c *Conn) Token() *Identity { return c.token }
 
 // Identity returns what the player's entity needs to know about the login.
 func (c *Conn) Identity() part.Identity {
-	identity := part.Identity{Network: c.RemoteAddr().Addr()}
+	var identity part.Identity
+	if c.token != nil {
+		identity = c.token.ForEntity()
+	}
+
+	identity.Network = c.RemoteAddr().Addr()
 	if identity.Network.Is6() {
 		identity.Network = netip.PrefixFrom(identity.Network, 64).Masked().Addr()
-	}
-	if c.token != nil {
-		identity.IsGuest = c.token.IsGuest
-		identity.ExpiresAt = c.token.ExpiresAt
-		identity.Topics = c.token.Topics
 	}
 	return identity
 }

@@ -25,6 +25,8 @@ func (s *Server) newHTTPHandler() http.Handler {
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { s.serveHealth(w, "ok") })
 	mux.HandleFunc("GET /config.json", servePageConfig)
 	mux.HandleFunc("/guest", s.serveGuestTokenRequest)
+	mux.HandleFunc(linkPath, s.serveAccountRequest)
+	mux.HandleFunc(erasePath, s.serveAccountRequest)
 	mux.HandleFunc("/", s.serveCustomRoute)
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -58,6 +60,8 @@ func (s *Server) serveCustomRoute(w http.ResponseWriter, r *http.Request) {
 		s.opt.Routes.ServeHTTP(w, r)
 	case strings.HasSuffix(r.URL.Path, "/guest"): // a proxy may pass on only the path of the WebSocket, and what is below it
 		s.serveGuestTokenRequest(w, r)
+	case strings.HasSuffix(r.URL.Path, linkPath), strings.HasSuffix(r.URL.Path, erasePath):
+		s.serveAccountRequest(w, r)
 	case r.Method == http.MethodOptions:
 		servePreflight(w, r, "GET, HEAD, POST, OPTIONS")
 	case r.URL.Path == "/" && (r.Method == http.MethodGet || r.Method == http.MethodHead):

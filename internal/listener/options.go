@@ -30,6 +30,11 @@ type Identity struct {
 	IssuedAt  int64 // in Unix seconds; 0: not known
 }
 
+// ForEntity returns what the player's entity needs to know about the token.
+func (i *Identity) ForEntity() part.Identity {
+	return part.Identity{IsGuest: i.IsGuest, ExpiresAt: i.ExpiresAt, IssuedAt: max(i.IssuedAt, 1), Topics: i.Topics}
+}
+
 // Options are the settings of a Server. For durations, sizes and limits, 0 means the value in DefaultOptions. Rate 0 means no limit.
 type Options struct {
 	Addr     string       // host:port to listen on; port 0 picks a free one
@@ -69,6 +74,9 @@ type Options struct {
 
 	// RenewGuest is the answer of POST /guest with a token. It refuses like Authenticate. NewGuest needs it.
 	RenewGuest func(token string) (Guest, protocol.Code, error)
+
+	// Accounts serves POST /account/link and /account/erase, which count against GuestRate. nil: both are forbidden.
+	Accounts Accounts
 
 	HelloTimeout   time.Duration // from accept to the end of HELLO, TLS handshake included
 	WelcomeTimeout time.Duration // from HELLO to WELCOME; after that the client gets GOAWAY unavailable

@@ -32,7 +32,7 @@ var reasons = []Reason{
 	ReasonPeer, ReasonReset, ReasonBye, ReasonClosed, ReasonStopped, ReasonGarbage, ReasonUpgrade, ReasonHTTP, ReasonTLS, ReasonProxy,
 	ReasonPlain, ReasonShed, ReasonCrowded, ReasonSlowConsumer, ReasonOther,
 	"bad_frame", "frame_too_large", "bad_version", "bad_name", "bad_token", "expired_token", "hello_required", "hello_timeout", "idle",
-	"rate_limited", "replaced", "kicked", "draining", "shutdown", "unavailable",
+	"rate_limited", "replaced", "kicked", "banned", "draining", "shutdown", "unavailable",
 }
 
 // shouldLinger reports whether the client may still be reading, so that it gets time for that before the socket closes.

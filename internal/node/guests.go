@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"time"
 
 	"gamed/internal/auth"
@@ -25,7 +26,11 @@ func (n *Node) renewGuestAndState(old string) (listener.Guest, protocol.Code, er
 		return guest, code, err
 	}
 
-	if err := n.ops.ExtendGuest(n.ctx, guest.Player, rules.LatestExpiry(time.Now())); err != nil {
+	err = n.ops.ExtendGuest(n.ctx, guest.Player, rules.LatestExpiry(time.Now()))
+	if rejection, ok := errors.AsType[*listener.Rejection](err); ok {
+		return listener.Guest{}, rejection.Code, rejection
+	}
+	if err != nil {
 		return listener.Guest{}, protocol.CodeUnavailable, err
 	}
 	return guest, code, nil

@@ -52,6 +52,7 @@ func (n *Node) openPlayerPort(words []part.Word, reg prometheus.Registerer) (*li
 		}
 	}
 
+	o.Accounts = n.ops
 	o.AnyName = cfg.Auth == "none" && cfg.Guests
 	o.GuestRate = cmp.Or(cfg.GuestRate, listener.NoLimit)
 	if cfg.Guests {

@@ -16,6 +16,8 @@ type Identity struct {
 	IsGuest bool
 	// ExpiresAt is the end of the token in Unix seconds; 0: not known. A guest may hold a renewed token that no login has shown yet.
 	ExpiresAt int64
+	// IssuedAt is when the token was issued, in Unix seconds. It is 1 if the token does not say, and 0 without a token. It is not stored.
+	IssuedAt int64
 	// Topics are the only topics that the client may call, separated by spaces; "": all. One that ends with * is a prefix.
 	Topics string
 	// Network is the client's IPv4 address, or the first 64 bits of its IPv6 address. It is not valid if the address is not known.

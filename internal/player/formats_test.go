@@ -24,5 +24,7 @@ func TestFormats(t *testing.T) {
 		tally.Contribution{Slots: []int64{1, -2}, Score: &part.Scored{Label: "Ann", Score: 7}}, 3}
 	sections.Put(added.sectionName(), p.encodeTallyContribution(added))
 	envelopetest.Golden(t, envelopetest.Bytes{Name: "session", Encoded: s.appendEncoded(nil)},
-		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)})
+		envelopetest.Bytes{Name: "answers and tallies", Encoded: sections.Append(nil)},
+		envelopetest.Bytes{Name: "account", Encoded: envelope.Marshal(&Account{Link: Alias, Peer: "guest-a", IsClaimed: true, Erasure: Erased,
+			ErasedAt: 1, ErasureID: 2, Ban: Ban{Reason: "spam", Until: 3}})})
 }

@@ -13,13 +13,17 @@ import (
 
 // updateEndAtLogin gives a guest an end, and takes it from anybody else. The first login does not go by its own token, because that may
 // have been renewed while the guest had no state that could record it.
-func (p *Entity) updateEndAtLogin(w *shard.Worker) {
+func (p *Entity) updateEndAtLogin(w *shard.Worker, alias string) {
 	switch identity := &p.session.identity; {
 	case !identity.IsGuest:
 		p.RemoveEnd()
+		if alias == "" && p.isGuest() {
+			p.ensureAccount().IsClaimed = true
+			p.account.record(&p.local.Change)
+		}
 	case p.HasEnd():
 		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
-	case p.deps.Guests.TokenTTL > 0:
+	case p.isGuest() && !p.hasCommittedGameState(): // state without an end belongs to a player who has had a regular token
 		p.ExtendLifeForGuests(w)
 		p.ExtendLife(time.Unix(identity.ExpiresAt, 0))
 	}
@@ -28,14 +32,23 @@ func (p *Entity) updateEndAtLogin(w *shard.Worker) {
 // handleLifetime records a renewed token. The change is durable, because the guest relies on it for weeks.
 func (p *Entity) handleLifetime(e *envelope.Envelope) {
 	until := e.LifetimeUntil()
-	if !p.LastsUntil(until) && p.deps.Replica.CheckStorable(p.Key) == nil {
+	if !p.LastsUntil(until) && p.CheckRenewal() == nil && p.deps.Replica.CheckStorable(p.Key) == nil {
 		p.ExtendLife(until)
 		p.Outbox.MarkDurable()
 	}
 }
 
-// hasGuestName reports whether only a guest can log in as this player.
-func (p *Entity) hasGuestName() bool {
+// CheckRenewal returns why the token of a guest must not be renewed, or nil.
+func (p *Entity) CheckRenewal() *part.Answer {
+	a := p.Account()
+	return a.CheckToken(Token{IsGuest: true, IsRenewable: true})
+}
+
+// isGuest reports whether only a guest can log in as this player. The name alone does not say so.
+func (p *Entity) isGuest() bool {
+	if a := p.Account(); a.IsClaimed || a.Link == Linked || a.Link == Alias {
+		return false
+	}
 	return p.deps.Guests.TokenTTL > 0 && p.deps.Guests.IsName(p.Name())
 }
 
@@ -44,7 +57,12 @@ func (p *Entity) updateEndBeforeCommit(w *shard.Worker, out *part.Outcome) {
 	if p.session != nil || !out.Changed || p.local.Context.Message == nil {
 		return
 	}
-	if !p.hasCommittedGameState() && p.hasGuestName() {
+	p.updateEndOfAbsentGuest(w)
+}
+
+// updateEndOfAbsentGuest lets a guest's first state, ban or tombstone last as long as any token that exists now.
+func (p *Entity) updateEndOfAbsentGuest(w *shard.Worker) {
+	if !p.hasCommittedGameState() && p.isGuest() {
 		p.ExtendLifeForGuests(w)
 	}
 }
@@ -57,7 +75,7 @@ func (p *Entity) wouldGuestsCreatePlayer(m *part.Message, out *part.Outcome) boo
 		return false
 	}
 	isClosed := slices.ContainsFunc(out.Effects, func(e part.Effect) bool { return e.Kind == part.EffectClose })
-	return !isClosed && !p.HasEnd() && !p.hasCommittedGameState()
+	return !isClosed && !p.HasEnd() && !p.hasLastingState()
 }
 
 // closePartsIfEnded deletes what a guest has left, when the last token has expired and the last session has ended.
@@ -66,10 +84,21 @@ func (p *Entity) closePartsIfEnded(w *shard.Worker) {
 		return
 	}
 
-	isInUse := func(pt *entity.Part) bool { return pt.HasSnapshot || p.Timers.InScope(pt.Scope()) }
+	if a := p.account; a.hasState() {
+		if a.Link == Linking || a.Erasure.IsRunning() {
+			return
+		}
+		a.Account = Account{} // no token is left that a ban or a tombstone could reject
+		a.record(&p.local.Change)
+	}
+
 	for _, pt := range slices.Clone(p.parts) {
-		if isInUse(pt) {
+		if p.isPartInUse(pt) {
 			p.ClosePart(w, pt)
 		}
 	}
+}
+
+func (p *Entity) isPartInUse(pt *entity.Part) bool {
+	return pt.HasSnapshot || p.Timers.InScope(pt.Scope())
 }

@@ -110,6 +110,7 @@ type Entity struct {
 	dirty         dirtyFlags
 	isRestored    bool
 	footprint     *footprint
+	account       *account             // nil: the player is neither linked, erased nor banned
 	addedTopic    string               // the topic whose tallies this player added to since the last trackUnreplicatedTallies
 	contributions []*tallyContribution // what this player added to tallies, ordered by last use
 }
@@ -137,6 +138,14 @@ func (p *Entity) Handle(w *shard.Worker, e *envelope.Envelope) {
 	}
 
 	p.beginMessage()
+	if e.Kind == envelope.Hello && e.Alias() != "" {
+		p.ensureAccount()
+	}
+	if p.account != nil && p.account.intercept(w, e) {
+		p.finishMessage(w)
+		return
+	}
+
 	switch e.Kind {
 	case envelope.Frames:
 		p.handleClientFrames(w, e)
@@ -209,6 +218,9 @@ func (p *Entity) beginMessage() {
 
 func (p *Entity) finishMessage(w *shard.Worker) {
 	p.CloseIfAsked(w)
+	if p.account != nil {
+		p.account.continueErasure(w)
+	}
 	p.closePartsIfEnded(w)
 	p.sendDueViews(w)
 	p.sendDerivedPushes(w)
@@ -293,7 +305,7 @@ func (p *Entity) CanEvict(w *shard.Worker) bool {
 	switch {
 	case p.hasSessionOrWork():
 		return false
-	case p.hasCommittedGameState():
+	case p.hasLastingState():
 		return !slices.ContainsFunc(p.contributions, isStillCounted) && p.Outbox.IsStored()
 	}
 	return true
@@ -304,16 +316,19 @@ func (p *Entity) hasCommittedGameState() bool {
 	return slices.ContainsFunc(p.parts, func(pt *entity.Part) bool { return pt.HasSnapshot })
 }
 
+// hasLastingState reports whether the store must keep the player when it leaves memory.
+func (p *Entity) hasLastingState() bool { return p.hasCommittedGameState() || p.account.hasState() }
+
 // OnEvicted implements shard.Entity.
 func (p *Entity) OnEvicted(w *shard.Worker) {
 	for _, total := range p.contributions {
-		if p.hasCommittedGameState() && p.local.Tallies.Has(total.topic, total.round) { // added again when the player returns from the store
+		if p.hasLastingState() && p.local.Tallies.Has(total.topic, total.round) { // added again when the player returns from the store
 			p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
 		}
 	}
 
 	delete(p.local.unreplicated, p)
-	p.Outbox.Drop(p.deps.Replica, p.Key, p.hasCommittedGameState())
+	p.Outbox.Drop(p.deps.Replica, p.Key, p.hasLastingState())
 	p.unsubscribeFromAllNotices()
 }
 

@@ -22,6 +22,7 @@ func (p *Entity) Restore(w *shard.Worker, sections state.Sections) {
 	p.beginMessage()
 	now := w.Now()
 	p.ownStream.Load(sections)
+	p.restoreAccount(sections[state.AccountSection])
 	p.restoreSession(now, sections)
 	p.restoreParts(sections)
 

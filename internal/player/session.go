@@ -133,7 +133,7 @@ func (p *Entity) handleHello(w *shard.Worker, e *envelope.Envelope) {
 	s.isText = e.Flags.Has(envelope.FlagText)
 	s.role = e.Role
 	s.identity = e.Identity()
-	p.updateEndAtLogin(w)
+	p.updateEndAtLogin(w, e.Alias())
 	s.expiresAt = time.Time{}
 	s.disconnectedAtMS = 0
 
@@ -441,14 +441,23 @@ func (p *Entity) Kick(w *shard.Worker, reason string) bool {
 	}
 
 	p.beginMessage()
+	p.closeSession(w, protocol.Goaway{Code: protocol.CodeKicked, Reason: reason, RetryMS: -1})
+	p.finishMessage(w)
+	return true
+}
+
+// closeSession ends the session, if there is one, and closes its socket.
+func (p *Entity) closeSession(w *shard.Worker, goaway protocol.Goaway) {
+	p.pendingHellos = nil // their gateways repeat them, so they are checked again
+	if p.session == nil {
+		return
+	}
 	if p.session.conn != 0 {
-		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil, protocol.Goaway{Code: protocol.CodeKicked, Reason: reason, RetryMS: -1}))
+		p.sendToClient(envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
 	}
 
 	p.session.conn = 0
 	p.endSession(w, part.DownClosed)
-	p.finishMessage(w)
-	return true
 }
 
 // handleSessionTimeouts ends the deferred calls that got no answer, and ends a session whose client stayed away for SessionTTL.

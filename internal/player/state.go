@@ -120,6 +120,9 @@ func (p *Entity) putDirtySections(c *state.Change, d dirtyFlags) {
 func (p *Entity) putAllSections(c *state.Change) {
 	p.putDirtySections(c, dirtySession|dirtyOpenCalls)
 	p.Record(c)
+	if p.account.hasState() {
+		p.account.record(c)
+	}
 	if p.session != nil && len(p.session.views) > 0 {
 		p.putViewsSection(c)
 	}
@@ -142,7 +145,7 @@ func (p *Entity) putAllSections(c *state.Change) {
 }
 
 // hasStateToReplicate reports whether there is state that the copy should have.
-func (p *Entity) hasStateToReplicate() bool { return p.hasSessionOrWork() || p.hasCommittedGameState() }
+func (p *Entity) hasStateToReplicate() bool { return p.hasSessionOrWork() || p.hasLastingState() }
 
 // Snapshot implements shard.Entity: it returns the whole state, for the entity that replaces this one after a panic.
 // It returns false if there is no state.

@@ -47,20 +47,20 @@ func (sw *StoreWriter) Read(ctx context.Context, key string) (state.Sections, er
 	return r.Sections, err
 }
 
-// Erase deletes the state of an entity as a durable change, and returns the version of that change. It does not read the state, which may
-// be damaged. Call it on the entity's worker, and discard the entity afterwards.
-func (ps *Partitions) Erase(key string) (store.Version, error) {
+// Erase deletes the state of an entity as a durable change. It does not read the state, which may be damaged. Call it on the entity's
+// worker, while the entity is not in memory.
+func (ps *Partitions) Erase(key string) error {
 	p := ps.lockPartition(shard.PartitionOf(key))
 	defer p.mu.Unlock()
 
 	if p.owner == nil {
-		return store.Version{}, errNotOwner
+		return errNotOwner
 	}
 	if p.start != nil {
-		return store.Version{}, errStarting
+		return errStarting
 	}
 	if err := p.checkDurableChangesPossible(); err != nil {
-		return store.Version{}, err
+		return err
 	}
 
 	r := p.records[key]
@@ -70,17 +70,12 @@ func (ps *Partitions) Erase(key string) (store.Version, error) {
 
 	delete(p.reads.loads, key) // a read that is on its way must not bring the state back
 	p.deleteEntityState(r, true)
-	return r.version, nil
+	return nil
 }
 
 // AwaitRestored waits until all entities of a partition that have unfinished work are in memory.
 func (ps *Partitions) AwaitRestored(ctx context.Context, partitionID uint16) error {
 	return ps.pollWhileOwner(ctx, partitionID, func(p *partition) bool { return p.isRestored || ps.opt.Store == store.InMemory })
-}
-
-// AwaitStored waits until the store has a change that this node has made as the owner.
-func (ps *Partitions) AwaitStored(ctx context.Context, partitionID uint16, v store.Version) error {
-	return ps.pollWhileOwner(ctx, partitionID, func(p *partition) bool { return p.owner.term == v.Term && !p.stored.Before(v) })
 }
 
 // Snapshot returns a snapshot of the store that has every change which this node has made so far in some partitions.

@@ -31,6 +31,7 @@ const (
 	DeferredCallsSection = "w"  // the refs of the calls whose replies are deferred
 	SeenNoticePrefix     = "n/" // written by 0.1, and deleted on restore
 	TallyPrefix          = "y/" // + topic, NUL, round: the player's contribution
+	AccountSection       = "ac" // the link, the erasure and the ban
 	ViewsSection         = "v"  // the topics whose player part is synchronized, separated by spaces
 )
 

@@ -174,6 +174,9 @@ func TestConsoleShowsTheCluster(t *testing.T) {
 	await(ctx, t, 5*time.Second, "the player's account", "document.querySelector('#found pre').textContent.includes('balance')")
 	look(ctx, t, "well")
 
+	await(ctx, t, 5*time.Second, "the button for a ban", "(window.prompt = () => '2', document.getElementById('player-ban').click(), true)")
+	await(ctx, t, 30*time.Second, "the ban", "document.querySelector('#found pre').textContent.includes('until')")
+
 	// New numbers must not take the focus from a person who uses the keyboard.
 	await(ctx, t, 5*time.Second, "a button",
 		"(window.numbers = document.querySelector('.node dl'), document.querySelector('.node button').focus(), true)")

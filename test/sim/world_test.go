@@ -175,7 +175,7 @@ func (w *world) start(slot int) {
 	}
 
 	all := map[string]*part.Game{}
-	for _, g := range catalog.Of(append(games.All(), w.shop(), workGame, auctionGame)...) {
+	for _, g := range catalog.Of(append(games.All(), w.shop(), workGame, auctionGame, estateGame)...) {
 		all[g.Name] = &g
 	}
 

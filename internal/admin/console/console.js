@@ -263,6 +263,38 @@ async function looks() {
   $("looks").replaceChildren(...rows.length ? rows : [el("li", {}, "Nothing: no failed messages, no slow handlers.")]);
 }
 
+// accountButtons returns the buttons that show and change a player's link, ban and erasure. They write their result into output.
+function accountButtons(name, output) {
+  const path = "api/v1/players/" + encodeURIComponent(name);
+  const send = (to, body) => api(to, { method: "POST", body: JSON.stringify(body) });
+  const button = (label, action) => el("button", { id: "player-" + label.toLowerCase(), onclick: async () => {
+    try {
+      await action();
+      output.textContent = JSON.stringify(await get(path + "/account"), null, 2);
+    } catch (err) { output.textContent = err.message; }
+  } }, label);
+
+  const ban = () => {
+    const reason = prompt(`Why is ${name} banned? The player sees this text.`);
+    const hours = reason ? prompt("For how many hours? Leave this empty for a permanent ban.") : null;
+    if (hours === null) return;
+    if (hours && !(hours > 0)) throw new Error("the hours must be a positive number");
+    return send(path + "/ban", { reason, until: hours ? new Date(Date.now() + hours * 3600e3).toISOString() : undefined });
+  };
+  const link = () => {
+    const guest = prompt("The guest's token:");
+    const account = guest && prompt("The account's token:");
+    return account && send("api/v1/link", { guest: guest.trim(), account: account.trim() });
+  };
+  return [
+    button("Account", () => {}),
+    button("Ban", ban),
+    button("Unban", () => confirm(`Lift the ban of ${name}?`) && send(path + "/unban")),
+    button("Link", link),
+    button("Erase", () => confirm(`Erase ${name} in all games? This cannot be undone.`) && send(path + "/erase")),
+  ];
+}
+
 $("find").onsubmit = async (e) => {
   e.preventDefault();
   const key = $("key").value.trim().replace(/^([^/:]*):/, "$1/"), room = key.includes("/") && !key.startsWith("player/"), name = key.replace(/^player\//, "");
@@ -286,7 +318,9 @@ $("find").onsubmit = async (e) => {
     const p = await get("api/v1/players/" + encodeURIComponent(name));
     $("found").replaceChildren(list([["lives on", place(p.owner)], ["connected to", place(p.gateway)], ["copies", tags(p.copies)], ["waiting messages", p.mailbox], ["topics", tags(p.topics)], ["last commands", tags(p.commands || p.refs)]]),
       el("button", { onclick: async () => { await post("api/v1/players/" + encodeURIComponent(name) + "/kick", `End the session of ${name}?`); $("find").requestSubmit(); } }, "Kick"));
-  } catch (err) { $("found").replaceChildren(el("p", {}, err.message)); } finally { $("found").append(el("button", { onclick: showState }, "Stored state"), stored); }
+  } catch (err) { $("found").replaceChildren(el("p", {}, err.message)); } finally {
+    $("found").append(...(room ? [] : accountButtons(name, stored)), el("button", { onclick: showState }, "Stored state"), stored);
+  }
 };
 
 const root = document.documentElement;

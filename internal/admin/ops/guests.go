@@ -8,10 +8,13 @@ import (
 
 	"gamed/internal/admin"
 	"gamed/internal/envelope"
+	"gamed/internal/listener"
+	"gamed/internal/part"
 	"gamed/internal/player"
 	"gamed/internal/retry"
 	"gamed/internal/shard"
 	"gamed/internal/wait"
+	"gamed/protocol"
 )
 
 // extendRequest says until when a guest's newest token is good.
@@ -22,16 +25,22 @@ type extendRequest struct {
 
 func (r extendRequest) validate() error { return r.Guest.validate() }
 
+// extendResponse says why a guest's tokens are no longer valid. It is empty if the state was extended.
+type extendResponse struct{ Rejection string }
+
 // ExtendGuest makes sure that a guest's state lasts until a time. It returns when the store has that. After an error the guest must not
-// get a token for so long.
+// get a token for so long. For a guest who was linked or erased, the error is a [*listener.Rejection].
 func (s *Service) ExtendGuest(ctx context.Context, name string, until time.Time) error {
 	request := extendRequest{Guest: playerRequest{Player: name}, Until: until.Unix()}
-	_, err := extendQuery.askOwner(ctx, s, request.Guest.entityKey(), request)
+	response, err := extendQuery.askOwner(ctx, s, request.Guest.entityKey(), request)
+	if response.Rejection != "" {
+		return &listener.Rejection{Code: protocol.CodeBadToken, Message: response.Rejection}
+	}
 	return err
 }
 
 // handleExtendGuest polls the player's entity, because replies go only to entities.
-func (s *Service) handleExtendGuest(ctx context.Context, r extendRequest) (none, error) {
+func (s *Service) handleExtendGuest(ctx context.Context, r extendRequest) (extendResponse, error) {
 	key := r.Guest.entityKey()
 	until := time.Unix(r.Until, 0)
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout/2)
@@ -41,13 +50,20 @@ func (s *Service) handleExtendGuest(ctx context.Context, r extendRequest) (none,
 	backoff := retry.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
 	for pause := backoff.Min; err == nil && wait.Sleep(ctx, pause); pause = backoff.Next(pause) {
 		isExtended := false
+		var invalid *part.Answer
 		err = s.workers.WithEntitySync(key, queryTimeout/2, func(_ *shard.Worker, e shard.Entity) {
 			p, isLoaded := e.(*player.Entity)
+			if isLoaded {
+				invalid = p.CheckRenewal()
+			}
 			isExtended = isLoaded && p.LastsUntil(until) && !p.Outbox.MustHold()
 		})
+		if err == nil && invalid != nil {
+			return extendResponse{Rejection: invalid.Text}, nil
+		}
 		if err == nil && isExtended {
-			return none{}, nil
+			return extendResponse{}, nil
 		}
 	}
-	return none{}, fmt.Errorf("%w: the guest's state is not extended: %w", admin.ErrUnavailable, errors.Join(err, ctx.Err()))
+	return extendResponse{}, fmt.Errorf("%w: the guest's state is not extended: %w", admin.ErrUnavailable, errors.Join(err, ctx.Err()))
 }

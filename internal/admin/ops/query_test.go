@@ -44,7 +44,7 @@ func TestAWrongValueDoesNotReachTheHandler(t *testing.T) {
 		{name: playersQuery.name, request: playersRequest{Limit: 1, Cursor: "a b"}, want: `cursor "a b"`},
 		{name: deadLettersQuery.name, request: deadLettersRequest{Limit: -1}, want: `limit -1`},
 		{name: kickQuery.name, request: playerRequest{}, want: `key "player/"`},
-		{name: eraseQuery.name, request: playerRequest{Player: "a b"}, want: `key "player/a b"`},
+		{name: kickQuery.name, request: playerRequest{Player: "a b"}, want: `key "player/a b"`},
 		{name: closeRoomQuery.name, request: roomRequest{Topic: "no colon"}, want: `topic "no colon"`},
 		{name: roomStateQuery.name, request: roomStateRequest{}, want: `query room-state`},
 		{name: dropLetterQuery.name, request: letterRequest{Number: 1}, want: `key ""`},

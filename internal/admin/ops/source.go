@@ -191,8 +191,7 @@ func (s *Service) Player(ctx context.Context, id string) (admin.Player, error) {
 
 // Kick implements admin.Source.
 func (s *Service) Kick(ctx context.Context, id string) error {
-	request := playerRequest{Player: id}
-	_, err := kickQuery.askOwner(ctx, s, request.entityKey(), request)
+	_, err := askPlayerOrItsGuest(ctx, s, kickQuery, id)
 	return err
 }
 

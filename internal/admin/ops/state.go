@@ -8,8 +8,6 @@ import (
 	"slices"
 
 	"gamed/internal/admin"
-	"gamed/internal/entity/deliver"
-	"gamed/internal/player"
 	"gamed/internal/room"
 	"gamed/internal/room/keyed"
 	"gamed/internal/shard"
@@ -20,8 +18,7 @@ import (
 
 // PlayerState implements admin.Source.
 func (s *Service) PlayerState(ctx context.Context, name string) (parts map[string]json.RawMessage, err error) {
-	request := playerRequest{Player: name}
-	return playerStateQuery.askOwner(ctx, s, request.entityKey(), request)
+	return askPlayerOrItsGuest(ctx, s, playerStateQuery, name)
 }
 
 // RoomState implements admin.Source.
@@ -63,18 +60,23 @@ func newNothingStoredError(key string) error {
 
 func (s *Service) handlePlayerState(ctx context.Context, r playerRequest) (map[string]json.RawMessage, error) {
 	key := r.entityKey()
-	var running state.Sections
-	sections, err := s.visitEntityOrReadState(ctx, key, func(e shard.Entity) { running = committedSections(e) })
+	sections, err := s.readPlayerSections(ctx, key)
 	if err != nil {
 		return nil, err
-	}
-	if sections == nil {
-		sections = running
 	}
 	if parts := archive.Readable(sections); len(parts) > 0 {
 		return parts, nil
 	}
 	return nil, newNothingStoredError(key)
+}
+
+func (s *Service) readPlayerSections(ctx context.Context, key string) (state.Sections, error) {
+	var running state.Sections
+	sections, err := s.visitEntityOrReadState(ctx, key, func(e shard.Entity) { running = committedSections(e) })
+	if err == nil && sections == nil {
+		return running, nil
+	}
+	return sections, err
 }
 
 func (s *Service) handleRoomState(ctx context.Context, r roomStateRequest) (admin.RoomState, error) {
@@ -141,51 +143,4 @@ func committedSections(e shard.Entity) state.Sections {
 		return nil
 	}
 	return whole.Sections()
-}
-
-// Erase implements admin.Source.
-func (s *Service) Erase(ctx context.Context, name string) error {
-	request := playerRequest{Player: name}
-	_, err := eraseQuery.askOwner(ctx, s, request.entityKey(), request)
-	return err
-}
-
-func (s *Service) handleErase(ctx context.Context, r playerRequest) (none, error) {
-	return none{}, s.erasePlayer(ctx, r.entityKey())
-}
-
-// erasePlayer deletes a player that this node owns, and waits until the store has that.
-func (s *Service) erasePlayer(ctx context.Context, key string) error {
-	// After a restart, a transfer that is on its way is only in the store at first.
-	if err := s.core.Partitions.AwaitRestored(ctx, shard.PartitionOf(key)); err != nil {
-		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
-	}
-
-	var version store.Version
-	var refusal error
-	err := s.withOwnedEntity(key, func(w *shard.Worker, e shard.Entity) {
-		sections, _ := s.core.Partitions.Peek(key)
-		if p, ok := e.(*player.Entity); ok {
-			p.Kick(w, "the account was erased")
-			sections = committedSections(p)
-		}
-		if deliver.HasPending(sections) { // its receiver would never get it
-			refusal = fmt.Errorf("%w: a message of this player, such as a transfer, is on its way or a dead letter: "+
-				"try again, or see gamed deadletters", admin.ErrConflict)
-		} else if version, refusal = s.core.Partitions.Erase(key); refusal != nil {
-			refusal = wrapUnavailable(refusal)
-		} else {
-			w.Discard(key)
-		}
-	})
-	if err != nil {
-		return err
-	}
-	if refusal != nil {
-		return refusal
-	}
-	if err := s.core.Partitions.AwaitStored(ctx, shard.PartitionOf(key), version); err != nil {
-		return fmt.Errorf("%w: the player may not be erased everywhere: %w", admin.ErrUnavailable, err)
-	}
-	return nil
 }

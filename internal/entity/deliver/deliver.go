@@ -25,6 +25,11 @@
 // and later messages to that receiver wait behind it. It waits only if the version that sent it could have executed it: see [Terms]. A
 // misspelt message is refused at once.
 //
+// # Aliases
+//
+// A linked account executes nothing, and replies with [CodeRedirect]. The sender moves the message to the queue of the former guest. The
+// sending part sees only the final outcome, under the address that it has used.
+//
 // # Dead letters
 //
 // A refusal that no handler takes stays in the sender's state, until an operator sends it again or drops it: see [StuckMessage].

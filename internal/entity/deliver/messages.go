@@ -1,6 +1,8 @@
 package deliver
 
 import (
+	"cmp"
+
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/protocol"
@@ -38,7 +40,8 @@ type message struct {
 	Payload   []byte `msgpack:"payload"`
 	Terms
 
-	IsRecalled bool `msgpack:"recalled,omitempty"` // an operator has canceled it: the receiver refuses it, unless it was executed already
+	RedirectedTo string `msgpack:"redirected,omitempty"` // the player who gets the message, because Player is an alias
+	IsRecalled   bool   `msgpack:"recalled,omitempty"`   // an operator has canceled it: the receiver refuses it, unless it was executed already
 }
 
 // Terms say what the version of the game that sent a message expected of it. Another version may have to handle the message or its outcome.
@@ -64,6 +67,10 @@ func (m *message) receiverAddress() part.Address {
 	return part.Address{Player: m.Player, Topic: m.Topic}
 }
 
+func (m *message) receiverKey() string {
+	return envelope.KeyOf(part.Address{Player: cmp.Or(m.RedirectedTo, m.Player), Topic: m.Topic})
+}
+
 // outcome says how a message has ended. The receiver's state has lists of them.
 type outcome struct {
 	Number uint64        `msgpack:"number"`
@@ -74,6 +81,9 @@ type outcome struct {
 
 // CodeUnknown is the outcome of a message that has to wait for another version of its receiver. Only senders see it.
 const CodeUnknown protocol.Code = "unknown"
+
+// CodeRedirect is the outcome of a message to an alias. Its text names the player to whom the sender sends it instead.
+const CodeRedirect protocol.Code = ".redirect"
 
 // isFinal reports whether the message has ended. Otherwise nothing was changed, and the sender tries again.
 func (o *outcome) isFinal() bool {

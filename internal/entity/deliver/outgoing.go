@@ -54,9 +54,7 @@ func (p *Endpoint) IsFullFor(effects []part.Effect, isDelivered bool) bool {
 
 // Add adds a message to the queue of its receiver. topic is that of the part that sends it. effect is an EffectDeliver.
 func (p *Endpoint) Add(c *state.Change, now time.Time, topic string, effect *part.Effect, terms Terms) {
-	q := p.ensureQueue(envelope.KeyOf(effect.Address))
-	m := message{
-		Number:    p.allocateMessageNumber(now),
+	p.enqueue(c, now, message{
 		ID:        sched.Rand().Uint64(),
 		FromTopic: topic,
 		Player:    effect.Address.Player,
@@ -64,7 +62,13 @@ func (p *Endpoint) Add(c *state.Change, now time.Time, topic string, effect *par
 		Event:     effect.Event,
 		Payload:   append([]byte{}, effect.Payload...),
 		Terms:     terms,
-	}
+	})
+}
+
+// enqueue numbers a message, and stores it behind the others to its receiver.
+func (p *Endpoint) enqueue(c *state.Change, now time.Time, m message) {
+	m.Number = p.allocateMessageNumber(now)
+	q := p.ensureQueue(m.receiverKey())
 	p.appendToQueue(q, m)
 	m.writeSection(c)
 	if !q.isInFlight {
@@ -175,6 +179,7 @@ const (
 	RetrySoon                     // the handler cannot run now, or has failed. It gets the outcome again soon
 	Postponed                     // this version of the game cannot handle the outcome. The next one gets it, see Endpoint.RetryPostponed
 	DeadLetter                    // the message is a dead letter
+	Redirected                    // the message goes to the player that CodeRedirect names
 )
 
 // HandleOutcomes handles the outcomes that a receiver sent. report gives one outcome to the part that sent the message. ownKey is the
@@ -215,7 +220,10 @@ func (p *Endpoint) HandleOutcomes(c *state.Change, now time.Time, ownKey string,
 			p.backOffQueue(q, now)
 			return
 		}
-		if disposition != Handled {
+		if disposition == Redirected {
+			m.RedirectedTo = o.Text
+			p.enqueue(c, now, m)
+		} else if disposition != Handled {
 			p.parkUnhandledOutcome(c, parked, disposition)
 		}
 

@@ -97,7 +97,7 @@ func Load(now time.Time, sections state.Sections) (p *Endpoint, damaged int) {
 
 	slices.SortFunc(messages, func(a, b message) int { return cmp.Compare(a.Number, b.Number) })
 	for _, m := range messages {
-		q := loaded.ensureQueue(envelope.KeyOf(m.receiverAddress()))
+		q := loaded.ensureQueue(m.receiverKey())
 		loaded.markQueueReady(q)
 		loaded.appendToQueue(q, m)
 		loaded.lastNumber = m.Number

@@ -117,7 +117,7 @@ func (p *Endpoint) RetryPostponed(c *state.Change, report func(*Sent) Dispositio
 		case DeadLetter:
 			p.removeParked(c, l)
 			p.parkUnhandledOutcome(c, *l, DeadLetter)
-		case Postponed:
+		case Postponed, Redirected:
 		}
 	}
 	return false

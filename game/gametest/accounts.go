@@ -1,0 +1,75 @@
+package gametest
+
+import (
+	"time"
+
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/player"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// Link links a guest to an account, as a client does with both tokens. The player keeps the guest's name and state. Afterwards
+// w.Player(account) logs in as that player, and a login with the role guest is rejected. Any name can be the guest.
+//
+// Link returns CodeOK, CodeConflict if the account has state or either is linked otherwise, CodeBanned for a banned account, or
+// CodeBadToken for an erased guest. Like [World.Erase], it may move the clock.
+func (w *World) Link(guest, account string) protocol.Code {
+	w.tb.Helper()
+	return w.runCommand(player.Command{Action: player.ActionLink, Player: guest, Account: account})
+}
+
+// Erase erases a player as "gamed erase" does: the session ends, and [game.OnClose] runs in each part that has state. Messages to the
+// player then get not_found. The player's next call logs in as with a new token, and starts from nothing.
+//
+// Erase returns CodeOK. While it waits for outcomes, it moves the clock. After a minute it returns CodeUnavailable, and an erasure that
+// has begun continues.
+func (w *World) Erase(name string) protocol.Code {
+	w.tb.Helper()
+	return w.runCommand(player.Command{Action: player.ActionErase, Player: name})
+}
+
+// Ban ends a player's session, and rejects logins for the time d; 0: until [World.Unban]. The player's calls return CodeBanned
+// meanwhile. The reason must have 1 to 200 bytes. Ban returns CodeOK, or CodeUnavailable after a minute without the store.
+func (w *World) Ban(name, reason string, d time.Duration) protocol.Code {
+	w.tb.Helper()
+	if reason == "" || len(reason) > player.MaxBanReason {
+		w.tb.Fatalf("gametest: the reason of a ban has %d bytes, want 1 to %d", len(reason), player.MaxBanReason)
+	}
+
+	ban := player.Ban{Reason: reason}
+	if d != 0 {
+		ban.Until = w.Now().Add(d).Unix()
+	}
+	return w.runCommand(player.Command{Action: player.ActionBan, Player: name, Ban: ban})
+}
+
+// Unban lifts a ban. It returns the same codes as [World.Ban].
+func (w *World) Unban(name string) protocol.Code {
+	w.tb.Helper()
+	return w.runCommand(player.Command{Action: player.ActionBan, Player: name})
+}
+
+func (w *World) runCommand(c player.Command) protocol.Code {
+	w.tb.Helper()
+	w.lastID++
+	c.ID = w.lastID
+	deadline := w.Now().Add(part.CallTimeout)
+	for pause := time.Duration(0); ; pause = time.Second {
+		result, _ := c.Attempt(w.applyCommand) // applyCommand does not fail
+		if result.IsFinal() || !w.Now().Before(deadline) {
+			return result.Code
+		}
+		w.Advance(pause)
+	}
+}
+
+func (w *World) applyCommand(c player.Command) (result player.Result, _ error) {
+	key := envelope.PlayerPrefix + c.Player
+	w.runUntilIdle()
+	w.deliverToEntity(envelope.NewLifetime(key, time.Time{}))
+	w.worker.WithEntity(key, func(e shard.Entity) { result = e.(*player.Entity).Apply(w.worker.Worker, c) })
+	w.runUntilIdle()
+	return result, nil
+}

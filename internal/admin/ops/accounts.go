@@ -1,0 +1,257 @@
+package ops
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"gamed/internal/admin"
+	"gamed/internal/envelope"
+	"gamed/internal/listener"
+	"gamed/internal/player"
+	"gamed/internal/retry"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/internal/store"
+	"gamed/internal/wait"
+	"gamed/protocol"
+)
+
+// accountRequest is one attempt of a command that links, erases or bans a player.
+type accountRequest struct{ Command player.Command }
+
+func (r accountRequest) entityKey() string { return envelope.PlayerPrefix + r.Command.Player }
+
+func (r accountRequest) validate() error {
+	switch c := &r.Command; {
+	case c.ID == 0 || c.Action > player.ActionBan:
+		return fmt.Errorf("command %d with the action %d is unknown", c.ID, c.Action)
+	case c.Action == player.ActionLink && !protocol.ValidPlayer(c.Account):
+		return fmt.Errorf("account %.80q is not a player's name", c.Account)
+	case len(c.Ban.Reason) > player.MaxBanReason:
+		return fmt.Errorf("the reason has %d bytes, the limit is %d", len(c.Ban.Reason), player.MaxBanReason)
+	}
+	return validateKey(r.entityKey())
+}
+
+// Account implements admin.Source.
+func (s *Service) Account(ctx context.Context, name string) (admin.Account, error) {
+	return s.runCommand(ctx, player.Command{Action: player.ActionInspect, Player: name})
+}
+
+// Link implements admin.Source.
+func (s *Service) Link(ctx context.Context, tokens admin.Link) (admin.Account, error) {
+	guest, guestToken, err := s.verifyToken(ctx, "guest", tokens.Guest)
+	if err != nil {
+		return admin.Account{}, err
+	}
+	account, accountToken, err := s.verifyToken(ctx, "account", tokens.Account)
+	if err != nil {
+		return admin.Account{}, err
+	}
+	if s.opt.Config.HasAuthentication() && (!guestToken.IsGuest || accountToken.IsGuest) {
+		return admin.Account{}, newRejection(protocol.CodeInvalid, "the guest's token must have the role guest, and the account's must not")
+	}
+
+	return s.runCommand(ctx,
+		player.Command{Action: player.ActionLink, Player: guest, Token: guestToken, Account: account, AccountToken: accountToken})
+}
+
+// LinkGuest implements listener.Accounts.
+func (s *Service) LinkGuest(ctx context.Context, guestToken, accountToken string) (name string, err error) {
+	account, err := s.Link(ctx, admin.Link{Guest: guestToken, Account: accountToken})
+	return account.Player, err
+}
+
+// Erase implements admin.Source.
+func (s *Service) Erase(ctx context.Context, name string) error {
+	return s.erase(ctx, name, player.Token{})
+}
+
+// EraseSelf implements listener.Accounts.
+func (s *Service) EraseSelf(ctx context.Context, token string) (name string, err error) {
+	if !s.opt.Config.SelfErase {
+		return "", newRejection(protocol.CodeForbidden, "players may not erase themselves here: start the server with --self-erase")
+	}
+	name, verified, err := s.verifyToken(ctx, "token", token)
+	if err != nil {
+		return "", err
+	}
+
+	err = s.erase(ctx, name, verified)
+	s.opt.Log.Info("self-erasure", "player", name, "err", err) // operators repeat erasures after a restore
+	return name, err
+}
+
+func (s *Service) erase(ctx context.Context, name string, token player.Token) error {
+	account, err := s.runCommand(ctx, player.Command{Action: player.ActionErase, Player: name, Token: token})
+	if err == nil && s.opt.Config.HasAuthentication() { // tokens tell their time in seconds, and the player's next one must be valid
+		wait.Sleep(ctx, min(time.Until(account.ErasedAt.Add(time.Second)), time.Second))
+	}
+	return err
+}
+
+// Ban implements admin.Source.
+func (s *Service) Ban(ctx context.Context, name string, ban admin.Ban) error {
+	c := player.Command{Action: player.ActionBan, Player: name, Ban: player.Ban{Reason: ban.Reason}}
+	switch {
+	case ban.Reason == "":
+		return fmt.Errorf("%w: a ban needs a reason, which the player will see", admin.ErrInvalid)
+	case ban.Until.After(time.Now()):
+		c.Ban.Until = ban.Until.Add(time.Second - 1).Unix()
+	case !ban.Until.IsZero():
+		return fmt.Errorf("%w: until %s is in the past", admin.ErrInvalid, ban.Until.Format(time.RFC3339))
+	}
+
+	_, err := s.runCommand(ctx, c)
+	return err
+}
+
+// Unban implements admin.Source.
+func (s *Service) Unban(ctx context.Context, name string) error {
+	_, err := s.runCommand(ctx, player.Command{Action: player.ActionBan, Player: name})
+	return err
+}
+
+// verifyToken checks a token as a login does. field names it in the error.
+func (s *Service) verifyToken(ctx context.Context, field, token string) (name string, _ player.Token, _ error) {
+	if !s.opt.Config.HasAuthentication() && protocol.ValidPlayer(token) {
+		return token, player.Token{}, nil
+	}
+
+	identity, code, err := s.listener.VerifyToken(ctx, token)
+	switch {
+	case err != nil:
+		return "", player.Token{}, newRejection(code, field+": "+err.Error())
+	case identity.Topics != "":
+		return "", player.Token{}, newRejection(protocol.CodeForbidden, field+": the token is only for "+identity.Topics)
+	}
+	return identity.Player, player.TokenOf(identity.Role, identity.ForEntity()), nil
+}
+
+// newRejection returns an error with a status for the admin port, and with a code for the player port.
+func newRejection(code protocol.Code, reason string) error {
+	status := admin.ErrInvalid
+	if code.Class() == protocol.ClassRetry {
+		status = admin.ErrUnavailable
+	} else if code == protocol.CodeConflict || code == protocol.CodeBanned {
+		status = admin.ErrConflict
+	}
+	return fmt.Errorf("%w: %w", status, &listener.Rejection{Code: code, Message: reason})
+}
+
+// runCommand repeats a command until its result is final, or ctx ends.
+func (s *Service) runCommand(ctx context.Context, c player.Command) (admin.Account, error) {
+	c.ID = max(rand.Uint64(), 1)
+	askOwner := func(c player.Command) (player.Result, error) {
+		request := accountRequest{Command: c}
+		return accountQuery.askOwner(ctx, s, request.entityKey(), request)
+	}
+
+	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: 200 * time.Millisecond}
+	for pause := backoff.Min; ; pause = backoff.Next(pause) {
+		switch result, err := c.Attempt(askOwner); {
+		case err != nil:
+			return admin.Account{}, err
+		case result.Code == protocol.CodeOK:
+			return describeAccount(&result), nil
+		case result.IsFinal() || !wait.Sleep(ctx, pause):
+			return admin.Account{}, newRejection(result.Code, result.Reason)
+		}
+	}
+}
+
+func describeAccount(result *player.Result) admin.Account {
+	stored := &result.Account
+	out := admin.Account{Player: result.Player, Account: stored.Peer, Status: "active", ErasedAt: timeOrZero(stored.ErasedAt)}
+	switch {
+	case stored.Erasure == player.Erased:
+		out.Status = "erased"
+	case stored.Erasure.IsRunning():
+		out.Status = "erasing"
+	case stored.Link == player.Linking:
+		out.Status = "linking"
+	}
+
+	if stored.Ban != (player.Ban{}) {
+		out.Ban = &admin.Ban{Reason: stored.Ban.Reason, Until: timeOrZero(stored.Ban.Until)}
+	}
+	return out
+}
+
+func timeOrZero(unixSeconds int64) time.Time {
+	if unixSeconds == 0 {
+		return time.Time{}
+	}
+	return time.Unix(unixSeconds, 0).UTC()
+}
+
+// handleAccountCommand applies a command to a player in memory. Any other player is loaded for the next attempt.
+func (s *Service) handleAccountCommand(ctx context.Context, r accountRequest) (player.Result, error) {
+	key := r.entityKey()
+	var result *player.Result
+	err := s.withOwnedEntity(key, func(w *shard.Worker, e shard.Entity) {
+		if p, isLoaded := e.(*player.Entity); isLoaded {
+			result = new(p.Apply(w, r.Command))
+		}
+	})
+	switch {
+	case err != nil:
+		return player.Result{}, err
+	case result != nil:
+		return *result, nil
+	}
+
+	if r.Command.Action == player.ActionErase && r.Command.Token == (player.Token{}) {
+		err = s.deleteIfDamaged(ctx, key)
+	}
+	if err == nil {
+		err = wrapUnavailable(s.router.Route(new(envelope.NewLifetime(key, time.Time{}))))
+	}
+	return player.Result{Code: protocol.CodeUnavailable, Reason: "the player cannot be loaded from the store"}, err
+}
+
+// deleteIfDamaged deletes a record that cannot be read, so that an operator can erase its player.
+func (s *Service) deleteIfDamaged(ctx context.Context, key string) error {
+	sections, err := s.visitEntityOrReadState(ctx, key, func(shard.Entity) {})
+	if _, isMarked := sections[state.DamagedSection]; !isMarked && !errors.As(err, new(*store.DamagedError)) {
+		return err
+	}
+
+	var refusal error
+	err = s.withOwnedEntity(key, func(_ *shard.Worker, e shard.Entity) {
+		if e == nil { // otherwise a copy has repaired it meanwhile
+			refusal = s.core.Partitions.Erase(key)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return wrapUnavailable(refusal)
+}
+
+// askPlayerOrItsGuest asks a player's owner. If that finds nothing because the player is a linked account, it asks the former guest's.
+func askPlayerOrItsGuest[Response any](ctx context.Context, s *Service, q query[playerRequest, Response], name string) (Response, error) {
+	request := playerRequest{Player: name}
+	response, err := q.askOwner(ctx, s, request.entityKey(), request)
+	if !errors.Is(err, admin.ErrNotFound) {
+		return response, err
+	}
+
+	resolving, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	guest, _ := aliasQuery.askOwner(resolving, s, request.entityKey(), request) // after an error, the first reply stands
+	if guest == "" {
+		return response, err
+	}
+	request.Player = guest
+	return q.askOwner(ctx, s, request.entityKey(), request)
+}
+
+// handleAlias returns the former guest for which a name stands, or "". It does not load the player.
+func (s *Service) handleAlias(ctx context.Context, r playerRequest) (string, error) {
+	sections, err := s.readPlayerSections(ctx, r.entityKey())
+	return player.AliasTarget(sections), err
+}

@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"gamed/internal/admin"
+)
+
+func newAccount(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "account PLAYER",
+		Short: "Show whether a player is linked, erased or banned",
+		Long:  "Takes either name of a linked player, who need not be online. It needs the role operator or backend, and is logged.",
+		Args:  ArgsFromUsage,
+	}
+	return queryCommand(e, cmd, (*adminClient).Account, printAccount)
+}
+
+func printAccount(out io.Writer, a admin.Account) {
+	rows := []string{FormatRow("status\t%s", a.Status)}
+	if a.Account != "" {
+		rows = append(rows, FormatRow("account\t%s", a.Account))
+	}
+	if !a.ErasedAt.IsZero() {
+		rows = append(rows, FormatRow("erased at\t%s", a.ErasedAt.Format(time.RFC3339)))
+	}
+	if a.Ban != nil {
+		rows = append(rows, FormatRow("banned\t%s", a.Ban.Reason))
+	}
+	if a.Ban != nil && !a.Ban.Until.IsZero() {
+		rows = append(rows, FormatRow("until\t%s", a.Ban.Until.Format(time.RFC3339)))
+	}
+	PrintColumns(out, FormatRow("player\t%s", a.Player), rows)
+}
+
+func newLink(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "link GUEST_TOKEN ACCOUNT_TOKEN",
+		Short: "Link a guest to an account",
+		Long: `The player keeps the guest's name and state, and stops expiring. The account's tokens then log in as that player, and guest
+tokens are rejected. The account must be empty: nothing is merged or overwritten. It is safe to repeat the command.
+
+Both tokens are required. Without authentication, give the names. It needs the role operator or backend, and is logged.`,
+		Example: `  gamed link "$(cat guest.token)" "$(gamed token --auth-key-file sign.json --ttl 1m ann)"`,
+		Args:    cobra.ExactArgs(2),
+	}
+
+	a := addAdminClient(cmd, e)
+	out := AddOutput(cmd)
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) error {
+		account, err := a.Link(cmd.Context(), admin.Link{Guest: args[0], Account: args[1]})
+		if err != nil {
+			return err
+		}
+		return out.printJSONOrText(e.Stdout, account, func(w io.Writer) { printAccount(w, account) })
+	})
+	return cmd
+}
+
+func newErase(e *Env) *cobra.Command {
+	return postCommand(e, "erase PLAYER", "Delete a player for good",
+		`Ends the player's session, waits for open transfers, runs OnClose in each game, and deletes the state from memory, copies and store.
+Messages to the player then get not_found, and only a token that is issued later can log in. A ban stays. Backups do not change.
+
+An erasure that has begun continues after a timeout: repeat the command, or see gamed account. It needs the role admin or backend,
+and is logged.`,
+		(*admin.Client).Erase)
+}
+
+func newBan(e *Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "ban PLAYER",
+		Short: "Keep a player from logging in, with any token",
+		Long: `Ends the player's session, and rejects logins with the code banned and your reason. The state stays, and payments still arrive.
+The ban replaces an earlier one, and survives erase and link. It cannot keep somebody from becoming a new guest.
+It needs the role operator or backend, and is logged.`,
+		Example: `  gamed ban ann --reason "insults in the chat" --for 72h
+  gamed ban ann --undo`,
+		Args: ArgsFromUsage,
+	}
+
+	reason := cmd.Flags().String("reason", "you are banned", "the `TEXT` that the player sees, up to 200 bytes")
+	duration := cmd.Flags().Duration("for", 0, "the `TIME` after which the ban expires (default: never)")
+	isUndo := cmd.Flags().Bool("undo", false, "lift the ban")
+	cmd.MarkFlagsMutuallyExclusive("undo", "reason")
+	cmd.MarkFlagsMutuallyExclusive("undo", "for")
+	a := addAdminClient(cmd, e)
+	out := AddOutput(cmd)
+	cmd.RunE = Action(func(cmd *cobra.Command, args []string) (err error) {
+		state := "banned"
+		switch {
+		case *isUndo:
+			state = "not banned"
+			err = a.Unban(cmd.Context(), args[0])
+		case *duration > 0:
+			err = a.Ban(cmd.Context(), args[0], admin.Ban{Reason: *reason, Until: time.Now().Add(*duration)})
+		case cmd.Flags().Changed("for"):
+			err = UsageError(errors.New("--for must be positive: leave it out for a permanent ban"))
+		default:
+			err = a.Ban(cmd.Context(), args[0], admin.Ban{Reason: *reason})
+		}
+		if err != nil {
+			return err
+		}
+
+		return out.printJSONOrText(e.Stdout, map[string]any{"player": args[0], "banned": !*isUndo}, func(w io.Writer) {
+			fmt.Fprintf(w, "%s is %s.\n", args[0], state)
+		})
+	})
+	return cmd
+}

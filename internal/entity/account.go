@@ -1,0 +1,65 @@
+package entity
+
+import (
+	"slices"
+
+	"gamed/internal/entity/deliver"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+)
+
+// AccountTopic is the sender and the receiver of the messages that link two players. No game can have this topic.
+const AccountTopic = "player:account"
+
+// AccountHost is the Host of a player, which can be linked and erased.
+type AccountHost interface {
+	// InterceptDelivery returns the outcome of a message of Deliver that no part may get, and otherwise nil.
+	InterceptDelivery(w *shard.Worker, m *deliver.Incoming) *part.Answer
+	// AccountDelivered gets the outcome of DeliverToAccount, once.
+	AccountDelivered(m *deliver.Sent)
+}
+
+// DeliverToAccount sends a durable message that the AccountHost of another player executes exactly once.
+func (r *Runtime) DeliverToAccount(w *shard.Worker, player, event string, payload []byte) {
+	effect := part.Effect{Address: part.Address{Player: player, Topic: AccountTopic}, Event: event, Payload: payload}
+	r.ensureDeliveryEndpoint().Add(&r.local.Change, w.Now(), AccountTopic, &effect, deliver.Terms{IsDurable: true})
+}
+
+// MarkAllDurable makes the change of the current message durable. Whatever any part sends waits until the store has it.
+func (r *Runtime) MarkAllDurable() { r.markDurable(anyPart) }
+
+// IsDelivering reports whether a message of Deliver has no outcome yet.
+func (r *Runtime) IsDelivering() bool { return r.deliveries.IsSending() }
+
+// ErasePart is ClosePart for a part that must not come back, so it cancels the part's calls and tasks first. A part that this version
+// cannot read is deleted without its OnClose. Otherwise nobody could erase a player who has played a game that was retired.
+func (r *Runtime) ErasePart(w *shard.Worker, p *Part) {
+	if !r.isClosing(p) {
+		r.cancelAwaitedAnswers(p.Topic)
+	}
+	if !p.isUnreadable {
+		r.ClosePart(w, p)
+		return
+	}
+
+	r.deps.Log.Warn("a part is erased without OnClose, because this version of its game cannot read it", "key", r.Key, "topic", p.Topic)
+	r.Timers.CancelAll(p.Scope())
+	r.dirty |= dirtyTimers
+	r.deletePartState(p)
+}
+
+func (r *Runtime) cancelAwaitedAnswers(topic string) {
+	var tags []string
+	r.eachAwaitedAnswer(func(a *awaitedAnswer) {
+		if a.topic == topic {
+			tags = append(tags, a.tag)
+			r.dirty |= a.sectionFlag()
+		}
+	})
+	for _, tag := range tags {
+		r.stopTasks(topic, tag)
+	}
+
+	r.failures = slices.DeleteFunc(r.failures, func(f scheduledFailure) bool { return f.awaited.topic == topic })
+	r.CancelRequests(func(q *Request) bool { return q.isOfPart() && q.FromTopic == topic })
+}

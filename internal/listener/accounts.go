@@ -1,0 +1,113 @@
+package listener
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"gamed/protocol"
+)
+
+// Accounts executes what players do to their own accounts. Both methods verify the tokens, are idempotent, and block until the change is
+// durable. Only the text of a [*Rejection] reaches the client.
+type Accounts interface {
+	LinkGuest(ctx context.Context, guestToken, accountToken string) (player string, err error)
+	EraseSelf(ctx context.Context, token string) (player string, err error)
+}
+
+// Rejection is an error of Accounts, and the body of the response.
+type Rejection struct {
+	Code    protocol.Code `json:"code"`
+	Message string        `json:"message"`
+}
+
+func (r *Rejection) Error() string { return r.Message }
+
+func (r *Rejection) httpStatus() int {
+	switch {
+	case r.Code == protocol.CodeRateLimited:
+		return http.StatusTooManyRequests
+	case r.Code.Class() == protocol.ClassRetry:
+		return http.StatusServiceUnavailable
+	case r.Code == protocol.CodeConflict:
+		return http.StatusConflict
+	case r.Code == protocol.CodeInvalid:
+		return http.StatusBadRequest
+	}
+	return http.StatusForbidden
+}
+
+const (
+	linkPath  = "/account/link"
+	erasePath = "/account/erase"
+
+	accountTimeout = 5 * time.Second // after it the client gets unavailable, and repeats its request
+)
+
+// serveAccountRequest answers linkPath and erasePath.
+func (s *Server) serveAccountRequest(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodOptions {
+		servePreflight(w, r, "POST, OPTIONS")
+		return
+	}
+
+	player, err := s.runAccountRequest(r)
+	if err == nil {
+		writeJSON(w, map[string]string{"player": player})
+		return
+	}
+
+	rejection, isPublic := errors.AsType[*Rejection](err)
+	if !isPublic {
+		s.rareLog.Warn("account", "cannot link or erase a player", "err", err)
+		rejection = &Rejection{Code: protocol.CodeUnavailable, Message: "the player's owner cannot be reached: try again"}
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(rejection.httpStatus())
+	writeJSON(w, rejection)
+}
+
+func (s *Server) runAccountRequest(r *http.Request) (player string, err error) {
+	ctx, cancel := context.WithTimeout(r.Context(), accountTimeout)
+	defer cancel()
+
+	var in struct{ Guest, Account, Token string }
+	switch origin, host := r.Header.Get("Origin"), s.requestedHost(r); {
+	case s.opt.Accounts == nil:
+		return "", &Rejection{Code: protocol.CodeForbidden, Message: "this server has no accounts"}
+	case !s.acceptsOrigin(origin, host):
+		return "", &Rejection{Code: protocol.CodeForbidden, Message: s.reportRefusedOrigin(origin, host)}
+	case r.Method != http.MethodPost || json.NewDecoder(r.Body).Decode(&in) != nil:
+		return "", &Rejection{Code: protocol.CodeInvalid, Message: `POST the JSON {"guest", "account"} to link, or {"token"} to erase`}
+	case !s.guestLimiter.allowRequest(exchangeOf(r).conn.RemoteAddr().Addr(), s.clock.now()): // each request may cause durable writes
+		return "", &Rejection{Code: protocol.CodeRateLimited, Message: "too many requests come from your address: try again in a second"}
+	case strings.HasSuffix(r.URL.Path, linkPath):
+		return s.opt.Accounts.LinkGuest(ctx, in.Guest, in.Account)
+	}
+	return s.opt.Accounts.EraseSelf(ctx, in.Token)
+}
+
+// VerifyToken checks a token as a login does. Unlike Options.Authenticate it waits for an undecided token, until ctx ends.
+func (s *Server) VerifyToken(ctx context.Context, token string) (Identity, protocol.Code, error) {
+	switch {
+	case token == "":
+		return Identity{}, protocol.CodeBadToken, errNoToken
+	case s.opt.Authenticate == nil:
+		return Identity{}, protocol.CodeBadName, errName
+	}
+
+	identity, code, err := s.opt.Authenticate(token)
+	if undecided, ok := errors.AsType[Undecided](err); ok {
+		waiting, decided := context.WithCancel(ctx)
+		undecided.Await(decided)
+		<-waiting.Done()
+		identity, code, err = s.opt.Authenticate(token)
+	}
+	if err == nil && !protocol.ValidPlayer(identity.Player) {
+		return Identity{}, protocol.CodeBadToken, errSubject
+	}
+	return identity, code, err
+}

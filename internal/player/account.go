@@ -1,0 +1,213 @@
+package player
+
+import (
+	"time"
+
+	"gamed/internal/entity"
+	"gamed/internal/entity/deliver"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// account is the life cycle of a player: its link, its erasure and its ban. Most players have none. See docs/adr/0137.
+type account struct {
+	Account
+
+	player *Entity
+	// linkID is the command that began the last link, and linkRejection is why the other side has rejected it. A new owner knows neither,
+	// so it tries the link again.
+	linkID        uint64
+	linkRejection *part.Answer
+	drainUntil    time.Time // see isDraining
+}
+
+// Account is the stored state of a player's life cycle. It is zero for an ordinary player.
+type Account struct {
+	Link LinkPhase `msgpack:"link"`
+	Peer string    `msgpack:"peer"` // the player at the other end of the link
+	// IsClaimed means that the name of a guest has logged in with a regular token. Such a player never expires.
+	IsClaimed bool `msgpack:"claimed"`
+
+	Erasure   ErasurePhase `msgpack:"erasure"`
+	ErasedAt  int64        `msgpack:"erased_at"`  // when the last erasure began, in Unix seconds. Tokens up to then stay invalid
+	ErasureID uint64       `msgpack:"erasure_id"` // the command that began it
+
+	Ban Ban `msgpack:"ban"`
+}
+
+// Ban keeps a player from logging in. The zero value is no ban.
+type Ban struct {
+	Reason string `msgpack:"reason"`
+	Until  int64  `msgpack:"until"` // in Unix seconds; 0: the ban does not expire
+}
+
+// MaxBanReason is the longest reason of a ban, in bytes.
+const MaxBanReason = 200
+
+func (b Ban) isSet() bool { return b.Reason != "" }
+
+func (b Ban) goaway() protocol.Goaway {
+	reason := b.Reason
+	if b.Until != 0 {
+		reason += " (until " + time.Unix(b.Until, 0).UTC().Format(time.RFC3339) + ")"
+	}
+	return protocol.Goaway{Code: protocol.CodeBanned, Reason: reason, RetryMS: -1}
+}
+
+// Token is what an account needs to know of a verified token. The zero value stands for an operator, or a login without authentication.
+type Token struct {
+	IssuedAt    int64 `msgpack:"issued_at"` // see part.Identity
+	IsGuest     bool  `msgpack:"guest"`     // it has the role guest
+	IsRenewable bool  `msgpack:"renewable"` // its holder can exchange it for a newer one, so IssuedAt proves nothing
+}
+
+// TokenOf returns the token of a login.
+func TokenOf(role string, identity part.Identity) Token {
+	return Token{IssuedAt: identity.IssuedAt, IsGuest: role == part.GuestRole, IsRenewable: identity.IsGuest}
+}
+
+var (
+	tokenErased = part.Failed(protocol.CodeBadToken, -1, "the player of this token was erased")
+	tokenLinked = part.Failed(protocol.CodeBadToken, -1, "this guest is linked to an account: sign in with the account")
+)
+
+// CheckToken returns why a token is no longer valid for the player, or nil.
+func (a *Account) CheckToken(t Token) *part.Answer {
+	isOlder := t.IssuedAt != 0 && t.IssuedAt <= a.ErasedAt
+	switch {
+	case isOlder, t.IsRenewable && a.ErasedAt != 0:
+		return &tokenErased
+	case t.IsGuest && a.Link == Linked:
+		return &tokenLinked
+	}
+	return nil
+}
+
+// Account returns the state of the player's life cycle.
+func (p *Entity) Account() Account {
+	if p.account == nil {
+		return Account{}
+	}
+	return p.account.Account
+}
+
+func (p *Entity) ensureAccount() *account {
+	if p.account == nil {
+		p.account = &account{player: p}
+	}
+	return p.account
+}
+
+func (p *Entity) restoreAccount(section []byte) {
+	if section != nil && envelope.Unmarshal(section, &p.ensureAccount().Account) != nil {
+		p.deps.Log.Error("the link, erasure or ban of a player is damaged and lost", "key", p.Key)
+	}
+}
+
+// hasState reports whether there is anything to store. a may be nil.
+func (a *account) hasState() bool { return a != nil && a.Account != Account{} }
+
+func (a *account) record(c *state.Change) {
+	if a.hasState() {
+		c.Put(state.AccountSection, envelope.Marshal(&a.Account))
+	} else {
+		c.Delete(state.AccountSection)
+	}
+}
+
+// persist records the account as a durable change.
+func (a *account) persist() {
+	a.record(&a.player.local.Change)
+	a.player.MarkAllDurable()
+}
+
+func (a *account) now(w *shard.Worker) int64 { return a.player.deps.Clock.Of(w.Now()).Unix() }
+
+func (a *account) isStorable() bool { return a.player.deps.Replica.CheckStorable(a.player.Key) == nil }
+
+func (a *account) dropExpiredBan(w *shard.Worker) {
+	if a.Ban.Until != 0 && a.Ban.Until <= a.now(w) {
+		a.Ban = Ban{}
+		a.record(&a.player.local.Change)
+	}
+}
+
+// intercept handles a message that must not reach the player's session or parts, and reports whether it was one.
+func (a *account) intercept(w *shard.Worker, e *envelope.Envelope) bool {
+	p := a.player
+	p.DependOn(entity.AccountTopic)
+	isFromEntity := e.Kind == envelope.Call || e.Kind == envelope.Cast
+	switch {
+	case e.Kind == envelope.Hello:
+		return a.interceptLogin(w, e)
+	case e.Kind == envelope.Frames && a.Link == Alias:
+		a.redirectSocket(e)
+	case isFromEntity && a.Link == Alias:
+		a.forward(e)
+	case isFromEntity && a.Erasure != NotErased:
+		p.replyToEntity(e, playerErased, 0)
+	default:
+		return false
+	}
+	return true
+}
+
+// interceptLogin rejects or redirects a HELLO. It returns false if the login may continue.
+func (a *account) interceptLogin(w *shard.Worker, hello *envelope.Envelope) bool {
+	p := a.player
+	a.dropExpiredBan(w)
+	token := TokenOf(hello.Role, hello.Identity())
+	// Without authentication there is no token to tell a new login from a library that reconnects by itself.
+	_, isResume := loginTimeOf(p.Key, hello.Session)
+	isReconnect := isResume && token.IssuedAt == 0
+
+	var goaway protocol.Goaway
+	switch invalid := a.CheckToken(token); {
+	case a.Ban.isSet():
+		goaway = a.Ban.goaway()
+	case invalid != nil:
+		goaway = protocol.Goaway{Code: invalid.Code, Reason: invalid.Text, RetryMS: -1}
+	case isReconnect && a.Erasure != NotErased:
+		goaway = erasedGoaway
+	case !a.confirmAlias(hello.Alias()), a.Erasure.IsRunning():
+		goaway = protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the player is being erased", RetryMS: 1000}
+	case a.Link == Alias:
+		a.redirectSocket(hello)
+		return true
+	case a.Erasure == Erased:
+		a.Erasure = NotErased
+		a.record(&p.local.Change)
+		return false
+	default:
+		return false
+	}
+
+	p.sendToConn(p.gatewayOf(hello), hello.Conn, envelope.FlagClose, protocol.AppendGoaway(nil, goaway))
+	return true
+}
+
+var _ entity.AccountHost = host{}
+
+// InterceptDelivery implements entity.AccountHost.
+func (h host) InterceptDelivery(w *shard.Worker, m *deliver.Incoming) *part.Answer {
+	switch a := h.player.account; {
+	case m.From.Topic == entity.AccountTopic:
+		return h.player.ensureAccount().handlePeerMessage(w, m)
+	case a == nil:
+	case a.Link == Alias:
+		return new(part.Failed(deliver.CodeRedirect, -1, a.Peer))
+	case a.Erasure != NotErased:
+		return a.rejectDelivery(m)
+	}
+	return nil
+}
+
+// AccountDelivered implements entity.AccountHost.
+func (h host) AccountDelivered(m *deliver.Sent) {
+	if m.Event == linkEvent {
+		h.player.ensureAccount().finishLink(m)
+	}
+}

@@ -1,0 +1,114 @@
+package player
+
+import (
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/protocol"
+)
+
+// Action is what a Command does. The numbers are on the wire.
+type Action uint8
+
+// The actions.
+const (
+	ActionInspect Action = iota // changes nothing
+	ActionLink
+	ActionErase
+	ActionBan
+)
+
+// Command changes a player's life cycle. It is idempotent: its sender repeats it until the Result is final.
+type Command struct {
+	ID     uint64 `msgpack:"id"` // not 0, and the same in each repetition
+	Action Action `msgpack:"action"`
+	Player string `msgpack:"player"`
+	Token  Token  `msgpack:"token"`
+	Alias  string `msgpack:"alias"` // the account that has redirected the command to Player
+
+	Account      string `msgpack:"account"` // ActionLink: the account for the guest Player
+	AccountToken Token  `msgpack:"account_token"`
+	Ban          Ban    `msgpack:"ban"` // ActionBan: the zero value lifts the ban
+}
+
+// Result is the reply to one attempt of a Command.
+type Result struct {
+	Code    protocol.Code // CodeUnavailable: the command is not finished, and must be repeated
+	Reason  string
+	Player  string // who has replied
+	Account Account
+}
+
+// IsFinal reports whether the command has succeeded or failed for good.
+func (r *Result) IsFinal() bool { return r.Code != protocol.CodeUnavailable }
+
+// Attempt runs the command once, and follows an alias. apply calls Entity.Apply on the owner of its argument's Player.
+func (c Command) Attempt(apply func(Command) (Result, error)) (Result, error) {
+	result, err := apply(c)
+	if err != nil || result.Code != protocol.CodeMoved {
+		return result, err
+	}
+
+	c.Alias = c.Player
+	c.Player = result.Account.Peer
+	return apply(c)
+}
+
+var (
+	succeeded = part.Answer{Set: true, Code: protocol.CodeOK}
+	isAlias   = part.Failed(protocol.CodeMoved, -1, "the player is an alias")
+	notStored = part.Failed(protocol.CodeUnavailable, -1, "the change waits for the store or a copy")
+)
+
+// Apply executes one attempt of a command, as a message of its own. A change is reported only when the copies and the store have it.
+func (p *Entity) Apply(w *shard.Worker, c Command) Result {
+	p.beginMessage()
+	reply := p.ensureAccount().apply(w, &c)
+	p.finishMessage(w)
+	if c.Action != ActionInspect && p.Outbox.MustHold() {
+		reply = &notStored
+	}
+	return Result{Code: reply.Code, Reason: reply.Text, Player: p.Name(), Account: p.Account()}
+}
+
+func (a *account) apply(w *shard.Worker, c *Command) *part.Answer {
+	a.dropExpiredBan(w)
+	switch invalid := a.CheckToken(c.Token); {
+	case c.Action != ActionInspect && !a.isStorable():
+		return &notStored
+	case !a.confirmAlias(c.Alias):
+		return &beingErased
+	case c.Action == ActionLink:
+		return a.link(w, c)
+	case c.Action == ActionErase && (invalid == &tokenErased || c.ID == a.ErasureID): // a repetition must not erase the player's next life
+		return a.erasureProgress()
+	case invalid != nil:
+		return invalid
+	case a.Link == Alias:
+		return &isAlias
+	case c.Action == ActionErase:
+		return a.erase(w, c.ID)
+	case c.Action == ActionBan:
+		return a.setBan(w, c.Ban)
+	}
+	return &succeeded
+}
+
+func (a *account) setBan(w *shard.Worker, ban Ban) *part.Answer {
+	if ban.Until != 0 && ban.Until <= a.now(w) {
+		ban = Ban{}
+	}
+	switch {
+	case ban == a.Ban:
+		return &succeeded
+	case a.Erasure == Unlinking: // the alias has been sent the old ban already
+		return &beingErased
+	}
+
+	a.player.updateEndOfAbsentGuest(w)
+	a.Ban = ban
+	a.persist()
+	if ban.isSet() {
+		a.player.closeSession(w, ban.goaway())
+	}
+	return &succeeded
+}

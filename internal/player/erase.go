@@ -1,0 +1,162 @@
+package player
+
+import (
+	"slices"
+
+	"gamed/internal/entity"
+	"gamed/internal/entity/deliver"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// ErasurePhase is how far the erasure of a player has come. The numbers are stored.
+//
+// A phase lasts only while a message, a task or a timer is pending. That keeps the entity in memory, and brings it back after a restart.
+type ErasurePhase uint8
+
+// The phases, in their order. All but the first reject logins and the messages of others.
+const (
+	NotErased     ErasurePhase = iota
+	Draining                   // the parts await the outcomes of what they have begun
+	ClosingTopics              // the parts whose topics have an id close. They may still pay into the others, such as "bank:"
+	ClosingAll                 // the remaining parts close
+	Unlinking                  // the player's alias, if any, becomes a tombstone
+	Erased                     // only the tombstone is left
+)
+
+// IsRunning reports whether an erasure has begun and is not finished.
+func (e ErasurePhase) IsRunning() bool { return e != NotErased && e != Erased }
+
+var (
+	playerErased = part.Failed(protocol.CodeNotFound, -1, "the player was erased")
+	beingErased  = part.Failed(protocol.CodeUnavailable, -1,
+		"the erasure has begun, and continues by itself: it waits for a game's message, task or OnClose")
+	erasedGoaway = protocol.Goaway{Code: protocol.CodeKicked, Reason: "the account was erased", RetryMS: -1}
+)
+
+func (a *account) erase(w *shard.Worker, commandID uint64) *part.Answer {
+	if a.Erasure == NotErased {
+		a.Erasure = Draining
+		a.ErasedAt = a.now(w)
+		a.ErasureID = commandID
+		a.drainUntil = w.Now().Add(maxDrainTime)
+		a.persist()
+		a.player.closeSession(w, erasedGoaway)
+		a.continueErasure(w)
+	}
+	return a.erasureProgress()
+}
+
+func (a *account) erasureProgress() *part.Answer {
+	if a.Erasure.IsRunning() {
+		return &beingErased
+	}
+	return &succeeded
+}
+
+// rejectDelivery returns the outcome of a message for an erased player, or nil if its part must still execute it.
+func (a *account) rejectDelivery(m *deliver.Incoming) *part.Answer {
+	isPartOpen := a.Erasure == Draining || a.Erasure == ClosingTopics && !hasID(m.Topic)
+	switch {
+	case m.Topic == part.PushTopic: // it is dropped, as for every player who is offline
+		return &succeeded
+	case isPartOpen && m.From.Player == a.player.Name():
+		return nil
+	}
+	return &playerErased
+}
+
+// continueErasure runs after each message, and passes all phases that have nothing to wait for.
+func (a *account) continueErasure(w *shard.Worker) {
+	for a.runErasurePhase(w) {
+		a.Erasure++
+		a.persist()
+	}
+}
+
+// runErasurePhase does the work of the current phase, and reports whether the next one can begin.
+func (a *account) runErasurePhase(w *shard.Worker) bool {
+	p := a.player
+	switch a.Erasure {
+	case Draining:
+		return !a.isDraining(w)
+	case ClosingTopics:
+		return a.closeParts(w, hasID)
+	case ClosingAll:
+		if !a.closeParts(w, isAnyTopic) {
+			return false
+		}
+		p.deleteHistory(w)
+		a.unlink(w)
+		return true
+	case Unlinking:
+		if p.IsDelivering() {
+			return false
+		}
+		a.Link = NotLinked
+		a.Peer = ""
+		p.updateEndOfAbsentGuest(w)
+		return true
+	case Erased:
+		a.closeParts(w, isAnyTopic) // an outcome that has waited for another version of its game may have created state
+	case NotErased:
+	}
+	return false
+}
+
+// maxDrainTime is how long an erasure waits for replies and tasks on one owner. It covers every Ask that was open at its start. There
+// must be a limit, because a part may begin the next task whenever one ends. Outcomes of Deliver are awaited without a limit.
+const maxDrainTime = 2 * part.CallTimeout
+
+func (a *account) isDraining(w *shard.Worker) bool {
+	if a.drainUntil.IsZero() {
+		a.drainUntil = w.Now().Add(maxDrainTime)
+	}
+	if !a.player.IsAwaitingResults() || !w.Now().Before(a.drainUntil) {
+		return false
+	}
+	w.WakeAt(a.drainUntil)
+	return true
+}
+
+func isAnyTopic(string) bool { return true }
+
+// closeParts closes the parts of some topics. It reports whether they are deleted, and all their messages have an outcome.
+func (a *account) closeParts(w *shard.Worker, matches func(topic string) bool) bool {
+	p := a.player
+	isLeft := func(pt *entity.Part) bool { return matches(pt.Topic) && p.isPartInUse(pt) }
+	for _, pt := range slices.Clone(p.parts) {
+		if isLeft(pt) {
+			p.ErasePart(w, pt)
+		}
+	}
+	return !slices.ContainsFunc(p.parts, isLeft) && !p.IsDelivering()
+}
+
+func (a *account) unlink(w *shard.Worker) {
+	if a.Link == Linked && a.Peer != a.player.Name() {
+		tombstone := Account{Erasure: Erased, ErasedAt: a.ErasedAt, ErasureID: a.ErasureID, Ban: a.Ban}
+		a.player.DeliverToAccount(w, a.Peer, unlinkEvent, envelope.Marshal(&peerMessage{Tombstone: tombstone}))
+	}
+}
+
+// deleteHistory deletes what the runtime has kept for the parts, which are closed: pushes, scores and the names of topics.
+func (p *Entity) deleteHistory(w *shard.Worker) {
+	change := &p.local.Change
+	p.ownStream.ClearHistory(change)
+	for _, total := range p.contributions {
+		p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
+		change.Delete(total.sectionName())
+	}
+	for _, pt := range p.parts {
+		change.Delete(state.SeenNoticePrefix + pt.Topic)
+	}
+
+	p.unsubscribeFromAllNotices()
+	p.contributions = nil
+	p.parts = nil
+	p.lastEndings = nil
+}

@@ -1,0 +1,191 @@
+package player
+
+import (
+	"slices"
+
+	"gamed/internal/entity/deliver"
+	"gamed/internal/envelope"
+	"gamed/internal/part"
+	"gamed/internal/shard"
+	"gamed/internal/state"
+	"gamed/protocol"
+)
+
+// A link moves no state. The player keeps the guest's name, and the account becomes an alias of it. There are three durable steps,
+// which one message of Deliver connects:
+//
+//	guest    link        reserves the account, and stops expiring
+//	account  acceptLink  becomes an alias if it is empty
+//	guest    finishLink  rejects guest tokens from now on, or undoes the reservation
+
+// LinkPhase is a player's place in a link. The numbers are stored.
+type LinkPhase uint8
+
+// The phases.
+const (
+	NotLinked LinkPhase = iota
+	Linking             // a guest that has reserved the account Peer
+	Linked              // a former guest, as which the account Peer logs in
+	Alias               // an account that redirects to the former guest Peer
+)
+
+// The messages from a guest to its account.
+const (
+	linkEvent   = "link"
+	unlinkEvent = "unlink"
+)
+
+// peerMessage is the payload of both.
+type peerMessage struct {
+	Token     Token   `msgpack:"token"`     // link: the account's token
+	Tombstone Account `msgpack:"tombstone"` // unlink: what replaces the alias
+}
+
+var (
+	linkPending   = part.Failed(protocol.CodeUnavailable, -1, "the account has not replied yet")
+	guestTaken    = part.Failed(protocol.CodeConflict, -1, "the guest is linked to another account")
+	accountInUse  = part.Failed(protocol.CodeConflict, -1, "the account has a player already: sign in with it, or erase it first")
+	accountBanned = part.Failed(protocol.CodeBanned, -1, "the account is banned")
+)
+
+// link is the first step.
+func (a *account) link(w *shard.Worker, c *Command) *part.Answer {
+	switch {
+	case a.Erasure != NotErased, a.CheckToken(c.Token) == &tokenErased:
+		return &tokenErased
+	case a.Link == Linked && a.Peer == c.Account:
+		return &succeeded
+	case a.Link == Linking:
+		return &linkPending
+	case a.Link != NotLinked:
+		return &guestTaken
+	case a.linkID == c.ID && a.linkRejection != nil:
+		return a.linkRejection
+	case c.Account == c.Player: // the studio has issued a regular token for the guest's name
+		a.IsClaimed = true
+		a.markLinked(c.Account)
+		return &succeeded
+	}
+
+	a.linkID = c.ID
+	a.linkRejection = nil
+	a.Link = Linking
+	a.Peer = c.Account
+	a.persist()
+	a.player.DeliverToAccount(w, a.Peer, linkEvent, envelope.Marshal(&peerMessage{Token: c.AccountToken}))
+	return &linkPending
+}
+
+func (a *account) handlePeerMessage(w *shard.Worker, m *deliver.Incoming) *part.Answer {
+	var in peerMessage
+	isOwnGuest := a.Link == Alias && a.Peer == m.From.Player
+	switch err := envelope.Unmarshal(m.Payload, &in); {
+	case err != nil:
+		return new(part.Failed(protocol.CodeInvalid, -1, err.Error()))
+	case !a.isStorable():
+		return &notStored
+	case m.Event == linkEvent && !isOwnGuest:
+		return a.acceptLink(w, m.From.Player, in.Token)
+	case m.Event == unlinkEvent && isOwnGuest:
+		a.Account = in.Tombstone
+		a.persist()
+	}
+	return &succeeded
+}
+
+// acceptLink is the second step.
+func (a *account) acceptLink(w *shard.Worker, guest string, token Token) *part.Answer {
+	p := a.player
+	a.dropExpiredBan(w)
+	switch invalid := a.CheckToken(token); {
+	case invalid != nil:
+		return invalid
+	case a.Ban.isSet():
+		return &accountBanned
+	case !a.isEmpty():
+		return &accountInUse
+	}
+
+	p.closeSession(w, protocol.Goaway{Code: protocol.CodeUnavailable, Reason: "the account is being linked: say hello again", RetryMS: 100})
+	if !a.isEmpty() { // a game has stored something at the end of the session
+		return &accountInUse
+	}
+
+	a.Link = Alias
+	a.Peer = guest
+	a.Erasure = NotErased
+	a.persist()
+	p.RemoveEnd()
+	return &succeeded
+}
+
+// isEmpty reports whether an alias would hide nothing.
+func (a *account) isEmpty() bool {
+	p := a.player
+	hasGameState := slices.ContainsFunc(p.parts, p.isPartInUse) || p.IsAwaitingResults()
+	return a.Link == NotLinked && !a.Erasure.IsRunning() && !hasGameState
+}
+
+// finishLink is the third step.
+func (a *account) finishLink(outcome *deliver.Sent) {
+	if outcome.Code == protocol.CodeOK {
+		a.markLinked(outcome.To.Player)
+		return
+	}
+
+	a.linkRejection = new(part.Failed(outcome.Code, -1, outcome.Text))
+	a.Link = NotLinked
+	a.Peer = ""
+	a.persist()
+}
+
+func (a *account) markLinked(accountName string) {
+	a.Link = Linked
+	a.Peer = accountName
+	a.player.pendingHellos = nil // their gateways repeat them, so their tokens are checked again
+	a.persist()
+	a.player.RemoveEnd()
+}
+
+// confirmAlias reports whether a login or command that an alias has redirected belongs to this player. alias is "" without a redirect.
+//
+// It also repairs a link of which only the alias is left, for example after the guest's record was damaged and erased. Otherwise the
+// account could neither log in nor be erased.
+func (a *account) confirmAlias(alias string) bool {
+	switch {
+	case alias == "":
+		return true
+	case a.Link != NotLinked, !a.isStorable():
+	case a.ErasedAt == 0:
+		a.markLinked(alias)
+	case a.Erasure == Erased:
+		a.Erasure = ClosingAll
+		a.markLinked(alias)
+	}
+	return a.Link != Alias && a.Peer == alias
+}
+
+// redirectSocket tells the gateway to send a socket's HELLO and calls to the former guest.
+func (a *account) redirectSocket(e *envelope.Envelope) {
+	p := a.player
+	p.Outbox.ToNode(p.gatewayOf(e), new(envelope.NewRedirect(e.Conn, p.Name(), a.Peer)))
+}
+
+// forward passes another entity's call or cast to the former guest, which replies to the caller.
+func (a *account) forward(e *envelope.Envelope) {
+	forwarded := *e
+	forwarded.Key = envelope.PlayerPrefix + a.Peer
+	forwarded.Payload = slices.Clone(e.Payload)
+	forwarded.Term = 0
+	forwarded.Link = 0
+	a.player.Outbox.Route(&forwarded)
+}
+
+// AliasTarget returns the former guest for which a stored player stands, or "" if it is no alias.
+func AliasTarget(s state.Sections) string {
+	var a Account
+	if envelope.Unmarshal(s[state.AccountSection], &a) != nil || a.Link != Alias {
+		return ""
+	}
+	return a.Peer
+}
