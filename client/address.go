@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -163,32 +164,42 @@ func (c *Client) dialTransport(addr string) (net.Conn, error) {
 
 // fetchGuestToken asks the node at addr for the token of a new guest, or with an old token for a new one of the same guest.
 func (c *Client) fetchGuestToken(ctx context.Context, addr, old string) (string, error) {
+	status, body, err := c.post(ctx, addr, "/guest", old, nil)
+	if err != nil {
+		return "", err
+	}
+
+	var guest struct{ Token string }
+	if status != http.StatusOK || json.Unmarshal(body, &guest) != nil {
+		return "", fmt.Errorf("POST /guest: %d %s: %.200s", status, http.StatusText(status), body)
+	}
+	return guest.Token, nil
+}
+
+// post sends an HTTP request to the player port. bearer may be "".
+func (c *Client) post(ctx context.Context, addr, path, bearer string, content []byte) (status int, body []byte, err error) {
 	u, err := c.parseAddress(addr)
 	if err != nil {
-		return "", err
+		return 0, nil, err
 	}
 
-	target := url.URL{Scheme: "http", Host: u.Host, Path: strings.TrimSuffix(u.Path, "/") + "/guest"} // dialTCPOrTLS adds TLS
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), nil)
+	target := url.URL{Scheme: "http", Host: u.Host, Path: strings.TrimSuffix(u.Path, "/") + path} // dialTCPOrTLS adds TLS
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), bytes.NewReader(content))
 	if err != nil {
-		return "", err
+		return 0, nil, err
 	}
 
-	if old != "" {
-		request.Header.Set("Authorization", "Bearer "+old)
+	if bearer != "" {
+		request.Header.Set("Authorization", "Bearer "+bearer)
 	}
 
 	dial := func(context.Context, string, string) (net.Conn, error) { return c.dialTCPOrTLS(ctx, u) }
 	answer, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
-		return "", err
+		return 0, nil, err
 	}
 	defer answer.Body.Close()
 
-	body, _ := io.ReadAll(io.LimitReader(answer.Body, 16<<10)) // after an error the body is no JSON
-	var guest struct{ Token string }
-	if answer.StatusCode != http.StatusOK || json.Unmarshal(body, &guest) != nil {
-		return "", fmt.Errorf("POST /guest: %s: %.200s", answer.Status, strings.TrimSpace(string(body)))
-	}
-	return guest.Token, nil
+	body, _ = io.ReadAll(io.LimitReader(answer.Body, 16<<10)) // after an error the body is no JSON
+	return answer.StatusCode, bytes.TrimSpace(body), nil
 }

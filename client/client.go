@@ -17,15 +17,18 @@ const byeTimeout = time.Second
 
 // Client is the connection of one player to the cluster. It survives broken connections. The package comment lists its promises.
 type Client struct {
-	renewalTriedAt atomic.Int64 // in Unix seconds
+	renewalTriedAt atomic.Int64                // in Unix seconds
+	openLinks      atomic.Int32                // calls of Link that have not returned
+	linkedTokens   atomic.Pointer[tokenSource] // replaces Options.Tokens after Link
 
-	opts      Options
-	callbacks callbackQueue
-	ctx       context.Context // ends when the client must stop at once
-	cancel    context.CancelFunc
-	ready     chan struct{}  // closed by the first WELCOME
-	done      chan struct{}  // closed when the client has ended
-	writers   sync.WaitGroup // the goroutine that writes, if there is one
+	opts       Options
+	givenAddrs []string
+	callbacks  callbackQueue
+	ctx        context.Context // ends when the client must stop at once
+	cancel     context.CancelFunc
+	ready      chan struct{}  // closed by the first WELCOME
+	done       chan struct{}  // closed when the client has ended
+	writers    sync.WaitGroup // the goroutine that writes, if there is one
 
 	// Only the run goroutine uses these.
 	book              addressBook
@@ -70,7 +73,7 @@ func Dial(ctx context.Context, addrs []string, o Options) (*Client, error) {
 	}
 
 	c := &Client{
-		opts:  o,
+		opts: o, givenAddrs: slices.Clone(addrs),
 		ready: make(chan struct{}), done: make(chan struct{}),
 		book: addressBook{seeds: slices.Clone(addrs)}, token: o.Token, rooms: map[string]*room{}, seen: topicOffsets{},
 	}

@@ -69,7 +69,7 @@ func (c *Client) connectWithRetry(pause *reconnectDelay, wasSilent bool) (*link,
 	for ; ; wasSilent = false {
 		var requestedDelay time.Duration
 		for addr := range c.book.dialCandidates(wasSilent) {
-			l, err := c.dialAndLogin(addr)
+			l, err := c.dialAndLoginUnlessLinked(addr)
 			if err == nil {
 				return l, nil
 			}
@@ -182,7 +182,7 @@ func (c *Client) fetchToken(addr string) (string, error) {
 	switch {
 	case c.opts.Guest && c.Token() == "":
 		return c.fetchGuestToken(ctx, addr, "")
-	case c.opts.Tokens == nil:
+	case c.tokens() == nil:
 		return c.renewIfOldGuestToken(ctx, addr, c.Token()), nil
 	}
 
@@ -190,7 +190,7 @@ func (c *Client) fetchToken(addr string) (string, error) {
 	done := make(chan error, 1)
 	go func() { // the app's function may ignore ctx, or call Close
 		var err error
-		panicked := catchPanic(func() { token, err = c.opts.Tokens(ctx) })
+		panicked := catchPanic(func() { token, err = c.tokens()(ctx) })
 		done <- errors.Join(err, panicked)
 	}()
 
@@ -225,7 +225,7 @@ func (c *Client) buildHelloFrame(token string) []byte {
 // allowTokenRenewal reports whether another login is worth trying after a final GOAWAY. It is when the token has expired, and
 // Options.Tokens has not been asked since. In that case it remembers the GOAWAY, so that only one more login is tried.
 func (c *Client) allowTokenRenewal(g *GoawayError) bool {
-	if g.Code != protocol.CodeExpiredToken || c.opts.Tokens == nil || c.expiredTokenError == g {
+	if g.Code != protocol.CodeExpiredToken || c.tokens() == nil || c.expiredTokenError == g {
 		return false
 	}
 	c.expiredTokenError = g

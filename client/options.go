@@ -19,6 +19,7 @@ type Options struct {
 	Token string // the token, for a server with authentication; its subject is the player's name
 	// Tokens returns a token for each login and replaces Token. Use it for long sessions: a token may expire after an hour, a session can
 	// last for days. After expired_token the client calls Tokens again. If it gets the same token again, the client ends.
+	// Link and Erase call it too, on their caller's goroutine.
 	Tokens func(ctx context.Context) (string, error)
 
 	// Guest asks a server with --guests for a random name and a token. See [Client.Token].

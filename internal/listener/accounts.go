@@ -18,6 +18,11 @@ type Accounts interface {
 	EraseSelf(ctx context.Context, token string) (player string, err error)
 }
 
+type accountResponse struct {
+	Player    string `json:"player"`
+	KeepLogin bool   `json:"keep_login,omitempty"` // there is no authentication, so the account has no token to log in with
+}
+
 // Rejection is an error of Accounts, and the body of the response.
 type Rejection struct {
 	Code    protocol.Code `json:"code"`
@@ -56,7 +61,7 @@ func (s *Server) serveAccountRequest(w http.ResponseWriter, r *http.Request) {
 
 	player, err := s.runAccountRequest(r)
 	if err == nil {
-		writeJSON(w, map[string]string{"player": player})
+		writeJSON(w, accountResponse{Player: player, KeepLogin: s.opt.Authenticate == nil || s.opt.AnyName})
 		return
 	}
 

@@ -67,6 +67,8 @@ sealed class Driver {
             case "call": Answer(c[1], client.Call((string)c[2], (string)c[3], (Map)c[4])); break;
             case "cast": client.Cast((string)c[1], (string)c[2], (Map)c[3]); break;
             case "join": Answer(c[1], Join((string)c[2], (Map)c.ElementAtOrDefault(3))); break;
+            case "link": Answer(c[1], WithEmptyAnswer(client.Link(() => Task.FromResult((string)c[2])))); break;
+            case "erase": Answer(c[1], WithEmptyAnswer(client.Erase())); break;
             case "clock": Report("clock", Math.Round((client.ServerTime - DateTime.UtcNow).TotalSeconds)); break;
             case "close": client.Close(); break;
             case "throw": throw new PlannedException();
@@ -76,6 +78,11 @@ sealed class Driver {
                 Report("planned");
                 break;
         }
+    }
+
+    static async Task<Map> WithEmptyAnswer(Task request) {
+        await request;
+        return new Map();
     }
 
     async Task<Map> Join(string topic, Map payload) {

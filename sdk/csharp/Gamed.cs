@@ -52,6 +52,7 @@ namespace Gamed {
         const long MaxPauseMs = 5000;      // the longest pause between two attempts
         const long JumpMs = 1000;          // if the machine's clock jumps by more, the device may have slept
         const long SlowPongMs = 300;       // a PONG that takes longer may have waited for the app, not for the network
+        const int AccountRetryMs = 1000;   // the pause before a link or an erasure is sent again
         const int HelloBytes = 15000;      // for the token and the offsets; the server takes 16 KiB
         const int FrameBytes = 65500;      // the server takes 64 KiB, and ends the session of a client that sends more
         const int OpenBytes = 192 * 1024;  // of all open calls; the server refuses calls beyond 256 KiB
@@ -87,8 +88,15 @@ namespace Gamed {
             public readonly Mirror Mirror = new Mirror();
         }
 
+        // A link or an erasure. It runs in the background, and Poll applies its result.
+        sealed class AccountRequest {
+            public Task<Map> Response;
+            public Action<Map> Apply;
+            public readonly TaskCompletionSource<bool> Done = new TaskCompletionSource<bool>();
+        }
+
         // One connection. The times are those of Now; 0: not yet.
-        sealed class Link {
+        sealed class Connection {
             public string Address;
             public Task<string> Token;
             public Task<Transport> Opening;
@@ -146,7 +154,8 @@ namespace Gamed {
         readonly Dictionary<string, Room> rooms = new Dictionary<string, Room>();
         readonly List<Room> endedRooms = new List<Room>(); // the oldest first
         readonly Queue<Action> callbacks = new Queue<Action>(); // the app's code runs only when the client's state is in order
-        Link link;
+        readonly List<AccountRequest> accountRequests = new List<AccountRequest>();
+        Connection link;
         string expiredToken;
         long attempt, lastRef, nextDial;
         long lastPoll, graceUntil;
@@ -211,6 +220,27 @@ namespace Gamed {
         /// <summary>Leaves a topic.</summary>
         public Task<Map> Leave(string topic) => Call(topic, "leave");
 
+        /// <summary>Links this guest, after its first login, to an account. The player keeps its name, state and session, and reconnects
+        /// with accountToken as Token. It fails with "conflict" if the account has a player already; nothing has changed then.
+        /// After "timeout" it is safe to call it again.</summary>
+        public Task Link(Func<Task<string>> accountToken) {
+            var account = accountToken();
+            var tokens = new Dictionary<string, Task<string>> { { "guest", OwnToken() }, { "account", account } };
+            return BeginAccountRequest("link", tokens, response => {
+                if (response.Flag("keep_login")) return;
+                Token = accountToken;
+                LastToken = account.Result;
+                if (link != null) Reconnect(new GamedException("connect", "the guest was linked, and logs in with the account"));
+            });
+        }
+
+        /// <summary>Deletes the player in all games. The client ends with Lost; keep calling Poll until the task is done. It also works
+        /// after Lost, for example for a banned player. It fails with "forbidden" unless the server has --self-erase.</summary>
+        public Task Erase() {
+            var tokens = new Dictionary<string, Task<string>> { { "token", OwnToken() } };
+            return BeginAccountRequest("erase", tokens, _ => End(State.Lost, new GamedException("kicked", "the account was erased")));
+        }
+
         /// <summary>Leaves for good: the session ends, the player leaves all topics.</summary>
         public void Close() {
             if (State == State.Connected) {
@@ -225,6 +255,7 @@ namespace Gamed {
         /// finishes its work and then throws the first exception.</summary>
         public void Poll() {
             var first = RunCallbacks();
+            if (accountRequests.Count > 0) FinishAccountRequests();
             if (!HasEnded) Dial();
             while (link?.Socket != null && link.Socket.TryRead(out var frame)) {
                 Receive(frame);
@@ -259,13 +290,65 @@ namespace Gamed {
             }
         }
 
+        // ---- account ----
+
+        Task<string> OwnToken() => Name == null && Token != null ? Token() : Task.FromResult(Name ?? LastToken);
+
+        Task BeginAccountRequest(string action, Dictionary<string, Task<string>> tokens, Action<Map> apply) {
+            var urls = book.Given.Select(Url).ToList();
+            if (State == State.Connected) urls.Insert(0, Url(link.Address));
+            var request = new AccountRequest { Response = PostAccount(urls, action, tokens, Timeout), Apply = apply };
+            accountRequests.Add(request);
+            return request.Done.Task;
+        }
+
+        void FinishAccountRequests() {
+            foreach (var request in accountRequests.FindAll(r => r.Response.IsCompleted)) {
+                accountRequests.Remove(request);
+                try {
+                    request.Apply(request.Response.GetAwaiter().GetResult());
+                    callbacks.Enqueue(() => request.Done.SetResult(true));
+                } catch (Exception error) {
+                    callbacks.Enqueue(() => request.Done.SetException(error));
+                }
+            }
+        }
+
+        // Repeats a request, which is idempotent, until its response is final.
+        static async Task<Map> PostAccount(List<Uri> urls, string action, Dictionary<string, Task<string>> tokens, TimeSpan timeout) {
+            var fields = new Map();
+            foreach (var token in tokens) fields[token.Key] = await token.Value.ConfigureAwait(false);
+            var body = new StringBuilder();
+            Json.Write(body, fields);
+
+            long deadline = Now + (long)timeout.TotalMilliseconds;
+            for (int turn = 0; ; turn++) {
+                var response = await PostAccountOnce(urls[turn % urls.Count], action, body.ToString()).ConfigureAwait(false);
+                string code = response.Text("code"), message = response.Text("message");
+                if (response.ContainsKey("player")) return response;
+                if (code != "" && code != "unavailable" && code != "rate_limited") throw new GamedException(code, message);
+                if (Now + AccountRetryMs > deadline) throw new GamedException("timeout", "no answer to " + action + ": " + message);
+                await Task.Delay(AccountRetryMs).ConfigureAwait(false);
+            }
+        }
+
+        static async Task<Map> PostAccountOnce(Uri url, string action, string body) {
+            try {
+                var post = Transport.Post(url, "/account/" + action, "", body);
+                if (await Task.WhenAny(post, Task.Delay((int)ConnectMs)).ConfigureAwait(false) != post) throw new TimeoutException();
+                return Map.Of(new Json(post.Result.Body).Value());
+            } catch (Exception error) { // the socket failed, or a proxy has answered
+                return new Map { { "message", error.GetBaseException().Message } };
+            }
+        }
+
         // ---- connection ----
 
         // Takes the next steps towards a connection: the token, the socket, HELLO.
         void Dial() {
             if (link == null && Now >= nextDial) {
                 attempt++;
-                var fresh = link = new Link { Address = book.Next(), Dialled = Now };
+                var fresh = link = new Connection { Address = book.Next(), Dialled = Now };
                 fresh.Token = FetchToken(fresh.Address);
             }
             if (link?.Token == null || !link.Token.IsCompleted || link.Socket != null) return;
@@ -484,9 +567,10 @@ namespace Gamed {
 
         void Goaway(Map goaway) {
             var error = new GamedException(goaway.Text("code"), goaway.Text("reason"));
+            bool mayBeLinked = error.Code == "bad_token" && accountRequests.Count > 0;
             if (error.Code == "expired_token" && Token != null) {
                 expiredToken = LastToken;
-            } else if (goaway.Int("retry_ms") < 0) {
+            } else if (goaway.Int("retry_ms") < 0 && !mayBeLinked) {
                 End(State.Lost, LastError = error);
                 return;
             }
@@ -837,6 +921,7 @@ namespace Gamed {
             round = new Queue<string>(given);
         }
 
+        public IEnumerable<string> Given => given;
         public bool IsGiven(string address) => given.Contains(address);
 
         // from is the address of the node that names the others. The player's owner comes first: a call through it saves two hops.
@@ -947,17 +1032,26 @@ namespace Gamed {
             }
         }
 
-        // An answer in HTTP/1.0 has no chunks, and ends with its connection.
         public static async Task<string> FetchGuest(Uri url, string oldToken = null) {
+            string renewal = oldToken == null ? "" : "Authorization: Bearer " + oldToken + "\r\n";
+            var response = await Post(url, "/guest", renewal, "").ConfigureAwait(false);
+            if (!response.Status.Contains(" 200")) throw new IOException("POST /guest: " + response.Status + ": " + response.Body);
+            return Map.Of(new Json(response.Body).Value()).Text("token");
+        }
+
+        public struct Response {
+            public string Status, Body;
+        }
+
+        // An answer in HTTP/1.0 has no chunks, and ends with its connection.
+        public static async Task<Response> Post(Uri url, string path, string headers, string body) {
             using (var stream = await OpenStream(url).ConfigureAwait(false)) {
-                string head = "POST " + url.AbsolutePath.TrimEnd('/') + "/guest HTTP/1.0\r\nHost: " + url.Authority;
-                if (oldToken != null) head += "\r\nAuthorization: Bearer " + oldToken;
-                var request = Encoding.UTF8.GetBytes(head + "\r\nContent-Length: 0\r\n\r\n");
+                string head = "POST " + url.AbsolutePath.TrimEnd('/') + path + " HTTP/1.0\r\nHost: " + url.Authority + "\r\n" + headers;
+                var request = Encoding.UTF8.GetBytes(head + "Content-Length: " + Encoding.UTF8.GetByteCount(body) + "\r\n\r\n" + body);
                 await stream.WriteAsync(request, 0, request.Length).ConfigureAwait(false);
                 string answer = await new StreamReader(stream).ReadToEndAsync().ConfigureAwait(false);
-                string status = answer.Split('\r')[0], body = answer.Split(new[] { "\r\n\r\n" }, 2, StringSplitOptions.None).Last().Trim();
-                if (!status.Contains(" 200")) throw new IOException("POST /guest: " + status + ": " + body);
-                return Map.Of(new Json(body).Value()).Text("token");
+                var parts = answer.Split(new[] { "\r\n\r\n" }, 2, StringSplitOptions.None);
+                return new Response { Status = answer.Split('\r')[0], Body = parts.Last().Trim() };
             }
         }
 

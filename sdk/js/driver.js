@@ -54,6 +54,8 @@ function app(report) {
       const handlers = new Proxy({}, { get: (_, event) => handler(event) });
       answer(number, client.join(topic, handlers, payload).then(() => first || {}));
     },
+    link: (number, token) => answer(number, client.link(token)),
+    erase: (number) => answer(number, client.erase()),
     clock: () => report("clock", Math.round((client.serverTime() - Date.now()) / 1000)),
     close: () => client.close(),
     inside: (kind, ...steps) => {

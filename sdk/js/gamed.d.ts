@@ -2,12 +2,13 @@
 export type Payload = any;
 
 export interface Options {
-  /** The player, on a server without authentication. Give one of `name`, `token` and `guest`. */
+  /** The player, on a server without authentication. Otherwise give `token`, `guest` or both. */
   name?: string;
   /** A JWT, or a function that returns one. The client asks for a token for each connection, so it can be renewed.
    * If the function fails, the event "error" says why, and the client tries again. */
-  token?: string | (() => string | Promise<string>);
-  /** Play as a guest, on a server with --guests. Keep {@link Client.token} and pass it as `token` to be the same guest again. A login may renew it. */
+  token?: string | null | (() => string | Promise<string>);
+  /** Play as a guest, on a server with --guests. Store {@link Client.token} after each login, and pass it as `token` too, to be the
+   * same guest again. If `token` is empty, or is a guest's and has expired, the client becomes a new guest. */
   guest?: boolean;
   /** Speak msgpack instead of JSON. Frames are smaller, and bytes arrive as a Uint8Array, not as base64. */
   msgpack?: boolean;
@@ -24,7 +25,7 @@ export interface Events {
   reconnecting: GamedError;
   /** An attempt to connect failed, and the client tries again: `code` is "connect", "token" or the server's. */
   error: GamedError;
-  /** The server ended the session, and the client does not come back: `code` is "replaced", "kicked", "bad_token", … */
+  /** The server ended the session, and the client does not come back: `code` is "replaced", "kicked", "banned", "bad_token", … */
   lost: GamedError;
   /** Any push, also of topics that were not joined here. The topic "" is the player's own. */
   push: { topic: string; event: string; payload: Payload };
@@ -58,6 +59,12 @@ export class Client {
   cast(topic: string, event: string, payload?: Payload): boolean;
   /** Joins a topic. Each handler is named like its event; see {@link Handlers}. After a lost session the client repeats the join. */
   join(topic: string, handlers?: Handlers, payload?: Payload): Promise<Room>;
+  /** Links this guest, after its first login, to an account. The player keeps its name, state and session, and reconnects with `token`.
+   * Rejects with "conflict" if the account has a player already; nothing has changed then. After "timeout" it is safe to call it again. */
+  link(token: string | (() => string | Promise<string>)): Promise<void>;
+  /** Deletes the player in all games. The client ends with the event "lost". It also works after that event, for example for a banned
+   * player. Rejects with "forbidden" unless the server has --self-erase. After "timeout" it is safe to call it again. */
+  erase(): Promise<void>;
   /** Leaves for good: the session ends, the player leaves all topics. */
   close(): void;
 }

@@ -11,6 +11,7 @@ const [HELLO, WELCOME, CALL, REPLY, PUSH, PING, PONG, GOAWAY, BYE, PULSE] = [1, 
 
 const MAX_RENEWAL_INTERVAL_MS = 86400000;
 const RENEW_TIMEOUT_MS = 2000;
+const ACCOUNT_RETRY_MS = 1000; // the pause before a link or an erasure is sent again
 const TIMEOUT_MS = 30000; // for a call, unless the app says otherwise
 const CONNECT_MS = 8000; // from dialling to WELCOME; the server may need 5 s of it while a node fails
 const LEARNED_MS = 3000; // to open a socket to an address that the server named; a firewall may drop the attempt
@@ -69,8 +70,8 @@ export class Client {
       if (isWeb(address) ? typeof WebSocket === "function" : typeof process === "object") continue;
       throw new Error(`connect: ${address}: browsers need ws:// or wss://, Node before 22 needs HOST:PORT or tls://HOST:PORT`);
     }
-    if ([options.name, options.token, options.guest].filter(Boolean).length !== 1) {
-      throw new Error("connect: give one of name, token and guest");
+    if (Boolean(options.name) === Boolean(options.token || options.guest)) {
+      throw new Error("connect: give a name, a token, or guest: true with or without a token");
     }
     this.player = options.name || "";
     this.token = ""; // of the last login; a guest's app keeps it after each login, because it may be renewed
@@ -85,6 +86,7 @@ export class Client {
     this._link = null; // the connection, from dialling to its end
     this._failure = null; // why the last attempt to connect failed
     this._renewalTriedAt = 0;
+    this._openLinks = 0; // calls of link() that have not ended
     this._expired = null; // the token that the server called expired
     this._session = options.session;
     this._attempt = this._failures = this._ref = 0;
@@ -149,10 +151,56 @@ export class Client {
     return room;
   }
 
+  /** Links this guest to an account that has no state yet, and continues the session with `token`: a JWT, or a function that returns one. */
+  async link(token) {
+    this._openLinks++;
+    try {
+      const account = typeof token === "function" ? await token() : token;
+      const response = await this._postAccount("link", { guest: await this._ownToken(), account });
+      if (response.keep_login) return;
+      this._options = { ...this._options, guest: false, token };
+      this.token = account;
+      if (this._link) this._reconnect(new GamedError("connect", "the guest was linked, and logs in with the account"));
+    } finally {
+      this._openLinks--;
+    }
+  }
+
+  /** Deletes the player in all games, on a server with --self-erase. The client ends with the event "lost". */
+  async erase() {
+    await this._postAccount("erase", { token: await this._ownToken() });
+    this._end("lost", new GamedError("kicked", "the account was erased"));
+  }
+
   /** Leaves for good: the session ends, the player leaves all topics. */
   close() {
     if (this.state === "connected") this._send([BYE]);
     this._end("closed", new GamedError("closed", "the client was closed"));
+  }
+
+  // ---- account ----
+
+  // Returns the token for the next login, or the name. It is empty for a guest who has none yet.
+  async _ownToken() {
+    const { name, token, guest } = this._options;
+    if (typeof token !== "function") return name || this.token || token;
+    return (guest && this.token) || token();
+  }
+
+  // Repeats a request, which is idempotent, until its response is final.
+  async _postAccount(action, fields) {
+    const deadline = now() + (this._options.timeout || TIMEOUT_MS);
+    for (let attempt = 0; ; attempt++) {
+      const address = this.state === "connected" ? this._link.address : this._book.given(attempt);
+      const request = { method: "POST", body: JSON.stringify(fields), signal: AbortSignal.timeout(CONNECT_MS) };
+      const response = await fetch(httpURL(address, `/account/${action}`), request)
+        .then((answer) => answer.json())
+        .catch((cause) => ({ message: describe(cause) }));
+      if (response.player) return response;
+      if (![undefined, "unavailable", "rate_limited"].includes(response.code)) throw new GamedError(response.code, response.message);
+      if (now() + ACCOUNT_RETRY_MS > deadline) throw new GamedError("timeout", `no answer to ${action}: ${response.message}`);
+      await new Promise((resolve) => setTimeout(resolve, ACCOUNT_RETRY_MS));
+    }
   }
 
   // ---- connection ----
@@ -186,10 +234,10 @@ export class Client {
   }
 
   async _identity(address) {
-    const { name, token, guest } = this._options;
+    const { name, guest } = this._options;
     if (name) return { name };
-    if (guest && !this.token) return { token: await fetchGuest(address) };
-    const text = typeof token === "function" ? await token() : this.token || token;
+    const text = await this._ownToken();
+    if (guest && (!text || text === this._expired)) return { token: await fetchGuest(address) };
     if (!text || typeof text !== "string") throw new Error("the token function returned no text");
     return { token: await this._renewed(text, address) };
   }
@@ -353,9 +401,12 @@ export class Client {
 
   _goaway({ code, reason, retry_ms: wait, addrs }) {
     const error = new GamedError(code, reason);
-    const canRenew = code === "expired_token" && typeof this._options.token === "function";
-    if (canRenew) this._expired = this.token;
-    else if (wait < 0) return this._end("lost", error);
+    const { guest, token } = this._options;
+    // A guest whose stored token has expired is gone, so the page starts as a new one. A client that has played never changes its player.
+    const hasNextToken = guest ? this.state === "connecting" && claimsOf(this.token).role === "guest" : typeof token === "function";
+    const mayBeLinked = code === "bad_token" && this._openLinks > 0;
+    if (code === "expired_token" && hasNextToken) this._expired = this.token;
+    else if (wait < 0 && !mayBeLinked) return this._end("lost", error);
     this._book.learn(addrs, this._link.address);
     this._reconnect(error, { wait });
   }
@@ -710,6 +761,10 @@ class AddressBook {
     this._isLearnedDue = true; // a learned address follows this round
   }
 
+  given(turn) {
+    return this._given[turn % this._given.length];
+  }
+
   isGiven(address) {
     return this._given.includes(address);
   }
@@ -818,6 +873,11 @@ function parse(address) {
   return url;
 }
 
+function httpURL(address, path) {
+  const { host, pathname } = parse(address);
+  return `${isSecure(address) ? "https" : "http"}://${host}${pathname.replace(/\/$/, "")}${path}`;
+}
+
 function claimsOf(token) {
   try {
     return JSON.parse(atob(token.split(".")[1].replace(/-/g, "+").replace(/_/g, "/"))) || {};
@@ -839,10 +899,8 @@ function isOldGuestToken(token) {
 
 // Returns the token of a new guest, or a new token for the guest who has the old one.
 async function fetchGuest(address, old) {
-  const { host, pathname } = parse(address);
   const renewal = old && { headers: { Authorization: `Bearer ${old}` }, signal: AbortSignal.timeout(RENEW_TIMEOUT_MS) };
-  const url = `${isSecure(address) ? "https" : "http"}://${host}${pathname.replace(/\/$/, "")}/guest`;
-  const answer = await fetch(url, { method: "POST", ...renewal });
+  const answer = await fetch(httpURL(address, "/guest"), { method: "POST", ...renewal });
   if (!answer.ok) throw new Error(`POST /guest: ${answer.status} ${(await answer.text()).slice(0, 200)}`);
   return (await answer.json()).token;
 }

@@ -85,6 +85,12 @@ class App:
 
         soon(self.answer(number, self.client.join(topic, on_event, payload)))
 
+    def link(self, number, token):
+        soon(self.answer(number, self.client.link(token)))
+
+    def erase(self, number):
+        soon(self.answer(number, self.client.erase()))
+
     def clock(self):
         self.report("clock", round(self.client.server_time() - time.time()))
 

@@ -13,6 +13,7 @@ All methods belong to the event loop in which the client was entered. A callback
 import asyncio
 import base64
 import inspect
+import itertools
 import json
 import os
 import random
@@ -42,6 +43,7 @@ MAX_INPUT = 1 << 20  # bytes of one frame from the server
 HELLO_BYTES = 15000  # for the token and the offsets; the server takes 16 KiB
 MAX_RENEWAL_INTERVAL = 86400  # in seconds
 RENEW_TIMEOUT = 2
+ACCOUNT_RETRY = 1.0  # the pause before a link or an erasure is sent again
 FRAME_BYTES = 65500  # the server takes 64 KiB, and ends the session of a client that sends more
 OPEN_BYTES = 192 << 10  # of all open calls; the server refuses calls beyond 256 KiB
 MAX_WAITING = 1024  # with so many calls in the queue, casts are dropped
@@ -93,6 +95,7 @@ class Client:
         self.player = name or ""
         self.token = ""  # of the last login; a guest's may be renewed at each
         self._renewal_tried_at = 0
+        self._open_links = 0  # calls of link() that have not ended
         self.node = ""
         self.state = "connecting"  # then "connected", "reconnecting", and at the end "lost" or "closed"
         self.latency = None  # of the last PING, in seconds
@@ -184,6 +187,54 @@ class Client:
             await call.room._await_view(self._timeout)
         return call.room
 
+    async def link(self, token):
+        """Links this guest to an account. The player keeps its name, state and session, and reconnects with `token`, as in `connect`.
+
+        Raises "conflict" if the account has a player already; nothing has changed then. After "timeout" it is safe to call it again.
+        """
+        self._open_links += 1
+        try:
+            account = await _token_from(token)
+            response = await self._post_account("link", guest=await self._own_token(), account=account)
+        finally:
+            self._open_links -= 1
+        if response.get("keep_login"):
+            return
+        self._token, self.token = token, account
+        if self._link:
+            self._reconnect(GamedError("connect", "the guest was linked, and logs in with the account"))
+
+    async def erase(self):
+        """Deletes the player in all games. The client ends as "lost". It also works after that, for example for a banned player.
+
+        Raises "forbidden" unless the server has --self-erase. After "timeout" it is safe to call it again.
+        """
+        await self._post_account("erase", token=await self._own_token())
+        self._end("lost", GamedError("kicked", "the account was erased"))
+
+    # ---- account ----
+
+    async def _own_token(self):
+        return self._name or await _token_from(self._token if callable(self._token) else self.token or self._token)
+
+    async def _post_account(self, action, **fields):
+        """Repeats a request, which is idempotent, until its response is final."""
+        deadline = _now() + self._timeout
+        for attempt in itertools.count():
+            address = self._link.address if self.state == "connected" else self._book.given(attempt)
+            try:
+                _, body = await asyncio.wait_for(_post(address, self._tls, "/account/" + action, body=json.dumps(fields)), CONNECT)
+                response = dict(json.loads(body))
+            except Exception as error:  # the socket failed, or a proxy has answered
+                response = {"message": repr(error)}
+            if "player" in response:
+                return response
+            if response.get("code") not in (None, "unavailable", "rate_limited"):
+                raise GamedError(response["code"], response.get("message"))
+            if _now() + ACCOUNT_RETRY > deadline:
+                raise GamedError("timeout", f"no answer to {action}: {response.get('message')}")
+            await asyncio.sleep(ACCOUNT_RETRY)
+
     # ---- connection ----
 
     def _has_ended(self):
@@ -227,12 +278,7 @@ class Client:
             return {"name": self._name}
         if not self._token and not self.token:
             return {"token": await _fetch_guest(address, self._tls)}
-        token = self._token() if callable(self._token) else self.token or self._token
-        if inspect.isawaitable(token):
-            token = await token
-        if not token or not isinstance(token, str):
-            raise ValueError("the token function returned no text")
-        return {"token": await self._renewed(token, address)}
+        return {"token": await self._renewed(await self._own_token(), address)}
 
     async def _renewed(self, token, address):
         """Renews a guest's token that is old. It tries once per interval, so that a dead node does not slow down every reconnect."""
@@ -409,7 +455,7 @@ class Client:
         error = GamedError(goaway["code"], goaway.get("reason", ""))
         if error.code == "expired_token" and callable(self._token):
             self._expired = self.token
-        elif goaway["retry_ms"] < 0:
+        elif goaway["retry_ms"] < 0 and not (error.code == "bad_token" and self._open_links):  # link() may have made it invalid
             return self._end("lost", error)
         self._book.learn(goaway.get("addrs"), self._link.address)
         self._reconnect(error, wait=goaway["retry_ms"] / 1000)
@@ -820,6 +866,9 @@ class _AddressBook:
         self._tried = set()  # learned addresses that have had their turn
         self._is_learned_due = True  # a learned address follows this round
 
+    def given(self, turn):
+        return self._given[turn % len(self._given)]
+
     def is_given(self, address):
         return address in self._given
 
@@ -938,6 +987,15 @@ async def _dial(address, tls, codec):
     return _WebSocket(reader, writer, codec)
 
 
+async def _token_from(source):
+    token = source() if callable(source) else source
+    if inspect.isawaitable(token):
+        token = await token
+    if not token or not isinstance(token, str):
+        raise ValueError("the token function returned no text")
+    return token
+
+
 def _claims_of(token):
     try:
         return dict(json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "==")))
@@ -958,12 +1016,20 @@ def _is_old_guest_token(token):
 
 async def _fetch_guest(address, tls, old=None):
     """Returns the token of a new guest, or a new token for the guest who has the old one."""
-    renewal = f"Authorization: Bearer {old}\r\n" if old else ""
+    status, body = await _post(address, tls, "/guest", f"Authorization: Bearer {old}\r\n" if old else "")
+    if status.split()[1:2] != ["200"]:
+        raise ConnectionError(f"{status}: {body[:200]}")
+    return json.loads(body)["token"]
+
+
+async def _post(address, tls, path, headers="", body=""):
+    """Sends an HTTP request with an ASCII body. Returns the response's status line, and the first line of its body."""
     url, reader, writer = await _open(address, tls)
     try:  # an answer in HTTP/1.0 has no chunks, and ends with its connection
-        writer.write(f"POST {url.path.rstrip('/')}/guest HTTP/1.0\r\nHost: {url.netloc}\r\n{renewal}Content-Length: 0\r\n\r\n".encode())
-        await _expect_status(reader, b"200")
-        return json.loads(await reader.readline())["token"]
+        writer.write(f"POST {url.path.rstrip('/')}{path} HTTP/1.0\r\nHost: {url.netloc}\r\n{headers}"
+                     f"Content-Length: {len(body)}\r\n\r\n{body}".encode())
+        status = (await reader.readuntil(b"\r\n\r\n")).split(b"\r\n")[0]
+        return status.decode(errors="replace"), (await reader.readline()).decode(errors="replace").strip()
     finally:
         writer.close()
 

@@ -135,6 +135,12 @@ func (g *goClient) run(c command) {
 	case "cast":
 		<-g.dialed
 		_ = g.c.Cast(argument[string](c, 1), argument[string](c, 2), c.payload(3)) // the transcript sees whether it was sent
+	case "link":
+		go g.reportOutcome(c[1], func(ctx context.Context) error {
+			return g.c.Link(ctx, func(context.Context) (string, error) { return argument[string](c, 2), nil })
+		})
+	case "erase":
+		go g.reportOutcome(c[1], func(ctx context.Context) error { return g.c.Erase(ctx) })
 	case "clock":
 		<-g.dialed
 		g.report(g.name, "clock", math.Round(time.Until(g.c.ServerTime()).Seconds()))
@@ -157,6 +163,15 @@ func (g *goClient) run(c command) {
 	case "block":
 		time.Sleep(time.Duration(argument[int](c, 1)) * time.Millisecond)
 	}
+}
+
+func (g *goClient) reportOutcome(number json.RawMessage, request func(context.Context) error) {
+	<-g.dialed
+	code := "ok"
+	if err := request(context.Background()); err != nil {
+		code = codeOf(err)
+	}
+	g.report(g.name, "reply", number, code)
 }
 
 // see reports what a callback got, and runs the commands that are planned for it.

@@ -136,6 +136,7 @@ func newRejection(code protocol.Code, reason string) error {
 	status := admin.ErrInvalid
 	if code.Class() == protocol.ClassRetry {
 		status = admin.ErrUnavailable
+		code = protocol.CodeUnavailable
 	} else if code == protocol.CodeConflict || code == protocol.CodeBanned {
 		status = admin.ErrConflict
 	}

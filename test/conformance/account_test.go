@@ -1,0 +1,106 @@
+//go:build integration
+
+package conformance
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"gamed/internal/auth"
+	"gamed/internal/testkit"
+	"gamed/internal/testkit/tier"
+)
+
+// startSecureNode starts a node with guests and self-erasure. mint returns a token that expires after ttl.
+func startSecureNode(t *testing.T) (addr string, mint func(c auth.Claims, ttl time.Duration) string) {
+	key, _ := auth.NewKey(auth.EdDSA, "")
+	file := filepath.Join(t.TempDir(), "keys.json")
+	testkit.Must(t, auth.WriteKeys(file, []*auth.Key{key}))
+	node := testkit.Serve(t, exec.Command(testkit.Gamed(t)), "--cluster=accounts", "--auth=jwt", "--auth-key-file="+file, "--guests",
+		"--self-erase")
+	return node.Players, func(c auth.Claims, ttl time.Duration) string {
+		token, err := auth.Mint(key, "accounts", c, time.Now().Add(-2*time.Hour), time.Now().Add(ttl))
+		testkit.Must(t, err)
+		return token
+	}
+}
+
+// doAndAwait runs a command, and skips the reports before the next one of a kind. That one must have the code want, if it has any.
+func doAndAwait(t *testing.T, app *Client, kind, want string, command ...any) {
+	t.Helper()
+	testkit.Must(t, app.Do(command))
+	for deadline := time.After(testkit.Timeout); ; {
+		select {
+		case r := <-app.Reports():
+			if len(r) == 0 {
+				t.Fatal("the driver has ended")
+			}
+			if r[0] != kind {
+				continue
+			}
+			if want != "" && fmt.Sprint(r[min(2, len(r)-1)]) != want {
+				t.Fatalf("%s: %v, want %s", command[0], r, want)
+			}
+			return
+		case <-deadline:
+			t.Fatalf("%s: no report %s", command[0], kind)
+		}
+	}
+}
+
+func TestAccount_LinkAndEraseInEachLibrary(t *testing.T) {
+	t.Parallel()
+	addr, mint := startSecureNode(t)
+	open := testkit.Serve(t, exec.Command(testkit.Gamed(t))).Players
+	for _, lib := range libraries() {
+		t.Run(lib.name, func(t *testing.T) {
+			driver := lib.start(t)
+			account := mint(auth.Claims{Player: lib.name, Role: "banker"}, time.Hour)
+			connect := func(name, addr, key string, value any, kind, want string) *Client {
+				doAndAwait(t, driver.Client(name), kind, want, "connect", map[string]any{"addresses": []any{lib.prefix + addr}, key: value})
+				return driver.Client(name)
+			}
+			deposit := []any{"call", 1, "bank:", "deposit", map[string]any{"amount": 1}}
+
+			ann := connect("ann", addr, "guest", true, "connected", "")
+			doAndAwait(t, ann, "reply", "forbidden", deposit...)
+			doAndAwait(t, ann, "reply", "ok", "link", 2, account)
+			doAndAwait(t, ann, "reply", "ok", deposit...)
+			doAndAwait(t, connect("bob", addr, "guest", true, "connected", ""), "reply", "conflict", "link", 1, account)
+			doAndAwait(t, ann, "reply", "ok", "erase", 3)
+			connect("ann-again", addr, "tokens", []any{account}, "lost", "bad_token")
+
+			named := connect("named", open, "name", "guest-"+lib.name, "connected", "")
+			doAndAwait(t, named, "reply", "ok", "link", 2, lib.name)
+			doAndAwait(t, named, "reply", "forbidden", "erase", 3)
+			doAndAwait(t, named, "reply", "ok", deposit...)
+		})
+	}
+}
+
+func TestJavaScript_GuestSurvivesReload(t *testing.T) {
+	t.Parallel()
+	const script = `
+		import assert from "node:assert";
+		import { connect } from "../../sdk/js/gamed.js";
+		const [address, expiredGuest, expiredAccount] = process.argv.slice(1);
+		async function load(token) {
+			const game = connect(address, { guest: true, token });
+			await game.call("bank:", "balance");
+			game.close();
+			return game;
+		}
+		const first = await load(null);
+		assert.equal((await load(first.token)).player, first.player);
+		assert.notEqual((await load(expiredGuest)).player, "guest-old");
+		await assert.rejects(load(expiredAccount), { code: "expired_token" });`
+	addr, mint := startSecureNode(t)
+	out, err := exec.CommandContext(t.Context(), tier.RequireProgram(t, "node", "nodejs"), "--input-type=module", "-e", script, addr,
+		mint(auth.Claims{Player: "guest-old", Role: "guest"}, -time.Hour), mint(auth.Claims{Player: "ann"}, -time.Hour)).CombinedOutput()
+	if err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
