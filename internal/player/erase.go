@@ -8,7 +8,6 @@ import (
 	"gamed/internal/envelope"
 	"gamed/internal/part"
 	"gamed/internal/shard"
-	"gamed/internal/state"
 	"gamed/protocol"
 )
 
@@ -143,16 +142,13 @@ func (a *account) unlink(w *shard.Worker) {
 	}
 }
 
-// deleteHistory deletes what the runtime has kept for the parts, which are closed: pushes, scores and the names of topics.
+// deleteHistory deletes what the runtime has kept for the parts, which are closed: their pushes and scores.
 func (p *Entity) deleteHistory(w *shard.Worker) {
 	change := &p.local.Change
 	p.ownStream.ClearHistory(change)
 	for _, total := range p.contributions {
 		p.local.Tallies.Remove(w.Now(), total.topic, total.round, total.Contribution)
 		change.Delete(total.sectionName())
-	}
-	for _, pt := range p.parts {
-		change.Delete(state.SeenNoticePrefix + pt.Topic)
 	}
 
 	p.unsubscribeFromAllNotices()
