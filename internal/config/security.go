@@ -32,6 +32,9 @@ func checkSecurity(c *Config) error {
 		if u, err := url.Parse(origin); origin != "*" && (err != nil || u.Host == "" || origin != u.Scheme+"://"+u.Host) {
 			return settingErrorf("web-origins", "%q: want scheme and host as browsers name them, such as https://play.example.com, or *", origin)
 		}
+		if _, domain, hasWildcard := strings.Cut(origin, "*"); hasWildcard && origin != "*" && !isWildcardDomain(domain) {
+			return settingErrorf("web-origins", "%q: want one * that a dot follows, such as https://*.example.com", origin)
+		}
 	}
 
 	if c.Insecure {
@@ -130,3 +133,8 @@ func checkAuth(c *Config) error {
 
 // HasAuthentication reports whether players must prove who they are.
 func (c *Config) HasAuthentication() bool { return c.Auth != "none" || c.HasTokenCheck }
+
+// isWildcardDomain checks what follows the * of an origin. Without the dot, anybody could register a name that matches.
+func isWildcardDomain(domain string) bool {
+	return strings.HasPrefix(domain, ".") && !strings.Contains(domain, "*")
+}

@@ -165,7 +165,7 @@ func (s *Server) acceptsOrigin(origin, host string) bool {
 	case origin == "":
 		return true
 	case len(s.opt.WebOrigins) > 0:
-		return slices.ContainsFunc(s.opt.WebOrigins, func(o string) bool { return o == "*" || strings.EqualFold(o, origin) })
+		return slices.ContainsFunc(s.opt.WebOrigins, func(o string) bool { return matchesOrigin(o, origin) })
 	}
 
 	page, err := url.Parse(origin)
@@ -175,6 +175,19 @@ func (s *Server) acceptsOrigin(origin, host string) bool {
 
 	own, err := url.Parse("//" + host)
 	return err == nil && strings.EqualFold(page.Hostname(), own.Hostname())
+}
+
+// matchesOrigin reports whether an entry of Options.WebOrigins allows an origin. A * in its host stands for one or more labels.
+func matchesOrigin(pattern, origin string) bool {
+	prefix, suffix, hasWildcard := strings.Cut(strings.ToLower(pattern), "*")
+	if !hasWildcard || pattern == "*" {
+		return hasWildcard || strings.EqualFold(pattern, origin)
+	}
+
+	rest, hasPrefix := strings.CutPrefix(strings.ToLower(origin), prefix)
+	labels, hasSuffix := strings.CutSuffix(rest, suffix)
+	isName := labels != "" && strings.Trim(labels, "abcdefghijklmnopqrstuvwxyz0123456789-_.") == ""
+	return hasPrefix && hasSuffix && isName
 }
 
 // reportRefusedOrigin reports that a page was refused, and returns the remedy. A browser does not tell the page why, so the operator must

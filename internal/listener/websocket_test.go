@@ -371,3 +371,21 @@ func TestWebGoaway(t *testing.T) {
 	p.expectMessage(webText, `[8,{"code":"draining","reason":"go","retry_ms":5,"addrs":["`+scheme+`://10.0.0.2:7300"]}]`)
 	p.expectClose(ws.StatusGoingAway, "draining")
 }
+
+func TestOrigin_WildcardMatchesOnlySubdomains(t *testing.T) {
+	s := &Server{opt: Options{WebOrigins: []string{"https://*.Example.com"}}}
+	for origin, want := range map[string]bool{
+		"https://play.example.com":              true,
+		"https://a.b.example.com":               true,
+		"https://example.com":                   false,
+		"https://evilexample.com":               false,
+		"http://play.example.com":               false,
+		"https://play.example.com:8443":         false,
+		"https://play.example.com.evil.example": false,
+		"https://evil.example/.example.com":     false,
+	} {
+		if got := s.acceptsOrigin(origin, "node"); got != want {
+			t.Errorf("acceptsOrigin(%q) = %v, want %v", origin, got, want)
+		}
+	}
+}
