@@ -174,6 +174,11 @@ func roomHookCases(ran func()) map[string]hookCase {
 			trigger:  func(s *scene) { s.ann.OK("x:", "find", nil) },
 			hasLobby: true,
 		},
+		"PrivateRooms": {
+			room:     roomHooks{game.PrivateRooms(func(*counter, ctx, game.Labels) error { return after[error](ran, nil) })},
+			trigger:  func(s *scene) { s.ann.OK("x:", "create", nil) },
+			hasLobby: true,
+		},
 		"Matchmaker": {
 			room:     roomHooks{game.Matchmaker(matchAll, func(*counter, ctx, []game.Ticket[game.None]) error { return after[error](ran, nil) })},
 			trigger:  func(s *scene) { s.ann.OK("x:", "queue", nil) },

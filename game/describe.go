@@ -40,10 +40,13 @@ func (l *lobby) describe() part.API {
 		Labels Labels `msgpack:",optional"`
 	}
 
-	api := part.API{Calls: map[string]part.Signature{}, IsLobby: l.hasListings}
+	api := part.API{Calls: map[string]part.Signature{}, IsLobby: l.hasListings || l.hasPrivateRooms}
 	if l.hasListings {
 		api.Calls["list"] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[struct{ Rooms []listedRoom }]()}
 		api.Calls["find"] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[struct{ Topic string }]()}
+	}
+	if l.hasPrivateRooms {
+		api.Calls[createEvent] = part.Signature{In: reflect.TypeFor[wish](), Out: reflect.TypeFor[privateRoom]()}
 	}
 	if l.matchmaker != nil {
 		api.Calls[queueEvent], api.Calls["cancel"] = part.Signature{In: reflect.TypeFor[Payload]()}, part.Signature{}

@@ -35,7 +35,7 @@
 //   - Members: [Seats], [OnJoin], [OnSpectate], [OnLeave], [OnConnection].
 //   - What clients see: [Sync], [SyncEvery], [View], [OnView], [OnReplay].
 //   - Time: [OnTimer], [OnTick], [OnStoppage], [InPlay].
-//   - Matchmaking: [Lobby], [Matchmaker], [OnQueue].
+//   - Matchmaking: [Lobby], [PrivateRooms], [Matchmaker], [OnQueue].
 //   - Exactly-once messages ([Context.Deliver]): [OnDeliver], [OnDelivered].
 //   - Queries to other parts ([Context.Ask]): [OnAsk], [OnReply].
 //   - Slow work ([Task]): [OnResult].

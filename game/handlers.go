@@ -187,6 +187,7 @@ type handlers[S any, C AnyContext] struct {
 	describeWait                       func(S) (since time.Time, what string)
 	prize                              func(S) int64
 	seating                            func(S) Seating
+	onPrivateOpen                      func(*S, C, Labels) error // nil: the game has no private rooms
 	onLobbyOpen                        func(*S, C, Labels) error // nil: the game has no lobby
 
 	appendSyncView func(dst []byte, s *S, c C) []byte

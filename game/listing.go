@@ -60,7 +60,9 @@ const (
 	vacancyTimeout = 30 * time.Second
 )
 
-func (l *handlers[S, C]) isOpenedByLobby() bool { return l.onLobbyOpen != nil || l.matchmaker != nil }
+func (l *handlers[S, C]) isOpenedByLobby() bool {
+	return l.onLobbyOpen != nil || l.onPrivateOpen != nil || l.matchmaker != nil
+}
 
 // needsOpening reports whether the room does not exist: only a lobby or matchmaker can open it, and none has.
 func (r *typedRoom[S]) needsOpening(c *part.Context) bool {
@@ -77,7 +79,7 @@ func (r *typedRoom[S]) takesReservation(m *part.Message) bool {
 // opensRoom reports whether a message is the first one of a lobby or matchmaker to a room.
 func opensRoom(m *part.Message) bool {
 	if !m.Once || m.Event != reserveEvent {
-		return m.Once && m.Event == matchEvent
+		return m.Once && (m.Event == matchEvent || m.Event == privateEvent)
 	}
 	var in reservation
 	return m.Payload.Decode(&in) == nil && in.IsNew
@@ -104,6 +106,7 @@ type reservation struct {
 type ownListing struct {
 	listing
 	ByLobby    bool // the lobby has opened the room
+	IsPrivate  bool // it is never listed
 	IsSent     bool
 	HadPlayers bool
 	IsVacant   bool // it has neither players nor reservations
@@ -115,12 +118,17 @@ func (c *RoomContext) listingTable() Table[ownListing] {
 
 // List shows the room in the [Lobby] while it has players. A room of another kind of the same game may do that too, such as one whose id
 // the players choose. If the game has no lobby, the listing is a dead letter. List panics if the labels are too large.
+// It does nothing in one of the [PrivateRooms].
 func (c *RoomContext) List(labels Labels) {
 	if err := labels.validate(); err != nil {
 		panic("game: List: " + err.Error())
 	}
 
 	own, _ := c.listingTable().Get("")
+	if own.IsPrivate {
+		return
+	}
+
 	own.Labels = labels
 	own.IsListed = true
 	own.IsSent = false

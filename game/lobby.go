@@ -1,8 +1,11 @@
 package game
 
 import (
+	"maps"
 	"math"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"gamed/internal/part"
@@ -17,13 +20,14 @@ type lobby struct {
 	seatsPerRoom int   // of a new room
 	lastRoomID   int64 // the id of the room that was opened last
 
-	hasListings bool        // the game has Lobby
-	matchmaker  *matchmaker // nil: the game has none
+	hasListings     bool // the game has Lobby
+	hasPrivateRooms bool
+	matchmaker      *matchmaker // nil: the game has none
 }
 
 // newLobbyKind returns the lobby that opens rooms with these handlers.
 func newLobbyKind[S any](rooms *handlers[S, *RoomContext]) Room {
-	blank := lobby{hasListings: rooms.onLobbyOpen != nil, matchmaker: rooms.matchmaker}
+	blank := lobby{hasListings: rooms.onLobbyOpen != nil, hasPrivateRooms: rooms.onPrivateOpen != nil, matchmaker: rooms.matchmaker}
 	caps := part.Capabilities{API: blank.describe(), CheckOutcome: part.AllOutcomes, OpensRooms: true, WatchesConnections: true}
 
 	return part.NewKind(caps, func() part.Room {
@@ -45,7 +49,7 @@ func (l *lobbyEntry) freeSeatCount() int { return max(l.Free-(l.Sent-l.Ticket), 
 
 const (
 	maxListedRooms = 50        // rooms in an answer; with all their labels they fit into a frame
-	findersTable   = "finders" // the table of the players who called find lately, and the timer that empties it
+	findersTable   = "finders" // the table of the players who called find or create lately, and the timer that empties it
 )
 
 func listedRooms(c *part.Context) Table[lobbyEntry] { return tableOf[lobbyEntry](c, "rooms") }
@@ -69,10 +73,12 @@ func (l *lobby) Call(c *part.Context, m *part.Message) {
 		if !l.cancelTicket(c, m.From.Player) {
 			err = Refuse(protocol.CodeTooLate, "you have no ticket, or it has been matched")
 		}
+	case l.hasPrivateRooms && m.Client && m.Event == createEvent:
+		err = createPrivateRoom(c, m)
 	case l.hasListings:
 		err = l.handleListingCall(c, m)
 	default:
-		err = Refuse(protocol.CodeNotFound, "%s is a matchmaker: call queue or cancel", c.Me.Topic)
+		err = l.unknownEventError(c)
 	}
 
 	if err != nil {
@@ -80,23 +86,31 @@ func (l *lobby) Call(c *part.Context, m *part.Message) {
 	}
 }
 
-func (l *lobby) handleListingCall(c *part.Context, m *part.Message) error {
-	var in struct{ Labels Labels }
-	err := m.Payload.Decode(&in)
-	if err == nil {
-		err = in.Labels.validate()
-	}
+func (l *lobby) unknownEventError(c *part.Context) error {
+	events := slices.Sorted(maps.Keys(l.describe().Calls))
+	return Refuse(protocol.CodeNotFound, "%s is a lobby: call %s", c.Me.Topic, strings.Join(events, " or "))
+}
 
+func decodeLabels(m *part.Message) (Labels, error) {
+	var in struct{ Labels Labels }
+	if err := m.Payload.Decode(&in); err != nil {
+		return nil, err
+	}
+	return in.Labels, in.Labels.validate()
+}
+
+func (l *lobby) handleListingCall(c *part.Context, m *part.Message) error {
+	labels, err := decodeLabels(m)
 	switch {
 	case err != nil:
 	case m.Once && m.Event == listingEvent:
 		err = l.updateListing(c, m)
 	case m.Event == "list":
-		l.replyWithRooms(c, in.Labels)
+		l.replyWithRooms(c, labels)
 	case m.Event == "find" && m.Client:
-		err = l.findRoomForPlayer(c, m.From.Player, in.Labels)
+		err = l.findRoomForPlayer(c, m.From.Player, labels)
 	default:
-		err = Refuse(protocol.CodeNotFound, "%s is a lobby: call list or find", c.Me.Topic)
+		err = l.unknownEventError(c)
 	}
 	return err
 }
@@ -137,14 +151,22 @@ func (l *lobby) replyWithRooms(c *part.Context, wanted Labels) {
 	c.Reply(out)
 }
 
-func (l *lobby) findRoomForPlayer(c *part.Context, player string, wanted Labels) error {
-	if _, ok := c.Entries.Get(findersTable, player); ok { // each call may open a room
-		return Refuse(protocol.CodeBusy, "you can find a room once in 2 s")
+// limitRoomRequests limits how often a player calls find or create, because each call may open a room.
+func limitRoomRequests(c *part.Context, player string) error {
+	if _, ok := c.Entries.Get(findersTable, player); ok {
+		return Refuse(protocol.CodeBusy, "you can ask for a room once in 2 s")
 	}
 	if c.Entries.Len(findersTable) == 0 {
 		c.After(findersTable, 2*time.Second)
 	}
 	c.Entries.Put(findersTable, part.Entry{Key: player})
+	return nil
+}
+
+func (l *lobby) findRoomForPlayer(c *part.Context, player string, wanted Labels) error {
+	if err := limitRoomRequests(c, player); err != nil {
+		return err
+	}
 	l.sendReservation(c, reservation{Player: player, Labels: wanted, Caller: c.Defer()})
 	return nil
 }
@@ -183,17 +205,18 @@ func (l *lobby) allocateRoomTopic(c *part.Context) string {
 
 // Delivered implements part.Room: a room has given seats, or has refused them.
 func (l *lobby) Delivered(c *part.Context, d *part.Delivery) {
-	if d.Event == matchEvent && d.Code != protocol.CodeOK {
-		pushUnmatched(c, d)
+	switch d.Event {
+	case matchEvent:
+		finishMatch(c, d)
+	case privateEvent:
+		finishPrivateRoom(c, d)
+	case reserveEvent:
+		l.finishReservation(c, d)
 	}
-	if d.Event != reserveEvent {
-		return
-	}
+}
 
-	var r reservation
-	if err := d.Payload.Decode(&r); err != nil {
-		return // never: the lobby has encoded it
-	}
+func (l *lobby) finishReservation(c *part.Context, d *part.Delivery) {
+	r := decodeReservation(Payload(d.Payload))
 	if d.Code == protocol.CodeOK {
 		c.ReplyTo(r.Caller, part.NewMap().Text("topic", d.To.Topic))
 		return

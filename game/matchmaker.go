@@ -275,8 +275,11 @@ func (l *lobby) makeMatches(c *part.Context) {
 
 var decodeMatch = mustDecoder[match](matchEvent)
 
-// pushUnmatched tells the players of a match that its room has not taken them.
-func pushUnmatched(c *part.Context, d *part.Delivery) {
+// finishMatch tells the players of a match that its room has not taken them.
+func finishMatch(c *part.Context, d *part.Delivery) {
+	if d.Code == protocol.CodeOK {
+		return
+	}
 	for _, player := range decodeMatch(Payload(d.Payload)).players() {
 		pushToPlayer(c, player, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", d.Text))
 	}

@@ -62,6 +62,11 @@ func (r *typedRoom[S]) Call(c *part.Context, m *part.Message) {
 			answerWithError(c, err, true)
 		}
 		r.saveStateIfChanged(c)
+	case m.Once && m.Event == privateEvent && r.onPrivateOpen != nil:
+		if err := r.openPrivateRoom(ctx, decodeReservation(Payload(m.Payload))); err != nil {
+			answerWithError(c, err, true)
+		}
+		r.saveStateIfChanged(c)
 	case m.Once:
 		r.handleDurableMessage(ctx, m)
 	case !m.Client && r.askHandlers[m.Event] != nil:

@@ -572,3 +572,13 @@ func paid(ctx context.Context, adminURL, token, orderID, player, item string) in
 	}
 	return res.StatusCode
 }
+
+var charades = game.Game{Name: "charades", Guests: []string{"create", "join"}, Room: game.RoomOf(game.PrivateRooms[game.None](nil))}
+
+func TestPrivateRoom(t *testing.T) {
+	w := gametest.New(t, charades)
+	room := w.Player("ann").OK("charades:", "create", nil)
+	w.Player("ann").OK(room.Text("topic"), "join", nil)
+	w.Player("bob").OK("charades:"+room.Text("code"), "join", nil)
+	w.Player("eve").Refused(protocol.CodeNotFound, "charades:TYPO", "join", nil)
+}

@@ -105,7 +105,7 @@ func (gen *typeGenerator) writeTypeScriptTopic(t *topicType) {
 func (t *topicType) narrowLobbyAnswer(event, answer string) string {
 	room := "{ topic: `" + t.topic + "${string}` }"
 	switch {
-	case t.IsLobby && event == "find":
+	case t.IsLobby && (event == "find" || event == "create"):
 		return answer + " & " + room
 	case t.IsLobby && event == "list":
 		return fmt.Sprintf(`{ rooms: Array<%s["rooms"][number] & %s> }`, answer, room)

@@ -11,7 +11,7 @@ type API struct {
 	Calls      map[string]Signature
 	Join, View reflect.Type // the payload of join, and its answer
 	Sync       reflect.Type // nil: the room has no synchronized state
-	IsLobby    bool         // find and list answer topics of the same game
+	IsLobby    bool         // find, create and list answer topics of the same game
 	IsOpen     bool         // it also takes events that Calls does not list
 }
 
