@@ -20,8 +20,11 @@ type Ticket[T any] struct {
 
 // Matchmaker lets clients call queue {party?, …} and cancel on the topic without an id. The other keys are the wish, a T. A party waits
 // when all its players have named each other. Twice a second rule gets the tickets, oldest first, and returns matches. The server opens
-// a room for each and runs begin there, which may refuse or be nil. It reserves the seats for 30 s and pushes "matched" {topic}, or else
-// "unmatched" {topic, reason}. The room closes like one of a [Lobby]. A ticket ends with the session of any of its players.
+// a room for each and runs begin there, which may refuse or be nil. It reserves the seats for 30 s and pushes "matched" {topic}.
+// The room closes like one of a [Lobby]. A ticket ends with the session of any of its players.
+//
+// If begin refuses or panics, the tickets return to their places in the queue within 2 s. After its third such match, a ticket ends with
+// the push "unmatched" {topic, reason}.
 //
 // A ticket rests while one of its players has no socket. If rule panics, it runs again with fewer tickets. A ticket on which it panics
 // alone ends with "unmatched".
@@ -83,6 +86,8 @@ const (
 const (
 	matchInterval    = 500 * time.Millisecond
 	matchSeatTimeout = 30 * time.Second // long enough for a player whose node dies just now
+	maxMatchAttempts = 3                // of one ticket
+	maxRetryDelay    = 2 * time.Second  // after a rejected match
 	maxSeekers       = 10_000
 	maxPartySize     = 16
 	maxWishBytes     = 256 // bytes
@@ -95,6 +100,14 @@ type seeker struct {
 	Wish   Payload
 	Since  time.Time
 	IsAway bool // the player has no socket
+
+	Match      string    // the topic of the room that is being opened for the player; "": none
+	Rejections int       // of the player's matches
+	RetryAt    time.Time // until then the rule does not get the ticket
+}
+
+func putSeeker(c *part.Context, player string, s seeker) {
+	seekers(c).putWithScore(player, -s.Since.UnixMilli(), s)
 }
 
 func seekers(c *part.Context) Table[seeker] { return tableOf[seeker](c, seekersTable) }
@@ -190,7 +203,7 @@ func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 		return fmt.Errorf("the wish has %d bytes, the limit is %d", len(wish), maxWishBytes)
 	case !isWaiting && seekers(c).Len() >= maxSeekers:
 		return Refuse(protocol.CodeBusy, "%d players wait already", maxSeekers)
-	case c.Join() || !isWaiting:
+	case c.Join() || !isWaiting || old.Match != "":
 		old.Since = c.Now()
 	}
 
@@ -198,15 +211,20 @@ func (l *lobby) enqueuePlayer(c *part.Context, m *part.Message) error {
 		c.After(seekersTable, matchInterval)
 	}
 
-	seekers(c).putWithScore(m.From.Player, -old.Since.UnixMilli(), seeker{Party: party, Wish: wish, Since: old.Since})
+	putSeeker(c, m.From.Player, seeker{Party: party, Wish: wish, Since: old.Since})
 	return nil
 }
 
-// cancelTicket ends a player's ticket, and tells the others of the party. It returns false if there is none.
+// cancelTicket ends a player's ticket, and tells the others of the party. It returns false if there is none, or it is matched.
 func (l *lobby) cancelTicket(c *part.Context, player string) bool {
 	own, isWaiting := seekers(c).Get(player)
+	if own.Match != "" { // the match stands, but gets no second try
+		removeSeeker(c, player)
+		return false
+	}
+
 	for _, name := range own.Party {
-		if other, _ := seekers(c).Get(name); !slices.Equal(other.Party, own.Party) {
+		if other, _ := seekers(c).Get(name); other.Match != "" || !slices.Equal(other.Party, own.Party) {
 			continue
 		}
 		removeSeeker(c, name)
@@ -234,7 +252,7 @@ func (l *lobby) Left(c *part.Context, player string) { l.cancelTicket(c, player)
 func (l *lobby) Connected(c *part.Context, player string, isConnected bool) {
 	if s, isWaiting := seekers(c).Get(player); isWaiting {
 		s.IsAway = !isConnected
-		seekers(c).putWithScore(player, -s.Since.UnixMilli(), s)
+		putSeeker(c, player, s)
 	}
 }
 
@@ -242,7 +260,7 @@ func (l *lobby) Connected(c *part.Context, player string, isConnected bool) {
 func completeTickets(c *part.Context) (tickets []encodedTicket) {
 	earlier := map[string]seeker{}
 	for name, last := range seekers(c).All() {
-		if last.IsAway {
+		if last.IsAway || last.Match != "" || last.RetryAt.After(c.Now()) {
 			continue
 		}
 
@@ -263,10 +281,13 @@ func completeTickets(c *part.Context) (tickets []encodedTicket) {
 // makeMatches runs the rule, and sends each match to a new room.
 func (l *lobby) makeMatches(c *part.Context) {
 	for _, m := range l.matchmaker.rule.findMatches(c, completeTickets(c)) {
+		topic := l.allocateRoomTopic(c)
 		for _, player := range m.players() {
-			removeSeeker(c, player)
+			s, _ := seekers(c).Get(player)
+			s.Match = topic
+			putSeeker(c, player, s)
 		}
-		c.Deliver(part.Address{Topic: l.allocateRoomTopic(c)}, matchEvent, m)
+		c.Deliver(part.Address{Topic: topic}, matchEvent, m)
 	}
 	if seekers(c).Len() > 0 {
 		c.After(seekersTable, matchInterval)
@@ -275,14 +296,45 @@ func (l *lobby) makeMatches(c *part.Context) {
 
 var decodeMatch = mustDecoder[match](matchEvent)
 
-// finishMatch tells the players of a match that its room has not taken them.
+// finishMatch ends the tickets of a match, unless its room has rejected it and they get another try.
 func finishMatch(c *part.Context, d *part.Delivery) {
-	if d.Code == protocol.CodeOK {
-		return
+	isRejected := d.Code != protocol.CodeOK
+	for _, t := range decodeMatch(Payload(d.Payload)).Tickets {
+		if isRejected && requeueTicket(c, t.Players, d.To.Topic) {
+			continue
+		}
+
+		for _, player := range t.Players {
+			if s, isWaiting := seekers(c).Get(player); isWaiting && s.Match != d.To.Topic { // the player has a newer ticket
+				continue
+			}
+			removeSeeker(c, player)
+			if isRejected {
+				pushToPlayer(c, player, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", d.Text))
+			}
+		}
 	}
-	for _, player := range decodeMatch(Payload(d.Payload)).players() {
-		pushToPlayer(c, player, "unmatched", part.NewMap().Text("topic", c.Me.Topic).Text("reason", d.Text))
+}
+
+// requeueTicket returns a ticket to the queue, and reports whether it could. Nobody knows which ticket was to blame. So each returns
+// after a random delay, and the rule can match it with others than before.
+func requeueTicket(c *part.Context, players []string, topic string) bool {
+	party := make([]seeker, len(players))
+	for i, player := range players {
+		party[i], _ = seekers(c).Get(player)
+		party[i].Rejections++
+		if party[i].Match != topic || party[i].Rejections >= maxMatchAttempts {
+			return false
+		}
 	}
+
+	retryAt := c.Now().Add(time.Duration(c.Rand.Int64N(int64(maxRetryDelay))))
+	for i, s := range party {
+		s.Match = ""
+		s.RetryAt = retryAt
+		putSeeker(c, players[i], s)
+	}
+	return true
 }
 
 // beginMatch sets up a new room for a match: it reserves the seats and pushes "matched" to the players.

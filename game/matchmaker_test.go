@@ -132,7 +132,7 @@ func TestATicketEndsWithASessionOrByCancel(t *testing.T) {
 func TestPlayersHearOfAMatchThatItsRoomRefuses(t *testing.T) {
 	w := gametest.New(t, races(threes))
 	queue(w, partyWish{Mode: "wrong"}, "ann", "bob", "cat")
-	w.Advance(time.Second)
+	w.Advance(5 * time.Second)
 	if got := fmt.Sprint(w.Player("cat").Pushes()); got != `[- unmatched {"topic":"race:","reason":"no such mode"}]` {
 		t.Error(got)
 	}
@@ -209,6 +209,44 @@ func TestATicketThatANewVersionCannotReadEnds(t *testing.T) {
 func TestPlayersHearOfAMatchWhoseRoomPanics(t *testing.T) {
 	w := gametest.New(t, races(threes))
 	queue(w, partyWish{Mode: "fatal"}, "ann", "bob", "cat")
-	w.Advance(time.Second)
+	w.Advance(5 * time.Second)
 	w.Player("cat").Push("unmatched")
+}
+
+// flakyRaces returns a world whose first match is rejected.
+func flakyRaces(t *testing.T) *gametest.World {
+	attempts := 0
+	begin := func(*race, *game.RoomContext, []game.Ticket[mode]) error {
+		attempts++
+		if attempts == 1 {
+			return errors.New("no track is free")
+		}
+		return nil
+	}
+	return gametest.New(t, game.Game{Name: "race", Room: game.RoomOf(game.Matchmaker(threes, begin))})
+}
+
+func TestMatchmaker_RetriesRejectedMatch(t *testing.T) {
+	w := flakyRaces(t)
+	queue(w, partyWish{Mode: "a"}, "ann", "bob", "cat")
+	w.Advance(300 * time.Millisecond)
+	w.Restart()
+	w.Advance(5 * time.Second)
+	if got := w.Player("cat").Pushes(); len(got) != 1 || got[0].Event != "matched" || len(w.Members(raceLobby)) > 0 {
+		t.Errorf("cat got %v, and %v still wait", got, w.Members(raceLobby))
+	}
+}
+
+func TestMatchmaker_DoesNotRetryCanceledTicket(t *testing.T) {
+	w := flakyRaces(t)
+	w.Faults(func(gametest.Delivery) gametest.Fate { return gametest.Lose })
+	queue(w, partyWish{Mode: "a"}, "ann", "bob", "cat")
+	w.Advance(time.Second)
+	w.Player("ann").Refused(protocol.CodeTooLate, raceLobby, "cancel", nil)
+	w.Faults(nil)
+	w.Advance(10 * time.Second)
+	w.Player("ann").Push("unmatched")
+	if got := fmt.Sprint(w.Members(raceLobby)); got != "[bob cat]" {
+		t.Errorf("%s wait, want bob and cat", got)
+	}
 }
